@@ -74,6 +74,14 @@ type bench struct {
 func newBench(t *testing.T, s setup) *bench {
 	t.Helper()
 	t.Parallel()
+
+	return startBench(t, s)
+}
+
+// startBench is newBench for a test that calls t.Parallel itself.
+func startBench(t *testing.T, s setup) *bench {
+	t.Helper()
+
 	s = s.withDefaults()
 	playground := startPlayground(t, s)
 	b := &bench{T: t, Playground: playground, state: t.TempDir(), endpoints: strings.Join(playground.PD(), ",")}
@@ -106,11 +114,7 @@ func startPlayground(t testing.TB, s setup) *local.Playground {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { network.Listener().Close() })
-	dir, err := os.MkdirTemp("", "ebb-e2e-pd-") //nolint:usetesting // a killed PD may still write there when the test ends, over which t.TempDir would fail it
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+
 	var topology []byte
 	if s.topology != "" {
 		topology = []byte(s.topology)
@@ -119,7 +123,7 @@ func startPlayground(t testing.TB, s setup) *local.Playground {
 		topology = readExample(t, s.example)
 	}
 	playground, err := local.Start(ctx, local.Config{
-		Shape: shape, Topology: topology, JumpHost: s.jump, Network: network, Dir: dir, Regions: s.regions, RegionSize: 96,
+		Shape: shape, Topology: topology, JumpHost: s.jump, Network: network, Dir: tempDir(t), Regions: s.regions, RegionSize: 96,
 		Learners: min(s.tiflash, 1), StoreLimit: s.limit, Speed: s.speed, Hosts: s.hosts, UserUnits: s.userUnits,
 		Log: slog.New(slog.DiscardHandler), PDBinary: os.Getenv("PD_SERVER"),
 	})
@@ -146,31 +150,6 @@ func (b *bench) awaitSchedulers() {
 		_, names := b.ask(http.MethodGet, "/schedulers", nil)
 		return strings.Count(names, "-scheduler") >= 4
 	})
-}
-
-// moveLeader moves PD's leadership to the named member, or with an empty name to
-// any other, and returns when that schedules. For a second or two after the change
-// PD calls members unhealthy that are well, and ebb believes it.
-func (b *bench) moveLeader(to string) {
-	b.Helper()
-	b.must(b.Members().TransferLeader(b.Context(), to))
-	b.awaitSchedulers()
-	b.await("PD calls all members healthy", func() bool {
-		status, body := b.ask(http.MethodGet, "/health", nil)
-		return status == http.StatusOK && strings.Count(body, `"health": true`) == len(b.PD())
-	})
-}
-
-// usedLeader is the name of PD's leader, once it has led before. The first reload of
-// its configuration changes a value that has nothing to do with us
-// (flow-round-by-digit), and pictures from before and after would differ.
-func (b *bench) usedLeader() string {
-	b.Helper()
-	name, err := b.Members().Leader(b.Context())
-	b.must(err)
-	b.moveLeader("")
-	b.moveLeader(name)
-	return name
 }
 
 // restartPD stops the only member and starts it again.
@@ -249,4 +228,17 @@ func (b *bench) wantEmptied(ids ...uint64) {
 			b.Errorf("Region %d has %d live voters (majority: %v), want 3: %+v", r.ID, voters, r.Majority, r.Peers)
 		}
 	}
+}
+
+// tempDir is like t.TempDir, which would fail a test over a killed PD that still writes there.
+func tempDir(t testing.TB) string {
+	t.Helper()
+
+	dir, err := os.MkdirTemp("", "ebb-e2e-") //nolint:usetesting // see above
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+
+	return dir
 }

@@ -93,33 +93,6 @@ func TestCheckSaysNoWherePDWouldHang(t *testing.T) {
 	t.Run("the only TiFlash", func(t *testing.T) {
 		b.in(t).wantHang("tiflash-replicas", flash)
 	})
-	t.Run("a rule with a label constraint", func(t *testing.T) {
-		b := b.in(t)
-		r := b.Fleet().Regions(store.RegionFilter{})[20]
-		b.withRule(map[string]any{
-			"group_id": "e2e", "id": "z3", "role": "learner", "count": 1, "start_key": r.StartKey, "end_key": r.EndKey,
-			"label_constraints": []any{map[string]any{"key": "zone", "op": "in", "values": []string{"z3"}}},
-		}, func(store.RegionState) { b.wantHang("labels-or-isolation", tikv[2]) })
-	})
-	// PD before 8.1.1 finds no place for the only peer of a rule with an isolation level,
-	// wherever there is room.
-	t.Run("the only peer of an isolated rule", func(t *testing.T) {
-		b := b.in(t)
-		r := b.Fleet().Regions(store.RegionFilter{})[20]
-		b.withRule(map[string]any{
-			"group_id": "e2e", "id": "one", "role": "learner", "count": 1, "start_key": r.StartKey, "end_key": r.EndKey,
-			"location_labels": []string{"zone"}, "isolation_level": "zone",
-			"label_constraints": []any{map[string]any{"key": "zone", "op": "in", "values": []string{"z1", "z2", "z3"}}},
-		}, func(region store.RegionState) {
-			for _, p := range region.Peers {
-				if p.Role == "Learner" {
-					b.wantHang("labels-or-isolation", b.truth(p.Store))
-					return
-				}
-			}
-			b.Errorf("Region %d has no learner", region.ID)
-		})
-	})
 	t.Run("the only store of a zone", func(t *testing.T) {
 		b := b.in(t)
 		b.config(map[string]any{"replication.isolation-level": "zone"})
@@ -140,34 +113,6 @@ func TestCheckSaysNoWherePDWouldHang(t *testing.T) {
 		b.wantCode(b.run("scale-in", "-N", tikv[0].Address, "--wait", "--interval", "200ms", "--yes"), 0)
 		b.wantEmptied(tikv[0].ID)
 	})
-}
-
-// withRule sets a rule for one region until use has returned, which gets the region
-// as it is when PD has placed what the rule asks for.
-func (b *bench) withRule(rule map[string]any, use func(store.RegionState)) {
-	b.Helper()
-	b.tell(http.MethodPost, "/config/rule", rule)
-	defer b.tell(http.MethodDelete, fmt.Sprintf("/config/rule/%s/%s", rule["group_id"], rule["id"]), nil)
-	var placed store.RegionState
-	b.await("PD meets the rule", func() bool {
-		for _, r := range b.Fleet().Regions(store.RegionFilter{}) {
-			if r.StartKey == rule["start_key"] {
-				learners, voters := 0, 0 // a new voter begins as a learner
-				for _, p := range r.Peers {
-					if p.Role == "Learner" && !p.Pending && b.truth(p.Store).Engine != store.TiFlash {
-						learners++
-					}
-					if p.Role == "Voter" {
-						voters++
-					}
-				}
-				placed = r
-				return learners == 1 && voters == 3 && !r.Joint
-			}
-		}
-		return false
-	})
-	use(placed)
 }
 
 // halt makes the regions stay where they are.

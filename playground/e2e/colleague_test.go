@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"os"
 	"strings"
@@ -78,5 +79,34 @@ func TestWithoutGateway(t *testing.T) {
 	b.wantSame(before, b.picture())
 	if a := b.audit(); len(a.Operations) != 2 {
 		t.Errorf("the file has %+v", a)
+	}
+}
+
+func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
+	b := newBench(t, setup{tikv: 6})
+	first, second := b.tikv()[0], b.tikv()[1]
+
+	arrived := make(chan struct{}, 1)
+	b.proxy.on(http.MethodPost, "/schedulers", func(http.ResponseWriter, *http.Request, http.Handler) {
+		arrived <- struct{}{}
+		<-t.Context().Done()
+	})
+	r := b.start("scale-in", "-N", first.Address, "--evict-leader", "--yes")
+	<-arrived
+
+	turnedAway := b.run("scale-in", "-N", second.Address, "--yes")
+	b.wantCode(turnedAway, 10)
+	if f := turnedAway.failure(t); f.Code != "locked" || !strings.Contains(f.Message, fmt.Sprint(r.cmd.Process.Pid)) {
+		t.Errorf("the error does not name who runs: %+v", f)
+	}
+	if got := b.pdState(second.ID); got != "Up" {
+		t.Errorf("PD says %q", got)
+	}
+	r.signal(os.Kill)
+	r.wait()
+	b.proxy.forget()
+	b.wantCode(b.run("scale-in", "-N", second.Address, "--yes"), 0)
+	if got := b.pdState(second.ID); got != "Offline" {
+		t.Errorf("PD says %q", got)
 	}
 }

@@ -5,13 +5,16 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"ebb/playground/store"
 )
 
 func TestStoreSetUpByAnotherClientDuringTheWait(t *testing.T) {
-	b := newBench(t, half)
+	b := newBench(t, setup{})
 	leaver := b.tikv()[1]
+	b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true})) // it is still there when it is set Up
 	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
-	r.await("progress", moved)
+	r.awaitType("watching")
 	b.tell(http.MethodPost, fmt.Sprintf("/store/%d/state?state=Up", leaver.ID), nil)
 	end := r.wait()
 	b.wantCode(end, 3)
@@ -27,7 +30,7 @@ func TestStoreSetUpByAnotherClientDuringTheWait(t *testing.T) {
 }
 
 func TestLeavingStoreIsRestartedHalfWay(t *testing.T) {
-	b := newBench(t, half)
+	b := newBench(t, slow)
 	leaver := b.tikv()[1]
 	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
 	r.await("progress", moved)
@@ -44,6 +47,26 @@ func TestLeavingStoreIsRestartedHalfWay(t *testing.T) {
 	if n := len(end.of("came-back")); n != 0 {
 		t.Errorf("the restart was taken for a return: %s", end.out)
 	}
+	if got := b.pdState(leaver.ID); got != "Tombstone" {
+		t.Errorf("PD says %q", got)
+	}
+	b.wantEmptied(leaver.ID)
+}
+
+// moved says that a progress event shows regions gone.
+func moved(e event) bool { return e.Type == "progress" && e.Store.Regions < e.Store.Initial }
+
+func TestWaitGoesOnWhenPDsLeaderIsKilled(t *testing.T) {
+	s := slow
+	s.members, s.direct = 3, true
+	b := newBench(t, s)
+	leaver := b.tikv()[1]
+	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
+	r.await("progress", moved)
+	leader, err := b.Members().Leader(t.Context())
+	b.must(err)
+	b.must(b.Members().StopMember(t.Context(), leader))
+	b.wantCode(r.wait(), 0)
 	if got := b.pdState(leaver.ID); got != "Tombstone" {
 		t.Errorf("PD says %q", got)
 	}

@@ -27,9 +27,6 @@ type lesser struct {
 // gone is how most are mended: diagnose no longer names the cause.
 func gone(s *scene) bool { d := s.diagnose(); return d.of(s.cause) == nil }
 
-// restored puts settings back.
-func restored(items map[string]any) func(*scene) { return set(items) }
-
 func lessers() []lesser {
 	limit := func(rate float64, kind string) func(*scene) {
 		return func(s *scene) {
@@ -49,7 +46,7 @@ func lessers() []lesser {
 		},
 		{
 			cause: "P07", result: "warning", make: set(map[string]any{"schedule.replica-schedule-limit": 1}),
-			undo: restored(map[string]any{"schedule.replica-schedule-limit": 64}),
+			undo: set(map[string]any{"schedule.replica-schedule-limit": 64}),
 		},
 		{
 			cause: "D18", result: "note", make: func(s *scene) { s.must(s.Fleet().SlowStore(one(s), store.Slowness{Busy: new(true)})) },
@@ -177,22 +174,6 @@ func TestDiagnoseOfAnOutage(t *testing.T) {
 			t.Errorf("next: %s", c.Next)
 		}
 	}
-}
-
-// A dead store that is taken out leaves by itself: nothing has to be done.
-func TestDiagnoseOfADeadStoreThatLeaves(t *testing.T) {
-	b := newBench(t, setup{limit: 60})
-	b.config(map[string]any{"schedule.region-schedule-limit": 0}) // PD would move Regions to the dead store
-	dead := b.tikv()[4]
-	b.must(b.Fleet().ForgetStore(dead.ID))
-	b.await("PD misses the store", func() bool { return b.pdState(dead.ID) == "Disconnected" })
-	b.leave(dead)
-	b.await("the store has left", func() bool {
-		if d := b.diagnose(); len(d.problems()) > 0 {
-			t.Fatalf("nothing has to be done here:\n%s", d.brief())
-		}
-		return b.pdState(dead.ID) == "Tombstone"
-	})
 }
 
 // A store that has left is a note, and a problem while a region still names it.

@@ -49,8 +49,6 @@ func (s *scene) perform(action string) bool {
 		s.pdctl(args)
 	case "curl":
 		s.curl(rest)
-	case "systemctl":
-		s.must(s.Fleet().StartStore(s.staying[0].ID))
 	case "ALTER":
 		s.alter(rest)
 	case "restart":

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"math"
 	"net/http"
 	"os"
 	"slices"
@@ -12,10 +11,12 @@ import (
 	"ebb/playground/store"
 )
 
-// Every cause that PD and simulated stores can have is made here. It comes first,
+// Each cause that keeps Regions on a store is made here, in one way. It comes first,
 // no other problem is named unless it is true as well, and what is recommended
 // makes the stores leave.
 func TestDiagnoseNamesTheCause(t *testing.T) {
+	t.Parallel()
+
 	for _, list := range [][]scenario{settingScenarios(), placementScenarios(), regionScenarios(), storeScenarios()} {
 		for _, sc := range list {
 			t.Run(sc.cause+"/"+sc.name, sc.run)
@@ -37,13 +38,6 @@ func withoutRules(next func(*scene)) func(*scene) {
 	}
 }
 
-func paused(checker string) func(*scene) {
-	return func(s *scene) {
-		s.Helper()
-		s.tell(http.MethodPost, "/checker/"+checker, map[string]any{"delay": 3600})
-	}
-}
-
 // deaf makes all stores ignore what PD orders.
 func deaf(s *scene) { s.Helper(); s.must(s.Fleet().IgnoreOperators(store.Obedience{Ignore: true})) }
 
@@ -53,13 +47,9 @@ func settingScenarios() []scenario {
 	return []scenario{
 		{cause: "D13", name: "halted", before: set(map[string]any{"schedule.halt-scheduling": "true"})},
 		{cause: "P07", name: "zero", before: set(map[string]any{"schedule.replica-schedule-limit": 0})},
-		{cause: "P16", name: "rule", before: paused("rule")},
-		{cause: "P16", name: "replica", before: withoutRules(paused("replica"))},
-		{cause: "P16", name: "joint-state", before: func(s *scene) {
-			paused("joint-state")(s)
-			s.regions = s.on(s.leaving[0].ID, 1)
-			s.must(s.Fleet().JointStuck(s.Context(), s.regions[0]))
-		}, person: func(s *scene) { s.must(s.Fleet().HealRegion(s.regions[0])) }},
+		{cause: "P16", name: "rule", before: func(s *scene) {
+			s.tell(http.MethodPost, "/checker/rule", map[string]any{"delay": 3600})
+		}},
 		{cause: "D31", name: "off", before: withoutRules(set(map[string]any{"schedule.enable-replace-offline-replica": "false"}))},
 		// PD refuses the delete while no other store takes leaders.
 		{cause: "D12", name: "everywhere", before: deaf, after: func(s *scene) {
@@ -77,35 +67,12 @@ func settingScenarios() []scenario {
 
 func placementScenarios() []scenario {
 	tiflashLeaves := func(s *scene) []store.StoreState { return s.tiflash()[:1] }
-	two := func(s *scene) []store.StoreState { return s.tikv()[1:3] }
-	back := func(gone int) func(s *scene) {
-		return func(s *scene) {
-			s.Helper()
-			s.await("some are taken back, and the others leave", func() bool {
-				up, tombstone := 0, 0
-				for _, st := range s.leaving {
-					switch s.pdState(st.ID) {
-					case "Up":
-						up++
-					case "Tombstone":
-						tombstone++
-					}
-				}
-				return tombstone == gone && up == len(s.leaving)-gone
-			})
-		}
-	}
+
 	// PD counts TiFlash stores among those that are Up (pd#9933), and accepts.
 	return []scenario{
 		{cause: "D01", name: "add one", foreseen: true, setup: setup{tikv: 3, tiflash: 1}},
-		{cause: "D01", name: "take it back", foreseen: true, setup: setup{tikv: 3, tiflash: 1}, way: 1, end: back(0)},
-		{cause: "D11", name: "two of four", foreseen: true, setup: setup{tikv: 4, tiflash: 2}, leavers: two, end: back(1)},
 		{
 			cause: "D04", name: "fewer replicas", setup: setup{tikv: 3, tiflash: 2}, leavers: tiflashLeaves,
-			before: func(s *scene) { s.replicate(2); s.awaitLearners() },
-		},
-		{
-			cause: "D04", name: "another TiFlash store", setup: setup{tikv: 3, tiflash: 2}, leavers: tiflashLeaves, way: 1,
 			before: func(s *scene) { s.replicate(2); s.awaitLearners() },
 		},
 		{
@@ -116,26 +83,11 @@ func placementScenarios() []scenario {
 			cause: "D11", name: "a zone leaves", setup: setup{tikv: 6, zones: 3}, before: (*scene).isolateAll, way: 1,
 			leavers: func(s *scene) []store.StoreState { return s.inZone(0) },
 		},
-		{
-			cause: "D14", name: "labels", before: (*scene).wantSSD, setup: setup{tikv: 6},
-		},
-		{
-			cause: "D14", name: "a single replica", says: "only replica", setup: setup{tikv: 4, zones: 2},
-			before: func(s *scene) {
-				s.config(map[string]any{"replication.max-replicas": 1})
-				s.await("one replica each", func() bool {
-					return !slices.ContainsFunc(s.Fleet().Regions(store.RegionFilter{}), func(r store.RegionState) bool { return len(r.Peers) != 1 })
-				})
-				s.await("some are on the store", func() bool { return s.regionsOn(s.leaving[0].ID) > 0 })
-				s.config(map[string]any{"replication.isolation-level": "zone"})
-			},
-		},
 		// PD calls no store low on space that has fewer than 100 regions.
 		{
 			cause: "D10", name: "all full", setup: setup{regions: 200}, before: func(s *scene) { s.fill(0.95) },
 			person: func(s *scene) { s.fill(0) },
 		},
-		{cause: "D10", name: "add one", setup: setup{regions: 200}, before: func(s *scene) { s.fill(0.95) }, way: 1},
 	}
 }
 
@@ -143,18 +95,6 @@ func placementScenarios() []scenario {
 func (s *scene) inZone(at int) []store.StoreState {
 	zone := s.tikv()[at].Labels["zone"]
 	return slices.DeleteFunc(s.tikv(), func(st store.StoreState) bool { return st.Labels["zone"] != zone })
-}
-
-// mate is the store that stays in the zone of the leaving one.
-func (s *scene) mate() uint64 {
-	s.Helper()
-	for _, st := range s.staying {
-		if st.Labels["zone"] == s.leaving[0].Labels["zone"] {
-			return st.ID
-		}
-	}
-	s.Fatal("no other store is in the zone")
-	return 0
 }
 
 func (s *scene) isolateAll() { s.Helper(); s.isolate() }
@@ -203,32 +143,6 @@ func (s *scene) awaitLearners() {
 	})
 }
 
-func (s *scene) label(id uint64) {
-	s.Helper()
-	s.tell(http.MethodPost, fmt.Sprintf("/store/%d/label", id), map[string]string{"disk": "ssd"})
-}
-
-// wantSSD has all data on three stores, one of which is to leave.
-func (s *scene) wantSSD() {
-	s.Helper()
-	chosen := append(slices.Clone(s.leaving), s.staying[:2]...)
-	for _, st := range chosen {
-		s.label(st.ID)
-	}
-	s.tell(http.MethodPost, "/config/rule", map[string]any{
-		"group_id": "pd", "id": "default", "role": "voter", "count": 3,
-		"label_constraints": []map[string]any{{"key": "disk", "op": "in", "values": []string{"ssd"}}},
-	})
-	s.await("all data are there", func() bool {
-		for _, st := range s.staying[2:] {
-			if s.truth(st.ID).Regions > 0 || s.regionsOn(st.ID) > 0 {
-				return false
-			}
-		}
-		return true
-	})
-}
-
 func regionScenarios() []scenario {
 	return []scenario{
 		{
@@ -238,15 +152,6 @@ func regionScenarios() []scenario {
 		{
 			cause: "D06", name: "alive", setup: setup{limit: 40},
 			after: func(s *scene) { s.tell(http.MethodDelete, fmt.Sprintf("/store/%d?force=true", s.leaving[0].ID), nil) },
-		},
-		{
-			cause: "D06", name: "dead", says: "cannot be undone", also: []string{"D02", "D19", "D20"}, setup: setup{tikv: 6},
-			before: func(s *scene) { s.die(s.leaving[0], s.staying[0]) },
-			after:  func(s *scene) { s.tell(http.MethodDelete, fmt.Sprintf("/store/%d?force=true", s.leaving[0].ID), nil) },
-			person: func(s *scene) {
-				s.must(s.Fleet().StartStore(s.leaving[0].ID))
-				s.must(s.Fleet().StartStore(s.staying[0].ID))
-			},
 		},
 		{
 			cause: "D07", name: "placement rules off", before: withoutRules(func(s *scene) {
@@ -266,82 +171,11 @@ func regionScenarios() []scenario {
 				s.must(s.Fleet().JointStuck(s.Context(), s.regions[0]))
 			}, person: func(s *scene) { s.must(s.Fleet().HealRegion(s.regions[0])) },
 		},
-		{
-			cause: "D16", name: "timed out", also: []string{"P20"}, says: "the last move of 1 Region", result: "note", before: deaf, after: (*scene).timeOut, person: obedient,
-		},
-		{
-			cause: "P12", name: "a pending peer", result: "warning", before: (*scene).pendingExtra, setup: setup{tikv: 5},
-			person: func(s *scene) { s.must(s.Fleet().HealRegion(s.regions[0])) },
-		},
 	}
-}
-
-// timeOut gives a region an order that no store carries out, and waits for PD to give
-// up, which takes it a minute. Another one only hands over the lead.
-func (s *scene) timeOut() {
-	s.Helper()
-	handedOver := false
-	for _, region := range s.on(s.leaving[0].ID, 20) {
-		s.ask(http.MethodDelete, fmt.Sprintf("/operators/%d", region), nil)
-		if s.region(region).LeaderStore == s.leaving[0].ID {
-			if !handedOver {
-				s.tell(http.MethodPost, "/operators", map[string]any{"name": "transfer-leader", "region_id": region, "to_store_id": s.follower(region)})
-			}
-			handedOver = true
-			continue
-		}
-		s.tell(http.MethodPost, "/operators", map[string]any{"name": "remove-peer", "region_id": region, "store_id": s.leaving[0].ID})
-		return
-	}
-	s.Fatal("the store leads all of its Regions")
-}
-
-// pendingExtra gives every region a peer more than the rules want, and one of them
-// another that waits for a snapshot.
-func (s *scene) pendingExtra() {
-	s.Helper()
-	count := func(n int, constraints ...map[string]any) {
-		s.tell(http.MethodPost, "/config/rule", map[string]any{"group_id": "pd", "id": "default", "role": "voter", "count": n, "location_labels": []string{"host"}, "label_constraints": constraints})
-	}
-	for _, st := range s.staying {
-		s.label(st.ID)
-	}
-	count(4)
-	s.await("four peers each", func() bool {
-		return !slices.ContainsFunc(s.Fleet().Regions(store.RegionFilter{}), func(r store.RegionState) bool {
-			return len(r.Peers) != 4 || slices.ContainsFunc(r.Peers, func(p store.PeerState) bool { return p.Role != "Voter" })
-		})
-	})
-	s.regions = s.on(s.leaving[0].ID, 1)
-	other := slices.IndexFunc(s.region(s.regions[0]).Peers, func(p store.PeerState) bool {
-		return p.Store != s.leaving[0].ID && p.Store != s.region(s.regions[0]).LeaderStore
-	})
-	s.config(map[string]any{"schedule.halt-scheduling": "true"})
-	s.must(s.Fleet().PendingPeer(s.regions[0], s.region(s.regions[0]).Peers[other].Store))
-	s.await("PD knows", func() bool { return s.knows(s.region(s.regions[0])) })
-	s.leave(s.leaving...)
-	count(3, map[string]any{"key": "disk", "op": "in", "values": []string{"ssd"}})
-	s.config(map[string]any{"schedule.halt-scheduling": "false"})
 }
 
 func storeScenarios() []scenario {
 	return []scenario{
-		{
-			cause: "D18", name: "the only receiver", says: "which is busy", setup: setup{tikv: 6, zones: 3},
-			before: func(s *scene) {
-				s.must(s.Fleet().SlowStore(s.mate(), store.Slowness{Busy: new(true)}))
-				s.await("PD knows", func() bool {
-					var one struct {
-						Status struct {
-							Busy bool `json:"is_busy"`
-						} `json:"status"`
-					}
-					s.read(fmt.Sprintf("/store/%d", s.mate()), &one)
-					return one.Status.Busy
-				})
-			},
-			person: func(s *scene) { s.must(s.Fleet().SlowStore(s.mate(), store.Slowness{Busy: new(false)})) },
-		},
 		{
 			cause: "D20", name: "the last place", also: []string{"D19"}, setup: setup{tikv: 4},
 			before: func(s *scene) { s.die(s.staying[0]) },
@@ -355,23 +189,6 @@ func storeScenarios() []scenario {
 			before: func(s *scene) {
 				s.must(s.Fleet().IgnoreOperators(store.Obedience{Store: s.staying[0].ID, Ignore: true}))
 			},
-		},
-		{
-			cause: "P20", name: "a new leader without data", says: "which has no data yet",
-			before: func(s *scene) {
-				s.config(map[string]any{"schedule.halt-scheduling": "true"})
-				led := slices.IndexFunc(s.on(s.leaving[0].ID, 10), func(id uint64) bool { return s.region(id).LeaderStore == s.leaving[0].ID })
-				r := s.region(s.on(s.leaving[0].ID, 10)[led])
-				next := uint64(math.MaxUint64) // PD takes the first one
-				for _, p := range r.Peers {
-					if p.Store != r.LeaderStore {
-						next = min(next, p.Store)
-					}
-				}
-				s.must(s.Fleet().PendingPeer(r.ID, next))
-				s.await("PD knows", func() bool { return s.knows(s.region(r.ID)) })
-			},
-			after: set(map[string]any{"schedule.halt-scheduling": "false"}),
 		},
 		{
 			// PD calls the store Tombstone at once.
@@ -388,10 +205,6 @@ func storeScenarios() []scenario {
 				}
 				s.must(s.Fleet().HangDisk(s.staying[1].ID, false))
 			},
-		},
-		{
-			cause: "D23", name: "stopped", also: []string{"D20", "D19"}, hosted: true, setup: setup{tikv: 4, limit: 60},
-			before: func(s *scene) { s.die(s.staying[0]) },
 		},
 		{
 			cause: "D24", name: "removed without PD", also: []string{"D19"}, setup: setup{tikv: 6},

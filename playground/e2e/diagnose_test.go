@@ -128,8 +128,6 @@ type scenario struct {
 	// also are problems that are true at the same time.
 	also []string
 	setup
-	// hosted asks for machines with SSH.
-	hosted bool
 	// foreseen causes follow from who leaves alone, so that asking before says it.
 	foreseen bool
 	// leavers are the stores that leave; nil is one TiKV store.
@@ -138,14 +136,10 @@ type scenario struct {
 	before, after func(s *scene)
 	// refused is set where PD does not let them begin.
 	refused bool
-	args    []string // for ebb diagnose
 	// way is which of several alternatives of the next command is taken.
 	way int
 	// person does what the next command asks for and no command does.
 	person func(s *scene)
-	// end says that what was to come has come; nil is that all that leave are
-	// Tombstone.
-	end func(s *scene)
 }
 
 // scene is a scenario that runs.
@@ -164,13 +158,8 @@ func (sc *scenario) run(t *testing.T) {
 	if sc.regions == 0 {
 		sc.regions = 40
 	}
-	s := &scene{scenario: sc}
-	if sc.hosted {
-		s.bench = newHostedBench(t, sc.setup)
-		sc.args = append(sc.args, "-i", s.Hosts().KeyFile(), "--known-hosts", s.Hosts().KnownHosts())
-	} else {
-		s.bench = newBench(t, sc.setup)
-	}
+	s := &scene{scenario: sc, bench: newBench(t, sc.setup)}
+
 	// What PD does with these depends on whether it counts TiFlash stores.
 	if (sc.foreseen || sc.refused) && sc.tiflash > 0 && s.profile() >= pdtest.V26_3 {
 		t.Skip("this PD counts TiKV stores only")
@@ -193,10 +182,6 @@ func (sc *scenario) run(t *testing.T) {
 	t.Logf("%s", s.last.brief())
 	s.follow(s.last.of(s.cause).Next)
 	s.act(sc.person)
-	if sc.end != nil {
-		sc.end(s)
-		return
-	}
 	s.awaitGone()
 	if len(sc.also) > 0 {
 		return
@@ -216,14 +201,15 @@ func (s *scene) act(do func(*scene)) {
 	}
 }
 
-// look runs ebb diagnose as the scenario wants it.
+// look runs ebb diagnose. Stores that PD did not let leave have to be named.
 func (s *scene) look() diagnosis {
 	s.Helper()
-	args := s.args
+
 	if s.refused {
-		args = append([]string{"-N", addresses(s.leaving)}, args...)
+		return s.diagnose("-N", addresses(s.leaving))
 	}
-	return s.diagnose(args...)
+
+	return s.diagnose()
 }
 
 // wantNamed looks until the cause is named. Until then, and with it, no other

@@ -125,15 +125,6 @@ func (r *result) refusals() map[string]finding {
 	return refused
 }
 
-// stepResults maps the kinds of the steps made to what came of them.
-func (r *result) stepResults() map[string]string {
-	results := make(map[string]string)
-	for _, e := range r.of("step") {
-		results[e.Step.Step.Kind] = e.Step.Result
-	}
-	return results
-}
-
 // running is a run of ebb that has not ended.
 type running struct {
 	t      *testing.T

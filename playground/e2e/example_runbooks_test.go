@@ -137,25 +137,21 @@ func (b *bench) awaitOrphans(count int) {
 	})
 }
 
-// playgroundProgram builds ebb-playground, puts ebb beside it, and returns their
-// directory and a PATH that begins there.
+// playgroundProgram returns a new directory with ebb and ebb-playground, and a PATH that
+// begins there.
 func playgroundProgram(t *testing.T) (dir, path string) {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "ebb-e2e-") //nolint:usetesting // the users of the hosts could not pass through t.TempDir
+
+	dir = tempDir(t)
+	err := errors.Join(
+		buildPlayground(),
+		os.Symlink(filepath.Join(binaries, "ebb-playground"), filepath.Join(dir, "ebb-playground")),
+		os.Symlink(program, filepath.Join(dir, "ebb")),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	build := exec.Command("go", "build", "-o", filepath.Join(dir, "ebb-playground"), "..")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build ebb-playground: %v\n%s", err, out)
-	}
-	if err := os.Symlink(program, filepath.Join(dir, "ebb")); err != nil {
-		t.Fatal(err)
-	}
+
 	return dir, dir + ":" + os.Getenv("PATH")
 }
 

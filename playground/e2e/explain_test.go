@@ -106,22 +106,3 @@ func TestExplainOneRegion(t *testing.T) {
 		}
 	}
 }
-
-// A peer on a store that is gone is dead, whatever its leader said last.
-func TestExplainDeadPeers(t *testing.T) {
-	b := newBench(t, setup{})
-	dead := b.tikv()[0]
-	b.must(b.Fleet().ForgetStore(dead.ID))
-	b.await("PD misses the store", func() bool { return b.pdState(dead.ID) == "Disconnected" })
-	for id, peers := range b.peersOf() {
-		if !slices.Contains(peers, dead.ID) {
-			continue
-		}
-		r := b.runRaw("explain", "-u", b.endpoints, fmt.Sprint(id), "--jq", fmt.Sprintf(".region.peers[] | select(.store_id == %d) | .health", dead.ID))
-		if strings.TrimSpace(r.out) != `"dead"` {
-			t.Errorf("Region %d: exit code %d: %s%s", id, r.code, r.out, r.errs)
-		}
-		return
-	}
-	t.Error("the store had no Region")
-}

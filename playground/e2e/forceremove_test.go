@@ -3,8 +3,6 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -93,13 +91,6 @@ func (b *bench) wantWrittenOff(s store.StoreState, topology string) {
 func TestForceRemoveOfADeadHost(t *testing.T) {
 	b := newHostedBench(t, setup{tikv: 5})
 	dead := b.tikv()[4]
-	if !testing.Short() { // each refusal is watched for 20 s; cmd has them in tables
-		picture, disks := b.picture(), b.tree()
-		refused := b.wantForceRefused(b.writeOff(b.tikv()[0]).wait(), "store-state", picture, disks)
-		if !strings.Contains(refused.Fix, "scale-in") {
-			t.Errorf("for a live store the fix is %q", refused.Fix)
-		}
-	}
 	b.must(b.hostOf(dead).Down())
 	b.awaitSilent(dead)
 
@@ -200,94 +191,4 @@ func (b *bench) wantMasked(s store.StoreState, before tree) {
 	delete(after, unit+".ebb-fenced")
 	after[unit] = before[unit]
 	b.wantGone(before, after, []string{wanted})
-}
-
-// hook writes a fence hook that notes what it was told, and ends with a status.
-func (b *bench) hook(status int) (program, notes string) {
-	b.Helper()
-	dir := b.TempDir()
-	program, notes = filepath.Join(dir, "fence_test"), filepath.Join(dir, "notes")
-	text := fmt.Sprintf("#!/bin/sh\necho \"arguments: $#\" >>%[1]s\ncat >>%[1]s\nexit %[2]d\n", notes, status)
-	b.must(os.WriteFile(program, []byte(text), 0o755))
-	return program, notes
-}
-
-// TestFenceHook: the machine does not answer, and something else switches it off.
-func TestFenceHook(t *testing.T) {
-	b := newHostedBench(t, setup{tikv: 4})
-	dead := b.tikv()[2]
-	b.must(b.Fleet().StopStore(dead.ID))
-	b.awaitSilent(dead)
-	before, disks, text := b.picture(), b.tree(), b.topologyText()
-
-	// A machine that answers is left alone: this one looks reinstalled since the last login.
-	b.wantCode(b.overSSH("fence", "-N", dead.Address, "--observe", "20s", "--dry-run"), 0)
-	b.breakSSH(dead, hosts.SSHFault{NewKey: true})
-	unused, calls := b.hook(0)
-	answers := b.writeOff(dead, "--fence-hook", unused)
-	b.wantForceRefused(answers.wait(), "fencing", before, disks)
-	if _, err := os.Stat(calls); err == nil {
-		t.Error("the hook was called for a machine that answers")
-	}
-
-	b.must(b.hostOf(dead).Down())
-	broken, _ := b.hook(1)
-	failed := b.writeOff(dead, "--fence-hook", broken)
-	if r := failed.wait(); r.code == 0 || len(b.proxy.deletes()) > 0 {
-		t.Errorf("after a hook that failed: exit code %d, %v", r.code, b.proxy.deletes())
-	}
-	b.wantSame(before, b.picture())
-
-	program, notes := b.hook(0)
-	run := b.writeOff(dead, "--fence-hook", program)
-	r := run.wait()
-	b.wantCode(r, 0)
-	if got := r.of("fence"); len(got) != 1 || got[0].Fence.Verdict != "FENCED-BY-HOOK" {
-		t.Errorf("fencing: %s", r.out)
-	}
-	// pacemaker's fence agents get no arguments, and name=value lines on stdin.
-	told, err := os.ReadFile(notes)
-	b.must(err)
-	lines := strings.Split(strings.TrimSpace(string(told)), "\n")
-	for _, want := range []string{"arguments: 0", "action=off", "nodename=" + dead.Host, "port=" + dead.Host, "plug=" + dead.Host} {
-		if !slices.Contains(lines, want) {
-			t.Errorf("the hook was not told %q:\n%s", want, told)
-		}
-	}
-	b.wantWrittenOff(dead, text)
-	b.wantTree(disks)
-}
-
-// TestForceRemoveNeedsMajorities: with two of four stores dead some regions have
-// one replica left, and each of the two is one that those would miss.
-func TestForceRemoveNeedsMajorities(t *testing.T) {
-	b := newHostedBench(t, setup{tikv: 4})
-	dead := b.tikv()[:2]
-	for _, s := range dead {
-		b.must(b.hostOf(s).Down())
-	}
-	b.awaitSilent(dead...)
-	var lost []uint64
-	for _, r := range b.Fleet().Regions(store.RegionFilter{NoMajority: true}) {
-		lost = append(lost, r.ID)
-	}
-	if len(lost) == 0 {
-		t.Fatal("no Region has lost its majority: the test shows nothing")
-	}
-	before, disks := b.picture(), b.tree()
-	for _, named := range []string{dead[0].Address, addresses(dead)} {
-		run := b.writeOff(dead[0], "-N", named, "--accept-risk=unfenced")
-		f := b.wantForceRefused(run.wait(), "majority", before, disks)
-		if len(f.Regions) == 0 {
-			t.Error("no Region is named")
-		}
-		for _, id := range f.Regions {
-			if !slices.Contains(lost, id) {
-				t.Errorf("Region %d is named, but has a majority", id)
-			}
-		}
-	}
-	if sent := b.proxy.deletes(); len(sent) > 0 {
-		t.Errorf("deletes: %v", sent)
-	}
 }

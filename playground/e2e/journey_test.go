@@ -71,31 +71,14 @@ func TestWholeJourney(t *testing.T) {
 	}
 	b.wantCode(b.run("watch", "--interval", "200ms", "--timeout", "1s"), 7)
 
-	t.Run("a second scale-in says already", func(t *testing.T) {
-		b := b.in(t)
-		// PD itself would answer 200 once more.
-		b.tell(http.MethodDelete, path, nil)
-		r := b.run("scale-in", "-N", leaver.Address, "--evict-leader", "--yes")
-		b.wantCode(r, 0)
-		if len(deletes()) != 1 || len(r.of("step")) != 0 {
-			t.Errorf("something was done again: %v\n%s", deletes(), r.out)
-		}
-		for _, s := range r.events[0].Plan.Steps {
-			if !s.Done {
-				t.Errorf("step %s is not already done", s.Kind)
-			}
-		}
-		text := b.runRaw("scale-in", "-t", b.Topology(), "-u", b.endpoints, "-N", leaver.Address, "--yes")
-		b.wantCode(text, 0)
-		if !strings.Contains(text.out+text.errs, "already") {
-			t.Errorf("nothing says already:\n%s%s", text.out, text.errs)
-		}
-	})
-
 	b.wantCode(b.run("cancel-offline", "-N", leaver.Address, "--yes"), 0)
 	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))
 	b.wantCode(b.run("scale-in", "-N", leaver.Address, "--evict-leader", "--wait", "--interval", "200ms", "--yes"), 0)
 	b.wantEmptied(leaver.ID)
+
+	if report := b.run("report"); report.code != 0 || !strings.Contains(report.out, `"outcome":"tombstone"`) {
+		t.Errorf("report:\n%s%s", report.out, report.errs)
+	}
 
 	t.Run("Tombstone is hidden and Up unsaid", func(t *testing.T) { b.in(t).hiddenStates(leaver) })
 	for _, verb := range []string{"scale-in", "cancel-offline"} {

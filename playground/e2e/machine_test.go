@@ -321,3 +321,17 @@ func (b *bench) stillListed(stores []store.StoreState) []string {
 	}
 	return list
 }
+
+// wantPruned fails unless exactly these stores are gone from disks and topology.
+func (b *bench) wantPruned(disks tree, text string, pruned []store.StoreState) {
+	b.Helper()
+	var gone []string
+	for _, s := range pruned {
+		gone = append(gone, places(s, true)...)
+		b.wantDead(s)
+	}
+	b.wantGone(disks, b.tree(), gone)
+	if got, want := b.topologyText(), without(text, pruned...); got != want {
+		b.Errorf("topology:\n%s", differences(want, got))
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -22,7 +23,7 @@ var program = os.Getenv("EBB")
 
 // sideBySide is how many tests run at once unless -parallel says otherwise. A
 // playground at rest takes a few percent of a core.
-const sideBySide = "6"
+const sideBySide = "8"
 
 // short is what -short runs unless -run says otherwise: a journey for each verb.
 var short = []string{
@@ -40,9 +41,6 @@ var short = []string{
 }
 
 func TestMain(m *testing.M) {
-	if socket := os.Getenv(pdSocket); socket != "" {
-		panic(servePD(socket, os.Args[1:]))
-	}
 	flag.Parse()
 	defaults := map[string]string{"test.parallel": sideBySide}
 	if testing.Short() {
@@ -57,21 +55,40 @@ func TestMain(m *testing.M) {
 	os.Exit(run(m))
 }
 
+// binaries is the directory of the programs that the tests build.
+var binaries string
+
+// build compiles a program of this repository into binaries.
+func build(name, module, pkg string) error {
+	cmd := exec.Command("go", "build", "-o", filepath.Join(binaries, name), pkg)
+	cmd.Dir = module
+
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build %s: %w\n%s", name, err, out)
+	}
+
+	return nil
+}
+
+// buildPlayground builds ebb-playground once, for the tests that start it as a user does.
+var buildPlayground = sync.OnceValue(func() error { return build("ebb-playground", "..", ".") })
+
 func run(m *testing.M) int {
+	var err error
+
+	if binaries, err = os.MkdirTemp("", "ebb-e2e-"); err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(binaries)
+
 	if program == "" {
-		dir, err := os.MkdirTemp("", "ebb-e2e-")
-		if err != nil {
+		program = filepath.Join(binaries, "ebb")
+
+		if err := build("ebb", "../..", "./cmd/ebb"); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
-		defer os.RemoveAll(dir)
-		program = filepath.Join(dir, "ebb")
-		build := exec.Command("go", "build", "-o", program, "./cmd/ebb")
-		build.Dir = filepath.Join("..", "..")
-		if out, err := build.CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "build ebb: %v\n%s", err, out)
-			return 1
-		}
 	}
+
 	return m.Run()
 }

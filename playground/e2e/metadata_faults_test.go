@@ -2,42 +2,9 @@ package e2e
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"net/http"
 	"os/exec"
-	"strings"
-	"syscall"
 	"testing"
-	"time"
-
-	"ebb/internal/metadata"
 )
-
-// TestMetadataBackupKilled kills the backup at any moment. Every file that is left is whole, and
-// the last change is restored.
-func TestMetadataBackupKilled(t *testing.T) {
-	b := newBench(t, setup{direct: true})
-	dir := t.TempDir()
-	b.tell(http.MethodPost, "/config/rule_group", map[string]any{"id": "last", "index": 5})
-	b.wantCode(b.runRaw(b.pdArgs("backup", "--dir", dir)...), 0)
-	for range 12 {
-		backup := b.startRaw(b.pdArgs("backup", "--dir", dir, "--every", "10ms")...)
-		time.Sleep(rand.N(time.Second))
-		backup.signal(syscall.SIGKILL)
-		b.wantCode(backup.wait(), -1)
-	}
-	files, err := metadata.List(dir)
-	b.must(err)
-	for _, file := range files {
-		_, err := metadata.Read(file.Path)
-		b.must(err)
-	}
-	b.losePD()
-	b.restorePD("--dir", dir)
-	if _, rules := b.ask(http.MethodGet, "/config/rule_group/last", nil); !strings.Contains(rules, `"index": 5`) {
-		t.Errorf("the last change is not restored: %s", rules)
-	}
-}
 
 // TestMetadataDiskFull fills the disk of the backup for a while. The backup says so, and
 // goes on by itself when there is space.

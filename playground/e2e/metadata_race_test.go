@@ -20,7 +20,7 @@ import (
 // newPD is a PD without a cluster, and two backups of one to restore there. Half of their
 // keys are the same, and each value says which backup it is from.
 type newPD struct {
-	*pdProcesses
+	*barePD
 	etcd    *pdclient.Etcd
 	fresh   pdclient.KV
 	backups [2]string
@@ -34,7 +34,7 @@ const (
 
 func startNewPD(t *testing.T) *newPD {
 	t.Parallel()
-	p := &newPD{pdProcesses: startPDProcesses(t, 1, nil)}
+	p := &newPD{barePD: startBarePD(t, 1, nil)}
 	client, err := pdclient.New(pdclient.Config{Endpoints: p.Endpoints()})
 	if err != nil {
 		t.Fatal(err)

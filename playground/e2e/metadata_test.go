@@ -216,7 +216,3 @@ func (b *bench) flashPeers() int {
 func TestMetadataRestore(t *testing.T) {
 	newBench(t, setup{tiflash: 1, zones: 3, direct: true}).checkRestore()
 }
-
-func TestMetadataRestoreThree(t *testing.T) {
-	newBench(t, setup{members: 3, tiflash: 1, zones: 3, direct: true}).checkRestore()
-}

@@ -21,6 +21,8 @@ import (
 // EBB_TRIALS are the seeds, such as 1-200. Each takes one to three minutes, most of them
 // waiting. Each logs a line: the seed, the forecast, and what PD did.
 func TestTrial(t *testing.T) {
+	t.Parallel()
+
 	first, last := 1, 2
 	if text := os.Getenv("EBB_TRIALS"); text != "" {
 		if _, err := fmt.Sscanf(text, "%d-%d", &first, &last); err != nil {

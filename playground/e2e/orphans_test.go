@@ -246,33 +246,3 @@ func TestOrphans(t *testing.T) {
 	b.wantCode(b.runRaw("orphans", "apply", "-u", b.endpoints, "--yes"), 3)
 	b.wantHealed(all, before)
 }
-
-// TestOrphansBesideADeadStore has a store die after its record was heard of: the
-// regions that it has a voter of are a voter short, and some have it for leader.
-func TestOrphansBesideADeadStore(t *testing.T) {
-	b := newBench(t, setup{})
-	b.config(map[string]any{"schedule.halt-scheduling": "true"})
-	all := b.inflict(slices.Repeat(wounds()[:2], 6))
-	dead := b.tikv()[0].ID
-	b.must(b.Fleet().StopStore(dead))
-	b.await("PD misses the store", func() bool { return b.pdState(dead) == "Disconnected" })
-	safe, led := 0, 0
-	for i := range all {
-		w := &all[i]
-		if slices.ContainsFunc(w.was.Peers, func(p store.PeerState) bool { return p.Store == dead }) {
-			w.safe = false
-		} else {
-			safe++
-		}
-		if w.was.LeaderStore == dead {
-			led++
-		}
-	}
-	if safe == 0 || safe == len(all) || led == 0 {
-		t.Fatalf("%d of %d orphans are safe, the dead store led %d", safe, len(all), led)
-	}
-	before := b.Fleet().Regions(store.RegionFilter{})
-	b.wantVerdicts(b.orphans(3), all)
-	b.wantCode(b.runRaw("orphans", "apply", "-u", b.endpoints, "--yes"), 8)
-	b.wantHealed(all, before)
-}

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -241,4 +242,36 @@ func (b *bench) awaitStoreLimits(rates map[string]float64) {
 		}
 		return complete
 	})
+}
+
+// regionInPD is a region as PD lists it.
+type regionInPD struct {
+	ID    uint64 `json:"id"`
+	Start string `json:"start_key"`
+	End   string `json:"end_key"`
+	Size  int    `json:"approximate_size"`
+	Peers []struct {
+		Store uint64 `json:"store_id"`
+		Role  string `json:"role_name"`
+	} `json:"peers"`
+	Leader struct {
+		Store uint64 `json:"store_id"`
+	} `json:"leader"`
+}
+
+func (r *regionInPD) stores() []uint64 {
+	var ids []uint64
+	for _, p := range r.Peers {
+		ids = append(ids, p.Store)
+	}
+	return ids
+}
+
+// pdRegions are all regions in the order of their keys, as PD lists them at once.
+func (b *bench) pdRegions() []regionInPD {
+	b.Helper()
+	var list struct{ Regions []regionInPD }
+	b.read("/regions", &list)
+	slices.SortFunc(list.Regions, func(x, y regionInPD) int { return cmp.Compare(x.Start, y.Start) })
+	return list.Regions
 }

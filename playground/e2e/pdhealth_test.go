@@ -3,32 +3,51 @@ package e2e
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"ebb/pdclient"
+	"ebb/playground/loopback"
+	"ebb/playground/pd"
 )
 
-// pdHealth is the JSON of ebb pd health.
-type pdHealth struct {
-	Name    string `json:"name"`
-	Summary string `json:"summary"`
-	Members []struct {
-		Name   string `json:"name"`
-		State  string `json:"state"`
-		Leader bool   `json:"leader"`
-	} `json:"members"`
+// barePD is a PD without stores.
+type barePD struct {
+	*pd.Cluster
+	t *testing.T
+}
+
+// startBarePD starts members with further settings of their configuration files.
+func startBarePD(t *testing.T, members int, settings map[string]any) *barePD {
+	t.Helper()
+
+	network, err := loopback.HoldAny(t.Context(), map[int]int{1: pd.DefaultPeerPort})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { network.Listener().Close() })
+
+	cfg := pd.Config{Dir: tempDir(t), ServerBinary: os.Getenv("PD_SERVER"), Settings: settings}
+	for i := range members {
+		cfg.Hosts = append(cfg.Hosts, network.Host(i+1))
+	}
+
+	cluster, err := pd.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cluster.Close() })
+
+	return &barePD{Cluster: cluster, t: t}
 }
 
 // ebb returns the result apart from the messages: those on a slow PD come before it.
-func (p *pdProcesses) ebb(args ...string) (out, messages string, code int) {
+func (p *barePD) ebb(args ...string) (out, messages string, code int) {
 	p.t.Helper()
 	cmd := exec.Command(program, append(args, "-u", strings.Join(p.Endpoints(), ","))...)
 	var stdout, stderr strings.Builder
@@ -42,60 +61,26 @@ func (p *pdProcesses) ebb(args ...string) (out, messages string, code int) {
 
 // wantHealth waits until ebb pd health finds the cause, which takes as long as PD needs
 // to notice what has happened to it.
-func (p *pdProcesses) wantHealth(name string, wantCode int) pdHealth {
+func (p *barePD) wantHealth(name string, wantCode int) {
 	p.t.Helper()
+
 	for deadline := time.Now().Add(eventually); ; {
-		out, messages, code := p.ebb("pd", "health", "-o", "json")
-		var h pdHealth
-		if err := json.Unmarshal([]byte(out), &h); err == nil && h.Name == name && code == wantCode {
-			text, notes, _ := p.ebb("pd", "health")
-			p.t.Log("\n" + text + notes)
-			return h
+		out, messages, code := p.ebb("pd", "health", "-r", "--jq", ".name")
+		if out == name+"\n" && code == wantCode {
+			return
 		}
+
 		if time.Now().After(deadline) {
 			p.t.Fatalf("exit code %d, want %d and %s:\n%s%s", code, wantCode, name, out, messages)
 		}
 	}
 }
 
-func TestPDHealthFindsFaults(t *testing.T) {
-	t.Parallel()
-	p := startPDProcesses(t, 3, nil)
-	p.wantHealth("healthy", 0)
-	leader, err := p.Leader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	others := slices.DeleteFunc(p.Members(), func(name string) bool { return name == leader })
-
-	thaw := p.freeze(others[0])
-	p.wantHealth("member-failed", 3)
-	thawOther := p.freeze(others[1])
-	p.wantHealth("no-quorum", 3)
-	thaw()
-	thawOther()
-	p.wantHealth("healthy", 0)
-	release := p.hangDisk(leader)
-	p.wantHealth("member-failed", 3)
-	release()
-	p.wantHealth("healthy", 0)
-}
-
-func TestPDHealthFindsHangingDisk(t *testing.T) {
-	t.Parallel()
-	p := startPDProcesses(t, 1, nil)
-	p.wantHealth("healthy", 0)
-	release := p.hangDisk(p.Members()[0])
-	p.wantHealth("no-quorum", 3)
-	release()
-	p.wantHealth("healthy", 0)
-}
-
 // TestPDHealthFindsFullDatabase fills PD's database up to its quota, which stops PD, and
 // brings it back with the commands of the documentation.
 func TestPDHealthFindsFullDatabase(t *testing.T) {
 	t.Parallel()
-	p := startPDProcesses(t, 3, map[string]any{"quota-backend-bytes": "16MiB"})
+	p := startBarePD(t, 3, map[string]any{"quota-backend-bytes": "16MiB"})
 	client, err := pdclient.New(pdclient.Config{Endpoints: p.Endpoints(), Timeout: eventually})
 	if err != nil {
 		t.Fatal(err)

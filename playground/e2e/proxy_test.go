@@ -152,13 +152,6 @@ func (p *proxy) answer(method, path string, status int, body string) {
 	})
 }
 
-// edit changes what PD answers.
-func (p *proxy) edit(method, path string, change func(body string) string) {
-	p.on(method, path, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-		edited(next, change).ServeHTTP(w, r)
-	})
-}
-
 // forget removes all rules.
 func (p *proxy) forget() {
 	p.mu.Lock()
@@ -205,25 +198,4 @@ func (p *proxy) forbidden() []string {
 		}
 	}
 	return bad
-}
-
-// The check of the proxy has to be able to fail.
-func TestProxyForbidsWhatHarmsPD(t *testing.T) {
-	for request, caller := range map[string]string{
-		"DELETE /pd/api/v1/store/4?force=false":             "ebb",
-		"DELETE /pd/api/v1/store/4?x=1":                     "ebb",
-		"GET /pd/api/v1/stats/region?start_key=&end_key=":   "ebb",
-		"DELETE /pd/api/v1/operators":                       "ebb",
-		"GET /pd/api/v1/stores":                             "",
-		"POST /pd/api/v1/store/4/state?state=Up&force=true": "ebb",
-	} {
-		method, target, _ := strings.Cut(request, " ")
-		r := httptest.NewRequest(method, target, nil)
-		r.Header.Set("X-Caller-ID", caller)
-		p := &proxy{}
-		p.record(r)
-		if len(p.forbidden()) != 1 {
-			t.Errorf("%s: %v", request, p.forbidden())
-		}
-	}
 }

@@ -12,6 +12,8 @@ import (
 // TestQuickStart types the quick start of README.md, and breaks a store as the page on
 // the playground does.
 func TestQuickStart(t *testing.T) {
+	t.Parallel()
+
 	dir, path := playgroundProgram(t)
 	var script strings.Builder
 	script.WriteString("set -euo pipefail\n")

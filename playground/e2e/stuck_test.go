@@ -21,7 +21,10 @@ func (b *bench) limit(perMinute float64) {
 // The store limits were nearly 0 and are raised again, but no Region leaves the store: PD goes on
 // with the old limits. ebb moves some Regions by hand, and PD moves the others.
 func TestRaisedLimitsAreFelt(t *testing.T) {
-	b := newBench(t, setup{})
+	// Before all other tests, because this one can need a PD that is five minutes old.
+	b := startBench(t, setup{})
+	t.Parallel()
+
 	leaver := b.tikv()[0]
 	b.limit(0.0001)
 	b.leave(leaver)
