@@ -155,7 +155,7 @@ func (l *loop) logIn(ctx context.Context, targets []decommission.PruneTarget) (s
 	change.SideBySide(decommission.HostsAtOnce, len(targets), func(i int) {
 		h, err := dialer.Host(ctx, targets[i].Host, !targets[i].UserUnits)
 		if err == nil {
-			_, err = h.Run(ctx, decommission.Command{Argv: []string{"true"}, Timeout: l.ssh.timeout})
+			_, err = h.Run(ctx, decommission.Command{Argv: []string{"true"}, Timeout: l.ssh.timeout, ReadOnly: true})
 		}
 		failed[i] = err
 	})

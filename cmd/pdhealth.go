@@ -157,7 +157,7 @@ func membersOf(ctx context.Context, pd *pdclient.Client) (members []cluster.Memb
 	members, err = pd.EtcdMembers(ctx)
 	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
 	switch {
-	case !ok:
+	case !ok, silent.WrongScheme(): // to restart such a PD would not help
 		return members, nil, err
 	case errors.As(err, new(*pdclient.GatewayOffError)): // or it is not PD
 		known, err := pd.Members(ctx)

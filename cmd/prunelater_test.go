@@ -237,10 +237,11 @@ type recordingHost struct {
 	mu       sync.Mutex
 	runs     bool
 	stopped  bool
-	byHand   bool // tiup has not deployed it
-	another  bool // nothing of the store is there: it is another machine, or it was emptied
-	id       int  // of the machine
-	breaks   bool // the connection does, at the last directory
+	byHand   bool  // tiup has not deployed it
+	another  bool  // nothing of the store is there: it is another machine, or it was emptied
+	id       int   // of the machine
+	breaks   bool  // the connection does, at the last directory
+	fails    error // every command does
 	commands []string
 }
 
@@ -253,6 +254,8 @@ func (h *recordingHost) Run(_ context.Context, c decommission.Command) (string, 
 	line := sshexec.Cmd{Argv: c.Argv}.String()
 	var out string
 	switch {
+	case h.fails != nil:
+		return "", h.fails
 	case h.breaks && strings.Contains(line, "rm -rf") && strings.Contains(line, " tikv-20160.log"):
 		return "", fmt.Errorf("%w: connection lost", sshexec.ErrOutcomeUnknown)
 	case strings.Contains(line, "ebb-looks"):

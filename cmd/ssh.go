@@ -101,7 +101,7 @@ func (h *sshHost) Run(ctx context.Context, c decommission.Command) (string, erro
 	if !c.Aside {
 		defer h.dialer.begin(h.target.Host, c.Doing)()
 	}
-	return h.dialer.pool.Run(ctx, h.target, sshexec.Cmd{Argv: c.Argv, Timeout: c.Timeout, Sudo: h.sudo})
+	return h.dialer.pool.Run(ctx, h.target, sshexec.Cmd{Argv: c.Argv, Timeout: c.Timeout, Sudo: h.sudo, ReadOnly: c.ReadOnly})
 }
 
 // Dial connects to an address as seen from the host.

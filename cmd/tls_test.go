@@ -1,6 +1,8 @@
 package cmd
 
 import (
+	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -48,9 +50,38 @@ func TestTLS(t *testing.T) {
 			}
 		})
 	}
-	// A PD that wants TLS, asked without.
-	_, stderr, code := ebb(t, "display", "--pd-timeout", "3s", "-u", strings.Replace(pd.URLs()[0], "https:", "http:", 1))
-	if code == ExitDone || !strings.Contains(stderr, "HTTP") {
-		t.Errorf("http to a TLS port: exit code %d, stderr:\n%s", code, stderr)
+}
+
+// A PD with TLS resets a connection without it. That is no reason to restart PD.
+func TestTLSIsMissingInTheTopology(t *testing.T) {
+	t.Parallel()
+	pd, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pd.Close()
+	go func() {
+		for {
+			conn, err := pd.AcceptTCP()
+			if err != nil {
+				return
+			}
+			conn.Read(make([]byte, 1))
+			conn.SetLinger(0)
+			conn.Close()
+		}
+	}()
+
+	path := filepath.Join(t.TempDir(), "topology.yaml")
+	text := fmt.Appendf(nil, "pd_servers: [{host: 127.0.0.1, client_port: %d}]", pd.Addr().(*net.TCPAddr).Port)
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, verb := range [][]string{{"check"}, {"pd", "health"}} {
+		_, stderr, code := ebb(t, append(verb, path, "--pd-timeout", "3s")...)
+		if code != ExitUnreachable || !strings.Contains(stderr, "enable_tls: true") || strings.Contains(stderr, "restart") {
+			t.Errorf("%s: exit code %d, stderr:\n%s", verb, code, stderr)
+		}
 	}
 }

@@ -32,6 +32,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"ebb/internal/cluster"
@@ -251,20 +252,26 @@ func (t Try) hint() string {
 		return fmt.Sprintf("%s is usually %s; try PD's client port, %s", u.Port(), what, clientPort)
 	}
 	status, answered := errors.AsType[*StatusError](t.Err)
-	// PD closes the connection; other servers answer with an error.
-	mismatch := errors.Is(t.Err, io.EOF) || errors.Is(t.Err, http.ErrSchemeMismatch) ||
-		answered && strings.Contains(status.Message, "HTTP request to an HTTPS server")
 	switch {
-	case mismatch && u.Scheme == "https":
-		return fmt.Sprintf("if PD does not use TLS, write http://%s, without TLS files", u.Host)
-	case mismatch:
-		return fmt.Sprintf("if PD uses TLS, write https://%s, and name the TLS files", u.Host)
+	case t.wrongScheme() && u.Scheme == "https":
+		return fmt.Sprintf("if PD does not use TLS, write enable_tls: false in the topology, or -u http://%s without TLS files", u.Host)
+	case t.wrongScheme():
+		return fmt.Sprintf("if PD uses TLS, write enable_tls: true in the topology, or -u https://%s with the TLS files", u.Host)
 	case !answered:
 		return ""
 	case status.noRoute():
 		return fmt.Sprintf("%s is not PD; PD's client port is usually %s", u.Host, clientPort)
 	}
 	return status.Hint()
+}
+
+// wrongScheme reports whether the server behaves as if only one side used TLS. PD then closes or
+// resets the connection; other servers answer with an error.
+func (t Try) wrongScheme() bool {
+	if status, answered := errors.AsType[*StatusError](t.Err); answered {
+		return strings.Contains(status.Message, "HTTP request to an HTTPS server")
+	}
+	return errors.Is(t.Err, io.EOF) || errors.Is(t.Err, syscall.ECONNRESET) || errors.Is(t.Err, http.ErrSchemeMismatch)
 }
 
 const (

@@ -383,10 +383,10 @@ func TestHintsOfWrongEndpoints(t *testing.T) {
 		{"http://kv:20160", refused, "TiKV's port"},
 		{"http://mon:9090", notFound, "Prometheus's port"},
 		{"http://web:80", notFound, "web:80 is not PD; PD's client port is usually 2379"},
-		{"https://pd:2379", http.ErrSchemeMismatch, "write http://pd:2379"},
-		{"https://pd:2379", io.EOF, "write http://pd:2379"},
-		{"http://pd:2379", io.EOF, "write https://pd:2379"},
-		{"http://pd:2379", wantsTLS, "write https://pd:2379"},
+		{"https://pd:2379", http.ErrSchemeMismatch, "-u http://pd:2379"},
+		{"https://pd:2379", io.EOF, "-u http://pd:2379"},
+		{"http://pd:2379", io.EOF, "-u https://pd:2379"},
+		{"http://pd:2379", wantsTLS, "-u https://pd:2379"},
 		{"http://pd:2379", refused, "check the pd address"},
 	} {
 		err := &pdclient.UnreachableError{Tries: []pdclient.Try{{Endpoint: tt.endpoint, Err: tt.err}}}

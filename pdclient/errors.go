@@ -129,6 +129,16 @@ func (e *UnreachableError) Unwrap() []error {
 	return out
 }
 
+// WrongScheme reports whether all servers behave as if only one side used TLS.
+func (e *UnreachableError) WrongScheme() bool {
+	for _, t := range e.Tries {
+		if !t.wrongScheme() {
+			return false
+		}
+	}
+	return len(e.Tries) > 0
+}
+
 // Hint says what to check.
 func (e *UnreachableError) Hint() string {
 	if errors.Is(e, ErrNoLeader) {

@@ -20,6 +20,8 @@ type Cmd struct {
 	Timeout time.Duration
 	// Sudo runs the command as root. sudo must not need a password.
 	Sudo bool
+	// ReadOnly marks a command that changes nothing. If its answer is lost, the outcome is known.
+	ReadOnly bool
 }
 
 func (c Cmd) String() string {
@@ -180,6 +182,12 @@ func (c *connection) run(ctx context.Context, session *ssh.Session, cmd Cmd) (st
 
 // unknown is the error for a command about which only this is known.
 func (c *connection) unknown(cmd Cmd, why error) error {
+	if cmd.ReadOnly {
+		return &Error{
+			fmt.Errorf("ask %s: %w", c.target, why), ErrNoAnswer,
+			"the question has changed nothing on the host; run the command again",
+		}
+	}
 	return &Error{
 		fmt.Errorf("run %s on %s: %w; it can still be running", cmd.Argv[0], c.target, why), ErrOutcomeUnknown,
 		"the command can have run; check the host before you repeat it",

@@ -67,6 +67,17 @@ func TestSudo(t *testing.T) {
 	}
 }
 
+// A question that gets no answer has changed nothing.
+func TestQuestionWithoutAnswer(t *testing.T) {
+	s := start(t)
+	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
+
+	_, err := s.pool(t).Run(t.Context(), s.Target, question)
+	if !errors.Is(err, sshexec.ErrNoAnswer) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
+		t.Error(err)
+	}
+}
+
 // A command whose end is not known is called so, and ends on its host all the same.
 func TestCommandsThatDoNotEnd(t *testing.T) {
 	for name, tt := range map[string]struct {

@@ -11,6 +11,8 @@ var (
 	// ErrOutcomeUnknown: the command was sent. It can have done a part of its work, and can still
 	// run.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
+	// ErrNoAnswer: the answer to a command that only reads was lost.
+	ErrNoAnswer = errors.New("no answer")
 	// ErrNotStarted: the command did not begin, so it has changed nothing.
 	ErrNotStarted = errors.New("command not started")
 	// ErrUnreachable comes with ErrNotStarted: no connection could be made. The host can still run.

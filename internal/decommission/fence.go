@@ -287,6 +287,7 @@ func (l *ladder) identify(ctx context.Context) {
 	seen, err := t.Look(ctx, h, ToTell, l.Now(), nil, nil)
 	if err != nil {
 		l.check(rungStore, finding.Unknown, fmt.Sprintf("could not ask %s about %s", t.Host, t.Unit), err.Error())
+		l.advise(hintOr(err, rungNext[rungStore]))
 		return
 	}
 	if not, evidence := l.notIts(seen); not != "" {

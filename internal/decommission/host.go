@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,8 @@ type Command struct {
 	// Doing is what the host does, for those who wait for it: "stop tikv-20160.service". "" is for
 	// a question.
 	Doing string
+	// ReadOnly is set for a command that changes nothing.
+	ReadOnly bool
 	// Aside is set for a command that runs beside others until it is told to end: nothing waits for it.
 	Aside bool
 }
@@ -95,6 +98,29 @@ ctl() { XDG_RUNTIME_DIR=${XDG_RUNTIME_DIR:-/run/user/$(id -u)} systemctl --user 
 		text = system + text
 	}
 	return Command{Argv: append([]string{"sh", "-c", text, "sh"}, args...)}
+}
+
+// noUserBusError is the failure of systemctl --user on a host where the user's systemd does not run.
+type noUserBusError struct {
+	error
+	host string
+}
+
+func (e *noUserBusError) Unwrap() error { return e.error }
+
+func (e *noUserBusError) Hint() string {
+	return "the deploy user has no systemd on " + e.host + "; run there, as that user: loginctl enable-linger"
+}
+
+// noBus matches what the versions of systemctl say then.
+var noBus = regexp.MustCompile(`Failed to (connect to (user scope )?bus|get D-Bus connection)`)
+
+// explainNoBus adds the cure to the error of a script that found no systemd of the user.
+func (p *Place) explainNoBus(err error) error {
+	if p.UserUnits && noBus.MatchString(err.Error()) {
+		return &noUserBusError{err, p.Host}
+	}
+	return err
 }
 
 // stopUnit stops the unit $1. It does not leave the waiting to systemd, which waits for three minutes: a

@@ -101,12 +101,13 @@ func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, units 
 		}
 	}
 	c := p.script(lookScript, args...)
+	c.ReadOnly = true
 	if aim == Delete {
 		c.Timeout = 15 * time.Minute // a store has millions of small files at worst
 	}
 	out, err := h.Run(ctx, c)
 	if err != nil {
-		return nil, fmt.Errorf("look at %s on its host: %w", p.name(), err)
+		return nil, fmt.Errorf("look at %s on its host: %w", p.name(), p.explainNoBus(err))
 	}
 	s := &Seen{Units: make(map[string]*Unit), Dirs: make(map[string]*SeenDir), DiskHangs: true}
 	r := reading{Seen: s, place: p, clock: hostClock{now: now}}

@@ -433,7 +433,7 @@ for f in "$1"/scripts/run_*.sh; do [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"
 [ ! -f "$1/conf/tiflash.toml" ] || sed -n -e 's/^path *= *"\(.*\)".*/data\t\1/p' -e '/^ *dir *= *\[/{s/[][" ]//g;s/^dir=/data\t/p}' "$1/conf/tiflash.toml"
 [ ! -d "$1" ] || ls "$1"/scripts/run_*.sh >/dev/null 2>&1 || echo unknown
 echo end`
-	out, err := h.Run(ctx, Command{Argv: []string{"sh", "-c", find, "sh", in.DeployDir}})
+	out, err := h.Run(ctx, Command{Argv: []string{"sh", "-c", find, "sh", in.DeployDir}, ReadOnly: true})
 	if err != nil {
 		return "", fmt.Errorf("find %s on its host: %w", in.ID, err)
 	}
