@@ -415,6 +415,7 @@ func (t *target) outsideTarget(id cluster.StoreID, in *topology.Instance) decomm
 func (e *Env) noteHost(keys record.Keys) func(context.Context, *decommission.PruneTarget, bool) error {
 	return func(ctx context.Context, target *decommission.PruneTarget, clean bool) error {
 		h := record.Host{Address: target.Address, Node: target.Instance.ID, ID: target.StoreID, Clean: clean, BegunOn: target.BegunOn, Actor: e.Actor, Since: e.Now().UTC()}
+		h.Addresses = target.Instance.Addresses()
 		if !clean {
 			h.Instance = target.Instance
 			return h.Write(ctx, keys)

@@ -124,41 +124,32 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 		where.name = args[0]
 	}
 	where = where.orUsual(env)
-	t := &target{tls: where.tls, flags: where.flags()}
-	var err error
-	switch {
-	case where.name != "" && where.topologyPath != "":
-		return nil, &usageError{errors.New("both a cluster name and --topology were given"), "give one of them"}
-	case where.name != "":
-		t.file, err = file.LoadCluster(where.name)
-	case where.topologyPath != "":
-		t.file, err = file.Load(where.topologyPath)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, &usageError{err, "-t is for files; a tiup cluster is named without it"}
-		}
-	case len(where.pd) == 0:
-		return nil, &usageError{errors.New("no cluster given"), "name a tiup cluster, a topology file, or PD with -u http://HOST:2379; EBB_CLUSTER names the usual one"}
-	}
+
+	f, err := where.load()
 	if err != nil {
-		return nil, &usageError{err: err}
+		return nil, err
 	}
-	if f := t.file; f != nil {
+	t := &target{file: f, tls: where.tls, flags: where.flags()}
+	if f != nil {
 		t.topology = f.Topology
-		if t.tls == (pdclient.TLSConfig{}) {
-			t.tls = pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key}
-		}
+		t.tls = cmp.Or(t.tls, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
 	}
+
 	endpoints := where.pd
 	if len(endpoints) == 0 {
 		endpoints = t.topology.PDEndpoints()
 	}
 	if len(endpoints) == 0 {
-		return nil, &usageError{fmt.Errorf("%s: no pd_servers", t.file.Path), "give PD's URL with -u"}
+		return nil, damagedTopology(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "give PD's URL with -u")
 	}
+
 	t.pd, err = env.NewPD(pdclient.Config{
-		Endpoints: endpoints, TLS: t.tls, Timeout: where.pdTimeout, UseProxy: where.useProxy,
-		Accept: func(id uint64) error { return where.recognize(env, t, id) },
-		Slow:   env.slowPD.note(env),
+		Endpoints: endpoints,
+		TLS:       t.tls,
+		Timeout:   where.pdTimeout,
+		UseProxy:  where.useProxy,
+		Accept:    func(id uint64) error { return where.recognize(env, t, id) },
+		Slow:      env.slowPD.note(env),
 	})
 	if err != nil {
 		return nil, &usageError{err: err}
@@ -166,6 +157,55 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 	t.status.tls, err = t.tls.Load()
 	env.asked = t
 	return t, err
+}
+
+// load reads the topology. It returns nil if only PD is named.
+func (s *clusterChoice) load() (f *file.File, err error) {
+	switch {
+	case s.name != "" && s.topologyPath != "":
+		return nil, &usageError{errors.New("both a cluster name and --topology were given"), "give one of them"}
+	case s.name != "":
+		f, err = file.LoadCluster(s.name)
+	case s.topologyPath != "":
+		f, err = file.Load(s.topologyPath)
+	case len(s.pd) == 0:
+		return nil, &usageError{
+			errors.New("no cluster given"),
+			"name a tiup cluster, a topology file, or PD with -u http://HOST:2379; EBB_CLUSTER names the usual one",
+		}
+	}
+
+	invalid, isInvalid := errors.AsType[*file.InvalidError](err)
+	switch {
+	case isInvalid:
+		return nil, damagedTopology(err, invalid.Path, "correct the file; PD alone can be named with -u http://HOST:2379")
+	case s.topologyPath != "" && errors.Is(err, fs.ErrNotExist):
+		return nil, &usageError{err, "-t is for files; a tiup cluster is named without it"}
+	case err != nil:
+		return nil, &usageError{err: err}
+	}
+	return f, nil
+}
+
+// damagedTopology adds two ways forward to the error of a topology file: the PD that its latest
+// backup names, and the backup itself. Without a backup it adds the hint.
+func damagedTopology(err error, path, hint string) error {
+	backup, written := file.LatestBackup(path)
+	if backup == nil {
+		return &usageError{err, hint}
+	}
+
+	pd := "-u " + sshexec.Quote(backup.Topology.PDEndpoints()[0])
+	if backup.Topology.Global.EnableTLS {
+		pd += " --cacert FILE --cert FILE --key FILE"
+	}
+	return errors.Join(
+		&usageError{err, "to see the cluster without the file: ebb display " + pd},
+		&usageError{
+			fmt.Errorf("its latest backup is from %s, and lacks the changes since then", written.Format("2006-01-02 15:04")),
+			fmt.Sprintf("to restore it: cp %s %s", sshexec.Quote(backup.Path), sshexec.Quote(path)),
+		},
+	)
 }
 
 // read opens the cluster and reads it.

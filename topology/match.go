@@ -196,9 +196,9 @@ func (t *Topology) onlyOne(in *Instance) error {
 	return nil
 }
 
-// Select resolves the values of -N: a tiup id, the address of a store in PD, a store id, or
-// a host, which stands for all its stores; or several with commas between them. It returns each node once, in the order of the
-// arguments.
+// Select resolves the values of -N: a tiup id, any other address of a store, a store id, or a
+// host, which stands for all its stores; or several with commas between them. It returns each
+// node once, in the order of the arguments.
 //
 // A store id also chooses between the candidates of an ambiguous node. The node then still
 // has the other Candidates, as a warning before changes on the host. The id of a former
@@ -209,40 +209,48 @@ func (t *Topology) onlyOne(in *Instance) error {
 func (m *Match) Select(specs []string) ([]Node, error) {
 	var selected []Node
 	var errs []error
-	for _, list := range specs {
-		for name := range strings.SplitSeq(list, ",") {
-			if name = strings.TrimSpace(name); name == "" {
-				continue
+
+	for name := range strings.SplitSeq(strings.Join(specs, ","), ",") {
+		nodes, err := m.named(strings.TrimSpace(name))
+		errs = append(errs, err)
+
+		for _, n := range nodes {
+			if n.Instance != nil {
+				errs = append(errs, m.topology.onlyOne(n.Instance))
 			}
-			nodes := m.onHost(name)
-			if len(nodes) == 0 {
-				n, err := m.find(name)
-				if err != nil {
-					errs = append(errs, err)
-					continue
-				}
-				nodes = []Node{n}
-			}
-			for _, n := range nodes {
-				same := func(o Node) bool {
-					return n.Instance == o.Instance && (n.Store == o.Store || n.Store != nil && o.Store != nil && n.Store.ID == o.Store.ID)
-				}
-				if n.Instance != nil {
-					if err := m.topology.onlyOne(n.Instance); err != nil {
-						errs = append(errs, err)
-						continue
-					}
-				}
-				if !slices.ContainsFunc(selected, same) {
-					selected = append(selected, n)
-				}
+			if !slices.ContainsFunc(selected, n.same) {
+				selected = append(selected, n)
 			}
 		}
 	}
-	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
+
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
 	}
 	return selected, nil
+}
+
+func (n *Node) same(other Node) bool {
+	if n.Store == nil || other.Store == nil {
+		return n.Instance == other.Instance && n.Store == other.Store
+	}
+	return n.Instance == other.Instance && n.Store.ID == other.Store.ID
+}
+
+// named returns the nodes that one name stands for.
+func (m *Match) named(name string) ([]Node, error) {
+	if name == "" {
+		return nil, nil
+	}
+	if nodes := m.onHost(name); len(nodes) > 0 {
+		return nodes, nil
+	}
+
+	n, err := m.find(name)
+	if err != nil {
+		return nil, err
+	}
+	return []Node{n}, nil
 }
 
 // onHost returns the stores of a host that is named without a port. Tombstone stores count if
@@ -295,9 +303,16 @@ func (m *Match) findID(id cluster.StoreID, name string) (Node, error) {
 }
 
 func (m *Match) findAddress(name string) (Node, error) {
-	found := slices.DeleteFunc(m.All(), func(n Node) bool {
-		return !(n.Instance != nil && SameAddress(n.Instance.ID, name)) && !SameAddress(n.Address(), name)
-	})
+	if m.topology != nil {
+		if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
+			return Node{}, m.notAStore(in)
+		}
+	}
+
+	found := slices.DeleteFunc(m.All(), func(n Node) bool { return !n.isCalled(name) })
+	if len(found) == 0 {
+		found = slices.DeleteFunc(m.All(), func(n Node) bool { return !n.listensOn(name) })
+	}
 	if len(found) > 1 && !slices.ContainsFunc(found, func(n Node) bool { return n.Instance != nil }) {
 		// PD has several records at an address that the topology does not have: take the
 		// one that is not Tombstone.
@@ -316,12 +331,25 @@ func (m *Match) findAddress(name string) (Node, error) {
 	case len(found) > 0:
 		return Node{}, ambiguousNode(name, found)
 	}
-	if m.topology != nil {
-		if in := m.topology.Instance(name); in != nil {
-			return Node{}, m.notAStore(in)
-		}
-	}
 	return Node{}, unknownNode(name, m.nearby(name))
+}
+
+// isCalled reports whether an address is the tiup id of the node, or its address in PD.
+func (n *Node) isCalled(address string) bool {
+	return SameAddress(n.Name(), address) || SameAddress(n.Address(), address)
+}
+
+// listensOn reports whether an address is any port of the node. Alerts and Grafana name a store by
+// the port of its metrics.
+func (n *Node) listensOn(address string) bool {
+	var addresses []string
+	if s := n.Store; s != nil {
+		addresses = append(addresses, s.StatusAddress, s.PeerAddress)
+	}
+	if in := n.Instance; in != nil {
+		addresses = append(addresses, in.Addresses()...)
+	}
+	return slices.ContainsFunc(addresses, func(a string) bool { return SameAddress(a, address) })
 }
 
 func ambiguousNode(name string, found []Node) *NodeError {

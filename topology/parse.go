@@ -109,6 +109,10 @@ type entry struct {
 // Parse reads a topology.yaml or meta.yaml. name is used in messages. Parse does not
 // repeat the checks that tiup makes at deployment.
 func Parse(name string, data []byte) (*Topology, error) {
+	if len(bytes.Trim(data, " \t\r\n\x00")) == 0 { // a crash can leave zeros
+		return nil, fmt.Errorf("%s: the file is empty", name)
+	}
+
 	var meta metaFile
 	if err := yaml.Unmarshal(data, &meta); err != nil {
 		return nil, located(name, data, err)

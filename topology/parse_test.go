@@ -79,7 +79,7 @@ func TestExamples(t *testing.T) {
 func TestMistakes(t *testing.T) {
 	const pd = "pd_servers:\n  - host: p\n"
 	for _, tc := range []struct{ name, text, want string }{
-		{"empty file", "", "t.yaml: this is not a tiup topology: it has no section such as tikv_servers"},
+		{"empty file", "", "t.yaml: the file is empty"},
 		{"another file", "scrape_configs:\n  - job_name: x\n", "t.yaml: this is not a tiup topology: it has no section such as tikv_servers"},
 		{"list", "- a\n", "t.yaml:1: unexpected list, want a topology"},
 		{"not UTF-8", pd + "    name: \xff\n", "t.yaml:3: invalid leading UTF-8 octet"},

@@ -124,6 +124,15 @@ type Instance struct {
 	index      int
 }
 
+// Addresses returns "host:port" for all ports of the instance.
+func (in *Instance) Addresses() []string {
+	var addresses []string
+	for _, port := range in.Ports {
+		addresses = append(addresses, JoinHostPort(in.Host, port))
+	}
+	return addresses
+}
+
 // Stores returns the TiKV and TiFlash instances. They point into t.
 func (t *Topology) Stores() []*Instance { return t.WithRole(RoleTiKV, RoleTiFlash) }
 

@@ -14,6 +14,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -85,6 +86,8 @@ type Host struct {
 	Address string          `json:"address"`        // of the store
 	Node    string          `json:"node,omitempty"` // its id in tiup
 	ID      cluster.StoreID `json:"store_id,omitempty"`
+	// Addresses are all that the store listened on. -N takes each of them.
+	Addresses []string `json:"addresses,omitempty"`
 	// Clean is set when ebb has seen at Since that nothing of the store is left there. Until
 	// then PD has to keep its record of the store: without it the old TiKV could join again.
 	Clean bool `json:"clean,omitempty"`
@@ -115,12 +118,14 @@ func (h Hosts) CleanOf(store *cluster.Store) bool {
 	return host.Clean && !store.LastHeartbeat.After(host.Since)
 }
 
-// Removed finds the store that was removed under this name: its address, its id, or its
+// Removed finds the store that was removed under this name: one of its addresses, its id, or its
 // host for all stores there.
 func (h Hosts) Removed(name string) (Host, bool) {
+	isName := func(other string) bool { return topology.SameAddress(other, name) }
 	for _, host := range h {
 		machine, _, _ := net.SplitHostPort(host.Address)
-		if host.Clean && (topology.SameAddress(host.Address, name) || host.Node == name || host.ID.String() == name || machine == name) {
+		names := append([]string{host.Address, host.Node, host.ID.String(), machine}, host.Addresses...)
+		if host.Clean && slices.ContainsFunc(names, isName) {
 			return host, true
 		}
 	}

@@ -94,7 +94,7 @@ func Wrap(text string, width int) []string {
 
 // command is the end of a text that is to be copied: all behind the last colon, or all
 // of the text.
-var command = regexp.MustCompile(`^(.*: |- |)((?:ebb|pd-ctl|tiup|curl|systemctl|ALTER TABLE) .*)$`)
+var command = regexp.MustCompile(`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|loginctl|systemctl|ALTER TABLE) .*)$`)
 
 // leastWrap is the least number of columns that are worth wrapping into.
 const leastWrap = 20

@@ -46,7 +46,7 @@ func Load(path string) (*File, error) {
 	}
 	t, err := topology.Parse(path, data)
 	if err != nil {
-		return nil, err
+		return nil, &InvalidError{resolved, err}
 	}
 	dir := filepath.Dir(resolved)
 	f := &File{Path: resolved, Data: data, Topology: t, SSHKey: filepath.Join(dir, "ssh", "id_rsa")} // also in a copy of tiup's directory
@@ -183,15 +183,21 @@ func (f *File) claim(held *os.File) error {
 	return f.CheckScaleOut()
 }
 
+// The backups of a cluster of tiup are in its backupDir. Others are beside the file.
+const (
+	backupDir    = "backup"
+	backupSuffix = ".bak"
+)
+
 // backupPath returns an unused name for the backup.
 func (f *File) backupPath(now time.Time) (string, error) {
 	dir, base := filepath.Dir(f.Path), filepath.Base(f.Path)
 	ext := filepath.Ext(base)
 	name := fmt.Sprintf("%s-%s%s", strings.TrimSuffix(base, ext), now.Format(time.RFC3339Nano), ext)
 	if f.clusterDir == "" {
-		name += ".bak"
+		name += backupSuffix
 	} else {
-		dir = filepath.Join(f.clusterDir, "backup")
+		dir = filepath.Join(f.clusterDir, backupDir)
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return "", err
 		}
