@@ -62,6 +62,24 @@ func newTopics() []*cobra.Command {
 	return topics
 }
 
+// shortHelp lists the commands for a cluster of tiup, on one screen of 24 lines.
+func shortHelp(root *cobra.Command, inShell bool) string {
+	usage := "Usage: ebb COMMAND [CLUSTER] [flags]"
+	more := "To try it without a cluster: ebb playground\n" +
+		"Details: ebb help COMMAND. All commands and topics: ebb --help"
+	if inShell {
+		usage = "Usage: COMMAND [flags]"
+		more = "Tab completes, Ctrl-R searches the history, exit leaves.\n" +
+			"Details: help COMMAND. All commands and topics: --help"
+	}
+
+	inspect := commandList(root, func(c *cobra.Command) bool {
+		return c.GroupID == groupRead && c.Name() != "kube"
+	})
+	change := commandList(root, inGroup(groupChange))
+	return fmt.Sprintf("%s\nInspect:\n%sChange:\n%s\n%s\n", usage, inspect, change, more)
+}
+
 // helpWidth is the widest that help gets.
 const helpWidth = 100
 
@@ -190,19 +208,9 @@ func clusterArg(c *cobra.Command, args []string) error {
 	return &usageError{errors.New("more than one cluster name: " + strings.Join(args, " ")), cmp.Or(didYouMean(nearCommands(c, args[0])), hint)}
 }
 
-// clusterAndID takes the name of a cluster, an id, or both. The verbs of pd-ctl that change
-// something are commands of their own here.
+// clusterAndID takes the name of a cluster, an id, or both.
 func clusterAndID(c *cobra.Command, args []string) error {
 	if len(args) <= 2 {
-		for _, other := range c.Root().Commands() {
-			if len(args) > 0 && changesSomething(other) && slices.Contains(other.SuggestFor, args[0]) {
-				instead := other.CommandPath()
-				if len(args) > 1 && other.Flags().Lookup("node") != nil {
-					instead += " -N " + args[1]
-				}
-				return &usageError{fmt.Errorf("%s prints, and changes nothing: %s", c.CommandPath(), strings.Join(args, " ")), didYouMean([]string{instead})}
-			}
-		}
 		return nil
 	}
 	return &usageError{errors.New("give a cluster name and one id: " + strings.Join(args, " ")), seeHelp(c)}

@@ -136,6 +136,16 @@ func TestFlagsAgree(t *testing.T) {
 	}
 }
 
+// The first help that people see leaves room for the prompt on a small terminal.
+func TestShortHelpFitsOneScreen(t *testing.T) {
+	for _, inShell := range []bool{false, true} {
+		text := shortHelp(commands(t)[0], inShell)
+		if strings.Count(text, "\n") > 23 || !strings.Contains(text, "  scale-in ") {
+			t.Errorf("the short help is\n%s", text)
+		}
+	}
+}
+
 // On a narrow terminal no line of a help text is wider than the terminal, where its words
 // allow that.
 func TestHelpOnANarrowTerminal(t *testing.T) {

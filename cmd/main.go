@@ -55,6 +55,9 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	code := exitCodeOf(err)
 	env.ended(ctx, code, err)
 	env.slowPD.tell(env)
+	if code == ExitUsage {
+		err = orPDCtl(args, err)
+	}
 	if code == ExitUnreachable {
 		err = env.whyAway(ctx, err)
 	}
@@ -230,7 +233,11 @@ scale-in. It reads a tiup topology and uses PD's HTTP API.
 During a scale-in a store goes Up -> Offline (PD moves its Regions away) -> Tombstone.
 Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDone, ExitUsage),
 		Example: "  ebb playground --background\n  ebb display prod\n  ebb scale-in prod -N 10.0.1.7:20160 --dry-run",
-		Args:    noArgs, RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+		Args:    noArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			_, err := fmt.Fprint(c.OutOrStdout(), shortHelp(c, env.inShell))
+			return err
+		},
 		SilenceUsage: true, SilenceErrors: true,
 		Version: Version,
 	}

@@ -35,10 +35,10 @@ func newShellCommand(env *Env) *cobra.Command {
 		Long: `Run commands without typing ebb before each. A command that names no cluster (no
 CLUSTER, -t or -u) gets the one that is named here.
 
-Tab completes commands, flags, nodes and stores. The history is kept in
-$XDG_STATE_HOME/ebb/history, except for lines that begin with a blank or contain a
-password. Ctrl-C drops the line, or interrupts the command that runs. To leave, type exit
-or quit, or press Ctrl-D.
+Tab completes commands, flags, nodes and stores. Ctrl-R searches the history. The history
+is kept in $XDG_STATE_HOME/ebb/history, except for lines that begin with a blank or
+contain a password. Ctrl-C drops the line, or interrupts the command that runs. To leave,
+type exit or quit, or press Ctrl-D.
 
 Words are quoted as in a POSIX shell, and # begins a comment. There are no variables,
 wildcards, pipes or several commands on a line: such a line is refused, and so is one with
@@ -111,8 +111,13 @@ func (s *shell) interact(ctx context.Context, prompt string) error {
 			return err // the terminal cannot be read
 		case len(words) == 0:
 			continue
-		case len(words) == 1 && (words[0] == "exit" || words[0] == "quit"):
+		}
+
+		switch strings.Join(words, " ") {
+		case "exit", "quit":
 			return nil
+		case "help", "?":
+			words = []string{} // the short help
 		}
 		env := *s.env // each command notes there what its own flags say
 		run(ctx, &env, words)
@@ -188,8 +193,10 @@ func foreign(char rune, rest string, wordBegins, quoted bool) error {
 		return &usageError{errors.New("not run: variables are not expanded here"), "write the value itself; a jq program needs single quotes"}
 	case quoted:
 		return nil
-	case strings.ContainsRune(";&|<>", char):
-		return &usageError{fmt.Errorf("not run: %c is not supported here", char), "one command a line; --jq filters, and text with this character needs quotes"}
+	case char == '|':
+		return &usageError{errors.New("not run: there are no pipes here"), "filter with --jq 'PROGRAM', or run the line outside ebb shell"}
+	case strings.ContainsRune(";&<>", char):
+		return &usageError{fmt.Errorf("not run: %c is not supported here", char), "write one command a line; text with this character needs quotes"}
 	case wordBegins && char == '~':
 		return &usageError{errors.New("not run: ~ is not expanded here"), "write the whole path"}
 	case strings.ContainsRune(typographic, char):

@@ -80,6 +80,43 @@ func TestShellOnATerminal(t *testing.T) {
 	}
 }
 
+// Ctrl-R finds the latest line with a text, and then older ones. If no line has the text, Enter
+// runs nothing.
+func TestShellSearchesItsHistory(t *testing.T) {
+	t.Parallel()
+	pd := pdtest.New(t, pdtest.V8_5)
+	pd.AddStores(1, 2, 3)
+	before := untouched(t)
+	m := shellOnTerminal(t, pd)
+
+	for _, tt := range []struct {
+		keys, prints string
+		times        int
+	}{
+		{"store 1 --jq .store.address", `"10.0.1.1:20160"`, 1},
+		{"store 2 --jq .store.address", `"10.0.1.2:20160"`, 1},
+		{"version", "(go1.", 1},
+		{"\x12addr", `"10.0.1.2:20160"`, 2},
+		{"\x12addrx\x7f\x12", `"10.0.1.1:20160"`, 2},
+		{"\x12versionx\x05store 3 --jq .store.address", `"10.0.1.3:20160"`, 1},
+		{"help", "Ctrl-R", 1},
+	} {
+		m.master.WriteString(tt.keys + "\r")
+		m.waitForTimes(tt.prints, tt.times)
+		m.promptedAfter(tt.prints)
+	}
+
+	m.master.WriteString("exit\r")
+	m.end(ExitDone, before)
+}
+
+// promptedAfter waits for a prompt behind the last place with a text.
+func (m *terminal) promptedAfter(text string) {
+	m.t.Helper()
+	screen := m.screen.String()
+	m.prompted(strings.Count(screen[:strings.LastIndex(screen, text)], m.prompt) + 1)
+}
+
 // "scale-in -N 4 --yes "--dry-run" without its last quote took store 4 out. A line runs as
 // it was meant or not at all: each of these would change the cluster if ebb left out what it
 // does not understand, or read it as something else.
@@ -96,7 +133,7 @@ func TestShellRunsNoLineThatIsWrong(t *testing.T) {
 			{`scale-in -N 4 --yes \`, "not run: Unterminated backslash-escape"},
 			{`scale-in -N 4 --yes; display`, "not run: ; is not supported"},
 			{`scale-in -N 4 --yes > plan --dry-run`, "not run: > is not supported"},
-			{`scale-in -N 4 --yes | less`, "not run: | is not supported"},
+			{`scale-in -N 4 --yes | less`, "not run: there are no pipes here"},
 			{`scale-in -N 4 --yes “--dry-run”`, "not run: “ is neither"},
 			{`scale-in -N 4 --yes —dry-run`, "not run: — is neither"},
 			{"scale-in -N 4 --yes\u00a0--dry-run", `not run: the line has an invisible character (U+00A0)`},

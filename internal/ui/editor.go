@@ -14,7 +14,7 @@ import (
 type Completer func(line string, pos int) (newLine string, newPos int, candidates []string)
 
 // Editor reads lines at a terminal, which can be edited, completed with the
-// tabulator and taken from a history. What it writes goes to stderr. On a
+// tabulator and taken from a history, also by a search with Ctrl-R. What it writes goes to stderr. On a
 // terminal that cannot redraw it reads plain lines.
 type Editor struct {
 	Streams  *Streams
@@ -49,7 +49,11 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	defer screen.SetBracketedPasteMode(false)
 	screen.fit()
 	screen.History = e.History
-	screen.AutoCompleteCallback = e.onKey(screen.Terminal)
+	screen.search = historySearch{terminal: screen.Terminal, prompt: Clean(prompt)}
+	screen.AutoCompleteCallback = func(line string, pos int, key rune) (string, int, bool) {
+		return e.onKey(screen, line, pos, key)
+	}
+
 	line, err := screen.ReadLine()
 	if err != nil {
 		fmt.Fprint(s.Err, "\r\n")
@@ -60,24 +64,27 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 // candidateLimit is how many candidates are shown at most.
 const candidateLimit = 60
 
-// onKey completes on the tabulator and leaves the other keys alone.
-func (e *Editor) onKey(t *term.Terminal) func(string, int, rune) (string, int, bool) {
-	return func(line string, pos int, key rune) (string, int, bool) {
-		if key != '\t' {
-			return "", 0, false
-		}
-		newLine, newPos, candidates := e.Complete(line, pos)
-		if newLine != line {
-			return newLine, newPos, true
-		}
-		if more := len(candidates) - candidateLimit; more > 0 {
-			candidates = append(candidates[:candidateLimit:candidateLimit], fmt.Sprintf("... and %d more", more))
-		}
-		for _, c := range candidates { // above the line that is being edited
-			_, _ = fmt.Fprintln(t, Truncate(Clean(c), e.Streams.Err.Width()-1))
-		}
+// onKey searches the history, or completes on the tabulator. It leaves the other keys alone.
+func (e *Editor) onKey(screen *editorScreen, line string, pos int, key rune) (string, int, bool) {
+	if key == keySearch || screen.search.active {
+		found := screen.search.press(key, line)
+		return found, len(found), true
+	}
+	if key != '\t' {
+		return "", 0, false
+	}
+
+	newLine, newPos, candidates := e.Complete(line, pos)
+	if newLine != line {
 		return newLine, newPos, true
 	}
+	if more := len(candidates) - candidateLimit; more > 0 {
+		candidates = append(candidates[:candidateLimit:candidateLimit], fmt.Sprintf("... and %d more", more))
+	}
+	for _, c := range candidates { // above the line that is being edited
+		_, _ = fmt.Fprintln(screen.Terminal, Truncate(Clean(c), e.Streams.Err.Width()-1))
+	}
+	return newLine, newPos, true
 }
 
 // shownBreak stands for a line break in pasted text. The break does not end the line: a
@@ -100,6 +107,7 @@ type editorScreen struct {
 	width, height int
 	latest        string // bytes, as many as pasteBegins has
 	pasting       bool
+	search        historySearch
 }
 
 // Read implements [io.Reader], and sees to it that a resized window is noticed
@@ -110,6 +118,8 @@ func (s *editorScreen) Read(p []byte) (int, error) {
 	if err != nil || n == 0 {
 		return n, err
 	}
+	p[0] = s.search.see(p[0])
+
 	s.latest += string(p[:n])
 	s.latest = s.latest[max(len(s.latest)-len(pasteBegins), 0):]
 	switch {
