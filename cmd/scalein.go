@@ -76,6 +76,7 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 				return err
 			}
 			r := newReporter(env, &opts.outputOptions)
+			defer opts.recordGoal(env)
 			return r.end(runScaleIn(c.Context(), env, &opts, r, args))
 		},
 	}
@@ -91,6 +92,19 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 	registerRisks(c, &opts.risks)
 	opts.ssh.register(c)
 	return c
+}
+
+// recordGoal notes for ebb audit how far the command takes its stores.
+func (o *scaleInOptions) recordGoal(env *Env) {
+	switch {
+	case env.running == nil:
+	case o.prune:
+		env.running.Goal = historyRemoved
+	case o.wait:
+		env.running.Goal = cluster.StateTombstone
+	default:
+		env.running.Goal = "begun"
+	}
 }
 
 // The values of --tune.

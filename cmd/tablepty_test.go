@@ -118,6 +118,7 @@ var fleeting = []struct {
 	as   string
 }{
 	{regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`), "2026-01-02T03:04:05Z"},
+	{regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d`), "2026-01-02 03:04"},
 	{regexp.MustCompile(`\b\d{8}T\d{6}-[A-Z2-7]{6}`), "20260102T030405-ABCDEF"},
 	{regexp.MustCompile(`\b\d\d:\d\d:\d\d`), "03:04:05"},
 	{regexp.MustCompile(`127\.0\.0\.1:\d{5}`), "127.0.0.1:12345"},

@@ -29,6 +29,8 @@ type Operation struct {
 	// Result is the name of the exit code, or Running or CutOff.
 	Result string `json:"result,omitempty"`
 	Error  string `json:"error,omitempty"`
+	// Goal is what a scale-in has reached when it is done: begun, Tombstone or removed.
+	Goal string `json:"goal,omitempty"`
 	// Note is what a person has decided that no check could settle, or the speed that was restored.
 	Note string `json:"note,omitempty"`
 }

@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/olekukonko/tablewriter"
 	"github.com/olekukonko/tablewriter/renderer"
@@ -55,14 +54,6 @@ func Styled(s string, style Style) Cell { return Cell{s, style} }
 
 // Number returns a cell for a count: "12,345".
 func Number(n int64) Cell { return Text(Count(n)) }
-
-// Moment returns a cell for a point in time: "3h ago", or "-" for the zero time.
-func Moment(at, now time.Time) Cell {
-	if at.IsZero() {
-		return Text("-")
-	}
-	return Text(Age(now.Sub(at)) + " ago")
-}
 
 // Table is a table under construction. It has aligned columns and fits the width of the
 // terminal; in a pipe nothing is cut. Cell text is cleaned (see [Clean]).
