@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -72,6 +73,42 @@ func TestExampleDeadHost(t *testing.T) {
 	b.wantRunbook(0, []string{"Done"}, file, append([]string{"-U"}, sure...)...)
 	b.wantEmptied(dead.ID)
 	if strings.Contains(b.topologyText(), dead.Host) {
+		t.Error("the topology still has the store")
+	}
+}
+
+// Several nights of cron: a person is alerted only when one is needed, and what a person has
+// cancelled by day does not begin again.
+func TestExampleEveryNight(t *testing.T) {
+	file := exampleFile(t, "runbooks/every-night.sh")
+	b := newHostedBench(t, setup{tikv: 5, direct: true})
+	id := func(i int) string { return strconv.FormatUint(b.tikv()[i].ID, 10) }
+	first, second, third, gone := id(4), id(3), id(2), b.tikv()[3]
+
+	dir := t.TempDir()
+	alert := filepath.Join(dir, "alert")
+	b.must(os.WriteFile(alert, []byte("#!/bin/sh\necho \"ALERT $1\"\n"), 0o700))
+	night := func(code int, alerts bool, args ...string) {
+		t.Helper()
+		got, out := b.runbook(file, slices.Concat(b.login(), []string{"-a", alert, "-l", dir + "/log"}, args)...)
+		if got != code || strings.Contains(out, "ALERT ebb: scale-in of stores") != alerts {
+			log, _ := os.ReadFile(dir + "/log")
+			t.Fatalf("%q ended with %d, want %d, with an alert: %v\n%s%s", args, got, code, alerts, out, log)
+		}
+	}
+
+	night(0, false, "-n", first)
+	night(3, true, first, second, third)
+
+	b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true}))
+	night(7, false, "-T", "2s", first)
+	b.wantCode(b.run("cancel-offline", "-N", first, "--yes"), 0)
+	night(11, true, first)
+
+	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))
+	night(0, false, second)
+	night(0, false, second)
+	if strings.Contains(b.topologyText(), gone.Host) {
 		t.Error("the topology still has the store")
 	}
 }
