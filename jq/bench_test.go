@@ -3,8 +3,6 @@
 package jq
 
 import (
-	"bytes"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -54,27 +52,5 @@ func BenchmarkElements(b *testing.B) {
 			}
 			b.ReportMetric(float64((cpuTime(b)-start).Nanoseconds())/float64(b.N*benchRegions), "cpu-ns/region")
 		})
-	}
-}
-
-// BenchmarkWholeDocument measures programs that cannot stream.
-func BenchmarkWholeDocument(b *testing.B) {
-	all := pages(benchRegions / 10)
-	var elements [][]byte
-	for _, page := range all {
-		elements = append(elements, page...)
-	}
-	whole := []byte(`{"count":1,"regions":[` + string(bytes.Join(elements, []byte(","))) + `]}`)
-	p, err := Compile(strings.Replace(sopFilter, ".regions[]", ".regions | sort_by(.id)[]", 1), Options{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.SetBytes(int64(len(whole)))
-	for b.Loop() {
-		for _, err := range p.Run(b.Context(), whole) {
-			if err != nil {
-				b.Fatal(err)
-			}
-		}
 	}
 }

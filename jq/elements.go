@@ -51,20 +51,13 @@ type chunk struct {
 // about 4 KiB.
 const chunkSize = 256
 
+// decodeChunks ends after the first chunk with an error.
 func decodeChunks(batches iter.Seq2[[][]byte, error], members []string) iter.Seq[chunk] {
+	d := newDecoder()
 	return func(yield func(chunk) bool) {
-		d := newDecoder()
 		for batch, err := range batches {
 			for part := range slices.Chunk(batch, chunkSize) {
-				var c chunk
-				for _, data := range part {
-					var element any
-					if element, c.err = d.decode(data, members); c.err != nil {
-						break
-					}
-					c.elements = append(c.elements, element)
-				}
-				if !yield(c) || c.err != nil {
+				if c := d.decodeChunk(part, members); !yield(c) || c.err != nil {
 					return
 				}
 			}
@@ -74,6 +67,17 @@ func decodeChunks(batches iter.Seq2[[][]byte, error], members []string) iter.Seq
 			}
 		}
 	}
+}
+
+func (d *decoder) decodeChunk(texts [][]byte, members []string) (c chunk) {
+	for _, text := range texts {
+		element, err := d.decode(text, members)
+		if err != nil {
+			return chunk{c.elements, err}
+		}
+		c.elements = append(c.elements, element)
+	}
+	return c
 }
 
 // arriving is an array whose elements are still being read. It is a gojq.Iter, which a

@@ -41,7 +41,14 @@ func Compile(source string, o Options) (*Program, error) {
 	if err != nil {
 		return nil, syntaxError(source, err)
 	}
-	p := &Program{array: o.Array, raw: o.Raw, streams: o.Array != "" && streams(query, o.Array), members: members(query, o.Array)}
+
+	p := &Program{
+		array:   o.Array,
+		raw:     o.Raw,
+		streams: o.Array != "" && streams(query, o.Array),
+		members: members(query, o.Array),
+	}
+
 	var names []string
 	named := map[string]any{}
 	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
@@ -88,20 +95,29 @@ func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) 
 			return
 		}
 		if err, failed := value.(error); failed {
-			if halt, halted := errors.AsType[*gojq.HaltError](err); !halted || halt.Value() != nil {
+			if !isPlainHalt(err) {
 				yield(nil, fmt.Errorf("run jq program: %w", err))
 			}
 			return
 		}
-		text, isText := value.(string)
-		line := []byte(text)
-		if !isText || !p.raw {
-			line, _ = gojq.Marshal(value) // cannot fail for the result of a program
-		}
-		if !yield(line, nil) {
+		if !yield(p.format(value), nil) {
 			return
 		}
 	}
+}
+
+// isPlainHalt reports whether a program has ended with halt, which is no failure.
+func isPlainHalt(err error) bool {
+	halt, halted := errors.AsType[*gojq.HaltError](err)
+	return halted && halt.Value() == nil
+}
+
+func (p *Program) format(result any) []byte {
+	if text, isText := result.(string); isText && p.raw {
+		return []byte(text)
+	}
+	line, _ := gojq.Marshal(result) // cannot fail for the result of a program
+	return line
 }
 
 // quickContext has no Done channel until the context has ended. gojq checks the channel

@@ -15,7 +15,7 @@ import (
 // If array is "", the input is the array itself, as after .regions |.
 func streams(q *gojq.Query, array string) bool {
 	switch {
-	case slices.ContainsFunc(q.FuncDefs, func(def *gojq.FuncDef) bool { return slices.Contains(known, def.Name) }):
+	case slices.ContainsFunc(q.FuncDefs, func(def *gojq.FuncDef) bool { return slices.Contains(reliedOn, def.Name) }):
 		return false
 	case q.Term != nil:
 		return termStreams(q.Term, array)
@@ -30,9 +30,9 @@ func streams(q *gojq.Query, array string) bool {
 		isFixed(q.Left, true) && streams(q.Right, array) // 5 as $store | .regions[]
 }
 
-// known are the functions that streams relies on. A program that redefines one of them
+// reliedOn are the functions that streams relies on. A program that redefines one of them
 // does not stream.
-var known = []string{"first", "limit", "map", "empty", "tonumber", "fromjson", "split"}
+var reliedOn = []string{"first", "limit", "map", "empty", "tonumber", "fromjson", "split"}
 
 func termStreams(t *gojq.Term, array string) bool {
 	if !areFixed(t.SuffixList, true) {

@@ -86,54 +86,79 @@ type held struct {
 // removed before its host was cleaned, or was never there. Another instance can use its
 // directories by now.
 func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
-	topologies := append([]*Topology{t}, slices.DeleteFunc(slices.Clone(others), func(o *Topology) bool { return o == t })...)
-	sameHost := SameHost(topologies, leaving.Host, leaving.ManageHost)
-	var plan DeletionPlan
-	var holds []held
-	hold := func(dirs []Directory, holder string) {
-		for _, dir := range dirs {
-			holds = append(holds, held{path: dir.Path, holder: fmt.Sprintf("the %s directory of %s", dir.Why, holder)})
-			if !slices.Contains(plan.Others, dir.Path) {
-				plan.Others = append(plan.Others, dir.Path)
-			}
-		}
+	others = slices.DeleteFunc(slices.Clone(others), func(o *Topology) bool { return o == t })
+	sameHost := SameHost(append([]*Topology{t}, others...), leaving.Host, leaving.ManageHost)
+	remaining := func(o *Topology) []*Instance {
+		return slices.DeleteFunc(o.tenants(), func(in *Instance) bool { return gone[in] || !sameHost(in.Host) })
 	}
+
+	var p deletionPlanner
 	if leaving.IgnoreExporter {
-		plan.ExportersStay = "ignore_exporter is set: they are not of this cluster"
+		p.ExportersStay = "ignore_exporter is set: they are not of this cluster"
 	}
-	for _, o := range topologies {
-		of, here := "", false
-		if o != t {
-			of = " of " + o.name()
-		}
-		for _, in := range o.tenants() {
-			if gone[in] || !sameHost(in.Host) {
-				continue
-			}
-			here = true
-			hold(in.directories(), in.ID+of)
-			if plan.ExportersStay == "" && (o == t || in.IgnoreExporter || o.Monitored.sharesPort(&t.Monitored)) {
-				plan.ExportersStay = in.ID + of + " is on the host and can use them"
-			}
-		}
-		if o != t && here {
-			hold(o.Monitored.directories(), o.name())
-		}
-		if o == t || here {
-			holds = append(holds, o.globalDirs()...)
-		}
+	for _, in := range remaining(t) {
+		p.hold(in.directories(), in.ID)
+		p.keepExporters(in.ID)
 	}
+	p.holds = append(p.holds, t.globalDirs()...)
+	for _, o := range others {
+		p.holdOther(o, remaining(o), o.Monitored.sharesPort(&t.Monitored))
+	}
+
 	own := leaving.directories()
-	if m := &t.Monitored; plan.ExportersStay != "" {
-		hold(m.directories(), t.name())
+	if m := &t.Monitored; p.ExportersStay != "" {
+		p.hold(m.directories(), t.name())
 	} else {
 		own = append(own, m.directories()...)
-		plan.ExporterUnits = []string{
-			fmt.Sprintf("node_exporter-%d.service", m.NodeExporterPort), fmt.Sprintf("blackbox_exporter-%d.service", m.BlackboxExporterPort),
+		p.ExporterUnits = []string{
+			fmt.Sprintf("node_exporter-%d.service", m.NodeExporterPort),
+			fmt.Sprintf("blackbox_exporter-%d.service", m.BlackboxExporterPort),
 		}
 	}
-	plan.divide(leaving.ID, own, holds)
-	return plan
+
+	p.divide(leaving.ID, own, p.holds)
+	return p.DeletionPlan
+}
+
+// deletionPlanner collects what has to stay on a host.
+type deletionPlanner struct {
+	DeletionPlan
+	holds []held
+}
+
+func (p *deletionPlanner) hold(dirs []Directory, holder string) {
+	for _, dir := range dirs {
+		p.holds = append(p.holds, held{
+			path:   dir.Path,
+			holder: fmt.Sprintf("the %s directory of %s", dir.Why, holder),
+		})
+		if !slices.Contains(p.Others, dir.Path) {
+			p.Others = append(p.Others, dir.Path)
+		}
+	}
+}
+
+func (p *deletionPlanner) keepExporters(user string) {
+	if p.ExportersStay == "" {
+		p.ExportersStay = user + " is on the host and can use them"
+	}
+}
+
+// holdOther holds what another topology needs for its instances on the host.
+func (p *deletionPlanner) holdOther(o *Topology, onHost []*Instance, sharesExporters bool) {
+	if len(onHost) == 0 {
+		return
+	}
+
+	for _, in := range onHost {
+		name := in.ID + " of " + o.name()
+		p.hold(in.directories(), name)
+		if sharesExporters || in.IgnoreExporter {
+			p.keepExporters(name)
+		}
+	}
+	p.hold(o.Monitored.directories(), o.name())
+	p.holds = append(p.holds, o.globalDirs()...)
 }
 
 // divide sorts directories into deletions and refusals.

@@ -117,7 +117,6 @@ func Parse(name string, data []byte) (*Topology, error) {
 	if err := yaml.Unmarshal(data, &meta); err != nil {
 		return nil, located(name, data, err)
 	}
-	t := &Topology{File: name, Meta: meta.Topology != nil, Version: meta.Version}
 	doc := meta.Topology
 	if doc == nil {
 		doc, meta.User = new(document), ""
@@ -125,40 +124,65 @@ func Parse(name string, data []byte) (*Topology, error) {
 			return nil, located(name, data, err)
 		}
 	}
+	if err := doc.checkSections(); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
 	doc.setDefaults()
-	t.Global, t.Monitored, t.User = doc.Global, doc.Monitored, cmp.Or(meta.User, doc.Global.User)
-	found := false
+
+	t := &Topology{
+		File:      name,
+		Meta:      meta.Topology != nil,
+		Version:   meta.Version,
+		User:      cmp.Or(meta.User, doc.Global.User),
+		Global:    doc.Global,
+		Monitored: doc.Monitored,
+	}
 	var mistakes yaml.TypeError
 	for i := range components {
-		c := &components[i]
-		list, ok := doc.Sections[c.section]
-		delete(doc.Sections, c.section)
-		instances, wrong := doc.instances(c, &list)
-		t.Instances, mistakes.Errors = append(t.Instances, instances...), append(mistakes.Errors, wrong...)
-		found = found || ok
+		instances, wrong := doc.takeSection(&components[i])
+		t.Instances = append(t.Instances, instances...)
+		mistakes.Errors = append(mistakes.Errors, wrong...)
 	}
-	for _, section := range slices.Sorted(maps.Keys(doc.Sections)) {
-		for i := range components {
-			if want := components[i].section; (components[i].role.IsStore() || want == "pd_servers") && editDistance(section, want) == 1 {
-				return nil, fmt.Errorf("%s: unknown section %q: did you mean %s?", name, section, want)
+	if len(mistakes.Errors) > 0 {
+		return nil, located(name, data, &mistakes)
+	}
+
+	t.Unknown = doc.takeUnknownSections()
+	return t, nil
+}
+
+// checkSections refuses a file without sections of instances, and a slip in the name of a section
+// that ebb needs.
+func (d *document) checkSections() error {
+	sections := slices.Sorted(maps.Keys(d.Sections))
+	for _, section := range sections {
+		for _, want := range []string{"pd_servers", "tikv_servers", "tiflash_servers"} {
+			if editDistance(section, want) == 1 {
+				return fmt.Errorf("unknown section %q: did you mean %s?", section, want)
 			}
 		}
-		if parts := sectionName.FindStringSubmatch(section); parts != nil {
-			list, role := doc.Sections[section], Role(strings.ReplaceAll(parts[1], "_", "-"))
-			// An unknown section is a component that is newer than the table above. A
-			// mistake in it must not block work on the others.
-			instances, _ := doc.instances(&component{section, role, true, []port{{"port", 0}}}, &list)
-			t.Unknown = append(t.Unknown, instances...)
-			found = true
+	}
+
+	if !slices.ContainsFunc(sections, sectionName.MatchString) {
+		return errors.New("this is not a tiup topology: it has no section such as tikv_servers")
+	}
+	return nil
+}
+
+// takeUnknownSections reads components that are newer than ebb. A mistake in them must not block
+// work on the others.
+func (d *document) takeUnknownSections() (found []Instance) {
+	for _, section := range slices.Sorted(maps.Keys(d.Sections)) {
+		parts := sectionName.FindStringSubmatch(section)
+		if parts == nil {
+			continue
 		}
+
+		role := Role(strings.ReplaceAll(parts[1], "_", "-"))
+		instances, _ := d.takeSection(&component{section, role, true, []port{{"port", 0}}})
+		found = append(found, instances...)
 	}
-	switch {
-	case len(mistakes.Errors) > 0:
-		return nil, located(name, data, &mistakes)
-	case !found:
-		return nil, fmt.Errorf("%s: this is not a tiup topology: it has no section such as tikv_servers", name)
-	}
-	return t, nil
+	return found
 }
 
 // yamlPlace matches the beginning of a message of yaml.v3.
@@ -188,39 +212,57 @@ func located(name string, data []byte, err error) error {
 	return errors.Join(errs...)
 }
 
-// instances reads a section. It returns the mistakes in it in the words of yaml.v3.
-func (d *document) instances(c *component, list *yaml.Node) (found []Instance, mistakes []string) {
+// takeSection reads a section and removes it from the document. It returns the mistakes in it in
+// the words of yaml.v3.
+func (d *document) takeSection(c *component) (found []Instance, mistakes []string) {
+	list := d.Sections[c.section]
+	delete(d.Sections, c.section)
+
 	var items []yaml.Node
-	wrong := func(err error) {
-		var several *yaml.TypeError
-		if errors.As(err, &several) {
-			mistakes = append(mistakes, several.Errors...)
-		} else if err != nil {
-			mistakes = append(mistakes, err.Error())
-		}
-	}
 	if !list.IsZero() {
-		wrong(list.Decode(&items))
+		mistakes = mistakesOf(list.Decode(&items))
 	}
+
 	for i := range items {
-		var e entry
-		err := items[i].Decode(&e)
-		if err == nil && e.Host == "" {
-			err = fmt.Errorf("line %d: host is missing", items[i].Line)
-		}
-		if wrong(err); e.Host == "" {
+		e, wrong := c.decode(&items[i])
+		mistakes = append(mistakes, wrong...)
+		if e.Host == "" {
 			continue
 		}
-		in := d.resolve(c, &e)
-		for _, p := range c.ports {
-			if _, ok := e.Others[p.field].(int); !ok && e.Others[p.field] != nil {
-				wrong(fmt.Errorf("line %d: %s is not a number", items[i].Line, p.field))
-			}
-		}
-		in.Line, in.node, in.list, in.section, in.index = items[i].Line, &items[i], list, c.section, i
+
+		in := d.resolve(c, e)
+		in.Line, in.node = items[i].Line, &items[i]
+		in.list, in.section, in.index = &list, c.section, i
 		found = append(found, in)
 	}
 	return found, mistakes
+}
+
+// decode reads one instance of the component.
+func (c *component) decode(item *yaml.Node) (e *entry, mistakes []string) {
+	e = new(entry)
+	mistakes = mistakesOf(item.Decode(e))
+	if len(mistakes) == 0 && e.Host == "" {
+		return e, []string{fmt.Sprintf("line %d: host is missing", item.Line)}
+	}
+
+	for _, p := range c.ports {
+		value := e.Others[p.field]
+		if _, isNumber := value.(int); value != nil && !isNumber {
+			mistakes = append(mistakes, fmt.Sprintf("line %d: %s is not a number", item.Line, p.field))
+		}
+	}
+	return e, mistakes
+}
+
+func mistakesOf(err error) []string {
+	if several, ok := errors.AsType[*yaml.TypeError](err); ok {
+		return several.Errors
+	}
+	if err != nil {
+		return []string{err.Error()}
+	}
+	return nil
 }
 
 func (d *document) setDefaults() {
@@ -310,34 +352,50 @@ func (d *document) resolveDirs(c *component, e *entry, in *Instance) {
 			in.DataDirs = append(in.DataDirs, inside(in.DeployDir, strings.TrimSpace(dir)))
 		}
 	}
-	var configured []string
-	add := func(settings map[string]any, names ...string) {
-		for _, name := range names {
-			for _, dir := range pathsOf(settings[name]) {
-				if path.IsAbs(dir) && !slices.Contains(configured, path.Clean(dir)) {
-					configured = append(configured, path.Clean(dir))
-				}
-			}
-		}
-	}
-	switch c.role {
-	case RoleTiKV:
-		add(flatten(d.Configs["tikv"], e.Config), "storage.data-dir", "raft-engine.dir", "raftstore.raftdb-path", "rocksdb.wal-dir", "raftdb.wal-dir")
-	case RoleTiFlash:
+
+	if c.role == RoleTiFlash {
 		// tiup uses these in place of data_dir only if the instance has them as dotted
 		// keys. TiFlash reads the other forms as well.
-		if add(e.Config, "storage.latest.dir", "storage.main.dir"); len(configured) > 0 {
-			in.DataDirs, configured = configured, nil
+		if dirs := dirsIn(e.Config, "storage.latest.dir", "storage.main.dir"); len(dirs) > 0 {
+			in.DataDirs = dirs
 		}
-		add(map[string]any{"tmp_path": e.TmpPath}, "tmp_path")
-		add(flatten(d.Configs["tiflash"], e.Config),
-			"storage.latest.dir", "storage.main.dir", "storage.raft.dir", "storage.remote.cache.dir", "tmp_path")
 	}
-	for _, dir := range configured {
-		if !slices.ContainsFunc(append([]string{in.DeployDir, in.LogDir}, in.DataDirs...), func(base string) bool { return within(dir, base) }) {
+
+	own := append([]string{in.DeployDir, in.LogDir}, in.DataDirs...)
+	for _, dir := range d.configuredDirs(c.role, e) {
+		if !slices.ContainsFunc(own, func(base string) bool { return within(dir, base) }) {
 			in.OtherDirs = append(in.OtherDirs, dir)
 		}
 	}
+}
+
+// configuredDirs returns the directories in the configuration of a store.
+func (d *document) configuredDirs(role Role, e *entry) []string {
+	settings := flatten(d.Configs[string(role)], e.Config)
+
+	switch role {
+	case RoleTiKV:
+		return dirsIn(settings,
+			"storage.data-dir", "raft-engine.dir", "raftstore.raftdb-path", "rocksdb.wal-dir", "raftdb.wal-dir")
+	case RoleTiFlash:
+		const ofEntry = "tmp_path of the instance" // the name of no setting
+		settings[ofEntry] = e.TmpPath
+		return dirsIn(settings, ofEntry,
+			"storage.latest.dir", "storage.main.dir", "storage.raft.dir", "storage.remote.cache.dir", "tmp_path")
+	}
+	return nil
+}
+
+// dirsIn returns the absolute directories that the named settings hold, each once.
+func dirsIn(settings map[string]any, names ...string) (dirs []string) {
+	for _, name := range names {
+		for _, dir := range pathsOf(settings[name]) {
+			if dir = path.Clean(dir); path.IsAbs(dir) && !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
+		}
+	}
+	return dirs
 }
 
 // inHome resolves a directory relative to the home of the deploy user.

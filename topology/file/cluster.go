@@ -42,28 +42,12 @@ func LoadCluster(name string) (*File, error) {
 	clusters, err := clustersDir()
 	dir := filepath.Join(clusters, name)
 	if err != nil || !clusterName.MatchString(name) || !exists(filepath.Join(dir, metaName)) {
-		if info, statErr := os.Stat(name); statErr == nil && info.Mode().IsRegular() {
+		if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
 			return Load(name)
 		}
-		if err != nil {
-			return nil, err
-		}
-		known, err := ClusterNames()
-		if err != nil {
-			return nil, err
-		}
-		hint := "tiup has no clusters here: name a topology file, or set TIUP_HOME"
-		if near := topology.Nearest(name, known, 3); len(near) > 0 {
-			hint = fmt.Sprintf("did you mean %s?", strings.Join(near, " or "))
-		} else if len(known) > 0 {
-			hint = "clusters of this tiup: " + strings.Join(known, ", ")
-		}
-		text := fmt.Sprintf("find cluster %q: tiup has no meta.yaml of that name in %s", name, clusters)
-		if ext := filepath.Ext(name); ext == ".yaml" || ext == ".yml" {
-			text = fmt.Sprintf("find cluster %q: there is no such file, and tiup has no cluster of that name", name)
-		}
-		return nil, &unknownCluster{text, hint}
+		return nil, noSuchCluster(name, clusters)
 	}
+
 	f, err := Load(filepath.Join(dir, metaName))
 	if err != nil {
 		return nil, err
@@ -72,10 +56,32 @@ func LoadCluster(name string) (*File, error) {
 	f.clusterDir = dir // even if the meta.yaml is a link
 	f.SSHKey = filepath.Join(dir, "ssh", "id_rsa")
 	if f.Topology.Global.EnableTLS {
-		tls := filepath.Join(dir, "tls")
-		f.TLS.CA, f.TLS.Cert, f.TLS.Key = filepath.Join(tls, "ca.crt"), filepath.Join(tls, "client.crt"), filepath.Join(tls, "client.pem")
+		f.TLS.CA = filepath.Join(dir, "tls", "ca.crt")
+		f.TLS.Cert = filepath.Join(dir, "tls", "client.crt")
+		f.TLS.Key = filepath.Join(dir, "tls", "client.pem")
 	}
 	return f, nil
+}
+
+// noSuchCluster returns the error for a name that is neither a cluster in dir nor a file.
+func noSuchCluster(name, dir string) error {
+	names, err := ClusterNames()
+	if err != nil {
+		return err
+	}
+
+	why := "tiup has no meta.yaml of that name in " + dir
+	if ext := filepath.Ext(name); ext == ".yaml" || ext == ".yml" {
+		why = "there is no such file, and tiup has no cluster of that name"
+	}
+
+	hint := "tiup has no clusters here: name a topology file, or set TIUP_HOME"
+	if near := topology.Nearest(name, names, 3); len(near) > 0 {
+		hint = fmt.Sprintf("did you mean %s?", strings.Join(near, " or "))
+	} else if len(names) > 0 {
+		hint = "clusters of this tiup: " + strings.Join(names, ", ")
+	}
+	return &unknownCluster{fmt.Sprintf("find cluster %q: %s", name, why), hint}
 }
 
 // ClusterNames returns the clusters of tiup, sorted. There are none if tiup was never
