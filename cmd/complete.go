@@ -30,9 +30,9 @@ func completeTree(env *Env, c *cobra.Command) {
 		return
 	}
 	if c.Runnable() && c.ValidArgsFunction == nil {
-		c.ValidArgsFunction = completeArgs(env, c.Name())
+		c.ValidArgsFunction = completeArgs(env)
 	}
-	known := map[string]cobra.CompletionFunc{
+	byFlag := map[string]cobra.CompletionFunc{
 		"node":  completeNodes(env, eligibleFor(c.Name())),
 		"store": completeStores(env),
 		"zone":  completeZones(env),
@@ -41,7 +41,7 @@ func completeTree(env *Env, c *cobra.Command) {
 		if _, has := c.GetFlagCompletionFunc(f.Name); has {
 			return
 		}
-		complete := known[f.Name]
+		complete := byFlag[f.Name]
 		if placeholder, _ := pflag.UnquoteUsage(f); complete == nil && placeholder != "FILE" && placeholder != "PROGRAM" {
 			complete = cobra.NoFileCompletions // a shell would offer files
 		}
@@ -75,19 +75,20 @@ func eligibleFor(verb string) func(*cluster.Store, time.Time) bool {
 
 // completeArgs completes the name of a cluster, and ids of stores where they are
 // arguments.
-func completeArgs(env *Env, verb string) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		var offers []cobra.Completion
-		named := env.cluster.named() || c.Flags().Changed("topology") || c.Flags().Changed("pd")
-		switch {
-		case !strings.Contains(c.Use, "[CLUSTER]"):
-		case verb == "explain" && len(args) != 1, verb != "explain" && len(args) != 0:
-		case !named:
-			offers = completeClusters(toComplete)
+func completeArgs(env *Env) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		clusterAt := slices.Index(strings.Fields(c.Use)[1:], "[CLUSTER]")
+		idAt := 1
+		if env.cluster.named() || c.Flags().Changed("topology") || c.Flags().Changed("pd") {
+			clusterAt, idAt = -1, 0
 		}
-		if verb == "store" && (named && len(args) == 0 || !named && len(args) == 1) {
-			source := readForCompletion(env, c, args)
-			offers = append(offers, source.storeIDs("", toComplete, nil)...)
+
+		var offers []cobra.Completion
+		switch {
+		case len(args) == clusterAt:
+			offers = completeClusters(typed)
+		case len(args) == idAt && c.Name() == "store":
+			offers = readForCompletion(env, c, args).storeIDs(listWord{last: typed})
 		}
 		return offers, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -107,50 +108,42 @@ func completeClusters(toComplete string) []cobra.Completion {
 
 // completeNodes completes the last of the nodes with commas between.
 func completeNodes(env *Env, eligible func(*cluster.Store, time.Time) bool) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		given, before, last := givenBefore(c, "node", toComplete)
+	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		word := splitListWord(c, "node", typed)
 		source := readForCompletion(env, c, args)
-		var offers []cobra.Completion
-		for _, n := range source.match.All() {
-			s := n.Store
-			if s != nil && eligible != nil && !eligible(s, source.now) {
-				continue
-			}
-			what := "not asked"
-			if s != nil {
-				what = fmt.Sprintf("store %d, %s, %d Regions", s.ID, s.StateName, s.RegionCount)
-			} else if source.stores != nil {
-				continue // PD has no store there, so there is nothing to do with it
-			}
-			if !slices.Contains(given, n.Name()) && (s == nil || !slices.Contains(given, s.ID.String())) {
-				offers = offer(offers, before, n.Name(), last, what)
-			}
-		}
-		if last != "" {
-			offers = append(offers, source.storeIDs(before, last, func(s *cluster.Store) bool {
-				return !slices.Contains(given, s.ID.String()) && (eligible == nil || eligible(s, source.now))
-			})...)
+		source.eligible = eligible
+
+		offers := source.nodeNames(word)
+		if word.last != "" {
+			offers = append(offers, source.storeIDs(word)...)
 		}
 		return offers, cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// givenBefore splits the value of a flag that takes a list: what was given of it
-// already, here and in earlier uses of the flag, what stands before the element
-// to complete, and that element.
-func givenBefore(c *cobra.Command, flag, toComplete string) (given []string, before, last string) {
-	at := strings.LastIndexByte(toComplete, ',') + 1
-	before, last = toComplete[:at], toComplete[at:]
-	given, _ = c.Flags().GetStringSlice(flag) // nil where it is no such list
-	return append(slices.Clone(given), strings.Split(before, ",")...), before, last
+// listWord is the value of a flag that takes a list, while it is typed.
+type listWord struct {
+	// given are the elements so far, also those of earlier uses of the flag.
+	given []string
+	// last is the element to complete, and before what stands in front of it.
+	before, last string
+}
+
+func splitListWord(c *cobra.Command, flag, typed string) listWord {
+	at := strings.LastIndexByte(typed, ',') + 1
+	earlier, _ := c.Flags().GetStringSlice(flag) // nil where it is no such list
+	return listWord{
+		given:  slices.Concat(earlier, strings.Split(typed[:at], ",")),
+		before: typed[:at],
+		last:   typed[at:],
+	}
 }
 
 // completeStores completes ids of stores, one or several with commas between.
 func completeStores(env *Env) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		given, before, last := givenBefore(c, "store", toComplete)
-		source := readForCompletion(env, c, args)
-		return source.storeIDs(before, last, func(s *cluster.Store) bool { return !slices.Contains(given, s.ID.String()) }), cobra.ShellCompDirectiveNoFileComp
+	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		word := splitListWord(c, "store", typed)
+		return readForCompletion(env, c, args).storeIDs(word), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
@@ -183,10 +176,12 @@ type completionSource struct {
 	match  topology.Match
 	stores []cluster.Store
 	now    time.Time
+	// eligible tells which stores to offer; nil: all.
+	eligible func(*cluster.Store, time.Time) bool
 }
 
 // readForCompletion reads the cluster that the words so far name.
-func readForCompletion(env *Env, c *cobra.Command, args []string) completionSource {
+func readForCompletion(env *Env, c *cobra.Command, args []string) *completionSource {
 	var where clusterChoice
 	f := c.Flags()
 	// Flags that a command lacks, or that were not given, stay empty.
@@ -197,10 +192,10 @@ func readForCompletion(env *Env, c *cobra.Command, args []string) completionSour
 	where.tls.Key, _ = f.GetString("key")
 	where.useProxy, _ = f.GetBool("pd-proxy")
 	where.pdTimeout = completionPatience
-	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.Trim(arg, "0123456789") == "" })
+	args = slices.DeleteFunc(slices.Clone(args), isNumber)
 	t, err := where.open(env, args[:min(len(args), 1)])
 	if err != nil {
-		return completionSource{}
+		return new(completionSource)
 	}
 	t.quiet = true
 	defer t.pd.Close()
@@ -210,27 +205,48 @@ func readForCompletion(env *Env, c *cobra.Command, args []string) completionSour
 	if err != nil {
 		stores = nil
 	}
-	return completionSource{topology.MatchStores(t.topology, stores), stores, now}
+	return &completionSource{match: topology.MatchStores(t.topology, stores), stores: stores, now: now}
 }
 
-// storeIDs offers the ids of the stores that wanted wants; nil: of all.
-func (s *completionSource) storeIDs(before, last string, wanted func(*cluster.Store) bool) []cobra.Completion {
-	var offers []cobra.Completion
+// fits reports whether a store can be the next element of a list.
+func (s *completionSource) fits(store *cluster.Store, word listWord) bool {
+	if slices.Contains(word.given, store.ID.String()) {
+		return false
+	}
+	return s.eligible == nil || s.eligible(store, s.now)
+}
+
+func (s *completionSource) storeIDs(word listWord) (offers []cobra.Completion) {
 	for i := range s.stores {
-		if store := &s.stores[i]; wanted == nil || wanted(store) {
-			offers = offer(offers, before, store.ID.String(), last, store.Address+", "+store.StateName)
+		if store := &s.stores[i]; s.fits(store, word) {
+			offers = offer(offers, word.before, store.ID.String(), word.last, store.Address+", "+store.StateName)
 		}
 	}
 	return offers
 }
 
-// plain is what the words of an offer may be made of. The scripts of the shells
+// nodeNames offers the nodes that have a store, or all of the topology if PD did not answer.
+func (s *completionSource) nodeNames(word listWord) (offers []cobra.Completion) {
+	for _, n := range s.match.All() {
+		switch store := n.Store; {
+		case slices.Contains(word.given, n.Name()):
+		case s.stores == nil:
+			offers = offer(offers, word.before, n.Name(), word.last, "PD does not answer")
+		case store != nil && s.fits(store, word):
+			what := fmt.Sprintf("store %d, %s, %d Regions", store.ID, store.StateName, store.RegionCount)
+			offers = offer(offers, word.before, n.Name(), word.last, what)
+		}
+	}
+	return offers
+}
+
+// plainWord is what the words of an offer may be made of. The scripts of the shells
 // hand them on to be expanded, and names come from a cluster.
-var plain = regexp.MustCompile(`^[-A-Za-z0-9._:=/\[\]]+$`)
+var plainWord = regexp.MustCompile(`^[-A-Za-z0-9._:=/\[\]]+$`)
 
 // offer adds a word that begins as what was typed.
 func offer(offers []cobra.Completion, before, word, typed, what string) []cobra.Completion {
-	if !strings.HasPrefix(word, typed) || !plain.MatchString(word) {
+	if !strings.HasPrefix(word, typed) || !plainWord.MatchString(word) {
 		return offers
 	}
 	return append(offers, cobra.CompletionWithDesc(before+word, strings.Map(describable, ui.Clean(what))))

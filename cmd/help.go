@@ -3,19 +3,14 @@ package cmd
 import (
 	"cmp"
 	"embed"
-	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"ebb/internal/ui"
-	"ebb/topology"
 )
 
 // newHelpCommand is cobra's help, which says yes to whatever it is asked: here a
@@ -124,32 +119,36 @@ func helpText(c *cobra.Command, width int) string {
 // column is the first of two columns, with the blanks around it.
 var column = regexp.MustCompile(`^ *\S+(?: \S+)*?  +|^ *`)
 
-// reflow breaks paragraphs and columns anew where the terminal is narrower than their
-// lines. A line that begins below the text of the one before continues it.
+// reflow breaks paragraphs anew where the terminal is narrower than their lines.
 func reflow(text string, width int) string {
+	tooWide := func(line string) bool { return width > 0 && ui.Width(line) > width }
+
 	paragraphs := strings.Split(text, "\n\n")
-	for i, p := range paragraphs {
-		lines := strings.Split(p, "\n")
-		if width <= 0 || !slices.ContainsFunc(lines, func(l string) bool { return ui.Width(l) > width }) {
-			continue
+	for i, paragraph := range paragraphs {
+		if lines := strings.Split(paragraph, "\n"); slices.ContainsFunc(lines, tooWide) {
+			paragraphs[i] = strings.Join(rewrap(lines, width), "\n")
 		}
-		var out []string
-		head, rest := "", ""
-		for n, line := range lines {
-			indent := len(line) - len(strings.TrimLeft(line, " "))
-			if n > 0 && indent == len(head) {
-				rest += " " + line[indent:]
-				continue
-			}
-			if n > 0 {
-				out = append(out, ui.HangLines(head, rest, width)...)
-			}
-			head = column.FindString(line)
-			rest = line[len(head):]
-		}
-		paragraphs[i] = strings.Join(append(out, ui.HangLines(head, rest, width)...), "\n")
 	}
 	return strings.Join(paragraphs, "\n\n")
+}
+
+// rewrap keeps the columns of a paragraph. A line that begins below the text of the one before
+// continues it.
+func rewrap(lines []string, width int) (wrapped []string) {
+	for len(lines) > 0 {
+		head := column.FindString(lines[0])
+		text := lines[0][len(head):]
+
+		for lines = lines[1:]; len(lines) > 0; lines = lines[1:] {
+			rest := strings.TrimLeft(lines[0], " ")
+			if len(lines[0])-len(rest) != len(head) {
+				break
+			}
+			text += " " + rest
+		}
+		wrapped = append(wrapped, ui.HangLines(head, text, width)...)
+	}
+	return wrapped
 }
 
 // commandList has a line for each command or topic below c that is wanted.
@@ -167,195 +166,27 @@ func inGroup(id string) func(*cobra.Command) bool {
 	return func(c *cobra.Command) bool { return c.GroupID == id && (c.IsAvailableCommand() || c.Name() == "help") }
 }
 
-// noArgs refuses arguments, naming the nearest command where one was meant.
-func noArgs(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
+// newExitCodesTopic is "ebb help exit-codes".
+func newExitCodesTopic() *cobra.Command {
+	var b strings.Builder
+	b.WriteString("Every command ends with one of these, in every output format:\n\n")
+	for _, e := range exitCodes {
+		fmt.Fprintf(&b, "  %3d  %s\n", e.Code, e.Text)
 	}
-	if c.HasSubCommands() {
-		err := unknownCommand(c, args[0])
-		if sub, _, notFound := c.Find(args[1:]); args[0] == "cluster" && notFound == nil && sub != c { // as after tiup
-			return &hintedError{err, didYouMean([]string{sub.CommandPath()})}
-		}
-		return err
-	}
-	return &usageError{
-		fmt.Errorf("%s takes no argument: %s", c.CommandPath(), strings.Join(args, " ")),
-		seeHelp(c),
-	}
+	b.WriteString("\n2 is never used: it is what a crash of the program ends with.")
+	return &cobra.Command{Use: "exit-codes", Short: "List the exit codes", Long: b.String()}
 }
 
-// unknownCommand says that c has no command of that name, and which it may be.
-func unknownCommand(c *cobra.Command, name string) error {
-	return &usageError{fmt.Errorf("unknown command %q for %q", name, c.CommandPath()), cmp.Or(didYouMean(nearCommands(c, name)), seeHelp(c))}
-}
+// exitTitle is where the exit codes begin in the help of a command.
+const exitTitle = "\n\nExit status:\n"
 
-// nearCommands are the commands below c that name may be meant for.
-func nearCommands(c *cobra.Command, name string) []string {
-	c.SuggestionsMinimumDistance = 2
-	return slices.Compact(c.SuggestionsFor(name)) // a name can be near for two reasons
-}
-
-// clusterArg takes at most one argument, the name of a tiup cluster.
-func clusterArg(c *cobra.Command, args []string) error {
-	if len(args) <= 1 {
-		return nil
-	}
-	hint := seeHelp(c)
-	if c.Flags().Lookup("node") != nil {
-		hint += "; nodes are given with -N"
-	}
-	return &usageError{errors.New("more than one cluster name: " + strings.Join(args, " ")), cmp.Or(didYouMean(nearCommands(c, args[0])), hint)}
-}
-
-// clusterAndID takes the name of a cluster, an id, or both.
-func clusterAndID(c *cobra.Command, args []string) error {
-	if len(args) <= 2 {
-		return nil
-	}
-	return &usageError{errors.New("give a cluster name and one id: " + strings.Join(args, " ")), seeHelp(c)}
-}
-
-// flagError says what is wrong with a flag, and which one may be meant.
-func flagError(c *cobra.Command, err error) error {
-	if words := c.Flags().Args(); c.HasSubCommands() && len(words) > 0 && c.Flags().Lookup("output") == nil {
-		return noArgs(c, words) // of a command that does not exist no flag is known
-	}
-	var (
-		unknown *pflag.NotExistError
-		invalid *pflag.InvalidValueError
-		hint    = seeHelp(c)
-	)
-	if errors.As(err, &invalid) && strings.Contains(invalid.GetValue(), "@") { // with a password, perhaps
-		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, errors.Unwrap(invalid))
-	}
-	switch {
-	case errors.As(err, &unknown):
-		hint = cmp.Or(meantFlag(c, unknown), hint)
-	case errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration":
-		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
-	}
-	return &usageError{err, hint}
-}
-
-// meantFlag is a hint for a flag that c does not have, "" if there is none.
-func meantFlag(c *cobra.Command, unknown *pflag.NotExistError) string {
-	name := unknown.GetSpecifiedName()
-	if short := unknown.GetSpecifiedShortnames(); len(short) > 1 {
-		name, _, _ = strings.Cut(short, "=") // -dry-run: one dash is missing
-	}
-	if name == "force" {
-		return "no flag skips the checks; a refusal that can be overridden names its --accept-risk; for lost hosts, use ebb force-remove"
-	}
-	var names []string
-	c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
-	return didYouMean(topology.Nearest("--"+name, names, 2))
-}
-
-// leastInterval is the shortest time between two readings of PD, as with watch(1).
-// The stores send PD their figures every ten seconds.
-const leastInterval = 100 * time.Millisecond
-
-// checkValues refuses the values that are slips in every command: most come from
-// a script in which a variable is not set. It looks at the words themselves: a list
-// no longer shows that an empty element was given. args are those of the program.
-func checkValues(c *cobra.Command, args []string) error {
-	_, words, err := c.Root().Find(joinArgs(args))
-	if err != nil || c.DisableFlagParsing {
-		return err
-	}
-	if slices.ContainsFunc(c.Flags().Args(), isBlank) {
-		return &usageError{errors.New("an argument is empty"), emptyHint}
-	}
-	return c.Flags().ParseAll(words, checkValue)
-}
-
-const emptyHint = "leave it out, or set the variable that it comes from"
-
-func isBlank(word string) bool { return strings.Trim(word, "\" \t\n") == "" }
-
-// checkValue checks one value of a flag. Which file a FILE may be and which number
-// a number may be is the same for all commands.
-func checkValue(f *pflag.Flag, value string) error {
-	elements := []string{value}
-	if strings.HasSuffix(f.Value.Type(), "Slice") {
-		elements = strings.Split(value, ",")
-	}
-	placeholder, _ := pflag.UnquoteUsage(f)
-	switch {
-	case slices.ContainsFunc(elements, isBlank):
-		return &usageError{fmt.Errorf("--%s %q: a value is empty", f.Name, value), emptyHint}
-	case placeholder == "FILE":
-		for _, path := range elements {
-			if err := checkFile(f, path); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return checkNumber(f, value)
-}
-
-// largestFile is far above any topology, certificate or list of hosts.
-const largestFile = 16 << 20
-
-// checkFile refuses what would be read without an end. A bundle may be larger and
-// has a limit of its own, and a report is only written. That a file is missing is
-// left to the command, which knows what to do instead.
-func checkFile(f *pflag.Flag, path string) error {
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil //nolint:nilerr // see above
-	case path == os.DevNull && f.Name == "known-hosts":
-		return nil // as people do with ssh to know no host
-	case !info.Mode().IsRegular():
-		return &usageError{fmt.Errorf("--%s %s: this is not a regular file", f.Name, path), "name a file; a pipe or a device could not be read twice"}
-	case info.Size() > largestFile && f.Name != "from" && f.Name != "html":
-		return &usageError{fmt.Errorf("--%s %s: the file is larger than %d MiB", f.Name, path, largestFile>>20), "see whether it is the right file"}
-	}
-	return nil
-}
-
-// checkNumber refuses a number or a time below 0. Zero is good where it is the
-// default. Numbers without a sign are ids, and none of those is 0.
-func checkNumber(f *pflag.Flag, value string) error {
-	number := strings.Trim(f.Value.String(), "[]") // 0s for 0h, and 0 for 0x0
-	switch f.Value.Type() {
-	case "duration", "int":
-		least := "more than 0"
-		if strings.TrimSuffix(f.DefValue, "s") == "0" {
-			least = "0 or more"
-		}
-		if strings.HasPrefix(number, "-") || strings.TrimSuffix(number, "s") == "0" && f.DefValue != number {
-			return &usageError{fmt.Errorf("--%s %s: want %s", f.Name, value, least), "leave it out for the default"}
-		}
-	case "uint", "uint64", "uintSlice":
-		if slices.Contains(strings.Split(number, ","), "0") {
-			return &usageError{fmt.Errorf("--%s %s: want an id, which is more than 0", f.Name, value), emptyHint}
+// exitStatus is the end of a command's help.
+func exitStatus(codes ...ExitCode) string {
+	var lines []string
+	for _, e := range exitCodes {
+		if slices.Contains(codes, e.Code) {
+			lines = append(lines, fmt.Sprintf("  %3d  %s", e.Code, e.Text))
 		}
 	}
-	if d, err := time.ParseDuration(number); f.Name == "interval" && err == nil && d < leastInterval {
-		return &usageError{fmt.Errorf("--interval %s: want at least %s", value, leastInterval), "the stores send PD their figures every 10 seconds"}
-	}
-	return nil
-}
-
-func seeHelp(c *cobra.Command) string { return fmt.Sprintf("see %s --help", c.CommandPath()) }
-
-// didYouMean is a hint, "" where nothing is near.
-func didYouMean(near []string) string {
-	if len(near) == 0 {
-		return ""
-	}
-	return "did you mean " + strings.Join(near, " or ") + "?"
-}
-
-// oneOf is a hint for a word that is none of those known.
-func oneOf[S ~string](word string, known []S) string {
-	names := make([]string, len(known))
-	for i := range known {
-		names[i] = string(known[i])
-	}
-	return cmp.Or(didYouMean(topology.Nearest(word, names, 3)), "known are "+strings.Join(names, ", "))
+	return exitTitle + strings.Join(lines, "\n")
 }

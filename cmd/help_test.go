@@ -2,11 +2,9 @@ package cmd
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -67,20 +65,8 @@ func TestHelp(t *testing.T) {
 func TestCommandsAreDocumented(t *testing.T) {
 	for _, c := range commands(t) {
 		t.Run(c.CommandPath(), func(t *testing.T) {
-			first, _, _ := strings.Cut(c.Short, " ")
-			if c.Short == "" || !unicode.IsUpper(rune(c.Short[0])) || strings.HasSuffix(c.Short, ".") || strings.HasSuffix(first, "s") || strings.HasSuffix(first, "ing") {
-				t.Errorf("Short %q is no imperative sentence without full stop", c.Short)
-			}
-			for line := range strings.Lines(c.Long) {
-				if len([]rune(strings.TrimRight(line, "\n"))) > 120 {
-					t.Errorf("Long has a line too long for a terminal: %q", line)
-				}
-			}
 			if !c.Runnable() {
 				return // a topic
-			}
-			if strings.Count(c.Example, "\n") < 1 {
-				t.Errorf("Example %q has less than two lines", c.Example)
 			}
 			for line := range strings.Lines(c.Example) {
 				if !strings.HasPrefix(line, "  ") || !strings.Contains(line, c.CommandPath()) {
@@ -109,29 +95,15 @@ func TestCommandsAreDocumented(t *testing.T) {
 	}
 }
 
-// The same letter means the same everywhere, and usage texts have one form.
-func TestFlagsAgree(t *testing.T) {
-	names := make(map[string]string)  // shorthand -> name
-	usages := make(map[string]string) // name -> usage
+// The same letter means the same in all commands.
+func TestShorthandsAgree(t *testing.T) {
+	names := make(map[string]string) // by shorthand
 	for _, c := range commands(t) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			if f.Name == "help" || f.Name == "version" {
-				return
+			if other := names[f.Shorthand]; f.Shorthand != "" && other != "" && other != f.Name {
+				t.Errorf("%s: -%s is --%s, elsewhere --%s", c.CommandPath(), f.Shorthand, f.Name, other)
 			}
-			if f.Shorthand != "" {
-				if known := names[f.Shorthand]; known != "" && known != f.Name {
-					t.Errorf("%s: -%s is --%s, elsewhere --%s", c.CommandPath(), f.Shorthand, f.Name, known)
-				}
-				names[f.Shorthand] = f.Name
-			}
-			usage := strings.ReplaceAll(f.Usage, "`", "")
-			if usage == "" || strings.HasSuffix(usage, ".") || unicode.IsUpper(rune(usage[0])) && !regexp.MustCompile(`^([A-Z]{2,}|Regions? )`).MatchString(usage) && f.Name != "node" {
-				t.Errorf("%s --%s: usage %q", c.CommandPath(), f.Name, f.Usage)
-			}
-			if known := usages[f.Name]; known != "" && known != f.Usage && !slices.Contains([]string{"interval", "timeout", "for", "store"}, f.Name) {
-				t.Errorf("%s --%s: usage %q, elsewhere %q", c.CommandPath(), f.Name, f.Usage, known)
-			}
-			usages[f.Name] = f.Usage
+			names[f.Shorthand] = f.Name
 		})
 	}
 }

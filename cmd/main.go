@@ -8,7 +8,6 @@ package cmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -213,96 +212,4 @@ func (e *Env) home() string {
 		return u.HomeDir // under cron and systemd there may be no HOME
 	}
 	return "."
-}
-
-const (
-	groupRead   = "read"
-	groupChange = "change"
-	groupLocal  = "local"
-)
-
-// newRoot builds a fresh command tree. Flag values live in it, so it is built
-// once per command line.
-func newRoot(env *Env) *cobra.Command {
-	root := &cobra.Command{
-		Use:   "ebb",
-		Short: "Scale in TiKV and TiFlash stores of a TiDB cluster",
-		Long: `ebb scales in TiKV and TiFlash stores of a TiDB cluster safely, and can cancel a
-scale-in. It reads a tiup topology and uses PD's HTTP API.
-
-During a scale-in a store goes Up -> Offline (PD moves its Regions away) -> Tombstone.
-Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDone, ExitUsage),
-		Example: "  ebb playground --background\n  ebb display prod\n  ebb scale-in prod -N 10.0.1.7:20160 --dry-run",
-		Args:    noArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			_, err := fmt.Fprint(c.OutOrStdout(), shortHelp(c, env.inShell))
-			return err
-		},
-		SilenceUsage: true, SilenceErrors: true,
-		Version: Version,
-	}
-	root.SetIn(env.Streams.In)
-	root.SetOut(env.Streams.Out)
-	root.SetErr(env.Streams.Err)
-	root.SetHelpFunc(func(c *cobra.Command, _ []string) { fmt.Fprint(c.OutOrStdout(), helpText(c, env.Streams.Out.Width())) })
-	root.SetVersionTemplate("ebb {{.Version}}\n")
-	root.SetFlagErrorFunc(flagError)
-	root.Flags().Bool("version", false, "print the version")
-	root.PersistentFlags().Bool("wide", false, "show all columns of a table, even if lines wrap")
-	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
-		wide, _ := c.Flags().GetBool("wide")
-		env.Streams.SetWide(wide || env.wide)
-		env.jsonMessages = func() bool { return wantsJSON(c) }
-		return checkValues(c, env.Args)
-	}
-	root.CompletionOptions.DisableDefaultCmd = true // there is one of our own
-	root.AddGroup(
-		&cobra.Group{ID: groupRead, Title: "Inspect:"},
-		&cobra.Group{ID: groupChange, Title: "Change:"},
-		&cobra.Group{ID: groupLocal, Title: "Try out:"},
-	)
-	for group, commands := range map[string][]*cobra.Command{
-		groupRead:   {newDisplayCommand(env), newCheckCommand(env), newWatchCommand(env), newDiagnoseCommand(env), newExplainCommand(env), newReportCommand(env), newAuditCommand(env), newRegionCommand(env), newStoreCommand(env), newKubeCommand(env)},
-		groupChange: {newScaleInCommand(env), newCancelOfflineCommand(env), newPruneCommand(env), newTuneCommand(env), newFenceCommand(env), newForceRemoveCommand(env), newOrphansCommand(env), newPDCommand(env)},
-		groupLocal:  {newPlaygroundCommand(env)},
-	} {
-		for _, c := range commands {
-			c.GroupID = group
-			root.AddCommand(c)
-		}
-	}
-	help := newHelpCommand()
-	root.SetHelpCommand(help)
-	root.AddCommand(help, newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
-	root.AddCommand(newTopics()...)
-	completeTree(env, root)
-	return root
-}
-
-// newExitCodesTopic is "ebb help exit-codes".
-func newExitCodesTopic() *cobra.Command {
-	var b strings.Builder
-	b.WriteString("Every command ends with one of these, in every output format:\n\n")
-	for _, e := range exitCodes {
-		fmt.Fprintf(&b, "  %3d  %s\n", e.Code, e.Text)
-	}
-	b.WriteString("\n2 is never used: it is what a crash of the program ends with.")
-	return &cobra.Command{Use: "exit-codes", Short: "List the exit codes", Long: b.String()}
-}
-
-// exitTitle is where the exit codes begin in the help of a command.
-const exitTitle = "\n\nExit status:\n"
-
-// exitStatus is the end of a command's help.
-func exitStatus(codes ...ExitCode) string {
-	var b strings.Builder
-	b.WriteString(exitTitle)
-	for _, e := range exitCodes {
-		for _, c := range codes {
-			if e.Code == c {
-				fmt.Fprintf(&b, "  %3d  %s\n", e.Code, e.Text)
-			}
-		}
-	}
-	return strings.TrimRight(b.String(), "\n")
 }

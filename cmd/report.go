@@ -137,7 +137,7 @@ func registerSince(c *cobra.Command, v *string, usual string) {
 	c.Flags().StringVar(v, "since", usual, "leave out what is older: `TIME` is a date, or an age such as 7d")
 }
 
-// parseTime reads a time as people write it: a date, a time of today, or an age. Nothing
+// parseTime reads a time as people write it: a date, or an age. Nothing
 // is the zero time.
 func parseTime(text string, now time.Time) (time.Time, error) {
 	if text == "" {
@@ -154,14 +154,5 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	for _, layout := range []string{"15:04:05", "15:04"} {
-		if t, err := time.Parse(layout, text); err == nil {
-			y, m, d := now.Date()
-			if t = time.Date(y, m, d, t.Hour(), t.Minute(), t.Second(), 0, now.Location()); t.After(now) {
-				t = t.AddDate(0, 0, -1) // shortly after midnight
-			}
-			return t, nil
-		}
-	}
-	return time.Time{}, &usageError{fmt.Errorf("%q is no time", text), "write it as '2026-12-21 02:10', 02:10, or as an age such as 90m or 7d"}
+	return time.Time{}, &usageError{fmt.Errorf("%q is no time", text), "write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d"}
 }

@@ -16,7 +16,6 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/record"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -238,17 +237,17 @@ func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 	if t.file == nil || t.quiet {
 		return nil
 	}
-	known, err := record.ClusterOf(env.stateDir(), t.file.Path)
+	remembered, err := record.ClusterOf(env.stateDir(), t.file.Path)
 	switch {
 	case err != nil:
 		env.say(kindWarning, "%v", err)
-	case known == 0 || id == s.clusterID:
+	case remembered == 0 || id == s.clusterID:
 		// Where nothing can be written, the next command remembers it.
 		if err := record.SetClusterOf(env.stateDir(), t.file.Path, id); err != nil && s.clusterID != 0 {
 			env.say(kindWarning, "%v", err)
 		}
-	case known != id:
-		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, t.file.Path, known)
+	case remembered != id:
+		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, t.file.Path, remembered)
 		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, say so once: ebb display %s --cluster-id %d", id, t.flags, id)
 		if s.changes {
 			return &codedError{&hintedError{other, hint}, ExitNo}
@@ -351,103 +350,4 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 		ids = append(ids, nodes[i].Store.ID)
 	}
 	return ids
-}
-
-// choice is what a verb offers at a terminal when -N names no node.
-type choice struct {
-	question string
-	// eligible reports whether the verb may be meant for a store; now is PD's clock.
-	eligible func(s *cluster.Store, now time.Time) bool
-	// none says that no store is eligible, and ends the verb with code.
-	none string
-	hint string
-	code ExitCode
-}
-
-var (
-	chooseLeaving = &choice{
-		question: "Which stores do you want to scale in?",
-		eligible: func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Up },
-		none:     "no store is Up", hint: "see ebb display", code: ExitNo,
-	}
-	chooseReturning = &choice{
-		question: "Which stores do you want to set Up again?",
-		eligible: func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Offline && !s.PhysicallyDestroyed },
-		none:     "nothing to cancel: no store is Offline", code: ExitDone,
-	}
-	chooseFenced = &choice{
-		question: "Which stores do you want to fence?",
-		eligible: (*cluster.Store).Silent,
-		none:     "nothing to fence: every store sends heartbeats, or has never sent one", hint: "take running stores offline with ebb scale-in", code: ExitNo,
-	}
-	chooseDead = &choice{
-		question: "Which stores do you want to remove?",
-		eligible: (*cluster.Store).Silent,
-		none:     "nothing to remove: every store sends heartbeats, or has never sent one", hint: "take running stores offline with ebb scale-in", code: ExitNo,
-	}
-)
-
-// choose lets the operator choose among nodes, and reads the cluster once more: an operator
-// takes time, and the plan is to be made of what is so now.
-func (e *Env) choose(ctx context.Context, t *target, snap *cluster.Snapshot, question string, nodes []topology.Node) (names []string, _ *cluster.Snapshot, err error) {
-	chosen := []int{0}
-	if len(nodes) > 1 {
-		chosen, err = e.Prompter.Choose(ctx, question, nodeOptions(nodes, snap))
-	}
-	switch {
-	case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
-		return nil, nil, err
-	case err != nil:
-		return nil, nil, fmt.Errorf("ask which nodes are meant: %w", err)
-	case len(chosen) == 0:
-		return nil, nil, &hintedError{errDeclined, "no line was marked: the space bar marks one"}
-	}
-	var shown []string
-	for _, i := range chosen {
-		names = append(names, nodes[i].Store.ID.String()) // never ambiguous, which an address may be
-		shown = append(shown, nodes[i].Name())
-	}
-	e.chosen = strings.Join(names, ",") // what has an address can change
-	fmt.Fprintf(e.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
-	snap, err = settledSnapshot(ctx, e, t)
-	return names, snap, err
-}
-
-// nothing ends a verb that has no store to offer.
-func (c *choice) nothing(env *Env) error {
-	if c.code == ExitDone {
-		fmt.Fprintln(env.Streams.Err, c.none)
-		return &codedError{errors.New(c.none), ExitDone}
-	}
-	return &codedError{&hintedError{errors.New(c.none), c.hint}, c.code}
-}
-
-// nodeOptions describes nodes that have a store on one line each, in columns.
-func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
-	rows := make([][]string, len(nodes))
-	for i := range nodes {
-		s := nodes[i].Store
-		row := []string{nodes[i].Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName, ui.Count(int64(s.RegionCount)) + " Regions", cluster.FormatMiB(s.RegionSizeMiB)}
-		if s.Silent(snap.ReadAt) {
-			age, _ := s.HeartbeatAge(snap.ReadAt)
-			row = append(row, "silent for "+ui.Age(age))
-		}
-		rows[i] = row
-	}
-	return alignColumns(rows)
-}
-
-// alignColumns joins cells to lines, so that each column begins at one place. Empty columns
-// are left out, and seven are enough for all.
-func alignColumns(rows [][]string) []string {
-	t := ui.NewTable(slices.Repeat([]ui.Column{{Optional: true}}, 7)...)
-	t.NoHeader = true
-	for _, row := range rows {
-		cells := make([]ui.Cell, len(row))
-		for i, text := range row {
-			cells[i].Text = text
-		}
-		t.Row(cells...)
-	}
-	return t.Lines(0, false)
 }

@@ -263,6 +263,6 @@ func (s *shell) offers(ctx context.Context, words []string, last string) [][]str
 		offers = append(offers, []string{"exit", "Leave the shell"}, []string{"quit", "Leave the shell"})
 	}
 	return slices.DeleteFunc(offers, func(offer []string) bool {
-		return !strings.HasPrefix(offer[0], last) || !plain.MatchString(strings.ReplaceAll(offer[0], ",", "")) || len(words) == 0 && offer[0] == "shell"
+		return !strings.HasPrefix(offer[0], last) || !plainWord.MatchString(strings.ReplaceAll(offer[0], ",", "")) || len(words) == 0 && offer[0] == "shell"
 	})
 }
