@@ -20,123 +20,129 @@ import (
 
 // find reads the cluster, and finds the stores of -N or those that are chosen at a terminal. It
 // leaves out those that an earlier run or a colleague has removed.
-func (l *loop) find(ctx context.Context) (snap *cluster.Snapshot, nodes []topology.Node, err error) {
-	if len(l.nodes) == 0 || !l.prune && !l.oneByOne {
-		l.t, snap, nodes, err = l.readStores(ctx, l.env, l.args)
-		return snap, nodes, err
+func (o *scaleInOptions) find(ctx context.Context, env *Env, args []string) (*target, *cluster.Snapshot, []topology.Node, error) {
+	if len(o.nodes) == 0 || !o.prune && !o.oneByOne {
+		return o.readStores(ctx, env, args)
 	}
-	if l.t, snap, err = l.changeOptions.read(ctx, l.env, l.args); err != nil {
-		return nil, nil, err
+
+	t, snap, err := o.changeOptions.read(ctx, env, args)
+	if err != nil {
+		return nil, nil, nil, err
 	}
-	nodes, err = l.env.notRemoved(ctx, l.t, snap, l.nodes)
-	if err == nil && !l.prune {
-		nodes, err = l.t.stores(snap, namesOf(nodes))
+
+	nodes, err := env.notRemoved(ctx, t, snap, o.nodes)
+
+	switch {
+	case err != nil:
+	case !o.prune:
+		nodes, err = t.stores(snap, namesOf(nodes))
+	case o.yes:
+		nodes, err = o.onlyAgreed(ctx, env, t, snap, nodes)
 	}
-	if err == nil && l.prune && l.yes {
-		nodes, err = l.onlyAgreed(ctx, snap, nodes)
-	}
-	return snap, nodes, err
+
+	return t, snap, nodes, err
 }
 
 // command is how the stores were named. Their hosts can have other stores by now.
-func (l *loop) command() string {
-	return strings.Join(slices.Sorted(slices.Values(l.nodes)), ",")
+func (s *selection) command() string {
+	return strings.Join(slices.Sorted(slices.Values(s.nodes)), ",")
 }
 
 // onlyAgreed leaves out stores that have come since the same command began: --yes answers for
 // what was shown then.
-func (l *loop) onlyAgreed(ctx context.Context, snap *cluster.Snapshot, nodes []topology.Node) ([]topology.Node, error) {
-	agreed, err := record.ReadAgreements(ctx, l.env.record(l.t, clusterIDOf(snap)))
+func (s *selection) onlyAgreed(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node) ([]topology.Node, error) {
+	agreed, err := record.ReadAgreements(ctx, env.record(t, clusterIDOf(snap)))
 	if err != nil {
 		return nil, err
 	}
+
 	var actor string
+
 	for _, a := range agreed {
-		if a.Command == l.command() {
+		if a.Command == s.command() {
 			actor = a.Actor
 		}
 	}
+
 	if actor == "" {
 		return nodes, nil
 	}
+
 	return slices.DeleteFunc(nodes, func(n topology.Node) bool {
 		if n.Store == nil || n.Store.State != cluster.Up {
 			return false
 		}
+
 		id := n.Store.ID.String()
-		if _, known := agreed[id]; known {
+		if _, listed := agreed[id]; listed {
 			return false
 		}
-		l.env.say(kindWarning, "%s stays: it was not on the list that %s agreed to", n.Store, actor)
-		l.env.say(kindHint, "to remove it as well: ebb scale-in %s -N %s --prune", l.t.flags, id)
+
+		env.say(kindWarning, "%s stays: it was not on the list that %s agreed to", n.Store, actor)
+		env.say(kindHint, "to remove it as well: ebb scale-in %s -N %s --prune", t.flags, id)
+
 		return true
 	}), nil
 }
 
-// agree shows what will become of all stores, and asks the one question. What may be deleted is
-// then kept in the cluster. leaving are those that are not Tombstone.
-func (l *loop) agree(ctx context.Context, snap *cluster.Snapshot, plan *change.Plan, nodes, leaving []topology.Node) error {
-	question := fmt.Sprintf("Take %s offline?", cluster.StoresText(storeIDs(leaving)))
-	if !slices.ContainsFunc(leaving, func(n topology.Node) bool { return n.Store.State == cluster.Up }) {
-		question = "Go on with the scale-in?"
-	}
-	if l.oneByOne && len(leaving) > 1 {
-		plan.View.Then = "One store leaves after the other."
-		question = strings.TrimSuffix(question, "?") + ", one by one?"
-	}
-	if !l.prune {
-		_, err := l.confirm(ctx, l.r, plan, question)
-		return err
-	}
-	targets, deleted, err := l.willDelete(ctx, snap, nodes)
+// askToDelete adds to the plan of a scale-in what --prune is going to delete, and returns the
+// question about both. What may be deleted is then kept in the cluster.
+func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.Plan) (*question, error) {
+	targets, deleted, err := o.willDelete(ctx, l)
 	if err != nil {
-		return err
+		return nil, err
 	}
+
 	plan.View.Then = strings.TrimSpace(plan.View.Then + " " + deleted)
+
 	for i := range targets {
 		for _, kept := range targets[i].Kept {
 			plan.Findings = append(plan.Findings, finding.Finding{
-				Name: "paths", Result: finding.Warning, Stores: []cluster.StoreID{targets[i].StoreID}, Summary: kept.Reason,
+				Name:    "paths",
+				Result:  finding.Warning,
+				Stores:  []cluster.StoreID{targets[i].StoreID},
+				Summary: kept.Reason,
 			})
 		}
 	}
-	word := nodes[0].Name()
-	if len(nodes) > 1 {
-		word = fmt.Sprintf("remove %d nodes", len(nodes))
+
+	word := l.stores[0].Name()
+	if len(l.stores) > 1 {
+		word = fmt.Sprintf("remove %d nodes", len(l.stores))
 	}
-	apply, err := l.confirmBy(ctx, l.r, plan, &decommission.PrunePlan{Plan: plan, Targets: targets}, func() (bool, error) {
-		return l.env.Prompter.TypedConfirm(ctx, "do all this, and delete the data", word)
-	})
-	if err != nil || !apply {
-		return err
-	}
-	return l.env.agree(ctx, l.env.record(l.t, clusterIDOf(snap)), l.command(), targets)
+
+	return &question{
+		plan:     plan,
+		document: &decommission.PrunePlan{Plan: plan, Targets: targets},
+		ask: func(ctx context.Context) (bool, error) {
+			return l.env.Prompter.TypedConfirm(ctx, "do all this, and delete the data", word)
+		},
+		keep: func(ctx context.Context) error { return l.keepAgreement(ctx, targets) },
+	}, nil
 }
 
 // willDelete says what ebb prune is going to delete, after it has logged in to each host: a login
 // that is refused is found out now, and not hours later. A host that does not answer can do so
 // by then.
-func (l *loop) willDelete(ctx context.Context, snap *cluster.Snapshot, nodes []topology.Node) (targets []decommission.PruneTarget, text string, err error) {
+func (o *scaleInOptions) willDelete(ctx context.Context, l *loop) (targets []decommission.PruneTarget, text string, err error) {
+	nodes := nodesOf(l.stores)
 	for i := range nodes {
 		if n := &nodes[i]; n.Instance == nil && n.Store.State != cluster.Tombstone {
 			return nil, "", &usageError{fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", n.Name()), "scale it in without --prune; ebb prune then shows what it finds"}
 		}
 	}
-	keys := l.env.record(l.t, clusterIDOf(snap))
-	req, err := l.env.pruneRequest(ctx, l.t, snap, nodes, &pruneOptions{})
+	req, err := l.env.pruneRequest(ctx, l.target, l.snap, nodes)
 	if err != nil {
 		return nil, "", err
 	}
-	if l.yes {
-		agreed, err := record.ReadAgreements(ctx, keys)
-		if err != nil {
-			return nil, "", err
-		}
-		for i := range req.Targets {
-			keepToAgreed(agreed, false)(&req.Targets[i])
-		}
+	keep, err := o.pruning().agreedBefore(ctx, l)
+	if err != nil {
+		return nil, "", err
 	}
-	silent, err := l.logIn(ctx, req.Targets)
+	for i := range req.Targets {
+		keep(&req.Targets[i])
+	}
+	silent, err := o.logIn(ctx, l.dialer(&o.ssh), req.Targets)
 	if err != nil {
 		return nil, "", err
 	}
@@ -148,14 +154,12 @@ func (l *loop) willDelete(ctx context.Context, snap *cluster.Snapshot, nodes []t
 }
 
 // logIn tries all hosts, and returns those that do not answer.
-func (l *loop) logIn(ctx context.Context, targets []decommission.PruneTarget) (silent []string, err error) {
-	dialer := l.env.Hosts(l.t, &l.ssh)
-	defer dialer.Close()
+func (o *scaleInOptions) logIn(ctx context.Context, dialer hostDialer, targets []decommission.PruneTarget) (silent []string, err error) {
 	failed := make([]error, len(targets))
 	change.SideBySide(decommission.HostsAtOnce, len(targets), func(i int) {
 		h, err := dialer.Host(ctx, targets[i].Host, !targets[i].UserUnits)
 		if err == nil {
-			_, err = h.Run(ctx, decommission.Command{Argv: []string{"true"}, Timeout: l.ssh.timeout, ReadOnly: true})
+			_, err = h.Run(ctx, decommission.Command{Argv: []string{"true"}, Timeout: o.ssh.timeout, ReadOnly: true})
 		}
 		failed[i] = err
 	})
@@ -189,37 +193,28 @@ func whereData(targets []decommission.PruneTarget) string {
 	return fmt.Sprintf("on %s: %s", strings.Join(hosts, ", "), strings.Join(dirs, ", "))
 }
 
-// askRest asks at a terminal about what was not on the list at the beginning.
-func (l *loop) askRest(ctx context.Context) error {
-	var names []string
-	for _, s := range l.stores {
-		if s.withheld {
-			names = append(names, nameOf(&s.Node))
-		}
-	}
-	if len(names) == 0 || l.yes {
+// askRest asks at a terminal about what was not on the list at the beginning, as ebb prune does.
+func (o *scaleInOptions) askRest(ctx context.Context, l *loop) error {
+	withheld := those(l.stores, func(s *storeProgress) bool { return s.withheld })
+	if len(withheld) == 0 || o.yes {
 		return nil
 	}
-	t, snap, err := l.changeOptions.read(ctx, l.env, l.args)
-	if err != nil {
-		return err
-	}
-	nodes, err := t.nodes(snap, names)
-	if err != nil {
-		return err
-	}
-	l.r.agreed = false
-	opts := pruneOptions{changeOptions: l.changeOptions, sshOptions: l.ssh}
-	_, err = opts.prune(ctx, l.env, t, l.r, snap, nodes)
+
+	rest := o.pruning()
+	rest.nodes = namesOf(nodesOf(withheld))
+
+	err := runPrune(ctx, l.env, rest, l.report, l.args)
 	if err == nil || errors.Is(err, errDeclined) {
 		return nil
 	}
+
 	return &codedError{err, ExitPartly}
 }
 
-// agree keeps in the cluster what may be deleted with stores. command is the -N that names
-// them. A directory that two of them share goes with the last one, whichever that is.
-func (e *Env) agree(ctx context.Context, keys record.Keys, command string, targets []decommission.PruneTarget) error {
+// keepAgreement keeps in the cluster what may be deleted with stores. A directory that two of them
+// share goes with the last one, whichever that is.
+func (l *loop) keepAgreement(ctx context.Context, targets []decommission.PruneTarget) error {
+	keys := l.env.record(l.target, clusterIDOf(l.snap))
 	parts := make(map[string][]string)
 	for i := range targets {
 		t := &targets[i]
@@ -228,8 +223,8 @@ func (e *Env) agree(ctx context.Context, keys record.Keys, command string, targe
 	for i := range targets {
 		t := &targets[i]
 		a := record.Agreement{
-			Store: nameOfTarget(t), Node: t.Instance.ID, Command: command, Host: t.Host, Parts: parts[t.Host],
-			Actor: e.Actor, Since: e.Now().UTC().Truncate(time.Second),
+			Store: nameOfTarget(t), Node: t.Instance.ID, Command: l.options.command(), Host: t.Host, Parts: parts[t.Host],
+			Actor: l.env.Actor, Since: l.env.Now().UTC().Truncate(time.Second),
 		}
 		if err := a.Write(ctx, keys); err != nil {
 			return err

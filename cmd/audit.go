@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
+	"ebb/internal/decommission"
 	"ebb/internal/record"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
@@ -31,7 +32,7 @@ type auditDocument struct {
 	// Stores says what became of each store whose scale-in was begun, with or without ebb.
 	Stores []storeHistory `json:"stores"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
-	Leaving []leavingStore `json:"leaving"`
+	Leaving []decommission.UndoRecord `json:"leaving"`
 	// Raised are the store limits that are raised at the moment.
 	Raised *tune.Raised `json:"raised,omitempty"`
 	// Hosts are those that still have to be cleaned.
@@ -117,7 +118,7 @@ func (e *Env) readAudit(ctx context.Context, t *target, snap *cluster.Snapshot) 
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
-		if !hosts[key].Clean {
+		if h := hosts[key]; !h.Clean && !h.Destroyed {
 			doc.Hosts = append(doc.Hosts, hosts[key])
 		}
 	}

@@ -54,7 +54,7 @@ func (h histories) of(id cluster.StoreID, address string) *storeHistory {
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
 func storeHistories(
-	snap *cluster.Snapshot, operations []record.Operation, begun map[cluster.StoreID]leavingStore, hosts record.Hosts,
+	snap *cluster.Snapshot, operations []record.Operation, begun decommission.History, hosts record.Hosts,
 ) []storeHistory {
 	all := make(histories)
 	all.addOperations(snap, operations)

@@ -3,12 +3,14 @@ package cmd
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/ui"
 	"ebb/topology"
 )
 
@@ -44,31 +46,62 @@ func runCancelOffline(ctx context.Context, env *Env, opts *changeOptions, r *rep
 	if err != nil {
 		return err
 	}
-	clusterID := clusterIDOf(snap)
-	history, err := env.history(ctx, t, clusterID)
+
+	l := opts.newLoop(r, args, t, snap, nodes)
+
+	return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, point: upAgain, first: planCancel})
+}
+
+// planCancel returns the step that sets the stores Up, and restores what their scale-in has changed.
+func planCancel(ctx context.Context, l *loop) (*step, error) {
+	env, t, snap, nodes := l.env, l.target, l.snap, nodesOf(l.stores)
+
+	history, err := env.leaving(ctx, t, clusterIDOf(snap))
 	if err != nil {
-		return err
+		return nil, err
 	}
+
+	for _, s := range those(l.stores, func(s *storeProgress) bool { return s.Store.Leaving() }) {
+		env.say(kindNote, "%s", begunBy(s.Store.ID, history, env.Now()))
+	}
+
 	req := env.requestOf(t, nodes)
 	if err := t.markStays(&req); err != nil {
 		env.say(kindWarning, "%v: the offline mark stays in the topology; run the same command again to remove it", err)
 		req.Topology = ""
 	}
+
 	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.pd, snap, nil), req, history)
-	apply, err := opts.confirm(ctx, r, plan, fmt.Sprintf("Set %s Up again?", cluster.StoresText(storeIDs(nodes))))
-	if err != nil || !apply {
-		return err
-	}
-	if err = env.apply(ctx, t, r, plan, r.step); err != nil {
-		return err
-	}
-	env.remember(t, snap, storeIDs(nodes)...)
-	if snap.Unread[cluster.FieldEvictLeader] == nil {
+
+	done := func(ctx context.Context) error {
+		l.advance(l.stores, upAgain)
+		env.remember(t, snap, storeIDs(nodes)...)
+
+		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
+			return nil // the same command can still need the record
+		}
+
 		ctx, end := lastly(ctx)
 		defer end()
-		err = env.forget(ctx, t, plan)
+
+		return env.forget(ctx, t, plan)
 	}
-	return err
+
+	text := fmt.Sprintf("Set %s Up again?", cluster.StoresText(storeIDs(nodes)))
+
+	return &step{question: env.yesOrNo(plan, text), plan: plan, done: done}, nil
+}
+
+// begunBy says who has begun the scale-in of a store, and when: it can be the work of a colleague.
+func begunBy(id cluster.StoreID, history decommission.History, now time.Time) string {
+	begun, recorded := history[id]
+	if !recorded {
+		return fmt.Sprintf("the scale-in of store %d was begun without ebb", id)
+	}
+
+	when := begun.Since.Local().Format("2006-01-02 15:04")
+
+	return fmt.Sprintf("%s began the scale-in of store %d %s ago (%s)", begun.Actor, id, ui.Age(now.Sub(begun.Since)), when)
 }
 
 // clusterIDOf is 0 where PD's members could not be read.

@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,15 +25,6 @@ import (
 	"ebb/topology"
 	"ebb/topology/file"
 )
-
-// A verb that changes something goes to PD and back in these steps; runCancelOffline is
-// the plainest of them. What goes on after the first answer is in loop.go.
-//
-//	readStores    reads the topology and PD, and finds the nodes of -N
-//	decommission  makes the plan from what was read, and sends nothing
-//	confirm       shows the plan, and asks
-//	apply         takes the lock, and records what each step owes, and makes it
-//	end           says how it ended; exitCodeOf turns the error into an exit code
 
 // changeOptions are the flags of every verb that changes something.
 type changeOptions struct {
@@ -251,37 +243,67 @@ func (e *Env) editable(t *target, nodes []topology.Node, removed bool) error {
 	return nil
 }
 
-// confirm shows the plan, and asks the question. It returns false when the plan is all that
-// was asked for, or there is nothing to change.
-func (o *changeOptions) confirm(ctx context.Context, r *reporter, p *change.Plan, question string) (bool, error) {
-	return o.confirmBy(ctx, r, p, p, func() (bool, error) { return r.env.Prompter.Confirm(ctx, question) })
+// newLoop returns a loop that asks as the flags say, and reads the cluster that they name.
+func (o *changeOptions) newLoop(r *reporter, args []string, t *target, snap *cluster.Snapshot, nodes []topology.Node) *loop {
+	l := newLoop(r, t, snap, nodes)
+	l.options, l.args = o, args
+
+	return l
 }
 
-// confirmBy is confirm with a question of another kind. document is the plan as JSON, which
-// may hold more than p.
-func (o *changeOptions) confirmBy(ctx context.Context, r *reporter, p *change.Plan, document any, ask func() (bool, error)) (bool, error) {
-	refused := p.Err()
-	if r.agreed && (refused == nil || r.env.changed()) { // the end says what came of it
-		return p.Changes() > 0, refused
-	}
+// question is a plan that a person has to agree to.
+type question struct {
+	plan *change.Plan
+	// document is the plan in JSON, where it can hold more.
+	document any
+	ask      func(context.Context) (bool, error)
+	// keep records a yes for later runs. It can be nil.
+	keep func(context.Context) error
+}
+
+// yesOrNo returns a question that takes no more than a yes.
+func (e *Env) yesOrNo(plan *change.Plan, text string) *question {
+	ask := func(ctx context.Context) (bool, error) { return e.Prompter.Confirm(ctx, text) }
+	return &question{plan: plan, document: plan, ask: ask}
+}
+
+// confirm shows the plan, and asks if there is something to change. It returns nil for a yes.
+//
+// Errors: the refusal of the plan, errDeclined, errDryRun.
+func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) error {
+	p, onTerminal := q.plan, r.env.Streams.Out.IsTerminal()
 	p.View.Verbose, p.View.Late = o.verbose, r.env.changed()
-	if err := r.plan(document, func(o *ui.Output) error { return render.Plan(o, p) }); err != nil {
-		return false, err
+
+	if err := r.plan(q.document, func(o *ui.Output) error { return render.Plan(o, p) }); err != nil {
+		return err
 	}
-	if !r.env.Streams.Out.IsTerminal() {
+
+	if !onTerminal { // scripts may keep nothing but stderr
 		r.warn(p)
 	}
-	if refused != nil {
-		if r.env.Streams.Out.IsTerminal() { // scripts may keep nothing but stderr
-			refused = o.told(refused)
-		}
-		return false, refused
-	}
-	if !o.dryRun && p.Changes() == 0 && p.View.Then == "" {
+
+	switch refused := p.Err(); {
+	case refused != nil && onTerminal:
+		return o.told(refused)
+	case refused != nil:
+		return refused
+	case !o.dryRun && p.Changes() == 0 && p.View.Then == "":
 		r.line("nothing to change now")
-		return false, nil
+		return nil
 	}
-	return o.ask(ctx, r, ask)
+
+	yes, err := o.ask(ctx, r, func() (bool, error) { return q.ask(ctx) })
+
+	switch {
+	case err != nil:
+		return err
+	case !yes:
+		return cmp.Or(ctx.Err(), errDryRun)
+	case q.keep != nil:
+		return q.keep(ctx)
+	}
+
+	return nil
 }
 
 // ask asks whether to go on, unless the flags have the answer.
@@ -519,9 +541,10 @@ func (j *recorder) begin(step *change.Step) (err error) {
 		err = context.Cause(j.held)
 	}
 	if before, ok := step.Before.(decommission.UndoRecord); ok && err == nil {
+		before.Actor = j.env.Actor
 		before.Since = j.env.Now().UTC().Truncate(time.Second)
 		// A scale-in that was cancelled without ebb still owes what it changed.
-		_ = record.Read(ctx, j.keys, takenOffline+before.StoreID.String(), func(rest string, owed leavingStore) {
+		_ = record.Read(ctx, j.keys, takenOffline+before.StoreID.String(), func(rest string, owed decommission.UndoRecord) {
 			if rest != "" {
 				return // the id only begins like this one
 			}
@@ -530,7 +553,7 @@ func (j *recorder) begin(step *change.Step) (err error) {
 				before.Limit = owed.Limit
 			}
 		})
-		err = record.Write(ctx, j.keys, takenOffline+before.StoreID.String(), leavingStore{before, j.env.Actor})
+		err = record.Write(ctx, j.keys, takenOffline+before.StoreID.String(), before)
 	}
 	return err
 }
@@ -588,12 +611,6 @@ func (j *recorder) leftBehind(ctx context.Context, task *cluster.MaintenanceTask
 // takenOffline has the stores that ebb has taken offline. The id follows.
 const takenOffline = record.Prefix + "store/"
 
-// leavingStore is a store as it was before its scale-in, and who began that.
-type leavingStore struct {
-	decommission.UndoRecord
-	Actor string `json:"actor"`
-}
-
 // forget drops what stores were like before: they are so again. Nothing of them may be deleted any
 // more by what was agreed to.
 func (e *Env) forget(ctx context.Context, t *target, p *change.Plan) error {
@@ -609,19 +626,13 @@ func (e *Env) forget(ctx context.Context, t *target, p *change.Plan) error {
 	return nil
 }
 
-// leaving are the stores that ebb has taken offline, from whatever machine, until
-// cancel-offline is done.
-func (e *Env) leaving(ctx context.Context, t *target, clusterID uint64) (map[cluster.StoreID]leavingStore, error) {
-	known := make(map[cluster.StoreID]leavingStore)
-	err := record.Read(ctx, e.record(t, clusterID), takenOffline, func(_ string, s leavingStore) { known[s.StoreID] = s })
-	return known, err
-}
+// leaving returns the stores that ebb has taken offline, from whatever machine, as they were before.
+// They are listed until cancel-offline is done.
+func (e *Env) leaving(ctx context.Context, t *target, clusterID uint64) (decommission.History, error) {
+	history := make(decommission.History)
+	err := record.Read(ctx, e.record(t, clusterID), takenOffline, func(_ string, s decommission.UndoRecord) {
+		history[s.StoreID] = s
+	})
 
-// history is what the stores of leaving were like before their scale-in.
-func (e *Env) history(ctx context.Context, t *target, clusterID uint64) (decommission.History, error) {
-	known, err := e.leaving(ctx, t, clusterID)
-	return func(id cluster.StoreID) (decommission.UndoRecord, bool) {
-		s, ok := known[id]
-		return s.UndoRecord, ok
-	}, err
+	return history, err
 }

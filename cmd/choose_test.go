@@ -65,12 +65,12 @@ func TestChooseNodes(t *testing.T) {
 		{"prompt fails", nil, []string{"scale-in"}, []uitest.Answer{uitest.Fails(which, errors.New("broken"))}, ExitFailed, nil, "broken"},
 		{"dry run", nil, []string{"scale-in", "--dry-run"}, []uitest.Answer{uitest.Choose(which, "store 4")}, ExitDone, nil, "dry run"},
 		{
-			"leaving ones are not offered for leaving", offline(4), []string{"scale-in"},
+			"leaving ones are not offered for leaving", setOffline(4), []string{"scale-in"},
 			[]uitest.Answer{uitest.Choose(which, "store 3"), uitest.Confirm("offline?", false)}, ExitDeclined, nil, "declined",
 		},
-		{"none is up", offline(1, 2, 3, 4, 5), []string{"scale-in"}, nil, ExitNo, nil, "no store is Up"},
+		{"none is up", setOffline(1, 2, 3, 4, 5), []string{"scale-in"}, nil, ExitNo, nil, "no store is Up"},
 		{
-			"cancel-offline", offline(4), []string{"cancel-offline"},
+			"cancel-offline", setOffline(4), []string{"cancel-offline"},
 			[]uitest.Answer{uitest.Confirm("Up again?", true)}, // there is no choice
 			ExitDone, []string{"POST /store/4/state?state=Up"}, "",
 		},
@@ -109,7 +109,7 @@ func TestChooseNodes(t *testing.T) {
 	}
 }
 
-func offline(ids ...cluster.StoreID) func(*pdtest.PD) {
+func setOffline(ids ...cluster.StoreID) func(*pdtest.PD) {
 	return func(pd *pdtest.PD) {
 		for _, id := range ids {
 			pd.EditStore(id, func(s *cluster.Store) { s.State = cluster.Offline })
@@ -121,7 +121,7 @@ func offline(ids ...cluster.StoreID) func(*pdtest.PD) {
 func TestChoiceIsReadAgain(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4)
-	pd.Inject(pdtest.Fault{On: "GET /stores", Then: offline(4)})
+	pd.Inject(pdtest.Fault{On: "GET /stores", Then: setOffline(4)})
 	code, streams := onStreams(t, []uitest.Answer{uitest.Choose("scale in", "store 4")}, "scale-in", "-u", pd.URLs()[0])
 	if code != ExitDone || !strings.Contains(streams.OutBuf.String()+streams.ErrBuf.String(), "already") {
 		t.Errorf("exit code %d\n%s%s", code, streams.OutBuf, streams.ErrBuf)
@@ -153,7 +153,7 @@ func TestOptionsShowState(t *testing.T) {
 	})
 	pd.Silence(2, time.Hour)
 	pd.AddStores(4)
-	offline(4)(pd) // does not leave, because it is leaving
+	setOffline(4)(pd) // does not leave, because it is leaving
 	streams := ui.Test("")
 	streams.SetTTY(true, true, true)
 	env := systemEnv(streams.Streams)

@@ -41,7 +41,7 @@ func mixedPD(t *testing.T) *pdtest.PD {
 	t.Helper()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 41)
-	offline(2)(pd)
+	setOffline(2)(pd)
 	pd.EditStore(3, func(s *cluster.Store) { s.State = cluster.Tombstone })
 	pd.EditStore(41, func(s *cluster.Store) {
 		s.Labels = []cluster.Label{{Key: "zone", Value: "z1"}, {Key: "evil", Value: "$(reboot)"}}
@@ -124,7 +124,7 @@ func TestCompletionFromTopology(t *testing.T) {
 	}
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2)
-	offline(2)(pd)
+	setOffline(2)(pd)
 	url := pd.URLs()[0]
 	if got := offers(t, "scale-in", "-t", file, "-u", url, "-N", ""); !slices.Equal(got, []string{"10.0.1.1:20160"}) {
 		t.Errorf("with PD: %q", got)

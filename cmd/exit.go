@@ -32,6 +32,7 @@ const (
 	ExitPartly      ExitCode = 8
 	ExitUnreachable ExitCode = 9
 	ExitLocked      ExitCode = 10
+	ExitCancelled   ExitCode = 11
 	ExitInterrupted ExitCode = 130
 )
 
@@ -51,6 +52,7 @@ var exitCodes = []struct {
 	{ExitPartly, "partly", "partly done; stderr lists what is left, and the same command continues"},
 	{ExitUnreachable, "unreachable", "PD could not be reached in time"},
 	{ExitLocked, "locked", "another operation holds the lock"},
+	{ExitCancelled, "cancelled", "the scale-in was cancelled half way; the same command would begin it anew"},
 	{ExitInterrupted, "interrupted", "interrupted before anything was changed"},
 }
 
@@ -61,6 +63,11 @@ func (c ExitCode) String() string {
 		}
 	}
 	return "failed"
+}
+
+// saysUnchanged reports whether the code promises that nothing was changed.
+func (c ExitCode) saysUnchanged() bool {
+	return c == ExitNo || c == ExitUsage || c == ExitCannotTell || c == ExitDeclined
 }
 
 // usageError is a mistake in the command line.
@@ -98,6 +105,7 @@ func exitCodeOf(err error) ExitCode {
 	coded, isCoded := errors.AsType[*codedError](err)
 	refused, isRefused := errors.AsType[*change.RefusedError](err)
 	partial, isPartial := errors.AsType[*change.PartialError](err)
+	unfinished, isUnfinished := errors.AsType[*decommission.UnfinishedError](err)
 	switch {
 	case isPartial && is[*codedError](partial.Err): // the code of one step says nothing of those before it
 		return ExitPartly
@@ -107,8 +115,10 @@ func exitCodeOf(err error) ExitCode {
 		return ExitUsage
 	case is[*change.PartialError](err):
 		return ExitPartly
+	case isUnfinished && unfinished.Cancelled():
+		return ExitCancelled
 	case isRefused && !refused.CannotTell(), is[*change.MovedError](err),
-		is[*decommission.UnfinishedError](err), errors.Is(err, file.ErrChanged):
+		isUnfinished, errors.Is(err, file.ErrChanged):
 		return ExitNo
 	case isRefused, is[*pdclient.RegionGapError](err):
 		return ExitCannotTell

@@ -48,6 +48,7 @@ answer.
 
 The result for each store is FENCED, FENCED-BY-HOOK, ALIVE (exit 3) or
 UNREACHABLE-NOT-FENCED (exit 5): a host that does not answer can still run the store.
+Where a store cannot run anyway, the result is "nothing to stop" (in JSON: FENCED).
 With --dry-run nothing is changed; a store that could be fenced is FENCEABLE.
 Stores that send heartbeats are refused, except one that was removed and is back with its
 old data. Take the others offline with ebb scale-in. Without -N, a terminal offers the
@@ -80,48 +81,78 @@ func runFence(ctx context.Context, env *Env, opts *fencingOptions, r *reporter, 
 	if err != nil {
 		return err
 	}
-	f, closeHosts := env.fencing(ctx, t, r, snap, nodes, &opts.sshOptions, &opts.fenceOptions)
-	defer closeHosts()
-	env.addReturned(ctx, t, snap, f.Targets)
-	plan, err := decommission.PlanFence(ctx, snap, env.removal(t, f))
+
+	l := opts.newLoop(r, args, t, snap, nodes)
+
+	return l.reach(ctx, goal{verb: decommission.VerbFence, point: fenced, first: opts.plan})
+}
+
+// plan looks at the machines of the stores, and returns the step that fences them.
+func (o *fencingOptions) plan(ctx context.Context, l *loop) (*step, error) {
+	f := l.fencing(ctx, &o.sshOptions, &o.fenceOptions)
+	l.env.addReturned(ctx, l.target, l.snap, f.Targets)
+
+	plan, err := decommission.PlanFence(ctx, l.snap, l.env.removal(l.target, f))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", opts.window)
-	if opts.dryRun && plan.Err() == nil {
-		r.line("%s", watching)
-		looks, err := f.Fence(ctx, false)
-		var checks []finding.Finding
-		for i := range looks {
-			r.fence(&looks[i])
-			checks = append(checks, looks[i].Checks...)
-		}
-		return errors.Join(err, change.Err(decommission.VerbFence, checks))
+
+	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.window)
+
+	if o.dryRun && plan.Err() == nil {
+		l.report.line("%s", watching)
+		return nil, cmp.Or(tryFencing(ctx, l.report, &f), errDryRun)
 	}
-	apply, err := opts.confirm(ctx, r, plan.Plan, fmt.Sprintf("Fence %s?", cluster.StoresText(storeIDs(nodes))))
-	if err != nil || !apply {
-		return err
+
+	text := fmt.Sprintf("Fence %s?", cluster.StoresText(plan.StoreIDs()))
+
+	return &step{
+		question: l.env.yesOrNo(plan.Plan, text),
+		plan:     plan.Plan,
+		announce: watching,
+		done:     l.advancing(l.stores, fenced),
+	}, nil
+}
+
+// tryFencing shows for each store whether it is fenced or could be, and changes nothing.
+func tryFencing(ctx context.Context, r *reporter, f *decommission.Fencing) error {
+	reports, err := f.Fence(ctx, false)
+
+	var checks []finding.Finding
+
+	for i := range reports {
+		r.fence(&reports[i])
+		checks = append(checks, reports[i].Checks...)
 	}
-	r.line("%s", watching)
-	return env.apply(ctx, t, r, plan.Plan, r.step)
+
+	return errors.Join(err, change.Err(decommission.VerbFence, checks))
 }
 
 // fencing joins what fencing works with. It makes no connection before the first host is asked
 // for.
-func (e *Env) fencing(ctx context.Context, t *target, r *reporter, snap *cluster.Snapshot, nodes []topology.Node, ssh *sshOptions, opts *fenceOptions) (f decommission.Fencing, closeHosts func()) {
+func (l *loop) fencing(ctx context.Context, ssh *sshOptions, opts *fenceOptions) decommission.Fencing {
+	e, t, nodes := l.env, l.target, nodesOf(l.stores)
 	show := func(output string) { e.say(kindNote, "%s printed:\n%s", opts.hook, output) }
-	f = decommission.Fencing{
-		PD: t.pd, Targets: e.fenceTargets(ctx, t, snap, nodes, opts.hook), Dial: e.portState, Hook: opts.program(show), Window: opts.window,
-		Now: e.Now, Sleep: e.Sleep, Fenced: r.fence, Members: snap.Members,
-		Living: t.living(snap, storeIDs(nodes)...),
+
+	f := decommission.Fencing{
+		PD:      t.pd,
+		Members: l.snap.Members,
+		Targets: e.fenceTargets(ctx, t, l.snap, nodes, opts.hook),
+		Living:  t.living(l.snap, storeIDs(nodes)...),
+		Dial:    e.portState,
+		Hook:    opts.program(show),
+		Window:  opts.window,
+		Now:     e.Now,
+		Sleep:   e.Sleep,
+		Fenced:  l.report.fence,
 	}
-	if t.topology == nil { // it names the hosts
-		return f, func() {}
+
+	if t.topology != nil { // it names the hosts
+		f.PDs = pdNames(t.topology.WithRole(topology.RolePD))
+		f.Host = rootOn(l.dialer(ssh))
 	}
-	f.PDs = pdNames(t.topology.WithRole(topology.RolePD))
-	dialer := e.Hosts(t, ssh)
-	f.Host = rootOn(dialer)
-	return f, dialer.Close
+
+	return f
 }
 
 // removal joins what fence and force-remove are decided from.

@@ -100,63 +100,108 @@ func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error 
 	return nil
 }
 
+// forceRemoval is one run of force-remove.
+type forceRemoval struct {
+	*forceRemoveOptions
+	// plan is nil before the stores were judged.
+	plan *decommission.ForceRemovePlan
+}
+
 func runForceRemove(ctx context.Context, env *Env, opts *forceRemoveOptions, r *reporter, args []string) error {
 	t, snap, nodes, err := opts.readStores(ctx, env, args)
-	if err == nil {
-		err = env.editable(t, nodes, true)
-	}
 	if err != nil {
 		return err
 	}
-	if err := t.knowsVoters(ctx, snap); err != nil {
-		return err
+
+	l := opts.newLoop(r, args, t, snap, nodes)
+	l.waitOptions = opts.waitOptions
+
+	f := &forceRemoval{forceRemoveOptions: opts}
+	err = l.reach(ctx, goal{
+		verb:   decommission.VerbForceRemove,
+		point:  removed,
+		first:  f.planWriteOff,
+		later:  []move{unblocking, releasing, {due: uncleanedStores, plan: f.planForgetting}},
+		resume: fmt.Sprintf("to go on: ebb force-remove %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
+	})
+
+	if !l.agreed && f.plan != nil && !r.out.json() { // in JSON the plan has them
+		_ = render.Alternatives(env.Streams.Out, f.plan.Instead) // a terminal that is gone
 	}
-	f, closeHosts := env.fencing(ctx, t, r, snap, nodes, &opts.sshOptions, &opts.fenceOptions)
-	defer closeHosts()
-	confirmed := make(map[cluster.StoreID]string)
-	removal := env.removal(t, f)
-	removal.Risks, removal.Confirmed = opts.risks, confirmed
+
+	return err
+}
+
+// planWriteOff judges all Regions and the machines, and returns the step that fences the stores
+// and marks them as destroyed in PD.
+func (f *forceRemoval) planWriteOff(ctx context.Context, l *loop) (*step, error) {
+	env, t, nodes := l.env, l.target, nodesOf(l.stores)
+
+	if err := env.editable(t, nodes, true); err != nil {
+		return nil, err
+	}
+
+	if err := t.knowsVoters(ctx, l.snap); err != nil {
+		return nil, err
+	}
+
+	removal := env.removal(t, l.fencing(ctx, &f.sshOptions, &f.fenceOptions))
+	removal.Risks = f.risks
+
 	if t.file != nil {
 		removal.Topology, removal.Editor = t.file.Path, &topologyEditor{t.file, env.Now}
 	}
+
 	for i := range nodes {
 		if nodes[i].Instance != nil {
 			removal.InTopology = append(removal.InTopology, nodes[i].Instance.ID)
 		}
 	}
-	plan, err := decommission.PlanForceRemove(ctx, snap, removal)
+
+	plan, err := decommission.PlanForceRemove(ctx, l.snap, removal)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	apply, err := opts.confirmBy(ctx, r, plan.Plan, plan, func() (bool, error) { return typeAddresses(ctx, env, plan, confirmed) })
-	if err != nil || !apply && (opts.dryRun || plan.Changes() > 0) {
-		return errors.Join(err, r.instead(plan))
-	}
-	if opts.yes {
-		for i := range plan.Targets {
-			confirmed[plan.Targets[i].StoreID] = plan.Targets[i].Address
-		}
-	}
-	now, then := plan.Parts()
-	if err := env.apply(ctx, t, r, now, env.noteAccepted(r)); err != nil {
-		return err
-	}
-	through, end := lastly(ctx)
+
+	f.plan = plan
+	now, _ := plan.Parts()
+	ask := func(ctx context.Context) (bool, error) { return typeAddresses(ctx, env, plan) }
+
+	return &step{
+		question: &question{plan: plan.Plan, document: plan, ask: ask},
+		plan:     now,
+		report:   env.noteAccepted(l.report),
+		done:     func(ctx context.Context) error { return f.writtenOff(ctx, l) },
+	}, nil
+}
+
+// writtenOff notes that PD replaces the peers of the stores, and that their hosts are not clean.
+func (f *forceRemoval) writtenOff(ctx context.Context, l *loop) error {
+	ctx, end := lastly(ctx)
 	defer end()
-	if err := env.noteUnclean(through, t, snap, nodes, plan.Awaited()); err != nil {
-		return err
+
+	l.advance(l.stores, offline)
+
+	for _, address := range f.plan.Awaited() {
+		l.report.line("%s is free: the new TiKV there joins at its next start, within 15 s", address)
 	}
-	for _, address := range plan.Awaited() {
-		r.line("%s is free: the new TiKV there joins at its next start, within 15 s", address)
+
+	return l.env.noteUnclean(ctx, l.target, l.snap, nodesOf(l.stores), f.plan.Awaited())
+}
+
+// planForgetting returns the step that takes the nodes out of the topology.
+func (f *forceRemoval) planForgetting(_ context.Context, l *loop) (*step, error) {
+	_, then := f.plan.Parts()
+	s := &step{plan: then, done: l.advancing(l.at(tombstone), removed)}
+
+	switch {
+	case l.halted != nil: // the topology says where the data is that Regions still need
+		return nil, l.halted
+	case then.Changes() == 0:
+		return s, nil
 	}
-	l := newLoop(ctx, env, t, r, snap, nodes, opts.waitOptions)
-	l.verb, l.then = plan.Verb, then
-	err = l.run(ctx)
-	r.waited(l.watch.Stores, err)
-	if exitCodeOf(err) == ExitInProgress {
-		return &hintedError{err, fmt.Sprintf("to go on: ebb force-remove %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ","))}
-	}
-	return err
+
+	return s, l.target.file.Reload() // on a small cluster, PD has waited for a new node
 }
 
 // noteUnclean records where the data of removed stores is, so that prune finds it when the hosts
@@ -189,7 +234,7 @@ func (e *Env) noteAccepted(r *reporter) func(change.Outcome) {
 }
 
 // typeAddresses asks for the address of every store, one after the other.
-func typeAddresses(ctx context.Context, env *Env, plan *decommission.ForceRemovePlan, confirmed map[cluster.StoreID]string) (bool, error) {
+func typeAddresses(ctx context.Context, env *Env, plan *decommission.ForceRemovePlan) (bool, error) {
 	for i := range plan.Targets {
 		t := &plan.Targets[i]
 		name := cmp.Or(t.Address, t.StoreID.String()) // a store that is destroyed already may have no valid address
@@ -197,17 +242,8 @@ func typeAddresses(ctx context.Context, env *Env, plan *decommission.ForceRemove
 		if err != nil || !ok {
 			return false, err
 		}
-		confirmed[t.StoreID] = t.Address
 	}
 	return true, nil
-}
-
-// instead shows what can be done where the plan refuses; in JSON the plan has it.
-func (r *reporter) instead(plan *decommission.ForceRemovePlan) error {
-	if r.out.json() {
-		return nil
-	}
-	return render.Alternatives(r.env.Streams.Out, plan.Instead)
 }
 
 // fence shows how the fencing of a store ended.

@@ -4,657 +4,505 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
-	"ebb/internal/diagnose"
 	"ebb/internal/tune"
 	"ebb/topology"
-	"ebb/topology/file"
 )
 
-// loop takes stores through their life, up to the goal of a verb. It reads the cluster, shows it, takes
-// the steps that are due, and waits. All that ebb changes after its first question is changed by
-// a step of this loop.
+// point is how far a store has come in its life. Each verb takes stores to one of them:
 //
-// How far a store is, the cluster says. So the same command goes on after a kill, and from any
-// machine. A step that has failed is tried again while the other stores go on, and for half an
-// hour after them.
-type loop struct {
-	// scaleInOptions say what to do with the stores. Other verbs set only how long to wait.
-	*scaleInOptions
-	env  *Env
-	t    *target
-	r    *reporter
-	args []string
-	// verb is the change that is made; "" for a command that only watches.
-	verb string
-	// agreed is the first step, if it was shown and agreed to as it is.
-	agreed *change.Plan
+//	found ──▶ offline ──▶ tombstone ──▶ removed     scale-in, watch, prune, force-remove
+//	found ──▶ upAgain                               cancel-offline
+//	found ──▶ fenced                                fence
+type point int
+
+const (
+	found     point = iota // as the command has found it
+	upAgain                // its scale-in is cancelled
+	fenced                 // it cannot start any more
+	offline                // PD moves its Regions away
+	tombstone              // no Region has a peer on it
+	removed                // the topology does not have it any more
+)
+
+// goalNames are the goals of a scale-in in ebb audit.
+var goalNames = map[point]string{offline: "begun", tombstone: cluster.StateTombstone, removed: historyRemoved}
+
+// goal is what a verb is for: a point, and the moves that lead there.
+type goal struct {
+	// verb names the change in ebb audit; "" for a command that only watches.
+	verb  string
+	point point
+
+	// first plans the step that is shown and asked about. The answer covers the later moves as
+	// well. It is nil where the stores are leaving already, and nothing has to be asked.
+	first planner
+	// later are the moves that become due after that. The first one that is due is made.
+	later []move
 	// speed sets the speed of the scale-ins; nil for PD's own.
 	speed *tuner
-	// then is made once the stores are Tombstone; nil for nothing.
-	then *change.Plan
 
-	// clusterID is that of PD, for the record.
-	clusterID uint64
-	stores    []*storeProgress
-	// watch has the stores that have begun to leave.
-	watch   decommission.Watch
-	sampler *sampler
-	// nextLook is when to find out again what Regions wait for, and blocked what was found, until
-	// unblock has seen to it.
-	nextLook time.Time
-	blocked  *blockage
-	// resume says how to go on waiting.
+	// patient is set for a command that runs through a night. What fails for one store is tried
+	// again, while the other stores go on.
+	patient bool
+	// resume says how to go on after Ctrl-C.
 	resume string
-	// began is when the loop did, and moved when a step was made last.
-	began, moved time.Time
-	// ended says why no further store begins to leave: a colleague has cancelled one, or PD lost count
-	// of its Regions. Those that have left are cleaned all the same.
-	ended error
+}
+
+// move takes stores from one point to the next.
+type move struct {
+	// due returns the stores whose turn it is.
+	due  func(*loop) []*storeProgress
+	plan planner
+	// optional is set for a move that only saves time: its failure ends nothing.
+	optional bool
+}
+
+// planner asks the guards of a move, and returns its step. It changes nothing.
+type planner func(context.Context, *loop) (*step, error)
+
+// step is a change that is due.
+type step struct {
+	// question comes before the change; nil where an earlier answer covers it.
+	question *question
+	// plan is the change; nil if there is none to make.
+	plan *change.Plan
+
+	// announce is said before the change, and report is told how each part of it ended. Without
+	// report, each part gets a line.
+	announce string
+	report   func(change.Outcome)
+
+	// done notes how far the stores have come. It can be nil.
+	done func(context.Context) error
+}
+
+// loop takes stores to the goal of a verb. How far a store is, the cluster says. So the same
+// command goes on after a kill, and from any machine.
+type loop struct {
+	goal
+	waitOptions
+	following
+
+	env    *Env
+	report *reporter
+	// options and args say how to read the cluster again, and how to ask. options is nil for a
+	// goal without a first step.
+	options *changeOptions
+	args    []string
+	// target and snap are the last complete reading.
+	target *target
+	snap   *cluster.Snapshot
+	// hosts is nil while the loop is not logged in to any.
+	hosts hostDialer
+
+	stores []*storeProgress
+	// agreed is set once the question of the first step is answered.
+	agreed bool
+	// began is when that was, and advanced when a store last came to its next point.
+	began, advanced time.Time
+	// halted says why no further store begins to leave: a colleague has cancelled one, or PD has
+	// lost count of its Regions. Those that have left are cleaned all the same.
+	halted error
 }
 
 // storeProgress is how far a store came.
 type storeProgress struct {
 	topology.Node // as it was read last
-	// left is set when it is Tombstone, and finished when nothing is left to do. dropped is set
-	// when it will not leave any more.
-	left, finished, dropped bool
+
+	// id is that of the store when the command began, also after PD has lost its record; 0 if
+	// there was none.
+	id cluster.StoreID
+
+	point point
+	// dropped is set when the store will not leave any more.
+	dropped bool
 	// failed says why its last step was not made, and again when to try it next.
 	failed error
 	again  time.Time
-	// withheld is set when something of it stays, as it was not agreed to.
+	// withheld is set when something of it stays on its host, as that was not agreed to.
 	withheld bool
 }
 
 const (
 	// tryAgain is the pause before a step that has failed is tried again.
 	tryAgain = time.Minute
-	// giveUp is how long that goes on after the last step that was made.
+	// giveUp is how long that goes on after a store has last come further.
 	giveUp = 30 * time.Minute
 	// contactTimeout is how long PD may be away. An election takes seconds; a PD that is away for
 	// longer needs attention.
 	contactTimeout = 5 * time.Minute
 )
 
-// newLoop is for stores that are leaving already. It follows them until they are Tombstone.
-func newLoop(ctx context.Context, env *Env, t *target, r *reporter, snap *cluster.Snapshot, nodes []topology.Node, wait waitOptions) *loop {
-	l := &loop{scaleInOptions: &scaleInOptions{waitOptions: wait}, env: env, t: t, r: r}
-	l.resume = fmt.Sprintf("resume with: ebb watch %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ","))
-	l.prepare(snap, nodes)
-	l.follow(ctx, l.stores)
+var (
+	// errGivenUp ends the loop when a step has failed for too long. The stores say why.
+	errGivenUp = errors.New("gave up trying again")
+	// errDryRun ends the loop after the plan. It is no failure; see reporter.end.
+	errDryRun = errors.New("dry run")
+)
+
+// newLoop returns a loop for nodes as they are in a reading of the cluster.
+func newLoop(r *reporter, t *target, snap *cluster.Snapshot, nodes []topology.Node) *loop {
+	now := r.env.Now()
+	l := &loop{env: r.env, report: r, target: t, snap: snap, began: now, advanced: now}
+
+	for _, n := range nodes {
+		s := &storeProgress{Node: n}
+		if n.Store != nil {
+			s.id = n.Store.ID
+		}
+
+		l.stores = append(l.stores, s)
+	}
+
 	return l
 }
 
-// prepare is called before run, with all stores that the loop is about.
-func (l *loop) prepare(snap *cluster.Snapshot, nodes []topology.Node) {
-	l.began, l.moved, l.clusterID = l.env.Now(), l.env.Now(), clusterIDOf(snap)
-	l.sampler = newSampler(l.env, l.t, snap, l.interval)
-	for _, n := range nodes {
-		l.stores = append(l.stores, &storeProgress{Node: n})
+// reach takes the stores to a goal. If that fails, the error says how far they came.
+func (l *loop) reach(ctx context.Context, g goal) error {
+	l.goal = g
+	if g.first == nil {
+		l.agreed = true
+		l.advance(l.stores, offline)
 	}
+
+	return l.end(ctx, l.run(ctx))
 }
 
-// run returns when all stores have reached the goal, and with an error when they do not go on, or
-// when someone has to decide.
+// run is the loop. All that these verbs change in a cluster is changed by speed.set and make.
 func (l *loop) run(ctx context.Context) error {
-	if l.speed != nil {
-		defer l.speed.end(ctx)
-	}
-	for {
+	defer l.speed.end(ctx)
+
+	for !l.reached() {
 		now := l.read(ctx)
-		l.unblock(ctx)
 		l.show(ctx, now)
-		moved, err := l.step(ctx, now)
-		switch {
-		case err != nil:
+
+		if now.Err == nil && !l.watch.Done() {
+			l.speed.set(ctx, now.Stores, now.ReadAt)
+		}
+
+		var err error
+		if m := l.next(); m != nil && now.Err == nil && ctx.Err() == nil {
+			err = l.failure(ctx, m, l.make(ctx, m))
+		} else if !l.reached() {
+			err = l.pause(ctx, now)
+		}
+
+		if err != nil {
 			return err
-		case len(l.unfinished()) == 0:
-			return l.ended
-		case moved:
-			l.moved = l.env.Now()
-			continue
-		}
-		if err := l.pause(ctx, now); err != nil {
-			return err
 		}
 	}
+
+	return l.halted
 }
 
-// step takes the next step of each store that has one, and reports whether one was made.
-func (l *loop) step(ctx context.Context, now *decommission.Observation) (moved bool, err error) {
-	if l.speed != nil && now.Err == nil && !l.watch.Done() {
-		l.speed.read(ctx, now.Stores, now.ReadAt)
-	}
-	l.join(ctx, now.Stores)
-	for _, due := range []func(context.Context) (bool, error){l.leave, l.clean, l.verify, l.takeOffline} {
-		if now.Err == nil && ctx.Err() == nil && !moved && err == nil { // else pause says what that means
-			moved, err = due(ctx)
-		}
-	}
-	return moved, err
-}
+// make asks the guards of a move, shows what was not agreed to yet, and makes the change.
+func (l *loop) make(ctx context.Context, m *move) error {
+	defer l.logOut()
 
-// join follows stores that others have begun to take out meanwhile. So it is seen when they cancel
-// that, and no other run begins anew.
-func (l *loop) join(ctx context.Context, stores []cluster.Store) {
-	now := cluster.IndexStores(stores)
-	begun := l.due(func(s *storeProgress) bool {
-		return s.Store != nil && s.Store.State == cluster.Up && !l.watch.Has(s.Store.ID) && now[s.Store.ID] != nil && now[s.Store.ID].Leaving()
-	})
-	if len(begun) > 0 {
-		l.follow(ctx, begun)
-	}
-}
-
-// read reads PD, and once a minute what the Regions of the leaving stores wait for.
-func (l *loop) read(ctx context.Context) *decommission.Observation {
-	now := l.watch.Observe(ctx, l.t.pd, l.env.Now)
-	if now.Err == nil {
-		l.sampler.read(now.Stores, now.ReadAt)
-		now.Report = l.look(ctx, now.Stores)
-	}
-	return &now
-}
-
-// lookEvery is how often the Regions are looked at, and lookPause how many times as long as the
-// last look took the pause is at least: PD writes all Regions of the stores for it.
-const (
-	lookEvery = time.Minute
-	lookPause = 20
-)
-
-// look says what the stores wait for when that is due. It is nil when it is not, and when it could
-// not be read: the next look comes soon.
-func (l *loop) look(ctx context.Context, stores []cluster.Store) *diagnose.Report {
-	leaving := cluster.StoreIDs(cluster.StoresThat(stores, func(s *cluster.Store) bool { return s.Leaving() && l.watch.Has(s.ID) }))
-	begun := l.env.Now()
-	if len(leaving) == 0 || begun.Before(l.nextLook) {
-		return nil
-	}
-	defer func() {
-		now := l.env.Now()
-		l.nextLook = now.Add(max(lookEvery, lookPause*now.Sub(begun)))
-	}()
-	snap, err := l.env.snapshot(ctx, l.t)
+	s, err := m.plan(ctx, l)
 	if err != nil {
+		return err
+	}
+
+	if err := l.agree(ctx, s); err != nil {
+		return err
+	}
+
+	if err := l.apply(ctx, s); err != nil || s.done == nil {
+		return err
+	}
+
+	return s.done(ctx)
+}
+
+// next returns the move that is due, nil if there is none now.
+func (l *loop) next() *move {
+	if !l.agreed {
+		return &move{due: (*loop).unfinished, plan: l.first}
+	}
+
+	for i := range l.later {
+		if len(l.later[i].due(l)) > 0 {
+			return &l.later[i]
+		}
+	}
+
+	return nil
+}
+
+// agree returns nil if a step may be made: no guard refuses it, and it is agreed to.
+func (l *loop) agree(ctx context.Context, s *step) error {
+	var err error
+
+	switch {
+	case s.question != nil:
+		err = l.options.confirm(ctx, l.report, s.question)
+	case s.plan != nil:
+		err = s.plan.Err()
+	}
+
+	if err == nil && !l.agreed {
+		l.agreed = true
+		l.began, l.advanced = l.env.Now(), l.env.Now()
+	}
+
+	return err
+}
+
+// apply makes the change of a step. ebb audit lists all changes of a loop as one operation.
+func (l *loop) apply(ctx context.Context, s *step) error {
+	if s.plan == nil || s.plan.Changes() == 0 {
 		return nil
 	}
-	if l.t.file != nil { // this command can have changed it since it was read
-		if now, err := file.Load(l.t.file.Path); err == nil {
-			l.t.topology = now.Topology
-		}
+
+	operation := changeOf(cmp.Or(l.verb, s.plan.Verb), l.snap, nodesOf(l.stores))
+	if err := l.env.begin(ctx, l.target, operation); err != nil {
+		return err
 	}
-	report, err := l.env.lookInto(ctx, l.t, snap, leaving)
-	if err != nil {
+
+	if l.verb == decommission.VerbScaleIn { // which has several goals
+		l.env.running.Goal = goalNames[l.point]
+	}
+
+	if s.announce != "" {
+		l.report.line("%s", s.announce)
+	}
+
+	report := s.report
+	if report == nil {
+		report = l.report.step
+	}
+
+	return l.env.apply(ctx, l.target, l.report, s.plan, report)
+}
+
+// failure returns the error of a move if it ends the loop. Otherwise its stores wait for a while.
+func (l *loop) failure(ctx context.Context, m *move, err error) error {
+	if err == nil {
 		return nil
 	}
-	if len(report.Futile)+len(report.Stuck) > 0 {
-		l.blocked = &blockage{snap, report}
+
+	if m.optional {
+		l.report.line("%v; ebb tries again", err)
+		return nil
 	}
-	return report
+
+	// A person who has just answered the question is still there to read the error.
+	attended := !l.env.changed() && l.env.Now().Sub(l.began) < tryAgain
+	if !l.patient || !l.agreed || attended || ctx.Err() != nil {
+		return err
+	}
+
+	for _, s := range m.due(l) {
+		l.postpone(s, err)
+	}
+
+	return nil
 }
 
-// blockage is what PD does not get over by itself for a long time.
-type blockage struct {
-	snap   *cluster.Snapshot
-	report *diagnose.Report
-}
+// postpone lets a store wait before its next step, and says once why.
+func (l *loop) postpone(s *storeProgress, err error) {
+	if s.failed == nil {
+		l.env.say(kindWarning, "%s has to wait, and ebb tries again: %s", s.name(), because(err))
+	}
 
-// unblock cancels operators that wait in vain, and makes PD go on where that has stopped for no
-// reason. Only a command that removes stores does.
-func (l *loop) unblock(ctx context.Context) {
-	found := l.blocked
-	l.blocked = nil
-	if l.verb == "" || found == nil || ctx.Err() != nil {
-		return
-	}
-	plan := decommission.PlanUnblock(l.verb, found.snap, found.report, l.t.pd)
-	if err := l.env.apply(ctx, l.t, l.r, plan, l.r.step); err != nil {
-		l.r.line("could not make PD go on: %v", err) // the next look tries again
-	}
-}
-
-// show tells what has happened since the last reading. A store that stands still, or goes on, is
-// looked at once more for the reason.
-func (l *loop) show(ctx context.Context, now *decommission.Observation) {
-	next, events := l.watch.Step(*now)
-	l.watch = next
-	changed := func(e decommission.Event) bool {
-		return e.Type == decommission.EventStalled || e.Type == decommission.EventMoving
-	}
-	if slices.ContainsFunc(events, changed) {
-		l.nextLook = time.Time{}
-		if report := l.look(ctx, now.Stores); report != nil {
-			l.watch.Report = report
-		}
-	}
-	for _, e := range events {
-		l.r.event(l.watch, e, l.aside())
-		l.sampler.event(e)
-		if e.Type == decommission.EventStalled && l.watch.Report != nil {
-			l.sampler.diagnosed(e.Store.ID, l.watch.Report)
-			l.r.diagnosis(e, l.watch.Report)
-		}
-	}
-	if l.watch.Done() {
-		l.r.waited(l.watch.Stores, nil)
-	}
-}
-
-// aside says below the first line of progress what is waited for.
-func (l *loop) aside() string {
-	if l.then != nil {
-		return "waiting until PD has replaced all peers. Ctrl-C is safe"
-	}
-	n := 0
-	for i := range l.watch.Stores {
-		if !l.watch.Stores[i].Phase.Final() {
-			n++
-		}
-	}
-	text := fmt.Sprintf("waiting until %s Tombstone. Ctrl-C is safe", cluster.Agree(n, "store", "is", "are"))
-	if l.verb != "" {
-		text += "; " + l.env.again(l.resume)
-	}
-	return text
+	s.failed = err
+	s.again = l.env.Now().Add(tryAgain)
 }
 
 // pause sleeps until the next reading. It returns an error when there is nothing to wait for any
 // more, or no more time.
 func (l *loop) pause(ctx context.Context, last *decommission.Observation) error {
-	now, next := l.env.Now(), l.interval
-	rest, away := l.timeout-now.Sub(l.began), now.Sub(l.watch.LostSince)
+	if err := l.overdue(ctx, last); err != nil {
+		return err
+	}
+
+	sleep := l.interval
+
 	switch {
-	case ctx.Err() != nil:
-		return l.interrupted()
-	case l.timeout > 0 && rest <= 0 && l.watch.Done():
-		return errors.New("the time of --timeout is over")
-	case l.timeout > 0 && rest <= 0:
-		return decommission.ErrTimeout
-	case last.Err != nil && away >= l.patience():
-		return &decommission.LostContactError{For: away, Err: last.Err}
-	case l.watch.Done() && now.Sub(l.moved) >= giveUp:
-		return cmp.Or(l.ended, errGivenUp)
 	case l.watch.Done():
-		next = tryAgain
+		sleep = tryAgain
 	case l.speed != nil:
-		next = min(next, tune.LookEvery)
+		sleep = min(sleep, tune.LookEvery)
 	}
+
 	if l.timeout > 0 {
-		next = min(next, rest)
+		sleep = min(sleep, l.timeLeft())
 	}
-	if l.env.Sleep(ctx, next) != nil {
+
+	if l.env.Sleep(ctx, sleep) != nil {
 		return l.interrupted()
 	}
+
 	return nil
 }
 
-// interrupted says what that means: a scale-in that has begun continues.
+// overdue returns why the loop must not wait any longer, nil if it may.
+func (l *loop) overdue(ctx context.Context, last *decommission.Observation) error {
+	now := l.env.Now()
+	timedOut := l.timeout > 0 && l.timeLeft() <= 0
+
+	away, patience := now.Sub(l.watch.LostSince), contactTimeout
+	if l.patient {
+		patience = giveUp
+	}
+
+	switch {
+	case ctx.Err() != nil:
+		return l.interrupted()
+	case timedOut && l.watch.Done():
+		return errors.New("the time of --timeout is over")
+	case timedOut:
+		return decommission.ErrTimeout
+	case last.Err != nil && away >= patience:
+		return &decommission.LostContactError{For: away, Err: last.Err}
+	case l.watch.Done() && now.Sub(l.advanced) >= giveUp:
+		return cmp.Or(l.halted, errGivenUp)
+	}
+
+	return nil
+}
+
+// timeLeft is what is left of --timeout.
+func (l *loop) timeLeft() time.Duration {
+	return l.timeout - l.env.Now().Sub(l.began)
+}
+
+// interrupted returns what an interrupt means now: a scale-in that has begun continues.
 func (l *loop) interrupted() error {
 	if l.watch.Done() {
 		return context.Canceled
 	}
+
 	return decommission.ErrDetached
 }
 
-// patience is how long PD may be away. A night goes on after that, if PD does.
-func (l *loop) patience() time.Duration {
-	if l.prune || l.oneByOne {
-		return giveUp
-	}
-	return contactTimeout
-}
-
-// errGivenUp ends the loop when a step has failed for too long. The stores say why.
-var errGivenUp = errors.New("gave up trying again")
-
-// follow begins to watch stores that are leaving.
-func (l *loop) follow(ctx context.Context, stores []*storeProgress) {
-	more := decommission.NewWatch(nil, nil)
+// advance notes that stores have come to a point.
+func (l *loop) advance(stores []*storeProgress, to point) {
 	for _, s := range stores {
-		node := ""
-		if s.Instance != nil {
-			node = s.Instance.ID
-		}
-		more.Stores = append(more.Stores, decommission.StoreWatch{ID: s.Store.ID, Node: node, Phase: decommission.PhaseLeaving})
-	}
-	l.env.recall(ctx, l.t, &more, l.clusterID)
-	l.watch.Stores = append(l.watch.Stores, more.Stores...)
-}
-
-// leave is due when all stores that are followed have left: PD would keep the evict-leader
-// scheduler of a Tombstone.
-func (l *loop) leave(ctx context.Context) (bool, error) {
-	var gone []*storeProgress
-	for _, s := range l.unfinished() {
-		if s.Store != nil && l.watch.Has(s.Store.ID) && !s.left {
-			gone = append(gone, s)
-		}
-	}
-	if len(gone) == 0 || !l.watch.Done() {
-		return false, nil
-	}
-	for _, s := range gone {
-		s.left, s.finished = true, !l.prune
-	}
-	ctx, end := change.SeeThrough(ctx) // an interrupt so late leaves nothing half done
-	defer end()
-	err := l.watch.Verdict()
-	if bad, ok := errors.AsType[*decommission.UnfinishedError](err); ok && l.prune {
-		l.drop(bad)
-		err = nil
-	}
-	if err == nil && l.then != nil && l.then.Changes() > 0 {
-		if err = l.t.file.Reload(); err == nil { // on a small cluster, PD waited for a new node
-			err = l.env.apply(ctx, l.t, l.r, l.then, l.r.step)
-		}
-		if err != nil {
-			err = &codedError{err, ExitPartly}
-		}
-	}
-	return true, errors.Join(err, finishEviction(ctx, l.env, l.t, l.r, storeIDs(nodesOf(gone))))
-}
-
-// drop takes out the stores that did not leave, and those that have not begun to.
-func (l *loop) drop(bad *decommission.UnfinishedError) {
-	l.ended = bad
-	for _, s := range l.unfinished() {
-		if s.Store != nil {
-			waits := s.Store.State == cluster.Up && !l.watch.Has(s.Store.ID)
-			s.dropped = waits || bad.Has(s.Store.ID)
-		}
+		s.point, s.failed, s.again = to, nil, time.Time{}
+		l.advanced = l.env.Now()
 	}
 }
 
-// clean is due for stores that have left, if the command cleans up after them. Those whose hosts
-// cannot be looked at are tried again.
-func (l *loop) clean(ctx context.Context) (bool, error) {
-	due := l.due(func(s *storeProgress) bool { return s.left || hasLeft(s.Node) })
-	if !l.prune || len(due) == 0 {
-		return false, nil
+// advancing returns the done of a step that takes stores to a point.
+func (l *loop) advancing(stores []*storeProgress, to point) func(context.Context) error {
+	return func(context.Context) error {
+		l.advance(stores, to)
+		return nil
 	}
-	snap, err := l.reread(ctx)
-	if err != nil {
-		return false, l.fail(ctx, err, due)
-	}
-	opts := pruneOptions{changeOptions: l.changeOptions, sshOptions: l.ssh, job: l}
-	plan, err := opts.prune(ctx, l.env, l.t, l.r, snap, nodesOf(due))
-	if err != nil {
-		return false, l.fail(ctx, err, due)
-	}
-	l.r.agreed = true // what comes later is not asked about
-	for _, s := range due {
-		s.finished = true
-	}
-	if plan == nil {
-		return true, nil
-	}
-	for _, p := range plan.Postponed {
-		s := l.get(nameOfTarget(p.Target))
-		s.finished = false
-		l.postpone(s, p.Err)
-	}
-	for i := range plan.Targets {
-		l.sayWithheld(&plan.Targets[i])
-	}
-	return slices.ContainsFunc(due, func(s *storeProgress) bool { return s.finished }), nil
 }
 
-// sayWithheld says what was not deleted with a store.
-func (l *loop) sayWithheld(target *decommission.PruneTarget) {
-	var stays []string
-	for _, kept := range target.Withheld() {
-		stays = append(stays, kept.Path)
-	}
-	if len(stays) == 0 {
-		return
-	}
-	l.get(nameOfTarget(target)).withheld = true
-	l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s", target.Instance.Host, strings.Join(stays, ", "))
-	l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.t.flags, nameOfTarget(target))
+// reached reports whether nothing is left to do.
+func (l *loop) reached() bool {
+	return l.agreed && len(l.unfinished()) == 0
 }
 
-// verify is due for stores that others have taken out: no Region may be left on them. With --prune,
-// that is seen before anything is deleted.
-func (l *loop) verify(ctx context.Context) (bool, error) {
-	gone := l.due(func(s *storeProgress) bool { return s.Store != nil && hasLeft(s.Node) && !l.watch.Has(s.Store.ID) })
-	if l.prune || len(gone) == 0 {
-		return false, nil
-	}
-	l.follow(ctx, gone)
-	return true, nil
-}
-
-// takeOffline is due for stores that have not begun to leave.
-func (l *loop) takeOffline(ctx context.Context) (bool, error) {
-	next, plan := l.next(), l.agreed
-	if len(next) == 0 {
-		return false, nil
-	}
-	l.agreed = nil
-	var err error
-	if plan == nil {
-		next, plan, err = l.planNext(ctx, next)
-	}
-	if err == nil && plan.Changes() > 0 {
-		err = l.env.apply(ctx, l.t, l.r, plan, l.r.step)
-	}
-	if err != nil {
-		return false, l.fail(ctx, err, next)
-	}
-	l.follow(ctx, next)
-	return true, nil
-}
-
-// next are the stores whose turn it is. With --one-by-one a store waits for those before it.
-func (l *loop) next() []*storeProgress {
-	waiting := l.due(func(s *storeProgress) bool { return !hasLeft(s.Node) && !l.watch.Has(s.Store.ID) })
-	begun := slices.DeleteFunc(slices.Clone(waiting), func(s *storeProgress) bool { return s.Store.State == cluster.Up })
-	switch {
-	case !l.oneByOne || len(waiting) == 0:
-		return waiting
-	case len(begun) > 0:
-		return begun
-	case l.watch.Done():
-		return waiting[:1]
-	}
-	return nil
-}
-
-// planNext judges the stores whose turn it is by what is so now. Some of them can have left since
-// they were read last.
-func (l *loop) planNext(ctx context.Context, before []*storeProgress) (next []*storeProgress, plan *change.Plan, err error) {
-	snap, err := l.reread(ctx)
-	if err != nil {
-		return before, nil, err
-	}
-	if next = l.next(); len(next) == 0 {
-		return nil, new(change.Plan), nil
-	}
-	nodes := nodesOf(next)
-	if err := l.env.editable(l.t, nodes, false); err != nil {
-		return next, nil, err
-	}
-	if plan, err = l.plan(ctx, l.env, l.t, snap, nodes); err == nil {
-		err = plan.Err()
-	}
-	return next, plan, err
-}
-
-// reread reads the topology and all of PD, and what they say about the stores now. What neither of
-// them has was removed by a colleague, or by a step after which another one has failed.
-func (l *loop) reread(ctx context.Context) (*cluster.Snapshot, error) {
-	t, snap, err := l.changeOptions.read(ctx, l.env, l.args)
-	if err != nil {
-		return nil, err
-	}
-	l.t = t
-	match := topology.MatchStores(t.topology, snap.Stores)
-	now := match.All()
-	for _, s := range l.stores {
-		i := slices.IndexFunc(now, func(n topology.Node) bool {
-			if n.Store != nil && s.Store != nil {
-				return n.Store.ID == s.Store.ID
-			}
-			return n.Missing() && s.Instance != nil && n.Instance.ID == s.Instance.ID
-		})
-		switch {
-		case i >= 0 && (l.prune || now[i].Store != nil):
-			s.Node = now[i]
-		case s.Store != nil && snap.Store(s.Store.ID) != nil: // another store is at its address
-			s.Node = topology.Node{Store: snap.Store(s.Store.ID)}
-		case s.Store != nil && hasLeft(s.Node) && s.failed != nil: // its host could not be cleaned
-			s.Node = topology.Node{Store: s.Store}
-		default:
-			s.finished = true
-		}
-	}
-	return snap, nil
-}
-
-// unfinished are the stores that have not reached the goal.
+// unfinished returns the stores that are on their way to the goal.
 func (l *loop) unfinished() []*storeProgress {
-	return slices.DeleteFunc(slices.Clone(l.stores), func(s *storeProgress) bool { return s.finished || s.dropped })
+	return those(l.stores, func(s *storeProgress) bool { return !s.dropped && s.point < l.point })
 }
 
-// due are unfinished stores that are wanted, without those whose last step failed a moment ago.
-func (l *loop) due(wanted func(*storeProgress) bool) []*storeProgress {
+// at returns the unfinished stores that are at a point.
+func (l *loop) at(p point) []*storeProgress {
+	return those(l.unfinished(), func(s *storeProgress) bool { return s.point == p })
+}
+
+// readyAt is at without the stores whose last step has failed a moment ago.
+func (l *loop) readyAt(p point) []*storeProgress {
 	now := l.env.Now()
-	return slices.DeleteFunc(l.unfinished(), func(s *storeProgress) bool { return now.Before(s.again) || !wanted(s) })
+	return those(l.at(p), func(s *storeProgress) bool { return !now.Before(s.again) })
 }
 
-func (l *loop) get(name string) *storeProgress {
-	return l.stores[slices.IndexFunc(l.stores, func(s *storeProgress) bool { return nameOf(&s.Node) == name })]
+// those returns the stores that are wanted.
+func those(stores []*storeProgress, wanted func(*storeProgress) bool) []*storeProgress {
+	return slices.DeleteFunc(slices.Clone(stores), func(s *storeProgress) bool { return !wanted(s) })
 }
 
 func nodesOf(stores []*storeProgress) (nodes []topology.Node) {
 	for _, s := range stores {
 		nodes = append(nodes, s.Node)
 	}
+
 	return nodes
 }
 
-// fail notes why stores do not go on. It returns the error if that ends the loop: someone has
-// interrupted it, or its first step fails while a person still looks on.
-func (l *loop) fail(ctx context.Context, err error, stores []*storeProgress) error {
-	first := !l.env.changed() && l.env.Now().Sub(l.began) < tryAgain
-	if first || !l.r.agreed || ctx.Err() != nil || !l.prune && !l.oneByOne {
-		return err
-	}
-	for _, s := range stores {
-		l.postpone(s, err)
-	}
-	return nil
+// hasLeft reports whether the store was Tombstone, or unknown to PD, when it was read last.
+func (s *storeProgress) hasLeft() bool {
+	return s.Store.Gone()
 }
 
-// postpone says once why a store has to wait.
-func (l *loop) postpone(s *storeProgress, err error) {
-	if s.failed == nil {
-		l.env.say(kindWarning, "%s has to wait, and ebb tries again: %s", s.name(), because(err))
-	}
-	s.failed, s.again = err, l.env.Now().Add(tryAgain)
+// isUp reports whether the store was Up when it was read last.
+func (s *storeProgress) isUp() bool {
+	return s.Store != nil && s.Store.State == cluster.Up
 }
 
 func (s *storeProgress) name() string {
 	if s.Store != nil {
 		return s.Store.String()
 	}
+
 	return s.Name()
 }
 
-// because is the reason of an error, without what was to be done.
-func because(err error) string {
-	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
-		return refused.Why()
+// dialer returns the way to the hosts. The logins last until the end of the step.
+func (l *loop) dialer(ssh *sshOptions) hostDialer {
+	if l.hosts == nil {
+		l.hosts = l.env.Hosts(l.target, ssh)
 	}
-	if partial, ok := errors.AsType[*change.PartialError](err); ok {
-		return because(partial.Err)
-	}
-	first, _, _ := strings.Cut(err.Error(), "\n")
-	return first
+
+	return l.hosts
 }
 
-// end says how far the stores came. err is why the loop has ended.
-func (l *loop) end(ctx context.Context, err error) error {
-	l.r.waited(l.watch.Stores, err)
-	job := l.prune || l.oneByOne
-	switch {
-	case err == nil && l.prune:
-		l.r.removed(l.t)
-		return l.askRest(ctx)
-	case err == nil:
-		if !job && l.env.Now().Sub(l.began) >= worthReporting {
-			l.r.line("details: ebb report %s --html report.html", l.t.flags)
-		}
-		l.r.line("%s", l.t.toPrune(storeIDs(nodesOf(l.stores))))
-		return nil
-	case !job && exitCodeOf(err) == ExitInProgress:
-		return &hintedError{err, l.resume}
-	case !job, !l.env.changed() && exitCodeOf(err) != ExitInProgress:
+func (l *loop) logOut() {
+	if l.hosts != nil {
+		l.hosts.Close()
+		l.hosts = nil
+	}
+}
+
+// reread reads the topology and all of PD, and what they say about the stores now. What neither of
+// them has was removed by a colleague, or by a step after which another one has failed.
+func (l *loop) reread(ctx context.Context) error {
+	t, snap, err := l.options.read(ctx, l.env, l.args)
+	if err != nil {
 		return err
 	}
-	return l.partly(ctx, err)
-}
 
-// worthReporting is how long a wait has to be for a report to tell more than its last line.
-const worthReporting = time.Minute
+	l.target, l.snap = t, snap
+	match := topology.MatchStores(t.topology, snap.Stores)
+	nodes := match.All()
 
-// partly says for each store how far it came.
-func (l *loop) partly(ctx context.Context, err error) error {
-	code := ExitPartly
-	if exitCodeOf(err) == ExitInProgress {
-		code = ExitInProgress
-	}
-	if n := len(l.stores); errors.Is(err, errGivenUp) || errors.Is(err, context.Canceled) {
-		err = fmt.Errorf("%d of %s finished", n-len(l.unfinished()), cluster.Agree(n, "store", "is", "are"))
-	}
-	ctx, end := lastly(ctx)
-	defer end()
-	stores, _, unread := l.t.pd.Stores(ctx)
-	lines := []error{err}
-	for _, s := range l.stores {
-		lines = append(lines, errors.New(s.name()+" "+s.reached(l.prune, cluster.IndexStores(stores), unread)))
-	}
-	if is[*decommission.UnfinishedError](err) { // to go on would undo what a colleague did
-		if rest := l.unfinished(); len(rest) > 0 {
-			last := len(lines) - 1
-			lines[last] = &hintedError{lines[last], fmt.Sprintf("to clean up: ebb prune %s -N %s", l.t.flags, strings.Join(namesOf(nodesOf(rest)), ","))}
+	for _, s := range l.unfinished() {
+		i := slices.IndexFunc(nodes, s.is)
+
+		switch {
+		case i >= 0 && (l.point == removed || nodes[i].Store != nil):
+			s.Node = nodes[i]
+		case snap.Store(s.id) != nil: // another store is at its address
+			s.Node = topology.Node{Store: snap.Store(s.id)}
+		case s.Store != nil && s.hasLeft() && s.failed != nil: // its host could not be cleaned
+			s.Node = topology.Node{Store: s.Store}
+		default:
+			s.point = l.point
 		}
-		return &codedError{errors.Join(lines...), code}
 	}
-	return &codedError{&hintedError{errors.Join(lines...), "to go on: " + l.env.sameCommand()}, code}
+
+	return nil
 }
 
-// reached says how far a store came, and why not further.
-func (s *storeProgress) reached(prune bool, stores cluster.Stores, unread error) string {
-	var now *cluster.Store
-	if s.Store != nil {
-		now = stores[s.Store.ID]
+// is reports whether a node of a later reading is this store. Without a record in PD, only the
+// topology can tell.
+func (s *storeProgress) is(n topology.Node) bool {
+	if n.Store != nil {
+		return n.Store.ID == s.id
 	}
-	text := ""
-	switch {
-	case s.finished && prune:
-		return "was removed"
-	case s.finished:
-		return "is Tombstone"
-	case unread != nil:
-		text = "is not finished, and PD does not say how far it came"
-	case now == nil, now.State == cluster.Tombstone:
-		text = "is Tombstone, its data is still on the host"
-	case now.State == cluster.Up:
-		text = "is Up, its scale-in has not begun"
-	default:
-		text = "is Offline, its Regions still move"
-	}
-	if s.failed != nil {
-		text += ": " + because(s.failed)
-	}
-	return text
+
+	return n.Missing() && s.Instance != nil && n.Instance.ID == s.Instance.ID
 }

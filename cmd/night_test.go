@@ -251,7 +251,7 @@ func TestNightEndsWithACancel(t *testing.T) {
 			n.pd.EditStore(5, func(s *cluster.Store) { s.State, s.StateName = cluster.Up, cluster.StateUp })
 		}
 	}
-	said := n.run(ExitPartly, "scale-in", "-N", "4,5,6", "--one-by-one", "--prune")
+	said := n.run(ExitCancelled, "scale-in", "-N", "4,5,6", "--one-by-one", "--prune")
 	for _, want := range []string{
 		"ebb: store 5 (127.9.9.5:20160) is Up again: its scale-in was cancelled\n",
 		"store 4 (127.9.9.4:20160) was removed\n",
@@ -283,7 +283,7 @@ func TestNightCleansAfterACancel(t *testing.T) {
 					n.hosts["127.9.9.4"] = ill
 				}
 			}
-			said := n.run(ExitPartly, "scale-in", "-N", "4,5,6", "--one-by-one", "--prune")
+			said := n.run(ExitCancelled, "scale-in", "-N", "4,5,6", "--one-by-one", "--prune")
 			want := []string{"ebb: store 5 (127.9.9.5:20160) is Up again: its scale-in was cancelled\n", "store 6 (127.9.9.6:20160) is Up, its scale-in has not begun\n"}
 			if answers {
 				want = append(want, "store 4 (127.9.9.4:20160) was removed\n")

@@ -361,7 +361,7 @@ func (e *Env) findProcesses(ctx context.Context, t *target, snap *cluster.Snapsh
 	if len(gone) == 0 {
 		return
 	}
-	remembered, err := e.history(ctx, t, clusterIDOf(snap))
+	remembered, err := e.leaving(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		e.say(kindWarning, "addresses of stores that left are not known: %v", err)
 	}
@@ -375,8 +375,7 @@ func (e *Env) findProcesses(ctx context.Context, t *target, snap *cluster.Snapsh
 	var wg sync.WaitGroup
 	for i := range gone {
 		g := &gone[i]
-		before, _ := remembered(g.ID)
-		g.Address = cmp.Or(g.Address, before.Address)
+		g.Address = cmp.Or(g.Address, remembered[g.ID].Address)
 		addresses := []string{g.Address}
 		if g.Address == "" {
 			addresses, g.Awaited = missing, awaited

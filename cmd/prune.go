@@ -31,8 +31,7 @@ type pruneOptions struct {
 	sshOptions
 	keepData        bool
 	skipUnreachable bool
-	// job is the scale-in that ends with this prune. What cannot be cleaned now waits.
-	job *loop
+	destroyed       bool
 }
 
 const needsDirectories = "prune needs the topology: PD does not know where a store keeps its data"
@@ -55,14 +54,20 @@ ports and directories belong to the store. The plan lists every directory with i
 A directory that another instance uses is not deleted.
 
 If a host cannot be reached, --skip-unreachable removes its node from the topology and
-leaves the host for a later run. PD can only remove the records of all Tombstone stores at once. So they stay until
-all their hosts are clean: without its record, an old TiKV could join the cluster again
-with its old data.` +
+leaves the host for a later run. If the machine was destroyed, say so with --destroyed:
+ebb then asks no more about it.
+
+PD can only remove the records of all Tombstone stores at once. So they stay until all
+their hosts were seen clean: without its record, an old TiKV could join the cluster again
+with its old data. PD drops a record by itself after 30 days.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb prune prod --dry-run
   ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
+			if opts.destroyed && len(opts.nodes) == 0 {
+				return &usageError{errors.New("--destroyed needs the nodes whose machines were destroyed"), "name them with -N"}
+			}
 			if err := opts.checkConfirmable(env); err != nil {
 				return err
 			}
@@ -74,6 +79,7 @@ with its old data.` +
 	opts.sshOptions.register(c)
 	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")
 	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false, "remove nodes with unreachable hosts too, and clean these hosts in a later run")
+	c.Flags().BoolVar(&opts.destroyed, "destroyed", false, "the machines of -N were destroyed: remove the nodes, and ask no more about their hosts")
 	return c
 }
 
@@ -82,68 +88,146 @@ func runPrune(ctx context.Context, env *Env, opts *pruneOptions, r *reporter, ar
 	if err != nil {
 		return err
 	}
-	nodes, snap, err := opts.left(ctx, env, t, snap)
+
+	nodes, snap, err := opts.find(ctx, env, t, snap)
 	if err != nil {
 		return err
 	}
-	_, err = opts.prune(ctx, env, t, r, snap, nodes)
+
+	l := opts.newLoop(r, args, t, snap, nodes)
+	first := func(ctx context.Context, l *loop) (*step, error) { return opts.plan(ctx, l, l.stores) }
+
+	err = l.reach(ctx, goal{verb: decommission.VerbPrune, point: removed, first: first})
+	if err == nil && env.changed() {
+		r.removed(t)
+	}
+
 	return err
 }
 
-// prune cleans up after nodes. The plan is nil if there was nothing to clean.
-func (o *pruneOptions) prune(ctx context.Context, env *Env, t *target, r *reporter, snap *cluster.Snapshot, nodes []topology.Node) (*decommission.PrunePlan, error) {
-	if snap.Members == nil {
-		return nil, fmt.Errorf("read the PD members: %w", snap.Unread["members"])
-	}
-	req, err := env.pruneRequest(ctx, t, snap, nodes, o)
+// plan looks at the hosts of stores that have left, and returns the step that cleans up after them.
+func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+	req, err := o.request(ctx, l, nodesOf(stores))
 	if err != nil {
 		return nil, err
 	}
-	keep, err := o.agreedBefore(ctx, env, t, r, snap)
+
+	removedBefore := len(stores) == 0 && len(o.nodes) > 0
+	if removedBefore || len(req.Targets) == 0 && !req.RecordsLeft(l.snap.Stores) {
+		l.report.nothingToPrune(l.target, l.snap, req)
+		return &step{done: l.advancing(stores, removed)}, nil
+	}
+
+	l.report.lookingAt(req.Targets)
+
+	plan, err := decommission.PlanPrune(ctx, l.snap, *req)
 	if err != nil {
 		return nil, err
 	}
+
+	s := &step{plan: plan.Plan, report: l.report.cleaning(plan.Plan)}
+	s.done = func(context.Context) error {
+		l.cleaned(stores, plan)
+		return nil
+	}
+
+	if n := len(plan.Targets) - len(plan.Postponed); n > 0 {
+		s.announce = "cleaning " + cluster.Plural(n, "node")
+	}
+
+	if !l.agreed {
+		s.question = o.question(l, plan)
+	}
+
+	return s, nil
+}
+
+// request says what is to be deleted for nodes, as far as that is agreed to, and how to reach
+// their hosts.
+func (o *pruneOptions) request(ctx context.Context, l *loop, nodes []topology.Node) (*decommission.PruneRequest, error) {
+	if l.snap.Members == nil {
+		return nil, fmt.Errorf("read the PD members: %w", l.snap.Unread[cluster.FieldMembers])
+	}
+
+	req, err := l.env.pruneRequest(ctx, l.target, l.snap, nodes)
+	if err != nil {
+		return nil, err
+	}
+
+	keep, err := o.agreedBefore(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+
 	for i := range req.Targets {
 		keep(&req.Targets[i])
 	}
-	if len(nodes) < len(o.nodes) && len(nodes) == 0 || len(req.Targets) == 0 && !req.RecordsLeft(snap.Stores) {
-		r.nothingToPrune(t, snap, req)
-		return nil, nil
-	}
-	dialer := env.Hosts(t, &o.sshOptions)
-	defer dialer.Close()
-	req.Host = rootOn(dialer)
+
+	req.Postpone, req.KeepData = l.patient, o.keepData
+	req.SkipUnreachable, req.Destroyed = o.skipUnreachable, o.destroyed
+	req.Host, req.Say = rootOn(l.dialer(&o.sshOptions)), l.report.once
 	req.Find = func(ctx context.Context, h decommission.Host, target *decommission.PruneTarget) error {
 		objection, err := decommission.FindInstance(ctx, h, target.Instance)
 		if err != nil {
 			return err
 		}
-		found := t.outsideTarget(target.StoreID, target.Instance)
-		found.Noted, found.BegunOn = target.Noted, target.BegunOn
+
+		complete := l.target.outsideTarget(target.StoreID, target.Instance)
+		complete.Noted, complete.BegunOn = target.Noted, target.BegunOn
+
 		if objection != "" {
-			found.Objections = append(found.Objections, objection)
+			complete.Objections = append(complete.Objections, objection)
 		}
-		*target = found
+
+		*target = complete
 		keep(target)
+
 		return nil
 	}
-	req.Say = r.once
-	r.lookingAt(req.Targets)
-	plan, err := decommission.PlanPrune(ctx, snap, *req)
-	if err != nil {
-		return nil, err
+
+	return req, nil
+}
+
+// cleaned notes that stores are removed, but for those that the plan has left for later.
+func (l *loop) cleaned(stores []*storeProgress, plan *decommission.PrunePlan) {
+	for _, s := range stores {
+		name := nameOf(&s.Node)
+
+		later := slices.IndexFunc(plan.Postponed, func(p decommission.Postponed) bool {
+			return nameOfTarget(p.Target) == name
+		})
+		if later >= 0 {
+			s.point = tombstone
+			l.postpone(s, plan.Postponed[later].Err)
+
+			continue
+		}
+
+		l.advance([]*storeProgress{s}, removed)
+
+		for i := range plan.Targets {
+			if target := &plan.Targets[i]; l.patient && nameOfTarget(target) == name {
+				l.sayWithheld(s, target)
+			}
+		}
 	}
-	apply, err := o.agree(ctx, env, t, r, plan)
-	if err != nil || !apply {
-		return plan, err
+}
+
+// sayWithheld says what was not deleted with a store, as no one has seen the plan.
+func (l *loop) sayWithheld(s *storeProgress, target *decommission.PruneTarget) {
+	var stays []string
+	for _, kept := range target.Withheld() {
+		stays = append(stays, kept.Path)
 	}
-	if n := len(plan.Targets) - len(plan.Postponed); n > 0 {
-		r.line("cleaning %s", cluster.Plural(n, "node"))
+
+	if len(stays) == 0 {
+		return
 	}
-	if err = env.apply(ctx, t, r, plan.Plan, r.cleaning(plan.Plan)); err == nil && o.job == nil {
-		r.removed(t)
-	}
-	return plan, err
+
+	s.withheld = true
+
+	l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s", target.Instance.Host, strings.Join(stays, ", "))
+	l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, nameOfTarget(target))
 }
 
 // rootOn logs in with the rights that managing a unit takes.
@@ -153,31 +237,39 @@ func rootOn(dialer hostDialer) func(context.Context, *decommission.Place) (decom
 	}
 }
 
-// agreedBefore takes from targets what was not agreed to before, if no one sees what has been added to
-// the list since.
-func (o *pruneOptions) agreedBefore(ctx context.Context, env *Env, t *target, r *reporter, snap *cluster.Snapshot) (func(*decommission.PruneTarget), error) {
-	named := o.job == nil && len(o.nodes) > 0
-	if !r.agreed && (!o.yes || named) {
+// agreedBefore returns what takes from a target the parts that were not agreed to before. It takes
+// nothing where a person sees the list now, or has named the store to ebb prune.
+func (o *pruneOptions) agreedBefore(ctx context.Context, l *loop) (func(*decommission.PruneTarget), error) {
+	named := !l.patient && len(o.nodes) > 0
+	if !l.agreed && (!o.yes || named) {
 		return func(*decommission.PruneTarget) {}, nil
 	}
-	agreed, err := record.ReadAgreements(ctx, env.record(t, snap.Members.ClusterID))
-	return keepToAgreed(agreed, r.agreed), err
+
+	agreed, err := record.ReadAgreements(ctx, l.env.record(l.target, clusterIDOf(l.snap)))
+
+	return keepToAgreed(agreed, l.agreed), err
 }
 
-// agree shows the plan, and asks. What a scale-in still has to clean later is kept in the cluster.
-func (o *pruneOptions) agree(ctx context.Context, env *Env, t *target, r *reporter, plan *decommission.PrunePlan) (bool, error) {
+// question returns the question about a plan. What a scale-in has to clean later is then kept in
+// the cluster.
+func (o *pruneOptions) question(l *loop, plan *decommission.PrunePlan) *question {
 	var later []decommission.PruneTarget
 	for _, p := range plan.Postponed {
 		later = append(later, *p.Target)
 	}
+
 	if len(later) > 0 {
 		plan.View.Then = "As soon as ebb can look there, the data will also be deleted for good " + whereData(later) + "."
 	}
-	apply, err := o.confirmBy(ctx, r, plan.Plan, plan, func() (bool, error) { return o.typed(ctx, env, plan) })
-	if apply && o.job != nil && !r.agreed {
-		err = env.agree(ctx, env.record(t, plan.ClusterID), o.job.command(), plan.Targets)
+
+	q := &question{plan: plan.Plan, document: plan}
+	q.ask = func(ctx context.Context) (bool, error) { return o.typed(ctx, l.env, plan) }
+
+	if l.patient {
+		q.keep = func(ctx context.Context) error { return l.keepAgreement(ctx, plan.Targets) }
 	}
-	return apply && err == nil, err
+
+	return q
 }
 
 // nothingToPrune says so, and what else can be left of a scale-in.
@@ -199,9 +291,9 @@ func (r *reporter) keptRecords(snap *cluster.Snapshot, req *decommission.PruneRe
 	}
 }
 
-// left are the nodes that still have to be cleaned: those that are named, or all that are
+// find returns the nodes that still have to be cleaned: those that are named, or all that are
 // Tombstone, of which the operator can choose some at a terminal.
-func (o *pruneOptions) left(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) ([]topology.Node, *cluster.Snapshot, error) {
+func (o *pruneOptions) find(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) ([]topology.Node, *cluster.Snapshot, error) {
 	if len(o.nodes) > 0 {
 		nodes, err := env.notRemoved(ctx, t, snap, o.nodes)
 		return nodes, snap, err
@@ -211,7 +303,7 @@ func (o *pruneOptions) left(ctx context.Context, env *Env, t *target, snap *clus
 		return nil, nil, err
 	}
 	nodes := t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-	nodes = slices.DeleteFunc(nodes, func(n topology.Node) bool { return n.Instance == nil && !toLookAt(snap, known, n.Store) })
+	nodes = slices.DeleteFunc(nodes, func(n topology.Node) bool { return n.Instance == nil && !toAskAbout(snap, known, n.Store) })
 	if len(nodes) == 0 {
 		return forgotten(snap, known), snap, nil
 	}
@@ -233,7 +325,7 @@ func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
 	for _, key := range slices.Sorted(maps.Keys(known)) {
 		h := known[key]
 		s := &cluster.Store{ID: h.ID, Address: h.Address, State: cluster.Tombstone, StateName: cluster.StateTombstone}
-		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil && toLookAt(snap, known, s) {
+		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil && toAskAbout(snap, known, s) {
 			nodes = append(nodes, topology.Node{Store: s})
 		}
 	}
@@ -243,6 +335,11 @@ func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
 // toLookAt reports whether something of a removed store can be at its address.
 func toLookAt(snap *cluster.Snapshot, known record.Hosts, s *cluster.Store) bool {
 	return !known.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
+}
+
+// toAskAbout is toLookAt for a prune that names no store: it leaves destroyed machines alone.
+func toAskAbout(snap *cluster.Snapshot, known record.Hosts, s *cluster.Store) bool {
+	return toLookAt(snap, known, s) && !known.Of(s.ID).Destroyed
 }
 
 // lookingAt names the hosts that are asked now: one may ask for a password before there is a
@@ -261,7 +358,8 @@ func (r *reporter) lookingAt(targets []decommission.PruneTarget) {
 // removed says what is left to do for tiup when nodes have gone.
 func (r *reporter) removed(t *target) {
 	if len(t.topology.WithRole("prometheus")) > 0 {
-		r.line("Prometheus still asks the removed nodes. Last step: tiup cluster reload %s -R prometheus", cmp.Or(t.topology.ClusterName, "<cluster-name>"))
+		name := cmp.Or(t.topology.ClusterName, "<cluster-name>")
+		r.once("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
 	}
 }
 
@@ -325,14 +423,13 @@ func (r *reporter) cleaning(plan *change.Plan) func(change.Outcome) {
 }
 
 // pruneRequest says where the services and the data of nodes are, and what they are removed with.
-func (e *Env) pruneRequest(ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, opts *pruneOptions) (*decommission.PruneRequest, error) {
+func (e *Env) pruneRequest(ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node) (*decommission.PruneRequest, error) {
 	known, err := e.removedHosts(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		return nil, err
 	}
 	req := &decommission.PruneRequest{
 		PD: t.pd, Topology: t.file.Path, Editor: &topologyEditor{t.file, e.Now}, PDs: pdNames(t.topology.WithRole(topology.RolePD)),
-		Postpone: opts.job != nil, KeepData: opts.keepData, SkipUnreachable: opts.skipUnreachable,
 		Cluster: t.flags, Now: e.Now(), Sleep: e.Sleep, Clean: known.CleanOf, Note: e.noteHost(e.record(t, clusterIDOf(snap))),
 		Unreachable: func(err error) bool { return errors.Is(err, sshexec.ErrUnreachable) },
 		Status:      t.status.storeFrom,
@@ -417,7 +514,7 @@ func (e *Env) noteHost(keys record.Keys) func(context.Context, *decommission.Pru
 		h := record.Host{Address: target.Address, Node: target.Instance.ID, ID: target.StoreID, Clean: clean, BegunOn: target.BegunOn, Actor: e.Actor, Since: e.Now().UTC()}
 		h.Addresses = target.Instance.Addresses()
 		if !clean {
-			h.Instance = target.Instance
+			h.Instance, h.Destroyed = target.Instance, target.Destroyed
 			return h.Write(ctx, keys)
 		}
 		if err := h.Write(ctx, keys); err != nil {
@@ -439,7 +536,7 @@ func (e *Env) uncleaned(ctx context.Context, t *target, snap *cluster.Snapshot) 
 	}
 	list := make(map[cluster.StoreID]bool)
 	for _, h := range known {
-		list[h.ID] = !h.Clean
+		list[h.ID] = !h.Clean && !h.Destroyed
 	}
 	return list
 }

@@ -300,3 +300,40 @@ func (h *recordingHost) look(args []string) string {
 	}
 	return strings.Join(append(lines, "end"), "\n") + "\n"
 }
+
+// A machine was scrapped. Once a person has said so, ebb asks no more about it, and PD's record
+// keeps its disk out of the cluster. If the machine turns up after all, it can still be cleaned.
+func TestPruneOfADestroyedMachine(t *testing.T) {
+	dir := t.TempDir()
+	c := &laterCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir}
+	c.pd.AddStores(4, 1001, 1002, 1003)
+	c.pd.AddRegions(3, 1001, 1002, 1003)
+	c.pd.EditStore(4, func(s *cluster.Store) { s.Address, s.State = "127.9.9.9:20160", cluster.Tombstone })
+	c.write("global: {user: root}\ntikv_servers:\n  - host: 127.0.0.9\n  - host: 127.9.9.9\n")
+
+	says := func(said, want string) {
+		t.Helper()
+		if !strings.Contains(strings.Join(strings.Fields(said), " "), want) {
+			t.Errorf("%q is not said:\n%s", want, said)
+		}
+	}
+
+	says(c.run(ExitCannotTell), "-N 127.9.9.9:20160 --destroyed")
+	says(c.run(ExitUsage, "--destroyed"), "name them with -N")
+	c.run(ExitDone, "--skip-unreachable")
+	says(c.run(ExitDone), "-N 4 --destroyed")
+	says(c.run(ExitDone, "-N", "4", "--destroyed"), "store 4 stays listed as Tombstone until 20")
+
+	c.host = new(recordingHost)
+	says(c.run(ExitDone), "nothing to prune")
+
+	if _, listed := c.pd.Store(4); !listed || len(c.host.commands) > 0 {
+		t.Errorf("PD lists the store: %t; the host was asked %q", listed, c.host.commands)
+	}
+
+	c.run(ExitDone, "-N", "4")
+
+	if _, listed := c.pd.Store(4); listed {
+		t.Error("PD lists the store after its host was cleaned")
+	}
+}

@@ -23,8 +23,6 @@ import (
 type reporter struct {
 	env *Env
 	out *outputOptions
-	// agreed is set when the plan of the whole was confirmed: those of its parts are not shown.
-	agreed bool
 	// frame is nil until there is progress to show: it hides the cursor, which
 	// plans and prompts need.
 	frame    *ui.Frame
@@ -41,6 +39,9 @@ func newReporter(env *Env, out *outputOptions) *reporter {
 
 // end closes the events of a verb that has printed one, and passes its error on.
 func (r *reporter) end(err error) error {
+	if errors.Is(err, errDryRun) {
+		err = nil
+	}
 	if exitCodeOf(err) == ExitInterrupted && r.env.changed() {
 		err = &codedError{&hintedError{errors.New("interrupted"), "to go on: " + r.env.sameCommand()}, ExitPartly}
 	}

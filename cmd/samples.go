@@ -92,9 +92,9 @@ func (e *Env) past(ctx context.Context, t *target, snap *cluster.Snapshot, ids [
 		return past
 	}
 	shift := snap.ReadAt.Sub(e.Now())
-	if before, err := e.history(ctx, t, snap.Members.ClusterID); err == nil {
+	if before, err := e.leaving(ctx, t, snap.Members.ClusterID); err == nil {
 		for _, id := range ids {
-			if undo, ok := before(id); ok {
+			if undo, ok := before[id]; ok {
 				began := undo.Since.Add(shift)
 				past[id] = diagnose.Past{Began: began, Counts: []diagnose.Count{{At: began, Regions: undo.Regions}}}
 			}

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
@@ -27,8 +25,6 @@ type scaleInOptions struct {
 	wait        bool
 	risks       []string
 	tune        string
-	// begun is set once the question was answered.
-	begun bool
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
@@ -56,7 +52,7 @@ stores that are leaving go on; the same command does the rest.
 
 With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
 tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
-fast as disks and networks can: for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+fast as disks and networks can: for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
 		Example: `  ebb scale-in prod -N 10.0.1.7:20160 --wait
   ebb scale-in prod -N 10.0.1.7:20160 --wait --tune
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
@@ -76,7 +72,6 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 				return err
 			}
 			r := newReporter(env, &opts.outputOptions)
-			defer opts.recordGoal(env)
 			return r.end(runScaleIn(c.Context(), env, &opts, r, args))
 		},
 	}
@@ -92,19 +87,6 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 	registerRisks(c, &opts.risks)
 	opts.ssh.register(c)
 	return c
-}
-
-// recordGoal notes for ebb audit how far the command takes its stores.
-func (o *scaleInOptions) recordGoal(env *Env) {
-	switch {
-	case env.running == nil:
-	case o.prune:
-		env.running.Goal = historyRemoved
-	case o.wait:
-		env.running.Goal = cluster.StateTombstone
-	default:
-		env.running.Goal = "begun"
-	}
 }
 
 // The values of --tune.
@@ -124,75 +106,164 @@ func (o *scaleInOptions) checkTune() error {
 }
 
 func runScaleIn(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter, args []string) error {
-	l := &loop{scaleInOptions: opts, env: env, r: r, args: args, verb: decommission.VerbScaleIn}
-	snap, nodes, err := l.find(ctx)
+	t, snap, nodes, err := opts.find(ctx, env, args)
 	if err != nil {
 		return err
 	}
+
 	if len(nodes) == 0 {
 		r.line("nothing is left to do")
 		return nil
 	}
-	l.prepare(snap, nodes)
-	if goOn, err := l.begin(ctx, snap, nodes); err != nil || !goOn {
+
+	l := opts.newLoop(r, args, t, snap, nodes)
+	l.waitOptions = opts.waitOptions
+
+	if err := l.reach(ctx, opts.goal(l)); err != nil {
 		return err
 	}
-	if !opts.wait {
-		_, err := l.takeOffline(ctx)
-		if err == nil {
-			r.line("the scale-in has begun; follow it with: ebb watch %s -N %s", l.t.flags, strings.Join(namesOf(nodes), ","))
-		}
-		return err
+
+	switch l.point {
+	case offline:
+		r.line("the scale-in has begun; follow it with: %s", l.watchCommand())
+	case tombstone:
+		l.sayRest()
+	default:
+		r.removed(l.target)
+		return opts.askRest(ctx, l)
 	}
-	return l.end(ctx, l.run(ctx))
+
+	return nil
 }
 
-// begin shows what will become of the stores, and asks. It reports whether to go on.
-func (l *loop) begin(ctx context.Context, snap *cluster.Snapshot, nodes []topology.Node) (bool, error) {
-	l.resume = fmt.Sprintf("resume with: ebb watch %s -N %s", l.t.flags, strings.Join(namesOf(nodes), ","))
-	if l.prune || l.oneByOne || l.tune != "" {
-		l.resume = runAgain
+// goal is the point that the flags ask for: Offline, with --wait Tombstone, with --prune removed.
+func (o *scaleInOptions) goal(l *loop) goal {
+	g := goal{
+		verb:    decommission.VerbScaleIn,
+		point:   offline,
+		first:   o.propose,
+		later:   []move{unblocking, releasing},
+		patient: o.prune || o.oneByOne,
+		resume:  "resume with: " + l.watchCommand(),
 	}
-	if l.tune != "" {
-		l.speed = newTuner(l.env, l.t, l.r, snap, l.tune == tuneMax)
+
+	if o.wait {
+		g.point = tombstone
 	}
-	left := notTombstone(nodes)
-	l.begun = len(left) < max(len(nodes), len(l.nodes))
+
+	if o.prune {
+		g.point = removed
+		g.later = append(g.later, move{due: uncleanedStores, plan: o.planCleaning})
+	}
+
+	g.later = append(g.later, move{due: o.nextToLeave, plan: o.planNext})
+
+	if o.tune != "" {
+		g.speed = newTuner(l.env, l.target, l.report, l.snap, o.tune == tuneMax)
+	}
+
+	if g.patient || g.speed != nil {
+		g.resume = runAgain
+	}
+
+	return g
+}
+
+// propose shows what will become of all stores, and asks the one question. Unless the stores
+// leave one by one, its step takes them offline.
+func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
+	leaving := those(l.stores, func(s *storeProgress) bool { return !s.hasLeft() })
+
 	switch {
-	case len(left) == 0 && l.prune:
-		return true, nil // the first step asks
-	case len(left) == 0 && l.wait:
-		l.r.line("%s already", cluster.Agree(len(nodes), "store", "is Tombstone", "are Tombstone"))
-		l.follow(ctx, l.stores)
-		return !l.dryRun, nil
-	case len(left) == 0:
-		left = nodes // which the plan refuses
-	}
-	if err := l.env.editable(l.t, left, false); err != nil {
-		return false, err
-	}
-	plan, err := l.plan(ctx, l.env, l.t, snap, left)
-	if err != nil {
-		return false, err
-	}
-	if err := l.agree(ctx, snap, plan, nodes, left); err != nil || l.dryRun {
-		return false, err
-	}
-	l.r.agreed, l.begun = true, true
-	if !l.oneByOne || len(left) == 1 {
-		l.agreed = plan
-	}
-	return true, nil
-}
+	case len(leaving) > 0:
+	case o.prune:
+		return o.pruning().plan(ctx, l, l.stores)
+	case o.wait:
+		l.report.line("%s already", cluster.Agree(len(l.stores), "store", "is Tombstone", "are Tombstone"))
+		if o.dryRun {
+			return nil, errDryRun
+		}
 
-// plan judges the stores together.
-func (o *scaleInOptions) plan(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node) (*change.Plan, error) {
-	req := env.requestOf(t, nodes)
-	req.EvictLeader, req.Risks, req.Begun = o.evictLeader, o.risks, o.begun
-	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: storeIDs(nodes), Before: true})
+		return new(step), nil
+	default:
+		leaving = l.stores // which the plan refuses
+	}
+
+	s, err := o.planOffline(ctx, l, leaving)
 	if err != nil {
 		return nil, err
 	}
+
+	plan := s.plan
+	text := "Take " + cluster.StoresText(storeIDs(nodesOf(leaving))) + " offline"
+
+	if !slices.ContainsFunc(leaving, (*storeProgress).isUp) {
+		text = "Go on with the scale-in"
+	}
+
+	if o.oneByOne && len(leaving) > 1 {
+		s = new(step)
+		plan.View.Then = "One store leaves after the other."
+		text += ", one by one"
+	}
+
+	s.question = l.env.yesOrNo(plan, text+"?")
+	if o.prune {
+		s.question, err = o.askToDelete(ctx, l, plan)
+	}
+
+	return s, err
+}
+
+// nextToLeave returns the stores whose turn it is to go offline. With --one-by-one a store waits
+// for those before it, and for those that an earlier run has begun with.
+func (o *scaleInOptions) nextToLeave(l *loop) []*storeProgress {
+	waiting := those(l.readyAt(found), func(s *storeProgress) bool { return !s.hasLeft() })
+	begun := those(waiting, func(s *storeProgress) bool { return !s.isUp() })
+
+	switch {
+	case !o.oneByOne || len(waiting) == 0:
+		return waiting
+	case len(begun) > 0:
+		return begun
+	case len(l.at(offline)) == 0:
+		return waiting[:1]
+	}
+
+	return nil
+}
+
+// planNext judges the stores whose turn it is by what is so now, hours after the question.
+func (o *scaleInOptions) planNext(ctx context.Context, l *loop) (*step, error) {
+	if err := l.reread(ctx); err != nil {
+		return nil, err
+	}
+
+	next := o.nextToLeave(l)
+	if len(next) == 0 { // others have taken them out
+		return new(step), nil
+	}
+
+	return o.planOffline(ctx, l, next)
+}
+
+// planOffline judges stores together, and returns the step that takes them offline.
+func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+	t, snap, nodes := l.target, l.snap, nodesOf(stores)
+
+	if err := l.env.editable(t, nodes, false); err != nil {
+		return nil, err
+	}
+
+	req := l.env.requestOf(t, nodes)
+	req.EvictLeader, req.Risks = o.evictLeader, o.risks
+	req.Begun = l.agreed || len(stores) < max(len(l.stores), len(o.nodes))
+
+	ev, err := evidenceOf(ctx, l.env, t, snap, diagnose.CollectOptions{Stores: storeIDs(nodes), Before: true})
+	if err != nil {
+		return nil, err
+	}
+
 	plan := decommission.PlanScaleIn(snap, diagnose.Run(ev), req)
 	if outlook := plan.Outlook; outlook != nil {
 		if tune.OwnOnly(snap, o.tune == tuneMax) != "" {
@@ -202,7 +273,32 @@ func (o *scaleInOptions) plan(ctx context.Context, env *Env, t *target, snap *cl
 			plan.View.Speed = t.speedText(snap, o.tune == tuneMax, outlook.Slowest.Stores)
 		}
 	}
-	return plan, nil
+
+	return &step{plan: plan, done: l.advancing(stores, offline)}, nil
+}
+
+// uncleanedStores are those that have left, and whose hosts are to be cleaned now.
+func uncleanedStores(l *loop) []*storeProgress {
+	return l.readyAt(tombstone)
+}
+
+// planCleaning plans to prune the stores that have left, by what is so now.
+func (o *scaleInOptions) planCleaning(ctx context.Context, l *loop) (*step, error) {
+	if err := l.reread(ctx); err != nil {
+		return nil, err
+	}
+
+	stores := uncleanedStores(l)
+	if len(stores) == 0 { // others have pruned them
+		return new(step), nil
+	}
+
+	return o.pruning().plan(ctx, l, stores)
+}
+
+// pruning returns the flags that --prune has in common with ebb prune.
+func (o *scaleInOptions) pruning() *pruneOptions {
+	return &pruneOptions{changeOptions: o.changeOptions, sshOptions: o.ssh}
 }
 
 // namesOf are names for -N. An id is never ambiguous.
@@ -219,10 +315,3 @@ func nameOf(n *topology.Node) string {
 	}
 	return n.Name()
 }
-
-// notTombstone are the nodes that still have to leave.
-func notTombstone(nodes []topology.Node) []topology.Node {
-	return slices.DeleteFunc(slices.Clone(nodes), hasLeft)
-}
-
-func hasLeft(n topology.Node) bool { return n.Store == nil || n.Store.State == cluster.Tombstone }

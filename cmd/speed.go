@@ -43,8 +43,12 @@ func newTuner(env *Env, t *target, r *reporter, snap *cluster.Snapshot, unlimite
 	return &tuner{env: env, target: t, report: r, unlimited: unlimited, id: fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano()), snap: snap}
 }
 
-// read is called whenever the stores are read during a wait.
-func (u *tuner) read(ctx context.Context, stores []cluster.Store, at time.Time) {
+// set sets the speed for a reading of the stores. A nil tuner leaves it to PD.
+func (u *tuner) set(ctx context.Context, stores []cluster.Store, at time.Time) {
+	if u == nil {
+		return
+	}
+
 	now := u.env.Now()
 	first := u.report.frame == nil && !u.report.out.json() // the wait has to say first what it is about
 	if u.over || first || now.Sub(u.looked) < tune.LookEvery {
@@ -155,7 +159,7 @@ func (u *tuner) ours(ctx context.Context, now time.Time) (bool, error) {
 
 // end returns to PD's own speed, also after an interrupt.
 func (u *tuner) end(ctx context.Context) {
-	if u.over || u.raised == nil {
+	if u == nil || u.over || u.raised == nil {
 		return
 	}
 	ctx, end := lastly(ctx)

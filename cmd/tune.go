@@ -72,7 +72,7 @@ command keeps running: it watches the stores, and prints a line for each new spe
 Ctrl-C returns to PD's own speed, and the scale-in continues.
 
 With --max, the scale-in goes as fast as disks and networks can, whatever the stores
-answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
 		Example: `  ebb tune apply prod
   ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
 		Args: clusterArg,
@@ -122,9 +122,22 @@ func runTuneApply(ctx context.Context, env *Env, opts *tuneApplyOptions, r *repo
 	if err := env.begin(ctx, t, changeOf(verb, snap, nodes)); err != nil {
 		return err
 	}
-	l := newLoop(ctx, env, t, r, snap, nodes, opts.waitOptions)
-	l.verb, l.speed, l.resume = verb, newTuner(env, t, r, snap, opts.max), runAgain
-	return l.end(ctx, l.run(ctx))
+
+	l := newLoop(r, t, snap, nodes)
+	l.waitOptions = opts.waitOptions
+
+	err = l.reach(ctx, goal{
+		verb:   verb,
+		point:  tombstone,
+		later:  []move{unblocking, releasing},
+		speed:  newTuner(env, t, r, snap, opts.max),
+		resume: runAgain,
+	})
+	if err == nil {
+		l.sayRest()
+	}
+
+	return err
 }
 
 func newTuneRestoreCommand(env *Env) *cobra.Command {

@@ -33,7 +33,7 @@ func newWatchCommand(env *Env) *cobra.Command {
 has a peer on the stores. This works from any machine. Without -N all such stores
 are followed. When a store is Tombstone, its evict-leader scheduler is removed.
 
-Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
 		Example: `  ebb watch prod
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,
@@ -63,8 +63,21 @@ func runWatch(ctx context.Context, env *Env, opts *watchOptions, args []string) 
 		}
 		return r.end(nil)
 	}
-	l := newLoop(ctx, env, t, r, snap, nodes, opts.waitOptions)
-	return r.end(l.end(ctx, l.run(ctx)))
+
+	l := newLoop(r, t, snap, nodes)
+	l.waitOptions = opts.waitOptions
+
+	err = l.reach(ctx, goal{point: tombstone, later: []move{releasing}, resume: "resume with: " + l.watchCommand()})
+	if err == nil {
+		l.sayRest()
+	}
+
+	return r.end(err)
+}
+
+// watchCommand is the command that follows the stores of the loop.
+func (l *loop) watchCommand() string {
+	return fmt.Sprintf("ebb watch %s -N %s", l.target.flags, strings.Join(namesOf(nodesOf(l.stores)), ","))
 }
 
 // watched are the stores named by -N, else all that are leaving.
@@ -145,9 +158,9 @@ func (t *target) toPrune(ids []cluster.StoreID) string {
 // recall gives each store the number of regions from before its scale-in, where ebb has
 // begun that.
 func (e *Env) recall(ctx context.Context, t *target, w *decommission.Watch, clusterID uint64) {
-	before, _ := e.history(ctx, t, clusterID) // whoever needs the record says why it cannot be read
+	before, _ := e.leaving(ctx, t, clusterID) // whoever needs the record says why it cannot be read
 	for i := range w.Stores {
-		if undo, ok := before(w.Stores[i].ID); ok && w.Stores[i].InitialRegions == 0 {
+		if undo, ok := before[w.Stores[i].ID]; ok && w.Stores[i].InitialRegions == 0 {
 			w.Stores[i].InitialRegions = undo.Regions
 		}
 	}
@@ -161,19 +174,6 @@ func (e *Env) raised(ctx context.Context, t *target, snap *cluster.Snapshot) *tu
 	}
 	raised, _ := tune.ReadRaised(ctx, e.record(t, snap.Members.ClusterID), e.Now())
 	return raised
-}
-
-// finishEviction removes the evict-leader schedulers of Tombstone stores.
-func finishEviction(ctx context.Context, env *Env, t *target, r *reporter, ids []cluster.StoreID) error {
-	snap, err := t.pd.Snapshot(ctx)
-	if err != nil {
-		return err
-	}
-	plan := decommission.PlanFinish(snap, ids, t.pd)
-	if plan.Changes() == 0 {
-		return nil
-	}
-	return env.apply(ctx, t, r, plan, r.step)
 }
 
 // likeliest is how many causes are shown when a store stalls: the full list is for

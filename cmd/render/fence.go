@@ -18,7 +18,11 @@ var verdictStyles = map[decommission.FenceVerdict]ui.Style{
 func Fence(o *ui.Output, r *decommission.FenceReport) error {
 	p := &printer{o: o}
 	open := slices.DeleteFunc(slices.Clone(r.Checks), func(f finding.Finding) bool { return f.Result == finding.OK || f.Result == finding.NotApplicable })
-	p.hang("", fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, ui.Clean(r.Address), o.Paint(verdictStyles[r.Verdict], string(r.Verdict)),
+	verdict := string(r.Verdict)
+	if r.Verdict == decommission.FencedByHost && !r.Changed {
+		verdict = "nothing to stop"
+	}
+	p.hang("", fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, ui.Clean(r.Address), o.Paint(verdictStyles[r.Verdict], verdict),
 		ui.Counted(len(r.Checks)-len(open), "check")))
 	for i := range open {
 		p.cause(&open[i], false)

@@ -163,11 +163,9 @@ func TestCancel(t *testing.T) {
 		return snap
 	}
 	recorded := func(evict bool) History {
-		return func(cluster.StoreID) (UndoRecord, bool) {
-			return UndoRecord{StoreID: 4, Limit: &cluster.StoreLimit{AddPeer: 20, RemovePeer: 25}, EvictLeader: evict}, true
-		}
+		return History{4: {StoreID: 4, Limit: &cluster.StoreLimit{AddPeer: 20, RemovePeer: 25}, EvictLeader: evict}}
 	}
-	none := func(cluster.StoreID) (UndoRecord, bool) { return UndoRecord{}, false }
+	none := History{}
 	tests := []struct {
 		name    string
 		snap    *cluster.Snapshot
@@ -223,7 +221,7 @@ func TestCancel(t *testing.T) {
 func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 	snap := snapshot(tikv(1), tikv(4, offline))
 	snap.Health = []cluster.MemberHealth{{Name: "pd-1", ID: 1, Healthy: true}, {Name: "pd-2", ID: 2}, {Name: "pd-3", ID: 3}}
-	none := func(cluster.StoreID) (UndoRecord, bool) { return UndoRecord{}, false }
+	none := History{}
 	if err := PlanCancel(snap, nil, request(4), none).Err(); err != nil {
 		t.Errorf("with a leader: %v", err)
 	}
@@ -235,7 +233,7 @@ func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 
 func TestCancelRefuses(t *testing.T) {
 	destroyed := func(s *cluster.Store) { offline(s); s.PhysicallyDestroyed = true }
-	none := func(cluster.StoreID) (UndoRecord, bool) { return UndoRecord{}, false }
+	none := History{}
 	for name, edit := range map[string]func(*cluster.Store){"Tombstone": tombstone, "physically destroyed": destroyed} {
 		t.Run(name, func(t *testing.T) {
 			plan := PlanCancel(snapshot(tikv(1), tikv(4, edit)), nil, request(4), none)

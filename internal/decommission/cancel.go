@@ -10,10 +10,8 @@ import (
 	"ebb/internal/finding"
 )
 
-// History knows what stores were like before this tool changed them. ok is
-// false when it has no record of the store in this cluster, or none of a leaving
-// that still goes on.
-type History func(id cluster.StoreID) (before UndoRecord, ok bool)
+// History has what stores were like before ebb took them offline.
+type History map[cluster.StoreID]UndoRecord
 
 // PlanCancel plans the way back of stores that are leaving: Up in PD, and then
 // everything around it that scale-in or PD itself had changed. It is planned
@@ -36,7 +34,7 @@ func PlanCancel(snap *cluster.Snapshot, left map[cluster.StoreID]cluster.EarlyTo
 	}
 	for i := range p.Stores {
 		s := &p.Stores[i]
-		before, recorded := history(s.ID)
+		before, recorded := history[s.ID]
 		p.Add(change.Step{
 			Kind: StepSetUp, StoreID: s.ID, Done: s.State == cluster.Up, Undo: "ebb scale-in",
 			Text: fmt.Sprintf("set %s Up; its remaining Regions stay", s.Name()), Do: call(req.PD.SetStoreUp, s.ID),

@@ -183,11 +183,23 @@ func (f *Fencing) Fence(ctx context.Context, act bool) ([]FenceReport, error) {
 	return reports, ctx.Err()
 }
 
-// look is Fence before anything was decided: it changes nothing.
-func (f *Fencing) look(ctx context.Context, targets []FenceTarget) ([]FenceReport, error) {
+// look is Fence before anything was decided: it changes nothing, and takes the heartbeats from a
+// snapshot.
+func (f *Fencing) look(ctx context.Context, snap *cluster.Snapshot, targets []FenceTarget) ([]FenceReport, error) {
 	looking := *f
-	looking.Targets, looking.Window = targets, 0
+	looking.PD, looking.Targets, looking.Window = snapshotStores{f.PD, snap}, targets, 0
+
 	return looking.Fence(ctx, false)
+}
+
+// snapshotStores is a PD whose stores were read already.
+type snapshotStores struct {
+	PD
+	snap *cluster.Snapshot
+}
+
+func (s snapshotStores) Stores(context.Context) ([]cluster.Store, time.Time, error) {
+	return s.snap.Stores, s.snap.ReadAt, nil
 }
 
 // Rungs of the ladder, in its order.

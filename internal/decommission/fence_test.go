@@ -302,7 +302,8 @@ func TestFenceLooks(t *testing.T) {
 	} {
 		b := newFenceBench(t)
 		change(b)
-		looks, err := b.deps.look(t.Context(), b.deps.Targets)
+		stores, readAt, _ := b.deps.PD.Stores(t.Context())
+		looks, err := b.deps.look(t.Context(), &cluster.Snapshot{Stores: stores, ReadAt: readAt}, b.deps.Targets)
 		if r := &looks[0]; err != nil || r.Verdict != want || r.Changed {
 			t.Errorf("%s, want %s: %+v, %v", r.Verdict, want, r.Checks, err)
 		}

@@ -41,8 +41,6 @@ type ForceRemoval struct {
 	Regions    AllRegions
 	Unreached  Unreached
 	Reported   Reported
-	// Confirmed are the addresses that were typed, or named with --yes.
-	Confirmed map[cluster.StoreID]string
 }
 
 // ForceRemovePlan is what fence or force-remove will do, with what it was made from.
@@ -104,7 +102,7 @@ func newForcing(ctx context.Context, verb string, snap *cluster.Snapshot, f *For
 	p := newPlanner(verb, snap, req)
 	r := &forcing{planner: p, f: f, plan: &ForceRemovePlan{Plan: p.Plan, Targets: f.Targets}, cleared: make(map[cluster.StoreID]bool)}
 	var err error
-	if r.plan.Looks, err = f.look(ctx, looked); err != nil {
+	if r.plan.Looks, err = f.look(ctx, snap, looked); err != nil {
 		return nil, err
 	}
 	if len(looked) == 0 { // a run that was cut short has told PD
@@ -312,9 +310,12 @@ func (r *forcing) fence(ctx context.Context, id cluster.StoreID) (note string, e
 		r.reports, err = r.f.Fence(ctx, true)
 	}
 	report, changed := reportOf(r.reports, id), slices.ContainsFunc(r.reports, func(f FenceReport) bool { return f.Changed })
-	switch accepted := slices.Contains(r.plan.Unfenced, id) && report.Address != "" && r.f.Confirmed[id] == report.Address; {
+	switch accepted := slices.Contains(r.plan.Unfenced, id) && report.Address != ""; {
 	case err != nil || ctx.Err() != nil:
 		err, note = ctx.Err(), report.soFar() // what was cut off is no verdict
+	case report.fenced() && !report.Changed:
+		r.cleared[id] = true
+		return "nothing to stop", nil
 	case report.fenced():
 		r.cleared[id] = true
 		return string(report.Verdict), nil

@@ -93,11 +93,10 @@ type forceBench struct {
 	req    ForceRemoval
 	record fakeRecord
 	topo   fakeTopology
-	typed  map[cluster.StoreID]string
 }
 
 func newForceBench(t *testing.T, writes ...string) *forceBench {
-	b := &forceBench{fenceBench: newFenceBench(t), typed: map[cluster.StoreID]string{4: "10.0.0.4:20160", 5: "10.0.0.5:20160"}}
+	b := &forceBench{fenceBench: newFenceBench(t)}
 	b.stores = append(b.stores, tikv(5), tikv(6), tikv(7))
 	b.pd = &forcePD{
 		fakePD: newFakePD(t, snapshot(b.stores...), writes...), bench: b.fenceBench,
@@ -118,7 +117,7 @@ func (b *forceBench) plan() *ForceRemovePlan {
 	b.t.Helper()
 	snap, _ := b.pd.Snapshot(b.t.Context())
 	f := b.req
-	f.Fencing, f.Confirmed = b.deps, b.typed
+	f.Fencing = b.deps
 	f.PD, f.Targets = b.pd, b.req.Targets
 	p, err := PlanForceRemove(b.t.Context(), snap, f)
 	if err != nil {
@@ -205,8 +204,6 @@ func TestForceRemoveEvidence(t *testing.T) {
 		{"machine: another host key", func(b *forceBench) { b.refuse("its key has changed") }, nil, refused, "its key has changed"},
 		{"ports: one accepts, and the risk does not cover that", func(b *forceBench) { accepted(b); b.ports["10.0.0.4:20160"] = PortOpen }, nil, refused, "may be running"},
 		{"ports: one accepts later", accepted, func(b *forceBench, _ *ForceRemovePlan) { b.ports["10.0.0.4:20160"] = PortOpen }, stopped, "ALIVE"},
-		{"address: not typed", accepted, func(b *forceBench, _ *ForceRemovePlan) { clear(b.typed) }, stopped, "UNREACHABLE"},
-		{"address: another was typed", accepted, func(b *forceBench, _ *ForceRemovePlan) { b.typed[4] = "10.0.0.5:20160" }, stopped, "UNREACHABLE"},
 		{"risk: not there", func(b *forceBench) { b.req.Risks = []string{RiskUnfenced} }, nil, refused, "leave it out"},
 		{"risk: of another verb", func(b *forceBench) { accepted(b); b.req.Risks = append(b.req.Risks, "low-space") }, nil, refused, "low-space"},
 

@@ -212,8 +212,9 @@ type UndoRecord struct {
 	EvictLeader bool `json:"evict_leader"`
 	// Regions is how many there were, for the progress of the scale-in.
 	Regions int `json:"regions,omitempty"`
-	// Since is when its scale-in began.
+	// Since is when its scale-in began, and Actor who began it, as user@host.
 	Since time.Time `json:"since"`
+	Actor string    `json:"actor"`
 }
 
 // PlanScaleIn plans the leaving of the targets. report is that of ebb diagnose for them.

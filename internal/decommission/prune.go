@@ -40,6 +40,8 @@ type PruneTarget struct {
 	// on which it has begun to.
 	Noted   bool   `json:"-"`
 	BegunOn string `json:"-"`
+	// Destroyed is set when a person says so of its machine, and nothing that ebb saw contradicts it.
+	Destroyed bool `json:"-"`
 }
 
 // KeptDir is a directory that is not deleted.
@@ -146,6 +148,9 @@ type PruneRequest struct {
 	// SkipUnreachable takes nodes whose host cannot be reached out of the topology, and leaves their
 	// cleaning for later.
 	SkipUnreachable bool
+	// Destroyed is the word of a person that the machines do not exist any more. Where one answers
+	// all the same and has the store on it, it is cleaned.
+	Destroyed bool
 	// Postpone leaves out the targets that cannot be cleaned now, in place of refusing all.
 	Postpone bool
 	// Cluster names the cluster on a command line, for advice.
@@ -319,10 +324,14 @@ func (p *planner) planRemoval(all []*pruning, late []*cluster.Store, req *PruneR
 		})
 	}
 	if unclean := append(req.unclean(p.snap.Stores, true), late...); len(unclean) > 0 {
-		p.Findings = append(p.Findings, finding.Finding{
-			Name: "records", Result: finding.Warning, Stores: cluster.StoreIDs(unclean), Summary: stayListed(unclean, p.snap.PDVersion),
-			Next: "if the host comes back: " + strings.TrimSpace("ebb prune "+req.Cluster),
-		})
+		f := finding.Finding{Name: "records", Result: finding.Warning, Stores: cluster.StoreIDs(unclean), Summary: stayListed(unclean, p.snap.PDVersion)}
+		if len(late) > 0 && !req.Destroyed {
+			prune := strings.TrimSpace("ebb prune " + req.Cluster)
+			f.Next = finding.Choose(1,
+				"if the host comes back: "+prune,
+				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed", prune, cluster.Join(cluster.StoreIDs(late), ",")))
+		}
+		p.Findings = append(p.Findings, f)
 		return
 	}
 	ids := cluster.StoreIDs(cluster.StoresThat(p.snap.Stores, isTombstone))

@@ -100,6 +100,8 @@ func (w *pruning) dataDirs() []string {
 func (j *judging) notSeen() {
 	t, why := j.target, j.err.Error()
 	switch {
+	case j.Destroyed: // another machine, with another key, can have its address
+		j.add(finding.Warning, "host", fmt.Sprintf("nothing is deleted for %s: ebb cannot log in to %s", t.name(), t.Host), "", why)
 	case errors.Is(j.err, ErrNoDeployDir):
 		j.add(finding.Warning, "host", fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", t.name(), t.Host, ErrNoDeployDir),
 			"delete its service and its data there. When the hosts of all Tombstone stores are clean, pd-ctl store remove-tombstone removes their records", why)
@@ -110,7 +112,10 @@ func (j *judging) notSeen() {
 		j.add(finding.Warning, "host", fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", t.name(), t.Host), "", why)
 	default:
 		j.add(finding.Unknown, "host", fmt.Sprintf("could not look at host %s of %s", t.Host, t.name()),
-			finding.Choose(1, "restore SSH access", "to clean it later, or if the host is permanently lost: "+j.command()+" --skip-unreachable"), why)
+			finding.Choose(1,
+				"restore SSH access",
+				"to clean it later: "+j.command()+" --skip-unreachable",
+				"if the machine was destroyed: "+j.command()+" --destroyed"), why)
 	}
 }
 

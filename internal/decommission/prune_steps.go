@@ -36,6 +36,9 @@ func (w *pruning) planSteps() (clean bool) {
 		noted := t.Noted && t.Node == "" && !found
 		s = change.Step{Kind: StepCleanLater, Done: noted, Text: fmt.Sprintf("note that %s on %s is still to be cleaned", t.name(), t.Host)}
 	}
+	if t.Destroyed = w.Destroyed && !found; t.Destroyed {
+		s.Done, s.Text = false, fmt.Sprintf("note that the machine of %s was destroyed; ebb asks no more about it", t.name())
+	}
 	w.add(s, func(ctx context.Context) error { return w.Note(ctx, t, clean) })
 	return clean
 }

@@ -345,6 +345,11 @@ func (e *UnfinishedError) Has(id cluster.StoreID) bool {
 	return slices.ContainsFunc(e.Stores, func(s StoreWatch) bool { return s.ID == id })
 }
 
+// Cancelled reports whether nothing worse has happened than that the stores were set Up again.
+func (e *UnfinishedError) Cancelled() bool {
+	return !slices.ContainsFunc(e.Stores, func(s StoreWatch) bool { return s.Phase != PhaseCameBack })
+}
+
 func (e *UnfinishedError) Error() string {
 	s := &e.Stores[0]
 	switch s.Phase {

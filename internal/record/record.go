@@ -91,6 +91,9 @@ type Host struct {
 	// Clean is set when ebb has seen at Since that nothing of the store is left there. Until
 	// then PD has to keep its record of the store: without it the old TiKV could join again.
 	Clean bool `json:"clean,omitempty"`
+	// Destroyed is the word of Actor that the machine does not exist any more. That ends the questions
+	// about it, but the host is not Clean: its disk can be anywhere.
+	Destroyed bool `json:"destroyed,omitempty"`
 	// BegunOn is the machine, and set before ebb deletes the first file of the store there. A later run
 	// that finds nothing then knows whether this was the right one.
 	BegunOn string `json:"begun_on,omitempty"`

@@ -17,7 +17,7 @@ func TestStoreSetUpByAnotherClientDuringTheWait(t *testing.T) {
 	r.awaitType("watching")
 	b.tell(http.MethodPost, fmt.Sprintf("/store/%d/state?state=Up", leaver.ID), nil)
 	end := r.wait()
-	b.wantCode(end, 3)
+	b.wantCode(end, 11)
 	if n := len(end.of("came-back")); n != 1 {
 		t.Errorf("%d events came-back", n)
 	}
