@@ -13,7 +13,7 @@ BIN      := bin
 LDFLAGS  := -s -w -X ebb/cmd.Version=$(VERSION) -X ebb/cmd.Commit=$(COMMIT) -X ebb/cmd.Date=$(DATE)
 # ebb speaks HTTP/1.1 only, as PD does.
 SMALLER  := -tags nethttpomithttp2
-GOBUILD  := CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)'
+GOBUILD  := CGO_ENABLED=0 go build -buildvcs=false -ldflags '$(LDFLAGS)'
 
 # make dist TARGETS=linux-amd64
 TARGETS  ?= linux-amd64 linux-arm64 darwin-amd64 darwin-arm64
@@ -23,6 +23,9 @@ PD_SERVER ?=
 
 # make test RACE=1
 RACE     ?=
+# Builds and tests share their flags, so that PD is compiled once.
+export GOFLAGS     := -trimpath $(GOFLAGS)
+export CGO_ENABLED := $(if $(RACE),1,0)
 # Many tests wait for a clock, so more of them run at once than there are cores. make lint vets.
 GOTEST   := go test -vet=off $(if $(RACE),-race) -timeout 20m -p 4 -parallel 12 -short
 
@@ -61,7 +64,7 @@ test-kube:
 
 e2e: deps build ## run every end-to-end test against a real PD (PD_SERVER=FILE for another one)
 	go test ./internal/cluster ./operators
-	go test ./cmd -run '^TestNights$$' -nights 16 -parallel 8 -timeout 30m
+	go test ./cmd -run '^Test(Nights|UntidyClusters|StuckClusters)$$' -nights 16 -parallel 8 -timeout 30m
 	cd playground && PD_SERVER='$(abspath $(PD_SERVER))' go test $(if $(RACE),-race) -count=1 -p 1 -timeout 60m ./e2e/...
 
 # The limit of time is also one for the builds.

@@ -206,11 +206,20 @@ func (m *madeUp) leave() {
 	})
 }
 
+// madeUpClusters is how many random clusters a test tries: with -short, two for each obstacle.
+func madeUpClusters() uint64 {
+	if testing.Short() {
+		return 2 * uint64(len(obstacles()))
+	}
+
+	return 200
+}
+
 // A store of a healthy cluster can leave, however untidy the cluster is: regions are in
 // transition, a store restarts, a placement policy is being applied.
 func TestUntidyClusters(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(200) {
+	for seed := range madeUpClusters() {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			m := makeUp(t, seed, shape{})
@@ -304,7 +313,7 @@ func obstacles() []obstacle {
 func TestStuckClusters(t *testing.T) {
 	t.Parallel()
 	list := obstacles()
-	for seed := range uint64(200) {
+	for seed := range madeUpClusters() {
 		o := list[seed%uint64(len(list))]
 		t.Run(fmt.Sprintf("seed %d %s", seed, o.name), func(t *testing.T) {
 			t.Parallel()

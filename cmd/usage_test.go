@@ -65,12 +65,18 @@ func wantUsageError(t *testing.T, args []string, says string) {
 // flag of every command, before PD is asked; 0 and the empty value are good only
 // where the help says what they mean.
 func TestAbsurdValues(t *testing.T) {
+	tried := make(map[string]bool) // commands share most of their flags
 	for _, c := range commands(t) {
 		if !c.Runnable() || c.DisableFlagParsing {
 			continue
 		}
 		path := strings.Fields(c.CommandPath())[1:]
 		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if tried[f.Name+f.Usage] {
+				return
+			}
+			tried[f.Name+f.Usage] = true
+
 			for _, value := range absurdValues(t, f) {
 				args := append(slices.Clone(path), "--"+f.Name+"="+value)
 				t.Run(strings.Join(args, " "), func(t *testing.T) { wantUsageError(t, args, "--"+f.Name) })
