@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -63,11 +64,14 @@ func (e *Env) sshHosts(t *target, opts *sshOptions) hostDialer {
 	return d
 }
 
-// Close also says how many hosts were new, in one line for all of them.
+// Close also says how many hosts were new, in one line for all of them, and where sudo was slow.
 func (d *sshDialer) Close() {
 	d.pool.Close()
 	if n := d.pool.NewHosts(); n > 0 {
 		d.env.say(kindNote, "first login on %s: ebb has added the host keys to known_hosts", cluster.Plural(n, "host"))
+	}
+	if slow := d.pool.SlowSudo(); len(slow) > 0 {
+		d.env.say(kindNote, "sudo was slow on %s, because the host does not know its own name: add it to /etc/hosts there", strings.Join(slow, ", "))
 	}
 }
 
@@ -98,9 +102,7 @@ type sshHost struct {
 }
 
 func (h *sshHost) Run(ctx context.Context, c decommission.Command) (string, error) {
-	if !c.Aside {
-		defer h.dialer.begin(h.target.Host, c.Doing)()
-	}
+	defer h.dialer.begin(h.target.Host, c.Doing)()
 	return h.dialer.pool.Run(ctx, h.target, sshexec.Cmd{Argv: c.Argv, Timeout: c.Timeout, Sudo: h.sudo, ReadOnly: c.ReadOnly})
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -46,24 +47,46 @@ func TestLoginShells(t *testing.T) {
 	}
 }
 
+// sudo can take ten seconds, so it is called once for all commands.
 func TestSudo(t *testing.T) {
 	for script, want := range map[string]string{
 		`shift 2; echo noise >&2; exec "$@"`:              "",
 		`echo "sudo: a password is required" >&2; exit 1`: "a password is required",
 	} {
 		bin := t.TempDir()
-		write(t, bin+"/sudo", "#!/bin/sh", script)
+		write(t, bin+"/sudo", "#!/bin/sh", "echo called >>"+bin+"/calls", script)
 		if err := os.Chmod(bin+"/sudo", 0o755); err != nil {
 			t.Fatal(err)
 		}
-		s := start(t, "SetEnv PATH="+bin+":/usr/bin:/bin")
-		out, err := s.pool(t).Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"echo", "me"}, Sudo: true})
-		if want == "" && (err != nil || out != "me\n") {
-			t.Errorf("%s: %q, %v", script, out, err)
+		s := start(t, "SetEnv HOME="+bin+" PATH="+bin+":/usr/bin:/bin")
+		pool := s.pool(t)
+		for range 3 {
+			out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"echo", "me"}, Sudo: true})
+			wantError(t, script, err, want)
+			if calls, _ := os.ReadFile(bin + "/calls"); want == "" && (out != "me\n" || string(calls) != "called\n") {
+				t.Errorf("%q; sudo was %q", out, calls)
+			}
 		}
-		if want != "" && (!errors.Is(err, sshexec.ErrNotStarted) || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: %q, %v", script, out, err)
-		}
+	}
+}
+
+// Commands for one host do not disturb each other, also if it allows one session only.
+func TestCommandsAtOnce(t *testing.T) {
+	s := start(t, "MaxSessions 1")
+	pool := s.pool(t)
+	var group sync.WaitGroup
+	for _, word := range []string{"a", "b", "c", "d"} {
+		group.Go(func() {
+			if out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"printf", word}}); out != word || err != nil {
+				t.Errorf("%s: %q, %v", word, out, err)
+			}
+		})
+	}
+	group.Wait()
+
+	s.cut(t)
+	if _, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}}); err != nil {
+		t.Errorf("after the connection has ended: %v", err)
 	}
 }
 
@@ -96,7 +119,7 @@ func TestCommandsThatDoNotEnd(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			go func() {
-				for !runs() {
+				for ctx.Err() == nil && !runs() {
 					time.Sleep(10 * time.Millisecond)
 				}
 				tt.end(s, cancel)

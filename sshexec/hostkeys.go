@@ -44,7 +44,7 @@ func (p *Pool) hostKeys(r *route) (*hostKeys, error) {
 		return nil, &Error{fmt.Errorf("verify host key of %s: %w", r.Target, err), ErrNotStarted, "delete that line, or name another file with --known-hosts"}
 	}
 	k := &hostKeys{pool: p, route: r, known: known}
-	wanted := k.others(noKey{})
+	wanted := k.listed()
 	isKnown := func(algorithm string) int {
 		for _, line := range wanted {
 			name := line.Key.Type()
@@ -65,35 +65,29 @@ type noKey struct{ ssh.PublicKey }
 func (noKey) Type() string    { return "none" }
 func (noKey) Marshal() []byte { return nil }
 
-// others returns the keys of the host in known_hosts, if this one is not among them.
-func (k *hostKeys) others(key ssh.PublicKey) []knownhosts.KnownKey {
-	if other, ok := errors.AsType[*knownhosts.KeyError](k.known(k.route.address(), nowhere, key)); ok {
-		return other.Want
+// listed returns the keys that known_hosts has for the host. The package knownhosts also counts those of
+// authorities, but a host without a certificate is not another machine.
+func (k *hostKeys) listed() []knownhosts.KnownKey {
+	other, ok := errors.AsType[*knownhosts.KeyError](k.known(k.route.alias, nowhere, noKey{}))
+	if !ok {
+		return nil
 	}
-	return nil
+	return slices.DeleteFunc(other.Want, func(key knownhosts.KnownKey) bool {
+		content, _ := os.ReadFile(key.Filename) // it was read a moment ago
+		lines := strings.Split(string(content), "\n")
+		return key.Line <= len(lines) && strings.HasPrefix(lines[key.Line-1], "@cert-authority")
+	})
 }
 
 func (k *hostKeys) verify(_ string, _ net.Addr, key ssh.PublicKey) error {
-	err := k.known(k.route.address(), nowhere, key)
+	err := k.known(k.route.alias, nowhere, key)
 	if certificate, ok := key.(*ssh.Certificate); ok && err != nil { // of an authority that is not known
 		key = certificate.Key
-		err = k.known(k.route.address(), nowhere, key)
+		err = k.known(k.route.alias, nowhere, key)
 	}
-	shown, hint := fmt.Sprintf("%s %s", key.Type(), ssh.FingerprintSHA256(key)), ""
-	if other, ok := errors.AsType[*knownhosts.KeyError](err); ok {
-		switch {
-		case len(other.Want) > 0:
-			line := other.Want[0]
-			err = fmt.Errorf("it has changed: the host shows %s, but %s:%d has another key", shown, line.Filename, line.Line)
-			hint = fmt.Sprintf("find out whether this is another machine; if it was reinstalled: ssh-keygen -R %s -f %s",
-				Quote(knownhosts.Normalize(k.route.address())), Quote(line.Filename))
-		case k.route.strict:
-			err = fmt.Errorf("unknown host: %s", shown)
-			hint = "ssh_config has StrictHostKeyChecking=yes: compare the key with the host's own, and add it to known_hosts"
-		default:
-			err = nil
-			k.pool.addHost(k.route, key)
-		}
+	hint := ""
+	if _, ok := errors.AsType[*knownhosts.KeyError](err); ok {
+		hint, err = k.unlisted(key)
 	}
 	if k.passed = err == nil; !k.passed {
 		k.refusal = &Error{fmt.Errorf("verify host key of %s: %w", k.route.Target, err), ErrNotStarted, hint}
@@ -101,26 +95,51 @@ func (k *hostKeys) verify(_ string, _ net.Addr, key ssh.PublicKey) error {
 	return k.refusal
 }
 
-// addHost adds a host to the first known_hosts file. If that cannot be written, the host is a new one
-// again next time.
-func (p *Pool) addHost(r *route, key ssh.PublicKey) {
+// unlisted decides on a key that known_hosts does not have.
+func (k *hostKeys) unlisted(key ssh.PublicKey) (hint string, err error) {
+	shown := fmt.Sprintf("%s %s", key.Type(), ssh.FingerprintSHA256(key))
+	hint = "find out whether this is another machine"
+	switch listed := k.listed(); {
+	case len(listed) > 0:
+		line := listed[0]
+		hint += fmt.Sprintf("; if it was reinstalled: ssh-keygen -R %s -f %s", Quote(knownhosts.Normalize(k.route.alias)), Quote(line.Filename))
+		return hint, fmt.Errorf("it has changed: the host shows %s, but %s:%d has another key", shown, line.Filename, line.Line)
+	case k.route.strict:
+		hint = "ssh_config has StrictHostKeyChecking=yes: compare the key with the host's own, and add it to known_hosts"
+		return hint, fmt.Errorf("unknown host: %s", shown)
+	case !k.pool.accept(k.route, key):
+		return hint, fmt.Errorf("it has changed: the host shows %s, and had another key at the last login", shown)
+	}
+	return "", nil
+}
+
+// accept takes the key of a new host, unless the host has shown another one to this pool. It is added to
+// the first known_hosts file. If that cannot be written, the host is a new one for the next pool.
+func (p *Pool) accept(r *route, key ssh.PublicKey) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(r.knownHosts) == 0 {
-		return
+	if before := p.accepted[r.alias]; before != nil {
+		return sameKey(before, key)
 	}
-	name := r.knownHosts[0]
-	line := knownhosts.Line([]string{r.address()}, key) + "\n"
+	p.accepted[r.alias] = key
+	if len(r.knownHosts) == 0 || r.knownHosts[0] == os.DevNull {
+		return true
+	}
+	if appendLine(r.knownHosts[0], knownhosts.Line([]string{r.alias}, key)) == nil {
+		p.newHosts++
+	}
+	return true
+}
+
+func appendLine(name, line string) error {
 	if content, _ := os.ReadFile(name); len(content) > 0 && !bytes.HasSuffix(content, []byte("\n")) {
 		line = "\n" + line
 	}
 	_ = os.MkdirAll(filepath.Dir(name), 0o700) // the next error says it
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
-		return
+		return err
 	}
-	defer file.Close()
-	if _, err := file.WriteString(line); err == nil {
-		p.newHosts++
-	}
+	_, err = fmt.Fprintln(file, line)
+	return errors.Join(err, file.Close())
 }

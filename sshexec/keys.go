@@ -2,6 +2,7 @@ package sshexec
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -28,14 +29,15 @@ type keys struct {
 // keys reads the keys for a host. The agent signs for a file that needs a passphrase.
 func (p *Pool) keys(r *route) (*keys, error) {
 	k := new(keys)
-	inAgent, err := p.agentKeys()
+	inAgent, err := p.agentKeys(r.agent)
 	if err != nil {
 		k.unused = append(k.unused, "agent: "+err.Error())
 	}
-	for _, file := range slices.Concat(p.options.Identities, []string{p.options.ClusterKey}, r.identities) {
+	for _, file := range p.keyFiles(r) {
 		signer, err := readKey(file, inAgent)
 		switch {
 		case err == nil:
+			k.addCertificate(signer, file+"-cert.pub")
 			k.add(signer, file)
 		case slices.Contains(p.options.Identities, file):
 			return nil, &Error{fmt.Errorf("use key %s: %w", file, err), ErrNotStarted, "name another key with -i FILE"}
@@ -49,11 +51,28 @@ func (p *Pool) keys(r *route) (*keys, error) {
 	return k, nil
 }
 
+func (p *Pool) keyFiles(r *route) []string {
+	return slices.Concat(p.options.Identities, []string{p.options.ClusterKey}, r.identities)
+}
+
 func (k *keys) add(signer ssh.Signer, from string) {
-	known := slices.ContainsFunc(k.signers, func(s ssh.Signer) bool { return sameKey(s.PublicKey(), signer.PublicKey()) })
-	if !known && len(k.signers) < maxKeys {
+	name := fmt.Sprintf("%s (%s)", ssh.FingerprintSHA256(signer.PublicKey()), from)
+	switch {
+	case withKey(k.signers, signer.PublicKey()) != nil:
+	case len(k.signers) == maxKeys:
+		k.unused = append(k.unused, name+": too many keys")
+	default:
 		k.signers = append(k.signers, signer)
-		k.tried = append(k.tried, fmt.Sprintf("%s (%s)", ssh.FingerprintSHA256(signer.PublicKey()), from))
+		k.tried = append(k.tried, name)
+	}
+}
+
+// addCertificate adds the certificate of a key, if the file has one.
+func (k *keys) addCertificate(signer ssh.Signer, file string) {
+	if certificate, ok := readPublicKey(file).(*ssh.Certificate); ok {
+		if certified, err := ssh.NewCertSigner(certificate, signer); err == nil {
+			k.add(certified, file)
+		}
 	}
 }
 
@@ -73,8 +92,7 @@ func (k *keys) refused(t Target, err error) error {
 
 // agentKeys returns the keys of the SSH agent. There is a connection for each login: a command can
 // run for hours.
-func (p *Pool) agentKeys() ([]ssh.Signer, error) {
-	socket := os.Getenv("SSH_AUTH_SOCK")
+func (p *Pool) agentKeys(socket string) ([]ssh.Signer, error) {
 	if socket == "" {
 		return nil, nil
 	}
@@ -82,9 +100,11 @@ func (p *Pool) agentKeys() ([]ssh.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	end := time.Now().Add(p.options.ConnectTimeout)
-	_ = conn.SetDeadline(end) // a socket has deadlines
-	time.AfterFunc(time.Until(end), func() { conn.Close() })
+	time.AfterFunc(p.options.ConnectTimeout, func() { conn.Close() })
+
+	// An agent that was forwarded by a lost login says nothing. The other keys need the time.
+	silent := time.AfterFunc(p.options.ConnectTimeout/4, func() { conn.Close() })
+	defer silent.Stop()
 	return agent.NewClient(conn).Signers()
 }
 
@@ -95,16 +115,36 @@ func readKey(file string, inAgent []ssh.Signer) (ssh.Signer, error) {
 		return nil, err
 	}
 	signer, err := ssh.ParsePrivateKey(content)
-	locked, ok := errors.AsType[*ssh.PassphraseMissingError](err)
-	if !ok {
-		return signer, err
+	if err == nil {
+		return signer, nil
 	}
-	for _, signer := range inAgent {
-		if locked.PublicKey != nil && sameKey(signer.PublicKey(), locked.PublicKey) {
-			return signer, nil
+
+	public := cmp.Or(readPublicKey(file), readPublicKey(file+".pub"))
+	if locked, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
+		public = cmp.Or(locked.PublicKey, public)
+		err = fmt.Errorf("it has a passphrase; add it to the ssh agent: ssh-add %s", Quote(file))
+	}
+	if signer := withKey(inAgent, public); signer != nil {
+		return signer, nil
+	}
+	return nil, err
+}
+
+// readPublicKey returns nil if the file has no public key.
+func readPublicKey(file string) ssh.PublicKey {
+	content, _ := os.ReadFile(file)
+	key, _, _, _, _ := ssh.ParseAuthorizedKey(content)
+	return key
+}
+
+// withKey returns the signer that has a key; nil if there is none.
+func withKey(signers []ssh.Signer, key ssh.PublicKey) ssh.Signer {
+	for _, signer := range signers {
+		if key != nil && sameKey(signer.PublicKey(), key) {
+			return signer
 		}
 	}
-	return nil, fmt.Errorf("it has a passphrase; add it to the ssh agent: ssh-add %s", Quote(file))
+	return nil
 }
 
 func sameKey(a, b ssh.PublicKey) bool { return bytes.Equal(a.Marshal(), b.Marshal()) }

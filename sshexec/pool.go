@@ -1,6 +1,6 @@
 // Package sshexec runs commands on hosts over SSH.
 //
-// A [Pool] has one connection to each host. It logs in with the keys that were named, with
+// A [Pool] has one connection to each host, and one shell there. It logs in with the keys that were named, with
 // tiup's key of the cluster, with those of the SSH agent, and with those of ssh_config.
 //
 // A command that exits with a status other than 0 returns an [ExitError]. Every other failure
@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -54,9 +55,13 @@ type Pool struct {
 	life context.Context
 	end  context.CancelFunc
 
-	mu       sync.Mutex
-	hosts    map[Target]*host
+	mu    sync.Mutex
+	hosts map[Target]*host
+	// accepted are the keys of hosts that known_hosts did not have, by address. newHosts counts those
+	// that it has now.
+	accepted map[string]ssh.PublicKey
 	newHosts int
+	slowSudo []string
 }
 
 // host is a host and the connection to it.
@@ -67,12 +72,16 @@ type host struct {
 	// failure is that of the last login, which has ended at failedAt.
 	failure  error
 	failedAt time.Time
+
+	// turn is held during a command.
+	turn  chan struct{}
+	shell *shell // nil until the first command
 }
 
 // NewPool returns a pool without connections.
 func NewPool(options Options) *Pool {
 	options.ConnectTimeout = cmp.Or(options.ConnectTimeout, 10*time.Second)
-	p := &Pool{options: options, hosts: make(map[Target]*host)}
+	p := &Pool{options: options, hosts: make(map[Target]*host), accepted: make(map[string]ssh.PublicKey)}
 	p.life, p.end = context.WithCancel(context.Background())
 	return p
 }
@@ -85,6 +94,13 @@ func (p *Pool) NewHosts() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.newHosts
+}
+
+// SlowSudo returns the hosts on which sudo was slow because they do not know their own names.
+func (p *Pool) SlowSudo() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Compact(slices.Sorted(slices.Values(p.slowSudo)))
 }
 
 // Connect logs in to a host, if there is no connection yet.
@@ -102,40 +118,61 @@ func (p *Pool) Dial(ctx context.Context, t Target, address string) (net.Conn, er
 	return c.DialContext(ctx, "tcp", address)
 }
 
-// Run runs a command on a host and returns its standard output. It is sent once.
+// Run runs a command on a host and returns its standard output. It is sent once. The commands for a
+// host run one after the other.
 func (p *Pool) Run(ctx context.Context, t Target, cmd Cmd) (stdout string, err error) {
+	h := p.host(t)
+	select {
+	case h.turn <- struct{}{}:
+		defer func() { <-h.turn }()
+	case <-ctx.Done():
+		return "", &Error{fmt.Errorf("run a command on %s: %w", t, context.Cause(ctx)), ErrNotStarted, ""}
+	}
+
+	if h.shell != nil && !h.shell.takes(ctx, cmd) {
+		h.shell.close()
+		h.shell = nil
+	}
+	if h.shell == nil {
+		if h.shell, err = p.startShell(ctx, t, cmd.Sudo); err != nil {
+			return "", err
+		}
+	}
+	return h.shell.run(ctx, cmd)
+}
+
+// open opens a session. A connection that has ended since the last command is made anew.
+func (p *Pool) open(ctx context.Context, t Target) (*ssh.Session, error) {
 	for attempt := 1; ; attempt++ {
 		c, err := p.connect(ctx, t)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
-		c.slots <- struct{}{}
 		session, err := c.open(ctx)
 		if err == nil {
-			stdout, err = c.run(ctx, session, cmd)
-			<-c.slots
-			return stdout, err
+			return session, nil
 		}
-		<-c.slots
 		_ = c.Close()
-		if attempt > 1 || ctx.Err() != nil { // else the connection had ended since the last command
-			return "", unreachable(t, err)
+		<-c.ended
+		if attempt > 1 || ctx.Err() != nil {
+			return nil, unreachable(t, err)
 		}
 	}
+}
+
+func (p *Pool) host(t Target) *host {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.hosts[t] == nil {
+		p.hosts[t] = &host{turn: make(chan struct{}, 1)}
+	}
+	return p.hosts[t]
 }
 
 // connect returns the connection to a host. Whoever waits for the login of another gets the same
 // answer.
 func (p *Pool) connect(ctx context.Context, t Target) (*connection, error) {
-	p.mu.Lock()
-	h := p.hosts[t]
-	if h == nil {
-		h = new(host)
-		p.hosts[t] = h
-	}
-	p.mu.Unlock()
-
-	asked := time.Now()
+	h, asked := p.host(t), time.Now()
 	h.connecting.Lock()
 	defer h.connecting.Unlock()
 	switch {
@@ -149,7 +186,7 @@ func (p *Pool) connect(ctx context.Context, t Target) (*connection, error) {
 		h.failure, h.failedAt = err, time.Now()
 		return nil, err
 	}
-	h.connection = newConnection(p.life, t, client)
+	h.connection = newConnection(p.life, client)
 	return h.connection, nil
 }
 
@@ -169,8 +206,6 @@ func (p *Pool) logIn(ctx context.Context, t Target) (*ssh.Client, error) {
 		time.Sleep(time.Duration(attempt) * 200 * time.Millisecond)
 	}
 }
-
-var errHungUp = errors.New("it hung up, or a jump host did")
 
 // dial connects to a host and logs in.
 func (p *Pool) dial(ctx context.Context, r *route) (*ssh.Client, error) {
@@ -205,7 +240,7 @@ func (p *Pool) dial(ctx context.Context, r *route) (*ssh.Client, error) {
 	case ctx.Err() != nil:
 		return nil, unreachable(r.Target, context.Cause(ctx))
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrClosedPipe), errors.Is(err, syscall.ECONNRESET):
-		return nil, unreachable(r.Target, errHungUp)
+		return nil, hungUp(r.Target, conn)
 	case !check.passed:
 		return nil, unreachable(r.Target, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,12 +40,13 @@ func start(t *testing.T, lines ...string) *sshd {
 		"ListenAddress 127.0.0.1:" + fmt.Sprint(s.Port), "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"), "StrictModes no", "UsePAM no",
 		"PermitRootLogin yes",
 	}
-	run(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.file("key"))
-	for _, kind := range []string{"ed25519", "ecdsa", "rsa"} {
-		run(t, "ssh-keygen", "-q", "-t", kind, "-N", "", "-f", s.file(kind))
+	newKey(t, "ed25519", s.file("key"))
+	for _, kind := range []string{"ed25519", "ecdsa"} {
+		newKey(t, kind, s.file(kind))
 		config = append(config, "HostKey "+s.file(kind))
 	}
-	write(t, s.file("config"), append(config, lines...)...)
+	// The first line counts. The files of the real home can be slow.
+	write(t, s.file("config"), slices.Concat(config, lines, []string{"SetEnv HOME=" + s.dir})...)
 	_ = os.MkdirAll("/run/sshd", 0o755) // root's sshd wants it
 	command := exec.Command(program, "-D", "-f", s.file("config"))
 	if err := command.Start(); err != nil {
@@ -63,6 +65,11 @@ func start(t *testing.T, lines ...string) *sshd {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
+}
+
+func newKey(t *testing.T, kind, file string, more ...string) {
+	t.Helper()
+	run(t, "ssh-keygen", append([]string{"-q", "-t", kind, "-N", "", "-f", file}, more...)...)
 }
 
 func (s *sshd) file(name string) string { return filepath.Join(s.dir, name) }
@@ -89,7 +96,7 @@ func newPool(t *testing.T, options sshexec.Options) *sshexec.Pool {
 // cut ends all connections, and leaves their commands running.
 func (s *sshd) cut(t *testing.T) {
 	for pid := range strings.FieldsSeq(run(t, "pgrep", "-P", fmt.Sprint(s.process.Pid))) {
-		run(t, "kill", "-KILL", pid)
+		_ = exec.Command("kill", "-KILL", pid).Run() // it can have ended
 	}
 }
 

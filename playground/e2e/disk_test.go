@@ -120,7 +120,7 @@ func TestPruneWhereSudoIsSlow(t *testing.T) {
 	called := func(s store.StoreState) int {
 		text, err := os.ReadFile(b.hostsDir() + "/" + s.Host + "/run/sudo.log")
 		b.must(err)
-		return strings.Count(string(text), "while read") // the shell that runs all commands
+		return strings.Count(string(text), "/bin/sh\n") // the shell that runs all commands
 	}
 	for _, s := range leavers {
 		b.breakSSH(s, hosts.SSHFault{SudoTakes: new(5 * time.Second)})
