@@ -281,7 +281,7 @@ func (h *recordingHost) look(args []string) string {
 		lines = append(lines, "listener 00000000:4EC0") // 20160
 	}
 	for _, arg := range args {
-		dir := strings.TrimPrefix(arg, "=")
+		dir := strings.TrimLeft(arg, "+=")
 		switch {
 		case filepath.IsAbs(dir) && h.another:
 			lines = append(lines, fmt.Sprintf("dir %s\t%[1]s\t\t\t", dir))

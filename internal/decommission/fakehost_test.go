@@ -106,7 +106,7 @@ func (h *fakeHost) look(args []string) string {
 		lines = append(lines, "listener 0400000A:4EC0") // 20160
 	}
 	for _, arg := range args {
-		dir := strings.TrimPrefix(arg, "=")
+		dir := strings.TrimLeft(arg, "+=")
 		if !path.IsAbs(dir) {
 			lines = append(lines, "unit "+arg, "LoadState="+h.unit.Load, "ActiveState="+h.unit.Active, "UnitFileState="+h.unit.File,
 				"FragmentPath="+h.unit.FragmentPath, "ExecStart="+h.unit.ExecStart, fmt.Sprint("MainPID=", h.pid))

@@ -77,8 +77,10 @@ type FenceReport struct {
 	// Process is what its host says of its process, nil if that was not asked.
 	Process *diagnose.Host `json:"process,omitempty"`
 	// Changed: ebb has begun to stop and mask the unit, or has called the hook.
-	Changed bool              `json:"changed"`
-	Checks  []finding.Finding `json:"checks"`
+	Changed bool `json:"changed"`
+	// soFar says how far that has come, for a fence that is cut off.
+	soFar  string
+	Checks []finding.Finding `json:"checks"`
 	// LastHeartbeat is the one that did not change; zero when PD knows of none.
 	LastHeartbeat time.Time `json:"last_heartbeat"`
 }
@@ -366,14 +368,15 @@ func (l *ladder) silence(ctx context.Context) bool {
 	}
 	ctx, end := change.SeeThrough(ctx)
 	defer end()
-	l.report.Changed = true
+	l.report.Changed, l.report.soFar = true, "the unit was told to stop, and is not masked: it can start again"
 	c := t.script(mask, t.Unit, fmt.Sprint(seconds))
 	c.Doing = "stop " + t.Unit
-	_, err := l.host.Run(ctx, c)
-	if err != nil {
+	if _, err := l.host.Run(ctx, c); err != nil {
 		l.check(rungUnit, finding.Unknown, fmt.Sprintf("could not stop, disable and mask %s on %s", t.Unit, t.Host), err.Error())
+		return false
 	}
-	return err == nil
+	l.report.soFar = "the unit is stopped and masked; not checked yet"
+	return true
 }
 
 // switchOff calls the hook, unless the machine answers: then it is not known to be the
@@ -394,7 +397,7 @@ func (l *ladder) switchOff(ctx context.Context) {
 		l.check(rungHook, finding.Unknown, fmt.Sprintf("%s was not called, because %s", l.Hook, not), evidence...)
 		return
 	}
-	l.report.Changed = true
+	l.report.Changed, l.report.soFar = true, "the fence hook was called: the machine can be off"
 	through, end := change.SeeThrough(ctx)
 	defer end()
 	if err := l.Hook.Off(through, l.target); err != nil {

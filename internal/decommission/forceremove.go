@@ -312,7 +312,7 @@ func (r *forcing) fence(ctx context.Context, id cluster.StoreID) (note string, e
 	report, changed := reportOf(r.reports, id), slices.ContainsFunc(r.reports, func(f FenceReport) bool { return f.Changed })
 	switch accepted := slices.Contains(r.plan.Unfenced, id) && report.Address != ""; {
 	case err != nil || ctx.Err() != nil:
-		err, note = ctx.Err(), report.soFar() // what was cut off is no verdict
+		err, note = ctx.Err(), report.soFar // what was cut off is no verdict
 	case report.fenced() && !report.Changed:
 		r.cleared[id] = true
 		return "nothing to stop", nil
@@ -346,14 +346,6 @@ func (e *unfencedError) Error() string {
 }
 
 func (e *unfencedError) Unwrap() error { return e.report.Err() }
-
-// soFar says how far the stopping of a unit came before it was cut off.
-func (r *FenceReport) soFar() string {
-	if !r.Changed {
-		return ""
-	}
-	return "ebb has begun to stop the store: it can still run, or start again"
-}
 
 // notStopped says what came of stopping a store about which nothing is proven.
 func (r *FenceReport) notStopped() string {

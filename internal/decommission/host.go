@@ -23,8 +23,6 @@ type Command struct {
 	Doing string
 	// ReadOnly is set for a command that changes nothing.
 	ReadOnly bool
-	// Aside is set for a command that runs beside others until it is told to end: nothing waits for it.
-	Aside bool
 }
 
 // Host runs commands on one machine, with the rights that managing the store's unit takes. It
@@ -126,11 +124,14 @@ func (p *Place) explainNoBus(err error) error {
 // stopUnit stops the unit $1. It does not leave the waiting to systemd, which waits for three minutes: a
 // process that has not ended after $2 seconds is killed. Where its disk hangs, that does not always help;
 // see Process.Killed.
-const stopUnit = `stop() {
-  ctl stop --no-block -- "$1" || return
+const stopUnit = `stopped() {
+  case $(ctl show --property=ActiveState -- "$1") in *=inactive | *=failed) ;; *) false ;; esac
+}
+stop() {
+  ctl stop --no-block -- "$1" || { stopped "$1"; return; } # systemd can have forgotten the unit
   fifths=0
   while [ $fifths -lt $(($2 * 5 + 50)) ]; do
-    case $(ctl show --property=ActiveState -- "$1") in *=inactive | *=failed) return;; esac
+    ! stopped "$1" || return 0
     [ $fifths -ne $(($2 * 5)) ] || ctl kill --signal=KILL -- "$1"
     fifths=$((fifths + 1))
     sleep 0.2

@@ -91,15 +91,26 @@ type SeenDir struct {
 	Since time.Time
 }
 
-// Look asks a host about a store, with one command. others are directories besides those of the store,
-// and units other units. now is the present time of the reader.
-func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, units []string, others []string) (*Seen, error) {
-	args := slices.Concat([]string{string(aim), p.DeployDir, p.Unit}, units, pathsOf(p.Dirs))
-	for _, dir := range others {
-		if !slices.Contains(args, dir) {
-			args = append(args, "="+dir)
+// Look asks a host about a store, with one command. It also asks about exporters and other directories,
+// whose processes are none of the store. now is the present time of the reader.
+func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, exporters []PruneExporter, others []string) (*Seen, error) {
+	args, dirs := []string{string(aim), p.DeployDir, p.Unit}, pathsOf(p.Dirs)
+	args = append(args, dirs...)
+	ask := func(kind, dir string) {
+		if !slices.Contains(dirs, dir) {
+			args, dirs = append(args, kind+dir), append(dirs, dir)
 		}
 	}
+	for _, e := range exporters {
+		args = append(args, e.Unit)
+		for _, dir := range e.Dirs {
+			ask("+", dir.Path)
+		}
+	}
+	for _, dir := range others {
+		ask("=", dir)
+	}
+
 	c := p.script(lookScript, args...)
 	c.ReadOnly = true
 	if aim == Delete {
@@ -116,19 +127,24 @@ func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, units 
 			return nil, fmt.Errorf("look at %s on its host: %w", p.name(), err)
 		}
 	}
-	for _, u := range s.Units {
-		if u.Load == "" || u.Active == "" {
-			return nil, fmt.Errorf("look at %s on its host: systemctl says nothing of a unit: %q", p.name(), out)
-		}
-	}
-	if s.Units[p.Unit] == nil || s.Mounts == nil {
+	switch {
+	case !s.complete(p.Unit):
 		return nil, fmt.Errorf("look at %s on its host: the answer is not complete: %q", p.name(), out)
-	}
-	if aim == Delete && s.DiskHangs {
+	case aim == Delete && (s.DiskHangs || len(s.Dirs) < len(dirs)):
 		return nil, fmt.Errorf("look at %s on its host: its disk does not answer", p.name())
 	}
 	r.judgeProcess()
 	return s, nil
+}
+
+// complete reports whether the host has told of its mounts and of all units.
+func (s *Seen) complete(unit string) bool {
+	for _, u := range s.Units {
+		if u.Load == "" || u.Active == "" {
+			return false
+		}
+	}
+	return s.Units[unit] != nil && s.Mounts != nil
 }
 
 // reading reads the answer to a look.
@@ -142,6 +158,9 @@ type reading struct {
 
 // unescapeMount puts back what the kernel escapes in a path (fs/proc_namespace.c, show_mountinfo).
 var unescapeMount = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\043`, "#", `\134`, `\`)
+
+// escapeMount writes a path as the kernel does.
+var escapeMount = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
 
 func (r *reading) line(line string) error {
 	i := strings.IndexAny(line, " =")
@@ -217,7 +236,7 @@ func (r *reading) property(key, value string) {
 	case "ExecStart":
 		u.ExecStart = value
 	case "Fenced":
-		if u.Load == "masked" {
+		if u.Load == "masked" || !u.Exists() { // a fence can be cut off before the mask
 			u.ExecStart = value
 		}
 	}

@@ -1,8 +1,9 @@
 : ebb-looks-at-a-store
 # Prints what a host knows of a store. $1 is "why" to find out why it sends no heartbeats, or "size" to
-# measure its directories, $2 its deploy directory. Units follow, its directories, and others with "="
-# in front.
+# measure its directories, $2 its deploy directory. Units follow, its directories, those of exporters
+# with "+" in front, and others with "=".
 what=$1 deploy=$2
+export EBB_SCRIPT=ebb-looks-at-a-store
 shift 2
 say() { printf '%s\n' "$*"; }
 
@@ -20,21 +21,22 @@ awk "$listeners" /proc/net/tcp || exit
 
 main=
 for unit; do
-  case $unit in /* | =*) continue ;; esac
+  case $unit in /* | [+=]*) continue ;; esac
   echo "unit $unit"
   said=$(ctl show --property=LoadState,ActiveState,UnitFileState,FragmentPath,ExecStart,MainPID,StateChangeTimestamp,NRestarts,Result -- "$unit") || exit
   say "$said"
-  sed -n 's/^ExecStart=/Fenced=/p' "$units/$unit.ebb-fenced" 2>/dev/null
+  say "$(sed -n 's/^ExecStart=/Fenced=/p' "$units/$unit.ebb-fenced" 2>/dev/null)"
   [ -n "$main" ] || main=$(say "$said" | sed -n 's/^MainPID=//p')
 done
 
 # Processes of which an argument is, or lies in, a directory of the store. "killed" is one for which
 # SIGKILL is pending, or which is at its end (PF_EXITING): Linux then runs no more of the program.
 for dir; do
-  case $dir in /*) grep -lsF -e "$dir" -e ebb-looks-at-a-store /proc/[0-9]*/cmdline ;; esac
+  case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
 done | sort -u | while read -r file; do
-  args=$(tr '\000' '\n' <"$file" 2>/dev/null)
-  case $args in *ebb-looks-at-a-store*) continue ;; esac # this script, and what has started it
+  args=$(tr '\000' '\n' 2>/dev/null <"$file")
+  # This script does not count, nor what it has started, nor the readers of an earlier one whose disk hangs.
+  ! grep -qsF $EBB_SCRIPT "$file" "${file%cmdline}environ" || continue
   hit=
   while IFS= read -r arg; do
     for dir; do
@@ -91,6 +93,7 @@ disks() {
   for dir; do
     case $dir in
     /*) own=1 ;;
+    +*) own=1 dir=${dir#+} ;;
     =*) own= dir=${dir#=} ;;
     *) continue ;;
     esac
@@ -114,8 +117,9 @@ disks() {
   echo end
 }
 
-# A disk that hangs holds up its readers for good, and nothing can end them. So no one waits for them.
+# A disk that hangs holds up its readers for good, and nothing can end them. So no one waits for them,
+# and they hold nothing open but the pipe.
 limit=5
 [ "$what" != size ] || limit=600
-(disks "$@" 2>/dev/null &) | timeout $limit sed '/^end$/q'
+(exec 2>/dev/null; disks "$@" &) | timeout $limit sed -u '/^end$/q'
 :

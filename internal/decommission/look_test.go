@@ -3,6 +3,7 @@ package decommission
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -187,17 +188,38 @@ func TestRealDirectories(t *testing.T) {
 	if err := do(StepRename, odd, renamed); err != nil {
 		t.Error(err)
 	}
-	if err := do(StepEmpty, renamed, ""); err != nil {
-		t.Error(err)
-	}
-	if entries, err := os.ReadDir(renamed); err != nil || len(entries) != 0 {
-		t.Errorf("emptied: %v, %v", entries, err)
+	if do(StepEmpty, renamed, "") == nil {
+		t.Error("a disk that is not mounted counts as emptied")
 	}
 	if err := do(StepDelete, renamed, ""); err != nil {
 		t.Error(err)
 	}
 	if do(StepDelete, "/proc", "") == nil {
 		t.Error("deleted what is mounted")
+	}
+}
+
+// A disk that is mounted at a directory is emptied. One that is mounted below it keeps all from going.
+func TestRealMounts(t *testing.T) {
+	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
+		t.Skipf("no mounts of our own: %v %s", err, out)
+	}
+	for _, tt := range []struct {
+		kind    change.Kind
+		at      string
+		emptied bool
+	}{{StepEmpty, "", true}, {StepEmpty, "/raft", false}, {StepDelete, "", false}, {StepDelete, "/raft", false}} {
+		h, disk := newLocalHost(t, ""), t.TempDir()
+		h.write(disk+"/IDENTITY", "")
+		dir := filepath.Join(t.TempDir(), "tikv 1")
+		c := removal(tt.kind, dir, "")
+		const mount = `mkdir -p "$2" && mount --bind "$1" "$2" && shift 2 && exec "$@"`
+		c.Argv = append([]string{"unshare", "-rm", "sh", "-c", mount, "sh", disk, dir + tt.at}, c.Argv...)
+
+		_, err := h.Run(t.Context(), c)
+		if files, _ := os.ReadDir(disk); (err == nil) != tt.emptied || (len(files) == 0) != tt.emptied {
+			t.Errorf("%+v: %v; on the disk: %v", tt, err, files)
+		}
 	}
 }
 
@@ -242,3 +264,46 @@ func TestLookWithoutAnAnswer(t *testing.T) {
 type hostFunc func(Command) (string, error)
 
 func (f hostFunc) Run(_ context.Context, c Command) (string, error) { return f(c) }
+
+// A disk that hangs does not hold up the answer, which has what was read before. The readers that are
+// left behind are no processes of the store.
+func TestLookAtADiskThatHangs(t *testing.T) {
+	t.Parallel()
+	h, deploy := newLocalHost(t, fmt.Sprintf(showUnit, 0)), t.TempDir()
+	hangs := filepath.Join(h.bin, "hangs")
+	if err := errors.Join(os.Mkdir(deploy+"/scripts", 0o700), syscall.Mkfifo(hangs, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { h.write(hangs, "") })
+	h.write(deploy+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
+	h.write(filepath.Join(h.bin, "df"), "#!/bin/sh\nread -r _ <"+hangs)
+
+	p := &Place{DeployDir: deploy, Dirs: []Dir{{Path: deploy}}}
+	if seen := h.look(p, ToTell); !seen.DiskHangs || seen.Advertised != "10.0.0.9:20160" {
+		t.Errorf("hangs: %v, started for %q", seen.DiskHangs, seen.Advertised)
+	}
+	if seen := h.look(p, ToStop); len(seen.Processes) > 0 {
+		t.Errorf("processes of the store: %+v", seen.Processes)
+	}
+}
+
+// A fence that was cut off has moved the unit file aside, and systemd knows the unit no more.
+func TestMaskGoesOn(t *testing.T) {
+	h := newLocalHost(t, `case $2 in
+show) printf 'LoadState=not-found\nActiveState=inactive\n' ;;
+stop) exit 5 ;;
+esac`)
+	dir := filepath.Join(h.bin, ".config/systemd/user")
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	h.write(filepath.Join(dir, tikvUnit+fencedSuffix), "ExecStart=x")
+
+	p := &Place{UserUnits: true}
+	if runs := h.look(p, ToStop).Units[tikvUnit].ExecStart; runs != "x" {
+		t.Errorf("it ran %q", runs)
+	}
+	if _, err := h.Run(t.Context(), p.script(mask, tikvUnit, "20")); err != nil {
+		t.Error(err)
+	}
+}

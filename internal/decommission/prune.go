@@ -286,17 +286,11 @@ func (w *pruning) look(ctx context.Context) {
 	if w.err = err; err != nil {
 		return
 	}
-	var units, others []string
-	for _, e := range t.Exporters {
-		units = append(units, e.Unit)
-	}
-	others = slices.Concat(t.Others, t.Instance.DataDirs)
+	others := slices.Concat(t.Others, t.Instance.DataDirs)
 	for _, kept := range t.Kept {
 		others = append(others, kept.Path)
 	}
-	place := t.Place
-	place.Dirs = t.AllDirs()
-	if w.seen, w.err = place.Look(ctx, h, Delete, w.Now, units, others); w.err == nil && t.StatusAddress != "" {
+	if w.seen, w.err = t.Look(ctx, h, Delete, w.Now, t.Exporters, others); w.err == nil && t.StatusAddress != "" {
 		w.status = w.Status(ctx, h, t.StatusAddress)
 	}
 }

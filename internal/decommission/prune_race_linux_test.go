@@ -14,7 +14,7 @@ import (
 // again and again. Root must never touch what the link leads to.
 func TestRemovalIgnoresSwappedParents(t *testing.T) {
 	const tries = 20
-	for _, kind := range []change.Kind{StepDelete, StepEmpty, StepRename} {
+	for _, kind := range []change.Kind{StepDelete, StepRename} {
 		t.Run(string(kind), func(t *testing.T) {
 			for range tries {
 				root, err := filepath.EvalSymlinks(t.TempDir())

@@ -101,9 +101,7 @@ func (w *pruning) begin(ctx context.Context) error {
 
 func (w *pruning) planUnit(name string) {
 	t, u := w.target, w.seen.Units[name]
-	// Another target, or another run, can have had the same exporter.
-	const stop = stopUnit + `case $(ctl show --property=LoadState -- "$1") in *=not-found*) ;; *) stop "$1" "$2" ;; esac`
-	c := t.script(stop, name, fmt.Sprint(inOrder))
+	c := t.script(stopUnit+`stop "$1" "$2"`, name, fmt.Sprint(inOrder))
 	c.Doing = "stop " + name
 	w.onHost(change.Step{Kind: StepStopUnit, Unit: name, Done: !u.Exists() || !u.Running(), Text: fmt.Sprintf("stop %s on %s", name, t.Host)}, c)
 	if name == t.Unit {
@@ -166,12 +164,13 @@ func (w *pruning) planDirs(dirs []Dir) {
 // follows no symbolic link: whoever owns a directory above could put one there at any moment, and root
 // must not follow it. So it changes into the directory, and compares where that leads: the kernel names
 // the working directory without symbolic links. What follows acts on names in there. A bind mount of the
-// same file system would be followed, as rm and find tell file systems by their device.
+// same file system would be followed, as rm and find tell file systems by their device. And a
+// disk that is to be emptied must still be mounted.
 func removal(kind change.Kind, dir, to string) Command {
-	const enter = `while read -r _ _ _ _ at _; do
-  at=$(printf '%b' "$at")
-  case $at in "$1" | "$1"/*) [ "$at" = "$4" ] || { echo "$at is mounted there by now" >&2; exit 1; } ;; esac
-done </proc/self/mountinfo
+	const enter = `mounted=$(while read -r _ _ _ _ at _; do
+  case $at in "$6" | "$6"/*) printf '%s\n' "$at" ;; esac
+done </proc/self/mountinfo) || exit
+[ "$(printf %s "$mounted" | uniq)" = "$4" ] || { echo "the mounts at $1 have changed" >&2; exit 1; }
 cd -P -- "$2" || exit
 [ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "a symbolic link is on the way to $2 now" >&2; exit 1; }
 [ ! -L "./$3" ] || { echo "$1 is a symbolic link now" >&2; exit 1; }
@@ -183,10 +182,10 @@ cd -P -- "$2" || exit
 	}[kind]
 	parent, name, mount := path.Dir(dir), path.Base(dir), ""
 	if kind == StepEmpty {
-		parent, name, mount = dir, ".", dir
+		parent, name, mount = dir, ".", escapeMount.Replace(dir)
 	}
 	return Command{
-		Argv:    []string{"sh", "-c", enter + script, "sh", dir, parent, name, mount, path.Base(to)},
+		Argv:    []string{"sh", "-c", enter + script, "sh", dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir)},
 		Timeout: 6 * time.Hour, // terabytes on a slow disk
 		Doing:   fmt.Sprintf("%s %s", kind, dir),
 	}

@@ -358,3 +358,22 @@ func TestCensus(t *testing.T) {
 		b.stats.LeaderCount[1]--
 	}
 }
+
+// The exporters of a host run on when its store has ended, and tee(1) writes their logs.
+func TestPruneWhileExportersRun(t *testing.T) {
+	b := newPruneBench(t)
+	b.target.Exporters = []PruneExporter{{Unit: "node_exporter-9100.service", Dirs: []Dir{{"/deploy/monitor-9100", "exporter"}}}}
+	b.host.unit.Active, b.host.process = "inactive", "tee -i -a /deploy/monitor-9100/log/node_exporter.log"
+	if err := b.plan().Err(); err != nil {
+		t.Error(err)
+	}
+}
+
+// The deploy directory stays if another instance uses it.
+func TestPruneBesideAnotherInstance(t *testing.T) {
+	b := newPruneBench(t, "remove-tombstone")
+	b.target.Dirs, b.target.Others = b.target.Dirs[:1], []string{tikvRoot}
+	if err := b.prune(); err != nil || len(b.host.dirs) != 1 {
+		t.Errorf("%v; still there: %v", err, b.host.dirs)
+	}
+}
