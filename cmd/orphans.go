@@ -256,6 +256,8 @@ type orphanSurvey struct {
 	target  *target
 	flags   string // of the next command
 	regions int    // of the whole cluster
+	// voters are the stores that have to reach each other; none if that risk was accepted.
+	voters  []cluster.StoreID
 	orphans []operators.Orphan
 }
 
@@ -301,15 +303,24 @@ func (o *orphanOptions) survey(ctx context.Context, env *Env, args []string) (*o
 	if status, err := t.pd.Status(ctx); err == nil && stats.Leaders() < stats.Regions {
 		in.Starting = !status.StartTime.IsZero() && snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
 	}
-	env.findProcesses(ctx, t, snap, in.Gone)
 	if len(o.risks) == 0 {
-		in.Unreached = env.unreached(ctx, t, snap, votersOf(regions))
+		s.voters = votersOf(regions)
 	}
+	s.askStores(ctx, env, &in)
 	if s.Judge, err = operators.NewJudge(in); err != nil {
 		return nil, &codedError{err, ExitCannotTell}
 	}
 	s.orphans = s.Orphans(regions)
 	return s, nil
+}
+
+// askStores adds what PD does not know: which removed stores still run, and which others are cut off.
+func (s *orphanSurvey) askStores(ctx context.Context, env *Env, in *operators.Reading) {
+	in.Gone = slices.Clone(in.Gone) // an earlier reading can be in use
+	env.findProcesses(ctx, s.target, in.Snapshot, in.Gone)
+	if len(s.voters) > 0 {
+		in.Unreached = env.unreached(ctx, s.target, in.Snapshot, s.voters)
+	}
 }
 
 // only returns the stores of --store.
@@ -414,26 +425,30 @@ type orphanPD struct {
 	env    *Env
 	survey *orphanSurvey
 
-	mu     sync.Mutex
-	judge  *operators.Judge // the latest one
-	readAt time.Time        // by our own clock
+	mu    sync.Mutex
+	judge *operators.Judge // the latest one
+	// readAt is when PD was read for it, and askedAt when the stores were asked, by our own clock.
+	readAt, askedAt time.Time
 }
 
-// storesAge is how old a reading of the stores can be when an operator is created. It is well
-// below the 20 s after which a silent store is not live.
-const storesAge = 2 * time.Second
+// How old a reading can be when an operator is created. That of PD is well below the 20 s after which a
+// silent store is not live. Asking the stores themselves can take seconds.
+const (
+	storesAge  = 2 * time.Second
+	answersAge = 10 * time.Second
+)
 
-// Judge reads the stores again if the last reading is too old. Before the first removal it also
-// looks for the processes of the removed stores: a person can have taken hours to answer.
+// Judge reads again what is too old: a person can take hours to answer, and thousands of removals minutes.
 func (p *orphanPD) Judge(ctx context.Context) (*operators.Judge, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.judge != nil && p.env.Now().Sub(p.readAt) < storesAge {
 		return p.judge, nil
 	}
-	in := p.survey.Reading
-	if p.judge == nil {
-		p.env.findProcesses(ctx, p.survey.target, in.Snapshot, in.Gone)
+	in := cmp.Or(p.judge, p.survey.Judge).Reading
+	if p.env.Now().Sub(p.askedAt) >= answersAge {
+		p.survey.askStores(ctx, p.env, &in)
+		p.askedAt = p.env.Now()
 	}
 	p.readAt = p.env.Now()
 	snap, err := p.env.snapshot(ctx, p.survey.target)

@@ -1,11 +1,17 @@
 package cmd
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 )
 
@@ -110,5 +116,37 @@ func TestOrphansOfAStoreThatJoins(t *testing.T) {
 	}})
 	if stdout, stderr, code := ebb(t, "orphans", "-u", pd.URLs()[0]); code != ExitDone {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
+	}
+}
+
+// The process of a removed store comes back while its peers are being removed.
+func TestOrphansApplyAsksTheStoresAgain(t *testing.T) {
+	t.Parallel()
+	pd := orphanedPD(t, 40)
+	pd.AddStores(97)
+	pd.EditStore(97, func(s *cluster.Store) { s.State = cluster.Tombstone })
+
+	streams := ui.Test("")
+	streams.Setenv("HOME", t.TempDir())
+	env := systemEnv(streams.Streams)
+	var back atomic.Bool
+	pd.Inject(pdtest.Fault{On: "POST /operators", Then: func(*pdtest.PD) { back.Store(true) }})
+	env.Now = func() time.Time {
+		if back.Load() {
+			return time.Now().Add(time.Minute)
+		}
+		return time.Now()
+	}
+	env.Dial = func(context.Context, string, string) (net.Conn, error) {
+		if !back.Load() {
+			return nil, syscall.ECONNREFUSED
+		}
+		conn, _ := net.Pipe()
+		return conn, nil
+	}
+
+	code := run(t.Context(), env, []string{"orphans", "apply", "-u", pd.URLs()[0], "--yes"})
+	if said := streams.ErrBuf.String(); code != ExitPartly || !strings.Contains(said, "keeps its peer on store 97") {
+		t.Errorf("exit %d: %s", code, said)
 	}
 }

@@ -143,7 +143,7 @@ func (j *Judge) Judge(r *cluster.Region, store cluster.StoreID) Orphan {
 	reason := j.reason(r, store, removal)
 	o := Orphan{
 		RegionID: r.ID, StoreID: store, Leader: r.Leader.StoreID,
-		Verdict: rulings[reason].verdict, Reason: reason, Votes: removal.Votes,
+		Verdict: cmp.Or(rulings[reason].verdict, Hold), Reason: reason, Votes: removal.Votes,
 	}
 	if p := r.PeerOn(store); p != nil {
 		o.PeerID, o.Role = p.ID, p.Role
@@ -175,7 +175,7 @@ func (j *Judge) reason(r *cluster.Region, store cluster.StoreID, removal cluster
 		return ReasonProcessAnswers
 	case g.Awaited:
 		return ReasonAwaited
-	case j.Starting:
+	case j.Starting && (removal.Answer == cluster.Yes || removal.Reason == cluster.RemovalNoLeader):
 		return ReasonStarting
 	case removal.Answer != cluster.Yes:
 		return Reason(removal.Reason)

@@ -56,6 +56,7 @@ func TestJudge(t *testing.T) {
 		}, "safe keeps-majority"},
 		{"an unsafe recovery", region(1, 1, 2, 9), func(in *Reading, _ *cluster.Region) { in.Snapshot.UnsafeRecovery = "runs" }, "hold unsafe-recovery-runs"},
 		{"PD has just started", region(1, 1, 2, 9), func(in *Reading, r *cluster.Region) { in.Starting, r.Leader = true, cluster.Peer{} }, "hold pd-leader-fresh"},
+		{"PD has just started, and votes are missing", region(1, 1, 8, 9), func(in *Reading, _ *cluster.Region) { in.Starting = true }, "refuse no-majority"},
 		{"no leader", region(1, 1, 2, 9), func(_ *Reading, r *cluster.Region) { r.Leader = cluster.Peer{} }, "refuse no-leader"},
 		{"an operator runs", region(1, 1, 2, 9), func(in *Reading, _ *cluster.Region) { in.Operators = []cluster.Operator{{RegionID: 1}} }, "hold operator-runs"},
 		{"another operator runs", region(1, 1, 2, 9), func(in *Reading, _ *cluster.Region) { in.Operators = []cluster.Operator{{RegionID: 2}} }, "safe keeps-majority"},

@@ -94,7 +94,7 @@ func TestPDConforms(t *testing.T) {
 
 // realPD looks for what the tests need in a real cluster.
 func realPD(t *testing.T, url string) *conformance {
-	c, err := pdclient.New(pdclient.Config{Endpoints: []string{url}})
+	c, err := pdclient.New(pdclient.Config{Endpoints: []string{url}, EndpointTimeout: 20 * time.Second})
 	must(t, err)
 	leader, err := c.Leader(t.Context())
 	must(t, err)

@@ -180,7 +180,7 @@ for ((try = 0; try < 60; try++)); do
   [[ $status -ne 0 ]] || break
   sleep 5 # until the recovery has ended
 done
-passed "remove orphan peers (ebb removed $(grep -c '^done  *remove the peer' "$report" || true), PD the others)" "$since"
+passed "remove orphan peers (ebb removed $(grep -c '"kind":"remove-peer".*"result":"done"' "$report" || true), PD the others)" "$since"
 
 tombstones=$(ask '[.nodes[] | select(.in_topology and .store.state == "Tombstone") | .id] | join(",")')
 step "prune $tombstones" prune "$cluster" -N "$tombstones" --yes
