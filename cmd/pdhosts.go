@@ -21,12 +21,15 @@ import (
 type pdHosts struct {
 	topology *topology.Topology
 	pds      []*topology.Instance
-	dialer   hostDialer // nil without --ssh
-	token    string     // of the new PDs
+	gone     []*topology.Instance // that are done without
+	dialer   hostDialer
+	// portOffset is how far the new ports are from the real ones.
+	portOffset int
+	token      string // of the new PDs
 }
 
 // newPort is the client port of a new PD until it has its metadata. TiKV does not find it there.
-func newPort(pd *topology.Instance) int { return pd.Port%50000 + 10000 }
+func (h *pdHosts) newPort(pd *topology.Instance) int { return pd.Port%50000 + h.portOffset }
 
 func pdNames(pds []*topology.Instance) (names []string) {
 	for _, pd := range pds {
@@ -35,22 +38,26 @@ func pdNames(pds []*topology.Instance) (names []string) {
 	return names
 }
 
-// connect leaves out the hosts that do not answer, if missing allows that, and returns their PDs.
-func (h *pdHosts) connect(ctx context.Context, missing bool) (gone []*topology.Instance, err error) {
-	var reached []*topology.Instance
+// connect logs in to all hosts. With missing, it does without machines on which neither SSH nor PD answers.
+func (h *pdHosts) connect(ctx context.Context, env *Env, missing bool) error {
+	var reached, gone []*topology.Instance
 	for _, pd := range h.pds {
 		_, err := h.host(ctx, pd)
 		switch {
 		case err == nil:
 			reached = append(reached, pd)
-		case missing && errors.Is(err, sshexec.ErrUnreachable):
-			gone = append(gone, pd)
+		case !errors.Is(err, sshexec.ErrUnreachable):
+			return err
+		case env.portState(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
+			return &hintedError{err, "PD runs there, and can have its data: repair the login"}
+		case !missing, len(gone)+1 == len(h.pds):
+			return &hintedError{err, "PD can still run there. If the machine is lost, and another one is not: --accept-risk " + riskMissingPDs}
 		default:
-			return nil, cannotTell(err, "PD can still run there. If the machine is lost: --accept-risk "+riskMissingPDs)
+			gone = append(gone, pd)
 		}
 	}
-	h.pds = reached
-	return gone, nil
+	h.pds, h.gone = reached, gone
+	return nil
 }
 
 func (h *pdHosts) host(ctx context.Context, pd *topology.Instance) (decommission.Host, error) {
@@ -79,37 +86,50 @@ func database(pd *topology.Instance) string {
 	return sshexec.Quote(path.Join(pd.DataDirs[0], "member", "snap", "db"))
 }
 
-// searchData prints a line if a host has PD's data, or can have it on a disk that is not mounted.
+// searchData prints "restored" or "data" if a host has PD's data, or else a disk that can have it and is not
+// mounted. A PD that has started without that disk has made a database too.
 const searchData = `if [ -e %[1]s ]; then
-  if grep -aqF %[2]s %[1]s; then echo restored
-  elif %[3]s; then echo "PD's data is in "%[1]s
+  if %[3]s; then grep -aqF %[2]s %[1]s && echo restored || echo data; exit
   elif [ $? -gt 1 ]; then exit 1; fi
-else awk '$1 !~ /^#/ && $2 ~ "^/." {print $2}' /etc/fstab | while read -r disk; do
-  case %[1]s in "$disk"/*) mountpoint -q "$disk" || echo "$disk is not mounted, and PD's data can be there" ;; esac
-done; fi`
+fi
+awk '$1 !~ /^#/ && $2 ~ "^/." {print $2}' /etc/fstab | while read -r disk; do
+  case %[1]s in "$disk"/*) mountpoint -q "$disk" || echo "$disk" ;; esac
+done`
 
-// oldData refuses to go on while a host can have PD's data: one copy is enough to get everything
-// back. restored is set if the data is of this very restore, which was cut off.
-func (h *pdHosts) oldData(ctx context.Context, plan *metadata.Plan) (restored bool, err error) {
+// pdData is what the hosts have of PD's data. The lists have a sentence for each host.
+type pdData struct {
+	copies, unmounted []string
+	// restored counts the copies that were written from the backup.
+	restored int
+	// majority: most hosts have a copy.
+	majority bool
+}
+
+func (h *pdHosts) findData(ctx context.Context, plan *metadata.Plan) (found pdData, err error) {
 	for _, pd := range h.pds {
-		found, err := h.run(ctx, pd, fmt.Sprintf(searchData, database(pd), sshexec.Quote(plan.Mark), hasData(pd, plan.ClusterID)))
-		instead := "; if its data is of no use: --accept-risk " + riskOldData
-		switch found = strings.TrimSpace(found); {
-		case err != nil:
-			return false, cannotTell(fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err), "look for it by hand"+instead)
-		case found == "restored":
-			restored = true
-		case found != "":
-			return false, refused(fmt.Errorf("%s: %s", pd.ManageHost, found), "start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+instead)
+		said, err := h.run(ctx, pd, fmt.Sprintf(searchData, database(pd), sshexec.Quote(plan.Mark), hasData(pd, plan.ClusterID)))
+		if err != nil {
+			return found, fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err)
+		}
+		switch said = strings.TrimSpace(said); said {
+		case "":
+		case "restored":
+			found.restored++
+			fallthrough
+		case "data":
+			found.copies = append(found.copies, fmt.Sprintf("%s: PD's data is in %s", pd.ManageHost, database(pd)))
+		default:
+			found.unmounted = append(found.unmounted, fmt.Sprintf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, said))
 		}
 	}
-	return restored, nil
+	found.majority = len(found.copies) > len(h.pds)/2
+	return found, nil
 }
 
 // moved reports whether a PD is still to be started at its new port.
 func (h *pdHosts) moved(ctx context.Context) (bool, error) {
 	for _, pd := range h.pds {
-		found, err := h.run(ctx, pd, fmt.Sprintf(`grep -o ':%d\b' %s || true`, newPort(pd), runScript(pd)))
+		found, err := h.run(ctx, pd, fmt.Sprintf(`grep -o ':%d\b' %s || true`, h.newPort(pd), runScript(pd)))
 		if err != nil || found != "" {
 			return err == nil, err
 		}
@@ -140,11 +160,10 @@ func (h *pdHosts) startEmpty(pd *topology.Instance) []string {
 	}
 	data := sshexec.Quote(pd.DataDirs[0])
 	return []string{
-		h.systemctl("stop", pd),
 		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, sshexec.Quote(pd.DeployDir)), // the disk may be new
 		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
 		// A PD that was added later wants to join the others, which are not there.
-		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' -e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`, pd.Port, newPort(pd), strings.Join(initial, ","), runScript(pd)),
+		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' -e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`, pd.Port, h.newPort(pd), strings.Join(initial, ","), runScript(pd)),
 		// The token is inserted first: after d, sed does nothing more with a line.
 		fmt.Sprintf(`sed -i -e '1i initial-cluster-token = "%s"' -e '/^initial-cluster-token/d' %s`, h.token, sshexec.Quote(path.Join(pd.DeployDir, "conf", "pd.toml"))),
 		h.systemctl("start", pd),
@@ -154,7 +173,7 @@ func (h *pdHosts) startEmpty(pd *topology.Instance) []string {
 // startReal are the commands that start a restored PD at its own port.
 func (h *pdHosts) startReal(pd *topology.Instance) []string {
 	return []string{
-		fmt.Sprintf(`sed -i '/client-urls/s/:%d\b/:%d/g' %s`, newPort(pd), pd.Port, runScript(pd)),
+		fmt.Sprintf(`sed -i '/client-urls/s/:%d\b/:%d/g' %s`, h.newPort(pd), pd.Port, runScript(pd)),
 		h.systemctl("start", pd),
 	}
 }

@@ -28,15 +28,17 @@ import (
 type pdRestoreOptions struct {
 	changeOptions
 	sshOptions
-	dir, file string
-	overSSH   bool
-	risks     []string
+	dir, file  string
+	portOffset int
+	risks      []string
 }
 
 const (
 	verbPDRestore  = "pd restore"
 	riskOldData    = "old-data"
 	riskMissingPDs = "missing-pds"
+
+	defaultPortOffset = 10000
 )
 
 func newPDRestoreCommand(env *Env) *cobra.Command {
@@ -45,8 +47,9 @@ func newPDRestoreCommand(env *Env) *cobra.Command {
 		Use:   "restore [CLUSTER]",
 		Short: "Restore PD's metadata when all PDs are lost",
 		Long: `Write a backup of PD's metadata into new, empty PDs. TiKV keeps running and keeps its
-data. ebb takes the latest backup that it finds, and shows all steps with the commands for
-the hosts of PD. With --ssh, ebb does the steps on these hosts itself.
+data. ebb takes the latest backup that it finds, shows the steps, and does them on the hosts
+of PD. --dry-run shows them with their commands. Where ebb cannot log in, run these by hand.
+With -u, ebb only writes the backup into the new PDs at that address.
 
 The new PDs first use another port (12379 in place of 2379), because a running TiKV panics
 when it meets a PD with another cluster id. Ids and timestamps go on above all that were
@@ -55,7 +58,6 @@ ever given out. PD moves and removes nothing until you run ebb pd resume.
 An interrupted restore can be started again with the same command.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb pd restore prod --dry-run
-  ebb pd restore prod --ssh
   ebb pd restore prod --dir /var/lib/ebb`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -70,7 +72,7 @@ An interrupted restore can be started again with the same command.` +
 	opts.sshOptions.register(c)
 	registerDir(c, &opts.dir)
 	c.Flags().StringVar(&opts.file, "backup", "", "restore this `FILE` (default: the latest one)")
-	c.Flags().BoolVar(&opts.overSSH, "ssh", false, "also do the steps on the hosts of PD")
+	c.Flags().IntVar(&opts.portOffset, "port-offset", defaultPortOffset, "the new PDs first use a port that is `N` above their own")
 	registerRisks(c, &opts.risks)
 	return c
 }
@@ -96,6 +98,10 @@ type restore struct {
 	plan     *metadata.Plan
 	shown    render.Restore
 	hosts    pdHosts
+	// newer are the stores of the topology that the backup lacks.
+	newer []*topology.Instance
+	// overSSH: ebb has logged in to the hosts of PD. Otherwise a person does the steps there.
+	overSSH bool
 }
 
 func runPDRestore(ctx context.Context, env *Env, opts *pdRestoreOptions, args []string) error {
@@ -106,30 +112,29 @@ func runPDRestore(ctx context.Context, env *Env, opts *pdRestoreOptions, args []
 	t.quiet = true // new PDs have another cluster id, and say so
 	x := &restore{env: env, opts: opts, t: t, r: newReporter(env, &opts.outputOptions)}
 	if t.topology != nil {
-		x.hosts = pdHosts{topology: t.topology, pds: t.topology.WithRole(topology.RolePD)}
+		x.hosts = pdHosts{topology: t.topology, pds: t.topology.WithRole(topology.RolePD), portOffset: opts.portOffset}
 	}
 	if err := x.load(); err != nil {
 		return err
 	}
 	x.hosts.token = "ebb-" + x.shown.Backup.Began.UTC().Format("20060102T150405")
-	if opts.overSSH {
-		if t.topology == nil {
-			return &usageError{errors.New("--ssh needs the topology: PD's hosts are not known"), "name a tiup cluster, or use -t topology.yaml"}
-		}
+
+	var noLogin error
+	if t.topology != nil && len(opts.pd) == 0 {
 		x.hosts.dialer = env.Hosts(t, &opts.sshOptions)
 		defer x.hosts.dialer.Close()
+		noLogin = x.hosts.connect(ctx, env, x.accepted(riskMissingPDs))
+		x.overSSH = noLogin == nil
 	}
-	return x.run(ctx)
+	if noLogin != nil {
+		x.shown.Warnings = append(x.shown.Warnings, "ebb cannot do the steps on the hosts: "+noLogin.Error())
+	}
+	return x.run(ctx, noLogin)
 }
 
-func (x *restore) run(ctx context.Context) error {
-	var gone []*topology.Instance
-	var err error
-	if x.opts.overSSH {
-		if gone, err = x.hosts.connect(ctx, x.accepted(riskMissingPDs)); err != nil {
-			return err
-		}
-	}
+// run shows the steps that are due, and makes those that it can. noLogin is why a person has to make those on
+// the hosts.
+func (x *restore) run(ctx context.Context, noLogin error) (err error) {
 	if x.fresh, err = x.openFresh(); err != nil {
 		return err
 	}
@@ -137,23 +142,23 @@ func (x *restore) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	steps := x.steps(gone)
+	steps := x.steps()
 	x.shown.Steps = x.show(steps, first)
 	err = x.opts.show(ctx, x.env, pdRestoreDocument{head("pd-restore"), x.shown}, func(o *ui.Output) error {
-		return render.RestorePlan(o, &x.shown, !x.opts.overSSH)
+		return render.RestorePlan(o, &x.shown, x.opts.dryRun || !x.overSSH)
 	})
 	if err != nil {
 		return err
 	}
-	question := "Do these steps?"
-	if !x.opts.overSSH {
-		question = "Write this backup into the new PDs?"
-		switch {
-		case first > stepWrite, first < stepWrite && x.opts.dryRun:
-			return nil
-		case first < stepWrite:
-			return refused(errors.New("the new PDs do not answer yet"), "do the steps above in their order, or let ebb do them: --ssh")
-		}
+
+	question := "Write this backup into the new PDs?"
+	switch {
+	case x.overSSH:
+		question = "Do these steps?"
+	case first > stepWrite, first < stepWrite && x.opts.dryRun:
+		return nil
+	case first < stepWrite:
+		return cannotTell(noLogin, strings.Join(append(hintsOf(noLogin), "or do the steps above by hand, in their order"), "; "))
 	}
 	ok, err := x.opts.ask(ctx, x.r, func() (bool, error) { return x.env.Prompter.Confirm(ctx, question) })
 	if err != nil || !ok {
@@ -191,6 +196,7 @@ func (x *restore) load() (err error) {
 	if err != nil {
 		return refused(fmt.Errorf("the backup cannot be used: %w", err), other)
 	}
+	x.newer = storesNotIn(backup, x.t.topology)
 	if err := x.belongs(backup, known); err != nil {
 		return err
 	}
@@ -250,15 +256,24 @@ func (x *restore) belongs(b *metadata.Backup, known uint64) error {
 		return refused(fmt.Errorf("%s is of cluster %d, not %d", x.file, b.ClusterID, known), hint)
 	case x.t.topology == nil:
 		return cannotTell(fmt.Errorf("%s can be of any cluster: without a topology, its stores cannot be compared", x.file), hint)
-	}
-	for _, store := range b.Stores() {
-		for _, in := range x.t.topology.Stores() {
-			if topology.SameAddress(store.Address, in.StoreAddress) {
-				return nil
-			}
-		}
+	case len(x.newer) < len(x.t.topology.Stores()):
+		return nil
 	}
 	return refused(fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.file.Path), hint)
+}
+
+// storesNotIn returns the stores of a topology that a backup does not have, or only as Tombstone. Those that
+// were scaled in are not missed.
+func storesNotIn(b *metadata.Backup, t *topology.Topology) []*topology.Instance {
+	if t == nil {
+		return nil
+	}
+	saved := b.Stores()
+	return slices.DeleteFunc(t.Stores(), func(in *topology.Instance) bool {
+		return slices.ContainsFunc(saved, func(s metadata.Store) bool {
+			return topology.SameAddress(s.Address, in.StoreAddress) && (s.State != "Tombstone" || in.Offline)
+		})
+	})
 }
 
 // refused ends a restore because something says no, cannotTell because nothing says yes.
@@ -275,7 +290,7 @@ func (x *restore) openFresh() (*target, error) {
 	if len(endpoints) == 0 {
 		for _, pd := range x.hosts.pds {
 			scheme, _, _ := strings.Cut(pd.PeerURL, "://")
-			endpoints = append(endpoints, scheme+"://"+topology.JoinHostPort(pd.ManageHost, newPort(pd)))
+			endpoints = append(endpoints, scheme+"://"+topology.JoinHostPort(pd.ManageHost, x.hosts.newPort(pd)))
 		}
 	}
 	// A PD that is only slow must not be taken for lost.
@@ -285,8 +300,9 @@ func (x *restore) openFresh() (*target, error) {
 
 // The steps of a restore, as steps has them.
 const (
-	stepEmpty = iota
-	stepWrite // the only one that ebb does without --ssh
+	stepFirst = iota
+	stepEmpty
+	stepWrite // the only one that ebb does without a login
 	stepStop
 	stepReal
 	stepsOfEbb
@@ -299,26 +315,36 @@ type restoreStep struct {
 	here     string
 }
 
-// steps are all steps of a restore. gone are PDs that it is done without.
-func (x *restore) steps(gone []*topology.Instance) []restoreStep {
+// steps are all steps of a restore.
+func (x *restore) steps() []restoreStep {
 	again := "ebb pd restore " + x.t.flags + " --backup " + sshexec.Quote(x.file)
 	if x.opts.clusterID != 0 {
 		again += fmt.Sprintf(" --cluster-id %d", x.opts.clusterID)
 	}
 	h := &x.hosts
+	if h.portOffset != defaultPortOffset && h.topology != nil {
+		again += fmt.Sprintf(" --port-offset %d", h.portOffset)
+	}
 	steps := []restoreStep{
+		{title: "Stop PD on all hosts", commands: h.stop},
 		{title: "Start PD empty on another port, where TiKV does not find it; its old data is set aside", commands: h.startEmpty},
 		{title: "Write the backup into the new PDs", here: again},
 		{title: "Stop PD again on all hosts", commands: h.stop},
 		{title: "Start PD on its own port", commands: h.startReal},
-		{title: "When the stores are back, let PD schedule again", here: "ebb pd resume " + x.t.flags},
-		{title: "Restart the TiDB servers one by one: until then they notice schema changes late"},
 	}
+	for _, in := range x.newer {
+		title := fmt.Sprintf("The backup lacks %s, and queries on its Regions fail until it is restarted: on %s run %s", in.ID, in.ManageHost, h.systemctl("restart", in))
+		steps = append(steps, restoreStep{title: title})
+	}
+	steps = append(steps,
+		restoreStep{title: "When the stores are back, let PD schedule again", here: "ebb pd resume " + x.t.flags},
+		restoreStep{title: "Restart the TiDB servers one by one: until then they notice schema changes late"},
+	)
 	if t := x.t.topology; t != nil && t.ClusterName != "" {
 		steps[len(steps)-1].here = "tiup cluster reload " + t.ClusterName + " -R tidb"
 	}
-	if len(gone) > 0 {
-		steps = append(steps, restoreStep{title: "Replace " + strings.Join(pdNames(gone), ", ") + ", which did not answer: tiup cluster scale-in --force, then scale-out"})
+	if len(h.gone) > 0 {
+		steps = append(steps, restoreStep{title: "Replace " + strings.Join(pdNames(h.gone), ", ") + ", which did not answer: tiup cluster scale-in --force, then scale-out"})
 	}
 	return steps
 }
@@ -326,7 +352,7 @@ func (x *restore) steps(gone []*topology.Instance) []restoreStep {
 // show describes steps. A person also has to look for PD's data.
 func (x *restore) show(steps []restoreStep, first int) []render.RestoreStep {
 	steps = steps[first:]
-	if first == stepEmpty && !x.opts.overSSH {
+	if first == stepFirst && !x.overSSH {
 		look := restoreStep{title: "Look for PD's data on all hosts, with its disk mounted. If a line is printed, stop here and start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"}
 		look.commands = func(pd *topology.Instance) []string {
 			return []string{hasData(pd, x.plan.ClusterID) + ` && echo "PD's data is here"`}
@@ -344,32 +370,16 @@ func (x *restore) show(steps []restoreStep, first int) []render.RestoreStep {
 func (x *restore) next(ctx context.Context) (int, error) {
 	now, err := readContent(ctx, x.fresh)
 	switch {
-	case err == nil && now.id == x.plan.ClusterID && !strings.HasPrefix(now.restored, x.plan.Mark):
-		return 0, refused(errors.New("PD has this cluster already, and not from this backup"),
-			"to go on with what is there: ebb pd resume; to take this backup, empty the data directories of these PDs again")
-	case err == nil && now.id == x.plan.ClusterID:
-		return stepStop, nil
-	case err == nil && now.bootstrapped:
-		return 0, refused(fmt.Errorf("the PD at the new port has a cluster already: %d", now.id),
-			"an empty TiKV has probably found it: stop that TiKV, and empty the data directories of these PDs again")
 	case err == nil:
-		return x.together(ctx)
+		return x.nextForNew(ctx, now)
 	case ctx.Err() != nil, is[*pdclient.GatewayOffError](err), len(x.opts.pd) > 0:
 		return 0, err
 	}
+
 	now, err = readContent(ctx, x.t)
 	switch {
 	case err == nil && now.id == x.plan.ClusterID:
-		if x.opts.overSSH { // some may not have been started at their own ports
-			if moved, err := x.hosts.moved(ctx); moved || err != nil {
-				return stepReal, err
-			}
-		}
-		if x.opts.dryRun {
-			x.r.line("PD has this cluster. If it had not, this would be done:")
-			return stepEmpty, nil
-		}
-		return 0, refused(errors.New("PD has this cluster: there is nothing to restore"), "if it was restored just now, switch scheduling on: ebb pd resume "+x.t.flags)
+		return x.nextForServing(ctx)
 	case err == nil && now.bootstrapped:
 		return 0, refused(fmt.Errorf("PD is there, with another cluster: %d, not %d", now.id, x.plan.ClusterID), "check the addresses of PD, and whether this is the right backup")
 	case ctx.Err() != nil, is[*pdclient.GatewayOffError](err):
@@ -378,16 +388,65 @@ func (x *restore) next(ctx context.Context) (int, error) {
 	return x.begin(ctx)
 }
 
-// begin is the first step, unless a host has PD's data.
+// nextForNew is the next step where the new PDs answer.
+func (x *restore) nextForNew(ctx context.Context, now pdContent) (int, error) {
+	switch {
+	case now.id != x.plan.ClusterID && now.bootstrapped:
+		return 0, refused(fmt.Errorf("the PD at the new port has a cluster already: %d", now.id),
+			"if that is another cluster's PD, choose a free port with --port-offset; if an empty TiKV has found the new PDs, stop both and run the command again")
+	case now.id != x.plan.ClusterID:
+		return x.together(ctx)
+	case len(x.opts.pd) > 0 && x.serves(ctx):
+		return x.nextForServing(ctx)
+	case !strings.HasPrefix(now.restored, x.plan.Mark):
+		return 0, refused(errors.New("the new PDs have this cluster already, and not from this backup"),
+			"to go on with that backup, name it with --backup; to take this one, stop the new PDs and add --accept-risk "+riskOldData)
+	}
+	return stepStop, nil
+}
+
+// serves reports whether the PDs of -u work for the cluster. Until they are restarted, restored ones have
+// another id in memory.
+func (x *restore) serves(ctx context.Context) bool {
+	members, err := x.fresh.pd.Members(ctx)
+	return err == nil && members.ClusterID == x.plan.ClusterID
+}
+
+// nextForServing is the next step where PD works: some may not have been started at their own ports.
+func (x *restore) nextForServing(ctx context.Context) (int, error) {
+	if x.overSSH {
+		if moved, err := x.hosts.moved(ctx); moved || err != nil {
+			return stepReal, err
+		}
+	}
+	if x.opts.dryRun {
+		x.r.line("PD has this cluster. If it had not, this would be done:")
+		return stepFirst, nil
+	}
+	return 0, refused(errors.New("PD has this cluster: there is nothing to restore"), "if it was restored just now, switch scheduling on: ebb pd resume "+x.t.flags)
+}
+
+// begin is the first step, unless a host can have PD's data: one copy is enough to get everything back.
+// Only a restore of this backup that was cut off after its last write goes on.
 func (x *restore) begin(ctx context.Context) (int, error) {
-	if !x.opts.overSSH || x.accepted(riskOldData) {
-		return stepEmpty, nil
+	if !x.overSSH || x.accepted(riskOldData) {
+		return stepFirst, nil
 	}
-	restored, err := x.hosts.oldData(ctx, x.plan)
-	if restored {
-		return stepStop, err
+	instead := "; if its data is of no use: --accept-risk " + riskOldData
+	found, err := x.hosts.findData(ctx, x.plan)
+	switch {
+	case err != nil:
+		return 0, cannotTell(err, "look for it by hand"+instead)
+	case len(found.copies) == 0 && len(found.unmounted) > 0:
+		return 0, cannotTell(errors.New(strings.Join(found.unmounted, "; ")), "mount it, and start PD"+instead)
+	case len(found.copies) == 0:
+		return stepFirst, nil
+	case found.restored == len(found.copies) && found.majority:
+		if moved, err := x.hosts.moved(ctx); moved || err != nil {
+			return stepStop, err
+		}
 	}
-	return stepEmpty, err
+	return 0, refused(errors.New(strings.Join(found.copies, "; ")), "start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+instead)
 }
 
 // together makes sure that all new PDs were started, and are one cluster.
@@ -402,12 +461,12 @@ func (x *restore) together(ctx context.Context) (int, error) {
 			started++
 		}
 	}
-	all := len(x.hosts.pds)
+	all := max(len(x.hosts.pds), len(x.opts.pd))
 	switch {
+	case started < all && x.overSSH:
+		return x.begin(ctx)
 	case started >= all || x.accepted(riskMissingPDs):
 		return stepWrite, nil
-	case x.opts.overSSH:
-		return x.begin(ctx)
 	}
 	return 0, refused(fmt.Errorf("only %d of the %d new PDs have found each other", started, all),
 		"empty their data directories, and start all with the same --initial-cluster; if a machine is lost: --accept-risk "+riskMissingPDs)
@@ -436,7 +495,7 @@ func readContent(ctx context.Context, t *target) (c pdContent, err error) {
 	return c, err
 }
 
-// apply makes the steps from one on: those on hosts with --ssh only. It returns their number.
+// apply makes the steps from one on: those on hosts only with a login. It returns their number.
 func (x *restore) apply(ctx context.Context, steps []restoreStep, first int) (done int, err error) {
 	// There is no PD yet that could keep out others, so it is this machine that does.
 	keys := &record.File{Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.plan.ClusterID))}
@@ -453,13 +512,9 @@ func (x *restore) apply(ctx context.Context, steps []restoreStep, first int) (do
 		return 0, refused(errors.New("PD has changed since this plan was made"), "run the same command again for a new plan")
 	}
 	plan := change.Plan{Verb: verbPDRestore}
-	for i := first; i < stepsOfEbb && (i == stepWrite || x.opts.overSSH); i++ {
-		step := &steps[i]
-		do := func(ctx context.Context) (string, error) { return "", x.hosts.do(ctx, step.commands) }
-		if i == stepWrite {
-			do = func(ctx context.Context) (string, error) { return "", x.write(ctx) }
-		}
-		plan.Add(change.Step{Kind: "restore", Text: step.title, Waits: true, Do: do}) // an interrupt ends it: the same command goes on
+	for i := first; i < stepsOfEbb && (i == stepWrite || x.overSSH); i++ {
+		do := func(ctx context.Context) (string, error) { return "", x.do(ctx, i, &steps[i]) }
+		plan.Add(change.Step{Kind: "restore", Text: steps[i].title, Waits: true, Do: do}) // an interrupt ends it: the same command goes on
 	}
 	unrecorded := func(*change.Step) error { return nil } // there is no record yet
 	_, err = plan.Run(ctx, unrecorded, func(o change.Outcome) {
@@ -468,6 +523,24 @@ func (x *restore) apply(ctx context.Context, steps []restoreStep, first int) (do
 		}
 	})
 	return len(plan.Steps), err
+}
+
+// do makes a step. No PD is started at its own port unless most have the cluster: a restore from another
+// machine can have emptied them again, and every TiKV would panic.
+func (x *restore) do(ctx context.Context, number int, step *restoreStep) error {
+	switch number {
+	case stepWrite:
+		return x.write(ctx)
+	case stepReal:
+		found, err := x.hosts.findData(ctx, x.plan)
+		if err != nil {
+			return err
+		}
+		if !found.majority {
+			return x.overtaken(pdContent{})
+		}
+	}
+	return x.hosts.do(ctx, step.commands)
 }
 
 // write puts the metadata into the new PDs. They see nothing of it until the last transaction, so

@@ -52,16 +52,22 @@ func (c *lostCluster) Confirm(context.Context, string) (bool, error) {
 const lostID = 7034215976384921731
 
 func newLostCluster(t *testing.T) *lostCluster {
-	c := &lostCluster{T: t, dir: t.TempDir(), hosts: map[string]string{}, id: lostID, store: "10.0.1.11:20160"}
+	dir, err := os.MkdirTemp("", "lost") // the name of a test can have a comma, which separates directories
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	c := &lostCluster{T: t, dir: dir, hosts: map[string]string{}, id: lostID, store: "10.0.1.11:20160"}
 	topology := "global: {user: root, ssh_port: 22, deploy_dir: " + c.dir + "/deploy, data_dir: " + c.dir + "/data}\ntikv_servers: [{host: 10.0.1.11}]\npd_servers:\n"
 	for i := 1; i <= 3; i++ {
 		topology += fmt.Sprintf("  - {host: 127.7.7.%d, deploy_dir: %s/deploy%[1]d, data_dir: %[2]s/data%[1]d}\n", i, c.dir)
 		c.write(fmt.Sprintf("deploy%d/scripts/run_pd.sh", i), "--client-urls=http://0.0.0.0:2379\n")
 	}
 	c.write("topology.yaml", topology)
+	c.program("systemctl", "")
 	c.path = c.backup("backup", time.Minute+10*time.Millisecond)
 	c.cluster = []string{"-t", filepath.Join(c.dir, "topology.yaml")}
-	c.args = []string{"--dir", filepath.Join(c.dir, "backup"), "--ssh", "--dry-run"}
+	c.args = []string{"--dir", filepath.Join(c.dir, "backup"), "--dry-run"}
 	return c
 }
 
@@ -72,6 +78,13 @@ func (c *lostCluster) write(name, text string) string {
 		c.Fatal(err)
 	}
 	return path
+}
+
+func (c *lostCluster) program(name, script string) {
+	c.Helper()
+	if err := os.Chmod(c.write("bin/"+name, "#!/bin/sh\n"+script), 0o700); err != nil {
+		c.Fatal(err)
+	}
 }
 
 // backup writes one that was made some time ago. lacks are keys that it does not have.
@@ -107,6 +120,7 @@ func (c *lostCluster) Close() {}
 
 func (c *lostCluster) Run(ctx context.Context, command decommission.Command) (string, error) {
 	cmd := exec.CommandContext(ctx, command.Argv[0], command.Argv[1:]...)
+	cmd.Env = append(os.Environ(), "PATH="+c.dir+"/bin:"+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.Output()
@@ -147,12 +161,13 @@ func (c *lostCluster) emptyPD(id uint64, members int) *pdtest.PD {
 	return pd
 }
 
-// newPDs lets PD answer at the port of the new ones, for a restore without --ssh. What it
+// newPDs lets PD answer at the port of the new ones, for a restore without a login. What it
 // has in the end is the whole backup, or nothing of it.
 func (c *lostCluster) newPDs(pd *pdtest.PD) {
 	c.Helper()
 	c.at("127.7.7.1:12379", pd)
-	c.args = []string{"--dir", filepath.Join(c.dir, "backup"), "--yes"}
+	c.hosts["127.7.7.1:22"] = "no route to host"
+	c.args[2] = "--yes"
 	root := fmt.Sprintf("/pd/%d/", uint64(lostID))
 	c.Cleanup(func() {
 		restored := binary.BigEndian.Uint64(pd.Value("/pd/cluster_id")) == lostID
@@ -168,7 +183,7 @@ func (c *lostCluster) data(host int) {
 }
 
 // restored lets a restore have written a backup, and stopped the new PDs again.
-func (c *lostCluster) restored(backup string) {
+func (c *lostCluster) restored(backup string) (mark string) {
 	c.Helper()
 	saved, err := metadata.Read(backup)
 	if err != nil {
@@ -182,6 +197,7 @@ func (c *lostCluster) restored(backup string) {
 		c.write(fmt.Sprintf("data%d/member/snap/db", i), fmt.Sprintf("%s\x00/pd/%d/raft\x10\x02", plan.Mark, uint64(lostID)))
 	}
 	c.write("deploy3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
+	return plan.Mark
 }
 
 func (c *lostCluster) run() (code ExitCode, said string) {
@@ -266,6 +282,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.store = "10.9.9.9:20160"
 			c.args = append(c.args, "--backup", c.backup("other", time.Second), "--cluster-id", fmt.Sprint(uint64(lostID)))
 		}, ExitDone, "Backup 1s old"},
+		{"a store has joined since", func(c *lostCluster) {
+			text, _ := os.ReadFile(c.cluster[1])
+			c.write("topology.yaml", strings.Replace(string(text), "[{", "[{host: 10.0.1.12}, {", 1))
+		}, ExitDone, "on 10.0.1.12 run systemctl restart tikv-20160.service"},
 		{"there are backups of several clusters", func(c *lostCluster) {
 			c.id = 5
 			c.backup("backup", time.Hour)
@@ -291,20 +311,48 @@ func TestPDRestoreEvidence(t *testing.T) {
 		{"the same, and it is of no use", func(c *lostCluster) {
 			c.data(2)
 			c.args = append(c.args, "--accept-risk", "old-data")
-		}, ExitDone, "1. Start PD empty"},
+		}, ExitDone, "2. Start PD empty"},
 		{"one has the data of a PD that was started empty", func(c *lostCluster) {
 			c.write("data2/member/snap/db", "/pd/5/raft\x10 /pd/7034215976384921731/raft/s/1\x10")
-		}, ExitDone, "1. Start PD empty"},
+		}, ExitDone, "2. Start PD empty"},
 		{"a restore was cut off after its last write", func(c *lostCluster) { c.restored(c.path) }, ExitDone, "1. Stop PD again"},
 		{"a restore of another backup was cut off after its last write", func(c *lostCluster) {
 			c.restored(c.backup("other", time.Hour))
 		}, ExitNo, "127.7.7.1: PD's data is in"},
+		{"a restore was cut off after its first write", func(c *lostCluster) {
+			mark := c.restored(c.path)
+			for i := 1; i <= 3; i++ {
+				c.write(fmt.Sprintf("data%d/member/snap/db", i), mark)
+			}
+		}, ExitDone, "2. Start PD empty"},
+		{"this backup was restored long ago and one host still has that PD", func(c *lostCluster) {
+			c.restored(c.path)
+			c.write("deploy3/scripts/run_pd.sh", "")
+			c.write("data2/member/snap/db", "")
+			c.write("data3/member/snap/db", "")
+		}, ExitNo, "127.7.7.1: PD's data is in"},
+		{"another restore empties the new PDs before they are started at their ports", func(c *lostCluster) {
+			c.restored(c.path)
+			c.program("systemctl", `[ "$1" = stop ] && rm -f `+c.dir+"/data?/member/snap/db")
+			c.args[2] = "--yes"
+		}, ExitPartly, "another restore writes into the new PDs"},
+		{"a disk is not mounted and PD has started without it", func(c *lostCluster) {
+			c.write("data2/member/snap/db", "")
+			c.program("awk", "echo "+c.dir+"/data2")
+		}, ExitCannotTell, "data2 is not mounted"},
+		{"ebb does the steps without being told to", func(c *lostCluster) {
+			c.restored(c.path)
+			c.args[2] = "--yes"
+		}, ExitDone, "done Start PD on its own port"},
 		{"the data cannot be read", func(c *lostCluster) {
 			if err := os.MkdirAll(filepath.Join(c.dir, "data1/member/snap/db"), 0o700); err != nil {
 				c.Fatal(err)
 			}
 		}, ExitCannotTell, "look for PD's data on 127.7.7.1"},
-		{"one of three does not answer", func(c *lostCluster) { c.hosts["127.7.7.3:22"] = "no route to host" }, ExitCannotTell, "PD can still run there"},
+		{"one of three does not answer", func(c *lostCluster) {
+			c.hosts["127.7.7.3:22"], c.args[2] = "no route to host", "--yes"
+		}, ExitCannotTell, "PD can still run there"},
+		{"the same, in a dry run", func(c *lostCluster) { c.hosts["127.7.7.3:22"] = "no route to host" }, ExitDone, "1. Look for PD's data"},
 		{"the same, and the machine is lost", func(c *lostCluster) {
 			c.hosts["127.7.7.3:22"] = "no route to host"
 			c.args = append(c.args, "--accept-risk", "missing-pds")
@@ -314,6 +362,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		{"PD works", func(c *lostCluster) {
 			c.at("127.7.7.1:2379", pdtest.New(c.T, pdtest.V8_5))
 			c.args = []string{"--dir", c.dir + "/backup", "--yes"}
+		}, ExitNo, "PD has this cluster: there is nothing to restore"},
+		{"PD works, and is named with -u", func(c *lostCluster) {
+			c.args = []string{"--dir", c.dir + "/backup", "--yes", "-u", pdtest.New(c.T, pdtest.V8_5).URLs()[0]}
 		}, ExitNo, "PD has this cluster: there is nothing to restore"},
 		{"PD works, and does not let its metadata be read", func(c *lostCluster) {
 			pd := pdtest.New(c.T, pdtest.V8_5)
@@ -327,12 +378,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.at("127.7.7.1:2379", pd)
 		}, ExitNo, "PD is there, with another cluster: 5"},
 		{"PD is back while the question is on the screen", func(c *lostCluster) {
-			c.args = c.args[:3]
+			c.args = c.args[:2]
 			c.meanwhile = func() { c.at("127.7.7.2:2379", pdtest.New(c.T, pdtest.V8_5)) }
 		}, ExitNo, "PD has this cluster: there is nothing to restore"},
 
 		// The new PDs.
-		{"they do not answer", func(c *lostCluster) { c.args = []string{"--dir", c.dir + "/backup", "--yes"} }, ExitNo, "the new PDs do not answer yet"},
+		{"their port is taken", func(c *lostCluster) { c.args = append(c.args, "--port-offset", "20000") }, ExitDone, "/:22379/"},
 		{"they are empty", func(c *lostCluster) { c.newPDs(c.emptyPD(5, 3)) }, ExitDone, "done Write the backup into the new PDs"},
 		{"one of them was not started at its own port", func(c *lostCluster) {
 			c.at("127.7.7.1:2379", pdtest.New(c.T, pdtest.V8_5))
@@ -358,8 +409,6 @@ func TestPDRestoreEvidence(t *testing.T) {
 			tt.is(c)
 			if code, said := c.run(); code != tt.wants || !strings.Contains(strings.Join(strings.Fields(said), " "), tt.says) {
 				t.Errorf("exit %d, want %d and %q:\n%s", code, tt.wants, tt.says, said)
-			} else {
-				t.Log(said)
 			}
 		})
 	}

@@ -57,7 +57,7 @@ stop() {
 }
 
 printf '=== 1. New PDs, with the metadata from the backup\n'
-restore=(pd restore "${cluster[@]}" --ssh "${backups[@]}" ${ssh[@]+"${ssh[@]}"})
+restore=(pd restore "${cluster[@]}" "${backups[@]}" ${ssh[@]+"${ssh[@]}"})
 if [[ $dry ]]; then
   run "${restore[@]}" --dry-run
   printf '\n=== Nothing was changed.\n'
