@@ -80,19 +80,13 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		given:   endpoints,
-		timeout: cfg.Timeout,
-		attempt: cfg.EndpointTimeout,
+		timeout: cmp.Or(max(cfg.Timeout, 0), 30*time.Second),
+		attempt: cmp.Or(cfg.EndpointTimeout, 2*time.Second),
 		accept:  cfg.Accept,
 		sleep:   cfg.Sleep,
 		slow:    cfg.Slow,
 		finding: make(chan struct{}, 1),
 		bad:     make(map[string]time.Time),
-	}
-	if c.timeout <= 0 {
-		c.timeout = 30 * time.Second
-	}
-	if c.attempt <= 0 {
-		c.attempt = 2 * time.Second
 	}
 	if c.sleep == nil {
 		c.sleep = Sleep
@@ -310,10 +304,7 @@ type Client struct {
 }
 
 // Close closes idle connections. The client can still be used.
-func (c *Client) Close() {
-	c.reads.CloseIdleConnections()
-	c.writes.CloseIdleConnections()
-}
+func (c *Client) Close() { c.reads.CloseIdleConnections() }
 
 // request is an HTTP request without the server.
 type request struct {
@@ -325,6 +316,8 @@ type request struct {
 	// slow gives one server the whole time, and more of it. It is for calls that make PD walk
 	// over its regions, which a second attempt would only repeat.
 	slow bool
+	// leaderAge is the longest time since the leader was looked up; 0 for any.
+	leaderAge time.Duration
 	// room is memory to use for the answer. It can be nil.
 	room []byte
 	// count gets the length of a list before its elements are read. An error ends the
@@ -434,7 +427,7 @@ func (c *Client) exchange(ctx context.Context, hc *http.Client, base string, r r
 	if took >= slow {
 		c.slow(r.path, took, true)
 	}
-	body := &patientBody{ReadCloser: resp.Body, cancel: cancel, patience: c.timeout, left: c.timeout, least: slowest}
+	body := &patientBody{ReadCloser: resp.Body, cancel: cancel, patience: c.timeout, left: c.timeout}
 	resp.Body = body
 	if err := checkStatus(r.method, r.url(base), resp); err != nil {
 		resp.Body.Close()

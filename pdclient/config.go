@@ -10,7 +10,7 @@ import (
 	"ebb/internal/cluster"
 )
 
-// ScheduleConfig returns the schedule section, without temporary values (SetConfigTTL).
+// ScheduleConfig returns the schedule section, without temporary values.
 func (c *Client) ScheduleConfig(ctx context.Context) (*cluster.ScheduleConfig, error) {
 	return readSection[cluster.ScheduleConfig](ctx, c, "schedule", "replica-schedule-limit", "low-space-ratio", "max-store-down-time")
 }
@@ -68,8 +68,8 @@ func plainValue(name, text string) any {
 
 // SetConfig changes configuration items permanently. Keys are dotted, such as
 // "schedule.replica-schedule-limit". PD changes several items one after the other, so
-// after an error some of them can be changed. Errors: ErrTTLActive; a *StatusError with
-// status 400 for an unknown item or an invalid value.
+// after an error some of them can be changed. Errors: a *StatusError with
+// status 400 for an unknown item, an invalid value, or one that is set for a time.
 func (c *Client) SetConfig(ctx context.Context, values map[string]any) error {
 	return c.write(ctx, post("/config", nil, values))
 }

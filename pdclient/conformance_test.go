@@ -70,6 +70,7 @@ func (s *conformance) run(t *testing.T) {
 // TestPDConforms tests the real PD at PD_URL, which is of the version PD_PROFILE, or else the
 // PD in memory in all of its versions.
 func TestPDConforms(t *testing.T) {
+	t.Parallel()
 	if url := os.Getenv("PD_URL"); url != "" {
 		realPD(t, url).run(t)
 		return

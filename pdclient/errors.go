@@ -27,9 +27,6 @@ var (
 	ErrTooOld = errors.New("pd is too old")
 	// ErrPlacementRulesDisabled: placement rules are off (status 412).
 	ErrPlacementRulesDisabled = errors.New("placement rules are disabled")
-	// ErrTTLActive: an item has a temporary value. PD does not change the permanent value
-	// until that has expired.
-	ErrTTLActive = errors.New("a temporary value is active")
 	// ErrPanicked: the handler in PD panicked.
 	ErrPanicked = errors.New("pd panicked")
 	// ErrNoSpace: etcd accepts no writes, because its file has reached the quota.
@@ -200,8 +197,8 @@ func (e *StatusError) Error() string {
 	return s + " " + strings.ToLower(http.StatusText(e.Status))
 }
 
-// Is matches ErrNotFound, ErrNoLeader, ErrNoSpace, ErrPanicked,
-// ErrPlacementRulesDisabled and ErrTTLActive.
+// Is matches ErrNotFound, ErrNoLeader, ErrNoSpace, ErrPanicked and
+// ErrPlacementRulesDisabled.
 func (e *StatusError) Is(target error) bool {
 	switch target {
 	case ErrNotFound:
@@ -213,8 +210,6 @@ func (e *StatusError) Is(target error) bool {
 		return e.Status == http.StatusInternalServerError && e.shape == plainText && strings.HasPrefix(e.Message, "PANIC:")
 	case ErrNoSpace:
 		return e.shape == gatewayObject && strings.Contains(e.Message, "database space exceeded")
-	case ErrTTLActive: // it has no code: see errors.Errorf in server/api/config.go
-		return strings.HasPrefix(e.Message, "need to clean up TTL first")
 	case ErrPlacementRulesDisabled:
 		return e.Status == http.StatusPreconditionFailed
 	}
@@ -290,7 +285,7 @@ func (e *StatusError) ambiguous() bool {
 // Hint returns the next step if it is obvious.
 func (e *StatusError) Hint() string {
 	switch {
-	case errors.Is(e, ErrTTLActive):
+	case strings.HasPrefix(e.Message, "need to clean up TTL first"): // it has no code: see server/api/config.go
 		return "another tool (a backup or an import) set this for a time: wait until that has expired"
 	case e.noLeader():
 		return "pd has no leader: ebb pd health says why"

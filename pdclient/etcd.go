@@ -240,12 +240,12 @@ func etcdRequest(path string, in any) request {
 // call sends a request, and decodes the answer into out.
 func (e *Etcd) call(ctx context.Context, path string, in, out any) error {
 	r := etcdRequest(path, in)
-	ask := func(ctx context.Context, base string, _ time.Duration) (err error) {
+	ask := func(ctx context.Context, base string, wait time.Duration) (err error) {
 		var resp *http.Response
 		if path == txnPath {
 			resp, _, err = e.client.send(ctx, base, r)
 		} else {
-			resp, err = e.client.exchange(ctx, e.client.reads, base, r, e.client.timeout)
+			resp, err = e.client.exchange(ctx, e.client.reads, base, r, wait)
 		}
 		if err != nil {
 			return explainEtcd(base, err)
@@ -267,7 +267,7 @@ func (e *Etcd) call(ctx context.Context, path string, in, out any) error {
 	case e.err != nil:
 		return e.err
 	case e.base != "":
-		return ask(ctx, e.base, 0)
+		return ask(ctx, e.base, e.client.timeout)
 	}
 	return e.client.failover(ctx, r, ask)
 }

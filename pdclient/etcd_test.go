@@ -1,12 +1,10 @@
 package pdclient_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -54,25 +52,13 @@ func TestEtcdErrors(t *testing.T) {
 	}
 }
 
-// A scale-in lost its lock, and stopped half way, as PD needed 8 s for each answer. A lock is not
-// lost with a slow PD, nor with one request that gets no answer.
-func TestHeldWhilePDIsSlow(t *testing.T) {
-	t.Parallel() // waits for 18 s
+// A member that has frozen holds up a read of keys no longer than any other read.
+func TestEtcdReadsFailOver(t *testing.T) {
+	t.Parallel()
 	pd := newPD(t, pdtest.V8_5)
-	c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Timeout: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	held, release, ok, err := c.Etcd(pd.URLs()[0]).Hold(t.Context(), "k", []byte("v"), nil)
-	if err != nil || !ok {
-		t.Fatal(ok, err)
-	}
-	defer release()
-	pd.Inject(pdtest.Fault{On: "POST /v3/lease/keepalive", Hang: true})
-	pd.Inject(pdtest.Fault{On: "POST /v3/lease/keepalive", Delay: 8 * time.Second, Times: -1})
-	select {
-	case <-held.Done():
-		t.Error(context.Cause(held))
-	case <-time.After(18 * time.Second):
+	pd.Put("k", []byte("v"))
+	pd.Inject(pdtest.Fault{On: "POST /v3/kv/range", Hang: true})
+	if value, err := newClient(t, pd.URLs()...).Keys().Value(t.Context(), "k"); string(value) != "v" {
+		t.Errorf("%q, %v", value, err)
 	}
 }

@@ -44,7 +44,8 @@ func (e *Etcd) Hold(ctx context.Context, key string, value, was []byte) (held co
 	}
 	held, lose := context.WithCancelCause(ctx)
 	stop := make(chan struct{})
-	go e.keep(ctx, lease, granted, stop, func() {
+	renew := func(ctx context.Context) error { return e.renew(ctx, lease) }
+	go keep(ctx, renew, granted, stop, func() {
 		lose(fmt.Errorf("%s was lost: PD has not answered for %s", strings.TrimPrefix(key, "/"), holdTTL))
 	})
 	release = func() {
@@ -57,7 +58,7 @@ func (e *Etcd) Hold(ctx context.Context, key string, value, was []byte) (held co
 
 // keep renews a lease until it is stopped, or the lease was lost. An interrupt does not
 // end it: a step that has begun is seen through.
-func (e *Etcd) keep(ctx context.Context, lease int64, renewed time.Time, stop <-chan struct{}, lost func()) {
+func keep(ctx context.Context, renew func(context.Context) error, renewed time.Time, stop <-chan struct{}, lost func()) {
 	tick := time.NewTicker(holdTTL / 5)
 	defer tick.Stop()
 	for {
@@ -69,7 +70,7 @@ func (e *Etcd) keep(ctx context.Context, lease int64, renewed time.Time, stop <-
 		asked := time.Now()
 		// One request that gets no answer must not take all the time that is left.
 		attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(holdTTL/3, max(holdTTL/15, holdTTL-asked.Sub(renewed))))
-		err := e.renew(attempt, lease)
+		err := renew(attempt)
 		cancel()
 		switch {
 		case err == nil:

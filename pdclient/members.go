@@ -198,9 +198,9 @@ func (c *Client) candidates() []string {
 	defer c.mu.Unlock()
 	var good, bad []string
 	for _, base := range slices.Concat(c.given, c.learned) {
-		switch failed, was := c.bad[base]; {
+		switch {
 		case slices.Contains(good, base) || slices.Contains(bad, base):
-		case was && time.Since(failed) < badFor:
+		case time.Since(c.bad[base]) < badFor:
 			bad = append(bad, base)
 		default:
 			good = append(good, base)
@@ -291,8 +291,7 @@ func (c *Client) usable(urls []string) []string {
 func (c *Client) isBad(base string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	failed, was := c.bad[base]
-	return was && time.Since(failed) < badFor
+	return time.Since(c.bad[base]) < badFor
 }
 
 // markBad moves a server to the end of the order, and stops sending requests to it.

@@ -63,23 +63,9 @@ func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.
 
 // AddRemovePeer creates an operator that removes the peer of a region from a store. PD
 // does not check the majority; the caller must. nil means that the operator was created,
-// not that it has ended: see Operator. PD refuses with status 400 or 500.
+// not that it has ended: the Region tells, also after a lost answer. PD refuses with status 400 or 500.
 func (c *Client) AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error {
-	r := post("/operators", nil, map[string]any{"name": "remove-peer", "region_id": id, "store_id": store})
-	// PD still returns operators that have ended. If the answer is lost, only an operator
-	// that was not there before proves that the request arrived.
-	before, _, err := c.Operator(ctx, id)
-	if err != nil {
-		return fmt.Errorf("read the operator of Region %d before the change: %w", id, err)
-	}
-	return c.settle(ctx, c.write(ctx, r), func(ctx context.Context) (bool, string, error) {
-		op, ok, err := c.Operator(ctx, id)
-		if !ok {
-			return false, fmt.Sprintf("Region %d has no operator", id), err
-		}
-		created := op.Removes(store) && (op.Status == "RUNNING" || !op.Same(&before))
-		return created, fmt.Sprintf("Region %d has operator %s (%s)", id, op.Desc, op.Status), err
-	})
+	return c.write(ctx, post("/operators", nil, map[string]any{"name": "remove-peer", "region_id": id, "store_id": store}))
 }
 
 // MoveRegion creates an operator that moves the peer of a region to another store. nil means that
@@ -156,21 +142,14 @@ func recordStatus(text string) string {
 	return ""
 }
 
-// number returns 0 for an invalid number.
 func number(s string) uint64 {
-	n, err := strconv.ParseUint(s, 10, 64)
-	if err != nil {
-		return 0
-	}
+	n, _ := strconv.ParseUint(s, 10, 64) // the pattern has digits only
 	return n
 }
 
 // goTime parses the output of time.Time.String. It returns zero for invalid text.
 func goTime(s string) time.Time {
 	s, _, _ = strings.Cut(s, " m=")
-	t, err := time.Parse("2006-01-02 15:04:05.999999999 -0700 MST", s)
-	if err != nil {
-		return time.Time{}
-	}
+	t, _ := time.Parse("2006-01-02 15:04:05.999999999 -0700 MST", s)
 	return t
 }

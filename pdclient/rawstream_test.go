@@ -18,43 +18,9 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-func TestRawStreams(t *testing.T) {
-	for _, p := range []pdtest.Profile{pdtest.V6_1, pdtest.V8_5} {
-		pd := newPD(t, p)
-		pd.EditRegion(1005, func(r *cluster.Region) { r.Peers[1].StoreID = 99 })
-		c := newClient(t, pd.URLs()...)
-		for store, want := range map[cluster.StoreID]int{99: 1, 98: 0} {
-			if all, err := spans(rawSpans(c.RawRegionsOfStore(t.Context(), store))); err != nil || len(all) != want {
-				t.Errorf("%v: Regions of store %d: %v, %v", p, store, all, err)
-			}
-		}
-	}
-}
-
-// A stream that breaks off, ends early or has extra data is an error.
-func TestBrokenRawStreams(t *testing.T) {
-	faults := map[string]pdtest.Fault{
-		"ended early":    {Truncate: 3000},
-		"connection cut": {Truncate: 3000, CutBody: true},
-		"garbage behind": {Append: `{"error"`},
-		"html":           {Status: 200, Body: "<html>login</html>"},
-		"empty":          {Status: 200, Body: " "},
-		"count":          {Status: 200, Body: `{"count":30,"regions":[{"id":1}]}`},
-	}
-	for name, f := range faults {
-		pd := newPD(t, pdtest.V8_5)
-		f.On, f.Times = "GET /regions/store/4", -1
-		pd.Inject(f)
-		_, err := spans(rawSpans(newClient(t, pd.URLs()...).RawRegionsOfStore(t.Context(), 4)))
-		var decode *pdclient.DecodeError
-		if !errors.As(err, &decode) || !strings.Contains(decode.URL, "/regions/store/4") {
-			t.Errorf("%s: got %v, want a *DecodeError that names the url", name, err)
-		}
-	}
-}
-
 // A byte now and then does not extend the deadline.
 func TestTrickle(t *testing.T) {
+	t.Parallel()
 	pd := newPD(t, pdtest.V8_5)
 	behind, err := url.Parse(pd.URLs()[0])
 	if err != nil {

@@ -131,7 +131,7 @@ func (c *Client) failover(ctx context.Context, r request, ask func(ctx context.C
 	var tries tryLog
 	for round := 0; ; round++ {
 		wait := c.patience(c.attempt << min(round, 10))
-		base, err := c.locate(bounded, wait, 0)
+		base, err := c.locate(bounded, wait, r.leaderAge)
 		if r.slow {
 			wait = c.longest(r)
 		} else {
@@ -157,7 +157,7 @@ func (c *Client) failover(ctx context.Context, r request, ask func(ctx context.C
 	}
 }
 
-// ended returns the error of a read that gave up. If the caller cancelled, that is the
+// ended returns the error of a call that gave up. If the caller cancelled, that is the
 // reason; after a timeout, the error has the answers of the servers.
 func (c *Client) ended(ctx context.Context, r request, tries tryLog, err error) error {
 	cause := context.Cause(ctx)
@@ -266,7 +266,6 @@ type patientBody struct {
 	io.ReadCloser
 	cancel         context.CancelCauseFunc // of the exchange
 	patience, left time.Duration
-	least          int // bytes a second
 }
 
 func (b *patientBody) Read(p []byte) (int, error) {
@@ -276,7 +275,7 @@ func (b *patientBody) Read(p []byte) (int, error) {
 	})
 	n, err := b.ReadCloser.Read(p)
 	timer.Stop()
-	b.left = min(b.left-time.Since(start)+time.Duration(n)*time.Second/time.Duration(b.least), b.patience)
+	b.left = min(b.left-time.Since(start)+time.Duration(n)*time.Second/slowest, b.patience)
 	if err == nil || err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
 		return n, err
 	}

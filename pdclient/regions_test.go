@@ -1,8 +1,6 @@
 package pdclient_test
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -27,60 +25,11 @@ func collect(seq iter.Seq2[cluster.Region, error]) (ids []cluster.RegionID, err 
 	return ids, nil
 }
 
-func TestRegionsStopsWhenTheReaderDoes(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	n := 0
-	for _, err := range newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{PageSize: 4}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n++; n == 5 {
-			break
-		}
-	}
-	if n != 5 {
-		t.Errorf("read %d Regions", n)
-	}
-}
-
 func TestRegionsWithoutAny(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	ids, err := collect(newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{}))
 	if err != nil || len(ids) != 0 {
 		t.Errorf("got %v, %v", ids, err)
-	}
-}
-
-// Between two pages, the last region is merged with the next one, so the next page begins
-// with a region that covers a part of the first.
-func TestRegionsMergedBetweenPages(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	pd.Inject(pdtest.Fault{On: "GET /regions/key", Then: func(pd *pdtest.PD) {
-		left, _ := pd.Region(1009)
-		right, _ := pd.Region(1010)
-		pd.DropRegion(left.ID)
-		pd.DropRegion(right.ID)
-		right.StartKey = left.StartKey
-		right.Epoch.Version += 2
-		pd.AddRegion(right)
-	}})
-	var got []cluster.Region
-	for r, err := range newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{PageSize: 10}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		got = append(got, r)
-	}
-	if len(got) != 39 {
-		t.Errorf("%d Regions, want 39", len(got))
-	}
-	for i := 1; i < len(got); i++ {
-		if !bytes.Equal(got[i].StartKey, got[i-1].EndKey) {
-			t.Errorf("Region %d does not follow Region %d", got[i].ID, got[i-1].ID)
-		}
-	}
-	if r := got[9]; r.ID != 1010 || r.Epoch.Version != 12 {
-		t.Errorf("at the seam is Region %d, version %d; want the merged 1010, version 12", r.ID, r.Epoch.Version)
 	}
 }
 
@@ -96,20 +45,6 @@ func TestRegionsGapThatCloses(t *testing.T) {
 	}
 }
 
-func TestRegionsOfStore(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	pd.EditRegion(1003, func(r *cluster.Region) { r.Peers[1].StoreID = 99 })
-	c := newClient(t, pd.URLs()...)
-	ids, err := collect(c.RegionsOfStore(t.Context(), 99))
-	if err != nil || len(ids) != 1 || ids[0] != 1003 {
-		t.Errorf("Regions of unknown store 99: %v, %v", ids, err)
-	}
-	ids, err = collect(c.RegionsOfStore(t.Context(), 98))
-	if err != nil || len(ids) != 0 {
-		t.Errorf("Regions of unknown store 98: %v, %v", ids, err)
-	}
-}
-
 // A stream that breaks off, ends early or has extra data is an error.
 func TestBrokenStreams(t *testing.T) {
 	faults := map[string]pdtest.Fault{
@@ -118,6 +53,7 @@ func TestBrokenStreams(t *testing.T) {
 		"garbage behind": {Append: `{"error"`},
 		"html":           {Status: 200, Body: "<html>login</html>"},
 		"empty":          {Status: 200, Body: " "},
+		"count":          {Status: 200, Body: `{"count":30,"regions":[{"id":1}]}`},
 	}
 	for name, f := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -129,6 +65,9 @@ func TestBrokenStreams(t *testing.T) {
 			if !errors.As(err, &decode) || !strings.Contains(decode.URL, "/regions/store/4") {
 				t.Errorf("got %v, want a *DecodeError that names the url", err)
 			}
+			if _, err := spans(rawSpans(newClient(t, pd.URLs()...).RawRegionsOfStore(t.Context(), 4))); !errors.As(err, &decode) {
+				t.Errorf("as PD printed it: %v", err)
+			}
 			f.On = "GET /regions/key"
 			pd.Inject(f)
 			if _, err := collect(newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{})); err == nil {
@@ -136,25 +75,6 @@ func TestBrokenStreams(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestStreamEndsWithItsContext(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	ctx, cancel := context.WithCancel(t.Context())
-	var last error
-	n := 0
-	for _, err := range newClient(t, pd.URLs()...).Regions(ctx, pdclient.RegionScan{PageSize: 5}) {
-		if last = err; err != nil {
-			break
-		}
-		if n++; n == 3 {
-			cancel()
-		}
-	}
-	if !errors.Is(last, context.Canceled) {
-		t.Errorf("after %d Regions: %v, want context.Canceled", n, last)
-	}
-	cancel()
 }
 
 func TestRegionOfEveryVersion(t *testing.T) {

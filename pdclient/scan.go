@@ -22,11 +22,6 @@ type RegionScan struct {
 	// PageSize is the number of regions in one request; 4096 by default. PD returns at
 	// most 10240, and locks its regions for each page.
 	PageSize int
-	// Patience is how long the scan waits for regions that PD does not know; a few seconds
-	// by default. After an unsafe recovery or a restore, PD learns of them within a minute
-	// or two. Waiting, if set, is called when a longer wait begins.
-	Patience time.Duration
-	Waiting  func(*RegionGapError)
 
 	store cluster.StoreID // only regions with a peer on it; 0 means all
 }
@@ -36,8 +31,7 @@ const (
 	largestPage = 10240
 	smallPage   = 1024 // for a slow link
 	// gapAttempts are enough for a split or a merge.
-	gapAttempts     = 4
-	longestGapPause = 5 * time.Second
+	gapAttempts = 4
 )
 
 // RegionGapError means that PD knows no region for the keys from Start to Before (empty:
@@ -185,7 +179,6 @@ type scanner struct {
 	held    []scanned
 	stopped bool // the reader wants no more
 	waits   int  // attempts at reading from next
-	waited  time.Duration
 }
 
 func (s *scanner) run(ctx context.Context) error {
@@ -218,9 +211,7 @@ func (s *scanner) run(ctx context.Context) error {
 			return err
 		}
 		if s.waits > 0 {
-			pause := min(200*time.Millisecond<<min(s.waits, 10), longestGapPause)
-			s.waited += pause
-			if err := s.client.sleep(ctx, pause); err != nil {
+			if err := s.client.sleep(ctx, 200*time.Millisecond<<s.waits); err != nil {
 				return cmp.Or(context.Cause(ctx), err)
 			}
 			ahead = s.fetch(ctx, s.next)
@@ -266,8 +257,8 @@ func lastEndKey(page []byte) []byte {
 	if !ok {
 		return nil
 	}
-	key := make([]byte, hex.DecodedLen(len(digits)))
-	if _, err := hex.Decode(key, digits); err != nil {
+	key, err := hex.AppendDecode(nil, digits)
+	if err != nil {
 		return nil
 	}
 	return key
@@ -311,14 +302,8 @@ func (s *scanner) take(page *answer) (done bool, err error) {
 	if s.waits++; s.waits < gapAttempts {
 		return false, nil
 	}
-	if !isGap || s.waited >= s.scan.Patience {
-		s.flush()
-		return false, problem
-	}
-	if s.waits == gapAttempts && s.scan.Waiting != nil {
-		s.scan.Waiting(gap)
-	}
-	return false, nil
+	s.flush()
+	return false, problem
 }
 
 // contiguous returns the regions of a page up to the first gap.

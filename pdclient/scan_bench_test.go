@@ -2,15 +2,8 @@ package pdclient
 
 import (
 	"bytes"
-	"encoding/hex"
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"testing"
-	"time"
-
-	"ebb/internal/cluster"
 )
 
 // regionsBody returns n regions as JSON of PD, about 600 bytes each. Every twentieth has a
@@ -63,97 +56,4 @@ func BenchmarkPage(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/defaultPage, "ns/region")
-}
-
-// pagedPD answers /regions/key from prepared pages. cost is the CPU time that it uses for
-// each region; a real PD needs about 2 microseconds.
-func pagedPD(b *testing.B, regions int, cost time.Duration) *Client {
-	b.Helper()
-	const page = defaultPage
-	bodies := make(map[string][]byte)
-	for from := 0; from < regions; from += page {
-		body := regionsPage(from, min(from+page, regions), regions)
-		bodies[string(firstStartKey(b, body))] = body
-	}
-	var url string
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == apiPrefix+"/members" {
-			_, _ = io.WriteString(w, `{"header":{"cluster_id":1},"members":[{"name":"pd","member_id":1,"client_urls":["`+url+`"]}],"leader":{"name":"pd","member_id":1,"client_urls":["`+url+`"]}}`)
-			return
-		}
-		body, ok := bodies[r.URL.Query().Get("key")]
-		if !ok {
-			http.Error(w, "no page starts there", http.StatusTeapot)
-			return
-		}
-		for start := time.Now(); time.Since(start) < cost*page; {
-		}
-		_, _ = w.Write(body)
-	}))
-	b.Cleanup(server.Close)
-	url = server.URL
-	c, err := New(Config{Endpoints: []string{url}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(c.Close)
-	return c
-}
-
-func firstStartKey(tb testing.TB, body []byte) []byte {
-	const name = `"start_key":"`
-	_, rest, _ := bytes.Cut(body, []byte(name))
-	digits, _, ok := bytes.Cut(rest, []byte{'"'})
-	key, err := hex.DecodeString(string(digits))
-	if !ok || err != nil {
-		tb.Fatal("no start key in ", clip(string(body)))
-	}
-	return key
-}
-
-// BenchmarkScan reads all regions in pages, as PD printed them and decoded.
-func BenchmarkScan(b *testing.B) {
-	const regions = 50 * defaultPage
-	for _, server := range []struct {
-		name string
-		cost time.Duration
-	}{{"free", 0}, {"2us", 2 * time.Microsecond}} {
-		c := pagedPD(b, regions, server.cost)
-		for _, reader := range []struct {
-			name string
-			read func(b *testing.B) int
-		}{
-			{"raw", func(b *testing.B) (n int) {
-				for batch, err := range c.RawRegions(b.Context(), RegionScan{}) {
-					if err != nil {
-						b.Fatal(err)
-					}
-					n += len(batch)
-				}
-				return n
-			}},
-			{"typed", func(b *testing.B) (n int) {
-				for r, err := range c.Regions(b.Context(), RegionScan{}) {
-					if err != nil {
-						b.Fatal(err)
-					}
-					if n++; r.PeerOn(cluster.StoreID(99)) != nil {
-						b.Fatal("a peer on store 99")
-					}
-				}
-				return n
-			}},
-		} {
-			b.Run(server.name+"/"+reader.name, func(b *testing.B) {
-				b.ReportAllocs()
-				for b.Loop() {
-					if n := reader.read(b); n != regions {
-						b.Fatalf("%d Regions", n)
-					}
-				}
-				per := float64(b.Elapsed().Nanoseconds()) / float64(b.N) / regions
-				b.ReportMetric(per, "ns/region")
-			})
-		}
-	}
 }

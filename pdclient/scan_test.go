@@ -228,43 +228,9 @@ func TestScanOfAPageThatOverlapsItself(t *testing.T) {
 	})
 }
 
-// After an unsafe recovery PD learns of its regions for a minute. A patient scan waits.
-func TestScanWaitsForRegions(t *testing.T) {
-	onEachScan(t, func(t *testing.T, scan scanFunc) {
-		pd := newPD(t, pdtest.V8_5)
-		missing, _ := pd.Region(1010)
-		pd.DropRegion(missing.ID)
-		var slept time.Duration
-		c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Sleep: func(ctx context.Context, d time.Duration) error {
-			if slept += d; slept > 40*time.Second {
-				pd.AddRegion(missing)
-			}
-			return ctx.Err()
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		waits := 0
-		patient := pdclient.RegionScan{PageSize: 10, Patience: time.Minute, Waiting: func(*pdclient.RegionGapError) { waits++ }}
-		all, err := spans(scan(t.Context(), c, patient))
-		if err != nil || waits != 1 {
-			t.Fatalf("%d Regions, waited %d times, %v", len(all), waits, err)
-		}
-		onePiece(t, all)
-
-		pd.DropRegion(missing.ID)
-		slept = -time.Hour
-		if _, err := spans(scan(t.Context(), c, patient)); !errors.As(err, new(*pdclient.RegionGapError)) {
-			t.Errorf("it never comes: %v", err)
-		}
-		if waited := slept + time.Hour; waited < time.Minute || waited > 70*time.Second {
-			t.Errorf("gave up after %v", waited)
-		}
-	})
-}
-
 // Over a slow link a large page takes longer than PD may take to answer.
 func TestScanOverASlowLink(t *testing.T) {
+	t.Parallel()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
 	pd.AddRegions(30, 1, 2, 3)

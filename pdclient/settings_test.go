@@ -3,6 +3,7 @@ package pdclient_test
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,8 +45,8 @@ func TestSetConfig(t *testing.T) {
 	// Another tool has set it for a time.
 	pd.Inject(pdtest.Fault{On: "POST /config", Status: 400, Body: `"need to clean up TTL first for schedule.replica-schedule-limit"`})
 	err := c.SetConfig(ctx, map[string]any{key: 64})
-	if refused, ok := errors.AsType[*pdclient.StatusError](err); !ok || !errors.Is(err, pdclient.ErrTTLActive) || refused.Hint() == "" {
-		t.Errorf("got %v, want ErrTTLActive", err)
+	if refused, ok := errors.AsType[*pdclient.StatusError](err); !ok || !strings.Contains(refused.Hint(), "for a time") {
+		t.Errorf("got %v, want a hint", err)
 	}
 	var status *pdclient.StatusError
 	if err := c.SetConfig(ctx, map[string]any{"schedule.nonsense": 1}); !errors.As(err, &status) || status.Status != 400 {

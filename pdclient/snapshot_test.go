@@ -14,16 +14,19 @@ func TestSnapshotOfEveryVersion(t *testing.T) {
 	for _, p := range pdtest.Profiles() {
 		t.Run(p.String(), func(t *testing.T) {
 			pd := newPD(t, p, pdtest.Members(3))
-			pd.Edit(func(s *pdtest.State) { s.Evicting = []cluster.StoreID{2, 1} })
-			pd.Edit(func(s *pdtest.State) { s.RuleGroups = []cluster.RuleGroup{{ID: "tiflash", Index: 120}} })
-			pd.Edit(func(s *pdtest.State) { s.Paused = []string{"rule"} })
-			pd.Edit(func(s *pdtest.State) { s.Recovery = []string{"Unsafe recovery enters collect report stage"} })
+			pd.Edit(func(s *pdtest.State) {
+				s.Evicting = []cluster.StoreID{2, 1}
+				s.RuleGroups = []cluster.RuleGroup{{ID: "tiflash", Index: 120}}
+				s.Paused = []string{"rule"}
+				s.Recovery = []string{"Unsafe recovery enters collect report stage"}
+				s.Dashboard = "auto"
+			})
 			s, err := newClient(t, pd.URLs()...).Snapshot(t.Context())
 			if err != nil || len(s.Unread) > 0 {
 				t.Fatalf("%v, unread %v", err, s.Unread)
 			}
 			if len(s.Stores) != 4 || len(s.Limits) != 4 || len(s.Members.Members) != 3 || len(s.Health) != 3 ||
-				s.Members.Leader.Name != "pd-1" || s.Members.ClusterID == 0 || s.PDVersion == "" || s.ReadAt.IsZero() {
+				s.Members.Leader.Name != "pd-1" || s.Members.ClusterID == 0 || s.PDVersion == "" || s.ReadAt.IsZero() || s.DashboardURL != "" {
 				t.Errorf("%+v", s)
 			}
 			if len(s.RuleGroups) == 0 || s.RuleGroups[0].Index != 120 {

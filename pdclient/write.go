@@ -1,6 +1,7 @@
 package pdclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -10,56 +11,34 @@ import (
 	"time"
 )
 
-// dialAttempts is how often a write looks for a leader that accepts a connection. The
-// write is sent only after that.
-const dialAttempts = 3
-
 // post returns a write with a JSON body.
 func post(path string, query url.Values, in any) request {
 	return request{method: http.MethodPost, path: path, query: query, in: in}
 }
 
-// write sends a request to the leader, once. Any status but 2xx is a *StatusError, a lost
-// answer is an *OutcomeUnknownError.
+// write sends a request to the leader, once. It looks for the leader as a read does, until the request
+// has left this machine. Any status but 2xx is a *StatusError, a lost answer is an *OutcomeUnknownError.
 func (c *Client) write(ctx context.Context, r request) error {
-	bounded, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	var tries tryLog
-	for round := range dialAttempts {
-		base, err := c.locate(bounded, c.patience(c.attempt<<round), writeFreshness)
-		if err == nil {
-			var sent bool
-			if sent, err = c.writeAt(bounded, base, r); sent || errors.Is(err, ErrOtherCluster) {
-				return err
-			}
-			c.markBad(base)
-			err = &UnreachableError{[]Try{{base, err}}}
+	r.leaderAge = writeFreshness
+	var answer error
+	unsent := c.failover(ctx, r, func(ctx context.Context, base string, _ time.Duration) error {
+		if err := c.checkStores(ctx, base); err != nil {
+			return err
 		}
-		var unreachable *UnreachableError
-		if !errors.As(err, &unreachable) {
-			return c.ended(ctx, r, tries, err)
+		resp, sent, err := c.send(ctx, base, r)
+		if !sent {
+			return err
 		}
-		if pause := tries.add(unreachable, round); pause < 0 || c.sleep(bounded, pause) != nil {
-			break
+		if answer = err; err == nil {
+			resp.Body.Close()
 		}
-	}
-	return c.ended(ctx, r, tries, nil)
+		return nil
+	})
+	return cmp.Or(unsent, answer)
 }
 
-// writeAt sends a write to one server. sent is false if it certainly did not leave this
-// machine.
-func (c *Client) writeAt(ctx context.Context, base string, r request) (sent bool, err error) {
-	if err := c.checkStores(ctx, base); err != nil {
-		return false, err
-	}
-	resp, sent, err := c.send(ctx, base, r)
-	if err == nil {
-		resp.Body.Close()
-	}
-	return sent, err
-}
-
-// send is writeAt for callers that read the answer. They close its body.
+// send sends a write to one server. sent is false if it certainly did not leave this machine. The
+// caller closes the body.
 func (c *Client) send(ctx context.Context, base string, r request) (resp *http.Response, sent bool, err error) {
 	var connected atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

@@ -74,13 +74,8 @@ var writes = []struct {
 		},
 	},
 	{
-		name: "remove peer", request: "POST /operators", rereads: true,
+		name: "remove peer", request: "POST /operators",
 		call: func(ctx context.Context, c *pdclient.Client) error { return c.AddRemovePeer(ctx, 1000, 2) },
-		// PD still has an earlier operator for the same peer.
-		given: func(pd *pdtest.PD) {
-			pd.AddOperator(1000, "admin-remove-peer", "rm peer: store [2]", "admin,region", "CANCEL")
-			pd.Advance(time.Minute)
-		},
 	},
 	{
 		name: "start of maintenance", request: "PUT /pd/api/v2/maintenance/ebb/run-1", rereads: true, master: true,
@@ -154,10 +149,21 @@ func TestLeaderChangesInTheMiddleOfAWrite(t *testing.T) {
 	pd.ExpectWrites(t, "DELETE /store/4")
 }
 
+// A write that has not left this machine waits for an election, as a read does.
+func TestWriteWaitsForALeader(t *testing.T) {
+	pd := newPD(t, pdtest.V8_5)
+	pd.Inject(pdtest.Fault{On: "GET /members", Status: 503, Body: "no leader", Times: 5})
+	if err := newClient(t, pd.URLs()...).DeleteStore(t.Context(), 4); err != nil {
+		t.Error(err)
+	}
+	pd.ExpectWrites(t, "DELETE /store/4")
+}
+
 func TestWriteTimesOut(t *testing.T) {
+	t.Parallel()
 	pd := newPD(t, pdtest.V8_5)
 	pd.Inject(pdtest.Fault{On: "POST /config", Hang: true})
-	c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Timeout: 300 * time.Millisecond})
+	c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Timeout: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

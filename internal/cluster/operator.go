@@ -31,12 +31,6 @@ type Operator struct {
 	Text        string        `json:"text"`
 }
 
-// Removes reports whether a person or a tool created the operator to remove the
-// peer on a store (4.0 to master).
-func (o *Operator) Removes(store StoreID) bool {
-	return o.Desc == "admin-remove-peer" && strings.Contains(o.Brief, "["+store.String()+"]")
-}
-
 // TakesOff reports whether the operator takes the region's peer off a store: "mv peer:
 // store [4] to [5]" or "rm peer: store [4]" (operator.Builder, PD 4.0 to master).
 func (o *Operator) TakesOff(store StoreID) bool {
@@ -55,9 +49,4 @@ func (o *Operator) MovesLeaderOnly() bool {
 	return slices.Contains(o.Kinds, "leader") && !slices.ContainsFunc(o.Kinds, func(kind string) bool {
 		return slices.Contains([]string{"region", "merge", "split", "replica"}, kind)
 	})
-}
-
-// Same reports whether both are the same operator, read at different times.
-func (o *Operator) Same(other *Operator) bool {
-	return o.RegionID == other.RegionID && o.Desc == other.Desc && o.Brief == other.Brief && o.CreatedAt.Equal(other.CreatedAt)
 }
