@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -213,53 +214,52 @@ const unheardRegions = "PD has not received heartbeats of all Regions yet"
 // missing lists what PD does not know, or does not hear from, and what to do about it.
 func missing(ctx context.Context, t *target, snap *cluster.Snapshot) (list []string, regions int, err error) {
 	stats, err := t.pd.RegionStats(ctx)
-	gap := is[*pdclient.RegionGapError](err) || err == nil && stats.Regions == 0
-	if gap {
-		stats = new(cluster.RegionStats)
-	} else if err != nil {
+	if err == nil {
+		err = t.pd.RegionGap(ctx)
+	}
+	if err != nil && !is[*pdclient.RegionGapError](err) {
 		return nil, 0, err
 	}
-	silent := cluster.StoreIDs(cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+	stats = cmp.Or(stats, new(cluster.RegionStats))
+	gap := err != nil || stats.Regions == 0
+
+	list = missingStores(t, snap, stats, gap)
+	switch leaderless := stats.Regions - stats.Leaders(); {
+	case gap:
+		list = append(list, unheardRegions)
+	case leaderless > 0 && len(list) == 0:
+		list = append(list, cluster.Plural(leaderless, "Region")+" without a leader")
+	}
+	return list, stats.Regions, nil
+}
+
+// missingStores lists the stores that are not back. gap: PD lacks Regions, which can have peers on any store.
+func missingStores(t *target, snap *cluster.Snapshot, stats *cluster.RegionStats, gap bool) (list []string) {
+	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		joins := s.Unheard() && s.RegionCount == 0
 		return s.State != cluster.Tombstone && !s.Live(snap.ReadAt) && !joins
-	}))
-	// A Region without a leader may be missing, and can have a peer on any of them.
-	gap = gap || len(silent) > 0 && t.pd.RegionGap(ctx) != nil
-	var unknown []cluster.StoreID
-	for _, g := range operators.GoneStores(stats, snap.Stores) {
-		if g.State == operators.StateUnknown {
-			unknown = append(unknown, g.ID)
-		}
-	}
-	for _, id := range silent {
+	})
+	for _, id := range cluster.StoreIDs(silent) {
 		next := "start the process; if the store was removed after the backup, remove it again with ebb force-remove"
 		if !gap && stats.PeerCount[id] == 0 { // its Regions have left it after the backup
 			next = "no Region has a peer there, so do not start it; remove it with ebb force-remove"
 		}
 		list = append(list, fmt.Sprintf("no heartbeats from store %d: %s", id, next))
 	}
+
 	for _, n := range t.awaitedNodes(snap) {
 		list = append(list, fmt.Sprintf("%s is not known to PD: %s", n.Name(), restartOf(&n)))
 	}
+
+	var unknown []cluster.StoreID
+	for _, g := range operators.GoneStores(stats, snap.Stores) {
+		if g.State == operators.StateUnknown {
+			unknown = append(unknown, g.ID)
+		}
+	}
 	if len(unknown) > 0 {
-		list = append(list, "Regions have peers on store "+cluster.IDList(unknown)+", which PD does not know: restart these stores one by one. If one ends with \"duplicated store address\", PD has an older store at its address: remove that one with ebb force-remove")
+		list = append(list, "Regions have peers on store "+cluster.IDList(unknown)+", which PD does not know: restart these stores one by one. "+
+			`If one ends with "duplicated store address", PD has an older store at its address: remove that one with ebb force-remove`)
 	}
-	if gap {
-		list = append(list, unheardRegions)
-	}
-	if len(list) > 0 {
-		return list, stats.Regions, nil
-	}
-	if n := stats.Regions - stats.Leaders(); n > 0 {
-		return []string{cluster.Plural(n, "Region") + " without a leader"}, stats.Regions, nil
-	}
-	for _, err := range t.pd.Regions(ctx, pdclient.RegionScan{}) {
-		if is[*pdclient.RegionGapError](err) {
-			return []string{unheardRegions}, stats.Regions, nil
-		}
-		if err != nil {
-			return nil, 0, err
-		}
-	}
-	return nil, stats.Regions, nil
+	return list
 }
