@@ -42,7 +42,7 @@ func printSSHConfig(args []string) {
 	host := flags.Arg(0)
 	fmt.Printf("hostname %s\nport %d\n", host, *port)
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		fmt.Println("proxycommand out of order")
+		fmt.Println("proxycommand false")
 	}
 	if *user != "" {
 		fmt.Println("user", *user)

@@ -65,7 +65,11 @@ func hungUp(t Target, conn net.Conn) error {
 	if strings.Contains(said, "Permission denied") || strings.Contains(said, "Host key verification failed") {
 		return &Error{fmt.Errorf("log in to the jump host of %s: %s", t, lastLine(said)), ErrNotStarted, "ssh has to log in there without a question"}
 	}
-	return unreachable(t, fmt.Errorf("%w, or a jump host did: %s", errHungUp, strings.Join(strings.Fields(said), " ")))
+	err := fmt.Errorf("%w, or a jump host did", errHungUp)
+	if said != "" {
+		err = fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(said), " "))
+	}
+	return unreachable(t, err)
 }
 
 // connection is a login on a host.
