@@ -226,38 +226,72 @@ func namesOfMachine(n *topology.Node) []string {
 func (e *Env) neighbours(ctx context.Context, t *target, snap *cluster.Snapshot, fenced []topology.Node, machine []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+
 	var list []string
 	var all, others []*topology.Topology
+
 	if t.topology != nil {
 		var objection string
 		if others, objection = otherTopologies(t); objection != "" {
 			list = append(list, objection)
 		}
+
 		all = append(slices.Clone(others), t.topology)
 	}
+
 	same := topology.SameHost(all, e.withAddresses(ctx, machine)...)
-	here := func(names ...string) bool { return slices.ContainsFunc(e.withAddresses(ctx, names), same) }
-	match := topology.MatchStores(t.topology, snap.Stores)
-	for _, n := range match.All() {
-		named := slices.ContainsFunc(fenced, func(f topology.Node) bool { return n.Store != nil && f.Store.ID == n.Store.ID })
-		if !named && n.Store != nil && n.Store.State != cluster.Tombstone && n.Store.MayReturn(snap.ReadAt) && here(namesOfMachine(&n)...) {
-			list = append(list, fmt.Sprintf("store %d (%s) is on %s, too", n.Store.ID, n.Store.Address, machine[0]))
+
+	for _, r := range slices.Concat(storeResidents(t, snap, fenced), pdResidents(snap), foreignResidents(others)) {
+		if slices.ContainsFunc(e.withAddresses(ctx, r.machine), same) {
+			list = append(list, fmt.Sprintf("%s is on %s, too", r.name, machine[0]))
 		}
 	}
-	for _, m := range snap.Health { // without it the plan is refused
+
+	return list
+}
+
+// resident is a process that a cluster needs, with the names of its machine.
+type resident struct {
+	name    string
+	machine []string
+}
+
+// storeResidents are the stores that run or can be restarting, without those to be fenced.
+func storeResidents(t *target, snap *cluster.Snapshot, fenced []topology.Node) (list []resident) {
+	needed := t.nodesThat(snap, func(s *cluster.Store, now time.Time) bool {
+		return !s.Gone() && s.MayReturn(now) && !slices.Contains(storeIDs(fenced), s.ID)
+	})
+
+	for i := range needed {
+		list = append(list, resident{needed[i].Store.String(), namesOfMachine(&needed[i])})
+	}
+
+	return list
+}
+
+// pdResidents are the healthy members of PD. Where their health is not known, the plan is refused.
+func pdResidents(snap *cluster.Snapshot) (list []resident) {
+	for _, m := range snap.Health {
 		for _, text := range m.ClientURLs {
-			if u, err := url.Parse(text); m.Healthy && err == nil && here(u.Hostname()) {
-				list = append(list, fmt.Sprintf("PD %s is healthy on %s", m.Name, machine[0]))
+			if u, err := url.Parse(text); m.Healthy && err == nil {
+				list = append(list, resident{"PD " + m.Name, []string{u.Hostname()}})
 			}
 		}
 	}
-	for _, o := range others {
-		for i := range o.Instances {
-			if in := &o.Instances[i]; (in.Role.IsStore() || in.Role == topology.RolePD) && here(in.Host, in.ManageHost) {
-				list = append(list, fmt.Sprintf("%s of cluster %s is on %s, too", in.ID, o.ClusterName, machine[0]))
+
+	return list
+}
+
+// foreignResidents are the stores and PDs of other clusters.
+func foreignResidents(others []*topology.Topology) (list []resident) {
+	for _, other := range others {
+		for i := range other.Instances {
+			if in := &other.Instances[i]; in.Role.IsStore() || in.Role == topology.RolePD {
+				list = append(list, resident{in.ID + " of cluster " + other.ClusterName, []string{in.Host, in.ManageHost}})
 			}
 		}
 	}
+
 	return list
 }
 

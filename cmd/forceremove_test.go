@@ -426,7 +426,7 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 			"10.0.1.4:20160", "10.0.1.5:20160", "  - {host: 10.0.1.4, manage_host: 10.9.0.4}\n  - {host: 10.0.1.5, manage_host: 10.9.0.4}\n", "", "store 5 (10.0.1.5:20160) is on 10.9.0.4, too",
 		},
 		"a name that leads to the address": {"10.0.1.4:20160", "tikv-5:20160", "  - host: 10.0.1.4\n  - host: tikv-5\n", "", "store 5 (tikv-5:20160) is on 10.0.1.4, too"},
-		"a PD member":                      {"127.0.0.1:20160", "10.0.1.5:20160", "  - host: 127.0.0.1\n", "", "is healthy on 127.0.0.1"},
+		"a PD member":                      {"127.0.0.1:20160", "10.0.1.5:20160", "  - host: 127.0.0.1\n", "", "PD pd-1 is on 127.0.0.1, too"},
 		"another cluster": {
 			"10.0.1.4:20160", "10.0.1.5:20160", "  - host: 10.0.1.4\n", "topology:\n  tikv_servers:\n  - {host: 10.0.1.4, port: 30160}\n", "10.0.1.4:30160 of cluster other is on 10.0.1.4, too",
 		},

@@ -29,9 +29,9 @@ type tuner struct {
 	snap    *cluster.Snapshot
 	planned time.Time
 	// raised is what is in force, nil before it is set for the first time.
-	raised *tune.Raised
-	looked time.Time
-	why    string // of the speed, until it was said
+	raised   *tune.Raised
+	adjusted time.Time
+	why      string // of the speed, until it was said
 	// over is set when someone else has restored the speed.
 	over bool
 }
@@ -51,49 +51,76 @@ func (u *tuner) set(ctx context.Context, stores []cluster.Store, at time.Time) {
 
 	now := u.env.Now()
 	first := u.report.frame == nil && !u.report.out.json() // the wait has to say first what it is about
-	if u.over || first || now.Sub(u.looked) < tune.LookEvery {
+	if u.over || first || now.Sub(u.adjusted) < tune.LookEvery {
 		return
 	}
-	u.looked = now
-	if err := u.look(ctx, now, stores, at); err != nil && ctx.Err() == nil {
+	u.adjusted = now
+	if err := u.adjust(ctx, now, stores, at); err != nil && ctx.Err() == nil {
 		u.report.once(fmt.Sprintf("could not set the speed, trying again: %v", err))
 	}
 }
 
-// look sets the speed if it has to change or would expire.
-func (u *tuner) look(ctx context.Context, now time.Time, stores []cluster.Store, at time.Time) error {
+// adjust sets the speed if it has to change, or would expire.
+func (u *tuner) adjust(ctx context.Context, now time.Time, stores []cluster.Store, at time.Time) error {
 	if u.plan == nil || now.Sub(u.planned) > replanAfter {
 		if err := u.replan(ctx, now); err != nil {
 			return err
 		}
 	}
+
 	speed := u.decide(now, stores, at)
-	if u.raised != nil && u.raised.Speed == speed && u.why == "" && now.Sub(u.raised.Until) < tune.RenewEvery-tune.Life {
+
+	inForce := u.raised != nil && u.raised.Speed == speed && now.Sub(u.raised.Until) < tune.RenewEvery-tune.Life
+	if inForce && u.why == "" {
 		return nil
 	}
+
 	if ours, err := u.ours(ctx, now); err != nil || !ours {
 		return err
 	}
-	next := &tune.Raised{ID: u.id, Actor: u.env.Actor, Since: now, Until: now.Add(tune.Life), Speed: speed, AddPeer: u.plan.Limits(speed)}
-	if u.raised != nil {
-		next.Since = u.raised.Since
-	}
-	before := u.raised
-	u.raised = next
-	if err := next.Raise(ctx, u.keys(), u.target.pd, u.snap, before); err != nil {
-		next.Until = now // to try again
-		for id, rate := range cmp.Or(before, next).AddPeer {
-			if _, known := next.AddPeer[id]; !known {
-				next.AddPeer[id] = rate // it can be in force still
-			}
-		}
+
+	if err := u.raise(ctx, now, speed); err != nil {
 		return err
 	}
+
 	if u.why != "" {
 		u.report.speed(speed, u.why)
+		u.why = ""
 	}
-	u.why = ""
+
 	return nil
+}
+
+// raise sets the store limits of a speed.
+func (u *tuner) raise(ctx context.Context, now time.Time, speed float64) error {
+	before := u.raised
+	u.raised = &tune.Raised{
+		ID:      u.id,
+		Actor:   u.env.Actor,
+		Since:   now,
+		Until:   now.Add(tune.Life),
+		Speed:   speed,
+		AddPeer: u.plan.Limits(speed),
+	}
+
+	if before != nil {
+		u.raised.Since = before.Since
+	}
+
+	err := u.raised.Raise(ctx, u.keys(), u.target.pd, u.snap, before)
+	if err == nil {
+		return nil
+	}
+
+	u.raised.Until = now // to try again
+
+	for id, rate := range cmp.Or(before, u.raised).AddPeer {
+		if _, listed := u.raised.AddPeer[id]; !listed {
+			u.raised.AddPeer[id] = rate // it can be in force still
+		}
+	}
+
+	return err
 }
 
 // decide returns the speed for a reading of the stores.

@@ -91,7 +91,7 @@ func TestSpeedFollowsTheStores(t *testing.T) {
 	if code != ExitDone || fast < 30 || slow != 15 || slices.Max(s.limits) > 125 || slices.Min(s.limits) < 15 {
 		t.Errorf("exit code %d, limits %v, after 5 minutes %v, then %v\n%s", code, s.limits, fast, slow, stderr)
 	}
-	for _, want := range []string{"1.4 times PD's own speed: no store answers", "PD's own speed: store 1 answers in 9ms, usually in 2ms", "it was the scale-in"} {
+	for _, want := range []string{"1.4 times PD's own speed: no store answers", "PD's own speed: store 1 answers in 9ms, usually in 2ms", "was slower because of the scale-in"} {
 		if !strings.Contains(stderr, want) {
 			t.Errorf("it does not say %q:\n%s", want, stderr)
 		}

@@ -1,6 +1,7 @@
 package change
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ import (
 func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Outcome)) ([]Outcome, error) {
 	if p.Unmoved != nil {
 		if err := p.Unmoved(ctx); err != nil {
-			return nil, err
+			return nil, cmp.Or(ctx.Err(), err) // what an interrupt has cut off says nothing of the cluster
 		}
 	}
 	ctx, stop := context.WithCancelCause(ctx)

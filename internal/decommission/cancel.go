@@ -163,6 +163,7 @@ func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PD) *change.Pl
 		}
 	}
 	p := newPlanner(VerbWatch, snap, &req)
+	p.Unmoved = nil // a Tombstone store never needs the scheduler again
 	for i := range p.Stores {
 		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
 	}

@@ -42,37 +42,56 @@ type Census struct {
 // heartbeats, and a PD leader that was just started or elected does not know the leaders of all
 // regions: some have none for good when no more of them report. The error is that of a context that ended.
 func Settle(ctx context.Context, snap *cluster.Snapshot, req *PruneRequest) (*Census, error) {
-	pd := req.PD
-	c := &Census{pd: pd, cluster: req.Cluster, heartbeats: heartbeats{stores: cluster.IndexStores(snap.Stores), readAt: snap.ReadAt}}
-	var wait time.Duration
-	for i := range req.Targets {
-		if s := c.stores[req.Targets[i].StoreID]; s != nil && s.State == cluster.Tombstone {
-			if age, known := s.HeartbeatAge(c.readAt); known {
-				wait = max(wait, heartbeatsEnd+clockSlack-age)
-			}
-		}
+	c := &Census{
+		pd:         req.PD,
+		cluster:    req.Cluster,
+		heartbeats: heartbeats{stores: cluster.IndexStores(snap.Stores), readAt: snap.ReadAt},
 	}
-	if wait > 0 {
+
+	if wait := c.untilSilent(req.Targets); wait > 0 {
 		if err := req.Sleep(ctx, wait); err != nil {
 			return nil, err
 		}
-		c.heartbeats = readHeartbeats(ctx, pd)
+
+		c.heartbeats = readHeartbeats(ctx, c.pd)
 	}
+
 	for before := math.MaxInt; c.err == nil; before = c.leaderless {
-		if c.stats, c.err = pd.RegionStats(ctx); c.err != nil {
+		if c.stats, c.err = c.pd.RegionStats(ctx); c.err != nil {
 			break
 		}
+
+		// With more than before, PD's leader has changed meanwhile.
 		n := c.stats.Regions - c.stats.Leaders()
-		if c.leaderless = min(n, before); n == 0 || n >= before { // more than before: PD's leader has changed meanwhile
-			c.err = pd.RegionGap(ctx)
+		if c.leaderless = min(n, before); n == 0 || n >= before {
+			c.err = c.pd.RegionGap(ctx)
 			break
 		}
+
 		req.Say(fmt.Sprintf("PD knows no leader of %s: waiting %s, in case PD's own leader is new", cluster.Plural(n, "Region"), regionReports))
+
 		if err := req.Sleep(ctx, regionReports); err != nil {
 			return nil, err
 		}
 	}
+
 	return c, ctx.Err()
+}
+
+// untilSilent returns the time until the last heartbeats of Tombstone targets are old enough.
+func (c *Census) untilSilent(targets []PruneTarget) (wait time.Duration) {
+	for i := range targets {
+		s := c.stores[targets[i].StoreID]
+		if s == nil || s.State != cluster.Tombstone {
+			continue
+		}
+
+		if age, heard := s.HeartbeatAge(c.readAt); heard {
+			wait = max(wait, heartbeatsEnd+clockSlack-age)
+		}
+	}
+
+	return wait
 }
 
 // Again is the same census at this moment.

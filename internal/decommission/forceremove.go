@@ -219,67 +219,106 @@ func (r *forcing) needed(ctx context.Context) (findings []finding.Finding) {
 func PlanForceRemove(ctx context.Context, snap *cluster.Snapshot, f ForceRemoval) (*ForceRemovePlan, error) {
 	// That PD has written a store off cannot be taken back (PD 5.0 to master), so a run
 	// that was cut short goes on from there.
-	left := slices.DeleteFunc(slices.Clone(f.Targets), func(t FenceTarget) bool {
+	toFence := slices.DeleteFunc(slices.Clone(f.Targets), func(t FenceTarget) bool {
 		s := snap.Store(t.StoreID)
 		return s.PhysicallyDestroyed || s.State == cluster.Tombstone
 	})
-	r, err := newForcing(ctx, VerbForceRemove, snap, &f, left)
+
+	r, err := newForcing(ctx, VerbForceRemove, snap, &f, toFence)
 	if err != nil {
 		return nil, err
 	}
+
 	p := r.plan
-	r.f.Targets = left // to be fenced
-	p.Losses = f.losses(ctx, snap, p.StoreIDs(), cluster.JudgeLoss)
+	r.f.Targets = toFence
+
 	for _, s := range r.targets {
 		p.Findings = append(p.Findings, r.forceState(s))
 	}
-	if others := r.otherDead(); !slices.ContainsFunc(r.targets, func(s *cluster.Store) bool { return s.Live(r.now) }) {
-		back := slices.DeleteFunc(slices.Concat(r.targets, others), func(s *cluster.Store) bool { return !s.MayReturn(r.now) })
-		running := slices.DeleteFunc(slices.Clone(p.Looks), func(look FenceReport) bool { return !look.Process.Serves() })
-		p.Instead = p.Losses.alternatives(f.Cluster, f.PDCtl, others, back, running)
-	}
-	for _, found := range p.Losses.findings() {
-		if len(left) == 0 && (found.Result == finding.Problem || found.Result == finding.Unknown) { // they are written off
-			found.Result, found.Risk, found.Summary = finding.Warning, "", "PD cannot replace the peers: "+found.Summary
-		}
-		if found.Result == finding.Problem && len(p.Losses.CutOff) == 0 {
-			switch len(p.Instead) {
-			case 0:
-				found.Next = "leave the store running"
-			case 1:
-				found.Next = strings.ToLower(p.Instead[0].Title[:1]) + p.Instead[0].Title[1:]
-			}
-		}
-		p.Findings = append(p.Findings, found)
-	}
-	for i := range left {
-		look := r.seen(left[i].StoreID)
-		if found := r.canFence(&left[i], look); found != nil {
-			p.Findings = append(p.Findings, *found)
-		}
-		if look.Verdict == NotFenced && slices.Contains(f.Risks, RiskUnfenced) {
-			p.Unfenced = append(p.Unfenced, left[i].StoreID)
-		}
-	}
+
+	r.judgeLosses(ctx)
+	r.judgeFencing()
 	p.Findings = slices.Concat(p.Findings, r.replacing(), diagnose.Check(snap, f.Cluster, "unsafe-recovery"))
-	risks := slices.Clone(f.Risks)
-	if len(p.Unfenced) > 0 { // taken, also where a hook could make it needless
-		accept(p.Findings, []string{RiskUnfenced})
-		risks = slices.DeleteFunc(risks, func(risk string) bool { return risk == RiskUnfenced })
-	}
-	if unused := accept(p.Findings, risks); len(left) == len(p.Targets) { // else a run that was cut short has taken them
-		p.Findings = append(p.Findings, unused...)
-	}
+	r.takeRisks()
+
 	for i := range p.Targets {
 		t := &p.Targets[i]
 		p.Add(change.Step{
-			Kind: StepForceDelete, StoreID: t.StoreID, Done: r.seen(t.StoreID) == nil, Undo: change.NoUndo,
-			Text: fmt.Sprintf("mark %s as physically destroyed in PD, which then replaces its peers", t.name()),
-			Look: r.lookAgain, Do: call(f.PD.ForceDeleteStore, t.StoreID),
+			Kind:    StepForceDelete,
+			StoreID: t.StoreID,
+			Text:    fmt.Sprintf("mark %s as physically destroyed in PD, which then replaces its peers", t.name()),
+			Undo:    change.NoUndo,
+			Done:    r.seen(t.StoreID) == nil,
+			Look:    r.lookAgain,
+			Do:      call(f.PD.ForceDeleteStore, t.StoreID),
 		})
 	}
+
 	r.planForget()
+
 	return p, nil
+}
+
+// judgeLosses asks of every Region whether it survives without the stores, and what can be done
+// instead where one does not.
+func (r *forcing) judgeLosses(ctx context.Context) {
+	p := r.plan
+	p.Losses = r.f.losses(ctx, r.snap, p.StoreIDs(), cluster.JudgeLoss)
+
+	if !slices.ContainsFunc(r.targets, func(s *cluster.Store) bool { return s.Live(r.now) }) {
+		others := r.otherDead()
+		back := slices.DeleteFunc(slices.Concat(r.targets, others), func(s *cluster.Store) bool { return !s.MayReturn(r.now) })
+		running := slices.DeleteFunc(slices.Clone(p.Looks), func(look FenceReport) bool { return !look.Process.Serves() })
+		p.Instead = p.Losses.alternatives(r.f.Cluster, r.f.PDCtl, others, back, running)
+	}
+
+	writtenOff := len(r.f.Targets) == 0
+
+	for _, found := range p.Losses.findings() {
+		switch {
+		case writtenOff && (found.Result == finding.Problem || found.Result == finding.Unknown):
+			found.Result, found.Risk = finding.Warning, ""
+			found.Summary = "PD cannot replace the peers: " + found.Summary
+		case found.Result != finding.Problem, len(p.Losses.CutOff) > 0:
+		case len(p.Instead) == 0:
+			found.Next = "leave the store running"
+		case len(p.Instead) == 1:
+			found.Next = strings.ToLower(p.Instead[0].Title[:1]) + p.Instead[0].Title[1:]
+		}
+
+		p.Findings = append(p.Findings, found)
+	}
+}
+
+// judgeFencing says for each store whether it can be fenced, or whether the risk is taken.
+func (r *forcing) judgeFencing() {
+	for i := range r.f.Targets {
+		t := &r.f.Targets[i]
+		look := r.seen(t.StoreID)
+
+		if found := r.canFence(t, look); found != nil {
+			r.Findings = append(r.Findings, *found)
+		}
+
+		if look.Verdict == NotFenced && slices.Contains(r.f.Risks, RiskUnfenced) {
+			r.plan.Unfenced = append(r.plan.Unfenced, t.StoreID)
+		}
+	}
+}
+
+// takeRisks lets through what --accept-risk names, and refuses a risk that is not there.
+func (r *forcing) takeRisks() {
+	risks := slices.Clone(r.f.Risks)
+
+	if len(r.plan.Unfenced) > 0 { // taken, also where a hook could make it needless
+		accept(r.Findings, []string{RiskUnfenced})
+		risks = slices.DeleteFunc(risks, func(risk string) bool { return risk == RiskUnfenced })
+	}
+
+	unused := accept(r.Findings, risks)
+	if len(r.f.Targets) == len(r.plan.Targets) { // else a run that was cut short has taken them
+		r.Findings = append(r.Findings, unused...)
+	}
 }
 
 // planForget plans to take the nodes out of the topology, but for those where a new TiKV waits.

@@ -152,7 +152,7 @@ func (p *planner) readAgain(ctx context.Context) error {
 	}
 	if snap.Members == nil {
 		return change.Err(p.Verb, []finding.Finding{{
-			Name: "pd", Result: finding.Unknown, Next: "run the command again when PD answers; nothing was changed",
+			Name: "pd", Result: finding.Unknown, Next: "run the command again when PD answers",
 			Summary: fmt.Sprintf("the PD members can no longer be read: %v", snap.Unread[cluster.FieldMembers]),
 		}})
 	}
@@ -224,42 +224,87 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 	leave := p.leaveReport(report)
 	p.Findings, p.Outlook, p.Estimate = leave.Findings, leave.Outlook, leave.Estimate
 	countRegions(p.Stores, report)
-	for i := range p.Findings { // the steps below are the cure
-		if f := &p.Findings[i]; strings.Contains(f.Next, ": ebb scale-in ") && len(report.Futile)+len(report.Stuck) > 0 {
-			f.Next, f.Danger = "", ""
-		}
-	}
-	p.CountsOn = cluster.StoreIDs(cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return s.State == cluster.Up && !p.leaving[s.ID] }))
-	unused, offline := accept(p.Findings, req.Risks), func(s change.Store) bool { return s.State == cluster.Offline }
-	switch {
-	case !slices.ContainsFunc(p.Stores, func(s change.Store) bool { return !offline(s) }):
-		// The command only goes on, and waiting for them can do no harm.
-		for i := range p.Findings {
-			if r := &p.Findings[i].Result; *r == finding.Problem || *r == finding.Unknown {
-				*r = finding.Warning
-			}
-		}
-	case !req.Begun && !slices.ContainsFunc(p.Stores, offline):
-		p.Findings = append(p.Findings, unused...)
-	}
+	p.acceptRisks()
+
+	p.CountsOn = cluster.StoreIDs(cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+		return s.State == cluster.Up && !p.leaving[s.ID]
+	}))
+
 	for i := range p.Stores {
-		s := &p.Stores[i]
-		p.Add(change.Step{
-			Kind: StepDeleteStore, StoreID: s.ID, Undo: "ebb cancel-offline, until it is Tombstone", Done: s.State == cluster.Offline,
-			Text:   fmt.Sprintf("set %s Offline; PD moves its Regions to other stores", s.Name()),
-			Before: UndoRecord{StoreID: s.ID, Address: s.Address, Limit: s.Limit, EvictLeader: s.EvictLeader, State: s.StateName, Regions: s.Regions},
-			Do:     call(req.PD.DeleteStore, s.ID),
-		})
+		p.planOffline(&p.Stores[i])
 	}
+
 	for i := range p.Stores {
 		if s := &p.Stores[i]; req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash leads nothing
 			p.planEviction(s)
 		}
 	}
+
+	p.planCure(report)
+	p.planMark(true)
+
+	return p.Plan
+}
+
+// acceptRisks lets through what --accept-risk names. Where all stores are Offline already, nothing
+// refuses: the command only goes on, and to wait for them can do no harm.
+func (p *planner) acceptRisks() {
+	unused := accept(p.Findings, p.req.Risks)
+
+	offline := 0
+
+	for i := range p.Stores {
+		if p.Stores[i].State == cluster.Offline {
+			offline++
+		}
+	}
+
+	switch {
+	case offline == len(p.Stores):
+		for i := range p.Findings {
+			if r := &p.Findings[i].Result; *r == finding.Problem || *r == finding.Unknown {
+				*r = finding.Warning
+			}
+		}
+	case offline == 0 && !p.req.Begun:
+		p.Findings = append(p.Findings, unused...)
+	}
+}
+
+func (p *planner) planOffline(s *change.Store) {
+	p.Add(change.Step{
+		Kind:    StepDeleteStore,
+		StoreID: s.ID,
+		Text:    fmt.Sprintf("set %s Offline; PD moves its Regions to other stores", s.Name()),
+		Undo:    "ebb cancel-offline, until it is Tombstone",
+		Done:    s.State == cluster.Offline,
+		Do:      call(p.req.PD.DeleteStore, s.ID),
+		Before: UndoRecord{
+			StoreID:     s.ID,
+			Address:     s.Address,
+			State:       s.StateName,
+			Limit:       s.Limit,
+			EvictLeader: s.EvictLeader,
+			Regions:     s.Regions,
+		},
+	})
+}
+
+// planCure plans what makes PD go on where it would not by itself. The findings then need not
+// advise this very command.
+func (p *planner) planCure(report *diagnose.Report) {
+	if len(report.Futile)+len(report.Stuck) == 0 {
+		return
+	}
+
 	p.planCancel(report.Futile)
 	p.planMoves(report.Stuck)
-	p.planMark(true)
-	return p.Plan
+
+	for i := range p.Findings {
+		if f := &p.Findings[i]; strings.Contains(f.Next, ": ebb scale-in ") {
+			f.Next, f.Danger = "", ""
+		}
+	}
 }
 
 // accept marks the refusals whose risk is named in risks. To accept a risk that is not there is
@@ -332,8 +377,8 @@ func (p *planner) planMoves(moves []diagnose.Move) {
 // PlanUnblock plans what a wait can do itself for stores that are being removed.
 func PlanUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd PD) *change.Plan {
 	p := newPlanner(verb, snap, &Request{PD: pd})
-	p.planCancel(report.Futile)
-	p.planMoves(report.Stuck)
+	p.planCure(report)
+
 	return p.Plan
 }
 

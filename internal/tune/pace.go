@@ -158,39 +158,65 @@ func (p *Pace) measure(at time.Time, r Reading) (why string) {
 	if p.seen = append(slices.Clone(p.seen), r.Latency); len(p.seen) < usualOf && !p.recovered() {
 		return ""
 	}
+
 	before := p.usual
-	p.usual, p.measuring, p.measured, p.busy = make(latencies, len(r.Latency)), false, at, at
-	for id := range r.Latency {
+	p.usual = usualOfSeen(p.seen, before)
+	p.measuring, p.measured, p.busy = false, at, at
+
+	return p.goOn(at, before)
+}
+
+// usualOfSeen returns the mean latency of each store of the last report. Where it is about the same
+// as before, that counts too.
+func usualOfSeen(reports []latencies, before latencies) latencies {
+	usual := make(latencies)
+
+	for id := range reports[len(reports)-1] {
 		var sum, n time.Duration
-		for _, seen := range p.seen {
-			if latency, ok := seen[id]; ok {
+
+		for _, report := range reports {
+			if latency, ok := report[id]; ok {
 				sum, n = sum+latency, n+1
 			}
 		}
+
 		mean := max(sum/n, noise)
 		if old := before[id]; math.Abs(float64(old)/float64(mean)-1) < sameAsBefore {
 			mean = (mean + old) / 2
 		}
-		p.usual[id] = mean
+
+		usual[id] = mean
 	}
+
+	return usual
+}
+
+// goOn sets the speed after a measurement: lower than before if the scale-in had made a store slower.
+func (p *Pace) goOn(at time.Time, before latencies) (why string) {
 	fell, now := p.fell, p.usual[p.fell.store]
 	p.fell = harm{}
+
 	switch times := float64(fell.latency) / float64(max(now, 1)); {
 	case now > 0 && times > blamed:
-		p.harmed = at
 		speed := min(max(toward(fell.speed, times), fell.speed/2), fell.speed/smallStep)
 		if speed < smallStep {
 			speed = 1
 		}
+
+		p.harmed = at
 		p.set(at, speed)
-		return fmt.Sprintf("it was the scale-in: store %d answers in %s without it", fell.store, now.Round(tenth))
+
+		return fmt.Sprintf("store %d was slower because of the scale-in: %s, %s without it", fell.store, fell.latency.Round(tenth), now.Round(tenth))
 	case fell.speed <= 1:
 		return ""
 	case now > 0:
-		why = fmt.Sprintf("it was not the scale-in: store %d is as slow without it", fell.store)
-		fell.speed = max(1, fell.speed*min(1, math.Sqrt(float64(before[fell.store])/float64(now)))) // it has less room now
+		room := min(1, math.Sqrt(float64(before[fell.store])/float64(now)))
+		fell.speed = max(1, fell.speed*room)
+		why = fmt.Sprintf("store %d is as slow without the scale-in", fell.store)
 	}
+
 	p.set(at, fell.speed)
+
 	return cmp.Or(why, "as before")
 }
 

@@ -202,7 +202,7 @@ func TestSlowForAnotherReason(t *testing.T) {
 	}}
 	before, r := m.run(time.Hour, 1), m.run(2*time.Hour, 1)
 	after := r.said[len(before.said):]
-	if len(after) < 2 || !strings.Contains(after[0], "; finding out why") || !strings.Contains(after[1], "not the scale-in") {
+	if len(after) < 2 || !strings.Contains(after[0], "; finding out why") || !strings.Contains(after[1], "as slow without the scale-in") {
 		t.Fatalf("it said %q", after)
 	}
 	if braked := r.times[len(before.said)]; braked > time.Hour+30*time.Second {
