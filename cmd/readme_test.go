@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,9 @@ var pages = []string{"../README.md", "../docs/*.md"}
 
 // elsewhere are the beginnings of commands that this test does not run, and who does.
 var elsewhere = map[string]string{
+	"make demo":      ".ci/run",
+	"make test":      ".ci/run",
+	"tmux":           "the shell",
 	"make install":   ".ci/package",
 	"make dist":      ".ci/package",
 	"cd /tmp/play":   "the shell",
@@ -42,6 +46,7 @@ func TestReadme(t *testing.T) {
 			for line := range strings.Lines(body) {
 				command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ ")
 				command = strings.TrimPrefix(command, "tiup ") // tiup ebb is ebb
+				command, _, _ = strings.Cut(strings.TrimPrefix(command, "nohup "), " >night.log")
 				begins := func(with string) bool { return strings.HasPrefix(command, with) }
 				if ok && !slices.ContainsFunc(slices.Collect(maps.Keys(elsewhere)), begins) {
 					commands = append(commands, command)
@@ -107,7 +112,7 @@ func newReader(t *testing.T) *reader {
 	r := &reader{pdtest.New(t, pdtest.V8_5), t.TempDir()}
 	var nodes strings.Builder
 	nodes.WriteString("global:\n  user: root\npd_servers:\n  - host: " + readerHosts + "1\ntikv_servers:\n")
-	for id := cluster.StoreID(1); id <= 5; id++ {
+	for id := cluster.StoreID(1); id <= 7; id++ {
 		host := readerHosts + (id + 2).String() // store 5 is on 10.0.1.7
 		r.pd.AddStores(id)
 		r.pd.EditStore(id, func(s *cluster.Store) { s.Address = host + ":20160" })
@@ -140,7 +145,11 @@ func (r *reader) run(t *testing.T, commands []string) {
 
 // finish moves the regions off the store that is being scaled in, and makes it Tombstone.
 func (r *reader) finish() {
-	r.pd.MoveRegions(5, 10)
+	for id := cluster.StoreID(5); id <= 7; id++ {
+		if s, listed := r.pd.Store(id); listed && s.State == cluster.Offline {
+			r.pd.MoveRegions(id, 10)
+		}
+	}
 	r.pd.EndScaleIns()
 }
 
@@ -168,7 +177,10 @@ func (r *reader) runOne(t *testing.T, command string) {
 		config.Endpoints = r.pd.URLs()
 		return pdclient.New(config)
 	}
-	env.Sleep = func(ctx context.Context, _ time.Duration) error {
+	var slept atomic.Int64
+	env.Now = func() time.Time { return time.Now().Add(time.Duration(slept.Load())) }
+	env.Sleep = func(ctx context.Context, d time.Duration) error {
+		slept.Add(int64(d))
 		r.finish()
 		return ctx.Err()
 	}

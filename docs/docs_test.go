@@ -98,10 +98,13 @@ func TestChinesePagesShowTheSameCommands(t *testing.T) {
 	}
 }
 
-// commands are the lines of fenced code without comments.
+// commands are the lines of fenced code, without comments and diagrams.
 func commands(text string) []string {
 	var lines []string
 	for _, block := range fence.FindAllString(text, -1) {
+		if strings.HasPrefix(block, "```diagram") {
+			continue
+		}
 		for line := range strings.Lines(block) {
 			if !strings.HasPrefix(line, "#") {
 				lines = append(lines, strings.TrimSpace(line))
