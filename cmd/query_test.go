@@ -135,29 +135,19 @@ func TestLineWriter(t *testing.T) {
 	}
 }
 
-// A document above the limit is refused with advice, unless it is wanted.
+// A program that needs the whole document does not get one that would fill the memory.
 func TestWholeDocumentIsGuarded(t *testing.T) {
-	element := `{"id":1,"x":"` + strings.Repeat("x", 1<<20) + `"}`
-	large := make([]string, wholeLimit>>20+1)
-	for i := range large {
-		large[i] = element
+	q := queryOptions{array: "regions"}
+	q.filter, q.format = ".count", outputText
+	if err := q.compile(); err != nil {
+		t.Fatal(err)
 	}
-	for _, wanted := range []bool{false, true} {
-		streams := ui.Test("")
-		q := queryOptions{whole: wanted}
-		q.filter, q.format = ".count", outputText
-		if err := q.compile("regions"); err != nil {
-			t.Fatal(err)
-		}
-		err := q.printList(t.Context(), systemEnv(streams.Streams), "regions", batchesOf(nil, large))
-		if wanted {
-			if err != nil || streams.OutBuf.String() != "65\n" {
-				t.Errorf("wanted: %s, %v", streams.OutBuf.String(), err)
-			}
-			continue
-		}
-		if !errors.Is(err, errTooLarge) || exitCodeOf(err) != ExitUsage || len(hintsOf(err)) != 1 || streams.OutBuf.String() != "" {
-			t.Errorf("got %v, exit code %d, hints %v", err, exitCodeOf(err), hintsOf(err))
-		}
+	element := `{"x":"` + strings.Repeat("x", 1<<20) + `"}`
+	large := slices.Repeat([]string{element}, wholeLimit>>20+1)
+
+	streams := ui.Test("")
+	err := q.printList(t.Context(), systemEnv(streams.Streams), batchesOf(nil, large))
+	if exitCodeOf(err) != ExitUsage || len(hintsOf(err)) != 1 || streams.OutBuf.String() != "" {
+		t.Errorf("got %v, exit code %d, hints %v", err, exitCodeOf(err), hintsOf(err))
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"unicode"
@@ -59,30 +58,43 @@ func (s *shell) start(c *cobra.Command, args []string) error {
 	case s.env.inShell:
 		return &usageError{errors.New("this is already a shell"), "leave it with exit"}
 	case !s.env.Streams.CanPrompt():
-		return &usageError{errors.New("cannot show a prompt: stdin and stderr must be terminals"), "in a script, write ebb before each command"}
+		return &usageError{
+			errors.New("cannot show a prompt: stdin and stderr must be terminals"),
+			"in a script, write ebb before each command",
+		}
 	}
+	if len(args) > 0 {
+		s.name = args[0]
+	}
+
 	env := *s.env
 	env.inShell = true
 	env.wide, _ = c.Flags().GetBool("wide")
+	env.cluster = s.orUsual(s.env)
 	s.env = &env
-	prompt := "ebb> "
-	env.cluster = s.clusterChoice
-	if len(args) > 0 {
-		env.cluster.name = args[0]
+
+	name, err := s.clusterName()
+	if err != nil {
+		return err
 	}
-	env.cluster = env.cluster.orUsual(s.env)
-	if env.cluster.named() {
-		t, err := s.open(&env, args)
-		if err != nil {
-			return err
-		}
-		t.pd.Close()
-		prompt = strings.Join(s.pd, ",") + "> "
-		if t.topology != nil {
-			prompt = filepath.Base(t.name()) + "> "
-		}
+	return s.interact(c.Context(), name+"> ")
+}
+
+// clusterName is what the prompt says. An error in the topology is found here, before the first line.
+func (s *shell) clusterName() (string, error) {
+	if !s.env.cluster.named() {
+		return "ebb", nil
 	}
-	return s.interact(c.Context(), prompt)
+	t, err := s.open(s.env, nil)
+	if err != nil {
+		return "", err
+	}
+	t.pd.Close()
+
+	if t.topology == nil {
+		return strings.Join(s.pd, ","), nil
+	}
+	return filepath.Base(t.name()), nil
 }
 
 // interact runs what an operator types. Each command has the interrupts of its
@@ -154,7 +166,7 @@ const longestLine = 4094
 // lack the very flag that keeps data.
 func splitLine(line string) ([]string, error) {
 	if len(line) > longestLine {
-		return nil, &usageError{errors.New("not run: the line is too long"), "name fewer nodes at a time"}
+		return nil, notRun("the line is too long", "name fewer nodes at a time")
 	}
 	for i, char := range line {
 		_, quoted := shellquote.Split(line[:i])
@@ -173,7 +185,7 @@ func splitLine(line string) ([]string, error) {
 	}
 	words, err := shellquote.Split(line)
 	if err != nil {
-		return nil, &usageError{fmt.Errorf("not run: %w", err), "complete the line: the arrow key up brings it back"}
+		return nil, notRun(err.Error(), "complete the line: the arrow key up brings it back")
 	}
 	return words, nil
 }
@@ -190,21 +202,30 @@ const typographic = "“”„‟‘’‚‛«»‐‑‒–—―−"
 func foreign(char rune, rest string, wordBegins, quoted bool) error {
 	switch {
 	case expansion.MatchString(rest):
-		return &usageError{errors.New("not run: variables are not expanded here"), "write the value itself; a jq program needs single quotes"}
+		return notRun("variables are not expanded here",
+			"write the value itself; a jq program needs single quotes")
 	case quoted:
 		return nil
 	case char == '|':
-		return &usageError{errors.New("not run: there are no pipes here"), "filter with --jq 'PROGRAM', or run the line outside ebb shell"}
+		return notRun("there are no pipes here",
+			"filter with --jq 'PROGRAM', or run the line outside ebb shell")
 	case strings.ContainsRune(";&<>", char):
-		return &usageError{fmt.Errorf("not run: %c is not supported here", char), "write one command a line; text with this character needs quotes"}
+		return notRun(string(char)+" is not supported here",
+			"write one command a line; text with this character needs quotes")
 	case wordBegins && char == '~':
-		return &usageError{errors.New("not run: ~ is not expanded here"), "write the whole path"}
+		return notRun("~ is not expanded here", "write the whole path")
 	case strings.ContainsRune(typographic, char):
-		return &usageError{fmt.Errorf("not run: %c is neither a quote nor a dash of a command line", char), `type ", ' or - in its place; chat programs change them`}
+		return notRun(string(char)+" is neither a quote nor a dash of a command line",
+			`type ", ' or - in its place; chat programs change them`)
 	case !unicode.IsPrint(char) && !strings.ContainsRune("\t\n", char):
-		return &usageError{fmt.Errorf("not run: the line has an invisible character (%U)", char), "type the blanks again; chat programs change them"}
+		return notRun(fmt.Sprintf("the line has an invisible character (%U)", char),
+			"type the blanks again; chat programs change them")
 	}
 	return nil
+}
+
+func notRun(why, hint string) error {
+	return &usageError{errors.New("not run: " + why), hint}
 }
 
 // withoutEbb drops the name of the program: hints have it, and people copy them.
@@ -219,50 +240,64 @@ func withoutEbb(words []string) []string {
 // of. A word in quotes is left alone.
 func (s *shell) complete(ctx context.Context) ui.Completer {
 	return func(line string, pos int) (newLine string, newPos int, candidates []string) {
-		const mark = "_" // stands for the word
 		start := strings.LastIndexAny(line[:pos], " \t") + 1
+
+		const mark = "_" // stands for the word
 		words, err := shellquote.Split(line[:start] + mark)
 		if err != nil || words[len(words)-1] != mark { // within quotes
 			return line, pos, nil
 		}
+
 		offers := s.offers(ctx, words[:len(words)-1], line[start:pos])
 		if len(offers) == 0 {
 			return line, pos, nil
 		}
-		insert := offers[0][0]
-		for _, offer := range offers {
-			for !strings.HasPrefix(offer[0], insert) {
-				insert = insert[:len(insert)-1]
-			}
-		}
-		if len(offers) == 1 && !strings.HasSuffix(insert, "/") && !strings.HasSuffix(insert, "=") && !strings.HasPrefix(line[pos:], " ") {
+
+		insert := commonBeginning(offers)
+		if len(offers) == 1 && !strings.HasPrefix(line[pos:], " ") {
 			insert += " "
 		}
 		return line[:start] + insert + line[pos:], start + len(insert), alignColumns(offers)
 	}
 }
 
+// commonBeginning is what the words of all offers begin with.
+func commonBeginning(offers [][]string) string {
+	common := offers[0][0]
+	for _, offer := range offers {
+		for !strings.HasPrefix(offer[0], common) {
+			common = common[:len(common)-1]
+		}
+	}
+	return common
+}
+
 // offers asks cobra for the words that can stand next, each with its description.
 func (s *shell) offers(ctx context.Context, words []string, last string) [][]string {
 	env := *s.env
-	root := newRoot(&env)
 	var out bytes.Buffer
+	root := newRoot(&env)
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
 	root.SetArgs(slices.Concat([]string{cobra.ShellCompRequestCmd}, withoutEbb(words), []string{last}))
 	_ = root.ExecuteContext(ctx) // with an error there is no output
+
+	// The last line tells a shell what the others are.
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	var offers [][]string
-	if lines[len(lines)-1] == ":"+strconv.Itoa(int(cobra.ShellCompDirectiveFilterFileExt)) {
-		return nil // the lines are no words, but endings of file names
-	}
-	for _, line := range lines[:len(lines)-1] { // the last one tells a shell what to do with them
-		offers = append(offers, strings.SplitN(line, "\t", 2))
+	lines, directive := lines[:len(lines)-1], lines[len(lines)-1]
+	if directive == fmt.Sprintf(":%d", cobra.ShellCompDirectiveFilterFileExt) {
+		return nil // endings of file names
 	}
 	if len(words) == 0 {
-		offers = append(offers, []string{"exit", "Leave the shell"}, []string{"quit", "Leave the shell"})
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "shell\t") })
+		lines = append(lines, "exit\tLeave the shell", "quit\tLeave the shell")
 	}
-	return slices.DeleteFunc(offers, func(offer []string) bool {
-		return !strings.HasPrefix(offer[0], last) || !plainWord.MatchString(strings.ReplaceAll(offer[0], ",", "")) || len(words) == 0 && offer[0] == "shell"
-	})
+
+	var offers [][]string
+	for _, line := range lines {
+		if strings.HasPrefix(line, last) {
+			offers = append(offers, strings.SplitN(line, "\t", 2))
+		}
+	}
+	return offers
 }

@@ -28,7 +28,7 @@ Unlike pd-ctl, the list includes Tombstone stores. To leave them out, use
 select(.store.state_name != "Tombstone").` +
 			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb store -u http://10.0.1.4:2379 4
-  ebb store prod --jq '.stores[] | {id: .store.id, state: .store.state_name, Regions: .status.region_count}'
+  ebb store prod --jq '.stores[] | {id: .store.id, state: .store.state_name, regions: .status.region_count}'
   ebb store prod -r --jq '.stores[].store.address'`,
 		Args: clusterAndID,
 		RunE: func(c *cobra.Command, args []string) error { return runStore(c.Context(), env, &opts, args) },
@@ -39,30 +39,22 @@ select(.store.state_name != "Tombstone").` +
 }
 
 func runStore(ctx context.Context, env *Env, opts *storeOptions, args []string) error {
-	rest, id, err := splitID("store", args)
-	if err != nil {
-		return err
-	}
-	array := "stores"
-	if id != 0 {
-		array = ""
-	}
-	if err := opts.compile(array); err != nil {
-		return err
-	}
-	t, err := opts.open(env, rest)
+	t, id, err := opts.prepare(env, &opts.clusterChoice, "store", args)
 	if err != nil {
 		return err
 	}
 	if id == 0 {
-		return opts.printList(ctx, env, array, t.pd.RawStores(ctx))
+		return opts.printList(ctx, env, t.pd.RawStores(ctx))
 	}
+
 	text, err := t.pd.RawStore(ctx, cluster.StoreID(id))
-	switch {
-	case errors.Is(err, pdclient.ErrNotFound):
-		return &hintedError{fmt.Errorf("store %d: PD does not know it: %w", id, err),
-			"ebb display shows the ids; PD can have removed a Tombstone store"}
-	case err != nil:
+	if errors.Is(err, pdclient.ErrNotFound) {
+		return &hintedError{
+			fmt.Errorf("store %d: PD does not know it: %w", id, err),
+			"PD can have removed a Tombstone store; list the ids with: ebb display " + t.flags,
+		}
+	}
+	if err != nil {
 		return err
 	}
 	return opts.printObject(ctx, env, text)

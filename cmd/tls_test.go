@@ -13,6 +13,7 @@ import (
 )
 
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	ours, other := pdtest.NewAuthority(t), pdtest.NewAuthority(t)
 	pd := pdtest.New(t, pdtest.V8_5, pdtest.TLS(ours.Server(time.Hour)))
 	pd.AddStores(1, 2, 3)
@@ -40,6 +41,7 @@ func TestTLS(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
 			args := append([]string{"display", "--pd-timeout", "3s", "-u", pd.URLs()[0]}, tt.args...)
 			stdout, stderr, code := ebb(t, args...)
 			if code != tt.want || !strings.Contains(stderr, tt.says) {

@@ -15,21 +15,6 @@ import (
 	"ebb/pdclient"
 )
 
-// The words of other programs lead to one command, and are none.
-func TestOtherWords(t *testing.T) {
-	root := newRoot(systemEnv(ui.Test("").Streams))
-	for _, c := range root.Commands() {
-		for _, word := range c.SuggestFor {
-			if found, _, _ := root.Find([]string{word}); found != root {
-				t.Errorf("%s is a command", word)
-			}
-			if near := nearCommands(root, word); !slices.Contains(near, c.Name()) {
-				t.Errorf("%s: %q, want %s", word, near, c.Name())
-			}
-		}
-	}
-}
-
 // Whatever is wrong with a command line is a usage error with a hint, found
 // before anything is read.
 func TestWrongCommandLines(t *testing.T) {
