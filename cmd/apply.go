@@ -42,7 +42,8 @@ func changeOf(verb string, snap *cluster.Snapshot, nodes []topology.Node) *chang
 
 // begin records that this command changes a cluster, once for all of its changes.
 func (e *Env) begin(ctx context.Context, t *target, p *change.Plan) error {
-	if e.running != nil {
+	if o := e.running; o != nil {
+		o.AddStores(storesOfPlan(p)) // written when the command ends
 		return nil
 	}
 	h := e.holder(p.Verb)

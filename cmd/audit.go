@@ -142,7 +142,7 @@ func (e *Env) printAudit(t *target, doc *auditDocument) error {
 	for _, line := range unfinishedLines(doc, t.flags, now) {
 		err = errors.Join(err, e.Streams.Err.Hang("", ui.Clean(line)))
 	}
-	e.say(kindNote, "times are %s. Stores that were pruned without ebb can be missing: see tiup cluster audit", now.Format("MST"))
+	e.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
 	return err
 }
 
@@ -151,7 +151,7 @@ func operationsTable(operations []record.Operation, zone *time.Location) *ui.Tab
 		ui.Column{Name: "When"},
 		ui.Column{Name: "Who", Min: 12},
 		ui.Column{Name: "What"},
-		ui.Column{Name: "Store", Min: 16, Wrap: true},
+		ui.Column{Name: "Store", Min: 20, Wrap: true},
 		ui.Column{Name: "Result"},
 		ui.Column{Name: "Note", Min: 20, Drop: 1, Wrap: true, Optional: true},
 	)
@@ -171,12 +171,12 @@ func operationsTable(operations []record.Operation, zone *time.Location) *ui.Tab
 
 func historiesTable(stores []storeHistory, zone *time.Location) *ui.Table {
 	t := ui.NewTable(
-		ui.Column{Name: "Store", Min: 16, Wrap: true},
+		ui.Column{Name: "Store"},
 		ui.Column{Name: "Now"},
 		ui.Column{Name: "Begun"},
-		ui.Column{Name: "By", Min: 10},
-		ui.Column{Name: "Ended", Optional: true},
-		ui.Column{Name: "Ended by", Drop: 1, Optional: true},
+		ui.Column{Name: "By"},
+		ui.Column{Name: "Ended", Drop: 1, Optional: true},
+		ui.Column{Name: "Ended by", Drop: 2, Optional: true},
 	)
 	for i := range stores {
 		s := &stores[i]

@@ -10,10 +10,11 @@ import (
 // In the morning ebb audit says what became of each store, also of one that another tool took out.
 func TestAuditAfterANight(t *testing.T) {
 	n := newNight(t)
-	n.pd.AddStores(7, 8)
+	n.pd.AddStores(7, 8, 9, 10)
 	n.pd.EditStore(7, func(s *cluster.Store) { s.State = cluster.Tombstone })
 	n.run(ExitDone, "scale-in", "-N", "127.9.9.6:20180", "--prune")
 	n.run(ExitDone, "scale-in", "-N", "5", "--wait")
+	n.run(ExitDone, "scale-in", "-N", "9,10", "--one-by-one")
 	n.run(ExitDone, "scale-in", "-N", "4")
 	n.pd.EditStore(8, func(s *cluster.Store) { s.State = cluster.Offline })
 
@@ -22,13 +23,14 @@ func TestAuditAfterANight(t *testing.T) {
 	for _, want := range []string{
 		`scale-in +6 \S+ +removed$`,
 		`scale-in +5 \S+ +Tombstone$`,
+		`scale-in +9, 10 +Tombstone$`,
 		`scale-in +4 \S+ +begun$`,
 		`^4 \S+ +Offline` + dateAndActor + ` +- +-$`,
 		`^5 \S+ +Tombstone` + dateAndActor + ` +- +-$`,
 		`^6 \S+ +removed` + dateAndActor + dateAndActor + `$`,
 		`^7 \S+ +Tombstone +- +not ebb `,
 		`^8 \S+ +Offline +- +not ebb `,
-		`^To delete the data of stores 5.* 7: ebb prune `,
+		`^To delete the data of stores 5, 7.*: ebb prune `,
 	} {
 		if !regexp.MustCompile("(?m)" + want).MatchString(said) {
 			t.Errorf("no line is like %s in\n%s", want, said)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -358,5 +359,6 @@ func (e *topologyEditor) edit(change func(path string, data []byte) ([]byte, []s
 		return nil, "", err
 	}
 	backup, err := e.file.Write(edited, e.now())
+	backup = strings.TrimPrefix(backup, filepath.Dir(e.file.Path)+"/") // the step has named the file
 	return changed, "backup: " + backup, err
 }

@@ -9,8 +9,8 @@ import (
 // pdctlCommands are the beginnings of commands of pd-ctl, and what does their work here. People
 // type them out of habit, most of all in ebb shell. ID stands for the word that follows.
 var pdctlCommands = map[string]string{
-	"config":                 "ebb does not show or set PD's configuration: use pd-ctl; ebb diagnose names settings that block a scale-in",
-	"scheduler":              "ebb does not list schedulers: use pd-ctl; ebb diagnose names those that block a scale-in",
+	"config":                 "use pd-ctl; ebb diagnose names settings that block a scale-in",
+	"scheduler":              "use pd-ctl; ebb diagnose names schedulers that block a scale-in",
 	"member":                 "did you mean ebb pd health?",
 	"health":                 "did you mean ebb pd health?",
 	"operator add":           "did you mean ebb orphans apply?",

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,19 +72,33 @@ func runReport(ctx context.Context, env *Env, opts *reportOptions, args []string
 	if err != nil {
 		return err
 	}
+
 	r.ScaleIns = slices.DeleteFunc(r.ScaleIns, func(s *report.ScaleIn) bool {
-		named := func(node string) bool { return slices.Contains([]string{s.StoreID.String(), s.Address, s.Node}, node) }
-		return s.LastSeen.Before(since) || len(opts.nodes) > 0 && !slices.ContainsFunc(opts.nodes, named)
+		return s.LastSeen.Before(since) || !opts.selects(s)
 	})
 	if len(r.ScaleIns) == 0 {
-		return nothingRecorded(strings.TrimSpace("of " + strings.Join(opts.nodes, ",") + " since " + since.UTC().Format(time.RFC3339)))
+		which := "since " + since.Format("2006-01-02 15:04")
+		if len(opts.nodes) > 0 {
+			which = "for " + strings.Join(opts.nodes, ",") + " " + which
+		}
+		return nothingRecorded(which)
 	}
+
 	if opts.html != "" {
 		if err := env.writePage(opts.html, r); err != nil {
 			return err
 		}
 	}
 	return opts.show(ctx, env, reportDocument{head("report"), r}, func(o *ui.Output) error { return render.Report(o, env.Streams.Err, r) })
+}
+
+// selects reports whether -N is missing, or names the store of a scale-in.
+func (o *reportOptions) selects(s *report.ScaleIn) bool {
+	host, _, _ := net.SplitHostPort(s.Address)
+	names := []string{s.StoreID.String(), s.Address, s.Node, host}
+	return len(o.nodes) == 0 || slices.ContainsFunc(o.nodes, func(node string) bool {
+		return slices.Contains(names, node)
+	})
 }
 
 // recordedCluster is the id of the cluster that is meant. PD is asked only if this machine
@@ -114,7 +129,9 @@ func (o *reportOptions) recordedCluster(ctx context.Context, env *Env, args []st
 }
 
 func nothingRecorded(where string) error {
-	return &codedError{&hintedError{errors.New("no scale-in was recorded " + where), "ebb watch and ebb scale-in --wait record while they run; --since 30d shows all"}, ExitCannotTell}
+	err := errors.New("no scale-in was recorded " + where)
+	hint := "only ebb watch and ebb scale-in --wait record; --since 30d shows all"
+	return &codedError{&hintedError{err, hint}, ExitCannotTell}
 }
 
 // writePage writes the report as HTML. It overwrites a file only if that is a report.

@@ -43,7 +43,7 @@ type selection struct {
 
 func (s *selection) register(c *cobra.Command) {
 	s.registerCluster(c)
-	c.Flags().StringSliceVarP(&s.nodes, "node", "N", nil, "`NODE`s: tiup id, store address, store id, or host for all its stores")
+	c.Flags().StringSliceVarP(&s.nodes, "node", "N", nil, "`NODE`s: host:port, store id, or a host for all its stores")
 }
 
 // registerCluster is register for verbs that are not about nodes.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,6 +59,15 @@ const idTime = "20060102T150405.000"
 // NewOperation is an operation that begins now.
 func NewOperation(h Holder, stores []Store) *Operation {
 	return &Operation{ID: fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID), Verb: h.Verb, Actor: h.Actor, Stores: stores, Began: h.Since.Truncate(time.Second)}
+}
+
+// AddStores adds the stores that the operation does not have yet.
+func (o *Operation) AddStores(stores []Store) {
+	for _, s := range stores {
+		if !slices.Contains(o.Stores, s) {
+			o.Stores = append(o.Stores, s)
+		}
+	}
 }
 
 // Begin records that an operation begins, and that its process lives until end is called.
