@@ -38,6 +38,26 @@ func TestAuditAfterANight(t *testing.T) {
 	}
 }
 
+// The host of a store never answers, and later a person says that the machine was destroyed.
+func TestAuditOfAScrappedMachine(t *testing.T) {
+	n := newNight(t)
+	delete(n.hosts, "127.9.9.6")
+	n.run(ExitDone, "scale-in", "-N", "6", "--wait")
+
+	for _, step := range []struct {
+		flag, state string
+		code        ExitCode
+	}{
+		{"--skip-unreachable", "not clean", ExitDone},
+		{"--destroyed", "destroyed", ExitDone},
+	} {
+		n.run(step.code, "prune", "-N", "6", step.flag)
+		if said := n.asked(nil, ExitDone, "audit", "-r", "--jq", ".stores[].state"); said != step.state+"\n" {
+			t.Errorf("after %s it says %s", step.flag, said)
+		}
+	}
+}
+
 // A command that names a store by the address of an alert can be run again after the store is gone.
 func TestSameCommandWithTheAddressOfAnAlert(t *testing.T) {
 	n := newNight(t)

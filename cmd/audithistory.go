@@ -14,27 +14,28 @@ import (
 // storeHistory is what became of a store whose scale-in was begun.
 type storeHistory struct {
 	record.Store
-	// State is Offline, Tombstone, "not clean", "removed", "Up again" or "not in PD".
+	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
 	State string `json:"state"`
 	// Begun and BegunBy are missing if ebb did not begin the scale-in.
 	Begun   time.Time `json:"begun,omitzero"`
 	BegunBy string    `json:"begun_by,omitempty"`
-	// Ended and EndedBy say when ebb saw the host clean, or cancelled the scale-in.
+	// Ended and EndedBy say when the host was seen clean or called destroyed, or the scale-in cancelled.
 	Ended   time.Time `json:"ended,omitzero"`
 	EndedBy string    `json:"ended_by,omitempty"`
 }
 
 // The states of a storeHistory besides Offline and Tombstone.
 const (
-	historyRemoved  = "removed"   // ebb has seen its host clean
-	historyNotClean = "not clean" // ebb prune could not clean its host
-	historyUpAgain  = "Up again"
-	historyNotInPD  = "not in PD" // another tool has removed PD's record, or PD itself
+	historyRemoved   = "removed"   // ebb has seen its host clean
+	historyDestroyed = "destroyed" // a person has said so of its machine
+	historyNotClean  = "not clean" // ebb prune could not clean its host
+	historyUpAgain   = "Up again"
+	historyNotInPD   = "not in PD" // another tool has removed PD's record, or PD itself
 )
 
 // over reports whether nothing is left to do for the store.
 func (s *storeHistory) over() bool {
-	return s.State == historyRemoved || s.State == historyUpAgain || s.State == historyNotInPD
+	return !slices.Contains([]string{cluster.StateOffline, cluster.StateTombstone, historyNotClean}, s.State)
 }
 
 // endedBefore reports whether the scale-in is over, and all that is known of it is older than t.
@@ -118,6 +119,9 @@ func (s *storeHistory) setState(now *cluster.Store, hosts record.Hosts) {
 		s.State = cluster.StateOffline
 	case host.Clean && (now == nil || hosts.CleanOf(now)):
 		s.State = historyRemoved
+		s.Ended, s.EndedBy = host.Since, host.Actor
+	case host.Destroyed:
+		s.State = historyDestroyed
 		s.Ended, s.EndedBy = host.Since, host.Actor
 	case host.ID != 0:
 		s.State = historyNotClean
