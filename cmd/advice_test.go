@@ -12,8 +12,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// ebb diagnose can send to ebb explain for one Region, and ebb explain never sends back, whatever
-// the trouble is. Whoever follows the advice comes to an end.
+// ebb diagnose and ebb explain never send to each other, whatever the trouble
+// is. Whoever follows the advice comes to an end.
 func TestAdviceHasNoCircles(t *testing.T) {
 	silence := func(ids ...cluster.StoreID) func(*pdtest.PD) {
 		return func(pd *pdtest.PD) {
@@ -94,7 +94,7 @@ func TestAdviceHasNoCircles(t *testing.T) {
 			regions := strings.Fields(ebb("diagnose", "--jq", "[.causes[].regions[]?] | unique | .[]"))
 			for _, region := range append(regions, "1001") {
 				if !slices.ContainsFunc([]byte(region), func(c byte) bool { return c < '0' || c > '9' }) {
-					if text := ebb("explain", region); strings.Contains(text, "ebb diagnose") || strings.Contains(text, "ebb explain") {
+					if text := ebb("explain", region); strings.Contains(text, "ebb diagnose") || strings.Contains(said+text, "ebb explain") {
 						t.Errorf("ebb diagnose:\n%s\nebb explain %s:\n%s", said, region, text)
 						return
 					}

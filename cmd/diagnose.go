@@ -39,7 +39,7 @@ type diagnosisDocument struct {
 // causesDocument is printed by ebb diagnose --list.
 type causesDocument struct {
 	envelope
-	Rules []diagnose.Rule `json:"rules"`
+	Rules []diagnose.Cause `json:"rules"`
 }
 
 func newDiagnoseCommand(env *Env) *cobra.Command {
@@ -136,7 +136,7 @@ func (o *outputOptions) told(err error) error {
 }
 
 func (o *diagnoseOptions) showRules(ctx context.Context, env *Env) error {
-	rules := diagnose.Rules()
+	rules := diagnose.Catalog()
 	if o.json() {
 		return o.print(ctx, env, causesDocument{head("diagnose-rules"), rules})
 	}
@@ -196,7 +196,6 @@ func evidenceOf(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot
 // addNodes adds the stores as the topology has them.
 func addNodes(ev *diagnose.Evidence, t *target, snap *cluster.Snapshot) {
 	if t.topology == nil {
-		ev.NoteAbsent(diagnose.FieldTopology, "no topology was given")
 		return
 	}
 	ev.Nodes = []diagnose.Node{}

@@ -2,13 +2,9 @@ package cmd
 
 import (
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -25,7 +21,7 @@ func TestCausePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := map[string]bool{"README.md": true, "zh-CN": true}
-	for _, r := range diagnose.Rules() {
+	for _, r := range diagnose.Catalog() {
 		name := filepath.Base(r.Doc())
 		known[name] = true
 		data, err := os.ReadFile("../" + r.Doc())
@@ -83,7 +79,7 @@ func TestCausesSayHowTheyAreTested(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range diagnose.Rules() {
+	for _, r := range diagnose.Catalog() {
 		if excused := strings.Contains(string(index), "\n- "+r.ID+": "); excused == named[r.ID] {
 			t.Errorf("%s: the playground has it: %t; README.md says why it cannot: %t", r.ID, named[r.ID], excused)
 		}
@@ -144,72 +140,21 @@ func TestCommandsInCausePages(t *testing.T) {
 	}
 }
 
-// sample writes what an expression for the next command may come to.
-func sample(e ast.Expr) string {
-	switch e := e.(type) {
-	case *ast.BasicLit:
-		if text, err := strconv.Unquote(e.Value); err == nil {
-			return regexp.MustCompile(`%[a-z]`).ReplaceAllString(text, "1")
-		}
-	case *ast.BinaryExpr:
-		return sample(e.X) + sample(e.Y)
-	case *ast.CallExpr:
-		switch f := e.Fun.(type) {
-		case *ast.SelectorExpr:
-			if f.Sel.Name == "Sprintf" {
-				return sample(e.Args[0])
-			}
-			if f.Sel.Name == "Choose" {
-				var ways []string
-				for _, way := range e.Args[1:] {
-					ways = append(ways, sample(way))
-				}
-				return strings.Join(ways, "; ")
-			}
-		}
-	}
-	return "1"
-}
-
-// nextCommands are the expressions that a file gives causes as the next command.
-func nextCommands(file *ast.File) []ast.Expr {
-	var list []ast.Expr
-	ast.Inspect(file, func(n ast.Node) bool {
-		switch n := n.(type) {
-		case *ast.KeyValueExpr:
-			if key, ok := n.Key.(*ast.Ident); ok && key.Name == "Next" {
-				list = append(list, n.Value)
-			}
-		case *ast.AssignStmt:
-			for i := range n.Lhs {
-				if field, ok := n.Lhs[i].(*ast.SelectorExpr); ok && field.Sel.Name == "Next" {
-					list = append(list, n.Rhs[i])
-				}
-			}
-		}
-		return true
-	})
-	return list
-}
-
 // The commands that causes recommend exist, with the flags that they are given.
 func TestCommandsOfCauses(t *testing.T) {
-	files, err := filepath.Glob("../internal/diagnose/rules_*.go")
+	files, err := filepath.Glob("../internal/diagnose/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := regexp.MustCompile(`\bebb [^;:,]*`)
 	found := 0
 	for _, file := range files {
-		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
+		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, e := range nextCommands(parsed) {
-			for _, line := range command.FindAllString(sample(e), -1) {
-				found++
-				checkCommandLine(t, filepath.Base(file), line)
-			}
+		for _, m := range regexp.MustCompile(`d\.ebb\("(.*?)"`).FindAllSubmatch(source, -1) {
+			found++
+			checkCommandLine(t, filepath.Base(file), "ebb "+string(m[1]))
 		}
 	}
 	if found < 12 {

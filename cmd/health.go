@@ -108,9 +108,8 @@ func canHaveEnded(earlier *cluster.Snapshot, s *cluster.Store) bool {
 // the others do not reach whether they run. It returns the stores that do not tell: these are taken
 // at PD's word once they have sent another heartbeat.
 func (e *Env) askDoubtful(ctx context.Context, t *target, snap *cluster.Snapshot) (silent []*cluster.Store, err error) {
-	cutOff := cluster.IndexStores(snap.Stores).CutOff(snap.ReadAt)
 	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
-		return s.CanHang(snap.ReadAt) || slices.Contains(cutOff, s)
+		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
 	})
 	if len(suspects) == 0 {
 		return nil, nil

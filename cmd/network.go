@@ -62,19 +62,12 @@ func (e *Env) unreached(ctx context.Context, t *target, snap *cluster.Snapshot, 
 // networkUnchecked reports whether one of these stores has its check of the network switched off
 // (server.inspect-network-interval). It then reports no slow scores, as one that reaches all others.
 func (p statusPorts) networkUnchecked(ctx context.Context, addresses map[cluster.StoreID]string) bool {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
 	var off atomic.Bool
 	var wg sync.WaitGroup
 	for _, address := range addresses {
 		wg.Go(func() {
-			var config struct {
-				Server struct {
-					Interval string `json:"inspect-network-interval"`
-				} `json:"server"`
-			}
-			_, err := p.get(ctx, address, "/config", decode(&config)) // 100ms is the default
-			if every, parsed := time.ParseDuration(config.Server.Interval); err == nil && parsed == nil && every == 0 {
+			config, _ := p.config(ctx, address) // it is on by default
+			if every, err := time.ParseDuration(config.Server.NetworkInterval); err == nil && every == 0 {
 				off.Store(true)
 			}
 		})

@@ -115,19 +115,36 @@ func decode(into any) func(io.Reader) error {
 	return func(r io.Reader) error { return json.NewDecoder(r).Decode(into) }
 }
 
-// store asks the process behind a store's status port where it keeps its data
-// and what it holds (GET /config and /metrics of TiKV and of TiFlash's proxy, 4.0 to
-// master). It is evidence against a store that took over the address, and against a
-// PD that is wrong about this one; nil when nothing answers in that way.
+// storeConfig is what ebb reads of GET /config of TiKV and of TiFlash's proxy (4.0 to master).
+type storeConfig struct {
+	Storage struct {
+		DataDir string `json:"data-dir"`
+	} `json:"storage"`
+	Server struct {
+		// Address is the one under which it has registered with PD. The proxy of TiFlash has its
+		// peer address there.
+		Address string `json:"advertise-addr"`
+		// NetworkInterval is how often it measures whether it reaches the others.
+		NetworkInterval string `json:"inspect-network-interval"`
+	} `json:"server"`
+}
+
+// config returns the configuration of the process behind a status port. It is empty after an error.
+func (p statusPorts) config(ctx context.Context, address string) (config storeConfig, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_, err = p.get(ctx, address, "/config", decode(&config))
+	return config, err
+}
+
+// store asks the process behind a store's status port where it keeps its data and what it holds.
+// It is evidence against a store that took over the address, and against a PD that is wrong about
+// this one; nil when nothing answers in that way.
 func (p statusPorts) store(ctx context.Context, address string) *decommission.StoreStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	var config struct {
-		Storage struct {
-			DataDir string `json:"data-dir"`
-		} `json:"storage"`
-	}
-	if _, err := p.get(ctx, address, "/config", decode(&config)); err != nil {
+	config, err := p.config(ctx, address)
+	if err != nil {
 		return nil
 	}
 	status := new(decommission.StoreStatus)
@@ -156,20 +173,10 @@ func (p statusPorts) storeFrom(ctx context.Context, h decommission.Host, address
 	return status
 }
 
-// advertised is the address under which the process behind a status port has registered with PD
-// (GET /config of TiKV, 4.0 to master; the proxy of TiFlash has its peer address there); "" if
-// nothing answers in that way.
+// advertised returns the address under which the process behind a status port has registered with
+// PD, "" if it does not tell.
 func (p statusPorts) advertised(ctx context.Context, address string) string {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	var config struct {
-		Server struct {
-			Address string `json:"advertise-addr"`
-		} `json:"server"`
-	}
-	if _, err := p.get(ctx, address, "/config", decode(&config)); err != nil {
-		return ""
-	}
+	config, _ := p.config(ctx, address)
 	return config.Server.Address
 }
 

@@ -342,7 +342,6 @@ func whyLeaving(ctx context.Context, p *pd, c *tidbCluster) (*finding, error) {
 	if err != nil {
 		return nil, err
 	}
-	ev.NoteAbsent(diagnose.FieldTopology, "it is not read on Kubernetes")
 	report := diagnose.Run(ev)
 	f := &finding{Object: c.String(), Summary: c.Name + ": " + report.Headline, Answer: waiting}
 	switch report.Result {

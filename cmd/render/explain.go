@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -46,9 +45,6 @@ type ExplainStore struct {
 	Candidates []placement.Candidate `json:"candidates"`
 }
 
-// looksOnly is a command that only looks. One that has looked already does not send to another.
-var looksOnly = regexp.MustCompile(`: ebb (explain|diagnose) [^\n;]*`)
-
 // NewExplain explains a region by the findings about it and by the model.
 func NewExplain(report *diagnose.Report, snap *cluster.Snapshot, r *cluster.Region, m *placement.Model, stores []cluster.StoreID) *Explain {
 	e := &Explain{
@@ -70,8 +66,7 @@ func NewExplain(report *diagnose.Report, snap *cluster.Snapshot, r *cluster.Regi
 		e.Stores = append(e.Stores, s)
 	}
 	for _, c := range report.Causes {
-		if concerns(&c, r, report, snap) {
-			c.Next = looksOnly.ReplaceAllString(c.Next, "")
+		if concerns(&c, r) {
 			e.Causes = append(e.Causes, c)
 		}
 	}
@@ -85,23 +80,11 @@ func NewExplain(report *diagnose.Report, snap *cluster.Snapshot, r *cluster.Regi
 	return e
 }
 
-// concerns reports whether a cause is one for this region. Some are about all regions.
-func concerns(c *finding.Finding, r *cluster.Region, report *diagnose.Report, snap *cluster.Snapshot) bool {
-	switch {
-	case slices.Contains(c.Regions, r.ID):
-		return true
-	case c.ID == "D19": // operators that wait in vain; where they take all places, PD starts no others
-		waiting := 0
-		for _, f := range report.Futile {
-			if waiting += len(f.Regions); slices.Contains(f.Regions, r.ID) {
-				return true
-			}
-		}
-		return snap.Schedule != nil && waiting >= snap.Schedule.ReplicaScheduleLimit
-	case c.ID == "D22": // a Tombstone store
-		return slices.ContainsFunc(c.Stores, func(id cluster.StoreID) bool { return r.PeerOn(id) != nil })
-	}
-	return c.Blocked > 0
+// concerns reports whether a cause holds this Region or names it, or is that a store of it is
+// Tombstone.
+func concerns(c *finding.Finding, r *cluster.Region) bool {
+	onTombstone := c.Name == "early-tombstone" && r.PeerOn(c.Stores[0]) != nil
+	return c.Blocked > 0 || slices.Contains(c.Regions, r.ID) || onTombstone
 }
 
 // broken is what is wrong with a region that is to leave no store.
@@ -193,8 +176,8 @@ type ExplainPeer struct {
 	Leader  bool            `json:"leader,omitempty"`
 	Down    bool            `json:"down,omitempty"`
 	Pending bool            `json:"pending,omitempty"`
-	// Health is "ok", "pending", "down", "dead" when its store is, or "unknown" while
-	// PD's leader has received no heartbeat from its store.
+	// Health is "ok", "pending", "down", also where its store hangs or is cut off, "dead" when its
+	// store is, or "unknown" while PD's leader has received no heartbeat from its store.
 	Health  string `json:"health"`
 	Address string `json:"address,omitempty"`
 	State   string `json:"state"` // "unknown" for a store that PD has no record of
@@ -215,19 +198,19 @@ func newExplainRegion(r *cluster.Region, snap *cluster.Snapshot) ExplainRegion {
 		if s := snap.Store(p.StoreID); s != nil {
 			peer.Address, peer.State = s.Address, s.StateName
 		}
-		peer.Health = health(&peer, snap.Store(p.StoreID), snap.ReadAt)
+		peer.Health = health(&peer, snap)
 		e.Peers = append(e.Peers, peer)
 	}
 	return e
 }
 
-func health(p *ExplainPeer, s *cluster.Store, now time.Time) string {
-	switch {
-	case !s.Gone() && s.LastHeartbeat.IsZero() && !s.PhysicallyDestroyed:
+func health(p *ExplainPeer, snap *cluster.Snapshot) string {
+	switch s := snap.Store(p.StoreID); {
+	case snap.Has(s, cluster.Unheard) && !s.PhysicallyDestroyed:
 		return "unknown"
-	case !s.Live(now):
+	case !s.Live(snap.ReadAt):
 		return "dead"
-	case p.Down:
+	case p.Down || !snap.Can(s, cluster.Vote):
 		return "down"
 	case p.Pending:
 		return "pending"

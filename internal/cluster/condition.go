@@ -1,14 +1,99 @@
 package cluster
 
 import (
-	"maps"
+	"fmt"
 	"slices"
 	"time"
 )
 
-// This file says what keeps a store from doing its part although PD receives its heartbeats.
-// Scores that TiKV reports are evidence only while they are fresh: they fall for minutes after
-// all is well again, and those of a dead store stay as they were.
+// Ability is a part that a store plays for its Regions.
+type Ability uint8
+
+// The abilities.
+const (
+	Vote    Ability = 1 << iota // its vote counts for a majority
+	Receive                     // it can take new replicas
+	Lead                        // it can lead Regions
+)
+
+// Condition is something that is wrong with a store. It goes by fresh evidence only: the scores
+// that TiKV reports fall for minutes after all is well again, and those of a dead store stay as
+// they were.
+type Condition struct {
+	// Bars are the abilities that it takes from the store.
+	Bars Ability
+	has  func(*Snapshot, *Store) bool
+}
+
+// The conditions.
+var (
+	// Unheard stores have sent no heartbeat to this PD leader yet.
+	Unheard = Condition{Vote | Receive | Lead, func(_ *Snapshot, s *Store) bool {
+		return s.Unheard()
+	}}
+	// Silent stores have stopped sending heartbeats.
+	Silent = Condition{Vote | Receive | Lead, func(snap *Snapshot, s *Store) bool {
+		return !s.Unheard() && !s.beats(snap.ReadAt)
+	}}
+	// Hanging stores send heartbeats, but their disk does not write.
+	Hanging = Condition{Vote | Receive | Lead, func(snap *Snapshot, s *Store) bool {
+		return s.Hangs && s.beats(snap.ReadAt)
+	}}
+	// CutOff stores send heartbeats, but most other stores do not reach them.
+	CutOff = Condition{Vote | Receive | Lead, func(snap *Snapshot, s *Store) bool {
+		return s.cutOff(snap.Stores, snap.ReadAt)
+	}}
+	// Full stores are low on space, by PD's low-space-ratio.
+	Full = Condition{Receive, func(snap *Snapshot, s *Store) bool {
+		return s.beats(snap.ReadAt) && s.LowSpace(snap.Schedule) == Yes
+	}}
+	// Busy stores have more to do than they can; see Snapshot.Load.
+	Busy = Condition{Receive, func(snap *Snapshot, s *Store) bool {
+		return s.beats(snap.ReadAt) && len(snap.Load(s)) > 0
+	}}
+	// Evicted stores are in PD's evict-leader scheduler.
+	Evicted = Condition{Lead, func(snap *Snapshot, s *Store) bool {
+		return slices.Contains(snap.EvictLeader, s.ID)
+	}}
+
+	allConditions = []Condition{Unheard, Silent, Hanging, CutOff, Full, Busy, Evicted}
+)
+
+// Has reports whether a store has a condition. One that is gone has none.
+func (s *Snapshot) Has(store *Store, c Condition) bool { return !store.Gone() && c.has(s, store) }
+
+// Can reports whether a store is there, and no condition takes an ability from it.
+func (s *Snapshot) Can(store *Store, a Ability) bool {
+	if store.Gone() || store.PhysicallyDestroyed {
+		return false
+	}
+	return !slices.ContainsFunc(allConditions, func(c Condition) bool {
+		return c.Bars&a != 0 && c.has(s, store)
+	})
+}
+
+// Load returns the signs that a store is busy, in PD's words.
+func (s *Snapshot) Load(store *Store) []string {
+	var signs []string
+	if store.IsBusy {
+		signs = append(signs, "is_busy")
+	}
+	if store.Slow() {
+		signs = append(signs, fmt.Sprintf("slow_score %d", store.SlowScore))
+	}
+	if s.Schedule == nil {
+		return signs
+	}
+
+	snapshots := max(store.ReceivingSnapCount, store.SendingSnapCount)
+	if most := s.Schedule.MaxSnapshotCount; snapshots > most {
+		signs = append(signs, fmt.Sprintf("%d snapshots (max-snapshot-count %d)", snapshots, most))
+	}
+	if most := s.Schedule.MaxPendingPeerCount; most > 0 && store.PendingPeerCount > most {
+		signs = append(signs, fmt.Sprintf("%d pending peers (max-pending-peer-count %d)", store.PendingPeerCount, most))
+	}
+	return signs
+}
 
 const (
 	// SlowStoreScore is the slow score (1 to 100) at which a store counts as slow, and at
@@ -52,25 +137,21 @@ func (m Stores) connected(a, b StoreID) bool {
 	return a == b || !m[a].misses(m[b]) && !m[b].misses(m[a])
 }
 
-// CutOff returns the stores that send heartbeats to PD, but do not reach most of the other
-// TiKV stores. Verdicts about majorities go by pairs of stores; this is for saying which
-// store is to blame.
-func (m Stores) CutOff(now time.Time) []*Store {
-	var list []*Store
-	for _, id := range slices.Sorted(maps.Keys(m)) {
-		others, reached := 0, 0
-		for other, s := range m {
-			if other == id || s.Engine() != TiKV || !s.Live(now) {
-				continue
-			}
-			others++
-			if m.connected(id, other) {
-				reached++
-			}
-		}
-		if m[id].Live(now) && 2*reached < others {
-			list = append(list, m[id])
-		}
+// cutOff reports whether a live store does not reach most of the other TiKV stores. Verdicts
+// about majorities go by pairs of stores; this is for saying which store is to blame.
+func (s *Store) cutOff(all []Store, now time.Time) bool {
+	missed := func(other *Store) bool { return s.misses(other) || other.misses(s) }
+	if len(StoresThat(all, missed)) == 0 || !s.Live(now) {
+		return false
 	}
-	return list
+	others := StoresThat(all, func(other *Store) bool {
+		return other.ID != s.ID && other.Engine() == TiKV && other.Live(now)
+	})
+	total := len(others)
+	return 2*len(slices.DeleteFunc(others, missed)) < total
+}
+
+// With returns the stores that have a condition.
+func (s *Snapshot) With(c Condition) []*Store {
+	return StoresThat(s.Stores, func(store *Store) bool { return s.Has(store, c) })
 }

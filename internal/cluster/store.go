@@ -216,11 +216,13 @@ func (s *Store) MayReturn(now time.Time) bool {
 // (an Offline store still serves), it is not destroyed, and its last heartbeat is not
 // older than DisconnectedAfter.
 func (s *Store) Live(now time.Time) bool {
-	if s == nil || s.State == Tombstone || s.PhysicallyDestroyed || s.Disconnected() {
-		return false
-	}
+	return !s.Gone() && !s.PhysicallyDestroyed && s.beats(now)
+}
+
+// beats reports whether PD receives the heartbeats of the store.
+func (s *Store) beats(now time.Time) bool {
 	age, ok := s.HeartbeatAge(now)
-	return ok && age <= DisconnectedAfter
+	return ok && age <= DisconnectedAfter && !s.Disconnected()
 }
 
 // Gone reports whether PD has no record of the store (s is nil), or the store is

@@ -92,7 +92,7 @@ func NewLosses(snap *cluster.Snapshot, ids []cluster.StoreID, judge lossJudge) (
 	for _, id := range ids {
 		lost[id] = true
 	}
-	l = &Losses{Stores: slices.Sorted(slices.Values(ids)), ReadAt: snap.ReadAt, CutOff: cluster.StoreIDs(stores.CutOff(snap.ReadAt)), voters: make(map[cluster.StoreID]bool)}
+	l = &Losses{Stores: slices.Sorted(slices.Values(ids)), ReadAt: snap.ReadAt, CutOff: cluster.StoreIDs(snap.With(cluster.CutOff)), voters: make(map[cluster.StoreID]bool)}
 	var mu sync.Mutex
 	return l, func(r *cluster.Region, store cluster.StoreID) {
 		// The lists of the stores before this one have the region, too.

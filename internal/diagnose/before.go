@@ -18,61 +18,54 @@ const (
 	RiskLowSpace = "low-space"
 )
 
-// Before are the findings as they count before stores leave that are still Up. Until a
-// store is Tombstone a scale-in can be cancelled, so only what would keep regions there
-// refuses it. If such a check could not look, the answer is not known.
+// Before returns the findings as they count before a scale-in. It can be cancelled until a store
+// is Tombstone, so only a gate that would keep Regions there refuses it. If such a gate could not
+// be looked at, the answer is not known.
 func (r *Report) Before() []finding.Finding {
-	var list, blind []finding.Finding
+	var list []finding.Finding
 	for _, f := range r.Causes {
+		refuses := causeOf(f.ID).gate.refuses && (f.Blocked > 0 || f.Risk != "")
 		switch {
 		case f.Result == finding.Note:
 			continue
-		case f.Result == finding.Problem && (ruleOf(f.ID).before == aside || f.Blocked == 0 && f.Risk == ""):
-			f.Result = finding.Warning
-		case f.Result == finding.Problem, f.Result == finding.Unknown:
+		case f.Result != finding.Warning && refuses:
 			f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
+		default:
+			f.Result = finding.Warning
 		}
 		list = append(list, f)
 	}
-	found := list
-	for i := range r.Rules {
-		j, effect := &r.Rules[i], ruleOf(r.Rules[i].ID).before
-		switch f := j.alone(); {
-		case j.Result == finding.NotApplicable || slices.ContainsFunc(found, func(f finding.Finding) bool { return f.ID == j.ID }):
-		case f.Result == finding.OK:
-			list = append(list, f)
-		case effect == slower:
-			f.Result, f.Next = finding.Warning, ""
-			blind = addBlind(blind, f)
-		case effect == refuses:
-			f.Risk = RiskStuckRegions
-			blind = addBlind(blind, f)
+
+	for _, j := range r.Rules {
+		listed := slices.ContainsFunc(list, func(f finding.Finding) bool { return f.ID == j.ID })
+		if !listed && j.Result != finding.Unknown && j.Result != finding.NotApplicable {
+			list = append(list, j.alone())
 		}
 	}
-	return append(list, blind...)
+	return append(list, r.unseenGates()...)
 }
 
-// addBlind says once what could not be read: by the rule about majorities if it needs it, and
-// else by all that do.
-func addBlind(blind []finding.Finding, f finding.Finding) []finding.Finding {
-	if f.ID == majorityRule {
-		f.Summary = "cannot tell whether every Region has a leader and a live majority"
+// unseenGates says once what could not be read, at the first gate that needs it.
+func (r *Report) unseenGates() (list []finding.Finding) {
+	said := map[string]bool{"": true} // without a reason, a finding says what is undecided
+	for _, c := range inOrder {
+		at := slices.IndexFunc(r.Rules, func(j Judged) bool { return j.ID == c.ID && j.Result == finding.Unknown })
+		if at < 0 || said[r.Rules[at].Reason] || !c.gate.refuses && !c.gate.slows {
+			continue
+		}
+		said[r.Rules[at].Reason] = true
+
+		f := r.Rules[at].alone()
+		f.Summary, f.Risk = "could not check that "+c.gate.open, RiskStuckRegions
+		if c.gate.slows {
+			f.Result, f.Next, f.Risk = finding.Warning, "", ""
+		}
+		list = append(list, f)
 	}
-	at := slices.IndexFunc(blind, func(o finding.Finding) bool { return o.Evidence[0] == f.Evidence[0] })
-	if at < 0 {
-		return append(blind, f)
-	}
-	switch said := &blind[at]; {
-	case f.ID == majorityRule:
-		*said = f
-	case said.ID != majorityRule:
-		said.Summary += ", " + f.Name
-		said.Result, said.Risk, said.Next = min(said.Result, f.Result), cmp.Or(said.Risk, f.Risk), cmp.Or(said.Next, f.Next)
-	}
-	return blind
+	return list
 }
 
-// alone is the finding of a rule that has found nothing, or could not look.
+// alone returns the finding for a cause that was ruled out, or could not be.
 func (j *Judged) alone() finding.Finding {
 	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == finding.Unknown {
@@ -82,25 +75,24 @@ func (j *Judged) alone() finding.Finding {
 	return f
 }
 
-// Check has some of the rules look at a snapshot, for a change that needs no more.
-func Check(snap *cluster.Snapshot, flags string, names ...string) []finding.Finding {
-	ev := &Evidence{Format: EvidenceFormat, Cluster: flags}
-	ev.adopt(snap)
-	v := newView(ev)
-	var list []finding.Finding
-	for _, rule := range Rules() {
-		if !slices.Contains(names, rule.Name) {
+// Check looks for some causes in a snapshot, for a change that needs no more. Conditions of
+// stores only warn there.
+func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
+	ev := newEvidence(snap, nil)
+	ev.Cluster = flags
+	for _, c := range inOrder {
+		if !slices.Contains(names, c.Name) {
 			continue
 		}
-		judged, causes := rule.judge(v)
-		if len(causes) == 0 {
-			causes = []finding.Finding{judged.alone()}
+		d := newInquiry(ev)
+		if j := d.judge(&c); len(d.found) == 0 {
+			list = append(list, j.alone())
 		}
-		for _, f := range causes {
-			if rule.before == aside {
+		for _, f := range d.found {
+			if !c.gate.refuses {
 				f.Result = min(f.Result, finding.Warning)
 			}
-			list = append(list, f)
+			list = append(list, f.done())
 		}
 	}
 	return list

@@ -2,8 +2,8 @@ package diagnose
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -33,26 +33,22 @@ func secretive(t *testing.T) (*Evidence, []string) {
 	})
 	f.labels = []cluster.RegionLabelRule{{ID: "schema/secret/t", Ranges: []cluster.KeyRange{{Start: []byte("kq-secret-a"), End: []byte("kq-secret-c")}}}}
 	f.regions[0].StartKey = []byte("kq-secret-0")
-	split := operator("split: Region 1 use policy USEKEY and keys [6b712d736563726574]")
+	split := operator(0, "split: Region 1 use policy USEKEY and keys [6b712d736563726574]")
 	split.Text, split.Steps = "split with 6b712d736563726574", []string{"split region with policy USEKEY 6b712d736563726574"}
 	f.running, f.records = []cluster.Operator{split}, []cluster.Operator{split}
-	f.later = f.snap.Stores
-	ev := f.collect(t, 1)
+	ev := f.collect(t)
 	ev.Tables[45] = Table{Name: "secret.orders"}
 	ev.Hosts[5] = Host{Name: "db3.corp.secret", Unit: "tikv-secret.service", LastError: "no route to 10.8.7.6", Unmounted: "/secret", Full: "/secret", Err: "dial tcp 10.8.7.6:22: no route to db3.corp.secret"}
-	ev.NoteUnread(cluster.FieldSchedule, fmt.Errorf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53", host))
-	ev.NoteAbsent(FieldTopology, "db3.corp.secret was not asked")
-	ev.Tallies[5].Err = "cut off by 10.77.1.2:2379 and [fd77:1::2]:2379"
+	ev.Unread[cluster.FieldSchedule] = fmt.Sprintf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53", host)
+	ev.Absent[FieldLacking] = "db3.corp.secret was not asked"
+	ev.Unread[FieldRegions] = "cut off by 10.77.1.2:2379 and [fd77:1::2]:2379"
 	// The keys are plain, in hex, and in base64.
 	return ev, []string{"secret", "10.8.7.6", "fd00", "10.77", "fd77", "customer", "orders", "6b712d73", "a3Etc2VjcmV0"}
 }
 
 func TestRedaction(t *testing.T) {
 	ev, secrets := secretive(t)
-	var file bytes.Buffer
-	if err := Export(&file, ev); err != nil {
-		t.Fatal(err)
-	}
+	file := exported(t, ev)
 	for _, secret := range secrets {
 		if at := strings.Index(file.String(), secret); at >= 0 {
 			t.Errorf("%q is in the file: ...%s...", secret, file.String()[max(at-60, 0):min(at+60, file.Len())])
@@ -68,27 +64,54 @@ func TestRedaction(t *testing.T) {
 	}
 }
 
-// What was equal is equal afterwards, so the rules say the same.
-func TestRedactionKeepsTheReport(t *testing.T) {
-	for name, ev := range map[string]*Evidence{"ill": ill(t), "healthy": healthy(6, 30).collect(t, 0)} {
-		var file bytes.Buffer
-		if err := Export(&file, ev); err != nil {
-			t.Fatal(err)
+func exported(t testing.TB, ev *Evidence) *bytes.Buffer {
+	var file bytes.Buffer
+	if err := Export(&file, ev); err != nil {
+		t.Fatal(err)
+	}
+	return &file
+}
+
+// What was equal is equal in the bundle, so the same causes are found in it.
+func TestRedactionKeepsTheCauses(t *testing.T) {
+	causes := func(ev *Evidence) (text string) {
+		for _, f := range Run(ev).Causes {
+			text += fmt.Sprintln(f.ID, f.Result, f.Blocked, f.Regions)
 		}
-		back, err := Import(&file)
+		return text
+	}
+	for _, e := range examples {
+		ev := healthy(5, 40).collect(t, e.edits...)
+		back, err := Import(exported(t, ev))
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, want := Run(back), Run(ev)
-		if !slices.EqualFunc(got.Causes, want.Causes, func(a, b finding.Finding) bool {
-			return a.ID == b.ID && a.Result == b.Result && a.Blocked == b.Blocked && slices.Equal(a.Regions, b.Regions)
-		}) {
-			t.Errorf("%s: causes %+v, want %+v", name, got.Causes, want.Causes)
-		}
-		for i := range got.Rules {
-			if got.Rules[i].Result != want.Rules[i].Result {
-				t.Errorf("%s: %s says %s, want %s", name, got.Rules[i].ID, got.Rules[i].Result, want.Rules[i].Result)
-			}
+		if got, want := causes(back), causes(ev); got != want {
+			t.Errorf("%s: the bundle has\n%swant\n%s", e.name, got, want)
 		}
 	}
+}
+
+func TestImportRefuses(t *testing.T) {
+	for _, text := range []string{"", "ebb", `{"schema_version":1}`, `{"format":1}`, `{"format":99,"snapshot":{}}`} {
+		if _, err := Import(strings.NewReader(text)); !errors.Is(err, ErrFormat) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+// No file makes a diagnosis panic, and one that lacks everything is no healthy cluster.
+func FuzzImport(f *testing.F) {
+	f.Add(exported(f, healthy(5, 40).collect(f, standing, tiflash, silent(hour, 2))).Bytes())
+	f.Add([]byte(`{"format":1,"stores":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"tallies":{"4":null}}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		ev, err := Import(bytes.NewReader(data))
+		if err != nil {
+			return
+		}
+		if r := Run(ev); ev.Outlook == nil && r.Result == finding.OK {
+			t.Error(r.Headline)
+		}
+		exported(t, ev)
+	})
 }

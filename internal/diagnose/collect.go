@@ -3,6 +3,8 @@ package diagnose
 import (
 	"context"
 	"iter"
+	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -37,7 +39,7 @@ type CollectOptions struct {
 	Before bool
 	// Region restricts the question to one region; nil asks about all that the stores have.
 	Region *cluster.Region
-	// Each, if set, gets every region that is read, from two goroutines at most.
+	// Each, if set, gets every region that is read, one at a time.
 	Each func(r *cluster.Region, store cluster.StoreID)
 	// Past is what is known of the scale-ins from before.
 	Past map[cluster.StoreID]Past
@@ -48,80 +50,132 @@ type CollectOptions struct {
 	Sleep func(ctx context.Context, d time.Duration) error
 }
 
-// recordWindow is how long PD remembers operators that ended.
-const recordWindow = 10 * time.Minute
-
 // Collect reads the evidence. What cannot be read is noted in it, so there is no
 // error but that of a context that ended.
 func Collect(ctx context.Context, pd Reader, snap *cluster.Snapshot, opts CollectOptions) (*Evidence, error) {
-	c := &collector{pd: pd, opts: opts, ev: &Evidence{Format: EvidenceFormat, Stores: opts.Stores, Past: opts.Past}}
-	if c.ev.Stores == nil {
-		c.ev.Stores = []cluster.StoreID{}
-	}
-	c.ev.adopt(snap)
-	if opts.Region != nil {
-		c.ev.Region = opts.Region.ID
-	}
+	c := newCollector(pd, snap, opts)
+	ev := c.ev
 	c.readSmall(ctx)
-	if c.ev.RegionStats != nil {
-		c.ev.EarlyTombstones = EarlyTombstones(ctx, pd, snap, c.ev.RegionStats)
+	if ev.RegionStats != nil {
+		ev.EarlyTombstones = EarlyTombstones(ctx, pd, snap, ev.RegionStats)
+	}
+
+	asked, ailing := c.survey(ev), c.surveyAiling()
+	if opts.Region == nil {
+		c.countMachines(10_000) // more take longer than all else that is read
 	}
 	c.readRegions(ctx)
-	c.readMachines(ctx)
+	slices.Sort(ev.Lost.Examples)
+	ev.Dead = ailing.Outlook().Holds
+	c.conclude(ctx, ev, asked)
+
 	c.readLacking(ctx)
 	c.readFree(ctx)
 	c.readWaits(ctx)
 	c.readLater(ctx)
-	return c.ev, ctx.Err()
+	return ev, ctx.Err()
+}
+
+// CollectEach reads the evidence for one question about each store of opts: what if it
+// left alone? regions are all that PD has; they are read once for all stores.
+func CollectEach(ctx context.Context, pd Reader, regions iter.Seq2[cluster.Region, error], snap *cluster.Snapshot, opts CollectOptions) ([]*Evidence, error) {
+	c := newCollector(pd, snap, CollectOptions{Before: true})
+	c.readSmall(ctx)
+	ailing := c.surveyAiling()
+	c.countMachines(math.MaxInt)
+
+	var each []*Evidence
+	var surveys []*placement.Survey
+	for _, id := range opts.Stores {
+		ev := *c.ev
+		ev.Stores = []cluster.StoreID{id}
+		each, surveys = append(each, &ev), append(surveys, c.survey(&ev))
+	}
+
+	for r, err := range regions {
+		if c.failed(FieldRegions, err) {
+			break
+		}
+		for _, p := range r.Peers {
+			c.visit(&r, p.StoreID)
+		}
+	}
+
+	dead := ailing.Outlook().Holds
+	for i, ev := range each {
+		ev.Lost, ev.Dead = c.ev.Lost, dead
+		c.conclude(ctx, ev, surveys[i])
+	}
+	return each, ctx.Err()
 }
 
 type collector struct {
-	pd   Reader
-	opts CollectOptions
-	mu   sync.Mutex // of ev.Unread, ev.Absent and ev.Lost
-	ev   *Evidence
+	pd     Reader
+	opts   CollectOptions
+	stores cluster.Stores
+	// today is the model in which no store leaves that does not already.
+	today func() *placement.Model
+
+	mu     sync.Mutex
+	ev     *Evidence
+	visits map[cluster.StoreID][]func(*cluster.Region)
 }
 
-// note notes a reading that failed.
-func (c *collector) note(f cluster.Field, err error) {
-	if err == nil {
-		return
+func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *collector {
+	ev := newEvidence(snap, opts.Stores)
+	ev.Past = opts.Past
+	if opts.Region != nil {
+		ev.Region = opts.Region.ID
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ev.NoteUnread(f, err)
+	if opts.Before {
+		for _, f := range (readings{FieldRegionStats, FieldPDStatus, FieldLacking}) {
+			ev.Absent[f] = "it matters only while stores leave"
+		}
+	}
+	return &collector{
+		pd: pd, opts: opts, ev: ev,
+		stores: cluster.IndexStores(snap.Stores),
+		today:  sync.OnceValue(func() *placement.Model { return ev.model() }),
+		visits: make(map[cluster.StoreID][]func(*cluster.Region)),
+	}
+}
+
+// failed notes the error of a reading, and reports whether there is one.
+func (c *collector) failed(f cluster.Field, err error) bool {
+	if err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.ev.Unread[f] = err.Error()
+	}
+	return err != nil
 }
 
 // readSmall reads in parallel all that does not grow with the regions.
 func (c *collector) readSmall(ctx context.Context) {
-	ev, since := c.ev, c.ev.Snapshot.ReadAt.Add(-recordWindow)
+	const remembered = 10 * time.Minute // PD keeps operators that have ended for so long
+	ev, pd := c.ev, c.pd
 	var wg sync.WaitGroup
-	readings := map[cluster.Field]func() error{
-		FieldOperators:    func() (err error) { ev.Running, err = c.pd.Operators(ctx, ""); return err },
-		FieldRecords:      func() (err error) { ev.Records, err = c.pd.OperatorRecords(ctx, since); return err },
-		FieldRegionLabels: func() (err error) { ev.LabelRules, err = c.pd.RegionLabelRules(ctx); return err },
-		FieldRegionStats:  func() (err error) { ev.RegionStats, err = c.pd.RegionStats(ctx); return err },
-		FieldRegionGaps:   func() error { return c.pd.RegionGap(ctx) },
-		FieldPDStatus: func() error {
-			status, err := c.pd.Status(ctx)
-			if err == nil {
-				ev.PDStatus = &status
-			}
-			return err
-		},
-	}
-	for field, read := range readings {
-		if c.opts.Before && !slices.Contains(matterBefore, field) {
-			ev.NoteAbsent(field, "it matters only while stores leave")
-			continue
+	read := func(f cluster.Field, call func() error) {
+		if ev.Absent[f] == "" {
+			wg.Go(func() { c.failed(f, call()) })
 		}
-		wg.Go(func() { c.note(field, read()) })
 	}
+
+	read(FieldOperators, func() (err error) { ev.Running, err = pd.Operators(ctx, ""); return err })
+	read(FieldRecords, func() (err error) {
+		ev.Records, err = pd.OperatorRecords(ctx, ev.Snapshot.ReadAt.Add(-remembered))
+		return err
+	})
+	read(FieldRegionLabels, func() (err error) { ev.LabelRules, err = pd.RegionLabelRules(ctx); return err })
+	read(FieldRegionStats, func() (err error) { ev.RegionStats, err = pd.RegionStats(ctx); return err })
+	read(FieldRegionGaps, func() error { return pd.RegionGap(ctx) })
+	read(FieldPDStatus, func() error {
+		status, err := pd.Status(ctx)
+		ev.PDStatus = &status
+		return err
+	})
 	wg.Wait()
 }
-
-// matterBefore are the readings that can speak against a scale-in.
-var matterBefore = []cluster.Field{FieldOperators, FieldRecords, FieldRegionLabels, FieldRegionGaps}
 
 // EarlyTombstones judges the regions that are still on Tombstone stores. stats spares
 // the question about stores without peers; nil asks about all. A store whose regions
@@ -152,119 +206,75 @@ func EarlyTombstones(ctx context.Context, pd placement.RegionReader, snap *clust
 // body in its memory.
 const maxStreams = 2
 
-// count judges the regions of the stores that are asked about: how many there are, and
-// where they can go. Stores that are Up are judged as if they left.
-type count struct {
-	survey *placement.Survey
-	stores map[cluster.StoreID]*counter
-	// others are stores that PD empties in any case: their Regions go to the same places. today
-	// is the model without the question.
-	others []cluster.StoreID
-	today  *placement.Model
-}
-
-func (c *collector) newCount() *count {
-	v := newView(c.ev)
-	n := &count{survey: placement.New(v.snap, c.opts.Stores, c.ev.Running).NewSurvey(), stores: make(map[cluster.StoreID]*counter)}
-	if c.opts.Region == nil {
-		n.others = cluster.StoreIDs(v.storesThat(func(s *cluster.Store) bool {
-			return (s.State == cluster.Offline || s.StateName == cluster.StateDown) && !v.isSubject(s.ID)
-		}))
-	}
-	if len(n.others) > 0 {
-		n.today = placement.New(c.ev.snapshot(), nil, c.ev.Running)
-	}
-	var denied []cluster.KeyRange
-	for i := range c.ev.LabelRules {
-		if c.ev.LabelRules[i].DeniesScheduling() {
-			denied = append(denied, c.ev.LabelRules[i].Ranges...)
-		}
-	}
-	c.ev.Tallies = make(map[cluster.StoreID]*Tally)
-	for _, id := range c.opts.Stores {
-		c.ev.Tallies[id] = new(Tally)
-		n.stores[id] = &counter{store: id, stores: v.stores, now: v.now, denied: denied, overdue: v.overdue, tally: c.ev.Tallies[id]}
-	}
-	return n
-}
-
-func (n *count) add(r *cluster.Region, store cluster.StoreID) {
-	n.stores[store].add(r)
-	n.survey.Add(r, store)
-}
-
-// readRegions reads the regions of each store once: of those that are asked about, of others
-// that PD empties, of dead ones, and of those whose disk hangs.
+// readRegions reads the Regions of each store that has visits, once.
 func (c *collector) readRegions(ctx context.Context) {
-	n, v := c.newCount(), newView(c.ev)
-	dead := cluster.StoreIDs(v.dead())
-	survey := placement.New(v.snap, slices.Concat(c.opts.Stores, dead), c.ev.Running).NewSurvey()
-	led := make(map[cluster.StoreID]*Led)
-	for _, s := range v.hanging() {
-		led[s.ID] = new(Led)
-	}
-	ids := slices.Concat(c.opts.Stores, n.others, dead, sortedKeys(led))
-	slices.Sort(ids)
-	ids = slices.Compact(ids)
+	ids := slices.Sorted(maps.Keys(c.visits))
 	change.SideBySide(maxStreams, len(ids), func(i int) {
-		id := ids[i]
-		tally, other, isDead := c.ev.Tallies[id], slices.Contains(n.others, id), slices.Contains(dead, id)
-		for region, err := range c.regionsOf(ctx, id) {
-			if err != nil {
-				if tally != nil {
-					tally.Err = err.Error()
-				}
-				c.note(FieldRegions, err)
-				if l := led[id]; l != nil {
-					l.Err = err.Error()
-				}
+		for r, err := range c.orTheOne(c.pd.RegionsOfStore(ctx, ids[i])) {
+			if c.failed(FieldRegions, err) {
 				return
 			}
-			if tally != nil {
-				n.add(&region, id)
-				if c.opts.Each != nil {
-					c.opts.Each(&region, id)
-				}
-			}
-			if other {
-				n.survey.AddOther(&region, id, n.today)
-			}
-			if l := led[id]; l != nil {
-				l.add(&region, id, v)
-			}
-			if isDead {
-				survey.Add(&region, id)
-				c.lost(&region, id, dead, v)
+			if c.opts.Region == nil || r.PeerOn(ids[i]) != nil {
+				c.visit(&r, ids[i])
 			}
 		}
 	})
-	if len(dead) > 0 {
-		slices.Sort(c.ev.Lost.Examples)
-		c.ev.Dead = survey.Outlook().Holds // whether PD can place the replicas elsewhere
-	}
-	c.ev.Led = led
-	c.conclude(ctx, n)
 }
 
-// lost notes a region of a dead store that has lost its majority, once.
-func (c *collector) lost(r *cluster.Region, id cluster.StoreID, dead []cluster.StoreID, v *view) {
-	first := slices.IndexFunc(dead, func(d cluster.StoreID) bool { return r.PeerOn(d) != nil })
-	if dead[first] == id && cluster.JudgeLoss(r, v.stores, nil, v.now).Answer == cluster.No {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.ev.Lost.Add(r.ID)
+// orTheOne returns a list of Regions, or in its place the only one that is asked about.
+func (c *collector) orTheOne(list iter.Seq2[cluster.Region, error]) iter.Seq2[cluster.Region, error] {
+	if c.opts.Region == nil {
+		return list
+	}
+	return func(yield func(cluster.Region, error) bool) { yield(*c.opts.Region, nil) }
+}
+
+func (c *collector) visit(r *cluster.Region, store cluster.StoreID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, visit := range c.visits[store] {
+		visit(r)
 	}
 }
 
-func (c *collector) regionsOf(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
-	if r := c.opts.Region; r != nil {
-		return func(yield func(cluster.Region, error) bool) {
-			if slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool { return p.StoreID == id }) {
-				yield(*r, nil)
-			}
+// transient are states that a Region on the move passes through. It was read after the
+// operators, so its own may have been created in between.
+var transient = []placement.Reason{
+	placement.NoLeader, placement.NoMajority, placement.UnknownStore, placement.JointState, placement.OtherPeer, placement.NoTarget,
+}
+
+// conclude takes the sum of a survey into the evidence, and looks once more at some of the Regions
+// in a transient state. Where all of these have moved on, the others are taken to have done so too.
+func (c *collector) conclude(ctx context.Context, ev *Evidence, survey *placement.Survey) {
+	ev.Outlook = new(survey.Outlook())
+	if len(holdList(ev.Outlook.Holds).because(transient...)) == 0 {
+		return
+	}
+	running, err := c.pd.Operators(ctx, "")
+	if err != nil {
+		return // what was found stands
+	}
+	ev.Running = running
+	model := ev.model(ev.Stores...)
+
+	for i := range ev.Outlook.Holds {
+		h := &ev.Outlook.Holds[i]
+		if !slices.Contains(transient, h.Reason) {
+			continue
+		}
+		stay := filter(h.Regions.Examples, func(id cluster.RegionID) bool {
+			r, ok, err := c.pd.Region(ctx, id)
+			return err != nil || ok && model.Judge(&r, h.Store).Reason == h.Reason
+		})
+		switch {
+		case len(stay) == 0:
+			h.Reason, h.Filter, h.Targets, h.Missing = placement.Moving, "", nil, 0
+		case h.Regions.Count == len(h.Regions.Examples):
+			h.Regions = cluster.RegionCount{Count: len(stay), Examples: stay}
+		default:
+			h.Regions.Examples = stay
 		}
 	}
-	return c.pd.RegionsOfStore(ctx, id)
 }
 
 const (
@@ -283,31 +293,24 @@ func (c *collector) longLacking() bool {
 	}
 	missing := stats.Regions * replication.MaxReplicas
 	for id, peers := range stats.PeerCount {
-		if s := c.ev.Snapshot.Store(id); s == nil || s.Engine() == cluster.TiKV {
+		if s := c.stores[id]; s == nil || s.Engine() == cluster.TiKV {
 			missing -= peers
 		}
 	}
 	return missing <= 0 || missing > shortList
 }
 
-// readLacking judges the regions that have too few replicas.
+// readLacking judges the Regions that have too few replicas.
 func (c *collector) readLacking(ctx context.Context) {
-	switch {
-	case c.opts.Before:
-		c.ev.NoteAbsent(FieldLacking, "it matters only while stores leave")
-		return
-	case c.opts.Region == nil && c.longLacking():
-		c.ev.NoteAbsent(FieldLacking, "PD would have to list too many Regions")
+	if c.opts.Region == nil && c.longLacking() {
+		c.ev.Absent[FieldLacking] = "PD would have to list too many Regions"
+	}
+	if c.ev.Absent[FieldLacking] != "" {
 		return
 	}
-	survey := placement.New(c.ev.snapshot(), nil, c.ev.Running).NewSurvey()
-	lacking := c.pd.LackingPeers(ctx)
-	if r := c.opts.Region; r != nil {
-		lacking = func(yield func(cluster.Region, error) bool) { yield(*r, nil) }
-	}
-	for r, err := range lacking {
-		if err != nil {
-			c.note(FieldLacking, err)
+	survey := c.ev.model().NewSurvey()
+	for r, err := range c.orTheOne(c.pd.LackingPeers(ctx)) {
+		if c.failed(FieldLacking, err) {
 			return
 		}
 		survey.AddLacking(&r)
@@ -315,69 +318,69 @@ func (c *collector) readLacking(ctx context.Context) {
 	c.ev.Lacking = survey.Outlook().Holds
 }
 
-// transient are states that a region on the move passes through. It was read after the
-// operators, so its own may have been created in between.
-var transient = []placement.Reason{placement.NoLeader, placement.NoMajority, placement.UnknownStore, placement.JointState, placement.OtherPeer, placement.NoTarget}
-
-// conclude takes the sum of a count into the evidence, and looks once more at some of the regions
-// that were found in such a state. Where all of these have moved on, the others are taken to have
-// done so too.
-func (c *collector) conclude(ctx context.Context, n *count) {
-	outlook := n.survey.Outlook()
-	c.ev.Outlook = &outlook
-	var model *placement.Model
-	for i := range c.ev.Outlook.Holds {
-		h := &c.ev.Outlook.Holds[i]
-		if !slices.Contains(transient, h.Reason) {
-			continue
-		}
-		if model == nil {
-			running, err := c.pd.Operators(ctx, "")
-			if err != nil {
-				return // what was found stands
-			}
-			model = placement.New(newView(c.ev).snap, c.opts.Stores, running)
-			c.ev.Running = running
-		}
-		var stay []cluster.RegionID
+// readFree finds a Region for each of a few stores that could take one now, where PD moves none.
+func (c *collector) readFree(ctx context.Context) {
+	ev := c.ev
+	if slices.ContainsFunc(ev.Running, ev.movesOff) {
+		return
+	}
+	untaken := func(id cluster.StoreID) bool {
+		return !slices.ContainsFunc(ev.Free, func(m Move) bool { return m.To == id })
+	}
+	leaving := cluster.StoresThat(ev.Snapshot.Stores, (*cluster.Store).Leaving)
+	for _, h := range holdList(ev.Outlook.Holds).because(placement.Waiting).on(leaving...) {
 		for _, id := range h.Regions.Examples {
-			r, ok, err := c.pd.Region(ctx, id)
-			if err != nil || ok && model.Judge(&r, h.Store).Reason == h.Reason {
-				stay = append(stay, id)
+			r, _, err := c.pd.Region(ctx, id)
+			if err != nil {
+				return
+			}
+			fate := c.today().Judge(&r, h.Store)
+			if fate.Reason != placement.Waiting || fate.Place == nil {
+				continue
+			}
+			if to := filter(fate.Place.Stores(), untaken); len(to) > 0 {
+				ev.Free = append(ev.Free, Move{id, h.Store, to[0]})
 			}
 		}
-		if len(stay) == 0 {
-			h.Reason, h.Filter, h.Targets, h.Missing = placement.Moving, "", nil, 0
-			continue
+	}
+}
+
+// readWaits looks at the Regions of the oldest operators: only they show who has to act next.
+func (c *collector) readWaits(ctx context.Context) {
+	const most = 200 // PD runs fewer at once
+	old := filter(c.ev.Running, func(op cluster.Operator) bool { return len(op.Steps) > 0 && c.ev.runsFor(op, longStep) })
+	slices.SortFunc(old, func(a, b cluster.Operator) int { return a.StartedAt.Compare(b.StartedAt) })
+	for _, op := range old[:min(len(old), most)] {
+		r, ok, err := c.pd.Region(ctx, op.RegionID)
+		if err != nil {
+			return // PD may take its time for each
 		}
-		if h.Regions.Count == len(h.Regions.Examples) {
-			h.Regions.Count = len(stay)
+		if ok {
+			c.ev.Waits = append(c.ev.Waits, waitOf(op, &r, c.ev.Snapshot.ReadAt))
 		}
-		h.Regions.Examples = stay
 	}
 }
 
 // secondLook is how long ebb looks where nothing else tells whether Regions leave.
 const secondLook = 3 * time.Second
 
-// readLater reads the stores again after a while.
+// readLater reads the stores again after a while. Where that fails, the first reading has to do.
 func (c *collector) readLater(ctx context.Context) {
-	if v := newView(c.ev); c.opts.For <= 0 && !c.opts.Before && c.opts.Region == nil && c.opts.Sleep != nil {
-		v.follow()
-		for id, t := range v.tracks {
-			if !t.Tells() && v.stores[id].RegionCount > 0 {
-				c.opts.For = secondLook
+	after := c.opts.For
+	if after <= 0 && !c.opts.Before && c.opts.Region == nil && c.opts.Sleep != nil {
+		for id, t := range newInquiry(c.ev).tracks {
+			if !t.Tells() && c.stores[id].RegionCount > 0 {
+				after = secondLook
 			}
 		}
 	}
-	if c.opts.For <= 0 || c.opts.Sleep(ctx, c.opts.For) != nil {
+	if after <= 0 || c.opts.Sleep(ctx, after) != nil {
 		return
 	}
-	// Where the second look fails, the first one has to do.
-	if stores, _, err := c.pd.Stores(ctx); err == nil {
-		c.ev.Later = &Reading{After: c.opts.For, Regions: make(map[cluster.StoreID]int)}
-		for i := range stores {
-			c.ev.Later.Regions[stores[i].ID] = stores[i].RegionCount
-		}
+
+	stores, _, _ := c.pd.Stores(ctx)
+	c.ev.Later = Reading{After: after, Regions: make(map[cluster.StoreID]int)}
+	for _, s := range stores {
+		c.ev.Later.Regions[s.ID] = s.RegionCount
 	}
 }

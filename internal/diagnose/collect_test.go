@@ -66,10 +66,8 @@ func TestLongListIsNotAskedFor(t *testing.T) {
 		{"none is missing, but TiFlash can lack many", million, 3 * million, true},
 		{"the replicas of all were raised", million, 2 * million, true},
 	} {
-		snap := testSnapshot()
-		snap.Replication = &cluster.ReplicationConfig{MaxReplicas: 3}
-		c := &collector{ev: &Evidence{RegionStats: &cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}}}
-		c.ev.adopt(snap)
+		c := newCollector(nil, healthy(5, 0).snap, CollectOptions{})
+		c.ev.RegionStats = &cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}
 		if got := c.longLacking(); got != tt.long {
 			t.Errorf("%s: long %t, want %t", tt.name, got, tt.long)
 		}

@@ -1,8 +1,6 @@
 package diagnose
 
 import (
-	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -14,7 +12,7 @@ import (
 // within a version.
 const EvidenceFormat = 1
 
-// Evidence is all that the rules look at. It can be written to a file and judged
+// Evidence is all that a diagnosis goes by. It can be written to a file and judged
 // elsewhere.
 type Evidence struct {
 	Format int `json:"format"`
@@ -66,8 +64,8 @@ type Evidence struct {
 	Waits []Wait `json:"waits,omitempty"`
 	// Tuned is set while ebb has raised limits.
 	Tuned bool `json:"tuned,omitempty"`
-	// Later is a second reading of the stores, nil when one was enough.
-	Later *Reading `json:"later,omitempty"`
+	// Later is a second reading of the stores, empty when one was enough.
+	Later Reading `json:"later,omitzero"`
 	// Tables are the names of tables by id, as far as a TiDB server told them.
 	Tables map[int64]Table `json:"tables"`
 	// Nodes are the stores as the topology has them; nil when it was not read.
@@ -92,7 +90,6 @@ const (
 	FieldRegionGaps   cluster.Field = "region_gaps"
 	FieldPDStatus     cluster.Field = "pd_status"
 	FieldRegions      cluster.Field = "regions"
-	FieldTopology     cluster.Field = "topology"
 	FieldLacking      cluster.Field = "lacking_peers"
 )
 
@@ -120,66 +117,56 @@ type Node struct {
 	Restart string          `json:"-"`                  // how to restart it
 }
 
-// NoteAbsent notes that there is nothing to read, and why.
-func (ev *Evidence) NoteAbsent(f cluster.Field, reason string) {
-	if ev.Absent == nil {
-		ev.Absent = make(map[cluster.Field]string)
+// newEvidence begins with a snapshot. It takes over its errors, which are no part of its JSON.
+func newEvidence(snap *cluster.Snapshot, stores []cluster.StoreID) *Evidence {
+	ev := &Evidence{
+		Format:   EvidenceFormat,
+		Stores:   append([]cluster.StoreID{}, stores...),
+		Snapshot: snap,
+		Unread:   make(map[cluster.Field]string),
+		Absent:   make(map[cluster.Field]string),
 	}
-	ev.Absent[f] = reason
+	for field, err := range snap.Unread {
+		ev.Unread[field] = err.Error()
+	}
+	return ev
 }
 
-// NoteUnread notes a reading that failed.
-func (ev *Evidence) NoteUnread(f cluster.Field, err error) {
-	if ev.Unread == nil {
-		ev.Unread = make(map[cluster.Field]string)
+// unread returns why a reading is missing, "" if it is there. What a bundle lacks without a
+// reason was not read either.
+func (ev *Evidence) unread(f cluster.Field) string {
+	if text := ev.Unread[f]; text != "" {
+		return text
 	}
-	ev.Unread[f] = err.Error()
+	missing := map[cluster.Field]bool{
+		cluster.FieldSchedule:    ev.Snapshot.Schedule == nil,
+		cluster.FieldReplication: ev.Snapshot.Replication == nil,
+		FieldRegionStats:         ev.RegionStats == nil,
+		FieldPDStatus:            ev.PDStatus == nil,
+		FieldRegions:             ev.Outlook == nil,
+	}
+	if missing[f] && ev.Absent[f] == "" {
+		return "it was not read"
+	}
+	return ""
 }
 
-// adopt takes the errors of the snapshot, which it does not carry as JSON.
-func (ev *Evidence) adopt(snap *cluster.Snapshot) {
-	ev.Snapshot = snap
-	for _, name := range slices.Sorted(maps.Keys(snap.Unread)) {
-		ev.NoteUnread(name, snap.Unread[name])
-	}
-}
-
-// snapshot is the snapshot with its errors back in place.
-func (ev *Evidence) snapshot() *cluster.Snapshot {
+// model returns where PD would move Regions if some stores were scaled in now.
+func (ev *Evidence) model(leaving ...cluster.StoreID) *placement.Model {
 	snap := *ev.Snapshot
 	snap.Stores = slices.Clone(snap.Stores)
-	snap.Unread = make(cluster.Unread, len(ev.Unread))
-	for name, text := range ev.Unread {
-		snap.Unread[name] = errors.New(text)
+	for i := range snap.Stores {
+		s := &snap.Stores[i]
+		if s.State == cluster.Up && slices.Contains(leaving, s.ID) {
+			s.State = cluster.Offline
+		}
+		// PD empties a store that still runs as if it had been deleted without force.
+		s.PhysicallyDestroyed = s.PhysicallyDestroyed && snap.Has(s, cluster.Silent)
 	}
-	return &snap
+	return placement.New(&snap, leaving, ev.Running)
 }
 
 // Leaving lists the stores that PD moves regions away from.
 func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
 	return cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
 }
-
-// complete is the evidence with an entry in Unread for everything that is
-// missing without a reason: what was not read is not what does not exist.
-func (ev *Evidence) complete() *Evidence {
-	out := *ev
-	out.Unread = maps.Clone(ev.Unread)
-	missing := map[cluster.Field]bool{
-		cluster.FieldSchedule: ev.Snapshot.Schedule == nil, cluster.FieldReplication: ev.Snapshot.Replication == nil,
-		FieldRegionStats: ev.RegionStats == nil, FieldPDStatus: ev.PDStatus == nil, FieldTopology: ev.Nodes == nil,
-	}
-	for _, id := range ev.Stores {
-		if ev.Tallies[id] == nil {
-			missing[FieldRegions] = true
-		}
-	}
-	for f, miss := range missing {
-		if _, noted := ev.Absent[f]; miss && !noted && out.Unread[f] == "" {
-			out.NoteUnread(f, errNotRead)
-		}
-	}
-	return &out
-}
-
-var errNotRead = errors.New("it was not read")

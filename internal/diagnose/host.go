@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -239,7 +240,7 @@ func (h *Host) Replaced(id cluster.StoreID) bool {
 func Silent(hosts map[cluster.StoreID]Host, name string) []finding.Finding {
 	var order []ailment
 	ill := make(map[ailment][]cluster.StoreID)
-	for _, id := range sortedKeys(hosts) {
+	for _, id := range slices.Sorted(maps.Keys(hosts)) {
 		h := hosts[id]
 		if a, ok := h.ailment(); ok {
 			// Two stores of one machine have a unit each, and each process has its own number.
@@ -251,6 +252,8 @@ func Silent(hosts map[cluster.StoreID]Host, name string) []finding.Finding {
 			ill[a] = append(ill[a], id)
 		}
 	}
+	slices.SortStableFunc(order, func(a, b ailment) int { return sooner(a.next, b.next) })
+
 	var list []finding.Finding
 	for _, a := range order {
 		ids := ill[a]
@@ -275,10 +278,15 @@ func Silent(hosts map[cluster.StoreID]Host, name string) []finding.Finding {
 	return list
 }
 
+// sooner orders two cures. To write a store off takes longest, and can lose data.
+func sooner(a, b string) int {
+	return strings.Count(a, "ebb force-remove") - strings.Count(b, "ebb force-remove")
+}
+
 // Unasked says in one line why hosts of silent stores could not be asked, "" when all were.
 func Unasked(hosts map[cluster.StoreID]Host) string {
 	var ids []cluster.StoreID
-	for _, id := range sortedKeys(hosts) {
+	for _, id := range slices.Sorted(maps.Keys(hosts)) {
 		if h := hosts[id]; h.Err != "" && h.Name != "" {
 			ids = append(ids, id)
 		}
@@ -323,5 +331,5 @@ func fill(name string, ids []cluster.StoreID, hosts map[cluster.StoreID]Host) fu
 	if first.UserUnits {
 		ctl, units = "systemctl --user", "~/.config/systemd/user"
 	}
-	return strings.NewReplacer("CLUSTER", name, "HOST", host, "SYSTEMCTL", ctl, "UNITS", units, "IDS", nodeIDs(ids), "SINCE", at, "TRIES", tried).Replace
+	return strings.NewReplacer("CLUSTER", name, "HOST", host, "SYSTEMCTL", ctl, "UNITS", units, "IDS", cluster.Join(ids, ","), "SINCE", at, "TRIES", tried).Replace
 }

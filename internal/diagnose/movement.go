@@ -1,7 +1,6 @@
 package diagnose
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -212,22 +211,19 @@ type Past struct {
 
 // newTrack is the track of a store that has so many Regions now. PD remembers which Region left
 // it, and when, for ten minutes; what ebb has read itself goes back further.
-func newTrack(id cluster.StoreID, now Count, past Past, operators ...[]cluster.Operator) Track {
+func newTrack(id cluster.StoreID, now Count, past Past, operators []cluster.Operator) Track {
 	first, seen := now.At, false
 	var left []time.Time
-	for _, list := range operators {
-		for i := range list {
-			op := &list[i]
-			if op.CreatedAt.IsZero() || !op.TakesOff(id) || op.CreatedAt.Before(past.Began) {
-				continue
-			}
-			// Others move Regions at all times.
-			if (strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")) && op.CreatedAt.Before(first) {
-				first, seen = op.CreatedAt, true
-			}
-			if op.Status == "SUCCESS" {
-				left = append(left, op.FinishedAt)
-			}
+	for _, op := range operators {
+		if op.CreatedAt.IsZero() || !op.TakesOff(id) || op.CreatedAt.Before(past.Began) {
+			continue
+		}
+		// Others move Regions at all times.
+		if (strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")) && op.CreatedAt.Before(first) {
+			first, seen = op.CreatedAt, true
+		}
+		if op.Status == "SUCCESS" {
+			left = append(left, op.FinishedAt)
 		}
 	}
 	left = slices.DeleteFunc(left, func(at time.Time) bool { return at.Before(first) })
@@ -250,43 +246,29 @@ func newTrack(id cluster.StoreID, now Count, past Past, operators ...[]cluster.O
 }
 
 // follow reads from the evidence how the Regions leave each store that is being scaled in.
-func (v *view) follow() {
-	v.tracks = make(map[cluster.StoreID]Track)
+func (d *inquiry) follow() {
+	var limits time.Duration
+	if d.snap.Limits != nil {
+		limits = d.outlook.AtLeast
+	}
+
 	var moves []Movement
-	for _, s := range v.subjects {
-		if v.wasUp[s.ID] || s.State != cluster.Offline {
-			continue
-		}
-		regions := v.regionsOn(s)
-		if v.ev.Region != 0 {
+	for _, s := range d.subjects.that((*cluster.Store).Leaving) {
+		regions := d.tallyOf(s).Regions
+		if d.Region != 0 {
 			regions = s.RegionCount
 		}
-		t := newTrack(s.ID, Count{v.now, regions}, v.ev.Past[s.ID], v.ev.Records, v.ev.Running)
-		if later := v.ev.Later; later != nil {
-			if count, ok := later.Regions[s.ID]; ok {
-				t = t.With(v.now.Add(later.After), max(regions+count-s.RegionCount, 0))
-			}
+		t := newTrack(s.ID, Count{d.now, regions}, d.Past[s.ID], slices.Concat(d.Records, d.Running))
+		if count, ok := d.Later.Regions[s.ID]; ok {
+			t = t.With(d.now.Add(d.Later.After), max(regions+count-s.RegionCount, 0))
 		}
-		v.tracks[s.ID] = t
-		moves = append(moves, t.Movement(s.ID, v.limitTime()))
+		d.tracks[s.ID] = t
+		moves = append(moves, t.Movement(s.ID, limits))
 	}
-	if len(moves) > 0 {
-		m := Together(moves)
-		slices.SortFunc(m.Stores, cmp.Compare[cluster.StoreID])
-		v.movement = &m
-	}
-}
 
-// limitTime is the time that the store limits need at least.
-func (v *view) limitTime() time.Duration {
-	if v.ev.Outlook == nil || v.snap.Limits == nil {
-		return 0
-	}
-	return v.ev.Outlook.AtLeast
+	d.movement = Together(moves)
+	slices.Sort(d.movement.Stores)
 }
 
 // stands reports whether the stores have been standing still.
-func (v *view) stands() bool { return v.movement != nil && v.movement.State == Standing }
-
-// leaves reports whether Regions leave the stores.
-func (v *view) leaves() bool { return v.movement != nil && v.movement.State == Moving }
+func (d *inquiry) stands() bool { return d.movement.State == Standing }

@@ -2,7 +2,6 @@ package diagnose
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 	"ebb/internal/placement"
 )
 
-// Report is what the rules make of the evidence.
+// Report is what follows from the evidence.
 type Report struct {
 	ReadAt    time.Time `json:"read_at"`
 	ClusterID uint64    `json:"cluster_id,omitempty"`
@@ -32,7 +31,7 @@ type Report struct {
 	Futile []Futile `json:"futile_operators,omitempty"`
 	// Stuck are moves that make PD go on where it has stopped for no reason.
 	Stuck []Move `json:"stuck_moves,omitempty"`
-	// Rules has what every rule said, in the order of their ids.
+	// Rules say of every cause whether it was found, in the order of their ids.
 	Rules []Judged `json:"rules"`
 	// Tracks say how the Regions left each store so far.
 	Tracks map[cluster.StoreID]Track `json:"-"`
@@ -51,140 +50,127 @@ type StoreSummary struct {
 	Silent time.Duration `json:"silent_ns,omitempty"`
 }
 
-// Run judges the evidence by every rule. It is pure: the same evidence gives the
-// same report.
+// Run judges the evidence. It is pure: the same evidence gives the same report.
 func Run(ev *Evidence) *Report {
-	v := newView(ev)
-	v.follow()
-	r := &Report{
-		ReadAt: v.now, PDVersion: v.snap.PDVersion, Causes: []finding.Finding{}, Outlook: ev.Outlook,
-		Movement: v.movement, Tracks: v.tracks, Futile: v.futile(),
+	d := newInquiry(ev)
+	r := &Report{ReadAt: d.now, PDVersion: d.snap.PDVersion, Outlook: ev.Outlook, Tracks: d.tracks, Futile: d.futile()}
+	if d.snap.Members != nil {
+		r.ClusterID = d.snap.Members.ClusterID
 	}
-	if v.snap.Members != nil {
-		r.ClusterID = v.snap.Members.ClusterID
+	if d.begun() {
+		r.Movement = &d.movement
 	}
-	rules := Rules()
-	for i := range rules {
-		judged, causes := rules[i].judge(v)
-		r.Rules = append(r.Rules, judged)
-		r.Causes = append(r.Causes, causes...)
+	for _, s := range d.subjects {
+		r.Stores = append(r.Stores, d.summary(s))
 	}
-	v.weigh(r)
-	if len(r.Causes) > 0 && r.Causes[0].ID == standstillRule && len(v.waits()) == 0 {
-		r.Stuck = v.stuck()
+
+	for i := range inOrder {
+		r.Rules = append(r.Rules, d.judge(&inOrder[i]))
 	}
-	for _, s := range v.subjects {
-		r.Stores = append(r.Stores, v.summary(s))
+	slices.SortFunc(r.Rules, func(a, b Judged) int { return cmp.Compare(a.ID, b.ID) })
+
+	r.Causes = d.ranked()
+	if len(r.Causes) > 0 && r.Causes[0].ID == standstillID {
+		r.Stuck = d.stuck()
 	}
-	r.Result = overall(r.Rules)
-	if v.stands() || len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
-		r.Result = finding.Problem
-	}
-	r.Headline = v.headline(r)
+	r.Result, r.Headline = d.answer(r)
 	return r
 }
 
-func (v *view) summary(s *cluster.Store) StoreSummary {
+func (d *inquiry) summary(s *cluster.Store) StoreSummary {
+	t := d.tallyOf(s)
 	out := StoreSummary{
 		ID: s.ID, Address: s.Address, Engine: s.Engine(), State: s.StateName,
-		Regions: v.regionsOn(s), Leaders: s.LeaderCount, SizeMiB: s.RegionSizeMiB,
+		Regions: t.Regions, Leaders: t.Leaders, SizeMiB: t.SizeMiB,
 	}
-	if age, ok := s.HeartbeatAge(v.now); ok && s.State != cluster.Tombstone && !s.Live(v.now) {
-		out.Silent = age
-	}
-	if t := v.ev.Tallies[s.ID]; t != nil && t.Err == "" {
-		out.Leaders, out.SizeMiB = t.Leaders, t.SizeMiB
+	if d.snap.Has(s, cluster.Silent) {
+		out.Silent, _ = s.HeartbeatAge(d.now)
 	}
 	return out
 }
 
-// rank puts problems first, then what is undecided, then what blocks more regions, then what
-// is surer.
-func rank(causes []finding.Finding) {
-	undecided := func(f *finding.Finding) int {
-		if f.Result == finding.Unknown {
-			return int(finding.Warning)
+// results are in the order in which findings are shown.
+var results = []finding.Result{finding.Problem, finding.Unknown, finding.Warning, finding.Note}
+
+// ranked returns the findings, first what does most harm, then what holds most Regions, then by
+// the order of the gates. What was seen beats what was computed: where the stores stand still,
+// whatever holds most Regions is a problem. Behind it, the speed does not matter.
+func (d *inquiry) ranked() []finding.Finding {
+	closed := false
+	for _, f := range d.found {
+		if d.stands() && f.Result == finding.Warning && d.most(f.Blocked) {
+			f.Result = finding.Problem
 		}
-		return int(f.Result)
+		if closed && f.ID == standstillID {
+			f.Result = finding.Note
+		}
+		closed = closed || f.Result == finding.Problem && d.most(f.Blocked)
 	}
-	slices.SortStableFunc(causes, func(a, b finding.Finding) int {
+
+	list := []finding.Finding{}
+	for _, f := range d.found {
+		unfelt := closed || !d.begun() && !d.most(f.Blocked)
+		if f.Result == finding.Warning && causeOf(f.ID).gate.slows && unfelt {
+			f.Result = finding.Note
+		}
+		list = append(list, f.done())
+	}
+
+	slices.SortStableFunc(list, func(a, b finding.Finding) int {
 		return cmp.Or(
-			-cmp.Compare(undecided(&a), undecided(&b)), cmp.Compare(a.Result, b.Result), -cmp.Compare(ruleOf(a.ID).urgent, ruleOf(b.ID).urgent), -cmp.Compare(a.Blocked, b.Blocked),
-			cmp.Compare(a.Certainty, b.Certainty), cmp.Compare(a.ID, b.ID),
+			slices.Index(results, a.Result)-slices.Index(results, b.Result),
+			int(causeOf(b.ID).harm-causeOf(a.ID).harm),
+			b.Blocked-a.Blocked,
 		)
 	})
+	return list
 }
 
 // Holds reports whether a cause keeps Regions on the stores that are being scaled in. Whatever
 // else was found is worth knowing, but no reason for a standstill.
 func Holds(c *finding.Finding) bool {
-	return c.Result >= finding.Warning && (c.Blocked > 0 || c.ID == standstillRule)
+	return c.Result >= finding.Warning && (c.Blocked > 0 || c.ID == standstillID)
 }
 
-// weigh says how much each cause matters now, and puts what matters most first. Where the
-// stores stand still, that is what holds most Regions, and the limits are not to blame. What
-// limits the speed is worth a note where no store leaves yet or a problem holds most Regions;
-// that most Regions would not move at once is worth knowing before.
-func (v *view) weigh(r *Report) {
-	causes := r.Causes
-	most := func(c *finding.Finding) bool { return c.Blocked > 0 && 2*c.Blocked >= v.remaining() }
-	explained := slices.ContainsFunc(causes, func(c finding.Finding) bool {
-		return c.ID != standstillRule && (c.Result == finding.Problem || v.stands() && c.Result == finding.Warning) && most(&c)
-	})
-	for i := range causes {
-		c := &causes[i]
-		switch {
-		case c.ID == standstillRule && explained:
-			c.Result = finding.Note
-		case v.stands() && c.Result == finding.Warning && most(c):
-			c.Result = finding.Problem
-		case c.Result == finding.Warning && (ruleOf(c.ID).before == slower || c.ID == standstillRule) && (explained || v.allUp() && !most(c)):
-			c.Result = finding.Note
-		}
+// answer returns the result and the headline: what moves, and if nothing does, why not?
+func (d *inquiry) answer(r *Report) (finding.Result, string) {
+	top := finding.Finding{Result: finding.OK}
+	if len(r.Causes) > 0 {
+		top = r.Causes[0]
 	}
-	rank(causes)
-}
+	blind := filter(r.Rules, func(j Judged) bool { return j.Result == finding.Unknown })
+	couldNot := cluster.Plural(len(blind), "check") + " could not look"
 
-// overall: one problem is enough, and a check that could not look rules out an OK.
-func overall(rules []Judged) finding.Result {
-	for _, result := range []finding.Result{finding.Problem, finding.Unknown} {
-		if slices.ContainsFunc(rules, func(j Judged) bool { return j.Result == result }) {
-			return result
-		}
-	}
-	return finding.OK
-}
-
-// headline answers the question: what moves, and if nothing does, why not?
-func (v *view) headline(r *Report) string {
-	top := ""
-	if len(r.Causes) > 0 && r.Causes[0].Result >= finding.Warning {
-		top = r.Causes[0].Summary
-	}
-	problem := top != "" && r.Causes[0].Result == finding.Problem
 	switch {
-	case v.movement != nil && r.Result == finding.Unknown:
-		return fmt.Sprintf("%s; %s could not look", v.movement, cluster.Plural(v.blind(r), "check"))
-	case v.movement != nil:
-		return Headline(*v.movement, r.Causes)
-	case problem:
-		return top
-	case r.Result == finding.Unknown && len(r.Causes) > 0 && r.Causes[0].Result == finding.Unknown:
-		return "cannot tell: " + r.Causes[0].Summary
-	case r.Result == finding.Unknown:
-		return fmt.Sprintf("cannot tell: %s could not look", cluster.Plural(v.blind(r), "check"))
-	case len(v.subjects) == 0 && top != "":
-		return "no scale-in is running, but " + top
-	case len(v.subjects) == 0 && len(r.Causes) > 0:
-		return "no scale-in is running"
-	case len(v.subjects) == 0:
-		return "no problem found"
-	case v.allUp() && top != "":
-		return named(v.subjects) + " can be scaled in, but " + top
-	case v.allUp():
-		return named(v.subjects) + " can be scaled in"
+	case d.stands(), d.begun() && top.Result == finding.Problem:
+		return finding.Problem, Headline(d.movement, r.Causes)
+	case top.Result == finding.Problem:
+		return finding.Problem, top.Summary
+	case top.Result == finding.Unknown:
+		return finding.Unknown, "cannot tell: " + top.Summary
+	case len(blind) > 0 && d.begun():
+		return finding.Unknown, d.movement.String() + "; " + couldNot
+	case len(blind) > 0:
+		return finding.Unknown, "cannot tell: " + couldNot
+	case d.begun():
+		return finding.OK, Headline(d.movement, r.Causes)
+	case top.Result == finding.Warning:
+		return finding.OK, d.atRest() + ", but " + top.Summary
+	case len(d.subjects)+len(r.Causes) == 0:
+		return finding.OK, "no problem found"
 	}
-	return named(v.subjects) + " is Tombstone, and no Region has a peer on it"
+	return finding.OK, d.atRest()
+}
+
+// atRest is the answer where no scale-in runs, and nothing is in the way of one.
+func (d *inquiry) atRest() string {
+	switch {
+	case len(d.subjects) == 0:
+		return "no scale-in is running"
+	case len(d.planned()) == 0:
+		return cluster.StoresText(d.Stores) + d.subjects.verb(" is", " are") + " Tombstone, and no Region has a peer on " + them(len(d.subjects))
+	}
+	return cluster.StoresText(d.planned().ids()) + " can be scaled in"
 }
 
 // Headline is the first line on a scale-in: what moves, and what is in the way.
@@ -202,21 +188,4 @@ func Headline(m Movement, causes []finding.Finding) string {
 	}
 	m.Left = 0 // some will stay
 	return m.String() + ", but " + causes[0].Summary
-}
-
-func named(stores []*cluster.Store) string {
-	if len(stores) > 1 {
-		return "these stores"
-	}
-	return fmt.Sprintf("store %d", stores[0].ID)
-}
-
-func (v *view) blind(r *Report) int {
-	n := 0
-	for i := range r.Rules {
-		if r.Rules[i].Result == finding.Unknown && r.Rules[i].Reason != "" {
-			n++
-		}
-	}
-	return n
 }

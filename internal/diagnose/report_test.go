@@ -1,7 +1,8 @@
 package diagnose
 
 import (
-	"slices"
+	"fmt"
+	"regexp"
 	"testing"
 	"time"
 
@@ -9,113 +10,97 @@ import (
 	"ebb/internal/finding"
 )
 
-func TestRank(t *testing.T) {
-	causes := []finding.Finding{
-		{ID: "D03", Result: finding.Warning, Blocked: 900},
-		{ID: "D20", Result: finding.Problem, Blocked: 5, Certainty: finding.Likely},
-		{ID: "D32", Result: finding.Note, Blocked: 1000},
-		{ID: "D19", Result: finding.Problem, Blocked: 5, Certainty: finding.Certain},
-		{ID: "D13", Result: finding.Problem, Blocked: 900},
-		{ID: "D07", Result: finding.Problem, Blocked: 5, Certainty: finding.Certain},
-	}
-	rank(causes)
-	var got []string
-	for i := range causes {
-		got = append(got, causes[i].ID)
-	}
-	if want := []string{"D13", "D07", "D19", "D20", "D03", "D32"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
-}
+const second = time.Second
 
-// A stream that is cut off leaves what was found before.
-func TestProblemInPartOfTheRegions(t *testing.T) {
-	f := healthy(5, 0)
-	f.add(5, 1, 2).Leader = cluster.Peer{}
-	f.add(5, 1, 2)
-	f.cutAt = 1
-	r := Run(f.collect(t, 0))
-	if j := judgedBy(r, "D02"); j.Result != finding.Problem {
-		t.Errorf("D02 says %s (%s)", j.Result, j.Reason)
-	}
-	if j := judgedBy(r, "D17"); j.Result != finding.Unknown {
-		t.Errorf("D17 says %s", j.Result)
-	}
-}
+func begun(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
 
-// A store that was destroyed cannot be taken back, so it is not one too many.
-func TestDestroyedIsNotTakenBack(t *testing.T) {
-	f := healthy(5, 0)
-	*f.store(4), *f.store(3) = leavingStore(4), leavingStore(3)
-	f.store(4).PhysicallyDestroyed, f.store(3).PhysicallyDestroyed, f.store(5).PhysicallyDestroyed = true, true, true
-	f.add(5, 1, 2)
-	r := Run(f.collect(t, 0))
-	if judgedBy(r, "D01").Result != finding.Problem || judgedBy(r, "D11").Result == finding.Problem {
-		t.Errorf("D01 %s, D11 %s", judgedBy(r, "D01").Result, judgedBy(r, "D11").Result)
-	}
-}
-
-func TestHeadings(t *testing.T) {
-	f := healthy(5, 0)
-	silent(4, time.Hour)(f)
-	own := f.add(5, 1, 2) // its own peer is down: that is no other's trouble
-	own.Down = []cluster.DownPeer{{Peer: own.Peers[0]}}
-	fragile := f.add(5, 1, 2)
-	fragile.Down = []cluster.DownPeer{{Peer: fragile.Peers[2]}}
-	lost := f.add(5, 1, 2, 4, 3)
-	lost.Down = []cluster.DownPeer{{Peer: lost.Peers[2]}, {Peer: lost.Peers[4]}} // and store 4 is silent
-	ev := f.collect(t, 0)
-	tally := ev.Tallies[5]
-	if tally.Fragile.Count != 1 || tally.DownOnLive.Count != 2 {
-		t.Errorf("fragile %+v, down on live %+v", tally.Fragile, tally.DownOnLive)
-	}
-}
-
-// What was not read can still exist.
-func TestIncompleteEvidence(t *testing.T) {
-	ev := healthy(5, 3).collect(t, 0)
-	ev.RegionStats, ev.Tallies, ev.Nodes = nil, nil, nil
-	r := Run(ev)
-	for _, id := range []string{"D07", "D22", "D02", "D08"} {
-		if j := judgedBy(r, id); j.Result != finding.Unknown {
-			t.Errorf("%s says %s", id, j.Result)
+// The headline says what moves, by the first source that knows, and then what is in the way.
+func TestHeadline(t *testing.T) {
+	for _, e := range []example{
+		given("records", `ok: Regions are moving off store 5, 2.9 a minute, about 14 min left$`, moved(40*second), moved(20*second)),
+		given("old records", `problem: store 5 has been standing still for 4 min: `, moved(5*minute), moved(4*minute)),
+		given("an operator that does not end", `problem: store 5 has been standing still for 4 min: `, running(4*minute, toStore4)),
+		given("begun from here", `ok: the scale-in of store 5 has just begun, about a minute left$`, begun),
+		given("moves from before that", `ok: the scale-in of store 5 has just begun`, begun, moved(3*minute)),
+		given("earlier readings", `problem: .* standing still for 2h00m: `, counted(3*hour, 44), counted(2*hour, 40)),
+		given("a reading from long ago", `ok: no Region has left store 5 for 3s; look again`, counted(9*hour, 1000)),
+		given("a recent reading", `ok: Regions are moving off store 5, 60 a minute`, counted(50*second, 90)),
+		given("a second look", `ok: Regions are moving off store 5, 200 a minute`, func(f *fakePD) { f.later = []cluster.Store{{ID: 5, RegionCount: 490}} }),
+		given("empty", `ok: no Region is left on store 5`, only(1, 2, 3)),
+		given("Tombstone", `ok: store 8 is Tombstone, and no Region has a peer on it$`, tombstone, planned(8)),
+		given("the first gate", `problem: .*: the rule checker is paused`, standing, paused("rule"), isolated("ababc")),
+		given("the gate that holds most", `problem: .*: 20 of 40 Regions could go only to`, standing, denied, version("v6.5.2"), full(2, 3, 4)),
+		given("harm comes first", `problem: .*: 1 Region has no leader`, standing, halted, leaderless),
+		given("leaders not reported yet", `problem: .*: the PD leader started`, restarted, moved(2*minute), only(5, 1, 2), leaderless),
+		given("it is close", `unknown: cannot tell: it is close whether 3.8 GiB fit`, planned(5), free(1<<30, 1, 2, 3, 4)),
+		given("not read", `unknown: cannot tell: 2 checks could not look$`, planned(5), unreadLimits),
+	} {
+		r := Run(healthy(5, 40).collect(t, e.edits...))
+		if got := fmt.Sprint(r.Result, ": ", r.Headline); !regexp.MustCompile("^" + e.want).MatchString(got) {
+			t.Errorf("%s: %s\nwant %s", e.name, got, e.want)
 		}
 	}
 }
 
-// A store is named once: where it makes a rule fall short, that is what matters.
-func TestDeadStoresAreNamedOnce(t *testing.T) {
-	f := healthy(6, 0)
-	for _, id := range []cluster.StoreID{1, 2, 3} {
-		silent(id, time.Minute)(f)
-	}
-	f.add(6, 4, 5)
-	causes := causesBy(Run(f.collect(t, 0)), "D20")
-	if len(causes) != 1 || !slices.Equal(causes[0].Stores, []cluster.StoreID{1, 2, 3}) {
-		t.Errorf("causes %+v", causes)
-	}
-	// With enough others, all silent ones are one cause.
-	f = healthy(7, 0)
-	f.add(7, 3, 4)
-	silent(1, time.Minute)(f)
-	silent(2, time.Hour)(f)
-	if causes = causesBy(Run(f.collect(t, 0)), "D20"); len(causes) != 1 || len(causes[0].Stores) != 2 {
-		t.Errorf("causes %+v", causes)
+// Before a scale-in, only what would keep Regions on the store refuses it.
+func TestBefore(t *testing.T) {
+	const stuck = ` problem stuck-regions`
+	for _, e := range []example{
+		given("healthy", `ok`),
+		given("a peer too few", `ok`, region(5, 1)),
+		given("a peer too many", `ok`, region(5, 1, 2, 3)),
+		given("half done for a moment", `ok`, region(5, 1, 2, 3), halfDone),
+		given("others restart", `ok`, only(5, 1, 2), silent(30*second, 3, 4)),
+		given("another is dead", `ok D20 warning`, only(5, 1, 2), silent(hour, 4)),
+		given("all are busy", `ok D18 warning`, busy(1, 2, 3, 4)),
+		given("an early Tombstone", `ok D22 warning`, tombstone, region(8, 1, 2)),
+		given("another leaves too", `ok`, leaving(6), region(6, 1, 2), leaderless),
+
+		given("halted", `problem D13`+stuck, halted),
+		given("no leader", `problem D02`+stuck, leaderless),
+		given("half done for minutes", `problem D16`+stuck, only(5, 1, 2), halfDone, running(75*second, "")),
+		given("too few stores", `problem D01`+stuck, only(5, 1, 2), absent(3, 4)),
+		given("too many leave", `problem D11`+stuck, only(5, 1, 2), absent(3), leaving(4)),
+		given("isolation", `problem D14`+stuck, isolated("ababc")),
+		given("the others are dead", `problem D20`+stuck, only(5, 1, 2), silent(2*minute, 3, 4)),
+		given("full", `problem D10 problem low-space`, free(1<<20, 1, 2, 3, 4)),
+		given("another takes the room", `problem D10 problem low-space`, free(5<<30/4, 1, 2, 3, 4), leaving(6), func(f *fakePD) {
+			for range 30 { // 40 Regions would fit, and 70 do not
+				f.add(6, 1, 2)
+			}
+		}),
+
+		given("it hardly fits", `unknown D10 unknown low-space`, free(1<<30, 1, 2, 3, 4)),
+		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
+	} {
+		list := Run(healthy(5, 40).collect(t, append(e.edits, planned(5))...)).Before()
+		got := finding.Verdict(list).String()
+		for _, f := range list {
+			if f.Result != finding.OK {
+				got += fmt.Sprint(" ", f.ID, " ", f.Result, " ", f.Risk)
+			}
+		}
+		if !regexp.MustCompile("^" + e.want).MatchString(got) {
+			t.Errorf("%s: %s\nwant %s", e.name, got, e.want)
+		}
 	}
 }
 
-func TestHeadlines(t *testing.T) {
-	f := healthy(6, 0)
-	if got, want := Run(f.collect(t, 0)).Headline, "no Region is left on store 6, and PD sets Tombstone within ten seconds"; got != want {
-		t.Errorf("empty: %q", got)
-	}
-	tombstone(f)
-	ev := f.collect(t, 0, 8)
-	if got, want := Run(ev).Headline, "store 8 is Tombstone, and no Region has a peer on it"; got != want {
-		t.Errorf("Tombstone: %q", got)
-	}
-	ev.NoteUnread(cluster.FieldEvictLeader, errBroken)
-	if got, want := Run(ev).Headline, "cannot tell: 1 check could not look"; got != want {
-		t.Errorf("unread: %q", got)
+// How long nothing may move depends on the store limits, and a store that stays empty stands
+// still as well.
+func TestStandstillByTheLimits(t *testing.T) {
+	for name, c := range map[string]struct {
+		regions int
+		limits  time.Duration
+		want    State
+	}{
+		"15 a minute":                  {30, 2 * time.Minute, Standing},
+		"one in two minutes":           {30, time.Hour, Moving},
+		"empty, and not yet Tombstone": {0, 0, Standing},
+	} {
+		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute), c.regions)
+		if m := track.Movement(5, c.limits); m.State != c.want {
+			t.Errorf("%s: %+v", name, m)
+		}
 	}
 }

@@ -74,10 +74,7 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	for i, s := range m.stores {
 		m.position[s.ID] = i
 		m.verdicts = append(m.verdicts, judgeStore(snap, s, slices.Contains(leaving, s.ID)))
-		m.live = append(m.live, s.Votes(m.now))
-	}
-	for _, s := range m.known.CutOff(m.now) {
-		m.live[m.position[s.ID]] = false
+		m.live = append(m.live, snap.Can(s, cluster.Vote))
 	}
 	m.levels = m.findLevels()
 	m.indexRules()
