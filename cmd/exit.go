@@ -113,7 +113,7 @@ func exitCodeOf(err error) ExitCode {
 		return coded.code
 	case is[*usageError](err), is[*topology.NodeError](err), errors.Is(err, pdclient.ErrTLSFile):
 		return ExitUsage
-	case is[*change.PartialError](err):
+	case isPartial:
 		return ExitPartly
 	case isUnfinished && unfinished.Cancelled():
 		return ExitCancelled
@@ -130,12 +130,27 @@ func exitCodeOf(err error) ExitCode {
 		return ExitInterrupted
 	case errors.Is(err, pdclient.ErrOutcomeUnknown):
 		return ExitPartly
-	case errors.Is(err, file.ErrLocked), is[*file.ScaleOutError](err), is[*record.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
+	case isLocked(err):
 		return ExitLocked
-	case is[*decommission.LostContactError](err), is[*pdclient.GatewayOffError](err), errors.Is(err, pdclient.ErrUnreachable), errors.Is(err, pdclient.ErrNoLeader), errors.Is(err, context.DeadlineExceeded):
+	case isPDAway(err):
 		return ExitUnreachable
 	}
 	return ExitFailed
+}
+
+func isLocked(err error) bool {
+	return errors.Is(err, file.ErrLocked) ||
+		is[*file.ScaleOutError](err) ||
+		is[*record.LockedError](err) ||
+		is[*pdclient.MaintenanceBusyError](err)
+}
+
+func isPDAway(err error) bool {
+	return is[*decommission.LostContactError](err) ||
+		is[*pdclient.GatewayOffError](err) ||
+		errors.Is(err, pdclient.ErrUnreachable) ||
+		errors.Is(err, pdclient.ErrNoLeader) ||
+		errors.Is(err, context.DeadlineExceeded)
 }
 
 // is reports whether there is an error of type E in err.

@@ -50,23 +50,30 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	if c, _, err := root.Find(joinArgs(args)); err == nil && changesSomething(c) {
 		defer env.Streams.Outlive()()
 	}
+
 	command, err := root.ExecuteContextC(ctx)
 	code := exitCodeOf(err)
 	env.ended(ctx, code, err)
 	env.slowPD.tell(env)
-	if code == ExitUsage {
-		err = orPDCtl(args, err)
-	}
-	if code == ExitUnreachable {
-		err = env.whyAway(ctx, err)
-	}
-	if code == ExitInterrupted && !errors.As(err, new(*codedError)) {
-		err = errInterrupted
-	}
-	if code != ExitDone && !errors.Is(err, errTold) { // an error that is none has said so itself
-		env.printError(err, code, wantsJSON(command) || code == ExitUsage && asksForJSON(args))
+
+	if code != ExitDone && !errors.Is(err, errTold) {
+		asJSON := wantsJSON(command) || code == ExitUsage && asksForJSON(args)
+		env.printError(env.explained(ctx, err, code), code, asJSON)
 	}
 	return code
+}
+
+// explained returns the error to print for one that has ended a command.
+func (e *Env) explained(ctx context.Context, err error, code ExitCode) error {
+	switch {
+	case code == ExitUsage:
+		return orPDCtl(e.Args, err)
+	case code == ExitUnreachable:
+		return e.whyAway(ctx, err)
+	case code == ExitInterrupted && !is[*codedError](err):
+		return errInterrupted
+	}
+	return err
 }
 
 // endsWithTerminal cancels the context when the terminal closes, as an interrupt does.

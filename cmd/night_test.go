@@ -79,7 +79,7 @@ func (n *night) Host(_ context.Context, address string, _ bool) (decommission.Ho
 
 func (n *night) Close() {}
 
-// run runs a command at a time when nobody looks.
+// run runs a command without a terminal.
 func (n *night) run(want ExitCode, args ...string) (said string) {
 	n.Helper()
 	return n.asked(nil, want, append(args, "--yes")...)

@@ -20,22 +20,27 @@ func noArgs(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	if c.HasSubCommands() {
-		err := unknownCommand(c, args[0])
-		if sub, _, notFound := c.Find(args[1:]); args[0] == "cluster" && notFound == nil && sub != c { // as after tiup
-			return &hintedError{err, didYouMean([]string{sub.CommandPath()})}
-		}
+	if !c.HasSubCommands() {
+		err := fmt.Errorf("%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
+		return &usageError{err, seeHelp(c)}
+	}
+
+	err := unknownCommand(c, args[0])
+	if args[0] != "cluster" { // as in tiup cluster display
 		return err
 	}
-	return &usageError{
-		fmt.Errorf("%s takes no argument: %s", c.CommandPath(), strings.Join(args, " ")),
-		seeHelp(c),
+	if meant, _, _ := c.Find(args[1:]); meant != c {
+		return &hintedError{err, didYouMean([]string{meant.CommandPath()})}
 	}
+	return err
 }
 
-// unknownCommand says that c has no command of that name, and which it may be.
+// unknownCommand says that c has no command of that name, and which one can be meant.
 func unknownCommand(c *cobra.Command, name string) error {
-	return &usageError{fmt.Errorf("unknown command %q for %q", name, c.CommandPath()), cmp.Or(didYouMean(nearCommands(c, name)), seeHelp(c))}
+	return &usageError{
+		fmt.Errorf("unknown command %q for %q", name, c.CommandPath()),
+		cmp.Or(didYouMean(nearCommands(c, name)), seeHelp(c)),
+	}
 }
 
 // nearCommands are the commands below c that name may be meant for.
@@ -53,7 +58,10 @@ func clusterArg(c *cobra.Command, args []string) error {
 	if c.Flags().Lookup("node") != nil {
 		hint += "; nodes are given with -N"
 	}
-	return &usageError{errors.New("more than one cluster name: " + strings.Join(args, " ")), cmp.Or(didYouMean(nearCommands(c, args[0])), hint)}
+	return &usageError{
+		errors.New("more than one cluster name: " + strings.Join(args, " ")),
+		cmp.Or(didYouMean(nearCommands(c, args[0])), hint),
+	}
 }
 
 // clusterAndID takes the name of a cluster, an id, or both.
@@ -168,26 +176,33 @@ func checkFile(f *pflag.Flag, path string) error {
 // checkNumber refuses a number or a time below 0. Zero is good where it is the
 // default. Numbers without a sign are ids, and none of those is 0.
 func checkNumber(f *pflag.Flag, value string) error {
-	number := strings.Trim(f.Value.String(), "[]") // 0s for 0h, and 0 for 0x0
+	parsed := strings.Trim(f.Value.String(), "[]") // 0s for 0h, and 0 for 0x0
+	want := func(what, hint string) error {
+		return &usageError{fmt.Errorf("--%s %s: want %s", f.Name, value, what), hint}
+	}
+
 	switch f.Value.Type() {
-	case "duration", "int":
-		least := "more than 0"
-		if strings.TrimSuffix(f.DefValue, "s") == "0" {
-			least = "0 or more"
-		}
-		if strings.HasPrefix(number, "-") || strings.TrimSuffix(number, "s") == "0" && f.DefValue != number {
-			return &usageError{fmt.Errorf("--%s %s: want %s", f.Name, value, least), "leave it out for the default"}
-		}
 	case "uint", "uint64", "uintSlice":
-		if slices.Contains(strings.Split(number, ","), "0") {
-			return &usageError{fmt.Errorf("--%s %s: want an id, which is more than 0", f.Name, value), emptyHint}
+		if slices.Contains(strings.Split(parsed, ","), "0") {
+			return want("an id, which is more than 0", emptyHint)
+		}
+	case "duration", "int":
+		negative := strings.HasPrefix(parsed, "-")
+		if negative && isZero(f.DefValue) {
+			return want("0 or more", "leave it out for the default")
+		}
+		if negative || isZero(parsed) && !isZero(f.DefValue) {
+			return want("more than 0", "leave it out for the default")
 		}
 	}
-	if d, err := time.ParseDuration(number); f.Name == "interval" && err == nil && d < leastInterval {
-		return &usageError{fmt.Errorf("--interval %s: want at least %s", value, leastInterval), "the stores send PD their figures every 10 seconds"}
+
+	if d, _ := time.ParseDuration(parsed); f.Name == "interval" && d < leastInterval {
+		return want("at least "+leastInterval.String(), "the stores send PD their figures every 10 seconds")
 	}
 	return nil
 }
+
+func isZero(number string) bool { return number == "0" || number == "0s" }
 
 func seeHelp(c *cobra.Command) string { return fmt.Sprintf("see %s --help", c.CommandPath()) }
 

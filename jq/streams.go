@@ -38,30 +38,37 @@ func termStreams(t *gojq.Term, array string) bool {
 	if !areFixed(t.SuffixList, true) {
 		return false
 	}
-	each := len(t.SuffixList) > 0 && t.SuffixList[0].Iter
+	iterates := len(t.SuffixList) > 0 && t.SuffixList[0].Iter
+
 	switch t.Type {
 	case gojq.TermTypeIdentity:
-		return array == "" && each
+		return array == "" && iterates
 	case gojq.TermTypeIndex:
-		return array != "" && t.Index.Name == array && each
+		return array != "" && t.Index.Name == array && iterates
 	case gojq.TermTypeArray:
 		return t.Array.Query != nil && streams(t.Array.Query, array)
 	case gojq.TermTypeQuery:
 		return streams(t.Query, array)
 	case gojq.TermTypeReduce:
-		return streams(t.Reduce.Query, array) && isPlain(t.Reduce.Patterns) && isFixed(t.Reduce.Start, true)
+		r := t.Reduce
+		return streams(r.Query, array) && isPlain(r.Patterns) && isFixed(r.Start, true)
 	case gojq.TermTypeForeach:
-		return streams(t.Foreach.Query, array) && isPlain(t.Foreach.Patterns) && isFixed(t.Foreach.Start, true)
+		f := t.Foreach
+		return streams(f.Query, array) && isPlain(f.Patterns) && isFixed(f.Start, true)
 	case gojq.TermTypeFunc:
-		args := t.Func.Args
-		switch {
-		case t.Func.Name == "map" && len(args) == 1:
-			return array == ""
-		case t.Func.Name == "first" && len(args) == 1:
-			return streams(args[0], array)
-		case t.Func.Name == "limit" && len(args) == 2:
-			return isFixed(args[0], true) && streams(args[1], array)
-		}
+		return callStreams(t.Func, array)
+	}
+	return false
+}
+
+func callStreams(f *gojq.Func, array string) bool {
+	switch args := f.Args; {
+	case f.Name == "map" && len(args) == 1:
+		return array == ""
+	case f.Name == "first" && len(args) == 1:
+		return streams(args[0], array)
+	case f.Name == "limit" && len(args) == 2:
+		return isFixed(args[0], true) && streams(args[1], array)
 	}
 	return false
 }
@@ -125,56 +132,4 @@ func areFixed(suffixes []*gojq.Suffix, single bool) bool {
 	return !slices.ContainsFunc(suffixes, func(s *gojq.Suffix) bool {
 		return s.Index != nil && (s.Index.Str != nil || !isFixed(s.Index.Start, single) || !isFixed(s.Index.End, single))
 	})
-}
-
-// members returns the members of each element that a program reads, so that the others
-// need no memory. nil means all: this function understands only programs of the form
-// .ARRAY[] | ...
-func members(q *gojq.Query, array string) []string {
-	names := []string{}
-	if q.FuncDefs != nil || q.Op != gojq.OpPipe || q.Patterns != nil || q.Left.String() != "."+array+"[]" || !reads(q.Right, &names) {
-		return nil
-	}
-	return names
-}
-
-// reads adds the members of the input that a query reads to names. It returns false if the
-// query can read others.
-func reads(q *gojq.Query, names *[]string) bool {
-	switch {
-	case q.FuncDefs != nil || q.Patterns != nil || q.Op >= gojq.OpAssign:
-		return false
-	case q.Op == gojq.OpPipe && isCall(q.Left, "select", 1): // passes its input on
-		return reads(q.Left.Term.Func.Args[0], names) && reads(q.Right, names)
-	case q.Op == gojq.OpPipe:
-		return reads(q.Left, names)
-	case q.Term == nil:
-		return reads(q.Left, names) && reads(q.Right, names)
-	case isCall(q, "any", 2), isCall(q, "all", 2):
-		return reads(q.Term.Func.Args[0], names)
-	case isFixed(q, false):
-		return true
-	case !areFixed(q.Term.SuffixList, false):
-		return false
-	}
-	switch t := q.Term; t.Type {
-	case gojq.TermTypeIndex:
-		*names = append(*names, t.Index.Name)
-		return t.Index.Name != ""
-	case gojq.TermTypeArray:
-		return reads(t.Array.Query, names)
-	case gojq.TermTypeQuery:
-		return reads(t.Query, names)
-	case gojq.TermTypeString:
-		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !reads(q, names) })
-	case gojq.TermTypeObject:
-		return !slices.ContainsFunc(t.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
-			return kv.Key == "" || kv.Val == nil || !reads(kv.Val, names)
-		})
-	}
-	return false
-}
-
-func isCall(q *gojq.Query, name string, args int) bool {
-	return q.Term != nil && q.Term.Type == gojq.TermTypeFunc && q.Term.SuffixList == nil && q.Term.Func.Name == name && len(q.Term.Func.Args) == args
 }

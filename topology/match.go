@@ -360,11 +360,11 @@ func ambiguousNode(name string, found []Node) *NodeError {
 			stores = append([]cluster.Store{*n.Store}, stores...)
 		}
 		for _, s := range stores {
-			heard := "no heartbeat"
+			heartbeat := "no heartbeat"
 			if !s.LastHeartbeat.IsZero() {
-				heard = "last heartbeat " + s.LastHeartbeat.UTC().Format(time.RFC3339)
+				heartbeat = "last heartbeat " + s.LastHeartbeat.UTC().Format(time.RFC3339)
 			}
-			list = append(list, fmt.Sprintf("store %s (%s, %s, %s)", s.ID, s.Address, s.State, heard))
+			list = append(list, fmt.Sprintf("store %s (%s, %s, %s)", s.ID, s.Address, s.State, heartbeat))
 		}
 	}
 	return &NodeError{name, "it may be " + strings.Join(list, " or "), "give the store id instead of the address"}

@@ -290,13 +290,21 @@ func (d *document) resolve(c *component, e *entry) Instance {
 	g := &d.Global
 	host := strings.Trim(e.Host, "[]")
 	in := Instance{
-		ID: host, Role: c.role, Host: host, ManageHost: strings.Trim(cmp.Or(e.ManageHost, host), "[]"),
-		ListenHost: cmp.Or(e.ListenHost, g.ListenHost, "0.0.0.0"), SSHPort: cmp.Or(e.SSHPort, g.SSHPort),
-		Offline: e.Offline, IgnoreExporter: e.IgnoreExporter, OS: cmp.Or(e.OS, g.OS), Arch: cmp.Or(e.Arch, g.Arch),
+		ID:             host,
+		Role:           c.role,
+		Host:           host,
+		ManageHost:     strings.Trim(cmp.Or(e.ManageHost, host), "[]"),
+		ListenHost:     cmp.Or(e.ListenHost, g.ListenHost, "0.0.0.0"),
+		SSHPort:        cmp.Or(e.SSHPort, g.SSHPort),
+		Offline:        e.Offline,
+		IgnoreExporter: e.IgnoreExporter,
+		OS:             cmp.Or(e.OS, g.OS),
+		Arch:           cmp.Or(e.Arch, g.Arch),
 	}
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Is6() && in.ListenHost == "0.0.0.0" {
 		in.ListenHost = "::"
 	}
+
 	for _, p := range c.ports {
 		n, _ := e.Others[p.field].(int)
 		if n = cmp.Or(n, p.value); n == 0 {
@@ -315,6 +323,7 @@ func (d *document) resolve(c *component, e *entry) Instance {
 		in.ID = JoinHostPort(host, in.Port)
 	}
 	in.Unit = fmt.Sprintf("%s-%d.service", c.role, in.Port)
+
 	switch c.role {
 	case RolePD:
 		in.Name = cmp.Or(e.Name, fmt.Sprintf("pd-%s-%d", host, in.Port))

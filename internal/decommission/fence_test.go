@@ -26,7 +26,7 @@ type fenceBench struct {
 	events  map[time.Duration]func() // by time since the start
 	started time.Time
 	deps    Fencing
-	machine *fakeHost // nil when nobody can log in
+	machine *fakeHost // nil when the login fails
 	login   error
 	ports   map[string]PortState
 	target  FenceTarget

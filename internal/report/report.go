@@ -161,7 +161,7 @@ type Stall struct {
 }
 
 // Moved is the number of Regions that were moved off the store while ebb was watching.
-func (s *ScaleIn) Moved() int { return max(s.Points[0].Regions-s.Points[len(s.Points)-1].Regions, 0) }
+func (s *ScaleIn) Moved() int { return max(s.Points[0].Regions-s.lastRegions(), 0) }
 
 // Latency returns the median and the highest latency of writes, 0 if PD did not say.
 func (s *ScaleIn) Latency() (median, highest time.Duration) {
@@ -201,50 +201,71 @@ func Read(dir string, clusterID uint64, at time.Time) (*Report, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(samples, func(a, b Sample) int { return a.Time.Compare(b.Time) })
+
 	r := &Report{ClusterID: clusterID, ScaleIns: []*ScaleIn{}}
-	open := make(map[cluster.StoreID]*ScaleIn)
+	latest := make(map[cluster.StoreID]*ScaleIn)
 	for i := range samples {
-		s := &samples[i]
-		r.Cluster, r.PDVersion = cmp.Or(s.Cluster, r.Cluster), cmp.Or(s.PDVersion, r.PDVersion)
-		now := open[s.StoreID]
-		if now != nil && s.Time.After(now.due) && s.Regions > now.Points[len(now.Points)-1].Regions {
-			now = nil // it was cancelled, and has begun again
-		}
-		if now == nil {
-			if s.Phase != ScalingIn {
+		sample := &samples[i]
+		r.Cluster = cmp.Or(sample.Cluster, r.Cluster)
+		r.PDVersion = cmp.Or(sample.PDVersion, r.PDVersion)
+
+		s := latest[sample.StoreID]
+		if s == nil || !s.goesOnWith(sample) {
+			if sample.Phase != ScalingIn {
 				continue // watched again after its end
 			}
-			now = &ScaleIn{StoreID: s.StoreID, Began: s.Time, moved: s.Time, Stalls: []Stall{}}
-			r.ScaleIns = append(r.ScaleIns, now)
+			s = &ScaleIn{StoreID: sample.StoreID, Began: sample.Time, Stalls: []Stall{}}
+			latest[sample.StoreID] = s
+			r.ScaleIns = append(r.ScaleIns, s)
 		}
-		now.add(s)
-		if open[s.StoreID] = now; s.Phase != ScalingIn {
-			delete(open, s.StoreID)
-		}
+		s.add(sample)
 	}
-	for _, s := range open {
-		if at.After(s.due) {
+
+	for _, s := range latest {
+		if s.Outcome == ScalingIn && at.After(s.due) {
 			s.Outcome = Unseen
 		}
 	}
 	return r, nil
 }
 
+// goesOnWith reports whether a later sample of the store belongs to this scale-in. A store that
+// has gained Regions while ebb was not watching was Up meanwhile.
+func (s *ScaleIn) goesOnWith(sample *Sample) bool {
+	wasUp := sample.Time.After(s.due) && sample.Regions > s.lastRegions()
+	return s.Outcome == ScalingIn && !wasUp
+}
+
+func (s *ScaleIn) lastRegions() int { return s.Points[len(s.Points)-1].Regions }
+
 // late is how late a sample can be, because PD or this machine is busy.
 const late = 20 * time.Second
 
-func (s *ScaleIn) add(now *Sample) {
-	gap := len(s.Points) > 0 && now.Time.After(s.due)
-	if gap || len(s.Points) > 0 && now.Regions < s.Points[len(s.Points)-1].Regions {
-		s.moved = now.Time
+func (s *ScaleIn) add(sample *Sample) {
+	first := len(s.Points) == 0
+	gap := !first && sample.Time.After(s.due)
+	if first || gap || sample.Regions < s.lastRegions() {
+		s.moved = sample.Time
 	}
-	if at := len(s.Stalls) - 1; now.Stalled && at >= 0 && s.Stalls[at].From.Equal(s.moved) {
-		s.Stalls[at].To, s.Stalls[at].Causes = now.Time, append(s.Stalls[at].Causes, now.Causes...)
-	} else if now.Stalled {
-		s.Stalls = append(s.Stalls, Stall{s.moved, now.Time, now.Regions, append([]Cause{}, now.Causes...)})
+	if sample.Stalled {
+		s.addStall(sample)
 	}
-	s.due = now.Time.Add(time.Duration(2*now.Every*float64(time.Second)) + late)
-	s.Address, s.Node = cmp.Or(now.Address, s.Address), cmp.Or(now.Node, s.Node)
-	s.Outcome, s.LastSeen = now.Phase, now.Time
-	s.Points = append(s.Points, Point{now.Time, now.Regions, now.Latency, gap})
+
+	interval := time.Duration(sample.Every * float64(time.Second))
+	s.due = sample.Time.Add(2*interval + late)
+	s.Address = cmp.Or(sample.Address, s.Address)
+	s.Node = cmp.Or(sample.Node, s.Node)
+	s.Outcome, s.LastSeen = sample.Phase, sample.Time
+	s.Points = append(s.Points, Point{sample.Time, sample.Regions, sample.Latency, gap})
+}
+
+// addStall makes the last stall longer, or begins one if a Region has moved since.
+func (s *ScaleIn) addStall(sample *Sample) {
+	if len(s.Stalls) == 0 || !s.Stalls[len(s.Stalls)-1].From.Equal(s.moved) {
+		s.Stalls = append(s.Stalls, Stall{From: s.moved, Regions: sample.Regions, Causes: []Cause{}})
+	}
+
+	stall := &s.Stalls[len(s.Stalls)-1]
+	stall.To = sample.Time
+	stall.Causes = append(stall.Causes, sample.Causes...)
 }
