@@ -125,7 +125,7 @@ func (s *Store) CanHang(now time.Time) bool {
 // misses reports whether a store gets no answers from another. The scores for a store that has
 // just started are from before, unless it misses the others too.
 func (s *Store) misses(other *Store) bool {
-	if s == nil || other == nil || s.NetworkSlowScore[other.ID] < unreachableScore {
+	if s == nil || other == nil || len(s.NetworkSlowScore) == 0 || s.NetworkSlowScore[other.ID] < unreachableScore {
 		return false
 	}
 	return s.LastHeartbeat.Sub(other.StartTime) > settled || other.NetworkSlowScore[s.ID] >= unreachableScore

@@ -121,11 +121,10 @@ func earlyTombstones(d *inquiry) {
 		}
 		early.Regions = max(early.Regions, peers)
 
-		f := d.problem("%s", early.Sentence(s)).on(s).
+		f := d.problem("%s", early.Sentence(s)).on(s).about(early.Needed).
 			why("stats/region: store_peer_count of store %d is %d", s.ID, peers).
 			do(advice).
 			risk("a process that was stopped cannot start again, since PD refuses a Tombstone store; its data can be the last copy")
-		f.Regions = early.Needed.Examples
 		if d.isSubject(s.ID) {
 			f.Blocked = peers
 		}
@@ -174,7 +173,7 @@ func hangingStores(d *inquiry) {
 			f.Summary += ", and clients wait for " + regions(led.Regions)
 		}
 		if led.Bound.Count > 0 {
-			f.why("%s no majority without this store", regionsHave(led.Bound.Count)).Regions = led.Bound.Examples
+			f.about(led.Bound).why("%s no majority without this store", regionsHave(led.Bound.Count))
 		}
 		if !counted || led.Regions == 0 || led.Bound.Count > 0 {
 			f.do("check the disk of " + s.String())

@@ -53,6 +53,12 @@ func (f *draft) holds(regions cluster.RegionCount) *draft {
 	return f
 }
 
+// about names examples of the Regions that it is about, whether they wait or not.
+func (f *draft) about(regions cluster.RegionCount) *draft {
+	f.Regions = regions.Examples
+	return f
+}
+
 // why adds a fact, which begins with where it was read.
 func (f *draft) why(format string, args ...any) *draft {
 	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))

@@ -57,19 +57,20 @@ func futileOperators(d *inquiry) {
 	}
 
 	awaited := d.stores(futile[0].Store)
-	f := d.say(d.passing(blocked), "%s for %s, ", cluster.Agree(all.Count, "operator", "waits", "wait"), awaited).on(awaited...)
-	f.Blocked, f.Regions, f.Evidence = blocked, all.Examples, facts
+	state, next := "sends no heartbeats", "nothing: a scale-in cancels them"
 	switch {
 	case !futile[0].Dead:
-		f.do(d.withoutIgnored(awaited[0])).Summary += "which gets no data from the other stores"
+		state, next = "gets no data from the other stores", d.withoutIgnored(awaited[0])
 	case d.begun():
-		f.do("cancel them: " + d.ebb("scale-in", d.subjects.that((*cluster.Store).Leaving)...)).Summary += "which sends no heartbeats"
-	default:
-		f.do("nothing: a scale-in cancels them").Summary += "which sends no heartbeats"
+		next = "cancel them: " + d.ebb("scale-in", d.subjects.that((*cluster.Store).Leaving)...)
 	}
 	if full {
-		f.Summary += "; PD starts no others meanwhile"
+		state += "; PD starts no others meanwhile"
 	}
+	f := d.say(d.passing(blocked), "%s for %s, which %s", cluster.Agree(all.Count, "operator", "waits", "wait"), awaited, state).
+		on(awaited...).about(all).
+		do(next)
+	f.Blocked, f.Evidence = blocked, facts
 }
 
 // holdsSubject reports whether an operator is for a Region that is asked about.
@@ -99,7 +100,7 @@ func standstill(d *inquiry) {
 	}
 	switch waits := d.standing(); {
 	case len(waits) > 0:
-		d.slowOperators(waits).Blocked = d.remaining
+		d.slowOperators(waits)
 	case d.starting():
 	case d.remaining == 0:
 		d.problem("no Region is left, and PD does not set Tombstone").
@@ -120,7 +121,7 @@ func (d *inquiry) standing() []Wait {
 
 // slowOperators speaks of the operators that wait for the same thing from the same store, where
 // most do.
-func (d *inquiry) slowOperators(all []Wait) *draft {
+func (d *inquiry) slowOperators(all []Wait) {
 	var waits []Wait
 	for _, w := range all {
 		if alike := filter(all, func(o Wait) bool { return o.Store == w.Store && o.Data == w.Data }); len(alike) > len(waits) {
@@ -135,12 +136,13 @@ func (d *inquiry) slowOperators(all []Wait) *draft {
 	}
 
 	f := d.problem("%s not end; ", cluster.Agree(len(all), "operator", "does", "do")).on(store...)
+	f.Blocked = d.remaining
 	var examples cluster.RegionCount
 	for _, w := range waits[:min(n, few)] {
 		examples.Add(w.Region)
 		f.why("operators: Region %d has been waiting for %s: %s", w.Region, cluster.FormatDuration(w.For), w.Step)
 	}
-	f.Regions = examples.Examples
+	f.about(examples)
 	ledBy := those + cluster.Word(n, " is", " are") + " led by " + store.String()
 
 	switch {
@@ -160,7 +162,6 @@ func (d *inquiry) slowOperators(all []Wait) *draft {
 		f.Summary += ledBy
 		f.do("restart the TiKV of " + store.String()).risk("clients wait for some seconds until other stores lead its Regions")
 	}
-	return f
 }
 
 // few Regions that stand still have a trouble of their own; many have that of their store.
@@ -169,7 +170,7 @@ const few = 3
 // noOperator says that PD does nothing for the Regions that are left.
 func (d *inquiry) noOperator() {
 	holds, free := holdList(d.outlook.Holds), d.held(placement.Waiting)
-	f := d.problem("PD runs no operator for %s", d.share(holds)).holds(holds.regions()).
+	f := d.problem("PD runs no operator for %s", d.share(holds)).about(holds.regions()).
 		why("operators: %d run, none of them on these stores for more than %s", len(d.Running), cluster.FormatDuration(longStep))
 	f.Blocked = d.remaining
 

@@ -69,8 +69,8 @@ func deadRegions(d *inquiry) {
 		f = d.problem("%s lost the majority of replicas, and %d more have no leader", regionsHave(minority.Count), leaderless.Count)
 	}
 	both := minority.Plus(leaderless)
-	f.why("regions/store: leader, peers, down_peers of Region %s", both)
-	f.Blocked, f.Regions = blocked, both.Examples
+	f.about(both).why("regions/store: leader, peers, down_peers of Region %s", both)
+	f.Blocked = blocked
 
 	if dead := d.having(cluster.Silent, d.all.of(cluster.TiKV)); len(dead) > 0 {
 		d.whySilent(f, dead).
@@ -169,9 +169,8 @@ func tooFewReplicas(d *inquiry) {
 		return
 	}
 	all := holds.regions()
-	f := d.problem("%s fewer replicas than a placement rule asks for", regionsHave(all.Count)).
+	f := d.problem("%s fewer replicas than a placement rule asks for", regionsHave(all.Count)).about(all).
 		why("regions/check/miss-peer: Region %s", all)
-	f.Regions = all.Examples
 
 	h := append(holds.because(placement.NoTarget), holds...)[0] // what lasts comes first
 	switch {

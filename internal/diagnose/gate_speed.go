@@ -144,9 +144,10 @@ func oldLimits(d *inquiry) {
 	old(patrol >= 100*time.Millisecond, "patrol-region-interval", patrol, "10ms")
 
 	if len(facts) > 0 && d.remaining > 0 {
-		d.warning("settings from before PD 5.3 slow down the scale-in").
+		f := d.warning("settings from before PD 5.3 slow down the scale-in").
 			do(strings.Join(commands, "; ")).
-			risk("more snapshots at once on stores that answer queries").Evidence = facts
+			risk("more snapshots at once on stores that answer queries")
+		f.Evidence = facts
 	}
 }
 
@@ -177,9 +178,9 @@ func downPeers(d *inquiry) {
 			why("regions/store: down_peers, pending_peers of Region %s", waiting).
 			do("if the same Regions still wait in five minutes, " + searchLogs(waiting))
 	case fragile.Count > 0:
-		d.note("%s another replica that is down; start its store before another store stops", regionsHave(fragile.Count)).
+		d.note("%s another replica that is down; start its store before another store stops", regionsHave(fragile.Count)).about(fragile).
 			why("regions/store: down_peers of Region %s", fragile).
-			why("PD never replaces a down peer on a store that is Up (pd#10778)").Regions = fragile.Examples
+			why("PD never replaces a down peer on a store that is Up (pd#10778)")
 	}
 }
 

@@ -274,8 +274,10 @@ func (d *inquiry) outlastsRestart(h placement.Hold) bool {
 
 func fullTargets(d *inquiry) {
 	if holds := d.placeless(); len(holds) > 0 {
-		f := d.waitsForStores(holds, "could go only to", space).do(d.keepSubject(1))
-		f.why("config/schedule: low-space-ratio %.2g", d.schedule.LowSpaceRatio).Risk = RiskLowSpace
+		f := d.waitsForStores(holds, "could go only to", space).
+			why("config/schedule: low-space-ratio %.2g", d.schedule.LowSpaceRatio).
+			do(d.keepSubject(1))
+		f.Risk = RiskLowSpace
 	}
 	d.room()
 
@@ -329,8 +331,10 @@ func (d *inquiry) room() {
 		largest = max(largest, float64(s.Capacity.Bytes))
 	}
 	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
-	f.on(stores...).whyEach(stores, space).Risk = RiskLowSpace
-	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject(1))
+	f.Risk = RiskLowSpace
+	f.on(stores...).
+		whyEach(stores, space).
+		do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject(1))
 }
 
 func busyTargets(d *inquiry) {
@@ -369,9 +373,10 @@ func (d *inquiry) shunned(s *cluster.Store) bool {
 // evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
 func evictedTargets(d *inquiry) {
 	if gone := filter(d.snap.EvictLeader, func(id cluster.StoreID) bool { return d.snap.Store(id).Gone() }); len(gone) > 0 {
-		d.note("evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
+		f := d.note("evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
 			why("scheduler-config/evict-leader-scheduler/list: %s", cluster.IDList(gone)).
-			do(d.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0])).Stores = gone
+			do(d.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
+		f.Stores = gone
 	}
 
 	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV))
@@ -417,8 +422,11 @@ func refusedByPD(d *inquiry) {
 		d.skip("no store that is Up was asked about")
 		return
 	}
-	if slices.ContainsFunc(d.found, func(f *draft) bool { return f.needed > 0 }) {
-		return // that stores are missing was said
+	saysMissing := func(f *draft) bool {
+		return f.Result == finding.Problem && (f.Name == "not-enough-stores" || f.Name == "several-leaving")
+	}
+	if slices.ContainsFunc(d.found, saysMissing) {
+		return
 	}
 
 	replicas, up, tikv := d.replication.MaxReplicas, len(d.staying), len(d.staying.of(cluster.TiKV))

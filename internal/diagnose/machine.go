@@ -27,9 +27,9 @@ func oneMachine(d *inquiry) {
 	if n := stops(worst).Count; n > 0 {
 		harm = "if " + worst.Host + " fails, " + cluster.Agree(n, "Region", "stops", "stop")
 	}
-	f := d.warning("%s: %s run there, but their labels do not say so", harm, storeList(worst.Stores)).on(worst.Stores...).
+	f := d.warning("%s: %s run there, but their labels do not say so", harm, storeList(worst.Stores)).
+		on(worst.Stores...).about(stops(worst)).
 		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, so change server.labels in the topology too")
-	f.Regions = stops(worst).Examples
 	if more := len(machines) - 1; more > 0 {
 		f.Summary += "; " + cluster.Agree(more, "more machine", "is", "are") + " like it"
 	}
