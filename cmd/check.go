@@ -23,6 +23,8 @@ type checkOptions struct {
 	outputOptions
 	zones []string
 	lost  bool
+	// pick is the size of the largest set of stores to name.
+	pick int
 	// verbose also lists the checks that passed.
 	verbose bool
 }
@@ -32,21 +34,26 @@ func newCheckCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check [CLUSTER] [-N NODE[,NODE]]",
 		Short: "Check which stores can be scaled in safely",
-		Long: `Without -N, list all stores that are Up: whether each of them can be scaled in, how long
-that takes, and what would be worse afterwards. The best choice comes first. With -N,
-answer two questions about a set of stores. Nothing is changed.
+		Long: `Without -N, name the best store to scale in, and the best two (or more, with --pick).
+Best is what leaves the cluster best: no warning, the emptiest disks, the fewest Regions
+on a store, and then the shortest time. Each set is the one before it and one more store.
+Below that, every store that is Up is judged alone; on a small screen, -v lists them all.
+Nothing is changed.
+
+With -N or --zone, answer two questions about these stores:
 
 Can they be scaled in? These are the checks of scale-in: a store for every Region,
 room for the data, a leader for each Region, and PD free to move them. The answer also
-shows what one more failure would do then.
+shows how full each zone is afterwards, and what one more failure would do then.
 
-What if they were lost at this moment? Every Region with a peer there is looked at:
-does it keep a live majority?
+What happens if they die now? ebb checks that every Region with a peer there keeps a
+live majority.
 
 The exit code is the answer to the first question. With --lost, only the second one is
 answered, and the exit code is that answer.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb check prod
+  ebb check prod --pick 3
   ebb check prod -N 10.0.1.7:20160,10.0.1.8:20160
   ebb check -t topology.yaml --zone zone=eu-1 --lost
   ebb check -u http://10.0.1.1:2379 -N 4 --jq .leave.outlook.exposed`,
@@ -55,7 +62,7 @@ answered, and the exit code is that answer.` +
 			if err := opts.check(c); err != nil {
 				return err
 			}
-			if len(opts.nodes) == 0 && len(opts.zones) == 0 {
+			if !opts.names() {
 				return runChoice(c.Context(), env, &opts, args)
 			}
 			return runCheck(c.Context(), env, &opts, args)
@@ -65,12 +72,19 @@ answered, and the exit code is that answer.` +
 	opts.outputOptions.register(c)
 	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "all stores with this label, `LABEL=VALUE`")
 	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
-	c.Flags().BoolVar(&opts.lost, "lost", false, "answer only the second question")
+	c.Flags().BoolVar(&opts.lost, "lost", false, "only say what happens if these stores die now")
+	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N: name the best sets of up to `N` stores")
 	return c
 }
 
+// names reports whether the command line names stores.
+func (o *checkOptions) names() bool { return len(o.nodes)+len(o.zones) > 0 }
+
 func (o *checkOptions) check(c *cobra.Command) error {
-	if o.lost && len(o.nodes) == 0 && len(o.zones) == 0 {
+	if o.pick < 1 || o.names() && c.Flags().Changed("pick") {
+		return &usageError{errors.New("--pick needs a number from 1 on, and no named stores"), "for instance ebb check prod --pick 3"}
+	}
+	if o.lost && !o.names() {
 		return &usageError{errors.New("--lost is for stores that are named"), fmt.Sprintf("name nodes with -N, or a label with --zone; see %s --help", c.CommandPath())}
 	}
 	for _, zone := range o.zones {
@@ -128,7 +142,7 @@ func runCheck(ctx context.Context, env *Env, opts *checkOptions, args []string) 
 	return err
 }
 
-// runChoice answers which store can be scaled in.
+// runChoice answers which stores are best to scale in.
 func runChoice(ctx context.Context, env *Env, opts *checkOptions, args []string) error {
 	t, snap, err := opts.read(ctx, env, args)
 	if err != nil {
@@ -139,32 +153,52 @@ func runChoice(ctx context.Context, env *Env, opts *checkOptions, args []string)
 	if len(nodes) == 0 {
 		return chooseLeaving.nothing(env)
 	}
-	worked := *snap
-	worked.Limits = env.raised(ctx, t, snap).In(snap.Limits)
-	each, err := diagnose.CollectEach(ctx, t.pd, env.allRegions(ctx, t), &worked, diagnose.CollectOptions{Stores: storeIDs(nodes)})
+
+	choice, err := bestStores(ctx, env, t, snap, nodes, opts.pick)
 	if err != nil {
 		return err
 	}
-	reports := make(map[cluster.StoreID]*diagnose.Report)
-	restored := t.awaitsResume(ctx, snap)
-	for _, ev := range each {
-		addNodes(ev, t, snap)
-		ev.Restored = restored
-		ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
-		ev.Cluster = t.flags
-		reports[ev.Stores[0]] = diagnose.Run(ev)
-	}
-	choice := decommission.NewChoice(snap, reports, env.requestOf(t, nodes))
-	err = opts.show(ctx, env, choice, func(o *ui.Output) error { return render.Choice(o, choice, t.flags, opts.verbose) })
-	if err != nil || choice.Stores[0].Answer == cluster.Yes {
+	view := change.View{Cluster: t.flags, Verbose: opts.verbose}
+	err = opts.show(ctx, env, choice, func(o *ui.Output) error { return render.Choice(o, choice, opts.pick, view) })
+	if err != nil || len(choice.Best) > 0 {
 		return err
 	}
 	return opts.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings))
 }
 
+// bestStores judges each node alone, from one reading of all Regions, and then sets of up to size.
+func bestStores(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, size int) (*decommission.Choice, error) {
+	worked := *snap
+	worked.Limits = env.raised(ctx, t, snap).In(snap.Limits)
+	restored := t.awaitsResume(ctx, snap)
+	judge := func(ev *diagnose.Evidence) *diagnose.Report {
+		addNodes(ev, t, snap)
+		ev.Restored, ev.Cluster = restored, t.flags
+		ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
+		return diagnose.Run(ev)
+	}
+
+	each, err := diagnose.CollectEach(ctx, t.pd, env.allRegions(ctx, t), &worked, diagnose.CollectOptions{Stores: storeIDs(nodes)})
+	if err != nil {
+		return nil, err
+	}
+	reports := make(map[cluster.StoreID]*diagnose.Report)
+	for _, ev := range each {
+		reports[ev.Stores[0]] = judge(ev)
+	}
+
+	choice := decommission.NewChoice(snap, reports, env.requestOf(t, nodes))
+	return choice, choice.Extend(size, func(ids []cluster.StoreID) (*diagnose.Report, error) {
+		ev, err := diagnose.Collect(ctx, t.pd, &worked, diagnose.CollectOptions{Stores: ids, Before: true})
+		if err != nil {
+			return nil, err
+		}
+		return judge(ev), nil
+	})
+}
+
 // asked are the nodes of -N and those of --zone, each once.
 func (o *checkOptions) asked(t *target, snap *cluster.Snapshot) ([]topology.Node, error) {
-	match := topology.MatchStores(t.topology, snap.Stores)
 	var nodes []topology.Node
 	if len(o.nodes) > 0 {
 		var err error
@@ -172,22 +206,16 @@ func (o *checkOptions) asked(t *target, snap *cluster.Snapshot) ([]topology.Node
 			return nil, err
 		}
 	}
+
+	match := topology.MatchStores(t.topology, snap.Stores)
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
-		found := false
-		for _, n := range match.All() {
-			s := n.Store
-			if s.Gone() || s.Label(key) != value {
-				continue
-			}
-			found = true
-			if !slices.Contains(storeIDs(nodes), s.ID) {
-				nodes = append(nodes, n)
-			}
-		}
-		if !found {
+		inZone := slices.DeleteFunc(match.All(), func(n topology.Node) bool { return n.Store.Gone() || n.Store.Label(key) != value })
+		if len(inZone) == 0 {
 			return nil, &usageError{fmt.Errorf("no store has the label %s", zone), "see ebb display --wide"}
 		}
+		named := storeIDs(nodes)
+		nodes = append(nodes, slices.DeleteFunc(inZone, func(n topology.Node) bool { return slices.Contains(named, n.Store.ID) })...)
 	}
 	return nodes, nil
 }

@@ -32,8 +32,9 @@ func newDisplayCommand(env *Env) *cobra.Command {
 		SuggestFor: []string{"list", "ls", "show", "status"},
 		Long: `Show every node of the topology and every store in PD. "Pending Offline" is tiup's word
 for what PD calls Offline. Below the table stands what is wrong, how far a scale-in has
-come, and where the topology and PD differ. If the terminal has no room for all nodes,
-those that are Up are counted.
+come, and where the topology and PD differ. Disk is how full the disk of a store is. If the
+terminal has no room for all nodes, those that are Up are summed up by zone. During a
+scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
 --wide shows all nodes, and adds hosts, ports, directories and labels, and how fast a store empties.` + exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb display prod
@@ -104,18 +105,44 @@ func printDisplay(env *Env, o *ui.Output, doc *render.Display) error {
 		name := cmp.Or(doc.Cluster.Name, fmt.Sprintf("cluster %d", doc.Cluster.ID))
 		fmt.Fprintf(o, "%s  PD %s, %s\n\n", ui.Clean(name), ui.Clean(doc.Cluster.PDVersion), doc.Cluster.ReadAt.UTC().Format("15:04:05 UTC"))
 	}
-	all := len(doc.Nodes)
-	if o.IsTerminal() && !o.Wide() && all+len(doc.Notes)+spareRows > o.Height() {
-		doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool { return strings.HasPrefix(n.Status, "Up") })
-	}
-	if err := doc.Table().Write(o); err != nil {
+	if err := printNodes(o, doc); err != nil {
 		return err
-	}
-	if more := all - len(doc.Nodes); more > 0 {
-		fmt.Fprintf(o, "and %s Up (--wide)\n", cluster.Agree(more, "node", "is", "are"))
 	}
 	for _, note := range doc.Notes {
 		env.say(kindNote, "%s", note)
+	}
+	return nil
+}
+
+// printNodes prints the table. A terminal also gets the zones while a scale-in changes them, and
+// in place of the nodes that are Up where it has no room for all.
+func printNodes(o *ui.Output, doc *render.Display) error {
+	zones := render.ZoneLines(doc.Zones, doc.Forecast, o.Width())
+	all := len(doc.Nodes)
+	rows := all + len(doc.Notes) + spareRows
+	if doc.Forecast {
+		rows += len(zones)
+	}
+	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
+		doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool { return strings.HasPrefix(n.Status, "Up") })
+	}
+
+	hidden := all - len(doc.Nodes)
+	if len(doc.Nodes) > 0 || hidden == 0 {
+		if err := doc.Table().Write(o); err != nil {
+			return err
+		}
+	}
+	switch {
+	case hidden == 0:
+	case hidden == all:
+		fmt.Fprintf(o, "All %d nodes are Up (--wide lists them)\n", all)
+	default:
+		fmt.Fprintf(o, "and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))
+	}
+
+	if o.IsTerminal() && len(zones) > 0 && (hidden > 0 || doc.Forecast) {
+		fmt.Fprintf(o, "\n%s\n", strings.Join(zones, "\n"))
 	}
 	return nil
 }

@@ -54,11 +54,27 @@ type printer struct {
 	err error
 	// late: something was changed before.
 	late bool
+	// lines counts what was printed.
+	lines int
 }
 
-func (p *printer) printf(format string, args ...any) { fmt.Fprintf(p.o, format, args...) }
+func (p *printer) printf(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	p.lines += strings.Count(text, "\n")
+	fmt.Fprint(p.o, text)
+}
 
-func (p *printer) hang(head, text string) { p.keep(p.o.Hang(head, text)) }
+func (p *printer) hang(head, text string) {
+	p.lines += len(ui.HangLines(head, text, p.o.Width()))
+	p.keep(p.o.Hang(head, text))
+}
+
+// paragraph prints lines below an empty one.
+func (p *printer) paragraph(lines []string) {
+	if len(lines) > 0 {
+		p.printf("\n%s\n", strings.Join(lines, "\n"))
+	}
+}
 
 func (p *printer) keep(err error) {
 	p.err = cmp.Or(p.err, err)

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/placement"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -45,6 +46,9 @@ type Display struct {
 	Type          string         `json:"type"` // "display"
 	Cluster       DisplayCluster `json:"cluster"`
 	Nodes         []Node         `json:"nodes"`
+	// Zones sum up the live stores; with what follows from the scale-ins that run, if Forecast is set.
+	Zones    []placement.Zone `json:"zones,omitempty"`
+	Forecast bool             `json:"-"`
 	// Notes are what the nodes together call for, one sentence each.
 	Notes []string `json:"notes"`
 	// Headline says what moves while stores are being scaled in.
@@ -93,6 +97,7 @@ type StoreInfo struct {
 	RegionSizeMiB  int64           `json:"region_size_mib"`
 	CapacityBytes  uint64          `json:"capacity_bytes"`
 	AvailableBytes uint64          `json:"available_bytes"`
+	DiskUsed       float64         `json:"disk_used,omitempty"` // 0 to 1
 	Version        string          `json:"version,omitempty"`
 	Labels         []cluster.Label `json:"labels,omitempty"`
 	Zone           string          `json:"zone,omitempty"` // by the location labels
@@ -140,12 +145,16 @@ func NewDisplay(inv *Inventory) *Display {
 	d.Cluster.Name = inv.Cluster
 	if snap := inv.Snapshot; snap != nil {
 		d.Cluster.PDVersion, d.Cluster.ReadAt = snap.PDVersion, &snap.ReadAt
+		d.Zones = placement.Zones(snap)
 		if snap.Members != nil {
 			d.Cluster.ID, d.Cluster.PDLeader = snap.Members.ClusterID, snap.Members.Leader.Name
 		}
 	}
 	if inv.Leaving != nil && !inv.Leaving.Done() {
 		d.Headline = Headline(inv.Leaving)
+		if r := inv.Leaving.Report; r != nil && r.Outlook != nil {
+			d.Zones, d.Forecast = r.Outlook.Zones, true
+		}
 	}
 	return d
 }
@@ -228,7 +237,7 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 		ID: s.ID, Address: s.Address, InvalidAddress: s.InvalidAddress, State: s.StateName, NodeState: s.NodeState.String(),
 		Leaders: s.LeaderCount, Regions: s.RegionCount, RegionSizeMiB: s.RegionSizeMiB,
 		CapacityBytes: s.Capacity.Bytes, AvailableBytes: s.Available.Bytes, Version: s.Version, Labels: s.Labels, Zone: inv.Snapshot.Zone(s),
-		Live: s.Live(inv.Snapshot.ReadAt),
+		DiskUsed: s.DiskUsed(0), Live: s.Live(inv.Snapshot.ReadAt),
 	}
 	if !s.LastHeartbeat.IsZero() {
 		info.LastHeartbeat = &s.LastHeartbeat
@@ -275,9 +284,9 @@ func (inv *Inventory) notes() []string {
 		return s.Engine() == cluster.TiKV && s.RegionCount > 0 && s.Silent(inv.Snapshot.ReadAt)
 	})
 	if len(silent) > 1 {
-		notes = append(notes, fmt.Sprintf("%d TiKV stores are silent: Regions with replicas on several of them may be unusable. Find out: ebb diagnose %s", len(silent), inv.Flags))
+		notes = append(notes, fmt.Sprintf("%d TiKV stores are silent: Regions with replicas on several of them can be unavailable. Find out: ebb diagnose %s", len(silent), inv.Flags))
 	}
-	findings := diagnose.Check(inv.Snapshot, inv.Flags, "hanging-disk", "cut-off-store", "invalid-address")
+	findings := diagnose.Check(inv.Snapshot, inv.Flags, "hanging-disk", "cut-off-store", "low-space", "invalid-address")
 	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
 		if f.Result == finding.Warning || f.Result == finding.Problem {
 			notes = append(notes, f.Summary+". Details: ebb diagnose "+inv.Flags)
@@ -385,90 +394,5 @@ func SomeOf(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), len(names)-most+1)
 }
 
-// Table lays the nodes out in tiup's columns and order, with PD's figures after the status.
-func (d *Display) Table() *ui.Table {
-	t := ui.NewTable(
-		ui.Column{Name: "ID"}, ui.Column{Name: "Role", Drop: 4}, ui.Column{Name: "Host", Detail: true},
-		ui.Column{Name: "Ports", Detail: true}, ui.Column{Name: "OS/Arch", Detail: true}, ui.Column{Name: "Status"},
-		ui.Column{Name: "Store", Align: ui.Right}, ui.Column{Name: "Leaders", Align: ui.Right, Drop: 6},
-		ui.Column{Name: "Regions", Align: ui.Right, Drop: 2}, ui.Column{Name: "Size", Align: ui.Right, Drop: 5},
-		ui.Column{Name: "Heartbeat", Align: ui.Right, Drop: 3}, ui.Column{Name: "Zone", Drop: 1, Optional: true},
-		ui.Column{Name: "Labels", Detail: true}, ui.Column{Name: "Moved", Align: ui.Right, Detail: true},
-		ui.Column{Name: "Rate", Align: ui.Right, Detail: true}, ui.Column{Name: "Time left", Align: ui.Right, Detail: true},
-		ui.Column{Name: "Data Dir", Detail: true}, ui.Column{Name: "Deploy Dir", Detail: true})
-	for i := range d.Nodes {
-		n := &d.Nodes[i]
-		ports := strings.Trim(strings.ReplaceAll(fmt.Sprint(n.Ports), " ", "/"), "[]")
-		row := []ui.Cell{ui.Text(n.ID), ui.Text(n.Role), ui.Text(orDash(n.Host)), ui.Text(orDash(ports)), ui.Text(orDash(n.OSArch)), statusCell(n)}
-		row = append(row, storeCells(n.Store)...)
-		t.Row(append(row, ui.Text(orDash(strings.Join(n.DataDirs, ","))), ui.Text(orDash(n.DeployDir)))...)
-	}
-	return t
-}
-
-// storeCells are the columns from Store to Time left.
-func storeCells(s *StoreInfo) []ui.Cell {
-	if s == nil {
-		return slices.Repeat([]ui.Cell{ui.Text("-")}, 10)
-	}
-	labels := make([]string, len(s.Labels))
-	for i, l := range s.Labels {
-		labels[i] = l.Key + "=" + l.Value
-	}
-	slices.Sort(labels)
-	cells := []ui.Cell{
-		ui.Text(s.ID.String()), ui.Number(int64(s.Leaders)), ui.Number(int64(s.Regions)), ui.Text(cluster.FormatMiB(s.RegionSizeMiB)),
-		heartbeatCell(s), ui.Text(orDash(s.Zone)), ui.Text(orDash(strings.Join(labels, ","))),
-	}
-	moved, rate, left := "-", "-", "-"
-	if l := s.Leaving; l != nil {
-		if l.Fraction != nil {
-			moved = ui.Share(*l.Fraction)
-		}
-		if l.RegionsPerSecond != nil {
-			rate = diagnose.PerMinute(*l.RegionsPerSecond) + "/min"
-		}
-		if l.ETASeconds != nil {
-			left = cluster.FormatEstimate(seconds(*l.ETASeconds))
-		}
-	}
-	return append(cells, ui.Text(moved), ui.Text(rate), ui.Text(left))
-}
-
-func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
-
-// statusCell adds to the status of a store that is being scaled in that it is dead,
-// which PD does not say of an Offline store.
-func statusCell(n *Node) ui.Cell {
-	if s := n.Store; s != nil && s.State == cluster.StateOffline && !s.Live {
-		return ui.Styled(fmt.Sprintf("%s (no heartbeat)", n.Status), ui.Red)
-	}
-	return ui.Styled(n.Status, StatusStyle(n.Status))
-}
-
-func heartbeatCell(s *StoreInfo) ui.Cell {
-	switch {
-	case s.HeartbeatAge == nil && s.State != cluster.StateTombstone:
-		return ui.Text("none yet")
-	case s.HeartbeatAge == nil:
-		return ui.Text("-")
-	case s.Live || s.State == cluster.StateTombstone:
-		return ui.Text(ui.Age(seconds(*s.HeartbeatAge)))
-	}
-	return ui.Styled(ui.Age(seconds(*s.HeartbeatAge)), ui.Red)
-}
-
-// StatusStyle gives a status the colour that tiup gives it.
-func StatusStyle(status string) ui.Style {
-	status, rest, _ := strings.Cut(strings.ToLower(status), "|")
-	switch status {
-	case "up":
-		if strings.HasPrefix(rest, "l") {
-			return ui.BrightGreen
-		}
-		return ui.Green
-	case "down", "ambiguous":
-		return ui.Red
-	}
-	return ui.Yellow
-}
+// Table lays the nodes out in nodeColumns.
+func (d *Display) Table() *ui.Table { return tableOf(nodeColumns, d.Nodes) }

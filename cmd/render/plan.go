@@ -33,13 +33,15 @@ func Plan(o *ui.Output, p *change.Plan) error {
 		case p.Verb == decommission.VerbForceRemove: // --cluster-id asks for it
 			what += fmt.Sprintf(" from cluster %d", p.ClusterID)
 		case p.Topology != "":
-			what += " of " + ui.Clean(p.Topology)
+			what += " of " + ui.Clean(cmp.Or(change.ClusterOf(p.Topology), p.Topology))
 		}
 		q.hang("", o.Paint(ui.Bold, capital(what)))
 		q.verdict(p.Findings, p.View.Verbose)
 		switch p.Verb {
 		case decommission.VerbScaleIn:
 			q.facts(p.Stores, p.Outlook, p.Estimate, p.View)
+			q.undo(p.Stores, p.View.Cluster)
+			q.zones(p.Stores, p.Outlook)
 			q.printf("\n")
 			q.hang("", whatChanges(p))
 		case decommission.VerbPrune:
@@ -77,10 +79,13 @@ func (p *printer) steps(plan *change.Plan) {
 			undo = s.Undo // a plan with a final step is final
 		}
 	}
-	if undo != "" && plan.Verb == decommission.VerbCancelOffline {
-		undo = fmt.Sprintf("%s %s -N %s", undo, plan.View.Cluster, idsOf(plan.Stores))
-	}
-	if undo != "" {
+	switch {
+	case undo == "":
+	case undo == change.NoUndo:
+		p.hang("", "This cannot be undone.")
+	case plan.Verb == decommission.VerbCancelOffline:
+		p.hang("Undo: ", ui.Clean(fmt.Sprintf("%s %s -N %s", undo, plan.View.Cluster, idsOf(plan.Stores))))
+	default:
 		p.hang("Undo: ", ui.Clean(undo))
 	}
 }
@@ -133,7 +138,7 @@ func (p *printer) deletions(plan *change.Plan) {
 		case s.Unit != "" && !slices.Contains(units, s.Unit):
 			units = append(units, s.Unit)
 		case s.Kind == decommission.StepRemoveFromTopology:
-			also = append(also, fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"), plan.Topology))
+			also = append(also, fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"), change.TopologyName(plan.Topology)))
 		case s.Kind == decommission.StepRemoveTombstone, s.Kind == decommission.StepStopEviction:
 			also = append(also, strings.TrimPrefix(s.Text, "remove "))
 		}

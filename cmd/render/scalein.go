@@ -104,39 +104,65 @@ func (p *printer) lesser(findings []finding.Finding, verbose bool) {
 
 // facts are what a person decides by.
 func (p *printer) facts(stores []change.Store, o *placement.Outlook, e *placement.Estimate, view change.View) {
-	if o != nil {
-		data := fmt.Sprintf("%s, %s", ui.Counted(o.Regions, "Region"), cluster.FormatMiB(o.MiB))
-		if o.Full.Need > o.Full.Have/2 {
-			data += fmt.Sprintf("; %s can go only to store %s, where %s fit", cluster.FormatBytes(uint64(o.Full.Need)), cluster.IDList(o.Full.Stores), cluster.FormatBytes(uint64(o.Full.Have)))
-		}
-		p.hang("  Data        ", data)
-		if after := afterwards(o); after != "" {
-			p.hang("  Afterwards  ", after)
-		}
-		duration := "as long as disks and networks need; no store limit slows it down"
-		switch {
-		case o.Regions == 0:
-			duration = "no Region has to move"
-		case o.Stay(0) >= o.Regions:
-			duration = "never ends: no Region can leave until the cause above is gone"
-		case o.Stay(0) > 0:
-			duration = fmt.Sprintf("never ends: %d of %s stay until the cause above is gone", o.Stay(0), ui.Counted(o.Regions, "Region"))
-		case o.Untimed != "":
-			duration = "not known: " + o.Untimed
-		case e != nil:
-			duration = speeds(e, tune.AtBest(e.Left, o.AtBest), view.Speed == "")
-		}
-		p.hang("  Duration    ", duration)
-		if view.Speed != "" {
-			p.hang("  Speed       ", view.Speed)
-		}
+	if o == nil {
+		return
 	}
-	until := "until the store is Tombstone:"
-	if len(stores) > 1 {
-		until = "until the stores are Tombstone:"
+	p.fact("Data", fmt.Sprintf("%s, %s", ui.Counted(o.Regions, "Region"), cluster.FormatMiB(o.MiB)))
+	p.fact("Duration", duration(o, e, view.Speed != "")...)
+	if view.Speed != "" {
+		p.fact("Speed", view.Speed)
 	}
-	p.hang("  Undo        ", until)
-	p.hang("              ", fmt.Sprintf("ebb cancel-offline %s -N %s", view.Cluster, idsOf(stores)))
+	p.fact("Afterwards", afterwards(stores, o)...)
+}
+
+// fact prints each sentence on a line of its own, the first behind a label.
+func (p *printer) fact(label string, sentences ...string) {
+	for _, text := range sentences {
+		p.hang(fmt.Sprintf("  %-12s", label), ui.Clean(text))
+		label = ""
+	}
+}
+
+// undo says how and until when a scale-in can be cancelled.
+func (p *printer) undo(stores []change.Store, flags string) {
+	p.fact("Undo",
+		fmt.Sprintf("until the %s Tombstone:", cluster.Word(len(stores), "store is", "stores are")),
+		fmt.Sprintf("ebb cancel-offline %s -N %s", flags, idsOf(stores)))
+}
+
+// zones prints how full the zones of the stores' engines are, now and afterwards.
+func (p *printer) zones(stores []change.Store, o *placement.Outlook) {
+	if o == nil {
+		return
+	}
+	zones := slices.DeleteFunc(slices.Clone(o.Zones), func(z placement.Zone) bool { return !hasEngine(stores, z.Engine) })
+	lines := ZoneLines(zones, true, max(p.o.Width()-2, 0))
+	for i := range lines {
+		lines[i] = "  " + lines[i]
+	}
+	p.paragraph(lines)
+}
+
+func hasEngine(stores []change.Store, engine cluster.Engine) bool {
+	return slices.ContainsFunc(stores, func(s change.Store) bool { return s.Engine == engine })
+}
+
+// duration says how long a scale-in takes, and why.
+func duration(o *placement.Outlook, e *placement.Estimate, tuned bool) []string {
+	text := unlimited
+	switch stay := o.Stay(0); {
+	case o.Regions == 0:
+		text = "no Region has to move"
+	case stay >= o.Regions:
+		text = "never ends: no Region can leave until the cause above is gone"
+	case stay > 0:
+		text = fmt.Sprintf("never ends: %d of %s stay until the cause above is gone", stay, ui.Counted(o.Regions, "Region"))
+	case o.Untimed != "":
+		text = "not known: " + o.Untimed
+	case e != nil:
+		return speeds(e, tune.AtBest(e.Left, o.AtBest), tuned)
+	}
+	return []string{text}
 }
 
 // idsOf is the value of -N for stores.
@@ -144,33 +170,43 @@ func idsOf(stores []change.Store) string {
 	return cluster.Join(change.IDsOf(stores), ",")
 }
 
-// afterwards says what one more failure would do to the regions that move. Others can depend on
-// one host all the time.
-func afterwards(o *placement.Outlook) string {
+// afterwards says what one more failure would do then. What is worse than today is left to the
+// warnings.
+func afterwards(stores []change.Store, o *placement.Outlook) (sentences []string) {
 	if o.Regions == 0 {
-		return ""
+		return nil
 	}
-	stop := func(n int) string {
-		return fmt.Sprintf("up to %d of the moved Regions %s", n, cluster.Word(n, "stops", "stop"))
+	if hasEngine(stores, cluster.TiKV) {
+		sentences = exposure(o.Exposed)
 	}
-	var fine, bad []string
-	for i := range o.Exposed {
-		e := &o.Exposed[i]
-		switch {
-		case e.After.Count == 0:
-			fine = append(fine, e.Of)
-		case e.After.Count > e.Today.Count: // a warning says it
-		default:
-			bad = append(bad, fmt.Sprintf("if one %s fails, %s, as today", e.Of, stop(e.After.Count)))
+
+	switch now, after := o.TiFlash(); {
+	case now == 1 && after == 1:
+		sentences = append(sentences, "queries on TiFlash stop if its only store fails, as today")
+	case after > 1 && hasEngine(stores, cluster.TiFlash):
+		sentences = append(sentences, "only tables with 2 or more TiFlash replicas survive the loss of a TiFlash store, as today")
+	}
+	return sentences
+}
+
+// exposure speaks of the Regions that move. Others can depend on one host all the time.
+func exposure(levels []placement.Exposure) (sentences []string) {
+	if len(levels) == 0 {
+		return []string{"if the only host fails, all Regions stop"}
+	}
+	var safe []string
+	for i := range levels {
+		switch e, n := &levels[i], levels[i].After.Count; {
+		case n == 0:
+			safe = append(safe, e.Of)
+		case n <= e.Today.Count:
+			sentences = append(sentences, fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, cluster.Word(n, "Region stops", "Regions stop")))
 		}
 	}
-	if len(fine) > 0 {
-		bad = append([]string{"moved Regions survive the loss of any one " + strings.Join(fine, " or ")}, bad...)
+	if len(safe) > 0 {
+		sentences = slices.Insert(sentences, 0, "moved Regions survive the loss of any one "+strings.Join(safe, " or "))
 	}
-	if len(o.Exposed) == 0 {
-		return "if the only host fails, all Regions stop"
-	}
-	return strings.Join(bad, "; ")
+	return sentences
 }
 
 // whatChanges says what the confirmation starts.
@@ -233,13 +269,14 @@ func (p *printer) loss(r *decommission.CheckReport) {
 
 // Check prints both answers about a set of stores.
 func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
-	p := &printer{o: o}
+	p := &printer{o: o, late: true} // check need not say that it changes nothing
 	name := planned(r.Stores)
 	switch r.Leave.Answer {
 	case cluster.Yes:
 		p.hang("", o.Paint(ui.Bold, "Can be scaled in: "+name))
 		p.verdict(r.Leave.Findings, view.Verbose)
 		p.facts(r.Stores, r.Leave.Outlook, r.Leave.Estimate, view)
+		p.zones(r.Stores, r.Leave.Outlook)
 	case cluster.No:
 		p.refused("Cannot scale in "+name, r.Stores, finding.Problem, r.Leave.Findings, view.Verbose)
 	default:
@@ -247,26 +284,27 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 	}
 	p.printf("\n")
 	p.ifSwitchedOff(r)
+	if r.Leave.Answer == cluster.Yes {
+		p.hang("", fmt.Sprintf("Show the plan, and ask: ebb scale-in %s -N %s", view.Cluster, idsOf(r.Stores)))
+	}
 	return p.err
 }
 
 // ifSwitchedOff says beside the answer about a scale-in what the loss of the stores would do.
 func (p *printer) ifSwitchedOff(r *decommission.CheckReport) {
-	them := "it"
-	if len(r.Stores) > 1 {
-		them = "them"
-	}
+	these := cluster.Word(len(r.Stores), "this store", "these stores")
 	switch l := r.Loss.Losses; {
 	case r.Loss.Answer == cluster.No && l.Err == nil:
-		text := fmt.Sprintf("Do not just switch %s off: %s would stop.", them, ui.Counted(l.Lost, "Region"))
+		text := fmt.Sprintf("Do not just switch %s off: %s would stop.", these, ui.Counted(l.Lost, "Region"))
 		if r.Leave.Answer == cluster.Yes {
-			text += " A scale-in moves them first."
+			text += " A scale-in moves the Regions first."
 		}
 		p.hang("", p.o.Paint(ui.Yellow, text))
-	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0 && !cluster.ParseRelease(r.PDVersion).ReportsNetwork():
-		p.hang("", fmt.Sprintf("If you lost %s now, no Region would stop, as far as PD knows. With --lost, ebb also asks the stores.", them))
 	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0:
-		p.hang("", fmt.Sprintf("If you lost %s now, no Region would stop.", them))
+		p.hang("", fmt.Sprintf("If %s died now, all data would stay available.", these))
+		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
+			p.hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
+		}
 	default:
 		p.loss(r)
 	}

@@ -1,8 +1,8 @@
 package render
 
 import (
-	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"ebb/internal/cluster"
@@ -31,32 +31,48 @@ func Times(speed float64) string {
 
 // SpeedPlan says what ebb tune apply is about to do.
 func SpeedPlan(o *ui.Output, p *tune.Plan, speed string) error {
-	duration := "as long as disks and networks need; no store limit slows it down"
+	takes := []string{unlimited}
 	switch {
 	case p.Stranded != "":
-		duration = "not known: " + p.Stranded
+		takes = []string{"not known: " + p.Stranded}
 	case p.Own != nil:
-		duration = speeds(p.Own, p.Best, false)
+		takes = speeds(p.Own, p.Best, true)
 	}
 	if p.Stranded != "" && len(p.Receivers) == 0 {
 		speed = "PD's own, until Regions can move"
 	}
-	return cmp.Or(
-		o.Hang("", o.Paint(ui.Bold, "Speed up the scale-in of "+cluster.StoresText(p.Leaving))),
-		o.Hang("", ""),
-		o.Hang("  Duration    ", duration),
-		o.Hang("  Speed       ", ui.Clean(speed)),
-		o.Hang("", ""))
+
+	q := &printer{o: o}
+	q.hang("", o.Paint(ui.Bold, "Speed up the scale-in of "+cluster.StoresText(p.Leaving)))
+	q.printf("\n")
+	q.fact("Duration", takes...)
+	q.fact("Speed", speed)
+	q.printf("\n")
+	return q.err
 }
 
-// speeds is how long a scale-in takes at PD's own speed and at best, where that is much less.
-func speeds(own *placement.Estimate, best time.Duration, advise bool) string {
-	if best > own.Left*3/4 {
-		return fmt.Sprintf("%s (%s)", cluster.FormatEstimate(own.Left), own.Basis)
+// unlimited is the duration of a scale-in that no store limit holds up.
+const unlimited = "as long as disks and networks need; no store limit slows it down"
+
+// speeds says how long a scale-in takes, also with --tune where that can be much less, and why.
+func speeds(own *placement.Estimate, best time.Duration, tuned bool) []string {
+	text := estimate(own.Left)
+	if best > own.Left*3/4 || estimate(best) == text {
+		return []string{text, own.Basis}
 	}
-	text := fmt.Sprintf("%s at PD's own speed (%s); at best %s", cluster.FormatEstimate(own.Left), own.Basis, cluster.FormatEstimate(best))
-	if advise {
-		text += " with --wait --tune"
+
+	least := estimate(best)
+	if strings.HasSuffix(text, " min") {
+		least = strings.TrimSuffix(least, " min")
 	}
-	return text
+	between := fmt.Sprintf("between %s and %s", least, text)
+	if tuned {
+		return []string{between, own.Basis}
+	}
+	return []string{text + "; with --tune " + between, own.Basis}
+}
+
+// estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
+func estimate(d time.Duration) string {
+	return strings.Replace(strings.TrimPrefix(cluster.FormatEstimate(d), "about "), "a minute", "1 min", 1)
 }

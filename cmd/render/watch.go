@@ -8,7 +8,6 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
-	"ebb/internal/diagnose"
 	"ebb/internal/ui"
 )
 
@@ -22,15 +21,15 @@ func Watch(w *decommission.Watch, width int, color bool) []string {
 		ui.Column{Name: "Size", Align: ui.Right, Drop: 5}, ui.Column{Name: "Moved", Align: ui.Right},
 		ui.Column{Name: "Rate", Align: ui.Right, Drop: 2}, ui.Column{Name: "Note", Min: 17, Optional: true})
 	row := func(s *decommission.StoreWatch, name string) {
-		moved, rate := "-", "-"
+		moved, speed := "-", "-"
 		if s.InitialRegions > 0 {
 			moved = ui.Share(doneShare(s))
 		}
 		if s.Movement.PerSecond > 0 {
-			rate = diagnose.PerMinute(s.Movement.PerSecond) + "/min"
+			speed = rate(s.Movement.PerSecond)
 		}
 		t.Row(ui.Text(name), ui.Text(s.Address), ui.Styled(s.State, StatusStyle(s.State)), ui.Number(int64(s.Regions)), ui.Number(int64(s.Leaders)),
-			ui.Text(cluster.FormatMiB(s.RegionSizeMiB)), ui.Text(moved), ui.Text(rate), watchNote(s))
+			ui.Text(cluster.FormatMiB(s.RegionSizeMiB)), ui.Text(moved), ui.Text(speed), watchNote(s))
 	}
 	stores := slices.DeleteFunc(slices.Clone(w.Stores), func(s decommission.StoreWatch) bool { return s.Phase.Final() })
 	slices.SortStableFunc(stores, func(a, b decommission.StoreWatch) int { return cmp.Compare(standing(&b), standing(&a)) })
@@ -114,7 +113,7 @@ func Transition(e decommission.Event) string {
 	case decommission.EventProgress:
 		return ""
 	case decommission.EventContactLost:
-		return "PD does not answer, trying on: " + ui.Clean(e.Err.Error())
+		return "PD does not answer, and ebb keeps trying: " + ui.Clean(e.Err.Error())
 	case decommission.EventContactRegained:
 		return "PD answers again"
 	case decommission.EventWatching:

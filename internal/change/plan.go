@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -58,7 +59,8 @@ type Store struct {
 	Regions       int                 `json:"regions"`
 	RegionSizeMiB int64               `json:"region_size_mib"`
 	Used          cluster.Size        `json:"used"`
-	Limit         *cluster.StoreLimit `json:"limit,omitempty"` // nil when PD lists none for it
+	DiskUsed      float64             `json:"disk_used,omitempty"` // 0 to 1
+	Limit         *cluster.StoreLimit `json:"limit,omitempty"`     // nil when PD lists none for it
 	EvictLeader   bool                `json:"evict_leader"`
 }
 
@@ -77,6 +79,23 @@ type View struct {
 	Late bool
 	// Speed says how fast the scale-in will be with --tune.
 	Speed string
+}
+
+// ClusterOf returns the name of the cluster if path is a meta.yaml in tiup's directory, else "".
+func ClusterOf(path string) string {
+	dir := filepath.Dir(path)
+	if filepath.Base(path) != "meta.yaml" || filepath.Base(filepath.Dir(dir)) != "clusters" {
+		return ""
+	}
+	return filepath.Base(dir)
+}
+
+// TopologyName names a topology file for people, who do not know tiup's long paths.
+func TopologyName(path string) string {
+	if name := ClusterOf(path); name != "" {
+		return "the meta.yaml of " + name
+	}
+	return path
 }
 
 // Add adds a step.

@@ -176,6 +176,9 @@ func FormatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", hours/24, hours%24)
 }
 
+// Percent writes a share of 1: "62%".
+func Percent(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) }
+
 // FormatMiB is FormatBytes for a size that PD gives in MiB.
 func FormatMiB(mib int64) string { return FormatBytes(uint64(max(mib, 0)) * MiB) }
 

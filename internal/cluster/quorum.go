@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -161,6 +162,15 @@ func StoresText(ids []StoreID) string {
 		return "stores " + IDList(ids)
 	}
 	return Plural(len(ids), "store")
+}
+
+// StoresInWords is StoresText for sentences that have other numbers: "stores 2 and 3".
+func StoresInWords(ids []StoreID) string {
+	text := StoresText(slices.Sorted(slices.Values(ids)))
+	if at := strings.LastIndex(text, ", "); at >= 0 {
+		return text[:at] + " and" + text[at+1:]
+	}
+	return text
 }
 
 // ShellWord quotes a text for a command that people copy or a script runs.

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -132,6 +133,16 @@ func (s *Store) Label(key string) string {
 		}
 	}
 	return ""
+}
+
+// DiskUsed returns the used share of the store's disk with so many more bytes on it; 0 if PD
+// does not tell.
+func (s *Store) DiskUsed(more float64) float64 {
+	if !s.Available.Known || s.Capacity.Bytes == 0 {
+		return 0
+	}
+	used := 1 - (float64(s.Available.Bytes)-more)/float64(s.Capacity.Bytes)
+	return max(math.Round(used*1000), 1) / 1000 // as precise as PD's figures
 }
 
 // Engine is the kind of a store.

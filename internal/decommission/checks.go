@@ -39,32 +39,7 @@ func (c *checker) leave(report *diagnose.Report) []finding.Finding {
 	for _, s := range c.targets {
 		findings = append(findings, c.stateOf(s))
 	}
-	return slices.Concat(findings, report.Before(), tolerance(report))
-}
-
-// tolerance warns where one more failure will do more harm than it would today.
-func tolerance(report *diagnose.Report) []finding.Finding {
-	o := report.Outlook
-	if o == nil || o.Misplaced > 0 { // which low-space warns of
-		return nil
-	}
-	f := finding.Finding{Name: "fault-tolerance", Result: finding.OK, Summary: "no Region will depend on fewer hosts or zones than today"}
-	for i := range o.Exposed {
-		if e := &o.Exposed[i]; e.After.Count > e.Today.Count {
-			f.Result, f.Regions = finding.Warning, e.After.Examples
-			f.Summary = "afterwards, " + e.Risk()
-			f.Next = "add a store in another " + e.Of
-			if e.Of != "host" {
-				continue
-			}
-			f.Next = "add a store on another host"
-			if at := slices.IndexFunc(report.Causes, func(c finding.Finding) bool { return c.Name == "one-machine" }); at >= 0 {
-				f.ID, f.Doc = report.Causes[at].ID, report.Causes[at].Doc
-				f.Next = "correct the labels first: PD then keeps the replicas apart"
-			}
-		}
-	}
-	return []finding.Finding{f}
+	return slices.Concat(findings, report.Before(), c.tolerance(report))
 }
 
 // countRegions takes the numbers that were counted instead of those of PD's store list.

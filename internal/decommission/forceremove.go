@@ -337,7 +337,7 @@ func (r *forcing) planForget() {
 	}
 	r.Add(change.Step{
 		Kind: StepRemoveFromTopology, Nodes: nodes, Undo: "from the backup that is made beside it",
-		Text: fmt.Sprintf("when PD has replaced all peers: remove %s from %s", cluster.Plural(len(nodes), "node"), r.Topology),
+		Text: fmt.Sprintf("when PD has replaced all peers: remove %s from %s", cluster.Plural(len(nodes), "node"), change.TopologyName(r.Topology)),
 		Do:   func(ctx context.Context) (string, error) { return removeNodes(ctx, r.f.PD, r.f.Editor, places) },
 	})
 }

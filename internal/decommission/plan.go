@@ -131,7 +131,7 @@ func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
 			ID: s.ID, Address: s.Address, Zone: snap.Zone(s), Engine: s.Engine(),
 			State: s.State, StateName: s.StateName, StartTime: s.StartTime,
 			Leaders: s.LeaderCount, Regions: s.RegionCount, RegionSizeMiB: s.RegionSizeMiB,
-			Used: s.Used, EvictLeader: slices.Contains(snap.EvictLeader, s.ID),
+			Used: s.Used, DiskUsed: s.DiskUsed(0), EvictLeader: slices.Contains(snap.EvictLeader, s.ID),
 		}
 		planned.Node = req.Targets[slices.IndexFunc(req.Targets, func(t Target) bool { return t.StoreID == s.ID })].Node
 		if limit, ok := snap.Limits[s.ID]; ok {
@@ -397,12 +397,12 @@ func (p *planner) planMark(offline bool) {
 	}
 	s := change.Step{
 		Kind: StepMarkOffline, Nodes: nodes, Undo: "ebb cancel-offline", Done: done,
-		Text: fmt.Sprintf("mark as offline: %s in %s", cluster.Plural(len(nodes), "node"), p.Topology),
+		Text: fmt.Sprintf("mark as offline: %s in %s", cluster.Plural(len(nodes), "node"), change.TopologyName(p.Topology)),
 		Do:   func(context.Context) (string, error) { return p.req.Editor.MarkOffline(nodes, offline) },
 	}
 	if !offline {
 		s.Kind, s.Undo = StepUnmarkOffline, ""
-		s.Text = fmt.Sprintf("remove the offline mark: %s in %s", cluster.Plural(len(nodes), "node"), p.Topology)
+		s.Text = fmt.Sprintf("remove the offline mark: %s in %s", cluster.Plural(len(nodes), "node"), change.TopologyName(p.Topology))
 	}
 	p.Add(s)
 }

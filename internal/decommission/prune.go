@@ -305,7 +305,7 @@ func (p *planner) planRemoval(all []*pruning, late []*cluster.Store, req *PruneR
 		}
 		p.Add(change.Step{
 			Kind: StepRemoveFromTopology, Nodes: nodes, Undo: "from the backup that is made beside it", Always: true,
-			Text: fmt.Sprintf("remove %s from %s", cluster.Plural(len(nodes), "node"), req.Topology),
+			Text: fmt.Sprintf("remove %s from %s", cluster.Plural(len(nodes), "node"), change.TopologyName(req.Topology)),
 			Do: func(ctx context.Context) (string, error) {
 				var done []*Place
 				for _, w := range all {

@@ -163,7 +163,7 @@ func Together(moves []Movement) Movement {
 
 // String is the first thing that is said of a scale-in, without a full stop.
 func (m Movement) String() string {
-	stores := cluster.StoresText(m.Stores)
+	stores := cluster.StoresInWords(m.Stores)
 	var text string
 	switch m.State {
 	case Emptied:
@@ -175,13 +175,13 @@ func (m Movement) String() string {
 	case Moving:
 		text = "Regions are moving off " + stores
 		if m.PerSecond > 0 {
-			text += ", " + PerMinute(m.PerSecond) + " a minute"
+			text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
 		}
 	case Begun:
 		text = "the scale-in of " + stores + " has just begun"
 	}
 	if m.Left > 0 {
-		text += ", " + cluster.FormatEstimate(m.Left) + " left"
+		text += "; " + cluster.FormatEstimate(m.Left) + " left"
 	}
 	return text
 }

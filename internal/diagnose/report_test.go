@@ -17,15 +17,15 @@ func begun(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
 // The headline says what moves, by the first source that knows, and then what is in the way.
 func TestHeadline(t *testing.T) {
 	for _, e := range []example{
-		given("records", `ok: Regions are moving off store 5, 2.9 a minute, about 14 min left$`, moved(40*second), moved(20*second)),
+		given("records", `ok: 2.9 Regions a minute leave store 5; about 14 min left$`, moved(40*second), moved(20*second)),
 		given("old records", `problem: store 5 has been standing still for 4 min: `, moved(5*minute), moved(4*minute)),
 		given("an operator that does not end", `problem: store 5 has been standing still for 4 min: `, running(4*minute, toStore4)),
-		given("begun from here", `ok: the scale-in of store 5 has just begun, about a minute left$`, begun),
+		given("begun from here", `ok: the scale-in of store 5 has just begun; about a minute left$`, begun),
 		given("moves from before that", `ok: the scale-in of store 5 has just begun`, begun, moved(3*minute)),
 		given("earlier readings", `problem: .* standing still for 2h00m: `, counted(3*hour, 44), counted(2*hour, 40)),
 		given("a reading from long ago", `ok: no Region has left store 5 for 3s; look again`, counted(9*hour, 1000)),
-		given("a recent reading", `ok: Regions are moving off store 5, 60 a minute`, counted(50*second, 90)),
-		given("a second look", `ok: Regions are moving off store 5, 200 a minute`, func(f *fakePD) { f.later = []cluster.Store{{ID: 5, RegionCount: 490}} }),
+		given("a recent reading", `ok: 60 Regions a minute leave store 5`, counted(50*second, 90)),
+		given("a second look", `ok: 200 Regions a minute leave store 5`, func(f *fakePD) { f.later = []cluster.Store{{ID: 5, RegionCount: 490}} }),
 		given("empty", `ok: no Region is left on store 5`, only(1, 2, 3)),
 		given("Tombstone", `ok: store 8 is Tombstone, and no Region has a peer on it$`, tombstone, planned(8)),
 		given("the first gate", `problem: .*: the rule checker is paused`, standing, paused("rule"), isolated("ababc")),

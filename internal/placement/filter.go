@@ -1,10 +1,6 @@
 package placement
 
-import (
-	"slices"
-
-	"ebb/internal/cluster"
-)
+import "ebb/internal/cluster"
 
 // Filter is one of the tests by which PD keeps a store from getting a peer.
 type Filter uint
@@ -32,11 +28,9 @@ const (
 )
 
 var filterNames = [filterCount]string{
-	HasPeer: "has-peer", LowSpace: "low-space", SpecialUse: "special-use",
-	Removed: "removed", Removing: "removing", Down: "down",
-	Isolation: "isolation", LabelConstraint: "label-constraint", BestLocation: "best-location",
-	Disconnected: "disconnected", Busy: "busy",
-	Snapshots: "snapshots", PendingPeers: "pending-peers",
+	"has-peer", "low-space", "special-use", "removed", "removing", "down",
+	"isolation", "label-constraint", "best-location",
+	"disconnected", "busy", "snapshots", "pending-peers",
 }
 
 func (f Filter) String() string { return filterNames[f] }
@@ -44,21 +38,30 @@ func (f Filter) String() string { return filterNames[f] }
 // MarshalText writes the filter by name.
 func (f Filter) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
-// marks is a set of filters.
-type marks uint32
+// filters is a set of them.
+type filters uint32
 
-const temporaryMarks = ^marks(1<<Disconnected - 1)
+const temporary = ^filters(1<<Disconnected - 1)
 
-// gone are the filters that a store fails which keeps none of its peers.
-const gone = marks(1<<Removed | 1<<Removing | 1<<Down)
+// gone are the filters of a store that keeps none of its peers.
+const gone = filters(1<<Removed | 1<<Removing | 1<<Down)
 
-func (m marks) has(f Filter) bool { return m&(1<<f) != 0 }
-func (m *marks) add(f Filter)     { *m |= 1 << f }
-func (m marks) permanent() marks  { return m &^ temporaryMarks }
+func (set filters) has(f Filter) bool  { return set&(1<<f) != 0 }
+func (set *filters) add(f Filter)      { *set |= 1 << f }
+func (set filters) permanent() filters { return set &^ temporary }
+
+func (set filters) list() (list []Filter) {
+	for f := range filterCount {
+		if set.has(f) {
+			list = append(list, f)
+		}
+	}
+	return list
+}
 
 // verdict is what the filters say of one store: which reject it, and which go by
 // something that PD did not show.
-type verdict struct{ fails, unknown marks }
+type verdict struct{ fails, unknown filters }
 
 func (v *verdict) mark(f Filter, rejects cluster.Answer) {
 	switch rejects {
@@ -96,9 +99,7 @@ func answer(yes bool) cluster.Answer {
 // Disconnected; there the age of its last heartbeat tells.
 func disconnected(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	switch {
-	case s.LastHeartbeat.IsZero(): // PD counts from 1970
-		return cluster.Yes
-	case s.StateName == cluster.StateDisconnected || s.StateName == cluster.StateDown:
+	case s.Disconnected() || s.LastHeartbeat.IsZero(): // PD counts from 1970
 		return cluster.Yes
 	case s.StateName == cluster.StateUp:
 		return cluster.No
@@ -110,7 +111,7 @@ func disconnected(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	return answer(age > cluster.DisconnectedAfter)
 }
 
-// down: silent for longer than max-store-down-time.
+// down says whether the store has been silent for longer than max-store-down-time.
 func down(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	switch {
 	case s.StateName == cluster.StateDown || s.LastHeartbeat.IsZero():
@@ -136,33 +137,11 @@ func snapshots(conf *cluster.ScheduleConfig, s *cluster.Store) cluster.Answer {
 	return answer(most > conf.MaxSnapshotCount)
 }
 
-// pendingPeers: PD shows the count since 8.5; older versions keep it to themselves.
+// pendingPeers goes by a count that PD shows since 8.5; older versions keep it to themselves.
 func pendingPeers(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	if snap.Schedule == nil {
 		return cluster.CannotTell
 	}
 	most := snap.Schedule.MaxPendingPeerCount
 	return answer(most > 0 && s.PendingPeerCount > most)
-}
-
-// positions are stores by their positions in the model, in order.
-type positions []int32
-
-func (p positions) has(store int) bool {
-	_, found := slices.BinarySearch(p, int32(store))
-	return found
-}
-
-func (p positions) within(all positions) bool {
-	return !slices.ContainsFunc(p, func(i int32) bool { return !all.has(int(i)) })
-}
-
-func (p positions) meets(others positions) bool {
-	return slices.ContainsFunc(p, func(i int32) bool { return others.has(int(i)) })
-}
-
-func (p positions) union(others positions) positions {
-	both := slices.Concat(p, others)
-	slices.Sort(both)
-	return slices.Compact(both)
 }

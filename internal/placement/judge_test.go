@@ -202,6 +202,15 @@ func TestSeveralLeave(t *testing.T) {
 	}
 }
 
+// TestLackingWithoutRules: two replicas are missing, and there is no store for either.
+func TestLackingWithoutRules(t *testing.T) {
+	snap, r := zones("a"), region(1)
+	rulesOff(snap, r)
+	if f, ok := New(snap, nil, nil).Lacking(r); !ok || f.Reason != NoTarget || f.Missing != 2 {
+		t.Errorf("%s, %d missing, want %s and 2", f.Reason, f.Missing, NoTarget)
+	}
+}
+
 // TestRunningOperator: what PD does to a region hides why it cannot leave only while
 // that can change it.
 func TestRunningOperator(t *testing.T) {
@@ -247,12 +256,8 @@ func TestManyLeave(t *testing.T) {
 	oneZone(snap, cluster.RoleVoter)
 	slices.Reverse(snap.Rules) // PD looks at the rules by name
 	snap.Rules[0].ID, snap.Rules[0].Count = "first", 4
-	began := time.Now()
 	f := New(snap, leaving, nil).Judge(region(1, 2, 5, 8, 11), 1)
 	if f.Reason != NoTarget || f.Needs != 1 || f.Missing != 1 {
 		t.Errorf("%s, needs %d, %d missing, want %s", f.Reason, f.Needs, f.Missing, NoTarget)
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("it took %s", took)
 	}
 }

@@ -3,7 +3,6 @@ package placement
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -14,21 +13,26 @@ import (
 type Outlook struct {
 	Regions int   `json:"regions"`
 	MiB     int64 `json:"size_mib"`
-	// Stopped is why PD moves no region at all; see Model.Stopped.
+	// Stopped is why PD moves no Region at all; see Model.Stopped.
 	Stopped string `json:"-"`
-	// Holds say what the regions wait for, those that hold most regions first.
+	// Holds say what the Regions wait for, those that hold most Regions first.
 	Holds []Hold `json:"holds"`
+
 	// Room says whether the data fits on the stores that can take it. Full are the stores
 	// that limit it: bytes that can go only there, and bytes that they take until PD calls
 	// them low on space.
 	Room cluster.Answer `json:"room"`
 	Full Bottleneck     `json:"full"`
-	// Misplaced are the bytes that fit only next to another peer of their region, since
+	// Misplaced are the bytes that fit only next to another peer of their Region, since
 	// the stores at the best location fill up first. Crowded are these stores.
 	Misplaced int64             `json:"misplaced_bytes,omitempty"`
 	Crowded   []cluster.StoreID `json:"crowded,omitempty"`
-	// Exposed counts the regions that depend on one host or one zone.
+
+	// Zones say how full the stores are, now and afterwards.
+	Zones []Zone `json:"zones,omitempty"`
+	// Exposed counts the Regions that depend on one host or one zone.
 	Exposed []Exposure `json:"exposed"`
+
 	// AtLeast is the time that the store limits need, and Slowest are the stores that set it.
 	AtLeast time.Duration `json:"at_least_ns"`
 	Slowest Bottleneck    `json:"slowest"`
@@ -38,7 +42,7 @@ type Outlook struct {
 	Untimed string `json:"time_unknown,omitempty"`
 }
 
-// Hold is regions that wait for the same thing.
+// Hold is Regions that wait for the same thing.
 type Hold struct {
 	Store  cluster.StoreID `json:"store_id"` // the leaving one; 0 for replicas that are missing
 	Reason Reason          `json:"reason"`
@@ -48,7 +52,7 @@ type Hold struct {
 	// would do without it. Where Targets is empty, stores are missing.
 	Filter  string            `json:"filter,omitempty"`
 	Targets []cluster.StoreID `json:"targets,omitempty"`
-	// Only is set where the regions wait for Targets, and no other store would do however
+	// Only is set where the Regions wait for Targets, and no other store would do however
 	// long PD waits.
 	Only bool `json:"only,omitempty"`
 	// Missing is how many stores too few there are.
@@ -57,111 +61,105 @@ type Hold struct {
 	MiB     int64               `json:"size_mib"`
 }
 
+// Bottleneck are the stores that limit how much can move, or how fast.
+type Bottleneck struct {
+	Stores []cluster.StoreID `json:"stores"`
+	// Need is what can go only to these stores, and Have what they can take: bytes, or
+	// Regions (a small one counts a fifth) and Regions a minute.
+	Need float64 `json:"need"`
+	Have float64 `json:"have"`
+	// Regions is how many Regions that are, whatever they count; 0 for bytes.
+	Regions int `json:"regions,omitempty"`
+	// Leaving is set if the Regions leave these stores, and do not go there: the
+	// remove-peer limit is the lower one.
+	Leaving bool `json:"leaving,omitempty"`
+}
+
+func (s *Survey) bottleneck(d distribution) Bottleneck {
+	return Bottleneck{Stores: s.m.ids(d.tight), Need: d.need, Have: d.have}
+}
+
+// PerMinute is how many Regions a minute the store limits allow, by the size of these.
+func (b *Bottleneck) PerMinute() float64 { return float64(b.Regions) * b.Have / b.Need }
+
+// Rate is PerMinute in words: "45 Regions".
+func (b *Bottleneck) Rate() string {
+	if rate := b.PerMinute(); rate >= 1 {
+		return fmt.Sprintf("%.0f Regions", rate)
+	}
+	return "less than one Region"
+}
+
 // Outlook sums up the survey.
 func (s *Survey) Outlook() Outlook {
-	o := Outlook{Holds: s.holds(), Exposed: s.exposed, Stopped: s.m.Stopped()}
-	for _, g := range s.groups {
-		if !s.others[g.Store] {
-			o.Regions += g.Regions.Count
-			o.MiB += g.MiB
-		}
+	asked := s.sum(func(g *Group) bool { return !g.other })
+	o := Outlook{
+		Regions: asked.Regions.Count,
+		MiB:     asked.MiB,
+		Stopped: s.m.Stopped(),
+		Holds:   s.holds(),
+		Zones:   s.zones(),
+		Exposed: s.exposed,
 	}
-	o.Room, o.Full = s.Room(true)
-	if best, crowded := s.Room(false); o.Room == cluster.Yes && best != cluster.Yes {
-		if best == cluster.No {
-			o.Misplaced, o.Crowded = int64(crowded.Need-crowded.Have), crowded.Stores
-		}
-		if s.only(crowded.Stores) {
-			o.Room, o.Full = cluster.CannotTell, crowded
-		}
-	}
+	s.judgeRoom(&o)
+	o.exposeMisplaced()
+
 	o.AtLeast, o.Slowest = s.TimeAt(s.m.snap.Limits)
 	o.AtBest, _ = s.TimeAt(s.Fastest())
 	if o.Untimed = s.untimed(&o); o.Untimed != "" {
 		o.AtLeast = 0
 	}
-	o.exposeMisplaced()
 	return o
 }
 
-// Stay is how many regions stay until something is changed, on one store or, with 0, on all.
-func (o *Outlook) Stay(store cluster.StoreID) int {
+// Stay is how many Regions stay until something is changed, on one store or, with 0, on all.
+func (o *Outlook) Stay(id cluster.StoreID) int {
 	n := 0
 	for i := range o.Holds {
 		h := &o.Holds[i]
-		if (store == 0 || h.Store == store) && (o.Stopped != "" || h.Reason.Lasts() == cluster.Yes) {
+		if (id == 0 || h.Store == id) && (o.Stopped != "" || h.Reason.Lasts() == cluster.Yes) {
 			n += h.Regions.Count
 		}
 	}
 	return min(n, o.Regions)
 }
 
-// exposeMisplaced counts the regions that get two replicas into one place since the better
-// stores fill up.
-func (o *Outlook) exposeMisplaced() {
-	if o.Misplaced == 0 || o.MiB == 0 {
-		return
-	}
-	n := int(math.Ceil(float64(o.Misplaced) / cluster.MiB / float64(o.MiB) * float64(o.Regions)))
-	for i := range o.Exposed {
-		if e := &o.Exposed[i]; e.Of != "host" {
-			e.After.Count = max(e.After.Count, e.Today.Count+n)
-		}
-	}
-}
-
-func (s *Survey) holds() []Hold {
-	var list []Hold
+// holds joins the groups that wait for the same thing.
+func (s *Survey) holds() (list []Hold) {
 	for _, g := range s.Groups() {
-		h := Hold{Store: g.Store, Reason: g.Reason}
-		if g.Rule != nil {
-			h.Rule = g.Rule.Name()
-		}
-		if g.Place != nil && (g.Reason == NoTarget || g.Reason == TargetBusy) {
-			f, stores := g.Place.obstacle()
-			h.Filter, h.Targets = f.String(), stores
-			h.Missing, h.Only = g.Missing, g.Reason == TargetBusy && len(g.Place.others) == 0
-		}
-		at := slices.IndexFunc(list, func(o Hold) bool {
-			return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule && o.Filter == h.Filter && o.Missing == h.Missing && o.Only == h.Only
-		})
+		h := s.holdOf(g)
+		at := slices.IndexFunc(list, h.sameCause)
 		if at < 0 {
-			at = len(list)
 			list = append(list, h)
+			continue
 		}
-		old := &list[at]
-		old.Regions, old.MiB = old.Regions.Plus(g.Regions), old.MiB+g.MiB
-		for _, id := range h.Targets {
-			if !slices.Contains(old.Targets, id) {
-				old.Targets = append(old.Targets, id)
-			}
-		}
-	}
-	for i := range list {
-		slices.Sort(list[i].Targets)
+
+		joined := &list[at]
+		joined.Regions = joined.Regions.Plus(h.Regions)
+		joined.MiB += h.MiB
+		joined.Targets = append(joined.Targets, h.Targets...)
+		slices.Sort(joined.Targets)
+		joined.Targets = slices.Compact(joined.Targets)
 	}
 	slices.SortStableFunc(list, func(a, b Hold) int { return cmp.Compare(b.Regions.Count, a.Regions.Count) })
 	return list
 }
 
-// Estimate is the time that PD needs by the store limits to move all regions off the stores.
-type Estimate struct {
-	Left  time.Duration `json:"left_ns"`
-	Basis string        `json:"basis"`
+func (s *Survey) holdOf(g *Group) Hold {
+	h := Hold{Store: g.Store, Reason: g.Reason, Regions: g.Regions, MiB: g.MiB}
+	if !g.lacksStore() {
+		return h
+	}
+	if g.Rule != nil {
+		h.Rule = g.Rule.Name()
+	}
+	filter, targets := g.Place.obstacle()
+	h.Filter, h.Targets, h.Missing = filter.String(), s.m.ids(targets), g.Missing
+	h.Only = g.Reason == TargetBusy && g.Place.best == g.Place.passing
+	return h
 }
 
-// EstimateOf words the time by the store limits; nil when they hold up nothing.
-func EstimateOf(left time.Duration, slowest Bottleneck) *Estimate {
-	if left = left.Round(time.Second); left == 0 {
-		return nil
-	}
-	stores := cluster.Agree(len(slowest.Stores), "store", "takes", "take")
-	if len(slowest.Stores) == 1 {
-		stores = fmt.Sprintf("store %d takes", slowest.Stores[0])
-	}
-	basis := fmt.Sprintf("store limit: %s %s a minute", stores, slowest.Rate())
-	if slowest.Leaving {
-		basis = fmt.Sprintf("store limit: %.0f Regions a minute leave store %d", slowest.PerMinute(), slowest.Stores[0])
-	}
-	return &Estimate{left, basis}
+func (h *Hold) sameCause(o Hold) bool {
+	return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
+		o.Filter == h.Filter && o.Missing == h.Missing && o.Only == h.Only
 }

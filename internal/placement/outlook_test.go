@@ -227,6 +227,21 @@ func TestExposure(t *testing.T) {
 	}
 }
 
+// TestZones: the data of a store goes to the rest of its zone, which gets fuller.
+func TestZones(t *testing.T) {
+	got := outlook(zones("a", "b", "c", "a", "a"), []cluster.StoreID{1}, 320, region(1, 2, 3)).Zones
+	if len(got) != 3 {
+		t.Fatalf("%+v, want three zones", got)
+	}
+	// 30 GiB go to two disks of 100 GiB.
+	if a := got[0]; !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.Now.Disk != 0.4 || a.After.Disk != 0.55 || a.After.Regions != 1160 {
+		t.Errorf("zone a: %+v", a)
+	}
+	if b := got[1]; b.Receives || b.After != b.Now {
+		t.Errorf("zone b: %+v, want it unchanged", b)
+	}
+}
+
 func TestEstimate(t *testing.T) {
 	for _, tt := range []struct {
 		slowest Bottleneck
@@ -234,8 +249,8 @@ func TestEstimate(t *testing.T) {
 	}{
 		// Of 204 small Regions, 34 are empty: they count nothing.
 		{Bottleneck{Stores: []cluster.StoreID{12}, Need: 34, Have: 15, Regions: 204}, "store limit: store 12 takes 90 Regions a minute"},
-		{Bottleneck{Stores: []cluster.StoreID{1, 2}, Need: 1, Have: 30, Regions: 1}, "store limit: 2 stores take 30 Regions a minute"},
-		{Bottleneck{Stores: []cluster.StoreID{5}, Need: 60, Have: 15, Regions: 60, Leaving: true}, "store limit: 15 Regions a minute leave store 5"},
+		{Bottleneck{Stores: []cluster.StoreID{1, 2}, Need: 1, Have: 30, Regions: 1}, "store limit: stores 1 and 2 together take 30 Regions a minute"},
+		{Bottleneck{Stores: []cluster.StoreID{5}, Need: 60, Have: 15, Regions: 60, Leaving: true}, "store limit: store 5 gives away 15 Regions a minute"},
 	} {
 		if e := EstimateOf(time.Minute, tt.slowest); e.Basis != tt.want {
 			t.Errorf("%q, want %q", e.Basis, tt.want)

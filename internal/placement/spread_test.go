@@ -3,7 +3,6 @@ package placement
 import (
 	"math"
 	"math/rand/v2"
-	"slices"
 	"testing"
 )
 
@@ -16,44 +15,51 @@ func TestSpread(t *testing.T) {
 		for i := range capacity {
 			capacity[i] = math.Round(random.Float64() * math.Pow(10, random.Float64()*6))
 		}
-		var loads []load
-		for range random.IntN(6) {
-			l := load{amount: 1 + random.Float64()*1000}
-			for s := range capacity {
-				if random.IntN(2) == 0 {
-					l.stores = append(l.stores, int32(s))
-				}
-			}
-			if len(l.stores) > 0 {
-				l.needs = random.IntN(4)
-				loads = append(loads, l)
-			}
-		}
-		want := 0.0
-		for mask := 1; mask < 1<<len(capacity); mask++ {
-			b := bottleneck{}
-			for s, c := range capacity {
-				if mask>>s&1 == 1 {
-					b.capacity += c
-				}
-			}
-			for _, l := range loads {
-				out := slices.DeleteFunc(slices.Clone(l.stores), func(s int32) bool { return mask>>s&1 == 1 })
-				if parts := min(max(1, l.needs), len(l.stores)); len(out) < parts { // of which each takes one part
-					b.amount += l.amount * float64(parts-len(out)) / float64(parts)
-				}
-			}
-			want = max(want, b.fill())
-		}
-		tight, fullest := spread(loads, capacity)
+		demands := randomDemands(random, len(capacity))
+		want := worstFill(demands, capacity)
+		got := spread(demands, capacity)
 		if math.IsInf(want, 1) {
-			if !math.IsInf(tight.fill(), 1) {
-				t.Fatalf("case %d: fill %g, want no room at all", n, tight.fill())
+			if !math.IsInf(got.fill(), 1) {
+				t.Fatalf("case %d: fill %g, want no room at all", n, got.fill())
 			}
 			continue
 		}
-		if tight.fill() < want*0.98 || tight.fill() > want*1.000001 || fullest < want*0.999999 || fullest > want*1.05 {
-			t.Fatalf("case %d: the bottleneck is %g full, the fullest store %g, want %g\n%v\n%v", n, tight.fill(), fullest, want, loads, capacity)
+		if got.fill() < want*0.98 || got.fill() > want*1.000001 || got.fullest < want*0.999999 || got.fullest > want*1.05 {
+			t.Fatalf("case %d: the bottleneck is %g full, the fullest store %g, want %g\n%v\n%v", n, got.fill(), got.fullest, want, demands, capacity)
 		}
 	}
+}
+
+func randomDemands(random *rand.Rand, stores int) (demands []demand) {
+	for range random.IntN(6) {
+		d := demand{amount: 1 + random.Float64()*1000}
+		for at := range stores {
+			if random.IntN(2) == 0 {
+				d.stores = d.stores.with(setOf(at))
+			}
+		}
+		if d.stores != "" {
+			d.rivals = random.IntN(4)
+			demands = append(demands, d)
+		}
+	}
+	return demands
+}
+
+// worstFill tries every set of stores.
+func worstFill(demands []demand, capacity []float64) (worst float64) {
+	for mask := 1; mask < 1<<len(capacity); mask++ {
+		var set distribution
+		for at, c := range capacity {
+			set.have += c * float64(mask>>at&1)
+		}
+		for _, d := range demands {
+			outside := d.stores.where(func(at int) bool { return mask>>at&1 == 0 }).size()
+			if parts := min(max(1, d.rivals), d.stores.size()); outside < parts { // of which each takes one part
+				set.need += d.amount * float64(parts-outside) / float64(parts)
+			}
+		}
+		worst = max(worst, set.fill())
+	}
+	return worst
 }
