@@ -4,32 +4,97 @@ package main
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
+	"text/tabwriter"
+	"text/template"
+
+	"github.com/spf13/cobra"
 )
 
-func main() {
-	os.Exit(Main(os.Args[1:], systemStreams()))
-}
+// Exit codes, as ebb has them.
+const (
+	exitDone        = 0
+	exitFailed      = 1
+	exitUsage       = 4
+	exitInterrupted = 130
+)
 
-// Main runs one command and returns its exit code. The first Ctrl-C ends it in
-// good order, the second at once.
-func Main(args []string, streams Streams) int {
+func main() { os.Exit(run()) }
+
+// run runs one command and returns its exit code. The first Ctrl-C ends it in good
+// order, the second at once.
+func run() int {
 	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // as with nohup
 		ends = append(ends, syscall.SIGHUP)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), ends...)
 	defer stop()
 	context.AfterFunc(ctx, stop)
 
-	root := newRootCmd(&Env{
-		Streams:   streams,
-		StateHome: os.Getenv("XDG_STATE_HOME"),
-		Home:      os.Getenv("HOME"),
-	})
-	root.SetArgs(args)
-	err := root.ExecuteContext(ctx)
-	return report(streams.Err, err)
+	root := newUpCmd()
+	root.AddCommand(newStopCmd(), newListCmd(), newStatusCmd(), newFaultCmd())
+	root.SilenceErrors = true
+	root.SilenceUsage = true
+	root.CompletionOptions.HiddenDefaultCmd = true
+
+	// cobra calls this once flags and arguments are checked.
+	understood := false
+	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
+
+	cmd, err := root.ExecuteContextC(ctx)
+
+	switch {
+	case err == nil:
+		return exitDone
+	case !understood:
+		fmt.Fprintf(os.Stderr, "ebb-playground: %v\nhint: %s --help\n", err, cmd.CommandPath())
+		return exitUsage
+	case ctx.Err() != nil:
+		fmt.Fprintln(os.Stderr, "ebb-playground: interrupted")
+		return exitInterrupted
+	case !errors.Is(err, errChildFailed):
+		fmt.Fprintln(os.Stderr, "ebb-playground:", err)
+	}
+
+	return exitFailed
+}
+
+// format is the value of --output.
+type format string
+
+func (f *format) String() string { return string(*f) }
+func (f *format) Type() string   { return "format" }
+
+func (f *format) Set(text string) error {
+	if text != "text" && text != "json" {
+		return errors.New("want text or json")
+	}
+
+	*f = format(text)
+
+	return nil
+}
+
+func (f *format) addFlag(cmd *cobra.Command) {
+	cmd.Flags().VarP(f, "output", "o", "text or json")
+}
+
+// print writes a value as JSON, or else by a template in which tabs part columns.
+func (f *format) print(value any, text string) error {
+	if *f == "json" {
+		return json.NewEncoder(os.Stdout).Encode(value)
+	}
+
+	columns := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
+	err := template.Must(template.New("").Funcs(template.FuncMap{"join": strings.Join}).Parse(text)).Execute(columns, value)
+
+	return errors.Join(err, columns.Flush())
 }

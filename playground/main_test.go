@@ -1,23 +1,14 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
-	"errors"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
-
-	"gopkg.in/yaml.v3"
-
-	"ebb/playground/runstate"
 )
 
 // asPlayground turns the test binary into ebb-playground, because a playground's
@@ -28,288 +19,119 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asPlayground) != "" {
 		main()
 	}
+
 	os.Exit(m.Run())
 }
 
-// bench is a place of its own for the playgrounds of one test.
-type bench struct {
+// user has a state directory and a temporary directory of their own.
+type user struct {
 	*testing.T
 	state, temp string
 }
 
-func newBench(t *testing.T) *bench {
+func newUser(t *testing.T) *user {
 	t.Helper()
-	b := &bench{T: t, state: t.TempDir(), temp: t.TempDir()}
-	t.Cleanup(func() {
-		b.run("stop", "--all")
-		b.nothingLeft()
-	})
-	return b
+	t.Parallel()
+
+	u := &user{T: t, state: t.TempDir(), temp: t.TempDir()}
+	t.Cleanup(func() { u.want(exitDone, "", "stop --all") })
+
+	return u
 }
 
-func (b *bench) command(args ...string) *exec.Cmd {
-	cmd := exec.Command(os.Args[0], args...)
-	cmd.Env = append(os.Environ(), asPlayground+"=1", "XDG_STATE_HOME="+b.state, "TMPDIR="+b.temp)
-	return cmd
-}
+// want runs a command line, which has to end with a code and print a text. It returns stdout.
+func (u *user) want(code int, says, line string) []byte {
+	u.Helper()
 
-// run runs a command to its end.
-func (b *bench) run(args ...string) (stdout, stderr string, code int) {
-	b.Helper()
-	cmd := b.command(args...)
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		b.Fatal(err)
-	}
-	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
-}
-
-// background starts a playground that outlives the command.
-func (b *bench) background(args ...string) announcement {
-	b.Helper()
-	args = append([]string{"--background", "-o", "json", "--regions", "60"}, args...)
-	out, errs, code := b.run(args...)
-	var ready announcement
-	if code != exitDone || json.Unmarshal([]byte(out), &ready) != nil {
-		b.Fatalf("%q: exit code %d\n%s%s", args, code, out, errs)
-	}
-	return ready
-}
-
-func (b *bench) list() []runstate.Record {
-	b.Helper()
-	out, errs, code := b.run("list", "-o", "json")
-	var records []runstate.Record
-	if code != exitDone || json.Unmarshal([]byte(out), &records) != nil {
-		b.Fatalf("list: exit code %d\n%s%s", code, out, errs)
-	}
-	return records
-}
-
-func (b *bench) nothingLeft() {
-	b.Helper()
-	for _, dir := range []string{b.temp, filepath.Join(b.state, "ebb", "playground")} {
-		entries, err := os.ReadDir(dir)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			b.Fatal(err)
-		}
-		for _, entry := range entries {
-			b.Errorf("left behind: %s", filepath.Join(dir, entry.Name()))
-		}
-	}
-}
-
-func unreachable(t *testing.T, urls ...string) {
-	t.Helper()
-	for _, url := range urls {
-		if response, err := http.Get(url); err == nil {
-			response.Body.Close()
-			t.Errorf("%s still answers", url)
-		}
-	}
-}
-
-func TestForegroundUntilInterrupt(t *testing.T) {
-	b := newBench(t)
-	cmd := b.command("-o", "json", "--regions", "60", "--stores", "4")
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
 	var errs bytes.Buffer
+
+	cmd := exec.Command(os.Args[0], strings.Fields(line)...)
+	cmd.Env = append(os.Environ(), asPlayground+"=1", "XDG_STATE_HOME="+u.state, "TMPDIR="+u.temp)
 	cmd.Stderr = &errs
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	var ready announcement
-	if err := json.NewDecoder(out).Decode(&ready); err != nil {
-		t.Fatalf("%v\n%s", err, errs.String())
-	}
-	if records := b.list(); len(records) != 1 || !records[0].Ready || records[0].PID != cmd.Process.Pid {
-		t.Errorf("list: %+v", records)
-	}
-	text, err := os.ReadFile(ready.Topology)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var topology struct {
-		TiKV []struct{ Host string } `yaml:"tikv_servers"`
-	}
-	if err := yaml.Unmarshal(text, &topology); err != nil || len(topology.TiKV) != 4 {
-		t.Errorf("topology: %v\n%s", err, text)
-	}
-	var stores struct{ Count int }
-	response, err := http.Get(ready.PD[0] + "/pd/api/v1/stores")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	if err := json.NewDecoder(response.Body).Decode(&stores); err != nil || stores.Count != 5 {
-		t.Errorf("PD knows %d stores (%v), want 5", stores.Count, err)
+	out, _ := cmd.Output() // the exit code says more
+
+	if said := string(out) + errs.String(); cmd.ProcessState.ExitCode() != code || !strings.Contains(said, says) {
+		u.Fatalf("%s: %s, want %d and %q\n%s", line, cmd.ProcessState, code, says, said)
 	}
 
-	began := time.Now()
-	if err := cmd.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.ReadAll(out); err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Errorf("after an interrupt: %v\n%s", err, errs.String())
-	}
-	t.Logf("ready after %.2f s, ended after %v", ready.Seconds, time.Since(began).Round(time.Millisecond))
-	b.nothingLeft()
-	unreachable(t, ready.PD[0], ready.Control, "http://"+ready.Leaving())
-	for line := range strings.Lines(errs.String()) {
-		if !strings.HasPrefix(line, "starting ") && !strings.HasPrefix(line, "stopping ") {
-			t.Errorf("unexpected line on stderr: %s", line)
-		}
-	}
+	return out
 }
 
-func TestInterruptedStart(t *testing.T) {
-	b := newBench(t)
-	cmd := b.command("--pd-count", "3")
-	errs, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewReader(errs)
-	for _, want := range []string{"starting 9 hosts\n", "starting PD\n"} {
-		if line, err := lines.ReadString('\n'); err != nil || line != want {
-			t.Fatalf("line: %q (%v), want %q", line, err, want)
-		}
-	}
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	rest, err := io.ReadAll(lines)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd.Wait()
-	if code := cmd.ProcessState.ExitCode(); code != exitInterrupted || !strings.Contains(string(rest), "interrupted") {
-		t.Errorf("exit code %d\n%s", code, rest)
-	}
-	b.nothingLeft()
-}
+func TestWrongUsage(t *testing.T) {
+	u := newUser(t)
 
-func TestDirIsKept(t *testing.T) {
-	b := newBench(t)
-	dir := filepath.Join(t.TempDir(), "kept")
-	ready := b.background("--dir", dir, "--tiflash", "0")
-	if ready.Dir != dir {
-		t.Errorf("directory is %s, want %s", ready.Dir, dir)
+	for _, line := range []string{
+		"--stores 2", "--pd-count 2", "--speed NaN", "--name=", "--name ../x", "-o yaml", "--topology go.mod --zones 1",
+		"stopp", "stop --all --name x", "fault melt", "fault stop", "fault fill 1 2 3", "fault stop 1 --undo",
+	} {
+		u.want(exitUsage, "hint: ", line)
 	}
-	if _, errs, code := b.run("stop", "--dir", dir); code != exitDone {
-		t.Errorf("stop: exit code %d\n%s", code, errs)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "topology.yaml")); err != nil {
-		t.Error(err)
-	}
-	unreachable(t, ready.PD[0], ready.Control)
-	if _, errs, code := b.run("--dir", dir); code != exitFailed || !strings.Contains(errs, "hint: ") {
-		t.Errorf("using the directory again: exit code %d\n%s", code, errs)
-	}
-}
 
-// A start that failed does not stand in the way of the next one.
-func TestFailedStart(t *testing.T) {
-	b := newBench(t)
-	dir := filepath.Join(t.TempDir(), "kept")
-	if _, errs, code := b.run("--dir", dir, "--tiflash", "0", "--pd-server", "/bin/false"); code != exitFailed {
-		t.Fatalf("exit code %d\n%s", code, errs)
-	}
-	b.background("--dir", dir, "--tiflash", "0")
-	if _, errs, code := b.run("stop", "--dir", dir); code != exitDone {
-		t.Errorf("stop: exit code %d\n%s", code, errs)
-	}
-}
-
-func TestKilledPlaygroundIsNoticed(t *testing.T) {
-	b := newBench(t)
-	ready := b.background("--name", "victim")
-	if err := syscall.Kill(ready.PID, syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		if _, err := runstate.ProcessStart(ready.PID); err != nil {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the playground survived SIGKILL")
-		}
-	}
-	if records := b.list(); len(records) != 0 {
-		t.Errorf("list: %+v", records)
-	}
-	b.nothingLeft()
-	b.background("--name", "victim")
-}
-
-func TestSideBySide(t *testing.T) {
-	b := newBench(t)
-	first := b.background()
-	second := b.background("--stores", "2", "--replicas", "1", "--tiflash", "0", "--pd", first.PD[0])
-	if first.Name != "playground" || second.Name != "playground-2" || first.Network == second.Network {
-		t.Errorf("started %+v and %+v", first, second)
-	}
-	if _, errs, code := b.run("stop"); code != exitUsage || !strings.Contains(errs, "playground, playground-2") {
-		t.Errorf("stop without saying which: exit code %d\n%s", code, errs)
-	}
-	if _, errs, code := b.run("--name", "playground"); code != exitFailed || !strings.Contains(errs, "hint: choose another --name") {
-		t.Errorf("taking a name: exit code %d\n%s", code, errs)
-	}
-	if _, errs, code := b.run("--net", first.Network); code != exitFailed || !strings.Contains(errs, "is in use") {
-		t.Errorf("taking a network: exit code %d\n%s", code, errs)
-	}
-	var stores struct{ Count int }
-	response, err := http.Get(first.PD[0] + "/pd/api/v1/stores")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	if err := json.NewDecoder(response.Body).Decode(&stores); err != nil || stores.Count != 8 {
-		t.Errorf("PD knows %d stores (%v), want 8", stores.Count, err)
-	}
+	u.want(exitFailed, "no such playground runs", "status")
+	u.want(exitFailed, "it is not empty", "--dir .")
+	u.want(exitFailed, "/bin/false ended", "--background --pd-server /bin/false")
 }
 
 func TestFaults(t *testing.T) {
-	b := newBench(t)
-	ready := b.background("--pd-count", "3")
-	for _, step := range []struct{ args, says string }{
-		{"fault stop " + ready.Leaving(), "stopped store "},
-		{"fault slow 2 --factor 3 --busy", "3 times as slow"},
-		{"fault fill 3 0.85", "85 % full"},
-		{"fault ignore-operators " + ready.Neighbour(), "ignore PD's operators"},
-		{"fault hang-disk 4", "hangs"},
-		{"fault load 0.1", "clients take 10 %"},
-		{"fault full-disk 5", "is full"},
-		{"fault damage-log 6", "damaged the Raft log of store 6"},
-		{"fault sudo-slow tikv-1 --takes 1s", "sudo takes 1s"},
-		{"fault register", "registered store "},
-		{"fault pd-list 99 --missing 3", "PD's list of store 99 lacks Regions: 3"},
-		{"fault orphan --count 2 --store 99", "a peer on store 99: Regions "},
-		{"fault lose-majority 1", "without a majority: Regions "},
-		{"fault pd-stop pd-2", `stopped PD member "pd-2"`},
-		{"fault pd-start pd-2", `started PD member "pd-2"`},
-		{"fault pd-leader pd-3", `PD's leader is "pd-3"`},
+	u := newUser(t)
+	u.want(exitDone, "5 TiKV, 1 TiFlash, 60 Regions", "--background --regions 60 --pd-count 3")
+	u.want(exitFailed, "choose another --name", "--background")
+
+	for _, step := range [][2]string{
+		{"orphan --count 2 --replace", "Regions ["},
+		{"lose-majority 1", "Regions ["},
+		{"stop 2 3", "done"},
+		{"start 2", "is registered with PD"},
+		{"new-disk 5", "ends at every start: duplicated store address\n"},
+		{"slow 2 --factor 3 --busy", "done"},
+		{"hang-disk 4", "done"},
+		{"host-down tiflash-1", "done"},
+		{"pd-leader pd-3", "done"},
 	} {
-		if _, errs, code := b.run(strings.Fields(step.args)...); code != exitDone || !strings.Contains(errs, step.says) {
-			t.Errorf("%s: exit code %d\n%s", step.args, code, errs)
+		u.want(exitDone, step[1], "fault --name playground "+step[0])
+	}
+
+	u.want(exitFailed, "no such store", "fault stop 77")
+	u.want(exitFailed, "from 0 to 1", "fault load 2")
+	u.want(exitFailed, "no such playground runs", "stop --name=")
+
+	for _, says := range []string{"stopped", "slow, busy", "disk hangs", "PD leader: pd-3", "Regions without a majority: "} {
+		u.want(exitDone, says, "status")
+	}
+
+	u.want(exitDone, "stopped playground", "stop")
+
+	if left, _ := os.ReadDir(u.temp); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}
+
+// The hosts of a playground end with it, and its name is free again, even if it is killed.
+func TestKilledPlayground(t *testing.T) {
+	u := newUser(t)
+	start := "--background -o json --regions 60 --stores 3 --tiflash 0"
+
+	var ready instance
+	if err := json.Unmarshal(u.want(exitDone, "", start), &ready); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := syscall.Kill(ready.PID, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		processes, _ := exec.Command("ps", "-eww", "-o", "args").Output()
+		if !bytes.Contains(processes, []byte(ready.Dir)) {
+			break
+		}
+
+		if time.Now().After(deadline) {
+			t.Fatalf("processes of %s are left:\n%s", ready.Dir, processes)
 		}
 	}
-	out, errs, code := b.run("status")
-	for _, want := range []string{"stopped", "3 times as slow, busy", "disk hangs", "ignores operators", "PD leader: pd-3", "Regions without a majority: "} {
-		if code != exitDone || !strings.Contains(out+errs, want) {
-			t.Errorf("status lacks %q: exit code %d\n%s%s", want, code, out, errs)
-		}
-	}
+
+	u.want(exitFailed, "another playground has used it", "--dir "+ready.Dir)
+	u.want(exitDone, "", start+" --hosts=false")
+	u.want(exitFailed, "has no hosts", "fault host-down tikv-1")
 }

@@ -1,62 +1,40 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
-	"time"
+	"regexp"
 
+	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
-	"ebb/playground/hosts"
+	"ebb/internal/record"
 	"ebb/playground/layout"
 	"ebb/playground/local"
-	"ebb/playground/pd"
-	"ebb/playground/runstate"
+	"ebb/playground/store"
 )
 
-// upOptions are the flags of "up".
-type upOptions struct {
-	name, dir, net string
-	topology       string // a file
-	topologyText   []byte // nil without
+const upLong = `Run the storage layer of a TiDB cluster on this machine: a real PD, and simulated
+TiKV and TiFlash stores that obey its operators and can be broken on purpose.
 
-	stores, tiflash, zones, replicas, pdCount int
-	tiflashReplicas                           int
-	regions                                   int
-	regionSize, capacity                      size
-	storeLimit, speed                         float64
-	hosts                                     bool
-	tiflashDirs                               int
+It runs until Ctrl-C, or, with --background, until "ebb-playground stop". Nothing
+stays behind then, but for the directory if --dir named one.
 
-	pdServer string
-	pd       []string
-
-	background bool
-	readyFD    int // where a background process says that it is ready
-	output     string
-}
-
-const upLong = `Start a playground and keep it until Ctrl-C, or, with --background, until
-"ebb-playground stop". Nothing stays behind then, but for the directory if --dir
-named one.
-
-Every store has a host of its own, to log in to over SSH as with tiup: with
-directories, systemd units and a process that can be stopped or killed. As root,
-or where the kernel lets users have namespaces, the rest of this machine is
+Every store has a host with a loopback address of its own, to log in to over SSH as
+with tiup: with directories, systemd units and a process that can be stopped. As
+root, or where the kernel lets users have namespaces, the rest of this machine is
 read-only there. Elsewhere it is not, and the units are those of a user, as with
-tiup's systemd_mode: user. --hosts=false spares all of that, for hundreds of
-thousands of Regions or dozens of stores.
+tiup's systemd_mode: user.
 
-` + upStatus
+Exit status: 0 done, 1 failed, 4 wrong usage, 130 interrupted.`
 
-const upExample = `  # five TiKV stores in three zones, one TiFlash store, one embedded PD
+const upExample = `  # five TiKV stores in three zones, one TiFlash store, one PD
   ebb-playground
 
   # three PD members, in the background, for a script
@@ -65,182 +43,224 @@ const upExample = `  # five TiKV stores in three zones, one TiFlash store, one e
   # the shape of a cluster of your own: 10.0.1.11 is then 127.41.7.11, or the like
   ebb-playground --topology topology.yaml
 
-  # a pd-server of any version, and its limits made wide
-  ebb-playground --pd-server ~/.tiup/components/pd/v7.5.1/pd-server --store-limit 200
+  # a large cluster
+  ebb-playground --stores 90 --regions 30000 --hosts=false`
 
-  # stores that join a PD that runs already
-  ebb-playground --pd http://127.0.0.1:2379 --stores 3`
+const readyText = `Playground "{{.Name}}" is ready: {{len .TiKV}} TiKV, {{len .TiFlash}} TiFlash, {{.Regions}} Regions.
 
-func newUpCmd(env *Env) *cobra.Command {
-	opts := &upOptions{regionSize: 96 << 20, capacity: 2 << 40}
+  PD        {{join .PD ","}} ({{.PDVersion}})
+  topology  {{.Topology}}
+  logs      {{.Dir}}
+
+See the cluster:
+  ebb display {{.Cluster}}
+Scale in a store:
+  ebb scale-in {{.Cluster}} -N {{index .TiKV 0}} --wait
+{{- if .Key}}
+Delete the data of a Tombstone store:
+  ebb prune {{.Cluster}} -i {{.Key}} --known-hosts {{.KnownHosts}}
+Log in to a host:
+  ssh -i {{.Key}} -o UserKnownHostsFile={{.KnownHosts}} -p {{.SSHPort}} {{.User}}@HOST
+{{- end}}
+Break something:
+  ebb playground fault --help
+Stop it:
+  ebb playground stop --name {{.Name}}
+`
+
+// logName is the file of a playground's own log, in its directory.
+const logName = "playground.log"
+
+// launch is the command line that starts a playground.
+type launch struct {
+	local.Config
+
+	name         string
+	topologyFile string
+	background   bool
+	detached     bool // this is the process that --background has started
+	output       format
+}
+
+func newUpCmd() *cobra.Command {
+	l := &launch{output: "text"}
+	l.RegionSize = 96 << 20
+	l.Capacity = 2 << 40
+
 	cmd := &cobra.Command{
-		Use:     "up",
-		Short:   "Start a playground",
+		Use:     "ebb-playground",
 		Long:    upLong,
 		Example: upExample,
-		Args:    noArgs,
+		Args:    cobra.MatchAll(cobra.NoArgs, l.validate),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			for _, flag := range []string{"pd-server", "pd-count"} {
-				if err := exclusive(cmd, "pd", flag); err != nil {
-					return err
-				}
+			if l.background && !l.detached {
+				return startDetached(cmd.Context())
 			}
-			for _, flag := range shapeFlags {
-				if err := exclusive(cmd, "topology", flag); err != nil {
-					return err
-				}
-			}
-			if err := opts.validate(); err != nil {
-				return err
-			}
-			if opts.background {
-				return runInBackground(cmd.Context(), env, cmd.Flags(), opts.output)
-			}
-			return runUp(cmd.Context(), env, opts)
+
+			return l.run(cmd.Context())
 		},
 	}
-	opts.addFlags(cmd)
+
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	flags.IntVar(&l.Shape.TiKV, "stores", 5, "`number` of TiKV stores")
+	flags.IntVar(&l.Shape.TiFlash, "tiflash", 1, "`number` of TiFlash stores")
+	flags.IntVar(&l.Shape.Zones, "zones", 3, "`number` of zones; 0 for no zone label")
+	flags.IntVar(&l.Shape.Replicas, "replicas", 3, "`voters` of each Region (PD's max-replicas)")
+	flags.IntVar(&l.Shape.PD, "pd-count", 1, "`number` of PD members, 1 or 3")
+	flags.BoolVar(&l.Hosts, "hosts", true, "give the stores hosts with SSH; false for a large cluster")
+	flags.StringVar(&l.topologyFile, "topology", "", "take all of the above from the tiup topology in this `file`")
+	flags.IntVar(&l.Regions, "regions", 2000, "`number` of Regions")
+	flags.Var((*size)(&l.RegionSize), "region-size", "of each Region")
+	flags.Var((*size)(&l.Capacity), "capacity", "of each store's disk")
+	flags.Float64Var(&l.Speed, "speed", 1, "`factor` by which heartbeats, operators and snapshots are faster")
+	flags.Float64Var(&l.StoreLimit, "store-limit", 0, "`peers` that each store may add in a minute; 0 for PD's default")
+	flags.StringVar(&l.PDBinary, "pd-server", "", "run this pd-server `file` instead of the embedded PD")
+	flags.StringVar(&l.name, "name", "playground", "`name` of the playground, to run several")
+	flags.StringVar(&l.Dir, "dir", "", "`directory` for data, logs and topology.yaml (default a temporary one)")
+	flags.BoolVar(&l.background, "background", false, "return when the playground is ready and leave it running")
+	flags.BoolVar(&l.detached, "detached", false, "")
+	flags.Lookup("detached").Hidden = true
+	l.output.addFlag(cmd)
+
+	for _, shape := range []string{"stores", "tiflash", "zones", "replicas", "pd-count", "hosts"} {
+		cmd.MarkFlagsMutuallyExclusive("topology", shape)
+	}
+
 	return cmd
 }
 
-// shapeFlags are those that a topology takes the place of.
-var shapeFlags = []string{"stores", "tiflash", "replicas", "zones", "tiflash-dirs", "capacity", "hosts", "pd-count", "pd"}
+var validName = regexp.MustCompile(`^\w[\w.-]{0,63}$`)
 
-func (o *upOptions) addFlags(cmd *cobra.Command) {
-	flags := cmd.Flags()
-	flags.SortFlags = false
-	flags.IntVar(&o.stores, "stores", 5, "number of TiKV `stores`")
-	flags.IntVar(&o.tiflash, "tiflash", 1, "number of TiFlash `stores`")
-	flags.IntVar(&o.regions, "regions", 2000, "number of `regions`")
-	flags.IntVar(&o.replicas, "replicas", 3, "`voters` of each Region (PD's max-replicas)")
-	flags.IntVar(&o.tiflashReplicas, "tiflash-replicas", 1, "TiFlash `replicas` of the tables that have any; 0 for none")
-	flags.IntVar(&o.zones, "zones", 3, "number of `zones` the stores are spread over; 0 for no zone label")
-	flags.Var(&o.regionSize, "region-size", "`size` of each Region")
-	flags.Var(&o.capacity, "capacity", "disk `size` of each store")
-	flags.IntVar(&o.tiflashDirs, "tiflash-dirs", 1, "number of data `directories` of each TiFlash store")
-	flags.BoolVar(&o.hosts, "hosts", true, "give the stores hosts: processes, directories, systemd units, SSH; --hosts=false spares all of it")
-	flags.Float64Var(&o.speed, "speed", 1, "`factor` by which heartbeats, operators and snapshots are faster")
-	flags.Float64Var(&o.storeLimit, "store-limit", 0, "`peers` each store may add in a minute; 0 for PD's default")
-	flags.IntVar(&o.pdCount, "pd-count", 1, "number of PD `members`, 1 or 3")
-	flags.StringVar(&o.topology, "topology", "", "take the shape of the tiup topology in this `file`, with its hosts and directories moved to this machine")
-	flags.StringVar(&o.pdServer, "pd-server", "", "run this pd-server `file` instead of the embedded PD")
-	flags.StringSliceVar(&o.pd, "pd", nil, "join the stores to the PD at these `URLs` instead of starting one")
-	flags.StringVar(&o.name, "name", "", "`name` of the playground (default playground, playground-2, ...)")
-	flags.StringVar(&o.dir, "dir", "", "`directory` for data, logs and topology.yaml, kept at the end (default a temporary one)")
-	flags.StringVar(&o.net, "net", "", "first three numbers of the loopback `network` to use, such as 127.41.7 (default a free one)")
-	flags.BoolVar(&o.background, "background", false, "return when the playground is ready and leave it running")
-	addOutputFlag(cmd, &o.output)
-	flags.IntVar(&o.readyFD, "ready-fd", 0, "")
-	flags.Lookup("ready-fd").Hidden = true
-}
-
-func (o *upOptions) validate() error {
-	if err := errors.Join(validateOutput(o.output), o.readTopology()); err != nil {
-		return err
-	}
-	for i, raw := range o.pd {
-		parsed, err := url.Parse(raw)
-		if err != nil || parsed.Scheme != "http" || parsed.Port() == "" {
-			return &UsageError{fmt.Errorf("check --pd %q: want http://HOST:PORT", raw)}
-		}
-		o.pd[i] = strings.TrimSuffix(raw, "/")
-	}
+// validate checks the flags, and reads the file of --topology.
+func (l *launch) validate(cmd *cobra.Command, _ []string) (err error) {
 	switch {
-	case o.regions < 1 || o.regions > 10_000_000:
-		return &UsageError{fmt.Errorf("check --regions %d: want 1 to 10000000", o.regions)}
-	case o.regionSize < 1<<20:
-		return &UsageError{fmt.Errorf("check --region-size %s: want at least 1MiB", &o.regionSize)}
-	case o.speed <= 0:
-		return &UsageError{fmt.Errorf("check --speed %g: want more than 0", o.speed)}
-	case o.storeLimit < 0:
-		return &UsageError{fmt.Errorf("check --store-limit %g: want 0 or more", o.storeLimit)}
-	case o.tiflashReplicas < 0:
-		return &UsageError{fmt.Errorf("check --tiflash-replicas %d: want 0 or more", o.tiflashReplicas)}
+	case !validName.MatchString(l.name):
+		return fmt.Errorf("check --name %q: want letters, digits, '-', '_' and '.'", l.name)
+	case l.Regions < 1:
+		return fmt.Errorf("check --regions %d: want 1 or more", l.Regions)
+	case !(l.Speed > 0 && l.Speed <= 1000):
+		return fmt.Errorf("check --speed %g: want more than 0, up to 1000", l.Speed)
+	case l.StoreLimit < 0:
+		return fmt.Errorf("check --store-limit %g: want 0 or more", l.StoreLimit)
+	case l.topologyFile != "":
+		l.Topology, err = os.ReadFile(l.topologyFile)
 	}
-	return o.shape().Validate()
+
+	return cmp.Or(cmd.ValidateFlagGroups(), err, l.Shape.Validate())
 }
 
-func (o *upOptions) shape() layout.Shape {
-	members := o.pdCount
-	if len(o.pd) > 0 {
-		members = 0
+// run runs a playground in this process until ctx ends.
+func (l *launch) run(ctx context.Context) (err error) {
+	entry, err := register(l.name)
+	if err != nil {
+		return err
 	}
-	return layout.Shape{
-		PD: members, TiKV: o.stores, TiFlash: o.tiflash, Zones: o.zones,
-		Replicas: o.replicas, Capacity: uint64(o.capacity), TiFlashDirs: o.tiflashDirs,
-	}
-}
+	defer entry.Close()
+	defer os.Remove(entry.Name())
 
-// runUp runs a playground in this process until ctx ends.
-func runUp(ctx context.Context, env *Env, opts *upOptions) (err error) {
-	began := time.Now()
-	if opts.readyFD > 0 {
-		// A pd-server that inherits the pipe would keep it open.
-		unix.CloseOnExec(opts.readyFD)
+	if l.Dir == "" {
+		if l.Dir, err = os.MkdirTemp("", "ebb-playground-"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(l.Dir)
 	}
-	network, err := holdNetwork(ctx, opts)
-	if err != nil {
-		return err
-	}
-	defer network.Listener().Close()
-	registry, err := env.registry()
-	if err != nil {
-		return err
-	}
-	record, err := register(registry, opts, network)
-	if err != nil {
-		return err
-	}
-	// Clean also removes the directory, if it is a temporary one.
-	defer func() { err = errors.Join(err, registry.Clean(record)) }()
 
-	logFile, err := os.OpenFile(filepath.Join(record.Dir, logName), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	logFile, err := l.claimDir()
 	if err != nil {
-		return fmt.Errorf("open log: %w", err)
+		return err
 	}
 	defer logFile.Close()
 
-	playground, err := local.Start(ctx, local.Config{
-		Shape:      opts.shape(),
-		Topology:   opts.topologyText,
-		Network:    network,
-		Dir:        record.Dir,
-		PDBinary:   opts.pdServer,
-		JoinPD:     opts.pd,
-		Regions:    opts.regions,
-		RegionSize: int64(opts.regionSize >> 20),
-		Learners:   opts.tiflashReplicas,
-		StoreLimit: opts.storeLimit,
-		Hosts:      opts.hosts,
-		Speed:      opts.speed,
-		Log:        slog.New(slog.NewTextHandler(logFile, nil)),
-		Progress:   func(step string) { fmt.Fprintln(env.Err, step) },
-	})
+	l.Log = slog.New(slog.NewTextHandler(logFile, nil))
+	fmt.Fprintf(os.Stderr, "starting playground %q\n", l.name)
+
+	playground, err := local.Start(ctx, l.Config)
 	if err != nil {
-		if _, ended := errors.AsType[*pd.ExitedError](err); ended { // its log is named
-			record.TemporaryDir = false
-		}
-		return errors.Join(err, os.Rename(logFile.Name(), filepath.Join(record.Dir, failedLog)))
+		return err
 	}
 	defer func() { err = errors.Join(err, playground.Close()) }()
 
-	record.Ready, record.Topology, record.PD, record.SSH = true, playground.Topology(), playground.PD(), login(playground)
-	if err := registry.Update(record); err != nil {
+	go serve(ctx, playground)
+
+	if err := l.announce(playground, entry, logFile); err != nil {
 		return err
 	}
-	if err := announcementOf(record, opts, playground, time.Since(began)).publish(env, opts, logFile); err != nil {
-		return err
-	}
+
 	<-ctx.Done()
-	fmt.Fprintf(env.Err, "stopping playground %q\n", record.Name)
+
 	return nil
 }
 
-// login is how to log in to the hosts of a playground; nil if it has none.
-func login(playground *local.Playground) *runstate.SSH {
-	set := playground.Hosts()
-	if set == nil {
-		return nil
+// claimDir creates the directory with the log in it. It refuses one that is not empty.
+func (l *launch) claimDir() (logFile *os.File, err error) {
+	if l.Dir, err = filepath.Abs(l.Dir); err != nil {
+		return nil, err
 	}
-	return &runstate.SSH{User: hosts.User, Port: layout.SSHPort, Key: set.KeyFile(), KnownHosts: set.KnownHosts()}
+
+	log := filepath.Join(l.Dir, logName)
+	if _, err := os.Stat(log); err == nil {
+		return nil, fmt.Errorf("use directory %s: another playground has used it, and none can be resumed\n"+
+			"hint: name another directory, or remove this one", l.Dir)
+	}
+
+	if there, _ := os.ReadDir(l.Dir); len(there) > 0 {
+		return nil, fmt.Errorf("use directory %s: it is not empty\nhint: name another one, which need not exist", l.Dir)
+	}
+
+	if err := os.MkdirAll(l.Dir, 0o755); err != nil {
+		return nil, err
+	}
+
+	return os.Create(log)
+}
+
+// announce says that a playground is ready: in its entry, and to the user.
+func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
+	ready := instance{
+		Name: l.name, PID: os.Getpid(), Dir: l.Dir, Topology: p.Topology(), Regions: l.Regions,
+		PD: p.PD(), PDVersion: p.PDVersion(), Control: p.Control().Addr().String(), TLS: p.Certs(),
+	}
+
+	for _, s := range p.Fleet().Stores() {
+		if s.Engine == store.TiKV {
+			ready.TiKV = append(ready.TiKV, s.Address)
+		} else {
+			ready.TiFlash = append(ready.TiFlash, s.Address)
+		}
+	}
+
+	if set := p.Hosts(); set != nil {
+		ready.User, ready.SSHPort = layout.User, layout.SSHPort
+		ready.Key, ready.KnownHosts = set.KeyFile(), set.KnownHosts()
+	}
+
+	err := errors.Join(
+		// ebb remembers which cluster a topology belongs to. That was another playground.
+		record.SetClusterOf(stateDir(), p.Topology(), 0),
+		json.NewEncoder(entry).Encode(ready),
+		l.output.print(ready, readyText),
+	)
+	if err != nil || !l.detached {
+		return err
+	}
+
+	return redirectOutput(logFile)
+}
+
+// size is a flag value in bytes, written like "96MiB" or "2TiB".
+type size uint64
+
+func (s *size) String() string { return units.BytesSize(float64(*s)) }
+func (s *size) Type() string   { return "size" }
+
+func (s *size) Set(text string) error {
+	bytes, err := units.RAMInBytes(text)
+	if err != nil || bytes < units.MiB {
+		return errors.New("want a size from 1MiB on, such as 96MiB or 2TiB")
+	}
+
+	*s = size(bytes)
+
+	return nil
 }

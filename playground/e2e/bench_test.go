@@ -13,7 +13,6 @@ import (
 
 	"ebb/playground/layout"
 	"ebb/playground/local"
-	"ebb/playground/loopback"
 	"ebb/playground/store"
 )
 
@@ -105,15 +104,10 @@ func startBench(t *testing.T, s setup) *bench {
 func startPlayground(t testing.TB, s setup) *local.Playground {
 	t.Helper()
 	shape := layout.Shape{
-		PD: s.members, TiKV: s.tikv, TiFlash: s.tiflash, Zones: s.zones, Replicas: 3, Capacity: s.capacity,
+		PD: s.members, TiKV: s.tikv, TiFlash: s.tiflash, Zones: s.zones, Replicas: 3,
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	network, err := loopback.HoldAny(ctx, shape.ProbePorts())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { network.Listener().Close() })
 
 	var topology []byte
 	if s.topology != "" {
@@ -123,8 +117,8 @@ func startPlayground(t testing.TB, s setup) *local.Playground {
 		topology = readExample(t, s.example)
 	}
 	playground, err := local.Start(ctx, local.Config{
-		Shape: shape, Topology: topology, JumpHost: s.jump, Network: network, Dir: tempDir(t), Regions: s.regions, RegionSize: 96,
-		Learners: min(s.tiflash, 1), StoreLimit: s.limit, Speed: s.speed, Hosts: s.hosts, UserUnits: s.userUnits,
+		Shape: shape, Topology: topology, JumpHost: s.jump, Dir: tempDir(t), Regions: s.regions, RegionSize: 96 << 20,
+		Capacity: s.capacity, StoreLimit: s.limit, Speed: s.speed, Hosts: s.hosts, UserUnits: s.userUnits,
 		Log: slog.New(slog.DiscardHandler), PDBinary: os.Getenv("PD_SERVER"),
 	})
 	if errors.Is(err, local.ErrNoNamespaces) {
@@ -156,7 +150,7 @@ func (b *bench) awaitSchedulers() {
 func (b *bench) restartPD() {
 	b.Helper()
 	name := b.Members().Members()[0]
-	b.must(b.Members().StopMember(b.Context(), name))
+	b.must(b.Members().StopMember(name))
 	b.must(b.Members().StartMember(b.Context(), name))
 	b.awaitSchedulers()
 }

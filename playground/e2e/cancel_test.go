@@ -8,9 +8,6 @@ import (
 	"ebb/playground/store"
 )
 
-// slow is a playground in which a store leaves slowly enough to be disturbed on its way.
-var slow = setup{tikv: 5, regions: 240, limit: 120}
-
 // ownLimit gives a store limits that no other has and PD would not guess.
 func (b *bench) ownLimit(id uint64) {
 	b.Helper()
@@ -22,8 +19,8 @@ func (b *bench) ownLimit(id uint64) {
 // PD keeps the limits from before a scale-in in the memory of its leader only. After a restart of
 // PD, another machine restores them from the record in the cluster.
 func TestCancelHalfWayPutsEverythingBack(t *testing.T) {
-	b := newBench(t, slow)
-	b.restartPD() // its first reload changes flow-round-by-digit, which would show in the picture
+	b := newBench(t, setup{regions: 240, limit: 15}) // the scale-in would take minutes
+	b.restartPD()                                    // its first reload changes flow-round-by-digit, which would show in the picture
 
 	leaver := b.tikv()[2]
 	b.ownLimit(leaver.ID)

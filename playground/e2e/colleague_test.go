@@ -91,7 +91,7 @@ func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
 		arrived <- struct{}{}
 		<-t.Context().Done()
 	})
-	r := b.start("scale-in", "-N", first.Address, "--evict-leader", "--yes")
+	r := b.start("scale-in", "-N", first.Address, "--evict-leader", "--yes", "--pd-timeout", "10m")
 	<-arrived
 
 	turnedAway := b.run("scale-in", "-N", second.Address, "--yes")

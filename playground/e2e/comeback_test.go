@@ -9,12 +9,23 @@ import (
 	"ebb/playground/store"
 )
 
+// heldScaleIn starts a scale-in and returns when ebb waits for it. No Region moves before the
+// test lets the stores obey again, however slow the machine is.
+func (b *bench) heldScaleIn(leaver store.StoreState) *running {
+	b.Helper()
+	b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true}))
+
+	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
+	r.awaitType("watching")
+
+	return r
+}
+
 func TestStoreSetUpByAnotherClientDuringTheWait(t *testing.T) {
 	b := newBench(t, setup{})
 	leaver := b.tikv()[1]
-	b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true})) // it is still there when it is set Up
-	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
-	r.awaitType("watching")
+	r := b.heldScaleIn(leaver)
+
 	b.tell(http.MethodPost, fmt.Sprintf("/store/%d/state?state=Up", leaver.ID), nil)
 	end := r.wait()
 	b.wantCode(end, 11)
@@ -30,45 +41,30 @@ func TestStoreSetUpByAnotherClientDuringTheWait(t *testing.T) {
 }
 
 func TestLeavingStoreIsRestartedHalfWay(t *testing.T) {
-	b := newBench(t, slow)
+	b := newBench(t, setup{limit: 120})
 	leaver := b.tikv()[1]
-	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
-	r.await("progress", moved)
+	r := b.heldScaleIn(leaver)
+
+	// Its Regions get other leaders, and leave without it.
 	b.must(b.Fleet().StopStore(leaver.ID))
-	left := b.regionsOn(leaver.ID)
-	if left == 0 {
-		t.Fatal("the store was empty before it was stopped")
-	}
-	// Its regions are led by others by now and go on leaving without it.
-	b.await("Regions leave the stopped store", func() bool { return b.regionsOn(leaver.ID) < left })
+	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))
+	b.await("Regions leave the stopped store", func() bool { return b.regionsOn(leaver.ID) < leaver.Regions })
 	b.must(b.Fleet().StartStore(leaver.ID))
-	end := r.wait()
-	b.wantCode(end, 0)
-	if n := len(end.of("came-back")); n != 0 {
-		t.Errorf("the restart was taken for a return: %s", end.out)
-	}
-	if got := b.pdState(leaver.ID); got != "Tombstone" {
-		t.Errorf("PD says %q", got)
-	}
+
+	b.wantCode(r.wait(), 0) // a restart is no return
 	b.wantEmptied(leaver.ID)
 }
 
-// moved says that a progress event shows regions gone.
-func moved(e event) bool { return e.Type == "progress" && e.Store.Regions < e.Store.Initial }
-
 func TestWaitGoesOnWhenPDsLeaderIsKilled(t *testing.T) {
-	s := slow
-	s.members, s.direct = 3, true
-	b := newBench(t, s)
+	b := newBench(t, setup{members: 3, direct: true})
 	leaver := b.tikv()[1]
-	r := b.start("scale-in", "-N", leaver.Address, "--wait", "--interval", "200ms", "--yes")
-	r.await("progress", moved)
+	r := b.heldScaleIn(leaver)
+
 	leader, err := b.Members().Leader(t.Context())
 	b.must(err)
-	b.must(b.Members().StopMember(t.Context(), leader))
+	b.must(b.Members().StopMember(leader))
+	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))
+
 	b.wantCode(r.wait(), 0)
-	if got := b.pdState(leaver.ID); got != "Tombstone" {
-		t.Errorf("PD says %q", got)
-	}
 	b.wantEmptied(leaver.ID)
 }

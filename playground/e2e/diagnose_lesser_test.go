@@ -49,8 +49,8 @@ func lessers() []lesser {
 			undo: set(map[string]any{"schedule.replica-schedule-limit": 64}),
 		},
 		{
-			cause: "D18", result: "note", make: func(s *scene) { s.must(s.Fleet().SlowStore(one(s), store.Slowness{Busy: new(true)})) },
-			undo: func(s *scene) { s.must(s.Fleet().SlowStore(one(s), store.Slowness{Busy: new(false)})) },
+			cause: "D18", result: "note", make: func(s *scene) { s.must(s.Fleet().SlowStore(one(s), store.Slowness{Busy: true})) },
+			undo: func(s *scene) { s.must(s.Fleet().SlowStore(one(s), store.Slowness{})) },
 		},
 		{
 			// No operator runs on a region when it is split.
@@ -78,7 +78,9 @@ func lessers() []lesser {
 		{
 			cause: "P12", result: "note", make: func(s *scene) {
 				s.regions = s.on(s.leaving[0].ID, 1)
-				s.must(s.Fleet().DownPeer(s.regions[0], s.follower(s.regions[0])))
+				r := s.region(s.regions[0])
+				stays := slices.IndexFunc(r.Peers, func(p store.PeerState) bool { return p.Store != r.LeaderStore && p.Store != s.leaving[0].ID })
+				s.must(s.Fleet().DownPeer(r.ID, r.Peers[stays].Store))
 			},
 			undo: func(s *scene) { s.must(s.Fleet().HealRegion(s.regions[0])) },
 		},
@@ -100,6 +102,10 @@ func TestDiagnoseNamesTheLesser(t *testing.T) {
 			s := &scene{bench: s.in(t), scenario: &scenario{cause: l.cause, way: l.way}, leaving: s.leaving, staying: s.staying}
 			l.make(s)
 			s.await(l.cause+" is named", func() bool {
+				if s.regions != nil && s.on(s.leaving[0].ID, 1)[0] != s.regions[0] {
+					l.make(s) // PD has moved the Region with the fault away
+				}
+
 				s.last = s.diagnose()
 				if problems := s.last.problems(); len(problems) > 0 {
 					t.Fatalf("%v are no problems here:\n%s", problems, s.last.brief())
@@ -154,7 +160,7 @@ func TestDiagnoseOfAnOutage(t *testing.T) {
 	b := newBench(t, setup{})
 	dead := b.tikv()[3:]
 	for _, st := range dead {
-		b.must(b.Fleet().ForgetStore(st.ID))
+		b.must(b.Fleet().StopStore(st.ID))
 	}
 	for _, st := range dead {
 		b.await("PD misses the store", func() bool { return b.pdState(st.ID) == "Disconnected" })

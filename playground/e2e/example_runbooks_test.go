@@ -62,7 +62,7 @@ func TestExampleDeadHost(t *testing.T) {
 	b.wantRunbook(3, []string{"STOPPED", "Regions would lose their majority"}, file, append(b.login(), "-n", alive.Address, dead.Address, b.tikv()[1].Address)...)
 	b.wantSame(before, b.picture())
 
-	b.must(b.Fleet().ForgetStore(dead.ID))
+	b.must(b.hostOf(dead).Down())
 	b.awaitSilent(dead)
 	before = b.picture()
 	b.wantRunbook(4, []string{"no terminal"}, file, append(b.login(), dead.Address)...)

@@ -101,7 +101,7 @@ func TestExampleSmall(t *testing.T) {
 }
 
 func TestExampleTLS(t *testing.T) {
-	b := newExampleBench(t, "topologies/tls.yaml", setup{})
+	b := newBench(t, setup{example: "topologies/tls.yaml", direct: true})
 	if !strings.HasPrefix(b.PD()[0], "https://") {
 		t.Fatalf("PD is at %v", b.PD())
 	}
@@ -200,7 +200,7 @@ func TestExampleJumpHost(t *testing.T) {
 	config := string(readExample(t, "topologies/jump-host.ssh_config"))
 	network, _, _ := strings.Cut(leaver.Host, ".14")
 	for old, moved := range map[string]string{
-		"10.0.1.": network + ".", "Port 22\n": "Port " + strconv.Itoa(layout.SSHPort) + "\n", "User tidb\n": "User " + hosts.User + "\n",
+		"10.0.1.": network + ".", "Port 22\n": "Port " + strconv.Itoa(layout.SSHPort) + "\n", "User tidb\n": "User " + layout.User + "\n",
 	} {
 		if !strings.Contains(config, old) {
 			t.Errorf("jump-host.ssh_config does not have %q", old)

@@ -28,14 +28,14 @@ esac
 	"tiup": `case $* in
 "cluster exec play -N "*" --sudo --command systemctl kill --signal=KILL tikv-"*" && systemctl stop tikv-"*)
 	echo "$5:${8##*-}" >killed
-	ebb playground fault --dir cluster stop "$(cat killed)" ;;
+	ebb playground fault stop "$(cat killed)" ;;
 "ctl:v"*" pd -u http://"*":2379 unsafe remove-failed-stores "[1-9])
 	pd=${4#http://}
 	exec 3<>"/dev/tcp/${pd%:*}/${pd##*:}" # PD must not remove the peers first
 	printf 'POST /pd/api/v1/config HTTP/1.0\r\nContent-Length: 35\r\n\r\n{"schedule.halt-scheduling":"true"}' >&3
 	grep -q '200 OK' <&3
-	ebb playground fault --dir cluster start "$(cat killed)"
-	ebb playground fault --dir cluster orphan --count 10 --replace
+	ebb playground fault start "$(cat killed)"
+	ebb playground fault orphan --count 10 --replace
 	until ebb orphans play --jq '.stores[].store_id' | grep -q 99; do sleep 0.2; done ;;
 *) echo "tiup: unexpected: $*" >&2; exit 1 ;;
 esac

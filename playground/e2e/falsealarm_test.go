@@ -32,7 +32,7 @@ func (u *unrest) run(ctx context.Context) {
 				u.elections++
 			}
 		case 3: // from idle to far more than the disks can take
-			_ = u.Fleet().BusyClients([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
+			u.Fleet().BusyClients([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
 			u.loads++
 		}
 	}

@@ -49,7 +49,7 @@ func (b *bench) writeOff(s store.StoreState, args ...string) *running {
 	b.read("/cluster", &id)
 	b.proxy.mayForce = fmt.Sprintf("/store/%d", s.ID)
 	return b.startOverSSH("force-remove", append([]string{
-		"-N", s.Address, "--observe", "20s", "--interval", "200ms", "--ssh-timeout", "1s", "--yes", "--cluster-id", fmt.Sprint(id.Cluster),
+		"-N", s.Address, "--observe", "20s", "--interval", "200ms", "--yes", "--cluster-id", fmt.Sprint(id.Cluster),
 	}, args...)...)
 }
 
@@ -112,7 +112,7 @@ func TestForceRemoveOfADeadHost(t *testing.T) {
 		then = b.topologyText()
 		next.ServeHTTP(w, r)
 	})
-	run := b.writeOff(dead, "--accept-risk=unfenced")
+	run := b.writeOff(dead, "--accept-risk=unfenced", "--ssh-timeout", "1s")
 	r := run.wait()
 	b.wantCode(r, 0)
 	if then != text {

@@ -24,7 +24,7 @@ const newPDPort = 12379
 // startPD starts the members of the bench anew on a client port, with the data they have.
 func (b *bench) startPD(port int) *pd.Cluster {
 	b.Helper()
-	cfg := pd.Config{Dir: b.pdDir(), TLS: b.Certs(), ClientPort: port, MaxReplicas: 3}
+	cfg := pd.Config{Dir: b.pdDir(), TLS: b.Certs(), ClientPort: port}
 	for _, endpoint := range b.PD() {
 		u, err := url.Parse(endpoint)
 		b.must(err)

@@ -294,7 +294,7 @@ func (c *trial) fault(leaver store.StoreState) {
 		time.Sleep(65 * time.Second)
 	case 1:
 		c.note("store %d busy", other.ID)
-		c.must(c.Fleet().SlowStore(other.ID, store.Slowness{Busy: new(true)}))
+		c.must(c.Fleet().SlowStore(other.ID, store.Slowness{Busy: true}))
 		time.Sleep(2 * time.Second)
 	case 2:
 		if _, err := c.Fleet().LoseMajority(store.Loss{Region: region}); err == nil {

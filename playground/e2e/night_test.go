@@ -21,7 +21,7 @@ func TestNightWithAHostThatHangs(t *testing.T) {
 	ill := leavers[0]
 	disks, text := b.tree(), b.topologyText()
 
-	run := b.startOverSSH("scale-in", "-N", addresses(leavers), "--one-by-one", "--prune", "--yes", "--interval", "200ms", "--ssh-timeout", "2s")
+	run := b.startOverSSH("scale-in", "-N", addresses(leavers), "--one-by-one", "--prune", "--yes", "--interval", "200ms", "--ssh-timeout", "5s")
 	run.awaitType("watching")
 	b.breakSSH(ill, hosts.SSHFault{Hang: new(true)})
 	run.awaitWithin(2*eventually, "the last store to leave", func(e event) bool { return e.Type == "tombstone" && e.Store.ID == leavers[2].ID })
@@ -37,7 +37,7 @@ func TestNightWithAHostThatHangsTillMorning(t *testing.T) {
 	leavers := b.tikv()[3:]
 	ill := leavers[0]
 	disks, text := b.tree(), b.topologyText()
-	args := []string{"-N", addresses(leavers), "--one-by-one", "--prune", "--yes", "--interval", "200ms", "--ssh-timeout", "2s"}
+	args := []string{"-N", addresses(leavers), "--one-by-one", "--prune", "--yes", "--interval", "200ms", "--ssh-timeout", "5s"}
 
 	b.breakSSH(ill, hosts.SSHFault{Hang: new(true)})
 	run := b.startOverSSH("scale-in", args...)

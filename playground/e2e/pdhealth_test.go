@@ -26,11 +26,11 @@ type barePD struct {
 func startBarePD(t *testing.T, members int, settings map[string]any) *barePD {
 	t.Helper()
 
-	network, err := loopback.HoldAny(t.Context(), map[int]int{1: pd.DefaultPeerPort})
+	network, err := loopback.Hold(pd.DefaultPeerPort)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { network.Listener().Close() })
+	t.Cleanup(func() { network.Close() })
 
 	cfg := pd.Config{Dir: tempDir(t), ServerBinary: os.Getenv("PD_SERVER"), Settings: settings}
 	for i := range members {

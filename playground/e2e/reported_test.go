@@ -17,7 +17,7 @@ import (
 func busyBench(t *testing.T, limit float64) (b *bench, leaver, receiver uint64) {
 	t.Helper()
 	b = newBench(t, setup{zones: 3, regions: 2000, speed: 1, limit: limit})
-	b.must(b.Fleet().BusyClients(0.3))
+	b.Fleet().BusyClients(0.3)
 	return b, b.tikv()[4].ID, b.tikv()[1].ID
 }
 
@@ -61,7 +61,7 @@ func TestPDKnowsLess(t *testing.T) {
 	b := newBench(t, setup{tikv: 3})
 	t.Run("no heartbeat yet", func(t *testing.T) {
 		b := b.in(t)
-		id, err := b.Fleet().RegisterStore(b.Context(), store.Spec{})
+		id, err := b.Fleet().RegisterStore(b.Context())
 		b.must(err)
 		if s := b.stores()[id]; s.Store.StateName != "Down" || s.Status.Heartbeat.Unix() != 0 {
 			t.Errorf("PD says %+v", s)

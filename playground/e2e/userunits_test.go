@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/playground/hosts"
+	"ebb/playground/layout"
 	"ebb/playground/store"
 )
 
 // userUnitsOf is where a user's units lie on the host of a store. The home is not
 // below /home, as root's never is and those of many a company are not.
 func (b *bench) userUnitsOf(s store.StoreState) string {
-	return filepath.Join(s.Host, "home", hosts.User, ".config/systemd/user")
+	return filepath.Join(s.Host, "home", layout.User, ".config/systemd/user")
 }
 
 // TestPruneOfUserUnits: the units are those of the deploy user (tiup's systemd_mode:

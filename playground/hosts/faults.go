@@ -3,7 +3,6 @@ package hosts
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,85 +12,49 @@ import (
 // they are.
 type SSHFault struct {
 	// Hang accepts connections and says nothing; those that are open stand still.
-	Hang *bool `json:"hang,omitempty"`
-	// Cut breaks all connections, once. What runs in them goes on.
-	Cut bool `json:"cut,omitempty"`
+	Hang *bool
 	// CutNext breaks the connection of the next command, when the command has
 	// ended and before its status is told.
-	CutNext *bool `json:"cut_next,omitempty"`
+	CutNext *bool
 	// NewKey changes the host's key, as a new installation does.
-	NewKey bool `json:"new_key,omitempty"`
+	NewKey bool
 	// SudoPassword is what sudo asks for; empty lets it ask for nothing.
-	SudoPassword *string `json:"sudo_password,omitempty"`
+	SudoPassword *string
 	// SudoTakes is how long sudo takes, as on a host that does not know its own name.
-	SudoTakes *time.Duration `json:"sudo_takes,omitempty"`
-}
-
-// State is what is true of a host.
-type State struct {
-	IP      string `json:"ip"`
-	Name    string `json:"name"`
-	SSH     string `json:"ssh"` // address of the SSH server
-	Running bool   `json:"running"`
-	Hangs   bool   `json:"hangs,omitempty"`
-	// SudoAsks says that sudo wants a password.
-	SudoAsks bool `json:"sudo_asks,omitempty"`
-}
-
-// State returns what is true of the host.
-func (h *Host) State() State {
-	h.server.mu.Lock()
-	defer h.server.mu.Unlock()
-	_, err := os.Stat(h.passwordFile())
-	return State{
-		IP: h.IP, Name: h.Name, SSH: joinPort(h.IP, h.set.cfg.Port), Running: h.Running(),
-		Hangs: h.server.hangs, SudoAsks: err == nil,
-	}
+	SudoTakes *time.Duration
 }
 
 // BreakSSH makes something wrong with the login to the host, or right again.
-func (h *Host) BreakSSH(f SSHFault) error {
+func (h *Host) BreakSSH(f SSHFault) (err error) {
 	if f.Hang != nil {
 		h.server.hang(*f.Hang)
 	}
+
 	if f.CutNext != nil {
-		h.server.mu.Lock()
-		h.server.cutsNext = *f.CutNext
-		h.server.mu.Unlock()
+		h.server.cutsNext.Store(*f.CutNext)
 	}
+
 	if f.NewKey {
-		if err := h.server.changeKey(); err != nil {
-			return err
-		}
+		h.server.installations.Add(1)
 	}
-	if f.Cut {
-		h.server.cut()
-	}
-	var password, takes error
+
 	if f.SudoPassword != nil {
-		password = h.note(h.passwordFile(), *f.SudoPassword)
+		err = h.note("password", *f.SudoPassword, *f.SudoPassword != "")
 	}
+
 	if f.SudoTakes != nil {
-		text := ""
-		if *f.SudoTakes > 0 {
-			text = fmt.Sprintf("%g", f.SudoTakes.Seconds())
-		}
-		takes = h.note(filepath.Join(h.root, "run", "sudo-takes"), text)
+		err = errors.Join(err, h.note("sudo-takes", fmt.Sprint(f.SudoTakes.Seconds()), *f.SudoTakes > 0))
 	}
-	return errors.Join(password, takes)
+
+	return err
 }
 
-// note writes a file for sudo, or removes it if the text is empty.
-func (h *Host) note(file, text string) error {
-	err := os.Remove(file)
-	if text != "" {
-		err = writeFile(file, text, 0o644)
+// note tells the scripts of the host of a fault by a file, which is there for as long as it holds.
+func (h *Host) note(name, text string, holds bool) error {
+	file := filepath.Join(h.root, "run", name)
+	if !holds {
+		return os.RemoveAll(file)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("change sudo of host %s: %w", h.IP, err)
-	}
-	return nil
-}
 
-// passwordFile holds what sudo asks for.
-func (h *Host) passwordFile() string { return filepath.Join(h.root, "run", "password") }
+	return writeFile(file, text, 0o644)
+}

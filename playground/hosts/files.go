@@ -134,19 +134,15 @@ func (h *Host) writePD() error {
 	if h.PD == nil {
 		return nil
 	}
+	dir := filepath.Join(h.root, "deploy", "pd-2379")
 	report := strings.Replace(h.set.pds.Addr().String(), ":", "/", 1)
-	if err := writeFile(filepath.Join(h.PDDeployDir, "bin", "pd-server"), fmt.Sprintf(pdText, report), 0o755); err != nil {
+	if err := writeFile(filepath.Join(dir, "bin", "pd-server"), fmt.Sprintf(pdText, report), 0o755); err != nil {
 		return err
 	}
-	if err := writeFile(filepath.Join(h.PDDeployDir, "conf", "pd.toml"), "# The playground does not read the rest of this file.\n", 0o644); err != nil {
+	if err := writeFile(filepath.Join(dir, "conf", "pd.toml"), "# The playground does not read the rest of this file.\n", 0o644); err != nil {
 		return err
 	}
-	return h.writeService(filepath.Base(h.PDDeployDir)+".service", "pd", h.PDDeployDir, "exec bin/pd-server \\\n    "+strings.Join(h.PD, " \\\n    ")+"\n")
+	return h.writeService("pd-2379.service", "pd", dir, "exec bin/pd-server \\\n    "+strings.Join(h.PD, " \\\n    ")+"\n")
 }
 
-func unitOf(spec store.Spec) string {
-	if spec.Engine == store.TiFlash {
-		return fmt.Sprintf("tiflash-%d.service", layout.TiFlashTCPPort)
-	}
-	return fmt.Sprintf("tikv-%d.service", spec.Port)
-}
+func unitOf(spec store.Spec) string { return layout.Instance(spec) + ".service" }

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"ebb/playground/layout"
 )
 
 // Host is one simulated host.
@@ -26,40 +28,26 @@ type Host struct {
 	mu    sync.Mutex // held while the host boots or ends
 	first *exec.Cmd
 	life  io.WriteCloser // the host ends when this is closed
-	burnt bool
 	// silent holds the ports while the host is down.
 	silent []io.Closer
 }
 
-// BurntError says that a host will never come back.
-type BurntError struct{ Host string }
+// install writes the files of a host and boots it.
+func (h *Host) install() error {
+	h.server = &server{host: h}
 
-func (e *BurntError) Error() string {
-	return fmt.Sprintf("start host %s: it has burnt down", e.Host)
-}
-
-// newHost writes the files of a host and boots it.
-func (s *Set) newHost(m Machine) (*Host, error) {
-	h := &Host{Machine: m, set: s, root: filepath.Join(s.cfg.Dir, "hosts", m.IP)}
 	if err := h.writeFiles(); err != nil {
-		return h, fmt.Errorf("write files of host %s: %w", m.IP, err)
+		return fmt.Errorf("write files of host %s: %w", h.IP, err)
 	}
-	key, err := hostKey(m.IP)
-	if err != nil {
-		return h, err
-	}
-	h.server = &server{host: h, key: key}
-	return h, h.Up()
+
+	return h.Up()
 }
 
 // Up boots the host and opens its SSH port. What is not enabled stays down.
 func (h *Host) Up() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch {
-	case h.burnt:
-		return &BurntError{Host: h.IP}
-	case h.Running():
+	if h.Running() {
 		return nil
 	}
 	h.speakAgain()
@@ -138,20 +126,12 @@ func (h *Host) leave() error {
 	return h.end()
 }
 
-func (h *Host) burn() error {
-	err := h.Down()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.burnt = true
-	return err
-}
-
 // Running tells whether the host is up.
 func (h *Host) Running() bool { return h.pid.Load() != 0 }
 
 func (h *Host) isolated() bool { return h.set.cfg.Namespaces != 0 }
 
-func (h *Host) home() string { return filepath.Join(h.root, "home", User) }
+func (h *Host) home() string { return filepath.Join(h.root, "home", layout.User) }
 
 // units is where unit files are, as the host sees it.
 func (h *Host) units() string {
@@ -178,7 +158,7 @@ func (h *Host) command(argv ...string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = []string{
 		"PATH=" + filepath.Join(h.set.cfg.Dir, "sbin") + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-		"HOME=" + h.home(), "USER=" + User, "LOGNAME=" + User, "SHELL=" + shell, "TMPDIR=" + filepath.Join(h.root, "run"),
+		"HOME=" + h.home(), "USER=" + layout.User, "LOGNAME=" + layout.User, "SHELL=" + shell, "TMPDIR=" + filepath.Join(h.root, "run"),
 		"EBB_HOST=" + h.root, "EBB_UNITS=" + h.units(),
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

@@ -9,11 +9,10 @@
 package hosts
 
 import (
-	"context"
-	_ "embed" // the programs
+	"cmp"
+	"embed" // the programs
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net"
 	"os"
@@ -22,22 +21,20 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/sync/errgroup"
+
 	"ebb/playground/store"
 )
-
-// User is who logs in. Everything on a host runs as who started the playground.
-const User = "tidb"
 
 // Config describes the hosts of a playground.
 type Config struct {
 	Dir        string // of the playground
 	Namespaces uintptr
 	Machines   []Machine
-	Port       int // of the SSH servers
 	// MonitoredDir is the directory of the exporters, on every host.
 	MonitoredDir string
 	// RestartAfter is the RestartSec of the units.
@@ -51,10 +48,8 @@ type Machine struct {
 	Name string
 	// Stores are what runs there, none on the host of a PD member.
 	Stores []store.Spec
-	// PD are the arguments of the pd-server there, nil for none, and PDDeployDir is its
-	// directory.
-	PD          []string
-	PDDeployDir string
+	// PD are the arguments of the pd-server there, nil for none.
+	PD []string
 	// OnlyVia is the address of the host through which alone this one can be logged
 	// in to, "" for one that is open to all.
 	OnlyVia string
@@ -63,7 +58,7 @@ type Machine struct {
 // Set is all hosts of a playground.
 type Set struct {
 	cfg       Config
-	keys      *keyring
+	login     ssh.PublicKey // the one key that the hosts let in
 	processes net.Listener
 	pds       net.Listener
 	hosts     []*Host
@@ -72,17 +67,8 @@ type Set struct {
 //go:embed programs/boot
 var boot string
 
-//go:embed programs/systemctl
-var systemctl string
-
-//go:embed programs/service
-var service string
-
-//go:embed programs/sudo
-var sudo string
-
-//go:embed programs/df
-var df string
+//go:embed programs
+var programs embed.FS
 
 // unitDir is where tiup puts the units of the system.
 const unitDir = "/etc/systemd/system"
@@ -110,55 +96,55 @@ func inNamespaces(flags uintptr) *syscall.SysProcAttr {
 	return attr
 }
 
-// UnknownHostError says that a playground has no such host.
-type UnknownHostError struct {
-	Text  string
-	Known []string
-}
-
-func (e *UnknownHostError) Error() string {
-	return fmt.Sprintf("find host %q: the hosts are %v", e.Text, e.Known)
-}
-
 // Start writes the hosts' files and boots them. The stores' processes wait for the
 // fleet, which has to listen on Processes.
-func Start(cfg Config) (*Set, error) {
-	s := &Set{cfg: cfg, hosts: make([]*Host, len(cfg.Machines))}
-	var err error
-	if s.processes, err = new(net.ListenConfig).Listen(context.Background(), "tcp4", "127.0.0.1:0"); err != nil {
-		return nil, fmt.Errorf("wait for the processes of the stores: %w", err)
+func Start(cfg Config) (s *Set, err error) {
+	s = &Set{cfg: cfg}
+
+	if err := errors.Join(s.writeLoginKey(), s.writePrograms()); err != nil {
+		return nil, err
 	}
-	if s.pds, err = new(net.ListenConfig).Listen(context.Background(), "tcp4", "127.0.0.1:0"); err != nil {
-		return nil, errors.Join(fmt.Errorf("wait for the processes of PD: %w", err), s.Close())
+
+	if s.processes, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
+		return nil, err
 	}
-	if s.keys, err = newKeyring(filepath.Join(cfg.Dir, "ssh")); err != nil {
+
+	if s.pds, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
+		return nil, errors.Join(err, s.processes.Close())
+	}
+
+	for _, m := range cfg.Machines {
+		s.hosts = append(s.hosts, &Host{Machine: m, set: s, root: filepath.Join(cfg.Dir, "hosts", m.IP)})
+	}
+
+	if err := s.each((*Host).install); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	for name, text := range map[string]string{"systemctl": systemctl, "service": service, "sudo": sudo, "df": df} {
-		if err := writeFile(filepath.Join(cfg.Dir, "sbin", name), text, 0o755); err != nil {
-			return nil, errors.Join(err, s.Close())
-		}
-	}
-	err = each(len(cfg.Machines), func(i int) error {
-		var err error
-		s.hosts[i], err = s.newHost(cfg.Machines[i])
-		return err
-	})
-	if err != nil {
-		return nil, errors.Join(err, s.Close())
-	}
+
 	return s, nil
 }
 
-// each does something n times at once.
-func each(n int, do func(i int) error) error {
-	failures := make([]error, n)
-	var group sync.WaitGroup
-	for i := range n {
-		group.Go(func() { failures[i] = do(i) })
+// writePrograms writes the scripts that all hosts have first on their PATH.
+func (s *Set) writePrograms() error {
+	for _, name := range []string{"systemctl", "service", "sudo", "df"} {
+		text, _ := programs.ReadFile("programs/" + name) // it is compiled in
+
+		if err := writeFile(filepath.Join(s.cfg.Dir, "sbin", name), string(text), 0o755); err != nil {
+			return err
+		}
 	}
-	group.Wait()
-	return errors.Join(failures...)
+
+	return nil
+}
+
+// each does something with all hosts at once.
+func (s *Set) each(do func(*Host) error) error {
+	var group errgroup.Group
+	for _, h := range s.hosts {
+		group.Go(func() error { return do(h) })
+	}
+
+	return group.Wait()
 }
 
 // SharedDir is a directory that every host of a playground in dir has to itself, if it
@@ -167,39 +153,32 @@ func SharedDir(dir string) string { return filepath.Join(dir, "hosts", "deploy")
 
 // Close ends all hosts.
 func (s *Set) Close() error {
-	err := each(len(s.hosts), func(i int) error {
-		if s.hosts[i] == nil {
-			return nil
-		}
-		return s.hosts[i].leave()
-	})
-	s.processes.Close() // the fleet may have done so
-	if s.pds != nil {
-		s.pds.Close()
-	}
-	return err
+	defer s.processes.Close()
+	defer s.pds.Close()
+
+	return s.each((*Host).leave)
 }
 
-// Find returns the host with an address or a name.
+// Find returns the host with an address or a name. A nil Set has none.
 func (s *Set) Find(text string) (*Host, error) {
-	known := make([]string, len(s.hosts))
-	for i, h := range s.hosts {
+	if s == nil {
+		return nil, errors.New("this playground has no hosts")
+	}
+
+	for _, h := range s.hosts {
 		if text == h.IP || text == h.Name {
 			return h, nil
 		}
-		known[i] = h.IP
 	}
-	return nil, &UnknownHostError{Text: text, Known: known}
+
+	return nil, errors.New("no such host")
 }
 
-// All returns all hosts.
-func (s *Set) All() []*Host { return s.hosts }
-
 // KeyFile and KnownHosts are what an SSH client needs to log in.
-func (s *Set) KeyFile() string { return s.keys.keyFile() }
+func (s *Set) KeyFile() string { return filepath.Join(s.cfg.Dir, "ssh", "id_ed25519") }
 
 // KnownHosts is a file for the hosts' keys. It does not exist before the first login.
-func (s *Set) KnownHosts() string { return s.keys.knownHosts() }
+func (s *Set) KnownHosts() string { return filepath.Join(s.cfg.Dir, "ssh", "known_hosts") }
 
 // Processes is where the processes of the stores report, see store.Config.
 func (s *Set) Processes() net.Listener { return s.processes }
@@ -220,47 +199,27 @@ func (s *Set) KillStore(spec store.Spec) error {
 		if !h.Running() {
 			return nil
 		}
-		return h.kill(spec)
+
+		return cmp.Or(h.systemctl("kill", "--signal=KILL", unitOf(spec)), h.systemctl("stop", unitOf(spec)))
 	})
 }
 
-func (h *Host) kill(spec store.Spec) error {
-	if err := h.systemctl("kill", "--signal=KILL", unitOf(spec)); err != nil {
-		return err
-	}
-	return h.systemctl("stop", unitOf(spec))
-}
-
-// NewDisk kills the store, deletes its data and starts its unit.
-func (s *Set) NewDisk(spec store.Spec) error {
-	return s.onHost(spec, func(h *Host) error {
-		if err := h.kill(spec); err != nil {
-			return err
-		}
+// EmptyDisk deletes the data of a store.
+func (s *Set) EmptyDisk(spec store.Spec) error {
+	return s.onHost(spec, func(h *Host) (err error) {
 		for dir := range strings.SplitSeq(spec.DataDir, ",") {
-			if err := os.RemoveAll(h.onDisk(dir)); err != nil {
-				return fmt.Errorf("empty the disk of host %s: %w", h.IP, err)
-			}
+			err = errors.Join(err, os.RemoveAll(h.onDisk(dir)))
 		}
-		return h.systemctl("start", unitOf(spec))
+
+		return err
 	})
 }
 
-// SetDisk makes the disk of a store's data hang, or full, or well again.
-func (s *Set) SetDisk(spec store.Spec, disk store.DiskState) error {
-	return s.onHost(spec, func(h *Host) error {
-		file := filepath.Join(h.root, "run", unitOf(spec)+".")
-		for _, state := range []store.DiskState{store.DiskHangs, store.DiskFull} {
-			if err := os.Remove(file + string(state)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return err
-			}
-		}
-		if disk == store.DiskWell {
-			return nil
-		}
-		dir, _, _ := strings.Cut(spec.DataDir, ",")
-		return writeFile(file+string(disk), dir+"\n", 0o644)
-	})
+// SetDisk makes the disk of a store's data hang, or full, or no longer.
+func (s *Set) SetDisk(spec store.Spec, fault store.DiskFault, has bool) error {
+	dir, _, _ := strings.Cut(spec.DataDir, ",")
+
+	return s.onHost(spec, func(h *Host) error { return h.note(unitOf(spec)+"."+string(fault), dir+"\n", has) })
 }
 
 var advertised = regexp.MustCompile(`--advertise-addr "[^"]*"`)
@@ -276,11 +235,6 @@ func (s *Set) Advertise(spec store.Spec) error {
 		now := fmt.Sprintf("--advertise-addr %q", joinPort(spec.Advertised, spec.Port))
 		return writeFile(file, advertised.ReplaceAllLiteralString(string(text), now), 0o755)
 	})
-}
-
-// Burn ends the host of a store for good.
-func (s *Set) Burn(spec store.Spec) error {
-	return s.onHost(spec, (*Host).burn)
 }
 
 func (s *Set) onHost(spec store.Spec, do func(*Host) error) error {

@@ -63,8 +63,6 @@ func (se *session) take(request *ssh.Request) bool {
 		return ssh.Unmarshal(request.Payload, &wanted) == nil && se.start(shell, "-c", wanted.Command)
 	case "shell":
 		return se.start(shell)
-	case "subsystem": // sftp is the only one that clients ask for
-		return se.start("/usr/lib/openssh/sftp-server")
 	case "pty-req":
 		var wanted struct {
 			Term                         string
@@ -76,10 +74,6 @@ func (se *session) take(request *ssh.Request) bool {
 		}
 		se.term, se.size = wanted.Term, &pty.Winsize{Cols: uint16(wanted.Columns), Rows: uint16(wanted.Rows)}
 		return true
-	case "window-change":
-		var size struct{ Columns, Rows, Width, Height uint32 }
-		return se.tty != nil && ssh.Unmarshal(request.Payload, &size) == nil &&
-			pty.Setsize(se.tty, &pty.Winsize{Cols: uint16(size.Columns), Rows: uint16(size.Rows)}) == nil
 	}
 	return false
 }
@@ -140,7 +134,7 @@ type results struct{ *session }
 var commandEnd = regexp.MustCompile(`-end \d+\n`)
 
 func (r results) Write(p []byte) (int, error) {
-	if commandEnd.Match(p) && r.server.takeCut() {
+	if commandEnd.Match(p) && r.server.cutsNext.Swap(false) {
 		r.raw.Close()
 	}
 	return r.channel.Write(p)
@@ -152,7 +146,7 @@ func (se *session) finish(cmd *exec.Cmd) {
 	se.answering.Lock()
 	defer se.answering.Unlock()
 	defer func() { _ = se.channel.Close() }()
-	if se.server.takeCut() {
+	if se.server.cutsNext.Swap(false) {
 		se.raw.Close()
 		return
 	}

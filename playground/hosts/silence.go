@@ -1,7 +1,6 @@
 package hosts
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,22 +8,19 @@ import (
 	"syscall"
 	"time"
 
+	"ebb/playground/layout"
 	"ebb/playground/pd"
 )
 
 // silentPorts are those at which a host is silent when its power is cut: nothing
 // answers there, not even with a refusal.
 func (h *Host) silentPorts() []int {
-	ports := []int{h.set.cfg.Port}
+	ports := []int{layout.SSHPort}
 	if h.PD != nil {
 		ports = append(ports, pd.DefaultClientPort, pd.DefaultPeerPort)
 	}
-	for i := range h.Stores {
-		s := &h.Stores[i]
-		ports = append(append(ports, s.Port, s.StatusPort), s.MorePorts...)
-		if s.PeerPort != 0 {
-			ports = append(ports, s.PeerPort)
-		}
+	for _, s := range h.Stores {
+		ports = append(ports, s.Ports()...)
 	}
 	return ports
 }
@@ -53,7 +49,7 @@ func (h *Host) speakAgain() {
 func silence(address *net.TCPAddr) ([]io.Closer, error) {
 	var listener *net.TCPListener
 	var err error
-	for deadline := time.Now().Add(5 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		// The playground closes a store's port a moment after the process has ended.
 		listener, err = net.ListenTCP("tcp4", address)
 		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
@@ -72,7 +68,7 @@ func silence(address *net.TCPAddr) ([]io.Closer, error) {
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	filler, err := new(net.Dialer).DialContext(context.Background(), "tcp4", address.String())
+	filler, err := net.Dial("tcp4", address.String())
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}

@@ -7,28 +7,34 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/crypto/ssh"
+
+	"ebb/playground/layout"
 )
 
 // server is the SSH server of a host. It is in this process, so that it can be broken
 // on purpose and needs no OpenSSH on the machine.
 type server struct {
 	host *Host
+	// installations counts how often the host got another key.
+	installations atomic.Int64
+	// cutsNext breaks the connection when the next command has ended.
+	cutsNext atomic.Bool
 
 	mu       sync.Mutex
-	key      ssh.Signer
 	listener net.Listener // nil when it is closed
 	conns    map[net.Conn]bool
 	hangs    bool
-	cutsNext bool
 	silence  sync.RWMutex // held for writing while the server hangs
 }
 
 // open starts to listen.
 func (s *server) open() error {
-	listener, err := new(net.ListenConfig).Listen(context.Background(), "tcp4", joinPort(s.host.IP, s.host.set.cfg.Port))
+	listener, err := net.Listen("tcp4", joinPort(s.host.IP, layout.SSHPort))
 	if err != nil {
 		return fmt.Errorf("open SSH port: %w", err)
 	}
@@ -51,19 +57,15 @@ func (s *server) open() error {
 // would if it could still say so.
 func (s *server) close() {
 	s.hang(false)
+
 	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	if s.listener != nil {
 		s.listener.Close()
 		s.listener = nil
 	}
-	s.mu.Unlock()
-	s.cut()
-}
 
-// cut breaks all connections. What runs in them goes on.
-func (s *server) cut() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	for conn := range s.conns {
 		conn.Close()
 	}
@@ -126,15 +128,18 @@ const maxSessions = 10
 func (s *server) config() *ssh.ServerConfig {
 	config := &ssh.ServerConfig{
 		PublicKeyCallback: func(meta ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
-			if meta.User() != User || !bytes.Equal(key.Marshal(), s.host.set.keys.login.Marshal()) {
+			if meta.User() != layout.User || !bytes.Equal(key.Marshal(), s.host.set.login.Marshal()) {
 				return nil, errors.New("not authorized")
 			}
 			return nil, nil
 		},
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	config.AddHostKey(s.key)
+
+	// The next playground has the same key at this address: who has logged in to both would see a
+	// changed host otherwise.
+	seed := "ebb-playground " + s.host.IP + strings.Repeat(" again", int(s.installations.Load()))
+	config.AddHostKey(signerOf(keyFrom(seed)))
+
 	return config
 }
 
@@ -202,26 +207,4 @@ func (s *server) hang(still bool) {
 		s.silence.Unlock()
 	}
 	s.hangs = still
-}
-
-// takeCut tells whether the connection breaks when a command has ended, and lets the
-// next one in peace.
-func (s *server) takeCut() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	cut := s.cutsNext
-	s.cutsNext = false
-	return cut
-}
-
-// changeKey gives the host another key.
-func (s *server) changeKey() error {
-	key, _, err := newKey()
-	if err != nil {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.key = key
-	return nil
 }

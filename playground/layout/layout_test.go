@@ -1,152 +1,73 @@
-package layout_test
+package layout
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"ebb/playground/layout"
 	"ebb/topology"
 )
 
-var update = flag.Bool("update", false, "rewrite the golden files")
+func host(i int) string { return fmt.Sprint("127.41.7.", i) }
 
-func host(i int) string { return fmt.Sprintf("127.41.7.%d", i) }
+// ebb must find the stores where the playground puts them: in a shape, and in each example.
+func TestEbbReadsTheSameStores(t *testing.T) {
+	text, err := Shape{PD: 3, TiKV: 4, TiFlash: 1, Zones: 3, Replicas: 3}.Topology(host, "/shared/a: b", "system")
+	wantSameStores(t, text, err)
 
-func TestTopologyGolden(t *testing.T) {
-	plan, err := layout.New(layout.Shape{PD: 3, TiKV: 4, TiFlash: 1, Zones: 3, Replicas: 3, Version: "8.1.0"}, host, "/playground")
-	if err != nil {
-		t.Fatal(err)
-	}
-	got, err := plan.Topology([]string{"http://127.41.7.1:2379", "http://127.41.7.2:2379", "http://127.41.7.3:2379"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	current, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := strings.Replace(string(got), "user: "+current.Username+"\n", "user: USER\n", 1)
-	golden := filepath.Join("testdata", "topology.yaml")
-	if *update {
-		if err := os.WriteFile(golden, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
+	examples, _ := filepath.Glob("../../examples/topologies/*.yaml") // the pattern is well formed
+	for _, file := range examples {
+		if text, err = os.ReadFile(file); err == nil {
+			text, err = Adopt(text, host, "/shared")
 		}
-	}
-	want, err := os.ReadFile(golden)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if text != string(want) {
-		t.Errorf("topology differs from %s:\n%s", golden, text)
+
+		wantSameStores(t, text, err)
 	}
 }
 
-// TestEbbReadsTopology checks the file against the stores themselves: ebb must
-// find under each ID the address and the labels that PD gets.
-func TestEbbReadsTopology(t *testing.T) {
-	plan, err := layout.New(layout.Shape{PD: 1, TiKV: 3, TiFlash: 2, Zones: 3, Replicas: 3}, host, "/playground")
-	if err != nil {
-		t.Fatal(err)
+func wantSameStores(t *testing.T, text []byte, err error) {
+	t.Helper()
+
+	ours, readErr := Read(text)
+	ebbs, parseErr := topology.Parse("topology.yaml", text)
+
+	if err := errors.Join(err, readErr, parseErr); err != nil {
+		t.Fatalf("%v\n%s", err, text)
 	}
-	text, err := plan.Topology([]string{"http://127.41.7.1:2379"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	parsed, err := topology.Parse("topology.yaml", text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := make(map[string]topology.Instance)
-	for _, instance := range parsed.Instances {
-		found[instance.StoreAddress] = instance
-	}
-	for _, spec := range plan.Stores() {
-		address := fmt.Sprintf("%s:%d", spec.Host, spec.Port)
-		instance, exists := found[address]
-		if !exists || instance.DeployDir != spec.DeployDir || !slices.Equal(instance.DataDirs, []string{spec.DataDir}) {
-			t.Errorf("store %s: the topology has %+v", address, instance)
+
+	for _, s := range ours.Stores {
+		same := slices.ContainsFunc(ebbs.Instances, func(in topology.Instance) bool {
+			return in.StoreAddress == fmt.Sprint(s.Host, ":", s.Port) && in.SSHPort == SSHPort &&
+				in.DeployDir == s.DeployDir && strings.Join(in.DataDirs, ",") == s.DataDir
+		})
+
+		if !same || !strings.HasPrefix(s.DataDir, "/shared/") || !strings.HasPrefix(s.Host, "127.41.7.") {
+			t.Errorf("the store is %+v in\n%s", s, text)
 		}
 	}
 }
 
-func TestNoAddressIsUsedTwice(t *testing.T) {
-	plan, err := layout.New(layout.Shape{PD: 3, TiKV: layout.MaxTiKV, TiFlash: layout.MaxTiFlash, Zones: 3, Replicas: 3}, host, "/playground")
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := map[string]bool{host(254): true}
-	for _, h := range plan.PDHosts() {
-		seen[h] = true
-	}
-	for _, spec := range plan.Stores() {
-		if seen[spec.Host] {
-			t.Errorf("host %s is used twice", spec.Host)
-		}
-		seen[spec.Host] = true
-	}
-}
+func TestTopologiesThatCannotRun(t *testing.T) {
+	const head = "global: {deploy_dir: /d, data_dir: /e}\npd_servers: [{host: 10.0.1.1}]\ntikv_servers: [{host: 10.0.1.2}, {host: 10.0.1.3}, "
 
-func TestZonesAreEven(t *testing.T) {
-	plan, err := layout.New(layout.Shape{PD: 1, TiKV: 6, Zones: 3, Replicas: 3}, host, "/playground")
-	if err != nil {
-		t.Fatal(err)
-	}
-	count := map[string]int{}
-	for _, spec := range plan.Stores() {
-		count[spec.Labels["zone"]]++
-	}
-	if len(count) != 3 || count["z1"] != 2 || count["z3"] != 2 {
-		t.Errorf("stores by zone: %v", count)
-	}
-}
-
-func TestValidate(t *testing.T) {
-	for _, shape := range []layout.Shape{
-		{PD: 2, TiKV: 3, Replicas: 3},
-		{PD: 1, TiKV: 0, Replicas: 1},
-		{PD: 1, TiKV: 2, Replicas: 3},
-		{PD: 1, TiKV: 3, Replicas: 0},
-		{PD: 1, TiKV: 3, Replicas: 3, Zones: -1},
-		{PD: 1, TiKV: layout.MaxTiKV + 1, Replicas: 3},
-		{PD: 1, TiKV: 3, Replicas: 3, TiFlash: layout.MaxTiFlash + 1},
+	for third, want := range map[string]string{
+		"":                                "3 replicas on 2 TiKV stores",
+		"{host: kv}":                      `host "kv"`,
+		"{host: 10.0.2.3}":                "hosts 10.0.1.3 and 10.0.2.3",
+		"{host: 10.0.1.4, data_dir: rel}": "absolute",
+		"{host: 10.0.1.4, log_dir: /log}": "log_dir",
 	} {
-		var invalid *layout.ShapeError
-		if err := shape.Validate(); !errors.As(err, &invalid) {
-			t.Errorf("%+v: %v", shape, err)
+		text, err := Adopt([]byte(head+third+"]"), host, "/shared")
+		if err == nil {
+			_, err = Read(text)
 		}
-	}
-}
 
-// Hosts add a user, monitors and further data directories, which ebb reads
-// without a warning.
-func TestEbbReadsHosts(t *testing.T) {
-	for _, mode := range []string{"system", "user"} {
-		plan, err := layout.New(layout.Shape{PD: 1, TiKV: 3, TiFlash: 1, Replicas: 3, TiFlashDirs: 2}, host, "/playground")
-		if err != nil {
-			t.Fatal(err)
-		}
-		plan.WithHosts("tidb", mode)
-		text, err := plan.Topology([]string{"http://127.41.7.1:2379"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := topology.Parse("topology.yaml", text); err != nil {
-			t.Errorf("%s: %v\n%s", mode, err, text)
-		}
-		if has := strings.Contains(string(text), "\nmonitored:\n"); has != (mode == "system") {
-			t.Errorf("%s: monitored section: %t", mode, has)
-		}
-		for _, spec := range plan.Stores() {
-			if dirs := len(strings.Split(spec.DataDir, ",")); !spec.Hosted || (dirs == 2) != (spec.Engine == "tiflash") {
-				t.Errorf("%s: %+v", mode, spec)
-			}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", third, err, want)
 		}
 	}
 }

@@ -7,129 +7,63 @@
 package loopback
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
-	"strconv"
-	"syscall"
 )
 
+// The control address of a network is this port of its last host.
 const (
-	// controlPort is where the control API listens, on host controlHost of the
-	// network.
-	controlPort = 20999
 	controlHost = 254
-
-	// firstPrefix is the /16 from which networks are picked automatically.
-	firstPrefix = "127.41"
+	controlPort = 20999
 )
 
-// Network is a /24 that this process holds. It is held by listening on the
-// control address: the kernel grants that to one process only, and takes it back
-// even from one that is killed, so that no lock file can go stale.
+// Network is a /24 that this process holds. It is held by listening on the control address:
+// the kernel grants that to one process only, and takes it back even from one that is killed.
+// Close gives it back.
 type Network struct {
-	prefix   netip.Prefix
-	listener net.Listener
+	net.Listener
+	number int
 }
 
-// BusyError says that a network is in use.
-type BusyError struct {
-	Prefix  string
-	Address string // where another process listens
-}
+// Hold takes the first free network of 127.41.0.0/16. The given ports must be free on its first
+// host: a process that listens on all addresses of this machine would be in the way.
+func Hold(ports ...int) (*Network, error) {
+	var err error
 
-func (e *BusyError) Error() string {
-	return fmt.Sprintf("hold network %s.0/24: %s is in use", e.Prefix, e.Address)
-}
+	for number := 1; number < 255; number++ {
+		network := &Network{number: number}
 
-// Hint tells what to do.
-func (e *BusyError) Hint() string {
-	return "leave --net out to have a free one picked, or see `ebb playground list`"
-}
-
-// Hold takes the network with the given prefix, such as "127.41.7". probe names
-// host and port pairs that must be free in it: a process that listens on all
-// addresses of this machine would be in the way.
-func Hold(ctx context.Context, prefix string, probe map[int]int) (*Network, error) {
-	parsed, err := parse(prefix)
-	if err != nil {
-		return nil, err
+		if err = network.hold(ports); err == nil {
+			return network, nil
+		}
 	}
-	network := &Network{prefix: parsed}
-	// Held first, then probed: a probe takes the port for a moment, which must not
-	// be the moment in which the one who holds the network wants it.
-	network.listener, err = network.listen(ctx, controlHost, controlPort)
-	if err != nil {
-		return nil, err
+
+	return nil, fmt.Errorf("find a free loopback network: %w", err)
+}
+
+// hold listens first and probes then: a probe takes a port for a moment, which must not be
+// the moment in which another holder of the network wants it.
+func (n *Network) hold(ports []int) (err error) {
+	if n.Listener, err = n.listen(controlHost, controlPort); err != nil {
+		return err
 	}
-	for host, port := range probe {
-		listener, err := network.listen(ctx, host, port)
+
+	for _, port := range ports {
+		probe, err := n.listen(1, port)
 		if err != nil {
-			network.listener.Close()
-			return nil, err
+			return errors.Join(err, n.Close())
 		}
-		listener.Close()
-	}
-	return network, nil
-}
 
-// HoldAny takes the first free network of 127.41.0.0/16.
-func HoldAny(ctx context.Context, probe map[int]int) (*Network, error) {
-	var last error
-	for third := 1; third <= 254; third++ {
-		network, err := Hold(ctx, firstPrefix+"."+strconv.Itoa(third), probe)
-		var busy *BusyError
-		if err == nil || !errors.As(err, &busy) {
-			return network, err
-		}
-		last = err
+		probe.Close()
 	}
-	return nil, fmt.Errorf("find a free loopback network: %w", last)
-}
 
-// Prefix returns the network as three numbers, such as "127.41.7".
-func (n *Network) Prefix() string {
-	octets := n.prefix.Addr().As4()
-	return fmt.Sprintf("%d.%d.%d", octets[0], octets[1], octets[2])
+	return nil
 }
 
 // Host returns the address of host number i, 1 to 254.
-func (n *Network) Host(i int) string {
-	octets := n.prefix.Addr().As4()
-	octets[3] = byte(i)
-	return netip.AddrFrom4(octets).String()
-}
+func (n *Network) Host(i int) string { return fmt.Sprintf("127.41.%d.%d", n.number, i) }
 
-// Listener accepts connections at the control address. Closing it gives the
-// network back.
-func (n *Network) Listener() net.Listener { return n.listener }
-
-func (n *Network) listen(ctx context.Context, host, port int) (net.Listener, error) {
-	address := net.JoinHostPort(n.Host(host), strconv.Itoa(port))
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp4", address)
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, &BusyError{Prefix: n.Prefix(), Address: address}
-	case err != nil:
-		return nil, fmt.Errorf("hold network %s.0/24: %w", n.Prefix(), err)
-	}
-	return listener, nil
-}
-
-// PrefixError says that a text is not a loopback /24.
-type PrefixError struct{ Text string }
-
-func (e *PrefixError) Error() string {
-	return fmt.Sprintf("parse network %q: want the first three numbers of a loopback address, such as 127.41.7", e.Text)
-}
-
-func parse(prefix string) (netip.Prefix, error) {
-	addr, err := netip.ParseAddr(prefix + ".0")
-	// 127.0.0 holds 127.0.0.1, where other programs listen.
-	if err != nil || !addr.Is4() || !addr.IsLoopback() || prefix == "127.0.0" {
-		return netip.Prefix{}, &PrefixError{Text: prefix}
-	}
-	return netip.PrefixFrom(addr, 24), nil
+func (n *Network) listen(host, port int) (net.Listener, error) {
+	return net.Listen("tcp4", fmt.Sprintf("%s:%d", n.Host(host), port))
 }

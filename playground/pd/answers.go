@@ -1,12 +1,14 @@
 package pd
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
@@ -45,29 +47,23 @@ func (a *answers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		a.Handler.ServeHTTP(w, r)
 		return
 	}
-	own := &ownAnswer{ResponseWriter: w, status: http.StatusOK}
+
+	own := httptest.NewRecorder()
 	a.Handler.ServeHTTP(own, r)
-	body := own.body.Bytes()
-	if own.status == http.StatusOK {
+	body := own.Body.Bytes()
+
+	if own.Code == http.StatusOK {
 		var err error
 		if body, err = change(body); err != nil {
 			http.Error(w, fmt.Sprintf("change answer of PD: %v", err), http.StatusInternalServerError)
 			return
 		}
 	}
-	w.WriteHeader(own.status)
+
+	maps.Copy(w.Header(), own.Header())
+	w.WriteHeader(own.Code)
 	_, _ = w.Write(body) // a client that went away cannot be told
 }
-
-// ownAnswer holds back what PD answers.
-type ownAnswer struct {
-	http.ResponseWriter
-	status int
-	body   bytes.Buffer
-}
-
-func (o *ownAnswer) WriteHeader(status int)      { o.status = status }
-func (o *ownAnswer) Write(b []byte) (int, error) { return o.body.Write(b) }
 
 // changeOf returns what is to be done to the answer to a request, which is nothing (nil)
 // for all but three. A follower passes on what the leader answers.
@@ -162,14 +158,27 @@ func (a *answers) lacks(id uint64) int {
 	return a.missing[id]
 }
 
-// lack makes the list of a store lack so many Regions for as long as this member leads.
-func (a *answers) lack(id uint64, regions int) {
+// LoseRegions makes PD's list of the Regions of a store lack some of them, and its count
+// as well, until another member leads. Everything else that PD says stays right.
+func (c *Cluster) LoseRegions(ctx context.Context, id uint64, regions int) error {
+	name, err := c.Leader(ctx)
+
+	leader, ok := c.member(name).(*embedded)
+	if !ok {
+		return cmp.Or(err, errors.New("change what PD answers: that needs a playground without --pd-server"))
+	}
+
+	a := leader.answers
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if led := a.server.GetMember().GetLastLeaderUpdatedTime(); !a.led.Equal(led) {
 		a.led, a.missing = led, map[uint64]int{}
 	}
-	a.missing[id] = regions
+
+	a.missing[id] = max(regions, 0)
+
+	return nil
 }
 
 // shorten takes Regions away from the end of a list.

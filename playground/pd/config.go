@@ -10,12 +10,8 @@ package pd
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"net"
 	"path/filepath"
-	"strconv"
-	"time"
 
 	"ebb/playground/certs"
 )
@@ -31,8 +27,7 @@ const (
 	DefaultVersion = "v8.1.0-alpha"
 )
 
-// Config describes a PD cluster before it starts. The zero value of a
-// scheduling or replication field keeps PD's own default.
+// Config describes a PD cluster before it starts.
 type Config struct {
 	// Hosts holds one loopback address per member, 1 or 3. Member i is called
 	// "pd-<i>", counted from 1.
@@ -49,19 +44,11 @@ type Config struct {
 	// ClientPort is DefaultClientPort if it is 0. Stores do not find a PD on another one.
 	ClientPort int
 
-	MaxReplicas    int
-	LocationLabels []string
-	IsolationLevel string
-
-	// PatrolInterval is the pause between two batches of regions that PD's
-	// checkers look at.
-	PatrolInterval time.Duration
-
 	// TLS makes clients and members speak TLS; nil for plain HTTP.
 	TLS *certs.Files
 
 	// Settings holds further keys of PD's configuration file, in dotted form:
-	// "schedule.max-snapshot-count": 8. They win over the fields above.
+	// "schedule.max-snapshot-count": 8.
 	Settings map[string]any
 }
 
@@ -79,26 +66,6 @@ type endpoint struct {
 	first map[string]any
 }
 
-func (c *Config) validate() error {
-	switch {
-	case len(c.Hosts) != 1 && len(c.Hosts) != 3:
-		return fmt.Errorf("check PD configuration: %d members, want 1 or 3", len(c.Hosts))
-	case c.Dir == "":
-		return errors.New("check PD configuration: no directory given")
-	}
-	seen := make(map[string]bool, len(c.Hosts))
-	for _, host := range c.Hosts {
-		if ip := net.ParseIP(host); ip == nil || !ip.IsLoopback() {
-			return fmt.Errorf("check PD configuration: host %q is not a loopback address", host)
-		}
-		if seen[host] {
-			return fmt.Errorf("check PD configuration: host %q is given twice", host)
-		}
-		seen[host] = true
-	}
-	return nil
-}
-
 func (c *Config) endpoints() []endpoint {
 	scheme := "http://"
 	if c.TLS != nil {
@@ -106,11 +73,11 @@ func (c *Config) endpoints() []endpoint {
 	}
 	list := make([]endpoint, len(c.Hosts))
 	for i := range list {
-		name := MemberName(i)
+		name := fmt.Sprint("pd-", i+1)
 		list[i] = endpoint{
 			name:      name,
-			clientURL: scheme + net.JoinHostPort(c.Hosts[i], strconv.Itoa(cmp.Or(c.ClientPort, DefaultClientPort))),
-			peerURL:   scheme + net.JoinHostPort(c.Hosts[i], strconv.Itoa(DefaultPeerPort)),
+			clientURL: fmt.Sprint(scheme, c.Hosts[i], ":", cmp.Or(c.ClientPort, DefaultClientPort)),
+			peerURL:   fmt.Sprint(scheme, c.Hosts[i], ":", DefaultPeerPort),
 			dataDir:   filepath.Join(c.Dir, name),
 			// PD refuses a log below the data directory.
 			logFile:    filepath.Join(c.Dir, name+".log"),
@@ -119,6 +86,3 @@ func (c *Config) endpoints() []endpoint {
 	}
 	return list
 }
-
-// MemberName returns the name of the member on the host with the given index.
-func MemberName(index int) string { return "pd-" + strconv.Itoa(index+1) }

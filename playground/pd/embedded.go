@@ -24,7 +24,7 @@ type embedded struct {
 
 // startEmbedded starts the member at e. It returns once etcd has a quorum, so
 // the members of a new cluster must be started concurrently.
-func startEmbedded(ctx context.Context, e endpoint) (member, error) {
+func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 	cfg, err := embeddedConfig(e)
 	if err == nil {
 		err = join.PrepareJoinCluster(cfg)
@@ -38,7 +38,7 @@ func startEmbedded(ctx context.Context, e endpoint) (member, error) {
 	srv, err := server.CreateServer(serverCtx, cfg, nil, said.build)
 	if err != nil {
 		cancel()
-		return nil, fmt.Errorf("create PD member %q: %w", e.name, err)
+		return nil, err
 	}
 	started := make(chan error, 1)
 	go func() { started <- srv.Run() }()
@@ -54,7 +54,7 @@ func startEmbedded(ctx context.Context, e endpoint) (member, error) {
 		if m := srv.GetMember(); m != nil && m.Etcd() != nil {
 			m.Etcd().Close()
 		}
-		return nil, fmt.Errorf("start PD member %q: %w", e.name, err)
+		return nil, err
 	}
 	return &embedded{at: e, server: srv, answers: said, cancel: cancel}, nil
 }
@@ -74,10 +74,10 @@ func embeddedConfig(e endpoint) (*config.Config, error) {
 	flags.String("config", e.configFile, "")
 	cfg := config.NewConfig()
 	if err := cfg.Parse(flags); err != nil {
-		return nil, fmt.Errorf("read configuration of PD member %q: %w", e.name, err)
+		return nil, err
 	}
 	if err := logutil.SetupLogger(cfg.Log, &cfg.Logger, &cfg.LogProps, cfg.Security.RedactInfoLog); err != nil {
-		return nil, fmt.Errorf("open log of PD member %q: %w", e.name, err)
+		return nil, err
 	}
 	log.ReplaceGlobals(cfg.Logger, cfg.LogProps)
 	return cfg, nil
@@ -107,16 +107,3 @@ func (m *embedded) kill() error {
 }
 
 func (m *embedded) alive() bool { return !m.server.IsClosed() }
-
-// Serve runs the member of a configuration file in this process, until the process
-// ends: what a pd-server does.
-func Serve(configFile string) error {
-	m, err := startEmbedded(context.Background(), endpoint{name: configFile, configFile: configFile})
-	if err != nil {
-		return err
-	}
-	if e, ok := m.(*embedded); ok { // always
-		<-e.server.Context().Done()
-	}
-	return nil
-}

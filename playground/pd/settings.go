@@ -1,10 +1,9 @@
 package pd
 
 import (
-	"fmt"
+	"bytes"
 	"maps"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,33 +19,14 @@ const (
 	electionInterval = 2 * time.Second
 )
 
-// writeConfigFile writes the PD configuration file of the member at e.
-func writeConfigFile(cfg *Config, e endpoint, all []endpoint) error {
-	tree := make(map[string]any)
-	settings := memberSettings(cfg, e, all)
-	// In order, so that a key below another one is always refused.
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if err := setDotted(tree, key, settings[key]); err != nil {
-			return err
-		}
+// flags returns the settings of a member that tiup gives to pd-server on its command line.
+func (c *Cluster) flags(e endpoint) map[string]any {
+	var initial []string
+	for _, other := range c.endpoints {
+		initial = append(initial, other.name+"="+other.peerURL)
 	}
-	var text strings.Builder
-	if err := toml.NewEncoder(&text).Encode(tree); err != nil {
-		return fmt.Errorf("encode configuration of member %q: %w", e.name, err)
-	}
-	if err := os.WriteFile(e.configFile, []byte(text.String()), 0o644); err != nil {
-		return fmt.Errorf("write configuration of member %q: %w", e.name, err)
-	}
-	return nil
-}
 
-// memberSettings returns the settings of one member under their dotted keys.
-func memberSettings(cfg *Config, e endpoint, all []endpoint) map[string]any {
-	initial := make([]string, len(all))
-	for i, other := range all {
-		initial[i] = other.name + "=" + other.peerURL
-	}
-	settings := map[string]any{
+	return map[string]any{
 		"name":                  e.name,
 		"data-dir":              e.dataDir,
 		"client-urls":           e.clientURL,
@@ -54,58 +34,68 @@ func memberSettings(cfg *Config, e endpoint, all []endpoint) map[string]any {
 		"peer-urls":             e.peerURL,
 		"advertise-peer-urls":   e.peerURL,
 		"initial-cluster":       strings.Join(initial, ","),
-		"tick-interval":         tickInterval.String(),
-		"election-interval":     electionInterval.String(),
-		"log.level":             "info",
-		"log.file.filename":     e.logFile,
+	}
+}
+
+// settings returns all settings of a member under their dotted keys.
+func (c *Cluster) settings(e endpoint) map[string]any {
+	settings := map[string]any{
+		"tick-interval":     tickInterval.String(),
+		"election-interval": electionInterval.String(),
+		"log.file.filename": e.logFile,
 		// A released pd-server would otherwise start TiDB Dashboard and look
 		// for the other components of the cluster.
 		"pd-server.dashboard-address": "none",
 	}
-	if len(all) == 1 {
+
+	if len(c.endpoints) == 1 {
 		// PD gives its leadership up when it cannot renew the lease in time, 3 s by
 		// default. On a busy machine that happens, and there is no other member to lead.
 		settings["lease"] = 60
 	}
-	for name, value := range e.first {
-		if settings[name] = value; value == "" {
-			delete(settings, name)
-		}
+
+	if files := c.cfg.TLS; files != nil {
+		settings["security.cacert-path"] = files.CA
+		settings["security.cert-path"] = files.Cert
+		settings["security.key-path"] = files.Key
 	}
-	if cfg.TLS != nil {
-		settings["security.cacert-path"], settings["security.cert-path"], settings["security.key-path"] = cfg.TLS.CA, cfg.TLS.Cert, cfg.TLS.Key
-	}
-	if cfg.MaxReplicas > 0 {
-		settings["replication.max-replicas"] = cfg.MaxReplicas
-	}
-	if len(cfg.LocationLabels) > 0 {
-		settings["replication.location-labels"] = cfg.LocationLabels
-	}
-	if cfg.IsolationLevel != "" {
-		settings["replication.isolation-level"] = cfg.IsolationLevel
-	}
-	if cfg.PatrolInterval > 0 {
-		settings["schedule.patrol-region-interval"] = cfg.PatrolInterval.String()
-	}
-	maps.Copy(settings, cfg.Settings)
+
+	maps.Copy(settings, c.flags(e))
+	maps.Copy(settings, e.first)
+	maps.Copy(settings, c.cfg.Settings)
+	maps.DeleteFunc(settings, func(_ string, value any) bool { return value == "" })
+
 	return settings
 }
 
-// setDotted stores value in the nested tables that key names.
-func setDotted(tree map[string]any, key string, value any) error {
-	parts := strings.Split(key, ".")
-	for _, part := range parts[:len(parts)-1] {
-		child, exists := tree[part]
-		if !exists {
-			child = make(map[string]any)
-			tree[part] = child
-		}
-		table, isTable := child.(map[string]any)
-		if !isTable {
-			return fmt.Errorf("set PD setting %q: %q is a value, not a table", key, part)
-		}
-		tree = table
+// writeConfigFile writes the configuration file of a member.
+func (c *Cluster) writeConfigFile(e endpoint) error {
+	tree := map[string]any{}
+	for key, value := range c.settings(e) {
+		setDotted(tree, key, value)
 	}
-	tree[parts[len(parts)-1]] = value
-	return nil
+
+	var text bytes.Buffer
+	if err := toml.NewEncoder(&text).Encode(tree); err != nil {
+		return err
+	}
+
+	return os.WriteFile(e.configFile, text.Bytes(), 0o644)
+}
+
+// setDotted stores a value in the nested tables that its key names.
+func setDotted(tree map[string]any, key string, value any) {
+	name, rest, nested := strings.Cut(key, ".")
+	if !nested {
+		tree[key] = value
+		return
+	}
+
+	table, ok := tree[name].(map[string]any)
+	if !ok {
+		table = map[string]any{}
+		tree[name] = table
+	}
+
+	setDotted(table, rest, value)
 }

@@ -8,21 +8,17 @@ import (
 	"net"
 	"strings"
 	"sync"
-	"time"
 )
 
 // Command returns the arguments of a member's pd-server, as tiup writes them.
-func (c Config) Command(index int) []string {
-	all := c.endpoints()
-	e, initial := all[index], make([]string, len(all))
-	for i, other := range all {
-		initial[i] = other.name + "=" + other.peerURL
+func (c *Cluster) Command(index int) (args []string) {
+	flags := c.flags(c.endpoints[index])
+
+	for _, name := range []string{"name", "client-urls", "advertise-client-urls", "peer-urls", "advertise-peer-urls", "data-dir", "initial-cluster"} {
+		args = append(args, fmt.Sprintf("--%s=%s", name, flags[name]))
 	}
-	return []string{
-		"--name=" + e.name, "--client-urls=" + e.clientURL, "--advertise-client-urls=" + e.clientURL,
-		"--peer-urls=" + e.peerURL, "--advertise-peer-urls=" + e.peerURL,
-		"--data-dir=" + e.dataDir, "--initial-cluster=" + strings.Join(initial, ","),
-	}
+
+	return args
 }
 
 // FollowUnits runs members for as long as the processes of their units run on hosts. These
@@ -44,17 +40,10 @@ func (c *Cluster) FollowUnits(reports net.Listener) {
 // AwaitUnits waits until the members have ended that end with their units: they still have their
 // ports. The hosts must be closed.
 func (c *Cluster) AwaitUnits() error {
-	ended := make(chan struct{})
-	go func() {
+	return within(2*closeTimeout, func() error {
 		c.following.Wait()
-		close(ended)
-	}()
-	select {
-	case <-ended:
 		return nil
-	case <-time.After(2 * closeTimeout):
-		return fmt.Errorf("close PD: a member has not ended with its unit after %v", 2*closeTimeout)
-	}
+	})
 }
 
 // followUnit serves one process, once the one before has ended.
@@ -77,14 +66,12 @@ func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 		defer cancel()
 		_, _ = io.Copy(io.Discard, reader) // it says nothing more until it ends
 	}()
-	if ctx.Err() == nil && !c.runs(e.name) { // at the start of the playground it does
+	if ctx.Err() == nil && c.member(e.name) == nil { // at the start of the playground it does
 		// A new member refuses to start beside an old one, and some may still be ending.
 		c.ending.Lock()
 		c.ending.Unlock() //nolint:staticcheck // nothing to do but to wait
-		if err = writeConfigFile(&c.cfg, e, c.endpoints); err == nil {
-			err = c.startOne(ctx, e)
-		}
-		if err != nil {
+
+		if err := c.start(ctx, e); err != nil {
 			fmt.Fprintln(conn, err)
 			return
 		}
@@ -93,7 +80,7 @@ func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	<-ctx.Done()
 	c.ending.RLock()
 	defer c.ending.RUnlock()
-	_ = c.StopMember(context.Background(), e.name) // it may have been stopped by other means
+	_ = c.StopMember(e.name) // it may have been stopped by other means
 }
 
 // asked is a member as the arguments of a pd-server want it.
@@ -107,11 +94,4 @@ func (c *Cluster) asked(args []string) (endpoint, error) {
 	e.clientURL, e.dataDir = flags["client-urls"], flags["data-dir"]
 	e.first = map[string]any{"initial-cluster": flags["initial-cluster"], "join": flags["join"], "initial-cluster-token": flags["initial-cluster-token"]}
 	return e, err
-}
-
-func (c *Cluster) runs(name string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	m, ok := c.running[name]
-	return ok && m.alive()
 }

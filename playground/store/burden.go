@@ -1,9 +1,7 @@
 package store
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"time"
 )
 
@@ -49,12 +47,8 @@ func (m *sim) unreachable(s *member) []uint64 {
 }
 
 // BusyClients sets the share of the time of all stores, 0 to 1, that clients take.
-func (f *Fleet) BusyClients(share float64) error {
-	if !(share >= 0 && share <= 1) {
-		return fmt.Errorf("set load of clients: %w: %v is not between 0 and 1", ErrConflict, share)
-	}
+func (f *Fleet) BusyClients(share float64) {
 	f.withSim(func(m *sim) { m.clients = share })
-	return nil
 }
 
 // HangDisk makes the disk of a store hang, or go on. The store stays Up, reports ever
@@ -63,59 +57,62 @@ func (f *Fleet) BusyClients(share float64) error {
 //
 // The host of a hosted store starts it again, unless its unit was stopped.
 func (f *Fleet) HangDisk(id uint64, hang bool) error {
-	state := DiskWell
-	if hang {
-		state = DiskHangs
-	}
-	if err := f.setDisk(id, state); err != nil {
+	if err := f.setDisk(id, DiskHangs, hang); err != nil {
 		return err
 	}
-	f.mu.Lock()
-	s, err := f.member(id)
-	if err != nil {
-		f.mu.Unlock()
+
+	var ended, hosted bool
+
+	err := f.withStore(id, func(s *member) {
+		ended, hosted = s.gaveUp && !hang, s.spec.Hosted
+		s.diskHangs, s.gaveUp = hang, s.gaveUp && hang
+
+		if ended {
+			s.failure = ""
+		}
+
+		f.sim.pumpSnapshots()
+		f.sim.after(f.sim.timing.ElectionTimeout, func() { f.sim.electOn(id) })
+	})
+	if !ended || hosted {
 		return err
 	}
-	ended := s.gaveUp && !hang
-	s.diskHangs, s.gaveUp = hang, s.gaveUp && hang
-	f.sim.pumpSnapshots()
-	f.sim.after(f.sim.timing.ElectionTimeout, func() { f.sim.electOn(id) })
-	f.mu.Unlock()
-	if !ended {
-		return nil
-	}
-	err = f.FailStart(id, "")
-	if _, hosted := f.hosted(id); hosted {
+
+	return f.StartStore(id)
+}
+
+// setDisk tells the host of a hosted store.
+func (f *Fleet) setDisk(id uint64, fault DiskFault, has bool) error {
+	s, err := f.Store(id)
+	if !s.Hosted {
 		return err
 	}
-	return errors.Join(err, f.StartStore(id))
+
+	return f.cfg.Machines.SetDisk(s.Spec, fault, has)
 }
 
 // FullDisk fills the disk of a store up, or makes room again. The store ends, at every start.
 func (f *Fleet) FullDisk(id uint64, full bool) error {
-	state, used, message := DiskWell, 0.0, ""
+	used, message := 0.0, ""
 	if full {
-		state, used, message = DiskFull, 0.94, fullDiskMessage // TiKV still reports some space
+		used, message = 0.94, fullDiskMessage // TiKV still reports some space
 	}
-	return errors.Join(f.setDisk(id, state), f.FillStore(id, used), f.FailStart(id, message))
+	return errors.Join(f.setDisk(id, DiskFull, full), f.FillStore(id, used), f.FailStart(id, message))
 }
 
 // DamageLog takes away the newest file of a store's Raft log, as a power cut can do. The store
 // ends, at every start.
 func (f *Fleet) DamageLog(id uint64) error { return f.FailStart(id, damagedLogMessage) }
 
-// fail ends the process of a store that gave up. The caller holds f.mu.
+// fail ends the process of a store that gave up, unless its disk has gone on meanwhile.
 func (f *Fleet) fail(s *member, reason string) {
-	f.background(func(context.Context) {
-		f.mu.Lock()
-		still := s.gaveUp // the disk may have gone on
-		proc := f.procs[s.id]
-		f.mu.Unlock()
-		if still && proc != nil {
-			proc.say(logLine("FATAL", startLog[s.spec.Engine].refused, reason))
-		}
-		if still {
-			f.log.Error("store ends", "store", s.id, "reason", reason, "err", f.FailStart(s.id, reason))
-		}
-	})
+	if !f.state(s).DiskHangs {
+		return
+	}
+
+	if p := f.process(s.id); p != nil {
+		p.say(fatalLine(s.spec.Engine, errors.New(reason)))
+	}
+
+	_ = f.FailStart(s.id, reason) // the store is there
 }

@@ -4,7 +4,7 @@
 //
 // The package has two halves. The model (type sim and the files named after what they
 // model: raft, election, snapshot, command, split, network, outdated, recovery) is a
-// plain state machine with a timer heap: it does no I/O, starts no goroutine, and its
+// plain state machine with timers: it does no I/O, starts no goroutine, and its
 // clock is injected, so every rule of Raft it claims to follow is tested without
 // waiting. The fleet (fleet, process, stream, pdclient) connects that model to PD over
 // gRPC and to the loopback ports a real store would open.

@@ -28,22 +28,6 @@ func encodeBytes(raw []byte) []byte {
 	}
 }
 
-// decodeBytes is the inverse of encodeBytes; ok is false for other keys.
-func decodeBytes(enc []byte) (raw []byte, ok bool) {
-	for len(enc) > encGroup {
-		pad := int(0xff - enc[encGroup])
-		if pad > encGroup {
-			return nil, false
-		}
-		raw = append(raw, enc[:encGroup-pad]...)
-		enc = enc[encGroup+1:]
-		if pad > 0 {
-			return raw, true
-		}
-	}
-	return nil, false
-}
-
 // encodeInt makes signed integers sort as bytes: big endian, sign bit flipped.
 func encodeInt(v int64) []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(v)^(1<<63))
@@ -59,29 +43,13 @@ func recordKey(table int64) []byte {
 	return encodeBytes(recordPrefix(table))
 }
 
-// RowKey is the region boundary before the row of a table with the given handle.
-func RowKey(table, handle int64) []byte {
+// rowKey is the region boundary before the row of a table with the given handle.
+func rowKey(table, handle int64) []byte {
 	return encodeBytes(append(recordPrefix(table), encodeInt(handle)...))
-}
-
-// IndexKey is the region boundary before an entry of a table's index; entry is
-// what TiDB's codec makes of the columns and the handle.
-func IndexKey(table, index int64, entry []byte) []byte {
-	raw := append(append([]byte{'t'}, encodeInt(table)...), '_', 'i')
-	return encodeBytes(append(append(raw, encodeInt(index)...), entry...))
 }
 
 func recordPrefix(table int64) []byte {
 	return append(append([]byte{'t'}, encodeInt(table)...), '_', 'r')
-}
-
-// tableOf returns the table a region key belongs to, or 0.
-func tableOf(key []byte) int64 {
-	raw, ok := decodeBytes(key)
-	if !ok || len(raw) < 9 || raw[0] != 't' {
-		return 0
-	}
-	return int64(binary.BigEndian.Uint64(raw[1:9]) ^ (1 << 63))
 }
 
 // between returns a key strictly between start and end, or nil if there is

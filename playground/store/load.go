@@ -2,9 +2,9 @@ package store
 
 import (
 	"context"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
-	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
 // span is one region to be: a key range and whether TiFlash replicates it.
@@ -77,7 +77,7 @@ func layoutTables(rest int, flash bool) (spans []span, rules []keyRange) {
 		for i := 1; i < n; i++ {
 			key := recordKey(id)
 			if i > 1 {
-				key = RowKey(id, int64(i-1)*rowsPerRegion)
+				key = rowKey(id, int64(i-1)*rowsPerRegion)
 			}
 			spans = append(spans, span{start: key, flash: replicated})
 		}
@@ -90,29 +90,40 @@ func layoutTables(rest int, flash bool) (spans []span, rules []keyRange) {
 // into one line of its log.
 const idBatch = 2000
 
-// load lays out cfg.Regions regions over the stores and queues their
-// heartbeats. The bootstrap region becomes the first of them.
+// load lays out cfg.Regions regions over the stores, and returns when PD knows them. The
+// bootstrap region becomes the first of them.
 func (f *Fleet) load(ctx context.Context, first *metapb.Region) error {
-	spans, rules := layout(max(f.cfg.Regions, 1), f.cfg.Learners > 0)
+	flash := slices.ContainsFunc(f.cfg.Stores, func(s Spec) bool { return s.Engine == TiFlash })
+	spans, rules := layout(f.cfg.Regions, flash)
+
 	if err := f.writeTiFlashRules(ctx, rules); err != nil {
 		return err
 	}
-	peers := f.cfg.Replicas + f.cfg.Learners
-	ids, err := f.loadIDs(ctx, first, len(spans)*(1+peers))
+
+	each := 1 + f.cfg.Replicas // ids of a region
+	if flash {
+		each++
+	}
+
+	ids, err := f.loadIDs(ctx, first, len(spans)*each)
 	if err != nil {
 		return err
 	}
+
+	ids[0] = first.Id
+	last := map[uint64]*metapb.Region{} // by the store that leads it
+
 	f.withSim(func(m *sim) {
 		place := newPlacer(m)
+
 		for i, sp := range spans {
-			own := ids[i*(1+peers) : (i+1)*(1+peers)]
-			if i == 0 {
-				own[0] = first.Id
-			}
-			m.addRegion(f.newRegion(sp, own, place, uint64(len(spans))))
+			r := f.newRegion(sp, ids[i*each:], place, uint64(len(spans)))
+			m.addRegion(r)
+			last[r.leaderPeer().store] = r.meta()
 		}
 	})
-	return nil
+
+	return f.awaitRegions(ctx, last)
 }
 
 // loadIDs gets n ids. AllocID gives one per call; a split gets one for each peer
@@ -151,63 +162,11 @@ func (f *Fleet) newRegion(sp span, ids []uint64, place *placer, version uint64) 
 		r.peers = append(r.peers, peer{id: ids[1+i], store: s.id})
 	}
 	r.leader = place.leader(r)
-	if !sp.flash {
-		return r
-	}
-	for i, s := range place.pick(TiFlash, f.cfg.Learners) {
-		r.peers = append(r.peers, peer{id: ids[1+f.cfg.Replicas+i], store: s.id, role: metapb.PeerRole_Learner})
+
+	if sp.flash {
+		r.peers = append(r.peers, peer{id: ids[1+f.cfg.Replicas], store: place.pick(TiFlash, 1)[0].id, role: metapb.PeerRole_Learner})
 		r.confVer++
 	}
+
 	return r
-}
-
-// scanPage is the number of regions read from PD at a time; PD serves no more
-// than 1024 or so per call in some versions.
-const scanPage = 1000
-
-// adopt takes over the regions that PD says are on our stores, when a fleet is
-// started again on a PD that kept its data. Regions whose voters we do not have
-// a majority of are left alone: another process may be serving them.
-func (f *Fleet) adopt(ctx context.Context) error {
-	for key := []byte(nil); ; {
-		page, err := f.pd.scanRegions(ctx, key, scanPage)
-		if err != nil {
-			return err
-		}
-		f.withSim(func(m *sim) {
-			for _, r := range page {
-				m.adopt(r, f.cfg.RegionSize)
-			}
-		})
-		if len(page) == 0 {
-			return nil
-		}
-		if key = page[len(page)-1].GetRegion().GetEndKey(); len(key) == 0 {
-			return nil
-		}
-	}
-}
-
-// adopt adds one region as PD described it. PD does not tell sizes and terms:
-// the size is the configured one, and the term is taken from the clock, so that
-// it is newer than any the region had before.
-func (m *sim) adopt(known *pdpb.Region, size int64) {
-	meta := known.GetRegion()
-	r := &region{
-		id: meta.GetId(), start: meta.GetStartKey(), end: meta.GetEndKey(), size: size,
-		version: meta.GetRegionEpoch().GetVersion(), confVer: meta.GetRegionEpoch().GetConfVer(),
-		term: uint64(m.now().Unix()),
-	}
-	for _, p := range meta.GetPeers() {
-		r.peers = append(r.peers, peer{id: p.GetId(), store: p.GetStoreId(), role: p.GetRole()})
-	}
-	if !hasMajority(r.peers, func(p peer) bool { return m.alive(p.store) }) {
-		return
-	}
-	m.addRegion(r)
-	if at := peerByID(r.peers, known.GetLeader().GetId()); at >= 0 && m.canLead(r, r.peers[at]) {
-		m.lead(r, r.peers[at].id)
-		return
-	}
-	m.elect(r)
 }

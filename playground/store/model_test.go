@@ -19,9 +19,9 @@ type world struct {
 // newWorld has stores 1..n and the default timing.
 func newWorld(t *testing.T, stores int) *world {
 	w := &world{t: t, clock: time.Unix(1_700_000_000, 0)}
-	w.sim = newSim(DefaultTiming(), 1, func() time.Time { return w.clock })
+	w.sim = newSim(TimingAt(1), func() time.Time { return w.clock })
 	for id := 1; id <= stores; id++ {
-		w.start(w.addStore(uint64(id), Spec{}.withDefaults()))
+		w.start(w.addStore(uint64(id), Spec{Engine: TiKV}))
 	}
 	return w
 }
@@ -102,5 +102,35 @@ func (w *world) wantLeader(r *region, store uint64) {
 	}
 	if got != store {
 		w.t.Errorf("Region %d is led by store %d, want %d", r.id, got, store)
+	}
+}
+
+// arrival is how long a region's peer on a store stays pending.
+func (w *world) arrival(r *region, store uint64) time.Duration {
+	began := w.clock
+	for range 1000 {
+		if !r.peers[peerOnStore(r.peers, store)].pending {
+			return w.clock.Sub(began)
+		}
+		w.pass(50 * time.Millisecond)
+	}
+	w.t.Fatalf("the snapshot of Region %d never arrived", r.id)
+	return 0
+}
+
+// splitNow answers split orders at once with ids from 100.
+func (w *world) splitNow() {
+	next := uint64(100)
+	w.askSplit = func(o splitOrder) {
+		var ids []*pdpb.SplitID
+		for range o.keys {
+			id := &pdpb.SplitID{NewRegionId: next}
+			for i := range o.region.Peers {
+				id.NewPeerIds = append(id.NewPeerIds, next+uint64(i)+1)
+			}
+			ids = append(ids, id)
+			next += 10
+		}
+		w.finishSplit(o, ids)
 	}
 }

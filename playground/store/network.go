@@ -1,7 +1,6 @@
 package store
 
 import (
-	"context"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -42,10 +41,10 @@ func (m *sim) noteTombstones(tombstones []uint64) {
 	}
 }
 
-// followTombstones reads PD's Tombstone stores for the whole fleet until ctx ends.
-func (f *Fleet) followTombstones(ctx context.Context) {
-	for sleep(ctx, f.cfg.Timing.StoreHeartbeat) == nil {
-		stores, err := f.pd.allStores(ctx)
+// followTombstones reads PD's Tombstone stores for the whole fleet until it closes.
+func (f *Fleet) followTombstones() {
+	for sleep(f.ctx, f.sim.timing.StoreHeartbeat) == nil {
+		stores, err := f.pd.allStores(f.ctx)
 		if err != nil {
 			continue // PD is asked again soon
 		}
@@ -88,12 +87,5 @@ func (m *sim) cut(s *member, off bool) {
 // CutOff parts a store from the other stores, or joins it to them again. It
 // reaches PD all the time, so PD takes it for well.
 func (f *Fleet) CutOff(id uint64, off bool) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s, err := f.member(id)
-	if err != nil {
-		return err
-	}
-	f.sim.cut(s, off)
-	return nil
+	return f.withStore(id, func(s *member) { f.sim.cut(s, off) })
 }

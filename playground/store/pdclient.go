@@ -1,13 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,216 +16,165 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// rpcTimeout bounds one call to one PD member, so that a member that hangs
-// costs a heartbeat and not the store.
-const rpcTimeout = 3 * time.Second
+// rpcTimeout bounds one call to one PD member. On a busy machine it can need seconds.
+const rpcTimeout = 15 * time.Second
 
 // retryPause is the wait between attempts to find PD's leader.
 const retryPause = 100 * time.Millisecond
 
-// PDError is a refusal by PD, as opposed to a call that did not get through.
-type PDError struct {
-	Type    pdpb.ErrorType
-	Message string
+// refusalError is a refusal by PD, as opposed to a call that did not get through.
+type refusalError struct{ why *pdpb.Error }
+
+func (e *refusalError) Error() string { return e.why.GetMessage() }
+
+// refusal returns the refusal in the header of an answer, or nil.
+func refusal(h *pdpb.ResponseHeader) error {
+	if h.GetError().GetType() == pdpb.ErrorType_OK {
+		return nil
+	}
+
+	return &refusalError{h.GetError()}
 }
 
-func (e *PDError) Error() string { return e.Message }
+// passes reports whether another try can help: the call did not get through, a new leader of PD
+// has not loaded the cluster yet, or the member found out in the middle of the call that it
+// leads no more. PD has no type for the latter, only its error code.
+func passes(err error) bool {
+	refused, ok := errors.AsType[*refusalError](err)
+	if !ok {
+		return err != nil
+	}
 
-// passing says that another try can help: a new leader of PD has not loaded the cluster
-// yet, or the member found out in the middle of the call that it leads no more. PD has
-// no type for the latter, only its error code.
-func (e *PDError) passing() bool {
-	return e.Type == pdpb.ErrorType_NOT_BOOTSTRAPPED || strings.Contains(e.Message, "ErrEtcdTxnConflict")
+	return refused.why.GetType() == pdpb.ErrorType_NOT_BOOTSTRAPPED || strings.Contains(err.Error(), "ErrEtcdTxnConflict")
 }
 
 // pdClient speaks to whichever PD member leads. It is shared by all stores.
 type pdClient struct {
-	log *slog.Logger
-	tls *tls.Config // nil for plain text
+	conns map[string]*grpc.ClientConn // by client URL
 
-	mu        sync.Mutex
-	urls      []string // of all members known
-	conns     map[string]*grpc.ClientConn
-	leader    string
-	clusterID uint64
-	moved     chan struct{} // closed when the leader changes
+	mu     sync.Mutex
+	leader target
 }
 
-func newPDClient(urls []string, tlsConfig *tls.Config, log *slog.Logger) *pdClient {
-	return &pdClient{log: log, tls: tlsConfig, urls: slices.Clone(urls), conns: map[string]*grpc.ClientConn{}, moved: make(chan struct{})}
+// target is the leader to speak to.
+type target struct {
+	pdpb.PDClient // nil until one was found
+	url           string
+	header        *pdpb.RequestHeader
+	moved         chan struct{} // closed when another one leads
+}
+
+// newPDClient returns a client of the members at urls. gRPC connects later, and again by itself.
+func newPDClient(urls []string, tlsConfig *tls.Config) (*pdClient, error) {
+	security := insecure.NewCredentials()
+	if tlsConfig != nil {
+		security = credentials.NewTLS(tlsConfig)
+	}
+
+	c := &pdClient{conns: map[string]*grpc.ClientConn{}, leader: target{moved: make(chan struct{})}}
+
+	for _, url := range urls {
+		_, address, _ := strings.Cut(url, "://")
+
+		conn, err := grpc.Dial(address, grpc.WithTransportCredentials(security))
+		if err != nil {
+			return nil, fmt.Errorf("dial PD %s: %w", url, err)
+		}
+
+		c.conns[url] = conn
+	}
+
+	return c, nil
 }
 
 func (c *pdClient) close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for _, conn := range c.conns {
 		_ = conn.Close() // nothing is under way any more
 	}
-	clear(c.conns)
 }
 
-// conn returns the connection to one member. gRPC connects lazily and keeps
-// trying by itself.
-func (c *pdClient) conn(member string) (*grpc.ClientConn, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if conn := c.conns[member]; conn != nil {
-		return conn, nil
-	}
-	u, err := url.Parse(member)
-	if err != nil || u.Host == "" {
-		return nil, fmt.Errorf("dial PD: %q is not a URL", member)
-	}
-	security := insecure.NewCredentials()
-	if c.tls != nil {
-		security = credentials.NewTLS(c.tls.Clone())
-	}
-	conn, err := grpc.Dial(u.Host, grpc.WithTransportCredentials(security))
-	if err != nil {
-		return nil, fmt.Errorf("dial PD %s: %w", member, err)
-	}
-	c.conns[member] = conn
-	return conn, nil
-}
-
-// refresh asks the members who leads. A member that cannot be reached or does
-// not know is passed over.
-func (c *pdClient) refresh(ctx context.Context) error {
-	c.mu.Lock()
-	urls := slices.Clone(c.urls)
-	c.mu.Unlock()
-	err := errors.New("no member was asked")
-	for _, u := range urls {
-		var conn *grpc.ClientConn
-		if conn, err = c.conn(u); err != nil {
-			continue
-		}
-		ask, cancel := context.WithTimeout(ctx, time.Second)
-		var resp *pdpb.GetMembersResponse
-		resp, err = pdpb.NewPDClient(conn).GetMembers(ask, &pdpb.GetMembersRequest{})
+// refresh asks the members who leads, until one knows.
+func (c *pdClient) refresh(ctx context.Context) {
+	for _, conn := range c.conns {
+		ask, cancel := context.WithTimeout(ctx, rpcTimeout/3)
+		members, err := pdpb.NewPDClient(conn).GetMembers(ask, &pdpb.GetMembersRequest{})
 		cancel()
-		if err != nil {
-			continue
-		}
-		switch id := resp.GetHeader().GetClusterId(); {
-		case len(resp.GetLeader().GetClientUrls()) == 0:
-			err = fmt.Errorf("%s knows no leader", u)
-		case !c.belongs(id):
-			err = fmt.Errorf("%s has cluster id %d", u, id) // a TiKV would end here, and be started again
-		default:
-			c.follow(resp)
-			return nil
+
+		if err == nil && c.follow(members) {
+			return
 		}
 	}
-	return fmt.Errorf("find PD leader: %w", err)
 }
 
-// belongs reports whether a cluster id is that of the stores, which the first PD gave.
-func (c *pdClient) belongs(id uint64) bool {
+// follow takes the leader that a member names, and reports whether there is one. The first PD
+// gives the cluster id: at a PD with another one a TiKV would end, and be started again.
+func (c *pdClient) follow(members *pdpb.GetMembersResponse) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.clusterID == 0 || c.clusterID == id
+
+	id := members.GetHeader().GetClusterId()
+	url := strings.Join(members.GetLeader().GetClientUrls(), "")
+
+	if c.conns[url] == nil || cmp.Or(c.leader.header.GetClusterId(), id) != id {
+		return false
+	}
+
+	if url != c.leader.url {
+		close(c.leader.moved)
+		c.leader = target{pdpb.NewPDClient(c.conns[url]), url, &pdpb.RequestHeader{ClusterId: id}, make(chan struct{})}
+	}
+
+	return true
 }
 
-// follow adopts what a member said about the cluster.
-func (c *pdClient) follow(resp *pdpb.GetMembersResponse) {
+func (c *pdClient) target() (target, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, m := range resp.GetMembers() {
-		for _, u := range m.GetClientUrls() {
-			if !slices.Contains(c.urls, u) {
-				c.urls = append(c.urls, u)
-			}
-		}
+
+	if c.leader.PDClient == nil {
+		return target{}, errors.New("find PD leader: no member names one")
 	}
-	c.clusterID = resp.GetHeader().GetClusterId()
-	if leader := resp.GetLeader().GetClientUrls()[0]; leader != c.leader {
-		c.log.Info("PD leader is", "url", leader, "before", c.leader)
-		c.leader = leader
-		close(c.moved)
-		c.moved = make(chan struct{})
-	}
+
+	return c.leader, nil
 }
 
-// target is the leader to speak to, and the signal that it is leader no more.
-type target struct {
-	pdpb.PDClient
-	url       string
-	clusterID uint64
-	moved     <-chan struct{}
-}
+// answer is what all of PD's answers have.
+type answer interface{ GetHeader() *pdpb.ResponseHeader }
 
-func (t target) header() *pdpb.RequestHeader { return &pdpb.RequestHeader{ClusterId: t.clusterID} }
-
-func (c *pdClient) target(ctx context.Context) (target, error) {
-	c.mu.Lock()
-	known := c.leader != ""
-	c.mu.Unlock()
-	if !known {
-		if err := c.refresh(ctx); err != nil {
-			return target{}, err
-		}
-	}
-	c.mu.Lock()
-	t := target{url: c.leader, clusterID: c.clusterID, moved: c.moved}
-	c.mu.Unlock()
-	conn, err := c.conn(t.url)
-	if err != nil {
-		return target{}, err
-	}
-	t.PDClient = pdpb.NewPDClient(conn)
-	return t, nil
-}
-
-// once makes one call to the leader. After a failure to get through it looks
-// for a new leader, so that the next call goes there.
-func (c *pdClient) once(ctx context.Context, call func(context.Context, target) (*pdpb.ResponseHeader, error)) error {
+// once makes one call to the leader. After a failure that passes it looks for a new
+// leader, so that the next call goes there.
+func once[A answer](ctx context.Context, c *pdClient, call func(context.Context, target) (A, error)) (a A, err error) {
 	limited, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	t, err := c.target(limited)
-	if err != nil {
-		return err
-	}
-	h, err := call(limited, t)
+
+	t, err := c.target()
 	if err == nil {
-		err = refusal(h)
+		a, err = call(limited, t)
 	}
-	var refused *PDError
-	if err != nil && (!errors.As(err, &refused) || refused.passing()) {
-		_ = c.refresh(ctx) // best effort: the call's own error says more
+
+	if err = cmp.Or(err, refusal(a.GetHeader())); passes(err) {
+		c.refresh(ctx)
 	}
-	return err
+
+	return a, err
 }
 
 // retry repeats a call until PD has answered it or ctx ends. Everything sent
 // this way may be sent twice: ids may be wasted, the rest is idempotent.
-func (c *pdClient) retry(ctx context.Context, call func(context.Context, target) (*pdpb.ResponseHeader, error)) error {
+func retry[A answer](ctx context.Context, c *pdClient, call func(context.Context, target) (A, error)) (A, error) {
 	for {
-		err := c.once(ctx, call)
-		var refused *PDError
-		if err == nil || errors.As(err, &refused) && !refused.passing() {
-			return err
-		}
-		if sleep(ctx, retryPause) != nil {
-			return err
+		a, err := once(ctx, c, call)
+		if !passes(err) || sleep(ctx, retryPause) != nil {
+			return a, err
 		}
 	}
-}
-
-func refusal(h *pdpb.ResponseHeader) error {
-	if e := h.GetError(); e != nil && e.GetType() != pdpb.ErrorType_OK {
-		return &PDError{Type: e.GetType(), Message: e.GetMessage()}
-	}
-	return nil
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	}
 }

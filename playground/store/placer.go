@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+	"maps"
 	"math/rand/v2"
 	"slices"
 )
@@ -16,13 +18,10 @@ type placer struct {
 }
 
 func newPlacer(m *sim) *placer {
-	p := &placer{peers: map[uint64]int{}, leaders: map[uint64]int{}, rng: m.rng}
-	for _, s := range m.stores {
-		p.stores = append(p.stores, s)
-	}
-	// Maps have no order; a seeded layout must.
-	slices.SortFunc(p.stores, func(a, b *member) int { return int(a.id) - int(b.id) })
-	return p
+	// Maps have no order; a layout that repeats must.
+	stores := slices.SortedFunc(maps.Values(m.stores), func(a, b *member) int { return cmp.Compare(a.id, b.id) })
+
+	return &placer{stores: stores, peers: map[uint64]int{}, leaders: map[uint64]int{}, rng: m.rng}
 }
 
 // pick chooses n stores of one engine for a region.

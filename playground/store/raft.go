@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -23,34 +24,30 @@ func inNewHalf(r metapb.PeerRole) bool {
 }
 
 func isJoint(peers []peer) bool {
-	for _, p := range peers {
-		if p.role == metapb.PeerRole_IncomingVoter || p.role == metapb.PeerRole_DemotingVoter {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(peers, func(p peer) bool { return inOldHalf(p.role) != inNewHalf(p.role) })
 }
 
 // hasMajority reports whether the voters for which votes is true can commit: a
 // majority of both halves of the configuration. A half without any voter cannot
 // commit, so a configuration of learners alone is dead.
 func hasMajority(peers []peer, votes func(peer) bool) bool {
-	var oldAll, oldYes, newAll, newYes int
-	for _, p := range peers {
-		if inOldHalf(p.role) {
-			oldAll++
-			if votes(p) {
-				oldYes++
+	carries := func(inHalf func(metapb.PeerRole) bool) bool {
+		lead := 0 // of those that vote over the others
+
+		for _, p := range peers {
+			switch {
+			case !inHalf(p.role):
+			case votes(p):
+				lead++
+			default:
+				lead--
 			}
 		}
-		if inNewHalf(p.role) {
-			newAll++
-			if votes(p) {
-				newYes++
-			}
-		}
+
+		return lead > 0
 	}
-	return oldYes > oldAll/2 && newYes > newAll/2
+
+	return carries(inOldHalf) && carries(inNewHalf)
 }
 
 var (
@@ -180,20 +177,11 @@ func leaveJoint(peers []peer, leader uint64) ([]peer, uint64, error) {
 	return peers, n, nil
 }
 
+// peerOnStore and peerByID return the index of a peer, -1 for none.
 func peerOnStore(peers []peer, store uint64) int {
-	for i, p := range peers {
-		if p.store == store {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(peers, func(p peer) bool { return p.store == store })
 }
 
 func peerByID(peers []peer, id uint64) int {
-	for i, p := range peers {
-		if p.id == id {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(peers, func(p peer) bool { return p.id == id })
 }

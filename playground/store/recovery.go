@@ -20,7 +20,11 @@ import (
 func (p *process) heartbeat(ctx context.Context) error {
 	var report *pdpb.StoreReport
 	for {
-		plan, err := p.fleet.pd.storeHeartbeat(ctx, p.fleet.stats(p.store, p.meta), report)
+		answer, err := once(ctx, p.fleet.pd, func(ctx context.Context, t target) (*pdpb.StoreHeartbeatResponse, error) {
+			return t.StoreHeartbeat(ctx, &pdpb.StoreHeartbeatRequest{Header: t.header, Stats: p.fleet.stats(p.store, p.meta), StoreReport: report})
+		})
+
+		plan := answer.GetRecoveryPlan()
 		if err != nil || plan == nil {
 			return err
 		}

@@ -41,7 +41,6 @@ type region struct {
 	proposing bool
 	// forced says that an unsafe recovery made the leader, who needs no majority.
 	forced     bool
-	muted      bool // the leader does not heartbeat
 	jointStuck bool // orders to leave the joint state are lost
 
 	ledAt  int  // index in the leading store's led, -1 without a leader

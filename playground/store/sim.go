@@ -1,8 +1,10 @@
 package store
 
 import (
+	"bytes"
+	"maps"
 	"math/rand/v2"
-	"sort"
+	"slices"
 	"time"
 )
 
@@ -10,12 +12,11 @@ import (
 // not safe for concurrent use; Fleet guards it with a mutex.
 type sim struct {
 	now    func() time.Time
-	wake   func() // called when a timer became the next one; may be nil
+	wake   chan struct{} // signals that a timer became the next one
 	timing Timing
 	rng    *rand.Rand
 
-	timers timerHeap
-	seq    uint64
+	timers []timer // in the order of time
 
 	stores  map[uint64]*member
 	regions map[uint64]*region
@@ -42,7 +43,7 @@ type member struct {
 	id        uint64
 	spec      Spec
 	running   bool
-	forgotten bool // the process is gone for good
+	replaced  bool // another store has its place, with an empty disk
 	startedAt time.Time
 	lostAt    time.Time // when the other stores last lost touch with it
 	term      uint64    // counts starts, so that timers of an earlier run are void
@@ -56,10 +57,8 @@ type member struct {
 	// group as they know it; nil for one that has no data of its own.
 	outdated map[uint64]*region
 
-	queue    []*region     // to be reported now
-	notify   chan struct{} // signals the store's stream that queue has work
-	writing  bool          // heartbeats taken from queue are not written yet
-	lastSent uint64        // id of the region written last
+	queue  []*region     // to be reported now
+	notify chan struct{} // signals the store's stream that queue has work
 
 	sending, receiving, applying int
 
@@ -77,13 +76,13 @@ type member struct {
 	failure    string // with which its process ends at every start; see FailStart
 	lastError  string
 	refused    int   // starts that failed since the last one that did not
-	received   int64 // Raft messages; see Fleet.raftMessages
-	written    int64 // to its Raft log; see Fleet.raftWrites
+	received   int64 // Raft messages; see metrics
+	written    int64 // to its Raft log; see metrics
 }
 
-func newSim(t Timing, seed int64, now func() time.Time) *sim {
+func newSim(t Timing, now func() time.Time) *sim {
 	return &sim{
-		now: now, timing: t, rng: rand.New(rand.NewPCG(uint64(seed), 0)),
+		now: now, wake: make(chan struct{}, 1), timing: t, rng: rand.New(rand.NewPCG(0, 0)),
 		stores: map[uint64]*member{}, regions: map[uint64]*region{}, ghosts: map[uint64]bool{},
 		tombstones: map[uint64]time.Time{},
 		clients:    idleClients,
@@ -176,14 +175,19 @@ func (m *sim) report(r *region) {
 	}
 	r.queued = true
 	s.queue = append(s.queue, r)
+	signal(s.notify)
+}
+
+// signal wakes whoever waits on a channel, now or next.
+func signal(wake chan<- struct{}) {
 	select {
-	case s.notify <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }
 
 // take removes up to n regions from a store's heartbeat queue, leaving out those
-// that it no longer leads or may not report.
+// that it no longer leads.
 func (m *sim) take(s *member, n int) []*region {
 	var out []*region
 	for len(s.queue) > 0 && len(out) < n {
@@ -194,9 +198,7 @@ func (m *sim) take(s *member, n int) []*region {
 			continue // merged away, or queued again at its new leader
 		}
 		r.queued = false
-		if !r.muted {
-			out = append(out, r)
-		}
+		out = append(out, r)
 	}
 	if len(s.queue) == 0 {
 		s.queue = nil
@@ -228,12 +230,7 @@ func (m *sim) keepReporting(s *member, term uint64) {
 
 // sorted returns the regions in key order.
 func (m *sim) sorted() []*region {
-	all := make([]*region, 0, len(m.regions))
-	for _, r := range m.regions {
-		all = append(all, r)
-	}
-	sort.Slice(all, func(i, j int) bool { return string(all[i].start) < string(all[j].start) })
-	return all
+	return slices.SortedFunc(maps.Values(m.regions), func(a, b *region) int { return bytes.Compare(a.start, b.start) })
 }
 
 // alive reports whether the process behind a store id runs.

@@ -2,7 +2,7 @@ package store
 
 import (
 	"bytes"
-	"sort"
+	"slices"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
@@ -37,44 +37,38 @@ func insideKeys(r *region, keys [][]byte) [][]byte {
 			inside = append(inside, k)
 		}
 	}
-	sort.Slice(inside, func(i, j int) bool { return bytes.Compare(inside[i], inside[j]) < 0 })
-	out := inside[:0]
-	for i, k := range inside {
-		if i == 0 || !bytes.Equal(k, inside[i-1]) {
-			out = append(out, k)
-		}
-	}
-	return out
+
+	slices.SortFunc(inside, bytes.Compare)
+
+	return slices.CompactFunc(inside, bytes.Equal)
 }
 
 // finishSplit applies a split whose ids have arrived; no ids mean that PD
 // refused. The original region keeps the right end (TiKV's
 // right-derive-when-split), each new one has the same stores and leader store,
 // and all get the same, higher version.
-func (m *sim) finishSplit(order splitOrder, ids []*pdpb.SplitID) []*metapb.Region {
+func (m *sim) finishSplit(order splitOrder, ids []*pdpb.SplitID) {
 	r := m.regions[order.region.GetId()]
 	if r == nil {
-		return nil
+		return
 	}
 	r.proposing = false
 	if len(ids) != len(order.keys) || r.version != order.region.GetRegionEpoch().GetVersion() ||
 		r.confVer != order.region.GetRegionEpoch().GetConfVer() || r.leader != order.leader.GetId() || !m.backed(r, *r.leaderPeer()) {
-		return nil
+		return
 	}
 	m.leaveBehind(r)
 	r.version += uint64(len(ids))
 	part := r.size / int64(len(ids)+1)
-	var made []*metapb.Region
 	for i, id := range ids {
-		made = append(made, m.cutLeft(r, order.keys[i], part, id).meta())
+		m.cutLeft(r, order.keys[i], part, id)
 	}
 	m.resize(r, r.size-part*int64(len(ids)))
 	m.report(r)
-	return append(made, r.meta())
 }
 
 // cutLeft makes a new region of r's part left of key.
-func (m *sim) cutLeft(r *region, key []byte, size int64, id *pdpb.SplitID) *region {
+func (m *sim) cutLeft(r *region, key []byte, size int64, id *pdpb.SplitID) {
 	left := &region{
 		id: id.GetNewRegionId(), start: r.start, end: key, version: r.version, confVer: r.confVer,
 		term: r.term, size: size,
@@ -96,5 +90,4 @@ func (m *sim) cutLeft(r *region, key []byte, size int64, id *pdpb.SplitID) *regi
 			m.sendSnapshot(left, p.id)
 		}
 	}
-	return left
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -34,12 +35,17 @@ func readyLine(engine string) string {
 	return logLine("INFO", startLog[engine].ready, "TiKV is ready to serve")
 }
 
-// fatalLine is the last line of a process that PD has refused. TiKV has an error of its
+// fatalLine is the last line of a process that fails. Of PD's refusals, TiKV has an error of its
 // own for a Tombstone store, and passes on PD's words for all others.
-func fatalLine(engine string, refused *PDError) string {
-	cause := fmt.Sprintf("Other(%q)", "[components/pd_client/src/util.rs:953]: "+refused.Message)
-	if refused.Type == pdpb.ErrorType_STORE_TOMBSTONE {
-		cause = fmt.Sprintf("StoreTombstone(%q)", refused.Message)
+func fatalLine(engine string, err error) string {
+	log, message := startLog[engine], err.Error()
+
+	switch refused, ok := errors.AsType[*refusalError](err); {
+	case ok && refused.why.GetType() == pdpb.ErrorType_STORE_TOMBSTONE:
+		message = fmt.Sprintf("%s: StoreTombstone(%q)", log.failure, message)
+	case ok:
+		message = fmt.Sprintf("%s: Other(%q)", log.failure, "[components/pd_client/src/util.rs:953]: "+message)
 	}
-	return logLine("FATAL", startLog[engine].refused, startLog[engine].failure+": "+cause)
+
+	return logLine("FATAL", log.refused, message)
 }

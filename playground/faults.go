@@ -1,0 +1,208 @@
+package main
+
+import (
+	"ebb/playground/hosts"
+	"ebb/playground/store"
+)
+
+// faults are the commands below "fault".
+var faults = []fault{
+	// Stores
+	{
+		use:   "stop STORE...",
+		short: "Kill a store's process, as kill -9 would, and keep it down",
+		do:    func(t *target) error { return t.eachStore(t.fleet.StopStore) },
+	},
+	{
+		use:   "start STORE...",
+		short: "Start a stopped store's process again",
+		do: func(t *target) error {
+			return t.eachStore(func(id uint64) error { return t.noteStore(id, t.fleet.StartStore(id)) })
+		},
+	},
+	{
+		use:   "restart STORE...",
+		short: "Stop and start a store's process",
+		do:    func(t *target) error { return t.eachStore(t.fleet.RestartStore) },
+	},
+	{
+		use:   "fail-start STORE [MESSAGE]",
+		short: "End a store's process at every start with this message in its log; without one, no more",
+		do:    func(t *target) error { return t.fleet.FailStart(t.store, t.text) },
+	},
+	{
+		use:   "cut-off STORE",
+		flags: "undo",
+		short: "Cut a store off from the other stores, but not from PD",
+		do:    func(t *target) error { return t.fleet.CutOff(t.store, !t.Undo) },
+	},
+	{
+		use:   "new-address STORE ADDRESS",
+		short: "Restart a TiKV under another IP address or name in PD, which the topology does not have",
+		do:    func(t *target) error { return t.fleet.NewAddress(t.store, t.text) },
+	},
+	{
+		use:   "register",
+		short: "Register one more store that sends no heartbeat until it is started",
+		do:    func(t *target) error { return t.noteStore(t.fleet.RegisterStore(t.ctx)) },
+	},
+	{
+		use:   "slow STORE",
+		flags: "factor score busy",
+		short: "Make a store slow or busy; without flags, well again",
+		do:    func(t *target) error { return t.fleet.SlowStore(t.store, t.Slowness) },
+	},
+	{
+		use:   "load FRACTION",
+		short: "Let clients take this fraction of what all stores can do; 0.03 at first",
+		do: func(t *target) error {
+			t.fleet.BusyClients(t.fraction)
+			return nil
+		},
+	},
+	{
+		use:   "ignore-operators [STORE]",
+		flags: "undo",
+		short: "Let the leaders on a store, or on all, ignore PD's operators",
+		do: func(t *target) error {
+			return t.fleet.IgnoreOperators(store.Obedience{Store: t.store, Ignore: !t.Undo})
+		},
+	},
+
+	// Disks
+	{
+		use:   "fill STORE FRACTION",
+		short: "Let a store report this fraction of its disk as used; 0 for what its Regions take",
+		do:    func(t *target) error { return t.fleet.FillStore(t.store, t.fraction) },
+	},
+	{
+		use:   "full-disk STORE",
+		flags: "undo",
+		short: "Fill a store's disk up: its process ends at every start",
+		do:    func(t *target) error { return t.fleet.FullDisk(t.store, !t.Undo) },
+	},
+	{
+		use:   "hang-disk STORE",
+		flags: "undo",
+		short: "Let a store's disk hang: it stays Up for a minute, changes nothing, and then ends",
+		do:    func(t *target) error { return t.fleet.HangDisk(t.store, !t.Undo) },
+	},
+	{
+		use:   "damage-log STORE...",
+		short: "Take away the newest file of a store's Raft log, as a power cut can",
+		do:    func(t *target) error { return t.eachStore(t.fleet.DamageLog) },
+	},
+	{
+		use:   "new-disk STORE",
+		short: "Replace a store's disk by an empty one: its data is gone, its address stays",
+		do:    func(t *target) error { return t.noteStore(t.fleet.NewDisk(t.ctx, t.store)) },
+	},
+
+	// Regions
+	{
+		use:   "orphan",
+		flags: "count store region replace learner alive",
+		short: "Give Regions a peer on a store id that PD does not know",
+		do: func(t *target) error {
+			t.Orphan.Count = t.Count
+			return t.noteRegions(t.fleet.OrphanPeers(t.ctx, t.Orphan))
+		},
+	},
+	{
+		use:   "lose-majority STORE",
+		flags: "count",
+		short: "Destroy most peers of Regions, but for the one on STORE, while all stores run",
+		do: func(t *target) error {
+			return t.noteRegions(t.fleet.LoseMajority(store.Loss{Store: t.store, Count: t.Count}))
+		},
+	},
+	{
+		use:   "pending REGION STORE",
+		short: "Let a Region's peer wait for a snapshot that never comes",
+		do:    func(t *target) error { return t.fleet.PendingPeer(t.region, t.store) },
+	},
+	{
+		use:   "down-peer REGION STORE",
+		short: "Silence a Region's peer on a store that runs",
+		do:    func(t *target) error { return t.fleet.DownPeer(t.region, t.store) },
+	},
+	{
+		use:   "joint REGION",
+		short: "Hold a Region in a joint state",
+		do:    func(t *target) error { return t.fleet.JointStuck(t.ctx, t.region) },
+	},
+	{
+		use:   "resize REGION SIZE",
+		short: "Set a Region's size, such as 10GiB",
+		do:    func(t *target) error { return t.fleet.ResizeRegion(t.region, int64(t.size>>20)) },
+	},
+	{
+		use:   "heal REGION",
+		short: "Undo lose-majority, pending, down-peer and joint",
+		do:    func(t *target) error { return t.fleet.HealRegion(t.region) },
+	},
+
+	// PD
+	{
+		use:   "pd-stop MEMBER",
+		short: "Kill a PD member",
+		do:    func(t *target) error { return t.pd.StopMember(t.text) },
+	},
+	{
+		use:   "pd-start MEMBER",
+		short: "Start a killed PD member again",
+		do:    func(t *target) error { return t.pd.StartMember(t.ctx, t.text) },
+	},
+	{
+		use:   "pd-leader [MEMBER]",
+		short: "Move PD's leadership to a member, or to any other",
+		do:    func(t *target) error { return t.pd.TransferLeader(t.ctx, t.text) },
+	},
+	{
+		use:   "pd-list STORE",
+		flags: "count",
+		short: "Let PD's list of a store lack Regions, until PD's leader changes",
+		do:    func(t *target) error { return t.pd.LoseRegions(t.ctx, t.store, t.Count) },
+	},
+
+	// Hosts
+	{
+		use:   "host-down HOST",
+		short: "Cut the power of a host: its processes and its SSH server are gone",
+		do:    func(t *target) error { return t.host.Down() },
+	},
+	{
+		use:   "host-up HOST",
+		short: "Boot a host; its enabled units start",
+		do:    func(t *target) error { return t.host.Up() },
+	},
+	{
+		use:   "ssh-hang HOST",
+		flags: "undo",
+		short: "Let a host accept SSH connections and say nothing",
+		do:    func(t *target) error { return t.host.BreakSSH(hosts.SSHFault{Hang: new(!t.Undo)}) },
+	},
+	{
+		use:   "ssh-cut-next HOST",
+		flags: "undo",
+		short: "Break the SSH connection when the next command has ended, so that its result is lost",
+		do:    func(t *target) error { return t.host.BreakSSH(hosts.SSHFault{CutNext: new(!t.Undo)}) },
+	},
+	{
+		use:   "ssh-new-key HOST",
+		short: "Give a host another SSH key, as a new installation does",
+		do:    func(t *target) error { return t.host.BreakSSH(hosts.SSHFault{NewKey: true}) },
+	},
+	{
+		use:   "sudo-password HOST",
+		flags: "password",
+		short: "Let sudo on a host ask for a password",
+		do:    func(t *target) error { return t.host.BreakSSH(hosts.SSHFault{SudoPassword: &t.Password}) },
+	},
+	{
+		use:   "sudo-slow HOST",
+		flags: "takes",
+		short: "Let each sudo take long, as where a host does not know its own name",
+		do:    func(t *target) error { return t.host.BreakSSH(hosts.SSHFault{SudoTakes: &t.Takes}) },
+	},
+}

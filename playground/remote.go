@@ -1,0 +1,57 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/rpc"
+	"net/rpc/jsonrpc"
+
+	"github.com/spf13/cobra"
+
+	"ebb/playground/local"
+)
+
+// Remote is what the commands fault and status call in the process of a playground.
+type Remote struct {
+	ctx        context.Context //nolint:containedctx // net/rpc passes none to its methods
+	playground *local.Playground
+}
+
+// serve answers calls of Remote until the playground ends.
+func serve(ctx context.Context, p *local.Playground) {
+	if err := rpc.Register(&Remote{ctx: ctx, playground: p}); err != nil {
+		panic(err) // its methods are of the wrong form
+	}
+
+	for {
+		conn, err := p.Control().Accept()
+		if err != nil {
+			return
+		}
+
+		go jsonrpc.ServeConn(conn)
+	}
+}
+
+// call calls a method of Remote in the playground that a command means.
+func call(cmd *cobra.Command, method string, request, answer any) error {
+	in, err := chosen(cmd)
+	if err != nil {
+		return err
+	}
+
+	if in.Control == "" {
+		return fmt.Errorf("call playground %q: it is still starting", in.Name)
+	}
+
+	client, err := jsonrpc.Dial("tcp", in.Control)
+	if err != nil {
+		return fmt.Errorf("call playground %q: %w", in.Name, err)
+	}
+	defer client.Close()
+
+	stop := context.AfterFunc(cmd.Context(), func() { client.Close() })
+	defer stop()
+
+	return client.Call("Remote."+method, request, answer)
+}
