@@ -185,7 +185,6 @@ func (c chooser) Choose(_ context.Context, _ string, options []string) ([]int, e
 }
 func (chooser) Confirm(context.Context, string) (bool, error)              { return false, nil }
 func (chooser) TypedConfirm(context.Context, string, string) (bool, error) { return false, nil }
-func (chooser) Secret(context.Context, string) (string, error)             { return "", nil }
 
 // On a real terminal: the list, the plan and the question follow each other.
 func TestChooseOnATerminal(t *testing.T) {

@@ -342,7 +342,7 @@ func toAskAbout(snap *cluster.Snapshot, known record.Hosts, s *cluster.Store) bo
 	return toLookAt(snap, known, s) && !known.Of(s.ID).Destroyed
 }
 
-// lookingAt names the hosts that are asked now: one may ask for a password before there is a
+// lookingAt names the hosts that are asked now: that can take long, and there is not yet a
 // plan.
 func (r *reporter) lookingAt(targets []decommission.PruneTarget) {
 	if len(targets) == 0 {

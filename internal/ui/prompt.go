@@ -26,8 +26,6 @@ type Prompter interface {
 	// Choose lets the operator mark some of the options and returns their indices
 	// in rising order. Empty means that nothing was chosen. Typing narrows the list.
 	Choose(ctx context.Context, question string, options []string) ([]int, error)
-	// Secret asks for a password or passphrase, which is not shown.
-	Secret(ctx context.Context, question string) (string, error)
 }
 
 // ErrNotTerminal is returned instead of asking when stdin or stderr is no
@@ -46,7 +44,7 @@ func NewPrompter(s *Streams) Prompter { return terminalPrompter{s} }
 type terminalPrompter struct{ streams *Streams }
 
 func (p terminalPrompter) Confirm(ctx context.Context, question string) (bool, error) {
-	answer, err := p.line(ctx, question+" (y/N) ", true)
+	answer, err := p.line(ctx, question+" (y/N) ")
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes", err
 }
@@ -61,7 +59,7 @@ func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected strin
 		typed = fmt.Sprintf("%q", typed)
 	}
 	for range 2 {
-		answer, err := p.line(ctx, fmt.Sprintf("Type %s to %s: ", typed, what), true)
+		answer, err := p.line(ctx, fmt.Sprintf("Type %s to %s: ", typed, what))
 		if err != nil || answer == "" || answer == expected {
 			return answer == expected, err
 		}
@@ -70,24 +68,20 @@ func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected strin
 	return false, nil
 }
 
-func (p terminalPrompter) Secret(ctx context.Context, question string) (string, error) {
-	return p.line(ctx, question+": ", false)
-}
-
 // line asks for a line. The terminal echoes and edits it, and sends a signal for Ctrl-C.
 // Nothing is read when the context ends: the next line may be a command.
-func (p terminalPrompter) line(ctx context.Context, prompt string, echo bool) (string, error) {
+func (p terminalPrompter) line(ctx context.Context, prompt string) (string, error) {
 	keys, err := p.streams.keyboard(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer p.streams.Restore()
-	if err := p.streams.echo(echo, setTermiosFlush); err != nil {
+	if err := p.streams.echo(true, setTermiosFlush); err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}
 	fmt.Fprint(p.streams.Err, Clean(prompt))
 	answer, err := keys.readLine()
-	if err != nil || !echo {
+	if err != nil {
 		fmt.Fprintln(p.streams.Err)
 	}
 	if errors.Is(err, io.EOF) {

@@ -119,7 +119,6 @@ func TestQuestions(t *testing.T) {
 	const address = "10.0.1.7:20160"
 	confirm := func(p Prompter) (any, error) { return p.Confirm(ctx, "Delete \x1b[2Jit?") }
 	typed := func(p Prompter) (any, error) { return p.TypedConfirm(ctx, "delete its data", address) }
-	secret := func(p Prompter) (any, error) { return p.Secret(ctx, "Passphrase") }
 	choose := func(p Prompter) (any, error) {
 		return p.Choose(ctx, pickText, []string{"store 1", "store 4", "store 5" + strings.Repeat(" long", 20) + "END"})
 	}
@@ -138,7 +137,6 @@ func TestQuestions(t *testing.T) {
 		{"typed", typed, "data: ", []string{address + "\r"}, "true"},
 		{"retyped", typed, "data: ", []string{"10.0.1.7\r", address + "\r"}, "true"},
 		{"typed wrong twice", typed, "data: ", []string{"10.0.1.8:20160\r", "y\r"}, "false"},
-		{"a secret", secret, "Passphrase: ", []string{"opem\x7fn\r"}, "open"},
 		{"two in another order", choose, pickText, []string{down, down, " ", down, " ", "\r"}, "[0 2]"},
 		{"none", choose, pickText, []string{" ", " ", "\r"}, "[]"},
 		{"all", choose, pickText, []string{right, "\r"}, "[0 1 2]"},
@@ -154,7 +152,7 @@ func TestQuestions(t *testing.T) {
 			if got := f.answer(func() (any, error) { return tt.ask(NewPrompter(f.streams)) }, tt.text, tt.keys...); got != tt.want {
 				t.Errorf("%s, want %s", got, tt.want)
 			}
-			if shown := f.screen.String(); strings.Contains(shown, "END") || strings.Contains(shown, "open") {
+			if shown := f.screen.String(); strings.Contains(shown, "END") {
 				t.Errorf("the screen got %q", shown)
 			}
 		})

@@ -87,10 +87,6 @@ func (p *prompter) Choose(ctx context.Context, question string, options []string
 	return chosen, a.err
 }
 
-func (p *prompter) Secret(ctx context.Context, question string) (string, error) {
-	return "", p.next(ctx, question, "").err
-}
-
 // next takes the answer from the script.
 func (p *prompter) next(ctx context.Context, question, expected string) Answer {
 	p.t.Helper()
