@@ -61,6 +61,9 @@ const (
 	grace = 20 * time.Second
 )
 
+// noStatus is what a shell is asked to answer, to show that it is ready.
+const noStatus = "-1"
+
 var errLost = errors.New("connection lost")
 
 // startShell starts a shell, and waits until it is ready. What the login shell prints is dropped.
@@ -84,7 +87,7 @@ func (p *Pool) startShell(ctx context.Context, t Target, root bool) (*shell, err
 		return nil, unreachable(t, err)
 	}
 	_, _ = io.WriteString(input, prologue) // the next call fails, too
-	a, err := s.call(ctx, startLimit, "ended", "0")
+	a, err := s.call(ctx, startLimit, "ended", noStatus)
 	if err != nil {
 		return nil, s.notStarted(a, err)
 	}
@@ -115,7 +118,7 @@ func (s *shell) takes(ctx context.Context, cmd Cmd) bool {
 	if s.closed || s.root != cmd.Sudo {
 		return false
 	}
-	_, err := s.call(ctx, grace, "ended", "0")
+	_, err := s.call(ctx, grace, "ended", noStatus)
 	return err == nil
 }
 
