@@ -195,14 +195,7 @@ func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *repo
 	if err != nil {
 		return err
 	}
-	var removed, kept []operators.Orphan
-	for _, o := range s.orphans {
-		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && opts.includeWait {
-			removed = append(removed, o)
-		} else {
-			kept = append(kept, o)
-		}
-	}
+	removed, kept := opts.divide(s.orphans)
 	plan := operators.NewPlan(s.Judge, removed, &orphanPD{Client: s.target.pd, env: env, survey: s})
 	if err := r.plan(plan, func(o *ui.Output) error { return render.OrphanPlan(o, s.Judge, removed, kept, s.flags) }); err != nil {
 		return err
@@ -236,6 +229,18 @@ func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *repo
 	defer end()
 	s.tellLacking(through, env)
 	return s.remaining(len(s.orphans)-gone, ctx.Err())
+}
+
+// divide returns the orphans that are to go, and the others.
+func (o *orphanOptions) divide(orphans []operators.Orphan) (removed, kept []operators.Orphan) {
+	for _, orphan := range orphans {
+		if orphan.Verdict == operators.Safe || orphan.Verdict == operators.Wait && o.includeWait {
+			removed = append(removed, orphan)
+		} else {
+			kept = append(kept, orphan)
+		}
+	}
+	return removed, kept
 }
 
 // remaining says how many orphans are left; nil if none is.
@@ -391,16 +396,20 @@ func (e *Env) findProcesses(ctx context.Context, t *target, snap *cluster.Snapsh
 		if g.Address == "" {
 			addresses, g.Awaited = missing, awaited
 		}
-		wg.Go(func() {
-			for _, address := range addresses {
-				reused := slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool { return !s.Gone() && s.Address == address })
-				if !reused && e.portState(ctx, address) == decommission.PortOpen {
-					g.Answers = address
-				}
-			}
-		})
+		wg.Go(func() { g.Answers = cmp.Or(e.answering(ctx, snap, addresses), g.Answers) })
 	}
 	wg.Wait()
+}
+
+// answering returns an address at which a process answers that is no store of PD; "" if there is none.
+func (e *Env) answering(ctx context.Context, snap *cluster.Snapshot, addresses []string) string {
+	for _, address := range addresses {
+		reused := slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool { return !s.Gone() && s.Address == address })
+		if !reused && e.portState(ctx, address) == decommission.PortOpen {
+			return address
+		}
+	}
+	return ""
 }
 
 // awaitedNodes are the stores that the topology has and PD does not know, but for those that

@@ -560,39 +560,49 @@ func (x *restore) write(ctx context.Context) (err error) {
 	if err != nil || before.bootstrapped {
 		return cmp.Or(err, x.overtaken(before))
 	}
-	etcd, id := x.fresh.pd.Keys(), x.plan.ClusterID
-	mark := pdclient.KV{Key: []byte(metadata.RestoredKey), Value: []byte(x.plan.Mark + " " + rand.Text())}
-	conditions := []pdclient.Compare{
-		{Key: metadata.ClusterIDKey, Value: binary.BigEndian.AppendUint64(nil, before.id)},
-		{Key: metadata.RaftKey(before.id), Absent: true},
-		{Key: metadata.RaftKey(id), Absent: true},
-	}
-	done, err := etcd.Txn(ctx, conditions, []pdclient.KV{mark}, nil)
-	conditions = append(conditions, pdclient.Compare{Key: metadata.RestoredKey, Value: mark.Value})
-	if done && err == nil {
-		done, err = etcd.Txn(ctx, conditions, nil, metadata.Leftovers(id))
-	}
-	for _, part := range append(x.plan.Parts(), x.plan.Last) {
-		if !done || err != nil {
-			break
-		}
-		var puts []pdclient.KV
-		for _, k := range part {
-			puts = append(puts, pdclient.KV{Key: k.Key, Value: k.Value})
-		}
-		done, err = etcd.Txn(ctx, conditions, puts, nil)
-	}
+
+	mark := x.plan.Mark + " " + rand.Text()
+	done, err := x.transact(ctx, before.id, mark)
 	if err != nil {
 		return err
 	}
-	if !done { // or the answer to the last one was lost
+	if !done { // or the answer to the last transaction was lost
 		now, err := readContent(ctx, x.fresh)
-		if err != nil || now.id != id || now.restored != string(mark.Value) {
+		if err != nil || now.id != x.plan.ClusterID || now.restored != mark {
 			return cmp.Or(err, x.overtaken(now))
 		}
 	}
 	o := record.NewOperation(x.env.holder(verbPDRestore), nil) // the record itself was restored just now
-	return o.End(ctx, etcd, x.env.Now(), ExitDone.String(), nil)
+	return o.End(ctx, x.fresh.pd.Keys(), x.env.Now(), ExitDone.String(), nil)
+}
+
+// transact makes the transactions of a restore, as long as the new PDs have the id that they gave
+// themselves, no cluster, and the mark of this run.
+func (x *restore) transact(ctx context.Context, newID uint64, mark string) (done bool, err error) {
+	etcd := x.fresh.pd.Keys()
+	conditions := []pdclient.Compare{
+		{Key: metadata.ClusterIDKey, Value: binary.BigEndian.AppendUint64(nil, newID)},
+		{Key: metadata.RaftKey(newID), Absent: true},
+		{Key: metadata.RaftKey(x.plan.ClusterID), Absent: true},
+	}
+	done, err = etcd.Txn(ctx, conditions, []pdclient.KV{{Key: []byte(metadata.RestoredKey), Value: []byte(mark)}}, nil)
+	if !done || err != nil {
+		return false, err
+	}
+
+	conditions = append(conditions, pdclient.Compare{Key: metadata.RestoredKey, Value: []byte(mark)})
+	done, err = etcd.Txn(ctx, conditions, nil, metadata.Leftovers(x.plan.ClusterID))
+	for _, part := range append(x.plan.Parts(), x.plan.Last) {
+		if !done || err != nil {
+			break
+		}
+		puts := make([]pdclient.KV, len(part))
+		for i, k := range part {
+			puts[i] = pdclient.KV{Key: k.Key, Value: k.Value}
+		}
+		done, err = etcd.Txn(ctx, conditions, puts, nil)
+	}
+	return done, err
 }
 
 // compareClocks refuses to write timestamps that are ahead of PD's clock: PD would give out hardly

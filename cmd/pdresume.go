@@ -106,15 +106,8 @@ func runPDResume(ctx context.Context, env *Env, opts *pdResumeOptions, args []st
 	if err := opts.printJSON(ctx, env, doc); err != nil {
 		return err
 	}
-	if len(doc.Missing) > 0 {
-		for _, missing := range doc.Missing {
-			r.line("  %s", missing)
-		}
-		if !slices.Contains(opts.risks, riskMissingStores) {
-			return refused(errors.New("not everything is back, and PD would replace what is missing"), "bring it back and run this again; if it is gone for good: --accept-risk "+riskMissingStores)
-		}
-	} else {
-		r.line("All stores are back, and PD knows all %d Regions.", doc.Regions)
+	if err := opts.judge(r, &doc); err != nil {
+		return err
 	}
 	ok, err := opts.ask(ctx, r, func() (bool, error) { return env.Prompter.Confirm(ctx, "Let PD schedule again?") })
 	if err != nil || !ok {
@@ -124,6 +117,22 @@ func runPDResume(ctx context.Context, env *Env, opts *pdResumeOptions, args []st
 		r.line("PD schedules again.")
 	}
 	return err
+}
+
+// judge says what is missing, and refuses unless that risk was accepted.
+func (o *pdResumeOptions) judge(r *reporter, doc *pdResumeDocument) error {
+	if len(doc.Missing) == 0 {
+		r.line("All stores are back, and PD knows all %d Regions.", doc.Regions)
+		return nil
+	}
+	for _, missing := range doc.Missing {
+		r.line("  %s", missing)
+	}
+	if slices.Contains(o.risks, riskMissingStores) {
+		return nil
+	}
+	return refused(errors.New("not everything is back, and PD would replace what is missing"),
+		"bring it back and run this again; if it is gone for good: --accept-risk "+riskMissingStores)
 }
 
 // awaitsResume reports whether PD schedules nothing because it was restored.

@@ -218,33 +218,38 @@ func (c *Client) adopt(ctx context.Context, base string, m *cluster.Members, wai
 		return "", err
 	}
 	c.learn(m)
-	target := base
+	target := c.wayToLeader(ctx, base, m, wait)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.target, c.foundAt = target, time.Now()
+	return target, nil
+}
+
+// wayToLeader returns a URL of the leader that works from here, or else base, which passes requests on.
+func (c *Client) wayToLeader(ctx context.Context, base string, m *cluster.Members, wait time.Duration) string {
 	urls := c.usable(m.Leader.ClientURLs)
-	switch i := slices.IndexFunc(c.given, func(g string) bool { return slices.Contains(urls, g) }); {
-	case i >= 0 && !c.isBad(c.given[i]):
-		target = c.given[i]
-	case slices.Contains(urls, base):
-	default:
-		// The advertised address can be unreachable from here, or belong to another PD
-		// behind a NAT. So ask it first.
-		for _, u := range urls {
-			if c.isBad(u) {
-				continue
-			}
-			other, err := c.membersAt(ctx, u, c.patience(wait))
-			if err == nil && other.ClusterID == m.ClusterID {
-				target = u
-				break
-			}
-			if err != nil && ctx.Err() == nil {
-				c.markBad(u)
-			}
+	for _, given := range c.given {
+		if slices.Contains(urls, given) && !c.isBad(given) {
+			return given
 		}
 	}
-	c.mu.Lock()
-	c.target, c.foundAt = target, time.Now()
-	c.mu.Unlock()
-	return target, nil
+	if slices.Contains(urls, base) {
+		return base
+	}
+
+	// The advertised address can be unreachable from here, or belong to another PD
+	// behind a NAT. So ask it first.
+	for _, u := range slices.DeleteFunc(urls, c.isBad) {
+		other, err := c.membersAt(ctx, u, c.patience(wait))
+		if err == nil && other.ClusterID == m.ClusterID {
+			return u
+		}
+		if err != nil && ctx.Err() == nil {
+			c.markBad(u)
+		}
+	}
+	return base
 }
 
 func (c *Client) checkCluster(base string, id uint64) error {

@@ -132,16 +132,9 @@ func (c *Client) failover(ctx context.Context, r request, ask func(ctx context.C
 	for round := 0; ; round++ {
 		wait := c.patience(c.attempt << min(round, 10))
 		base, err := c.locate(bounded, wait, r.leaderAge)
-		if r.slow {
-			wait = c.longest(r)
-		} else {
-			wait = c.patience(wait)
-		}
 		if err == nil {
-			if err = ask(bounded, base, wait); err == nil {
-				return nil
-			}
-			if !c.retryable(base, err) {
+			err = ask(bounded, base, c.waitFor(r, wait))
+			if err == nil || !c.retryable(base, err) {
 				return err
 			}
 			err = &UnreachableError{[]Try{{base, err}}}
@@ -155,6 +148,14 @@ func (c *Client) failover(ctx context.Context, r request, ask func(ctx context.C
 			return c.ended(ctx, r, tries, nil)
 		}
 	}
+}
+
+// waitFor returns how long one server can take to answer a request.
+func (c *Client) waitFor(r request, wait time.Duration) time.Duration {
+	if r.slow {
+		return c.longest(r)
+	}
+	return c.patience(wait)
 }
 
 // ended returns the error of a call that gave up. If the caller cancelled, that is the
@@ -329,24 +330,19 @@ const batchSize = 256
 func (c *Client) stream(ctx context.Context, r request, name string, raw bool) iter.Seq2[[]scanned, error] {
 	return func(yield func([]scanned, error) bool) {
 		batch := make([]scanned, 0, batchSize)
-		err := c.readStream(ctx, r, name, func(d *jsontext.Decoder) (err error) {
+		err := c.readStream(ctx, r, name, func(d *jsontext.Decoder) error {
 			batch = append(batch, scanned{})
-			if last := &batch[len(batch)-1]; raw {
-				last.text, err = d.ReadValue()
-				last.text = bytes.Clone(last.text)
-			} else {
-				err = readListed(d, &last.Region, true)
-			}
-			if err != nil {
+			if err := batch[len(batch)-1].read(d, raw); err != nil {
 				batch = batch[:len(batch)-1]
 				return err
 			}
-			if len(batch) == batchSize {
-				if !yield(batch, nil) {
-					return errStopped
-				}
-				batch = batch[:0]
+			if len(batch) < batchSize {
+				return nil
 			}
+			if !yield(batch, nil) {
+				return errStopped
+			}
+			batch = batch[:0]
 			return nil
 		})
 		if errors.Is(err, errStopped) || len(batch) > 0 && !yield(batch, nil) || err == nil {
@@ -354,6 +350,16 @@ func (c *Client) stream(ctx context.Context, r request, name string, raw bool) i
 		}
 		yield(nil, err)
 	}
+}
+
+// read reads the next element of a stream: a region, or with raw its JSON.
+func (s *scanned) read(d *jsontext.Decoder, raw bool) error {
+	if !raw {
+		return readListed(d, &s.Region, true)
+	}
+	text, err := d.ReadValue()
+	s.text = bytes.Clone(text)
+	return err
 }
 
 // readList reads a list in an answer, such as {"count":N,"regions":[...]}. element reads

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -347,31 +348,39 @@ func newRegionStats() *cluster.RegionStats {
 // an unsafe recovery or a restore. A region that it does not know can have a peer on any
 // store. It reads no regions.
 func (c *Client) RegionGap(ctx context.Context) error {
-	var seen map[string]bool
+	r := get("/regions/range-holes", nil)
+	r.slow = true
+	var lasting [][2]hexKey
 	for attempt := 0; ; attempt++ {
 		var holes [][2]hexKey
-		r := get("/regions/range-holes", nil)
-		r.slow = true
 		if err := c.readJSON(ctx, r, &holes); err != nil {
 			return fmt.Errorf("look for gaps between Regions: %w", err)
 		}
 		// A split leaves a gap for a moment.
-		again := make(map[string]bool)
-		for _, hole := range holes {
-			if start := string(hole[0]); attempt == 0 || seen[start] {
-				again[start] = true
-				if attempt == gapAttempts-1 {
-					return &RegionGapError{Start: hole[0], Before: hole[1]}
-				}
-			}
+		if attempt > 0 {
+			holes = stillOpen(lasting, holes)
 		}
-		if seen = again; len(seen) == 0 {
+		lasting = holes
+
+		switch {
+		case len(lasting) == 0:
 			return nil
+		case attempt == gapAttempts-1:
+			return &RegionGapError{Start: lasting[0][0], Before: lasting[0][1]}
 		}
 		if err := c.sleep(ctx, 200*time.Millisecond<<attempt); err != nil {
 			return err
 		}
 	}
+}
+
+// stillOpen returns the holes that begin where one did before.
+func stillOpen(before, holes [][2]hexKey) [][2]hexKey {
+	starts := make(map[string]bool)
+	for _, hole := range before {
+		starts[string(hole[0])] = true
+	}
+	return slices.DeleteFunc(holes, func(hole [2]hexKey) bool { return !starts[string(hole[0])] })
 }
 
 // countBefore asks PD to count the regions before a key, which must not be empty. There is

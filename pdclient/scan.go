@@ -127,15 +127,7 @@ func (c *Client) pages(ctx context.Context, scan RegionScan, raw bool) iter.Seq2
 	return func(yield func([]scanned, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		found := make(chan []scanned, 1)
-		s := scanner{client: c, scan: scan, page: min(cmp.Or(scan.PageSize, defaultPage), largestPage), raw: raw}
-		s.emit = func(page []scanned) bool {
-			select {
-			case found <- page:
-				return true
-			case <-ctx.Done():
-				return false
-			}
-		}
+		s := scanner{client: c, scan: scan, page: min(cmp.Or(scan.PageSize, defaultPage), largestPage), raw: raw, found: found}
 		var failed error
 		go func() {
 			defer close(found)
@@ -147,9 +139,6 @@ func (c *Client) pages(ctx context.Context, scan RegionScan, raw bool) iter.Seq2
 			}
 		}()
 		for page := range found {
-			if scan.store != 0 {
-				page = slices.DeleteFunc(page, func(r scanned) bool { return r.PeerOn(scan.store) == nil })
-			}
 			if ctx.Err() != nil {
 				break
 			}
@@ -172,34 +161,21 @@ type scanner struct {
 	scan   RegionScan
 	page   int
 	raw    bool // see pages
-	emit   func([]scanned) bool
+	// found is read until the scanner has ended.
+	found chan<- []scanned
 
-	next    []byte // key that the next page has to start at
-	room    []byte // for the text of the next page
-	held    []scanned
-	stopped bool // the reader wants no more
-	waits   int  // attempts at reading from next
+	next  []byte // key that the next page has to start at
+	room  []byte // for the text of the next page
+	held  []scanned
+	waits int // attempts at reading from next
 }
 
 func (s *scanner) run(ctx context.Context) error {
 	ahead := s.fetch(ctx, s.next)
-	for !s.stopped {
-		select {
-		case <-ahead.done:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		page, err := ahead.answer, ahead.err
-		if s.page > smallPage && ctx.Err() == nil && errors.Is(err, ErrUnreachable) {
-			s.page = smallPage
-			ahead = s.fetch(ctx, s.next)
-			continue
-		}
+	for ctx.Err() == nil {
+		page, err := s.await(ctx, ahead)
 		if err != nil {
 			return err
-		}
-		if s.room == nil {
-			s.room = make([]byte, 0, len(page.body)+len(page.body)/16+bytes.MinRead)
 		}
 		// Guess the end key of the page from its last bytes, to request the next page
 		// while this one is decoded.
@@ -210,16 +186,31 @@ func (s *scanner) run(ctx context.Context) error {
 		if err != nil || done {
 			return err
 		}
+
 		if s.waits > 0 {
 			if err := s.client.sleep(ctx, 200*time.Millisecond<<s.waits); err != nil {
-				return cmp.Or(context.Cause(ctx), err)
+				return err
 			}
-			ahead = s.fetch(ctx, s.next)
-		} else if !bytes.Equal(ahead.key, s.next) {
+		}
+		if s.waits > 0 || !bytes.Equal(ahead.key, s.next) {
 			ahead = s.fetch(ctx, s.next)
 		}
 	}
-	return nil
+	return context.Cause(ctx)
+}
+
+// await waits for a page. If it does not arrive, the link can be too slow for its size.
+func (s *scanner) await(ctx context.Context, p *pendingPage) (*answer, error) {
+	<-p.done
+	if s.page > smallPage && ctx.Err() == nil && errors.Is(p.err, ErrUnreachable) {
+		s.page = smallPage
+		return s.await(ctx, s.fetch(ctx, s.next))
+	}
+	if p.err == nil && s.room == nil {
+		size := len(p.answer.body)
+		s.room = make([]byte, 0, size+size/16+bytes.MinRead)
+	}
+	return p.answer, p.err
 }
 
 // pendingPage is a page that was requested.
@@ -292,8 +283,6 @@ func (s *scanner) take(page *answer) (done bool, err error) {
 	}
 	gap, isGap := problem.(*RegionGapError) //nolint:errorlint // made below, never wrapped
 	switch {
-	case s.stopped:
-		return true, nil
 	case problem == nil:
 		return false, nil
 	case isGap && len(list) == 0 && gap.Before == nil && len(s.next) == 0:
@@ -349,7 +338,12 @@ func (s *scanner) stale(first *cluster.Region) error {
 
 // flush returns the kept page to the reader.
 func (s *scanner) flush() {
-	s.stopped = s.stopped || len(s.held) > 0 && !s.emit(s.held)
+	if store := s.scan.store; store != 0 {
+		s.held = slices.DeleteFunc(s.held, func(r scanned) bool { return r.PeerOn(store) == nil })
+	}
+	if len(s.held) > 0 {
+		s.found <- s.held
+	}
 	s.held = nil
 }
 
