@@ -94,23 +94,7 @@ type SeenDir struct {
 // Look asks a host about a store, with one command. It also asks about exporters and other directories,
 // whose processes are none of the store. now is the present time of the reader.
 func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, exporters []PruneExporter, others []string) (*Seen, error) {
-	args, dirs := []string{string(aim), p.DeployDir, p.Unit}, pathsOf(p.Dirs)
-	args = append(args, dirs...)
-	ask := func(kind, dir string) {
-		if !slices.Contains(dirs, dir) {
-			args, dirs = append(args, kind+dir), append(dirs, dir)
-		}
-	}
-	for _, e := range exporters {
-		args = append(args, e.Unit)
-		for _, dir := range e.Dirs {
-			ask("+", dir.Path)
-		}
-	}
-	for _, dir := range others {
-		ask("=", dir)
-	}
-
+	args, dirs := p.lookArgs(aim, exporters, others)
 	c := p.script(lookScript, args...)
 	c.ReadOnly = true
 	if aim == Delete {
@@ -135,6 +119,29 @@ func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, export
 	}
 	r.judgeProcess()
 	return s, nil
+}
+
+// lookArgs returns the arguments of the script, and the directories among them, each once.
+func (p *Place) lookArgs(aim Aim, exporters []PruneExporter, others []string) (args, dirs []string) {
+	args = []string{string(aim), p.DeployDir, p.Unit}
+	ask := func(kind, dir string) {
+		if !slices.Contains(dirs, dir) {
+			args, dirs = append(args, kind+dir), append(dirs, dir)
+		}
+	}
+	for _, dir := range p.Dirs {
+		ask("", dir.Path)
+	}
+	for _, e := range exporters {
+		args = append(args, e.Unit)
+		for _, dir := range e.Dirs {
+			ask("+", dir.Path)
+		}
+	}
+	for _, dir := range others {
+		ask("=", dir)
+	}
+	return args, dirs
 }
 
 // complete reports whether the host has told of its mounts and of all units.
