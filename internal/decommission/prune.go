@@ -286,10 +286,7 @@ func (w *pruning) look(ctx context.Context) {
 	if w.err = err; err != nil {
 		return
 	}
-	others := slices.Concat(t.Others, t.Instance.DataDirs)
-	for _, kept := range t.Kept {
-		others = append(others, kept.Path)
-	}
+	others := slices.Concat(t.Others, w.dataDirs())
 	if w.seen, w.err = t.Look(ctx, h, Delete, w.Now, t.Exporters, others); w.err == nil && t.StatusAddress != "" {
 		w.status = w.Status(ctx, h, t.StatusAddress)
 	}
