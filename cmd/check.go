@@ -104,42 +104,52 @@ func runCheck(ctx context.Context, env *Env, opts *checkOptions, args []string) 
 	if err != nil {
 		return err
 	}
+	report, err := checkStores(ctx, env, t, snap, nodes, opts.lost)
+	if err != nil {
+		return err
+	}
+
+	findings := report.Leave.Findings
+	text := func(o *ui.Output) error {
+		return render.Check(o, report, change.View{Cluster: t.flags, Verbose: opts.verbose})
+	}
+	if opts.lost {
+		findings = report.Loss.Findings
+		text = func(o *ui.Output) error { return render.Loss(o, report) }
+	}
+	if err := opts.show(ctx, env, report, text); err != nil {
+		return err
+	}
+
+	refused := change.Err(decommission.VerbCheck, findings)
+	if env.Streams.Out.IsTerminal() {
+		return opts.told(refused)
+	}
+	return refused
+}
+
+// checkStores answers both questions from one reading of the stores' Regions. With network, it
+// also asks the other stores whether they reach each other.
+func checkStores(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, network bool) (*decommission.CheckReport, error) {
 	ids := storeIDs(nodes)
 	losses, add := decommission.NewLosses(snap, ids, cluster.JudgeSuddenLoss)
 	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
 	if err != nil {
-		return err
+		return nil, err
 	}
+
 	if text, failed := ev.Unread[diagnose.FieldRegions]; failed {
 		losses.Err = errors.New(text)
 	} else if text, failed := ev.Unread[diagnose.FieldRegionGaps]; failed && losses.Lost == 0 {
 		losses.Err = &hintedError{errors.New(text), "run the command again in a minute: stores report their Regions to a new PD leader"}
 	}
-	if losses.Settle(ctx, snap, t.pd.ReportedEmpty); opts.lost {
+	losses.Settle(ctx, snap, t.pd.ReportedEmpty)
+	if network {
 		losses.CheckNetwork(ctx, snap, env.removal(t, decommission.Fencing{}).Unreached)
 	}
-	found := diagnose.Run(ev)
-	report := decommission.NewCheckReport(snap, found, losses, t.tables(ctx, losses.Tables()), env.requestOf(t, nodes))
-	switch {
-	case opts.json():
-		err = opts.print(ctx, env, report)
-	case opts.lost:
-		err = render.Loss(env.Streams.Out, report)
-	default:
-		err = render.Check(env.Streams.Out, report, change.View{Cluster: t.flags, Verbose: opts.verbose})
-	}
-	if err != nil {
-		return err
-	}
-	findings := report.Leave.Findings
-	if opts.lost {
-		findings = report.Loss.Findings
-	}
-	err = change.Err(decommission.VerbCheck, findings)
-	if env.Streams.Out.IsTerminal() {
-		err = opts.told(err)
-	}
-	return err
+
+	tables := t.tables(ctx, losses.Tables())
+	return decommission.NewCheckReport(snap, diagnose.Run(ev), losses, tables, env.requestOf(t, nodes)), nil
 }
 
 // runChoice answers which stores are best to scale in.

@@ -95,8 +95,12 @@ func (p *printer) picks(best []decommission.Pick, size int) {
 	}
 }
 
+// zonesOf lists the zones of stores of one engine, behind the engine unless it is TiKV.
 func zonesOf(stores []change.Store) string {
 	var zones []string
+	if engine := stores[0].Engine; engine != cluster.TiKV {
+		zones = append(zones, engine.Name())
+	}
 	for i := range stores {
 		if zone := stores[i].Zone; zone != "" && !slices.Contains(zones, zone) {
 			zones = append(zones, zone)

@@ -2,7 +2,6 @@ package render
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
-	"ebb/internal/finding"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 	"ebb/topology"
@@ -121,35 +119,24 @@ type LeavingInfo struct {
 	AtLeast bool `json:"at_least"`
 }
 
-// NewDisplay makes the document. Nodes are sorted by role, host and port, as tiup sorts them;
-// what only PD knows stands last.
+// NewDisplay makes the document.
 func NewDisplay(inv *Inventory) *Display {
-	d := &Display{SchemaVersion: cluster.SchemaVersion, Type: "display", Notes: inv.notes()}
+	d := &Display{SchemaVersion: cluster.SchemaVersion, Type: "display", Nodes: inv.nodes(), Notes: inv.notes()}
+	d.Cluster.Name = inv.Cluster
 	if inv.Topology != nil {
 		d.Cluster.Version = inv.Topology.Version
-		for i := range inv.Topology.Instances {
-			if in := &inv.Topology.Instances[i]; !in.Role.IsStore() {
-				d.Nodes = append(d.Nodes, inv.node(&topology.Node{Instance: in}))
-			}
-		}
 	}
-	for i := range inv.Match.Nodes {
-		d.Nodes = append(d.Nodes, inv.node(&inv.Match.Nodes[i]))
+
+	snap := inv.Snapshot
+	if snap == nil {
+		return d
 	}
-	slices.SortStableFunc(d.Nodes, func(a, b Node) int {
-		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Host, b.Host), slices.Compare(a.Ports, b.Ports))
-	})
-	for i := range inv.Match.PDOnly {
-		d.Nodes = append(d.Nodes, inv.node(&inv.Match.PDOnly[i]))
+	d.Cluster.PDVersion, d.Cluster.ReadAt = snap.PDVersion, &snap.ReadAt
+	if snap.Members != nil {
+		d.Cluster.ID, d.Cluster.PDLeader = snap.Members.ClusterID, snap.Members.Leader.Name
 	}
-	d.Cluster.Name = inv.Cluster
-	if snap := inv.Snapshot; snap != nil {
-		d.Cluster.PDVersion, d.Cluster.ReadAt = snap.PDVersion, &snap.ReadAt
-		d.Zones = placement.Zones(snap)
-		if snap.Members != nil {
-			d.Cluster.ID, d.Cluster.PDLeader = snap.Members.ClusterID, snap.Members.Leader.Name
-		}
-	}
+
+	d.Zones = placement.Zones(snap)
 	if inv.Leaving != nil && !inv.Leaving.Done() {
 		d.Headline = Headline(inv.Leaving)
 		if r := inv.Leaving.Report; r != nil && r.Outlook != nil {
@@ -157,6 +144,28 @@ func NewDisplay(inv *Inventory) *Display {
 		}
 	}
 	return d
+}
+
+// nodes are sorted by role, host and port, as tiup sorts them; what only PD knows stands last.
+func (inv *Inventory) nodes() (nodes []Node) {
+	if inv.Topology != nil {
+		for i := range inv.Topology.Instances {
+			if in := &inv.Topology.Instances[i]; !in.Role.IsStore() {
+				nodes = append(nodes, inv.node(&topology.Node{Instance: in}))
+			}
+		}
+	}
+	for i := range inv.Match.Nodes {
+		nodes = append(nodes, inv.node(&inv.Match.Nodes[i]))
+	}
+	slices.SortStableFunc(nodes, func(a, b Node) int {
+		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Host, b.Host), slices.Compare(a.Ports, b.Ports))
+	})
+
+	for i := range inv.Match.PDOnly {
+		nodes = append(nodes, inv.node(&inv.Match.PDOnly[i]))
+	}
+	return nodes
 }
 
 func (inv *Inventory) node(node *topology.Node) Node {
@@ -272,126 +281,6 @@ func leaving(w *decommission.StoreWatch) *LeavingInfo {
 		info.ETASeconds, info.AtLeast = new(m.Left.Seconds()), m.State == diagnose.Begun
 	}
 	return info
-}
-
-// notes say what is wrong, how far the scale-ins have come, and where topology and PD differ.
-func (inv *Inventory) notes() []string {
-	notes := []string{}
-	if inv.Snapshot == nil {
-		return notes
-	}
-	silent := cluster.StoresThat(inv.Snapshot.Stores, func(s *cluster.Store) bool {
-		return s.Engine() == cluster.TiKV && s.RegionCount > 0 && s.Silent(inv.Snapshot.ReadAt)
-	})
-	if len(silent) > 1 {
-		notes = append(notes, fmt.Sprintf("%d TiKV stores are silent: Regions with replicas on several of them can be unavailable. Find out: ebb diagnose %s", len(silent), inv.Flags))
-	}
-	findings := diagnose.Check(inv.Snapshot, inv.Flags, "hanging-disk", "cut-off-store", "low-space", "invalid-address")
-	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
-		if f.Result == finding.Warning || f.Result == finding.Problem {
-			notes = append(notes, f.Summary+". Details: ebb diagnose "+inv.Flags)
-		}
-	}
-	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
-		notes = append(notes, unasked)
-	}
-	if inv.Leaving != nil && !inv.Leaving.Done() {
-		notes = append(notes, inv.progress())
-	}
-	for i := range inv.Snapshot.Stores {
-		s := &inv.Snapshot.Stores[i]
-		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
-			notes = append(notes, early.Sentence(s)+"; "+early.Advice())
-		}
-	}
-	type difference struct{ what, next string }
-	var order []difference
-	nodes := make(map[difference][]string)
-	for _, n := range inv.Match.All() {
-		what, next := inv.differs(&n)
-		if what == "" {
-			continue
-		}
-		d := difference{what, next}
-		if nodes[d] == nil {
-			order = append(order, d)
-		}
-		nodes[d] = append(nodes[d], n.Name())
-	}
-	for _, d := range order {
-		notes = append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s. %s", d.what, SomeOf(nodes[d]), d.next), ". "))
-	}
-	return notes
-}
-
-// progress says how far the scale-ins have come.
-func (inv *Inventory) progress() string {
-	var stores []cluster.StoreID
-	for i := range inv.Leaving.Stores {
-		if s := &inv.Leaving.Stores[i]; !s.Phase.Final() {
-			stores = append(stores, s.ID)
-		}
-	}
-	all, verb := sumOf(inv.Leaving), "watch"
-	how := ui.Counted(all.Regions, "Region") + " left" // of how many is known only where ebb saw its beginning
-	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = fmt.Sprintf("%s of %s moved", ui.Count(int64(moved)), ui.Counted(all.InitialRegions, "Region"))
-	}
-	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
-		verb = "diagnose"
-	}
-	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s", cluster.StoresText(stores), how, verb, inv.Flags)
-}
-
-// differs says where the topology and PD differ on a node, and what follows; "" where they
-// agree.
-func (inv *Inventory) differs(n *topology.Node) (what, next string) {
-	s, in := n.Store, n.Instance
-	marked := in != nil && in.Offline
-	byTiup := inv.Topology != nil && inv.Topology.Meta
-	_, removed := inv.Uncleaned[idOf(s)]
-	switch {
-	case n.Ambiguous():
-		return "PD has several stores at one address", "Name them by id"
-	case s == nil && marked && byTiup:
-		return "marked offline in the topology, but not in PD", "This makes tiup cluster prune fail"
-	case s == nil:
-		return "in the topology, but not in PD", ""
-	case inv.EarlyTombstones[s.ID].Regions > 0:
-		return "", "" // a note of its own says what to do
-	case in == nil && inv.Uncleaned[s.ID]:
-		return "host not cleaned yet", "If it comes back: ebb prune " + inv.Flags
-	case in != nil && s.State == cluster.Tombstone:
-		return "Tombstone", "Delete data and services: ebb prune " + inv.Flags
-	case in != nil && s.State == cluster.Offline && !marked && byTiup:
-		return "Offline in PD, but not marked offline in the topology", "ebb scale-in marks it"
-	case marked && s.State != cluster.Offline:
-		return "marked offline in the topology, but " + s.StateName + " in PD", fmt.Sprintf("Delete the mark: ebb cancel-offline %s -N %s", inv.Flags, n.Name())
-	case in != nil || inv.Topology == nil:
-		return "", ""
-	case s.State != cluster.Tombstone:
-		return "in PD, but not in the topology", ""
-	case !removed && topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology", "Clean its host: ebb prune " + inv.Flags
-	}
-	return "", ""
-}
-
-// idOf is 0 for no store.
-func idOf(s *cluster.Store) cluster.StoreID {
-	if s == nil {
-		return 0
-	}
-	return s.ID
-}
-
-// SomeOf lists names, and counts those behind the first ones.
-func SomeOf(names []string) string {
-	const most = 6
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), len(names)-most+1)
 }
 
 // Table lays the nodes out in nodeColumns.

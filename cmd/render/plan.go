@@ -108,67 +108,79 @@ func (d *dir) where(all int) string {
 	return "on " + ui.Counted(len(d.hosts), "host")
 }
 
-// deletions lists every directory once, however many hosts have it.
+// deletions says what a prune removes.
 func (p *printer) deletions(plan *change.Plan) {
-	var (
-		dirs         []*dir
-		hosts, units []string
-		also         []string
-	)
-	verb := "Will be deleted for good"
+	var dirs []*change.Step
+	var units, records []string
 	for i := range plan.Steps {
-		s := &plan.Steps[i]
-		host, _ := splitAddress(s.Host)
-		switch {
+		switch s := &plan.Steps[i]; {
 		case s.Done:
 		case s.Kind == decommission.StepDelete, s.Kind == decommission.StepEmpty, s.Kind == decommission.StepRename:
-			text := s.Path
-			if s.Kind == decommission.StepRename {
-				verb, text = "Will be renamed", s.Path+" to "+s.To
-			}
-			at := slices.IndexFunc(dirs, func(d *dir) bool { return d.path == text })
-			if at < 0 {
-				at, dirs = len(dirs), append(dirs, &dir{path: text})
-			}
-			dirs[at].bytes += s.Bytes
-			dirs[at].hosts = append(dirs[at].hosts, host)
-			if !slices.Contains(hosts, host) {
-				hosts = append(hosts, host)
-			}
+			dirs = append(dirs, s)
 		case s.Unit != "" && !slices.Contains(units, s.Unit):
 			units = append(units, s.Unit)
 		case s.Kind == decommission.StepRemoveFromTopology:
-			also = append(also, fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"), change.TopologyName(plan.Topology)))
+			records = append(records, fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"), change.TopologyName(plan.Topology)))
 		case s.Kind == decommission.StepRemoveTombstone, s.Kind == decommission.StepStopEviction:
-			also = append(also, strings.TrimPrefix(s.Text, "remove "))
+			records = append(records, strings.TrimPrefix(s.Text, "remove "))
 		}
 	}
-	slices.SortStableFunc(dirs, func(a, b *dir) int { return cmp.Compare(b.bytes, a.bytes) })
+
+	label := "Will be removed: "
 	if len(dirs) > 0 {
-		p.hang("", ui.Clean(fmt.Sprintf("%s on %s:", verb, SomeOf(hosts))))
-		t := ui.NewTable(ui.Column{Name: "path"}, ui.Column{Name: "size", Align: ui.Right}, ui.Column{Name: "hosts", Optional: true})
-		t.NoHeader = true
-		for _, d := range dirs {
-			t.Row(ui.Text("  "+d.path), ui.Text(cluster.FormatBytes(d.bytes)), ui.Text(d.where(len(hosts))))
-		}
-		p.table(t)
-		if verb != "Will be renamed" {
-			p.hang("  ", "--keep-data renames the directories instead.")
-		}
+		p.directories(dirs)
+		label = "Will also be removed: "
 	}
 	if len(units) > 0 {
 		p.hang("Will be stopped and removed: ", ui.Clean(SomeOf(units)))
+		label = "Will also be removed: "
 	}
-	if len(also) > 0 {
-		label := "Will also be removed: "
-		if len(dirs)+len(units) == 0 {
-			label = "Will be removed: "
-		}
-		p.hang(label, ui.Clean(strings.Join(also, ", ")))
+	if len(records) > 0 {
+		p.hang(label, ui.Clean(strings.Join(records, ", ")))
 	}
 	if plan.View.Then != "" {
 		p.hang("", ui.Clean(plan.View.Then))
 	}
+}
+
+// directories lists every directory once, however many hosts have it, the largest first.
+func (p *printer) directories(steps []*change.Step) {
+	var dirs []*dir
+	var hosts []string
+	renames := false
+	for _, s := range steps {
+		path := s.Path
+		if s.Kind == decommission.StepRename {
+			path, renames = s.Path+" to "+s.To, true
+		}
+		at := slices.IndexFunc(dirs, func(d *dir) bool { return d.path == path })
+		if at < 0 {
+			at, dirs = len(dirs), append(dirs, &dir{path: path})
+		}
+
+		host, _ := splitAddress(s.Host)
+		dirs[at].bytes += s.Bytes
+		dirs[at].hosts = append(dirs[at].hosts, host)
+		if !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
+		}
+	}
+	slices.SortStableFunc(dirs, func(a, b *dir) int { return cmp.Compare(b.bytes, a.bytes) })
+
+	t := ui.NewTable(ui.Column{Name: "path"}, ui.Column{Name: "size", Align: ui.Right}, ui.Column{Name: "hosts", Optional: true})
+	t.NoHeader = true
+	for _, d := range dirs {
+		t.Row(ui.Text("  "+d.path), ui.Text(cluster.FormatBytes(d.bytes)), ui.Text(d.where(len(hosts))))
+	}
+
+	if renames {
+		p.hang("", ui.Clean("Will be renamed on "+SomeOf(hosts)+":"))
+		p.table(t)
+		return
+	}
+	p.hang("", ui.Clean("Will be deleted for good on "+SomeOf(hosts)+":"))
+	p.table(t)
+	p.hang("  ", "--keep-data renames the directories instead.")
 }
 
 func orDash(s string) string {

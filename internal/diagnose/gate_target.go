@@ -285,12 +285,12 @@ func fullTargets(d *inquiry) {
 	if len(full) == 0 {
 		return
 	}
-	used := 0
+	used := 0.0
 	for _, s := range full {
-		used = max(used, int(100-100*s.Available.Bytes/s.Capacity.Bytes))
+		used = max(used, 100*s.DiskUsed(0))
 	}
 	engine := full[0].Engine().Name()
-	disks := fmt.Sprintf(full.verb("the disk of %s is %d %% full", "the disks of %s are up to %d %% full"), full, used)
+	disks := fmt.Sprintf(full.verb("the disk of %s is %.0f %% full", "the disks of %s are up to %.0f %% full"), full, used)
 	d.warning("%s: PD sends no Regions there, and %s stops when its disk is full", disks, engine).on(full...).
 		whyEach(full, space).
 		do("free space on "+full.String(), "add a "+engine+" store: PD then moves Regions there")

@@ -30,8 +30,8 @@ func (e *Exposure) Risk() string {
 type level struct {
 	of     string
 	places int
-	// failures has, for each store, the sets of stores that it can fail with.
-	failures map[cluster.StoreID][]storeSet
+	// failures has the sets of stores that a store can fail with, by its position.
+	failures [][]storeSet
 }
 
 // addLevels finds the levels that tell at least two places apart.
@@ -40,58 +40,63 @@ func (m *Model) addLevels() {
 		return
 	}
 	for _, together := range m.snap.Levels() {
-		members := make(map[string]storeSet)
-		staying := make(map[string]bool)
-		for _, s := range m.stores {
-			for i, place := range together.With[s.ID] {
-				members[place] = members[place].with(setOf(s.at))
-				if i == 0 && s.stays() && s.Engine() == cluster.TiKV {
-					staying[place] = true
-				}
-			}
-		}
-		if len(staying) > 1 {
-			m.levels = append(m.levels, level{together.Of, len(staying), failuresOf(together, members)})
+		if l := m.newLevel(together); l.places > 1 {
+			m.levels = append(m.levels, l)
 		}
 	}
 }
 
-func failuresOf(together cluster.Level, members map[string]storeSet) map[cluster.StoreID][]storeSet {
-	failures := make(map[cluster.StoreID][]storeSet)
-	for id, places := range together.With {
-		for _, place := range places {
-			failures[id] = append(failures[id], members[place])
+func (m *Model) newLevel(together cluster.Level) level {
+	members := make(map[string]storeSet)
+	for _, s := range m.stores {
+		for _, place := range together.With[s.ID] {
+			members[place] = members[place].with(setOf(s.at))
 		}
 	}
-	return failures
+
+	failures := make([][]storeSet, len(m.stores))
+	staying := make(map[string]bool)
+	for _, s := range m.stores {
+		places := together.With[s.ID]
+		for _, place := range places {
+			failures[s.at] = append(failures[s.at], members[place])
+		}
+		if len(places) > 0 && s.stays() && s.Engine() == cluster.TiKV {
+			staying[places[0]] = true
+		}
+	}
+	return level{together.Of, len(staying), failures}
 }
 
 // stays reports whether the store is Up, and not judged as leaving.
 func (s *store) stays() bool { return !s.fails.has(Removing) && !s.fails.has(Removed) }
 
+// voters are the voters of a Region, by the positions of their stores. A store that PD has no
+// record of is at -1.
+type voters []int
+
 // expose counts a Region whose peer on the leaving store goes to one of the receivers.
 func (s *Survey) expose(r *cluster.Region, leaving cluster.StoreID, receivers storeSet) {
-	voters := make([]*store, 0, maxPeers)
-	others := make([]*store, 0, maxPeers)
+	all := make(voters, 0, maxPeers)
 	for i := range r.Peers {
 		if p := &r.Peers[i]; p.Role != cluster.Learner {
-			voters = append(voters, s.m.store(p.StoreID))
-			if p.StoreID != leaving {
-				others = append(others, voters[len(voters)-1])
-			}
+			all = append(all, s.m.store(p.StoreID).at)
 		}
 	}
+	from := s.m.store(leaving).at
+	staying := those(all, func(at int) bool { return at != from })
+	moves := receivers != "" && len(staying) < len(all)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.exposed {
 		e, l := &s.exposed[i], &s.m.levels[i]
-		exposed := s.m.dependsOnOne(l, voters, "")
+		exposed := s.m.dependsOnOne(l, all, "")
 		if exposed {
 			e.Today.Add(r.ID)
 		}
-		if receivers != "" && len(others) < len(voters) {
-			exposed = s.m.willDependOnOne(l, others, receivers)
+		if moves {
+			exposed = s.m.willDependOnOne(l, staying, receivers)
 		}
 		if exposed {
 			e.After.Add(r.ID)
@@ -101,26 +106,33 @@ func (s *Survey) expose(r *cluster.Region, leaving cluster.StoreID, receivers st
 
 // willDependOnOne is dependsOnOne for the worst choice of PD. A receiver that has an extra voter
 // already just keeps it.
-func (m *Model) willDependOnOne(l *level, voters []*store, receivers storeSet) bool {
-	for _, v := range voters {
-		if !receivers.has(v.at) {
+func (m *Model) willDependOnOne(l *level, staying voters, receivers storeSet) bool {
+	for _, at := range staying {
+		if !receivers.has(at) {
 			continue
 		}
-		if m.dependsOnOne(l, voters, "") {
+		if m.dependsOnOne(l, staying, "") {
 			return true
 		}
-		receivers = receivers.without(setOf(v.at))
+		receivers = receivers.without(setOf(at))
 	}
-	return receivers != "" && m.dependsOnOne(l, voters, receivers)
+	return receivers != "" && m.dependsOnOne(l, staying, receivers)
 }
 
 // dependsOnOne reports whether one failure takes the majority from the voters. If there are
 // receivers, one more voter is on any of them.
-func (m *Model) dependsOnOne(l *level, voters []*store, receivers storeSet) bool {
-	need := cluster.Majority(len(voters) + min(receivers.size(), 1))
-	for _, v := range voters {
-		for _, failed := range l.failures[v.ID] {
-			survivors := m.survivors(voters, failed)
+func (m *Model) dependsOnOne(l *level, v voters, receivers storeSet) bool {
+	need := cluster.Majority(len(v))
+	if receivers != "" {
+		need = cluster.Majority(len(v) + 1)
+	}
+
+	for _, at := range v {
+		if at < 0 {
+			continue
+		}
+		for _, failed := range l.failures[at] {
+			survivors := m.survivors(v, failed)
 			if receivers != "" && !receivers.meets(failed) {
 				survivors++
 			}
@@ -129,12 +141,12 @@ func (m *Model) dependsOnOne(l *level, voters []*store, receivers storeSet) bool
 			}
 		}
 	}
-	return receivers != "" && m.survivors(voters, "") < need // the receiver fails
+	return receivers != "" && m.survivors(v, "") < need // the receiver fails
 }
 
-func (m *Model) survivors(voters []*store, failed storeSet) (n int) {
-	for _, v := range voters {
-		if v != unrecorded && !m.dead.has(v.at) && !failed.has(v.at) {
+func (m *Model) survivors(v voters, failed storeSet) (n int) {
+	for _, at := range v {
+		if at >= 0 && !m.dead.has(at) && !failed.has(at) {
 			n++
 		}
 	}

@@ -240,6 +240,12 @@ func TestZones(t *testing.T) {
 	if b := got[1]; b.Receives || b.After != b.Now {
 		t.Errorf("zone b: %+v, want it unchanged", b)
 	}
+
+	snap := zones("a", "b", "c")
+	snap.Stores[2].StateName, snap.Stores[2].LastHeartbeat = cluster.StateDown, snap.ReadAt.Add(-time.Hour)
+	if got := Zones(snap); len(got) != 3 || got[2].Now != (Load{}) {
+		t.Errorf("%+v, want zone c without a live store", got)
+	}
 }
 
 func TestEstimate(t *testing.T) {

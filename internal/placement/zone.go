@@ -9,7 +9,7 @@ import (
 	"ebb/internal/cluster"
 )
 
-// Zone is the live stores of one engine that share their widest location label.
+// Zone is the stores of one engine that share their widest location label. Only live ones count.
 type Zone struct {
 	// Name is "" for stores without location labels.
 	Name   string         `json:"zone"`
@@ -67,7 +67,7 @@ func (s *Survey) zones() (zones []Zone) {
 	regions := s.received(func(g *Group) float64 { return float64(g.Regions.Count) })
 
 	for at, store := range s.m.stores {
-		if s.m.dead.has(at) {
+		if store.Gone() {
 			continue
 		}
 		name, engine := ZoneName(s.m.snap.Zone(store.Store)), store.Engine()
@@ -76,6 +76,9 @@ func (s *Survey) zones() (zones []Zone) {
 			i, zones = len(zones), append(zones, Zone{Name: name, Engine: engine})
 		}
 
+		if s.m.dead.has(at) {
+			continue // its figures are old
+		}
 		z, has := &zones[i], float64(store.RegionCount)
 		z.Now.add(store.ID, has, store.DiskUsed(0))
 		if store.stays() {
