@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/rpc"
 	"net/rpc/jsonrpc"
 
@@ -44,14 +45,14 @@ func call(cmd *cobra.Command, method string, request, answer any) error {
 		return fmt.Errorf("call playground %q: it is still starting", in.Name)
 	}
 
-	client, err := jsonrpc.Dial("tcp", in.Control)
+	conn, err := net.Dial("tcp", in.Control)
 	if err != nil {
 		return fmt.Errorf("call playground %q: %w", in.Name, err)
 	}
-	defer client.Close()
+	defer conn.Close()
 
-	stop := context.AfterFunc(cmd.Context(), func() { client.Close() })
+	stop := context.AfterFunc(cmd.Context(), func() { conn.Close() })
 	defer stop()
 
-	return client.Call("Remote."+method, request, answer)
+	return jsonrpc.NewClient(conn).Call("Remote."+method, request, answer)
 }

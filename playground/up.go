@@ -157,13 +157,13 @@ func (l *launch) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer entry.Close()
-	defer os.Remove(entry.Name())
+	defer func() { err = errors.Join(err, os.Remove(entry.Name())) }()
 
 	if l.Dir == "" {
 		if l.Dir, err = os.MkdirTemp("", "ebb-playground-"); err != nil {
 			return err
 		}
-		defer os.RemoveAll(l.Dir)
+		defer func() { err = errors.Join(err, os.RemoveAll(l.Dir)) }()
 	}
 
 	logFile, err := l.claimDir()

@@ -54,7 +54,7 @@ func (p *process) listen(ctx context.Context) error {
 	p.wg.Go(func() {
 		<-ctx.Done()
 		closeAll()
-		server.Close()
+		_ = server.Close() // no answer is due
 	})
 
 	return nil
