@@ -20,7 +20,7 @@ func (r *route) connect(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", r.address())
 	}
 	here, there := net.Pipe()
-	c := &proxyConn{Conn: here, command: exec.Command("sh", "-c", r.proxy), ended: make(chan struct{})}
+	c := &proxyConn{Conn: here, command: exec.CommandContext(context.WithoutCancel(ctx), "sh", "-c", r.proxy), ended: make(chan struct{})}
 	c.command.Stdin, c.command.Stdout, c.command.Stderr = there, there, &c.stderr
 	c.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is not for it: a step can have to end first
 	c.command.WaitDelay = time.Second                           // for a master connection that stays behind
@@ -59,7 +59,7 @@ func hungUp(t Target, conn net.Conn) error {
 	if !ok {
 		return unreachable(t, errHungUp)
 	}
-	proxy.Close()
+	_ = proxy.Close() // to wait for its last words
 	<-proxy.ended
 	said := proxy.stderr.String()
 	if strings.Contains(said, "Permission denied") || strings.Contains(said, "Host key verification failed") {

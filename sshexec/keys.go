@@ -96,7 +96,7 @@ func (p *Pool) agentKeys(socket string) ([]ssh.Signer, error) {
 	if socket == "" {
 		return nil, nil
 	}
-	conn, err := net.Dial("unix", socket)
+	conn, err := new(net.Dialer).DialContext(p.life, "unix", socket)
 	if err != nil {
 		return nil, err
 	}

@@ -156,16 +156,21 @@ type answer struct {
 func (s *shell) call(ctx context.Context, limit time.Duration, function string, args ...string) (answer, error) {
 	marker := "ebb-" + rand.Text() + "-end"
 	// The braces keep a line that arrives in part from running.
-	_, _ = fmt.Fprintf(s.input, "{ %s %s %s; }\n", function, marker, Cmd{Argv: args}) // reading says why it failed
+	line := fmt.Sprintf("{ %s %s %s; }\n", function, marker, Cmd{Argv: args})
+	_, _ = io.WriteString(s.input, line) // reading says why it failed
 
 	var a answer
-	ended := make(chan error, 1)
-	go func() { ended <- s.read(marker, &a) }()
+	var err error
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		err = s.read(marker, &a)
+	}()
 
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer in time (%s)", limit))
 	defer cancel()
 	select {
-	case err := <-ended:
+	case <-ended:
 		if err != nil {
 			s.close()
 		}

@@ -56,7 +56,7 @@ func (w *pruning) judge(ctx context.Context, snap *cluster.Snapshot) []finding.F
 		j.status()
 	}
 	j.service(snap)
-	j.data(snap)
+	j.data()
 	switch {
 	case !w.found():
 		j.add(finding.Warning, "host", fmt.Sprintf("nothing of store %d is on %s: it is another machine, or its disk was emptied", t.StoreID, t.Host),
@@ -196,7 +196,7 @@ func (j *judging) service(snap *cluster.Snapshot) {
 const clockSkew = 10 * time.Minute
 
 // data: the data has to be there, on a disk that is mounted, and no one else may use it.
-func (j *judging) data(snap *cluster.Snapshot) {
+func (j *judging) data() {
 	t, u := j.target, j.seen.Units[j.target.Unit]
 	missing := slices.ContainsFunc(t.Dirs, func(d Dir) bool { return d.Kind == string(topology.DataDir) && !j.seen.Dirs[d.Path].Exists })
 	switch gone := t.StoreID != 0 && (missing || !j.hasData()); {
