@@ -186,5 +186,8 @@ func (s *Survey) demands(amount func(*Group) float64, to func(*Group) storeSet) 
 		list[at].amount += more
 		list[at].asked = list[at].asked || !g.other
 	}
-	return list
+
+	// Of several demands without any room, spread names the first.
+	asked := those(list, func(d demand) bool { return d.asked })
+	return append(asked, those(list, func(d demand) bool { return !d.asked })...)
 }
