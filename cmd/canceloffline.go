@@ -49,7 +49,7 @@ func runCancelOffline(ctx context.Context, env *Env, opts *changeOptions, r *rep
 
 	l := opts.newLoop(r, args, t, snap, nodes)
 
-	return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, point: upAgain, first: planCancel})
+	return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, destination: upAgain, first: planCancel})
 }
 
 // planCancel returns the step that sets the stores Up, and restores what their scale-in has changed.

@@ -65,11 +65,6 @@ func (c ExitCode) String() string {
 	return "failed"
 }
 
-// saysUnchanged reports whether the code promises that nothing was changed.
-func (c ExitCode) saysUnchanged() bool {
-	return c == ExitNo || c == ExitUsage || c == ExitCannotTell || c == ExitDeclined
-}
-
 // usageError is a mistake in the command line.
 type usageError struct {
 	err  error

@@ -84,7 +84,7 @@ func runFence(ctx context.Context, env *Env, opts *fencingOptions, r *reporter, 
 
 	l := opts.newLoop(r, args, t, snap, nodes)
 
-	return l.reach(ctx, goal{verb: decommission.VerbFence, point: fenced, first: opts.plan})
+	return l.reach(ctx, goal{verb: decommission.VerbFence, destination: fenced, first: opts.plan})
 }
 
 // plan looks at the machines of the stores, and returns the step that fences them.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"ebb/internal/change"
@@ -26,6 +25,8 @@ type following struct {
 	// cure makes PD go on where it would not by itself for a long time; nil if nothing is in
 	// its way.
 	cure *change.Plan
+	// stalls are not explained yet, as a cure was about to end them.
+	stalls map[cluster.StoreID]decommission.Event
 }
 
 // The moves of every verb that waits until stores are Tombstone.
@@ -44,7 +45,7 @@ func (l *loop) read(ctx context.Context) *decommission.Observation {
 	}
 
 	// That others have taken a store out is verified, by the watch or by the guards of prune.
-	if gone := those(l.at(found), (*storeProgress).hasLeft); l.point == removed {
+	if gone := those(l.at(found), (*storeProgress).hasLeft); l.destination == removed {
 		l.advance(gone, tombstone)
 	} else {
 		l.advance(gone, offline)
@@ -83,6 +84,7 @@ func (l *loop) follow(ctx context.Context) {
 
 	if l.sampler == nil {
 		l.sampler = newSampler(l.env, l.target, l.snap, l.interval)
+		l.stalls = make(map[cluster.StoreID]decommission.Event)
 	}
 
 	// Whoever needs the record says why it cannot be read.
@@ -159,6 +161,10 @@ func (l *loop) show(ctx context.Context, now *decommission.Observation) {
 		return
 	}
 
+	if !l.watch.Done() {
+		l.advanced = now.At
+	}
+
 	var events []decommission.Event
 	l.watch, events = l.watch.Step(*now)
 
@@ -176,16 +182,45 @@ func (l *loop) show(ctx context.Context, now *decommission.Observation) {
 	for _, e := range events {
 		l.report.event(l.watch, e, l.awaited())
 		l.sampler.event(e)
+		l.noteStall(e, now.Report != nil && !turned)
+	}
 
-		// What the next step cures needs no advice.
-		if e.Type == decommission.EventStalled && l.watch.Report != nil && l.cure == nil {
-			l.sampler.diagnosed(e.Store.ID, l.watch.Report)
-			l.report.diagnosis(e, l.watch.Report)
-		}
+	if why, ok := errors.AsType[*decommission.UnfinishedError](l.watch.Verdict()); ok {
+		l.halt(why)
 	}
 
 	if l.watch.Done() {
 		l.report.waited(l.watch.Stores, nil)
+	}
+}
+
+// noteStall explains a stall at once. One for which there is a cure is explained only if it lasts until
+// the next diagnosis.
+func (l *loop) noteStall(e decommission.Event, diagnosed bool) {
+	if e.Store == nil {
+		return
+	}
+
+	stall, unexplained := l.stalls[e.Store.ID]
+
+	switch {
+	case e.Type == decommission.EventStalled && l.cure != nil:
+		l.stalls[e.Store.ID] = e
+	case e.Type == decommission.EventStalled:
+		l.explain(e)
+	case e.Type == decommission.EventMoving:
+		delete(l.stalls, e.Store.ID)
+	case unexplained && diagnosed:
+		delete(l.stalls, e.Store.ID)
+		l.explain(stall)
+	}
+}
+
+// explain shows what a store that stands still waits for.
+func (l *loop) explain(stall decommission.Event) {
+	if report := l.watch.Report; report != nil {
+		l.sampler.diagnosed(stall.Store.ID, report)
+		l.report.diagnosis(stall, report)
 	}
 }
 
@@ -229,7 +264,7 @@ func emptiedStores(l *loop) []*storeProgress {
 		return nil
 	}
 
-	return l.readyAt(offline)
+	return l.ready(l.at(offline))
 }
 
 func planReleasing(ctx context.Context, l *loop) (*step, error) {
@@ -240,19 +275,9 @@ func planReleasing(ctx context.Context, l *loop) (*step, error) {
 		return nil, err
 	}
 
-	done := func(context.Context) error {
-		l.advance(stores, tombstone)
+	plan := decommission.PlanFinish(snap, idsOf(stores), l.target.pd)
 
-		if unfinished, ok := errors.AsType[*decommission.UnfinishedError](l.watch.Verdict()); ok {
-			l.halt(unfinished)
-		}
-
-		return nil
-	}
-
-	plan := decommission.PlanFinish(snap, storeIDs(nodesOf(stores)), l.target.pd)
-
-	return &step{plan: plan, done: done}, nil
+	return &step{plan: plan, done: l.advancing(stores, tombstone)}, nil
 }
 
 // halt drops the stores that did not leave as they should, and those that have not begun to.
@@ -264,118 +289,4 @@ func (l *loop) halt(why *decommission.UnfinishedError) {
 			s.dropped = true
 		}
 	}
-}
-
-// end returns the error of a command whose loop has ended with err.
-func (l *loop) end(ctx context.Context, err error) error {
-	l.report.waited(l.watch.Stores, err)
-
-	code := exitCodeOf(err)
-
-	switch {
-	case err == nil, errors.Is(err, errDryRun):
-		return err
-	case l.patient && (l.env.changed() || code == ExitInProgress):
-		return l.summary(ctx, err)
-	case code == ExitInProgress:
-		return &hintedError{err, l.resume}
-	case l.env.changed() && l.halted == nil && code.saysUnchanged():
-		return &codedError{err, ExitPartly}
-	}
-
-	return err
-}
-
-// summary adds to the error of a night how far each store came, and how to go on.
-func (l *loop) summary(ctx context.Context, err error) error {
-	code := exitCodeOf(err)
-	if code != ExitInProgress && code != ExitCancelled {
-		code = ExitPartly
-	}
-
-	rest := l.unfinished()
-
-	if errors.Is(err, errGivenUp) || errors.Is(err, context.Canceled) {
-		all := len(l.stores)
-		err = fmt.Errorf("%d of %s finished", all-len(rest), cluster.Agree(all, "store", "is", "are"))
-	}
-
-	ctx, end := lastly(ctx)
-	defer end()
-
-	stores, _, unread := l.target.pd.Stores(ctx)
-	lines := []error{err}
-
-	for _, s := range l.stores {
-		lines = append(lines, errors.New(s.name()+" "+l.howFar(s, cluster.IndexStores(stores), unread)))
-	}
-
-	last := len(lines) - 1
-
-	switch {
-	case !is[*decommission.UnfinishedError](err):
-		return &codedError{&hintedError{errors.Join(lines...), "to go on: " + l.env.sameCommand()}, code}
-	case len(rest) > 0: // the same command would undo what a colleague did
-		names := strings.Join(namesOf(nodesOf(rest)), ",")
-		lines[last] = &hintedError{lines[last], fmt.Sprintf("to clean up: ebb prune %s -N %s", l.target.flags, names)}
-	}
-
-	return &codedError{errors.Join(lines...), code}
-}
-
-// howFar says how far a store came, and why not further. unread is why stores could not be read.
-func (l *loop) howFar(s *storeProgress, stores cluster.Stores, unread error) string {
-	now := stores[s.id]
-
-	var text string
-
-	switch {
-	case s.point == removed:
-		return "was removed"
-	case s.point == l.point && !s.dropped:
-		return "is Tombstone"
-	case unread != nil:
-		text = "is not finished, and PD does not say how far it came"
-	case now.Gone():
-		text = "is Tombstone, its data is still on the host"
-	case now.State == cluster.Up && s.point > found:
-		text = "is Up again"
-	case now.State == cluster.Up:
-		text = "is Up, its scale-in has not begun"
-	default:
-		text = "is Offline, its Regions still move"
-	}
-
-	if s.failed != nil {
-		text += ": " + because(s.failed)
-	}
-
-	return text
-}
-
-// because returns the reason of an error, without what was to be done.
-func because(err error) string {
-	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
-		return refused.Why()
-	}
-
-	if partial, ok := errors.AsType[*change.PartialError](err); ok {
-		return because(partial.Err)
-	}
-
-	first, _, _ := strings.Cut(err.Error(), "\n")
-
-	return first
-}
-
-// worthReporting is how long a wait has to be for a report to tell more than its last line.
-const worthReporting = time.Minute
-
-// sayRest says what is left to do for stores that have become Tombstone.
-func (l *loop) sayRest() {
-	if l.env.Now().Sub(l.began) >= worthReporting {
-		l.report.line("details: ebb report %s --html report.html", l.target.flags)
-	}
-
-	l.report.line("%s", l.target.toPrune(storeIDs(nodesOf(l.stores))))
 }

@@ -118,11 +118,11 @@ func runForceRemove(ctx context.Context, env *Env, opts *forceRemoveOptions, r *
 
 	f := &forceRemoval{forceRemoveOptions: opts}
 	err = l.reach(ctx, goal{
-		verb:   decommission.VerbForceRemove,
-		point:  removed,
-		first:  f.planWriteOff,
-		later:  []move{unblocking, releasing, {due: uncleanedStores, plan: f.planForgetting}},
-		resume: fmt.Sprintf("to go on: ebb force-remove %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
+		verb:        decommission.VerbForceRemove,
+		destination: removed,
+		first:       f.planWriteOff,
+		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: f.planForgetting}},
+		resume:      fmt.Sprintf("to go on: ebb force-remove %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
 	})
 
 	if !l.agreed && f.plan != nil && !r.out.json() { // in JSON the plan has them

@@ -14,7 +14,8 @@ import (
 	"ebb/topology"
 )
 
-// point is how far a store has come in its life. Each verb takes stores to one of them:
+// point is how far a store has come in its life. Each verb takes stores along one of these paths,
+// on which a later point is a greater one:
 //
 //	found ──▶ offline ──▶ tombstone ──▶ removed     scale-in, watch, prune, force-remove
 //	found ──▶ upAgain                               cancel-offline
@@ -36,13 +37,14 @@ var goalNames = map[point]string{offline: "begun", tombstone: cluster.StateTombs
 // goal is what a verb is for: a point, and the moves that lead there.
 type goal struct {
 	// verb names the change in ebb audit; "" for a command that only watches.
-	verb  string
-	point point
+	verb string
+	// destination is the point that the stores are to reach.
+	destination point
 
 	// first plans the step that is shown and asked about. The answer covers the later moves as
 	// well. It is nil where the stores are leaving already, and nothing has to be asked.
 	first planner
-	// later are the moves that become due after that. The first one that is due is made.
+	// later are the moves that become due after that. Those that are due take turns.
 	later []move
 	// speed sets the speed of the scale-ins; nil for PD's own.
 	speed *tuner
@@ -102,9 +104,11 @@ type loop struct {
 	hosts hostDialer
 
 	stores []*storeProgress
+	// turn is the index of the later move that is asked first whether it is due.
+	turn int
 	// agreed is set once the question of the first step is answered.
 	agreed bool
-	// began is when that was, and advanced when a store last came to its next point.
+	// began is when that was, and advanced when a store was last on the move.
 	began, advanced time.Time
 	// halted says why no further store begins to leave: a colleague has cancelled one, or PD has
 	// lost count of its Regions. Those that have left are cleaned all the same.
@@ -188,7 +192,7 @@ func (l *loop) run(ctx context.Context) error {
 
 		var err error
 		if m := l.next(); m != nil && now.Err == nil && ctx.Err() == nil {
-			err = l.failure(ctx, m, l.make(ctx, m))
+			err = l.try(ctx, m, now)
 		} else if !l.reached() {
 			err = l.pause(ctx, now)
 		}
@@ -199,6 +203,38 @@ func (l *loop) run(ctx context.Context) error {
 	}
 
 	return l.halted
+}
+
+// try makes a move. It returns an error if its failure ends the loop. Otherwise the stores for which
+// it has failed wait for a while.
+func (l *loop) try(ctx context.Context, m *move, last *decommission.Observation) error {
+	due := m.due(l)
+
+	switch err := l.make(ctx, m); {
+	case err == nil:
+	case m.optional:
+		l.report.line("%v; ebb tries again", err)
+	case !l.triesAgain() || ctx.Err() != nil:
+		return err
+	default:
+		for _, s := range those(due, l.onItsWay) {
+			l.postpone(s, err)
+		}
+	}
+
+	// Attempts can take so long that one is always due, and the loop never pauses.
+	if slices.ContainsFunc(due, func(s *storeProgress) bool { return l.onItsWay(s) && s.failed != nil }) {
+		return l.overdue(ctx, last)
+	}
+
+	return nil
+}
+
+// triesAgain reports whether a step that has failed is tried again. It is not while the person who has
+// just answered the question is still there to read the error.
+func (l *loop) triesAgain() bool {
+	attended := !l.env.changed() && l.env.Now().Sub(l.began) < tryAgain
+	return l.patient && l.agreed && !attended
 }
 
 // make asks the guards of a move, shows what was not agreed to yet, and makes the change.
@@ -227,9 +263,12 @@ func (l *loop) next() *move {
 		return &move{due: (*loop).unfinished, plan: l.first}
 	}
 
-	for i := range l.later {
-		if len(l.later[i].due(l)) > 0 {
-			return &l.later[i]
+	for range l.later {
+		m := &l.later[l.turn]
+		l.turn = (l.turn + 1) % len(l.later)
+
+		if len(m.due(l)) > 0 {
+			return m
 		}
 	}
 
@@ -267,7 +306,7 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 	}
 
 	if l.verb == decommission.VerbScaleIn { // which has several goals
-		l.env.running.Goal = goalNames[l.point]
+		l.env.running.Goal = goalNames[l.destination]
 	}
 
 	if s.announce != "" {
@@ -280,30 +319,6 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 	}
 
 	return l.env.apply(ctx, l.target, l.report, s.plan, report)
-}
-
-// failure returns the error of a move if it ends the loop. Otherwise its stores wait for a while.
-func (l *loop) failure(ctx context.Context, m *move, err error) error {
-	if err == nil {
-		return nil
-	}
-
-	if m.optional {
-		l.report.line("%v; ebb tries again", err)
-		return nil
-	}
-
-	// A person who has just answered the question is still there to read the error.
-	attended := !l.env.changed() && l.env.Now().Sub(l.began) < tryAgain
-	if !l.patient || !l.agreed || attended || ctx.Err() != nil {
-		return err
-	}
-
-	for _, s := range m.due(l) {
-		l.postpone(s, err)
-	}
-
-	return nil
 }
 
 // postpone lets a store wait before its next step, and says once why.
@@ -363,7 +378,7 @@ func (l *loop) overdue(ctx context.Context, last *decommission.Observation) erro
 	case last.Err != nil && away >= patience:
 		return &decommission.LostContactError{For: away, Err: last.Err}
 	case l.watch.Done() && now.Sub(l.advanced) >= giveUp:
-		return cmp.Or(l.halted, errGivenUp)
+		return errGivenUp
 	}
 
 	return nil
@@ -404,9 +419,13 @@ func (l *loop) reached() bool {
 	return l.agreed && len(l.unfinished()) == 0
 }
 
-// unfinished returns the stores that are on their way to the goal.
+// onItsWay reports whether a store still has to come further.
+func (l *loop) onItsWay(s *storeProgress) bool {
+	return !s.dropped && s.point < l.destination
+}
+
 func (l *loop) unfinished() []*storeProgress {
-	return those(l.stores, func(s *storeProgress) bool { return !s.dropped && s.point < l.point })
+	return those(l.stores, l.onItsWay)
 }
 
 // at returns the unfinished stores that are at a point.
@@ -414,10 +433,10 @@ func (l *loop) at(p point) []*storeProgress {
 	return those(l.unfinished(), func(s *storeProgress) bool { return s.point == p })
 }
 
-// readyAt is at without the stores whose last step has failed a moment ago.
-func (l *loop) readyAt(p point) []*storeProgress {
+// ready returns stores without those whose last step has failed a moment ago.
+func (l *loop) ready(stores []*storeProgress) []*storeProgress {
 	now := l.env.Now()
-	return those(l.at(p), func(s *storeProgress) bool { return !now.Before(s.again) })
+	return those(stores, func(s *storeProgress) bool { return !now.Before(s.again) })
 }
 
 // those returns the stores that are wanted.
@@ -431,6 +450,14 @@ func nodesOf(stores []*storeProgress) (nodes []topology.Node) {
 	}
 
 	return nodes
+}
+
+func idsOf(stores []*storeProgress) (ids []cluster.StoreID) {
+	for _, s := range stores {
+		ids = append(ids, s.id)
+	}
+
+	return ids
 }
 
 // hasLeft reports whether the store was Tombstone, or unknown to PD, when it was read last.
@@ -483,14 +510,14 @@ func (l *loop) reread(ctx context.Context) error {
 		i := slices.IndexFunc(nodes, s.is)
 
 		switch {
-		case i >= 0 && (l.point == removed || nodes[i].Store != nil):
+		case i >= 0 && (l.destination == removed || nodes[i].Store != nil):
 			s.Node = nodes[i]
 		case snap.Store(s.id) != nil: // another store is at its address
 			s.Node = topology.Node{Store: snap.Store(s.id)}
 		case s.Store != nil && s.hasLeft() && s.failed != nil: // its host could not be cleaned
 			s.Node = topology.Node{Store: s.Store}
 		default:
-			s.point = l.point
+			s.point = l.destination
 		}
 	}
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,10 +26,13 @@ type night struct {
 	pd     *pdtest.PD
 	dir    string
 	passed time.Duration
+	clock  sync.Mutex                // guards passed: hosts are asked side by side
 	hosts  map[string]*recordingHost // those that answer
 	asleep func()                    // called when a command sleeps
 	cuts   int                       // deletions whose connection breaks
-	stands bool                      // no Region moves
+	// unreachable is how long it takes to find out that a host is down.
+	unreachable time.Duration
+	stands      bool // no Region moves
 }
 
 // brittleHost can lose the connection while it deletes.
@@ -74,10 +78,21 @@ func (n *night) Host(_ context.Context, address string, _ bool) (decommission.Ho
 	if h := n.hosts[host]; h != nil {
 		return &brittleHost{h, n}, nil
 	}
+	n.pass(n.unreachable)
 	return nil, fmt.Errorf("%w: %s: no answer in time", sshexec.ErrUnreachable, address)
 }
 
 func (n *night) Close() {}
+
+// pass lets time go by, and returns how much has gone by.
+func (n *night) pass(d time.Duration) time.Duration {
+	n.clock.Lock()
+	defer n.clock.Unlock()
+
+	n.passed += d
+
+	return n.passed
+}
 
 // run runs a command without a terminal.
 func (n *night) run(want ExitCode, args ...string) (said string) {
@@ -95,9 +110,9 @@ func (n *night) asked(answers []uitest.Answer, want ExitCode, args ...string) (s
 	env.Prompter = uitest.NewPrompter(n.T, answers...)
 	watchJSON(n.T, env)
 	env.Hosts = func(*target, *sshOptions) hostDialer { return n }
-	env.Now = func() time.Time { return time.Now().Add(n.passed) }
+	env.Now = func() time.Time { return time.Now().Add(n.pass(0)) }
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
-		n.passed += d
+		n.pass(d)
 		if !n.stands {
 			n.pd.EndScaleIns()
 		}
@@ -391,4 +406,34 @@ func TestNightWithASlowStore(t *testing.T) {
 		}
 	}
 	n.run(ExitDone, "scale-in", "-N", "4,5", "--one-by-one", "--prune")
+}
+
+// The answer gets lost when the second store is set Offline, and PD cannot be asked what came of it.
+// The third store still waits until the second one has left.
+func TestNightStaysOneByOneAfterALostAnswer(t *testing.T) {
+	n := newNight(t)
+	n.pd.Inject(pdtest.Fault{On: "DELETE /store/5", LoseReply: true, Then: func(pd *pdtest.PD) {
+		pd.Inject(pdtest.Fault{On: "GET /store/5", Status: http.StatusInternalServerError, Times: -1})
+	}})
+	n.pd.Inject(pdtest.Fault{On: "DELETE /store/6", Then: func(pd *pdtest.PD) {
+		if s, _ := pd.Store(5); s.State == cluster.Offline {
+			t.Error("store 6 was set Offline while store 5 was leaving")
+		}
+	}})
+
+	n.run(ExitDone, "scale-in", "-N", "4,5,6", "--one-by-one")
+}
+
+// Two hosts take minutes to fail, so that one of them is always due again. The third store leaves all
+// the same, and the command ends.
+func TestNightWithHostsThatFailSlowly(t *testing.T) {
+	n := newNight(t)
+	delete(n.hosts, "127.9.9.4")
+	delete(n.hosts, "127.9.9.5")
+	n.unreachable = 2 * time.Minute
+
+	said := n.run(ExitPartly, "scale-in", "-N", "4,5,6", "--one-by-one", "--prune")
+	if !strings.Contains(said, "store 6 (127.9.9.6:20160) was removed") {
+		t.Errorf("store 6 did not leave:\n%s", said)
+	}
 }

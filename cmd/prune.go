@@ -97,7 +97,7 @@ func runPrune(ctx context.Context, env *Env, opts *pruneOptions, r *reporter, ar
 	l := opts.newLoop(r, args, t, snap, nodes)
 	first := func(ctx context.Context, l *loop) (*step, error) { return opts.plan(ctx, l, l.stores) }
 
-	err = l.reach(ctx, goal{verb: decommission.VerbPrune, point: removed, first: first})
+	err = l.reach(ctx, goal{verb: decommission.VerbPrune, destination: removed, first: first})
 	if err == nil && env.changed() {
 		r.removed(t)
 	}
@@ -154,6 +154,10 @@ func (o *pruneOptions) request(ctx context.Context, l *loop, nodes []topology.No
 		return nil, err
 	}
 
+	if o.destroyed {
+		req.Targets = append(req.Targets, l.succeeded(nodes)...)
+	}
+
 	keep, err := o.agreedBefore(ctx, l)
 	if err != nil {
 		return nil, err
@@ -186,6 +190,26 @@ func (o *pruneOptions) request(ctx context.Context, l *loop, nodes []topology.No
 	}
 
 	return req, nil
+}
+
+// succeeded returns targets for the stores whose addresses other stores have taken. Their hosts cannot
+// be looked at, but a person can still say that they were destroyed.
+func (l *loop) succeeded(nodes []topology.Node) (targets []decommission.PruneTarget) {
+	t := l.target
+
+	for _, n := range nodes {
+		if n.Instance != nil || t.hosts.CleanOf(n.Store) {
+			continue
+		}
+
+		if successor := topology.Successor(l.snap.Stores, n.Store); successor != nil {
+			target := t.outsideTarget(n.Store.ID, t.formerInstance(n.Store, t.hosts))
+			target.Successor = successor
+			targets = append(targets, target)
+		}
+	}
+
+	return targets
 }
 
 // cleaned notes that stores are removed, but for those that the plan has left for later.
@@ -294,19 +318,26 @@ func (r *reporter) keptRecords(snap *cluster.Snapshot, req *decommission.PruneRe
 // find returns the nodes that still have to be cleaned: those that are named, or all that are
 // Tombstone, of which the operator can choose some at a terminal.
 func (o *pruneOptions) find(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) ([]topology.Node, *cluster.Snapshot, error) {
-	if len(o.nodes) > 0 {
-		nodes, err := env.notRemoved(ctx, t, snap, o.nodes)
-		return nodes, snap, err
-	}
 	known, err := env.removedHosts(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		return nil, nil, err
 	}
-	nodes := t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-	nodes = slices.DeleteFunc(nodes, func(n topology.Node) bool { return n.Instance == nil && !toAskAbout(snap, known, n.Store) })
-	if len(nodes) == 0 {
-		return forgotten(snap, known), snap, nil
+
+	if len(o.nodes) > 0 {
+		nodes, err := o.named(ctx, env, t, snap, forgotten(snap, known))
+		return nodes, snap, err
 	}
+
+	// The topology has nothing of these, and there is nothing to look for, or a person has ended the search.
+	settled := func(n topology.Node) bool {
+		return n.Instance == nil && (!toLookAt(snap, known, n.Store) || known.Of(n.Store.ID).Destroyed)
+	}
+
+	nodes := t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+	if nodes = slices.DeleteFunc(nodes, settled); len(nodes) == 0 {
+		return slices.DeleteFunc(forgotten(snap, known), settled), snap, nil
+	}
+
 	if o.dryRun || !o.mayChoose(env) {
 		return nodes, snap, nil
 	}
@@ -318,6 +349,16 @@ func (o *pruneOptions) find(ctx context.Context, env *Env, t *target, snap *clus
 	return nodes, snap, err
 }
 
+// named returns the nodes of -N. A store that only the record of ebb still has is named by its id.
+func (o *pruneOptions) named(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, recorded []topology.Node) ([]topology.Node, error) {
+	recorded = slices.DeleteFunc(recorded, func(n topology.Node) bool { return !slices.Contains(o.nodes, nameOf(&n)) })
+	others := slices.DeleteFunc(slices.Clone(o.nodes), func(name string) bool { return slices.Contains(namesOf(recorded), name) })
+
+	nodes, err := env.notRemoved(ctx, t, snap, others)
+
+	return append(nodes, recorded...), err
+}
+
 // forgotten are stores that were left for later, and of which PD has no record any more: others
 // have removed all records.
 func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
@@ -325,7 +366,7 @@ func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
 	for _, key := range slices.Sorted(maps.Keys(known)) {
 		h := known[key]
 		s := &cluster.Store{ID: h.ID, Address: h.Address, State: cluster.Tombstone, StateName: cluster.StateTombstone}
-		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil && toAskAbout(snap, known, s) {
+		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil && toLookAt(snap, known, s) {
 			nodes = append(nodes, topology.Node{Store: s})
 		}
 	}
@@ -335,11 +376,6 @@ func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
 // toLookAt reports whether something of a removed store can be at its address.
 func toLookAt(snap *cluster.Snapshot, known record.Hosts, s *cluster.Store) bool {
 	return !known.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
-}
-
-// toAskAbout is toLookAt for a prune that names no store: it leaves destroyed machines alone.
-func toAskAbout(snap *cluster.Snapshot, known record.Hosts, s *cluster.Store) bool {
-	return toLookAt(snap, known, s) && !known.Of(s.ID).Destroyed
 }
 
 // lookingAt names the hosts that are asked now: that can take long, and there is not yet a
@@ -388,6 +424,8 @@ func (o *pruneOptions) typed(ctx context.Context, env *Env, plan *decommission.P
 	switch {
 	case len(ids) == 0:
 		return env.Prompter.Confirm(ctx, "Remove the records of the Tombstone stores from PD?")
+	case n == 0 && o.destroyed:
+		return env.Prompter.Confirm(ctx, fmt.Sprintf("Give up the search for the data of %s?", cluster.StoresText(ids)))
 	case n == 0:
 		return env.Prompter.Confirm(ctx, fmt.Sprintf("Remove %s from the topology? The files stay.", cluster.StoresText(ids)))
 	}

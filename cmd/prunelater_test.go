@@ -301,9 +301,8 @@ func (h *recordingHost) look(args []string) string {
 	return strings.Join(append(lines, "end"), "\n") + "\n"
 }
 
-// A machine was scrapped. Once a person has said so, ebb asks no more about it, and PD's record
-// keeps its disk out of the cluster. If the machine turns up after all, it can still be cleaned.
-func TestPruneOfADestroyedMachine(t *testing.T) {
+// newScrapped has a Tombstone store 4, whose machine does not answer.
+func newScrapped(t *testing.T) *laterCommand {
 	dir := t.TempDir()
 	c := &laterCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir}
 	c.pd.AddStores(4, 1001, 1002, 1003)
@@ -311,6 +310,13 @@ func TestPruneOfADestroyedMachine(t *testing.T) {
 	c.pd.EditStore(4, func(s *cluster.Store) { s.Address, s.State = "127.9.9.9:20160", cluster.Tombstone })
 	c.write("global: {user: root}\ntikv_servers:\n  - host: 127.0.0.9\n  - host: 127.9.9.9\n")
 
+	return c
+}
+
+// A machine was scrapped. Once a person has said so, ebb asks no more about it, and PD's record
+// keeps its disk out of the cluster. If the machine turns up after all, it can still be cleaned.
+func TestPruneOfADestroyedMachine(t *testing.T) {
+	c := newScrapped(t)
 	says := func(said, want string) {
 		t.Helper()
 		if !strings.Contains(strings.Join(strings.Fields(said), " "), want) {
@@ -335,5 +341,31 @@ func TestPruneOfADestroyedMachine(t *testing.T) {
 
 	if _, listed := c.pd.Store(4); listed {
 		t.Error("PD lists the store after its host was cleaned")
+	}
+}
+
+// The word that a machine was destroyed is also taken after PD has dropped the store, and after another
+// store has taken its address.
+func TestPruneOfADestroyedMachineMuchLater(t *testing.T) {
+	for name, since := range map[string]func(*pdtest.PD){
+		"PD has dropped it": func(pd *pdtest.PD) { pd.DropStore(4) },
+		"a store has its address": func(pd *pdtest.PD) {
+			pd.AddStores(7)
+			pd.EditStore(7, func(s *cluster.Store) { s.Address = "127.9.9.9:20160" })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newScrapped(t)
+			c.run(ExitDone, "--skip-unreachable")
+			since(c.pd)
+
+			if said := c.run(ExitDone, "-N", "4", "--destroyed"); !strings.Contains(said, "was destroyed; ebb asks no more") {
+				t.Errorf("the word was not taken:\n%s", said)
+			}
+
+			if said := c.run(ExitDone); !strings.Contains(said, "nothing to prune") {
+				t.Errorf("prune asks again:\n%s", said)
+			}
+		})
 	}
 }

@@ -123,7 +123,7 @@ func runScaleIn(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter
 		return err
 	}
 
-	switch l.point {
+	switch l.destination {
 	case offline:
 		r.line("the scale-in has begun; follow it with: %s", l.watchCommand())
 	case tombstone:
@@ -139,20 +139,20 @@ func runScaleIn(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter
 // goal is the point that the flags ask for: Offline, with --wait Tombstone, with --prune removed.
 func (o *scaleInOptions) goal(l *loop) goal {
 	g := goal{
-		verb:    decommission.VerbScaleIn,
-		point:   offline,
-		first:   o.propose,
-		later:   []move{unblocking, releasing},
-		patient: o.prune || o.oneByOne,
-		resume:  "resume with: " + l.watchCommand(),
+		verb:        decommission.VerbScaleIn,
+		destination: offline,
+		first:       o.propose,
+		later:       []move{unblocking, releasing},
+		patient:     o.prune || o.oneByOne,
+		resume:      "resume with: " + l.watchCommand(),
 	}
 
 	if o.wait {
-		g.point = tombstone
+		g.destination = tombstone
 	}
 
 	if o.prune {
-		g.point = removed
+		g.destination = removed
 		g.later = append(g.later, move{due: uncleanedStores, plan: o.planCleaning})
 	}
 
@@ -218,16 +218,16 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 // nextToLeave returns the stores whose turn it is to go offline. With --one-by-one a store waits
 // for those before it, and for those that an earlier run has begun with.
 func (o *scaleInOptions) nextToLeave(l *loop) []*storeProgress {
-	waiting := those(l.readyAt(found), func(s *storeProgress) bool { return !s.hasLeft() })
+	waiting := those(l.at(found), func(s *storeProgress) bool { return !s.hasLeft() })
 	begun := those(waiting, func(s *storeProgress) bool { return !s.isUp() })
 
 	switch {
 	case !o.oneByOne || len(waiting) == 0:
-		return waiting
+		return l.ready(waiting)
 	case len(begun) > 0:
-		return begun
+		return l.ready(begun)
 	case len(l.at(offline)) == 0:
-		return waiting[:1]
+		return l.ready(waiting[:1])
 	}
 
 	return nil
@@ -279,7 +279,7 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 
 // uncleanedStores are those that have left, and whose hosts are to be cleaned now.
 func uncleanedStores(l *loop) []*storeProgress {
-	return l.readyAt(tombstone)
+	return l.ready(l.at(tombstone))
 }
 
 // planCleaning plans to prune the stores that have left, by what is so now.

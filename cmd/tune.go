@@ -127,11 +127,11 @@ func runTuneApply(ctx context.Context, env *Env, opts *tuneApplyOptions, r *repo
 	l.waitOptions = opts.waitOptions
 
 	err = l.reach(ctx, goal{
-		verb:   verb,
-		point:  tombstone,
-		later:  []move{unblocking, releasing},
-		speed:  newTuner(env, t, r, snap, opts.max),
-		resume: runAgain,
+		verb:        verb,
+		destination: tombstone,
+		later:       []move{unblocking, releasing},
+		speed:       newTuner(env, t, r, snap, opts.max),
+		resume:      runAgain,
 	})
 	if err == nil {
 		l.sayRest()

@@ -67,7 +67,7 @@ func runWatch(ctx context.Context, env *Env, opts *watchOptions, args []string) 
 	l := newLoop(r, t, snap, nodes)
 	l.waitOptions = opts.waitOptions
 
-	err = l.reach(ctx, goal{point: tombstone, later: []move{releasing}, resume: "resume with: " + l.watchCommand()})
+	err = l.reach(ctx, goal{destination: tombstone, later: []move{releasing}, resume: "resume with: " + l.watchCommand()})
 	if err == nil {
 		l.sayRest()
 	}

@@ -40,6 +40,8 @@ type PruneTarget struct {
 	// on which it has begun to.
 	Noted   bool   `json:"-"`
 	BegunOn string `json:"-"`
+	// Successor is the store that has its address now; nil for none. No host is asked then.
+	Successor *cluster.Store `json:"-"`
 	// Destroyed is set when a person says so of its machine, and nothing that ebb saw contradicts it.
 	Destroyed bool `json:"-"`
 }
@@ -201,11 +203,13 @@ type pruning struct {
 	target *PruneTarget
 	census *Census
 	// seen is what its host says, and err why it was not asked.
-	seen   *Seen
-	err    error
-	status *StoreStatus
-	host   Host // nil before the first step there
-	left   int  // steps that are still to be made
+	seen *Seen
+	err  error
+	// loggedIn is set if a machine at its address has let ebb in.
+	loggedIn bool
+	status   *StoreStatus
+	host     Host // nil before the first step there
+	left     int  // steps that are still to be made
 }
 
 // ErrNoDeployDir is the error for a store that was not deployed as tiup does it: PD names no deploy
@@ -279,7 +283,12 @@ func asWarnings(findings []finding.Finding) []finding.Finding {
 // look asks the host about the target.
 func (w *pruning) look(ctx context.Context) {
 	t := w.target
+	if t.Successor != nil {
+		w.err = fmt.Errorf("%s has its address", t.Successor)
+		return
+	}
 	h, err := w.Host(ctx, &t.Place)
+	w.loggedIn = err == nil
 	if err == nil && t.Unit == "" {
 		err = w.Find(ctx, h, t)
 	}

@@ -100,8 +100,8 @@ func (w *pruning) dataDirs() []string {
 func (j *judging) notSeen() {
 	t, why := j.target, j.err.Error()
 	switch {
-	case j.Destroyed: // another machine, with another key, can have its address
-		j.add(finding.Warning, "host", fmt.Sprintf("nothing is deleted for %s: ebb cannot log in to %s", t.name(), t.Host), "", why)
+	case j.Destroyed && (!j.loggedIn || errors.Is(j.err, ErrNoDeployDir)): // another machine, with another key, can have its address
+		j.add(finding.Warning, "host", fmt.Sprintf("nothing of %s is deleted: ebb cannot look for it on %s", t.name(), t.Host), "", why)
 	case errors.Is(j.err, ErrNoDeployDir):
 		j.add(finding.Warning, "host", fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", t.name(), t.Host, ErrNoDeployDir),
 			"delete its service and its data there. When the hosts of all Tombstone stores are clean, pd-ctl store remove-tombstone removes their records", why)
@@ -109,7 +109,11 @@ func (j *judging) notSeen() {
 		j.add(finding.Unknown, "host", fmt.Sprintf("could not look at host %s of %s", t.Host, t.name()),
 			hintOr(j.err, "name a key with -i FILE, or repair the login, and run the command again"), why)
 	case j.SkipUnreachable, t.Node == "": // without a node: an earlier run has left it for later
-		j.add(finding.Warning, "host", fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", t.name(), t.Host), "", why)
+		next := ""
+		if t.StoreID != 0 && j.census.stores[t.StoreID] == nil { // else the finding on PD's records says it
+			next = fmt.Sprintf("if the machine was destroyed: ebb prune %s -N %d --destroyed", j.Cluster, t.StoreID)
+		}
+		j.add(finding.Warning, "host", fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", t.name(), t.Host), next, why)
 	default:
 		j.add(finding.Unknown, "host", fmt.Sprintf("could not look at host %s of %s", t.Host, t.name()),
 			finding.Choose(1,
