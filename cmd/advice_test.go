@@ -15,6 +15,7 @@ import (
 // ebb diagnose and ebb explain never send to each other, whatever the trouble
 // is. Whoever follows the advice comes to an end.
 func TestAdviceHasNoCircles(t *testing.T) {
+	t.Parallel()
 	silence := func(ids ...cluster.StoreID) func(*pdtest.PD) {
 		return func(pd *pdtest.PD) {
 			for _, id := range ids {

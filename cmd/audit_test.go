@@ -9,6 +9,7 @@ import (
 
 // In the morning ebb audit says what became of each store, also of one that another tool took out.
 func TestAuditAfterANight(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	n.pd.AddStores(7, 8, 9, 10)
 	n.pd.EditStore(7, func(s *cluster.Store) { s.State = cluster.Tombstone })
@@ -40,6 +41,7 @@ func TestAuditAfterANight(t *testing.T) {
 
 // The host of a store never answers, and later a person says that the machine was destroyed.
 func TestAuditOfAScrappedMachine(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	delete(n.hosts, "127.9.9.6")
 	n.run(ExitDone, "scale-in", "-N", "6", "--wait")

@@ -133,9 +133,9 @@ func printNodes(o *ui.Output, doc *render.Display) error {
 			return err
 		}
 	}
-	switch {
-	case hidden == 0:
-	case hidden == all:
+	switch hidden {
+	case 0:
+	case all:
 		fmt.Fprintf(o, "All %d nodes are Up (--wide lists them)\n", all)
 	default:
 		fmt.Fprintf(o, "and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))

@@ -90,6 +90,7 @@ func answers(on, name string) bool {
 
 // What would have refused and could not be read is never a yes.
 func TestDecisionsWithoutEvidence(t *testing.T) {
+	t.Parallel()
 	slots := make(chan struct{}, 2*runtime.GOMAXPROCS(0))
 	for verb, args := range decisions {
 		t.Run(verb, func(t *testing.T) {

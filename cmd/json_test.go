@@ -61,6 +61,7 @@ func TestPruneAsJSON(t *testing.T) {
 
 // A store that stalls, and moves again, and an interrupt after that.
 func TestStallThatEndsAsJSON(t *testing.T) {
+	t.Parallel()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4)
 	pd.AddRegions(20, 1, 2, 3, 4)

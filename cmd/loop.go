@@ -502,7 +502,9 @@ func (l *loop) reread(ctx context.Context) error {
 		return err
 	}
 
+	l.target.pd.Close() // a night reads anew every minute
 	l.target, l.snap = t, snap
+
 	match := topology.MatchStores(t.topology, snap.Stores)
 	nodes := match.All()
 

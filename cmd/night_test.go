@@ -78,7 +78,10 @@ func (n *night) Host(_ context.Context, address string, _ bool) (decommission.Ho
 	if h := n.hosts[host]; h != nil {
 		return &brittleHost{h, n}, nil
 	}
-	n.pass(n.unreachable)
+	if n.unreachable > 0 { // PD goes on meanwhile
+		n.pass(n.unreachable)
+		n.pd.EndScaleIns()
+	}
 	return nil, fmt.Errorf("%w: %s: no answer in time", sshexec.ErrUnreachable, address)
 }
 
@@ -137,6 +140,7 @@ func (n *night) deletedOn(host string) bool {
 // The host of one store never answers. The others are removed, and after half an hour the command
 // says how far each store came, and what goes on.
 func TestNightWithADeadHost(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	ill := n.hosts["127.9.9.4"]
 	delete(n.hosts, "127.9.9.4")
@@ -182,6 +186,7 @@ func TestNightWithADeadHost(t *testing.T) {
 // While a scale-in is cut off, a new store comes to a host that its command has named. The same
 // command does not touch the new store.
 func TestNightWithANewStoreOnTheHost(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	ill := n.hosts["127.9.9.5"]
 	delete(n.hosts, "127.9.9.5")
@@ -208,6 +213,7 @@ func TestNightWithANewStoreOnTheHost(t *testing.T) {
 // While a store leaves, the PD that shares a directory with it goes. Who sits at a terminal is
 // asked about that directory, after all that was agreed to is done.
 func TestNightAsksAboutWhatIsNew(t *testing.T) {
+	t.Parallel()
 	for _, also := range []bool{false, true} {
 		t.Run(fmt.Sprint(also), func(t *testing.T) {
 			n := newNight(t)
@@ -240,6 +246,7 @@ func TestNightAsksAboutWhatIsNew(t *testing.T) {
 // The connection to a host breaks while ebb deletes there, and later PD is away for some minutes.
 // Neither ends the night.
 func TestNightWithLostConnections(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	n.cuts = 1
 	n.asleep = func() {
@@ -260,6 +267,7 @@ func TestNightWithLostConnections(t *testing.T) {
 // A colleague cancels the scale-in of the second store. The third one does not begin, and the
 // command says how far each store came.
 func TestNightEndsWithACancel(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	n.asleep = func() {
 		if s, _ := n.pd.Store(5); s.State != cluster.Up {
@@ -285,6 +293,7 @@ func TestNightEndsWithACancel(t *testing.T) {
 // A colleague cancels the scale-in of the second store, while the host of the first one is still to be
 // cleaned. It is cleaned as soon as it answers, and the third store does not begin.
 func TestNightCleansAfterACancel(t *testing.T) {
+	t.Parallel()
 	for _, answers := range []bool{true, false} {
 		t.Run(fmt.Sprint(answers), func(t *testing.T) {
 			n := newNight(t)
@@ -323,6 +332,7 @@ func TestNightCleansAfterACancel(t *testing.T) {
 // A scale-in is cut off, and tiup or pd-ctl goes on with it. The same command cleans what is left, and
 // ends.
 func TestNightGoesOnAfterOtherTools(t *testing.T) {
+	t.Parallel()
 	for _, tiup := range []bool{true, false} {
 		for _, name := range []string{"4", "127.9.9.4:20160", "127.9.9.4"} {
 			t.Run(fmt.Sprint(tiup, name), func(t *testing.T) {
@@ -354,6 +364,7 @@ func TestNightGoesOnAfterOtherTools(t *testing.T) {
 // While the host of a store does not answer, a colleague removes the store from the topology and from PD.
 // Nothing keeps its old data out of the cluster then, so it is deleted as soon as the host answers.
 func TestNightCleansWhatOthersForget(t *testing.T) {
+	t.Parallel()
 	for _, answers := range []bool{true, false} {
 		t.Run(fmt.Sprint(answers), func(t *testing.T) {
 			n := newNight(t)
@@ -392,6 +403,7 @@ func TestNightCleansWhatOthersForget(t *testing.T) {
 // The host of the first store is back after a quarter of an hour, while the second store still
 // leaves, which takes another half an hour. It is cleaned meanwhile.
 func TestNightWithASlowStore(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	ill := n.hosts["127.9.9.4"]
 	delete(n.hosts, "127.9.9.4")
@@ -411,6 +423,7 @@ func TestNightWithASlowStore(t *testing.T) {
 // The answer gets lost when the second store is set Offline, and PD cannot be asked what came of it.
 // The third store still waits until the second one has left.
 func TestNightStaysOneByOneAfterALostAnswer(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	n.pd.Inject(pdtest.Fault{On: "DELETE /store/5", LoseReply: true, Then: func(pd *pdtest.PD) {
 		pd.Inject(pdtest.Fault{On: "GET /store/5", Status: http.StatusInternalServerError, Times: -1})
@@ -427,6 +440,7 @@ func TestNightStaysOneByOneAfterALostAnswer(t *testing.T) {
 // Two hosts take minutes to fail, so that one of them is always due again. The third store leaves all
 // the same, and the command ends.
 func TestNightWithHostsThatFailSlowly(t *testing.T) {
+	t.Parallel()
 	n := newNight(t)
 	delete(n.hosts, "127.9.9.4")
 	delete(n.hosts, "127.9.9.5")

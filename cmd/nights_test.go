@@ -41,6 +41,7 @@ var (
 // Always: data is deleted only where PD has moved all Regions away and where that was agreed to;
 // PD's record of a store outlives its data; and each run ends, in a time that has a limit.
 func TestNights(t *testing.T) {
+	t.Parallel()
 	if *oneNight >= 0 {
 		newRandomNight(t, *oneNight).live()
 		return

@@ -70,7 +70,7 @@ func runPDBackup(ctx context.Context, env *Env, opts *pdBackupOptions, args []st
 			env.say(kindWarning, "%v; trying again in %s", err, opts.every)
 		}
 		if env.Sleep(ctx, opts.every) != nil {
-			return nil
+			return nil //nolint:nilerr // an interrupt is how this command ends
 		}
 	}
 }

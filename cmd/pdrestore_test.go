@@ -52,7 +52,7 @@ func (c *lostCluster) Confirm(context.Context, string) (bool, error) {
 const lostID = 7034215976384921731
 
 func newLostCluster(t *testing.T) *lostCluster {
-	dir, err := os.MkdirTemp("", "lost") // the name of a test can have a comma, which separates directories
+	dir, err := os.MkdirTemp("", "lost") //nolint:usetesting // the name of a test can have a comma, which separates directories
 	if err != nil {
 		t.Fatal(err)
 	}

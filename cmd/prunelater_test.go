@@ -69,6 +69,7 @@ func (c *laterCommand) run(want ExitCode, args ...string) (said string) {
 // A host that was left to be cleaned later may belong to another store when it is
 // back: what was planned for it then is looked at anew.
 func TestPruneLater(t *testing.T) {
+	t.Parallel()
 	const (
 		stays = "global: {user: root}\ntikv_servers:\n  - host: 127.0.0.9\n"
 		old   = "  - host: 127.9.9.9\n"
@@ -146,6 +147,7 @@ func TestPruneLater(t *testing.T) {
 // A run that noted a host for later, and was cut off before the topology, is
 // carried on: the node must not stay in the topology for ever.
 func TestPruneLaterCutOff(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := &laterCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir}
 	c.pd.AddStores(4, 1001, 1002, 1003)

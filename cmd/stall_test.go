@@ -58,6 +58,7 @@ func waitStalled(t *testing.T, pd *pdtest.PD, args ...string) (*ui.TestStreams, 
 
 // A stall brings the likeliest causes, with the next command for this cluster.
 func TestStallIsDiagnosed(t *testing.T) {
+	t.Parallel()
 	streams, code := stalledWatch(t)
 	text := streams.ErrBuf.String()
 	if code != ExitInProgress {
@@ -76,6 +77,7 @@ func TestStallIsDiagnosed(t *testing.T) {
 // Two healthy stores are missing in the topology. That keeps no Region on the store that leaves,
 // so it is not among the causes, and their scale-in is no advice.
 func TestStallNamesOnlyWhatHoldsRegions(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "topology.yaml")
 	text := "pd_servers: [{host: 10.0.1.1}]\ntikv_servers: [{host: 10.0.1.1}, {host: 10.0.1.4, offline: true}]\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -95,6 +97,7 @@ func TestStallNamesOnlyWhatHoldsRegions(t *testing.T) {
 // PD has stopped to move Regions, though nothing is in the way. A command that takes stores out
 // moves some by hand, after which PD goes on. One that only watches says how.
 func TestStallWithoutReasonIsEnded(t *testing.T) {
+	t.Parallel()
 	for verb, args := range map[string][]string{
 		"watch":      {"watch", "-N", "4"},
 		"scale-in":   {"scale-in", "-N", "4", "--wait", "--yes"},
@@ -114,6 +117,7 @@ func TestStallWithoutReasonIsEnded(t *testing.T) {
 }
 
 func TestStallAsJSON(t *testing.T) {
+	t.Parallel()
 	streams, _ := stalledWatch(t, "-o", "json")
 	found := 0
 	for line := range strings.Lines(streams.OutBuf.String()) {

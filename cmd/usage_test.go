@@ -18,6 +18,7 @@ import (
 // Whatever is wrong with a command line is a usage error with a hint, found
 // before anything is read.
 func TestWrongCommandLines(t *testing.T) {
+	t.Parallel()
 	for _, c := range commands(t) {
 		if !c.Runnable() || c.DisableFlagParsing {
 			continue
@@ -50,6 +51,7 @@ func wantUsageError(t *testing.T, args []string, says string) {
 // flag of every command, before PD is asked; 0 and the empty value are good only
 // where the help says what they mean.
 func TestAbsurdValues(t *testing.T) {
+	t.Parallel()
 	tried := make(map[string]bool) // commands share most of their flags
 	for _, c := range commands(t) {
 		if !c.Runnable() || c.DisableFlagParsing {
