@@ -19,12 +19,15 @@ const (
 )
 
 // Before returns the findings as they count before a scale-in. It can be cancelled until a store
-// is Tombstone, so only a gate that would keep Regions there refuses it. If such a gate could not
-// be looked at, the answer is not known.
+// is Tombstone, so only a gate that would keep Regions there refuses it, or limits at which those
+// of a store that leaves already get nowhere. If such a gate could not be looked at, the answer is
+// not known.
 func (r *Report) Before() []finding.Finding {
 	var list []finding.Finding
 	for _, f := range r.Causes {
-		refuses := causeOf(f.ID).gate.refuses && (f.Blocked > 0 || f.Risk != "")
+		g := causeOf(f.ID).gate
+		closed := g.refuses || g.slows && f.Result == finding.Problem
+		refuses := closed && (f.Blocked > 0 || f.Risk != "")
 		switch {
 		case f.Result == finding.Note:
 			continue
@@ -42,20 +45,24 @@ func (r *Report) Before() []finding.Finding {
 			list = append(list, j.alone())
 		}
 	}
-	return append(list, r.unseenGates()...)
+	return append(list, r.unseenGates(list)...)
 }
 
-// unseenGates says once what could not be read, at the first gate that needs it.
-func (r *Report) unseenGates() (list []finding.Finding) {
-	said := map[string]bool{"": true} // without a reason, a finding says what is undecided
+// unseenGates says once what could not be read, at the first gate that needs it and has not
+// refused already.
+func (r *Report) unseenGates(found []finding.Finding) (list []finding.Finding) {
+	said := map[string]bool{"": true}
 	for _, c := range inOrder {
-		at := slices.IndexFunc(r.Rules, func(j Judged) bool { return j.ID == c.ID && j.Result == finding.Unknown })
-		if at < 0 || said[r.Rules[at].Reason] || !c.gate.refuses && !c.gate.slows {
+		at := slices.IndexFunc(r.Rules, func(j Judged) bool { return j.ID == c.ID && !said[j.unseen] })
+		refused := slices.ContainsFunc(found, func(f finding.Finding) bool { return f.ID == c.ID && f.Risk == RiskStuckRegions })
+		if at < 0 || refused || !c.gate.refuses && !c.gate.slows {
 			continue
 		}
-		said[r.Rules[at].Reason] = true
+		j := r.Rules[at]
+		said[j.unseen] = true
 
-		f := r.Rules[at].alone()
+		j.Result, j.Reason = finding.Unknown, j.unseen
+		f := j.alone()
 		f.Summary, f.Risk = "could not check that "+c.gate.open, RiskStuckRegions
 		if c.gate.slows {
 			f.Result, f.Next, f.Risk = finding.Warning, "", ""

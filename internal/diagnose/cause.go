@@ -80,6 +80,8 @@ type Judged struct {
 	Result finding.Result `json:"result"`
 	// Reason says why it could not look or does not apply.
 	Reason string `json:"reason,omitempty"`
+	// unseen says why it could not look everywhere, whatever it has found.
+	unseen string
 }
 
 // judge looks for one cause. What it finds stands. That it finds no problem counts only if all
@@ -97,6 +99,9 @@ func (d *inquiry) judge(c *Cause) Judged {
 	}
 
 	j := d.judged
+	if j.Result == finding.Unknown {
+		j.unseen = j.Reason
+	}
 	for _, f := range d.found[first:] {
 		graver := j.Result != finding.Unknown && f.Result > j.Result
 		if graver || f.Result == finding.Problem || f.Result == finding.Unknown && j.Result != finding.Problem {

@@ -50,8 +50,12 @@ var examples = []example{
 	given("D37 PD does not tell", `n/a`, version("v8.5.4")),
 	given("D38 it leads", `problem 0: .* clients wait for 1 Region => ebb fence CLUSTER -N 2$`, hanging, only(1, 2, 3)),
 	given("D38 a Region needs it", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), silent(hour, 3)),
+	given("D38 another list fails", `problem 0: .* => ebb fence CLUSTER -N 2$`, hanging, only(1, 2, 3), noList(5)),
+	given("D38 its own list fails", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), noList(2)),
 	given("D38 it leads none", `problem 0: .* its disk hangs => check the disk`, hanging, only(2, 1, 3)),
-	given("D40 no labels", `warning 0: if 10.0.1.1 fails, 10 Regions stop.* location-labels host$`, stores(func(s *cluster.Store) { s.Address = "10.0.1.1:20161" }, 2)),
+	given("D40 no labels", `warning 0: if 10.0.1.1 fails, 10 Regions stop.* location-labels host$`, sharedHost),
+	given("D40 its Regions are not read", `warning 0: PD can put two replicas`, sharedHost, noList(1)),
+	given("D40 labels that tell", `ok`, sharedHost, isolated("aabcd")),
 
 	// Scheduling runs.
 	given("D13 halted", `problem 40`, halted),
@@ -68,6 +72,7 @@ var examples = []example{
 	given("P16 rule checker", `problem 40`, paused("rule")),
 	given("P16 replica checker", `problem 40`, noRules, paused("replica")),
 	given("P16 joint-state checker", `problem 0`, paused("joint-state")),
+	given("P16 a checker that is not used", `ok`, noRules, paused("rule")),
 	given("P16 others", `ok`, paused("merge", "replica")),
 
 	// The Region can change its replicas.
@@ -76,6 +81,7 @@ var examples = []example{
 	given("D02 in a part of the list", `problem 1`, only(5, 1, 2), leaderless, region(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
 	given("D02 on two leaving stores", `problem 2: 1 Region has lost`, only(4, 5, 1), planned(4, 5), silent(hour, 4, 5)),
 	given("D02 led by a forced store that runs", `ok`, forced(5), region(1, 5, 2)),
+	given("D02 a forced store that runs still votes", `ok`, only(4, 1, 5), leaving(4), forced(4), silent(30*second, 5)),
 	given("D02 malformed", `unknown`, region(5, 1, 1)),
 	given("D02 an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, leaderless),
 	given("D02 the soonest cure first", `problem .* => store 3: on h3: systemctl start .*; or store 2: ebb force-remove`,
@@ -90,6 +96,9 @@ var examples = []example{
 	given("D16 half done, timed out", `problem 1: .* middle of a change`, only(5, 1, 2), halfDone, ended(minute, toStore4, "TIMEOUT")),
 	given("D16 half done for minutes", `problem 1`, only(5, 1, 2), halfDone, running(2*minute, "")),
 	given("D16 half done for seconds", `ok`, only(5, 1, 2), halfDone, running(time.Second, "")),
+	given("D39 a forced store cannot stay", `problem 0: .* being scaled in => add a TiKV store$`, only(1, 2), absent(3, 4), forced(5)),
+	given("D39 PD has not begun", `warning 0: .* member leader resign$`, region(1, 2)),
+	given("D39 while a Region has no leader", `warning 0: .* look for Region 1040 in the logs`, leaderless, region(1, 2)),
 	given("D39 PD adds none", `problem 0: .* PD adds none: replica-schedule-limit is 0 => .* 64$`, region(1, 2), operatorLimit(0), planned()),
 
 	// A store takes it.
@@ -128,10 +137,12 @@ var examples = []example{
 	given("D18 was slow", `note 0: .* store 2 no leaders because it was slow`, oneLeads, slow(2, 60, 0)),
 	given("D18 is slow", `warning 0: .* because it is slow`, oneLeads, slow(2, 100, time.Second)),
 	given("D20 one of several", `warning 0: store 2 .* PD replaces its 1 replica in 29 min`, only(5, 1, 2), silent(minute, 2)),
+	given("D20 the rules are not read", `warning 0: store 2 .*; its 500 replicas are down`, only(5, 1, 2), silent(minute, 2),
+		func(f *fakePD) { f.snap.Rules, f.snap.Unread[cluster.FieldRules] = nil, errors.New("broken") }),
 	given("D20 two of several", `warning 0: stores 1 and 2 send no heartbeats`, only(5, 3, 4), labelled("a", "b", 6), silent(hour, 1, 2)),
 	given("D20 the only ones", `problem 1: .* only to stores 2 and 3, which send no heartbeats`, only(5, 1, 4), silent(minute, 2, 3)),
 	given("D20 the leaving one", `note 0: store 5 .* need not be started`, silent(hour, 5)),
-	given("D20 not heard yet", `warning 0: .* no heartbeat yet from store 4 `, only(5, 1, 2), stores(func(s *cluster.Store) { s.LastHeartbeat = time.Time{} }, 4)),
+	given("D20 not heard yet", `warning 0: .* no heartbeat yet from store 4 `, only(5, 1, 2), unheard(4)),
 	given("D20 its host knows more", `ok`, silent(hour, 2), told(2, Host{State: "inactive"})),
 	given("D20 removed without PD", `ok`, silent(hour, 2), unlisted),
 	given("D25 TiFlash counts", `problem 0: .* 1 store would be Up.* => add 2 TiKV stores$`, planned(9), absent(2, 3, 4, 5), labelled("engine", "tiflash", 9)),
@@ -173,6 +184,9 @@ var examples = []example{
 	given("P20 a long snapshot", `problem 1: .* waits for data on store 4 `, only(5, 1, 2, 4), learner, running(5*minute, toStore4, addOn4, removeFrom5),
 		stores(func(s *cluster.Store) { s.ReceivingSnapCount = 1 }, 4)),
 	given("P20 no operator", `problem 40: .* though other stores can take them => .*: ebb scale-in CLUSTER -N 5$`, standing),
+	given("P20 no move helps", `problem 40: .* member leader resign$`, standing, version("v6.5.3")),
+	given("P20 a Region has no leader", `problem 40: .* => look for Region`, standing, version("v6.5.3"), leaderless),
+	given("P20 no Region is free", `problem 1: .* => look for Region 1000`, only(5, 1, 1), standing),
 	given("P20 behind a closed gate", `note`, standing, paused("rule")),
 	given("P20 it moves", `ok`, running(3*minute, toStore4, addOn4, removeFrom5), moved(time.Second)),
 }
@@ -213,6 +227,47 @@ func TestCauses(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
+	r := Run(healthy(5, 40).collect(t, planned(5), only(5, 1, 2), silent(30*second, 3), silent(10*minute, 4), policy("pd/default", 1, 2, 3, 5)))
+	var named []id
+	for _, f := range r.Causes {
+		if f.ID == "D20" {
+			named = append(named, f.Stores...)
+		}
+	}
+	if !slices.Equal(named, []id{3, 4}) {
+		t.Errorf("it names stores %v, want 3 and 4 once: %+v", named, r.Causes)
+	}
+}
+
+// A reading that fails can hide a cause, but does not make one.
+func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
+	for field, drop := range map[cluster.Field]func(*cluster.Snapshot){
+		cluster.FieldReplication: func(s *cluster.Snapshot) { s.Replication, s.Rules = nil, nil },
+		cluster.FieldRules:       func(s *cluster.Snapshot) { s.Rules = nil },
+		cluster.FieldSchedule:    func(s *cluster.Snapshot) { s.Schedule = nil },
+		cluster.FieldLimits:      func(s *cluster.Snapshot) { s.Limits = nil },
+		cluster.FieldEvictLeader: func(s *cluster.Snapshot) { s.EvictLeader = nil },
+		cluster.FieldPDVersion:   func(s *cluster.Snapshot) { s.PDVersion = "" },
+	} {
+		fail := func(f *fakePD) {
+			drop(f.snap)
+			f.snap.Unread[field] = errors.New("broken")
+		}
+		for _, e := range examples {
+			whole := Run(healthy(5, 40).collect(t, e.edits...))
+			if field == cluster.FieldSchedule && whole.Outlook.Stay(0) > 0 {
+				continue // which stores are full is not known, so another cause can take the blame
+			}
+			for _, f := range Run(healthy(5, 40).collect(t, append(slices.Clone(e.edits), fail)...)).Causes {
+				if f.Result != finding.Note && said(whole, f.ID) == "ok" {
+					t.Errorf("%s, without %s: %s %s", e.name, field, f.ID, f.Summary)
+				}
+			}
+		}
 	}
 }
 

@@ -94,6 +94,8 @@ func CollectEach(ctx context.Context, pd Reader, regions iter.Seq2[cluster.Regio
 
 	for r, err := range regions {
 		if c.failed(FieldRegions, err) {
+			clear(c.ev.Led)
+			clear(c.ev.OneMachine)
 			break
 		}
 		for _, p := range r.Peers {
@@ -134,7 +136,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	}
 	return &collector{
 		pd: pd, opts: opts, ev: ev,
-		stores: cluster.IndexStores(snap.Stores),
+		stores: cluster.IndexStores(ev.supposing().Stores),
 		today:  sync.OnceValue(func() *placement.Model { return ev.model() }),
 		visits: make(map[cluster.StoreID][]func(*cluster.Region)),
 	}
@@ -209,9 +211,11 @@ const maxStreams = 2
 // readRegions reads the Regions of each store that has visits, once.
 func (c *collector) readRegions(ctx context.Context) {
 	ids := slices.Sorted(maps.Keys(c.visits))
+	errs := make([]error, len(ids))
 	change.SideBySide(maxStreams, len(ids), func(i int) {
 		for r, err := range c.orTheOne(c.pd.RegionsOfStore(ctx, ids[i])) {
-			if c.failed(FieldRegions, err) {
+			if err != nil {
+				errs[i] = err
 				return
 			}
 			if c.opts.Region == nil || r.PeerOn(ids[i]) != nil {
@@ -219,6 +223,28 @@ func (c *collector) readRegions(ctx context.Context) {
 			}
 		}
 	})
+
+	for i, err := range errs {
+		if err != nil {
+			c.unlisted(ids[i], err)
+		}
+	}
+}
+
+// unlisted takes back the counts that need all Regions of a store. What the Regions wait for is
+// in doubt only if PD has to move or replace those of this store.
+func (c *collector) unlisted(id cluster.StoreID, err error) {
+	ev, s := c.ev, c.stores[id]
+	if slices.Contains(ev.Stores, id) || s.Leaving() || ev.silent(s) {
+		c.failed(FieldRegions, err)
+	}
+
+	delete(ev.Led, id)
+	for _, m := range ev.Snapshot.Misplaced() {
+		if slices.Contains(cluster.StoreIDs(m.Stores), id) {
+			delete(ev.OneMachine, m.Stores[0].ID)
+		}
+	}
 }
 
 // orTheOne returns a list of Regions, or in its place the only one that is asked about.

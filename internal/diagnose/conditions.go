@@ -165,7 +165,7 @@ func hangingStores(d *inquiry) {
 		f.Blocked = len(filter(d.Waits, func(w Wait) bool { return w.Store == s.ID && d.keeps(w) }))
 
 		led := d.Led[s.ID]
-		counted := led != nil && d.Unread[FieldRegions] == ""
+		counted := led != nil
 		if !counted {
 			led = &Led{Regions: s.LeaderCount}
 		}

@@ -46,6 +46,22 @@ func silent(age time.Duration, ids ...id) edit {
 	}, ids...)
 }
 
+func unheard(ids ...id) edit {
+	return stores(func(s *cluster.Store) { s.LastHeartbeat = time.Time{} }, ids...)
+}
+
+// noList makes the list of the Regions of a store fail.
+func noList(store id) edit { return func(f *fakePD) { f.unlisted = store } }
+
+// addPeers sets how many peers some stores may add in a minute.
+func addPeers(rate float64, ids ...id) edit {
+	return func(f *fakePD) {
+		for _, n := range ids {
+			f.snap.Limits[n] = cluster.StoreLimit{AddPeer: rate, RemovePeer: 15}
+		}
+	}
+}
+
 // free leaves some stores so many bytes until PD calls them low on space.
 func free(bytes int, ids ...id) edit {
 	return stores(func(s *cluster.Store) { s.Available.Bytes = uint64(tebibyte/5 + bytes) }, ids...)
@@ -77,7 +93,9 @@ func absent(ids ...id) edit {
 
 var (
 	tombstone = stores(func(s *cluster.Store) { s.State = cluster.Tombstone }, 8)
-	hanging   = stores(func(s *cluster.Store) { s.Hangs = true }, 2)
+	// sharedHost puts store 2 on the machine of store 1.
+	sharedHost = stores(func(s *cluster.Store) { s.Address = "10.0.1.1:20161" }, 2)
+	hanging    = stores(func(s *cluster.Store) { s.Hangs = true }, 2)
 )
 
 // isolated puts the stores into the zones that the letters name, and keeps replicas apart.

@@ -73,7 +73,7 @@ type Evidence struct {
 	// Returned are stores that were removed from the cluster and run again, with the number
 	// of Regions that they lead by their own word.
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
-	// Led are the Regions of stores whose disk hangs.
+	// Led are the Regions of stores whose disk hangs, where all of them were read.
 	Led map[cluster.StoreID]*Led `json:"led,omitempty"`
 	// Restored is set while PD waits for ebb pd resume, after a restore of its metadata.
 	Restored bool `json:"restored,omitempty"`
@@ -151,8 +151,14 @@ func (ev *Evidence) unread(f cluster.Field) string {
 	return ""
 }
 
-// model returns where PD would move Regions if some stores were scaled in now.
-func (ev *Evidence) model(leaving ...cluster.StoreID) *placement.Model {
+// wasRead reports whether none of some readings is missing.
+func (ev *Evidence) wasRead(fields ...cluster.Field) bool {
+	return !slices.ContainsFunc(fields, func(f cluster.Field) bool { return ev.unread(f) != "" })
+}
+
+// supposing returns the snapshot as it would be if some stores were scaled in now. A store that
+// was deleted by force and still runs counts as any other that leaves: it votes, and PD empties it.
+func (ev *Evidence) supposing(leaving ...cluster.StoreID) *cluster.Snapshot {
 	snap := *ev.Snapshot
 	snap.Stores = slices.Clone(snap.Stores)
 	for i := range snap.Stores {
@@ -160,10 +166,14 @@ func (ev *Evidence) model(leaving ...cluster.StoreID) *placement.Model {
 		if s.State == cluster.Up && slices.Contains(leaving, s.ID) {
 			s.State = cluster.Offline
 		}
-		// PD empties a store that still runs as if it had been deleted without force.
-		s.PhysicallyDestroyed = s.PhysicallyDestroyed && snap.Has(s, cluster.Silent)
+		s.PhysicallyDestroyed = s.PhysicallyDestroyed && ev.silent(s)
 	}
-	return placement.New(&snap, leaving, ev.Running)
+	return &snap
+}
+
+// model returns where PD would move Regions if some stores were scaled in now.
+func (ev *Evidence) model(leaving ...cluster.StoreID) *placement.Model {
+	return placement.New(ev.supposing(leaving...), leaving, ev.Running)
 }
 
 // Leaving lists the stores that PD moves regions away from.

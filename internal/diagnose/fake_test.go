@@ -25,6 +25,9 @@ type fakePD struct {
 	started          time.Time
 	// cutAt breaks off the lists of Regions after so many; 0 never.
 	cutAt int
+	// unlisted is a store whose Regions cannot be read, and gap says which Regions PD does not know.
+	unlisted id
+	gap      error
 	// reread replaces Regions that are asked for one by one, and later the stores at a second look.
 	reread map[cluster.RegionID]cluster.Region
 	later  []cluster.Store
@@ -128,6 +131,9 @@ func (f *fakePD) list(keep func(cluster.Region) bool) iter.Seq2[cluster.Region, 
 }
 
 func (f *fakePD) RegionsOfStore(_ context.Context, store id) iter.Seq2[cluster.Region, error] {
+	if store == f.unlisted {
+		return func(yield func(cluster.Region, error) bool) { yield(cluster.Region{}, errors.New("broken")) }
+	}
 	return f.list(func(r cluster.Region) bool { return r.PeerOn(store) != nil })
 }
 
@@ -172,4 +178,4 @@ func (f *fakePD) Status(context.Context) (cluster.PDStatus, error) {
 	return cluster.PDStatus{StartTime: f.started}, nil
 }
 
-func (*fakePD) RegionGap(context.Context) error { return nil }
+func (f *fakePD) RegionGap(context.Context) error { return f.gap }

@@ -191,14 +191,24 @@ func (d *inquiry) noOperator() {
 		if most := d.schedule.MaxPendingPeerCount; most > 0 && d.release.Known() && !d.release.AtLeast(8, 4) {
 			f.why("a store with over %d pending peers gets no more, and PD shows their number since 8.4. To list them: %s", most, d.pdctl("region check pending-peer"))
 		}
-		f.do(d.resign()).risk(resignRisk)
+		way, danger := d.lastResort(holds)
+		f.do(way).risk(danger)
 	}
 }
 
-const resignRisk = "PD moves no Region for up to 5 minutes after a change of its leader"
-
-// resign is the last resort where PD does nothing, for no reason that it shows.
-func (d *inquiry) resign() string { return "let another PD lead: " + d.pdctl("member leader resign") }
+// lastResort returns the way forward where PD does nothing for some Regions, for no reason that it
+// shows. Another PD leader helps only those that nothing holds. While a Region has no leader, it
+// can make a store Tombstone too early; see [cluster.KeepPDLeader].
+func (d *inquiry) lastResort(holds holdList) (way, danger string) {
+	leaderless := d.outage() || len(holdList(d.Lacking).because(placement.NoLeader, placement.NoMajority)) > 0
+	switch {
+	case len(holds) == 0:
+		return "look for errors in the log of PD's leader", ""
+	case leaderless || len(holds.because(placement.Waiting)) == 0 || !d.wasRead(FieldRegions, FieldOperators):
+		return searchLogs(holds.regions()), ""
+	}
+	return "let another PD lead: " + d.pdctl("member leader resign"), "PD moves no Region for up to 5 minutes after a change of its leader"
+}
 
 // movedByHand reports whether a person or ebb has asked for an operator that empties a subject.
 func (d *inquiry) movedByHand(op cluster.Operator) bool {

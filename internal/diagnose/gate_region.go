@@ -70,7 +70,7 @@ func deadRegions(d *inquiry) {
 	}
 	both := minority.Plus(leaderless)
 	f.about(both).why("regions/store: leader, peers, down_peers of Region %s", both)
-	f.Blocked = blocked
+	f.Blocked = blocked + d.held(placement.MajorityUnknown).regions().Count
 
 	if dead := d.having(cluster.Silent, d.all.of(cluster.TiKV)); len(dead) > 0 {
 		d.whySilent(f, dead).
@@ -191,8 +191,12 @@ func tooFewReplicas(d *inquiry) {
 	case d.adds():
 		f.Result, f.Summary = finding.Note, f.Summary+"; PD is adding them"
 	default:
-		f.Result, f.Summary = finding.Warning, f.Summary+", and PD has not begun to add them"
-		f.do("look again in a minute. If nothing has changed, " + d.resign()).risk(resignRisk)
+		if d.wasRead(FieldOperators) {
+			f.Summary += ", and PD has not begun to add them"
+		}
+		way, danger := d.lastResort(holds)
+		f.Result = finding.Warning
+		f.do("look again in a minute. If nothing has changed, " + way).risk(danger)
 	}
 }
 

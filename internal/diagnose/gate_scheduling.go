@@ -97,10 +97,15 @@ func (d *inquiry) restored(setting string) bool {
 
 // pausedCheckers finds those that move peers off a store, or end a change that is half done.
 func pausedCheckers(d *inquiry) {
-	mover := "replica"
-	if d.replication.EnablePlacementRules {
+	var mover string
+	switch {
+	case d.snap.Replication == nil:
+	case d.replication.EnablePlacementRules:
 		mover = "rule"
+	default:
+		mover = "replica"
 	}
+
 	for _, name := range d.snap.PausedCheckers {
 		var f *draft
 		switch name {

@@ -142,7 +142,10 @@ func (d *inquiry) obstacle(h placement.Hold) (state string, cures []string) {
 	case h.Filter == placement.LowSpace.String():
 		return are + " low on space", []string{"free space on " + stores.String()}
 	case h.Filter == placement.Removing.String():
-		return are + " being scaled in", []string{d.ebb("cancel-offline", stores...)}
+		if canStay := d.able(cluster.Vote, stores); len(canStay) > 0 {
+			cures = []string{d.ebb("cancel-offline", canStay...)}
+		}
+		return are + " being scaled in", cures
 	case h.Reason == placement.TargetBusy:
 		return are + " busy", []string{"check disk and CPU of " + stores.String()}
 	}
@@ -247,6 +250,7 @@ func wrongLabels(d *inquiry) {
 }
 
 func deadTargets(d *inquiry) {
+	var named storeList
 	if holds := d.placeless(); len(holds) > 0 {
 		f := d.waitsForStores(holds, "could go only to", d.heartbeat)
 		if slices.ContainsFunc(holds, d.outlastsRestart) {
@@ -256,11 +260,9 @@ func deadTargets(d *inquiry) {
 		if dead := d.having(cluster.Silent, d.stores(h.Targets...)); len(dead) > 0 && h.Reason == placement.TargetBusy && !h.Only {
 			f.do("wait " + cluster.FormatDuration(d.untilDown(dead[0])) + ": PD then takes other stores (max-store-down-time)")
 		}
-		if f.Result != finding.Problem {
-			return // it names the stores
-		}
+		named = d.stores(f.Stores...)
 	}
-	silentStores(d)
+	d.silentStores(named)
 }
 
 // outlastsRestart reports whether Regions wait for stores that have been silent for longer than a
@@ -438,7 +440,7 @@ func refusedByPD(d *inquiry) {
 	case cluster.No:
 		newRefuses = oldRefuses
 	}
-	if !oldRefuses && !newRefuses {
+	if !oldRefuses && !newRefuses || oldRefuses != newRefuses && !d.need(cluster.FieldPDVersion) {
 		return
 	}
 	if !oldRefuses {

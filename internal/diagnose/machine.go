@@ -17,7 +17,7 @@ func oneMachine(d *inquiry) {
 		harmless := counted && stops(m).Count == 0 && len(d.places(m)) < 2
 		return !harmless && len(storeList(m.Stores).without(d.subjects...)) > 1
 	})
-	if len(machines) == 0 {
+	if len(machines) == 0 || !d.need(placementNeeds...) {
 		return
 	}
 	slices.SortStableFunc(machines, func(a, b cluster.Machine) int { return stops(b).Count - stops(a).Count })

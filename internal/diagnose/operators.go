@@ -157,7 +157,9 @@ func addsReplica(op cluster.Operator) bool {
 func (d *inquiry) replicaOperators() int { return len(filter(d.Running, addsReplica)) }
 
 // saturated reports whether PD's checkers run as many operators as they may.
-func (d *inquiry) saturated() bool { return d.replicaOperators() >= d.schedule.ReplicaScheduleLimit }
+func (d *inquiry) saturated() bool {
+	return d.snap.Schedule != nil && d.replicaOperators() >= d.schedule.ReplicaScheduleLimit
+}
 
 // stepsLeft returns the steps of an operator from the current one on.
 func stepsLeft(op cluster.Operator) []string {

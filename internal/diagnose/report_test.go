@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"testing"
@@ -54,10 +55,14 @@ func TestBefore(t *testing.T) {
 		given("another is dead", `ok D20 warning`, only(5, 1, 2), silent(hour, 4)),
 		given("all are busy", `ok D18 warning`, busy(1, 2, 3, 4)),
 		given("an early Tombstone", `ok D22 warning`, tombstone, region(8, 1, 2)),
+		given("no list for the machine count", `ok D40 warning $`, sharedHost, noList(1)),
 		given("another leaves too", `ok`, leaving(6), region(6, 1, 2), leaderless),
 
 		given("halted", `problem D13`+stuck, halted),
 		given("no leader", `problem D02`+stuck, leaderless),
+		given("a forced store was never heard", `problem.* D02`+stuck, only(4, 5, 1), last(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
+			leaving(4), forced(4), unheard(4), silent(hour, 5)),
+		given("a majority is not known, and others are lost", `problem D02`+stuck, only(5, 1, 1), region(2, 3, 4), silent(hour, 2, 3)),
 		given("half done for minutes", `problem D16`+stuck, only(5, 1, 2), halfDone, running(75*second, "")),
 		given("too few stores", `problem D01`+stuck, only(5, 1, 2), absent(3, 4)),
 		given("too many leave", `problem D11`+stuck, only(5, 1, 2), absent(3), leaving(4)),
@@ -71,6 +76,9 @@ func TestBefore(t *testing.T) {
 		}),
 
 		given("it hardly fits", `unknown D10 unknown low-space`, free(1<<30, 1, 2, 3, 4)),
+		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, only(5, 1, 4), region(2, 3, 4), labelled("a", "b", 6),
+			silent(hour, 2, 3), func(f *fakePD) { f.gap = errors.New("a gap") }),
+		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, leaving(6), noList(6)),
 		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
 	} {
 		list := Run(healthy(5, 40).collect(t, append(e.edits, planned(5))...)).Before()
@@ -83,6 +91,14 @@ func TestBefore(t *testing.T) {
 		if !regexp.MustCompile("^" + e.want).MatchString(got) {
 			t.Errorf("%s: %s\nwant %s", e.name, got, e.want)
 		}
+	}
+}
+
+func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
+	asked := func(f *fakePD) { f.asked = []id{4, 5} }
+	list := Run(healthy(5, 40).collect(t, only(5, 1, 2), standing, addPeers(0.001, 1, 2, 3, 4), asked)).Before()
+	if f := list[0]; f.ID != "D03" || f.Result != finding.Problem || f.Risk != RiskStuckRegions {
+		t.Errorf("the first finding is %+v", f)
 	}
 }
 

@@ -15,8 +15,9 @@ import (
 
 const needNotStart = "; PD copies its Regions from their other replicas, so it need not be started"
 
-func (d *inquiry) silent(s *cluster.Store) bool {
-	return d.snap.Has(s, cluster.Silent) || d.snap.Has(s, cluster.Unheard)
+// silent reports whether a store has stopped sending heartbeats, or has sent none yet.
+func (ev *Evidence) silent(s *cluster.Store) bool {
+	return ev.Snapshot.Has(s, cluster.Silent) || ev.Snapshot.Has(s, cluster.Unheard)
 }
 
 // heartbeat returns the state of a store, and how long it has been silent.
@@ -82,15 +83,16 @@ func (d *inquiry) outage() bool {
 // judged, a dead store can have the last copy of them.
 func (d *inquiry) allSurvive() bool {
 	unclear := holdList(d.Dead).because(placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown)
-	return len(unclear) == 0 && d.unread(FieldRegions)+d.unread(FieldRegionGaps)+d.unread(FieldPDStatus) == ""
+	return len(unclear) == 0 && d.wasRead(FieldRegions, FieldRegionGaps, FieldPDStatus)
 }
 
-// silentStores finds the silent stores that nothing else speaks of. They hold no Region back.
-func silentStores(d *inquiry) {
+// silentStores finds the silent stores that nothing else speaks of, other than those just named.
+// They hold no Region back.
+func (d *inquiry) silentStores(named storeList) {
 	if d.snap.UnsafeRecovery != "" {
 		return // to start one can be wrong now
 	}
-	untold := d.unnamed(d.all.that(func(s *cluster.Store) bool { return d.silent(s) && d.cureOf(s) == "" }))
+	untold := d.unnamed(d.all.that(d.silent).without(named...)).that(func(s *cluster.Store) bool { return d.cureOf(s) == "" })
 	staying := untold.that(isUp).without(d.subjects...)
 
 	if dead := d.having(cluster.Silent, staying); len(dead) > 0 {
@@ -126,8 +128,9 @@ func (d *inquiry) replacing(dead storeList) string {
 		wait, listed = max(wait, d.untilDown(s)), listed+s.RegionCount
 	}
 
+	judged := len(holds) > 0 && d.wasRead(placementNeeds...) && d.wasRead(FieldRegions, cluster.FieldSchedule)
 	switch stopped := d.model().Stopped(); {
-	case len(holds) == 0 && listed > 0: // where they can go was not looked at
+	case !judged && listed > 0:
 		return "its " + cluster.Agree(listed, "replica", "is", "are") + " down"
 	case len(holds) == 0:
 		return "no Region has a replica there"
