@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -34,29 +35,33 @@ func (e *Env) unreached(ctx context.Context, t *target, snap *cluster.Snapshot, 
 			addresses[s.ID] = s.StatusAddress
 		}
 	}
+
 	if told && !t.status.networkUnchecked(ctx, addresses) || len(addresses) == 0 {
 		return nil
 	}
-	var silent []cluster.StoreID
+	return e.withoutMessages(ctx, t, addresses)
+}
+
+// withoutMessages returns the stores that were not seen to receive a Raft message. It does not wait
+// for those whose status port does not answer.
+func (e *Env) withoutMessages(ctx context.Context, t *target, addresses map[cluster.StoreID]string) []cluster.StoreID {
 	first := t.counters(ctx, addresses, messagesReceived)
-	for id := range addresses {
-		if _, answers := first[id]; !answers {
-			silent = append(silent, id)
-			delete(addresses, id)
-		}
+	awaited := make(map[cluster.StoreID]string)
+	for id := range first {
+		awaited[id] = addresses[id]
 	}
-	for start := e.Now(); len(addresses) > 0 && e.Now().Sub(start) < messageWait && e.Sleep(ctx, messagePause) == nil; {
-		for id, n := range t.counters(ctx, addresses, messagesReceived) {
+
+	unseen := maps.Clone(addresses)
+	start := e.Now()
+	for len(awaited) > 0 && e.Now().Sub(start) < messageWait && e.Sleep(ctx, messagePause) == nil {
+		for id, n := range t.counters(ctx, awaited, messagesReceived) {
 			if n > first[id] {
-				delete(addresses, id)
+				delete(awaited, id)
+				delete(unseen, id)
 			}
 		}
 	}
-	for id := range addresses {
-		silent = append(silent, id)
-	}
-	slices.Sort(silent)
-	return silent
+	return slices.Sorted(maps.Keys(unseen))
 }
 
 // networkUnchecked reports whether one of these stores has its check of the network switched off

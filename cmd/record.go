@@ -43,55 +43,78 @@ func (e *Env) returned(ctx context.Context, t *target, snap *cluster.Snapshot) m
 	if t.back != nil || snap.Members == nil {
 		return t.back
 	}
-	back, replicas := make(map[cluster.StoreID]int), make(map[cluster.StoreID]int)
-	t.back = back
-	known, _ := e.removedHosts(ctx, t, snap.Members.ClusterID)
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for i := range snap.Stores {
-		s := &snap.Stores[i]
-		if topology.Successor(snap.Stores, s) != nil {
-			continue // which would answer in its place
-		}
-		h := known.Of(s.ID)
-		removed := h.ID != 0 && s.LastHeartbeat.After(h.Since) || slices.Contains(snap.Recovered, s.ID)
-		tombstone := s.State == cluster.Tombstone // PD ignores its heartbeats
-		// A store that loses its leaders can still lead some by its own word.
-		drains := s.RegionCount > 0 && (s.State != cluster.Up || slices.Contains(snap.EvictLeader, s.ID))
-		if tombstone && !removed || !tombstone && !s.Live(snap.ReadAt) || !removed && (s.LeaderCount > 0 || drains || s.Engine() != cluster.TiKV) {
-			continue
-		}
-		wg.Go(func() {
-			leaders, held := 0, 0
-			if status := t.status.store(ctx, s.StatusAddress); status != nil {
-				leaders, held = status.Leaders, status.Regions
+	hosts, _ := e.removedHosts(ctx, t, snap.Members.ClusterID)
+	t.back = make(map[cluster.StoreID]int)
+	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return t.pd.RegionStats(ctx) })
+
+	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return mayBeBack(snap, hosts, s) })
+	for i, claim := range t.claims(ctx, suspects) {
+		s := suspects[i]
+		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(snap.Recovered, s.ID)
+		switch {
+		case seenAfterRemoval(snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
+			t.back[s.ID] = claim.leaders
+		case claim.leaders > 0:
+			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
+				t.back[s.ID] = claim.leaders
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			replicas[s.ID] = held
-			if leaders > 0 || removed && !tombstone {
-				back[s.ID] = leaders
+		}
+	}
+	return t.back
+}
+
+// seenAfterRemoval reports whether a store has sent a heartbeat since ebb removed it, or is still
+// listed after an unsafe recovery has removed it.
+func seenAfterRemoval(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bool {
+	h := hosts.Of(s.ID)
+	return h.ID != 0 && s.LastHeartbeat.After(h.Since) || slices.Contains(snap.Recovered, s.ID)
+}
+
+// mayBeBack reports whether it is worth asking a store which Regions it leads.
+func mayBeBack(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bool {
+	switch {
+	case topology.Successor(snap.Stores, s) != nil: // which would answer in its place
+		return false
+	case s.Gone(): // PD ignores its heartbeats
+		return seenAfterRemoval(snap, hosts, s)
+	case !s.Live(snap.ReadAt):
+		return false
+	case seenAfterRemoval(snap, hosts, s):
+		return true
+	}
+	// A store that loses its leaders can still lead some by its own word.
+	drains := s.RegionCount > 0 && (s.State != cluster.Up || slices.Contains(snap.EvictLeader, s.ID))
+	return s.Engine() == cluster.TiKV && s.LeaderCount == 0 && !drains
+}
+
+// regionClaim is how many Regions a store has, and leads, by its own word.
+type regionClaim struct{ replicas, leaders int }
+
+// claims asks the status ports of some stores. One that does not answer claims nothing.
+func (t *target) claims(ctx context.Context, stores []*cluster.Store) []regionClaim {
+	claims := make([]regionClaim, len(stores))
+	var wg sync.WaitGroup
+	for i, s := range stores {
+		wg.Go(func() {
+			if status := t.status.store(ctx, s.StatusAddress); status != nil {
+				claims[i] = regionClaim{replicas: status.Regions, leaders: status.Leaders}
 			}
 		})
 	}
 	wg.Wait()
-	if slices.Max(append(slices.Collect(maps.Values(back)), 0)) > 0 {
-		// PD's counts of a store can be wrong for minutes. Those over all Regions are right, but for
-		// Regions whose leader a new PD leader does not know yet.
-		stats, err := t.pd.RegionStats(ctx)
-		maps.DeleteFunc(back, func(id cluster.StoreID, leaders int) bool {
-			if leaders == 0 || known.Of(id).ID != 0 || slices.Contains(snap.Recovered, id) {
-				return false
-			}
-			if err != nil || stats.LeaderCount[id] > 0 || stats.Regions-stats.Leaders() >= leaders {
-				return true
-			}
-			// A store that was removed has replicas that PD does not list there. Without any, these are
-			// leaders that have not noticed that others were elected: for 40 s, if the network is broken.
-			return replicas[id]-stats.PeerCount[id] < leaders
-		})
+	return claims
+}
+
+// contradicts reports whether a store leads Regions beside the leaders that PD knows. PD's counts
+// of a store can be wrong for minutes. Those over all Regions are right, but for Regions whose
+// leader a new PD leader does not know yet.
+func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID) bool {
+	if stats.LeaderCount[id] > 0 || stats.Regions-stats.Leaders() >= c.leaders {
+		return false
 	}
-	return back
+	// A store that was removed has replicas that PD does not list there. Without any, these are
+	// leaders that have not noticed that others were elected: for 40 s, if the network is broken.
+	return c.replicas-stats.PeerCount[id] >= c.leaders
 }
 
 // warnReturned names stores that were removed and are back, before anything else is said.
