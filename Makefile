@@ -76,7 +76,7 @@ kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD
 demo: build ## scale in stores of a local cluster, step by step
 	PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
-bench: deps ## run the benchmarks of both modules; some need a PD with a million regions
+bench: deps ## run the benchmarks of ebb and the playground (EBB_BENCH_REGIONS=N for the size of the large cluster)
 	go test -run xxx -bench . -benchmem ./...
 	cd playground && go test -run xxx -bench . -benchmem -timeout 30m ./...
 

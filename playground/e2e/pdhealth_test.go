@@ -19,11 +19,11 @@ import (
 // barePD is a PD without stores.
 type barePD struct {
 	*pd.Cluster
-	t *testing.T
+	t testing.TB
 }
 
 // startBarePD starts members with further settings of their configuration files.
-func startBarePD(t *testing.T, members int, settings map[string]any) *barePD {
+func startBarePD(t testing.TB, members int, settings map[string]any) *barePD {
 	t.Helper()
 
 	network, err := loopback.Hold(pd.DefaultPeerPort)

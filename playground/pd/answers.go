@@ -181,6 +181,18 @@ func (c *Cluster) LoseRegions(ctx context.Context, id uint64, regions int) error
 	return nil
 }
 
+// Server returns the leader itself, to give it what would take stores too long to report.
+func (c *Cluster) Server(ctx context.Context) (*server.Server, error) {
+	name, err := c.Leader(ctx)
+
+	leader, ok := c.member(name).(*embedded)
+	if !ok {
+		return nil, cmp.Or(err, errors.New("reach into PD: it runs as a pd-server of its own"))
+	}
+
+	return leader.server, nil
+}
+
 // shorten takes Regions away from the end of a list.
 func shorten(body []byte, lacks int) ([]byte, error) {
 	var list struct {
