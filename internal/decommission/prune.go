@@ -325,7 +325,7 @@ func (p *planner) planRemoval(all []*pruning, late []*cluster.Store, req *PruneR
 	}
 	if unclean := append(req.unclean(p.snap.Stores, true), late...); len(unclean) > 0 {
 		f := finding.Finding{Name: "records", Result: finding.Warning, Stores: cluster.StoreIDs(unclean), Summary: stayListed(unclean, p.snap.PDVersion)}
-		if len(late) > 0 && !req.Destroyed {
+		if len(late) > 0 && !req.Destroyed && p.Err() == nil { // a refusal has its own advice
 			prune := strings.TrimSpace("ebb prune " + req.Cluster)
 			f.Next = finding.Choose(1,
 				"if the host comes back: "+prune,

@@ -101,7 +101,7 @@ func (j *judging) notSeen() {
 	t, why := j.target, j.err.Error()
 	switch {
 	case j.Destroyed && (!j.loggedIn || errors.Is(j.err, ErrNoDeployDir)): // another machine, with another key, can have its address
-		j.add(finding.Warning, "host", fmt.Sprintf("nothing of %s is deleted: ebb cannot look for it on %s", t.name(), t.Host), "", why)
+		j.add(finding.Warning, "host", fmt.Sprintf("nothing of %s is deleted, as its host cannot be looked at", t.name()), "", why)
 	case errors.Is(j.err, ErrNoDeployDir):
 		j.add(finding.Warning, "host", fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", t.name(), t.Host, ErrNoDeployDir),
 			"delete its service and its data there. When the hosts of all Tombstone stores are clean, pd-ctl store remove-tombstone removes their records", why)
