@@ -23,7 +23,7 @@ var program = os.Getenv("EBB")
 
 // sideBySide is how many tests run at once unless -parallel says otherwise. A
 // playground at rest takes a few percent of a core.
-const sideBySide = "8"
+const sideBySide = "6"
 
 // short is what -short runs unless -run says otherwise: a journey for each verb.
 var short = []string{
