@@ -140,10 +140,11 @@ func startPlayground(t testing.TB, s setup) *local.Playground {
 // grows one by one.
 func (b *bench) awaitSchedulers() {
 	b.Helper()
-	b.await("PD runs its schedulers", func() bool {
-		_, names := b.ask(http.MethodGet, "/schedulers", nil)
-		return strings.Count(names, "-scheduler") >= 4
-	})
+
+	ctx, cancel := context.WithTimeout(b.Context(), eventually)
+	defer cancel()
+
+	b.must(b.Members().AwaitSchedulers(ctx))
 }
 
 // restartPD stops the only member and starts it again.

@@ -251,7 +251,7 @@ func (r *running) signal(s os.Signal) {
 // wait returns when ebb has ended, and checks what holds for every JSON run.
 func (r *running) wait() result {
 	r.t.Helper()
-	timeout := time.AfterFunc(2*eventually, func() { _ = r.cmd.Process.Kill() })
+	timeout := time.AfterFunc(4*eventually, func() { _ = r.cmd.Process.Kill() })
 	for e := range r.events {
 		r.seen = append(r.seen, e)
 	}

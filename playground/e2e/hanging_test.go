@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Nobody who asks the database gets an answer, and PD calls all stores Up: the disk of one that
+// No client of the database gets an answer, and PD calls all stores Up: the disk of one that
 // leads Regions hangs. ebb names it once PD shows it, after 20 seconds, and the command that it
 // advises brings the service back, long before TiKV ends itself after a minute.
 func TestHangingDiskStopsClients(t *testing.T) {

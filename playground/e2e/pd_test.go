@@ -219,7 +219,7 @@ func (b *bench) evicting() []string {
 	return slices.Sorted(maps.Keys(list.Ranges))
 }
 
-// awaitStoreLimits waits until PD keeps limits for every store. PD copies its
+// awaitStoreLimits waits until PD keeps these limits for every store. PD copies its
 // settings, adds a store and writes them back without a lock, so of stores that join
 // at the same time one may stay without, to get the entry whenever PD looks for it
 // next: a change of /config that no request made.
@@ -232,7 +232,7 @@ func (b *bench) awaitStoreLimits(rates map[string]float64) {
 		b.read("/config/schedule", &schedule)
 		complete := true
 		for _, s := range slices.Concat(b.tikv(), b.tiflash()) {
-			if schedule.StoreLimit[strconv.FormatUint(s.ID, 10)] != nil {
+			if maps.Equal(schedule.StoreLimit[strconv.FormatUint(s.ID, 10)], rates) {
 				continue
 			}
 			complete = false

@@ -28,7 +28,7 @@ func (b *bench) recoverFrom(lost []store.StoreState) {
 }
 
 // Two stores are lost with the majority of some Regions. After an unsafe recovery they
-// are replaced, their records are removed, and then they start again. Nobody tells their
+// are replaced, their records are removed, and then they start again. Nothing tells their
 // old replicas, because the other stores ignore the ids of Tombstone stores.
 func TestRemovedStoresComeBack(t *testing.T) {
 	b := newBench(t, setup{})

@@ -117,6 +117,10 @@ func (p *Playground) start(ctx context.Context) (err error) {
 		return err
 	}
 
+	if err := p.pd.AwaitSchedulers(ctx); err != nil {
+		return err
+	}
+
 	return p.pd.Post(ctx, "/stores/limit", map[string]any{"type": "add-peer", "rate": p.cfg.StoreLimit})
 }
 

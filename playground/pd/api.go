@@ -122,3 +122,16 @@ func (c *Cluster) callOne(ctx context.Context, address string, body []byte, out 
 
 	return json.Unmarshal(text, out)
 }
+
+// AwaitSchedulers waits until PD runs its four default schedulers. PD starts them when it has heard of
+// most Regions. It then writes all its settings back without a lock, which undoes a change made meanwhile.
+func (c *Cluster) AwaitSchedulers(ctx context.Context) error {
+	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		var names []string
+		if c.call(ctx, c.Endpoints(), "/schedulers", nil, &names) == nil && len(names) >= 4 {
+			return nil
+		}
+	}
+
+	return fmt.Errorf("wait for PD's schedulers: %w", context.Cause(ctx))
+}
