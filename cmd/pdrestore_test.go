@@ -208,7 +208,7 @@ func (c *lostCluster) run() (code ExitCode, said string) {
 		streams.SetTTY(true, true, true)
 		env.Prompter = c
 	}
-	// Nobody waits for a time to pass.
+	// No test waits for a time to pass.
 	slept := time.Duration(0)
 	env.Now = func() time.Time { return time.Now().Add(slept) }
 	env.Sleep = func(ctx context.Context, d time.Duration) error {

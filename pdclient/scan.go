@@ -187,16 +187,23 @@ func (s *scanner) run(ctx context.Context) error {
 			return err
 		}
 
-		if s.waits > 0 {
-			if err := s.client.sleep(ctx, 200*time.Millisecond<<s.waits); err != nil {
-				return err
-			}
+		if err := s.backOff(ctx); err != nil {
+			return err
 		}
 		if s.waits > 0 || !bytes.Equal(ahead.key, s.next) {
 			ahead = s.fetch(ctx, s.next)
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// backOff sleeps before a page is read again, longer with each attempt.
+func (s *scanner) backOff(ctx context.Context) error {
+	if s.waits == 0 {
+		return nil
+	}
+
+	return s.client.sleep(ctx, 200*time.Millisecond<<s.waits)
 }
 
 // await waits for a page. If it does not arrive, the link can be too slow for its size.

@@ -20,41 +20,57 @@ type Level struct {
 // machine. Labels can be wrong: of two stores on one machine, each goes with the zone of the
 // other.
 func (s *Snapshot) Levels() []Level {
-	labels := s.LocationLabels()
+	labels, machines := s.LocationLabels(), s.Machines()
+	levels := []Level{s.hostLevel(labels)}
+
+	for depth, label := range labels {
+		if label != "host" {
+			levels = append(levels, s.labelLevel(labels[:depth+1], machines))
+		}
+	}
+
+	return levels
+}
+
+func (s *Snapshot) hostLevel(labels []string) Level {
 	hosts := Level{"host", make(map[StoreID][]string)}
+	toHost := labels[:slices.Index(labels, "host")+1]
+
 	for i := range s.Stores {
 		store := &s.Stores[i]
 		hosts.With[store.ID] = store.machineNames()
+
 		// In Kubernetes, only the label tells which machine it is.
-		if depth := slices.Index(labels, "host"); depth >= 0 && store.Location(labels[:depth+1]) != "" {
-			hosts.With[store.ID] = append(hosts.With[store.ID], "label "+store.Location(labels[:depth+1]))
+		if place := store.Location(toHost); place != "" {
+			hosts.With[store.ID] = append(hosts.With[store.ID], "label "+place)
 		}
 	}
-	levels := []Level{hosts}
-	machines := s.Machines()
-	for depth, label := range labels {
-		if label == "host" {
-			continue
+
+	return hosts
+}
+
+// labelLevel is the level of the last of the labels.
+func (s *Snapshot) labelLevel(labels []string, machines []Machine) Level {
+	l := Level{labels[len(labels)-1], make(map[StoreID][]string)}
+	add := func(id StoreID, at *Store) {
+		if place := at.Location(labels); place != "" && !slices.Contains(l.With[id], place) {
+			l.With[id] = append(l.With[id], place)
 		}
-		l := Level{label, make(map[StoreID][]string)}
-		add := func(id StoreID, at *Store) {
-			if place := at.Location(labels[:depth+1]); place != "" && !slices.Contains(l.With[id], place) {
-				l.With[id] = append(l.With[id], place)
-			}
-		}
-		for i := range s.Stores {
-			add(s.Stores[i].ID, &s.Stores[i])
-		}
-		for _, m := range machines {
-			for _, store := range m.Stores {
-				for _, other := range m.Stores {
-					add(store.ID, other)
-				}
-			}
-		}
-		levels = append(levels, l)
 	}
-	return levels
+
+	for i := range s.Stores {
+		add(s.Stores[i].ID, &s.Stores[i])
+	}
+
+	for _, m := range machines {
+		for _, store := range m.Stores {
+			for _, other := range m.Stores {
+				add(store.ID, other)
+			}
+		}
+	}
+
+	return l
 }
 
 // Machine is a host with several TiKV stores.

@@ -115,16 +115,7 @@ func Judge(members []Member, clock Clock, tiup string) *Report {
 		}
 		r.problem("member-failed", "PD works, but without "+names(failed), left, failed, fixes(len(failed), failed, tiup))
 	case writing < total:
-		summary := "Cannot tell whether PD can write"
-		if writing > 0 {
-			summary = "PD works, but not all members can be tested"
-		}
-		if len(failed) > 0 {
-			summary += "; " + names(failed) + cluster.Word(len(failed), " does", " do") + " not answer"
-		}
-		untested := r.in(Untested)
-		r.problem("untested", summary, "", untested, untested[0].Fix)
-		r.Result = finding.Unknown
+		r.untested(failed)
 	case slices.ContainsFunc(members, func(m Member) bool { return m.Write >= slowWrite }):
 		slowest := slices.MaxFunc(members, func(a, b Member) int { return cmp.Compare(a.Write, b.Write) })
 		r.slow(fmt.Sprintf("a write through %s took %s", slowest.Name, slowest.Write.Round(100*time.Millisecond)), nil)
@@ -224,4 +215,20 @@ func fixes(n int, members []*Member, tiup string) string {
 		}
 	}
 	return finding.Choose(n, ways...)
+}
+
+// untested says that a write could not be tried through some members.
+func (r *Report) untested(failed []*Member) {
+	summary := "Cannot tell whether PD can write"
+	if len(r.in(Up)) > 0 {
+		summary = "PD works, but not all members can be tested"
+	}
+
+	if len(failed) > 0 {
+		summary += "; " + names(failed) + cluster.Word(len(failed), " does", " do") + " not answer"
+	}
+
+	untested := r.in(Untested)
+	r.problem("untested", summary, "", untested, untested[0].Fix)
+	r.Result = finding.Unknown
 }
