@@ -16,7 +16,7 @@ linters:
     - fatcontext    # a context that grows in a loop
     - durationcheck # time.Second * time.Second
     - revive        # exported identifiers say what they are for
-    - funlen        # a function that does not fit a screen does too much
+    - funlen        # a function with many statements does too much
     - depguard      # arrows between packages point one way: see below
     - forbidigo     # streams and exit belong to ui and main
     - misspell      # comments are read too
@@ -65,9 +65,9 @@ linters:
         - name: unused-parameter
         - name: redefines-builtin-id
     funlen:
-      lines: 60
-      statements: -1
-      ignore-comments: true
+      # Statements count, not lines: a limit on lines makes them long, and takes the air away.
+      lines: -1
+      statements: 40
     forbidigo:
       analyze-types: true
       forbid:

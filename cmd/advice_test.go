@@ -23,25 +23,38 @@ func TestAdviceHasNoCircles(t *testing.T) {
 			}
 		}
 	}
+
 	full := func(pd *pdtest.PD) {
 		for _, id := range []cluster.StoreID{1, 2, 3} {
-			pd.EditStore(id, func(s *cluster.Store) { s.Available, s.RegionCount = cluster.Size{Known: true, Bytes: 1 << 30}, 500 })
+			pd.EditStore(id, func(s *cluster.Store) {
+				s.Available, s.RegionCount = cluster.Size{
+					Known: true, Bytes: 1 << 30,
+				}, 500
+			})
 		}
 	}
+
 	config := func(name string, value any) func(*pdtest.PD) {
 		return func(pd *pdtest.PD) { pd.SetConfig(name, value) }
 	}
+
 	troubles := map[string]func(*pdtest.PD){
-		"PD does nothing":        func(*pdtest.PD) {},
-		"PD has just started":    func(pd *pdtest.PD) { pd.Elect(-1); pd.Elect(0) },
-		"halted":                 config("halt-scheduling", "true"),
-		"no operators allowed":   config("schedule.replica-schedule-limit", 0.0),
-		"the checker is paused":  func(pd *pdtest.PD) { pd.Edit(func(s *pdtest.State) { s.Paused = []string{"rule"} }) },
-		"no store takes leaders": func(pd *pdtest.PD) { pd.Edit(func(s *pdtest.State) { s.Evicting = []cluster.StoreID{1, 2, 3} }) },
-		"a dead store":           silence(3),
-		"two dead stores":        silence(2, 3),
-		"it is dead itself":      silence(4),
-		"full stores":            full,
+		"PD does nothing":       func(*pdtest.PD) {},
+		"PD has just started":   func(pd *pdtest.PD) { pd.Elect(-1); pd.Elect(0) },
+		"halted":                config("halt-scheduling", "true"),
+		"no operators allowed":  config("schedule.replica-schedule-limit", 0.0),
+		"the checker is paused": func(pd *pdtest.PD) { pd.Edit(func(s *pdtest.State) { s.Paused = []string{"rule"} }) },
+		"no store takes leaders": func(pd *pdtest.PD) {
+			pd.Edit(func(s *pdtest.State) {
+				s.Evicting = []cluster.StoreID{
+					1, 2, 3,
+				}
+			})
+		},
+		"a dead store":      silence(3),
+		"two dead stores":   silence(2, 3),
+		"it is dead itself": silence(4),
+		"full stores":       full,
 		"busy stores": func(pd *pdtest.PD) {
 			for _, id := range []cluster.StoreID{1, 2, 3} {
 				pd.EditStore(id, func(s *cluster.Store) { s.IsBusy = true })
@@ -73,11 +86,13 @@ func TestAdviceHasNoCircles(t *testing.T) {
 			pd.EditRegion(1001, func(r *cluster.Region) { r.Peers = r.Peers[:2] })
 		},
 	}
+
 	for name, trouble := range troubles {
 		t.Run(name, func(t *testing.T) {
 			pd := stalledPD(t)
 			state := t.TempDir()
 			now := time.Unix(1_700_000_000, 0)
+
 			ebb := func(args ...string) string {
 				streams := ui.Test("")
 				streams.Setenv("XDG_STATE_HOME", state)
@@ -85,17 +100,21 @@ func TestAdviceHasNoCircles(t *testing.T) {
 				env.Now = func() time.Time { return now }
 				env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 				run(t.Context(), env, append(args, "-u", strings.Join(pd.URLs(), ",")))
+
 				return streams.OutBuf.String() + streams.ErrBuf.String()
 			}
+
 			ebb("diagnose")
 			now = now.Add(6 * time.Minute) // the store stands still
 			pd.Advance(6 * time.Minute)
 			trouble(pd)
 			said := ebb("diagnose")
+
 			regions := strings.Fields(ebb("diagnose", "--jq", "[.causes[].regions[]?] | unique | .[]"))
 			for _, region := range append(regions, "1001") {
 				if !slices.ContainsFunc([]byte(region), func(c byte) bool { return c < '0' || c > '9' }) {
-					if text := ebb("explain", region); strings.Contains(text, "ebb diagnose") || strings.Contains(said+text, "ebb explain") {
+					if text := ebb("explain", region); strings.Contains(text, "ebb diagnose") ||
+						strings.Contains(said+text, "ebb explain") {
 						t.Errorf("ebb diagnose:\n%s\nebb explain %s:\n%s", said, region, text)
 						return
 					}

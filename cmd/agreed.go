@@ -20,7 +20,9 @@ import (
 
 // find reads the cluster, and finds the stores of -N or those that are chosen at a terminal. It
 // leaves out those that an earlier run or a colleague has removed.
-func (o *scaleInOptions) find(ctx context.Context, env *Env, args []string) (*target, *cluster.Snapshot, []topology.Node, error) {
+func (o *scaleInOptions) find(
+	ctx context.Context, env *Env, args []string,
+) (*target, *cluster.Snapshot, []topology.Node, error) {
 	if len(o.nodes) == 0 || !o.prune && !o.oneByOne {
 		return o.readStores(ctx, env, args)
 	}
@@ -50,7 +52,9 @@ func (s *selection) command() string {
 
 // onlyAgreed leaves out stores that have come since the same command began: --yes answers for
 // what was shown then.
-func (s *selection) onlyAgreed(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node) ([]topology.Node, error) {
+func (s *selection) onlyAgreed(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node,
+) ([]topology.Node, error) {
 	agreed, err := record.ReadAgreements(ctx, env.record(t, clusterIDOf(snap)))
 	if err != nil {
 		return nil, err
@@ -124,45 +128,60 @@ func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.
 // willDelete says what ebb prune is going to delete, after it has logged in to each host: a login
 // that is refused is found out now, and not hours later. A host that does not answer can do so
 // by then.
-func (o *scaleInOptions) willDelete(ctx context.Context, l *loop) (targets []decommission.PruneTarget, text string, err error) {
+func (o *scaleInOptions) willDelete(
+	ctx context.Context, l *loop,
+) (targets []decommission.PruneTarget, text string, err error) {
 	nodes := nodesOf(l.stores)
 	for i := range nodes {
 		if n := &nodes[i]; n.Instance == nil && n.Store.State != cluster.Tombstone {
-			return nil, "", &usageError{fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", n.Name()), "scale it in without --prune; ebb prune then shows what it finds"}
+			return nil, "", &usageError{
+				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", n.Name()),
+				"scale it in without --prune; ebb prune then shows what it finds",
+			}
 		}
 	}
+
 	req, err := l.env.pruneRequest(ctx, l.target, l.snap, nodes)
 	if err != nil {
 		return nil, "", err
 	}
+
 	keep, err := o.pruning().agreedBefore(ctx, l)
 	if err != nil {
 		return nil, "", err
 	}
+
 	for i := range req.Targets {
 		keep(&req.Targets[i])
 	}
+
 	silent, err := o.logIn(ctx, l.dialer(&o.ssh), req.Targets)
 	if err != nil {
 		return nil, "", err
 	}
+
 	text = "Once Tombstone, the data will be deleted for good " + whereData(req.Targets) + "."
 	if len(silent) > 0 {
 		text += fmt.Sprintf(" %s cannot be reached now: ebb tries again later.", render.SomeOf(silent))
 	}
+
 	return req.Targets, text, nil
 }
 
 // logIn tries all hosts, and returns those that do not answer.
-func (o *scaleInOptions) logIn(ctx context.Context, dialer hostDialer, targets []decommission.PruneTarget) (silent []string, err error) {
+func (o *scaleInOptions) logIn(
+	ctx context.Context, dialer hostDialer, targets []decommission.PruneTarget,
+) (silent []string, err error) {
 	failed := make([]error, len(targets))
 	change.SideBySide(decommission.HostsAtOnce, len(targets), func(i int) {
 		h, err := dialer.Host(ctx, targets[i].Host, !targets[i].UserUnits)
 		if err == nil {
 			_, err = h.Run(ctx, decommission.Command{Argv: []string{"true"}, Timeout: o.ssh.timeout, ReadOnly: true})
 		}
+
 		failed[i] = err
 	})
+
 	for i, err := range failed {
 		host := targets[i].Instance.Host
 		switch {
@@ -170,9 +189,13 @@ func (o *scaleInOptions) logIn(ctx context.Context, dialer hostDialer, targets [
 		case errors.Is(err, sshexec.ErrUnreachable), change.OutcomeUnknown(err):
 			silent = append(silent, host)
 		default:
-			return nil, &hintedError{fmt.Errorf("%s could not be cleaned afterwards: %w", targets[i].Address, err), "without --prune the store can be scaled in all the same"}
+			return nil, &hintedError{
+				fmt.Errorf("%s could not be cleaned afterwards: %w", targets[i].Address, err),
+				"without --prune the store can be scaled in all the same",
+			}
 		}
 	}
+
 	return silent, ctx.Err()
 }
 
@@ -184,12 +207,14 @@ func whereData(targets []decommission.PruneTarget) string {
 		if !slices.Contains(hosts, t.Instance.Host) {
 			hosts = append(hosts, t.Instance.Host)
 		}
+
 		for _, d := range t.AllDirs() {
 			if !slices.Contains(dirs, d.Path) {
 				dirs = append(dirs, d.Path)
 			}
 		}
 	}
+
 	return fmt.Sprintf("on %s: %s", strings.Join(hosts, ", "), strings.Join(dirs, ", "))
 }
 
@@ -220,16 +245,24 @@ func (l *loop) keepAgreement(ctx context.Context, targets []decommission.PruneTa
 		t := &targets[i]
 		parts[t.Host] = append(parts[t.Host], t.Parts()...)
 	}
+
 	for i := range targets {
 		t := &targets[i]
 		a := record.Agreement{
-			Store: nameOfTarget(t), Node: t.Instance.ID, Command: l.options.command(), Host: t.Host, Parts: parts[t.Host],
-			Actor: l.env.Actor, Since: l.env.Now().UTC().Truncate(time.Second),
+			Store:   nameOfTarget(t),
+			Node:    t.Instance.ID,
+			Command: l.options.command(),
+			Host:    t.Host,
+			Parts:   parts[t.Host],
+			Actor:   l.env.Actor,
+			Since:   l.env.Now().UTC().Truncate(time.Second),
 		}
+
 		if err := a.Write(ctx, keys); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -252,5 +285,6 @@ func nameOfTarget(t *decommission.PruneTarget) string {
 	if t.StoreID != 0 {
 		return t.StoreID.String()
 	}
+
 	return t.Node
 }

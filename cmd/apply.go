@@ -35,8 +35,10 @@ func changeOf(verb string, snap *cluster.Snapshot, nodes []topology.Node) *chang
 		if nodes[i].Store != nil {
 			s.ID = nodes[i].Store.ID
 		}
+
 		p.Stores = append(p.Stores, s)
 	}
+
 	return p
 }
 
@@ -46,13 +48,17 @@ func (e *Env) begin(ctx context.Context, t *target, p *change.Plan) error {
 		o.AddStores(storesOfPlan(p)) // written when the command ends
 		return nil
 	}
+
 	h := e.holder(p.Verb)
 	o := &operation{Operation: record.NewOperation(h, storesOfPlan(p)), keys: e.record(t, p.ClusterID)}
+
 	var err error
 	if o.end, err = o.Begin(ctx, o.keys, h); err != nil {
 		return fmt.Errorf("%s: %w", p.Verb, e.unchanged(err))
 	}
+
 	e.running = o
+
 	return nil
 }
 
@@ -64,6 +70,7 @@ func (e *Env) unchanged(err error) error {
 	if e.changed() {
 		return err
 	}
+
 	return fmt.Errorf("nothing was changed: %w", err)
 }
 
@@ -81,12 +88,15 @@ func (e *Env) ended(ctx context.Context, code ExitCode, err error) {
 	if o == nil {
 		return
 	}
+
 	e.running = nil
 	ctx, end := lastly(ctx)
 	defer end()
+
 	if err := o.End(ctx, o.keys, e.Now(), code.String(), err); err != nil {
 		e.say(kindWarning, "ebb audit will not show how this ended: %v", err)
 	}
+
 	o.end()
 }
 
@@ -107,6 +117,7 @@ func storesOfPlan(p *change.Plan) (list []record.Store) {
 // the topology begins only while the file holds what the plan was made from.
 func (e *Env) apply(ctx context.Context, t *target, r *reporter, p *change.Plan, notify func(change.Outcome)) error {
 	defer e.Streams.Outlive()() // also for the end of ebb watch
+
 	if err := e.begin(ctx, t, p); err != nil {
 		return err
 	}
@@ -191,6 +202,7 @@ func (c *changeLock) take() error {
 	}
 
 	c.held = held
+
 	c.unlock = func() {
 		endMaintenance()
 		unlock()
@@ -241,6 +253,7 @@ func (c *changeLock) maintenance(take bool) (end func(), err error) {
 	nothing := func() {}
 
 	err = c.startMaintenance(take)
+
 	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && c.leftBehind(&busy.Task) {
 		if err = c.endMaintenance(busy.Task.ID); err == nil {
 			err = c.startMaintenance(take)
@@ -290,7 +303,9 @@ func (c *changeLock) endMaintenance(id string) error {
 // ebb, so no operation in the record can hold PD's.
 func (c *changeLock) leftBehind(task *cluster.MaintenanceTask) bool {
 	list, _ := record.Operations(c.ctx, c.keys)
-	return task.Type == maintenanceType && slices.ContainsFunc(list, func(o record.Operation) bool { return o.ID == task.ID })
+	return task.Type == maintenanceType && slices.ContainsFunc(list, func(o record.Operation) bool {
+		return o.ID == task.ID
+	})
 }
 
 // takenOffline has the stores that ebb has taken offline. The id follows.
@@ -327,10 +342,12 @@ func (e *Env) forget(ctx context.Context, t *target, p *change.Plan) error {
 		if err := record.Delete(ctx, keys, takenOffline+id.String()); err != nil {
 			return err
 		}
+
 		if err := record.EndAgreement(ctx, keys, id.String()); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

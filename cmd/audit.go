@@ -61,9 +61,11 @@ all stores that ebb has removed.` +
 			return runAudit(c.Context(), env, &opts, args)
 		},
 	}
+
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
 	registerSince(c, &opts.since, "")
+
 	return c
 }
 
@@ -72,6 +74,7 @@ func runAudit(ctx context.Context, env *Env, opts *auditOptions, args []string) 
 	if err != nil {
 		return err
 	}
+
 	t, snap, err := opts.read(ctx, env, args)
 	if err != nil {
 		return err
@@ -81,9 +84,11 @@ func runAudit(ctx context.Context, env *Env, opts *auditOptions, args []string) 
 	if err != nil {
 		return err
 	}
+
 	doc.Operations = slices.DeleteFunc(doc.Operations, func(o record.Operation) bool {
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
 	})
+
 	doc.Stores = slices.DeleteFunc(doc.Stores, func(s storeHistory) bool {
 		return s.endedBefore(since)
 	})
@@ -91,6 +96,7 @@ func runAudit(ctx context.Context, env *Env, opts *auditOptions, args []string) 
 	if opts.json() {
 		return opts.print(ctx, env, doc)
 	}
+
 	return env.printAudit(t, doc)
 }
 
@@ -102,6 +108,7 @@ func (e *Env) readAudit(ctx context.Context, t *target, snap *cluster.Snapshot) 
 	raised, raisedErr := tune.ReadRaised(ctx, keys, e.Now())
 	hosts, hostsErr := record.ReadHosts(ctx, keys)
 	keys.tell()
+
 	if err := cmp.Or(operationsErr, begunErr, raisedErr, hostsErr); err != nil {
 		return nil, &codedError{err, ExitCannotTell}
 	}
@@ -112,16 +119,19 @@ func (e *Env) readAudit(ctx context.Context, t *target, snap *cluster.Snapshot) 
 		Stores:     storeHistories(snap, operations, begun, hosts),
 		Raised:     raised,
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(begun)) {
 		if s := snap.Store(id); s != nil && s.Leaving() {
 			doc.Leaving = append(doc.Leaving, begun[id])
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
 		if h := hosts[key]; !h.Clean && !h.Destroyed {
 			doc.Hosts = append(doc.Hosts, hosts[key])
 		}
 	}
+
 	return doc, nil
 }
 
@@ -129,11 +139,13 @@ func (e *Env) printAudit(t *target, doc *auditDocument) error {
 	out, now := e.Streams.Out, e.Now()
 
 	var err error
+
 	if len(doc.Operations) == 0 {
 		err = e.Streams.Err.Hang("", "ebb has changed nothing here in this time.")
 	} else {
 		err = operationsTable(doc.Operations, now.Location()).Write(out)
 	}
+
 	if len(doc.Stores) > 0 {
 		fmt.Fprintln(out)
 		err = errors.Join(err, historiesTable(doc.Stores, now.Location()).Write(out))
@@ -142,7 +154,9 @@ func (e *Env) printAudit(t *target, doc *auditDocument) error {
 	for _, line := range unfinishedLines(doc, t.flags, now) {
 		err = errors.Join(err, e.Streams.Err.Hang("", ui.Clean(line)))
 	}
+
 	e.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
+
 	return err
 }
 
@@ -155,6 +169,7 @@ func operationsTable(operations []record.Operation, zone *time.Location) *ui.Tab
 		ui.Column{Name: "Result"},
 		ui.Column{Name: "Note", Min: 20, Drop: 1, Wrap: true, Optional: true},
 	)
+
 	for i := range operations {
 		o := &operations[i]
 		t.Row(
@@ -166,6 +181,7 @@ func operationsTable(operations []record.Operation, zone *time.Location) *ui.Tab
 			ui.Text(cmp.Or(o.Error, o.Note)),
 		)
 	}
+
 	return t
 }
 
@@ -178,12 +194,14 @@ func historiesTable(stores []storeHistory, zone *time.Location) *ui.Table {
 		ui.Column{Name: "Ended", Drop: 1, Optional: true},
 		ui.Column{Name: "Ended by", Drop: 2, Optional: true},
 	)
+
 	for i := range stores {
 		s := &stores[i]
 		style := ui.Yellow
 		if s.over() {
 			style = ui.Green
 		}
+
 		t.Row(
 			storesCell(s.Store),
 			ui.Styled(s.State, style),
@@ -193,6 +211,7 @@ func historiesTable(stores []storeHistory, zone *time.Location) *ui.Table {
 			ui.Text(cmp.Or(s.EndedBy, "-")),
 		)
 	}
+
 	return t
 }
 
@@ -200,6 +219,7 @@ func dateCell(at time.Time, zone *time.Location) ui.Cell {
 	if at.IsZero() {
 		return ui.Text("-")
 	}
+
 	return ui.Text(at.In(zone).Format("2006-01-02 15:04"))
 }
 
@@ -208,6 +228,7 @@ func storesCell(stores ...record.Store) ui.Cell {
 	if len(stores) == 1 && stores[0].ID == 0 {
 		return ui.Text(stores[0].Address)
 	}
+
 	if len(stores) == 1 && stores[0].Address != "" {
 		return ui.Text(fmt.Sprintf("%d (%s)", stores[0].ID, stores[0].Address))
 	}
@@ -216,6 +237,7 @@ func storesCell(stores ...record.Store) ui.Cell {
 	for _, s := range stores {
 		ids = append(ids, s.ID)
 	}
+
 	return ui.Text(cluster.IDList(ids))
 }
 
@@ -238,6 +260,7 @@ func resultCell(o *record.Operation) ui.Cell {
 	case record.CutOff:
 		return ui.Styled(o.Result, ui.Red)
 	}
+
 	return ui.Styled(cmp.Or(resultWords[o.Result], o.Result), ui.Yellow)
 }
 
@@ -253,17 +276,21 @@ func unfinishedLines(doc *auditDocument, flags string, now time.Time) []string {
 	if ids := inState[cluster.StateOffline]; len(ids) > 0 {
 		lines = append(lines, fmt.Sprintf("To follow the scale-in of %s: ebb watch %s", cluster.StoresText(ids), flags))
 	}
+
 	if r := doc.Raised; r.Faster() {
 		lines = append(lines, fmt.Sprintf("%s has sped up the scale-in for %s. Return to PD's own speed with: ebb tune restore %s",
 			r.Actor, ui.Age(now.Sub(r.Since)), flags))
 	}
+
 	if ids := inState[cluster.StateTombstone]; len(ids) > 0 {
 		lines = append(lines, fmt.Sprintf("To delete the data of %s: ebb prune %s", cluster.StoresText(ids), flags))
 	}
+
 	for i := range doc.Hosts {
 		h := &doc.Hosts[i]
 		lines = append(lines, fmt.Sprintf("The host of %s is not clean. If it comes back: ebb prune %s",
 			cluster.StoreName(h.ID, h.Address), flags))
 	}
+
 	return lines
 }

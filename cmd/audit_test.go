@@ -20,6 +20,7 @@ func TestAuditAfterANight(t *testing.T) {
 	n.pd.EditStore(8, func(s *cluster.Store) { s.State = cluster.Offline })
 
 	said := n.asked(nil, ExitDone, "audit")
+
 	const dateAndActor = ` +\d{4}-\d\d-\d\d \d\d:\d\d +\S+@\S+`
 	for _, want := range []string{
 		`scale-in +6 \S+ +removed$`,
@@ -54,6 +55,7 @@ func TestAuditOfAScrappedMachine(t *testing.T) {
 		{"--destroyed", "destroyed", ExitDone},
 	} {
 		n.run(step.code, "prune", "-N", "6", step.flag)
+
 		if said := n.asked(nil, ExitDone, "audit", "-r", "--jq", ".stores[].state"); said != step.state+"\n" {
 			t.Errorf("after %s it says %s", step.flag, said)
 		}

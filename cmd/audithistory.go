@@ -50,6 +50,7 @@ func (h histories) of(id cluster.StoreID, address string) *storeHistory {
 	if h[id] == nil {
 		h[id] = &storeHistory{Store: record.Store{ID: id, Address: address}}
 	}
+
 	return h[id]
 }
 
@@ -59,18 +60,22 @@ func storeHistories(
 ) []storeHistory {
 	all := make(histories)
 	all.addOperations(snap, operations)
+
 	for id, leaving := range begun {
 		s := all.of(id, leaving.Address)
 		*s = storeHistory{Store: s.Store, Begun: leaving.Since, BegunBy: leaving.Actor}
 	}
+
 	for i := range snap.Stores {
 		if s := &snap.Stores[i]; s.State != cluster.Up {
 			all.of(s.ID, s.Address)
 		}
 	}
+
 	for _, host := range hosts {
 		all.of(host.ID, host.Address)
 	}
+
 	delete(all, 0) // a node that never was a store
 
 	var list []storeHistory
@@ -78,6 +83,7 @@ func storeHistories(
 		all[id].setState(snap.Store(id), hosts)
 		list = append(list, *all[id])
 	}
+
 	return list
 }
 
@@ -96,9 +102,11 @@ func (h histories) addOperations(snap *cluster.Snapshot, operations []record.Ope
 			case o.Verb == decommission.VerbCancelOffline && up:
 				begun := lastScaleIn[named.ID]
 				h[named.ID] = &storeHistory{
-					Store: named,
-					Begun: begun.Began, BegunBy: begun.Actor,
-					Ended: o.Began, EndedBy: o.Actor,
+					Store:   named,
+					Begun:   begun.Began,
+					BegunBy: begun.Actor,
+					Ended:   o.Began,
+					EndedBy: o.Actor,
 				}
 			case o.Verb == decommission.VerbForceRemove && !up:
 				s := h.of(named.ID, named.Address)

@@ -25,7 +25,8 @@ also restores what the scale-in changed: the store limits, which PD forgets when
 leader changes, the evict-leader scheduler, and the offline mark in the topology. Without
 -N, a terminal offers the Offline stores to choose from.
 
-A store that is Tombstone, or was removed by force, cannot be set Up again.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+A store that is Tombstone, or was removed by force, cannot be set Up again.` + exitStatus(ExitDone, ExitFailed,
+			ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb cancel-offline prod -N 10.0.1.7:20160
   ebb cancel-offline -t topology.yaml -N 4 --dry-run -o json`,
 		Args: clusterArg,
@@ -33,11 +34,15 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` + e
 			if err := opts.check(env, c); err != nil {
 				return err
 			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runCancelOffline(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.register(c)
+
 	return c
 }
 
@@ -101,7 +106,8 @@ func begunBy(id cluster.StoreID, history decommission.History, now time.Time) st
 
 	when := begun.Since.Local().Format("2006-01-02 15:04")
 
-	return fmt.Sprintf("%s began the scale-in of store %d %s ago (%s)", begun.Actor, id, ui.Age(now.Sub(begun.Since)), when)
+	return fmt.Sprintf("%s began the scale-in of store %d %s ago (%s)", begun.Actor, id,
+		ui.Age(now.Sub(begun.Since)), when)
 }
 
 // clusterIDOf is 0 where PD's members could not be read.
@@ -109,6 +115,7 @@ func clusterIDOf(snap *cluster.Snapshot) uint64 {
 	if snap.Members == nil {
 		return 0
 	}
+
 	return snap.Members.ClusterID
 }
 
@@ -121,12 +128,16 @@ func (t *target) markStays(req *decommission.Request) error {
 			marked = append(marked, t.Node)
 		}
 	}
+
 	if len(marked) == 0 {
 		return nil
 	}
+
 	if err := t.file.CheckScaleOut(); err != nil {
 		return err
 	}
+
 	_, _, err := topology.SetOffline(t.file.Path, t.file.Data, marked, false)
+
 	return err
 }

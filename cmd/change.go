@@ -62,16 +62,24 @@ func (o *changeOptions) mayChoose(env *Env) bool {
 // check finds the mistakes that need no reading.
 func (o *changeOptions) check(env *Env, c *cobra.Command) error {
 	if len(o.nodes) == 0 && (o.choice == nil || !o.mayChoose(env)) {
-		return &usageError{errors.New("no node given"), fmt.Sprintf("name the nodes with -N, as ebb display has them; see %s --help", c.CommandPath())}
+		return &usageError{
+			errors.New("no node given"),
+			fmt.Sprintf("name the nodes with -N, as ebb display has them; see %s --help", c.CommandPath()),
+		}
 	}
+
 	return o.checkConfirmable(env)
 }
 
 // checkConfirmable refuses to begin what could not be confirmed.
 func (o *changeOptions) checkConfirmable(env *Env) error {
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
-		return &usageError{errors.New("cannot ask for confirmation: this is no terminal"), "confirm with --yes, or look first with --dry-run"}
+		return &usageError{
+			errors.New("cannot ask for confirmation: this is no terminal"),
+			"confirm with --yes, or look first with --dry-run",
+		}
 	}
+
 	return nil
 }
 
@@ -81,56 +89,72 @@ func (o *changeOptions) read(ctx context.Context, env *Env, args []string) (*tar
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if t.file == nil && o.needsTopology != "" {
 		return nil, nil, &usageError{errors.New(o.needsTopology), "name a tiup cluster, or use -t topology.yaml"}
 	}
+
 	if t.file != nil && !o.keepsTopology {
 		// tiup itself refuses most things while it is in the middle of a scale-out.
 		if err := t.file.CheckScaleOut(); err != nil {
 			return nil, nil, err
 		}
 	}
+
 	snap, err := t.read(ctx, env)
+
 	return t, snap, err
 }
 
 // readStores is read for a verb about stores: those of -N, or those that are chosen at a
 // terminal.
-func (o *changeOptions) readStores(ctx context.Context, env *Env, args []string) (*target, *cluster.Snapshot, []topology.Node, error) {
+func (o *changeOptions) readStores(
+	ctx context.Context, env *Env, args []string,
+) (*target, *cluster.Snapshot, []topology.Node, error) {
 	t, snap, err := o.read(ctx, env, args)
 	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	names := o.nodes
 	if len(names) == 0 { // check has seen that there is a terminal
 		eligible := t.nodesThat(snap, o.choice.eligible)
 		if len(eligible) == 0 {
 			return nil, nil, nil, o.choice.nothing(env)
 		}
+
 		if names, snap, err = env.choose(ctx, t, snap, o.choice.question, eligible); err != nil {
 			return nil, nil, nil, err
 		}
 	}
+
 	nodes, err := t.stores(snap, names)
+
 	return t, snap, nodes, err
 }
 
 // notRemoved finds nodes, and leaves out those that an earlier run has removed already.
-func (e *Env) notRemoved(ctx context.Context, t *target, snap *cluster.Snapshot, names []string) ([]topology.Node, error) {
+func (e *Env) notRemoved(
+	ctx context.Context, t *target, snap *cluster.Snapshot, names []string,
+) ([]topology.Node, error) {
 	known, err := e.removedHosts(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		return nil, err
 	}
+
 	match := topology.MatchStores(t.topology, snap.Stores)
 	match.TombstonesToo = true
+
 	agreed, err := record.ReadAgreements(ctx, e.record(t, clusterIDOf(snap)))
 	if err != nil {
 		return nil, err
 	}
+
 	var left []string
 	for _, name := range names {
 		_, unknown := match.Select([]string{name})
 		h, removed := known.Removed(name)
+
 		a, begun := agreed.Named(name)
 		switch {
 		case unknown == nil:
@@ -139,8 +163,11 @@ func (e *Env) notRemoved(ctx context.Context, t *target, snap *cluster.Snapshot,
 			if _, err := strconv.ParseUint(name, 10, 64); err == nil {
 				name = "store " + name
 			}
+
 			e.say(kindNote, "%s was removed by %s %s ago", name, h.Actor, ui.Age(e.Now().Sub(h.Since)))
-		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool { return n.Instance.ID == a.Node && n.Missing() }):
+		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool {
+			return n.Instance.ID == a.Node && n.Missing()
+		}):
 			left = append(left, a.Node)
 		case begun:
 			e.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
@@ -148,6 +175,7 @@ func (e *Env) notRemoved(ctx context.Context, t *target, snap *cluster.Snapshot,
 			left = append(left, name) // which is an error
 		}
 	}
+
 	return t.selected(&match, left)
 }
 
@@ -164,14 +192,18 @@ func settledSnapshot(ctx context.Context, env *Env, t *target) (*cluster.Snapsho
 		if err != nil {
 			return snap, err
 		}
+
 		if attempt == 1 {
 			env.matchAddresses(ctx, t, snap)
 		}
+
 		t.nameHosts(snap)
+
 		unwell := slices.ContainsFunc(snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
 		if !unwell || attempt >= settleAttempts {
 			return snap, nil
 		}
+
 		if err := env.Sleep(ctx, settlePause); err != nil {
 			return nil, err
 		}
@@ -186,12 +218,15 @@ func (t *target) nameHosts(snap *cluster.Snapshot) {
 		if n.Store == nil {
 			continue
 		}
+
 		address, _, _ := net.SplitHostPort(n.Store.Address)
 		store := snap.Store(n.Store.ID)
+
 		login := n.Instance.ManageHost
 		if login != n.Instance.Host && n.Instance.SSHPort != 22 { // one gateway can lead to several machines
 			login = net.JoinHostPort(login, strconv.Itoa(n.Instance.SSHPort))
 		}
+
 		for _, host := range []string{login, n.Instance.Host} {
 			if host != address && !slices.Contains(store.Hosts, host) {
 				store.Hosts = append(store.Hosts, host)
@@ -206,14 +241,17 @@ func (e *Env) requestOf(t *target, nodes []topology.Node) decommission.Request {
 	if t.file != nil {
 		req.Topology, req.Editor = t.file.Path, &topologyEditor{t.file, e.Now}
 	}
+
 	for i := range nodes {
 		n := decommission.Target{StoreID: nodes[i].Store.ID}
 		if instance := nodes[i].Instance; instance != nil {
 			n.Node = instance.ID
 			req.NodesMarked[instance.ID] = instance.Offline
 		}
+
 		req.Targets = append(req.Targets, n)
 	}
+
 	return req
 }
 
@@ -223,26 +261,33 @@ func (e *Env) editable(t *target, nodes []topology.Node, removed bool) error {
 	if t.file == nil {
 		return nil
 	}
+
 	var ids []string
 	for i := range nodes {
 		if nodes[i].Instance != nil {
 			ids = append(ids, nodes[i].Instance.ID)
 		}
 	}
+
 	var err error
+
 	if removed {
 		_, _, err = topology.Remove(t.file.Path, t.file.Data, ids)
 	} else {
 		_, _, err = topology.SetOffline(t.file.Path, t.file.Data, ids, true)
 	}
+
 	if err != nil {
 		return &usageError{err: e.unchanged(err)}
 	}
+
 	return nil
 }
 
 // newLoop returns a loop that asks as the flags say, and reads the cluster that they name.
-func (o *changeOptions) newLoop(r *reporter, args []string, t *target, snap *cluster.Snapshot, nodes []topology.Node) *loop {
+func (o *changeOptions) newLoop(
+	r *reporter, args []string, t *target, snap *cluster.Snapshot, nodes []topology.Node,
+) *loop {
 	l := newLoop(r, t, snap, nodes)
 	l.options, l.args = o, args
 
@@ -310,9 +355,11 @@ func (o *changeOptions) ask(ctx context.Context, r *reporter, ask func() (bool, 
 		r.line("dry run: nothing was changed")
 		return false, nil
 	}
+
 	if o.yes {
 		return true, nil
 	}
+
 	ok, err := ask()
 	switch {
 	case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
@@ -322,6 +369,7 @@ func (o *changeOptions) ask(ctx context.Context, r *reporter, ask func() (bool, 
 	case !ok:
 		return false, errDeclined
 	}
+
 	return true, nil
 }
 
@@ -346,6 +394,7 @@ func (e *topologyEditor) RemoveNodes(nodes []string) (note string, err error) {
 	if note != "" {
 		note = strings.Join(removed, ", ") + "; " + note
 	}
+
 	return note, err
 }
 
@@ -354,11 +403,14 @@ func (e *topologyEditor) edit(change func(path string, data []byte) ([]byte, []s
 	if err := e.file.Follow(); err != nil {
 		return nil, "", err
 	}
+
 	edited, changed, err := change(e.file.Path, e.file.Data)
 	if err != nil || len(changed) == 0 {
 		return nil, "", err
 	}
+
 	backup, err := e.file.Write(edited, e.now())
 	backup = strings.TrimPrefix(backup, filepath.Dir(e.file.Path)+"/") // the step has named the file
+
 	return changed, "backup: " + backup, err
 }

@@ -62,18 +62,22 @@ answered, and the exit code is that answer.` +
 			if err := opts.check(c); err != nil {
 				return err
 			}
+
 			if !opts.names() {
 				return runChoice(c.Context(), env, &opts, args)
 			}
+
 			return runCheck(c.Context(), env, &opts, args)
 		},
 	}
+
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "all stores with this label, `LABEL=VALUE`")
 	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
 	c.Flags().BoolVar(&opts.lost, "lost", false, "only say what happens if these stores die now")
 	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N: name the best sets of up to `N` stores")
+
 	return c
 }
 
@@ -82,16 +86,28 @@ func (o *checkOptions) names() bool { return len(o.nodes)+len(o.zones) > 0 }
 
 func (o *checkOptions) check(c *cobra.Command) error {
 	if o.pick < 1 || o.names() && c.Flags().Changed("pick") {
-		return &usageError{errors.New("--pick needs a number from 1 on, and no named stores"), "for instance ebb check prod --pick 3"}
-	}
-	if o.lost && !o.names() {
-		return &usageError{errors.New("--lost is for stores that are named"), fmt.Sprintf("name nodes with -N, or a label with --zone; see %s --help", c.CommandPath())}
-	}
-	for _, zone := range o.zones {
-		if key, value, ok := strings.Cut(zone, "="); !ok || key == "" || value == "" {
-			return &usageError{fmt.Errorf("--zone %q is not LABEL=VALUE", zone), "for instance --zone zone=eu-1; see ebb display --wide"}
+		return &usageError{
+			errors.New("--pick needs a number from 1 on, and no named stores"),
+			"for instance ebb check prod --pick 3",
 		}
 	}
+
+	if o.lost && !o.names() {
+		return &usageError{
+			errors.New("--lost is for stores that are named"),
+			fmt.Sprintf("name nodes with -N, or a label with --zone; see %s --help", c.CommandPath()),
+		}
+	}
+
+	for _, zone := range o.zones {
+		if key, value, ok := strings.Cut(zone, "="); !ok || key == "" || value == "" {
+			return &usageError{
+				fmt.Errorf("--zone %q is not LABEL=VALUE", zone),
+				"for instance --zone zone=eu-1; see ebb display --wide",
+			}
+		}
+	}
+
 	return nil
 }
 
@@ -100,23 +116,28 @@ func runCheck(ctx context.Context, env *Env, opts *checkOptions, args []string) 
 	if err != nil {
 		return err
 	}
+
 	nodes, err := opts.asked(t, snap)
 	if err != nil {
 		return err
 	}
+
 	report, err := checkStores(ctx, env, t, snap, nodes, opts.lost)
 	if err != nil {
 		return err
 	}
 
 	findings := report.Leave.Findings
+
 	text := func(o *ui.Output) error {
 		return render.Check(o, report, change.View{Cluster: t.flags, Verbose: opts.verbose})
 	}
+
 	if opts.lost {
 		findings = report.Loss.Findings
 		text = func(o *ui.Output) error { return render.Loss(o, report) }
 	}
+
 	if err := opts.show(ctx, env, report, text); err != nil {
 		return err
 	}
@@ -125,12 +146,15 @@ func runCheck(ctx context.Context, env *Env, opts *checkOptions, args []string) 
 	if env.Streams.Out.IsTerminal() {
 		return opts.told(refused)
 	}
+
 	return refused
 }
 
 // checkStores answers both questions from one reading of the stores' Regions. With network, it
 // also asks the other stores whether they reach each other.
-func checkStores(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, network bool) (*decommission.CheckReport, error) {
+func checkStores(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, network bool,
+) (*decommission.CheckReport, error) {
 	ids := storeIDs(nodes)
 	losses, add := decommission.NewLosses(snap, ids, cluster.JudgeSuddenLoss)
 	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
@@ -141,14 +165,20 @@ func checkStores(ctx context.Context, env *Env, t *target, snap *cluster.Snapsho
 	if text, failed := ev.Unread[diagnose.FieldRegions]; failed {
 		losses.Err = errors.New(text)
 	} else if text, failed := ev.Unread[diagnose.FieldRegionGaps]; failed && losses.Lost == 0 {
-		losses.Err = &hintedError{errors.New(text), "run the command again in a minute: stores report their Regions to a new PD leader"}
+		losses.Err = &hintedError{
+			errors.New(text),
+			"run the command again in a minute: stores report their Regions to a new PD leader",
+		}
 	}
+
 	losses.Settle(ctx, snap, t.pd.ReportedEmpty)
+
 	if network {
 		losses.CheckNetwork(ctx, snap, env.removal(t, decommission.Fencing{}).Unreached)
 	}
 
 	tables := t.tables(ctx, losses.Tables())
+
 	return decommission.NewCheckReport(snap, diagnose.Run(ev), losses, tables, env.requestOf(t, nodes)), nil
 }
 
@@ -158,8 +188,12 @@ func runChoice(ctx context.Context, env *Env, opts *checkOptions, args []string)
 	if err != nil {
 		return err
 	}
+
 	match := topology.MatchStores(t.topology, snap.Stores)
-	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool { return n.Store == nil || n.Store.State != cluster.Up })
+
+	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
+		return n.Store == nil || n.Store.State != cluster.Up
+	})
 	if len(nodes) == 0 {
 		return chooseLeaving.nothing(env)
 	}
@@ -168,41 +202,51 @@ func runChoice(ctx context.Context, env *Env, opts *checkOptions, args []string)
 	if err != nil {
 		return err
 	}
+
 	view := change.View{Cluster: t.flags, Verbose: opts.verbose}
 	err = opts.show(ctx, env, choice, func(o *ui.Output) error { return render.Choice(o, choice, opts.pick, view) })
 	if err != nil || len(choice.Best) > 0 {
 		return err
 	}
+
 	return opts.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings))
 }
 
 // bestStores judges each node alone, from one reading of all Regions, and then sets of up to size.
-func bestStores(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, size int) (*decommission.Choice, error) {
+func bestStores(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, size int,
+) (*decommission.Choice, error) {
 	worked := *snap
 	worked.Limits = env.raised(ctx, t, snap).In(snap.Limits)
 	restored := t.awaitsResume(ctx, snap)
+
 	judge := func(ev *diagnose.Evidence) *diagnose.Report {
 		addNodes(ev, t, snap)
 		ev.Restored, ev.Cluster = restored, t.flags
 		ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
+
 		return diagnose.Run(ev)
 	}
 
-	each, err := diagnose.CollectEach(ctx, t.pd, env.allRegions(ctx, t), &worked, diagnose.CollectOptions{Stores: storeIDs(nodes)})
+	each, err := diagnose.CollectEach(ctx, t.pd, env.allRegions(ctx, t), &worked,
+		diagnose.CollectOptions{Stores: storeIDs(nodes)})
 	if err != nil {
 		return nil, err
 	}
+
 	reports := make(map[cluster.StoreID]*diagnose.Report)
 	for _, ev := range each {
 		reports[ev.Stores[0]] = judge(ev)
 	}
 
 	choice := decommission.NewChoice(snap, reports, env.requestOf(t, nodes))
+
 	return choice, choice.Extend(size, func(ids []cluster.StoreID) (*diagnose.Report, error) {
 		ev, err := diagnose.Collect(ctx, t.pd, &worked, diagnose.CollectOptions{Stores: ids, Before: true})
 		if err != nil {
 			return nil, err
 		}
+
 		return judge(ev), nil
 	})
 }
@@ -220,12 +264,19 @@ func (o *checkOptions) asked(t *target, snap *cluster.Snapshot) ([]topology.Node
 	match := topology.MatchStores(t.topology, snap.Stores)
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
-		inZone := slices.DeleteFunc(match.All(), func(n topology.Node) bool { return n.Store.Gone() || n.Store.Label(key) != value })
+		inZone := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
+			return n.Store.Gone() || n.Store.Label(key) != value
+		})
 		if len(inZone) == 0 {
 			return nil, &usageError{fmt.Errorf("no store has the label %s", zone), "see ebb display --wide"}
 		}
+
 		named := storeIDs(nodes)
-		nodes = append(nodes, slices.DeleteFunc(inZone, func(n topology.Node) bool { return slices.Contains(named, n.Store.ID) })...)
+
+		nodes = append(nodes, slices.DeleteFunc(inZone, func(n topology.Node) bool {
+			return slices.Contains(named, n.Store.ID)
+		})...)
 	}
+
 	return nodes, nil
 }

@@ -34,9 +34,11 @@ var (
 	}
 	chooseReturning = &choice{
 		question: "Which stores do you want to set Up again?",
-		eligible: func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Offline && !s.PhysicallyDestroyed },
-		none:     "nothing to cancel: no store is Offline",
-		code:     ExitDone,
+		eligible: func(s *cluster.Store, _ time.Time) bool {
+			return s.State == cluster.Offline && !s.PhysicallyDestroyed
+		},
+		none: "nothing to cancel: no store is Offline",
+		code: ExitDone,
 	}
 	chooseFenced = &choice{
 		question: "Which stores do you want to fence?",
@@ -56,11 +58,14 @@ var (
 
 // choose lets the operator choose among nodes, and reads the cluster once more: an operator
 // takes time, and the plan is to be made of what is so now.
-func (e *Env) choose(ctx context.Context, t *target, snap *cluster.Snapshot, question string, nodes []topology.Node) (names []string, _ *cluster.Snapshot, err error) {
+func (e *Env) choose(
+	ctx context.Context, t *target, snap *cluster.Snapshot, question string, nodes []topology.Node,
+) (names []string, _ *cluster.Snapshot, err error) {
 	chosen := []int{0}
 	if len(nodes) > 1 {
 		chosen, err = e.Prompter.Choose(ctx, question, nodeOptions(nodes, snap))
 	}
+
 	switch {
 	case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
 		return nil, nil, err
@@ -69,14 +74,17 @@ func (e *Env) choose(ctx context.Context, t *target, snap *cluster.Snapshot, que
 	case len(chosen) == 0:
 		return nil, nil, &hintedError{errDeclined, "no line was marked: the space bar marks one"}
 	}
+
 	var shown []string
 	for _, i := range chosen {
 		names = append(names, nodes[i].Store.ID.String()) // never ambiguous, which an address may be
 		shown = append(shown, nodes[i].Name())
 	}
+
 	e.chosen = strings.Join(names, ",") // what has an address can change
 	fmt.Fprintf(e.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 	snap, err = settledSnapshot(ctx, e, t)
+
 	return names, snap, err
 }
 
@@ -86,6 +94,7 @@ func (c *choice) nothing(env *Env) error {
 		fmt.Fprintln(env.Streams.Err, c.none)
 		return &codedError{errors.New(c.none), ExitDone}
 	}
+
 	return &codedError{&hintedError{errors.New(c.none), c.hint}, c.code}
 }
 
@@ -94,13 +103,23 @@ func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 	rows := make([][]string, len(nodes))
 	for i := range nodes {
 		s := nodes[i].Store
-		row := []string{nodes[i].Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName, ui.Count(int64(s.RegionCount)) + " Regions", cluster.FormatMiB(s.RegionSizeMiB)}
+		row := []string{
+			nodes[i].Name(),
+			"store " + s.ID.String(),
+			snap.Zone(s),
+			s.StateName,
+			ui.Count(int64(s.RegionCount)) + " Regions",
+			cluster.FormatMiB(s.RegionSizeMiB),
+		}
+
 		if s.Silent(snap.ReadAt) {
 			age, _ := s.HeartbeatAge(snap.ReadAt)
 			row = append(row, "silent for "+ui.Age(age))
 		}
+
 		rows[i] = row
 	}
+
 	return alignColumns(rows)
 }
 
@@ -114,7 +133,9 @@ func alignColumns(rows [][]string) []string {
 		for i, text := range row {
 			cells[i].Text = text
 		}
+
 		t.Row(cells...)
 	}
+
 	return t.Lines(0, false)
 }

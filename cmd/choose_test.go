@@ -31,6 +31,7 @@ func onStreams(t *testing.T, answers []uitest.Answer, args ...string) (ExitCode,
 	env.Prompter = uitest.NewPrompter(t, answers...)
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EHOSTUNREACH }
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
+
 	return run(t.Context(), env, args), streams
 }
 
@@ -52,7 +53,10 @@ func TestChooseNodes(t *testing.T) {
 		},
 		{
 			"two of them", func(pd *pdtest.PD) { pd.AddStores(6) }, []string{"scale-in"},
-			[]uitest.Answer{uitest.Choose(which+" scale in", "store 4", "store 6"), uitest.Confirm("Take stores 4, 6 offline?", true)},
+			[]uitest.Answer{
+				uitest.Choose(which+" scale in", "store 4", "store 6"),
+				uitest.Confirm("Take stores 4, 6 offline?", true),
+			},
 			ExitDone, []string{"DELETE /store/4", "DELETE /store/6"}, "",
 		},
 		{
@@ -60,13 +64,46 @@ func TestChooseNodes(t *testing.T) {
 			[]uitest.Answer{uitest.Choose(which, "store 4"), uitest.Confirm("offline?", false)},
 			ExitDeclined, nil, "declined; nothing was changed",
 		},
-		{"none chosen", nil, []string{"scale-in"}, []uitest.Answer{uitest.Choose(which)}, ExitDeclined, nil, "the space bar marks"},
-		{"interrupted", nil, []string{"scale-in"}, []uitest.Answer{uitest.Fails(which, ui.ErrInterrupted)}, ExitInterrupted, nil, "interrupted; nothing was changed"},
-		{"prompt fails", nil, []string{"scale-in"}, []uitest.Answer{uitest.Fails(which, errors.New("broken"))}, ExitFailed, nil, "broken"},
-		{"dry run", nil, []string{"scale-in", "--dry-run"}, []uitest.Answer{uitest.Choose(which, "store 4")}, ExitDone, nil, "dry run"},
+		{
+			"none chosen",
+			nil,
+			[]string{"scale-in"},
+			[]uitest.Answer{uitest.Choose(which)},
+			ExitDeclined,
+			nil,
+			"the space bar marks",
+		},
+		{
+			"interrupted",
+			nil,
+			[]string{"scale-in"},
+			[]uitest.Answer{uitest.Fails(which, ui.ErrInterrupted)},
+			ExitInterrupted,
+			nil,
+			"interrupted; nothing was changed",
+		},
+		{
+			"prompt fails",
+			nil,
+			[]string{"scale-in"},
+			[]uitest.Answer{uitest.Fails(which, errors.New("broken"))},
+			ExitFailed,
+			nil,
+			"broken",
+		},
+		{
+			"dry run",
+			nil,
+			[]string{"scale-in", "--dry-run"},
+			[]uitest.Answer{uitest.Choose(which, "store 4")},
+			ExitDone,
+			nil,
+			"dry run",
+		},
 		{
 			"leaving ones are not offered for leaving", setOffline(4), []string{"scale-in"},
-			[]uitest.Answer{uitest.Choose(which, "store 3"), uitest.Confirm("offline?", false)}, ExitDeclined, nil, "declined",
+			[]uitest.Answer{uitest.Choose(which, "store 3"), uitest.Confirm("offline?", false)}, ExitDeclined, nil,
+			"declined",
 		},
 		{"none is up", setOffline(1, 2, 3, 4, 5), []string{"scale-in"}, nil, ExitNo, nil, "no store is Up"},
 		{
@@ -92,18 +129,23 @@ func TestChooseNodes(t *testing.T) {
 			nil, ExitNo, nil, "chosen: -N ",
 		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			pd := pdtest.New(t, pdtest.V8_5)
 			pd.AddStores(1, 2, 3, 4, 5)
+
 			if tt.set != nil {
 				tt.set(pd)
 			}
+
 			code, streams := onStreams(t, tt.answers, append(tt.verb, "-u", pd.URLs()[0])...)
-			if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != tt.want || !strings.Contains(said, tt.says) {
+			if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != tt.want ||
+				!strings.Contains(said, tt.says) {
 				t.Errorf("exit code %d, want %d, saying %q\n%s", code, tt.want, tt.says, said)
 			}
+
 			pd.ExpectWrites(t, tt.writes...)
 		})
 	}
@@ -122,10 +164,12 @@ func TestChoiceIsReadAgain(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4)
 	pd.Inject(pdtest.Fault{On: "GET /stores", Then: setOffline(4)})
+
 	code, streams := onStreams(t, []uitest.Answer{uitest.Choose("scale in", "store 4")}, "scale-in", "-u", pd.URLs()[0])
 	if code != ExitDone || !strings.Contains(streams.OutBuf.String()+streams.ErrBuf.String(), "already") {
 		t.Errorf("exit code %d\n%s%s", code, streams.OutBuf, streams.ErrBuf)
 	}
+
 	pd.ExpectWrites(t)
 }
 
@@ -138,6 +182,7 @@ func TestChooseOnlyForSomebody(t *testing.T) {
 			if code != ExitUsage || !strings.Contains(streams.ErrBuf.String(), "no node given") {
 				t.Errorf("%s %s: exit code %d: %s", verb, flags, code, streams.ErrBuf)
 			}
+
 			if calls := pd.Calls(); len(calls) > 0 {
 				t.Errorf("%s %s: PD was asked: %v", verb, flags, calls)
 			}
@@ -148,9 +193,11 @@ func TestChooseOnlyForSomebody(t *testing.T) {
 func TestOptionsShowState(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
+
 	pd.EditStore(1, func(s *cluster.Store) {
 		s.RegionCount, s.RegionSizeMiB, s.Address = 1234, 2048, "tikv-long-name-1:20160"
 	})
+
 	pd.Silence(2, time.Hour)
 	pd.AddStores(4)
 	setOffline(4)(pd) // does not leave, because it is leaving
@@ -161,16 +208,23 @@ func TestOptionsShowState(t *testing.T) {
 	var offered []string
 	env.Prompter = chooser{func(options []string) { offered = options }}
 	run(t.Context(), env, []string{"scale-in", "-u", pd.URLs()[0]})
+
 	if len(offered) != 3 {
 		t.Fatalf("offered %q", offered)
 	}
-	for i, want := range [][]string{{"tikv-long-name-1:20160", "store 1", "Up", "1,234 Regions", "2 GiB"}, {"Down", "silent for"}, {"store 3", "Up"}} {
+
+	for i, want := range [][]string{
+		{"tikv-long-name-1:20160", "store 1", "Up", "1,234 Regions", "2 GiB"},
+		{"Down", "silent for"},
+		{"store 3", "Up"},
+	} {
 		for _, part := range want {
 			if !strings.Contains(strings.ReplaceAll(offered[i], "1234", "1,234"), part) {
 				t.Errorf("option %q lacks %q", offered[i], part)
 			}
 		}
 	}
+
 	if at := func(i int) int { return strings.Index(offered[i], "store ") }; at(0) != at(1) || at(1) != at(2) {
 		t.Errorf("the columns are not aligned: %q", offered)
 	}
@@ -203,20 +257,24 @@ func TestChooseOnATerminal(t *testing.T) {
 		{"none", []string{"\r"}, "", ExitDeclined, nil},
 		{"Ctrl-C at the list", []string{" ", "\x03"}, "", ExitInterrupted, nil},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			pd := pdtest.New(t, pdtest.V8_5)
 			pd.AddStores(1, 2, 3, 4)
 			before := untouched(t)
+
 			m := onTerminal(t, nil, "scale-in", "-u", pd.URLs()[0])
 			for i, key := range tt.keys {
 				m.waitForTimes("Which stores do you want to scale in?", i+1) // each key draws the list anew
 				m.master.WriteString(key)
 			}
+
 			if tt.answer != "" {
 				m.press("(y/N) ", tt.answer)
 			}
+
 			m.end(tt.want, before)
 			pd.ExpectWrites(t, tt.writes...)
 		})
@@ -229,14 +287,18 @@ func TestChooseTombstones(t *testing.T) {
 	topologyFile := filepath.Join(dir, "topology.yaml")
 	var b strings.Builder
 	b.WriteString("pd_servers:\n  - host: 127.0.0.1\ntikv_servers:\n")
+
 	for _, port := range []string{"20161", "20162", "20163", "20164", "20165"} {
 		b.WriteString("  - host: 127.0.0.9\n    port: " + port + "\n    status_port: 3" + port[1:] + "\n    deploy_dir: /nowhere/" + port + "\n    data_dir: /nowhere/" + port + "/data\n")
 	}
+
 	if err := os.WriteFile(topologyFile, []byte(b.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4, 5)
+
 	for id := range cluster.StoreID(5) {
 		pd.EditStore(id+1, func(s *cluster.Store) {
 			s.Address = "127.0.0.9:2016" + s.ID.String()
@@ -245,23 +307,31 @@ func TestChooseTombstones(t *testing.T) {
 			}
 		})
 	}
+
 	args := []string{"prune", "-u", pd.URLs()[0], "-t", topologyFile}
 	code, streams := onStreams(t, []uitest.Answer{uitest.Choose("to prune", "store 5")}, args...)
 	said := streams.OutBuf.String() + streams.ErrBuf.String()
 	// That host does not answer, so the plan refuses; but it is about the one store.
-	if code == ExitDone || !strings.Contains(said, "127.0.0.9:20165") || strings.Contains(said, "of 127.0.0.9:20164") {
+	if code == ExitDone || !strings.Contains(said, "127.0.0.9:20165") ||
+		strings.Contains(said, "of 127.0.0.9:20164") {
 		t.Errorf("exit code %d\n%s", code, said)
 	}
+
 	for _, answer := range []uitest.Answer{uitest.Choose("to prune"), uitest.Fails("to prune", ui.ErrInterrupted)} {
-		if code, streams := onStreams(t, []uitest.Answer{answer}, args...); code != ExitDeclined && code != ExitInterrupted {
+		if code, streams := onStreams(t, []uitest.Answer{answer}, args...); code != ExitDeclined &&
+			code != ExitInterrupted {
 			t.Errorf("exit code %d: %s", code, streams.ErrBuf)
 		}
 	}
+
 	for _, id := range []cluster.StoreID{4, 5} {
 		pd.EditStore(id, func(s *cluster.Store) { s.State = cluster.Up })
 	}
-	if code, streams := onStreams(t, nil, args...); code != ExitDone || !strings.Contains(streams.ErrBuf.String(), "nothing to prune") {
+
+	if code, streams := onStreams(t, nil, args...); code != ExitDone ||
+		!strings.Contains(streams.ErrBuf.String(), "nothing to prune") {
 		t.Errorf("exit code %d: %s", code, streams.ErrBuf)
 	}
+
 	pd.ExpectWrites(t)
 }

@@ -26,29 +26,37 @@ func completeTree(env *Env, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		completeTree(env, sub)
 	}
+
 	if c.DisableFlagParsing || c.HasSubCommands() && !strings.Contains(c.Use, "[CLUSTER]") {
 		return
 	}
+
 	if c.Runnable() && c.ValidArgsFunction == nil {
 		c.ValidArgsFunction = completeArgs(env)
 	}
+
 	byFlag := map[string]cobra.CompletionFunc{
 		"node":  completeNodes(env, eligibleFor(c.Name())),
 		"store": completeStores(env),
 		"zone":  completeZones(env),
 	}
+
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if _, has := c.GetFlagCompletionFunc(f.Name); has {
 			return
 		}
+
 		complete := byFlag[f.Name]
-		if placeholder, _ := pflag.UnquoteUsage(f); complete == nil && placeholder != "FILE" && placeholder != "PROGRAM" {
+		if placeholder, _ := pflag.UnquoteUsage(f); complete == nil && placeholder != "FILE" &&
+			placeholder != "PROGRAM" {
 			complete = cobra.NoFileCompletions // a shell would offer files
 		}
+
 		if complete != nil {
 			_ = c.RegisterFlagCompletionFunc(f.Name, complete) // the flag exists
 		}
 	})
+
 	if c.Flags().Lookup("topology") != nil {
 		_ = c.MarkFlagFilename("topology", "yaml", "yml") // the flag exists
 	}
@@ -70,6 +78,7 @@ func eligibleFor(verb string) func(*cluster.Store, time.Time) bool {
 	case "watch":
 		return func(s *cluster.Store, _ time.Time) bool { return s.Leaving() }
 	}
+
 	return nil
 }
 
@@ -90,6 +99,7 @@ func completeArgs(env *Env) cobra.CompletionFunc {
 		case len(args) == idAt && c.Name() == "store":
 			offers = readForCompletion(env, c, args).storeIDs(listWord{last: typed})
 		}
+
 		return offers, cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -99,10 +109,12 @@ func completeClusters(toComplete string) []cobra.Completion {
 	if err != nil {
 		return nil
 	}
+
 	var offers []cobra.Completion
 	for _, name := range names {
 		offers = offer(offers, "", name, toComplete, "tiup cluster")
 	}
+
 	return offers
 }
 
@@ -117,6 +129,7 @@ func completeNodes(env *Env, eligible func(*cluster.Store, time.Time) bool) cobr
 		if word.last != "" {
 			offers = append(offers, source.storeIDs(word)...)
 		}
+
 		return offers, cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -132,6 +145,7 @@ type listWord struct {
 func splitListWord(c *cobra.Command, flag, typed string) listWord {
 	at := strings.LastIndexByte(typed, ',') + 1
 	earlier, _ := c.Flags().GetStringSlice(flag) // nil where it is no such list
+
 	return listWord{
 		given:  slices.Concat(earlier, strings.Split(typed[:at], ",")),
 		before: typed[:at],
@@ -157,11 +171,14 @@ func completeZones(env *Env) cobra.CompletionFunc {
 				stores[l.Key+"="+l.Value]++
 			}
 		}
+
 		var offers []cobra.Completion
 		for label, n := range stores {
 			offers = offer(offers, "", label, toComplete, strconv.Itoa(n)+" stores")
 		}
+
 		slices.Sort(offers)
+
 		return offers, cobra.ShellCompDirectiveNoFileComp
 	}
 }
@@ -197,14 +214,18 @@ func readForCompletion(env *Env, c *cobra.Command, args []string) *completionSou
 	if err != nil {
 		return new(completionSource)
 	}
+
 	t.quiet = true
 	defer t.pd.Close()
+
 	ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
 	defer cancel()
+
 	stores, now, err := t.pd.Stores(ctx)
 	if err != nil {
 		stores = nil
 	}
+
 	return &completionSource{match: topology.MatchStores(t.topology, stores), stores: stores, now: now}
 }
 
@@ -213,6 +234,7 @@ func (s *completionSource) fits(store *cluster.Store, word listWord) bool {
 	if slices.Contains(word.given, store.ID.String()) {
 		return false
 	}
+
 	return s.eligible == nil || s.eligible(store, s.now)
 }
 
@@ -222,6 +244,7 @@ func (s *completionSource) storeIDs(word listWord) (offers []cobra.Completion) {
 			offers = offer(offers, word.before, store.ID.String(), word.last, store.Address+", "+store.StateName)
 		}
 	}
+
 	return offers
 }
 
@@ -237,6 +260,7 @@ func (s *completionSource) nodeNames(word listWord) (offers []cobra.Completion) 
 			offers = offer(offers, word.before, n.Name(), word.last, what)
 		}
 	}
+
 	return offers
 }
 
@@ -249,6 +273,7 @@ func offer(offers []cobra.Completion, before, word, typed, what string) []cobra.
 	if !strings.HasPrefix(word, typed) || !plainWord.MatchString(word) {
 		return offers
 	}
+
 	return append(offers, cobra.CompletionWithDesc(before+word, strings.Map(describable, ui.Clean(what))))
 }
 
@@ -257,6 +282,7 @@ func describable(r rune) rune {
 	if strings.ContainsRune("$`\\'\"\t\n", r) {
 		return -1
 	}
+
 	return r
 }
 
@@ -287,12 +313,14 @@ fi
 func newCompletionCommand(env *Env) *cobra.Command {
 	shells := []string{"bash", "zsh", "fish"}
 	return &cobra.Command{
-		Use: "completion SHELL", Short: "Print the completion script for bash, zsh or fish",
+		Use:   "completion SHELL",
+		Short: "Print the completion script for bash, zsh or fish",
 		Long: `Print a script that makes a shell complete ebb's commands, flags, clusters and stores
 with Tab. ebb reads the stores from PD, and waits less than a second for them. The script
 for bash needs bash 4.1 or later.
 
-The first three examples load the script into the running shell, the others install it.` + exitStatus(ExitDone, ExitFailed, ExitUsage),
+The first three examples load the script into the running shell, the others install it.` + exitStatus(ExitDone,
+			ExitFailed, ExitUsage),
 		Example: `  source <(ebb completion bash)
   source <(ebb completion zsh)
   ebb completion fish | source
@@ -303,6 +331,7 @@ The first three examples load the script into the running shell, the others inst
 			if len(args) != 1 || !slices.Contains(shells, args[0]) {
 				return &usageError{errors.New("which shell?"), oneOf(strings.Join(args, " "), shells)}
 			}
+
 			return nil
 		},
 		ValidArgsFunction: cobra.FixedCompletions(shells, cobra.ShellCompDirectiveNoFileComp),
@@ -313,8 +342,10 @@ The first three examples load the script into the running shell, the others inst
 			case "fish":
 				return c.Root().GenFishCompletion(env.Streams.Out, true)
 			}
+
 			err := c.Root().GenBashCompletionV2(env.Streams.Out, true)
 			fmt.Fprint(env.Streams.Out, bashWithoutPackage)
+
 			return err
 		},
 	}

@@ -22,10 +22,13 @@ func offers(t *testing.T, args ...string) []string {
 	if code := run(t.Context(), env, append([]string{"__complete"}, args...)); code != ExitDone {
 		t.Errorf("%q: exit code %d", args, code)
 	}
+
 	// cobra's own remark on what the words mean to a shell goes to stderr.
-	if said := streams.ErrBuf.String(); strings.Count(said, "\n") != 1 || !strings.HasPrefix(said, "Completion ended with directive") {
+	if said := streams.ErrBuf.String(); strings.Count(said, "\n") != 1 ||
+		!strings.HasPrefix(said, "Completion ended with directive") {
 		t.Errorf("%q: stderr: %s", args, said)
 	}
+
 	var words []string
 	for line := range strings.Lines(streams.OutBuf.String()) {
 		word, _, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
@@ -33,6 +36,7 @@ func offers(t *testing.T, args ...string) []string {
 			words = append(words, word)
 		}
 	}
+
 	return words
 }
 
@@ -43,24 +47,31 @@ func mixedPD(t *testing.T) *pdtest.PD {
 	pd.AddStores(1, 2, 3, 41)
 	setOffline(2)(pd)
 	pd.EditStore(3, func(s *cluster.Store) { s.State = cluster.Tombstone })
+
 	pd.EditStore(41, func(s *cluster.Store) {
 		s.Labels = []cluster.Label{{Key: "zone", Value: "z1"}, {Key: "evil", Value: "$(reboot)"}}
 	})
+
 	pd.Silence(41, time.Hour)
+
 	return pd
 }
 
 func TestCompletion(t *testing.T) {
 	t.Setenv("TIUP_HOME", t.TempDir())
+
 	for _, name := range []string{"prod", "probe", "$(reboot)"} {
 		dir := filepath.Join(os.Getenv("TIUP_HOME"), "storage/cluster/clusters", name)
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, "meta.yaml"), []byte("tidb_version: v8.5.0\ntopology:\n  pd_servers:\n    - host: 127.0.0.1\n"), 0o600); err != nil {
+
+		if err := os.WriteFile(filepath.Join(dir, "meta.yaml"),
+			[]byte("tidb_version: v8.5.0\ntopology:\n  pd_servers:\n    - host: 127.0.0.1\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	pd := mixedPD(t)
 	url := pd.URLs()[0]
 	for _, tt := range []struct {
@@ -104,14 +115,19 @@ func TestCompletion(t *testing.T) {
 	} {
 		words, last, another := strings.Cut(tt.args, "|")
 		args := strings.Fields(strings.ReplaceAll(words, "URL", url))
+
 		// A flag, a verb or a cluster that stands last is complete but where it is cut.
-		if tail := args[len(args)-1]; another && (last == "?" || strings.HasPrefix(tail, "-") || tail == url || slices.Contains([]string{"display", "explain", "5", "region", "version"}, tail)) {
+		if tail := args[len(args)-1]; another &&
+			(last == "?" || strings.HasPrefix(tail, "-") || tail == url ||
+				slices.Contains([]string{"display", "explain", "5", "region", "version"}, tail)) {
 			args = append(args, "")
 		}
+
 		if got := strings.Join(offers(t, args...), " "); got != tt.want {
 			t.Errorf("%s: offered %q, want %q", tt.args, got, tt.want)
 		}
 	}
+
 	pd.ExpectWrites(t)
 }
 
@@ -119,24 +135,33 @@ func TestCompletion(t *testing.T) {
 // goes wrong is not said.
 func TestCompletionFromTopology(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "topology.yaml")
-	if err := os.WriteFile(file, []byte("pd_servers:\n  - host: 127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n  - host: 10.0.1.2\ntiflash_servers:\n  - host: 10.0.1.8\n"), 0o600); err != nil {
+
+	if err := os.WriteFile(file,
+		[]byte("pd_servers:\n  - host: 127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n  - host: 10.0.1.2\ntiflash_servers:\n  - host: 10.0.1.8\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2)
 	setOffline(2)(pd)
+
 	url := pd.URLs()[0]
 	if got := offers(t, "scale-in", "-t", file, "-u", url, "-N", ""); !slices.Equal(got, []string{"10.0.1.1:20160"}) {
 		t.Errorf("with PD: %q", got)
 	}
+
 	all := []string{"10.0.1.1:20160", "10.0.1.2:20160", "10.0.1.8:9000"}
 	pd.Inject(pdtest.Fault{On: "GET /stores", Hang: true, Times: -1})
+
 	if got := offers(t, "scale-in", "-t", file, "-u", url, "-N", ""); !slices.Equal(got, all) {
 		t.Errorf("PD hangs: %q", got)
 	}
+
 	if got := offers(t, "scale-in", "-t", file, "-u", "http://127.0.0.1:1", "-N", ""); !slices.Equal(got, all) {
 		t.Errorf("PD is away: %q", got)
 	}
+
 	for _, broken := range [][]string{
 		{"scale-in", "-t", "nowhere.yaml", "-N", ""},
 		{"scale-in", "-u", "nonsense://", "-N", ""},
@@ -153,10 +178,12 @@ func TestCompletionFromTopology(t *testing.T) {
 func TestOnlyCluster(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("TIUP_HOME", home)
+
 	dir := filepath.Join(home, "storage/cluster/clusters/prod")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2)
 	_, port, _ := strings.Cut(strings.TrimPrefix(pd.URLs()[0], "http://"), ":")
@@ -164,12 +191,17 @@ func TestOnlyCluster(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "meta.yaml"), []byte(meta), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	if got := offers(t, "check", "-N", ""); !slices.Equal(got, []string{"10.0.1.1:20160", "10.0.1.2:20160"}) {
 		t.Errorf("offered %q", got)
 	}
+
 	streams := ui.Test("")
 	streams.Setenv("HOME", home)
-	if code := run(t.Context(), systemEnv(streams.Streams), []string{"display", "-N", "10.0.1.2", "-r", "--jq", ".cluster.name, .nodes[].id"}); code != ExitDone || streams.OutBuf.String() != "prod\n10.0.1.2:20160\n" {
+
+	if code := run(t.Context(), systemEnv(streams.Streams),
+		[]string{"display", "-N", "10.0.1.2", "-r", "--jq", ".cluster.name, .nodes[].id"}); code != ExitDone ||
+		streams.OutBuf.String() != "prod\n10.0.1.2:20160\n" {
 		t.Errorf("exit %d\n%s%s", code, streams.OutBuf, streams.ErrBuf)
 	}
 }

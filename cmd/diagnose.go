@@ -65,6 +65,7 @@ make install puts below share/doc/ebb; --list names them.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runDiagnose(c.Context(), env, &opts, args) },
 	}
+
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	opts.sshOptions.register(c)
@@ -74,31 +75,45 @@ make install puts below share/doc/ebb; --list names them.` +
 	f.StringVar(&opts.from, "from", "", "judge the bundle in this `FILE` instead of a cluster")
 	f.BoolVar(&opts.list, "list", false, "list the causes that are known, and stop")
 	f.BoolVar(&opts.rules, "rules", false, "also list the checks that found nothing")
+
 	return c
 }
 
 func runDiagnose(ctx context.Context, env *Env, opts *diagnoseOptions, args []string) error {
-	if opts.from != "" && (len(args) > 0 || opts.named() || len(opts.nodes) > 0 || opts.bundle != "" || opts.between != 0) {
-		return &usageError{errors.New("--from judges a file: leave out the cluster, -N, --bundle and --for"), "leave them out"}
+	if opts.from != "" &&
+		(len(args) > 0 || opts.named() || len(opts.nodes) > 0 || opts.bundle != "" || opts.between != 0) {
+		return &usageError{
+			errors.New("--from judges a file: leave out the cluster, -N, --bundle and --for"),
+			"leave them out",
+		}
 	}
+
 	if opts.list {
 		return opts.showRules(ctx, env)
 	}
+
 	ev, err := opts.evidence(ctx, env, args)
 	if err != nil {
 		return err
 	}
+
 	if opts.bundle != "" {
 		if err := writeBundle(env, opts, ev); err != nil {
 			return err
 		}
 	}
+
 	report := diagnose.Run(ev)
-	err = opts.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(o *ui.Output) error { return render.Diagnose(o, report, opts.rules) })
+
+	err = opts.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(o *ui.Output) error {
+		return render.Diagnose(o, report, opts.rules)
+	})
+
 	hint := ""
 	if c := report.Causes; len(c) > 0 && (c[0].Result == finding.Problem || c[0].Result == finding.Unknown) {
 		hint = c[0].Hint()
 	}
+
 	return errors.Join(err, opts.told(resultError(report.Result, "diagnose: "+report.Headline, hint)))
 }
 
@@ -106,12 +121,15 @@ func (o *diagnoseOptions) evidence(ctx context.Context, env *Env, args []string)
 	if o.from != "" {
 		return readBundle(o.from)
 	}
+
 	t, err := o.open(env, args)
 	if err != nil {
 		return nil, err
 	}
+
 	t.warn(env)
 	t.ssh = o.sshOptions
+
 	return collectEvidence(ctx, env, t, o)
 }
 
@@ -124,6 +142,7 @@ func resultError(r finding.Result, text, hint string) error {
 	case finding.OK:
 		return nil
 	}
+
 	return &codedError{&hintedError{errors.New(text), hint}, code}
 }
 
@@ -132,6 +151,7 @@ func (o *outputOptions) told(err error) error {
 	if err == nil || o.json() {
 		return err
 	}
+
 	return &codedError{errTold, exitCodeOf(err)}
 }
 
@@ -140,10 +160,12 @@ func (o *diagnoseOptions) showRules(ctx context.Context, env *Env) error {
 	if o.json() {
 		return o.print(ctx, env, causesDocument{head("diagnose-rules"), rules})
 	}
+
 	t := ui.NewTable(ui.Column{Name: "ID"}, ui.Column{Name: "Name"}, ui.Column{Name: "Title", Min: 30, Wrap: true})
 	for i := range rules {
 		t.Row(ui.Text(rules[i].ID), ui.Text(rules[i].Name), ui.Text(rules[i].Title))
 	}
+
 	return t.Write(env.Streams.Out)
 }
 
@@ -154,42 +176,57 @@ func collectEvidence(ctx context.Context, env *Env, t *target, opts *diagnoseOpt
 	if err != nil {
 		return nil, err
 	}
+
 	stores := diagnose.Leaving(snap)
+
 	if len(opts.nodes) > 0 {
 		nodes, err := t.stores(snap, opts.nodes)
 		if err != nil {
 			return nil, err
 		}
+
 		stores = storeIDs(nodes)
 	}
+
 	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: stores, For: opts.between})
 	if err != nil {
 		return nil, err
 	}
+
 	env.remember(t, snap)
 	ev.Returned = env.returned(ctx, t, snap)
+
 	return ev, nil
 }
 
 // evidenceOf is what PD, TiDB and the topology say about some stores.
-func evidenceOf(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, opts diagnose.CollectOptions) (*diagnose.Evidence, error) {
+func evidenceOf(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
 	worked, raised := *snap, env.raised(ctx, t, snap)
 	worked.Limits, opts.Sleep = raised.In(snap.Limits), env.Sleep
-	begun := slices.DeleteFunc(slices.Clone(opts.Stores), func(id cluster.StoreID) bool { return !snap.Store(id).Leaving() })
+
+	begun := slices.DeleteFunc(slices.Clone(opts.Stores), func(id cluster.StoreID) bool {
+		return !snap.Store(id).Leaving()
+	})
 	if len(begun) > 0 {
 		opts.Past = env.past(ctx, t, snap, begun)
 	}
+
 	hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
 	go func() { hosts <- env.askHosts(ctx, t, snap) }()
+
 	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)
 	if err != nil {
 		return nil, err
 	}
+
 	ev.Hosts, ev.Tool, ev.Cluster, ev.Tuned = <-hosts, "ebb "+Version, t.flags, raised.Faster()
 	ev.Restored = t.awaitsResume(ctx, snap)
 	ev.Certificates = certificateFlags(t.tls)
 	addNodes(ev, t, snap)
 	ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
+
 	return ev, nil
 }
 
@@ -198,19 +235,27 @@ func addNodes(ev *diagnose.Evidence, t *target, snap *cluster.Snapshot) {
 	if t.topology == nil {
 		return
 	}
+
 	ev.Nodes = []diagnose.Node{}
+
 	match := topology.MatchStores(t.topology, snap.Stores)
 	for _, n := range match.Nodes {
 		if !n.Instance.Role.IsStore() {
 			continue
 		}
+
 		node := diagnose.Node{ID: n.Instance.ID, Offline: n.Instance.Offline, Restart: restartOf(&n)}
 		if n.Store != nil {
 			node.StoreID = n.Store.ID
 		}
+
 		ev.Nodes = append(ev.Nodes, node)
 		for i := range n.Candidates {
-			ev.Nodes = append(ev.Nodes, diagnose.Node{ID: n.Instance.ID, Offline: n.Instance.Offline, StoreID: n.Candidates[i].ID})
+			ev.Nodes = append(ev.Nodes, diagnose.Node{
+				ID:      n.Instance.ID,
+				Offline: n.Instance.Offline,
+				StoreID: n.Candidates[i].ID,
+			})
 		}
 	}
 }
@@ -221,14 +266,18 @@ func writeBundle(env *Env, opts *diagnoseOptions, ev *diagnose.Evidence) error {
 	if errors.Is(err, fs.ErrExist) {
 		return &usageError{err, "name a file that does not exist yet"}
 	}
+
 	if err != nil {
 		return fmt.Errorf("write bundle: %w", err)
 	}
+
 	err = diagnose.Export(f, ev)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("write bundle %s: %w", opts.bundle, err)
 	}
+
 	env.say(kindNote, "wrote %s, without Region keys, hosts and names", opts.bundle)
+
 	return nil
 }
 
@@ -238,12 +287,15 @@ func readBundle(path string) (*diagnose.Evidence, error) {
 		return nil, &usageError{err, "write one with ebb diagnose --bundle FILE"}
 	}
 	defer f.Close()
+
 	ev, err := diagnose.Import(f)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", path, err)
 	}
+
 	if errors.Is(err, diagnose.ErrFormat) {
 		err = &usageError{err, "give a file that ebb diagnose --bundle wrote"}
 	}
+
 	return ev, err
 }

@@ -20,19 +20,23 @@ func TestCausePages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	known := map[string]bool{"README.md": true, "zh-CN": true}
 	for _, r := range diagnose.Catalog() {
 		name := filepath.Base(r.Doc())
 		known[name] = true
+
 		data, err := os.ReadFile("../" + r.Doc())
 		if err != nil {
 			t.Error(err)
 			continue
 		}
+
 		text := string(data)
 		if first, _, _ := strings.Cut(text, "\n"); first != fmt.Sprintf("# %s %s: %s", r.ID, r.Name, r.Title) {
 			t.Errorf("%s: title %q, of the rule %q", name, first, r.Title)
 		}
+
 		for _, want := range []string{
 			"\nResult: ", "\n## What you see\n", "\n## Why\n",
 			"\n## How ebb sees it\n", "\n## What to do\n", "\nRisk: ", "\n## What ebb cannot see\n",
@@ -41,17 +45,21 @@ func TestCausePages(t *testing.T) {
 				t.Errorf("%s: has no %q", name, strings.TrimSpace(want))
 			}
 		}
+
 		if n := strings.Count(text, "\n"); n < 15 || n > 45 {
 			t.Errorf("%s: %d lines", name, n)
 		}
+
 		if line := fmt.Sprintf("| [%s](%s) | %s | ", r.ID, name, r.Title); !strings.Contains(string(index), line) {
 			t.Errorf("README.md: has no row %q", line)
 		}
 	}
+
 	files, err := os.ReadDir(causesDir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range files {
 		if !known[f.Name()] {
 			t.Errorf("%s: there is no such rule", f.Name())
@@ -65,20 +73,24 @@ func TestCausesSayHowTheyAreTested(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
+
 	named := make(map[string]bool)
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, m := range regexp.MustCompile(`(?:cause: |of\()"([DP]\d\d)"`).FindAllStringSubmatch(string(data), -1) {
 			named[m[1]] = true
 		}
 	}
+
 	index, err := os.ReadFile(causesDir + "/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, r := range diagnose.Catalog() {
 		if excused := strings.Contains(string(index), "\n- "+r.ID+": "); excused == named[r.ID] {
 			t.Errorf("%s: the playground has it: %t; README.md says why it cannot: %t", r.ID, named[r.ID], excused)
@@ -102,10 +114,12 @@ func checkCommand(t *testing.T, where string, words []string) {
 		t.Errorf("%s: %q: no such command: %v", where, line, err)
 		return
 	}
+
 	if err := c.ParseFlags(rest); err != nil {
 		t.Errorf("%s: %q: %v", where, line, err)
 		return
 	}
+
 	if err := c.ValidateArgs(c.Flags().Args()); err != nil {
 		t.Errorf("%s: %q: %v", where, line, err)
 	}
@@ -116,11 +130,13 @@ func TestCommandsInCausePages(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
+
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		inside, commands := false, 0
 		for line := range strings.Lines(string(data)) {
 			line = strings.TrimSpace(line)
@@ -134,6 +150,7 @@ func TestCommandsInCausePages(t *testing.T) {
 				t.Errorf("%s: %q is neither a command of ebb nor a comment", filepath.Base(file), line)
 			}
 		}
+
 		if commands == 0 {
 			t.Errorf("%s: no command", filepath.Base(file))
 		}
@@ -146,17 +163,20 @@ func TestCommandsOfCauses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	found := 0
 	for _, file := range files {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, m := range regexp.MustCompile(`d\.ebb\("(.*?)"`).FindAllSubmatch(source, -1) {
 			found++
 			checkCommandLine(t, filepath.Base(file), "ebb "+string(m[1]))
 		}
 	}
+
 	if found < 12 {
 		t.Errorf("found %d commands only", found)
 	}

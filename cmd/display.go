@@ -36,16 +36,19 @@ come, and where the topology and PD differ. Disk is how full the disk of a store
 terminal has no room for all nodes, those that are Up are summed up by zone. During a
 scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
---wide shows all nodes, and adds hosts, ports, directories and labels, and how fast a store empties.` + exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
+--wide shows all nodes, and adds hosts, ports, directories and labels, and how fast a store empties.` + exitStatus(ExitDone,
+			ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb display prod
   ebb display topology.yaml
   ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runDisplay(c.Context(), env, &opts, args) },
 	}
+
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	c.Flags().StringSliceVarP(&opts.roles, "role", "R", nil, "only nodes with these `ROLE`s, such as tikv")
+
 	return c
 }
 
@@ -55,23 +58,32 @@ func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []stri
 			return &usageError{fmt.Errorf("unknown role %q", role), oneOf(role, roles)}
 		}
 	}
+
 	t, err := opts.open(env, args)
 	if err != nil {
 		return err
 	}
+
 	t.warn(env)
+
 	inv, unread := readInventory(ctx, env, t)
 	if unread != nil && t.topology == nil {
 		return unread
 	}
+
 	if inv.Snapshot != nil {
 		env.warnReturned(ctx, t, inv.Snapshot)
 	}
+
 	doc := render.NewDisplay(inv)
 	if err := keepNodes(doc, &inv.Match, opts.nodes); err != nil && unread == nil {
 		return err
 	}
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool { return len(opts.roles) > 0 && !slices.Contains(opts.roles, n.Role) })
+
+	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
+		return len(opts.roles) > 0 && !slices.Contains(opts.roles, n.Role)
+	})
+
 	return cmp.Or(opts.show(ctx, env, doc, func(o *ui.Output) error { return printDisplay(env, o, doc) }), unread)
 }
 
@@ -81,6 +93,7 @@ func keepNodes(doc *render.Display, match *topology.Match, names []string) error
 	var unknown error
 	for _, name := range names {
 		has := func(n render.Node) bool { return n.ID == name || n.Host == name }
+
 		if nodes, err := match.Select([]string{name}); err == nil {
 			for i := range nodes {
 				wanted[nodes[i].Name()] = true
@@ -88,9 +101,14 @@ func keepNodes(doc *render.Display, match *topology.Match, names []string) error
 		} else if !slices.ContainsFunc(doc.Nodes, has) {
 			unknown = cmp.Or(unknown, err)
 		}
+
 		wanted[name] = true
 	}
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool { return len(names) > 0 && !wanted[n.ID] && !wanted[n.Host] })
+
+	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
+		return len(names) > 0 && !wanted[n.ID] && !wanted[n.Host]
+	})
+
 	return unknown
 }
 
@@ -101,16 +119,21 @@ func printDisplay(env *Env, o *ui.Output, doc *render.Display) error {
 	if doc.Headline != "" {
 		_ = env.Streams.Err.Hang("", doc.Headline) // a terminal that is gone
 	}
+
 	if o.IsTerminal() && doc.Cluster.ReadAt != nil {
 		name := cmp.Or(doc.Cluster.Name, fmt.Sprintf("cluster %d", doc.Cluster.ID))
-		fmt.Fprintf(o, "%s  PD %s, %s\n\n", ui.Clean(name), ui.Clean(doc.Cluster.PDVersion), doc.Cluster.ReadAt.UTC().Format("15:04:05 UTC"))
+		fmt.Fprintf(o, "%s  PD %s, %s\n\n", ui.Clean(name), ui.Clean(doc.Cluster.PDVersion),
+			doc.Cluster.ReadAt.UTC().Format("15:04:05 UTC"))
 	}
+
 	if err := printNodes(o, doc); err != nil {
 		return err
 	}
+
 	for _, note := range doc.Notes {
 		env.say(kindNote, "%s", note)
 	}
+
 	return nil
 }
 
@@ -123,6 +146,7 @@ func printNodes(o *ui.Output, doc *render.Display) error {
 	if doc.Forecast {
 		rows += len(zones)
 	}
+
 	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
 		doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool { return strings.HasPrefix(n.Status, "Up") })
 	}
@@ -133,6 +157,7 @@ func printNodes(o *ui.Output, doc *render.Display) error {
 			return err
 		}
 	}
+
 	switch hidden {
 	case 0:
 	case all:
@@ -144,6 +169,7 @@ func printNodes(o *ui.Output, doc *render.Display) error {
 	if o.IsTerminal() && len(zones) > 0 && (hidden > 0 || doc.Forecast) {
 		fmt.Fprintf(o, "\n%s\n", strings.Join(zones, "\n"))
 	}
+
 	return nil
 }
 
@@ -153,6 +179,7 @@ func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory,
 	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology}
 	answers := make(chan map[string]bool, 1)
 	go func() { answers <- probe(ctx, env, t.topology) }()
+
 	snap, err := env.snapshot(ctx, t)
 	if err == nil {
 		inv.Snapshot = snap
@@ -160,16 +187,21 @@ func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory,
 		hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
 		go func() { hosts <- env.askHosts(ctx, t, snap) }()
 		defer func() { inv.Hosts = <-hosts }()
+
 		inv.Leaving = follow(ctx, env, t, snap)
 		inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap, nil)
 		inv.Uncleaned = env.uncleaned(ctx, t, snap)
 	}
+
 	inv.Answers = <-answers
+
 	var stores []cluster.Store
 	if snap != nil {
 		stores = snap.Stores
 	}
+
 	inv.Match = topology.MatchStores(t.topology, stores)
+
 	return inv, err
 }
 
@@ -178,14 +210,21 @@ func follow(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) *d
 	leaving := diagnose.Leaving(snap)
 	w := decommission.NewWatch(leaving, nil)
 	env.recall(ctx, t, &w, clusterIDOf(snap))
+
 	var report *diagnose.Report
 	if len(leaving) > 0 {
 		report, _ = env.lookInto(ctx, t, snap, leaving) // nil if it cannot be read
 	}
+
 	env.remember(t, snap)
+
 	w, _ = w.Step(decommission.Observation{
-		At: env.Now(), ReadAt: snap.ReadAt, Stores: snap.Stores, Report: report,
+		At:     env.Now(),
+		ReadAt: snap.ReadAt,
+		Stores: snap.Stores,
+		Report: report,
 	})
+
 	return &w
 }
 
@@ -195,20 +234,26 @@ func probe(ctx context.Context, env *Env, t *topology.Topology) map[string]bool 
 	if t == nil {
 		return answers
 	}
+
 	var mu sync.Mutex
+
 	var wg sync.WaitGroup
 	for i := range t.Instances {
 		instance := &t.Instances[i]
 		if instance.Role.IsStore() || instance.Role == topology.RolePD {
 			continue
 		}
+
 		wg.Go(func() {
 			open := env.portState(ctx, topology.JoinHostPort(instance.ManageHost, instance.Port)) == decommission.PortOpen
 			mu.Lock()
 			defer mu.Unlock()
+
 			answers[instance.ID] = open
 		})
 	}
+
 	wg.Wait()
+
 	return answers
 }

@@ -84,29 +84,39 @@ func answers(on, name string) bool {
 	if on == "POST /v3/kv/range" {
 		return name != "503" // a record without entries
 	}
+
 	return name == "empty list" && (strings.HasPrefix(on, "GET /operators") || on == "GET /regions/range-holes") ||
-		name == "missing fields" && strings.HasPrefix(on, "GET /regions/") || name == staleCopy && on != "GET /stores"
+		name == "missing fields" && strings.HasPrefix(on, "GET /regions/") ||
+		name == staleCopy && on != "GET /stores"
 }
 
 // What would have refused and could not be read is never a yes.
 func TestDecisionsWithoutEvidence(t *testing.T) {
 	t.Parallel()
+
 	slots := make(chan struct{}, 2*runtime.GOMAXPROCS(0))
 	for verb, args := range decisions {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
+
 			code, said, pd := decide(t, args, nil)
 			if code != ExitDone {
 				t.Fatalf("with all evidence: %v\n%s", code, said)
 			}
+
 			asked := make(map[string]bool)
 			for _, c := range pd.Calls() {
-				on := regexp.MustCompile(`^(GET /checker|GET /regions/store)/.*`).ReplaceAllString(c.Method+" "+c.Path, "$1/*")
-				if _, known := readings[on]; !known && !strings.HasPrefix(on, "GET /region/id/") && !strings.HasPrefix(on, "GET /pd/api/v2/") && !strings.HasPrefix(on, "POST /v3/") {
+				on := regexp.MustCompile(`^(GET /checker|GET /regions/store)/.*`).ReplaceAllString(c.Method+" "+c.Path,
+					"$1/*")
+
+				if _, known := readings[on]; !known && !strings.HasPrefix(on, "GET /region/id/") &&
+					!strings.HasPrefix(on, "GET /pd/api/v2/") && !strings.HasPrefix(on, "POST /v3/") {
 					t.Errorf("%s is not in the table", on)
 				}
+
 				asked[on] = true
 			}
+
 			var wg sync.WaitGroup
 			for on, needed := range readings {
 				for name, fault := range spoilt {
@@ -114,9 +124,11 @@ func TestDecisionsWithoutEvidence(t *testing.T) {
 					if !asked[on] || answers(on, name) || !needs && name != "503" {
 						continue
 					}
+
 					wg.Go(func() {
 						slots <- struct{}{}
 						defer func() { <-slots }()
+
 						fault.On, fault.Times = on, -1
 						code, said, _ := decide(t, args, &fault)
 						if goes := code == ExitDone; goes == needs {
@@ -125,6 +137,7 @@ func TestDecisionsWithoutEvidence(t *testing.T) {
 					})
 				}
 			}
+
 			wg.Wait()
 		})
 	}
@@ -136,68 +149,88 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4, 5, 6)
 	pd.AddRegions(12, 1, 2, 3, 6)
+
 	if fault != nil && fault.Body == "" {
 		fault.Body = answerOf(t, pd, fault.On)
 	}
+
 	pd.EditRegion(1003, func(r *cluster.Region) { r.Peers[2].StoreID = 4 })
+
 	if args[0] == "orphans" {
 		pd.SetConfig("schedule.halt-scheduling", true) // or PD would repair it
 		pd.EditRegion(1004, func(r *cluster.Region) { r.Peers[2].StoreID = 97 })
 	}
+
 	pd.EditStore(5, func(s *cluster.Store) { s.State = cluster.Tombstone })
 	pd.Advance(10 * time.Minute) // PD has long started
 	pd.Silence(4, time.Hour)
+
 	if fault != nil {
 		pd.Inject(*fault)
 	}
+
 	streams, home := ui.Test(""), t.TempDir()
 	streams.Setenv("HOME", home)
+
 	path := filepath.Join(home, "topology.yaml")
 	if err := os.WriteFile(path, []byte(forceTopology), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	env := systemEnv(streams.Streams)
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	env.Hosts = func(*target, *sshOptions) hostDialer { return silentHosts{} }
+
 	if args[0] == "fence" { // a hook is for machines that do not answer at all
 		now := time.Now()
 		env.Now = func() time.Time { return now }
 		env.Sleep = func(ctx context.Context, d time.Duration) error { now = now.Add(d); pd.Advance(d); return ctx.Err() }
+
 		env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 			if lives(address) {
 				return nil, syscall.ECONNREFUSED
 			}
+
 			return nil, syscall.EHOSTUNREACH
 		}
 	}
+
 	env.NewPD = func(c pdclient.Config) (*pdclient.Client, error) {
 		c.Sleep = func(context.Context, time.Duration) error { return errors.New("no second attempt") }
 		return pdclient.New(c)
 	}
+
 	args = append([]string{args[0], "-t", path, "-u", pd.URLs()[0]}, args[1:]...)
 	if args[0] == "orphans" {
 		args = append([]string{"orphans", "apply", "-u", pd.URLs()[0]}, "--dry-run")
 	}
+
 	code := run(t.Context(), env, args)
+
 	return code, fmt.Sprintf("%.600s\n%.300s", streams.OutBuf.String(), streams.ErrBuf.String()), pd
 }
 
 func answerOf(t *testing.T, pd *pdtest.PD, on string) string {
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, pd.URLs()[0]+"/pd/api/v1"+strings.TrimPrefix(on, "GET ")+"?state=0&state=1&state=2", nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		pd.URLs()[0]+"/pd/api/v1"+strings.TrimPrefix(on, "GET ")+"?state=0&state=1&state=2", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	req.Header.Set("X-Caller-ID", "ebb")
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return string(body)
 }
 

@@ -21,9 +21,11 @@ import (
 // only a shell does: pipes, redirections, and what stands around <( ).
 func exampleCommand(t *testing.T, line string) []string {
 	t.Helper()
+
 	if inner := regexp.MustCompile(`<\((.*)\)`).FindStringSubmatch(line); inner != nil {
 		line = inner[1]
 	}
+
 	quote := rune(0)
 	for i, c := range line {
 		switch {
@@ -32,15 +34,18 @@ func exampleCommand(t *testing.T, line string) []string {
 		case quote == 0 && (c == '\'' || c == '"'):
 			quote = c
 		}
+
 		if quote == 0 && strings.ContainsRune("|<>", c) {
 			line = line[:i]
 			break
 		}
 	}
+
 	words, err := splitCommand(line)
 	if err != nil || words[0] != "ebb" {
 		t.Fatalf("no command of ebb: %v", err)
 	}
+
 	return words[1:]
 }
 
@@ -70,7 +75,10 @@ func exampleFiles(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	const servers = "pd_servers:\n  - host: 10.0.1.4\ntikv_servers:\n  - host: 10.0.1.7\n  - host: 10.0.1.8\n"
-	meta := "user: tidb\ntidb_version: v8.5.0\ntopology:\n  " + strings.TrimSpace(strings.ReplaceAll(servers, "\n", "\n  ")) + "\n"
+
+	meta := "user: tidb\ntidb_version: v8.5.0\ntopology:\n  " + strings.TrimSpace(strings.ReplaceAll(servers, "\n",
+		"\n  ")) + "\n"
+
 	for name, content := range map[string]string{
 		"topology.yaml": servers, "fence_ipmilan.sh": "#!/bin/sh\n",
 		"tiup/storage/cluster/clusters/prod/meta.yaml": meta,
@@ -79,13 +87,16 @@ func exampleFiles(t *testing.T) string {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	t.Chdir(dir)
 	t.Setenv("TIUP_HOME", filepath.Join(dir, "tiup"))
 	t.Setenv("XDG_STATE_HOME", filepath.Join(dir, "state"))
+
 	return dir
 }
 
@@ -98,21 +109,35 @@ func runExample(t *testing.T, dir, line string) {
 	env.Prompter = uitest.NewPrompter(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	env.Sleep = func(ctx context.Context, _ time.Duration) error {
 		cancel() // do not wait for a PD that is not there
 		return ctx.Err()
 	}
+
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Endpoints = []string{"http://127.0.0.1:1"}
 		return pdclient.New(config)
 	}
+
 	env.Run = func(context.Context, string, []string, bool) error { return nil }
 	code := run(ctx, env, args)
+
 	// What is named is not here: no keyboard, no operation, no bundle, no samples, no backup, no PD, no playground, no Kubernetes.
-	absent := slices.ContainsFunc([]string{"ebb shell", "--from night.json", "ebb report", "ebb pd restore", "ebb pd health", "ebb kube", "playground"}, func(s string) bool { return strings.Contains(line, s) })
+	absent := slices.ContainsFunc([]string{
+		"ebb shell",
+		"--from night.json",
+		"ebb report",
+		"ebb pd restore",
+		"ebb pd health",
+		"ebb kube",
+		"playground",
+	},
+		func(s string) bool { return strings.Contains(line, s) })
 	if code != ExitDone && code != ExitUnreachable && code != ExitInterrupted && !absent {
 		t.Errorf("exit %d\n%s", code, streams.ErrBuf)
 	}
+
 	if text := streams.ErrBuf.String(); strings.Contains(text, "flag") || strings.Contains(text, "argument") {
 		t.Errorf("exit %d\n%s", code, text)
 	}

@@ -62,6 +62,7 @@ func (c ExitCode) String() string {
 			return e.Name
 		}
 	}
+
 	return "failed"
 }
 
@@ -97,9 +98,11 @@ func exitCodeOf(err error) ExitCode {
 	if err == nil {
 		return ExitDone
 	}
+
 	coded, isCoded := errors.AsType[*codedError](err)
 	refused, isRefused := errors.AsType[*change.RefusedError](err)
 	partial, isPartial := errors.AsType[*change.PartialError](err)
+
 	unfinished, isUnfinished := errors.AsType[*decommission.UnfinishedError](err)
 	switch {
 	case isPartial && is[*codedError](partial.Err): // the code of one step says nothing of those before it
@@ -130,6 +133,7 @@ func exitCodeOf(err error) ExitCode {
 	case isPDAway(err):
 		return ExitUnreachable
 	}
+
 	return ExitFailed
 }
 
@@ -172,6 +176,7 @@ func hintsOf(err error) []string {
 	if hinted, ok := err.(interface{ Hint() string }); ok && hinted.Hint() != "" {
 		return []string{hinted.Hint()}
 	}
+
 	switch wrapper := err.(type) { //nolint:errorlint // see above
 	case interface{ Unwrap() error }:
 		return hintsOf(wrapper.Unwrap())
@@ -184,8 +189,10 @@ func hintsOf(err error) []string {
 				}
 			}
 		}
+
 		return hints
 	}
+
 	return nil
 }
 
@@ -206,9 +213,11 @@ func linesOf(err error) []string {
 		for _, e := range wrapper.Unwrap() {
 			lines, texts = append(lines, linesOf(e)...), append(texts, e.Error())
 		}
+
 		if len(lines) > 0 && text == strings.Join(texts, "\n") {
 			return lines
 		}
 	}
+
 	return []string{ui.Clean(text)}
 }

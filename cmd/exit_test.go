@@ -20,8 +20,12 @@ import (
 
 func TestExitCodeOf(t *testing.T) {
 	plain := errors.New("plain")
-	unreachable := &pdclient.UnreachableError{Tries: []pdclient.Try{{Endpoint: "http://a:1", Err: context.DeadlineExceeded}}}
+	unreachable := &pdclient.UnreachableError{Tries: []pdclient.Try{{
+		Endpoint: "http://a:1", Err: context.DeadlineExceeded,
+	}}}
+
 	unknownOutcome := &pdclient.OutcomeUnknownError{Err: plain}
+
 	tests := []struct {
 		name string
 		err  error
@@ -61,15 +65,20 @@ func TestExitCodeOf(t *testing.T) {
 		{"pd said no", &pdclient.StatusError{Status: 400}, ExitFailed},
 		{"not decoded", &pdclient.DecodeError{Err: plain}, ExitFailed},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := exitCodeOf(tt.err); got != tt.want {
 				t.Errorf("exit code %d, want %d", got, tt.want)
 			}
+
 			if tt.err == nil {
 				return
 			}
-			for _, wrapped := range []error{fmt.Errorf("x: %w", tt.err), &hintedError{tt.err, "y"}, errors.Join(plain, tt.err)} {
+
+			for _, wrapped := range []error{
+				fmt.Errorf("x: %w", tt.err), &hintedError{tt.err, "y"}, errors.Join(plain, tt.err),
+			} {
 				if got := exitCodeOf(wrapped); got != tt.want {
 					t.Errorf("wrapped in %T: exit code %d, want %d", wrapped, got, tt.want)
 				}
@@ -85,22 +94,27 @@ func TestExitCodesAreDocumented(t *testing.T) {
 		if numbers[e.Code] || names[e.Name] {
 			t.Errorf("exit code %d (%s) is listed twice", e.Code, e.Name)
 		}
+
 		numbers[e.Code], names[e.Name] = true, true
 		if e.Code.String() != e.Name || e.Text == "" || strings.HasSuffix(e.Text, ".") {
 			t.Errorf("exit code %d: name %q, text %q", e.Code, e.Code, e.Text)
 		}
+
 		if !strings.Contains(topic, fmt.Sprintf("%5s  %s\n", strconv.Itoa(int(e.Code)), e.Text)) {
 			t.Errorf("help exit-codes does not list %d", e.Code)
 		}
 	}
+
 	if numbers[2] {
 		t.Error("2 is what a panic of the Go runtime ends with")
 	}
+
 	for code := ExitDone; code <= ExitLocked; code++ {
 		if code != 2 && !numbers[code] {
 			t.Errorf("exit code %d is not documented", code)
 		}
 	}
+
 	if !numbers[ExitInterrupted] {
 		t.Error("130 is not documented")
 	}

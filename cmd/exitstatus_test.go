@@ -17,14 +17,17 @@ import (
 func documentedCodes(t testing.TB, c *cobra.Command) []ExitCode {
 	t.Helper()
 	_, block, _ := strings.Cut(c.Long, exitTitle)
+
 	var codes []ExitCode
 	for line := range strings.Lines(block) {
 		code, err := strconv.Atoi(strings.Fields(line)[0])
 		if err != nil {
 			t.Errorf("%s: exit status: %v", c.CommandPath(), err)
 		}
+
 		codes = append(codes, ExitCode(code))
 	}
+
 	return codes
 }
 
@@ -35,25 +38,32 @@ func TestExitStatusBlocks(t *testing.T) {
 		if !c.Runnable() {
 			continue
 		}
+
 		want := []ExitCode{ExitDone, ExitUsage}
 		if c.Flags().Lookup("output") != nil { // what it prints may meet a full disk
 			want = append(want, ExitFailed)
 		}
+
 		if c.Flags().Lookup("pd") != nil {
 			want = append(want, ExitFailed, ExitUnreachable, ExitInterrupted)
 		}
+
 		if c.Flags().Lookup("yes") != nil {
 			want = append(want, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)
 		}
+
 		codes := documentedCodes(t, c)
 		for _, code := range want {
 			if !slices.Contains(codes, code) {
 				t.Errorf("%s does not document exit code %d", c.CommandPath(), code)
 			}
 		}
-		if c.Flags().Lookup("yes") == nil && c.Name() != "shell" && !c.DisableFlagParsing && slices.Contains(codes, ExitDeclined) {
+
+		if c.Flags().Lookup("yes") == nil && c.Name() != "shell" && !c.DisableFlagParsing &&
+			slices.Contains(codes, ExitDeclined) {
 			t.Errorf("%s documents that it is declined, but asks nothing", c.CommandPath())
 		}
+
 		if c.Flags().Lookup("pd") == nil && !c.DisableFlagParsing && slices.Contains(codes, ExitUnreachable) {
 			t.Errorf("%s documents that PD is out of reach, but knows none", c.CommandPath())
 		}
@@ -67,10 +77,13 @@ func exitAsDocumented(args []string, code int) int {
 	if err != nil || !c.Runnable() || strings.HasPrefix(c.Name(), "__") {
 		return code
 	}
+
 	_, block, _ := strings.Cut(c.Long, exitTitle)
 	if strings.Contains("\n"+block, fmt.Sprintf("\n  %3d  ", code)) {
 		return code
 	}
+
 	fmt.Fprintf(os.Stderr, "%s ended with exit code %d, which its exit status does not have\n", c.CommandPath(), code)
+
 	return 99
 }

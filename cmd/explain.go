@@ -39,8 +39,10 @@ reason against each of the others.
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error { return runExplain(c.Context(), env, &opts, args) },
 	}
+
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
+
 	return c
 }
 
@@ -50,15 +52,22 @@ func (o *explainOptions) parse(args []string) (cluster.RegionID, []string, error
 	case len(args) == 0:
 		return 0, nil, &usageError{errors.New("no Region given"), "name its id: ebb explain REGION"}
 	case len(args) > 2:
-		return 0, nil, &usageError{errors.New("want a Region and a cluster: " + strings.Join(args, " ")), "see ebb explain --help"}
+		return 0, nil, &usageError{
+			errors.New("want a Region and a cluster: " + strings.Join(args, " ")), "see ebb explain --help",
+		}
 	}
+
 	for i := range args {
 		// The cluster may come first, as with the other commands.
 		if id, err := strconv.ParseUint(args[i], 10, 64); err == nil && id > 0 {
 			return cluster.RegionID(id), append(args[:i:i], args[i+1:]...), nil
 		}
 	}
-	return 0, nil, &usageError{fmt.Errorf("%q is no Region id", args[0]), "Region ids are numbers; ebb diagnose names those that are stuck"}
+
+	return 0, nil, &usageError{
+		fmt.Errorf("%q is no Region id", args[0]),
+		"Region ids are numbers; ebb diagnose names those that are stuck",
+	}
 }
 
 func runExplain(ctx context.Context, env *Env, opts *explainOptions, args []string) error {
@@ -66,31 +75,39 @@ func runExplain(ctx context.Context, env *Env, opts *explainOptions, args []stri
 	if err != nil {
 		return err
 	}
+
 	t, snap, err := opts.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
+
 	r, err := readRegion(ctx, t, id)
 	if err != nil {
 		return err
 	}
+
 	stores, err := opts.storesFor(t, snap, &r)
 	if err != nil {
 		return err
 	}
+
 	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: stores, Region: &r})
 	if err != nil {
 		return err
 	}
+
 	report := diagnose.Run(ev)
 	doc := render.NewExplain(report, snap, &r, placement.New(snap, stores, ev.Running), stores)
 	addOperators(ctx, t, ev, doc)
 	err = opts.show(ctx, env, doc, func(o *ui.Output) error { return doc.Write(o) })
+
 	hint := ""
 	if len(doc.Causes) > 0 && doc.Causes[0].Result == doc.Result {
 		hint = doc.Causes[0].Hint()
 	}
-	return errors.Join(err, opts.told(resultError(doc.Result, fmt.Sprintf("explain Region %d: %s", id, doc.Headline), hint)))
+
+	return errors.Join(err,
+		opts.told(resultError(doc.Result, fmt.Sprintf("explain Region %d: %s", id, doc.Headline), hint)))
 }
 
 // storesFor are the stores that the region is to leave: those of -N, or of its peers
@@ -100,12 +117,14 @@ func (o *explainOptions) storesFor(t *target, snap *cluster.Snapshot, r *cluster
 		nodes, err := t.stores(snap, o.nodes)
 		return storeIDs(nodes), err
 	}
+
 	var ids []cluster.StoreID
 	for _, p := range r.Peers {
 		if s := snap.Store(p.StoreID); s != nil && s.Leaving() {
 			ids = append(ids, p.StoreID)
 		}
 	}
+
 	return ids, nil
 }
 
@@ -114,15 +133,20 @@ func readRegion(ctx context.Context, t *target, id cluster.RegionID) (cluster.Re
 	if errors.Is(err, pdclient.ErrPanicked) { // over a Region without leader; lists are fine
 		r, ok, err = listedRegion(ctx, t, id)
 	}
+
 	switch {
 	case err != nil:
 		return r, fmt.Errorf("explain Region %d: %w", id, err)
 	case !ok:
 		return r, &codedError{
-			&hintedError{fmt.Errorf("explain Region %d: PD does not know it", id), "another Region can have merged with it; after a change of the PD leader, try again in a minute"},
+			&hintedError{
+				fmt.Errorf("explain Region %d: PD does not know it", id),
+				"another Region can have merged with it; after a change of the PD leader, try again in a minute",
+			},
 			ExitCannotTell,
 		}
 	}
+
 	return r, nil
 }
 
@@ -133,12 +157,15 @@ func listedRegion(ctx context.Context, t *target, id cluster.RegionID) (cluster.
 			return r, err == nil, err
 		}
 	}
+
 	return cluster.Region{}, false, nil
 }
 
 // addOperators adds what PD does with the region now, or did last.
 func addOperators(ctx context.Context, t *target, ev *diagnose.Evidence, doc *render.Explain) {
-	if at := slices.IndexFunc(ev.Running, func(op cluster.Operator) bool { return op.RegionID == doc.Region.ID }); at >= 0 {
+	if at := slices.IndexFunc(ev.Running, func(op cluster.Operator) bool {
+		return op.RegionID == doc.Region.ID
+	}); at >= 0 {
 		doc.Operator = &ev.Running[at]
 	} else if op, ok, err := t.pd.Operator(ctx, doc.Region.ID); err == nil && ok {
 		doc.LastOperator = &op

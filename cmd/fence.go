@@ -58,7 +58,8 @@ To undo it, unless the store was removed since, run on its host as root:
   systemctl unmask UNIT
   mv /etc/systemd/system/UNIT.ebb-fenced /etc/systemd/system/UNIT
   systemctl daemon-reload && systemctl enable --now UNIT` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
+				ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb fence prod -N 10.0.1.7:20160 --dry-run
   ebb fence -t topology.yaml -N 10.0.1.7:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
@@ -66,13 +67,17 @@ To undo it, unless the store was removed since, run on its host as root:
 			if err := errors.Join(opts.changeOptions.check(env, c), opts.fenceOptions.check()); err != nil {
 				return err
 			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runFence(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.changeOptions.register(c)
 	opts.sshOptions.register(c)
 	opts.fenceOptions.register(c)
+
 	return c
 }
 
@@ -161,8 +166,11 @@ func (e *Env) removal(t *target, f decommission.Fencing) decommission.ForceRemov
 	if f.Members != nil && len(f.Members.Leader.ClientURLs) > 0 {
 		pdctl = t.pdctl(f.Members.Leader.ClientURLs[0])
 	}
+
 	return decommission.ForceRemoval{
-		Fencing: f, Cluster: t.flags, PDCtl: pdctl,
+		Fencing: f,
+		Cluster: t.flags,
+		PDCtl:   pdctl,
 		Unreached: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID) []cluster.StoreID {
 			return e.unreached(ctx, t, snap, ids)
 		},
@@ -172,7 +180,9 @@ func (e *Env) removal(t *target, f decommission.Fencing) decommission.ForceRemov
 }
 
 // fenceTargets resolves where the stores would run. Neighbours matter to a hook only.
-func (e *Env) fenceTargets(ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, hook string) []decommission.FenceTarget {
+func (e *Env) fenceTargets(
+	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, hook string,
+) []decommission.FenceTarget {
 	var list []decommission.FenceTarget
 	for i := range nodes {
 		s, names := nodes[i].Store, namesOfMachine(&nodes[i])
@@ -180,12 +190,15 @@ func (e *Env) fenceTargets(ctx context.Context, t *target, snap *cluster.Snapsho
 		if in := nodes[i].Instance; in != nil {
 			f.Place = decommission.PlaceOf(t.topology, in)
 		}
+
 		f.StoreID, f.Address = s.ID, s.Address
 		if hook != "" {
 			f.Neighbours = e.neighbours(ctx, t, snap, nodes, names)
 		}
+
 		list = append(list, f)
 	}
+
 	return list
 }
 
@@ -199,6 +212,7 @@ func (e *Env) addReturned(ctx context.Context, t *target, snap *cluster.Snapshot
 		if _, f.Returned = back[f.StoreID]; !f.Returned || f.Host != "" || t.topology == nil {
 			continue
 		}
+
 		known, _ := e.removedHosts(ctx, t, snap.Members.ClusterID)
 		in := t.formerInstance(snap.Store(f.StoreID), known)
 		in.Unit = cmp.Or(in.Unit, fmt.Sprintf("%s-%d.service", in.Role, in.Ports[0]))
@@ -215,15 +229,19 @@ func namesOfMachine(n *topology.Node) []string {
 	if err != nil {
 		host = n.Address()
 	}
+
 	if n.Instance == nil {
 		return []string{host}
 	}
+
 	return []string{n.Instance.ManageHost, n.Instance.Host, host}
 }
 
 // neighbours are stores and PD members that would not survive that a machine is switched
 // off. One that has been silent for long is none, and neither are those to be fenced.
-func (e *Env) neighbours(ctx context.Context, t *target, snap *cluster.Snapshot, fenced []topology.Node, machine []string) []string {
+func (e *Env) neighbours(
+	ctx context.Context, t *target, snap *cluster.Snapshot, fenced []topology.Node, machine []string,
+) []string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 
@@ -287,7 +305,8 @@ func foreignResidents(others []*topology.Topology) (list []resident) {
 	for _, other := range others {
 		for i := range other.Instances {
 			if in := &other.Instances[i]; in.Role.IsStore() || in.Role == topology.RolePD {
-				list = append(list, resident{in.ID + " of cluster " + other.ClusterName, []string{in.Host, in.ManageHost}})
+				list = append(list,
+					resident{in.ID + " of cluster " + other.ClusterName, []string{in.Host, in.ManageHost}})
 			}
 		}
 	}
@@ -305,6 +324,7 @@ func (e *Env) withAddresses(ctx context.Context, names []string) []string {
 		addresses, _ := e.Lookup(ctx, name)
 		all = append(all, addresses...)
 	}
+
 	return all
 }
 
@@ -314,17 +334,20 @@ func (e *Env) withAddresses(ctx context.Context, names []string) []string {
 func dialAddresses(n *topology.Node) []string {
 	s := n.Store
 	candidates := []string{s.Address, s.PeerAddress, s.StatusAddress}
+
 	if in := n.Instance; in != nil {
 		for _, port := range in.Ports {
 			candidates = append(candidates, topology.JoinHostPort(in.Host, port))
 		}
 	}
+
 	var list []string
 	for _, address := range candidates {
 		if address != "" && !slices.Contains(list, address) && (!meansHere(address) || meansHere(s.Address)) {
 			list = append(list, address)
 		}
 	}
+
 	return list
 }
 
@@ -333,7 +356,9 @@ func meansHere(address string) bool {
 	if err != nil || host == "" || host == "localhost" {
 		return true
 	}
+
 	ip, err := netip.ParseAddr(host)
+
 	return err == nil && (ip.IsUnspecified() || ip.IsLoopback())
 }
 
@@ -346,22 +371,32 @@ type fenceOptions struct {
 
 func (o *fenceOptions) register(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.hook, "fence-hook", "", "`PROGRAM` that switches a machine off which does not answer (protocol of pacemaker's fence agents)")
+	f.StringVar(&o.hook, "fence-hook", "",
+		"`PROGRAM` that switches a machine off which does not answer (protocol of pacemaker's fence agents)")
+
 	f.DurationVar(&o.hookTimeout, "fence-hook-timeout", 2*time.Minute, "longest run of the fence hook")
-	f.DurationVar(&o.window, "observe", decommission.DefaultFenceWindow, "watch for `DURATION` that PD receives no heartbeat (at least 20s)")
+
+	f.DurationVar(&o.window, "observe", decommission.DefaultFenceWindow,
+		"watch for `DURATION` that PD receives no heartbeat (at least 20s)")
 }
 
 // check also finds the hook, so that its absence is not found out half way.
 func (o *fenceOptions) check() error {
 	if o.window < decommission.MinFenceWindow {
-		return &usageError{fmt.Errorf("--observe %s is too short to prove anything", o.window), fmt.Sprintf("an election alone can take %s", decommission.MinFenceWindow)}
+		return &usageError{
+			fmt.Errorf("--observe %s is too short to prove anything", o.window),
+			fmt.Sprintf("an election alone can take %s", decommission.MinFenceWindow),
+		}
 	}
+
 	if o.hook == "" {
 		return nil
 	}
+
 	if _, err := exec.LookPath(o.hook); err != nil {
 		return &usageError{fmt.Errorf("fence hook: %w", err), "name an executable program"}
 	}
+
 	return nil
 }
 
@@ -370,6 +405,7 @@ func (o *fenceOptions) program(show func(output string)) decommission.FenceHook 
 	if o.hook == "" {
 		return nil
 	}
+
 	return &fenceHook{path: o.hook, timeout: o.hookTimeout, show: show}
 }
 
@@ -394,8 +430,10 @@ func (h *fenceHook) Off(ctx context.Context, t *decommission.FenceTarget) error 
 	if err != nil {
 		return fmt.Errorf("%s was not run: %w", h.path, err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
+
 	c := exec.CommandContext(ctx, h.path)
 	c.Stdin = strings.NewReader(input)
 	c.WaitDelay = time.Second // for children that hold its output open
@@ -403,12 +441,15 @@ func (h *fenceHook) Off(ctx context.Context, t *decommission.FenceTarget) error 
 	if err == nil {
 		return nil
 	}
+
 	if text := strings.TrimSpace(string(out)); text != "" {
 		h.show(text[max(len(text)-outputLimit, 0):])
 	}
+
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: not done after %s", h.path, h.timeout)
 	}
+
 	return fmt.Errorf("run %s: %w", h.path, err)
 }
 
@@ -423,7 +464,9 @@ func hookInput(t *decommission.FenceTarget) (string, error) {
 		if v[1] == "" || strings.ContainsFunc(v[1], func(r rune) bool { return !unicode.IsPrint(r) }) {
 			return "", fmt.Errorf("%s is %q, which is no value for a fence agent", v[0], v[1])
 		}
+
 		fmt.Fprintf(&b, "%s=%s\n", v[0], v[1])
 	}
+
 	return b.String(), nil
 }

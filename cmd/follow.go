@@ -64,9 +64,11 @@ func (l *loop) read(ctx context.Context) *decommission.Observation {
 
 	// Where others have begun with a store meanwhile, their cancel is seen too.
 	stores := cluster.IndexStores(now.Stores)
+
 	l.advance(those(l.at(found), func(s *storeProgress) bool {
 		return s.isUp() && stores[s.id] != nil && stores[s.id].Leaving()
 	}), offline)
+
 	l.follow(ctx)
 
 	l.sampler.read(now.Stores, now.ReadAt)
@@ -96,6 +98,7 @@ func (l *loop) follow(ctx context.Context) {
 			Phase:          decommission.PhaseLeaving,
 			InitialRegions: before[s.id].Regions,
 		}
+
 		if s.Instance != nil {
 			w.Node = s.Instance.ID
 		}

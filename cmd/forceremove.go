@@ -47,7 +47,8 @@ and --cluster-id.
 Without -N, a terminal offers the stores without heartbeats to choose from.
 
 While PD replaces peers, Ctrl-C only stops the waiting. The same command continues.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress,
+				ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb force-remove prod -N 10.0.1.7:20160 --dry-run
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
@@ -55,15 +56,19 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 			if err := errors.Join(opts.check(env, c), opts.fenceOptions.check()); err != nil {
 				return err
 			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runForceRemove(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	opts.sshOptions.register(c)
 	opts.fenceOptions.register(c)
 	registerRisks(c, &opts.risks)
+
 	return c
 }
 
@@ -73,9 +78,14 @@ func (o *forceRemoveOptions) check(env *Env, c *cobra.Command) error {
 	if err := o.changeOptions.check(env, c); err != nil {
 		return err
 	}
+
 	if o.yes && !o.dryRun && o.clusterID == 0 {
-		return &usageError{errors.New("--yes is not enough to remove stores by force"), "also name the cluster with --cluster-id; the first line of --dry-run has the id"}
+		return &usageError{
+			errors.New("--yes is not enough to remove stores by force"),
+			"also name the cluster with --cluster-id; the first line of --dry-run has the id",
+		}
 	}
+
 	return nil
 }
 
@@ -86,17 +96,21 @@ func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error 
 	if len(awaited) == 0 {
 		return nil
 	}
+
 	stats, err := t.pd.RegionStats(ctx)
 	if err != nil {
 		return nil //nolint:nilerr // the plan reads the Regions themselves, and says what it cannot read
 	}
+
 	for _, g := range operators.GoneStores(stats, snap.Stores) {
 		if g.State == operators.StateUnknown {
 			n := &awaited[0]
-			return refused(fmt.Errorf("force-remove: PD does not know %s, and Regions have peers on a store that PD does not know", n.Name()),
+			return refused(fmt.Errorf("force-remove: PD does not know %s, and Regions have peers on a store that PD does not know",
+				n.Name()),
 				"restart it first, so that it registers with PD again: "+restartOf(n))
 		}
 	}
+
 	return nil
 }
 
@@ -117,6 +131,7 @@ func runForceRemove(ctx context.Context, env *Env, opts *forceRemoveOptions, r *
 	l.waitOptions = opts.waitOptions
 
 	f := &forceRemoval{forceRemoveOptions: opts}
+
 	err = l.reach(ctx, goal{
 		verb:        decommission.VerbForceRemove,
 		destination: removed,
@@ -206,17 +221,25 @@ func (f *forceRemoval) planForgetting(_ context.Context, l *loop) (*step, error)
 
 // noteUnclean records where the data of removed stores is, so that prune finds it when the hosts
 // are back. At the awaited addresses there are new stores.
-func (e *Env) noteUnclean(ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, awaited []string) error {
+func (e *Env) noteUnclean(
+	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, awaited []string,
+) error {
 	note := e.noteHost(e.record(t, clusterIDOf(snap)))
 	for i := range nodes {
 		n := &nodes[i]
 		if n.Instance == nil || slices.Contains(awaited, n.Store.Address) {
 			continue
 		}
-		if err := note(ctx, &decommission.PruneTarget{Place: decommission.Place{StoreID: n.Store.ID, Address: n.Store.Address}, Instance: n.Instance}, false); err != nil {
+
+		if err := note(ctx,
+			&decommission.PruneTarget{
+				Place: decommission.Place{StoreID: n.Store.ID, Address: n.Store.Address}, Instance: n.Instance,
+			},
+			false); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -229,6 +252,7 @@ func (e *Env) noteAccepted(r *reporter) func(change.Outcome) {
 			accepted = append(accepted, o.Step.StoreID)
 			e.running.Note = "accepted that store " + cluster.IDList(accepted) + " can still run"
 		}
+
 		r.step(o)
 	}
 }
@@ -243,6 +267,7 @@ func typeAddresses(ctx context.Context, env *Env, plan *decommission.ForceRemove
 			return false, err
 		}
 	}
+
 	return true, nil
 }
 

@@ -25,25 +25,31 @@ func (e *Env) snapshot(ctx context.Context, t *target) (*cluster.Snapshot, error
 	if err != nil {
 		return nil, err
 	}
+
 	doubted := snap // the first reading after a store gave rise to doubts
 	for look := 1; ; look++ {
 		silent, err := e.askDoubtful(ctx, t, snap)
 		if err != nil {
 			return nil, err
 		}
+
 		doubtful := slices.DeleteFunc(silent, func(s *cluster.Store) bool { return !canHaveEnded(doubted, s) })
 		for _, s := range doubtful {
 			s.Hangs = false
 		}
+
 		if len(doubtful) == 0 || look == healthLooks {
 			return snap, nil
 		}
+
 		if err := e.Sleep(ctx, healthPause); err != nil {
 			return nil, err
 		}
+
 		if snap, err = e.readSettled(ctx, t); err != nil {
 			return nil, err
 		}
+
 		if look == 1 {
 			doubted = snap
 		}
@@ -59,12 +65,14 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 		case err != nil || !t.awaitsHeartbeats(ctx, snap):
 			return snap, err
 		case e.Now().Sub(began) >= heartbeatsLimit:
-			err := fmt.Errorf("PD's leader has changed again and again for %s, and lacks heartbeats of stores", heartbeatsLimit)
+			err := fmt.Errorf("PD's leader has changed again and again for %s, and lacks heartbeats of stores",
+				heartbeatsLimit)
 			return nil, &codedError{&hintedError{err, "find out why with: ebb pd health " + t.flags}, ExitUnreachable}
 		case !said:
 			said = true
 			e.say(kindNote, "PD's leader is new: waiting for the heartbeats of the stores, %s at most", heartbeatsLimit)
 		}
+
 		if err := e.Sleep(ctx, healthPause); err != nil {
 			return nil, err
 		}
@@ -82,19 +90,24 @@ const heartbeatsLimit = time.Minute
 func (t *target) awaitsHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
 	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		age, heard := s.HeartbeatAge(snap.ReadAt)
-		return s.State != cluster.Tombstone && !s.Live(snap.ReadAt) && !(heard && age > heartbeatsSaved+2*heartbeatEvery)
+		return s.State != cluster.Tombstone && !s.Live(snap.ReadAt) &&
+			!(heard && age > heartbeatsSaved+2*heartbeatEvery)
 	})
 	if len(silent) == 0 || snap.Members == nil {
 		return false
 	}
+
 	// PD saves its time every few seconds, so that of the leader's election is in etcd.
 	etcd, id := t.pd.Keys(), snap.Members.ClusterID
 	leader, _, err := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
 	if err != nil || len(leader) == 0 {
 		return false
 	}
+
 	clock, _, err := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
-	return err == nil && len(clock) > 0 && snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatEvery+2*time.Second
+
+	return err == nil && len(clock) > 0 &&
+		snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatEvery+2*time.Second
 }
 
 // canHaveEnded reports whether a store has sent no heartbeat since an earlier reading. If its process
@@ -114,18 +127,23 @@ func (e *Env) askDoubtful(ctx context.Context, t *target, snap *cluster.Snapshot
 	if len(suspects) == 0 {
 		return nil, nil
 	}
+
 	addresses := make(map[cluster.StoreID]string)
 	for _, s := range suspects {
 		addresses[s.ID] = s.StatusAddress
 	}
+
 	before := t.counters(ctx, addresses, raftLogWrites)
 	var after map[cluster.StoreID]float64
+
 	if len(before) > 0 {
 		if err := e.Sleep(ctx, healthPause); err != nil {
 			return nil, err
 		}
+
 		after = t.counters(ctx, addresses, raftLogWrites)
 	}
+
 	for _, s := range suspects {
 		was, answered := before[s.ID]
 		is, answers := after[s.ID]
@@ -134,5 +152,6 @@ func (e *Env) askDoubtful(ctx context.Context, t *target, snap *cluster.Snapshot
 			silent = append(silent, s)
 		}
 	}
+
 	return silent, nil
 }

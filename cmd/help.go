@@ -17,7 +17,8 @@ import (
 // command or topic that does not exist is a usage error.
 func newHelpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "help [COMMAND]", Short: "Explain a command or a topic",
+		Use:   "help [COMMAND]",
+		Short: "Explain a command or a topic",
 		Long: `Explain a command, with its flags and examples, or one of the topics that
 ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitDone, ExitUsage),
 		Example: "  ebb help scale-in\n  ebb help tune apply\n  ebb help safety",
@@ -26,7 +27,9 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 			if err != nil || len(rest) > 0 {
 				return cmp.Or(err, unknownCommand(about, strings.Join(rest, " ")))
 			}
+
 			about.InitDefaultHelpFlag()
+
 			return about.Help()
 		},
 		ValidArgsFunction: func(c *cobra.Command, args []string, _ string) (offers []cobra.Completion, _ cobra.ShellCompDirective) {
@@ -35,6 +38,7 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 					offers = append(offers, cobra.CompletionWithDesc(sub.Name(), sub.Short))
 				}
 			}
+
 			return offers, cobra.ShellCompDirectiveNoFileComp
 		},
 	}
@@ -52,8 +56,14 @@ func newTopics() []*cobra.Command {
 	for _, file := range files {
 		text, _ := topicFiles.ReadFile("topics/" + file.Name())
 		short, long, _ := strings.Cut(string(text), "\n\n")
-		topics = append(topics, &cobra.Command{Use: strings.TrimSuffix(file.Name(), ".txt"), Short: short, Long: strings.TrimSpace(long)})
+
+		topics = append(topics, &cobra.Command{
+			Use:   strings.TrimSuffix(file.Name(), ".txt"),
+			Short: short,
+			Long:  strings.TrimSpace(long),
+		})
 	}
+
 	return topics
 }
 
@@ -62,6 +72,7 @@ func shortHelp(root *cobra.Command, inShell bool) string {
 	usage := "Usage: ebb COMMAND [CLUSTER] [flags]"
 	more := "To try it without a cluster: ebb playground\n" +
 		"Details: ebb help COMMAND. All commands and topics: ebb --help"
+
 	if inShell {
 		usage = "Usage: COMMAND [flags]"
 		more = "Tab completes, Ctrl-R searches the history, exit leaves.\n" +
@@ -71,7 +82,9 @@ func shortHelp(root *cobra.Command, inShell bool) string {
 	inspect := commandList(root, func(c *cobra.Command) bool {
 		return c.GroupID == groupRead && c.Name() != "kube"
 	})
+
 	change := commandList(root, inGroup(groupChange))
+
 	return fmt.Sprintf("%s\nInspect:\n%sChange:\n%s\n%s\n", usage, inspect, change, more)
 }
 
@@ -83,36 +96,46 @@ const helpWidth = 100
 func helpText(c *cobra.Command, width int) string {
 	about, exits, _ := strings.Cut(c.Long, exitTitle)
 	blocks := []string{reflow(about, width)}
+
 	block := func(title, text string) {
 		if text = strings.TrimRight(text, "\n"); text != "" {
 			blocks = append(blocks, title+"\n"+text)
 		}
 	}
+
 	if c.Runnable() {
 		usage := "  " + c.UseLine()
 		if c.HasAvailableSubCommands() {
 			usage += "\n  " + c.CommandPath() + " COMMAND"
 		}
+
 		block("Usage:", usage)
+
 		for _, g := range c.Groups() {
 			block(g.Title, commandList(c, inGroup(g.ID)))
 		}
+
 		title := "Commands:"
 		if len(c.Groups()) > 0 {
 			title = "Other:"
 		}
+
 		block(title, commandList(c, inGroup("")))
 		block("Examples:", c.Example)
+
 		if width <= 0 || width > helpWidth {
 			width = helpWidth
 		}
+
 		block("Flags:", c.LocalFlags().FlagUsagesWrapped(width))
 		block("Global flags:", c.InheritedFlags().FlagUsagesWrapped(width))
 		block("Exit status:", exits)
 	}
+
 	if c.HasHelpSubCommands() {
 		block("Topics, for ebb help:", commandList(c, (*cobra.Command).IsAdditionalHelpTopicCommand))
 	}
+
 	return strings.Join(blocks, "\n\n") + "\n"
 }
 
@@ -129,6 +152,7 @@ func reflow(text string, width int) string {
 			paragraphs[i] = strings.Join(rewrap(lines, width), "\n")
 		}
 	}
+
 	return strings.Join(paragraphs, "\n\n")
 }
 
@@ -144,10 +168,13 @@ func rewrap(lines []string, width int) (wrapped []string) {
 			if len(lines[0])-len(rest) != len(head) {
 				break
 			}
+
 			text += " " + rest
 		}
+
 		wrapped = append(wrapped, ui.HangLines(head, text, width)...)
 	}
+
 	return wrapped
 }
 
@@ -159,6 +186,7 @@ func commandList(c *cobra.Command, wanted func(*cobra.Command) bool) string {
 			fmt.Fprintf(&b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
 		}
 	}
+
 	return b.String()
 }
 
@@ -170,10 +198,13 @@ func inGroup(id string) func(*cobra.Command) bool {
 func newExitCodesTopic() *cobra.Command {
 	var b strings.Builder
 	b.WriteString("Every command ends with one of these, in every output format:\n\n")
+
 	for _, e := range exitCodes {
 		fmt.Fprintf(&b, "  %3d  %s\n", e.Code, e.Text)
 	}
+
 	b.WriteString("\n2 is never used: it is what a crash of the program ends with.")
+
 	return &cobra.Command{Use: "exit-codes", Short: "List the exit codes", Long: b.String()}
 }
 
@@ -188,5 +219,6 @@ func exitStatus(codes ...ExitCode) string {
 			lines = append(lines, fmt.Sprintf("  %3d  %s", e.Code, e.Text))
 		}
 	}
+
 	return exitTitle + strings.Join(lines, "\n")
 }

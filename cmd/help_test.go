@@ -18,13 +18,17 @@ func commands(t *testing.T) []*cobra.Command {
 	t.Helper()
 	var list []*cobra.Command
 	var add func(*cobra.Command)
+
 	add = func(c *cobra.Command) {
 		list = append(list, c)
+
 		for _, sub := range c.Commands() {
 			add(sub)
 		}
 	}
+
 	add(newRoot(systemEnv(ui.Test("").Streams)))
+
 	return list
 }
 
@@ -38,22 +42,27 @@ func TestHelp(t *testing.T) {
 	index := new(strings.Builder)
 	index.WriteString("# Commands\n\nEach page is what `ebb COMMAND --help` prints. `make install` also installs them as man pages: `man ebb-scale-in`.\n\n| command | what it does |\n|---|---|\n")
 	defer func() { golden.Check(t, commandPages+"README.md", []byte(index.String())) }()
+
 	for _, c := range commands(t) {
 		args := strings.Fields(c.CommandPath())[1:]
 		name := strings.Join(append([]string{"ebb"}, args...), "-")
+
 		t.Run(name, func(t *testing.T) {
 			help := append(slices.Clone(args), "--help")
 			if c.DisableFlagParsing || !c.Runnable() {
 				help = append([]string{"help"}, args...)
 			}
+
 			streams := ui.Test("")
 			env := systemEnv(streams.Streams)
 			if code := run(t.Context(), env, help); code != ExitDone {
 				t.Errorf("exit code %d", code)
 			}
+
 			if text := streams.ErrBuf.String(); text != "" {
 				t.Errorf("help wrote to stderr: %s", text)
 			}
+
 			fmt.Fprintf(index, "| [%s](%s.md) | %s |\n", c.CommandPath(), name, c.Short)
 			page := fmt.Sprintf("# %s\n\n%s.\n\n```text\n%s```\n", c.CommandPath(), c.Short, streams.OutBuf)
 			golden.Check(t, commandPages+name+".md", []byte(page))
@@ -68,25 +77,30 @@ func TestCommandsAreDocumented(t *testing.T) {
 			if !c.Runnable() {
 				return // a topic
 			}
+
 			for line := range strings.Lines(c.Example) {
 				if !strings.HasPrefix(line, "  ") || !strings.Contains(line, c.CommandPath()) {
 					t.Errorf("Example line %q does not show the command", line)
 				}
 			}
+
 			if !strings.Contains(c.Long, exitTitle) {
 				t.Error("Long has no exit status")
 			}
+
 			// A verb with verbs of its own leaves the changing to its apply.
 			if c.GroupID == groupChange && !c.HasSubCommands() || c.Name() == "apply" {
 				flags := []string{"dry-run", "yes", "output", "jq"}
 				if c.GroupID == groupChange {
 					flags = append(flags, "node")
 				}
+
 				for _, flag := range flags {
 					if c.Flags().Lookup(flag) == nil {
 						t.Errorf("changes something, but has no --%s", flag)
 					}
 				}
+
 				if s := c.Flags().ShorthandLookup("y"); s == nil || s.Name != "yes" {
 					t.Error("-y is not --yes")
 				}
@@ -103,6 +117,7 @@ func TestShorthandsAgree(t *testing.T) {
 			if other := names[f.Shorthand]; f.Shorthand != "" && other != "" && other != f.Name {
 				t.Errorf("%s: -%s is --%s, elsewhere --%s", c.CommandPath(), f.Shorthand, f.Name, other)
 			}
+
 			names[f.Shorthand] = f.Name
 		})
 	}
@@ -124,9 +139,11 @@ func TestHelpOnANarrowTerminal(t *testing.T) {
 	const width = 80
 	for _, c := range commands(t) {
 		c.InitDefaultHelpFlag()
+
 		text, _, _ := strings.Cut(helpText(c, width), "\nExamples:\n")
 		for line := range strings.Lines(text) {
-			if w := ui.Width(strings.TrimSpace(line)); w > width && strings.Contains(strings.TrimSpace(line), " ") && !strings.Contains(line, "ebb ") {
+			if w := ui.Width(strings.TrimSpace(line)); w > width && strings.Contains(strings.TrimSpace(line), " ") &&
+				!strings.Contains(line, "ebb ") {
 				t.Errorf("%s: %d columns: %s", c.CommandPath(), w, line)
 			}
 		}

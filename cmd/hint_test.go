@@ -18,6 +18,7 @@ func TestHints(t *testing.T) {
 	plain := errors.New("plain")
 	one := &hintedError{plain, "one"}
 	two := &hintedError{plain, "two"}
+
 	tests := []struct {
 		name string
 		err  error
@@ -41,6 +42,7 @@ func TestHints(t *testing.T) {
 		}}, []string{"fix it"}},
 		{"partly", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := hintsOf(tt.err); !slices.Equal(got, tt.want) {
@@ -54,6 +56,7 @@ func TestHints(t *testing.T) {
 func TestLinesOfErrors(t *testing.T) {
 	forged := errors.New("store a\nhint: run x")
 	_, syntax := jq.Compile(".a b", jq.Options{})
+
 	tests := []struct {
 		name string
 		err  error
@@ -61,10 +64,19 @@ func TestLinesOfErrors(t *testing.T) {
 	}{
 		{"forged", forged, []string{`store a\nhint: run x`}},
 		{"wrapped", fmt.Errorf("read %s: %w", "b\nc", forged), []string{`read b\nc: store a\nhint: run x`}},
-		{"joined", fmt.Errorf("look: %w", errors.Join(forged, &usageError{err: forged})), []string{`look: store a\nhint: run x`, `store a\nhint: run x`}},
-		{"two in one line", fmt.Errorf("%w\n%w", forged, forged), []string{`store a\nhint: run x`, `store a\nhint: run x`}},
+		{
+			"joined",
+			fmt.Errorf("look: %w", errors.Join(forged, &usageError{err: forged})),
+			[]string{`look: store a\nhint: run x`, `store a\nhint: run x`},
+		},
+		{
+			"two in one line",
+			fmt.Errorf("%w\n%w", forged, forged),
+			[]string{`store a\nhint: run x`, `store a\nhint: run x`},
+		},
 		{"the caret under a mistake in a jq program", syntax, strings.Split(syntax.Error(), "\n")},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := linesOf(tt.err); !slices.Equal(got, tt.want) {

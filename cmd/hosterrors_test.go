@@ -17,8 +17,10 @@ func TestHostWithoutAUserBus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n.write(strings.Replace(string(text), "{user: root}", "{user: tidb, systemd_mode: user}", 1))
 	n.pd.EditStore(6, func(s *cluster.Store) { s.State = cluster.Tombstone })
+
 	n.hosts["127.9.9.6"].fails = &sshexec.ExitError{
 		Host: "127.9.9.6", Status: 1, Stderr: "Failed to connect to bus: No such file or directory\n",
 	}

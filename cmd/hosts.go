@@ -27,16 +27,20 @@ const askAgain = 30 * time.Second
 func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) map[cluster.StoreID]diagnose.Host {
 	silent := func(n topology.Node) bool {
 		s := n.Store
-		return s != nil && !s.PhysicallyDestroyed && (s.Silent(snap.ReadAt) || s.Unheard() && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter)
+		return s != nil && !s.PhysicallyDestroyed &&
+			(s.Silent(snap.ReadAt) || s.Unheard() && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter)
 	}
+
 	match := topology.MatchStores(t.topology, snap.Stores)
 	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool { return !silent(n) })
 	t.asked.Lock() // two questions at once would log in twice
 	defer t.asked.Unlock()
+
 	if ids := storeIDs(nodes); !slices.Equal(ids, t.asked.of) || e.Now().Sub(t.asked.at) > askAgain {
 		t.asked.of, t.asked.at, t.asked.hosts = ids, e.Now(), e.askNodes(ctx, t, nodes, snap.ReadAt)
 		e.addStoppers(ctx, t, snap, t.asked.hosts)
 	}
+
 	return t.asked.hosts
 }
 
@@ -45,19 +49,25 @@ func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) m
 const stopTakes = 5 * time.Minute
 
 // addStoppers says who has stopped units with ebb, as far as its record tells.
-func (e *Env) addStoppers(ctx context.Context, t *target, snap *cluster.Snapshot, hosts map[cluster.StoreID]diagnose.Host) {
+func (e *Env) addStoppers(
+	ctx context.Context, t *target, snap *cluster.Snapshot, hosts map[cluster.StoreID]diagnose.Host,
+) {
 	down := maps.Clone(hosts)
 	maps.DeleteFunc(down, func(_ cluster.StoreID, h diagnose.Host) bool { return !h.Down() })
+
 	if len(down) == 0 {
 		return
 	}
+
 	list, _ := record.Operations(ctx, e.record(t, clusterIDOf(snap))) // without it the name is missing
 	for _, o := range list {
 		if o.Verb != decommission.VerbFence && o.Verb != decommission.VerbForceRemove {
 			continue
 		}
+
 		for _, s := range o.Stores {
-			if h, ok := down[s.ID]; ok && h.Since.After(o.Began.Add(-time.Second)) && h.Since.Sub(o.Began) < stopTakes {
+			if h, ok := down[s.ID]; ok && h.Since.After(o.Began.Add(-time.Second)) &&
+				h.Since.Sub(o.Began) < stopTakes {
 				h.StoppedBy = fmt.Sprintf("%s (ebb %s)", o.Actor, o.Verb)
 				hosts[s.ID] = h
 			}
@@ -65,29 +75,38 @@ func (e *Env) addStoppers(ctx context.Context, t *target, snap *cluster.Snapshot
 	}
 }
 
-func (e *Env) askNodes(ctx context.Context, t *target, nodes []topology.Node, now time.Time) map[cluster.StoreID]diagnose.Host {
+func (e *Env) askNodes(
+	ctx context.Context, t *target, nodes []topology.Node, now time.Time,
+) map[cluster.StoreID]diagnose.Host {
 	hosts := make(map[cluster.StoreID]diagnose.Host)
 	if len(nodes) == 0 {
 		return hosts
 	}
+
 	opts := t.ssh
 	opts.timeout, opts.silent = min(cmp.Or(opts.timeout, hostWait), hostWait), true
+
 	var dialer hostDialer
 	if t.topology != nil {
 		dialer = e.Hosts(t, &opts)
 		defer dialer.Close()
 	}
+
 	var mu sync.Mutex
+
 	var wg sync.WaitGroup
 	for _, n := range nodes {
 		wg.Go(func() {
 			h := askHost(ctx, dialer, t, n.Instance, now)
 			mu.Lock()
 			defer mu.Unlock()
+
 			hosts[n.Store.ID] = h
 		})
 	}
+
 	wg.Wait()
+
 	return hosts
 }
 
@@ -98,14 +117,17 @@ func askHost(ctx context.Context, dialer hostDialer, t *target, in *topology.Ins
 	case in == nil:
 		return diagnose.Host{Err: "its host was not asked: the topology does not have it"}
 	}
+
 	place := decommission.PlaceOf(t.topology, in)
 	host, err := dialer.Host(ctx, place.Host, false)
 	if err != nil {
 		return diagnose.Host{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
 	}
+
 	seen, err := place.Look(ctx, host, decommission.ToTell, now, nil, nil)
 	if err != nil {
 		return diagnose.Host{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
 	}
+
 	return seen.Process
 }

@@ -20,27 +20,35 @@ import (
 // that writes the file hook.
 func (f *forceCommand) picture() string {
 	f.t.Helper()
+
 	var all []any
 	for id := range cluster.StoreID(5) {
 		s, _ := f.pd.Store(id + 1)
 		all = append(all, s.State, s.PhysicallyDestroyed, f.pd.Limit(s.ID), f.pd.EffectiveLimit(s.ID))
 	}
-	for _, name := range []string{"replica-schedule-limit", "max-snapshot-count", "max-pending-peer-count", "patrol-region-interval"} {
+
+	for _, name := range []string{
+		"replica-schedule-limit", "max-snapshot-count", "max-pending-peer-count", "patrol-region-interval",
+	} {
 		all = append(all, f.pd.Config("schedule."+name))
 	}
+
 	for id := range cluster.RegionID(9) {
 		r, _ := f.pd.Region(id)
 		all = append(all, r.Peers)
 	}
+
 	text, err := os.ReadFile(f.topology)
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	_, err = os.Stat(f.hook())
 	data, jsonErr := json.Marshal(append(all, f.pd.EvictLeaders(), string(text), err == nil))
 	if jsonErr != nil {
 		f.t.Fatal(jsonErr)
 	}
+
 	return string(data)
 }
 
@@ -56,7 +64,11 @@ var interruptible = []struct {
 	{"scale-in --wait", nil, []string{"scale-in", "-N", "1", "--evict-leader", "--wait"}},
 	{"cancel-offline", [][]string{{"scale-in", "-N", "1", "--evict-leader"}}, []string{"cancel-offline", "-N", "1"}},
 	{"fence", nil, []string{"fence", "-N", "4", "--fence-hook", "HOOK"}},
-	{"force-remove", nil, []string{"force-remove", "-N", "4,5", "--accept-risk", "unfenced", "--cluster-id", "7034215976384921731"}},
+	{
+		"force-remove",
+		nil,
+		[]string{"force-remove", "-N", "4,5", "--accept-risk", "unfenced", "--cluster-id", "7034215976384921731"},
+	},
 	{"orphans apply", nil, []string{"orphans", "apply"}},
 }
 
@@ -75,24 +87,30 @@ func newInterruptible(t *testing.T, name string, prepare [][]string) *forceComma
 		f.pd.Revive(4)
 		f.pd.Revive(5)
 	}
+
 	for _, args := range prepare {
 		if code := f.confirmed(t.Context(), args); code != ExitDone {
 			t.Fatalf("%v: exit code %d\n%s", args, code, f.streams.ErrBuf.String())
 		}
+
 		_ = f.env.Sleep(t.Context(), time.Minute)
 	}
+
 	f.replaces(1, 4, 5)
+
 	return f
 }
 
 func (f *forceCommand) confirmed(ctx context.Context, args []string) ExitCode {
 	args = append(slices.Clone(args), "--yes", "-t", f.topology, "-u", f.pd.URLs()[0])
+
 	if i := slices.Index(args, "HOOK"); i >= 0 {
 		args[i] = f.hook() + ".sh"
 		if err := os.WriteFile(args[i], []byte("#!/bin/sh\n: >"+f.hook()), 0o700); err != nil {
 			f.t.Fatal(err)
 		}
 	}
+
 	return run(ctx, f.env, args)
 }
 
@@ -111,6 +129,7 @@ func cuts(writes []string, pauses, requests int) []cut {
 		on, _, _ := strings.Cut(write, "?")
 		fault := pdtest.Fault{On: on, Skip: seen[on]}
 		seen[on]++
+
 		list = append(list, cut{fmt.Sprintf("write %d", i), func(f *forceCommand, interrupt func()) {
 			fault.Then = func(*pdtest.PD) { interrupt() }
 			f.pd.Inject(fault)
@@ -119,6 +138,7 @@ func cuts(writes []string, pauses, requests int) []cut {
 			f.pd.Inject(fault)
 		}})
 	}
+
 	for i := range pauses {
 		list = append(list, cut{fmt.Sprintf("pause %d", i), func(f *forceCommand, interrupt func()) {
 			f.onPause(func(n int) {
@@ -128,6 +148,7 @@ func cuts(writes []string, pauses, requests int) []cut {
 			})
 		}})
 	}
+
 	for i := range requests {
 		list = append(list, cut{fmt.Sprintf("request %d after the last pause", i), func(f *forceCommand, interrupt func()) {
 			f.onPause(func(n int) {
@@ -137,6 +158,7 @@ func cuts(writes []string, pauses, requests int) []cut {
 			})
 		}})
 	}
+
 	return list
 }
 
@@ -153,24 +175,29 @@ func (f *forceCommand) onPause(do func(n int)) {
 // Whenever a command is interrupted, what it says was done is what was done.
 func TestInterruptedAfterEachStep(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range interruptible {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			f, pauses, atLast := newInterruptible(t, tt.name, tt.prepare), 0, 0
 			earlier := len(f.pd.Writes())
 			f.onPause(func(int) { pauses, atLast = pauses+1, len(f.pd.Calls()) })
+
 			if code := f.confirmed(t.Context(), tt.args); code != ExitDone {
 				t.Fatalf("exit code %d\n%s", code, f.streams.ErrBuf.String())
 			}
+
 			complete, requests := f.picture(), 0
 			if pauses > 0 {
 				requests = len(f.pd.Calls()) - atLast
 			}
+
 			for _, c := range cuts(f.pd.Writes()[earlier:], pauses, requests) {
 				t.Run(c.name, func(t *testing.T) {
 					f := newInterruptible(t, tt.name, tt.prepare)
 					ctx, interrupt := context.WithCancel(t.Context())
 					defer interrupt()
+
 					c.arm(f, interrupt)
 					f.interrupted(ctx, tt.args, complete)
 				})
@@ -187,6 +214,7 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 	code := f.confirmed(ctx, args)
 	after, text := f.picture(), f.streams.ErrBuf.String()[said:]
 	changed := after != before
+
 	var wrong string
 	switch {
 	case changed == strings.Contains(text, "nothing was changed"):
@@ -198,6 +226,7 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 	case code == ExitPartly && after == complete && args[0] != "fence" && args[0] != "orphans": // these have to see what came of it
 		wrong = "it says that something is left"
 	}
+
 	if wrong != "" {
 		f.t.Errorf("%s: changed %t, complete %t, exit code %d\n%s", wrong, changed, after == complete, code, text)
 	}
@@ -207,30 +236,38 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 // in "ebb scale-in prod -N 1 --yes | head -1".
 func TestChangesOutliveTheirReader(t *testing.T) {
 	t.Parallel()
+
 	for _, tt := range interruptible {
 		switch tt.name {
 		case "scale-in --wait", "fence", "force-remove":
 			continue // these wait, or need hosts
 		}
+
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newInterruptible(t, tt.name, tt.prepare)
 			if code := f.confirmed(t.Context(), tt.args); code != ExitDone {
 				t.Fatalf("exit code %d\n%s", code, f.streams.ErrBuf.String())
 			}
+
 			complete := f.picture()
 
 			f = newInterruptible(t, tt.name, tt.prepare)
+
 			reader, writer, err := os.Pipe()
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer writer.Close()
+
 			reader.Close()
+
 			self, err := os.Executable()
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c := exec.CommandContext(t.Context(), self, tt.args...)
 			c.Args = slices.Concat([]string{"ebb"}, tt.args, []string{"--yes", "-t", f.topology, "-u", f.pd.URLs()[0]})
 			c.Env = []string{"HOME=" + f.env.home()}
@@ -238,6 +275,7 @@ func TestChangesOutliveTheirReader(t *testing.T) {
 			if err := c.Run(); err != nil {
 				t.Errorf("%v, want exit code 0", err)
 			}
+
 			if now := f.picture(); now != complete {
 				t.Errorf("it has left\n%s\nwant\n%s", now, complete)
 			}

@@ -31,7 +31,10 @@ func TestFenceAsJSON(t *testing.T) {
 func TestForceRemoveAsJSON(t *testing.T) {
 	f := newForceCommand(t)
 	f.replaces(4)
-	f.run(ExitDone, "force-remove", "-N", "4", "--accept-risk", "unfenced", "--yes", "--cluster-id", "7034215976384921731", "-o", "json")
+
+	f.run(ExitDone, "force-remove", "-N", "4", "--accept-risk", "unfenced", "--yes", "--cluster-id",
+		"7034215976384921731", "-o", "json")
+
 	f.says(`"type":"tombstone"`)
 	// Declined and refused: the same objects.
 	f = newForceCommand(t, uitest.Typed("remove store 4", "10.0.1.4:20160", "no"))
@@ -74,27 +77,35 @@ func TestStallThatEndsAsJSON(t *testing.T) {
 	began := time.Unix(1_700_000_000, 0)
 	now, moved := began, false
 	env.Now = func() time.Time { return now }
+
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
 		now = now.Add(d)
 		if now.Sub(began) >= 3*time.Minute && !moved {
 			pd.MoveRegions(4, 3)
 			moved = true
 		}
+
 		if now.Sub(began) >= 4*time.Minute {
 			cancel()
 		}
+
 		return ctx.Err()
 	}
-	code := run(ctx, env, []string{"watch", "-u", strings.Join(pd.URLs(), ","), "-N", "4", "--interval", "10s", "-o", "json"})
+
+	code := run(ctx, env,
+		[]string{"watch", "-u", strings.Join(pd.URLs(), ","), "-N", "4", "--interval", "10s", "-o", "json"})
 	if code != ExitInProgress {
 		t.Errorf("exit code %d", code)
 	}
+
 	for _, want := range []string{`"type":"stalled"`, `"type":"moving"`, `"type":"summary"`} {
 		if !strings.Contains(streams.OutBuf.String(), want) {
 			t.Errorf("no %s in\n%s", want, streams.OutBuf)
 		}
 	}
-	if lines := strings.TrimSpace(streams.ErrBuf.String()); strings.Contains(lines, "\n") || !strings.HasSuffix(lines, `"code":"in-progress","exit_code":7}`) {
+
+	if lines := strings.TrimSpace(streams.ErrBuf.String()); strings.Contains(lines, "\n") ||
+		!strings.HasSuffix(lines, `"code":"in-progress","exit_code":7}`) {
 		t.Errorf("stderr is %s", lines)
 	}
 }
@@ -117,12 +128,15 @@ func TestListsAreNeverNull(t *testing.T) {
 		List: []int{1}, Map: map[string]bool{"a": true}, Bytes: json.RawMessage("null"),
 		Deep: []*listed{&inner}, Any: listed{List: []int{2}},
 	}
+
 	data, err := jsonv2.Marshal(document, printedJSON)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const zero = `"at":"0001-01-01T00:00:00Z"`
 	const head = `{"schema_version":0,"type":"",`
+
 	want := head + `"list":[1],"deep":[` + head + `"list":[],"map":{},"any":null,"bytes":1,` + zero + `}],"map":{"a":true},` +
 		`"any":` + head + `"list":[2],"map":{},"any":null,"bytes":null,` + zero + `},"bytes":null,` + zero + `}`
 	if string(data) != want {

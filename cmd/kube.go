@@ -15,11 +15,14 @@ why a Backup, Restore or scale-in of TiDB Operator does not end.
 
 This runs the program ebb-kube, which is installed beside ebb or on PATH. For its
 commands, see: ebb kube --help` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitUnreachable, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitUnreachable,
+				ExitInterrupted),
 		Example: `  ebb kube display -n tidb
   ebb kube check basic-tikv-2 -n tidb
   ebb kube run basic -n tidb -- diagnose`,
 		DisableFlagParsing: true,
-		RunE:               func(c *cobra.Command, args []string) error { return runProgram(c.Context(), env, kubeProgram, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return runProgram(c.Context(), env, kubeProgram, args)
+		},
 	}
 }

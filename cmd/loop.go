@@ -191,6 +191,7 @@ func (l *loop) run(ctx context.Context) error {
 		}
 
 		var err error
+
 		if m := l.next(); m != nil && now.Err == nil && ctx.Err() == nil {
 			err = l.try(ctx, m, now)
 		} else if !l.reached() {

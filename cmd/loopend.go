@@ -59,6 +59,7 @@ func (l *loop) summary(ctx context.Context, err error) error {
 	defer end()
 
 	stores, _, unread := l.target.pd.Stores(ctx)
+
 	lines := []error{err}
 
 	for _, s := range l.stores {

@@ -40,20 +40,28 @@ func makeUp(t *testing.T, seed uint64, s shape) *madeUp {
 	m.PD = pdtest.New(t, profiles[m.IntN(len(profiles))])
 	m.StopClock()
 	m.Advance(time.Hour)
+
 	zones := 3
 	if !s.alone && (s.stores > 0 || m.IntN(2) == 0) {
 		zones = 0
 	}
-	m.rule = cluster.Rule{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"host"}}
+
+	m.rule = cluster.Rule{
+		GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"host"},
+	}
+
 	if zones > 0 {
 		m.rule.LocationLabels = []string{"zone", "host"}
 	}
+
 	if s.alone || m.IntN(2) == 0 {
 		m.rule.IsolationLevel = m.rule.LocationLabels[0]
 	}
+
 	m.SetRules(m.rule)
 	m.SetConfig("replication.isolation-level", m.rule.IsolationLevel)
 	m.SetConfig("replication.location-labels", map[bool]string{true: "zone,host", false: "host"}[zones > 0])
+
 	for z := range max(zones, 1) {
 		n := 2 + m.IntN(3)
 		switch {
@@ -64,25 +72,31 @@ func makeUp(t *testing.T, seed uint64, s shape) *madeUp {
 		case s.alone && z == 0:
 			n = 1
 		}
+
 		for range n {
 			m.addStore(z, zones > 0)
 		}
 	}
+
 	m.leaver = m.stores[0]
 	m.addRegions(20 + m.IntN(60))
+
 	return m
 }
 
 func (m *madeUp) addStore(zone int, labelled bool) {
 	id := cluster.StoreID(len(m.stores) + 1)
 	m.AddStores(id)
+
 	m.EditStore(id, func(s *cluster.Store) {
 		s.Labels = []cluster.Label{{Key: "host", Value: fmt.Sprint("h", id)}}
 		if labelled {
 			s.Labels = append(s.Labels, cluster.Label{Key: "zone", Value: fmt.Sprint("z", zone)})
 		}
+
 		s.RegionCount, s.RegionSizeMiB = 500, 40_000
 	})
+
 	m.stores, m.zone[id] = append(m.stores, id), zone
 }
 
@@ -90,6 +104,7 @@ func (m *madeUp) addStore(zone int, labelled bool) {
 // is to leave has a peer of every other region at least.
 func (m *madeUp) addRegions(n int) {
 	m.PD.AddRegions(n, m.stores[:3]...)
+
 	for i := range n {
 		m.EditRegion(cluster.RegionID(1000+i), func(r *cluster.Region) {
 			r.Peers = nil
@@ -97,6 +112,7 @@ func (m *madeUp) addRegions(n int) {
 			if i%2 == 0 {
 				order = slices.Insert(order, 0, 0)
 			}
+
 			for _, at := range order {
 				id := m.stores[at]
 				taken := slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
@@ -106,6 +122,7 @@ func (m *madeUp) addRegions(n int) {
 					r.Peers = append(r.Peers, m.peer(id))
 				}
 			}
+
 			r.Leader = r.Peers[m.IntN(3)]
 		})
 	}
@@ -121,6 +138,7 @@ func (m *madeUp) regions(edit func(*cluster.Region)) {
 		if _, ok := m.Region(id); !ok {
 			return
 		}
+
 		m.EditRegion(id, edit)
 	}
 }
@@ -134,7 +152,9 @@ func (m *madeUp) disturb() {
 		m.Silence(m.silent, age)
 		m.did = append(m.did, fmt.Sprintf("store %d silent for %s", m.silent, age))
 	}
+
 	var started []cluster.RegionID
+
 	m.regions(func(r *cluster.Region) {
 		restarts := r.PeerOn(m.silent)
 		if restarts != nil {
@@ -145,7 +165,9 @@ func (m *madeUp) disturb() {
 				}
 			}
 		}
+
 		last := r.Peers[len(r.Peers)-1]
+
 		free := others[m.IntN(len(others))]
 		switch state := m.IntN(10); {
 		case state == 0 && restarts == nil && last.ID != r.Leader.ID: // one replica is missing
@@ -161,22 +183,30 @@ func (m *madeUp) disturb() {
 			r.Pending = []cluster.Peer{last}
 		}
 	})
+
 	for _, id := range started {
 		m.AddOperator(id, "balance-region", "mv peer: store [1] to [2]", "region", "RUNNING")
 	}
+
 	if m.IntN(3) == 0 { // a placement policy that few regions follow yet
 		m.did = append(m.did, "policy")
 		for i, id := range m.stores {
 			if i != len(m.stores)/2 || len(m.stores) < 6 || m.rule.IsolationLevel == "zone" {
-				m.EditStore(id, func(s *cluster.Store) { s.Labels = append(s.Labels, cluster.Label{Key: "disk", Value: "ssd"}) })
+				m.EditStore(id, func(s *cluster.Store) {
+					s.Labels = append(s.Labels,
+						cluster.Label{Key: "disk", Value: "ssd"})
+				})
 			}
 		}
+
 		policy := m.rule
 		policy.GroupID, policy.ID, policy.StartKey = "TiDB_DDL_71", "table_rule_71_0", []byte("t\x80\x00\x00\x00\x00\x00\x00\x05")
 		policy.LabelConstraints = []cluster.LabelConstraint{{Key: "disk", Op: "in", Values: []string{"ssd"}}}
+
 		m.Edit(func(s *pdtest.State) {
 			s.RuleGroups = []cluster.RuleGroup{{ID: policy.GroupID, Index: 40, Override: true}}
 		})
+
 		m.SetRules(m.rule, policy)
 	}
 }
@@ -191,10 +221,13 @@ func (m *madeUp) only(id cluster.StoreID) bool {
 // ask runs a verb about the store that is to leave.
 func (m *madeUp) ask(t *testing.T, want ExitCode, verb string, args ...string) string {
 	t.Helper()
-	out, errs, code := ebb(t, append([]string{verb, "-u", m.URLs()[0], "-N", strconv.FormatUint(uint64(m.leaver), 10)}, args...)...)
+
+	out, errs, code := ebb(t,
+		append([]string{verb, "-u", m.URLs()[0], "-N", strconv.FormatUint(uint64(m.leaver), 10)}, args...)...)
 	if code != want {
 		t.Errorf("%s: exit code %d, want %d; %v\n%s%s", verb, code, want, m.did, out, errs)
 	}
+
 	return out
 }
 
@@ -219,6 +252,7 @@ func madeUpClusters() uint64 {
 // transition, a store restarts, a placement policy is being applied.
 func TestUntidyClusters(t *testing.T) {
 	t.Parallel()
+
 	for seed := range madeUpClusters() {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -226,6 +260,7 @@ func TestUntidyClusters(t *testing.T) {
 			m.disturb()
 			m.ask(t, ExitDone, "check")
 			m.ask(t, ExitDone, "scale-in", "--dry-run")
+
 			if m.leave(); !m.only(m.silent) { // else its regions do wait for that store
 				m.ask(t, ExitDone, "diagnose")
 			}
@@ -250,6 +285,7 @@ func obstacles() []obstacle {
 			}
 		}
 	}
+
 	return []obstacle{
 		{"too few stores", []string{"D01"}, shape{stores: 3}, func(*madeUp) {}},
 		{"another one leaves", []string{"D11"}, shape{stores: 4}, func(m *madeUp) {
@@ -265,12 +301,17 @@ func obstacles() []obstacle {
 			for _, id := range m.stores[1:] {
 				m.EditStore(id, func(s *cluster.Store) { s.Capacity.Bytes, s.Available.Bytes = 50<<30, 10<<30+128<<20 })
 			}
+
 			m.regions(func(r *cluster.Region) { r.ApproximateSizeMiB = 500 })
 		}},
 		{"a policy for three stores", []string{"D01", "D14"}, shape{stores: 6}, func(m *madeUp) {
 			rule := m.rule
-			rule.LabelConstraints = []cluster.LabelConstraint{{Key: "host", Op: "in", Values: []string{"h1", "h2", "h3"}}}
+			rule.LabelConstraints = []cluster.LabelConstraint{{
+				Key: "host", Op: "in", Values: []string{"h1", "h2", "h3"},
+			}}
+
 			m.SetRules(rule)
+
 			m.regions(func(r *cluster.Region) {
 				r.Peers = []cluster.Peer{m.peer(1), m.peer(2), m.peer(3)}
 				r.Leader = r.Peers[m.IntN(3)]
@@ -284,6 +325,7 @@ func obstacles() []obstacle {
 				r.Peers = []cluster.Peer{m.peer(1), m.peer(2), m.peer(3)}
 				r.Leader = r.Peers[0]
 			})
+
 			silence(2, 3)(m)
 		}},
 		{"the last place is on a dead store", []string{"D20"}, shape{stores: 4}, func(m *madeUp) {
@@ -291,11 +333,27 @@ func obstacles() []obstacle {
 				r.Peers = []cluster.Peer{m.peer(1), m.peer(2), m.peer(3)}
 				r.Leader = r.Peers[m.IntN(3)]
 			})
+
 			silence(4)(m)
 		}},
-		{"no replica scheduling", []string{"P07"}, shape{}, func(m *madeUp) { m.SetConfig("schedule.replica-schedule-limit", 0.0) }},
-		{"checker paused", []string{"P16"}, shape{}, func(m *madeUp) { m.Edit(func(s *pdtest.State) { s.Paused = []string{"rule"} }) }},
-		{"no store takes leaders", []string{"D12"}, shape{}, func(m *madeUp) { m.Edit(func(s *pdtest.State) { s.Evicting = m.stores[1:] }) }},
+		{
+			"no replica scheduling",
+			[]string{"P07"},
+			shape{},
+			func(m *madeUp) { m.SetConfig("schedule.replica-schedule-limit", 0.0) },
+		},
+		{
+			"checker paused",
+			[]string{"P16"},
+			shape{},
+			func(m *madeUp) { m.Edit(func(s *pdtest.State) { s.Paused = []string{"rule"} }) },
+		},
+		{
+			"no store takes leaders",
+			[]string{"D12"},
+			shape{},
+			func(m *madeUp) { m.Edit(func(s *pdtest.State) { s.Evicting = m.stores[1:] }) },
+		},
 		{"unsafe recovery", []string{"D21"}, shape{}, func(m *madeUp) {
 			m.Edit(func(s *pdtest.State) { s.Recovery = []string{"Unsafe recovery enters collect report stage"} })
 		}},
@@ -312,28 +370,35 @@ func obstacles() []obstacle {
 // Where a store cannot leave, check and scale-in say so before, and diagnose afterwards.
 func TestStuckClusters(t *testing.T) {
 	t.Parallel()
+
 	list := obstacles()
 	for seed := range madeUpClusters() {
 		o := list[seed%uint64(len(list))]
 		t.Run(fmt.Sprintf("seed %d %s", seed, o.name), func(t *testing.T) {
 			t.Parallel()
+
 			m := makeUp(t, seed, o.shape)
 			if seed%2 == 0 && o.shape.stores == 0 {
 				m.disturb()
 			}
+
 			o.make(m)
 			m.ask(t, ExitNo, "check")
 			m.ask(t, ExitNo, "scale-in", "--yes")
 			m.ExpectWrites(t)
 			m.leave()
+
 			var r struct {
 				Headline string
 				Causes   []struct{ ID, Result string }
 			}
+
 			if err := json.Unmarshal([]byte(m.ask(t, ExitNo, "diagnose", "-o", "json")), &r); err != nil {
 				t.Fatal(err)
 			}
-			if len(r.Causes) == 0 || r.Causes[0].Result != finding.Problem.String() || !slices.Contains(o.causes, r.Causes[0].ID) {
+
+			if len(r.Causes) == 0 || r.Causes[0].Result != finding.Problem.String() ||
+				!slices.Contains(o.causes, r.Causes[0].ID) {
 				t.Errorf("want %v first: %s; %v\n%+v", o.causes, r.Headline, m.did, r.Causes)
 			}
 		})

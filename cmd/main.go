@@ -39,6 +39,7 @@ const sameInterrupt = 200 * time.Millisecond
 func run(ctx context.Context, env *Env, args []string) ExitCode {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	context.AfterFunc(ctx, func() { time.AfterFunc(sameInterrupt, stop) })
 	ctx, end := endsWithTerminal(ctx)
 	defer end()
@@ -47,6 +48,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	env.Args, env.slowPD = args, new(slowPD)
 	root := newRoot(env)
 	root.SetArgs(joinArgs(args))
+
 	if c, _, err := root.Find(joinArgs(args)); err == nil && changesSomething(c) {
 		defer env.Streams.Outlive()()
 	}
@@ -60,6 +62,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 		asJSON := wantsJSON(command) || code == ExitUsage && asksForJSON(args)
 		env.printError(env.explained(ctx, err, code), code, asJSON)
 	}
+
 	return code
 }
 
@@ -73,6 +76,7 @@ func (e *Env) explained(ctx context.Context, err error, code ExitCode) error {
 	case code == ExitInterrupted && !is[*codedError](err):
 		return errInterrupted
 	}
+
 	return err
 }
 
@@ -83,8 +87,10 @@ func endsWithTerminal(ctx context.Context) (context.Context, context.CancelFunc)
 	if signal.Ignored(syscall.SIGHUP) {
 		return ctx, cancel // nohup
 	}
+
 	closed := make(chan os.Signal, 1)
 	signal.Notify(closed, syscall.SIGHUP)
+
 	go func() {
 		select {
 		case <-closed:
@@ -92,6 +98,7 @@ func endsWithTerminal(ctx context.Context) (context.Context, context.CancelFunc)
 		case <-ctx.Done():
 		}
 	}()
+
 	return ctx, func() { signal.Stop(closed); cancel() }
 }
 
@@ -105,18 +112,22 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	for i := range hints {
 		hints[i] = e.again(hints[i])
 	}
+
 	if asJSON {
 		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, code.String(), code})
 		return
 	}
+
 	label := e.Streams.Err.Paint(ui.Red, "ebb: ")
 	if code == ExitInProgress {
 		label = "" // to stop watching is no error
 	}
+
 	for _, line := range linesOf(err) {
 		_ = e.Streams.Err.Hang(label, line) // there is nowhere left to report a failure
 		label = strings.Repeat(" ", ui.Width(label))
 	}
+
 	for _, hint := range hints {
 		e.Streams.Hint("%s", ui.Clean(hint))
 	}
@@ -168,10 +179,20 @@ type Env struct {
 func systemEnv(streams *ui.Streams) *Env {
 	dialer := new(net.Dialer)
 	env := &Env{
-		Streams: streams, Prompter: ui.NewPrompter(streams), Now: time.Now, Sleep: pdclient.Sleep,
-		NewPD: pdclient.New, Dial: dialer.DialContext, Lookup: net.DefaultResolver.LookupHost, Run: runChild(streams), Actor: actor(), PID: os.Getpid(),
+		Streams:  streams,
+		Prompter: ui.NewPrompter(streams),
+		Now:      time.Now,
+		Sleep:    pdclient.Sleep,
+		NewPD:    pdclient.New,
+		Dial:     dialer.DialContext,
+		Lookup:   net.DefaultResolver.LookupHost,
+		Run:      runChild(streams),
+		Actor:    actor(),
+		PID:      os.Getpid(),
 	}
+
 	env.Hosts = env.sshHosts
+
 	return env
 }
 
@@ -180,10 +201,12 @@ func actor() string {
 	if u, err := user.Current(); err == nil {
 		name = u.Username
 	}
+
 	host, err := os.Hostname()
 	if err != nil {
 		host = "unknown"
 	}
+
 	return name + "@" + host
 }
 
@@ -194,8 +217,10 @@ func runChild(streams *ui.Streams) func(context.Context, string, []string, bool)
 		if replace {
 			return syscall.Exec(path, append([]string{path}, args...), os.Environ())
 		}
+
 		c := exec.CommandContext(context.WithoutCancel(ctx), path, args...)
 		streams.Connect(c)
+
 		return c.Run()
 	}
 }
@@ -207,6 +232,7 @@ func (e *Env) stateDir() string {
 	if base == "" {
 		base = filepath.Join(e.home(), ".local", "state")
 	}
+
 	return filepath.Join(base, "ebb")
 }
 
@@ -215,8 +241,10 @@ func (e *Env) home() string {
 	if home := e.Streams.Getenv("HOME"); home != "" {
 		return home
 	}
+
 	if u, err := user.Current(); err == nil && u.HomeDir != "" {
 		return u.HomeDir // under cron and systemd there may be no HOME
 	}
+
 	return "."
 }

@@ -41,9 +41,11 @@ func printSSHConfig(args []string) {
 	_ = flags.Parse(args) // ends the program on an error
 	host := flags.Arg(0)
 	fmt.Printf("hostname %s\nport %d\n", host, *port)
+
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
 		fmt.Println("proxycommand false")
 	}
+
 	if *user != "" {
 		fmt.Println("user", *user)
 	}
@@ -97,26 +99,33 @@ func setUpScript(env *testscript.Env) error {
 		"NO_COLOR": "", "TERM": "xterm", "TZ": "UTC",
 		// Under the race detector a program sleeps for a second before it ends.
 		"GORACE":     "atexit_sleep_ms=0",
-		"HTTP_PROXY": "", "HTTPS_PROXY": "", "PD": "", "PD1": "", "PD2": "", "PD3": "", "PORT1": "", "PORT2": "", "PORT3": "",
+		"HTTP_PROXY": "", "HTTPS_PROXY": "", "PD": "", "PD1": "", "PD2": "", "PD3": "", "PORT1": "", "PORT2": "",
+		"PORT3": "",
 	} {
 		env.Setenv(name, value)
 	}
+
 	for _, pair := range env.Vars {
 		name, _, _ := strings.Cut(pair, "=")
 		s.vars = append(s.vars, name)
 	}
+
 	env.Defer(func() {
 		if j := s.job.Load(); j != nil {
 			j.cmd.Process.Kill()
 		}
+
 		if s.pd == nil {
 			return
 		}
+
 		s.pd.Close()
+
 		if problems := append(s.pd.Violations(), s.pd.Unused()...); len(problems) > 0 {
 			env.T().Fatal("pd: " + strings.Join(problems, "\npd: "))
 		}
 	})
+
 	return nil
 }
 
@@ -124,6 +133,7 @@ func runExitCode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode N command...")
 	}
+
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	err = ts.Exec(args[1], args[2:]...)
@@ -139,6 +149,7 @@ func checkCode(ts *testscript.TestScript, command []string, want int, err error)
 	case err != nil:
 		ts.Fatalf("%v: %v", command, err)
 	}
+
 	if got != want {
 		ts.Fatalf("%v: exit code %d, want %d", command, got, want)
 	}
@@ -157,6 +168,7 @@ func runStart(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 || s.job.Load() != nil {
 		ts.Fatalf("usage: start command..., one at a time")
 	}
+
 	path, err := exec.LookPath(args[0]) // the test process has the same PATH
 	ts.Check(err)
 	j := &job{args: args, cmd: exec.Command(path, args[1:]...), done: make(chan error, 1)}
@@ -164,6 +176,7 @@ func runStart(ts *testscript.TestScript, neg bool, args []string) {
 	for _, name := range s.vars {
 		j.cmd.Env = append(j.cmd.Env, name+"="+ts.Getenv(name))
 	}
+
 	ts.Check(j.cmd.Start())
 	go func() { j.done <- j.cmd.Wait() }()
 	s.job.Store(j)
@@ -179,6 +192,7 @@ func eventually(ts *testscript.TestScript, what string, holds func() bool) {
 			if j := scriptOf(ts).job.Load(); j != nil {
 				ts.Logf("[stdout]\n%s[stderr]\n%s", j.out.String(), j.err.String())
 			}
+
 			ts.Fatalf("waited %v in vain for %s", patience, what)
 		}
 	}
@@ -189,6 +203,7 @@ func runAwait(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 || args[0] != "stdout" && args[0] != "stderr" || j == nil {
 		ts.Fatalf("usage: await stdout|stderr REGEXP, after start")
 	}
+
 	re, err := regexp.Compile(`(?m)` + args[1])
 	ts.Check(err)
 	output := map[string]*ui.Buffer{"stdout": &j.out, "stderr": &j.err}[args[0]]
@@ -201,6 +216,7 @@ func runSignal(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 || signals[args[0]] == 0 || j == nil {
 		ts.Fatalf("usage: signal INT|TERM, after start")
 	}
+
 	ts.Check(j.cmd.Process.Signal(signals[args[0]]))
 }
 
@@ -210,14 +226,17 @@ func runFinish(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 || j == nil {
 		ts.Fatalf("usage: finish N, after start")
 	}
+
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
+
 	select {
 	case err = <-j.done:
 	case <-time.After(patience):
 		j.cmd.Process.Kill()
 		ts.Fatalf("%v did not end; stderr: %s", j.args, j.err.String())
 	}
+
 	s.job.Store(nil)
 	fmt.Fprint(ts.Stdout(), j.out.String())
 	fmt.Fprint(ts.Stderr(), j.err.String())
@@ -229,6 +248,7 @@ func runExpand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: expand file...")
 	}
+
 	for _, name := range args {
 		text := os.Expand(ts.ReadFile(name), ts.Getenv)
 		ts.Check(os.WriteFile(ts.MkAbs(name), []byte(text), 0o644))
@@ -254,6 +274,7 @@ func runTidy(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
 		ts.Fatalf("usage: tidy")
 	}
+
 	out, err := tidied(ts, ts.ReadFile("stdout")), tidied(ts, ts.ReadFile("stderr"))
 	fmt.Fprint(ts.Stdout(), out)
 	fmt.Fprint(ts.Stderr(), err)
@@ -263,6 +284,7 @@ func tidied(ts *testscript.TestScript, text string) string {
 	for _, v := range volatile {
 		text = v.re.ReplaceAllString(text, v.by)
 	}
+
 	text = strings.ReplaceAll(text, ts.Getenv("WORK"), "$WORK")
 	for i := range 3 {
 		if port := ts.Getenv(fmt.Sprintf("PORT%d", i+1)); port != "" {
@@ -270,6 +292,7 @@ func tidied(ts *testscript.TestScript, text string) string {
 			text = strings.ReplaceAll(text, port, fmt.Sprintf("PORT%d", i+1))
 		}
 	}
+
 	return text
 }
 
@@ -277,6 +300,7 @@ func runPretty(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
 		ts.Fatalf("usage: pretty")
 	}
+
 	out, err := pretty(ts, ts.ReadFile("stdout")), pretty(ts, ts.ReadFile("stderr"))
 	fmt.Fprint(ts.Stdout(), tidied(ts, out))
 	fmt.Fprint(ts.Stderr(), tidied(ts, err))
@@ -289,8 +313,10 @@ func pretty(ts *testscript.TestScript, text string) string {
 		if err := json.Indent(&b, []byte(strings.TrimSpace(line)), "", "  "); err != nil {
 			ts.Fatalf("no JSON: %v: %s", err, line)
 		}
+
 		b.WriteByte('\n')
 	}
+
 	return b.String()
 }
 
@@ -303,8 +329,10 @@ func (w *words) next() string {
 	if len(w.left) == 0 {
 		panic(verbError("a word is missing at the end"))
 	}
+
 	word := w.left[0]
 	w.left = w.left[1:]
+
 	return word
 }
 
@@ -314,6 +342,7 @@ func (w *words) take(word string) bool {
 		w.left = w.left[1:]
 		return true
 	}
+
 	return false
 }
 
@@ -329,6 +358,7 @@ func (w *words) uint() uint64 {
 	if err != nil {
 		panic(verbError("want a number, got " + word))
 	}
+
 	return n
 }
 
@@ -340,6 +370,7 @@ func (w *words) duration() time.Duration {
 	if err != nil {
 		panic(verbError("want a duration, got " + word))
 	}
+
 	return d
 }
 

@@ -16,18 +16,32 @@ func clusterOf(t *testing.T, n int) *pdtest.PD {
 	t.Helper()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.StopClock()
+
 	var ids []cluster.StoreID
 	for i := range n {
 		id := cluster.StoreID(i + 1)
 		pd.AddStores(id)
+
 		pd.EditStore(id, func(s *cluster.Store) {
-			s.Labels = []cluster.Label{{Key: "zone", Value: fmt.Sprint("z", i%3+1)}, {Key: "host", Value: fmt.Sprint("h", id)}}
+			s.Labels = []cluster.Label{
+				{Key: "zone", Value: fmt.Sprint("z", i%3+1)}, {Key: "host", Value: fmt.Sprint("h", id)},
+			}
 		})
+
 		ids = append(ids, id)
 	}
-	pd.SetRules(cluster.Rule{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"zone", "host"}})
+
+	pd.SetRules(cluster.Rule{
+		GroupID:        "pd",
+		ID:             "default",
+		Role:           cluster.RoleVoter,
+		Count:          3,
+		LocationLabels: []string{"zone", "host"},
+	})
+
 	pd.SetConfig("replication.location-labels", "zone,host")
 	pd.AddRegions(20*n, ids...)
+
 	return pd
 }
 
@@ -36,11 +50,13 @@ func topologyOf(pd *pdtest.PD, n int) string {
 	var b strings.Builder
 	_, port, _ := strings.Cut(strings.TrimPrefix(pd.URLs()[0], "http://"), ":")
 	fmt.Fprintf(&b, "pd_servers:\n  - {host: 127.0.0.1, client_port: %s}\ntikv_servers:\n", port)
+
 	for id := range cluster.StoreID(n) {
 		s, _ := pd.Store(id + 1)
 		host, _, _ := strings.Cut(s.Address, ":")
 		fmt.Fprintf(&b, "  - {host: %s, offline: %t}\n", host, s.State == cluster.Offline)
 	}
+
 	return b.String()
 }
 
@@ -49,6 +65,7 @@ func list(from, to, step int) string {
 	for id := from; id <= to; id += step {
 		ids = append(ids, fmt.Sprint(id))
 	}
+
 	return strings.Join(ids, ",")
 }
 
@@ -64,6 +81,7 @@ func moments(n int) map[string]moment {
 	if n > 9 {
 		leaving = append(leaving, cluster.StoreID(n-1), cluster.StoreID(n-2))
 	}
+
 	leave := func(pd *pdtest.PD) {
 		for _, id := range leaving {
 			pd.EditStore(id, func(s *cluster.Store) { s.State, s.NodeState = cluster.Offline, cluster.Removing })
@@ -72,16 +90,26 @@ func moments(n int) map[string]moment {
 			})
 		}
 	}
+
 	few, zone := list(n-len(leaving)+1, n, 1), list(3, n, 3)
+
 	return map[string]moment{
 		"scale-in": {func(*pdtest.PD) {}, []string{"scale-in", "topology.yaml", "-N", few}, "(y/N)"},
 		"tuned":    {func(*pdtest.PD) {}, []string{"scale-in", "topology.yaml", "-N", few, "--wait", "--tune"}, "(y/N)"},
 		"refused": {func(pd *pdtest.PD) {
 			leave(pd)
-			pd.SetRules(cluster.Rule{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"zone", "host"}, IsolationLevel: "zone"})
+			pd.SetRules(cluster.Rule{
+				GroupID:        "pd",
+				ID:             "default",
+				Role:           cluster.RoleVoter,
+				Count:          3,
+				LocationLabels: []string{"zone", "host"},
+				IsolationLevel: "zone",
+			})
 		}, []string{"scale-in", "topology.yaml", "-N", zone}, "Nothing was changed."},
 		"diagnose": {func(pd *pdtest.PD) {
 			leave(pd)
+
 			for id := range cluster.StoreID(n) {
 				pd.EditStore(id+1, func(s *cluster.Store) { s.IsBusy = s.State == cluster.Up })
 			}
@@ -97,21 +125,30 @@ const screenRows = 36
 // TestMoments keeps what an operator sees before a decision, with 5 and with 90 stores.
 func TestMoments(t *testing.T) {
 	t.Parallel()
+
 	for _, n := range []int{5, 90} {
 		for name, m := range moments(n) {
 			pd := clusterOf(t, n)
 			m.make(pd)
+
 			for _, width := range []int{80, 200} {
 				t.Run(fmt.Sprintf("%s-%d-%d", name, n, width), func(t *testing.T) {
 					t.Parallel()
+
 					home := t.TempDir()
 					if err := os.WriteFile(home+"/topology.yaml", []byte(topologyOf(pd, n)), 0o600); err != nil {
 						t.Fatal(err)
 					}
-					c := &console{onTerminalOf(t, width, screenRows, home, []string{"NO_COLOR=1"}, m.args...), width, screenRows}
+
+					c := &console{
+						onTerminalOf(t, width, screenRows, home, []string{"NO_COLOR=1"}, m.args...), width,
+						screenRows,
+					}
+
 					s := c.shows("the end", func(text string) bool { return strings.Contains(text, m.end) })
 					text, _, _ := strings.Cut(s.String(), m.end) // survey moves the cursor behind it
 					golden.Check(t, fmt.Sprintf("moments/%s-%d-%d.txt", name, n, width), steady(text+m.end))
+
 					if rows := strings.Count(s.String(), "\n") + 1; rows >= screenRows {
 						t.Errorf("%d lines on a screen of %d", rows, screenRows)
 					}

@@ -22,7 +22,9 @@ const (
 )
 
 // unreached returns those of the stores that may be cut off from the others.
-func (e *Env) unreached(ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID) []cluster.StoreID {
+func (e *Env) unreached(
+	ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID,
+) []cluster.StoreID {
 	told := cluster.ParseRelease(snap.PDVersion).ReportsNetwork()
 	addresses := make(map[cluster.StoreID]string)
 	for i := range snap.Stores {
@@ -30,7 +32,9 @@ func (e *Env) unreached(ctx context.Context, t *target, snap *cluster.Snapshot, 
 		if s.Engine() != cluster.TiKV || !s.Live(snap.ReadAt) {
 			continue
 		}
+
 		told = told && cluster.ParseRelease(s.Version).ReportsNetwork()
+
 		if slices.Contains(ids, s.ID) {
 			addresses[s.ID] = s.StatusAddress
 		}
@@ -39,6 +43,7 @@ func (e *Env) unreached(ctx context.Context, t *target, snap *cluster.Snapshot, 
 	if told && !t.status.networkUnchecked(ctx, addresses) || len(addresses) == 0 {
 		return nil
 	}
+
 	return e.withoutMessages(ctx, t, addresses)
 }
 
@@ -52,6 +57,7 @@ func (e *Env) withoutMessages(ctx context.Context, t *target, addresses map[clus
 	}
 
 	unseen := maps.Clone(addresses)
+
 	start := e.Now()
 	for len(awaited) > 0 && e.Now().Sub(start) < messageWait && e.Sleep(ctx, messagePause) == nil {
 		for id, n := range t.counters(ctx, awaited, messagesReceived) {
@@ -61,6 +67,7 @@ func (e *Env) withoutMessages(ctx context.Context, t *target, addresses map[clus
 			}
 		}
 	}
+
 	return slices.Sorted(maps.Keys(unseen))
 }
 
@@ -77,21 +84,28 @@ func (p statusPorts) networkUnchecked(ctx context.Context, addresses map[cluster
 			}
 		})
 	}
+
 	wg.Wait()
+
 	return off.Load()
 }
 
 // counters asks TiKV's status ports for a number that grows. A store that does not answer is
 // missing.
-func (t *target) counters(ctx context.Context, addresses map[cluster.StoreID]string, metric string) map[cluster.StoreID]float64 {
+func (t *target) counters(
+	ctx context.Context, addresses map[cluster.StoreID]string, metric string,
+) map[cluster.StoreID]float64 {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+
 	counted := make(map[cluster.StoreID]float64)
 	var mu sync.Mutex
+
 	var wg sync.WaitGroup
 	for id, address := range addresses {
 		wg.Go(func() {
 			metrics, _ := t.status.metrics(ctx, address, metric) // it is missing then
+
 			if n, answers := metrics[metric]; answers {
 				mu.Lock()
 				defer mu.Unlock()
@@ -99,6 +113,8 @@ func (t *target) counters(ctx context.Context, addresses map[cluster.StoreID]str
 			}
 		})
 	}
+
 	wg.Wait()
+
 	return counted
 }

@@ -19,12 +19,16 @@ func statusPort(t *testing.T, receives bool) string {
 			fmt.Fprint(w, `{"server": {"inspect-network-interval": "0s"}}`)
 			return
 		}
+
 		if receives {
 			messages.Add(1)
 		}
+
 		fmt.Fprintf(w, "tikv_server_other 7\ntikv_server_raft_message_recv_total %d\n", messages.Load())
 	}))
+
 	t.Cleanup(server.Close)
+
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
@@ -37,19 +41,36 @@ func TestReplicasMustBeSeenToFollow(t *testing.T) {
 		want   ExitCode
 		says   string
 	}{
-		"all do": {func(t *testing.T, _ cluster.StoreID) string { return statusPort(t, true) }, "unfenced", ExitDone, "5 checks passed"},
+		"all do": {
+			func(t *testing.T, _ cluster.StoreID) string { return statusPort(t, true) },
+			"unfenced",
+			ExitDone,
+			"5 checks passed",
+		},
 		"store 2 does not": {
-			func(t *testing.T, id cluster.StoreID) string { return statusPort(t, id != 2) }, "unfenced", ExitCannotTell,
+			func(t *testing.T, id cluster.StoreID) string { return statusPort(t, id != 2) }, "unfenced",
+			ExitCannotTell,
 			"cannot tell whether the other stores reach store 2: PD tells only since 8.5.5",
 		},
-		"no status port answers": {func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" }, "unfenced", ExitCannotTell, "continue anyway with --accept-risk=network"},
-		"a person knows better":  {func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" }, "unfenced,network", ExitDone, "dry run"},
+		"no status port answers": {
+			func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" },
+			"unfenced",
+			ExitCannotTell,
+			"continue anyway with --accept-risk=network",
+		},
+		"a person knows better": {
+			func(*testing.T, cluster.StoreID) string { return "127.0.0.1:1" },
+			"unfenced,network",
+			ExitDone,
+			"dry run",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newForceCommand(t)
 			for _, id := range []cluster.StoreID{1, 2, 3} {
 				f.pd.EditStore(id, func(s *cluster.Store) { s.Version, s.StatusAddress = "8.1.2", test.status(t, id) })
 			}
+
 			f.run(test.want, "force-remove", "-N", "4", "--dry-run", "--accept-risk", test.risks)
 			f.says(test.says)
 			f.pd.ExpectWrites(t)
@@ -63,6 +84,7 @@ func TestNetworkCheckThatIsOff(t *testing.T) {
 	for _, id := range []cluster.StoreID{1, 2, 3} {
 		f.pd.EditStore(id, func(s *cluster.Store) { s.StatusAddress = statusPort(t, id != 2) })
 	}
+
 	f.run(ExitCannotTell, "force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced")
 	f.says("cannot tell whether the other stores reach store 2")
 	f.pd.ExpectWrites(t)

@@ -42,10 +42,12 @@ var (
 // PD's record of a store outlives its data; and each run ends, in a time that has a limit.
 func TestNights(t *testing.T) {
 	t.Parallel()
+
 	if *oneNight >= 0 {
 		newRandomNight(t, *oneNight).live()
 		return
 	}
+
 	for seed := range int64(*nights) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -132,23 +134,32 @@ const (
 
 func newRandomNight(t *testing.T, seed int64) *randomNight {
 	t.Helper()
+
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := &randomNight{
-		T: t, random: rand.New(rand.NewPCG(uint64(seed), 1)), dir: root, topology: filepath.Join(root, "topology.yaml"),
-		pd: pdtest.New(t, pdtest.V8_5, pdtest.Members(3)), machines: make(map[string]*machine),
-		agreed: make(map[string]bool), undone: make(map[cluster.StoreID]bool), disks: make(map[cluster.StoreID]string),
+		T: t, random: rand.New(rand.NewPCG(uint64(seed), 1)), dir: root,
+		topology: filepath.Join(root, "topology.yaml"),
+		pd:       pdtest.New(t, pdtest.V8_5, pdtest.Members(3)), machines: make(map[string]*machine),
+		agreed: make(map[string]bool), undone: make(map[cluster.StoreID]bool),
+		disks: make(map[cluster.StoreID]string),
 	}
+
 	n.tuned = n.random.IntN(3) == 0
 	n.skew = []time.Duration{0, 0, 10 * time.Minute, -10 * time.Minute}[n.random.IntN(4)]
 	n.write("bin/systemctl", fakeSystemctl)
 	ids := []cluster.StoreID{1, 2, 3, 4, 5, 6}
-	text := fmt.Sprintf("global: {user: tidb, systemd_mode: user}\nmonitored: {deploy_dir: %[1]s/monitor, data_dir: %[1]s/monitor/data, log_dir: %[1]s/monitor/log}\npd_servers:\n", n.dir)
+
+	text := fmt.Sprintf("global: {user: tidb, systemd_mode: user}\nmonitored: {deploy_dir: %[1]s/monitor, data_dir: %[1]s/monitor/data, log_dir: %[1]s/monitor/log}\npd_servers:\n",
+		n.dir)
+
 	for _, id := range ids[3:] {
 		text += fmt.Sprintf("  - {host: %s, data_dir: %s/pd}\n", hostOf(id), n.shared(id))
 	}
+
 	text += "tikv_servers:\n"
 	for _, id := range ids {
 		m := &machine{night: n, store: id, home: filepath.Join(n.dir, hostOf(id))}
@@ -157,16 +168,20 @@ func newRandomNight(t *testing.T, seed int64) *randomNight {
 		m.write("shared/pd/member/wal", "")
 		text += m.node()
 	}
+
 	n.pd.AddRegions(12+n.random.IntN(30), ids...)
 	n.write("topology.yaml", text)
+
 	for _, i := range n.random.Perm(len(ids))[:2+n.random.IntN(2)] {
 		n.leaving = append(n.leaving, ids[i])
 		home := n.machines[hostOf(ids[i])].home
 		n.agreed[home+"/deploy"], n.agreed[home+"/data"] = true, true
 		n.agreed[home+"/shared"] = ids[i] <= 3 // where no PD is
 	}
+
 	n.began = n.pd.Now()
 	n.imagine()
+
 	return n
 }
 
@@ -178,6 +193,7 @@ func (n *randomNight) shared(id cluster.StoreID) string {
 
 func (n *randomNight) write(name, text string) {
 	n.Helper()
+
 	file := filepath.Join(n.dir, name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o755)); err != nil {
 		n.Fatal(err)
@@ -211,6 +227,7 @@ esac
 func (n *randomNight) imagine() {
 	some := func(ids []cluster.StoreID) cluster.StoreID { return ids[n.random.IntN(len(ids))] }
 	minutes := func(most int) time.Duration { return time.Duration(1+n.random.IntN(most*60)) * time.Second }
+
 	all := []cluster.StoreID{1, 2, 3, 4, 5, 6}
 	for range n.random.IntN(6) {
 		id, at, lasts := some(n.leaving), minutes(12), minutes(40)
@@ -220,22 +237,44 @@ func (n *randomNight) imagine() {
 			n.happens(at, fmt.Sprintf("the host of store %d accepts logins and says nothing, for %s", id, lasts), func() { m.hangs = true })
 			n.happens(at+lasts, fmt.Sprintf("the host of store %d answers again", id), func() { m.hangs = false })
 		case 1:
-			n.happens(at, fmt.Sprintf("the machine of store %d dies for %s", id, lasts), func() { m.down = true; n.beats(id, false) })
-			n.happens(at+lasts, fmt.Sprintf("the machine of store %d is back", id), func() { m.down = false; n.beats(id, true) })
+			n.happens(at, fmt.Sprintf("the machine of store %d dies for %s", id, lasts), func() {
+				m.down = true
+				n.beats(id,
+					false)
+			})
+
+			n.happens(at+lasts, fmt.Sprintf("the machine of store %d is back", id), func() {
+				m.down = false
+				n.beats(id,
+					true)
+			})
 		case 2:
 			other := some(all)
-			n.happens(at, fmt.Sprintf("store %d sends no heartbeats for %s", other, lasts), func() { n.beats(other, false) })
+			n.happens(at, fmt.Sprintf("store %d sends no heartbeats for %s", other, lasts), func() {
+				n.beats(other,
+					false)
+			})
+
 			n.happens(at+lasts, fmt.Sprintf("store %d sends heartbeats again", other), func() { n.beats(other, true) })
 		case 3:
 			n.happens(at, "PD elects another leader", func() { n.pd.Elect(n.random.IntN(3)) })
 		case 4:
 			on := []string{"DELETE /store/*", "DELETE /stores/remove-tombstone", "GET /stores", "POST /v3/kv/txn"}[n.random.IntN(4)]
-			n.happens(at, "the next answer to "+on+" gets lost", func() { n.pd.Inject(pdtest.Fault{On: on, LoseReply: true}) })
+			n.happens(at, "the next answer to "+on+" gets lost", func() {
+				n.pd.Inject(pdtest.Fault{
+					On: on, LoseReply: true,
+				})
+			})
 		case 5:
 			n.happens(at, "ebb is killed", func() { n.ebb.kill() })
 		case 6:
 			n.happens(at, "PD is overloaded for a while", func() {
-				n.pd.Inject(pdtest.Fault{On: "GET /*", Status: http.StatusServiceUnavailable, Body: "no leader", Times: 1 + n.random.IntN(40)})
+				n.pd.Inject(pdtest.Fault{
+					On:     "GET /*",
+					Status: http.StatusServiceUnavailable,
+					Body:   "no leader",
+					Times:  1 + n.random.IntN(40),
+				})
 			})
 		case 7:
 			n.happens(at, fmt.Sprintf("a colleague cancels the scale-in of store %d", id), func() {
@@ -245,17 +284,25 @@ func (n *randomNight) imagine() {
 				}
 			})
 		case 8:
-			n.happens(at, "a colleague runs ebb prune", func() { n.commands = append(n.commands, []string{"prune", "--yes"}) })
+			n.happens(at, "a colleague runs ebb prune", func() {
+				n.commands = append(n.commands,
+					[]string{"prune", "--yes"})
+			})
 		case 9:
 			n.happens(at, fmt.Sprintf("a colleague runs ebb prune --skip-unreachable for store %d", id), func() {
-				if text, err := os.ReadFile(n.topology); err == nil && !strings.Contains(string(text), n.shared(id)+"/pd") && !m.replaced {
+				if text, err := os.ReadFile(n.topology); err == nil &&
+					!strings.Contains(string(text), n.shared(id)+"/pd") && !m.replaced {
 					n.agreed[n.shared(id)] = true // who names a store means all that is of no one else
 				}
+
 				n.commands = append(n.commands, []string{"prune", "--yes", "--skip-unreachable", "-N", id.String()})
 			})
 		case 10:
 			joins := n.random.IntN(2) == 0
-			n.happens(at, fmt.Sprintf("the machine of store %d is replaced (with a new store: %t)", id, joins), func() { n.replace(id, joins) })
+			n.happens(at, fmt.Sprintf("the machine of store %d is replaced (with a new store: %t)", id, joins), func() {
+				n.replace(id,
+					joins)
+			})
 		case 12:
 			n.happens(at, "a colleague runs the same command", func() { n.commands = append(n.commands, n.job()) })
 		case 13:
@@ -298,9 +345,11 @@ func (n *randomNight) removePDs() {
 	if err != nil {
 		n.Error(err)
 	}
+
 	lines := slices.DeleteFunc(strings.SplitAfter(string(text), "\n"), func(line string) bool {
 		return strings.Contains(line, "/shared/pd") && !strings.Contains(line, hostOf(4))
 	})
+
 	n.write("topology.yaml", strings.Join(lines, ""))
 }
 
@@ -313,26 +362,37 @@ func (n *randomNight) replace(id cluster.StoreID, joins bool) {
 	case m.replaced:
 		return
 	case known && s.State != cluster.Tombstone: // force-remove is for a machine that is lost before
-		n.happens(n.pd.Now().Sub(n.began)+30*time.Second, fmt.Sprintf("the machine of store %d is to be replaced (with a new store: %t)", id, joins), func() { n.replace(id, joins) })
+		n.happens(n.pd.Now().Sub(n.began)+30*time.Second,
+			fmt.Sprintf("the machine of store %d is to be replaced (with a new store: %t)", id, joins), func() {
+				n.replace(id,
+					joins)
+			})
+
 		return
 	}
+
 	old := filepath.Join(n.dir, "scrapped", id.String())
 	if err := errors.Join(os.MkdirAll(filepath.Dir(old), 0o755), os.Rename(m.home, old), os.Mkdir(m.home, 0o755)); err != nil {
 		n.Error(err)
 	}
+
 	n.disks[id], m.replaced, m.down, m.hangs = old, true, false, false
 	for _, dir := range []string{"data", "deploy", "shared"} {
 		n.agreed[filepath.Join(m.home, dir)] = false
 	}
+
 	if !joins {
 		return
 	}
+
 	successor := id + 20
 	m.deploy(successor)
+
 	text, err := os.ReadFile(n.topology)
 	if err != nil {
 		n.Error(err)
 	}
+
 	if !strings.Contains(string(text), m.home+"/deploy") {
 		n.write("topology.yaml", string(text)+m.node())
 	}
@@ -343,7 +403,10 @@ func (m *machine) deploy(id cluster.StoreID) {
 	host := hostOf(m.store)
 	m.register(id)
 	m.write("data/db/CURRENT", "MANIFEST")
-	m.write("deploy/scripts/run_tikv.sh", fmt.Sprintf("exec tikv-server --advertise-addr \"%s:20160\" --pd \"%s:2379\"\n", host, hostOf(4)))
+
+	m.write("deploy/scripts/run_tikv.sh",
+		fmt.Sprintf("exec tikv-server --advertise-addr \"%s:20160\" --pd \"%s:2379\"\n", host, hostOf(4)))
+
 	m.write("shared/tikv.log", "")
 	m.write(".config/systemd/user/tikv-20160.service", "[Service]\nExecStart="+m.home+"/deploy/scripts/run_tikv.sh\n")
 	m.write("active/tikv-20160.service", "")
@@ -353,6 +416,7 @@ func (m *machine) register(id cluster.StoreID) {
 	n, host := m.night, hostOf(m.store)
 	n.disks[id] = m.home
 	n.pd.AddStores(id)
+
 	n.pd.EditStore(id, func(s *cluster.Store) {
 		s.Address, s.StatusAddress = host+":20160", host+":20180"
 		s.Labels = []cluster.Label{{Key: "zone", Value: fmt.Sprint("z", m.store%3)}, {Key: "host", Value: host}}
@@ -361,7 +425,8 @@ func (m *machine) register(id cluster.StoreID) {
 
 // node is its line in the topology.
 func (m *machine) node() string {
-	return fmt.Sprintf("  - {host: %s, deploy_dir: %[2]s/deploy, data_dir: %[2]s/data, log_dir: %[2]s/shared}\n", hostOf(m.store), m.home)
+	return fmt.Sprintf("  - {host: %s, deploy_dir: %[2]s/deploy, data_dir: %[2]s/data, log_dir: %[2]s/shared}\n",
+		hostOf(m.store), m.home)
 }
 
 // tiupPrune does what tiup does: it deletes the data of all Tombstone stores, if their machines answer,
@@ -371,23 +436,31 @@ func (n *randomNight) tiupPrune() {
 	if err != nil {
 		n.Error(err)
 	}
+
 	n.reckless = true
 	for _, m := range n.machines {
 		s, known := n.pd.Store(m.store)
 		if !known || s.State != cluster.Tombstone {
 			continue
 		}
+
 		n.pd.DropStore(m.store)
+
 		if m.down || m.hangs || m.replaced {
 			continue
 		}
-		for _, name := range []string{"data", "deploy", ".config/systemd/user/tikv-20160.service", "active/tikv-20160.service"} {
+
+		for _, name := range []string{
+			"data", "deploy", ".config/systemd/user/tikv-20160.service", "active/tikv-20160.service",
+		} {
 			if err := os.RemoveAll(filepath.Join(m.home, name)); err != nil {
 				n.Error(err)
 			}
 		}
+
 		text = []byte(strings.ReplaceAll(string(text), m.node(), ""))
 	}
+
 	n.write("topology.yaml", string(text))
 }
 
@@ -398,6 +471,7 @@ func (n *randomNight) wantLocked() {
 		if _, known := n.pd.Store(id); known || n.reckless {
 			continue
 		}
+
 		if _, err := os.Stat(home + "/data/db/CURRENT"); err == nil {
 			n.Errorf("PD has forgotten store %d, and its data is in %s", id, home)
 			n.reckless = true // said once
@@ -409,17 +483,21 @@ func (n *randomNight) wantLocked() {
 func (n *randomNight) pass(d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	for d > 0 {
 		tick := min(d, 10*time.Second)
 		d -= tick
 		n.pd.Advance(tick)
+
 		for _, id := range n.leaving {
 			if s, known := n.pd.Store(id); known && s.State == cluster.Offline {
 				n.pd.MoveRegions(id, max(1, int(moved*tick/(10*time.Second))))
 			}
 		}
+
 		n.pd.EndScaleIns()
 		n.wantLocked()
+
 		for len(n.plan) > 0 && n.pd.Now().Sub(n.began) >= n.plan[0].after {
 			now := n.plan[0]
 			n.plan = n.plan[1:]
@@ -430,15 +508,27 @@ func (n *randomNight) pass(d time.Duration) {
 }
 
 func (n *randomNight) tell(what string) {
-	n.told = append(n.told, time.Now().Format("05.000 ")+fmt.Sprintf("%s  %s", n.pd.Now().Sub(n.began).Round(time.Second), what))
+	n.told = append(n.told,
+		time.Now().Format("05.000 ")+fmt.Sprintf("%s  %s", n.pd.Now().Sub(n.began).Round(time.Second), what))
 }
 
 // job is what runs at night.
 func (n *randomNight) job() []string {
-	args := []string{"scale-in", "-N", cluster.Join(n.leaving, ","), "--one-by-one", "--prune", "--yes", "--interval", "20s"}
+	args := []string{
+		"scale-in",
+		"-N",
+		cluster.Join(n.leaving, ","),
+		"--one-by-one",
+		"--prune",
+		"--yes",
+		"--interval",
+		"20s",
+	}
+
 	if n.tuned {
 		args = append(args, "--tune")
 	}
+
 	return args
 }
 
@@ -452,11 +542,13 @@ func (n *randomNight) meanwhile() {
 	begun := n.commands
 	n.commands = nil
 	n.mu.Unlock()
+
 	for _, args := range begun {
 		n.colleagues.Add(1)
 		streams := ui.Test("")
 		id, _ := strconv.Atoi(args[len(args)-1]) // of cancel-offline
 		before, _ := n.pd.Store(cluster.StoreID(id))
+
 		switch {
 		case args[0] == "scale-in": // whoever begins it again wants it
 			clear(n.undone)
@@ -465,14 +557,20 @@ func (n *randomNight) meanwhile() {
 			n.colleagues.Done()
 			continue
 		}
-		code := run(context.Background(), n.env(&process{killed: make(chan struct{})}, streams), append(args, n.cluster()...))
+
+		code := run(context.Background(), n.env(&process{killed: make(chan struct{})}, streams),
+			append(args, n.cluster()...))
+
 		n.mu.Lock()
+
 		if args[0] == "cancel-offline" && code == ExitDone && before.State == cluster.Offline {
 			n.undone[before.ID] = true
 		}
+
 		if args[0] == "scale-in" {
 			n.asleep--
 		}
+
 		n.tell(fmt.Sprintf("%v of the colleague ended with %v\n%s%s", args, code, streams.OutBuf, streams.ErrBuf))
 		n.mu.Unlock()
 		n.colleagues.Done()
@@ -491,6 +589,7 @@ func (n *randomNight) run() (code ExitCode, killed bool) {
 	env := n.env(p, streams)
 	ended := make(chan ExitCode, 1)
 	go func() { ended <- run(context.Background(), env, append(n.job(), n.cluster()...)) }()
+
 	select {
 	case code = <-ended:
 	case <-p.killed:
@@ -498,9 +597,12 @@ func (n *randomNight) run() (code ExitCode, killed bool) {
 		n.pd.ExpireLeases()
 		killed = true
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.tell(fmt.Sprintf("ebb ended with %v (killed: %t)\n%s%s", code, killed, streams.OutBuf, streams.ErrBuf))
+
 	return code, killed
 }
 
@@ -510,26 +612,33 @@ func (n *randomNight) env(p *process, streams *ui.TestStreams) *Env {
 	env := systemEnv(streams.Streams)
 	begun := n.pd.Now()
 	env.Now = func() time.Time { p.gone(); return n.pd.Now().Add(n.skew) }
+
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
 		p.gone()
 		n.pass(d)
 		p.gone()
 		n.meanwhile()
 		p.gone()
+
 		if n.pd.Now().Sub(begun) > longest {
 			n.Errorf("a run has not ended after %s", longest)
 			return errors.New("the test has ended this")
 		}
+
 		return ctx.Err()
 	}
+
 	env.Hosts = func(*target, *sshOptions) hostDialer { return &nightDialer{n, p} }
+
 	env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)
 		if m := n.machines[host]; m != nil && m.down {
 			return nil, syscall.ETIMEDOUT
 		}
+
 		return nil, syscall.ECONNREFUSED
 	}
+
 	return env
 }
 
@@ -540,22 +649,28 @@ func (n *randomNight) live() {
 			n.Log(strings.Join(n.told, "\n"))
 		}
 	}()
+
 	const enough = 12
 	for range enough {
 		code, killed := n.run()
+
 		if len(n.undone) > 0 { // the next run would scale the store in again, as it is told to
 			n.wantUntouched(slices.Collect(maps.Keys(n.undone))...)
 			return
 		}
+
 		if code == ExitDone && !killed {
 			n.wantDone()
 			return
 		}
+
 		n.pass(time.Hour)
+
 		if n.Failed() {
 			return
 		}
 	}
+
 	n.Errorf("not done after %d runs", enough)
 }
 
@@ -564,34 +679,43 @@ func (n *randomNight) wantDone() {
 	if err != nil {
 		n.Error(err)
 	}
+
 	// What was not agreed to stays on its host, and with it PD's records: PD removes all at once.
 	clean := !slices.ContainsFunc(n.leaving, func(id cluster.StoreID) bool {
 		_, err := os.Stat(n.shared(id))
 		return err == nil || n.machines[hostOf(id)].replaced
 	})
+
 	for _, id := range n.leaving {
 		m := n.machines[hostOf(id)]
 		if m.replaced {
 			if _, joined := n.pd.Store(id + 20); joined {
 				n.wantUntouched(id)
 			}
+
 			continue
 		}
+
 		_, known := n.pd.Store(id)
+
 		// Who says that a host is gone ends the questions about it. PD's record keeps the store out.
 		toldGone := known && slices.ContainsFunc(n.told, func(text string) bool {
 			return strings.Contains(text, fmt.Sprintf("--skip-unreachable for store %d", id))
 		})
+
 		if _, err := os.Stat(m.home + "/data"); !errors.Is(err, os.ErrNotExist) && !toldGone {
 			n.Errorf("the data of store %d is still there", id)
 		}
+
 		if known && clean && !toldGone {
 			n.Errorf("PD still has store %d", id)
 		}
+
 		if strings.Contains(string(text), m.home+"/deploy") {
 			n.Errorf("the topology still has store %d", id)
 		}
 	}
+
 	for id := range cluster.StoreID(nightStores) {
 		if !slices.Contains(n.leaving, id+1) {
 			n.wantUntouched(id + 1)
@@ -622,11 +746,13 @@ func (d *nightDialer) Host(_ context.Context, address string, _ bool) (decommiss
 	if m == nil {
 		return nil, fmt.Errorf("%w: no host %s", sshexec.ErrUnreachable, host)
 	}
+
 	if m.down || m.hangs {
 		d.night.pass(10 * time.Second)
 		d.ebb.gone()
 		return nil, fmt.Errorf("%w: no answer for 10s", sshexec.ErrUnreachable)
 	}
+
 	return &nightHost{m, d.ebb, m.replaced}, nil
 }
 
@@ -640,17 +766,21 @@ type nightHost struct {
 // Run runs a command in the home directory of the machine, and looks at what it has deleted.
 func (h *nightHost) Run(ctx context.Context, c decommission.Command) (string, error) {
 	h.ebb.gone()
+
 	if h.hangs || h.down || h.replaced != h.was {
 		h.night.pass(time.Minute)
 		h.ebb.gone()
 		return "", fmt.Errorf("%w: the connection was lost", sshexec.ErrUnreachable)
 	}
+
 	for _, arg := range c.Argv[1:] { // this machine is real
-		if strings.Contains(strings.Join(c.Argv, " "), "rm ") && strings.HasPrefix(arg, "/") && !strings.HasPrefix(arg, h.night.dir) {
+		if strings.Contains(strings.Join(c.Argv, " "), "rm ") && strings.HasPrefix(arg, "/") &&
+			!strings.HasPrefix(arg, h.night.dir) {
 			h.night.Errorf("not run, as it names a directory outside of the test: %q", c.Argv)
 			return "", errors.New("refused by the test")
 		}
 	}
+
 	before := h.present()
 	cmd := exec.CommandContext(ctx, c.Argv[0], c.Argv[1:]...)
 	cmd.Env = []string{"HOME=" + h.home, "PATH=" + h.night.dir + "/bin:" + os.Getenv("PATH")}
@@ -659,7 +789,10 @@ func (h *nightHost) Run(ctx context.Context, c decommission.Command) (string, er
 	h.night.pass(100 * time.Millisecond)
 	h.night.meanwhile()
 	h.ebb.gone()
-	said := strings.Replace(string(out), "\nmachine ", fmt.Sprintf("\nmachine %d, replaced: %t ", h.store, h.replaced), 1)
+
+	said := strings.Replace(string(out), "\nmachine ",
+		fmt.Sprintf("\nmachine %d, replaced: %t ", h.store, h.replaced), 1)
+
 	return said, err
 }
 
@@ -670,6 +803,7 @@ func (m *machine) present() (dirs []string) {
 			dirs = append(dirs, filepath.Join(m.home, name))
 		}
 	}
+
 	return dirs
 }
 
@@ -679,15 +813,19 @@ func (m *machine) judge(before, after []string) {
 		if slices.Contains(after, dir) || dir == filepath.Join(m.home, "shared/pd") && n.agreed[m.home+"/shared"] {
 			continue
 		}
+
 		if !n.agreed[dir] {
 			n.Errorf("%s was deleted, which was not agreed to", dir)
 		}
+
 		s, known := n.pd.Store(m.store)
 		if !known && n.reckless {
 			continue
 		}
+
 		if !known || s.State != cluster.Tombstone || s.RegionCount > 0 {
-			n.Errorf("%s was deleted while store %d is %v in PD with %d Regions (known: %t)", dir, m.store, s.State, s.RegionCount, known)
+			n.Errorf("%s was deleted while store %d is %v in PD with %d Regions (known: %t)", dir, m.store, s.State,
+				s.RegionCount, known)
 		}
 	}
 }

@@ -63,9 +63,11 @@ ebb orphans apply makes them.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runOrphansList(c.Context(), env, &opts, args) },
 	}
+
 	opts.register(c)
 	opts.outputOptions.register(c)
 	c.AddCommand(newOrphansScriptCommand(env), newOrphansApplyCommand(env))
+
 	return c
 }
 
@@ -74,31 +76,48 @@ func runOrphansList(ctx context.Context, env *Env, opts *orphanOptions, args []s
 	if err != nil {
 		return err
 	}
+
 	list := &render.Orphans{
-		SchemaVersion: cluster.SchemaVersion, Type: "orphans",
-		ClusterID: s.Snapshot.Members.ClusterID, PDVersion: s.Snapshot.PDVersion, ReadAt: s.Snapshot.ReadAt,
-		Regions: s.regions, Stores: s.Gone, Summary: operators.Summarize(s.orphans), Orphans: s.orphans, Cluster: s.flags,
+		SchemaVersion: cluster.SchemaVersion,
+		Type:          "orphans",
+		ClusterID:     s.Snapshot.Members.ClusterID,
+		PDVersion:     s.Snapshot.PDVersion,
+		ReadAt:        s.Snapshot.ReadAt,
+		Regions:       s.regions,
+		Stores:        s.Gone,
+		Summary:       operators.Summarize(s.orphans),
+		Orphans:       s.orphans,
+		Cluster:       s.flags,
 	}
+
 	if err := opts.show(ctx, env, list, list.Write); err != nil {
 		return err
 	}
+
 	s.tellLacking(ctx, env)
+
 	if len(s.orphans) == 0 {
 		return nil
 	}
+
 	n := &list.Summary
+
 	found := fmt.Errorf("%s: %d safe to remove, %d wait, %d hold, %d refuse",
 		cluster.Plural(n.Total(), "orphan peer"), n.Safe, n.Wait, n.Hold, n.Refuse)
+
 	err = s.noneSafe(found)
 	if n.Safe > 0 {
 		err = &codedError{&hintedError{found, "remove the safe ones with: ebb orphans apply " + s.flags}, ExitNo}
 	}
+
 	if opts.json() || !env.Streams.Out.IsTerminal() {
 		return err
 	}
+
 	if n.Safe > 0 { // the rest of the error is on the screen
 		env.Streams.Hint("%s", hintsOf(err)[0])
 	}
+
 	return opts.told(err)
 }
 
@@ -119,6 +138,7 @@ func (s *orphanSurvey) tellLacking(ctx context.Context, env *Env) {
 func newOrphansScriptCommand(env *Env) *cobra.Command {
 	var opts orphanOptions
 	opts.changes = true // when it is run
+
 	c := &cobra.Command{
 		Use:   "script [CLUSTER]",
 		Short: "Write the safe removals as commands of pd-ctl",
@@ -133,7 +153,9 @@ Exit status 3 means that there are orphans, but none that is safe to remove.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runOrphansScript(c.Context(), env, &opts, args) },
 	}
+
 	opts.register(c)
+
 	return c
 }
 
@@ -144,14 +166,17 @@ func runOrphansScript(ctx context.Context, env *Env, opts *orphanOptions, args [
 	if err != nil {
 		return err
 	}
+
 	leader, err := s.target.pd.Leader(ctx)
 	if err != nil {
 		return err
 	}
+
 	err = operators.WriteCommands(env.Streams.Out, s.Snapshot, s.orphans, s.target.pdctl(leader))
 	if err == nil && len(s.orphans) > 0 && operators.Summarize(s.orphans).Safe == 0 {
 		return s.noneSafe(errNoneSafe)
 	}
+
 	return err
 }
 
@@ -166,27 +191,39 @@ operator at a time. Operators of others are never cancelled.
 
 Ctrl-C starts no more removals. The same command continues. Exit status 8 means that some
 orphans remain, 3 that none was safe.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
+				ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb orphans apply prod --dry-run
   ebb orphans apply prod --store 97 --yes -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			for _, risk := range opts.risks {
 				if risk != decommission.RiskNetwork {
-					return &usageError{fmt.Errorf("unknown --accept-risk=%s", risk), "the verdicts name the risk that can be accepted: " + decommission.RiskNetwork}
+					return &usageError{
+						fmt.Errorf("unknown --accept-risk=%s", risk),
+						"the verdicts name the risk that can be accepted: " + decommission.RiskNetwork,
+					}
 				}
 			}
+
 			if err := opts.checkConfirmable(env); err != nil {
 				return err
 			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runOrphansApply(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.register(c)
 	opts.registerConfirm(c)
-	c.Flags().BoolVar(&opts.includeWait, "include-wait", false, "also remove the WAIT peers, which PD would repair by itself")
+
+	c.Flags().BoolVar(&opts.includeWait, "include-wait", false,
+		"also remove the WAIT peers, which PD would repair by itself")
+
 	registerRisks(c, &opts.risks)
+
 	return c
 }
 
@@ -195,11 +232,16 @@ func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *repo
 	if err != nil {
 		return err
 	}
+
 	removed, kept := opts.divide(s.orphans)
 	plan := operators.NewPlan(s.Judge, removed, &orphanPD{Client: s.target.pd, env: env, survey: s})
-	if err := r.plan(plan, func(o *ui.Output) error { return render.OrphanPlan(o, s.Judge, removed, kept, s.flags) }); err != nil {
+
+	if err := r.plan(plan, func(o *ui.Output) error {
+		return render.OrphanPlan(o, s.Judge, removed, kept, s.flags)
+	}); err != nil {
 		return err
 	}
+
 	switch {
 	case len(s.orphans) == 0:
 		r.line("no Region has a peer on a removed store")
@@ -207,17 +249,22 @@ func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *repo
 	case len(removed) == 0:
 		return s.noneSafe(errNoneSafe)
 	}
+
 	apply, err := opts.ask(ctx, r, func() (bool, error) {
-		return env.Prompter.TypedConfirm(ctx, "remove "+cluster.Plural(len(removed), "peer"), strconv.Itoa(len(removed)))
+		return env.Prompter.TypedConfirm(ctx, "remove "+cluster.Plural(len(removed), "peer"),
+			strconv.Itoa(len(removed)))
 	})
 	if err != nil || !apply {
 		return err
 	}
+
 	gone := 0
+
 	err = env.apply(ctx, s.target, r, plan, func(o change.Outcome) {
 		if o.Result == change.Done {
 			gone++
 		}
+
 		if o.Result != change.Left { // thousands can come at once; the end counts them
 			r.step(o)
 		}
@@ -225,9 +272,12 @@ func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *repo
 	if err != nil && !is[*change.PartialError](err) {
 		return err
 	}
+
 	through, end := lastly(ctx)
 	defer end()
+
 	s.tellLacking(through, env)
+
 	return s.remaining(len(s.orphans)-gone, ctx.Err())
 }
 
@@ -240,6 +290,7 @@ func (o *orphanOptions) divide(orphans []operators.Orphan) (removed, kept []oper
 			kept = append(kept, orphan)
 		}
 	}
+
 	return removed, kept
 }
 
@@ -248,11 +299,18 @@ func (s *orphanSurvey) remaining(n int, interrupted error) error {
 	if n == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("%s: %s removed, %d remain", operators.VerbApply, cluster.Plural(len(s.orphans)-n, "orphan peer"), n)
+
+	text := fmt.Sprintf("%s: %s removed, %d remain", operators.VerbApply,
+		cluster.Plural(len(s.orphans)-n, "orphan peer"), n)
+
 	if interrupted != nil {
 		text += "; interrupted"
 	}
-	return &codedError{&hintedError{errors.New(text), "run the same command again: it judges anew what is left, and continues"}, ExitPartly}
+
+	return &codedError{
+		&hintedError{errors.New(text), "run the same command again: it judges anew what is left, and continues"},
+		ExitPartly,
+	}
 }
 
 // orphanSurvey is what was found about the orphans of a cluster.
@@ -273,8 +331,10 @@ func (o *orphanOptions) survey(ctx context.Context, env *Env, args []string) (*o
 	if err != nil {
 		return nil, err
 	}
+
 	t.warn(env)
 	var stats *cluster.RegionStats
+
 	err = env.readKnown(ctx, t, func() (err error) {
 		stats, err = t.pd.RegionStats(ctx)
 		return err
@@ -282,40 +342,59 @@ func (o *orphanOptions) survey(ctx context.Context, env *Env, args []string) (*o
 	if err != nil {
 		return nil, fmt.Errorf("look for orphan peers: %w", err)
 	}
+
 	if stats.Regions == 0 {
-		return nil, &codedError{&hintedError{errors.New("look for orphan peers: PD knows no Region"), "run the command again when the stores have sent heartbeats"}, ExitCannotTell}
+		return nil, &codedError{
+			&hintedError{
+				errors.New("look for orphan peers: PD knows no Region"),
+				"run the command again when the stores have sent heartbeats",
+			},
+			ExitCannotTell,
+		}
 	}
+
 	// Read the stores last: one that has joined meanwhile has no orphans.
 	snap, err := env.snapshot(ctx, t)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &orphanSurvey{target: t, flags: t.flags, regions: stats.Regions}
 	in := operators.Reading{Snapshot: snap, Gone: operators.GoneStores(stats, snap.Stores)}
+
 	if len(o.stores) > 0 {
 		if in.Gone, err = o.only(in.Gone, snap); err != nil {
 			return nil, err
 		}
+
 		s.flags += " --store " + strings.Trim(strings.ReplaceAll(fmt.Sprint(o.stores), " ", ","), "[]")
 	}
+
 	regions, err := regionsOn(ctx, t, in.Gone)
 	if err != nil {
 		return nil, err
 	}
+
 	if in.Operators, err = t.pd.Operators(ctx, ""); err != nil {
 		return nil, &codedError{fmt.Errorf("judge orphan peers: read operators: %w", err), ExitCannotTell}
 	}
+
 	if status, err := t.pd.Status(ctx); err == nil && stats.Leaders() < stats.Regions {
 		in.Starting = !status.StartTime.IsZero() && snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
 	}
+
 	if len(o.risks) == 0 {
 		s.voters = votersOf(regions)
 	}
+
 	s.askStores(ctx, env, &in)
+
 	if s.Judge, err = operators.NewJudge(in); err != nil {
 		return nil, &codedError{err, ExitCannotTell}
 	}
+
 	s.orphans = s.Orphans(regions)
+
 	return s, nil
 }
 
@@ -323,6 +402,7 @@ func (o *orphanOptions) survey(ctx context.Context, env *Env, args []string) (*o
 func (s *orphanSurvey) askStores(ctx context.Context, env *Env, in *operators.Reading) {
 	in.Gone = slices.Clone(in.Gone) // an earlier reading can be in use
 	env.findProcesses(ctx, s.target, in.Snapshot, in.Gone)
+
 	if len(s.voters) > 0 {
 		in.Unreached = env.unreached(ctx, s.target, in.Snapshot, s.voters)
 	}
@@ -332,11 +412,15 @@ func (s *orphanSurvey) askStores(ctx context.Context, env *Env, in *operators.Re
 func (o *orphanOptions) only(gone []operators.GoneStore, snap *cluster.Snapshot) ([]operators.GoneStore, error) {
 	for _, id := range o.stores {
 		if s := snap.Store(cluster.StoreID(id)); !s.Gone() {
-			return nil, &usageError{fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans", id, s.StateName),
+			return nil, &usageError{fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans", id,
+				s.StateName),
 				"take it out with ebb scale-in; if its host is lost for good, with ebb force-remove"}
 		}
 	}
-	return slices.DeleteFunc(gone, func(g operators.GoneStore) bool { return !slices.Contains(o.stores, uint(g.ID)) }), nil
+
+	return slices.DeleteFunc(gone, func(g operators.GoneStore) bool {
+		return !slices.Contains(o.stores, uint(g.ID))
+	}), nil
 }
 
 // regionsOn returns the Regions with a peer on one of the stores.
@@ -348,12 +432,14 @@ func regionsOn(ctx context.Context, t *target, stores []operators.GoneStore) ([]
 			if err != nil {
 				return nil, fmt.Errorf("read the Regions of store %d: %w", g.ID, err)
 			}
+
 			if !seen[r.ID] {
 				seen[r.ID] = true
 				regions = append(regions, r)
 			}
 		}
 	}
+
 	return regions, nil
 }
 
@@ -367,6 +453,7 @@ func votersOf(regions []cluster.Region) []cluster.StoreID {
 			}
 		}
 	}
+
 	return stores
 }
 
@@ -377,17 +464,21 @@ func (e *Env) findProcesses(ctx context.Context, t *target, snap *cluster.Snapsh
 	if len(gone) == 0 {
 		return
 	}
+
 	remembered, err := e.leaving(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		e.say(kindWarning, "addresses of stores that left are not known: %v", err)
 	}
+
 	var missing []string
 	for _, n := range topology.MatchStores(t.topology, snap.Stores).Nodes {
 		if n.Missing() {
 			missing = append(missing, n.Address())
 		}
 	}
+
 	awaited := len(t.awaitedNodes(snap)) > 0
+
 	var wg sync.WaitGroup
 	for i := range gone {
 		g := &gone[i]
@@ -396,19 +487,24 @@ func (e *Env) findProcesses(ctx context.Context, t *target, snap *cluster.Snapsh
 		if g.Address == "" {
 			addresses, g.Awaited = missing, awaited
 		}
+
 		wg.Go(func() { g.Answers = cmp.Or(e.answering(ctx, snap, addresses), g.Answers) })
 	}
+
 	wg.Wait()
 }
 
 // answering returns an address at which a process answers that is no store of PD; "" if there is none.
 func (e *Env) answering(ctx context.Context, snap *cluster.Snapshot, addresses []string) string {
 	for _, address := range addresses {
-		reused := slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool { return !s.Gone() && s.Address == address })
+		reused := slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool {
+			return !s.Gone() && s.Address == address
+		})
 		if !reused && e.portState(ctx, address) == decommission.PortOpen {
 			return address
 		}
 	}
+
 	return ""
 }
 
@@ -420,6 +516,7 @@ func (t *target) awaitedNodes(snap *cluster.Snapshot) (nodes []topology.Node) {
 			nodes = append(nodes, n)
 		}
 	}
+
 	return nodes
 }
 
@@ -451,24 +548,29 @@ const (
 func (p *orphanPD) Judge(ctx context.Context) (*operators.Judge, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.judge != nil && p.env.Now().Sub(p.readAt) < storesAge {
 		return p.judge, nil
 	}
+
 	in := cmp.Or(p.judge, p.survey.Judge).Reading
 	if p.env.Now().Sub(p.askedAt) >= answersAge {
 		p.survey.askStores(ctx, p.env, &in)
 		p.askedAt = p.env.Now()
 	}
+
 	p.readAt = p.env.Now()
 	snap, err := p.env.snapshot(ctx, p.survey.target)
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster again: %w", err)
 	}
+
 	in.Snapshot = snap
 	judge, err := operators.NewJudge(in)
 	if err == nil {
 		p.judge = judge
 	}
+
 	return judge, err
 }
 

@@ -21,24 +21,31 @@ func orphanedPD(t *testing.T, n int) *pdtest.PD {
 	t.Helper()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
+
 	for i := range n {
 		id := uint64(100 + i)
 		r := cluster.Region{ID: cluster.RegionID(id), Epoch: cluster.RegionEpoch{ConfVer: 5, Version: 3},
 			StartKey: fmt.Appendf(nil, "%03d", i), EndKey: fmt.Appendf(nil, "%03d", i+1)}
+
 		for k, store := range []cluster.StoreID{1, 2, 97} {
 			r.Peers = append(r.Peers, cluster.Peer{ID: id*10 + uint64(k), StoreID: store})
 		}
+
 		r.Leader = r.Peers[0]
 		if i == 0 {
 			r.StartKey = nil
 		}
+
 		if i == n-1 {
 			r.EndKey = nil
 		}
+
 		pd.AddRegion(r)
 	}
+
 	pd.SetConfig("halt-scheduling", true)
 	pd.Edit(func(s *pdtest.State) { s.Obey = true })
+
 	return pd
 }
 
@@ -62,6 +69,7 @@ func TestOrphansApplyOnATerminal(t *testing.T) {
 		{"the number, then Ctrl-C", "2\x03", "", ExitInterrupted, 0, "interrupted"},
 		{"Ctrl-D", "\x04", "", ExitInterrupted, 0, "interrupted; nothing was changed"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -69,11 +77,13 @@ func TestOrphansApplyOnATerminal(t *testing.T) {
 			before := untouched(t)
 			m := onTerminal(t, nil, "orphans", "apply", "-u", pd.URLs()[0])
 			m.press("Type 2 to remove 2 peers:", tt.keys)
+
 			if tt.again != "" {
 				m.waitFor(`" is not "2"`)
 				m.waitForTimes("Type 2 to remove 2 peers:", 2)
 				m.press("", tt.again)
 			}
+
 			m.end(tt.want, before)
 			pd.ExpectWrites(t, writesOf(tt.writes)...)
 			m.waitFor(tt.says)
@@ -86,6 +96,7 @@ func writesOf(n int) []string {
 	for range n {
 		list = append(list, "POST /operators")
 	}
+
 	return list
 }
 
@@ -94,8 +105,10 @@ func TestOrphansScriptTrustsNoAddress(t *testing.T) {
 	t.Parallel()
 	pd := orphanedPD(t, 1)
 	pd.Advertise(0, "-o/tmp/x http://127.0.0.1:2379")
+
 	stdout, stderr, code := ebb(t, "orphans", "script", "-u", pd.URLs()[0])
-	if code != ExitDone || !strings.Contains(stdout, "\nPD_ADDR= pd-ctl -u "+pd.URLs()[0]+" operator") || strings.Contains(stdout, "-o/tmp/x") {
+	if code != ExitDone || !strings.Contains(stdout, "\nPD_ADDR= pd-ctl -u "+pd.URLs()[0]+" operator") ||
+		strings.Contains(stdout, "-o/tmp/x") {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
 }
@@ -106,14 +119,17 @@ func TestOrphansOfAStoreThatJoins(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
 	pd.AddRegions(40, 1, 2, 3)
+
 	pd.Inject(pdtest.Fault{On: "GET /stores", Then: func(pd *pdtest.PD) {
 		pd.AddStores(9)
+
 		for id := range cluster.RegionID(20) {
 			pd.EditRegion(1000+id, func(r *cluster.Region) {
 				r.Peers = append(r.Peers, cluster.Peer{ID: 9000 + uint64(r.ID), StoreID: 9})
 			})
 		}
 	}})
+
 	if stdout, stderr, code := ebb(t, "orphans", "-u", pd.URLs()[0]); code != ExitDone {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
@@ -131,17 +147,22 @@ func TestOrphansApplyAsksTheStoresAgain(t *testing.T) {
 	env := systemEnv(streams.Streams)
 	var back atomic.Bool
 	pd.Inject(pdtest.Fault{On: "POST /operators", Then: func(*pdtest.PD) { back.Store(true) }})
+
 	env.Now = func() time.Time {
 		if back.Load() {
 			return time.Now().Add(time.Minute)
 		}
+
 		return time.Now()
 	}
+
 	env.Dial = func(context.Context, string, string) (net.Conn, error) {
 		if !back.Load() {
 			return nil, syscall.ECONNREFUSED
 		}
+
 		conn, _ := net.Pipe()
+
 		return conn, nil
 	}
 

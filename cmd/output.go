@@ -46,24 +46,32 @@ func (o *outputOptions) validate() error {
 	if !slices.Contains(outputFormats, o.format) {
 		return &usageError{fmt.Errorf("unknown output format %q", o.format), oneOf(o.format, outputFormats)}
 	}
+
 	if o.filter == "" {
 		return o.validateRaw()
 	}
+
 	program, err := jq.Compile(o.filter, jq.Options{Raw: o.raw})
 	if err != nil {
 		// The format stays what it is: the caret under the mistake is for eyes,
 		// and would be unreadable inside a JSON string.
 		return &usageError{err: err}
 	}
+
 	o.format, o.program = outputJSON, program
+
 	return nil
 }
 
 // validateRaw is for command lines without a jq program.
 func (o *outputOptions) validateRaw() error {
 	if o.raw {
-		return &usageError{errors.New("--raw-output without --jq"), "JSON is printed as it is without a jq program: give one with --jq"}
+		return &usageError{
+			errors.New("--raw-output without --jq"),
+			"JSON is printed as it is without a jq program: give one with --jq",
+		}
 	}
+
 	return nil
 }
 
@@ -74,6 +82,7 @@ func (o *outputOptions) show(ctx context.Context, env *Env, document any, text f
 	if o.json() {
 		return o.print(ctx, env, document)
 	}
+
 	return text(env.Streams.Out)
 }
 
@@ -84,13 +93,17 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 	if err != nil {
 		return fmt.Errorf("write json: %w", err)
 	}
+
 	env.printed(data)
+
 	w := env.Streams.Out
 	if o.program == nil {
 		_, err = fmt.Fprintf(w, "%s\n", data)
 		return err
 	}
+
 	out := newLineWriter(w)
+
 	return cmp.Or(out.results(o.program.Run(ctx, data)), out.flush())
 }
 
@@ -151,6 +164,7 @@ func (e *Env) say(kind messageKind, format string, args ...any) {
 		e.printJSONMessage(messageDocument{head(string(kind)), text})
 		return
 	}
+
 	label := e.Streams.Err.Paint(kindStyles[kind], string(kind)+":") + " "
 	_ = e.Streams.Err.Hang(label, ui.Clean(text)) // a terminal that is gone
 }
@@ -160,6 +174,7 @@ func (e *Env) printJSONMessage(document any) {
 	if err != nil {
 		return // not reached: these documents are made of texts and numbers
 	}
+
 	e.printed(line)
 	fmt.Fprintln(e.Streams.Err, string(line))
 }
@@ -190,4 +205,5 @@ func asksForJSON(args []string) bool {
 
 // printedJSON are the options of all documents on stdout: those of encoding/json, but no list
 // and no map is null, for readers that go through all of them.
-var printedJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.FormatNilSliceAsNull(false), jsonv2.FormatNilMapAsNull(false))
+var printedJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.FormatNilSliceAsNull(false),
+	jsonv2.FormatNilMapAsNull(false))

@@ -12,6 +12,8 @@ schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
 		Args:    noArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
+
 	c.AddCommand(newPDHealthCommand(env), newPDBackupCommand(env), newPDRestoreCommand(env), newPDResumeCommand(env))
+
 	return c
 }

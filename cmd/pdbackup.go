@@ -40,11 +40,16 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runPDBackup(c.Context(), env, &opts, args) },
 	}
+
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
 	registerDir(c, &opts.dir)
-	c.Flags().DurationVar(&opts.every, "every", 0, "go on until stopped, with this time between two backups (0: make one)")
+
+	c.Flags().DurationVar(&opts.every, "every", 0,
+		"go on until stopped, with this time between two backups (0: make one)")
+
 	c.Flags().DurationVar(&opts.keep, "keep", 7*24*time.Hour, "delete files that are older; the newest one stays")
+
 	return c
 }
 
@@ -66,9 +71,11 @@ func runPDBackup(ctx context.Context, env *Env, opts *pdBackupOptions, args []st
 		if opts.every == 0 {
 			return err
 		}
+
 		if err != nil && ctx.Err() == nil {
 			env.say(kindWarning, "%v; trying again in %s", err, opts.every)
 		}
+
 		if env.Sleep(ctx, opts.every) != nil {
 			return nil //nolint:nilerr // an interrupt is how this command ends
 		}
@@ -82,17 +89,22 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 	defer t.pd.Close()
+
 	dir := o.dir
 	if dir == "" {
 		dir = env.metadataDir()
 	} else if err := env.linkBackups(dir); err != nil {
 		env.say(kindWarning, "ebb pd restore will need --dir %s: %v", dir, err)
 	}
+
 	saved, err := env.saveMetadata(ctx, t, dir, o.keep)
 	if err != nil {
 		return err
 	}
-	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) error { return render.BackupSaved(out, saved) })
+
+	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) error {
+		return render.BackupSaved(out, saved)
+	})
 }
 
 // metadataDir is where backups are unless --dir says otherwise.
@@ -104,13 +116,17 @@ func (e *Env) linkBackups(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	link := filepath.Join(e.metadataDir(), strings.ReplaceAll(dir, "/", "_"))
+
 	if err := os.MkdirAll(e.metadataDir(), 0o700); err != nil {
 		return err
 	}
+
 	if err := os.Symlink(dir, link); !errors.Is(err, os.ErrExist) {
 		return err
 	}
+
 	return nil
 }
 
@@ -120,21 +136,26 @@ func (e *Env) saveMetadata(ctx context.Context, t *target, dir string, keep time
 	if err != nil {
 		return render.Backup{}, err
 	}
+
 	keys := make([]metadata.Key, len(found))
 	for i, kv := range found {
 		keys[i] = metadata.Key{Key: kv.Key, Value: kv.Value, Leased: kv.Lease != 0}
 	}
+
 	b, err := metadata.New(keys, revision, e.Now())
 	if err != nil {
 		return render.Backup{}, err
 	}
+
 	if err := metadata.Expire(dir, b.ClusterID, e.Now().Add(-keep)); err != nil {
 		e.say(kindWarning, "delete old backups: %v", err)
 	}
+
 	path, err := b.Write(dir)
 	if err != nil {
 		return render.Backup{}, fmt.Errorf("save the metadata: %w", err)
 	}
+
 	return render.NewBackup(path, b), nil
 }
 
@@ -143,6 +164,7 @@ func (e *Env) saveMetadata(ctx context.Context, t *target, dir string, keep time
 func (e *Env) saveBefore(ctx context.Context, t *target) {
 	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
 	defer cancel()
+
 	if _, err := e.saveMetadata(ctx, t, e.metadataDir(), 90*24*time.Hour); err != nil {
 		e.say(kindWarning, "PD's metadata was not saved before this change: %v", err)
 	}

@@ -38,8 +38,10 @@ func orPDCtl(args []string, err error) error {
 		if n < len(args) && isNumber(args[n]) {
 			hint = strings.Replace(hint, "ID", args[n], 1)
 		}
+
 		return &usageError{fmt.Errorf("%q is a command of pd-ctl, not of ebb", command), hint}
 	}
+
 	return err
 }
 

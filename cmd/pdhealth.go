@@ -44,16 +44,19 @@ majority)? The write is a lease that ends after 5 s and leaves nothing
 behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5 s.
 
 PD's own health check only looks whether the HTTP ports answer. It says that all is well
-while the disk of the leader hangs.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+while the disk of the leader hangs.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
+			ExitUnreachable, ExitInterrupted),
 		Example: `  ebb pd health prod
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runPDHealth(c.Context(), env, &opts, args) },
 	}
+
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
 	opts.pdTimeout = pdPatience
 	c.Flags().Lookup("pd-timeout").DefValue = pdPatience.String()
+
 	return c
 }
 
@@ -68,14 +71,20 @@ func runPDHealth(ctx context.Context, env *Env, opts *pdHealthOptions, args []st
 	if err != nil {
 		return err
 	}
+
 	report, err := env.pdHealth(ctx, t, opts.pdTimeout)
 	if err != nil {
 		return err
 	}
-	err = opts.show(ctx, env, pdHealthDocument{head("pd-health"), report}, func(o *ui.Output) error { return render.PDHealth(o, report) })
+
+	err = opts.show(ctx, env, pdHealthDocument{head("pd-health"), report}, func(o *ui.Output) error {
+		return render.PDHealth(o, report)
+	})
+
 	if report.Name == "no-quorum" && !opts.json() {
 		env.say(kindNote, "if all PDs have lost their data: ebb pd restore %s", t.flags)
 	}
+
 	return errors.Join(err, opts.told(resultError(report.Result, "pd health: "+report.Summary, report.Hint())))
 }
 
@@ -85,43 +94,55 @@ func (e *Env) pdHealth(ctx context.Context, t *target, patience time.Duration) (
 	if err != nil {
 		return nil, err
 	}
+
 	slices.SortFunc(known, func(a, b cluster.Member) int { return strings.Compare(a.Name, b.Name) })
 	bounded, cancel := context.WithTimeout(ctx, 2*patience) // each member is asked twice
 	defer cancel()
+
 	ticking, stop := context.WithTimeout(ctx, clockPatience(patience))
 	defer stop()
+
 	members := make([]pdhealth.Member, len(known))
 	advances := make(chan bool, 1)
 	go func() { advances <- clockAdvances(ticking, t.pd) }()
+
 	var wg sync.WaitGroup
 	for i := range known {
 		wg.Go(func() { members[i] = e.testMember(bounded, t.pd, &known[i]) })
 	}
+
 	wg.Wait()
+
 	writes := slices.ContainsFunc(members, func(m pdhealth.Member) bool { return m.State == pdhealth.Up })
 	if !writes {
 		stop() // whether it was saved meanwhile is known
 	}
+
 	clock := pdhealth.Clock{Advances: <-advances}
+
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+
 	// What answers nowhere, or not like PD, may be something else.
 	if unknown != nil && !slices.ContainsFunc(members, func(m pdhealth.Member) bool {
 		return m.State == pdhealth.Down || m.State == pdhealth.Silent
 	}) {
 		return nil, unknown
 	}
+
 	if writes && !clock.Advances {
 		// Without an answer the advice is about PD, which is right for most clusters.
 		if clock.Service, _ = t.pd.Microservices(ctx); !clock.Service {
 			clock.Behind = clockBehind(ctx, t.pd)
 		}
 	}
+
 	tiup := ""
 	if t.topology != nil && t.topology.ClusterName != "" {
 		tiup = cluster.ShellWord(t.topology.ClusterName)
 	}
+
 	return pdhealth.Judge(members, clock, tiup), nil
 }
 
@@ -134,20 +155,24 @@ func (e *Env) whyAway(ctx context.Context, err error) error {
 	if e.asked == nil || is[*pdclient.GatewayOffError](err) {
 		return err
 	}
+
 	report, failed := e.pdHealth(ctx, e.asked, awayPatience)
 	if failed != nil || report.Result != finding.Problem {
 		return err
 	}
+
 	answers := slices.ContainsFunc(report.Members, func(m pdhealth.Member) bool {
 		return slices.Contains([]pdhealth.State{pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested}, m.State)
 	})
 	if !answers && e.asked.topology == nil { // the address can be wrong
 		return err
 	}
+
 	lines := []error{errors.New(report.Summary)}
 	if len(report.Evidence) > 0 {
 		lines = append(lines, errors.New(report.Evidence[0]))
 	}
+
 	return &codedError{&hintedError{errors.Join(append(lines, err)...), report.Hint()}, ExitUnreachable}
 }
 
@@ -164,12 +189,15 @@ func membersOf(ctx context.Context, pd *pdclient.Client) (members []cluster.Memb
 		if err != nil {
 			return nil, nil, err
 		}
+
 		return known.Members, nil, nil
 	}
+
 	for _, try := range silent.Tries {
 		_, address, _ := strings.Cut(try.Endpoint, "://")
 		members = append(members, cluster.Member{Name: address, ClientURLs: []string{try.Endpoint}})
 	}
+
 	return members, err, nil
 }
 
@@ -185,6 +213,7 @@ func (e *Env) testMember(ctx context.Context, pd *pdclient.Client, known *cluste
 		m.Error = "it has no address that can be used"
 		return m
 	}
+
 	m.Endpoint = known.ClientURLs[0]
 	etcd := pd.Etcd(m.Endpoint)
 	status, err := etcd.Status(ctx)
@@ -198,18 +227,23 @@ func (e *Env) testMember(ctx context.Context, pd *pdclient.Client, known *cluste
 		case port == decommission.PortOpen:
 			m.State, m.Error, m.Fix = pdhealth.Untested, err.Error(), strings.Join(hintsOf(err), "; ")
 		}
+
 		return m
 	}
+
 	m.Leader, m.Size, m.InUse = status.Leads, status.Size, status.InUse
+
 	began := time.Now()
 	if _, err = etcd.GrantLease(ctx, 5*time.Second); err == nil {
 		m.State, m.Write = pdhealth.Up, time.Since(began)
 		return m
 	}
+
 	m.State, m.NoSpace = pdhealth.ReadOnly, errors.Is(err, pdclient.ErrNoSpace)
 	if !silence(err) {
 		m.Error = err.Error()
 	}
+
 	return m
 }
 
@@ -224,10 +258,12 @@ func clockBehind(ctx context.Context, pd *pdclient.Client) time.Duration {
 	if err != nil {
 		return 0
 	}
+
 	saved, err := savedClock(ctx, pd)
 	if err != nil || len(saved) == 0 {
 		return 0
 	}
+
 	return max(0, metadata.Timestamp(saved[0].Value).Sub(clock).Truncate(time.Second))
 }
 
@@ -238,16 +274,19 @@ func savedClock(ctx context.Context, pd *pdclient.Client) ([]pdclient.KV, error)
 	if err != nil {
 		return nil, err
 	}
+
 	saved, _, err := etcd.Range(ctx, metadata.TimestampKey(metadata.Number(id)), "", 0)
 	if err != nil {
 		return nil, err
 	}
+
 	service, _, err := etcd.Range(ctx, "/ms/", "/ms0", 0)
 	for _, kv := range service {
 		if strings.HasSuffix(string(kv.Key), "/timestamp") {
 			saved = append(saved, kv)
 		}
 	}
+
 	return saved, err
 }
 
@@ -258,8 +297,10 @@ func clockAdvances(ctx context.Context, pd *pdclient.Client) bool {
 		for _, kv := range saved {
 			latest = max(latest, kv.ModRevision)
 		}
+
 		return latest
 	}
+
 	first := revision()
 	for pdclient.Sleep(ctx, 300*time.Millisecond) == nil {
 		switch now := revision(); {
@@ -269,5 +310,6 @@ func clockAdvances(ctx context.Context, pd *pdclient.Client) bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -35,6 +35,7 @@ func pdNames(pds []*topology.Instance) (names []string) {
 	for _, pd := range pds {
 		names = append(names, pd.ID)
 	}
+
 	return names
 }
 
@@ -51,12 +52,17 @@ func (h *pdHosts) connect(ctx context.Context, env *Env, missing bool) error {
 		case env.portState(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
 			return &hintedError{err, "PD runs there, and can have its data: repair the login"}
 		case !missing, len(gone)+1 == len(h.pds):
-			return &hintedError{err, "PD can still run there. If the machine is lost, and another one is not: --accept-risk " + riskMissingPDs}
+			return &hintedError{
+				err,
+				"PD can still run there. If the machine is lost, and another one is not: --accept-risk " + riskMissingPDs,
+			}
 		default:
 			gone = append(gone, pd)
 		}
 	}
+
 	h.pds, h.gone = reached, gone
+
 	return nil
 }
 
@@ -72,6 +78,7 @@ func (h *pdHosts) run(ctx context.Context, pd *topology.Instance, command string
 	if err != nil {
 		return "", err
 	}
+
 	// PD's database can have 8 GiB, and is searched.
 	return host.Run(ctx, decommission.Command{Argv: []string{"sh", "-c", command}, Timeout: 5 * time.Minute})
 }
@@ -107,10 +114,12 @@ type pdData struct {
 
 func (h *pdHosts) findData(ctx context.Context, plan *metadata.Plan) (found pdData, err error) {
 	for _, pd := range h.pds {
-		said, err := h.run(ctx, pd, fmt.Sprintf(searchData, database(pd), sshexec.Quote(plan.Mark), hasData(pd, plan.ClusterID)))
+		said, err := h.run(ctx, pd,
+			fmt.Sprintf(searchData, database(pd), sshexec.Quote(plan.Mark), hasData(pd, plan.ClusterID)))
 		if err != nil {
 			return found, fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err)
 		}
+
 		switch said = strings.TrimSpace(said); said {
 		case "":
 		case "restored":
@@ -119,10 +128,13 @@ func (h *pdHosts) findData(ctx context.Context, plan *metadata.Plan) (found pdDa
 		case "data":
 			found.copies = append(found.copies, fmt.Sprintf("%s: PD's data is in %s", pd.ManageHost, database(pd)))
 		default:
-			found.unmounted = append(found.unmounted, fmt.Sprintf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, said))
+			found.unmounted = append(found.unmounted,
+				fmt.Sprintf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, said))
 		}
 	}
+
 	found.majority = len(found.copies) > len(h.pds)/2
+
 	return found, nil
 }
 
@@ -134,6 +146,7 @@ func (h *pdHosts) moved(ctx context.Context) (bool, error) {
 			return err == nil, err
 		}
 	}
+
 	return false, nil
 }
 
@@ -145,6 +158,7 @@ func (h *pdHosts) systemctl(verb string, pd *topology.Instance) string {
 	if h.userUnits() {
 		return "XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user " + verb + " " + pd.Unit
 	}
+
 	return "systemctl " + verb + " " + pd.Unit
 }
 
@@ -158,14 +172,18 @@ func (h *pdHosts) startEmpty(pd *topology.Instance) []string {
 	for i, other := range h.pds {
 		initial[i] = other.Name + "=" + other.PeerURL
 	}
+
 	data := sshexec.Quote(pd.DataDirs[0])
+
 	return []string{
 		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, sshexec.Quote(pd.DeployDir)), // the disk may be new
 		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
 		// A PD that was added later wants to join the others, which are not there.
-		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' -e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`, pd.Port, h.newPort(pd), strings.Join(initial, ","), runScript(pd)),
+		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' -e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`,
+			pd.Port, h.newPort(pd), strings.Join(initial, ","), runScript(pd)),
 		// The token is inserted first: after d, sed does nothing more with a line.
-		fmt.Sprintf(`sed -i -e '1i initial-cluster-token = "%s"' -e '/^initial-cluster-token/d' %s`, h.token, sshexec.Quote(path.Join(pd.DeployDir, "conf", "pd.toml"))),
+		fmt.Sprintf(`sed -i -e '1i initial-cluster-token = "%s"' -e '/^initial-cluster-token/d' %s`, h.token,
+			sshexec.Quote(path.Join(pd.DeployDir, "conf", "pd.toml"))),
 		h.systemctl("start", pd),
 	}
 }
@@ -187,18 +205,22 @@ func (h *pdHosts) do(ctx context.Context, commands func(*topology.Instance) []st
 			}
 		}
 	}
+
 	return nil
 }
 
 // commands shows what to run on the hosts of PD, once for those that have the same commands.
 func (h *pdHosts) commands(of func(*topology.Instance) []string) (groups []render.HostCommands) {
 	user := "root"
+
 	if of == nil || h.topology == nil {
 		return nil
 	}
+
 	if h.userUnits() {
 		user = h.topology.User
 	}
+
 	for _, pd := range h.pds {
 		list := of(pd)
 		at := slices.IndexFunc(groups, func(g render.HostCommands) bool { return slices.Equal(g.Commands, list) })
@@ -206,7 +228,9 @@ func (h *pdHosts) commands(of func(*topology.Instance) []string) (groups []rende
 			at = len(groups)
 			groups = append(groups, render.HostCommands{User: user, Commands: list})
 		}
+
 		groups[at].Hosts = append(groups[at].Hosts, pd.ManageHost)
 	}
+
 	return groups
 }

@@ -56,32 +56,39 @@ func newLostCluster(t *testing.T) *lostCluster {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	c := &lostCluster{T: t, dir: dir, hosts: map[string]string{}, id: lostID, store: "10.0.1.11:20160"}
 	topology := "global: {user: root, ssh_port: 22, deploy_dir: " + c.dir + "/deploy, data_dir: " + c.dir + "/data}\ntikv_servers: [{host: 10.0.1.11}]\npd_servers:\n"
 	for i := 1; i <= 3; i++ {
-		topology += fmt.Sprintf("  - {host: 127.7.7.%d, deploy_dir: %s/deploy%[1]d, data_dir: %[2]s/data%[1]d}\n", i, c.dir)
+		topology += fmt.Sprintf("  - {host: 127.7.7.%d, deploy_dir: %s/deploy%[1]d, data_dir: %[2]s/data%[1]d}\n", i,
+			c.dir)
 		c.write(fmt.Sprintf("deploy%d/scripts/run_pd.sh", i), "--client-urls=http://0.0.0.0:2379\n")
 	}
+
 	c.write("topology.yaml", topology)
 	c.program("systemctl", "")
 	c.path = c.backup("backup", time.Minute+10*time.Millisecond)
 	c.cluster = []string{"-t", filepath.Join(c.dir, "topology.yaml")}
 	c.args = []string{"--dir", filepath.Join(c.dir, "backup"), "--dry-run"}
+
 	return c
 }
 
 func (c *lostCluster) write(name, text string) string {
 	c.Helper()
+
 	path := filepath.Join(c.dir, name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
 		c.Fatal(err)
 	}
+
 	return path
 }
 
 func (c *lostCluster) program(name, script string) {
 	c.Helper()
+
 	if err := os.Chmod(c.write("bin/"+name, "#!/bin/sh\n"+script), 0o700); err != nil {
 		c.Fatal(err)
 	}
@@ -92,7 +99,15 @@ func (c *lostCluster) backup(dir string, ago time.Duration, lacks ...string) str
 	c.Helper()
 	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	at := time.Now().Add(-ago)
-	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: at, Revision: 9, Keys: []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: number(c.id)}}}
+
+	b := &metadata.Backup{
+		Format:    1,
+		ClusterID: c.id,
+		Time:      at,
+		Revision:  9,
+		Keys:      []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: number(c.id)}},
+	}
+
 	for key, value := range map[string][]byte{
 		"raft": {1}, "raft/s/1": append([]byte{8, 1, 18, byte(len(c.store))}, c.store...), "alloc_id": number(1000),
 		"timestamp": number(uint64(at.UnixNano())), "config": []byte(`{"schedule":{}}`),
@@ -101,10 +116,12 @@ func (c *lostCluster) backup(dir string, ago time.Duration, lacks ...string) str
 			b.Keys = append(b.Keys, metadata.Key{Key: fmt.Appendf(nil, "/pd/%d/%s", c.id, key), Value: value})
 		}
 	}
+
 	path, err := b.Write(filepath.Join(c.dir, dir))
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	return path
 }
 
@@ -113,6 +130,7 @@ func (c *lostCluster) Host(_ context.Context, address string, _ bool) (decommiss
 	if why := c.hosts[address]; why != "" {
 		return nil, fmt.Errorf("%w: %s", sshexec.ErrUnreachable, why)
 	}
+
 	return c, nil
 }
 
@@ -127,6 +145,7 @@ func (c *lostCluster) Run(ctx context.Context, command decommission.Command) (st
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = &sshexec.ExitError{Status: exit.ExitCode(), Stderr: string(exit.Stderr)}
 	}
+
 	return string(out), err
 }
 
@@ -135,10 +154,12 @@ func (c *lostCluster) at(address string, pd *pdtest.PD) {
 	c.Helper()
 	target, _ := url.Parse(pd.URLs()[0]) // of a test server
 	server := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(target))
+
 	listener, err := new(net.ListenConfig).Listen(c.Context(), "tcp4", address)
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	server.Listener.Close()
 	server.Listener = listener
 	server.Start()
@@ -153,11 +174,14 @@ func (c *lostCluster) emptyPD(id uint64, members int) *pdtest.PD {
 	if err == nil {
 		err = client.Keys().Write(c.Context(), metadata.RaftKey(pd.ClusterID), nil)
 	}
+
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	pd.Edit(func(s *pdtest.State) { s.ClusterID = id })
 	pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, id))
+
 	return pd
 }
 
@@ -169,9 +193,11 @@ func (c *lostCluster) newPDs(pd *pdtest.PD) {
 	c.hosts["127.7.7.1:22"] = "no route to host"
 	c.args[2] = "--yes"
 	root := fmt.Sprintf("/pd/%d/", uint64(lostID))
+
 	c.Cleanup(func() {
 		restored := binary.BigEndian.Uint64(pd.Value("/pd/cluster_id")) == lostID
-		if got := pd.Value(root+"raft/s/1") != nil; got != restored || restored && pd.Value(root+"rules/left") != nil {
+		if got := pd.Value(root+"raft/s/1") != nil; got != restored ||
+			restored && pd.Value(root+"rules/left") != nil {
 			c.Errorf("the cluster is there: %v; its stores are there: %v", restored, got)
 		}
 	})
@@ -185,38 +211,49 @@ func (c *lostCluster) data(host int) {
 // restored lets a restore have written a backup, and stopped the new PDs again.
 func (c *lostCluster) restored(backup string) (mark string) {
 	c.Helper()
+
 	saved, err := metadata.Read(backup)
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	plan, err := metadata.NewPlan(saved, time.Now())
 	if err != nil {
 		c.Fatal(err)
 	}
+
 	for i := 1; i <= 3; i++ {
-		c.write(fmt.Sprintf("data%d/member/snap/db", i), fmt.Sprintf("%s\x00/pd/%d/raft\x10\x02", plan.Mark, uint64(lostID)))
+		c.write(fmt.Sprintf("data%d/member/snap/db", i),
+			fmt.Sprintf("%s\x00/pd/%d/raft\x10\x02", plan.Mark, uint64(lostID)))
 	}
+
 	c.write("deploy3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
+
 	return plan.Mark
 }
 
 func (c *lostCluster) run() (code ExitCode, said string) {
 	streams := ui.Test("")
 	streams.Setenv("HOME", filepath.Join(c.dir, "home"))
+
 	env := systemEnv(streams.Streams)
 	if c.meanwhile != nil {
 		streams.SetTTY(true, true, true)
 		env.Prompter = c
 	}
+
 	// No test waits for a time to pass.
 	slept := time.Duration(0)
 	env.Now = func() time.Time { return time.Now().Add(slept) }
+
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
 		slept += d
 		return ctx.Err()
 	}
+
 	env.Hosts = func(*target, *sshOptions) hostDialer { return c }
 	code = run(c.Context(), env, slices.Concat([]string{"pd", "restore"}, c.cluster, c.args))
+
 	return code, streams.OutBuf.String() + streams.ErrBuf.String()
 }
 
@@ -224,13 +261,15 @@ func (c *lostCluster) run() (code ExitCode, said string) {
 func (c *lostCluster) link(dir string) {
 	streams := ui.Test("")
 	streams.Setenv("HOME", filepath.Join(c.dir, "home"))
+
 	if err := (&Env{Streams: streams.Streams}).linkBackups(filepath.Join(c.dir, dir)); err != nil {
 		c.Fatal(err)
 	}
 }
 
 func (c *lostCluster) knows(id uint64) {
-	if err := record.SetClusterOf(filepath.Join(c.dir, "home", ".local", "state", "ebb"), filepath.Join(c.dir, "topology.yaml"), id); err != nil {
+	if err := record.SetClusterOf(filepath.Join(c.dir, "home", ".local", "state", "ebb"),
+		filepath.Join(c.dir, "topology.yaml"), id); err != nil {
 		c.Fatal(err)
 	}
 }
@@ -250,7 +289,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		// The backup.
 		{"no backup", func(c *lostCluster) { c.args[1] = c.dir + "/none" }, ExitUsage, "no backup"},
 		{"an empty file that is newer", func(c *lostCluster) {
-			c.write(fmt.Sprintf("backup/pd-%d-%s.json.gz", uint64(lostID), time.Now().UTC().Format("20060102T150405.000Z")), "")
+			c.write(fmt.Sprintf("backup/pd-%d-%s.json.gz", uint64(lostID),
+				time.Now().UTC().Format("20060102T150405.000Z")),
+				"")
 		}, ExitNo, "to take the one before it: --backup "},
 		{"there is a newer one", func(c *lostCluster) { c.backup("backup", 2*time.Second) }, ExitDone, "Backup 2s old"},
 		{"there is what a prune has saved, and no --dir", func(c *lostCluster) {
@@ -267,7 +308,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.backup(metadataDir, time.Hour)
 			c.link("nfs")
 		}, ExitCannotTell, "nfs, and there is no backup now"},
-		{"it is from the future", func(c *lostCluster) { c.backup("backup", -time.Hour) }, ExitNo, "but this machine's clock says"},
+		{
+			"it is from the future",
+			func(c *lostCluster) { c.backup("backup", -time.Hour) },
+			ExitNo,
+			"but this machine's clock says",
+		},
 
 		// The cluster.
 		{"this machine knows the cluster, and its id is another one", func(c *lostCluster) {
@@ -280,7 +326,8 @@ func TestPDRestoreEvidence(t *testing.T) {
 		}, ExitNo, "none of its stores is in"},
 		{"the same, and a person knows better", func(c *lostCluster) {
 			c.store = "10.9.9.9:20160"
-			c.args = append(c.args, "--backup", c.backup("other", time.Second), "--cluster-id", fmt.Sprint(uint64(lostID)))
+			c.args = append(c.args, "--backup", c.backup("other", time.Second), "--cluster-id",
+				fmt.Sprint(uint64(lostID)))
 		}, ExitDone, "Backup 1s old"},
 		{"a store has joined since", func(c *lostCluster) {
 			text, _ := os.ReadFile(c.cluster[1])
@@ -300,10 +347,21 @@ func TestPDRestoreEvidence(t *testing.T) {
 		}, ExitCannotTell, "add --cluster-id 7034215976384921731"},
 
 		// What PD must not do twice.
-		{"it lacks the ids", func(c *lostCluster) { c.args = append(c.args, "--backup", c.backup("other", 0, "alloc_id")) }, ExitNo, "alloc_id"},
-		{"it lacks the timestamp", func(c *lostCluster) { c.args = append(c.args, "--backup", c.backup("other", 0, "timestamp")) }, ExitNo, "timestamp"},
+		{
+			"it lacks the ids",
+			func(c *lostCluster) { c.args = append(c.args, "--backup", c.backup("other", 0, "alloc_id")) },
+			ExitNo,
+			"alloc_id",
+		},
+		{
+			"it lacks the timestamp",
+			func(c *lostCluster) { c.args = append(c.args, "--backup", c.backup("other", 0, "timestamp")) },
+			ExitNo,
+			"timestamp",
+		},
 		{"it lacks the stores", func(c *lostCluster) {
-			c.args = append(c.args, "--backup", c.backup("other", 0, "raft/s/1"), "--cluster-id", fmt.Sprint(uint64(lostID)))
+			c.args = append(c.args, "--backup", c.backup("other", 0, "raft/s/1"), "--cluster-id",
+				fmt.Sprint(uint64(lostID)))
 		}, ExitNo, "no stores"},
 
 		// The hosts.
@@ -315,7 +373,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 		{"one has the data of a PD that was started empty", func(c *lostCluster) {
 			c.write("data2/member/snap/db", "/pd/5/raft\x10 /pd/7034215976384921731/raft/s/1\x10")
 		}, ExitDone, "2. Start PD empty"},
-		{"a restore was cut off after its last write", func(c *lostCluster) { c.restored(c.path) }, ExitDone, "1. Stop PD again"},
+		{
+			"a restore was cut off after its last write",
+			func(c *lostCluster) { c.restored(c.path) },
+			ExitDone,
+			"1. Stop PD again",
+		},
 		{"a restore of another backup was cut off after its last write", func(c *lostCluster) {
 			c.restored(c.backup("other", time.Hour))
 		}, ExitNo, "127.7.7.1: PD's data is in"},
@@ -352,7 +415,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 		{"one of three does not answer", func(c *lostCluster) {
 			c.hosts["127.7.7.3:22"], c.args[2] = "no route to host", "--yes"
 		}, ExitCannotTell, "PD can still run there"},
-		{"the same, in a dry run", func(c *lostCluster) { c.hosts["127.7.7.3:22"] = "no route to host" }, ExitDone, "1. Look for PD's data"},
+		{
+			"the same, in a dry run",
+			func(c *lostCluster) { c.hosts["127.7.7.3:22"] = "no route to host" },
+			ExitDone,
+			"1. Look for PD's data",
+		},
 		{"the same, and the machine is lost", func(c *lostCluster) {
 			c.hosts["127.7.7.3:22"] = "no route to host"
 			c.args = append(c.args, "--accept-risk", "missing-pds")
@@ -383,13 +451,28 @@ func TestPDRestoreEvidence(t *testing.T) {
 		}, ExitNo, "PD has this cluster: there is nothing to restore"},
 
 		// The new PDs.
-		{"their port is taken", func(c *lostCluster) { c.args = append(c.args, "--port-offset", "20000") }, ExitDone, "/:22379/"},
-		{"they are empty", func(c *lostCluster) { c.newPDs(c.emptyPD(5, 3)) }, ExitDone, "done Write the backup into the new PDs"},
+		{
+			"their port is taken",
+			func(c *lostCluster) { c.args = append(c.args, "--port-offset", "20000") },
+			ExitDone,
+			"/:22379/",
+		},
+		{
+			"they are empty",
+			func(c *lostCluster) { c.newPDs(c.emptyPD(5, 3)) },
+			ExitDone,
+			"done Write the backup into the new PDs",
+		},
 		{"one of them was not started at its own port", func(c *lostCluster) {
 			c.at("127.7.7.1:2379", pdtest.New(c.T, pdtest.V8_5))
 			c.write("deploy3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
 		}, ExitDone, "1. Start PD on its own port"},
-		{"they have another backup", func(c *lostCluster) { c.at("127.7.7.1:12379", pdtest.New(c.T, pdtest.V8_5)) }, ExitNo, "not from this backup"},
+		{
+			"they have another backup",
+			func(c *lostCluster) { c.at("127.7.7.1:12379", pdtest.New(c.T, pdtest.V8_5)) },
+			ExitNo,
+			"not from this backup",
+		},
 		{"a TiKV has found them", func(c *lostCluster) {
 			pd := c.emptyPD(5, 3)
 			pd.Put("/pd/5/raft", []byte{1})
@@ -407,7 +490,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := newLostCluster(t)
 			tt.is(c)
-			if code, said := c.run(); code != tt.wants || !strings.Contains(strings.Join(strings.Fields(said), " "), tt.says) {
+
+			if code, said := c.run(); code != tt.wants ||
+				!strings.Contains(strings.Join(strings.Fields(said), " "), tt.says) {
 				t.Errorf("exit %d, want %d and %q:\n%s", code, tt.wants, tt.says, said)
 			}
 		})
@@ -418,10 +503,12 @@ func TestPDRestoreEvidence(t *testing.T) {
 func TestStartEmptyTwice(t *testing.T) {
 	c := newLostCluster(t)
 	c.write("deploy1/conf/pd.toml", "# a comment\n[log]\n")
+
 	f, err := file.Load(filepath.Join(c.dir, "topology.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := pdHosts{topology: f.Topology, pds: f.Topology.WithRole(topology.RolePD), token: "ebb-1"}
 	for range 3 {
 		for _, command := range h.startEmpty(h.pds[0]) {
@@ -431,6 +518,7 @@ func TestStartEmptyTwice(t *testing.T) {
 				}
 			}
 		}
+
 		text, err := os.ReadFile(filepath.Join(c.dir, "deploy1/conf/pd.toml"))
 		if err != nil || strings.Count(string(text), `initial-cluster-token = "ebb-1"`) != 1 {
 			t.Errorf("%v:\n%s", err, text)

@@ -42,7 +42,8 @@ they were. Stores that were being scaled in are Up until then, and set Offline a
 
 With an old backup, PD may not know a store that joined later. PD would replace the peers
 on it. Restart that store first: it then registers itself again.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
+				ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb pd resume prod
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,
@@ -50,13 +51,16 @@ on it. Restart that store first: it then registers itself again.` +
 			if err := opts.checkConfirmable(env); err != nil {
 				return err
 			}
+
 			return runPDResume(c.Context(), env, &opts, args)
 		},
 	}
+
 	opts.registerCluster(c)
 	opts.registerConfirm(c)
 	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "longest wait for the stores")
 	registerRisks(c, &opts.risks)
+
 	return c
 }
 
@@ -78,44 +82,55 @@ func runPDResume(ctx context.Context, env *Env, opts *pdResumeOptions, args []st
 	if err != nil {
 		return err
 	}
+
 	if err := awaitPD(ctx, env, r, t, opts.wait); err != nil {
 		return err
 	}
+
 	settings, err := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
 	if err != nil {
 		return err
 	}
+
 	doc := pdResumeDocument{envelope: head("pd-resume")}
 	if settings == nil {
 		r.line("PD is not held back by a restore: nothing to do")
 		return opts.printJSON(ctx, env, doc)
 	}
+
 	snap, err := awaitStores(ctx, env, r, t, opts.wait, &doc)
 	if err != nil {
 		return err
 	}
+
 	schedule, err := t.pd.ScheduleConfig(ctx)
 	if err != nil {
 		return err
 	}
+
 	held, err := metadata.ReadHeld(settings, schedule.HaltScheduling)
 	if err != nil {
 		return err
 	}
+
 	doc.Settings, doc.Leaving = held.Settings, held.Leaving
 	if err := opts.printJSON(ctx, env, doc); err != nil {
 		return err
 	}
+
 	if err := opts.judge(r, &doc); err != nil {
 		return err
 	}
+
 	ok, err := opts.ask(ctx, r, func() (bool, error) { return env.Prompter.Confirm(ctx, "Let PD schedule again?") })
 	if err != nil || !ok {
 		return err
 	}
+
 	if err = env.apply(ctx, t, r, planResume(t, snap, &doc), nil); err == nil {
 		r.line("PD schedules again.")
 	}
+
 	return err
 }
 
@@ -125,22 +140,27 @@ func (o *pdResumeOptions) judge(r *reporter, doc *pdResumeDocument) error {
 		r.line("All stores are back, and PD knows all %d Regions.", doc.Regions)
 		return nil
 	}
+
 	for _, missing := range doc.Missing {
 		r.line("  %s", missing)
 	}
+
 	if slices.Contains(o.risks, riskMissingStores) {
 		return nil
 	}
+
 	return refused(errors.New("not everything is back, and PD would replace what is missing"),
 		"bring it back and run this again; if it is gone for good: --accept-risk "+riskMissingStores)
 }
 
 // awaitsResume reports whether PD schedules nothing because it was restored.
 func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) (waits bool) {
-	if conf := snap.Schedule; snap.Members != nil && conf != nil && (conf.HaltScheduling || conf.ReplicaScheduleLimit == 0) {
+	if conf := snap.Schedule; snap.Members != nil && conf != nil &&
+		(conf.HaltScheduling || conf.ReplicaScheduleLimit == 0) {
 		settings, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey) // without an answer the advice is the usual one
 		waits = settings != nil
 	}
+
 	return waits
 }
 
@@ -150,32 +170,44 @@ func planResume(t *target, snap *cluster.Snapshot, doc *pdResumeDocument) *chang
 		if err != nil {
 			return err
 		}
+
 		now, _, err := missing(ctx, t, snap)
+
 		text := func(missing string) string { return strings.TrimLeft(missing, "0123456789") }
 		if err == nil && slices.ContainsFunc(now, func(m string) bool {
 			return !slices.ContainsFunc(doc.Missing, func(was string) bool { return text(was) == text(m) })
 		}) {
 			err = &change.MovedError{Verb: verbPDResume, Changes: now}
 		}
+
 		return err
 	}}
+
 	for _, id := range doc.Leaving {
 		plan.Add(change.Step{
-			Kind: decommission.StepDeleteStore, StoreID: cluster.StoreID(id), Group: fmt.Sprint("store ", id), Text: fmt.Sprintf("set store %d Offline again", id),
+			Kind:    decommission.StepDeleteStore,
+			StoreID: cluster.StoreID(id),
+			Group:   fmt.Sprint("store ", id),
+			Text:    fmt.Sprintf("set store %d Offline again", id),
 			Do: func(ctx context.Context) (string, error) {
 				if len(doc.Missing) > 0 { // PD would make it Tombstone with the Regions that it does not know
-					return "", &change.SkipError{Why: fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d", t.flags, id)}
+					return "", &change.SkipError{Why: fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d",
+						t.flags, id)}
 				}
+
 				return "", t.pd.DeleteStore(ctx, cluster.StoreID(id))
 			},
 		})
 	}
+
 	plan.Add(change.Step{Kind: "resume", Always: true, Text: "let PD schedule again", Do: func(ctx context.Context) (string, error) {
 		if err := t.pd.SetConfig(ctx, doc.Settings); err != nil {
 			return "", fmt.Errorf("switch scheduling on: %w", err)
 		}
+
 		return "", t.pd.Keys().Write(ctx, metadata.SchedulingKey, nil)
 	}})
+
 	return plan
 }
 
@@ -190,7 +222,9 @@ func awaitPD(ctx context.Context, env *Env, r *reporter, t *target, wait time.Du
 		if err == nil || errors.Is(err, pdclient.ErrOtherCluster) || !env.Now().Before(end) {
 			return err
 		}
+
 		r.once("waiting for PD, " + wait.String() + " at most")
+
 		if err := env.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
@@ -198,19 +232,25 @@ func awaitPD(ctx context.Context, env *Env, r *reporter, t *target, wait time.Du
 }
 
 // awaitStores waits until nothing is missing any more, or the time is over.
-func awaitStores(ctx context.Context, env *Env, r *reporter, t *target, wait time.Duration, doc *pdResumeDocument) (*cluster.Snapshot, error) {
+func awaitStores(
+	ctx context.Context, env *Env, r *reporter, t *target, wait time.Duration, doc *pdResumeDocument,
+) (*cluster.Snapshot, error) {
 	for end := env.Now().Add(wait); ; {
 		snap, err := t.pd.Snapshot(ctx)
 		if err == nil && snap.Members == nil {
 			err = snap.Unread["members"]
 		}
+
 		if err == nil {
 			doc.Missing, doc.Regions, err = missing(ctx, t, snap)
 		}
+
 		if err == nil && len(doc.Missing) == 0 || !env.Now().Before(end) {
 			return snap, err // PD itself may have needed the time
 		}
+
 		r.once("waiting for the stores, " + wait.String() + " at most")
+
 		if err := env.Sleep(ctx, 2*time.Second); err != nil {
 			return nil, err
 		}
@@ -226,9 +266,11 @@ func missing(ctx context.Context, t *target, snap *cluster.Snapshot) (list []str
 	if err == nil {
 		err = t.pd.RegionGap(ctx)
 	}
+
 	if err != nil && !is[*pdclient.RegionGapError](err) {
 		return nil, 0, err
 	}
+
 	stats = cmp.Or(stats, new(cluster.RegionStats))
 	gap := err != nil || stats.Regions == 0
 
@@ -239,6 +281,7 @@ func missing(ctx context.Context, t *target, snap *cluster.Snapshot) (list []str
 	case leaderless > 0 && len(list) == 0:
 		list = append(list, cluster.Plural(leaderless, "Region")+" without a leader")
 	}
+
 	return list, stats.Regions, nil
 }
 
@@ -248,11 +291,13 @@ func missingStores(t *target, snap *cluster.Snapshot, stats *cluster.RegionStats
 		joins := s.Unheard() && s.RegionCount == 0
 		return s.State != cluster.Tombstone && !s.Live(snap.ReadAt) && !joins
 	})
+
 	for _, id := range cluster.StoreIDs(silent) {
 		next := "start the process; if the store was removed after the backup, remove it again with ebb force-remove"
 		if !gap && stats.PeerCount[id] == 0 { // its Regions have left it after the backup
 			next = "no Region has a peer there, so do not start it; remove it with ebb force-remove"
 		}
+
 		list = append(list, fmt.Sprintf("no heartbeats from store %d: %s", id, next))
 	}
 
@@ -266,9 +311,11 @@ func missingStores(t *target, snap *cluster.Snapshot, stats *cluster.RegionStats
 			unknown = append(unknown, g.ID)
 		}
 	}
+
 	if len(unknown) > 0 {
 		list = append(list, "Regions have peers on store "+cluster.IDList(unknown)+", which PD does not know: restart these stores one by one. "+
 			`If one ends with "duplicated store address", PD has an older store at its address: remove that one with ebb force-remove`)
 	}
+
 	return list
 }

@@ -25,6 +25,7 @@ func TestResumeLooksAgain(t *testing.T) {
 	pd.AddStores(1, 2, 3)
 	pd.AddRegions(3, 1, 2, 3)
 	pd.Put(metadata.SchedulingKey, []byte(`{"schedule.halt-scheduling": false}`))
+
 	for _, test := range []struct {
 		meanwhile func()
 		want      ExitCode
@@ -40,7 +41,8 @@ func TestResumeLooksAgain(t *testing.T) {
 		env := systemEnv(streams.Streams)
 		env.Prompter = hesitant{meanwhile: test.meanwhile}
 		code := run(t.Context(), env, []string{"pd", "resume", "-u", pd.URLs()[0]})
-		if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != test.want || !strings.Contains(said, test.says) {
+		if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != test.want ||
+			!strings.Contains(said, test.says) {
 			t.Errorf("exit %d, want %d and %q:\n%s", code, test.want, test.says, said)
 		}
 	}

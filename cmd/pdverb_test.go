@@ -28,6 +28,7 @@ func (pd *scriptPD) calls() []pdtest.Call {
 	all := pd.Calls()
 	fresh := all[pd.seen:]
 	pd.seen = len(all)
+
 	return fresh
 }
 
@@ -41,9 +42,11 @@ func runPDVerb(ts *testscript.TestScript, neg bool, args []string) {
 			if !ok {
 				panic(r)
 			}
+
 			ts.Fatalf("pd %s: %s", strings.Join(args, " "), string(problem))
 		}
 	}()
+
 	s, w := scriptOf(ts), &words{args}
 	verb := w.next()
 	switch do, known := pdVerbs[verb]; {
@@ -56,6 +59,7 @@ func runPDVerb(ts *testscript.TestScript, neg bool, args []string) {
 	default:
 		panic(verbError("unknown verb"))
 	}
+
 	if !w.empty() {
 		panic(verbError(fmt.Sprintf("cannot make sense of %q", w.left)))
 	}
@@ -64,19 +68,23 @@ func runPDVerb(ts *testscript.TestScript, neg bool, args []string) {
 func startScriptPD(ts *testscript.TestScript, profile string, w *words) *scriptPD {
 	p, err := pdtest.ParseProfile(profile)
 	ts.Check(err)
+
 	members := 1
 	if w.take("members") {
 		members = w.int()
 	}
+
 	pd := pdtest.Start(p, pdtest.Members(members))
 	urls := pd.URLs()
 	ts.Setenv("PD", strings.Join(urls, ","))
+
 	for i, member := range urls {
 		u, err := url.Parse(member)
 		ts.Check(err)
 		ts.Setenv(fmt.Sprintf("PD%d", i+1), member)
 		ts.Setenv(fmt.Sprintf("PORT%d", i+1), u.Port())
 	}
+
 	return &scriptPD{PD: pd}
 }
 
@@ -108,6 +116,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	},
 	"set": func(pd *pdtest.PD, w *words) {
 		name, value := w.next(), w.next()
+
 		if n, err := strconv.ParseFloat(value, 64); err == nil {
 			pd.SetConfig(name, n)
 		} else {
@@ -175,9 +184,11 @@ var pdVerbs = func() map[string]pdVerb {
 		"expect-works":    expectWorks,
 		"expect-config":   expectConfig,
 	}
+
 	for name, change := range pdChanges {
 		verbs[name] = func(_ *testscript.TestScript, pd *scriptPD, w *words) { change(pd.PD, w) }
 	}
+
 	return verbs
 }()
 
@@ -200,6 +211,7 @@ func ids(w *words) []cluster.StoreID {
 	for !w.empty() {
 		list = append(list, id(w))
 	}
+
 	return list
 }
 
@@ -208,13 +220,16 @@ func limit(w *words) cluster.StoreLimit {
 		if w.take("unlimited") {
 			return cluster.LimitUnlimited
 		}
+
 		word := w.next()
 		n, err := strconv.ParseFloat(word, 64)
 		if err != nil {
 			panic(verbError("want a number, got " + word))
 		}
+
 		return n
 	}
+
 	return cluster.StoreLimit{AddPeer: rate(), RemovePeer: rate()}
 }
 
@@ -224,13 +239,16 @@ func setStore(pd *pdtest.PD, w *words) {
 	if _, known := pd.Store(storeID); !known {
 		pd.AddStores(storeID)
 	}
+
 	pd.EditStore(storeID, func(s *cluster.Store) {
 		for !w.empty() {
 			editStore(s, w)
 		}
 	})
+
 	// The limits of a new store depend on its engine.
-	if s, _ := pd.Store(storeID); s.Engine() == cluster.TiFlash && pd.Limit(storeID) == (cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}) {
+	if s, _ := pd.Store(storeID); s.Engine() == cluster.TiFlash &&
+		pd.Limit(storeID) == (cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}) {
 		pd.Edit(func(s *pdtest.State) { s.Limits[storeID] = cluster.StoreLimit{AddPeer: 30, RemovePeer: 30} })
 	}
 }
@@ -291,6 +309,7 @@ func reach(s *cluster.Store, other cluster.StoreID, score int) {
 	if s.NetworkSlowScore == nil {
 		s.NetworkSlowScore = make(map[cluster.StoreID]int)
 	}
+
 	s.NetworkSlowScore[other] = score
 }
 
@@ -298,31 +317,43 @@ func reach(s *cluster.Store, other cluster.StoreID, score int) {
 // [incoming 5] [demoting 6] [witness 3] [down 3] [pending 3]"; the regions of one
 // script follow each other in keys.
 func setRegion(pd *pdtest.PD, w *words) {
-	region := cluster.Region{ID: cluster.RegionID(w.uint()), ApproximateSizeMiB: 96, Epoch: cluster.RegionEpoch{ConfVer: 1, Version: 1}}
+	region := cluster.Region{
+		ID:                 cluster.RegionID(w.uint()),
+		ApproximateSizeMiB: 96,
+		Epoch:              cluster.RegionEpoch{ConfVer: 1, Version: 1},
+	}
+
 	region.StartKey = fmt.Appendf(nil, "k%08d", region.ID)
 	region.EndKey = fmt.Appendf(nil, "k%08d", region.ID+1)
+
 	peer := func(store cluster.StoreID) cluster.Peer {
 		if p := region.PeerOn(store); p != nil {
 			return *p
 		}
+
 		panic(verbError(fmt.Sprintf("Region: no peer on store %d", store)))
 	}
+
 	for !w.empty() {
 		switch word := w.next(); word {
 		case "voters":
 			for _, field := range strings.Split(w.next(), ",") {
 				store := id(&words{[]string{field}})
-				region.Peers = append(region.Peers, cluster.Peer{ID: uint64(region.ID)*100 + uint64(store), StoreID: store})
+				region.Peers = append(region.Peers,
+					cluster.Peer{ID: uint64(region.ID)*100 + uint64(store), StoreID: store})
 			}
 		case "learner":
 			store := id(w)
-			region.Peers = append(region.Peers, cluster.Peer{ID: uint64(region.ID)*100 + uint64(store), StoreID: store, Role: cluster.Learner})
+			region.Peers = append(region.Peers,
+				cluster.Peer{ID: uint64(region.ID)*100 + uint64(store), StoreID: store, Role: cluster.Learner})
 		case "incoming", "demoting":
 			store, role := id(w), cluster.IncomingVoter
 			if word == "demoting" {
 				role = cluster.DemotingVoter
 			}
-			region.Peers = append(region.Peers, cluster.Peer{ID: uint64(region.ID)*100 + uint64(store), StoreID: store, Role: role})
+
+			region.Peers = append(region.Peers,
+				cluster.Peer{ID: uint64(region.ID)*100 + uint64(store), StoreID: store, Role: role})
 		case "witness":
 			region.PeerOn(peer(id(w)).StoreID).IsWitness = true
 		case "leader":
@@ -344,6 +375,7 @@ func setRegion(pd *pdtest.PD, w *words) {
 			panic(verbError("Region: unknown word " + word))
 		}
 	}
+
 	pd.AddRegion(region)
 }
 
@@ -354,27 +386,36 @@ func setRules(pd *pdtest.PD, w *words) {
 		pd.SetRules()
 		return
 	}
+
 	if !w.take("default") {
 		panic(verbError("rules: want off or default"))
 	}
+
 	rules := []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}}
 	if w.take("count") {
 		rules[0].Count = w.int()
 	}
+
 	if w.take("location") {
 		rules[0].LocationLabels = strings.Split(w.next(), ",")
 	}
+
 	if w.take("isolation") {
 		rules[0].IsolationLevel = w.next()
 	}
+
 	for w.take("tiflash") {
 		table, count := w.int(), w.int()
 		rules = append(rules, cluster.Rule{
-			GroupID: cluster.TiFlashRuleGroup, ID: fmt.Sprintf("table-%d-r", table), Role: cluster.RoleLearner, Count: count, Index: 120,
+			GroupID: cluster.TiFlashRuleGroup, ID: fmt.Sprintf("table-%d-r", table), Role: cluster.RoleLearner,
+			Count: count, Index: 120,
 			StartKey: fmt.Appendf(nil, "t%08d", table), EndKey: fmt.Appendf(nil, "t%08d", table+1),
-			LabelConstraints: []cluster.LabelConstraint{{Key: cluster.EngineLabel, Op: "in", Values: []string{"tiflash"}}},
+			LabelConstraints: []cluster.LabelConstraint{{
+				Key: cluster.EngineLabel, Op: "in", Values: []string{"tiflash"},
+			}},
 		})
 	}
+
 	pd.SetRules(rules...)
 }
 
@@ -422,11 +463,13 @@ func setFault(ts *testscript.TestScript, pd *scriptPD, w *words) {
 			if change == nil {
 				panic(verbError("fault: no such change: " + strings.Join(args, " ")))
 			}
+
 			f.Then = func(pd *pdtest.PD) { change(pd, &words{slices.Clone(args)}) }
 		default:
 			panic(verbError("fault: unknown word " + word))
 		}
 	}
+
 	pd.Inject(f)
 }
 
@@ -435,6 +478,7 @@ func copyFile(ts *testscript.TestScript, from, to string) {
 	if err == nil {
 		err = os.WriteFile(to, data, 0o644)
 	}
+
 	if err != nil {
 		ts.Logf("copy %s to %s: %v", from, to, err)
 	}
@@ -469,6 +513,7 @@ func expectWrites(ts *testscript.TestScript, pd *scriptPD, w *words) {
 			got = append(got, c.String())
 		}
 	}
+
 	if !slices.Equal(got, want) {
 		ts.Fatalf("pd got the writes\n  %s\nwant\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
 	}

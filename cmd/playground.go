@@ -39,11 +39,14 @@ func runProgram(ctx context.Context, env *Env, name string, args []string) error
 	if err != nil {
 		return &hintedError{err, "build it with: make " + strings.TrimPrefix(name, "ebb-")}
 	}
+
 	err = env.Run(ctx, path, args, !env.inShell)
+
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
 		return &codedError{errTold, ExitCode(exit.ExitCode())}
 	}
+
 	return err
 }
 
@@ -54,5 +57,6 @@ func findProgram(name string) (string, error) {
 			return beside, nil
 		}
 	}
+
 	return exec.LookPath(name)
 }

@@ -33,6 +33,7 @@ const dialTimeout = 2 * time.Second
 func (e *Env) portState(ctx context.Context, address string) decommission.PortState {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+
 	conn, err := e.Dial(dialing, "tcp", address)
 	switch {
 	case err == nil:
@@ -45,6 +46,7 @@ func (e *Env) portState(ctx context.Context, address string) decommission.PortSt
 	case errors.Is(err, syscall.EHOSTUNREACH), os.IsTimeout(err), dialing.Err() != nil:
 		return decommission.PortSilent
 	}
+
 	return decommission.PortUnknown
 }
 
@@ -53,15 +55,18 @@ func (e *Env) portState(ctx context.Context, address string) decommission.PortSt
 func (t *target) living(snap *cluster.Snapshot, but ...cluster.StoreID) []string {
 	const enough = 3
 	var list []string
+
 	match := topology.MatchStores(t.topology, snap.Stores)
 	for _, n := range match.All() {
 		if s := n.Store; s == nil || !s.Live(snap.ReadAt) || slices.Contains(but, s.ID) || len(list) >= 2*enough {
 			continue
 		}
+
 		if list = append(list, n.Store.Address); n.Instance != nil { // a firewall can admit SSH only
 			list = append(list, hostAddress(n.Instance))
 		}
 	}
+
 	return list
 }
 
@@ -90,24 +95,35 @@ type statusPorts struct {
 
 // get hands an answer to read. Any status but 200 is an error,
 // and returned.
-func (p statusPorts) get(ctx context.Context, address, path string, read func(io.Reader) error) (status int, err error) {
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: p.tls, DisableKeepAlives: true, DialContext: p.dial}}
+func (p statusPorts) get(
+	ctx context.Context, address, path string, read func(io.Reader) error,
+) (status int, err error) {
+	client := http.Client{Transport: &http.Transport{
+		TLSClientConfig:   p.tls,
+		DisableKeepAlives: true,
+		DialContext:       p.dial,
+	}}
+
 	url := "http://" + address + path
 	if p.tls != nil {
 		url = "https://" + address + path
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return 0, err
 	}
+
 	resp, err := client.Do(req)
 	if err != nil {
 		return 0, err
 	}
 	defer resp.Body.Close()
+
 	if resp.StatusCode != http.StatusOK {
 		return resp.StatusCode, fmt.Errorf("GET %s: %s", url, resp.Status)
 	}
+
 	return resp.StatusCode, read(io.LimitReader(resp.Body, maxStatusBody))
 }
 
@@ -133,7 +149,9 @@ type storeConfig struct {
 func (p statusPorts) config(ctx context.Context, address string) (config storeConfig, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+
 	_, err = p.get(ctx, address, "/config", decode(&config))
+
 	return config, err
 }
 
@@ -143,20 +161,25 @@ func (p statusPorts) config(ctx context.Context, address string) (config storeCo
 func (p statusPorts) store(ctx context.Context, address string) *decommission.StoreStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+
 	config, err := p.config(ctx, address)
 	if err != nil {
 		return nil
 	}
+
 	status := new(decommission.StoreStatus)
 	if dir := config.Storage.DataDir; strings.HasPrefix(dir, "/") {
 		status.DataDir = path.Clean(dir)
 	}
+
 	held, err := p.metrics(ctx, address, regionsHeld, leadersHeld)
 	regions, counted := held[regionsHeld] // not for the first seconds after a start
 	if err != nil || !counted {
 		return nil
 	}
+
 	status.Regions, status.Leaders = int(regions), int(held[leadersHeld])
+
 	return status
 }
 
@@ -170,6 +193,7 @@ func (p statusPorts) storeFrom(ctx context.Context, h decommission.Host, address
 		p.dial = way.Dial
 		status = p.store(ctx, address)
 	}
+
 	return status
 }
 
@@ -201,8 +225,10 @@ func (p statusPorts) metrics(ctx context.Context, address string, names ...strin
 				}
 			}
 		}
+
 		return lines.Err()
 	})
+
 	return values, err
 }
 
@@ -213,8 +239,10 @@ func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Tab
 	if t.topology == nil || len(ids) == 0 {
 		return names
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, tableNamesTimeout)
 	defer cancel()
+
 	servers := t.topology.WithRole(topology.RoleTiDB)
 	for _, id := range ids[:min(len(ids), maxTableNames)] {
 		for len(servers) > 0 {
@@ -223,9 +251,11 @@ func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Tab
 				names[id] = name
 				break
 			}
+
 			servers = servers[1:] // it does not answer, or not as a TiDB does
 		}
 	}
+
 	return names
 }
 
@@ -235,6 +265,7 @@ func (p statusPorts) table(ctx context.Context, server string, id int64) (t diag
 	type name struct {
 		O string `json:"O"` // as written by the user
 	}
+
 	var wire struct {
 		DB struct {
 			Name name `json:"db_name"`
@@ -243,6 +274,7 @@ func (p statusPorts) table(ctx context.Context, server string, id int64) (t diag
 			Name name `json:"name"`
 		} `json:"table_info"`
 	}
+
 	status, err := p.get(ctx, server, fmt.Sprintf("/db-table/%d", id), decode(&wire))
 	switch {
 	case status == http.StatusBadRequest, status == http.StatusNotFound:
@@ -252,5 +284,6 @@ func (p statusPorts) table(ctx context.Context, server string, id int64) (t diag
 	case wire.Table.Name.O == "":
 		return t, fmt.Errorf("name of table %d: %s sent none", id, server)
 	}
+
 	return diagnose.Table{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, nil
 }

@@ -37,40 +37,57 @@ func onTerminal(t *testing.T, environ []string, args ...string) *terminal {
 // onTerminalOf is onTerminal with a size, and a home in which the program runs.
 func onTerminalOf(t *testing.T, cols, rows int, home string, environ []string, args ...string) *terminal {
 	t.Helper()
+
 	path, err := exec.LookPath("ebb")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	master, tty := openTerminal(t, cols, rows)
 	m := &terminal{t: t, master: master, tty: tty, done: make(chan error, 1)}
 	m.cmd = exec.Command(path, args...)
 	m.cmd.Dir = home
-	m.cmd.Env = append([]string{"HOME=" + home, "XDG_STATE_HOME=" + home, "TERM=xterm", "GORACE=atexit_sleep_ms=0", "PATH=" + os.Getenv("PATH")}, environ...)
+
+	m.cmd.Env = append([]string{
+		"HOME=" + home,
+		"XDG_STATE_HOME=" + home,
+		"TERM=xterm",
+		"GORACE=atexit_sleep_ms=0",
+		"PATH=" + os.Getenv("PATH"),
+	},
+		environ...)
+
 	m.cmd.Stdin, m.cmd.Stdout, m.cmd.Stderr = tty, tty, tty
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := m.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() { m.done <- m.cmd.Wait() }()
 	go m.serve()
+
 	t.Cleanup(func() {
 		m.cmd.Process.Kill()
 		tty.Close()
 		master.Close()
 	})
+
 	return m
 }
 
 // openTerminal opens both ends of a terminal of a size.
 func openTerminal(t *testing.T, cols, rows int) (master, tty *os.File) {
 	t.Helper()
+
 	master, tty, err := pty.Open()
 	if err != nil {
 		t.Skipf("no pseudo terminal: %v", err)
 	}
+
 	if err := pty.Setsize(master, &pty.Winsize{Cols: uint16(cols), Rows: uint16(rows)}); err != nil {
 		t.Fatal(err)
 	}
+
 	return master, tty
 }
 
@@ -82,6 +99,7 @@ func (m *terminal) serve() {
 		if err != nil {
 			return
 		}
+
 		m.screen.Write(buf[:n])
 	}
 }
@@ -93,11 +111,13 @@ func (m *terminal) waitFor(text string) {
 
 func (m *terminal) waitForTimes(text string, times int) {
 	m.t.Helper()
+
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if strings.Count(m.screen.String(), text) >= times {
 			return
 		}
 	}
+
 	m.t.Fatalf("%q was not shown %d times; the screen got %q", text, times, m.screen.String())
 }
 
@@ -112,6 +132,7 @@ func (m *terminal) press(prompt, keys string) {
 // terminal as it found it.
 func (m *terminal) end(want ExitCode, before *term.State) {
 	m.t.Helper()
+
 	select {
 	case err := <-m.done:
 		var exit *exec.ExitError
@@ -119,19 +140,23 @@ func (m *terminal) end(want ExitCode, before *term.State) {
 		if errors.As(err, &exit) {
 			got = exit.ExitCode()
 		}
+
 		if got != int(want) {
 			m.t.Errorf("exit code %d, want %d; the screen got %q", got, want, m.screen.String())
 		}
 	case <-time.After(patience):
 		m.t.Fatalf("the program did not end; the screen got %q", m.screen.String())
 	}
+
 	after, err := term.GetState(int(m.tty.Fd()))
 	if err != nil {
 		m.t.Fatal(err)
 	}
+
 	if *after != *before {
 		m.t.Errorf("the terminal is in another mode than before: %+v, was %+v", after, before)
 	}
+
 	for deadline := time.Now().Add(patience); !m.cursorVisible(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			m.t.Fatalf("the cursor is hidden: %q", m.screen.String())
@@ -148,10 +173,12 @@ func (m *terminal) cursorVisible() bool {
 
 func (m *terminal) mode() *term.State {
 	m.t.Helper()
+
 	state, err := term.GetState(int(m.tty.Fd()))
 	if err != nil {
 		m.t.Fatal(err)
 	}
+
 	return state
 }
 
@@ -161,12 +188,14 @@ func untouched(t *testing.T) *term.State {
 	master, tty := openTerminal(t, 120, 40)
 	defer master.Close()
 	defer tty.Close()
+
 	return (&terminal{t: t, tty: tty}).mode()
 }
 
 func TestConfirmOnATerminal(t *testing.T) {
 	t.Parallel()
 	const question = "offline? (y/N) "
+
 	tests := []struct {
 		name   string
 		env    []string
@@ -182,6 +211,7 @@ func TestConfirmOnATerminal(t *testing.T) {
 		{"a dumb terminal says yes", []string{"TERM=dumb"}, "y\r", ExitDone, []string{"DELETE /store/4"}, "done"},
 		{"a dumb terminal interrupts", []string{"TERM=dumb"}, "\x03", ExitInterrupted, nil, "ebb: "},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

@@ -60,26 +60,38 @@ ebb then asks no more about it.
 PD can only remove the records of all Tombstone stores at once. So they stay until all
 their hosts were seen clean: without its record, an old TiKV could join the cluster again
 with its old data. PD drops a record by itself after 30 days.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
+				ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb prune prod --dry-run
   ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			if opts.destroyed && len(opts.nodes) == 0 {
-				return &usageError{errors.New("--destroyed needs the nodes whose machines were destroyed"), "name them with -N"}
+				return &usageError{
+					errors.New("--destroyed needs the nodes whose machines were destroyed"), "name them with -N",
+				}
 			}
+
 			if err := opts.checkConfirmable(env); err != nil {
 				return err
 			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runPrune(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.changeOptions.register(c)
 	opts.sshOptions.register(c)
 	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")
-	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false, "remove nodes with unreachable hosts too, and clean these hosts in a later run")
-	c.Flags().BoolVar(&opts.destroyed, "destroyed", false, "the machines of -N were destroyed: remove the nodes, and ask no more about their hosts")
+
+	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false,
+		"remove nodes with unreachable hosts too, and clean these hosts in a later run")
+
+	c.Flags().BoolVar(&opts.destroyed, "destroyed", false,
+		"the machines of -N were destroyed: remove the nodes, and ask no more about their hosts")
+
 	return c
 }
 
@@ -126,6 +138,7 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 	}
 
 	s := &step{plan: plan.Plan, report: l.report.cleaning(plan.Plan)}
+
 	s.done = func(context.Context) error {
 		l.cleaned(stores, plan)
 		return nil
@@ -144,7 +157,9 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 
 // request says what is to be deleted for nodes, as far as that is agreed to, and how to reach
 // their hosts.
-func (o *pruneOptions) request(ctx context.Context, l *loop, nodes []topology.Node) (*decommission.PruneRequest, error) {
+func (o *pruneOptions) request(
+	ctx context.Context, l *loop, nodes []topology.Node,
+) (*decommission.PruneRequest, error) {
 	if l.snap.Members == nil {
 		return nil, fmt.Errorf("read the PD members: %w", l.snap.Unread[cluster.FieldMembers])
 	}
@@ -170,6 +185,7 @@ func (o *pruneOptions) request(ctx context.Context, l *loop, nodes []topology.No
 	req.Postpone, req.KeepData = l.patient, o.keepData
 	req.SkipUnreachable, req.Destroyed = o.skipUnreachable, o.destroyed
 	req.Host, req.Say = rootOn(l.dialer(&o.sshOptions)), l.report.once
+
 	req.Find = func(ctx context.Context, h decommission.Host, target *decommission.PruneTarget) error {
 		objection, err := decommission.FindInstance(ctx, h, target.Instance)
 		if err != nil {
@@ -250,7 +266,9 @@ func (l *loop) sayWithheld(s *storeProgress, target *decommission.PruneTarget) {
 
 	s.withheld = true
 
-	l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s", target.Instance.Host, strings.Join(stays, ", "))
+	l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s",
+		target.Instance.Host, strings.Join(stays, ", "))
+
 	l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, nameOfTarget(target))
 }
 
@@ -300,10 +318,12 @@ func (o *pruneOptions) question(l *loop, plan *decommission.PrunePlan) *question
 func (r *reporter) nothingToPrune(t *target, snap *cluster.Snapshot, req *decommission.PruneRequest) {
 	r.line("nothing to prune: no node of the topology is Tombstone")
 	r.keptRecords(snap, req)
+
 	match := topology.MatchStores(t.topology, snap.Stores)
 	for i := range match.Nodes {
 		if n := &match.Nodes[i]; n.Missing() && n.Instance.Offline {
-			r.line("%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s", n.Instance.ID, t.flags)
+			r.line("%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
+				n.Instance.ID, t.flags)
 		}
 	}
 }
@@ -317,7 +337,9 @@ func (r *reporter) keptRecords(snap *cluster.Snapshot, req *decommission.PruneRe
 
 // find returns the nodes that still have to be cleaned: those that are named, or all that are
 // Tombstone, of which the operator can choose some at a terminal.
-func (o *pruneOptions) find(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) ([]topology.Node, *cluster.Snapshot, error) {
+func (o *pruneOptions) find(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot,
+) ([]topology.Node, *cluster.Snapshot, error) {
 	known, err := env.removedHosts(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		return nil, nil, err
@@ -341,18 +363,25 @@ func (o *pruneOptions) find(ctx context.Context, env *Env, t *target, snap *clus
 	if o.dryRun || !o.mayChoose(env) {
 		return nodes, snap, nil
 	}
+
 	names, snap, err := env.choose(ctx, t, snap, "Which nodes do you want to prune?", nodes)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	nodes, err = t.nodes(snap, names)
+
 	return nodes, snap, err
 }
 
 // named returns the nodes of -N. A store that only the record of ebb still has is named by its id.
-func (o *pruneOptions) named(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, recorded []topology.Node) ([]topology.Node, error) {
+func (o *pruneOptions) named(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, recorded []topology.Node,
+) ([]topology.Node, error) {
 	recorded = slices.DeleteFunc(recorded, func(n topology.Node) bool { return !slices.Contains(o.nodes, nameOf(&n)) })
-	others := slices.DeleteFunc(slices.Clone(o.nodes), func(name string) bool { return slices.Contains(namesOf(recorded), name) })
+	others := slices.DeleteFunc(slices.Clone(o.nodes), func(name string) bool {
+		return slices.Contains(namesOf(recorded), name)
+	})
 
 	nodes, err := env.notRemoved(ctx, t, snap, others)
 
@@ -366,10 +395,12 @@ func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
 	for _, key := range slices.Sorted(maps.Keys(known)) {
 		h := known[key]
 		s := &cluster.Store{ID: h.ID, Address: h.Address, State: cluster.Tombstone, StateName: cluster.StateTombstone}
-		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil && toLookAt(snap, known, s) {
+		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil &&
+			toLookAt(snap, known, s) {
 			nodes = append(nodes, topology.Node{Store: s})
 		}
 	}
+
 	return nodes
 }
 
@@ -384,10 +415,12 @@ func (r *reporter) lookingAt(targets []decommission.PruneTarget) {
 	if len(targets) == 0 {
 		return
 	}
+
 	hosts := make([]string, len(targets))
 	for i := range targets {
 		hosts[i] = targets[i].Instance.Host
 	}
+
 	r.once(fmt.Sprintf("looking at %s …", render.SomeOf(slices.Compact(hosts))))
 }
 
@@ -407,28 +440,35 @@ func (o *pruneOptions) typed(ctx context.Context, env *Env, plan *decommission.P
 			n++
 		}
 	}
+
 	for _, p := range plan.Postponed {
 		n += len(p.Target.Dirs)
 	}
+
 	var ids []cluster.StoreID
 	for i := range plan.Targets {
 		ids = append(ids, plan.Targets[i].StoreID)
 	}
+
 	word, does := fmt.Sprintf("prune %d nodes", len(ids)), "delete "
 	if len(ids) == 1 {
 		word = plan.Targets[0].Address
 	}
+
 	if o.keepData {
 		does = "rename "
 	}
+
 	switch {
 	case len(ids) == 0:
 		return env.Prompter.Confirm(ctx, "Remove the records of the Tombstone stores from PD?")
 	case n == 0 && o.destroyed:
 		return env.Prompter.Confirm(ctx, fmt.Sprintf("Give up the search for the data of %s?", cluster.StoresText(ids)))
 	case n == 0:
-		return env.Prompter.Confirm(ctx, fmt.Sprintf("Remove %s from the topology? The files stay.", cluster.StoresText(ids)))
+		return env.Prompter.Confirm(ctx,
+			fmt.Sprintf("Remove %s from the topology? The files stay.", cluster.StoresText(ids)))
 	}
+
 	return env.Prompter.TypedConfirm(ctx, does+cluster.Plural(n, "directory"), word)
 }
 
@@ -441,37 +481,55 @@ func (r *reporter) cleaning(plan *change.Plan) func(change.Outcome) {
 			steps[s.StoreID]++
 		}
 	}
+
 	made := make(map[cluster.StoreID][]change.Outcome)
+
 	return func(o change.Outcome) {
 		id := o.Step.StoreID
+
 		if o.Step.Kind == decommission.StepCleaned && o.Result == change.Done && !r.out.json() {
 			return // the line of the store has said it
 		}
+
 		if r.out.json() || !onHost(&o.Step) || o.Result == change.Failed || o.Result == change.Unknown {
 			r.step(o)
 		}
+
 		if r.out.json() || !onHost(&o.Step) {
 			return
 		}
+
 		if made[id] = append(made[id], o); len(made[id]) < steps[id] {
 			return
 		}
+
 		_ = render.Cleaned(r.env.Streams.Err, made[id]) // a terminal that is gone
 	}
 }
 
 // pruneRequest says where the services and the data of nodes are, and what they are removed with.
-func (e *Env) pruneRequest(ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node) (*decommission.PruneRequest, error) {
+func (e *Env) pruneRequest(
+	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node,
+) (*decommission.PruneRequest, error) {
 	known, err := e.removedHosts(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		return nil, err
 	}
+
 	req := &decommission.PruneRequest{
-		PD: t.pd, Topology: t.file.Path, Editor: &topologyEditor{t.file, e.Now}, PDs: pdNames(t.topology.WithRole(topology.RolePD)),
-		Cluster: t.flags, Now: e.Now(), Sleep: e.Sleep, Clean: known.CleanOf, Note: e.noteHost(e.record(t, clusterIDOf(snap))),
+		PD:          t.pd,
+		Topology:    t.file.Path,
+		Editor:      &topologyEditor{t.file, e.Now},
+		PDs:         pdNames(t.topology.WithRole(topology.RolePD)),
+		Cluster:     t.flags,
+		Now:         e.Now(),
+		Sleep:       e.Sleep,
+		Clean:       known.CleanOf,
+		Note:        e.noteHost(e.record(t, clusterIDOf(snap))),
 		Unreachable: func(err error) bool { return errors.Is(err, sshexec.ErrUnreachable) },
 		Status:      t.status.storeFrom,
 	}
+
 	var present []topology.Node
 	for i := range nodes {
 		switch n := &nodes[i]; {
@@ -481,15 +539,18 @@ func (e *Env) pruneRequest(ctx context.Context, t *target, snap *cluster.Snapsho
 			req.Targets = append(req.Targets, t.outsideTarget(n.Store.ID, t.formerInstance(n.Store, known)))
 		}
 	}
+
 	if err := e.editable(t, present, true); err != nil {
 		return nil, err
 	}
+
 	targets, err := pruneTargets(t, present)
 	req.Targets = append(req.Targets, targets...)
 	for i := range req.Targets {
 		host := known.Of(req.Targets[i].StoreID)
 		req.Targets[i].Noted, req.Targets[i].BegunOn = host.ID != 0, host.BegunOn
 	}
+
 	return req, err
 }
 
@@ -498,28 +559,41 @@ func (t *target) formerInstance(s *cluster.Store, known record.Hosts) *topology.
 	if in := known.Of(s.ID).Instance; in != nil {
 		return in
 	}
+
 	host, _, _ := net.SplitHostPort(s.Address) // cluster.Store has no other addresses
+
 	in := &topology.Instance{
-		ID: s.Address, Role: topology.RoleTiKV, Host: host, ManageHost: host, ListenHost: host, SSHPort: t.topology.Global.SSHPort,
-		StoreAddress: s.Address, StatusAddress: s.StatusAddress,
+		ID:            s.Address,
+		Role:          topology.RoleTiKV,
+		Host:          host,
+		ManageHost:    host,
+		ListenHost:    host,
+		SSHPort:       t.topology.Global.SSHPort,
+		StoreAddress:  s.Address,
+		StatusAddress: s.StatusAddress,
 	}
+
 	for _, address := range []string{s.Address, s.StatusAddress, s.PeerAddress} {
 		_, port, _ := net.SplitHostPort(address)
 		if n, err := strconv.Atoi(port); err == nil && !slices.Contains(in.Ports, n) {
 			in.Ports = append(in.Ports, n)
 		}
 	}
+
 	if s.Engine() == cluster.TiFlash {
 		in.Role = topology.RoleTiFlash
 	}
+
 	if dir, _, ok := strings.Cut(s.DeployPath+"/", "/bin/"); ok && path.IsAbs(dir) {
 		in.DeployDir = path.Clean(dir)
 	}
+
 	for i := range t.topology.Instances { // its neighbours know how to log in
 		if other := &t.topology.Instances[i]; other.Host == host {
 			in.ManageHost, in.SSHPort = other.ManageHost, other.SSHPort
 		}
 	}
+
 	return in
 }
 
@@ -534,30 +608,44 @@ func (t *target) outsideTarget(id cluster.StoreID, in *topology.Instance) decomm
 	if objection != "" {
 		target.Objections = append(target.Objections, objection)
 	}
+
 	all := append(slices.Clone(others), t.topology)
 	here := topology.SameHost(all, in.Host, in.ManageHost)
 	for _, o := range all {
 		for i := range o.Instances {
 			if other := &o.Instances[i]; here(other.Host) && other.Unit == in.Unit {
-				target.Objections = append(target.Objections, fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, o.File))
+				target.Objections = append(target.Objections,
+					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, o.File))
 			}
 		}
 	}
+
 	return target
 }
 
 // noteHost records what became of the host of a target.
 func (e *Env) noteHost(keys record.Keys) func(context.Context, *decommission.PruneTarget, bool) error {
 	return func(ctx context.Context, target *decommission.PruneTarget, clean bool) error {
-		h := record.Host{Address: target.Address, Node: target.Instance.ID, ID: target.StoreID, Clean: clean, BegunOn: target.BegunOn, Actor: e.Actor, Since: e.Now().UTC()}
+		h := record.Host{
+			Address: target.Address,
+			Node:    target.Instance.ID,
+			ID:      target.StoreID,
+			Clean:   clean,
+			BegunOn: target.BegunOn,
+			Actor:   e.Actor,
+			Since:   e.Now().UTC(),
+		}
+
 		h.Addresses = target.Instance.Addresses()
 		if !clean {
 			h.Instance, h.Destroyed = target.Instance, target.Destroyed
 			return h.Write(ctx, keys)
 		}
+
 		if err := h.Write(ctx, keys); err != nil {
 			return err
 		}
+
 		return record.EndAgreement(ctx, keys, nameOfTarget(target))
 	}
 }
@@ -567,15 +655,18 @@ func (e *Env) uncleaned(ctx context.Context, t *target, snap *cluster.Snapshot) 
 	if snap.Members == nil {
 		return nil
 	}
+
 	known, err := e.removedHosts(ctx, t, snap.Members.ClusterID)
 	if err != nil {
 		e.say(kindWarning, "%v", err)
 		return nil
 	}
+
 	list := make(map[cluster.StoreID]bool)
 	for _, h := range known {
 		list[h.ID] = !h.Clean && !h.Destroyed
 	}
+
 	return list
 }
 
@@ -586,11 +677,13 @@ func pruneTargets(t *target, nodes []topology.Node) ([]decommission.PruneTarget,
 	for i := range nodes {
 		ids = append(ids, nodes[i].Instance.ID)
 	}
+
 	others, objection := otherTopologies(t)
 	plans, err := topology.PlanDeletions(t.topology, ids, others)
 	if err != nil {
 		return nil, err
 	}
+
 	targets := make([]decommission.PruneTarget, len(nodes))
 	for i := range nodes {
 		targets[i] = pruneTarget(t.topology, &nodes[i], &plans[i])
@@ -598,38 +691,57 @@ func pruneTargets(t *target, nodes []topology.Node) ([]decommission.PruneTarget,
 			targets[i].Objections = append(targets[i].Objections, objection)
 		}
 	}
+
 	return targets, nil
 }
 
 func pruneTarget(t *topology.Topology, n *topology.Node, plan *topology.DeletionPlan) decommission.PruneTarget {
 	target := decommission.PruneTarget{
-		Place: decommission.PlaceOf(t, n.Instance), Instance: n.Instance, Others: plan.Others, StatusAddress: n.Instance.StatusAddress,
+		Place:         decommission.PlaceOf(t, n.Instance),
+		Instance:      n.Instance,
+		Others:        plan.Others,
+		StatusAddress: n.Instance.StatusAddress,
 	}
+
 	if n.Store != nil {
 		target.StoreID, target.Address = n.Store.ID, n.Store.Address
 	}
+
 	target.Dirs = nil // only those that are its own
+
 	var ofExporters []decommission.Dir
 	for _, d := range plan.Deletions {
 		dir := decommission.Dir{Path: d.Path, Kind: string(d.Why)}
+
 		if d.Why == topology.ExporterDir {
 			ofExporters = append(ofExporters, dir)
 		} else {
 			target.Dirs = append(target.Dirs, dir)
 		}
 	}
+
 	for _, unit := range plan.ExporterUnits {
 		target.Exporters = append(target.Exporters, decommission.PruneExporter{Unit: unit})
 	}
+
 	if last := len(target.Exporters) - 1; last >= 0 {
 		target.Exporters[last].Dirs = ofExporters // they share them, so they go with the last one
 	}
+
 	for _, refusal := range plan.Refused {
-		target.Kept = append(target.Kept, decommission.KeptDir{Path: refusal.Path, Data: refusal.Why == topology.DataDir, Reason: refusal.Reason})
+		target.Kept = append(target.Kept, decommission.KeptDir{
+			Path:   refusal.Path,
+			Data:   refusal.Why == topology.DataDir,
+			Reason: refusal.Reason,
+		})
 	}
+
 	for i := range n.Candidates {
-		target.Objections = append(target.Objections, fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store", n.Candidates[i].ID))
+		target.Objections = append(target.Objections,
+			fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store",
+				n.Candidates[i].ID))
 	}
+
 	return target
 }
 
@@ -641,19 +753,25 @@ func otherTopologies(t *target) (others []*topology.Topology, objection string) 
 	if err != nil {
 		return nil, fmt.Sprintf("the other clusters of this tiup cannot be listed: %v", err)
 	}
+
 	for _, path := range paths {
 		name := filepath.Base(filepath.Dir(path))
 		f, err := file.Load(path)
 		switch {
 		case err != nil:
-			return nil, fmt.Sprintf("the topology of cluster %s cannot be read, and can use the same directories: %v", name, err)
+			return nil, fmt.Sprintf("the topology of cluster %s cannot be read, and can use the same directories: %v",
+				name, err)
 		case f.Path != t.file.Path:
 			f.Topology.ClusterName = name
 			if f.Topology.SameCluster(t.topology) { // another copy: only what this one lacks is another instance
-				f.Topology.Instances = slices.DeleteFunc(f.Topology.Instances, func(in topology.Instance) bool { return t.topology.Instance(in.ID) != nil })
+				f.Topology.Instances = slices.DeleteFunc(f.Topology.Instances, func(in topology.Instance) bool {
+					return t.topology.Instance(in.ID) != nil
+				})
 			}
+
 			others = append(others, f.Topology)
 		}
 	}
+
 	return others, ""
 }

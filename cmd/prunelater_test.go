@@ -33,6 +33,7 @@ func (c *laterCommand) Host(ctx context.Context, address string, sudo bool) (dec
 	if c.host == nil {
 		return nil, fmt.Errorf("%w: no route to host", sshexec.ErrUnreachable)
 	}
+
 	return c.host.Host(ctx, address, sudo)
 }
 
@@ -40,6 +41,7 @@ func (c *laterCommand) Close() {}
 
 func (c *laterCommand) write(text string) {
 	c.t.Helper()
+
 	if err := os.WriteFile(c.topology, []byte(text), 0o600); err != nil {
 		c.t.Fatal(err)
 	}
@@ -52,17 +54,22 @@ func (c *laterCommand) run(want ExitCode, args ...string) (said string) {
 	env := systemEnv(streams.Streams)
 	watchJSON(c.t, env)
 	env.Hosts = func(*target, *sshOptions) hostDialer { return c }
+
 	env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 		if c.host == nil && !lives(address) {
 			return nil, syscall.ETIMEDOUT
 		}
+
 		return nil, syscall.ECONNREFUSED
 	}
+
 	code := run(c.t.Context(), env, append([]string{"prune", "-t", c.topology, "-u", c.pd.URLs()[0], "--yes"}, args...))
+
 	said = streams.OutBuf.String() + streams.ErrBuf.String()
 	if code != want {
 		c.t.Fatalf("prune %v: exit %d, want %d\n%s", args, code, want, said)
 	}
+
 	return said
 }
 
@@ -74,6 +81,7 @@ func TestPruneLater(t *testing.T) {
 		stays = "global: {user: root}\ntikv_servers:\n  - host: 127.0.0.9\n"
 		old   = "  - host: 127.9.9.9\n"
 	)
+
 	for _, tt := range []struct {
 		name     string
 		since    func(*laterCommand)
@@ -84,9 +92,26 @@ func TestPruneLater(t *testing.T) {
 		exporter bool // goes as well
 		forgets  bool // PD's records of Tombstone stores are removed
 	}{
-		{name: "nothing has changed", args: []string{"-N", "127.9.9.9:20160"}, deletes: true, exporter: true, forgets: true},
-		{name: "PD has no record of it any more", since: func(c *laterCommand) { c.pd.DropStore(4) }, deletes: true, exporter: true},
-		{name: "it runs, and cannot be asked", since: func(c *laterCommand) { c.host.runs = true }, args: []string{"-N", "4"}, want: ExitCannotTell, says: "could not be asked whether it leads Regions"},
+		{
+			name:     "nothing has changed",
+			args:     []string{"-N", "127.9.9.9:20160"},
+			deletes:  true,
+			exporter: true,
+			forgets:  true,
+		},
+		{
+			name:     "PD has no record of it any more",
+			since:    func(c *laterCommand) { c.pd.DropStore(4) },
+			deletes:  true,
+			exporter: true,
+		},
+		{
+			name:  "it runs, and cannot be asked",
+			since: func(c *laterCommand) { c.host.runs = true },
+			args:  []string{"-N", "4"},
+			want:  ExitCannotTell,
+			says:  "could not be asked whether it leads Regions",
+		},
 		{name: "a store has its address", since: func(c *laterCommand) {
 			c.pd.AddStores(7)
 			c.pd.EditStore(7, func(s *cluster.Store) { s.Address = "127.9.9.9:20160" })
@@ -99,7 +124,14 @@ func TestPruneLater(t *testing.T) {
 		}, says: "store 4 stays listed as Tombstone until 20", deletes: true, exporter: true},
 		{name: "another machine has its address", since: func(c *laterCommand) { c.host.another = true },
 			says: "nothing of store 4 is on 127.9.9.9"},
-		{name: "it is in the topology again, and does not run", since: func(c *laterCommand) { c.write(stays + old) }, args: []string{"-N", "4"}, deletes: true, exporter: true, forgets: true},
+		{
+			name:     "it is in the topology again, and does not run",
+			since:    func(c *laterCommand) { c.write(stays + old) },
+			args:     []string{"-N", "4"},
+			deletes:  true,
+			exporter: true,
+			forgets:  true,
+		},
 		{name: "it is in the topology again, with a new store", since: func(c *laterCommand) {
 			c.write(stays + old)
 			c.pd.AddStores(9)
@@ -114,29 +146,41 @@ func TestPruneLater(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			c := &laterCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir}
+			c := &laterCommand{
+				t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir,
+			}
+
 			c.pd.AddStores(4, 1001, 1002, 1003)
 			c.pd.AddRegions(3, 1001, 1002, 1003)
 			c.pd.EditStore(4, func(s *cluster.Store) { s.Address, s.State = "127.9.9.9:20160", cluster.Tombstone })
 			c.write(stays + old)
 			c.run(ExitDone, "--skip-unreachable")
+
 			c.host = new(recordingHost)
 			if tt.since != nil {
 				tt.since(c)
 			}
+
 			said := c.run(tt.want, tt.args...)
 			if !strings.Contains(said, tt.says) {
 				t.Errorf("%q is not said:\n%s", tt.says, said)
 			}
+
 			changed := func(word string) bool {
-				return slices.ContainsFunc(c.host.commands, func(line string) bool { return strings.Contains(line, word) })
+				return slices.ContainsFunc(c.host.commands, func(line string) bool {
+					return strings.Contains(line,
+						word)
+				})
 			}
+
 			if got := changed("rm -"); got != tt.deletes {
 				t.Errorf("something was deleted: %v, want %v\n%s", got, tt.deletes, said)
 			}
+
 			if got := changed(" node_exporter-9100.service 20"); got != tt.exporter {
 				t.Errorf("the exporters were stopped: %v, want %v", got, tt.exporter)
 			}
+
 			if got := c.pd.Made("DELETE /stores/remove-tombstone") > 0; got != tt.forgets {
 				t.Errorf("PD's record of store 4 was removed: %v, want %v\n%s", got, tt.forgets, said)
 			}
@@ -162,6 +206,7 @@ func TestPruneLaterCutOff(t *testing.T) {
 	c.pd.AddStores(4)
 	c.pd.EditStore(4, tombstone)
 	c.run(ExitDone, "--skip-unreachable")
+
 	if now, err := os.ReadFile(c.topology); err != nil || strings.Contains(string(now), "127.9.9.9") {
 		t.Errorf("the topology still has the node: %v\n%s", err, now)
 	}
@@ -175,24 +220,30 @@ func TestPruneKeepsTheDoorLocked(t *testing.T) {
 	c.pd.AddStores(4, 5, 1001, 1002, 1003)
 	c.pd.AddRegions(3, 1001, 1002, 1003)
 	c.pd.EditStore(4, func(s *cluster.Store) { s.Address, s.State = "127.9.9.9:20160", cluster.Tombstone })
+
 	c.pd.EditStore(5, func(s *cluster.Store) { // the topology does not have it
 		s.State, s.DeployPath = cluster.Tombstone, "/home/root/deploy/tikv-20160/bin"
 	})
+
 	c.write("global: {user: root}\ntikv_servers:\n  - host: 127.0.0.9\n  - host: 127.9.9.9\n")
 	c.run(ExitDone, "-N", "127.9.9.9:20160", "--skip-unreachable")
 	c.run(ExitDone, "-N", "5", "--skip-unreachable")
+
 	if now, err := os.ReadFile(c.topology); err != nil || strings.Contains(string(now), "127.9.9.9") {
 		t.Errorf("the topology still has the node: %v\n%s", err, now)
 	}
+
 	if said := c.run(ExitDone); !strings.Contains(said, "127.9.9.9:20160 is still to be cleaned") {
 		t.Errorf("the next run does not know what is left:\n%s", said)
 	}
+
 	c.pd.ExpectWrites(t)
 
 	c.host = &recordingHost{byHand: true}
 	if said := c.run(ExitNo); !strings.Contains(said, "has no scripts of tiup") {
 		t.Errorf("nothing is known of the data of a store that tiup has not deployed:\n%s", said)
 	}
+
 	c.pd.ExpectWrites(t)
 
 	c.host = new(recordingHost)
@@ -200,6 +251,7 @@ func TestPruneKeepsTheDoorLocked(t *testing.T) {
 	c.run(ExitPartly)
 	c.run(ExitDone) // nothing is left but the records
 	c.pd.ExpectWrites(t, "DELETE /stores/remove-tombstone")
+
 	if said := c.run(ExitDone); !strings.Contains(said, "nothing to prune") {
 		t.Errorf("the last run says:\n%s", said)
 	}
@@ -211,7 +263,10 @@ func TestPruneCutOffAndMachineReplaced(t *testing.T) {
 	for id, forgets := range []bool{true, false} {
 		t.Run(fmt.Sprint("replaced: ", !forgets), func(t *testing.T) {
 			dir := t.TempDir()
-			c := &laterCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir}
+			c := &laterCommand{
+				t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir,
+			}
+
 			c.pd.AddStores(4, 1001, 1002, 1003)
 			c.pd.AddRegions(3, 1001, 1002, 1003)
 			c.pd.EditStore(4, func(s *cluster.Store) { s.Address, s.State = "127.9.9.9:20160", cluster.Tombstone })
@@ -223,9 +278,11 @@ func TestPruneCutOffAndMachineReplaced(t *testing.T) {
 			if got := c.pd.Made("DELETE /stores/remove-tombstone") > 0; got != forgets {
 				t.Errorf("PD's record of store 4 was removed: %t\n%s", got, said)
 			}
+
 			if now, err := os.ReadFile(c.topology); err != nil || strings.Contains(string(now), "127.9.9.9") {
 				t.Errorf("the topology still has the node: %v\n%s", err, now)
 			}
+
 			if !forgets && !strings.Contains(said, "nothing of store 4 is on 127.9.9.9") {
 				t.Errorf("it does not say why\n%s", said)
 			}
@@ -253,7 +310,9 @@ func (h *recordingHost) Close()                                                 
 func (h *recordingHost) Run(_ context.Context, c decommission.Command) (string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	line := sshexec.Cmd{Argv: c.Argv}.String()
+
 	var out string
 	switch {
 	case h.fails != nil:
@@ -272,7 +331,9 @@ func (h *recordingHost) Run(_ context.Context, c decommission.Command) (string, 
 	default:
 		out = "unit\ttikv-20160.service\ndata\t/data/tikv-20160\nend\n"
 	}
+
 	h.commands = append(h.commands, line)
+
 	return out, nil
 }
 
@@ -282,6 +343,7 @@ func (h *recordingHost) look(args []string) string {
 	if h.runs && !h.stopped {
 		lines = append(lines, "listener 00000000:4EC0") // 20160
 	}
+
 	for _, arg := range args {
 		dir := strings.TrimLeft(arg, "+=")
 		switch {
@@ -296,10 +358,13 @@ func (h *recordingHost) look(args []string) string {
 			if strings.Contains(arg, "tikv-") && !h.runs {
 				state = "inactive"
 			}
+
 			lines = append(lines, "unit "+arg, "LoadState=loaded", "ActiveState="+state, "UnitFileState=enabled",
-				"FragmentPath=/etc/systemd/system/tikv-20160.service", "ExecStart=/home/root/deploy/tikv-20160/scripts/run_tikv.sh")
+				"FragmentPath=/etc/systemd/system/tikv-20160.service",
+				"ExecStart=/home/root/deploy/tikv-20160/scripts/run_tikv.sh")
 		}
 	}
+
 	return strings.Join(append(lines, "end"), "\n") + "\n"
 }
 
@@ -321,6 +386,7 @@ func TestPruneOfADestroyedMachine(t *testing.T) {
 	c := newScrapped(t)
 	says := func(said, want string) {
 		t.Helper()
+
 		if !strings.Contains(strings.Join(strings.Fields(said), " "), want) {
 			t.Errorf("%q is not said:\n%s", want, said)
 		}
@@ -361,7 +427,8 @@ func TestPruneOfADestroyedMachineMuchLater(t *testing.T) {
 			c.run(ExitDone, "--skip-unreachable")
 			since(c.pd)
 
-			if said := c.run(ExitDone, "-N", "4", "--destroyed"); !strings.Contains(said, "was destroyed; ebb asks no more") {
+			if said := c.run(ExitDone, "-N", "4", "--destroyed"); !strings.Contains(said,
+				"was destroyed; ebb asks no more") {
 				t.Errorf("the word was not taken:\n%s", said)
 			}
 

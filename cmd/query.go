@@ -28,16 +28,20 @@ type queryOptions struct {
 func (q *queryOptions) register(c *cobra.Command) {
 	q.outputOptions.register(c)
 	c.PreRunE = nil // compile knows the arguments of the program
-	c.Flags().StringArrayVar(&q.args, "arg", nil, "set $NAME of the jq program to a string, as in `NAME VALUE`; can be repeated")
+	c.Flags().StringArrayVar(&q.args, "arg", nil,
+		"set $NAME of the jq program to a string, as in `NAME VALUE`; can be repeated")
 }
 
 // prepare reads the command line of a verb that prints a noun, and opens the cluster. id is 0
 // if all are to be printed.
-func (q *queryOptions) prepare(env *Env, where *clusterChoice, noun string, args []string) (t *target, id uint64, err error) {
+func (q *queryOptions) prepare(
+	env *Env, where *clusterChoice, noun string, args []string,
+) (t *target, id uint64, err error) {
 	args, id, err = splitID(noun, args)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	if id == 0 {
 		q.array = strings.ToLower(noun) + "s"
 	}
@@ -45,7 +49,9 @@ func (q *queryOptions) prepare(env *Env, where *clusterChoice, noun string, args
 	if err := q.compile(); err != nil {
 		return nil, 0, err
 	}
+
 	t, err = where.open(env, args)
+
 	return t, id, err
 }
 
@@ -72,6 +78,7 @@ func (q *queryOptions) compile() error {
 	if err != nil {
 		return &usageError{err: err}
 	}
+
 	return nil
 }
 
@@ -82,8 +89,10 @@ func (q *queryOptions) arguments() (map[string]string, error) {
 		if !ok || name == "" {
 			return nil, &usageError{fmt.Errorf("--arg %s: no value", pair), "give a name and a value: --arg store 4"}
 		}
+
 		args[name] = value
 	}
+
 	return args, nil
 }
 
@@ -95,13 +104,16 @@ func joinArgs(words []string) []string {
 		if words[i] == "--" {
 			return append(out, words[i:]...)
 		}
+
 		if words[i] == "--arg" && i+2 < len(words) && !strings.Contains(words[i+1], "=") {
 			out = append(out, words[i], words[i+1]+"="+words[i+2])
 			i += 2
 			continue
 		}
+
 		out = append(out, words[i])
 	}
+
 	return out
 }
 
@@ -121,17 +133,20 @@ func (q *queryOptions) printList(ctx context.Context, env *Env, batches iter.Seq
 	if err = cmp.Or(err, out.flush()); err != nil && out.began {
 		return fmt.Errorf("the output is incomplete: %w", err)
 	}
+
 	return err
 }
 
 // printObject prints one object, or what the jq program makes of it.
 func (q *queryOptions) printObject(ctx context.Context, env *Env, object []byte) (err error) {
 	out := newLineWriter(env.Streams.Out)
+
 	if q.program != nil {
 		err = out.results(q.program.Run(ctx, object))
 	} else {
 		err = out.line(layOut(object, "", out.tty))
 	}
+
 	return cmp.Or(err, out.flush())
 }
 
@@ -143,7 +158,8 @@ const wholeLimit = 64 << 20
 func limited(array string, batches iter.Seq2[[][]byte, error]) iter.Seq2[[][]byte, error] {
 	tooLarge := &usageError{
 		fmt.Errorf("the jq program needs the whole document, which is larger than %d MiB", wholeLimit>>20),
-		fmt.Sprintf("begin the program with .%s[] and read nothing beside it, or leave out --jq and pipe the output into jq", array),
+		fmt.Sprintf("begin the program with .%s[] and read nothing beside it, or leave out --jq and pipe the output into jq",
+			array),
 	}
 
 	return func(yield func([][]byte, error) bool) {
@@ -152,10 +168,12 @@ func limited(array string, batches iter.Seq2[[][]byte, error]) iter.Seq2[[][]byt
 			for _, element := range batch {
 				size += len(element)
 			}
+
 			if size > wholeLimit {
 				yield(nil, tooLarge)
 				return
 			}
+
 			if !yield(batch, err) {
 				return
 			}
@@ -180,15 +198,18 @@ func (l *lineWriter) line(text []byte) error {
 	if len(l.lines) < 64<<10 && !l.tty {
 		return nil
 	}
+
 	return l.flush()
 }
 
 func (l *lineWriter) flush() error {
 	_, err := l.w.Write(l.lines)
 	l.lines = l.lines[:0]
+
 	if err != nil {
 		return fmt.Errorf("write output: %w", err)
 	}
+
 	return nil
 }
 
@@ -197,10 +218,12 @@ func (l *lineWriter) results(results iter.Seq2[[]byte, error]) error {
 		if err != nil {
 			return err
 		}
+
 		if err := l.line(line); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -212,28 +235,36 @@ func (l *lineWriter) list(array string, batches iter.Seq2[[][]byte, error]) erro
 	if l.tty {
 		head, margin, tail = "{\n  %q: [", "    ", "  ],\n  \"count\": %d\n}"
 	}
+
 	last := fmt.Appendf(nil, head, array) // held back, because a comma may have to follow
+
 	n := 0
 	for batch, err := range batches {
 		if err != nil {
 			return err
 		}
+
 		for _, element := range batch {
 			if n++; n > 1 {
 				last = append(last, ',')
 			}
+
 			if err := l.line(last); err != nil {
 				return err
 			}
+
 			last = append(append(last[:0], margin...), layOut(element, margin, l.tty)...)
 		}
 	}
+
 	if n == 0 {
 		return l.line(fmt.Appendf(nil, `{%q:[],"count":0}`, array))
 	}
+
 	if err := l.line(last); err != nil {
 		return err
 	}
+
 	return l.line(fmt.Appendf(nil, tail, n))
 }
 
@@ -243,15 +274,19 @@ func layOut(object []byte, margin string, wide bool) []byte {
 	if !wide && !bytes.Contains(object, []byte("\n")) {
 		return object // as PD prints lists
 	}
+
 	var b bytes.Buffer
 	var err error
+
 	if wide {
 		err = json.Indent(&b, object, margin, "  ")
 	} else {
 		err = json.Compact(&b, object)
 	}
+
 	if err != nil {
 		return object // not reached: pdclient has read it
 	}
+
 	return b.Bytes()
 }

@@ -34,10 +34,12 @@ func batchesOf(end error, batches ...[]string) iter.Seq2[[][]byte, error] {
 			for _, s := range b {
 				raw = append(raw, []byte(s))
 			}
+
 			if !yield(raw, nil) {
 				return
 			}
 		}
+
 		if end != nil {
 			yield(nil, end)
 		}
@@ -52,6 +54,7 @@ func TestWriteList(t *testing.T) {
 {"id":3}
 ],"count":3}
 `
+
 	const wide = `{
   "regions": [
     {
@@ -68,12 +71,14 @@ func TestWriteList(t *testing.T) {
   "count": 3
 }
 `
+
 	for want, tty := range map[string]bool{narrow: false, wide: true} {
 		var b strings.Builder
 		out := &lineWriter{w: &b, tty: tty}
 		if err := errors.Join(out.list("regions", one), out.flush()); err != nil {
 			t.Fatal(err)
 		}
+
 		if b.String() != want || !json.Valid([]byte(want)) {
 			t.Errorf("got\n%swant\n%s", b.String(), want)
 		}
@@ -91,6 +96,7 @@ func TestWriteListThatBreaks(t *testing.T) {
 			if flushErr := out.flush(); flushErr != nil || !errors.Is(err, broken) {
 				t.Errorf("%v, %v", err, flushErr)
 			}
+
 			if json.Valid([]byte(b.String())) {
 				t.Errorf("%s is valid", b.String())
 			}
@@ -112,21 +118,26 @@ func (c *chunks) Write(p []byte) (int, error) {
 func TestLineWriter(t *testing.T) {
 	w := &chunks{}
 	out := &lineWriter{w: w}
+
 	long := []byte(strings.Repeat("x", 1000))
 	for range 300 {
 		if err := out.line(long); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := out.flush(); err != nil {
 		t.Fatal(err)
 	}
+
 	if len(w.writes) < 2 || len(w.writes) > 10 || len(strings.Join(w.writes, "")) != 300*1001 {
 		t.Errorf("%d writes", len(w.writes))
 	}
+
 	if i := slices.IndexFunc(w.writes, func(s string) bool { return !strings.HasSuffix(s, "\n") || len(s)%1001 != 0 }); i >= 0 {
 		t.Errorf("write %d is not of whole lines", i)
 	}
+
 	// A person sees each line at once.
 	w = &chunks{fail: errors.New("disk full")}
 	out = &lineWriter{w: w, tty: true}
@@ -142,6 +153,7 @@ func TestWholeDocumentIsGuarded(t *testing.T) {
 	if err := q.compile(); err != nil {
 		t.Fatal(err)
 	}
+
 	element := `{"x":"` + strings.Repeat("x", 1<<20) + `"}`
 	large := slices.Repeat([]string{element}, wholeLimit>>20+1)
 

@@ -19,8 +19,10 @@ import (
 // the first change.
 func TestOneReading(t *testing.T) {
 	t.Parallel()
+
 	for _, args := range [][]string{
-		{"scale-in", "-N", "4"}, {"scale-in", "-N", "4", "--prune", "--dry-run"}, {"cancel-offline", "-N", "5"}, {"check", "-N", "4"}, {"diagnose"}, {"display"},
+		{"scale-in", "-N", "4"}, {"scale-in", "-N", "4", "--prune", "--dry-run"}, {"cancel-offline", "-N", "5"},
+		{"check", "-N", "4"}, {"diagnose"}, {"display"},
 		{"force-remove", "-N", "6", "--dry-run"}, {"prune", "--dry-run"},
 	} {
 		t.Run(strings.Join(args, " "), func(t *testing.T) {
@@ -37,37 +39,49 @@ func TestOneReading(t *testing.T) {
 			env := systemEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 			env.Hosts = func(*target, *sshOptions) hostDialer { return new(recordingHost) }
+
 			topology := filepath.Join(t.TempDir(), "topology.yaml")
 			if err := os.WriteFile(topology, []byte(forceTopology), 0o600); err != nil {
 				t.Fatal(err)
 			}
+
 			args := append([]string{args[0], "-t", topology, "-u", pd.URLs()[0]}, args[1:]...)
-			changes := slices.Contains([]string{"scale-in", "cancel-offline"}, args[0]) && !slices.Contains(args, "--dry-run")
+
+			changes := slices.Contains([]string{"scale-in", "cancel-offline"}, args[0]) &&
+				!slices.Contains(args, "--dry-run")
 			if changes {
 				args = append(args, "--yes")
 			}
+
 			code := run(t.Context(), env, args)
 			if code != ExitDone && code != ExitNo {
 				t.Fatalf("exit code %d: %s", code, streams.ErrBuf.String())
 			}
+
 			calls := pd.Calls()
+
 			if first := slices.IndexFunc(calls, pdtest.Call.IsWrite); first >= 0 {
 				calls = calls[:first]
 			} else if changes {
 				t.Error("nothing was changed")
 			}
+
 			made := make(map[string]int)
+
 			hosts := base64.StdEncoding.EncodeToString([]byte("/ebb/host"))
 			for _, c := range calls {
-				if c.Path == "/stores" || strings.HasPrefix(c.Path, "/regions/store/") || strings.Contains(c.Body, hosts) {
+				if c.Path == "/stores" || strings.HasPrefix(c.Path, "/regions/store/") ||
+					strings.Contains(c.Body, hosts) {
 					made[c.String()+" "+c.Body]++
 				}
 			}
+
 			for call, n := range made {
 				most := 1
 				if changes && strings.HasPrefix(call, "GET /stores") {
 					most = 2
 				}
+
 				if n > most {
 					t.Errorf("%d times: %s", n, call)
 				}

@@ -52,6 +52,7 @@ func TestReadme(t *testing.T) {
 					commands = append(commands, command)
 				}
 			}
+
 			if len(commands) > 0 {
 				t.Run(filepath.Base(path)+"/"+heading, func(t *testing.T) { newReader(t).run(t, commands) })
 			}
@@ -63,20 +64,25 @@ func TestReadme(t *testing.T) {
 // of the demo, which has a test of its own.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
+
 	texts := make(map[string]string)
 	for _, pattern := range pages {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatal(pattern, err)
 		}
+
 		for _, file := range files {
 			text, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
 			}
-			texts[file] = regexp.MustCompile(`(?s)<!-- transcript -->.*<!-- /transcript -->`).ReplaceAllString(string(text), "")
+
+			texts[file] = regexp.MustCompile(`(?s)<!-- transcript -->.*<!-- /transcript -->`).ReplaceAllString(string(text),
+				"")
 		}
 	}
+
 	return texts
 }
 
@@ -90,10 +96,12 @@ func TestCommandsInText(t *testing.T) {
 				t.Errorf("%s: %s: %v", path, m[1], err)
 				continue
 			}
+
 			found++
 			checkCommand(t, path, words)
 		}
 	}
+
 	if found < 20 {
 		t.Errorf("found %d commands only", found)
 	}
@@ -112,25 +120,35 @@ func newReader(t *testing.T) *reader {
 	r := &reader{pdtest.New(t, pdtest.V8_5), t.TempDir()}
 	var nodes strings.Builder
 	nodes.WriteString("global:\n  user: root\npd_servers:\n  - host: " + readerHosts + "1\ntikv_servers:\n")
+
 	for id := cluster.StoreID(1); id <= 7; id++ {
 		host := readerHosts + (id + 2).String() // store 5 is on 10.0.1.7
 		r.pd.AddStores(id)
 		r.pd.EditStore(id, func(s *cluster.Store) { s.Address = host + ":20160" })
 		nodes.WriteString("  - host: " + host + "\n")
 	}
+
 	r.pd.AddRegions(10, 1, 2, 5)
-	meta := "user: root\ntidb_version: v8.5.0\ntopology:\n  " + strings.TrimSpace(strings.ReplaceAll(nodes.String(), "\n", "\n  ")) + "\n"
-	for name, content := range map[string]string{"topology.yaml": nodes.String(), "tiup/storage/cluster/clusters/prod/meta.yaml": meta} {
+
+	meta := "user: root\ntidb_version: v8.5.0\ntopology:\n  " + strings.TrimSpace(strings.ReplaceAll(nodes.String(),
+		"\n", "\n  ")) + "\n"
+
+	for name, content := range map[string]string{
+		"topology.yaml": nodes.String(), "tiup/storage/cluster/clusters/prod/meta.yaml": meta,
+	} {
 		path := filepath.Join(r.dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	t.Chdir(r.dir)
 	t.Setenv("TIUP_HOME", filepath.Join(r.dir, "tiup"))
+
 	return r
 }
 
@@ -138,6 +156,7 @@ func (r *reader) run(t *testing.T, commands []string) {
 	if strings.HasPrefix(commands[0], "ebb report") {
 		commands = append([]string{"ebb scale-in prod -N 5 --wait"}, commands...) // it records what is reported
 	}
+
 	for _, command := range commands {
 		t.Run(command, func(t *testing.T) { r.runOne(t, command) })
 	}
@@ -150,40 +169,51 @@ func (r *reader) finish() {
 			r.pd.MoveRegions(id, 10)
 		}
 	}
+
 	r.pd.EndScaleIns()
 }
 
 func (r *reader) runOne(t *testing.T, command string) {
-	words, err := splitCommand(strings.NewReplacer("10.0.1.", readerHosts, "/var/lib/ebb", filepath.Join(r.dir, "backups")).Replace(command))
+	words, err := splitCommand(strings.NewReplacer("10.0.1.", readerHosts, "/var/lib/ebb",
+		filepath.Join(r.dir, "backups")).Replace(command))
 	if err != nil || words[0] != "ebb" {
 		t.Fatalf("no command of ebb: %v", err)
 	}
+
 	args := words[1:]
 	if slices.Contains([]string{"cancel-offline", "tune", "watch", "prune"}, args[0]) {
 		r.pd.EditStore(5, func(s *cluster.Store) { s.State = cluster.Offline })
 	}
+
 	if args[0] == "watch" || args[0] == "prune" {
 		r.finish()
 	}
+
 	streams := ui.Test("")
 	streams.Setenv("HOME", r.dir)
+
 	env := systemEnv(streams.Streams)
 	if c, _, err := newRoot(env).Find(args); err == nil && c.Flags().Lookup("yes") != nil {
 		args = append(args, "--yes") // what the reader answers
 	}
+
 	watchJSON(t, env)
 	env.Hosts = func(*target, *sshOptions) hostDialer { return new(recordingHost) }
+
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Endpoints = r.pd.URLs()
 		return pdclient.New(config)
 	}
+
 	var slept atomic.Int64
 	env.Now = func() time.Time { return time.Now().Add(time.Duration(slept.Load())) }
+
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
 		slept.Add(int64(d))
 		r.finish()
 		return ctx.Err()
 	}
+
 	if code := run(t.Context(), env, args); code != ExitDone {
 		t.Errorf("exit %d\n%s", code, streams.ErrBuf)
 	}

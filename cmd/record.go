@@ -18,8 +18,13 @@ import (
 // record is that of the cluster that a command works on.
 func (e *Env) record(t *target, clusterID uint64) *recordKeys {
 	if t.record == nil {
-		t.record = &recordKeys{pd: t.pd.Keys(), file: record.File{Path: filepath.Join(e.stateDir(), "record", fmt.Sprint(clusterID))}, say: e.say}
+		t.record = &recordKeys{
+			pd:   t.pd.Keys(),
+			file: record.File{Path: filepath.Join(e.stateDir(), "record", fmt.Sprint(clusterID))},
+			say:  e.say,
+		}
 	}
+
 	return t.record
 }
 
@@ -28,10 +33,12 @@ func (e *Env) removedHosts(ctx context.Context, t *target, clusterID uint64) (re
 	if t.hosts != nil {
 		return t.hosts, nil
 	}
+
 	known, err := record.ReadHosts(ctx, e.record(t, clusterID))
 	if err == nil {
 		t.hosts = known
 	}
+
 	return known, err
 }
 
@@ -43,6 +50,7 @@ func (e *Env) returned(ctx context.Context, t *target, snap *cluster.Snapshot) m
 	if t.back != nil || snap.Members == nil {
 		return t.back
 	}
+
 	hosts, _ := e.removedHosts(ctx, t, snap.Members.ClusterID)
 	t.back = make(map[cluster.StoreID]int)
 	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return t.pd.RegionStats(ctx) })
@@ -60,6 +68,7 @@ func (e *Env) returned(ctx context.Context, t *target, snap *cluster.Snapshot) m
 			}
 		}
 	}
+
 	return t.back
 }
 
@@ -82,8 +91,10 @@ func mayBeBack(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) boo
 	case seenAfterRemoval(snap, hosts, s):
 		return true
 	}
+
 	// A store that loses its leaders can still lead some by its own word.
 	drains := s.RegionCount > 0 && (s.State != cluster.Up || slices.Contains(snap.EvictLeader, s.ID))
+
 	return s.Engine() == cluster.TiKV && s.LeaderCount == 0 && !drains
 }
 
@@ -101,7 +112,9 @@ func (t *target) claims(ctx context.Context, stores []*cluster.Store) []regionCl
 			}
 		})
 	}
+
 	wg.Wait()
+
 	return claims
 }
 
@@ -112,6 +125,7 @@ func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID)
 	if stats.LeaderCount[id] > 0 || stats.Regions-stats.Leaders() >= c.leaders {
 		return false
 	}
+
 	// A store that was removed has replicas that PD does not list there. Without any, these are
 	// leaders that have not noticed that others were elected: for 40 s, if the network is broken.
 	return c.replicas-stats.PeerCount[id] >= c.leaders
@@ -141,6 +155,7 @@ func (k *recordKeys) here(err error) bool {
 	if is[*pdclient.GatewayOffError](err) {
 		k.off = err
 	}
+
 	return k.off != nil
 }
 
@@ -159,6 +174,7 @@ func (k *recordKeys) List(ctx context.Context, prefix string, each func(key stri
 			return err
 		}
 	}
+
 	return k.file.List(ctx, prefix, each)
 }
 
@@ -168,15 +184,20 @@ func (k *recordKeys) Write(ctx context.Context, key string, value []byte) error 
 			return err
 		}
 	}
+
 	k.tell()
+
 	return k.file.Write(ctx, key, value)
 }
 
-func (k *recordKeys) Hold(ctx context.Context, key string, value, was []byte) (held context.Context, release func(), ok bool, err error) {
+func (k *recordKeys) Hold(
+	ctx context.Context, key string, value, was []byte,
+) (held context.Context, release func(), ok bool, err error) {
 	if k.off == nil {
 		if held, release, ok, err = k.pd.Hold(ctx, key, value, was); !k.here(err) {
 			return held, release, ok, err
 		}
 	}
+
 	return k.file.Hold(ctx, key, value, was)
 }

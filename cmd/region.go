@@ -43,9 +43,13 @@ Region, or an answer breaks off, the output ends with an error.` +
 		Args: clusterAndID,
 		RunE: func(c *cobra.Command, args []string) error { return runRegion(c.Context(), env, &opts, args) },
 	}
+
 	opts.registerCluster(c)
 	opts.queryOptions.register(c)
-	c.Flags().Uint64Var(&opts.store, "store", 0, "Regions with a peer on the store `ID`, also when PD has no record of it")
+
+	c.Flags().Uint64Var(&opts.store, "store", 0,
+		"Regions with a peer on the store `ID`, also when PD has no record of it")
+
 	return c
 }
 
@@ -64,6 +68,7 @@ func runRegion(ctx context.Context, env *Env, opts *regionOptions, args []string
 	case opts.store != 0:
 		return opts.printList(ctx, env, t.pd.RawRegionsOfStore(ctx, cluster.StoreID(opts.store)))
 	}
+
 	return opts.printList(ctx, env, t.pd.RawRegions(ctx, pdclient.RegionScan{PageSize: rawPage}))
 }
 
@@ -73,6 +78,7 @@ func splitID(what string, args []string) (rest []string, id uint64, err error) {
 	if len(args) == 0 {
 		return nil, 0, nil
 	}
+
 	last := len(args) - 1
 	id, err = strconv.ParseUint(args[last], 10, 64)
 	switch {
@@ -81,7 +87,11 @@ func splitID(what string, args []string) (rest []string, id uint64, err error) {
 	case err != nil && last == 0 && strings.Trim(args[0], "0123456789") != "":
 		return args, 0, nil
 	}
-	return nil, 0, &usageError{fmt.Errorf("%q is no id of a %s", args[last], what), "an id is a number above 0, behind the name of the cluster"}
+
+	return nil, 0, &usageError{
+		fmt.Errorf("%q is no id of a %s", args[last], what),
+		"an id is a number above 0, behind the name of the cluster",
+	}
 }
 
 // rawPage is the number of regions on a page. The text of some pages is held at
@@ -100,5 +110,6 @@ func (o *regionOptions) printRegion(ctx context.Context, env *Env, t *target, id
 		return &hintedError{fmt.Errorf("read Region %d: PD does not know it", id),
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute"}
 	}
+
 	return o.printObject(ctx, env, text)
 }

@@ -51,11 +51,13 @@ machine, for 30 days.` + exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotT
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runReport(c.Context(), env, &opts, args) },
 	}
+
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	registerSince(c, &opts.since, "2d")
 	c.Flags().StringVar(&opts.html, "html", "", "write a page for a browser to `FILE`")
 	_ = c.MarkFlagFilename("html", "html") // the flag exists
+
 	return c
 }
 
@@ -64,10 +66,12 @@ func runReport(ctx context.Context, env *Env, opts *reportOptions, args []string
 	if err != nil {
 		return err
 	}
+
 	r, err := report.Read(env.samplesDir(), id, env.Now())
 	if err != nil {
 		return err
 	}
+
 	since, err := parseTime(opts.since, env.Now())
 	if err != nil {
 		return err
@@ -81,6 +85,7 @@ func runReport(ctx context.Context, env *Env, opts *reportOptions, args []string
 		if len(opts.nodes) > 0 {
 			which = "for " + strings.Join(opts.nodes, ",") + " " + which
 		}
+
 		return nothingRecorded(which)
 	}
 
@@ -89,13 +94,17 @@ func runReport(ctx context.Context, env *Env, opts *reportOptions, args []string
 			return err
 		}
 	}
-	return opts.show(ctx, env, reportDocument{head("report"), r}, func(o *ui.Output) error { return render.Report(o, env.Streams.Err, r) })
+
+	return opts.show(ctx, env, reportDocument{head("report"), r}, func(o *ui.Output) error {
+		return render.Report(o, env.Streams.Err, r)
+	})
 }
 
 // selects reports whether -N is missing, or names the store of a scale-in.
 func (o *reportOptions) selects(s *report.ScaleIn) bool {
 	host, _, _ := net.SplitHostPort(s.Address)
 	names := []string{s.StoreID.String(), s.Address, s.Node, host}
+
 	return len(o.nodes) == 0 || slices.ContainsFunc(o.nodes, func(node string) bool {
 		return slices.Contains(names, node)
 	})
@@ -108,23 +117,29 @@ func (o *reportOptions) recordedCluster(ctx context.Context, env *Env, args []st
 	if len(recorded) == 0 {
 		return 0, nothingRecorded("on this machine")
 	}
+
 	meant := o.orUsual(env)
-	if id, err := strconv.ParseUint(filepath.Base(recorded[0]), 10, 64); err == nil && len(recorded) == 1 && len(args) == 0 && !meant.named() {
+	if id, err := strconv.ParseUint(filepath.Base(recorded[0]), 10, 64); err == nil && len(recorded) == 1 &&
+		len(args) == 0 && !meant.named() {
 		return id, nil
 	}
+
 	t, err := o.open(env, args)
 	if err != nil {
 		return 0, err
 	}
+
 	if t.file != nil && len(o.pd) == 0 {
 		if id, err := record.ClusterOf(env.stateDir(), t.file.Path); err != nil || id != 0 {
 			return id, err
 		}
 	}
+
 	members, err := t.pd.Members(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("ask PD for the id of the cluster: %w", err)
 	}
+
 	return members.ClusterID, nil
 }
 
@@ -137,16 +152,23 @@ func nothingRecorded(where string) error {
 // writePage writes the report as HTML. It overwrites a file only if that is a report.
 func (e *Env) writePage(path string, r *report.Report) error {
 	if old, err := os.ReadFile(path); err == nil && len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
-		return &usageError{fmt.Errorf("%s exists, and is not a report of ebb", path), "name another file, or delete this one first"}
+		return &usageError{
+			fmt.Errorf("%s exists, and is not a report of ebb", path),
+			"name another file, or delete this one first",
+		}
 	}
+
 	var page bytes.Buffer
 	if err := render.Page(&page, r); err != nil {
 		return err
 	}
+
 	if err := os.WriteFile(path, page.Bytes(), 0o600); err != nil { // it names hosts
 		return fmt.Errorf("write report: %w", err)
 	}
+
 	e.say(kindNote, "wrote %s", path)
+
 	return nil
 }
 
@@ -160,16 +182,24 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	if days, err := strconv.Atoi(strings.TrimSuffix(text, "d")); err == nil && days >= 0 && strings.HasSuffix(text, "d") {
+
+	if days, err := strconv.Atoi(strings.TrimSuffix(text, "d")); err == nil && days >= 0 &&
+		strings.HasSuffix(text, "d") {
 		return now.AddDate(0, 0, -days), nil
 	}
+
 	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
 		return now.Add(-age), nil
 	}
+
 	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05", "2006-01-02 15:04", time.DateOnly} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
 			return t, nil
 		}
 	}
-	return time.Time{}, &usageError{fmt.Errorf("%q is no time", text), "write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d"}
+
+	return time.Time{}, &usageError{
+		fmt.Errorf("%q is no time", text),
+		"write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d",
+	}
 }

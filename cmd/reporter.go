@@ -42,17 +42,26 @@ func (r *reporter) end(err error) error {
 	if errors.Is(err, errDryRun) {
 		err = nil
 	}
+
 	if exitCodeOf(err) == ExitInterrupted && r.env.changed() {
 		err = &codedError{&hintedError{errors.New("interrupted"), "to go on: " + r.env.sameCommand()}, ExitPartly}
 	}
+
 	if r.out.json() && (r.began || err == nil) {
 		code := exitCodeOf(err)
-		e := render.Event{Type: "summary", Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Stores: r.stores}, Error: textOf(err)}
+		e := render.Event{
+			Type:    "summary",
+			Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Stores: r.stores},
+			Error:   textOf(err),
+		}
+
 		r.emit(e)
 	}
+
 	if err == nil && r.failed != nil {
 		return fmt.Errorf("write output: %w", r.failed)
 	}
+
 	return err
 }
 
@@ -60,6 +69,7 @@ func textOf(err error) string {
 	if err == nil {
 		return ""
 	}
+
 	return err.Error()
 }
 
@@ -83,6 +93,7 @@ func (r *reporter) emit(e render.Event) {
 	if e.Time.IsZero() {
 		e.Time = r.env.Now()
 	}
+
 	if err := r.out.print(context.Background(), r.env, e); err != nil && r.failed == nil {
 		r.failed = err
 	}
@@ -94,6 +105,7 @@ func (r *reporter) show(e render.Event, text func(*ui.Output) error) {
 		r.emit(e)
 		return
 	}
+
 	_ = text(r.env.Streams.Err) // a terminal that is gone
 }
 
@@ -103,6 +115,7 @@ func (r *reporter) plan(document any, text func(*ui.Output) error) error {
 		r.emit(render.Event{Type: "plan", Plan: document})
 		return r.failed
 	}
+
 	return text(r.env.Streams.Out)
 }
 
@@ -117,7 +130,9 @@ func (r *reporter) warn(p *change.Plan) {
 }
 
 func (r *reporter) step(o change.Outcome) {
-	r.show(render.Event{Type: "step", Step: &o, Error: textOf(o.Err)}, func(w *ui.Output) error { return render.Outcome(w, o) })
+	r.show(render.Event{Type: "step", Step: &o, Error: textOf(o.Err)}, func(w *ui.Output) error {
+		return render.Outcome(w, o)
+	})
 }
 
 // event shows what happens to stores that are being scaled in. aside is said below the first
@@ -127,21 +142,28 @@ func (r *reporter) event(w decommission.Watch, e decommission.Event, aside strin
 		r.emit(render.Event{Type: string(e.Type), Time: e.At, Store: e.Store, Error: textOf(e.Err)})
 		return
 	}
+
 	screen := r.env.Streams.Err
+
 	if r.frame == nil {
 		if e.Err == nil && !screen.IsTerminal() && !w.Done() { // else the table begins with it
 			r.line("%s", render.Headline(&w))
 		}
+
 		if !w.Done() {
 			r.line("%s", aside)
 		}
+
 		r.frame = r.env.Streams.NewFrame()
 	}
+
 	clock := e.At.Format("15:04:05  ")
+
 	began := e.Type == decommission.EventWatching && r.frame.Live() // the table says the same
 	if text := render.Transition(e); text != "" && !began {
 		_ = screen.Hang(clock, text)
 	}
+
 	switch {
 	case e.Type != decommission.EventProgress:
 	case r.frame.Live() && e.Store.ID == lastMoving(&w): // once for all of them
@@ -150,6 +172,7 @@ func (r *reporter) event(w decommission.Watch, e decommission.Event, aside strin
 		if !r.lastLine[e.Store.ID].IsZero() {
 			_ = screen.Hang(clock, render.StoreLine(e.Store))
 		}
+
 		r.lastLine[e.Store.ID] = e.At
 	}
 }
@@ -161,14 +184,19 @@ const pipeInterval = 30 * time.Second
 // waited ends the progress. When the scale-in goes on, the last counts stay on the screen.
 func (r *reporter) waited(stores []decommission.StoreWatch, err error) {
 	for _, s := range stores { // it can have been waited for before
-		r.stores = append(slices.DeleteFunc(r.stores, func(old decommission.StoreWatch) bool { return old.ID == s.ID }), s)
+		r.stores = append(slices.DeleteFunc(r.stores, func(old decommission.StoreWatch) bool {
+			return old.ID == s.ID
+		}), s)
 	}
+
 	if r.frame == nil {
 		return
 	}
+
 	if exitCodeOf(err) != ExitInProgress {
 		r.frame.Update()
 	}
+
 	r.frame.Close()
 	r.frame = nil
 }
@@ -180,17 +208,24 @@ func lastMoving(w *decommission.Watch) cluster.StoreID {
 			return w.Stores[i].ID
 		}
 	}
+
 	return 0
 }
 
 // diagnosis shows what a store that has stalled most likely waits for.
 func (r *reporter) diagnosis(stalled decommission.Event, report *diagnose.Report) {
 	causes := render.Likeliest(report, likeliest)
-	r.show(render.Event{Type: "diagnosis", Time: stalled.At, Store: stalled.Store, Diagnosis: causes}, func(screen *ui.Output) error {
+	r.show(render.Event{
+		Type:      "diagnosis",
+		Time:      stalled.At,
+		Store:     stalled.Store,
+		Diagnosis: causes,
+	}, func(screen *ui.Output) error {
 		for _, line := range causes.Lines() {
 			rest := strings.TrimLeft(line, " ")
 			_ = screen.Hang(line[:len(line)-len(rest)], rest)
 		}
+
 		return nil
 	})
 }

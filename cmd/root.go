@@ -29,28 +29,37 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 			_, err := fmt.Fprint(c.OutOrStdout(), shortHelp(c, env.inShell))
 			return err
 		},
-		SilenceUsage: true, SilenceErrors: true,
-		Version: Version,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Version:       Version,
 	}
 
 	root.SetIn(env.Streams.In)
 	root.SetOut(env.Streams.Out)
 	root.SetErr(env.Streams.Err)
-	root.SetHelpFunc(func(c *cobra.Command, _ []string) { fmt.Fprint(c.OutOrStdout(), helpText(c, env.Streams.Out.Width())) })
+
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
+		fmt.Fprint(c.OutOrStdout(), helpText(c, env.Streams.Out.Width()))
+	})
+
 	root.SetVersionTemplate("ebb {{.Version}}\n")
 	root.SetFlagErrorFunc(flagError)
 
 	root.Flags().Bool("version", false, "print the version")
 	root.PersistentFlags().Bool("wide", false, "show all columns of a table, even if lines wrap")
+
 	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
 		wide, _ := c.Flags().GetBool("wide")
 		env.Streams.SetWide(wide || env.wide)
 		env.jsonMessages = func() bool { return wantsJSON(c) }
+
 		return checkValues(c, env.Args)
 	}
+
 	root.CompletionOptions.DisableDefaultCmd = true // there is one of our own
 
 	addCommands(root, env)
+
 	return root
 }
 
@@ -67,6 +76,7 @@ func addCommands(root *cobra.Command, env *Env) {
 		newStoreCommand(env),
 		newKubeCommand(env),
 	)
+
 	addGroup(root, groupChange, "Change:",
 		newScaleInCommand(env),
 		newCancelOfflineCommand(env),
@@ -77,6 +87,7 @@ func addCommands(root *cobra.Command, env *Env) {
 		newOrphansCommand(env),
 		newPDCommand(env),
 	)
+
 	addGroup(root, groupLocal, "Try out:", newPlaygroundCommand(env))
 
 	help := newHelpCommand()
@@ -88,6 +99,7 @@ func addCommands(root *cobra.Command, env *Env) {
 
 func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: id, Title: title})
+
 	for _, c := range commands {
 		c.GroupID = id
 		root.AddCommand(c)

@@ -35,8 +35,10 @@ func newSampler(env *Env, t *target, snap *cluster.Snapshot, interval time.Durat
 		s.fail(snap.Unread["members"])
 		return s
 	}
+
 	s.recorder = report.NewRecorder(env.samplesDir(), snap.Members.ClusterID)
 	s.sample = report.Sample{Cluster: t.name(), PDVersion: snap.PDVersion, Every: interval.Seconds()}
+
 	return s
 }
 
@@ -45,10 +47,12 @@ func (s *sampler) event(e decommission.Event) {
 	if s.recorder == nil || e.Store == nil {
 		return
 	}
+
 	w := e.Store
 	if !w.Phase.Final() && (e.Type != decommission.EventProgress) {
 		return
 	}
+
 	sample := s.sample
 	sample.Time, sample.StoreID, sample.Address, sample.Node = e.At.UTC().Truncate(time.Millisecond), w.ID, w.Address, w.Node
 	sample.Phase, sample.Regions, sample.Stalled, sample.Causes = report.Phase(w.Phase), w.Regions, w.Stands(), s.causes[w.ID]
@@ -86,12 +90,16 @@ const memory = 24 * time.Hour
 
 // past is what is known of scale-ins that are running, by PD's clock: when ebb began them, and
 // what this machine has read since. What cannot be read is not known.
-func (e *Env) past(ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID) map[cluster.StoreID]diagnose.Past {
+func (e *Env) past(
+	ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID,
+) map[cluster.StoreID]diagnose.Past {
 	past := make(map[cluster.StoreID]diagnose.Past)
 	if snap.Members == nil {
 		return past
 	}
+
 	shift := snap.ReadAt.Sub(e.Now())
+
 	if before, err := e.leaving(ctx, t, snap.Members.ClusterID); err == nil {
 		for _, id := range ids {
 			if undo, ok := before[id]; ok {
@@ -100,6 +108,7 @@ func (e *Env) past(ctx context.Context, t *target, snap *cluster.Snapshot, ids [
 			}
 		}
 	}
+
 	samples, _ := report.Samples(e.samplesDir(), snap.Members.ClusterID, e.Now().Add(-memory))
 	for i := range samples {
 		s, p := &samples[i], past[samples[i].StoreID]
@@ -109,8 +118,10 @@ func (e *Env) past(ctx context.Context, t *target, snap *cluster.Snapshot, ids [
 		case at.After(p.Began):
 			p.Counts = append(p.Counts, diagnose.Count{At: at, Regions: s.Regions})
 		}
+
 		past[s.StoreID] = p
 	}
+
 	return past
 }
 
@@ -120,6 +131,7 @@ func (e *Env) remember(t *target, snap *cluster.Snapshot, back ...cluster.StoreI
 	if snap.Members == nil {
 		return
 	}
+
 	recorder := report.NewRecorder(e.samplesDir(), snap.Members.ClusterID)
 	for i := range snap.Stores {
 		if s := &snap.Stores[i]; s.Leaving() {
@@ -127,9 +139,15 @@ func (e *Env) remember(t *target, snap *cluster.Snapshot, back ...cluster.StoreI
 			if slices.Contains(back, s.ID) {
 				phase = report.Phase(decommission.PhaseCameBack)
 			}
+
 			_, _ = recorder.Add(report.Sample{ // the next command then looks for some seconds
-				Time: e.Now().UTC().Truncate(time.Millisecond), Cluster: t.name(), PDVersion: snap.PDVersion,
-				StoreID: s.ID, Address: s.Address, Phase: phase, Regions: s.RegionCount,
+				Time:      e.Now().UTC().Truncate(time.Millisecond),
+				Cluster:   t.name(),
+				PDVersion: snap.PDVersion,
+				StoreID:   s.ID,
+				Address:   s.Address,
+				Phase:     phase,
+				Regions:   s.RegionCount,
 			})
 		}
 	}

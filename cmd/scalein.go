@@ -52,15 +52,20 @@ stores that are leaving go on; the same command does the rest.
 
 With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
 tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
-fast as disks and networks can: for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
+fast as disks and networks can: for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo,
+			ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked,
+			ExitCancelled, ExitInterrupted),
 		Example: `  ebb scale-in prod -N 10.0.1.7:20160 --wait
   ebb scale-in prod -N 10.0.1.7:20160 --wait --tune
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
 		Args: func(c *cobra.Command, args []string) error {
 			if opts.tune != "" && slices.Contains(args, tuneMax) { // cobra takes the value only with "="
-				return &usageError{fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax), "write --tune=" + tuneMax}
+				return &usageError{
+					fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax), "write --tune=" + tuneMax,
+				}
 			}
+
 			return clusterArg(c, args)
 		},
 		RunE: func(c *cobra.Command, args []string) error {
@@ -68,13 +73,17 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 			if opts.prune {
 				opts.needsTopology = needsDirectories
 			}
+
 			if err := errors.Join(opts.check(env, c), opts.checkTune()); err != nil {
 				return err
 			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runScaleIn(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.changeOptions.register(c)
 	opts.waitOptions.register(c)
 	c.Flags().BoolVar(&opts.evictLeader, "evict-leader", false, "also move the leaders away at once")
@@ -86,6 +95,7 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "wait for each store before the next one begins")
 	registerRisks(c, &opts.risks)
 	opts.ssh.register(c)
+
 	return c
 }
 
@@ -98,10 +108,17 @@ const (
 func (o *scaleInOptions) checkTune() error {
 	switch {
 	case o.tune != "" && o.tune != tuneAuto && o.tune != tuneMax:
-		return &usageError{fmt.Errorf("unknown speed --tune=%s", o.tune), "--tune goes as fast as queries allow, --tune=max as fast as disks allow"}
+		return &usageError{
+			fmt.Errorf("unknown speed --tune=%s", o.tune),
+			"--tune goes as fast as queries allow, --tune=max as fast as disks allow",
+		}
 	case o.tune != "" && !o.wait && !o.dryRun:
-		return &usageError{errors.New("--tune needs --wait: the speed has to be watched"), "add --wait, or run ebb tune apply after ebb scale-in"}
+		return &usageError{
+			errors.New("--tune needs --wait: the speed has to be watched"),
+			"add --wait, or run ebb tune apply after ebb scale-in",
+		}
 	}
+
 	return nil
 }
 
@@ -180,6 +197,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 		return o.pruning().plan(ctx, l, l.stores)
 	case o.wait:
 		l.report.line("%s already", cluster.Agree(len(l.stores), "store", "is Tombstone", "are Tombstone"))
+
 		if o.dryRun {
 			return nil, errDryRun
 		}
@@ -195,6 +213,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 	}
 
 	plan := s.plan
+
 	text := "Take " + cluster.StoresText(storeIDs(nodesOf(leaving))) + " offline"
 
 	if !slices.ContainsFunc(leaving, (*storeProgress).isUp) {
@@ -265,10 +284,12 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 	}
 
 	plan := decommission.PlanScaleIn(snap, diagnose.Run(ev), req)
+
 	if outlook := plan.Outlook; outlook != nil {
 		if tune.OwnOnly(snap, o.tune == tuneMax) != "" {
 			outlook.AtBest = outlook.AtLeast
 		}
+
 		if o.tune != "" {
 			plan.View.Speed = t.speedText(snap, o.tune == tuneMax, outlook.Slowest.Stores)
 		}
@@ -306,6 +327,7 @@ func namesOf(nodes []topology.Node) (names []string) {
 	for i := range nodes {
 		names = append(names, nameOf(&nodes[i]))
 	}
+
 	return names
 }
 
@@ -313,5 +335,6 @@ func nameOf(n *topology.Node) string {
 	if n.Store != nil {
 		return n.Store.ID.String()
 	}
+
 	return n.Name()
 }

@@ -26,13 +26,18 @@ func (e *Env) readKnown(ctx context.Context, t *target, read func() error) error
 		wg.Go(func() { gap = t.pd.RegionGap(ctx) })
 		err := read()
 		wg.Wait()
+
 		err = cmp.Or(gap, err)
 		if !is[*pdclient.RegionGapError](err) || e.Now().Sub(start) >= regionsPatience {
 			return err
 		}
+
 		if !told {
-			e.say(kindNote, "PD does not know all Regions yet, as after an unsafe recovery or a restore: waiting up to %s", regionsPatience)
+			e.say(kindNote,
+				"PD does not know all Regions yet, as after an unsafe recovery or a restore: waiting up to %s",
+				regionsPatience)
 		}
+
 		if err := e.Sleep(ctx, 5*time.Second); err != nil {
 			return err
 		}
@@ -46,10 +51,13 @@ func (e *Env) allRegions(ctx context.Context, t *target) iter.Seq2[cluster.Regio
 			yield(cluster.Region{}, err)
 			return
 		}
+
 		frame := e.Streams.NewFrame()
 		defer frame.Close()
 		defer frame.Update()
+
 		n := 0
+
 		shown := e.Now()
 		// The largest pages take the least time.
 		for r, err := range t.pd.Regions(ctx, pdclient.RegionScan{PageSize: 10240}) {
@@ -57,6 +65,7 @@ func (e *Env) allRegions(ctx context.Context, t *target) iter.Seq2[cluster.Regio
 				shown = e.Now()
 				frame.Update(fmt.Sprintf("read %s Regions", ui.Count(int64(n))))
 			}
+
 			if !yield(r, err) {
 				return
 			}

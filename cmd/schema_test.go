@@ -79,18 +79,22 @@ func TestSchema(t *testing.T) {
 		Description: "A definition for each value of \"type\". Types that are not here are events. An event of type \"plan\" has the plan of its verb.",
 		Defs:        make(map[string]*jsonschema.Schema),
 	}
+
 	for name, of := range jsonTypes {
 		s, err := jsonschema.ForType(of, schemaOptions)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		describeFields(s, of, comments)
 		all.Defs[name] = s
 	}
+
 	text, err := json.MarshalIndent(all, "", " ")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	golden.Check(t, "../../docs/schema.json", append(text, '\n'))
 }
 
@@ -100,6 +104,7 @@ func describeFields(s *jsonschema.Schema, of reflect.Type, comments map[string]s
 	for of.Kind() == reflect.Pointer {
 		of = of.Elem()
 	}
+
 	switch {
 	case s == nil:
 	case of.Kind() == reflect.Slice || of.Kind() == reflect.Array:
@@ -110,11 +115,13 @@ func describeFields(s *jsonschema.Schema, of reflect.Type, comments map[string]s
 		s.AdditionalProperties = nil
 		for _, f := range reflect.VisibleFields(of) {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+
 			if p := s.Properties[name]; p != nil && !f.Anonymous {
 				owner := of
 				if len(f.Index) > 1 {
 					owner = ownerOf(of, f.Index)
 				}
+
 				p.Description = comments[owner.PkgPath()+"."+owner.Name()+"."+f.Name]
 				describeFields(p, f.Type, comments)
 			}
@@ -129,6 +136,7 @@ func ownerOf(of reflect.Type, index []int) reflect.Type {
 			of = of.Elem()
 		}
 	}
+
 	return of
 }
 
@@ -144,21 +152,26 @@ func fieldComments(t *testing.T) map[string]string {
 		case filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
 			return nil
 		}
+
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
 		if err != nil {
 			return err
 		}
+
 		ast.Inspect(file, func(n ast.Node) bool {
 			if spec, ok := n.(*ast.TypeSpec); ok {
 				addComments(comments, "ebb"+strings.TrimPrefix(filepath.ToSlash(filepath.Dir(path)), ".."), spec)
 			}
+
 			return true
 		})
+
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return comments
 }
 
@@ -167,11 +180,13 @@ func addComments(comments map[string]string, pkg string, spec *ast.TypeSpec) {
 	if !ok {
 		return
 	}
+
 	for _, f := range body.Fields.List {
 		text := f.Doc.Text()
 		if text == "" {
 			text = f.Comment.Text()
 		}
+
 		for _, name := range f.Names {
 			comments[pkg+"."+spec.Name.Name+"."+name.Name] = strings.Join(strings.Fields(text), " ")
 		}
@@ -187,10 +202,12 @@ var schemas = sync.OnceValues(func() (map[string]*jsonschema.Resolved, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if all[name], err = s.Resolve(nil); err != nil {
 			return nil, err
 		}
 	}
+
 	return all, nil
 })
 
@@ -200,10 +217,12 @@ func checkJSON(args []string, document []byte) error {
 	if err != nil {
 		return err
 	}
+
 	var value map[string]any
 	if err := json.Unmarshal(document, &value); err != nil {
 		return fmt.Errorf("printed what is no JSON object: %w: %.200s", err, document)
 	}
+
 	name, _ := value["type"].(string)
 	if plan, ok := value["plan"]; ok && name == "plan" {
 		verb := verbOf(args)
@@ -211,6 +230,7 @@ func checkJSON(args []string, document []byte) error {
 			return fmt.Errorf("the plan of %q does not fit its type in jsonTypes: %.2000s", verb, document)
 		}
 	}
+
 	s := all[name]
 	switch {
 	case s != nil:
@@ -219,9 +239,11 @@ func checkJSON(args []string, document []byte) error {
 	default:
 		s = all["message"]
 	}
+
 	if err := s.Validate(value); err != nil {
 		return fmt.Errorf("printed a document that does not fit its type in jsonTypes: %w: %s", err, document)
 	}
+
 	return nil
 }
 
@@ -231,6 +253,7 @@ func verbOf(args []string) string {
 	if err != nil {
 		return ""
 	}
+
 	return strings.TrimPrefix(c.CommandPath(), "ebb ")
 }
 
@@ -249,15 +272,19 @@ func watchJSON(t testing.TB, env *Env) {
 func scriptMain(args []string) int {
 	env := systemEnv(ui.System())
 	var wrong atomic.Bool
+
 	env.Printed = func(document []byte) {
 		if err := checkJSON(args, document); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			wrong.Store(true)
 		}
 	}
+
 	code := int(run(context.Background(), env, args))
+
 	if wrong.Load() {
 		return 99
 	}
+
 	return exitAsDocumented(args, code)
 }

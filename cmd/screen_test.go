@@ -30,10 +30,12 @@ func showScreen(width, height int, written string) *Screen {
 			written = written[n:]
 			continue
 		}
+
 		r, n := utf8.DecodeRuneInString(written)
 		s.put(string(r))
 		written = written[n:]
 	}
+
 	return s
 }
 
@@ -50,10 +52,12 @@ func (s *Screen) control(text string) int {
 	case !strings.HasPrefix(text, "\x1b["):
 		return 0
 	}
+
 	end := strings.IndexFunc(text[2:], func(r rune) bool { return r >= '@' && r <= '~' })
 	if end < 0 {
 		return len(text) // cut in the middle of a sequence
 	}
+
 	argument, n := text[2:2+end], end+3
 	switch text[n-1] {
 	case 'A':
@@ -70,6 +74,7 @@ func (s *Screen) control(text string) int {
 			s.style = ""
 		}
 	}
+
 	return n
 }
 
@@ -83,6 +88,7 @@ func (s *Screen) down() {
 	if s.row++; s.row == len(s.rows) {
 		s.rows = append(s.rows, nil)
 	}
+
 	s.top = max(s.top, len(s.rows)-s.height)
 }
 
@@ -92,18 +98,22 @@ func (s *Screen) put(char string) {
 		s.rows[s.row][s.col-1].text += char
 		return
 	}
+
 	if s.col+w > s.width {
 		s.col = 0
 		s.down()
 	}
+
 	row := s.rows[s.row]
 	for len(row) < s.col+w {
 		row = append(row, square{" ", ""})
 	}
+
 	row[s.col] = square{char, s.style}
 	for i := 1; i < w; i++ {
 		row[s.col+i] = square{"", s.style}
 	}
+
 	s.rows[s.row] = row
 	s.col += w
 }
@@ -126,12 +136,16 @@ func (s *Screen) text(turn func(style string) string) string {
 				style = q.style
 				b.WriteString(turn(style))
 			}
+
 			b.WriteString(q.text)
 		}
+
 		if style != "" {
 			b.WriteString(turn(""))
 		}
+
 		lines = append(lines, strings.TrimRight(b.String(), " "))
 	}
+
 	return strings.TrimRight(strings.Join(lines, "\n"), "\n")
 }

@@ -49,14 +49,18 @@ func (s *selection) register(c *cobra.Command) {
 // registerCluster is register for verbs that are not about nodes.
 func (s *clusterChoice) registerCluster(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVarP(&s.topologyPath, "topology", "t", "", "read the topology from `FILE` (tiup's topology.yaml or meta.yaml)")
+	f.StringVarP(&s.topologyPath, "topology", "t", "",
+		"read the topology from `FILE` (tiup's topology.yaml or meta.yaml)")
+
 	f.StringSliceVarP(&s.pd, "pd", "u", nil, "PD `URL`s, in place of those of the topology")
 	f.StringVar(&s.tls.CACert, "cacert", "", "CA certificate `FILE` for PD")
 	f.StringVar(&s.tls.Cert, "cert", "", "client certificate `FILE` for PD")
 	f.StringVar(&s.tls.Key, "key", "", "client key `FILE` for PD")
 	f.DurationVar(&s.pdTimeout, "pd-timeout", usualPDTimeout, "longest wait for one answer of PD")
 	f.BoolVar(&s.useProxy, "pd-proxy", false, "reach PD through HTTP_PROXY or HTTPS_PROXY")
-	f.Uint64Var(&s.clusterID, "cluster-id", 0, "work on the cluster with this `ID` only, and remember that for the topology")
+
+	f.Uint64Var(&s.clusterID, "cluster-id", 0,
+		"work on the cluster with this `ID` only, and remember that for the topology")
 }
 
 // target is the cluster that a command line names.
@@ -92,7 +96,9 @@ const usualPDTimeout = 30 * time.Second
 
 // named reports whether a part of a cluster is named. A line that names a part of it names
 // all: the topology of one cluster must not be joined with the PD of another.
-func (s *clusterChoice) named() bool { return s.name != "" || s.topologyPath != "" || len(s.pd) > 0 }
+func (s *clusterChoice) named() bool {
+	return s.name != "" || s.topologyPath != "" || len(s.pd) > 0
+}
 
 // orUsual is the cluster of the shell, of $EBB_CLUSTER, or the only one of tiup, if a command
 // line names none.
@@ -100,19 +106,23 @@ func (s clusterChoice) orUsual(env *Env) clusterChoice {
 	if s.named() {
 		return s
 	}
+
 	if usual := env.cluster; usual.named() {
 		usual.tls, usual.clusterID = cmp.Or(s.tls, usual.tls), cmp.Or(s.clusterID, usual.clusterID)
 		usual.useProxy, usual.changes = s.useProxy || usual.useProxy, s.changes
 		if s.pdTimeout != usualPDTimeout {
 			usual.pdTimeout = s.pdTimeout
 		}
+
 		return usual
 	}
+
 	if s.name = env.Streams.Getenv("EBB_CLUSTER"); s.name == "" {
 		if names, _ := file.ClusterNames(); len(names) == 1 { // open reports the error
 			s.name = names[0]
 		}
 	}
+
 	return s
 }
 
@@ -122,12 +132,14 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 	if len(args) == 1 {
 		where.name = args[0]
 	}
+
 	where = where.orUsual(env)
 
 	f, err := where.load()
 	if err != nil {
 		return nil, err
 	}
+
 	t := &target{file: f, tls: where.tls, flags: where.flags()}
 	if f != nil {
 		t.topology = f.Topology
@@ -138,6 +150,7 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 	if len(endpoints) == 0 {
 		endpoints = t.topology.PDEndpoints()
 	}
+
 	if len(endpoints) == 0 {
 		return nil, damagedTopology(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "give PD's URL with -u")
 	}
@@ -153,8 +166,10 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 	if err != nil {
 		return nil, &usageError{err: err}
 	}
+
 	t.status.tls, err = t.tls.Load()
 	env.asked = t
+
 	return t, err
 }
 
@@ -177,12 +192,14 @@ func (s *clusterChoice) load() (f *file.File, err error) {
 	invalid, isInvalid := errors.AsType[*file.InvalidError](err)
 	switch {
 	case isInvalid:
-		return nil, damagedTopology(err, invalid.Path, "correct the file; PD alone can be named with -u http://HOST:2379")
+		return nil, damagedTopology(err, invalid.Path,
+			"correct the file; PD alone can be named with -u http://HOST:2379")
 	case s.topologyPath != "" && errors.Is(err, fs.ErrNotExist):
 		return nil, &usageError{err, "-t is for files; a tiup cluster is named without it"}
 	case err != nil:
 		return nil, &usageError{err: err}
 	}
+
 	return f, nil
 }
 
@@ -198,10 +215,12 @@ func damagedTopology(err error, path, hint string) error {
 	if backup.Topology.Global.EnableTLS {
 		pd += " --cacert FILE --cert FILE --key FILE"
 	}
+
 	return errors.Join(
 		&usageError{err, "to see the cluster without the file: ebb display " + pd},
 		&usageError{
-			fmt.Errorf("its latest backup is from %s, and lacks the changes since then", written.Format("2006-01-02 15:04")),
+			fmt.Errorf("its latest backup is from %s, and lacks the changes since then",
+				written.Format("2006-01-02 15:04")),
 			fmt.Sprintf("to restore it: cp %s %s", sshexec.Quote(backup.Path), sshexec.Quote(path)),
 		},
 	)
@@ -213,17 +232,21 @@ func (s *clusterChoice) read(ctx context.Context, env *Env, args []string) (*tar
 	if err != nil {
 		return nil, nil, err
 	}
+
 	snap, err := t.read(ctx, env)
+
 	return t, snap, err
 }
 
 // read reads the cluster, and warns of what is wrong with it at first sight.
 func (t *target) read(ctx context.Context, env *Env) (*cluster.Snapshot, error) {
 	t.warn(env)
+
 	snap, err := settledSnapshot(ctx, env, t)
 	if err == nil {
 		env.warnReturned(ctx, t, snap)
 	}
+
 	return snap, err
 }
 
@@ -232,11 +255,16 @@ func (t *target) read(ctx context.Context, env *Env) (*cluster.Snapshot, error) 
 // belongs to the first cluster that it was used with.
 func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 	if s.clusterID != 0 && id != s.clusterID {
-		return &usageError{fmt.Errorf("its id is %d, not %d as --cluster-id says", id, s.clusterID), "check the addresses of PD"}
+		return &usageError{
+			fmt.Errorf("its id is %d, not %d as --cluster-id says", id, s.clusterID),
+			"check the addresses of PD",
+		}
 	}
+
 	if t.file == nil || t.quiet {
 		return nil
 	}
+
 	remembered, err := record.ClusterOf(env.stateDir(), t.file.Path)
 	switch {
 	case err != nil:
@@ -248,13 +276,17 @@ func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 		}
 	case remembered != id:
 		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, t.file.Path, remembered)
-		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, say so once: ebb display %s --cluster-id %d", id, t.flags, id)
+		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, say so once: ebb display %s --cluster-id %d",
+			id, t.flags, id)
+
 		if s.changes {
 			return &codedError{&hintedError{other, hint}, ExitNo}
 		}
+
 		env.say(kindWarning, "another cluster answers: %v", other)
 		env.say(kindHint, "%s", hint)
 	}
+
 	return nil
 }
 
@@ -263,6 +295,7 @@ func (t *target) warn(env *Env) {
 	if t.file == nil {
 		return
 	}
+
 	if err := t.file.CheckScaleOut(); err != nil {
 		env.say(kindWarning, "%v; the topology is not edited meanwhile", err)
 	}
@@ -276,6 +309,7 @@ func (t *target) name() string {
 	case t.topology.ClusterName != "":
 		return t.topology.ClusterName
 	}
+
 	return t.file.Path
 }
 
@@ -288,12 +322,15 @@ func (s *clusterChoice) flags() string {
 	case s.topologyPath != "":
 		parts = append(parts, "-t "+sshexec.Quote(s.topologyPath))
 	}
+
 	if len(s.pd) > 0 {
 		parts = append(parts, "-u "+sshexec.Quote(strings.Join(s.pd, ",")))
 	}
+
 	if s.useProxy {
 		parts = append(parts, "--pd-proxy")
 	}
+
 	return strings.TrimSpace(strings.Join(parts, " ") + certificateFlags(s.tls))
 }
 
@@ -304,6 +341,7 @@ func certificateFlags(tls pdclient.TLSConfig) (flags string) {
 			flags += " " + f[0] + " " + sshexec.Quote(f[1])
 		}
 	}
+
 	return flags
 }
 
@@ -321,6 +359,7 @@ func (t *target) selected(match *topology.Match, names []string) ([]topology.Nod
 	if err != nil && len(hintsOf(err)) == 0 {
 		err = &hintedError{err, fmt.Sprintf("list the nodes and their store ids with: ebb display %s", t.flags)}
 	}
+
 	return nodes, err
 }
 
@@ -335,13 +374,16 @@ func (t *target) stores(snap *cluster.Snapshot, names []string) ([]topology.Node
 			}
 		}
 	}
+
 	return nodes, err
 }
 
 // nodesThat are the nodes whose stores are wanted; now is PD's clock.
 func (t *target) nodesThat(snap *cluster.Snapshot, wanted func(s *cluster.Store, now time.Time) bool) []topology.Node {
 	match := topology.MatchStores(t.topology, snap.Stores)
-	return slices.DeleteFunc(match.All(), func(n topology.Node) bool { return n.Store == nil || !wanted(n.Store, snap.ReadAt) })
+	return slices.DeleteFunc(match.All(), func(n topology.Node) bool {
+		return n.Store == nil || !wanted(n.Store, snap.ReadAt)
+	})
 }
 
 func storeIDs(nodes []topology.Node) []cluster.StoreID {
@@ -349,5 +391,6 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 	for i := range nodes {
 		ids = append(ids, nodes[i].Store.ID)
 	}
+
 	return ids
 }

@@ -48,7 +48,9 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return s.start(c, args) },
 	}
+
 	s.registerCluster(c)
+
 	return c
 }
 
@@ -63,6 +65,7 @@ func (s *shell) start(c *cobra.Command, args []string) error {
 			"in a script, write ebb before each command",
 		}
 	}
+
 	if len(args) > 0 {
 		s.name = args[0]
 	}
@@ -77,6 +80,7 @@ func (s *shell) start(c *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	return s.interact(c.Context(), name+"> ")
 }
 
@@ -85,15 +89,18 @@ func (s *shell) clusterName() (string, error) {
 	if !s.env.cluster.named() {
 		return "ebb", nil
 	}
+
 	t, err := s.open(s.env, nil)
 	if err != nil {
 		return "", err
 	}
+
 	t.pd.Close()
 
 	if t.topology == nil {
 		return strings.Join(s.pd, ","), nil
 	}
+
 	return filepath.Base(t.name()), nil
 }
 
@@ -104,12 +111,15 @@ func (s *shell) interact(ctx context.Context, prompt string) error {
 	// The first interrupt cancelled ctx for good, but a shell survives it.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), syscall.SIGTERM)
 	defer stop()
+
 	ctx, end := endsWithTerminal(ctx)
 	defer end()
+
 	history, err := ui.OpenHistory(filepath.Join(s.env.stateDir(), "history"))
 	if err != nil {
 		s.env.say(kindWarning, "lines are remembered only until you leave: %v", err)
 	}
+
 	for {
 		words, err := s.read(ctx, prompt, history)
 		switch {
@@ -131,6 +141,7 @@ func (s *shell) interact(ctx context.Context, prompt string) error {
 		case "help", "?":
 			words = []string{} // the short help
 		}
+
 		env := *s.env // each command notes there what its own flags say
 		run(ctx, &env, words)
 	}
@@ -142,19 +153,23 @@ func (s *shell) read(ctx context.Context, prompt string, history *ui.History) ([
 	// command before has left.
 	interruptible, stop := signal.NotifyContext(ctx, syscall.SIGINT)
 	defer stop()
+
 	if !s.env.Streams.Err.CanRedraw() {
 		ctx = interruptible
 	}
+
 	editor := &ui.Editor{Streams: s.env.Streams, History: history, Complete: s.complete(ctx)}
 	line, err := editor.ReadLine(ctx, prompt)
 	if err != nil {
 		return nil, err
 	}
+
 	words, wrong := splitLine(line)
 	if wrong != nil { // nothing of the line runs
 		s.env.printError(wrong, ExitUsage, false)
 		words = nil
 	}
+
 	return withoutEbb(words), nil
 }
 
@@ -168,6 +183,7 @@ func splitLine(line string) ([]string, error) {
 	if len(line) > longestLine {
 		return nil, notRun("the line is too long", "name fewer nodes at a time")
 	}
+
 	for i, char := range line {
 		_, quoted := shellquote.Split(line[:i])
 		wordBegins := i == 0 || strings.IndexByte(" \t\n", line[i-1]) >= 0
@@ -175,18 +191,23 @@ func splitLine(line string) ([]string, error) {
 			line = line[:i]
 			break
 		}
-		literal := errors.Is(quoted, shellquote.UnterminatedSingleQuoteError) || errors.Is(quoted, shellquote.UnterminatedEscapeError)
+
+		literal := errors.Is(quoted, shellquote.UnterminatedSingleQuoteError) ||
+			errors.Is(quoted, shellquote.UnterminatedEscapeError)
 		if literal {
 			continue
 		}
+
 		if err := foreign(char, line[i:], wordBegins, quoted != nil); err != nil {
 			return nil, err
 		}
 	}
+
 	words, err := shellquote.Split(line)
 	if err != nil {
 		return nil, notRun(err.Error(), "complete the line: the arrow key up brings it back")
 	}
+
 	return words, nil
 }
 
@@ -221,6 +242,7 @@ func foreign(char rune, rest string, wordBegins, quoted bool) error {
 		return notRun(fmt.Sprintf("the line has an invisible character (%U)", char),
 			"type the blanks again; chat programs change them")
 	}
+
 	return nil
 }
 
@@ -233,6 +255,7 @@ func withoutEbb(words []string) []string {
 	if len(words) > 0 && words[0] == "ebb" {
 		return words[1:]
 	}
+
 	return words
 }
 
@@ -257,6 +280,7 @@ func (s *shell) complete(ctx context.Context) ui.Completer {
 		if len(offers) == 1 && !strings.HasPrefix(line[pos:], " ") {
 			insert += " "
 		}
+
 		return line[:start] + insert + line[pos:], start + len(insert), alignColumns(offers)
 	}
 }
@@ -269,6 +293,7 @@ func commonBeginning(offers [][]string) string {
 			common = common[:len(common)-1]
 		}
 	}
+
 	return common
 }
 
@@ -288,6 +313,7 @@ func (s *shell) offers(ctx context.Context, words []string, last string) [][]str
 	if directive == fmt.Sprintf(":%d", cobra.ShellCompDirectiveFilterFileExt) {
 		return nil // endings of file names
 	}
+
 	if len(words) == 0 {
 		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "shell\t") })
 		lines = append(lines, "exit\tLeave the shell", "quit\tLeave the shell")
@@ -299,5 +325,6 @@ func (s *shell) offers(ctx context.Context, words []string, last string) [][]str
 			offers = append(offers, strings.SplitN(line, "\t", 2))
 		}
 	}
+
 	return offers
 }

@@ -14,8 +14,10 @@ func TestUsualCluster(t *testing.T) {
 		streams.Setenv("EBB_CLUSTER", variable)
 		env := systemEnv(streams.Streams)
 		env.cluster = cluster
+
 		return env
 	}
+
 	shell := in("other", clusterChoice{name: "prod", pd: []string{"http://a", "http://b"}, clusterID: 7})
 	for _, tt := range []struct {
 		env  *Env
@@ -71,9 +73,11 @@ func TestShellCompletion(t *testing.T) {
 		if got := line[:at] + "|" + line[at:]; got != tt.want {
 			t.Errorf("%q becomes %q, want %q", tt.line, got, tt.want)
 		}
+
 		if got := strings.Join(shown, "\n"); !strings.Contains(got, tt.show) {
 			t.Errorf("%q shows %q, want %q in it", tt.line, got, tt.show)
 		}
 	}
+
 	pd.ExpectWrites(t)
 }

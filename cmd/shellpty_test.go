@@ -21,6 +21,7 @@ func shellOnTerminal(t *testing.T, pd *pdtest.PD, environ ...string) *terminal {
 	m := onTerminal(t, environ, "shell", "-u", pd.URLs()[0])
 	m.prompt = pd.URLs()[0] + "> "
 	m.prompted(1)
+
 	return m
 }
 
@@ -66,15 +67,22 @@ func TestShellOnATerminal(t *testing.T) {
 	type_("quit\r")
 	m.end(ExitDone, before)
 	pd.ExpectWrites(t)
+
 	data, err := os.ReadFile(filepath.Join(home, "ebb", "history"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, line := range []string{"store 41 --jq .store.id\n", `store 3 -r --jq '"three-" + (.store.id | tostring)'` + "\n", "nonsense\n"} {
+
+	for _, line := range []string{
+		"store 41 --jq .store.id\n",
+		`store 3 -r --jq '"three-" + (.store.id | tostring)'` + "\n",
+		"nonsense\n",
+	} {
 		if !strings.Contains(string(data), line) {
 			t.Errorf("the history lacks %q: %s", line, data)
 		}
 	}
+
 	if strings.Contains(string(data), "--yes") {
 		t.Errorf("a line that was dropped is in the history: %s", data)
 	}
@@ -87,6 +95,7 @@ func TestShellSearchesItsHistory(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
 	before := untouched(t)
+
 	m := shellOnTerminal(t, pd)
 
 	for _, tt := range []struct {
@@ -122,10 +131,12 @@ func (m *terminal) promptedAfter(text string) {
 // does not understand, or read it as something else.
 func TestShellRunsNoLineThatIsWrong(t *testing.T) {
 	t.Parallel()
+
 	for _, environ := range [][]string{nil, {"TERM=dumb"}} {
 		pd := pdtest.New(t, pdtest.V8_5)
 		pd.AddStores(1, 2, 3, 4, 41)
 		before := untouched(t)
+
 		m := shellOnTerminal(t, pd, environ...)
 		for i, tt := range []struct{ line, says string }{
 			{`scale-in -N 4 --yes "--dry-run`, "not run: Unterminated double-quoted string"},
@@ -147,6 +158,7 @@ func TestShellRunsNoLineThatIsWrong(t *testing.T) {
 			m.waitFor(tt.says)
 			m.prompted(i + 2)
 		}
+
 		m.master.WriteString("exit\r")
 		m.end(ExitDone, before)
 		pd.ExpectWrites(t)
@@ -189,22 +201,28 @@ func TestShellInterrupt(t *testing.T) {
 	pd.AddStores(1, 2, 3)
 	pd.EditStore(3, func(s *cluster.Store) { s.State, s.RegionCount = cluster.Offline, 9 })
 	before := untouched(t)
+
 	m := shellOnTerminal(t, pd)
 	for i := range 3 {
 		asked := pd.Made("GET /stores")
 		m.master.WriteString("watch --interval 100ms\r")
+
 		for deadline := time.Now().Add(patience); pd.Made("GET /stores") < asked+2 && time.Now().Before(deadline); {
 			time.Sleep(5 * time.Millisecond)
 		}
+
 		m.master.WriteString("\x03")
 		m.prompted(i + 2)
 	}
+
 	m.master.WriteString("store 3 --jq '\"still-\" + \"here\"'\r")
 	m.waitFor("still-here")
 	m.prompted(5)
+
 	if screen := showScreen(120, 40, m.screen.String()).String(); strings.Contains(screen, "^C[") {
 		t.Errorf("the prompt stands behind ^C:\n%s", screen)
 	}
+
 	m.master.WriteString("\x04")
 	m.end(ExitDone, before)
 }
@@ -219,12 +237,15 @@ func TestShellSecondInterrupt(t *testing.T) {
 	signal.Notify(ours, syscall.SIGINT)
 	t.Cleanup(func() { signal.Stop(ours) })
 	dir := t.TempDir()
+
 	stubborn := "#!/bin/sh\ntrap '' INT\necho stub'born'\nread answer\nread answer\n"
 	if err := os.WriteFile(filepath.Join(dir, playgroundProgram), []byte(stubborn), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1)
+
 	m := shellOnTerminal(t, pd, "PATH="+dir+":"+os.Getenv("PATH"))
 	for i := range 2 { // after an ordinary interrupt, too
 		m.master.WriteString("playground\r")
@@ -232,20 +253,25 @@ func TestShellSecondInterrupt(t *testing.T) {
 		m.master.WriteString("\x03\r\r")
 		m.prompted(i + 2)
 	}
+
 	m.master.WriteString("playground\r")
 	m.waitForTimes("stubborn", 3)
+
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
 		m.master.WriteString("\x03")
+
 		select {
 		case err := <-m.done:
 			var exit *exec.ExitError
 			if !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGINT {
 				t.Errorf("ended with %v", err)
 			}
+
 			return
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+
 	t.Fatalf("the program did not end; the screen got %q", m.screen.String())
 }
 
@@ -254,9 +280,11 @@ func TestShellTerminated(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
 	pd.EditStore(3, func(s *cluster.Store) { s.State, s.RegionCount = cluster.Offline, 9 })
+
 	for _, busy := range []bool{false, true} {
 		before := untouched(t)
 		m := shellOnTerminal(t, pd)
+
 		if busy {
 			m.master.WriteString("watch --interval 100ms\r")
 			m.waitFor("Moved")
@@ -264,9 +292,11 @@ func TestShellTerminated(t *testing.T) {
 			m.master.WriteString("force-remo")
 			m.waitFor("force-remo")
 		}
+
 		if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
+
 		m.end(ExitInterrupted, before)
 		m.waitFor("terminated")
 	}

@@ -19,15 +19,19 @@ func (s *slowPD) note(env *Env) func(path string, took time.Duration, answered b
 	if s == nil {
 		return nil
 	}
+
 	return func(path string, took time.Duration, answered bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+
 		if answered {
 			if took > s.longest {
 				s.path, s.longest = path, took
 			}
+
 			return
 		}
+
 		if !s.waiting {
 			s.waiting = true
 			env.say(kindNote, "PD has not answered for %s; ebb goes on waiting", took)
@@ -39,6 +43,7 @@ func (s *slowPD) note(env *Env) func(path string, took time.Duration, answered b
 func (s *slowPD) tell(env *Env) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.longest > 0 {
 		env.say(kindNote, "PD is slow: its answer to %s took %s", s.path, s.longest.Round(100*time.Millisecond))
 	}

@@ -40,7 +40,14 @@ type tuner struct {
 const replanAfter = 5 * time.Minute
 
 func newTuner(env *Env, t *target, r *reporter, snap *cluster.Snapshot, unlimited bool) *tuner {
-	return &tuner{env: env, target: t, report: r, unlimited: unlimited, id: fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano()), snap: snap}
+	return &tuner{
+		env:       env,
+		target:    t,
+		report:    r,
+		unlimited: unlimited,
+		id:        fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano()),
+		snap:      snap,
+	}
 }
 
 // set sets the speed for a reading of the stores. A nil tuner leaves it to PD.
@@ -50,10 +57,12 @@ func (u *tuner) set(ctx context.Context, stores []cluster.Store, at time.Time) {
 	}
 
 	now := u.env.Now()
+
 	first := u.report.frame == nil && !u.report.out.json() // the wait has to say first what it is about
 	if u.over || first || now.Sub(u.adjusted) < tune.LookEvery {
 		return
 	}
+
 	u.adjusted = now
 	if err := u.adjust(ctx, now, stores, at); err != nil && ctx.Err() == nil {
 		u.report.once(fmt.Sprintf("could not set the speed, trying again: %v", err))
@@ -129,8 +138,10 @@ func (u *tuner) decide(now time.Time, stores []cluster.Store, at time.Time) floa
 		if u.raised == nil {
 			u.why = "queries will be slower"
 		}
+
 		return tune.Unlimited
 	}
+
 	before := u.pace.Speed()
 	reading := u.plan.Read(at, stores, &u.progress, before)
 	reading.Unknown = cmp.Or(u.plan.Cannot, reading.Unknown)
@@ -139,6 +150,7 @@ func (u *tuner) decide(now time.Time, stores []cluster.Store, at time.Time) floa
 	if next.Speed() != before {
 		u.progress.Begin(at, stores)
 	}
+
 	return next.Speed()
 }
 
@@ -149,19 +161,24 @@ func (u *tuner) replan(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	plan, err := u.env.planSpeed(ctx, u.target, snap)
 	if err != nil {
 		return err
 	}
+
 	if u.plan == nil {
 		since := now
 		if len(cluster.StoresThat(u.snap.Stores, (*cluster.Store).Leaving)) == 0 {
 			since = time.Time{} // nothing moved before
 		}
+
 		u.pace = tune.NewPace(since, plan.Most)
 		u.progress.Begin(snap.ReadAt, snap.Stores)
 	}
+
 	u.snap, u.plan, u.planned = snap, plan, now
+
 	return nil
 }
 
@@ -173,7 +190,8 @@ func (u *tuner) ours(ctx context.Context, now time.Time) (bool, error) {
 	case err != nil:
 		return false, err
 	case raised != nil && raised.ID != u.id:
-		u.report.once(fmt.Sprintf("%s sets the speed already; this command takes over when that run ends", raised.Actor))
+		u.report.once(fmt.Sprintf("%s sets the speed already; this command takes over when that run ends",
+			raised.Actor))
 		u.raised, u.pace = nil, tune.NewPace(now, u.plan.Most)
 		return false, nil
 	case raised == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall, as the record
@@ -181,6 +199,7 @@ func (u *tuner) ours(ctx context.Context, now time.Time) (bool, error) {
 		u.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
 		return false, nil
 	}
+
 	return true, nil
 }
 
@@ -189,11 +208,14 @@ func (u *tuner) end(ctx context.Context) {
 	if u == nil || u.over || u.raised == nil {
 		return
 	}
+
 	ctx, end := lastly(ctx)
 	defer end()
+
 	if now, err := tune.ReadRaised(ctx, u.keys(), u.env.Now()); err == nil && now != nil && now.ID != u.id {
 		return // another run sets the speed since this one was suspended
 	}
+
 	if err := u.raised.Restore(ctx, u.keys(), u.target.pd, u.snap); err != nil {
 		u.report.line("PD returns to its own speed within %s: %v", tune.Life, err)
 	}
@@ -202,6 +224,7 @@ func (u *tuner) end(ctx context.Context) {
 // speed reports a new speed and its reason.
 func (r *reporter) speed(times float64, why string) {
 	r.show(render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}, func(o *ui.Output) error {
-		return o.Hang("", ui.Clean(fmt.Sprintf("%s  %s: %s", r.env.Now().Format(time.TimeOnly), render.Times(times), why)))
+		return o.Hang("",
+			ui.Clean(fmt.Sprintf("%s  %s: %s", r.env.Now().Format(time.TimeOnly), render.Times(times), why)))
 	})
 }

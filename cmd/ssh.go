@@ -58,20 +58,30 @@ func (e *Env) sshHosts(t *target, opts *sshOptions) hostDialer {
 			e.say(kindNote, "%s", text)
 		}
 	}
+
 	d.pool = sshexec.NewPool(sshexec.Options{
-		Identities: opts.identities, KnownHosts: opts.knownHosts, ClusterKey: t.file.SSHKey, Home: e.home(), ConnectTimeout: opts.timeout,
+		Identities:     opts.identities,
+		KnownHosts:     opts.knownHosts,
+		ClusterKey:     t.file.SSHKey,
+		Home:           e.home(),
+		ConnectTimeout: opts.timeout,
 	})
+
 	return d
 }
 
 // Close also says how many hosts were new, in one line for all of them, and where sudo was slow.
 func (d *sshDialer) Close() {
 	d.pool.Close()
+
 	if n := d.pool.NewHosts(); n > 0 {
 		d.env.say(kindNote, "first login on %s: ebb has added the host keys to known_hosts", cluster.Plural(n, "host"))
 	}
+
 	if slow := d.pool.SlowSudo(); len(slow) > 0 {
-		d.env.say(kindNote, "sudo was slow on %s, because the host does not know its own name: add it to /etc/hosts there", strings.Join(slow, ", "))
+		d.env.say(kindNote,
+			"sudo was slow on %s, because the host does not know its own name: add it to /etc/hosts there",
+			strings.Join(slow, ", "))
 	}
 }
 
@@ -80,17 +90,21 @@ func (d *sshDialer) Host(ctx context.Context, address string, sudo bool) (decomm
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", address, err)
 	}
+
 	n, err := strconv.Atoi(port)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", address, err)
 	}
+
 	target := sshexec.Target{Host: host, Port: n, User: d.user}
 	connected := d.begin(host, "")
 	err = d.pool.Connect(ctx, target)
 	connected()
+
 	if err != nil && !d.pool.Direct(ctx, target) {
 		err = fmt.Errorf("%w; %w", err, decommission.ErrIndirect)
 	}
+
 	return &sshHost{d, target, sudo && d.user != "root"}, err
 }
 
@@ -103,7 +117,12 @@ type sshHost struct {
 
 func (h *sshHost) Run(ctx context.Context, c decommission.Command) (string, error) {
 	defer h.dialer.begin(h.target.Host, c.Doing)()
-	return h.dialer.pool.Run(ctx, h.target, sshexec.Cmd{Argv: c.Argv, Timeout: c.Timeout, Sudo: h.sudo, ReadOnly: c.ReadOnly})
+	return h.dialer.pool.Run(ctx, h.target, sshexec.Cmd{
+		Argv:     c.Argv,
+		Timeout:  c.Timeout,
+		Sudo:     h.sudo,
+		ReadOnly: c.ReadOnly,
+	})
 }
 
 // Dial connects to an address as seen from the host.

@@ -33,8 +33,10 @@ select(.store.state_name != "Tombstone").` +
 		Args: clusterAndID,
 		RunE: func(c *cobra.Command, args []string) error { return runStore(c.Context(), env, &opts, args) },
 	}
+
 	opts.registerCluster(c)
 	opts.queryOptions.register(c)
+
 	return c
 }
 
@@ -43,6 +45,7 @@ func runStore(ctx context.Context, env *Env, opts *storeOptions, args []string) 
 	if err != nil {
 		return err
 	}
+
 	if id == 0 {
 		return opts.printList(ctx, env, t.pd.RawStores(ctx))
 	}
@@ -54,8 +57,10 @@ func runStore(ctx context.Context, env *Env, opts *storeOptions, args []string) 
 			"PD can have removed a Tombstone store; list the ids with: ebb display " + t.flags,
 		}
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return opts.printObject(ctx, env, text)
 }

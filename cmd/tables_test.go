@@ -22,21 +22,32 @@ func tablesPD(t *testing.T) *pdtest.PD {
 	t.Helper()
 	pd := nightPD(t)
 	pd.SetConfig("halt-scheduling", true) // PD repairs nothing itself
+
 	first := []byte(nil)
 	for i := range 30 {
 		id := cluster.RegionID(100 + i)
-		r := cluster.Region{ID: id, StartKey: first, EndKey: fmt.Appendf(nil, "k%08d", i), ApproximateSizeMiB: 96, Epoch: cluster.RegionEpoch{ConfVer: 1, Version: 1}}
+		r := cluster.Region{
+			ID:                 id,
+			StartKey:           first,
+			EndKey:             fmt.Appendf(nil, "k%08d", i),
+			ApproximateSizeMiB: 96,
+			Epoch:              cluster.RegionEpoch{ConfVer: 1, Version: 1},
+		}
+
 		stores := [][]cluster.StoreID{{1, 2, 4}, {1, 2, 97}, {1, 97, 98}, {2, 5, 1}}[i%4]
 		for k, store := range stores {
 			r.Peers = append(r.Peers, cluster.Peer{ID: uint64(id)*10 + uint64(k), StoreID: store})
 		}
+
 		r.Leader = r.Peers[0]
 		if i == 29 {
 			r.EndKey = nil
 		}
+
 		pd.AddRegion(r)
 		first = r.EndKey
 	}
+
 	return pd
 }
 
@@ -65,13 +76,17 @@ func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStream
 	streams.Setenv("TERM", "xterm")
 	env := systemEnv(streams.Streams)
 	env.Actor = "张三@ops-1"
+
 	env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 		if strings.HasPrefix(address, "10.0.1.3:") {
 			return nil, syscall.ETIMEDOUT
 		}
+
 		return nil, syscall.ECONNREFUSED
 	}
+
 	env.Hosts = func(*target, *sshOptions) hostDialer { return silentHosts{} }
+
 	return env, streams
 }
 
@@ -84,14 +99,20 @@ func TestTables(t *testing.T) {
 	if err := os.WriteFile(topologyFile, []byte(nightTopology), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	other := pdtest.New(t, pdtest.V8_5) // a healthy one
 	other.AddStores(1, 2, 3, 4)
 	fill := strings.NewReplacer("$PD", pd.URLs()[0], "$CALM", other.URLs()[0], "topology.yaml", topologyFile)
 	env, _ := newTableEnv(t, pd, home)
 	env.Now = func() time.Time { return time.Now().Add(-3*time.Hour - time.Minute) }
-	for _, line := range []string{"scale-in -u $CALM -N 4 --yes", "cancel-offline -u $CALM -N 4 --yes", "scale-in -u $CALM -N 3 --yes"} {
+	for _, line := range []string{
+		"scale-in -u $CALM -N 4 --yes",
+		"cancel-offline -u $CALM -N 4 --yes",
+		"scale-in -u $CALM -N 3 --yes",
+	} {
 		run(context.Background(), env, strings.Fields(fill.Replace(line)))
 	}
+
 	for name, line := range tableRuns {
 		args := strings.Fields(fill.Replace(line))
 		for _, width := range []int{80, 200} {

@@ -19,10 +19,12 @@ func TestTLS(t *testing.T) {
 	pd.AddStores(1, 2, 3)
 	clientCert, clientKey := ours.Issue("client", time.Hour)
 	strangerCert, strangerKey := other.Issue("stranger", time.Hour)
+
 	broken := filepath.Join(t.TempDir(), "broken.crt")
 	if err := os.WriteFile(broken, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	tests := []struct {
 		name string
 		args []string
@@ -30,15 +32,31 @@ func TestTLS(t *testing.T) {
 		says string
 	}{
 		{"right", []string{"--cacert", ours.File, "--cert", clientCert, "--key", clientKey}, ExitDone, ""},
-		{"wrong authority", []string{"--cacert", other.File, "--cert", clientCert, "--key", clientKey}, ExitUnreachable, "certificate"},
-		{"a stranger", []string{"--cacert", ours.File, "--cert", strangerCert, "--key", strangerKey}, ExitUnreachable, "tls"},
+		{
+			"wrong authority",
+			[]string{"--cacert", other.File, "--cert", clientCert, "--key", clientKey},
+			ExitUnreachable,
+			"certificate",
+		},
+		{
+			"a stranger",
+			[]string{"--cacert", ours.File, "--cert", strangerCert, "--key", strangerKey},
+			ExitUnreachable,
+			"tls",
+		},
 		{"no client certificate", []string{"--cacert", ours.File}, ExitUnreachable, "tls"},
 		{"no authority", nil, ExitUnreachable, "certificate"},
 		{"missing file", []string{"--cacert", "nosuch.crt"}, ExitUsage, "nosuch.crt"},
 		{"broken file", []string{"--cacert", broken}, ExitUsage, "broken.crt"},
 		{"certificate without key", []string{"--cacert", ours.File, "--cert", clientCert}, ExitUsage, "key"},
-		{"key of another", []string{"--cacert", ours.File, "--cert", clientCert, "--key", strangerKey}, ExitUsage, "client.crt"},
+		{
+			"key of another",
+			[]string{"--cacert", ours.File, "--cert", clientCert, "--key", strangerKey},
+			ExitUsage,
+			"client.crt",
+		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -47,6 +65,7 @@ func TestTLS(t *testing.T) {
 			if code != tt.want || !strings.Contains(stderr, tt.says) {
 				t.Errorf("exit code %d, want %d and %q; stderr:\n%s", code, tt.want, tt.says, stderr)
 			}
+
 			if (code == ExitDone) != (strings.Count(stdout, "  Up  ") == 3) {
 				t.Errorf("stdout:\n%s", stdout)
 			}
@@ -57,17 +76,20 @@ func TestTLS(t *testing.T) {
 // A PD with TLS resets a connection without it. That is no reason to restart PD.
 func TestTLSIsMissingInTheTopology(t *testing.T) {
 	t.Parallel()
+
 	pd, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pd.Close()
+
 	go func() {
 		for {
 			conn, err := pd.AcceptTCP()
 			if err != nil {
 				return
 			}
+
 			conn.Read(make([]byte, 1))
 			conn.SetLinger(0)
 			conn.Close()
@@ -75,6 +97,7 @@ func TestTLSIsMissingInTheTopology(t *testing.T) {
 	}()
 
 	path := filepath.Join(t.TempDir(), "topology.yaml")
+
 	text := fmt.Appendf(nil, "pd_servers: [{host: 127.0.0.1, client_port: %d}]", pd.Addr().(*net.TCPAddr).Port)
 	if err := os.WriteFile(path, text, 0o600); err != nil {
 		t.Fatal(err)
@@ -82,7 +105,8 @@ func TestTLSIsMissingInTheTopology(t *testing.T) {
 
 	for _, verb := range [][]string{{"check"}, {"pd", "health"}} {
 		_, stderr, code := ebb(t, append(verb, path, "--pd-timeout", "3s")...)
-		if code != ExitUnreachable || !strings.Contains(stderr, "enable_tls: true") || strings.Contains(stderr, "restart") {
+		if code != ExitUnreachable || !strings.Contains(stderr, "enable_tls: true") ||
+			strings.Contains(stderr, "restart") {
 			t.Errorf("%s: exit code %d, stderr:\n%s", verb, code, stderr)
 		}
 	}

@@ -38,7 +38,9 @@ speed by itself.` + exitStatus(ExitDone, ExitUsage),
 		Args:    noArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
+
 	c.AddCommand(newTuneApplyCommand(env), newTuneRestoreCommand(env))
+
 	return c
 }
 
@@ -48,11 +50,13 @@ func (e *Env) planSpeed(ctx context.Context, t *target, snap *cluster.Snapshot) 
 	if err != nil {
 		return nil, err
 	}
+
 	leaving := diagnose.Leaving(snap)
 	regions, err := placement.New(snap, nil, running).Read(ctx, t.pd, leaving)
 	if err != nil {
 		return nil, err
 	}
+
 	return tune.NewPlan(snap, leaving, regions), nil
 }
 
@@ -72,7 +76,9 @@ command keeps running: it watches the stores, and prints a line for each new spe
 Ctrl-C returns to PD's own speed, and the scale-in continues.
 
 With --max, the scale-in goes as fast as disks and networks can, whatever the stores
-answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
+answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
+			ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled,
+			ExitInterrupted),
 		Example: `  ebb tune apply prod
   ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
 		Args: clusterArg,
@@ -81,10 +87,12 @@ answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDo
 			return r.end(runTuneApply(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.selection.registerCluster(c)
 	opts.registerConfirm(c)
 	opts.waitOptions.register(c)
 	c.Flags().BoolVar(&opts.max, "max", false, "as fast as disks and networks can: for a cluster that is not in use")
+
 	return c
 }
 
@@ -92,33 +100,46 @@ func runTuneApply(ctx context.Context, env *Env, opts *tuneApplyOptions, r *repo
 	if err := opts.checkConfirmable(env); err != nil {
 		return err
 	}
+
 	t, snap, err := opts.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
+
 	nodes := t.leavingNodes(snap)
 	if len(nodes) == 0 {
-		return &codedError{&hintedError{errors.New("tune apply: no scale-in is running"), "start with: ebb scale-in " + t.flags + " --wait --tune"}, ExitNo}
+		return &codedError{
+			&hintedError{
+				errors.New("tune apply: no scale-in is running"),
+				"start with: ebb scale-in " + t.flags + " --wait --tune",
+			},
+			ExitNo,
+		}
 	}
+
 	plan, err := env.planSpeed(ctx, t, snap)
 	if err != nil {
 		return err
 	}
+
 	if err := r.plan(plan, func(o *ui.Output) error {
 		return render.SpeedPlan(o, plan, t.speedText(snap, opts.max, plan.Limited()))
 	}); err != nil {
 		return err
 	}
+
 	apply, err := opts.ask(ctx, r, func() (bool, error) {
 		return env.Prompter.Confirm(ctx, "Speed up the scale-in until it is finished?")
 	})
 	if err != nil || !apply {
 		return err
 	}
+
 	verb := "tune apply"
 	if opts.max {
 		verb += " --max"
 	}
+
 	if err := env.begin(ctx, t, changeOf(verb, snap, nodes)); err != nil {
 		return err
 	}
@@ -146,7 +167,8 @@ func newTuneRestoreCommand(env *Env) *cobra.Command {
 		Use:   "restore [CLUSTER]",
 		Short: "Return to PD's own speed",
 		Long: `Return a scale-in to PD's own speed at once, whoever has raised it and from which
-machine. The command that raised it goes on waiting and leaves the speed alone.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+machine. The command that raised it goes on waiting and leaves the speed alone.` + exitStatus(ExitDone, ExitFailed,
+			ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: "  ebb tune restore prod\n  ebb tune restore -u http://10.0.1.1:2379 --dry-run",
 		Args:    clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -154,8 +176,10 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 			return r.end(runTuneRestore(c.Context(), env, &opts, r, args))
 		},
 	}
+
 	opts.selection.registerCluster(c)
 	opts.registerConfirm(c)
+
 	return c
 }
 
@@ -163,34 +187,47 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 	if err := opts.checkConfirmable(env); err != nil {
 		return err
 	}
+
 	t, snap, err := opts.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
+
 	keys := env.record(t, clusterIDOf(snap))
 	raised, err := tune.ReadRaised(ctx, keys, env.Now())
 	keys.tell()
+
 	if err != nil {
 		return &codedError{err, ExitCannotTell}
 	}
+
 	if raised == nil {
 		r.line("nothing to restore: no run of ebb has raised the speed")
 		return nil
 	}
-	r.line("%s has set the speed since %s: %s", raised.Actor, raised.Since.Local().Format(time.TimeOnly), render.Times(raised.Speed))
-	apply, err := opts.ask(ctx, r, func() (bool, error) { return env.Prompter.Confirm(ctx, "Return to PD's own speed?") })
+
+	r.line("%s has set the speed since %s: %s", raised.Actor, raised.Since.Local().Format(time.TimeOnly),
+		render.Times(raised.Speed))
+
+	apply, err := opts.ask(ctx, r, func() (bool, error) {
+		return env.Prompter.Confirm(ctx, "Return to PD's own speed?")
+	})
 	if err != nil || !apply {
 		return err
 	}
+
 	if err := env.begin(ctx, t, changeOf("tune restore", snap, t.leavingNodes(snap))); err != nil {
 		return err
 	}
+
 	env.running.Note = fmt.Sprintf("was %s, set by %s", render.Times(raised.Speed), raised.Actor)
 	ctx, end := lastly(ctx)
 	defer end()
+
 	if err = raised.Restore(ctx, keys, t.pd, snap); err == nil {
 		r.line("PD's own speed is back")
 	}
+
 	return err
 }
 
@@ -208,5 +245,6 @@ func (t *target) speedText(snap *cluster.Snapshot, unlimited bool, slow []cluste
 	case unlimited:
 		return "as fast as disks and networks can; queries will be slower"
 	}
+
 	return "PD's own at first, then faster while all stores answer as usual"
 }

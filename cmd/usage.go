@@ -20,6 +20,7 @@ func noArgs(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
+
 	if !c.HasSubCommands() {
 		err := fmt.Errorf("%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
 		return &usageError{err, seeHelp(c)}
@@ -29,9 +30,11 @@ func noArgs(c *cobra.Command, args []string) error {
 	if args[0] != "cluster" { // as in tiup cluster display
 		return err
 	}
+
 	if meant, _, _ := c.Find(args[1:]); meant != c {
 		return &hintedError{err, didYouMean([]string{meant.CommandPath()})}
 	}
+
 	return err
 }
 
@@ -54,10 +57,12 @@ func clusterArg(c *cobra.Command, args []string) error {
 	if len(args) <= 1 {
 		return nil
 	}
+
 	hint := seeHelp(c)
 	if c.Flags().Lookup("node") != nil {
 		hint += "; nodes are given with -N"
 	}
+
 	return &usageError{
 		errors.New("more than one cluster name: " + strings.Join(args, " ")),
 		cmp.Or(didYouMean(nearCommands(c, args[0])), hint),
@@ -69,6 +74,7 @@ func clusterAndID(c *cobra.Command, args []string) error {
 	if len(args) <= 2 {
 		return nil
 	}
+
 	return &usageError{errors.New("give a cluster name and one id: " + strings.Join(args, " ")), seeHelp(c)}
 }
 
@@ -77,6 +83,7 @@ func flagError(c *cobra.Command, err error) error {
 	if words := c.Flags().Args(); c.HasSubCommands() && len(words) > 0 && c.Flags().Lookup("output") == nil {
 		return noArgs(c, words) // of a command that does not exist no flag is known
 	}
+
 	var (
 		unknown *pflag.NotExistError
 		invalid *pflag.InvalidValueError
@@ -85,12 +92,14 @@ func flagError(c *cobra.Command, err error) error {
 	if errors.As(err, &invalid) && strings.Contains(invalid.GetValue(), "@") { // with a password, perhaps
 		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, errors.Unwrap(invalid))
 	}
+
 	switch {
 	case errors.As(err, &unknown):
 		hint = cmp.Or(meantFlag(c, unknown), hint)
 	case errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration":
 		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
 	}
+
 	return &usageError{err, hint}
 }
 
@@ -100,11 +109,14 @@ func meantFlag(c *cobra.Command, unknown *pflag.NotExistError) string {
 	if short := unknown.GetSpecifiedShortnames(); len(short) > 1 {
 		name, _, _ = strings.Cut(short, "=") // -dry-run: one dash is missing
 	}
+
 	if name == "force" {
 		return "no flag skips the checks; a refusal that can be overridden names its --accept-risk; for lost hosts, use ebb force-remove"
 	}
+
 	var names []string
 	c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
+
 	return didYouMean(topology.Nearest("--"+name, names, 2))
 }
 
@@ -120,9 +132,11 @@ func checkValues(c *cobra.Command, args []string) error {
 	if err != nil || c.DisableFlagParsing {
 		return err
 	}
+
 	if slices.ContainsFunc(c.Flags().Args(), isBlank) {
 		return &usageError{errors.New("an argument is empty"), emptyHint}
 	}
+
 	return c.Flags().ParseAll(words, checkValue)
 }
 
@@ -137,6 +151,7 @@ func checkValue(f *pflag.Flag, value string) error {
 	if strings.HasSuffix(f.Value.Type(), "Slice") {
 		elements = strings.Split(value, ",")
 	}
+
 	placeholder, _ := pflag.UnquoteUsage(f)
 	switch {
 	case slices.ContainsFunc(elements, isBlank):
@@ -147,8 +162,10 @@ func checkValue(f *pflag.Flag, value string) error {
 				return err
 			}
 		}
+
 		return nil
 	}
+
 	return checkNumber(f, value)
 }
 
@@ -166,10 +183,17 @@ func checkFile(f *pflag.Flag, path string) error {
 	case path == os.DevNull && f.Name == "known-hosts":
 		return nil // as people do with ssh to know no host
 	case !info.Mode().IsRegular():
-		return &usageError{fmt.Errorf("--%s %s: this is not a regular file", f.Name, path), "name a file; a pipe or a device could not be read twice"}
+		return &usageError{
+			fmt.Errorf("--%s %s: this is not a regular file", f.Name, path),
+			"name a file; a pipe or a device could not be read twice",
+		}
 	case info.Size() > largestFile && f.Name != "from" && f.Name != "html":
-		return &usageError{fmt.Errorf("--%s %s: the file is larger than %d MiB", f.Name, path, largestFile>>20), "see whether it is the right file"}
+		return &usageError{
+			fmt.Errorf("--%s %s: the file is larger than %d MiB", f.Name, path, largestFile>>20),
+			"see whether it is the right file",
+		}
 	}
+
 	return nil
 }
 
@@ -191,6 +215,7 @@ func checkNumber(f *pflag.Flag, value string) error {
 		if negative && isZero(f.DefValue) {
 			return want("0 or more", "leave it out for the default")
 		}
+
 		if negative || isZero(parsed) && !isZero(f.DefValue) {
 			return want("more than 0", "leave it out for the default")
 		}
@@ -199,6 +224,7 @@ func checkNumber(f *pflag.Flag, value string) error {
 	if d, _ := time.ParseDuration(parsed); f.Name == "interval" && d < leastInterval {
 		return want("at least "+leastInterval.String(), "the stores send PD their figures every 10 seconds")
 	}
+
 	return nil
 }
 
@@ -211,6 +237,7 @@ func didYouMean(near []string) string {
 	if len(near) == 0 {
 		return ""
 	}
+
 	return "did you mean " + strings.Join(near, " or ") + "?"
 }
 
@@ -220,5 +247,6 @@ func oneOf[S ~string](word string, choices []S) string {
 	for i := range choices {
 		names[i] = string(choices[i])
 	}
+
 	return cmp.Or(didYouMean(topology.Nearest(word, names, 3)), "use one of: "+strings.Join(names, ", "))
 }

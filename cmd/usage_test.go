@@ -19,12 +19,16 @@ import (
 // before anything is read.
 func TestWrongCommandLines(t *testing.T) {
 	t.Parallel()
+
 	for _, c := range commands(t) {
 		if !c.Runnable() || c.DisableFlagParsing {
 			continue
 		}
+
 		path := strings.Fields(c.CommandPath())[1:]
-		for _, wrong := range [][]string{{"one", "two", "three", "four"}, {"--no-such-flag"}, {"-?"}, {"--wide=perhaps"}} {
+		for _, wrong := range [][]string{
+			{"one", "two", "three", "four"}, {"--no-such-flag"}, {"-?"}, {"--wide=perhaps"},
+		} {
 			args := append(slices.Clone(path), wrong...)
 			t.Run(strings.Join(args, " "), func(t *testing.T) { wantUsageError(t, args, "hint: ") })
 		}
@@ -35,13 +39,17 @@ func wantUsageError(t *testing.T, args []string, says string) {
 	t.Helper()
 	streams := ui.Test("")
 	env := systemEnv(streams.Streams)
+
 	env.NewPD = func(pdclient.Config) (*pdclient.Client, error) {
 		return nil, errors.New("no question was expected")
 	}
+
 	code := run(t.Context(), env, args)
-	if text := streams.ErrBuf.String(); code != ExitUsage || !strings.Contains(text, "hint: ") || !strings.Contains(text, says) {
+	if text := streams.ErrBuf.String(); code != ExitUsage || !strings.Contains(text, "hint: ") ||
+		!strings.Contains(text, says) {
 		t.Errorf("exit %d\n%s", code, text)
 	}
+
 	if text := streams.OutBuf.String(); text != "" {
 		t.Errorf("printed %q", text)
 	}
@@ -52,16 +60,20 @@ func wantUsageError(t *testing.T, args []string, says string) {
 // where the help says what they mean.
 func TestAbsurdValues(t *testing.T) {
 	t.Parallel()
+
 	tried := make(map[string]bool) // commands share most of their flags
 	for _, c := range commands(t) {
 		if !c.Runnable() || c.DisableFlagParsing {
 			continue
 		}
+
 		path := strings.Fields(c.CommandPath())[1:]
+
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			if tried[f.Name+f.Usage] {
 				return
 			}
+
 			tried[f.Name+f.Usage] = true
 
 			for _, value := range absurdValues(t, f) {
@@ -69,6 +81,7 @@ func TestAbsurdValues(t *testing.T) {
 				t.Run(strings.Join(args, " "), func(t *testing.T) { wantUsageError(t, args, "--"+f.Name) })
 			}
 		})
+
 		if strings.Contains(c.Use, "[CLUSTER]") {
 			t.Run(strings.Join(path, " ")+" with an empty name", func(t *testing.T) {
 				wantUsageError(t, append(slices.Clone(path), ""), "an argument is empty")
@@ -86,20 +99,24 @@ func TestNoKnownHosts(t *testing.T) {
 
 func absurdValues(t *testing.T, f *pflag.Flag) []string {
 	var values []string
+
 	if placeholder, _ := pflag.UnquoteUsage(f); placeholder == "FILE" {
 		dir := t.TempDir()
 		pipe, huge := filepath.Join(dir, "pipe"), filepath.Join(dir, "huge")
 		if err := errors.Join(syscall.Mkfifo(pipe, 0o600), os.WriteFile(huge, nil, 0o600), os.Truncate(huge, 1<<40)); err != nil {
 			t.Fatal(err)
 		}
+
 		values = append(values, "/dev/zero", dir, pipe)
 		if f.Name != "html" && f.Name != "from" && f.Name != "bundle" {
 			values = append(values, huge)
 		}
 	}
+
 	if !strings.Contains(f.Usage, "(empty: ") {
 		values = append(values, "", " ")
 	}
+
 	switch f.Value.Type() {
 	case "bool":
 		return []string{""}
@@ -112,6 +129,7 @@ func absurdValues(t *testing.T, f *pflag.Flag) []string {
 		if f.Name == "interval" {
 			values = append(values, "1ns")
 		}
+
 		if !strings.Contains(f.Usage, "(0: ") {
 			values = append(values, "0", "0h")
 		}
@@ -121,5 +139,6 @@ func absurdValues(t *testing.T, f *pflag.Flag) []string {
 			values = append(values, "0", "0x0")
 		}
 	}
+
 	return values
 }

@@ -35,28 +35,38 @@ func (v versionDocument) String() string {
 	const shortCommit, day = 12, len(time.DateOnly)
 	facts := []string{v.Go, v.Platform}
 	if v.Commit != "" {
-		facts = append([]string{"commit " + v.Commit[:min(shortCommit, len(v.Commit))], v.Date[:min(day, len(v.Date))]}, facts...)
+		facts = append([]string{"commit " + v.Commit[:min(shortCommit, len(v.Commit))], v.Date[:min(day, len(v.Date))]},
+			facts...)
 	}
+
 	return fmt.Sprintf("ebb %s (%s)", v.Version, strings.Join(facts, ", "))
 }
 
 func newVersionCommand(env *Env) *cobra.Command {
 	var out outputOptions
 	c := &cobra.Command{
-		Use: "version", Short: "Print the version",
+		Use:   "version",
+		Short: "Print the version",
 		Long: `Print the version of ebb, the commit that it was built from with its day, the Go
 toolchain that built it, and the platform that it was built for.` + exitStatus(ExitDone, ExitFailed, ExitUsage),
 		Example: "  ebb version\n  ebb version -o json",
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			v := versionDocument{head("version"), Version, Commit, Date, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
+			v := versionDocument{
+				head("version"), Version, Commit, Date, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH,
+			}
+
 			if out.json() {
 				return out.print(c.Context(), env, v)
 			}
+
 			_, err := fmt.Fprintln(env.Streams.Out, v)
+
 			return err
 		},
 	}
+
 	out.register(c)
+
 	return c
 }

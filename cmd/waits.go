@@ -32,12 +32,14 @@ type openWait struct {
 func (w *waits) begin(host, doing string) (end func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	one := &openWait{host, doing, time.Now()}
 	w.open = append(w.open, one)
 	if !w.runs {
 		w.runs = true
 		time.AfterFunc(silenceLimit, w.tick)
 	}
+
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -49,16 +51,19 @@ func (w *waits) begin(host, doing string) (end func()) {
 func (w *waits) tick() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.runs = len(w.open) > 0; !w.runs {
 		w.said = time.Time{}
 		return
 	}
+
 	time.AfterFunc(silenceLimit/4, w.tick)
 	oldest := w.open[0]
 	age := time.Since(oldest.since)
 	if age < silenceLimit || time.Since(w.said) < min(max(age/2, 5*time.Second), 30*time.Second) {
 		return
 	}
+
 	w.said = time.Now()
 	w.say(w.text(oldest, age))
 }
@@ -70,13 +75,16 @@ func (w *waits) text(oldest *openWait, age time.Duration) string {
 			hosts = append(hosts, o.host)
 		}
 	}
+
 	names := strings.Join(hosts, ", ")
 	if len(hosts) > 3 {
 		names = fmt.Sprintf("%s and %d more hosts", strings.Join(hosts[:2], ", "), len(hosts)-2)
 	}
+
 	doing := "answer"
 	if oldest.doing != "" {
 		doing = oldest.doing
 	}
+
 	return fmt.Sprintf("waiting for %s to %s (%s)", names, doing, age.Round(time.Second))
 }

@@ -33,15 +33,18 @@ func newWatchCommand(env *Env) *cobra.Command {
 has a peer on the stores. This works from any machine. Without -N all such stores
 are followed. When a store is Tombstone, its evict-leader scheduler is removed.
 
-Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
+Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
+			ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
 		Example: `  ebb watch prod
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error { return runWatch(c.Context(), env, &opts, args) },
 	}
+
 	opts.selection.register(c)
 	opts.waitOptions.register(c)
 	opts.outputOptions.register(c)
+
 	return c
 }
 
@@ -50,24 +53,33 @@ func runWatch(ctx context.Context, env *Env, opts *watchOptions, args []string) 
 	if err != nil {
 		return err
 	}
+
 	nodes, err := opts.watched(ctx, env, t, snap)
 	if err != nil {
 		return err
 	}
+
 	r := newReporter(env, &opts.outputOptions)
+
 	if len(nodes) == 0 {
 		r.line("no scale-in is running")
+
 		left := t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
 		if left = slices.DeleteFunc(left, func(n topology.Node) bool { return n.Instance == nil }); len(left) > 0 {
 			r.line("%s", t.toPrune(storeIDs(left)))
 		}
+
 		return r.end(nil)
 	}
 
 	l := newLoop(r, t, snap, nodes)
 	l.waitOptions = opts.waitOptions
 
-	err = l.reach(ctx, goal{destination: tombstone, later: []move{releasing}, resume: "resume with: " + l.watchCommand()})
+	err = l.reach(ctx, goal{
+		destination: tombstone,
+		later:       []move{releasing},
+		resume:      "resume with: " + l.watchCommand(),
+	})
 	if err == nil {
 		l.sayRest()
 	}
@@ -81,17 +93,22 @@ func (l *loop) watchCommand() string {
 }
 
 // watched are the stores named by -N, else all that are leaving.
-func (opts *watchOptions) watched(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) ([]topology.Node, error) {
+func (opts *watchOptions) watched(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot,
+) ([]topology.Node, error) {
 	if len(opts.nodes) == 0 {
 		return t.leavingNodes(snap), nil
 	}
+
 	nodes, err := env.notRemoved(ctx, t, snap, opts.nodes)
 	if err == nil {
 		nodes, err = t.stores(snap, namesOf(nodes))
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	var leaving []topology.Node
 	for i := range nodes {
 		if s := nodes[i].Store; s.State != cluster.Up {
@@ -100,9 +117,17 @@ func (opts *watchOptions) watched(ctx context.Context, env *Env, t *target, snap
 			env.say(kindNote, "%v", err)
 		}
 	}
+
 	if len(leaving) == 0 && err != nil {
-		return nil, &codedError{&hintedError{fmt.Errorf("watch: %w", err), fmt.Sprintf("start with: ebb scale-in %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ","))}, ExitNo}
+		return nil, &codedError{
+			&hintedError{
+				fmt.Errorf("watch: %w", err),
+				fmt.Sprintf("start with: ebb scale-in %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
+			},
+			ExitNo,
+		}
 	}
+
 	return leaving, nil
 }
 
@@ -132,6 +157,7 @@ func (e *Env) again(advice string) string {
 	if e.chosen == "" {
 		return advice
 	}
+
 	return strings.Replace(advice, sameCommand, sameCommand+" with -N "+e.chosen, 1)
 }
 
@@ -141,17 +167,21 @@ func (e *Env) sameCommand() string {
 	for _, arg := range e.Args {
 		words = append(words, sshexec.Quote(arg))
 	}
+
 	if e.chosen != "" {
 		words = append(words, "-N", e.chosen)
 	}
+
 	return strings.Join(words, " ")
 }
 
 // toPrune says why Tombstone stores should not stay for long.
 func (t *target) toPrune(ids []cluster.StoreID) string {
 	if t.file == nil {
-		return "Before the cluster is restarted, run on the machine that has its topology: ebb prune CLUSTER -N " + cluster.Join(ids, ",")
+		return "Before the cluster is restarted, run on the machine that has its topology: ebb prune CLUSTER -N " + cluster.Join(ids,
+			",")
 	}
+
 	return fmt.Sprintf("Before the cluster is restarted, run: ebb prune %s -N %s", t.flags, cluster.Join(ids, ","))
 }
 
@@ -172,7 +202,9 @@ func (e *Env) raised(ctx context.Context, t *target, snap *cluster.Snapshot) *tu
 	if snap.Members == nil {
 		return nil
 	}
+
 	raised, _ := tune.ReadRaised(ctx, e.record(t, snap.Members.ClusterID), e.Now())
+
 	return raised
 }
 
@@ -181,10 +213,13 @@ func (e *Env) raised(ctx context.Context, t *target, snap *cluster.Snapshot) *tu
 const likeliest = 3
 
 // lookInto says what stores that are being scaled in wait for, without asking their hosts.
-func (e *Env) lookInto(ctx context.Context, t *target, snap *cluster.Snapshot, leaving []cluster.StoreID) (*diagnose.Report, error) {
+func (e *Env) lookInto(
+	ctx context.Context, t *target, snap *cluster.Snapshot, leaving []cluster.StoreID,
+) (*diagnose.Report, error) {
 	ev, err := evidenceOf(ctx, e, t, snap, diagnose.CollectOptions{Stores: leaving})
 	if err != nil {
 		return nil, err
 	}
+
 	return diagnose.Run(ev), nil
 }

@@ -24,6 +24,7 @@ var (
 func markdown(t *testing.T) map[string]string {
 	t.Helper()
 	documents := make(map[string]string)
+
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -33,13 +34,16 @@ func markdown(t *testing.T) map[string]string {
 		case filepath.Ext(path) != ".md":
 			return nil
 		}
+
 		text, err := os.ReadFile(path)
 		documents[path] = string(text)
+
 		return err
 	})
 	if err != nil || len(documents) < 50 {
 		t.Fatalf("%d documents: %v", len(documents), err)
 	}
+
 	return documents
 }
 
@@ -52,10 +56,12 @@ func TestLinks(t *testing.T) {
 			if strings.Contains(file, "://") {
 				continue
 			}
+
 			target := path
 			if file != "" {
 				target = filepath.Join(filepath.Dir(path), file)
 			}
+
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: link: %v", path, err)
 			} else if anchor != "" && !slices.Contains(anchors(documents[target]), anchor) {
@@ -72,6 +78,7 @@ func anchors(text string) []string {
 		name := regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
 		list = append(list, strings.ReplaceAll(name, " ", "-"))
 	}
+
 	return list
 }
 
@@ -84,15 +91,19 @@ func TestChinesePagesShowTheSameCommands(t *testing.T) {
 		if !ok || english == chinese {
 			continue
 		}
+
 		pairs++
+
 		want, got := commands(english), commands(chinese)
 		if !slices.Equal(want, got) {
 			t.Errorf("%s shows %q, the English page %q", path, got, want)
 		}
+
 		if w, g := len(anchors(english)), len(anchors(chinese)); w != g {
 			t.Errorf("%s has %d headings, the English page %d", path, g, w)
 		}
 	}
+
 	if pairs < 30 {
 		t.Errorf("%d pairs of pages", pairs)
 	}
@@ -105,12 +116,14 @@ func commands(text string) []string {
 		if strings.HasPrefix(block, "```diagram") {
 			continue
 		}
+
 		for line := range strings.Lines(block) {
 			if !strings.HasPrefix(line, "#") {
 				lines = append(lines, strings.TrimSpace(line))
 			}
 		}
 	}
+
 	return lines
 }
 
@@ -120,19 +133,24 @@ func TestManPages(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "../.ci/man", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	if _, err := exec.LookPath("groff"); err != nil {
 		t.Skip("there is no groff")
 	}
-	page, err := exec.CommandContext(t.Context(), "groff", "-man", "-Tascii", "-P-c", "-rLL=80n", filepath.Join(dir, "ebb-scale-in.1")).Output()
+
+	page, err := exec.CommandContext(t.Context(), "groff", "-man", "-Tascii", "-P-c", "-rLL=80n",
+		filepath.Join(dir, "ebb-scale-in.1")).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := regexp.MustCompile(".\b").ReplaceAllString(string(page), "")
 	for line := range strings.Lines(text) {
 		if len(line) > 81 {
 			t.Errorf("%d columns: %s", len(line)-1, line)
 		}
 	}
+
 	if !strings.Contains(text, "\nFLAGS\n") || !strings.Contains(text, "\n       --dry-run\n") {
 		t.Error(text)
 	}

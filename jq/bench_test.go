@@ -16,6 +16,7 @@ func cpuTime(b *testing.B) time.Duration {
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 		b.Fatal(err)
 	}
+
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
@@ -28,6 +29,7 @@ func BenchmarkElements(b *testing.B) {
 			bytes += len(region)
 		}
 	}
+
 	for name, source := range map[string]string{
 		"SOP":    sopFilter,
 		"stores": `.regions[] | "\(.id) \([.peers[].store_id] | join(","))"`,
@@ -39,10 +41,12 @@ func BenchmarkElements(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(int64(bytes))
 			b.ReportAllocs()
 			start := cpuTime(b)
+
 			for b.Loop() {
 				for _, err := range p.RunElements(b.Context(), sequence(all)) {
 					if err != nil {
@@ -50,6 +54,7 @@ func BenchmarkElements(b *testing.B) {
 					}
 				}
 			}
+
 			b.ReportMetric(float64((cpuTime(b)-start).Nanoseconds())/float64(b.N*benchRegions), "cpu-ns/region")
 		})
 	}

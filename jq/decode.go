@@ -33,6 +33,7 @@ func (d *decoder) readName() (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	name, ok := d.names[string(text)]
 	if !ok {
 		plain, _ := jsontext.AppendUnquote(nil, text) // fails for bytes that are no UTF-8 only, and replaces them
@@ -40,6 +41,7 @@ func (d *decoder) readName() (string, error) {
 			d.names[string(text)] = name
 		}
 	}
+
 	return name, nil
 }
 
@@ -48,6 +50,7 @@ func (d *decoder) readValue(members []string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	switch token.Kind() {
 	case jsontext.KindBeginObject:
 		return d.readObject(members)
@@ -59,10 +62,12 @@ func (d *decoder) readValue(members []string) (any, error) {
 		if n, err := token.Int(); err == nil {
 			return int(n), nil
 		}
+
 		return json.Number(token.String()), nil
 	case jsontext.KindTrue, jsontext.KindFalse:
 		return token.Bool(), nil
 	}
+
 	return nil, nil
 }
 
@@ -73,16 +78,20 @@ func (d *decoder) readObject(members []string) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if members != nil && !slices.Contains(members, key) {
 			err = d.SkipValue()
 		} else {
 			object[key], err = d.readValue(nil)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	_, err := d.ReadToken()
+
 	return object, err
 }
 
@@ -93,8 +102,11 @@ func (d *decoder) readArray() (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		array = append(array, element)
 	}
+
 	_, err := d.ReadToken()
+
 	return array, err
 }

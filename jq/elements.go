@@ -17,12 +17,15 @@ func (p *Program) RunElements(ctx context.Context, batches iter.Seq2[[][]byte, e
 	return func(yield func([]byte, error) bool) {
 		var reader sync.WaitGroup
 		defer reader.Wait()
+
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 
 		chunks := make(chan chunk, 1)
+
 		reader.Go(func() {
 			defer close(chunks)
+
 			for c := range decodeChunks(batches, p.members) {
 				select {
 				case chunks <- c:
@@ -31,12 +34,14 @@ func (p *Program) RunElements(ctx context.Context, batches iter.Seq2[[][]byte, e
 				}
 			}
 		})
+
 		array := &arriving{chunks: chunks, fail: cancel}
 		document := map[string]any{p.array: array}
 		if !p.streams {
 			all := slices.AppendSeq([]any{}, array.rest)
 			document = map[string]any{p.array: all, "count": len(all)}
 		}
+
 		p.run(ctx, document, yield)
 	}
 }
@@ -61,6 +66,7 @@ func decodeChunks(batches iter.Seq2[[][]byte, error], members []string) iter.Seq
 					return
 				}
 			}
+
 			if err != nil {
 				yield(chunk{err: err})
 				return
@@ -75,8 +81,10 @@ func (d *decoder) decodeChunk(texts [][]byte, members []string) (c chunk) {
 		if err != nil {
 			return chunk{c.elements, err}
 		}
+
 		c.elements = append(c.elements, element)
 	}
+
 	return c
 }
 
@@ -95,11 +103,14 @@ func (a *arriving) Next() (element any, ok bool) {
 			a.fail(a.now.err)
 			return nil, false
 		}
+
 		if a.now, ok = <-a.chunks; !ok {
 			return nil, false
 		}
 	}
+
 	element, a.now.elements = a.now.elements[0], a.now.elements[1:]
+
 	return element, true
 }
 

@@ -50,17 +50,21 @@ func Compile(source string, o Options) (*Program, error) {
 	}
 
 	var names []string
+
 	named := map[string]any{}
 	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
 		names = append(names, "$"+name)
 		p.args = append(p.args, o.Args[name])
 		named[name] = o.Args[name]
 	}
+
 	names = append(names, "$ARGS")
+
 	p.args = append(p.args, map[string]any{"positional": []any{}, "named": named})
 	if p.code, err = gojq.Compile(query, gojq.WithVariables(names)); err != nil {
 		return nil, syntaxError(source, err)
 	}
+
 	return p, nil
 }
 
@@ -77,6 +81,7 @@ func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, er
 			yield(nil, fmt.Errorf("run jq program: read document: %w", err))
 			return
 		}
+
 		p.run(ctx, input, yield)
 	}
 }
@@ -84,22 +89,28 @@ func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, er
 func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) bool) {
 	quick := &quickContext{Context: ctx}
 	defer context.AfterFunc(ctx, func() { quick.ended.Store(true) })()
+
 	results := p.code.RunWithContext(quick, input, p.args...)
 	for {
 		value, ok := results.Next()
+
 		if ctx.Err() != nil { // the program takes an incomplete array for a complete one
 			yield(nil, context.Cause(ctx))
 			return
 		}
+
 		if !ok {
 			return
 		}
+
 		if err, failed := value.(error); failed {
 			if !isPlainHalt(err) {
 				yield(nil, fmt.Errorf("run jq program: %w", err))
 			}
+
 			return
 		}
+
 		if !yield(p.format(value), nil) {
 			return
 		}
@@ -116,7 +127,9 @@ func (p *Program) format(result any) []byte {
 	if text, isText := result.(string); isText && p.raw {
 		return []byte(text)
 	}
+
 	line, _ := gojq.Marshal(result) // cannot fail for the result of a program
+
 	return line
 }
 
@@ -131,5 +144,6 @@ func (c *quickContext) Done() <-chan struct{} {
 	if c.ended.Load() {
 		return c.Context.Done()
 	}
+
 	return nil
 }

@@ -13,17 +13,21 @@ func collect(results iter.Seq2[[]byte, error]) (lines []string, err error) {
 		if err != nil {
 			return lines, err
 		}
+
 		lines = append(lines, string(line))
 	}
+
 	return lines, nil
 }
 
 func run(t *testing.T, source, document string) (results []string, err error) {
 	t.Helper()
+
 	program, err := Compile(source, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return collect(program.Run(t.Context(), []byte(document)))
 }
 
@@ -42,12 +46,14 @@ func TestRun(t *testing.T) {
 		{"no $ENV", "$ENV | length", `null`, []string{"0"}},
 		{"halt", "1, halt, 2", `null`, []string{"1"}},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := run(t, tt.source, tt.document)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if !slices.Equal(got, tt.want) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
@@ -67,12 +73,14 @@ func TestRuntimeErrors(t *testing.T) {
 		{"no JSON", ".", `{"a":`, nil, "read document"},
 		{"nothing", ".", ``, nil, "read document"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := run(t, tt.source, tt.document)
 			if err == nil || !strings.Contains(err.Error(), tt.says) {
 				t.Errorf("error %v, want one with %q", err, tt.says)
 			}
+
 			if !slices.Equal(got, tt.before) {
 				t.Errorf("got %q before the error, want %q", got, tt.before)
 			}
@@ -100,12 +108,14 @@ func TestSyntaxErrors(t *testing.T) {
 			"  .a | ]\n" +
 			"       ^"},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Compile(tt.source, Options{})
 			if err == nil {
 				t.Fatal("compiled")
 			}
+
 			first, picture, _ := strings.Cut(err.Error(), "\n")
 			if !strings.HasPrefix(first, "compile jq program: ") || picture != tt.picture {
 				t.Errorf("got\n%s\nwant\n%s", err, tt.picture)
@@ -149,10 +159,12 @@ func TestArguments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := collect(p.Run(t.Context(), []byte("null")))
 	if want := []string{"x", `{"named":{"a":"x","b":"y"},"positional":[]}`}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v", got, err)
 	}
+
 	for _, name := range []string{"", "1x", "a-b", "$x", "é", "a b"} {
 		if _, err := Compile(".", Options{Args: map[string]string{name: ""}}); err == nil {
 			t.Errorf("%q is the name of a variable", name)

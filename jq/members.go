@@ -19,6 +19,7 @@ func members(q *gojq.Query, array string) []string {
 	if !reads(q.Right, &names) {
 		return nil
 	}
+
 	return names
 }
 
@@ -41,6 +42,7 @@ func reads(q *gojq.Query, names *[]string) bool {
 	case !areFixed(q.Term.SuffixList, false):
 		return false
 	}
+
 	switch t := q.Term; t.Type {
 	case gojq.TermTypeIndex:
 		*names = append(*names, t.Index.Name)
@@ -56,6 +58,7 @@ func reads(q *gojq.Query, names *[]string) bool {
 			return kv.Key == "" || kv.Val == nil || !reads(kv.Val, names)
 		})
 	}
+
 	return false
 }
 
@@ -64,5 +67,6 @@ func isCall(q *gojq.Query, name string, args int) bool {
 	if t == nil || t.Type != gojq.TermTypeFunc || t.SuffixList != nil {
 		return false
 	}
+
 	return t.Func.Name == name && len(t.Func.Args) == args
 }

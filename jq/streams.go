@@ -26,6 +26,7 @@ func streams(q *gojq.Query, array string) bool {
 	case !isPlain(q.Patterns):
 		return false
 	}
+
 	return streams(q.Left, array) && isFixed(q.Right, false) || // .regions[] as $r | $r.id
 		isFixed(q.Left, true) && streams(q.Right, array) // 5 as $store | .regions[]
 }
@@ -38,6 +39,7 @@ func termStreams(t *gojq.Term, array string) bool {
 	if !areFixed(t.SuffixList, true) {
 		return false
 	}
+
 	iterates := len(t.SuffixList) > 0 && t.SuffixList[0].Iter
 
 	switch t.Type {
@@ -58,6 +60,7 @@ func termStreams(t *gojq.Term, array string) bool {
 	case gojq.TermTypeFunc:
 		return callStreams(t.Func, array)
 	}
+
 	return false
 }
 
@@ -70,6 +73,7 @@ func callStreams(f *gojq.Func, array string) bool {
 	case f.Name == "limit" && len(args) == 2:
 		return isFixed(args[0], true) && streams(args[1], array)
 	}
+
 	return false
 }
 
@@ -95,6 +99,7 @@ func isFixed(q *gojq.Query, single bool) bool {
 	case q.Op == gojq.OpPipe && !isPlain(q.Patterns), q.Op == gojq.OpComma && single, q.Op >= gojq.OpAssign:
 		return false
 	}
+
 	return isFixed(q.Left, single) && isFixed(q.Right, single)
 }
 
@@ -102,9 +107,11 @@ func isFixed(q *gojq.Query, single bool) bool {
 var conversions = []string{"tonumber", "fromjson", `split(",") | map(tonumber)`}
 
 func isFixedTerm(t *gojq.Term, single bool) bool {
-	if !areFixed(t.SuffixList, single) || single && slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Iter }) {
+	if !areFixed(t.SuffixList, single) ||
+		single && slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Iter }) {
 		return false
 	}
+
 	switch t.Type {
 	case gojq.TermTypeNull, gojq.TermTypeTrue, gojq.TermTypeFalse, gojq.TermTypeNumber:
 		return true
@@ -117,19 +124,23 @@ func isFixedTerm(t *gojq.Term, single bool) bool {
 	case gojq.TermTypeString:
 		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !isFixed(q, single) })
 	case gojq.TermTypeIf:
-		return t.If.Elif == nil && t.If.Else != nil && isFixed(t.If.Cond, single) && isFixed(t.If.Then, single) && isFixed(t.If.Else, single)
+		return t.If.Elif == nil && t.If.Else != nil && isFixed(t.If.Cond, single) && isFixed(t.If.Then, single) &&
+			isFixed(t.If.Else, single)
 	case gojq.TermTypeObject:
 		return !slices.ContainsFunc(t.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
 			ofInput := kv.Val == nil && !strings.HasPrefix(kv.Key, "$") // {id} is {id: .id}
-			return ofInput || kv.KeyString != nil && kv.KeyString.Queries != nil || !isFixed(kv.KeyQuery, single) || !isFixed(kv.Val, single)
+			return ofInput || kv.KeyString != nil && kv.KeyString.Queries != nil || !isFixed(kv.KeyQuery, single) ||
+				!isFixed(kv.Val, single)
 		})
 	}
+
 	return false
 }
 
 // areFixed reports whether all queries in the suffixes of a term are fixed.
 func areFixed(suffixes []*gojq.Suffix, single bool) bool {
 	return !slices.ContainsFunc(suffixes, func(s *gojq.Suffix) bool {
-		return s.Index != nil && (s.Index.Str != nil || !isFixed(s.Index.Start, single) || !isFixed(s.Index.End, single))
+		return s.Index != nil &&
+			(s.Index.Str != nil || !isFixed(s.Index.Start, single) || !isFixed(s.Index.End, single))
 	})
 }

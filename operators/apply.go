@@ -34,27 +34,44 @@ const atOnce = 8
 func NewPlan(j *Judge, orphans []Orphan, pd PD) *change.Plan {
 	snap := j.Snapshot
 	p := &change.Plan{
-		SchemaVersion: cluster.SchemaVersion, Verb: VerbApply, ClusterID: snap.Members.ClusterID,
-		PDVersion: snap.PDVersion, ReadAt: snap.ReadAt, SideBySide: atOnce,
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          VerbApply,
+		ClusterID:     snap.Members.ClusterID,
+		PDVersion:     snap.PDVersion,
+		ReadAt:        snap.ReadAt,
+		SideBySide:    atOnce,
 	}
+
 	p.Unmoved = func(ctx context.Context) error {
 		now, err := pd.Judge(ctx)
 		if err != nil {
 			return fmt.Errorf("%s: %w", VerbApply, err)
 		}
+
 		if id := now.Snapshot.Members.ClusterID; id != p.ClusterID {
-			return &change.MovedError{Verb: VerbApply, Changes: []string{fmt.Sprintf("cluster id is %d, was %d", id, p.ClusterID)}}
+			return &change.MovedError{
+				Verb: VerbApply, Changes: []string{fmt.Sprintf("cluster id is %d, was %d", id, p.ClusterID)},
+			}
 		}
+
 		return nil
 	}
+
 	for _, o := range orphans {
 		r := &removal{pd: pd, orphan: o}
 		p.Add(change.Step{
-			Kind: "remove-peer", Regions: []cluster.RegionID{o.RegionID}, StoreID: o.StoreID,
-			Text: fmt.Sprintf("remove the peer of Region %d on store %d", o.RegionID, o.StoreID), Undo: change.NoUndo,
-			Group: o.RegionID.String(), Waits: true, Look: r.judge, Do: r.remove,
+			Kind:    "remove-peer",
+			Regions: []cluster.RegionID{o.RegionID},
+			StoreID: o.StoreID,
+			Text:    fmt.Sprintf("remove the peer of Region %d on store %d", o.RegionID, o.StoreID),
+			Undo:    change.NoUndo,
+			Group:   o.RegionID.String(),
+			Waits:   true,
+			Look:    r.judge,
+			Do:      r.remove,
 		})
 	}
+
 	return p
 }
 
@@ -72,26 +89,33 @@ func (r *removal) judge(ctx context.Context) error {
 	if err != nil {
 		return &change.StopError{Err: err} // the next Regions would fail in the same way
 	}
+
 	now := *latest
 	if now.Operators, err = r.pd.Operators(ctx, ""); err != nil {
 		return &change.StopError{Err: err}
 	}
+
 	// Read the Region last: PD creates the operator for its current epoch.
 	region, found, err := r.pd.Region(ctx, r.orphan.RegionID)
 	if err != nil {
 		return fmt.Errorf("read Region %d: %w", r.orphan.RegionID, err)
 	}
+
 	if !found {
 		return &change.SkipError{Why: fmt.Sprintf("PD does not know Region %d any more", r.orphan.RegionID)}
 	}
+
 	if r.gone = region.PeerOn(r.orphan.StoreID) == nil; r.gone {
 		return nil
 	}
+
 	o := now.Judge(&region, r.orphan.StoreID)
 	if o.Verdict == Safe || o.Verdict == r.orphan.Verdict {
 		return nil
 	}
-	return &change.SkipError{Why: fmt.Sprintf("Region %d keeps its peer on store %d: %s", o.RegionID, o.StoreID, o.Reason.Text())}
+
+	return &change.SkipError{Why: fmt.Sprintf("Region %d keeps its peer on store %d: %s", o.RegionID, o.StoreID,
+		o.Reason.Text())}
 }
 
 const (
@@ -108,10 +132,12 @@ func (r *removal) remove(ctx context.Context) (note string, err error) {
 	if r.gone {
 		return "it was gone already", nil
 	}
+
 	answer := r.pd.AddRemovePeer(context.WithoutCancel(ctx), r.orphan.RegionID, r.orphan.StoreID)
 	if answer != nil && !change.OutcomeUnknown(answer) {
 		return "", answer
 	}
+
 	pause := firstPause
 	for waited := time.Duration(0); waited < longestWait && r.pd.Sleep(ctx, pause) == nil; waited += pause {
 		running, readErr := r.runs(ctx)
@@ -121,10 +147,13 @@ func (r *removal) remove(ctx context.Context) (note string, err error) {
 		case read && region.PeerOn(r.orphan.StoreID) == nil && region.HasLeader():
 			return "", nil
 		case read && !running:
-			return "", &unfinishedError{cmp.Or(answer, errors.New("PD has ended the operator, and the peer is still there"))}
+			return "", &unfinishedError{cmp.Or(answer,
+				errors.New("PD has ended the operator, and the peer is still there"))}
 		}
+
 		pause = min(2*pause, longestPause)
 	}
+
 	return "", &unfinishedError{cmp.Or(answer, errors.New("PD still has the operator"))}
 }
 
@@ -136,6 +165,7 @@ func (r *removal) runs(ctx context.Context) (bool, error) {
 			return true, nil
 		}
 	}
+
 	return false, err
 }
 

@@ -59,13 +59,17 @@ func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) []GoneStore 
 		if id == 0 || peers == 0 || !s.Gone() {
 			continue
 		}
+
 		g := GoneStore{ID: id, State: StateUnknown, Peers: peers}
 		if s != nil {
 			g.State, g.Address = s.StateName, s.Address
 		}
+
 		gone = append(gone, g)
 	}
+
 	slices.SortFunc(gone, func(a, b GoneStore) int { return cmp.Compare(a.ID, b.ID) })
+
 	return gone
 }
 
@@ -101,7 +105,9 @@ func NewJudge(in Reading) (*Judge, error) {
 			return nil, fmt.Errorf("judge orphan peers: read %s: %w", field, err)
 		}
 	}
+
 	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return !s.Live(snap.ReadAt) })
+
 	return &Judge{
 		Reading:   in,
 		stores:    cluster.IndexStores(snap.Stores),
@@ -123,6 +129,7 @@ func (j *Judge) Orphans(regions []cluster.Region) []Orphan {
 			}
 		}
 	}
+
 	orphans := []Orphan{}
 	for i := range regions {
 		for _, g := range j.Gone {
@@ -131,9 +138,11 @@ func (j *Judge) Orphans(regions []cluster.Region) []Orphan {
 			}
 		}
 	}
+
 	slices.SortFunc(orphans, func(a, b Orphan) int {
 		return cmp.Or(cmp.Compare(a.RegionID, b.RegionID), cmp.Compare(a.StoreID, b.StoreID))
 	})
+
 	return orphans
 }
 
@@ -141,14 +150,22 @@ func (j *Judge) Orphans(regions []cluster.Region) []Orphan {
 func (j *Judge) Judge(r *cluster.Region, store cluster.StoreID) Orphan {
 	removal := cluster.JudgeRemoval(r, store, j.stores, j.Snapshot.ReadAt)
 	reason := j.reason(r, store, removal)
+
 	o := Orphan{
-		RegionID: r.ID, StoreID: store, Leader: r.Leader.StoreID,
-		Verdict: cmp.Or(rulings[reason].verdict, Hold), Reason: reason, Votes: removal.Votes,
+		RegionID: r.ID,
+		StoreID:  store,
+		Leader:   r.Leader.StoreID,
+		Verdict:  cmp.Or(rulings[reason].verdict, Hold),
+		Reason:   reason,
+		Votes:    removal.Votes,
 	}
+
 	if p := r.PeerOn(store); p != nil {
 		o.PeerID, o.Role = p.ID, p.Role
 	}
+
 	o.TableID, _ = cluster.TableID(r.StartKey)
+
 	return o
 }
 
@@ -158,8 +175,10 @@ func (j *Judge) reason(r *cluster.Region, store cluster.StoreID, removal cluster
 	if i := slices.IndexFunc(j.Gone, func(g GoneStore) bool { return g.ID == store }); i >= 0 {
 		g = j.Gone[i]
 	}
+
 	answers := g.Answers != ""
 	tombstone := j.stores[store] != nil
+
 	// PD ignores what a Tombstone store reports, so its process can lead the Region unseen.
 	leads := removal.Reason == cluster.RemovalNoLeader || removal.Reason == cluster.RemovalIsLeader
 	switch {
@@ -188,6 +207,7 @@ func (j *Judge) reason(r *cluster.Region, store cluster.StoreID, removal cluster
 	case j.repairs(r, store):
 		return ReasonPDRepairs
 	}
+
 	return Reason(removal.Reason)
 }
 
@@ -199,6 +219,7 @@ func (j *Judge) tombstone(store cluster.StoreID) Reason {
 	case j.needed[store]:
 		return ReasonTombstoneNeeded
 	}
+
 	return ReasonTombstone
 }
 
@@ -219,10 +240,13 @@ func (j *Judge) repairs(r *cluster.Region, orphan cluster.StoreID) bool {
 	if j.Stopped() != "" {
 		return false
 	}
+
 	fate := j.placement.Judge(r, orphan)
 	switch fate.Reason {
-	case placement.Waiting, placement.Moving, placement.TargetBusy, placement.JointState, placement.OtherPeer, placement.Unknown:
+	case placement.Waiting, placement.Moving, placement.TargetBusy, placement.JointState, placement.OtherPeer,
+		placement.Unknown:
 		return fate.Missing == 0
 	}
+
 	return false
 }

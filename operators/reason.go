@@ -57,25 +57,34 @@ var rulings = map[Reason]ruling{
 		"look again then; ebb orphans apply --include-wait removes it now, at the cost of one copy until PD adds another"},
 
 	ReasonUnsafeRecovery: {Hold, "an unsafe recovery is running", "wait until it has ended"},
-	ReasonStarting:       {Hold, "PD's leader has just started and does not know all leaders yet", "look again in five minutes"},
-	ReasonOperatorRuns:   {Hold, "PD is changing the Region", "look again when the operator has ended"},
+	ReasonStarting: {
+		Hold,
+		"PD's leader has just started and does not know all leaders yet",
+		"look again in five minutes",
+	},
+	ReasonOperatorRuns: {Hold, "PD is changing the Region", "look again when the operator has ended"},
 	ReasonPeersUnwell: {Hold, "another peer is down or waits for data",
 		"wait until that peer is well, or PD has replaced it"},
 	ReasonNetwork: {Hold, "this PD does not tell whether the stores of the other peers reach each other",
 		"make their status ports reachable from here, so that ebb can see it; ebb orphans apply --accept-risk=network removes it all the same"},
 	Reason(cluster.RemovalNotHeard): {Hold, "it depends on stores that have not sent a heartbeat to PD's leader yet",
 		"look again in ten seconds"},
-	Reason(cluster.RemovalMalformed): {Hold, "PD's record of the Region makes no sense", "look at it with ebb region ID"},
+	Reason(cluster.RemovalMalformed): {
+		Hold, "PD's record of the Region makes no sense", "look at it with ebb region ID",
+	},
 
 	ReasonProcessAnswers: {Refuse, "its process answers; it can hold the newest data",
 		"restart its process, which then registers with PD again; take the store out with ebb scale-in"},
-	ReasonLearnerAnswers: {Refuse, "its process answers, and the peer has no vote: TiFlash, or a TiKV that an unsafe recovery has removed",
+	ReasonLearnerAnswers: {Refuse,
+		"its process answers, and the peer has no vote: TiFlash, or a TiKV that an unsafe recovery has removed",
 		"for TiFlash, restart the process, which then registers with PD again; for TiKV, stop it and keep its data"},
 	ReasonAwaited: {Refuse, "the topology has a store that PD does not know, and it can be this one",
 		"restart its process, which then registers with PD again; if its machine is lost, take the node out of the topology first: tiup cluster scale-in --force"},
 	ReasonTombstone: {Refuse, "its store became Tombstone too early, and its process can still lead the Region",
 		cluster.StopProcess},
-	ReasonTombstoneNeeded: {Refuse, "its store became Tombstone too early, and Regions need its process", cluster.KeepProcess},
+	ReasonTombstoneNeeded: {
+		Refuse, "its store became Tombstone too early, and Regions need its process", cluster.KeepProcess,
+	},
 	ReasonRecovered: {Refuse, "an unsafe recovery has removed its store, and its process can still lead the Region",
 		cluster.KeepOff},
 	Reason(cluster.RemovalNoPeer):     {Refuse, "the Region has no such peer any more", ""},
@@ -120,17 +129,20 @@ func Summarize(orphans []Orphan) Summary {
 	for i := range orphans {
 		o := &orphans[i]
 		*verdicts[o.Verdict]++
+
 		at := slices.IndexFunc(s.Reasons, func(c ReasonCount) bool { return c.Reason == o.Reason })
 		if at < 0 {
 			at = len(s.Reasons)
 			s.Reasons = append(s.Reasons, ReasonCount{Verdict: o.Verdict, Reason: o.Reason})
 		}
+
 		if c := &s.Reasons[at]; slices.Contains(c.Examples, o.RegionID) {
 			c.Count++
 		} else {
 			c.Add(o.RegionID)
 		}
 	}
+
 	slices.SortStableFunc(s.Reasons, func(a, b ReasonCount) int {
 		switch Safe {
 		case a.Verdict:
@@ -138,8 +150,10 @@ func Summarize(orphans []Orphan) Summary {
 		case b.Verdict:
 			return 1
 		}
+
 		return cmp.Compare(b.Count, a.Count)
 	})
+
 	return s
 }
 
@@ -153,5 +167,6 @@ func (s *Summary) Instead() string {
 			return r.Reason.Text() + ": " + next
 		}
 	}
+
 	return ""
 }

@@ -13,9 +13,12 @@ import (
 // without ebb. The others are comments with their reasons. pdctl is the program with its flags.
 func WriteCommands(w io.Writer, snap *cluster.Snapshot, orphans []Orphan, pdctl string) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "# Orphan peers of cluster %d that were safe to remove at %s.\n", snap.Members.ClusterID, snap.ReadAt.UTC().Format(time.RFC3339))
+	fmt.Fprintf(&text, "# Orphan peers of cluster %d that were safe to remove at %s.\n", snap.Members.ClusterID,
+		snap.ReadAt.UTC().Format(time.RFC3339))
+
 	text.WriteString("# Run these commands within minutes: pd-ctl checks no majority. Each has to print Success!,\n")
 	text.WriteString("# for pd-ctl ends with 0 also when PD refuses.\n")
+
 	changed := cluster.RegionID(0)
 	for i := range orphans {
 		o := &orphans[i]
@@ -24,7 +27,9 @@ func WriteCommands(w io.Writer, snap *cluster.Snapshot, orphans []Orphan, pdctl 
 			fmt.Fprintf(&text, "# %s: Region %d, store %d: %s; %s\n",
 				strings.ToUpper(string(o.Verdict)), o.RegionID, o.StoreID, o.Reason.Text(), o.Reason.Instead())
 		case o.RegionID == changed:
-			fmt.Fprintf(&text, "# LATER: Region %d, store %d: the removal above changes the Region; then run ebb again\n", o.RegionID, o.StoreID)
+			fmt.Fprintf(&text,
+				"# LATER: Region %d, store %d: the removal above changes the Region; then run ebb again\n",
+				o.RegionID, o.StoreID)
 		default:
 			// pd-ctl prefers the PD of its environment, and takes its input for more arguments.
 			fmt.Fprintf(&text, "PD_ADDR= %s operator add remove-peer %d %d </dev/null  # %d of %d voters are live\n",
@@ -32,6 +37,8 @@ func WriteCommands(w io.Writer, snap *cluster.Snapshot, orphans []Orphan, pdctl 
 			changed = o.RegionID
 		}
 	}
+
 	_, err := io.WriteString(w, text.String())
+
 	return err
 }

@@ -74,10 +74,12 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	endpoints, err := parseEndpoints(cfg.Endpoints, tlsConfig != nil)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Client{
 		given:   endpoints,
 		timeout: cmp.Or(max(cfg.Timeout, 0), 30*time.Second),
@@ -91,9 +93,11 @@ func New(cfg Config) (*Client, error) {
 	if c.sleep == nil {
 		c.sleep = Sleep
 	}
+
 	if c.slow == nil {
 		c.slow = func(string, time.Duration, bool) {}
 	}
+
 	transport := &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: c.timeout, KeepAlive: 30 * time.Second}).DialContext,
 		TLSClientConfig:     tlsConfig,
@@ -101,9 +105,11 @@ func New(cfg Config) (*Client, error) {
 		MaxIdleConnsPerHost: 32,
 		IdleConnTimeout:     60 * time.Second,
 	}
+
 	if cfg.UseProxy {
 		transport.Proxy = http.ProxyFromEnvironment
 	}
+
 	// PD never redirects, and following a redirect would send a write twice. So a redirect
 	// is returned as an error.
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -113,6 +119,7 @@ func New(cfg Config) (*Client, error) {
 	fresh := transport.Clone()
 	fresh.DisableKeepAlives = true
 	c.writes = &http.Client{Transport: fresh, CheckRedirect: stay}
+
 	return c, nil
 }
 
@@ -120,6 +127,7 @@ func New(cfg Config) (*Client, error) {
 func Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
+
 	select {
 	case <-t.C:
 		return nil
@@ -141,30 +149,39 @@ func (t TLSConfig) Load() (*tls.Config, error) {
 	if t == (TLSConfig{}) {
 		return nil, nil
 	}
+
 	out := &tls.Config{MinVersion: tls.VersionTLS12}
+
 	if t.CACert != "" {
 		pem, err := os.ReadFile(t.CACert)
 		if err != nil {
 			return nil, fmt.Errorf("%w %q: %w", ErrTLSFile, t.CACert, err)
 		}
+
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("%w %q: no certificate in it", ErrTLSFile, t.CACert)
 		}
 	}
+
 	if t.Cert+t.Key == "" {
 		return out, nil
 	}
+
 	if t.Cert == "" || t.Key == "" {
 		return nil, fmt.Errorf("%w %q: a certificate and its key need each other", ErrTLSFile, t.Cert+t.Key)
 	}
+
 	pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+
 	if missing, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf("%w %q: %w", ErrTLSFile, missing.Path, missing.Err)
 	} else if err != nil {
 		return nil, fmt.Errorf("%w %q: with key %q: %w", ErrTLSFile, t.Cert, t.Key, err)
 	}
+
 	out.Certificates = []tls.Certificate{pair}
+
 	return out, nil
 }
 
@@ -186,19 +203,23 @@ func parseEndpoints(list []string, secure bool) ([]string, error) {
 	if len(list) == 0 {
 		return nil, errors.New("connect to pd: no endpoint given")
 	}
+
 	// Check the joined list: a password with a comma was split in two. The error repeats
 	// none of it.
 	if strings.Contains(strings.Join(list, ","), "@") {
 		return nil, errors.New("connect to pd: an endpoint has no user name and no password; write http://HOST:" + clientPort)
 	}
+
 	var out []string
 	for _, s := range list {
 		base, err := parseEndpoint(s, secure)
 		if err != nil {
 			return nil, err
 		}
+
 		out = append(out, base)
 	}
+
 	return out, nil
 }
 
@@ -215,10 +236,12 @@ func parseEndpoint(s string, secure bool) (string, error) {
 			s = "http://" + s
 		}
 	}
+
 	u, err := url.Parse(s)
 	if err != nil {
 		return "", fmt.Errorf("parse pd endpoint %q: %w", s, trimURLError(err))
 	}
+
 	base := strings.ToLower(u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), clientPort)))
 	switch {
 	case u.Scheme != "http" && u.Scheme != "https":
@@ -230,6 +253,7 @@ func parseEndpoint(s string, secure bool) (string, error) {
 	case secure && u.Scheme == "http":
 		return "", fmt.Errorf("parse pd endpoint %q: http cannot use the tls files given", s)
 	}
+
 	return base, nil
 }
 
@@ -238,24 +262,30 @@ func (t Try) hint() string {
 	if off, ok := errors.AsType[*GatewayOffError](t.Err); ok {
 		return off.Hint()
 	}
+
 	u, err := url.Parse(t.Endpoint)
 	if err != nil {
 		return ""
 	}
+
 	if what := otherPorts[u.Port()]; what != "" {
 		return fmt.Sprintf("%s is usually %s; try PD's client port, %s", u.Port(), what, clientPort)
 	}
+
 	status, answered := errors.AsType[*StatusError](t.Err)
 	switch {
 	case t.wrongScheme() && u.Scheme == "https":
-		return fmt.Sprintf("if PD does not use TLS, write enable_tls: false in the topology, or -u http://%s without TLS files", u.Host)
+		return fmt.Sprintf("if PD does not use TLS, write enable_tls: false in the topology, or -u http://%s without TLS files",
+			u.Host)
 	case t.wrongScheme():
-		return fmt.Sprintf("if PD uses TLS, write enable_tls: true in the topology, or -u https://%s with the TLS files", u.Host)
+		return fmt.Sprintf("if PD uses TLS, write enable_tls: true in the topology, or -u https://%s with the TLS files",
+			u.Host)
 	case !answered:
 		return ""
 	case status.noRoute():
 		return fmt.Sprintf("%s is not PD; PD's client port is usually %s", u.Host, clientPort)
 	}
+
 	return status.Hint()
 }
 
@@ -265,7 +295,9 @@ func (t Try) wrongScheme() bool {
 	if status, answered := errors.AsType[*StatusError](t.Err); answered {
 		return strings.Contains(status.Message, "HTTP request to an HTTPS server")
 	}
-	return errors.Is(t.Err, io.EOF) || errors.Is(t.Err, syscall.ECONNRESET) || errors.Is(t.Err, http.ErrSchemeMismatch)
+
+	return errors.Is(t.Err, io.EOF) || errors.Is(t.Err, syscall.ECONNRESET) ||
+		errors.Is(t.Err, http.ErrSchemeMismatch)
 }
 
 const (
@@ -340,23 +372,29 @@ func (r request) build(ctx context.Context, base string) (*http.Request, error) 
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
 	}
+
 	text, isText := r.in.(string)
 	if r.in != nil && !isText {
 		data, err := json.Marshal(r.in)
 		if err != nil {
 			return nil, fmt.Errorf("build request %s %s: %w", r.method, r.path, err)
 		}
+
 		text = string(data)
 	}
+
 	req, err := http.NewRequestWithContext(ctx, r.method, target, strings.NewReader(text))
 	if err != nil {
 		return nil, fmt.Errorf("build request %s %s: %w", r.method, r.path, err)
 	}
+
 	req.Header.Set("X-Caller-ID", callerID) // PD 7.6 and later
 	req.Header.Set("component", callerID)   // PD before 7.6
+
 	if r.in != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
+
 	return req, nil
 }
 
@@ -371,6 +409,7 @@ func (c *Client) longest(r request) time.Duration {
 	if r.slow {
 		return 4 * c.timeout
 	}
+
 	return c.timeout
 }
 
@@ -382,29 +421,38 @@ const (
 // exchange sends a request to one server. wait is the longest time until the header of the
 // answer; patientBody limits the rest. Any status but 2xx is a *StatusError. The caller
 // closes the body.
-func (c *Client) exchange(ctx context.Context, hc *http.Client, base string, r request, wait time.Duration) (*http.Response, error) {
+func (c *Client) exchange(
+	ctx context.Context, hc *http.Client, base string, r request, wait time.Duration,
+) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var connected atomic.Bool
+
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
 	})
+
 	req, err := r.build(ctx, base)
 	if err != nil {
 		cancel(nil)
 		return nil, err
 	}
+
 	began := time.Now()
+
 	silent := time.AfterFunc(silentAfter, func() {
 		c.slow(r.path, silentAfter, false)
 	})
 	defer silent.Stop()
+
 	timer := time.AfterFunc(wait, func() { cancel(ErrNoAnswer) })
 	resp, err := hc.Do(req)
 	took := time.Since(began)
+
 	if !timer.Stop() && err == nil {
 		resp.Body.Close()
 		err = ErrNoAnswer
 	}
+
 	if err != nil {
 		switch {
 		case !errors.Is(context.Cause(ctx), ErrNoAnswer):
@@ -414,25 +462,32 @@ func (c *Client) exchange(ctx context.Context, hc *http.Client, base string, r r
 		default:
 			err = fmt.Errorf("no connection in time (%v)", wait)
 		}
+
 		cancel(nil)
+
 		return nil, trimURLError(err)
 	}
+
 	if !r.slow {
 		c.pace.Store(int64(3 * took))
 	}
+
 	slow := slowAnswer
 	if strings.HasPrefix(r.path, "/regions") { // many of them take long in any case
 		slow = silentAfter
 	}
+
 	if took >= slow {
 		c.slow(r.path, took, true)
 	}
+
 	body := &patientBody{ReadCloser: resp.Body, cancel: cancel, patience: c.timeout, left: c.timeout}
 	resp.Body = body
 	if err := checkStatus(r.method, r.url(base), resp); err != nil {
 		resp.Body.Close()
 		return nil, err
 	}
+
 	return resp, nil
 }
 
@@ -442,6 +497,7 @@ func trimURLError(err error) error {
 	if ue, ok := errors.AsType[*url.Error](err); ok {
 		return ue.Err
 	}
+
 	return err
 }
 
@@ -451,8 +507,10 @@ func readSmall(body io.Reader, room []byte) ([]byte, error) {
 	if _, err := b.ReadFrom(io.LimitReader(body, bodyLimit+1)); err != nil {
 		return nil, fmt.Errorf("read answer: %w", err)
 	}
+
 	if b.Len() > bodyLimit {
 		return nil, fmt.Errorf("read answer: larger than %d MiB", bodyLimit>>20)
 	}
+
 	return b.Bytes(), nil
 }

@@ -12,7 +12,8 @@ import (
 
 // ScheduleConfig returns the schedule section, without temporary values.
 func (c *Client) ScheduleConfig(ctx context.Context) (*cluster.ScheduleConfig, error) {
-	return readSection[cluster.ScheduleConfig](ctx, c, "schedule", "replica-schedule-limit", "low-space-ratio", "max-store-down-time")
+	return readSection[cluster.ScheduleConfig](ctx, c, "schedule", "replica-schedule-limit", "low-space-ratio",
+		"max-store-down-time")
 }
 
 // ReplicationConfig returns the replicate section.
@@ -28,28 +29,36 @@ func readSection[T any](ctx context.Context, c *Client, section string, names ..
 	if err == nil {
 		err = a.require(names...)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	var items map[string]any
 	if err := a.decode(&items); err != nil {
 		return nil, err
 	}
+
 	plain := make(map[string]any, len(items))
 	for name, value := range items {
 		if text, ok := value.(string); ok {
 			value = plainValue(name, text)
 		}
+
 		plain[strings.ReplaceAll(name, "-", "_")] = value
 	}
+
 	text, err := json.Marshal(plain)
+
 	out := new(T)
 	if err == nil {
 		err = json.Unmarshal(text, out)
 	}
+
 	if err != nil {
 		return nil, &DecodeError{http.MethodGet, a.url, err}
 	}
+
 	return out, nil
 }
 
@@ -57,12 +66,15 @@ func plainValue(name, text string) any {
 	if name == "location-labels" {
 		return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
 	}
+
 	if text == "true" || text == "false" {
 		return text == "true"
 	}
+
 	if d, err := time.ParseDuration(text); err == nil {
 		return d
 	}
+
 	return text
 }
 

@@ -47,10 +47,12 @@ const (
 
 func (s *conformance) run(t *testing.T) {
 	t.Helper()
+
 	client, err := pdclient.New(pdclient.Config{Endpoints: []string{s.BaseURL}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.client = client
 	for _, group := range []struct {
 		name  string
@@ -71,10 +73,12 @@ func (s *conformance) run(t *testing.T) {
 // PD in memory in all of its versions.
 func TestPDConforms(t *testing.T) {
 	t.Parallel()
+
 	if url := os.Getenv("PD_URL"); url != "" {
 		realPD(t, url).run(t)
 		return
 	}
+
 	for _, p := range pdtest.Profiles() {
 		t.Run(p.String(), func(t *testing.T) {
 			pd := pdtest.New(t, p)
@@ -82,10 +86,22 @@ func TestPDConforms(t *testing.T) {
 			pd.AddStores(6)
 			pd.EditStore(6, func(s *cluster.Store) { s.State = cluster.Tombstone })
 			pd.AddRegions(20, 1, 2, 3, 4)
-			s := conformance{Profile: p, BaseURL: pd.URLs()[0], Victim: 4, Other: 2, Region: 1003, Tombstone: 6, Sleep: pd.Advance}
+
+			s := conformance{
+				Profile:   p,
+				BaseURL:   pd.URLs()[0],
+				Victim:    4,
+				Other:     2,
+				Region:    1003,
+				Tombstone: 6,
+				Sleep:     pd.Advance,
+			}
+
 			s.run(t)
+
 			for id := range cluster.StoreID(5) {
-				if s, _ := pd.Store(id + 1); s.State != cluster.Up || pd.Limit(id+1) != (cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}) {
+				if s, _ := pd.Store(id + 1); s.State != cluster.Up ||
+					pd.Limit(id+1) != (cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}) {
 					t.Errorf("store %d was left %v with limits %+v", id+1, s.State, pd.Limit(id+1))
 				}
 			}
@@ -102,6 +118,7 @@ func realPD(t *testing.T, url string) *conformance {
 	profile, err := pdtest.ParseProfile(os.Getenv("PD_PROFILE"))
 	must(t, err)
 	s := &conformance{Profile: profile, BaseURL: leader, Sleep: time.Sleep}
+
 	stores := servingStores(t, c)
 	for i := range stores {
 		switch {
@@ -113,11 +130,13 @@ func realPD(t *testing.T, url string) *conformance {
 			s.Other = stores[i].ID
 		}
 	}
+
 	for r, err := range c.Regions(t.Context(), pdclient.RegionScan{}) {
 		must(t, err)
 		s.Region = r.ID
 		break
 	}
+
 	return s
 }
 
@@ -127,13 +146,17 @@ func servingStores(t *testing.T, c *pdclient.Client) []cluster.Store {
 	for range 60 {
 		stores, _, err := c.Stores(t.Context())
 		must(t, err)
+
 		prepares := func(s cluster.Store) bool { return s.NodeState == cluster.Preparing }
 		if !slices.ContainsFunc(stores, prepares) {
 			return stores
 		}
+
 		time.Sleep(time.Second)
 	}
+
 	t.Fatal("stores still prepare after a minute")
+
 	return nil
 }
 
@@ -150,34 +173,42 @@ type response struct {
 // raw sends a request that the client would not send.
 func (s *conformance) raw(t *testing.T, method, path string, query url.Values, body string) response {
 	t.Helper()
+
 	target := s.BaseURL + "/pd/api/v1" + path
 	if len(query) > 0 {
 		target += "?" + query.Encode()
 	}
+
 	var reader io.Reader
 	if body != "" {
 		reader = strings.NewReader(body)
 	}
+
 	req, err := http.NewRequestWithContext(t.Context(), method, target, reader)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	req.Header.Set("X-Caller-ID", "ebb")
+
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return response{resp.StatusCode, resp.Header, data}
 }
 
 // want fails unless the status is the expected one.
 func (r response) want(t *testing.T, status int) {
 	t.Helper()
+
 	if r.status != status {
 		t.Errorf("status %d %s, want %d", r.status, bytes.TrimSpace(r.body), status)
 	}
@@ -186,11 +217,13 @@ func (r response) want(t *testing.T, status int) {
 // wantString fails unless the body is a JSON string, with PD's code if given.
 func (r response) wantString(t *testing.T, code string) {
 	t.Helper()
+
 	var text string
 	if err := json.Unmarshal(r.body, &text); err != nil {
 		t.Errorf("body %s is no JSON string", r.body)
 		return
 	}
+
 	if code != "" && !strings.HasPrefix(text, "["+code+"]") {
 		t.Errorf("body %q, want code %s", text, code)
 	}
@@ -199,6 +232,7 @@ func (r response) wantString(t *testing.T, code string) {
 // must fails the check at once.
 func must(t *testing.T, err error) {
 	t.Helper()
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,5 +243,6 @@ func statusOf(err error) int {
 	if status, ok := errors.AsType[*pdclient.StatusError](err); ok {
 		return status.Status
 	}
+
 	return 0
 }

@@ -25,25 +25,34 @@ func TestDecodeRegion(t *testing.T) {
 			 "pending_peers":[{"id":8,"store_id":5,"role":1}],"buckets":["74","75"],"cpu_usage":4,
 			 "approximate_size":96,"approximate_keys":960000}`,
 			cluster.Region{ID: 7, StartKey: []byte{0x74, 0x80}, Epoch: cluster.RegionEpoch{ConfVer: 6, Version: 10},
-				Peers:              []cluster.Peer{{ID: 1, StoreID: 1}, {ID: 8, StoreID: 5, Role: cluster.Learner}},
-				Leader:             cluster.Peer{ID: 1, StoreID: 1},
-				Down:               []cluster.DownPeer{{Peer: cluster.Peer{ID: 8, StoreID: 5, Role: cluster.Learner}, DownSeconds: 700}},
+				Peers:  []cluster.Peer{{ID: 1, StoreID: 1}, {ID: 8, StoreID: 5, Role: cluster.Learner}},
+				Leader: cluster.Peer{ID: 1, StoreID: 1},
+				Down: []cluster.DownPeer{{
+					Peer: cluster.Peer{ID: 8, StoreID: 5, Role: cluster.Learner}, DownSeconds: 700,
+				}},
 				Pending:            []cluster.Peer{{ID: 8, StoreID: 5, Role: cluster.Learner}},
 				ApproximateSizeMiB: 96, ApproximateKeys: 960000}},
-		{"joint state and witness", `{"id":7,"peers":[{"id":1,"store_id":1,"role":2},{"id":2,"store_id":2,"role":3,"is_witness":true}]}`,
+		{"joint state and witness",
+			`{"id":7,"peers":[{"id":1,"store_id":1,"role":2},{"id":2,"store_id":2,"role":3,"is_witness":true}]}`,
 			cluster.Region{ID: 7, Peers: []cluster.Peer{{ID: 1, StoreID: 1, Role: cluster.IncomingVoter},
 				{ID: 2, StoreID: 2, Role: cluster.DemotingVoter, IsWitness: true}}}},
 		{"no leader, 6.3 and later", `{"id":7,"leader":{"role_name":""},"peers":null}`, cluster.Region{ID: 7}},
 		{"no leader, 6.1", `{"id":7,"leader":{"role_name":"Voter"}}`, cluster.Region{ID: 7}},
 		{"null", `null`, cluster.Region{}},
-		{"zero object", `{"id":0,"start_key":"","end_key":"","epoch":{},"peers":null,"leader":{"role_name":""}}`, cluster.Region{}},
+		{
+			"zero object",
+			`{"id":0,"start_key":"","end_key":"","epoch":{},"peers":null,"leader":{"role_name":""}}`,
+			cluster.Region{},
+		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var got cluster.Region
 			if err := (&answer{body: []byte(tt.in)}).decode((*wireRegion)(&got)); err != nil {
 				t.Fatal(err)
 			}
+
 			if !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("got  %+v\nwant %+v", got, tt.want)
 			}
@@ -94,6 +103,7 @@ func TestDecodePageBad(t *testing.T) {
 func TestDecodePageAllocates(t *testing.T) {
 	const n = 1000
 	a := &answer{body: regionsBody(n)}
+
 	got := testing.AllocsPerRun(5, func() {
 		if _, err := decodePage(a, n, true); err != nil {
 			t.Fatal(err)
@@ -109,17 +119,21 @@ func FuzzDecodePage(f *testing.F) {
 	f.Add(regionsBody(3))
 	f.Add([]byte(` { "regions" : [ {"id":1} , {"id":2} ] , "count" : 2 } `))
 	f.Add([]byte(`{"regions":null,"count":0}`))
+
 	f.Fuzz(func(t *testing.T, body []byte) {
 		page, err := decodePage(&answer{body: body}, 0, true)
 		if err != nil {
 			return
 		}
+
 		if !json.Valid(bytes.ToValidUTF8(body, []byte("?"))) {
 			t.Fatalf("accepted %q", body)
 		}
+
 		for _, r := range page {
 			var again cluster.Region
-			if err := (&answer{body: r.text}).decode((*wireRegion)(&again)); err != nil || !reflect.DeepEqual(again, r.Region) {
+			if err := (&answer{body: r.text}).decode((*wireRegion)(&again)); err != nil ||
+				!reflect.DeepEqual(again, r.Region) {
 				t.Fatalf("%q: Region %+v has the text %q: %v", body, r.Region, r.text, err)
 			}
 		}
@@ -133,6 +147,7 @@ func FuzzDecodeStore(f *testing.F) {
 		if json.Unmarshal(body, &w) != nil {
 			return
 		}
+
 		s := w.store()
 		if s.Capacity.AtLeast() > s.Capacity.AtMost() {
 			t.Fatalf("capacity %+v", s.Capacity)

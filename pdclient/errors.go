@@ -53,6 +53,7 @@ func (e *OutcomeUnknownError) Error() string {
 	if e.Reread != "" {
 		s += "; read again: " + e.Reread
 	}
+
 	return s
 }
 
@@ -82,6 +83,7 @@ func (e *DecodeError) Error() string {
 	if errors.Is(e.Err, io.ErrUnexpectedEOF) || cause == "unexpected end of JSON input" {
 		cause = "truncated JSON"
 	}
+
 	return fmt.Sprintf("decode answer of %s %s: %s", e.Method, e.URL, cause)
 }
 
@@ -105,12 +107,15 @@ var ErrUnreachable = errors.New("pd unreachable")
 func (e *UnreachableError) Error() string {
 	var b strings.Builder
 	b.WriteString("reach pd: ")
+
 	for i, t := range e.Tries {
 		if i > 0 {
 			b.WriteString("; ")
 		}
+
 		fmt.Fprintf(&b, "%s: %v", t.Endpoint, t.Err)
 	}
+
 	return b.String()
 }
 
@@ -123,6 +128,7 @@ func (e *UnreachableError) Unwrap() []error {
 	for i, t := range e.Tries {
 		out[i] = t.Err
 	}
+
 	return out
 }
 
@@ -133,6 +139,7 @@ func (e *UnreachableError) WrongScheme() bool {
 			return false
 		}
 	}
+
 	return len(e.Tries) > 0
 }
 
@@ -141,11 +148,13 @@ func (e *UnreachableError) Hint() string {
 	if errors.Is(e, ErrNoLeader) {
 		return "pd answers but has no leader: ebb pd health says why"
 	}
+
 	for _, t := range e.Tries {
 		if hint := t.hint(); hint != "" {
 			return hint
 		}
 	}
+
 	return "check the pd address, the network, and the tls files if pd uses tls; ebb pd health tests each member"
 }
 
@@ -194,6 +203,7 @@ func (e *StatusError) Error() string {
 	case e.Code+e.Message != "":
 		return s + ": " + e.Code + e.Message
 	}
+
 	return s + " " + strings.ToLower(http.StatusText(e.Status))
 }
 
@@ -207,12 +217,14 @@ func (e *StatusError) Is(target error) bool {
 	case ErrNoLeader:
 		return e.noLeader()
 	case ErrPanicked:
-		return e.Status == http.StatusInternalServerError && e.shape == plainText && strings.HasPrefix(e.Message, "PANIC:")
+		return e.Status == http.StatusInternalServerError && e.shape == plainText &&
+			strings.HasPrefix(e.Message, "PANIC:")
 	case ErrNoSpace:
 		return e.shape == gatewayObject && strings.Contains(e.Message, "database space exceeded")
 	case ErrPlacementRulesDisabled:
 		return e.Status == http.StatusPreconditionFailed
 	}
+
 	return false
 }
 
@@ -239,15 +251,18 @@ func (e *StatusError) noLeader() bool {
 	if e.shape == gatewayObject {
 		return e.Message == "etcdserver: no leader"
 	}
+
 	if e.shape != plainText {
 		return false
 	}
+
 	switch e.Status {
 	case http.StatusServiceUnavailable:
 		return strings.Contains(e.Message, "no leader")
 	case http.StatusInternalServerError:
 		return e.Code == "PD:apiutil:ErrRedirectToNotLeader" || e.Message == "redirect to not leader"
 	}
+
 	return false
 }
 
@@ -260,6 +275,7 @@ func (e *StatusError) transient() bool {
 	case http.StatusInternalServerError:
 		return e.noLeader() || e.starting() || e.redirectFailed()
 	}
+
 	return false
 }
 
@@ -302,6 +318,7 @@ func (e *StatusError) Hint() string {
 	case e.starting():
 		return "pd has no bootstrapped cluster: is this the right pd?"
 	}
+
 	return ""
 }
 
@@ -309,11 +326,13 @@ func (e *StatusError) Hint() string {
 func parseStatusError(method, url string, status int, body []byte) *StatusError {
 	e := &StatusError{Method: method, URL: url, Status: status}
 	var text *string // null is from a handler, too
+
 	var object struct {
 		Code    any    `json:"code"`
 		Msg     string `json:"msg"`
 		Message string `json:"message"`
 	}
+
 	switch {
 	case json.Unmarshal(body, &text) == nil:
 		e.shape = jsonString
@@ -328,6 +347,7 @@ func parseStatusError(method, url string, status int, body []byte) *StatusError 
 	default:
 		e.Message = string(body)
 	}
+
 	// Keep one line, so that text of another server cannot look like output of ebb.
 	e.Message = clip(strings.Join(strings.Fields(e.Message), " "))
 	if rest, ok := strings.CutPrefix(e.Message, "["); ok && e.Code == "" {
@@ -335,6 +355,7 @@ func parseStatusError(method, url string, status int, body []byte) *StatusError 
 			e.Code, e.Message = code, strings.TrimSpace(message)
 		}
 	}
+
 	return e
 }
 
@@ -344,5 +365,6 @@ func clip(s string) string {
 	if len(s) <= most {
 		return s
 	}
+
 	return strings.ToValidUTF8(s[:most], "") + " …"
 }

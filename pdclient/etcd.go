@@ -66,21 +66,31 @@ func (e *Etcd) Range(ctx context.Context, key, end string, revision int64) (all 
 			KVs    []KV       `json:"kvs"`
 			More   bool       `json:"more"`
 		}
+
 		err := e.call(ctx, "/kv/range", map[string]any{
-			"key": []byte(key), "range_end": []byte(end), "limit": fmt.Sprint(limit), "revision": fmt.Sprint(revision),
+			"key":       []byte(key),
+			"range_end": []byte(end),
+			"limit":     fmt.Sprint(limit),
+			"revision":  fmt.Sprint(revision),
 		}, &page)
-		if status, ok := errors.AsType[*StatusError](err); ok && limit > 1 && strings.Contains(status.Message, "larger than max") {
+
+		if status, ok := errors.AsType[*StatusError](err); ok && limit > 1 &&
+			strings.Contains(status.Message, "larger than max") {
 			limit /= 2
 			continue
 		}
+
 		if err != nil {
 			return nil, 0, err
 		}
+
 		all = append(all, page.KVs...)
+
 		revision = cmp.Or(revision, page.Header.Revision)
 		if !page.More {
 			return all, revision, nil
 		}
+
 		key = string(all[len(all)-1].Key) + "\x00"
 	}
 }
@@ -91,6 +101,7 @@ func (e *Etcd) Value(ctx context.Context, key string) ([]byte, error) {
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
+
 	return found[0].Value, nil
 }
 
@@ -101,6 +112,7 @@ func (e *Etcd) List(ctx context.Context, prefix string, each func(key string, va
 	for _, kv := range found {
 		each(string(kv.Key), kv.Value)
 	}
+
 	return err
 }
 
@@ -116,24 +128,32 @@ type Compare struct {
 // takes 128 operations, and in old versions 1.5 MiB.
 func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (bool, error) {
 	type object = map[string]any
+
 	conditions, steps := []object{}, []object{}
 	for _, c := range compares {
 		condition := object{"key": []byte(c.Key), "target": "VALUE", "value": c.Value}
 		if c.Absent {
 			condition = object{"key": []byte(c.Key), "target": "CREATE", "create_revision": "0"}
 		}
+
 		conditions = append(conditions, condition)
 	}
+
 	for _, kv := range puts {
 		steps = append(steps, object{"request_put": KV{Key: kv.Key, Value: kv.Value, Lease: kv.Lease}})
 	}
+
 	for _, keys := range deletes {
-		steps = append(steps, object{"request_delete_range": object{"key": []byte(keys[0]), "range_end": []byte(keys[1])}})
+		steps = append(steps,
+			object{"request_delete_range": object{"key": []byte(keys[0]), "range_end": []byte(keys[1])}})
 	}
+
 	var out struct {
 		Succeeded bool `json:"succeeded"`
 	}
+
 	err := e.call(ctx, txnPath, object{"compare": conditions, "success": steps}, &out)
+
 	return out.Succeeded, err
 }
 
@@ -143,7 +163,9 @@ func (e *Etcd) Write(ctx context.Context, key string, value []byte) error {
 		_, err := e.Txn(ctx, nil, nil, [][2]string{{key}})
 		return err
 	}
+
 	_, err := e.Txn(ctx, nil, []KV{{Key: []byte(key), Value: value}}, nil)
+
 	return err
 }
 
@@ -153,10 +175,12 @@ func (e *Etcd) Write(ctx context.Context, key string, value []byte) error {
 func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	type answer struct {
 		members []cluster.Member
 		Try
 	}
+
 	candidates := c.candidates()
 	answers := make(chan answer, len(candidates))
 	for _, base := range candidates {
@@ -165,14 +189,17 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 			answers <- answer{members, Try{base, err}}
 		}()
 	}
+
 	var failed UnreachableError
 	for range candidates {
 		a := <-answers
 		if a.Err == nil || errors.Is(a.Err, ErrOtherCluster) {
 			return a.members, a.Err
 		}
+
 		failed.Tries = append(failed.Tries, a.Try)
 	}
+
 	return nil, &failed
 }
 
@@ -181,15 +208,18 @@ func (e *Etcd) members(ctx context.Context) ([]cluster.Member, error) {
 	var id struct {
 		KVs []KV `json:"kvs"`
 	}
+
 	// Without "serializable" it would need a leader.
 	if err := e.call(ctx, "/kv/range", map[string]any{"key": []byte("/pd/cluster_id"), "serializable": true}, &id); err != nil {
 		return nil, err
 	}
+
 	if len(id.KVs) == 1 && len(id.KVs[0].Value) == 8 {
 		if err := e.client.checkCluster(e.base, binary.BigEndian.Uint64(id.KVs[0].Value)); err != nil {
 			return nil, err
 		}
 	}
+
 	var out struct {
 		Header  etcdHeader `json:"header"`
 		Members []struct {
@@ -198,17 +228,21 @@ func (e *Etcd) members(ctx context.Context) ([]cluster.Member, error) {
 			URLs []string `json:"clientURLs"`
 		} `json:"members"`
 	}
+
 	if err := e.call(ctx, "/cluster/member/list", struct{}{}, &out); err != nil {
 		return nil, err
 	}
+
 	var members []cluster.Member
 	for _, m := range out.Members {
 		member, at := cluster.Member{Name: m.Name, ID: m.ID, ClientURLs: e.client.usable(m.URLs)}, len(members)
 		if m.ID == out.Header.MemberID { // the others may be silent
 			member.ClientURLs, at = []string{e.base}, 0
 		}
+
 		members = slices.Insert(members, at, member)
 	}
+
 	return members, nil
 }
 
@@ -227,7 +261,9 @@ func (e *Etcd) Status(ctx context.Context) (EtcdStatus, error) {
 		Size   int64      `json:"dbSize,string"`
 		InUse  int64      `json:"dbSizeInUse,string"`
 	}
+
 	err := e.call(ctx, "/maintenance/status", struct{}{}, &out)
+
 	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.Size, out.InUse}, err
 }
 
@@ -242,33 +278,41 @@ func (e *Etcd) call(ctx context.Context, path string, in, out any) error {
 	r := etcdRequest(path, in)
 	ask := func(ctx context.Context, base string, wait time.Duration) (err error) {
 		var resp *http.Response
+
 		if path == txnPath {
 			resp, _, err = e.client.send(ctx, base, r)
 		} else {
 			resp, err = e.client.exchange(ctx, e.client.reads, base, r, wait)
 		}
+
 		if err != nil {
 			return explainEtcd(base, err)
 		}
 		defer resp.Body.Close()
+
 		text, err := readSmall(resp.Body, nil)
 		if err == nil {
 			err = json.NewDecoder(bytes.NewReader(text)).Decode(out) // keepalive can send more than one
 		}
+
 		if err != nil {
 			err = &DecodeError{r.method, r.url(base), err}
 		}
+
 		if err != nil && path == txnPath {
 			err = &OutcomeUnknownError{Method: r.method, URL: r.url(base), Err: err}
 		}
+
 		return err
 	}
+
 	switch {
 	case e.err != nil:
 		return e.err
 	case e.base != "":
 		return ask(ctx, e.base, e.client.timeout)
 	}
+
 	return e.client.failover(ctx, r, ask)
 }
 
@@ -281,6 +325,7 @@ func explainEtcd(base string, err error) error {
 	case answered && status.Status == http.StatusNotFound && status.noRoute():
 		return &GatewayOffError{base}
 	}
+
 	return err
 }
 

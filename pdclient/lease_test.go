@@ -23,14 +23,18 @@ func TestKeep(t *testing.T) {
 			takes := tt.first
 			renew := func(ctx context.Context) error {
 				defer func() { takes = tt.later }()
+
 				if err := Sleep(ctx, takes); err != nil {
 					return err
 				}
+
 				return tt.answer
 			}
+
 			stop, lost := make(chan struct{}), false
 			time.AfterFunc(10*holdTTL, func() { close(stop) })
 			keep(t.Context(), renew, time.Now(), stop, func() { lost = true })
+
 			if lost != tt.lost {
 				t.Errorf("%s: lost: %v", name, lost)
 			}

@@ -32,10 +32,14 @@ func (c *Client) SetStoreLimit(ctx context.Context, id cluster.StoreID, t cluste
 // SetStoreLimitTTL sets a limit that PD drops after ttl (at least a second). It overrides
 // the permanent limit, is not in StoreLimits, and survives a change of the leader. Versions
 // after 8.5 and the betas of 9.0 return status 400.
-func (c *Client) SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, ttl time.Duration) error {
+func (c *Client) SetStoreLimitTTL(
+	ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, ttl time.Duration,
+) error {
 	return c.writeLimit(ctx, id, t, rate, url.Values{"ttlSecond": {strconv.Itoa(int(max(ttl, time.Second).Seconds()))}})
 }
 
-func (c *Client) writeLimit(ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, query url.Values) error {
+func (c *Client) writeLimit(
+	ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, query url.Values,
+) error {
 	return c.write(ctx, post("/store/"+id.String()+"/limit", query, map[string]any{"type": t, "rate": rate}))
 }

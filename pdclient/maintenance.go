@@ -25,7 +25,8 @@ func (e *MaintenanceBusyError) Error() string {
 // Hint says what to do if the task is running, and if it is not.
 func (e *MaintenanceBusyError) Hint() string {
 	// The path is escaped, so it has no single quote.
-	return fmt.Sprintf("wait until it has ended; if it was cut off, release its lock: curl -X DELETE '%s%s%s'", e.base, apiV2Prefix, taskPath(e.Task.Type, e.Task.ID))
+	return fmt.Sprintf("wait until it has ended; if it was cut off, release its lock: curl -X DELETE '%s%s%s'",
+		e.base, apiV2Prefix, taskPath(e.Task.Type, e.Task.ID))
 }
 
 func taskPath(kind, id string) string {
@@ -40,10 +41,17 @@ func (c *Client) StartMaintenance(ctx context.Context, task cluster.MaintenanceT
 	if err := c.CheckMaintenance(ctx, ""); err != nil {
 		return err
 	}
-	err := c.write(ctx, request{method: http.MethodPut, api: apiV2Prefix, path: taskPath(task.Type, task.ID), in: task.Description})
+
+	err := c.write(ctx, request{
+		method: http.MethodPut,
+		api:    apiV2Prefix,
+		path:   taskPath(task.Type, task.ID),
+		in:     task.Description,
+	})
 	if hasStatus(err, http.StatusConflict) { // taken since then
 		return cmp.Or(c.CheckMaintenance(ctx, ""), err)
 	}
+
 	return c.settleMaintenance(ctx, err, task.Type, task.ID, true)
 }
 
@@ -54,6 +62,7 @@ func (c *Client) CheckMaintenance(ctx context.Context, kind string) error {
 		base, _ := c.Leader(ctx) // it has just answered
 		return &MaintenanceBusyError{tasks[0], base}
 	}
+
 	return err
 }
 
@@ -63,13 +72,17 @@ func (c *Client) EndMaintenance(ctx context.Context, kind, id string) error {
 	if errors.Is(err, ErrNotFound) || hasStatus(err, http.StatusConflict) {
 		return nil // it has ended, and another task of this type may have begun
 	}
+
 	return c.settleMaintenance(ctx, err, kind, id, false)
 }
 
 func (c *Client) settleMaintenance(ctx context.Context, err error, kind, id string, running bool) error {
 	return c.settle(ctx, err, func(ctx context.Context) (bool, string, error) {
 		tasks, err := c.MaintenanceTasks(ctx)
-		holds := slices.ContainsFunc(tasks, func(t cluster.MaintenanceTask) bool { return t.Type == kind && t.ID == id })
+		holds := slices.ContainsFunc(tasks, func(t cluster.MaintenanceTask) bool {
+			return t.Type == kind && t.ID == id
+		})
+
 		return holds == running, fmt.Sprintf("%d tasks hold PD's maintenance lock", len(tasks)), err
 	})
 }
@@ -79,10 +92,12 @@ func (c *Client) settleMaintenance(ctx context.Context, err error, kind, id stri
 func (c *Client) MaintenanceTasks(ctx context.Context) ([]cluster.MaintenanceTask, error) {
 	var tasks []cluster.MaintenanceTask
 	err := c.readJSON(ctx, request{method: http.MethodGet, api: apiV2Prefix, path: "/maintenance"}, &tasks)
+
 	if status, ok := errors.AsType[*StatusError](err); ok && status.noRoute() {
 		return nil, fmt.Errorf("the maintenance lock: %w: needs 8.5.7, 26.3 or later", ErrNotSupported)
 	} else if errors.Is(err, ErrNotFound) {
 		return nil, nil
 	}
+
 	return tasks, err
 }

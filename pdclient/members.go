@@ -18,15 +18,18 @@ func (c *Client) membersAt(ctx context.Context, base string, wait time.Duration)
 	if err != nil {
 		return nil, err
 	}
+
 	var wire struct {
 		Header struct {
 			ClusterID uint64 `json:"cluster_id"`
 		} `json:"header"`
 		cluster.Members
 	}
+
 	if err := a.decode(&wire); err != nil {
 		return nil, err
 	}
+
 	out := &wire.Members
 	out.ClusterID = wire.Header.ClusterID
 	for _, m := range out.Members {
@@ -34,9 +37,11 @@ func (c *Client) membersAt(ctx context.Context, base string, wait time.Duration)
 			out.Leader.Version = m.Version
 		}
 	}
+
 	if out.Leader.ID == 0 {
 		return nil, fmt.Errorf("read members from %s: %w", a.url, ErrNoLeader)
 	}
+
 	return out, nil
 }
 
@@ -46,9 +51,11 @@ func (c *Client) Clock(ctx context.Context) (time.Time, error) {
 	if err == nil && a.date.IsZero() {
 		err = fmt.Errorf("GET %s: the answer has no date", a.url)
 	}
+
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	return a.date, nil
 }
 
@@ -59,11 +66,13 @@ func (c *Client) Members(ctx context.Context) (*cluster.Members, error) {
 		if m, err = c.membersAt(ctx, base, wait); err == nil {
 			_, err = c.adopt(ctx, base, m, wait)
 		}
+
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	return m, nil
 }
 
@@ -75,6 +84,7 @@ func (c *Client) Health(ctx context.Context) ([]cluster.MemberHealth, error) {
 	if err == nil && len(out) == 0 {
 		err = errEmpty("/health")
 	}
+
 	return out, err
 }
 
@@ -84,7 +94,9 @@ func (c *Client) PDVersion(ctx context.Context) (string, error) {
 	var out struct {
 		Version string `json:"version"`
 	}
+
 	err := c.readJSON(ctx, get("/version", nil), &out, "version")
+
 	return out.Version, err
 }
 
@@ -96,13 +108,16 @@ func (c *Client) Status(ctx context.Context) (cluster.PDStatus, error) {
 		GitHash string `json:"git_hash"`
 		Start   int64  `json:"start_timestamp"`
 	}
+
 	if err := c.readJSON(ctx, get("/status", nil), &wire, "start_timestamp"); err != nil {
 		return cluster.PDStatus{}, err
 	}
+
 	out := cluster.PDStatus{Version: wire.Version, GitHash: wire.GitHash}
 	if wire.Start > 0 {
 		out.StartTime = time.Unix(wire.Start, 0)
 	}
+
 	return out, nil
 }
 
@@ -112,6 +127,7 @@ func (c *Client) Microservices(ctx context.Context) (bool, error) {
 	if hasStatus(err, http.StatusNotFound) {
 		return false, nil
 	}
+
 	return err == nil, err
 }
 
@@ -123,12 +139,15 @@ func (c *Client) DashboardURL(ctx context.Context) (string, error) {
 			DashboardAddress string `json:"dashboard-address"`
 		} `json:"pd-server"`
 	}
+
 	if err := c.readJSON(ctx, get("/config", nil), &wire); err != nil {
 		return "", err
 	}
+
 	if address := wire.PDServer.DashboardAddress; strings.Contains(address, "://") {
 		return address, nil
 	}
+
 	return "", nil
 }
 
@@ -149,12 +168,15 @@ func (c *Client) locate(ctx context.Context, wait, maxAge time.Duration) (string
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
+
 	c.mu.Lock()
 	target, age := c.target, time.Since(c.foundAt)
 	c.mu.Unlock()
+
 	if target != "" && (maxAge == 0 || age < maxAge) {
 		return target, nil
 	}
+
 	return c.discover(ctx, wait)
 }
 
@@ -173,15 +195,20 @@ func (c *Client) discover(ctx context.Context, wait time.Duration) (string, erro
 		if err == nil {
 			return c.adopt(ctx, base, m, wait)
 		}
+
 		tries = append(tries, Try{base, err})
+
 		if answered(err) {
 			continue
 		}
+
 		if ctx.Err() != nil {
 			break
 		}
+
 		c.markBad(base)
 	}
+
 	return "", &UnreachableError{tries}
 }
 
@@ -196,6 +223,7 @@ func answered(err error) bool {
 func (c *Client) candidates() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	var good, bad []string
 	for _, base := range slices.Concat(c.given, c.learned) {
 		switch {
@@ -206,6 +234,7 @@ func (c *Client) candidates() []string {
 			good = append(good, base)
 		}
 	}
+
 	return append(good, bad...)
 }
 
@@ -214,15 +243,19 @@ func (c *Client) adopt(ctx context.Context, base string, m *cluster.Members, wai
 	if r := cluster.ParseRelease(m.Leader.Version); r.Known() && !r.AtLeast(6, 1) {
 		return "", fmt.Errorf("use pd %s: %w: %s; ebb needs 6.1 or later", base, ErrTooOld, m.Leader.Version)
 	}
+
 	if err := c.checkCluster(base, m.ClusterID); err != nil {
 		return "", err
 	}
+
 	c.learn(m)
 	target := c.wayToLeader(ctx, base, m, wait)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.target, c.foundAt = target, time.Now()
+
 	return target, nil
 }
 
@@ -234,6 +267,7 @@ func (c *Client) wayToLeader(ctx context.Context, base string, m *cluster.Member
 			return given
 		}
 	}
+
 	if slices.Contains(urls, base) {
 		return base
 	}
@@ -245,27 +279,33 @@ func (c *Client) wayToLeader(ctx context.Context, base string, m *cluster.Member
 		if err == nil && other.ClusterID == m.ClusterID {
 			return u
 		}
+
 		if err != nil && ctx.Err() == nil {
 			c.markBad(u)
 		}
 	}
+
 	return base
 }
 
 func (c *Client) checkCluster(base string, id uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.clusterID == 0 {
 		if c.accept != nil {
 			if err := c.accept(id); err != nil {
 				return fmt.Errorf("use pd %s: %w: %w", base, ErrOtherCluster, err)
 			}
 		}
+
 		c.clusterID = id
 	}
+
 	if id != c.clusterID {
 		return fmt.Errorf("use pd %s: %w: cluster id %d, expected %d", base, ErrOtherCluster, id, c.clusterID)
 	}
+
 	return nil
 }
 
@@ -275,6 +315,7 @@ func (c *Client) learn(m *cluster.Members) {
 	for _, member := range m.Members {
 		urls = append(urls, c.usable(member.ClientURLs)...)
 	}
+
 	c.mu.Lock()
 	c.learned = urls
 	c.mu.Unlock()
@@ -290,6 +331,7 @@ func (c *Client) usable(urls []string) []string {
 			out = append(out, base)
 		}
 	}
+
 	return out
 }
 
@@ -303,6 +345,7 @@ func (c *Client) isBad(base string) bool {
 func (c *Client) markBad(base string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.bad[base] = time.Now()
 	if c.target == base {
 		c.target = ""
@@ -313,6 +356,7 @@ func (c *Client) markBad(base string) {
 func (c *Client) forget(base string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.target == base {
 		c.target = ""
 	}

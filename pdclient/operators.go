@@ -21,6 +21,7 @@ func (c *Client) Operators(ctx context.Context, kind string) ([]cluster.Operator
 	if kind != "" {
 		query = url.Values{"kind": {kind}}
 	}
+
 	return c.operatorList(ctx, get("/operators", query))
 }
 
@@ -32,6 +33,7 @@ func (c *Client) OperatorRecords(ctx context.Context, from time.Time) ([]cluster
 	if errors.Is(err, ErrNotFound) {
 		return nil, nil // PD's answer when it remembers none (Handler.GetRecords)
 	}
+
 	return list, err
 }
 
@@ -40,10 +42,12 @@ func (c *Client) operatorList(ctx context.Context, r request) ([]cluster.Operato
 	if err := c.readJSON(ctx, r, &texts); err != nil {
 		return nil, err
 	}
+
 	out := make([]cluster.Operator, len(texts))
 	for i, text := range texts {
 		out[i] = parseOperator(text)
 	}
+
 	return out, nil
 }
 
@@ -55,9 +59,11 @@ func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.
 	if errors.Is(err, ErrNotFound) {
 		return op, false, nil
 	}
+
 	if err != nil {
 		return op, false, err
 	}
+
 	return parseOperator(text), true, nil
 }
 
@@ -65,13 +71,23 @@ func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.
 // does not check the majority; the caller must. nil means that the operator was created,
 // not that it has ended: the Region tells, also after a lost answer. PD refuses with status 400 or 500.
 func (c *Client) AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error {
-	return c.write(ctx, post("/operators", nil, map[string]any{"name": "remove-peer", "region_id": id, "store_id": store}))
+	return c.write(ctx, post("/operators", nil, map[string]any{
+		"name":      "remove-peer",
+		"region_id": id,
+		"store_id":  store,
+	}))
 }
 
 // MoveRegion creates an operator that moves the peer of a region to another store. nil means that
 // it was created, not that it has ended.
 func (c *Client) MoveRegion(ctx context.Context, id cluster.RegionID, from, to cluster.StoreID) error {
-	r := post("/operators", nil, map[string]any{"name": "transfer-peer", "region_id": id, "from_store_id": from, "to_store_id": to})
+	r := post("/operators", nil, map[string]any{
+		"name":          "transfer-peer",
+		"region_id":     id,
+		"from_store_id": from,
+		"to_store_id":   to,
+	})
+
 	return c.settle(ctx, c.write(ctx, r), func(ctx context.Context) (bool, string, error) {
 		op, ok, err := c.Operator(ctx, id)
 		return ok && op.TakesOff(from), fmt.Sprintf("Region %d has operator %s (%s)", id, op.Desc, op.Status), err
@@ -85,6 +101,7 @@ func (c *Client) CancelOperator(ctx context.Context, id cluster.RegionID) error 
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
+
 	return c.settle(ctx, err, func(ctx context.Context) (bool, string, error) {
 		op, ok, err := c.Operator(ctx, id)
 		return !ok || op.Status != "RUNNING", fmt.Sprintf("the operator of Region %d is %s", id, op.Status), err
@@ -110,6 +127,7 @@ func parseOperator(text string) cluster.Operator {
 	if m == nil {
 		return op
 	}
+
 	op.Status, op.Desc, op.Brief = m[1], m[2], m[3]
 	op.Kinds = strings.Split(m[4], ",")
 	op.RegionID = cluster.RegionID(number(m[5]))
@@ -119,11 +137,13 @@ func parseOperator(text string) cluster.Operator {
 	for _, step := range stepText.FindAllStringSubmatch(m[11], -1) {
 		op.Steps = append(op.Steps, step[1])
 	}
+
 	op.Timeout, _ = time.ParseDuration(m[12])
 	op.FinishedAt = goTime(m[13])
 	if op.Status == "" {
 		op.Status = recordStatus(text)
 	}
+
 	return op
 }
 
@@ -139,6 +159,7 @@ func recordStatus(text string) string {
 	case strings.HasSuffix(before, " finished"):
 		return "SUCCESS"
 	}
+
 	return ""
 }
 

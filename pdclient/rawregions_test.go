@@ -42,6 +42,7 @@ func rawSpans(seq iter.Seq2[[][]byte, error]) iter.Seq2[span, error] {
 				yield(span{}, err)
 				return
 			}
+
 			for _, text := range batch {
 				var r struct {
 					ID    cluster.RegionID    `json:"id"`
@@ -49,6 +50,7 @@ func rawSpans(seq iter.Seq2[[][]byte, error]) iter.Seq2[span, error] {
 					End   string              `json:"end_key"`
 					Epoch cluster.RegionEpoch `json:"epoch"`
 				}
+
 				err := json.Unmarshal(text, &r)
 				if !yield(span{r.ID, unhex(r.Start), unhex(r.End), r.Epoch.Version}, err) {
 					return
@@ -63,6 +65,7 @@ func unhex(s string) string {
 	if err != nil {
 		panic(err)
 	}
+
 	return string(key)
 }
 
@@ -72,24 +75,31 @@ func spans(seq iter.Seq2[span, error]) (all []span, err error) {
 		if err != nil {
 			return all, err
 		}
+
 		all = append(all, s)
 	}
+
 	return all, nil
 }
 
 // onePiece fails if there is a gap between two regions, or if a region is returned twice.
 func onePiece(t *testing.T, all []span) {
 	t.Helper()
+
 	seen := make(map[cluster.RegionID]bool)
 	for i, s := range all {
 		if i > 0 && s.start != all[i-1].end {
-			t.Errorf("Region %d at %q does not follow Region %d, which ends at %q", s.id, s.start, all[i-1].id, all[i-1].end)
+			t.Errorf("Region %d at %q does not follow Region %d, which ends at %q", s.id, s.start, all[i-1].id,
+				all[i-1].end)
 		}
+
 		if seen[s.id] {
 			t.Errorf("Region %d is there twice", s.id)
 		}
+
 		seen[s.id] = true
 	}
+
 	if n := len(all); n == 0 || all[0].start != "" || all[n-1].end != "" {
 		t.Errorf("%d Regions do not cover the key space", n)
 	}
@@ -113,6 +123,7 @@ func TestScanReadsAllPages(t *testing.T) {
 				if err != nil || len(all) != 40 {
 					t.Errorf("%v, pages of %d: %d Regions, %v", p, page, len(all), err)
 				}
+
 				onePiece(t, all)
 			}
 		}

@@ -43,6 +43,7 @@ func (a *answer) decode(v any) error {
 	if err := json.Unmarshal(a.body, v); err != nil {
 		return &DecodeError{http.MethodGet, a.url, err}
 	}
+
 	return nil
 }
 
@@ -53,11 +54,13 @@ func (a *answer) require(names ...string) error {
 	if err := a.decode(&members); err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		if _, ok := members[name]; !ok {
 			return &DecodeError{http.MethodGet, a.url, fmt.Errorf("no %s in it", name)}
 		}
 	}
+
 	return nil
 }
 
@@ -67,9 +70,11 @@ func (c *Client) readJSON(ctx context.Context, r request, v any, names ...string
 	if err == nil && len(names) > 0 {
 		err = a.require(names...)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	return a.decode(v)
 }
 
@@ -84,6 +89,7 @@ func (c *Client) read(ctx context.Context, r request) (*answer, error) {
 		a, err = c.readAt(ctx, base, r, wait)
 		return err
 	})
+
 	return a, err
 }
 
@@ -95,14 +101,17 @@ func (c *Client) readAt(ctx context.Context, base string, r request, wait time.D
 		return nil, err
 	}
 	defer resp.Body.Close()
+
 	body, err := readSmall(resp.Body, r.room)
 	if err != nil {
 		return nil, err
 	}
+
 	a := &answer{base: base, url: r.url(base), body: body, took: time.Since(began)}
 	if t, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		a.date = t
 	}
+
 	return a, nil
 }
 
@@ -112,22 +121,28 @@ func checkStatus(method, url string, resp *http.Response) error {
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
+
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	e := parseStatusError(method, url, resp.StatusCode, body)
 	if location := resp.Header.Get("Location"); resp.StatusCode/100 == 3 {
 		e.Message = "it redirects to " + location
 	}
+
 	if s, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && s > 0 {
 		e.retryAfter = time.Duration(s) * time.Second
 	}
+
 	return e
 }
 
 // failover calls ask with one server after the other until it succeeds, returns a final
 // error, or the timeout ends.
-func (c *Client) failover(ctx context.Context, r request, ask func(ctx context.Context, base string, wait time.Duration) error) error {
+func (c *Client) failover(
+	ctx context.Context, r request, ask func(ctx context.Context, base string, wait time.Duration) error,
+) error {
 	bounded, cancel := context.WithTimeout(ctx, c.longest(r))
 	defer cancel()
+
 	var tries tryLog
 	for round := 0; ; round++ {
 		wait := c.patience(c.attempt << min(round, 10))
@@ -137,12 +152,15 @@ func (c *Client) failover(ctx context.Context, r request, ask func(ctx context.C
 			if err == nil || !c.retryable(base, err) {
 				return err
 			}
+
 			err = &UnreachableError{[]Try{{base, err}}}
 		}
+
 		var unreachable *UnreachableError
 		if !errors.As(err, &unreachable) {
 			return c.ended(ctx, r, tries, err)
 		}
+
 		pause := tries.add(unreachable, round)
 		if pause < 0 || c.sleep(bounded, pause) != nil {
 			return c.ended(ctx, r, tries, nil)
@@ -155,6 +173,7 @@ func (c *Client) waitFor(r request, wait time.Duration) time.Duration {
 	if r.slow {
 		return c.longest(r)
 	}
+
 	return c.patience(wait)
 }
 
@@ -171,6 +190,7 @@ func (c *Client) ended(ctx context.Context, r request, tries tryLog, err error) 
 	case len(tries.list) > 0 && (err == nil || errors.Is(err, context.DeadlineExceeded)):
 		return fmt.Errorf("%s %s: %w", r.method, r.path, &UnreachableError{tries.list})
 	}
+
 	return fmt.Errorf("%s %s: %w", r.method, r.path, err)
 }
 
@@ -183,15 +203,20 @@ func (c *Client) retryable(base string, err error) bool {
 		if !status.transient() {
 			return false
 		}
+
 		c.forget(base)
+
 		return true
 	case errors.Is(err, ErrNoLeader):
 		c.forget(base)
 		return true
-	case errors.As(err, &decode), errors.Is(err, ErrOtherCluster), errors.Is(err, ErrTooOld), errors.As(err, new(*GatewayOffError)):
+	case errors.As(err, &decode), errors.Is(err, ErrOtherCluster), errors.Is(err, ErrTooOld),
+		errors.As(err, new(*GatewayOffError)):
 		return false
 	}
+
 	c.markBad(base)
+
 	return true
 }
 
@@ -210,21 +235,26 @@ func (l *tryLog) add(u *UnreachableError, round int) time.Duration {
 		l.keep(t)
 		// A slow server can still answer before the timeout.
 		hope = hope || errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoAnswer)
+
 		if status, ok := errors.AsType[*StatusError](t.Err); ok {
 			hope = hope || status.transient()
 			asked = max(asked, status.retryAfter)
 			starting = starting || status.starting()
 		}
 	}
+
 	if hope {
 		l.deaf = 0
 	} else {
 		l.deaf++
 	}
+
 	if l.deaf >= deafRounds || starting && round >= startingRounds {
 		return -1
 	}
+
 	pause := min(firstPause<<min(round, 10), longPause)
+
 	return max(asked, pause/2+rand.N(pause))
 }
 
@@ -252,8 +282,10 @@ func (c *Client) open(ctx context.Context, r request) (body io.ReadCloser, url s
 		if err == nil {
 			body = resp.Body
 		}
+
 		return err
 	})
+
 	return body, url, err
 }
 
@@ -274,12 +306,15 @@ func (b *patientBody) Read(p []byte) (int, error) {
 	timer := time.AfterFunc(b.left, func() {
 		b.cancel(fmt.Errorf("too little arrived for %v", b.patience))
 	})
+
 	n, err := b.ReadCloser.Read(p)
 	timer.Stop()
 	b.left = min(b.left-time.Since(start)+time.Duration(n)*time.Second/slowest, b.patience)
+
 	if err == nil || err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
 		return n, err
 	}
+
 	return n, fmt.Errorf("%w: %w", errStreamBroke, err)
 }
 
@@ -305,12 +340,15 @@ func (c *Client) readStream(ctx context.Context, r request, name string, element
 		return err
 	}
 	defer body.Close()
+
 	bounded := &io.LimitedReader{R: body, N: bodyLimit}
 	d := newDecoder(bounded)
+
 	err = readList(d, name, r.count, func() error {
 		bounded.N = bodyLimit // for each element
 		return element(d)
 	})
+
 	switch cause := context.Cause(ctx); {
 	case err == nil || errors.Is(err, errStopped) || errors.Is(err, errShortList):
 		return err
@@ -319,6 +357,7 @@ func (c *Client) readStream(ctx context.Context, r request, name string, element
 	case errors.Is(err, errStreamBroke):
 		return fmt.Errorf("%s %s: %w", r.method, url, err)
 	}
+
 	return &DecodeError{r.method, url, err}
 }
 
@@ -336,18 +375,23 @@ func (c *Client) stream(ctx context.Context, r request, name string, raw bool) i
 				batch = batch[:len(batch)-1]
 				return err
 			}
+
 			if len(batch) < batchSize {
 				return nil
 			}
+
 			if !yield(batch, nil) {
 				return errStopped
 			}
+
 			batch = batch[:0]
+
 			return nil
 		})
 		if errors.Is(err, errStopped) || len(batch) > 0 && !yield(batch, nil) || err == nil {
 			return
 		}
+
 		yield(nil, err)
 	}
 }
@@ -357,8 +401,10 @@ func (s *scanned) read(d *jsontext.Decoder, raw bool) error {
 	if !raw {
 		return readListed(d, &s.Region, true)
 	}
+
 	text, err := d.ReadValue()
 	s.text = bytes.Clone(text)
+
 	return err
 }
 
@@ -374,25 +420,30 @@ func readList(d *jsontext.Decoder, name string, counted func(int) error, element
 			if err = readNumber(d, &count); err != nil || counted == nil {
 				return err
 			}
+
 			return counted(count)
 		case name:
 			n, err = readElements(d, element)
 			return err
 		}
+
 		return d.SkipValue()
 	})
 	if err != nil {
 		return err
 	}
+
 	if _, err := d.ReadToken(); !errors.Is(err, io.EOF) {
 		return errors.New("more data behind it")
 	}
+
 	switch {
 	case n < 0:
 		return errors.New("no list of " + name + " in it")
 	case count != n:
 		return fmt.Errorf("count says %d %s, the list has %d", count, name, n)
 	}
+
 	return nil
 }
 
@@ -401,19 +452,24 @@ func readMembers(d *jsontext.Decoder, member func(name []byte) error) error {
 	if d.PeekKind() == jsontext.KindNull {
 		return d.SkipValue()
 	}
+
 	if _, err := readKind(d, jsontext.KindBeginObject); err != nil {
 		return err
 	}
+
 	for d.PeekKind() == jsontext.KindString {
 		name, err := d.ReadValue()
 		if err != nil {
 			return err
 		}
+
 		if err := member(name[1 : len(name)-1]); err != nil {
 			return err
 		}
 	}
+
 	_, err := d.ReadToken()
+
 	return err
 }
 
@@ -422,15 +478,19 @@ func readElements(d *jsontext.Decoder, element func() error) (n int, err error) 
 	if d.PeekKind() == jsontext.KindNull {
 		return 0, d.SkipValue()
 	}
+
 	if _, err := readKind(d, jsontext.KindBeginArray); err != nil {
 		return 0, err
 	}
+
 	for ; d.PeekKind() != jsontext.KindEndArray; n++ {
 		if err := element(); err != nil {
 			return n, err
 		}
 	}
+
 	_, err = d.ReadToken()
+
 	return n, err
 }
 
@@ -443,6 +503,7 @@ func readKind(d *jsontext.Decoder, kind jsontext.Kind) (jsontext.Token, error) {
 	case err == nil && token.Kind() != kind:
 		err = unwanted(d, token.Kind(), fmt.Errorf("want %v", kind))
 	}
+
 	return token, err
 }
 

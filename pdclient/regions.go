@@ -24,6 +24,7 @@ func readListed(d *jsontext.Decoder, r *cluster.Region, whole bool) error {
 	if err == nil && r.ID == 0 {
 		err = errors.New("a Region without id")
 	}
+
 	return err
 }
 
@@ -31,16 +32,21 @@ func readListed(d *jsontext.Decoder, r *cluster.Region, whole bool) error {
 // lists such a region once it was reported since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in
 // region_collection.go); with other versions the answer is nil.
 func (c *Client) ReportedEmpty(ctx context.Context, snap *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
-	if !cluster.ParseRelease(snap.PDVersion).Has(cluster.Release{Major: 6, Minor: 5, Patch: 9}, cluster.Release{Major: 7, Minor: 1, Patch: 4}, cluster.Release{Major: 7, Minor: 5, Patch: 1}, cluster.Release{Major: 8}) {
+	if !cluster.ParseRelease(snap.PDVersion).Has(cluster.Release{Major: 6, Minor: 5, Patch: 9},
+		cluster.Release{Major: 7, Minor: 1, Patch: 4}, cluster.Release{Major: 7, Minor: 5, Patch: 1},
+		cluster.Release{Major: 8}) {
 		return nil, nil
 	}
+
 	reported := make(map[cluster.RegionID]bool)
 	for r, err := range typed(c.stream(ctx, get("/regions/check/empty-region", nil), "regions", false)) {
 		if err != nil {
 			return nil, err
 		}
+
 		reported[r.ID] = true
 	}
+
 	return reported, nil
 }
 
@@ -70,12 +76,15 @@ func readRegion(d *jsontext.Decoder, r *cluster.Region, whole bool) error {
 				case "version":
 					return readNumber(d, &r.Epoch.Version)
 				}
+
 				return d.SkipValue()
 			})
 		}
+
 		if !whole {
 			return d.SkipValue()
 		}
+
 		switch string(name) {
 		case "peers":
 			return readPeers(d, &r.Peers)
@@ -90,6 +99,7 @@ func readRegion(d *jsontext.Decoder, r *cluster.Region, whole bool) error {
 		case "approximate_keys":
 			return readNumber(d, &r.ApproximateKeys)
 		}
+
 		return d.SkipValue()
 	})
 }
@@ -109,6 +119,7 @@ func readPeer(d *jsontext.Decoder, p *cluster.Peer) error {
 			p.IsWitness = text.Kind() == jsontext.KindTrue
 			return err
 		}
+
 		return d.SkipValue()
 	})
 }
@@ -120,9 +131,12 @@ func readPeers(d *jsontext.Decoder, list *[]cluster.Peer) error {
 		if *list == nil {
 			*list = make([]cluster.Peer, 0, 3) // as many as most regions have
 		}
+
 		*list = append(*list, cluster.Peer{})
+
 		return readPeer(d, &(*list)[len(*list)-1])
 	})
+
 	return err
 }
 
@@ -136,11 +150,15 @@ func readDown(d *jsontext.Decoder, list *[]cluster.DownPeer) error {
 			case "down_seconds":
 				return readNumber(d, &down.DownSeconds)
 			}
+
 			return d.SkipValue()
 		})
+
 		*list = append(*list, down)
+
 		return err
 	})
+
 	return err
 }
 
@@ -156,11 +174,14 @@ func readNumber[T ~int | ~int64 | ~uint64](d *jsontext.Decoder, to *T) error {
 	if err != nil {
 		return err
 	}
+
 	n, err := token.Uint()
 	if err != nil {
 		return unwanted(d, token.Kind(), err)
 	}
+
 	*to = T(n)
+
 	return nil
 }
 
@@ -170,12 +191,15 @@ func readKey(d *jsontext.Decoder, key *[]byte) error {
 	if err != nil {
 		return err
 	}
+
 	if text.Kind() != jsontext.KindString {
 		return unwanted(d, text.Kind(), errors.New("want string"))
 	}
+
 	if err := (*hexKey)(key).UnmarshalText(text[1 : len(text)-1]); err != nil {
 		return unwanted(d, text.Kind(), err)
 	}
+
 	return nil
 }
 
@@ -203,6 +227,7 @@ func (c *Client) RawRegion(ctx context.Context, id cluster.RegionID) (json []byt
 	if !ok || err != nil {
 		return nil, false, err
 	}
+
 	return bytes.TrimSpace(a.body), true, nil
 }
 
@@ -211,9 +236,11 @@ func (c *Client) region(ctx context.Context, id cluster.RegionID) (r cluster.Reg
 	if hasStatus(err, http.StatusNotFound) {
 		return r, nil, false, nil
 	}
+
 	if err != nil {
 		return r, nil, false, err
 	}
+
 	err = a.decode((*wireRegion)(&r))
 	switch {
 	case err != nil:
@@ -223,7 +250,10 @@ func (c *Client) region(ctx context.Context, id cluster.RegionID) (r cluster.Reg
 	case r.ID == 0:
 		return cluster.Region{}, nil, false, nil
 	}
-	return cluster.Region{}, nil, false, &DecodeError{http.MethodGet, a.url, fmt.Errorf("asked for Region %d, got Region %d", id, r.ID)}
+
+	return cluster.Region{}, nil, false, &DecodeError{
+		http.MethodGet, a.url, fmt.Errorf("asked for Region %d, got Region %d", id, r.ID),
+	}
 }
 
 // RegionsOfStore returns the regions with a peer on a store, in no order. This also works
@@ -238,7 +268,9 @@ func (c *Client) RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Se
 
 // CountedRegionsOfStore is RegionsOfStore for a caller who has just counted the peers on the
 // store over all regions.
-func (c *Client) CountedRegionsOfStore(ctx context.Context, id cluster.StoreID, peers int) iter.Seq2[cluster.Region, error] {
+func (c *Client) CountedRegionsOfStore(
+	ctx context.Context, id cluster.StoreID, peers int,
+) iter.Seq2[cluster.Region, error] {
 	return typed(c.ofStore(ctx, id, peers, false))
 }
 
@@ -257,6 +289,7 @@ func (c *Client) ofStore(ctx context.Context, id cluster.StoreID, counted int, r
 				c.pages(ctx, RegionScan{store: id}, raw)(yield)
 				return
 			}
+
 			if !yield(batch, err) {
 				return
 			}
@@ -276,25 +309,33 @@ func (c *Client) listOfStore(ctx context.Context, id cluster.StoreID, before int
 			stats = newRegionStats()
 			err = c.countBefore(ctx, gap.Start, stats)
 		}
+
 		if err != nil {
 			return unknownCount // then the regions themselves decide
 		}
+
 		return stats.PeerCount[id]
 	}
+
 	if before == unknownCount {
 		before = peers()
 	}
+
 	r := get("/regions/store/"+id.String(), nil)
+
 	r.count = func(n int) error {
 		if n == before {
 			return nil
 		}
+
 		after := peers()
 		if before < 0 || after < 0 || n < min(before, after) || n > max(before, after) {
 			return errShortList
 		}
+
 		return nil
 	}
+
 	return r
 }
 
@@ -303,7 +344,9 @@ func (c *Client) RegionCount(ctx context.Context) (int, error) {
 	var wire struct {
 		Count int `json:"count"`
 	}
+
 	err := c.readJSON(ctx, get("/regions/count", nil), &wire, "count")
+
 	return wire.Count, err
 }
 
@@ -318,29 +361,37 @@ func (c *Client) RegionStats(ctx context.Context) (*cluster.RegionStats, error) 
 	if err != nil {
 		return nil, fmt.Errorf("count peers: %w", err)
 	}
+
 	out := newRegionStats()
 	if !ok {
 		return out, nil
 	}
+
 	if len(last.StartKey) > 0 {
 		if err := c.countBefore(ctx, last.StartKey, out); err != nil {
 			return nil, fmt.Errorf("count peers: %w", err)
 		}
 	}
+
 	out.Regions++
+
 	for i := range last.Peers {
 		out.PeerCount[last.Peers[i].StoreID]++
 		out.PeerMiB[last.Peers[i].StoreID] += last.ApproximateSizeMiB
 	}
+
 	if last.HasLeader() {
 		out.LeaderCount[last.Leader.StoreID]++
 	}
+
 	return out, nil
 }
 
 func newRegionStats() *cluster.RegionStats {
 	return &cluster.RegionStats{
-		PeerCount: make(map[cluster.StoreID]int), LeaderCount: make(map[cluster.StoreID]int), PeerMiB: make(map[cluster.StoreID]int64),
+		PeerCount:   make(map[cluster.StoreID]int),
+		LeaderCount: make(map[cluster.StoreID]int),
+		PeerMiB:     make(map[cluster.StoreID]int64),
 	}
 }
 
@@ -350,16 +401,19 @@ func newRegionStats() *cluster.RegionStats {
 func (c *Client) RegionGap(ctx context.Context) error {
 	r := get("/regions/range-holes", nil)
 	r.slow = true
+
 	var lasting [][2]hexKey
 	for attempt := 0; ; attempt++ {
 		var holes [][2]hexKey
 		if err := c.readJSON(ctx, r, &holes); err != nil {
 			return fmt.Errorf("look for gaps between Regions: %w", err)
 		}
+
 		// A split leaves a gap for a moment.
 		if attempt > 0 {
 			holes = stillOpen(lasting, holes)
 		}
+
 		lasting = holes
 
 		switch {
@@ -368,6 +422,7 @@ func (c *Client) RegionGap(ctx context.Context) error {
 		case attempt == gapAttempts-1:
 			return &RegionGapError{Start: lasting[0][0], Before: lasting[0][1]}
 		}
+
 		if err := c.sleep(ctx, 200*time.Millisecond<<attempt); err != nil {
 			return err
 		}
@@ -380,6 +435,7 @@ func stillOpen(before, holes [][2]hexKey) [][2]hexKey {
 	for _, hole := range before {
 		starts[string(hole[0])] = true
 	}
+
 	return slices.DeleteFunc(holes, func(hole [2]hexKey) bool { return !starts[string(hole[0])] })
 }
 
@@ -392,22 +448,28 @@ func (c *Client) countBefore(ctx context.Context, end []byte, out *cluster.Regio
 		Leaders map[cluster.StoreID]int   `json:"store_leader_count"`
 		Sizes   map[cluster.StoreID]int64 `json:"store_peer_size"`
 	}
+
 	if len(end) == 0 {
 		return errors.New("refused: to count without an end can make pd spin until it is restarted")
 	}
+
 	r := get("/stats/region", url.Values{"start_key": {""}, "end_key": {string(end)}})
 	r.slow = true
 	if err := c.readJSON(ctx, r, &wire, "count", "store_peer_count", "store_leader_count"); err != nil {
 		return err
 	}
+
 	if wire.Count == 0 || len(wire.Peers) == 0 {
-		return fmt.Errorf("GET %s: pd counts %d Regions with peers on %d stores, but has Regions", r.path, wire.Count, len(wire.Peers))
+		return fmt.Errorf("GET %s: pd counts %d Regions with peers on %d stores, but has Regions", r.path,
+			wire.Count, len(wire.Peers))
 	}
+
 	delete(wire.Leaders, 0) // PD counts regions without a leader here
 	out.Regions = wire.Count
 	maps.Copy(out.PeerCount, wire.Peers)
 	maps.Copy(out.LeaderCount, wire.Leaders)
 	maps.Copy(out.PeerMiB, wire.Sizes)
+
 	return nil
 }
 
@@ -420,6 +482,7 @@ func (c *Client) lastRegion(ctx context.Context) (r cluster.Region, ok bool, err
 		if err != nil {
 			return r, false, err
 		}
+
 		page, err := decodePage(a, 1, true)
 		switch {
 		case err != nil:
@@ -429,11 +492,14 @@ func (c *Client) lastRegion(ctx context.Context) (r cluster.Region, ok bool, err
 			if err == nil && n > 0 {
 				err = &RegionGapError{Start: key}
 			}
+
 			return r, false, err
 		case len(page[0].EndKey) == 0:
 			return page[0].Region, true, nil
 		}
+
 		key = page[0].EndKey
 	}
+
 	return r, false, errors.New("find the last Region: the key space goes on and on")
 }

@@ -19,20 +19,25 @@ func (c *Client) Rules(ctx context.Context) ([]cluster.Rule, error) {
 		StartKey hexKey `json:"start_key"`
 		EndKey   hexKey `json:"end_key"`
 	}
+
 	if err := c.readJSON(ctx, get("/config/rules", nil), &wire); err != nil {
 		return nil, err
 	}
+
 	if len(wire) == 0 { // PD refuses to delete the last rule
 		return nil, errEmpty("/config/rules")
 	}
+
 	out := make([]cluster.Rule, len(wire))
 	for i, w := range wire {
 		if w.Role == "" || w.Count <= 0 {
 			return nil, fmt.Errorf("GET /config/rules: rule %s has no role or no count", w.Name())
 		}
+
 		out[i] = w.Rule
 		out[i].StartKey, out[i].EndKey = rangeEnd(w.StartKey), rangeEnd(w.EndKey)
 	}
+
 	return out, nil
 }
 
@@ -44,6 +49,7 @@ func (c *Client) RuleGroups(ctx context.Context) ([]cluster.RuleGroup, error) {
 	if err == nil && len(groups) == 0 { // every rule is in one
 		err = errEmpty("/config/rule_groups")
 	}
+
 	return groups, err
 }
 
@@ -53,9 +59,11 @@ func (c *Client) RegionLabelRules(ctx context.Context) ([]cluster.RegionLabelRul
 		cluster.RegionLabelRule
 		Data json.RawMessage `json:"data"`
 	}
+
 	if err := c.readJSON(ctx, get("/config/region-label/rules", nil), &wire); err != nil {
 		return nil, err
 	}
+
 	out := make([]cluster.RegionLabelRule, len(wire))
 	for i, w := range wire {
 		out[i] = w.RegionLabelRule
@@ -66,9 +74,11 @@ func (c *Client) RegionLabelRules(ctx context.Context) ([]cluster.RegionLabelRul
 		if w.RuleType != "key-range" || json.Unmarshal(w.Data, &ranges) != nil {
 			continue // the form of data belongs to the rule type
 		}
+
 		for _, r := range ranges {
 			out[i].Ranges = append(out[i].Ranges, cluster.KeyRange{Start: rangeEnd(r.Start), End: rangeEnd(r.End)})
 		}
 	}
+
 	return out, nil
 }

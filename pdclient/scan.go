@@ -80,6 +80,7 @@ func typed(lists iter.Seq2[[]scanned, error]) iter.Seq2[cluster.Region, error] {
 					return
 				}
 			}
+
 			if err != nil {
 				yield(cluster.Region{}, err)
 				return
@@ -96,6 +97,7 @@ func texts(lists iter.Seq2[[]scanned, error]) iter.Seq2[[][]byte, error] {
 			for i := range list {
 				batch[i] = list[i].text
 			}
+
 			if !yield(batch, err) {
 				return
 			}
@@ -107,17 +109,20 @@ func texts(lists iter.Seq2[[]scanned, error]) iter.Seq2[[][]byte, error] {
 func decodePage(a *answer, size int, whole bool) ([]scanned, error) {
 	page := make([]scanned, 0, size)
 	d := newDecoder(bytes.NewBuffer(a.body))
+
 	err := readList(d, "regions", nil, func() error {
 		start := d.InputOffset()
 		page = append(page, scanned{})
 		r := &page[len(page)-1]
 		err := readListed(d, &r.Region, whole)
 		r.text = bytes.TrimLeft(a.body[start:d.InputOffset()], ", \t\r\n")
+
 		return err
 	})
 	if err != nil {
 		return nil, &DecodeError{http.MethodGet, a.url, err}
 	}
+
 	return page, nil
 }
 
@@ -127,25 +132,39 @@ func (c *Client) pages(ctx context.Context, scan RegionScan, raw bool) iter.Seq2
 	return func(yield func([]scanned, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		found := make(chan []scanned, 1)
-		s := scanner{client: c, scan: scan, page: min(cmp.Or(scan.PageSize, defaultPage), largestPage), raw: raw, found: found}
+
+		s := scanner{
+			client: c,
+			scan:   scan,
+			page:   min(cmp.Or(scan.PageSize, defaultPage), largestPage),
+			raw:    raw,
+			found:  found,
+		}
+
 		var failed error
+
 		go func() {
 			defer close(found)
 			failed = s.run(ctx)
 		}()
+
 		defer func() {
 			cancel()
+
 			for range found { // wait until the scanner has ended
 			}
 		}()
+
 		for page := range found {
 			if ctx.Err() != nil {
 				break
 			}
+
 			if !yield(page, nil) {
 				return
 			}
 		}
+
 		if err := context.Cause(ctx); err != nil {
 			yield(nil, err)
 		} else if failed != nil {
@@ -177,11 +196,13 @@ func (s *scanner) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		// Guess the end key of the page from its last bytes, to request the next page
 		// while this one is decoded.
 		if guess := lastEndKey(page.body); len(guess) > 0 {
 			ahead = s.fetch(ctx, guess)
 		}
+
 		done, err := s.take(page)
 		if err != nil || done {
 			return err
@@ -190,10 +211,12 @@ func (s *scanner) run(ctx context.Context) error {
 		if err := s.backOff(ctx); err != nil {
 			return err
 		}
+
 		if s.waits > 0 || !bytes.Equal(ahead.key, s.next) {
 			ahead = s.fetch(ctx, s.next)
 		}
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -209,14 +232,17 @@ func (s *scanner) backOff(ctx context.Context) error {
 // await waits for a page. If it does not arrive, the link can be too slow for its size.
 func (s *scanner) await(ctx context.Context, p *pendingPage) (*answer, error) {
 	<-p.done
+
 	if s.page > smallPage && ctx.Err() == nil && errors.Is(p.err, ErrUnreachable) {
 		s.page = smallPage
 		return s.await(ctx, s.fetch(ctx, s.next))
 	}
+
 	if p.err == nil && s.room == nil {
 		size := len(p.answer.body)
 		s.room = make([]byte, 0, size+size/16+bytes.MinRead)
 	}
+
 	return p.answer, p.err
 }
 
@@ -232,10 +258,12 @@ func (s *scanner) fetch(ctx context.Context, key []byte) *pendingPage {
 	p := &pendingPage{key: key, done: make(chan struct{})}
 	r := get("/regions/key", url.Values{"key": {string(key)}, "limit": {strconv.Itoa(s.page)}})
 	r.room, s.room = s.room, nil
+
 	go func() {
 		defer close(p.done)
 		p.answer, p.err = s.client.read(ctx, r)
 	}()
+
 	return p
 }
 
@@ -247,18 +275,22 @@ func lastEndKey(page []byte) []byte {
 	if i < 0 {
 		return nil
 	}
+
 	rest := bytes.TrimLeft(page[i+len(name):], " \n\t")
 	if len(rest) == 0 || rest[0] != '"' {
 		return nil
 	}
+
 	digits, _, ok := bytes.Cut(rest[1:], []byte{'"'})
 	if !ok {
 		return nil
 	}
+
 	key, err := hex.AppendDecode(nil, digits)
 	if err != nil {
 		return nil
 	}
+
 	return key
 }
 
@@ -268,17 +300,21 @@ func (s *scanner) take(page *answer) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	if !s.raw {
 		s.room = page.body // the next page may overwrite it
 	}
+
 	list, problem, err := s.contiguous(list)
 	if err != nil {
 		return false, &DecodeError{http.MethodGet, page.url, err}
 	}
+
 	if len(list) > 0 {
 		if s.replace(&list[0].Region) {
 			return false, nil
 		}
+
 		s.waits = 0
 		s.flush()
 		s.held = list
@@ -288,6 +324,7 @@ func (s *scanner) take(page *answer) (done bool, err error) {
 			return true, nil
 		}
 	}
+
 	gap, isGap := problem.(*RegionGapError) //nolint:errorlint // made below, never wrapped
 	switch {
 	case problem == nil:
@@ -295,10 +332,13 @@ func (s *scanner) take(page *answer) (done bool, err error) {
 	case isGap && len(list) == 0 && gap.Before == nil && len(s.next) == 0:
 		return true, nil // PD has no regions
 	}
+
 	if s.waits++; s.waits < gapAttempts {
 		return false, nil
 	}
+
 	s.flush()
+
 	return false, problem
 }
 
@@ -310,6 +350,7 @@ func (s *scanner) contiguous(list []scanned) (good []scanned, problem, err error
 			return nil, err, nil
 		}
 	}
+
 	want := s.next
 	for i := range list {
 		r := &list[i].Region
@@ -323,11 +364,14 @@ func (s *scanner) contiguous(list []scanned) (good []scanned, problem, err error
 		case bytes.Compare(r.EndKey, want) <= 0:
 			return nil, nil, fmt.Errorf("Region %d ends at key %X, before the key that was asked for", r.ID, r.EndKey)
 		}
+
 		want = r.EndKey
 	}
+
 	if len(list) == 0 {
 		return nil, &RegionGapError{Start: want}, nil
 	}
+
 	return list, nil, nil
 }
 
@@ -340,6 +384,7 @@ func (s *scanner) stale(first *cluster.Region) error {
 				first.Epoch.Version, first.ID, s.held[i].Epoch.Version)
 		}
 	}
+
 	return nil
 }
 
@@ -348,9 +393,11 @@ func (s *scanner) flush() {
 	if store := s.scan.store; store != 0 {
 		s.held = slices.DeleteFunc(s.held, func(r scanned) bool { return r.PeerOn(store) == nil })
 	}
+
 	if len(s.held) > 0 {
 		s.found <- s.held
 	}
+
 	s.held = nil
 }
 
@@ -364,11 +411,15 @@ func (s *scanner) replace(first *cluster.Region) (again bool) {
 	if i < 0 {
 		return false
 	}
+
 	start := s.held[i].StartKey
 	s.held = s.held[:i]
+
 	if bytes.Compare(start, first.StartKey) >= 0 {
 		return false
 	}
+
 	s.next = start
+
 	return true
 }

@@ -22,15 +22,18 @@ func (c *Client) EvictLeaderStores(ctx context.Context) ([]cluster.StoreID, erro
 	var wire struct {
 		Ranges map[cluster.StoreID]any `json:"store-id-ranges"`
 	}
+
 	err := c.patiently(ctx, func() error {
 		return c.readJSON(ctx, get("/scheduler-config/"+evictLeader+"/list", nil), &wire, "store-id-ranges")
 	})
 	if hasStatus(err, http.StatusNotFound) {
 		return nil, nil
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	return slices.Sorted(maps.Keys(wire.Ranges)), nil
 }
 
@@ -46,12 +49,14 @@ func (c *Client) AddEvictLeader(ctx context.Context, id cluster.StoreID) error {
 func (c *Client) RemoveEvictLeader(ctx context.Context, id cluster.StoreID) error {
 	err := c.patiently(ctx, func() error {
 		return c.write(ctx, request{
-			method: http.MethodDelete, path: "/schedulers/" + evictLeader + "-" + id.String(),
+			method: http.MethodDelete,
+			path:   "/schedulers/" + evictLeader + "-" + id.String(),
 		})
 	})
 	if hasStatus(err, http.StatusNotFound) {
 		return nil
 	}
+
 	return c.settleEvict(ctx, id, false, err)
 }
 
@@ -71,6 +76,7 @@ func (c *Client) patiently(ctx context.Context, call func() error) error {
 		if !hasStatus(err, http.StatusNotAcceptable) || n+1 == attempts {
 			return err
 		}
+
 		if c.sleep(ctx, 500*time.Millisecond<<n) != nil {
 			return err
 		}
@@ -86,21 +92,27 @@ func (c *Client) PausedCheckers(ctx context.Context) ([]string, error) {
 	states := make([]struct {
 		Paused bool `json:"paused"`
 	}, len(checkers))
+
 	errs := make([]error, len(checkers))
+
 	var wg sync.WaitGroup
 	for i, name := range checkers {
 		wg.Go(func() { errs[i] = c.readJSON(ctx, get("/checker/"+name, nil), &states[i], "paused") })
 	}
+
 	wg.Wait()
+
 	var paused []string
 	for i, name := range checkers {
 		if errs[i] != nil {
 			return nil, fmt.Errorf("read checker %q: %w", name, errs[i])
 		}
+
 		if states[i].Paused {
 			paused = append(paused, name)
 		}
 	}
+
 	return paused, nil
 }
 
@@ -116,13 +128,16 @@ func (c *Client) UnsafeRecovery(ctx context.Context) (running string, removed []
 		Info    string   `json:"info"`
 		Details []string `json:"details"`
 	}
+
 	const path = "/admin/unsafe/remove-failed-stores/show"
 	if err := c.readJSON(ctx, get(path, nil), &stages); err != nil {
 		return "", nil, err
 	}
+
 	if len(stages) == 0 { // without a recovery, there is a stage that says so
 		return "", nil, errEmpty(path)
 	}
+
 	if ids := failedStores.FindStringSubmatch(stages[0].Info + " " + strings.Join(stages[0].Details, " ")); ids != nil {
 		for text := range strings.SplitSeq(ids[1], ",") {
 			if id, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64); err == nil {
@@ -130,13 +145,16 @@ func (c *Client) UnsafeRecovery(ctx context.Context) (running string, removed []
 			}
 		}
 	}
+
 	last := stages[len(stages)-1].Info
 	if recoveryOver(last) {
 		if strings.HasPrefix(strings.ToLower(last), recoveryFailed) {
 			removed = nil
 		}
+
 		return "", removed, nil
 	}
+
 	return last, removed, nil
 }
 
@@ -152,5 +170,6 @@ func recoveryOver(info string) bool {
 			return true
 		}
 	}
+
 	return false
 }

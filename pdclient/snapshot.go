@@ -14,7 +14,9 @@ import (
 // cannot be read. Other parts that could not be read are in Unread.
 func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	// Look up the leader once, not in each request below.
-	if err := c.failover(ctx, get("/members", nil), func(context.Context, string, time.Duration) error { return nil }); err != nil {
+	if err := c.failover(ctx, get("/members", nil), func(context.Context, string, time.Duration) error {
+		return nil
+	}); err != nil {
 		return nil, fmt.Errorf("read stores: %w", err)
 	}
 
@@ -23,6 +25,7 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Stores, s.ReadAt, storesErr = c.Stores(ctx) })
+
 	for name, read := range c.snapshotParts(ctx, s) {
 		wg.Go(func() {
 			if err := read(); err != nil {
@@ -32,10 +35,13 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			}
 		})
 	}
+
 	wg.Wait()
+
 	if storesErr != nil {
 		return nil, fmt.Errorf("read stores: %w", storesErr)
 	}
+
 	return s, nil
 }
 
@@ -51,9 +57,15 @@ func (c *Client) snapshotParts(ctx context.Context, s *cluster.Snapshot) map[clu
 		cluster.FieldReplication:    func() (err error) { s.Replication, err = c.ReplicationConfig(ctx); return err },
 		cluster.FieldEvictLeader:    func() (err error) { s.EvictLeader, err = c.EvictLeaderStores(ctx); return err },
 		cluster.FieldPausedCheckers: func() (err error) { s.PausedCheckers, err = c.PausedCheckers(ctx); return err },
-		cluster.FieldUnsafeRecovery: func() (err error) { s.UnsafeRecovery, s.Recovered, err = c.UnsafeRecovery(ctx); return err },
-		cluster.FieldRules:          func() (err error) { s.Rules, err = c.Rules(ctx); return ifEnabled(err) },
-		cluster.FieldRuleGroups:     func() (err error) { s.RuleGroups, err = c.RuleGroups(ctx); return ifEnabled(err) },
+		cluster.FieldUnsafeRecovery: func() (err error) {
+			s.UnsafeRecovery, s.Recovered, err = c.UnsafeRecovery(ctx)
+			return err
+		},
+		cluster.FieldRules: func() (err error) { s.Rules, err = c.Rules(ctx); return ifEnabled(err) },
+		cluster.FieldRuleGroups: func() (err error) {
+			s.RuleGroups, err = c.RuleGroups(ctx)
+			return ifEnabled(err)
+		},
 	}
 }
 
@@ -62,5 +74,6 @@ func ifEnabled(err error) error {
 	if errors.Is(err, ErrPlacementRulesDisabled) {
 		return nil
 	}
+
 	return err
 }

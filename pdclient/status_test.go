@@ -42,6 +42,7 @@ func TestParseStatusError(t *testing.T) {
 		{"operator", 500, `"operator not found"`, "", "operator not found", []error{ErrNotFound}, false, false},
 		{"empty", 500, "", "", "", nil, false, true},
 	}
+
 	all := []error{ErrNotFound, ErrNoLeader, ErrPanicked, ErrPlacementRulesDisabled}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -49,18 +50,23 @@ func TestParseStatusError(t *testing.T) {
 			if e.Code != tt.code || e.Message != tt.message {
 				t.Errorf("code %q, message %q, want %q and %q", e.Code, e.Message, tt.code, tt.message)
 			}
+
 			for _, sentinel := range all {
 				want := false
 				for _, w := range tt.is {
 					want = want || errors.Is(w, sentinel)
 				}
+
 				if errors.Is(e, sentinel) != want {
 					t.Errorf("errors.Is(%v) = %v, want %v", sentinel, !want, want)
 				}
 			}
+
 			if e.transient() != tt.transient || e.ambiguous() != tt.ambiguous {
-				t.Errorf("transient %v, ambiguous %v, want %v and %v", e.transient(), e.ambiguous(), tt.transient, tt.ambiguous)
+				t.Errorf("transient %v, ambiguous %v, want %v and %v", e.transient(), e.ambiguous(), tt.transient,
+					tt.ambiguous)
 			}
+
 			if !strings.Contains(e.Error(), "GET http://pd/x: pd returned ") {
 				t.Errorf("error text %q", e)
 			}
@@ -72,12 +78,15 @@ func FuzzParseStatusError(f *testing.F) {
 	f.Add(404, []byte(`"[PD:core:ErrStoreNotFound]store 5 not found"`))
 	f.Add(400, []byte(`{"code":"input.invalid","msg":"x"}`))
 	f.Add(500, []byte("[PD:"))
+
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		e := parseStatusError("GET", "http://pd/x", status, body)
 		if len(e.Error()) > 5000 && len(e.Code) < 3000 {
 			t.Fatalf("error of %d bytes", len(e.Error()))
 		}
+
 		_ = e.Hint()
+
 		if e.ambiguous() && e.noLeader() {
 			t.Fatal("a request that was not passed on is not ambiguous")
 		}

@@ -40,10 +40,13 @@ func (w *wireStore) UnmarshalJSON(text []byte) error {
 		Store  json.RawMessage `json:"store"`
 		Status json.RawMessage `json:"status"`
 	}
+
 	if err := json.Unmarshal(text, &parts); err != nil {
 		return err
 	}
+
 	type plain wireStore // without this method
+
 	return errors.Join(json.Unmarshal(parts.Store, (*plain)(w)), json.Unmarshal(parts.Status, (*plain)(w)))
 }
 
@@ -57,24 +60,30 @@ func (w *wireStore) store() cluster.Store {
 	out.LeaderSizeMiB, out.RegionSizeMiB = w.LeaderSize, w.RegionSize
 	for _, address := range []*string{&out.Address, &out.PeerAddress, &out.StatusAddress} {
 		if *address != "" && !addressShape.MatchString(*address) {
-			out.InvalidAddress = cmp.Or(out.InvalidAddress, strconv.QuoteToASCII((*address)[:min(len(*address), maxInvalidAddress)]))
+			out.InvalidAddress = cmp.Or(out.InvalidAddress,
+				strconv.QuoteToASCII((*address)[:min(len(*address), maxInvalidAddress)]))
 			*address = ""
 		}
 	}
+
 	if w.SlowTrend.CauseValue >= mixedLatency/2 {
 		out.WriteLatency = new(time.Duration((2*w.SlowTrend.CauseValue - mixedLatency) * float64(time.Microsecond)))
 	}
+
 	if w.StartTimestamp > 0 {
 		out.StartTime = time.Unix(w.StartTimestamp, 0)
 	}
+
 	if w.LastHeartbeat > 0 {
 		out.LastHeartbeat = time.Unix(0, w.LastHeartbeat)
 	}
+
 	if !out.Unheard() { // else PD says 0B
 		out.Capacity, out.Available, out.Used = parseSize(w.Capacity), parseSize(w.Available), parseSize(w.UsedSize)
 	} else if out.State == cluster.Up {
 		out.StateName = cluster.StateRegistered // PD says Down, because it counts from 1970
 	}
+
 	return out
 }
 
@@ -97,12 +106,15 @@ func (c *Client) Stores(ctx context.Context) ([]cluster.Store, time.Time, error)
 	if err != nil {
 		return nil, time.Time{}, err
 	}
+
 	stores, err := c.decodeStores(a)
 	if err != nil {
 		return nil, time.Time{}, err
 	}
+
 	c.rememberStores(a.base, stores)
 	c.recount(ctx, stores)
+
 	return stores, storesReadAt(stores, a.date, a.took), nil
 }
 
@@ -112,12 +124,14 @@ func storesReadAt(stores []cluster.Store, date time.Time, took time.Duration) ti
 	if took < slowAnswer || date.IsZero() {
 		return date
 	}
+
 	read := date.Add(-took)
 	for i := range stores {
 		if beat := stores[i].LastHeartbeat; beat.After(read) && beat.Before(date) {
 			read = beat
 		}
 	}
+
 	return read
 }
 
@@ -128,22 +142,27 @@ func storesReadAt(stores []cluster.Store, date time.Time, took time.Duration) ti
 func (c *Client) recount(ctx context.Context, stores []cluster.Store) {
 	ctx, cancel := context.WithTimeout(ctx, c.patience(c.attempt))
 	defer cancel()
+
 	leaders := 0
+
 	wrong := false
 	for i := range stores {
 		s := &stores[i]
 		leaders += s.LeaderCount
 		wrong = wrong || s.LeaderCount > s.RegionCount || s.RegionCount == 0 && s.RegionSizeMiB > 0
 	}
+
 	// Leaders move all the time, so a few may be missing.
 	regions, err := c.RegionCount(ctx)
 	if err != nil || !wrong && 100*leaders >= 99*regions {
 		return
 	}
+
 	stats, err := c.RegionStats(ctx)
 	if err != nil || !wrong && stats.Leaders() <= leaders {
 		return
 	}
+
 	for i := range stores {
 		s := &stores[i]
 		s.RegionCount, s.LeaderCount, s.RegionSizeMiB = stats.PeerCount[s.ID], stats.LeaderCount[s.ID], stats.PeerMiB[s.ID]
@@ -155,24 +174,30 @@ func (c *Client) decodeStores(a *answer) ([]cluster.Store, error) {
 		Count  int         `json:"count"`
 		Stores []wireStore `json:"stores"`
 	}
+
 	if err := errors.Join(a.require("count", "stores"), a.decode(&wire)); err != nil {
 		return nil, err
 	}
+
 	if wire.Count != len(wire.Stores) {
 		return nil, &DecodeError{http.MethodGet, a.url,
 			fmt.Errorf("count says %d stores, the list has %d", wire.Count, len(wire.Stores))}
 	}
+
 	if a.date.IsZero() {
 		return nil, &DecodeError{http.MethodGet, a.url,
 			errors.New("no Date header, so heartbeat ages cannot be computed")}
 	}
+
 	out := make([]cluster.Store, len(wire.Stores))
 	for i := range wire.Stores {
 		if wire.Stores[i].ID == 0 {
 			return nil, &DecodeError{http.MethodGet, a.url, errors.New("a store without id")}
 		}
+
 		out[i] = wire.Stores[i].store()
 	}
+
 	return out, nil
 }
 
@@ -184,8 +209,10 @@ func (c *Client) rememberStores(base string, stores []cluster.Store) {
 			addresses[stores[i].ID] = stores[i].Address
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.stores, c.storesAt = addresses, base
 }
 
@@ -195,24 +222,31 @@ func (c *Client) checkStores(ctx context.Context, base string) error {
 	c.mu.Lock()
 	known, at := c.stores, c.storesAt
 	c.mu.Unlock()
+
 	if at == "" || at == base {
 		return nil
 	}
+
 	a, err := c.readAt(ctx, base, get("/stores", url.Values{"state": allStates}), c.timeout)
 	if err != nil {
 		return err
 	}
+
 	stores, err := c.decodeStores(a)
 	if err != nil {
 		return err
 	}
+
 	now := cluster.IndexStores(stores)
 	for id, address := range known {
 		if now[id] == nil || now[id].Address != address {
-			return fmt.Errorf("use pd %s: %w: store %d is not at %s there, as pd %s said", base, ErrOtherCluster, id, address, at)
+			return fmt.Errorf("use pd %s: %w: store %d is not at %s there, as pd %s said", base, ErrOtherCluster, id,
+				address, at)
 		}
 	}
+
 	c.rememberStores(base, stores)
+
 	return nil
 }
 
@@ -227,6 +261,7 @@ func (c *Client) Store(ctx context.Context, id cluster.StoreID) (cluster.Store, 
 	if err != nil {
 		return cluster.Store{}, err
 	}
+
 	return wire.store(), nil
 }
 
@@ -236,6 +271,7 @@ func (c *Client) RawStore(ctx context.Context, id cluster.StoreID) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
+
 	return bytes.TrimSpace(a.body), nil
 }
 
@@ -244,14 +280,17 @@ func (c *Client) store(ctx context.Context, id cluster.StoreID) (*wireStore, *an
 	if err != nil {
 		return nil, nil, err
 	}
+
 	wire := new(wireStore)
 	if err := a.decode(wire); err != nil {
 		return nil, nil, err
 	}
+
 	if wire.ID != id {
 		return nil, nil, &DecodeError{http.MethodGet, a.url,
 			fmt.Errorf("asked for store %d, got store %d", id, wire.ID)}
 	}
+
 	return wire, a, nil
 }
 
@@ -271,13 +310,16 @@ func (c *Client) DeleteStore(ctx context.Context, id cluster.StoreID) error {
 		if err := c.settleStore(ctx, id, err, leaves); err != nil {
 			return err
 		}
+
 		if err := c.sleep(ctx, settling); err != nil {
 			return err
 		}
+
 		if s, err := c.Store(ctx, id); err != nil || leaves(&s) {
 			return nil //nolint:nilerr // PD has accepted it
 		}
 	}
+
 	return fmt.Errorf("set store %d Offline: pd accepts it, and sets the store Up again each time", id)
 }
 
@@ -287,8 +329,11 @@ const settling = 300 * time.Millisecond
 // ForceDeleteStore marks a store as physically destroyed. This cannot be undone.
 func (c *Client) ForceDeleteStore(ctx context.Context, id cluster.StoreID) error {
 	err := c.write(ctx, request{
-		method: http.MethodDelete, path: "/store/" + id.String(), query: url.Values{"force": {"true"}},
+		method: http.MethodDelete,
+		path:   "/store/" + id.String(),
+		query:  url.Values{"force": {"true"}},
 	})
+
 	return c.settleStore(ctx, id, err, func(s *cluster.Store) bool { return s.PhysicallyDestroyed })
 }
 
@@ -298,9 +343,11 @@ func (c *Client) ForceDeleteStore(ctx context.Context, id cluster.StoreID) error
 // a destroyed one.
 func (c *Client) SetStoreUp(ctx context.Context, id cluster.StoreID) error {
 	err := c.write(ctx, request{
-		method: http.MethodPost, path: "/store/" + id.String() + "/state",
-		query: url.Values{"state": {cluster.StateUp}},
+		method: http.MethodPost,
+		path:   "/store/" + id.String() + "/state",
+		query:  url.Values{"state": {cluster.StateUp}},
 	})
+
 	return c.settleStore(ctx, id, err, func(s *cluster.Store) bool { return s.State == cluster.Up })
 }
 
@@ -341,13 +388,17 @@ func parseSize(s string) cluster.Size {
 		if !ok {
 			continue
 		}
+
 		f, err := strconv.ParseFloat(number, 64)
+
 		unit := math.Pow(1024, float64(u.exp))
 		if err != nil || strings.Trim(number, "0123456789.") != "" || f*unit >= math.MaxInt64 {
 			break
 		}
+
 		return cluster.Size{Bytes: uint64(math.Round(f * unit)), Precision: sizePrecision(f, unit), Known: true}
 	}
+
 	return cluster.Size{}
 }
 
@@ -357,6 +408,8 @@ func sizePrecision(f, unit float64) uint64 {
 	if unit == 1 && f < 10000 || f == 0 {
 		return 0
 	}
+
 	before := int(math.Floor(math.Log10(f))) + 1 // digits before the point
+
 	return uint64(math.Ceil(math.Pow10(before-sizeDigits) * unit / 2))
 }

@@ -21,19 +21,24 @@ func post(path string, query url.Values, in any) request {
 func (c *Client) write(ctx context.Context, r request) error {
 	r.leaderAge = writeFreshness
 	var answer error
+
 	unsent := c.failover(ctx, r, func(ctx context.Context, base string, _ time.Duration) error {
 		if err := c.checkStores(ctx, base); err != nil {
 			return err
 		}
+
 		resp, sent, err := c.send(ctx, base, r)
 		if !sent {
 			return err
 		}
+
 		if answer = err; err == nil {
 			resp.Body.Close()
 		}
+
 		return nil
 	})
+
 	return cmp.Or(unsent, answer)
 }
 
@@ -45,20 +50,25 @@ func (c *Client) send(ctx context.Context, base string, r request) (resp *http.R
 		// GotConn is called when the connection is ready for the request, including TLS.
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
 	})
+
 	resp, err = c.exchange(traced, c.writes, base, r, c.timeout)
 	if err == nil {
 		return resp, true, nil
 	}
+
 	if !connected.Load() {
 		return nil, false, err
 	}
+
 	status, answered := errors.AsType[*StatusError](err)
 	if !answered || status.transient() {
 		c.forget(base)
 	}
+
 	if !answered || status.ambiguous() {
 		err = &OutcomeUnknownError{Method: r.method, URL: r.url(base), Err: err}
 	}
+
 	return nil, true, err
 }
 
@@ -71,9 +81,11 @@ func (c *Client) settle(ctx context.Context, err error, done func(context.Contex
 	if !ok || ctx.Err() != nil {
 		return err
 	}
+
 	if c.sleep(ctx, 200*time.Millisecond) != nil {
 		return err
 	}
+
 	yes, state, readErr := done(ctx)
 	switch {
 	case readErr != nil:
@@ -83,5 +95,6 @@ func (c *Client) settle(ctx context.Context, err error, done func(context.Contex
 	default:
 		unknown.Reread = state
 	}
+
 	return err
 }

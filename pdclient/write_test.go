@@ -113,25 +113,31 @@ func TestWritesAreSentOnce(t *testing.T) {
 				if w.master {
 					profile = pdtest.V26_3
 				}
+
 				pd := newPD(t, profile)
 				if w.given != nil {
 					w.given(pd)
 				}
+
 				tt.fault.On = method + " " + path
 				pd.Inject(tt.fault)
+
 				err := w.call(t.Context(), newClient(t, pd.URLs()...))
 				if errors.Is(err, pdclient.ErrOutcomeUnknown) != tt.unknown || !tt.unknown && err != nil {
 					t.Errorf("got %v, want an unknown outcome: %v", err, tt.unknown)
 				}
+
 				var unknown *pdclient.OutcomeUnknownError
 				if errors.As(err, &unknown) && (unknown.Reread != "") != w.rereads {
 					t.Errorf("error %v says what was read again: %v", err, !w.rereads)
 				}
+
 				if tt.reached {
 					pd.ExpectWrites(t, w.request)
 				} else {
 					pd.ExpectWrites(t)
 				}
+
 				if unused := pd.Unused(); len(unused) > 0 {
 					t.Error(unused)
 				}
@@ -143,9 +149,11 @@ func TestWritesAreSentOnce(t *testing.T) {
 func TestLeaderChangesInTheMiddleOfAWrite(t *testing.T) {
 	pd := newPD(t, pdtest.V8_5, pdtest.Members(3))
 	pd.Inject(pdtest.Fault{On: "DELETE /store/4", LoseReply: true, Then: func(pd *pdtest.PD) { pd.Elect(1) }})
+
 	if err := newClient(t, pd.URLs()...).DeleteStore(t.Context(), 4); err != nil {
 		t.Errorf("got %v, want nil after reading from the new leader", err)
 	}
+
 	pd.ExpectWrites(t, "DELETE /store/4")
 }
 
@@ -153,9 +161,11 @@ func TestLeaderChangesInTheMiddleOfAWrite(t *testing.T) {
 func TestWriteWaitsForALeader(t *testing.T) {
 	pd := newPD(t, pdtest.V8_5)
 	pd.Inject(pdtest.Fault{On: "GET /members", Status: 503, Body: "no leader", Times: 5})
+
 	if err := newClient(t, pd.URLs()...).DeleteStore(t.Context(), 4); err != nil {
 		t.Error(err)
 	}
+
 	pd.ExpectWrites(t, "DELETE /store/4")
 }
 
@@ -163,10 +173,12 @@ func TestWriteTimesOut(t *testing.T) {
 	t.Parallel()
 	pd := newPD(t, pdtest.V8_5)
 	pd.Inject(pdtest.Fault{On: "POST /config", Hang: true})
+
 	c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Timeout: 2 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	err = c.SetConfig(t.Context(), map[string]any{"schedule.replica-schedule-limit": 128})
 	if !errors.Is(err, pdclient.ErrOutcomeUnknown) {
 		t.Errorf("got %v, want ErrOutcomeUnknown", err)
@@ -190,19 +202,23 @@ func TestWriteAnswers(t *testing.T) {
 		{"failed", 500, `"[PD:x:ErrY]no"`, false},
 		{"moved", 307, "", false},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			pd := newPD(t, pdtest.V8_5)
 			header := http.Header{"Location": {"/pd/api/v1/store/4"}} // for the one that is moved
 			pd.Inject(pdtest.Fault{On: "DELETE /store/4", Status: tt.status, Body: tt.body, Header: header})
 			err := newClient(t, pd.URLs()...).DeleteStore(t.Context(), 4)
+
 			var status *pdclient.StatusError
 			if !errors.As(err, &status) || status.Status != tt.status {
 				t.Fatalf("got %v, want a *StatusError with status %d", err, tt.status)
 			}
+
 			if errors.Is(err, pdclient.ErrOutcomeUnknown) != tt.unknown {
 				t.Errorf("got %v, want an unknown outcome: %v", err, tt.unknown)
 			}
+
 			pd.ExpectWrites(t)
 		})
 	}
@@ -214,6 +230,7 @@ func TestDeleteStoreNeverForces(t *testing.T) {
 		if err := newClient(t, pd.URLs()...).DeleteStore(t.Context(), 4); err != nil {
 			t.Errorf("%v: %v", p, err)
 		}
+
 		s, _ := pd.Store(4)
 		if s.State != cluster.Offline || s.PhysicallyDestroyed {
 			t.Errorf("%v: store is %v", p, s.State)

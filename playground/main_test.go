@@ -61,7 +61,8 @@ func TestWrongUsage(t *testing.T) {
 	u := newUser(t)
 
 	for _, line := range []string{
-		"--stores 2", "--pd-count 2", "--speed NaN", "--name=", "--name ../x", "-o yaml", "--topology go.mod --zones 1",
+		"--stores 2", "--pd-count 2", "--speed NaN", "--name=", "--name ../x", "-o yaml",
+		"--topology go.mod --zones 1",
 		"stopp", "stop --all --name x", "fault melt", "fault stop", "fault fill 1 2 3", "fault stop 1 --undo",
 	} {
 		u.want(exitUsage, "hint: ", line)
@@ -95,7 +96,9 @@ func TestFaults(t *testing.T) {
 	u.want(exitFailed, "from 0 to 1", "fault load 2")
 	u.want(exitFailed, "no such playground runs", "stop --name=")
 
-	for _, says := range []string{"stopped", "slow, busy", "disk hangs", "PD leader: pd-3", "Regions without a majority: "} {
+	for _, says := range []string{
+		"stopped", "slow, busy", "disk hangs", "PD leader: pd-3", "Regions without a majority: ",
+	} {
 		u.want(exitDone, says, "status")
 	}
 

@@ -22,6 +22,7 @@ func (c Cmd) String() string {
 	for i, arg := range c.Argv {
 		words[i] = Quote(arg)
 	}
+
 	return strings.Join(words, " ")
 }
 
@@ -31,6 +32,7 @@ func Quote(arg string) string {
 	if arg != "" && strings.Trim(arg, plain) == "" {
 		return arg
 	}
+
 	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
 }
 

@@ -21,6 +21,7 @@ func TestCommands(t *testing.T) {
 	if err != nil || out != strings.Join(nasty, "\x00")+"\x00" {
 		t.Errorf("arguments: %q, %v", out, err)
 	}
+
 	_, err = pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"sh", "-c", "echo why >&2; exit 9"}})
 	exit, ok := errors.AsType[*sshexec.ExitError](err)
 	if !ok || exit.Status != 9 || !strings.HasSuffix(err.Error(), "exit status 9: why") {
@@ -41,6 +42,7 @@ func TestLoginShells(t *testing.T) {
 		if want == "" && (err != nil || out != "me\n") {
 			t.Errorf("%s: %q, %v", script, out, err)
 		}
+
 		if want != "" && (!errors.Is(err, sshexec.ErrNotStarted) || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %q, %v", script, out, err)
 		}
@@ -55,14 +57,17 @@ func TestSudo(t *testing.T) {
 	} {
 		bin := t.TempDir()
 		write(t, bin+"/sudo", "#!/bin/sh", "echo called >>"+bin+"/calls", script)
+
 		if err := os.Chmod(bin+"/sudo", 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		s := start(t, "SetEnv HOME="+bin+" PATH="+bin+":/usr/bin:/bin")
 		pool := s.pool(t)
 		for range 3 {
 			out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"echo", "me"}, Sudo: true})
 			wantError(t, script, err, want)
+
 			if calls, _ := os.ReadFile(bin + "/calls"); want == "" && (out != "me\n" || string(calls) != "called\n") {
 				t.Errorf("%q; sudo was %q", out, calls)
 			}
@@ -74,17 +79,21 @@ func TestSudo(t *testing.T) {
 func TestCommandsAtOnce(t *testing.T) {
 	s := start(t, "MaxSessions 1")
 	pool := s.pool(t)
+
 	var group sync.WaitGroup
 	for _, word := range []string{"a", "b", "c", "d"} {
 		group.Go(func() {
-			if out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"printf", word}}); out != word || err != nil {
+			if out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"printf", word}}); out != word ||
+				err != nil {
 				t.Errorf("%s: %q, %v", word, out, err)
 			}
 		})
 	}
+
 	group.Wait()
 
 	s.cut(t)
+
 	if _, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}}); err != nil {
 		t.Errorf("after the connection has ended: %v", err)
 	}
@@ -118,19 +127,24 @@ func TestCommandsThatDoNotEnd(t *testing.T) {
 			runs := func() bool { return exec.Command("pgrep", "-f", "^sleep "+tt.sleeps).Run() == nil }
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			go func() {
 				for ctx.Err() == nil && !runs() {
 					time.Sleep(10 * time.Millisecond)
 				}
+
 				tt.end(s, cancel)
 			}()
+
 			_, err := pool.Run(ctx, s.Target, sshexec.Cmd{Argv: []string{"sleep", tt.sleeps}, Timeout: tt.timeout})
 			if !errors.Is(err, sshexec.ErrOutcomeUnknown) || errors.Is(err, sshexec.ErrNotStarted) {
 				t.Error(err)
 			}
+
 			for runs() {
 				time.Sleep(10 * time.Millisecond)
 			}
+
 			if _, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}}); err != nil {
 				t.Errorf("the next command: %v", err)
 			}

@@ -36,6 +36,7 @@ func (s settings) value(key string) string {
 	if len(s[key]) == 0 || s[key][0] == "none" {
 		return ""
 	}
+
 	return s[key][0]
 }
 
@@ -44,6 +45,7 @@ func (s settings) value(key string) string {
 func (p *Pool) settings(ctx context.Context, t Target) (settings, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(p.options.ConnectTimeout, 10*time.Second))
 	defer cancel()
+
 	command := exec.CommandContext(ctx, "ssh", "-G", "-l", t.User, "-p", strconv.Itoa(t.Port), "--", t.Host)
 	command.WaitDelay = time.Second // for the programs that "Match exec" starts
 	out, err := command.Output()
@@ -53,9 +55,11 @@ func (p *Pool) settings(ctx context.Context, t Target) (settings, error) {
 			"userknownhostsfile": {"~/.ssh/known_hosts"},
 		}, nil
 	}
+
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = cmp.Or(ctx.Err(), errors.New(lastLine(string(exit.Stderr))))
 	}
+
 	if err != nil {
 		return nil, &Error{fmt.Errorf("read ssh_config for %s: %w", t.Host, err), ErrNotStarted, ""}
 	}
@@ -65,6 +69,7 @@ func (p *Pool) settings(ctx context.Context, t Target) (settings, error) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		s[key] = append(s[key], value)
 	}
+
 	return s, nil
 }
 
@@ -73,6 +78,7 @@ func (p *Pool) route(ctx context.Context, t Target) (*route, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &route{Target: t, strict: s.value("stricthostkeychecking") == "true"}
 	r.Host = cmp.Or(s.value("hostname"), t.Host)
 	r.alias = r.address()
@@ -81,22 +87,30 @@ func (p *Pool) route(ctx context.Context, t Target) (*route, error) {
 	}
 
 	home := p.options.Home
-	tokens := strings.NewReplacer("%%", "%", "%h", r.Host, "%n", t.Host, "%p", strconv.Itoa(r.Port), "%r", r.User, "%d", home)
+
+	tokens := strings.NewReplacer("%%", "%", "%h", r.Host, "%n", t.Host, "%p", strconv.Itoa(r.Port), "%r", r.User,
+		"%d", home)
+
 	expand := func(file string) string {
 		if rest, ok := strings.CutPrefix(file, "~/"); ok {
 			file = filepath.Join(home, rest)
 		}
+
 		return os.ExpandEnv(tokens.Replace(file))
 	}
+
 	for _, file := range s["identityfile"] {
 		r.identities = append(r.identities, expand(file))
 	}
+
 	for file := range strings.FieldsSeq(cmp.Or(s.value("userknownhostsfile"), os.DevNull) + " " + s.value("globalknownhostsfile")) {
 		r.knownHosts = append(r.knownHosts, expand(file))
 	}
+
 	if p.options.KnownHosts != nil {
 		r.knownHosts = p.options.KnownHosts
 	}
+
 	if r.agent = expand(s.value("identityagent")); s["identityagent"] == nil || r.agent == "SSH_AUTH_SOCK" {
 		r.agent = os.Getenv("SSH_AUTH_SOCK")
 	}
@@ -105,6 +119,7 @@ func (p *Pool) route(ctx context.Context, t Target) (*route, error) {
 	if chain := s.value("proxyjump"); chain != "" {
 		r.proxy = p.throughJump(r, chain)
 	}
+
 	return r, nil
 }
 
@@ -115,9 +130,11 @@ func (p *Pool) throughJump(r *route, chain string) string {
 	if !r.strict {
 		argv = append(argv, "-o", "StrictHostKeyChecking=accept-new")
 	}
+
 	if p.options.KnownHosts != nil {
 		argv = append(argv, "-o", `UserKnownHostsFile="`+strings.Join(p.options.KnownHosts, `" "`)+`"`)
 	}
+
 	// With -i alone, ssh would not try its standard files.
 	for _, file := range p.keyFiles(r) {
 		if _, err := os.Stat(file); err == nil {
@@ -129,7 +146,9 @@ func (p *Pool) throughJump(r *route, chain string) string {
 	if i := strings.LastIndex(chain, ","); i >= 0 {
 		argv, last = append(argv, "-J", chain[:i]), chain[i+1:]
 	}
+
 	argv = append(argv, "ssh://"+strings.TrimPrefix(last, "ssh://"))
+
 	return "exec " + Cmd{Argv: argv}.String()
 }
 

@@ -19,20 +19,29 @@ func (r *route) connect(ctx context.Context) (net.Conn, error) {
 	if r.proxy == "" {
 		return new(net.Dialer).DialContext(ctx, "tcp", r.address())
 	}
+
 	here, there := net.Pipe()
-	c := &proxyConn{Conn: here, command: exec.CommandContext(context.WithoutCancel(ctx), "sh", "-c", r.proxy), ended: make(chan struct{})}
+
+	c := &proxyConn{
+		Conn:    here,
+		command: exec.CommandContext(context.WithoutCancel(ctx), "sh", "-c", r.proxy),
+		ended:   make(chan struct{}),
+	}
+
 	c.command.Stdin, c.command.Stdout, c.command.Stderr = there, there, &c.stderr
 	c.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is not for it: a step can have to end first
 	c.command.WaitDelay = time.Second                           // for a master connection that stays behind
 	if err := c.command.Start(); err != nil {
 		return nil, err
 	}
+
 	go func() {
 		_, _ = c.command.Process.Wait()
 		there.Close()        // ends the copying
 		_ = c.command.Wait() // closes its files
 		close(c.ended)
 	}()
+
 	return c, nil
 }
 
@@ -59,16 +68,24 @@ func hungUp(t Target, conn net.Conn) error {
 	if !ok {
 		return unreachable(t, errHungUp)
 	}
+
 	_ = proxy.Close() // to wait for its last words
 	<-proxy.ended
+
 	said := proxy.stderr.String()
 	if strings.Contains(said, "Permission denied") || strings.Contains(said, "Host key verification failed") {
-		return &Error{fmt.Errorf("log in to the jump host of %s: %s", t, lastLine(said)), ErrNotStarted, "ssh has to log in there without a question"}
+		return &Error{
+			fmt.Errorf("log in to the jump host of %s: %s", t, lastLine(said)),
+			ErrNotStarted,
+			"ssh has to log in there without a question",
+		}
 	}
+
 	err := fmt.Errorf("%w, or a jump host did", errHungUp)
 	if said != "" {
 		err = fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(said), " "))
 	}
+
 	return unreachable(t, err)
 }
 
@@ -81,12 +98,15 @@ type connection struct {
 func newConnection(life context.Context, client *ssh.Client) *connection {
 	c := &connection{Client: client, ended: make(chan struct{})}
 	stop := context.AfterFunc(life, func() { _ = client.Close() })
+
 	go func() {
 		_ = client.Wait() // commands say what it means to them
 		stop()
 		close(c.ended)
 	}()
+
 	go c.keepAlive()
+
 	return c
 }
 
@@ -108,6 +128,7 @@ func (c *connection) keepAlive() {
 			return
 		case <-time.After(interval):
 		}
+
 		late := time.AfterFunc(interval, func() { _ = c.Close() })
 		_, _, _ = c.SendRequest("keepalive@openssh.com", true, nil) // a refusal is an answer
 		late.Stop()
@@ -123,8 +144,10 @@ func (c *connection) open(ctx context.Context) (*ssh.Session, error) {
 			failed <- err
 			return
 		}
+
 		opened <- session
 	}()
+
 	select {
 	case session := <-opened:
 		return session, nil

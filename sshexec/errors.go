@@ -51,6 +51,7 @@ func (e *ExitError) Error() string {
 	if line := lastLine(e.Stderr); line != "" {
 		text += ": " + line
 	}
+
 	return text
 }
 

@@ -35,16 +35,24 @@ var nowhere = &net.TCPAddr{IP: net.IPv4zero}
 func (p *Pool) hostKeys(r *route) (*hostKeys, error) {
 	p.mu.Lock() // no host is added meanwhile
 	defer p.mu.Unlock()
+
 	files := slices.DeleteFunc(slices.Clone(r.knownHosts), func(file string) bool {
 		_, err := os.Stat(file)
 		return errors.Is(err, os.ErrNotExist)
 	})
+
 	known, err := knownhosts.New(files...)
 	if err != nil {
-		return nil, &Error{fmt.Errorf("verify host key of %s: %w", r.Target, err), ErrNotStarted, "delete that line, or name another file with --known-hosts"}
+		return nil, &Error{
+			fmt.Errorf("verify host key of %s: %w", r.Target, err),
+			ErrNotStarted,
+			"delete that line, or name another file with --known-hosts",
+		}
 	}
+
 	k := &hostKeys{pool: p, route: r, known: known}
 	wanted := k.listed()
+
 	isKnown := func(algorithm string) int {
 		for _, line := range wanted {
 			name := line.Key.Type()
@@ -52,10 +60,13 @@ func (p *Pool) hostKeys(r *route) (*hostKeys, error) {
 				return 0
 			}
 		}
+
 		return 1
 	}
+
 	k.algorithms = ssh.SupportedAlgorithms().HostKeys
 	slices.SortStableFunc(k.algorithms, func(a, b string) int { return isKnown(a) - isKnown(b) })
+
 	return k, nil
 }
 
@@ -72,6 +83,7 @@ func (k *hostKeys) listed() []knownhosts.KnownKey {
 	if !ok {
 		return nil
 	}
+
 	return slices.DeleteFunc(other.Want, func(key knownhosts.KnownKey) bool {
 		content, _ := os.ReadFile(key.Filename) // it was read a moment ago
 		lines := strings.Split(string(content), "\n")
@@ -85,13 +97,16 @@ func (k *hostKeys) verify(_ string, _ net.Addr, key ssh.PublicKey) error {
 		key = certificate.Key
 		err = k.known(k.route.alias, nowhere, key)
 	}
+
 	hint := ""
 	if _, ok := errors.AsType[*knownhosts.KeyError](err); ok {
 		hint, err = k.unlisted(key)
 	}
+
 	if k.passed = err == nil; !k.passed {
 		k.refusal = &Error{fmt.Errorf("verify host key of %s: %w", k.route.Target, err), ErrNotStarted, hint}
 	}
+
 	return k.refusal
 }
 
@@ -102,14 +117,18 @@ func (k *hostKeys) unlisted(key ssh.PublicKey) (hint string, err error) {
 	switch listed := k.listed(); {
 	case len(listed) > 0:
 		line := listed[0]
-		hint += fmt.Sprintf("; if it was reinstalled: ssh-keygen -R %s -f %s", Quote(knownhosts.Normalize(k.route.alias)), Quote(line.Filename))
-		return hint, fmt.Errorf("it has changed: the host shows %s, but %s:%d has another key", shown, line.Filename, line.Line)
+		hint += fmt.Sprintf("; if it was reinstalled: ssh-keygen -R %s -f %s",
+			Quote(knownhosts.Normalize(k.route.alias)), Quote(line.Filename))
+
+		return hint, fmt.Errorf("it has changed: the host shows %s, but %s:%d has another key", shown, line.Filename,
+			line.Line)
 	case k.route.strict:
 		hint = "ssh_config has StrictHostKeyChecking=yes: compare the key with the host's own, and add it to known_hosts"
 		return hint, fmt.Errorf("unknown host: %s", shown)
 	case !k.pool.accept(k.route, key):
 		return hint, fmt.Errorf("it has changed: the host shows %s, and had another key at the last login", shown)
 	}
+
 	return "", nil
 }
 
@@ -118,16 +137,20 @@ func (k *hostKeys) unlisted(key ssh.PublicKey) (hint string, err error) {
 func (p *Pool) accept(r *route, key ssh.PublicKey) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if before := p.accepted[r.alias]; before != nil {
 		return sameKey(before, key)
 	}
+
 	p.accepted[r.alias] = key
 	if len(r.knownHosts) == 0 || r.knownHosts[0] == os.DevNull {
 		return true
 	}
+
 	if appendLine(r.knownHosts[0], knownhosts.Line([]string{r.alias}, key)) == nil {
 		p.newHosts++
 	}
+
 	return true
 }
 
@@ -135,11 +158,15 @@ func appendLine(name, line string) error {
 	if content, _ := os.ReadFile(name); len(content) > 0 && !bytes.HasSuffix(content, []byte("\n")) {
 		line = "\n" + line
 	}
+
 	_ = os.MkdirAll(filepath.Dir(name), 0o700) // the next error says it
+
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
+
 	_, err = fmt.Fprintln(file, line)
+
 	return errors.Join(err, file.Close())
 }

@@ -33,6 +33,7 @@ func (p *Pool) keys(r *route) (*keys, error) {
 	if err != nil {
 		k.unused = append(k.unused, "agent: "+err.Error())
 	}
+
 	for _, file := range p.keyFiles(r) {
 		signer, err := readKey(file, inAgent)
 		switch {
@@ -45,9 +46,11 @@ func (p *Pool) keys(r *route) (*keys, error) {
 			k.unused = append(k.unused, file+": "+err.Error())
 		}
 	}
+
 	for _, signer := range inAgent {
 		k.add(signer, "agent")
 	}
+
 	return k, nil
 }
 
@@ -79,14 +82,17 @@ func (k *keys) addCertificate(signer ssh.Signer, file string) {
 // refused is the error for a host that accepts none of the keys.
 func (k *keys) refused(t Target, err error) error {
 	hint := "check the user name, and that one of these keys is in its authorized_keys"
+
 	if len(k.tried) == 0 {
 		hint = "name a key with -i FILE, or add one to the ssh agent"
 	} else {
 		err = fmt.Errorf("%w; tried %s", err, strings.Join(k.tried, ", "))
 	}
+
 	if len(k.unused) > 0 {
 		err = fmt.Errorf("%w; not tried: %s", err, strings.Join(k.unused, ", "))
 	}
+
 	return &Error{fmt.Errorf("log in to %s: %w", t, err), ErrNotStarted, hint}
 }
 
@@ -96,15 +102,18 @@ func (p *Pool) agentKeys(socket string) ([]ssh.Signer, error) {
 	if socket == "" {
 		return nil, nil
 	}
+
 	conn, err := new(net.Dialer).DialContext(p.life, "unix", socket)
 	if err != nil {
 		return nil, err
 	}
+
 	time.AfterFunc(p.options.ConnectTimeout, func() { conn.Close() })
 
 	// An agent that was forwarded by a lost login says nothing. The other keys need the time.
 	silent := time.AfterFunc(p.options.ConnectTimeout/4, func() { conn.Close() })
 	defer silent.Stop()
+
 	return agent.NewClient(conn).Signers()
 }
 
@@ -114,6 +123,7 @@ func readKey(file string, inAgent []ssh.Signer) (ssh.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	signer, err := ssh.ParsePrivateKey(content)
 	if err == nil {
 		return signer, nil
@@ -124,9 +134,11 @@ func readKey(file string, inAgent []ssh.Signer) (ssh.Signer, error) {
 		public = cmp.Or(locked.PublicKey, public)
 		err = fmt.Errorf("it has a passphrase; add it to the ssh agent: ssh-add %s", Quote(file))
 	}
+
 	if signer := withKey(inAgent, public); signer != nil {
 		return signer, nil
 	}
+
 	return nil, err
 }
 
@@ -144,6 +156,7 @@ func withKey(signers []ssh.Signer, key ssh.PublicKey) ssh.Signer {
 			return signer
 		}
 	}
+
 	return nil
 }
 

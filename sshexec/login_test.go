@@ -19,7 +19,9 @@ import (
 // wantError wants an error with this text, and a command that did not begin; "" for none.
 func wantError(t *testing.T, name string, err error, text string) {
 	t.Helper()
-	if text == "" && err != nil || text != "" && (!errors.Is(err, sshexec.ErrNotStarted) || !strings.Contains(err.Error(), text)) {
+
+	if text == "" && err != nil ||
+		text != "" && (!errors.Is(err, sshexec.ErrNotStarted) || !strings.Contains(err.Error(), text)) {
 		t.Errorf("%s: %v, want %q", name, err, text)
 	}
 }
@@ -34,9 +36,11 @@ func TestHostKeys(t *testing.T) {
 		"never seen":         {"", ""},
 		"known by one type":  {s.known("ecdsa"), ""},
 		"another one by now": {stranger, "it has changed: the host shows ssh-ed25519 SHA256:"},
-		"revoked":            {s.known("ecdsa") + "\n@revoked * " + strings.SplitN(s.known("ecdsa"), " ", 2)[1], "revoked"},
-		"an authority":       {"@cert-authority " + stranger, ""},
-		"a broken line":      {"garbage", "known_hosts:1"},
+		"revoked": {
+			s.known("ecdsa") + "\n@revoked * " + strings.SplitN(s.known("ecdsa"), " ", 2)[1], "revoked",
+		},
+		"an authority":  {"@cert-authority " + stranger, ""},
+		"a broken line": {"garbage", "known_hosts:1"},
 	} {
 		pool := s.pool(t, tt.known)
 		wantError(t, name, pool.Connect(t.Context(), s.Target), tt.want)
@@ -46,6 +50,7 @@ func TestHostKeys(t *testing.T) {
 			t.Errorf("%s: known_hosts is now\n%s", name, after)
 		}
 	}
+
 	configure(t, "StrictHostKeyChecking yes")
 	wantError(t, "never seen, and strict", s.pool(t).Connect(t.Context(), s.Target), "unknown host")
 }
@@ -54,6 +59,7 @@ func TestHostKeys(t *testing.T) {
 func TestHostKeyChangesBetweenLogins(t *testing.T) {
 	s, other := start(t), start(t)
 	run(t, "cp", s.file("key.pub"), other.file("key.pub"))
+
 	pool := newPool(t, sshexec.Options{Identities: []string{s.file("key")}})
 	for _, step := range []struct {
 		machine *sshd
@@ -61,13 +67,16 @@ func TestHostKeyChangesBetweenLogins(t *testing.T) {
 	}{{s, ""}, {s, ""}, {other, "it has changed"}} {
 		forward := fmt.Sprintf("ProxyCommand ssh -F /dev/null -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i %s -p %d -W 127.0.0.1:%d 127.0.0.1",
 			s.file("key"), s.Port, step.machine.Port)
+
 		configure(t, "UserKnownHostsFile /dev/null", forward)
 		_, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}})
 		wantError(t, "login", err, step.want)
+
 		if err == nil {
 			s.cut(t)
 		}
 	}
+
 	if pool.NewHosts() > 0 {
 		t.Error("a host counts as saved")
 	}
@@ -94,10 +103,12 @@ func TestKeys(t *testing.T) {
 	run(t, "cp", s.file("key"), locked)
 	run(t, "ssh-keygen", "-q", "-p", "-a", "1", "-N", "secret", "-f", locked)
 	newKey(t, "ed25519", stranger)
+
 	connect := func(o sshexec.Options) error {
 		o.KnownHosts, o.Home = []string{os.DevNull}, s.dir
 		return newPool(t, o).Connect(t.Context(), s.Target)
 	}
+
 	t.Setenv("SSH_AUTH_SOCK", "")
 	wantError(t, "of the cluster", connect(sshexec.Options{ClusterKey: s.file("key")}), "")
 	wantError(t, "none", connect(sshexec.Options{Identities: []string{s.file("none")}}), "no such file")
@@ -109,28 +120,34 @@ func TestKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	text, _ := os.ReadFile(s.file("key"))
 	key, err := ssh.ParseRawPrivateKey(text)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ring := agent.NewKeyring()
 	if err := ring.Add(agent.AddedKey{PrivateKey: key}); err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
+
 			go func() { _ = agent.ServeAgent(ring, conn) }()
 		}
 	}()
+
 	t.Run("agent of ssh_config", func(t *testing.T) {
 		configure(t, "IdentityAgent "+s.file("agent"))
 		wantError(t, "", connect(sshexec.Options{}), "")
 	})
+
 	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
 	wantError(t, "named by its public half", connect(sshexec.Options{Identities: []string{s.file("key.pub")}}), "")
 	wantError(t, "in the agent", connect(sshexec.Options{}), "")
@@ -145,6 +162,7 @@ func TestSilentAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
 	wantError(t, "with a key in a file", s.pool(t).Connect(t.Context(), s.Target), "")
 }
@@ -169,8 +187,10 @@ func TestLoginOnTheJumpHost(t *testing.T) {
 	if wantError(t, "another key", err, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
 		t.Errorf("unreachable: %v", err)
 	}
+
 	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
 	wantError(t, "the same key", s.pool(t).Connect(t.Context(), far), "")
+
 	far.Port = 1
 	if err := s.pool(t).Connect(t.Context(), far); !errors.Is(err, sshexec.ErrUnreachable) {
 		t.Errorf("nothing behind it: %v", err)
@@ -180,10 +200,12 @@ func TestLoginOnTheJumpHost(t *testing.T) {
 func TestJumpHost(t *testing.T) {
 	s, jump := start(t), start(t)
 	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
+
 	login := "IdentityFile " + s.file("key") + "\nUserKnownHostsFile " + s.file("jump_hosts")
 	for name, how := range map[string]string{
-		"ProxyJump":    "ProxyJump " + jump.String(),
-		"ProxyCommand": fmt.Sprintf("ProxyCommand ssh -o StrictHostKeyChecking=no -p %d -W %%h:%%p 127.0.0.1", jump.Port),
+		"ProxyJump": "ProxyJump " + jump.String(),
+		"ProxyCommand": fmt.Sprintf("ProxyCommand ssh -o StrictHostKeyChecking=no -p %d -W %%h:%%p 127.0.0.1",
+			jump.Port),
 	} {
 		t.Run(name, func(t *testing.T) {
 			configure(t, login, "Host far", "  HostName 127.0.0.1", "  "+how)
@@ -204,7 +226,10 @@ func TestUnreachable(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mute.Close()
-	for name, port := range map[string]int{"connection refused": 1, "no answer in time": mute.Addr().(*net.TCPAddr).Port} {
+
+	for name, port := range map[string]int{
+		"connection refused": 1, "no answer in time": mute.Addr().(*net.TCPAddr).Port,
+	} {
 		pool := newPool(t, sshexec.Options{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
 		err := pool.Connect(t.Context(), sshexec.Target{Host: "127.0.0.1", Port: port, User: "tidb"})
 		if !errors.Is(err, sshexec.ErrUnreachable) || !strings.Contains(err.Error(), name) {

@@ -83,6 +83,7 @@ func NewPool(options Options) *Pool {
 	options.ConnectTimeout = cmp.Or(options.ConnectTimeout, 10*time.Second)
 	p := &Pool{options: options, hosts: make(map[Target]*host), accepted: make(map[string]ssh.PublicKey)}
 	p.life, p.end = context.WithCancel(context.Background())
+
 	return p
 }
 
@@ -115,6 +116,7 @@ func (p *Pool) Dial(ctx context.Context, t Target, address string) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
+
 	return c.DialContext(ctx, "tcp", address)
 }
 
@@ -122,6 +124,7 @@ func (p *Pool) Dial(ctx context.Context, t Target, address string) (net.Conn, er
 // host run one after the other.
 func (p *Pool) Run(ctx context.Context, t Target, cmd Cmd) (stdout string, err error) {
 	h := p.host(t)
+
 	select {
 	case h.turn <- struct{}{}:
 		defer func() { <-h.turn }()
@@ -133,11 +136,13 @@ func (p *Pool) Run(ctx context.Context, t Target, cmd Cmd) (stdout string, err e
 		h.shell.close()
 		h.shell = nil
 	}
+
 	if h.shell == nil {
 		if h.shell, err = p.startShell(ctx, t, cmd.Sudo); err != nil {
 			return "", err
 		}
 	}
+
 	return h.shell.run(ctx, cmd)
 }
 
@@ -148,12 +153,15 @@ func (p *Pool) open(ctx context.Context, t Target) (*ssh.Session, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		session, err := c.open(ctx)
 		if err == nil {
 			return session, nil
 		}
+
 		_ = c.Close()
 		<-c.ended
+
 		if attempt > 1 || ctx.Err() != nil {
 			return nil, unreachable(t, err)
 		}
@@ -163,9 +171,11 @@ func (p *Pool) open(ctx context.Context, t Target) (*ssh.Session, error) {
 func (p *Pool) host(t Target) *host {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.hosts[t] == nil {
 		p.hosts[t] = &host{turn: make(chan struct{}, 1)}
 	}
+
 	return p.hosts[t]
 }
 
@@ -175,18 +185,22 @@ func (p *Pool) connect(ctx context.Context, t Target) (*connection, error) {
 	h, asked := p.host(t), time.Now()
 	h.connecting.Lock()
 	defer h.connecting.Unlock()
+
 	switch {
 	case h.connection != nil && !h.connection.hasEnded():
 		return h.connection, nil
 	case h.failure != nil && h.failedAt.After(asked):
 		return nil, h.failure
 	}
+
 	client, err := p.logIn(ctx, t)
 	if err != nil {
 		h.failure, h.failedAt = err, time.Now()
 		return nil, err
 	}
+
 	h.connection = newConnection(p.life, client)
+
 	return h.connection, nil
 }
 
@@ -197,24 +211,29 @@ func (p *Pool) logIn(ctx context.Context, t Target) (*ssh.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	const attempts = 3
 	for attempt := 1; ; attempt++ {
 		client, err := p.dial(ctx, r)
 		if !errors.Is(err, errHungUp) || attempt == attempts || ctx.Err() != nil {
 			return client, err
 		}
+
 		time.Sleep(time.Duration(attempt) * 200 * time.Millisecond)
 	}
 }
 
 // dial connects to a host and logs in.
 func (p *Pool) dial(ctx context.Context, r *route) (*ssh.Client, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, p.options.ConnectTimeout, fmt.Errorf("no answer in time (%s)", p.options.ConnectTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, p.options.ConnectTimeout,
+		fmt.Errorf("no answer in time (%s)", p.options.ConnectTimeout))
 	defer cancel()
+
 	conn, err := r.connect(ctx)
 	if err != nil {
 		return nil, unreachable(r.Target, cmp.Or(context.Cause(ctx), err))
 	}
+
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 
@@ -223,15 +242,20 @@ func (p *Pool) dial(ctx context.Context, r *route) (*ssh.Client, error) {
 		conn.Close()
 		return nil, err
 	}
+
 	check, err := p.hostKeys(r)
 	if err != nil {
 		conn.Close()
 		return nil, err
 	}
+
 	handshake, channels, requests, err := ssh.NewClientConn(conn, r.address(), &ssh.ClientConfig{
-		User: r.User, Auth: []ssh.AuthMethod{ssh.PublicKeys(keys.signers...)},
-		HostKeyCallback: check.verify, HostKeyAlgorithms: check.algorithms,
+		User:              r.User,
+		Auth:              []ssh.AuthMethod{ssh.PublicKeys(keys.signers...)},
+		HostKeyCallback:   check.verify,
+		HostKeyAlgorithms: check.algorithms,
 	})
+
 	switch {
 	case err == nil && ctx.Err() == nil:
 		return ssh.NewClient(handshake, channels, requests), nil
@@ -244,5 +268,6 @@ func (p *Pool) dial(ctx context.Context, r *route) (*ssh.Client, error) {
 	case !check.passed:
 		return nil, unreachable(r.Target, err)
 	}
+
 	return nil, keys.refused(r.Target, err)
 }

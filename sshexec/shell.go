@@ -72,21 +72,33 @@ func (p *Pool) startShell(ctx context.Context, t Target, root bool) (*shell, err
 	if err != nil {
 		return nil, err
 	}
+
 	// A session that has not begun has all three.
 	input, _ := session.StdinPipe()
 	stdout, _ := session.StdoutPipe()
 	stderr, _ := session.StderrPipe()
-	s := &shell{target: t, root: root, session: session, input: input, stdout: bufio.NewReader(stdout), stderr: bufio.NewReader(stderr)}
+
+	s := &shell{
+		target:  t,
+		root:    root,
+		session: session,
+		input:   input,
+		stdout:  bufio.NewReader(stdout),
+		stderr:  bufio.NewReader(stderr),
+	}
 
 	program, began := "exec /bin/sh", time.Now()
 	if root {
 		program = "exec env LC_ALL=C sudo -n -- /bin/sh"
 	}
+
 	if err := session.Start(program); err != nil {
 		s.close()
 		return nil, unreachable(t, err)
 	}
+
 	_, _ = io.WriteString(input, prologue) // the next call fails, too
+
 	a, err := s.call(ctx, startLimit, "ended", noStatus)
 	if err != nil {
 		return nil, s.notStarted(a, err)
@@ -97,6 +109,7 @@ func (p *Pool) startShell(ctx context.Context, t Target, root bool) (*shell, err
 		defer p.mu.Unlock()
 		p.slowSudo = append(p.slowSudo, t.Host)
 	}
+
 	return s, nil
 }
 
@@ -107,10 +120,16 @@ func (s *shell) notStarted(a answer, err error) error {
 	case said == "":
 		return unreachable(s.target, err)
 	case s.root:
-		hint := fmt.Sprintf("sudo has to work without a password; try it on the host, as %s: sudo -n true", s.target.User)
+		hint := fmt.Sprintf("sudo has to work without a password; try it on the host, as %s: sudo -n true",
+			s.target.User)
 		return &Error{fmt.Errorf("become root on %s: %s", s.target, said), ErrNotStarted, hint}
 	}
-	return &Error{fmt.Errorf("run a command on %s: the login shell did not start it: %s", s.target, said), ErrNotStarted, ""}
+
+	return &Error{
+		fmt.Errorf("run a command on %s: the login shell did not start it: %s", s.target, said),
+		ErrNotStarted,
+		"",
+	}
 }
 
 // takes reports whether the shell is one for the command, and still answers.
@@ -118,7 +137,9 @@ func (s *shell) takes(ctx context.Context, cmd Cmd) bool {
 	if s.closed || s.root != cmd.Sudo {
 		return false
 	}
+
 	_, err := s.call(ctx, grace, "ended", noStatus)
+
 	return err == nil
 }
 
@@ -138,8 +159,13 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	}
 
 	if cmd.ReadOnly {
-		return "", &Error{fmt.Errorf("ask %s: %w", s.target, err), ErrNoAnswer, "the question has changed nothing on the host; run the command again"}
+		return "", &Error{
+			fmt.Errorf("ask %s: %w", s.target, err),
+			ErrNoAnswer,
+			"the question has changed nothing on the host; run the command again",
+		}
 	}
+
 	return "", &Error{
 		fmt.Errorf("run %s on %s: %w; it can still be running", cmd.Argv[0], s.target, err), ErrOutcomeUnknown,
 		"the command can have run; check the host before you repeat it",
@@ -162,6 +188,7 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function string, 
 	var a answer
 	var err error
 	ended := make(chan struct{})
+
 	go func() {
 		defer close(ended)
 		err = s.read(marker, &a)
@@ -169,21 +196,26 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function string, 
 
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer in time (%s)", limit))
 	defer cancel()
+
 	select {
 	case <-ended:
 		if err != nil {
 			s.close()
 		}
+
 		return a, err
 	case <-ctx.Done():
 	}
 
 	_ = s.input.Close()
+
 	select {
 	case <-ended:
 	case <-time.After(700 * time.Millisecond): // a person can wait
 	}
+
 	s.close()
+
 	return answer{}, context.Cause(ctx)
 }
 
@@ -191,6 +223,7 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function string, 
 func (s *shell) read(marker string, a *answer) (err error) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
+
 	reading.Go(func() { a.stderr, _ = readUpTo(s.stderr, marker) })
 
 	var status string
@@ -198,6 +231,7 @@ func (s *shell) read(marker string, a *answer) (err error) {
 	if a.status, err = strconv.Atoi(status); err != nil {
 		return errLost
 	}
+
 	return nil
 }
 
@@ -209,6 +243,7 @@ func readUpTo(r *bufio.Reader, marker string) (before, rest string) {
 		line, err := r.ReadString('\n')
 		line, rest, found := strings.Cut(line, marker)
 		text.WriteString(line)
+
 		switch {
 		case err != nil:
 			return text.String(), ""

@@ -24,45 +24,63 @@ type sshd struct {
 // start starts an sshd until the end of the test. lines are added to its configuration.
 func start(t *testing.T, lines ...string) *sshd {
 	t.Helper()
+
 	const program = "/usr/sbin/sshd"
 	if _, err := os.Stat(program); err != nil {
 		t.Skip("no sshd here: run make deps, or install the package openssh-server")
 	}
+
 	s := &sshd{dir: t.TempDir()}
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Target = sshexec.Target{Host: "127.0.0.1", Port: listener.Addr().(*net.TCPAddr).Port, User: strings.TrimSpace(run(t, "id", "-un"))}
+
+	s.Target = sshexec.Target{
+		Host: "127.0.0.1",
+		Port: listener.Addr().(*net.TCPAddr).Port,
+		User: strings.TrimSpace(run(t, "id", "-un")),
+	}
+
 	listener.Close()
 
 	config := []string{
-		"ListenAddress 127.0.0.1:" + fmt.Sprint(s.Port), "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"), "StrictModes no", "UsePAM no",
+		"ListenAddress 127.0.0.1:" + fmt.Sprint(s.Port), "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"),
+		"StrictModes no", "UsePAM no",
 		"PermitRootLogin yes",
 	}
+
 	newKey(t, "ed25519", s.file("key"))
+
 	for _, kind := range []string{"ed25519", "ecdsa"} {
 		newKey(t, kind, s.file(kind))
 		config = append(config, "HostKey "+s.file(kind))
 	}
+
 	// The first line counts. The files of the real home can be slow.
 	write(t, s.file("config"), slices.Concat(config, lines, []string{"SetEnv HOME=" + s.dir})...)
 	_ = os.MkdirAll("/run/sshd", 0o755) // root's sshd wants it
+
 	command := exec.Command(program, "-D", "-f", s.file("config"))
 	if err := command.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	s.process = command.Process
+
 	t.Cleanup(func() {
 		_ = s.process.Kill()
 		_ = command.Wait()
 	})
+
 	for {
 		conn, err := net.Dial("tcp", listener.Addr().String())
 		if err == nil {
 			conn.Close()
 			return s
 		}
+
 		time.Sleep(10 * time.Millisecond)
 	}
 }
@@ -84,7 +102,8 @@ func (s *sshd) known(kind string) string {
 func (s *sshd) pool(t *testing.T, known ...string) *sshexec.Pool {
 	t.Helper()
 	write(t, s.file("known_hosts"), known...)
-	return newPool(t, sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}, Home: s.dir})
+	return newPool(t,
+		sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}, Home: s.dir})
 }
 
 func newPool(t *testing.T, options sshexec.Options) *sshexec.Pool {
@@ -102,6 +121,7 @@ func (s *sshd) cut(t *testing.T) {
 
 func write(t *testing.T, file string, lines ...string) {
 	t.Helper()
+
 	if err := os.WriteFile(file, []byte(strings.Join(append(lines, ""), "\n")), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -109,10 +129,12 @@ func write(t *testing.T, file string, lines ...string) {
 
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
+
 	out, err := exec.Command(name, args...).Output()
 	if err != nil {
 		t.Fatalf("%s %q: %v", name, args, err)
 	}
+
 	return string(out)
 }
 
@@ -123,8 +145,10 @@ func configure(t *testing.T, lines ...string) {
 	write(t, filepath.Join(dir, "config"), lines...)
 	program := filepath.Join(dir, "ssh")
 	write(t, program, "#!/bin/sh", "exec /usr/bin/ssh -F "+dir+`/config "$@"`)
+
 	if err := os.Chmod(program, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }

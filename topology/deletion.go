@@ -68,9 +68,11 @@ func PlanDeletions(t *Topology, ids []string, others []*Topology) ([]DeletionPla
 		if err != nil {
 			return nil, err
 		}
+
 		gone[in] = true
 		plans = append(plans, PlanDeletion(t, in, gone, others))
 	}
+
 	return plans, nil
 }
 
@@ -88,6 +90,7 @@ type held struct {
 func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
 	others = slices.DeleteFunc(slices.Clone(others), func(o *Topology) bool { return o == t })
 	sameHost := SameHost(append([]*Topology{t}, others...), leaving.Host, leaving.ManageHost)
+
 	remaining := func(o *Topology) []*Instance {
 		return slices.DeleteFunc(o.tenants(), func(in *Instance) bool { return gone[in] || !sameHost(in.Host) })
 	}
@@ -96,16 +99,19 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 	if leaving.IgnoreExporter {
 		p.ExportersStay = "ignore_exporter is set: they are not of this cluster"
 	}
+
 	for _, in := range remaining(t) {
 		p.hold(in.directories(), in.ID)
 		p.keepExporters(in.ID)
 	}
+
 	p.holds = append(p.holds, t.globalDirs()...)
 	for _, o := range others {
 		p.holdOther(o, remaining(o), o.Monitored.sharesPort(&t.Monitored))
 	}
 
 	own := leaving.directories()
+
 	if m := &t.Monitored; p.ExportersStay != "" {
 		p.hold(m.directories(), t.name())
 	} else {
@@ -117,6 +123,7 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 	}
 
 	p.divide(leaving.ID, own, p.holds)
+
 	return p.DeletionPlan
 }
 
@@ -153,10 +160,12 @@ func (p *deletionPlanner) holdOther(o *Topology, onHost []*Instance, sharesExpor
 	for _, in := range onHost {
 		name := in.ID + " of " + o.name()
 		p.hold(in.directories(), name)
+
 		if sharesExporters || in.IgnoreExporter {
 			p.keepExporters(name)
 		}
 	}
+
 	p.hold(o.Monitored.directories(), o.name())
 	p.holds = append(p.holds, o.globalDirs()...)
 }
@@ -164,19 +173,23 @@ func (p *deletionPlanner) holdOther(o *Topology, onHost []*Instance, sharesExpor
 // divide sorts directories into deletions and refusals.
 func (p *DeletionPlan) divide(id string, dirs []Directory, holds []held) {
 	refuse := func(dir Directory, reason string) {
-		p.Refused = append(p.Refused, Refusal{dir, fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, shown(dir.Path), id, reason)})
+		p.Refused = append(p.Refused,
+			Refusal{dir, fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, shown(dir.Path), id, reason)})
 	}
+
 	for _, dir := range dirs {
 		reason := objection(dir.Path)
 		for i := 0; i < len(holds) && reason == ""; i++ {
 			reason = holds[i].objection(dir.Path)
 		}
+
 		if reason != "" {
 			refuse(dir, reason)
 		} else {
 			p.Deletions = append(p.Deletions, dir)
 		}
 	}
+
 	// Keep the directories around one that stays.
 	for _, stays := range slices.Clone(p.Refused) {
 		p.Deletions = slices.DeleteFunc(p.Deletions, func(dir Directory) bool {
@@ -184,16 +197,20 @@ func (p *DeletionPlan) divide(id string, dirs []Directory, holds []held) {
 			if around {
 				refuse(dir, fmt.Sprintf("it contains %s, which is still used", shown(stays.Path)))
 			}
+
 			return around
 		})
 	}
+
 	all := p.Deletions
+
 	p.Deletions = nil
 	for i, dir := range all {
 		inAnother := false
 		for j, other := range all {
 			inAnother = inAnother || i != j && within(dir.Path, other.Path) && (dir.Path != other.Path || j < i)
 		}
+
 		if !inAnother {
 			p.Deletions = append(p.Deletions, dir)
 		}
@@ -211,10 +228,12 @@ func (in *Instance) directories() []Directory {
 			}
 		}
 	}
+
 	add(DataDir, in.DataDirs...)
 	add(ConfigDir, in.OtherDirs...)
 	add(LogDir, in.LogDir)
 	add(DeployDir, in.DeployDir)
+
 	return dirs
 }
 
@@ -236,6 +255,7 @@ func (t *Topology) globalDirs() []held {
 			list = append(list, held{path.Clean(dir), "a global directory of " + t.name(), true})
 		}
 	}
+
 	return list
 }
 
@@ -244,6 +264,7 @@ func (t *Topology) name() string {
 	if t.ClusterName != "" {
 		return "cluster " + t.ClusterName
 	}
+
 	return t.File
 }
 
@@ -255,6 +276,7 @@ func (t *Topology) tenants() []*Instance {
 			all = append(all, &list[i])
 		}
 	}
+
 	return all
 }
 
@@ -266,8 +288,10 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 	for _, name := range given {
 		names[hostKey(name)] = true
 	}
+
 	for size := 0; size < len(names); {
 		size = len(names)
+
 		for _, t := range topologies {
 			for _, in := range t.tenants() {
 				if host, manage := hostKey(in.Host), hostKey(in.ManageHost); names[host] || names[manage] {
@@ -276,6 +300,7 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 			}
 		}
 	}
+
 	return func(name string) bool { return names[hostKey(name)] }
 }
 
@@ -283,8 +308,10 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 // 127.0.0.0/8 stay different hosts: playgrounds use them.
 func hostKey(host string) string {
 	host = normalHost(host)
-	if ip, err := netip.ParseAddr(host); err == nil && (ip == netip.IPv6Loopback() || strings.HasPrefix(host, "127.0.0.")) {
+	if ip, err := netip.ParseAddr(host); err == nil &&
+		(ip == netip.IPv6Loopback() || strings.HasPrefix(host, "127.0.0.")) {
 		return "localhost"
 	}
+
 	return host
 }

@@ -14,12 +14,15 @@ func describe(p *DeletionPlan) []string {
 	for _, d := range p.Deletions {
 		lines = append(lines, string(d.Why)+" "+d.Path)
 	}
+
 	for _, r := range p.Refused {
 		lines = append(lines, r.Reason)
 	}
+
 	for _, unit := range p.ExporterUnits {
 		lines = append(lines, "stop "+unit)
 	}
+
 	return lines
 }
 
@@ -58,7 +61,10 @@ func TestPlanDeletions(t *testing.T) {
 
 		{name: "imported: two slashes",
 			text: "tikv_servers: [{host: a, deploy_dir: //x//kv/, data_dir: /x//data/kv, imported: true" + noExporters + "]\ntidb_servers: [{host: a, deploy_dir: /x/tidb, log_dir: /x/data//kv" + noExporters + "]\n",
-			want: []string{"deploy /x/kv", "keep the data directory /x/data/kv of a:20160: it is /x/data/kv, the log directory of a:4000"}},
+			want: []string{
+				"deploy /x/kv",
+				"keep the data directory /x/data/kv of a:20160: it is /x/data/kv, the log directory of a:4000",
+			}},
 		{name: "imported: one deploy_dir for the whole host",
 			text: "pd_servers: [{host: a, deploy_dir: /x/y, data_dir: /x/y/data.pd}]\ntidb_servers: [{host: a, deploy_dir: /x/y}]\ntikv_servers: [{host: a, deploy_dir: /x/y, data_dir: /x/y/data" + noExporters + "]\n",
 			want: []string{"keep the data directory /x/y/data of a:20160: it lies in /x/y, the deploy directory of a:2379",
@@ -82,45 +88,65 @@ func TestPlanDeletions(t *testing.T) {
 			want: []string{"data /x/kv*", "log /x/`l`;rm", "deploy /x/a b/$HOME"}},
 		{name: "where a shell would lead another",
 			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: /y/kv" + noExporters + "]\ntidb_servers: [{host: a, deploy_dir: /x/$USER/tidb, log_dir: /z/tidb" + noExporters + "]\n",
-			want: []string{"data /y/kv", "keep the log directory /x/kv/log of a:20160: it can overlap with /x/$USER/tidb, the deploy directory of a:4000",
+			want: []string{"data /y/kv",
+				"keep the log directory /x/kv/log of a:20160: it can overlap with /x/$USER/tidb, the deploy directory of a:4000",
 				"keep the deploy directory /x/kv of a:20160: it can overlap with /x/$USER/tidb, the deploy directory of a:4000"}},
 		{name: "a tilde",
 			text: "tikv_servers: [{host: a, deploy_dir: ~/kv, data_dir: /y/kv, log_dir: /y/log" + noExporters + "]\n",
-			want: []string{"data /y/kv", "log /y/log", "keep the deploy directory /home/tidb/~/kv of a:20160: its name is ambiguous: it has '~', '..', an extra slash, or a blank at an end"}},
+			want: []string{
+				"data /y/kv",
+				"log /y/log",
+				"keep the deploy directory /home/tidb/~/kv of a:20160: its name is ambiguous: it has '~', '..', an extra slash, or a blank at an end",
+			}},
 		{name: "relative: in the exporters'",
 			text: "tikv_servers: [{host: a, log_dir: ../monitor-9100/deploy}]\npd_servers: [{host: a}]\n",
 			want: []string{"deploy /home/tidb/deploy/tikv-20160",
 				"keep the log directory /home/tidb/deploy/monitor-9100/deploy of a:20160: it contains /home/tidb/deploy/monitor-9100/deploy/monitor-9100/log, the exporter directory of t.yaml"}},
 		{name: "the directory of all instances",
 			text: global + "monitored: {deploy_dir: /m/m, data_dir: /m/n}\ntikv_servers: [{host: a, deploy_dir: /d/deploy, data_dir: /d, log_dir: /d/log" + noExporters + "]\n",
-			want: []string{"log /d/log", "keep the data directory /d of a:20160: it stands at the root, where only whole file systems and system directories do",
+			want: []string{"log /d/log",
+				"keep the data directory /d of a:20160: it stands at the root, where only whole file systems and system directories do",
 				"keep the deploy directory /d/deploy of a:20160: it is /d/deploy, a global directory of t.yaml"}},
 
 		{name: "the same by manage_host",
 			text: "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y" + noExporters + "]\ntidb_servers: [{host: b, manage_host: M, deploy_dir: /x/y/tidb" + noExporters + "]\n",
-			want: []string{"data /x/y/data", "log /x/y/log", "keep the deploy directory /x/y of a:20160: it contains /x/y/tidb/log, the log directory of b:4000"}},
+			want: []string{
+				"data /x/y/data",
+				"log /x/y/log",
+				"keep the deploy directory /x/y of a:20160: it contains /x/y/tidb/log, the log directory of b:4000",
+			}},
 		{name: "the same by a third name",
-			text:   "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y" + noExporters + "]\n",
-			others: []string{"pd_servers: [{host: b, manage_host: m" + noExporters + "]\n", "tidb_servers: [{host: other, deploy_dir: /x/y}, {host: c, manage_host: b, deploy_dir: /x/y" + noExporters + "]\n"},
+			text: "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y" + noExporters + "]\n",
+			others: []string{
+				"pd_servers: [{host: b, manage_host: m" + noExporters + "]\n",
+				"tidb_servers: [{host: other, deploy_dir: /x/y}, {host: c, manage_host: b, deploy_dir: /x/y" + noExporters + "]\n",
+			},
 			want: []string{"keep the data directory /x/y/data of a:20160: it lies in /x/y, the deploy directory of c:4000 of o1.yaml",
 				"keep the log directory /x/y/log of a:20160: it is /x/y/log, the log directory of c:4000 of o1.yaml",
 				"keep the deploy directory /x/y of a:20160: it contains /x/y/log, the log directory of c:4000 of o1.yaml"}},
 		{name: "the same by a loopback address", leaving: "127.0.0.1:20160",
 			text: "tikv_servers: [{host: 127.0.0.1, deploy_dir: /x/y}]\ntidb_servers: [{host: localhost, deploy_dir: /x/y/t}]\npd_servers: [{host: '::1', deploy_dir: /x/p}]\n",
-			want: []string{"data /x/y/data", "log /x/y/log", "keep the deploy directory /x/y of 127.0.0.1:20160: it contains /x/y/t/log, the log directory of localhost:4000"}},
+			want: []string{
+				"data /x/y/data",
+				"log /x/y/log",
+				"keep the deploy directory /x/y of 127.0.0.1:20160: it contains /x/y/t/log, the log directory of localhost:4000",
+			}},
 		{name: "another host",
 			text:   "tikv_servers: [{host: a, deploy_dir: /x/y" + noExporters + "]\ntidb_servers: [{host: b, deploy_dir: /x/y}]\n",
 			others: []string{"tidb_servers: [{host: c, deploy_dir: /x/y}]\n"},
 			want:   []string{"deploy /x/y"}},
 
 		{name: "exporters: another topology relies on them",
-			text: "tikv_servers: [{host: a}]\n", others: []string{"tidb_servers: [{host: a, deploy_dir: /x/y, ignore_exporter: true}]\nmonitored: {node_exporter_port: 1, blackbox_exporter_port: 2}\n"},
-			want: []string{"deploy /home/tidb/deploy/tikv-20160"}},
+			text:   "tikv_servers: [{host: a}]\n",
+			others: []string{"tidb_servers: [{host: a, deploy_dir: /x/y, ignore_exporter: true}]\nmonitored: {node_exporter_port: 1, blackbox_exporter_port: 2}\n"},
+			want:   []string{"deploy /home/tidb/deploy/tikv-20160"}},
 		{name: "exporters: another topology has the same",
-			text: "tikv_servers: [{host: a}]\n", others: []string{"tidb_servers: [{host: a, deploy_dir: /x/y}]\nmonitored: {node_exporter_port: 1}\n"},
-			want: []string{"deploy /home/tidb/deploy/tikv-20160"}},
+			text:   "tikv_servers: [{host: a}]\n",
+			others: []string{"tidb_servers: [{host: a, deploy_dir: /x/y}]\nmonitored: {node_exporter_port: 1}\n"},
+			want:   []string{"deploy /home/tidb/deploy/tikv-20160"}},
 		{name: "exporters: another topology has its own",
-			text: "tikv_servers: [{host: a}]\n", others: []string{"tidb_servers: [{host: a, deploy_dir: /x/y}]\nmonitored: {node_exporter_port: 1, blackbox_exporter_port: 2, data_dir: /home/tidb/deploy/monitor-9100/data}\n"},
+			text:   "tikv_servers: [{host: a}]\n",
+			others: []string{"tidb_servers: [{host: a, deploy_dir: /x/y}]\nmonitored: {node_exporter_port: 1, blackbox_exporter_port: 2, data_dir: /home/tidb/deploy/monitor-9100/data}\n"},
 			want: []string{"deploy /home/tidb/deploy/tikv-20160",
 				"exporter /home/tidb/deploy/monitor-9100/deploy/monitor-9100/log",
 				"keep the exporter directory /home/tidb/deploy/monitor-9100/data/monitor-9100 of a:20160: it lies in /home/tidb/deploy/monitor-9100/data, the exporter directory of o0.yaml",
@@ -133,17 +159,21 @@ func TestPlanDeletions(t *testing.T) {
 			for i, text := range tc.others {
 				others = append(others, mustParse(t, "o"+string(rune('0'+i))+".yaml", text))
 			}
+
 			leaving := tc.leaving
 			if leaving == "" {
 				leaving = "a:20160"
 			}
+
 			plans, err := PlanDeletions(topo, []string{leaving}, others)
 			if err != nil || len(plans) != 1 {
 				t.Fatalf("%d plans, %v", len(plans), err)
 			}
+
 			if got := describe(&plans[0]); !slices.Equal(got, tc.want) {
 				t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(tc.want, "\n"))
 			}
+
 			if p := plans[0]; (p.ExportersStay == "") != (len(p.ExporterUnits) > 0) {
 				t.Errorf("exporters %q stay: %q", p.ExporterUnits, p.ExportersStay)
 			}
@@ -156,19 +186,31 @@ func TestPlanDeletions(t *testing.T) {
 func TestPlanDeletionsInTurn(t *testing.T) {
 	topo := mustParse(t, "t.yaml", "global: {deploy_dir: /d/deploy, data_dir: /d/data}\n"+
 		"tikv_servers:\n- {host: a, log_dir: /x/log}\n- {host: a, port: 2, status_port: 3, log_dir: /x/log}\n")
+
 	plans, err := PlanDeletions(topo, []string{"a:2", "A:20160"}, nil)
 	if err != nil || len(plans) != 2 {
 		t.Fatalf("%d plans, %v", len(plans), err)
 	}
-	want := []string{"data /d/data/tikv-2", "deploy /d/deploy/tikv-2", "keep the log directory /x/log of a:2: it is /x/log, the log directory of a:20160"}
-	if got := describe(&plans[0]); !slices.Equal(got, want) || plans[0].ExportersStay != "a:20160 is on the host and can use them" {
+
+	want := []string{
+		"data /d/data/tikv-2",
+		"deploy /d/deploy/tikv-2",
+		"keep the log directory /x/log of a:2: it is /x/log, the log directory of a:20160",
+	}
+
+	if got := describe(&plans[0]); !slices.Equal(got, want) ||
+		plans[0].ExportersStay != "a:20160 is on the host and can use them" {
 		t.Errorf("first %q, exporters stay: %q", got, plans[0].ExportersStay)
 	}
+
 	if !slices.Contains(plans[0].Others, "/d/data/tikv-20160") {
 		t.Errorf("others %q", plans[0].Others)
 	}
-	want = []string{"data /d/data/tikv-20160", "log /x/log", "deploy /d/deploy/tikv-20160", "exporter /d/data/monitor-9100",
+
+	want = []string{"data /d/data/tikv-20160", "log /x/log", "deploy /d/deploy/tikv-20160",
+		"exporter /d/data/monitor-9100",
 		"exporter /d/deploy/monitor-9100", "stop node_exporter-9100.service", "stop blackbox_exporter-9115.service"}
+
 	if got := describe(&plans[1]); !slices.Equal(got, want) || len(plans[1].Others) > 0 {
 		t.Errorf("second %q, others %q", got, plans[1].Others)
 	}
@@ -176,7 +218,9 @@ func TestPlanDeletionsInTurn(t *testing.T) {
 
 // TestPlanDeletionsRefuses: it must be certain whose directories they are.
 func TestPlanDeletionsRefuses(t *testing.T) {
-	topo := mustParse(t, "t.yaml", "tikv_servers:\n- {host: a, advertise_addr: 'x:1'}\n- {host: b, advertise_addr: 'X:1'}\n- host: c\n")
+	topo := mustParse(t, "t.yaml",
+		"tikv_servers:\n- {host: a, advertise_addr: 'x:1'}\n- {host: b, advertise_addr: 'X:1'}\n- host: c\n")
+
 	for id, want := range map[string]string{
 		"a:20160": `find node "a:20160": t.yaml has this address on line 2 and on line 3`,
 		"d:20160": `find node "d:20160": no such tiup id, store address or store id`,

@@ -33,24 +33,30 @@ func SetOffline(name string, data []byte, ids []string, offline bool) (edited []
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var marked []*Instance
 	for _, id := range ids {
 		in, err := t.only(id)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		if in.Offline != offline {
 			in.Offline = offline
 			marked = append(marked, in)
 		}
 	}
+
 	mark := func(list []any, i int) []any {
 		if entry, ok := list[i].(map[string]any); ok {
 			entry["offline"] = offline
 		}
+
 		return list
 	}
+
 	text := fmt.Sprintf("\"offline: %t\"", offline)
+
 	return t.edit(data, marked, func(in *Instance, data []byte) []byte { return in.mark(data, offline) }, mark,
 		"marked "+text, "write "+text+" into the entry by hand")
 }
@@ -58,24 +64,37 @@ func SetOffline(name string, data []byte, ids []string, offline bool) (edited []
 // edit changes the lines of some instances, and returns their ids. It parses the text before
 // and after each change, and compares what it means with the old meaning after change. done
 // and advice are for an instance that cannot be changed alone.
-func (t *Topology) edit(data []byte, chosen []*Instance, lines func(*Instance, []byte) []byte, change func(list []any, i int) []any, done, advice string) (edited []byte, ids []string, err error) {
+func (t *Topology) edit(
+	data []byte,
+	chosen []*Instance,
+	lines func(*Instance, []byte) []byte,
+	change func(list []any, i int) []any,
+	done, advice string,
+) (edited []byte, ids []string, err error) {
 	for _, in := range chosen {
 		ids = append(ids, in.ID)
 	}
+
 	// The last one first, so that an edit does not move the lines of the next one.
 	slices.SortFunc(chosen, func(a, b *Instance) int { return cmp.Compare(b.Line, a.Line) })
+
 	for _, in := range chosen {
 		place := fmt.Sprintf("%s:%d", t.File, in.Line)
+
 		if in.list.Style&yaml.FlowStyle != 0 {
-			return nil, nil, &editError{place, fmt.Sprintf("%s is in a list in brackets (%s), which ebb does not edit", in.ID, in.section),
+			return nil, nil, &editError{place,
+				fmt.Sprintf("%s is in a list in brackets (%s), which ebb does not edit", in.ID, in.section),
 				`write each instance on lines of its own that begin with "- host:"`}
 		}
+
 		edited := lines(in, data)
 		if !reflect.DeepEqual(t.meaning(data, in, change), t.meaning(edited, nil, nil)) {
 			return nil, nil, &editError{place, in.ID + " cannot be " + done + " without changing other entries", advice}
 		}
+
 		data = edited
 	}
+
 	return data, ids, nil
 }
 
@@ -85,8 +104,10 @@ func (in *Instance) mark(data []byte, offline bool) []byte {
 	if strings.HasSuffix(lines[0], "\r\n") {
 		end = "\r\n"
 	}
+
 	lines = append(lines, make([]string, in.node.Line)...) // yaml.v3 knows more line breaks than these
 	line := func(n *yaml.Node) *string { return &lines[min(n.Line, len(lines))-1] }
+
 	// put replaces the text at a node, if it is there.
 	put := func(at *yaml.Node, old, text string) bool {
 		l := line(at)
@@ -95,13 +116,17 @@ func (in *Instance) mark(data []byte, offline bool) []byte {
 		if found {
 			*l = (*l)[:i] + text + (*l)[i+len(old):]
 		}
+
 		return found
 	}
+
 	fields := make(map[string][2]*yaml.Node)
 	for i := 0; i+1 < len(in.node.Content); i += 2 {
 		fields[in.node.Content[i].Value] = [2]*yaml.Node(in.node.Content[i : i+2])
 	}
+
 	own, marked := fields["offline"]
+
 	host, named := fields["host"]
 	switch {
 	case marked && strings.TrimSpace(*line(own[0])) == "offline: true":
@@ -114,12 +139,14 @@ func (in *Instance) mark(data []byte, offline bool) []byte {
 	case named:
 		l := line(host[1])
 		mark := strings.Repeat(" ", host[0].Column-1) + "offline: " + word
+
 		if strings.HasSuffix(*l, "\n") {
 			*l += mark + end
 		} else {
 			*l += end + mark
 		}
 	}
+
 	return []byte(strings.Join(lines, ""))
 }
 
@@ -135,17 +162,21 @@ func Remove(name string, data []byte, ids []string) (edited []byte, removed []st
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var leaving []*Instance
 	for _, id := range ids {
 		in := t.Instance(id)
 		if in == nil || slices.Contains(leaving, in) {
 			continue
 		}
+
 		if err := t.onlyOne(in); err != nil {
 			return nil, nil, err
 		}
+
 		leaving = append(leaving, in)
 	}
+
 	return t.edit(data, leaving, (*Instance).cut, func(list []any, i int) []any { return slices.Delete(list, i, i+1) },
 		"taken out", "take the entry out by hand")
 }
@@ -159,10 +190,12 @@ func (in *Instance) cut(data []byte) []byte {
 	indent := func(i int) int { return len(lines[i]) - len(bytes.TrimLeft(lines[i], " ")) }
 	starts := func(i int, prefix string) bool { return strings.HasPrefix(strings.TrimSpace(string(lines[i])), prefix) }
 	blank := func(i int) bool { return len(bytes.TrimSpace(lines[i])) == 0 }
+
 	dash := min(in.node.Line, len(lines)) - 1
 	for dash > 0 && !starts(dash, "-") {
 		dash--
 	}
+
 	end := dash + 1
 	for i := end; i < len(lines) && (blank(i) || starts(i, "#") || indent(i) > indent(dash)); i++ {
 		// A comment after a blank line does not belong to the entry, unless more lines of
@@ -171,6 +204,7 @@ func (in *Instance) cut(data []byte) []byte {
 			end = i + 1
 		}
 	}
+
 	head := dash
 	for in.index > 0 && head > 0 && starts(head-1, "#") && indent(head-1) == indent(dash) {
 		if head--; disabledEntry.Match(lines[head]) {
@@ -178,6 +212,7 @@ func (in *Instance) cut(data []byte) []byte {
 			break
 		}
 	}
+
 	return bytes.Join(slices.Concat(lines[:head], lines[end:]), nil)
 }
 
@@ -188,15 +223,18 @@ func (t *Topology) meaning(data []byte, in *Instance, change func(list []any, in
 	if yaml.Unmarshal(data, &all) != nil {
 		return math.NaN()
 	}
+
 	sections := all
 	if t.Meta {
 		sections, _ = all["topology"].(map[string]any)
 	}
+
 	if in != nil {
 		if list, ok := sections[in.section].([]any); ok && in.index < len(list) {
 			sections[in.section] = change(list, in.index)
 		}
 	}
+
 	// To tiup, a section without entries is the same as no section, and "offline: false" the
 	// same as nothing.
 	maps.DeleteFunc(sections, func(_ string, v any) bool {
@@ -206,7 +244,9 @@ func (t *Topology) meaning(data []byte, in *Instance, change func(list []any, in
 				delete(entry, "offline")
 			}
 		}
+
 		return v == nil || ok && len(list) == 0
 	})
+
 	return all
 }

@@ -17,32 +17,68 @@ func TestSetOffline(t *testing.T) {
 		{name: "block",
 			before: "tikv_servers:\n  # first\n  - host: a # main\n    # the port\n    port: 20160\n\n  - host: b\n",
 			after:  "tikv_servers:\n  # first\n  - host: a # main\n    offline: true\n    # the port\n    port: 20160\n\n  - host: b\n"},
-		{name: "no final newline", before: "tikv_servers:\n- host: a", after: "tikv_servers:\n- host: a\n  offline: true", cleared: "tikv_servers:\n- host: a\n"},
-		{name: "CRLF", before: "tikv_servers:\r\n  - host: a\r\n    port: 1\r\n", after: "tikv_servers:\r\n  - host: a\r\n    offline: true\r\n    port: 1\r\n"},
-		{name: "host not first, anchor", before: "tikv_servers:\n  - &a\n    port: 1\n    'host': a\n", after: "tikv_servers:\n  - &a\n    port: 1\n    'host': a\n    offline: true\n"},
+		{
+			name:    "no final newline",
+			before:  "tikv_servers:\n- host: a",
+			after:   "tikv_servers:\n- host: a\n  offline: true",
+			cleared: "tikv_servers:\n- host: a\n",
+		},
+		{
+			name:   "CRLF",
+			before: "tikv_servers:\r\n  - host: a\r\n    port: 1\r\n",
+			after:  "tikv_servers:\r\n  - host: a\r\n    offline: true\r\n    port: 1\r\n",
+		},
+		{
+			name:   "host not first, anchor",
+			before: "tikv_servers:\n  - &a\n    port: 1\n    'host': a\n",
+			after:  "tikv_servers:\n  - &a\n    port: 1\n    'host': a\n    offline: true\n",
+		},
 		{name: "over a merged true",
 			before:  "x: &kv {offline: false}\ntikv_servers:\n  - <<: *kv\n    host: a\n",
 			after:   "x: &kv {offline: false}\ntikv_servers:\n  - <<: *kv\n    host: a\n    offline: true\n",
 			cleared: "x: &kv {offline: false}\ntikv_servers:\n  - <<: *kv\n    host: a\n"},
-		{name: "meta", before: "user: tidb\ntopology:\n  tikv_servers:\n  - host: a\n", after: "user: tidb\ntopology:\n  tikv_servers:\n  - host: a\n    offline: true\n"},
-		{name: "braces", before: "tikv_servers:\n- {host: a, port: 1}\n", after: "tikv_servers:\n- {offline: true, host: a, port: 1}\n"},
-		{name: "false by hand", before: "tikv_servers:\n- host: a\n  offline: false # not yet\n", after: "tikv_servers:\n- host: a\n  offline: true # not yet\n"},
-		{name: "mark first", before: "tikv_servers:\n- offline: No\n  host: a\n", after: "tikv_servers:\n- offline: true\n  host: a\n", cleared: "tikv_servers:\n- offline: false\n  host: a\n"},
+		{
+			name:   "meta",
+			before: "user: tidb\ntopology:\n  tikv_servers:\n  - host: a\n",
+			after:  "user: tidb\ntopology:\n  tikv_servers:\n  - host: a\n    offline: true\n",
+		},
+		{
+			name:   "braces",
+			before: "tikv_servers:\n- {host: a, port: 1}\n",
+			after:  "tikv_servers:\n- {offline: true, host: a, port: 1}\n",
+		},
+		{
+			name:   "false by hand",
+			before: "tikv_servers:\n- host: a\n  offline: false # not yet\n",
+			after:  "tikv_servers:\n- host: a\n  offline: true # not yet\n",
+		},
+		{
+			name:    "mark first",
+			before:  "tikv_servers:\n- offline: No\n  host: a\n",
+			after:   "tikv_servers:\n- offline: true\n  host: a\n",
+			cleared: "tikv_servers:\n- offline: false\n  host: a\n",
+		},
 	} {
 		id := mustParse(t, "t.yaml", tc.before).Stores()[0].ID
 		kept := strings.Clone(tc.before)
+
 		edited, changed, err := SetOffline("t.yaml", []byte(tc.before), []string{id}, true)
 		if err != nil || string(edited) != tc.after || !slices.Equal(changed, []string{id}) || tc.before != kept {
 			t.Errorf("%s: changed %q, %v, got:\n%s\nwant:\n%s", tc.name, changed, err, edited, tc.after)
 			continue
 		}
-		if again, changed, err := SetOffline("t.yaml", edited, []string{id, id}, true); err != nil || len(changed) > 0 || !bytes.Equal(again, edited) {
+
+		if again, changed, err := SetOffline("t.yaml", edited, []string{id, id}, true); err != nil ||
+			len(changed) > 0 || !bytes.Equal(again, edited) {
 			t.Errorf("%s: second time: changed %q, %v:\n%s", tc.name, changed, err, again)
 		}
+
 		if tc.cleared == "" {
 			tc.cleared = tc.before
 		}
-		if cleared, _, err := SetOffline("t.yaml", edited, []string{id}, false); err != nil || string(cleared) != tc.cleared {
+
+		if cleared, _, err := SetOffline("t.yaml", edited, []string{id}, false); err != nil ||
+			string(cleared) != tc.cleared {
 			t.Errorf("%s: cleared: %v, got:\n%s\nwant:\n%s", tc.name, err, cleared, tc.cleared)
 		}
 	}
@@ -54,24 +90,85 @@ func TestRemove(t *testing.T) {
 		{"block", "b:20160",
 			"tikv_servers:\n  # docs\n  - host: a # main\n    # of a\n\n  # of b\n  # too\n  - host: b\n    port: 20160\n    # log_dir: /x\n\n  # of c\n  - host: c\n",
 			"tikv_servers:\n  # docs\n  - host: a # main\n    # of a\n\n\n  # of c\n  - host: c\n"},
-		{"first keeps the comments above", "a:20160", "tikv_servers:\n  # docs\n  - host: a\n    # of a\n  # of b\n  - host: b\n", "tikv_servers:\n  # docs\n  # of b\n  - host: b\n"},
+		{
+			"first keeps the comments above",
+			"a:20160",
+			"tikv_servers:\n  # docs\n  - host: a\n    # of a\n  # of b\n  - host: b\n",
+			"tikv_servers:\n  # docs\n  # of b\n  - host: b\n",
+		},
 		{"comments that are not of the entry", "b:20160",
 			"tikv_servers:\n- host: a\n  # of a\n# far\n\n# of b\n- host: b\n\n  # after a blank line\n# end\npd_servers: []\n",
 			"tikv_servers:\n- host: a\n  # of a\n# far\n\n\n  # after a blank line\n# end\npd_servers: []\n"},
-		{"an entry commented out stays", "b:20160", "tikv_servers:\n- host: a\n# - host: old\n#   port: 1\n- host: b\n", "tikv_servers:\n- host: a\n# - host: old\n#   port: 1\n"},
-		{"comments inside, out of place", "b:20160", "tikv_servers:\n- host: a\n- host: b\n# port\n\n  port: 20160\n- host: c\n", "tikv_servers:\n- host: a\n- host: c\n"},
-		{"the last one", "a:20160", "tikv_servers: # kv\n  # docs\n  - host: a\n    port: 20160\n\n# pd\npd_servers:\n  - host: p\n",
+		{
+			"an entry commented out stays",
+			"b:20160",
+			"tikv_servers:\n- host: a\n# - host: old\n#   port: 1\n- host: b\n",
+			"tikv_servers:\n- host: a\n# - host: old\n#   port: 1\n",
+		},
+		{
+			"comments inside, out of place",
+			"b:20160",
+			"tikv_servers:\n- host: a\n- host: b\n# port\n\n  port: 20160\n- host: c\n",
+			"tikv_servers:\n- host: a\n- host: c\n",
+		},
+		{"the last one", "a:20160",
+			"tikv_servers: # kv\n  # docs\n  - host: a\n    port: 20160\n\n# pd\npd_servers:\n  - host: p\n",
 			"tikv_servers: # kv\n  # docs\n\n# pd\npd_servers:\n  - host: p\n"},
 		{"the last one of all", "a:20160", "tikv_servers:\n- host: a", "tikv_servers:\n"},
-		{"meta", "b:20160", "topology:\n  tikv_servers:\n  - host: a\n  - host: b\n# version\ntidb_version: v8\n", "topology:\n  tikv_servers:\n  - host: a\n# version\ntidb_version: v8\n"},
-		{"CRLF", "a:20160", "tikv_servers:\r\n  - host: a\r\n    port: 20160\r\n\r\n  - host: b\r\n", "tikv_servers:\r\n\r\n  - host: b\r\n"},
-		{"dash alone", "b:20160", "tikv_servers:\n  -\n    host: a\n  # of b\n  - # b\n\n    # inside\n    host: b\n  -\n    host: c\n", "tikv_servers:\n  -\n    host: a\n  -\n    host: c\n"},
-		{"nested lists", "a:20160", "tikv_servers:\n- config:\n    x:\n    - - 1\n      - 2\n    - y\n  host: a\n- host: b\n", "tikv_servers:\n- host: b\n"},
-		{"text of several lines", "a:20160", "tikv_servers:\n- host: a\n  source: |\n    one\n\n    two\n# of b\n- host: b\n", "tikv_servers:\n# of b\n- host: b\n"},
-		{"braces", "b:20160", "tikv_servers:\n- {host: a}\n- {host: b,\n  port: 20160}\n", "tikv_servers:\n- {host: a}\n"},
-		{"merge keys", "b:20160", "x: &kv {port: 20160}\ntikv_servers:\n- host: a\n- <<: *kv\n  host: b\n", "x: &kv {port: 20160}\ntikv_servers:\n- host: a\n"},
-		{"the entry is an alias", "a:20160", "x: &kv {host: a}\ntikv_servers:\n- host: b\n- *kv\n", "x: &kv {host: a}\ntikv_servers:\n- host: b\n"},
-		{"end of the document", "b:20160", "---\ntikv_servers:\n- host: a\n- host: b\n  # of b\n...\n# end\n", "---\ntikv_servers:\n- host: a\n...\n# end\n"},
+		{
+			"meta",
+			"b:20160",
+			"topology:\n  tikv_servers:\n  - host: a\n  - host: b\n# version\ntidb_version: v8\n",
+			"topology:\n  tikv_servers:\n  - host: a\n# version\ntidb_version: v8\n",
+		},
+		{
+			"CRLF",
+			"a:20160",
+			"tikv_servers:\r\n  - host: a\r\n    port: 20160\r\n\r\n  - host: b\r\n",
+			"tikv_servers:\r\n\r\n  - host: b\r\n",
+		},
+		{
+			"dash alone",
+			"b:20160",
+			"tikv_servers:\n  -\n    host: a\n  # of b\n  - # b\n\n    # inside\n    host: b\n  -\n    host: c\n",
+			"tikv_servers:\n  -\n    host: a\n  -\n    host: c\n",
+		},
+		{
+			"nested lists",
+			"a:20160",
+			"tikv_servers:\n- config:\n    x:\n    - - 1\n      - 2\n    - y\n  host: a\n- host: b\n",
+			"tikv_servers:\n- host: b\n",
+		},
+		{
+			"text of several lines",
+			"a:20160",
+			"tikv_servers:\n- host: a\n  source: |\n    one\n\n    two\n# of b\n- host: b\n",
+			"tikv_servers:\n# of b\n- host: b\n",
+		},
+		{
+			"braces",
+			"b:20160",
+			"tikv_servers:\n- {host: a}\n- {host: b,\n  port: 20160}\n",
+			"tikv_servers:\n- {host: a}\n",
+		},
+		{
+			"merge keys",
+			"b:20160",
+			"x: &kv {port: 20160}\ntikv_servers:\n- host: a\n- <<: *kv\n  host: b\n",
+			"x: &kv {port: 20160}\ntikv_servers:\n- host: a\n",
+		},
+		{
+			"the entry is an alias",
+			"a:20160",
+			"x: &kv {host: a}\ntikv_servers:\n- host: b\n- *kv\n",
+			"x: &kv {host: a}\ntikv_servers:\n- host: b\n",
+		},
+		{
+			"end of the document",
+			"b:20160",
+			"---\ntikv_servers:\n- host: a\n- host: b\n  # of b\n...\n# end\n",
+			"---\ntikv_servers:\n- host: a\n...\n# end\n",
+		},
 		{"several, one of them gone", "A:20160,gone:1,b:20160,a:9000,a:20160",
 			"tikv_servers:\n  # docs\n  - host: a\n  # of b\n  - host: b\n  # of c\n  - host: c\ntiflash_servers:\n  - host: a\n",
 			"tikv_servers:\n  # docs\n  # of c\n  - host: c\ntiflash_servers:\n"},
@@ -81,7 +178,9 @@ func TestRemove(t *testing.T) {
 		if err != nil || string(edited) != tc.after || !SameAddress(removed[0], ids[0]) {
 			t.Errorf("%s: removed %q, %v, got:\n%s\nwant:\n%s", tc.name, removed, err, edited, tc.after)
 		}
-		if again, removed, err := Remove("t.yaml", edited, ids); err != nil || len(removed) > 0 || !bytes.Equal(again, edited) {
+
+		if again, removed, err := Remove("t.yaml", edited, ids); err != nil || len(removed) > 0 ||
+			!bytes.Equal(again, edited) {
 			t.Errorf("%s: second time: removed %q, %v:\n%s", tc.name, removed, err, again)
 		}
 	}
@@ -94,23 +193,48 @@ func TestEditRefused(t *testing.T) {
 	for _, tc := range []struct{ name, text, marked, removed string }{
 		{"brackets", "tikv_servers: [\n  {host: a},\n  {host: b}]\n", inBrackets, inBrackets},
 		{"others merge it", "tikv_servers:\n- &kv\n  host: a\n- <<: *kv\n  host: b\n",
-			`t.yaml:2: a:20160 cannot be marked "offline: true" without changing other entries`, "t.yaml:2: a:20160" + other},
-		{"others use a part of it", "tikv_servers:\n- host: a\n  config: {x: &x 1}\n- host: b\n  config: {x: *x}\n", "", "t.yaml:2: a:20160" + other},
-		{"section shared", "x_servers: &all\n- host: a\ntikv_servers: *all\n", `t.yaml:2: a:20160 cannot be marked "offline: true" without changing other entries`, "t.yaml:2: a:20160" + other},
-		{"the same id twice", "tikv_servers:\n- host: a\n- host: A\n", `find node "a:20160": t.yaml has this address on line 2 and on line 3`, `find node "a:20160": t.yaml has this address on line 2 and on line 3`},
-		{"unreadable", "tikv_servers: [\n", "t.yaml:1: did not find expected node content", "t.yaml:1: did not find expected node content"},
+			`t.yaml:2: a:20160 cannot be marked "offline: true" without changing other entries`,
+			"t.yaml:2: a:20160" + other},
+		{
+			"others use a part of it",
+			"tikv_servers:\n- host: a\n  config: {x: &x 1}\n- host: b\n  config: {x: *x}\n",
+			"",
+			"t.yaml:2: a:20160" + other,
+		},
+		{
+			"section shared",
+			"x_servers: &all\n- host: a\ntikv_servers: *all\n",
+			`t.yaml:2: a:20160 cannot be marked "offline: true" without changing other entries`,
+			"t.yaml:2: a:20160" + other,
+		},
+		{
+			"the same id twice",
+			"tikv_servers:\n- host: a\n- host: A\n",
+			`find node "a:20160": t.yaml has this address on line 2 and on line 3`,
+			`find node "a:20160": t.yaml has this address on line 2 and on line 3`,
+		},
+		{
+			"unreadable",
+			"tikv_servers: [\n",
+			"t.yaml:1: did not find expected node content",
+			"t.yaml:1: did not find expected node content",
+		},
 	} {
 		for want, edit := range map[string]func() ([]byte, []string, error){
 			"mark " + tc.marked: func() ([]byte, []string, error) {
 				return SetOffline("t.yaml", []byte(tc.text), []string{"a:20160"}, true)
 			},
-			"remove " + tc.removed: func() ([]byte, []string, error) { return Remove("t.yaml", []byte(tc.text), []string{"a:20160"}) },
+			"remove " + tc.removed: func() ([]byte, []string, error) {
+				return Remove("t.yaml", []byte(tc.text),
+					[]string{"a:20160"})
+			},
 		} {
 			what, want, _ := strings.Cut(want, " ")
 			edited, changed, err := edit()
 			if want == "" && err == nil {
 				continue
 			}
+
 			if edited != nil || changed != nil || err == nil || err.Error() != want {
 				t.Errorf("%s, %s: got %q, %q, error:\n%v\nwant:\n%s", tc.name, what, edited, changed, err, want)
 			}
@@ -129,23 +253,29 @@ func TestCorpusIsEditable(t *testing.T) {
 		"mark flow-mixed.yaml 10.9.0.21:9000", "mark flow-mixed.yaml 10.9.0.22:9000",
 		"remove flow-mixed.yaml 10.9.0.21:9000", "remove flow-mixed.yaml 10.9.0.22:9000",
 	}
+
 	for name, data := range corpus(t, "corpus") {
 		if name == "flow.yaml" {
 			continue // all its lists are in brackets
 		}
+
 		for _, in := range mustParse(t, name, string(data)).Stores() {
 			marked, _, markErr := SetOffline(name, data, []string{in.ID}, !in.Offline)
 			removed, _, removeErr := Remove(name, data, []string{in.ID})
+
 			if markErr == nil {
 				back, _, err := SetOffline(name, marked, []string{in.ID}, in.Offline)
 				byHand := in.Offline || len(marked)-len(data) < len("offline: true") // it may come back in another form
 				if err != nil || !byHand && !bytes.Equal(back, data) {
 					t.Errorf("%s %s: marked and back: %v\n%s", name, in.ID, err, back)
 				}
-				if after, _, err := Remove(name, marked, []string{in.ID}); removeErr == nil && (err != nil || !bytes.Equal(after, removed)) {
+
+				if after, _, err := Remove(name, marked, []string{in.ID}); removeErr == nil &&
+					(err != nil || !bytes.Equal(after, removed)) {
 					t.Errorf("%s %s: marked and removed: %v\n%s", name, in.ID, err, after)
 				}
 			}
+
 			for what, err := range map[string]error{"mark": markErr, "remove": removeErr} {
 				if what += " " + name + " " + in.ID; (err != nil) != slices.Contains(uneditable, what) {
 					t.Errorf("%s: %v", what, err)
@@ -162,26 +292,35 @@ func FuzzEdit(f *testing.F) {
 			f.Add(data)
 		}
 	}
+
 	for _, text := range []string{
-		"", "\xef\xbb\xbf", "tikv_servers: [host: a]", "tikv_servers:\n  - {<<: *x}\n", "? [a]\n: b\n", "x: &a [*a]\n", "a: &a {<<: *a}\n",
-		"tikv_servers:\n- ? host\n  : a\n", "tikv_servers:\r- host: a\r", "tikv_servers:\u2028- host: a\u0085", "tikv_servers:\n- !!map {host: !!str a}\n",
-		"tikv_servers:\n- host: a\n  offline: &x false\n", "tikv_servers:\n- host: \"a\n\n    \"\n", "tikv_servers:\n- host: >\n   a\n\n\n",
-		"tikv_servers:\n- host: a\n  source: |\n    x\n# of b\n- host: b\n\n    # deep\n- host: c\n", "topology: {tikv_servers: [{host: a}]}", "- - - - ? - ? x",
-		"tikv_servers:\n- host: a\n- host: b\n  x: &a !!str \"one\n\n  # \\\"two\n# three\"\n# end\n", "tikv_servers:\n- host: a\n  source: |+\n    x\n- host: b\n\n- host: c\n",
+		"", "\xef\xbb\xbf", "tikv_servers: [host: a]", "tikv_servers:\n  - {<<: *x}\n", "? [a]\n: b\n",
+		"x: &a [*a]\n", "a: &a {<<: *a}\n",
+		"tikv_servers:\n- ? host\n  : a\n", "tikv_servers:\r- host: a\r", "tikv_servers:\u2028- host: a\u0085",
+		"tikv_servers:\n- !!map {host: !!str a}\n",
+		"tikv_servers:\n- host: a\n  offline: &x false\n", "tikv_servers:\n- host: \"a\n\n    \"\n",
+		"tikv_servers:\n- host: >\n   a\n\n\n",
+		"tikv_servers:\n- host: a\n  source: |\n    x\n# of b\n- host: b\n\n    # deep\n- host: c\n",
+		"topology: {tikv_servers: [{host: a}]}", "- - - - ? - ? x",
+		"tikv_servers:\n- host: a\n- host: b\n  x: &a !!str \"one\n\n  # \\\"two\n# three\"\n# end\n",
+		"tikv_servers:\n- host: a\n  source: |+\n    x\n- host: b\n\n- host: c\n",
 	} {
 		f.Add([]byte(text))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		topo, err := Parse("fuzz.yaml", data)
 		if err != nil {
 			return
 		}
+
 		stores := topo.Stores()
 		for _, in := range stores[:min(len(stores), 3)] {
 			if marked, _, err := SetOffline("fuzz.yaml", data, []string{in.ID}, true); err == nil {
 				if !subsequence(data, marked) && !bytes.Contains(data, []byte("offline")) {
 					t.Errorf("mark %s: bytes are missing:\n%q\nfrom:\n%q", in.ID, marked, data)
 				}
+
 				after := mustParse(t, "marked.yaml", string(marked)).Instances
 				for i, before := range topo.Instances {
 					if after[i].Offline != (before.Offline || before.ID == in.ID) {
@@ -189,10 +328,12 @@ func FuzzEdit(f *testing.F) {
 					}
 				}
 			}
+
 			if edited, _, err := Remove("fuzz.yaml", data, []string{in.ID}); err == nil {
 				if !subsequence(edited, data) {
 					t.Errorf("remove %s: bytes were added:\n%q\nfrom:\n%q", in.ID, edited, data)
 				}
+
 				wantWithout(t, data, edited, in)
 			}
 		}
@@ -206,34 +347,42 @@ func subsequence(part, whole []byte) bool {
 			part = part[1:]
 		}
 	}
+
 	return len(part) == 0
 }
 
 // wantWithout compares both texts as parsed by a plain YAML decoder.
 func wantWithout(t *testing.T, before, edited []byte, in *Instance) {
 	t.Helper()
+
 	var want, got map[string]any
 	if err := yaml.Unmarshal(before, &want); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := yaml.Unmarshal(edited, &got); err != nil {
 		t.Fatalf("remove %s: %v\n%s", in.ID, err, edited)
 	}
+
 	sections := func(m map[string]any) map[string]any {
 		if nested, ok := m["topology"].(map[string]any); ok {
 			return nested
 		}
+
 		return m
 	}
+
 	list, ok := sections(want)[in.section].([]any)
 	if !ok {
 		t.Fatalf("%s has no list %s", before, in.section)
 	}
+
 	if rest := slices.Delete(list, in.index, in.index+1); len(rest) > 0 {
 		sections(want)[in.section] = rest
 	} else {
 		sections(want)[in.section] = nil
 	}
+
 	if !reflect.DeepEqual(want, got) {
 		t.Errorf("without %s:\n%v\ngot:\n%v\nfrom:\n%s\nto:\n%s", in.ID, want, got, before, edited)
 	}

@@ -35,6 +35,7 @@ func objection(p string) string {
 	case top == "home" && strings.HasPrefix(parts[2], "."), top == "root" && strings.HasPrefix(parts[1], "."):
 		return "it holds keys and settings of a user"
 	}
+
 	return ""
 }
 
@@ -64,9 +65,11 @@ func (h *held) objection(p string) string {
 			how = "can overlap with"
 		}
 	}
+
 	if how == "" {
 		return ""
 	}
+
 	return fmt.Sprintf("it %s %s, %s", how, shown(h.path), h.holder)
 }
 
@@ -89,5 +92,6 @@ func shown(p string) string {
 	if strings.ContainsFunc(p, invisible) || !utf8.ValidString(p) || strings.ContainsAny(p, " \"") {
 		return fmt.Sprintf("%q", p)
 	}
+
 	return p
 }

@@ -41,6 +41,7 @@ func (n *Node) Address() string {
 	if n.Store != nil {
 		return n.Store.Address
 	}
+
 	return n.Instance.StoreAddress
 }
 
@@ -50,6 +51,7 @@ func (n *Node) Name() string {
 	if n.Instance != nil {
 		return n.Instance.ID
 	}
+
 	return cmp.Or(n.Store.Address, n.Store.ID.String())
 }
 
@@ -78,20 +80,25 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 		key := normalAddress(s.Address)
 		byAddress[key] = append(byAddress[key], s)
 	}
+
 	if t != nil {
 		for _, in := range t.Stores() {
 			n := Node{Instance: in}
 			n.join(byAddress[in.addressInPD()])
 			m.Nodes = append(m.Nodes, n)
 		}
+
 		for _, in := range t.Stores() {
 			delete(byAddress, in.addressInPD())
 		}
 	}
+
 	for _, s := range slices.Concat(slices.Collect(maps.Values(byAddress))...) {
 		m.PDOnly = append(m.PDOnly, Node{Store: &s})
 	}
+
 	slices.SortFunc(m.PDOnly, func(a, b Node) int { return byID(*a.Store, *b.Store) })
+
 	return m
 }
 
@@ -107,10 +114,12 @@ func byID(a, b cluster.Store) int { return cmp.Compare(a.ID, b.ID) }
 // (tikv/pd#3303).
 func (n *Node) join(records []cluster.Store) {
 	slices.SortFunc(records, func(a, b cluster.Store) int { return cmp.Or(preferred(&b, &a), byID(a, b)) })
+
 	best := 0
 	for best < len(records) && preferred(&records[best], &records[0]) == 0 {
 		best++
 	}
+
 	if n.Former = slices.SortedFunc(slices.Values(records[best:]), byID); best == 1 {
 		n.Store = &records[0]
 	} else {
@@ -127,20 +136,25 @@ func Successor(stores []cluster.Store, old *cluster.Store) *cluster.Store {
 		if s.ID == old.ID || !SameAddress(s.Address, old.Address) {
 			continue
 		}
+
 		if c := preferred(s, latest); c > 0 || c == 0 && s.Gone() && s.ID > latest.ID {
 			latest = s
 		}
 	}
+
 	if latest == old {
 		return nil
 	}
+
 	return latest
 }
 
 // preferred compares two records of one address. It returns 1 if a is the better one.
 func preferred(a, b *cluster.Store) int {
 	// Another store can have the address of one that was deleted by force.
-	dead, otherDead := a.State == cluster.Tombstone || a.PhysicallyDestroyed, b.State == cluster.Tombstone || b.PhysicallyDestroyed
+	dead, otherDead := a.State == cluster.Tombstone || a.PhysicallyDestroyed, b.State == cluster.Tombstone ||
+		b.PhysicallyDestroyed
+
 	switch {
 	case dead && otherDead:
 		return a.LastHeartbeat.Compare(b.LastHeartbeat)
@@ -149,6 +163,7 @@ func preferred(a, b *cluster.Store) int {
 	case otherDead:
 		return 1
 	}
+
 	return 0
 }
 
@@ -168,6 +183,7 @@ func unknownNode(name string, nearest []string) *NodeError {
 	if len(nearest) > 0 {
 		e.Advice = "did you mean " + strings.Join(nearest, " or ") + "?"
 	}
+
 	return e
 }
 
@@ -179,8 +195,10 @@ func (t *Topology) only(id string) (*Instance, error) {
 		for i := range t.Instances {
 			ids = append(ids, t.Instances[i].ID)
 		}
+
 		return nil, unknownNode(id, Nearest(id, ids, 3))
 	}
+
 	return in, t.onlyOne(in)
 }
 
@@ -189,10 +207,17 @@ func (t *Topology) only(id string) (*Instance, error) {
 func (t *Topology) onlyOne(in *Instance) error {
 	for i := range t.Instances {
 		other := &t.Instances[i]
-		if other != in && (SameAddress(other.ID, in.ID) || in.StoreAddress != "" && SameAddress(other.StoreAddress, in.StoreAddress)) {
-			return &NodeError{in.ID, fmt.Sprintf("%s has this address on line %d and on line %d", t.File, in.Line, other.Line), "correct the file"}
+		if other != in &&
+			(SameAddress(other.ID, in.ID) ||
+				in.StoreAddress != "" && SameAddress(other.StoreAddress, in.StoreAddress)) {
+			return &NodeError{
+				in.ID,
+				fmt.Sprintf("%s has this address on line %d and on line %d", t.File, in.Line, other.Line),
+				"correct the file",
+			}
 		}
 	}
+
 	return nil
 }
 
@@ -218,6 +243,7 @@ func (m *Match) Select(specs []string) ([]Node, error) {
 			if n.Instance != nil {
 				errs = append(errs, m.topology.onlyOne(n.Instance))
 			}
+
 			if !slices.ContainsFunc(selected, n.same) {
 				selected = append(selected, n)
 			}
@@ -227,6 +253,7 @@ func (m *Match) Select(specs []string) ([]Node, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+
 	return selected, nil
 }
 
@@ -234,6 +261,7 @@ func (n *Node) same(other Node) bool {
 	if n.Store == nil || other.Store == nil {
 		return n.Instance == other.Instance && n.Store == other.Store
 	}
+
 	return n.Instance == other.Instance && n.Store.ID == other.Store.ID
 }
 
@@ -242,6 +270,7 @@ func (m *Match) named(name string) ([]Node, error) {
 	if name == "" {
 		return nil, nil
 	}
+
 	if nodes := m.onHost(name); len(nodes) > 0 {
 		return nodes, nil
 	}
@@ -250,6 +279,7 @@ func (m *Match) named(name string) ([]Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return []Node{n}, nil
 }
 
@@ -263,6 +293,7 @@ func (m *Match) onHost(name string) []Node {
 		if in := n.Instance; in != nil {
 			hosts = []string{in.Host, in.ManageHost}
 		}
+
 		switch {
 		case !slices.ContainsFunc(hosts, func(h string) bool { return h != "" && normalHost(h) == normalHost(name) }):
 		case n.Store != nil && n.Store.State == cluster.Tombstone && !(m.TombstonesToo && n.Instance != nil):
@@ -271,9 +302,11 @@ func (m *Match) onHost(name string) []Node {
 			present = append(present, n)
 		}
 	}
+
 	if slices.ContainsFunc(present, func(n Node) bool { return n.Store == nil || n.Store.State != cluster.Tombstone }) {
 		return present
 	}
+
 	return slices.Concat(present, gone)
 }
 
@@ -281,6 +314,7 @@ func (m *Match) find(name string) (Node, error) {
 	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
 		return m.findID(cluster.StoreID(id), name)
 	}
+
 	return m.findAddress(name)
 }
 
@@ -290,15 +324,18 @@ func (m *Match) findID(id cluster.StoreID, name string) (Node, error) {
 		if n.Store != nil && n.Store.ID == id {
 			return n, nil
 		}
+
 		if i := slices.IndexFunc(n.Candidates, hasID); i >= 0 {
 			s := n.Candidates[i]
 			n.Store, n.Candidates = &s, slices.Delete(slices.Clone(n.Candidates), i, i+1)
 			return n, nil
 		}
+
 		if i := slices.IndexFunc(n.Former, hasID); i >= 0 {
 			return Node{Store: &n.Former[i]}, nil
 		}
 	}
+
 	return Node{}, unknownNode(name, nil)
 }
 
@@ -313,6 +350,7 @@ func (m *Match) findAddress(name string) (Node, error) {
 	if len(found) == 0 {
 		found = slices.DeleteFunc(m.All(), func(n Node) bool { return !n.listensOn(name) })
 	}
+
 	if len(found) > 1 && !slices.ContainsFunc(found, func(n Node) bool { return n.Instance != nil }) {
 		// PD has several records at an address that the topology does not have: take the
 		// one that is not Tombstone.
@@ -321,16 +359,19 @@ func (m *Match) findAddress(name string) (Node, error) {
 		for i := range found {
 			records = append(records, *found[i].Store)
 		}
+
 		if n.join(records); n.Store != nil && n.Store.State != cluster.Tombstone {
 			return Node{Store: n.Store}, nil
 		}
 	}
+
 	switch {
 	case len(found) == 1 && !found[0].Ambiguous():
 		return found[0], nil
 	case len(found) > 0:
 		return Node{}, ambiguousNode(name, found)
 	}
+
 	return Node{}, unknownNode(name, m.nearby(name))
 }
 
@@ -346,9 +387,11 @@ func (n *Node) listensOn(address string) bool {
 	if s := n.Store; s != nil {
 		addresses = append(addresses, s.StatusAddress, s.PeerAddress)
 	}
+
 	if in := n.Instance; in != nil {
 		addresses = append(addresses, in.Addresses()...)
 	}
+
 	return slices.ContainsFunc(addresses, func(a string) bool { return SameAddress(a, address) })
 }
 
@@ -359,23 +402,29 @@ func ambiguousNode(name string, found []Node) *NodeError {
 		if n.Store != nil {
 			stores = append([]cluster.Store{*n.Store}, stores...)
 		}
+
 		for _, s := range stores {
 			heartbeat := "no heartbeat"
 			if !s.LastHeartbeat.IsZero() {
 				heartbeat = "last heartbeat " + s.LastHeartbeat.UTC().Format(time.RFC3339)
 			}
+
 			list = append(list, fmt.Sprintf("store %s (%s, %s, %s)", s.ID, s.Address, s.State, heartbeat))
 		}
 	}
+
 	return &NodeError{name, "it may be " + strings.Join(list, " or "), "give the store id instead of the address"}
 }
 
 // notAStore is the error for an instance that is neither TiKV nor TiFlash.
 func (m *Match) notAStore(in *Instance) *NodeError {
-	hint := fmt.Sprintf("use: tiup cluster scale-in %s -N %s", cluster.ShellWord(cmp.Or(m.topology.ClusterName, "<cluster-name>")), cluster.ShellWord(in.ID))
+	hint := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
+		cluster.ShellWord(cmp.Or(m.topology.ClusterName, "<cluster-name>")), cluster.ShellWord(in.ID))
+
 	if in.Role == RolePD {
 		hint += fmt.Sprintf(" (or, without tiup: pd-ctl member delete name %s)", cluster.ShellWord(in.Name))
 	}
+
 	return &NodeError{in.ID, fmt.Sprintf("it is a %s, not a TiKV or TiFlash store", in.Role), hint}
 }
 
@@ -384,22 +433,28 @@ func (m *Match) notAStore(in *Instance) *NodeError {
 func (m *Match) nearby(name string) []string {
 	const most = 3
 	var all, onHost []string
+
 	hostOf := func(address string) string {
 		if host, _, err := net.SplitHostPort(address); err == nil {
 			address = host
 		}
+
 		return normalHost(address)
 	}
+
 	for _, n := range m.All() {
 		if all = append(all, n.Name()); !SameAddress(n.Name(), n.Address()) {
 			all = append(all, n.Address())
 		}
+
 		if hostOf(n.Name()) == hostOf(name) && len(onHost) < most {
 			onHost = append(onHost, n.Name())
 		}
 	}
+
 	if len(onHost) > 0 {
 		return onHost
 	}
+
 	return Nearest(name, all, most)
 }

@@ -53,11 +53,14 @@ var matchStores = []cluster.Store{
 
 func matched(t *testing.T) Match {
 	t.Helper()
+
 	topo, err := Parse("t.yaml", []byte(matchTopology))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	topo.ClusterName = "prod"
+
 	return MatchStores(topo, matchStores)
 }
 
@@ -66,6 +69,7 @@ func ids(stores []cluster.Store) string {
 	for _, s := range stores {
 		list = append(list, s.ID.String())
 	}
+
 	return strings.Join(list, ",")
 }
 
@@ -76,10 +80,12 @@ func show(n Node) string {
 	if n.Store != nil {
 		store = n.Store.ID.String()
 	}
+
 	s := fmt.Sprintf("%s=%s/%s/%s", n.Name(), store, ids(n.Candidates), ids(n.Former))
 	if n.Instance == nil {
 		s += "!"
 	}
+
 	return s
 }
 
@@ -88,6 +94,7 @@ func showAll(nodes []Node) string {
 	for _, n := range nodes {
 		list = append(list, show(n))
 	}
+
 	return strings.Join(list, " ")
 }
 
@@ -95,12 +102,15 @@ func TestMatchStores(t *testing.T) {
 	m := matched(t)
 	want := "kv1:20160=1// KV2:20160=2// kv3:20160=-// kv4:20160=4// [2001:db8::5]:20160=5// " +
 		"kv6:20160=60//66 kv7:20160=-/70,71/72 tf1:9000=8//"
+
 	if got := showAll(m.Nodes); got != want {
 		t.Errorf("nodes\n got %s\nwant %s", got, want)
 	}
+
 	if got := showAll(m.PDOnly); got != "gone:20160=90//! twice:20160=91//! twice:20160=92//!" {
 		t.Errorf("PD only: %s", got)
 	}
+
 	for _, tc := range []struct {
 		node               int
 		missing, ambiguous bool
@@ -118,9 +128,11 @@ func TestMatchTombstones(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dead := func(id cluster.StoreID, minute int) cluster.Store {
 		return seen(record(id, "a:20160", cluster.Tombstone), minute)
 	}
+
 	for _, tc := range []struct {
 		stores []cluster.Store
 		want   string
@@ -162,6 +174,7 @@ func TestSelect(t *testing.T) {
 			t.Errorf("Select(%q) = %s, %v; want %s", tc.spec, showAll(got), err, tc.want)
 		}
 	}
+
 	if got := m.Nodes[6]; show(got) != "kv7:20160=-/70,71/72" {
 		t.Errorf("Select changed the match: %s", show(got))
 	}
@@ -173,12 +186,15 @@ func TestSelectWithoutTopology(t *testing.T) {
 	if err != nil || showAll(got) != "tf1:3930=8//! kv1:20160=1//!" {
 		t.Errorf("Select = %s, %v", showAll(got), err)
 	}
+
 	_, err = m.Select([]string{"kv7:20160"})
 	if err == nil || strings.Count(err.Error(), "store 7") != 3 {
 		t.Errorf("error %v", err)
 	}
+
 	var unknown *NodeError
-	if _, err = m.Select([]string{"tf1:9000"}); !errors.As(err, &unknown) || unknown.Hint() != "did you mean tf1:3930?" {
+	if _, err = m.Select([]string{"tf1:9000"}); !errors.As(err, &unknown) ||
+		unknown.Hint() != "did you mean tf1:3930?" {
 		t.Errorf("error %v", err)
 	}
 }
@@ -187,12 +203,21 @@ func TestSelectErrors(t *testing.T) {
 	m := matched(t)
 	for _, tc := range []struct{ spec, want, hint string }{
 		{"kv1:20161", `find node "kv1:20161": no such tiup id, store address or store id`, "did you mean kv1:20160?"},
-		{"kw1:20160", `find node "kw1:20160": no such tiup id, store address or store id`, "did you mean kv1:20160 or KV2:20160 or kv3:20160?"},
+		{
+			"kw1:20160",
+			`find node "kw1:20160": no such tiup id, store address or store id`,
+			"did you mean kv1:20160 or KV2:20160 or kv3:20160?",
+		},
 		{"12345", `find node "12345": no such tiup id, store address or store id`, ""},
 		{"pd1:2379", `find node "pd1:2379": it is a pd, not a TiKV or TiFlash store`,
 			"use: tiup cluster scale-in prod -N pd1:2379 (or, without tiup: pd-ctl member delete name pd-pd1-2379)"},
-		{"db1:4000", `find node "db1:4000": it is a tidb, not a TiKV or TiFlash store`, "use: tiup cluster scale-in prod -N db1:4000"},
-		{"kv7:20160", `find node "kv7:20160": it may be store 70 (kv7:20160, Up, no heartbeat) or store 71 (kv7:20160, Offline, last heartbeat 2026-01-01T00:05:00Z)`,
+		{
+			"db1:4000",
+			`find node "db1:4000": it is a tidb, not a TiKV or TiFlash store`,
+			"use: tiup cluster scale-in prod -N db1:4000",
+		},
+		{"kv7:20160",
+			`find node "kv7:20160": it may be store 70 (kv7:20160, Up, no heartbeat) or store 71 (kv7:20160, Offline, last heartbeat 2026-01-01T00:05:00Z)`,
 			"give the store id instead of the address"},
 	} {
 		nodes, err := m.Select([]string{"kv1:20160", tc.spec})
@@ -200,11 +225,13 @@ func TestSelectErrors(t *testing.T) {
 			t.Errorf("Select(%q) = %v, %v\nwant %s", tc.spec, nodes, err, tc.want)
 			continue
 		}
+
 		var hinter interface{ Hint() string }
 		if !errors.As(err, &hinter) || hinter.Hint() != tc.hint {
 			t.Errorf("%q: hint %q, want %q", tc.spec, hinter.Hint(), tc.hint)
 		}
 	}
+
 	if _, err := m.Select([]string{"x:1,pd1:2379"}); strings.Count(fmt.Sprint(err), "find node") != 2 {
 		t.Errorf("not all errors are reported: %v", err)
 	}
@@ -212,14 +239,17 @@ func TestSelectErrors(t *testing.T) {
 
 // TestSelectCrossedNames: the tiup id of one store is the PD address of another.
 func TestSelectCrossedNames(t *testing.T) {
-	topo, err := Parse("t.yaml", []byte("tikv_servers: [{host: a, advertise_addr: 'b:20160'}, {host: b, advertise_addr: 'c:1'}]\n"))
+	topo, err := Parse("t.yaml",
+		[]byte("tikv_servers: [{host: a, advertise_addr: 'b:20160'}, {host: b, advertise_addr: 'c:1'}]\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := MatchStores(topo, []cluster.Store{record(1, "b:20160", cluster.Up)})
 	if _, err := m.Select([]string{"b:20160"}); !strings.Contains(fmt.Sprint(err), "it may be store 1 ") {
 		t.Errorf("error %v", err)
 	}
+
 	if got, err := m.Select([]string{"a:20160,1,c:1"}); err != nil || showAll(got) != "a:20160=1// b:20160=-//" {
 		t.Errorf("Select = %s, %v", showAll(got), err)
 	}
@@ -228,7 +258,8 @@ func TestSelectCrossedNames(t *testing.T) {
 func TestNearest(t *testing.T) {
 	words := []string{"tikv_servers", "tidb_servers", "pd_servers", "port"}
 	for name, want := range map[string]string{
-		"tikv_server": "tikv_servers,tidb_servers", "prot": "port", "zzzz": "", "pd-servers": "pd_servers,tidb_servers", "": "",
+		"tikv_server": "tikv_servers,tidb_servers", "prot": "port", "zzzz": "",
+		"pd-servers": "pd_servers,tidb_servers", "": "",
 	} {
 		if got := strings.Join(Nearest(name, words, 2), ","); got != want {
 			t.Errorf("Nearest(%q) = %s, want %s", name, got, want)

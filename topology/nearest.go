@@ -17,8 +17,13 @@ func Nearest(name string, candidates []string, limit int) []string {
 			near = append(near, c)
 		}
 	}
-	slices.SortFunc(near, func(a, b string) int { return cmp.Or(cmp.Compare(distance[a], distance[b]), cmp.Compare(a, b)) })
+
+	slices.SortFunc(near, func(a, b string) int {
+		return cmp.Or(cmp.Compare(distance[a], distance[b]), cmp.Compare(a, b))
+	})
+
 	near = slices.Compact(near)
+
 	return near[:min(len(near), limit)]
 }
 
@@ -28,17 +33,21 @@ func editDistance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		diagonal := row[0]
 		row[0]++
+
 		for j := range len(b) {
 			cost := diagonal
 			if a[i] != b[j] {
 				cost++
 			}
+
 			diagonal = row[j+1]
 			row[j+1] = min(row[j+1]+1, row[j]+1, cost)
 		}
 	}
+
 	return row[len(b)]
 }

@@ -63,6 +63,7 @@ func Roles() []Role {
 	for i := range components {
 		roles[i] = components[i].role
 	}
+
 	return roles
 }
 
@@ -117,6 +118,7 @@ func Parse(name string, data []byte) (*Topology, error) {
 	if err := yaml.Unmarshal(data, &meta); err != nil {
 		return nil, located(name, data, err)
 	}
+
 	doc := meta.Topology
 	if doc == nil {
 		doc, meta.User = new(document), ""
@@ -124,9 +126,11 @@ func Parse(name string, data []byte) (*Topology, error) {
 			return nil, located(name, data, err)
 		}
 	}
+
 	if err := doc.checkSections(); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
 	doc.setDefaults()
 
 	t := &Topology{
@@ -137,17 +141,20 @@ func Parse(name string, data []byte) (*Topology, error) {
 		Global:    doc.Global,
 		Monitored: doc.Monitored,
 	}
+
 	var mistakes yaml.TypeError
 	for i := range components {
 		instances, wrong := doc.takeSection(&components[i])
 		t.Instances = append(t.Instances, instances...)
 		mistakes.Errors = append(mistakes.Errors, wrong...)
 	}
+
 	if len(mistakes.Errors) > 0 {
 		return nil, located(name, data, &mistakes)
 	}
 
 	t.Unknown = doc.takeUnknownSections()
+
 	return t, nil
 }
 
@@ -166,6 +173,7 @@ func (d *document) checkSections() error {
 	if !slices.ContainsFunc(sections, sectionName.MatchString) {
 		return errors.New("this is not a tiup topology: it has no section such as tikv_servers")
 	}
+
 	return nil
 }
 
@@ -182,6 +190,7 @@ func (d *document) takeUnknownSections() (found []Instance) {
 		instances, _ := d.takeSection(&component{section, role, true, []port{{"port", 0}}})
 		found = append(found, instances...)
 	}
+
 	return found
 }
 
@@ -190,9 +199,11 @@ var yamlPlace = regexp.MustCompile(`^(?:yaml: )?(?:line (\d+): )?`)
 
 // plainWords replaces the Go types in messages of yaml.v3.
 var plainWords = strings.NewReplacer(
-	"cannot unmarshal !!seq", "unexpected list", "cannot unmarshal !!map", "unexpected mapping", "cannot unmarshal !!", "unexpected ",
+	"cannot unmarshal !!seq", "unexpected list", "cannot unmarshal !!map", "unexpected mapping",
+	"cannot unmarshal !!", "unexpected ",
 	" into string", ", want a string", " into int", ", want a number", " into bool", ", want true or false",
-	" into []yaml.Node", ", want a list of instances", " into topology.entry", ", want an instance", " into topology.metaFile", ", want a topology")
+	" into []yaml.Node", ", want a list of instances", " into topology.entry", ", want an instance",
+	" into topology.metaFile", ", want a topology")
 
 // located adds file and line to each mistake that yaml.v3 has found.
 func located(name string, data []byte, err error) error {
@@ -201,14 +212,19 @@ func located(name string, data []byte, err error) error {
 		// yaml.v3 reports the line of the surrounding block. The mistake is on the first
 		// line that makes the text invalid.
 		lines := bytes.SplitAfter(data, []byte("\n"))
-		bad := 1 + sort.Search(len(lines)-1, func(i int) bool { return yaml.Unmarshal(bytes.Join(lines[:i+1], nil), new(yaml.Node)) != nil })
+		bad := 1 + sort.Search(len(lines)-1, func(i int) bool {
+			return yaml.Unmarshal(bytes.Join(lines[:i+1], nil), new(yaml.Node)) != nil
+		})
+
 		return fmt.Errorf("%s:%d: %s", name, bad, yamlPlace.ReplaceAllString(err.Error(), ""))
 	}
+
 	var errs []error
 	for _, m := range mistakes.Errors {
 		begin := yamlPlace.FindStringSubmatch(m)
 		errs = append(errs, fmt.Errorf("%s:%s: %s", name, begin[1], plainWords.Replace(m[len(begin[0]):])))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -226,6 +242,7 @@ func (d *document) takeSection(c *component) (found []Instance, mistakes []strin
 	for i := range items {
 		e, wrong := c.decode(&items[i])
 		mistakes = append(mistakes, wrong...)
+
 		if e.Host == "" {
 			continue
 		}
@@ -235,6 +252,7 @@ func (d *document) takeSection(c *component) (found []Instance, mistakes []strin
 		in.list, in.section, in.index = &list, c.section, i
 		found = append(found, in)
 	}
+
 	return found, mistakes
 }
 
@@ -252,6 +270,7 @@ func (c *component) decode(item *yaml.Node) (e *entry, mistakes []string) {
 			mistakes = append(mistakes, fmt.Sprintf("line %d: %s is not a number", item.Line, p.field))
 		}
 	}
+
 	return e, mistakes
 }
 
@@ -259,9 +278,11 @@ func mistakesOf(err error) []string {
 	if several, ok := errors.AsType[*yaml.TypeError](err); ok {
 		return several.Errors
 	}
+
 	if err != nil {
 		return []string{err.Error()}
 	}
+
 	return nil
 }
 
@@ -280,6 +301,7 @@ func (d *document) setDefaults() {
 		// deploy_dir is in the path of the log twice. The log is really there.
 		log = path.Join(deploy, log)
 	}
+
 	m.DeployDir = inHome(g, deploy)
 	m.DataDir = inside(m.DeployDir, cmp.Or(m.DataDir, path.Join(g.DataDir, leaf)))
 	m.LogDir = inside(m.DeployDir, log)
@@ -289,6 +311,7 @@ func (d *document) setDefaults() {
 func (d *document) resolve(c *component, e *entry) Instance {
 	g := &d.Global
 	host := strings.Trim(e.Host, "[]")
+
 	in := Instance{
 		ID:             host,
 		Role:           c.role,
@@ -301,6 +324,7 @@ func (d *document) resolve(c *component, e *entry) Instance {
 		OS:             cmp.Or(e.OS, g.OS),
 		Arch:           cmp.Or(e.Arch, g.Arch),
 	}
+
 	if ip, err := netip.ParseAddr(host); err == nil && ip.Is6() && in.ListenHost == "0.0.0.0" {
 		in.ListenHost = "::"
 	}
@@ -310,6 +334,7 @@ func (d *document) resolve(c *component, e *entry) Instance {
 		if n = cmp.Or(n, p.value); n == 0 {
 			continue
 		}
+
 		in.Ports = append(in.Ports, n)
 		switch p.field {
 		case "status_port", "flash_proxy_status_port":
@@ -318,10 +343,12 @@ func (d *document) resolve(c *component, e *entry) Instance {
 			in.StoreAddress = JoinHostPort(host, n)
 		}
 	}
+
 	if len(in.Ports) > 0 {
 		in.Port = in.Ports[0]
 		in.ID = JoinHostPort(host, in.Port)
 	}
+
 	in.Unit = fmt.Sprintf("%s-%d.service", c.role, in.Port)
 
 	switch c.role {
@@ -336,7 +363,9 @@ func (d *document) resolve(c *component, e *entry) Instance {
 		learner, _ := e.Others["learner_config"].(map[string]any)
 		in.HostLabel, _ = flatten(learner)["server.labels.host"].(string)
 	}
+
 	d.resolveDirs(c, e, &in)
+
 	return in
 }
 
@@ -346,16 +375,20 @@ func (d *document) resolve(c *component, e *entry) Instance {
 func (d *document) resolveDirs(c *component, e *entry, in *Instance) {
 	g := &d.Global
 	leaf := fmt.Sprintf("%s-%d", c.role, in.Port)
+
 	// An instance imported from tidb-ansible has its own directory even below a relative
 	// global one.
 	global := func(dir string) string {
 		if dir != "" && (e.Imported || path.IsAbs(dir)) {
 			return path.Join(dir, leaf)
 		}
+
 		return dir
 	}
+
 	in.DeployDir = inHome(g, cmp.Or(e.DeployDir, path.Join(g.DeployDir, leaf)))
 	in.LogDir = inside(in.DeployDir, cmp.Or(e.LogDir, global(g.LogDir), "log"))
+
 	if c.data {
 		for dir := range strings.SplitSeq(cmp.Or(e.DataDir, global(g.DataDir)), ",") {
 			in.DataDirs = append(in.DataDirs, inside(in.DeployDir, strings.TrimSpace(dir)))
@@ -392,6 +425,7 @@ func (d *document) configuredDirs(role Role, e *entry) []string {
 		return dirsIn(settings, ofEntry,
 			"storage.latest.dir", "storage.main.dir", "storage.raft.dir", "storage.remote.cache.dir", "tmp_path")
 	}
+
 	return nil
 }
 
@@ -404,6 +438,7 @@ func dirsIn(settings map[string]any, names ...string) (dirs []string) {
 			}
 		}
 	}
+
 	return dirs
 }
 
@@ -415,6 +450,7 @@ func inside(base, dir string) string {
 	if path.IsAbs(dir) {
 		return path.Clean(dir)
 	}
+
 	return path.Join(base, dir)
 }
 
@@ -428,11 +464,13 @@ func flatten(configs ...map[string]any) map[string]any {
 			if !ok {
 				flat[key] = config[key]
 			}
+
 			for name, v := range flatten(nested) {
 				flat[key+"."+name] = v
 			}
 		}
 	}
+
 	return flat
 }
 
@@ -442,11 +480,13 @@ func pathsOf(setting any) []string {
 	if !ok {
 		list = []any{setting}
 	}
+
 	var dirs []string
 	for _, item := range list {
 		if dir, ok := item.(string); ok && dir != "" {
 			dirs = append(dirs, dir)
 		}
 	}
+
 	return dirs
 }

@@ -130,6 +130,7 @@ func (in *Instance) Addresses() []string {
 	for _, port := range in.Ports {
 		addresses = append(addresses, JoinHostPort(in.Host, port))
 	}
+
 	return addresses
 }
 
@@ -144,6 +145,7 @@ func (t *Topology) WithRole(roles ...Role) []*Instance {
 			found = append(found, &t.Instances[i])
 		}
 	}
+
 	return found
 }
 
@@ -154,6 +156,7 @@ func (t *Topology) Instance(id string) *Instance {
 			return &t.Instances[i]
 		}
 	}
+
 	return nil
 }
 
@@ -162,10 +165,14 @@ func (t *Topology) Instance(id string) *Instance {
 func (t *Topology) OnlyLacks(before *Topology) bool {
 	among := func(now, before []Instance) bool {
 		return !slices.ContainsFunc(now, func(i Instance) bool {
-			return !slices.ContainsFunc(before, func(b Instance) bool { return reflect.DeepEqual(lasting(i), lasting(b)) })
+			return !slices.ContainsFunc(before, func(b Instance) bool {
+				return reflect.DeepEqual(lasting(i), lasting(b))
+			})
 		})
 	}
-	return t.User == before.User && t.Version == before.Version && t.Global == before.Global && t.Monitored == before.Monitored &&
+
+	return t.User == before.User && t.Version == before.Version && t.Global == before.Global &&
+		t.Monitored == before.Monitored &&
 		among(t.Instances, before.Instances) && among(t.Unknown, before.Unknown)
 }
 
@@ -186,6 +193,7 @@ func (t *Topology) PDEndpoints() []string {
 	for _, pd := range t.WithRole(RolePD) {
 		urls = append(urls, t.Global.scheme()+JoinHostPort(pd.ManageHost, pd.Port))
 	}
+
 	return urls
 }
 
@@ -193,6 +201,7 @@ func (g *Global) scheme() string {
 	if g.EnableTLS {
 		return "https://"
 	}
+
 	return "http://"
 }
 
@@ -213,6 +222,7 @@ func normalAddress(address string) string {
 	if err != nil {
 		return normalHost(address)
 	}
+
 	return net.JoinHostPort(normalHost(host), port)
 }
 
@@ -223,5 +233,6 @@ func normalHost(host string) string {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap().String()
 	}
+
 	return strings.TrimSuffix(host, ".")
 }

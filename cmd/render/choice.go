@@ -25,6 +25,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 	fits := func(n int) bool { return p.lines+n+2*objections(shown[:n])+3*len(also)+choiceFrame <= o.Height() }
 	if o.IsTerminal() && !view.Verbose && !fits(len(shown)) {
 		p.paragraph(ZoneLines(c.Zones, false, o.Width()))
+
 		for len(shown) > leastRows && !fits(len(shown)) {
 			shown = shown[:len(shown)-1]
 		}
@@ -32,9 +33,11 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 
 	p.printf("\n")
 	p.table(tableOf(candidateColumns, shown))
+
 	if rest := len(c.Stores) - len(shown); rest > 0 {
 		p.printf("and %s (-v)\n", ui.Counted(rest, "more store"))
 	}
+
 	p.objections(shown)
 	p.also(c, also, view.Cluster)
 
@@ -42,6 +45,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 		p.printf("\n")
 		p.hang("", fmt.Sprintf("Show the plan, and ask: ebb scale-in %s -N %s", view.Cluster, idsOf(c.Best[0].Stores)))
 	}
+
 	return p.err
 }
 
@@ -56,9 +60,14 @@ const (
 // that are still to be said.
 func (p *printer) choiceHeadline(c *decommission.Choice) []finding.Finding {
 	all := ui.Counted(len(c.Stores), "store")
+
 	if len(c.Best) > 0 {
-		can := slices.DeleteFunc(slices.Clone(c.Stores), func(s decommission.Candidate) bool { return s.Answer != cluster.Yes })
+		can := slices.DeleteFunc(slices.Clone(c.Stores), func(s decommission.Candidate) bool {
+			return s.Answer != cluster.Yes
+		})
+
 		p.hang("", p.o.Paint(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, each alone.", len(can), all)))
+
 		return c.Common
 	}
 
@@ -66,12 +75,15 @@ func (p *printer) choiceHeadline(c *decommission.Choice) []finding.Finding {
 	if c.Stores[0].Answer == cluster.CannotTell {
 		head = "Cannot tell which store can be scaled in"
 	}
+
 	if len(c.Common) == 0 || c.Common[0].Result == finding.Warning {
 		p.hang("", p.o.Paint(ui.Red, head+"."))
 		return c.Common
 	}
+
 	p.hang("", p.o.Paint(ui.Red, ui.Clean(head+": "+c.Common[0].Summary)))
 	p.cause(&c.Common[0], true)
+
 	return c.Common[1:]
 }
 
@@ -85,11 +97,14 @@ func (p *printer) picks(best []decommission.Pick, size int) {
 		if zones := zonesOf(best[i].Stores); zones != "" {
 			name += " (" + zones + ")"
 		}
+
 		p.fact(label(i+1), name+": "+best[i].Reason)
+
 		if f := best[i].Objection; f != nil && i > 0 {
 			p.fact("", "but "+f.Summary)
 		}
 	}
+
 	if n := len(best); n > 0 && n < size {
 		p.fact(label(n+1), "none found that can leave together")
 	}
@@ -101,11 +116,13 @@ func zonesOf(stores []change.Store) string {
 	if engine := stores[0].Engine; engine != cluster.TiKV {
 		zones = append(zones, engine.Name())
 	}
+
 	for i := range stores {
 		if zone := stores[i].Zone; zone != "" && !slices.Contains(zones, zone) {
 			zones = append(zones, zone)
 		}
 	}
+
 	return strings.Join(zones, ", ")
 }
 
@@ -116,7 +133,9 @@ var candidateColumns = []column[candidate]{
 	{ui.Column{Name: "Store", Align: ui.Right}, func(c *candidate) ui.Cell { return ui.Text(c.ID.String()) }},
 	{ui.Column{Name: "Role", Detail: true}, func(c *candidate) ui.Cell { return ui.Text(string(c.Engine)) }},
 	{ui.Column{Name: "Zone", Optional: true}, func(c *candidate) ui.Cell { return ui.Text(orDash(c.Zone)) }},
-	{ui.Column{Name: "Regions", Align: ui.Right, Detail: true}, func(c *candidate) ui.Cell { return ui.Text(count(c.Regions)) }},
+	{ui.Column{Name: "Regions", Align: ui.Right, Detail: true}, func(c *candidate) ui.Cell {
+		return ui.Text(count(c.Regions))
+	}},
 	{ui.Column{Name: "Disk", Align: ui.Right}, func(c *candidate) ui.Cell { return ui.Text(percent(c.DiskUsed)) }},
 	{ui.Column{Name: "Possible"}, possibleCell},
 	{ui.Column{Name: "Time"}, timeCell},
@@ -132,6 +151,7 @@ func possibleCell(c *candidate) ui.Cell {
 	case c.Objection != nil:
 		return ui.Styled("yes, but", ui.Yellow)
 	}
+
 	return ui.Styled("yes", ui.Green)
 }
 
@@ -142,6 +162,7 @@ func timeCell(c *candidate) ui.Cell {
 	case c.Answer == cluster.Yes && c.Estimate != nil:
 		return ui.Text(estimate(c.Estimate.Left))
 	}
+
 	return ui.Text("-")
 }
 
@@ -150,6 +171,7 @@ func receiversCell(c *candidate) ui.Cell {
 	if c.Answer != cluster.Yes || load.Stores == 0 {
 		return ui.Text("-")
 	}
+
 	return ui.Text(percent(load.Disk) + ", " + ui.Counted(load.Regions, "Region"))
 }
 
@@ -161,13 +183,16 @@ func objectors(stores []candidate) (sentences []string, ids map[string][]cluster
 		if c.Objection == nil {
 			continue
 		}
+
 		text := strings.Replace(c.Objection.Summary, c.Name()+" ", "the store ", 1)
 		text = strings.TrimPrefix(text, c.Name()+": ")
 		if ids[text] == nil {
 			sentences = append(sentences, text)
 		}
+
 		ids[text] = append(ids[text], c.ID)
 	}
+
 	return sentences, ids
 }
 
@@ -181,6 +206,7 @@ func (p *printer) objections(stores []candidate) {
 	if len(sentences) > 0 {
 		p.printf("\n")
 	}
+
 	for _, text := range sentences {
 		p.hang(capital(cluster.StoresInWords(ids[text]))+": ", ui.Clean(text))
 	}
@@ -191,12 +217,16 @@ func (p *printer) also(c *decommission.Choice, findings []finding.Finding, flags
 	if len(findings) == 0 {
 		return
 	}
+
 	p.printf("\n")
+
 	for i := range findings {
 		p.hang("Also  ", ui.Clean(findings[i].Summary))
 	}
+
 	example := slices.IndexFunc(c.Stores, func(s candidate) bool {
 		return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.Summary == findings[0].Summary })
 	})
+
 	p.hang("      ", fmt.Sprintf("Details: ebb check %s -N %d", flags, c.Stores[example].ID))
 }

@@ -29,8 +29,10 @@ func tableOf[T any](columns []column[T], rows []T) *ui.Table {
 		for _, c := range columns {
 			cells = append(cells, c.cell(&rows[i]))
 		}
+
 		t.Row(cells...)
 	}
+
 	return t
 }
 
@@ -44,17 +46,35 @@ var nodeColumns = []column[Node]{
 	{ui.Column{Name: "Status"}, statusCell},
 
 	{ui.Column{Name: "Store", Align: ui.Right}, ofStore(func(s *StoreInfo) string { return s.ID.String() })},
-	{ui.Column{Name: "Leaders", Align: ui.Right, Drop: 6}, ofStore(func(s *StoreInfo) string { return count(s.Leaders) })},
-	{ui.Column{Name: "Regions", Align: ui.Right, Drop: 2}, ofStore(func(s *StoreInfo) string { return count(s.Regions) })},
-	{ui.Column{Name: "Size", Align: ui.Right, Drop: 5}, ofStore(func(s *StoreInfo) string { return cluster.FormatMiB(s.RegionSizeMiB) })},
-	{ui.Column{Name: "Disk", Align: ui.Right, Drop: 1}, ofStore(func(s *StoreInfo) string { return percent(s.DiskUsed) })},
+	{
+		ui.Column{Name: "Leaders", Align: ui.Right, Drop: 6},
+		ofStore(func(s *StoreInfo) string { return count(s.Leaders) }),
+	},
+	{
+		ui.Column{Name: "Regions", Align: ui.Right, Drop: 2},
+		ofStore(func(s *StoreInfo) string { return count(s.Regions) }),
+	},
+	{ui.Column{Name: "Size", Align: ui.Right, Drop: 5}, ofStore(func(s *StoreInfo) string {
+		return cluster.FormatMiB(s.RegionSizeMiB)
+	})},
+	{ui.Column{Name: "Disk", Align: ui.Right, Drop: 1}, ofStore(func(s *StoreInfo) string {
+		return percent(s.DiskUsed)
+	})},
 	{ui.Column{Name: "Heartbeat", Align: ui.Right, Drop: 4}, heartbeatCell},
 	{ui.Column{Name: "Zone", Drop: 1, Optional: true}, ofStore(func(s *StoreInfo) string { return s.Zone })},
 	{ui.Column{Name: "Labels", Detail: true}, ofStore(labels)},
 
-	{ui.Column{Name: "Moved", Align: ui.Right, Detail: true}, ofLeaving(func(l *LeavingInfo) *float64 { return l.Fraction }, ui.Share)},
-	{ui.Column{Name: "Rate", Align: ui.Right, Detail: true}, ofLeaving(func(l *LeavingInfo) *float64 { return l.RegionsPerSecond }, rate)},
-	{ui.Column{Name: "Time left", Align: ui.Right, Detail: true}, ofLeaving(func(l *LeavingInfo) *float64 { return l.ETASeconds }, timeLeft)},
+	{
+		ui.Column{Name: "Moved", Align: ui.Right, Detail: true},
+		ofLeaving(func(l *LeavingInfo) *float64 { return l.Fraction }, ui.Share),
+	},
+	{ui.Column{Name: "Rate", Align: ui.Right, Detail: true}, ofLeaving(func(l *LeavingInfo) *float64 {
+		return l.RegionsPerSecond
+	}, rate)},
+	{
+		ui.Column{Name: "Time left", Align: ui.Right, Detail: true},
+		ofLeaving(func(l *LeavingInfo) *float64 { return l.ETASeconds }, timeLeft),
+	},
 
 	{ui.Column{Name: "Data Dir", Detail: true}, ofNode(func(n *Node) string { return strings.Join(n.DataDirs, ",") })},
 	{ui.Column{Name: "Deploy Dir", Detail: true}, ofNode(func(n *Node) string { return n.DeployDir })},
@@ -71,6 +91,7 @@ func ofStore(text func(*StoreInfo) string) func(*Node) ui.Cell {
 		if n.Store == nil {
 			return ""
 		}
+
 		return text(n.Store)
 	})
 }
@@ -81,6 +102,7 @@ func ofLeaving(figure func(*LeavingInfo) *float64, write func(float64) string) f
 		if s.Leaving == nil || figure(s.Leaving) == nil {
 			return ""
 		}
+
 		return write(*figure(s.Leaving))
 	})
 }
@@ -94,7 +116,9 @@ func labels(s *StoreInfo) string {
 	for _, l := range s.Labels {
 		pairs = append(pairs, l.Key+"="+l.Value)
 	}
+
 	slices.Sort(pairs)
+
 	return strings.Join(pairs, ",")
 }
 
@@ -110,6 +134,7 @@ func statusCell(n *Node) ui.Cell {
 	if s := n.Store; s != nil && s.State == cluster.StateOffline && !s.Live {
 		return ui.Styled(n.Status+" (no heartbeat)", ui.Red)
 	}
+
 	return ui.Styled(n.Status, StatusStyle(n.Status))
 }
 
@@ -122,6 +147,7 @@ func heartbeatCell(n *Node) ui.Cell {
 	case s.Live || s.State == cluster.StateTombstone:
 		return ui.Text(ui.Age(seconds(*s.HeartbeatAge)))
 	}
+
 	return ui.Styled(ui.Age(seconds(*n.Store.HeartbeatAge)), ui.Red)
 }
 
@@ -133,9 +159,11 @@ func StatusStyle(status string) ui.Style {
 		if strings.HasPrefix(rest, "l") {
 			return ui.BrightGreen
 		}
+
 		return ui.Green
 	case "down", "ambiguous":
 		return ui.Red
 	}
+
 	return ui.Yellow
 }

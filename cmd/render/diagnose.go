@@ -16,7 +16,9 @@ import (
 
 // headlineStyles colour the answer.
 var headlineStyles = map[finding.Result]ui.Style{
-	finding.OK: ui.Green, finding.Problem: ui.Red, finding.Unknown: ui.Yellow,
+	finding.OK:      ui.Green,
+	finding.Problem: ui.Red,
+	finding.Unknown: ui.Yellow,
 }
 
 // Diagnose prints the answer first, then what to do, for one screen. With all it also
@@ -24,21 +26,27 @@ var headlineStyles = map[finding.Result]ui.Style{
 func Diagnose(o *ui.Output, r *diagnose.Report, all bool) error {
 	p := &printer{o: o}
 	p.hang("", o.Paint(headlineStyles[r.Result], ui.Clean(capital(r.Headline))))
+
 	shown := 0
 	for i := range r.Causes {
 		c := &r.Causes[i]
 		if c.Result == finding.Note && !all && (shown > 0 || r.Result == finding.Problem) {
 			continue
 		}
+
 		p.cause(c, i == 0 && strings.Contains(r.Headline, c.Summary))
 		shown++
 	}
+
 	p.left(r)
 	p.blind(r)
+
 	if all {
 		p.rules(r)
 	}
+
 	p.footer(r, all)
+
 	return p.err
 }
 
@@ -89,23 +97,28 @@ var causeStyles = map[finding.Result]ui.Style{finding.Problem: ui.Red, finding.W
 func (p *printer) cause(c *finding.Finding, headline bool) {
 	p.printf("\n")
 	name := p.o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
+
 	if headline {
 		p.printf("  %s\n", name)
 	} else {
 		p.hang("  "+name+"  ", ui.Clean(c.Summary))
 	}
+
 	if c.Result != finding.Note {
 		p.evidence("    why   ", c.Evidence)
 	}
+
 	for i, line := range strings.Split(c.Next, "\n") {
 		head := "          "
 		if i == 0 {
 			head = "    " + p.o.Paint(ui.Cyan, "do") + "    "
 		}
+
 		if line != "" {
 			p.hang(head, ui.Clean(line))
 		}
 	}
+
 	if c.Danger != "" && !strings.HasPrefix(c.Danger, "none") && c.Next != "" {
 		p.hang("    "+p.o.Paint(ui.Cyan, "risk")+"  ", ui.Clean(c.Danger))
 	}
@@ -123,27 +136,36 @@ func (p *printer) evidence(head string, lines []string) {
 // left says what is still on the stores: one line, or one for each of a few stores.
 func (p *printer) left(r *diagnose.Report) {
 	const few = 4
+
 	if len(r.Stores) == 0 {
 		return
 	}
+
 	p.printf("\n")
+
 	regions, mib := 0, int64(0)
 	for i := range r.Stores {
 		s := &r.Stores[i]
 		regions, mib = regions+s.Regions, mib+s.SizeMiB
+
 		state := s.State
 		if s.Silent > 0 {
 			state += fmt.Sprintf(" (no heartbeat for %s)", s.Silent.Round(time.Second))
 		}
+
 		if len(r.Stores) <= few {
 			p.hang(fmt.Sprintf("Store %d   ", s.ID), ui.Clean(fmt.Sprintf("%s, %s: %s, %s, %s left", s.Address, state,
 				ui.Counted(s.Regions, "Region"), ui.Counted(s.Leaders, "leader"), cluster.FormatMiB(s.SizeMiB))))
 		}
 	}
+
 	if len(r.Stores) > few {
-		p.hang("Left      ", fmt.Sprintf("%s, %s on %d stores", ui.Counted(regions, "Region"), cluster.FormatMiB(mib), len(r.Stores)))
+		p.hang("Left      ",
+			fmt.Sprintf("%s, %s on %d stores", ui.Counted(regions, "Region"), cluster.FormatMiB(mib), len(r.Stores)))
 	}
-	if o := r.Outlook; o != nil && r.Movement != nil && r.Movement.State == diagnose.Standing && o.AtLeast >= time.Second {
+
+	if o := r.Outlook; o != nil && r.Movement != nil && r.Movement.State == diagnose.Standing &&
+		o.AtLeast >= time.Second {
 		p.hang("Then      ", cluster.FormatEstimate(o.AtLeast)+" at the current store limits")
 	}
 }
@@ -157,13 +179,16 @@ func (p *printer) blind(r *diagnose.Report) {
 		if j.Result != finding.Unknown || j.Reason == "" { // a cause says what is undecided
 			continue
 		}
+
 		if n++; n == 1 {
 			p.title("Could not look")
 		}
+
 		if n <= most {
 			p.hang("  "+p.o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", ui.Clean(j.Reason))
 		}
 	}
+
 	if n > most {
 		p.printf("  and %d more\n", n-most)
 	}
@@ -171,12 +196,14 @@ func (p *printer) blind(r *diagnose.Report) {
 
 func (p *printer) rules(r *diagnose.Report) {
 	p.title("Checks")
+
 	for i := range r.Rules {
 		j := &r.Rules[i]
 		text := j.Title
 		if j.Reason != "" {
 			text += ": " + j.Reason
 		}
+
 		p.hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID), ui.Clean(text))
 	}
 }
@@ -189,10 +216,14 @@ func (p *printer) footer(r *diagnose.Report, all bool) {
 			found++
 		}
 	}
-	text := fmt.Sprintf("PD %s, %s. %d of %d checks found something", orDash(r.PDVersion), r.ReadAt.UTC().Format("15:04:05 UTC"), found, len(r.Rules))
+
+	text := fmt.Sprintf("PD %s, %s. %d of %d checks found something", orDash(r.PDVersion),
+		r.ReadAt.UTC().Format("15:04:05 UTC"), found, len(r.Rules))
+
 	if !all {
 		text += " (all: --rules)"
 	}
+
 	p.printf("\n")
 	p.hang("", p.o.Paint(ui.Faint, ui.Clean(text)))
 }

@@ -131,18 +131,21 @@ func NewDisplay(inv *Inventory) *Display {
 	if snap == nil {
 		return d
 	}
+
 	d.Cluster.PDVersion, d.Cluster.ReadAt = snap.PDVersion, &snap.ReadAt
 	if snap.Members != nil {
 		d.Cluster.ID, d.Cluster.PDLeader = snap.Members.ClusterID, snap.Members.Leader.Name
 	}
 
 	d.Zones = placement.Zones(snap)
+
 	if inv.Leaving != nil && !inv.Leaving.Done() {
 		d.Headline = Headline(inv.Leaving)
 		if r := inv.Leaving.Report; r != nil && r.Outlook != nil {
 			d.Zones, d.Forecast = r.Outlook.Zones, true
 		}
 	}
+
 	return d
 }
 
@@ -155,16 +158,20 @@ func (inv *Inventory) nodes() (nodes []Node) {
 			}
 		}
 	}
+
 	for i := range inv.Match.Nodes {
 		nodes = append(nodes, inv.node(&inv.Match.Nodes[i]))
 	}
+
 	slices.SortStableFunc(nodes, func(a, b Node) int {
-		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Host, b.Host), slices.Compare(a.Ports, b.Ports))
+		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Host, b.Host),
+			slices.Compare(a.Ports, b.Ports))
 	})
 
 	for i := range inv.Match.PDOnly {
 		nodes = append(nodes, inv.node(&inv.Match.PDOnly[i]))
 	}
+
 	return nodes
 }
 
@@ -174,9 +181,11 @@ func (inv *Inventory) node(node *topology.Node) Node {
 		n.Role, n.Host, n.Ports, n.OSArch = string(in.Role), in.Host, in.Ports, strings.Trim(in.OS+"/"+in.Arch, "/")
 		n.DataDirs, n.DeployDir, n.Offline, n.InTopology = in.DataDirs, in.DeployDir, in.Offline, true
 	}
+
 	for i := range node.Candidates {
 		n.Candidates = append(n.Candidates, node.Candidates[i].ID)
 	}
+
 	s := node.Store
 	switch {
 	case s != nil:
@@ -194,13 +203,16 @@ func (inv *Inventory) node(node *topology.Node) Node {
 	case !node.Instance.Role.IsStore():
 		n.Status = "Down"
 	}
+
 	if node.Instance == nil {
 		n.Role, n.DeployDir = string(s.Engine()), s.DeployPath
 		n.Host, n.Ports = splitAddress(s.Address)
 	}
+
 	for i := range node.Former {
 		n.Store.FormerIDs = append(n.Store.FormerIDs, node.Former[i].ID)
 	}
+
 	return n
 }
 
@@ -209,24 +221,30 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	if inv.Snapshot == nil || inv.Snapshot.Members == nil {
 		return "N/A" // PD was not heard, which does not make it dead
 	}
+
 	at := "//" + topology.JoinHostPort(in.Host, in.Port)
 	for _, m := range inv.Snapshot.Health {
 		serves := func(url string) bool { return strings.HasSuffix(strings.TrimSuffix(url, "/"), at) }
 		if m.Name != in.Name && !slices.ContainsFunc(m.ClientURLs, serves) {
 			continue
 		}
+
 		status := "Down"
 		if m.Healthy {
 			status = "Up"
 		}
+
 		if m.Healthy && m.ID == inv.Snapshot.Members.Leader.ID {
 			status += "|L"
 		}
+
 		if slices.Contains(m.ClientURLs, inv.Snapshot.DashboardURL) {
 			status += "|UI"
 		}
+
 		return status
 	}
+
 	return "N/A"
 }
 
@@ -235,36 +253,55 @@ func splitAddress(address string) (host string, ports []int) {
 	if i < 0 {
 		return address, nil
 	}
+
 	if port, err := strconv.Atoi(address[i+1:]); err == nil {
 		ports = []int{port}
 	}
+
 	return strings.Trim(address[:i], "[]"), ports
 }
 
 func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 	info := &StoreInfo{
-		ID: s.ID, Address: s.Address, InvalidAddress: s.InvalidAddress, State: s.StateName, NodeState: s.NodeState.String(),
-		Leaders: s.LeaderCount, Regions: s.RegionCount, RegionSizeMiB: s.RegionSizeMiB,
-		CapacityBytes: s.Capacity.Bytes, AvailableBytes: s.Available.Bytes, Version: s.Version, Labels: s.Labels, Zone: inv.Snapshot.Zone(s),
-		DiskUsed: s.DiskUsed(0), Live: s.Live(inv.Snapshot.ReadAt),
+		ID:             s.ID,
+		Address:        s.Address,
+		InvalidAddress: s.InvalidAddress,
+		State:          s.StateName,
+		NodeState:      s.NodeState.String(),
+		Leaders:        s.LeaderCount,
+		Regions:        s.RegionCount,
+		RegionSizeMiB:  s.RegionSizeMiB,
+		CapacityBytes:  s.Capacity.Bytes,
+		AvailableBytes: s.Available.Bytes,
+		Version:        s.Version,
+		Labels:         s.Labels,
+		Zone:           inv.Snapshot.Zone(s),
+		DiskUsed:       s.DiskUsed(0),
+		Live:           s.Live(inv.Snapshot.ReadAt),
 	}
+
 	if !s.LastHeartbeat.IsZero() {
 		info.LastHeartbeat = &s.LastHeartbeat
 	}
+
 	if age, ok := s.HeartbeatAge(inv.Snapshot.ReadAt); ok {
 		info.HeartbeatAge = new(age.Seconds())
 	}
+
 	if limit, ok := inv.Snapshot.Limits[s.ID]; ok {
 		info.Limit = &limit
 	}
+
 	if inv.Leaving == nil {
 		return info
 	}
+
 	for i := range inv.Leaving.Stores {
 		if w := &inv.Leaving.Stores[i]; w.ID == s.ID && !w.Phase.Final() {
 			info.Leaving = leaving(w)
 		}
 	}
+
 	return info
 }
 
@@ -273,13 +310,16 @@ func leaving(w *decommission.StoreWatch) *LeavingInfo {
 	if done := doneShare(w); done > 0 {
 		info.Fraction = &done
 	}
+
 	m := w.Movement
 	if m.PerSecond > 0 {
 		info.RegionsPerSecond = &m.PerSecond
 	}
+
 	if m.Left > 0 {
 		info.ETASeconds, info.AtLeast = new(m.Left.Seconds()), m.State == diagnose.Begun
 	}
+
 	return info
 }
 

@@ -46,37 +46,60 @@ type ExplainStore struct {
 }
 
 // NewExplain explains a region by the findings about it and by the model.
-func NewExplain(report *diagnose.Report, snap *cluster.Snapshot, r *cluster.Region, m *placement.Model, stores []cluster.StoreID) *Explain {
+func NewExplain(
+	report *diagnose.Report,
+	snap *cluster.Snapshot,
+	r *cluster.Region,
+	m *placement.Model,
+	stores []cluster.StoreID,
+) *Explain {
 	e := &Explain{
-		SchemaVersion: cluster.SchemaVersion, Type: "explain", ClusterID: report.ClusterID, PDVersion: report.PDVersion, ReadAt: report.ReadAt,
-		Region: newExplainRegion(r, snap), Result: finding.OK, Causes: []finding.Finding{}, Stores: []ExplainStore{},
+		SchemaVersion: cluster.SchemaVersion,
+		Type:          "explain",
+		ClusterID:     report.ClusterID,
+		PDVersion:     report.PDVersion,
+		ReadAt:        report.ReadAt,
+		Region:        newExplainRegion(r, snap),
+		Result:        finding.OK,
+		Causes:        []finding.Finding{},
+		Stores:        []ExplainStore{},
 	}
+
 	for _, id := range stores {
 		f := m.Judge(r, id)
 		s := ExplainStore{Store: id, Reason: f.Reason, Candidates: []placement.Candidate{}}
 		if f.Rule != nil {
 			s.Rule = f.Rule.Name()
 		}
+
 		if f.Place != nil {
 			s.Candidates = f.Place.Candidates()
 		}
+
 		if f.Reason.Lasts() == cluster.CannotTell {
 			e.Result = finding.Unknown
 		}
+
 		e.Stores = append(e.Stores, s)
 	}
+
 	for _, c := range report.Causes {
 		if concerns(&c, r) {
 			e.Causes = append(e.Causes, c)
 		}
 	}
+
 	if len(stores)+len(e.Causes) == 0 {
 		e.Causes = broken(snap, r)
 	}
-	if len(e.Causes) > 0 && (e.Causes[0].Result == finding.Problem || len(stores) == 0 && e.Causes[0].Result == finding.Unknown) {
+
+	if len(e.Causes) > 0 &&
+		(e.Causes[0].Result == finding.Problem || len(stores) == 0 && e.Causes[0].Result == finding.Unknown) {
 		e.Result = e.Causes[0].Result
 	}
+
 	e.Headline = e.headline()
+
 	return e
 }
 
@@ -101,6 +124,7 @@ func broken(snap *cluster.Snapshot, r *cluster.Region) []finding.Finding {
 	default:
 		return []finding.Finding{}
 	}
+
 	return []finding.Finding{f}
 }
 
@@ -119,15 +143,19 @@ func (e *Explain) headline() string {
 				return "it " + rest
 			}
 		}
+
 		return text
 	case len(e.Stores) == 0:
 		return "it can stay: none of its stores is being scaled in"
 	}
+
 	i := slices.IndexFunc(e.Stores, func(s ExplainStore) bool { return s.Reason != placement.NotHere })
 	if i < 0 {
 		return fmt.Sprintf("it has no peer on store %d", e.Stores[0].Store)
 	}
+
 	s := &e.Stores[i]
+
 	return fmt.Sprintf("on store %d: %s", s.Store, reasonWords[s.Reason])
 }
 
@@ -136,22 +164,30 @@ func (e *Explain) sentence() string {
 	if rest, ok := strings.CutPrefix(e.Headline, "it "); ok {
 		return fmt.Sprintf("Region %d %s", e.Region.ID, rest)
 	}
+
 	if strings.HasPrefix(e.Headline, "on store ") {
 		return fmt.Sprintf("Region %d %s", e.Region.ID, e.Headline)
 	}
+
 	return fmt.Sprintf("Region %d: %s", e.Region.ID, e.Headline)
 }
 
 // reasonWords say why a region is still there, where no finding does.
 var reasonWords = map[placement.Reason]string{
-	placement.NoMajority: "the Region has lost the majority of its replicas",
-	placement.NoLeader:   "the Region has no leader", placement.Moving: "PD is moving the Region",
-	placement.Staying: "the store is not leaving", placement.JointState: "a change of replicas is half done; PD finishes it first",
-	placement.Split: "PD first splits the Region, which crosses a rule boundary", placement.Unknown: "PD does not show enough to tell",
+	placement.NoMajority:      "the Region has lost the majority of its replicas",
+	placement.NoLeader:        "the Region has no leader",
+	placement.Moving:          "PD is moving the Region",
+	placement.Staying:         "the store is not leaving",
+	placement.JointState:      "a change of replicas is half done; PD finishes it first",
+	placement.Split:           "PD first splits the Region, which crosses a rule boundary",
+	placement.Unknown:         "PD does not show enough to tell",
 	placement.MajorityUnknown: "this PD leader has not received heartbeats from the stores of the Region yet",
-	placement.UnknownStore:    "a peer of the Region is on a store that PD has no record of", placement.NoTarget: "no other store can take the Region",
-	placement.TargetBusy: "the stores that could take the Region are busy", placement.NoNewLeader: "no other store can lead the Region",
-	placement.OtherPeer: "PD first waits for another peer of the Region", placement.Waiting: "nothing is in the way; PD has not come to the Region yet",
+	placement.UnknownStore:    "a peer of the Region is on a store that PD has no record of",
+	placement.NoTarget:        "no other store can take the Region",
+	placement.TargetBusy:      "the stores that could take the Region are busy",
+	placement.NoNewLeader:     "no other store can lead the Region",
+	placement.OtherPeer:       "PD first waits for another peer of the Region",
+	placement.Waiting:         "nothing is in the way; PD has not come to the Region yet",
 }
 
 // ExplainRegion is the region as PD knows it.
@@ -185,22 +221,38 @@ type ExplainPeer struct {
 
 func newExplainRegion(r *cluster.Region, snap *cluster.Snapshot) ExplainRegion {
 	e := ExplainRegion{
-		ID: r.ID, StartKey: hexKey(r.StartKey), EndKey: hexKey(r.EndKey), Epoch: r.Epoch,
-		SizeMiB: r.ApproximateSizeMiB, Keys: r.ApproximateKeys, Leader: r.Leader.StoreID, Peers: []ExplainPeer{},
+		ID:       r.ID,
+		StartKey: hexKey(r.StartKey),
+		EndKey:   hexKey(r.EndKey),
+		Epoch:    r.Epoch,
+		SizeMiB:  r.ApproximateSizeMiB,
+		Keys:     r.ApproximateKeys,
+		Leader:   r.Leader.StoreID,
+		Peers:    []ExplainPeer{},
 	}
+
 	e.TableID, _ = cluster.TableID(r.StartKey)
 	for i := range r.Peers {
 		p := &r.Peers[i]
 		peer := ExplainPeer{
-			PeerID: p.ID, StoreID: p.StoreID, Role: p.Role.String(), Witness: p.IsWitness, Leader: r.HasLeader() && p.ID == r.Leader.ID,
-			Down: r.IsDown(p.ID), Pending: r.IsPending(p.ID), State: "unknown",
+			PeerID:  p.ID,
+			StoreID: p.StoreID,
+			Role:    p.Role.String(),
+			Witness: p.IsWitness,
+			Leader:  r.HasLeader() && p.ID == r.Leader.ID,
+			Down:    r.IsDown(p.ID),
+			Pending: r.IsPending(p.ID),
+			State:   "unknown",
 		}
+
 		if s := snap.Store(p.StoreID); s != nil {
 			peer.Address, peer.State = s.Address, s.StateName
 		}
+
 		peer.Health = health(&peer, snap)
 		e.Peers = append(e.Peers, peer)
 	}
+
 	return e
 }
 
@@ -215,6 +267,7 @@ func health(p *ExplainPeer, snap *cluster.Snapshot) string {
 	case p.Pending:
 		return "pending"
 	}
+
 	return "ok"
 }
 
@@ -225,44 +278,63 @@ func (e *Explain) Write(o *ui.Output) error {
 	p := &printer{o: o}
 	r := &e.Region
 	p.hang("", o.Paint(headlineStyles[e.Result], ui.Clean(e.sentence())))
+
 	for i := range e.Causes {
 		p.cause(&e.Causes[i], i == 0 && e.byCause())
 	}
+
 	p.printf("\n")
 	p.table(peerTable(r.Peers))
+
 	for i := range e.Stores {
 		if len(e.Stores[i].Candidates) > 0 {
 			p.candidates(&e.Stores[i])
 		}
 	}
+
 	p.printf("\n")
+
 	switch {
 	case e.Operator != nil:
 		p.hang("PD now   ", ui.Clean(operatorText(e.Operator)))
 	case e.LastOperator != nil:
 		p.hang("PD last  ", ui.Clean(operatorText(e.LastOperator)))
 	}
+
 	table := "no table"
 	if r.TableID != 0 {
 		table = fmt.Sprintf("table %d", r.TableID)
 	}
-	p.hang("Region   ", fmt.Sprintf("%s, %d MiB, epoch %d/%d, keys %s to %s", table, r.SizeMiB, r.Epoch.ConfVer, r.Epoch.Version,
+
+	p.hang("Region   ", fmt.Sprintf("%s, %d MiB, epoch %d/%d, keys %s to %s", table, r.SizeMiB, r.Epoch.ConfVer,
+		r.Epoch.Version,
 		shortKey(r.StartKey, "start"), shortKey(r.EndKey, "end")))
+
 	return p.err
 }
 
 // filterWords say why a store cannot take a peer.
 var filterWords = map[placement.Filter]string{
-	placement.HasPeer: "has a replica", placement.LowSpace: "low on space", placement.SpecialUse: "reserved (specialUse)",
-	placement.Removed: "removed", placement.Removing: "leaving", placement.Down: "down", placement.Isolation: "isolation-level",
-	placement.LabelConstraint: "other labels", placement.BestLocation: "others are at a better location", placement.Disconnected: "disconnected",
-	placement.Busy: "busy", placement.Snapshots: "too many snapshots", placement.PendingPeers: "too many pending peers",
+	placement.HasPeer:         "has a replica",
+	placement.LowSpace:        "low on space",
+	placement.SpecialUse:      "reserved (specialUse)",
+	placement.Removed:         "removed",
+	placement.Removing:        "leaving",
+	placement.Down:            "down",
+	placement.Isolation:       "isolation-level",
+	placement.LabelConstraint: "other labels",
+	placement.BestLocation:    "others are at a better location",
+	placement.Disconnected:    "disconnected",
+	placement.Busy:            "busy",
+	placement.Snapshots:       "too many snapshots",
+	placement.PendingPeers:    "too many pending peers",
 }
 
 // candidates has a line for each answer, however many stores there are.
 func (p *printer) candidates(s *ExplainStore) {
 	p.title(fmt.Sprintf("Where the replica on store %d can go", s.Store))
 	type line struct{ answer, because string }
+
 	lines, order := make(map[line][]cluster.StoreID), []line{}
 	for _, c := range s.Candidates {
 		l := line{answer: "yes"}
@@ -272,12 +344,16 @@ func (p *printer) candidates(s *ExplainStore) {
 		case len(c.Unknown) > 0:
 			l = line{"maybe", ": PD does not show enough"}
 		}
+
 		if lines[l] == nil {
 			order = append(order, l)
 		}
+
 		lines[l] = append(lines[l], c.Store)
 	}
+
 	slices.SortStableFunc(order, func(a, b line) int { return cmp.Compare(b.answer, a.answer) }) // yes, no, maybe
+
 	for _, l := range order {
 		p.hang(fmt.Sprintf("  %-7s", l.answer), "store "+cluster.IDList(lines[l])+l.because)
 	}
@@ -288,9 +364,11 @@ func operatorText(op *cluster.Operator) string {
 	if len(op.Steps) > 0 && op.CurrentStep < len(op.Steps) {
 		text += fmt.Sprintf(", step %d of %d: %s", op.CurrentStep+1, len(op.Steps), op.Steps[op.CurrentStep])
 	}
+
 	if !op.CreatedAt.IsZero() {
 		text += ", created at " + op.CreatedAt.Format("15:04:05")
 	}
+
 	return text
 }
 
@@ -303,6 +381,7 @@ func shortKey(key, end string) string {
 	case len(key) > most:
 		return key[:most] + "..."
 	}
+
 	return key
 }
 
@@ -312,19 +391,25 @@ var healthStyles = map[string]ui.Style{"dead": ui.Red, "down": ui.Red, "pending"
 
 func peerTable(peers []ExplainPeer) *ui.Table {
 	t := ui.NewTable(
-		ui.Column{Name: "Store", Align: ui.Right}, ui.Column{Name: "Address", Min: 12, Drop: 1}, ui.Column{Name: "State"}, ui.Column{Name: "Role", Drop: 2},
+		ui.Column{Name: "Store", Align: ui.Right}, ui.Column{Name: "Address", Min: 12, Drop: 1}, ui.Column{Name: "State"}, ui.Column{
+			Name: "Role", Drop: 2,
+		},
 		ui.Column{Name: "Peer", Align: ui.Right, Drop: 3}, ui.Column{Name: "Health"})
+
 	for i := range peers {
 		peer := &peers[i]
 		role := peer.Role
 		if peer.Witness {
 			role += ", witness"
 		}
+
 		if peer.Leader {
 			role += ", leads"
 		}
+
 		t.Row(ui.Text(peer.StoreID.String()), ui.Text(orDash(peer.Address)), ui.Text(peer.State), ui.Text(role),
 			ui.Text(fmt.Sprint(peer.PeerID)), ui.Styled(peer.Health, healthStyles[peer.Health]))
 	}
+
 	return t
 }

@@ -25,26 +25,58 @@ func TestExplain(t *testing.T) {
 			store(5, "10.0.2.4:20160", labelled("zone=c"), func(s *cluster.Store) { s.Available.Bytes /= 10 }),
 			store(6, "10.0.2.5:20160", labelled("zone=b")), store(7, "10.0.2.6:20160", labelled("zone=c")),
 		},
-		Limits:      cluster.StoreLimits{7: {AddPeer: 15, RemovePeer: 15}},
-		Schedule:    &cluster.ScheduleConfig{ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64, MaxStoreDownTime: 30 * time.Minute, LowSpaceRatio: 0.8},
+		Limits: cluster.StoreLimits{7: {AddPeer: 15, RemovePeer: 15}},
+		Schedule: &cluster.ScheduleConfig{
+			ReplicaScheduleLimit: 64,
+			MaxSnapshotCount:     64,
+			MaxPendingPeerCount:  64,
+			MaxStoreDownTime:     30 * time.Minute,
+			LowSpaceRatio:        0.8,
+		},
 		Replication: &cluster.ReplicationConfig{MaxReplicas: 3, EnablePlacementRules: true},
-		Rules:       []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3, LocationLabels: []string{"zone"}, IsolationLevel: "zone"}},
+		Rules: []cluster.Rule{{
+			GroupID:        "pd",
+			ID:             "default",
+			Role:           cluster.RoleVoter,
+			Count:          3,
+			LocationLabels: []string{"zone"},
+			IsolationLevel: "zone",
+		}},
 	}
+
 	r := &cluster.Region{
-		ID: 4711, StartKey: []byte("t\x80\x00\x00\x00\x00\x00\x00\xff\x2a\x00\x00\x00\x00\x00\x00\x00\xf8"), Epoch: cluster.RegionEpoch{ConfVer: 5, Version: 12},
+		ID: 4711, StartKey: []byte("t\x80\x00\x00\x00\x00\x00\x00\xff\x2a\x00\x00\x00\x00\x00\x00\x00\xf8"),
+		Epoch:              cluster.RegionEpoch{ConfVer: 5, Version: 12},
 		Peers:              []cluster.Peer{{ID: 4712, StoreID: 1}, {ID: 4713, StoreID: 2}, {ID: 4714, StoreID: 4}},
 		ApproximateSizeMiB: 96, Leader: cluster.Peer{ID: 4712, StoreID: 1},
 	}
-	report := &diagnose.Report{PDVersion: snap.PDVersion, ReadAt: snap.ReadAt, Causes: []finding.Finding{{ID: "D03", Name: "add-peer-limit", Result: finding.Warning, Summary: "not about one Region"}}}
+
+	report := &diagnose.Report{
+		PDVersion: snap.PDVersion,
+		ReadAt:    snap.ReadAt,
+		Causes: []finding.Finding{{
+			ID: "D03", Name: "add-peer-limit", Result: finding.Warning, Summary: "not about one Region",
+		}},
+	}
+
 	doc := NewExplain(report, snap, r, placement.New(snap, nil, nil), []cluster.StoreID{4})
-	doc.LastOperator = &cluster.Operator{Status: "TIMEOUT", Desc: "replace-rule-offline-peer", Brief: "mv peer: store [4] to [7]", CreatedAt: now.Add(-time.Hour)}
+
+	doc.LastOperator = &cluster.Operator{
+		Status:    "TIMEOUT",
+		Desc:      "replace-rule-offline-peer",
+		Brief:     "mv peer: store [4] to [7]",
+		CreatedAt: now.Add(-time.Hour),
+	}
+
 	for name, width := range map[string]int{"narrow": 80, "wide": 220} {
 		streams := ui.Test("")
 		streams.SetTTY(false, true, false)
 		streams.SetSize(width, 40)
+
 		if err := doc.Write(streams.Out); err != nil {
 			t.Fatal(err)
 		}
+
 		golden.Check(t, "explain-"+name+".txt", bytes.TrimSpace([]byte(streams.OutBuf.String())))
 	}
 }

@@ -23,6 +23,7 @@ func Likeliest(r *diagnose.Report, n int) *Causes {
 			causes.Causes = append(causes.Causes, r.Causes[i])
 		}
 	}
+
 	return causes
 }
 
@@ -31,6 +32,7 @@ func (c *Causes) Lines() []string {
 	if len(c.Causes) == 0 {
 		return []string{"  no cause found: " + ui.Clean(c.Headline)}
 	}
+
 	var lines []string
 	for i := range c.Causes {
 		cause := &c.Causes[i]
@@ -39,5 +41,6 @@ func (c *Causes) Lines() []string {
 			lines = append(lines, "     next: "+ui.Clean(cause.Hint()))
 		}
 	}
+
 	return lines
 }

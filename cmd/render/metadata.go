@@ -29,18 +29,29 @@ type Backup struct {
 
 // NewBackup describes a backup in a file.
 func NewBackup(file string, b *metadata.Backup) Backup {
-	out := Backup{File: file, ClusterID: b.ClusterID, Began: b.Time, Revision: b.Revision, Keys: len(b.Keys), Stores: make(map[string]int)}
+	out := Backup{
+		File:      file,
+		ClusterID: b.ClusterID,
+		Began:     b.Time,
+		Revision:  b.Revision,
+		Keys:      len(b.Keys),
+		Stores:    make(map[string]int),
+	}
+
 	if info, err := os.Stat(file); err == nil {
 		out.Size = info.Size()
 	}
+
 	for _, store := range b.Stores() {
 		out.Stores[store.State]++
 	}
+
 	for _, k := range b.Keys {
 		if strings.HasPrefix(string(k.Key), fmt.Sprintf("/pd/%d/rules/", b.ClusterID)) {
 			out.Rules++
 		}
 	}
+
 	return out
 }
 
@@ -52,12 +63,16 @@ func (b *Backup) contents() string {
 			parts = append(parts, fmt.Sprintf("%d %s", n, state))
 		}
 	}
-	return fmt.Sprintf("stores %s; %s", cmp.Or(strings.Join(parts, ", "), "none"), ui.Counted(b.Rules, "placement rule"))
+
+	return fmt.Sprintf("stores %s; %s", cmp.Or(strings.Join(parts, ", "), "none"),
+		ui.Counted(b.Rules, "placement rule"))
 }
 
 // BackupSaved says that a backup was made.
 func BackupSaved(out *ui.Output, b Backup) error {
-	return out.Hang("", fmt.Sprintf("Saved PD's metadata: %s; %s in %s", b.contents(), cluster.FormatBytes(uint64(b.Size)), ui.Clean(b.File)))
+	return out.Hang("",
+		fmt.Sprintf("Saved PD's metadata: %s; %s in %s", b.contents(), cluster.FormatBytes(uint64(b.Size)),
+			ui.Clean(b.File)))
 }
 
 // Restore is what a restore of PD's metadata does.
@@ -89,13 +104,17 @@ func RestorePlan(out *ui.Output, r *Restore, byHand bool) error {
 	age := ui.Age(time.Duration(r.AgeSeconds * float64(time.Second)))
 	errs := []error{
 		out.Hang("", out.Paint(ui.Bold, "Restore PD's metadata")+fmt.Sprintf(" of cluster %d", r.Backup.ClusterID)),
-		out.Hang("  Backup    ", fmt.Sprintf("%s old, from %s: %s", age, r.Backup.Began.Local().Format(time.DateTime), r.Backup.contents())),
+		out.Hang("  Backup    ",
+			fmt.Sprintf("%s old, from %s: %s", age, r.Backup.Began.Local().Format(time.DateTime), r.Backup.contents())),
 		out.Hang("            ", ui.Clean(r.Backup.File)),
 	}
+
 	for _, warning := range r.Warnings {
 		errs = append(errs, out.Hang("  "+out.Paint(ui.Yellow, "Check")+"     ", ui.Clean(warning)))
 	}
+
 	fmt.Fprintln(out)
+
 	return errors.Join(append(errs, RestoreSteps(out, r.Steps, byHand))...)
 }
 
@@ -105,18 +124,23 @@ func RestoreSteps(out *ui.Output, steps []RestoreStep, byHand bool) error {
 		if err := out.Hang(fmt.Sprintf("%d. ", i+1), step.Title); err != nil {
 			return err
 		}
+
 		if !byHand {
 			continue
 		}
+
 		if step.Here != "" {
 			fmt.Fprintf(out, "     %s\n", ui.Clean(step.Here))
 		}
+
 		for _, group := range step.Hosts {
 			fmt.Fprintf(out, "   On %s, as %s:\n", ui.Clean(strings.Join(group.Hosts, ", ")), ui.Clean(group.User))
+
 			for _, command := range group.Commands {
 				fmt.Fprintf(out, "     %s\n", ui.Clean(command))
 			}
 		}
 	}
+
 	return nil
 }

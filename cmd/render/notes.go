@@ -23,12 +23,14 @@ func (inv *Inventory) notes() []string {
 	if inv.Leaving != nil && !inv.Leaving.Done() {
 		notes = append(notes, inv.progress())
 	}
+
 	for i := range inv.Snapshot.Stores {
 		s := &inv.Snapshot.Stores[i]
 		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
 			notes = append(notes, early.Sentence(s)+"; "+early.Advice())
 		}
 	}
+
 	return append(notes, inv.differences()...)
 }
 
@@ -48,9 +50,11 @@ func (inv *Inventory) conditions() (notes []string) {
 			notes = append(notes, f.Summary+". Details: ebb diagnose "+inv.Flags)
 		}
 	}
+
 	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
 		notes = append(notes, unasked)
 	}
+
 	return notes
 }
 
@@ -58,6 +62,7 @@ func (inv *Inventory) conditions() (notes []string) {
 func (inv *Inventory) differences() (notes []string) {
 	type difference struct{ what, next string }
 	var order []difference
+
 	nodes := make(map[difference][]string)
 
 	for _, n := range inv.Match.All() {
@@ -65,15 +70,18 @@ func (inv *Inventory) differences() (notes []string) {
 		if d.what, d.next = inv.differs(&n); d.what == "" {
 			continue
 		}
+
 		if nodes[d] == nil {
 			order = append(order, d)
 		}
+
 		nodes[d] = append(nodes[d], n.Name())
 	}
 
 	for _, d := range order {
 		notes = append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s. %s", d.what, SomeOf(nodes[d]), d.next), ". "))
 	}
+
 	return notes
 }
 
@@ -85,14 +93,17 @@ func (inv *Inventory) progress() string {
 			stores = append(stores, s.ID)
 		}
 	}
+
 	all, verb := sumOf(inv.Leaving), "watch"
 	how := ui.Counted(all.Regions, "Region") + " left" // of how many is known only where ebb saw its beginning
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
 		how = fmt.Sprintf("%s of %s moved", ui.Count(int64(moved)), ui.Counted(all.InitialRegions, "Region"))
 	}
+
 	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
 		verb = "diagnose"
 	}
+
 	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s", cluster.StoresInWords(stores), how, verb, inv.Flags)
 }
 
@@ -102,6 +113,7 @@ func (inv *Inventory) differs(n *topology.Node) (what, next string) {
 	s, in := n.Store, n.Instance
 	marked := in != nil && in.Offline
 	byTiup := inv.Topology != nil && inv.Topology.Meta
+
 	_, removed := inv.Uncleaned[idOf(s)]
 	switch {
 	case n.Ambiguous():
@@ -119,7 +131,8 @@ func (inv *Inventory) differs(n *topology.Node) (what, next string) {
 	case in != nil && s.State == cluster.Offline && !marked && byTiup:
 		return "Offline in PD, but not marked offline in the topology", "ebb scale-in marks it"
 	case marked && s.State != cluster.Offline:
-		return "marked offline in the topology, but " + s.StateName + " in PD", fmt.Sprintf("Delete the mark: ebb cancel-offline %s -N %s", inv.Flags, n.Name())
+		return "marked offline in the topology, but " + s.StateName + " in PD", fmt.Sprintf("Delete the mark: ebb cancel-offline %s -N %s",
+			inv.Flags, n.Name())
 	case in != nil || inv.Topology == nil:
 		return "", ""
 	case s.State != cluster.Tombstone:
@@ -127,6 +140,7 @@ func (inv *Inventory) differs(n *topology.Node) (what, next string) {
 	case !removed && topology.Successor(inv.Snapshot.Stores, s) == nil:
 		return "Tombstone in PD, but not in the topology", "Clean its host: ebb prune " + inv.Flags
 	}
+
 	return "", ""
 }
 
@@ -135,6 +149,7 @@ func idOf(s *cluster.Store) cluster.StoreID {
 	if s == nil {
 		return 0
 	}
+
 	return s.ID
 }
 
@@ -144,5 +159,6 @@ func SomeOf(names []string) string {
 	if len(names) <= most {
 		return strings.Join(names, ", ")
 	}
+
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), len(names)-most+1)
 }

@@ -15,8 +15,11 @@ import (
 
 // planWords say what a verb does to its stores.
 var planWords = map[string]string{
-	decommission.VerbScaleIn: "scale in %s", decommission.VerbCancelOffline: "cancel the scale-in of %s", decommission.VerbPrune: "prune %s",
-	decommission.VerbFence: "fence %s", decommission.VerbForceRemove: "remove %s by force",
+	decommission.VerbScaleIn:       "scale in %s",
+	decommission.VerbCancelOffline: "cancel the scale-in of %s",
+	decommission.VerbPrune:         "prune %s",
+	decommission.VerbFence:         "fence %s",
+	decommission.VerbForceRemove:   "remove %s by force",
 }
 
 // Plan prints the answer first, then what a person decides by: what is changed, how long
@@ -27,6 +30,7 @@ func Plan(o *ui.Output, p *change.Plan) error {
 	if len(p.Stores) == 0 {
 		what = "clean up after stores that were removed"
 	}
+
 	switch finding.Verdict(p.Findings) {
 	case finding.OK:
 		switch {
@@ -35,8 +39,10 @@ func Plan(o *ui.Output, p *change.Plan) error {
 		case p.Topology != "":
 			what += " of " + ui.Clean(cmp.Or(change.ClusterOf(p.Topology), p.Topology))
 		}
+
 		q.hang("", o.Paint(ui.Bold, capital(what)))
 		q.verdict(p.Findings, p.View.Verbose)
+
 		switch p.Verb {
 		case decommission.VerbScaleIn:
 			q.facts(p.Stores, p.Outlook, p.Estimate, p.View)
@@ -54,6 +60,7 @@ func Plan(o *ui.Output, p *change.Plan) error {
 	default:
 		q.refused("Cannot tell whether to "+what, p.Stores, finding.Unknown, p.Findings, p.View.Verbose)
 	}
+
 	return q.err
 }
 
@@ -66,19 +73,24 @@ func (p *printer) steps(plan *change.Plan) {
 		if s.Kind != kind {
 			kind, n = s.Kind, 0
 		}
+
 		if s.Done {
 			continue
 		}
+
 		if n++; n <= most {
 			p.hang("  - ", ui.Clean(s.Text))
 		}
+
 		if last := len(steps) == 1 || steps[1].Kind != kind; last && n > most {
 			p.printf("    and %d more like it\n", n-most)
 		}
+
 		if s.Undo != "" && undo == "" || s.Undo == change.NoUndo {
 			undo = s.Undo // a plan with a final step is final
 		}
 	}
+
 	switch {
 	case undo == "":
 	case undo == change.NoUndo:
@@ -105,6 +117,7 @@ func (d *dir) where(all int) string {
 	case len(d.hosts) == 1:
 		return "on " + d.hosts[0]
 	}
+
 	return "on " + ui.Counted(len(d.hosts), "host")
 }
 
@@ -120,7 +133,9 @@ func (p *printer) deletions(plan *change.Plan) {
 		case s.Unit != "" && !slices.Contains(units, s.Unit):
 			units = append(units, s.Unit)
 		case s.Kind == decommission.StepRemoveFromTopology:
-			records = append(records, fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"), change.TopologyName(plan.Topology)))
+			records = append(records,
+				fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"),
+					change.TopologyName(plan.Topology)))
 		case s.Kind == decommission.StepRemoveTombstone, s.Kind == decommission.StepStopEviction:
 			records = append(records, strings.TrimPrefix(s.Text, "remove "))
 		}
@@ -131,13 +146,16 @@ func (p *printer) deletions(plan *change.Plan) {
 		p.directories(dirs)
 		label = "Will also be removed: "
 	}
+
 	if len(units) > 0 {
 		p.hang("Will be stopped and removed: ", ui.Clean(SomeOf(units)))
 		label = "Will also be removed: "
 	}
+
 	if len(records) > 0 {
 		p.hang(label, ui.Clean(strings.Join(records, ", ")))
 	}
+
 	if plan.View.Then != "" {
 		p.hang("", ui.Clean(plan.View.Then))
 	}
@@ -147,12 +165,14 @@ func (p *printer) deletions(plan *change.Plan) {
 func (p *printer) directories(steps []*change.Step) {
 	var dirs []*dir
 	var hosts []string
+
 	renames := false
 	for _, s := range steps {
 		path := s.Path
 		if s.Kind == decommission.StepRename {
 			path, renames = s.Path+" to "+s.To, true
 		}
+
 		at := slices.IndexFunc(dirs, func(d *dir) bool { return d.path == path })
 		if at < 0 {
 			at, dirs = len(dirs), append(dirs, &dir{path: path})
@@ -165,9 +185,12 @@ func (p *printer) directories(steps []*change.Step) {
 			hosts = append(hosts, host)
 		}
 	}
+
 	slices.SortStableFunc(dirs, func(a, b *dir) int { return cmp.Compare(b.bytes, a.bytes) })
 
-	t := ui.NewTable(ui.Column{Name: "path"}, ui.Column{Name: "size", Align: ui.Right}, ui.Column{Name: "hosts", Optional: true})
+	t := ui.NewTable(ui.Column{Name: "path"}, ui.Column{Name: "size", Align: ui.Right},
+		ui.Column{Name: "hosts", Optional: true})
+
 	t.NoHeader = true
 	for _, d := range dirs {
 		t.Row(ui.Text("  "+d.path), ui.Text(cluster.FormatBytes(d.bytes)), ui.Text(d.where(len(hosts))))
@@ -178,6 +201,7 @@ func (p *printer) directories(steps []*change.Step) {
 		p.table(t)
 		return
 	}
+
 	p.hang("", ui.Clean("Will be deleted for good on "+SomeOf(hosts)+":"))
 	p.table(t)
 	p.hang("  ", "--keep-data renames the directories instead.")
@@ -187,6 +211,7 @@ func orDash(s string) string {
 	if s == "" {
 		return "-"
 	}
+
 	return ui.Clean(s)
 }
 
@@ -208,34 +233,46 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
 			units = append(units, s.Unit)
 		}
 	}
+
 	var parts []string
 	if len(units) > 0 {
 		parts = append(parts, ui.Counted(len(units), "service")+" removed")
 	}
+
 	if deleted > 0 {
-		parts = append(parts, fmt.Sprintf("%s deleted (%s)", cluster.Plural(deleted, "directory"), cluster.FormatBytes(bytes)))
+		parts = append(parts,
+			fmt.Sprintf("%s deleted (%s)", cluster.Plural(deleted, "directory"), cluster.FormatBytes(bytes)))
 	}
+
 	if renamed > 0 {
 		parts = append(parts, cluster.Plural(renamed, "directory")+" renamed")
 	}
+
 	result := change.Done
 	if left > 0 {
-		result, parts = change.Left, append(parts, fmt.Sprintf("%d of %s left", left, ui.Counted(len(outcomes), "step")))
+		result, parts = change.Left, append(parts,
+			fmt.Sprintf("%d of %s left", left, ui.Counted(len(outcomes), "step")))
 	}
+
 	if len(parts) == 0 {
 		parts = []string{"nothing was left to clean"}
 	}
+
 	host, _ := splitAddress(outcomes[0].Step.Host)
-	return o.Hang(fmt.Sprintf("%-8s ", result), ui.Clean(fmt.Sprintf("store %d on %s: %s", outcomes[0].Step.StoreID, host, strings.Join(parts, ", "))))
+
+	return o.Hang(fmt.Sprintf("%-8s ", result),
+		ui.Clean(fmt.Sprintf("store %d on %s: %s", outcomes[0].Step.StoreID, host, strings.Join(parts, ", "))))
 }
 
 // Outcome prints what came of one step.
 func Outcome(o *ui.Output, outcome change.Outcome) error {
 	text := ui.Clean(outcome.Step.Text)
+
 	if outcome.Result == change.Skipped {
 		text = ui.Clean(outcome.Note) // the text would say what did not happen
 	} else if outcome.Note != "" {
 		text += " (" + ui.Clean(outcome.Note) + ")"
 	}
+
 	return o.Hang(fmt.Sprintf("%-8s ", outcome.Result), text)
 }

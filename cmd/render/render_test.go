@@ -50,9 +50,11 @@ func store(id cluster.StoreID, address string, change ...func(*cluster.Store)) c
 		Capacity: gib(2048), Available: gib(1024), Used: gib(900),
 		LeaderCount: 4120, RegionCount: 12345, RegionSizeMiB: 1_185_120,
 	}
+
 	for _, c := range change {
 		c(&s)
 	}
+
 	return s
 }
 
@@ -76,10 +78,12 @@ func silent(age time.Duration, name string) func(*cluster.Store) {
 // inventory is a cluster in which there is something to say about every node.
 func inventory(t *testing.T) *Inventory {
 	t.Helper()
+
 	topo, err := topology.Parse("topology.yaml", []byte(inventoryYAML))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	snap := &cluster.Snapshot{
 		ReadAt: now, PDVersion: "v8.5.1",
 		Members: &cluster.Members{ClusterID: 7034215976384921731, Leader: cluster.Member{Name: "pd-2", ID: 2}},
@@ -96,12 +100,15 @@ func inventory(t *testing.T) *Inventory {
 		},
 		Limits: cluster.StoreLimits{1: {AddPeer: 15, RemovePeer: 15}},
 	}
+
 	return &Inventory{
 		Cluster: "prod", Topology: topo, Snapshot: snap, Match: topology.MatchStores(topo, snap.Stores),
 		Answers: map[string]bool{"10.0.1.1:4000": true},
 		Leaving: &decommission.Watch{Stores: []decommission.StoreWatch{{
 			ID: 2, Phase: decommission.PhaseLeaving, Regions: 12345, InitialRegions: 20000,
-			Movement: diagnose.Movement{State: diagnose.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, Left: 16 * time.Minute},
+			Movement: diagnose.Movement{
+				State: diagnose.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, Left: 16 * time.Minute,
+			},
 		}}},
 	}
 }
@@ -115,6 +122,7 @@ func TestDisplay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	golden.Check(t, "display.json", append(data, '\n'))
 	golden.Check(t, "display-80.txt", []byte(strings.Join(doc.Table().Lines(80, false), "\n")+"\n"))
 	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(doc.Table().Lines(200, true), "\n")+"\n")))
@@ -128,6 +136,7 @@ func TestDisplayWithoutPD(t *testing.T) {
 	if len(doc.Notes) > 0 || doc.Cluster.ReadAt != nil {
 		t.Errorf("notes %q, cluster %+v", doc.Notes, doc.Cluster)
 	}
+
 	for _, n := range doc.Nodes {
 		if (n.Role == "pd" || topology.Role(n.Role).IsStore()) && (n.Status != "N/A" || n.InPD || n.Store != nil) {
 			t.Errorf("%s %s is %s, in PD %v", n.Role, n.ID, n.Status, n.InPD)
@@ -137,54 +146,113 @@ func TestDisplayWithoutPD(t *testing.T) {
 
 func plan(findings ...finding.Finding) *change.Plan {
 	return &change.Plan{
-		SchemaVersion: cluster.SchemaVersion, Verb: decommission.VerbScaleIn, ClusterID: 7034215976384921731, PDVersion: "v8.5.1", PDLeader: "pd-2", ReadAt: now,
+		SchemaVersion: cluster.SchemaVersion, Verb: decommission.VerbScaleIn, ClusterID: 7034215976384921731,
+		PDVersion: "v8.5.1", PDLeader: "pd-2", ReadAt: now,
 		Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
 		Stores: []change.Store{
-			{ID: 4, Address: "10.0.2.4:20160", Node: "10.0.2.4:20160", Engine: cluster.TiKV, StateName: "Up", StartTime: now.Add(-time.Hour), Leaders: 4120, Regions: 12345, Used: cluster.Size{Bytes: 900 << 30, Known: true}},
+			{
+				ID: 4, Address: "10.0.2.4:20160", Node: "10.0.2.4:20160", Engine: cluster.TiKV, StateName: "Up",
+				StartTime: now.Add(-time.Hour), Leaders: 4120, Regions: 12345,
+				Used: cluster.Size{Bytes: 900 << 30, Known: true},
+			},
 			{ID: 7, Address: "10.0.3.1:3930", Node: "10.0.3.1:9000", Engine: cluster.TiFlash, StateName: "Offline"},
 		},
 		Steps: []change.Step{
-			{Kind: decommission.StepDeleteStore, StoreID: 4, Text: "set store 4 (10.0.2.4:20160) Offline; PD moves its Regions to other stores", Undo: "until it is Tombstone: ebb cancel-offline"},
-			{Kind: decommission.StepDeleteStore, StoreID: 7, Text: "set store 7 (10.0.3.1:3930) Offline in PD", Done: true, Undo: "until it is Tombstone: ebb cancel-offline"},
-			{Kind: decommission.StepMarkOffline, Nodes: []string{"10.0.2.4:20160"}, Text: "mark as offline: 1 node in /root/.tiup/storage/cluster/clusters/prod/meta.yaml"},
+			{
+				Kind:    decommission.StepDeleteStore,
+				StoreID: 4,
+				Text:    "set store 4 (10.0.2.4:20160) Offline; PD moves its Regions to other stores",
+				Undo:    "until it is Tombstone: ebb cancel-offline",
+			},
+			{
+				Kind:    decommission.StepDeleteStore,
+				StoreID: 7,
+				Text:    "set store 7 (10.0.3.1:3930) Offline in PD",
+				Done:    true,
+				Undo:    "until it is Tombstone: ebb cancel-offline",
+			},
+			{
+				Kind:  decommission.StepMarkOffline,
+				Nodes: []string{"10.0.2.4:20160"},
+				Text:  "mark as offline: 1 node in /root/.tiup/storage/cluster/clusters/prod/meta.yaml",
+			},
 		},
 		Findings: findings,
 		Outlook: &placement.Outlook{
-			Regions: 12345, MiB: 900 << 10, AtLeast: 4 * time.Hour, Full: placement.Bottleneck{Stores: []cluster.StoreID{1, 2, 3}, Need: 900 << 30, Have: 6 << 40},
-			Exposed: []placement.Exposure{{Of: "host", Places: 4}, {Of: "zone", Places: 3, After: cluster.RegionCount{Count: 59}}},
+			Regions: 12345, MiB: 900 << 10, AtLeast: 4 * time.Hour,
+			Full: placement.Bottleneck{Stores: []cluster.StoreID{1, 2, 3}, Need: 900 << 30, Have: 6 << 40},
+			Exposed: []placement.Exposure{
+				{Of: "host", Places: 4}, {Of: "zone", Places: 3, After: cluster.RegionCount{Count: 59}},
+			},
 		},
-		Estimate: &placement.Estimate{Left: 4 * time.Hour, Basis: "store limit: 12345 Regions go to 3 stores, 45 a minute"},
-		View:     change.View{Cluster: "prod"},
+		Estimate: &placement.Estimate{
+			Left: 4 * time.Hour, Basis: "store limit: 12345 Regions go to 3 stores, 45 a minute",
+		},
+		View: change.View{Cluster: "prod"},
 	}
 }
 
 func TestPlan(t *testing.T) {
-	ok := finding.Finding{Name: "pd", Result: finding.OK, Summary: "3 of 3 PD members answer, leader pd-2", Evidence: []string{"not shown"}}
+	ok := finding.Finding{
+		Name:     "pd",
+		Result:   finding.OK,
+		Summary:  "3 of 3 PD members answer, leader pd-2",
+		Evidence: []string{"not shown"},
+	}
+
 	na := finding.Finding{Name: "leader-targets", Result: finding.NotApplicable, Summary: "TiFlash holds no leaders"}
-	warning := finding.Finding{Name: "space", Result: finding.Warning, Summary: "900 GiB of tikv data move, 950 GiB fit below low-space-ratio 0.8", Evidence: []string{"low on space, PD sends them nothing: store 3 (10.0.2.3:20160)"}}
-	refused := finding.Finding{Name: "regions", Result: finding.Problem, Summary: "7 Regions on store 4 without a leader on a live store: PD cannot move them", Regions: []cluster.RegionID{1, 2, 3, 4, 9007199254740993}, Next: "start the stores that hold their other peers", Risk: "stuck-regions"}
+
+	warning := finding.Finding{
+		Name:     "space",
+		Result:   finding.Warning,
+		Summary:  "900 GiB of tikv data move, 950 GiB fit below low-space-ratio 0.8",
+		Evidence: []string{"low on space, PD sends them nothing: store 3 (10.0.2.3:20160)"},
+	}
+
+	refused := finding.Finding{
+		Name:    "regions",
+		Result:  finding.Problem,
+		Summary: "7 Regions on store 4 without a leader on a live store: PD cannot move them",
+		Regions: []cluster.RegionID{1, 2, 3, 4, 9007199254740993},
+		Next:    "start the stores that hold their other peers",
+		Risk:    "stuck-regions",
+	}
+
 	few := refused
 	few.Regions, few.Risk = refused.Regions[:2], ""
 	accepted := refused
 	accepted.Accepted = true
-	unknown := finding.Finding{Name: "placement", Result: finding.Unknown, Summary: "could not read the placement rules", Evidence: []string{"GET /config/rules: reach pd: \x1b[2J503"}, Next: "run the command again when PD answers"}
+
+	unknown := finding.Finding{
+		Name:     "placement",
+		Result:   finding.Unknown,
+		Summary:  "could not read the placement rules",
+		Evidence: []string{"GET /config/rules: reach pd: \x1b[2J503"},
+		Next:     "run the command again when PD answers",
+	}
+
 	for name, p := range map[string]*change.Plan{
-		"ok": plan(ok, na), "warning": plan(ok, warning, accepted), "refused": plan(ok, warning, refused, few), "unknown": plan(ok, unknown),
+		"ok": plan(ok, na), "warning": plan(ok, warning, accepted), "refused": plan(ok, warning, refused, few),
+		"unknown": plan(ok, unknown),
 	} {
 		t.Run(name, func(t *testing.T) {
 			streams := ui.Test("")
 			if err := Plan(streams.Out, p); err != nil {
 				t.Fatal(err)
 			}
+
 			golden.Check(t, "plan-"+name+".txt", []byte(streams.OutBuf.String()))
 			streams = ui.Test("")
 			streams.SetTTY(true, true, true)
 			streams.Setenv("TERM", "xterm")
+
 			if err := Plan(streams.Out, p); err != nil {
 				t.Fatal(err)
 			}
+
 			screen := visible(streams.OutBuf.String())
 			golden.Check(t, "plan-"+name+"-terminal.txt", []byte(screen))
+
 			if strings.Contains(screen, "␛[2J") {
 				t.Error("an escape sequence of PD's answer reached the terminal")
 			}
@@ -198,19 +266,34 @@ func pruning(n int) *change.Plan {
 		Verb: decommission.VerbPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
 		Findings: []finding.Finding{{Name: "host", Result: finding.OK}},
 	}
+
 	for i := range n {
 		id, host := cluster.StoreID(i+1), fmt.Sprintf("10.0.1.%d:22", i+1)
 		address := fmt.Sprintf("10.0.1.%d:20160", i+1)
-		p.Stores = append(p.Stores, change.Store{ID: id, Address: address, Engine: cluster.TiKV, StateName: "Tombstone"})
-		for _, unit := range []string{"tikv-20160.service", "node_exporter-9100.service", "blackbox_exporter-9115.service"} {
-			p.Steps = append(p.Steps, change.Step{Kind: decommission.StepRemoveUnitFile, StoreID: id, Host: host, Unit: unit})
+
+		p.Stores = append(p.Stores,
+			change.Store{ID: id, Address: address, Engine: cluster.TiKV, StateName: "Tombstone"})
+
+		for _, unit := range []string{
+			"tikv-20160.service", "node_exporter-9100.service", "blackbox_exporter-9115.service",
+		} {
+			p.Steps = append(p.Steps,
+				change.Step{Kind: decommission.StepRemoveUnitFile, StoreID: id, Host: host, Unit: unit})
 		}
-		for dir, bytes := range map[string]uint64{"/tidb-data/tikv-20160": 900 << 30, "/tidb-deploy/tikv-20160": 420 << 20, "/tidb-deploy/monitor-9100": 40 << 20} {
-			p.Steps = append(p.Steps, change.Step{Kind: decommission.StepDelete, StoreID: id, Host: host, Path: dir, Bytes: bytes})
+
+		for dir, bytes := range map[string]uint64{
+			"/tidb-data/tikv-20160":     900 << 30,
+			"/tidb-deploy/tikv-20160":   420 << 20,
+			"/tidb-deploy/monitor-9100": 40 << 20,
+		} {
+			p.Steps = append(p.Steps,
+				change.Step{Kind: decommission.StepDelete, StoreID: id, Host: host, Path: dir, Bytes: bytes})
 		}
 	}
+
 	p.Steps = append(p.Steps, change.Step{Kind: decommission.StepRemoveFromTopology, Nodes: make([]string, n)},
 		change.Step{Kind: decommission.StepRemoveTombstone, Text: "remove " + cluster.Plural(n, "store") + " from PD"})
+
 	return p
 }
 
@@ -221,9 +304,11 @@ func TestPrunePlan(t *testing.T) {
 			streams := ui.Test("")
 			streams.SetTTY(true, true, true)
 			streams.SetSize(width, 40)
+
 			if err := Plan(streams.Out, pruning(n)); err != nil {
 				t.Fatal(err)
 			}
+
 			golden.Check(t, fmt.Sprintf("prune-%d-%d.txt", n, width), []byte(streams.OutBuf.String()))
 		}
 	}
@@ -233,6 +318,7 @@ func TestPrunePlan(t *testing.T) {
 func TestCleaned(t *testing.T) {
 	streams, steps := ui.Test(""), pruning(1).Steps[:6]
 	slices.SortStableFunc(steps, func(a, b change.Step) int { return cmp.Compare(a.Path, b.Path) })
+
 	for done := range 7 {
 		var outcomes []change.Outcome
 		for i, s := range steps {
@@ -240,21 +326,34 @@ func TestCleaned(t *testing.T) {
 			if i >= done {
 				result = change.Left
 			}
+
 			outcomes = append(outcomes, change.Outcome{Step: s, Result: result})
 		}
+
 		if err := Cleaned(streams.Err, outcomes); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))
 }
 
 func TestTransitions(t *testing.T) {
-	s := &decommission.StoreWatch{ID: 4, Address: "10.0.2.4:20160", State: "Offline", Regions: 1234, Leaders: 56, RegionSizeMiB: 118464, InitialRegions: 12345}
+	s := &decommission.StoreWatch{
+		ID:             4,
+		Address:        "10.0.2.4:20160",
+		State:          "Offline",
+		Regions:        1234,
+		Leaders:        56,
+		RegionSizeMiB:  118464,
+		InitialRegions: 12345,
+	}
+
 	gone := *s
 	gone.State = ""
 	up := *s
 	up.State = "Up"
+
 	var b strings.Builder
 	for _, e := range []decommission.Event{
 		{Type: decommission.EventWatching, Store: s},
@@ -271,5 +370,6 @@ func TestTransitions(t *testing.T) {
 	} {
 		fmt.Fprintf(&b, "%-24s%s\n", e.Type, Transition(e))
 	}
+
 	golden.Check(t, "transitions.txt", []byte(b.String()))
 }

@@ -23,33 +23,44 @@ func planned(stores []change.Store) string {
 		if s.Zone != "" {
 			name += ", zone " + s.Zone
 		}
+
 		return ui.Clean(name + ")")
 	}
+
 	return fmt.Sprintf("%d stores (%s)", len(stores), cluster.IDList(change.IDsOf(stores)))
 }
 
 // refused prints first what stands in the way. head names the stores, so the reason does
 // not repeat the name of the only one.
-func (p *printer) refused(head string, stores []change.Store, result finding.Result, findings []finding.Finding, verbose bool) {
+func (p *printer) refused(
+	head string, stores []change.Store, result finding.Result, findings []finding.Finding, verbose bool,
+) {
 	first := slices.IndexFunc(findings, func(f finding.Finding) bool { return f.Result == result && !f.Accepted })
 	reason := findings[first].Summary
+
 	if len(stores) == 1 {
 		name := cluster.StoreName(stores[0].ID, stores[0].Address)
 		if rest, ok := strings.CutPrefix(reason, name+" "); ok {
 			reason = "the store " + rest
 		}
+
 		reason = strings.TrimPrefix(reason, name+": ")
 	}
+
 	p.hang("", p.o.Paint(ui.Red, ui.Clean(head+": "+reason)))
+
 	for i := range findings {
 		if f := &findings[i]; (f.Result == finding.Problem || f.Result == finding.Unknown) && !f.Accepted {
 			p.cause(f, i == first)
+
 			if f.Risk != "" {
 				p.hang("    or    ", "continue anyway with --accept-risk="+f.Risk)
 			}
 		}
 	}
+
 	p.lesser(findings, verbose)
+
 	if !p.late {
 		p.printf("\nNothing was changed.\n")
 	}
@@ -66,16 +77,22 @@ func (p *printer) verdict(findings []finding.Finding, verbose bool) {
 			passed++
 		}
 	}
+
 	switch {
 	case warnings > 0:
-		p.hang("", p.o.Paint(ui.Yellow, fmt.Sprintf("Possible, with %s; %s passed.", ui.Counted(warnings, "warning"), ui.Counted(passed, "check"))))
+		p.hang("",
+			p.o.Paint(ui.Yellow,
+				fmt.Sprintf("Possible, with %s; %s passed.", ui.Counted(warnings, "warning"),
+					ui.Counted(passed, "check"))))
 	default:
 		text := fmt.Sprintf("Safe: %s passed", ui.Counted(passed, "check"))
 		if !verbose {
 			text += " (-v lists them)"
 		}
+
 		p.hang("", p.o.Paint(ui.Green, text+"."))
 	}
+
 	p.lesser(findings, verbose)
 	p.printf("\n")
 }
@@ -87,14 +104,18 @@ func (p *printer) lesser(findings []finding.Finding, verbose bool) {
 		if f.Accepted {
 			f.Summary, f.Evidence, f.Next = f.Summary+" (risk accepted)", nil, ""
 		}
+
 		if f.Accepted || f.Result == finding.Warning {
 			p.cause(&f, false)
 		}
 	}
+
 	if !verbose {
 		return
 	}
+
 	p.title("Passed")
+
 	for i := range findings {
 		if f := &findings[i]; f.Result == finding.OK {
 			p.hang(fmt.Sprintf("  %-22s ", f.Name), ui.Clean(f.Summary))
@@ -107,11 +128,14 @@ func (p *printer) facts(stores []change.Store, o *placement.Outlook, e *placemen
 	if o == nil {
 		return
 	}
+
 	p.fact("Data", fmt.Sprintf("%s, %s", ui.Counted(o.Regions, "Region"), cluster.FormatMiB(o.MiB)))
 	p.fact("Duration", duration(o, e, view.Speed != "")...)
+
 	if view.Speed != "" {
 		p.fact("Speed", view.Speed)
 	}
+
 	p.fact("Afterwards", afterwards(stores, o)...)
 }
 
@@ -135,11 +159,16 @@ func (p *printer) zones(stores []change.Store, o *placement.Outlook) {
 	if o == nil {
 		return
 	}
-	zones := slices.DeleteFunc(slices.Clone(o.Zones), func(z placement.Zone) bool { return !hasEngine(stores, z.Engine) })
+
+	zones := slices.DeleteFunc(slices.Clone(o.Zones), func(z placement.Zone) bool {
+		return !hasEngine(stores, z.Engine)
+	})
+
 	lines := ZoneLines(zones, true, max(p.o.Width()-2, 0))
 	for i := range lines {
 		lines[i] = "  " + lines[i]
 	}
+
 	p.paragraph(lines)
 }
 
@@ -156,12 +185,14 @@ func duration(o *placement.Outlook, e *placement.Estimate, tuned bool) []string 
 	case stay >= o.Regions:
 		text = "never ends: no Region can leave until the cause above is gone"
 	case stay > 0:
-		text = fmt.Sprintf("never ends: %d of %s stay until the cause above is gone", stay, ui.Counted(o.Regions, "Region"))
+		text = fmt.Sprintf("never ends: %d of %s stay until the cause above is gone", stay,
+			ui.Counted(o.Regions, "Region"))
 	case o.Untimed != "":
 		text = "not known: " + o.Untimed
 	case e != nil:
 		return speeds(e, tune.AtBest(e.Left, o.AtBest), tuned)
 	}
+
 	return []string{text}
 }
 
@@ -176,6 +207,7 @@ func afterwards(stores []change.Store, o *placement.Outlook) (sentences []string
 	if o.Regions == 0 {
 		return nil
 	}
+
 	if hasEngine(stores, cluster.TiKV) {
 		sentences = exposure(o.Exposed)
 	}
@@ -184,8 +216,10 @@ func afterwards(stores []change.Store, o *placement.Outlook) (sentences []string
 	case now == 1 && after == 1:
 		sentences = append(sentences, "queries on TiFlash stop if its only store fails, as today")
 	case after > 1 && hasEngine(stores, cluster.TiFlash):
-		sentences = append(sentences, "only tables with 2 or more TiFlash replicas survive the loss of a TiFlash store, as today")
+		sentences = append(sentences,
+			"only tables with 2 or more TiFlash replicas survive the loss of a TiFlash store, as today")
 	}
+
 	return sentences
 }
 
@@ -194,18 +228,23 @@ func exposure(levels []placement.Exposure) (sentences []string) {
 	if len(levels) == 0 {
 		return []string{"if the only host fails, all Regions stop"}
 	}
+
 	var safe []string
 	for i := range levels {
 		switch e, n := &levels[i], levels[i].After.Count; {
 		case n == 0:
 			safe = append(safe, e.Of)
 		case n <= e.Today.Count:
-			sentences = append(sentences, fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, cluster.Word(n, "Region stops", "Regions stop")))
+			sentences = append(sentences,
+				fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n,
+					cluster.Word(n, "Region stops", "Regions stop")))
 		}
 	}
+
 	if len(safe) > 0 {
 		sentences = slices.Insert(sentences, 0, "moved Regions survive the loss of any one "+strings.Join(safe, " or "))
 	}
+
 	return sentences
 }
 
@@ -218,9 +257,13 @@ func whatChanges(p *change.Plan) string {
 	if p.View.Then != "" || slices.ContainsFunc(p.Stores, dead) {
 		text = "PD moves the Regions to other stores."
 	}
-	if !slices.ContainsFunc(p.Steps, func(s change.Step) bool { return s.Kind == decommission.StepDeleteStore && !s.Done }) {
+
+	if !slices.ContainsFunc(p.Steps, func(s change.Step) bool {
+		return s.Kind == decommission.StepDeleteStore && !s.Done
+	}) {
 		text = "The scale-in is running already."
 	}
+
 	for i := range p.Steps {
 		switch s := &p.Steps[i]; {
 		case s.Done:
@@ -230,6 +273,7 @@ func whatChanges(p *change.Plan) string {
 			text += " The topology marks " + ui.Counted(len(s.Nodes), "node") + " as offline."
 		}
 	}
+
 	return ui.Clean(strings.TrimSpace(text + " " + p.View.Then))
 }
 
@@ -248,19 +292,25 @@ func (p *printer) loss(r *decommission.CheckReport) {
 	case cluster.No:
 		head = "The cluster does not survive the loss of %s"
 	}
+
 	findings := slices.Clone(r.Loss.Findings)
 	deciding := []finding.Result{finding.Unknown, finding.Problem}
+
 	slices.SortStableFunc(findings, func(a, b finding.Finding) int {
 		return cmp.Compare(slices.Index(deciding, b.Result), slices.Index(deciding, a.Result))
 	})
+
 	for i := range findings {
 		f := &findings[i]
+
 		if i == 0 {
 			p.hang("", p.o.Paint(style, ui.Clean(fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)))
 		} else {
 			p.hang("  ", ui.Clean(f.Summary))
 		}
+
 		p.evidence("    ", f.Evidence)
+
 		if f.Next != "" && f.Result != finding.OK {
 			p.hang("    "+p.o.Paint(ui.Cyan, "do")+"  ", ui.Clean(f.Next))
 		}
@@ -282,11 +332,14 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 	default:
 		p.refused("Cannot tell whether to scale in "+name, r.Stores, finding.Unknown, r.Leave.Findings, view.Verbose)
 	}
+
 	p.printf("\n")
 	p.ifSwitchedOff(r)
+
 	if r.Leave.Answer == cluster.Yes {
 		p.hang("", fmt.Sprintf("Show the plan, and ask: ebb scale-in %s -N %s", view.Cluster, idsOf(r.Stores)))
 	}
+
 	return p.err
 }
 
@@ -299,9 +352,11 @@ func (p *printer) ifSwitchedOff(r *decommission.CheckReport) {
 		if r.Leave.Answer == cluster.Yes {
 			text += " A scale-in moves the Regions first."
 		}
+
 		p.hang("", p.o.Paint(ui.Yellow, text))
 	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0:
 		p.hang("", fmt.Sprintf("If %s died now, all data would stay available.", these))
+
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
 			p.hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
 		}

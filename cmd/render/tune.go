@@ -26,6 +26,7 @@ func Times(speed float64) string {
 	case 1:
 		return "PD's own speed"
 	}
+
 	return fmt.Sprintf("%.1f times PD's own speed", speed)
 }
 
@@ -38,6 +39,7 @@ func SpeedPlan(o *ui.Output, p *tune.Plan, speed string) error {
 	case p.Own != nil:
 		takes = speeds(p.Own, p.Best, true)
 	}
+
 	if p.Stranded != "" && len(p.Receivers) == 0 {
 		speed = "PD's own, until Regions can move"
 	}
@@ -48,6 +50,7 @@ func SpeedPlan(o *ui.Output, p *tune.Plan, speed string) error {
 	q.fact("Duration", takes...)
 	q.fact("Speed", speed)
 	q.printf("\n")
+
 	return q.err
 }
 
@@ -65,10 +68,12 @@ func speeds(own *placement.Estimate, best time.Duration, tuned bool) []string {
 	if strings.HasSuffix(text, " min") {
 		least = strings.TrimSuffix(least, " min")
 	}
+
 	between := fmt.Sprintf("between %s and %s", least, text)
 	if tuned {
 		return []string{between, own.Basis}
 	}
+
 	return []string{text + "; with --tune " + between, own.Basis}
 }
 

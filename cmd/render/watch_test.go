@@ -21,18 +21,37 @@ func watching() *decommission.Watch {
 		o := decommission.Observation{
 			At: time.Unix(int64(second), 0), Remaining: map[cluster.StoreID]cluster.EarlyTombstone{200: {}},
 			Stores: []cluster.Store{
-				{ID: 4, Address: "10.0.1.4:20160", State: cluster.Offline, StateName: "Offline", RegionCount: 1200 - 4*second, LeaderCount: 7, RegionSizeMiB: int64(1200-4*second) * 96},
-				{ID: 15, Address: "存储节点-十五.example:20160", State: cluster.Offline, StateName: "Offline", RegionCount: 30, RegionSizeMiB: 2880},
+				{
+					ID:            4,
+					Address:       "10.0.1.4:20160",
+					State:         cluster.Offline,
+					StateName:     "Offline",
+					RegionCount:   1200 - 4*second,
+					LeaderCount:   7,
+					RegionSizeMiB: int64(1200-4*second) * 96,
+				},
+				{
+					ID:            15,
+					Address:       "存储节点-十五.example:20160",
+					State:         cluster.Offline,
+					StateName:     "Offline",
+					RegionCount:   30,
+					RegionSizeMiB: 2880,
+				},
 				{ID: 200, Address: "10.0.1.6:20160", State: cluster.Tombstone, StateName: "Tombstone"},
 			},
 		}
+
 		if second%60 == 0 {
 			o.Report = &diagnose.Report{Outlook: &placement.Outlook{
-				Regions: 30, AtLeast: time.Duration(200-second) * time.Second, Holds: []placement.Hold{{Store: 15, Reason: placement.NoTarget, Regions: cluster.RegionCount{Count: 12}}},
+				Regions: 30, AtLeast: time.Duration(200-second) * time.Second,
+				Holds: []placement.Hold{{Store: 15, Reason: placement.NoTarget, Regions: cluster.RegionCount{Count: 12}}},
 			}}
 		}
+
 		w, _ = w.Step(o)
 	}
+
 	return &w
 }
 

@@ -19,6 +19,7 @@ func ZoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	if len(zones) == 0 {
 		return nil
 	}
+
 	shown := slices.Clone(zones)
 	if len(shown) > mostZones {
 		slices.SortStableFunc(shown, func(a, b placement.Zone) int { return changes(&b) - changes(&a) })
@@ -30,10 +31,12 @@ func ZoneLines(zones []placement.Zone, forecast bool, width int) []string {
 		ui.Column{Name: "Live stores"},
 		ui.Column{Name: "Fullest disk", Optional: true},
 		ui.Column{Name: "Regions per store"})
+
 	for _, z := range shown {
 		if !forecast {
 			z.After = z.Now
 		}
+
 		t.Row(
 			ui.Text(orDash(z.Name)),
 			ui.Text(fromTo(z.Now.Stores, z.After.Stores, count)+" "+z.Engine.Name()),
@@ -45,6 +48,7 @@ func ZoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	if more := len(zones) - len(shown); more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more (-o json)", more))
 	}
+
 	return lines
 }
 
@@ -52,6 +56,7 @@ func changes(z *placement.Zone) int {
 	if z.After != z.Now {
 		return 1
 	}
+
 	return 0
 }
 
@@ -67,6 +72,7 @@ func percent(share float64) string {
 	if share == 0 {
 		return "-"
 	}
+
 	return cluster.Percent(share)
 }
 
@@ -74,5 +80,6 @@ func fullest(l placement.Load) string {
 	if l.Fullest == 0 {
 		return ""
 	}
+
 	return fmt.Sprintf(" (store %d)", l.Fullest)
 }

@@ -87,6 +87,7 @@ func ClusterOf(path string) string {
 	if filepath.Base(path) != "meta.yaml" || filepath.Base(filepath.Dir(dir)) != "clusters" {
 		return ""
 	}
+
 	return filepath.Base(dir)
 }
 
@@ -95,6 +96,7 @@ func TopologyName(path string) string {
 	if name := ClusterOf(path); name != "" {
 		return "the meta.yaml of " + name
 	}
+
 	return path
 }
 
@@ -109,6 +111,7 @@ func (p *Plan) Changes() int {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -121,6 +124,7 @@ func IDsOf(stores []Store) []cluster.StoreID {
 	for i := range stores {
 		ids = append(ids, stores[i].ID)
 	}
+
 	return ids
 }
 
@@ -132,6 +136,7 @@ func Err(verb string, findings []finding.Finding) error {
 	if finding.Verdict(findings) == finding.OK {
 		return nil
 	}
+
 	return &RefusedError{Verb: verb, Findings: findings}
 }
 
@@ -150,13 +155,16 @@ func (e *RefusedError) Error() string {
 			names = append(names, against[i].Name)
 		}
 	}
+
 	text := strings.Join(names, ", ")
 	if !e.CannotTell() {
 		return fmt.Sprintf("%s: refused by %s", e.Verb, text)
 	}
+
 	if len(e.Findings) == 1 {
 		text += ": " + e.Findings[0].Summary
 	}
+
 	return fmt.Sprintf("%s: cannot tell: could not look at %s", e.Verb, text)
 }
 
@@ -170,13 +178,16 @@ func (e *RefusedError) Why() string {
 	if len(f.Evidence) > 0 {
 		return f.Summary + ": " + f.Evidence[0]
 	}
+
 	return f.Summary
 }
 
 // against are the findings that stop the verb.
 func (e *RefusedError) against() []finding.Finding {
 	verdict := finding.Verdict(e.Findings)
-	return slices.DeleteFunc(slices.Clone(e.Findings), func(f finding.Finding) bool { return f.Result != verdict || f.Accepted })
+	return slices.DeleteFunc(slices.Clone(e.Findings), func(f finding.Finding) bool {
+		return f.Result != verdict || f.Accepted
+	})
 }
 
 // Hint is the fix when there is one; several would not fit into a hint, and stand beside
@@ -189,12 +200,14 @@ func (e *RefusedError) Hint() string {
 			fixes = append(fixes, fix)
 		}
 	}
+
 	switch len(fixes) {
 	case 0:
 		return ""
 	case 1:
 		return fixes[0]
 	}
+
 	return fmt.Sprintf("each of the %d checks says how to fix it", len(fixes))
 }
 
@@ -220,6 +233,7 @@ func (e *PartialError) Error() string {
 			partly++
 		}
 	}
+
 	text := fmt.Sprintf("%s: %d of %s made", e.Verb, done, cluster.Plural(all, "step"))
 	for _, rest := range []struct {
 		count int
@@ -229,10 +243,12 @@ func (e *PartialError) Error() string {
 			text += fmt.Sprintf(", %d %s", rest.count, rest.what)
 		}
 	}
+
 	why := e.Err.Error()
 	if errors.Is(e.Err, context.Canceled) {
 		why = "interrupted"
 	}
+
 	return text + ": " + why
 }
 

@@ -24,24 +24,30 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 			return nil, cmp.Or(ctx.Err(), err) // what an interrupt has cut off says nothing of the cluster
 		}
 	}
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	r := &run{begin: begin, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
 	for rest := p.Steps; len(rest) > 0; {
 		n := 1
 		for rest[0].Group != "" && n < len(rest) && rest[n].Group != "" {
 			n++
 		}
+
 		r.stage(ctx, rest[:n], p.SideBySide)
 		rest = rest[n:]
 	}
+
 	err := errors.Join(r.failed...)
 	if r.stopped { // that ended all groups, and is one error
 		err = context.Cause(ctx)
 	}
+
 	if err != nil && r.changed {
 		err = &PartialError{Verb: p.Verb, Outcomes: r.outcomes, Err: err}
 	}
+
 	return r.outcomes, err
 }
 
@@ -67,8 +73,10 @@ func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 		if groups[name] == nil {
 			order = append(order, name)
 		}
+
 		groups[name] = append(groups[name], &steps[i])
 	}
+
 	failed := len(r.failed) > 0 || r.stopped // in a stage before
 	SideBySide(sideBySide, len(order), func(i int) { r.group(ctx, groups[order[i]], failed) })
 }
@@ -84,18 +92,22 @@ func SideBySide(n, count int, do func(i int)) {
 			do(i)
 		})
 	}
+
 	wg.Wait()
 }
 
 func (r *run) group(ctx context.Context, steps []*Step, failed bool) {
 	for _, s := range steps {
 		o, stopped := Outcome{Step: *s, Result: Left}, false
+
 		if !failed || s.Always {
 			if stopped = ctx.Err() != nil; !stopped {
 				o = r.make(ctx, s)
 			}
+
 			failed = failed || stopped || o.Err != nil
 		}
+
 		r.report(o, stopped)
 	}
 }
@@ -107,28 +119,36 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		o.Result = Already
 		return o
 	}
+
 	if s.Look != nil {
 		o.ended("", s.Look(ctx))
+
 		if ctx.Err() != nil {
 			o.Result, o.Err = Left, ctx.Err()
 		}
+
 		if o.Result != Done {
 			return o
 		}
 	}
+
 	if err := r.begin(s); err != nil {
 		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not begun: %w", s.Text, err)}
 		if ctx.Err() != nil {
 			o.Result, o.Err = Left, ctx.Err()
 		}
+
 		return o
 	}
+
 	if !s.Waits {
 		var end func()
 		ctx, end = SeeThrough(ctx)
 		defer end()
 	}
+
 	o.ended(s.Do(ctx))
+
 	return o
 }
 
@@ -147,12 +167,14 @@ func SeeThrough(ctx context.Context) (through context.Context, end func()) {
 		case <-through.Done():
 		}
 	})
+
 	return through, func() { stop(); cancel(nil) }
 }
 
 func (o *Outcome) ended(note string, err error) {
 	o.Note = note
 	_, o.half = errors.AsType[*HalfError](err)
+
 	skip, skipped := errors.AsType[*SkipError](err)
 	switch {
 	case err == nil:
@@ -172,21 +194,25 @@ func OutcomeUnknown(err error) bool {
 		error
 		OutcomeUnknown() bool
 	}](err)
+
 	return ok && lost.OutcomeUnknown()
 }
 
 func (r *run) report(o Outcome, stopped bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.outcomes = append(r.outcomes, o)
 	r.changed = r.changed || o.half || o.Result == Done || o.Result == Unknown
 	r.stopped = r.stopped || stopped
 	if o.Err != nil {
 		r.failed = append(r.failed, o.Err)
 	}
+
 	if is, ok := errors.AsType[*StopError](o.Err); ok {
 		r.stop(is)
 	}
+
 	if r.notify != nil {
 		r.notify(o)
 	}

@@ -67,6 +67,7 @@ func (s *Snapshot) Can(store *Store, a Ability) bool {
 	if store.Gone() || store.PhysicallyDestroyed {
 		return false
 	}
+
 	return !slices.ContainsFunc(allConditions, func(c Condition) bool {
 		return c.Bars&a != 0 && c.has(s, store)
 	})
@@ -78,9 +79,11 @@ func (s *Snapshot) Load(store *Store) []string {
 	if store.IsBusy {
 		signs = append(signs, "is_busy")
 	}
+
 	if store.Slow() {
 		signs = append(signs, fmt.Sprintf("slow_score %d", store.SlowScore))
 	}
+
 	if s.Schedule == nil {
 		return signs
 	}
@@ -89,9 +92,11 @@ func (s *Snapshot) Load(store *Store) []string {
 	if most := s.Schedule.MaxSnapshotCount; snapshots > most {
 		signs = append(signs, fmt.Sprintf("%d snapshots (max-snapshot-count %d)", snapshots, most))
 	}
+
 	if most := s.Schedule.MaxPendingPeerCount; most > 0 && store.PendingPeerCount > most {
 		signs = append(signs, fmt.Sprintf("%d pending peers (max-pending-peer-count %d)", store.PendingPeerCount, most))
 	}
+
 	return signs
 }
 
@@ -128,6 +133,7 @@ func (s *Store) misses(other *Store) bool {
 	if s == nil || other == nil || len(s.NetworkSlowScore) == 0 || s.NetworkSlowScore[other.ID] < unreachableScore {
 		return false
 	}
+
 	return s.LastHeartbeat.Sub(other.StartTime) > settled || other.NetworkSlowScore[s.ID] >= unreachableScore
 }
 
@@ -144,10 +150,13 @@ func (s *Store) cutOff(all []Store, now time.Time) bool {
 	if len(StoresThat(all, missed)) == 0 || !s.Live(now) {
 		return false
 	}
+
 	others := StoresThat(all, func(other *Store) bool {
 		return other.ID != s.ID && other.Engine() == TiKV && other.Live(now)
 	})
+
 	total := len(others)
+
 	return 2*len(slices.DeleteFunc(others, missed)) < total
 }
 

@@ -40,8 +40,12 @@ type ReplicationConfig struct {
 // replica checker of PD uses them if placement rules are off.
 func (c *ReplicationConfig) DefaultRule() Rule {
 	return Rule{
-		GroupID: "pd", ID: "default", Role: RoleVoter, Count: c.MaxReplicas,
-		LocationLabels: c.LocationLabels, IsolationLevel: c.IsolationLevel,
+		GroupID:        "pd",
+		ID:             "default",
+		Role:           RoleVoter,
+		Count:          c.MaxReplicas,
+		LocationLabels: c.LocationLabels,
+		IsolationLevel: c.IsolationLevel,
 	}
 }
 
@@ -69,6 +73,7 @@ func (l StoreLimit) Rate(t LimitType) float64 {
 	if t == AddPeer {
 		return l.AddPeer
 	}
+
 	return l.RemovePeer
 }
 
@@ -77,6 +82,7 @@ func DefaultStoreLimit(engine Engine) StoreLimit {
 	if engine == TiFlash {
 		return StoreLimit{AddPeer: 30, RemovePeer: 30}
 	}
+
 	return StoreLimit{AddPeer: 15, RemovePeer: 15}
 }
 
@@ -109,6 +115,7 @@ func (s *RegionStats) Leaders() int {
 	for _, count := range s.LeaderCount {
 		n += count
 	}
+
 	return n
 }
 
@@ -128,6 +135,7 @@ func (s Size) AtLeast() uint64 {
 	if s.Precision >= s.Bytes {
 		return 0
 	}
+
 	return s.Bytes - s.Precision
 }
 
@@ -153,6 +161,7 @@ func FormatEstimate(d time.Duration) string {
 	case minutes < 24*60:
 		return fmt.Sprintf("about %dh%02dm", minutes/60, minutes%60)
 	}
+
 	return fmt.Sprintf("about %dd%dh", minutes/60/24, minutes/60%24)
 }
 
@@ -163,6 +172,7 @@ func FormatDuration(d time.Duration) string {
 	if d < 0 {
 		return "-" + FormatDuration(-d)
 	}
+
 	seconds := int64(d.Round(time.Second) / time.Second)
 	minutes, hours := seconds/60, seconds/3600
 	switch {
@@ -173,6 +183,7 @@ func FormatDuration(d time.Duration) string {
 	case hours < 24:
 		return fmt.Sprintf("%dh%02dm", hours, minutes%60)
 	}
+
 	return fmt.Sprintf("%dd%dh", hours/24, hours%24)
 }
 
@@ -190,5 +201,6 @@ func FormatBytes(bytes uint64) string {
 		value /= 1024
 		unit++
 	}
+
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[unit]
 }

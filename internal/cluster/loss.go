@@ -25,6 +25,7 @@ func (a Answer) String() string {
 	case No:
 		return "no"
 	}
+
 	return "cannot tell"
 }
 
@@ -39,6 +40,7 @@ func (a *Answer) UnmarshalText(text []byte) error {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("read answer: unknown name %q", text)
 }
 
@@ -99,11 +101,16 @@ type LossVerdict struct {
 func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
 	v := LossVerdict{Joint: r.InJointState(), LastTiFlash: losesTiFlash(r, stores, lost, now)}
 	var lead *Peer
-	lead, v.Old, v.New = elect(r, stores, func(p *Peer) bool { return !lost[p.StoreID] && PeerLive(r, p, stores, now) })
+
+	lead, v.Old, v.New = elect(r, stores, func(p *Peer) bool {
+		return !lost[p.StoreID] &&
+			PeerLive(r, p, stores, now)
+	})
 	if malformed(r) || v.Old.Voters == 0 || v.New.Voters == 0 {
 		v.Reason = LossMalformed
 		return v
 	}
+
 	if lead != nil {
 		v.Answer, v.Reason = Yes, LossKeepsMajority
 		switch {
@@ -112,14 +119,20 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
 			v.Reason = LossLearnersOnly
 		}
+
 		return v
 	}
-	lead, oldBest, newBest := elect(r, stores, func(p *Peer) bool { return !lost[p.StoreID] && peerMayLive(r, p, stores, now) })
+
+	lead, oldBest, newBest := elect(r, stores, func(p *Peer) bool {
+		return !lost[p.StoreID] && peerMayLive(r, p, stores, now)
+	})
 	if lead != nil {
 		v.Reason = LossNotHeard
 		return v
 	}
+
 	v.Answer, v.Reason = No, shortage(v.Joint, oldBest, newBest)
+
 	return v
 }
 
@@ -138,6 +151,7 @@ func shortage(joint bool, before, after QuorumReport) LossReason {
 	case before.majority():
 		return LossNoNewMajority
 	}
+
 	return LossNoOldMajority
 }
 
@@ -151,6 +165,7 @@ func malformed(r *Region) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -172,6 +187,7 @@ func losesTiFlash(r *Region, stores Stores, lost map[StoreID]bool, now time.Time
 			return false
 		}
 	}
+
 	return loses
 }
 
@@ -183,7 +199,9 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 	if s.Gone() || s.PhysicallyDestroyed || r.IsDown(p.ID) || r.IsPending(p.ID) {
 		return false
 	}
+
 	_, known := s.HeartbeatAge(now)
+
 	return !known || s.Votes(now)
 }
 
@@ -200,10 +218,13 @@ func JudgeSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.T
 	if v.Reason != LossLeaderGone || !lost[r.Leader.StoreID] || !LeaderLive(r, stores, now) || hasWitness(r) {
 		return v
 	}
+
 	if p := r.PeerOn(r.Leader.StoreID); p.Role == Learner || r.IsDown(p.ID) {
 		return v // no such peer leads
 	}
+
 	v.Answer, v.Reason = Yes, LossElects
+
 	return v
 }
 
@@ -213,6 +234,7 @@ func KeepPDLeader(pdVersion string) string {
 	if !ParseRelease(pdVersion).AtLeast(9, 0) {
 		return ""
 	}
+
 	return "until then, do not restart PD or change its leader: PD would make the store Tombstone with these Regions on it"
 }
 
@@ -229,17 +251,22 @@ type EarlyTombstone struct {
 }
 
 // JudgeTombstone judges the regions of a Tombstone store.
-func JudgeTombstone(regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time) (EarlyTombstone, error) {
+func JudgeTombstone(
+	regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time,
+) (EarlyTombstone, error) {
 	var e EarlyTombstone
 	for r, err := range regions {
 		if err != nil {
 			return e, fmt.Errorf("read the Regions of store %d: %w", id, err)
 		}
+
 		e.Regions++
+
 		if !ServesWithout(&r, id, stores, now) {
 			e.Needed.Add(r.ID)
 		}
 	}
+
 	return e, nil
 }
 
@@ -266,17 +293,23 @@ func (e *EarlyTombstone) Advice() string {
 	case e.Needed.Count > 0:
 		return KeepProcess
 	}
+
 	return StopProcess
 }
 
 // Sentence describes the problem.
 func (e *EarlyTombstone) Sentence(s *Store) string {
 	if e.Recovered {
-		return fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s, Agree(e.Regions, "Region", "still has", "still have"))
+		return fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s,
+			Agree(e.Regions, "Region", "still has", "still have"))
 	}
-	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s, Agree(e.Regions, "Region", "still has", "still have"))
+
+	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s,
+		Agree(e.Regions, "Region", "still has", "still have"))
+
 	if e.Needed.Count > 0 {
 		text += fmt.Sprintf("; %d can have no live majority without it", e.Needed.Count)
 	}
+
 	return text
 }

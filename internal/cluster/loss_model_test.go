@@ -49,6 +49,7 @@ func beats(peers []modelPeer, voter func(PeerRole) bool, yes uint) bool {
 			contra++
 		}
 	}
+
 	return pro > contra
 }
 
@@ -64,16 +65,20 @@ candidates:
 		for _, half := range halves {
 			voter = voter || half(p.role)
 		}
+
 		if !voter || p.witness || alive&(1<<c) == 0 || holders&(1<<c) == 0 {
 			continue
 		}
+
 		for _, half := range halves {
 			if !beats(peers, half, alive) { // every live peer votes for a peer with the entry
 				continue candidates
 			}
 		}
+
 		return true
 	}
+
 	return false
 }
 
@@ -88,6 +93,7 @@ func survives(peers []modelPeer, alive uint, leader int) bool {
 			return false
 		}
 	}
+
 	// Before the joint state ends, the leader brings all live peers up to date.
 	return electable(peers, []func(PeerRole) bool{votesNew}, alive, alive)
 }
@@ -107,6 +113,7 @@ func best(peers []modelPeer) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -117,6 +124,7 @@ func aliveIn(peers []modelPeer, unheardRun bool) uint {
 			alive |= 1 << i
 		}
 	}
+
 	return alive
 }
 
@@ -138,9 +146,11 @@ func modelStores() (Stores, map[StoreID]bool) {
 			case unheard:
 				s.StateName, s.LastHeartbeat = StateDown, time.Time{}
 			}
+
 			stores[id] = s
 		}
 	}
+
 	return stores, lost
 }
 
@@ -151,15 +161,18 @@ func modelRegion(peers []modelPeer, leader int) *Region {
 	for i, p := range peers {
 		peer := Peer{ID: uint64(i + 1), StoreID: modelStore(i, p.is), Role: p.role, IsWitness: p.witness}
 		r.Peers = append(r.Peers, peer)
+
 		if p.is == reportedBad && i%2 == 0 {
 			r.Down = append(r.Down, DownPeer{Peer: peer})
 		} else if p.is == reportedBad {
 			r.Pending = append(r.Pending, peer)
 		}
+
 		if i == leader {
 			r.Leader = peer
 		}
 	}
+
 	return r
 }
 
@@ -174,28 +187,35 @@ type lossProof struct {
 
 func (l *lossProof) check(peers []modelPeer) {
 	for leader := -1; leader < len(peers); leader++ {
-		if leader >= 0 && (peers[leader].role == Learner || peers[leader].witness || peers[leader].is == reportedBad) {
+		if leader >= 0 &&
+			(peers[leader].role == Learner || peers[leader].witness || peers[leader].is == reportedBad) {
 			continue // cannot be
 		}
+
 		known := leader
 		if known >= 0 && peers[known].is != running {
 			known = -1
 		}
+
 		v := JudgeLoss(modelRegion(peers, leader), l.stores, l.lost, testNow)
 		l.cases.Add(1)
+
 		switch v.Answer {
 		case Yes:
 			l.yes.Add(1)
+
 			if known < 0 || !worst(peers, known) {
 				l.fail("unsafe yes", v, peers, leader)
 			}
 		case No:
 			l.no.Add(1)
+
 			if best(peers) {
 				l.fail("a no that may survive", v, peers, leader)
 			}
 		default:
 			l.open.Add(1)
+
 			empty := v.Old.Voters == 0 || v.New.Voters == 0 // impossible in Raft
 			if known >= 0 && worst(peers, known) && !empty {
 				l.fail("cannot tell, though it surely survives", v, peers, leader)
@@ -217,6 +237,7 @@ func (l *lossProof) enumerate(prefix, options []modelPeer, n int) {
 		l.check(prefix)
 		return
 	}
+
 	for i, option := range options {
 		l.enumerate(append(slices.Clip(prefix), option), options[i:], n-1)
 	}
@@ -233,6 +254,7 @@ func modelOptions(roles []PeerRole, witnesses bool, in ...condition) []modelPeer
 			}
 		}
 	}
+
 	return options
 }
 
@@ -245,6 +267,7 @@ func TestJudgeLossAgainstRaft(t *testing.T) {
 	l := &lossProof{t: t}
 	l.stores, l.lost = modelStores()
 	tasks := make(chan func())
+
 	var wg sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
@@ -253,14 +276,17 @@ func TestJudgeLossAgainstRaft(t *testing.T) {
 			}
 		})
 	}
+
 	spread := func(options []modelPeer, n int) { // one task for each smallest peer
 		for i, option := range options {
 			tasks <- func() { l.enumerate([]modelPeer{option}, options[i:], n-1) }
 		}
 	}
+
 	for n := 1; n <= 4; n++ {
 		spread(modelOptions(all, true, running, named, dead, unheard, reportedBad), n)
 	}
+
 	if !testing.Short() {
 		spread(modelOptions(all, true, running, named, dead, unheard, reportedBad), 5)
 		// Down, pending and dead peers are equivalent, so larger regions need only one of
@@ -270,9 +296,11 @@ func TestJudgeLossAgainstRaft(t *testing.T) {
 		spread(modelOptions([]PeerRole{Voter, Learner}, true, running, named, unheard), 6)
 		spread(modelOptions([]PeerRole{Voter, Learner}, false, running, named, dead, unheard, reportedBad), 7)
 	}
+
 	close(tasks)
 	wg.Wait()
 	t.Logf("%d cases: %d yes, %d no, %d cannot tell", l.cases.Load(), l.yes.Load(), l.no.Load(), l.open.Load())
+
 	if l.yes.Load() == 0 || l.no.Load() == 0 || l.open.Load() == 0 {
 		t.Error("an answer never came up")
 	}

@@ -73,9 +73,11 @@ func (t *MaintenanceTask) String() string {
 	if t.Started > 0 {
 		s += " of " + time.Unix(t.Started, 0).UTC().Format(time.RFC3339)
 	}
+
 	if t.Description != "" {
 		s += fmt.Sprintf(" (%q)", t.Description)
 	}
+
 	return s
 }
 
@@ -91,16 +93,20 @@ func ParseRelease(version string) Release {
 	if len(parts) < 2 {
 		return Release{}
 	}
+
 	last := &parts[len(parts)-1]
 	*last = (*last)[:len(*last)-len(strings.TrimLeft(*last, "0123456789"))]
+
 	var numbers [3]int
 	for i, text := range parts {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 0 {
 			return Release{}
 		}
+
 		numbers[i] = n
 	}
+
 	return Release{numbers[0], numbers[1], numbers[2]}
 }
 
@@ -122,6 +128,7 @@ func (r Release) Reached(major, minor int) Answer {
 	case !r.Known() || r.Major == 9:
 		return CannotTell
 	}
+
 	return No
 }
 
@@ -139,10 +146,12 @@ func (r Release) Has(since ...Release) bool {
 			return !r.Before(s)
 		}
 	}
+
 	return r.Known() && !r.Before(since[len(since)-1])
 }
 
 // Before compares known releases.
 func (r Release) Before(other Release) bool {
-	return cmp.Or(cmp.Compare(r.Major, other.Major), cmp.Compare(r.Minor, other.Minor), cmp.Compare(r.Patch, other.Patch)) < 0
+	return cmp.Or(cmp.Compare(r.Major, other.Major), cmp.Compare(r.Minor, other.Minor),
+		cmp.Compare(r.Patch, other.Patch)) < 0
 }

@@ -40,6 +40,7 @@ func (o *Operator) TakesOff(store StoreID) bool {
 			return slices.Contains(strings.Fields(list), store.String())
 		}
 	}
+
 	return false
 }
 

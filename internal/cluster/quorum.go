@@ -16,6 +16,7 @@ func IndexStores(list []Store) Stores {
 	for i := range list {
 		m[list[i].ID] = &list[i]
 	}
+
 	return m
 }
 
@@ -53,15 +54,20 @@ func countVotes(r *Region, changing PeerRole, answers func(*Peer) bool) QuorumRe
 		if p.Role != Voter && p.Role != changing {
 			continue
 		}
+
 		q.Voters++
+
 		if !answers(p) {
 			continue
 		}
+
 		q.Live++
+
 		if !p.IsWitness {
 			q.LiveData++
 		}
 	}
+
 	return q
 }
 
@@ -77,26 +83,33 @@ func elect(r *Region, stores Stores, live func(*Peer) bool) (lead *Peer, before,
 		if joint {
 			a = countVotes(r, IncomingVoter, answers)
 		}
+
 		survives := survivesIn(b, a)
 		if survives || b.Live+a.Live >= before.Live+after.Live {
 			before, after = b, a
 		}
+
 		return survives
 	}
+
 	try(func(p *Peer) bool { return p.IsWitness && live(p) }) // a witness cannot lead
+
 	leader := r.PeerOn(r.Leader.StoreID)
 	for i := -1; i < len(r.Peers); i++ {
 		c := leader
 		if i >= 0 {
 			c = &r.Peers[i]
 		}
+
 		if c == nil || c.Role == Learner || c.IsWitness || !live(c) {
 			continue
 		}
+
 		if try(func(p *Peer) bool { return live(p) && stores.connected(c.StoreID, p.StoreID) }) {
 			return c, before, after
 		}
 	}
+
 	return nil, before, after
 }
 
@@ -118,6 +131,7 @@ func Plural(n int, noun string) string {
 	case y:
 		return fmt.Sprintf("%d %sies", n, stem)
 	}
+
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
@@ -131,6 +145,7 @@ func Word(n int, one, many string) string {
 	if n == 1 {
 		return one
 	}
+
 	return many
 }
 
@@ -140,6 +155,7 @@ func Join[T fmt.Stringer](list []T, separator string) string {
 	for _, item := range list {
 		parts = append(parts, item.String())
 	}
+
 	return strings.Join(parts, separator)
 }
 
@@ -150,6 +166,7 @@ func IDList(ids []StoreID) string {
 	if more := len(ids) - most; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
+
 	return text
 }
 
@@ -161,6 +178,7 @@ func StoresText(ids []StoreID) string {
 	case len(ids) <= 4:
 		return "stores " + IDList(ids)
 	}
+
 	return Plural(len(ids), "store")
 }
 
@@ -170,17 +188,20 @@ func StoresInWords(ids []StoreID) string {
 	if at := strings.LastIndex(text, ", "); at >= 0 {
 		return text[:at] + " and" + text[at+1:]
 	}
+
 	return text
 }
 
 // ShellWord quotes a text for a command that people copy or a script runs.
 func ShellWord(text string) string {
 	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:,%", r)
+		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' ||
+			strings.ContainsRune("-_./:,%", r)
 	}
 	if text != "" && strings.TrimFunc(text, plain) == "" {
 		return text
 	}
+
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
@@ -189,6 +210,7 @@ func StoreName(id StoreID, address string) string {
 	if address == "" {
 		return "store " + id.String()
 	}
+
 	return fmt.Sprintf("store %d (%s)", id, address)
 }
 
@@ -200,6 +222,7 @@ func StoresThat(list []Store, keep func(*Store) bool) []*Store {
 			kept = append(kept, &list[i])
 		}
 	}
+
 	return kept
 }
 
@@ -209,6 +232,7 @@ func StoreIDs(stores []*Store) []StoreID {
 	for _, s := range stores {
 		ids = append(ids, s.ID)
 	}
+
 	return ids
 }
 

@@ -26,7 +26,12 @@ const (
 	DemotingVoter
 )
 
-var peerRoles = map[PeerRole]string{Voter: "Voter", Learner: "Learner", IncomingVoter: "IncomingVoter", DemotingVoter: "DemotingVoter"}
+var peerRoles = map[PeerRole]string{
+	Voter:         "Voter",
+	Learner:       "Learner",
+	IncomingVoter: "IncomingVoter",
+	DemotingVoter: "DemotingVoter",
+}
 
 func (r PeerRole) String() string {
 	return cmp.Or(peerRoles[r], "PeerRole("+strconv.Itoa(int(r))+")")
@@ -83,12 +88,16 @@ func (r *Region) PeerOn(id StoreID) *Peer {
 			return &r.Peers[i]
 		}
 	}
+
 	return nil
 }
 
 // InJointState reports whether a configuration change is unfinished.
 func (r *Region) InJointState() bool {
-	return slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.Role == IncomingVoter || p.Role == DemotingVoter })
+	return slices.ContainsFunc(r.Peers, func(p Peer) bool {
+		return p.Role == IncomingVoter ||
+			p.Role == DemotingVoter
+	})
 }
 
 // IsDown reports whether the leader has reported the peer as down.
@@ -113,6 +122,7 @@ type RegionCount struct {
 // Add counts a region.
 func (c *RegionCount) Add(id RegionID) {
 	c.Count++
+
 	if len(c.Examples) < MaxExamples {
 		c.Examples = append(c.Examples, id)
 	}
@@ -124,6 +134,7 @@ func (c RegionCount) String() string {
 	if c.Count > len(c.Examples) {
 		text += ", ..."
 	}
+
 	return text
 }
 
@@ -178,12 +189,15 @@ func TableID(key []byte) (id int64, ok bool) {
 	if len(key) < 2*(group+1) || key[0] != 't' || key[group] != 0xFF {
 		return 0, false
 	}
+
 	padding := 0xFF - int(key[2*group+1])
 	if padding > group-1 { // the ninth byte of the key is in the second group
 		return 0, false
 	}
+
 	raw := make([]byte, 0, group)
 	raw = append(raw, key[1:group]...)
 	raw = append(raw, key[group+1])
+
 	return int64(binary.BigEndian.Uint64(raw) ^ 1<<63), true
 }

@@ -58,7 +58,10 @@ type RemovalVerdict struct {
 // size is also a majority of the new size, so the region stays writable.
 func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) RemovalVerdict {
 	p := r.PeerOn(store)
-	lead, votes, _ := elect(r, stores, func(other *Peer) bool { return other.StoreID != store && PeerLive(r, other, stores, now) })
+	lead, votes, _ := elect(r, stores, func(other *Peer) bool {
+		return other.StoreID != store && PeerLive(r, other, stores, now)
+	})
+
 	v := RemovalVerdict{Votes: votes}
 	switch {
 	case malformed(r):
@@ -78,6 +81,7 @@ func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) Remova
 	default:
 		v.Answer, v.Reason = shortOfVotes(r, store, stores, now, v.Votes)
 	}
+
 	return v
 }
 
@@ -91,5 +95,6 @@ func shortOfVotes(r *Region, store StoreID, stores Stores, now time.Time, sure Q
 	case !sure.OK():
 		return No, RemovalNoMajority
 	}
+
 	return No, RemovalLeaderDead
 }

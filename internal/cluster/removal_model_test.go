@@ -43,6 +43,7 @@ func supersets(lower, upper set, yield func(set) bool) bool {
 		if !yield(lower | extra) {
 			return false
 		}
+
 		if extra == 0 {
 			return true
 		}
@@ -69,13 +70,16 @@ func worldsOf(peers []voice, silentRun bool) worlds {
 		case DemotingVoter:
 			w.demote |= bit
 		}
+
 		if !p.witness {
 			w.data |= bit
 		}
+
 		if p.fate == runs || p.fate == silent && silentRun {
 			w.certain |= bit
 		}
 	}
+
 	return w
 }
 
@@ -92,8 +96,10 @@ func fine(peers []voice, leader, victim int, silentRun bool) bool {
 	case leader == victim:
 		return false // a leader cannot be removed
 	}
+
 	gone := set(1) << victim
 	rest := w.voters &^ gone
+
 	// PD makes one change, or two through a joint state, in which both configurations must
 	// agree. The condition is the same.
 	return supersets(w.certain, w.all, func(now set) bool {
@@ -127,7 +133,9 @@ func tolerance(certain, voters set) int {
 		}) {
 			break
 		}
+
 		least = failed
 	}
+
 	return least
 }

@@ -33,6 +33,7 @@ func (s modelState) fate() fate {
 	case isUnheard:
 		return silent
 	}
+
 	return mayRun
 }
 
@@ -74,6 +75,7 @@ func shownStores() Stores {
 			{StateName: StateUp, LastHeartbeat: testNow.Add(time.Hour)}, // by another clock
 		},
 	}
+
 	stores := make(Stores)
 	for place := range 8 {
 		for state, list := range faces {
@@ -82,6 +84,7 @@ func shownStores() Stores {
 			stores[s.ID] = &s
 		}
 	}
+
 	return stores
 }
 
@@ -100,6 +103,7 @@ func shownRegion(peers []shown) *Region {
 			r.Pending = append(r.Pending, peer)
 		}
 	}
+
 	return r
 }
 
@@ -114,6 +118,7 @@ func shownOptions(roles []PeerRole, witnesses bool, in ...modelState) []shown {
 			}
 		}
 	}
+
 	return options
 }
 
@@ -124,6 +129,7 @@ func multisets(prefix, options []shown, n int, yield func([]shown)) {
 		yield(prefix)
 		return
 	}
+
 	for i, option := range options {
 		multisets(append(slices.Clip(prefix), option), options[i:], n-1, yield)
 	}
@@ -145,6 +151,7 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 	few := []modelState{isLive, isOrphan, isUnheard}
 	learners := shownOptions([]PeerRole{Learner}, false, all...)
 	fewLearners := shownOptions([]PeerRole{Learner}, false, few...)
+
 	var spaces []space
 	switch {
 	case os.Getenv("EBB_EXHAUSTIVE") != "":
@@ -165,9 +172,11 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 			{shownOptions(voting, false, few...), fewLearners, 5, 1},
 		}
 	}
+
 	proof := newRemovalProof(t)
 	tasks := make(chan func(*removalRun))
 	var wg sync.WaitGroup
+
 	var mu sync.Mutex
 	for range runtime.GOMAXPROCS(0) {
 		run := proof.newRun()
@@ -175,11 +184,14 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 			for task := range tasks {
 				task(run)
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			proof.add(run.removalCount)
 		})
 	}
+
 	for _, s := range spaces {
 		for n := range s.mostLearners + 1 {
 			multisets(nil, s.learners, n, func(learners []shown) {
@@ -189,6 +201,7 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 			})
 		}
 	}
+
 	close(tasks)
 	wg.Wait()
 	proof.report()
@@ -247,6 +260,7 @@ func (p *removalProof) add(c removalCount) {
 			p.total.verdicts[answer][reason] += n
 		}
 	}
+
 	for reason, n := range c.refusals {
 		p.total.refusals[reason] += n
 	}
@@ -254,6 +268,7 @@ func (p *removalProof) add(c removalCount) {
 
 func (p *removalProof) report() {
 	p.t.Logf("%d Regions, %d cases, %d sequences", p.total.regions, p.total.cases, p.total.sequences)
+
 	for _, expect := range []struct {
 		answer  Answer
 		reasons []RemovalReason
@@ -266,10 +281,12 @@ func (p *removalProof) report() {
 	} {
 		got := p.total.verdicts[expect.answer]
 		p.t.Logf("%v: %v", expect.answer, got)
+
 		if keys := slices.Sorted(maps.Keys(got)); !slices.Equal(keys, slices.Sorted(slices.Values(expect.reasons))) {
 			p.t.Errorf("reasons for %v: %v, want all of %v and no other", expect.answer, keys, expect.reasons)
 		}
 	}
+
 	p.t.Logf("refused though Raft would survive it: %v", p.total.refusals)
 }
 
@@ -279,6 +296,7 @@ func voices(peers []shown) []voice {
 	for i, p := range peers {
 		list[i] = voice{p.role, p.witness, p.state.fate()}
 	}
+
 	return list
 }
 
@@ -292,6 +310,7 @@ func (run *removalRun) model(peers []shown, leader, victim int) (worst, best boo
 			key |= 1
 		}
 	}
+
 	key = key<<4 | uint64(len(peers))
 	answer, ok := run.known[key]
 	if !ok {
@@ -299,6 +318,7 @@ func (run *removalRun) model(peers []shown, leader, victim int) (worst, best boo
 		answer = [2]bool{fine(list, leader, victim, false), fine(list, leader, victim, true)}
 		run.known[key] = answer
 	}
+
 	return answer[0], answer[1]
 }
 
@@ -308,7 +328,9 @@ func (run *removalRun) check(peers []shown) {
 	if len(peers) == 0 {
 		return
 	}
+
 	run.regions++
+
 	r := shownRegion(peers)
 	for leader := noPeer; leader < len(peers); leader++ {
 		switch {
@@ -321,6 +343,7 @@ func (run *removalRun) check(peers []shown) {
 		default:
 			r.Leader = r.Peers[leader]
 		}
+
 		for victim := range peers {
 			if first(peers, victim, leader) == victim {
 				run.compare(r, peers, leader, victim)
@@ -342,6 +365,7 @@ func first(peers []shown, i, leader int) int {
 			return j
 		}
 	}
+
 	return i
 }
 
@@ -350,10 +374,12 @@ func (run *removalRun) compare(r *Region, peers []shown, leader, victim int) {
 	v := JudgeRemoval(r, r.Peers[victim].StoreID, run.stores, testNow)
 	run.verdicts[v.Answer][v.Reason]++
 	worst, best := run.model(peers, leader, victim)
+
 	say := func(what string) { run.fail(what, v, peers, leader, victim) }
 	if want := wantVotes(peers, victim); v.Votes != want {
 		say("votes miscounted")
 	}
+
 	switch v.Answer {
 	case Yes:
 		w := worldsOf(voices(peers), false)
@@ -366,10 +392,12 @@ func (run *removalRun) compare(r *Region, peers []shown, leader, victim int) {
 		case tolerance(w.certain&^gone, w.voters&^gone) < tolerance(w.certain&^gone, w.voters):
 			say("yes, though the Region then survives fewer failures")
 		}
+
 		run.sequence(r, peers, leader, victim)
 	case No:
 		if best {
 			run.refusals[v.Reason]++
+
 			if allowedRefusals[v.Reason] == "" || peers[victim].state.gone() {
 				say("a no, though it may be fine")
 			}
@@ -391,14 +419,18 @@ func wantVotes(peers []shown, victim int) QuorumReport {
 		if p.role != Voter && p.role != DemotingVoter {
 			continue
 		}
+
 		q.Voters++
+
 		if p.state == isLive && i != victim {
 			q.Live++
+
 			if !p.witness {
 				q.LiveData++
 			}
 		}
 	}
+
 	return q
 }
 
@@ -409,22 +441,28 @@ func (run *removalRun) sequence(r *Region, peers []shown, leader, victim int) {
 	left := append(append([]shown(nil), peers[:victim]...), peers[victim+1:]...)
 	next := *r
 	next.Peers = append(append([]Peer(nil), r.Peers[:victim]...), r.Peers[victim+1:]...)
+
 	if leader > victim {
 		leader--
 	}
+
 	more := false
 	for i, p := range left {
 		if !p.state.gone() {
 			continue
 		}
+
 		more = true
+
 		v := JudgeRemoval(&next, next.Peers[i].StoreID, run.stores, testNow)
 		if worst, _ := run.model(left, leader, i); v.Answer != Yes || !worst {
 			run.fail("an orphan is stuck after another was removed", v, left, leader, i)
 			continue
 		}
+
 		run.sequence(&next, left, leader, i)
 	}
+
 	w := worldsOf(voices(left), false)
 	if !more && !wins(w.certain, w.voters) {
 		run.fail("no live majority is left", RemovalVerdict{}, left, leader, -1)
@@ -433,7 +471,9 @@ func (run *removalRun) sequence(r *Region, peers []shown, leader, victim int) {
 
 func (run *removalRun) fail(what string, v RemovalVerdict, peers []shown, leader, victim int) {
 	run.failures++
+
 	if run.failures <= 5 {
-		run.t.Errorf("%s: verdict %+v, peers (role, witness, state) %+v, leader %d, to remove %d", what, v, peers, leader, victim)
+		run.t.Errorf("%s: verdict %+v, peers (role, witness, state) %+v, leader %d, to remove %d", what, v, peers,
+			leader, victim)
 	}
 }

@@ -11,11 +11,14 @@ import (
 func peersOf(t *testing.T, text string) (r *Region, victim int) {
 	t.Helper()
 	var peers []shown
+
 	states := map[string]modelState{
 		"live": isLive, "disconnected": isDisconnected, "down": isDown, "pending": isPending,
 		"orphan": isOrphan, "tombstone": isTombstone, "unheard": isUnheard,
 	}
+
 	leader := noLeader
+
 	victim = -1
 	for i, word := range strings.Fields(text) {
 		var p shown
@@ -32,20 +35,25 @@ func peersOf(t *testing.T, text string) (r *Region, victim int) {
 				mark.do()
 			}
 		}
+
 		state, ok := states[word]
 		if !ok {
 			t.Fatalf("no such peer: %q", word)
 		}
+
 		p.state = state
 		peers = append(peers, p)
 	}
+
 	if victim < 0 {
 		victim = slices.IndexFunc(peers, func(p shown) bool { return p.state.gone() })
 	}
+
 	r = shownRegion(peers)
 	if leader >= 0 {
 		r.Leader = r.Peers[leader]
 	}
+
 	return r, victim
 }
 
@@ -103,6 +111,7 @@ func TestJudgeRemoval(t *testing.T) {
 		{"not heard yet, but the leader is dead", "unheard unheard unheard disconnected* orphan", No, RemovalNoMajority},
 		{"only a witness is not heard", "live* witness-unheard orphan", CannotTell, RemovalNotHeard},
 	}
+
 	stores := shownStores()
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -127,13 +136,33 @@ func TestJudgeRemovalOfNonsense(t *testing.T) {
 		{"sound", func(*Region) {}, Yes, RemovalKeepsMajority},
 		{"no peers", func(r *Region) { r.Peers = nil }, No, RemovalNoPeer},
 		{"the peer has left", func(r *Region) { r.Peers = r.Peers[:3] }, No, RemovalNoPeer},
-		{"two peers on one store", func(r *Region) { r.Peers[2].StoreID = r.Peers[1].StoreID }, CannotTell, RemovalMalformed},
-		{"two peers on the orphan's store", func(r *Region) { r.Peers[2].StoreID = r.Peers[3].StoreID }, CannotTell, RemovalMalformed},
+		{
+			"two peers on one store",
+			func(r *Region) { r.Peers[2].StoreID = r.Peers[1].StoreID },
+			CannotTell,
+			RemovalMalformed,
+		},
+		{
+			"two peers on the orphan's store",
+			func(r *Region) { r.Peers[2].StoreID = r.Peers[3].StoreID },
+			CannotTell,
+			RemovalMalformed,
+		},
 		{"a peer on no store", func(r *Region) { r.Peers[2].StoreID = 0 }, CannotTell, RemovalMalformed},
 		{"a role of the future", func(r *Region) { r.Peers[2].Role = DemotingVoter + 1 }, CannotTell, RemovalMalformed},
 		{"a role below all", func(r *Region) { r.Peers[3].Role = -1 }, CannotTell, RemovalMalformed},
-		{"the leader is none of the peers", func(r *Region) { r.Leader = Peer{ID: 9, StoreID: 50} }, No, RemovalLeaderDead},
-		{"the orphan is reported down, as it should be", func(r *Region) { r.Down = []DownPeer{{Peer: r.Peers[3]}} }, Yes, RemovalKeepsMajority},
+		{
+			"the leader is none of the peers",
+			func(r *Region) { r.Leader = Peer{ID: 9, StoreID: 50} },
+			No,
+			RemovalLeaderDead,
+		},
+		{
+			"the orphan is reported down, as it should be",
+			func(r *Region) { r.Down = []DownPeer{{Peer: r.Peers[3]}} },
+			Yes,
+			RemovalKeepsMajority,
+		},
 		{"peers that are not there are down and pending", func(r *Region) {
 			r.Down, r.Pending = []DownPeer{{Peer: Peer{ID: 77}}}, []Peer{{ID: 78}}
 		}, Yes, RemovalKeepsMajority},
@@ -141,12 +170,14 @@ func TestJudgeRemovalOfNonsense(t *testing.T) {
 			r.Pending = []Peer{r.Peers[1], r.Peers[2]}
 		}, No, RemovalNoMajority},
 	}
+
 	stores := shownStores()
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r, victim := peersOf(t, sound)
 			orphan := r.Peers[victim].StoreID
 			tt.edit(r)
+
 			if v := JudgeRemoval(r, orphan, stores, testNow); v.Answer != tt.want || v.Reason != tt.reason {
 				t.Errorf("JudgeRemoval() = %v, %s; want %v, %s", v.Answer, v.Reason, tt.want, tt.reason)
 			}

@@ -57,6 +57,7 @@ func (r *Rule) TiFlashTable() (id int64, ok bool) {
 	if r.GroupID != TiFlashRuleGroup || !prefixed || !suffixed || err != nil {
 		return 0, false
 	}
+
 	return id, true
 }
 
@@ -66,9 +67,11 @@ func (r *Rule) Conditions() []string {
 	for i := range r.LabelConstraints {
 		list = append(list, r.LabelConstraints[i].String())
 	}
+
 	if r.IsolationLevel != "" {
 		list = append(list, "isolation-level "+r.IsolationLevel)
 	}
+
 	return list
 }
 
@@ -78,6 +81,7 @@ func (c *LabelConstraint) String() string {
 	if len(c.Values) > 0 {
 		text += " " + strings.Join(c.Values, "|")
 	}
+
 	return text
 }
 
@@ -91,11 +95,13 @@ func (r *Rule) Accepts(s *Store) bool {
 			return false
 		}
 	}
+
 	for i := range r.LabelConstraints {
 		if !r.LabelConstraints[i].matches(s) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -117,6 +123,7 @@ func (c *LabelConstraint) matches(s *Store) bool {
 	case "notExists":
 		return !has
 	}
+
 	// An unknown operator can mean anything. Not accepting the store is the safe side.
 	return false
 }
@@ -149,25 +156,31 @@ func NewRuleIndex(rules []Rule, groups []RuleGroup) *RuleIndex {
 	for _, g := range groups {
 		order.groups[g.ID] = g
 	}
+
 	bounds := boundaries(rules)
 	byStart := slices.Clone(rules)
 	slices.SortStableFunc(byStart, func(a, b Rule) int { return bytes.Compare(a.StartKey, b.StartKey) })
 	x := &RuleIndex{segments: make([]ruleSegment, 0, len(bounds))}
+
 	var active []Rule
 	for i, start := range bounds {
 		active = slices.DeleteFunc(active, func(r Rule) bool {
 			return len(r.EndKey) > 0 && bytes.Compare(r.EndKey, start) <= 0
 		})
+
 		for len(byStart) > 0 && bytes.Compare(byStart[0].StartKey, start) <= 0 {
 			active = append(active, byStart[0])
 			byStart = byStart[1:]
 		}
+
 		var end []byte
 		if i+1 < len(bounds) {
 			end = bounds[i+1]
 		}
+
 		x.segments = append(x.segments, ruleSegment{start: start, end: end, rules: order.apply(active)})
 	}
+
 	return x
 }
 
@@ -181,10 +194,12 @@ func (x *RuleIndex) At(r *Region) []Rule {
 	if !found {
 		i-- // the first segment starts at the empty key, so there is one before
 	}
+
 	s := &x.segments[i]
 	if len(s.end) > 0 && (len(r.EndKey) == 0 || bytes.Compare(r.EndKey, s.end) > 0) {
 		return nil
 	}
+
 	return s.rules
 }
 
@@ -196,7 +211,9 @@ func boundaries(rules []Rule) [][]byte {
 			bounds = append(bounds, rules[i].EndKey)
 		}
 	}
+
 	slices.SortFunc(bounds, bytes.Compare)
+
 	return slices.CompactFunc(bounds, bytes.Equal)
 }
 
@@ -214,6 +231,7 @@ func (o ruleOrder) compare(a, b Rule) int {
 func (o ruleOrder) apply(active []Rule) []Rule {
 	sorted := slices.SortedStableFunc(slices.Values(active), o.compare)
 	var kept []Rule
+
 	groupStart := 0 // where the rules of the current group begin in kept
 	for i := range sorted {
 		newGroup := i == 0 || sorted[i].GroupID != sorted[i-1].GroupID
@@ -223,11 +241,14 @@ func (o ruleOrder) apply(active []Rule) []Rule {
 		case newGroup:
 			groupStart = len(kept)
 		}
+
 		if sorted[i].Override {
 			kept = kept[:groupStart]
 		}
+
 		kept = append(kept, sorted[i])
 	}
+
 	return kept
 }
 
@@ -242,6 +263,7 @@ func (s *Store) SpecialUse() bool {
 	case "hotRegion", "reserved":
 		return true
 	}
+
 	return false
 }
 
@@ -263,16 +285,20 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	if !s.Capacity.Known || s.Capacity.Bytes == 0 || !s.Available.Known {
 		return CannotTell
 	}
+
 	few := s.RegionCount < FewRegions
 	if few && s.Available.AtLeast() > FewRegionsSpace {
 		return No
 	}
+
 	if conf == nil {
 		return CannotTell
 	}
+
 	free := 1 - conf.LowSpaceRatio
 	surely := float64(s.Available.AtMost()) < free*float64(s.Capacity.AtLeast())
 	maybe := float64(s.Available.AtLeast()) < free*float64(s.Capacity.AtMost())
+
 	excused := few && s.Available.AtMost() > FewRegionsSpace
 	switch {
 	case surely && !excused:
@@ -280,5 +306,6 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	case maybe:
 		return CannotTell
 	}
+
 	return No
 }

@@ -27,13 +27,17 @@ func TestTiFlashTable(t *testing.T) {
 
 func TestConditions(t *testing.T) {
 	r := Rule{
-		LabelConstraints: []LabelConstraint{{Key: "disk", Op: "in", Values: []string{"ssd", "nvme"}}, {Key: "gpu", Op: "notExists"}},
-		IsolationLevel:   "zone",
+		LabelConstraints: []LabelConstraint{
+			{Key: "disk", Op: "in", Values: []string{"ssd", "nvme"}}, {Key: "gpu", Op: "notExists"},
+		},
+		IsolationLevel: "zone",
 	}
+
 	want := []string{"disk in ssd|nvme", "gpu notExists", "isolation-level zone"}
 	if got := r.Conditions(); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+
 	if got := new(Rule).Conditions(); len(got) > 0 {
 		t.Errorf("a rule without conditions: %q", got)
 	}

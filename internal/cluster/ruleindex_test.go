@@ -9,8 +9,10 @@ func TestRuleIndexAt(t *testing.T) {
 	rule := func(group, id, start, end string) Rule {
 		return Rule{GroupID: group, ID: id, StartKey: []byte(start), EndKey: []byte(end), Role: RoleVoter, Count: 3}
 	}
+
 	override := rule("tiflash", "all", "m", "p")
 	override.Override = true
+
 	x := NewRuleIndex([]Rule{
 		rule("pd", "default", "", ""),
 		rule("tiflash", "a", "b", "d"),
@@ -18,6 +20,7 @@ func TestRuleIndexAt(t *testing.T) {
 		override,
 		rule("zz", "last", "x", ""),
 	}, []RuleGroup{{ID: "zz", Override: true}})
+
 	tests := []struct {
 		start, end string
 		want       []string // nil: the region crosses a boundary
@@ -37,11 +40,13 @@ func TestRuleIndexAt(t *testing.T) {
 		{"w", "", nil},
 		{"w", "xa", nil},
 	}
+
 	for _, tt := range tests {
 		var got []string
 		for _, r := range x.At(&Region{StartKey: []byte(tt.start), EndKey: []byte(tt.end)}) {
 			got = append(got, r.Name())
 		}
+
 		if !slices.Equal(got, tt.want) {
 			t.Errorf("rules of [%q, %q) = %v, want %v", tt.start, tt.end, got, tt.want)
 		}

@@ -71,6 +71,7 @@ func (s *Snapshot) Store(id StoreID) *Store {
 			return &s.Stores[i]
 		}
 	}
+
 	return nil
 }
 
@@ -86,11 +87,13 @@ func (s *Snapshot) LocationLabels() []string {
 	if s.Replication != nil {
 		labels = s.Replication.LocationLabels
 	}
+
 	for i := range s.Rules {
 		if more := s.Rules[i].LocationLabels; len(more) > len(labels) {
 			labels = more
 		}
 	}
+
 	return labels
 }
 
@@ -103,5 +106,6 @@ func (s *Snapshot) Zone(store *Store) string {
 			parts = append(parts, value)
 		}
 	}
+
 	return strings.Join(parts, "/")
 }

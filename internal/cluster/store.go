@@ -51,7 +51,12 @@ const (
 	Removed
 )
 
-var nodeStates = map[NodeState]string{Preparing: "Preparing", Serving: "Serving", Removing: "Removing", Removed: "Removed"}
+var nodeStates = map[NodeState]string{
+	Preparing: "Preparing",
+	Serving:   "Serving",
+	Removing:  "Removing",
+	Removed:   "Removed",
+}
 
 func (s NodeState) String() string { return nodeStates[s] }
 
@@ -132,6 +137,7 @@ func (s *Store) Label(key string) string {
 			return l.Value
 		}
 	}
+
 	return ""
 }
 
@@ -141,7 +147,9 @@ func (s *Store) DiskUsed(more float64) float64 {
 	if !s.Available.Known || s.Capacity.Bytes == 0 {
 		return 0
 	}
+
 	used := 1 - (float64(s.Available.Bytes)-more)/float64(s.Capacity.Bytes)
+
 	return max(math.Round(used*1000), 1) / 1000 // as precise as PD's figures
 }
 
@@ -171,6 +179,7 @@ func (s *Store) Engine() Engine {
 	case "tiflash_compute":
 		return TiFlashCompute
 	}
+
 	return TiKV
 }
 
@@ -181,6 +190,7 @@ func (s *Store) HeartbeatAge(now time.Time) (age time.Duration, ok bool) {
 	if s.LastHeartbeat.IsZero() {
 		return 0, false
 	}
+
 	age = now.Sub(s.LastHeartbeat)
 	switch {
 	case age < -time.Second-clockResolution:
@@ -188,6 +198,7 @@ func (s *Store) HeartbeatAge(now time.Time) (age time.Duration, ok bool) {
 	case age < 0:
 		return 0, true
 	}
+
 	return age, true
 }
 

@@ -6,6 +6,7 @@ func TestLowSpace(t *testing.T) {
 	const gib = 1 << 30
 	exactly := func(bytes uint64) Size { return Size{Bytes: bytes, Known: true} }
 	about := func(bytes, precision uint64) Size { return Size{Bytes: bytes, Precision: precision, Known: true} }
+
 	conf := &ScheduleConfig{LowSpaceRatio: 0.75} // a quarter is to stay free
 	for _, tt := range []struct {
 		name                string
@@ -61,6 +62,7 @@ func TestSpecialUse(t *testing.T) {
 			t.Errorf("%s=%s: SpecialUse = %v, want %v", tt.key, tt.value, got, tt.want)
 		}
 	}
+
 	if new(Store).SpecialUse() {
 		t.Error("without labels: SpecialUse")
 	}

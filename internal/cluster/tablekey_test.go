@@ -22,12 +22,14 @@ func TestTableID(t *testing.T) {
 		{"the id itself is cut off", "7480000000000000FF0000000000000000F7", 0, false},
 		{"more raw data", "7480000000000000002D00000000000000F8", 0, false},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			key, err := hex.DecodeString(tt.key)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if id, ok := TableID(key); id != tt.want || ok != tt.ok {
 				t.Errorf("TableID() = %d, %v, want %d, %v", id, ok, tt.want, tt.ok)
 			}

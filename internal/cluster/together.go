@@ -83,6 +83,7 @@ type Machine struct {
 func (s *Snapshot) Machines() []Machine {
 	up := StoresThat(s.Stores, func(s *Store) bool { return s.State == Up && s.Engine() == TiKV })
 	slices.SortFunc(up, func(a, b *Store) int { return cmp.Compare(a.ID, b.ID) })
+
 	var machines []Machine
 	for _, store := range up {
 		for _, name := range store.machineNames() {
@@ -91,9 +92,11 @@ func (s *Snapshot) Machines() []Machine {
 				at = len(machines)
 				machines = append(machines, Machine{Host: name})
 			}
+
 			machines[at].Stores = append(machines[at].Stores, store)
 		}
 	}
+
 	var shared []Machine
 	for _, m := range machines {
 		known := slices.ContainsFunc(shared, func(o Machine) bool { return slices.Equal(o.Stores, m.Stores) })
@@ -101,6 +104,7 @@ func (s *Snapshot) Machines() []Machine {
 			shared = append(shared, m)
 		}
 	}
+
 	return shared
 }
 
@@ -110,9 +114,13 @@ func (s *Snapshot) Machines() []Machine {
 func (s *Snapshot) Misplaced() []Machine {
 	labels := s.LocationLabels()
 	up := StoresThat(s.Stores, func(s *Store) bool { return s.State == Up && s.Engine() == TiKV })
+
 	return slices.DeleteFunc(s.Machines(), func(m Machine) bool {
 		place := m.Stores[0].Location(labels)
-		same := place != "" && !slices.ContainsFunc(m.Stores, func(s *Store) bool { return s.Location(labels) != place })
+		same := place != "" && !slices.ContainsFunc(m.Stores, func(s *Store) bool {
+			return s.Location(labels) != place
+		})
+
 		return same || len(m.Stores) == len(up)
 	})
 }
@@ -125,6 +133,7 @@ func (s *Store) machineNames() []string {
 	if host = strings.ToLower(host); err == nil && !slices.Contains(names, host) {
 		names = append(names, host)
 	}
+
 	return names
 }
 
@@ -135,7 +144,9 @@ func (s *Store) Location(labels []string) string {
 		if s.Label(key) == "" {
 			return ""
 		}
+
 		parts = append(parts, s.Label(key))
 	}
+
 	return strings.Join(parts, "/")
 }

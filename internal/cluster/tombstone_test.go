@@ -15,16 +15,20 @@ func TestJudgeTombstone(t *testing.T) {
 	for id := range StoreID(7) {
 		stores[id] = &Store{ID: id, StateName: StateUp, LastHeartbeat: now}
 	}
+
 	stores[4].LastHeartbeat = now.Add(-time.Minute)
 	stores[5] = &Store{ID: 5, State: Tombstone, StateName: StateTombstone, LastHeartbeat: now}
 	stores[6].LastHeartbeat = time.Time{}
+
 	region := func(leader StoreID, ids ...StoreID) Region {
 		r := Region{ID: 7, Leader: Peer{StoreID: leader}}
 		for _, id := range ids {
 			r.Peers = append(r.Peers, Peer{ID: uint64(id), StoreID: id})
 		}
+
 		return r
 	}
+
 	witness := region(5, 1, 2, 5)
 	witness.Peers[1].IsWitness = true
 	led := witness
@@ -51,10 +55,13 @@ func TestJudgeTombstone(t *testing.T) {
 		if err != nil || e.Regions != 1 || (e.Needed.Count == 1) != c.needed {
 			t.Errorf("%s: %+v, %v", name, e, err)
 		}
-		if want := map[bool]string{true: KeepProcess, false: StopProcess}[c.needed]; e.Advice() != want || !strings.Contains(want, "keep its data") {
+
+		if want := map[bool]string{true: KeepProcess, false: StopProcess}[c.needed]; e.Advice() != want ||
+			!strings.Contains(want, "keep its data") {
 			t.Errorf("%s: %s", name, e.Advice())
 		}
 	}
+
 	if _, err := JudgeTombstone(one(Region{}, errors.New("cut off")), 5, stores, now); err == nil {
 		t.Error("a list that was cut off is taken for all")
 	}
@@ -66,7 +73,9 @@ func one(r Region, err error) func(func(Region, error) bool) {
 
 // PD 8.5 keeps a store with regions Offline in any case.
 func TestKeepPDLeader(t *testing.T) {
-	for version, warns := range map[string]bool{"v8.5.7": false, "v9.0.0-beta.2.pre": true, "v26.3.4": true, "None": false} {
+	for version, warns := range map[string]bool{
+		"v8.5.7": false, "v9.0.0-beta.2.pre": true, "v26.3.4": true, "None": false,
+	} {
 		if got := KeepPDLeader(version); (got != "") != warns {
 			t.Errorf("%s: %q", version, got)
 		}

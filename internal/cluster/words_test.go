@@ -33,6 +33,7 @@ func TestStoreIDs(t *testing.T) {
 	if got := StoreIDs([]*Store{{ID: 4}, {ID: 1}}); !slices.Equal(got, []StoreID{4, 1}) {
 		t.Errorf("got %v, want 4, 1", got)
 	}
+
 	if got := StoreIDs(nil); got == nil || len(got) > 0 { // [] in JSON, not null
 		t.Errorf("of none: %#v", got)
 	}

@@ -16,6 +16,7 @@ func scaleInPlan(pd *fakePD, topo *fakeTopology, ids ...cluster.StoreID) *change
 	for i := range req.Targets {
 		req.Targets[i].Node = pd.snap.Store(req.Targets[i].StoreID).Address
 	}
+
 	return PlanScaleIn(pd.snap, passed(), req)
 }
 
@@ -27,14 +28,17 @@ func TestApplyInOrder(t *testing.T) {
 	if err != nil || len(outcomes) != 5 {
 		t.Fatalf("Run() = %d outcomes, %v", len(outcomes), err)
 	}
+
 	want := []string{"delete-store/4", "delete-store/5", "evict-leader/4", "evict-leader/5", "mark-offline"}
 	if !slices.Equal(j.steps, want) {
 		t.Errorf("record:\n got %q\nwant %q", j.steps, want)
 	}
+
 	undo, ok := j.before["delete-store/4"].(UndoRecord)
 	if !ok || undo.Limit == nil || *undo.Limit != (cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}) {
 		t.Errorf("old limits are not recorded before the delete: %+v", j.before)
 	}
+
 	if !slices.Equal(m.marked, []string{"[10.0.0.4:20160 10.0.0.5:20160] true"}) {
 		t.Errorf("topology edits: %q", m.marked)
 	}
@@ -55,6 +59,7 @@ func TestApplyToAStoreThatHasLeft(t *testing.T) {
 	pd := newFakePD(t, snapshot(tikv(1), tikv(2), tikv(3), tikv(4, offline)))
 	plan := scaleInPlan(pd, new(fakeTopology), 4)
 	pd.snap = snapshot(tikv(1), tikv(2), tikv(3), tikv(4, func(s *cluster.Store) { s.State = cluster.Tombstone }))
+
 	outcomes, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil)
 	if err != nil || outcomes[1].Result != change.Skipped || outcomes[2].Result != change.Done {
 		t.Errorf("Run() = %+v, %v", outcomes, err)
@@ -71,6 +76,7 @@ func TestApplyRefusesWhenTheWorldMoved(t *testing.T) {
 		"gone":                     func(s *cluster.Snapshot) { s.Stores = s.Stores[:3] },
 		"cluster":                  func(s *cluster.Snapshot) { s.Members.ClusterID = 8 },
 	}
+
 	for name, edit := range tests {
 		t.Run(name, func(t *testing.T) {
 			pd, j := newFakePD(t, fourStores()), new(fakeRecord)
@@ -78,6 +84,7 @@ func TestApplyRefusesWhenTheWorldMoved(t *testing.T) {
 			pd.snap = fourStores()
 			edit(pd.snap)
 			_, err := plan.Run(t.Context(), j.Begin, nil)
+
 			var moved *change.MovedError
 			if !errors.As(err, &moved) || len(j.steps) != 0 {
 				t.Errorf("Run() = %v, record %q", err, j.steps)
@@ -92,6 +99,7 @@ func TestApplyCannotTell(t *testing.T) {
 	plan := scaleInPlan(pd, new(fakeTopology), 4)
 	pd.snap = fourStores()
 	pd.snap.Members, pd.snap.Unread = nil, cluster.Unread{cluster.FieldMembers: errLost}
+
 	_, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil)
 	if refused, ok := errors.AsType[*change.RefusedError](err); !ok || !refused.CannotTell() {
 		t.Errorf("Run() = %v", err)
@@ -101,43 +109,54 @@ func TestApplyCannotTell(t *testing.T) {
 func TestApplyStopsAtAFailure(t *testing.T) {
 	snap := snapshot(tikv(1), tikv(2), tikv(3), tikv(4), tikv(5))
 	no := errors.New("PD said no")
+
 	t.Run("of the first step: nothing changed", func(t *testing.T) {
 		pd := newFakePD(t, snap, "delete 4")
 		pd.fail["delete 4"] = no
 		_, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(t.Context(), new(fakeRecord).Begin, nil)
+
 		var partial *change.PartialError
 		if !errors.Is(err, no) || errors.As(err, &partial) {
 			t.Errorf("Run() = %v", err)
 		}
 	})
+
 	t.Run("of the second step: partly applied", func(t *testing.T) {
 		pd := newFakePD(t, snap, "delete 4", "delete 5")
 		pd.fail["delete 5"] = no
 		outcomes, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(t.Context(), new(fakeRecord).Begin, nil)
+
 		var partial *change.PartialError
 		if !errors.Is(err, no) || !errors.As(err, &partial) {
 			t.Fatalf("Run() = %v", err)
 		}
+
 		var results []change.Result
 		for _, o := range outcomes {
 			results = append(results, o.Result)
 		}
-		if want := []change.Result{change.Done, change.Failed, change.Left, change.Left, change.Left}; !slices.Equal(results, want) {
+
+		if want := []change.Result{change.Done, change.Failed, change.Left, change.Left, change.Left}; !slices.Equal(results,
+			want) {
 			t.Errorf("results %v, want %v", results, want)
 		}
 	})
+
 	t.Run("with an unknown outcome: partly applied, never sent again", func(t *testing.T) {
 		pd := newFakePD(t, snap, "delete 4")
 		pd.fail["delete 4"] = errLost
 		outcomes, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(t.Context(), new(fakeRecord).Begin, nil)
+
 		var partial *change.PartialError
 		if !errors.As(err, &partial) || outcomes[0].Result != change.Unknown {
 			t.Errorf("Run() = %+v, %v", outcomes, err)
 		}
 	})
+
 	t.Run("of the record: PD is not asked", func(t *testing.T) {
 		pd := newFakePD(t, snap)
-		if _, err := scaleInPlan(pd, new(fakeTopology), 4).Run(t.Context(), (&fakeRecord{fail: no}).Begin, nil); !errors.Is(err, no) {
+		if _, err := scaleInPlan(pd, new(fakeTopology), 4).Run(t.Context(), (&fakeRecord{fail: no}).Begin, nil); !errors.Is(err,
+			no) {
 			t.Errorf("Run() = %v", err)
 		}
 	})
@@ -149,6 +168,7 @@ func TestApplyInterrupted(t *testing.T) {
 	pd := newFakePD(t, snap, "delete 4")
 	ctx, cancel := context.WithCancel(t.Context())
 	_, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(ctx, new(fakeRecord).Begin, func(change.Outcome) { cancel() })
+
 	var partial *change.PartialError
 	if !errors.As(err, &partial) || !errors.Is(err, context.Canceled) {
 		t.Errorf("Run() = %v", err)
@@ -162,18 +182,31 @@ func TestCancel(t *testing.T) {
 		snap.Limits[4] = unlimited
 		return snap
 	}
+
 	recorded := func(evict bool) History {
 		return History{4: {StoreID: 4, Limit: &cluster.StoreLimit{AddPeer: 20, RemovePeer: 25}, EvictLeader: evict}}
 	}
+
 	none := History{}
+
 	tests := []struct {
 		name    string
 		snap    *cluster.Snapshot
 		history History
 		writes  []string
 	}{
-		{"limits as recorded", leaving(), recorded(false), []string{"up 4", "limit 4 add-peer 20", "limit 4 remove-peer 25"}},
-		{"no record: only what PD left unlimited, as the others have", leaving(), none, []string{"up 4", "limit 4 remove-peer 15"}},
+		{
+			"limits as recorded",
+			leaving(),
+			recorded(false),
+			[]string{"up 4", "limit 4 add-peer 20", "limit 4 remove-peer 25"},
+		},
+		{
+			"no record: only what PD left unlimited, as the others have",
+			leaving(),
+			none,
+			[]string{"up 4", "limit 4 remove-peer 15"},
+		},
 		{"no record: a limit of its own that PD kept stays", func() *cluster.Snapshot {
 			s := leaving()
 			s.Limits[4] = cluster.StoreLimit{AddPeer: 40, RemovePeer: cluster.LimitUnlimited}
@@ -201,6 +234,7 @@ func TestCancel(t *testing.T) {
 		}(), recorded(false), []string{"limit 4 add-peer 20", "limit 4 remove-peer 25"}},
 		{"nothing left to do", fourStores(), none, nil},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			req := request(4)
@@ -209,6 +243,7 @@ func TestCancel(t *testing.T) {
 			if err := plan.Err(); err != nil {
 				t.Fatal(err)
 			}
+
 			if _, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil); err != nil {
 				t.Error(err)
 			}
@@ -220,11 +255,15 @@ func TestCancel(t *testing.T) {
 // unhealthy. That must not prevent the cancelling of a scale-in.
 func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 	snap := snapshot(tikv(1), tikv(4, offline))
-	snap.Health = []cluster.MemberHealth{{Name: "pd-1", ID: 1, Healthy: true}, {Name: "pd-2", ID: 2}, {Name: "pd-3", ID: 3}}
+	snap.Health = []cluster.MemberHealth{
+		{Name: "pd-1", ID: 1, Healthy: true}, {Name: "pd-2", ID: 2}, {Name: "pd-3", ID: 3},
+	}
+
 	none := History{}
 	if err := PlanCancel(snap, nil, request(4), none).Err(); err != nil {
 		t.Errorf("with a leader: %v", err)
 	}
+
 	snap.Members.Leader = cluster.Member{}
 	if err := PlanCancel(snap, nil, request(4), none).Err(); err == nil {
 		t.Error("without a leader: no refusal")

@@ -18,36 +18,51 @@ type History map[cluster.StoreID]UndoRecord
 // for stores that are Up again as well, so that a cancel that was cut short, or
 // was made by another tool, can be completed. left has the regions that are still
 // on stores that are Tombstone, as far as they could be read.
-func PlanCancel(snap *cluster.Snapshot, left map[cluster.StoreID]cluster.EarlyTombstone, req Request, history History) *change.Plan {
+func PlanCancel(
+	snap *cluster.Snapshot, left map[cluster.StoreID]cluster.EarlyTombstone, req Request, history History,
+) *change.Plan {
 	p := newPlanner(VerbCancelOffline, snap, &req)
 	pd := p.pd()
 	if pd.Result == finding.Problem && hasLeader(snap) { // PD takes the change or it does not
 		pd.Result = finding.Warning
 	}
+
 	p.Findings = append(p.Findings, pd)
 	for _, s := range p.targets {
 		early, read := left[s.ID]
 		p.Findings = append(p.Findings, cancelState(s, early, read))
 	}
+
 	if snap.Unread[cluster.FieldEvictLeader] != nil {
-		p.Findings = append(p.Findings, p.unread("evict-leader", cluster.FieldEvictLeader, "the evict-leader scheduler"))
+		p.Findings = append(p.Findings,
+			p.unread("evict-leader", cluster.FieldEvictLeader, "the evict-leader scheduler"))
 	}
+
 	for i := range p.Stores {
 		s := &p.Stores[i]
 		before, recorded := history[s.ID]
+
 		p.Add(change.Step{
-			Kind: StepSetUp, StoreID: s.ID, Done: s.State == cluster.Up, Undo: "ebb scale-in",
-			Text: fmt.Sprintf("set %s Up; its remaining Regions stay", s.Name()), Do: call(req.PD.SetStoreUp, s.ID),
+			Kind:    StepSetUp,
+			StoreID: s.ID,
+			Done:    s.State == cluster.Up,
+			Undo:    "ebb scale-in",
+			Text:    fmt.Sprintf("set %s Up; its remaining Regions stay", s.Name()),
+			Do:      call(req.PD.SetStoreUp, s.ID),
 		})
+
 		p.planLimit(s, before, recorded)
 		p.planStopEviction(s, before, recorded)
 	}
+
 	p.planMark(false)
+
 	for i := range p.Findings { // the store goes on losing Regions meanwhile
 		if f := &p.Findings[i]; f.Result == finding.Unknown && hasLeader(snap) {
 			f.Result = finding.Warning
 		}
 	}
+
 	return p.Plan
 }
 
@@ -70,8 +85,10 @@ func cancelState(s *cluster.Store, left cluster.EarlyTombstone, read bool) findi
 	case s.State == cluster.Up:
 		f.Result, f.Summary = finding.OK, s.String()+" is "+s.StateName+" already"
 	default:
-		f.Result, f.Summary = finding.OK, fmt.Sprintf("%s is Offline with %s left", s, cluster.Plural(s.RegionCount, "Region"))
+		f.Result, f.Summary = finding.OK, fmt.Sprintf("%s is Offline with %s left", s,
+			cluster.Plural(s.RegionCount, "Region"))
 	}
+
 	return f
 }
 
@@ -85,7 +102,8 @@ func (p *planner) planLimit(s *change.Store, before UndoRecord, recorded bool) {
 	case recorded && before.Limit != nil:
 		step.Limit = before.Limit
 		step.Done = s.State == cluster.Up && s.Limit != nil && *s.Limit == *before.Limit
-		step.Text = fmt.Sprintf("set the limits of store %d back to add-peer %g, remove-peer %g", s.ID, before.Limit.AddPeer, before.Limit.RemovePeer)
+		step.Text = fmt.Sprintf("set the limits of store %d back to add-peer %g, remove-peer %g", s.ID,
+			before.Limit.AddPeer, before.Limit.RemovePeer)
 	case p.snap.Unread[cluster.FieldLimits] != nil:
 		p.Findings = append(p.Findings, p.unread("store-limit", cluster.FieldLimits, "the store limits"))
 		return
@@ -94,12 +112,18 @@ func (p *planner) planLimit(s *change.Store, before UndoRecord, recorded bool) {
 	default:
 		guess := p.commonLimit(s)
 		step.Limit, step.Guessed = &guess, true
-		step.Text = fmt.Sprintf("if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, as the other stores have", s.ID, guess.AddPeer, guess.RemovePeer)
+
+		step.Text = fmt.Sprintf("if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, as the other stores have",
+			s.ID, guess.AddPeer, guess.RemovePeer)
+
 		p.Findings = append(p.Findings, finding.Finding{
-			Name: "store-limit", Result: finding.Warning, Stores: []cluster.StoreID{s.ID},
+			Name:    "store-limit",
+			Result:  finding.Warning,
+			Stores:  []cluster.StoreID{s.ID},
 			Summary: fmt.Sprintf("the old limits of store %d are not recorded", s.ID),
 		})
 	}
+
 	step.Do = func(ctx context.Context) (string, error) { return "", restoreLimit(ctx, p.req.PD, &step) }
 	p.Add(step)
 }
@@ -111,15 +135,18 @@ func restoreLimit(ctx context.Context, pd PD, step *change.Step) error {
 	if err != nil {
 		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)
 	}
+
 	now, known := limits[step.StoreID]
 	for _, t := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
 		if known && (now.Rate(t) == step.Limit.Rate(t) || step.Guessed && now.Rate(t) < cluster.LimitUnlimited) {
 			continue
 		}
+
 		if err := pd.SetStoreLimit(ctx, step.StoreID, t, step.Limit.Rate(t)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -131,13 +158,16 @@ func (p *planner) commonLimit(s *change.Store) cluster.StoreLimit {
 	for i := range p.snap.Stores {
 		other := &p.snap.Stores[i]
 		limit, ok := p.snap.Limits[other.ID]
-		if !ok || other.State != cluster.Up || p.leaving[other.ID] || other.Engine() != s.Engine || limit.RemovePeer >= cluster.LimitUnlimited {
+		if !ok || other.State != cluster.Up || p.leaving[other.ID] || other.Engine() != s.Engine ||
+			limit.RemovePeer >= cluster.LimitUnlimited {
 			continue
 		}
+
 		if votes[limit]++; votes[limit] > votes[best] {
 			best = limit
 		}
 	}
+
 	return best
 }
 
@@ -146,8 +176,10 @@ func (p *planner) commonLimit(s *change.Store) cluster.StoreLimit {
 func (p *planner) planStopEviction(s *change.Store, before UndoRecord, recorded bool) {
 	if s.EvictLeader && !(recorded && before.EvictLeader) && (recorded || s.State != cluster.Up) {
 		p.Add(change.Step{
-			Kind: StepStopEviction, StoreID: s.ID, Do: call(p.req.PD.RemoveEvictLeader, s.ID),
-			Text: fmt.Sprintf("remove %s from the evict-leader scheduler", s.Name()),
+			Kind:    StepStopEviction,
+			StoreID: s.ID,
+			Do:      call(p.req.PD.RemoveEvictLeader, s.ID),
+			Text:    fmt.Sprintf("remove %s from the evict-leader scheduler", s.Name()),
 		})
 	}
 }
@@ -162,10 +194,12 @@ func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PD) *change.Pl
 			req.Targets = append(req.Targets, Target{StoreID: id})
 		}
 	}
+
 	p := newPlanner(VerbWatch, snap, &req)
 	p.Unmoved = nil // a Tombstone store never needs the scheduler again
 	for i := range p.Stores {
 		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
 	}
+
 	return p.Plan
 }

@@ -49,17 +49,28 @@ type LossReport struct {
 
 // NewCheckReport answers both questions. It is pure. tables are the names of the tables
 // of losses.Tables, as far as they are known.
-func NewCheckReport(snap *cluster.Snapshot, report *diagnose.Report, losses *Losses, tables map[int64]diagnose.Table, req Request) *CheckReport {
+func NewCheckReport(
+	snap *cluster.Snapshot,
+	report *diagnose.Report,
+	losses *Losses,
+	tables map[int64]diagnose.Table,
+	req Request,
+) *CheckReport {
 	p := newPlanner(VerbCheck, snap, &req)
 	dead := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	})
+
 	r := &CheckReport{
-		CheckHead: p.head("check"), Stores: p.Stores,
-		Leave: p.leaveReport(report), Loss: LossReport{Findings: losses.sudden(tables, dead), Losses: losses},
+		CheckHead: p.head("check"),
+		Stores:    p.Stores,
+		Leave:     p.leaveReport(report),
+		Loss:      LossReport{Findings: losses.sudden(tables, dead), Losses: losses},
 	}
+
 	countRegions(r.Stores, report)
 	r.Loss.Answer = answerOf(r.Loss.Findings)
+
 	return r
 }
 
@@ -74,6 +85,7 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 	case finding.Problem:
 		return cluster.No
 	}
+
 	return cluster.CannotTell
 }
 
@@ -83,6 +95,8 @@ func (c *checker) leaveReport(report *diagnose.Report) LeaveReport {
 	if o := report.Outlook; o != nil {
 		r.Estimate = placement.EstimateOf(o.AtLeast, o.Slowest)
 	}
+
 	r.Answer = answerOf(r.Findings)
+
 	return r
 }

@@ -30,6 +30,7 @@ func newChecker(snap *cluster.Snapshot, targets []Target) checker {
 			c.targets = append(c.targets, s)
 		}
 	}
+
 	return c
 }
 
@@ -39,6 +40,7 @@ func (c *checker) leave(report *diagnose.Report) []finding.Finding {
 	for _, s := range c.targets {
 		findings = append(findings, c.stateOf(s))
 	}
+
 	return slices.Concat(findings, report.Before(), c.tolerance(report))
 }
 
@@ -56,7 +58,9 @@ func countRegions(stores []change.Store, report *diagnose.Report) {
 // unread makes a finding of what could not be read.
 func (c *checker) unread(check string, field cluster.Field, what string) finding.Finding {
 	return finding.Finding{
-		Name: check, Result: finding.Unknown, Summary: "could not read " + what,
+		Name:     check,
+		Result:   finding.Unknown,
+		Summary:  "could not read " + what,
 		Evidence: []string{fmt.Sprint(c.snap.Unread[field])},
 		Next:     "run the command again when PD answers",
 	}
@@ -71,13 +75,17 @@ func (c *checker) pd() finding.Finding {
 		return c.unread(name, cluster.FieldMembers, "the PD members")
 	case !hasLeader(c.snap):
 		return finding.Finding{
-			Name: name, Result: finding.Problem, Summary: "PD has no leader",
-			Next: "wait for an election; look at the PD members that are down",
+			Name:    name,
+			Result:  finding.Problem,
+			Summary: "PD has no leader",
+			Next:    "wait for an election; look at the PD members that are down",
 		}
 	case c.snap.Unread[cluster.FieldHealth] != nil:
 		return c.unread(name, cluster.FieldHealth, "the health of the PD members")
 	}
+
 	total, healthy := len(c.snap.Health), 0
+
 	var down []string
 	for _, m := range c.snap.Health {
 		if m.Healthy {
@@ -86,16 +94,21 @@ func (c *checker) pd() finding.Finding {
 			down = append(down, m.Name)
 		}
 	}
+
 	f := finding.Finding{
-		Name: name, Result: finding.OK,
+		Name:    name,
+		Result:  finding.OK,
 		Summary: fmt.Sprintf("%d of %d PD members answer, leader %s", healthy, total, c.snap.Members.Leader.Name),
 	}
+
 	if len(down) > 0 {
 		f.Result, f.Evidence = finding.Warning, []string{fmt.Sprintf("not healthy: %v", down)}
 	}
+
 	if healthy < cluster.Majority(total) {
 		f.Result, f.Next = finding.Problem, "start the PD members first"
 	}
+
 	return f
 }
 
@@ -122,10 +135,12 @@ func (c *checker) stateOf(s *cluster.Store) finding.Finding {
 		f.Summary = s.String() + " has sent no heartbeat to this PD leader; PD copies the Regions that keep a majority from their other replicas"
 	case !s.Live(c.now):
 		f.Result = finding.Warning
-		f.Summary = fmt.Sprintf("%s is %s, silent for %s; PD copies the Regions that keep a majority from their other replicas", s, s.StateName, age.Round(1e9))
+		f.Summary = fmt.Sprintf("%s is %s, silent for %s; PD copies the Regions that keep a majority from their other replicas",
+			s, s.StateName, age.Round(1e9))
 		f.Next = "if it can be started again, start it first"
 	default:
 		f.Summary = fmt.Sprintf("%s is %s, heartbeat %s ago", s, s.StateName, age.Round(1e9))
 	}
+
 	return f
 }

@@ -61,12 +61,14 @@ func NewChoice(snap *cluster.Snapshot, reports map[cluster.StoreID]*diagnose.Rep
 	for i, s := range p.Stores {
 		options = append(options, c.option(p.Stores[i:i+1], reports[s.ID]))
 	}
+
 	c.Common = commonFindings(options)
 	c.pick(options)
 
 	for _, o := range options {
 		c.Stores = append(c.Stores, Candidate{o.stores[0], o})
 	}
+
 	return c
 }
 
@@ -83,14 +85,18 @@ func (c *Choice) Extend(size int, judge func([]cluster.StoreID) (*diagnose.Repor
 		for _, partner := range c.partners(best) {
 			stores := append(slices.Clone(best), partner)
 			slices.SortFunc(stores, func(a, b change.Store) int { return cmp.Compare(a.ID, b.ID) })
+
 			report, err := judge(change.IDsOf(stores))
 			if err != nil {
 				return err
 			}
+
 			options = append(options, c.option(stores, report))
 		}
+
 		c.pick(options)
 	}
+
 	return nil
 }
 
@@ -109,7 +115,9 @@ func (c *Choice) partners(set []change.Store) []change.Store {
 			first, zones[zone] = append(first, s.Store), true
 		}
 	}
+
 	all := append(first, next...)
+
 	return all[:min(len(all), setsTried)]
 }
 
@@ -118,12 +126,14 @@ func (c *Choice) option(stores []change.Store, report *diagnose.Report) Option {
 	for i := range stores {
 		targets = append(targets, Target{StoreID: stores[i].ID})
 	}
+
 	countRegions(stores, report)
 
 	checks := newChecker(c.snap, targets)
 	o := Option{LeaveReport: checks.leaveReport(report), stores: stores}
 	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool { return f.Result == finding.OK })
 	slices.SortStableFunc(o.Findings, worstFirst)
+
 	return o
 }
 
@@ -143,7 +153,9 @@ func commonFindings(options []Option) (common []finding.Finding) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(common, worstFirst)
+
 	return common
 }
 
@@ -158,6 +170,7 @@ func (c *Choice) objection(o *Option) *finding.Finding {
 			return &o.Findings[i]
 		}
 	}
+
 	return nil
 }
 
@@ -166,10 +179,12 @@ func (c *Choice) pick(options []Option) {
 	for i := range options {
 		options[i].Objection = c.objection(&options[i])
 	}
+
 	slices.SortStableFunc(options, func(a, b Option) int {
 		order, _ := compareOptions(&a, &b)
 		return order
 	})
+
 	if len(options) > 0 && options[0].Answer == cluster.Yes {
 		c.Best = append(c.Best, Pick{options[0].stores, reasonFor(options), options[0]})
 	}
@@ -180,10 +195,12 @@ func reasonFor(options []Option) string {
 	reason := "there is no other choice"
 	for i := 1; i < len(options) && options[i].stores[0].Engine == options[0].stores[0].Engine; i++ {
 		reason = "as good as any other"
+
 		if order, by := compareOptions(&options[0], &options[i]); order != 0 {
 			return by.says(&options[0], &options[i], cluster.StoresInWords(change.IDsOf(options[i].stores)))
 		}
 	}
+
 	return reason
 }
 
@@ -213,12 +230,14 @@ var criteria = []criterion{{
 }, {
 	cost: func(o *Option) float64 { return math.Round(o.Receivers().Disk * 20) },
 	says: func(best, other *Option, name string) string {
-		return fmt.Sprintf("disks fill to %s, not %s as with %s", cluster.Percent(best.Receivers().Disk), cluster.Percent(other.Receivers().Disk), name)
+		return fmt.Sprintf("disks fill to %s, not %s as with %s", cluster.Percent(best.Receivers().Disk),
+			cluster.Percent(other.Receivers().Disk), name)
 	},
 }, {
 	cost: func(o *Option) float64 { return coarse(float64(o.Receivers().Regions)) },
 	says: func(best, other *Option, name string) string {
-		return fmt.Sprintf("%d Regions per store, not %d as with %s", best.Receivers().Regions, other.Receivers().Regions, name)
+		return fmt.Sprintf("%d Regions per store, not %d as with %s", best.Receivers().Regions,
+			other.Receivers().Regions, name)
 	},
 }, {
 	cost: func(o *Option) float64 { return coarse(o.minutes()) },
@@ -235,6 +254,7 @@ func compareOptions(a, b *Option) (int, criterion) {
 			return order, c
 		}
 	}
+
 	return 0, criterion{}
 }
 
@@ -245,6 +265,7 @@ func oneIf(yes bool) float64 {
 	if yes {
 		return 1
 	}
+
 	return 0
 }
 
@@ -253,6 +274,7 @@ func (o *Option) Receivers() (worst placement.Load) {
 	if o.Outlook == nil {
 		return worst
 	}
+
 	for _, z := range o.Outlook.Zones {
 		if z.Receives {
 			worst.Stores += z.After.Stores
@@ -260,6 +282,7 @@ func (o *Option) Receivers() (worst placement.Load) {
 			worst.Regions = max(worst.Regions, z.After.Regions)
 		}
 	}
+
 	return worst
 }
 
@@ -270,6 +293,7 @@ func (o *Option) minutes() float64 {
 	case o.Outlook != nil && o.Outlook.Untimed != "":
 		return math.Inf(1)
 	}
+
 	return 0
 }
 
@@ -277,5 +301,6 @@ func (o *Option) mib() (sum float64) {
 	for i := range o.stores {
 		sum += float64(o.stores[i].RegionSizeMiB)
 	}
+
 	return sum
 }

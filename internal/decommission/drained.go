@@ -68,7 +68,8 @@ func Settle(ctx context.Context, snap *cluster.Snapshot, req *PruneRequest) (*Ce
 			break
 		}
 
-		req.Say(fmt.Sprintf("PD knows no leader of %s: waiting %s, in case PD's own leader is new", cluster.Plural(n, "Region"), regionReports))
+		req.Say(fmt.Sprintf("PD knows no leader of %s: waiting %s, in case PD's own leader is new",
+			cluster.Plural(n, "Region"), regionReports))
 
 		if err := req.Sleep(ctx, regionReports); err != nil {
 			return nil, err
@@ -100,9 +101,11 @@ func (c *Census) Again(ctx context.Context) *Census {
 	if now.err == nil {
 		now.stats, now.err = c.pd.RegionStats(ctx)
 	}
+
 	if now.err == nil {
 		now.err = c.pd.RegionGap(ctx)
 	}
+
 	return now
 }
 
@@ -113,32 +116,42 @@ func (c *Census) Again(ctx context.Context) *Census {
 func (c *Census) Left(ctx context.Context, id cluster.StoreID) finding.Finding {
 	f := finding.Finding{Name: "drained", Result: finding.Problem}
 	s, left, err := c.stores[id], cluster.EarlyTombstone{}, c.err
+
 	if id != 0 {
 		f.Stores = []cluster.StoreID{id}
+
 		if s.Gone() {
 			var unlisted error
 			left, unlisted = cluster.JudgeTombstone(c.pd.RegionsOfStore(ctx, id), id, c.stores, c.readAt)
 			err = errors.Join(err, unlisted)
 		}
 	}
+
 	if f.Summary, f.Next = c.against(id, s, &left); f.Summary != "" {
 		return f
 	}
+
 	f.Result = finding.Unknown
+
 	const later = "run the command again in a minute, when the Regions have reported"
 	switch {
 	case err != nil:
-		f.Summary, f.Evidence, f.Next = "could not count the peers of all Regions", []string{err.Error()}, hintOr(err, later)
+		f.Summary, f.Evidence, f.Next = "could not count the peers of all Regions", []string{err.Error()}, hintOr(err,
+			later)
 	case c.stats.Regions == 0:
 		f.Summary, f.Next = "PD knows no Region: its cache can be empty", later
 	case c.stats.Regions-c.stats.Leaders() > c.leaderless:
-		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: its leader can be new", c.stats.Regions-c.stats.Leaders(), c.stats.Regions)
+		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: its leader can be new",
+			c.stats.Regions-c.stats.Leaders(), c.stats.Regions)
 		f.Next = later
 	case s != nil:
-		f.Result, f.Summary = finding.OK, fmt.Sprintf("store %d is Tombstone and no Region of %d names it", id, c.stats.Regions)
+		f.Result, f.Summary = finding.OK, fmt.Sprintf("store %d is Tombstone and no Region of %d names it", id,
+			c.stats.Regions)
 	default:
-		f.Result, f.Summary = finding.OK, fmt.Sprintf("PD has no record of the store, and no Region of %d names it", c.stats.Regions)
+		f.Result, f.Summary = finding.OK, fmt.Sprintf("PD has no record of the store, and no Region of %d names it",
+			c.stats.Regions)
 	}
+
 	return f
 }
 
@@ -149,31 +162,40 @@ func (c *Census) against(id cluster.StoreID, s *cluster.Store, left *cluster.Ear
 	case !s.Gone() && s.State == cluster.Offline:
 		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), "wait until PD has moved its Regions: ebb watch " + c.cluster
 	case !s.Gone():
-		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), fmt.Sprintf("take it offline first: ebb scale-in %s -N %d", c.cluster, id)
+		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), fmt.Sprintf("take it offline first: ebb scale-in %s -N %d",
+			c.cluster, id)
 	case left.Regions > 0 && s == nil:
-		return fmt.Sprintf("%s a peer on store %d, of which PD has no record", cluster.Agree(left.Regions, "Region", "still has", "still have"), id), keep
+		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
+			cluster.Agree(left.Regions, "Region", "still has", "still have"), id), keep
 	case left.Regions > 0:
 		return left.Sentence(s), left.Advice()
 	}
+
 	if s != nil {
 		// The counts in PD's record of the store prove nothing: they are copies of those over all
 		// regions, taken under another lock, so that an old copy can replace a new one and then
 		// stays (PD 8.1, BasicCluster.UpdateStoreStatus).
 		if age, known := s.HeartbeatAge(c.readAt); known && age < heartbeatsEnd {
-			return fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago", s, age.Round(time.Second)),
+			return fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago", s,
+					age.Round(time.Second)),
 				"keep its data, and check that this is the right PD; a Tombstone store sends no heartbeats"
 		}
 	}
+
 	if c.stats == nil {
 		return "", ""
 	}
+
 	if n := c.stats.PeerCount[id]; n > 0 {
 		return fmt.Sprintf("%s a peer on store %d since a moment ago", cluster.Agree(n, "Region", "has", "have"), id), "run the command again"
 	}
+
 	for other, peers := range c.stats.PeerCount {
 		if id == 0 && c.stores[other] == nil && peers > 0 {
-			return fmt.Sprintf("PD has no record of this node, and Regions have %s on store %d, which PD does not know either", cluster.Plural(peers, "peer"), other), keep
+			return fmt.Sprintf("PD has no record of this node, and Regions have %s on store %d, which PD does not know either",
+				cluster.Plural(peers, "peer"), other), keep
 		}
 	}
+
 	return "", ""
 }

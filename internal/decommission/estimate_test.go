@@ -21,11 +21,14 @@ func TestWatchEstimate(t *testing.T) {
 		for i := range times {
 			list = append(list, leavingWith(300-i*each))
 		}
+
 		if limits > 0 {
 			list[0].Report = limitedTo(limits)
 		}
+
 		return list
 	}
+
 	for _, tt := range []struct {
 		name  string
 		seen  []Observation
@@ -55,11 +58,15 @@ func TestWatchCountsStuckRegions(t *testing.T) {
 	o := leavingWith(10)
 	o.Report = limitedTo(time.Minute)
 	o.Report.Outlook.Regions = 14
-	for reason, regions := range map[placement.Reason]int{placement.NoTarget: 2, placement.NoLeader: 1, placement.TargetBusy: 4} {
+	for reason, regions := range map[placement.Reason]int{
+		placement.NoTarget: 2, placement.NoLeader: 1, placement.TargetBusy: 4,
+	} {
 		h := placement.Hold{Store: 4, Reason: reason}
 		h.Regions.Count = regions
-		o.Report.Outlook.Holds = append(o.Report.Outlook.Holds, h, placement.Hold{Store: 5, Reason: reason, Regions: h.Regions})
+		o.Report.Outlook.Holds = append(o.Report.Outlook.Holds, h,
+			placement.Hold{Store: 5, Reason: reason, Regions: h.Regions})
 	}
+
 	w, _ := script(NewWatch([]cluster.StoreID{4}, nil), time.Second, o)
 	if n := w.Stores[0].Stuck; n == nil || *n != 3 {
 		t.Errorf("stuck %v, want 3", n)

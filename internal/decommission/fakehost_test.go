@@ -45,8 +45,14 @@ type fakeHost struct {
 
 func newFakeHost(t *testing.T) *fakeHost {
 	return &fakeHost{
-		t:       t,
-		unit:    Unit{Load: "loaded", Active: "active", File: "enabled", FragmentPath: "/etc/systemd/system/" + tikvUnit, ExecStart: runsTiKV},
+		t: t,
+		unit: Unit{
+			Load:         "loaded",
+			Active:       "active",
+			File:         "enabled",
+			FragmentPath: "/etc/systemd/system/" + tikvUnit,
+			ExecStart:    runsTiKV,
+		},
 		started: [2]string{"10.0.0.4:20160", "10.9.0.1:2379,10.0.0.1:2379"},
 		dirs:    map[string]uint64{tikvData: 1 << 20, tikvRoot: 1024},
 		links:   make(map[string]string), mounts: []string{"/", "/proc"},
@@ -59,6 +65,7 @@ var errHost = errors.New("exit status 1")
 func (h *fakeHost) Run(_ context.Context, c Command) (string, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	script, args := c.Argv[2], c.Argv[4:]
 	switch {
 	case strings.Contains(script, "ebb-looks"):
@@ -77,9 +84,12 @@ func (h *fakeHost) Run(_ context.Context, c Command) (string, error) {
 		if h.process != "" {
 			h.t.Errorf("%s deleted while the store runs", args[0])
 		}
+
 		return "", h.do("delete "+args[0], func() { delete(h.dirs, args[0]) })
 	}
+
 	h.t.Errorf("unexpected command %q", c.Argv)
+
 	return "", errHost
 }
 
@@ -88,10 +98,13 @@ func (h *fakeHost) do(what string, change func()) error {
 	if err := h.fail[what]; err != nil {
 		return err
 	}
+
 	change()
+
 	if after := h.after[what]; after != nil {
 		after()
 	}
+
 	return nil
 }
 
@@ -102,28 +115,36 @@ func (h *fakeHost) look(args []string) string {
 	for _, mount := range h.mounts {
 		lines = append(lines, "mount "+mount)
 	}
+
 	if h.listens {
 		lines = append(lines, "listener 0400000A:4EC0") // 20160
 	}
+
 	for _, arg := range args {
 		dir := strings.TrimLeft(arg, "+=")
 		if !path.IsAbs(dir) {
-			lines = append(lines, "unit "+arg, "LoadState="+h.unit.Load, "ActiveState="+h.unit.Active, "UnitFileState="+h.unit.File,
+			lines = append(lines, "unit "+arg, "LoadState="+h.unit.Load, "ActiveState="+h.unit.Active,
+				"UnitFileState="+h.unit.File,
 				"FragmentPath="+h.unit.FragmentPath, "ExecStart="+h.unit.ExecStart, fmt.Sprint("MainPID=", h.pid))
 			continue
 		}
+
 		if arg == dir && strings.Contains(h.process, dir) {
 			lines = append(lines, "process 42 runs "+h.process)
 		}
+
 		size, exists := h.dirs[dir]
 		line := []string{"dir " + dir, cmp.Or(h.links[dir], dir), "", fmt.Sprint(size), ""}
 		if exists {
 			line[2] = "exists"
 		}
+
 		if size > 0 && dir == tikvData {
 			line[4] = fmt.Sprint("data ", now.Add(-24*time.Hour).Unix())
 		}
+
 		lines = append(lines, strings.Join(line, "\t"))
 	}
+
 	return strings.Join(slices.Concat(lines, h.log, []string{"end"}), "\n") + "\n"
 }

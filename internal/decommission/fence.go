@@ -62,7 +62,9 @@ func (t *FenceTarget) stopsAlive() bool { return t.Returned || t.Hangs }
 
 // sshAddress is where the machine would answer over SSH, also when the topology does not say how to log
 // in.
-func (t *FenceTarget) sshAddress() string { return cmp.Or(t.Host, net.JoinHostPort(t.Machine, "22")) }
+func (t *FenceTarget) sshAddress() string {
+	return cmp.Or(t.Host, net.JoinHostPort(t.Machine, "22"))
+}
 
 // FenceReport is what the ladder found out about one store.
 type FenceReport struct {
@@ -89,7 +91,9 @@ type FenceReport struct {
 func (r *FenceReport) Err() error { return change.Err(VerbFence, r.Checks) }
 
 // fenced reports whether the store is proven not to run, nor to start again by itself.
-func (r *FenceReport) fenced() bool { return r.Verdict == FencedByHost || r.Verdict == FencedByHook }
+func (r *FenceReport) fenced() bool {
+	return r.Verdict == FencedByHost || r.Verdict == FencedByHook
+}
 
 // replaced reports whether the store's disk was replaced: there is nothing to stop, and the
 // TiKV that waits for its address is to go on.
@@ -149,39 +153,55 @@ func (f *Fencing) Fence(ctx context.Context, act bool) ([]FenceReport, error) {
 	ladders := make([]*ladder, len(f.Targets))
 	for i := range f.Targets {
 		t := &f.Targets[i]
-		ladders[i] = &ladder{Fencing: f, target: t, act: act, report: FenceReport{StoreID: t.StoreID, Address: t.Address, Host: t.Host}}
+		ladders[i] = &ladder{
+			Fencing: f,
+			target:  t,
+			act:     act,
+			report:  FenceReport{StoreID: t.StoreID, Address: t.Address, Host: t.Host},
+		}
 	}
+
 	change.SideBySide(HostsAtOnce, len(ladders), func(i int) { ladders[i].identify(ctx) })
+
 	if act {
 		now := readHeartbeats(ctx, f.PD)
 		reached := make([]bool, len(ladders))
+
 		change.SideBySide(HostsAtOnce, len(ladders), func(i int) {
 			_, silent := ladders[i].silentIn(&now)
 			reached[i] = !silent || ladders[i].silence(ctx)
 		})
+
 		for i, l := range ladders {
 			if !reached[i] && l.Hook != nil && ctx.Err() == nil {
 				l.switchOff(ctx)
 			}
 		}
 	}
+
 	f.watch(ctx, ladders)
+
 	change.SideBySide(HostsAtOnce, len(ladders), func(i int) {
 		l := ladders[i]
 		if l.host != nil && !l.off {
 			l.lookThere(ctx)
 		}
+
 		l.lookFromHere(ctx)
 	})
+
 	reports := make([]FenceReport, 0, len(ladders))
 	for _, l := range ladders {
 		l.spare()
+
 		l.report.Verdict = l.verdict()
 		if act && f.Fenced != nil && ctx.Err() == nil { // what an interrupt has cut off says nothing of the store
 			f.Fenced(&l.report)
 		}
+
 		reports = append(reports, l.report)
 	}
+
 	return reports, ctx.Err()
 }
 
@@ -244,10 +264,19 @@ func (l *ladder) check(name string, result finding.Result, summary string, evide
 	if result == finding.Warning && l.act {
 		result = finding.Unknown
 	}
-	f := finding.Finding{Name: name, Result: result, Summary: summary, Evidence: evidence, Stores: []cluster.StoreID{l.target.StoreID}}
+
+	f := finding.Finding{
+		Name:     name,
+		Result:   result,
+		Summary:  summary,
+		Evidence: evidence,
+		Stores:   []cluster.StoreID{l.target.StoreID},
+	}
+
 	if result == finding.Problem || result == finding.Unknown {
 		f.Next = rungNext[name]
 	}
+
 	l.report.Checks = append(l.report.Checks, f)
 }
 
@@ -256,7 +285,10 @@ func (l *ladder) advise(next string) { l.report.Checks[len(l.report.Checks)-1].N
 
 // spare leaves a store alone that lives: only the advice on its heartbeats stays.
 func (l *ladder) spare() {
-	lives := slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool { return f.Name == rungHeartbeat && f.Result == finding.Problem })
+	lives := slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool {
+		return f.Name == rungHeartbeat && f.Result == finding.Problem
+	})
+
 	for i := range l.report.Checks {
 		if f := &l.report.Checks[i]; lives && !l.target.stopsAlive() && f.Name != rungHeartbeat {
 			f.Next = ""
@@ -272,12 +304,14 @@ func (l *ladder) verdict() FenceVerdict {
 	case finding.Unknown:
 		return NotFenced
 	}
+
 	switch {
 	case slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool { return f.Result == finding.Warning }):
 		return Fenceable
 	case l.off:
 		return FencedByHook
 	}
+
 	return FencedByHost
 }
 
@@ -290,24 +324,30 @@ func (l *ladder) identify(ctx context.Context) {
 		l.advise("name a topology that has it, with -t FILE")
 		return
 	}
+
 	h, err := l.Host(ctx, &t.Place)
 	if err != nil {
 		l.indirect = errors.Is(err, ErrIndirect)
 		l.check(rungHost, finding.Unknown, "ebb could not log in to "+t.Host, err.Error())
 		l.advise(hintOr(err, rungNext[rungHost])) // a host key that has changed needs no other login
+
 		return
 	}
+
 	l.check(rungHost, finding.OK, fmt.Sprintf("%s answers over SSH", t.Host))
+
 	seen, err := t.Look(ctx, h, ToTell, l.Now(), nil, nil)
 	if err != nil {
 		l.check(rungStore, finding.Unknown, fmt.Sprintf("could not ask %s about %s", t.Host, t.Unit), err.Error())
 		l.advise(hintOr(err, rungNext[rungStore]))
 		return
 	}
+
 	if not, evidence := l.notIts(seen); not != "" {
 		l.check(rungStore, finding.Unknown, not, evidence...)
 		return
 	}
+
 	l.check(rungStore, finding.OK, fmt.Sprintf("%s on %s runs what lies below %s", t.Unit, t.Host, t.DeployDir))
 	l.host, l.seen, l.report.Identified, l.report.Process = h, seen, true, &seen.Process
 }
@@ -320,18 +360,26 @@ func (l *ladder) notIts(s *Seen) (not string, evidence []string) {
 	if dir := s.Dirs[t.DeployDir]; !deployed && dir != nil { // TiKV names its own path without links
 		deployed = within(t.DeployPath, dir.Resolved)
 	}
+
 	switch {
 	case !deployed:
-		return "the store that PD knows was deployed elsewhere than the node of the topology", []string{"PD: " + t.DeployPath, "topology: " + t.DeployDir}
+		return "the store that PD knows was deployed elsewhere than the node of the topology", []string{
+			"PD: " + t.DeployPath, "topology: " + t.DeployDir,
+		}
 	case runs == "":
-		return fmt.Sprintf("%s is %s on %s, and no unit file says whether it was this store's", t.Unit, s.Units[t.Unit].Load, t.Host), nil
+		return fmt.Sprintf("%s is %s on %s, and no unit file says whether it was this store's", t.Unit,
+			s.Units[t.Unit].Load, t.Host), nil
 	case !strings.Contains(runs, t.DeployDir+"/"):
-		return fmt.Sprintf("%s on %s runs something else than this store", t.Unit, t.Host), []string{"ExecStart: " + runs, "want: something below " + t.DeployDir}
+		return fmt.Sprintf("%s on %s runs something else than this store", t.Unit, t.Host), []string{
+			"ExecStart: " + runs, "want: something below " + t.DeployDir,
+		}
 	case s.Advertised != "" && !topology.SameAddress(s.Advertised, t.Address):
 		return fmt.Sprintf("%s on %s is another store: %s", t.Unit, t.Host, s.Advertised), []string{"want: " + t.Address}
 	case foreign(s.PDs, l.Members, l.PDs):
-		return fmt.Sprintf("%s on %s is started with a PD that this cluster does not have; if it is of this cluster, stop and mask it by hand", t.Unit, t.Host), []string{"PD: " + strings.Join(s.PDs, ", ")}
+		return fmt.Sprintf("%s on %s is started with a PD that this cluster does not have; if it is of this cluster, stop and mask it by hand",
+			t.Unit, t.Host), []string{"PD: " + strings.Join(s.PDs, ", ")}
 	}
+
 	return "", nil
 }
 
@@ -358,24 +406,32 @@ func (l *ladder) silence(ctx context.Context) bool {
 	case l.host == nil:
 		return false
 	}
+
 	t, u := l.target, l.seen.Units[l.target.Unit]
 	if u.Load == "masked" && !u.Running() {
 		return true
 	}
+
 	seconds := inOrder
 	if t.Hangs { // TiKV does not answer SIGTERM then. Without its process the others elect leaders
 		seconds = 0
 	}
+
 	ctx, end := change.SeeThrough(ctx)
 	defer end()
+
 	l.report.Changed, l.report.soFar = true, "the unit was told to stop, and is not masked: it can start again"
 	c := t.script(mask, t.Unit, fmt.Sprint(seconds))
 	c.Doing = "stop " + t.Unit
+
 	if _, err := l.host.Run(ctx, c); err != nil {
-		l.check(rungUnit, finding.Unknown, fmt.Sprintf("could not stop, disable and mask %s on %s", t.Unit, t.Host), err.Error())
+		l.check(rungUnit, finding.Unknown, fmt.Sprintf("could not stop, disable and mask %s on %s", t.Unit, t.Host),
+			err.Error())
 		return false
 	}
+
 	l.report.soFar = "the unit is stopped and masked; not checked yet"
+
 	return true
 }
 
@@ -384,6 +440,7 @@ func (l *ladder) silence(ctx context.Context) bool {
 func (l *ladder) switchOff(ctx context.Context) {
 	machine, not := l.target.Machine, ""
 	l.ask(ctx)
+
 	evidence := l.report.Machine.Why
 	switch {
 	case l.report.Machine.Answer == cluster.Yes:
@@ -393,17 +450,21 @@ func (l *ladder) switchOff(ctx context.Context) {
 	case len(l.target.Neighbours) > 0:
 		not, evidence = "it would switch off others on "+machine, l.target.Neighbours
 	}
+
 	if not != "" {
 		l.check(rungHook, finding.Unknown, fmt.Sprintf("%s was not called, because %s", l.Hook, not), evidence...)
 		return
 	}
+
 	l.report.Changed, l.report.soFar = true, "the fence hook was called: the machine can be off"
 	through, end := change.SeeThrough(ctx)
 	defer end()
+
 	if err := l.Hook.Off(through, l.target); err != nil {
 		l.check(rungHook, finding.Unknown, fmt.Sprintf("%s did not switch %s off", l.Hook, machine), err.Error())
 		return
 	}
+
 	l.off, l.report.Checks = true, nil // what could not be asked on the machine does not matter any more
 	l.check(rungHook, finding.OK, fmt.Sprintf("%s says that %s is off", l.Hook, machine))
 }
@@ -435,16 +496,19 @@ func (l *ladder) silentIn(h *heartbeats) (age time.Duration, silent bool) {
 	if s != nil {
 		age, known = s.HeartbeatAge(h.readAt)
 	}
+
 	switch {
 	case h.err != nil:
 		l.check(rungHeartbeat, finding.Unknown, "cannot read the heartbeats from PD", h.err.Error())
 	case !known:
 		l.check(rungHeartbeat, finding.Unknown, "PD knows of no heartbeat from "+l.target.name())
 	case age <= cluster.DisconnectedAfter && !s.Disconnected() && !l.target.stopsAlive():
-		l.check(rungHeartbeat, finding.Problem, fmt.Sprintf("%s sent a heartbeat %s ago", l.target.name(), age.Round(time.Second)))
+		l.check(rungHeartbeat, finding.Problem,
+			fmt.Sprintf("%s sent a heartbeat %s ago", l.target.name(), age.Round(time.Second)))
 	default:
 		return age, true
 	}
+
 	return 0, false
 }
 
@@ -462,6 +526,7 @@ func (f *Fencing) watch(ctx context.Context, ladders []*ladder) {
 		if f.Sleep(ctx, min(watchInterval, f.Window-f.Now().Sub(start))) != nil {
 			break
 		}
+
 		last = readHeartbeats(ctx, f.PD)
 		if slices.ContainsFunc(ladders, func(l *ladder) bool {
 			a, b := first.stores[l.target.StoreID], last.stores[l.target.StoreID]
@@ -472,10 +537,12 @@ func (f *Fencing) watch(ctx context.Context, ladders []*ladder) {
 			first, start = last, f.Now()
 		}
 	}
+
 	others := false // have sent one meanwhile
 	for id, s := range last.stores {
 		others = others || first.stores[id] != nil && s.LastHeartbeat.After(first.stores[id].LastHeartbeat)
 	}
+
 	for _, l := range ladders {
 		l.checkHeartbeats(&first, &last, f.Now().Sub(start), others)
 	}
@@ -488,25 +555,33 @@ func (l *ladder) checkHeartbeats(first, last *heartbeats, watched time.Duration,
 	if slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool { return f.Name == rungHeartbeat }) {
 		return
 	}
+
 	if _, silent := l.silentIn(first); !silent {
 		return
 	}
+
 	age, silent := l.silentIn(last)
 	if !silent {
 		return
 	}
+
 	name, id := l.target.name(), l.target.StoreID
 	switch after := last.stores[id].LastHeartbeat; {
 	case !after.Equal(first.stores[id].LastHeartbeat):
-		l.check(rungHeartbeat, finding.Problem, name+" sent a heartbeat while it was watched", after.UTC().Format(time.RFC3339))
+		l.check(rungHeartbeat, finding.Problem, name+" sent a heartbeat while it was watched",
+			after.UTC().Format(time.RFC3339))
 	case watched < MinFenceWindow:
-		l.check(rungHeartbeat, finding.Warning, fmt.Sprintf("PD has received no heartbeat from %s for %s, at one look", name, age.Round(time.Second)))
+		l.check(rungHeartbeat, finding.Warning,
+			fmt.Sprintf("PD has received no heartbeat from %s for %s, at one look", name, age.Round(time.Second)))
 	case !others:
-		l.check(rungHeartbeat, finding.Unknown, "PD has received no heartbeat from any store meanwhile, so the silence of "+name+" proves nothing")
+		l.check(rungHeartbeat, finding.Unknown,
+			"PD has received no heartbeat from any store meanwhile, so the silence of "+name+" proves nothing")
 		l.advise("check that PD works, and run the command again: ebb pd health")
 	default:
 		l.report.LastHeartbeat = after
-		l.check(rungHeartbeat, finding.OK, fmt.Sprintf("PD has received no heartbeat from %s for %s, of which it was watched for %s", name, age.Round(time.Second), watched.Round(time.Second)))
+		l.check(rungHeartbeat, finding.OK,
+			fmt.Sprintf("PD has received no heartbeat from %s for %s, of which it was watched for %s", name,
+				age.Round(time.Second), watched.Round(time.Second)))
 	}
 }
 
@@ -519,22 +594,29 @@ func (l *ladder) lookThere(ctx context.Context) {
 		l.check(rungUnit, finding.Unknown, fmt.Sprintf("could not ask %s what runs there", t.Host), err.Error())
 		return
 	}
+
 	if l.report.replaced() {
 		l.report.Process = &now.Process
 	}
+
 	running, killed := now.Runs(&t.Place)
 	l.killed = killed
 	switch load := now.Units[t.Unit].Load; {
 	case l.report.replaced():
-		l.check(rungUnit, finding.OK, fmt.Sprintf("%s does not run: the TiKV on %s is another store, with an empty disk", t.name(), t.Host))
+		l.check(rungUnit, finding.OK,
+			fmt.Sprintf("%s does not run: the TiKV on %s is another store, with an empty disk", t.name(), t.Host))
 	case running != "":
 		l.check(rungUnit, finding.Problem, fmt.Sprintf("%s still runs on %s", t.name(), t.Host), running)
 	case load != "masked":
-		l.check(rungUnit, finding.Warning, fmt.Sprintf("%s is stopped on %s, but not masked: it can start again", t.Unit, t.Host), "LoadState "+load)
+		l.check(rungUnit, finding.Warning,
+			fmt.Sprintf("%s is stopped on %s, but not masked: it can start again", t.Unit, t.Host), "LoadState "+load)
 	case killed:
-		l.check(rungUnit, finding.OK, fmt.Sprintf("%s is masked on %s; its process was killed, and is gone once its disk answers", t.Unit, t.Host))
+		l.check(rungUnit, finding.OK,
+			fmt.Sprintf("%s is masked on %s; its process was killed, and is gone once its disk answers", t.Unit,
+				t.Host))
 	default:
-		l.check(rungUnit, finding.OK, fmt.Sprintf("%s is stopped and masked on %s: a reboot or tiup cannot start it", t.Unit, t.Host))
+		l.check(rungUnit, finding.OK,
+			fmt.Sprintf("%s is stopped and masked on %s: a reboot or tiup cannot start it", t.Unit, t.Host))
 	}
 }
 
@@ -542,13 +624,18 @@ func (l *ladder) lookThere(ctx context.Context) {
 func (l *ladder) lookFromHere(ctx context.Context) {
 	l.ask(ctx)
 	m := &l.report.Machine
-	open := slices.DeleteFunc(slices.Clone(m.Open), func(address string) bool { return address == l.target.sshAddress() })
+
+	open := slices.DeleteFunc(slices.Clone(m.Open), func(address string) bool {
+		return address == l.target.sshAddress()
+	})
+
 	switch {
 	case l.report.replaced(), l.killed: // Linux answers for it
 	case len(open) > 0:
 		l.check(rungPorts, finding.Problem, "something answers on its ports", open...)
 	case l.off && m.Answer == cluster.Yes:
-		l.check(rungPorts, finding.Problem, fmt.Sprintf("%s answers, although %s says that it is off", l.target.Machine, l.Hook), m.Why...)
+		l.check(rungPorts, finding.Problem,
+			fmt.Sprintf("%s answers, although %s says that it is off", l.target.Machine, l.Hook), m.Why...)
 	case l.off && m.Answer == cluster.CannotTell:
 		l.check(rungPorts, finding.Unknown, "cannot tell whether "+l.target.Machine+" answers", m.Why...)
 	default:

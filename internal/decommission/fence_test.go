@@ -36,17 +36,22 @@ func newFenceBench(t *testing.T) *fenceBench {
 	b := &fenceBench{
 		t: t, clock: now, started: now, events: make(map[time.Duration]func()), machine: newFakeHost(t),
 		stores: []cluster.Store{tikv(1), tikv(2), tikv(3), tikv(4, dead)},
-		ports:  map[string]PortState{"10.0.0.4:22": PortOpen, "10.0.0.4:20160": PortClosed, "10.0.0.4:20180": PortClosed},
+		ports: map[string]PortState{
+			"10.0.0.4:22": PortOpen, "10.0.0.4:20160": PortClosed, "10.0.0.4:20180": PortClosed,
+		},
 		target: FenceTarget{
-			Place: place4(), DeployPath: "/deploy/tikv-20160/bin", Machine: "10.0.0.4", Dial: []string{"10.0.0.4:20160", "10.0.0.4:20180"},
+			Place: place4(), DeployPath: "/deploy/tikv-20160/bin", Machine: "10.0.0.4",
+			Dial: []string{"10.0.0.4:20160", "10.0.0.4:20180"},
 		},
 	}
+
 	b.deps = Fencing{
 		PD: b, Members: snapshot().Members, Targets: []FenceTarget{b.target}, Window: DefaultFenceWindow,
 		Host: func(context.Context, *Place) (Host, error) {
 			if b.machine == nil {
 				return nil, b.login
 			}
+
 			return b.machine, nil
 		},
 		Dial: func(_ context.Context, address string) PortState { return b.ports[address] },
@@ -58,9 +63,11 @@ func newFenceBench(t *testing.T) *fenceBench {
 					event()
 				}
 			}
+
 			return nil
 		},
 	}
+
 	return b
 }
 
@@ -90,6 +97,7 @@ func (b *fenceBench) Stores(context.Context) ([]cluster.Store, time.Time, error)
 			s.LastHeartbeat = b.clock.Add(-time.Second)
 		}
 	}
+
 	return stores, b.clock, b.unread
 }
 
@@ -106,9 +114,11 @@ func (h *fakeHook) Off(_ context.Context, t *FenceTarget) error {
 	if h.calls++; t.Machine != "10.0.0.4" {
 		h.b.t.Errorf("unexpected call for %s", t.Machine)
 	}
+
 	if h.after != nil {
 		h.after()
 	}
+
 	return h.err
 }
 
@@ -122,20 +132,24 @@ func (b *fenceBench) fence() (verdict string, found []finding.Finding) {
 	if err != nil || plan.Looks[0].Changed {
 		b.t.Fatalf("a look: %+v, %v", plan.Looks, err)
 	}
+
 	switch finding.Verdict(plan.Findings) {
 	case finding.Problem:
 		return "refused", plan.Findings
 	case finding.Unknown:
 		return "cannot tell", plan.Findings
 	}
+
 	reports, err := b.deps.Fence(b.t.Context(), true)
 	if err != nil || len(reports) != 1 {
 		b.t.Fatalf("Fence() = %d reports, %v", len(reports), err)
 	}
+
 	r := &reports[0]
 	if (r.Err() == nil) != r.fenced() {
 		b.t.Errorf("%s has the error %v", r.Verdict, r.Err())
 	}
+
 	return string(r.Verdict), r.Checks
 }
 
@@ -154,27 +168,99 @@ func TestFenceEvidence(t *testing.T) {
 		{"all is well", func(*fenceBench) {}, "FENCED", stop, ""},
 		// PD
 		{"heartbeat: PD cannot be read", func(b *fenceBench) { b.unread = broken }, "ALIVE", "", "connection lost"},
-		{"heartbeat: none yet", func(b *fenceBench) { b.stores[3].LastHeartbeat = time.Time{} }, "cannot tell", "", "PD has received no heartbeat yet"},
+		{
+			"heartbeat: none yet",
+			func(b *fenceBench) { b.stores[3].LastHeartbeat = time.Time{} },
+			"cannot tell",
+			"",
+			"PD has received no heartbeat yet",
+		},
 		{"heartbeat: recent", func(b *fenceBench) { b.stores[3] = tikv(4) }, "refused", "", "ebb scale-in"},
-		{"heartbeat: later than PD's clock", func(b *fenceBench) { b.stores[3].LastHeartbeat = now.Add(time.Hour) }, "cannot tell", "", ""},
+		{
+			"heartbeat: later than PD's clock",
+			func(b *fenceBench) { b.stores[3].LastHeartbeat = now.Add(time.Hour) },
+			"cannot tell",
+			"",
+			"",
+		},
 		{"heartbeat: one at the end of the window", func(b *fenceBench) {
 			b.events[29*time.Second] = func() { b.stores[3].LastHeartbeat = b.clock }
 		}, "ALIVE", stop, "sent a heartbeat"},
-		{"heartbeat: none from any store", func(b *fenceBench) { b.stale = true }, "UNREACHABLE-NOT-FENCED", stop, "from any store"},
-		{"store: PD forgets it meanwhile", func(b *fenceBench) { b.events[10*time.Second] = func() { b.stores = b.stores[:3] } }, "UNREACHABLE-NOT-FENCED", stop, "PD knows of no heartbeat"},
+		{
+			"heartbeat: none from any store",
+			func(b *fenceBench) { b.stale = true },
+			"UNREACHABLE-NOT-FENCED",
+			stop,
+			"from any store",
+		},
+		{
+			"store: PD forgets it meanwhile",
+			func(b *fenceBench) { b.events[10*time.Second] = func() { b.stores = b.stores[:3] } },
+			"UNREACHABLE-NOT-FENCED",
+			stop,
+			"PD knows of no heartbeat",
+		},
 		{"deploy path: none", func(b *fenceBench) { b.target.DeployPath = "" }, "FENCED", stop, ""},
-		{"deploy path: another", func(b *fenceBench) { b.target.DeployPath = "/deploy2/tikv-20160/bin" }, "refused", "", "deployed elsewhere"},
+		{
+			"deploy path: another",
+			func(b *fenceBench) { b.target.DeployPath = "/deploy2/tikv-20160/bin" },
+			"refused",
+			"",
+			"deployed elsewhere",
+		},
 		{"deploy path: a link leads there", func(b *fenceBench) {
 			b.target.DeployPath, b.machine.links[tikvRoot] = "/disk1/deploy/tikv-20160/bin", "/disk1/deploy/tikv-20160"
 		}, "FENCED", stop, ""},
-		{"start script: of another store, at another name of the machine", func(b *fenceBench) { b.machine.started[0] = "kv4:20160" }, "refused", "", "is another store: kv4:20160"},
-		{"start script: of another cluster", func(b *fenceBench) { b.machine.started[1] = "10.9.0.1:2379" }, "refused", "", "a PD that this cluster does not have"},
+		{
+			"start script: of another store, at another name of the machine",
+			func(b *fenceBench) { b.machine.started[0] = "kv4:20160" },
+			"refused",
+			"",
+			"is another store: kv4:20160",
+		},
+		{
+			"start script: of another cluster",
+			func(b *fenceBench) { b.machine.started[1] = "10.9.0.1:2379" },
+			"refused",
+			"",
+			"a PD that this cluster does not have",
+		},
 		// The machine, over SSH
-		{"login: refused", func(b *fenceBench) { b.refuse("unable to authenticate") }, "refused", "", "unable to authenticate"},
-		{"host key: changed", func(b *fenceBench) { b.refuse("its key has changed") }, "refused", "", "its key has changed"},
-		{"unit: none", func(b *fenceBench) { b.machine.unit = Unit{Load: "not-found", Active: "inactive"} }, "refused", "", "no unit file says"},
-		{"unit: of something else", func(b *fenceBench) { b.machine.unit.ExecStart = "/other/tikv-20160/scripts/run_tikv.sh" }, "refused", "", "runs something else"},
-		{"unit: cannot be read", func(b *fenceBench) { b.machine.fail["look"] = broken }, "refused", "", "connection lost"},
+		{
+			"login: refused",
+			func(b *fenceBench) { b.refuse("unable to authenticate") },
+			"refused",
+			"",
+			"unable to authenticate",
+		},
+		{
+			"host key: changed",
+			func(b *fenceBench) { b.refuse("its key has changed") },
+			"refused",
+			"",
+			"its key has changed",
+		},
+		{
+			"unit: none",
+			func(b *fenceBench) { b.machine.unit = Unit{Load: "not-found", Active: "inactive"} },
+			"refused",
+			"",
+			"no unit file says",
+		},
+		{
+			"unit: of something else",
+			func(b *fenceBench) { b.machine.unit.ExecStart = "/other/tikv-20160/scripts/run_tikv.sh" },
+			"refused",
+			"",
+			"runs something else",
+		},
+		{
+			"unit: cannot be read",
+			func(b *fenceBench) { b.machine.fail["look"] = broken },
+			"refused",
+			"",
+			"connection lost",
+		},
 		{"unit: masked by an earlier run", func(b *fenceBench) {
 			b.machine.unit.Load, b.machine.unit.Active = "masked", "inactive"
 		}, "FENCED", "", ""},
@@ -193,17 +279,47 @@ func TestFenceEvidence(t *testing.T) {
 		{"log: another store has the disk of yet another", func(b *fenceBench) {
 			b.machine.log = []string{`log [2026/12/22 01:50:00.123 +00:00] [FATAL] [server.rs:1106] ["duplicated store address: id:9 address:, already registered by id:44 "]`}
 		}, "FENCED", stop, ""},
-		{"unit: does not stop", func(b *fenceBench) { b.machine.fail["mask"] = errHost }, "ALIVE", "mask", "mask its unit by hand"},
-		{"unit: starts again", func(b *fenceBench) { b.machine.after["mask"] = func() { b.machine.unit.Active = "activating" } }, "ALIVE", stop, "is activating"},
-		{"unit: unmasked again", func(b *fenceBench) { b.machine.after["mask"] = func() { b.machine.unit.Load = "loaded" } }, "UNREACHABLE-NOT-FENCED", stop, "not masked"},
+		{
+			"unit: does not stop",
+			func(b *fenceBench) { b.machine.fail["mask"] = errHost },
+			"ALIVE",
+			"mask",
+			"mask its unit by hand",
+		},
+		{
+			"unit: starts again",
+			func(b *fenceBench) { b.machine.after["mask"] = func() { b.machine.unit.Active = "activating" } },
+			"ALIVE",
+			stop,
+			"is activating",
+		},
+		{
+			"unit: unmasked again",
+			func(b *fenceBench) { b.machine.after["mask"] = func() { b.machine.unit.Load = "loaded" } },
+			"UNREACHABLE-NOT-FENCED",
+			stop,
+			"not masked",
+		},
 		{"processes: one is left", func(b *fenceBench) {
 			b.machine.after["mask"] = func() { b.machine.process = "tikv-server --data-dir /data/tikv-20160" }
 		}, "ALIVE", stop, "process 42 (tikv-server"},
-		{"machine: does not answer again", func(b *fenceBench) { b.machine.after["mask"] = func() { b.machine.fail["look"] = broken } }, "UNREACHABLE-NOT-FENCED", stop, "connection lost"},
+		{
+			"machine: does not answer again",
+			func(b *fenceBench) { b.machine.after["mask"] = func() { b.machine.fail["look"] = broken } },
+			"UNREACHABLE-NOT-FENCED",
+			stop,
+			"connection lost",
+		},
 		{"listeners: one is left", func(b *fenceBench) { b.machine.listens = true }, "ALIVE", stop, "listener on ports"},
 		// The machine, from here
 		{"ports: behind a firewall", func(b *fenceBench) { b.answer(PortSilent) }, "FENCED", stop, ""},
-		{"ports: a service that its machine does not know of", func(b *fenceBench) { b.ports["10.0.0.4:20160"] = PortOpen }, "ALIVE", stop, "10.0.0.4:20160"},
+		{
+			"ports: a service that its machine does not know of",
+			func(b *fenceBench) { b.ports["10.0.0.4:20160"] = PortOpen },
+			"ALIVE",
+			stop,
+			"10.0.0.4:20160",
+		},
 		{"hook: not needed", func(b *fenceBench) { b.deps.Hook = &fakeHook{b: b} }, "FENCED", stop, ""},
 	} {
 		t.Run(tt.evidence, func(t *testing.T) {
@@ -212,6 +328,7 @@ func TestFenceEvidence(t *testing.T) {
 			tt.change(b)
 			got, found := b.fence()
 			b.want(got, found, tt.want, tt.says)
+
 			if did := strings.Join(m.did, " "); did != tt.did {
 				t.Errorf("did %q on the machine, want %q", did, tt.did)
 			}
@@ -222,16 +339,19 @@ func TestFenceEvidence(t *testing.T) {
 // want compares a verdict, and wants a way forward for whatever speaks against fencing.
 func (b *fenceBench) want(got string, found []finding.Finding, want, says string) {
 	b.t.Helper()
+
 	var text strings.Builder
 	for i := range found {
 		f := &found[i]
 		if f.Result == finding.Problem || f.Result == finding.Unknown {
 			fmt.Fprintln(&text, f.Summary, f.Evidence, f.Next)
+
 			if f.Next == "" {
 				b.t.Errorf("%s names no way forward: %s", f.Name, f.Summary)
 			}
 		}
 	}
+
 	if got != want || !strings.Contains(text.String(), says) {
 		b.t.Errorf("%s, want %s with %q:\n%s", got, want, says, text.String())
 	}
@@ -249,22 +369,76 @@ func TestFenceHookEvidence(t *testing.T) {
 	}{
 		{"all is well", func(*fenceBench) {}, "FENCED-BY-HOOK", 1, ""},
 		{"hook: none", func(b *fenceBench) { b.deps.Hook = nil }, "cannot tell", 0, "--fence-hook"},
-		{"hook: fails", func(b *fenceBench) { hook(b).err = errors.New("exit status 1") }, "UNREACHABLE-NOT-FENCED", 1, "exit status 1"},
+		{
+			"hook: fails",
+			func(b *fenceBench) { hook(b).err = errors.New("exit status 1") },
+			"UNREACHABLE-NOT-FENCED",
+			1,
+			"exit status 1",
+		},
 		{"hook: has done nothing, and sshd is back", func(b *fenceBench) {
 			hook(b).after = func() { b.ports["10.0.0.4:22"] = PortOpen }
 		}, "ALIVE", 1, "10.0.0.4 answers, although hook says that it is off"},
-		{"hook: has started the machine again", func(b *fenceBench) { hook(b).after = func() { b.answer(PortClosed) } }, "ALIVE", 1, "10.0.0.4:20160 refuses connections"},
-		{"hook: the name is gone with the machine", func(b *fenceBench) { hook(b).after = func() { b.answer(PortUnknown) } }, "UNREACHABLE-NOT-FENCED", 1, "cannot tell whether"},
-		{"machine: refuses connections", func(b *fenceBench) { b.ports["10.0.0.4:20180"] = PortClosed }, "refused", 0, "so hook will not switch it off"},
-		{"machine: something else runs there", func(b *fenceBench) { b.ports["10.0.0.4:20160"] = PortOpen }, "refused", 0, "something answers on its ports"},
-		{"machine: its name leads nowhere", func(b *fenceBench) { b.ports["10.0.0.4:22"] = PortUnknown }, "cannot tell", 0, "could not ask 10.0.0.4:22"},
-		{"machine: behind a jump host", func(b *fenceBench) { b.login = fmt.Errorf("no answer in time; %w", ErrIndirect) }, "cannot tell", 0, "silence proves nothing"},
+		{
+			"hook: has started the machine again",
+			func(b *fenceBench) { hook(b).after = func() { b.answer(PortClosed) } },
+			"ALIVE",
+			1,
+			"10.0.0.4:20160 refuses connections",
+		},
+		{
+			"hook: the name is gone with the machine",
+			func(b *fenceBench) { hook(b).after = func() { b.answer(PortUnknown) } },
+			"UNREACHABLE-NOT-FENCED",
+			1,
+			"cannot tell whether",
+		},
+		{
+			"machine: refuses connections",
+			func(b *fenceBench) { b.ports["10.0.0.4:20180"] = PortClosed },
+			"refused",
+			0,
+			"so hook will not switch it off",
+		},
+		{
+			"machine: something else runs there",
+			func(b *fenceBench) { b.ports["10.0.0.4:20160"] = PortOpen },
+			"refused",
+			0,
+			"something answers on its ports",
+		},
+		{
+			"machine: its name leads nowhere",
+			func(b *fenceBench) { b.ports["10.0.0.4:22"] = PortUnknown },
+			"cannot tell",
+			0,
+			"could not ask 10.0.0.4:22",
+		},
+		{
+			"machine: behind a jump host",
+			func(b *fenceBench) { b.login = fmt.Errorf("no answer in time; %w", ErrIndirect) },
+			"cannot tell",
+			0,
+			"silence proves nothing",
+		},
 		{"machine: not in the topology", func(b *fenceBench) { b.target.Host = "" }, "FENCED-BY-HOOK", 1, ""},
-		{"neighbours: one is live", func(b *fenceBench) { b.target.Neighbours = []string{"store 5 is live on 10.0.0.4"} }, "cannot tell", 0, "store 5 is live"},
+		{
+			"neighbours: one is live",
+			func(b *fenceBench) { b.target.Neighbours = []string{"store 5 is live on 10.0.0.4"} },
+			"cannot tell",
+			0,
+			"store 5 is live",
+		},
 		{"heartbeat: one after the hook", func(b *fenceBench) {
 			b.events[15*time.Second] = func() { b.stores[3].LastHeartbeat = b.clock }
 		}, "ALIVE", 1, "sent a heartbeat"},
-		{"heartbeat: watched for too short", func(b *fenceBench) { b.deps.Window = MinFenceWindow - time.Second }, "UNREACHABLE-NOT-FENCED", 1, "at one look"},
+		{
+			"heartbeat: watched for too short",
+			func(b *fenceBench) { b.deps.Window = MinFenceWindow - time.Second },
+			"UNREACHABLE-NOT-FENCED",
+			1,
+			"at one look",
+		},
 	} {
 		t.Run(tt.evidence, func(t *testing.T) {
 			b := newFenceBench(t)
@@ -273,6 +447,7 @@ func TestFenceHookEvidence(t *testing.T) {
 			tt.change(b)
 			got, found := b.fence()
 			b.want(got, found, tt.want, tt.says)
+
 			if h.calls != tt.calls {
 				t.Errorf("the hook was called %d times, want %d", h.calls, tt.calls)
 			}
@@ -288,6 +463,7 @@ func TestFenceAcrossAPDElection(t *testing.T) {
 	if got, found := b.fence(); got != string(FencedByHost) {
 		t.Errorf("%s: %+v", got, found)
 	}
+
 	if watched := b.clock.Sub(b.started); watched < 20*time.Second+DefaultFenceWindow {
 		t.Errorf("watched for %s only", watched)
 	}
@@ -318,6 +494,7 @@ func TestFenceOfAStoreThatHangs(t *testing.T) {
 	b.stores[3].Hangs = true
 	b.deps.Targets = []FenceTarget{b.target}
 	none := func(func(cluster.Region, error) bool) {}
+
 	plan, err := PlanFence(t.Context(), snapshot(b.stores...), ForceRemoval{
 		Fencing: b.deps, Regions: func(context.Context) iter.Seq2[cluster.Region, error] { return none },
 		Unreached: func(context.Context, *cluster.Snapshot, []cluster.StoreID) []cluster.StoreID { return nil },
@@ -325,6 +502,7 @@ func TestFenceOfAStoreThatHangs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range plan.Findings {
 		if f.Name == "fencing" && f.Result != finding.OK {
 			t.Errorf("it says %s; next: %s", f.Summary, f.Next)
@@ -354,6 +532,7 @@ func TestFenceTwoStores(t *testing.T) {
 	if err != nil || len(reports) != 2 || !reports[0].fenced() || reports[1].fenced() {
 		t.Errorf("Fence() = %+v, %v", reports, err)
 	}
+
 	if watched := b.clock.Sub(b.started); watched != DefaultFenceWindow {
 		t.Errorf("watched for %s", watched)
 	}

@@ -29,9 +29,11 @@ func tikv(id cluster.StoreID, change ...func(*cluster.Store)) cluster.Store {
 		Used:        cluster.Size{Bytes: 60 << 30, Known: true},
 		LeaderCount: 100, RegionCount: 300, RegionSizeMiB: 28800,
 	}
+
 	for _, c := range change {
 		c(&s)
 	}
+
 	return s
 }
 
@@ -64,16 +66,19 @@ func snapshot(stores ...cluster.Store) *cluster.Snapshot {
 		},
 		Health: []cluster.MemberHealth{{Name: "pd-1", ID: 1, Healthy: true}},
 		Schedule: &cluster.ScheduleConfig{
-			ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64, LowSpaceRatio: 0.8, ReplaceOfflineReplica: true,
+			ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64, LowSpaceRatio: 0.8,
+			ReplaceOfflineReplica: true,
 		},
 		Replication: &cluster.ReplicationConfig{MaxReplicas: 3, EnablePlacementRules: true},
 		Rules:       []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
 		Limits:      cluster.StoreLimits{},
 		Unread:      cluster.Unread{},
 	}
+
 	for i := range stores {
 		snap.Limits[stores[i].ID] = cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}
 	}
+
 	return snap
 }
 
@@ -89,6 +94,7 @@ func request(ids ...cluster.StoreID) Request {
 	for _, id := range ids {
 		req.Targets = append(req.Targets, Target{StoreID: id})
 	}
+
 	return req
 }
 
@@ -111,6 +117,7 @@ func newFakePD(t *testing.T, snap *cluster.Snapshot, expect ...string) *fakePD {
 			t.Errorf("writes to PD:\n got %q\nwant %q", f.made, f.expect)
 		}
 	})
+
 	return f
 }
 
@@ -168,12 +175,15 @@ func (r *fakeRecord) Begin(step *change.Step) error {
 	if r.fail != nil {
 		return r.fail
 	}
+
 	id := nameOf(step)
 	r.steps = append(r.steps, id)
 	if r.before == nil {
 		r.before = make(map[string]any)
 	}
+
 	r.before[id] = step.Before
+
 	return nil
 }
 
@@ -181,6 +191,7 @@ func nameOf(s *change.Step) string {
 	if s.StoreID == 0 {
 		return string(s.Kind)
 	}
+
 	return fmt.Sprintf("%s/%d", s.Kind, s.StoreID)
 }
 

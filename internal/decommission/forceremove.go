@@ -64,6 +64,7 @@ func (p *ForceRemovePlan) Parts() (now, then *change.Plan) {
 	first.Steps = slices.DeleteFunc(slices.Clone(p.Steps), later)
 	second.Steps = slices.DeleteFunc(slices.Clone(p.Steps), func(s change.Step) bool { return !later(s) })
 	second.Unmoved = nil
+
 	return &first, &second
 }
 
@@ -75,6 +76,7 @@ func (p *ForceRemovePlan) Awaited() []string {
 			addresses = append(addresses, r.Address)
 		}
 	}
+
 	return addresses
 }
 
@@ -94,20 +96,32 @@ type forcing struct {
 
 // newForcing begins a plan with what fence and force-remove have in common. looked are the
 // targets that are still to be fenced.
-func newForcing(ctx context.Context, verb string, snap *cluster.Snapshot, f *ForceRemoval, looked []FenceTarget) (*forcing, error) {
+func newForcing(
+	ctx context.Context, verb string, snap *cluster.Snapshot, f *ForceRemoval, looked []FenceTarget,
+) (*forcing, error) {
 	req := &Request{PD: f.PD, Topology: f.Topology, Cluster: f.Cluster}
 	for i := range f.Targets {
 		req.Targets = append(req.Targets, Target{StoreID: f.Targets[i].StoreID, Node: f.Targets[i].Node})
 	}
+
 	p := newPlanner(verb, snap, req)
-	r := &forcing{planner: p, f: f, plan: &ForceRemovePlan{Plan: p.Plan, Targets: f.Targets}, cleared: make(map[cluster.StoreID]bool)}
+
+	r := &forcing{
+		planner: p,
+		f:       f,
+		plan:    &ForceRemovePlan{Plan: p.Plan, Targets: f.Targets},
+		cleared: make(map[cluster.StoreID]bool),
+	}
+
 	var err error
 	if r.plan.Looks, err = f.look(ctx, snap, looked); err != nil {
 		return nil, err
 	}
+
 	if len(looked) == 0 { // a run that was cut short has told PD
 		p.Unmoved = nil
 	}
+
 	p.Findings = append([]finding.Finding{p.pd()}, diagnose.Check(snap, f.Cluster, "invalid-address")...)
 	for i := range f.Targets {
 		t := &f.Targets[i]
@@ -117,23 +131,29 @@ func newForcing(ctx context.Context, verb string, snap *cluster.Snapshot, f *For
 		s.Do = func(ctx context.Context) (string, error) { return r.fence(ctx, t.StoreID) }
 		p.Add(s)
 	}
+
 	return r, nil
 }
 
 func (r *forcing) fenceStep(t *FenceTarget) (s change.Step) {
 	if r.seen(t.StoreID).replaced() {
-		s.Text = fmt.Sprintf("stop nothing on %s: the TiKV there is another store, and can join once the address is free", t.Host)
+		s.Text = fmt.Sprintf("stop nothing on %s: the TiKV there is another store, and can join once the address is free",
+			t.Host)
 		return s
 	}
+
 	s.Text = "fence " + t.name()
 	if t.Host != "" {
 		s.Text += fmt.Sprintf(": stop, disable and mask %s on %s", t.Unit, t.Host)
 		s.Undo = t.unfence()
 	}
+
 	if r.f.Hook != nil {
 		s.Text += fmt.Sprintf(", or else switch %s off with %s", t.Machine, r.f.Hook)
 	}
+
 	s.Text += fmt.Sprintf("; check for %s that PD receives no heartbeat from it", r.f.Window)
+
 	return s
 }
 
@@ -144,6 +164,7 @@ func reportOf(reports []FenceReport, id cluster.StoreID) *FenceReport {
 	if i := slices.IndexFunc(reports, func(f FenceReport) bool { return f.StoreID == id }); i >= 0 {
 		return &reports[i]
 	}
+
 	return nil
 }
 
@@ -153,6 +174,7 @@ func PlanFence(ctx context.Context, snap *cluster.Snapshot, f ForceRemoval) (*Fo
 	if err != nil {
 		return nil, err
 	}
+
 	r.Findings = append(r.Findings, r.needed(ctx)...)
 	for i := range f.Targets {
 		look := r.seen(f.Targets[i].StoreID)
@@ -160,12 +182,15 @@ func PlanFence(ctx context.Context, snap *cluster.Snapshot, f ForceRemoval) (*Fo
 		if found == nil {
 			continue
 		}
+
 		if found.Risk != "" && look.Machine.Answer != cluster.Yes {
 			found.Result = finding.Unknown
 		}
+
 		found.Risk = "" // there is none to take: either it is fenced or not
 		r.Findings = append(r.Findings, *found)
 	}
+
 	return r.plan, nil
 }
 
@@ -190,25 +215,32 @@ func (r *forcing) needed(ctx context.Context) (findings []finding.Finding) {
 			}
 		}
 	}
+
 	running := slices.Concat(back, hanging, cutOff)
 	if len(running) == 0 {
 		return findings
 	}
+
 	for _, found := range r.f.losses(ctx, r.snap, running, cluster.JudgeSuddenLoss).findings() {
 		if found.Result == finding.Unknown && len(back) == 0 { // fencing can be undone
 			found.Result = finding.Warning
 		}
+
 		switch {
 		case found.Result == finding.OK:
 		case len(cutOff) > 0:
-			found.Next = fmt.Sprintf("repair the connection between PD and %s, whose process runs; if it hangs, stop it on its host", cluster.StoresText(cutOff))
+			found.Next = fmt.Sprintf("repair the connection between PD and %s, whose process runs; if it hangs, stop it on its host",
+				cluster.StoresText(cutOff))
 		case len(hanging) > 0:
 			found.Next = fmt.Sprintf("check the disk of %s: these Regions need it", cluster.StoresText(hanging))
 		default:
-			found.Next = fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s", r.cluster, cluster.Join(back, ","))
+			found.Next = fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s", r.cluster,
+				cluster.Join(back, ","))
 		}
+
 		findings = append(findings, found)
 	}
+
 	return findings
 }
 
@@ -230,6 +262,7 @@ func PlanForceRemove(ctx context.Context, snap *cluster.Snapshot, f ForceRemoval
 	}
 
 	p := r.plan
+
 	r.f.Targets = toFence
 
 	for _, s := range r.targets {
@@ -267,8 +300,14 @@ func (r *forcing) judgeLosses(ctx context.Context) {
 
 	if !slices.ContainsFunc(r.targets, func(s *cluster.Store) bool { return s.Live(r.now) }) {
 		others := r.otherDead()
-		back := slices.DeleteFunc(slices.Concat(r.targets, others), func(s *cluster.Store) bool { return !s.MayReturn(r.now) })
-		running := slices.DeleteFunc(slices.Clone(p.Looks), func(look FenceReport) bool { return !look.Process.Serves() })
+		back := slices.DeleteFunc(slices.Concat(r.targets, others), func(s *cluster.Store) bool {
+			return !s.MayReturn(r.now)
+		})
+
+		running := slices.DeleteFunc(slices.Clone(p.Looks), func(look FenceReport) bool {
+			return !look.Process.Serves()
+		})
+
 		p.Instead = p.Losses.alternatives(r.f.Cluster, r.f.PDCtl, others, back, running)
 	}
 
@@ -332,13 +371,18 @@ func (r *forcing) planForget() {
 			places = append(places, &t.Place)
 		}
 	}
+
 	if r.Topology == "" || len(nodes) == 0 {
 		return
 	}
+
 	r.Add(change.Step{
-		Kind: StepRemoveFromTopology, Nodes: nodes, Undo: "from the backup that is made beside it",
-		Text: fmt.Sprintf("when PD has replaced all peers: remove %s from %s", cluster.Plural(len(nodes), "node"), change.TopologyName(r.Topology)),
-		Do:   func(ctx context.Context) (string, error) { return removeNodes(ctx, r.f.PD, r.f.Editor, places) },
+		Kind:  StepRemoveFromTopology,
+		Nodes: nodes,
+		Undo:  "from the backup that is made beside it",
+		Text: fmt.Sprintf("when PD has replaced all peers: remove %s from %s", cluster.Plural(len(nodes), "node"),
+			change.TopologyName(r.Topology)),
+		Do: func(ctx context.Context) (string, error) { return removeNodes(ctx, r.f.PD, r.f.Editor, places) },
 	})
 }
 
@@ -348,6 +392,7 @@ func (r *forcing) fence(ctx context.Context, id cluster.StoreID) (note string, e
 	if r.reports == nil {
 		r.reports, err = r.f.Fence(ctx, true)
 	}
+
 	report, changed := reportOf(r.reports, id), slices.ContainsFunc(r.reports, func(f FenceReport) bool { return f.Changed })
 	switch accepted := slices.Contains(r.plan.Unfenced, id) && report.Address != ""; {
 	case err != nil || ctx.Err() != nil:
@@ -364,9 +409,11 @@ func (r *forcing) fence(ctx context.Context, id cluster.StoreID) (note string, e
 	default:
 		err = &unfencedError{report}
 	}
+
 	if changed {
 		err = &change.HalfError{Err: err}
 	}
+
 	return note, err
 }
 
@@ -381,6 +428,7 @@ func (e *unfencedError) Error() string {
 			why = append(why, r.Checks[i].Summary)
 		}
 	}
+
 	return fmt.Sprintf("fence %s: %s: %s", cluster.StoreName(r.StoreID, r.Address), r.Verdict, strings.Join(why, "; "))
 }
 
@@ -395,9 +443,11 @@ func (r *FenceReport) notStopped() string {
 	case r.Machine.Answer == cluster.Yes:
 		why = "host answers, but it is not known to be the store's"
 	}
+
 	if r.Changed {
 		return fmt.Sprintf("%s, store %d may still run", why, r.StoreID)
 	}
+
 	return fmt.Sprintf("%s, store %d was not stopped", why, r.StoreID)
 }
 
@@ -407,22 +457,29 @@ func (r *forcing) lookAgain(ctx context.Context) error {
 	if r.survives {
 		return nil
 	}
+
 	if err := r.readAgain(ctx); err != nil {
 		return err
 	}
+
 	if err := r.silentIn(r.snap.Stores); err != nil {
 		return err
 	}
+
 	findings := r.f.losses(ctx, r.snap, r.plan.StoreIDs(), cluster.JudgeLoss).findings()
 	accept(findings, r.f.Risks)
+
 	if err := change.Err(r.Verb, findings); err != nil {
 		return err
 	}
+
 	stores, _, err := r.f.PD.Stores(ctx) // reading all Regions can take minutes
 	if err == nil {
 		err = r.silentIn(stores)
 	}
+
 	r.survives = err == nil
+
 	return err
 }
 
@@ -434,15 +491,19 @@ func (r *forcing) silentIn(stores []cluster.Store) error {
 		if !r.cleared[id] {
 			return fmt.Errorf("delete store %d by force: it is not fenced", id)
 		}
+
 		switch s, seen := now[id], reportOf(r.reports, id).LastHeartbeat; {
 		case s == nil:
-			return &change.MovedError{Verb: r.Verb, Changes: []string{fmt.Sprintf("PD has no record of store %d any more", id)}}
+			return &change.MovedError{
+				Verb: r.Verb, Changes: []string{fmt.Sprintf("PD has no record of store %d any more", id)},
+			}
 		case s.LastHeartbeat.After(seen):
 			return &change.MovedError{Verb: r.Verb, Changes: []string{s.String() + " has sent a heartbeat"}}
 		case s.LastHeartbeat.Before(seen): // it knows the heartbeats that were saved
 			return &change.MovedError{Verb: r.Verb, Changes: []string{"PD has another leader"}}
 		}
 	}
+
 	return nil
 }
 
@@ -459,8 +520,12 @@ func (c *checker) mayRun(s *cluster.Store) *finding.Finding {
 		return f
 	case !known:
 		f.Result = finding.Unknown
-		f.Summary = fmt.Sprintf("%s: PD has received no heartbeat yet, so it is unknown how long the store has been down", s)
-		f.Next = fmt.Sprintf("wait a minute and run the command again; if the store never starts, take it offline: ebb scale-in %s -N %d", c.cluster, s.ID)
+		f.Summary = fmt.Sprintf("%s: PD has received no heartbeat yet, so it is unknown how long the store has been down",
+			s)
+
+		f.Next = fmt.Sprintf("wait a minute and run the command again; if the store never starts, take it offline: ebb scale-in %s -N %d",
+			c.cluster, s.ID)
+
 		return f
 	case age > cluster.DisconnectedAfter, s.Disconnected():
 		return nil
@@ -471,10 +536,14 @@ func (c *checker) mayRun(s *cluster.Store) *finding.Finding {
 	default:
 		f.Next = fmt.Sprintf("take it offline without loss: ebb scale-in %s -N %d", c.cluster, s.ID)
 	}
+
 	const clocks = 2 * time.Second // PD's clock is read in whole seconds
 	retry := (cluster.DisconnectedAfter - age + clocks).Truncate(time.Second)
 	f.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running", s, age.Round(time.Second))
-	f.Next = fmt.Sprintf("if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s", retry, cluster.DisconnectedAfter, f.Next)
+
+	f.Next = fmt.Sprintf("if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s", retry,
+		cluster.DisconnectedAfter, f.Next)
+
 	return f
 }
 
@@ -489,11 +558,13 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 			return nil
 		case check.Name != rungHeartbeat && check.Result != finding.OK:
 			f.Evidence = append(append(f.Evidence, check.Summary), check.Evidence...)
+
 			if next == "" {
 				next = check.Next
 			}
 		}
 	}
+
 	scaleIn := fmt.Sprintf("ebb scale-in %s -N %d", r.cluster, t.StoreID)
 	switch {
 	case look.replaced(), look.Identified:
@@ -501,19 +572,25 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 		return f
 	case look.Verdict == Alive:
 		f.Summary = t.name() + " may be running: something answers on its ports"
-		f.Next = finding.Choose(1, "if it is the store, repair its connection to PD", "if it is something else, PD can replace the store without it: "+scaleIn)
+		f.Next = finding.Choose(1, "if it is the store, repair its connection to PD",
+			"if it is something else, PD can replace the store without it: "+scaleIn)
 		return f
 	}
+
 	f.Risk = RiskUnfenced
 	if look.Machine.Answer != cluster.No {
 		f.Evidence = append(f.Evidence, look.Machine.Why...)
 	}
+
 	switch {
 	case look.Machine.Answer == cluster.Yes:
-		f.Summary = fmt.Sprintf("%s answers, but ebb cannot stop %s there; it can still be running", t.Machine, t.name())
+		f.Summary = fmt.Sprintf("%s answers, but ebb cannot stop %s there; it can still be running", t.Machine,
+			t.name())
 		if r.f.Hook != nil {
-			f.Summary = fmt.Sprintf("%s answers, so %s will not switch it off; %s can still be running", t.Machine, r.f.Hook, t.name())
+			f.Summary = fmt.Sprintf("%s answers, so %s will not switch it off; %s can still be running", t.Machine,
+				r.f.Hook, t.name())
 		}
+
 		f.Next = finding.Choose(1, next, "if the store is gone from this machine, PD can replace it: "+scaleIn)
 	case look.Machine.Answer == cluster.CannotTell:
 		f.Summary = fmt.Sprintf("cannot tell whether %s answers, so %s can still be running", t.Machine, t.name())
@@ -522,12 +599,14 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 		f.Summary = fmt.Sprintf("cannot reach %s to stop %s; it can still be running", t.Machine, t.name())
 		f.Next = "name a program that switches the host off (IPMI, cloud) with --fence-hook"
 	case len(t.Neighbours) > 0:
-		f.Summary = fmt.Sprintf("cannot reach %s to stop %s, and %s would switch off others there", t.Machine, t.name(), r.f.Hook)
+		f.Summary = fmt.Sprintf("cannot reach %s to stop %s, and %s would switch off others there", t.Machine,
+			t.name(), r.f.Hook)
 		f.Evidence, f.Next = append(f.Evidence, t.Neighbours...), next
 	default:
 		f.Result, f.Risk = finding.Warning, ""
 		f.Summary = fmt.Sprintf("%s does not answer; %s will switch it off", t.Machine, r.f.Hook)
 	}
+
 	return f
 }
 
@@ -539,13 +618,15 @@ func (r *FenceReport) machine(t *FenceTarget, f *finding.Finding) {
 		f.Result, f.Evidence = finding.OK, nil
 		f.Summary = fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", t.name(), t.Host)
 	case r.Process != nil && r.Process.Unmounted != "":
-		f.Summary = fmt.Sprintf("%s is not mounted on %s: the data of %s may be there", r.Process.Unmounted, t.Host, t.name())
+		f.Summary = fmt.Sprintf("%s is not mounted on %s: the data of %s may be there", r.Process.Unmounted, t.Host,
+			t.name())
 		f.Next = "mount it and start the store: if that works, nothing has to be removed"
 	case r.Verdict == Alive && t.stopsAlive(): // that is why it is fenced
 		f.Result, f.Evidence = finding.OK, nil
 		f.Summary = fmt.Sprintf("%s runs on %s, and will be stopped", t.name(), t.Host)
 	case r.Verdict == Alive:
-		f.Summary = fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped", t.name(), t.Host)
+		f.Summary = fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped",
+			t.name(), t.Host)
 		f.Next = "find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed"
 	default:
 		f.Result, f.Evidence = finding.OK, nil
@@ -574,11 +655,13 @@ func (c *checker) forceState(s *cluster.Store) finding.Finding {
 	case running != nil && (running.Result != finding.Unknown || !s.PhysicallyDestroyed):
 		return *running
 	case s.PhysicallyDestroyed:
-		f.Summary = fmt.Sprintf("%s is removed by force already, with %s left", s, cluster.Plural(s.RegionCount, "Region"))
+		f.Summary = fmt.Sprintf("%s is removed by force already, with %s left", s,
+			cluster.Plural(s.RegionCount, "Region"))
 	default:
 		age, _ := s.HeartbeatAge(c.now)
 		f.Summary = fmt.Sprintf("%s is %s, silent for %s", s, s.StateName, age.Round(time.Second))
 	}
+
 	return f
 }
 
@@ -587,20 +670,29 @@ func (c *checker) forceState(s *cluster.Store) finding.Finding {
 func (c *checker) replacing() []finding.Finding {
 	var findings []finding.Finding
 	warn := func(text string) {
-		findings = append(findings, finding.Finding{Name: "replacement", Result: finding.Warning, Summary: "PD will not replace the lost replicas: " + text, Next: "ebb diagnose " + c.cluster})
+		findings = append(findings, finding.Finding{
+			Name:    "replacement",
+			Result:  finding.Warning,
+			Summary: "PD will not replace the lost replicas: " + text,
+			Next:    "ebb diagnose " + c.cluster,
+		})
 	}
+
 	if stopped := placement.New(c.snap, nil, nil).Stopped(); stopped != "" {
 		warn(stopped)
 	}
+
 	for i := range c.snap.Rules {
 		r := &c.snap.Rules[i]
 		n := len(cluster.StoresThat(c.snap.Stores, func(s *cluster.Store) bool {
 			return !c.leaving[s.ID] && s.State == cluster.Up && s.Live(c.now) && r.Accepts(s)
 		}))
 		if n < r.Count && slices.ContainsFunc(c.targets, r.Accepts) {
-			warn(fmt.Sprintf("rule %s asks for %s, and %s could hold one", r.Name(), cluster.Plural(r.Count, string(r.Role)), cluster.Plural(n, "live store")))
+			warn(fmt.Sprintf("rule %s asks for %s, and %s could hold one", r.Name(),
+				cluster.Plural(r.Count, string(r.Role)), cluster.Plural(n, "live store")))
 			break // more rules would say the same
 		}
 	}
+
 	return findings
 }

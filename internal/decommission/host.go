@@ -61,21 +61,29 @@ func pathsOf(dirs []Dir) []string {
 	for _, d := range dirs {
 		list = append(list, d.Path)
 	}
+
 	return list
 }
 
 // PlaceOf says where an instance of a topology runs. Dirs are all that it uses.
 func PlaceOf(t *topology.Topology, in *topology.Instance) Place {
 	p := Place{
-		Address: in.StoreAddress, Node: in.ID, Host: topology.JoinHostPort(in.ManageHost, in.SSHPort),
-		Unit: in.Unit, UserUnits: t.Global.SystemdMode == topology.UserUnits,
-		DeployDir: in.DeployDir, Ports: in.Ports, Listen: []string{in.Host, in.ListenHost},
+		Address:   in.StoreAddress,
+		Node:      in.ID,
+		Host:      topology.JoinHostPort(in.ManageHost, in.SSHPort),
+		Unit:      in.Unit,
+		UserUnits: t.Global.SystemdMode == topology.UserUnits,
+		DeployDir: in.DeployDir,
+		Ports:     in.Ports,
+		Listen:    []string{in.Host, in.ListenHost},
 	}
+
 	for _, dir := range slices.Concat([]string{in.DeployDir, in.LogDir}, in.DataDirs, in.OtherDirs) {
 		if dir != "" {
 			p.Dirs = append(p.Dirs, Dir{Path: dir})
 		}
 	}
+
 	return p
 }
 
@@ -87,14 +95,17 @@ func (p *Place) script(text string, args ...string) Command {
 	const system = `units=/etc/systemd/system
 ctl() { systemctl "$@"; }
 `
+
 	const user = `units=$HOME/.config/systemd/user
 ctl() { XDG_RUNTIME_DIR=${XDG_RUNTIME_DIR:-/run/user/$(id -u)} systemctl --user "$@"; }
 `
+
 	if p.UserUnits {
 		text = user + text
 	} else {
 		text = system + text
 	}
+
 	return Command{Argv: append([]string{"sh", "-c", text, "sh"}, args...)}
 }
 
@@ -118,6 +129,7 @@ func (p *Place) explainNoBus(err error) error {
 	if p.UserUnits && noBus.MatchString(err.Error()) {
 		return &noUserBusError{err, p.Host}
 	}
+
 	return err
 }
 
@@ -150,7 +162,9 @@ func within(p, dir string) bool {
 // foreign reports whether a process is started with PDs that this cluster does not have: neither
 // among the members of PD, nor among the nodes of the topology.
 func foreign(pds []string, members *cluster.Members, nodes []string) bool {
-	return len(pds) > 0 && !members.Has(pds) && !slices.ContainsFunc(pds, func(a string) bool { return slices.Contains(nodes, a) })
+	return len(pds) > 0 && !members.Has(pds) && !slices.ContainsFunc(pds, func(a string) bool {
+		return slices.Contains(nodes, a)
+	})
 }
 
 // unitFiles is where the unit files of a place are, as people write it.
@@ -158,6 +172,7 @@ func (p *Place) unitFiles() string {
 	if p.UserUnits {
 		return "~/.config/systemd/user"
 	}
+
 	return "/etc/systemd/system"
 }
 
@@ -167,5 +182,7 @@ func (p *Place) unfence() string {
 	if p.UserUnits {
 		ctl += " --user"
 	}
-	return fmt.Sprintf("on %s: %s unmask %s && mv %s%s %s && %s daemon-reload && %s enable --now %s", p.Host, ctl, p.Unit, file, fencedSuffix, file, ctl, ctl, p.Unit)
+
+	return fmt.Sprintf("on %s: %s unmask %s && mv %s%s %s && %s daemon-reload && %s enable --now %s", p.Host, ctl,
+		p.Unit, file, fencedSuffix, file, ctl, ctl, p.Unit)
 }

@@ -93,17 +93,21 @@ type SeenDir struct {
 
 // Look asks a host about a store, with one command. It also asks about exporters and other directories,
 // whose processes are none of the store. now is the present time of the reader.
-func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, exporters []PruneExporter, others []string) (*Seen, error) {
+func (p *Place) Look(
+	ctx context.Context, h Host, aim Aim, now time.Time, exporters []PruneExporter, others []string,
+) (*Seen, error) {
 	args, dirs := p.lookArgs(aim, exporters, others)
 	c := p.script(lookScript, args...)
 	c.ReadOnly = true
 	if aim == Delete {
 		c.Timeout = 15 * time.Minute // a store has millions of small files at worst
 	}
+
 	out, err := h.Run(ctx, c)
 	if err != nil {
 		return nil, fmt.Errorf("look at %s on its host: %w", p.name(), p.explainNoBus(err))
 	}
+
 	s := &Seen{Units: make(map[string]*Unit), Dirs: make(map[string]*SeenDir), DiskHangs: true}
 	r := reading{Seen: s, place: p, clock: hostClock{now: now}}
 	for line := range strings.Lines(out) {
@@ -111,13 +115,16 @@ func (p *Place) Look(ctx context.Context, h Host, aim Aim, now time.Time, export
 			return nil, fmt.Errorf("look at %s on its host: %w", p.name(), err)
 		}
 	}
+
 	switch {
 	case !s.complete(p.Unit):
 		return nil, fmt.Errorf("look at %s on its host: the answer is not complete: %q", p.name(), out)
 	case aim == Delete && (s.DiskHangs || len(s.Dirs) < len(dirs)):
 		return nil, fmt.Errorf("look at %s on its host: its disk does not answer", p.name())
 	}
+
 	r.judgeProcess()
+
 	return s, nil
 }
 
@@ -129,18 +136,23 @@ func (p *Place) lookArgs(aim Aim, exporters []PruneExporter, others []string) (a
 			args, dirs = append(args, kind+dir), append(dirs, dir)
 		}
 	}
+
 	for _, dir := range p.Dirs {
 		ask("", dir.Path)
 	}
+
 	for _, e := range exporters {
 		args = append(args, e.Unit)
+
 		for _, dir := range e.Dirs {
 			ask("+", dir.Path)
 		}
 	}
+
 	for _, dir := range others {
 		ask("=", dir)
 	}
+
 	return args, dirs
 }
 
@@ -151,6 +163,7 @@ func (s *Seen) complete(unit string) bool {
 			return false
 		}
 	}
+
 	return s.Units[unit] != nil && s.Mounts != nil
 }
 
@@ -175,11 +188,13 @@ func (r *reading) line(line string) error {
 		r.DiskHangs = r.DiskHangs && line != "end"
 		return nil
 	}
+
 	key, value := line[:i], line[i+1:]
 	if line[i] == '=' && r.unit != nil {
 		r.property(key, value)
 		return nil
 	}
+
 	switch key {
 	case "now":
 		r.clock.there, _ = time.Parse(time.DateTime, value) // without it no time is told
@@ -211,6 +226,7 @@ func (r *reading) line(line string) error {
 	default:
 		r.why(key, value)
 	}
+
 	return nil
 }
 
@@ -218,13 +234,16 @@ func (r *reading) dir(fields []string) error {
 	if len(fields) != 5 {
 		return fmt.Errorf("cannot read %q", fields)
 	}
+
 	kib, _ := strconv.ParseUint(fields[3], 10, 64) // "" if it was not measured
 	since, data := strings.CutPrefix(fields[4], "data")
 	d := &SeenDir{Resolved: fields[1], Exists: fields[2] != "", Bytes: kib * 1024, Data: data}
 	if n, err := strconv.ParseInt(strings.TrimSpace(since), 10, 64); err == nil {
 		d.Since = time.Unix(n, 0)
 	}
+
 	r.Dirs[fields[0]] = d
+
 	return nil
 }
 
@@ -247,9 +266,11 @@ func (r *reading) property(key, value string) {
 			u.ExecStart = value
 		}
 	}
+
 	if !r.main {
 		return
 	}
+
 	switch key {
 	case "MainPID":
 		p.PID, _ = strconv.Atoi(value) // 0 is systemd's own word for none
@@ -303,6 +324,7 @@ func (r *reading) log(line string) {
 		if p.Tries == 0 {
 			p.FirstTry = r.clock.time(at)
 		}
+
 		p.Tries, p.LastTry, p.LastError = p.Tries+1, r.clock.time(at), message
 	}
 }
@@ -315,9 +337,11 @@ func (r *reading) judgeProcess() {
 	if u.Load != "loaded" {
 		p.State = u.Load
 	}
+
 	if p.Outdated(r.clock.now) {
 		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
 	}
+
 	// A process that has given up its disk, and is still there, waits for it.
 	gaveUp := p.Running && !p.Since.After(p.LastTry) && strings.Contains(p.LastError, "disk probe timed out")
 	p.DiskHangs = p.DiskHangs || r.DiskHangs || gaveUp
@@ -331,6 +355,7 @@ func (c hostClock) time(local string) time.Time {
 	if err != nil || c.there.IsZero() {
 		return time.Time{}
 	}
+
 	return c.now.Add(at.Sub(c.there))
 }
 
@@ -342,18 +367,22 @@ func parseLog(line string) (at, level, message string) {
 		_ = json.Unmarshal([]byte(line), &l) // a line that was cut has no message
 		return logTime(l.Time), l.Level, l.Message
 	}
+
 	parts := strings.SplitN(line, "] [", 4)
 	if len(parts) < 4 {
 		return "", "", ""
 	}
+
 	message = parts[3]
 	if end := strings.Index(message, `"] [`); end > 0 {
 		message = message[:end+1]
 	}
+
 	message = strings.TrimSuffix(message, "]")
 	if text, err := strconv.Unquote(message); err == nil {
 		message = text
 	}
+
 	return logTime(strings.TrimPrefix(parts[0], "[")), parts[1], message
 }
 
@@ -368,14 +397,18 @@ func logTime(text string) string {
 func parseProcAddr(text string) (netip.AddrPort, error) {
 	addr, port, _ := strings.Cut(text, ":")
 	raw, err := hex.DecodeString(addr)
+
 	n, bad := strconv.ParseUint(port, 16, 16)
 	if err != nil || bad != nil || len(raw) != 4 && len(raw) != 16 {
 		return netip.AddrPort{}, fmt.Errorf("want an address as in /proc/net/tcp, got %q", text)
 	}
+
 	for word := range slices.Chunk(raw, 4) {
 		slices.Reverse(word)
 	}
+
 	ip, _ := netip.AddrFromSlice(raw)
+
 	return netip.AddrPortFrom(ip.Unmap(), uint16(n)), nil
 }
 
@@ -389,15 +422,19 @@ func (s *Seen) Listening(p *Place) (open []int) {
 			at = nil
 			break
 		}
+
 		at = append(at, ip.Unmap())
 	}
+
 	for _, l := range s.listeners {
 		port, here := int(l.Port()), len(at) == 0 || l.Addr().IsUnspecified() || slices.Contains(at, l.Addr())
 		if here && slices.Contains(p.Ports, port) && !slices.Contains(open, port) {
 			open = append(open, port)
 		}
 	}
+
 	slices.Sort(open)
+
 	return open
 }
 
@@ -411,16 +448,20 @@ func (s *Seen) Runs(p *Place) (running string, killed bool) {
 	if u.Exists() && u.Running() && u.Active != "deactivating" {
 		return fmt.Sprintf("unit %s is %s", p.Unit, u.Active), false
 	}
+
 	for _, process := range s.Processes {
 		if !process.Killed {
 			return fmt.Sprintf("process %s (%s)", process.PID, process.Command), false
 		}
 	}
+
 	if len(s.Processes) > 0 {
 		return "", true // Linux keeps its ports open
 	}
+
 	if ports := s.Listening(p); len(ports) > 0 {
 		return fmt.Sprintf("listener on ports %v", ports), false
 	}
+
 	return "", u.Active == "deactivating"
 }

@@ -33,6 +33,7 @@ func newLocalHost(t *testing.T, systemctl string) localHost {
 
 func (h localHost) write(file, text string) {
 	h.t.Helper()
+
 	if err := os.WriteFile(file, []byte(text), 0o700); err != nil {
 		h.t.Fatal(err)
 	}
@@ -44,9 +45,11 @@ func (h localHost) Run(ctx context.Context, c Command) (string, error) {
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
+
 	if stderr.Len() > 0 {
 		h.t.Logf("%s", stderr.String())
 	}
+
 	return stdout.String(), err
 }
 
@@ -57,6 +60,7 @@ func (h localHost) look(p *Place, aim Aim, others ...string) *Seen {
 	if err != nil {
 		h.t.Fatal(err)
 	}
+
 	return seen
 }
 
@@ -64,11 +68,14 @@ const showUnit = `printf 'LoadState=loaded\nActiveState=active\nMainPID=%d\n'`
 
 func start(t *testing.T, args ...string) int {
 	t.Helper()
+
 	c := exec.Command(args[0], args[1:]...)
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })
+
 	return c.Process.Pid
 }
 
@@ -76,17 +83,20 @@ func TestLookForProcesses(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tikv 20160 $x'") // what a shell would trip over
 	pid := start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir="+dir+"/db")
 	start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir", dir+"0") // of another store
+
 	listener, err := net.Listen("tcp", "127.0.77.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	port := listener.Addr().(*net.TCPAddr).Port
 	p := &Place{Dirs: []Dir{{Path: "/nowhere"}, {Path: dir}}, Ports: []int{port, 1}}
 	seen := newLocalHost(t, fmt.Sprintf(showUnit, 0)).look(p, ToStop)
 	if len(seen.Processes) != 1 || seen.Processes[0].PID != fmt.Sprint(pid) || seen.Processes[0].Killed {
 		t.Errorf("processes %+v, want only %d", seen.Processes, pid)
 	}
+
 	for _, tt := range []struct {
 		listen []string
 		here   bool
@@ -108,6 +118,7 @@ func TestLookAtAStoppedProcess(t *testing.T) {
 		if stopped {
 			_ = syscall.Kill(pid, syscall.SIGSTOP)
 		}
+
 		seen := newLocalHost(t, fmt.Sprintf(showUnit, pid)).look(new(Place), ToTell)
 		if p := seen.Process; p.Stopped != stopped || p.DiskHangs || !p.Running {
 			t.Errorf("stopped %v: %+v", stopped, p)
@@ -118,10 +129,15 @@ func TestLookAtAStoppedProcess(t *testing.T) {
 // The log tells how often a store has tried to start since it was ready, and why in vain.
 func TestLookAtTheLog(t *testing.T) {
 	line := func(ago time.Duration, level, message string) string {
-		return fmt.Sprintf("[%s +08:00] [%s] [server.rs:1] [%q] [thread_id=1]\n", time.Now().Add(-ago).Format("2006/01/02 15:04:05.000"), level, message)
+		return fmt.Sprintf("[%s +08:00] [%s] [server.rs:1] [%q] [thread_id=1]\n",
+			time.Now().Add(-ago).Format("2006/01/02 15:04:05.000"), level, message)
 	}
+
 	ready := line(time.Hour, "INFO", "TiKV is ready to serve")
-	failed := line(2*time.Minute, "FATAL", `failed to start: Other("x")`) + line(time.Minute, "INFO", "Welcome to TiKV") + line(time.Minute, "FATAL", "the last one")
+
+	failed := line(2*time.Minute, "FATAL", `failed to start: Other("x")`) + line(time.Minute, "INFO",
+		"Welcome to TiKV") + line(time.Minute, "FATAL", "the last one")
+
 	h := newLocalHost(t, `printf 'LoadState=loaded\nActiveState=activating\nMainPID=0\n'`)
 	for name, c := range map[string]struct {
 		log, stderr string
@@ -130,19 +146,32 @@ func TestLookAtTheLog(t *testing.T) {
 	}{
 		"in vain":   {ready + failed, "", 2, "the last one"},
 		"succeeded": {failed + ready, "", 0, ""},
-		"as JSON":   {`{"time":"2026/12/22 09:16:00.123 +08:00","level":"FATAL","message":"no space"}` + "\n", "", 1, "no space"},
-		"cut off":   {strings.TrimSuffix(line(0, "FATAL", strings.Repeat("x", 3000)), "\n"), "", 1, "xxxx"},
-		"no log":    {"", "failed to create engine log dir: No space left on device (os error 28)\n", 0, "No space left on device"},
+		"as JSON": {
+			`{"time":"2026/12/22 09:16:00.123 +08:00","level":"FATAL","message":"no space"}` + "\n",
+			"",
+			1,
+			"no space",
+		},
+		"cut off": {strings.TrimSuffix(line(0, "FATAL", strings.Repeat("x", 3000)), "\n"), "", 1, "xxxx"},
+		"no log": {
+			"",
+			"failed to create engine log dir: No space left on device (os error 28)\n",
+			0,
+			"No space left on device",
+		},
 	} {
 		dir := t.TempDir()
 		if c.log != "" {
 			h.write(filepath.Join(dir, "tikv.log"), c.log)
 		}
+
 		h.write(filepath.Join(dir, "tikv_stderr.log"), c.stderr)
+
 		p := h.look(&Place{Dirs: []Dir{{Path: dir}}}, ToTell).Process
 		if p.Tries != c.tries || !strings.Contains(p.LastError, c.says) || c.says == "" && p.LastError != "" {
 			t.Errorf("%s: %+v", name, p)
 		}
+
 		if age := now.Sub(p.FirstTry); name == "in vain" && (age < 110*time.Second || age > 130*time.Second) {
 			t.Errorf("first try %s ago", age)
 		}
@@ -155,21 +184,28 @@ func TestRealDirectories(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := newLocalHost(t, fmt.Sprintf(showUnit, 0))
+
 	odd, outside, link := filepath.Join(root, "a b$c'd*"), filepath.Join(root, "outside"), filepath.Join(root, "link")
 	for _, dir := range []string{odd, outside} {
 		if err := os.MkdirAll(filepath.Join(dir, "db"), 0o755); err != nil {
 			t.Fatal(err)
 		}
+
 		h.write(filepath.Join(dir, "db", "IDENTITY"), strings.Repeat("x", 1<<20))
 	}
+
 	if err := os.Symlink(outside, link); err != nil {
 		t.Fatal(err)
 	}
+
 	dirs := h.look(&Place{Dirs: []Dir{{odd, "data"}, {link, "log"}}}, Delete, root+"/none").Dirs
-	if d := dirs[odd]; !d.Exists || d.Resolved != odd || d.Bytes < 1<<20 || !d.Data || time.Since(d.Since) > time.Hour {
+	if d := dirs[odd]; !d.Exists || d.Resolved != odd || d.Bytes < 1<<20 || !d.Data ||
+		time.Since(d.Since) > time.Hour {
 		t.Errorf("directory: %+v", d)
 	}
+
 	if !dirs[link].Exists || dirs[link].Resolved != outside || dirs[root+"/none"].Exists {
 		t.Errorf("%+v", dirs)
 	}
@@ -181,19 +217,24 @@ func TestRealDirectories(t *testing.T) {
 	if do(StepDelete, link, "") == nil || do(StepRename, odd, outside) == nil {
 		t.Error("deleted through a link, or renamed onto something that exists")
 	}
+
 	if _, err := os.Stat(filepath.Join(outside, "db", "IDENTITY")); err != nil {
 		t.Fatalf("what the link leads to: %v", err)
 	}
+
 	renamed := odd + ".ebb"
 	if err := do(StepRename, odd, renamed); err != nil {
 		t.Error(err)
 	}
+
 	if do(StepEmpty, renamed, "") == nil {
 		t.Error("a disk that is not mounted counts as emptied")
 	}
+
 	if err := do(StepDelete, renamed, ""); err != nil {
 		t.Error(err)
 	}
+
 	if do(StepDelete, "/proc", "") == nil {
 		t.Error("deleted what is mounted")
 	}
@@ -204,6 +245,7 @@ func TestRealMounts(t *testing.T) {
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
 		t.Skipf("no mounts of our own: %v %s", err, out)
 	}
+
 	for _, tt := range []struct {
 		kind    change.Kind
 		at      string
@@ -230,20 +272,25 @@ case $1 in
 show) echo ActiveState=inactive ;;
 mask) [ ! -f "$HOME/.config/systemd/user/$3" ] && ln -sfn /dev/null "$HOME/.config/systemd/user/$3" ;;
 esac`)
+
 	dir := filepath.Join(h.bin, ".config/systemd/user")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	unit, p := filepath.Join(dir, tikvUnit), &Place{UserUnits: true}
 	h.write(unit, "ExecStart=x")
+
 	for _, when := range []string{"first", "again, with the mask in place", "with neither file nor mask"} {
 		if _, err := h.Run(t.Context(), p.script(mask, tikvUnit, "20")); err != nil {
 			t.Errorf("%s: %v", when, err)
 		}
+
 		kept, _ := os.ReadFile(unit + fencedSuffix)
 		if target, _ := os.Readlink(unit); string(kept) != "ExecStart=x" || target != "/dev/null" {
 			t.Errorf("%s: kept %q, the unit leads to %q", when, kept, target)
 		}
+
 		if when != "first" {
 			_ = os.Remove(unit)
 		}
@@ -253,7 +300,13 @@ esac`)
 // An answer that is not complete says nothing.
 func TestLookWithoutAnAnswer(t *testing.T) {
 	whole := newFakeHost(t).look([]string{tikvUnit})
-	for _, out := range []string{"", "end\n", strings.Replace(whole, "ActiveState=", "Active=", 1), strings.ReplaceAll(whole, "mount ", "m "), whole + "listener x\n"} {
+	for _, out := range []string{
+		"",
+		"end\n",
+		strings.Replace(whole, "ActiveState=", "Active=", 1),
+		strings.ReplaceAll(whole, "mount ", "m "),
+		whole + "listener x\n",
+	} {
 		h := hostFunc(func(Command) (string, error) { return out, nil })
 		if _, err := (&Place{Unit: tikvUnit}).Look(t.Context(), h, ToStop, now, nil, nil); err == nil {
 			t.Errorf("%q was taken for an answer", out)
@@ -274,6 +327,7 @@ func TestLookAtADiskThatHangs(t *testing.T) {
 	if err := errors.Join(os.Mkdir(deploy+"/scripts", 0o700), syscall.Mkfifo(hangs, 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { h.write(hangs, "") })
 	h.write(deploy+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
 	h.write(filepath.Join(h.bin, "df"), "#!/bin/sh\nread -r _ <"+hangs)
@@ -282,6 +336,7 @@ func TestLookAtADiskThatHangs(t *testing.T) {
 	if seen := h.look(p, ToTell); !seen.DiskHangs || seen.Advertised != "10.0.0.9:20160" {
 		t.Errorf("hangs: %v, started for %q", seen.DiskHangs, seen.Advertised)
 	}
+
 	if seen := h.look(p, ToStop); len(seen.Processes) > 0 {
 		t.Errorf("processes of the store: %+v", seen.Processes)
 	}
@@ -293,16 +348,19 @@ func TestMaskGoesOn(t *testing.T) {
 show) printf 'LoadState=not-found\nActiveState=inactive\n' ;;
 stop) exit 5 ;;
 esac`)
+
 	dir := filepath.Join(h.bin, ".config/systemd/user")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	h.write(filepath.Join(dir, tikvUnit+fencedSuffix), "ExecStart=x")
 
 	p := &Place{UserUnits: true}
 	if runs := h.look(p, ToStop).Units[tikvUnit].ExecStart; runs != "x" {
 		t.Errorf("it ran %q", runs)
 	}
+
 	if _, err := h.Run(t.Context(), p.script(mask, tikvUnit, "20")); err != nil {
 		t.Error(err)
 	}

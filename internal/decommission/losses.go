@@ -87,25 +87,40 @@ type Reported func(ctx context.Context, snap *cluster.Snapshot) (map[cluster.Reg
 // NewLosses counts what the loss of some stores at this moment would do, as judge says of each
 // region. add takes those with a peer on one of the stores, from several goroutines if need be.
 // Settle comes after it.
-func NewLosses(snap *cluster.Snapshot, ids []cluster.StoreID, judge lossJudge) (l *Losses, add func(r *cluster.Region, store cluster.StoreID)) {
+func NewLosses(
+	snap *cluster.Snapshot, ids []cluster.StoreID, judge lossJudge,
+) (l *Losses, add func(r *cluster.Region, store cluster.StoreID)) {
 	stores, lost := cluster.IndexStores(snap.Stores), make(map[cluster.StoreID]bool, len(ids))
 	for _, id := range ids {
 		lost[id] = true
 	}
-	l = &Losses{Stores: slices.Sorted(slices.Values(ids)), ReadAt: snap.ReadAt, CutOff: cluster.StoreIDs(snap.With(cluster.CutOff)), voters: make(map[cluster.StoreID]bool)}
+
+	l = &Losses{
+		Stores: slices.Sorted(slices.Values(ids)),
+		ReadAt: snap.ReadAt,
+		CutOff: cluster.StoreIDs(snap.With(cluster.CutOff)),
+		voters: make(map[cluster.StoreID]bool),
+	}
+
 	var mu sync.Mutex
+
 	return l, func(r *cluster.Region, store cluster.StoreID) {
 		// The lists of the stores before this one have the region, too.
-		if first := slices.IndexFunc(l.Stores, func(id cluster.StoreID) bool { return r.PeerOn(id) != nil }); l.Stores[first] != store {
+		if first := slices.IndexFunc(l.Stores, func(id cluster.StoreID) bool {
+			return r.PeerOn(id) != nil
+		}); l.Stores[first] != store {
 			return
 		}
+
 		verdict := judge(r, stores, lost, snap.ReadAt)
 		mu.Lock()
 		defer mu.Unlock()
+
 		if verdict.Answer == cluster.Yes && r.ApproximateSizeMiB == 0 {
 			l.unsized = append(l.unsized, judged{*r, verdict})
 			return
 		}
+
 		l.add(r, verdict)
 	}
 }
@@ -118,15 +133,19 @@ func (l *Losses) Settle(ctx context.Context, snap *cluster.Snapshot, reported Re
 	if len(l.unsized) > 0 && l.Err == nil && l.Lost == 0 {
 		known, l.Err = reported(ctx, snap)
 	}
+
 	if known == nil && l.Err == nil && l.Lost == 0 {
 		l.untold = len(l.unsized)
 	}
+
 	for _, u := range l.unsized {
 		if known != nil && !known[u.region.ID] {
 			u.verdict.Answer, u.verdict.Reason = cluster.CannotTell, cluster.LossNotReported
 		}
+
 		l.add(&u.region, u.verdict)
 	}
+
 	l.unsized = nil
 	l.CutOff = slices.DeleteFunc(l.CutOff, func(id cluster.StoreID) bool { return !l.voters[id] })
 }
@@ -136,19 +155,24 @@ type lossJudge func(r *cluster.Region, stores cluster.Stores, lost map[cluster.S
 // losses judges every region that has a peer on one of the stores, against
 // the liveness of a fresh snapshot. It reads all regions: PD's lists by store can be
 // incomplete for minutes (8.5.7, after an unsafe recovery).
-func (f *ForceRemoval) losses(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge lossJudge) *Losses {
+func (f *ForceRemoval) losses(
+	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge lossJudge,
+) *Losses {
 	l, add := NewLosses(snap, ids, judge)
 	l.Err = errors.New("PD knows no Region: its cache can be empty")
 	for region, err := range f.Regions(ctx) {
 		if l.Err = err; err != nil {
 			return l
 		}
+
 		if i := slices.IndexFunc(l.Stores, func(id cluster.StoreID) bool { return region.PeerOn(id) != nil }); i >= 0 {
 			add(&region, l.Stores[i])
 		}
 	}
+
 	l.Settle(ctx, snap, f.Reported)
 	l.CheckNetwork(ctx, snap, f.Unreached)
+
 	return l
 }
 
@@ -162,11 +186,13 @@ func (l *Losses) CheckNetwork(ctx context.Context, snap *cluster.Snapshot, unrea
 // add counts one region.
 func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 	l.Regions++
+
 	for i := range r.Peers {
 		if p := &r.Peers[i]; p.Role != cluster.Learner && !slices.Contains(l.Stores, p.StoreID) {
 			l.voters[p.StoreID] = l.voters[p.StoreID] || v.Answer == cluster.No
 		}
 	}
+
 	switch v.Answer {
 	case cluster.Yes:
 		l.Survive++
@@ -175,15 +201,19 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 	default:
 		l.CannotTell++
 	}
+
 	if v.Joint {
 		l.Joint++
 	}
+
 	at := slices.IndexFunc(l.Groups, func(g LossGroup) bool { return g.Reason == v.Reason })
 	if at < 0 {
 		at = len(l.Groups)
 		l.Groups = append(l.Groups, LossGroup{Reason: v.Reason, Answer: v.Answer})
 	}
+
 	l.Groups[at].add(r, v)
+
 	if v.LastTiFlash {
 		l.LastTiFlash.add(r, v)
 	}
@@ -191,16 +221,22 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 
 func (g *LossGroup) add(r *cluster.Region, v cluster.LossVerdict) {
 	g.Count++
+
 	if len(g.Examples) >= cluster.MaxExamples {
 		return
 	}
+
 	e := LossExample{
-		RegionID: r.ID, Verdict: v,
-		StartKey: strings.ToUpper(hex.EncodeToString(r.StartKey)), EndKey: strings.ToUpper(hex.EncodeToString(r.EndKey)),
+		RegionID: r.ID,
+		Verdict:  v,
+		StartKey: strings.ToUpper(hex.EncodeToString(r.StartKey)),
+		EndKey:   strings.ToUpper(hex.EncodeToString(r.EndKey)),
 	}
+
 	if table, ok := cluster.TableID(r.StartKey); ok {
 		e.TableID = &table
 	}
+
 	g.Examples = append(g.Examples, e)
 }
 
@@ -210,10 +246,12 @@ func (e *LossExample) line() string {
 	if e.TableID != nil {
 		text += fmt.Sprintf(" of table %d", *e.TableID)
 	}
+
 	text += fmt.Sprintf(": %d of %s left", e.Verdict.Old.Live, cluster.Plural(e.Verdict.Old.Voters, "voter"))
 	if e.Verdict.Joint {
 		text += fmt.Sprintf(" in the old half, %d of %d in the new one", e.Verdict.New.Live, e.Verdict.New.Voters)
 	}
+
 	return text + fmt.Sprintf(", keys [%s, %s)", cmp.Or(e.StartKey, "start"), cmp.Or(e.EndKey, "end"))
 }
 
@@ -244,53 +282,80 @@ const checkMajority = "majority"
 func (l *Losses) findings() []finding.Finding {
 	if l.Err != nil {
 		return []finding.Finding{{
-			Name: checkMajority, Result: finding.Unknown, Stores: l.Stores, Summary: "could not read all Regions",
-			Evidence: []string{l.Err.Error()}, Next: hintOr(l.Err, "run the command again when PD answers"),
+			Name:     checkMajority,
+			Result:   finding.Unknown,
+			Stores:   l.Stores,
+			Summary:  "could not read all Regions",
+			Evidence: []string{l.Err.Error()},
+			Next:     hintOr(l.Err, "run the command again when PD answers"),
 		}}
 	}
+
 	var findings []finding.Finding
 	for i := range l.Groups {
 		g := &l.Groups[i]
 		if g.Answer == cluster.Yes {
 			continue
 		}
+
 		f := finding.Finding{
-			Name: checkMajority, Result: finding.Unknown, Stores: l.Stores, Next: lossFixes[g.Reason],
+			Name:    checkMajority,
+			Result:  finding.Unknown,
+			Stores:  l.Stores,
+			Next:    lossFixes[g.Reason],
 			Summary: fmt.Sprintf("%d of %s %s", g.Count, cluster.Plural(l.Regions, "Region"), lossTexts[g.Reason]),
 		}
+
 		if g.Answer == cluster.No {
 			f.Result, f.Next = finding.Problem, "start one of the dead stores, or see the other ways below"
+
 			if len(l.CutOff) > 0 {
-				f.Evidence = append(f.Evidence, fmt.Sprintf("not counted: %s, which the other stores do not reach", cluster.StoresText(l.CutOff)))
+				f.Evidence = append(f.Evidence,
+					fmt.Sprintf("not counted: %s, which the other stores do not reach", cluster.StoresText(l.CutOff)))
 				f.Next = fmt.Sprintf("repair the network of %s", cluster.StoresText(l.CutOff))
 			}
 		}
+
 		for j := range g.Examples {
 			f.Regions, f.Evidence = append(f.Regions, g.Examples[j].RegionID), append(f.Evidence, g.Examples[j].line())
 		}
+
 		findings = append(findings, f)
 	}
+
 	if len(findings) == 0 {
 		findings = append(findings, finding.Finding{
-			Name: checkMajority, Result: finding.OK, Stores: l.Stores,
+			Name:    checkMajority,
+			Result:  finding.OK,
+			Stores:  l.Stores,
 			Summary: fmt.Sprintf("none of %s loses its majority or its leader", cluster.Plural(l.Regions, "Region")),
 		})
 	}
+
 	if l.untold > 0 {
 		findings = append(findings, finding.Finding{
-			Name: checkMajority, Result: finding.Warning, Stores: l.Stores,
-			Summary: fmt.Sprintf("this PD does not tell whether %s without a size %s sent a heartbeat since its leader changed: if not, a damaged replica elsewhere was not seen", cluster.Plural(l.untold, "Region"), cluster.Word(l.untold, "has", "have")),
-			Next:    "if PD's leader has just changed, wait a few minutes",
+			Name:   checkMajority,
+			Result: finding.Warning,
+			Stores: l.Stores,
+			Summary: fmt.Sprintf("this PD does not tell whether %s without a size %s sent a heartbeat since its leader changed: if not, a damaged replica elsewhere was not seen",
+				cluster.Plural(l.untold, "Region"), cluster.Word(l.untold, "has", "have")),
+			Next: "if PD's leader has just changed, wait a few minutes",
 		})
 	}
+
 	if len(l.Unreached) > 0 {
 		findings = append(findings, finding.Finding{
-			Name: "network", Result: finding.Unknown, Stores: l.Unreached, Risk: RiskNetwork,
-			Summary:  fmt.Sprintf("cannot tell whether the other stores reach %s: PD tells only since 8.5.5, if TiKV checks its network", cluster.StoresText(l.Unreached)),
+			Name:   "network",
+			Result: finding.Unknown,
+			Stores: l.Unreached,
+			Risk:   RiskNetwork,
+			Summary: fmt.Sprintf("cannot tell whether the other stores reach %s: PD tells only since 8.5.5, if TiKV checks its network",
+				cluster.StoresText(l.Unreached)),
 			Evidence: []string{"their status ports do not show that they receive Raft messages"},
 			Next:     "check the network between the TiKV stores, and that their status ports can be reached from here",
 		})
 	}
+
 	return append(findings, l.tiflash()...)
 }
 
@@ -299,20 +364,28 @@ func (l *Losses) tiflash() []finding.Finding {
 	if g.Count == 0 {
 		return nil
 	}
+
 	f := finding.Finding{
-		Name: "tiflash", Result: finding.Warning, Stores: l.Stores,
-		Summary: fmt.Sprintf("%s would lose the last TiFlash replica; no data is lost, but queries that need TiFlash fail until PD has made another", cluster.Plural(g.Count, "Region")),
+		Name:   "tiflash",
+		Result: finding.Warning,
+		Stores: l.Stores,
+		Summary: fmt.Sprintf("%s would lose the last TiFlash replica; no data is lost, but queries that need TiFlash fail until PD has made another",
+			cluster.Plural(g.Count, "Region")),
 	}
+
 	var tables []string
 	for i := range g.Examples {
 		f.Regions = append(f.Regions, g.Examples[i].RegionID)
+
 		if id := g.Examples[i].TableID; id != nil {
 			tables = append(tables, fmt.Sprintf("table %d", *id))
 		}
 	}
+
 	if tables = slices.Compact(tables); len(tables) > 0 {
 		f.Evidence = []string{"among them: " + strings.Join(tables, ", ")}
 	}
+
 	return []finding.Finding{f}
 }
 
@@ -327,22 +400,31 @@ func (l *Losses) sudden(tables map[int64]diagnose.Table, dead []*cluster.Store) 
 				f.Next = "start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store"
 			}
 		}
+
 		elect := slices.IndexFunc(l.Groups, func(g LossGroup) bool { return g.Reason == cluster.LossElects })
 		if f.Name == checkMajority && f.Result == finding.OK && elect >= 0 {
-			f.Summary = fmt.Sprintf("none of %s loses its majority; %d elect another leader", cluster.Plural(l.Regions, "Region"), l.Groups[elect].Count)
+			f.Summary = fmt.Sprintf("none of %s loses its majority; %d elect another leader",
+				cluster.Plural(l.Regions, "Region"), l.Groups[elect].Count)
 		}
 	}
+
 	if names := l.tableNames(tables); l.Err == nil && names != "" {
 		findings = append(findings, finding.Finding{
-			Name: "tables", Result: finding.Warning, Stores: l.Stores, Summary: "among the examples are Regions of " + names,
+			Name:    "tables",
+			Result:  finding.Warning,
+			Stores:  l.Stores,
+			Summary: "among the examples are Regions of " + names,
 		})
 	}
+
 	return findings
 }
 
 // needed are those of the stores without which regions would be lost.
 func (l *Losses) needed(stores []*cluster.Store) []*cluster.Store {
-	return slices.DeleteFunc(slices.Clone(stores), func(s *cluster.Store) bool { return !l.voters[s.ID] && !slices.Contains(l.Stores, s.ID) })
+	return slices.DeleteFunc(slices.Clone(stores), func(s *cluster.Store) bool {
+		return !l.voters[s.ID] && !slices.Contains(l.Stores, s.ID)
+	})
 }
 
 // Tables are the tables of the examples that would be lost or lose their last
@@ -356,6 +438,7 @@ func (l *Losses) Tables() []int64 {
 			}
 		}
 	}
+
 	return ids
 }
 
@@ -369,9 +452,11 @@ func (l *Losses) tableNames(tables map[int64]diagnose.Table) string {
 			names = append(names, fmt.Sprintf("%s (table %d)", name, id))
 		}
 	}
+
 	if len(names) <= most {
 		return strings.Join(names, ", ")
 	}
+
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }
 
@@ -398,36 +483,49 @@ func (l *Losses) alternatives(flags, pdctl string, others, back []*cluster.Store
 		return nil
 	case len(l.CutOff) > 0: // the data is there
 		return []Alternative{{
-			Title: "Repair the network of " + cluster.StoresText(l.CutOff), Costs: "nothing is lost",
-			How: "the other stores must reach it; then run the command again",
+			Title: "Repair the network of " + cluster.StoresText(l.CutOff),
+			Costs: "nothing is lost",
+			How:   "the other stores must reach it; then run the command again",
 		}}
 	}
+
 	if len(running) > 0 { // to recover without it would lose what it commits
 		return []Alternative{{
-			Title: fmt.Sprintf("Repair the connection between PD and store %d", running[0].StoreID), Costs: "nothing is lost",
-			How: fmt.Sprintf("its process runs on %s, and PD receives no heartbeats from it; then run the command again. If it is still starting, wait; if it hangs, stop it there first", running[0].Host),
+			Title: fmt.Sprintf("Repair the connection between PD and store %d", running[0].StoreID),
+			Costs: "nothing is lost",
+			How: fmt.Sprintf("its process runs on %s, and PD receives no heartbeats from it; then run the command again. If it is still starting, wait; if it hangs, stop it there first",
+				running[0].Host),
 		}}
 	}
+
 	all := cluster.Join(slices.Concat(l.Stores, cluster.StoreIDs(others)), ",")
+
 	list := []Alternative{{
-		Title: "Start one of the dead stores again", Costs: "nothing is lost",
-		How: "one more live voter makes a majority; then scale in the other stores one at a time",
+		Title: "Start one of the dead stores again",
+		Costs: "nothing is lost",
+		How:   "one more live voter makes a majority; then scale in the other stores one at a time",
 	}, {
-		Title: "Move the data directory to another host", Costs: "nothing is lost if the copy is complete and the process was stopped",
-		How: "stop the store, move its disk or a complete copy, and start it there with the same address or a new advertise-addr. Never start two copies",
+		Title: "Move the data directory to another host",
+		Costs: "nothing is lost if the copy is complete and the process was stopped",
+		How:   "stop the store, move its disk or a complete copy, and start it there with the same address or a new advertise-addr. Never start two copies",
 	}, {
-		Title: "Online unsafe recovery", Costs: recoveryCosts,
+		Title: "Online unsafe recovery",
+		Costs: recoveryCosts,
 		How: fmt.Sprintf("name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, and never start them again: ebb fence %s -N %s. Follow the recovery with: %s unsafe remove-failed-stores show",
 			flags, all, pdctl),
 		Command: pdctl + " unsafe remove-failed-stores " + all,
 	}}
+
 	if others = l.needed(others); len(others) > 0 {
 		list[0].How += "; also dead: " + cluster.Join(others, ", ")
 	}
+
 	if len(back) > 0 {
 		list[2].How = fmt.Sprintf("not yet: %s %s been silent for less than %.0f minutes, and can still come back. Wait, and run the command again",
-			cluster.StoresText(cluster.StoreIDs(back)), cluster.Word(len(back), "has", "have"), cluster.RestartTime.Minutes())
+			cluster.StoresText(cluster.StoreIDs(back)), cluster.Word(len(back), "has", "have"),
+			cluster.RestartTime.Minutes())
 		list[2].Command = ""
 	}
+
 	return list
 }

@@ -119,26 +119,44 @@ type planner struct {
 
 func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
 	p := &planner{&change.Plan{
-		SchemaVersion: cluster.SchemaVersion, Verb: verb, PDVersion: snap.PDVersion,
-		ReadAt: snap.ReadAt, Topology: req.Topology, View: change.View{Cluster: req.Cluster},
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          verb,
+		PDVersion:     snap.PDVersion,
+		ReadAt:        snap.ReadAt,
+		Topology:      req.Topology,
+		View:          change.View{Cluster: req.Cluster},
 	}, newChecker(snap, req.Targets), req}
+
 	p.cluster, p.Unmoved = req.Cluster, p.readAgain
 	if m := snap.Members; m != nil {
 		p.ClusterID, p.PDLeader = m.ClusterID, m.Leader.Name
 	}
+
 	for _, s := range p.targets {
 		planned := change.Store{
-			ID: s.ID, Address: s.Address, Zone: snap.Zone(s), Engine: s.Engine(),
-			State: s.State, StateName: s.StateName, StartTime: s.StartTime,
-			Leaders: s.LeaderCount, Regions: s.RegionCount, RegionSizeMiB: s.RegionSizeMiB,
-			Used: s.Used, DiskUsed: s.DiskUsed(0), EvictLeader: slices.Contains(snap.EvictLeader, s.ID),
+			ID:            s.ID,
+			Address:       s.Address,
+			Zone:          snap.Zone(s),
+			Engine:        s.Engine(),
+			State:         s.State,
+			StateName:     s.StateName,
+			StartTime:     s.StartTime,
+			Leaders:       s.LeaderCount,
+			Regions:       s.RegionCount,
+			RegionSizeMiB: s.RegionSizeMiB,
+			Used:          s.Used,
+			DiskUsed:      s.DiskUsed(0),
+			EvictLeader:   slices.Contains(snap.EvictLeader, s.ID),
 		}
+
 		planned.Node = req.Targets[slices.IndexFunc(req.Targets, func(t Target) bool { return t.StoreID == s.ID })].Node
 		if limit, ok := snap.Limits[s.ID]; ok {
 			planned.Limit = &limit
 		}
+
 		p.Stores = append(p.Stores, planned)
 	}
+
 	return p
 }
 
@@ -150,24 +168,33 @@ func (p *planner) readAgain(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Verb, err)
 	}
+
 	if snap.Members == nil {
 		return change.Err(p.Verb, []finding.Finding{{
-			Name: "pd", Result: finding.Unknown, Next: "run the command again when PD answers",
+			Name:    "pd",
+			Result:  finding.Unknown,
+			Next:    "run the command again when PD answers",
 			Summary: fmt.Sprintf("the PD members can no longer be read: %v", snap.Unread[cluster.FieldMembers]),
 		}})
 	}
+
 	p.snap = snap
+
 	var changes []string
 	if snap.Members.ClusterID != p.ClusterID {
 		changes = append(changes, fmt.Sprintf("cluster id is %d, was %d", snap.Members.ClusterID, p.ClusterID))
 	}
+
 	for i := range p.Stores {
 		s, now := &p.Stores[i], snap.Store(p.Stores[i].ID)
-		left := p.Verb == VerbScaleIn && s.State == cluster.Offline && now != nil && now.State == cluster.Tombstone && now.Address == s.Address
+		left := p.Verb == VerbScaleIn && s.State == cluster.Offline && now != nil && now.State == cluster.Tombstone &&
+			now.Address == s.Address
+
 		if text := moved(s, now); text != "" && !left { // as it should
 			changes = append(changes, text)
 		}
 	}
+
 	for _, id := range p.CountsOn {
 		switch s := snap.Store(id); {
 		case s == nil:
@@ -176,9 +203,11 @@ func (p *planner) readAgain(ctx context.Context) error {
 			changes = append(changes, fmt.Sprintf("%s is %s now, but the plan needs it Up", s, s.StateName))
 		}
 	}
+
 	if len(changes) > 0 {
 		return &change.MovedError{Verb: p.Verb, Changes: changes}
 	}
+
 	return nil
 }
 
@@ -193,6 +222,7 @@ func moved(s *change.Store, now *cluster.Store) string {
 	case !now.StartTime.Equal(s.StartTime):
 		return fmt.Sprintf("%s was restarted", s.Name())
 	}
+
 	return ""
 }
 
@@ -317,25 +347,32 @@ func accept(findings []finding.Finding, risks []string) (unused []finding.Findin
 				findings[i].Accepted, used = true, true
 			}
 		}
+
 		if !used {
 			unused = append(unused, finding.Finding{
-				Name: "accept-risk", Result: finding.Problem, Next: "leave it out",
+				Name:    "accept-risk",
+				Result:  finding.Problem,
+				Next:    "leave it out",
 				Summary: fmt.Sprintf("--accept-risk=%s was given, but no check names that risk", risk),
 			})
 		}
 	}
+
 	return unused
 }
 
 func (p *planner) planEviction(s *change.Store) {
 	p.Add(change.Step{
-		Kind: StepEvictLeader, StoreID: s.ID, Done: s.EvictLeader,
-		Undo: "ebb cancel-offline; it is removed by itself when the store is Tombstone",
-		Text: fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
+		Kind:    StepEvictLeader,
+		StoreID: s.ID,
+		Done:    s.EvictLeader,
+		Undo:    "ebb cancel-offline; it is removed by itself when the store is Tombstone",
+		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
 		Look: func(context.Context) error {
 			if now := p.snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
 				return &change.SkipError{Why: "the store is Tombstone already"}
 			}
+
 			return nil
 		},
 		Do: call(p.req.PD.AddEvictLeader, s.ID),
@@ -347,14 +384,19 @@ func (p *planner) planEviction(s *change.Store) {
 func (p *planner) planCancel(futile []diagnose.Futile) {
 	for _, f := range futile {
 		p.Add(change.Step{
-			Kind: StepCancelWaiting, StoreID: f.Store, Regions: f.Regions, Undo: change.NoUndo,
-			Text: fmt.Sprintf("cancel %s for store %d in vain; PD makes new ones", cluster.Agree(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
+			Kind:    StepCancelWaiting,
+			StoreID: f.Store,
+			Regions: f.Regions,
+			Undo:    change.NoUndo,
+			Text: fmt.Sprintf("cancel %s for store %d in vain; PD makes new ones",
+				cluster.Agree(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
 			Do: func(ctx context.Context) (string, error) {
 				for _, id := range f.Regions {
 					if err := p.req.PD.CancelOperator(ctx, id); err != nil {
 						return "", err
 					}
 				}
+
 				return "", nil
 			},
 		})
@@ -365,8 +407,12 @@ func (p *planner) planCancel(futile []diagnose.Futile) {
 func (p *planner) planMoves(moves []diagnose.Move) {
 	for _, m := range moves {
 		p.Add(change.Step{
-			Kind: StepMoveRegion, StoreID: m.From, Regions: []cluster.RegionID{m.Region}, Undo: change.NoUndo,
-			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD then goes on by itself", m.Region, m.From, m.To),
+			Kind:    StepMoveRegion,
+			StoreID: m.From,
+			Regions: []cluster.RegionID{m.Region},
+			Undo:    change.NoUndo,
+			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD then goes on by itself", m.Region,
+				m.From, m.To),
 			Do: func(ctx context.Context) (string, error) {
 				return "", p.req.PD.MoveRegion(ctx, m.Region, m.From, m.To)
 			},
@@ -392,17 +438,26 @@ func (p *planner) planMark(offline bool) {
 			done = done && p.req.NodesMarked[t.Node] == offline
 		}
 	}
+
 	if p.Topology == "" || len(nodes) == 0 {
 		return
 	}
+
 	s := change.Step{
-		Kind: StepMarkOffline, Nodes: nodes, Undo: "ebb cancel-offline", Done: done,
-		Text: fmt.Sprintf("mark as offline: %s in %s", cluster.Plural(len(nodes), "node"), change.TopologyName(p.Topology)),
-		Do:   func(context.Context) (string, error) { return p.req.Editor.MarkOffline(nodes, offline) },
+		Kind:  StepMarkOffline,
+		Nodes: nodes,
+		Undo:  "ebb cancel-offline",
+		Done:  done,
+		Text: fmt.Sprintf("mark as offline: %s in %s", cluster.Plural(len(nodes), "node"),
+			change.TopologyName(p.Topology)),
+		Do: func(context.Context) (string, error) { return p.req.Editor.MarkOffline(nodes, offline) },
 	}
+
 	if !offline {
 		s.Kind, s.Undo = StepUnmarkOffline, ""
-		s.Text = fmt.Sprintf("remove the offline mark: %s in %s", cluster.Plural(len(nodes), "node"), change.TopologyName(p.Topology))
+		s.Text = fmt.Sprintf("remove the offline mark: %s in %s", cluster.Plural(len(nodes), "node"),
+			change.TopologyName(p.Topology))
 	}
+
 	p.Add(s)
 }

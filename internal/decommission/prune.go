@@ -67,6 +67,7 @@ func (t *PruneTarget) name() string {
 	if t.Node != "" {
 		return t.Node
 	}
+
 	return t.Address
 }
 
@@ -76,6 +77,7 @@ func (t *PruneTarget) AllDirs() []Dir {
 	for _, e := range t.Exporters {
 		dirs = append(dirs, e.Dirs...)
 	}
+
 	return dirs
 }
 
@@ -85,6 +87,7 @@ func (t *PruneTarget) Parts() []string {
 	for _, e := range t.Exporters {
 		parts = append(parts, e.Unit)
 	}
+
 	return parts
 }
 
@@ -95,25 +98,32 @@ func (t *PruneTarget) KeepTo(agreed []string, why string) {
 		reason := fmt.Sprintf("%s stays on %s: %s", what, t.Instance.Host, why)
 		t.Kept = append(t.Kept, KeptDir{Path: what, Data: data, Withheld: true, Reason: reason})
 	}
+
 	all := t.Dirs
+
 	t.Dirs = nil
 	for _, d := range all {
 		if slices.ContainsFunc(agreed, func(part string) bool { return within(d.Path, part) }) {
 			t.Dirs = append(t.Dirs, d)
 			continue
 		}
+
 		stays(d.Path, d.Kind == string(topology.DataDir))
+
 		for _, part := range agreed {
 			if within(part, d.Path) {
 				t.Dirs = append(t.Dirs, Dir{Path: part, Kind: d.Kind})
 			}
 		}
 	}
+
 	t.Exporters = slices.DeleteFunc(t.Exporters, func(e PruneExporter) bool {
 		if slices.Contains(agreed, e.Unit) {
 			return false
 		}
+
 		stays(e.Unit, false)
+
 		return true
 	})
 }
@@ -229,10 +239,12 @@ func PlanPrune(ctx context.Context, snap *cluster.Snapshot, req PruneRequest) (*
 	if err != nil {
 		return nil, err
 	}
+
 	asked := &Request{PD: req.PD, Topology: req.Topology, Cluster: req.Cluster}
 	for i := range req.Targets {
 		asked.Targets = append(asked.Targets, Target{StoreID: req.Targets[i].StoreID, Node: req.Targets[i].Node})
 	}
+
 	p := newPlanner(VerbPrune, snap, asked)
 	p.SideBySide, p.Findings = HostsAtOnce, append(p.Findings, p.pd())
 	if running, err := req.PD.Operators(ctx, ""); err == nil { // else PD cancels them itself, some minutes later
@@ -242,13 +254,16 @@ func PlanPrune(ctx context.Context, snap *cluster.Snapshot, req PruneRequest) (*
 
 	all := make([]*pruning, len(req.Targets))
 	judged := make([][]finding.Finding, len(all))
+
 	change.SideBySide(HostsAtOnce, len(all), func(i int) {
 		all[i] = &pruning{PruneRequest: &req, plan: p.Plan, target: &req.Targets[i], census: census}
 		all[i].look(ctx)
 		judged[i] = all[i].judge(ctx, snap)
 	})
+
 	plan := &PrunePlan{Plan: p.Plan, Targets: req.Targets}
 	var late []*cluster.Store
+
 	cleaned := all[:0:0]
 	for i, w := range all {
 		err := change.Err(VerbPrune, judged[i])
@@ -258,16 +273,21 @@ func PlanPrune(ctx context.Context, snap *cluster.Snapshot, req PruneRequest) (*
 		} else {
 			cleaned = append(cleaned, w)
 		}
+
 		p.Findings = append(p.Findings, judged[i]...)
+
 		clean := (err == nil || !req.Postpone) && w.planSteps()
 		if s := snap.Store(w.target.StoreID); s != nil && !clean {
 			late = append(late, s)
 		}
 	}
+
 	for i := range p.Stores {
 		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
 	}
+
 	p.planRemoval(cleaned, late, &req)
+
 	return plan, ctx.Err()
 }
 
@@ -277,6 +297,7 @@ func asWarnings(findings []finding.Finding) []finding.Finding {
 	for i := range findings {
 		findings[i].Result = finding.Warning
 	}
+
 	return findings
 }
 
@@ -287,14 +308,17 @@ func (w *pruning) look(ctx context.Context) {
 		w.err = fmt.Errorf("%s has its address", t.Successor)
 		return
 	}
+
 	h, err := w.Host(ctx, &t.Place)
 	w.loggedIn = err == nil
 	if err == nil && t.Unit == "" {
 		err = w.Find(ctx, h, t)
 	}
+
 	if w.err = err; err != nil {
 		return
 	}
+
 	others := slices.Concat(t.Others, w.dataDirs())
 	if w.seen, w.err = t.Look(ctx, h, Delete, w.Now, t.Exporters, others); w.err == nil && t.StatusAddress != "" {
 		w.status = w.Status(ctx, h, t.StatusAddress)
@@ -309,9 +333,14 @@ func (p *planner) planRemoval(all []*pruning, late []*cluster.Store, req *PruneR
 		for _, w := range all {
 			nodes = append(nodes, w.target.Node)
 		}
+
 		p.Add(change.Step{
-			Kind: StepRemoveFromTopology, Nodes: nodes, Undo: "from the backup that is made beside it", Always: true,
-			Text: fmt.Sprintf("remove %s from %s", cluster.Plural(len(nodes), "node"), change.TopologyName(req.Topology)),
+			Kind:   StepRemoveFromTopology,
+			Nodes:  nodes,
+			Undo:   "from the backup that is made beside it",
+			Always: true,
+			Text: fmt.Sprintf("remove %s from %s", cluster.Plural(len(nodes), "node"),
+				change.TopologyName(req.Topology)),
 			Do: func(ctx context.Context) (string, error) {
 				var done []*Place
 				for _, w := range all {
@@ -319,26 +348,41 @@ func (p *planner) planRemoval(all []*pruning, late []*cluster.Store, req *PruneR
 						done = append(done, &w.target.Place)
 					}
 				}
+
 				return removeNodes(ctx, req.PD, req.Editor, done)
 			},
 		})
 	}
+
 	if unclean := append(req.unclean(p.snap.Stores, true), late...); len(unclean) > 0 {
-		f := finding.Finding{Name: "records", Result: finding.Warning, Stores: cluster.StoreIDs(unclean), Summary: stayListed(unclean, p.snap.PDVersion)}
+		f := finding.Finding{
+			Name:    "records",
+			Result:  finding.Warning,
+			Stores:  cluster.StoreIDs(unclean),
+			Summary: stayListed(unclean, p.snap.PDVersion),
+		}
+
 		if len(late) > 0 && !req.Destroyed && p.Err() == nil { // a refusal has its own advice
 			prune := strings.TrimSpace("ebb prune " + req.Cluster)
 			f.Next = finding.Choose(1,
 				"if the host comes back: "+prune,
-				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed", prune, cluster.Join(cluster.StoreIDs(late), ",")))
+				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed", prune,
+					cluster.Join(cluster.StoreIDs(late), ",")))
 		}
+
 		p.Findings = append(p.Findings, f)
+
 		return
 	}
+
 	ids := cluster.StoreIDs(cluster.StoresThat(p.snap.Stores, isTombstone))
 	slices.Sort(ids)
+
 	p.Add(change.Step{
-		Kind: StepRemoveTombstone, Done: len(ids) == 0, Text: fmt.Sprintf("remove %s from PD", cluster.StoresText(ids)),
-		Do: func(ctx context.Context) (string, error) { return "", req.removeRecords(ctx) },
+		Kind: StepRemoveTombstone,
+		Done: len(ids) == 0,
+		Text: fmt.Sprintf("remove %s from PD", cluster.StoresText(ids)),
+		Do:   func(ctx context.Context) (string, error) { return "", req.removeRecords(ctx) },
 	})
 }
 
@@ -348,11 +392,13 @@ func isTombstone(s *cluster.Store) bool { return s.State == cluster.Tombstone }
 // started there: its data would be in the same directories.
 func (p *Place) replaced(stores cluster.Stores, advertised string) error {
 	for _, s := range stores {
-		its := topology.SameAddress(s.Address, p.Address) || advertised != "" && topology.SameAddress(s.Address, advertised)
+		its := topology.SameAddress(s.Address, p.Address) ||
+			advertised != "" && topology.SameAddress(s.Address, advertised)
 		if its && !s.Gone() && s.ID != p.StoreID {
 			return fmt.Errorf("%s stays as it is: %s is there by now", p.Address, s)
 		}
 	}
+
 	return nil
 }
 
@@ -363,15 +409,18 @@ func removeNodes(ctx context.Context, pd PD, topo Topology, places []*Place) (st
 	if err != nil {
 		return "", fmt.Errorf("read the stores before the topology is changed: %w", err)
 	}
+
 	var nodes []string
 	for _, p := range places {
 		if p.replaced(cluster.IndexStores(stores), "") == nil {
 			nodes = append(nodes, p.Node)
 		}
 	}
+
 	if len(nodes) == 0 {
 		return "", &change.SkipError{Why: "the topology stays as it is: no host is clean, or other stores are there by now"}
 	}
+
 	return topo.RemoveNodes(nodes)
 }
 
@@ -381,9 +430,11 @@ func (r *PruneRequest) removeRecords(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the stores before their records go: %w", err)
 	}
+
 	if others := r.unclean(stores, true); len(others) > 0 {
 		return &change.SkipError{Why: stayListed(others, "")}
 	}
+
 	return r.PD.RemoveTombstones(ctx)
 }
 
@@ -408,6 +459,7 @@ func (r *PruneRequest) StayListed(snap *cluster.Snapshot) string {
 	if len(unclean) == 0 {
 		return ""
 	}
+
 	return stayListed(unclean, snap.PDVersion)
 }
 
@@ -418,14 +470,21 @@ const recordsLast = 30 * 24 * time.Hour
 func stayListed(stores []*cluster.Store, pdVersion string) string {
 	ids := cluster.StoreIDs(stores)
 	until := ""
+
 	if cluster.ParseRelease(pdVersion).AtLeast(6, 5) {
-		last := slices.MaxFunc(stores, func(a, b *cluster.Store) int { return a.LastHeartbeat.Compare(b.LastHeartbeat) })
+		last := slices.MaxFunc(stores, func(a, b *cluster.Store) int {
+			return a.LastHeartbeat.Compare(b.LastHeartbeat)
+		})
 		until = " until " + last.LastHeartbeat.Add(recordsLast).UTC().Format(time.DateOnly)
 	}
+
 	if len(ids) == 1 {
-		return fmt.Sprintf("%s stays listed as Tombstone%s, so that its old disk cannot join again", cluster.StoresText(ids), until)
+		return fmt.Sprintf("%s stays listed as Tombstone%s, so that its old disk cannot join again",
+			cluster.StoresText(ids), until)
 	}
-	return fmt.Sprintf("%s stay listed as Tombstone%s, so that their old disks cannot join again", cluster.StoresText(ids), until)
+
+	return fmt.Sprintf("%s stay listed as Tombstone%s, so that their old disks cannot join again",
+		cluster.StoresText(ids), until)
 }
 
 // FindInstance asks a host for what PD does not know of a store: its unit and its data. A host on which
@@ -434,6 +493,7 @@ func FindInstance(ctx context.Context, h Host, in *topology.Instance) (objection
 	if in.DeployDir == "" {
 		return "", fmt.Errorf("find %s on its host: %w", in.ID, ErrNoDeployDir)
 	}
+
 	// The scripts of TiKV name the data directory, and so does the configuration of TiFlash.
 	const find = `for f in /etc/systemd/system/*.service "$HOME"/.config/systemd/user/*.service; do
   [ ! -f "$f" ] || ! grep '^ExecStart=' "$f" | grep -qF -- "$1/scripts/" || printf 'unit\t%s\n' "${f##*/}"
@@ -442,13 +502,16 @@ for f in "$1"/scripts/run_*.sh; do [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"
 [ ! -f "$1/conf/tiflash.toml" ] || sed -n -e 's/^path *= *"\(.*\)".*/data\t\1/p' -e '/^ *dir *= *\[/{s/[][" ]//g;s/^dir=/data\t/p}' "$1/conf/tiflash.toml"
 [ ! -d "$1" ] || ls "$1"/scripts/run_*.sh >/dev/null 2>&1 || echo unknown
 echo end`
+
 	out, err := h.Run(ctx, Command{Argv: []string{"sh", "-c", find, "sh", in.DeployDir}, ReadOnly: true})
 	if err != nil {
 		return "", fmt.Errorf("find %s on its host: %w", in.ID, err)
 	}
+
 	if !strings.HasSuffix(strings.TrimSpace(out), "end") {
 		return "", fmt.Errorf("find %s on its host: the answer is not complete: %q", in.ID, out)
 	}
+
 	in.Unit = fmt.Sprintf("%s-%d.service", in.Role, in.Ports[0])
 	for line := range strings.Lines(out) {
 		switch kind, value, _ := strings.Cut(strings.TrimSpace(line), "\t"); kind {
@@ -464,5 +527,6 @@ echo end`
 			}
 		}
 	}
+
 	return objection, nil
 }

@@ -21,21 +21,27 @@ func TestRemovalIgnoresSwappedParents(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				own, other, link := filepath.Join(root, "own"), filepath.Join(root, "other"), filepath.Join(root, "link")
+
+				own, other, link := filepath.Join(root, "own"), filepath.Join(root, "other"), filepath.Join(root,
+					"link")
+
 				precious := filepath.Join(other, "tikv", "db")
 				for _, dir := range []string{filepath.Join(own, "tikv", "db"), precious} {
 					if err := os.MkdirAll(dir, 0o755); err != nil {
 						t.Fatal(err)
 					}
 				}
+
 				if err := os.Symlink(other, link); err != nil {
 					t.Fatal(err)
 				}
+
 				stop := swapForever(t, own, link)
 				dir := filepath.Join(own, "tikv")
 				// An error is right as well: the directory may be away at that moment.
 				_, _ = newLocalHost(t, "").Run(t.Context(), removal(kind, dir, dir+".kept"))
 				stop()
+
 				if _, err := os.Stat(precious); err != nil {
 					t.Fatalf("%s went through the link: %v", kind, err)
 				}
@@ -48,8 +54,10 @@ func TestRemovalIgnoresSwappedParents(t *testing.T) {
 func swapForever(t *testing.T, a, b string) (stop func()) {
 	t.Helper()
 	done, ended := make(chan struct{}), make(chan struct{})
+
 	go func() {
 		defer close(ended)
+
 		for {
 			select {
 			case <-done:
@@ -62,5 +70,6 @@ func swapForever(t *testing.T, a, b string) (stop func()) {
 			}
 		}
 	}()
+
 	return func() { close(done); <-ended }
 }

@@ -32,19 +32,23 @@ type pruneBench struct {
 
 func place4() Place {
 	return Place{
-		StoreID: 4, Address: "10.0.0.4:20160", Node: "10.0.0.4:20160", Host: "10.0.0.4:22", Listen: []string{"10.0.0.4"}, Ports: []int{20160, 20180},
+		StoreID: 4, Address: "10.0.0.4:20160", Node: "10.0.0.4:20160", Host: "10.0.0.4:22",
+		Listen: []string{"10.0.0.4"}, Ports: []int{20160, 20180},
 		Unit: tikvUnit, DeployDir: tikvRoot, Dirs: []Dir{{tikvData, "data"}, {tikvRoot, "deploy"}},
 	}
 }
 
 func newPruneBench(t *testing.T, writes ...string) *pruneBench {
 	b := &pruneBench{
-		t: t, fakePD: newFakePD(t, snapshot(tikv(1), tikv(2), tikv(3), tikv(4, tombstone)), writes...), host: newFakeHost(t),
+		t: t, fakePD: newFakePD(t, snapshot(tikv(1), tikv(2), tikv(3), tikv(4, tombstone)), writes...),
+		host: newFakeHost(t),
 		stats: &cluster.RegionStats{
-			Regions: 10, PeerCount: map[cluster.StoreID]int{1: 10, 2: 10, 3: 10}, LeaderCount: map[cluster.StoreID]int{1: 4, 2: 3, 3: 3},
+			Regions: 10, PeerCount: map[cluster.StoreID]int{1: 10, 2: 10, 3: 10},
+			LeaderCount: map[cluster.StoreID]int{1: 4, 2: 3, 3: 3},
 		},
 		target: PruneTarget{Place: place4(), Instance: &topology.Instance{DataDirs: []string{tikvData}}},
 	}
+
 	b.req = PruneRequest{
 		PD: b, Editor: &b.topo, Topology: "topology.yaml", Cluster: "prod", Now: now, Say: func(string) {},
 		Host:        func(context.Context, *Place) (Host, error) { return b.host, nil },
@@ -56,6 +60,7 @@ func newPruneBench(t *testing.T, writes ...string) *pruneBench {
 		Sleep: func(_ context.Context, d time.Duration) error { b.waited += d; return nil },
 		Clean: func(*cluster.Store) bool { return false },
 	}
+
 	return b
 }
 
@@ -71,6 +76,7 @@ func (b *pruneBench) RegionStats(context.Context) (*cluster.RegionStats, error) 
 	if b.count != nil {
 		return b.count(), nil
 	}
+
 	return b.stats, nil
 }
 func (b *pruneBench) RemoveTombstones(context.Context) error { return b.write("remove-tombstone") }
@@ -82,6 +88,7 @@ func (b *pruneBench) plan() *PrunePlan {
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	return plan
 }
 
@@ -94,6 +101,7 @@ func (b *pruneBench) prune() error {
 
 func (b *pruneBench) wantGone() {
 	b.t.Helper()
+
 	if b.host.unit.Exists() || len(b.host.dirs) > 0 || !slices.Contains(b.topo.removed, "10.0.0.4:20160") {
 		b.t.Errorf("left: %+v, %v; removed from the topology: %q", b.host.unit, b.host.dirs, b.topo.removed)
 	}
@@ -108,9 +116,11 @@ func TestPrune(t *testing.T) {
 	if err := plan.Err(); err != nil || len(b.host.did) > 0 {
 		t.Fatalf("%v: %+v; done: %q", err, plan.Findings, b.host.did)
 	}
+
 	if err := b.prune(); err != nil || !slices.Equal(b.host.did, pruneSteps) {
 		t.Errorf("%v; on the host: %q", err, b.host.did)
 	}
+
 	b.wantGone()
 }
 
@@ -123,10 +133,12 @@ func TestPruneGoesOn(t *testing.T) {
 		if err := b.prune(); err == nil || len(b.topo.removed) != 0 || len(b.made) != 0 {
 			t.Fatalf("%s: %v, topology %q, PD %q", at, err, b.topo.removed, b.made)
 		}
+
 		b.host.fail = nil
 		if err := b.prune(); err != nil {
 			t.Fatalf("%s: second run: %v", at, err)
 		}
+
 		b.wantGone()
 	}
 }
@@ -138,18 +150,22 @@ func TestPruneInterrupted(t *testing.T) {
 		b := newPruneBench(t, "remove-tombstone")
 		ctx, cancel := context.WithCancel(t.Context())
 		told := 0
+
 		_, err := b.plan().Run(ctx, new(fakeRecord).Begin, func(change.Outcome) {
 			if told++; told == after {
 				cancel()
 			}
 		})
+
 		want := fmt.Sprintf("prune: %d of %d steps made, %d left: interrupted", after, steps, steps-after)
 		if told != steps || err == nil || err.Error() != want {
 			t.Errorf("%d of %d steps were told of; error %q, want %q", told, steps, err, want)
 		}
+
 		if err := b.prune(); err != nil {
 			t.Errorf("second run: %v", err)
 		}
+
 		b.wantGone()
 	}
 }
@@ -162,30 +178,82 @@ func TestPruneRefuses(t *testing.T) {
 		want   finding.Result
 	}{
 		{"the store is still Offline", func(b *pruneBench) { offline(&b.snap.Stores[3]) }, "drained", finding.Problem},
-		{"Regions still name it", func(b *pruneBench) { b.regions = map[cluster.StoreID][]cluster.Region{4: {{ID: 9}}} }, "drained", finding.Problem},
+		{
+			"Regions still name it",
+			func(b *pruneBench) { b.regions = map[cluster.StoreID][]cluster.Region{4: {{ID: 9}}} },
+			"drained",
+			finding.Problem,
+		},
 		{"PD counts peers on it", func(b *pruneBench) { b.stats.PeerCount[4] = 1 }, "drained", finding.Problem},
-		{"it sends heartbeats", func(b *pruneBench) { b.snap.Stores[3].LastHeartbeat = now.Add(-3 * time.Second) }, "drained", finding.Problem},
+		{
+			"it sends heartbeats",
+			func(b *pruneBench) { b.snap.Stores[3].LastHeartbeat = now.Add(-3 * time.Second) },
+			"drained",
+			finding.Problem,
+		},
 		{"PD's leader is fresh", func(b *pruneBench) { // and changes again
 			b.count = func() *cluster.RegionStats {
 				b.stats.LeaderCount[1]--
-				return &cluster.RegionStats{Regions: 10, LeaderCount: map[cluster.StoreID]int{1: b.stats.LeaderCount[1]}}
+				return &cluster.RegionStats{
+					Regions: 10, LeaderCount: map[cluster.StoreID]int{1: b.stats.LeaderCount[1]},
+				}
 			}
 		}, "drained", finding.Unknown},
 		{"PD knows of no Region", func(b *pruneBench) { b.stats = &cluster.RegionStats{} }, "drained", finding.Unknown},
-		{"a unit of that name runs something else", func(b *pruneBench) { b.host.unit.ExecStart = "/other/scripts/run_tikv.sh" }, "identity", finding.Problem},
-		{"its unit does not say what it runs", func(b *pruneBench) { b.host.unit.ExecStart = "" }, "identity", finding.Problem},
-		{"the unit file lies elsewhere", func(b *pruneBench) { b.host.unit.FragmentPath = "/usr/lib/systemd/system/" + tikvUnit }, "identity", finding.Problem},
+		{
+			"a unit of that name runs something else",
+			func(b *pruneBench) { b.host.unit.ExecStart = "/other/scripts/run_tikv.sh" },
+			"identity",
+			finding.Problem,
+		},
+		{
+			"its unit does not say what it runs",
+			func(b *pruneBench) { b.host.unit.ExecStart = "" },
+			"identity",
+			finding.Problem,
+		},
+		{
+			"the unit file lies elsewhere",
+			func(b *pruneBench) { b.host.unit.FragmentPath = "/usr/lib/systemd/system/" + tikvUnit },
+			"identity",
+			finding.Problem,
+		},
 		{"a stray process uses the data", func(b *pruneBench) {
 			b.host.unit.Active, b.host.process = "inactive", "tikv-server --data-dir "+tikvData
 		}, "identity", finding.Problem},
-		{"something listens on its ports", func(b *pruneBench) { b.host.unit.Active, b.host.listens = "inactive", true }, "identity", finding.Problem},
-		{"the data directory is a link", func(b *pruneBench) { b.host.links[tikvData] = "/home/x" }, "paths", finding.Problem},
-		{"something is mounted below", func(b *pruneBench) { b.host.mounts = append(b.host.mounts, tikvData+"/raft") }, "paths", finding.Problem},
+		{
+			"something listens on its ports",
+			func(b *pruneBench) { b.host.unit.Active, b.host.listens = "inactive", true },
+			"identity",
+			finding.Problem,
+		},
+		{
+			"the data directory is a link",
+			func(b *pruneBench) { b.host.links[tikvData] = "/home/x" },
+			"paths",
+			finding.Problem,
+		},
+		{
+			"something is mounted below",
+			func(b *pruneBench) { b.host.mounts = append(b.host.mounts, tikvData+"/raft") },
+			"paths",
+			finding.Problem,
+		},
 		{"another instance's link leads into it", func(b *pruneBench) {
 			b.target.Others, b.host.links["/data2"] = []string{"/data2"}, tikvData+"/db"
 		}, "paths", finding.Problem},
-		{"another store is at its address", func(b *pruneBench) { b.target.Objections = []string{"PD also has store 9 at its address"} }, "paths", finding.Problem},
-		{"another store is there under another name of the machine", func(b *pruneBench) { b.host.started[0] = b.snap.Stores[2].Address }, "identity", finding.Problem},
+		{
+			"another store is at its address",
+			func(b *pruneBench) { b.target.Objections = []string{"PD also has store 9 at its address"} },
+			"paths",
+			finding.Problem,
+		},
+		{
+			"another store is there under another name of the machine",
+			func(b *pruneBench) { b.host.started[0] = b.snap.Stores[2].Address },
+			"identity",
+			finding.Problem,
+		},
 		{"its disk is not mounted after a new installation", func(b *pruneBench) {
 			b.host.unit, b.host.dirs, b.host.disk = Unit{Load: "not-found", Active: "inactive"}, nil, "/dev/sdb"
 		}, "paths", finding.Problem},
@@ -193,18 +261,48 @@ func TestPruneRefuses(t *testing.T) {
 			b.snap.Members.ClusterID, b.snap.Stores, b.target.StoreID = uint64(now.Add(-time.Hour).Unix())<<32, b.snap.Stores[:3], 0
 		}, "identity", finding.Problem},
 		{"its disk is not mounted", func(b *pruneBench) { b.host.dirs[tikvData] = 0 }, "paths", finding.Problem},
-		{"the machine belongs to another cluster by now", func(b *pruneBench) { b.host.started[1] = "10.9.0.1:2379" }, "identity", finding.Problem},
-		{"its process holds Regions", func(b *pruneBench) { b.status(&StoreStatus{DataDir: tikvData, Leaders: 23, Regions: 70}) }, "drained", finding.Problem},
-		{"the process at its status port is another", func(b *pruneBench) { b.status(&StoreStatus{DataDir: "/data/tikv-20161"}) }, "identity", finding.Problem},
-		{"it runs, and its status port does not answer", func(b *pruneBench) { b.host.listens = true; b.status(nil) }, "drained", finding.Unknown},
+		{
+			"the machine belongs to another cluster by now",
+			func(b *pruneBench) { b.host.started[1] = "10.9.0.1:2379" },
+			"identity",
+			finding.Problem,
+		},
+		{
+			"its process holds Regions",
+			func(b *pruneBench) { b.status(&StoreStatus{DataDir: tikvData, Leaders: 23, Regions: 70}) },
+			"drained",
+			finding.Problem,
+		},
+		{
+			"the process at its status port is another",
+			func(b *pruneBench) { b.status(&StoreStatus{DataDir: "/data/tikv-20161"}) },
+			"identity",
+			finding.Problem,
+		},
+		{
+			"it runs, and its status port does not answer",
+			func(b *pruneBench) { b.host.listens = true; b.status(nil) },
+			"drained",
+			finding.Unknown,
+		},
 		{"its host is down", func(b *pruneBench) { b.login(errDown) }, "host", finding.Unknown},
-		{"its host refuses the login, which is not skipped", func(b *pruneBench) { b.req.SkipUnreachable = true; b.login(errors.New("no key")) }, "host", finding.Unknown},
+		{
+			"its host refuses the login, which is not skipped",
+			func(b *pruneBench) { b.req.SkipUnreachable = true; b.login(errors.New("no key")) },
+			"host",
+			finding.Unknown,
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newPruneBench(t)
 			tt.change(b)
 			plan := b.plan()
-			found := slices.ContainsFunc(plan.Findings, func(f finding.Finding) bool { return f.Name == tt.check && f.Result == tt.want })
+
+			found := slices.ContainsFunc(plan.Findings, func(f finding.Finding) bool {
+				return f.Name == tt.check &&
+					f.Result == tt.want
+			})
+
 			if got := finding.Verdict(plan.Findings); got != tt.want || !found {
 				t.Errorf("verdict %v, want %v by %s: %+v", got, tt.want, tt.check, plan.Findings)
 			}
@@ -238,6 +336,7 @@ func TestPruneLooksAgain(t *testing.T) {
 		s.Address = b.target.Address
 		b.snap.Stores = append(slices.Clone(b.snap.Stores), s)
 	}
+
 	for name, change := range map[string]func(*pruneBench){
 		"a Region has a peer there": func(b *pruneBench) { b.stats.PeerCount[4] = 1 },
 		"a new store is there":      successor,
@@ -245,10 +344,13 @@ func TestPruneLooksAgain(t *testing.T) {
 		b := newPruneBench(t)
 		plan := b.plan()
 		change(b)
-		if _, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil); err == nil || len(b.host.did) > 0 || len(b.topo.removed) > 0 {
+
+		if _, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil); err == nil || len(b.host.did) > 0 ||
+			len(b.topo.removed) > 0 {
 			t.Errorf("%s: %v; changed: %q, topology %q", name, err, b.host.did, b.topo.removed)
 		}
 	}
+
 	b := newPruneBench(t, "remove-tombstone")
 	b.host.after[pruneSteps[3]] = func() { successor(b) }
 	if err := b.prune(); err != nil || len(b.topo.removed) > 0 {
@@ -261,8 +363,10 @@ func TestPruneUnreachable(t *testing.T) {
 	for _, node := range []string{"10.0.0.4:20160", ""} { // "": left by an earlier run
 		b := newPruneBench(t)
 		b.login(errDown)
+
 		b.target.Node, b.req.SkipUnreachable = node, node != ""
-		if err := b.prune(); err != nil || !slices.Equal(b.noted, []bool{false}) || strings.Join(b.topo.removed, "") != node {
+		if err := b.prune(); err != nil || !slices.Equal(b.noted, []bool{false}) ||
+			strings.Join(b.topo.removed, "") != node {
 			t.Errorf("%v; noted %v, removed from the topology %q", err, b.noted, b.topo.removed)
 		}
 	}
@@ -276,17 +380,22 @@ func TestPruneWithoutARecord(t *testing.T) {
 	if got := finding.Verdict(b.plan().Findings); got != finding.Problem {
 		t.Errorf("verdict %v while a Region names an unknown store", got)
 	}
+
 	delete(b.stats.PeerCount, 4)
+
 	if err := b.prune(); err != nil {
 		t.Error(err)
 	}
+
 	b.wantGone()
 }
 
 func TestPruneKeepsData(t *testing.T) {
 	b := newPruneBench(t, "remove-tombstone")
 	b.req.KeepData = true
-	if err := b.prune(); err != nil || !strings.HasPrefix(b.host.did[2], "rename /data/tikv-20160 to /data/tikv-20160.ebb-") || strings.Contains(fmt.Sprint(b.host.did), "delete") {
+	if err := b.prune(); err != nil ||
+		!strings.HasPrefix(b.host.did[2], "rename /data/tikv-20160 to /data/tikv-20160.ebb-") ||
+		strings.Contains(fmt.Sprint(b.host.did), "delete") {
 		t.Errorf("%v; on the host: %q", err, b.host.did)
 	}
 }
@@ -299,6 +408,7 @@ func TestPruneKeepsRecords(t *testing.T) {
 	if err := b.prune(); err != nil {
 		t.Error(err)
 	}
+
 	b.req.Clean = func(s *cluster.Store) bool { return s.ID == 9 }
 	if steps := b.plan().Steps; steps[len(steps)-1].Kind != StepRemoveTombstone {
 		t.Error("a record that an earlier run left still keeps the others")
@@ -331,14 +441,20 @@ func TestSettle(t *testing.T) {
 			b := newPruneBench(t)
 			b.snap.Stores[3].LastHeartbeat = now.Add(-tt.heartbeat)
 			looks := 0
+
 			b.count = func() *cluster.RegionStats {
 				looks++
-				return &cluster.RegionStats{Regions: 10, LeaderCount: map[cluster.StoreID]int{1: 10 - tt.leaderless[looks-1]}}
+				return &cluster.RegionStats{
+					Regions: 10, LeaderCount: map[cluster.StoreID]int{1: 10 - tt.leaderless[looks-1]},
+				}
 			}
+
 			b.req.Targets = []PruneTarget{b.target}
 			c, err := Settle(t.Context(), b.snap, &b.req)
-			if err != nil || c.err != nil || c.leaderless != tt.want || b.waited != tt.waited || looks != len(tt.leaderless) {
-				t.Errorf("%+v (%v) after %s and %d looks, want %d after %s", c, err, b.waited, looks, tt.want, tt.waited)
+			if err != nil || c.err != nil || c.leaderless != tt.want || b.waited != tt.waited ||
+				looks != len(tt.leaderless) {
+				t.Errorf("%+v (%v) after %s and %d looks, want %d after %s", c, err, b.waited, looks, tt.want,
+					tt.waited)
 			}
 		})
 	}
@@ -355,6 +471,7 @@ func TestCensus(t *testing.T) {
 		if f := c.Left(t.Context(), 4); f.Result != want {
 			t.Errorf("%+v, want %v", f, want)
 		}
+
 		b.stats.LeaderCount[1]--
 	}
 }
@@ -362,7 +479,10 @@ func TestCensus(t *testing.T) {
 // The exporters of a host run on when its store has ended, and tee(1) writes their logs.
 func TestPruneWhileExportersRun(t *testing.T) {
 	b := newPruneBench(t)
-	b.target.Exporters = []PruneExporter{{Unit: "node_exporter-9100.service", Dirs: []Dir{{"/deploy/monitor-9100", "exporter"}}}}
+	b.target.Exporters = []PruneExporter{{
+		Unit: "node_exporter-9100.service", Dirs: []Dir{{"/deploy/monitor-9100", "exporter"}},
+	}}
+
 	b.host.unit.Active, b.host.process = "inactive", "tee -i -a /deploy/monitor-9100/log/node_exporter.log"
 	if err := b.plan().Err(); err != nil {
 		t.Error(err)

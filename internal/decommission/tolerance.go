@@ -19,19 +19,27 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		return nil
 	}
 
-	f := finding.Finding{Name: checkTolerance, Result: finding.OK, Summary: "no Region will depend on fewer hosts or zones than today"}
+	f := finding.Finding{
+		Name:    checkTolerance,
+		Result:  finding.OK,
+		Summary: "no Region will depend on fewer hosts or zones than today",
+	}
+
 	for i := range o.Exposed {
 		e := &o.Exposed[i]
 		if e.After.Count <= e.Today.Count {
 			continue
 		}
+
 		f.Result, f.Regions, f.Summary = finding.Warning, e.After.Examples, "afterwards, "+e.Risk()
+
 		if e.Of == "host" {
 			adviseOnHosts(&f, report)
 		} else {
 			c.adviseOnZones(&f, e.Of)
 		}
 	}
+
 	return append([]finding.Finding{f}, lastTiFlash(o)...)
 }
 
@@ -50,8 +58,10 @@ func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 	for _, leaving := range c.targets {
 		zone := leaving.Label(label)
 		rest := cluster.StoresThat(c.snap.Stores, func(s *cluster.Store) bool {
-			return s.State == cluster.Up && !c.leaving[s.ID] && s.Engine() == leaving.Engine() && s.Label(label) == zone
+			return s.State == cluster.Up && !c.leaving[s.ID] && s.Engine() == leaving.Engine() &&
+				s.Label(label) == zone
 		})
+
 		takes := func(s *cluster.Store) bool { return !c.snap.Has(s, cluster.Silent) && !c.snap.Has(s, cluster.Full) }
 		if zone == "" || slices.ContainsFunc(rest, takes) {
 			continue
@@ -62,12 +72,14 @@ func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 		case len(rest) == 0:
 			f.Next = add
 		case c.snap.Has(rest[0], cluster.Full):
-			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone, cluster.Percent(rest[0].DiskUsed(0)))
+			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
+				cluster.Percent(rest[0].DiskUsed(0)))
 			f.Next = finding.Choose(1, "free space on "+rest[0].String(), add)
 		default:
 			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)
 			f.Next = finding.Choose(1, "start "+rest[0].String(), add)
 		}
+
 		return
 	}
 }
@@ -77,6 +89,7 @@ func lastTiFlash(o *placement.Outlook) []finding.Finding {
 	if now, after := o.TiFlash(); now < 2 || after != 1 {
 		return nil
 	}
+
 	return []finding.Finding{{
 		Name:    checkTolerance,
 		Result:  finding.Warning,

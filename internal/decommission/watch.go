@@ -133,9 +133,11 @@ func (w *Watch) Headline() string {
 			moves = append(moves, w.Stores[i].Movement)
 		}
 	}
+
 	if w.Report == nil {
 		return diagnose.Headline(diagnose.Together(moves), nil)
 	}
+
 	return diagnose.Headline(diagnose.Together(moves), w.Report.Causes)
 }
 
@@ -145,6 +147,7 @@ func NewWatch(ids []cluster.StoreID, nodes map[cluster.StoreID]string) Watch {
 	for _, id := range ids {
 		w.Stores = append(w.Stores, StoreWatch{ID: id, Node: nodes[id], Phase: PhaseLeaving})
 	}
+
 	return w
 }
 
@@ -165,6 +168,7 @@ func (w Watch) Step(o Observation) (Watch, []Event) {
 	if next.Started.IsZero() {
 		next.Started = o.At
 	}
+
 	var events []Event
 	switch lost := !next.LostSince.IsZero(); {
 	case o.Err != nil && !lost:
@@ -174,18 +178,22 @@ func (w Watch) Step(o Observation) (Watch, []Event) {
 		next.LostSince = time.Time{}
 		events = append(events, Event{Type: EventContactRegained, At: o.At})
 	}
+
 	if o.Err != nil && len(o.Stores) == 0 {
 		return next, events
 	}
+
 	if o.Report != nil {
 		next.Report = o.Report
 	}
+
 	stores := cluster.IndexStores(o.Stores)
 	for i := range next.Stores {
 		if s := &next.Stores[i]; !s.Phase.Final() && !s.forgotten(o, stores[s.ID]) {
 			events = append(events, s.step(o, stores[s.ID])...)
 		}
 	}
+
 	return next, events
 }
 
@@ -204,6 +212,7 @@ func (s *StoreWatch) forgotten(o Observation, now *cluster.Store) bool {
 	case s.forgot.IsZero():
 		s.forgot = o.At
 	}
+
 	return o.At.Sub(s.forgot) < newLeader
 }
 
@@ -223,10 +232,13 @@ func (s *StoreWatch) step(o Observation, now *cluster.Store) []Event {
 	case s.State != before.State, s.NoHeartbeat != before.NoHeartbeat:
 		event(EventState)
 	}
+
 	if s.Stands() != before.Stands() {
 		event(map[bool]EventType{true: EventStalled, false: EventMoving}[s.Stands()])
 	}
+
 	event(EventProgress)
+
 	return events
 }
 
@@ -236,6 +248,7 @@ func (s *StoreWatch) observe(o Observation, now *cluster.Store) {
 		s.settle(o)
 		return
 	}
+
 	s.Address, s.State = now.Address, now.StateName
 	s.NoHeartbeat = now.Silent(o.ReadAt)
 	s.Regions, s.Leaders, s.RegionSizeMiB = now.RegionCount, now.LeaderCount, now.RegionSizeMiB
@@ -248,6 +261,7 @@ func (s *StoreWatch) observe(o Observation, now *cluster.Store) {
 		s.Phase = PhaseCameBack
 		return
 	}
+
 	s.measure(o)
 }
 
@@ -271,14 +285,19 @@ func (s *StoreWatch) measure(o Observation) {
 		if before, ok := r.Tracks[s.ID]; ok && !s.measured {
 			s.track = before.Shift(o.At.Sub(r.ReadAt))
 		}
+
 		s.look(r)
 	}
+
 	if s.InitialRegions < s.Regions && !s.measured {
 		s.InitialRegions = s.Regions
 	}
+
 	s.measured = true
 	s.track = s.track.With(o.At, s.Regions)
-	s.Movement = s.track.Movement(s.ID, time.Duration(float64(s.limits)*float64(s.Regions)/float64(max(s.limitsFor, 1))))
+
+	s.Movement = s.track.Movement(s.ID,
+		time.Duration(float64(s.limits)*float64(s.Regions)/float64(max(s.limitsFor, 1))))
 }
 
 // look takes from a report what the regions wait for.
@@ -287,6 +306,7 @@ func (s *StoreWatch) look(r *diagnose.Report) {
 	if o == nil {
 		return
 	}
+
 	s.limits, s.limitsFor = o.AtLeast, s.Regions
 	stuck := o.Stay(s.ID)
 	s.Stuck = &stuck
@@ -316,23 +336,34 @@ func (e *LostContactError) Unwrap() error { return e.Err }
 // Observe reads PD once: the stores, and the regions on those that are gone.
 func (w *Watch) Observe(ctx context.Context, pd PD, now func() time.Time) Observation {
 	stores, readAt, err := pd.Stores(ctx)
-	o := Observation{At: now(), Err: err, ReadAt: readAt, Stores: stores, Remaining: make(map[cluster.StoreID]cluster.EarlyTombstone)}
+	o := Observation{
+		At:        now(),
+		Err:       err,
+		ReadAt:    readAt,
+		Stores:    stores,
+		Remaining: make(map[cluster.StoreID]cluster.EarlyTombstone),
+	}
+
 	if err != nil {
 		return o
 	}
+
 	index := cluster.IndexStores(stores)
 	for i := range w.Stores {
 		id := w.Stores[i].ID
 		if w.Stores[i].Phase.Final() || !index[id].Gone() {
 			continue
 		}
+
 		left, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, index, readAt)
 		if err != nil {
 			o.Err = err // without the list there is no telling whether the store has left
 			continue
 		}
+
 		o.Remaining[id] = left
 	}
+
 	return o
 }
 
@@ -357,10 +388,13 @@ func (e *UnfinishedError) Error() string {
 		return fmt.Sprintf("%s is %s again: its scale-in was cancelled", cluster.StoreName(s.ID, s.Address), s.State)
 	case PhaseEarlyTombstone:
 		if s.State == "" {
-			return fmt.Sprintf("PD has no record of store %d, but %s a peer on it", s.ID, cluster.Agree(s.Regions, "Region", "still has", "still have"))
+			return fmt.Sprintf("PD has no record of store %d, but %s a peer on it", s.ID,
+				cluster.Agree(s.Regions, "Region", "still has", "still have"))
 		}
+
 		return s.left.Sentence(&cluster.Store{ID: s.ID, Address: s.Address})
 	}
+
 	return fmt.Sprintf("store %d is %s", s.ID, s.Phase)
 }
 
@@ -379,9 +413,12 @@ func (e *UnfinishedError) Hint() string {
 // Verdict judges a watch that is done: nil when every store is Tombstone (or
 // its record already removed) and no region names it.
 func (w *Watch) Verdict() error {
-	bad := slices.DeleteFunc(slices.Clone(w.Stores), func(s StoreWatch) bool { return s.Phase != PhaseCameBack && s.Phase != PhaseEarlyTombstone })
+	bad := slices.DeleteFunc(slices.Clone(w.Stores), func(s StoreWatch) bool {
+		return s.Phase != PhaseCameBack && s.Phase != PhaseEarlyTombstone
+	})
 	if len(bad) > 0 {
 		return &UnfinishedError{Stores: bad}
 	}
+
 	return nil
 }

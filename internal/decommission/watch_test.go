@@ -19,6 +19,7 @@ func script(w Watch, every time.Duration, observations ...Observation) (Watch, [
 		if o.ReadAt.IsZero() {
 			o.ReadAt = now // heartbeats go on
 		}
+
 		var events []Event
 		w, events = w.Step(o)
 		for _, e := range events {
@@ -27,6 +28,7 @@ func script(w Watch, every time.Duration, observations ...Observation) (Watch, [
 			}
 		}
 	}
+
 	return w, types
 }
 
@@ -44,9 +46,11 @@ func tombstoneWith(remaining int) Observation {
 func TestWatchTransitions(t *testing.T) {
 	up := Observation{Stores: []cluster.Store{tikv(4)}}
 	lost := Observation{Err: errors.New("connection refused")}
+
 	gone := func(remaining int) Observation {
 		return Observation{Remaining: map[cluster.StoreID]cluster.EarlyTombstone{4: {Regions: remaining}}}
 	}
+
 	tests := []struct {
 		name   string
 		seen   []Observation
@@ -54,23 +58,68 @@ func TestWatchTransitions(t *testing.T) {
 		phase  Phase
 		fails  bool
 	}{
-		{"drained", []Observation{leavingWith(10), leavingWith(0), tombstoneWith(0)}, []EventType{EventWatching, EventTombstone}, PhaseTombstone, false},
-		{"Tombstone with Regions left", []Observation{leavingWith(10), tombstoneWith(6)}, []EventType{EventWatching, EventEarlyTombstone}, PhaseEarlyTombstone, true},
-		{"Tombstone, but the Regions could not be counted", []Observation{leavingWith(10), {Stores: []cluster.Store{tikv(4, tombstone)}}, tombstoneWith(0)}, []EventType{EventWatching, EventState, EventTombstone}, PhaseTombstone, false},
-		{"cancelled elsewhere", []Observation{leavingWith(10), up}, []EventType{EventWatching, EventCameBack}, PhaseCameBack, true},
-		{"record removed", []Observation{leavingWith(0), gone(0)}, []EventType{EventWatching, EventGone}, PhaseGone, false},
-		{"record removed with Regions left", []Observation{leavingWith(3), gone(3)}, []EventType{EventWatching, EventEarlyTombstone}, PhaseEarlyTombstone, true},
-		{"PD silent for a while", []Observation{leavingWith(10), lost, lost, leavingWith(9), tombstoneWith(0)}, []EventType{EventWatching, EventContactLost, EventContactRegained, EventTombstone}, PhaseTombstone, false},
+		{
+			"drained",
+			[]Observation{leavingWith(10), leavingWith(0), tombstoneWith(0)},
+			[]EventType{EventWatching, EventTombstone},
+			PhaseTombstone,
+			false,
+		},
+		{
+			"Tombstone with Regions left",
+			[]Observation{leavingWith(10), tombstoneWith(6)},
+			[]EventType{EventWatching, EventEarlyTombstone},
+			PhaseEarlyTombstone,
+			true,
+		},
+		{
+			"Tombstone, but the Regions could not be counted",
+			[]Observation{leavingWith(10), {Stores: []cluster.Store{tikv(4, tombstone)}}, tombstoneWith(0)},
+			[]EventType{EventWatching, EventState, EventTombstone},
+			PhaseTombstone,
+			false,
+		},
+		{
+			"cancelled elsewhere",
+			[]Observation{leavingWith(10), up},
+			[]EventType{EventWatching, EventCameBack},
+			PhaseCameBack,
+			true,
+		},
+		{
+			"record removed",
+			[]Observation{leavingWith(0), gone(0)},
+			[]EventType{EventWatching, EventGone},
+			PhaseGone,
+			false,
+		},
+		{
+			"record removed with Regions left",
+			[]Observation{leavingWith(3), gone(3)},
+			[]EventType{EventWatching, EventEarlyTombstone},
+			PhaseEarlyTombstone,
+			true,
+		},
+		{
+			"PD silent for a while",
+			[]Observation{leavingWith(10), lost, lost, leavingWith(9), tombstoneWith(0)},
+			[]EventType{EventWatching, EventContactLost, EventContactRegained, EventTombstone},
+			PhaseTombstone,
+			false,
+		},
 	}
+
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w, events := script(NewWatch([]cluster.StoreID{4}, nil), 10*time.Second, tt.seen...)
 			if !slices.Equal(events, tt.events) {
 				t.Errorf("events %v, want %v", events, tt.events)
 			}
+
 			if w.Stores[0].Phase != tt.phase || !w.Done() {
 				t.Errorf("phase %v, done %v; want %v", w.Stores[0].Phase, w.Done(), tt.phase)
 			}
+
 			if err := w.Verdict(); (err != nil) != tt.fails {
 				t.Errorf("Verdict() = %v", err)
 			}
@@ -88,9 +137,11 @@ func TestWatchOfADeadStore(t *testing.T) {
 	if want := []EventType{EventWatching, EventState}; !slices.Equal(events, want) || !w.Stores[0].NoHeartbeat {
 		t.Errorf("events %v, want %v; %+v", events, want, w.Stores[0])
 	}
+
 	if w, events = script(w, 10*time.Second, well); len(events) != 1 || w.Stores[0].NoHeartbeat {
 		t.Errorf("events %v; %+v", events, w.Stores[0])
 	}
+
 	left := tombstoneWith(0) // PD accepts no heartbeat from a Tombstone store
 	left.ReadAt = silent.ReadAt
 	if w, _ = script(w, 10*time.Second, left); w.Stores[0].NoHeartbeat {
@@ -99,11 +150,14 @@ func TestWatchOfADeadStore(t *testing.T) {
 }
 
 func TestWatchRate(t *testing.T) {
-	w, _ := script(NewWatch([]cluster.StoreID{4}, nil), 10*time.Second, leavingWith(300), leavingWith(290), leavingWith(280), leavingWith(270))
+	w, _ := script(NewWatch([]cluster.StoreID{4}, nil), 10*time.Second, leavingWith(300), leavingWith(290),
+		leavingWith(280), leavingWith(270))
+
 	s := &w.Stores[0]
 	if s.Movement.PerSecond != 1 || s.Movement.Left != 270*time.Second || s.InitialRegions != 300 {
 		t.Errorf("%+v, initial %d", s.Movement, s.InitialRegions)
 	}
+
 	// Regions that come back (a balance that was under way) give no rate and no
 	// estimate.
 	w, _ = script(NewWatch([]cluster.StoreID{4}, nil), 10*time.Second, leavingWith(300), leavingWith(310))
@@ -117,6 +171,7 @@ func TestWatchStall(t *testing.T) {
 	for range 5 {
 		seen = append(seen, leavingWith(4))
 	}
+
 	_, events := script(NewWatch([]cluster.StoreID{4}, nil), 30*time.Second, append(seen, leavingWith(3))...)
 	if want := []EventType{EventWatching, EventStalled, EventMoving}; !slices.Equal(events, want) {
 		t.Errorf("events %v, want %v", events, want)
@@ -128,7 +183,9 @@ func TestWatchIsAValue(t *testing.T) {
 	first, _ := script(NewWatch([]cluster.StoreID{4}, nil), time.Second, leavingWith(10))
 	before := first.Stores[0]
 	_, _ = script(first, time.Second, leavingWith(9), tombstoneWith(0))
-	if after := first.Stores[0]; after.Regions != before.Regions || after.Phase != before.Phase || !reflect.DeepEqual(after.track, before.track) {
+
+	if after := first.Stores[0]; after.Regions != before.Regions || after.Phase != before.Phase ||
+		!reflect.DeepEqual(after.track, before.track) {
 		t.Errorf("Step changed its receiver: %+v, was %+v", after, before)
 	}
 }

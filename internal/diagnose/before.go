@@ -36,6 +36,7 @@ func (r *Report) Before() []finding.Finding {
 		default:
 			f.Result = finding.Warning
 		}
+
 		list = append(list, f)
 	}
 
@@ -45,6 +46,7 @@ func (r *Report) Before() []finding.Finding {
 			list = append(list, j.alone())
 		}
 	}
+
 	return append(list, r.unseenGates(list)...)
 }
 
@@ -54,10 +56,13 @@ func (r *Report) unseenGates(found []finding.Finding) (list []finding.Finding) {
 	said := map[string]bool{"": true}
 	for _, c := range inOrder {
 		at := slices.IndexFunc(r.Rules, func(j Judged) bool { return j.ID == c.ID && !said[j.unseen] })
-		refused := slices.ContainsFunc(found, func(f finding.Finding) bool { return f.ID == c.ID && f.Risk == RiskStuckRegions })
+		refused := slices.ContainsFunc(found, func(f finding.Finding) bool {
+			return f.ID == c.ID && f.Risk == RiskStuckRegions
+		})
 		if at < 0 || refused || !c.gate.refuses && !c.gate.slows {
 			continue
 		}
+
 		j := r.Rules[at]
 		said[j.unseen] = true
 
@@ -67,8 +72,10 @@ func (r *Report) unseenGates(found []finding.Finding) (list []finding.Finding) {
 		if c.gate.slows {
 			f.Result, f.Next, f.Risk = finding.Warning, "", ""
 		}
+
 		list = append(list, f)
 	}
+
 	return list
 }
 
@@ -79,6 +86,7 @@ func (j *Judged) alone() finding.Finding {
 		f.Result, f.Summary, f.Evidence = finding.Unknown, "could not check "+j.Name, []string{j.Reason}
 		f.Next = "run the command again when PD answers"
 	}
+
 	return f
 }
 
@@ -91,16 +99,20 @@ func Check(snap *cluster.Snapshot, flags string, names ...string) (list []findin
 		if !slices.Contains(names, c.Name) {
 			continue
 		}
+
 		d := newInquiry(ev)
 		if j := d.judge(&c); len(d.found) == 0 {
 			list = append(list, j.alone())
 		}
+
 		for _, f := range d.found {
 			if !c.gate.refuses {
 				f.Result = min(f.Result, finding.Warning)
 			}
+
 			list = append(list, f.done())
 		}
 	}
+
 	return list
 }

@@ -31,6 +31,7 @@ func Import(r io.Reader) (*Evidence, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read bundle: %w", err)
 	}
+
 	var ev Evidence
 	switch err := json.Unmarshal(data, &ev); {
 	case len(data) > maxBundle:
@@ -38,10 +39,12 @@ func Import(r io.Reader) (*Evidence, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
 	case ev.Format == 0 || ev.Snapshot == nil:
-		return nil, fmt.Errorf("%w: it has no format number or no snapshot: not written by ebb diagnose --bundle", ErrFormat)
+		return nil, fmt.Errorf("%w: it has no format number or no snapshot: not written by ebb diagnose --bundle",
+			ErrFormat)
 	case ev.Format > EvidenceFormat:
 		return nil, fmt.Errorf("%w: it has format %d, this program knows %d", ErrFormat, ev.Format, EvidenceFormat)
 	}
+
 	return &ev, nil
 }
 
@@ -53,33 +56,41 @@ func Export(w io.Writer, ev *Evidence) error {
 	if err != nil {
 		return fmt.Errorf("write bundle: %w", err)
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
+
 	var all any
 	if err := decoder.Decode(&all); err != nil {
 		return fmt.Errorf("write bundle: %w", err)
 	}
+
 	a := &aliases{words: make(map[string]string), count: make(map[string]int)}
 	for i := range ev.Snapshot.Stores {
 		a.address(ev.Snapshot.Stores[i].Address) // host-1 is the first store
 	}
+
 	for i := range ev.Snapshot.Rules {
 		a.keys = append(a.keys, ev.Snapshot.Rules[i].StartKey, ev.Snapshot.Rules[i].EndKey)
 	}
+
 	for i := range ev.LabelRules {
 		for _, r := range ev.LabelRules[i].Ranges {
 			a.keys = append(a.keys, r.Start, r.End)
 		}
 	}
+
 	slices.SortFunc(a.keys, bytes.Compare)
 	a.keys = slices.CompactFunc(a.keys, bytes.Equal)
 	all = a.hide(all, "", "", a.field)
 	all = a.hide(all, "", "", a.text)
 	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", " ")
+
 	if err := encoder.Encode(all); err != nil {
 		return fmt.Errorf("write bundle: %w", err)
 	}
+
 	return nil
 }
 
@@ -94,11 +105,13 @@ func (a *aliases) of(kind, secret string) string {
 	if secret == "" {
 		return ""
 	}
+
 	key := kind + "\x00" + secret
 	if a.words[key] == "" {
 		a.count[kind]++
 		a.words[key] = fmt.Sprintf("%s-%d", kind, a.count[kind])
 	}
+
 	return a.words[key]
 }
 
@@ -107,10 +120,12 @@ func (a *aliases) address(address string) string {
 	if u, err := url.Parse(address); err == nil && u.Host != "" {
 		return u.Scheme + "://" + a.address(u.Host)
 	}
+
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return a.of("host", strings.Trim(address, "[]"))
 	}
+
 	return net.JoinHostPort(a.of("host", host), port)
 }
 
@@ -119,9 +134,12 @@ func (a *aliases) address(address string) string {
 func (a *aliases) hide(v any, parent, field string, change func(parent, field, text string) string) any {
 	switch v := v.(type) {
 	case map[string]any:
-		if key, is := v["key"].(string); is && slices.ContainsFunc(openLabels, func(open string) bool { return strings.EqualFold(key, open) }) {
+		if key, is := v["key"].(string); is && slices.ContainsFunc(openLabels, func(open string) bool {
+			return strings.EqualFold(key, open)
+		}) {
 			return v
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(v)) {
 			if name[0] >= '0' && name[0] <= '9' {
 				v[name] = a.hide(v[name], parent, field, change)
@@ -136,6 +154,7 @@ func (a *aliases) hide(v any, parent, field string, change func(parent, field, t
 	case string:
 		return change(parent, field, v)
 	}
+
 	return v
 }
 
@@ -154,6 +173,7 @@ func (a *aliases) field(parent, field, text string) string {
 	case "members.name", "leader.name", "health.name":
 		return a.of("member", text)
 	}
+
 	switch field {
 	case "address", "peer_address", "status_address", "client_urls", "hosts":
 		return a.address(text)
@@ -169,6 +189,7 @@ func (a *aliases) field(parent, field, text string) string {
 			return base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, uint32(rank+1)))
 		}
 	}
+
 	return text
 }
 
@@ -184,23 +205,30 @@ var (
 
 // text hides in a text the hosts that are known, and then whatever looks like one.
 func (a *aliases) text(parent, field, text string) string {
-	if !slices.Contains([]string{"err", "last_error", "brief", "steps", "unsafe_recovery"}, field) && parent != "absent" && parent != "unread" {
+	if !slices.Contains([]string{"err", "last_error", "brief", "steps", "unsafe_recovery"}, field) &&
+		parent != "absent" && parent != "unread" {
 		return text
 	}
+
 	text = anyKey.ReplaceAllString(text, "$1$2...")
 	// The longest first: one host may be the beginning of another.
-	for _, key := range slices.SortedFunc(maps.Keys(a.words), func(x, y string) int { return cmp.Or(len(y)-len(x), strings.Compare(x, y)) }) {
+	for _, key := range slices.SortedFunc(maps.Keys(a.words), func(x, y string) int {
+		return cmp.Or(len(y)-len(x), strings.Compare(x, y))
+	}) {
 		if kind, secret, _ := strings.Cut(key, "\x00"); kind == "host" || kind == "member" {
 			text = strings.ReplaceAll(text, secret, a.words[key])
 		}
 	}
+
 	text = anyURL.ReplaceAllString(text, "URL")
 	text = anyIPv4.ReplaceAllString(text, "HOST")
 	text = anyIPv6.ReplaceAllString(text, "HOST")
+
 	return anyName.ReplaceAllStringFunc(text, func(name string) string {
 		if versionLike.MatchString(name) {
 			return name
 		}
+
 		return "HOST"
 	})
 }

@@ -16,32 +16,56 @@ import (
 func secretive(t *testing.T) (*Evidence, []string) {
 	f := healthy(5, 10)
 	const host = "db7.corp.secret"
+
 	for i := range f.snap.Stores {
 		s := &f.snap.Stores[i]
 		s.Address, s.PeerAddress, s.StatusAddress = fmt.Sprintf("db%d.corp.secret:20160", i), "10.8.7.6:20170", "[fd00:8:7::6]:20180"
 		s.DeployPath = "/data/customer-secret/deploy"
 		s.Labels = append(s.Labels, cluster.Label{Key: "host", Value: fmt.Sprintf("rack-secret-%d", i)})
 	}
-	f.snap.Members.Members = []cluster.Member{{Name: "pd-secret", ClientURLs: []string{"https://user:pass-secret@" + host + ":2379"}}}
+
+	f.snap.Members.Members = []cluster.Member{{
+		Name: "pd-secret", ClientURLs: []string{"https://user:pass-secret@" + host + ":2379"},
+	}}
+
 	f.snap.Members.Leader = f.snap.Members.Members[0]
 	f.snap.Health = []cluster.MemberHealth{{Name: "pd-secret", ClientURLs: []string{"http://10.8.7.6:2379"}}}
 	f.snap.DashboardURL = "http://" + host + ":2379"
 	f.snap.UnsafeRecovery = "waiting for db3.corp.secret:20160 and pd-secret"
+
 	f.snap.Rules = append(f.snap.Rules, cluster.Rule{
-		GroupID: "zone", ID: "z", Role: cluster.RoleVoter, Count: 1, StartKey: []byte("kq-secret-a"), EndKey: []byte("kq-secret-b"),
+		GroupID: "zone", ID: "z", Role: cluster.RoleVoter, Count: 1, StartKey: []byte("kq-secret-a"),
+		EndKey:           []byte("kq-secret-b"),
 		LabelConstraints: []cluster.LabelConstraint{{Key: "host", Op: "in", Values: []string{"rack-secret-1"}}},
 	})
-	f.labels = []cluster.RegionLabelRule{{ID: "schema/secret/t", Ranges: []cluster.KeyRange{{Start: []byte("kq-secret-a"), End: []byte("kq-secret-c")}}}}
+
+	f.labels = []cluster.RegionLabelRule{{
+		ID:     "schema/secret/t",
+		Ranges: []cluster.KeyRange{{Start: []byte("kq-secret-a"), End: []byte("kq-secret-c")}},
+	}}
+
 	f.regions[0].StartKey = []byte("kq-secret-0")
 	split := operator(0, "split: Region 1 use policy USEKEY and keys [6b712d736563726574]")
 	split.Text, split.Steps = "split with 6b712d736563726574", []string{"split region with policy USEKEY 6b712d736563726574"}
 	f.running, f.records = []cluster.Operator{split}, []cluster.Operator{split}
 	ev := f.collect(t)
 	ev.Tables[45] = Table{Name: "secret.orders"}
-	ev.Hosts[5] = Host{Name: "db3.corp.secret", Unit: "tikv-secret.service", LastError: "no route to 10.8.7.6", Unmounted: "/secret", Full: "/secret", Err: "dial tcp 10.8.7.6:22: no route to db3.corp.secret"}
-	ev.Unread[cluster.FieldSchedule] = fmt.Sprintf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53", host)
+
+	ev.Hosts[5] = Host{
+		Name:      "db3.corp.secret",
+		Unit:      "tikv-secret.service",
+		LastError: "no route to 10.8.7.6",
+		Unmounted: "/secret",
+		Full:      "/secret",
+		Err:       "dial tcp 10.8.7.6:22: no route to db3.corp.secret",
+	}
+
+	ev.Unread[cluster.FieldSchedule] = fmt.Sprintf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53",
+		host)
+
 	ev.Absent[FieldLacking] = "db3.corp.secret was not asked"
 	ev.Unread[FieldRegions] = "cut off by 10.77.1.2:2379 and [fd77:1::2]:2379"
+
 	// The keys are plain, in hex, and in base64.
 	return ev, []string{"secret", "10.8.7.6", "fd00", "10.77", "fd77", "customer", "orders", "6b712d73", "a3Etc2VjcmV0"}
 }
@@ -54,11 +78,13 @@ func TestRedaction(t *testing.T) {
 			t.Errorf("%q is in the file: ...%s...", secret, file.String()[max(at-60, 0):min(at+60, file.Len())])
 		}
 	}
+
 	for _, word := range []string{"host-1:20160", "label-1"} {
 		if !strings.Contains(file.String(), word) {
 			t.Errorf("%q is not in the file", word)
 		}
 	}
+
 	if ev.Snapshot.Stores[0].Address != "db0.corp.secret:20160" {
 		t.Error("the evidence itself was changed")
 	}
@@ -69,6 +95,7 @@ func exported(t testing.TB, ev *Evidence) *bytes.Buffer {
 	if err := Export(&file, ev); err != nil {
 		t.Fatal(err)
 	}
+
 	return &file
 }
 
@@ -78,14 +105,17 @@ func TestRedactionKeepsTheCauses(t *testing.T) {
 		for _, f := range Run(ev).Causes {
 			text += fmt.Sprintln(f.ID, f.Result, f.Blocked, f.Regions)
 		}
+
 		return text
 	}
+
 	for _, e := range examples {
 		ev := healthy(5, 40).collect(t, e.edits...)
 		back, err := Import(exported(t, ev))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if got, want := causes(back), causes(ev); got != want {
 			t.Errorf("%s: the bundle has\n%swant\n%s", e.name, got, want)
 		}
@@ -104,14 +134,17 @@ func TestImportRefuses(t *testing.T) {
 func FuzzImport(f *testing.F) {
 	f.Add(exported(f, healthy(5, 40).collect(f, standing, tiflash, silent(hour, 2))).Bytes())
 	f.Add([]byte(`{"format":1,"stores":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"tallies":{"4":null}}`))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		ev, err := Import(bytes.NewReader(data))
 		if err != nil {
 			return
 		}
+
 		if r := Run(ev); ev.Outlook == nil && r.Result == finding.OK {
 			t.Error(r.Headline)
 		}
+
 		exported(t, ev)
 	})
 }

@@ -59,6 +59,7 @@ var inOrder = func() (all []Cause) {
 			all = append(all, c)
 		}
 	}
+
 	return all
 }()
 
@@ -92,6 +93,7 @@ func (d *inquiry) judge(c *Cause) Judged {
 	d.need(c.Needs...)
 
 	first := len(d.found)
+
 	if c.gate.open != "" && !c.gate.refuses && len(d.subjects) == 0 {
 		d.skip("no store is leaving")
 	} else {
@@ -102,12 +104,14 @@ func (d *inquiry) judge(c *Cause) Judged {
 	if j.Result == finding.Unknown {
 		j.unseen = j.Reason
 	}
+
 	for _, f := range d.found[first:] {
 		graver := j.Result != finding.Unknown && f.Result > j.Result
 		if graver || f.Result == finding.Problem || f.Result == finding.Unknown && j.Result != finding.Problem {
 			j.Result, j.Reason = f.Result, ""
 		}
 	}
+
 	return j
 }
 
@@ -119,16 +123,20 @@ func (d *inquiry) need(fields ...cluster.Field) bool {
 			d.doubt(string(f) + ": " + text)
 			return false
 		}
+
 		if text := d.Absent[f]; text != "" {
 			d.skip(text)
 			return false
 		}
 	}
+
 	return true
 }
 
 // doubt notes why the cause cannot be ruled out.
-func (d *inquiry) doubt(reason string) { d.judged.Result, d.judged.Reason = finding.Unknown, reason }
+func (d *inquiry) doubt(reason string) {
+	d.judged.Result, d.judged.Reason = finding.Unknown, reason
+}
 
 // skip notes why the cause cannot exist here.
 func (d *inquiry) skip(reason string) {

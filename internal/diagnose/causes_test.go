@@ -31,22 +31,30 @@ var examples = []example{
 	given("D06 dead, and not needed", `ok`, silent(hour, 5), forced(5)),
 	given("D08 a Tombstone", `note 0: .* can be pruned => ebb prune CLUSTER -N 8$`, tombstone),
 	given("D08 a Tombstone with a peer", `ok`, tombstone, region(8, 1, 2)),
-	given("D08 no mark of tiup", `note 0: .* prune will skip them`, beside(func(ev *Evidence) { ev.Nodes[4].Offline = false })),
+	given("D08 no mark of tiup", `note 0: .* prune will skip them`,
+		beside(func(ev *Evidence) { ev.Nodes[4].Offline = false })),
 	given("D08 no topology", `n/a`, beside(func(ev *Evidence) { ev.Nodes = nil })),
 	given("D15 it leads many", `note 0: .* still leads 40 of its 40 Regions`, ledFromLeaver),
 	given("D15 under evict-leader", `ok`, ledFromLeaver, evicted(5)),
 	given("D15 overloaded", `warning 0: .* overloaded .* --evict-leader$`, region(1, 5, 2), slow(5, 95, time.Second)),
-	given("D22 with a peer", `problem 0: PD calls store 8 .* but 1 Region still has a peer`, tombstone, region(8, 1, 2)),
+	given("D22 with a peer", `problem 0: PD calls store 8 .* but 1 Region still has a peer`, tombstone,
+		region(8, 1, 2)),
 	given("D22 empty", `ok`, tombstone),
-	given("D23 it runs", `problem 0: store 2 runs on h2, but PD`, silent(hour, 2), told(2, Host{State: "active", Running: true})),
+	given("D23 it runs", `problem 0: store 2 runs on h2, but PD`, silent(hour, 2),
+		told(2, Host{State: "active", Running: true})),
 	given("D23 it leaves", `note 0: .* need not be started => $`, silent(hour, 5), told(5, Host{State: "inactive"})),
-	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3), told(2, Host{State: "not-found"}), told(3, Host{State: "inactive"})),
+	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3),
+		told(2, Host{State: "not-found"}), told(3, Host{State: "inactive"})),
 	given("D24 silent", `problem 0: store 2 .* removed without PD`, silent(hour, 2), unlisted),
 	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* port: 20160}.* tikv_servers`, unlisted),
-	given("D35 a line break", `problem 0: .* of store 2 `, stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
-	given("D36 it leads", `problem 0: .* leads 243 Regions beside .* => ebb fence`, beside(func(ev *Evidence) { ev.Returned = map[id]int{2: 243} })),
-	given("D37 cut off", `problem 0: store 5 .* do not reach it`, stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{5: 100} }, 1, 2, 3, 4)),
-	given("D37 one bad connection", `ok`, stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{2: 100, 3: 40} }, 1)),
+	given("D35 a line break", `problem 0: .* of store 2 `,
+		stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
+	given("D36 it leads", `problem 0: .* leads 243 Regions beside .* => ebb fence`,
+		beside(func(ev *Evidence) { ev.Returned = map[id]int{2: 243} })),
+	given("D37 cut off", `problem 0: store 5 .* do not reach it`,
+		stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{5: 100} }, 1, 2, 3, 4)),
+	given("D37 one bad connection", `ok`,
+		stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{2: 100, 3: 40} }, 1)),
 	given("D37 PD does not tell", `n/a`, version("v8.5.4")),
 	given("D38 it leads", `problem 0: .* clients wait for 1 Region => ebb fence CLUSTER -N 2$`, hanging, only(1, 2, 3)),
 	given("D38 a Region needs it", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), silent(hour, 3)),
@@ -67,7 +75,8 @@ var examples = []example{
 	given("D32 7.0", `problem 3`, denied, version("v7.0.0")),
 	given("D32 fixed", `note`, denied, version("v6.5.3")),
 	given("P07 zero", `problem 40`, operatorLimit(0)),
-	given("P07 used up", `warning 0: .* allows 1 operator at a time`, operatorLimit(1), running(0, toStore4), moved(4*time.Second)),
+	given("P07 used up", `warning 0: .* allows 1 operator at a time`, operatorLimit(1), running(0, toStore4),
+		moved(4*time.Second)),
 	given("P07 used up, and nothing moves", `ok`, operatorLimit(1), running(0, toStore4)),
 	given("P16 rule checker", `problem 40`, paused("rule")),
 	given("P16 replica checker", `problem 40`, noRules, paused("replica")),
@@ -76,15 +85,18 @@ var examples = []example{
 	given("P16 others", `ok`, paused("merge", "replica")),
 
 	// The Region can change its replicas.
-	given("D02 no majority", `problem 11: 1 Region has lost the majority of replicas, and 10 more have no leader`, silent(hour, 1), region(1, 5)),
+	given("D02 no majority", `problem 11: 1 Region has lost the majority of replicas, and 10 more have no leader`,
+		silent(hour, 1), region(1, 5)),
 	given("D02 no leader", `problem 1: 1 Region has no leader`, leaderless),
 	given("D02 in a part of the list", `problem 1`, only(5, 1, 2), leaderless, region(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
-	given("D02 on two leaving stores", `problem 2: 1 Region has lost`, only(4, 5, 1), planned(4, 5), silent(hour, 4, 5)),
+	given("D02 on two leaving stores", `problem 2: 1 Region has lost`, only(4, 5, 1), planned(4, 5),
+		silent(hour, 4, 5)),
 	given("D02 led by a forced store that runs", `ok`, forced(5), region(1, 5, 2)),
 	given("D02 a forced store that runs still votes", `ok`, only(4, 1, 5), leaving(4), forced(4), silent(30*second, 5)),
 	given("D02 malformed", `unknown`, region(5, 1, 1)),
 	given("D02 an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, leaderless),
-	given("D02 the soonest cure first", `problem .* => store 3: on h3: systemctl start .*; or store 2: ebb force-remove`,
+	given("D02 the soonest cure first",
+		`problem .* => store 3: on h3: systemctl start .*; or store 2: ebb force-remove`,
 		silent(hour, 2, 3), told(2, Host{State: "not-found"}), told(3, Host{State: "inactive"})),
 	given("D07 elsewhere", `problem 0: 3 peers on 2 stores`, region(1, 2, 99), region(1, 99, 98)),
 	given("D07 without rules", `problem 1`, noRules, region(99, 1, 5)),
@@ -93,59 +105,84 @@ var examples = []example{
 	given("D16 of another store", `ok`, ended(minute, "mv peer: store [15] to [1]", "TIMEOUT")),
 	given("D16 of a leader", `ok`, ended(minute, "transfer leader: store 5 to 1", "TIMEOUT")),
 	given("D16 the Region has left", `ok`, only(1, 2, 3), ended(minute, toStore4, "TIMEOUT")),
-	given("D16 half done, timed out", `problem 1: .* middle of a change`, only(5, 1, 2), halfDone, ended(minute, toStore4, "TIMEOUT")),
+	given("D16 half done, timed out", `problem 1: .* middle of a change`, only(5, 1, 2), halfDone,
+		ended(minute, toStore4, "TIMEOUT")),
 	given("D16 half done for minutes", `problem 1`, only(5, 1, 2), halfDone, running(2*minute, "")),
 	given("D16 half done for seconds", `ok`, only(5, 1, 2), halfDone, running(time.Second, "")),
-	given("D39 a forced store cannot stay", `problem 0: .* being scaled in => add a TiKV store$`, only(1, 2), absent(3, 4), forced(5)),
+	given("D39 a forced store cannot stay", `problem 0: .* being scaled in => add a TiKV store$`, only(1, 2),
+		absent(3, 4), forced(5)),
 	given("D39 PD has not begun", `warning 0: .* member leader resign$`, region(1, 2)),
-	given("D39 while a Region has no leader", `warning 0: .* look for Region 1040 in the logs`, leaderless, region(1, 2)),
-	given("D39 PD adds none", `problem 0: .* PD adds none: replica-schedule-limit is 0 => .* 64$`, region(1, 2), operatorLimit(0), planned()),
+	given("D39 while a Region has no leader", `warning 0: .* look for Region 1040 in the logs`, leaderless,
+		region(1, 2)),
+	given("D39 PD adds none", `problem 0: .* PD adds none: replica-schedule-limit is 0 => .* 64$`, region(1, 2),
+		operatorLimit(0), planned()),
 
 	// A store takes it.
-	given("D01 three stores", `problem 1: the only Region cannot leave: 1 TiKV store is missing`, only(5, 1, 2), absent(3, 4)),
+	given("D01 three stores", `problem 1: the only Region cannot leave: 1 TiKV store is missing`, only(5, 1, 2),
+		absent(3, 4)),
 	given("D01 without rules", `problem 1`, only(5, 1, 2), absent(3, 4), noRules),
 	given("D01 TiFlash is no TiKV", `problem 1`, only(5, 1, 2), labelled("engine", "tiflash", 3, 4)),
 	given("D01 nothing on the store", `ok`, only(1, 2), absent(3, 4)),
 	given("D01 forced stores cannot stay", `problem 1`, only(5, 1, 2), leaving(3, 4), forced(3, 4, 5)),
 	given("D04 by id", `problem 1: .* table 45 has 2 TiFlash replicas, and 1 TiFlash store .* IN \(45\)`, tiflash),
-	given("D04 by name", `problem 1: .* => ALTER TABLE shop.orders SET TIFLASH REPLICA 1;`, tiflash, table(Table{Name: "shop.orders"})),
-	given("D04 dropped", `problem 1: .* dropped table 45.* -X DELETE http://pd/pd/api/v1/config/rule/tiflash/table-45-r$`, tiflash, table(Table{Gone: true})),
+	given("D04 by name", `problem 1: .* => ALTER TABLE shop.orders SET TIFLASH REPLICA 1;`, tiflash,
+		table(Table{Name: "shop.orders"})),
+	given("D04 dropped",
+		`problem 1: .* dropped table 45.* -X DELETE http://pd/pd/api/v1/config/rule/tiflash/table-45-r$`, tiflash,
+		table(Table{Gone: true})),
 	given("D04 enough", `ok`, tiflash, labelled("engine", "tiflash", 93)),
-	given("D10 the only ones", `problem 20: 20 of 40 Regions could go only to stores 2, 3 and 4, which are low on space`, full(2, 3, 4)),
-	given("D10 the only one of its zone", `problem 1: .* store 4 .* low on space => free space`, only(5, 1, 2), isolated("abacc"), full(4)),
+	given("D10 the only ones",
+		`problem 20: 20 of 40 Regions could go only to stores 2, 3 and 4, which are low on space`, full(2, 3, 4)),
+	given("D10 the only one of its zone", `problem 1: .* store 4 .* low on space => free space`, only(5, 1, 2),
+		isolated("abacc"), full(4)),
 	given("D10 one of several", `warning 0: the disk of store 2 .* is 90 % full`, full(2)),
 	given("D10 it does not fit", `problem 0: not enough space: 3.8 GiB .* where 4 MiB fit`, free(1<<20, 1, 2, 3, 4)),
-	given("D11 three of five", `problem 40: .* 3 TiKV stores at once are too many.* => ebb cancel-offline CLUSTER -N 5; or add`, leaving(3, 4)),
+	given("D11 three of five",
+		`problem 40: .* 3 TiKV stores at once are too many.* => ebb cancel-offline CLUSTER -N 5; or add`,
+		leaving(3, 4)),
 	given("D11 two of five", `ok`, leaving(4)),
-	given("D12 everywhere", `problem 1: .* with evict-leader on stores 1, 2, 3, 4`, evicted(1, 2, 3, 4), region(1, 5, 2)),
+	given("D12 everywhere", `problem 1: .* with evict-leader on stores 1, 2, 3, 4`, evicted(1, 2, 3, 4),
+		region(1, 5, 2)),
 	given("D12 on one", `note 0: .* off 1 of 4 other TiKV stores`, evicted(1)),
 	given("D12 left behind", `note 0: .* removed stores: 66`, evicted(66)),
 	given("D12 on the leaving one", `ok`, evicted(5)),
 	given("D14 zones", `problem 40: .* no other zone is free`, isolated("ababc")),
-	given("D14 labels", `problem 40: .* labels that rule pd/default asks for => add a TiKV store with disk=ssd;`, policy("pd/default", 1, 2, 5)),
-	given("D14 reserved", `problem 10: .* stores 3 and 4, which are reserved`, labelled("specialUse", "reserved", 3, 4)),
-	given("D14 of a table", `problem 40: .*_rule_45_0 \(table shop.orders\) asks`, policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), table(Table{Name: "shop.orders"})),
-	given("D14 of a dropped partition", `problem 40: .* dropped table 45.* -X DELETE http://pd/pd/api/v1/config/placement-rule/TiDB_DDL_45$`,
+	given("D14 labels", `problem 40: .* labels that rule pd/default asks for => add a TiKV store with disk=ssd;`,
+		policy("pd/default", 1, 2, 5)),
+	given("D14 reserved", `problem 10: .* stores 3 and 4, which are reserved`,
+		labelled("specialUse", "reserved", 3, 4)),
+	given("D14 of a table", `problem 40: .*_rule_45_0 \(table shop.orders\) asks`,
+		policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), table(Table{Name: "shop.orders"})),
+	given("D14 of a dropped partition",
+		`problem 40: .* dropped table 45.* -X DELETE http://pd/pd/api/v1/config/placement-rule/TiDB_DDL_45$`,
 		policy("TiDB_DDL_45/partition_rule_45_0", 1, 2, 5), table(Table{Gone: true})),
-	given("D14 of a dropped partition of a table that lives", `problem 40: .*/config/rule/TiDB_DDL_44/partition_rule_45_0$`,
+	given("D14 of a dropped partition of a table that lives",
+		`problem 40: .*/config/rule/TiDB_DDL_44/partition_rule_45_0$`,
 		policy("TiDB_DDL_44/partition_rule_45_0", 1, 2, 5), table(Table{Gone: true})),
-	given("D18 the only one", `problem 1: the only Region waits for store 4 .*, which is busy`, only(5, 1, 2), absent(3), busy(4)),
+	given("D18 the only one", `problem 1: the only Region waits for store 4 .*, which is busy`, only(5, 1, 2),
+		absent(3), busy(4)),
 	given("D18 one of several", `note 0: store 1 .* is busy`, busy(1)),
 	given("D18 snapshots", `note`, stores(func(s *cluster.Store) { s.ReceivingSnapCount = 65 }, 1)),
 	given("D18 pending peers", `note`, stores(func(s *cluster.Store) { s.PendingPeerCount = 65 }, 1)),
-	given("D18 at the limits", `ok`, stores(func(s *cluster.Store) { s.ReceivingSnapCount, s.PendingPeerCount, s.SlowScore = 64, 64, 79 }, 1)),
+	given("D18 at the limits", `ok`,
+		stores(func(s *cluster.Store) { s.ReceivingSnapCount, s.PendingPeerCount, s.SlowScore = 64, 64, 79 }, 1)),
 	given("D18 was slow", `note 0: .* store 2 no leaders because it was slow`, oneLeads, slow(2, 60, 0)),
 	given("D18 is slow", `warning 0: .* because it is slow`, oneLeads, slow(2, 100, time.Second)),
-	given("D20 one of several", `warning 0: store 2 .* PD replaces its 1 replica in 29 min`, only(5, 1, 2), silent(minute, 2)),
-	given("D20 the rules are not read", `warning 0: store 2 .*; its 500 replicas are down`, only(5, 1, 2), silent(minute, 2),
+	given("D20 one of several", `warning 0: store 2 .* PD replaces its 1 replica in 29 min`, only(5, 1, 2),
+		silent(minute, 2)),
+	given("D20 the rules are not read", `warning 0: store 2 .*; its 500 replicas are down`, only(5, 1, 2),
+		silent(minute, 2),
 		func(f *fakePD) { f.snap.Rules, f.snap.Unread[cluster.FieldRules] = nil, errors.New("broken") }),
-	given("D20 two of several", `warning 0: stores 1 and 2 send no heartbeats`, only(5, 3, 4), labelled("a", "b", 6), silent(hour, 1, 2)),
-	given("D20 the only ones", `problem 1: .* only to stores 2 and 3, which send no heartbeats`, only(5, 1, 4), silent(minute, 2, 3)),
+	given("D20 two of several", `warning 0: stores 1 and 2 send no heartbeats`, only(5, 3, 4), labelled("a", "b", 6),
+		silent(hour, 1, 2)),
+	given("D20 the only ones", `problem 1: .* only to stores 2 and 3, which send no heartbeats`, only(5, 1, 4),
+		silent(minute, 2, 3)),
 	given("D20 the leaving one", `note 0: store 5 .* need not be started`, silent(hour, 5)),
 	given("D20 not heard yet", `warning 0: .* no heartbeat yet from store 4 `, only(5, 1, 2), unheard(4)),
 	given("D20 its host knows more", `ok`, silent(hour, 2), told(2, Host{State: "inactive"})),
 	given("D20 removed without PD", `ok`, silent(hour, 2), unlisted),
-	given("D25 TiFlash counts", `problem 0: .* 1 store would be Up.* => add 2 TiKV stores$`, planned(9), absent(2, 3, 4, 5), labelled("engine", "tiflash", 9)),
+	given("D25 TiFlash counts", `problem 0: .* 1 store would be Up.* => add 2 TiKV stores$`, planned(9),
+		absent(2, 3, 4, 5), labelled("engine", "tiflash", 9)),
 	given("D25 since 26.3", `ok`, planned(9), absent(3, 4, 5), labelled("engine", "tiflash", 9), version("v26.3.1")),
 	given("D25 enough", `ok`, planned(5)),
 
@@ -153,7 +190,8 @@ var examples = []example{
 	given("D03 default limits", `warning 0: store limits allow 60 Regions a minute => pd-ctl .* 30 add-peer$`),
 	given("D03 ebb can raise them", `warning 0: .* => ebb tune apply CLUSTER$`, slow(1, 1, 0)),
 	given("D03 raised already", `warning 0: .* => $`, beside(func(ev *Evidence) { ev.Tuned = true })),
-	given("D03 some stores", `warning 0: .* 45 Regions a minute to stores 1, 2 and 4`, labelled("specialUse", "reserved", 3)),
+	given("D03 some stores", `warning 0: .* 45 Regions a minute to stores 1, 2 and 4`,
+		labelled("specialUse", "reserved", 3)),
 	given("D03 the stores are slower", `warning 0: .* => look at disk`, moved(2*time.Second), moved(40*time.Second)),
 	given("D03 behind a closed gate", `note`, halted),
 	given("D03 nothing moves", `ok`, standing),
@@ -174,16 +212,22 @@ var examples = []example{
 	given("P23 it has moved", `ok`, restarted, moved(time.Second)),
 
 	// The operator makes progress.
-	given("D19 to a dead store", `warning 1: 1 operator waits for store 4 .*, which sends no heartbeats`, silent(minute, 4), running(0, toStore4)),
-	given("D19 to a dead leader", `warning 1: .* store 2 `, silent(minute, 2), running(0, toStore4, addOn4, leadTo2, removeFrom5)),
+	given("D19 to a dead store", `warning 1: 1 operator waits for store 4 .*, which sends no heartbeats`,
+		silent(minute, 4), running(0, toStore4)),
+	given("D19 to a dead leader", `warning 1: .* store 2 `, silent(minute, 2),
+		running(0, toStore4, addOn4, leadTo2, removeFrom5)),
 	given("D19 past a dead leader", `ok`, silent(minute, 2), running(0, toStore4, leadTo2, addOn4, removeFrom5)),
 	given("D19 to the dead store that leaves", `warning 1`, silent(minute, 5), running(0, "mv peer: store [2] to [5]")),
 	given("D19 from a dead store", `ok`, silent(minute, 5), running(0, toStore4)),
-	given("D19 the others ignore it", `problem 1: .* gets no data.* take store 4 out`, only(5, 1, 2, 4), learner, running(3*minute, toStore4, addOn4, removeFrom5)),
-	given("P20 the leader ignores PD", `problem 40: 1 operator does not end; Region 1000 is led by store 1 `, running(3*minute, toStore4, addOn4, removeFrom5)),
-	given("P20 a long snapshot", `problem 1: .* waits for data on store 4 `, only(5, 1, 2, 4), learner, running(5*minute, toStore4, addOn4, removeFrom5),
+	given("D19 the others ignore it", `problem 1: .* gets no data.* take store 4 out`, only(5, 1, 2, 4), learner,
+		running(3*minute, toStore4, addOn4, removeFrom5)),
+	given("P20 the leader ignores PD", `problem 40: 1 operator does not end; Region 1000 is led by store 1 `,
+		running(3*minute, toStore4, addOn4, removeFrom5)),
+	given("P20 a long snapshot", `problem 1: .* waits for data on store 4 `, only(5, 1, 2, 4), learner,
+		running(5*minute, toStore4, addOn4, removeFrom5),
 		stores(func(s *cluster.Store) { s.ReceivingSnapCount = 1 }, 4)),
-	given("P20 no operator", `problem 40: .* though other stores can take them => .*: ebb scale-in CLUSTER -N 5$`, standing),
+	given("P20 no operator", `problem 40: .* though other stores can take them => .*: ebb scale-in CLUSTER -N 5$`,
+		standing),
 	given("P20 no move helps", `problem 40: .* member leader resign$`, standing, version("v6.5.3")),
 	given("P20 a Region has no leader", `problem 40: .* => look for Region`, standing, version("v6.5.3"), leaderless),
 	given("P20 no Region is free", `problem 1: .* => look for Region 1000`, only(5, 1, 1), standing),
@@ -211,6 +255,7 @@ func said(r *Report, cause string) string {
 			return fmt.Sprintf("%s %d: %s => %s", f.Result, f.Blocked, f.Summary, f.Hint())
 		}
 	}
+
 	return filter(r.Rules, func(j Judged) bool { return j.ID == cause })[0].Result.String()
 }
 
@@ -221,8 +266,10 @@ func TestCauses(t *testing.T) {
 			if got := said(r, e.name[:3]); !regexp.MustCompile("^" + e.want).MatchString(got) {
 				t.Errorf("says\n%s\nwant\n%s", got, e.want)
 			}
+
 			for _, f := range r.Causes {
-				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next == "" || strings.Contains(f.Next, "ebb explain") {
+				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next == "" ||
+					strings.Contains(f.Next, "ebb explain") {
 					t.Errorf("it lacks evidence or a cure: %+v", f)
 				}
 			}
@@ -231,13 +278,16 @@ func TestCauses(t *testing.T) {
 }
 
 func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
-	r := Run(healthy(5, 40).collect(t, planned(5), only(5, 1, 2), silent(30*second, 3), silent(10*minute, 4), policy("pd/default", 1, 2, 3, 5)))
+	r := Run(healthy(5, 40).collect(t, planned(5), only(5, 1, 2), silent(30*second, 3), silent(10*minute, 4),
+		policy("pd/default", 1, 2, 3, 5)))
+
 	var named []id
 	for _, f := range r.Causes {
 		if f.ID == "D20" {
 			named = append(named, f.Stores...)
 		}
 	}
+
 	if !slices.Equal(named, []id{3, 4}) {
 		t.Errorf("it names stores %v, want 3 and 4 once: %+v", named, r.Causes)
 	}
@@ -257,11 +307,13 @@ func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
 			drop(f.snap)
 			f.snap.Unread[field] = errors.New("broken")
 		}
+
 		for _, e := range examples {
 			whole := Run(healthy(5, 40).collect(t, e.edits...))
 			if field == cluster.FieldSchedule && whole.Outlook.Stay(0) > 0 {
 				continue // which stores are full is not known, so another cause can take the blame
 			}
+
 			for _, f := range Run(healthy(5, 40).collect(t, append(slices.Clone(e.edits), fail)...)).Causes {
 				if f.Result != finding.Note && said(whole, f.ID) == "ok" {
 					t.Errorf("%s, without %s: %s %s", e.name, field, f.ID, f.Summary)
@@ -274,7 +326,10 @@ func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
 func TestEveryCauseHasAnExample(t *testing.T) {
 	found := regexp.MustCompile(`^(problem|warning|note)`)
 	for _, c := range Catalog() {
-		if !slices.ContainsFunc(examples, func(e example) bool { return e.name[:3] == c.ID && found.MatchString(e.want) }) {
+		if !slices.ContainsFunc(examples, func(e example) bool {
+			return e.name[:3] == c.ID &&
+				found.MatchString(e.want)
+		}) {
 			t.Errorf("%s %s is found in no example", c.ID, c.Name)
 		}
 	}

@@ -56,14 +56,17 @@ func Collect(ctx context.Context, pd Reader, snap *cluster.Snapshot, opts Collec
 	c := newCollector(pd, snap, opts)
 	ev := c.ev
 	c.readSmall(ctx)
+
 	if ev.RegionStats != nil {
 		ev.EarlyTombstones = EarlyTombstones(ctx, pd, snap, ev.RegionStats)
 	}
 
 	asked, ailing := c.survey(ev), c.surveyAiling()
+
 	if opts.Region == nil {
 		c.countMachines(10_000) // more take longer than all else that is read
 	}
+
 	c.readRegions(ctx)
 	slices.Sort(ev.Lost.Examples)
 	ev.Dead = ailing.Outlook().Holds
@@ -73,18 +76,26 @@ func Collect(ctx context.Context, pd Reader, snap *cluster.Snapshot, opts Collec
 	c.readFree(ctx)
 	c.readWaits(ctx)
 	c.readLater(ctx)
+
 	return ev, ctx.Err()
 }
 
 // CollectEach reads the evidence for one question about each store of opts: what if it
 // left alone? regions are all that PD has; they are read once for all stores.
-func CollectEach(ctx context.Context, pd Reader, regions iter.Seq2[cluster.Region, error], snap *cluster.Snapshot, opts CollectOptions) ([]*Evidence, error) {
+func CollectEach(
+	ctx context.Context,
+	pd Reader,
+	regions iter.Seq2[cluster.Region, error],
+	snap *cluster.Snapshot,
+	opts CollectOptions,
+) ([]*Evidence, error) {
 	c := newCollector(pd, snap, CollectOptions{Before: true})
 	c.readSmall(ctx)
 	ailing := c.surveyAiling()
 	c.countMachines(math.MaxInt)
 
 	var each []*Evidence
+
 	var surveys []*placement.Survey
 	for _, id := range opts.Stores {
 		ev := *c.ev
@@ -98,6 +109,7 @@ func CollectEach(ctx context.Context, pd Reader, regions iter.Seq2[cluster.Regio
 			clear(c.ev.OneMachine)
 			break
 		}
+
 		for _, p := range r.Peers {
 			c.visit(&r, p.StoreID)
 		}
@@ -108,6 +120,7 @@ func CollectEach(ctx context.Context, pd Reader, regions iter.Seq2[cluster.Regio
 		ev.Lost, ev.Dead = c.ev.Lost, dead
 		c.conclude(ctx, ev, surveys[i])
 	}
+
 	return each, ctx.Err()
 }
 
@@ -129,13 +142,17 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	if opts.Region != nil {
 		ev.Region = opts.Region.ID
 	}
+
 	if opts.Before {
 		for _, f := range (readings{FieldRegionStats, FieldPDStatus, FieldLacking}) {
 			ev.Absent[f] = "it matters only while stores leave"
 		}
 	}
+
 	return &collector{
-		pd: pd, opts: opts, ev: ev,
+		pd:     pd,
+		opts:   opts,
+		ev:     ev,
 		stores: cluster.IndexStores(ev.supposing().Stores),
 		today:  sync.OnceValue(func() *placement.Model { return ev.model() }),
 		visits: make(map[cluster.StoreID][]func(*cluster.Region)),
@@ -149,6 +166,7 @@ func (c *collector) failed(f cluster.Field, err error) bool {
 		defer c.mu.Unlock()
 		c.ev.Unread[f] = err.Error()
 	}
+
 	return err != nil
 }
 
@@ -157,6 +175,7 @@ func (c *collector) readSmall(ctx context.Context) {
 	const remembered = 10 * time.Minute // PD keeps operators that have ended for so long
 	ev, pd := c.ev, c.pd
 	var wg sync.WaitGroup
+
 	read := func(f cluster.Field, call func() error) {
 		if ev.Absent[f] == "" {
 			wg.Go(func() { c.failed(f, call()) })
@@ -164,25 +183,31 @@ func (c *collector) readSmall(ctx context.Context) {
 	}
 
 	read(FieldOperators, func() (err error) { ev.Running, err = pd.Operators(ctx, ""); return err })
+
 	read(FieldRecords, func() (err error) {
 		ev.Records, err = pd.OperatorRecords(ctx, ev.Snapshot.ReadAt.Add(-remembered))
 		return err
 	})
+
 	read(FieldRegionLabels, func() (err error) { ev.LabelRules, err = pd.RegionLabelRules(ctx); return err })
 	read(FieldRegionStats, func() (err error) { ev.RegionStats, err = pd.RegionStats(ctx); return err })
 	read(FieldRegionGaps, func() error { return pd.RegionGap(ctx) })
+
 	read(FieldPDStatus, func() error {
 		status, err := pd.Status(ctx)
 		ev.PDStatus = &status
 		return err
 	})
+
 	wg.Wait()
 }
 
 // EarlyTombstones judges the regions that are still on Tombstone stores. stats spares
 // the question about stores without peers; nil asks about all. A store whose regions
 // cannot be read has no entry, and its process is then not to be stopped.
-func EarlyTombstones(ctx context.Context, pd placement.RegionReader, snap *cluster.Snapshot, stats *cluster.RegionStats) map[cluster.StoreID]cluster.EarlyTombstone {
+func EarlyTombstones(
+	ctx context.Context, pd placement.RegionReader, snap *cluster.Snapshot, stats *cluster.RegionStats,
+) map[cluster.StoreID]cluster.EarlyTombstone {
 	stores := cluster.IndexStores(snap.Stores)
 	var ids []cluster.StoreID
 	for id, s := range stores {
@@ -190,17 +215,22 @@ func EarlyTombstones(ctx context.Context, pd placement.RegionReader, snap *clust
 			ids = append(ids, id)
 		}
 	}
+
 	early := make(map[cluster.StoreID]cluster.EarlyTombstone)
 	var mu sync.Mutex
+
 	change.SideBySide(maxStreams, len(ids), func(i int) {
 		id := ids[i]
+
 		if left, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, stores, snap.ReadAt); err == nil {
 			left.Recovered = slices.Contains(snap.Recovered, id)
 			mu.Lock()
 			defer mu.Unlock()
+
 			early[id] = left
 		}
 	})
+
 	return early
 }
 
@@ -212,12 +242,14 @@ const maxStreams = 2
 func (c *collector) readRegions(ctx context.Context) {
 	ids := slices.Sorted(maps.Keys(c.visits))
 	errs := make([]error, len(ids))
+
 	change.SideBySide(maxStreams, len(ids), func(i int) {
 		for r, err := range c.orTheOne(c.pd.RegionsOfStore(ctx, ids[i])) {
 			if err != nil {
 				errs[i] = err
 				return
 			}
+
 			if c.opts.Region == nil || r.PeerOn(ids[i]) != nil {
 				c.visit(&r, ids[i])
 			}
@@ -240,6 +272,7 @@ func (c *collector) unlisted(id cluster.StoreID, err error) {
 	}
 
 	delete(ev.Led, id)
+
 	for _, m := range ev.Snapshot.Misplaced() {
 		if slices.Contains(cluster.StoreIDs(m.Stores), id) {
 			delete(ev.OneMachine, m.Stores[0].ID)
@@ -252,12 +285,14 @@ func (c *collector) orTheOne(list iter.Seq2[cluster.Region, error]) iter.Seq2[cl
 	if c.opts.Region == nil {
 		return list
 	}
+
 	return func(yield func(cluster.Region, error) bool) { yield(*c.opts.Region, nil) }
 }
 
 func (c *collector) visit(r *cluster.Region, store cluster.StoreID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, visit := range c.visits[store] {
 		visit(r)
 	}
@@ -266,7 +301,8 @@ func (c *collector) visit(r *cluster.Region, store cluster.StoreID) {
 // transient are states that a Region on the move passes through. It was read after the
 // operators, so its own may have been created in between.
 var transient = []placement.Reason{
-	placement.NoLeader, placement.NoMajority, placement.UnknownStore, placement.JointState, placement.OtherPeer, placement.NoTarget,
+	placement.NoLeader, placement.NoMajority, placement.UnknownStore, placement.JointState, placement.OtherPeer,
+	placement.NoTarget,
 }
 
 // conclude takes the sum of a survey into the evidence, and looks once more at some of the Regions
@@ -276,10 +312,12 @@ func (c *collector) conclude(ctx context.Context, ev *Evidence, survey *placemen
 	if len(holdList(ev.Outlook.Holds).because(transient...)) == 0 {
 		return
 	}
+
 	running, err := c.pd.Operators(ctx, "")
 	if err != nil {
 		return // what was found stands
 	}
+
 	ev.Running = running
 	model := ev.model(ev.Stores...)
 
@@ -288,10 +326,12 @@ func (c *collector) conclude(ctx context.Context, ev *Evidence, survey *placemen
 		if !slices.Contains(transient, h.Reason) {
 			continue
 		}
+
 		stay := filter(h.Regions.Examples, func(id cluster.RegionID) bool {
 			r, ok, err := c.pd.Region(ctx, id)
 			return err != nil || ok && model.Judge(&r, h.Store).Reason == h.Reason
 		})
+
 		switch {
 		case len(stay) == 0:
 			h.Reason, h.Filter, h.Targets, h.Missing = placement.Moving, "", nil, 0
@@ -317,12 +357,14 @@ func (c *collector) longLacking() bool {
 	if stats == nil || replication == nil || stats.Regions <= anyList {
 		return false
 	}
+
 	missing := stats.Regions * replication.MaxReplicas
 	for id, peers := range stats.PeerCount {
 		if s := c.stores[id]; s == nil || s.Engine() == cluster.TiKV {
 			missing -= peers
 		}
 	}
+
 	return missing <= 0 || missing > shortList
 }
 
@@ -331,16 +373,20 @@ func (c *collector) readLacking(ctx context.Context) {
 	if c.opts.Region == nil && c.longLacking() {
 		c.ev.Absent[FieldLacking] = "PD would have to list too many Regions"
 	}
+
 	if c.ev.Absent[FieldLacking] != "" {
 		return
 	}
+
 	survey := c.ev.model().NewSurvey()
 	for r, err := range c.orTheOne(c.pd.LackingPeers(ctx)) {
 		if c.failed(FieldLacking, err) {
 			return
 		}
+
 		survey.AddLacking(&r)
 	}
+
 	c.ev.Lacking = survey.Outlook().Holds
 }
 
@@ -350,9 +396,11 @@ func (c *collector) readFree(ctx context.Context) {
 	if slices.ContainsFunc(ev.Running, ev.movesOff) {
 		return
 	}
+
 	untaken := func(id cluster.StoreID) bool {
 		return !slices.ContainsFunc(ev.Free, func(m Move) bool { return m.To == id })
 	}
+
 	leaving := cluster.StoresThat(ev.Snapshot.Stores, (*cluster.Store).Leaving)
 	for _, h := range holdList(ev.Outlook.Holds).because(placement.Waiting).on(leaving...) {
 		for _, id := range h.Regions.Examples {
@@ -360,10 +408,12 @@ func (c *collector) readFree(ctx context.Context) {
 			if err != nil {
 				return
 			}
+
 			fate := c.today().Judge(&r, h.Store)
 			if fate.Reason != placement.Waiting || fate.Place == nil {
 				continue
 			}
+
 			if to := filter(fate.Place.Stores(), untaken); len(to) > 0 {
 				ev.Free = append(ev.Free, Move{id, h.Store, to[0]})
 			}
@@ -374,13 +424,18 @@ func (c *collector) readFree(ctx context.Context) {
 // readWaits looks at the Regions of the oldest operators: only they show who has to act next.
 func (c *collector) readWaits(ctx context.Context) {
 	const most = 200 // PD runs fewer at once
-	old := filter(c.ev.Running, func(op cluster.Operator) bool { return len(op.Steps) > 0 && c.ev.runsFor(op, longStep) })
+	old := filter(c.ev.Running, func(op cluster.Operator) bool {
+		return len(op.Steps) > 0 && c.ev.runsFor(op, longStep)
+	})
+
 	slices.SortFunc(old, func(a, b cluster.Operator) int { return a.StartedAt.Compare(b.StartedAt) })
+
 	for _, op := range old[:min(len(old), most)] {
 		r, ok, err := c.pd.Region(ctx, op.RegionID)
 		if err != nil {
 			return // PD may take its time for each
 		}
+
 		if ok {
 			c.ev.Waits = append(c.ev.Waits, waitOf(op, &r, c.ev.Snapshot.ReadAt))
 		}
@@ -400,11 +455,13 @@ func (c *collector) readLater(ctx context.Context) {
 			}
 		}
 	}
+
 	if after <= 0 || c.opts.Sleep(ctx, after) != nil {
 		return
 	}
 
 	stores, _, _ := c.pd.Stores(ctx)
+
 	c.ev.Later = Reading{After: after, Regions: make(map[cluster.StoreID]int)}
 	for _, s := range stores {
 		c.ev.Later.Regions[s.ID] = s.RegionCount

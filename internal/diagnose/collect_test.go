@@ -17,10 +17,12 @@ type slowLists struct{}
 func (slowLists) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
 		time.Sleep(time.Second)
+
 		if id == 9 {
 			yield(cluster.Region{}, errors.New("cut off"))
 			return
 		}
+
 		yield(cluster.Region{ID: 1, Peers: []cluster.Peer{{ID: 2, StoreID: id}}}, nil)
 	}
 }
@@ -30,6 +32,7 @@ func TestEarlyTombstones(t *testing.T) {
 	for id := range cluster.StoreID(20) {
 		snap.Stores = append(snap.Stores, cluster.Store{ID: id + 1, State: cluster.Tombstone})
 	}
+
 	for _, c := range []struct {
 		stats *cluster.RegionStats
 		took  time.Duration
@@ -44,6 +47,7 @@ func TestEarlyTombstones(t *testing.T) {
 			if _, failed := found[9]; len(found) != c.found || failed || found[3].Regions != 1 {
 				t.Errorf("found %v, want %d stores and not store 9", found, c.found)
 			}
+
 			if took := time.Since(began); took != c.took {
 				t.Errorf("the lists took %s, want %s with %d at once", took, c.took, maxStreams)
 			}

@@ -22,6 +22,7 @@ func (d *inquiry) ruleFor(h placement.Hold) *cluster.Rule {
 			return &d.snap.Rules[i]
 		}
 	}
+
 	return new(d.replication.DefaultRule())
 }
 
@@ -35,6 +36,7 @@ func (d *inquiry) engineFor(h placement.Hold) cluster.Engine {
 	if h.Store == 0 && d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
 		return cluster.TiFlash
 	}
+
 	return d.source(h).Engine()
 }
 
@@ -42,6 +44,7 @@ func addStores(n int, engine cluster.Engine) string {
 	if n > 1 {
 		return fmt.Sprintf("add %d %s stores", n, engine.Name())
 	}
+
 	return "add a " + engine.Name() + " store"
 }
 
@@ -60,6 +63,7 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 	if near && len(rule.LocationLabels) > 0 {
 		depth = max(depth, 1)
 	}
+
 	for _, key := range rule.LocationLabels[:depth] {
 		label := key + "=" + old.Label(key)
 		if old.Label(key) != "" && key != "host" && !slices.Contains(labels, label) { // a new host is another one
@@ -70,6 +74,7 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 	if len(labels) == 0 {
 		return addStores(n, d.engineFor(h))
 	}
+
 	return addStores(n, d.engineFor(h)) + " with " + strings.Join(labels, ", ")
 }
 
@@ -86,6 +91,7 @@ func labelFor(c cluster.LabelConstraint, old *cluster.Store) string {
 	case slices.Contains(c.Values, old.Label(c.Key)):
 		return c.Key + "=" + old.Label(c.Key)
 	}
+
 	return c.Key + "=" + values
 }
 
@@ -96,6 +102,7 @@ func (d *inquiry) fewerReplicas(missing int) string {
 	if n < 3 || n%2 == 0 {
 		return ""
 	}
+
 	return "keep fewer replicas of all data: " + d.pdctl("config set max-replicas %d", n)
 }
 
@@ -104,6 +111,7 @@ func (d *inquiry) keepSubject(missing int) string {
 	if missing > 1 || len(d.subjects) != 1 || !d.begun() || !d.snap.Can(d.subjects[0], cluster.Vote) {
 		return ""
 	}
+
 	return fmt.Sprintf("keep store %d: %s", d.subjects[0].ID, d.ebb("cancel-offline", d.subjects...))
 }
 
@@ -113,6 +121,7 @@ func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []string) {
 	engine := d.engineFor(h)
 	asked := d.subjects.of(engine)
 	spare := asked[min(len(asked), max(1, len(asked)-missing)):]
+
 	others := d.all.of(engine).that((*cluster.Store).Leaving).without(asked...)
 
 	for _, s := range d.able(cluster.Vote, slices.Concat(spare, others)) {
@@ -122,6 +131,7 @@ func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []string) {
 			ways = append(ways, fmt.Sprintf("take out store %d later", s.ID))
 		}
 	}
+
 	return ways[:min(len(ways), 3)]
 }
 
@@ -136,6 +146,7 @@ func (d *inquiry) clearIsolation(rule *cluster.Rule) string {
 	if rule.Name() == defaultRule && (carries || !d.replication.EnablePlacementRules) {
 		return d.curl("POST", "config") + ` -d '{"isolation-level":""}'`
 	}
+
 	return fmt.Sprintf("remove isolation_level of rule %s in rules.json, between: %s; %s",
 		rule.Name(), d.pdctl("config placement-rules load"), d.pdctl("config placement-rules save"))
 }

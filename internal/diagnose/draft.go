@@ -22,10 +22,16 @@ type draft struct {
 func (d *inquiry) say(result finding.Result, format string, args ...any) *draft {
 	c := d.cause
 	f := &draft{Finding: finding.Finding{
-		ID: c.ID, Name: c.Name, Doc: c.Doc(), Certainty: c.certainty,
-		Result: result, Summary: fmt.Sprintf(format, args...),
+		ID:        c.ID,
+		Name:      c.Name,
+		Doc:       c.Doc(),
+		Certainty: c.certainty,
+		Result:    result,
+		Summary:   fmt.Sprintf(format, args...),
 	}}
+
 	d.found = append(d.found, f)
+
 	return f
 }
 
@@ -71,9 +77,11 @@ func (f *draft) whyEach(stores storeList, fact func(*cluster.Store) string) *dra
 	for _, s := range stores[:min(len(stores), most)] {
 		f.why("stores: %s %s", s, fact(s))
 	}
+
 	if more := len(stores) - most; more > 0 {
 		f.why("%d more stores like them", more)
 	}
+
 	return f
 }
 
@@ -94,6 +102,7 @@ func (f *draft) done() finding.Finding {
 	if ways := slices.DeleteFunc(f.ways, func(way string) bool { return way == "" }); len(ways) > 0 {
 		f.Next, f.Danger = finding.Choose(f.needed, ways...), cmp.Or(f.Danger, "none")
 	}
+
 	return f.Finding
 }
 
@@ -104,9 +113,11 @@ func (d *inquiry) ebb(verb string, stores ...*cluster.Store) string {
 	if len(stores) > 0 {
 		command += " -N " + cluster.Join(cluster.StoreIDs(stores), ",")
 	}
+
 	if flagged {
 		command += " --" + flags
 	}
+
 	return command
 }
 
@@ -127,6 +138,7 @@ func (d *inquiry) leaderURL() string {
 	if m := d.snap.Members; m != nil && len(m.Leader.ClientURLs) > 0 {
 		return m.Leader.ClientURLs[0]
 	}
+
 	return "PD"
 }
 

@@ -87,7 +87,10 @@ func evicted(ids ...id) edit { return func(f *fakePD) { f.snap.EvictLeader = ids
 
 func absent(ids ...id) edit {
 	return func(f *fakePD) {
-		f.snap.Stores = slices.DeleteFunc(f.snap.Stores, func(s cluster.Store) bool { return slices.Contains(ids, s.ID) })
+		f.snap.Stores = slices.DeleteFunc(f.snap.Stores, func(s cluster.Store) bool {
+			return slices.Contains(ids,
+				s.ID)
+		})
 	}
 }
 
@@ -104,6 +107,7 @@ func isolated(zones string) edit {
 		for i := range f.snap.Stores {
 			labelled("zone", zones[i:i+1], f.snap.Stores[i].ID)(f)
 		}
+
 		f.snap.Replication.LocationLabels, f.snap.Replication.IsolationLevel = []string{"zone"}, "zone"
 		for i := range f.snap.Rules {
 			f.snap.Rules[i].LocationLabels, f.snap.Rules[i].IsolationLevel = []string{"zone"}, "zone"
@@ -115,6 +119,7 @@ func isolated(zones string) edit {
 func policy(name string, ids ...id) edit {
 	return func(f *fakePD) {
 		labelled("disk", "ssd", ids...)(f)
+
 		for i := range f.snap.Rules {
 			r := &f.snap.Rules[i]
 			r.GroupID, r.ID, _ = strings.Cut(name, "/")
@@ -127,10 +132,12 @@ func policy(name string, ids ...id) edit {
 func tiflash(f *fakePD) {
 	labelled("engine", "tiflash", 91, 92)(f)
 	leaving(91)(f)
+
 	f.snap.Rules = append(f.snap.Rules, cluster.Rule{
 		GroupID: "tiflash", ID: "table-45-r", Role: cluster.RoleLearner, Count: 2,
 		LabelConstraints: []cluster.LabelConstraint{{Key: "engine", Op: "in", Values: []string{"tiflash"}}},
 	})
+
 	f.regions = nil
 	r := f.add(1, 2, 3, 91, 92)
 	r.Peers[3].Role, r.Peers[4].Role = cluster.Learner, cluster.Learner
@@ -200,6 +207,7 @@ func running(age time.Duration, brief string, steps ...string) edit {
 	if brief == "" {
 		op.Desc = leaveJointState
 	}
+
 	return func(f *fakePD) { f.running = append(f.running, op) }
 }
 

@@ -126,9 +126,11 @@ func newEvidence(snap *cluster.Snapshot, stores []cluster.StoreID) *Evidence {
 		Unread:   make(map[cluster.Field]string),
 		Absent:   make(map[cluster.Field]string),
 	}
+
 	for field, err := range snap.Unread {
 		ev.Unread[field] = err.Error()
 	}
+
 	return ev
 }
 
@@ -138,6 +140,7 @@ func (ev *Evidence) unread(f cluster.Field) string {
 	if text := ev.Unread[f]; text != "" {
 		return text
 	}
+
 	missing := map[cluster.Field]bool{
 		cluster.FieldSchedule:    ev.Snapshot.Schedule == nil,
 		cluster.FieldReplication: ev.Snapshot.Replication == nil,
@@ -148,6 +151,7 @@ func (ev *Evidence) unread(f cluster.Field) string {
 	if missing[f] && ev.Absent[f] == "" {
 		return "it was not read"
 	}
+
 	return ""
 }
 
@@ -166,8 +170,10 @@ func (ev *Evidence) supposing(leaving ...cluster.StoreID) *cluster.Snapshot {
 		if s.State == cluster.Up && slices.Contains(leaving, s.ID) {
 			s.State = cluster.Offline
 		}
+
 		s.PhysicallyDestroyed = s.PhysicallyDestroyed && ev.silent(s)
 	}
+
 	return &snap
 }
 

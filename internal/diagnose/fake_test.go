@@ -46,19 +46,24 @@ func healthy(stores, regions int) *fakePD {
 		ReadAt: noon, PDVersion: "v8.5.7", Limits: cluster.StoreLimits{}, Unread: cluster.Unread{},
 		Members: &cluster.Members{Leader: cluster.Member{ClientURLs: []string{"http://pd"}}},
 		Schedule: &cluster.ScheduleConfig{
-			ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64, MaxStoreDownTime: 30 * time.Minute,
-			LowSpaceRatio: 0.8, ReplaceOfflineReplica: true, RemoveDownReplica: true,
+			ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64,
+			MaxStoreDownTime: 30 * time.Minute,
+			LowSpaceRatio:    0.8, ReplaceOfflineReplica: true, RemoveDownReplica: true,
 		},
 		Replication: &cluster.ReplicationConfig{MaxReplicas: 3, EnablePlacementRules: true},
 		Rules:       []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
 	}
+
 	for i := range id(stores) {
 		f.store(i + 1)
 	}
+
 	leaving(id(stores))(f)
+
 	for i := range regions {
 		f.add(id(stores), id(1+i%(stores-1)), id(1+(i+1)%(stores-1)))
 	}
+
 	return f
 }
 
@@ -69,10 +74,13 @@ func (f *fakePD) store(n id) *cluster.Store {
 	if f.snap.Store(n) == nil {
 		f.snap.Limits[n] = cluster.DefaultStoreLimit(cluster.TiKV)
 		f.snap.Stores = append(f.snap.Stores, cluster.Store{
-			ID: n, Address: fmt.Sprintf("10.0.1.%d:20160", n), StateName: cluster.StateUp, LastHeartbeat: noon, RegionCount: 500,
-			Capacity: cluster.Size{Bytes: tebibyte, Known: true}, Available: cluster.Size{Bytes: tebibyte / 2, Known: true},
+			ID: n, Address: fmt.Sprintf("10.0.1.%d:20160", n), StateName: cluster.StateUp, LastHeartbeat: noon,
+			RegionCount: 500,
+			Capacity:    cluster.Size{Bytes: tebibyte, Known: true},
+			Available:   cluster.Size{Bytes: tebibyte / 2, Known: true},
 		})
 	}
+
 	return f.snap.Store(n)
 }
 
@@ -83,36 +91,46 @@ func (f *fakePD) add(stores ...id) *cluster.Region {
 		ID: cluster.RegionID(1000 + n), ApproximateSizeMiB: 96,
 		StartKey: fmt.Appendf(nil, "k%03d", n), EndKey: fmt.Appendf(nil, "k%03d", n+1),
 	}
+
 	for _, store := range stores {
 		r.Peers = append(r.Peers, cluster.Peer{ID: 100 + uint64(store), StoreID: store})
 	}
+
 	r.Leader = r.Peers[min(1, len(stores)-1)]
 	f.regions = append(f.regions, r)
+
 	return &f.regions[n]
 }
 
 // collect changes the cluster, and reads the evidence.
 func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 	t.Helper()
+
 	for _, change := range edits {
 		change(f)
 	}
+
 	if f.asked == nil {
 		f.asked = Leaving(f.snap)
 	}
+
 	ev, err := Collect(t.Context(), f, f.snap, CollectOptions{
-		Stores: f.asked, Past: map[id]Past{5: f.past}, Sleep: func(context.Context, time.Duration) error { return nil },
+		Stores: f.asked, Past: map[id]Past{5: f.past},
+		Sleep: func(context.Context, time.Duration) error { return nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ev.Tables, ev.Hosts = make(map[int64]Table), make(map[id]Host)
 	for _, s := range f.snap.Stores {
 		ev.Nodes = append(ev.Nodes, Node{ID: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}
+
 	for _, add := range f.beside {
 		add(ev)
 	}
+
 	return ev
 }
 
@@ -123,6 +141,7 @@ func (f *fakePD) list(keep func(cluster.Region) bool) iter.Seq2[cluster.Region, 
 			if i > 0 && i == f.cutAt {
 				err = errors.New("cut off")
 			}
+
 			if !yield(r, err) {
 				return
 			}
@@ -134,6 +153,7 @@ func (f *fakePD) RegionsOfStore(_ context.Context, store id) iter.Seq2[cluster.R
 	if store == f.unlisted {
 		return func(yield func(cluster.Region, error) bool) { yield(cluster.Region{}, errors.New("broken")) }
 	}
+
 	return f.list(func(r cluster.Region) bool { return r.PeerOn(store) != nil })
 }
 
@@ -145,6 +165,7 @@ func (f *fakePD) Region(_ context.Context, n cluster.RegionID) (cluster.Region, 
 	if r, ok := f.reread[n]; ok {
 		return r, true, nil
 	}
+
 	return f.regions[n-1000], true, nil
 }
 
@@ -155,6 +176,7 @@ func (f *fakePD) RegionStats(context.Context) (*cluster.RegionStats, error) {
 			stats.PeerCount[p.StoreID]++
 		}
 	}
+
 	return stats, nil
 }
 

@@ -19,20 +19,35 @@ var regionGate = gate{
 	needs:   readings{FieldRegions},
 	causes: []Cause{
 		{
-			ID: "D02", Name: "no-leader-or-majority", Title: "Regions without a leader or a live majority",
-			Needs: readings{FieldRegionGaps}, harm: dataUnavailable, certainty: finding.Likely, find: deadRegions,
+			ID:        "D02",
+			Name:      "no-leader-or-majority",
+			Title:     "Regions without a leader or a live majority",
+			Needs:     readings{FieldRegionGaps},
+			harm:      dataUnavailable,
+			certainty: finding.Likely,
+			find:      deadRegions,
 		},
 		{
-			ID: "D07", Name: "orphan-peers", Title: "Regions have peers on a store that PD has no record of",
-			find: orphanPeers,
+			ID:    "D07",
+			Name:  "orphan-peers",
+			Title: "Regions have peers on a store that PD has no record of",
+			find:  orphanPeers,
 		},
 		{
-			ID: "D16", Name: "stuck-change", Title: "A change of replicas does not finish",
-			Needs: readings{FieldOperators, FieldRecords}, certainty: finding.Likely, find: stuckChanges,
+			ID:        "D16",
+			Name:      "stuck-change",
+			Title:     "A change of replicas does not finish",
+			Needs:     readings{FieldOperators, FieldRecords},
+			certainty: finding.Likely,
+			find:      stuckChanges,
 		},
 		{
-			ID: "D39", Name: "too-few-replicas", Title: "Regions have fewer replicas than a placement rule asks for",
-			Needs: slices.Concat(readings{FieldLacking}, placementNeeds), certainty: finding.Likely, find: tooFewReplicas,
+			ID:        "D39",
+			Name:      "too-few-replicas",
+			Title:     "Regions have fewer replicas than a placement rule asks for",
+			Needs:     slices.Concat(readings{FieldLacking}, placementNeeds),
+			certainty: finding.Likely,
+			find:      tooFewReplicas,
 		},
 	},
 }
@@ -51,8 +66,12 @@ func deadRegions(d *inquiry) {
 	if unreported || len(d.having(cluster.Hanging, d.all)) > 0 { // these are the causes then
 		leaderless = cluster.RegionCount{}
 	}
+
 	blocked := minority.Count + leaderless.Count
-	exceedsLost := func(s *cluster.Store) bool { return d.held(placement.NoMajority).on(s).regions().Count > d.Lost.Count }
+
+	exceedsLost := func(s *cluster.Store) bool {
+		return d.held(placement.NoMajority).on(s).regions().Count > d.Lost.Count
+	}
 	if d.Lost.Count > 0 && !slices.ContainsFunc(d.subjects, exceedsLost) {
 		minority = d.Lost // each once, also those that are not on the subjects
 	}
@@ -66,8 +85,10 @@ func deadRegions(d *inquiry) {
 	case leaderless.Count == 0:
 		f = d.problem("%s lost the majority of replicas and cannot be read or written", regionsHave(minority.Count))
 	default:
-		f = d.problem("%s lost the majority of replicas, and %d more have no leader", regionsHave(minority.Count), leaderless.Count)
+		f = d.problem("%s lost the majority of replicas, and %d more have no leader", regionsHave(minority.Count),
+			leaderless.Count)
 	}
+
 	both := minority.Plus(leaderless)
 	f.about(both).why("regions/store: leader, peers, down_peers of Region %s", both)
 	f.Blocked = blocked + d.held(placement.MajorityUnknown).regions().Count
@@ -80,6 +101,7 @@ func deadRegions(d *inquiry) {
 	} else {
 		f.do(searchLogs(both))
 	}
+
 	if warning := cluster.KeepPDLeader(d.snap.PDVersion); warning != "" && leaderless.Count > 0 {
 		f.risk(warning)
 	}
@@ -96,20 +118,25 @@ func orphanPeers(d *inquiry) {
 	if d.Absent[FieldRegionStats] == "" {
 		d.need(FieldRegionStats)
 	}
+
 	var strangers []cluster.StoreID
+
 	peers := 0
 	for id, n := range d.stats.PeerCount {
 		if n > 0 && d.snap.Store(id) == nil {
 			strangers, peers = append(strangers, id), peers+n
 		}
 	}
+
 	slices.Sort(strangers)
 
 	here := d.counted(func(t Tally) cluster.RegionCount { return t.Unknown })
+
 	var f *draft
 	switch {
 	case peers > 0:
-		f = d.problem("%s on %s that PD has no record of", cluster.Plural(peers, "peer"), cluster.Plural(len(strangers), "store")).
+		f = d.problem("%s on %s that PD has no record of", cluster.Plural(peers, "peer"),
+			cluster.Plural(len(strangers), "store")).
 			why("Regions name store %s; PD has no record of it", cluster.IDList(strangers))
 	case here.Count > 0:
 		f = d.problem("%s a peer on a store that PD has no record of", regionsHave(here.Count)).
@@ -117,20 +144,25 @@ func orphanPeers(d *inquiry) {
 	default:
 		return
 	}
+
 	f.Stores, f.Regions, f.Blocked = strangers, here.Examples, d.held(placement.UnknownStore).regions().Count
 
 	// After a restore from a backup that is older than a store.
 	if forgotten := filter(d.Nodes, func(n Node) bool { return n.StoreID == 0 && !n.Offline }); len(forgotten) > 0 {
 		n := forgotten[0]
 		f.Summary = "PD has no record of " + n.ID + ", and Regions have peers on a store that PD does not know"
+
 		f.why("queries on the Regions that it leads wait until it has registered again").
 			do("restart " + n.ID + ", which then registers with PD again: " + n.Restart).
 			risk("do not remove these peers: the store can hold the newest data")
+
 		return
 	}
+
 	if !d.replication.EnablePlacementRules {
 		f.why("config/replicate: enable-placement-rules is false, so PD skips such Regions")
 	}
+
 	f.do(d.ebb("orphans"))
 }
 
@@ -139,24 +171,32 @@ func orphanPeers(d *inquiry) {
 func stuckChanges(d *inquiry) {
 	half := d.counted(func(t Tally) cluster.RegionCount { return t.HalfDone })
 	timedOut := d.counted(func(t Tally) cluster.RegionCount { return t.TimedOut })
+
 	overdue := d.overdue()
 	for _, id := range half.Plus(timedOut).Examples {
 		op, ok := overdue[id]
 		if !ok {
 			continue
 		}
+
 		var f *draft
+
 		if half.Count > 0 {
-			f = d.problem("%s stuck in the middle of a change of replicas: Region %s", cluster.Agree(half.Count, "Region", "is", "are"), half).
+			f = d.problem("%s stuck in the middle of a change of replicas: Region %s",
+				cluster.Agree(half.Count, "Region", "is", "are"), half).
 				holds(half).do(searchLogs(half))
 		} else {
-			f = d.say(d.passing(timedOut.Count), "the last move of %s ran into its timeout; PD tries again", regions(timedOut.Count)).
+			f = d.say(d.passing(timedOut.Count), "the last move of %s ran into its timeout; PD tries again",
+				regions(timedOut.Count)).
 				holds(timedOut).do("check disk and network of the stores that take the Regions: " + d.stores(destinations(op)...).String())
 		}
+
 		if half.Count == 0 && timedOut.Count == 1 { // that happens
 			f.Result, f.Blocked, f.ways = finding.Note, 0, nil
 		}
+
 		f.why("operators: Region %d: %s {%s} does not get past: %s", id, op.Desc, op.Brief, stepOf(op))
+
 		return
 	}
 }
@@ -168,7 +208,9 @@ func tooFewReplicas(d *inquiry) {
 	if len(holds) == 0 {
 		return
 	}
+
 	all := holds.regions()
+
 	f := d.problem("%s fewer replicas than a placement rule asks for", regionsHave(all.Count)).about(all).
 		why("regions/check/miss-peer: Region %s", all)
 
@@ -182,6 +224,7 @@ func tooFewReplicas(d *inquiry) {
 		why, cures := d.noPlace(h)
 		f.Summary += ": " + why
 		f.do(cures...).do(d.another(h, 1, false))
+
 		if h.Reason == placement.TargetBusy {
 			f.Result = finding.Warning
 		}
@@ -194,6 +237,7 @@ func tooFewReplicas(d *inquiry) {
 		if d.wasRead(FieldOperators) {
 			f.Summary += ", and PD has not begun to add them"
 		}
+
 		way, danger := d.lastResort(holds)
 		f.Result = finding.Warning
 		f.do("look again in a minute. If nothing has changed, " + way).risk(danger)
@@ -206,9 +250,11 @@ func (d *inquiry) noPlace(h placement.Hold) (why string, cures []string) {
 	if state, cures := d.obstacle(h); state != "" {
 		return stores.String() + " " + state, cures
 	}
+
 	if len(stores) > 0 {
 		return "no other store has the labels that " + d.ruleName(h) + " asks for", nil
 	}
+
 	return d.storesMissing(holdList{h}), nil
 }
 
@@ -225,10 +271,12 @@ func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags strin
 	c := newCollector(pd, snap, CollectOptions{})
 	c.ev.Cluster = flags
 	c.readLacking(ctx)
+
 	for _, f := range Run(c.ev).Causes {
 		if f.Name == "too-few-replicas" && f.Result == finding.Problem {
 			return &f
 		}
 	}
+
 	return nil
 }

@@ -15,28 +15,47 @@ var schedulingGate = gate{
 	refuses: true,
 	causes: []Cause{
 		{
-			ID: "D21", Name: "unsafe-recovery", Title: "An unsafe recovery is running",
-			Needs: readings{cluster.FieldUnsafeRecovery}, harm: recovering, find: unsafeRecovery,
+			ID:    "D21",
+			Name:  "unsafe-recovery",
+			Title: "An unsafe recovery is running",
+			Needs: readings{cluster.FieldUnsafeRecovery},
+			harm:  recovering,
+			find:  unsafeRecovery,
 		},
 		{
-			ID: "D13", Name: "scheduling-halted", Title: "PD's scheduling is halted",
-			Needs: readings{cluster.FieldSchedule, cluster.FieldUnsafeRecovery}, find: schedulingHalted,
+			ID:    "D13",
+			Name:  "scheduling-halted",
+			Title: "PD's scheduling is halted",
+			Needs: readings{cluster.FieldSchedule, cluster.FieldUnsafeRecovery},
+			find:  schedulingHalted,
 		},
 		{
-			ID: "P16", Name: "checker-paused", Title: "A checker of PD is paused",
-			Needs: readings{cluster.FieldPausedCheckers, cluster.FieldReplication}, find: pausedCheckers,
+			ID:    "P16",
+			Name:  "checker-paused",
+			Title: "A checker of PD is paused",
+			Needs: readings{cluster.FieldPausedCheckers, cluster.FieldReplication},
+			find:  pausedCheckers,
 		},
 		{
-			ID: "P07", Name: "replica-schedule-limit", Title: "PD runs too few operators at once",
-			Needs: readings{cluster.FieldSchedule}, find: replicaLimit,
+			ID:    "P07",
+			Name:  "replica-schedule-limit",
+			Title: "PD runs too few operators at once",
+			Needs: readings{cluster.FieldSchedule},
+			find:  replicaLimit,
 		},
 		{
-			ID: "D31", Name: "replacing-off", Title: "PD does not replace replicas on offline stores",
-			Needs: readings{cluster.FieldSchedule, cluster.FieldReplication}, find: replacingOff,
+			ID:    "D31",
+			Name:  "replacing-off",
+			Title: "PD does not replace replicas on offline stores",
+			Needs: readings{cluster.FieldSchedule, cluster.FieldReplication},
+			find:  replacingOff,
 		},
 		{
-			ID: "D32", Name: "schedule-denied", Title: "Scheduling is denied for some key ranges",
-			Needs: readings{cluster.FieldPDVersion}, find: scheduleDenied,
+			ID:    "D32",
+			Name:  "schedule-denied",
+			Title: "Scheduling is denied for some key ranges",
+			Needs: readings{cluster.FieldPDVersion},
+			find:  scheduleDenied,
 		},
 	},
 }
@@ -48,6 +67,7 @@ func (d *inquiry) stop(summary string) *draft {
 	if d.stopped == nil {
 		d.stopped = f
 	}
+
 	return f
 }
 
@@ -56,7 +76,9 @@ func unsafeRecovery(d *inquiry) {
 	if d.snap.UnsafeRecovery == "" {
 		return
 	}
+
 	next := "wait for its end: " + d.pdctl("unsafe remove-failed-stores show")
+
 	removed := d.snap.Recovered
 	if len(removed) > 0 {
 		next = "keep the hosts of " + cluster.StoresText(removed) + " off, and " + next
@@ -64,10 +86,12 @@ func unsafeRecovery(d *inquiry) {
 			next = "start " + awaited.String() + ", for which the recovery waits; " + next
 		}
 	}
+
 	f := d.stop("an unsafe recovery is running: " + d.snap.UnsafeRecovery).
 		why("admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
 		do(next).
 		risk("a removed store that starts again can lead its Regions a second time")
+
 	f.Stores = removed
 }
 
@@ -76,6 +100,7 @@ func schedulingHalted(d *inquiry) {
 	if !d.schedule.HaltScheduling || d.stopped != nil || !d.need(cluster.FieldUnsafeRecovery) {
 		return
 	}
+
 	if !d.restored("halt-scheduling is true") {
 		d.stop("scheduling is halted: PD moves no Region").
 			why("config/schedule: halt-scheduling is true").
@@ -92,6 +117,7 @@ func (d *inquiry) restored(setting string) bool {
 			why("config/schedule: %s", setting).
 			do(d.ebb("pd resume"))
 	}
+
 	return d.Restored
 }
 
@@ -117,6 +143,7 @@ func pausedCheckers(d *inquiry) {
 		default:
 			continue
 		}
+
 		f.why("checker/%s: paused is true", name).
 			do(d.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
 			risk("PD starts to repair Regions again; ask who paused it first")
@@ -134,6 +161,7 @@ func replicaLimit(d *inquiry) {
 			why("config/schedule: replica-schedule-limit is 0").
 			do(d.pdctl("config set replica-schedule-limit 64")).
 			risk("Regions start to move; BR or an unsafe recovery can have set it: ask first")
+
 		if len(d.subjects) == 0 {
 			f.Result = finding.Note
 		}
@@ -156,6 +184,7 @@ func replacingOff(d *inquiry) {
 			why("config/schedule: enable-replace-offline-replica is false; config/replicate: enable-placement-rules is false").
 			do(d.pdctl("config set enable-replace-offline-replica true")).
 			risk("Regions of every offline store start to move")
+
 		f.Blocked = d.remaining
 	}
 }
@@ -164,7 +193,9 @@ func replacingOff(d *inquiry) {
 // it also keeps the rule checker away (pd#6426).
 func scheduleDenied(d *inquiry) {
 	r := d.release
-	blocks := r.AtLeast(6, 0) && r.Before(cluster.Release{Major: 6, Minor: 5, Patch: 3}) || r.Major == 7 && r.Minor == 0
+	blocks := r.AtLeast(6, 0) && r.Before(cluster.Release{Major: 6, Minor: 5, Patch: 3}) ||
+		r.Major == 7 && r.Minor == 0
+
 	switch {
 	case blocks:
 		d.need(FieldRegionLabels)
@@ -173,8 +204,12 @@ func scheduleDenied(d *inquiry) {
 		return
 	}
 
-	rules := slices.DeleteFunc(slices.Clone(d.LabelRules), func(r cluster.RegionLabelRule) bool { return !r.DeniesScheduling() })
+	rules := slices.DeleteFunc(slices.Clone(d.LabelRules), func(r cluster.RegionLabelRule) bool {
+		return !r.DeniesScheduling()
+	})
+
 	denied := d.counted(func(t Tally) cluster.RegionCount { return t.Denied })
+
 	var f *draft
 	switch {
 	case len(rules) == 0:
@@ -183,10 +218,13 @@ func scheduleDenied(d *inquiry) {
 		f = d.problem("%s in key ranges with schedule=deny, which keeps PD %s from moving them at all",
 			cluster.Agree(denied.Count, "Region", "lies", "lie"), d.snap.PDVersion).holds(denied)
 	default:
-		f = d.note("%s with schedule=deny: no merging or balancing there; backups and imports set it for a while", cluster.Plural(len(rules), "key range rule"))
+		f = d.note("%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
+			cluster.Plural(len(rules), "key range rule"))
 	}
+
 	f.why("config/region-label/rules: %s", rules[0].ID).
 		do("wait until the backup or import has ended").
-		do("left behind by a tool that died: " + d.curl("DELETE", "config/region-label/rule/"+url.PathEscape(rules[0].ID))).
+		do("left behind by a tool that died: " + d.curl("DELETE",
+			"config/region-label/rule/"+url.PathEscape(rules[0].ID))).
 		risk("an import that still runs slows down or fails")
 }

@@ -17,28 +17,48 @@ var speedGate = gate{
 	slows: true,
 	causes: []Cause{
 		{
-			ID: "D03", Name: "add-peer-limit", Title: "Store limits set the speed",
-			certainty: finding.Likely, find: addPeerLimit,
+			ID:        "D03",
+			Name:      "add-peer-limit",
+			Title:     "Store limits set the speed",
+			certainty: finding.Likely,
+			find:      addPeerLimit,
 		},
 		{
-			ID: "P06", Name: "remove-peer-limit", Title: "The remove-peer limit of a store being scaled in was lowered",
-			find: removePeerLimit,
+			ID:    "P06",
+			Name:  "remove-peer-limit",
+			Title: "The remove-peer limit of a store being scaled in was lowered",
+			find:  removePeerLimit,
 		},
 		{
-			ID: "P08", Name: "old-limits", Title: "Settings from before PD 5.3 slow down the scale-in",
-			Needs: readings{cluster.FieldSchedule}, find: oldLimits,
+			ID:    "P08",
+			Name:  "old-limits",
+			Title: "Settings from before PD 5.3 slow down the scale-in",
+			Needs: readings{cluster.FieldSchedule},
+			find:  oldLimits,
 		},
 		{
-			ID: "D17", Name: "big-regions", Title: "Large Regions take long to move",
-			Needs: readings{FieldRegions}, certainty: finding.Likely, find: bigRegions,
+			ID:        "D17",
+			Name:      "big-regions",
+			Title:     "Large Regions take long to move",
+			Needs:     readings{FieldRegions},
+			certainty: finding.Likely,
+			find:      bigRegions,
 		},
 		{
-			ID: "P12", Name: "down-peers", Title: "Regions have peers that are down",
-			Needs: readings{FieldRegions}, certainty: finding.Likely, find: downPeers,
+			ID:        "P12",
+			Name:      "down-peers",
+			Title:     "Regions have peers that are down",
+			Needs:     readings{FieldRegions},
+			certainty: finding.Likely,
+			find:      downPeers,
 		},
 		{
-			ID: "P23", Name: "pd-restarted", Title: "PD has just started",
-			Needs: readings{FieldPDStatus}, certainty: finding.Possible, find: pdRestarted,
+			ID:        "P23",
+			Name:      "pd-restarted",
+			Title:     "PD has just started",
+			Needs:     readings{FieldPDStatus},
+			certainty: finding.Possible,
+			find:      pdRestarted,
 		},
 	},
 }
@@ -49,6 +69,7 @@ func (d *inquiry) limited() bool {
 		d.skip("store-limit-version is v2: PD has no limits per minute")
 		return false
 	}
+
 	return d.remaining > 0 && d.need(cluster.FieldLimits)
 }
 
@@ -57,17 +78,21 @@ func (d *inquiry) limited() bool {
 func addPeerLimit(d *inquiry) {
 	least, slowest := d.outlook.AtLeast, d.outlook.Slowest
 	stores := d.stores(slowest.Stores...)
+
 	crawls := least >= Standstill*time.Duration(d.remaining) // less than a Region a minute
 	if !d.limited() || least < time.Second || slowest.Leaving || len(stores) == 0 || d.stands() && !crawls {
 		return
 	}
 
 	first, limit := stores[0], d.snap.Limits[stores[0].ID].AddPeer
+
 	f := d.warning("store limits allow %s a minute", slowest.Rate()).on(stores...).
 		why("stores/limit: add-peer of store %d is %g", first.ID, limit)
+
 	if len(stores) != len(d.able(cluster.Vote, d.staying.of(first.Engine()))) {
 		f.Summary += " to " + stores.String()
 	}
+
 	if crawls && d.begun() {
 		f.Result, f.Blocked = finding.Problem, d.remaining
 	}
@@ -81,7 +106,8 @@ func addPeerLimit(d *inquiry) {
 	case d.Tuned:
 	case d.release.Reached(26, 3) != cluster.No || !d.snap.TellsLatency(): // ebb tune leaves the limits alone then
 		f.do(d.pdctl("store limit %d %.0f add-peer", first.ID, 2*limit)).
-			risk(fmt.Sprintf("more load on stores that answer queries; PD keeps the limit until you set it back to %.0f", limit))
+			risk(fmt.Sprintf("more load on stores that answer queries; PD keeps the limit until you set it back to %.0f",
+				limit))
 	default:
 		f.do(d.ebb("tune apply")).
 			risk("more load on stores that answer queries; it slows down when they answer slower")
@@ -102,6 +128,7 @@ func (d *inquiry) defaultLimits() string {
 			commands = append(commands, d.setLimit(low, usual, cluster.AddPeer))
 		}
 	}
+
 	return strings.Join(commands, "; ")
 }
 
@@ -110,6 +137,7 @@ func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitTyp
 	if len(stores) == 1 {
 		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
 	}
+
 	return "for id in " + cluster.Join(stores.ids(), " ") + "; do " + d.pdctl("store limit $id %.0f %s", rate, kind) + "; done"
 }
 
@@ -121,9 +149,12 @@ func removePeerLimit(d *inquiry) {
 	if !d.limited() || len(low) == 0 {
 		return
 	}
-	f := d.note("the remove-peer limit of %s is %.0f; PD had removed this limit", low, d.snap.Limits[low[0].ID].RemovePeer).on(low...).
+
+	f := d.note("the remove-peer limit of %s is %.0f; PD had removed this limit", low,
+		d.snap.Limits[low[0].ID].RemovePeer).on(low...).
 		why("stores/limit; setting the limit of all stores at once does that (pd#7091)").
 		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
+
 	if d.outlook.Slowest.Leaving { // and not the add-peer limits of the others
 		f.Result = finding.Warning
 	}
@@ -138,6 +169,7 @@ func oldLimits(d *inquiry) {
 			commands = append(commands, d.pdctl("config set %s %s", setting, usual))
 		}
 	}
+
 	snapshots, pending, patrol := d.schedule.MaxSnapshotCount, d.schedule.MaxPendingPeerCount, d.schedule.PatrolRegionInterval
 	old(snapshots > 0 && snapshots <= 3, "max-snapshot-count", snapshots, "64")
 	old(pending > 0 && pending <= 16, "max-pending-peer-count", pending, "64")
@@ -158,10 +190,13 @@ func bigRegions(d *inquiry) {
 	if big.Count == 0 {
 		return
 	}
+
 	t := d.tallyOf(slices.MaxFunc(d.subjects, func(a, b *cluster.Store) int {
 		return int(d.tallyOf(a).LargestMiB - d.tallyOf(b).LargestMiB)
 	}))
-	d.warning("%s far bigger than usual, up to %s", cluster.Agree(big.Count, "Region", "is", "are"), cluster.FormatMiB(t.LargestMiB)).holds(big).
+
+	d.warning("%s far bigger than usual, up to %s", cluster.Agree(big.Count, "Region", "is", "are"),
+		cluster.FormatMiB(t.LargestMiB)).holds(big).
 		why("regions/store: approximate_size of Region %d is %d MiB", t.Largest, t.LargestMiB).
 		do("split it first: " + d.pdctl("operator add split-region %d --policy=scan", t.Largest)).
 		risk("reads the whole Region once to find the middle")
@@ -174,11 +209,13 @@ func downPeers(d *inquiry) {
 	fragile := d.counted(func(t Tally) cluster.RegionCount { return t.Fragile })
 	switch {
 	case waiting.Count > 0:
-		d.warning("%s for another replica of the same Region, which is down or not up to date", cluster.Agree(waiting.Count, "Region", "waits", "wait")).holds(waiting).
+		d.warning("%s for another replica of the same Region, which is down or not up to date",
+			cluster.Agree(waiting.Count, "Region", "waits", "wait")).holds(waiting).
 			why("regions/store: down_peers, pending_peers of Region %s", waiting).
 			do("if the same Regions still wait in five minutes, " + searchLogs(waiting))
 	case fragile.Count > 0:
-		d.note("%s another replica that is down; start its store before another store stops", regionsHave(fragile.Count)).about(fragile).
+		d.note("%s another replica that is down; start its store before another store stops",
+			regionsHave(fragile.Count)).about(fragile).
 			why("regions/store: down_peers of Region %s", fragile).
 			why("PD never replaces a down peer on a store that is Up (pd#10778)")
 	}
@@ -190,11 +227,13 @@ func (d *inquiry) starting() bool {
 	if d.PDStatus == nil || d.now.Sub(d.PDStatus.StartTime) >= cluster.CollectTimeout {
 		return false
 	}
+
 	for _, t := range d.tracks {
 		if t.left && !t.since.Before(d.PDStatus.StartTime) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -202,10 +241,14 @@ func pdRestarted(d *inquiry) {
 	if !d.starting() || d.remaining == 0 || slices.ContainsFunc(d.Running, d.movesOff) {
 		return
 	}
+
 	started := d.PDStatus.StartTime
-	f := d.warning("the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most", cluster.FormatDuration(max(d.now.Sub(started), 0))).
+
+	f := d.warning("the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
+		cluster.FormatDuration(max(d.now.Sub(started), 0))).
 		why("status: start_timestamp %s", started.UTC().Format("15:04:05Z")).
 		do("wait, and look again")
+
 	if d.stands() {
 		f.Blocked = d.remaining
 	}

@@ -22,40 +22,69 @@ var targetGate = gate{
 	needs:   slices.Concat(placementNeeds, readings{FieldRegions}),
 	causes: []Cause{
 		{
-			ID: "D01", Name: "not-enough-stores", Title: "Too few stores remain for a placement rule",
-			certainty: finding.Likely, find: tooFewStores,
+			ID:        "D01",
+			Name:      "not-enough-stores",
+			Title:     "Too few stores remain for a placement rule",
+			certainty: finding.Likely,
+			find:      tooFewStores,
 		},
 		{
-			ID: "D11", Name: "several-leaving", Title: "Too many stores are scaled in at once",
-			certainty: finding.Likely, find: severalLeaving,
+			ID:        "D11",
+			Name:      "several-leaving",
+			Title:     "Too many stores are scaled in at once",
+			certainty: finding.Likely,
+			find:      severalLeaving,
 		},
 		{
-			ID: "D04", Name: "tiflash-replicas", Title: "A table needs more TiFlash replicas than stores remain",
-			certainty: finding.Likely, find: tiflashReplicas,
+			ID:        "D04",
+			Name:      "tiflash-replicas",
+			Title:     "A table needs more TiFlash replicas than stores remain",
+			certainty: finding.Likely,
+			find:      tiflashReplicas,
 		},
 		{
-			ID: "D14", Name: "labels-or-isolation", Title: "No store has the labels or the location that a rule asks for",
-			certainty: finding.Likely, find: wrongLabels,
+			ID:        "D14",
+			Name:      "labels-or-isolation",
+			Title:     "No store has the labels or the location that a rule asks for",
+			certainty: finding.Likely,
+			find:      wrongLabels,
 		},
 		{
-			ID: "D20", Name: "dead-store", Title: "A store is dead",
-			find: deadTargets,
+			ID:    "D20",
+			Name:  "dead-store",
+			Title: "A store is dead",
+			find:  deadTargets,
 		},
 		{
-			ID: "D10", Name: "low-space", Title: "Stores are low on space",
-			Needs: readings{cluster.FieldSchedule}, certainty: finding.Likely, find: fullTargets,
+			ID:        "D10",
+			Name:      "low-space",
+			Title:     "Stores are low on space",
+			Needs:     readings{cluster.FieldSchedule},
+			certainty: finding.Likely,
+			find:      fullTargets,
 		},
 		{
-			ID: "D18", Name: "busy-targets", Title: "Regions wait for busy stores",
-			certainty: finding.Likely, find: busyTargets,
+			ID:        "D18",
+			Name:      "busy-targets",
+			Title:     "Regions wait for busy stores",
+			certainty: finding.Likely,
+			find:      busyTargets,
 		},
 		{
-			ID: "D12", Name: "evict-leader", Title: "Remaining stores accept no leaders",
-			Needs: readings{cluster.FieldEvictLeader}, certainty: finding.Likely, find: evictedTargets,
+			ID:        "D12",
+			Name:      "evict-leader",
+			Title:     "Remaining stores accept no leaders",
+			Needs:     readings{cluster.FieldEvictLeader},
+			certainty: finding.Likely,
+			find:      evictedTargets,
 		},
 		{
-			ID: "D25", Name: "refused-by-pd", Title: "PD refuses to take the stores offline",
-			Needs: readings{cluster.FieldPDVersion}, certainty: finding.Likely, find: refusedByPD,
+			ID:        "D25",
+			Name:      "refused-by-pd",
+			Title:     "PD refuses to take the stores offline",
+			Needs:     readings{cluster.FieldPDVersion},
+			certainty: finding.Likely,
+			find:      refusedByPD,
 		},
 	},
 }
@@ -85,6 +114,7 @@ func (d *inquiry) blame(h placement.Hold) string {
 	case len(d.staysInstead(h, n)) >= n:
 		return "several-leaving"
 	}
+
 	return "not-enough-stores"
 }
 
@@ -94,9 +124,11 @@ func (d *inquiry) placeless() holdList {
 	holds := d.held(placement.NoTarget, placement.TargetBusy).that(func(h placement.Hold) bool {
 		return d.blame(h) == d.cause.Name
 	})
+
 	if dropped := holds.that(d.isDropped); len(dropped) > 0 {
 		d.droppedTable(dropped)
 	}
+
 	return slices.DeleteFunc(holds, d.isDropped)
 }
 
@@ -106,6 +138,7 @@ func (d *inquiry) keepsFromStores(holds holdList, summary string) *draft {
 	for _, h := range holds {
 		f.Stores = append(f.Stores, h.Targets...)
 	}
+
 	slices.Sort(f.Stores)
 	f.Stores = slices.Compact(f.Stores)
 
@@ -119,6 +152,7 @@ func (d *inquiry) keepsFromStores(holds holdList, summary string) *draft {
 	default:
 		f.why("config/replicate: max-replicas is %d", rule.Count)
 	}
+
 	return f
 }
 
@@ -128,6 +162,7 @@ func (d *inquiry) cannotLeave(holds holdList, format string, args ...any) *draft
 	if strings.HasPrefix(who, "all ") {
 		who = fmt.Sprintf("none of the %d Regions can leave", holds.regions().Count)
 	}
+
 	return d.keepsFromStores(holds, who+": "+fmt.Sprintf(format, args...))
 }
 
@@ -145,10 +180,12 @@ func (d *inquiry) obstacle(h placement.Hold) (state string, cures []string) {
 		if canStay := d.able(cluster.Vote, stores); len(canStay) > 0 {
 			cures = []string{d.ebb("cancel-offline", canStay...)}
 		}
+
 		return are + " being scaled in", cures
 	case h.Reason == placement.TargetBusy:
 		return are + " busy", []string{"check disk and CPU of " + stores.String()}
 	}
+
 	return "", nil
 }
 
@@ -157,6 +194,7 @@ func (d *inquiry) waitsForStores(holds holdList, verb string, fact func(*cluster
 	h := holds[0]
 	stores := d.stores(h.Targets...)
 	state, cures := d.obstacle(h)
+
 	return d.keepsFromStores(holds, fmt.Sprintf("%s %s %s, which %s", d.share(holds), verb, stores, state)).
 		whyEach(stores, fact).
 		do(cures...).
@@ -165,6 +203,7 @@ func (d *inquiry) waitsForStores(holds holdList, verb string, fact func(*cluster
 
 func tooFewStores(d *inquiry) {
 	d.doubtHeld(placement.Unknown)
+
 	if holds := d.placeless(); len(holds) > 0 {
 		h, n := holds[0], holds.missing()
 		f := d.cannotLeave(holds, "%s", d.storesMissing(holds))
@@ -174,21 +213,26 @@ func tooFewStores(d *inquiry) {
 		for _, s := range silent[:min(len(silent), 3)] {
 			f.do(d.revive(storeList{s})...)
 		}
+
 		f.do(d.staysInstead(h, n)...)
+
 		if n > 1 {
 			f.do(d.another(h, 1, false) + " (each one counts)")
 		} else {
 			f.do(d.another(h, 1, false))
 		}
+
 		if d.ruleFor(h).Name() == defaultRule { // others have their own count
 			f.do(d.fewerReplicas(n))
 		}
+
 		f.do(d.keepSubject(n))
 	}
 
 	// PD does not look ahead, so it can matter what it does first. While stores leave, they show it.
 	if some := d.held(placement.Undecided); len(some) > 0 && len(d.planned()) > 0 {
-		d.say(finding.Unknown, "%s can stay: that depends on where PD puts other replicas first", regions(some.regions().Count)).
+		d.say(finding.Unknown, "%s can stay: that depends on where PD puts other replicas first",
+			regions(some.regions().Count)).
 			holds(some.regions()).
 			why("regions/store, config/rules: Region %s", some.regions()).
 			do(d.another(some[0], 1, true))
@@ -205,12 +249,16 @@ func severalLeaving(d *inquiry) {
 	if len(holds) == 0 {
 		return
 	}
+
 	h, n := holds[0], holds.missing()
 	engine := d.engineFor(h)
 	leaving := d.all.of(engine).that(func(s *cluster.Store) bool { return s.Leaving() || d.isSubject(s.ID) })
-	f := d.cannotLeave(holds, "%d %s stores at once are too many, no other can take their Regions", len(leaving), engine.Name()).
+
+	f := d.cannotLeave(holds, "%d %s stores at once are too many, no other can take their Regions", len(leaving),
+		engine.Name()).
 		do(d.staysInstead(h, n)...).
 		do(d.another(h, 1, false))
+
 	f.needed = n
 }
 
@@ -219,6 +267,7 @@ func wrongLabels(d *inquiry) {
 	if len(holds) == 0 {
 		return
 	}
+
 	h := holds[0]
 	rule, stores := d.ruleFor(h), d.stores(h.Targets...)
 	add, level := d.another(h, holds.missing(), false), rule.IsolationLevel
@@ -229,7 +278,10 @@ func wrongLabels(d *inquiry) {
 		if d.oldLabelSyntax() {
 			remove = `specialUse ""`
 		}
-		d.keepsFromStores(holds, fmt.Sprintf("%s could go only to %s, which %s reserved by the label specialUse", d.share(holds), stores, stores.verb("is", "are"))).
+
+		d.keepsFromStores(holds,
+			fmt.Sprintf("%s could go only to %s, which %s reserved by the label specialUse", d.share(holds), stores,
+				stores.verb("is", "are"))).
 			do(add, d.pdctl("store label %d %s", stores[0].ID, remove), d.keepSubject(1)).
 			risk("the label keeps the store free for something else")
 	case h.Filter == placement.LabelConstraint.String():
@@ -237,12 +289,16 @@ func wrongLabels(d *inquiry) {
 			do(add, "change the placement policy or the rule", d.keepSubject(1)).
 			risk("with another policy, data lies where it was not allowed before")
 	case rule.Count == 1:
-		d.cannotLeave(holds, "PD %s does not move the only replica of a Region while isolation-level is set", d.snap.PDVersion).
+		d.cannotLeave(holds, "PD %s does not move the only replica of a Region while isolation-level is set",
+			d.snap.PDVersion).
 			do(d.clearIsolation(rule))
 	default:
-		if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Label(level) == d.source(h).Label(level) }) {
+		if slices.ContainsFunc(stores, func(s *cluster.Store) bool {
+			return s.Label(level) == d.source(h).Label(level)
+		}) {
 			add = "add a " + d.engineFor(h).Name() + " store in another " + level // a second replica is in that of the leaving store
 		}
+
 		d.cannotLeave(holds, "isolation-level %s keeps replicas apart, and no other %[1]s is free", level).
 			do(add, "clear isolation-level: "+d.clearIsolation(rule), d.keepSubject(1)).
 			risk("without isolation-level, PD can put two replicas of a Region into one " + level)
@@ -251,17 +307,22 @@ func wrongLabels(d *inquiry) {
 
 func deadTargets(d *inquiry) {
 	var named storeList
+
 	if holds := d.placeless(); len(holds) > 0 {
 		f := d.waitsForStores(holds, "could go only to", d.heartbeat)
 		if slices.ContainsFunc(holds, d.outlastsRestart) {
 			f.Result = finding.Problem
 		}
+
 		h := holds[0]
-		if dead := d.having(cluster.Silent, d.stores(h.Targets...)); len(dead) > 0 && h.Reason == placement.TargetBusy && !h.Only {
+		if dead := d.having(cluster.Silent, d.stores(h.Targets...)); len(dead) > 0 &&
+			h.Reason == placement.TargetBusy && !h.Only {
 			f.do("wait " + cluster.FormatDuration(d.untilDown(dead[0])) + ": PD then takes other stores (max-store-down-time)")
 		}
+
 		named = d.stores(f.Stores...)
 	}
+
 	d.silentStores(named)
 }
 
@@ -281,18 +342,24 @@ func fullTargets(d *inquiry) {
 			do(d.keepSubject(1))
 		f.Risk = RiskLowSpace
 	}
+
 	d.room()
 
 	full := d.unnamed(d.having(cluster.Full, d.staying))
 	if len(full) == 0 {
 		return
 	}
+
 	used := 0.0
 	for _, s := range full {
 		used = max(used, 100*s.DiskUsed(0))
 	}
+
 	engine := full[0].Engine().Name()
-	disks := fmt.Sprintf(full.verb("the disk of %s is %.0f %% full", "the disks of %s are up to %.0f %% full"), full, used)
+
+	disks := fmt.Sprintf(full.verb("the disk of %s is %.0f %% full", "the disks of %s are up to %.0f %% full"), full,
+		used)
+
 	d.warning("%s: PD sends no Regions there, and %s stops when its disk is full", disks, engine).on(full...).
 		whyEach(full, space).
 		do("free space on "+full.String(), "add a "+engine+" store: PD then moves Regions there")
@@ -308,13 +375,15 @@ func (d *inquiry) room() {
 	if o.MiB == 0 || len(o.Holds) == 0 {
 		return
 	}
+
 	stores, excess := d.stores(o.Full.Stores...), o.Full.Need-o.Full.Have
 	need := cluster.FormatBytes(uint64(o.Full.Need))
 
 	var f *draft
 	switch {
 	case o.Room == cluster.No && len(stores) > 0:
-		f = d.problem("not enough space: %s can go only to %s, where %s fit", need, stores, cluster.FormatBytes(uint64(max(0, o.Full.Have))))
+		f = d.problem("not enough space: %s can go only to %s, where %s fit", need, stores,
+			cluster.FormatBytes(uint64(max(0, o.Full.Have))))
 	case o.Room == cluster.CannotTell && len(stores) > 0:
 		f = d.warning("it is close whether %s fit on %s", need, stores)
 		if len(d.planned()) > 0 {
@@ -332,8 +401,10 @@ func (d *inquiry) room() {
 	for _, s := range stores {
 		largest = max(largest, float64(s.Capacity.Bytes))
 	}
+
 	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
 	f.Risk = RiskLowSpace
+
 	f.on(stores...).
 		whyEach(stores, space).
 		do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject(1))
@@ -341,6 +412,7 @@ func (d *inquiry) room() {
 
 func busyTargets(d *inquiry) {
 	load := func(s *cluster.Store) string { return "reports " + strings.Join(d.snap.Load(s), ", ") }
+
 	if holds := d.placeless(); len(holds) > 0 {
 		d.waitsForStores(holds, cluster.Word(holds.regions().Count, "waits for", "wait for"), load).
 			risk("none; raising limits does not help now")
@@ -350,18 +422,23 @@ func busyTargets(d *inquiry) {
 	shunned := d.able(cluster.Lead, d.staying.of(cluster.TiKV)).that(d.shunned)
 	for _, s := range shunned {
 		var f *draft
+
 		if s.WriteLatency != nil && *s.WriteLatency >= cluster.SlowLatency {
 			f = d.warning("PD gives store %d no leaders because it is slow: its slow_score is %d", s.ID, s.SlowScore).
 				do("check disk and CPU of " + s.String())
 		} else {
-			f = d.note("PD gives store %d no leaders because it was slow: its slow_score is %d and falls", s.ID, s.SlowScore).
+			f = d.note("PD gives store %d no leaders because it was slow: its slow_score is %d and falls", s.ID,
+				s.SlowScore).
 				do("wait until slow_score is 1, about 5 minutes after the last slow write")
 		}
+
 		f.on(s).why("stores: %s: %s, no leader", s, slowness(s))
 	}
 
-	if busy := d.unnamed(d.having(cluster.Busy, d.staying)).without(shunned...); len(busy) > 0 && len(d.subjects) > 0 {
-		d.note("%s busy, so PD sends no Regions there; the other stores take them", busy.are()).on(busy...).whyEach(busy, load)
+	if busy := d.unnamed(d.having(cluster.Busy, d.staying)).without(shunned...); len(busy) > 0 &&
+		len(d.subjects) > 0 {
+		d.note("%s busy, so PD sends no Regions there; the other stores take them", busy.are()).on(busy...).whyEach(busy,
+			load)
 	}
 }
 
@@ -374,7 +451,9 @@ func (d *inquiry) shunned(s *cluster.Store) bool {
 
 // evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
 func evictedTargets(d *inquiry) {
-	if gone := filter(d.snap.EvictLeader, func(id cluster.StoreID) bool { return d.snap.Store(id).Gone() }); len(gone) > 0 {
+	if gone := filter(d.snap.EvictLeader, func(id cluster.StoreID) bool {
+		return d.snap.Store(id).Gone()
+	}); len(gone) > 0 {
 		f := d.note("evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
 			why("scheduler-config/evict-leader-scheduler/list: %s", cluster.IDList(gone)).
 			do(d.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
@@ -384,31 +463,40 @@ func evictedTargets(d *inquiry) {
 	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV))
 	evicted := d.having(cluster.Evicted, others)
 	with := "with evict-leader on " + cluster.StoresText(evicted.ids())
+
 	remove := d.pdctl("scheduler remove evict-leader-scheduler")
 	if len(evicted) == 1 {
 		remove += "-" + evicted[0].ID.String()
 	}
+
 	stuck, some := d.held(placement.NoNewLeader).regions(), d.held(placement.LeaderUndecided).regions()
 
 	var f *draft
 	switch {
 	case stuck.Count > 0 && len(evicted) == 0:
-		d.problem("%s cannot leave: the placement rules let no other store lead %s", regions(stuck.Count), them(stuck.Count)).holds(stuck).
+		d.problem("%s cannot leave: the placement rules let no other store lead %s", regions(stuck.Count),
+			them(stuck.Count)).holds(stuck).
 			why("regions/store, stores, config/rules: Region %s", stuck).
-			do("add a TiKV store with the labels that the rules ask of leaders", "change the leader constraints of the placement policy")
+			do("add a TiKV store with the labels that the rules ask of leaders",
+				"change the leader constraints of the placement policy")
+
 		return
 	case stuck.Count > 0:
-		f = d.problem("%s cannot leave: no other store may lead %s, %s", regions(stuck.Count), them(stuck.Count), with).holds(stuck)
+		f = d.problem("%s cannot leave: no other store may lead %s, %s", regions(stuck.Count), them(stuck.Count),
+			with).holds(stuck)
 	case some.Count > 0 && len(d.planned()) > 0:
-		f = d.say(finding.Unknown, "%s can stay: PD can choose a store that may not lead %s, %s", regions(some.Count), them(some.Count), with).holds(some)
+		f = d.say(finding.Unknown, "%s can stay: PD can choose a store that may not lead %s, %s",
+			regions(some.Count), them(some.Count), with).holds(some)
 	case len(evicted) == 0:
 		return
 	case d.stands() && d.most(some.Count):
 		f = d.problem("%s cannot hand over the lead, %s", regions(some.Count), with).holds(some)
 	default:
-		f = d.note("evict-leader keeps leaders off %d of %d other TiKV stores: %s", len(evicted), len(others), cluster.IDList(evicted.ids()))
+		f = d.note("evict-leader keeps leaders off %d of %d other TiKV stores: %s", len(evicted), len(others),
+			cluster.IDList(evicted.ids()))
 		remove = "if no store is being restarted: " + remove
 	}
+
 	f.on(evicted...).
 		why("scheduler-config/evict-leader-scheduler/list: %s", cluster.IDList(evicted.ids())).
 		do(remove).
@@ -424,6 +512,7 @@ func refusedByPD(d *inquiry) {
 		d.skip("no store that is Up was asked about")
 		return
 	}
+
 	saysMissing := func(f *draft) bool {
 		return f.Result == finding.Problem && (f.Name == "not-enough-stores" || f.Name == "several-leaving")
 	}
@@ -433,6 +522,7 @@ func refusedByPD(d *inquiry) {
 
 	replicas, up, tikv := d.replication.MaxReplicas, len(d.staying), len(d.staying.of(cluster.TiKV))
 	oldRefuses := up < replicas
+
 	newRefuses := tikv < replicas && len(planned.of(cluster.TiKV)) > 0
 	switch d.release.Reached(26, 3) {
 	case cluster.Yes:
@@ -440,16 +530,20 @@ func refusedByPD(d *inquiry) {
 	case cluster.No:
 		newRefuses = oldRefuses
 	}
+
 	if !oldRefuses && !newRefuses || oldRefuses != newRefuses && !d.need(cluster.FieldPDVersion) {
 		return
 	}
+
 	if !oldRefuses {
 		up = tikv
 	}
 
-	f := d.problem("PD %s refuses: %s would be Up, and max-replicas is %d", d.snap.PDVersion, cluster.Plural(up, "store"), replicas).
+	f := d.problem("PD %s refuses: %s would be Up, and max-replicas is %d", d.snap.PDVersion,
+		cluster.Plural(up, "store"), replicas).
 		why("config/replicate: max-replicas is %d", replicas).
 		do(addStores(replicas-up, cluster.TiKV), d.fewerReplicas(replicas-up))
+
 	f.Risk = RiskStuckRegions
 	if oldRefuses != newRefuses {
 		f.Result = finding.Warning

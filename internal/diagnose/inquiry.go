@@ -40,7 +40,10 @@ type inquiry struct {
 }
 
 var defaultSchedule = cluster.ScheduleConfig{
-	ReplicaScheduleLimit: 64, ReplaceOfflineReplica: true, LowSpaceRatio: 0.8, MaxStoreDownTime: 30 * time.Minute,
+	ReplicaScheduleLimit:  64,
+	ReplaceOfflineReplica: true,
+	LowSpaceRatio:         0.8,
+	MaxStoreDownTime:      30 * time.Minute,
 }
 
 func newInquiry(ev *Evidence) *inquiry {
@@ -56,19 +59,25 @@ func newInquiry(ev *Evidence) *inquiry {
 		outlook:     cmp.Or(ev.Outlook, new(placement.Outlook)),
 		tracks:      make(map[cluster.StoreID]Track),
 	}
+
 	for i := range snap.Stores {
 		d.all = append(d.all, &snap.Stores[i])
 	}
+
 	slices.SortFunc(d.all, func(a, b *cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
 
 	d.subjects = d.stores(ev.Stores...)
+
 	d.staying = d.all.that(func(s *cluster.Store) bool {
 		return isUp(s) && !d.isSubject(s.ID) && s.Engine() != cluster.TiFlashCompute
 	})
+
 	for _, s := range d.subjects {
 		d.remaining += d.tallyOf(s).Regions
 	}
+
 	d.follow()
+
 	return d
 }
 
@@ -79,6 +88,7 @@ func (d *inquiry) stores(ids ...cluster.StoreID) (list storeList) {
 			list = append(list, s)
 		}
 	}
+
 	return list
 }
 
@@ -118,6 +128,7 @@ func (d *inquiry) passing(regions int) finding.Result {
 	if d.begun() && d.most(regions) {
 		return finding.Problem
 	}
+
 	return finding.Warning
 }
 
@@ -126,6 +137,7 @@ func (d *inquiry) tallyOf(s *cluster.Store) Tally {
 	if t := d.Tallies[s.ID]; t != nil && d.Unread[FieldRegions] == "" {
 		return *t
 	}
+
 	return Tally{Regions: s.RegionCount, Leaders: s.LeaderCount, SizeMiB: s.RegionSizeMiB}
 }
 
@@ -134,6 +146,7 @@ func (d *inquiry) counted(pick func(Tally) cluster.RegionCount) (sum cluster.Reg
 	for _, s := range d.subjects {
 		sum = sum.Plus(pick(d.tallyOf(s)))
 	}
+
 	return sum
 }
 
@@ -153,6 +166,7 @@ func (d *inquiry) share(holds holdList) string {
 	case n >= d.remaining:
 		return "all " + regions(n)
 	}
+
 	return fmt.Sprintf("%d of %s", n, regions(d.remaining))
 }
 
@@ -174,6 +188,7 @@ func (l holdList) regions() (sum cluster.RegionCount) {
 	for _, h := range l {
 		sum = sum.Plus(h.Regions)
 	}
+
 	return sum
 }
 
@@ -183,6 +198,7 @@ func (l holdList) missing() int {
 	for _, h := range l {
 		n = max(n, h.Missing)
 	}
+
 	return n
 }
 
@@ -231,5 +247,6 @@ func filter[T any](list []T, keep func(T) bool) (kept []T) {
 			kept = append(kept, item)
 		}
 	}
+
 	return kept
 }

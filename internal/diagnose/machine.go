@@ -20,6 +20,7 @@ func oneMachine(d *inquiry) {
 	if len(machines) == 0 || !d.need(placementNeeds...) {
 		return
 	}
+
 	slices.SortStableFunc(machines, func(a, b cluster.Machine) int { return stops(b).Count - stops(a).Count })
 
 	worst := machines[0]
@@ -27,9 +28,11 @@ func oneMachine(d *inquiry) {
 	if n := stops(worst).Count; n > 0 {
 		harm = "if " + worst.Host + " fails, " + cluster.Agree(n, "Region", "stops", "stop")
 	}
+
 	f := d.warning("%s: %s run there, but their labels do not say so", harm, storeList(worst.Stores)).
 		on(worst.Stores...).about(stops(worst)).
 		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, so change server.labels in the topology too")
+
 	if more := len(machines) - 1; more > 0 {
 		f.Summary += "; " + cluster.Agree(more, "more machine", "is", "are") + " like it"
 	}
@@ -39,8 +42,10 @@ func oneMachine(d *inquiry) {
 		for _, s := range m.Stores {
 			f.why("stores: %s: %s", s, d.location(s, "=", ", "))
 		}
+
 		commands = append(commands, d.relabel(m))
 	}
+
 	f.do(strings.Join(slices.Compact(commands), "\n"))
 }
 
@@ -50,9 +55,11 @@ func (d *inquiry) location(s *cluster.Store, equals, separator string) string {
 	for _, key := range d.snap.LocationLabels() {
 		pairs = append(pairs, cluster.ShellWord(key)+equals+cluster.ShellWord(s.Label(key)))
 	}
+
 	if len(pairs) == 0 {
 		return "no location labels"
 	}
+
 	return strings.Join(pairs, separator)
 }
 
@@ -63,6 +70,7 @@ func (d *inquiry) places(m cluster.Machine) storeList {
 		place := s.Location(d.snap.LocationLabels())
 		first := !named[place]
 		named[place] = true
+
 		return first
 	})
 }
@@ -75,7 +83,8 @@ func (d *inquiry) relabel(m cluster.Machine) string {
 	case len(labels) == 0:
 		return "give each TiKV a label host with the name of its machine, then: " + d.pdctl("config set location-labels host")
 	case len(places) == 0:
-		return fmt.Sprintf("give each TiKV all labels (%s), and those of one machine the same: %s", strings.Join(labels, ", "), d.pdctl("store label ID KEY=VALUE"))
+		return fmt.Sprintf("give each TiKV all labels (%s), and those of one machine the same: %s",
+			strings.Join(labels, ", "), d.pdctl("store label ID KEY=VALUE"))
 	}
 
 	choices := func(place *cluster.Store) int {
@@ -85,22 +94,28 @@ func (d *inquiry) relabel(m cluster.Machine) string {
 				named[s.Location(labels[:depth+1])] = true
 			}
 		}
+
 		return len(named)
 	}
+
 	place := slices.MaxFunc(places, func(a, b *cluster.Store) int { return choices(a) - choices(b) })
 
 	equals := "="
 	if d.oldLabelSyntax() {
 		equals = " "
 	}
+
 	var commands []string
 	for _, s := range m.Stores {
 		if s.Location(labels) != place.Location(labels) {
 			commands = append(commands, d.pdctl("store label %d %s", s.ID, d.location(place, equals, " ")))
 		}
 	}
+
 	return strings.Join(commands, " && ")
 }
 
 // oldLabelSyntax reports whether pd-ctl takes a label as two words, and cannot delete one.
-func (d *inquiry) oldLabelSyntax() bool { return d.release.Before(cluster.Release{Major: 6, Minor: 3}) }
+func (d *inquiry) oldLabelSyntax() bool {
+	return d.release.Before(cluster.Release{Major: 6, Minor: 3})
+}

@@ -70,11 +70,14 @@ func (t Track) With(at time.Time, regions int) Track {
 	case regions < t.counts[n-1].Regions:
 		t.since, t.left = at, true
 	}
+
 	from := max(n-1, 0)
 	for from > 0 && t.counts[from].At.After(at.Add(-Standstill)) {
 		from--
 	}
+
 	t.counts = append(slices.Clone(t.counts[from:]), Count{at, regions})
+
 	return t
 }
 
@@ -84,6 +87,7 @@ func (t Track) read(at time.Time, regions int) Track {
 	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions && at.Sub(t.counts[n-1].At) > Standstill {
 		t = Track{late: true}
 	}
+
 	return t.With(at, regions)
 }
 
@@ -93,7 +97,9 @@ func (t Track) Shift(by time.Duration) Track {
 	for i := range t.counts {
 		t.counts[i].At = t.counts[i].At.Add(by)
 	}
+
 	t.since = t.since.Add(by)
+
 	return t
 }
 
@@ -110,8 +116,10 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	if len(t.counts) == 0 {
 		return m
 	}
+
 	first, last := t.counts[0], t.counts[len(t.counts)-1]
 	m.For = max(last.At.Sub(t.since), 0) // the track may begin with counts by another clock
+
 	// A store with few Regions loses one now and then while others lose many.
 	patience := min(max(Standstill, 5*limits/time.Duration(max(last.Regions, 1))), 5*Standstill)
 	switch {
@@ -124,10 +132,13 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	case t.late:
 		m.State = Unmoved
 	}
+
 	if m.State != Begun && m.State != Moving {
 		return m
 	}
+
 	m.Left = limits
+
 	span := last.At.Sub(first.At)
 	if gone := first.Regions - last.Regions; gone > 0 && span >= secondLook { // less is no rate
 		m.PerSecond = float64(gone) / span.Seconds()
@@ -135,7 +146,9 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 			m.Left = max(limits, time.Duration(float64(last.Regions)/m.PerSecond*float64(time.Second)))
 		}
 	}
+
 	m.Left = m.Left.Round(time.Second)
+
 	return m
 }
 
@@ -148,16 +161,20 @@ func Together(moves []Movement) Movement {
 			if m.State != state {
 				continue
 			}
+
 			if len(all.Stores) == 0 || m.For < all.For {
 				all.For = m.For
 			}
+
 			all.State, all.Stores = state, append(all.Stores, m.Stores...)
 			all.PerSecond, all.Left = all.PerSecond+m.PerSecond, max(all.Left, m.Left)
 		}
+
 		if len(all.Stores) > 0 {
 			break
 		}
 	}
+
 	return all
 }
 
@@ -171,7 +188,8 @@ func (m Movement) String() string {
 	case Unmoved:
 		return fmt.Sprintf("no Region has left %s for %s", stores, cluster.FormatDuration(m.For))
 	case Standing:
-		return fmt.Sprintf("%s %s been standing still for %s", stores, cluster.Word(len(m.Stores), "has", "have"), span(m.For))
+		return fmt.Sprintf("%s %s been standing still for %s", stores, cluster.Word(len(m.Stores), "has", "have"),
+			span(m.For))
 	case Moving:
 		text = "Regions are moving off " + stores
 		if m.PerSecond > 0 {
@@ -180,9 +198,11 @@ func (m Movement) String() string {
 	case Begun:
 		text = "the scale-in of " + stores + " has just begun"
 	}
+
 	if m.Left > 0 {
 		text += "; " + cluster.FormatEstimate(m.Left) + " left"
 	}
+
 	return text
 }
 
@@ -191,6 +211,7 @@ func PerMinute(perSecond float64) string {
 	if rate := perSecond * 60; rate < 10 {
 		return strings.TrimSuffix(fmt.Sprintf("%.1f", rate), ".0")
 	}
+
 	return fmt.Sprintf("%.0f", perSecond*60)
 }
 
@@ -199,6 +220,7 @@ func span(d time.Duration) string {
 	if d < time.Hour {
 		return fmt.Sprintf("%d min", int(d.Minutes()))
 	}
+
 	return cluster.FormatDuration(d)
 }
 
@@ -218,30 +240,38 @@ func newTrack(id cluster.StoreID, now Count, past Past, operators []cluster.Oper
 		if op.CreatedAt.IsZero() || !op.TakesOff(id) || op.CreatedAt.Before(past.Began) {
 			continue
 		}
+
 		// Others move Regions at all times.
-		if (strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")) && op.CreatedAt.Before(first) {
+		if (strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")) &&
+			op.CreatedAt.Before(first) {
 			first, seen = op.CreatedAt, true
 		}
+
 		if op.Status == "SUCCESS" {
 			left = append(left, op.FinishedAt)
 		}
 	}
+
 	left = slices.DeleteFunc(left, func(at time.Time) bool { return at.Before(first) })
 	slices.SortFunc(left, time.Time.Compare)
+
 	t := Track{late: !seen && past.Began.IsZero()}
 	for _, c := range past.Counts {
 		if c.At.Before(first) {
 			t = t.read(c.At, c.Regions)
 		}
 	}
+
 	regions := now.Regions + len(left)
 	if seen {
 		t = t.read(first, regions)
 	}
+
 	for _, at := range left {
 		regions--
 		t = t.With(at, regions)
 	}
+
 	return t.read(now.At, now.Regions)
 }
 
@@ -258,10 +288,12 @@ func (d *inquiry) follow() {
 		if d.Region != 0 {
 			regions = s.RegionCount
 		}
+
 		t := newTrack(s.ID, Count{d.now, regions}, d.Past[s.ID], slices.Concat(d.Records, d.Running))
 		if count, ok := d.Later.Regions[s.ID]; ok {
 			t = t.With(d.now.Add(d.Later.After), max(regions+count-s.RegionCount, 0))
 		}
+
 		d.tracks[s.ID] = t
 		moves = append(moves, t.Movement(s.ID, limits))
 	}

@@ -31,7 +31,14 @@ const longStep = 30 * time.Second
 // waitOf says which store has to act: the one that gets a peer, once it has one without data,
 // else the leader of the Region.
 func waitOf(op cluster.Operator, r *cluster.Region, now time.Time) Wait {
-	w := Wait{Region: r.ID, Store: r.Leader.StoreID, SizeMiB: r.ApproximateSizeMiB, Step: stepOf(op), For: now.Sub(op.StartedAt)}
+	w := Wait{
+		Region:  r.ID,
+		Store:   r.Leader.StoreID,
+		SizeMiB: r.ApproximateSizeMiB,
+		Step:    stepOf(op),
+		For:     now.Sub(op.StartedAt),
+	}
+
 	targets := storesIn(onto, w.Step)
 	for _, p := range r.Peers {
 		w.Peers = append(w.Peers, p.StoreID)
@@ -39,6 +46,7 @@ func waitOf(op cluster.Operator, r *cluster.Region, now time.Time) Wait {
 			w.Store, w.Data = p.StoreID, true
 		}
 	}
+
 	return w
 }
 
@@ -72,7 +80,9 @@ func addFutile(list []Futile, store cluster.StoreID, dead bool, region cluster.R
 	if i < 0 {
 		return append(list, Futile{store, dead, []cluster.RegionID{region}})
 	}
+
 	list[i].Regions = append(list[i].Regions, region)
+
 	return list
 }
 
@@ -82,6 +92,7 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 		if strings.HasPrefix(op.Brief, "transfer leader") {
 			continue // PD gives up within a minute
 		}
+
 		for _, id := range destinations(op) {
 			if s := stores[id]; s != nil && (s.Gone() || s.Silent(now)) {
 				list = addFutile(list, id, true, op.RegionID)
@@ -89,6 +100,7 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 			}
 		}
 	}
+
 	return list
 }
 
@@ -102,7 +114,9 @@ func (d *inquiry) futile() []Futile {
 			list = addFutile(list, w.Store, false, w.Region)
 		}
 	}
+
 	slices.SortStableFunc(list, func(a, b Futile) int { return len(b.Regions) - len(a.Regions) })
+
 	return list
 }
 
@@ -113,8 +127,10 @@ func (d *inquiry) ignored(w Wait) bool {
 	if !w.Data || !s.Live(d.now) || s.ReceivingSnapCount > 0 || d.Unread[FieldRecords] != "" {
 		return false
 	}
+
 	return !slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
-		return op.Status == "SUCCESS" && d.now.Sub(op.FinishedAt) < Standstill && slices.Contains(storesIn(onto, op.Steps...), s.ID)
+		return op.Status == "SUCCESS" && d.now.Sub(op.FinishedAt) < Standstill &&
+			slices.Contains(storesIn(onto, op.Steps...), s.ID)
 	})
 }
 
@@ -128,11 +144,13 @@ func (ev *Evidence) overdue() map[cluster.RegionID]cluster.Operator {
 			last[op.RegionID] = op
 		}
 	}
+
 	for _, op := range ev.Running {
 		if op.Desc == leaveJointState && ev.runsFor(op, time.Minute) {
 			last[op.RegionID] = op
 		}
 	}
+
 	return last
 }
 
@@ -171,6 +189,7 @@ func stepOf(op cluster.Operator) string {
 	if steps := stepsLeft(op); len(steps) > 0 {
 		return steps[0]
 	}
+
 	return op.Brief
 }
 
@@ -187,6 +206,7 @@ func destinations(op cluster.Operator) []cluster.StoreID {
 	if len(storesIn(onto, op.Steps...)) > 0 {
 		return storesIn(onto, stepsLeft(op)...)
 	}
+
 	return storesIn(toward, op.Brief)
 }
 
@@ -198,5 +218,6 @@ func storesIn(pattern *regexp.Regexp, lines ...string) (ids []cluster.StoreID) {
 			ids = append(ids, cluster.StoreID(id))
 		}
 	}
+
 	return ids
 }

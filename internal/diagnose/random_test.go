@@ -15,10 +15,13 @@ func obstacles(rnd *rand.Rand, last id) []edit {
 		for range 1 + rnd.IntN(most) {
 			ids = append(ids, 1+id(rnd.IntN(int(last)-1)))
 		}
+
 		return ids
 	}
+
 	zones := []byte("aabbccdd")
 	rnd.Shuffle(len(zones), func(i, j int) { zones[i], zones[j] = zones[j], zones[i] })
+
 	return []edit{
 		leaving(some(3)...), silent(minute, some(3)...), silent(hour, some(3)...), full(some(12)...),
 		labelled("specialUse", "reserved", some(12)...), isolated(string(zones)), policy("pd/default", some(5)...),
@@ -45,10 +48,12 @@ func TestNeverWellWhileRegionsStay(t *testing.T) {
 				seen[f.ID]++
 			}
 		}
+
 		if stay > 0 {
 			t.Errorf("seed %d: no problem names %d Regions: %s\n%+v", seed, stay, r.Headline, r.Outlook.Holds)
 		}
 	}
+
 	if len(seen) < 8 {
 		t.Errorf("only %v were named: the clusters are too much alike", seen)
 	}
@@ -64,12 +69,19 @@ func TestUntidyIsNoProblem(t *testing.T) {
 		for i := range f.regions {
 			f.untidy(rnd, &f.regions[i])
 		}
+
 		edits := []edit{version(versions[rnd.IntN(len(versions))]), running(0, "add peer: store [1]")}
-		for _, maybe := range []edit{func(f *fakePD) { f.snap.Rules[0].Count = 5 }, noRules, silent(30*second, 2), labelled("engine", "tiflash", 90)} {
+		for _, maybe := range []edit{
+			func(f *fakePD) { f.snap.Rules[0].Count = 5 },
+			noRules,
+			silent(30*second, 2),
+			labelled("engine", "tiflash", 90),
+		} {
 			if rnd.IntN(3) == 0 {
 				edits = append(edits, maybe)
 			}
 		}
+
 		if r := Run(f.collect(t, edits...)); r.Result != finding.OK {
 			t.Fatalf("seed %d: %s\n%+v", seed, r.Headline, r.Causes)
 		}
@@ -83,7 +95,9 @@ func (f *fakePD) untidy(rnd *rand.Rand, r *cluster.Region) {
 	for r.PeerOn(extra.StoreID) != nil {
 		extra.StoreID++
 	}
+
 	r.Leader = r.Peers[rnd.IntN(2)]
+
 	state := rnd.IntN(8)
 	if r.PeerOn(2) != nil {
 		r.Leader, state = r.Peers[0], rnd.IntN(2)

@@ -57,9 +57,11 @@ func Run(ev *Evidence) *Report {
 	if d.snap.Members != nil {
 		r.ClusterID = d.snap.Members.ClusterID
 	}
+
 	if d.begun() {
 		r.Movement = &d.movement
 	}
+
 	for _, s := range d.subjects {
 		r.Stores = append(r.Stores, d.summary(s))
 	}
@@ -67,25 +69,35 @@ func Run(ev *Evidence) *Report {
 	for i := range inOrder {
 		r.Rules = append(r.Rules, d.judge(&inOrder[i]))
 	}
+
 	slices.SortFunc(r.Rules, func(a, b Judged) int { return cmp.Compare(a.ID, b.ID) })
 
 	r.Causes = d.ranked()
 	if len(r.Causes) > 0 && r.Causes[0].ID == standstillID {
 		r.Stuck = d.stuck()
 	}
+
 	r.Result, r.Headline = d.answer(r)
+
 	return r
 }
 
 func (d *inquiry) summary(s *cluster.Store) StoreSummary {
 	t := d.tallyOf(s)
 	out := StoreSummary{
-		ID: s.ID, Address: s.Address, Engine: s.Engine(), State: s.StateName,
-		Regions: t.Regions, Leaders: t.Leaders, SizeMiB: t.SizeMiB,
+		ID:      s.ID,
+		Address: s.Address,
+		Engine:  s.Engine(),
+		State:   s.StateName,
+		Regions: t.Regions,
+		Leaders: t.Leaders,
+		SizeMiB: t.SizeMiB,
 	}
+
 	if d.snap.Has(s, cluster.Silent) {
 		out.Silent, _ = s.HeartbeatAge(d.now)
 	}
+
 	return out
 }
 
@@ -101,9 +113,11 @@ func (d *inquiry) ranked() []finding.Finding {
 		if d.stands() && f.Result == finding.Warning && d.most(f.Blocked) {
 			f.Result = finding.Problem
 		}
+
 		if closed && f.ID == standstillID {
 			f.Result = finding.Note
 		}
+
 		closed = closed || f.Result == finding.Problem && d.most(f.Blocked)
 	}
 
@@ -113,6 +127,7 @@ func (d *inquiry) ranked() []finding.Finding {
 		if f.Result == finding.Warning && causeOf(f.ID).gate.slows && unfelt {
 			f.Result = finding.Note
 		}
+
 		list = append(list, f.done())
 	}
 
@@ -123,6 +138,7 @@ func (d *inquiry) ranked() []finding.Finding {
 			b.Blocked-a.Blocked,
 		)
 	})
+
 	return list
 }
 
@@ -138,6 +154,7 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	if len(r.Causes) > 0 {
 		top = r.Causes[0]
 	}
+
 	blind := filter(r.Rules, func(j Judged) bool { return j.Result == finding.Unknown })
 	couldNot := cluster.Plural(len(blind), "check") + " could not look"
 
@@ -159,6 +176,7 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	case len(d.subjects)+len(r.Causes) == 0:
 		return finding.OK, "no problem found"
 	}
+
 	return finding.OK, d.atRest()
 }
 
@@ -170,6 +188,7 @@ func (d *inquiry) atRest() string {
 	case len(d.planned()) == 0:
 		return cluster.StoresText(d.Stores) + d.subjects.verb(" is", " are") + " Tombstone, and no Region has a peer on " + them(len(d.subjects))
 	}
+
 	return cluster.StoresText(d.planned().ids()) + " can be scaled in"
 }
 
@@ -180,12 +199,15 @@ func Headline(m Movement, causes []finding.Finding) string {
 		if m.State == Unmoved {
 			return m.String() + "; look again in a minute"
 		}
+
 		return m.String()
 	case (m.State == Standing || m.State == Unmoved) && Holds(&causes[0]):
 		return m.String() + ": " + causes[0].Summary
 	case m.State == Standing || m.State == Unmoved: // something else is more urgent
 		return m.String() + ", and " + causes[0].Summary
 	}
+
 	m.Left = 0 // some will stay
+
 	return m.String() + ", but " + causes[0].Summary
 }

@@ -18,22 +18,31 @@ func begun(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
 // The headline says what moves, by the first source that knows, and then what is in the way.
 func TestHeadline(t *testing.T) {
 	for _, e := range []example{
-		given("records", `ok: 2.9 Regions a minute leave store 5; about 14 min left$`, moved(40*second), moved(20*second)),
+		given("records", `ok: 2.9 Regions a minute leave store 5; about 14 min left$`, moved(40*second),
+			moved(20*second)),
 		given("old records", `problem: store 5 has been standing still for 4 min: `, moved(5*minute), moved(4*minute)),
-		given("an operator that does not end", `problem: store 5 has been standing still for 4 min: `, running(4*minute, toStore4)),
+		given("an operator that does not end", `problem: store 5 has been standing still for 4 min: `,
+			running(4*minute, toStore4)),
 		given("begun from here", `ok: the scale-in of store 5 has just begun; about a minute left$`, begun),
 		given("moves from before that", `ok: the scale-in of store 5 has just begun`, begun, moved(3*minute)),
 		given("earlier readings", `problem: .* standing still for 2h00m: `, counted(3*hour, 44), counted(2*hour, 40)),
 		given("a reading from long ago", `ok: no Region has left store 5 for 3s; look again`, counted(9*hour, 1000)),
 		given("a recent reading", `ok: 60 Regions a minute leave store 5`, counted(50*second, 90)),
-		given("a second look", `ok: 200 Regions a minute leave store 5`, func(f *fakePD) { f.later = []cluster.Store{{ID: 5, RegionCount: 490}} }),
+		given("a second look", `ok: 200 Regions a minute leave store 5`, func(f *fakePD) {
+			f.later = []cluster.Store{{
+				ID: 5, RegionCount: 490,
+			}}
+		}),
 		given("empty", `ok: no Region is left on store 5`, only(1, 2, 3)),
 		given("Tombstone", `ok: store 8 is Tombstone, and no Region has a peer on it$`, tombstone, planned(8)),
 		given("the first gate", `problem: .*: the rule checker is paused`, standing, paused("rule"), isolated("ababc")),
-		given("the gate that holds most", `problem: .*: 20 of 40 Regions could go only to`, standing, denied, version("v6.5.2"), full(2, 3, 4)),
+		given("the gate that holds most", `problem: .*: 20 of 40 Regions could go only to`, standing, denied,
+			version("v6.5.2"), full(2, 3, 4)),
 		given("harm comes first", `problem: .*: 1 Region has no leader`, standing, halted, leaderless),
-		given("leaders not reported yet", `problem: .*: the PD leader started`, restarted, moved(2*minute), only(5, 1, 2), leaderless),
-		given("it is close", `unknown: cannot tell: it is close whether 3.8 GiB fit`, planned(5), free(1<<30, 1, 2, 3, 4)),
+		given("leaders not reported yet", `problem: .*: the PD leader started`, restarted, moved(2*minute),
+			only(5, 1, 2), leaderless),
+		given("it is close", `unknown: cannot tell: it is close whether 3.8 GiB fit`, planned(5),
+			free(1<<30, 1, 2, 3, 4)),
 		given("not read", `unknown: cannot tell: 2 checks could not look$`, planned(5), unreadLimits),
 	} {
 		r := Run(healthy(5, 40).collect(t, e.edits...))
@@ -60,9 +69,11 @@ func TestBefore(t *testing.T) {
 
 		given("halted", `problem D13`+stuck, halted),
 		given("no leader", `problem D02`+stuck, leaderless),
-		given("a forced store was never heard", `problem.* D02`+stuck, only(4, 5, 1), last(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
+		given("a forced store was never heard", `problem.* D02`+stuck, only(4, 5, 1),
+			last(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
 			leaving(4), forced(4), unheard(4), silent(hour, 5)),
-		given("a majority is not known, and others are lost", `problem D02`+stuck, only(5, 1, 1), region(2, 3, 4), silent(hour, 2, 3)),
+		given("a majority is not known, and others are lost", `problem D02`+stuck, only(5, 1, 1), region(2, 3, 4),
+			silent(hour, 2, 3)),
 		given("half done for minutes", `problem D16`+stuck, only(5, 1, 2), halfDone, running(75*second, "")),
 		given("too few stores", `problem D01`+stuck, only(5, 1, 2), absent(3, 4)),
 		given("too many leave", `problem D11`+stuck, only(5, 1, 2), absent(3), leaving(4)),
@@ -76,7 +87,8 @@ func TestBefore(t *testing.T) {
 		}),
 
 		given("it hardly fits", `unknown D10 unknown low-space`, free(1<<30, 1, 2, 3, 4)),
-		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, only(5, 1, 4), region(2, 3, 4), labelled("a", "b", 6),
+		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, only(5, 1, 4),
+			region(2, 3, 4), labelled("a", "b", 6),
 			silent(hour, 2, 3), func(f *fakePD) { f.gap = errors.New("a gap") }),
 		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, leaving(6), noList(6)),
 		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
@@ -88,6 +100,7 @@ func TestBefore(t *testing.T) {
 				got += fmt.Sprint(" ", f.ID, " ", f.Result, " ", f.Risk)
 			}
 		}
+
 		if !regexp.MustCompile("^" + e.want).MatchString(got) {
 			t.Errorf("%s: %s\nwant %s", e.name, got, e.want)
 		}
@@ -114,7 +127,9 @@ func TestStandstillByTheLimits(t *testing.T) {
 		"one in two minutes":           {30, time.Hour, Moving},
 		"empty, and not yet Tombstone": {0, 0, Standing},
 	} {
-		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute), c.regions)
+		track := Track{}.With(noon, c.regions+1).With(noon.Add(time.Second), c.regions).With(noon.Add(2*time.Minute),
+			c.regions)
+
 		if m := track.Movement(5, c.limits); m.State != c.want {
 			t.Errorf("%s: %+v", name, m)
 		}

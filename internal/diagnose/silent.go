@@ -26,20 +26,24 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 	if age, ok := s.HeartbeatAge(d.now); ok {
 		return text + "last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
+
 	if s.Unheard() {
 		return text + "no heartbeat yet"
 	}
+
 	return text + "time of the last heartbeat not known"
 }
 
 // whySilent adds the last heartbeats of some stores, and why their hosts could not tell more.
 func (d *inquiry) whySilent(f *draft, stores storeList) *draft {
 	f.on(stores...).whyEach(stores, d.heartbeat)
+
 	for _, s := range stores {
 		if err := d.Hosts[s.ID].Err; err != "" {
 			return f.why("ssh: %s", err)
 		}
 	}
+
 	return f
 }
 
@@ -48,6 +52,7 @@ func ailingStores(d *inquiry) {
 	if len(d.Hosts) == 0 {
 		d.skip("PD receives heartbeats from every store")
 	}
+
 	recovered := d.snap.Recovered
 	for _, told := range Silent(d.Hosts, d.flags()) {
 		stores, first := d.stores(told.Stores...), told.Stores[0]
@@ -70,6 +75,7 @@ func ailingStores(d *inquiry) {
 		default:
 			f.why("%s", d.replacing(up))
 		}
+
 		f.do(next)
 	}
 }
@@ -82,7 +88,8 @@ func (d *inquiry) outage() bool {
 // allSurvive reports whether each Region was seen to have a live majority. Where some could not be
 // judged, a dead store can have the last copy of them.
 func (d *inquiry) allSurvive() bool {
-	unclear := holdList(d.Dead).because(placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown)
+	unclear := holdList(d.Dead).because(placement.NoLeader, placement.NoMajority, placement.MajorityUnknown,
+		placement.Unknown)
 	return len(unclear) == 0 && d.wasRead(FieldRegions, FieldRegionGaps, FieldPDStatus)
 }
 
@@ -92,7 +99,11 @@ func (d *inquiry) silentStores(named storeList) {
 	if d.snap.UnsafeRecovery != "" {
 		return // to start one can be wrong now
 	}
-	untold := d.unnamed(d.all.that(d.silent).without(named...)).that(func(s *cluster.Store) bool { return d.cureOf(s) == "" })
+
+	untold := d.unnamed(d.all.that(d.silent).without(named...)).that(func(s *cluster.Store) bool {
+		return d.cureOf(s) == ""
+	})
+
 	staying := untold.that(isUp).without(d.subjects...)
 
 	if dead := d.having(cluster.Silent, staying); len(dead) > 0 {
@@ -103,8 +114,10 @@ func (d *inquiry) silentStores(named storeList) {
 	if unheard := d.having(cluster.Unheard, staying); len(unheard) > 0 {
 		next := "wait half a minute, and look again"
 		if started := unheard[0].StartTime; !started.IsZero() && d.now.Sub(started) > time.Minute {
-			next = fmt.Sprintf("look at the log of %s: it started %s ago", unheard[0], cluster.FormatDuration(d.now.Sub(started)))
+			next = fmt.Sprintf("look at the log of %s: it started %s ago", unheard[0],
+				cluster.FormatDuration(d.now.Sub(started)))
 		}
+
 		d.whySilent(d.warning("this PD leader has received no heartbeat yet from %s", unheard), unheard).do(next)
 	}
 
@@ -123,6 +136,7 @@ func (d *inquiry) replacing(dead storeList) string {
 	missing := cluster.Agree(stuck.missing(), "store", "is", "are") + " missing"
 
 	var wait time.Duration
+
 	listed := 0
 	for _, s := range dead {
 		wait, listed = max(wait, d.untilDown(s)), listed+s.RegionCount
@@ -143,6 +157,7 @@ func (d *inquiry) replacing(dead storeList) string {
 	case wait == 0:
 		return "PD is replacing its " + replicas
 	}
+
 	return fmt.Sprintf("PD replaces its %s in %d min", replicas, (wait+time.Minute-1)/time.Minute)
 }
 
@@ -157,6 +172,7 @@ func (d *inquiry) cureOf(s *cluster.Store) string {
 	for _, told := range Silent(map[cluster.StoreID]Host{s.ID: d.Hosts[s.ID]}, d.flags()) {
 		return told.Hint()
 	}
+
 	return ""
 }
 
@@ -173,12 +189,15 @@ func (d *inquiry) revive(stores storeList) (ways []string) {
 			ways = append(ways, fmt.Sprintf("store %d: %s", s.ID, cure))
 		}
 	}
+
 	if len(d.having(cluster.Silent, untold)) > 0 {
 		ways = append(ways, "start "+untold.String())
 	} else if len(untold) > 0 {
 		ways = append(ways, "wait for the first heartbeat of "+untold.String())
 	}
+
 	slices.SortStableFunc(ways, sooner)
+
 	return ways
 }
 
@@ -189,5 +208,6 @@ func (d *inquiry) takeOut(stores ...*cluster.Store) string {
 	if len(d.staying.of(cluster.TiKV).without(stores...)) < d.replication.MaxReplicas {
 		return "add a TiKV store, then: " + command
 	}
+
 	return command
 }

@@ -21,6 +21,7 @@ func tableOf(h placement.Hold) (id int64) {
 	if m := tableRule.FindStringSubmatch(h.Rule); m != nil {
 		id, _ = strconv.ParseInt(m[1], 10, 64) // 0 if it is none
 	}
+
 	return id
 }
 
@@ -32,6 +33,7 @@ func NamedTables(ev *Evidence) (ids []int64) {
 			ids = append(ids, id)
 		}
 	}
+
 	return ids
 }
 
@@ -42,6 +44,7 @@ func (d *inquiry) tableNote(h placement.Hold) string {
 	if name := d.Tables[tableOf(h)].Name; name != "" {
 		return " (table " + name + ")"
 	}
+
 	return ""
 }
 
@@ -57,9 +60,11 @@ func (d *inquiry) droppedTable(holds holdList) {
 	if rule.GroupID == fmt.Sprint("TiDB_DDL_", id) { // the group has nothing but its rules
 		path = "config/placement-rule/" + rule.GroupID
 	}
+
 	f := d.cannotLeave(holds, "TiDB has dropped table %d, or the partition with this id, and its rule is left", id).
 		do("wait for TiDB's GC", d.curl("DELETE", path)).
 		risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
+
 	f.Tables = d.tablesOf(holds)
 }
 
@@ -71,13 +76,16 @@ func (d *inquiry) tablesOf(holds holdList) (tables []finding.Table) {
 		if id == 0 || slices.ContainsFunc(tables, func(t finding.Table) bool { return t.ID == id }) {
 			continue
 		}
+
 		t := finding.Table{ID: id, Replicas: count, Places: count - max(1, h.Missing), Unknown: d.isDropped(h)}
 		if name := d.Tables[id].Name; name != "" {
 			t.Schema, t.Name, _ = strings.Cut(name, ".")
 			t.SQL = fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d", name, t.Places)
 		}
+
 		tables = append(tables, t)
 	}
+
 	return tables
 }
 
@@ -86,19 +94,25 @@ func tiflashReplicas(d *inquiry) {
 	if len(holds) == 0 {
 		return
 	}
+
 	tables := d.tablesOf(holds)
 	short := cluster.Agree(len(tables), "table", "has", "have") + " more TiFlash replicas than stores would be left"
+
 	if len(tables) == 1 {
 		t := tables[0]
 		name := fmt.Sprint(t.ID)
 		if t.Name != "" {
 			name = fmt.Sprintf("%s.%s (%d)", t.Schema, t.Name, t.ID)
 		}
-		short = fmt.Sprintf("table %s has %s, and %s would be left", name, cluster.Plural(t.Replicas, "TiFlash replica"), cluster.Plural(t.Places, "TiFlash store"))
+
+		short = fmt.Sprintf("table %s has %s, and %s would be left", name,
+			cluster.Plural(t.Replicas, "TiFlash replica"), cluster.Plural(t.Places, "TiFlash store"))
 	}
+
 	f := d.cannotLeave(holds, "%s", short).
 		do(d.alterTables(tables), d.another(holds[0], 1, false), d.keepSubject(1)).
 		risk("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
+
 	f.Tables = tables
 }
 
@@ -111,6 +125,7 @@ func (d *inquiry) alterTables(tables []finding.Table) string {
 			unnamed = append(unnamed, fmt.Sprint(t.ID))
 			t.SQL = fmt.Sprintf("ALTER TABLE ... SET TIFLASH REPLICA %d (table id %d)", t.Places, t.ID)
 		}
+
 		statements = append(statements, t.SQL)
 	}
 
@@ -118,8 +133,11 @@ func (d *inquiry) alterTables(tables []finding.Table) string {
 	if more := len(tables) - most; more > 0 {
 		sql += fmt.Sprintf("; and %d more: %s", more, d.ebb("diagnose --jq '.causes[].tables[]?.sql'", d.planned()...))
 	}
+
 	if len(unnamed) > 0 {
-		sql += ". Their names: SELECT tidb_table_id, table_schema, table_name FROM information_schema.tables WHERE tidb_table_id IN (" + strings.Join(unnamed, ", ") + ")"
+		sql += ". Their names: SELECT tidb_table_id, table_schema, table_name FROM information_schema.tables WHERE tidb_table_id IN (" + strings.Join(unnamed,
+			", ") + ")"
 	}
+
 	return sql
 }

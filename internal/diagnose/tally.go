@@ -64,13 +64,16 @@ func (c *collector) survey(ev *Evidence) *placement.Survey {
 	for _, id := range ev.Stores {
 		t := new(Tally)
 		ev.Tallies[id] = t
+
 		c.on(id, func(r *cluster.Region) {
 			survey.Add(r, id)
 			c.count(t, r, id)
+
 			if op, ok := overdue[r.ID]; ok {
 				countIf(r.InJointState(), &t.HalfDone, r)
 				countIf(op.Desc != leaveJointState, &t.TimedOut, r)
 			}
+
 			if c.opts.Each != nil {
 				c.opts.Each(r, id)
 			}
@@ -84,15 +87,18 @@ func (c *collector) survey(ev *Evidence) *placement.Survey {
 			c.on(id, func(r *cluster.Region) { survey.AddOther(r, id, today) })
 		}
 	}
+
 	return survey
 }
 
 func (c *collector) count(t *Tally, r *cluster.Region, store cluster.StoreID) {
 	t.Regions++
+
 	t.SizeMiB += r.ApproximateSizeMiB
 	if r.Leader.StoreID == store {
 		t.Leaders++
 	}
+
 	if r.ApproximateSizeMiB > t.LargestMiB {
 		t.LargestMiB, t.Largest = r.ApproximateSizeMiB, r.ID
 	}
@@ -100,7 +106,11 @@ func (c *collector) count(t *Tally, r *cluster.Region, store cluster.StoreID) {
 	down := slices.ContainsFunc(r.Down, func(d cluster.DownPeer) bool { return d.Peer.StoreID != store })
 	countIf(down && !c.lost(r), &t.Fragile, r)
 	countIf(r.ApproximateSizeMiB >= bigRegionMiB, &t.Big, r)
-	countIf(slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool { return c.stores[p.StoreID] == nil }), &t.Unknown, r)
+
+	countIf(slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
+		return c.stores[p.StoreID] == nil
+	}), &t.Unknown, r)
+
 	countIf(c.denied(r), &t.Denied, r)
 }
 
@@ -121,6 +131,7 @@ func (c *collector) denied(r *cluster.Region) bool {
 		return (len(k.End) == 0 || bytes.Compare(r.StartKey, k.End) < 0) &&
 			(len(r.EndKey) == 0 || bytes.Compare(k.Start, r.EndKey) < 0)
 	}
+
 	return slices.ContainsFunc(c.ev.LabelRules, func(rule cluster.RegionLabelRule) bool {
 		return rule.DeniesScheduling() && slices.ContainsFunc(rule.Ranges, overlaps)
 	})
@@ -132,6 +143,7 @@ func (c *collector) survives(stores ...*cluster.Store) func(*cluster.Region) clu
 	for _, s := range stores {
 		gone[s.ID] = true
 	}
+
 	return func(r *cluster.Region) cluster.Answer {
 		return cluster.JudgeSuddenLoss(r, c.stores, gone, c.ev.Snapshot.ReadAt).Answer
 	}
@@ -145,11 +157,13 @@ func (c *collector) surveyAiling() *placement.Survey {
 	for _, s := range ev.Snapshot.With(cluster.Hanging) {
 		led, survives := new(Led), c.survives(s)
 		ev.Led[s.ID] = led
+
 		c.on(s.ID, func(r *cluster.Region) {
 			leads, answer := r.Leader.StoreID == s.ID, survives(r)
 			if leads {
 				led.Regions++
 			}
+
 			countIf(answer == cluster.No || leads && answer != cluster.Yes, &led.Bound, r)
 		})
 	}
@@ -159,7 +173,9 @@ func (c *collector) surveyAiling() *placement.Survey {
 	for _, s := range dead {
 		c.on(s.ID, func(r *cluster.Region) { survey.Add(r, s.ID) })
 	}
+
 	c.onAny(dead, func(r *cluster.Region) { countIf(c.lost(r), &ev.Lost, r) })
+
 	return survey
 }
 
@@ -172,6 +188,7 @@ func (c *collector) countMachines(most int) {
 			most -= s.RegionCount
 		}
 	}
+
 	if most < 0 {
 		return
 	}
@@ -182,6 +199,7 @@ func (c *collector) countMachines(most int) {
 		var stop cluster.RegionCount
 		first, survives := m.Stores[0].ID, c.survives(m.Stores...)
 		counts[first] = stop
+
 		c.onAny(m.Stores, func(r *cluster.Region) {
 			countIf(survives(r) == cluster.No, &stop, r)
 			counts[first] = stop

@@ -25,7 +25,12 @@ const (
 )
 
 var resultNames = map[Result]string{
-	Unknown: "unknown", OK: "ok", NotApplicable: "n/a", Note: "note", Warning: "warning", Problem: "problem",
+	Unknown:       "unknown",
+	OK:            "ok",
+	NotApplicable: "n/a",
+	Note:          "note",
+	Warning:       "warning",
+	Problem:       "problem",
 }
 
 func (r Result) String() string { return resultNames[r] }
@@ -93,14 +98,17 @@ func Choose(n int, ways ...string) string {
 	if len(ways) == 1 {
 		return ways[0]
 	}
+
 	head := oneOf
 	if n > 1 {
 		head = fmt.Sprintf("%d of these:", n)
 	}
+
 	text := head
 	for _, way := range ways {
 		text += "\n- " + strings.TrimPrefix(way, oneOf+"\n- ")
 	}
+
 	return text
 }
 
@@ -139,5 +147,6 @@ func Verdict(findings []Finding) Result {
 			verdict = Unknown
 		}
 	}
+
 	return verdict
 }

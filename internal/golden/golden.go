@@ -26,15 +26,18 @@ func Update() bool { return *update }
 // writes the file instead; read the diff before committing it.
 func Check(t testing.TB, name string, got []byte) {
 	t.Helper()
+
 	path := filepath.Join("testdata", filepath.FromSlash(name))
 	if *update {
 		write(t, path, got)
 		return
 	}
+
 	want, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatalf("%v\nrun the test with -update to create it", err)
 	}
+
 	if !bytes.Equal(want, got) {
 		t.Errorf("output differs from %s (-want +got):\n%s\nrun the test with -update to accept it",
 			path, cmp.Diff(lines(want), lines(got)))
@@ -46,9 +49,11 @@ func lines(content []byte) []string { return strings.Split(string(content), "\n"
 
 func write(t testing.TB, path string, content []byte) {
 	t.Helper()
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(path, content, 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -52,10 +52,12 @@ func New(keys []Key, revision int64, now time.Time) (*Backup, error) {
 		// report them again.
 		return strings.HasPrefix(string(k.Key), "/pd/") && strings.Contains(string(k.Key), "/raft/r/")
 	})
+
 	b.ClusterID = Number(b.value(ClusterIDKey))
 	if b.value(RaftKey(b.ClusterID)) == nil {
 		return nil, errors.New("PD has no cluster yet: there is nothing to save")
 	}
+
 	return b, nil
 }
 
@@ -66,6 +68,7 @@ func (b *Backup) value(key string) []byte {
 			return k.Value
 		}
 	}
+
 	return nil
 }
 
@@ -75,13 +78,16 @@ func (b *Backup) Write(dir string) (path string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
+
 	var text bytes.Buffer
 	z := gzip.NewWriter(&text)
 	if err := errors.Join(json.NewEncoder(z).Encode(b), z.Close()); err != nil {
 		return "", err
 	}
+
 	name := fmt.Sprintf("pd-%d-%s%s", b.ClusterID, b.Time.UTC().Format(timeInName), suffix)
 	path = filepath.Join(dir, name)
+
 	return path, renameio.WriteFile(path, text.Bytes(), 0o600)
 }
 
@@ -91,6 +97,7 @@ func Read(path string) (*Backup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	return b, nil
 }
 
@@ -100,36 +107,46 @@ func read(path string) (*Backup, error) {
 		return nil, err
 	}
 	defer file.Close()
+
 	z, err := gzip.NewReader(file)
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := io.ReadAll(z)
 	if err != nil {
 		return nil, err
 	}
+
 	b := new(Backup)
+
 	keys := make(map[string]Key)
 	for d := json.NewDecoder(bytes.NewReader(text)); d.More(); {
 		later := Backup{Format: b.Format, ClusterID: b.ClusterID}
 		if err := d.Decode(&later); err != nil {
 			return nil, err
 		}
+
 		for _, k := range later.Keys {
 			keys[string(k.Key)] = k
 		}
+
 		*b = later
 	}
+
 	if b.Format != format || b.ClusterID == 0 {
 		return nil, errors.New("not a backup of PD's metadata, or one of a newer ebb")
 	}
+
 	b.Keys = nil
 	for _, k := range keys {
 		if !k.Deleted {
 			b.Keys = append(b.Keys, k)
 		}
 	}
+
 	slices.SortFunc(b.Keys, func(a, b Key) int { return bytes.Compare(a.Key, b.Key) })
+
 	return b, nil
 }
 
@@ -152,6 +169,7 @@ func List(dir string) ([]File, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	var files []File
 	for _, entry := range entries {
 		name, isBackup := strings.CutSuffix(entry.Name(), suffix)
@@ -159,13 +177,17 @@ func List(dir string) ([]File, error) {
 		if !isBackup || len(parts) != 3 {
 			continue
 		}
+
 		id, idErr := strconv.ParseUint(parts[1], 10, 64)
+
 		at, timeErr := time.Parse(timeInName, parts[2])
 		if cmp.Or(idErr, timeErr) == nil {
 			files = append(files, File{filepath.Join(dir, entry.Name()), id, at})
 		}
 	}
+
 	slices.SortFunc(files, func(a, b File) int { return a.Time.Compare(b.Time) })
+
 	return files, nil
 }
 
@@ -175,10 +197,12 @@ func Expire(dir string, clusterID uint64, before time.Time) error {
 	if err != nil {
 		return err
 	}
+
 	files = slices.DeleteFunc(files, func(f File) bool { return f.ClusterID != clusterID })
 	for len(files) > 1 && files[0].Time.Before(before) {
 		err = errors.Join(err, os.Remove(files[0].Path))
 		files = files[1:]
 	}
+
 	return err
 }

@@ -20,17 +20,20 @@ func key(name string) string { return root(testCluster) + name }
 // backupOf has what every PD with a cluster has, and the keys given.
 func backupOf(t *testing.T, keys ...Key) *Backup {
 	t.Helper()
+
 	b, err := New(append([]Key{
 		{Key: []byte(ClusterIDKey), Value: bytesOf(testCluster)},
 		{Key: []byte(key("alloc_id")), Value: bytesOf(7000)},
 		{Key: []byte(key("timestamp")), Value: bytesOf(uint64(begin.Add(3 * time.Second).UnixNano()))},
 		{Key: []byte(key("raft/s/1")), Value: []byte{8, 1, 18, 1, 'a'}},
 		put(key("raft"), "bootstrapped"),
-		put(key("config"), `{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64},"replication":{"max-replicas":3}}`),
+		put(key("config"),
+			`{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64},"replication":{"max-replicas":3}}`),
 	}, keys...), 100, begin)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return b
 }
 
@@ -40,21 +43,27 @@ func TestFileIsWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("mode %v, %v: it holds passwords", info.Mode(), err)
 	}
+
 	b, err := Read(path)
-	if err != nil || string(b.value(key("rules/1"))) != `{"count":3}` || b.ClusterID != testCluster || !b.Time.Equal(begin) {
+	if err != nil || string(b.value(key("rules/1"))) != `{"count":3}` || b.ClusterID != testCluster ||
+		!b.Time.Equal(begin) {
 		t.Errorf("%+v, %v", b, err)
 	}
+
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for size := range whole {
 		if err := os.WriteFile(path, whole[:size], 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		if _, err := Read(path); err == nil {
 			t.Fatalf("%d of %d bytes: no error", size, len(whole))
 		}
@@ -67,21 +76,30 @@ func TestFileOfAnEarlierVersion(t *testing.T) {
 	z := gzip.NewWriter(&text)
 	lines := json.NewEncoder(z)
 	first := backupOf(t, put("/a", "1"), put("/b", "1"))
+
 	deleted := Key{Key: []byte("/b"), Deleted: true}
-	for _, line := range []any{first, map[string]any{"time": begin.Add(time.Hour), "revision": 101, "changes": []Key{put("/a", "2"), deleted}}} {
+	for _, line := range []any{
+		first,
+		map[string]any{"time": begin.Add(time.Hour), "revision": 101, "changes": []Key{put("/a", "2"), deleted}},
+	} {
 		if err := lines.Encode(line); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	path := t.TempDir() + "/old"
+
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(path, text.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	b, err := Read(path)
-	if err != nil || string(b.value("/a")) != "2" || b.value("/b") != nil || !b.Time.Equal(begin.Add(time.Hour)) || b.ClusterID != testCluster {
+	if err != nil || string(b.value("/a")) != "2" || b.value("/b") != nil || !b.Time.Equal(begin.Add(time.Hour)) ||
+		b.ClusterID != testCluster {
 		t.Errorf("%+v, %v", b, err)
 	}
 }
@@ -95,6 +113,7 @@ func TestExpireKeepsTheNewest(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, tt := range []struct {
 		before time.Duration
 		left   int
@@ -102,6 +121,7 @@ func TestExpireKeepsTheNewest(t *testing.T) {
 		if err := Expire(dir, 1, begin.Add(tt.before)); err != nil {
 			t.Fatal(err)
 		}
+
 		if files, err := List(dir); err != nil || len(files) != tt.left || files[0].ClusterID != 1 {
 			t.Errorf("%v, %v", files, err)
 		}

@@ -29,6 +29,7 @@ func Number(value []byte) uint64 {
 	if len(value) != 8 {
 		return 0
 	}
+
 	return binary.BigEndian.Uint64(value)
 }
 
@@ -69,12 +70,25 @@ var fates = []fate{
 	{pattern: "/ms/*/tso/*/gta/timestamp", policy: forwardClock},
 	{pattern: "C/raft/s/", policy: stayUp},
 	{pattern: "C/leader", policy: leaveOut},
-	{pattern: "C/member/*/leader_priority", policy: leaveOut, warning: "PD members had leader priorities: set them again with pd-ctl member leader_priority"},
+	{
+		pattern: "C/member/*/leader_priority",
+		policy:  leaveOut,
+		warning: "PD members had leader priorities: set them again with pd-ctl member leader_priority",
+	},
 	{pattern: "C/member/", policy: leaveOut},
 	{pattern: "C/maintenance/", policy: leaveOut},
-	{pattern: "C/replication_mode/", warning: "the replication mode is that of the backup: if it says sync, check that both data centers are in sync"},
-	{pattern: "C/keyspaces/alloc_id", warning: "keyspaces made after the backup are missing, and their ids will be given out again"},
-	{pattern: "C/cluster/markers/", warning: "the backup says that PD was in the middle of a snapshot restore of its data (BR)"},
+	{
+		pattern: "C/replication_mode/",
+		warning: "the replication mode is that of the backup: if it says sync, check that both data centers are in sync",
+	},
+	{
+		pattern: "C/keyspaces/alloc_id",
+		warning: "keyspaces made after the backup are missing, and their ids will be given out again",
+	},
+	{
+		pattern: "C/cluster/markers/",
+		warning: "the backup says that PD was in the middle of a snapshot restore of its data (BR)",
+	},
 	{pattern: "/pd/", policy: leaveOut}, // of another cluster id, from an earlier restore
 	{pattern: RestoredKey, policy: leaveOut},
 }
@@ -83,15 +97,18 @@ func fateOf(clusterID uint64, key string, leased bool) fate {
 	if leased {
 		return fate{policy: leaveOut}
 	}
+
 	if rest, ok := strings.CutPrefix(key, root(clusterID)); ok {
 		key = "C/" + rest
 	}
+
 	for _, f := range fates {
 		is, _ := path.Match(f.pattern, key) // the patterns are well formed
 		if is || strings.HasSuffix(f.pattern, "/") && strings.HasPrefix(key, f.pattern) {
 			return f
 		}
 	}
+
 	return fate{}
 }
 
@@ -122,17 +139,25 @@ const (
 // be carried out at once.
 func NewPlan(b *Backup, now time.Time) (*Plan, error) {
 	if now.Before(b.Time) {
-		return nil, fmt.Errorf("the backup is from %s, but this machine's clock says %s", b.Time.Local().Format(time.DateTime), now.Local().Format(time.DateTime))
+		return nil, fmt.Errorf("the backup is from %s, but this machine's clock says %s",
+			b.Time.Local().Format(time.DateTime), now.Local().Format(time.DateTime))
 	}
+
 	if err := b.check(); err != nil {
 		return nil, err
 	}
-	p := &Plan{ClusterID: b.ClusterID, Mark: fmt.Sprintf("ebb restored %d of %d at %d", b.Revision, b.ClusterID, b.Time.UnixNano())}
+
+	p := &Plan{
+		ClusterID: b.ClusterID,
+		Mark:      fmt.Sprintf("ebb restored %d of %d at %d", b.Revision, b.ClusterID, b.Time.UnixNano()),
+	}
+
 	for _, k := range b.Keys {
 		f := fateOf(b.ClusterID, string(k.Key), k.Leased)
 		if f.warning != "" && !slices.Contains(p.Warnings, f.warning) {
 			p.Warnings = append(p.Warnings, f.warning)
 		}
+
 		switch f.policy {
 		case leaveOut:
 			continue
@@ -149,8 +174,10 @@ func NewPlan(b *Backup, now time.Time) (*Plan, error) {
 				p.leaving = append(p.leaving, store.ID)
 			}
 		}
+
 		p.Keys = append(p.Keys, k)
 	}
+
 	return p, p.hold(b)
 }
 
@@ -164,9 +191,12 @@ func (b *Backup) check() error {
 		return errors.New("it has no stores")
 	case Number(b.value(root(b.ClusterID)+"alloc_id")) == 0:
 		return errors.New("it lacks the last id that PD has given out (alloc_id)")
-	case !slices.ContainsFunc(b.Keys, func(k Key) bool { return fateOf(b.ClusterID, string(k.Key), k.Leased).policy == forwardClock }):
+	case !slices.ContainsFunc(b.Keys, func(k Key) bool {
+		return fateOf(b.ClusterID, string(k.Key), k.Leased).policy == forwardClock
+	}):
 		return errors.New("it lacks PD's last timestamp")
 	}
+
 	return nil
 }
 
@@ -192,6 +222,7 @@ func laterClock(saved []byte, seen, now time.Time) []byte {
 	const ahead = 3 * time.Second // how far ahead PD saves its clock
 	at := Timestamp(saved)
 	later := now.Add(max(ahead, at.Sub(seen)))
+
 	return bytesOf(uint64(max(at.UnixNano(), later.UnixNano())))
 }
 
@@ -202,7 +233,13 @@ const halt = "halt-scheduling"
 
 // heldLimits are the settings that make PD schedule nothing when they are 0. A PD that
 // knows halt-scheduling (6.5 and later, but not every version) has that set, too.
-var heldLimits = []string{"leader-schedule-limit", "region-schedule-limit", "replica-schedule-limit", "merge-schedule-limit", "hot-region-schedule-limit"}
+var heldLimits = []string{
+	"leader-schedule-limit",
+	"region-schedule-limit",
+	"replica-schedule-limit",
+	"merge-schedule-limit",
+	"hot-region-schedule-limit",
+}
 
 // Held is what a restore has changed so that PD schedules nothing.
 type Held struct {
@@ -219,21 +256,26 @@ func (p *Plan) hold(b *Backup) error {
 	if at < 0 {
 		return errors.New("the backup has no configuration of PD")
 	}
+
 	var config, schedule map[string]json.RawMessage
 	err := json.Unmarshal(p.Keys[at].Value, &config)
 	if err == nil {
 		err = json.Unmarshal(config["schedule"], &schedule)
 	}
+
 	if err != nil {
 		return fmt.Errorf("read the configuration of PD in the backup: %w", err)
 	}
+
 	if b.value(SchedulingKey) != nil && string(schedule[heldLimits[0]]) == "0" {
 		return nil // saved between a restore and its end: all is in it
 	}
+
 	before := map[string]any{"schedule." + halt: "false", "leaving": p.leaving}
 	if old, known := schedule[halt]; known {
 		before["schedule."+halt] = old
 	}
+
 	schedule[halt] = json.RawMessage(`"true"`)
 	for _, name := range heldLimits {
 		if old, known := schedule[name]; known {
@@ -241,6 +283,7 @@ func (p *Plan) hold(b *Backup) error {
 			schedule[name] = json.RawMessage("0")
 		}
 	}
+
 	// Maps of valid JSON can always be encoded.
 	config["schedule"], _ = json.Marshal(schedule)
 	p.Keys[at].Value, _ = json.Marshal(config)
@@ -248,6 +291,7 @@ func (p *Plan) hold(b *Backup) error {
 	// A key that is older than these limits goes.
 	p.Keys = slices.DeleteFunc(p.Keys, func(k Key) bool { return string(k.Key) == SchedulingKey })
 	p.Keys = append(p.Keys, Key{Key: []byte(SchedulingKey), Value: held})
+
 	return nil
 }
 
@@ -258,16 +302,21 @@ func ReadHeld(value []byte, knowsHalt bool) (Held, error) {
 	var other struct {
 		Leaving []uint64 `json:"leaving"`
 	}
+
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber()
+
 	if err := errors.Join(d.Decode(&held.Settings), json.Unmarshal(value, &other)); err != nil {
 		return held, fmt.Errorf("read %s: %w", SchedulingKey, err)
 	}
+
 	held.Leaving = other.Leaving
 	delete(held.Settings, "leaving")
+
 	if !knowsHalt {
 		delete(held.Settings, "schedule."+halt)
 	}
+
 	return held, nil
 }
 
@@ -276,6 +325,7 @@ func ReadHeld(value []byte, knowsHalt bool) (Held, error) {
 func (p *Plan) Parts() [][]Key {
 	const most, mostBytes = 100, 1 << 20
 	var parts [][]Key
+
 	size := mostBytes
 	for _, k := range p.Keys {
 		size += len(k.Key) + len(k.Value)
@@ -283,8 +333,10 @@ func (p *Plan) Parts() [][]Key {
 			parts = append(parts, nil)
 			size = len(k.Key) + len(k.Value)
 		}
+
 		parts[len(parts)-1] = append(parts[len(parts)-1], k)
 	}
+
 	return parts
 }
 
@@ -292,5 +344,10 @@ func (p *Plan) Parts() [][]Key {
 // keys that these have made themselves, and RestoredKey.
 func Leftovers(clusterID uint64) [][2]string {
 	own := root(clusterID)
-	return [][2]string{{"\x00", RestoredKey}, {RestoredKey + "\x00", "/pd/"}, {own, own[:len(own)-1] + "0"}, {"/pd0", "\x00"}}
+	return [][2]string{
+		{"\x00", RestoredKey},
+		{RestoredKey + "\x00", "/pd/"},
+		{own, own[:len(own)-1] + "0"},
+		{"/pd0", "\x00"},
+	}
 }

@@ -40,21 +40,26 @@ func TestFates(t *testing.T) {
 
 func (p *Plan) value(t *testing.T, name string) []byte {
 	t.Helper()
+
 	for _, k := range p.Keys {
 		if string(k.Key) == name {
 			return k.Value
 		}
 	}
+
 	t.Fatalf("the plan does not write %s", name)
+
 	return nil
 }
 
 func plan(t *testing.T, b *Backup, now time.Time) *Plan {
 	t.Helper()
+
 	p, err := NewPlan(b, now)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return p
 }
 
@@ -75,6 +80,7 @@ func TestClockGoesForward(t *testing.T) {
 			t.Errorf("%s: timestamps begin at %v, want %v", tt.name, clock, tt.at)
 		}
 	}
+
 	if _, err := NewPlan(backupOf(t), begin.Add(-time.Second)); err == nil {
 		t.Error("a clock before the backup was accepted")
 	}
@@ -86,13 +92,18 @@ func TestIDsAreNew(t *testing.T) {
 	first := func(after time.Duration) uint64 {
 		return Number(plan(t, backupOf(t), begin.Add(after)).value(t, key("alloc_id")))
 	}
+
 	for _, tt := range []struct {
 		name        string
 		id, highest uint64
 	}{
 		{"at once", first(0), saved},
 		{"1,000 splits a second for a day", first(24 * time.Hour), saved + 4*1000*24*60*60},
-		{"restored 20 s before, and 100,000 ids since", first(time.Minute + 20*time.Second), first(time.Minute) + 100_000},
+		{
+			"restored 20 s before, and 100,000 ids since",
+			first(time.Minute + 20*time.Second),
+			first(time.Minute) + 100_000,
+		},
 		{"pd-recover half an hour ago, and 1,000,000 ids since", first(time.Hour), saved + 100_000_000 + 1_000_000},
 	} {
 		if tt.id < tt.highest || tt.id > tt.highest+1_000_000_000 {
@@ -104,17 +115,27 @@ func TestIDsAreNew(t *testing.T) {
 func TestSchedulingIsHeld(t *testing.T) {
 	p := plan(t, backupOf(t), begin)
 	config := string(p.value(t, key("config")))
-	for _, want := range []string{`"halt-scheduling":"true"`, `"leader-schedule-limit":0`, `"max-snapshot-count":64`, `"max-replicas":3`} {
+	for _, want := range []string{
+		`"halt-scheduling":"true"`,
+		`"leader-schedule-limit":0`,
+		`"max-snapshot-count":64`,
+		`"max-replicas":3`,
+	} {
 		if !strings.Contains(config, want) {
 			t.Errorf("the configuration lacks %s: %s", want, config)
 		}
 	}
+
 	before := p.value(t, SchedulingKey)
-	for knows, want := range map[bool]string{true: "map[schedule.halt-scheduling:false schedule.leader-schedule-limit:4]", false: "map[schedule.leader-schedule-limit:4]"} {
+	for knows, want := range map[bool]string{
+		true:  "map[schedule.halt-scheduling:false schedule.leader-schedule-limit:4]",
+		false: "map[schedule.leader-schedule-limit:4]",
+	} {
 		if held, err := ReadHeld(before, knows); err != nil || fmt.Sprint(held.Settings) != want {
 			t.Errorf("to be set again: %v, %v, want %s", held.Settings, err, want)
 		}
 	}
+
 	// A backup that was taken before scheduling was on again keeps the first values.
 	again := backupOf(t, put(SchedulingKey, string(before)))
 	again.Keys[5].Value = []byte(config)
@@ -128,15 +149,24 @@ func TestLeavingStoresWait(t *testing.T) {
 	store := func(id byte, more ...byte) Key {
 		return Key{Key: []byte(key(fmt.Sprint("raft/s/", id))), Value: append([]byte{8, id, 18, 1, 'a'}, more...)}
 	}
-	p := plan(t, backupOf(t, store(4, 24, 1, 104, 2), store(5, 24, 1, 96, 1, 104, 2), store(6, 104, 1), put(SchedulingKey, "{}")), begin)
-	for id, want := range map[byte]Store{4: {ID: 4, State: "Up"}, 5: {ID: 5, State: "Offline", Destroyed: true}, 6: {ID: 6, State: "Up"}} {
+
+	p := plan(t,
+		backupOf(t, store(4, 24, 1, 104, 2), store(5, 24, 1, 96, 1, 104, 2), store(6, 104, 1),
+			put(SchedulingKey, "{}")),
+		begin)
+
+	for id, want := range map[byte]Store{
+		4: {ID: 4, State: "Up"}, 5: {ID: 5, State: "Offline", Destroyed: true}, 6: {ID: 6, State: "Up"},
+	} {
 		want.Address = "a"
 		if got := parseStore(p.value(t, key(fmt.Sprint("raft/s/", id)))); got != want {
 			t.Errorf("store %d is restored as %+v, want %+v", id, got, want)
 		}
 	}
+
 	// The key in the backup was left from an earlier restore: PD schedules.
-	if held, err := ReadHeld(p.value(t, SchedulingKey), true); err != nil || !slices.Equal(held.Leaving, []uint64{4}) {
+	if held, err := ReadHeld(p.value(t, SchedulingKey), true); err != nil ||
+		!slices.Equal(held.Leaving, []uint64{4}) {
 		t.Errorf("%v are to be set Offline again: %v", held.Leaving, err)
 	}
 }
@@ -146,18 +176,22 @@ func TestPartsAreTransactions(t *testing.T) {
 	for i := range 250 {
 		many = append(many, put(key(fmt.Sprintf("rules/%03d", i)), "{}"))
 	}
+
 	large := strings.Repeat("x", 1<<20)
 	p := plan(t, backupOf(t, append(many, put("/tidb/a", large), put("/tidb/b", large))...), begin)
+
 	keys := 0
 	for i, part := range p.Parts() {
 		size := 0
 		for _, k := range part {
 			size += len(k.Value)
 		}
+
 		if keys += len(part); len(part) > 128 || len(part) > 1 && size > 1<<20 {
 			t.Errorf("part %d has %d keys and %d bytes", i, len(part), size)
 		}
 	}
+
 	if keys != len(p.Keys) || len(p.Last) != 2 {
 		t.Errorf("%d of %d keys, and %d at last", keys, len(p.Keys), len(p.Last))
 	}

@@ -31,6 +31,7 @@ func (b *Backup) Stores() []Store {
 			stores = append(stores, parseStore(k.Value))
 		}
 	}
+
 	return stores
 }
 
@@ -43,14 +44,18 @@ func parseStore(record []byte) Store {
 		if size <= 0 || more <= 0 {
 			return Store{}
 		}
+
 		record = record[size+more:]
 		var text []byte
+
 		if isText := tag&7 == 2; isText {
 			if n > uint64(len(record)) {
 				return Store{}
 			}
+
 			text, record = record[:n], record[n:]
 		}
+
 		switch tag >> 3 {
 		case storeID:
 			s.ID = n
@@ -62,6 +67,7 @@ func parseStore(record []byte) Store {
 			s.Destroyed = n != 0
 		}
 	}
+
 	return s
 }
 

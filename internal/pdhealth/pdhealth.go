@@ -87,6 +87,7 @@ func Judge(members []Member, clock Clock, tiup string) *Report {
 	r := &Report{Members: members, Clock: clock}
 	failed := r.in(Unreachable, Down, Silent, ReadOnly)
 	answering, writing := len(r.in(Up, ReadOnly, Untested)), len(r.in(Up))
+
 	total, quorum := len(members), len(members)/2+1
 	switch {
 	case slices.ContainsFunc(members, func(m Member) bool { return m.NoSpace }):
@@ -99,6 +100,7 @@ func Judge(members []Member, clock Clock, tiup string) *Report {
 		if answering == 0 {
 			summary = "PD does not answer"
 		}
+
 		silent := r.in(Unreachable, Down, Silent)
 		r.problem("no-quorum", summary, stands, silent, fixes(quorum-answering, silent, tiup))
 	case writing == 0 && len(r.in(ReadOnly)) > 0:
@@ -106,14 +108,17 @@ func Judge(members []Member, clock Clock, tiup string) *Report {
 	case writing > 0 && !clock.Advances:
 		r.stopped(failed)
 	case writing > 0 && answering < quorum: // a write needs a majority
-		r.problem("unreached", "PD works, but "+names(failed)+" cannot be reached from here", "", failed, "run this on a host that reaches all members")
+		r.problem("unreached", "PD works, but "+names(failed)+" cannot be reached from here", "", failed,
+			"run this on a host that reaches all members")
 		r.Result = finding.Unknown
 	case writing > 0 && len(failed) > 0:
 		left := "if one more member fails, PD stops"
 		if spare := writing - quorum; spare > 0 {
 			left = "it can lose " + cluster.Plural(spare, "more member")
 		}
-		r.problem("member-failed", "PD works, but without "+names(failed), left, failed, fixes(len(failed), failed, tiup))
+
+		r.problem("member-failed", "PD works, but without "+names(failed), left, failed,
+			fixes(len(failed), failed, tiup))
 	case writing < total:
 		r.untested(failed)
 	case slices.ContainsFunc(members, func(m Member) bool { return m.Write >= slowWrite }):
@@ -124,8 +129,10 @@ func Judge(members []Member, clock Clock, tiup string) *Report {
 		if total > 1 {
 			text = fmt.Sprintf("PD is healthy: all %d members accept writes, and its clock advances", total)
 		}
+
 		r.Finding = finding.Finding{Name: "healthy", Result: finding.OK, Summary: text}
 	}
+
 	return r
 }
 
@@ -134,7 +141,8 @@ const slowWrite = time.Second
 
 // slow is when PD does its work, but takes long for it.
 func (r *Report) slow(why string, members []*Member) {
-	r.problem("slow", "PD works, but slowly: "+why, "", members, "check the load of the hosts of PD, their disks and the network to them")
+	r.problem("slow", "PD works, but slowly: "+why, "", members,
+		"check the load of the hosts of PD, their disks and the network to them")
 	r.Result = finding.Warning
 }
 
@@ -142,12 +150,16 @@ func (r *Report) slow(why string, members []*Member) {
 func (r *Report) stopped(failed []*Member) {
 	switch {
 	case r.Clock.Service:
-		r.problem("clock", "PD can write, but the clock of the TSO service stands still", stands, failed, "check the TSO servers and their logs")
+		r.problem("clock", "PD can write, but the clock of the TSO service stands still", stands, failed,
+			"check the TSO servers and their logs")
 	case r.Clock.Behind > 5*time.Second: // it saves a time 3 s ahead; PD only counts until it has caught up
-		r.problem("clock-behind", fmt.Sprintf("PD works, but its clock is %s behind its timestamps", r.Clock.Behind), "locks of transactions that were cut off stay until the clock has caught up", failed, "check the time on the hosts of PD (NTP)")
+		r.problem("clock-behind", fmt.Sprintf("PD works, but its clock is %s behind its timestamps", r.Clock.Behind),
+			"locks of transactions that were cut off stay until the clock has caught up", failed,
+			"check the time on the hosts of PD (NTP)")
 		r.Result = finding.Warning
 	default:
-		r.problem("clock", "PD can write, but its clock stands still", stands, failed, "read the log of PD's leader; another member takes over with: pd-ctl member leader resign")
+		r.problem("clock", "PD can write, but its clock stands still", stands, failed,
+			"read the log of PD's leader; another member takes over with: pd-ctl member leader resign")
 	}
 }
 
@@ -159,8 +171,11 @@ func (r *Report) stuck() {
 			"check the disks of the members, and the network between their peer ports (usually 2380)")
 		return
 	}
+
 	leader := &r.Members[i]
-	r.problem("write-hangs", fmt.Sprintf("PD cannot write: its leader %s answers, but stores nothing", leader.Name), stands, r.in(ReadOnly),
+
+	r.problem("write-hangs", fmt.Sprintf("PD cannot write: its leader %s answers, but stores nothing", leader.Name),
+		stands, r.in(ReadOnly),
 		fmt.Sprintf("check the disk of %s: is it full, or does it hang?", leader.Address()))
 }
 
@@ -169,11 +184,13 @@ func (r *Report) problem(name, summary, impact string, members []*Member, next s
 	if impact != "" {
 		r.Evidence = append(r.Evidence, impact)
 	}
+
 	for _, m := range members {
 		why := m.Name + ": " + reasons[m.State]
 		if m.Error != "" {
 			why += " (" + m.Error + ")"
 		}
+
 		r.Evidence = append(r.Evidence, why)
 	}
 }
@@ -186,6 +203,7 @@ func (r *Report) in(states ...State) []*Member {
 			found = append(found, &r.Members[i])
 		}
 	}
+
 	return found
 }
 
@@ -194,6 +212,7 @@ func names(members []*Member) string {
 	for _, m := range members {
 		list = append(list, m.Name)
 	}
+
 	return strings.Join(list, " and ")
 }
 
@@ -214,6 +233,7 @@ func fixes(n int, members []*Member, tiup string) string {
 			ways = append(ways, "check the disk and the PD process of "+m.Address()+", then restart PD there")
 		}
 	}
+
 	return finding.Choose(n, ways...)
 }
 

@@ -54,6 +54,7 @@ func (m *Model) constraintsOf(r *cluster.Rule) constraints {
 	if m.replicaChecker != nil {
 		return *m.replicaChecker
 	}
+
 	return m.constraints[ruleName{r.GroupID, r.ID}]
 }
 
@@ -64,8 +65,12 @@ func (m *Model) newConstraints(r *cluster.Rule, shared map[string]*locations) co
 	}
 
 	// The replica checker knows no label constraints.
-	accepted := m.storesThat(func(s *store) bool { return !m.snap.Replication.EnablePlacementRules || r.Accepts(s.Store) })
+	accepted := m.storesThat(func(s *store) bool {
+		return !m.snap.Replication.EnablePlacementRules || r.Accepts(s.Store)
+	})
+
 	open := accepted.where(func(at int) bool { return m.stores[at].fails.permanent() == 0 })
+
 	return constraints{accepted, open, shared[key]}
 }
 
@@ -83,8 +88,10 @@ func (m *Model) newLocations(r *cluster.Rule) *locations {
 		for at, b := range values {
 			row[at] = distance(a, b)
 		}
+
 		l.distance = append(l.distance, row)
 	}
+
 	if r.IsolationLevel == "" || len(r.LocationLabels) == 0 {
 		return l
 	}
@@ -93,8 +100,11 @@ func (m *Model) newLocations(r *cluster.Rule) *locations {
 	// distance, it compares exactly (filter.NewIsolationFilter).
 	depth := max(slices.Index(r.LocationLabels, r.IsolationLevel), 0) + 1
 	for _, a := range values {
-		l.near = append(l.near, m.storesThat(func(s *store) bool { return slices.Equal(a[:depth], values[s.at][:depth]) }))
+		l.near = append(l.near, m.storesThat(func(s *store) bool {
+			return slices.Equal(a[:depth], values[s.at][:depth])
+		}))
 	}
+
 	return l
 }
 
@@ -110,6 +120,7 @@ func distance(a, b []string) (score float64) {
 			score = 1
 		}
 	}
+
 	return score
 }
 

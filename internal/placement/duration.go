@@ -19,6 +19,7 @@ func cost(mib int64) float64 {
 	case mib <= cluster.SmallRegionMiB:
 		return 0.2
 	}
+
 	return 1
 }
 
@@ -31,6 +32,7 @@ func (s *Survey) queue() []demand {
 		if g.moving() {
 			return 0
 		}
+
 		return g.Cost
 	}, (*Group).bestStores)
 }
@@ -39,6 +41,7 @@ func limitOf(s *store, limits cluster.StoreLimits) cluster.StoreLimit {
 	if limit, ok := limits[s.ID]; ok {
 		return limit
 	}
+
 	return cluster.DefaultStoreLimit(s.Engine())
 }
 
@@ -49,8 +52,10 @@ func (s *Survey) rates(limits cluster.StoreLimits) (rates []float64) {
 		if rate <= 0 {
 			rate = cluster.LimitUnlimited // as PD takes it (storelimit, 4.0 to master)
 		}
+
 		rates = append(rates, rate)
 	}
+
 	return rates
 }
 
@@ -81,6 +86,7 @@ func (s *Survey) TimeAt(limits cluster.StoreLimits) (time.Duration, Bottleneck) 
 	if slowest.Need == 0 {
 		return 0, slowest
 	}
+
 	return time.Duration(slowest.Need / slowest.Have * float64(time.Minute)), slowest
 }
 
@@ -96,13 +102,16 @@ func (s *Survey) Fastest() cluster.StoreLimits {
 
 	limits := make(cluster.StoreLimits)
 	maps.Copy(limits, s.m.snap.Limits)
+
 	for _, id := range s.Targets() {
 		limit := limitOf(s.m.store(id), limits)
 		if limit.AddPeer > 0 { // else it is unlimited
 			limit.AddPeer = max(limit.AddPeer, fastest)
 		}
+
 		limits[id] = limit
 	}
+
 	return limits
 }
 
@@ -114,10 +123,12 @@ func (s *Survey) Targets() []cluster.StoreID {
 	if len(groups) == 0 {
 		groups = s.groups
 	}
+
 	var targets storeSet
 	for _, g := range groups {
 		targets = targets.with(g.receivers)
 	}
+
 	return s.m.ids(targets)
 }
 
@@ -131,9 +142,11 @@ func (s *Survey) Stranded() string {
 			dead = dead.with(g.Place.best)
 		}
 	}
+
 	if regions == 0 {
 		return ""
 	}
+
 	return fmt.Sprintf("%s for %s, which cannot receive Regions now",
 		cluster.Agree(regions, "Region", "waits", "wait"), cluster.StoresText(s.m.ids(dead)))
 }
@@ -151,6 +164,7 @@ func (s *Survey) untimed(o *Outlook) string {
 
 	isBusy := func(id cluster.StoreID) bool { return s.m.store(id).IsBusy }
 	isSilent := func(s *store) bool { return s.fails.has(Disconnected) && !s.fails.has(Down) }
+
 	atOnce := 0
 	if conf := s.m.snap.Schedule; conf != nil {
 		atOnce = conf.ReplicaScheduleLimit
@@ -168,14 +182,17 @@ func (s *Survey) untimed(o *Outlook) string {
 	case awaitPeer > 0 && slices.ContainsFunc(s.m.stores, isSilent):
 		return cluster.Agree(awaitPeer, "Region", "waits", "wait") + " for a replica on a store that is silent"
 	case twice > many:
-		return fmt.Sprintf("PD can move %s twice, to keep the peers of several rules apart", cluster.Plural(twice, "Region"))
+		return fmt.Sprintf("PD can move %s twice, to keep the peers of several rules apart",
+			cluster.Plural(twice, "Region"))
 	case atOnce > 0 && o.Slowest.Need > 0 && o.Slowest.PerMinute() > float64(60*atOnce): // each takes a second or more
-		return fmt.Sprintf("PD moves only %s at the same time (replica-schedule-limit)", cluster.Plural(atOnce, "Region"))
+		return fmt.Sprintf("PD moves only %s at the same time (replica-schedule-limit)",
+			cluster.Plural(atOnce, "Region"))
 	case elsewhere > maxElsewhere:
 		return fmt.Sprintf("PD moves %s elsewhere at the same time", cluster.Plural(elsewhere, "other Region"))
 	case s.othersNeedLonger(o.AtLeast):
 		return "stores that are leaving already need the same limits"
 	}
+
 	return ""
 }
 
@@ -185,7 +202,9 @@ func (s *Survey) othersNeedLonger(own time.Duration) bool {
 	if !slices.ContainsFunc(s.groups, func(g *Group) bool { return g.other }) {
 		return false
 	}
+
 	all := spread(s.queue(), s.rates(s.m.snap.Limits))
+
 	return all.fill() > max(own*5/4, own+10*time.Second).Minutes()
 }
 
@@ -200,9 +219,14 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 	if d = d.Round(time.Second); d == 0 {
 		return nil
 	}
+
 	verb := cluster.Word(len(slowest.Stores), "takes", "together take")
 	if slowest.Leaving {
 		verb = "gives away"
 	}
-	return &Estimate{d, fmt.Sprintf("store limit: %s %s %s a minute", cluster.StoresInWords(slowest.Stores), verb, slowest.Rate())}
+
+	return &Estimate{
+		d,
+		fmt.Sprintf("store limit: %s %s %s a minute", cluster.StoresInWords(slowest.Stores), verb, slowest.Rate()),
+	}
 }

@@ -23,7 +23,8 @@ type Exposure struct {
 // this is no total.
 func (e *Exposure) Risk() string {
 	more := e.After.Count - e.Today.Count
-	return fmt.Sprintf("if one %s fails, up to %d more %s than today", e.Of, more, cluster.Word(more, "Region stops", "Regions stop"))
+	return fmt.Sprintf("if one %s fails, up to %d more %s than today", e.Of, more,
+		cluster.Word(more, "Region stops", "Regions stop"))
 }
 
 // level is what can fail as one: hosts, or zones.
@@ -39,6 +40,7 @@ func (m *Model) addLevels() {
 	if m.snap.Replication == nil {
 		return
 	}
+
 	for _, together := range m.snap.Levels() {
 		if l := m.newLevel(together); l.places > 1 {
 			m.levels = append(m.levels, l)
@@ -55,16 +57,19 @@ func (m *Model) newLevel(together cluster.Level) level {
 	}
 
 	failures := make([][]storeSet, len(m.stores))
+
 	staying := make(map[string]bool)
 	for _, s := range m.stores {
 		places := together.With[s.ID]
 		for _, place := range places {
 			failures[s.at] = append(failures[s.at], members[place])
 		}
+
 		if len(places) > 0 && s.stays() && s.Engine() == cluster.TiKV {
 			staying[places[0]] = true
 		}
 	}
+
 	return level{together.Of, len(staying), failures}
 }
 
@@ -83,21 +88,25 @@ func (s *Survey) expose(r *cluster.Region, leaving cluster.StoreID, receivers st
 			all = append(all, s.m.store(p.StoreID).at)
 		}
 	}
+
 	from := s.m.store(leaving).at
 	staying := those(all, func(at int) bool { return at != from })
 	moves := receivers != "" && len(staying) < len(all)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for i := range s.exposed {
 		e, l := &s.exposed[i], &s.m.levels[i]
 		exposed := s.m.dependsOnOne(l, all, "")
 		if exposed {
 			e.Today.Add(r.ID)
 		}
+
 		if moves {
 			exposed = s.m.willDependOnOne(l, staying, receivers)
 		}
+
 		if exposed {
 			e.After.Add(r.ID)
 		}
@@ -111,11 +120,14 @@ func (m *Model) willDependOnOne(l *level, staying voters, receivers storeSet) bo
 		if !receivers.has(at) {
 			continue
 		}
+
 		if m.dependsOnOne(l, staying, "") {
 			return true
 		}
+
 		receivers = receivers.without(setOf(at))
 	}
+
 	return receivers != "" && m.dependsOnOne(l, staying, receivers)
 }
 
@@ -131,16 +143,19 @@ func (m *Model) dependsOnOne(l *level, v voters, receivers storeSet) bool {
 		if at < 0 {
 			continue
 		}
+
 		for _, failed := range l.failures[at] {
 			survivors := m.survivors(v, failed)
 			if receivers != "" && !receivers.meets(failed) {
 				survivors++
 			}
+
 			if survivors < need {
 				return true
 			}
 		}
 	}
+
 	return receivers != "" && m.survivors(v, "") < need // the receiver fails
 }
 
@@ -150,6 +165,7 @@ func (m *Model) survivors(v voters, failed storeSet) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -159,6 +175,7 @@ func (o *Outlook) exposeMisplaced() {
 	if o.Misplaced == 0 || o.MiB == 0 {
 		return
 	}
+
 	share := float64(o.Misplaced) / cluster.MiB / float64(o.MiB)
 	regions := int(math.Ceil(share * float64(o.Regions)))
 	for i := range o.Exposed {

@@ -56,6 +56,7 @@ func (set filters) list() (list []Filter) {
 			list = append(list, f)
 		}
 	}
+
 	return list
 }
 
@@ -85,6 +86,7 @@ func judgeStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) verdict 
 	v.mark(LowSpace, s.LowSpace(snap.Schedule))
 	v.mark(Snapshots, snapshots(snap.Schedule, s))
 	v.mark(PendingPeers, pendingPeers(snap, s))
+
 	return v
 }
 
@@ -92,6 +94,7 @@ func answer(yes bool) cluster.Answer {
 	if yes {
 		return cluster.Yes
 	}
+
 	return cluster.No
 }
 
@@ -104,10 +107,12 @@ func disconnected(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	case s.StateName == cluster.StateUp:
 		return cluster.No
 	}
+
 	age, ok := s.HeartbeatAge(snap.ReadAt)
 	if !ok {
 		return cluster.CannotTell
 	}
+
 	return answer(age > cluster.DisconnectedAfter)
 }
 
@@ -119,10 +124,12 @@ func down(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	case s.State == cluster.Up && s.StateName != "":
 		return cluster.No
 	}
+
 	age, ok := s.HeartbeatAge(snap.ReadAt)
 	if !ok || snap.Schedule == nil {
 		return cluster.CannotTell
 	}
+
 	return answer(age > snap.Schedule.MaxStoreDownTime)
 }
 
@@ -134,6 +141,7 @@ func snapshots(conf *cluster.ScheduleConfig, s *cluster.Store) cluster.Answer {
 	case conf == nil:
 		return cluster.CannotTell
 	}
+
 	return answer(most > conf.MaxSnapshotCount)
 }
 
@@ -142,6 +150,8 @@ func pendingPeers(snap *cluster.Snapshot, s *cluster.Store) cluster.Answer {
 	if snap.Schedule == nil {
 		return cluster.CannotTell
 	}
+
 	most := snap.Schedule.MaxPendingPeerCount
+
 	return answer(most > 0 && s.PendingPeerCount > most)
 }

@@ -26,14 +26,17 @@ func (l *layout) fit() []ruleFit {
 	if l.replicaChecker != nil {
 		return []ruleFit{{rule: &cluster.Rule{Count: l.snap.Replication.MaxReplicas}, peers: l.peers}}
 	}
+
 	if len(l.peers) > maxPeers {
 		return nil
 	}
 
 	peers := slices.Clone(l.peers)
+
 	slices.SortFunc(peers, func(a, b *peer) int {
 		return cmp.Or(cmp.Compare(l.health(b), l.health(a)), cmp.Compare(a.ID, b.ID))
 	})
+
 	return l.bestFit(l.applying, peers)
 }
 
@@ -43,6 +46,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 	if len(rules) == 0 {
 		return nil
 	}
+
 	rule := &rules[0]
 	c := l.constraintsOf(rule)
 	accepted := those(free, func(p *peer) bool { return c.accepted.has(p.store.at) })
@@ -52,6 +56,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 		if bits.OnesCount(pick) != count {
 			continue
 		}
+
 		chosen := those(accepted, func(p *peer) bool { return pick&(1<<slices.Index(accepted, p)) != 0 })
 		fits := []ruleFit{l.rate(rule, c, chosen)}
 		if best != nil && compareFits(fits[0], best[0]) < 0 {
@@ -64,6 +69,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 			best = fits
 		}
 	}
+
 	return best
 }
 
@@ -81,10 +87,12 @@ func (l *layout) rate(rule *cluster.Rule, c constraints, peers []*peer) ruleFit 
 		for _, other := range peers[:i] {
 			fit.isolation += c.distance[other.store.at][p.store.at]
 		}
+
 		if !l.hasRole(p, rule) {
 			fit.wrongRoles++
 		}
 	}
+
 	return fit
 }
 
@@ -93,6 +101,7 @@ func (l *layout) hasRole(p *peer, rule *cluster.Rule) bool {
 	if p.IsWitness && !rule.IsWitness {
 		return false
 	}
+
 	learner, leader := p.Role == cluster.Learner, p.ID == l.region.Leader.ID
 	switch rule.Role {
 	case cluster.RoleVoter:
@@ -102,6 +111,7 @@ func (l *layout) hasRole(p *peer, rule *cluster.Rule) bool {
 	case cluster.RoleFollower:
 		return !learner && !leader
 	}
+
 	return rule.Role == cluster.RoleLearner && learner
 }
 
@@ -115,6 +125,7 @@ func (l *layout) health(p *peer) int {
 	case l.region.IsPending(p.ID):
 		return 1
 	}
+
 	return healthy
 }
 
@@ -123,6 +134,7 @@ func peersOf(fits []ruleFit) (peers []*peer) {
 	for _, fit := range fits {
 		peers = append(peers, fit.peers...)
 	}
+
 	return peers
 }
 
@@ -133,5 +145,6 @@ func ruleOf(p *peer, fits []ruleFit) *cluster.Rule {
 			return fit.rule
 		}
 	}
+
 	return nil
 }

@@ -52,6 +52,7 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 		p.goes = p.expired || p.store.fails.has(Removing) || p.store.fails.has(Removed)
 		l.peers[i] = p
 	}
+
 	return l
 }
 
@@ -63,6 +64,7 @@ func storesOf(peers []*peer) storeSet {
 			positions = append(positions, p.store.at)
 		}
 	}
+
 	return setOf(positions...)
 }
 
@@ -72,6 +74,7 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 	if at < 0 {
 		return Fate{Reason: NotHere}
 	}
+
 	if reason := m.unable(r); reason != "" {
 		return Fate{Reason: reason}
 	}
@@ -86,6 +89,7 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 	case r.InJointState():
 		f.Reason = JointState
 	}
+
 	return f
 }
 
@@ -102,6 +106,7 @@ func (m *Model) unable(r *cluster.Region) Reason {
 	case quorum.Answer == cluster.CannotTell:
 		return MajorityUnknown
 	}
+
 	return ""
 }
 
@@ -111,6 +116,7 @@ func (m *Model) hasEnoughStores(r *cluster.Rule) bool {
 	if r == nil { // placement rules are off
 		r = &cluster.Rule{Count: m.snap.Replication.MaxReplicas}
 	}
+
 	c := m.constraintsOf(r)
 
 	var used []int
@@ -120,6 +126,7 @@ func (m *Model) hasEnoughStores(r *cluster.Rule) bool {
 			used = append(used, at)
 		}
 	}
+
 	return len(used) >= r.Count
 }
 
@@ -131,6 +138,7 @@ func (m *Model) Lacking(r *cluster.Region) (f Fate, ok bool) {
 	for _, fit := range fits {
 		wanted += fit.rule.Count
 	}
+
 	if len(r.Peers) >= wanted {
 		return f, false // PD replaces a peer, if anything
 	}
@@ -152,6 +160,7 @@ func (m *Model) Lacking(r *cluster.Region) (f Fate, ok bool) {
 	default:
 		f.Reason = Waiting
 	}
+
 	return f, true
 }
 
@@ -176,10 +185,12 @@ func (l *layout) successor(p *peer) Fate {
 
 	// PD drops extra peers only once each rule has its peers, and all of them are well.
 	unwell := slices.ContainsFunc(fitted, l.unwell)
+
 	incomplete := slices.ContainsFunc(needs, func(n *need) bool { return n.adds() && (!n.met || n.place.unsure) })
 	if unwell || incomplete {
 		return l.successorBesideExtras(p, fits, unwell, f.Reason != NoTarget)
 	}
+
 	return f
 }
 
@@ -190,6 +201,7 @@ func (l *layout) successorBesideExtras(p *peer, fits []ruleFit, unwell, freed bo
 	f := l.outcome(p, rule, needs)
 
 	extra := rule == nil
+
 	several := len(l.peers)-len(peersOf(fits)) > 1
 	switch {
 	case f.Reason == Waiting && extra && unwell:
@@ -202,6 +214,7 @@ func (l *layout) successorBesideExtras(p *peer, fits []ruleFit, unwell, freed bo
 	case unwell && freed:
 		f.Reason = OtherPeer
 	}
+
 	return f
 }
 
@@ -217,6 +230,7 @@ func (l *layout) successorWithoutRules(p *peer) Fate {
 	order = append(order, those(l.peers, func(p *peer) bool { return !p.expired })...)
 
 	var kept []*peer
+
 	extra := len(l.peers) - l.snap.Replication.MaxReplicas
 	for i, other := range order {
 		switch {
@@ -235,6 +249,7 @@ func (l *layout) successorWithoutRules(p *peer) Fate {
 	fit := ruleFit{rule: &cluster.Rule{Count: len(kept)}, peers: kept}
 	f := l.outcome(p, fit.rule, l.needsOf([]ruleFit{fit}, kept))
 	f.Rule = nil
+
 	return f
 }
 
@@ -250,9 +265,11 @@ func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 	}
 
 	f.Place = own.place
+
 	f.rivals = len(those(needs, func(n *need) bool {
 		return n.place == own.place || n.rule == rule && n.place.best.meets(own.place.best)
 	}))
+
 	if own.met {
 		f.Reason = l.delay(p, needs, earlier, own.place)
 		return f
@@ -262,6 +279,7 @@ func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 	if l.mayGetStore(own, needs, awaited) {
 		f.Reason = Undecided
 	}
+
 	return f
 }
 
@@ -271,11 +289,13 @@ func ownNeed(p *peer, rule *cluster.Rule, awaited []*need) (own *need, earlier [
 	if rule == nil && len(awaited) > 0 {
 		return firstUnmet(awaited, awaited[len(awaited)-1]), nil
 	}
+
 	for i, n := range awaited {
 		if n.old == p {
 			return n, awaited[:i]
 		}
 	}
+
 	return nil, awaited
 }
 
@@ -300,6 +320,7 @@ func (l *layout) delay(p *peer, needs, earlier []*need, place *Place) Reason {
 	case slices.ContainsFunc(earlier, func(n *need) bool { return n.place.busy }):
 		return OtherPeer
 	}
+
 	return reason
 }
 
@@ -309,8 +330,10 @@ func (l *layout) handover(p *peer, needs []*need) Reason {
 	if p.ID != l.region.Leader.ID {
 		return Waiting
 	}
+
 	heirs := those(l.peers, func(h *peer) bool { return h != p && !h.IsWitness && !h.goes && l.mayLead(h.store) })
 	voters := those(heirs, func(h *peer) bool { return h.Role != cluster.Learner })
+
 	connected := func(h *peer) bool { return !h.store.fails.has(Disconnected) }
 	if slices.ContainsFunc(voters, connected) {
 		return Waiting
@@ -324,6 +347,7 @@ func (l *layout) handover(p *peer, needs []*need) Reason {
 	case successor == cluster.CannotTell, slices.ContainsFunc(heirs, connected): // a rule for voters may ask for a learner
 		return LeaderUndecided
 	}
+
 	return NoNewLeader
 }
 
@@ -338,14 +362,17 @@ func (l *layout) newPeerLeads(p *peer, needs []*need) cluster.Answer {
 		if later || !n.met || n.rule.Role == cluster.RoleLearner || n.rule.IsWitness {
 			continue
 		}
+
 		leaders := n.place.passing.where(func(at int) bool { return l.mayLead(l.stores[at]) })
 		if leaders == n.place.passing {
 			return cluster.Yes
 		}
+
 		if leaders != "" {
 			answer = cluster.CannotTell
 		}
 	}
+
 	return answer
 }
 
@@ -355,11 +382,13 @@ func (l *layout) mayLead(s *store) bool {
 	if s.fails&gone != 0 || l.snap.Has(s.Store, cluster.Evicted) {
 		return false
 	}
+
 	for i := range l.applying {
 		r := &l.applying[i]
 		if (r.Role == cluster.RoleLeader || r.Role == cluster.RoleVoter) && l.constraintsOf(r).accepted.has(s.at) {
 			return true
 		}
 	}
+
 	return l.replicaChecker != nil
 }

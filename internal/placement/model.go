@@ -72,15 +72,18 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		singleApart: !before7996(cluster.ParseRelease(snap.PDVersion)),
 		places:      make(map[search]*Place),
 	}
+
 	for i := range running {
 		if op := &running[i]; !op.MovesLeaderOnly() {
 			m.running[op.RegionID] = op
 		}
 	}
+
 	m.addStores(leaving)
 	m.addDensities()
 	m.addLevels()
 	m.addRules()
+
 	return m
 }
 
@@ -98,6 +101,7 @@ func (m *Model) addStores(leaving []cluster.StoreID) {
 	for id, s := range m.byID {
 		m.stores = append(m.stores, &store{Store: s, verdict: judgeStore(m.snap, s, slices.Contains(leaving, id))})
 	}
+
 	slices.SortFunc(m.stores, func(a, b *store) int { return cmp.Compare(a.ID, b.ID) })
 
 	m.position = make(map[cluster.StoreID]int, len(m.stores))
@@ -113,6 +117,7 @@ func (m *Model) store(id cluster.StoreID) *store {
 	if at, ok := m.position[id]; ok {
 		return m.stores[at]
 	}
+
 	return unrecorded
 }
 
@@ -123,6 +128,7 @@ func (m *Model) storesThat(keep func(*store) bool) storeSet {
 			positions = append(positions, at)
 		}
 	}
+
 	return setOf(positions...)
 }
 
@@ -130,6 +136,7 @@ func (m *Model) ids(stores storeSet) (ids []cluster.StoreID) {
 	for at := range stores.all() {
 		ids = append(ids, m.stores[at].ID)
 	}
+
 	return ids
 }
 
@@ -139,6 +146,7 @@ func (m *Model) Stopped() string {
 	if m.replicaChecker != nil {
 		checker = "replica"
 	}
+
 	switch conf := m.snap.Schedule; {
 	case m.snap.UnsafeRecovery != "":
 		return "an unsafe recovery is running: " + m.snap.UnsafeRecovery
@@ -153,5 +161,6 @@ func (m *Model) Stopped() string {
 	case checker == "replica" && !conf.ReplaceOfflineReplica:
 		return "enable-replace-offline-replica is false, which counts where placement rules are off"
 	}
+
 	return ""
 }

@@ -31,6 +31,7 @@ func firstUnmet(needs []*need, otherwise *need) *need {
 			return n
 		}
 	}
+
 	return otherwise
 }
 
@@ -50,6 +51,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
 			if len(fit.peers) > 1 || !l.singleApart {
 				instead.apart = s.apart.without(storesOf([]*peer{p}))
 			}
+
 			needs = append(needs, &need{rule: fit.rule, old: p, place: l.placeFor(instead)})
 		}
 	}
@@ -59,8 +61,10 @@ func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
 		needs[0].short = !needs[0].met
 		return needs
 	}
+
 	markShort(needs)
 	l.meet(needs)
+
 	return needs
 }
 
@@ -79,10 +83,12 @@ func markShort(needs []*need) {
 func (l *layout) meet(needs []*need) {
 	var met []*need
 	var chosen assignment
+
 	var stuck *need
 
 	for _, n := range needs {
-		if stuck != nil && stuck.rule == n.rule && (l.replicaChecker == nil || n.replacesExpired() == stuck.replacesExpired()) {
+		if stuck != nil && stuck.rule == n.rule &&
+			(l.replicaChecker == nil || n.replacesExpired() == stuck.replacesExpired()) {
 			n.place = stuck.place
 			continue
 		}
@@ -92,10 +98,12 @@ func (l *layout) meet(needs []*need) {
 			n.place = l.placeAfter(n, chosen)
 			next = assign(append(met, n))
 		}
+
 		if next == nil {
 			stuck = n
 			continue
 		}
+
 		n.met, n.short = true, false
 		met, chosen = append(met, n), next
 	}
@@ -107,15 +115,20 @@ func (l *layout) placeAfter(n *need, chosen assignment) *Place {
 	var old []*peer
 	for other, at := range chosen {
 		s.taken = s.taken.with(setOf(at))
+
 		if other.rule != n.rule {
 			continue
 		}
+
 		s.apart = s.apart.with(setOf(at))
+
 		if !other.adds() {
 			old = append(old, other.old)
 		}
 	}
+
 	s.apart = s.apart.without(storesOf(old))
+
 	return l.placeFor(s)
 }
 
@@ -131,6 +144,7 @@ func assign(needs []*need) assignment {
 	if chosen := make(assignment); chosen.extend(fewestFirst) {
 		return chosen
 	}
+
 	return nil
 }
 
@@ -139,6 +153,7 @@ func (a assignment) extend(needs []*need) bool {
 	if len(needs) == 0 {
 		return true
 	}
+
 	n := needs[0]
 
 	var failed []int
@@ -147,13 +162,16 @@ func (a assignment) extend(needs []*need) bool {
 		if a.forbids(n, at) || slices.ContainsFunc(failed, func(other int) bool { return alike(needs, at, other) }) {
 			continue
 		}
+
 		a[n] = at
 		if a.extend(needs[1:]) {
 			return true
 		}
+
 		delete(a, n)
 		failed = append(failed, at)
 	}
+
 	return false
 }
 
@@ -163,6 +181,7 @@ func (a assignment) forbids(n *need, at int) bool {
 			return true
 		}
 	}
+
 	return false
 }
 

@@ -87,6 +87,7 @@ func (b *Bottleneck) Rate() string {
 	if rate := b.PerMinute(); rate >= 1 {
 		return fmt.Sprintf("%.0f Regions", rate)
 	}
+
 	return "less than one Region"
 }
 
@@ -101,6 +102,7 @@ func (s *Survey) Outlook() Outlook {
 		Zones:   s.zones(),
 		Exposed: s.exposed,
 	}
+
 	s.judgeRoom(&o)
 	o.exposeMisplaced()
 
@@ -109,6 +111,7 @@ func (s *Survey) Outlook() Outlook {
 	if o.Untimed = s.untimed(&o); o.Untimed != "" {
 		o.AtLeast = 0
 	}
+
 	return o
 }
 
@@ -121,6 +124,7 @@ func (o *Outlook) Stay(id cluster.StoreID) int {
 			n += h.Regions.Count
 		}
 	}
+
 	return min(n, o.Regions)
 }
 
@@ -141,7 +145,9 @@ func (s *Survey) holds() (list []Hold) {
 		slices.Sort(joined.Targets)
 		joined.Targets = slices.Compact(joined.Targets)
 	}
+
 	slices.SortStableFunc(list, func(a, b Hold) int { return cmp.Compare(b.Regions.Count, a.Regions.Count) })
+
 	return list
 }
 
@@ -150,12 +156,15 @@ func (s *Survey) holdOf(g *Group) Hold {
 	if !g.lacksStore() {
 		return h
 	}
+
 	if g.Rule != nil {
 		h.Rule = g.Rule.Name()
 	}
+
 	filter, targets := g.Place.obstacle()
 	h.Filter, h.Targets, h.Missing = filter.String(), s.m.ids(targets), g.Missing
 	h.Only = g.Reason == TargetBusy && g.Place.best == g.Place.passing
+
 	return h
 }
 

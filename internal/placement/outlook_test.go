@@ -22,19 +22,27 @@ func zones(names ...string) *cluster.Snapshot {
 	snap := &cluster.Snapshot{
 		ReadAt: now, PDVersion: "v8.5.0", Limits: cluster.StoreLimits{}, Unread: cluster.Unread{},
 		Schedule: &cluster.ScheduleConfig{
-			ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64, MaxStoreDownTime: 30 * time.Minute,
-			LowSpaceRatio: 0.8, ReplaceOfflineReplica: true, MakeUpReplica: true,
+			ReplicaScheduleLimit: 64, MaxSnapshotCount: 64, MaxPendingPeerCount: 64,
+			MaxStoreDownTime: 30 * time.Minute,
+			LowSpaceRatio:    0.8, ReplaceOfflineReplica: true, MakeUpReplica: true,
 		},
-		Replication: &cluster.ReplicationConfig{MaxReplicas: 3, LocationLabels: []string{"zone"}, EnablePlacementRules: true},
+		Replication: &cluster.ReplicationConfig{
+			MaxReplicas: 3, LocationLabels: []string{"zone"}, EnablePlacementRules: true,
+		},
 	}
+
 	for i, zone := range names {
 		snap.Stores = append(snap.Stores, cluster.Store{
-			ID: cluster.StoreID(i + 1), StateName: cluster.StateUp, NodeState: cluster.Serving, LastHeartbeat: now, RegionCount: 1000,
-			Labels:   []cluster.Label{{Key: "zone", Value: zone}},
-			Capacity: cluster.Size{Bytes: 100 * gib, Known: true}, Available: cluster.Size{Bytes: 60 * gib, Known: true},
+			ID: cluster.StoreID(i + 1), StateName: cluster.StateUp, NodeState: cluster.Serving, LastHeartbeat: now,
+			RegionCount: 1000,
+			Labels:      []cluster.Label{{Key: "zone", Value: zone}},
+			Capacity:    cluster.Size{Bytes: 100 * gib, Known: true},
+			Available:   cluster.Size{Bytes: 60 * gib, Known: true},
 		})
 	}
+
 	snap.Rules = []cluster.Rule{snap.Replication.DefaultRule()}
+
 	return snap
 }
 
@@ -44,7 +52,9 @@ func region(stores ...cluster.StoreID) *cluster.Region {
 	for i, id := range stores {
 		r.Peers = append(r.Peers, cluster.Peer{ID: uint64(i + 1), StoreID: id})
 	}
+
 	r.Leader = r.Peers[0]
+
 	return r
 }
 
@@ -54,6 +64,7 @@ func outlook(snap *cluster.Snapshot, leaving []cluster.StoreID, n int, r *cluste
 	for range n {
 		s.Add(r, leaving[0])
 	}
+
 	return s.Outlook()
 }
 
@@ -65,10 +76,14 @@ func TestRoom(t *testing.T) {
 	if o.Room != cluster.No || !slices.Equal(o.Full.Stores, []cluster.StoreID{4}) || int(o.Full.Have) != 40*gib {
 		t.Errorf("room %v, full %+v, want store 4 to be too small", o.Room, o.Full)
 	}
+
 	// With another store, the rest fits next to another peer of its region.
-	if o := outlook(zones("a", "b", "c", "a", "b"), leaving, 500, r); o.Room != cluster.Yes || o.Misplaced/gib != 6 || !slices.Equal(o.Crowded, []cluster.StoreID{4}) {
-		t.Errorf("room %v, %d bytes misplaced since stores %v are full, want 6 GiB and store 4", o.Room, o.Misplaced, o.Crowded)
+	if o := outlook(zones("a", "b", "c", "a", "b"), leaving, 500, r); o.Room != cluster.Yes || o.Misplaced/gib != 6 ||
+		!slices.Equal(o.Crowded, []cluster.StoreID{4}) {
+		t.Errorf("room %v, %d bytes misplaced since stores %v are full, want 6 GiB and store 4", o.Room, o.Misplaced,
+			o.Crowded)
 	}
+
 	// Compressed, they take half of that.
 	snap.Stores[0].RegionSizeMiB, snap.Stores[0].Used = 48000, cluster.Size{Bytes: 24000 * cluster.MiB, Known: true}
 	if o := outlook(snap, leaving, 500, r); o.Room != cluster.Yes {
@@ -84,19 +99,23 @@ func TestRoomForAll(t *testing.T) {
 			snap.Replication.IsolationLevel = "zone"
 			snap.Rules[0] = snap.Replication.DefaultRule()
 		}
+
 		s := New(snap, leaving, nil).NewSurvey()
 		for _, id := range leaving {
 			for range n {
 				s.Add(region(1, 2, 3), id)
 			}
 		}
+
 		return s.Outlook()
 	}
+
 	// Each of the three new stores gets a replica of everything, and store 4 takes 40 GiB.
 	snap := zones("", "", "", "", "", "")
 	for _, i := range []int{4, 5} {
 		snap.Stores[i].Capacity.Bytes, snap.Stores[i].Available.Bytes = 1000*gib, 900*gib
 	}
+
 	for _, rules := range []bool{true, false} {
 		snap.Replication.EnablePlacementRules = rules
 		for n, want := range map[int]cluster.Answer{300: cluster.Yes, 500: cluster.No} {
@@ -106,9 +125,11 @@ func TestRoomForAll(t *testing.T) {
 			}
 		}
 	}
+
 	// Two new stores in each zone take 80 GiB together, with or without an isolation level.
 	for n, want := range map[int]cluster.Answer{700: cluster.Yes, 1000: cluster.No} {
-		if o := all(zones("a", "b", "c", "a", "a", "b", "b", "c", "c"), true, n); o.Room != want || o.Untimed != "" && want == cluster.Yes {
+		if o := all(zones("a", "b", "c", "a", "a", "b", "b", "c", "c"), true, n); o.Room != want ||
+			o.Untimed != "" && want == cluster.Yes {
 			t.Errorf("%d Regions: room %v, full %+v, %s", n, o.Room, o.Full, o.Untimed)
 		}
 	}
@@ -123,8 +144,10 @@ func TestTime(t *testing.T) {
 		snap.Limits[4] = cluster.StoreLimit{AddPeer: tt.limit}
 		o := outlook(snap, []cluster.StoreID{1}, 60, region(1, 2, 3))
 		if o.AtLeast.Round(time.Second) != tt.want || !slices.Equal(o.Slowest.Stores, []cluster.StoreID{4}) {
-			t.Errorf("add-peer limit %g: %s, set by %v, want %s, set by store 4", tt.limit, o.AtLeast, o.Slowest.Stores, tt.want)
+			t.Errorf("add-peer limit %g: %s, set by %v, want %s, set by store 4", tt.limit, o.AtLeast,
+				o.Slowest.Stores, tt.want)
 		}
+
 		if h := o.Holds[0]; h.Reason != Waiting {
 			t.Errorf("add-peer limit %g: %s", tt.limit, h.Reason)
 		}
@@ -137,9 +160,11 @@ func TestCancelCures(t *testing.T) {
 	snap := zones("a", "b", "c", "a")
 	leaving, r := []cluster.StoreID{1, 4}, region(1, 2, 3)
 	h := outlook(snap, leaving, 1, r).Holds[0]
-	if h.Reason != NoTarget || h.Filter != Removing.String() || !slices.Equal(h.Targets, []cluster.StoreID{4}) || h.Missing != 1 {
+	if h.Reason != NoTarget || h.Filter != Removing.String() || !slices.Equal(h.Targets, []cluster.StoreID{4}) ||
+		h.Missing != 1 {
 		t.Errorf("%+v, want store 4 to be in the way since it leaves", h)
 	}
+
 	snap.Stores[3].StateName, snap.Stores[3].LastHeartbeat = cluster.StateDisconnected, snap.ReadAt.Add(-time.Minute)
 	if h := outlook(snap, leaving, 1, r).Holds[0]; h.Filter != HasPeer.String() || len(h.Targets) > 0 {
 		t.Errorf("%+v, want a store to be missing: store 4 is dead", h)
@@ -158,7 +183,8 @@ func TestSmallRegions(t *testing.T) {
 		r := region(1, 2, 3)
 		r.ApproximateSizeMiB = tt.mib
 		o := outlook(snap, []cluster.StoreID{1}, 60, r)
-		if o.AtLeast.Round(time.Second) != tt.want || tt.want > 0 && (o.Slowest.Regions != 60 || math.Round(o.Slowest.PerMinute()) != tt.rate) {
+		if o.AtLeast.Round(time.Second) != tt.want ||
+			tt.want > 0 && (o.Slowest.Regions != 60 || math.Round(o.Slowest.PerMinute()) != tt.rate) {
 			t.Errorf("Regions of %d MiB: %s, %+v, want %s", tt.mib, o.AtLeast, o.Slowest, tt.want)
 		}
 	}
@@ -168,13 +194,19 @@ func TestSmallRegions(t *testing.T) {
 // stores brings it back. With store-limit-version v2 there are no limits per minute.
 func TestRemovePeerLimit(t *testing.T) {
 	snap := zones("a", "b", "c", "a")
-	snap.Limits[4], snap.Limits[1] = cluster.StoreLimit{AddPeer: 60, RemovePeer: 60}, cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}
+	snap.Limits[4], snap.Limits[1] = cluster.StoreLimit{AddPeer: 60, RemovePeer: 60}, cluster.StoreLimit{
+		AddPeer: 15, RemovePeer: 15,
+	}
+
 	takes := func(want time.Duration, leaving bool) {
 		t.Helper()
-		if o := outlook(snap, []cluster.StoreID{1}, 60, region(1, 2, 3)); o.AtLeast.Round(time.Second) != want || o.Slowest.Leaving != leaving {
+
+		if o := outlook(snap, []cluster.StoreID{1}, 60, region(1, 2, 3)); o.AtLeast.Round(time.Second) != want ||
+			o.Slowest.Leaving != leaving {
 			t.Errorf("%s, %+v, want %s", o.AtLeast, o.Slowest, want)
 		}
 	}
+
 	takes(time.Minute, false) // store 1 is still Up
 	snap.Stores[0].State, snap.Stores[0].StateName = cluster.Offline, cluster.StateOffline
 	takes(4*time.Minute, true)
@@ -193,16 +225,38 @@ func TestHolds(t *testing.T) {
 	for range 3 {
 		s.Add(region(1, 5, 3), 1)
 	}
+
 	s.Add(region(2, 4, 3), 2)
 	s.Add(region(2, 1, 3), 2)
 	got := s.Outlook().Holds
+
 	want := []Hold{
-		{Store: 1, Reason: TargetBusy, Rule: "pd/default", Filter: "busy", Targets: []cluster.StoreID{4}, Only: true, Regions: cluster.RegionCount{Count: 3}, MiB: 288},
-		{Store: 2, Reason: NoTarget, Rule: "pd/default", Filter: "low-space", Targets: []cluster.StoreID{5}, Missing: 1, Regions: cluster.RegionCount{Count: 2}, MiB: 192},
+		{
+			Store:   1,
+			Reason:  TargetBusy,
+			Rule:    "pd/default",
+			Filter:  "busy",
+			Targets: []cluster.StoreID{4},
+			Only:    true,
+			Regions: cluster.RegionCount{Count: 3},
+			MiB:     288,
+		},
+		{
+			Store:   2,
+			Reason:  NoTarget,
+			Rule:    "pd/default",
+			Filter:  "low-space",
+			Targets: []cluster.StoreID{5},
+			Missing: 1,
+			Regions: cluster.RegionCount{Count: 2},
+			MiB:     192,
+		},
 	}
+
 	for i := range got {
 		got[i].Regions.Examples = nil
 	}
+
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v\nwant %+v", got, want)
 	}
@@ -233,10 +287,13 @@ func TestZones(t *testing.T) {
 	if len(got) != 3 {
 		t.Fatalf("%+v, want three zones", got)
 	}
+
 	// 30 GiB go to two disks of 100 GiB.
-	if a := got[0]; !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.Now.Disk != 0.4 || a.After.Disk != 0.55 || a.After.Regions != 1160 {
+	if a := got[0]; !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.Now.Disk != 0.4 ||
+		a.After.Disk != 0.55 || a.After.Regions != 1160 {
 		t.Errorf("zone a: %+v", a)
 	}
+
 	if b := got[1]; b.Receives || b.After != b.Now {
 		t.Errorf("zone b: %+v, want it unchanged", b)
 	}
@@ -254,14 +311,24 @@ func TestEstimate(t *testing.T) {
 		want    string
 	}{
 		// Of 204 small Regions, 34 are empty: they count nothing.
-		{Bottleneck{Stores: []cluster.StoreID{12}, Need: 34, Have: 15, Regions: 204}, "store limit: store 12 takes 90 Regions a minute"},
-		{Bottleneck{Stores: []cluster.StoreID{1, 2}, Need: 1, Have: 30, Regions: 1}, "store limit: stores 1 and 2 together take 30 Regions a minute"},
-		{Bottleneck{Stores: []cluster.StoreID{5}, Need: 60, Have: 15, Regions: 60, Leaving: true}, "store limit: store 5 gives away 15 Regions a minute"},
+		{
+			Bottleneck{Stores: []cluster.StoreID{12}, Need: 34, Have: 15, Regions: 204},
+			"store limit: store 12 takes 90 Regions a minute",
+		},
+		{
+			Bottleneck{Stores: []cluster.StoreID{1, 2}, Need: 1, Have: 30, Regions: 1},
+			"store limit: stores 1 and 2 together take 30 Regions a minute",
+		},
+		{
+			Bottleneck{Stores: []cluster.StoreID{5}, Need: 60, Have: 15, Regions: 60, Leaving: true},
+			"store limit: store 5 gives away 15 Regions a minute",
+		},
 	} {
 		if e := EstimateOf(time.Minute, tt.slowest); e.Basis != tt.want {
 			t.Errorf("%q, want %q", e.Basis, tt.want)
 		}
 	}
+
 	if e := EstimateOf(0, Bottleneck{}); e != nil {
 		t.Errorf("%+v where no limit holds up anything", e)
 	}

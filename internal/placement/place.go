@@ -34,12 +34,15 @@ type Place struct {
 func (m *Model) placeFor(s search) *Place {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if p := m.places[s]; p != nil {
 		return p
 	}
+
 	p := &Place{m: m, search: s, passing: s.open.without(s.taken).without(s.isolatedOut())}
 	p.chooseBest()
 	m.places[s] = p
+
 	return p
 }
 
@@ -48,12 +51,15 @@ func (s *search) isolatedOut() (out storeSet) {
 	if !s.isolates() {
 		return ""
 	}
+
 	for at := range s.apart.all() {
 		out = out.with(s.near[at])
 	}
+
 	if s.needsCompany() {
 		return s.accepted
 	}
+
 	return out
 }
 
@@ -69,6 +75,7 @@ func (p *Place) scores() []float64 {
 			scores[at] += d
 		}
 	}
+
 	return scores
 }
 
@@ -83,6 +90,7 @@ func (p *Place) chooseBest() {
 			sureScore = scores[at]
 		}
 	}
+
 	p.best = p.passing.where(func(at int) bool { return scores[at] >= sureScore })
 
 	allHeldUp, noneHeldUp, oneReady := true, true, false
@@ -92,6 +100,7 @@ func (p *Place) chooseBest() {
 		noneHeldUp = noneHeldUp && (s.fails|s.unknown)&temporary == 0
 		oneReady = oneReady || s.fails|s.unknown == 0 && sureScore == p.topScore
 	}
+
 	p.busy = sureScore >= 0 && allHeldUp
 	p.unsure = sureScore < 0 || !allHeldUp && !noneHeldUp && !oneReady
 }
@@ -114,17 +123,21 @@ func (p *Place) movesTwice() bool {
 	}
 
 	neighbours := ofOtherRules.with(p.apart)
+
 	nearestOfBest, farthest := math.Inf(1), 0.0
 	for at := range p.passing.all() {
 		away := math.Inf(1)
 		for other := range neighbours.all() {
 			away = min(away, p.distance[other][at])
 		}
+
 		farthest = max(farthest, away)
+
 		if p.best.has(at) {
 			nearestOfBest = min(nearestOfBest, away)
 		}
 	}
+
 	return nearestOfBest < farthest
 }
 
@@ -137,11 +150,14 @@ func (p *Place) verdicts() (list []verdict) {
 		v.mark(LabelConstraint, answer(!p.accepted.has(at)))
 		v.mark(Isolation, answer(isolatedOut.has(at) || p.needsCompany()))
 		v.mark(BestLocation, answer(p.passing.has(at) && !p.best.has(at)))
+
 		if p.best.has(at) && scores[at] < p.topScore {
 			v.unknown.add(BestLocation) // the better ones may pass
 		}
+
 		list = append(list, v)
 	}
+
 	return list
 }
 
@@ -164,10 +180,12 @@ func (p *Place) Candidates() []Candidate {
 		if v.fails == 0 && v.unknown != 0 {
 			eligible = cluster.CannotTell
 		}
+
 		if s := p.m.stores[at]; !s.Gone() {
 			list = append(list, Candidate{s.ID, s.Address, eligible, v.fails.list(), v.unknown.list()})
 		}
 	}
+
 	return list
 }
 
@@ -181,6 +199,7 @@ func (p *Place) obstacle() (Filter, storeSet) {
 	if p.busy {
 		return p.temporaryObstacle()
 	}
+
 	if p.best != "" {
 		return HasPeer, ""
 	}
@@ -195,6 +214,7 @@ func (p *Place) obstacle() (Filter, storeSet) {
 			return f, curable
 		}
 	}
+
 	return HasPeer, ""
 }
 
@@ -206,6 +226,7 @@ func (p *Place) temporaryObstacle() (filter Filter, stores storeSet) {
 			filter, stores = f, failing
 		}
 	}
+
 	return filter, stores
 }
 

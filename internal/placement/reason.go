@@ -56,5 +56,6 @@ func (r Reason) Lasts() cluster.Answer {
 	case NoMajority, NoLeader, UnknownStore, NoTarget, NoNewLeader:
 		return cluster.Yes
 	}
+
 	return cluster.No
 }

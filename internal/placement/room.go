@@ -20,6 +20,7 @@ func (s *Survey) judgeRoom(o *Outlook) {
 	// Mostly all fits at the best locations, which is much quicker to find out.
 	room, _ := s.rooms()
 	all := spread(s.demands(s.mostBytes, (*Group).bestStores), room)
+
 	needsOthers := func(g *Group) bool { return g.Place != nil && g.receivers.size() < max(g.rivals, 1) }
 	if all.fullest <= nearlyFull && !slices.ContainsFunc(s.groups, needsOthers) {
 		o.Room, o.Full = cluster.Yes, s.bottleneck(all)
@@ -29,9 +30,11 @@ func (s *Survey) judgeRoom(o *Outlook) {
 	best, crowded := s.fits((*Group).bestStores)
 	anywhere, full := s.fits((*Group).anyStores)
 	o.Room, o.Full = anywhere, s.bottleneck(full)
+
 	if anywhere != cluster.Yes || best == cluster.Yes {
 		return
 	}
+
 	if best == cluster.No {
 		o.Misplaced, o.Crowded = int64(crowded.need-crowded.have), s.m.ids(crowded.tight)
 	}
@@ -54,10 +57,12 @@ func (s *Survey) fits(to func(*Group) storeSet) (cluster.Answer, distribution) {
 	// The last Region of each store may exceed its room, and can be larger than others.
 	total := s.total()
 	last := 2 * float64(total.MiB) / float64(total.Regions.Count) * cluster.MiB
+
 	best := spreadAsked(s.demands(s.leastBytes, to), most)
 	if best.need > best.have+last*float64(best.tight.size()) {
 		return cluster.No, best
 	}
+
 	return cluster.CannotTell, worst
 }
 
@@ -76,6 +81,7 @@ func (s *Survey) rooms() (least, most []float64) {
 		room := roomOf(store.Store, s.m.snap.Schedule, coming)
 		least, most = append(least, max(0, room.least)), append(most, max(0, room.most))
 	}
+
 	return least, most
 }
 
@@ -91,9 +97,11 @@ func roomOf(s *cluster.Store, conf *cluster.ScheduleConfig, coming int) bounds {
 	if s.RegionCount < cluster.FewRegions {
 		reserve.least = min(reserve.least, cluster.FewRegionsSpace)
 	}
+
 	if s.RegionCount+coming < cluster.FewRegions {
 		reserve.most = min(reserve.most, cluster.FewRegionsSpace)
 	}
+
 	return bounds{float64(s.Available.AtLeast()) - reserve.most, float64(s.Available.AtMost()) - reserve.least}
 }
 
@@ -111,6 +119,7 @@ func (m *Model) addDensities() {
 	for _, s := range m.stores {
 		byEngine[s.Engine()] = append(byEngine[s.Engine()], s)
 	}
+
 	for _, stores := range byEngine {
 		least := min(1, density(stores, 0, 1))
 		most := max(least, min(maxDensity, density(stores, muchData, 0)))
@@ -133,9 +142,11 @@ func density(stores []*store, enough, otherwise float64) float64 {
 			size += float64(s.RegionSizeMiB) * cluster.MiB
 			used += float64(s.Used.AtMost())
 		}
+
 		if size > 0 && size >= enough*float64(len(sample)) {
 			return used / size
 		}
 	}
+
 	return otherwise
 }

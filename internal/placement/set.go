@@ -17,8 +17,10 @@ func setOf(positions ...int) storeSet {
 		for len(set) <= at/8 {
 			set = append(set, 0)
 		}
+
 		set[at/8] |= 1 << (at % 8)
 	}
+
 	return storeSet(set)
 }
 
@@ -30,6 +32,7 @@ func (s storeSet) byteAt(i int) byte {
 	if i >= len(s) {
 		return 0
 	}
+
 	return s[i]
 }
 
@@ -50,6 +53,7 @@ func (s storeSet) size() (n int) {
 	for i := range len(s) {
 		n += bits.OnesCount8(s[i])
 	}
+
 	return n
 }
 
@@ -60,6 +64,7 @@ func (s storeSet) meets(other storeSet) bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -71,6 +76,7 @@ func (s storeSet) without(other storeSet) storeSet {
 	if !s.meets(other) {
 		return s
 	}
+
 	return s.combine(other, func(a, b byte) byte { return a &^ b })
 }
 
@@ -79,6 +85,7 @@ func (s storeSet) combine(other storeSet, op func(a, b byte) byte) storeSet {
 	for i := range max(len(s), len(other)) {
 		set = append(set, op(s.byteAt(i), other.byteAt(i)))
 	}
+
 	return storeSet(bytes.TrimRight(set, "\x00"))
 }
 
@@ -90,6 +97,7 @@ func (s storeSet) where(keep func(at int) bool) storeSet {
 			set[at/8] &^= 1 << (at % 8)
 		}
 	}
+
 	return storeSet(bytes.TrimRight(set, "\x00"))
 }
 
@@ -101,5 +109,6 @@ func those[T any](list []T, keep func(T) bool) []T {
 			kept = append(kept, v)
 		}
 	}
+
 	return kept
 }

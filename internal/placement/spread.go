@@ -45,6 +45,7 @@ func (d *distribution) fill() float64 {
 	if d.need == 0 {
 		return 0
 	}
+
 	return d.need / d.have
 }
 
@@ -62,6 +63,7 @@ func spread(demands []demand, capacity []float64) (d distribution) {
 		if withRoom.size() < one.parts() {
 			return distribution{fullest: math.Inf(1), tight: one.stores, need: one.amount}
 		}
+
 		for at := range one.stores.all() {
 			appeal[at] = 1
 		}
@@ -72,21 +74,27 @@ func spread(demands []demand, capacity []float64) (d distribution) {
 		if d.findBottleneck(demands, capacity, appeal); d.fullest <= d.fill()*1.01 {
 			break
 		}
+
 		d.raiseAppeal(capacity, appeal)
 	}
+
 	return d
 }
 
 func dealOut(demands []demand, capacity, appeal []float64) distribution {
 	d := distribution{received: make([]float64, len(capacity))}
 	for _, one := range demands {
-		d.share(one.amount, one.amount/float64(one.parts()), one.stores, func(at int) float64 { return capacity[at] * appeal[at] })
+		d.share(one.amount, one.amount/float64(one.parts()), one.stores, func(at int) float64 {
+			return capacity[at] * appeal[at]
+		})
 	}
+
 	for at, amount := range d.received {
 		if amount > 0 {
 			d.fullest = max(d.fullest, amount/capacity[at])
 		}
 	}
+
 	return d
 }
 
@@ -96,6 +104,7 @@ func (d *distribution) share(amount, most float64, stores storeSet, weight func(
 	for at := range stores.all() {
 		total += weight(at)
 	}
+
 	for at := range stores.all() {
 		if amount*weight(at)/total > most*(1+1e-9) {
 			d.received[at] += most
@@ -103,6 +112,7 @@ func (d *distribution) share(amount, most float64, stores storeSet, weight func(
 			return
 		}
 	}
+
 	for at := range stores.all() {
 		d.received[at] += amount * weight(at) / total
 	}
@@ -123,6 +133,7 @@ func (d *distribution) findBottleneck(demands []demand, capacity, appeal []float
 	for at := range order {
 		order[at] = at
 	}
+
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(appeal[a], appeal[b]) })
 
 	// A part of a demand is forced on a set once the set has one of its most appealing stores.
@@ -151,7 +162,9 @@ func (d *distribution) findBottleneck(demands []demand, capacity, appeal []float
 // it: these fill its stores, and what remains of them goes to the rest.
 func spreadAsked(demands []demand, capacity []float64) distribution {
 	d := spread(demands, capacity)
-	if d.need == 0 || slices.ContainsFunc(demands, func(one demand) bool { return one.asked && one.forcedOn(d.tight) > 0 }) {
+	if d.need == 0 || slices.ContainsFunc(demands, func(one demand) bool {
+		return one.asked && one.forcedOn(d.tight) > 0
+	}) {
 		return d
 	}
 
@@ -162,5 +175,6 @@ func spreadAsked(demands []demand, capacity []float64) distribution {
 			rest = append(rest, one)
 		}
 	}
+
 	return spreadAsked(rest, capacity)
 }

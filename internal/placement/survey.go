@@ -51,6 +51,7 @@ func (m *Model) NewSurvey() *Survey {
 	for _, l := range m.levels {
 		s.exposed = append(s.exposed, Exposure{Of: l.of, Places: l.places})
 	}
+
 	return s
 }
 
@@ -67,9 +68,11 @@ func (m *Model) Read(ctx context.Context, pd RegionReader, stores []cluster.Stor
 			if err != nil {
 				return nil, fmt.Errorf("read the Regions of store %d: %w", id, err)
 			}
+
 			s.Add(&r, id)
 		}
 	}
+
 	return s, nil
 }
 
@@ -100,8 +103,10 @@ func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
 		if f.Reason.Lasts() != cluster.No {
 			return
 		}
+
 		f.Reason = Waiting
 	}
+
 	s.count(r, lot{Store: id, Fate: f, other: true})
 }
 
@@ -109,6 +114,7 @@ func (s *Survey) count(r *cluster.Region, l lot) *Group {
 	if !l.lacksStore() {
 		l.Rule = nil // fewer groups
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -118,6 +124,7 @@ func (s *Survey) count(r *cluster.Region, l lot) *Group {
 		if l.Place != nil {
 			g.receivers = l.Place.best.without(s.m.dead)
 		}
+
 		s.index[l], s.groups = g, append(s.groups, g)
 	}
 
@@ -127,6 +134,7 @@ func (s *Survey) count(r *cluster.Region, l lot) *Group {
 	if r.ApproximateSizeMiB <= 0 {
 		g.unsized++
 	}
+
 	return g
 }
 
@@ -136,7 +144,8 @@ func (f *Fate) lacksStore() bool { return f.Reason == NoTarget || f.Reason == Ta
 // Groups returns all groups, those with the most Regions first.
 func (s *Survey) Groups() []*Group {
 	return slices.SortedFunc(slices.Values(s.groups), func(a, b *Group) int {
-		return cmp.Or(cmp.Compare(b.Regions.Count, a.Regions.Count), cmp.Compare(a.Regions.Examples[0], b.Regions.Examples[0]))
+		return cmp.Or(cmp.Compare(b.Regions.Count, a.Regions.Count),
+			cmp.Compare(a.Regions.Examples[0], b.Regions.Examples[0]))
 	})
 }
 
@@ -150,6 +159,7 @@ func (s *Survey) sum(keep func(*Group) bool) (total Group) {
 			total.unsized += g.unsized
 		}
 	}
+
 	return total
 }
 
@@ -167,6 +177,7 @@ func (g *Group) anyStores() storeSet {
 	if g.Place == nil {
 		return ""
 	}
+
 	return g.Place.passing.without(g.Place.m.dead)
 }
 
@@ -178,16 +189,19 @@ func (s *Survey) demands(amount func(*Group) float64, to func(*Group) storeSet) 
 		if key.stores == "" || more <= 0 {
 			continue
 		}
+
 		at, ok := index[key]
 		if !ok {
 			at = len(list)
 			index[key], list = at, append(list, key)
 		}
+
 		list[at].amount += more
 		list[at].asked = list[at].asked || !g.other
 	}
 
 	// Of several demands without any room, spread names the first.
 	asked := those(list, func(d demand) bool { return d.asked })
+
 	return append(asked, those(list, func(d demand) bool { return !d.asked })...)
 }

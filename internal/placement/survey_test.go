@@ -17,21 +17,31 @@ func policies() (*cluster.Snapshot, []cluster.Region) {
 	for i := range names {
 		names[i] = fmt.Sprint("z", i%3)
 	}
+
 	snap := zones(names...)
 	snap.Replication.LocationLabels = []string{"zone", "host"}
 	for i := range snap.Stores {
 		s := &snap.Stores[i]
-		s.Labels = append(s.Labels, cluster.Label{Key: "host", Value: fmt.Sprint("h", i/3)}, cluster.Label{Key: "rack", Value: fmt.Sprint("r", i/30)})
+		s.Labels = append(s.Labels, cluster.Label{Key: "host", Value: fmt.Sprint("h", i/3)},
+			cluster.Label{Key: "rack", Value: fmt.Sprint("r", i/30)})
 	}
+
 	key := func(n int) []byte { return fmt.Appendf(nil, "k%05d", n) }
+
 	snap.Rules, snap.RuleGroups = nil, nil
 	for i := range rules {
 		r := snap.Replication.DefaultRule()
 		r.GroupID, r.ID, r.StartKey, r.EndKey = fmt.Sprint("policy", i), "voters", key(i*regions/rules), key((i+1)*regions/rules)
-		r.LabelConstraints = []cluster.LabelConstraint{{Key: "rack", Op: "in", Values: []string{"r0", "r1", "r2", fmt.Sprint("p", i)}}}
+
+		r.LabelConstraints = []cluster.LabelConstraint{{
+			Key: "rack", Op: "in", Values: []string{"r0", "r1", "r2", fmt.Sprint("p", i)},
+		}}
+
 		snap.Rules = append(snap.Rules, r)
 	}
+
 	random := rand.New(rand.NewPCG(1, 2))
+
 	list := make([]cluster.Region, regions)
 	for i := range list {
 		b, c := random.IntN(stores/3)*3+2, random.IntN(stores/3)*3+3
@@ -39,6 +49,7 @@ func policies() (*cluster.Snapshot, []cluster.Region) {
 		r.ID, r.StartKey, r.EndKey = cluster.RegionID(i+1), key(i), key(i+1)
 		list[i] = *r
 	}
+
 	return snap, list
 }
 
@@ -46,6 +57,7 @@ func policies() (*cluster.Snapshot, []cluster.Region) {
 func BenchmarkSurvey(b *testing.B) {
 	snap, regions := policies()
 	b.ReportAllocs()
+
 	var s *Survey
 	for b.Loop() {
 		s = New(snap, []cluster.StoreID{1}, nil).NewSurvey()
@@ -53,6 +65,7 @@ func BenchmarkSurvey(b *testing.B) {
 			s.Add(&regions[i], 1)
 		}
 	}
+
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(regions)), "ns/region")
 	var m runtime.MemStats
 	runtime.GC()

@@ -56,6 +56,7 @@ func (o *Outlook) TiFlash() (now, after int) {
 			after += z.After.Stores
 		}
 	}
+
 	return now, after
 }
 
@@ -70,6 +71,7 @@ func (s *Survey) zones() (zones []Zone) {
 		if store.Gone() {
 			continue
 		}
+
 		name, engine := ZoneName(s.m.snap.Zone(store.Store)), store.Engine()
 		i := slices.IndexFunc(zones, func(z Zone) bool { return z.Name == name && z.Engine == engine })
 		if i < 0 {
@@ -79,15 +81,20 @@ func (s *Survey) zones() (zones []Zone) {
 		if s.m.dead.has(at) {
 			continue // its figures are old
 		}
+
 		z, has := &zones[i], float64(store.RegionCount)
 		z.Now.add(store.ID, has, store.DiskUsed(0))
+
 		if store.stays() {
 			z.After.add(store.ID, has+regions[at], store.DiskUsed(bytes[at]))
 			z.Receives = z.Receives || regions[at] > 0
 		}
 	}
 
-	slices.SortFunc(zones, func(a, b Zone) int { return cmp.Or(cmp.Compare(b.Engine, a.Engine), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(zones, func(a, b Zone) int {
+		return cmp.Or(cmp.Compare(b.Engine, a.Engine), cmp.Compare(a.Name, b.Name))
+	})
+
 	return zones
 }
 
@@ -97,5 +104,6 @@ func (s *Survey) received(amount func(*Group) float64) []float64 {
 	for at := range room {
 		room[at]++ // also a full one, so that the forecast shows what it would need
 	}
+
 	return spread(s.demands(amount, (*Group).bestStores), room).received
 }

@@ -37,6 +37,7 @@ func (a Agreements) Of(store, node string) (Agreement, bool) {
 			}
 		}
 	}
+
 	return found, known
 }
 
@@ -47,6 +48,7 @@ func (a Agreements) Named(name string) (Agreement, bool) {
 			return found, true
 		}
 	}
+
 	return Agreement{}, false
 }
 

@@ -31,6 +31,7 @@ func (f *File) List(_ context.Context, prefix string, each func(key string, valu
 			each(key, keys[key])
 		}
 	}
+
 	return err
 }
 
@@ -43,12 +44,15 @@ func (f *File) read() (map[string]json.RawMessage, error) {
 	case err != nil:
 		return nil, err
 	}
+
 	if err := json.Unmarshal(text, &keys); err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Path, err)
 	}
+
 	maps.DeleteFunc(keys, func(key string, value json.RawMessage) bool {
 		return (strings.HasPrefix(key, locks) || strings.HasPrefix(key, running)) && ofEarlierBoot(value)
 	})
+
 	return keys, nil
 }
 
@@ -59,8 +63,10 @@ func ofEarlierBoot(value []byte) bool {
 	if err := json.Unmarshal(value, &h); err != nil {
 		return false
 	}
+
 	was, _, _ := strings.Cut(h.Machine, " ")
 	now, _, _ := strings.Cut(machine(), " ")
+
 	return was != now
 }
 
@@ -71,12 +77,16 @@ func (f *File) Write(_ context.Context, key string, value []byte) error {
 }
 
 // Hold implements Keys. A process that is killed leaves the key; see Holder.dead.
-func (f *File) Hold(ctx context.Context, key string, value, was []byte) (held context.Context, release func(), ok bool, err error) {
+func (f *File) Hold(
+	ctx context.Context, key string, value, was []byte,
+) (held context.Context, release func(), ok bool, err error) {
 	ok, err = f.change(key, value, func(now []byte) bool { return bytes.Equal(now, was) })
 	if err != nil || !ok {
 		return nil, nil, false, err
 	}
+
 	held, end := context.WithCancel(ctx)
+
 	return held, func() {
 		end()
 		_, _ = f.change(key, nil, func(now []byte) bool { return bytes.Equal(now, value) })
@@ -90,17 +100,21 @@ func (f *File) change(key string, value []byte, only func(now []byte) bool) (don
 		return false, err
 	}
 	defer unlock()
+
 	keys, err := f.read()
 	if err != nil || only != nil && !only(keys[key]) {
 		return false, err
 	}
+
 	if keys[key] = value; value == nil {
 		delete(keys, key)
 	}
+
 	text, err := json.Marshal(keys)
 	if err != nil {
 		return false, err
 	}
+
 	return true, renameio.WriteFile(f.Path, text, 0o600)
 }
 
@@ -110,14 +124,17 @@ func (f *File) lock() (unlock func(), err error) {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return nil, err
 	}
+
 	file, err := os.OpenFile(f.Path+".lock", os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
 		file.Close()
 		return nil, err
 	}
+
 	// A child that is being started can have the file open as well, so closing is not enough.
 	return func() {
 		_ = syscall.Flock(int(file.Fd()), syscall.LOCK_UN)

@@ -62,20 +62,30 @@ const patience = 65
 // after that.
 //
 // Errors: *LockedError.
-func Lock(ctx context.Context, keys Keys, key string, h Holder, sleep func(context.Context, time.Duration) error, waiting func(*Holder)) (held context.Context, release func(), err error) {
+func Lock(
+	ctx context.Context,
+	keys Keys,
+	key string,
+	h Holder,
+	sleep func(context.Context, time.Duration) error,
+	waiting func(*Holder),
+) (held context.Context, release func(), err error) {
 	value, err := json.Marshal(h)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var was []byte // what is taken over
 	for waited := 0; ; {
 		held, release, ok, err := keys.Hold(ctx, key, value, was)
 		if err != nil {
 			return nil, nil, fmt.Errorf("take the lock of ebb: %w", err)
 		}
+
 		if ok {
 			return held, release, nil
 		}
+
 		now, other, err := holderOf(ctx, keys, key)
 		switch {
 		case err != nil:
@@ -91,10 +101,13 @@ func Lock(ctx context.Context, keys Keys, key string, h Holder, sleep func(conte
 		case waited == 0:
 			waiting(&other)
 		}
+
 		was = nil
+
 		if err := sleep(ctx, time.Second); err != nil {
 			return nil, nil, err
 		}
+
 		waited++
 	}
 }
@@ -109,7 +122,9 @@ func holderOf(ctx context.Context, keys Keys, key string) (value []byte, h Holde
 	if err != nil {
 		return nil, h, fmt.Errorf("read the lock of ebb: %w", err)
 	}
+
 	_ = json.Unmarshal(value, &h) // of a later version: then it has no names
+
 	return value, h, nil
 }
 
@@ -127,5 +142,6 @@ func machine() string {
 		host, _ := os.Hostname()
 		return host
 	}
+
 	return strings.TrimSpace(string(boot)) + " " + space
 }

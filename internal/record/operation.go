@@ -58,7 +58,13 @@ const idTime = "20060102T150405.000"
 
 // NewOperation is an operation that begins now.
 func NewOperation(h Holder, stores []Store) *Operation {
-	return &Operation{ID: fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID), Verb: h.Verb, Actor: h.Actor, Stores: stores, Began: h.Since.Truncate(time.Second)}
+	return &Operation{
+		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID),
+		Verb:   h.Verb,
+		Actor:  h.Actor,
+		Stores: stores,
+		Began:  h.Since.Truncate(time.Second),
+	}
 }
 
 // AddStores adds the stores that the operation does not have yet.
@@ -76,6 +82,7 @@ func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(),
 	if err := keys.List(ctx, operations, func(key string, _ []byte) { before = append(before, key) }); err != nil {
 		return nil, fmt.Errorf("read the record of ebb: %w", err)
 	}
+
 	for i, key := range before {
 		if i <= len(before)-keepOperations || key < operations+h.Since.Add(-keepFor).Format(idTime) {
 			if err := Delete(ctx, keys, key); err != nil {
@@ -83,17 +90,21 @@ func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(),
 			}
 		}
 	}
+
 	if err := o.Write(ctx, keys); err != nil {
 		return nil, err
 	}
+
 	value, err := json.Marshal(h)
 	if err != nil {
 		return nil, err
 	}
+
 	_, end, _, err = keys.Hold(ctx, running+o.ID, value, nil)
 	if err != nil {
 		return nil, fmt.Errorf("write the record of ebb: %w", err)
 	}
+
 	return end, nil
 }
 
@@ -103,6 +114,7 @@ func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result str
 	if cause != nil {
 		o.Error = short(cause.Error())
 	}
+
 	return o.Write(ctx, keys)
 }
 
@@ -118,6 +130,7 @@ func short(text string) string {
 	if runes := []rune(text); len(runes) > most {
 		return string(runes[:most-1]) + "…"
 	}
+
 	return text
 }
 
@@ -127,6 +140,7 @@ func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 	live := make(map[string]bool)
 	unread := Read(ctx, keys, running, func(id string, h Holder) { live[id] = !h.dead() })
 	var list []Operation
+
 	err := Read(ctx, keys, operations, func(id string, o Operation) {
 		switch {
 		case !o.Ended.IsZero():
@@ -135,7 +149,9 @@ func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 		default:
 			o.Result = CutOff
 		}
+
 		list = append(list, o)
 	})
+
 	return list, errors.Join(err, unread)
 }

@@ -50,11 +50,14 @@ func Read[T any](ctx context.Context, keys Keys, prefix string, each func(id str
 			unreadable = fmt.Errorf("%s: %w", key, err)
 			return
 		}
+
 		each(strings.TrimPrefix(key, prefix), value)
 	})
+
 	if err = cmp.Or(err, unreadable); err != nil {
 		return fmt.Errorf("read the record of ebb: %w", err)
 	}
+
 	return nil
 }
 
@@ -64,9 +67,11 @@ func Write(ctx context.Context, keys Keys, key string, value any) error {
 	if err == nil {
 		err = keys.Write(ctx, key, text)
 	}
+
 	if err != nil {
 		return fmt.Errorf("write the record of ebb: %w", err)
 	}
+
 	return nil
 }
 
@@ -75,6 +80,7 @@ func Delete(ctx context.Context, keys Keys, key string) error {
 	if err := keys.Write(ctx, key, nil); err != nil {
 		return fmt.Errorf("write the record of ebb: %w", err)
 	}
+
 	return nil
 }
 
@@ -109,6 +115,7 @@ func (h *Host) key() string {
 	if h.ID == 0 {
 		return h.Address
 	}
+
 	return h.ID.String()
 }
 
@@ -132,6 +139,7 @@ func (h Hosts) Removed(name string) (Host, bool) {
 			return host, true
 		}
 	}
+
 	return Host{}, false
 }
 
@@ -144,6 +152,7 @@ func ReadHosts(ctx context.Context, keys Keys) (Hosts, error) {
 			known[h.key()] = h
 		}
 	})
+
 	return known, err
 }
 

@@ -28,6 +28,7 @@ var places = map[string]func(t *testing.T) func() record.Keys{
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			return client.Keys()
 		}
 	},
@@ -45,17 +46,23 @@ func TestRecordIsShared(t *testing.T) {
 			ann, bob := open(), open()
 			host := record.Host{Address: "[::1]:20160", ID: 4, Instance: &topology.Instance{Unit: "x"}}
 			must(t, host.Write(t.Context(), ann))
+
 			if seen := read(t, bob).Of(4); seen.Instance == nil || seen.Instance.Unit != "x" || seen.Clean {
 				t.Errorf("bob sees %+v", seen)
 			}
+
 			now := time.Now()
 			host = record.Host{Address: host.Address, ID: 4, Clean: true, Since: now}
 			must(t, host.Write(t.Context(), bob))
+
 			seen := read(t, ann)
 			if !seen.CleanOf(&cluster.Store{ID: 4, Address: host.Address, LastHeartbeat: now.Add(-time.Hour)}) {
 				t.Errorf("ann sees %+v", seen)
 			}
-			for _, later := range []cluster.Store{{ID: 4, LastHeartbeat: now.Add(time.Hour)}, {ID: 5, LastHeartbeat: now.Add(-time.Hour)}} {
+
+			for _, later := range []cluster.Store{
+				{ID: 4, LastHeartbeat: now.Add(time.Hour)}, {ID: 5, LastHeartbeat: now.Add(-time.Hour)},
+			} {
 				later.Address = host.Address
 				if seen.CleanOf(&later) {
 					t.Errorf("a store has run there since, and the host counts as clean: %+v", later)
@@ -69,8 +76,14 @@ func TestRecordIsShared(t *testing.T) {
 // names, and of no other that had the address.
 func TestRecordOfAnAddress(t *testing.T) {
 	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
-	must(t, keys.Write(t.Context(), "/ebb/host/10.0.1.4:20160", []byte(`{"address":"10.0.1.4:20160","store_id":4,"clean":true,"since":"2026-01-02T03:04:05Z"}`)))
-	must(t, keys.Write(t.Context(), "/ebb/host/10.0.1.5:20160", []byte(`{"address":"10.0.1.5:20160","clean":true,"since":"2026-01-02T03:04:05Z"}`)))
+	must(t,
+		keys.Write(t.Context(), "/ebb/host/10.0.1.4:20160",
+			[]byte(`{"address":"10.0.1.4:20160","store_id":4,"clean":true,"since":"2026-01-02T03:04:05Z"}`)))
+
+	must(t,
+		keys.Write(t.Context(), "/ebb/host/10.0.1.5:20160",
+			[]byte(`{"address":"10.0.1.5:20160","clean":true,"since":"2026-01-02T03:04:05Z"}`)))
+
 	known := read(t, keys)
 	for id, want := range map[cluster.StoreID]bool{4: true, 3: false, 5: false, 0: false} {
 		for _, address := range []string{"10.0.1.4:20160", "10.0.1.5:20160"} {
@@ -79,8 +92,10 @@ func TestRecordOfAnAddress(t *testing.T) {
 			}
 		}
 	}
+
 	again := record.Host{Address: "10.0.1.4:20160", ID: 4, Since: time.Now()}
 	must(t, again.Write(t.Context(), keys))
+
 	if known = read(t, keys); known.Of(4).Clean || len(known) != 2 {
 		t.Errorf("what was written last does not count: %+v", known)
 	}
@@ -90,7 +105,9 @@ func TestRecordOfAnAddress(t *testing.T) {
 func TestUnreadableRecord(t *testing.T) {
 	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
 	must(t, keys.Write(t.Context(), "/ebb/host/a", []byte(`{"since":1}`)))
-	if known, err := record.ReadHosts(t.Context(), keys); err == nil || !strings.Contains(err.Error(), "/ebb/host/a") {
+
+	if known, err := record.ReadHosts(t.Context(), keys); err == nil ||
+		!strings.Contains(err.Error(), "/ebb/host/a") {
 		t.Errorf("read %v, %v", known, err)
 	}
 }
@@ -99,11 +116,13 @@ func read(t *testing.T, keys record.Keys) record.Hosts {
 	t.Helper()
 	known, err := record.ReadHosts(t.Context(), keys)
 	must(t, err)
+
 	return known
 }
 
 func must(t *testing.T, err error) {
 	t.Helper()
+
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,26 +133,33 @@ func TestOperations(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
+
 			begin := func(verb string, pid int) (*record.Operation, func()) {
 				h := record.NewHolder(verb, "ann@a", pid, time.Now())
 				o := record.NewOperation(h, []record.Store{{ID: 4, Address: "10.0.1.4:20160"}})
 				end, err := o.Begin(t.Context(), ann, h)
 				must(t, err)
+
 				return o, end
 			}
+
 			_, _ = begin("killed", deadPID(t))
 			ended, end := begin("ended", os.Getpid())
 			end()
 			must(t, ended.End(t.Context(), ann, time.Now(), "failed", errors.New("first\nsecond")))
 			_, end = begin("runs", os.Getpid())
 			defer end()
+
 			list, err := record.Operations(t.Context(), bob)
 			must(t, err)
+
 			var got []string
 			for _, o := range list {
 				got = append(got, fmt.Sprint(o.Verb, " ", o.Actor, " ", o.Stores[0].ID, " ", o.Result, " ", o.Error))
 			}
-			if want := []string{"killed ann@a 4 cut off ", "ended ann@a 4 failed first", "runs ann@a 4 running "}; !slices.Equal(got, want) {
+
+			if want := []string{"killed ann@a 4 cut off ", "ended ann@a 4 failed first", "runs ann@a 4 running "}; !slices.Equal(got,
+				want) {
 				t.Errorf("bob sees %q", got)
 			}
 		})
@@ -145,6 +171,7 @@ func deadPID(t *testing.T) int {
 	t.Helper()
 	gone := exec.Command("true")
 	must(t, gone.Run())
+
 	return gone.Process.Pid
 }
 
@@ -152,6 +179,7 @@ func deadPID(t *testing.T) int {
 func TestOldOperationsGo(t *testing.T) {
 	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+
 	begin := func() []record.Operation {
 		now = now.Add(time.Minute)
 		h := record.NewHolder(now.Format(time.TimeOnly), "ann@a", 7, now)
@@ -160,25 +188,37 @@ func TestOldOperationsGo(t *testing.T) {
 		end()
 		list, err := record.Operations(t.Context(), keys)
 		must(t, err)
+
 		return list
 	}
+
 	for range 109 {
 		begin()
 	}
+
 	if got := begin(); len(got) != 100 || got[0].Verb != "03:15:05" || got[99].Verb != "04:54:05" {
 		t.Errorf("%d operations, %s to %s", len(got), got[0].Verb, got[len(got)-1].Verb)
 	}
+
 	now = now.AddDate(0, 0, 91)
+
 	if got := begin(); len(got) != 1 {
 		t.Errorf("after 91 days: %d operations", len(got))
 	}
 }
 
 // lock takes the lock of the cluster. pass is what happens in each second of waiting.
-func lock(t *testing.T, keys record.Keys, actor string, pid int, pass func()) (held context.Context, release func(), waited []string, err error) {
+func lock(
+	t *testing.T, keys record.Keys, actor string, pid int, pass func(),
+) (held context.Context, release func(), waited []string, err error) {
 	t.Helper()
-	held, release, err = record.Lock(t.Context(), keys, record.ClusterLock, record.NewHolder("prune", actor, pid, time.Now()),
-		func(context.Context, time.Duration) error { pass(); return nil }, func(h *record.Holder) { waited = append(waited, h.Actor) })
+	held, release, err = record.Lock(t.Context(), keys, record.ClusterLock,
+		record.NewHolder("prune", actor, pid, time.Now()),
+		func(context.Context, time.Duration) error { pass(); return nil }, func(h *record.Holder) {
+			waited = append(waited,
+				h.Actor)
+		})
+
 	return held, release, waited, err
 }
 
@@ -192,15 +232,19 @@ func TestLock(t *testing.T) {
 			seconds := 0
 			_, _, waited, err := lock(t, bob, "bob@b", os.Getpid(), func() { seconds++ })
 			locked, ok := errors.AsType[*record.LockedError](err)
-			if !ok || locked.Holder.Actor != "ann@a" || !slices.Equal(waited, []string{"ann@a"}) || seconds < 60 || held.Err() != nil {
+			if !ok || locked.Holder.Actor != "ann@a" || !slices.Equal(waited, []string{"ann@a"}) || seconds < 60 ||
+				held.Err() != nil {
 				t.Fatalf("second lock: %v, waited %d s for %v", err, seconds, waited)
 			}
+
 			// It is released while bob waits.
 			_, again, _, err := lock(t, bob, "bob@b", os.Getpid(), release)
 			must(t, err)
+
 			if held.Err() == nil {
 				t.Error("the context of a released lock goes on")
 			}
+
 			again()
 		})
 	}
@@ -209,9 +253,13 @@ func TestLock(t *testing.T) {
 // The file is of this machine: whoever held a lock when it went down holds none.
 func TestLockFromBeforeAReboot(t *testing.T) {
 	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
-	must(t, keys.Write(t.Context(), record.ClusterLock, []byte(`{"verb":"prune","actor":"ann@a","pid":1,"machine":"boot-1 pid:[4026531836]"}`)))
+	must(t,
+		keys.Write(t.Context(), record.ClusterLock,
+			[]byte(`{"verb":"prune","actor":"ann@a","pid":1,"machine":"boot-1 pid:[4026531836]"}`)))
+
 	_, release, waited, err := lock(t, keys, "bob@a", os.Getpid(), func() {})
 	must(t, err)
+
 	if release(); waited != nil {
 		t.Errorf("waited for %v", waited)
 	}
@@ -228,11 +276,13 @@ func TestLockOfAKilledProcess(t *testing.T) {
 			_, release, waited, err := lock(t, open(), "ann@a", os.Getpid(), nil)
 			must(t, err)
 			release()
+
 			if waited != nil {
 				t.Errorf("waited for %v", waited)
 			}
 		})
 	}
+
 	pd := pdtest.New(t, pdtest.V8_5)
 	client, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs()})
 	must(t, err)
@@ -242,9 +292,11 @@ func TestLockOfAKilledProcess(t *testing.T) {
 	if must(t, err); !ok {
 		t.Fatal("not held")
 	}
+
 	_, release, waited, err := lock(t, client.Keys(), "bob@b", os.Getpid(), pd.ExpireLeases)
 	must(t, err)
 	release()
+
 	if !slices.Equal(waited, []string{"ann@a"}) {
 		t.Errorf("waited for %v", waited)
 	}
@@ -257,6 +309,7 @@ func TestClusterOf(t *testing.T) {
 		set      uint64
 	}{{"/a", 7}, {"/ab", 8}, {"/a", 7}, {"/a", 9}, {"/ab", 0}, {"/c", 0}} {
 		must(t, record.SetClusterOf(dir, tt.topology, tt.set))
+
 		if id, err := record.ClusterOf(dir, tt.topology); id != tt.set || err != nil {
 			t.Errorf("ClusterOf(%s) = %d, %v; want %d", tt.topology, id, err, tt.set)
 		}

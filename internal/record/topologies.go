@@ -14,9 +14,11 @@ func realPath(path string) string {
 	if absolute, err := filepath.Abs(path); err == nil {
 		path = absolute
 	}
+
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		path = resolved
 	}
+
 	return path
 }
 
@@ -30,6 +32,7 @@ func ClusterOf(dir, topology string) (id uint64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("find out the cluster of %s: %w", topology, err)
 	}
+
 	return id, nil
 }
 
@@ -40,8 +43,10 @@ func SetClusterOf(dir, topology string, id uint64) error {
 	if err == nil && known != id {
 		err = Write(context.Background(), topologies(dir), realPath(topology), id)
 	}
+
 	if err != nil {
 		return fmt.Errorf("remember the cluster of %s: %w", topology, err)
 	}
+
 	return nil
 }

@@ -73,7 +73,9 @@ func NewRecorder(dir string, clusterID uint64) *Recorder {
 	return &Recorder{dir: filepath.Join(dir, strconv.FormatUint(clusterID, 10))}
 }
 
-func (r *Recorder) pause(at time.Time) time.Duration { return max(2*time.Second, at.Sub(r.began)/600) }
+func (r *Recorder) pause(at time.Time) time.Duration {
+	return max(2*time.Second, at.Sub(r.began)/600)
+}
 
 // Add writes a sample if it is time for one, or the scale-in has ended.
 func (r *Recorder) Add(s Sample) (written bool, err error) {
@@ -83,23 +85,29 @@ func (r *Recorder) Add(s Sample) (written bool, err error) {
 			return false, fmt.Errorf("record samples: %w", err)
 		}
 	}
+
 	if since := s.Time.Sub(r.last[s.StoreID]); since >= 0 && since < r.pause(s.Time) && s.Phase == ScalingIn {
 		return false, nil
 	}
+
 	r.last[s.StoreID] = s.Time
 	s.Schema, s.Every = schema, max(s.Every, r.pause(s.Time).Seconds())
 	line, err := json.Marshal(s)
 	if err != nil {
 		return false, err
 	}
-	f, err := os.OpenFile(filepath.Join(r.dir, s.Time.UTC().Format(dayFormat)), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+
+	f, err := os.OpenFile(filepath.Join(r.dir, s.Time.UTC().Format(dayFormat)), os.O_WRONLY|os.O_APPEND|os.O_CREATE,
+		0o600)
 	if err == nil { // several processes can write to one file, and a crash can cut off a line
 		_, err = f.Write(slices.Concat([]byte{'\n'}, line, []byte{'\n'}))
 		err = cmp.Or(err, f.Close())
 	}
+
 	if err != nil {
 		return false, fmt.Errorf("record samples: %w", err)
 	}
+
 	return true, nil
 }
 
@@ -108,12 +116,15 @@ func (r *Recorder) begin(now time.Time) error {
 	if err := os.MkdirAll(r.dir, 0o700); err != nil {
 		return err
 	}
+
 	files, err := os.ReadDir(r.dir)
 	for _, f := range files {
-		if day, notOurs := time.Parse(dayFormat, f.Name()); notOurs == nil && now.Sub(day) > (keepDays+1)*24*time.Hour {
+		if day, notOurs := time.Parse(dayFormat, f.Name()); notOurs == nil &&
+			now.Sub(day) > (keepDays+1)*24*time.Hour {
 			_ = os.Remove(filepath.Join(r.dir, f.Name())) // another process can be faster
 		}
 	}
+
 	return err
 }
 
@@ -169,7 +180,9 @@ func (s *ScaleIn) Latency() (median, highest time.Duration) {
 	for i, p := range s.Points {
 		all[i] = p.Latency
 	}
+
 	slices.Sort(all)
+
 	return all[len(all)/2], all[len(all)-1]
 }
 
@@ -180,10 +193,12 @@ func Samples(dir string, clusterID uint64, since time.Time) (samples []Sample, e
 		if filepath.Base(path) < since.UTC().Format(dayFormat) {
 			continue
 		}
+
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return nil, fmt.Errorf("read samples: %w", err)
 		}
+
 		for line := range bytes.Lines(text) {
 			var s Sample
 			if json.Unmarshal(line, &s) == nil && s.Schema == schema && s.StoreID != 0 && s.Regions >= 0 {
@@ -191,6 +206,7 @@ func Samples(dir string, clusterID uint64, since time.Time) (samples []Sample, e
 			}
 		}
 	}
+
 	return samples, nil
 }
 
@@ -200,9 +216,11 @@ func Read(dir string, clusterID uint64, at time.Time) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	slices.SortStableFunc(samples, func(a, b Sample) int { return a.Time.Compare(b.Time) })
 
 	r := &Report{ClusterID: clusterID, ScaleIns: []*ScaleIn{}}
+
 	latest := make(map[cluster.StoreID]*ScaleIn)
 	for i := range samples {
 		sample := &samples[i]
@@ -214,10 +232,12 @@ func Read(dir string, clusterID uint64, at time.Time) (*Report, error) {
 			if sample.Phase != ScalingIn {
 				continue // watched again after its end
 			}
+
 			s = &ScaleIn{StoreID: sample.StoreID, Began: sample.Time, Stalls: []Stall{}}
 			latest[sample.StoreID] = s
 			r.ScaleIns = append(r.ScaleIns, s)
 		}
+
 		s.add(sample)
 	}
 
@@ -226,6 +246,7 @@ func Read(dir string, clusterID uint64, at time.Time) (*Report, error) {
 			s.Outcome = Unseen
 		}
 	}
+
 	return r, nil
 }
 
@@ -247,6 +268,7 @@ func (s *ScaleIn) add(sample *Sample) {
 	if first || gap || sample.Regions < s.lastRegions() {
 		s.moved = sample.Time
 	}
+
 	if sample.Stalled {
 		s.addStall(sample)
 	}

@@ -108,6 +108,7 @@ func NewPace(since time.Time, most float64) Pace {
 func AtBest(own, fastest time.Duration) time.Duration {
 	most := float64(own) / float64(max(fastest, time.Second))
 	begin, left := time.Time{}.Add(time.Hour), own
+
 	p := NewPace(time.Time{}, most)
 	for at := time.Duration(0); ; at += LookEvery {
 		p, _ = p.Step(begin.Add(at), Reading{Used: 1})
@@ -115,6 +116,7 @@ func AtBest(own, fastest time.Duration) time.Duration {
 		if left <= step || at > time.Hour {
 			return at + time.Duration(float64(left)/p.Speed())
 		}
+
 		left -= step
 	}
 }
@@ -129,14 +131,17 @@ func (p Pace) Step(at time.Time, r Reading) (next Pace, why string) {
 			p.fall(at, harm{speed: max(p.speed, p.fell.speed)})
 			why = r.Unknown
 		}
+
 		return p, why
 	}
+
 	p.blind = 0
 	if p.measuring {
 		why = p.measure(at, r)
 	} else {
 		why = p.compare(at, r)
 	}
+
 	return p, why
 }
 
@@ -155,6 +160,7 @@ func (p *Pace) measure(at time.Time, r Reading) (why string) {
 	if at.Sub(p.since) < settled || r.Queued >= fewQueued {
 		return ""
 	}
+
 	if p.seen = append(slices.Clone(p.seen), r.Latency); len(p.seen) < usualOf && !p.recovered() {
 		return ""
 	}
@@ -206,7 +212,8 @@ func (p *Pace) goOn(at time.Time, before latencies) (why string) {
 		p.harmed = at
 		p.set(at, speed)
 
-		return fmt.Sprintf("store %d was slower because of the scale-in: %s, %s without it", fell.store, fell.latency.Round(tenth), now.Round(tenth))
+		return fmt.Sprintf("store %d was slower because of the scale-in: %s, %s without it", fell.store,
+			fell.latency.Round(tenth), now.Round(tenth))
 	case fell.speed <= 1:
 		return ""
 	case now > 0:
@@ -229,6 +236,7 @@ func (p *Pace) recovered() bool {
 			sum, n = sum+latency, n+1
 		}
 	}
+
 	return n == 2 && sum < 2*p.usual[p.fell.store]*11/10
 }
 
@@ -238,6 +246,7 @@ func toward(speed, times float64) float64 {
 	if speed == 1 {
 		return firstStep
 	}
+
 	return min(speed*bigStep, 1+(speed-1)*(1-1/aim)/max(1-1/times, 0.01))
 }
 
@@ -247,31 +256,41 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 	if least >= lessBusy {
 		p.busy = at
 	}
+
 	switch {
 	case times > muchSlower, times > slower && p.reports > 1:
 		because := harm{worst, p.recent[worst], p.speed}
-		why = fmt.Sprintf("store %d answers in %s, usually in %s; finding out why", worst, p.recent[worst].Round(tenth), p.usual[worst].Round(tenth))
+		why = fmt.Sprintf("store %d answers in %s, usually in %s; finding out why", worst,
+			p.recent[worst].Round(tenth), p.usual[worst].Round(tenth))
+
 		if p.speed == 1 {
 			because, why = harm{}, ""
 		}
+
 		p.fall(at, because)
+
 		return why
 	case at.Sub(p.busy) > quietFor, at.Sub(p.measured) > usualFor:
 		if p.fall(at, harm{speed: p.speed}); p.fell.speed > 1 {
 			why = "finding out again how fast the stores are"
 		}
+
 		return why
 	case least < lessBusy, r.Queued >= manyQueued, r.Used < 0.8, p.speed == 1 && at.Sub(p.harmed) < avoidFor:
 		return ""
 	}
+
 	speed, reports := min(p.most, toward(p.speed, times)), 1
 	if !p.harmed.IsZero() {
 		speed, reports = min(speed, p.speed*smallStep), manyReports
 	}
+
 	if p.reports < reports || speed <= p.speed || speed < min(p.speed*smallStep, p.most) {
 		return ""
 	}
+
 	p.set(at, speed)
+
 	return "no store answers clearly slower"
 }
 
@@ -280,21 +299,26 @@ func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, l
 	if least = 1; at.Sub(p.since) >= settled {
 		p.reports++
 	}
+
 	recent := make(latencies, len(r.Latency))
 	for id, latency := range r.Latency {
 		usual, known := p.usual[id]
 		if !known {
 			continue // until it is measured the next time
 		}
+
 		recent[id] = max(latency, noise)
 		if last, known := p.recent[id]; known && p.reports > 0 && float64(latency) < muchSlower*float64(usual) {
 			recent[id] = last + (recent[id]-last)/time.Duration(min(p.reports, manyReports))
 		}
+
 		n := float64(recent[id]) / float64(usual)
 		if least = min(least, n); n > times || n == times && id < worst {
 			worst, times = id, n
 		}
 	}
+
 	p.recent = recent
+
 	return worst, times, least
 }

@@ -43,6 +43,7 @@ func (m *model) second(at time.Duration, limit float64) float64 {
 	m.queue -= got
 	m.work += (got*60*share*m.disk - m.work) / 15
 	m.last[int(at/time.Second)%len(m.last)] = time.Duration(float64(m.answers(at, m.work)) * (1 + 0.4*m.dice.NormFloat64()))
+
 	return got
 }
 
@@ -51,6 +52,7 @@ func (m *model) answers(at time.Duration, work float64) time.Duration {
 	if m.other != nil {
 		return time.Duration(float64(busy) * m.other(at))
 	}
+
 	return busy
 }
 
@@ -69,11 +71,14 @@ func (m *model) best(whole time.Duration) (best float64) {
 				slow++
 			}
 		}
+
 		if slow > 50 {
 			break
 		}
+
 		best = speed
 	}
+
 	return best
 }
 
@@ -88,17 +93,21 @@ type run struct {
 func (m model) run(whole time.Duration, seed uint64) (r run) {
 	m.dice = rand.New(rand.NewPCG(seed, 0))
 	begin, limit, got := time.Unix(0, 0), own, 0.0
+
 	for i := range m.last {
 		m.last[i] = m.answers(0, 0)
 	}
+
 	p, alive := NewPace(time.Time{}, most/own), time.Duration(0)
 	for at := time.Duration(0); at < whole; at += time.Second {
 		arrived := m.second(at, limit)
 		got += arrived
+
 		r.speed += arrived * 60 / own / whole.Seconds()
 		if m.tooSlow(at, m.work) {
 			r.slow += 1 / whole.Seconds()
 		}
+
 		switch {
 		case at%LookEvery != 0:
 			continue
@@ -106,21 +115,29 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 			if p = NewPace(begin.Add(at), most/own); at-alive > Life {
 				limit = own
 			}
+
 			continue
 		}
+
 		var mean float64
 		for _, l := range m.last {
 			mean += float64(l) / float64(len(m.last)) // with 8 % of noise
 		}
-		reading := Reading{Latency: latencies{4: time.Duration(mean), 5: noise}, Queued: int(m.queue), Used: got * 6 / limit}
+
+		reading := Reading{
+			Latency: latencies{4: time.Duration(mean), 5: noise}, Queued: int(m.queue), Used: got * 6 / limit,
+		}
+
 		if m.missing != nil && m.missing(at) {
 			reading = Reading{Unknown: "PD has no latency of store 4"}
 		}
+
 		next, why := p.Step(begin.Add(at), reading)
 		if p, got, alive, limit = next, 0, at, own*next.Speed(); why != "" {
 			r.said, r.times = append(r.said, why), append(r.times, at)
 		}
 	}
+
 	return r
 }
 
@@ -134,6 +151,7 @@ func turns(each time.Duration, first, second float64) func(time.Duration) float6
 		if int(at/each)%2 == 0 {
 			return first
 		}
+
 		return second
 	}
 }
@@ -148,6 +166,7 @@ func (m *model) share(whole time.Duration, runs int) (mean run) {
 		r := m.run(whole, uint64(seed))
 		mean.speed, mean.slow = mean.speed+r.speed/best, mean.slow+r.slow/float64(runs)
 	}
+
 	return mean
 }
 
@@ -158,6 +177,7 @@ func TestShareOfTheBest(t *testing.T) {
 	t.Log("share of the best speed, and of the time in which queries are too slow")
 	t.Log("queries        disk    20 minutes       a day")
 	var all run
+
 	lines := 0.0
 	for _, test := range []struct {
 		name string
@@ -168,8 +188,17 @@ func TestShareOfTheBest(t *testing.T) {
 		{"busy", model{clients: steady(0.6)}},
 		{"by turns", model{clients: turns(3*time.Minute, 0.15, 0.45)}},
 		{"doubling", model{clients: turns(10*time.Minute, 0.25, 0.5)}},
-		{"peaks", model{clients: func(at time.Duration) float64 { return 0.2 + 0.3*math.Pow(math.Sin(at.Hours()*math.Pi*2), 4) }}},
-		{"night and day", model{clients: func(at time.Duration) float64 { return 0.35 - 0.25*math.Cos(at.Hours()*math.Pi/12) }}},
+		{
+			"peaks",
+			model{clients: func(at time.Duration) float64 {
+				return 0.2 + 0.3*math.Pow(math.Sin(at.Hours()*math.Pi*2),
+					4)
+			}},
+		},
+		{
+			"night and day",
+			model{clients: func(at time.Duration) float64 { return 0.35 - 0.25*math.Cos(at.Hours()*math.Pi/12) }},
+		},
 		{"slow at times", model{clients: steady(0.3), other: turns(15*time.Minute, 1, 3)}},
 		{"no latency", model{clients: steady(0.3), missing: atTimes}},
 		{"killed", model{clients: steady(0.3), dead: atTimes}},
@@ -180,13 +209,18 @@ func TestShareOfTheBest(t *testing.T) {
 		}{{"fast", 0.25}, {"usual", 1}, {"slow", 3}} {
 			test.m.disk = disk.work
 			begin, day := test.m.share(20*time.Minute, 10), test.m.share(24*time.Hour, 1)
-			t.Logf("%-14s %-5s %4.0f %% %4.1f %%  %4.0f %% %4.1f %%", test.name, disk.name, 100*begin.speed, 100*begin.slow, 100*day.speed, 100*day.slow)
+
+			t.Logf("%-14s %-5s %4.0f %% %4.1f %%  %4.0f %% %4.1f %%", test.name, disk.name, 100*begin.speed,
+				100*begin.slow, 100*day.speed, 100*day.slow)
+
 			if min(begin.speed, day.speed) < 0.45 || max(begin.slow, day.slow) > 0.15 {
 				t.Error("this is far from the goal")
 			}
+
 			all.speed, all.slow, lines = all.speed+day.speed, all.slow+day.slow, lines+1
 		}
 	}
+
 	if all.speed < 0.8*lines || all.slow > 0.05*lines {
 		t.Errorf("in the mean %.0f %% and %.1f %%", 100*all.speed/lines, 100*all.slow/lines)
 	}
@@ -198,16 +232,21 @@ func TestSlowForAnotherReason(t *testing.T) {
 		if at > time.Hour {
 			return 10
 		}
+
 		return 1
 	}}
+
 	before, r := m.run(time.Hour, 1), m.run(2*time.Hour, 1)
 	after := r.said[len(before.said):]
-	if len(after) < 2 || !strings.Contains(after[0], "; finding out why") || !strings.Contains(after[1], "as slow without the scale-in") {
+	if len(after) < 2 || !strings.Contains(after[0], "; finding out why") ||
+		!strings.Contains(after[1], "as slow without the scale-in") {
 		t.Fatalf("it said %q", after)
 	}
+
 	if braked := r.times[len(before.said)]; braked > time.Hour+30*time.Second {
 		t.Errorf("it slowed down after %s", braked-time.Hour)
 	}
+
 	if r.speed < 0.8*before.speed {
 		t.Errorf("%.2f times PD's own speed, and %.2f before", r.speed, before.speed)
 	}
@@ -217,14 +256,17 @@ func TestSlowForAnotherReason(t *testing.T) {
 func TestNoLatency(t *testing.T) {
 	m := model{disk: 1, clients: steady(0.03)}
 	undisturbed := m.run(time.Hour, 1)
+
 	m.missing = func(time.Duration) bool { return true }
 	if r := m.run(time.Hour, 1); r.speed > 1.01 || len(r.said) != 1 || !strings.Contains(r.said[0], "no latency") {
 		t.Errorf("%.2f times PD's own speed, and it said %q", r.speed, r.said)
 	}
+
 	m.missing = func(at time.Duration) bool { return at == 20*time.Minute }
 	if r := m.run(time.Hour, 1); len(r.said) != len(undisturbed.said) {
 		t.Errorf("after one missing reading it said %q", r.said)
 	}
+
 	m.missing = func(at time.Duration) bool { return at >= 30*time.Minute }
 	if r := m.run(time.Hour, 1); r.times[len(r.times)-1] != 30*time.Minute+2*LookEvery {
 		t.Errorf("it said %q at %s", r.said, r.times)
@@ -240,12 +282,15 @@ func TestOtherStores(t *testing.T) {
 		if i > 50 {
 			l = latencies{cluster.StoreID(i / 10): 9 * time.Millisecond}
 		}
+
 		next, why := p.Step(begin.Add(time.Duration(i)*LookEvery), Reading{Latency: l, Used: 1})
 		if next.Speed() < p.Speed() || next.Speed() > 8 {
 			t.Fatalf("from %.1f to %.1f: %s", p.Speed(), next.Speed(), why)
 		}
+
 		p = next
 	}
+
 	if p.Speed() != 8 {
 		t.Errorf("speed %.1f", p.Speed())
 	}
@@ -255,12 +300,19 @@ func TestOtherStores(t *testing.T) {
 func TestSilentStoresHaveNoLatency(t *testing.T) {
 	now := time.Unix(1_790_000_000, 0)
 	store := func(id cluster.StoreID, age time.Duration) cluster.Store {
-		return cluster.Store{ID: id, StateName: cluster.StateUp, LastHeartbeat: now.Add(-age), WriteLatency: new(3 * time.Millisecond)}
+		return cluster.Store{
+			ID:            id,
+			StateName:     cluster.StateUp,
+			LastHeartbeat: now.Add(-age),
+			WriteLatency:  new(3 * time.Millisecond),
+		}
 	}
+
 	known, unknown := Latencies([]cluster.Store{store(1, 0), store(2, 4*time.Minute)}, now)
 	if len(known) != 1 || known[1] != 3*time.Millisecond || unknown == "" {
 		t.Errorf("%v, %q", known, unknown)
 	}
+
 	leaves := store(2, 4*time.Minute)
 	leaves.State = cluster.Offline
 	if known, unknown = Latencies([]cluster.Store{store(1, 0), leaves}, now); len(known) != 1 || unknown != "" {

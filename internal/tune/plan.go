@@ -49,25 +49,31 @@ func NewPlan(snap *cluster.Snapshot, leaving []cluster.StoreID, regions *placeme
 	for _, g := range regions.Groups() {
 		count, p.cost = count+float64(g.Regions.Count), p.cost+g.Cost
 	}
+
 	p.cost /= max(count, 1)
+
 	best := regions.Fastest()
 	for _, id := range regions.Targets() {
 		own := OwnLimit(snap, id).AddPeer
 		if own <= 0 || own >= cluster.LimitUnlimited {
 			continue // for PD 0 is unlimited, too
 		}
+
 		r := Receiver{id, own, best[id].AddPeer}
 		p.Receivers, p.Most = append(p.Receivers, r), max(p.Most, r.Most/r.Own)
 	}
+
 	if p.Own = placement.EstimateOf(regions.TimeAt(snap.Limits)); p.Own != nil {
 		fastest, _ := regions.TimeAt(best)
 		p.Best = AtBest(p.Own.Left, fastest)
 	}
+
 	if p.Cannot = Cannot(snap); OwnOnly(snap, false) != "" && p.Own != nil {
 		p.Best = p.Own.Left
 	} else if len(p.Receivers) == 0 {
 		p.Cannot = cmp.Or(p.Stranded, "no store limit slows down the scale-in")
 	}
+
 	return p
 }
 
@@ -80,6 +86,7 @@ func stranded(regions *placement.Survey) string {
 	case stay > 0:
 		return cluster.Plural(stay, "Region") + " cannot leave; ebb diagnose names the cause"
 	}
+
 	return regions.Stranded()
 }
 
@@ -88,6 +95,7 @@ func (p *Plan) Limited() (ids []cluster.StoreID) {
 	for _, r := range p.Receivers {
 		ids = append(ids, r.StoreID)
 	}
+
 	return ids
 }
 
@@ -97,6 +105,7 @@ func OwnLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
 	if s := snap.Store(id); !known && s != nil {
 		limit = cluster.DefaultStoreLimit(s.Engine())
 	}
+
 	return limit
 }
 
@@ -111,6 +120,7 @@ func Cannot(snap *cluster.Snapshot) string {
 	case release.Reached(26, 3) != cluster.No:
 		return "since 26.3, PD keeps a raised store limit until it is set back"
 	}
+
 	return ""
 }
 
@@ -121,6 +131,7 @@ func OwnOnly(snap *cluster.Snapshot, unlimited bool) string {
 	if why == "" && !unlimited {
 		_, why = Latencies(snap.Stores, snap.ReadAt)
 	}
+
 	return why
 }
 
@@ -138,6 +149,7 @@ func (p *Plan) Limits(speed float64) map[cluster.StoreID]float64 {
 			limits[r.StoreID] = limit
 		}
 	}
+
 	return limits
 }
 
@@ -149,7 +161,8 @@ func Latencies(stores []cluster.Store, now time.Time) (known map[cluster.StoreID
 	for i := range stores {
 		s := &stores[i]
 		switch {
-		case s.Engine() != cluster.TiKV || s.Gone() || s.Unheard() || s.Silent(now) && (s.Leaving() || !s.MayReturn(now)):
+		case s.Engine() != cluster.TiKV || s.Gone() || s.Unheard() ||
+			s.Silent(now) && (s.Leaving() || !s.MayReturn(now)):
 		case s.Silent(now):
 			unknown = "PD receives no heartbeats from store " + s.ID.String()
 		case s.IsBusy || s.Slow():
@@ -160,9 +173,11 @@ func Latencies(stores []cluster.Store, now time.Time) (known map[cluster.StoreID
 			known[s.ID] = *s.WriteLatency
 		}
 	}
+
 	if len(known) == 0 && unknown == "" {
 		unknown = "PD receives no heartbeats"
 	}
+
 	return known, unknown
 }
 
@@ -193,9 +208,11 @@ func (p *Plan) Read(at time.Time, stores []cluster.Store, g *Progress, speed flo
 		if at < 0 {
 			continue
 		}
+
 		limit := min(p.Receivers[at].Own*speed, p.Receivers[at].Most)
 		r.Queued = max(r.Queued, s.ReceivingSnapCount)
 		r.Used = max(r.Used, float64(s.RegionCount-g.counts[s.ID])*p.cost/minutes/limit)
 	}
+
 	return r
 }

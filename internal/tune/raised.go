@@ -44,6 +44,7 @@ func ReadRaised(ctx context.Context, keys record.Keys, now time.Time) (raised *R
 			raised = &r
 		}
 	})
+
 	return raised, err
 }
 
@@ -55,12 +56,14 @@ func (r *Raised) In(limits cluster.StoreLimits) cluster.StoreLimits {
 	if r == nil {
 		return limits
 	}
+
 	limits = maps.Clone(limits)
 	for id, rate := range r.AddPeer {
 		limit := limits[id]
 		limit.AddPeer = rate
 		limits[id] = limit
 	}
+
 	return limits
 }
 
@@ -71,11 +74,15 @@ type Limiter interface {
 
 // Raise records the limits and raises them for [Life]. What before has raised and r has not
 // returns to PD's own limits, which are in the snapshot.
-func (r *Raised) Raise(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, before *Raised) error {
+func (r *Raised) Raise(
+	ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, before *Raised,
+) error {
 	if err := record.Write(ctx, keys, key, r); err != nil {
 		return err
 	}
+
 	dropped := make(map[cluster.StoreID]float64)
+
 	if before != nil {
 		for id := range before.AddPeer {
 			if _, still := r.AddPeer[id]; !still {
@@ -83,6 +90,7 @@ func (r *Raised) Raise(ctx context.Context, keys record.Keys, pd Limiter, snap *
 			}
 		}
 	}
+
 	return cmp.Or(set(ctx, pd, snap, dropped, shortest), set(ctx, pd, snap, r.AddPeer, Life))
 }
 
@@ -92,6 +100,7 @@ func (r *Raised) Restore(ctx context.Context, keys record.Keys, pd Limiter, snap
 	for id := range r.AddPeer {
 		own[id] = 0
 	}
+
 	return cmp.Or(set(ctx, pd, snap, own, shortest), record.Delete(ctx, keys, key))
 }
 
@@ -105,11 +114,18 @@ const parallel = 8
 // set sets limits that are not below PD's own. Moved leaders leave learners behind on the
 // receivers, which are removed by the remove-peer limit: so that one is raised as well. An
 // error does not stop the others.
-func set(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates map[cluster.StoreID]float64, ttl time.Duration) error {
+func set(
+	ctx context.Context,
+	pd Limiter,
+	snap *cluster.Snapshot,
+	rates map[cluster.StoreID]float64,
+	ttl time.Duration,
+) error {
 	var mu sync.Mutex
 	var failed error
 	ids := slices.Collect(maps.Keys(rates))
 	ids = slices.DeleteFunc(ids, func(id cluster.StoreID) bool { return snap.Store(id).Gone() })
+
 	change.SideBySide(parallel, len(ids), func(i int) {
 		id := ids[i]
 		own := OwnLimit(snap, id)
@@ -118,6 +134,7 @@ func set(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates map[clus
 			if now <= 0 {
 				continue // unlimited
 			}
+
 			if err := pd.SetStoreLimitTTL(ctx, id, limit, max(rates[id], now), ttl); err != nil {
 				mu.Lock()
 				failed = cmp.Or(failed, fmt.Errorf("set the %s limit of store %d: %w", limit, id, err))
@@ -125,5 +142,6 @@ func set(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates map[clus
 			}
 		}
 	})
+
 	return failed
 }

@@ -30,26 +30,34 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if !s.Err.CanRedraw() { // echo and editing are left to the terminal
 		fmt.Fprint(s.Err, prompt)
+
 		line, err := keys.readLine()
 		if err != nil {
 			fmt.Fprintln(s.Err)
 		}
+
 		return line, err
 	}
+
 	s.save()
+
 	if _, err := term.MakeRaw(s.inFd); err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}
 	defer s.Restore()
+
 	screen := &editorScreen{keys: keys, out: s.Err}
 	screen.Terminal = term.NewTerminal(screen, Clean(prompt))
 	screen.SetBracketedPasteMode(true)
 	defer screen.SetBracketedPasteMode(false)
+
 	screen.fit()
 	screen.History = e.History
 	screen.search = historySearch{terminal: screen.Terminal, prompt: Clean(prompt)}
+
 	screen.AutoCompleteCallback = func(line string, pos int, key rune) (string, int, bool) {
 		return e.onKey(screen, line, pos, key)
 	}
@@ -58,6 +66,7 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	if err != nil {
 		fmt.Fprint(s.Err, "\r\n")
 	}
+
 	return strings.ReplaceAll(line, shownBreak, "\n"), err
 }
 
@@ -70,6 +79,7 @@ func (e *Editor) onKey(screen *editorScreen, line string, pos int, key rune) (st
 		found := screen.search.press(key, line)
 		return found, len(found), true
 	}
+
 	if key != '\t' {
 		return "", 0, false
 	}
@@ -78,12 +88,15 @@ func (e *Editor) onKey(screen *editorScreen, line string, pos int, key rune) (st
 	if newLine != line {
 		return newLine, newPos, true
 	}
+
 	if more := len(candidates) - candidateLimit; more > 0 {
 		candidates = append(candidates[:candidateLimit:candidateLimit], fmt.Sprintf("... and %d more", more))
 	}
+
 	for _, c := range candidates { // above the line that is being edited
 		_, _ = fmt.Fprintln(screen.Terminal, Truncate(Clean(c), e.Streams.Err.Width()-1))
 	}
+
 	return newLine, newPos, true
 }
 
@@ -114,10 +127,12 @@ type editorScreen struct {
 // with the next key. Pasted blanks and breaks are text, and neither complete nor end a line.
 func (s *editorScreen) Read(p []byte) (int, error) {
 	s.fit()
+
 	n, err := s.keys.Read(p[:min(len(p), 1)])
 	if err != nil || n == 0 {
 		return n, err
 	}
+
 	p[0] = s.search.see(p[0])
 
 	s.latest += string(p[:n])
@@ -132,6 +147,7 @@ func (s *editorScreen) Read(p []byte) (int, error) {
 	case s.pasting && (p[0] == '\r' || p[0] == '\n'):
 		return copy(p, shownBreak), nil
 	}
+
 	return n, nil
 }
 

@@ -30,17 +30,22 @@ func (s *Streams) NewFrame() *Frame {
 	if !f.live {
 		return f
 	}
+
 	s.Err.hideCursor(true)
+
 	if s.inTTY && s.inForeground() {
 		_ = s.echo(false, setTermios) // a key that is shown moves the cursor, and with it the frame
 	}
+
 	f.attach(f)
+
 	return f
 }
 
 // attach sends what is written to the terminal through a frame, nil for none.
 func (f *Frame) attach(to *Frame) {
 	f.streams.Err.frame.Store(to)
+
 	if f.streams.Out.tty {
 		f.streams.Out.frame.Store(to)
 	}
@@ -55,6 +60,7 @@ func (f *Frame) Live() bool { return f.live }
 func (f *Frame) Update(lines ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.live && !f.closed {
 		f.lines = slices.Clone(lines)
 		f.redraw(func() {})
@@ -66,9 +72,11 @@ func (f *Frame) Update(lines ...string) {
 func (f *Frame) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.closed || !f.live {
 		return
 	}
+
 	f.closed = true
 	f.attach(nil)
 	_, _ = io.WriteString(f.streams.Err.w, "\r\x1b[K") // the terminal shows ^C for an interrupt
@@ -79,13 +87,16 @@ func (f *Frame) Close() {
 func (f *Frame) writeAbove(o *Output, p []byte) (n int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.closed {
 		return o.w.Write(p)
 	}
+
 	f.redraw(func() {
 		_, _ = io.WriteString(f.streams.Err.w, "\x1b[J")
 		n, err = o.w.Write(p)
 	})
+
 	return n, err
 }
 
@@ -94,20 +105,25 @@ func (f *Frame) writeAbove(o *Output, p []byte) (n int, err error) {
 func (f *Frame) redraw(above func()) {
 	screen := f.streams.Err
 	width, height := screen.Width(), screen.Height()
+
 	rows := 0
 	for _, drawn := range f.drawn { // a terminal that became narrower has wrapped what no longer fits
 		rows += max((drawn+width-1)/width, 1)
 	}
+
 	if rows > 0 {
 		fmt.Fprintf(screen.w, "\r\x1b[%dA", rows)
 	}
+
 	above()
 	f.drawn = nil
+
 	var b strings.Builder
 	for _, line := range f.visible(width, height) {
 		b.WriteString(line + "\x1b[K\n")
 		f.drawn = append(f.drawn, Width(line))
 	}
+
 	_, _ = io.WriteString(screen.w, b.String()+"\x1b[J")
 }
 
@@ -118,8 +134,10 @@ func (f *Frame) visible(width, height int) []string {
 	if len(lines) > rows {
 		lines = append(lines[:rows-1], fmt.Sprintf("… %d more lines", len(lines)-rows+1))
 	}
+
 	for i, line := range lines {
 		lines[i] = Truncate(cleanLine(line), max(width-1, 1))
 	}
+
 	return lines
 }

@@ -26,10 +26,12 @@ func OpenHistory(path string) (*History, error) {
 	for line := range strings.Lines(string(data)) {
 		h.lines = append(h.lines, Clean(strings.TrimSpace(line)))
 	}
+
 	h.lines = h.lines[max(len(h.lines)-historyLines, 0):]
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return h, err
 	}
+
 	return h, os.WriteFile(path, []byte(strings.Join(append(h.lines, ""), "\n")), 0o600)
 }
 
@@ -48,6 +50,7 @@ func (h *History) Add(line string) {
 	if private.MatchString(line) || h.Len() > 0 && h.At(0) == line {
 		return
 	}
+
 	h.lines = append(h.lines, line)
 	if f, err := os.OpenFile(h.path, os.O_APPEND|os.O_WRONLY, 0); err == nil {
 		_, _ = fmt.Fprintln(f, line) // OpenHistory has told whether the file can be written

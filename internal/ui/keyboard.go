@@ -26,6 +26,7 @@ func (s *Streams) keyboard(ctx context.Context) (*keyboard, error) {
 	if !ok || !s.CanPrompt() {
 		return nil, ErrNotTerminal
 	}
+
 	return &keyboard{ctx: ctx, tty: tty}, ctx.Err()
 }
 
@@ -40,9 +41,11 @@ func (k *keyboard) Read(p []byte) (int, error) {
 	for k.err == nil && !k.ready() && k.ctx.Err() == nil {
 		continue
 	}
+
 	if k.err = cmp.Or(k.err, k.ctx.Err()); k.err != nil {
 		return 0, k.err
 	}
+
 	n, err := k.tty.Read(p)
 	switch {
 	case err != nil:
@@ -54,6 +57,7 @@ func (k *keyboard) Read(p []byte) (int, error) {
 	default:
 		return n, nil
 	}
+
 	return 0, k.err
 }
 
@@ -63,6 +67,7 @@ func (k *keyboard) ready() bool {
 	const milliseconds = 50 // for which a cancelled context may go unnoticed
 	fds := []unix.PollFd{{Fd: int32(k.tty.Fd()), Events: unix.POLLIN}}
 	n, err := unix.Poll(fds, milliseconds)
+
 	return n != 0 || err != nil && !errors.Is(err, unix.EINTR)
 }
 
@@ -74,9 +79,11 @@ func (k *keyboard) readLine() (string, error) {
 		if _, err := k.Read(one); err != nil {
 			return "", err
 		}
+
 		if one[0] == '\n' {
 			return strings.TrimSuffix(string(line), "\r"), nil
 		}
+
 		line = append(line, one[0])
 	}
 }

@@ -41,6 +41,7 @@ func fileOutput(f *os.File, getenv func(string) string) *Output {
 		w, h, _ := term.GetSize(fd) // zeros with an error
 		return w, h
 	}
+
 	return &Output{w: f, tty: term.IsTerminal(fd), getenv: getenv, size: size}
 }
 
@@ -49,11 +50,13 @@ func (o *Output) Write(p []byte) (int, error) {
 	if frame := o.frame.Load(); frame != nil {
 		return frame.writeAbove(o, p)
 	}
+
 	n, err := o.w.Write(p)
 	gone := errors.Is(err, syscall.EPIPE) || o.tty && errors.Is(err, syscall.EIO)
 	if gone && o.outlive.Load() > 0 {
 		return len(p), nil
 	}
+
 	return n, err
 }
 
@@ -77,8 +80,10 @@ func (o *Output) Width() int {
 	if !o.tty {
 		return 0
 	}
+
 	width, _ := o.size()
 	columns, _ := strconv.Atoi(o.getenv("COLUMNS"))
+
 	return cmp.Or(width, max(columns, 0), defaultWidth)
 }
 
@@ -87,7 +92,9 @@ func (o *Output) Height() int {
 	if !o.tty {
 		return 0
 	}
+
 	_, height := o.size()
+
 	return cmp.Or(height, defaultHeight)
 }
 
@@ -99,20 +106,25 @@ func (o *Output) Hang(head, text string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
 func (o *Output) hideCursor(hide bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.hidden == hide {
 		return
 	}
+
 	o.hidden = hide
+
 	code := "\x1b[?25h"
 	if hide {
 		code = "\x1b[?25l"
 	}
+
 	_, _ = io.WriteString(o.w, code)
 }
 
@@ -138,6 +150,7 @@ func (o *Output) Paint(style Style, text string) string {
 	if !o.Color() {
 		return text
 	}
+
 	return style.apply(text)
 }
 
@@ -145,5 +158,6 @@ func (s Style) apply(text string) string {
 	if s == Plain || text == "" {
 		return text
 	}
+
 	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
 }

@@ -54,17 +54,21 @@ func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected strin
 		// Enter alone would match, or nothing that can be typed would.
 		return false, fmt.Errorf("cannot ask to type %q", expected)
 	}
+
 	typed := expected
 	if strings.Contains(typed, " ") {
 		typed = fmt.Sprintf("%q", typed)
 	}
+
 	for range 2 {
 		answer, err := p.line(ctx, fmt.Sprintf("Type %s to %s: ", typed, what))
 		if err != nil || answer == "" || answer == expected {
 			return answer == expected, err
 		}
+
 		fmt.Fprintf(p.streams.Err, "%q is not %q\n", Clean(answer), expected)
 	}
+
 	return false, nil
 }
 
@@ -76,17 +80,22 @@ func (p terminalPrompter) line(ctx context.Context, prompt string) (string, erro
 		return "", err
 	}
 	defer p.streams.Restore()
+
 	if err := p.streams.echo(true, setTermiosFlush); err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)
 	}
+
 	fmt.Fprint(p.streams.Err, Clean(prompt))
+
 	answer, err := keys.readLine()
 	if err != nil {
 		fmt.Fprintln(p.streams.Err)
 	}
+
 	if errors.Is(err, io.EOF) {
 		err = ErrInterrupted
 	}
+
 	return answer, err
 }
 
@@ -100,7 +109,8 @@ const (
 )
 
 func init() {
-	survey.MultiSelectQuestionTemplate = strings.Replace(survey.MultiSelectQuestionTemplate, " type to filter", " type to filter, enter when done", 1)
+	survey.MultiSelectQuestionTemplate = strings.Replace(survey.MultiSelectQuestionTemplate, " type to filter",
+		" type to filter, enter when done", 1)
 }
 
 func (p terminalPrompter) Choose(ctx context.Context, question string, options []string) ([]int, error) {
@@ -108,18 +118,22 @@ func (p terminalPrompter) Choose(ctx context.Context, question string, options [
 	if err != nil {
 		return nil, err
 	}
+
 	screen := p.streams.Err
 	if !screen.CanRedraw() {
 		return nil, errors.New("this terminal cannot show a list (TERM=dumb)")
 	}
 	defer p.streams.Restore()
+
 	if err := p.streams.echo(true, setTermiosFlush); err != nil {
 		return nil, fmt.Errorf("read from the terminal: %w", err)
 	}
+
 	list := &survey.MultiSelect{Message: Clean(question), PageSize: max(screen.Height()-pickHead, leastPage)}
 	for _, option := range options {
 		list.Options = append(list.Options, Truncate(Clean(option), max(screen.Width()-pickMargin, leastOption)))
 	}
+
 	core.DisableColor = !screen.Color()
 	// Without KeepFilter the list grows again at each mark, and another option comes to be
 	// under the cursor. survey's default for output is stdout, which is for data.
@@ -134,6 +148,8 @@ func (p terminalPrompter) Choose(ctx context.Context, question string, options [
 	case err != nil:
 		return nil, err
 	}
+
 	slices.Sort(chosen)
+
 	return chosen, nil
 }

@@ -36,6 +36,7 @@ func (s *historySearch) see(b byte) byte {
 		s.active = false
 		s.show(s.prompt)
 	}
+
 	return b
 }
 
@@ -53,6 +54,7 @@ func (s *historySearch) press(key rune, line string) string {
 	}
 
 	s.show(fmt.Sprintf("(search %q) ", string(s.text)))
+
 	return s.match()
 }
 
@@ -67,6 +69,7 @@ func (s *historySearch) match() string {
 			skip--
 		}
 	}
+
 	return found
 }
 

@@ -46,8 +46,12 @@ type Streams struct {
 func System() *Streams {
 	fd := int(os.Stdin.Fd())
 	return &Streams{
-		In: os.Stdin, Out: fileOutput(os.Stdout, os.Getenv), Err: fileOutput(os.Stderr, os.Getenv),
-		Getenv: os.Getenv, inFd: fd, inTTY: term.IsTerminal(fd),
+		In:     os.Stdin,
+		Out:    fileOutput(os.Stdout, os.Getenv),
+		Err:    fileOutput(os.Stderr, os.Getenv),
+		Getenv: os.Getenv,
+		inFd:   fd,
+		inTTY:  term.IsTerminal(fd),
 	}
 }
 
@@ -73,6 +77,7 @@ func (s *Streams) Outlive() (end func()) {
 	signal.Notify(broken, syscall.SIGPIPE) // without this, the write does not return
 	s.Out.outlive.Add(1)
 	s.Err.outlive.Add(1)
+
 	return func() {
 		signal.Stop(broken)
 		s.Out.outlive.Add(-1)
@@ -87,6 +92,7 @@ func (s *Streams) Restore() {
 	s.Err.hideCursor(false)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.state != nil && s.inForeground() {
 		_ = term.Restore(s.inFd, s.state) // nothing is left to do if this fails
 	}
@@ -104,6 +110,7 @@ func (s *Streams) inForeground() bool {
 func (s *Streams) save() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.state == nil {
 		s.state, _ = term.GetState(s.inFd) // nil where there is none
 	}
@@ -112,14 +119,17 @@ func (s *Streams) save() {
 // echo says whether the terminal shows what is typed. request is the way to set it.
 func (s *Streams) echo(on bool, request uint) error {
 	s.save()
+
 	state, err := unix.IoctlGetTermios(s.inFd, getTermios)
 	if err != nil {
 		return err
 	}
+
 	state.Lflag &^= unix.ECHO
 	if on {
 		state.Lflag |= unix.ECHO
 	}
+
 	return unix.IoctlSetTermios(s.inFd, request, state)
 }
 

@@ -74,6 +74,7 @@ func (t *Table) Row(cells ...Cell) {
 		if i < len(cells) {
 			cell = cells[i]
 		}
+
 		cell.Text = strings.TrimRight(Clean(cell.Text), " ")
 		t.columns[i].cells = append(t.columns[i].cells, cell)
 	}
@@ -85,16 +86,19 @@ func (t *Table) Write(o *Output) error {
 	if o.wide {
 		width = 0
 	}
+
 	shown, missing := t.fit(width, o.wide)
 	lines := t.render(shown, width, o.Color())
 	if len(missing) > 0 && len(t.columns[0].cells) > 0 {
 		lines = append(lines, Wrap("not shown in full: "+strings.Join(missing, ", ")+" (--wide)", width)...)
 	}
+
 	for _, line := range lines {
 		if _, err := io.WriteString(o, line+"\n"); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -114,31 +118,38 @@ func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
 		if !c.measure(t.NoHeader) || c.Detail && !wide {
 			continue
 		}
+
 		shown = append(shown, c)
 		excess += columnGap + c.width
 		spare += c.spare()
 	}
+
 	if width <= 0 {
 		return shown, nil
 	}
+
 	for excess > spare {
 		last := leastImportant(shown)
 		if shown[last].Drop == 0 {
 			break
 		}
+
 		missing = append(missing, shown[last].Name)
 		excess -= columnGap + shown[last].width
 		shown = slices.Delete(shown, last, last+1)
 	}
+
 	for i := range shown {
 		c := &shown[i]
 		less := min(max(excess, 0), c.spare())
 		c.width -= less
 		excess -= less
+
 		if less > 0 && !c.Wrap {
 			missing = append(missing, c.Name)
 		}
 	}
+
 	return shown, missing
 }
 
@@ -150,6 +161,7 @@ func leastImportant(columns []Column) int {
 			last = i
 		}
 	}
+
 	return last
 }
 
@@ -161,11 +173,13 @@ func (c *Column) measure(noHeader bool) (says bool) {
 	if !noHeader {
 		c.width = Width(c.Name)
 	}
+
 	says = !c.Optional
 	for _, cell := range c.cells {
 		c.width = max(c.width, Width(cell.Text))
 		says = says || cell.Text != "" && cell.Text != "-"
 	}
+
 	return says
 }
 
@@ -174,6 +188,7 @@ func (c *Column) spare() int {
 	if c.Drop > 0 || c.Min == 0 {
 		return 0
 	}
+
 	return max(c.width-c.Min, 0)
 }
 
@@ -184,18 +199,23 @@ func (t *Table) render(columns []Column, width int, color bool) []string {
 	if !t.NoHeader {
 		_ = table.Append(row(columns, func(c Column) string { return c.Name })) // memory takes all
 	}
+
 	for i := range t.columns[0].cells {
 		_ = table.Append(row(columns, func(c Column) string { return c.text(i, color) }))
 	}
+
 	_ = table.Render()
+
 	var lines []string
 	for line := range strings.Lines(b.String()) {
 		line = strings.TrimRight(spareReset.ReplaceAllString(line, "$1"), " \n")
 		if width > 0 {
 			line = Truncate(line, width)
 		}
+
 		lines = append(lines, line)
 	}
+
 	return lines
 }
 
@@ -204,6 +224,7 @@ func row(columns []Column, text func(Column) string) []string {
 	for i := range columns {
 		cells[i] = text(columns[i])
 	}
+
 	return cells
 }
 
@@ -215,11 +236,13 @@ func (c *Column) text(i int, color bool) string {
 	if c.Wrap {
 		lines = Wrap(cell.Text, c.width)
 	}
+
 	for i := range lines {
 		if color {
 			lines[i] = cell.Style.apply(lines[i])
 		}
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -235,6 +258,7 @@ func newPlainTable(w io.Writer, columns []Column) *tablewriter.Table {
 	for i := range columns {
 		align[i] = columns[i].Align
 	}
+
 	return tablewriter.NewTable(
 		w,
 		tablewriter.WithRenderer(renderer.NewBlueprint(tw.Rendition{

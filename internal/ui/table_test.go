@@ -23,16 +23,21 @@ func storeTable() *Table {
 		Column{Name: "Labels", Drop: 6},
 		Column{Name: "Data Dir", Min: 12},
 	)
+
 	t.Row(Text("10.0.1.7:20160"), Text("1"), Text("tikv"), Styled("Up", Green),
 		Text("3s"), Number(8123), Number(24567), Text("1023.0 GiB"),
 		Text("zone=上海,rack=机架一,host=tikv-7"), Text("/tidb-data/tikv-20160"))
+
 	t.Row(Text("10.0.1.8:20160"), Text("4"), Text("tikv"), Styled("Pending Offline", Yellow),
 		Text("12s"), Number(0), Number(312), Text("20.0 GiB"),
 		Text("zone=北京,rack=r1"), Text("/data1/deploy/tidb-data/tikv-20160"))
+
 	t.Row(Text("tiflash-主机.example:9000"), Text("1001"), Text("tiflash"), Styled("Down", Red),
 		Text("3d"), Number(0), Number(99), Text("512 B"),
 		Text("zone=\x1b[2Jevil\ttab\nline,e\u0301=1"), Text("/tidb-data/tiflash-9000"))
+
 	t.Row(Text("10.0.1.9:20160"))
+
 	return t
 }
 
@@ -41,12 +46,15 @@ func TestTable(t *testing.T) {
 		streams := Test("")
 		streams.SetTTY(true, true, true)
 		streams.SetSize(width, 24)
+
 		if width != 80 {
 			streams.Setenv("NO_COLOR", "1")
 		}
+
 		if err := storeTable().Write(streams.Out); err != nil {
 			t.Fatal(err)
 		}
+
 		golden.Check(t, "table-"+name+".golden", []byte(streams.OutBuf.String()))
 	}
 }
@@ -62,12 +70,15 @@ func TestTableFitsEveryWidth(t *testing.T) {
 				t.Errorf("on a terminal of %d columns: %q", width, line)
 			}
 		}
+
 		shown, _ := table.fit(width, false)
 		if len(shown) < before {
 			t.Errorf("%d columns shown at width %d, %d at a smaller one", len(shown), width, before)
 		}
+
 		before = len(shown)
 	}
+
 	if before != 10 {
 		t.Errorf("only %d columns at 220", before)
 	}
@@ -78,11 +89,14 @@ func TestTableWithoutRows(t *testing.T) {
 	if got := table.Lines(80, false); !slices.Equal(got, []string{"ID  Status"}) {
 		t.Errorf("empty table = %q", got)
 	}
+
 	table.NoHeader = true
 	if got := table.Lines(80, false); len(got) != 0 {
 		t.Errorf("without a header: %q", got)
 	}
+
 	table.Row(Text("a"), Text("b"))
+
 	if got := table.Lines(80, false); !slices.Equal(got, []string{"a  b"}) {
 		t.Errorf("with a row: %q", got)
 	}

@@ -22,13 +22,17 @@ type TestStreams struct {
 // Test returns streams over buffers, with the given text on stdin.
 func Test(stdin string) *TestStreams {
 	t := &TestStreams{
-		OutBuf: &Buffer{}, ErrBuf: &Buffer{},
-		width: defaultWidth, height: defaultHeight,
-		env: map[string]string{},
+		OutBuf: &Buffer{},
+		ErrBuf: &Buffer{},
+		width:  defaultWidth,
+		height: defaultHeight,
+		env:    map[string]string{},
 	}
+
 	t.Streams = &Streams{In: strings.NewReader(stdin), Getenv: t.getenv, inFd: -1}
 	t.Out = &Output{w: t.OutBuf, getenv: t.getenv, size: t.size}
 	t.Err = &Output{w: t.ErrBuf, getenv: t.getenv, size: t.size}
+
 	return t
 }
 

@@ -28,9 +28,11 @@ func Clean(s string) string {
 		if unsafeRune(r) || r == utf8.RuneError && n == 1 {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
+
 		b.WriteString(char)
 		s = s[n:]
 	}
+
 	return b.String()
 }
 
@@ -39,7 +41,8 @@ func Clean(s string) string {
 // themselves: two labels that differ must look different. Among those are the
 // joiners and selectors of emoji, which also take another width on every terminal.
 func unsafeRune(r rune) bool {
-	return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)
+	return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp, unicode.Variation_Selector,
+		unicode.Other_Default_Ignorable_Code_Point)
 }
 
 // colorCode is a sequence that changes the colour, and nothing else.
@@ -54,6 +57,7 @@ func cleanLine(s string) string {
 		b.WriteString(s[code[0]:code[1]])
 		from = code[1]
 	}
+
 	return b.String() + Clean(s[from:])
 }
 
@@ -66,6 +70,7 @@ func Truncate(s string, width int) string {
 	if Width(s) <= width {
 		return s
 	}
+
 	return twwidth.Truncate(s, width, "…")
 }
 
@@ -76,7 +81,9 @@ func Wrap(text string, width int) []string {
 	if width <= 0 || Width(text) <= width {
 		return []string{text}
 	}
+
 	var lines []string
+
 	line := ""
 	for word := range strings.FieldsSeq(text) {
 		switch {
@@ -89,6 +96,7 @@ func Wrap(text string, width int) []string {
 			line = word
 		}
 	}
+
 	return append(lines, line)
 }
 
@@ -108,25 +116,31 @@ func HangLines(head, text string, width int) []string {
 	if width <= 0 || Width(text) <= room {
 		return []string{head + text}
 	}
+
 	if found := command.FindStringSubmatch(text); found != nil {
 		before := strings.TrimSpace(found[1])
 		if before == "" || before == "-" {
 			return []string{head + text}
 		}
+
 		line := indent + "  " + found[2]
 		if Width(line) > width {
 			line = "  " + found[2]
 		}
+
 		return append(HangLines(head, before, width), line)
 	}
+
 	if room <= leastWrap {
 		room = 0
 	}
+
 	lines := Wrap(text, room)
 	for i := range lines {
 		lines[i] = head + lines[i]
 		head = indent
 	}
+
 	return lines
 }
 
@@ -136,6 +150,7 @@ func Count(n int64) string {
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
+
 	return text
 }
 
@@ -144,6 +159,7 @@ func Counted(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}
+
 	return Count(int64(n)) + " " + noun
 }
 
@@ -158,6 +174,7 @@ func Age(d time.Duration) string {
 	case d < 2*day:
 		return fmt.Sprintf("%dh", d/time.Hour)
 	}
+
 	return fmt.Sprintf("%dd", d/day)
 }
 

@@ -57,6 +57,7 @@ func (pd *PD) since(first Profile, handle func(*request) reply) func(*request) r
 	if pd.profile < first {
 		return func(*request) reply { return notFound }
 	}
+
 	return handle
 }
 
@@ -104,7 +105,9 @@ func (pd *PD) newRoutes() *http.ServeMux {
 		"GET /checker/{name}":                         pd.getChecker,
 		"GET /admin/unsafe/remove-failed-stores/show": pd.getRecovery,
 
-		"GET " + apiV2Prefix + "/ms/members/tso":               func(*request) reply { return failed(http.StatusNotFound, "not support micro service") },
+		"GET " + apiV2Prefix + "/ms/members/tso": func(*request) reply {
+			return failed(http.StatusNotFound, "not support micro service")
+		},
 		"GET " + apiV2Prefix + "/maintenance":                  pd.since(V26_3, pd.getMaintenance),
 		"PUT " + apiV2Prefix + "/maintenance/{kind}/{task}":    pd.since(V26_3, pd.startMaintenance),
 		"DELETE " + apiV2Prefix + "/maintenance/{kind}/{task}": pd.since(V26_3, pd.endMaintenance),
@@ -112,12 +115,15 @@ func (pd *PD) newRoutes() *http.ServeMux {
 		if !strings.Contains(on, apiV2Prefix) {
 			on = strings.Replace(on, " ", " "+apiPrefix, 1)
 		}
+
 		mux.HandleFunc(on, pd.handler(handle))
 	}
+
 	mux.HandleFunc("/", pd.handler(func(r *request) reply {
 		pd.violate("%s %s: pd has no such call", r.Method, r.URL.Path)
 		return notFound
 	}))
+
 	return mux
 }
 
@@ -128,13 +134,20 @@ func (pd *PD) handler(handle func(*request) reply) http.HandlerFunc {
 		if err != nil {
 			panic(http.ErrAbortHandler)
 		}
+
 		req := &request{Request: r, text: string(text)}
 		_ = json.Unmarshal(text, &req.body) // handlers refuse what is missing
+
 		pd.answer(w, func() reply {
 			pd.calls = append(pd.calls, Call{Method: r.Method, Path: pathOf(r), Query: r.URL.Query(), Body: req.text})
+
 			if name := r.PathValue("id"); name != "" && req.id() == 0 { // as PD's checks of parameters answer
-				return reply{http.StatusBadRequest, map[string]string{"code": "input.invalid", "msg": "parse " + name + ": invalid syntax"}}
+				return reply{
+					http.StatusBadRequest,
+					map[string]string{"code": "input.invalid", "msg": "parse " + name + ": invalid syntax"},
+				}
 			}
+
 			return handle(req)
 		})
 	}
@@ -149,6 +162,7 @@ func (pd *PD) answer(w http.ResponseWriter, handle func() reply) {
 	a := handle()
 	data, err := json.Marshal(a.body)
 	pd.mu.Unlock()
+
 	if text, is := a.body.(plain); is {
 		http.Error(w, string(text), a.status)
 	} else if err != nil { // so PD answers for a number that JSON does not have

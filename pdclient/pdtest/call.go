@@ -24,6 +24,7 @@ func (c Call) String() string {
 	if len(c.Query) > 0 {
 		s += "?" + c.Query.Encode()
 	}
+
 	return s
 }
 
@@ -40,6 +41,7 @@ func (c Call) IsWrite() bool {
 	if strings.HasPrefix(c.Path, etcdPrefix) {
 		return c.Path == etcdPrefix+"kv/txn" && !strings.Contains(c.Body, "L2ViYi9") // "/ebb/" in base64
 	}
+
 	return c.Method != http.MethodGet
 }
 
@@ -51,6 +53,7 @@ func (pd *PD) Writes() []string {
 			out = append(out, c.String())
 		}
 	}
+
 	return out
 }
 
@@ -63,6 +66,7 @@ func (pd *PD) Made(pattern string) int {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -70,6 +74,7 @@ func (pd *PD) Made(pattern string) int {
 // order; none means that nothing was changed.
 func (pd *PD) ExpectWrites(t testing.TB, want ...string) {
 	t.Helper()
+
 	if got := pd.Writes(); !slices.Equal(got, want) {
 		t.Errorf("pd got the writes\n  %s\nwant\n  %s", strings.Join(got, "\n  "), strings.Join(want, "\n  "))
 	}

@@ -45,7 +45,8 @@ func (e *Etcd) at(revision int64, key, end []byte) []etcdKV {
 	keys := make(map[string]etcdKV)
 	for _, event := range e.history {
 		k := event.KV.Key
-		in := bytes.Equal(k, key) || len(end) > 0 && bytes.Compare(k, key) > 0 && (bytes.Equal(end, []byte{0}) || bytes.Compare(k, end) < 0)
+		in := bytes.Equal(k, key) ||
+			len(end) > 0 && bytes.Compare(k, key) > 0 && (bytes.Equal(end, []byte{0}) || bytes.Compare(k, end) < 0)
 		if event.KV.Mod <= revision && in {
 			keys[string(k)] = event.KV
 			if event.Type == "DELETE" {
@@ -53,6 +54,7 @@ func (e *Etcd) at(revision int64, key, end []byte) []etcdKV {
 			}
 		}
 	}
+
 	return slices.SortedFunc(maps.Values(keys), func(a, b etcdKV) int { return bytes.Compare(a.Key, b.Key) })
 }
 
@@ -64,13 +66,16 @@ func (e *Etcd) commit(puts []etcdKV, deletes []keyRange) {
 		if old := e.at(e.revision, kv.Key, nil); len(old) > 0 {
 			kv.Create, kv.Version = old[0].Create, old[0].Version+1
 		}
+
 		e.history = append(e.history, etcdEvent{KV: kv})
 	}
+
 	for _, keys := range deletes {
 		for _, kv := range e.at(e.revision, keys.Key, keys.End) {
 			e.history = append(e.history, etcdEvent{"DELETE", etcdKV{Key: kv.Key, Mod: next}})
 		}
 	}
+
 	if n := len(e.history); n > 0 && e.history[n-1].KV.Mod == next {
 		e.revision = next
 	}
@@ -85,9 +90,11 @@ func (pd *PD) Put(key string, value []byte) {
 func (pd *PD) Value(key string) []byte {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	if found := pd.Etcd.at(pd.Etcd.revision, []byte(key), nil); len(found) > 0 {
 		return found[0].Value
 	}
+
 	return nil
 }
 
@@ -108,6 +115,7 @@ func (e *Etcd) revoke(lease int64) {
 			keys = append(keys, keyRange{Key: kv.Key})
 		}
 	}
+
 	e.commit(nil, keys)
 }
 
@@ -151,16 +159,24 @@ func (m *member) serveEtcd(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
+
 	d := json.NewDecoder(bytes.NewReader(text.Bytes()))
 	d.DisallowUnknownFields()
 	err = d.Decode(&in)
 	path := strings.TrimPrefix(r.URL.Path, etcdPrefix)
+
 	m.pd.answer(w, func() reply {
 		m.pd.calls = append(m.pd.calls, Call{Method: r.Method, Path: r.URL.Path, Body: text.String()})
 		handle, known := map[string]func(*etcdRequest) reply{
-			"kv/range": m.etcdRange, "kv/txn": m.etcdTxn, "lease/grant": m.etcdGrant, "lease/keepalive": m.etcdRenew,
-			"lease/revoke": m.etcdRevoke, "maintenance/status": m.etcdStatus, "cluster/member/list": m.etcdMembers,
+			"kv/range":            m.etcdRange,
+			"kv/txn":              m.etcdTxn,
+			"lease/grant":         m.etcdGrant,
+			"lease/keepalive":     m.etcdRenew,
+			"lease/revoke":        m.etcdRevoke,
+			"maintenance/status":  m.etcdStatus,
+			"cluster/member/list": m.etcdMembers,
 		}[path]
+
 		switch {
 		case m.pd.Etcd.GatewayOff:
 			return notFound
@@ -168,6 +184,7 @@ func (m *member) serveEtcd(w http.ResponseWriter, r *http.Request) {
 			m.pd.violate("%s %s: no such call of etcd: %s (%v)", r.Method, r.URL.Path, &text, err)
 			return notFound
 		}
+
 		return handle(&in)
 	})
 }
@@ -175,7 +192,11 @@ func (m *member) serveEtcd(w http.ResponseWriter, r *http.Request) {
 func etcdResult(result map[string]any) map[string]any { return map[string]any{"result": result} }
 
 func (m *member) etcdHeader() map[string]any {
-	return map[string]any{"cluster_id": "16505009139859036157", "member_id": fmt.Sprint(m.index + 1), "revision": fmt.Sprint(m.pd.Etcd.revision)}
+	return map[string]any{
+		"cluster_id": "16505009139859036157",
+		"member_id":  fmt.Sprint(m.index + 1),
+		"revision":   fmt.Sprint(m.pd.Etcd.revision),
+	}
 }
 
 // refuseWrite is the answer of an etcd that cannot write, else one without status.
@@ -186,26 +207,32 @@ func (m *member) refuseWrite() reply {
 	case m.pd.Etcd.Full:
 		return grpcError(http.StatusTooManyRequests, 8, "etcdserver: mvcc: database space exceeded")
 	}
+
 	return reply{}
 }
 
 func (m *member) etcdRange(in *etcdRequest) reply {
 	e := &m.pd.Etcd
+
 	if m.pd.leader < 0 && !in.Local {
 		return m.refuseWrite()
 	}
+
 	if in.Revision == 0 {
 		m.pd.tick(in.Key)
 		in.Revision = e.revision
 	}
+
 	found := e.at(in.Revision, in.Key, in.End)
 	out := map[string]any{"header": m.etcdHeader(), "kvs": found}
 	if len(found) > 0 {
 		out["count"] = fmt.Sprint(len(found))
 	}
+
 	if in.Limit > 0 && len(found) > in.Limit {
 		out["kvs"], out["more"] = found[:in.Limit], true
 	}
+
 	return ok(out)
 }
 
@@ -222,18 +249,24 @@ func (m *member) etcdTxn(in *etcdRequest) reply {
 	if refusal := m.refuseWrite(); refusal.status != 0 {
 		return refusal
 	}
+
 	if len(in.Success) > 128 {
 		return grpcError(http.StatusBadRequest, 3, "etcdserver: too many operations in txn request")
 	}
+
 	e := &m.pd.Etcd
+
 	out := map[string]any{"header": m.etcdHeader()}
 	for _, c := range in.Compare {
 		found := e.at(e.revision, c.Key, nil)
-		if c.Target == "CREATE" && len(found) > 0 || c.Target == "VALUE" && (len(found) == 0 || !bytes.Equal(found[0].Value, c.Value)) {
+		if c.Target == "CREATE" && len(found) > 0 ||
+			c.Target == "VALUE" && (len(found) == 0 || !bytes.Equal(found[0].Value, c.Value)) {
 			return ok(out) // without "succeeded"
 		}
 	}
+
 	var puts []etcdKV
+
 	var deletes []keyRange
 	for _, step := range in.Success {
 		if step.Put != nil {
@@ -242,8 +275,10 @@ func (m *member) etcdTxn(in *etcdRequest) reply {
 			deletes = append(deletes, *step.Delete)
 		}
 	}
+
 	e.commit(puts, deletes)
 	out["succeeded"] = true
+
 	return ok(out)
 }
 
@@ -251,8 +286,10 @@ func (m *member) etcdGrant(in *etcdRequest) reply {
 	if refusal := m.refuseWrite(); refusal.status != 0 {
 		return refusal
 	}
+
 	id := 7587862094893057 + int64(len(m.pd.Etcd.leases))
 	m.pd.Etcd.leases[id] = true
+
 	return ok(map[string]any{"header": m.etcdHeader(), "ID": fmt.Sprint(id), "TTL": fmt.Sprint(max(in.TTL, 5))})
 }
 
@@ -261,6 +298,7 @@ func (m *member) etcdRenew(in *etcdRequest) reply {
 	if m.pd.Etcd.leases[in.ID] {
 		result["TTL"] = "15"
 	}
+
 	return ok(etcdResult(result))
 }
 
@@ -268,7 +306,9 @@ func (m *member) etcdRevoke(in *etcdRequest) reply {
 	if !m.pd.Etcd.leases[in.ID] {
 		return grpcError(http.StatusNotFound, 5, "etcdserver: requested lease not found")
 	}
+
 	m.pd.Etcd.revoke(in.ID)
+
 	return ok(map[string]any{"header": m.etcdHeader()})
 }
 
@@ -277,6 +317,7 @@ func (m *member) etcdStatus(*etcdRequest) reply {
 	if m.pd.leader >= 0 {
 		out["leader"] = fmt.Sprint(m.pd.leader + 1)
 	}
+
 	return ok(out)
 }
 
@@ -284,7 +325,13 @@ func (m *member) etcdMembers(*etcdRequest) reply {
 	var list []any
 	for _, other := range m.pd.members {
 		i := other.info()
-		list = append(list, map[string]any{"ID": fmt.Sprint(i.ID), "name": i.Name, "peerURLs": i.ClientURLs, "clientURLs": i.ClientURLs})
+		list = append(list, map[string]any{
+			"ID":         fmt.Sprint(i.ID),
+			"name":       i.Name,
+			"peerURLs":   i.ClientURLs,
+			"clientURLs": i.ClientURLs,
+		})
 	}
+
 	return ok(map[string]any{"header": m.etcdHeader(), "members": list})
 }

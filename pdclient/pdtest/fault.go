@@ -56,8 +56,10 @@ func (pd *PD) Inject(f Fault) {
 	if f.Times == 0 {
 		f.Times = 1
 	}
+
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	pd.faults = append(pd.faults, &f)
 }
 
@@ -65,12 +67,14 @@ func (pd *PD) Inject(f Fault) {
 func (pd *PD) Unused() []string {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	var out []string
 	for _, f := range pd.faults {
 		if f.hits <= f.Skip {
 			out = append(out, fmt.Sprintf("fault on %q", f.On))
 		}
 	}
+
 	return out
 }
 
@@ -78,15 +82,18 @@ func (pd *PD) Unused() []string {
 func (pd *PD) takeFault(r *http.Request, member int) *Fault {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	for _, f := range pd.faults {
 		here := f.Member == member+1 || f.Member == 0 && member == pd.leader
 		if !here || f.On != "" && !matches(f.On, r.Method+" "+pathOf(r)) || f.Times > 0 && f.hits >= f.Skip+f.Times {
 			continue
 		}
+
 		if f.hits++; f.hits > f.Skip {
 			return f
 		}
 	}
+
 	return nil
 }
 
@@ -96,6 +103,7 @@ func (m *member) serveFault(w http.ResponseWriter, r *http.Request, f *Fault) {
 		_, _ = io.Copy(io.Discard, r.Body) // or the server does not see that the caller has gone
 		wait = nil
 	}
+
 	select {
 	case <-wait:
 	case <-r.Context().Done():
@@ -103,15 +111,20 @@ func (m *member) serveFault(w http.ResponseWriter, r *http.Request, f *Fault) {
 	case <-m.pd.closing:
 		panic(http.ErrAbortHandler)
 	}
+
 	if f.Cut {
 		panic(http.ErrAbortHandler)
 	}
+
 	w.Header().Set("Date", m.pd.Now().UTC().Format(http.TimeFormat)) // of the answer, as in PD
+
 	if f.onlyLate() {
 		m.pass(w, r) // also an answer that never ends
 		return
 	}
+
 	answer := httptest.NewRecorder()
+
 	if f.Status != 0 {
 		maps.Copy(answer.Header(), f.Header)
 		answer.WriteHeader(f.Status)
@@ -119,18 +132,23 @@ func (m *member) serveFault(w http.ResponseWriter, r *http.Request, f *Fault) {
 	} else {
 		m.pass(answer, r)
 	}
+
 	if f.Then != nil {
 		f.Then(m.pd)
 	}
+
 	if f.LoseReply {
 		panic(http.ErrAbortHandler)
 	}
+
 	body := answer.Body.Bytes()
 	if f.Truncate > 0 && f.Truncate < len(body) {
 		body = body[:f.Truncate]
 	}
+
 	maps.Copy(w.Header(), answer.Header())
 	w.WriteHeader(answer.Code)
+
 	_, _ = w.Write(append(body, f.Append...))
 	if f.CutBody {
 		_ = http.NewResponseController(w).Flush()

@@ -32,19 +32,26 @@ type member struct {
 func startMember(pd *PD, index int, tlsConfig *tls.Config) *member {
 	m := &member{pd: pd, index: index}
 	// keepPort shares the port.
-	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error { return c.Control(func(fd uintptr) { share(int(fd)) }) }}
+	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { share(int(fd)) })
+	}}
+
 	listener, err := shared.Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
 	}
+
 	m.server = &httptest.Server{Listener: listener, Config: &http.Server{Handler: m}}
 	m.server.Config.ErrorLog = log.New(io.Discard, "", 0)
+
 	if m.server.TLS = tlsConfig; tlsConfig != nil {
 		m.server.StartTLS()
 	} else {
 		m.server.Start()
 	}
+
 	m.advertised = m.server.URL
+
 	return m
 }
 
@@ -57,9 +64,11 @@ func (m *member) stop() {
 // there is no leader until Elect.
 func (pd *PD) Stop(index int) {
 	pd.mu.Lock()
+
 	if pd.leader == index {
 		pd.leader = -1
 	}
+
 	m := pd.members[index]
 	pd.mu.Unlock()
 	m.keepPort()
@@ -76,6 +85,7 @@ func (m *member) keepPort() {
 		share(fd)
 		err = unix.Bind(fd, &unix.SockaddrInet4{Port: int(port), Addr: [4]byte{127, 0, 0, 1}})
 	}
+
 	if err != nil {
 		panic(fmt.Sprintf("keep port %d: %v", port, err))
 	}
@@ -90,6 +100,7 @@ func share(fd int) { _ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPO
 func (pd *PD) Elect(index int) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	if index != pd.leader {
 		pd.leader, pd.memory, pd.started = index, newMemory(), pd.now()
 	}
@@ -106,10 +117,12 @@ func (pd *PD) Advertise(index int, url string) {
 // ServeHTTP answers as leader, or passes the request on as PD's followers do.
 func (m *member) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Date", m.pd.Now().UTC().Format(http.TimeFormat))
+
 	if fault := m.pd.takeFault(r, m.index); fault != nil {
 		m.serveFault(w, r, fault)
 		return
 	}
+
 	m.pass(w, r)
 }
 
@@ -118,6 +131,7 @@ func (m *member) pass(w http.ResponseWriter, r *http.Request) {
 	m.pd.mu.Lock()
 	leader := m.pd.leader
 	m.pd.mu.Unlock()
+
 	switch {
 	case strings.HasPrefix(r.URL.Path, etcdPrefix):
 		m.serveEtcd(w, r)
@@ -152,13 +166,17 @@ func (m *member) proxy(w http.ResponseWriter, r *http.Request, leader string) {
 		},
 		ErrorLog: log.New(io.Discard, "", 0),
 	}
+
 	proxy.ServeHTTP(w, r)
 }
 
 // info is the member in the words of PD.
 func (m *member) info() cluster.Member {
 	return cluster.Member{
-		Name: fmt.Sprint("pd-", m.index+1), ID: uint64(m.index + 1), ClientURLs: []string{m.advertised}, Version: releases[m.pd.profile].version,
+		Name:       fmt.Sprint("pd-", m.index+1),
+		ID:         uint64(m.index + 1),
+		ClientURLs: []string{m.advertised},
+		Version:    releases[m.pd.profile].version,
 	}
 }
 
@@ -166,12 +184,15 @@ func (pd *PD) getMembers(*request) reply {
 	if pd.leader < 0 { // lost since the request came in
 		return reply{http.StatusServiceUnavailable, plain("no leader")}
 	}
+
 	var list []cluster.Member
 	for _, m := range pd.members {
 		list = append(list, m.info())
 	}
+
 	leader := list[pd.leader]
 	leader.Version = "" // it is in the list only
+
 	return ok(map[string]any{"header": map[string]any{"cluster_id": pd.ClusterID}, "members": list, "leader": leader})
 }
 
@@ -181,12 +202,17 @@ func (pd *PD) getHealth(*request) reply {
 		i := m.info()
 		list = append(list, cluster.MemberHealth{Name: i.Name, ID: i.ID, ClientURLs: i.ClientURLs, Healthy: true})
 	}
+
 	return ok(list)
 }
 
 // getStatus answers GET /version as well, which has the version only.
 func (pd *PD) getStatus(*request) reply {
-	return ok(map[string]any{"version": releases[pd.profile].version, "git_hash": "pdtest", "start_timestamp": pd.started.Unix()})
+	return ok(map[string]any{
+		"version":         releases[pd.profile].version,
+		"git_hash":        "pdtest",
+		"start_timestamp": pd.started.Unix(),
+	})
 }
 
 // getMaintenance and the next two are PD's maintenance lock: one task at a time, whatever
@@ -195,6 +221,7 @@ func (pd *PD) getMaintenance(*request) reply {
 	if pd.Maintenance == nil {
 		return failed(http.StatusNotFound, "No maintenance task is running")
 	}
+
 	return ok([]*cluster.MaintenanceTask{pd.Maintenance})
 }
 
@@ -202,7 +229,14 @@ func (pd *PD) startMaintenance(r *request) reply {
 	if pd.Maintenance != nil {
 		return pd.otherTask()
 	}
-	pd.Maintenance = &cluster.MaintenanceTask{Type: r.PathValue("kind"), ID: r.PathValue("task"), Started: pd.now().Unix(), Description: r.text}
+
+	pd.Maintenance = &cluster.MaintenanceTask{
+		Type:        r.PathValue("kind"),
+		ID:          r.PathValue("task"),
+		Started:     pd.now().Unix(),
+		Description: r.text,
+	}
+
 	return ok("Maintenance task started successfully.")
 }
 
@@ -213,10 +247,15 @@ func (pd *PD) endMaintenance(r *request) reply {
 	case pd.Maintenance.ID != r.PathValue("task"):
 		return pd.otherTask()
 	}
+
 	pd.Maintenance = nil
+
 	return ok("Maintenance task deleted successfully.")
 }
 
 func (pd *PD) otherTask() reply {
-	return reply{http.StatusConflict, map[string]any{"error": "another task holds the lock", "existing_task": pd.Maintenance}}
+	return reply{
+		http.StatusConflict,
+		map[string]any{"error": "another task holds the lock", "existing_task": pd.Maintenance},
+	}
 }

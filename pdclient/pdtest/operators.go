@@ -39,6 +39,7 @@ func (pd *PD) getOperators(r *request) reply {
 			out = append(out, op.String())
 		}
 	}
+
 	return ok(out)
 }
 
@@ -47,6 +48,7 @@ func (pd *PD) getOperator(r *request) reply {
 	if !known {
 		return operatorNotFound
 	}
+
 	return ok("status: " + op.status + ", operator: " + op.String())
 }
 
@@ -55,15 +57,18 @@ func (pd *PD) getRecords(r *request) reply {
 	if err != nil {
 		return failed(http.StatusBadRequest, "%v", err)
 	}
+
 	var out []string
 	for _, op := range pd.operators {
 		if op.status == "SUCCESS" && op.finished.Unix() >= from {
 			out = append(out, fmt.Sprintf("%s finished (finishAt:%s, duration:1s)", op, op.finished))
 		}
 	}
+
 	if len(out) == 0 {
 		return operatorNotFound
 	}
+
 	return ok(out)
 }
 
@@ -72,24 +77,36 @@ func (pd *PD) moveRegion(r *request) reply {
 	id, _ := r.body["region_id"].(float64)
 	from, _ := r.body["from_store_id"].(float64)
 	to, _ := r.body["to_store_id"].(float64)
+
 	region := pd.region(cluster.RegionID(id))
 	if region == nil || region.PeerOn(cluster.StoreID(from)) == nil || region.PeerOn(cluster.StoreID(to)) != nil {
 		return failed(http.StatusInternalServerError, "region has no peer in store %v", from)
 	}
+
 	op := &operator{
-		region: region.ID, store: cluster.StoreID(from), desc: "admin-move-peer", kind: "admin,region", epoch: region.Epoch,
-		brief: fmt.Sprintf("mv peer: store [%v] to [%v]", from, to), status: "RUNNING", created: pd.now(),
+		region:  region.ID,
+		store:   cluster.StoreID(from),
+		desc:    "admin-move-peer",
+		kind:    "admin,region",
+		epoch:   region.Epoch,
+		brief:   fmt.Sprintf("mv peer: store [%v] to [%v]", from, to),
+		status:  "RUNNING",
+		created: pd.now(),
 	}
+
 	pd.operators[op.region] = op
 	if pd.Obey {
 		peer := region.PeerOn(op.store)
+
 		if region.Leader.StoreID == op.store {
 			region.Leader.StoreID = cluster.StoreID(to)
 		}
+
 		peer.StoreID = cluster.StoreID(to)
 		region.Epoch.ConfVer++
 		op.status, op.finished = "SUCCESS", pd.now()
 	}
+
 	return ok("The operator is created.")
 }
 
@@ -97,19 +114,29 @@ func (pd *PD) addOperator(r *request) reply {
 	if r.body["name"] == "transfer-peer" {
 		return pd.moveRegion(r)
 	}
+
 	id, hasRegion := r.body["region_id"].(float64)
+
 	store, hasStore := r.body["store_id"].(float64)
 	if r.body["name"] != "remove-peer" || !hasRegion || !hasStore {
 		return failed(http.StatusBadRequest, "missing region id")
 	}
+
 	op := &operator{
-		region: cluster.RegionID(id), store: cluster.StoreID(store), desc: "admin-remove-peer", kind: "admin,region",
-		brief: fmt.Sprintf("rm peer: store [%d]", cluster.StoreID(store)), status: "RUNNING", created: pd.now(),
+		region:  cluster.RegionID(id),
+		store:   cluster.StoreID(store),
+		desc:    "admin-remove-peer",
+		kind:    "admin,region",
+		brief:   fmt.Sprintf("rm peer: store [%d]", cluster.StoreID(store)),
+		status:  "RUNNING",
+		created: pd.now(),
 	}
+
 	region := pd.region(op.region)
 	if refusal := pd.refuseRemovePeer(region, op); refusal != "" {
 		return failed(http.StatusInternalServerError, "%s", refusal)
 	}
+
 	op.epoch = region.Epoch
 	pd.operators[op.region] = op
 	if pd.Obey {
@@ -117,9 +144,11 @@ func (pd *PD) addOperator(r *request) reply {
 		if region.Leader.StoreID == op.store {
 			region.Leader = region.Peers[0]
 		}
+
 		region.Epoch.ConfVer++
 		op.status, op.finished = "SUCCESS", pd.now()
 	}
+
 	return ok("The operator is created.")
 }
 
@@ -128,6 +157,7 @@ func (pd *PD) refuseRemovePeer(r *cluster.Region, op *operator) string {
 	if r == nil {
 		return fmt.Sprintf("[PD:region:ErrRegionNotFound]region %d not found", op.region)
 	}
+
 	running := pd.operators[op.region]
 	switch {
 	case r.PeerOn(op.store) == nil:
@@ -136,11 +166,14 @@ func (pd *PD) refuseRemovePeer(r *cluster.Region, op *operator) string {
 		return "cannot build operator for region with no leader"
 	case r.InJointState():
 		return "cannot build operator for region which is in joint state"
-	case !slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool { return p.Role != cluster.Learner && p.StoreID != op.store }):
+	case !slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
+		return p.Role != cluster.Learner && p.StoreID != op.store
+	}):
 		return "cannot remove the only voter of the region"
 	case running != nil && running.status == "RUNNING" && strings.Contains(running.kind, "admin"):
 		return "[PD:server:ErrAddOperator]failed to add operator, maybe already have one"
 	}
+
 	return ""
 }
 

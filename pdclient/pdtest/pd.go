@@ -44,8 +44,11 @@ const (
 // releases has the name of each profile, what PD says about itself, and the version of its
 // stores.
 var releases = [...]struct{ name, version, stores string }{
-	V6_1: {"6.1", "v6.1.7", "6.1.7"}, V7_1: {"7.1", "v7.1.3", "7.1.3"}, V8_1: {"8.1", "None", "8.0.0"},
-	V8_5: {"8.5", "v8.5.6", "8.5.6"}, V26_3: {"26.3", "v26.3.4", "26.3.4"},
+	V6_1:  {"6.1", "v6.1.7", "6.1.7"},
+	V7_1:  {"7.1", "v7.1.3", "7.1.3"},
+	V8_1:  {"8.1", "None", "8.0.0"},
+	V8_5:  {"8.5", "v8.5.6", "8.5.6"},
+	V26_3: {"26.3", "v26.3.4", "26.3.4"},
 }
 
 // String is the name that ParseProfile reads.
@@ -61,6 +64,7 @@ func ParseProfile(name string) (Profile, error) {
 			return p, nil
 		}
 	}
+
 	return 0, fmt.Errorf("parse pd profile %q: want one of %v", name, Profiles())
 }
 
@@ -140,12 +144,15 @@ func TLS(c *tls.Config) Option { return func(o *options) { o.tls = c } }
 func New(t testing.TB, p Profile, opts ...Option) *PD {
 	t.Helper()
 	pd := Start(p, opts...)
+
 	t.Cleanup(func() {
 		pd.Close()
+
 		for _, v := range pd.Violations() {
 			t.Errorf("pdtest: %s", v)
 		}
 	})
+
 	return pd
 }
 
@@ -155,20 +162,31 @@ func Start(p Profile, opts ...Option) *PD {
 	for _, opt := range opts {
 		opt(&o)
 	}
+
 	pd := &PD{
-		profile: p, closing: make(chan struct{}), started: time.Now(),
+		profile: p,
+		closing: make(chan struct{}),
+		started: time.Now(),
 		State: State{
-			ClusterID: 7034215976384921731, Etcd: Etcd{revision: 1, leases: make(map[int64]bool)}, Limits: make(cluster.StoreLimits),
-			stores: make(map[cluster.StoreID]*cluster.Store), config: defaultConfig(p), temporary: make(map[string]temporary), memory: newMemory(),
-			rules: []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
+			ClusterID: 7034215976384921731,
+			Etcd:      Etcd{revision: 1, leases: make(map[int64]bool)},
+			Limits:    make(cluster.StoreLimits),
+			stores:    make(map[cluster.StoreID]*cluster.Store),
+			config:    defaultConfig(p),
+			temporary: make(map[string]temporary),
+			memory:    newMemory(),
+			rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
 		},
 	}
+
 	pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, pd.ClusterID))
 	pd.Put(fmt.Sprintf("/pd/%d/raft", pd.ClusterID), []byte("bootstrapped"))
+
 	pd.routes = pd.newRoutes()
 	for i := range o.members {
 		pd.members = append(pd.members, startMember(pd, i, o.tls))
 	}
+
 	return pd
 }
 
@@ -176,6 +194,7 @@ func Start(p Profile, opts ...Option) *PD {
 func (pd *PD) Close() {
 	pd.close.Do(func() {
 		close(pd.closing)
+
 		for _, m := range pd.members {
 			m.stop()
 		}
@@ -188,6 +207,7 @@ func (pd *PD) URLs() []string {
 	for _, m := range pd.members {
 		out = append(out, m.server.URL)
 	}
+
 	return out
 }
 
@@ -202,6 +222,7 @@ func (pd *PD) now() time.Time {
 	if !pd.stopped.IsZero() {
 		return pd.stopped
 	}
+
 	return time.Now().Add(pd.offset)
 }
 
@@ -216,6 +237,7 @@ func (pd *PD) StopClock() {
 func (pd *PD) Advance(d time.Duration) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	pd.offset += d
 	if !pd.stopped.IsZero() {
 		pd.stopped = pd.stopped.Add(d)

@@ -14,11 +14,16 @@ import (
 func (pd *PD) AddRegion(r cluster.Region) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	pd.dropRegion(r.ID)
-	i := slices.IndexFunc(pd.regions, func(other *cluster.Region) bool { return bytes.Compare(other.StartKey, r.StartKey) > 0 })
+
+	i := slices.IndexFunc(pd.regions, func(other *cluster.Region) bool {
+		return bytes.Compare(other.StartKey, r.StartKey) > 0
+	})
 	if i < 0 {
 		i = len(pd.regions)
 	}
+
 	pd.regions = slices.Insert(pd.regions, i, &r)
 }
 
@@ -29,17 +34,25 @@ func (pd *PD) AddRegions(n int, stores ...cluster.StoreID) {
 	list := make([]*cluster.Region, n)
 	for i := range list {
 		r := &cluster.Region{
-			ID: cluster.RegionID(1000 + i), StartKey: regionKey(i), EndKey: regionKey((i + 1) % n),
-			Epoch: cluster.RegionEpoch{ConfVer: 5, Version: 10}, ApproximateSizeMiB: 96, ApproximateKeys: 960000,
+			ID:                 cluster.RegionID(1000 + i),
+			StartKey:           regionKey(i),
+			EndKey:             regionKey((i + 1) % n),
+			Epoch:              cluster.RegionEpoch{ConfVer: 5, Version: 10},
+			ApproximateSizeMiB: 96,
+			ApproximateKeys:    960000,
 		}
+
 		for p := range min(3, len(stores)) {
 			r.Peers = append(r.Peers, cluster.Peer{ID: uint64(1000000 + 3*i + p), StoreID: stores[(i+p)%len(stores)]})
 		}
+
 		r.Leader = r.Peers[0]
 		list[i] = r
 	}
+
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	pd.regions = list
 }
 
@@ -48,6 +61,7 @@ func regionKey(i int) []byte {
 	if i == 0 {
 		return nil
 	}
+
 	return append([]byte("t\x80\x00\x00\x00"), byte(i>>24), byte(i>>16), byte(i>>8), byte(i))
 }
 
@@ -62,9 +76,11 @@ func (pd *PD) EditRegion(id cluster.RegionID, edit func(*cluster.Region)) {
 func (pd *PD) DropRegion(id cluster.RegionID) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	if r := pd.region(id); r != nil {
 		pd.holes = append(pd.holes, [2]string{hexKey(r.StartKey), hexKey(r.EndKey)})
 	}
+
 	pd.dropRegion(id)
 }
 
@@ -76,12 +92,15 @@ func (pd *PD) dropRegion(id cluster.RegionID) {
 func (pd *PD) Region(id cluster.RegionID) (cluster.Region, bool) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	r := pd.region(id)
 	if r == nil {
 		return cluster.Region{}, false
 	}
+
 	out := *r
 	out.Peers = slices.Clone(r.Peers)
+
 	return out, true
 }
 
@@ -91,6 +110,7 @@ func (pd *PD) region(id cluster.RegionID) *cluster.Region {
 			return r
 		}
 	}
+
 	return nil
 }
 
@@ -100,6 +120,7 @@ func wireRegion(r *cluster.Region) map[string]any {
 	out["id"], out["start_key"], out["end_key"], out["epoch"] = r.ID, hexKey(r.StartKey), hexKey(r.EndKey), r.Epoch
 	out["peers"], out["leader"] = append([]any{}, wirePeers(r.Peers)...), wirePeer(r.Leader)
 	out["approximate_size"], out["approximate_keys"] = r.ApproximateSizeMiB, r.ApproximateKeys
+
 	return out
 }
 
@@ -107,12 +128,18 @@ func wirePeers(list []cluster.Peer) (out []any) {
 	for _, p := range list {
 		out = append(out, wirePeer(p))
 	}
+
 	return out
 }
 
 func wirePeer(p cluster.Peer) map[string]any {
 	return withoutZeros(map[string]any{
-		"id": p.ID, "store_id": p.StoreID, "role": int(p.Role), "role_name": p.Role.String(), "is_learner": p.Role == cluster.Learner, "is_witness": p.IsWitness,
+		"id":         p.ID,
+		"store_id":   p.StoreID,
+		"role":       int(p.Role),
+		"role_name":  p.Role.String(),
+		"is_learner": p.Role == cluster.Learner,
+		"is_witness": p.IsWitness,
 	})
 }
 
@@ -120,6 +147,7 @@ func wireDown(list []cluster.DownPeer) (out []any) {
 	for _, d := range list {
 		out = append(out, map[string]any{"peer": wirePeer(d.Peer), "down_seconds": d.DownSeconds})
 	}
+
 	return out
 }
 
@@ -131,6 +159,7 @@ func (pd *PD) regionList(list []*cluster.Region, keep func(*cluster.Region) bool
 			out = append(out, wireRegion(r))
 		}
 	}
+
 	return ok(struct {
 		Count   int   `json:"count"`
 		Regions []any `json:"regions"`
@@ -149,8 +178,12 @@ func (pd *PD) getRegion(r *request) reply {
 	case region == nil:
 		return ok(nil)
 	case !region.HasLeader() && pd.profile == V7_1: // 7.1.2 and 7.1.3, among others
-		return reply{http.StatusInternalServerError, plain("PANIC: runtime error: invalid memory address or nil pointer dereference\ngoroutine 1 [running]:")}
+		return reply{
+			http.StatusInternalServerError,
+			plain("PANIC: runtime error: invalid memory address or nil pointer dereference\ngoroutine 1 [running]:"),
+		}
 	}
+
 	return ok(wireRegion(region))
 }
 
@@ -164,7 +197,9 @@ func (pd *PD) scanRegions(r *request) reply {
 	if err != nil {
 		return failed(http.StatusBadRequest, "%v", err)
 	}
+
 	left := min(limit, 10240)
+
 	return pd.regionList(pd.between(query.Get("key"), query.Get("end_key")), func(*cluster.Region) bool {
 		left--
 		return left >= 0
@@ -178,10 +213,12 @@ func (pd *PD) between(start, end string) []*cluster.Region {
 		if end != "" && string(r.StartKey) >= end {
 			break
 		}
+
 		if len(r.EndKey) == 0 || string(r.EndKey) > start {
 			out = append(out, r)
 		}
 	}
+
 	return out
 }
 
@@ -198,6 +235,7 @@ func (pd *PD) lackingPeers(*request) reply {
 		for _, rule := range rules.At(region) {
 			count += rule.Count
 		}
+
 		return len(region.Peers) < count
 	})
 }
@@ -221,14 +259,23 @@ func (pd *PD) getStats(r *request) reply {
 	if query.Get("end_key") == "" {
 		pd.violate("GET /stats/region: without end_key, which can hang PD")
 	}
+
 	list := pd.between(query.Get("start_key"), query.Get("end_key"))
+
 	peers, leaders, sizes := make(map[cluster.StoreID]int), make(map[cluster.StoreID]int), make(map[cluster.StoreID]int64)
 	for _, region := range list {
 		for _, p := range region.Peers {
 			peers[p.StoreID]++
 			sizes[p.StoreID] += region.ApproximateSizeMiB
 		}
+
 		leaders[region.Leader.StoreID]++
 	}
-	return ok(map[string]any{"count": len(list), "store_leader_count": leaders, "store_peer_count": peers, "store_peer_size": sizes})
+
+	return ok(map[string]any{
+		"count":              len(list),
+		"store_leader_count": leaders,
+		"store_peer_count":   peers,
+		"store_peer_size":    sizes,
+	})
 }

@@ -14,25 +14,43 @@ import (
 // defaultConfig is that of a new cluster. Some switches are strings, in every version.
 func defaultConfig(p Profile) map[string]any {
 	config := map[string]any{
-		"schedule.leader-schedule-limit": 4.0, "schedule.region-schedule-limit": 2048.0, "schedule.replica-schedule-limit": 64.0,
-		"schedule.merge-schedule-limit": 8.0, "schedule.hot-region-schedule-limit": 4.0, "schedule.max-snapshot-count": 64.0,
-		"schedule.max-pending-peer-count": 64.0, "schedule.max-store-down-time": "30m0s", "schedule.patrol-region-interval": "10ms",
-		"schedule.low-space-ratio": 0.8, "schedule.high-space-ratio": 0.7, "schedule.enable-replace-offline-replica": "true",
-		"schedule.enable-make-up-replica": "true", "schedule.enable-remove-extra-replica": "true", "schedule.enable-remove-down-replica": "true",
-		"schedule.enable-location-replacement": "true", "schedule.enable-joint-consensus": "true",
+		"schedule.leader-schedule-limit":          4.0,
+		"schedule.region-schedule-limit":          2048.0,
+		"schedule.replica-schedule-limit":         64.0,
+		"schedule.merge-schedule-limit":           8.0,
+		"schedule.hot-region-schedule-limit":      4.0,
+		"schedule.max-snapshot-count":             64.0,
+		"schedule.max-pending-peer-count":         64.0,
+		"schedule.max-store-down-time":            "30m0s",
+		"schedule.patrol-region-interval":         "10ms",
+		"schedule.low-space-ratio":                0.8,
+		"schedule.high-space-ratio":               0.7,
+		"schedule.enable-replace-offline-replica": "true",
+		"schedule.enable-make-up-replica":         "true",
+		"schedule.enable-remove-extra-replica":    "true",
+		"schedule.enable-remove-down-replica":     "true",
+		"schedule.enable-location-replacement":    "true",
+		"schedule.enable-joint-consensus":         "true",
 
-		"replication.max-replicas": 3.0, "replication.location-labels": "", "replication.isolation-level": "",
-		"replication.strictly-match-label": "false", "replication.enable-placement-rules": "true",
+		"replication.max-replicas":           3.0,
+		"replication.location-labels":        "",
+		"replication.isolation-level":        "",
+		"replication.strictly-match-label":   "false",
+		"replication.enable-placement-rules": "true",
 	}
+
 	if p >= V7_1 {
 		config["schedule.store-limit-version"] = "v1"
 	}
+
 	if p >= V8_1 {
 		config["schedule.halt-scheduling"] = "false"
 	}
+
 	if p >= V8_5 {
 		config["schedule.patrol-region-worker-count"] = 1.0
 	}
+
 	return config
 }
 
@@ -43,12 +61,15 @@ func (pd *PD) section(prefix string) map[string]any {
 			out[item] = value
 		}
 	}
+
 	return out
 }
 
 func (pd *PD) getConfig(*request) reply {
 	return ok(map[string]any{
-		"schedule": pd.section("schedule."), "replication": pd.section("replication."), "pd-server": map[string]any{"dashboard-address": pd.Dashboard},
+		"schedule":    pd.section("schedule."),
+		"replication": pd.section("replication."),
+		"pd-server":   map[string]any{"dashboard-address": pd.Dashboard},
 	})
 }
 
@@ -58,11 +79,14 @@ func (pd *PD) setConfig(r *request) reply {
 		if !known {
 			return failed(http.StatusBadRequest, "config item %s not found", name)
 		}
+
 		if _, text := old.(string); text {
 			value = fmt.Sprint(value)
 		}
+
 		pd.config[name] = value
 	}
+
 	return ok("The config is updated.")
 }
 
@@ -80,8 +104,10 @@ func (pd *PD) SetConfig(name string, value any) {
 	if !strings.Contains(name, ".") {
 		name = "schedule." + name
 	}
+
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	pd.config[name] = value
 }
 
@@ -94,12 +120,14 @@ func (pd *PD) getLimits(*request) reply {
 	if pd.config["schedule.store-limit-version"] == "v2" {
 		return failed(http.StatusBadRequest, "store limit v2 not support get limit")
 	}
+
 	out := make(cluster.StoreLimits)
 	for id, l := range pd.Limits {
 		if s, known := pd.stores[id]; known && s.State != cluster.Tombstone {
 			out[id] = l
 		}
 	}
+
 	return ok(out)
 }
 
@@ -107,6 +135,7 @@ func (pd *PD) setLimit(r *request) reply {
 	id, ttl := r.storeID(), r.URL.Query().Get("ttlSecond")
 	kind, _ := r.body["type"].(string)
 	rate, _ := r.body["rate"].(float64)
+
 	limit := pd.Limits[id]
 	switch {
 	case pd.stores[id] == nil:
@@ -125,7 +154,9 @@ func (pd *PD) setLimit(r *request) reply {
 	default:
 		limit.RemovePeer = rate
 	}
+
 	pd.Limits[id] = limit
+
 	return ok("The store's limit is updated.")
 }
 
@@ -140,13 +171,16 @@ func (pd *PD) Limit(id cluster.StoreID) cluster.StoreLimit {
 func (pd *PD) EffectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	limit := pd.Limits[id]
 	if t := pd.temporary["add-peer-"+id.String()]; pd.now().Before(t.until) {
 		limit.AddPeer = t.rate
 	}
+
 	if t := pd.temporary["remove-peer-"+id.String()]; pd.now().Before(t.until) {
 		limit.RemovePeer = t.rate
 	}
+
 	return limit
 }
 
@@ -164,15 +198,22 @@ func (pd *PD) getRules(*request) reply {
 	if pd.config["replication.enable-placement-rules"] != "true" {
 		return rulesDisabled
 	}
+
 	out := []any{}
 	for _, r := range pd.rules {
 		rule := withoutZeros(map[string]any{
-			"index": r.Index, "override": r.Override, "label_constraints": r.LabelConstraints, "location_labels": r.LocationLabels, "isolation_level": r.IsolationLevel,
+			"index":             r.Index,
+			"override":          r.Override,
+			"label_constraints": r.LabelConstraints,
+			"location_labels":   r.LocationLabels,
+			"isolation_level":   r.IsolationLevel,
 		})
+
 		rule["group_id"], rule["id"], rule["start_key"], rule["end_key"] = r.GroupID, r.ID, hexKey(r.StartKey), hexKey(r.EndKey)
 		rule["role"], rule["count"], rule["is_witness"] = r.Role, r.Count, r.IsWitness
 		out = append(out, rule)
 	}
+
 	return ok(out)
 }
 
@@ -180,12 +221,14 @@ func (pd *PD) getRuleGroups(*request) reply {
 	if pd.config["replication.enable-placement-rules"] != "true" {
 		return rulesDisabled
 	}
+
 	groups := slices.Clone(pd.RuleGroups)
 	for i := range pd.rules { // PD makes a group for every rule without one
 		if id := pd.rules[i].GroupID; !slices.ContainsFunc(groups, func(g cluster.RuleGroup) bool { return g.ID == id }) {
 			groups = append(groups, cluster.RuleGroup{ID: id})
 		}
 	}
+
 	return ok(groups)
 }
 
@@ -196,8 +239,16 @@ func (pd *PD) getLabelRules(*request) reply {
 		for _, k := range l.Ranges {
 			data = append(data, map[string]string{"start_key": hexKey(k.Start), "end_key": hexKey(k.End)})
 		}
-		out = append(out, map[string]any{"id": l.ID, "index": l.Index, "labels": l.Labels, "rule_type": "key-range", "data": data})
+
+		out = append(out, map[string]any{
+			"id":        l.ID,
+			"index":     l.Index,
+			"labels":    l.Labels,
+			"rule_type": "key-range",
+			"data":      data,
+		})
 	}
+
 	return ok(out)
 }
 
@@ -212,9 +263,11 @@ func (pd *PD) addScheduler(r *request) reply {
 	if r.body["name"] != evictLeader || !isNumber {
 		return failed(http.StatusBadRequest, "missing store id")
 	}
+
 	if store := cluster.StoreID(id); !slices.Contains(pd.Evicting, store) {
 		pd.Evicting = append(pd.Evicting, store)
 	}
+
 	return ok("The scheduler is created.")
 }
 
@@ -225,6 +278,7 @@ func (pd *PD) removeScheduler(r *request) reply {
 			return ok(nil)
 		}
 	}
+
 	return reply{http.StatusNotFound, nil} // handed on to the scheduler itself, whose answer is dropped
 }
 
@@ -232,10 +286,12 @@ func (pd *PD) getEvicting(*request) reply {
 	if len(pd.Evicting) == 0 {
 		return notFound
 	}
+
 	ranges := make(map[cluster.StoreID]any)
 	for _, id := range pd.Evicting {
 		ranges[id] = []map[string]string{{"start-key": "", "end-key": ""}}
 	}
+
 	return ok(map[string]any{"store-id-ranges": ranges})
 }
 
@@ -244,10 +300,16 @@ func (pd *PD) getRecovery(*request) reply {
 	if len(stages) == 0 {
 		stages = []string{"No on-going recovery."}
 	}
+
 	for _, stage := range stages {
 		info, details, _ := strings.Cut(stage, "\n")
-		out = append(out, map[string]any{"info": info, "details": strings.Split(details, "\n"), "time": "2024-01-01 00:00:00.000"})
+		out = append(out, map[string]any{
+			"info":    info,
+			"details": strings.Split(details, "\n"),
+			"time":    "2024-01-01 00:00:00.000",
+		})
 	}
+
 	return ok(out)
 }
 

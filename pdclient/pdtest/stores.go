@@ -17,13 +17,21 @@ import (
 func (pd *PD) AddStores(ids ...cluster.StoreID) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	for _, id := range ids {
 		pd.stores[id] = &cluster.Store{
-			ID: id, Address: fmt.Sprintf("10.0.1.%d:20160", id), StatusAddress: fmt.Sprintf("10.0.1.%d:20180", id),
-			Version: releases[pd.profile].stores, NodeState: cluster.Serving, StartTime: pd.now().Add(-time.Hour),
-			Capacity: cluster.Size{Bytes: 2 << 40}, Available: cluster.Size{Bytes: 1 << 40}, Used: cluster.Size{Bytes: 1 << 40},
-			WriteLatency: new(time.Millisecond),
+			ID:            id,
+			Address:       fmt.Sprintf("10.0.1.%d:20160", id),
+			StatusAddress: fmt.Sprintf("10.0.1.%d:20180", id),
+			Version:       releases[pd.profile].stores,
+			NodeState:     cluster.Serving,
+			StartTime:     pd.now().Add(-time.Hour),
+			Capacity:      cluster.Size{Bytes: 2 << 40},
+			Available:     cluster.Size{Bytes: 1 << 40},
+			Used:          cluster.Size{Bytes: 1 << 40},
+			WriteLatency:  new(time.Millisecond),
 		}
+
 		if _, known := pd.Limits[id]; !known {
 			pd.Limits[id] = cluster.StoreLimit{AddPeer: 15, RemovePeer: 15}
 		}
@@ -47,6 +55,7 @@ func (pd *PD) mustStore(id cluster.StoreID) *cluster.Store {
 	if !known {
 		panic(fmt.Sprintf("pdtest: store %d is not registered", id))
 	}
+
 	return s
 }
 
@@ -81,10 +90,12 @@ func (pd *PD) StartAgain(id cluster.StoreID, ago time.Duration) {
 func (pd *PD) Store(id cluster.StoreID) (cluster.Store, bool) {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	s, known := pd.stores[id]
 	if !known {
 		return cluster.Store{}, false
 	}
+
 	return pd.reported(s), true
 }
 
@@ -95,12 +106,15 @@ func (pd *PD) reported(s *cluster.Store) cluster.Store {
 		if r.PeerOn(s.ID) == nil {
 			continue
 		}
+
 		out.RegionCount++
+
 		out.RegionSizeMiB += r.ApproximateSizeMiB
 		if r.Leader.StoreID == s.ID {
 			out.LeaderCount++
 		}
 	}
+
 	switch {
 	case !s.LastHeartbeat.IsZero():
 	case s.State == cluster.Tombstone: // PD accepts no heartbeat from it
@@ -108,15 +122,21 @@ func (pd *PD) reported(s *cluster.Store) cluster.Store {
 	default:
 		out.LastHeartbeat = pd.now().Add(-time.Second)
 	}
+
 	out.StateName = s.State.String()
+
 	if age := pd.now().Sub(out.LastHeartbeat); s.State == cluster.Up && age > 30*time.Minute {
 		out.StateName = cluster.StateDown
 	} else if s.State == cluster.Up && age > cluster.DisconnectedAfter {
 		out.StateName = cluster.StateDisconnected
 	}
+
 	if s.State != cluster.Up {
-		out.NodeState = map[cluster.StoreState]cluster.NodeState{cluster.Offline: cluster.Removing, cluster.Tombstone: cluster.Removed}[s.State]
+		out.NodeState = map[cluster.StoreState]cluster.NodeState{
+			cluster.Offline: cluster.Removing, cluster.Tombstone: cluster.Removed,
+		}[s.State]
 	}
+
 	return out
 }
 
@@ -124,30 +144,60 @@ func (pd *PD) reported(s *cluster.Store) cluster.Store {
 func (pd *PD) wireStore(store *cluster.Store) map[string]any {
 	s := pd.reported(store)
 	meta := withoutZeros(map[string]any{
-		"id": s.ID, "address": s.Address, "version": s.Version, "state_name": s.StateName, "state": int(s.State), "node_state": int(s.NodeState),
-		"peer_address": s.PeerAddress, "status_address": s.StatusAddress, "deploy_path": s.DeployPath, "labels": s.Labels,
-		"start_timestamp": s.StartTime.Unix(), "last_heartbeat": s.LastHeartbeat.UnixNano(), "physically_destroyed": s.PhysicallyDestroyed,
+		"id":                   s.ID,
+		"address":              s.Address,
+		"version":              s.Version,
+		"state_name":           s.StateName,
+		"state":                int(s.State),
+		"node_state":           int(s.NodeState),
+		"peer_address":         s.PeerAddress,
+		"status_address":       s.StatusAddress,
+		"deploy_path":          s.DeployPath,
+		"labels":               s.Labels,
+		"start_timestamp":      s.StartTime.Unix(),
+		"last_heartbeat":       s.LastHeartbeat.UnixNano(),
+		"physically_destroyed": s.PhysicallyDestroyed,
 	})
+
 	status := withoutZeros(map[string]any{
-		"sending_snap_count": s.SendingSnapCount, "receiving_snap_count": s.ReceivingSnapCount, "applying_snap_count": s.ApplyingSnapCount,
-		"slow_score": s.SlowScore, "is_busy": s.IsBusy, "learner_count": s.LearnerCount, "pending_peer_count": s.PendingPeerCount,
+		"sending_snap_count":   s.SendingSnapCount,
+		"receiving_snap_count": s.ReceivingSnapCount,
+		"applying_snap_count":  s.ApplyingSnapCount,
+		"slow_score":           s.SlowScore,
+		"is_busy":              s.IsBusy,
+		"learner_count":        s.LearnerCount,
+		"pending_peer_count":   s.PendingPeerCount,
 	})
+
 	maps.Copy(status, map[string]any{
-		"capacity": humanSize(s.Capacity), "available": humanSize(s.Available), "used_size": humanSize(s.Used),
-		"leader_count": s.LeaderCount, "leader_weight": 1, "leader_score": s.LeaderCount, "leader_size": s.LeaderSizeMiB,
-		"region_count": s.RegionCount, "region_weight": 1, "region_score": s.RegionCount, "region_size": s.RegionSizeMiB,
-		"start_ts": s.StartTime.Format(time.RFC3339), "last_heartbeat_ts": s.LastHeartbeat.Format(time.RFC3339Nano),
-		"uptime": s.LastHeartbeat.Sub(s.StartTime).String(),
+		"capacity":          humanSize(s.Capacity),
+		"available":         humanSize(s.Available),
+		"used_size":         humanSize(s.Used),
+		"leader_count":      s.LeaderCount,
+		"leader_weight":     1,
+		"leader_score":      s.LeaderCount,
+		"leader_size":       s.LeaderSizeMiB,
+		"region_count":      s.RegionCount,
+		"region_weight":     1,
+		"region_score":      s.RegionCount,
+		"region_size":       s.RegionSizeMiB,
+		"start_ts":          s.StartTime.Format(time.RFC3339),
+		"last_heartbeat_ts": s.LastHeartbeat.Format(time.RFC3339Nano),
+		"uptime":            s.LastHeartbeat.Sub(s.StartTime).String(),
 	})
+
 	if s.LastHeartbeat.Equal(NeverBeat) {
 		status["capacity"], status["available"], status["used_size"] = "0B", "0B", "0B"
 	}
+
 	if pd.profile >= V8_5 && len(s.NetworkSlowScore) > 0 { // 8.5.5
 		status["network_slow_score"] = s.NetworkSlowScore
 	}
+
 	if pd.profile >= V7_1 && s.WriteLatency != nil { // 6.6
 		status["slow_trend"] = map[string]any{"cause_value": float64(s.WriteLatency.Microseconds()+500_000) / 2}
 	}
+
 	return map[string]any{"store": meta, "status": status}
 }
 
@@ -160,6 +210,7 @@ func humanSize(s cluster.Size) string {
 		f /= 1024
 		i++
 	}
+
 	return fmt.Sprintf("%.4g%s", f, units[i])
 }
 
@@ -168,15 +219,18 @@ func (pd *PD) getStores(r *request) reply {
 	if states == nil {
 		states = []string{"0", "1"}
 	}
+
 	if slices.ContainsFunc(states, func(s string) bool { return !slices.Contains([]string{"0", "1", "2"}, s) }) {
 		return failed(http.StatusInternalServerError, "unknown StoreState: %v", states)
 	}
+
 	list := []any{}
 	for _, id := range slices.Sorted(maps.Keys(pd.stores)) {
 		if s := pd.stores[id]; slices.Contains(states, fmt.Sprint(int(s.State))) {
 			list = append(list, pd.wireStore(s))
 		}
 	}
+
 	return ok(map[string]any{"count": len(list), "stores": list})
 }
 
@@ -185,6 +239,7 @@ func (pd *PD) getStore(r *request) reply {
 	if !known {
 		return storeNotFound(http.StatusNotFound, r)
 	}
+
 	return ok(pd.wireStore(s))
 }
 
@@ -203,6 +258,7 @@ func (pd *PD) refuseChange(r *request) reply {
 	case s.PhysicallyDestroyed && !r.URL.Query().Has("force"):
 		return failed(http.StatusBadRequest, "[PD:core:ErrStoreDestroyed]store %d has been physically destroyed", s.ID)
 	}
+
 	return reply{}
 }
 
@@ -210,16 +266,20 @@ func (pd *PD) deleteStore(r *request) reply {
 	if refusal := pd.refuseChange(r); refusal.status != 0 {
 		return refusal
 	}
+
 	s, force := pd.stores[r.storeID()], r.URL.Query().Has("force") // also with force=false
 	if s.State == cluster.Up {
 		if refusal := pd.refuseOffline(s); refusal.status != 0 && !force {
 			return refusal
 		}
+
 		limit := pd.Limits[s.ID]
 		pd.previous[s.ID], limit.RemovePeer = limit.RemovePeer, cluster.LimitUnlimited
 		pd.Limits[s.ID] = limit
 	}
+
 	s.State, s.PhysicallyDestroyed = cluster.Offline, force
+
 	return ok("The store is set as Offline.")
 }
 
@@ -235,13 +295,19 @@ func (pd *PD) refuseOffline(leaving *cluster.Store) reply {
 			}
 		}
 	}
+
 	switch need := pd.maxReplicas(); {
 	case !counts(leaving):
 	case up < need:
-		return failed(http.StatusBadRequest, "[PD:core:ErrStoresNotEnough]can not remove store %d since the number of up stores would be %d while need %d", leaving.ID, up, need)
+		return failed(http.StatusBadRequest,
+			"[PD:core:ErrStoresNotEnough]can not remove store %d since the number of up stores would be %d while need %d",
+			leaving.ID, up, need)
 	case leaders == 0:
-		return failed(http.StatusBadRequest, "[PD:core:ErrNoStoreForRegionLeader]can not remove store %d since there are no extra up store to store the leader", leaving.ID)
+		return failed(http.StatusBadRequest,
+			"[PD:core:ErrNoStoreForRegionLeader]can not remove store %d since there are no extra up store to store the leader",
+			leaving.ID)
 	}
+
 	return reply{}
 }
 
@@ -249,15 +315,19 @@ func (pd *PD) setStoreState(r *request) reply {
 	if state := r.URL.Query().Get("state"); !strings.EqualFold(state, "up") {
 		return failed(http.StatusBadRequest, "invalid state %v", state)
 	}
+
 	if refusal := pd.refuseChange(r); refusal.status != 0 {
 		return refusal
 	}
+
 	id := r.storeID()
 	pd.stores[id].State = cluster.Up
 	if rate, remembered := pd.previous[id]; remembered {
 		pd.Limits[id] = cluster.StoreLimit{AddPeer: pd.Limits[id].AddPeer, RemovePeer: rate}
 	}
+
 	delete(pd.previous, id)
+
 	return ok("The store's state is updated.")
 }
 
@@ -270,11 +340,14 @@ func (pd *PD) removeTombstones(*request) reply {
 			kept = append(kept, id.String())
 			continue
 		}
+
 		pd.dropStore(id)
 	}
+
 	if len(kept) > 0 {
 		return failed(http.StatusInternalServerError, "failed stores: %s", strings.Join(kept, ", "))
 	}
+
 	return ok("Remove tombstone successfully.")
 }
 
@@ -284,6 +357,7 @@ func (pd *PD) removeTombstones(*request) reply {
 func (pd *PD) EndScaleIns() {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	for id, s := range pd.stores {
 		now := pd.reported(s)
 		if s.State == cluster.Offline && (now.RegionCount == 0 || pd.profile >= V26_3 && now.RegionSizeMiB == 0) {
@@ -300,30 +374,37 @@ func (pd *PD) EndScaleIns() {
 func (pd *PD) MoveRegions(id cluster.StoreID, n int) int {
 	pd.mu.Lock()
 	defer pd.mu.Unlock()
+
 	moved := 0
 	for _, r := range pd.regions {
 		p := r.PeerOn(id)
 		if moved == n || p == nil {
 			continue
 		}
+
 		target := pd.emptiestStore(r)
 		if target == 0 {
 			continue
 		}
+
 		if r.Leader.StoreID == id {
 			r.Leader.StoreID = target
 		}
+
 		p.StoreID = target
 		r.Epoch.ConfVer += 2
 		moved++
 	}
+
 	s := pd.mustStore(id)
+
 	if left := min(n-moved, s.RegionCount); left > 0 {
 		s.RegionSizeMiB -= s.RegionSizeMiB * int64(left) / int64(s.RegionCount)
 		s.RegionCount -= left
 		s.LeaderCount = min(s.LeaderCount, s.RegionCount)
 		moved += left
 	}
+
 	return moved
 }
 
@@ -337,5 +418,6 @@ func (pd *PD) emptiestStore(r *cluster.Region) (best cluster.StoreID) {
 			}
 		}
 	}
+
 	return best
 }

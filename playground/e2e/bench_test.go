@@ -56,6 +56,7 @@ func orElse[T comparable](value, otherwise T) T {
 	if value == zero {
 		return otherwise
 	}
+
 	return value
 }
 
@@ -88,15 +89,19 @@ func startBench(t *testing.T, s setup) *bench {
 		b.proxy = startProxy(t, playground.PD())
 		b.endpoints = strings.Join(b.proxy.urls(), ",")
 	}
+
 	b.awaitSchedulers()
 	removePeer := 15.0 // PD's default. The one of this process is what another test has set.
+
 	if s.limit == noBrake {
 		// PD's evict-leader cuts operators short that then leave a learner behind each,
 		// to be removed at that pace.
 		removePeer = noBrake
 	}
+
 	b.tell(http.MethodPost, "/stores/limit", map[string]any{"rate": removePeer, "type": "remove-peer"})
 	b.awaitStoreLimits(map[string]float64{"add-peer": s.limit, "remove-peer": removePeer})
+
 	return b
 }
 
@@ -106,6 +111,7 @@ func startPlayground(t testing.TB, s setup) *local.Playground {
 	shape := layout.Shape{
 		PD: s.members, TiKV: s.tikv, TiFlash: s.tiflash, Zones: s.zones, Replicas: 3,
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 
@@ -113,25 +119,31 @@ func startPlayground(t testing.TB, s setup) *local.Playground {
 	if s.topology != "" {
 		topology = []byte(s.topology)
 	}
+
 	if s.example != "" {
 		topology = readExample(t, s.example)
 	}
+
 	playground, err := local.Start(ctx, local.Config{
-		Shape: shape, Topology: topology, JumpHost: s.jump, Dir: tempDir(t), Regions: s.regions, RegionSize: 96 << 20,
-		Capacity: s.capacity, StoreLimit: s.limit, Speed: s.speed, Hosts: s.hosts, UserUnits: s.userUnits,
+		Shape: shape, Topology: topology, JumpHost: s.jump, Dir: tempDir(t), Regions: s.regions,
+		RegionSize: 96 << 20,
+		Capacity:   s.capacity, StoreLimit: s.limit, Speed: s.speed, Hosts: s.hosts, UserUnits: s.userUnits,
 		Log: slog.New(slog.DiscardHandler), PDBinary: os.Getenv("PD_SERVER"),
 	})
 	if errors.Is(err, local.ErrNoNamespaces) {
 		t.Skip(err)
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if err := playground.Close(); err != nil {
 			t.Log("close playground:", err)
 		}
 	})
+
 	return playground
 }
 
@@ -166,6 +178,7 @@ func (b *bench) in(t *testing.T) *bench {
 // must fails the test on an error.
 func (b *bench) must(err error) {
 	b.Helper()
+
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -178,6 +191,7 @@ const eventually = 90 * time.Second
 // await polls until ok.
 func (b *bench) await(what string, ok func() bool) {
 	b.Helper()
+
 	for deadline := time.Now().Add(eventually); !ok(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			b.Fatalf("did not happen: %s", what)
@@ -198,6 +212,7 @@ func (b *bench) truth(id uint64) store.StoreState {
 	b.Helper()
 	s, err := b.Fleet().Store(id)
 	b.must(err)
+
 	return s
 }
 
@@ -205,20 +220,24 @@ func (b *bench) truth(id uint64) store.StoreState {
 // region has at least three voters that live.
 func (b *bench) wantEmptied(ids ...uint64) {
 	b.Helper()
+
 	regions := b.Fleet().Regions(store.RegionFilter{})
 	if len(regions) == 0 {
 		b.Error("the fleet has no Regions at all")
 	}
+
 	for _, r := range regions {
 		voters := 0
 		for _, p := range r.Peers {
 			if slices.Contains(ids, p.Store) {
 				b.Errorf("Region %d still has a peer on store %d", r.ID, p.Store)
 			}
+
 			if p.Votes {
 				voters++
 			}
 		}
+
 		if voters < 3 || !r.Majority {
 			b.Errorf("Region %d has %d live voters (majority: %v), want 3: %+v", r.ID, voters, r.Majority, r.Peers)
 		}
@@ -233,6 +252,7 @@ func tempDir(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { os.RemoveAll(dir) })
 
 	return dir

@@ -29,12 +29,15 @@ func TestStoreSetUpByAnotherClientDuringTheWait(t *testing.T) {
 	b.tell(http.MethodPost, fmt.Sprintf("/store/%d/state?state=Up", leaver.ID), nil)
 	end := r.wait()
 	b.wantCode(end, 11)
+
 	if n := len(end.of("came-back")); n != 1 {
 		t.Errorf("%d events came-back", n)
 	}
+
 	if f := end.failure(t); !strings.Contains(f.Message, "Up again") {
 		t.Errorf("error: %+v", f)
 	}
+
 	if last := end.events[len(end.events)-1].Summary; last.Stores[0].Phase != "came-back" {
 		t.Errorf("summary: %+v", last)
 	}

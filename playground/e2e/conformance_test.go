@@ -19,6 +19,7 @@ func (b *bench) profile() pdtest.Profile {
 	case r.AtLeast(8, 5):
 		return pdtest.V8_5
 	}
+
 	return pdtest.V8_1
 }
 
@@ -27,7 +28,10 @@ func (b *bench) profile() pdtest.Profile {
 func TestPDConforms(t *testing.T) {
 	b := newBench(t, setup{tikv: 6, direct: true})
 	b.wantCode(b.run("scale-in", "-N", b.tikv()[5].Address, "--wait", "--interval", "200ms", "--yes"), 0)
-	test := exec.CommandContext(t.Context(), "go", "test", "-run", "^TestPDConforms$", "-count=1", "-timeout", "5m", "./pdclient")
+
+	test := exec.CommandContext(t.Context(), "go", "test", "-run", "^TestPDConforms$", "-count=1", "-timeout", "5m",
+		"./pdclient")
+
 	test.Dir = filepath.Join("..", "..")
 	test.Env = append(os.Environ(), "PD_URL="+b.PD()[0], "PD_PROFILE="+b.profile().String())
 	if out, err := test.CombinedOutput(); err != nil {

@@ -15,11 +15,13 @@ import (
 // many as are needed, from the one that the scenario names.
 func (s *scene) follow(next string) {
 	s.Helper()
+
 	ways, needed := []string{next}, 1
 	if head, list, ok := strings.Cut(next, " of these:\n- "); ok {
 		ways = strings.Split(list, "\n- ")
 		needed = max(1, int(number(head))) // "one"
 	}
+
 	for i := range needed {
 		way, _, _ := strings.Cut(ways[(s.way+i)%len(ways)], ". Their names: ")
 		for _, action := range strings.Split(way, "; ") {
@@ -27,6 +29,7 @@ func (s *scene) follow(next string) {
 			if i := strings.LastIndex(action, ": "); i >= 0 {
 				action = action[i+2:]
 			}
+
 			if !s.perform(action) && s.person == nil {
 				s.Errorf("the test does not know how to %q, of %q", action, next)
 			}
@@ -63,6 +66,7 @@ func (s *scene) perform(action string) bool {
 	default:
 		return false
 	}
+
 	return true
 }
 
@@ -71,11 +75,13 @@ var storeToAdd = regexp.MustCompile(`^add a (TiKV|TiFlash) store(?: with (.*))?$
 // addAsTold adds a store of the named engine, with no other labels than those that are named.
 func (s *scene) addAsTold(action string) {
 	s.Helper()
+
 	m := storeToAdd.FindStringSubmatch(action)
 	if m == nil {
 		s.Errorf("what store is that: %q", action)
 		return
 	}
+
 	like := s.leaving[0]
 	like.Engine, like.Labels = strings.ToLower(m[1]), map[string]string{"host": "added"}
 	for pair := range strings.SplitSeq(m[2], ", ") {
@@ -83,6 +89,7 @@ func (s *scene) addAsTold(action string) {
 			like.Labels[key] = value
 		}
 	}
+
 	s.add(like)
 }
 
@@ -96,9 +103,11 @@ var asking = []string{"scale-in", "cancel-offline", "apply"}
 
 func (s *scene) ebb(args []string) {
 	s.Helper()
+
 	if (slices.Contains(asking, args[0]) || slices.Contains(asking, args[1])) && !slices.Contains(args, "--dry-run") {
 		args = append(args, "--yes")
 	}
+
 	// What only looks may say no: that is an answer.
 	if r := s.runRaw(args...); r.code != 0 && r.code != 3 {
 		s.Errorf("ebb %q ends with %d\n%s%s", args, r.code, r.out, r.errs)
@@ -108,13 +117,16 @@ func (s *scene) ebb(args []string) {
 // pdctl makes the calls of pd-ctl.
 func (s *scene) pdctl(args []string) {
 	s.Helper()
+
 	if args[0] == "-u" {
 		args = args[2:]
 	}
+
 	var value any = args[len(args)-1]
 	if n, err := strconv.ParseFloat(args[len(args)-1], 64); err == nil {
 		value = n
 	}
+
 	switch shape := strings.Join(args[:2], " "); {
 	case shape == "config set" && len(args) == 4:
 		s.config(map[string]any{args[2]: value})
@@ -128,7 +140,8 @@ func (s *scene) pdctl(args []string) {
 		s.tell(http.MethodPost, "/store/"+args[2]+"/limit", map[string]any{"rate": rate, "type": args[4]})
 	case shape == "operator remove" && len(args) == 3:
 		// It may have ended by itself meanwhile.
-		if status, body := s.ask(http.MethodDelete, "/operators/"+args[2], nil); status != http.StatusOK && !strings.Contains(body, "not found") {
+		if status, body := s.ask(http.MethodDelete, "/operators/"+args[2], nil); status != http.StatusOK &&
+			!strings.Contains(body, "not found") {
 			s.Errorf("operator remove %s: PD says %d %s", args[2], status, body)
 		}
 	case shape == "operator add" && len(args) == 5 && args[2] == "split-region":
@@ -148,26 +161,31 @@ var curled = regexp.MustCompile(`^-X (POST|DELETE) http://[^/]+/pd/api/v1(\S+)(?
 
 func (s *scene) curl(rest string) {
 	s.Helper()
+
 	m := curled.FindStringSubmatch(rest)
 	if m == nil {
 		s.Errorf("curl knows no %q", rest)
 		return
 	}
+
 	var body any
 	if m[3] != "" {
 		s.must(json.Unmarshal([]byte(m[3]), &body))
 	}
+
 	s.tell(m[1], m[2], body)
 }
 
 // alter does to PD what TiDB does for ALTER TABLE ... SET TIFLASH REPLICA.
 func (s *scene) alter(rest string) {
 	s.Helper()
+
 	var count int
 	if _, err := fmt.Sscanf(rest, "TABLE ... SET TIFLASH REPLICA %d", &count); err != nil {
 		s.Errorf("SQL knows no %q: %v", rest, err)
 		return
 	}
+
 	s.replicate(count)
 }
 
@@ -176,10 +194,12 @@ func (b *bench) replicate(count int) {
 	b.Helper()
 	var rules []map[string]any
 	b.read("/config/rules/group/tiflash", &rules)
+
 	for _, rule := range rules {
 		rule["count"] = count
 		b.tell(http.MethodPost, "/config/rule", rule)
 	}
+
 	if len(rules) == 0 {
 		b.Error("there are no TiFlash rules")
 	}

@@ -50,16 +50,23 @@ func settingScenarios() []scenario {
 		{cause: "P16", name: "rule", before: func(s *scene) {
 			s.tell(http.MethodPost, "/checker/rule", map[string]any{"delay": 3600})
 		}},
-		{cause: "D31", name: "off", before: withoutRules(set(map[string]any{"schedule.enable-replace-offline-replica": "false"}))},
+		{
+			cause:  "D31",
+			name:   "off",
+			before: withoutRules(set(map[string]any{"schedule.enable-replace-offline-replica": "false"})),
+		},
 		// PD refuses the delete while no other store takes leaders.
 		{cause: "D12", name: "everywhere", before: deaf, after: func(s *scene) {
 			for _, st := range s.staying {
-				s.tell(http.MethodPost, "/schedulers", map[string]any{"name": "evict-leader-scheduler", "store_id": st.ID})
+				s.tell(http.MethodPost, "/schedulers",
+					map[string]any{"name": "evict-leader-scheduler", "store_id": st.ID})
 			}
+
 			// Operators that PD has made before that would still move the leaders.
 			for _, r := range s.Fleet().Regions(store.RegionFilter{}) {
 				s.ask(http.MethodDelete, fmt.Sprintf("/operators/%d", r.ID), nil)
 			}
+
 			obedient(s)
 		}},
 	}
@@ -76,11 +83,13 @@ func placementScenarios() []scenario {
 			before: func(s *scene) { s.replicate(2); s.awaitLearners() },
 		},
 		{
-			cause: "D14", name: "the only store of a zone", setup: setup{tikv: 5, zones: 3}, before: (*scene).isolateAll,
+			cause: "D14", name: "the only store of a zone", setup: setup{tikv: 5, zones: 3},
+			before:  (*scene).isolateAll,
 			leavers: func(s *scene) []store.StoreState { return s.inZone(2) },
 		},
 		{
-			cause: "D11", name: "a zone leaves", setup: setup{tikv: 6, zones: 3}, before: (*scene).isolateAll, way: 1,
+			cause: "D11", name: "a zone leaves", setup: setup{tikv: 6, zones: 3}, before: (*scene).isolateAll,
+			way:     1,
 			leavers: func(s *scene) []store.StoreState { return s.inZone(0) },
 		},
 		// PD calls no store low on space that has fewer than 100 regions.
@@ -102,21 +111,26 @@ func (s *scene) isolateAll() { s.Helper(); s.isolate() }
 // fill makes the stores that stay as full as that.
 func (s *scene) fill(fraction float64) {
 	s.Helper()
+
 	for _, st := range s.staying {
 		s.must(s.Fleet().FillStore(st.ID, fraction))
 	}
+
 	s.await("PD knows how full they are", func() bool {
 		var one struct {
 			Status struct {
 				Available string `json:"available"` // such as 102.4GiB, of 2TiB
 			} `json:"status"`
 		}
+
 		for _, st := range s.staying {
 			s.read(fmt.Sprintf("/store/%d", st.ID), &one)
+
 			if low := strings.HasSuffix(one.Status.Available, "GiB"); low != (fraction > 0.9) {
 				return false
 			}
 		}
+
 		return true
 	})
 }
@@ -127,10 +141,13 @@ func (s *scene) withoutReplicas() {
 	var rules []struct {
 		ID string `json:"id"`
 	}
+
 	s.read("/config/rules/group/tiflash", &rules)
+
 	for _, rule := range rules {
 		s.tell(http.MethodDelete, "/config/rule/tiflash/"+rule.ID, nil)
 	}
+
 	s.await("the learners are gone", func() bool { return s.regionsOn(s.tiflash()[0].ID) == 0 })
 }
 
@@ -139,7 +156,8 @@ func (s *scene) awaitLearners() {
 	s.Helper()
 	s.await("the TiFlash stores are alike", func() bool {
 		flash := s.tiflash()
-		return flash[0].Regions > 0 && flash[0].Regions == flash[1].Regions && s.regionsOn(flash[0].ID) == s.regionsOn(flash[1].ID)
+		return flash[0].Regions > 0 && flash[0].Regions == flash[1].Regions &&
+			s.regionsOn(flash[0].ID) == s.regionsOn(flash[1].ID)
 	})
 }
 
@@ -151,11 +169,15 @@ func regionScenarios() []scenario {
 		},
 		{
 			cause: "D06", name: "alive", setup: setup{limit: 40},
-			after: func(s *scene) { s.tell(http.MethodDelete, fmt.Sprintf("/store/%d?force=true", s.leaving[0].ID), nil) },
+			after: func(s *scene) {
+				s.tell(http.MethodDelete, fmt.Sprintf("/store/%d?force=true", s.leaving[0].ID),
+					nil)
+			},
 		},
 		{
 			cause: "D07", name: "placement rules off", before: withoutRules(func(s *scene) {
-				_, err := s.Fleet().OrphanPeers(s.Context(), store.Orphan{Store: lost, Region: s.on(s.leaving[0].ID, 1)[0], Replace: true})
+				_, err := s.Fleet().OrphanPeers(s.Context(),
+					store.Orphan{Store: lost, Region: s.on(s.leaving[0].ID, 1)[0], Replace: true})
 				s.must(err)
 			}),
 			person: func(s *scene) {
@@ -197,12 +219,15 @@ func storeScenarios() []scenario {
 			// The recovery waits for every other store that PD calls Up.
 			after: func(s *scene) {
 				s.must(s.Fleet().HangDisk(s.staying[1].ID, true))
-				s.tell(http.MethodPost, "/admin/unsafe/remove-failed-stores", map[string]any{"stores": []uint64{s.staying[0].ID}, "timeout": 600})
+				s.tell(http.MethodPost, "/admin/unsafe/remove-failed-stores",
+					map[string]any{"stores": []uint64{s.staying[0].ID}, "timeout": 600})
 			},
 			person: func(s *scene) {
-				if next, off := s.last.of(s.cause).Next, fmt.Sprintf("keep the hosts of store %d off", s.staying[0].ID); !strings.Contains(next, off) {
+				if next, off := s.last.of(s.cause).Next, fmt.Sprintf("keep the hosts of store %d off",
+					s.staying[0].ID); !strings.Contains(next, off) {
 					s.Errorf("%q lacks %q", next, off)
 				}
+
 				s.must(s.Fleet().HangDisk(s.staying[1].ID, false))
 			},
 		},
@@ -222,6 +247,7 @@ func storeScenarios() []scenario {
 			before: func(s *scene) {
 				s.withoutReplicas()
 				s.tell(http.MethodDelete, fmt.Sprintf("/store/%d", s.staying[1].ID), nil)
+
 				if status, _ := s.ask(http.MethodDelete, fmt.Sprintf("/store/%d", s.leaving[0].ID), nil); status == http.StatusOK {
 					s.Error("PD accepts the delete")
 				}
@@ -237,6 +263,7 @@ func (s *scene) dieInFlight() {
 	s.await("an operator for the store", func() bool {
 		var list []string
 		s.read("/operators", &list)
+
 		for _, op := range list {
 			if _, move, ok := strings.Cut(op, "{"); ok {
 				var from uint64
@@ -245,7 +272,9 @@ func (s *scene) dieInFlight() {
 				}
 			}
 		}
+
 		return false
 	})
+
 	s.die(s.truth(s.store))
 }

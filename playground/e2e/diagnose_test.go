@@ -57,14 +57,17 @@ type namedCause struct {
 func (b *bench) diagnose(args ...string) diagnosis {
 	b.Helper()
 	r := b.runRaw(append([]string{"diagnose", "-t", b.Topology(), "-u", b.endpoints, "--jq", "."}, args...)...)
+
 	var d diagnosis
 	if err := json.Unmarshal([]byte(r.out), &d); err != nil {
 		b.Fatalf("exit code %d: %v\n%s%s", r.code, err, r.out, r.errs)
 	}
+
 	d.code, d.text = r.code, r.out
 	if want := map[string]int{"problem": 3, "unknown": 5, "ok": 0}[d.Result]; d.code != want {
 		b.Errorf("exit code %d for the result %s", d.code, d.Result)
 	}
+
 	return d
 }
 
@@ -74,6 +77,7 @@ func (d *diagnosis) of(id string) *namedCause {
 	if i < 0 {
 		return nil
 	}
+
 	return &d.Causes[i]
 }
 
@@ -86,6 +90,7 @@ func (d *diagnosis) problems() []string {
 			ids = append(ids, c.ID)
 		}
 	}
+
 	return ids
 }
 
@@ -97,6 +102,7 @@ func (d *diagnosis) blind() []string {
 			list = append(list, r.ID+": "+r.Reason)
 		}
 	}
+
 	return list
 }
 
@@ -104,16 +110,20 @@ func (d *diagnosis) blind() []string {
 func (d *diagnosis) brief() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s (exit code %d): %s\n", d.Result, d.code, d.Headline)
+
 	for i := range d.Causes {
 		c := &d.Causes[i]
 		fmt.Fprintf(&b, "  %s %s, keeps %d: %s\n    next: %s\n", c.ID, c.Result, c.Blocked, c.Sentence, c.Next)
 	}
+
 	for _, h := range d.Outlook.Holds {
 		fmt.Fprintf(&b, "  store %d: %d %s %s %v\n", h.Store, h.Regions.Count, h.Reason, h.Filter, h.Regions.Examples)
 	}
+
 	for _, line := range d.blind() {
 		fmt.Fprintf(&b, "  could not look: %s\n", line)
 	}
+
 	return b.String()
 }
 
@@ -158,36 +168,50 @@ func (sc *scenario) run(t *testing.T) {
 	if sc.regions == 0 {
 		sc.regions = 40
 	}
+
 	s := &scene{scenario: sc, bench: newBench(t, sc.setup)}
 
 	// What PD does with these depends on whether it counts TiFlash stores.
 	if (sc.foreseen || sc.refused) && sc.tiflash > 0 && s.profile() >= pdtest.V26_3 {
 		t.Skip("this PD counts TiKV stores only")
 	}
+
 	s.leaving = s.tikv()[1:2]
 	if sc.leavers != nil {
 		s.leaving = sc.leavers(s)
 	}
-	s.staying = slices.DeleteFunc(s.tikv(), func(st store.StoreState) bool { return slices.Contains(ids(s.leaving), st.ID) })
+
+	s.staying = slices.DeleteFunc(s.tikv(), func(st store.StoreState) bool {
+		return slices.Contains(ids(s.leaving),
+			st.ID)
+	})
+
 	d := s.diagnose("-N", addresses(s.leaving))
-	if problems := d.problems(); !sc.refused && (sc.foreseen != (len(problems) > 0) || sc.foreseen && problems[0] != sc.cause) {
+	if problems := d.problems(); !sc.refused &&
+		(sc.foreseen != (len(problems) > 0) || sc.foreseen && problems[0] != sc.cause) {
 		t.Errorf("before they leave:\n%s", d.brief())
 	}
+
 	s.act(sc.before)
+
 	if !sc.refused {
 		s.leave(s.leaving...)
 	}
+
 	s.act(sc.after)
 	s.wantNamed()
 	t.Logf("%s", s.last.brief())
 	s.follow(s.last.of(s.cause).Next)
 	s.act(sc.person)
 	s.awaitGone()
+
 	if len(sc.also) > 0 {
 		return
 	}
+
 	// On a busy machine stores miss heartbeats, which is a problem while it lasts.
 	t.Cleanup(func() { t.Logf("after the stores have left:\n%s", s.last.brief()) })
+
 	s.await("nothing is wrong once the stores have left", func() bool {
 		s.last = s.diagnose()
 		return s.last.Result == "ok"
@@ -196,6 +220,7 @@ func (sc *scenario) run(t *testing.T) {
 
 func (s *scene) act(do func(*scene)) {
 	s.Helper()
+
 	if do != nil {
 		do(s)
 	}
@@ -216,6 +241,7 @@ func (s *scene) look() diagnosis {
 // problem may be.
 func (s *scene) wantNamed() {
 	s.Helper()
+
 	for deadline := time.Now().Add(eventually); ; time.Sleep(250 * time.Millisecond) {
 		s.last = s.look()
 		problems := s.last.problems()
@@ -224,11 +250,15 @@ func (s *scene) wantNamed() {
 				s.Fatalf("%s is no problem here:\n%s", id, s.last.brief())
 			}
 		}
+
 		c := s.last.of(s.cause)
+
 		first := s.result != "" || len(problems) > 0 && problems[0] == s.cause
-		if first && c != nil && strings.Contains(orElse(s.result, "problem"), c.Result) && strings.Contains(c.Sentence, s.says) {
+		if first && c != nil && strings.Contains(orElse(s.result, "problem"), c.Result) &&
+			strings.Contains(c.Sentence, s.says) {
 			return
 		}
+
 		if time.Now().After(deadline) {
 			s.Fatalf("%s does not come first:\n%s", s.cause, s.last.brief())
 		}
@@ -238,6 +268,7 @@ func (s *scene) wantNamed() {
 // awaitGone waits until all that leave are Tombstone, and trusts only PD.
 func (s *scene) awaitGone() {
 	s.Helper()
+
 	left := func(st store.StoreState) bool { return s.pdState(st.ID) == "Tombstone" }
 	for deadline := time.Now().Add(eventually); !all(s.leaving, left); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -246,6 +277,7 @@ func (s *scene) awaitGone() {
 			s.Fatalf("the stores do not leave:\n%s%s", d.brief(), operators)
 		}
 	}
+
 	for _, st := range s.leaving {
 		if n := s.truth(st.ID).Regions; n > 0 && s.truth(st.ID).Running {
 			s.Errorf("store %d is Tombstone and holds %d Regions", st.ID, n)
@@ -266,9 +298,11 @@ func (s *scene) awaitState(id uint64, state string) {
 // die stops stores and waits until PD has missed them.
 func (s *scene) die(stores ...store.StoreState) {
 	s.Helper()
+
 	for _, st := range stores {
 		s.must(s.Fleet().StopStore(st.ID))
 	}
+
 	for _, st := range stores {
 		s.awaitState(st.ID, "Disconnected")
 	}
@@ -286,14 +320,17 @@ func (s *scene) add(like store.StoreState) {
 // on are some regions with a peer on a store.
 func (s *scene) on(id uint64, n int) []uint64 {
 	s.Helper()
+
 	var list []uint64
 	for _, r := range s.Fleet().Regions(store.RegionFilter{Store: id}) {
 		if len(list) < n {
 			list = append(list, r.ID)
 		}
 	}
+
 	if len(list) < n {
 		s.Fatalf("store %d has %d Regions, want %d", id, len(list), n)
 	}
+
 	return list
 }

@@ -19,6 +19,7 @@ func (b *bench) keys() []string {
 func (b *bench) wantHeadline(parts ...string) diagnosis {
 	b.Helper()
 	var d diagnosis
+
 	b.await("diagnose says "+strings.Join(parts, ", "), func() bool {
 		d = b.diagnose(b.keys()...)
 		for _, part := range parts {
@@ -26,9 +27,12 @@ func (b *bench) wantHeadline(parts ...string) diagnosis {
 				return false
 			}
 		}
+
 		return true
 	})
+
 	b.Log(d.Headline)
+
 	return d
 }
 
@@ -38,10 +42,12 @@ func TestFullDiskIsNamed(t *testing.T) {
 	victim := b.tikv()[4]
 	b.must(b.Fleet().FullDisk(victim.ID, true))
 	b.awaitSilent(victim)
+
 	d := b.wantHeadline("does not start", victim.DataDir+" on "+victim.Host+" is full, 0 B of 2.4 GiB free")
 	if next := d.of("D23").Next; !strings.Contains(next, "du -xhd2 "+victim.DataDir) {
 		t.Errorf("next: %s", next)
 	}
+
 	b.must(b.Fleet().FullDisk(victim.ID, false))
 	b.wantHeadline("o problem found")
 }
@@ -57,6 +63,7 @@ func TestDamagedDataIsNamed(t *testing.T) {
 	if !strings.HasPrefix(next, "ebb scale-in ") || !strings.HasSuffix(next, " --prune") {
 		t.Errorf("every Region has a majority without the store; next: %s", next)
 	}
+
 	b.wantCode(b.overSSH("scale-in", "-N", victim.Address, "--prune", "--interval", "200ms", "--yes"), 0)
 	b.wantEmptied(victim.ID)
 }
@@ -77,11 +84,16 @@ func TestFenceOfAHangingDisk(t *testing.T) {
 	run := b.startOverSSH("fence", "-N", victim.Address, "--observe", "20s", "--yes")
 	r := run.wait()
 	b.wantCode(r, 0)
-	for _, want := range []string{"waiting for " + victim.Host + " to stop tikv-20160.service", "its process was killed, and is gone once its disk answers"} {
+
+	for _, want := range []string{
+		"waiting for " + victim.Host + " to stop tikv-20160.service",
+		"its process was killed, and is gone once its disk answers",
+	} {
 		if !strings.Contains(r.errs+r.out, want) {
 			t.Errorf("it does not say %q:\n%s%s", want, r.out, r.errs)
 		}
 	}
+
 	b.must(b.Fleet().HangDisk(victim.ID, false))
 	b.wantHeadline("cannot start: it was fenced by ")
 	b.wantDead(victim)
@@ -94,17 +106,23 @@ func TestInterruptedFence(t *testing.T) {
 	victim := b.tikv()[3]
 	b.hang(victim)
 	run := b.startOverSSH("fence", "-N", victim.Address, "--observe", "20s", "--yes")
+
 	b.await("the unit is told to stop", func() bool {
 		state, _ := os.ReadFile(b.hostsDir() + "/" + victim.Host + "/run/tikv-20160.service")
 		return strings.Contains(string(state), "deactivating")
 	})
+
 	run.signal(os.Interrupt)
 	r := run.wait()
 	b.wantCode(r, 8)
-	if said := r.out + r.errs; !strings.Contains(said, "was told to stop, and is not masked") || !strings.Contains(said, "1 with an unknown outcome") {
+
+	if said := r.out + r.errs; !strings.Contains(said, "was told to stop, and is not masked") ||
+		!strings.Contains(said, "1 with an unknown outcome") {
 		t.Errorf("it does not say what was done:\n%s", said)
 	}
+
 	b.must(b.Fleet().HangDisk(victim.ID, false))
+
 	d := b.wantHeadline("is down: tikv-20160.service on "+victim.Host+" was stopped at ", "(ebb fence)")
 	if next := d.of("D23").Next; next != "on "+victim.Host+": systemctl start tikv-20160.service" {
 		t.Errorf("next: %s", next)
@@ -117,22 +135,30 @@ func TestPruneWhereSudoIsSlow(t *testing.T) {
 	b := newHostedBench(t, setup{tikv: 6})
 	leavers := b.tikv()[4:]
 	b.retire(leavers...)
+
 	called := func(s store.StoreState) int {
 		text, err := os.ReadFile(b.hostsDir() + "/" + s.Host + "/run/sudo.log")
 		b.must(err)
 		return strings.Count(string(text), "/bin/sh\n") // the shell that runs all commands
 	}
+
 	for _, s := range leavers {
 		b.breakSSH(s, hosts.SSHFault{SudoTakes: new(5 * time.Second)})
 	}
+
 	r := b.overSSH("prune", "--yes")
 	b.wantCode(r, 0)
+
 	for _, s := range leavers {
 		if n := called(s); n < 1 || n > 2 {
 			t.Errorf("sudo was called %d times on %s", n, s.Host)
 		}
 	}
-	for _, want := range []string{"waiting for ", "sudo was slow on " + leavers[0].Host + ", " + leavers[1].Host + ", because the host does not know its own name"} {
+
+	for _, want := range []string{
+		"waiting for ",
+		"sudo was slow on " + leavers[0].Host + ", " + leavers[1].Host + ", because the host does not know its own name",
+	} {
 		if !strings.Contains(r.errs, want) {
 			t.Errorf("it does not say %q:\n%s", want, r.errs)
 		}

@@ -105,10 +105,13 @@ func (r *result) of(kind string) []event {
 func (r *result) failure(t *testing.T) failure {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(r.errs), "\n")
+
 	var f failure
-	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &f); err != nil || f.Type != "error" || f.ExitCode != r.code {
+	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &f); err != nil || f.Type != "error" ||
+		f.ExitCode != r.code {
 		t.Errorf("stderr of exit code %d ends in no such error object (%v):\n%s", r.code, err, r.errs)
 	}
+
 	return f
 }
 
@@ -122,6 +125,7 @@ func (r *result) refusals() map[string]finding {
 			}
 		}
 	}
+
 	return refused
 }
 
@@ -161,41 +165,55 @@ func (b *bench) programs() string { return filepath.Join(b.state, "bin") }
 
 func (b *bench) startRaw(args ...string) *running {
 	b.Helper()
+
 	// Unless a test is about that, PD may take its time: this machine may be busy.
 	if i := slices.Index(args, "-u"); i > 0 && !slices.Contains(args, "--pd-timeout") {
 		args = slices.Insert(slices.Clone(args), i, "--pd-timeout", eventually.String())
 	}
+
 	r := &running{t: b.T, cmd: exec.Command(program, args...), events: make(chan event, 1<<16)}
+
 	r.cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+b.state, "HOME="+b.state, "TIUP_HOME="+b.state,
 		"PATH="+b.programs()+":"+os.Getenv("PATH"))
+
 	r.cmd.Stderr = &r.errs
 	out, err := r.cmd.StdoutPipe()
 	b.must(err)
 	b.must(r.cmd.Start())
+
 	// A test that fails half-way must not leave a watcher behind.
 	b.Cleanup(func() {
 		_ = r.cmd.Process.Kill()
+
 		for e := range r.events {
 			r.seen = append(r.seen, e)
 		}
+
 		_ = r.cmd.Wait()
+
 		if b.Failed() {
 			b.Logf("ebb %s\n%.4000s%s", strings.Join(args, " "), r.out.String(), r.errs.String())
 		}
 	})
+
 	go func() {
 		defer close(r.events)
+
 		lines := bufio.NewScanner(out)
 		lines.Buffer(nil, 16<<20)
+
 		for lines.Scan() {
 			r.out.WriteString(lines.Text() + "\n")
+
 			e := event{line: lines.Text()}
 			if json.Unmarshal(lines.Bytes(), &e) != nil {
 				e.Type = "malformed"
 			}
+
 			r.events <- e
 		}
 	}()
+
 	return r
 }
 
@@ -207,6 +225,7 @@ func (r *running) await(what string, wanted func(event) bool) event {
 
 func (r *running) awaitWithin(limit time.Duration, what string, wanted func(event) bool) event {
 	r.t.Helper()
+
 	timeout := time.After(limit)
 	for {
 		select {
@@ -215,7 +234,9 @@ func (r *running) awaitWithin(limit time.Duration, what string, wanted func(even
 				_ = r.cmd.Wait()
 				r.t.Fatalf("ebb ended without %s:\n%s%s", what, r.out.String(), r.errs.String())
 			}
+
 			r.seen = append(r.seen, e)
+
 			if wanted(e) {
 				return e
 			}
@@ -230,6 +251,7 @@ func (r *running) lastLine() string {
 	if len(r.seen) == 0 {
 		return "none"
 	}
+
 	return r.seen[len(r.seen)-1].line
 }
 
@@ -242,6 +264,7 @@ func (r *running) awaitType(kind string) event {
 // signal sends a signal; SIGKILL also says that no summary is to be expected.
 func (r *running) signal(s os.Signal) {
 	r.t.Helper()
+
 	r.killed = r.killed || s == os.Kill
 	if err := r.cmd.Process.Signal(s); err != nil {
 		r.t.Fatal(err)
@@ -252,17 +275,22 @@ func (r *running) signal(s os.Signal) {
 func (r *running) wait() result {
 	r.t.Helper()
 	timeout := time.AfterFunc(4*eventually, func() { _ = r.cmd.Process.Kill() })
+
 	for e := range r.events {
 		r.seen = append(r.seen, e)
 	}
+
 	_ = r.cmd.Wait() // the exit code says more
+
 	if !timeout.Stop() {
 		r.t.Fatalf("ebb %q did not end:\n%s%s", r.cmd.Args, r.out.String(), r.errs.String())
 	}
+
 	res := result{code: r.cmd.ProcessState.ExitCode(), out: r.out.String(), errs: r.errs.String(), events: r.seen}
 	if slices.Contains(r.cmd.Args, "json") && !r.killed {
 		res.wantWellFormed(r.t)
 	}
+
 	return res
 }
 
@@ -271,13 +299,16 @@ func (r *running) wait() result {
 // exit code. display and its like print one document instead.
 func (r *result) wantWellFormed(t *testing.T) {
 	t.Helper()
+
 	for i, e := range r.events {
 		if slices.Contains([]string{"display", "check", "report"}, e.Type) {
 			return
 		}
+
 		if e.SchemaVersion != 2 || e.Type == "" || e.Type == "malformed" || e.Time.IsZero() {
 			t.Errorf("line %d is no event: %s", i+1, e.line)
 		}
+
 		if last := i == len(r.events)-1; last != (e.Type == "summary") {
 			t.Errorf("line %d of %d: %s", i+1, len(r.events), e.line)
 		} else if last && e.Summary.ExitCode != r.code {
@@ -289,6 +320,7 @@ func (r *result) wantWellFormed(t *testing.T) {
 // wantCode fails the test, with all that ebb said, unless it ended as wanted.
 func (b *bench) wantCode(r result, code int) {
 	b.Helper()
+
 	if r.code != code {
 		b.Fatalf("exit code %d, want %d\n%s%s", r.code, code, r.out, r.errs)
 	}

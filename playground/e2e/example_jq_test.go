@@ -36,6 +36,7 @@ func (b *bench) tiupCluster(name string) (dir string) {
 	b.must(os.MkdirAll(dir, 0o755))
 	meta := "user: tidb\ntidb_version: v8.1.0\ntopology:\n  " + strings.ReplaceAll(b.topologyText(), "\n", "\n  ")
 	b.must(os.WriteFile(filepath.Join(dir, "meta.yaml"), []byte(meta), 0o600))
+
 	return dir
 }
 
@@ -44,12 +45,17 @@ func (b *bench) bash(dir string, args ...string) *exec.Cmd {
 	b.Helper()
 	bin := filepath.Join(b.state, "bin")
 	b.must(os.MkdirAll(bin, 0o755))
+
 	if err := os.Symlink(program, filepath.Join(bin, "ebb")); err != nil && !errors.Is(err, os.ErrExist) {
 		b.Fatal(err)
 	}
+
 	cmd := exec.Command("bash", args...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "XDG_STATE_HOME="+b.state, "HOME="+b.state, "TIUP_HOME="+b.state)
+
+	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "XDG_STATE_HOME="+b.state, "HOME="+b.state,
+		"TIUP_HOME="+b.state)
+
 	return cmd
 }
 
@@ -97,12 +103,14 @@ func (b *bench) unsettle() {
 	for _, s := range b.tikv() {
 		b.tell(http.MethodPost, fmt.Sprintf("/store/%d/label", s.ID), map[string]string{"zone": "z1"})
 	}
+
 	b.tell(http.MethodDelete, "/store/3/label", "zone")
 
 	regions := slices.DeleteFunc(b.Fleet().Regions(store.RegionFilter{}), func(r store.RegionState) bool { return r.ID == silent[0] })
 	b.give(regions[0].ID, store.Orphan{Store: lost, Replace: true})
 
 	order := map[string]any{"name": "remove-peer", "region_id": regions[1].ID, "store_id": b.follower(regions[1].ID)}
+
 	b.await("PD removes a peer", func() bool {
 		b.ask(http.MethodPost, "/operators", order)
 		return len(b.region(regions[1].ID).Peers) == 2

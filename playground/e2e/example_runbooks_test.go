@@ -22,22 +22,26 @@ func (b *bench) runbook(file string, args ...string) (int, string) {
 	b.must(os.MkdirAll(dir, 0o755))
 	cmd := b.bash(dir, append([]string{file, "-t", b.Topology()}, args...)...)
 	out, err := cmd.CombinedOutput()
+
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		b.Fatal(err)
 	}
+
 	return cmd.ProcessState.ExitCode(), string(out)
 }
 
 // wantRunbook fails the test unless a script ends with a status and says the texts.
 func (b *bench) wantRunbook(code int, says []string, file string, args ...string) {
 	b.Helper()
+
 	got, out := b.runbook(file, args...)
 	for _, text := range says {
 		if !strings.Contains(out, text) {
 			b.Errorf("%s %q does not say %q", filepath.Base(file), args, text)
 		}
 	}
+
 	if got != code || b.Failed() {
 		b.Fatalf("%s %q ended with %d, want %d\n%s", filepath.Base(file), args, got, code, out)
 	}
@@ -52,14 +56,19 @@ func TestExampleDeadHost(t *testing.T) {
 	b := newHostedBench(t, setup{tikv: 5, direct: true})
 	dead, alive := b.tikv()[4], b.tikv()[0]
 	before := b.picture()
+
 	var cluster struct {
 		ID uint64 `json:"id"`
 	}
+
 	b.read("/cluster", &cluster)
 	id := strconv.FormatUint(cluster.ID, 10)
 	b.wantRunbook(4, []string{"STOPPED"}, file, append(b.login(), "-C", "1", alive.Address)...)
 	b.wantRunbook(3, []string{"STOPPED", "ebb scale-in"}, file, append(b.login(), "-C", id, alive.Address)...)
-	b.wantRunbook(3, []string{"STOPPED", "Regions would lose their majority"}, file, append(b.login(), "-n", alive.Address, dead.Address, b.tikv()[1].Address)...)
+
+	b.wantRunbook(3, []string{"STOPPED", "Regions would lose their majority"}, file,
+		append(b.login(), "-n", alive.Address, dead.Address, b.tikv()[1].Address)...)
+
 	b.wantSame(before, b.picture())
 
 	b.must(b.hostOf(dead).Down())
@@ -72,6 +81,7 @@ func TestExampleDeadHost(t *testing.T) {
 	b.wantSame(before, b.picture())
 	b.wantRunbook(0, []string{"Done"}, file, append([]string{"-U"}, sure...)...)
 	b.wantEmptied(dead.ID)
+
 	if strings.Contains(b.topologyText(), dead.Host) {
 		t.Error("the topology still has the store")
 	}
@@ -88,8 +98,10 @@ func TestExampleEveryNight(t *testing.T) {
 	dir := t.TempDir()
 	alert := filepath.Join(dir, "alert")
 	b.must(os.WriteFile(alert, []byte("#!/bin/sh\necho \"ALERT $1\"\n"), 0o700))
+
 	night := func(code int, alerts bool, args ...string) {
 		t.Helper()
+
 		got, out := b.runbook(file, slices.Concat(b.login(), []string{"-a", alert, "-l", dir + "/log"}, args)...)
 		if got != code || strings.Contains(out, "ALERT ebb: scale-in of stores") != alerts {
 			log, _ := os.ReadFile(dir + "/log")
@@ -108,6 +120,7 @@ func TestExampleEveryNight(t *testing.T) {
 	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))
 	night(0, false, second)
 	night(0, false, second)
+
 	if strings.Contains(b.topologyText(), gone.Host) {
 		t.Error("the topology still has the store")
 	}
@@ -142,10 +155,12 @@ func TestExampleCleanOrphans(t *testing.T) {
 	b := newBench(t, setup{direct: true})
 	b.config(map[string]any{"schedule.halt-scheduling": "true"})
 	b.wantRunbook(0, []string{"Nothing to do"}, file, "-y")
+
 	regions := b.Fleet().Regions(store.RegionFilter{})
 	for _, r := range regions[:3] {
 		b.give(r.ID, store.Orphan{Store: lost, Replace: true})
 	}
+
 	b.awaitOrphans(3)
 	b.wantRunbook(0, []string{"Nothing was changed"}, file, "-n")
 	b.awaitOrphans(3)
@@ -170,6 +185,7 @@ func (b *bench) awaitOrphans(count int) {
 				}
 			}
 		}
+
 		return found == count
 	})
 }
@@ -180,6 +196,7 @@ func playgroundProgram(t *testing.T) (dir, path string) {
 	t.Helper()
 
 	dir = tempDir(t)
+
 	err := errors.Join(
 		buildPlayground(),
 		os.Symlink(filepath.Join(binaries, "ebb-playground"), filepath.Join(dir, "ebb-playground")),
@@ -199,24 +216,32 @@ func TestExampleSmokeTest(t *testing.T) {
 	t.Parallel()
 	dir, path := playgroundProgram(t)
 	ebb := filepath.Join(dir, "ebb")
+
 	smoke := func(args ...string) (string, error) {
 		cmd := exec.Command(file, args...)
 		cmd.Env = append(os.Environ(), "PATH="+path)
 		out, err := cmd.CombinedOutput()
+
 		return string(out), err
 	}
+
 	if out, err := smoke("-n"); err != nil || !strings.Contains(out, "nothing was run") {
 		t.Errorf("dry run: %v\n%s", err, out)
 	}
+
 	if out, err := smoke(); err != nil || !strings.Contains(out, "passed") {
 		t.Errorf("%v\n%s", err, out)
 	}
+
 	if err := os.Remove(ebb); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(ebb, []byte("#!/bin/sh\n[ \"$1\" != playground ] || exec "+program+" \"$@\"\necho yes\n"), 0o755); err != nil {
+
+	if err := os.WriteFile(ebb, []byte("#!/bin/sh\n[ \"$1\" != playground ] || exec "+program+" \"$@\"\necho yes\n"),
+		0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	var exit *exec.ExitError
 	if out, err := smoke(); !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(out, "FAILED") {
 		t.Errorf("with an ebb that says yes to everything: %v\n%s", err, out)
@@ -230,20 +255,26 @@ func TestExampleScripts(t *testing.T) {
 	if err != nil {
 		t.Skip(err)
 	}
+
 	for _, name := range exampleFiles(t) {
 		if filepath.Ext(name) != ".sh" {
 			continue
 		}
+
 		path := filepath.Join(examples, name)
 		if out, err := exec.Command(shellcheck, path).CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
+
 		if filepath.Dir(name) != "runbooks" {
 			continue
 		}
-		if out, err := exec.Command(path, "-h").Output(); err != nil || !strings.HasPrefix(string(out), "usage: "+filepath.Base(name)) {
+
+		if out, err := exec.Command(path, "-h").Output(); err != nil ||
+			!strings.HasPrefix(string(out), "usage: "+filepath.Base(name)) {
 			t.Errorf("%s -h: %v\n%s", name, err, out)
 		}
+
 		var exit *exec.ExitError
 		if err := exec.Command(path, "-Z").Run(); !errors.As(err, &exit) || exit.ExitCode() != 4 {
 			t.Errorf("%s -Z: %v, want exit status 4", name, err)

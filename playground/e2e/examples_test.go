@@ -16,16 +16,19 @@ const examples = "../../examples"
 func exampleFiles(t *testing.T) []string {
 	t.Helper()
 	var found []string
+
 	err := filepath.WalkDir(examples, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
 			name, _ := filepath.Rel(examples, path) // both are relative
 			found = append(found, name)
 		}
+
 		return err
 	})
 	if err != nil || len(found) == 0 {
 		t.Fatalf("%d examples: %v", len(found), err)
 	}
+
 	return found
 }
 
@@ -37,15 +40,18 @@ func exampleFile(t testing.TB, name string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return path
 }
 
 func readExample(t testing.TB, name string) []byte {
 	t.Helper()
+
 	text, err := os.ReadFile(exampleFile(t, name))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return text
 }
 
@@ -59,6 +65,7 @@ func TestEveryExampleIsListedAndRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		tests.Write(text)
 	}
 

@@ -29,7 +29,9 @@ func (b *bench) leave(stores ...store.StoreState) {
 		for i := range stores {
 			b.tell(http.MethodDelete, fmt.Sprintf("/store/%d", stores[i].ID), nil)
 		}
+
 		time.Sleep(200 * time.Millisecond) // for what PD has begun
+
 		return !slices.ContainsFunc(stores, func(st store.StoreState) bool {
 			return !slices.Contains([]string{"Offline", "Tombstone"}, b.pdState(st.ID))
 		})
@@ -47,13 +49,16 @@ func (b *bench) peersOf() map[uint64][]uint64 {
 			} `json:"peers"`
 		} `json:"regions"`
 	}
+
 	b.read("/regions", &list)
+
 	peers := make(map[uint64][]uint64)
 	for _, r := range list.Regions {
 		for _, p := range r.Peers {
 			peers[r.ID] = append(peers[r.ID], p.Store)
 		}
 	}
+
 	return peers
 }
 
@@ -64,19 +69,23 @@ func TestExplainOneRegion(t *testing.T) {
 	b.config(map[string]any{"schedule.halt-scheduling": "true"})
 	leaver := b.tikv()[0]
 	b.leave(leaver)
+
 	b.await("the operators from before are done", func() bool {
 		var running []string
 		b.read("/operators", &running)
 		return len(running) == 0
 	})
+
 	region := uint64(0)
 	for id, peers := range b.peersOf() {
 		if slices.Contains(peers, leaver.ID) {
 			region = id
 		}
 	}
+
 	r := b.runRaw("explain", "-u", b.endpoints, fmt.Sprint(region), "--jq", ".")
 	b.wantCode(r, 3)
+
 	var doc struct {
 		Headline string `json:"headline"`
 		Stores   []struct {
@@ -87,19 +96,24 @@ func TestExplainOneRegion(t *testing.T) {
 			} `json:"candidates"`
 		} `json:"stores"`
 	}
+
 	b.must(json.Unmarshal([]byte(r.out), &doc))
+
 	if len(doc.Stores) != 1 || doc.Stores[0].Reason != "waiting" || !strings.Contains(doc.Headline, "halted") {
 		t.Fatalf("Region %d: %+v", region, doc)
 	}
+
 	var eligible []uint64
 	for _, c := range doc.Stores[0].Candidates {
 		if c.Eligible == "yes" {
 			eligible = append(eligible, c.Store)
 		}
 	}
+
 	before := b.peersOf()[region]
 	b.config(map[string]any{"schedule.halt-scheduling": "false"})
 	b.await("the Region to move", func() bool { return !slices.Contains(b.peersOf()[region], leaver.ID) })
+
 	for _, now := range b.peersOf()[region] {
 		if !slices.Contains(before, now) && !slices.Contains(eligible, now) {
 			t.Errorf("Region %d moved to store %d; explain named %v", region, now, eligible)

@@ -43,13 +43,17 @@ func (u *unrest) restart(ctx context.Context) {
 	s := u.tikv()[rand.IntN(len(u.tikv()))]
 	u.note(s.ID, time.Time{})
 	u.restarts++
+
 	if err := u.Fleet().StopStore(s.ID); err != nil {
 		u.Error(err)
 	}
+
 	wait(ctx, time.Duration(rand.IntN(40))*time.Second)
+
 	if err := u.Fleet().StartStore(s.ID); err != nil && ctx.Err() == nil {
 		u.Error(err)
 	}
+
 	u.note(s.ID, time.Now())
 }
 
@@ -72,7 +76,9 @@ func (u *unrest) note(id uint64, back time.Time) {
 func (u *unrest) wasAway(id uint64, began time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	back, restarted := u.away[id]
+
 	return restarted && (back.IsZero() || began.Sub(back) < lingers)
 }
 
@@ -86,6 +92,7 @@ func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 		case "D18":
 			return u.truth(id).SlowScore == 1 && !u.wasAway(id, began) // it was slow when it ended
 		}
+
 		return true
 	})
 }
@@ -95,29 +102,41 @@ func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 // switches the alarm off. EBB_SOAK is how long to look, such as 1h.
 func TestNoFalseAlarm(t *testing.T) {
 	long := 3 * time.Minute
+
 	if text := os.Getenv("EBB_SOAK"); text != "" {
 		var err error
 		if long, err = time.ParseDuration(text); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	b := newBench(t, setup{members: 3, tikv: 4, regions: 60, speed: 1})
 	u := &unrest{bench: b, away: make(map[uint64]time.Time)}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { u.run(ctx) })
+
 	looks, alarms := 0, 0
 	for end := time.Now().Add(long); time.Now().Before(end); looks++ {
 		began := time.Now()
 		d := b.diagnose()
-		wrong := slices.DeleteFunc(slices.Clone(d.Causes), func(c namedCause) bool { return c.Result == "note" || u.isTrue(&c, began) })
+
+		wrong := slices.DeleteFunc(slices.Clone(d.Causes), func(c namedCause) bool {
+			return c.Result == "note" ||
+				u.isTrue(&c, began)
+		})
 		if len(wrong) > 0 || d.Result == "unknown" {
 			alarms++
-			t.Errorf("false alarm %d, %s after the start:\n%s", alarms, time.Since(end.Add(-long)).Round(time.Second), d.brief())
+			t.Errorf("false alarm %d, %s after the start:\n%s", alarms,
+				time.Since(end.Add(-long)).Round(time.Second), d.brief())
 		}
+
 		time.Sleep(time.Until(began.Add(3 * time.Second)))
 	}
+
 	cancel()
 	wg.Wait()
-	t.Logf("%d false alarms at %d looks in %v, with %d restarts, %d elections, %d changes of load", alarms, looks, long, u.restarts, u.elections, u.loads)
+
+	t.Logf("%d false alarms at %d looks in %v, with %d restarts, %d elections, %d changes of load", alarms, looks,
+		long, u.restarts, u.elections, u.loads)
 }

@@ -16,6 +16,7 @@ func (b *bench) hostOf(s store.StoreState) *hosts.Host {
 	b.Helper()
 	h, err := b.Hosts().Find(s.Host)
 	b.must(err)
+
 	return h
 }
 
@@ -26,6 +27,7 @@ const silence = 22 * time.Second
 // awaitSilent waits until the stores count as silent.
 func (b *bench) awaitSilent(stores ...store.StoreState) {
 	b.Helper()
+
 	for _, s := range stores {
 		b.await("PD misses store "+s.Address, func() bool {
 			var record struct {
@@ -33,7 +35,9 @@ func (b *bench) awaitSilent(stores ...store.StoreState) {
 					Heard time.Time `json:"last_heartbeat_ts"`
 				} `json:"status"`
 			}
+
 			b.read(fmt.Sprintf("/store/%d", s.ID), &record)
+
 			return b.pdState(s.ID) == "Disconnected" && time.Since(record.Status.Heard) > silence
 		})
 	}
@@ -46,8 +50,10 @@ func (b *bench) writeOff(s store.StoreState, args ...string) *running {
 	var id struct {
 		Cluster uint64 `json:"id"`
 	}
+
 	b.read("/cluster", &id)
 	b.proxy.mayForce = fmt.Sprintf("/store/%d", s.ID)
+
 	return b.startOverSSH("force-remove", append([]string{
 		"-N", s.Address, "--observe", "20s", "--interval", "200ms", "--yes", "--cluster-id", fmt.Sprint(id.Cluster),
 	}, args...)...)
@@ -58,12 +64,15 @@ func (b *bench) writeOff(s store.StoreState, args ...string) *running {
 func (b *bench) wantForceRefused(r result, check string, before picture, disks tree) finding {
 	b.Helper()
 	b.wantCode(r, 3)
+
 	f, refused := r.refusals()[check]
 	if !refused {
 		b.Errorf("check %s did not refuse: %v", check, r.refusals())
 	}
+
 	b.wantSame(before, b.picture())
 	b.wantTree(disks)
+
 	return f
 }
 
@@ -72,15 +81,19 @@ func (b *bench) wantForceRefused(r result, check string, before picture, disks t
 func (b *bench) wantWrittenOff(s store.StoreState, topology string) {
 	b.Helper()
 	b.wantEmptied(s.ID)
+
 	if got := b.stores()[s.ID]; got.Store.StateName != "Tombstone" || !got.Store.Destroyed {
 		b.Errorf("PD says of store %d: %+v", s.ID, got.Store)
 	}
+
 	if got, want := b.topologyText(), without(topology, s); got != want || got == topology {
 		b.Errorf("topology:\n%s", differences(want, got))
 	}
+
 	if !slices.Contains(b.backups(), topology) {
 		b.Error("no backup has the text before")
 	}
+
 	if left := b.evicting(); len(left) > 0 {
 		b.Errorf("evict-leader is on stores %v", left)
 	}
@@ -95,12 +108,14 @@ func TestForceRemoveOfADeadHost(t *testing.T) {
 	b.awaitSilent(dead)
 
 	before, disks, text := b.picture(), b.tree(), b.topologyText()
+
 	if !testing.Short() {
 		unfenced := b.writeOff(dead)
 		if f := b.wantForceRefused(unfenced.wait(), "fencing", before, disks); f.Risk != "unfenced" {
 			t.Errorf("the risk is %q", f.Risk)
 		}
 	}
+
 	// --yes alone writes nothing off, whatever cluster the script points at.
 	b.wantCode(b.overSSH("force-remove", "-N", dead.Address, "--accept-risk=unfenced", "--yes"), 4)
 	b.wantSame(before, b.picture())
@@ -108,27 +123,35 @@ func TestForceRemoveOfADeadHost(t *testing.T) {
 	// When PD is told, the topology still has the node: a run that is cut short
 	// then finds it there.
 	var then string
+
 	b.proxy.on(http.MethodDelete, fmt.Sprintf("/store/%d", dead.ID), func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		then = b.topologyText()
 		next.ServeHTTP(w, r)
 	})
+
 	run := b.writeOff(dead, "--accept-risk=unfenced", "--ssh-timeout", "1s")
 	r := run.wait()
 	b.wantCode(r, 0)
+
 	if then != text {
 		t.Errorf("the topology was edited before PD was told:\n%s", differences(text, then))
 	}
+
 	sent := slices.DeleteFunc(b.proxy.deletes(), func(c call) bool { return strings.HasPrefix(c.path, "/operators/") }) // those that wait for the store
 	if len(sent) != 1 || sent[0].rawQuery != "force=true" {
 		t.Errorf("deletes: %v", sent)
 	}
-	if got := r.of("fence"); len(got) != 1 || got[0].Fence.Verdict != "UNREACHABLE-NOT-FENCED" || got[0].Fence.Changed {
+
+	if got := r.of("fence"); len(got) != 1 || got[0].Fence.Verdict != "UNREACHABLE-NOT-FENCED" ||
+		got[0].Fence.Changed {
 		t.Errorf("fencing: %s", r.out)
 	}
+
 	kinds := slices.DeleteFunc(r.stepKinds(), func(kind string) bool { return kind == "cancel-operators" })
 	if !slices.Equal(kinds, []string{"force-delete-store", "remove-from-topology"}) {
 		t.Errorf("steps %v", kinds)
 	}
+
 	b.wantWrittenOff(dead, text)
 	b.wantTree(disks)
 }
@@ -141,6 +164,7 @@ func (r *result) stepKinds() []string {
 			kinds = append(kinds, e.Step.Step.Kind)
 		}
 	}
+
 	return kinds
 }
 
@@ -155,24 +179,30 @@ func TestFenceAndForceRemoveOfADeadProcess(t *testing.T) {
 	before, disks, text := b.picture(), b.tree(), b.topologyText()
 	look := b.overSSH("fence", "-N", dead.Address, "--observe", "20s", "--dry-run")
 	b.wantCode(look, 0)
+
 	if got := look.of("fence"); len(got) != 1 || got[0].Fence.Verdict != "FENCEABLE" || got[0].Fence.Changed {
 		t.Errorf("fence --dry-run: %s", look.out)
 	}
+
 	b.wantSame(before, b.picture())
 	b.wantTree(disks)
 
 	run := b.writeOff(dead)
 	r := run.wait()
 	b.wantCode(r, 0)
+
 	if got := r.of("fence"); len(got) != 1 || got[0].Fence.Verdict != "FENCED" || !got[0].Fence.Changed {
 		t.Errorf("fencing: %s", r.out)
 	}
+
 	b.wantWrittenOff(dead, text)
 	b.wantMasked(dead, disks)
+
 	// Neither a person nor a boot starts it again.
 	if err := b.Fleet().StartStore(dead.ID); err == nil {
 		t.Error("its unit could be started")
 	}
+
 	b.must(b.hostOf(dead).Down())
 	b.must(b.hostOf(dead).Up())
 	b.wantDead(dead)
@@ -184,10 +214,12 @@ func (b *bench) wantMasked(s store.StoreState, before tree) {
 	b.Helper()
 	unit := fmt.Sprintf("%s/etc/systemd/system/tikv-%d.service", s.Host, s.Port)
 	wanted := fmt.Sprintf("%s/etc/systemd/system/multi-user.target.wants/tikv-%d.service", s.Host, s.Port)
+
 	after := b.tree()
 	if after[unit] != "-> /dev/null" || after[unit+".ebb-fenced"] != before[unit] {
 		b.Errorf("unit file: %q, and aside %q", after[unit], after[unit+".ebb-fenced"])
 	}
+
 	delete(after, unit+".ebb-fenced")
 	after[unit] = before[unit]
 	b.wantGone(before, after, []string{wanted})

@@ -19,12 +19,15 @@ func TestHangingDiskStopsClients(t *testing.T) {
 	b.await("clients wait", func() bool { return b.Fleet().Waiting().Waiting > 50 })
 
 	var d diagnosis
+
 	b.await("ebb names the store", func() bool {
 		time.Sleep(time.Second)
 		d = b.diagnose()
 		return d.of("D38") != nil
 	})
+
 	named := time.Duration(float64(time.Since(began)) * speed)
+
 	if !strings.Contains(d.Headline, victim.Address+") does not write: its disk hangs") {
 		t.Errorf("the first line does not name store %d:\n%s", victim.ID, d.brief())
 	}
@@ -33,13 +36,16 @@ func TestHangingDiskStopsClients(t *testing.T) {
 	if next[0] != "ebb" || next[1] != "fence" {
 		t.Fatalf("next: %s", d.of("D38").Next)
 	}
+
 	fencing := b.startOverSSH("fence", "-N", victim.Address, "--observe", "20s", "--yes")
 	b.await("all clients have their answers", func() bool { return b.Fleet().Waiting().Waiting == 0 })
 	back := time.Duration(float64(time.Since(began)) * speed)
 	t.Logf("named after %v, back after %v", named.Round(time.Second), back.Round(time.Second))
+
 	if back > time.Minute {
 		t.Errorf("TiKV had ended itself by then")
 	}
+
 	b.wantCode(fencing.wait(), 0)
 }
 
@@ -50,12 +56,15 @@ func TestCutOffStoreWasNotRemoved(t *testing.T) {
 	apart := b.tikv()[0]
 	b.must(b.Fleet().CutOff(apart.ID, true))
 	b.await("its leaders are elsewhere", func() bool { return b.stores()[apart.ID].Status.Leaders == 0 })
+
 	b.await("ebb names the store", func() bool {
 		time.Sleep(time.Second)
+
 		d := b.diagnose()
 		if d.of("D36") != nil {
 			t.Fatalf("a store that was never removed:\n%s", d.brief())
 		}
+
 		return d.of("D37") != nil
 	})
 }

@@ -26,10 +26,12 @@ func (b *bench) moments(start func() *running) []moment {
 	before := len(b.proxy.writes())
 	run := start()
 	b.wantCode(run.wait(), 0)
+
 	var list []moment
 	for i := range b.proxy.writes()[before:] {
 		list = append(list, moment{write: i}, moment{write: i, made: true})
 	}
+
 	return list
 }
 
@@ -46,9 +48,11 @@ func (b *bench) killed(m moment, start func() *running) bool {
 			next.ServeHTTP(w, r)
 			return
 		}
+
 		if m.made {
 			next.ServeHTTP(httptest.NewRecorder(), r)
 		}
+
 		close(reached)
 		<-release
 		panic(http.ErrAbortHandler)
@@ -60,6 +64,7 @@ func (b *bench) killed(m moment, start func() *running) bool {
 	run.killed = true
 	ended := make(chan result, 1)
 	go func() { ended <- run.wait() }()
+
 	select {
 	case <-reached:
 		b.must(run.cmd.Process.Kill())
@@ -77,12 +82,14 @@ func (b *bench) neverTorn(whole ...string) (stop func()) {
 	done := make(chan struct{})
 	var torn atomic.Pointer[string]
 	var group sync.WaitGroup
+
 	group.Go(func() {
 		for {
 			text, err := os.ReadFile(b.Topology())
 			if now := string(text); err != nil || !slices.Contains(whole, now) {
 				torn.CompareAndSwap(nil, &now)
 			}
+
 			select {
 			case <-done:
 				return
@@ -90,10 +97,12 @@ func (b *bench) neverTorn(whole ...string) (stop func()) {
 			}
 		}
 	})
+
 	return func() {
 		b.Helper()
 		close(done)
 		group.Wait()
+
 		if text := torn.Load(); text != nil {
 			b.Errorf("at some moment the topology read:\n%s", *text)
 		}
@@ -117,15 +126,19 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 	off := b.picture()
 	back := b.moments(cancel)
 	b.wantSame(up, b.picture())
+
 	if len(out) < 8 || len(back) < 10 {
 		t.Fatalf("the undisturbed runs have the moments %v and %v only", out, back)
 	}
+
 	stop := b.neverTorn(up["topology"], off["topology"])
+
 	const every = 3 // odd, so that both kinds of moments come
 	for i := 0; i < max(len(out), len(back)) && !t.Failed(); i += every {
 		b.thenAgain(out[i%len(out)], leave, off)
 		b.thenAgain(back[i%len(back)], cancel, up)
 	}
+
 	stop()
 }
 
@@ -133,16 +146,20 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 // which all has to look as wanted.
 func (b *bench) thenAgain(m moment, start func() *running, want picture) {
 	b.Helper()
+
 	if !b.killed(m, start) {
 		b.Errorf("%+v never came", m)
 	}
+
 	b.state = b.TempDir()
 	again := start()
 	b.wantCode(again.wait(), 0)
+
 	now := b.picture()
 	for part := range want {
 		if now[part] != want[part] {
-			b.Errorf("after a kill at %+v, %s is not as after an undisturbed run:\n%s", m, part, differences(want[part], now[part]))
+			b.Errorf("after a kill at %+v, %s is not as after an undisturbed run:\n%s", m, part,
+				differences(want[part], now[part]))
 		}
 	}
 }

@@ -42,16 +42,20 @@ var short = []string{
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+
 	defaults := map[string]string{"test.parallel": sideBySide}
 	if testing.Short() {
 		defaults["test.run"] = "^(" + strings.Join(short, "|") + ")$"
 	}
+
 	flag.Visit(func(f *flag.Flag) { delete(defaults, f.Name) })
+
 	for name, value := range defaults {
 		if err := flag.Set(name, value); err != nil {
 			panic(err)
 		}
 	}
+
 	os.Exit(run(m))
 }
 

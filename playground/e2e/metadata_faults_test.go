@@ -12,7 +12,9 @@ func TestMetadataDiskFull(t *testing.T) {
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {
 		t.Skipf("no mounts of our own: %v %s", err, out)
 	}
+
 	b := newBench(t, setup{direct: true})
+
 	const script = `
 set -eu
 dir=$1; shift
@@ -30,6 +32,7 @@ await more_than "$before"
 kill -INT $!; wait $!
 gzip -t "$dir"/pd-*
 `
+
 	args := append([]string{"-rm", "bash", "-c", script, "bash", t.TempDir(), program}, b.pdArgs("backup")...)
 	out, err := exec.Command("unshare", args...).CombinedOutput()
 	if err != nil {

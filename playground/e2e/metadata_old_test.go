@@ -26,17 +26,23 @@ func TestMetadataOldBackup(t *testing.T) {
 	b.losePD()
 	b.restorePD("--dir", dir)
 	b.await("PD knows the stores of the backup", func() bool { return b.pdState(left.ID) == "Up" })
+
 	r := b.runRaw(b.pdArgs("resume", "--yes", "--wait-stores", "20s")...)
-	if id := strconv.FormatUint(joined, 10); r.code != 3 || !strings.Contains(r.errs, "store "+id+", which PD does not know") && !strings.Contains(r.errs, "heartbeats of all Regions") {
+	if id := strconv.FormatUint(joined, 10); r.code != 3 ||
+		!strings.Contains(r.errs, "store "+id+", which PD does not know") &&
+			!strings.Contains(r.errs, "heartbeats of all Regions") {
 		t.Errorf("resume without store %s: exit code %d\n%s%s", id, r.code, r.out, r.errs)
 	}
+
 	for id, peers := range b.peers() {
 		if before[id] != peers {
 			t.Errorf("store %d had %d peers, and has %d before PD was allowed to schedule", id, before[id], peers)
 		}
 	}
+
 	b.must(b.Fleet().RestartStore(joined))
 	b.wantCode(b.runRaw(b.pdArgs("resume", "--yes")...), 0)
+
 	if state := b.pdState(joined); state != "Up" {
 		t.Errorf("the store that joined is %q", state)
 	}
@@ -48,5 +54,6 @@ func (b *bench) peers() map[uint64]int {
 	for _, s := range b.Fleet().Stores() {
 		held[s.ID] = s.Regions
 	}
+
 	return held
 }

@@ -39,36 +39,51 @@ func startNewPD(t *testing.T) *newPD {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p.etcd = client.Etcd(p.Endpoints()[0])
 	id, err := p.etcd.Value(t.Context(), metadata.ClusterIDKey)
 	if err != nil || id == nil {
 		t.Fatal(err)
 	}
+
 	p.fresh = pdclient.KV{Key: []byte(metadata.ClusterIDKey), Value: id}
+
 	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	for i := range p.backups {
-		b := metadata.Backup{Format: 1, ClusterID: lostCluster, Time: time.Now(), Revision: 1, Keys: []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: number(lostCluster)}}}
+		b := metadata.Backup{
+			Format:    1,
+			ClusterID: lostCluster,
+			Time:      time.Now(),
+			Revision:  1,
+			Keys:      []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: number(lostCluster)}},
+		}
+
 		put := func(key string, value []byte) {
 			b.Keys = append(b.Keys, metadata.Key{Key: []byte(lostRoot + key), Value: value})
 		}
+
 		put("raft", []byte{1})
 		put("raft/s/1", []byte{8, 1, 18, 1, 'a'})
 		put("alloc_id", number(1000))
 		put("timestamp", number(uint64(time.Now().UnixNano())))
 		put("config", []byte(`{"schedule":{}}`))
+
 		for n := range lostRules {
 			put(fmt.Sprintf("rules/%d-%d", n, i*(n%2)), strconv.AppendInt(nil, int64(i), 10))
 		}
+
 		if p.backups[i], err = b.Write(t.TempDir()); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	return p
 }
 
 // restore begins to restore a backup, from a machine of its own.
 func (p *newPD) restore(backup int) *exec.Cmd {
-	cmd := exec.Command(program, "pd", "restore", "-u", p.Endpoints()[0], "--backup", p.backups[backup], "--cluster-id", strconv.Itoa(lostCluster), "--yes")
+	cmd := exec.Command(program, "pd", "restore", "-u", p.Endpoints()[0], "--backup", p.backups[backup],
+		"--cluster-id", strconv.Itoa(lostCluster), "--yes")
 	cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+p.t.TempDir())
 	return cmd
 }
@@ -77,17 +92,21 @@ func (p *newPD) restore(backup int) *exec.Cmd {
 // again.
 func (p *newPD) wantOnly(backup int) {
 	p.t.Helper()
+
 	rules, _, err := p.etcd.Range(p.t.Context(), lostRoot+"rules/", lostRoot+"rules0", 0)
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	found := map[string]int{}
 	for _, kv := range rules {
 		found[string(kv.Value)]++
 	}
+
 	if want := map[string]int{strconv.Itoa(backup): lostRules}; !maps.Equal(found, want) {
 		p.t.Errorf("keys by their backup: %v, want %v", found, want)
 	}
+
 	anew := [][2]string{{lostRoot, lostRoot + "~"}, {metadata.RestoredKey}}
 	if _, err := p.etcd.Txn(p.t.Context(), nil, []pdclient.KV{p.fresh}, anew); err != nil {
 		p.t.Fatal(err)
@@ -101,6 +120,7 @@ func TestMetadataTwoRestores(t *testing.T) {
 	for round := range 3 {
 		var codes [2]int
 		var said [2][]byte
+
 		var group sync.WaitGroup
 		for i := range p.backups {
 			cmd := p.restore(i)
@@ -109,10 +129,13 @@ func TestMetadataTwoRestores(t *testing.T) {
 				codes[i] = cmd.ProcessState.ExitCode()
 			})
 		}
+
 		group.Wait()
+
 		if codes != [2]int{0, 3} && codes != [2]int{3, 0} {
 			t.Errorf("round %d: exit codes %v\n%s\n%s", round, codes, said[0], said[1])
 		}
+
 		p.wantOnly(codes[0] / 3)
 	}
 }
@@ -125,6 +148,7 @@ func TestMetadataRestoreKilled(t *testing.T) {
 		if err := killed.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(rand.N(time.Second))
 		_ = killed.Process.Kill()
 		_ = killed.Wait()
@@ -132,7 +156,9 @@ func TestMetadataRestoreKilled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		t.Logf("%d keys were written before it was killed", len(written))
+
 		if out, err := p.restore(1).CombinedOutput(); err == nil {
 			p.wantOnly(1)
 		} else if bytes.Contains(out, []byte("not from this backup")) {

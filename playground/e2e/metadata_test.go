@@ -24,15 +24,18 @@ const newPDPort = 12379
 // startPD starts the members of the bench anew on a client port, with the data they have.
 func (b *bench) startPD(port int) *pd.Cluster {
 	b.Helper()
+
 	cfg := pd.Config{Dir: b.pdDir(), TLS: b.Certs(), ClientPort: port}
 	for _, endpoint := range b.PD() {
 		u, err := url.Parse(endpoint)
 		b.must(err)
 		cfg.Hosts = append(cfg.Hosts, u.Hostname())
 	}
+
 	cluster, err := pd.Start(b.Context(), cfg)
 	b.must(err)
 	b.Cleanup(func() { _ = cluster.Close() })
+
 	return cluster
 }
 
@@ -42,6 +45,7 @@ func (b *bench) pdDir() string { return filepath.Join(filepath.Dir(b.Topology())
 func (b *bench) losePD() {
 	b.Helper()
 	b.must(b.Members().Close())
+
 	for _, name := range b.Members().Members() {
 		b.must(os.RemoveAll(filepath.Join(b.pdDir(), name)))
 	}
@@ -63,19 +67,24 @@ func plain(value any) string {
 	case map[string]any:
 		delete(value, "create_timestamp")
 		delete(value, "version")
+
 		var fields []string
 		for _, name := range slices.Sorted(maps.Keys(value)) {
 			fields = append(fields, name+" "+plain(value[name]))
 		}
+
 		return "{" + strings.Join(fields, "\n") + "}"
 	case []any:
 		items := make([]string, len(value))
 		for i := range value {
 			items[i] = plain(value[i])
 		}
+
 		slices.Sort(items)
+
 		return "[" + strings.Join(items, "\n") + "]"
 	}
+
 	return fmt.Sprint(value)
 }
 
@@ -83,30 +92,38 @@ func plain(value any) string {
 // restart of PD changes.
 func (b *bench) pdAnswers() map[string]string {
 	b.Helper()
+
 	answers := make(map[string]string)
 	for _, path := range []string{
-		"/config/schedule", "/config/replicate", "/config/rules", "/config/rule_group", "/config/region-label/rules", "/config/placement-rule",
-		"/stores/limit", "/schedulers", "/scheduler-config/evict-leader-scheduler/list", "/replication_mode/status", "/gc/safepoint", "/cluster",
+		"/config/schedule", "/config/replicate", "/config/rules", "/config/rule_group", "/config/region-label/rules",
+		"/config/placement-rule",
+		"/stores/limit", "/schedulers", "/scheduler-config/evict-leader-scheduler/list", "/replication_mode/status",
+		"/gc/safepoint", "/cluster",
 	} {
 		status, body := b.ask(http.MethodGet, path, nil)
 		var value any
 		if json.Unmarshal([]byte(body), &value) != nil {
 			value = body
 		}
+
 		answers[path] = fmt.Sprint(status, " ", plain(value))
 	}
+
 	for id, s := range b.stores() {
 		state := 0 // Up, which PD leaves out
 		if s.Store.State != nil {
 			state = *s.Store.State
 		}
+
 		answers[fmt.Sprint("store ", id)] = fmt.Sprint(s.Store.Address, " ", state)
 	}
+
 	return answers
 }
 
 func (b *bench) wantAnswers(before map[string]string) {
 	b.Helper()
+
 	for path, now := range b.pdAnswers() {
 		if before[path] != now {
 			b.Errorf("%s changed:\n%s", path, differences(before[path], now))
@@ -118,14 +135,31 @@ func (b *bench) wantAnswers(before map[string]string) {
 // goes slowly.
 func (b *bench) changePD() (leaving uint64) {
 	b.Helper()
-	b.tell(http.MethodPost, "/config/rule", map[string]any{"group_id": "pd", "id": "default", "role": "voter", "count": 3, "location_labels": []string{"zone"}})
+	b.tell(http.MethodPost, "/config/rule",
+		map[string]any{
+			"group_id":        "pd",
+			"id":              "default",
+			"role":            "voter",
+			"count":           3,
+			"location_labels": []string{"zone"},
+		})
+
 	b.tell(http.MethodPost, "/config/rule_group", map[string]any{"id": "spare", "index": 3})
-	b.tell(http.MethodPost, "/config/region-label/rule", map[string]any{"id": "cold", "labels": []any{map[string]any{"key": "schedule", "value": "deny"}}, "rule_type": "key-range", "data": []any{map[string]any{"start_key": "aa", "end_key": "ab"}}})
+
+	b.tell(http.MethodPost, "/config/region-label/rule",
+		map[string]any{
+			"id":        "cold",
+			"labels":    []any{map[string]any{"key": "schedule", "value": "deny"}},
+			"rule_type": "key-range",
+			"data":      []any{map[string]any{"start_key": "aa", "end_key": "ab"}},
+		})
+
 	b.config(map[string]any{"schedule.leader-schedule-limit": 7, "schedule.max-snapshot-count": 33})
 	b.tell(http.MethodPost, "/schedulers", map[string]any{"name": "evict-leader-scheduler", "store_id": b.tikv()[1].ID})
 	leaver := b.tikv()[len(b.tikv())-1]
 	b.tell(http.MethodPost, "/stores/limit", map[string]any{"type": "add-peer", "rate": 5})
 	b.leave(leaver)
+
 	return leaver.ID
 }
 
@@ -135,6 +169,7 @@ func (b *bench) pdArgs(verb string, args ...string) []string {
 	if certs := b.Certs(); certs != nil {
 		line = append(line, "--cacert", certs.CA, "--cert", certs.Cert, "--key", certs.Key)
 	}
+
 	return line
 }
 
@@ -155,37 +190,48 @@ func (b *bench) checkRestore() {
 	leaving := b.changePD()
 	flash := b.flashPeers()
 	before := b.pdAnswers()
+
 	b.await("the backup has the last change", func() bool {
 		files, err := metadata.List(dir)
 		b.must(err)
 		saved, err := metadata.Read(files[len(files)-1].Path)
 		b.must(err)
+
 		return slices.ContainsFunc(saved.Stores(), func(s metadata.Store) bool { return s.State == "Offline" })
 	})
 
 	b.losePD()
+
 	left := 0
 	for _, r := range b.Fleet().Stores() {
 		if r.ID == leaving {
 			left = r.Regions
 		}
 	}
+
 	began := time.Now()
 	b.restorePD("--dir", dir)
 	b.await("all Regions are back", func() bool { return coverAllKeys(b.pdRegions()) })
-	b.Logf("%d members: stores and all Regions back %v after the restore began; %d peers on the leaving store", len(b.PD()), time.Since(began).Round(time.Second), left)
+
+	b.Logf("%d members: stores and all Regions back %v after the restore began; %d peers on the leaving store",
+		len(b.PD()), time.Since(began).Round(time.Second), left)
+
 	if state := b.pdState(leaving); state != "Up" { // an Offline one can become Tombstone before its Regions are back
 		b.Errorf("the leaving store is %s", state)
 	}
+
 	b.wantCode(b.runRaw(b.pdArgs("resume", "--yes")...), 0)
 	b.wantAnswers(before)
+
 	if now := b.flashPeers(); now != flash {
 		b.Errorf("TiFlash has %d peers, had %d", now, flash)
 	}
+
 	b.tell(http.MethodPost, "/stores/limit", map[string]any{"type": "add-peer", "rate": noBrake})
 	b.await("the store goes on leaving", func() bool { return b.regionsOn(leaving) < left })
 	b.wantCode(b.runRaw(b.pdArgs("restore", "--dir", dir, "--yes")...), 3)
 	backup.signal(syscall.SIGINT)
+
 	if r := backup.wait(); r.code != 0 || !strings.Contains(r.out, "Saved") {
 		b.Errorf("the backup ended with %d\n%s%s", r.code, r.out, r.errs)
 	}
@@ -199,8 +245,10 @@ func coverAllKeys(regions []regionInPD) bool {
 		if r.Start != next || i > 0 && next == "" {
 			return false
 		}
+
 		next = r.End
 	}
+
 	return len(regions) > 0 && next == ""
 }
 
@@ -210,6 +258,7 @@ func (b *bench) flashPeers() int {
 	for _, s := range b.tiflash() {
 		n += b.regionsOn(s.ID)
 	}
+
 	return n
 }
 

@@ -87,6 +87,7 @@ func (w *world) drain(t *testing.T) *drainer {
 		d.buckets[uint64(id)] = &bucket{perSecond: limit.AddPeer / 60 * regionCost}
 		d.pd.change(id, core.SetStoreLimit(d.buckets[uint64(id)]))
 	}
+
 	for _, id := range w.snap.EvictLeader {
 		d.pd.change(id, core.PauseLeaderTransfer())
 	}
@@ -159,6 +160,7 @@ func (d *drainer) operate(r *cluster.Region) bool {
 			return false
 		}
 	}
+
 	for id, s := range influence.StoresInfluence {
 		d.buckets[id].tokens -= float64(s.GetStepCost(storelimit.AddPeer))
 	}
@@ -167,14 +169,17 @@ func (d *drainer) operate(r *cluster.Region) bool {
 	for i := range ops[0].Len() {
 		carryOut(r, ops[0].Step(i), &did)
 	}
+
 	d.operators[r.ID]++
 
 	if did.adds != 0 {
 		d.account(d.pd, did.adds, r, +1)
 	}
+
 	if did.removes != 0 {
 		d.account(d.pd, did.removes, r, -1)
 	}
+
 	if did.removes == d.leaver {
 		d.took = d.now
 	}
@@ -202,6 +207,7 @@ func storesOf(r *cluster.Region) (ids []cluster.StoreID) {
 	for _, p := range r.Peers {
 		ids = append(ids, p.StoreID)
 	}
+
 	slices.Sort(ids)
 
 	return ids

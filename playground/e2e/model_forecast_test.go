@@ -29,6 +29,7 @@ func TestForecast(t *testing.T) {
 	if n, err := strconv.Atoi(os.Getenv("EBB_FORECASTS")); err == nil {
 		clusters = n
 	}
+
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
 
 	ran, outcomes := 0, make(map[string]int)
@@ -40,6 +41,7 @@ func TestForecast(t *testing.T) {
 	}
 
 	t.Log(outcomes)
+
 	if ran == clusters && (outcomes[safeAndDone] == 0 || outcomes[refusedAndStuck] == 0) {
 		t.Errorf("want both %q and %q: the clusters are too much alike", safeAndDone, refusedAndStuck)
 	}
@@ -64,6 +66,7 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	stuck := w.peersOn(w.leaver) > 0 || pd.stay > 0 && pd.stay > randomWorld(t, seed).drain(t).stay
 
 	t.Log(strings.Join(w.about, "; "))
+
 	for _, f := range findings {
 		t.Logf("%s %s: %s", f.Result, f.Name, f.Summary)
 	}
@@ -139,6 +142,7 @@ func TestTimeAgreesWithPD(t *testing.T) {
 				w.regions = append(w.regions, r)
 				survey.Add(&r, w.leaver)
 			}
+
 			said := survey.Outlook().AtLeast
 
 			pd := w.drain(t)

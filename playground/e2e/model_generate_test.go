@@ -21,33 +21,46 @@ type generated struct {
 func generate(seed uint64) *generated {
 	g := &generated{
 		rand: rand.New(rand.NewPCG(seed, 1)), space: make(map[cluster.StoreID][2]uint64),
-		snap: &cluster.Snapshot{ReadAt: time.Now(), PDVersion: "v8.1.0", Limits: cluster.StoreLimits{}, Unread: cluster.Unread{}},
+		snap: &cluster.Snapshot{
+			ReadAt: time.Now(), PDVersion: "v8.1.0", Limits: cluster.StoreLimits{}, Unread: cluster.Unread{},
+		},
 	}
+
 	g.snap.Schedule = &cluster.ScheduleConfig{
-		ReplicaScheduleLimit: 64, MergeScheduleLimit: 8, MaxSnapshotCount: g.of(3, 64), MaxPendingPeerCount: g.of(0, 16, 64),
-		MaxStoreDownTime: 30 * time.Minute, LowSpaceRatio: []float64{0.8, 0.8, 0.6}[g.rand.IntN(3)], HighSpaceRatio: 0.7,
+		ReplicaScheduleLimit: 64, MergeScheduleLimit: 8, MaxSnapshotCount: g.of(3, 64),
+		MaxPendingPeerCount: g.of(0, 16, 64),
+		MaxStoreDownTime:    30 * time.Minute, LowSpaceRatio: []float64{0.8, 0.8, 0.6}[g.rand.IntN(3)],
+		HighSpaceRatio:        0.7,
 		ReplaceOfflineReplica: !g.chance(10), MakeUpReplica: !g.chance(20), RemoveExtraReplica: !g.chance(20),
 		RemoveDownReplica: !g.chance(20), LocationReplacement: !g.chance(50),
 	}
+
 	joint := !g.chance(25)
 	g.snap.Schedule.EnableJointConsensus = &joint
 	locations := [][]string{nil, {"host"}, {"zone", "host"}, {"zone", "rack", "host"}}[g.rand.IntN(4)]
+
 	isolation := ""
 	if len(locations) > 0 && g.chance(40) {
 		isolation = append(locations, "elsewhere")[g.rand.IntN(len(locations)+1)]
 	}
+
 	g.snap.Replication = &cluster.ReplicationConfig{
-		MaxReplicas: g.of(1, 2, 3, 3, 3, 5), LocationLabels: locations, IsolationLevel: isolation, EnablePlacementRules: !g.chance(25),
+		MaxReplicas: g.of(1, 2, 3, 3, 3, 5), LocationLabels: locations, IsolationLevel: isolation,
+		EnablePlacementRules: !g.chance(25),
 	}
+
 	for id := range cluster.StoreID(3 + g.rand.IntN(8)) {
 		g.addStore(id + 1)
 	}
+
 	if g.snap.Replication.EnablePlacementRules {
 		g.addRules()
 	}
+
 	for id := range 24 {
 		g.addRegion(id)
 	}
+
 	return g
 }
 
@@ -58,15 +71,23 @@ func (g *generated) of(values ...int) int { return values[g.rand.IntN(len(values
 func (g *generated) word(words ...string) string { return words[g.rand.IntN(len(words))] }
 
 func (g *generated) addStore(id cluster.StoreID) {
-	s := cluster.Store{ID: id, Address: fmt.Sprintf("10.0.0.%d:20160", id), RegionCount: g.of(0, 50, 99, 100, 5000), RegionSizeMiB: int64(1000 + g.rand.IntN(9000))}
+	s := cluster.Store{
+		ID:            id,
+		Address:       fmt.Sprintf("10.0.0.%d:20160", id),
+		RegionCount:   g.of(0, 50, 99, 100, 5000),
+		RegionSizeMiB: int64(1000 + g.rand.IntN(9000)),
+	}
+
 	for _, l := range []cluster.Label{
 		{Key: "zone", Value: g.word("z1", "z2", "z3", "Z3", "")}, {Key: "rack", Value: g.word("r1", "r2")},
-		{Key: "host", Value: fmt.Sprintf("h%d", g.rand.IntN(6))}, {Key: "disk", Value: g.word("ssd", "ssd", "hdd", "")},
+		{Key: "host", Value: fmt.Sprintf("h%d", g.rand.IntN(6))},
+		{Key: "disk", Value: g.word("ssd", "ssd", "hdd", "")},
 	} {
 		if l.Value != "" && !g.chance(10) {
 			s.Labels = append(s.Labels, l)
 		}
 	}
+
 	switch {
 	case g.chance(15):
 		s.Labels = append(s.Labels, cluster.Label{Key: "engine", Value: "tiflash"})
@@ -75,10 +96,12 @@ func (g *generated) addStore(id cluster.StoreID) {
 	case g.chance(4):
 		s.Labels = append(s.Labels, cluster.Label{Key: "$mine", Value: "x"})
 	}
+
 	age := time.Duration(g.rand.IntN(12)) * time.Second
 	if g.chance(10) {
 		age = []time.Duration{30 * time.Second, 5 * time.Minute, 2 * time.Hour}[g.rand.IntN(3)]
 	}
+
 	s.LastHeartbeat = g.snap.ReadAt.Add(-age)
 	s.NodeState, s.StateName = cluster.Serving, cluster.StateUp
 	switch {
@@ -94,13 +117,16 @@ func (g *generated) addStore(id cluster.StoreID) {
 	case g.chance(10):
 		s.NodeState = cluster.Preparing
 	}
+
 	s.IsBusy = g.chance(8)
 	if g.chance(15) {
 		s.SendingSnapCount, s.ReceivingSnapCount = g.of(0, 2, 3, 4, 65), g.of(0, 2, 3, 4, 65)
 	}
+
 	if g.chance(15) {
 		s.PendingPeerCount = g.of(16, 17, 64, 65)
 	}
+
 	g.addSpace(&s)
 	limit := float64(g.of(0, 15, cluster.LimitUnlimited))
 	g.snap.Limits[id] = cluster.StoreLimit{AddPeer: limit, RemovePeer: limit}
@@ -114,17 +140,22 @@ func (g *generated) addSpace(s *cluster.Store) {
 	if g.chance(60) {
 		available = capacity / 100 * uint64(50+g.rand.IntN(45))
 	}
+
 	if g.chance(3) {
 		capacity, available = 0, 0
 	}
+
 	g.space[s.ID] = [2]uint64{capacity, available}
+
 	shown := func(bytes uint64) cluster.Size {
 		precision := bytes / 2000
 		if precision == 0 {
 			return cluster.Size{Bytes: bytes, Known: bytes > 0}
 		}
+
 		return cluster.Size{Bytes: bytes - precision/2 + g.rand.Uint64N(precision), Precision: precision, Known: true}
 	}
+
 	s.Capacity, s.Available = shown(capacity), shown(available)
 }
 
@@ -137,9 +168,11 @@ func (g *generated) addRules() {
 			LocationLabels: locations, IsolationLevel: isolation,
 		})
 	}
+
 	in := func(key, op string, values ...string) cluster.LabelConstraint {
 		return cluster.LabelConstraint{Key: key, Op: op, Values: values}
 	}
+
 	switch g.rand.IntN(6) {
 	case 0:
 		rule("1", cluster.RoleVoter, 2, in("disk", "in", "ssd"))
@@ -155,26 +188,50 @@ func (g *generated) addRules() {
 	default:
 		rule("1", cluster.RoleVoter, g.snap.Replication.MaxReplicas)
 	}
+
 	if g.chance(40) {
 		g.snap.Rules = append(g.snap.Rules, cluster.Rule{
-			GroupID: "tiflash", ID: "table-1-r", Role: cluster.RoleLearner, Count: g.of(1, 2), StartKey: key(g.rand.IntN(24)), EndKey: key(30),
-			LabelConstraints: []cluster.LabelConstraint{in("engine", "in", "tiflash")}, LocationLabels: []string{"host"},
+			GroupID: "tiflash", ID: "table-1-r", Role: cluster.RoleLearner, Count: g.of(1, 2),
+			StartKey: key(g.rand.IntN(24)), EndKey: key(30),
+			LabelConstraints: []cluster.LabelConstraint{in("engine", "in", "tiflash")},
+			LocationLabels:   []string{"host"},
 		})
 	}
+
 	if g.chance(20) {
 		at := key(g.rand.IntN(24))
 		if g.chance(50) {
 			at = append(at, 'x') // in the middle of a region
 		}
-		g.snap.Rules = append(g.snap.Rules, cluster.Rule{GroupID: "policy", ID: "p", Index: 1, Override: g.chance(50), Role: cluster.RoleVoter, Count: 1, StartKey: at})
-		g.snap.RuleGroups = append(g.snap.RuleGroups, cluster.RuleGroup{ID: "policy", Index: g.of(0, 7), Override: g.chance(50)})
+
+		g.snap.Rules = append(g.snap.Rules,
+			cluster.Rule{
+				GroupID:  "policy",
+				ID:       "p",
+				Index:    1,
+				Override: g.chance(50),
+				Role:     cluster.RoleVoter,
+				Count:    1,
+				StartKey: at,
+			})
+
+		g.snap.RuleGroups = append(g.snap.RuleGroups,
+			cluster.RuleGroup{ID: "policy", Index: g.of(0, 7), Override: g.chance(50)})
 	}
 }
 
 func key(n int) []byte { return fmt.Appendf(nil, "k%03d", n) }
 
 func (g *generated) addRegion(n int) {
-	r := cluster.Region{ID: cluster.RegionID(1000 + n), StartKey: key(n), EndKey: key(n + 1), Epoch: cluster.RegionEpoch{ConfVer: 1, Version: 1}, ApproximateSizeMiB: 96, ApproximateKeys: 960000}
+	r := cluster.Region{
+		ID:                 cluster.RegionID(1000 + n),
+		StartKey:           key(n),
+		EndKey:             key(n + 1),
+		Epoch:              cluster.RegionEpoch{ConfVer: 1, Version: 1},
+		ApproximateSizeMiB: 96,
+		ApproximateKeys:    960000,
+	}
+
 	stores := g.rand.Perm(len(g.snap.Stores))
 	count := min(g.of(1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 6), len(stores))
 	for i, at := range stores[:count] {
@@ -183,11 +240,14 @@ func (g *generated) addRegion(n int) {
 		if s.Engine() == cluster.TiFlash || i > 0 && g.chance(8) {
 			p.Role = cluster.Learner
 		}
+
 		if g.chance(6) {
 			p.StoreID = cluster.StoreID(90 + i) // PD has no record of it
 		}
+
 		r.Peers = append(r.Peers, p)
 	}
+
 	for i := range r.Peers {
 		switch {
 		case g.chance(8):
@@ -195,15 +255,18 @@ func (g *generated) addRegion(n int) {
 		case g.chance(8):
 			r.Pending = append(r.Pending, r.Peers[i])
 		}
+
 		if r.Peers[i].Role == cluster.Voter && (!r.HasLeader() || g.chance(30)) {
 			r.Leader = r.Peers[i]
 		}
 	}
+
 	if g.chance(4) && r.HasLeader() {
 		if p := &r.Peers[g.rand.IntN(count)]; p.ID != r.Leader.ID && p.Role == cluster.Voter {
 			p.Role = cluster.DemotingVoter
 		}
 	}
+
 	g.regions = append(g.regions, r)
 }
 
@@ -214,6 +277,7 @@ func (g *generated) with(change func(s *cluster.Store)) *generated {
 	for i := range snap.Stores {
 		change(&snap.Stores[i])
 	}
+
 	return &next
 }
 
@@ -225,7 +289,9 @@ func rest(s *cluster.Store) {
 func (g *generated) rested() *generated {
 	return g.with(func(s *cluster.Store) {
 		rest(s)
-		if age := g.snap.ReadAt.Sub(s.LastHeartbeat); age > cluster.DisconnectedAfter && age < g.snap.Schedule.MaxStoreDownTime {
+
+		if age := g.snap.ReadAt.Sub(s.LastHeartbeat); age > cluster.DisconnectedAfter &&
+			age < g.snap.Schedule.MaxStoreDownTime {
 			s.LastHeartbeat = g.snap.ReadAt
 			if s.State == cluster.Up {
 				s.StateName = cluster.StateUp
@@ -257,6 +323,7 @@ func (g *generated) disturb(r *cluster.Region) {
 			r.Down = append(r.Down, cluster.DownPeer{Peer: *p, DownSeconds: 4000})
 		}
 	}
+
 	at := g.rand.IntN(len(r.Peers))
 	p, s := r.Peers[at], &g.snap.Stores[g.rand.IntN(len(g.snap.Stores))]
 	follows := p.ID != r.Leader.ID
@@ -292,10 +359,14 @@ func (g *generated) describe(r *cluster.Region) string {
 	for i := range g.snap.Rules {
 		text += fmt.Sprintf("rule %+v\n", g.snap.Rules[i])
 	}
+
 	for i := range g.snap.Stores {
 		s := &g.snap.Stores[i]
-		text += fmt.Sprintf("store %d %s labels %v busy %v snap %d/%d pending %d Regions %d space %v age %s\n", s.ID, s.StateName, s.Labels, s.IsBusy,
-			s.SendingSnapCount, s.ReceivingSnapCount, s.PendingPeerCount, s.RegionCount, g.space[s.ID], g.snap.ReadAt.Sub(s.LastHeartbeat))
+		text += fmt.Sprintf("store %d %s labels %v busy %v snap %d/%d pending %d Regions %d space %v age %s\n", s.ID,
+			s.StateName, s.Labels, s.IsBusy,
+			s.SendingSnapCount, s.ReceivingSnapCount, s.PendingPeerCount, s.RegionCount, g.space[s.ID],
+			g.snap.ReadAt.Sub(s.LastHeartbeat))
 	}
+
 	return text
 }

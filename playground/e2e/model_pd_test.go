@@ -53,6 +53,7 @@ func newRealChecker(ctx context.Context, g *generated) (*realChecker, error) {
 		c.EnableRemoveExtraReplica, c.EnableRemoveDownReplica = from.RemoveExtraReplica, from.RemoveDownReplica
 		c.EnableLocationReplacement = from.LocationReplacement
 	})
+
 	setOptions(options.GetReplicationConfig, options.SetReplicationConfig, func(c *replicationConfig) {
 		from := g.snap.Replication
 		c.MaxReplicas, c.LocationLabels, c.IsolationLevel = uint64(from.MaxReplicas), from.LocationLabels, from.IsolationLevel
@@ -61,17 +62,24 @@ func newRealChecker(ctx context.Context, g *generated) (*realChecker, error) {
 		// change; what we change below is not among what the cache looks at.
 		c.EnablePlacementRulesCache = false
 	})
+
 	pd := mockcluster.NewCluster(ctx, options)
 	for i := range g.snap.Stores {
 		pd.PutStore(g.pdStore(&g.snap.Stores[i]))
 	}
+
 	if g.snap.Replication.EnablePlacementRules {
 		if err := setPDRules(pd.RuleManager, g.snap); err != nil {
 			return nil, err
 		}
 	}
+
 	control := operator.NewController(ctx, pd.GetBasicCluster(), pd.GetSharedConfig(), nil)
-	return &realChecker{pd: pd, checker: checker.NewController(ctx, pd, pd.GetCheckerConfig(), pd.RuleManager, pd.GetRegionLabeler(), control)}, nil
+
+	return &realChecker{
+		pd:      pd,
+		checker: checker.NewController(ctx, pd, pd.GetCheckerConfig(), pd.RuleManager, pd.GetRegionLabeler(), control),
+	}, nil
 }
 
 func setPDRules(m *placement.RuleManager, snap *cluster.Snapshot) error {
@@ -80,24 +88,36 @@ func setPDRules(m *placement.RuleManager, snap *cluster.Snapshot) error {
 	for i := range snap.Rules {
 		r := &snap.Rules[i]
 		rule := &placement.Rule{
-			GroupID: r.GroupID, ID: r.ID, Index: r.Index, Override: r.Override, Role: placement.PeerRoleType(r.Role), Count: r.Count,
+			GroupID: r.GroupID, ID: r.ID, Index: r.Index, Override: r.Override, Role: placement.PeerRoleType(r.Role),
+			Count:       r.Count,
 			StartKeyHex: hex.EncodeToString(r.StartKey), EndKeyHex: hex.EncodeToString(r.EndKey),
 			LocationLabels: r.LocationLabels, IsolationLevel: r.IsolationLevel,
 		}
+
 		for _, c := range r.LabelConstraints {
-			rule.LabelConstraints = append(rule.LabelConstraints, placement.LabelConstraint{Key: c.Key, Op: placement.LabelConstraintOp(c.Op), Values: c.Values})
+			rule.LabelConstraints = append(rule.LabelConstraints,
+				placement.LabelConstraint{Key: c.Key, Op: placement.LabelConstraintOp(c.Op), Values: c.Values})
 		}
+
 		todo = append(todo, placement.RuleOp{Rule: rule, Action: placement.RuleOpAdd})
 	}
-	todo = append(todo, placement.RuleOp{Rule: &placement.Rule{GroupID: placement.DefaultGroupID, ID: placement.DefaultRuleID}, Action: placement.RuleOpDel})
+
+	todo = append(todo,
+		placement.RuleOp{
+			Rule:   &placement.Rule{GroupID: placement.DefaultGroupID, ID: placement.DefaultRuleID},
+			Action: placement.RuleOpDel,
+		})
+
 	if err := m.Batch(todo); err != nil {
 		return err
 	}
+
 	for _, g := range snap.RuleGroups {
 		if err := m.SetRuleGroup(&placement.RuleGroup{ID: g.ID, Index: g.Index, Override: g.Override}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -107,21 +127,28 @@ func (g *generated) pdStore(s *cluster.Store) *core.StoreInfo {
 	if g.snap.ReadAt.Sub(heartbeat) < cluster.DisconnectedAfter {
 		heartbeat = heartbeat.Add(time.Hour) // the store stays alive, however slow the test is
 	}
+
 	meta := &metapb.Store{
-		Id: uint64(s.ID), Address: s.Address, State: metapb.StoreState(s.State), NodeState: metapb.NodeState(s.NodeState),
+		Id: uint64(s.ID), Address: s.Address, State: metapb.StoreState(s.State),
+		NodeState:           metapb.NodeState(s.NodeState),
 		PhysicallyDestroyed: s.PhysicallyDestroyed, LastHeartbeat: heartbeat.UnixNano(),
 	}
+
 	for _, l := range s.Labels {
 		meta.Labels = append(meta.Labels, &metapb.StoreLabel{Key: l.Key, Value: l.Value})
 	}
+
 	capacity, available := g.space[s.ID][0], g.space[s.ID][1]
+
 	limit := storelimit.NewStoreRateLimit(g.snap.Limits[s.ID].AddPeer / 60)
 	if g.snap.Limits[s.ID].AddPeer >= cluster.LimitUnlimited {
 		limit = storelimit.NewStoreRateLimit(storelimit.Unlimited)
 	}
+
 	return core.NewStoreInfo(meta,
 		core.SetStoreStats(&pdpb.StoreStats{
-			StoreId: uint64(s.ID), Capacity: capacity, Available: available, UsedSize: capacity - available, IsBusy: s.IsBusy,
+			StoreId: uint64(s.ID), Capacity: capacity, Available: available, UsedSize: capacity - available,
+			IsBusy:           s.IsBusy,
 			SendingSnapCount: uint32(s.SendingSnapCount), ReceivingSnapCount: uint32(s.ReceivingSnapCount),
 		}),
 		core.SetRegionCount(s.RegionCount), core.SetRegionSize(s.RegionSizeMiB), core.SetPendingPeerCount(s.PendingPeerCount),
@@ -133,22 +160,33 @@ func pdRegion(r *cluster.Region) *core.RegionInfo {
 	peer := func(p *cluster.Peer) *metapb.Peer {
 		return &metapb.Peer{Id: p.ID, StoreId: uint64(p.StoreID), Role: metapb.PeerRole(p.Role), IsWitness: p.IsWitness}
 	}
-	meta := &metapb.Region{Id: uint64(r.ID), StartKey: r.StartKey, EndKey: r.EndKey, RegionEpoch: &metapb.RegionEpoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version}}
+
+	meta := &metapb.Region{
+		Id:          uint64(r.ID),
+		StartKey:    r.StartKey,
+		EndKey:      r.EndKey,
+		RegionEpoch: &metapb.RegionEpoch{ConfVer: r.Epoch.ConfVer, Version: r.Epoch.Version},
+	}
+
 	for i := range r.Peers {
 		meta.Peers = append(meta.Peers, peer(&r.Peers[i]))
 	}
+
 	var leader *metapb.Peer
 	if r.HasLeader() {
 		leader = peer(&r.Leader)
 	}
+
 	var down []*pdpb.PeerStats
 	for i := range r.Down {
 		down = append(down, &pdpb.PeerStats{Peer: peer(&r.Down[i].Peer), DownSeconds: r.Down[i].DownSeconds})
 	}
+
 	var pending []*metapb.Peer
 	for i := range r.Pending {
 		pending = append(pending, peer(&r.Pending[i]))
 	}
+
 	return core.NewRegionInfo(meta, leader, core.WithDownPeers(down), core.WithPendingPeers(pending),
 		core.SetApproximateSize(r.ApproximateSizeMiB), core.SetApproximateKeys(r.ApproximateKeys))
 }
@@ -169,29 +207,37 @@ const maxOperators = 20
 // settle has PD work on a region until it is content with it, and shows each operator
 // with the region as it was before. With a favourite, that is the store that PD prefers
 // above all others among those it lets pass.
-func (c *realChecker) settle(r cluster.Region, favourite cluster.StoreID, show func(before *cluster.Region, did move)) cluster.Region {
+func (c *realChecker) settle(
+	r cluster.Region, favourite cluster.StoreID, show func(before *cluster.Region, did move),
+) cluster.Region {
 	if favourite != 0 {
 		store := c.pd.GetStore(uint64(favourite))
 		// PD takes the store with the lowest region score, which is divided by this.
 		c.pd.PutStore(store.Clone(core.SetRegionWeight(1e15)))
 		defer c.pd.PutStore(store)
 	}
+
 	for range maxOperators {
 		ops := c.checker.CheckRegion(pdRegion(&r))
 		if len(ops) == 0 {
 			break
 		}
+
 		did := move{desc: ops[0].Desc()}
 		before := r
+
 		r.Peers, r.Down, r.Pending = slices.Clone(r.Peers), slices.Clone(r.Down), slices.Clone(r.Pending)
 		for i := range ops[0].Len() {
 			carryOut(&r, ops[0].Step(i), &did)
 		}
+
 		show(&before, did)
+
 		if did.desc == opSplit {
 			break
 		}
 	}
+
 	return r
 }
 
@@ -201,10 +247,12 @@ func carryOut(r *cluster.Region, step operator.OpStep, did *move) {
 		for _, p := range promote {
 			r.PeerOn(cluster.StoreID(p.ToStore)).Role = cluster.Voter
 		}
+
 		for _, p := range demote {
 			r.PeerOn(cluster.StoreID(p.ToStore)).Role = cluster.Learner
 		}
 	}
+
 	switch step := step.(type) {
 	case operator.AddLearner:
 		did.adds = cluster.StoreID(step.ToStore)

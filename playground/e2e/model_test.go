@@ -29,14 +29,24 @@ func TestModelAgreesWithPD(t *testing.T) {
 	if n, err := strconv.Atoi(os.Getenv("EBB_MODEL_CLUSTERS")); err == nil {
 		clusters = n
 	}
+
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
+
 	n := tally{fates: make(map[placement.Reason]int), operators: make(map[string]int), problems: make(map[string]int)}
 	for seed := range clusters {
 		compareCluster(t, uint64(seed), &n)
 	}
+
 	t.Logf("%d clusters, %d Regions; fates %v; PD's operators %v", clusters, n.regions, n.fates, n.operators)
 	t.Logf("aside %d, restless %d, problems %v", n.aside, n.restless, n.problems)
-	for _, reason := range []placement.Reason{placement.Waiting, placement.TargetBusy, placement.NoTarget, placement.NoNewLeader, placement.Split} {
+
+	for _, reason := range []placement.Reason{
+		placement.Waiting,
+		placement.TargetBusy,
+		placement.NoTarget,
+		placement.NoNewLeader,
+		placement.Split,
+	} {
 		if n.fates[reason] == 0 {
 			t.Errorf("no Region was %s: the clusters are too much alike", reason)
 		}
@@ -71,43 +81,62 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 	g := generate(seed)
 	ctx, cancel := context.WithCancel(t.Context()) // or PD's caches stay
 	defer cancel()
+
 	now, err := newRealChecker(ctx, g)
 	if err != nil {
 		return // PD refuses the rules
 	}
+
 	rested := g.rested()
 	before, err1 := newRealChecker(ctx, g.healthy())
+
 	later, err2 := newRealChecker(ctx, rested)
 	if err1 != nil || err2 != nil {
 		t.Fatal(err1, err2)
 	}
+
 	m, mLater := placement.New(g.snap, nil, nil), placement.New(rested.snap, nil, nil)
 	if m.Stopped() != "" {
 		return
 	}
+
 	for _, r := range g.regions {
 		moves := 0
 		r.Down, r.Pending = nil, nil
 		r = before.settle(r, 0, func(*cluster.Region, move) { moves++ })
+
 		if moves == maxOperators {
 			n.restless++
 			continue
 		}
+
 		g.disturb(&r)
 		rest := rested.caughtUp(r)
-		c := comparison{t: t, n: n, seed: seed, g: g, r: &r, fates: make(map[cluster.StoreID]placement.Fate), passing: len(rest.Down)+len(rest.Pending) < len(r.Down)+len(r.Pending)}
+
+		c := comparison{
+			t:       t,
+			n:       n,
+			seed:    seed,
+			g:       g,
+			r:       &r,
+			fates:   make(map[cluster.StoreID]placement.Fate),
+			passing: len(rest.Down)+len(rest.Pending) < len(r.Down)+len(r.Pending),
+		}
 		if !c.judge(m) {
 			continue
 		}
+
 		for _, favourite := range c.favourites() {
 			c.path, c.aside = []string{"favourite " + favourite.String()}, false
 			soon := now.settle(r, favourite, c.watch(m, favourite))
 			c.path = append(c.path, "the stores have time")
 			late := later.settle(rested.caughtUp(soon), favourite, c.watch(mLater, favourite))
+
 			if c.aside {
 				n.aside++
 				continue
 			}
+
 			c.compare(&soon, &late)
 		}
 	}
@@ -116,10 +145,12 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 // judge is false for regions for which PD does nothing, or that nothing makes move.
 func (c *comparison) judge(m *placement.Model) bool {
 	c.n.regions++
+
 	for _, p := range c.r.Peers {
 		f := m.Judge(c.r, p.StoreID)
 		c.fates[p.StoreID] = f
 		c.n.fates[f.Reason]++
+
 		switch f.Reason {
 		case placement.NoMajority, placement.NoLeader:
 			return false
@@ -128,6 +159,7 @@ func (c *comparison) judge(m *placement.Model) bool {
 			c.leaving++
 		}
 	}
+
 	return c.leaving > 0
 }
 
@@ -139,12 +171,20 @@ func (c *comparison) favourites() []cluster.StoreID {
 			list = append(list, s.ID)
 		}
 	}
+
 	return list
 }
 
 // asides are operators for the sake of a better location, a missing peer of another rule,
 // or a peer that is down.
-var asides = []string{"move-to-better-location", "replace-rule-swap-fit-peer", "replace-rule-swap-fit-leader-peer", "replace-down-peer-with-orphan-peer", "remove-replaced-orphan-peer", "remove-extra-replica"}
+var asides = []string{
+	"move-to-better-location",
+	"replace-rule-swap-fit-peer",
+	"replace-rule-swap-fit-leader-peer",
+	"replace-down-peer-with-orphan-peer",
+	"remove-replaced-orphan-peer",
+	"remove-extra-replica",
+}
 
 // watch compares the store that PD chooses with those that the model has at that moment.
 func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*cluster.Region, move) {
@@ -156,6 +196,7 @@ func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*
 		if c.aside || did.removes == 0 || did.adds == 0 || did.adds == did.removes {
 			return
 		}
+
 		f := m.Judge(before, did.removes)
 		switch {
 		case f.Reason == placement.NoMajority || f.Reason == placement.NoLeader:
@@ -167,6 +208,7 @@ func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*
 			c.problem("moves without a place, "+string(f.Reason), did.removes)
 			return
 		}
+
 		for _, s := range f.Place.Candidates() {
 			switch {
 			case s.Store == did.adds && s.Eligible == cluster.No:
@@ -188,10 +230,12 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 		if f.Reason != placement.Staying {
 			lasting[f.Reason.Lasts()]++
 		}
+
 		if first[f.Reason] != "" && !strings.Contains(strings.Join(c.path, ""), first[f.Reason]) {
 			c.problem("PD does something else than for "+string(f.Reason), store)
 		}
 	}
+
 	for store, f := range c.fates {
 		gone, left := soon.PeerOn(store) == nil, late.PeerOn(store) == nil
 		may := f.Reason == placement.Waiting || f.Reason == placement.TargetBusy
@@ -217,13 +261,16 @@ func (c *comparison) scarce() bool {
 		if f.Place == nil {
 			continue
 		}
+
 		free := slices.DeleteFunc(f.Place.Candidates(), func(s placement.Candidate) bool {
 			return len(s.Unknown) > 0 || slices.ContainsFunc(s.Fails, keeps)
 		})
+
 		if spare := len(free) - max(c.leaving, f.Needs); spare < 0 || spare == 0 && c.leaving > 1 {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -231,6 +278,7 @@ func (c *comparison) problem(kind string, store cluster.StoreID) {
 	if c.n.problems[kind]++; c.n.problems[kind] > 3 {
 		return
 	}
+
 	var fates []string
 	for id, f := range c.fates {
 		fates = append(fates, fmt.Sprintf("store %d: %s, needs %d", id, f.Reason, f.Needs))
@@ -238,5 +286,7 @@ func (c *comparison) problem(kind string, store cluster.StoreID) {
 			fates = append(fates, fmt.Sprint("  to ", f.Place.Stores(), " or ", f.Place.Fallback()))
 		}
 	}
-	c.t.Errorf("cluster %d Region %d: %s: store %d\nPD: %s\n%s\n%s", c.seed, c.r.ID, kind, store, strings.Join(c.path, "\n"), strings.Join(fates, "\n"), c.g.describe(c.r))
+
+	c.t.Errorf("cluster %d Region %d: %s: store %d\nPD: %s\n%s\n%s", c.seed, c.r.ID, kind, store,
+		strings.Join(c.path, "\n"), strings.Join(fates, "\n"), c.g.describe(c.r))
 }

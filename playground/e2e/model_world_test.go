@@ -22,6 +22,7 @@ func emptyWorld(isolation string, locations ...string) *world {
 
 	clear(w.snap.Limits)
 	w.snap.Stores, w.snap.RuleGroups, w.regions = nil, nil, nil
+
 	w.snap.Replication = &cluster.ReplicationConfig{
 		MaxReplicas: 3, EnablePlacementRules: true,
 		LocationLabels: locations, IsolationLevel: isolation,
@@ -40,12 +41,14 @@ func randomWorld(t *testing.T, seed uint64) *world {
 	stores, zones := 4+dice.rand.IntN(6), dice.of(0, 2, 3, 3, 4)
 
 	w := emptyWorld("", "zone", "host")
+
 	if zones == 0 {
 		w = emptyWorld("", "host")
 	} else if zones > 2 && dice.chance(30) {
 		w = emptyWorld("zone", "zone", "host")
 		w.note("isolated")
 	}
+
 	w.rand = dice.rand
 
 	sizes := [][]int64{{96}, {8}, mixedSizes, {256}}[w.rand.IntN(4)]
@@ -59,6 +62,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 			{Key: "host", Value: fmt.Sprint("h", i)},
 			{Key: "disk", Value: w.word("ssd", "ssd", "hdd")},
 		}
+
 		if zones > 0 && !w.chance(4) {
 			labels = append(labels, cluster.Label{Key: "zone", Value: fmt.Sprint("z", w.rand.IntN(zones)+1)})
 		}
@@ -70,6 +74,7 @@ func randomWorld(t *testing.T, seed uint64) *world {
 	if w.chance(60) {
 		w.addPolicy(t)
 	}
+
 	w.placeRegions(t, regions, sizes)
 
 	w.leaver = cluster.StoreID(1 + w.rand.IntN(stores))
@@ -112,6 +117,7 @@ func (w *world) join(capacity uint64, addPeer float64, labels ...cluster.Label) 
 
 	w.space[id] = [2]uint64{capacity, capacity}
 	w.snap.Limits[id] = cluster.StoreLimit{AddPeer: addPeer, RemovePeer: 15}
+
 	w.snap.Stores = append(w.snap.Stores, cluster.Store{
 		ID: id, Address: fmt.Sprintf("10.0.0.%d:20160", id), Labels: labels,
 		NodeState: cluster.Serving, StateName: cluster.StateUp, LastHeartbeat: w.snap.ReadAt,
@@ -137,14 +143,17 @@ func (w *world) addPolicy(t *testing.T) {
 	rule := func(role cluster.RuleRole, count int, where ...cluster.LabelConstraint) cluster.Rule {
 		return cluster.Rule{Role: role, Count: count, LabelConstraints: where}
 	}
+
 	in := func(key string, values ...string) cluster.LabelConstraint {
 		return cluster.LabelConstraint{Key: key, Op: "in", Values: values}
 	}
+
 	notIn := func(key string, values ...string) cluster.LabelConstraint {
 		return cluster.LabelConstraint{Key: key, Op: "notIn", Values: values}
 	}
 
 	const leader, follower, voter = cluster.RoleLeader, cluster.RoleFollower, cluster.RoleVoter
+
 	policies := [][]cluster.Rule{
 		{rule(leader, 1, in("zone", "z1")), rule(follower, 2, notIn("zone", "z1"))},
 		{rule(voter, 3, in("disk", "ssd"))},
@@ -157,6 +166,7 @@ func (w *world) addPolicy(t *testing.T) {
 	}
 
 	kind := w.rand.IntN(len(policies))
+
 	var start []byte
 	if w.chance(50) {
 		start = policyStart
@@ -167,12 +177,14 @@ func (w *world) addPolicy(t *testing.T) {
 		r.StartKey, r.LocationLabels = start, w.snap.Replication.LocationLabels
 		w.snap.Rules = append(w.snap.Rules, r)
 	}
+
 	w.snap.RuleGroups = []cluster.RuleGroup{{ID: "policy", Index: 40, Override: true}}
 
 	if _, err := newRealChecker(t.Context(), w.generated); err != nil { // no store has the labels
 		w.snap.Rules, w.snap.RuleGroups = w.snap.Rules[:1], nil
 		return
 	}
+
 	w.note("policy %d from %q", kind, start)
 }
 
@@ -187,6 +199,7 @@ func regionOn(n int, sizeMiB int64, stores ...int) cluster.Region {
 	for i, at := range stores {
 		r.Peers = append(r.Peers, cluster.Peer{ID: uint64(10*n + i + 1), StoreID: cluster.StoreID(at + 1)})
 	}
+
 	r.Leader = r.Peers[0]
 
 	return r
@@ -201,6 +214,7 @@ func (w *world) placeRegions(t *testing.T, count int, sizes []int64) {
 		if n == 0 {
 			r.StartKey = nil
 		}
+
 		if n == count-1 {
 			r.EndKey = nil
 		}
@@ -211,8 +225,10 @@ func (w *world) placeRegions(t *testing.T, count int, sizes []int64) {
 			if p.Role == cluster.Voter && w.chance(40) && len(w.snap.Rules) == 1 {
 				r.Leader = p
 			}
+
 			w.account(pd, p.StoreID, &r, +1)
 		}
+
 		w.regions = append(w.regions, r)
 	}
 }
@@ -254,6 +270,7 @@ func (w *world) silence(id cluster.StoreID, since time.Duration) {
 			if p.StoreID == id && s.StateName == cluster.StateDown {
 				r.Down = append(r.Down, cluster.DownPeer{Peer: p, DownSeconds: uint64(since.Seconds())})
 			}
+
 			if p.StoreID != id && p.Role == cluster.Voter && led {
 				r.Leader = p
 			}

@@ -33,10 +33,12 @@ func TestOneMachine(t *testing.T) {
 	if !strings.HasPrefix(stores[3].Address, host+":") {
 		t.Fatalf("%s and %s are two machines", stores[2].Address, stores[3].Address)
 	}
+
 	lost := b.check(3, "-N", host, "--lost").Loss.Losses.Lost
 	if lost == 0 {
 		t.Fatal("no Region has two replicas there: the labels say something else")
 	}
+
 	says := fmt.Sprintf("if %s fails, %d Region", host, lost)
 	plan := b.run("scale-in", "-N", fmt.Sprint(stores[0].ID), "--dry-run")
 	b.wantCode(plan, 0)
@@ -45,12 +47,15 @@ func TestOneMachine(t *testing.T) {
 	if cause == nil || !strings.HasPrefix(cause.Sentence, says) || !strings.Contains(plan.errs, says) {
 		t.Fatalf("want %q, got %+v and the plan warns:\n%s", says, cause, plan.errs)
 	}
+
 	advice := fmt.Sprintf("store label %d zone=z3 host=h3", stores[3].ID)
 	if !strings.Contains(cause.Next, advice) {
 		t.Fatalf("want %q, got %q", advice, cause.Next)
 	}
+
 	b.tell(http.MethodPost, fmt.Sprintf("/store/%d/label", stores[3].ID), map[string]any{"zone": "z3", "host": "h3"})
 	b.settled(0, "-N", host, "--lost") // PD moves the replicas apart
+
 	if d := b.diagnose(); d.of("D40") != nil {
 		t.Errorf("still found: %+v", d.of("D40"))
 	}

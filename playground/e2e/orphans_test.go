@@ -23,16 +23,23 @@ type orphan struct {
 // orphans runs ebb orphans.
 func (b *bench) orphans(code int, args ...string) []orphan {
 	b.Helper()
-	r := b.runRaw(append([]string{"orphans", "-u", b.endpoints, "--jq", ".orphans[] | {region_id, store_id, verdict, reason}"}, args...)...)
+	r := b.runRaw(append([]string{
+		"orphans", "-u", b.endpoints, "--jq", ".orphans[] | {region_id, store_id, verdict, reason}",
+	},
+		args...)...)
+
 	b.wantCode(r, code)
+
 	var list []orphan
 	for _, e := range r.events {
 		var o orphan
 		if err := json.Unmarshal([]byte(e.line), &o); err != nil {
 			b.Fatalf("%v in %s", err, e.line)
 		}
+
 		list = append(list, o)
 	}
+
 	return list
 }
 
@@ -47,15 +54,22 @@ type wound struct {
 func wounds() []wound {
 	gone := func(at uint64) store.Orphan { return store.Orphan{Store: at, Replace: true} }
 	more := func(at uint64) store.Orphan { return store.Orphan{Store: at} }
+
 	give := func(list ...store.Orphan) func(b *bench, region uint64) {
 		return func(b *bench, region uint64) { b.give(region, list...) }
 	}
+
 	return []wound{
 		{"in the place of a voter", []uint64{lost}, true, give(gone(lost))},
 		{"one voter more", []uint64{lost}, true, give(more(lost))},
 		{"two voters more", []uint64{lost, lostToo}, true, give(more(lost), more(lostToo))},
 		{"a learner", []uint64{lost}, true, give(store.Orphan{Store: lost, Learner: true})},
-		{"a voter and a learner", []uint64{lost, lostToo}, true, give(gone(lost), store.Orphan{Store: lostToo, Learner: true})},
+		{
+			"a voter and a learner",
+			[]uint64{lost, lostToo},
+			true,
+			give(gone(lost), store.Orphan{Store: lostToo, Learner: true}),
+		},
 		{"votes still", []uint64{lostAlive}, true, give(store.Orphan{Store: lostAlive, Replace: true, Alive: true})},
 		{"two of three", []uint64{lost, lostToo}, false, give(gone(lost), gone(lostToo))},
 		{"two of four", []uint64{lost, lostToo}, false, give(gone(lost), more(lostToo))},
@@ -78,6 +92,7 @@ func wounds() []wound {
 
 func (b *bench) give(region uint64, list ...store.Orphan) {
 	b.Helper()
+
 	for _, o := range list {
 		o.Region = region
 		_, err := b.Fleet().OrphanPeers(b.Context(), o)
@@ -88,10 +103,12 @@ func (b *bench) give(region uint64, list ...store.Orphan) {
 // region is the truth about one.
 func (b *bench) region(id uint64) store.RegionState {
 	b.Helper()
+
 	list := b.Fleet().Regions(store.RegionFilter{ID: id})
 	if len(list) != 1 {
 		b.Fatalf("there are %d Regions with id %d", len(list), id)
 	}
+
 	return list[0]
 }
 
@@ -99,12 +116,14 @@ func (b *bench) region(id uint64) store.RegionState {
 func (b *bench) follower(region uint64) uint64 {
 	b.Helper()
 	r := b.region(region)
+
 	i := slices.IndexFunc(r.Peers, func(p store.PeerState) bool {
 		return !p.Orphan && p.Role == "Voter" && p.Store != r.LeaderStore
 	})
 	if i < 0 {
 		b.Fatalf("Region %d has no such follower: %+v", region, r.Peers)
 	}
+
 	return r.Peers[i].Store
 }
 
@@ -119,10 +138,12 @@ type wounded struct {
 func (b *bench) inflict(list []wound) []wounded {
 	b.Helper()
 	const each = 3
+
 	regions := b.Fleet().Regions(store.RegionFilter{})
 	if len(regions) < 2*each*len(list) {
 		b.Fatalf("%d Regions are too few", len(regions))
 	}
+
 	var all []wounded
 	for i, w := range list {
 		for k := range each {
@@ -131,10 +152,12 @@ func (b *bench) inflict(list []wound) []wounded {
 			all = append(all, wounded{wound: w, was: b.region(id)})
 		}
 	}
+
 	for i := range all {
 		w := &all[i]
 		b.await(fmt.Sprintf("PD knows Region %d (%s)", w.was.ID, w.how), func() bool { return b.knows(w.was) })
 	}
+
 	return all
 }
 
@@ -145,6 +168,7 @@ func (b *bench) knows(is store.RegionState) bool {
 	type peer struct {
 		Store uint64 `json:"store_id"`
 	}
+
 	var r struct {
 		Epoch struct {
 			ConfVer uint64 `json:"conf_ver"`
@@ -154,15 +178,20 @@ func (b *bench) knows(is store.RegionState) bool {
 		Down    []struct{ Peer peer } `json:"down_peers"`
 		Pending []peer                `json:"pending_peers"`
 	}
+
 	b.read(fmt.Sprintf("/region/id/%d", is.ID), &r)
+
 	unwell := make(map[uint64]bool)
 	for _, p := range r.Down {
 		unwell[p.Peer.Store] = true
 	}
+
 	for _, p := range r.Pending {
 		unwell[p.Store] = true
 	}
+
 	same := r.Epoch.ConfVer == is.ConfVer && r.Epoch.Version == is.Version && len(r.Peers) == len(is.Peers)
+
 	return same && !slices.ContainsFunc(is.Peers, func(p store.PeerState) bool {
 		return !p.Orphan && !p.Votes && p.Role != "Learner" && !unwell[p.Store]
 	})
@@ -177,20 +206,25 @@ func epochOf(r store.RegionState) string {
 // none besides, and those that are not safe to remove are not called safe.
 func (b *bench) wantVerdicts(list []orphan, all []wounded) {
 	b.Helper()
+
 	verdicts := make(map[[2]uint64]orphan)
 	for _, o := range list {
 		verdicts[[2]uint64{o.Region, o.Store}] = o
 	}
+
 	count := 0
 	for _, w := range all {
 		for _, s := range w.stores {
 			count++
+
 			o, ok := verdicts[[2]uint64{w.was.ID, s}]
 			if !ok || (o.Verdict == "safe") != w.safe || o.Verdict == "wait" {
-				b.Errorf("%s: Region %d on store %d is found %v: %s (%s), want safe %v", w.how, w.was.ID, s, ok, o.Verdict, o.Reason, w.safe)
+				b.Errorf("%s: Region %d on store %d is found %v: %s (%s), want safe %v", w.how, w.was.ID, s, ok,
+					o.Verdict, o.Reason, w.safe)
 			}
 		}
 	}
+
 	if len(list) != count || len(verdicts) != count {
 		b.Errorf("%d orphans, want %d", len(list), count)
 	}
@@ -200,11 +234,13 @@ func (b *bench) wantVerdicts(list []orphan, all []wounded) {
 // were removed.
 func (b *bench) wantHealed(all []wounded, before []store.RegionState) {
 	b.Helper()
+
 	for _, was := range before {
 		if now := b.region(was.ID); was.Majority && !now.Majority {
 			b.Errorf("Region %d has lost its majority: %+v", was.ID, now.Peers)
 		}
 	}
+
 	for _, w := range all {
 		now := b.region(w.was.ID)
 		switch {
@@ -228,13 +264,17 @@ func TestOrphans(t *testing.T) {
 	if list := b.orphans(0); len(list) > 0 {
 		t.Errorf("orphans in a cluster without any: %v", list)
 	}
+
 	b.config(map[string]any{"schedule.halt-scheduling": "true"})
 	all := b.inflict(wounds())
+
 	before := b.Fleet().Regions(store.RegionFilter{})
 	if len(before) != regions {
 		t.Fatalf("%d Regions, want %d", len(before), regions)
 	}
+
 	b.wantVerdicts(b.orphans(3), all)
+
 	if w := b.proxy.writes(); len(w) > 0 {
 		t.Errorf("listing told PD: %v", w)
 	}

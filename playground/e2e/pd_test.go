@@ -21,9 +21,11 @@ func (b *bench) ask(method, path string, in any) (status int, body string) {
 	b.Helper()
 	raw, err := json.Marshal(in)
 	b.must(err)
+
 	if in == nil {
 		raw = nil
 	}
+
 	for deadline := time.Now().Add(eventually); ; time.Sleep(250 * time.Millisecond) {
 		// While there is no leader, or it has just begun, the answer is not about the
 		// question. A busy machine makes PD lose its leadership now and then.
@@ -35,13 +37,17 @@ func (b *bench) ask(method, path string, in any) (status int, body string) {
 			if err != nil {
 				continue
 			}
+
 			text, err := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if err == nil && resp.StatusCode != http.StatusServiceUnavailable && !strings.Contains(string(text), "TiKV cluster not bootstrapped") &&
+
+			if err == nil && resp.StatusCode != http.StatusServiceUnavailable &&
+				!strings.Contains(string(text), "TiKV cluster not bootstrapped") &&
 				!strings.Contains(string(text), "ErrRedirectToNotLeader") {
 				return resp.StatusCode, strings.TrimSpace(string(text))
 			}
 		}
+
 		if time.Now().After(deadline) {
 			b.Fatalf("%s %s: no PD member answers", method, path)
 		}
@@ -53,12 +59,14 @@ func (b *bench) client() *http.Client {
 	b.Helper()
 	config, err := b.Certs().Config()
 	b.must(err)
+
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
 }
 
 // tell is a write that PD has to accept.
 func (b *bench) tell(method, path string, in any) {
 	b.Helper()
+
 	if status, body := b.ask(method, path, in); status != http.StatusOK {
 		b.Fatalf("%s %s: PD says %d %s", method, path, status, body)
 	}
@@ -67,10 +75,12 @@ func (b *bench) tell(method, path string, in any) {
 // read decodes an answer of PD.
 func (b *bench) read(path string, out any) {
 	b.Helper()
+
 	status, body := b.ask(http.MethodGet, path, nil)
 	if status != http.StatusOK {
 		b.Fatalf("GET %s: PD says %d %s", path, status, body)
 	}
+
 	if err := json.Unmarshal([]byte(body), out); err != nil {
 		b.Fatalf("GET %s: %v\n%s", path, err, body)
 	}
@@ -110,11 +120,14 @@ func (b *bench) stores() map[uint64]pdStore {
 	var list struct {
 		Stores []pdStore `json:"stores"`
 	}
+
 	b.read(allStates, &list)
+
 	stores := make(map[uint64]pdStore)
 	for _, s := range list.Stores {
 		stores[s.Store.ID] = s
 	}
+
 	return stores
 }
 
@@ -130,7 +143,9 @@ func (b *bench) regionsOn(id uint64) int {
 	var list struct {
 		Count int `json:"count"`
 	}
+
 	b.read(fmt.Sprintf("/regions/store/%d", id), &list)
+
 	return list.Count
 }
 
@@ -139,6 +154,7 @@ func (b *bench) limits() map[string]map[string]float64 {
 	b.Helper()
 	limits := make(map[string]map[string]float64)
 	b.read("/stores/limit", &limits)
+
 	return limits
 }
 
@@ -148,23 +164,35 @@ type picture map[string]string
 
 func (b *bench) picture() picture {
 	b.Helper()
+
 	p := make(picture)
-	for _, path := range []string{"/stores/limit", "/config", "/schedulers", "/scheduler-config/evict-leader-scheduler/list", "/config/rules", "/config/region-label/rules"} {
+	for _, path := range []string{
+		"/stores/limit",
+		"/config",
+		"/schedulers",
+		"/scheduler-config/evict-leader-scheduler/list",
+		"/config/rules",
+		"/config/region-label/rules",
+	} {
 		status, body := b.ask(http.MethodGet, path, nil)
 		if path == "/schedulers" {
 			body = sortedNames(body)
 		}
+
 		p[path] = fmt.Sprintf("%d %s", status, body)
 	}
+
 	text, err := os.ReadFile(b.Topology())
 	b.must(err)
 	p["topology"] = string(text)
+
 	stores := b.stores()
 	for _, id := range slices.Sorted(maps.Keys(stores)) {
 		// The words for a silent store change by themselves.
 		name := strings.NewReplacer("Disconnected", "Up", "Down", "Up").Replace(stores[id].Store.StateName)
 		p["stores"] += fmt.Sprintf("%d %s %s %v\n", id, stores[id].Store.Address, name, stores[id].Store.Destroyed)
 	}
+
 	return p
 }
 
@@ -175,13 +203,16 @@ func sortedNames(list string) string {
 	if json.Unmarshal([]byte(list), &names) != nil {
 		return list
 	}
+
 	slices.Sort(names)
+
 	return strings.Join(names, " ")
 }
 
 // wantSame compares two pictures.
 func (b *bench) wantSame(before, after picture) {
 	b.Helper()
+
 	for part := range before {
 		if before[part] != after[part] {
 			b.Errorf("%s changed:\n%s", part, differences(before[part], after[part]))
@@ -200,22 +231,27 @@ func differences(before, after string) string {
 			}
 		}
 	}
+
 	return b.String()
 }
 
 // evicting are the stores under evict-leader.
 func (b *bench) evicting() []string {
 	b.Helper()
+
 	status, body := b.ask(http.MethodGet, "/scheduler-config/evict-leader-scheduler/list", nil)
 	if status == http.StatusNotFound {
 		return nil
 	}
+
 	var list struct {
 		Ranges map[string]any `json:"store-id-ranges"`
 	}
+
 	if err := json.Unmarshal([]byte(body), &list); err != nil {
 		b.Fatalf("evict-leader: %d %s", status, body)
 	}
+
 	return slices.Sorted(maps.Keys(list.Ranges))
 }
 
@@ -229,17 +265,23 @@ func (b *bench) awaitStoreLimits(rates map[string]float64) {
 		var schedule struct {
 			StoreLimit map[string]map[string]float64 `json:"store-limit"`
 		}
+
 		b.read("/config/schedule", &schedule)
+
 		complete := true
 		for _, s := range slices.Concat(b.tikv(), b.tiflash()) {
 			if maps.Equal(schedule.StoreLimit[strconv.FormatUint(s.ID, 10)], rates) {
 				continue
 			}
+
 			complete = false
+
 			for kind, rate := range rates {
-				b.tell(http.MethodPost, fmt.Sprintf("/store/%d/limit", s.ID), map[string]any{"rate": rate, "type": kind})
+				b.tell(http.MethodPost, fmt.Sprintf("/store/%d/limit", s.ID),
+					map[string]any{"rate": rate, "type": kind})
 			}
 		}
+
 		return complete
 	})
 }
@@ -264,6 +306,7 @@ func (r *regionInPD) stores() []uint64 {
 	for _, p := range r.Peers {
 		ids = append(ids, p.Store)
 	}
+
 	return ids
 }
 
@@ -273,5 +316,6 @@ func (b *bench) pdRegions() []regionInPD {
 	var list struct{ Regions []regionInPD }
 	b.read("/regions", &list)
 	slices.SortFunc(list.Regions, func(x, y regionInPD) int { return cmp.Compare(x.Start, y.Start) })
+
 	return list.Regions
 }

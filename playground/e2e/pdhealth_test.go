@@ -30,6 +30,7 @@ func startBarePD(t testing.TB, members int, settings map[string]any) *barePD {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { network.Close() })
 
 	cfg := pd.Config{Dir: tempDir(t), ServerBinary: os.Getenv("PD_SERVER"), Settings: settings}
@@ -41,6 +42,7 @@ func startBarePD(t testing.TB, members int, settings map[string]any) *barePD {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = cluster.Close() })
 
 	return &barePD{Cluster: cluster, t: t}
@@ -56,6 +58,7 @@ func (p *barePD) ebb(args ...string) (out, messages string, code int) {
 	if cmd.ProcessState == nil {
 		p.t.Fatal(err)
 	}
+
 	return stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()
 }
 
@@ -85,37 +88,51 @@ func TestPDHealthFindsFullDatabase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	etcd := client.Etcd(p.Endpoints()[0])
+
 	// PD has no stores here. With this key there is something to back up.
 	members, err := client.Members(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	raft := pdclient.KV{Key: fmt.Appendf(nil, "/pd/%d/raft", members.ClusterID), Value: append(binary.AppendUvarint([]byte{8}, members.ClusterID), 16, 3)}
+
+	raft := pdclient.KV{
+		Key:   fmt.Appendf(nil, "/pd/%d/raft", members.ClusterID),
+		Value: append(binary.AppendUvarint([]byte{8}, members.ClusterID), 16, 3),
+	}
+
 	if _, err := etcd.Txn(t.Context(), nil, []pdclient.KV{raft}, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	key, value := []byte("flood"), bytes.Repeat([]byte("x"), 1<<20)
 	for i := 0; err == nil; i++ {
 		if i > 100 {
 			t.Fatal("the quota has no effect")
 		}
+
 		_, err = etcd.Txn(t.Context(), nil, []pdclient.KV{{Key: key, Value: value}}, nil)
 	}
+
 	t.Log(err)
 	p.wantHealth("no-space", 3)
+
 	if out, messages, code := p.ebb("pd", "backup", "--dir", t.TempDir()); code != 0 {
 		t.Errorf("backup of a PD without a leader: exit code %d\n%s%s", code, out, messages)
 	}
+
 	doc, err := os.ReadFile(filepath.Join("..", "..", "docs", "metadata.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, cure, _ := strings.Cut(string(doc), "```bash\npds=(")
 	_, cure, _ = strings.Cut(cure, "\n")
 	cure, _, _ = strings.Cut(cure, "```")
 	if out, err := exec.Command("bash", "-euc", "pds=("+strings.Join(p.Endpoints(), " ")+")\n"+cure).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	p.wantHealth("healthy", 0)
 }

@@ -20,19 +20,23 @@ func BenchmarkPlans(b *testing.B) {
 	for i := range 100 {
 		table := func(id int) string { return fmt.Sprintf("7480000000000000FF%02X00000000000000F8", id) }
 		rule, err := json.Marshal(map[string]any{
-			"group_id": fmt.Sprintf("TiDB_DDL_%d", i), "id": "policy", "role": "follower", "count": 1, "start_key": table(i), "end_key": table(i + 1),
+			"group_id": fmt.Sprintf("TiDB_DDL_%d", i), "id": "policy", "role": "follower", "count": 1,
+			"start_key": table(i), "end_key": table(i + 1),
 			"label_constraints": []map[string]any{{"key": "zone", "op": "in", "values": []string{"z1"}}},
 		})
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		resp, err := http.Post(url+"/pd/api/v1/config/rule", "application/json", bytes.NewReader(rule))
 		if err != nil || resp.StatusCode != http.StatusOK {
 			body, _ := io.ReadAll(resp.Body)
 			b.Fatalf("%s, %v", body, err)
 		}
+
 		resp.Body.Close()
 	}
+
 	for _, verb := range [][]string{{"scale-in", "--dry-run"}, {"check"}, {"diagnose"}} {
 		b.Run(verb[0], func(b *testing.B) {
 			var ours, reading time.Duration
@@ -42,11 +46,14 @@ func BenchmarkPlans(b *testing.B) {
 				reading += time.Since(begun)
 				c := exec.Command(program, append(verb, "-u", url, "-N", leaver)...)
 				begun = time.Now()
+
 				if out, err := c.CombinedOutput(); err != nil {
 					b.Fatalf("%v\n%s", err, out)
 				}
+
 				ours += time.Since(begun)
 			}
+
 			b.ReportMetric(ours.Seconds()/float64(b.N), "s")
 			b.ReportMetric(ours.Seconds()/reading.Seconds(), "x-of-reading")
 		})
@@ -63,17 +70,21 @@ func readAll(b *testing.B, url, store string) {
 			return
 		}
 		defer resp.Body.Close()
+
 		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 			b.Error(err)
 		}
 	}
+
 	var wg sync.WaitGroup
 	for _, path := range []string{
-		"/stores?state=0&state=1&state=2", "/stores/limit", "/config/schedule", "/config/replicate", "/config/rules", "/config/placement-rule",
+		"/stores?state=0&state=1&state=2", "/stores/limit", "/config/schedule", "/config/replicate", "/config/rules",
+		"/config/placement-rule",
 		"/members", "/health", "/operators", "/stats/region?start_key=&end_key=FF",
 	} {
 		wg.Go(func() { get(path) })
 	}
+
 	wg.Wait()
 	get("/regions/store/" + store)
 }

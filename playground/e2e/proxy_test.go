@@ -50,23 +50,28 @@ type rule struct {
 func startProxy(t *testing.T, members []string) *proxy {
 	t.Helper()
 	p := &proxy{}
+
 	var pairs []string
 	for _, member := range members {
 		target, err := url.Parse(member)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		server := httptest.NewServer(p.front(target))
 		t.Cleanup(server.Close)
 		p.servers = append(p.servers, server)
 		pairs = append(pairs, member, server.URL)
 	}
+
 	p.names = strings.NewReplacer(pairs...)
+
 	t.Cleanup(func() {
 		for _, bad := range p.forbidden() {
 			t.Error(bad)
 		}
 	})
+
 	return p
 }
 
@@ -75,6 +80,7 @@ func (p *proxy) urls() []string {
 	for i, s := range p.servers {
 		urls[i] = s.URL
 	}
+
 	return urls
 }
 
@@ -85,15 +91,18 @@ func (p *proxy) front(target *url.URL) http.Handler {
 		// A member that is away is a broken connection, not a bad gateway.
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next := http.Handler(member)
 		if path := strings.TrimPrefix(r.URL.Path, api); path == "/members" || path == "/health" {
 			next = edited(member, func(body string) string { return p.names.Replace(body) })
 		}
+
 		if serve := p.record(r); serve != nil {
 			serve(w, r, next)
 			return
 		}
+
 		next.ServeHTTP(w, r)
 	})
 }
@@ -102,6 +111,7 @@ func (p *proxy) front(target *url.URL) http.Handler {
 func (p *proxy) record(r *http.Request) func(http.ResponseWriter, *http.Request, http.Handler) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	c := call{
 		method: r.Method, path: strings.TrimPrefix(r.URL.Path, api), query: r.URL.Query(),
 		rawQuery: r.URL.RawQuery, caller: r.Header.Get("X-Caller-ID"),
@@ -109,12 +119,14 @@ func (p *proxy) record(r *http.Request) func(http.ResponseWriter, *http.Request,
 	if c.path == "/v3/kv/range" || c.path == "/v3/lease/keepalive" {
 		c.method = http.MethodGet // etcd's gateway takes everything as POST
 	}
+
 	p.calls = append(p.calls, c)
 	for _, rule := range p.rules {
 		if rule.method == c.method && rule.path == c.path || rule.method == "" && c.method != http.MethodGet {
 			return rule.serve
 		}
 	}
+
 	return nil
 }
 
@@ -123,13 +135,16 @@ func edited(next http.Handler, change func(body string) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer := httptest.NewRecorder()
 		next.ServeHTTP(answer, r)
+
 		body := answer.Body.Bytes()
 		if answer.Code == http.StatusOK {
 			body = []byte(change(string(body)))
 		}
+
 		for name, values := range answer.Header() {
 			w.Header()[name] = values
 		}
+
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 		w.WriteHeader(answer.Code)
 		_, _ = bytes.NewReader(body).WriteTo(w)
@@ -173,7 +188,10 @@ func (p *proxy) writes() []call {
 
 // deletes are the DELETE requests, without those that release PD's maintenance lock.
 func (p *proxy) deletes() []call {
-	return slices.DeleteFunc(p.made(http.MethodDelete), func(c call) bool { return strings.Contains(c.path, "/maintenance/") })
+	return slices.DeleteFunc(p.made(http.MethodDelete), func(c call) bool {
+		return strings.Contains(c.path,
+			"/maintenance/")
+	})
 }
 
 // forbidden lists the requests that ebb must never send, whatever it was told:
@@ -197,5 +215,6 @@ func (p *proxy) forbidden() []string {
 			bad = append(bad, c.String()+": does not say who calls")
 		}
 	}
+
 	return bad
 }

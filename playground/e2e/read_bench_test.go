@@ -44,6 +44,7 @@ func BenchmarkReading(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	pd, want := startLargePD(b, regions)
 
 	ebb := func(args ...string) func() string {
@@ -127,6 +128,7 @@ func cpuTime(b *testing.B) (sum time.Duration) {
 		if err := syscall.Getrusage(who, &usage); err != nil {
 			b.Fatal(err)
 		}
+
 		sum += time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	}
 
@@ -142,6 +144,7 @@ func startLargePD(b *testing.B, regions int) (pd *barePD, lost []string) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	joinStores(b, srv)
 
 	cache := srv.GetRaftCluster().GetBasicCluster()
@@ -157,6 +160,7 @@ func startLargePD(b *testing.B, regions int) (pd *barePD, lost []string) {
 	for _, s := range cache.GetStores() { // they stay alive, however long a run takes
 		cache.PutStore(s.Clone(core.SetLastHeartbeatTS(time.Now().Add(time.Hour))))
 	}
+
 	cache.UpdateAllStoreStatus()
 
 	return pd, lost
@@ -200,6 +204,7 @@ func largeRegion(i, n int) *core.RegionInfo {
 		Id: uint64(10_000_001 + 4*i), StartKey: start(i), EndKey: start(i + 1),
 		RegionEpoch: &metapb.RegionEpoch{ConfVer: 20, Version: 3000},
 	}
+
 	for k := range uint64(3) {
 		meta.Peers = append(meta.Peers, &metapb.Peer{Id: meta.Id + k + 1, StoreId: 1 + (uint64(i)+5*k)%largeStores})
 	}

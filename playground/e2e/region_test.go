@@ -16,6 +16,7 @@ func TestRegionsWhileLeaderMoves(t *testing.T) {
 	b := newBench(t, setup{members: 3, regions: 14_000})
 
 	var pages atomic.Int64
+
 	b.proxy.on(http.MethodGet, "/regions/key", func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		if pages.Add(1) == 3 {
 			if err := b.Members().TransferLeader(t.Context(), ""); err != nil {

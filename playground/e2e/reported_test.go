@@ -18,6 +18,7 @@ func busyBench(t *testing.T, limit float64) (b *bench, leaver, receiver uint64) 
 	t.Helper()
 	b = newBench(t, setup{zones: 3, regions: 2000, speed: 1, limit: limit})
 	b.Fleet().BusyClients(0.3)
+
 	return b, b.tikv()[4].ID, b.tikv()[1].ID
 }
 
@@ -34,12 +35,15 @@ func TestFastScaleInSparesClients(t *testing.T) {
 	r := b.start("scale-in", "-N", strconv.FormatUint(leaver, 10), "--wait", "--tune", "--yes")
 	r.awaitType("speed")
 	before := b.regionsOn(leaver)
+
 	b.await("a part of the Regions has left", func() bool {
 		if b.tooSlow(receiver) {
 			b.Fatalf("store %d became so slow that PD took its leaders", receiver)
 		}
+
 		return b.regionsOn(leaver) < before-15
 	})
+
 	r.signal(os.Interrupt)
 	b.wantCode(r.wait(), 7)
 }
@@ -49,6 +53,7 @@ func TestStoreThatWasSlow(t *testing.T) {
 	b, leaver, receiver := busyBench(t, 100)
 	b.leave(store.StoreState{ID: leaver})
 	b.await("PD takes the leaders of the slow store", func() bool { return b.tooSlow(receiver) })
+
 	b.await("diagnose names the slow store", func() bool {
 		d := b.diagnose()
 		return slices.ContainsFunc(d.Causes, func(c namedCause) bool { return slices.Contains(c.Stores, receiver) })
@@ -63,13 +68,16 @@ func TestPDKnowsLess(t *testing.T) {
 		b := b.in(t)
 		id, err := b.Fleet().RegisterStore(b.Context())
 		b.must(err)
+
 		if s := b.stores()[id]; s.Store.StateName != "Down" || s.Status.Heartbeat.Unix() != 0 {
 			t.Errorf("PD says %+v", s)
 		}
+
 		if r := b.runRaw("display", b.Topology(), "-u", b.endpoints); !strings.Contains(r.out, "none yet") {
 			t.Errorf("display:\n%s", r.out)
 		}
 	})
+
 	t.Run("incomplete list", func(t *testing.T) {
 		b := b.in(t)
 		b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true})) // or PD replaces the orphan peers
@@ -77,10 +85,12 @@ func TestPDKnowsLess(t *testing.T) {
 		b.must(err)
 		b.await("PD knows the orphan peers", func() bool { return b.regionsOn(lost) == 5 })
 		b.must(b.Members().LoseRegions(b.Context(), lost, math.MaxInt))
+
 		_, counts := b.ask(http.MethodGet, "/stats/region", nil)
 		if b.regionsOn(lost) != 0 || !strings.Contains(counts, `"997": 5`) {
 			t.Errorf("PD lists %d Regions, and counts %s", b.regionsOn(lost), counts)
 		}
+
 		if list := b.orphans(3); len(list) != len(hit) {
 			t.Errorf("ebb lists %+v", list)
 		}
@@ -95,23 +105,30 @@ func TestOperatorWaitsForADeadStore(t *testing.T) {
 	dead := b.tikv()[3]
 	b.must(b.Fleet().StopStore(dead.ID))
 	regions := b.Fleet().Regions(store.RegionFilter{})
+
 	i := slices.IndexFunc(regions, func(r store.RegionState) bool {
 		return !slices.ContainsFunc(r.Peers, func(p store.PeerState) bool { return p.Store == dead.ID })
 	})
+
 	r := regions[i]
+
 	b.tell(http.MethodPost, "/operators", map[string]any{
 		"name": "transfer-peer", "region_id": r.ID, "from_store_id": r.Peers[0].Store, "to_store_id": dead.ID,
 	})
+
 	b.await("the Region has a peer on the dead store", func() bool {
 		now := b.Fleet().Regions(store.RegionFilter{})
 		return slices.ContainsFunc(now[i].Peers, func(p store.PeerState) bool { return p.Store == dead.ID })
 	})
+
 	if _, operators := b.ask(http.MethodGet, "/operators", nil); !strings.Contains(operators, "admin-move-peer") {
 		t.Errorf("PD has the operators %s", operators)
 	}
+
 	b.awaitSilent(dead)
 	end := b.writeOff(dead).wait()
 	b.wantCode(end, 0)
+
 	if !strings.Contains(end.out, `"kind":"cancel-operators"`) {
 		t.Errorf("no operator was cancelled:\n%s", end.out)
 	}

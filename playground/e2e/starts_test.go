@@ -7,21 +7,49 @@ import (
 
 // The ways in which a TiKV does not start, with the last line of its log (TiKV 8.5).
 var failedStarts = []struct{ log, says, next string }{
-	{"the maximum number of open file descriptors is too small, got 1024, expect greater or equal to 82920", "too few open files", "LimitNOFILE"},
-	{"failed to create raft engine: Other(\"IO Error: Too many open files (os error 24)\")", "too many open files", "LimitNOFILE"},
-	{"failed to create kv engine: Engine(Status { code: IoError, state: \"IO error: No space left on device: While appending to file: /data/db/000123.log\" })", "no space left on device", "free space"},
+	{
+		"the maximum number of open file descriptors is too small, got 1024, expect greater or equal to 82920",
+		"too few open files",
+		"LimitNOFILE",
+	},
+	{
+		"failed to create raft engine: Other(\"IO Error: Too many open files (os error 24)\")",
+		"too many open files",
+		"LimitNOFILE",
+	},
+	{
+		"failed to create kv engine: Engine(Status { code: IoError, state: \"IO error: No space left on device: While appending to file: /data/db/000123.log\" })",
+		"no space left on device",
+		"free space",
+	},
 	{"disk probe timed out", "disk probe timed out", "check the disk"},
 	{"failed to open log file: Read-only file system (os error 30)", "read-only file system", "check the disk"},
-	{"failed to create raft engine: Other(\"IO Error: Input/output error (os error 5)\")", "input/output error", "check the disk"},
-	{"cluster ID mismatch, local 7 != remote 8, you are trying to connect to another cluster, please reconnect to the correct PD", "cluster ID mismatch", "--pd"},
+	{
+		"failed to create raft engine: Other(\"IO Error: Input/output error (os error 5)\")",
+		"input/output error",
+		"check the disk",
+	},
+	{
+		"cluster ID mismatch, local 7 != remote 8, you are trying to connect to another cluster, please reconnect to the correct PD",
+		"cluster ID mismatch",
+		"--pd",
+	},
 	{"lock /data/db failed, maybe another instance is using this directory.", "another process uses", "ss -tlnp"},
 	{"failed to bind status server: Address already in use (os error 98)", "another process uses its port", "ss -tlnp"},
 	{"failed to create dir /data/snap: Permission denied (os error 13)", "permission denied", "give the directories"},
 	{"version should compatible with version 8.5.0, got 7.5.0", "its version is older", "upgrade TiKV"},
 	{"label configuration is incorrect, need to specify the key: zone", "location-labels", "edit-config"},
-	{"data dir have been changed, former data dir is /data, current data dir is /data2, please check if it is expected.", "its directories were changed", "set the directories back"},
+	{
+		"data dir have been changed, former data dir is /data, current data dir is /data2, please check if it is expected.",
+		"its directories were changed",
+		"set the directories back",
+	},
 	{"thread 'main' has an unheard-of problem", "an unheard-of problem", "log/tikv.log"},
-	{"panic_mark_file /data/panic_mark_file exists, there must be something wrong with the db. Do not remove the panic_mark_file and force the TiKV node to restart.", "its data is damaged", "ebb scale-in"},
+	{
+		"panic_mark_file /data/panic_mark_file exists, there must be something wrong with the db. Do not remove the panic_mark_file and force the TiKV node to restart.",
+		"its data is damaged",
+		"ebb scale-in",
+	},
 }
 
 // A store that does not start is asked itself, and the first line says why.
@@ -29,19 +57,25 @@ func TestStoresThatDoNotStart(t *testing.T) {
 	b := newHostedBench(t, setup{tikv: 5, regions: 100, limit: 600})
 	failing := b.tikv()[4]
 	keys := []string{"-i", b.Hosts().KeyFile(), "--known-hosts", b.Hosts().KnownHosts()}
+
 	var last diagnosis
 	for i, start := range failedStarts {
 		b.must(b.Fleet().FailStart(failing.ID, start.log))
+
 		if i == 0 {
 			b.awaitSilent(failing)
 		}
+
 		b.await("diagnose says "+start.says, func() bool {
 			last = b.diagnose(keys...)
 			c := last.of("D23")
-			return c != nil && strings.Contains(last.Headline, "does not start") && strings.Contains(last.Headline, start.says) && strings.Contains(c.Next, start.next)
+			return c != nil && strings.Contains(last.Headline, "does not start") &&
+				strings.Contains(last.Headline, start.says) && strings.Contains(c.Next, start.next)
 		})
+
 		t.Logf("%s\n    next: %s", last.Headline, last.of("D23").Next)
 	}
+
 	// The last one is for ebb to mend.
 	b.wantCode(b.overSSH("scale-in", "-N", failing.Address, "--wait", "--interval", "200ms", "--yes"), 0)
 	b.wantEmptied(failing.ID)

@@ -13,8 +13,10 @@ import (
 // limit sets the add-peer limit of all stores.
 func (b *bench) limit(perMinute float64) {
 	b.Helper()
+
 	for _, s := range b.tikv() {
-		b.tell(http.MethodPost, fmt.Sprintf("/store/%d/limit", s.ID), map[string]any{"type": "add-peer", "rate": perMinute})
+		b.tell(http.MethodPost, fmt.Sprintf("/store/%d/limit", s.ID),
+			map[string]any{"type": "add-peer", "rate": perMinute})
 	}
 }
 
@@ -28,16 +30,22 @@ func TestRaisedLimitsAreFelt(t *testing.T) {
 	leaver := b.tikv()[0]
 	b.limit(0.0001)
 	b.leave(leaver)
+
 	b.await("the limits are used up", func() bool {
 		d := b.diagnose()
 		return d.of("D03") != nil && d.of("D03").Result == "problem"
 	})
+
 	b.limit(noBrake)
 	// Until five minutes after the start of PD, ebb can take its silence for a slow beginning.
 	const patience = 8 * time.Minute
-	run := b.startRaw("scale-in", "-u", b.endpoints, "-N", fmt.Sprint(leaver.ID), "--wait", "--yes", "--timeout", patience.String(), "-o", "json")
+
+	run := b.startRaw("scale-in", "-u", b.endpoints, "-N", fmt.Sprint(leaver.ID), "--wait", "--yes", "--timeout",
+		patience.String(), "-o", "json")
+
 	run.awaitWithin(patience, "the end", func(e event) bool { return e.Type == "summary" })
 	b.wantCode(run.wait(), 0)
+
 	if b.pdState(leaver.ID) != "Tombstone" {
 		t.Errorf("store %d is %s", leaver.ID, b.pdState(leaver.ID))
 	}
@@ -55,9 +63,11 @@ func TestTooFewReplicas(t *testing.T) {
 	b.wantCode(r, 0)
 
 	d := b.diagnose()
-	if c := d.of("D39"); c == nil || c.Result != "problem" || !strings.Contains(c.Next, "config set replica-schedule-limit 64") {
+	if c := d.of("D39"); c == nil || c.Result != "problem" ||
+		!strings.Contains(c.Next, "config set replica-schedule-limit 64") {
 		t.Fatalf("%+v", d.Causes)
 	}
+
 	b.config(map[string]any{"schedule.replica-schedule-limit": 64})
 	b.await("the Region has three replicas", func() bool { return len(b.region(region).Peers) == 3 })
 	b.await("nothing is left to say", func() bool { d := b.diagnose(); return d.of("D39") == nil })

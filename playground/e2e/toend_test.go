@@ -21,11 +21,13 @@ func TestScaleInToEnd(t *testing.T) {
 	args := []string{"-N", names, "--one-by-one", "--prune", "--interval", "200ms", "--yes"}
 
 	b.wantCode(b.overSSH("scale-in", append(args, "--dry-run")...), 0)
+
 	// A host that could not be cleaned at the end is found at the beginning.
 	r := b.overSSH("scale-in", append(args, "--ssh-user", "stranger")...)
 	if r.code == 0 || !strings.Contains(r.errs, "could not be cleaned afterwards") {
 		t.Errorf("a user who cannot log in: exit %d\n%s", r.code, r.errs)
 	}
+
 	b.wantSame(before, b.picture())
 
 	b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true}))
@@ -33,9 +35,11 @@ func TestScaleInToEnd(t *testing.T) {
 	run.awaitType("watching")
 	run.signal(syscall.SIGKILL)
 	run.wait()
+
 	if b.pdState(first.ID) != "Offline" || b.pdState(second.ID) != "Up" {
 		t.Fatalf("store %d is %s, store %d is %s", first.ID, b.pdState(first.ID), second.ID, b.pdState(second.ID))
 	}
+
 	b.wantTree(disks)
 	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))
 
@@ -48,19 +52,25 @@ func TestScaleInToEnd(t *testing.T) {
 			if e.Type == "step" { // PD was quicker: the store had left before the command began
 				return e.Step.Step.Kind == "verify-stopped" && e.Step.Step.StoreID == moment.store
 			}
+
 			return e.Type == moment.event && e.Store.ID == moment.store
 		})
+
 		run.signal(syscall.SIGKILL)
 		run.wait()
 	}
+
 	b.wantCode(b.overSSH("scale-in", args...), 0)
 	b.wantGone(disks, b.tree(), slices.Concat(places(first, true), places(second, true), places(flash, true)))
+
 	for _, s := range leavers {
 		b.wantDead(s)
+
 		if state := b.pdState(s.ID); state != "" {
 			t.Errorf("PD still calls store %d %s", s.ID, state)
 		}
 	}
+
 	// Once more, nothing is left to do.
 	after := b.picture()
 	b.wantCode(b.overSSH("scale-in", args...), 0)

@@ -15,6 +15,7 @@ func (b *bench) fast(id uint64) bool {
 	b.Helper()
 	before := b.regionsOn(id)
 	time.Sleep(5 * time.Second)
+
 	return before-b.regionsOn(id) > 4*15
 }
 
@@ -28,9 +29,11 @@ func TestTuneAndRestore(t *testing.T) {
 	first := b.startRaw("tune", "apply", "-u", b.endpoints, "--max", "--yes", "-o", "json")
 	first.awaitType("speed")
 	b.await("the Regions leave faster", func() bool { return b.fast(s.ID) })
+
 	if got := b.limits(); fmt.Sprint(got) != fmt.Sprint(before) {
 		t.Errorf("PD's own limits are %v, were %v", got, before)
 	}
+
 	b.must(b.Fleet().IgnoreOperators(store.Obedience{Ignore: true})) // Regions are left for the end
 	b.wantCode(b.runRaw("tune", "restore", "-u", b.endpoints, "--yes"), 0)
 	b.must(b.Fleet().IgnoreOperators(store.Obedience{}))

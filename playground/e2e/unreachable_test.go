@@ -24,11 +24,14 @@ func (b *bench) wantNothingPruned(code int, disks tree, args ...string) string {
 	before, writes := b.picture(), len(b.proxy.writes())
 	r := b.overSSH("prune", append(args, "--yes")...)
 	b.wantCode(r, code)
+
 	if now := b.proxy.writes(); len(now) > writes {
 		b.Errorf("PD was told: %v", now[writes:])
 	}
+
 	b.wantSame(before, b.picture())
 	b.wantTree(disks)
+
 	return r.out + r.errs
 }
 
@@ -43,12 +46,17 @@ func TestPruneOfUnreachableHosts(t *testing.T) {
 	text := b.topologyText()
 
 	b.breakSSH(ill, hosts.SSHFault{SudoPassword: new("secret")})
-	if said := b.wantNothingPruned(5, disks, "-N", addresses(leavers)); !strings.Contains(said, "password is required") || !strings.Contains(said, ill.Host) {
+
+	if said := b.wantNothingPruned(5, disks, "-N", addresses(leavers)); !strings.Contains(said,
+		"password is required") ||
+		!strings.Contains(said, ill.Host) {
 		t.Errorf("of sudo and its password it says:\n%s", said)
 	}
+
 	b.breakSSH(ill, hosts.SSHFault{SudoPassword: new("")})
 
 	b.must(b.hostOf(ill).Down())
+
 	if said := b.wantNothingPruned(5, disks, "-N", addresses(leavers)); !strings.Contains(said, "--skip-unreachable") {
 		t.Errorf("of the host that is down it says:\n%s", said)
 	}
@@ -57,24 +65,30 @@ func TestPruneOfUnreachableHosts(t *testing.T) {
 	// in PD, or PD would take the store back when its host boots.
 	b.wantCode(b.overSSH("prune", "-N", addresses(leavers), "--skip-unreachable", "--yes"), 0)
 	b.wantGone(disks, b.tree(), places(well, true))
+
 	if got, want := b.topologyText(), without(text, leavers...); got != want {
 		t.Errorf("topology:\n%s", differences(want, got))
 	}
-	if left := b.runRaw("audit", "-t", b.Topology(), "-u", b.endpoints, "--jq", ".hosts[].address"); !strings.Contains(left.out, ill.Address) {
+
+	if left := b.runRaw("audit", "-t", b.Topology(), "-u", b.endpoints, "--jq", ".hosts[].address"); !strings.Contains(left.out,
+		ill.Address) {
 		t.Errorf("the record does not say what is left: %s%s", left.out, left.errs)
 	}
 
 	// The host boots with its unit enabled.
 	b.must(b.hostOf(ill).Up())
+
 	for _, s := range leavers {
 		if got := b.pdState(s.ID); got != "Tombstone" {
 			t.Errorf("PD says %q of store %d", got, s.ID)
 		}
 	}
+
 	b.wantCode(b.overSSH("prune", "-N", ill.Address, "--yes"), 0)
 	b.wantPruned(disks, text, leavers)
 	again := b.runRaw("prune", "-t", b.Topology(), "-u", b.endpoints, "--yes")
 	b.wantCode(again, 0)
+
 	if !strings.Contains(again.errs, "nothing to prune") {
 		t.Errorf("the last run says:\n%s%s", again.out, again.errs)
 	}
@@ -91,13 +105,16 @@ func TestPruneOfAHostThatIsGone(t *testing.T) {
 	b.wantCode(b.overSSH("prune", "--skip-unreachable", "--yes"), 0)
 	b.wantCode(b.overSSH("prune", "--yes"), 0)
 	b.wantCode(b.overSSH("prune", "-N", leaver.Address, "--skip-unreachable", "--yes"), 0)
+
 	// PD's record keeps the old TiKV out, should the machine come back after all.
 	if state := b.pdState(leaver.ID); state != "Tombstone" {
 		t.Errorf("PD says %q of the store", state)
 	}
+
 	if got, want := b.topologyText(), without(text, leaver); got != want {
 		t.Errorf("topology:\n%s", differences(want, got))
 	}
+
 	disks := b.tree()
 	b.must(b.hostOf(leaver).Up())
 	b.wantCode(b.overSSH("prune", "--yes"), 0)
@@ -118,12 +135,15 @@ func TestPruneWithANewMachineAtTheAddress(t *testing.T) {
 	b.must(err)
 	b.await("the new store joins", func() bool { return b.pdState(id) == "Up" })
 	disks := b.tree()
+
 	for _, args := range [][]string{{"prune", "--yes"}, {"prune", "-N", fmt.Sprint(old.ID), "--yes"}} {
 		b.wantCode(b.overSSH(args[0], args[1:]...), 0)
+
 		if state := b.pdState(old.ID); state != "Tombstone" {
 			t.Errorf("after %v PD says %q of the old store: nothing keeps it out any more", args, state)
 		}
 	}
+
 	b.wantTree(disks)
 	b.wantAlive(b.truth(id))
 
@@ -133,6 +153,7 @@ func TestPruneWithANewMachineAtTheAddress(t *testing.T) {
 	b.retire(b.truth(id))
 	b.wantCode(b.overSSH("prune", "--yes"), 0)
 	b.wantDead(b.truth(id))
+
 	if state := b.pdState(old.ID); state != "Tombstone" {
 		t.Errorf("PD says %q of the old store", state)
 	}
@@ -147,18 +168,22 @@ func TestPruneOfAHostWithAnotherKey(t *testing.T) {
 	b.retire(leaver)
 	first := b.overSSH("prune", "-N", leaver.Address, "--dry-run")
 	b.wantCode(first, 0)
+
 	if !strings.Contains(first.errs, "first login on 1 host") {
 		t.Errorf("it does not say that the host is new:\n%s", first.errs)
 	}
+
 	b.breakSSH(leaver, hosts.SSHFault{NewKey: true})
 
 	file := b.Hosts().KnownHosts()
 	known, err := os.ReadFile(file)
 	b.must(err)
+
 	said := b.wantNothingPruned(5, disks, "-N", leaver.Address)
 	if !strings.Contains(said, file+":1 ") || !strings.Contains(said, "ssh-keygen -R") {
 		t.Errorf("it does not name the line of %s, and the way forward:\n%s", file, said)
 	}
+
 	if now, err := os.ReadFile(file); err != nil || string(now) != string(known) {
 		t.Errorf("known_hosts has changed (%v)", err)
 	}
@@ -174,25 +199,35 @@ func TestPruneWithABrokenConnection(t *testing.T) {
 	text := b.topologyText()
 
 	run := b.startOverSSH("prune", "-N", leaver.Address, "--yes")
-	run.await("the unit file to go", func(e event) bool { return e.Type == "step" && e.Step.Step.Kind == "remove-unit-file" })
+
+	run.await("the unit file to go", func(e event) bool {
+		return e.Type == "step" &&
+			e.Step.Step.Kind == "remove-unit-file"
+	})
+
 	b.breakSSH(leaver, hosts.SSHFault{CutNext: new(true)})
 	r := run.wait()
 	b.wantCode(r, 8)
+
 	unknown := 0
 	for _, e := range r.of("step") {
 		if e.Step.Result == "unknown" {
 			unknown++
 		}
 	}
+
 	if unknown != 1 {
 		t.Errorf("%d steps with an unknown outcome, want 1:\n%s", unknown, r.out)
 	}
+
 	if got := b.topologyText(); got != text {
 		t.Errorf("the topology was edited over a host that is not clean:\n%s", differences(text, got))
 	}
+
 	if got := b.pdState(leaver.ID); got != "Tombstone" {
 		t.Errorf("PD says %q", got)
 	}
+
 	b.wantCode(b.overSSH("prune", "--yes"), 0)
 	b.wantPruned(disks, text, []store.StoreState{leaver})
 }

@@ -26,10 +26,14 @@ func TestPruneOfUserUnits(t *testing.T) {
 	b.wantCode(b.overSSH("prune", "-N", leaver.Address, "--yes"), 0)
 	b.wantDead(leaver)
 	unit := fmt.Sprintf("tikv-%d.service", leaver.Port)
+
 	gone := []string{
-		fmt.Sprintf("%s/deploy/tikv-%d", leaver.Host, leaver.Port), fmt.Sprintf("%s/data/tikv-%d", leaver.Host, leaver.Port),
-		filepath.Join(b.userUnitsOf(leaver), unit), filepath.Join(b.userUnitsOf(leaver), "default.target.wants", unit),
+		fmt.Sprintf("%s/deploy/tikv-%d", leaver.Host, leaver.Port),
+		fmt.Sprintf("%s/data/tikv-%d", leaver.Host, leaver.Port),
+		filepath.Join(b.userUnitsOf(leaver), unit),
+		filepath.Join(b.userUnitsOf(leaver), "default.target.wants", unit),
 	}
+
 	b.wantGone(disks, b.tree(), gone)
 }
 
@@ -41,18 +45,24 @@ func TestFenceOfUserUnits(t *testing.T) {
 	b.awaitSilent(dead)
 	r := b.overSSH("fence", "-N", dead.Address, "--observe", "20s", "--yes")
 	b.wantCode(r, 0)
+
 	if got := r.of("fence"); len(got) != 1 || got[0].Fence.Verdict != "FENCED" {
 		t.Errorf("fencing: %s", r.out)
 	}
+
 	file := filepath.Join(b.userUnitsOf(dead), fmt.Sprintf("tikv-%d.service", dead.Port))
+
 	now := b.tree()
 	if now[file] != "-> /dev/null" || now[file+".ebb-fenced"] != before[file] {
 		t.Errorf("unit file: %q, and aside %q", now[file], now[file+".ebb-fenced"])
 	}
+
 	if err := b.Fleet().StartStore(dead.ID); err == nil {
 		t.Error("its unit could be started")
 	}
-	if again := b.overSSH("fence", "-N", dead.Address, "--observe", "20s", "--yes"); again.code != 0 || strings.Contains(again.out, `"changed":true`) {
+
+	if again := b.overSSH("fence", "-N", dead.Address, "--observe", "20s", "--yes"); again.code != 0 ||
+		strings.Contains(again.out, `"changed":true`) {
 		t.Errorf("fencing what is fenced ends with %d:\n%s%s", again.code, again.out, again.errs)
 	}
 }

@@ -29,21 +29,25 @@ func startHost(t *testing.T) *Host {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { network.Close() })
 
 	dir, ip := t.TempDir(), network.Host(11)
+
 	spec := store.Spec{
 		Engine: store.TiKV, Host: ip, Port: layout.TiKVPort,
 		DeployDir: filepath.Join(dir, "hosts", ip, "deploy"), DataDir: filepath.Join(dir, "hosts", ip, "data"),
 	}
 
 	set, err := Start(Config{
-		Dir: dir, Namespaces: namespaces, Log: slog.Default(), MonitoredDir: SharedDir(dir), RestartAfter: 15 * time.Second,
-		Machines: []Machine{{IP: ip, Name: "tikv-1", Stores: []store.Spec{spec}}},
+		Dir: dir, Namespaces: namespaces, Log: slog.Default(), MonitoredDir: SharedDir(dir),
+		RestartAfter: 15 * time.Second,
+		Machines:     []Machine{{IP: ip, Name: "tikv-1", Stores: []store.Spec{spec}}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() { _ = set.Close() })
 
 	return set.hosts[0]
@@ -74,8 +78,10 @@ func TestSystemctl(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	host := startHost(t)
 	pid := regexp.MustCompile(`(?i)(pid=)[1-9][0-9]*`)
+
 	stamp := regexp.MustCompile(`(Timestamp=)[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d [A-Z]+`)
 	for _, answer := range strings.Split(string(recorded), "$ ")[1:] {
 		command, want, _ := strings.Cut(answer, "\n")

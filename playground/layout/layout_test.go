@@ -33,6 +33,7 @@ func wantSameStores(t *testing.T, text []byte, err error) {
 	t.Helper()
 
 	ours, readErr := Read(text)
+
 	ebbs, parseErr := topology.Parse("topology.yaml", text)
 
 	if err := errors.Join(err, readErr, parseErr); err != nil {

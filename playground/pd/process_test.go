@@ -18,7 +18,8 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 
-	if _, err := startEmbedded(context.Background(), endpoint{configFile: strings.TrimPrefix(os.Args[1], "--config=")}); err != nil {
+	if _, err := startEmbedded(context.Background(),
+		endpoint{configFile: strings.TrimPrefix(os.Args[1], "--config=")}); err != nil {
 		panic(err)
 	}
 
@@ -34,7 +35,8 @@ func TestServerProcesses(t *testing.T) {
 	}
 	defer network.Close()
 
-	cluster, err := Start(t.Context(), Config{Hosts: []string{network.Host(1)}, Dir: t.TempDir(), ServerBinary: os.Args[0]})
+	cluster, err := Start(t.Context(),
+		Config{Hosts: []string{network.Host(1)}, Dir: t.TempDir(), ServerBinary: os.Args[0]})
 	if err != nil {
 		t.Fatal(err)
 	}

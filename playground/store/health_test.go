@@ -14,6 +14,7 @@ func (h *health) seconds(n int, b burden, mib func(second int) int64) {
 		if mib != nil {
 			h.moved += mib(i)
 		}
+
 		h.look(time.Second, b)
 	}
 }
@@ -41,8 +42,10 @@ func TestLatencyGrowsWithSnapshots(t *testing.T) {
 	} {
 		var h health
 		h.seconds(120, burden{queries: row.queries, slowFactor: 1}, perMinute(row.regions))
+
 		if h.latency < row.least || h.latency > row.most {
-			t.Errorf("%d Regions a minute and %g of queries: %v, want %v to %v", row.regions, row.queries, h.latency, row.least, row.most)
+			t.Errorf("%d Regions a minute and %g of queries: %v, want %v to %v", row.regions, row.queries, h.latency,
+				row.least, row.most)
 		}
 	}
 }
@@ -52,6 +55,7 @@ func TestRequestsFallWithLatency(t *testing.T) {
 	var idle, busy health
 	idle.seconds(60, burden{queries: idleClients, slowFactor: 1}, nil)
 	busy.seconds(60, burden{queries: idleClients, slowFactor: 1}, perMinute(1000))
+
 	if idle.requests < 250 || idle.requests > 300 || busy.requests > idle.requests/2 {
 		t.Errorf("%.0f requests a second, and %.0f at %v", idle.requests, busy.requests, busy.latency)
 	}
@@ -61,18 +65,25 @@ func TestRequestsFallWithLatency(t *testing.T) {
 func TestSlowScore(t *testing.T) {
 	var h health
 	h.seconds(60, burden{queries: 0.97}, nil)
+
 	if h.latency > slowLatency || h.disk != 1 {
 		t.Fatalf("at %v the score is %v", h.latency, h.disk)
 	}
+
 	h.seconds(14, burden{queries: 0.99}, nil)
+
 	if h.disk != 100 {
 		t.Errorf("at %v the score is %v", h.latency, h.disk)
 	}
+
 	h.seconds(60, burden{}, nil)
+
 	if math.Round(float64(h.disk)) != 80 {
 		t.Errorf("a minute later the score is %v", h.disk)
 	}
+
 	h.seconds(240, burden{}, nil)
+
 	if h.disk != 1 {
 		t.Errorf("five minutes later the score is %v", h.disk)
 	}
@@ -85,14 +96,20 @@ func TestHangingDisk(t *testing.T) {
 		score                 float64
 	}{{5, 6, 1}, {15, 107, 16}, {20, 260, 96}, {30, 500, 100}, {60, 500, 100}} {
 		h.seconds(want.seconds-int(h.hanging.Seconds()), burden{diskHangs: true}, nil)
-		if off := math.Abs(float64(h.disk) - want.score); int(h.latency.Milliseconds()) != want.milliseconds || off > 5 {
-			t.Errorf("after %v: %v and score %v, want %d ms and about %v", h.hanging, h.latency, h.disk, want.milliseconds, want.score)
+
+		if off := math.Abs(float64(h.disk) - want.score); int(h.latency.Milliseconds()) != want.milliseconds ||
+			off > 5 {
+			t.Errorf("after %v: %v and score %v, want %d ms and about %v", h.hanging, h.latency, h.disk,
+				want.milliseconds, want.score)
 		}
 	}
+
 	if h.hanging < diskProbeTimeout {
 		t.Errorf("TiKV still runs after %v", h.hanging)
 	}
+
 	h.seconds(1, burden{}, nil)
+
 	if h.latency > time.Millisecond || h.hanging != 0 {
 		t.Errorf("the disk works again, and the latency is %v", h.latency)
 	}
@@ -101,18 +118,26 @@ func TestHangingDisk(t *testing.T) {
 func TestUnreachableStores(t *testing.T) {
 	var h health
 	h.seconds(1, burden{unreachable: []uint64{7}}, nil)
+
 	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encode(h.network)}); len(got) != 0 {
 		t.Errorf("after a moment it reports %v", got)
 	}
+
 	h.seconds(39, burden{unreachable: []uint64{7}}, nil)
-	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encode(h.network)}); len(got) != 1 || got[7] != 100 {
+
+	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encode(h.network)}); len(got) != 1 ||
+		got[7] != 100 {
 		t.Errorf("after 40 s it reports %v", got)
 	}
+
 	h.seconds(50, burden{}, nil)
+
 	if got := h.network[7]; math.Round(float64(got)) != 90 {
 		t.Errorf("50 s later the score is %v", got)
 	}
+
 	h.seconds(600, burden{}, nil)
+
 	if len(h.network) != 0 {
 		t.Errorf("ten minutes later it reports %v", h.network)
 	}
@@ -124,15 +149,19 @@ func TestHangingDiskChangesNothing(t *testing.T) {
 	r, other := w.region(1, 1, 2, 3), w.region(2, 2, 1, 3)
 	w.stores[1].diskHangs = true
 	w.change(r, learn(r, 4))
+
 	if len(r.peers) != 3 {
 		t.Error("its leader changed the Region")
 	}
+
 	w.change(other, remove(other, 1))
 	w.change(other, learn(other, 1))
 	w.pass(time.Minute)
+
 	if at := peerOnStore(other.peers, 1); at < 0 || !other.peers[at].pending {
 		t.Errorf("it received a snapshot, or another leader cannot change its Region: %+v", other.peers)
 	}
+
 	w.order(r, transferTo(r, 2))
 	w.wantLeader(r, 1)
 	w.order(other, transferTo(other, 1))
@@ -149,19 +178,24 @@ func TestPDLearnsBitByBit(t *testing.T) {
 	for id := range uint64(90) {
 		w.region(id+1, 1)
 	}
+
 	s := w.stores[1]
 	w.take(s, 90)
 	w.reportNext(s, 3)
 	known := map[uint64]bool{}
+
 	update := func() {
 		for _, r := range w.take(s, 90) {
 			known[r.id] = true
 		}
 	}
+
 	if update(); len(known) != 30 {
 		t.Errorf("PD knows %d Regions at first", len(known))
 	}
+
 	w.pass(w.timing.RegionHeartbeat)
+
 	if update(); len(known) != 90 {
 		t.Errorf("PD knows %d Regions after an interval", len(known))
 	}

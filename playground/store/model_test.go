@@ -23,6 +23,7 @@ func newWorld(t *testing.T, stores int) *world {
 	for id := 1; id <= stores; id++ {
 		w.start(w.addStore(uint64(id), Spec{Engine: TiKV}))
 	}
+
 	return w
 }
 
@@ -34,8 +35,10 @@ func (w *world) pass(d time.Duration) {
 		if w.clock.Add(wait).After(end) {
 			break
 		}
+
 		w.clock = w.clock.Add(wait)
 	}
+
 	w.clock = end
 	w.advance()
 }
@@ -47,8 +50,10 @@ func (w *world) region(id uint64, stores ...uint64) *region {
 	for _, s := range stores {
 		r.peers = append(r.peers, peer{id: id*10 + s, store: s})
 	}
+
 	r.leader = r.peers[0].id
 	w.addRegion(r)
+
 	return r
 }
 
@@ -70,6 +75,7 @@ func changeOf(kind eraftpb.ConfChangeType, r *region, store uint64) *pdpb.Change
 	if at := peerOnStore(r.peers, store); at >= 0 {
 		id = r.peers[at].id
 	}
+
 	return &pdpb.ChangePeer{ChangeType: kind, Peer: &metapb.Peer{Id: id, StoreId: store}}
 }
 
@@ -90,16 +96,19 @@ func (w *world) roles(r *region) map[uint64]metapb.PeerRole {
 	for _, p := range r.peers {
 		roles[p.store] = p.role
 	}
+
 	return roles
 }
 
 // wantLeader checks the leader's store; 0 is no leader.
 func (w *world) wantLeader(r *region, store uint64) {
 	w.t.Helper()
+
 	got := uint64(0)
 	if p := r.leaderPeer(); p != nil {
 		got = p.store
 	}
+
 	if got != store {
 		w.t.Errorf("Region %d is led by store %d, want %d", r.id, got, store)
 	}
@@ -112,9 +121,12 @@ func (w *world) arrival(r *region, store uint64) time.Duration {
 		if !r.peers[peerOnStore(r.peers, store)].pending {
 			return w.clock.Sub(began)
 		}
+
 		w.pass(50 * time.Millisecond)
 	}
+
 	w.t.Fatalf("the snapshot of Region %d never arrived", r.id)
+
 	return 0
 }
 
@@ -128,9 +140,11 @@ func (w *world) splitNow() {
 			for i := range o.region.Peers {
 				id.NewPeerIds = append(id.NewPeerIds, next+uint64(i)+1)
 			}
+
 			ids = append(ids, id)
 			next += 10
 		}
+
 		w.finishSplit(o, ids)
 	}
 }

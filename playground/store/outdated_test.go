@@ -16,6 +16,7 @@ func (w *world) secondLeader(r *region) uint64 {
 			}
 		}
 	}
+
 	return 0
 }
 
@@ -33,9 +34,11 @@ func (w *world) replaced() *region {
 	w.lead(r, r.leader) // it is forced no more
 	w.change(r, add(r, 4))
 	w.pass(time.Second)
+
 	if len(r.peers) != 2 || r.peers[1].pending {
 		w.t.Fatalf("the recovered Region has %+v", r.peers)
 	}
+
 	return r
 }
 
@@ -53,19 +56,25 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 	w.pass(time.Second)
 	w.start(w.stores[2])
 	w.pass(w.timing.ElectionTimeout)
+
 	if got := w.secondLeader(r); got != 0 {
 		t.Fatalf("one replica of three leads on store %d", got)
 	}
+
 	w.start(w.stores[3])
 	w.pass(w.timing.ElectionTimeout)
+
 	second := w.secondLeader(r)
 	if second != 2 && second != 3 {
 		t.Fatalf("store %d leads the old replicas", second)
 	}
+
 	w.wantLeader(r, 1)
+
 	if s := w.storeState(w.stores[second]); s.Leaders != 1 || s.Regions != 1 {
 		t.Errorf("store %d shows %d leaders, %d Regions", second, s.Leaders, s.Regions)
 	}
+
 	reported := w.take(w.stores[second], 10)
 	if len(reported) != 1 || reported[0].confVer != 1 || len(reported[0].peers) != 3 {
 		t.Fatalf("store %d tells PD of %+v", second, reported)
@@ -75,9 +84,11 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 	w.stop(w.stores[1])
 	w.start(w.stores[1])
 	w.pass(w.timing.ElectionTimeout)
+
 	if got := w.secondLeader(r); got != 0 || len(w.stores[2].outdated)+len(w.stores[3].outdated) != 0 {
 		t.Errorf("store 1 talks to them again, and store %d still leads", got)
 	}
+
 	w.wantLeader(r, 1)
 }
 
@@ -85,15 +96,19 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 func TestRemovedReplicaIsTold(t *testing.T) {
 	w := newWorld(t, 4)
 	r := w.replaced()
+
 	if n, _ := w.held(w.stores[2]); n != 1 {
 		t.Fatalf("the stopped store has %d replicas on its disk, want the old one", n)
 	}
+
 	w.start(w.stores[2])
 	w.start(w.stores[3])
 	w.pass(w.timing.ElectionTimeout)
+
 	if got := w.secondLeader(r); got != 0 {
 		t.Errorf("store %d leads old replicas", got)
 	}
+
 	if n, size := w.held(w.stores[2]); n != 0 || size != 0 {
 		t.Errorf("%d replicas of %d MiB are left", n, size)
 	}
@@ -106,20 +121,25 @@ func TestReplicaCatchesUp(t *testing.T) {
 	w.stop(w.stores[3])
 	w.change(r, learn(r, 4))
 	w.pass(time.Second)
+
 	if old := w.stores[3].outdated[1]; old == nil || len(old.peers) != 3 || old.confVer != 1 {
 		t.Fatalf("store 3 knows %+v", old)
 	}
+
 	// It votes, as its log is older, but cannot lead.
 	w.start(w.stores[3])
 	w.stop(w.stores[1])
 	w.pass(w.timing.ElectionTimeout)
 	w.wantLeader(r, 2)
+
 	if len(w.stores[3].outdated) != 0 {
 		t.Error("it did not catch up with the new leader")
 	}
+
 	w.stop(w.stores[2])
 	w.start(w.stores[1])
 	w.pass(w.timing.ElectionTimeout)
+
 	if r.leader == 0 {
 		t.Error("it cannot lead with store 1")
 	}
@@ -131,25 +151,32 @@ func TestCutOffStore(t *testing.T) {
 	w.cut(w.stores[1], true)
 	w.take(w.stores[2], 10)
 	w.pass(w.timing.ElectionTimeout)
+
 	if lead := led.leaderPeer(); lead == nil || lead.store == 1 {
 		t.Fatalf("Region 1 is led by %+v", lead)
 	}
+
 	w.wantLeader(followed, 2)
 	// PD sees nothing for as long as TiKV has patience.
 	w.pass(w.timing.DownPeerAfter - w.timing.ElectionTimeout - time.Second)
+
 	if hb := w.heartbeat(followed, 1); len(hb.DownPeers)+len(hb.PendingPeers) != 0 {
 		t.Fatalf("reported too early: %v", hb)
 	}
+
 	w.pass(time.Second)
+
 	if hb := w.heartbeat(followed, 1); len(hb.DownPeers) != 1 || hb.DownPeers[0].Peer.StoreId != 1 {
 		t.Fatalf("down peers are %v", hb.DownPeers)
 	}
+
 	// Its vote is missing when the next store goes.
 	w.stop(w.stores[3])
 	w.pass(w.timing.ElectionTimeout)
 	w.wantLeader(followed, 0)
 	w.cut(w.stores[1], false)
 	w.pass(w.timing.ElectionTimeout)
+
 	if led.leader == 0 || followed.leader == 0 {
 		t.Error("two of three talk to each other again and have no leader")
 	}
@@ -161,21 +188,26 @@ func TestIgnoredStoreStaysPending(t *testing.T) {
 	r := w.region(1, 1, 2, 3)
 	w.noteTombstones([]uint64{4})
 	w.start(w.stores[4])
+
 	if w.ignores(w.stores[1], 4) {
 		t.Fatal("a Tombstone store that runs on keeps its connections")
 	}
+
 	w.stop(w.stores[4])
 	w.pass(time.Second)
 	w.noteTombstones([]uint64{4})
 	w.start(w.stores[4])
 	w.change(r, learn(r, 4))
 	w.pass(time.Minute)
+
 	if hb := w.heartbeat(r, 1); len(hb.PendingPeers) != 1 || len(hb.DownPeers) != 0 {
 		t.Fatalf("after a minute: %v", hb)
 	}
+
 	w.stop(w.stores[1])
 	w.start(w.stores[1]) // it leads on, and has forgotten
 	w.pass(time.Second)
+
 	if r.peers[3].pending {
 		t.Error("a store that started again sends no snapshot")
 	}
@@ -198,6 +230,7 @@ func TestNewestOfTheOldLeads(t *testing.T) {
 	w.start(w.stores[2])
 	w.start(w.stores[3])
 	w.pass(w.timing.ElectionTimeout)
+
 	if led, older := len(w.stores[2].led), len(w.stores[3].led); led != 1 || older != 0 {
 		t.Errorf("store 2 leads %d Regions, store 3 with the older replica %d", led, older)
 	}
@@ -210,12 +243,15 @@ func TestSplitLeavesOneOldReplica(t *testing.T) {
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[3])
 	w.orderSplit(r, &pdpb.SplitRegion{})
+
 	if len(w.regions) != 2 {
 		t.Fatal("no split")
 	}
+
 	for _, part := range w.sorted() {
 		w.change(part, remove(part, 3))
 	}
+
 	if n, size := w.held(w.stores[3]); n != 1 || size != 100 {
 		t.Errorf("%d replicas of %d MiB are left, want that of the whole Region", n, size)
 	}

@@ -21,6 +21,7 @@ func demoted(r *region, but uint64) *pdpb.RecoveryPlan {
 			order.FailedVoters = append(order.FailedVoters, p.meta())
 		}
 	}
+
 	return &pdpb.RecoveryPlan{Demotes: []*pdpb.DemoteFailedVoters{order}}
 }
 
@@ -30,6 +31,7 @@ func (w *world) reports(store uint64) map[uint64]*pdpb.PeerReport {
 	for _, r := range w.storeReport(w.stores[store], 1).GetPeerReports() {
 		reports[r.GetRegionState().GetRegion().GetId()] = r
 	}
+
 	return reports
 }
 
@@ -45,23 +47,30 @@ func TestUnsafeRecovery(t *testing.T) {
 	w.pass(w.timing.ElectionTimeout)
 	w.wantLeader(r, 0)
 	w.recoverPlan(w.stores[2], demoted(r, 2))
+
 	if !isJoint(r.peers) {
 		t.Fatal("a Region without a forced leader changed its configuration")
 	}
+
 	w.recoverPlan(w.stores[2], forced(1, 2))
 	w.wantLeader(r, 2)
+
 	if got := w.reports(2); !got[1].GetIsForceLeader() || got[2].GetIsForceLeader() || well.forced {
 		t.Fatalf("store 2 reports %v", got)
 	}
+
 	plan := demoted(r, 2)
 	plan.Demotes[0].FailedVoters = []*metapb.Peer{r.peers[0].meta(), r.peers[2].meta()}
 	w.recoverPlan(w.stores[2], plan)
 	w.pass(time.Second)
 	w.wantLeader(r, 2)
+
 	roles := w.roles(r)
-	if r.forced || roles[2] != metapb.PeerRole_Voter || roles[4] != metapb.PeerRole_Voter || roles[1] != metapb.PeerRole_Learner {
+	if r.forced || roles[2] != metapb.PeerRole_Voter || roles[4] != metapb.PeerRole_Voter ||
+		roles[1] != metapb.PeerRole_Learner {
 		t.Errorf("after the recovery: %v, forced %v", roles, r.forced)
 	}
+
 	if _, there := roles[3]; there {
 		t.Errorf("a learner on a failed store is left: %v", roles)
 	}
@@ -74,18 +83,24 @@ func TestRecoveryFromAnOldReplica(t *testing.T) {
 	w.stop(w.stores[3])
 	w.change(r, learn(r, 4))
 	w.change(r, remove(r, 3))
+
 	for _, id := range []uint64{1, 2, 4} {
 		w.stop(w.stores[id])
 	}
+
 	w.start(w.stores[3])
 	w.pass(w.timing.ElectionTimeout)
-	if got := w.reports(3)[1].GetRegionState().GetRegion(); len(got.GetPeers()) != 3 || got.GetRegionEpoch().GetConfVer() != 1 {
+
+	if got := w.reports(3)[1].GetRegionState().GetRegion(); len(got.GetPeers()) != 3 ||
+		got.GetRegionEpoch().GetConfVer() != 1 {
 		t.Fatalf("store 3 reports %v", got)
 	}
+
 	w.recoverPlan(w.stores[3], forced(1))
 	now := w.regions[1]
 	w.recoverPlan(w.stores[3], demoted(now, 3))
 	w.wantLeader(now, 3)
+
 	if now == r || !w.canCommit(now) || len(w.stores[3].outdated) != 0 || w.stores[1].outdated[1] != r {
 		t.Errorf("the Region is %+v", now)
 	}
@@ -99,23 +114,31 @@ func TestRecoveryFillsAHole(t *testing.T) {
 	w.stop(w.stores[1])
 	w.stop(w.stores[2])
 	w.pass(w.timing.ElectionTimeout)
+
 	hole := &metapb.Region{
-		Id: 7, EndKey: []byte("m"), RegionEpoch: &metapb.RegionEpoch{Version: 1, ConfVer: 1}, Peers: []*metapb.Peer{{Id: 8, StoreId: 3}},
+		Id: 7, EndKey: []byte("m"), RegionEpoch: &metapb.RegionEpoch{Version: 1, ConfVer: 1},
+		Peers: []*metapb.Peer{{Id: 8, StoreId: 3}},
 	}
+
 	for range 2 { // PD sends a plan again whose report it misses
 		w.recoverPlan(w.stores[3], &pdpb.RecoveryPlan{Creates: []*metapb.Region{hole}})
 	}
+
 	if all := w.sorted(); len(all) != 2 || all[0].id != 7 || all[1] != next || len(w.stores[3].led) != 2 {
 		t.Fatalf("%d Regions; the first: %+v", len(all), all[0])
 	}
+
 	// The lost replicas know nothing of that.
 	w.start(w.stores[1])
 	w.start(w.stores[2])
 	w.pass(w.timing.ElectionTimeout)
+
 	if w.secondLeader(lost) == 0 && lost.leader == 0 {
 		t.Error("two of two old replicas elect no leader")
 	}
+
 	w.recoverPlan(w.stores[1], &pdpb.RecoveryPlan{Tombstones: []uint64{1}})
+
 	if got := w.reports(1); len(got) != 0 {
 		t.Errorf("destroyed, and still reported: %v", got)
 	}

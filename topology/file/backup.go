@@ -31,9 +31,11 @@ func LatestBackup(path string) (latest *File, written time.Time) {
 		if err != nil || info.ModTime().Before(written) {
 			continue
 		}
+
 		if f, err := Load(name); err == nil && len(f.Topology.PDEndpoints()) > 0 {
 			latest, written = f, info.ModTime()
 		}
 	}
+
 	return latest, written
 }

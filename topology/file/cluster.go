@@ -45,6 +45,7 @@ func LoadCluster(name string) (*File, error) {
 		if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
 			return Load(name)
 		}
+
 		return nil, noSuchCluster(name, clusters)
 	}
 
@@ -52,6 +53,7 @@ func LoadCluster(name string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f.Topology.ClusterName = name
 	f.clusterDir = dir // even if the meta.yaml is a link
 	f.SSHKey = filepath.Join(dir, "ssh", "id_rsa")
@@ -60,6 +62,7 @@ func LoadCluster(name string) (*File, error) {
 		f.TLS.Cert = filepath.Join(dir, "tls", "client.crt")
 		f.TLS.Key = filepath.Join(dir, "tls", "client.pem")
 	}
+
 	return f, nil
 }
 
@@ -76,11 +79,13 @@ func noSuchCluster(name, dir string) error {
 	}
 
 	hint := "tiup has no clusters here: name a topology file, or set TIUP_HOME"
+
 	if near := topology.Nearest(name, names, 3); len(near) > 0 {
 		hint = fmt.Sprintf("did you mean %s?", strings.Join(near, " or "))
 	} else if len(names) > 0 {
 		hint = "clusters of this tiup: " + strings.Join(names, ", ")
 	}
+
 	return &unknownCluster{fmt.Sprintf("find cluster %q: %s", name, why), hint}
 }
 
@@ -91,16 +96,19 @@ func ClusterNames() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list tiup clusters: %w", err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		if clusterName.MatchString(e.Name()) && exists(filepath.Join(dir, e.Name(), metaName)) {
 			names = append(names, e.Name())
 		}
 	}
+
 	return names, nil
 }
 
@@ -112,26 +120,31 @@ func Tenants() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The clusters of DM are in a directory beside those of cluster.
 	dm := filepath.Join(filepath.Dir(filepath.Dir(own)), "dm", clustersName)
+
 	var paths []string
 	for _, dir := range []string{own, dm} {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("list tiup clusters: %w", err)
 		}
+
 		for _, e := range entries {
 			for _, name := range []string{metaName, scaleOutLock} {
 				// Include a file that cannot be read: the caller gets the error when it
 				// opens it.
 				path := filepath.Join(dir, e.Name(), name)
 				_, err := os.Stat(path)
-				if clusterName.MatchString(e.Name()) && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+				if clusterName.MatchString(e.Name()) && !errors.Is(err, fs.ErrNotExist) &&
+					!errors.Is(err, syscall.ENOTDIR) {
 					paths = append(paths, path)
 				}
 			}
 		}
 	}
+
 	return paths, nil
 }
 
@@ -142,8 +155,10 @@ func clustersDir() (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("find tiup home: %w", err)
 		}
+
 		tiupHome = filepath.Join(home, ".tiup")
 	}
+
 	return filepath.Join(tiupHome, "storage", "cluster", clustersName), nil
 }
 
@@ -161,7 +176,8 @@ func (e *ScaleOutError) Error() string {
 
 // Hint says how to finish the scale-out.
 func (e *ScaleOutError) Hint() string {
-	return fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; until then there is %s", cluster.ShellWord(e.Cluster), e.Lock)
+	return fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; until then there is %s",
+		cluster.ShellWord(e.Cluster), e.Lock)
 }
 
 // CheckScaleOut returns a *ScaleOutError if tiup holds its lock, and another error if that
@@ -170,6 +186,7 @@ func (f *File) CheckScaleOut() error {
 	if f.clusterDir == "" {
 		return nil
 	}
+
 	lock := filepath.Join(f.clusterDir, scaleOutLock)
 	switch _, err := os.Lstat(lock); {
 	case err == nil:

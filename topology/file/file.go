@@ -40,19 +40,30 @@ func Load(path string) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read topology: %w", err)
 	}
+
 	data, err := os.ReadFile(resolved)
 	if err != nil {
 		return nil, fmt.Errorf("read topology: %w", err)
 	}
+
 	t, err := topology.Parse(path, data)
 	if err != nil {
 		return nil, &InvalidError{resolved, err}
 	}
+
 	dir := filepath.Dir(resolved)
-	f := &File{Path: resolved, Data: data, Topology: t, SSHKey: filepath.Join(dir, "ssh", "id_rsa")} // also in a copy of tiup's directory
+
+	f := &File{
+		Path:     resolved,
+		Data:     data,
+		Topology: t,
+		SSHKey:   filepath.Join(dir, "ssh", "id_rsa"),
+	} // also in a copy of tiup's directory
+
 	if t.Meta && filepath.Base(resolved) == metaName && filepath.Base(filepath.Dir(dir)) == clustersName {
 		f.clusterDir = dir
 	}
+
 	return f, nil
 }
 
@@ -80,25 +91,31 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("write %s: the new text is not a topology: %w", f.Path, err)
 	}
+
 	held, err := f.lock()
 	if err != nil {
 		return "", err
 	}
 	defer unlock(held)
+
 	if backup, err = f.backupPath(now); err == nil {
 		err = errors.Join(f.put(backup, f.Data, held), syncDir(backup))
 	}
+
 	if err != nil {
 		return "", fmt.Errorf("back up %s: %w", f.Path, err)
 	}
+
 	if err := f.put(f.Path, edited, held); err != nil {
 		return "", errors.Join(fmt.Errorf("write %s: %w", f.Path, err), os.Remove(backup))
 	}
+
 	parsed.ClusterName = f.Topology.ClusterName
 	f.Data, f.Topology = edited, parsed
 	if err = syncDir(f.Path); err != nil {
 		err = fmt.Errorf("write %s: the new text is in place but may be lost in a power cut: %w", f.Path, err)
 	}
+
 	return backup, err
 }
 
@@ -114,15 +131,18 @@ func (f *File) Follow() error {
 		now.Topology.ClusterName = f.Topology.ClusterName
 		f.Data, f.Topology = now.Data, now.Topology
 	}
+
 	held, err := f.lock()
 	if err != nil {
 		return err
 	}
 	defer unlock(held)
+
 	temporary, err := f.stage(f.Path, nil, held)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
 	}
+
 	return os.Remove(temporary)
 }
 
@@ -133,6 +153,7 @@ func (f *File) Reload() error {
 		now.Topology.ClusterName = f.Topology.ClusterName
 		f.Data, f.Topology = now.Data, now.Topology
 	}
+
 	return err
 }
 
@@ -145,13 +166,16 @@ func (f *File) lock() (*os.File, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = ErrChanged
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("write %s: %w", f.Path, err)
 	}
+
 	if err := f.claim(held); err != nil {
 		unlock(held)
 		return nil, err
 	}
+
 	return held, nil
 }
 
@@ -168,18 +192,22 @@ func (f *File) claim(held *os.File) error {
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return fmt.Errorf("write %s: %w", f.Path, ErrLocked)
 	}
+
 	if err != nil {
 		return fmt.Errorf("lock %s: %w", f.Path, err)
 	}
+
 	// If another process has replaced the file while it had the lock, our lock is on the
 	// old file. So read the path again.
 	data, err := os.ReadFile(f.Path)
 	if err == nil && !bytes.Equal(data, f.Data) {
 		err = ErrChanged
 	}
+
 	if err != nil {
 		return fmt.Errorf("write %s: %w", f.Path, err)
 	}
+
 	return f.CheckScaleOut()
 }
 
@@ -194,6 +222,7 @@ func (f *File) backupPath(now time.Time) (string, error) {
 	dir, base := filepath.Dir(f.Path), filepath.Base(f.Path)
 	ext := filepath.Ext(base)
 	name := fmt.Sprintf("%s-%s%s", strings.TrimSuffix(base, ext), now.Format(time.RFC3339Nano), ext)
+
 	if f.clusterDir == "" {
 		name += backupSuffix
 	} else {
@@ -202,10 +231,12 @@ func (f *File) backupPath(now time.Time) (string, error) {
 			return "", err
 		}
 	}
+
 	path := filepath.Join(dir, name)
 	if _, err := os.Lstat(path); err == nil {
 		return "", fmt.Errorf("%s: %w", path, fs.ErrExist)
 	}
+
 	return path, nil
 }
 
@@ -217,9 +248,11 @@ func (f *File) put(path string, data []byte, held *os.File) error {
 	if err != nil {
 		return err
 	}
+
 	if err := os.Rename(temporary, path); err != nil {
 		return errors.Join(err, os.Remove(temporary))
 	}
+
 	return nil
 }
 
@@ -229,25 +262,30 @@ func (f *File) stage(path string, data []byte, held *os.File) (temporary string,
 	if err != nil {
 		return "", err
 	}
+
 	temporary = filepath.Join(filepath.Dir(path), "."+filepath.Base(f.Path)+".ebb-new")
 	if err := os.Remove(temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
+
 	pending, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", err
 	}
+
 	_, err = pending.Write(data)
 	if owner, ok := info.Sys().(*syscall.Stat_t); ok && err == nil {
 		if err = pending.Chown(int(owner.Uid), int(owner.Gid)); err != nil {
 			err = fmt.Errorf("keep the owner: %w", err)
 		}
 	}
+
 	// Set the mode last: a change of the owner clears some of its bits.
 	err = errors.Join(err, pending.Chmod(info.Mode()), pending.Sync(), pending.Close())
 	if err != nil {
 		return "", errors.Join(err, os.Remove(temporary))
 	}
+
 	return temporary, nil
 }
 
@@ -257,5 +295,6 @@ func syncDir(path string) error {
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(dir.Sync(), dir.Close())
 }

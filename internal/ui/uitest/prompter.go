@@ -54,11 +54,13 @@ type prompter struct {
 func NewPrompter(t testing.TB, script ...Answer) ui.Prompter {
 	t.Helper()
 	p := &prompter{t: t, script: script}
+
 	t.Cleanup(func() {
 		for _, a := range p.script {
 			t.Errorf("prompt was never asked: %+v", a)
 		}
 	})
+
 	return p
 }
 
@@ -81,23 +83,31 @@ func (p *prompter) Choose(ctx context.Context, question string, options []string
 			p.t.Errorf("%q is in none or in several of the options %q", part, options)
 			return nil, nil
 		}
+
 		chosen = append(chosen, i)
 	}
+
 	slices.Sort(chosen)
+
 	return chosen, a.err
 }
 
 // next takes the answer from the script.
 func (p *prompter) next(ctx context.Context, question, expected string) Answer {
 	p.t.Helper()
+
 	if ctx.Err() != nil {
 		return Answer{err: ctx.Err()}
 	}
-	if len(p.script) == 0 || !strings.Contains(question, p.script[0].contains) || p.script[0].err == nil && p.script[0].expected != expected {
+
+	if len(p.script) == 0 || !strings.Contains(question, p.script[0].contains) ||
+		p.script[0].err == nil && p.script[0].expected != expected {
 		p.t.Errorf("unexpected prompt %q, typing %q; the script has %+v", question, expected, p.script)
 		return Answer{}
 	}
+
 	a := p.script[0]
 	p.script = p.script[1:]
+
 	return a
 }
