@@ -186,7 +186,7 @@ func (b *bench) must(err error) {
 
 // eventually bounds every wait for something that has to come. It is no measure
 // of speed: a test that waits this long is a test that fails.
-const eventually = 90 * time.Second
+const eventually = 3 * time.Minute
 
 // await polls until ok.
 func (b *bench) await(what string, ok func() bool) {

@@ -168,7 +168,7 @@ func (b *bench) startRaw(args ...string) *running {
 
 	// Unless a test is about that, PD may take its time: this machine may be busy.
 	if i := slices.Index(args, "-u"); i > 0 && !slices.Contains(args, "--pd-timeout") {
-		args = slices.Insert(slices.Clone(args), i, "--pd-timeout", eventually.String())
+		args = slices.Insert(slices.Clone(args), i, "--pd-timeout", "90s")
 	}
 
 	r := &running{t: b.T, cmd: exec.Command(program, args...), events: make(chan event, 1<<16)}
@@ -274,7 +274,7 @@ func (r *running) signal(s os.Signal) {
 // wait returns when ebb has ended, and checks what holds for every JSON run.
 func (r *running) wait() result {
 	r.t.Helper()
-	timeout := time.AfterFunc(4*eventually, func() { _ = r.cmd.Process.Kill() })
+	timeout := time.AfterFunc(2*eventually, func() { _ = r.cmd.Process.Kill() })
 
 	for e := range r.events {
 		r.seen = append(r.seen, e)
