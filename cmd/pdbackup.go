@@ -132,7 +132,7 @@ func (e *Env) linkBackups(dir string) error {
 
 // saveMetadata saves all keys of PD's etcd, and deletes what was saved long ago.
 func (e *Env) saveMetadata(ctx context.Context, t *target, dir string, keep time.Duration) (render.Backup, error) {
-	found, revision, err := t.pd.Keys().Range(ctx, "\x00", "\x00", 0)
+	found, revision, err := t.pd.AllKeys(ctx)
 	if err != nil {
 		return render.Backup{}, err
 	}

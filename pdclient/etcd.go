@@ -203,6 +203,29 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 	return nil, &failed
 }
 
+// AllKeys reads all keys of PD's etcd as of one revision, from the first member that can. It needs
+// no leader of PD: one whose database is full has none, and its etcd still answers.
+func (c *Client) AllKeys(ctx context.Context) (all []KV, revision int64, err error) {
+	members, err := c.EtcdMembers(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+
+	var failed UnreachableError
+
+	for _, m := range members {
+		for _, base := range m.ClientURLs {
+			if all, revision, err = c.Etcd(base).Range(ctx, "\x00", "\x00", 0); err == nil || ctx.Err() != nil {
+				return all, revision, err
+			}
+
+			failed.Tries = append(failed.Tries, Try{base, err})
+		}
+	}
+
+	return nil, 0, &failed
+}
+
 // members is EtcdMembers at one server, whose cluster has to be the right one.
 func (e *Etcd) members(ctx context.Context) ([]cluster.Member, error) {
 	var id struct {
