@@ -565,7 +565,6 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 		}
 	}
 
-	scaleIn := fmt.Sprintf("ebb scale-in %s -N %d", r.cluster, t.StoreID)
 	switch {
 	case look.replaced(), look.Identified:
 		look.machine(t, f)
@@ -573,10 +572,18 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 	case look.Verdict == Alive:
 		f.Summary = t.name() + " may be running: something answers on its ports"
 		f.Next = finding.Choose(1, "if it is the store, repair its connection to PD",
-			"if it is something else, PD can replace the store without it: "+scaleIn)
+			"if it is something else, PD can replace the store without it: "+r.scaleInOf(t))
 		return f
 	}
 
+	r.outOfReach(t, look, f, next)
+
+	return f
+}
+
+// outOfReach says why a store cannot be stopped on its machine, and what is left to try. next is the
+// advice of the first check that has failed.
+func (r *forcing) outOfReach(t *FenceTarget, look *FenceReport, f *finding.Finding, next string) {
 	f.Risk = RiskUnfenced
 	if look.Machine.Answer != cluster.No {
 		f.Evidence = append(f.Evidence, look.Machine.Why...)
@@ -591,7 +598,7 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 				r.f.Hook, t.name())
 		}
 
-		f.Next = finding.Choose(1, next, "if the store is gone from this machine, PD can replace it: "+scaleIn)
+		f.Next = finding.Choose(1, next, "if the store is gone from this machine, PD can replace it: "+r.scaleInOf(t))
 	case look.Machine.Answer == cluster.CannotTell:
 		f.Summary = fmt.Sprintf("cannot tell whether %s answers, so %s can still be running", t.Machine, t.name())
 		f.Next = "run the command on a machine that reaches the cluster without a jump host"
@@ -606,8 +613,10 @@ func (r *forcing) canFence(t *FenceTarget, look *FenceReport) *finding.Finding {
 		f.Result, f.Risk = finding.Warning, ""
 		f.Summary = fmt.Sprintf("%s does not answer; %s will switch it off", t.Machine, r.f.Hook)
 	}
+}
 
-	return f
+func (r *forcing) scaleInOf(t *FenceTarget) string {
+	return fmt.Sprintf("ebb scale-in %s -N %d", r.cluster, t.StoreID)
 }
 
 // machine says what fencing does on a machine that is known to be the store's.
