@@ -81,7 +81,7 @@ func TestCausesSayHowTheyAreTested(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, m := range regexp.MustCompile(`(?:cause: |of\()"([DP]\d\d)"`).FindAllStringSubmatch(string(data), -1) {
+		for _, m := range regexp.MustCompile(`(?:cause: +|of\()"([DP]\d\d)"`).FindAllStringSubmatch(string(data), -1) {
 			named[m[1]] = true
 		}
 	}
