@@ -192,10 +192,6 @@ func (c *backupCase) evidence() []string {
 func (c *backupCase) releasable() finding {
 	f := finding{Object: c.String(), Answer: no, Evidence: c.evidence()}
 	at := fmt.Sprintf("kubectl -n %s ", c.Namespace)
-	path := ""
-	if c.Spec.S3 != nil {
-		path = strings.TrimSuffix(c.Spec.S3.String(), "/")
-	}
 	switch busy := c.running(); {
 	case c.DeletionTimestamp == nil:
 		f.Summary = fmt.Sprintf("%s is not being deleted, so there is nothing to release.", c)
@@ -228,7 +224,7 @@ func (c *backupCase) releasable() finding {
 	case c.Status.BackupPath == "":
 		f.Answer = cannotTell
 		f.Summary = fmt.Sprintf("%s is empty, but the status of %s does not say that it wrote there.", c.Spec.S3, c)
-	case strings.TrimSuffix(c.Status.BackupPath, "/") != path:
+	case c.Spec.S3 == nil || strings.TrimSuffix(c.Status.BackupPath, "/") != strings.TrimSuffix(c.Spec.S3.String(), "/"):
 		f.Answer = cannotTell
 		f.Summary = fmt.Sprintf("%s wrote to %s, but its storage is now %s.", c, c.Status.BackupPath, c.Spec.S3)
 	default:
