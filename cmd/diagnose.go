@@ -49,14 +49,15 @@ func newDiagnoseCommand(env *Env) *cobra.Command {
 		Short:      "Explain why a scale-in is stuck or slow",
 		SuggestFor: []string{"doctor", "why"},
 		Long: `Explain what keeps Regions on the stores that are being scaled in, or what limits the
-speed. The first line is the answer. The causes follow, each with what to do, those that
-hold most Regions first.
+speed. The first line is the answer. The causes follow, each with what to do. The worst
+cause comes first.
 
 -N asks about other stores: one that is Up is judged as if it were scaled in now.
 
---bundle keeps what was read in a file, and --from judges such a file anywhere. It has
-no Region keys, hosts, names and label values. The causes are described in docs/causes, which
-make install puts below share/doc/ebb; --list names them.` +
+--bundle saves what ebb read to a file, without Region keys, hosts, names and label
+values. --from diagnoses such a file on any machine.
+
+--list names all causes. docs/causes (installed in share/doc/ebb) describes them.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb diagnose prod
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
@@ -72,7 +73,7 @@ make install puts below share/doc/ebb; --list names them.` +
 	f := c.Flags()
 	f.DurationVar(&opts.between, "for", 0, "read the stores again after this time, to measure their rate (0: do not)")
 	f.StringVar(&opts.bundle, "bundle", "", "keep what was read in a new `FILE`")
-	f.StringVar(&opts.from, "from", "", "judge the bundle in this `FILE` instead of a cluster")
+	f.StringVar(&opts.from, "from", "", "diagnose the bundle in this `FILE` instead of a cluster")
 	f.BoolVar(&opts.list, "list", false, "list the causes that are known, and stop")
 	f.BoolVar(&opts.rules, "rules", false, "also list the checks that found nothing")
 
@@ -83,7 +84,7 @@ func runDiagnose(ctx context.Context, env *Env, opts *diagnoseOptions, args []st
 	if opts.from != "" &&
 		(len(args) > 0 || opts.named() || len(opts.nodes) > 0 || opts.bundle != "" || opts.between != 0) {
 		return &usageError{
-			errors.New("--from judges a file: leave out the cluster, -N, --bundle and --for"),
+			errors.New("--from reads a file: leave out the cluster, -N, --bundle and --for"),
 			"leave them out",
 		}
 	}

@@ -52,7 +52,7 @@ var exitCodes = []struct {
 	{ExitPartly, "partly", "partly done; stderr lists what is left, and the same command continues"},
 	{ExitUnreachable, "unreachable", "PD could not be reached in time"},
 	{ExitLocked, "locked", "another operation holds the lock"},
-	{ExitCancelled, "cancelled", "the scale-in was cancelled half way; the same command would begin it anew"},
+	{ExitCancelled, "cancelled", "the scale-in was cancelled half way; the same command would start it again"},
 	{ExitInterrupted, "interrupted", "interrupted before anything was changed"},
 }
 

@@ -373,7 +373,7 @@ func (l *loop) overdue(ctx context.Context, last *decommission.Observation) erro
 	case ctx.Err() != nil:
 		return l.interrupted()
 	case timedOut && l.watch.Done():
-		return errors.New("the time of --timeout is over")
+		return errors.New("--timeout has expired")
 	case timedOut:
 		return decommission.ErrTimeout
 	case last.Err != nil && away >= patience:

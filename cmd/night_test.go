@@ -164,7 +164,7 @@ func TestNightWithADeadHost(t *testing.T) {
 	for _, want := range []string{
 		"127.9.9.4 cannot be reached now: ebb tries again later.",
 		"ebb: 2 of 3 stores are finished\n",
-		"store 4 (127.9.9.4:20160) is Tombstone, its data is still on the host: could not look at host 127.9.9.4",
+		"store 4 (127.9.9.4:20160) is Tombstone, its data is still on the host: could not inspect host 127.9.9.4",
 		"store 5 (127.9.9.5:20160) was removed\n",
 		"store 6 (127.9.9.6:20160) was removed\n",
 		"hint: to go on: ebb scale-in -t ",

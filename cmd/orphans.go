@@ -56,7 +56,7 @@ Right after an unsafe recovery or a restore, PD does not know all Regions yet: e
 for up to 90 seconds. Exit status 0 means that there are no orphans, 3 that there are some.
 
 ebb orphans script writes the safe removals as commands, with a line for each other orphan.
-ebb orphans apply makes them.` +
+ebb orphans apply removes the safe orphans.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb orphans prod --store 97,98
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
@@ -308,7 +308,7 @@ func (s *orphanSurvey) remaining(n int, interrupted error) error {
 	}
 
 	return &codedError{
-		&hintedError{errors.New(text), "run the same command again: it judges anew what is left, and continues"},
+		&hintedError{errors.New(text), "run the same command again: it checks the remaining peers again, and continues"},
 		ExitPartly,
 	}
 }

@@ -43,8 +43,8 @@ func newPDHealthCommand(env *Env) *cobra.Command {
 majority)? The write is a lease that ends after 5 s and leaves nothing
 behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5 s.
 
-PD's own health check only looks whether the HTTP ports answer. It says that all is well
-while the disk of the leader hangs.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
+PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
+even while the disk of the leader hangs.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
 			ExitUnreachable, ExitInterrupted),
 		Example: `  ebb pd health prod
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,

@@ -52,8 +52,8 @@ of PD. --dry-run shows them with their commands. Where ebb cannot log in, run th
 With -u, ebb only writes the backup into the new PDs at that address.
 
 The new PDs first use another port (12379 in place of 2379), because a running TiKV panics
-when it meets a PD with another cluster id. Ids and timestamps go on above all that were
-ever given out. PD moves and removes nothing until you run ebb pd resume.
+when it meets a PD with another cluster id. New ids and timestamps are higher than all
+earlier ones. PD moves and removes nothing until you run ebb pd resume.
 
 An interrupted restore can be started again with the same command.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
@@ -499,7 +499,7 @@ func (x *restore) nextForServing(ctx context.Context) (int, error) {
 	}
 
 	if x.opts.dryRun {
-		x.r.line("PD has this cluster. If it had not, this would be done:")
+		x.r.line("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
 		return stepFirst, nil
 	}
 

@@ -40,8 +40,8 @@ func newPDResumeCommand(env *Env) *cobra.Command {
 stores send heartbeats and PD knows all Regions, and then sets the limits of scheduling as
 they were. Stores that were being scaled in are Up until then, and set Offline again.
 
-With an old backup, PD may not know a store that joined later. PD would replace the peers
-on it. Restart that store first: it then registers itself again.` +
+PD does not know a store that joined after the backup, and would replace its peers.
+Restart that store first: it then registers with PD again.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
 				ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb pd resume prod
@@ -149,8 +149,8 @@ func (o *pdResumeOptions) judge(r *reporter, doc *pdResumeDocument) error {
 		return nil
 	}
 
-	return refused(errors.New("not everything is back, and PD would replace what is missing"),
-		"bring it back and run this again; if it is gone for good: --accept-risk "+riskMissingStores)
+	return refused(errors.New("stores or Regions are still missing, and PD would replace their replicas"),
+		"start the missing stores and run this again; if they are lost for good: --accept-risk "+riskMissingStores)
 }
 
 // awaitsResume reports whether PD schedules nothing because it was restored.

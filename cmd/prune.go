@@ -301,7 +301,7 @@ func (o *pruneOptions) question(l *loop, plan *decommission.PrunePlan) *question
 	}
 
 	if len(later) > 0 {
-		plan.View.Then = "As soon as ebb can look there, the data will also be deleted for good " + whereData(later) + "."
+		plan.View.Then = "When ebb reaches the host again, the data will also be deleted for good " + whereData(later) + "."
 	}
 
 	q := &question{plan: plan.Plan, document: plan}

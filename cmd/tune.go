@@ -238,13 +238,13 @@ func (t *target) speedText(snap *cluster.Snapshot, unlimited bool, slow []cluste
 	switch {
 	case why != "" && byHand && len(slow) > 0 && snap.Members != nil && len(snap.Members.Leader.ClientURLs) > 0:
 		own := tune.OwnLimit(snap, slow[0]).AddPeer
-		return fmt.Sprintf("PD's own: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
+		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
 			why, own, t.pdctl(snap.Members.Leader.ClientURLs[0]), slow[0], 2*own)
 	case why != "":
-		return "PD's own: " + why
+		return "not raised: " + why
 	case unlimited:
 		return "as fast as disks and networks can; queries will be slower"
 	}
 
-	return "PD's own at first, then faster while all stores answer as usual"
+	return "raised step by step, while write latency stays as usual"
 }

@@ -51,7 +51,7 @@ type ruling struct {
 const startOthers = "start the stores of its other peers; if they are lost, only an unsafe recovery helps"
 
 var rulings = map[Reason]ruling{
-	Reason(cluster.RemovalKeepsMajority): {Safe, "a live majority is left without it", ""},
+	Reason(cluster.RemovalKeepsMajority): {Safe, "the other voters are a live majority", ""},
 
 	ReasonPDRepairs: {Wait, "PD repairs such a Region by itself within a minute",
 		"look again then; ebb orphans apply --include-wait removes it now, at the cost of one copy until PD adds another"},
@@ -64,13 +64,13 @@ var rulings = map[Reason]ruling{
 	},
 	ReasonOperatorRuns: {Hold, "PD is changing the Region", "look again when the operator has ended"},
 	ReasonPeersUnwell: {Hold, "another peer is down or waits for data",
-		"wait until that peer is well, or PD has replaced it"},
+		"wait until that peer is healthy, or PD has replaced it"},
 	ReasonNetwork: {Hold, "this PD does not tell whether the stores of the other peers reach each other",
 		"make their status ports reachable from here, so that ebb can see it; ebb orphans apply --accept-risk=network removes it all the same"},
 	Reason(cluster.RemovalNotHeard): {Hold, "it depends on stores that have not sent a heartbeat to PD's leader yet",
 		"look again in ten seconds"},
 	Reason(cluster.RemovalMalformed): {
-		Hold, "PD's record of the Region makes no sense", "look at it with ebb region ID",
+		Hold, "PD's record of the Region contradicts itself", "look at it with ebb region ID",
 	},
 
 	ReasonProcessAnswers: {Refuse, "its process answers; it can hold the newest data",

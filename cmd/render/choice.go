@@ -43,7 +43,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 
 	if len(c.Best) > 0 {
 		p.printf("\n")
-		p.hang("", fmt.Sprintf("Show the plan, and ask: ebb scale-in %s -N %s", view.Cluster, idsOf(c.Best[0].Stores)))
+		p.hang("", fmt.Sprintf("Next (asks first): ebb scale-in %s -N %s", view.Cluster, idsOf(c.Best[0].Stores)))
 	}
 
 	return p.err
@@ -66,7 +66,7 @@ func (p *printer) choiceHeadline(c *decommission.Choice) []finding.Finding {
 			return s.Answer != cluster.Yes
 		})
 
-		p.hang("", p.o.Paint(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, each alone.", len(can), all)))
+		p.hang("", p.o.Paint(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(can), all)))
 
 		return c.Common
 	}

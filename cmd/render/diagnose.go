@@ -170,7 +170,7 @@ func (p *printer) left(r *diagnose.Report) {
 	}
 }
 
-// blind names checks that could not look.
+// blind names checks that could not run.
 func (p *printer) blind(r *diagnose.Report) {
 	const most = 4
 	n := 0
@@ -181,7 +181,7 @@ func (p *printer) blind(r *diagnose.Report) {
 		}
 
 		if n++; n == 1 {
-			p.title("Could not look")
+			p.title("Checks that could not run")
 		}
 
 		if n <= most {
@@ -208,17 +208,17 @@ func (p *printer) rules(r *diagnose.Report) {
 	}
 }
 
-// footer says how much was checked, and when.
+// footer says how much was found, and when.
 func (p *printer) footer(r *diagnose.Report, all bool) {
-	found := 0
-	for i := range r.Rules {
-		if r.Rules[i].Result != finding.OK && r.Rules[i].Result != finding.NotApplicable {
-			found++
+	notes := 0
+	for i := range r.Causes {
+		if r.Causes[i].Result == finding.Note {
+			notes++
 		}
 	}
 
-	text := fmt.Sprintf("PD %s, %s. %d of %d checks found something", orDash(r.PDVersion),
-		r.ReadAt.UTC().Format("15:04:05 UTC"), found, len(r.Rules))
+	text := fmt.Sprintf("PD %s, %s. %s, %s", orDash(r.PDVersion), r.ReadAt.UTC().Format("15:04:05 UTC"),
+		ui.Counted(len(r.Causes)-notes, "cause"), ui.Counted(notes, "note"))
 
 	if !all {
 		text += " (all: --rules)"

@@ -116,7 +116,7 @@ func broken(snap *cluster.Snapshot, r *cluster.Region) []finding.Finding {
 	i := slices.IndexFunc(r.Peers, func(p cluster.Peer) bool { return snap.Store(p.StoreID).Gone() })
 	switch {
 	case i >= 0:
-		f.Name, f.Result, f.Next = "orphan-peer", finding.Problem, "ebb orphans says whether that peer can go"
+		f.Name, f.Result, f.Next = "orphan-peer", finding.Problem, "ebb orphans says whether that peer can be removed"
 		f.Summary = fmt.Sprintf("it has a peer on store %d, which was removed", r.Peers[i].StoreID)
 	case !r.HasLeader(): // which a new leader of PD may not have heard yet
 		f.Name, f.Result, f.Summary = "no-leader", finding.Unknown, "PD knows no leader of it"
@@ -187,7 +187,7 @@ var reasonWords = map[placement.Reason]string{
 	placement.TargetBusy:      "the stores that could take the Region are busy",
 	placement.NoNewLeader:     "no other store can lead the Region",
 	placement.OtherPeer:       "PD first waits for another peer of the Region",
-	placement.Waiting:         "nothing is in the way; PD has not come to the Region yet",
+	placement.Waiting:         "nothing is in the way; PD has not scheduled the Region yet",
 }
 
 // ExplainRegion is the region as PD knows it.

@@ -87,8 +87,9 @@ func OrphanPlan(o *ui.Output, judge *operators.Judge, removed, kept []operators.
 		}
 
 		if len(unlocated) > 0 {
-			p.hang("note: ", "the address of store "+cluster.Join(unlocated, ", ")+
-				" is unknown, so its process can still be running; its vote is not counted")
+			p.hang("note: ", "ebb has no address of "+cluster.StoresInWords(unlocated)+
+				" and cannot tell whether a process still runs. The majority is counted without "+
+				cluster.Word(len(unlocated), "this store", "these stores"))
 		}
 
 		p.printf("\n")

@@ -337,7 +337,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 	p.ifSwitchedOff(r)
 
 	if r.Leave.Answer == cluster.Yes {
-		p.hang("", fmt.Sprintf("Show the plan, and ask: ebb scale-in %s -N %s", view.Cluster, idsOf(r.Stores)))
+		p.hang("", fmt.Sprintf("Next (asks first): ebb scale-in %s -N %s", view.Cluster, idsOf(r.Stores)))
 	}
 
 	return p.err

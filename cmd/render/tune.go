@@ -41,7 +41,7 @@ func SpeedPlan(o *ui.Output, p *tune.Plan, speed string) error {
 	}
 
 	if p.Stranded != "" && len(p.Receivers) == 0 {
-		speed = "PD's own, until Regions can move"
+		speed = "not raised until Regions can move"
 	}
 
 	q := &printer{o: o}

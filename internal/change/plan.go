@@ -165,7 +165,7 @@ func (e *RefusedError) Error() string {
 		text += ": " + e.Findings[0].Summary
 	}
 
-	return fmt.Sprintf("%s: cannot tell: could not look at %s", e.Verb, text)
+	return fmt.Sprintf("%s: cannot tell: could not check %s", e.Verb, text)
 }
 
 // CannotTell reports whether no check answered no, so that it is not known whether the change

@@ -187,7 +187,7 @@ func (c *Census) against(id cluster.StoreID, s *cluster.Store, left *cluster.Ear
 	}
 
 	if n := c.stats.PeerCount[id]; n > 0 {
-		return fmt.Sprintf("%s a peer on store %d since a moment ago", cluster.Agree(n, "Region", "has", "have"), id), "run the command again"
+		return fmt.Sprintf("%s a peer on store %d, added during this check", cluster.Agree(n, "Region", "has", "have"), id), "run the command again"
 	}
 
 	for other, peers := range c.stats.PeerCount {

@@ -348,7 +348,7 @@ func (l *ladder) identify(ctx context.Context) {
 		return
 	}
 
-	l.check(rungStore, finding.OK, fmt.Sprintf("%s on %s runs what lies below %s", t.Unit, t.Host, t.DeployDir))
+	l.check(rungStore, finding.OK, fmt.Sprintf("%s on %s runs the store in %s", t.Unit, t.Host, t.DeployDir))
 	l.host, l.seen, l.report.Identified, l.report.Process = h, seen, true, &seen.Process
 }
 
@@ -572,7 +572,7 @@ func (l *ladder) checkHeartbeats(first, last *heartbeats, watched time.Duration,
 			after.UTC().Format(time.RFC3339))
 	case watched < MinFenceWindow:
 		l.check(rungHeartbeat, finding.Warning,
-			fmt.Sprintf("PD has received no heartbeat from %s for %s, at one look", name, age.Round(time.Second)))
+			fmt.Sprintf("PD has received no heartbeat from %s for %s (checked only once)", name, age.Round(time.Second)))
 	case !others:
 		l.check(rungHeartbeat, finding.Unknown,
 			"PD has received no heartbeat from any store meanwhile, so the silence of "+name+" proves nothing")

@@ -437,7 +437,7 @@ func TestFenceHookEvidence(t *testing.T) {
 			func(b *fenceBench) { b.deps.Window = MinFenceWindow - time.Second },
 			"UNREACHABLE-NOT-FENCED",
 			1,
-			"at one look",
+			"checked only once",
 		},
 	} {
 		t.Run(tt.evidence, func(t *testing.T) {

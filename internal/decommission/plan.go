@@ -388,7 +388,7 @@ func (p *planner) planCancel(futile []diagnose.Futile) {
 			StoreID: f.Store,
 			Regions: f.Regions,
 			Undo:    change.NoUndo,
-			Text: fmt.Sprintf("cancel %s for store %d in vain; PD makes new ones",
+			Text: fmt.Sprintf("cancel %s for store %d and cannot finish; PD creates new ones",
 				cluster.Agree(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
 			Do: func(ctx context.Context) (string, error) {
 				for _, id := range f.Regions {

@@ -120,14 +120,14 @@ func (j *judging) notSeen() {
 	switch {
 	case j.Destroyed && (!j.loggedIn || errors.Is(j.err, ErrNoDeployDir)): // another machine, with another key, can have its address
 		j.add(finding.Warning, "host",
-			fmt.Sprintf("nothing of %s is deleted, as its host cannot be looked at", t.name()), "", why)
+			fmt.Sprintf("nothing of %s is deleted, because ebb cannot inspect its host", t.name()), "", why)
 	case errors.Is(j.err, ErrNoDeployDir):
 		j.add(finding.Warning, "host",
 			fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", t.name(), t.Host, ErrNoDeployDir),
 			"delete its service and its data there. When the hosts of all Tombstone stores are clean, pd-ctl store remove-tombstone removes their records",
 			why)
 	case !j.Unreachable(j.err): // a host that answers wrongly is not down
-		j.add(finding.Unknown, "host", fmt.Sprintf("could not look at host %s of %s", t.Host, t.name()),
+		j.add(finding.Unknown, "host", fmt.Sprintf("could not inspect host %s of %s", t.Host, t.name()),
 			hintOr(j.err, "name a key with -i FILE, or repair the login, and run the command again"), why)
 	case j.SkipUnreachable, t.Node == "": // without a node: an earlier run has left it for later
 		next := ""
@@ -138,7 +138,7 @@ func (j *judging) notSeen() {
 		j.add(finding.Warning, "host",
 			fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", t.name(), t.Host), next, why)
 	default:
-		j.add(finding.Unknown, "host", fmt.Sprintf("could not look at host %s of %s", t.Host, t.name()),
+		j.add(finding.Unknown, "host", fmt.Sprintf("could not inspect host %s of %s", t.Host, t.name()),
 			finding.Choose(1,
 				"restore SSH access",
 				"to clean it later: "+j.command()+" --skip-unreachable",

@@ -187,10 +187,10 @@ var examples = []example{
 	given("D25 enough", `ok`, planned(5)),
 
 	// The limits let it pass.
-	given("D03 default limits", `warning 0: store limits allow 60 Regions a minute => pd-ctl .* 30 add-peer$`),
+	given("D03 default limits", `warning 0: store limit: .* together take 60 Regions a minute => pd-ctl .* 30 add-peer$`),
 	given("D03 ebb can raise them", `warning 0: .* => ebb tune apply CLUSTER$`, slow(1, 1, 0)),
 	given("D03 raised already", `warning 0: .* => $`, beside(func(ev *Evidence) { ev.Tuned = true })),
-	given("D03 some stores", `warning 0: .* 45 Regions a minute to stores 1, 2 and 4`,
+	given("D03 some stores", `warning 0: store limit: stores 1, 2 and 4 together take 45 Regions a minute`,
 		labelled("specialUse", "reserved", 3)),
 	given("D03 the stores are slower", `warning 0: .* => look at disk`, moved(2*time.Second), moved(40*time.Second)),
 	given("D03 behind a closed gate", `note`, halted),

@@ -113,7 +113,7 @@ func returnedStores(d *inquiry) {
 	for _, s := range d.all {
 		if leaders, back := d.Returned[s.ID]; back {
 			d.problem("%s", Returned(s, leaders)).on(s).
-				why("stores: %s, started %s; by its own word it leads %s", s.StateName,
+				why("stores: %s, started %s; it reports that it leads %s", s.StateName,
 					s.StartTime.UTC().Format(time.RFC3339), regions(leaders)).
 				do(TakeOut(s, leaders, d.flags()))
 		}

@@ -137,7 +137,7 @@ func orphanPeers(d *inquiry) {
 	case peers > 0:
 		f = d.problem("%s on %s that PD has no record of", cluster.Plural(peers, "peer"),
 			cluster.Plural(len(strangers), "store")).
-			why("Regions name store %s; PD has no record of it", cluster.IDList(strangers))
+			why("regions/store: peers on store %s", cluster.IDList(strangers))
 	case here.Count > 0:
 		f = d.problem("%s a peer on a store that PD has no record of", regionsHave(here.Count)).
 			why("regions/store: peers of Region %s", here)
@@ -186,7 +186,7 @@ func stuckChanges(d *inquiry) {
 				cluster.Agree(half.Count, "Region", "is", "are"), half).
 				holds(half).do(searchLogs(half))
 		} else {
-			f = d.say(d.passing(timedOut.Count), "the last move of %s ran into its timeout; PD tries again",
+			f = d.say(d.passing(timedOut.Count), "the last move of %s timed out; PD tries again",
 				regions(timedOut.Count)).
 				holds(timedOut).do("check disk and network of the stores that take the Regions: " + d.stores(destinations(op)...).String())
 		}

@@ -86,12 +86,9 @@ func addPeerLimit(d *inquiry) {
 
 	first, limit := stores[0], d.snap.Limits[stores[0].ID].AddPeer
 
-	f := d.warning("store limits allow %s a minute", slowest.Rate()).on(stores...).
+	f := d.warning("store limit: %s %s %s a minute", stores, stores.verb("takes", "together take"), slowest.Rate()).
+		on(stores...).
 		why("stores/limit: add-peer of store %d is %g", first.ID, limit)
-
-	if len(stores) != len(d.able(cluster.Vote, d.staying.of(first.Engine()))) {
-		f.Summary += " to " + stores.String()
-	}
 
 	if crawls && d.begun() {
 		f.Result, f.Blocked = finding.Problem, d.remaining
@@ -101,7 +98,7 @@ func addPeerLimit(d *inquiry) {
 	case crawls && defaults != "":
 		f.do(defaults)
 	case d.movement.State == Moving && d.movement.Left > 2*least:
-		f.Summary += ", but " + PerMinute(d.movement.PerSecond) + " a minute leave: the stores that receive them set the speed"
+		f.Summary += " at most; only " + PerMinute(d.movement.PerSecond) + " move, so the stores that receive them set the speed"
 		f.do("look at disk, CPU and network of " + stores.String())
 	case d.Tuned:
 	case d.release.Reached(26, 3) != cluster.No || !d.snap.TellsLatency(): // ebb tune leaves the limits alone then

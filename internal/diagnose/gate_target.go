@@ -231,7 +231,7 @@ func tooFewStores(d *inquiry) {
 
 	// PD does not look ahead, so it can matter what it does first. While stores leave, they show it.
 	if some := d.held(placement.Undecided); len(some) > 0 && len(d.planned()) > 0 {
-		d.say(finding.Unknown, "%s can stay: that depends on where PD puts other replicas first",
+		d.say(finding.Unknown, "%s could get stuck, depending on which replicas PD moves first",
 			regions(some.regions().Count)).
 			holds(some.regions()).
 			why("regions/store, config/rules: Region %s", some.regions()).
@@ -254,7 +254,7 @@ func severalLeaving(d *inquiry) {
 	engine := d.engineFor(h)
 	leaving := d.all.of(engine).that(func(s *cluster.Store) bool { return s.Leaving() || d.isSubject(s.ID) })
 
-	f := d.cannotLeave(holds, "%d %s stores at once are too many, no other can take their Regions", len(leaving),
+	f := d.cannotLeave(holds, "%d %s stores at once are too many for the stores that remain", len(leaving),
 		engine.Name()).
 		do(d.staysInstead(h, n)...).
 		do(d.another(h, 1, false))
@@ -385,7 +385,7 @@ func (d *inquiry) room() {
 		f = d.problem("not enough space: %s can go only to %s, where %s fit", need, stores,
 			cluster.FormatBytes(uint64(max(0, o.Full.Have))))
 	case o.Room == cluster.CannotTell && len(stores) > 0:
-		f = d.warning("it is close whether %s fit on %s", need, stores)
+		f = d.warning("space is tight: %s only just fit on %s, if at all", need, stores)
 		if len(d.planned()) > 0 {
 			f.Result = finding.Unknown
 		}
@@ -485,12 +485,12 @@ func evictedTargets(d *inquiry) {
 		f = d.problem("%s cannot leave: no other store may lead %s, %s", regions(stuck.Count), them(stuck.Count),
 			with).holds(stuck)
 	case some.Count > 0 && len(d.planned()) > 0:
-		f = d.say(finding.Unknown, "%s can stay: PD can choose a store that may not lead %s, %s",
+		f = d.say(finding.Unknown, "%s could get stuck: PD can choose a store that may not lead %s, %s",
 			regions(some.Count), them(some.Count), with).holds(some)
 	case len(evicted) == 0:
 		return
 	case d.stands() && d.most(some.Count):
-		f = d.problem("%s cannot hand over the lead, %s", regions(some.Count), with).holds(some)
+		f = d.problem("the leaders of %s cannot be transferred, %s", regions(some.Count), with).holds(some)
 	default:
 		f = d.note("evict-leader keeps leaders off %d of %d other TiKV stores: %s", len(evicted), len(others),
 			cluster.IDList(evicted.ids()))

@@ -115,7 +115,7 @@ var startErrors = []startError{
 		next:  "on HOST: compare --pd in scripts/run_tikv.sh with ebb pd health CLUSTER, and check which disk is mounted",
 	}, false},
 	{"panic_mark_file", damaged, ailment{
-		means:  "TiKV has found that before, and does not start since",
+		means:  "TiKV found the damage earlier, and has refused to start since",
 		next:   keepDisk,
 		danger: "do not delete panic_mark_file: damaged data would be served",
 	}, false},
@@ -304,7 +304,7 @@ func (h *Host) ailment() (a ailment, ok bool) {
 	}
 
 	return ailment{
-		"does not start: its process on HOST ends without a word",
+		"does not start: its process on HOST exits, and its log names no reason",
 		"",
 		"on HOST: journalctl -u UNIT -n 50",
 		"",
@@ -325,7 +325,7 @@ func (h *Host) fullDisk() ailment {
 		next = "free space in " + at + " on HOST, then: SYSTEMCTL start UNIT"
 	}
 
-	next += ". What takes it: du -xhd2 " + at + " | sort -h | tail"
+	next += ". To see what uses the space: du -xhd2 " + at + " | sort -h | tail"
 
 	return ailment{
 		says: fmt.Sprintf("does not start: %s on HOST is full, %s of %s free", h.Full,

@@ -191,7 +191,7 @@ func (m Movement) String() string {
 		return fmt.Sprintf("%s %s been standing still for %s", stores, cluster.Word(len(m.Stores), "has", "have"),
 			span(m.For))
 	case Moving:
-		text = "Regions are moving off " + stores
+		text = "Regions are leaving " + stores
 		if m.PerSecond > 0 {
 			text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
 		}

@@ -156,7 +156,7 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	}
 
 	blind := filter(r.Rules, func(j Judged) bool { return j.Result == finding.Unknown })
-	couldNot := cluster.Plural(len(blind), "check") + " could not look"
+	couldNot := cluster.Plural(len(blind), "check") + " could not run"
 
 	switch {
 	case d.stands(), d.begun() && top.Result == finding.Problem:

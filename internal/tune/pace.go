@@ -219,7 +219,7 @@ func (p *Pace) goOn(at time.Time, before latencies) (why string) {
 	case now > 0:
 		room := min(1, math.Sqrt(float64(before[fell.store])/float64(now)))
 		fell.speed = max(1, fell.speed*room)
-		why = fmt.Sprintf("store %d is as slow without the scale-in", fell.store)
+		why = fmt.Sprintf("store %d is just as slow without the scale-in", fell.store)
 	}
 
 	p.set(at, fell.speed)
@@ -272,7 +272,7 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 		return why
 	case at.Sub(p.busy) > quietFor, at.Sub(p.measured) > usualFor:
 		if p.fall(at, harm{speed: p.speed}); p.fell.speed > 1 {
-			why = "finding out again how fast the stores are"
+			why = "measuring the write latency of the stores again"
 		}
 
 		return why

@@ -82,7 +82,7 @@ func stranded(regions *placement.Survey) string {
 	o := regions.Outlook()
 	switch stay := o.Stay(0); {
 	case o.Regions > 0 && o.Stopped != "":
-		return "PD moves no Region, as " + o.Stopped
+		return "PD moves no Region, because " + o.Stopped
 	case stay > 0:
 		return cluster.Plural(stay, "Region") + " cannot leave; ebb diagnose names the cause"
 	}
