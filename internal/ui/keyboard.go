@@ -2,12 +2,12 @@ package ui
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -38,31 +38,52 @@ const ctrlC = 0x03
 
 // Read implements [io.Reader].
 func (k *keyboard) Read(p []byte) (int, error) {
-	for k.err == nil && !k.ready() && k.ctx.Err() == nil {
-		continue
-	}
+	for k.err == nil {
+		ready := k.ready()
+		if k.err = k.ctx.Err(); k.err != nil || !ready {
+			continue
+		}
 
-	if k.err = cmp.Or(k.err, k.ctx.Err()); k.err != nil {
-		return 0, k.err
-	}
+		n, err := k.readNow(p)
 
-	n, err := k.tty.Read(p)
-	switch {
-	case err != nil:
-		k.err = err
-	case n == 0:
-		k.err = io.EOF
-	case bytes.IndexByte(p[:n], ctrlC) >= 0:
-		k.err = ErrInterrupted
-	default:
-		return n, nil
+		switch {
+		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EINTR):
+			time.Sleep(10 * time.Millisecond) // it may be one that cannot be polled
+		case err != nil:
+			k.err = err
+		case n == 0:
+			k.err = io.EOF
+		case bytes.IndexByte(p[:n], ctrlC) >= 0:
+			k.err = ErrInterrupted
+		default:
+			return n, nil
+		}
 	}
 
 	return 0, k.err
 }
 
-// ready waits a moment for input. A terminal that cannot be polled counts as ready: then
-// Read blocks, and only the context is noticed late.
+// readNow reads without waiting. Ctrl-C makes the terminal throw its input away, also after it was
+// found ready: a read that waits would then not notice the interrupt until Enter is pressed.
+func (k *keyboard) readNow(p []byte) (int, error) {
+	fd := k.tty.Fd()
+
+	flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0)
+	if err != nil {
+		return 0, err
+	}
+
+	if _, err := unix.FcntlInt(fd, unix.F_SETFL, flags|unix.O_NONBLOCK); err != nil {
+		return 0, err
+	}
+
+	// The shell that has started ebb shares these flags.
+	defer func() { _, _ = unix.FcntlInt(fd, unix.F_SETFL, flags) }()
+
+	return unix.Read(int(fd), p)
+}
+
+// ready waits a moment for input. A terminal that cannot be polled counts as ready.
 func (k *keyboard) ready() bool {
 	const milliseconds = 50 // for which a cancelled context may go unnoticed
 	fds := []unix.PollFd{{Fd: int32(k.tty.Fd()), Events: unix.POLLIN}}
