@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
@@ -91,6 +92,15 @@ with its old data. PD drops a record by itself after 30 days.` +
 
 	c.Flags().BoolVar(&opts.destroyed, "destroyed", false,
 		"the machines of -N were destroyed: remove the nodes, and ask no more about their hosts")
+
+	// Scripts still have the former name of --destroyed.
+	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "host-gone" {
+			return "destroyed"
+		}
+
+		return pflag.NormalizedName(name)
+	})
 
 	return c
 }

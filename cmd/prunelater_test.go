@@ -394,6 +394,7 @@ func TestPruneOfADestroyedMachine(t *testing.T) {
 
 	says(c.run(ExitCannotTell), "-N 127.9.9.9:20160 --destroyed")
 	says(c.run(ExitUsage, "--destroyed"), "name them with -N")
+	says(c.run(ExitDone, "-N", "4", "--host-gone", "--dry-run"), "store 4 stays listed as Tombstone")
 	c.run(ExitDone, "--skip-unreachable")
 	says(c.run(ExitDone), "-N 4 --destroyed")
 	says(c.run(ExitDone, "-N", "4", "--destroyed"), "store 4 stays listed as Tombstone until 20")
