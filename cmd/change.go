@@ -299,7 +299,9 @@ type question struct {
 	plan *change.Plan
 	// document is the plan in JSON, where it can hold more.
 	document any
-	ask      func(context.Context) (bool, error)
+	// text prints the plan for people; nil is render.Plan.
+	text func(*ui.Output) error
+	ask  func(context.Context) (bool, error)
 	// keep records a yes for later runs. It can be nil.
 	keep func(context.Context) error
 }
@@ -317,7 +319,11 @@ func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) e
 	p, onTerminal := q.plan, r.env.Streams.Out.IsTerminal()
 	p.View.Verbose, p.View.Late = o.verbose, r.env.changed()
 
-	if err := r.plan(q.document, func(o *ui.Output) error { return render.Plan(o, p) }); err != nil {
+	if q.text == nil {
+		q.text = func(o *ui.Output) error { return render.Plan(o, p) }
+	}
+
+	if err := r.plan(q.document, q.text); err != nil {
 		return err
 	}
 

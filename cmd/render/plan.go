@@ -28,7 +28,7 @@ func Plan(o *ui.Output, p *change.Plan) error {
 	q := &printer{o: o, late: p.View.Late}
 	what := fmt.Sprintf(planWords[p.Verb], planned(p.Stores))
 	if len(p.Stores) == 0 {
-		what = "clean up after stores that were removed"
+		what = cmp.Or(p.View.Title, "clean up after stores that were removed")
 	}
 
 	switch finding.Verdict(p.Findings) {

@@ -69,6 +69,8 @@ func (s *Store) Name() string { return cluster.StoreName(s.ID, s.Address) }
 
 // View says how a plan is shown.
 type View struct {
+	// Title says what a plan does that is not about stores: "let PD schedule again".
+	Title string
 	// Cluster is how the cluster was named, as flags of the next command.
 	Cluster string
 	// Verbose also lists the checks that passed.
