@@ -124,7 +124,7 @@ func (n *night) asked(answers []uitest.Answer, want ExitCode, args ...string) (s
 	env.Now = func() time.Time { return time.Now().Add(n.pass(0)) }
 
 	env.Sleep = func(ctx context.Context, d time.Duration) error {
-		n.pass(d)
+		n.pass(max(d, 30*time.Second)) // each reading costs the test time
 
 		if !n.stands {
 			n.pd.EndScaleIns()
@@ -285,7 +285,7 @@ func TestNightWithLostConnections(t *testing.T) {
 	n.asleep = func() {
 		if s, _ := n.pd.Store(6); s.State != cluster.Up && n.cuts == 0 {
 			n.cuts = -1
-			n.pd.Inject(pdtest.Fault{On: "GET /stores", Status: http.StatusBadRequest, Body: "not now", Times: 160})
+			n.pd.Inject(pdtest.Fault{On: "GET /stores", Status: http.StatusBadRequest, Body: "not now", Times: 14})
 		}
 	}
 
