@@ -188,7 +188,7 @@ func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory,
 		go func() { hosts <- env.askHosts(ctx, t, snap) }()
 		defer func() { inv.Hosts = <-hosts }()
 
-		inv.Leaving = follow(ctx, env, t, snap)
+		inv.Leaving = env.follow(ctx, t, snap)
 		inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap, nil)
 		inv.Uncleaned = env.uncleaned(ctx, t, snap)
 	}
@@ -203,29 +203,6 @@ func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory,
 	inv.Match = topology.MatchStores(t.topology, stores)
 
 	return inv, err
-}
-
-// follow says how far the stores have come that are being scaled in.
-func follow(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) *decommission.Watch {
-	leaving := diagnose.Leaving(snap)
-	w := decommission.NewWatch(leaving, nil)
-	env.recall(ctx, t, &w, clusterIDOf(snap))
-
-	var report *diagnose.Report
-	if len(leaving) > 0 {
-		report, _ = env.lookInto(ctx, t, snap, leaving) // nil if it cannot be read
-	}
-
-	env.remember(t, snap)
-
-	w, _ = w.Step(decommission.Observation{
-		At:     env.Now(),
-		ReadAt: snap.ReadAt,
-		Stores: snap.Stores,
-		Report: report,
-	})
-
-	return &w
 }
 
 // probe tries the main port of every component that PD does not report on.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/decommission"
 	"ebb/internal/record"
 	"ebb/internal/ui"
 	"ebb/pdclient"
@@ -103,7 +102,6 @@ func exitCodeOf(err error) ExitCode {
 	refused, isRefused := errors.AsType[*change.RefusedError](err)
 	partial, isPartial := errors.AsType[*change.PartialError](err)
 
-	unfinished, isUnfinished := errors.AsType[*decommission.UnfinishedError](err)
 	switch {
 	case isPartial && is[*codedError](partial.Err): // the code of one step says nothing of those before it
 		return ExitPartly
@@ -113,17 +111,12 @@ func exitCodeOf(err error) ExitCode {
 		return ExitUsage
 	case isPartial:
 		return ExitPartly
-	case isUnfinished && unfinished.Cancelled():
-		return ExitCancelled
-	case isRefused && !refused.CannotTell(), is[*change.MovedError](err),
-		isUnfinished, errors.Is(err, file.ErrChanged):
+	case isRefused && !refused.CannotTell(), is[*change.MovedError](err), errors.Is(err, file.ErrChanged):
 		return ExitNo
 	case isRefused, is[*pdclient.RegionGapError](err):
 		return ExitCannotTell
 	case errors.Is(err, errDeclined):
 		return ExitDeclined
-	case errors.Is(err, decommission.ErrDetached), errors.Is(err, decommission.ErrTimeout):
-		return ExitInProgress
 	case errors.Is(err, ui.ErrInterrupted), errors.Is(err, context.Canceled):
 		return ExitInterrupted
 	case errors.Is(err, pdclient.ErrOutcomeUnknown):
@@ -145,8 +138,7 @@ func isLocked(err error) bool {
 }
 
 func isPDAway(err error) bool {
-	return is[*decommission.LostContactError](err) ||
-		is[*pdclient.GatewayOffError](err) ||
+	return is[*pdclient.GatewayOffError](err) ||
 		errors.Is(err, pdclient.ErrUnreachable) ||
 		errors.Is(err, pdclient.ErrNoLeader) ||
 		errors.Is(err, context.DeadlineExceeded)

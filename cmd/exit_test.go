@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/ui"
 	"ebb/pdclient"
@@ -42,17 +41,12 @@ func TestExitCodeOf(t *testing.T) {
 		{"joined nodes", errors.Join(&topology.NodeError{}, &topology.NodeError{}), ExitUsage},
 		{"refused", &change.RefusedError{}, ExitNo},
 		{"moved", &change.MovedError{}, ExitNo},
-		{"unfinished", &decommission.UnfinishedError{Stores: []decommission.StoreWatch{{}}}, ExitNo},
 		{"cannot tell", &change.RefusedError{Findings: []finding.Finding{{}}}, ExitCannotTell},
-		{"detached", decommission.ErrDetached, ExitInProgress},
-		{"timeout", decommission.ErrTimeout, ExitInProgress},
 		{"Ctrl-C at a prompt", ui.ErrInterrupted, ExitInterrupted},
 		{"Ctrl-C elsewhere", context.Canceled, ExitInterrupted},
 		{"unreachable", unreachable, ExitUnreachable},
 		{"no leader", pdclient.ErrNoLeader, ExitUnreachable},
 		{"deadline", context.DeadlineExceeded, ExitUnreachable},
-		{"lost contact", &decommission.LostContactError{Err: unreachable}, ExitUnreachable},
-		{"lost contact over something else", &decommission.LostContactError{Err: plain}, ExitUnreachable},
 		{"outcome unknown", unknownOutcome, ExitPartly},
 		{"partly", &change.PartialError{Err: plain}, ExitPartly},
 		{"partly, then refused", &change.PartialError{Err: &codedError{plain, ExitCannotTell}}, ExitPartly},

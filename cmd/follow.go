@@ -12,6 +12,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/topology"
 	"ebb/topology/file"
 )
 
@@ -20,13 +21,18 @@ type following struct {
 	watch   decommission.Watch
 	sampler *sampler
 
-	// nextDiagnosis is when to find out again what their Regions wait for.
+	// away is why PD could not be read, nil while it answers. answered is when it last did.
+	away     error
+	answered time.Time
+
+	// diagnosed is the reading of PD that watch.Report was made from, and nextDiagnosis when
+	// to find out again what the Regions wait for.
+	diagnosed     *cluster.Snapshot
 	nextDiagnosis time.Time
 	// cure makes PD go on where it would not by itself for a long time; nil if nothing is in
-	// its way.
-	cure *change.Plan
-	// stalls are not explained yet, as a cure was about to end them.
-	stalls map[cluster.StoreID]decommission.Event
+	// its way. cured is set if the latest diagnosis has found one.
+	cure  *change.Plan
+	cured bool
 }
 
 // The moves of every verb that waits until stores are Tombstone.
@@ -38,10 +44,11 @@ var (
 	releasing = move{due: emptiedStores, plan: planReleasing}
 )
 
-// read reads how far the stores are that PD empties, and once a minute what their Regions wait for.
-func (l *loop) read(ctx context.Context) *decommission.Observation {
+// read reads and shows how far the stores are that PD empties, and once a minute what their Regions
+// wait for. It returns the stores of the cluster; nil if none is leaving, or PD does not answer.
+func (l *loop) read(ctx context.Context) *cluster.Snapshot {
 	if !l.agreed {
-		return new(decommission.Observation)
+		return nil
 	}
 
 	// That others have taken a store out is verified, by the watch or by the guards of prune.
@@ -51,30 +58,30 @@ func (l *loop) read(ctx context.Context) *decommission.Observation {
 		l.advance(gone, offline)
 	}
 
-	l.follow(ctx)
-
-	if len(l.watch.Stores) == 0 {
-		return new(decommission.Observation)
+	if l.follow(ctx); len(l.watch.Stores) == 0 {
+		return nil
 	}
 
-	now := l.watch.Observe(ctx, l.target.pd, l.env.Now)
-	if now.Err != nil {
-		return &now
+	now := new(cluster.Snapshot)
+
+	var err error
+	if now.Stores, now.ReadAt, err = l.target.pd.Stores(ctx); err == nil {
+		err = l.observe(ctx, now)
 	}
 
-	// Where others have begun with a store meanwhile, their cancel is seen too.
-	stores := cluster.IndexStores(now.Stores)
+	if ctx.Err() == nil && (err == nil) != (l.away == nil) {
+		l.report.contact(err)
+	}
 
-	l.advance(those(l.at(found), func(s *storeProgress) bool {
-		return s.isUp() && stores[s.id] != nil && stores[s.id].Leaving()
-	}), offline)
+	if l.away = err; err == nil {
+		l.answered = l.env.Now()
+	}
 
-	l.follow(ctx)
+	if err != nil || l.watch.Done() {
+		return nil
+	}
 
-	l.sampler.read(now.Stores, now.ReadAt)
-	now.Report = l.diagnose(ctx, now.Stores)
-
-	return &now
+	return now
 }
 
 // follow begins to watch the stores that have become Offline.
@@ -85,26 +92,45 @@ func (l *loop) follow(ctx context.Context) {
 	}
 
 	if l.sampler == nil {
-		l.sampler = newSampler(l.env, l.target, l.snap, l.interval)
-		l.stalls = make(map[cluster.StoreID]decommission.Event)
+		l.sampler = newSampler(l.env, l.target, l.snap, l.waiting.interval)
 	}
 
-	// Whoever needs the record says why it cannot be read.
-	before, _ := l.env.leaving(ctx, l.target, clusterIDOf(l.snap))
+	l.answered = l.env.Now()
+	l.watch.Stores = append(l.watch.Stores, l.env.watchesOf(ctx, l.target, l.snap, nodesOf(begun))...)
+}
 
-	for _, s := range begun {
-		w := decommission.StoreWatch{
-			ID:             s.id,
-			Phase:          decommission.PhaseLeaving,
-			InitialRegions: before[s.id].Regions,
+// observe takes a reading of the stores, and shows what has happened since the last one.
+func (l *loop) observe(ctx context.Context, now *cluster.Snapshot) error {
+	// Where others have begun with a store meanwhile, their cancel is seen too.
+	for _, s := range those(l.at(found), (*storeProgress).isUp) {
+		if store := now.Store(s.id); store != nil && store.Leaving() {
+			l.advance([]*storeProgress{s}, offline)
 		}
-
-		if s.Instance != nil {
-			w.Node = s.Instance.ID
-		}
-
-		l.watch.Stores = append(l.watch.Stores, w)
 	}
+
+	l.follow(ctx)
+
+	if !l.watch.Done() {
+		l.advanced = l.env.Now()
+	}
+
+	l.diagnose(ctx, now)
+	l.sampler.read(now.Stores, now.ReadAt)
+
+	events, err := l.watch.Update(ctx, l.target.pd, now, l.env.Now())
+	l.report.progress(&l.watch, events, l.awaited())
+
+	for _, e := range events {
+		l.sampler.event(e)
+		l.halt(e.Store)
+
+		if e.Type == "stalled" || e.Type == "moving" { // the reason is another one now
+			l.nextDiagnosis = time.Time{}
+			l.store(e.Store.ID).unexplained = e.Store.Stands()
+		}
+	}
+
+	return err
 }
 
 const (
@@ -113,18 +139,18 @@ const (
 	// diagnosePause: the pause is 20 times as long as the last diagnosis took, as PD writes all
 	// Regions of the stores for it.
 	diagnosePause = 20
+	// likeliest is how many causes are shown when a store stalls. ebb diagnose has all.
+	likeliest = 3
 )
 
-// diagnose returns what the stores wait for. It is nil until that is due, and when it could not
-// be read: the next diagnosis comes soon.
-func (l *loop) diagnose(ctx context.Context, stores []cluster.Store) *diagnose.Report {
-	leaving := cluster.StoresThat(stores, func(s *cluster.Store) bool {
-		return s.Leaving() && l.watch.Has(s.ID)
-	})
+// diagnose finds out what the leaving stores wait for, if that is due. What cannot be read is left
+// to the next diagnosis.
+func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
+	leaving := slices.DeleteFunc(diagnose.Leaving(now), func(id cluster.StoreID) bool { return !l.watch.Has(id) })
 
-	begun := l.env.Now()
+	t, begun := l.target, l.env.Now()
 	if len(leaving) == 0 || begun.Before(l.nextDiagnosis) {
-		return nil
+		return
 	}
 
 	defer func() {
@@ -132,11 +158,9 @@ func (l *loop) diagnose(ctx context.Context, stores []cluster.Store) *diagnose.R
 		l.nextDiagnosis = now.Add(max(diagnoseEvery, diagnosePause*now.Sub(begun)))
 	}()
 
-	t := l.target
-
 	snap, err := l.env.snapshot(ctx, t)
 	if err != nil {
-		return nil
+		return
 	}
 
 	if t.file != nil { // this command can have changed it since it was read
@@ -145,99 +169,33 @@ func (l *loop) diagnose(ctx context.Context, stores []cluster.Store) *diagnose.R
 		}
 	}
 
-	report, err := l.env.lookInto(ctx, t, snap, cluster.StoreIDs(leaving))
+	report, err := l.env.lookInto(ctx, t, snap, leaving)
 	if err != nil {
-		return nil
+		return
 	}
 
-	if cure := decommission.PlanUnblock(l.verb, snap, report, t.pd); l.verb != "" && cure.Changes() > 0 {
+	l.watch.Report, l.diagnosed = report, snap
+
+	// A stall that a cure is about to end is explained only if it lasts until the next diagnosis.
+	cure, tried := decommission.PlanUnblock(l.verb, snap, report, t.pd), l.cured
+	if l.cured = l.verb != "" && cure.Changes() > 0; l.cured {
 		l.cure = cure
 	}
 
-	return report
-}
-
-// show tells what has happened since the last reading. A store that stands still, or goes on, is
-// diagnosed once more for the reason.
-func (l *loop) show(ctx context.Context, now *decommission.Observation) {
-	if len(l.watch.Stores) == 0 {
-		return
-	}
-
-	if !l.watch.Done() {
-		l.advanced = now.At
-	}
-
-	var events []decommission.Event
-	l.watch, events = l.watch.Step(*now)
-
-	turned := slices.ContainsFunc(events, func(e decommission.Event) bool {
-		return e.Type == decommission.EventStalled || e.Type == decommission.EventMoving
-	})
-	if turned {
-		l.nextDiagnosis = time.Time{}
-
-		if report := l.diagnose(ctx, now.Stores); report != nil {
-			l.watch.Report = report
+	for _, w := range l.watch.Leaving() {
+		if s := l.store(w.ID); s.unexplained && (tried || !l.cured) {
+			s.unexplained = false
+			l.sampler.diagnosed(w.ID, report)
+			l.report.diagnosis(&w, report)
 		}
-	}
-
-	for _, e := range events {
-		l.report.event(l.watch, e, l.awaited())
-		l.sampler.event(e)
-		l.noteStall(e, now.Report != nil && !turned)
-	}
-
-	if why, ok := errors.AsType[*decommission.UnfinishedError](l.watch.Verdict()); ok {
-		l.halt(why)
-	}
-
-	if l.watch.Done() {
-		l.report.waited(l.watch.Stores, nil)
-	}
-}
-
-// noteStall explains a stall at once. One for which there is a cure is explained only if it lasts until
-// the next diagnosis.
-func (l *loop) noteStall(e decommission.Event, diagnosed bool) {
-	if e.Store == nil {
-		return
-	}
-
-	stall, unexplained := l.stalls[e.Store.ID]
-
-	switch {
-	case e.Type == decommission.EventStalled && l.cure != nil:
-		l.stalls[e.Store.ID] = e
-	case e.Type == decommission.EventStalled:
-		l.explain(e)
-	case e.Type == decommission.EventMoving:
-		delete(l.stalls, e.Store.ID)
-	case unexplained && diagnosed:
-		delete(l.stalls, e.Store.ID)
-		l.explain(stall)
-	}
-}
-
-// explain shows what a store that stands still waits for.
-func (l *loop) explain(stall decommission.Event) {
-	if report := l.watch.Report; report != nil {
-		l.sampler.diagnosed(stall.Store.ID, report)
-		l.report.diagnosis(stall, report)
 	}
 }
 
 // awaited says what the loop waits for, below the first line of progress.
 func (l *loop) awaited() string {
-	leaving := 0
+	stores := cluster.Agree(len(l.watch.Leaving()), "store", "is", "are")
 
-	for i := range l.watch.Stores {
-		if !l.watch.Stores[i].Phase.Final() {
-			leaving++
-		}
-	}
-
-	text := fmt.Sprintf("waiting until %s Tombstone. Ctrl-C is safe", cluster.Agree(leaving, "store", "is", "are"))
+	text := "waiting until " + stores + " Tombstone. Ctrl-C is safe"
 	if l.verb == "" {
 		return text
 	}
@@ -283,13 +241,82 @@ func planReleasing(ctx context.Context, l *loop) (*step, error) {
 	return &step{plan: plan, done: l.advancing(stores, tombstone)}, nil
 }
 
-// halt drops the stores that did not leave as they should, and those that have not begun to.
-func (l *loop) halt(why *decommission.UnfinishedError) {
-	l.halted = why
+// halt drops a store that has not left as it should, and those that have not begun to.
+func (l *loop) halt(w *decommission.StoreWatch) {
+	name := cluster.StoreName(w.ID, w.Address)
+
+	switch {
+	case w.Phase == decommission.PhaseCameBack:
+		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", name, w.State)
+		l.halted = cmp.Or[error](l.halted, &codedError{&hintedError{err, "ebb audit says who cancelled it"}, ExitCancelled})
+	case w.Phase != decommission.PhaseEarlyTombstone:
+		return
+	case w.State == "":
+		regions := cluster.Agree(w.Regions, "Region", "still has", "still have")
+		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
+		l.halted = &codedError{&hintedError{err, "keep its data; ebb orphans says what to do with each peer"}, ExitNo}
+	default:
+		err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
+		l.halted = &codedError{&hintedError{err, w.Remaining.Advice()}, ExitNo}
+	}
 
 	for _, s := range l.stores {
-		if why.Has(s.id) || s.point == found && s.isUp() {
-			s.dropped = true
-		}
+		s.dropped = s.dropped || s.id == w.ID || s.point == found && s.isUp()
 	}
+}
+
+// store returns the progress of a store of the loop.
+func (l *loop) store(id cluster.StoreID) *storeProgress {
+	return l.stores[slices.Index(idsOf(l.stores), id)]
+}
+
+// watchesOf returns what watches nodes that PD empties. Where ebb has begun their scale-in, the
+// record has how many Regions there were.
+func (e *Env) watchesOf(
+	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node,
+) (watches []decommission.StoreWatch) {
+	before, _ := e.leaving(ctx, t, clusterIDOf(snap)) // whoever needs the record says why it cannot be read
+
+	for _, n := range nodes {
+		w := decommission.StoreWatch{
+			ID:             n.Store.ID,
+			Phase:          decommission.PhaseLeaving,
+			InitialRegions: before[n.Store.ID].Regions,
+		}
+
+		if n.Instance != nil {
+			w.Node = n.Instance.ID
+		}
+
+		watches = append(watches, w)
+	}
+
+	return watches
+}
+
+// follow returns how far the stores have come that are being scaled in, by one reading.
+func (e *Env) follow(ctx context.Context, t *target, snap *cluster.Snapshot) *decommission.Watch {
+	w := new(decommission.Watch)
+
+	if nodes := t.leavingNodes(snap); len(nodes) > 0 {
+		w.Stores = e.watchesOf(ctx, t, snap, nodes)
+		w.Report, _ = e.lookInto(ctx, t, snap, storeIDs(nodes)) // nil if it cannot be read
+		_, _ = w.Update(ctx, t.pd, snap, e.Now())               // fails only for a store that has left
+	}
+
+	e.remember(t, snap)
+
+	return w
+}
+
+// lookInto says what stores that are being scaled in wait for, without logging in to their hosts.
+func (e *Env) lookInto(
+	ctx context.Context, t *target, snap *cluster.Snapshot, leaving []cluster.StoreID,
+) (*diagnose.Report, error) {
+	ev, err := evidenceOf(ctx, e, t, snap, diagnose.CollectOptions{Stores: leaving})
+	if err != nil {
+		return nil, err
+	}
+
+	return diagnose.Run(ev), nil
 }

@@ -128,13 +128,13 @@ func runForceRemove(ctx context.Context, env *Env, opts *forceRemoveOptions, r *
 	}
 
 	l := opts.newLoop(r, args, t, snap, nodes)
-	l.waitOptions = opts.waitOptions
 
 	f := &forceRemoval{forceRemoveOptions: opts}
 
 	err = l.reach(ctx, goal{
 		verb:        decommission.VerbForceRemove,
 		destination: removed,
+		waiting:     opts.waitOptions,
 		first:       f.planWriteOff,
 		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: f.planForgetting}},
 		resume:      fmt.Sprintf("to go on: ebb force-remove %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"ebb/internal/change"
@@ -48,6 +50,8 @@ type goal struct {
 	later []move
 	// speed sets the speed of the scale-ins; nil for PD's own.
 	speed *tuner
+	// waiting says how often to read PD, and for how long.
+	waiting waitOptions
 
 	// patient is set for a command that runs through a night. What fails for one store is tried
 	// again, while the other stores go on.
@@ -88,7 +92,6 @@ type step struct {
 // command goes on after a kill, and from any machine.
 type loop struct {
 	goal
-	waitOptions
 	following
 
 	env    *Env
@@ -129,6 +132,8 @@ type storeProgress struct {
 	// failed says why its last step was not made, and again when to try it next.
 	failed error
 	again  time.Time
+	// unexplained is set from a stall until its causes were shown.
+	unexplained bool
 	// withheld is set when something of it stays on its host, as that was not agreed to.
 	withheld bool
 }
@@ -179,36 +184,26 @@ func (l *loop) reach(ctx context.Context, g goal) error {
 }
 
 // run is the loop. All that these verbs change in a cluster is changed by speed.set and make.
-func (l *loop) run(ctx context.Context) error {
-	defer l.speed.end(ctx)
+func (l *loop) run(ctx context.Context) (err error) {
+	defer l.speed.end(ctx, l)
 
-	for !l.reached() {
-		now := l.read(ctx)
-		l.show(ctx, now)
+	for err == nil && !l.reached() {
+		now := l.read(ctx) // and show what has happened
+		l.speed.set(ctx, l, now)
 
-		if now.Err == nil && !l.watch.Done() {
-			l.speed.set(ctx, now.Stores, now.ReadAt)
-		}
-
-		var err error
-
-		if m := l.next(); m != nil && now.Err == nil && ctx.Err() == nil {
-			err = l.try(ctx, m, now)
+		if m := l.next(); m != nil && l.away == nil && ctx.Err() == nil {
+			err = l.try(ctx, m)
 		} else if !l.reached() {
-			err = l.pause(ctx, now)
-		}
-
-		if err != nil {
-			return err
+			err = l.pause(ctx)
 		}
 	}
 
-	return l.halted
+	return cmp.Or(err, l.halted)
 }
 
 // try makes a move. It returns an error if its failure ends the loop. Otherwise the stores for which
 // it has failed wait for a while.
-func (l *loop) try(ctx context.Context, m *move, last *decommission.Observation) error {
+func (l *loop) try(ctx context.Context, m *move) error {
 	due := m.due(l)
 
 	switch err := l.make(ctx, m); {
@@ -225,7 +220,7 @@ func (l *loop) try(ctx context.Context, m *move, last *decommission.Observation)
 
 	// Attempts can take so long that one is always due, and the loop never pauses.
 	if slices.ContainsFunc(due, func(s *storeProgress) bool { return l.onItsWay(s) && s.failed != nil }) {
-		return l.overdue(ctx, last)
+		return l.overdue(ctx)
 	}
 
 	return nil
@@ -297,7 +292,7 @@ func (l *loop) agree(ctx context.Context, s *step) error {
 
 // apply makes the change of a step. ebb audit lists all changes of a loop as one operation.
 func (l *loop) apply(ctx context.Context, s *step) error {
-	if s.plan == nil || s.plan.Changes() == 0 {
+	if s.plan == nil || s.plan.Changes() == 0 && l.speed == nil {
 		return nil
 	}
 
@@ -334,12 +329,12 @@ func (l *loop) postpone(s *storeProgress, err error) {
 
 // pause sleeps until the next reading. It returns an error when there is nothing to wait for any
 // more, or no more time.
-func (l *loop) pause(ctx context.Context, last *decommission.Observation) error {
-	if err := l.overdue(ctx, last); err != nil {
+func (l *loop) pause(ctx context.Context) error {
+	if err := l.overdue(ctx); err != nil {
 		return err
 	}
 
-	sleep := l.interval
+	sleep := l.waiting.interval
 
 	switch {
 	case l.watch.Done():
@@ -348,36 +343,25 @@ func (l *loop) pause(ctx context.Context, last *decommission.Observation) error 
 		sleep = min(sleep, tune.LookEvery)
 	}
 
-	if l.timeout > 0 {
-		sleep = min(sleep, l.timeLeft())
-	}
-
-	if l.env.Sleep(ctx, sleep) != nil {
-		return l.interrupted()
+	if l.env.Sleep(ctx, min(sleep, l.timeLeft())) != nil {
+		return l.stopped(context.Canceled, "stopped watching")
 	}
 
 	return nil
 }
 
 // overdue returns why the loop must not wait any longer, nil if it may.
-func (l *loop) overdue(ctx context.Context, last *decommission.Observation) error {
+func (l *loop) overdue(ctx context.Context) error {
 	now := l.env.Now()
-	timedOut := l.timeout > 0 && l.timeLeft() <= 0
-
-	away, patience := now.Sub(l.watch.LostSince), contactTimeout
-	if l.patient {
-		patience = giveUp
-	}
+	away := now.Sub(l.answered).Round(time.Second)
 
 	switch {
 	case ctx.Err() != nil:
-		return l.interrupted()
-	case timedOut && l.watch.Done():
-		return errors.New("--timeout has expired")
-	case timedOut:
-		return decommission.ErrTimeout
-	case last.Err != nil && away >= patience:
-		return &decommission.LostContactError{For: away, Err: last.Err}
+		return l.stopped(context.Canceled, "stopped watching")
+	case l.timeLeft() <= 0:
+		return l.stopped(errors.New("--timeout has expired"), "not finished in time")
+	case l.away != nil && (away >= giveUp || away >= contactTimeout && !l.patient):
+		return &codedError{fmt.Errorf("watch: PD has not answered for %s: %w", away, l.away), ExitUnreachable}
 	case l.watch.Done() && now.Sub(l.advanced) >= giveUp:
 		return errGivenUp
 	}
@@ -387,16 +371,18 @@ func (l *loop) overdue(ctx context.Context, last *decommission.Observation) erro
 
 // timeLeft is what is left of --timeout.
 func (l *loop) timeLeft() time.Duration {
-	return l.timeout - l.env.Now().Sub(l.began)
+	const never = 100 * 365 * 24 * time.Hour
+
+	return cmp.Or(l.waiting.timeout, never) - l.env.Now().Sub(l.began)
 }
 
-// interrupted returns what an interrupt means now: a scale-in that has begun continues.
-func (l *loop) interrupted() error {
+// stopped returns the error of a loop that ends early: err, or why if PD goes on moving Regions.
+func (l *loop) stopped(err error, why string) error {
 	if l.watch.Done() {
-		return context.Canceled
+		return err
 	}
 
-	return decommission.ErrDetached
+	return &codedError{errors.New(why + "; the scale-in continues"), ExitInProgress}
 }
 
 // advance notes that stores have come to a point.
@@ -535,4 +521,130 @@ func (s *storeProgress) is(n topology.Node) bool {
 	}
 
 	return n.Missing() && s.Instance != nil && n.Instance.ID == s.Instance.ID
+}
+
+// end returns the error of a command whose loop has ended with err.
+func (l *loop) end(ctx context.Context, err error) error {
+	l.report.waited(&l.watch, err)
+
+	if err == nil || errors.Is(err, errDryRun) {
+		return err
+	}
+
+	if l.halted != nil && !errors.Is(err, l.halted) {
+		err = errors.Join(l.halted, l.counted(err))
+	}
+
+	switch code := exitCodeOf(err); {
+	case l.patient && (l.env.changed() || code == ExitInProgress):
+		return l.summary(ctx, l.counted(err))
+	case code == ExitInProgress:
+		return &hintedError{err, l.resume}
+	case !l.env.changed(), l.halted != nil, code == ExitUnreachable, code == ExitInterrupted:
+		return err
+	case len(hintsOf(err)) == 0:
+		return &codedError{&hintedError{err, l.resume}, ExitPartly}
+	}
+
+	return &codedError{err, ExitPartly}
+}
+
+// counted replaces an error that only says that the loop has stopped with how many stores are finished.
+func (l *loop) counted(err error) error {
+	if !errors.Is(err, errGivenUp) && !errors.Is(err, context.Canceled) {
+		return err
+	}
+
+	finished := those(l.stores, func(s *storeProgress) bool { return s.point == l.destination })
+
+	return fmt.Errorf("%d of %s finished", len(finished), cluster.Agree(len(l.stores), "store", "is", "are"))
+}
+
+// summary adds to the error of a night how far each store came, and how to go on.
+func (l *loop) summary(ctx context.Context, err error) error {
+	code := exitCodeOf(err)
+	if code != ExitInProgress && code != ExitCancelled {
+		code = ExitPartly
+	}
+
+	ctx, end := lastly(ctx)
+	defer end()
+
+	stores, _, unread := l.target.pd.Stores(ctx)
+
+	lines := []error{err}
+
+	for _, s := range l.stores {
+		lines = append(lines, errors.New(s.name()+" "+l.howFar(s, cluster.IndexStores(stores), unread)))
+	}
+
+	if l.halted == nil {
+		return &codedError{&hintedError{errors.Join(lines...), "to go on: " + l.env.sameCommand()}, code}
+	}
+
+	// The same command would undo what a colleague did.
+	if rest := namesOf(nodesOf(l.unfinished())); len(rest) > 0 {
+		last := len(lines) - 1
+		hint := fmt.Sprintf("to clean up: ebb prune %s -N %s", l.target.flags, strings.Join(rest, ","))
+		lines[last] = &hintedError{lines[last], hint}
+	}
+
+	return &codedError{errors.Join(lines...), code}
+}
+
+// howFar says how far a store came, and why not further. unread is why stores could not be read.
+func (l *loop) howFar(s *storeProgress, stores cluster.Stores, unread error) string {
+	now := stores[s.id]
+
+	var text string
+
+	switch {
+	case s.point == removed:
+		return "was removed"
+	case s.point == l.destination:
+		return "is Tombstone"
+	case unread != nil:
+		text = "is not finished, and PD does not say how far it came"
+	case now.Gone():
+		text = "is Tombstone, its data is still on the host"
+	case now.State == cluster.Up && s.point > found:
+		text = "is Up again"
+	case now.State == cluster.Up:
+		text = "is Up, its scale-in has not begun"
+	default:
+		text = "is Offline, its Regions still move"
+	}
+
+	if s.failed != nil {
+		text += ": " + because(s.failed)
+	}
+
+	return text
+}
+
+// because returns the reason of an error, without what was to be done.
+func because(err error) string {
+	if refused, ok := errors.AsType[*change.RefusedError](err); ok {
+		return refused.Why()
+	}
+
+	if partial, ok := errors.AsType[*change.PartialError](err); ok {
+		return because(partial.Err)
+	}
+
+	first, _, _ := strings.Cut(err.Error(), "\n")
+
+	return first
+}
+
+// worthReporting is how long a wait has to be for a report to tell more than its last line.
+const worthReporting = time.Minute
+
+// sayRest says what is left to do for stores that have become Tombstone.
+func (l *loop) sayRest() {
+	if l.env.Now().Sub(l.began) >= worthReporting {
+		l.report.line("details: ebb report %s --html report.html", l.target.flags)
+	}
+
+	l.report.line("%s", l.target.toPrune(idsOf(l.stores)))
 }

@@ -39,7 +39,7 @@ func TestSampler(t *testing.T) {
 	s, env, said := recording(t, watchedCluster)
 	start := time.Date(2026, 1, 2, 3, 4, 5, 987654321, time.UTC)
 
-	reading := func(seconds float64, w decommission.StoreWatch, types ...decommission.EventType) {
+	reading := func(seconds float64, w decommission.StoreWatch, types ...string) {
 		for _, e := range types {
 			s.event(decommission.Event{Type: e, At: start.Add(time.Duration(seconds * float64(time.Second))), Store: &w})
 		}
@@ -52,14 +52,13 @@ func TestSampler(t *testing.T) {
 	stalled := leaving
 	stalled.Movement.State = diagnose.Standing
 
-	reading(0, leaving, decommission.EventWatching, decommission.EventProgress)
+	reading(0, leaving, "watching", decommission.EventProgress)
 	reading(0.5, leaving, decommission.EventProgress) // too early
-	reading(2, stalled, decommission.EventStalled)
+	reading(2, stalled, "stalled")
 	s.diagnosed(4, &diagnose.Report{Causes: holding("D03", "D10", "D11", "D12")})
 	reading(2, stalled, decommission.EventProgress)
-	s.event(decommission.Event{Type: decommission.EventContactLost, Err: errors.New("silent")})
 	reading(4, stalled, decommission.EventProgress)
-	reading(4.5, decommission.StoreWatch{ID: 4, Phase: decommission.PhaseTombstone}, decommission.EventTombstone)
+	reading(4.5, decommission.StoreWatch{ID: 4, Phase: decommission.PhaseTombstone}, "tombstone")
 
 	samples, err := report.Samples(env.samplesDir(), 42, time.Time{})
 	if err != nil || said() != 0 {

@@ -89,10 +89,8 @@ func (r *reporter) once(text string) {
 }
 
 func (r *reporter) emit(e render.Event) {
-	e.SchemaVersion, r.began = cluster.SchemaVersion, true
-	if e.Time.IsZero() {
-		e.Time = r.env.Now()
-	}
+	e.SchemaVersion, e.Time = cluster.SchemaVersion, r.env.Now()
+	r.began = true
 
 	if err := r.out.print(context.Background(), r.env, e); err != nil && r.failed == nil {
 		r.failed = err
@@ -135,59 +133,68 @@ func (r *reporter) step(o change.Outcome) {
 	})
 }
 
-// event shows what happens to stores that are being scaled in. aside is said below the first
-// line.
-func (r *reporter) event(w decommission.Watch, e decommission.Event, aside string) {
-	if r.out.json() {
-		r.emit(render.Event{Type: string(e.Type), Time: e.At, Store: e.Store, Error: textOf(e.Err)})
-		return
-	}
+// pipeInterval is the time between two progress lines of one store where the screen cannot be redrawn.
+const pipeInterval = 30 * time.Second
 
+// progress shows the events of one reading. aside is said below the first line.
+func (r *reporter) progress(w *decommission.Watch, events []decommission.Event, aside string) {
 	screen := r.env.Streams.Err
 
-	if r.frame == nil {
-		if e.Err == nil && !screen.IsTerminal() && !w.Done() { // else the table begins with it
-			r.line("%s", render.Headline(&w))
+	if r.frame == nil && !r.out.json() && !w.Done() {
+		if !screen.IsTerminal() { // else the table begins with it
+			r.line("%s", render.Headline(w))
 		}
 
-		if !w.Done() {
-			r.line("%s", aside)
-		}
-
+		r.line("%s", aside)
 		r.frame = r.env.Streams.NewFrame()
 	}
 
-	clock := e.At.Format("15:04:05  ")
+	for _, e := range events {
+		var text string
 
-	began := e.Type == decommission.EventWatching && r.frame.Live() // the table says the same
-	if text := render.Transition(e); text != "" && !began {
-		_ = screen.Hang(clock, text)
+		switch s := e.Store; {
+		case e.Text != "":
+			text = cluster.StoreName(s.ID, s.Address) + " " + e.Text
+		case !screen.CanRedraw() && e.At.Sub(r.lastLine[s.ID]) >= pipeInterval:
+			text, r.lastLine[s.ID] = render.StoreLine(s), e.At
+		}
+
+		r.event(render.Event{Type: e.Type, Store: e.Store}, text)
 	}
 
 	switch {
-	case e.Type != decommission.EventProgress:
-	case r.frame.Live() && e.Store.ID == lastMoving(&w): // once for all of them
-		r.frame.Update(render.Watch(&w, screen.Width()-1, screen.Color())...)
-	case !r.frame.Live() && e.At.Sub(r.lastLine[e.Store.ID]) >= pipeInterval:
-		if !r.lastLine[e.Store.ID].IsZero() {
-			_ = screen.Hang(clock, render.StoreLine(e.Store))
-		}
-
-		r.lastLine[e.Store.ID] = e.At
+	case w.Done():
+		r.waited(w, nil)
+	case r.frame != nil:
+		r.frame.Update(render.Watch(w, screen.Width()-1, screen.Color())...)
 	}
 }
 
-// pipeInterval is the time between two progress lines of one store where the
-// screen cannot be redrawn.
-const pipeInterval = 30 * time.Second
+// event emits an event, or prints the time and a text in its place, if there is one.
+func (r *reporter) event(e render.Event, text string) {
+	r.show(e, func(o *ui.Output) error {
+		if text == "" {
+			return nil
+		}
+
+		return o.Hang(r.env.Now().Format("15:04:05  "), ui.Clean(text))
+	})
+}
+
+// contact says that PD does not answer any more, or with nil that it does again.
+func (r *reporter) contact(err error) {
+	if err == nil {
+		r.event(render.Event{Type: "contact-regained"}, "PD answers again")
+		return
+	}
+
+	text := "PD does not answer, and ebb keeps trying: " + err.Error()
+	r.event(render.Event{Type: "contact-lost", Error: err.Error()}, text)
+}
 
 // waited ends the progress. When the scale-in goes on, the last counts stay on the screen.
-func (r *reporter) waited(stores []decommission.StoreWatch, err error) {
-	for _, s := range stores { // it can have been waited for before
-		r.stores = append(slices.DeleteFunc(r.stores, func(old decommission.StoreWatch) bool {
-			return old.ID == s.ID
-		}), s)
-	}
+func (r *reporter) waited(w *decommission.Watch, err error) {
+	r.stores = w.Stores
 
 	if r.frame == nil {
 		return
@@ -201,26 +208,11 @@ func (r *reporter) waited(stores []decommission.StoreWatch, err error) {
 	r.frame = nil
 }
 
-// lastMoving is the store whose progress is the last to be told of a reading.
-func lastMoving(w *decommission.Watch) cluster.StoreID {
-	for i := range slices.Backward(w.Stores) {
-		if !w.Stores[i].Phase.Final() {
-			return w.Stores[i].ID
-		}
-	}
-
-	return 0
-}
-
 // diagnosis shows what a store that has stalled most likely waits for.
-func (r *reporter) diagnosis(stalled decommission.Event, report *diagnose.Report) {
+func (r *reporter) diagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
 	causes := render.Likeliest(report, likeliest)
-	r.show(render.Event{
-		Type:      "diagnosis",
-		Time:      stalled.At,
-		Store:     stalled.Store,
-		Diagnosis: causes,
-	}, func(screen *ui.Output) error {
+
+	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, func(screen *ui.Output) error {
 		for _, line := range causes.Lines() {
 			rest := strings.TrimLeft(line, " ")
 			_ = screen.Hang(line[:len(line)-len(rest)], rest)

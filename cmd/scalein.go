@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type scaleInOptions struct {
 	wait        bool
 	risks       []string
 	tune        string
+	// verb is set for ebb tune apply, which goes on with the scale-ins that are running.
+	verb string
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
@@ -133,21 +136,23 @@ func runScaleIn(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter
 		return nil
 	}
 
-	l := opts.newLoop(r, args, t, snap, nodes)
-	l.waitOptions = opts.waitOptions
+	return opts.scaleIn(ctx, opts.newLoop(r, args, t, snap, nodes))
+}
 
-	if err := l.reach(ctx, opts.goal(l)); err != nil {
+// scaleIn takes the stores to the goal, and says what is left to do then.
+func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
+	if err := l.reach(ctx, o.goal(l)); err != nil {
 		return err
 	}
 
 	switch l.destination {
 	case offline:
-		r.line("the scale-in has begun; follow it with: %s", l.watchCommand())
+		l.report.line("the scale-in has begun; follow it with: %s", l.watchCommand())
 	case tombstone:
 		l.sayRest()
 	default:
-		r.removed(l.target)
-		return opts.askRest(ctx, l)
+		l.report.removed(l.target)
+		return o.askRest(ctx, l)
 	}
 
 	return nil
@@ -156,10 +161,11 @@ func runScaleIn(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter
 // goal is the point that the flags ask for: Offline, with --wait Tombstone, with --prune removed.
 func (o *scaleInOptions) goal(l *loop) goal {
 	g := goal{
-		verb:        decommission.VerbScaleIn,
+		verb:        cmp.Or(o.verb, decommission.VerbScaleIn),
 		destination: offline,
 		first:       o.propose,
 		later:       []move{unblocking, releasing},
+		waiting:     o.waitOptions,
 		patient:     o.prune || o.oneByOne,
 		resume:      "resume with: " + l.watchCommand(),
 	}
@@ -176,7 +182,7 @@ func (o *scaleInOptions) goal(l *loop) goal {
 	g.later = append(g.later, move{due: o.nextToLeave, plan: o.planNext})
 
 	if o.tune != "" {
-		g.speed = newTuner(l.env, l.target, l.report, l.snap, o.tune == tuneMax)
+		g.speed = newTuner(l.env, o.tune == tuneMax)
 	}
 
 	if g.patient || g.speed != nil {
@@ -218,6 +224,10 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 
 	if !slices.ContainsFunc(leaving, (*storeProgress).isUp) {
 		text = "Go on with the scale-in"
+
+		if o.tune != "" {
+			plan.View.Then = "ebb sets the speed until the scale-in is finished."
+		}
 	}
 
 	if o.oneByOne && len(leaving) > 1 {
@@ -270,11 +280,14 @@ func (o *scaleInOptions) planNext(ctx context.Context, l *loop) (*step, error) {
 func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
 	t, snap, nodes := l.target, l.snap, nodesOf(stores)
 
-	if err := l.env.editable(t, nodes, false); err != nil {
+	req := l.env.requestOf(t, nodes)
+
+	if o.keepsTopology {
+		req.Topology = ""
+	} else if err := l.env.editable(t, nodes, false); err != nil {
 		return nil, err
 	}
 
-	req := l.env.requestOf(t, nodes)
 	req.EvictLeader, req.Risks = o.evictLeader, o.risks
 	req.Begun = l.agreed || len(stores) < max(len(l.stores), len(o.nodes))
 

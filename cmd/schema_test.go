@@ -25,7 +25,6 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/golden"
 	"ebb/internal/placement"
-	"ebb/internal/tune"
 	"ebb/internal/ui"
 )
 
@@ -56,7 +55,7 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of prune":          reflect.TypeFor[decommission.PrunePlan](),
 	"plan of force-remove":   reflect.TypeFor[decommission.ForceRemovePlan](),
 	"plan of orphans apply":  reflect.TypeFor[change.Plan](),
-	"plan of tune apply":     reflect.TypeFor[tune.Plan](),
+	"plan of tune apply":     reflect.TypeFor[change.Plan](),
 }
 
 // schemaOptions name the types that are printed as text and are none in Go.

@@ -1,9 +1,11 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +15,6 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/placement"
 	"ebb/internal/tune"
-	"ebb/internal/ui"
 )
 
 func newTuneCommand(env *Env) *cobra.Command {
@@ -44,30 +45,10 @@ speed by itself.` + exitStatus(ExitDone, ExitUsage),
 	return c
 }
 
-// planSpeed finds out how fast the scale-ins that are running can be.
-func (e *Env) planSpeed(ctx context.Context, t *target, snap *cluster.Snapshot) (*tune.Plan, error) {
-	running, err := t.pd.Operators(ctx, "")
-	if err != nil {
-		return nil, err
-	}
-
-	leaving := diagnose.Leaving(snap)
-	regions, err := placement.New(snap, nil, running).Read(ctx, t.pd, leaving)
-	if err != nil {
-		return nil, err
-	}
-
-	return tune.NewPlan(snap, leaving, regions), nil
-}
-
-type tuneApplyOptions struct {
-	changeOptions
-	waitOptions
-	max bool
-}
-
 func newTuneApplyCommand(env *Env) *cobra.Command {
-	opts := tuneApplyOptions{changeOptions: changeOptions{keepsTopology: true}}
+	opts := scaleInOptions{changeOptions: changeOptions{keepsTopology: true}, wait: true}
+	unlimited := false
+
 	c := &cobra.Command{
 		Use:   "apply [CLUSTER]",
 		Short: "Speed up a scale-in that is running",
@@ -83,7 +64,13 @@ answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDo
   ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
+			opts.verb, opts.tune = "tune apply", tuneAuto
+			if unlimited {
+				opts.verb, opts.tune = "tune apply --max", tuneMax
+			}
+
 			r := newReporter(env, &opts.outputOptions)
+
 			return r.end(runTuneApply(c.Context(), env, &opts, r, args))
 		},
 	}
@@ -91,12 +78,13 @@ answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDo
 	opts.selection.registerCluster(c)
 	opts.registerConfirm(c)
 	opts.waitOptions.register(c)
-	c.Flags().BoolVar(&opts.max, "max", false, "as fast as disks and networks can: for a cluster that is not in use")
+	c.Flags().BoolVar(&unlimited, "max", false, "as fast as disks and networks can: for a cluster that is not in use")
 
 	return c
 }
 
-func runTuneApply(ctx context.Context, env *Env, opts *tuneApplyOptions, r *reporter, args []string) error {
+// runTuneApply is scale-in --wait --tune for the stores that are leaving already.
+func runTuneApply(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter, args []string) error {
 	if err := opts.checkConfirmable(env); err != nil {
 		return err
 	}
@@ -117,48 +105,7 @@ func runTuneApply(ctx context.Context, env *Env, opts *tuneApplyOptions, r *repo
 		}
 	}
 
-	plan, err := env.planSpeed(ctx, t, snap)
-	if err != nil {
-		return err
-	}
-
-	if err := r.plan(plan, func(o *ui.Output) error {
-		return render.SpeedPlan(o, plan, t.speedText(snap, opts.max, plan.Limited()))
-	}); err != nil {
-		return err
-	}
-
-	apply, err := opts.ask(ctx, r, func() (bool, error) {
-		return env.Prompter.Confirm(ctx, "Speed up the scale-in until it is finished?")
-	})
-	if err != nil || !apply {
-		return err
-	}
-
-	verb := "tune apply"
-	if opts.max {
-		verb += " --max"
-	}
-
-	if err := env.begin(ctx, t, changeOf(verb, snap, nodes)); err != nil {
-		return err
-	}
-
-	l := newLoop(r, t, snap, nodes)
-	l.waitOptions = opts.waitOptions
-
-	err = l.reach(ctx, goal{
-		verb:        verb,
-		destination: tombstone,
-		later:       []move{unblocking, releasing},
-		speed:       newTuner(env, t, r, snap, opts.max),
-		resume:      runAgain,
-	})
-	if err == nil {
-		l.sayRest()
-	}
-
-	return err
+	return opts.scaleIn(ctx, opts.newLoop(r, args, t, snap, nodes))
 }
 
 func newTuneRestoreCommand(env *Env) *cobra.Command {
@@ -224,7 +171,7 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 	ctx, end := lastly(ctx)
 	defer end()
 
-	if err = raised.Restore(ctx, keys, t.pd, snap); err == nil {
+	if err = raised.Replace(ctx, nil, keys, t.pd, snap); err == nil {
 		r.line("PD's own speed is back")
 	}
 
@@ -247,4 +194,155 @@ func (t *target) speedText(snap *cluster.Snapshot, unlimited bool, slow []cluste
 	}
 
 	return "raised step by step, while write latency stays as usual"
+}
+
+// tuner sets the speed of a scale-in while a loop waits for its end. Whatever fails here never ends
+// the wait: PD returns to its own speed by itself. A nil tuner leaves the speed to PD.
+type tuner struct {
+	id        string
+	unlimited bool
+
+	// scope is nil until the first diagnosis has found the receivers.
+	scope *tune.Scope
+	pace  tune.Pace
+	// since is the reading at which the speed was last changed, and looked when it was last judged.
+	since  *cluster.Snapshot
+	looked time.Time
+
+	// raised is what is in force, nil before it is set for the first time.
+	raised *tune.Raised
+	// why is the reason for the speed, until it was said.
+	why string
+	// over is set when another command has restored the speed.
+	over bool
+}
+
+func newTuner(env *Env, unlimited bool) *tuner {
+	return &tuner{
+		id:        fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano()),
+		unlimited: unlimited,
+	}
+}
+
+// set sets the speed for a reading of the stores, if it has to change or would expire.
+func (u *tuner) set(ctx context.Context, l *loop, stores *cluster.Snapshot) {
+	now := l.env.Now()
+	if u == nil || u.over || stores == nil || l.diagnosed == nil || now.Sub(u.looked) < tune.LookEvery {
+		return
+	}
+
+	u.looked = now
+	speed := u.decide(l, stores)
+
+	inForce := u.raised != nil && u.raised.Speed == speed && now.Sub(u.raised.Until) < tune.RenewEvery-tune.Life
+	if inForce && u.why == "" {
+		return
+	}
+
+	if err := u.raise(ctx, l, speed); err != nil && ctx.Err() == nil {
+		l.report.once(fmt.Sprintf("could not set the speed, trying again: %v", err))
+	}
+}
+
+// decide returns the speed for a reading of the stores.
+func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
+	// The receivers change. At the very end there are none, which is no news.
+	outlook := cmp.Or(l.watch.Report.Outlook, new(placement.Outlook))
+	if u.scope == nil || len(outlook.Receivers) > 0 {
+		u.scope = tune.NewScope(l.diagnosed, outlook)
+	}
+
+	if u.since == nil {
+		var movedUntil time.Time // a speed of before can still be felt
+		if len(diagnose.Leaving(l.snap)) > 0 {
+			movedUntil = u.looked
+		}
+
+		u.since, u.pace = stores, tune.NewPace(movedUntil, u.scope.Most)
+	}
+
+	if u.unlimited && u.scope.Cannot == "" {
+		if u.raised == nil {
+			u.why = "queries will be slower"
+		}
+
+		return tune.Unlimited
+	}
+
+	before := u.pace.Speed()
+	pace, why := u.pace.Step(u.looked, u.scope.Measure(u.since, stores, before))
+
+	u.pace, u.why = pace, cmp.Or(why, u.why)
+	if pace.Speed() != before {
+		u.since = stores
+	}
+
+	return pace.Speed()
+}
+
+// raise sets the store limits of a speed, unless another run sets the speed, or has restored it.
+func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
+	now, keys := u.looked, l.env.record(l.target, clusterIDOf(l.snap))
+
+	recorded, err := tune.ReadRaised(ctx, keys, now)
+
+	switch {
+	case err != nil:
+		return err
+	case recorded != nil && recorded.ID != u.id:
+		l.report.once(recorded.Actor + " sets the speed already; this command takes over when that run ends")
+		u.raised, u.pace = nil, tune.NewPace(now, u.scope.Most)
+
+		return nil
+	case recorded == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
+		l.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
+		u.over = true
+
+		return nil
+	}
+
+	before := cmp.Or(u.raised, &tune.Raised{Since: now})
+	u.raised = &tune.Raised{
+		ID:      u.id,
+		Actor:   l.env.Actor,
+		Since:   before.Since,
+		Until:   now.Add(tune.Life),
+		Speed:   speed,
+		AddPeer: u.scope.Limits(speed),
+	}
+
+	if err := before.Replace(ctx, u.raised, keys, l.target.pd, l.diagnosed); err != nil {
+		// The old limits can be in force still, and the next reading tries again.
+		maps.Copy(u.raised.AddPeer, before.AddPeer)
+		u.raised.Until = now
+
+		return err
+	}
+
+	if u.why != "" {
+		event := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: speed, Why: u.why}}
+		l.report.event(event, render.Times(speed)+": "+u.why)
+		u.why = ""
+	}
+
+	return nil
+}
+
+// end returns to PD's own speed, also after an interrupt.
+func (u *tuner) end(ctx context.Context, l *loop) {
+	if u == nil || u.over || u.raised == nil {
+		return
+	}
+
+	ctx, end := lastly(ctx)
+	defer end()
+
+	keys := l.env.record(l.target, clusterIDOf(l.snap))
+	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
+		return // another run sets the speed since this one was suspended
+	}
+
+	if err := u.raised.Replace(ctx, nil, keys, l.target.pd, l.diagnosed); err != nil {
+		l.report.line("PD returns to its own speed within %s: %v", tune.Life, err)
+	}
 }

@@ -10,8 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
-	"ebb/internal/decommission"
-	"ebb/internal/diagnose"
 	"ebb/internal/tune"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -73,11 +71,11 @@ func runWatch(ctx context.Context, env *Env, opts *watchOptions, args []string) 
 	}
 
 	l := newLoop(r, t, snap, nodes)
-	l.waitOptions = opts.waitOptions
 
 	err = l.reach(ctx, goal{
 		destination: tombstone,
 		later:       []move{releasing},
+		waiting:     opts.waitOptions,
 		resume:      "resume with: " + l.watchCommand(),
 	})
 	if err == nil {
@@ -177,23 +175,12 @@ func (e *Env) sameCommand() string {
 
 // toPrune says why Tombstone stores should not stay for long.
 func (t *target) toPrune(ids []cluster.StoreID) string {
+	command := ": ebb prune " + t.flags
 	if t.file == nil {
-		return "Before the cluster is restarted, run on the machine that has its topology: ebb prune CLUSTER -N " + cluster.Join(ids,
-			",")
+		command = " on the machine that has its topology: ebb prune CLUSTER"
 	}
 
-	return fmt.Sprintf("Before the cluster is restarted, run: ebb prune %s -N %s", t.flags, cluster.Join(ids, ","))
-}
-
-// recall gives each store the number of regions from before its scale-in, where ebb has
-// begun that.
-func (e *Env) recall(ctx context.Context, t *target, w *decommission.Watch, clusterID uint64) {
-	before, _ := e.leaving(ctx, t, clusterID) // whoever needs the record says why it cannot be read
-	for i := range w.Stores {
-		if undo, ok := before[w.Stores[i].ID]; ok && w.Stores[i].InitialRegions == 0 {
-			w.Stores[i].InitialRegions = undo.Regions
-		}
-	}
+	return "Before the cluster is restarted, run" + command + " -N " + cluster.Join(ids, ",")
 }
 
 // raised are the limits that a run of ebb has raised, which PD does not show. What cannot be
@@ -206,20 +193,4 @@ func (e *Env) raised(ctx context.Context, t *target, snap *cluster.Snapshot) *tu
 	raised, _ := tune.ReadRaised(ctx, e.record(t, snap.Members.ClusterID), e.Now())
 
 	return raised
-}
-
-// likeliest is how many causes are shown when a store stalls: the full list is for
-// ebb diagnose.
-const likeliest = 3
-
-// lookInto says what stores that are being scaled in wait for, without asking their hosts.
-func (e *Env) lookInto(
-	ctx context.Context, t *target, snap *cluster.Snapshot, leaving []cluster.StoreID,
-) (*diagnose.Report, error) {
-	ev, err := evidenceOf(ctx, e, t, snap, diagnose.CollectOptions{Stores: leaving})
-	if err != nil {
-		return nil, err
-	}
-
-	return diagnose.Run(ev), nil
 }

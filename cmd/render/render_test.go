@@ -3,7 +3,6 @@ package render
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -336,40 +335,4 @@ func TestCleaned(t *testing.T) {
 	}
 
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))
-}
-
-func TestTransitions(t *testing.T) {
-	s := &decommission.StoreWatch{
-		ID:             4,
-		Address:        "10.0.2.4:20160",
-		State:          "Offline",
-		Regions:        1234,
-		Leaders:        56,
-		RegionSizeMiB:  118464,
-		InitialRegions: 12345,
-	}
-
-	gone := *s
-	gone.State = ""
-	up := *s
-	up.State = "Up"
-
-	var b strings.Builder
-	for _, e := range []decommission.Event{
-		{Type: decommission.EventWatching, Store: s},
-		{Type: decommission.EventState, Store: s},
-		{Type: decommission.EventStalled, Store: s},
-		{Type: decommission.EventMoving, Store: s},
-		{Type: decommission.EventContactLost, Err: errors.New("reach pd: \x1b[31mno")},
-		{Type: decommission.EventContactRegained},
-		{Type: decommission.EventTombstone, Store: s},
-		{Type: decommission.EventEarlyTombstone, Store: s},
-		{Type: decommission.EventEarlyTombstone, Store: &gone},
-		{Type: decommission.EventCameBack, Store: &up},
-		{Type: decommission.EventGone, Store: &gone},
-	} {
-		fmt.Fprintf(&b, "%-24s%s\n", e.Type, Transition(e))
-	}
-
-	golden.Check(t, "transitions.txt", []byte(b.String()))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
@@ -363,4 +364,32 @@ func (p *printer) ifSwitchedOff(r *decommission.CheckReport) {
 	default:
 		p.loss(r)
 	}
+}
+
+// unlimited is the duration of a scale-in that no store limit holds up.
+const unlimited = "as long as disks and networks need; no store limit slows it down"
+
+// speeds says how long a scale-in takes, also with --tune where that can be much less, and why.
+func speeds(own *placement.Estimate, best time.Duration, tuned bool) []string {
+	text := estimate(own.Left)
+	if best > own.Left*3/4 || estimate(best) == text {
+		return []string{text, own.Basis}
+	}
+
+	least := estimate(best)
+	if strings.HasSuffix(text, " min") {
+		least = strings.TrimSuffix(least, " min")
+	}
+
+	between := fmt.Sprintf("between %s and %s", least, text)
+	if tuned {
+		return []string{between, own.Basis}
+	}
+
+	return []string{text + "; with --tune " + between, own.Basis}
+}
+
+// estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
+func estimate(d time.Duration) string {
+	return strings.Replace(strings.TrimPrefix(cluster.FormatEstimate(d), "about "), "a minute", "1 min", 1)
 }

@@ -1,67 +1,114 @@
 package render
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
+	"time"
 
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/ui"
 )
+
+// Event is the JSON form of everything that a long verb reports, one object a
+// line. Type says which of the other fields are set.
+type Event struct {
+	SchemaVersion int       `json:"schema_version"`
+	Type          string    `json:"type"`
+	Time          time.Time `json:"time"`
+
+	Plan  any                       `json:"plan,omitempty"`  // type "plan": the verb's plan
+	Step  *change.Outcome           `json:"step,omitempty"`  // type "step"
+	Store *decommission.StoreWatch  `json:"store,omitempty"` // types of decommission.Event
+	Fence *decommission.FenceReport `json:"fence,omitempty"` // type "fence": how the fencing of one store ended
+	Speed *SpeedEvent               `json:"speed,omitempty"` // type "speed"
+	// Diagnosis is set for type "diagnosis", which follows "stalled".
+	Diagnosis *Causes `json:"diagnosis,omitempty"`
+
+	Error   string   `json:"error,omitempty"`   // "step", "diagnosis", "contact-lost", "summary"
+	Summary *Summary `json:"summary,omitempty"` // type "summary", always the last
+}
+
+// Summary closes the events of a verb.
+type Summary struct {
+	Result   string                    `json:"result"`
+	ExitCode int                       `json:"exit_code"`
+	Stores   []decommission.StoreWatch `json:"stores,omitempty"`
+}
+
+// SpeedEvent is a new speed, and why.
+type SpeedEvent struct {
+	// Times is how many times faster than PD's own speed it is; 0 is unlimited.
+	Times float64 `json:"times"`
+	Why   string  `json:"why"`
+}
+
+// Times says how fast a scale-in is.
+func Times(speed float64) string {
+	switch speed {
+	case 0:
+		return "no limit"
+	case 1:
+		return "PD's own speed"
+	}
+
+	return fmt.Sprintf("%.1f times PD's own speed", speed)
+}
 
 // Watch is the live picture of stores that are being scaled in, for a screen with so many
 // columns: their total where there are several, and a row for each. Those that stand still
 // are first, as the screen can be too short.
 func Watch(w *decommission.Watch, width int, color bool) []string {
 	t := ui.NewTable(
-		ui.Column{Name: "Store", Align: ui.Right}, ui.Column{Name: "Address", Drop: 3}, ui.Column{
-			Name: "State", Drop: 4,
-		},
-		ui.Column{Name: "Regions", Align: ui.Right}, ui.Column{Name: "Leaders", Align: ui.Right, Drop: 6},
-		ui.Column{Name: "Size", Align: ui.Right, Drop: 5}, ui.Column{Name: "Moved", Align: ui.Right},
-		ui.Column{Name: "Rate", Align: ui.Right, Drop: 2}, ui.Column{Name: "Note", Min: 17, Optional: true})
+		ui.Column{Name: "Store", Align: ui.Right},
+		ui.Column{Name: "Address", Drop: 3},
+		ui.Column{Name: "State", Drop: 4},
+		ui.Column{Name: "Regions", Align: ui.Right},
+		ui.Column{Name: "Leaders", Align: ui.Right, Drop: 6},
+		ui.Column{Name: "Size", Align: ui.Right, Drop: 5},
+		ui.Column{Name: "Moved", Align: ui.Right},
+		ui.Column{Name: "Rate", Align: ui.Right, Drop: 2},
+		ui.Column{Name: "Note", Min: 17, Optional: true},
+	)
 
-	row := func(s *decommission.StoreWatch, name string) {
+	row := func(s decommission.StoreWatch, name string) {
 		moved, speed := "-", "-"
 		if s.InitialRegions > 0 {
-			moved = ui.Share(doneShare(s))
+			moved = ui.Share(doneShare(&s))
 		}
 
 		if s.Movement.PerSecond > 0 {
 			speed = rate(s.Movement.PerSecond)
 		}
 
-		t.Row(ui.Text(name), ui.Text(s.Address), ui.Styled(s.State, StatusStyle(s.State)),
-			ui.Number(int64(s.Regions)), ui.Number(int64(s.Leaders)),
-			ui.Text(cluster.FormatMiB(s.RegionSizeMiB)), ui.Text(moved), ui.Text(speed), watchNote(s))
+		t.Row(
+			ui.Text(name),
+			ui.Text(s.Address),
+			ui.Styled(s.State, StatusStyle(s.State)),
+			ui.Number(int64(s.Regions)),
+			ui.Number(int64(s.Leaders)),
+			ui.Text(cluster.FormatMiB(s.RegionSizeMiB)),
+			ui.Text(moved),
+			ui.Text(speed),
+			watchNote(&s),
+		)
 	}
 
-	stores := slices.DeleteFunc(slices.Clone(w.Stores), func(s decommission.StoreWatch) bool { return s.Phase.Final() })
-
-	slices.SortStableFunc(stores, func(a, b decommission.StoreWatch) int {
-		return cmp.Compare(standing(&b), standing(&a))
-	})
-
+	stores := w.Leaving()
 	if len(stores) > 1 {
-		all := sumOf(w)
-		row(&all, "all")
+		row(sumOf(w), "all")
 	}
 
-	for i := range stores {
-		row(&stores[i], stores[i].ID.String())
+	for _, standing := range []bool{true, false} {
+		for _, s := range stores {
+			if s.Stands() == standing {
+				row(s, s.ID.String())
+			}
+		}
 	}
 
 	return append(ui.HangLines("", Headline(w), width), t.Lines(width, color)...)
-}
-
-func standing(s *decommission.StoreWatch) int {
-	if s.Stands() {
-		return 1
-	}
-
-	return 0
 }
 
 // Headline is the first line on scale-ins that are running.
@@ -125,44 +172,4 @@ func StoreLine(s *decommission.StoreWatch) string {
 	}
 
 	return ui.Clean(strings.Join(parts, ", "))
-}
-
-// Transition is the line for an event that is no mere progress; "" for progress.
-func Transition(e decommission.Event) string {
-	switch e.Type {
-	case decommission.EventProgress:
-		return ""
-	case decommission.EventContactLost:
-		return "PD does not answer, and ebb keeps trying: " + ui.Clean(e.Err.Error())
-	case decommission.EventContactRegained:
-		return "PD answers again"
-	case decommission.EventWatching:
-		return StoreLine(e.Store)
-	}
-
-	s := e.Store
-
-	says := string(e.Type)
-	switch e.Type {
-	case decommission.EventState:
-		says = "is " + s.State + " now"
-		if s.NoHeartbeat {
-			says += ", and PD receives no heartbeat from it"
-		}
-	case decommission.EventStalled:
-		says = "is standing still with " + ui.Counted(s.Regions, "Region")
-	case decommission.EventMoving:
-		says = "is moving Regions again"
-	case decommission.EventTombstone:
-		says = "is Tombstone, and no Region has a peer on it"
-	case decommission.EventEarlyTombstone:
-		says = fmt.Sprintf("is %s, but still has peers of %s", cmp.Or(s.State, "not known to PD"),
-			ui.Counted(s.Regions, "Region"))
-	case decommission.EventCameBack:
-		says = "is " + s.State + " again"
-	case decommission.EventGone:
-		says = "was removed from PD, and no Region has a peer on it"
-	}
-
-	return ui.Clean(fmt.Sprintf("store %d (%s) %s", s.ID, s.Address, says))
 }

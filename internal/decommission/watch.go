@@ -1,8 +1,8 @@
 package decommission
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,13 +14,13 @@ import (
 // Phase is where a watched store stands.
 type Phase string
 
-// Phases. All but PhaseLeaving are final.
+// The phases. All but PhaseLeaving are final.
 const (
 	PhaseLeaving Phase = "leaving"
-	// PhaseTombstone: PD says Tombstone, and no region has a peer on the store.
+	// PhaseTombstone: PD says Tombstone, and no Region has a peer on the store.
 	PhaseTombstone Phase = "tombstone"
-	// PhaseEarlyTombstone: PD says Tombstone, but regions still name the store
-	// (9.0-beta.2 and master decide by region size, which is 0 after a restart).
+	// PhaseEarlyTombstone: PD is done with the store, but Regions still have a peer on it
+	// (9.0-beta.2 and master decide by Region size, which is 0 after a restart).
 	PhaseEarlyTombstone Phase = "tombstone-with-regions"
 	// PhaseCameBack: the store is Up again; the scale-in was cancelled.
 	PhaseCameBack Phase = "came-back"
@@ -31,170 +31,124 @@ const (
 // Final reports whether the phase ends the watching of the store.
 func (p Phase) Final() bool { return p != PhaseLeaving }
 
-// EventType names what happened to a watched store.
-type EventType string
-
-// Events of watching. Progress comes with every observation, the others once
-// per transition.
-const (
-	EventWatching        EventType = "watching"
-	EventProgress        EventType = "progress"
-	EventState           EventType = "state" // PD's word for the store changed
-	EventStalled         EventType = "stalled"
-	EventMoving          EventType = "moving" // no longer stalled
-	EventContactLost     EventType = "contact-lost"
-	EventContactRegained EventType = "contact-regained"
-
-	// How the watching of a store has ended.
-	EventTombstone      = EventType(PhaseTombstone)
-	EventEarlyTombstone = EventType(PhaseEarlyTombstone)
-	EventCameBack       = EventType(PhaseCameBack)
-	EventGone           = EventType(PhaseGone)
-)
-
-// Event is one thing that happened while watching.
+// Event is what has happened to a watched store.
 type Event struct {
-	Type EventType
-	At   time.Time
-	// Store is nil for events about PD itself.
+	// Type is one of those in docs/json.md: a final Phase, EventProgress, or a turn on the way.
+	Type  string
+	At    time.Time
 	Store *StoreWatch
-	// Err is set for contact-lost.
-	Err error
+	// Text says it, with the store as its subject; "" for mere progress.
+	Text string
 }
 
-// Observation is one reading of PD.
-type Observation struct {
-	// At is the watcher's own clock; rates and stalls are measured by it.
-	At time.Time
-	// Err is why PD could not be read, or only its stores, and not the Regions of one that
-	// has left.
-	Err    error
-	ReadAt time.Time // PD's clock, for heartbeat ages
-	Stores []cluster.Store
-	// Remaining has the regions with a peer on a store that PD calls Tombstone or
-	// does not know. No entry means that they could not be read.
-	Remaining map[cluster.StoreID]cluster.EarlyTombstone
-	// Report says what the leaving stores wait for; nil when it was not looked at.
-	Report *diagnose.Report
-}
+// EventProgress comes with each reading of a store that is still leaving.
+const EventProgress = "progress"
 
-// Watch is the state of watching some stores leave. It is a value: Step returns
-// the next one and the events on the way, and never looks at a clock.
+// Watch follows stores until they have left.
 type Watch struct {
 	Stores []StoreWatch
-	// LostSince is when PD stopped answering, zero while it answers.
-	LostSince time.Time
-	Started   time.Time
-	// Report is the last look at what the stores wait for, nil before the first.
+	// Report is the latest diagnosis of the stores, nil before the first.
 	Report *diagnose.Report
 }
 
-// StoreWatch is the state of one store.
+// StoreWatch is how far one store has come.
 type StoreWatch struct {
 	ID      cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
 	Node    string          `json:"node,omitempty"`
 	Phase   Phase           `json:"phase"`
-	// State is PD's own word.
+	// State is PD's own word; "" if PD has no record of the store.
 	State string `json:"state"`
-	// NoHeartbeat is set when PD has received none for 20 s. PD calls a dead store
-	// Offline, too.
+	// NoHeartbeat is set when PD has received none for 20 s. PD calls a dead store Offline, too.
 	NoHeartbeat   bool  `json:"no_heartbeat"`
 	Regions       int   `json:"regions"`
 	Leaders       int   `json:"leaders"`
 	RegionSizeMiB int64 `json:"region_size_mib"`
-	// InitialRegions is the count when the scale-in began: the caller's, else PD's word when
-	// the watching began.
+	// InitialRegions is the count when the scale-in began, or else when the watching began.
 	InitialRegions int               `json:"initial_regions"`
 	Movement       diagnose.Movement `json:"movement"`
-	// Stuck is the number of regions that stay until something is changed, nil when it is
-	// not known.
+	// Stuck is the number of Regions that stay until something is changed, nil when it is not known.
 	Stuck *int `json:"stuck,omitempty"`
 
-	left cluster.EarlyTombstone
+	// Remaining are the Regions of PhaseEarlyTombstone.
+	Remaining cluster.EarlyTombstone `json:"-"`
+
+	track diagnose.Track
+	// perRegion is the time that the store limits need for a Region, according to report.
+	perRegion time.Duration
+	report    *diagnose.Report
+	// seen is set after the first reading.
 	seen bool
-	// heard is the last heartbeat that PD has shown, and forgot when it showed an earlier one.
+	// heard is the latest heartbeat that PD has shown, and forgot when it began to show an earlier one.
 	heard, forgot time.Time
-	track         diagnose.Track
-	// limits is the time that the store limits needed when the store had limitsFor regions.
-	limits    time.Duration
-	limitsFor int
-	measured  bool
 }
 
-// Stands reports whether no region leaves the store.
+// Stands reports whether no Region leaves the store.
 func (s *StoreWatch) Stands() bool { return s.Movement.State == diagnose.Standing }
-
-// Headline says what moves, and if nothing does, why not.
-func (w *Watch) Headline() string {
-	var moves []diagnose.Movement
-	for i := range w.Stores {
-		if !w.Stores[i].Phase.Final() {
-			moves = append(moves, w.Stores[i].Movement)
-		}
-	}
-
-	if w.Report == nil {
-		return diagnose.Headline(diagnose.Together(moves), nil)
-	}
-
-	return diagnose.Headline(diagnose.Together(moves), w.Report.Causes)
-}
-
-// NewWatch starts watching. Nodes gives the tiup IDs of stores that have one.
-func NewWatch(ids []cluster.StoreID, nodes map[cluster.StoreID]string) Watch {
-	w := Watch{}
-	for _, id := range ids {
-		w.Stores = append(w.Stores, StoreWatch{ID: id, Node: nodes[id], Phase: PhaseLeaving})
-	}
-
-	return w
-}
 
 // Has reports whether a store is watched, or was until its end.
 func (w *Watch) Has(id cluster.StoreID) bool {
 	return slices.ContainsFunc(w.Stores, func(s StoreWatch) bool { return s.ID == id })
 }
 
-// Done reports whether every store has come to an end.
-func (w *Watch) Done() bool {
-	return !slices.ContainsFunc(w.Stores, func(s StoreWatch) bool { return !s.Phase.Final() })
+// Leaving returns the stores that have not come to an end.
+func (w *Watch) Leaving() []StoreWatch {
+	return slices.DeleteFunc(slices.Clone(w.Stores), func(s StoreWatch) bool { return s.Phase.Final() })
 }
 
-// Step takes one observation.
-func (w Watch) Step(o Observation) (Watch, []Event) {
-	next := w
-	next.Stores = slices.Clone(w.Stores)
-	if next.Started.IsZero() {
-		next.Started = o.At
+// Done reports whether every store has come to an end.
+func (w *Watch) Done() bool { return len(w.Leaving()) == 0 }
+
+// Headline says what moves, and if nothing does, why not.
+func (w *Watch) Headline() string {
+	var moves []diagnose.Movement
+	for _, s := range w.Leaving() {
+		moves = append(moves, s.Movement)
 	}
 
-	var events []Event
-	switch lost := !next.LostSince.IsZero(); {
-	case o.Err != nil && !lost:
-		next.LostSince = o.At
-		events = append(events, Event{Type: EventContactLost, At: o.At, Err: o.Err})
-	case o.Err == nil && lost:
-		next.LostSince = time.Time{}
-		events = append(events, Event{Type: EventContactRegained, At: o.At})
-	}
+	report := cmp.Or(w.Report, new(diagnose.Report))
 
-	if o.Err != nil && len(o.Stores) == 0 {
-		return next, events
-	}
+	return diagnose.Headline(diagnose.Together(moves), report.Causes)
+}
 
-	if o.Report != nil {
-		next.Report = o.Report
-	}
+// Update takes a reading of the stores at the time now, by the watcher's own clock, and returns what
+// has happened. The error says that the Regions of a store that PD is done with could not be
+// read; that store is still leaving then.
+func (w *Watch) Update(ctx context.Context, pd PD, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
+	for i := range w.Stores {
+		s := &w.Stores[i]
+		store, before := snap.Store(s.ID), *s
 
-	stores := cluster.IndexStores(o.Stores)
-	for i := range next.Stores {
-		if s := &next.Stores[i]; !s.Phase.Final() && !s.forgotten(o, stores[s.ID]) {
-			events = append(events, s.step(o, stores[s.ID])...)
+		if s.Phase.Final() || s.forgotten(store, now) {
+			continue
+		}
+
+		s.seen, s.State = true, ""
+
+		if store != nil {
+			s.Address, s.State, s.NoHeartbeat = store.Address, store.StateName, store.Silent(snap.ReadAt)
+			s.Regions, s.Leaders, s.RegionSizeMiB = store.RegionCount, store.LeaderCount, store.RegionSizeMiB
+		}
+
+		switch {
+		case store.Gone():
+			err = cmp.Or(err, s.settle(ctx, pd, snap))
+		case store.State == cluster.Up:
+			s.Phase = PhaseCameBack
+		default:
+			s.measure(w.Report, now, !before.seen)
+		}
+
+		if kind, text := s.turn(&before); kind != "" {
+			events = append(events, Event{kind, now, s, text})
+		}
+
+		if !s.Phase.Final() {
+			events = append(events, Event{EventProgress, now, s, ""})
 		}
 	}
 
-	return next, events
+	return events, err
 }
 
 // newLeader is how long a new PD leader may take to receive a heartbeat of each store.
@@ -202,223 +156,88 @@ const newLeader = 30 * time.Second
 
 // forgotten reports whether PD knows less of the store than before: after a change of its leader, the
 // store seems to be silent and empty until its next heartbeat.
-func (s *StoreWatch) forgotten(o Observation, now *cluster.Store) bool {
+func (s *StoreWatch) forgotten(store *cluster.Store, now time.Time) bool {
 	switch {
-	case now.Gone():
+	case store.Gone():
 		return false
-	case !now.LastHeartbeat.Before(s.heard):
-		s.heard, s.forgot = now.LastHeartbeat, time.Time{}
+	case !store.LastHeartbeat.Before(s.heard):
+		s.heard, s.forgot = store.LastHeartbeat, time.Time{}
 		return false
 	case s.forgot.IsZero():
-		s.forgot = o.At
+		s.forgot = now
 	}
 
-	return o.At.Sub(s.forgot) < newLeader
+	return now.Sub(s.forgot) < newLeader
 }
 
-func (s *StoreWatch) step(o Observation, now *cluster.Store) []Event {
-	before := *s
-	first := !s.seen
-	s.seen = true
-	s.observe(o, now)
-	var events []Event
-	event := func(t EventType) { events = append(events, Event{Type: t, At: o.At, Store: s}) }
-	switch {
-	case first && !s.Phase.Final():
-		event(EventWatching)
-	case s.Phase != before.Phase:
-		event(EventType(s.Phase))
-		return events
-	case s.State != before.State, s.NoHeartbeat != before.NoHeartbeat:
-		event(EventState)
-	}
-
-	if s.Stands() != before.Stands() {
-		event(map[bool]EventType{true: EventStalled, false: EventMoving}[s.Stands()])
-	}
-
-	event(EventProgress)
-
-	return events
-}
-
-func (s *StoreWatch) observe(o Observation, now *cluster.Store) {
-	if now == nil {
-		s.State, s.Phase = "", PhaseGone
-		s.settle(o)
-		return
-	}
-
-	s.Address, s.State = now.Address, now.StateName
-	s.NoHeartbeat = now.Silent(o.ReadAt)
-	s.Regions, s.Leaders, s.RegionSizeMiB = now.RegionCount, now.LeaderCount, now.RegionSizeMiB
-	switch now.State {
-	case cluster.Tombstone:
-		s.Phase = PhaseTombstone
-		s.settle(o)
-		return
-	case cluster.Up:
-		s.Phase = PhaseCameBack
-		return
-	}
-
-	s.measure(o)
-}
-
-// settle looks at what still names a store that PD is done with.
-func (s *StoreWatch) settle(o Observation) {
-	remaining, looked := o.Remaining[s.ID]
+// settle finds out whether Regions still have a peer on a store that PD is done with.
+func (s *StoreWatch) settle(ctx context.Context, pd PD, snap *cluster.Snapshot) (err error) {
 	s.Movement, s.Stuck = diagnose.Movement{}, nil
-	switch {
-	case !looked:
-		s.Phase = PhaseLeaving // cannot tell yet; look again
-	case remaining.Regions > 0:
-		s.Phase, s.Regions, s.left = PhaseEarlyTombstone, remaining.Regions, remaining
-	default:
-		s.Regions, s.Leaders, s.RegionSizeMiB = 0, 0, 0
-	}
-}
 
-// measure follows the number of regions.
-func (s *StoreWatch) measure(o Observation) {
-	if r := o.Report; r != nil {
-		if before, ok := r.Tracks[s.ID]; ok && !s.measured {
-			s.track = before.Shift(o.At.Sub(r.ReadAt))
-		}
+	regions := pd.RegionsOfStore(ctx, s.ID)
 
-		s.look(r)
-	}
-
-	if s.InitialRegions < s.Regions && !s.measured {
-		s.InitialRegions = s.Regions
-	}
-
-	s.measured = true
-	s.track = s.track.With(o.At, s.Regions)
-
-	s.Movement = s.track.Movement(s.ID,
-		time.Duration(float64(s.limits)*float64(s.Regions)/float64(max(s.limitsFor, 1))))
-}
-
-// look takes from a report what the regions wait for.
-func (s *StoreWatch) look(r *diagnose.Report) {
-	o := r.Outlook
-	if o == nil {
-		return
-	}
-
-	s.limits, s.limitsFor = o.AtLeast, s.Regions
-	stuck := o.Stay(s.ID)
-	s.Stuck = &stuck
-}
-
-// Errors that end a wait before every store has come to an end.
-var (
-	// ErrDetached: the context ended. The stores go on leaving.
-	ErrDetached = errors.New("stopped watching; the scale-in continues")
-	// ErrTimeout: there is no more time. The stores go on leaving.
-	ErrTimeout = errors.New("not finished in time; the scale-in continues")
-)
-
-// LostContactError says that PD did not answer for too long. The stores may or
-// may not go on leaving.
-type LostContactError struct {
-	For time.Duration
-	Err error
-}
-
-func (e *LostContactError) Error() string {
-	return fmt.Sprintf("watch: PD has not answered for %s: %v", e.For.Round(time.Second), e.Err)
-}
-
-func (e *LostContactError) Unwrap() error { return e.Err }
-
-// Observe reads PD once: the stores, and the regions on those that are gone.
-func (w *Watch) Observe(ctx context.Context, pd PD, now func() time.Time) Observation {
-	stores, readAt, err := pd.Stores(ctx)
-	o := Observation{
-		At:        now(),
-		Err:       err,
-		ReadAt:    readAt,
-		Stores:    stores,
-		Remaining: make(map[cluster.StoreID]cluster.EarlyTombstone),
-	}
-
+	s.Remaining, err = cluster.JudgeTombstone(regions, s.ID, cluster.IndexStores(snap.Stores), snap.ReadAt)
 	if err != nil {
-		return o
+		return err
 	}
 
-	index := cluster.IndexStores(stores)
-	for i := range w.Stores {
-		id := w.Stores[i].ID
-		if w.Stores[i].Phase.Final() || !index[id].Gone() {
-			continue
-		}
+	s.Regions, s.Leaders, s.RegionSizeMiB = s.Remaining.Regions, 0, 0
 
-		left, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, index, readAt)
-		if err != nil {
-			o.Err = err // without the list there is no telling whether the store has left
-			continue
-		}
-
-		o.Remaining[id] = left
-	}
-
-	return o
-}
-
-// UnfinishedError says that the watching ended, but not with every store gone
-// from the cluster the right way.
-type UnfinishedError struct{ Stores []StoreWatch }
-
-// Has reports whether a store is one of those that have not gone.
-func (e *UnfinishedError) Has(id cluster.StoreID) bool {
-	return slices.ContainsFunc(e.Stores, func(s StoreWatch) bool { return s.ID == id })
-}
-
-// Cancelled reports whether nothing worse has happened than that the stores were set Up again.
-func (e *UnfinishedError) Cancelled() bool {
-	return !slices.ContainsFunc(e.Stores, func(s StoreWatch) bool { return s.Phase != PhaseCameBack })
-}
-
-func (e *UnfinishedError) Error() string {
-	s := &e.Stores[0]
-	switch s.Phase {
-	case PhaseCameBack:
-		return fmt.Sprintf("%s is %s again: its scale-in was cancelled", cluster.StoreName(s.ID, s.Address), s.State)
-	case PhaseEarlyTombstone:
-		if s.State == "" {
-			return fmt.Sprintf("PD has no record of store %d, but %s a peer on it", s.ID,
-				cluster.Agree(s.Regions, "Region", "still has", "still have"))
-		}
-
-		return s.left.Sentence(&cluster.Store{ID: s.ID, Address: s.Address})
-	}
-
-	return fmt.Sprintf("store %d is %s", s.ID, s.Phase)
-}
-
-// Hint says what to do about the first store.
-func (e *UnfinishedError) Hint() string {
-	switch s := &e.Stores[0]; {
-	case s.Phase == PhaseCameBack:
-		return "ebb audit says who cancelled it"
+	switch {
+	case s.Regions > 0:
+		s.Phase = PhaseEarlyTombstone
 	case s.State == "":
-		return "keep its data; ebb orphans says what to do with each peer"
+		s.Phase = PhaseGone
 	default:
-		return s.left.Advice()
-	}
-}
-
-// Verdict judges a watch that is done: nil when every store is Tombstone (or
-// its record already removed) and no region names it.
-func (w *Watch) Verdict() error {
-	bad := slices.DeleteFunc(slices.Clone(w.Stores), func(s StoreWatch) bool {
-		return s.Phase != PhaseCameBack && s.Phase != PhaseEarlyTombstone
-	})
-	if len(bad) > 0 {
-		return &UnfinishedError{Stores: bad}
+		s.Phase = PhaseTombstone
 	}
 
 	return nil
+}
+
+// measure follows the number of Regions. At first, the report says how they have left so far.
+func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
+	if first {
+		s.InitialRegions = max(s.InitialRegions, s.Regions)
+
+		if r != nil {
+			s.track = r.Tracks[s.ID].Shift(now.Sub(r.ReadAt))
+		}
+	}
+
+	if r != s.report && r.Outlook != nil {
+		s.report, s.Stuck = r, new(r.Outlook.Stay(s.ID))
+		s.perRegion = r.Outlook.AtLeast / time.Duration(max(s.Regions, 1))
+	}
+
+	s.track = s.track.With(now, s.Regions)
+	s.Movement = s.track.Movement(s.ID, s.perRegion*time.Duration(s.Regions))
+}
+
+// turn returns the Type and Text of the event since the reading before; "" if there is none.
+func (s *StoreWatch) turn(before *StoreWatch) (kind, text string) {
+	regions := cluster.Plural(s.Regions, "Region")
+
+	switch {
+	case s.Phase == PhaseTombstone:
+		return string(s.Phase), "is Tombstone, and no Region has a peer on it"
+	case s.Phase == PhaseGone:
+		return string(s.Phase), "was removed from PD, and no Region has a peer on it"
+	case s.Phase == PhaseEarlyTombstone:
+		return string(s.Phase), fmt.Sprintf("is %s, but still has peers of %s", cmp.Or(s.State, "not known to PD"), regions)
+	case s.Phase == PhaseCameBack:
+		return string(s.Phase), "is " + s.State + " again"
+	case !before.seen:
+		return "watching", ""
+	case s.NoHeartbeat && !before.NoHeartbeat:
+		return "state", "is " + s.State + " now, and PD receives no heartbeat from it"
+	case s.State != before.State, s.NoHeartbeat != before.NoHeartbeat:
+		return "state", "is " + s.State + " now"
+	case s.Stands() && !before.Stands():
+		return "stalled", "is standing still with " + regions
+	case before.Stands() && !s.Stands():
+		return "moving", "is moving Regions again"
+	}
+
+	return "", ""
 }

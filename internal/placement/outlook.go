@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -38,6 +39,11 @@ type Outlook struct {
 	Slowest Bottleneck    `json:"slowest"`
 	// AtBest is the time with limits as high as TiKV can use; see Fastest.
 	AtBest time.Duration `json:"at_best_ns"`
+	// Receivers are the stores that the Regions can go to. Fastest is the highest add-peer limit that
+	// a TiKV can use, and Cost how much a Region counts against a limit, in the mean.
+	Receivers []cluster.StoreID `json:"-"`
+	Fastest   float64           `json:"-"`
+	Cost      float64           `json:"-"`
 	// Untimed is why the time is not known; AtLeast is 0 then.
 	Untimed string `json:"time_unknown,omitempty"`
 }
@@ -108,6 +114,11 @@ func (s *Survey) Outlook() Outlook {
 
 	o.AtLeast, o.Slowest = s.TimeAt(s.m.snap.Limits)
 	o.AtBest, _ = s.TimeAt(s.Fastest())
+
+	total := s.total()
+	o.Receivers, o.Cost = s.Targets(), total.Cost/float64(max(total.Regions.Count, 1))
+	o.Fastest = math.Floor(snapshotMiB * total.Cost / float64(max(total.MiB, 1)))
+
 	if o.Untimed = s.untimed(&o); o.Untimed != "" {
 		o.AtLeast = 0
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"ebb/internal/change"
@@ -72,76 +71,63 @@ type Limiter interface {
 	SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, limit cluster.LimitType, perMinute float64, ttl time.Duration) error
 }
 
-// Raise records the limits and raises them for [Life]. What before has raised and r has not
-// returns to PD's own limits, which are in the snapshot.
-func (r *Raised) Raise(
-	ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, before *Raised,
-) error {
-	if err := record.Write(ctx, keys, key, r); err != nil {
-		return err
-	}
-
-	dropped := make(map[cluster.StoreID]float64)
-
-	if before != nil {
-		for id := range before.AddPeer {
-			if _, still := r.AddPeer[id]; !still {
-				dropped[id] = 0
-			}
-		}
-	}
-
-	return cmp.Or(set(ctx, pd, snap, dropped, shortest), set(ctx, pd, snap, r.AddPeer, Life))
-}
-
-// Restore returns to PD's own limits, which are in the snapshot.
-func (r *Raised) Restore(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot) error {
-	own := make(map[cluster.StoreID]float64)
-	for id := range r.AddPeer {
-		own[id] = 0
-	}
-
-	return cmp.Or(set(ctx, pd, snap, own, shortest), record.Delete(ctx, keys, key))
-}
-
-// shortest is the shortest life of a limit. PD cannot drop one when it is asked, so a limit
-// returns to PD's own by being that for a moment.
+// shortest is the shortest life of a limit. PD cannot drop one when it is asked, so a limit returns
+// to PD's own by being that for a moment.
 const shortest = time.Second
 
-// parallel is the number of stores whose limits are set at the same time.
-const parallel = 8
+// storesAtOnce is the number of stores whose limits are set at the same time.
+const storesAtOnce = 8
 
-// set sets limits that are not below PD's own. Moved leaders leave learners behind on the
-// receivers, which are removed by the remove-peer limit: so that one is raised as well. An
-// error does not stop the others.
-func set(
-	ctx context.Context,
-	pd Limiter,
-	snap *cluster.Snapshot,
-	rates map[cluster.StoreID]float64,
-	ttl time.Duration,
-) error {
-	var mu sync.Mutex
-	var failed error
-	ids := slices.Collect(maps.Keys(rates))
-	ids = slices.DeleteFunc(ids, func(id cluster.StoreID) bool { return snap.Store(id).Gone() })
+// Replace puts the limits of next in the place of those of r, in the record and in PD. next is
+// nil for PD's own limits, which are in the snapshot. An error for one store does not stop the others.
+func (r *Raised) Replace(ctx context.Context, next *Raised, keys record.Keys, pd Limiter, snap *cluster.Snapshot) error {
+	rates := make(map[cluster.StoreID]float64)
 
-	change.SideBySide(parallel, len(ids), func(i int) {
-		id := ids[i]
-		own := OwnLimit(snap, id)
-		for _, limit := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
-			now := own.Rate(limit)
-			if now <= 0 {
-				continue // unlimited
-			}
+	for id := range r.AddPeer {
+		rates[id] = 0
+	}
 
-			if err := pd.SetStoreLimitTTL(ctx, id, limit, max(rates[id], now), ttl); err != nil {
-				mu.Lock()
-				failed = cmp.Or(failed, fmt.Errorf("set the %s limit of store %d: %w", limit, id, err))
-				mu.Unlock()
-			}
+	if next != nil {
+		if err := record.Write(ctx, keys, key, next); err != nil {
+			return err
 		}
+
+		maps.Copy(rates, next.AddPeer)
+	}
+
+	ids := slices.Collect(maps.Keys(rates))
+	failed := make([]error, len(ids))
+
+	change.SideBySide(storesAtOnce, len(ids), func(i int) {
+		failed[i] = setLimits(ctx, pd, snap, ids[i], rates[ids[i]])
 	})
+
+	if next == nil {
+		failed = append(failed, record.Delete(ctx, keys, key))
+	}
+
+	return cmp.Or(failed...)
+}
+
+// setLimits raises the limits of a store to a rate for [Life], or with 0 restores PD's own. Moved
+// leaders leave learners behind on the receivers, which are removed by the remove-peer limit: so that
+// one is raised as well.
+func setLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, id cluster.StoreID, rate float64) (failed error) {
+	life := Life
+	if rate == 0 {
+		life = shortest
+	}
+
+	for _, limit := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
+		own := OwnLimit(snap, id).Rate(limit)
+		if own <= 0 || snap.Store(id).Gone() {
+			continue // it has no limit
+		}
+
+		if err := pd.SetStoreLimitTTL(ctx, id, limit, max(rate, own), life); err != nil {
+			failed = fmt.Errorf("set the %s limit of store %d: %w", limit, id, err)
+		}
+	}
 
 	return failed
 }
