@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/finding"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -298,17 +301,31 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 
 	plan := decommission.PlanScaleIn(snap, diagnose.Run(ev), req)
 
-	if outlook := plan.Outlook; outlook != nil {
-		if tune.OwnOnly(snap, o.tune == tuneMax) != "" {
-			outlook.AtBest = outlook.AtLeast
-		}
-
-		if o.tune != "" {
-			plan.View.Speed = t.speedText(snap, o.tune == tuneMax, outlook.Slowest.Stores)
-		}
+	if plan.Outlook != nil {
+		o.planSpeed(l, plan)
 	}
 
 	return &step{plan: plan, done: l.advancing(stores, offline)}, nil
+}
+
+// planSpeed adds to a plan what --tune does, or could do.
+func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
+	outlook, unlimited := plan.Outlook, o.tune == tuneMax
+
+	if tune.OwnOnly(l.snap, unlimited) != "" {
+		outlook.AtBest = outlook.AtLeast
+	}
+
+	if o.tune == "" {
+		return
+	}
+
+	plan.View.Speed = l.target.speedText(l.snap, unlimited, outlook.Slowest.Stores)
+
+	// A warning needs no one's attention if this very command cures it.
+	plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
+		return f.Result == finding.Warning && strings.HasPrefix(f.Next, "ebb tune apply")
+	})
 }
 
 // uncleanedStores are those that have left, and whose hosts are to be cleaned now.
