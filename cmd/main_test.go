@@ -6,10 +6,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +27,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the tests make much garbage, and keep little
+
 	testscript.Main(m, map[string]func(){
 		"ebb": func() { os.Exit(scriptMain(os.Args[1:])) },
 		"ssh": func() { printSSHConfig(os.Args[1:]) },
@@ -52,7 +56,7 @@ func printSSHConfig(args []string) {
 }
 
 // TestScripts runs the program as a user does, against a PD that lives in the
-// test process. The verbs besides those of testscript:
+// test process. The verbs besides those of testscript and lapseVerbs:
 //
 //	pd ...           the PD, see pdVerbs
 //	exitcode N cmd   runs cmd and wants this very exit code
@@ -65,25 +69,31 @@ func printSSHConfig(args []string) {
 //	pretty           the same, and spreads the lines of JSON over many lines
 func TestScripts(t *testing.T) {
 	t.Parallel()
+
+	verbs := map[string]func(*testscript.TestScript, bool, []string){
+		"pd": runPDVerb, "exitcode": runExitCode,
+		"start": runStart, "await": runAwait, "signal": runSignal, "finish": runFinish,
+		"expand": runExpand, "tidy": runTidy, "pretty": runPretty,
+	}
+	maps.Copy(verbs, lapseVerbs)
+
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		UpdateScripts:       golden.Update(),
-		Setup:               setUpScript,
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"pd": runPDVerb, "exitcode": runExitCode,
-			"start": runStart, "await": runAwait, "signal": runSignal, "finish": runFinish,
-			"expand": runExpand, "tidy": runTidy, "pretty": runPretty,
-		},
+		Cmds:                verbs,
+		Setup:               func(env *testscript.Env) error { return setUpScript(env, &script{verbs: verbs}) },
 	})
 }
 
 // script is what the verbs of one script share.
 type script struct {
-	pd   *scriptPD
-	vars []string            // names of the environment
-	job  atomic.Pointer[job] // also read by faults, which happen in PD's goroutines
+	timeLapse
+	verbs map[string]func(*testscript.TestScript, bool, []string)
+	pd    *scriptPD
+	vars  []string            // names of the environment
+	job   atomic.Pointer[job] // also read by faults, which happen in PD's goroutines
 }
 
 type scriptKey struct{}
@@ -91,8 +101,7 @@ type scriptKey struct{}
 func scriptOf(ts *testscript.TestScript) *script { return ts.Value(scriptKey{}).(*script) }
 
 // setUpScript keeps the script away from the user's files and from proxies.
-func setUpScript(env *testscript.Env) error {
-	s := &script{}
+func setUpScript(env *testscript.Env, s *script) error {
 	env.Values[scriptKey{}] = s
 	for name, value := range map[string]string{
 		"HOME": env.WorkDir + "/home", "XDG_STATE_HOME": env.WorkDir + "/state", "TIUP_HOME": env.WorkDir + "/tiup",
@@ -120,6 +129,10 @@ func setUpScript(env *testscript.Env) error {
 		}
 
 		s.pd.Close()
+
+		if len(s.planned) > 0 {
+			env.T().Fatal(fmt.Sprint("never happened: ", s.planned))
+		}
 
 		if problems := append(s.pd.Violations(), s.pd.Unused()...); len(problems) > 0 {
 			env.T().Fatal("pd: " + strings.Join(problems, "\npd: "))

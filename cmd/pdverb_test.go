@@ -256,6 +256,8 @@ func setStore(pd *pdtest.PD, w *words) {
 func editStore(s *cluster.Store, w *words) {
 	gib := func() cluster.Size { return cluster.Size{Bytes: w.uint() << 30} }
 	switch word := w.next(); word {
+	case "latency":
+		s.WriteLatency = new(w.duration())
 	case "address":
 		s.Address = w.next()
 	case "status-address":

@@ -3,7 +3,6 @@ package decommission
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -143,9 +142,17 @@ func (w *Watch) Update(ctx context.Context, pd PD, snap *cluster.Snapshot, now t
 			events = append(events, Event{kind, now, s, text})
 		}
 
-		if !s.Phase.Final() {
-			events = append(events, Event{EventProgress, now, s, ""})
+		switch {
+		case s.Phase.Final():
+			continue
+		case s.Stands() && !before.Stands():
+			text := "is standing still with " + cluster.Plural(s.Regions, "Region")
+			events = append(events, Event{"stalled", now, s, text})
+		case before.Stands() && !s.Stands():
+			events = append(events, Event{"moving", now, s, "is moving Regions again"})
 		}
+
+		events = append(events, Event{EventProgress, now, s, ""})
 	}
 
 	return events, err
@@ -214,17 +221,16 @@ func (s *StoreWatch) measure(r *diagnose.Report, now time.Time, first bool) {
 	s.Movement = s.track.Movement(s.ID, s.perRegion*time.Duration(s.Regions))
 }
 
-// turn returns the Type and Text of the event since the reading before; "" if there is none.
+// turn returns the Type and Text of a change of state since the reading before; "" if there is none.
 func (s *StoreWatch) turn(before *StoreWatch) (kind, text string) {
-	regions := cluster.Plural(s.Regions, "Region")
-
 	switch {
 	case s.Phase == PhaseTombstone:
 		return string(s.Phase), "is Tombstone, and no Region has a peer on it"
 	case s.Phase == PhaseGone:
 		return string(s.Phase), "was removed from PD, and no Region has a peer on it"
 	case s.Phase == PhaseEarlyTombstone:
-		return string(s.Phase), fmt.Sprintf("is %s, but still has peers of %s", cmp.Or(s.State, "not known to PD"), regions)
+		state := cmp.Or(s.State, "not known to PD")
+		return string(s.Phase), "is " + state + ", but still has peers of " + cluster.Plural(s.Regions, "Region")
 	case s.Phase == PhaseCameBack:
 		return string(s.Phase), "is " + s.State + " again"
 	case !before.seen:
@@ -233,10 +239,6 @@ func (s *StoreWatch) turn(before *StoreWatch) (kind, text string) {
 		return "state", "is " + s.State + " now, and PD receives no heartbeat from it"
 	case s.State != before.State, s.NoHeartbeat != before.NoHeartbeat:
 		return "state", "is " + s.State + " now"
-	case s.Stands() && !before.Stands():
-		return "stalled", "is standing still with " + regions
-	case before.Stands() && !s.Stands():
-		return "moving", "is moving Regions again"
 	}
 
 	return "", ""

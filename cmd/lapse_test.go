@@ -1,0 +1,279 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/ui"
+	"ebb/sshexec"
+)
+
+// lapseVerbs are for scripts in which hours go by, or ebb logs in to hosts:
+//
+//	lapse N ARGS        runs ebb, wants exit code N. Its clock jumps whenever it sleeps, and stores
+//	                    without Regions become Tombstone meanwhile. -u is added
+//	took MIN MAX        wants the last lapse to have taken so long
+//	when 15m VERB ...   runs pd, host, copy or lapse once, when ebb sleeps at that time of a lapse
+//	when 5 Offline ...  the same, when it sleeps while that store has that state
+//	copy FROM TO        copies a file, for when
+//	typed WORD ...      gives the next lapse a terminal, at which these answers are typed
+//	flow FROM TO        moves Regions as fast as the limit of TO allows, and notes each new limit in
+//	                    the file limits
+//	hosts N             puts the stores 1 to N on the hosts 127.9.9.x, and into topology.yaml
+//	host N down [TIME]  makes a host unreachable; finding that out can take time
+//	host N up|new       brings it back, or a new machine at its address
+//	host N cuts         breaks the connection at the next deletion
+//	host N fails TEXT   lets each command fail
+//	[!] deleted N [DIR] wants something to be deleted on a host
+var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
+	"lapse": runLapse,
+	"host":  runHost,
+	"hosts": runHosts,
+	"copy":  func(ts *testscript.TestScript, _ bool, args []string) { writeTo(ts, args[1], ts.ReadFile(args[0])) },
+	"typed": func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).typed = args },
+	"flow":  func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).flow = args },
+
+	"when": func(ts *testscript.TestScript, _ bool, args []string) {
+		scriptOf(ts).planned = append(scriptOf(ts).planned, args)
+	},
+
+	"took": func(ts *testscript.TestScript, _ bool, args []string) {
+		if took := scriptOf(ts).took; took < durationOf(ts, args[0]) || took > durationOf(ts, args[1]) {
+			ts.Fatalf("it took %s", took)
+		}
+	},
+
+	"deleted": func(ts *testscript.TestScript, neg bool, args []string) {
+		commands := scriptOf(ts).hosts["127.9.9."+args[0]].commands
+
+		if neg == slices.ContainsFunc(commands, func(line string) bool {
+			return strings.Contains(line, "rm -rf") && strings.Contains(line, strings.Join(args[1:], " "))
+		}) {
+			ts.Fatalf("the commands on that host were %q", commands)
+		}
+	},
+}
+
+// timeLapse is the part of a script that lapseVerbs work on.
+type timeLapse struct {
+	hosts   map[string]*lapseHost
+	planned [][]string
+	typed   []string
+	flow    []string
+	// limits is the file of that name, and budget how many Regions may flow.
+	limits []string
+	budget float64
+
+	clock  sync.Mutex // hosts are asked side by side
+	passed time.Duration
+	took   time.Duration
+}
+
+// lapseHost is a host that can fail.
+type lapseHost struct {
+	recordingHost
+	down, cuts bool
+	hangs      time.Duration
+}
+
+func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, error) {
+	out, err := h.recordingHost.Run(ctx, c)
+
+	if h.cuts && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
+		h.cuts = false
+		return "", fmt.Errorf("%w: connection lost", sshexec.ErrOutcomeUnknown)
+	}
+
+	return out, err
+}
+
+func (s *script) Close() {}
+
+func (s *script) Host(_ context.Context, address string, _ bool) (decommission.Host, error) {
+	name, _, _ := strings.Cut(address, ":")
+
+	h := s.hosts[name]
+	if h != nil && !h.down {
+		return h, nil
+	}
+
+	if h != nil && h.hangs > 0 {
+		s.pass(h.hangs)
+	}
+
+	return nil, fmt.Errorf("%w: %s: no answer in time", sshexec.ErrUnreachable, address)
+}
+
+// pass lets time go by, and returns how much has gone by in the script.
+func (s *script) pass(d time.Duration) time.Duration {
+	s.clock.Lock()
+	defer s.clock.Unlock()
+
+	if d > 0 {
+		s.passed += d
+		s.pd.Advance(d)
+		s.pd.EndScaleIns()
+	}
+
+	return s.passed
+}
+
+// typist answers the questions of a lapse.
+type typist struct {
+	ui.Prompter
+	*script
+}
+
+func (t typist) TypedConfirm(_ context.Context, _, expected string) (bool, error) {
+	answer := t.typed[0]
+	t.typed = t.typed[1:]
+
+	return answer == expected, nil
+}
+
+func runLapse(ts *testscript.TestScript, _ bool, args []string) {
+	s, streams := scriptOf(ts), ui.Test("")
+	began, start := s.pass(0), time.Now()
+
+	streams.Setenv("HOME", ts.Getenv("HOME"))
+	streams.Setenv("XDG_STATE_HOME", ts.Getenv("XDG_STATE_HOME"))
+	streams.SetTTY(len(s.typed) > 0, false, len(s.typed) > 0)
+
+	env := systemEnv(streams.Streams)
+	env.Prompter = typist{script: s}
+	env.Hosts = func(*target, *sshOptions) hostDialer { return s }
+	env.Now = func() time.Time { return start.Add(s.pass(0)) }
+	env.Printed = func(document []byte) { ts.Check(checkJSON(env.Args, document)) }
+
+	env.Sleep = func(ctx context.Context, d time.Duration) error {
+		if s.pass(0)-began > 3*time.Hour {
+			ts.Fatalf("it does not end:\n%s", streams.ErrBuf)
+		}
+
+		s.happen(ts, s.pass(0)-began)
+		s.moveRegions(ts, d)
+		s.pass(d)
+
+		return ctx.Err()
+	}
+
+	line := append(slices.Clone(args[1:]), "-u", ts.Getenv("PD"))
+	if i := slices.Index(line, "topology.yaml"); i >= 0 {
+		line[i] = ts.MkAbs(line[i])
+	}
+
+	code := run(context.Background(), env, line)
+	s.took = s.pass(0) - began
+
+	fmt.Fprint(ts.Stdout(), streams.OutBuf)
+	fmt.Fprint(ts.Stderr(), streams.ErrBuf)
+
+	if fmt.Sprint(int(code)) != args[0] || len(s.typed) > 0 {
+		ts.Fatalf("exit code %d, not typed: %q\n%s%s", code, s.typed, streams.OutBuf, streams.ErrBuf)
+	}
+}
+
+// happen does what was planned with when, and is due.
+func (s *script) happen(ts *testscript.TestScript, passed time.Duration) {
+	planned := s.planned
+	s.planned = nil // not for a lapse in this one
+
+	planned = slices.DeleteFunc(planned, func(words []string) bool {
+		if at, err := time.ParseDuration(words[0]); err == nil {
+			if words = words[1:]; passed < at {
+				return false
+			}
+		} else if store, _ := s.pd.Store(storeOf(ts, words[0])); store.State.String() == words[1] {
+			words = words[2:]
+		} else {
+			return false
+		}
+
+		s.verbs[words[0]](ts, false, words[1:])
+
+		return true
+	})
+
+	s.planned = planned
+}
+
+// moveRegions is what PD does in some time after flow.
+func (s *script) moveRegions(ts *testscript.TestScript, d time.Duration) {
+	if s.flow == nil {
+		return
+	}
+
+	limit := s.pd.EffectiveLimit(storeOf(ts, s.flow[1])).AddPeer
+
+	s.budget += limit * d.Minutes()
+	s.pd.MoveRegions(storeOf(ts, s.flow[0]), int(s.budget))
+	s.budget -= float64(int(s.budget))
+
+	s.limits = slices.Compact(append(s.limits, fmt.Sprintln(int(limit))))
+	writeTo(ts, "limits", strings.Join(s.limits, ""))
+}
+
+func runHosts(ts *testscript.TestScript, _ bool, args []string) {
+	s, text := scriptOf(ts), "global: {user: root}\ntikv_servers:\n"
+	s.hosts = make(map[string]*lapseHost)
+
+	for i := range storeOf(ts, args[0]) {
+		name := fmt.Sprint("127.9.9.", i+1)
+		s.hosts[name] = new(lapseHost)
+		text += "  - host: " + name + "\n"
+
+		s.pd.AddStores(i + 1)
+		s.pd.EditStore(i+1, func(s *cluster.Store) {
+			s.Address, s.DeployPath = name+":20160", "/home/root/deploy/tikv-20160/bin"
+		})
+	}
+
+	writeTo(ts, "topology.yaml", text)
+}
+
+func runHost(ts *testscript.TestScript, _ bool, args []string) {
+	name := "127.9.9." + args[0]
+
+	switch h := scriptOf(ts).hosts[name]; args[1] {
+	case "down":
+		h.down, h.hangs = true, durationOf(ts, append(args, "0s")[2])
+	case "up":
+		h.down = false
+	case "new":
+		scriptOf(ts).hosts[name] = new(lapseHost)
+	case "cuts":
+		h.cuts = true
+	case "fails":
+		h.fails = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
+	default:
+		ts.Fatalf("a host cannot be %s", args[1])
+	}
+}
+
+func writeTo(ts *testscript.TestScript, name, text string) {
+	ts.Check(os.WriteFile(ts.MkAbs(name), []byte(text), 0o600))
+}
+
+func durationOf(ts *testscript.TestScript, word string) time.Duration {
+	d, err := time.ParseDuration(word)
+	ts.Check(err)
+
+	return d
+}
+
+func storeOf(ts *testscript.TestScript, word string) cluster.StoreID {
+	id, err := strconv.Atoi(word)
+	ts.Check(err)
+
+	return cluster.StoreID(id)
+}
