@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,39 +28,42 @@ type operation struct {
 	changed bool
 }
 
-// changeOf is what ebb audit shows of a command that makes no plan of its own, or several.
-func changeOf(verb string, snap *cluster.Snapshot, nodes []topology.Node) *change.Plan {
-	p := &change.Plan{Verb: verb, ClusterID: clusterIDOf(snap)}
-	for i := range nodes {
-		s := change.Store{Address: nodes[i].Address()}
-		if nodes[i].Store != nil {
-			s.ID = nodes[i].Store.ID
-		}
-
-		p.Stores = append(p.Stores, s)
-	}
-
-	return p
-}
-
-// begin records that this command changes a cluster, once for all of its changes.
-func (e *Env) begin(ctx context.Context, t *target, p *change.Plan) error {
-	if o := e.running; o != nil {
-		o.AddStores(storesOfPlan(p)) // written when the command ends
+// begin records that this command changes a cluster, once for all of its changes. Stores that come
+// later are written when the command ends.
+func (e *Env) begin(ctx context.Context, keys record.Keys, verb string, stores []record.Store) (err error) {
+	if e.running != nil {
+		e.running.AddStores(stores)
 		return nil
 	}
 
-	h := e.holder(p.Verb)
-	o := &operation{Operation: record.NewOperation(h, storesOfPlan(p)), keys: e.record(t, p.ClusterID)}
+	holder := e.holder(verb)
+	o := &operation{Operation: record.NewOperation(holder, stores), keys: keys}
 
-	var err error
-	if o.end, err = o.Begin(ctx, o.keys, h); err != nil {
-		return fmt.Errorf("%s: %w", p.Verb, e.unchanged(err))
+	if o.end, err = o.Begin(ctx, keys, holder); err != nil {
+		return fmt.Errorf("%s: %w", verb, e.unchanged(err))
 	}
 
 	e.running = o
 
 	return nil
+}
+
+// holder describes this command to whoever finds its lock.
+func (e *Env) holder(verb string) record.Holder {
+	return record.NewHolder(verb, e.Actor, e.PID, e.Now())
+}
+
+// recorded returns nodes as ebb audit lists them.
+func recorded(nodes []topology.Node) []record.Store {
+	stores := make([]record.Store, len(nodes))
+
+	for i, n := range nodes {
+		if stores[i].Address = n.Address(); n.Store != nil {
+			stores[i].ID = n.Store.ID
+		}
+	}
+
+	return stores
 }
 
 // changed reports whether this command has changed something.
@@ -100,38 +104,36 @@ func (e *Env) ended(ctx context.Context, code ExitCode, err error) {
 	o.end()
 }
 
-func (e *Env) holder(verb string) record.Holder {
-	return record.NewHolder(verb, e.Actor, e.PID, e.Now())
-}
-
-// storesOfPlan are the stores that a plan is about.
-func storesOfPlan(p *change.Plan) (list []record.Store) {
-	for i := range p.Stores {
-		list = append(list, record.Store{ID: p.Stores[i].ID, Address: p.Stores[i].Address})
-	}
-
-	return list
-}
+// irreversible are the verbs before which PD's metadata is saved.
+var irreversible = []string{decommission.VerbForceRemove, decommission.VerbPrune, operators.VerbApply}
 
 // apply makes the steps of a plan while no other change is made in the cluster. One that edits
 // the topology begins only while the file holds what the plan was made from.
 func (e *Env) apply(ctx context.Context, t *target, r *reporter, p *change.Plan, notify func(change.Outcome)) error {
 	defer e.Streams.Outlive()() // also for the end of ebb watch
 
-	if err := e.begin(ctx, t, p); err != nil {
+	var stores []record.Store
+	for _, s := range p.Stores {
+		stores = append(stores, record.Store{ID: s.ID, Address: s.Address})
+	}
+
+	if err := e.begin(ctx, e.record(t, p.ClusterID), p.Verb, stores); err != nil {
 		return err
 	}
 
-	lock := &changeLock{env: e, target: t, report: r, ctx: ctx, verb: p.Verb, keys: e.running.keys}
+	lock := &changeLock{reporter: r, pd: t.pd, ctx: ctx, verb: p.Verb}
+	defer lock.release()
+
 	if err := lock.take(); err != nil {
 		return err
 	}
-	defer lock.release()
 
 	// The file is no reason to leave a store Offline.
 	if p.Topology != "" && p.Verb != decommission.VerbCancelOffline {
-		if err := e.followTopology(t, p.Verb); err != nil {
-			return err
+		if err := t.file.Follow(); errors.Is(err, file.ErrChanged) {
+			return &hintedError{fmt.Errorf("%s: %w", p.Verb, e.unchanged(err)), "run the command again for a new plan"}
+		} else if err != nil {
+			return fmt.Errorf("%s: %w", p.Verb, e.unchanged(err))
 		}
 	}
 
@@ -147,176 +149,131 @@ func (e *Env) apply(ctx context.Context, t *target, r *reporter, p *change.Plan,
 	return err
 }
 
-// irreversible are the verbs before which PD's metadata is saved.
-var irreversible = []string{decommission.VerbForceRemove, decommission.VerbPrune, operators.VerbApply}
+// changeLock keeps others from changing the cluster during the steps of a plan. It is not held
+// during steps that can take hours.
+type changeLock struct {
+	*reporter
+	pd   *pdclient.Client
+	ctx  context.Context // of the command
+	verb string
 
-// followTopology is an error if the file no longer holds what a plan was made from.
-func (e *Env) followTopology(t *target, verb string) error {
-	err := t.file.Follow()
-	if err == nil {
-		return nil
+	mu sync.Mutex
+	// held ends when the lock of ebb is lost, and unlock gives it up. Both are nil while it is not held.
+	held   context.Context
+	unlock func()
+	// maintains is set while PD can have the maintenance task of this command.
+	maintains bool
+}
+
+// before is called before each step. It sees to it that the lock is held if the step needs it, and
+// records how the step can be taken back.
+func (c *changeLock) before(step *change.Step) (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	switch {
+	case step.Aside:
+		c.release()
+	case c.held == nil:
+		err = c.take()
+	default:
+		err = context.Cause(c.held)
 	}
 
-	err = fmt.Errorf("%s: %w", verb, e.unchanged(err))
-	if errors.Is(err, file.ErrChanged) {
-		return &hintedError{err, "run the command again for a new plan"}
+	if undo, ok := step.Before.(decommission.UndoRecord); ok && err == nil {
+		return c.env.keepUndo(c.ctx, undo)
 	}
 
 	return err
 }
 
-// changeLock keeps others from changing the cluster during the steps of a plan. It is not held
-// during steps that can take hours.
-type changeLock struct {
-	env    *Env
-	target *target
-	report *reporter
-	ctx    context.Context // of the command
-	verb   string
-	keys   record.Keys
+// maintenanceType is the type of our tasks in PD's maintenance lock.
+const maintenanceType = "ebb"
 
-	mu sync.Mutex
-	// held ends when the lock is lost, and unlock gives it up. Both are nil while it is not held.
-	held   context.Context
-	unlock func()
-}
-
-// take takes the lock of ebb, and that of PD where PD has one: it keeps out other tools.
-func (c *changeLock) take() error {
-	key := record.ClusterLock
+// take takes the lock of ebb, and then that of PD where PD has one: it keeps out other tools.
+func (c *changeLock) take() (err error) {
+	env, key := c.env, record.ClusterLock
 	if c.verb == operators.VerbApply { // waits for PD's operators
 		key = record.OrphansLock
 	}
 
-	held, unlock, err := record.Lock(c.ctx, c.keys, key, c.env.holder(c.verb), c.env.Sleep, func(h *record.Holder) {
-		c.report.once(fmt.Sprintf("waiting for %s of %s", h.Verb, h.Actor))
+	holder := env.holder(c.verb)
+
+	c.held, c.unlock, err = record.Lock(c.ctx, env.running.keys, key, holder, env.Sleep, func(h *record.Holder) {
+		c.once(fmt.Sprintf("waiting for %s of %s", h.Verb, h.Actor))
 	})
 	if err != nil {
 		return err
 	}
 
-	endMaintenance, err := c.maintenance(key == record.ClusterLock)
-	if err != nil {
-		unlock()
-		return err
-	}
-
-	c.held = held
-
-	c.unlock = func() {
-		endMaintenance()
-		unlock()
-	}
-
-	return nil
-}
-
-func (c *changeLock) release() {
-	if c.held != nil {
-		c.unlock()
-		c.held, c.unlock = nil, nil
-	}
-}
-
-// before is called before each step. It sees to it that the lock is held if the step needs it, and
-// records how the step can be taken back.
-func (c *changeLock) before(step *change.Step) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if step.Aside {
-		c.release()
-		return nil
-	}
-
-	if c.held == nil {
-		if err := c.take(); err != nil {
-			return err
-		}
-	} else if lost := context.Cause(c.held); lost != nil {
-		return lost
-	}
-
-	if undo, ok := step.Before.(decommission.UndoRecord); ok {
-		return c.env.keepUndo(c.ctx, c.keys, undo)
-	}
-
-	return nil
-}
-
-// maintenanceType is the type of our tasks in PD's maintenance lock.
-const maintenanceType = "ebb"
-
-// maintenance takes PD's maintenance lock, where PD has one, or only looks whether it is
-// free. What only takes back a change goes on without the lock.
-func (c *changeLock) maintenance(take bool) (end func(), err error) {
-	nothing := func() {}
-
-	err = c.startMaintenance(take)
-
-	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && c.leftBehind(&busy.Task) {
-		if err = c.endMaintenance(busy.Task.ID); err == nil {
-			err = c.startMaintenance(take)
-		}
+	if key == record.ClusterLock {
+		err = c.maintain()
+	} else {
+		err = c.pd.CheckMaintenance(c.ctx, maintenanceType)
 	}
 
 	switch {
+	case err == nil, errors.Is(err, pdclient.ErrNotSupported):
 	case is[*pdclient.MaintenanceBusyError](err) && c.verb == decommission.VerbCancelOffline:
-		c.env.say(kindWarning, "%v; %s only undoes a change, so it continues", err, c.verb)
-		return nothing, nil
-	case errors.Is(err, pdclient.ErrNotSupported), err == nil && !take:
-		return nothing, nil
-	case take && errors.Is(err, pdclient.ErrOutcomeUnknown): // PD may hold it by now
-		_ = c.endMaintenance(c.env.running.ID)
-		return nil, err
-	case err != nil:
-		return nil, err
+		env.say(kindWarning, "%v; %s only undoes a change, so it continues", err, c.verb)
+	default:
+		c.release()
+		return err
 	}
 
-	return func() {
-		if err := c.endMaintenance(c.env.running.ID); err != nil {
-			c.env.printError(fmt.Errorf("release PD's maintenance lock: %w", err), ExitFailed, c.report.out.json())
+	return nil
+}
+
+// maintain starts a maintenance task in PD. It ends that of an operation which was cut off: the caller
+// holds the lock of ebb, so no operation in the record can hold PD's.
+func (c *changeLock) maintain() error {
+	running := c.env.running
+	task := cluster.MaintenanceTask{Type: maintenanceType, ID: running.ID, Description: c.verb + " by " + running.Actor}
+
+	err := c.pd.StartMaintenance(c.ctx, task)
+
+	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && busy.Task.Type == maintenanceType {
+		list, _ := record.Operations(c.ctx, running.keys)
+
+		if slices.ContainsFunc(list, func(o record.Operation) bool { return o.ID == busy.Task.ID }) {
+			if err = c.pd.EndMaintenance(c.ctx, maintenanceType, busy.Task.ID); err == nil {
+				err = c.pd.StartMaintenance(c.ctx, task)
+			}
 		}
-	}, nil
-}
-
-func (c *changeLock) startMaintenance(take bool) error {
-	if !take {
-		return c.target.pd.CheckMaintenance(c.ctx, maintenanceType)
 	}
 
-	return c.target.pd.StartMaintenance(c.ctx, cluster.MaintenanceTask{
-		Type:        maintenanceType,
-		ID:          c.env.running.ID,
-		Description: c.verb + " by " + c.env.Actor,
-	})
+	c.maintains = err == nil || errors.Is(err, pdclient.ErrOutcomeUnknown)
+
+	return err
 }
 
-func (c *changeLock) endMaintenance(id string) error {
-	ctx, end := lastly(c.ctx)
-	defer end()
+func (c *changeLock) release() {
+	if c.held == nil {
+		return
+	}
 
-	return c.target.pd.EndMaintenance(ctx, maintenanceType, id)
-}
+	if c.maintains {
+		ctx, end := lastly(c.ctx)
+		defer end()
 
-// leftBehind reports a task of an operation that was cut off. The caller holds the lock of
-// ebb, so no operation in the record can hold PD's.
-func (c *changeLock) leftBehind(task *cluster.MaintenanceTask) bool {
-	list, _ := record.Operations(c.ctx, c.keys)
-	return task.Type == maintenanceType && slices.ContainsFunc(list, func(o record.Operation) bool {
-		return o.ID == task.ID
-	})
+		if err := c.pd.EndMaintenance(ctx, maintenanceType, c.env.running.ID); err != nil {
+			c.env.printError(fmt.Errorf("release PD's maintenance lock: %w", err), ExitFailed, c.out.json())
+		}
+	}
+
+	c.unlock()
+	c.held, c.maintains = nil, false
 }
 
 // takenOffline has the stores that ebb has taken offline. The id follows.
 const takenOffline = record.Prefix + "store/"
 
 // keepUndo records what a store is like before its scale-in, and who begins that.
-func (e *Env) keepUndo(ctx context.Context, keys record.Keys, undo decommission.UndoRecord) error {
+func (e *Env) keepUndo(ctx context.Context, undo decommission.UndoRecord) error {
 	ctx, end := lastly(ctx)
 	defer end()
 
-	key := takenOffline + undo.StoreID.String()
+	keys, key := e.running.keys, takenOffline+undo.StoreID.String()
 	undo.Actor, undo.Since = e.Actor, e.Now().UTC().Truncate(time.Second)
 
 	// A scale-in that was cancelled without ebb still owes what it changed.
@@ -336,19 +293,19 @@ func (e *Env) keepUndo(ctx context.Context, keys record.Keys, undo decommission.
 
 // forget drops what stores were like before: they are so again. Nothing of them may be deleted any
 // more by what was agreed to.
-func (e *Env) forget(ctx context.Context, t *target, p *change.Plan) error {
-	keys := e.record(t, p.ClusterID)
-	for _, id := range p.StoreIDs() {
-		if err := record.Delete(ctx, keys, takenOffline+id.String()); err != nil {
-			return err
-		}
+func (e *Env) forget(ctx context.Context, ids []cluster.StoreID) (err error) {
+	ctx, end := lastly(ctx)
+	defer end()
 
-		if err := record.EndAgreement(ctx, keys, id.String()); err != nil {
-			return err
-		}
+	for _, id := range ids {
+		err = cmp.Or(
+			err,
+			record.Delete(ctx, e.running.keys, takenOffline+id.String()),
+			record.EndAgreement(ctx, e.running.keys, id.String()),
+		)
 	}
 
-	return nil
+	return err
 }
 
 // leaving returns the stores that ebb has taken offline, from whatever machine, as they were before.

@@ -86,10 +86,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 			return nil // the same command can still need the record
 		}
 
-		ctx, end := lastly(ctx)
-		defer end()
-
-		return env.forget(ctx, t, plan)
+		return env.forget(ctx, storeIDs(nodes))
 	}
 
 	text := fmt.Sprintf("Set %s Up again?", cluster.StoresText(storeIDs(nodes)))
@@ -99,8 +96,8 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 
 // begunBy says who has begun the scale-in of a store, and when: it can be the work of a colleague.
 func begunBy(id cluster.StoreID, history decommission.History, now time.Time) string {
-	begun, recorded := history[id]
-	if !recorded {
+	begun, byEbb := history[id]
+	if !byEbb {
 		return fmt.Sprintf("the scale-in of store %d was begun without ebb", id)
 	}
 

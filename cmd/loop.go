@@ -12,6 +12,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/record"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -296,8 +297,7 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 		return nil
 	}
 
-	operation := changeOf(cmp.Or(l.verb, s.plan.Verb), l.snap, nodesOf(l.stores))
-	if err := l.env.begin(ctx, l.target, operation); err != nil {
+	if err := l.env.begin(ctx, l.keys(), cmp.Or(l.verb, s.plan.Verb), recorded(nodesOf(l.stores))); err != nil {
 		return err
 	}
 
@@ -315,6 +315,11 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 	}
 
 	return l.env.apply(ctx, l.target, l.report, s.plan, report)
+}
+
+// keys is the record of the cluster.
+func (l *loop) keys() record.Keys {
+	return l.env.record(l.target, clusterIDOf(l.snap))
 }
 
 // postpone lets a store wait before its next step, and says once why.

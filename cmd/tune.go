@@ -163,7 +163,7 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 		return err
 	}
 
-	if err := env.begin(ctx, t, changeOf("tune restore", snap, t.leavingNodes(snap))); err != nil {
+	if err := env.begin(ctx, keys, "tune restore", recorded(t.leavingNodes(snap))); err != nil {
 		return err
 	}
 
@@ -282,19 +282,19 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 // raise sets the store limits of a speed, unless another run sets the speed, or has restored it.
 func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
-	now, keys := u.looked, l.env.record(l.target, clusterIDOf(l.snap))
+	now, keys := u.looked, l.keys()
 
-	recorded, err := tune.ReadRaised(ctx, keys, now)
+	set, err := tune.ReadRaised(ctx, keys, now)
 
 	switch {
 	case err != nil:
 		return err
-	case recorded != nil && recorded.ID != u.id:
-		l.report.once(recorded.Actor + " sets the speed already; this command takes over when that run ends")
+	case set != nil && set.ID != u.id:
+		l.report.once(set.Actor + " sets the speed already; this command takes over when that run ends")
 		u.raised, u.pace = nil, tune.NewPace(now, u.scope.Most)
 
 		return nil
-	case recorded == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
+	case set == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
 		l.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
 		u.over = true
 
@@ -337,7 +337,7 @@ func (u *tuner) end(ctx context.Context, l *loop) {
 	ctx, end := lastly(ctx)
 	defer end()
 
-	keys := l.env.record(l.target, clusterIDOf(l.snap))
+	keys := l.keys()
 	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
 		return // another run sets the speed since this one was suspended
 	}
