@@ -90,6 +90,7 @@ type Judge struct {
 	Reading
 	stores    cluster.Stores
 	placement *placement.Model
+	stopped   string
 	// needed are the Tombstone stores without which a Region may lose its majority.
 	needed map[cluster.StoreID]bool
 }
@@ -111,13 +112,14 @@ func NewJudge(in Reading) (*Judge, error) {
 	return &Judge{
 		Reading:   in,
 		stores:    cluster.IndexStores(snap.Stores),
+		stopped:   snap.Stopped(),
 		placement: placement.New(snap, cluster.StoreIDs(silent), nil),
 		needed:    make(map[cluster.StoreID]bool),
 	}, nil
 }
 
 // Stopped is why PD adds no new replicas; "" if it does.
-func (j *Judge) Stopped() string { return j.placement.Stopped() }
+func (j *Judge) Stopped() string { return j.stopped }
 
 // Orphans judges every peer on the removed stores, sorted by Region and store.
 func (j *Judge) Orphans(regions []cluster.Region) []Orphan {

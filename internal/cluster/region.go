@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // RegionID is the id of a region. 0 means "none".
@@ -26,15 +26,8 @@ const (
 	DemotingVoter
 )
 
-var peerRoles = map[PeerRole]string{
-	Voter:         "Voter",
-	Learner:       "Learner",
-	IncomingVoter: "IncomingVoter",
-	DemotingVoter: "DemotingVoter",
-}
-
 func (r PeerRole) String() string {
-	return cmp.Or(peerRoles[r], "PeerRole("+strconv.Itoa(int(r))+")")
+	return nameOf(r, "Voter", "Learner", "IncomingVoter", "DemotingVoter")
 }
 
 // Peer is one copy of a region on one store.
@@ -185,19 +178,78 @@ func (r *RegionLabelRule) DeniesScheduling() bool {
 // bytes (tidb util/codec EncodeBytes). ok is false for other keys: metadata of TiDB, raw
 // or keyspaced data, the ends of the key space.
 func TableID(key []byte) (id int64, ok bool) {
-	const group = 8
-	if len(key) < 2*(group+1) || key[0] != 't' || key[group] != 0xFF {
+	const group = 8 // the last byte of the id is the first one of the second group
+	if len(key) < 2*(group+1) || key[0] != 't' || key[group] != 0xFF || key[2*group+1] <= 0xFF-group {
 		return 0, false
 	}
 
-	padding := 0xFF - int(key[2*group+1])
-	if padding > group-1 { // the ninth byte of the key is in the second group
-		return 0, false
-	}
-
-	raw := make([]byte, 0, group)
-	raw = append(raw, key[1:group]...)
-	raw = append(raw, key[group+1])
+	raw := slices.Concat(key[1:group], key[group+1:])
 
 	return int64(binary.BigEndian.Uint64(raw) ^ 1<<63), true
+}
+
+// RegionStats has the number of peers on each store, including stores that PD has no
+// record of. These show orphan peers.
+type RegionStats struct {
+	Regions     int             `json:"regions"`
+	PeerCount   map[StoreID]int `json:"peer_count"`
+	LeaderCount map[StoreID]int `json:"leader_count"`
+	// PeerMiB is the sum of the approximate sizes of the regions.
+	PeerMiB map[StoreID]int64 `json:"peer_size_mib,omitempty"`
+}
+
+// Leaders returns the number of regions whose leader PD knows. A PD that has just started
+// knows its regions from its disk, without leaders.
+func (s *RegionStats) Leaders() int {
+	n := 0
+	for _, count := range s.LeaderCount {
+		n += count
+	}
+
+	return n
+}
+
+// MiB is one mebibyte in bytes, the unit of PD's region sizes.
+const MiB = 1 << 20
+
+// Operator is a scheduling operation of PD on a region. PD returns operators as text.
+// Fields that could not be parsed are zero; Text always has the whole text.
+type Operator struct {
+	RegionID RegionID `json:"region_id"`
+	// Desc is the kind of operator, such as "replace-rule-offline-peer" or
+	// "admin-remove-peer".
+	Desc string `json:"desc"`
+	// Brief is the change, such as "mv peer: store [4] to [5]".
+	Brief string `json:"brief,omitempty"`
+	// Kinds are the kinds according to PD: "admin", "region", "leader", "replica",
+	// "merge", ...
+	Kinds []string    `json:"kinds,omitempty"`
+	Epoch RegionEpoch `json:"epoch"`
+	// Status is RUNNING, SUCCESS, TIMEOUT, CANCEL, REPLACE or EXPIRED. It is "" in lists.
+	// In records it is SUCCESS, TIMEOUT, or "" for any other end.
+	Status      string        `json:"status,omitempty"`
+	CreatedAt   time.Time     `json:"created_at"`
+	StartedAt   time.Time     `json:"started_at"`
+	FinishedAt  time.Time     `json:"finished_at"` // records only
+	CurrentStep int           `json:"current_step"`
+	Steps       []string      `json:"steps,omitempty"`
+	Timeout     time.Duration `json:"timeout,omitempty"`
+	Text        string        `json:"text"`
+}
+
+// TakesOff reports whether the operator takes the region's peer off a store: "mv peer:
+// store [4] to [5]" or "rm peer: store [4]" (operator.Builder, PD 4.0 to master).
+func (o *Operator) TakesOff(store StoreID) bool {
+	change, list, _ := strings.Cut(o.Brief, " peer: store [")
+	list, _, _ = strings.Cut(list, "]")
+
+	return (change == "mv" || change == "rm") && slices.Contains(strings.Fields(list), store.String())
+}
+
+// MovesLeaderOnly reports whether the region's peers stay as they are. PD says "region"
+// where peers change, beside "leader" where the leader has to go first.
+func (o *Operator) MovesLeaderOnly() bool {
+	return slices.Contains(o.Kinds, "leader") && !slices.ContainsFunc(o.Kinds, func(kind string) bool {
+		return slices.Contains([]string{"region", "merge", "split", "replica"}, kind)
+	})
 }

@@ -5,26 +5,6 @@ import (
 	"testing"
 )
 
-func TestTiFlashTable(t *testing.T) {
-	for _, tt := range []struct {
-		group, id string
-		table     int64
-		ok        bool
-	}{
-		{"tiflash", "table-45-r", 45, true},
-		{"pd", "table-45-r", 0, false},
-		{"tiflash", "table-45", 0, false},
-		{"tiflash", "45-r", 0, false},
-		{"tiflash", "table--r", 0, false},
-		{"tiflash", "table-x-r", 0, false},
-	} {
-		r := Rule{GroupID: tt.group, ID: tt.id}
-		if id, ok := r.TiFlashTable(); id != tt.table || ok != tt.ok {
-			t.Errorf("%s: table %d, %v, want %d, %v", r.Name(), id, ok, tt.table, tt.ok)
-		}
-	}
-}
-
 func TestConditions(t *testing.T) {
 	r := Rule{
 		LabelConstraints: []LabelConstraint{

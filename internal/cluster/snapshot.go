@@ -1,7 +1,18 @@
+// Package cluster has the types for stores, regions, placement rules and limits, as PD
+// reports them, and the decisions about them: which peers are live, which regions keep a
+// majority, which stores a rule accepts. It consists of values and pure functions and uses
+// only the standard library, so that the safety rules can be tested exhaustively.
+//
+// Names are those of PD and Raft.
 package cluster
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 )
@@ -108,4 +119,424 @@ func (s *Snapshot) Zone(store *Store) string {
 	}
 
 	return strings.Join(parts, "/")
+}
+
+// Stopped says why PD's checkers move nothing at all; "" when they work, as far as PD told.
+func (s *Snapshot) Stopped() string {
+	checker := "rule"
+	if s.Replication != nil && !s.Replication.EnablePlacementRules {
+		checker = "replica"
+	}
+
+	switch conf := s.Schedule; {
+	case s.UnsafeRecovery != "":
+		return "an unsafe recovery is running: " + s.UnsafeRecovery
+	case conf != nil && conf.HaltScheduling:
+		return "halt-scheduling is true"
+	case slices.Contains(s.PausedCheckers, checker):
+		return "the " + checker + " checker is paused"
+	case conf == nil:
+	case conf.ReplicaScheduleLimit == 0:
+		return "replica-schedule-limit is 0"
+	case checker == "replica" && !conf.ReplaceOfflineReplica:
+		return "enable-replace-offline-replica is false, which counts where placement rules are off"
+	}
+
+	return ""
+}
+
+// Member is one PD server.
+type Member struct {
+	Name       string   `json:"name"`
+	ID         uint64   `json:"member_id"`
+	ClientURLs []string `json:"client_urls"`
+	Version    string   `json:"binary_version,omitempty"`
+}
+
+// Members are the members of PD, as returned by one of them.
+type Members struct {
+	ClusterID uint64   `json:"cluster_id"`
+	Members   []Member `json:"members"`
+	// Leader is the zero Member if PD has no leader.
+	Leader Member `json:"leader"`
+}
+
+// Has reports whether one of the addresses (host:port) is that of a member.
+func (m *Members) Has(addresses []string) bool {
+	return m != nil && slices.ContainsFunc(m.Members, func(member Member) bool {
+		return slices.ContainsFunc(member.ClientURLs, func(url string) bool {
+			_, address, _ := strings.Cut(url, "://")
+			return slices.Contains(addresses, address)
+		})
+	})
+}
+
+// MemberHealth is the state of a member according to PD. It only proves that the HTTP port
+// of the member answers (every PD version).
+type MemberHealth struct {
+	Name       string   `json:"name"`
+	ID         uint64   `json:"member_id"`
+	ClientURLs []string `json:"client_urls"`
+	Healthy    bool     `json:"health"`
+}
+
+// CollectTimeout is the longest time that PD waits after its start for regions to report,
+// before it schedules (schedule.prepareChecker, 4.0 to master).
+const CollectTimeout = 5 * time.Minute
+
+// PDStatus describes the process of the PD leader.
+type PDStatus struct {
+	Version string `json:"version"`
+	GitHash string `json:"git_hash"`
+	// StartTime is the start of the process, which can be earlier than its election as
+	// leader; zero if PD did not return it.
+	StartTime time.Time `json:"start_time"`
+}
+
+// MaintenanceTask is a task that holds the maintenance lock of PD (RFC 0118). A cluster
+// has one such task at a time, of any tool.
+type MaintenanceTask struct {
+	// Type is the tool, such as "br". ID identifies one run of it.
+	Type        string `json:"type"`
+	ID          string `json:"id"`
+	Started     int64  `json:"start_timestamp"` // in seconds, by PD's clock
+	Description string `json:"description"`
+}
+
+// String describes the task. Its text comes from another tool.
+func (t *MaintenanceTask) String() string {
+	s := fmt.Sprintf("%s task %q", t.Type, t.ID)
+	if t.Started > 0 {
+		s += " of " + time.Unix(t.Started, 0).UTC().Format(time.RFC3339)
+	}
+
+	if t.Description != "" {
+		s += fmt.Sprintf(" (%q)", t.Description)
+	}
+
+	return s
+}
+
+// Release is a version without its suffix; zero if it is unknown. An alpha or beta counts
+// as its release. After 8.5 the releases are 26.3, 26.4 and so on, by year and month. Of
+// 9.0 there are only betas.
+type Release struct{ Major, Minor, Patch int }
+
+// ParseRelease parses "v8.5.0", "8.5" or "v9.0.0-beta.2.pre-483-ga186e0cc61". Any other
+// text, such as the "None" of a private build, is an unknown release.
+func ParseRelease(version string) (r Release) {
+	numbers := releasePattern.FindStringSubmatch(strings.TrimSpace(version))
+	if numbers != nil {
+		_, _ = fmt.Sscanf(numbers[1], "%d.%d.%d", &r.Major, &r.Minor, &r.Patch) // the last can be missing
+	}
+
+	return r
+}
+
+var releasePattern = regexp.MustCompile(`^v?(\d+\.\d+(\.\d+)?)($|[^.\d])`)
+
+// Known reports whether the release is known.
+func (r Release) Known() bool { return r.Major > 0 }
+
+// AtLeast returns false for an unknown release.
+func (r Release) AtLeast(major, minor int) bool {
+	return !r.Before(Release{major, minor, 0})
+}
+
+// Reached reports whether a PD has a feature of 26.3 or a later release. The answer is
+// CannotTell for betas of 9.0, because all builds of the master branch have that version
+// too.
+func (r Release) Reached(major, minor int) Answer {
+	switch {
+	case r.AtLeast(major, minor):
+		return Yes
+	case !r.Known() || r.Major == 9:
+		return CannotTell
+	}
+
+	return No
+}
+
+// ReportsNetwork reports whether a PD or a TiKV tells how well stores reach each other: 8.5.5
+// and later, but not the betas of 9.0.
+func (r Release) ReportsNetwork() bool {
+	return r.Major != 9 && !r.Before(Release{8, 5, 5})
+}
+
+// Has reports whether a release has a change: since are the first releases of each line that
+// got it, and last the one since which all have it.
+func (r Release) Has(since ...Release) bool {
+	for _, s := range since {
+		if r.Major == s.Major && r.Minor == s.Minor {
+			return !r.Before(s)
+		}
+	}
+
+	return !r.Before(since[len(since)-1])
+}
+
+// Before compares releases. An unknown one is before all others.
+func (r Release) Before(other Release) bool {
+	return cmp.Or(r.Major-other.Major, r.Minor-other.Minor, r.Patch-other.Patch) < 0
+}
+
+// ScheduleConfig has the settings of the schedule section that affect a scale-in. A
+// pointer is nil if this PD does not have the setting.
+type ScheduleConfig struct {
+	ReplicaScheduleLimit    int           `json:"replica_schedule_limit"`
+	MergeScheduleLimit      int           `json:"merge_schedule_limit"`
+	MaxSnapshotCount        int           `json:"max_snapshot_count"`
+	MaxPendingPeerCount     int           `json:"max_pending_peer_count"`
+	MaxStoreDownTime        time.Duration `json:"max_store_down_time"`
+	PatrolRegionInterval    time.Duration `json:"patrol_region_interval"`
+	LowSpaceRatio           float64       `json:"low_space_ratio"`
+	HighSpaceRatio          float64       `json:"high_space_ratio"`
+	ReplaceOfflineReplica   bool          `json:"enable_replace_offline_replica"`
+	MakeUpReplica           bool          `json:"enable_make_up_replica"`
+	RemoveExtraReplica      bool          `json:"enable_remove_extra_replica"`
+	RemoveDownReplica       bool          `json:"enable_remove_down_replica"`
+	LocationReplacement     bool          `json:"enable_location_replacement"`
+	HaltScheduling          bool          `json:"halt_scheduling"` // 7.2 and later, false before
+	StoreLimitVersion       string        `json:"store_limit_version,omitempty"`
+	EnableJointConsensus    *bool         `json:"enable_joint_consensus,omitempty"`
+	PatrolRegionWorkerCount *int          `json:"patrol_region_worker_count,omitempty"` // 8.5 and later
+}
+
+// ReplicationConfig is the replicate section.
+type ReplicationConfig struct {
+	MaxReplicas          int      `json:"max_replicas"`
+	LocationLabels       []string `json:"location_labels"`
+	IsolationLevel       string   `json:"isolation_level"`
+	EnablePlacementRules bool     `json:"enable_placement_rules"`
+}
+
+// DefaultRule returns max-replicas, location-labels and isolation-level as a rule. The
+// replica checker of PD uses them if placement rules are off.
+func (c *ReplicationConfig) DefaultRule() Rule {
+	return Rule{
+		GroupID:        "pd",
+		ID:             "default",
+		Role:           RoleVoter,
+		Count:          c.MaxReplicas,
+		LocationLabels: c.LocationLabels,
+		IsolationLevel: c.IsolationLevel,
+	}
+}
+
+// LimitUnlimited is the rate that means "no limit" to PD. PD sets it as the remove-peer
+// limit of a store that goes Offline (4.0 to master).
+const LimitUnlimited = 1e8
+
+// LimitType is the name of a store limit.
+type LimitType string
+
+// The limit types of POST /store/{id}/limit.
+const (
+	AddPeer    LimitType = "add-peer"
+	RemovePeer LimitType = "remove-peer"
+)
+
+// StoreLimit is the number of peers that PD adds to and removes from a store in a minute.
+type StoreLimit struct {
+	AddPeer    float64 `json:"add-peer"`    // per minute
+	RemovePeer float64 `json:"remove-peer"` // per minute
+}
+
+// Rate returns the limit of one type.
+func (l StoreLimit) Rate(t LimitType) float64 {
+	if t == AddPeer {
+		return l.AddPeer
+	}
+
+	return l.RemovePeer
+}
+
+// DefaultStoreLimit returns the limit of a new store (4.0 to master).
+func DefaultStoreLimit(engine Engine) StoreLimit {
+	if engine == TiFlash {
+		return StoreLimit{AddPeer: 30, RemovePeer: 30}
+	}
+
+	return StoreLimit{AddPeer: 15, RemovePeer: 15}
+}
+
+// The size of a region decides how much it counts against a store limit: up to
+// EmptyRegionMiB nothing, up to SmallRegionMiB a fifth, otherwise as one
+// (core.EmptyRegionApproximateSize, storelimit.SmallRegionThreshold, PD 4.0 to master).
+const (
+	EmptyRegionMiB = 1
+	SmallRegionMiB = 20
+)
+
+// StoreLimits has the limits by store. A store without an entry has the default, which PD
+// does not show.
+type StoreLimits map[StoreID]StoreLimit
+
+// Of returns the limit of a store.
+func (l StoreLimits) Of(s *Store) StoreLimit {
+	if limit, ok := l[s.ID]; ok {
+		return limit
+	}
+
+	return DefaultStoreLimit(s.Engine())
+}
+
+// RuleRole is the role of the peers of a placement rule.
+type RuleRole string
+
+// Roles of placement.PeerRoleType.
+const (
+	RoleVoter    RuleRole = "voter"
+	RoleLeader   RuleRole = "leader"
+	RoleFollower RuleRole = "follower"
+	RoleLearner  RuleRole = "learner"
+)
+
+// LabelConstraint restricts the stores that a rule accepts.
+type LabelConstraint struct {
+	Key    string   `json:"key"`
+	Op     string   `json:"op"` // in, notIn, exists, notExists
+	Values []string `json:"values,omitempty"`
+}
+
+// Rule is one placement rule.
+type Rule struct {
+	GroupID          string            `json:"group_id"`
+	ID               string            `json:"id"`
+	Index            int               `json:"index,omitempty"`
+	Override         bool              `json:"override,omitempty"`
+	StartKey         []byte            `json:"start_key"` // raw bytes
+	EndKey           []byte            `json:"end_key"`   // raw bytes, empty = end of the key space
+	Role             RuleRole          `json:"role"`
+	IsWitness        bool              `json:"is_witness,omitempty"`
+	Count            int               `json:"count"`
+	LabelConstraints []LabelConstraint `json:"label_constraints,omitempty"`
+	LocationLabels   []string          `json:"location_labels,omitempty"`
+	IsolationLevel   string            `json:"isolation_level,omitempty"`
+}
+
+// TiFlashRuleGroup is the rule group for the TiFlash replicas of TiDB tables.
+const TiFlashRuleGroup = "tiflash"
+
+// Name returns group and id of the rule, as the tools of PD do.
+func (r *Rule) Name() string { return r.GroupID + "/" + r.ID }
+
+// Conditions describes the label constraints of the rule, each like "disk in ssd|nvme".
+func (r *Rule) Conditions() []string {
+	var list []string
+	for _, c := range r.LabelConstraints {
+		list = append(list, strings.TrimSpace(c.Key+" "+c.Op+" "+strings.Join(c.Values, "|")))
+	}
+
+	if r.IsolationLevel != "" {
+		list = append(list, "isolation-level "+r.IsolationLevel)
+	}
+
+	return list
+}
+
+// Accepts reports whether the labels of the store allow a peer of this rule. Every
+// constraint must match, and every exclusive label of the store ("engine", "exclusive", or
+// a key that begins with "$") must be in a constraint. The second condition keeps TiFlash
+// stores out of ordinary rules. See placement.MatchLabelConstraints (PD 4.0 to master).
+func (r *Rule) Accepts(s *Store) bool {
+	unnamed := func(l Label) bool {
+		exclusive := l.Key == EngineLabel || l.Key == "exclusive" || strings.HasPrefix(l.Key, "$")
+		return exclusive && !slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool { return c.Key == l.Key })
+	}
+
+	return !slices.ContainsFunc(s.Labels, unnamed) &&
+		!slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool { return !c.matches(s) })
+}
+
+func (c *LabelConstraint) matches(s *Store) bool {
+	value := s.Label(c.Key)
+	has := value != "" // to PD, an empty label is a missing one
+	in := has && slices.Contains(c.Values, value)
+	switch c.Op {
+	case "in":
+		return in
+	case "notIn":
+		return !in
+	case "exists":
+		return has
+	case "notExists":
+		return !has
+	}
+
+	// An unknown operator can mean anything. Not accepting the store is the safe side.
+	return false
+}
+
+// RuleGroup sets the order of a group of placement rules, and whether it overrides earlier
+// groups. A group without a RuleGroup has index 0 and overrides none.
+type RuleGroup struct {
+	ID       string `json:"id"`
+	Index    int    `json:"index"`
+	Override bool   `json:"override"`
+}
+
+// RuleIndex finds the placement rules of a region. It splits the key space at every
+// boundary of a rule. In each segment it applies the rules as
+// placement.prepareRulesForApply does (PD 4.0 to master): a rule with Override hides the
+// earlier rules of its group, a group with Override hides all earlier groups.
+type RuleIndex struct {
+	// starts are the first keys of the segments, and rules what applies in each.
+	starts []string
+	rules  [][]Rule
+}
+
+// NewRuleIndex returns an index of the rules. It copies the rules but not their keys and
+// constraints.
+func NewRuleIndex(rules []Rule, groups []RuleGroup) *RuleIndex {
+	group := make(map[string]RuleGroup)
+	for _, g := range groups {
+		group[g.ID] = g
+	}
+
+	bounds := map[string]bool{"": true}
+	for _, r := range rules {
+		bounds[string(r.StartKey)], bounds[string(r.EndKey)] = true, true
+	}
+
+	x := &RuleIndex{slices.Sorted(maps.Keys(bounds)), make([][]Rule, len(bounds))}
+
+	inOrder := slices.SortedStableFunc(slices.Values(rules), func(a, b Rule) int {
+		return cmp.Or(group[a.GroupID].Index-group[b.GroupID].Index, cmp.Compare(a.GroupID, b.GroupID),
+			a.Index-b.Index, cmp.Compare(a.ID, b.ID))
+	})
+
+	for _, r := range inOrder {
+		hides := func(earlier Rule) bool {
+			return earlier.GroupID == r.GroupID && r.Override || earlier.GroupID != r.GroupID && group[r.GroupID].Override
+		}
+
+		for i := x.segment(r.StartKey); i < len(x.starts) && x.endsAfter(r.EndKey, i); i++ {
+			x.rules[i] = append(slices.DeleteFunc(x.rules[i], hides), r)
+		}
+	}
+
+	return x
+}
+
+// segment returns the position of the segment that has a key.
+func (x *RuleIndex) segment(key []byte) int {
+	return sort.Search(len(x.starts), func(i int) bool { return x.starts[i] > string(key) }) - 1
+}
+
+// endsAfter reports whether a range with this end reaches into a segment.
+func (x *RuleIndex) endsAfter(end []byte, segment int) bool {
+	return len(end) == 0 || string(end) > x.starts[segment]
+}
+
+// At returns the rules of a region in the order of PD. It returns nil if the region
+// crosses a boundary of a rule, because PD splits such a region before it checks the
+// peers. Do not change the result.
+func (x *RuleIndex) At(r *Region) []Rule {
+	i := x.segment(r.StartKey)
+	if i+1 < len(x.starts) && x.endsAfter(r.EndKey, i+1) {
+		return nil
+	}
+
+	return x.rules[i]
 }

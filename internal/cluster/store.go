@@ -2,7 +2,10 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"math"
+	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -23,11 +26,7 @@ const (
 	Tombstone
 )
 
-var storeStates = map[StoreState]string{Up: StateUp, Offline: StateOffline, Tombstone: StateTombstone}
-
-func (s StoreState) String() string {
-	return cmp.Or(storeStates[s], "StoreState("+strconv.Itoa(int(s))+")")
-}
+func (s StoreState) String() string { return nameOf(s, StateUp, StateOffline, StateTombstone) }
 
 // Names of states that PD computes for stores that are Up. An Offline store never has
 // them, even if it is dead (PD 4.0 to master).
@@ -51,14 +50,7 @@ const (
 	Removed
 )
 
-var nodeStates = map[NodeState]string{
-	Preparing: "Preparing",
-	Serving:   "Serving",
-	Removing:  "Removing",
-	Removed:   "Removed",
-}
-
-func (s NodeState) String() string { return nodeStates[s] }
+func (s NodeState) String() string { return nameOf(s, "Preparing", "Serving", "Removing", "Removed") }
 
 // Label is one key=value pair of a store.
 type Label struct {
@@ -173,11 +165,8 @@ const EngineLabel = "engine"
 
 // Engine returns the kind of the store, from its engine label.
 func (s *Store) Engine() Engine {
-	switch s.Label(EngineLabel) {
-	case "tiflash":
-		return TiFlash
-	case "tiflash_compute":
-		return TiFlashCompute
+	if e := Engine(s.Label(EngineLabel)); e == TiFlash || e == TiFlashCompute {
+		return e
 	}
 
 	return TiKV
@@ -187,19 +176,12 @@ func (s *Store) Engine() Engine {
 // is false if the store has never sent one, or if it is more than a second later than now,
 // because then now is from another clock.
 func (s *Store) HeartbeatAge(now time.Time) (age time.Duration, ok bool) {
-	if s.LastHeartbeat.IsZero() {
-		return 0, false
-	}
-
 	age = now.Sub(s.LastHeartbeat)
-	switch {
-	case age < -time.Second-clockResolution:
+	if s.LastHeartbeat.IsZero() || age < -time.Second-clockResolution {
 		return 0, false
-	case age < 0:
-		return 0, true
 	}
 
-	return age, true
+	return max(age, 0), true
 }
 
 // Unheard reports whether PD has not received any heartbeat from the store, which has
@@ -253,3 +235,415 @@ func (s *Store) Gone() bool { return s == nil || s.State == Tombstone }
 
 // Leaving reports whether PD is moving regions off the store.
 func (s *Store) Leaving() bool { return s.State == Offline }
+
+// StoresThat returns the stores that keep accepts. It does not copy them.
+func StoresThat(list []Store, keep func(*Store) bool) []*Store {
+	var kept []*Store
+	for i := range list {
+		if keep(&list[i]) {
+			kept = append(kept, &list[i])
+		}
+	}
+
+	return kept
+}
+
+// StoreIDs returns the ids of the stores. It is never nil.
+func StoreIDs(stores []*Store) []StoreID {
+	ids := make([]StoreID, 0, len(stores))
+	for _, s := range stores {
+		ids = append(ids, s.ID)
+	}
+
+	return ids
+}
+
+// String returns the StoreName of the store.
+func (s *Store) String() string { return StoreName(s.ID, s.Address) }
+
+// Stores are stores by id. PD has no record of a store that is missing here.
+type Stores map[StoreID]*Store
+
+// IndexStores returns the stores by id. It does not copy them.
+func IndexStores(list []Store) Stores {
+	m := make(Stores, len(list))
+	for i := range list {
+		m[list[i].ID] = &list[i]
+	}
+
+	return m
+}
+
+// Size is a number of bytes as printed by PD, rounded to four significant digits
+// ("1.465TiB"). The true value is at most Precision away from Bytes. Checks must use
+// AtLeast or AtMost, whichever is less favourable.
+type Size struct {
+	Bytes     uint64 `json:"bytes"`
+	Precision uint64 `json:"precision"` // bytes, plus or minus
+	// Known is false if PD did not report the size, because the store has not sent a
+	// heartbeat to this PD leader yet.
+	Known bool `json:"known"`
+}
+
+// AtLeast returns the smallest possible value.
+func (s Size) AtLeast() uint64 {
+	return s.Bytes - min(s.Precision, s.Bytes)
+}
+
+// AtMost returns the largest possible value.
+func (s Size) AtMost() uint64 { return s.Bytes + s.Precision }
+
+// SpecialUseLabel is the label that reserves a store for some regions
+// (filter.SpecialUseKey, PD 4.0 to master).
+const SpecialUseLabel = "specialUse"
+
+// SpecialUse reports whether the store gets no ordinary peers, because it is reserved
+// (filter.NewSpecialUseFilter, PD 4.0 to master).
+func (s *Store) SpecialUse() bool {
+	use := s.Label(SpecialUseLabel)
+	return use == "hotRegion" || use == "reserved"
+}
+
+// A store with fewer regions and more free space than this is never low on space
+// (core.InitClusterRegionThreshold and initialMinSpace, 5.0 to master).
+const (
+	FewRegions      = 100
+	FewRegionsSpace = 8 << 30
+)
+
+// LowSpace reports whether PD stops sending regions to the store because it is low on
+// space: available/capacity is less than 1 - low-space-ratio (core.StoreInfo.IsLowSpace,
+// PD 4.0 to master).
+//
+// PD uses exact sizes but returns rounded ones. The answer is CannotTell if rounding
+// decides, if conf is nil, or if PD has no capacity for the store. PD accepts such a store
+// until it receives a heartbeat.
+func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
+	if !s.Capacity.Known || s.Capacity.Bytes == 0 || !s.Available.Known {
+		return CannotTell
+	}
+
+	few := s.RegionCount < FewRegions
+	if few && s.Available.AtLeast() > FewRegionsSpace {
+		return No
+	}
+
+	if conf == nil {
+		return CannotTell
+	}
+
+	free := 1 - conf.LowSpaceRatio
+	surely := float64(s.Available.AtMost()) < free*float64(s.Capacity.AtLeast())
+	maybe := float64(s.Available.AtLeast()) < free*float64(s.Capacity.AtMost())
+
+	excused := few && s.Available.AtMost() > FewRegionsSpace
+	switch {
+	case surely && !excused:
+		return Yes
+	case maybe:
+		return CannotTell
+	}
+
+	return No
+}
+
+// Ability is a part that a store plays for its Regions.
+type Ability uint8
+
+// The abilities.
+const (
+	Vote    Ability = 1 << iota // its vote counts for a majority
+	Receive                     // it can take new replicas
+	Lead                        // it can lead Regions
+)
+
+// Condition is something that is wrong with a store. It goes by fresh evidence only: the scores
+// that TiKV reports fall for minutes after all is well again, and those of a dead store stay as
+// they were.
+type Condition struct {
+	// Bars are the abilities that it takes from the store.
+	Bars Ability
+	has  func(s *Store, now time.Time, snap *Snapshot) bool
+}
+
+// The conditions.
+var (
+	// Unheard stores have sent no heartbeat to this PD leader yet.
+	Unheard = Condition{Vote | Receive | Lead, func(s *Store, _ time.Time, _ *Snapshot) bool {
+		return s.Unheard()
+	}}
+	// Silent stores have stopped sending heartbeats.
+	Silent = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
+		return !s.Unheard() && !s.beats(now)
+	}}
+	// Hanging stores send heartbeats, but their disk does not write.
+	Hanging = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
+		return s.Hangs && s.beats(now)
+	}}
+	// CutOff stores send heartbeats, but most other stores do not reach them.
+	CutOff = Condition{Vote | Receive | Lead, (*Store).cutOff}
+	// Full stores are low on space, by PD's low-space-ratio.
+	Full = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
+		return s.beats(now) && s.LowSpace(snap.Schedule) == Yes
+	}}
+	// Busy stores have more to do than they can; see Snapshot.Load.
+	Busy = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
+		return s.beats(now) && len(snap.Load(s)) > 0
+	}}
+	// Evicted stores are in PD's evict-leader scheduler.
+	Evicted = Condition{Lead, func(s *Store, _ time.Time, snap *Snapshot) bool {
+		return slices.Contains(snap.EvictLeader, s.ID)
+	}}
+
+	allConditions = []Condition{Unheard, Silent, Hanging, CutOff, Full, Busy, Evicted}
+)
+
+// Has reports whether a store has a condition. One that is gone has none.
+func (s *Snapshot) Has(store *Store, c Condition) bool {
+	return !store.Gone() && c.has(store, s.ReadAt, s)
+}
+
+// With returns the stores that have a condition.
+func (s *Snapshot) With(c Condition) []*Store {
+	return StoresThat(s.Stores, func(store *Store) bool { return s.Has(store, c) })
+}
+
+// Can reports whether a store is there, and no condition takes an ability from it.
+func (s *Snapshot) Can(store *Store, a Ability) bool { return store.can(a, s.ReadAt, s) }
+
+func (s *Store) can(a Ability, now time.Time, snap *Snapshot) bool {
+	if s.Gone() || s.PhysicallyDestroyed {
+		return false
+	}
+
+	return !slices.ContainsFunc(allConditions, func(c Condition) bool { return c.Bars&a != 0 && c.has(s, now, snap) })
+}
+
+// noOthers is a cluster in which a store has only the conditions that need no other store.
+var noOthers Snapshot
+
+// votes is Can(Vote) for the majority rule. That rule looks at the network itself, by pairs of
+// stores: see connected.
+func (s *Store) votes(now time.Time) bool { return s.can(Vote, now, &noOthers) }
+
+// Load returns the signs that a store is busy, in PD's words.
+func (s *Snapshot) Load(store *Store) (signs []string) {
+	if store.IsBusy {
+		signs = append(signs, "is_busy")
+	}
+
+	if store.Slow() {
+		signs = append(signs, fmt.Sprintf("slow_score %d", store.SlowScore))
+	}
+
+	if s.Schedule.TooManySnapshots(store) {
+		signs = append(signs, fmt.Sprintf("%d snapshots (max-snapshot-count %d)",
+			max(store.ReceivingSnapCount, store.SendingSnapCount), s.Schedule.MaxSnapshotCount))
+	}
+
+	if s.Schedule.TooManyPendingPeers(store) {
+		signs = append(signs, fmt.Sprintf("%d pending peers (max-pending-peer-count %d)",
+			store.PendingPeerCount, s.Schedule.MaxPendingPeerCount))
+	}
+
+	return signs
+}
+
+// TooManySnapshots reports whether PD sends the store no Region until it has fewer snapshots.
+func (c *ScheduleConfig) TooManySnapshots(s *Store) bool {
+	return c != nil && max(s.ReceivingSnapCount, s.SendingSnapCount) > c.MaxSnapshotCount
+}
+
+// TooManyPendingPeers is TooManySnapshots for pending peers, which PD shows since 8.5.
+func (c *ScheduleConfig) TooManyPendingPeers(s *Store) bool {
+	return c != nil && c.MaxPendingPeerCount > 0 && s.PendingPeerCount > c.MaxPendingPeerCount
+}
+
+const (
+	// SlowStoreScore is the slow score (1 to 100) at which a store counts as slow, and at
+	// which the evict-slow-store scheduler of PD acts.
+	SlowStoreScore = 80
+	// SlowLatency is the latency of a write from which on the slow score rises.
+	SlowLatency = 200 * time.Millisecond
+	// unreachableScore is the network slow score (1 to 100) of a store that does not answer.
+	// The score falls with the first good answer.
+	unreachableScore = 100
+	// settled is the time after which the scores of the others are about this run of a store.
+	settled = 2 * time.Minute
+)
+
+// Slow reports whether writes take too long now.
+func (s *Store) Slow() bool {
+	return s.SlowScore >= SlowStoreScore && (s.WriteLatency == nil || *s.WriteLatency >= SlowLatency)
+}
+
+// CanHang reports whether PD shows of the store what it shows while a disk hangs. More load than
+// a disk can take looks the same.
+func (s *Store) CanHang(now time.Time) bool {
+	return s.Engine() == TiKV && s.Live(now) && s.Slow() && s.WriteLatency != nil
+}
+
+// misses reports whether a store gets no answers from another. The scores for a store that has
+// just started are from before, unless it misses the others too.
+func (s *Store) misses(other *Store) bool {
+	if s == nil || other == nil || s.NetworkSlowScore[other.ID] < unreachableScore {
+		return false
+	}
+
+	return s.LastHeartbeat.Sub(other.StartTime) > settled || other.NetworkSlowScore[s.ID] >= unreachableScore
+}
+
+// connected reports whether messages between two live stores arrive. A store that is cut off
+// misses all others, so only pairs count: the side with the majority goes on.
+func (m Stores) connected(a, b StoreID) bool {
+	return a == b || !m[a].misses(m[b]) && !m[b].misses(m[a])
+}
+
+// cutOff reports whether a live store does not reach most of the other TiKV stores. Verdicts
+// about majorities go by pairs of stores; this is for saying which store is to blame.
+func (s *Store) cutOff(now time.Time, snap *Snapshot) bool {
+	missed := StoresThat(snap.Stores, func(other *Store) bool { return s.misses(other) || other.misses(s) })
+	if len(missed) == 0 || !s.Live(now) {
+		return false
+	}
+
+	others := StoresThat(snap.Stores, func(other *Store) bool {
+		return other.ID != s.ID && other.Engine() == TiKV && other.Live(now)
+	})
+
+	total := len(others)
+
+	return 2*len(slices.DeleteFunc(others, func(other *Store) bool { return slices.Contains(missed, other) })) < total
+}
+
+// Level tells which stores fail together: with one host, or with one zone.
+type Level struct {
+	// Of is "host", or a location label, such as "zone".
+	Of string
+	// With are the hosts or zones that take a store with them, its own first. A store that is
+	// missing here could be anywhere.
+	With map[StoreID][]string
+}
+
+// Levels are the hosts, and the places by location labels, the widest first. A host is a real
+// machine. Labels can be wrong: of two stores on one machine, each goes with the zone of the
+// other.
+func (s *Snapshot) Levels() []Level {
+	labels, machines := s.LocationLabels(), s.machines()
+
+	hosts := Level{"host", make(map[StoreID][]string)}
+	for i := range s.Stores {
+		store := &s.Stores[i]
+		hosts.With[store.ID] = store.machineNames()
+
+		// In Kubernetes, only the label tells which machine it is.
+		if place := store.Location(labels[:slices.Index(labels, "host")+1]); place != "" {
+			hosts.With[store.ID] = append(hosts.With[store.ID], "label "+place)
+		}
+	}
+
+	levels := []Level{hosts}
+	for depth, label := range labels {
+		if label != "host" {
+			levels = append(levels, s.labelLevel(labels[:depth+1], machines))
+		}
+	}
+
+	return levels
+}
+
+// labelLevel is the level of the last of the labels.
+func (s *Snapshot) labelLevel(labels []string, machines []Machine) Level {
+	l := Level{labels[len(labels)-1], make(map[StoreID][]string)}
+
+	for i := range s.Stores {
+		store := &s.Stores[i]
+
+		together := []*Store{store}
+		for _, m := range machines {
+			if slices.Contains(m.Stores, store) {
+				together = append(together, m.Stores...)
+			}
+		}
+
+		for _, other := range together {
+			if place := other.Location(labels); place != "" && !slices.Contains(l.With[store.ID], place) {
+				l.With[store.ID] = append(l.With[store.ID], place)
+			}
+		}
+	}
+
+	return l
+}
+
+// Machine is a host with several TiKV stores.
+type Machine struct {
+	Host   string
+	Stores []*Store
+}
+
+func (s *Store) isUpTiKV() bool { return s.State == Up && s.Engine() == TiKV }
+
+// machines are the hosts on which several TiKV stores are Up, each with its stores by id.
+func (s *Snapshot) machines() (shared []Machine) {
+	up := StoresThat(s.Stores, (*Store).isUpTiKV)
+	slices.SortFunc(up, func(a, b *Store) int { return cmp.Compare(a.ID, b.ID) })
+
+	on := make(map[string][]*Store)
+	for _, store := range up {
+		for _, name := range store.machineNames() {
+			on[name] = append(on[name], store)
+		}
+	}
+
+	for _, store := range up {
+		for _, name := range store.machineNames() {
+			same := func(m Machine) bool { return slices.Equal(m.Stores, on[name]) }
+			if len(on[name]) > 1 && !slices.ContainsFunc(shared, same) {
+				shared = append(shared, Machine{name, on[name]})
+			}
+		}
+	}
+
+	return shared
+}
+
+// Misplaced are the machines that PD takes for several, because the location labels of their
+// stores differ or are missing: it can put two replicas of a Region there. Where all stores run
+// on one machine, labels make no difference.
+func (s *Snapshot) Misplaced() []Machine {
+	labels, up := s.LocationLabels(), StoresThat(s.Stores, (*Store).isUpTiKV)
+
+	return slices.DeleteFunc(s.machines(), func(m Machine) bool {
+		place := m.Stores[0].Location(labels)
+		elsewhere := func(s *Store) bool { return place == "" || s.Location(labels) != place }
+
+		return !slices.ContainsFunc(m.Stores, elsewhere) || len(m.Stores) == len(up)
+	})
+}
+
+// machineNames are the names of the machine that the store runs on: those in the topology, and
+// the host in its address.
+func (s *Store) machineNames() []string {
+	names := slices.Clone(s.Hosts)
+	host, _, err := net.SplitHostPort(s.Address)
+	if host = strings.ToLower(host); err == nil && !slices.Contains(names, host) {
+		names = append(names, host)
+	}
+
+	return names
+}
+
+// Location is where the labels say that the store is, "" where one of them is missing.
+func (s *Store) Location(labels []string) string {
+	var parts []string
+	for _, key := range labels {
+		if s.Label(key) == "" {
+			return ""
+		}
+
+		parts = append(parts, s.Label(key))
+	}
+
+	return strings.Join(parts, "/")
+}

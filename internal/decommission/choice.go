@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"ebb/internal/change"
@@ -106,7 +107,8 @@ func (c *Choice) partners(set []change.Store) []change.Store {
 	var first, next []change.Store
 	zones := make(map[string]bool)
 	for i := range c.Stores {
-		s, zone := &c.Stores[i], placement.ZoneName(c.Stores[i].Zone)
+		s := &c.Stores[i]
+		zone, _, _ := strings.Cut(s.Zone, "/")
 		switch {
 		case s.Answer != cluster.Yes || s.Engine != set[0].Engine || slices.Contains(change.IDsOf(set), s.ID):
 		case zones[zone]:

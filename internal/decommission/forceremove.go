@@ -11,7 +11,6 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
-	"ebb/internal/placement"
 )
 
 // Changes of fence and force-remove, besides StepRemoveFromTopology.
@@ -687,7 +686,7 @@ func (c *checker) replacing() []finding.Finding {
 		})
 	}
 
-	if stopped := placement.New(c.snap, nil, nil).Stopped(); stopped != "" {
+	if stopped := c.snap.Stopped(); stopped != "" {
 		warn(stopped)
 	}
 

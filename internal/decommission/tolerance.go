@@ -31,7 +31,7 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 			continue
 		}
 
-		f.Result, f.Regions, f.Summary = finding.Warning, e.After.Examples, "afterwards, "+e.Risk()
+		f.Result, f.Regions, f.Summary = finding.Warning, e.After.Examples, fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, e.After.Count-e.Today.Count, cluster.Word(e.After.Count-e.Today.Count, "Region stops", "Regions stop"))
 
 		if e.Of == "host" {
 			adviseOnHosts(&f, report)

@@ -143,7 +143,7 @@ func (d *inquiry) replacing(dead storeList) string {
 	}
 
 	judged := len(holds) > 0 && d.wasRead(placementNeeds...) && d.wasRead(FieldRegions, cluster.FieldSchedule)
-	switch stopped := d.model().Stopped(); {
+	switch stopped := d.snap.Stopped(); {
 	case !judged && listed > 0:
 		return "its " + cluster.Agree(listed, "replica", "is", "are") + " down"
 	case len(holds) == 0:

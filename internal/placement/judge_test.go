@@ -20,9 +20,8 @@ func TestJudge(t *testing.T) {
 		change func(s *cluster.Snapshot, r *cluster.Region)
 		want   Reason
 		best   stores
-		others stores
 	}{
-		{name: "the other store of the zone", want: Waiting, best: stores{4}, others: stores{5, 6}},
+		{name: "the other store of the zone", want: Waiting, best: stores{4}},
 		{
 			name:   "no location labels",
 			change: func(s *cluster.Snapshot, _ *cluster.Region) { s.Rules[0].LocationLabels = nil },
@@ -59,28 +58,24 @@ func TestJudge(t *testing.T) {
 			change: func(s *cluster.Snapshot, _ *cluster.Region) { up(s, 4).IsBusy = true },
 			want:   TargetBusy,
 			best:   stores{4},
-			others: stores{5, 6},
 		},
 		{
 			name:   "disconnected: PD waits",
 			change: func(s *cluster.Snapshot, _ *cluster.Region) { up(s, 4).StateName = cluster.StateDisconnected },
 			want:   TargetBusy,
 			best:   stores{4},
-			others: stores{5, 6},
 		},
 		{
 			name:   "too many snapshots",
 			change: func(s *cluster.Snapshot, _ *cluster.Region) { up(s, 4).ReceivingSnapCount = 65 },
 			want:   TargetBusy,
 			best:   stores{4},
-			others: stores{5, 6},
 		},
 		{
 			name:   "too many pending peers",
 			change: func(s *cluster.Snapshot, _ *cluster.Region) { up(s, 4).PendingPeerCount = 65 },
 			want:   TargetBusy,
 			best:   stores{4},
-			others: stores{5, 6},
 		},
 		{
 			name:   "space not known",
@@ -103,7 +98,6 @@ func TestJudge(t *testing.T) {
 			change: single,
 			want:   Waiting,
 			best:   stores{2, 3, 5, 6},
-			others: stores{4},
 		},
 		{name: "isolation of a single peer", change: func(s *cluster.Snapshot, r *cluster.Region) {
 			single(s, r)
@@ -160,7 +154,6 @@ func TestJudge(t *testing.T) {
 			change: func(_ *cluster.Snapshot, r *cluster.Region) { r.Peers = r.Peers[:2] },
 			want:   Waiting,
 			best:   stores{3, 4, 6},
-			others: stores{5},
 		},
 		{name: "an extra peer leaves", change: func(_ *cluster.Snapshot, r *cluster.Region) {
 			r.Peers = append(r.Peers, cluster.Peer{ID: 4, StoreID: 4})
@@ -168,7 +161,7 @@ func TestJudge(t *testing.T) {
 		}, want: Waiting},
 		{name: "an extra peer goes first", change: func(_ *cluster.Snapshot, r *cluster.Region) {
 			r.Peers = append(r.Peers, cluster.Peer{ID: 4, StoreID: 4, Role: cluster.Learner})
-		}, want: Waiting, best: stores{4}, others: stores{5, 6}},
+		}, want: Waiting, best: stores{4}},
 		{name: "an extra peer stays while another is pending", change: func(_ *cluster.Snapshot, r *cluster.Region) {
 			r.Peers = append(r.Peers, cluster.Peer{ID: 4, StoreID: 4, Role: cluster.Learner})
 			r.Pending = r.Peers[1:2]
@@ -189,7 +182,6 @@ func TestJudge(t *testing.T) {
 			change: func(_ *cluster.Snapshot, r *cluster.Region) { r.Peers[2].Role = cluster.DemotingVoter },
 			want:   JointState,
 			best:   stores{4},
-			others: stores{5, 6},
 		},
 		{name: "a rule boundary", change: func(s *cluster.Snapshot, r *cluster.Region) {
 			half := s.Rules[0]
@@ -212,7 +204,7 @@ func TestJudge(t *testing.T) {
 			want:   Unknown,
 		},
 
-		{name: "rules off", change: rulesOff, want: Waiting, best: stores{4}, others: stores{5, 6}},
+		{name: "rules off", change: rulesOff, want: Waiting, best: stores{4}},
 		{name: "rules off, an extra peer leaves", change: func(s *cluster.Snapshot, r *cluster.Region) {
 			rulesOff(s, r)
 			r.Peers = append(r.Peers, cluster.Peer{ID: 4, StoreID: 4})
@@ -238,13 +230,13 @@ func TestJudge(t *testing.T) {
 				t.Fatalf("%s, want %s: %+v", f.Reason, tt.want, f.Place)
 			}
 
-			var best, others stores
+			var best stores
 			if f.Place != nil {
-				best, others = f.Place.Stores(), f.Place.Fallback()
+				best = f.Place.Stores()
 			}
 
-			if f.Reason != Staying && (!slices.Equal(best, tt.best) || !slices.Equal(others, tt.others)) {
-				t.Errorf("to %v, else %v, want %v, else %v", best, others, tt.best, tt.others)
+			if f.Reason != Staying && !slices.Equal(best, tt.best) {
+				t.Errorf("to %v, want %v", best, tt.best)
 			}
 		})
 	}
@@ -318,7 +310,7 @@ func TestLackingWithoutRules(t *testing.T) {
 	snap, r := zones("a"), region(1)
 	rulesOff(snap, r)
 
-	if f, ok := New(snap, nil, nil).Lacking(r); !ok || f.Reason != NoTarget || f.Missing != 2 {
+	if f, ok := New(snap, nil, nil).lacking(r); !ok || f.Reason != NoTarget || f.Missing != 2 {
 		t.Errorf("%s, %d missing, want %s and 2", f.Reason, f.Missing, NoTarget)
 	}
 }

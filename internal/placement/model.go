@@ -3,13 +3,11 @@
 //
 // Read it in this order:
 //
-//   - model.go, filter.go, constraints.go: a [Model] is what PD's checkers go by, read once.
-//   - judge.go: [Model.Judge] tells the [Fate] of one peer. It assigns the peers to the rules
-//     (fit.go), lists the new peers that the Region needs (need.go), and looks for the stores
-//     of each (place.go).
-//   - survey.go: a [Survey] puts the Regions of the leaving stores into groups.
-//   - outlook.go sums the groups up: what holds them, whether there is room (room.go), how long
-//     it takes (duration.go), and how the cluster is afterwards (zone.go, exposure.go).
+//   - model.go: a [Model] is what PD's checkers go by. It finds the [Place] for one new peer.
+//   - judge.go: [Model.Judge] tells the [Fate] of one peer of a Region.
+//   - survey.go: a [Survey] counts the fates of many Regions, and sums them up as an [Outlook].
+//   - forecast.go deals the Regions out to the stores that can take them. That tells whether
+//     there is room, how long it takes, and how full the zones are afterwards.
 //
 // The filters, their order and their arithmetic are those of PD's rule checker and replica
 // checker (pkg/schedule/checker and pkg/schedule/filter, PD 5.0 to master). PD's order of work
@@ -18,58 +16,144 @@ package placement
 
 import (
 	"cmp"
+	"fmt"
+	"math/bits"
 	"slices"
-	"sync"
+	"strings"
+	"unicode/utf8"
 
 	"ebb/internal/cluster"
 )
 
-// Model is one reading of PD, prepared for questions. Several goroutines may use it.
+// Filter is one of the tests by which PD keeps a store from getting a peer. Each is one bit, so
+// that a Filter also serves as a set of them.
+type Filter uint
+
+// The filters in the order in which PD applies them (ReplicaStrategy.SelectStoreToAdd). Those from
+// Disconnected on are temporary: PD looks at them last, among the best locations only, and waits
+// for such a store instead of taking one at a worse location.
+const (
+	HasPeer Filter = 1 << iota
+	LowSpace
+	SpecialUse
+	Removed
+	Removing
+	Down
+	Isolation
+	LabelConstraint
+	// BestLocation is PD's choice among the stores that pass the filters above.
+	BestLocation
+	Disconnected
+	Busy
+	Snapshots
+	PendingPeers
+
+	permanent = Disconnected - 1
+	// gone are the filters of a store that keeps none of its peers.
+	gone = Removed | Removing | Down
+)
+
+var filterNames = []string{
+	"has-peer", "low-space", "special-use", "removed", "removing", "down",
+	"isolation", "label-constraint", "best-location",
+	"disconnected", "busy", "snapshots", "pending-peers",
+}
+
+// String returns the name of the filter, or of the first one of a set.
+func (f Filter) String() string { return filterNames[bits.TrailingZeros(uint(f))] }
+
+// MarshalText writes the filter by name.
+func (f Filter) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
+
+// when returns the filter if it rejects a store, and else the empty set.
+func (f Filter) when(rejects bool) Filter {
+	if rejects {
+		return f
+	}
+
+	return 0
+}
+
+// list returns the filters of a set.
+func (f Filter) list() (list []Filter) {
+	for ; f != 0; f &= f - 1 {
+		list = append(list, f&-f)
+	}
+
+	return list
+}
+
+// Model is one reading of PD, prepared for questions. It is for one goroutine at a time.
 type Model struct {
 	snap    *cluster.Snapshot
-	byID    cluster.Stores
+	records cluster.Stores
 	running map[cluster.RegionID]*cluster.Operator
 
-	// stores are all that PD knows, by id. A storeSet names them by their position here.
-	stores   []*store
-	position map[cluster.StoreID]int
-	// dead are the stores that neither vote nor receive Regions.
-	dead   storeSet
-	levels []level
+	stores    []*store // sorted by id
+	byID      map[cluster.StoreID]*store
+	all, dead storeSet
 
 	// rules is nil where placement rules are off, or could not be read.
-	rules       *cluster.RuleIndex
-	constraints map[ruleName]constraints
-	// replicaChecker is what PD goes by where placement rules are off, and else nil.
-	replicaChecker *constraints
+	rules *cluster.RuleIndex
+	// rulesOff is set where PD's replica checker works in place of its rule checker.
+	rulesOff bool
 	// singleApart is set if PD keeps the successor of a rule's only peer apart from the
 	// store that it leaves. Before tikv/pd#7996 it had nothing to keep it apart from.
 	singleApart bool
 
-	mu     sync.Mutex
-	places map[search]*Place
+	// What was worked out once: scopes by the group and the id of a rule, locations by its labels.
+	scopes    map[[2]string]scope
+	locations map[string]*locations
+	places    map[search]*Place
 }
 
 // store is a store with what PD's filters say of it, whatever the Region.
 type store struct {
 	*cluster.Store
-	verdict
-	at int // position in the model
-	// density is how many bytes on disk a byte of its Regions takes.
-	density bounds
+	at    rune // position in the model
+	fails Filter
+	// unsure is set if PD does not show whether it is low on space.
+	unsure bool
+	// dead stores neither vote nor receive Regions, even if PD waits for them.
+	dead bool
 }
 
 // unrecorded stands for a store that PD has no record of.
-var unrecorded = &store{Store: &cluster.Store{}, verdict: verdict{fails: 1 << Removed}, at: -1}
+var unrecorded = &store{Store: &cluster.Store{}, at: -1, fails: Removed, dead: true}
+
+// storeSet has the position of each of its stores as one rune, in ascending order. As a string it
+// is small, and can be a map key.
+type storeSet string
+
+func setOf(positions []rune) storeSet {
+	slices.Sort(positions)
+	return storeSet(positions)
+}
+
+func (set storeSet) has(s *store) bool { return strings.ContainsRune(string(set), s.at) }
+
+func (set storeSet) meets(other storeSet) bool {
+	return strings.ContainsAny(string(set), string(other))
+}
+
+// since7996 are the first releases with the fix tikv/pd#7996.
+var since7996 = []cluster.Release{
+	cluster.ParseRelease("6.5.10"), cluster.ParseRelease("7.1.6"), cluster.ParseRelease("7.5.2"),
+	cluster.ParseRelease("8.1.1"), cluster.ParseRelease("8.2"),
+}
 
 // New prepares the answers of one reading of PD. The stores of leaving are judged as if they
 // were Offline. running are the operators that PD runs now; nil where that does not matter.
 func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Operator) *Model {
+	release := cluster.ParseRelease(snap.PDVersion)
 	m := &Model{
 		snap:        snap,
-		byID:        cluster.IndexStores(snap.Stores),
+		records:     cluster.IndexStores(snap.Stores),
 		running:     make(map[cluster.RegionID]*cluster.Operator),
-		singleApart: !before7996(cluster.ParseRelease(snap.PDVersion)),
+		byID:        make(map[cluster.StoreID]*store),
+		singleApart: !release.Known() || release.Has(since7996...),
+		scopes:      make(map[[2]string]scope),
+		locations:   make(map[string]*locations),
 		places:      make(map[search]*Place),
 	}
 
@@ -79,88 +163,341 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		}
 	}
 
-	m.addStores(leaving)
-	m.addDensities()
-	m.addLevels()
-	m.addRules()
-
-	return m
-}
-
-// before7996 reports whether a PD is older than the fix tikv/pd#7996.
-func before7996(r cluster.Release) bool {
-	return r.Known() && !r.Has(
-		cluster.Release{Major: 6, Minor: 5, Patch: 10},
-		cluster.Release{Major: 7, Minor: 1, Patch: 6},
-		cluster.Release{Major: 7, Minor: 5, Patch: 2},
-		cluster.Release{Major: 8, Minor: 1, Patch: 1},
-		cluster.Release{Major: 8, Minor: 2})
-}
-
-func (m *Model) addStores(leaving []cluster.StoreID) {
-	for id, s := range m.byID {
-		m.stores = append(m.stores, &store{Store: s, verdict: judgeStore(m.snap, s, slices.Contains(leaving, id))})
+	for id, s := range m.records {
+		m.byID[id] = newStore(snap, s, slices.Contains(leaving, id))
+		m.stores = append(m.stores, m.byID[id])
 	}
 
 	slices.SortFunc(m.stores, func(a, b *store) int { return cmp.Compare(a.ID, b.ID) })
 
-	m.position = make(map[cluster.StoreID]int, len(m.stores))
 	for at, s := range m.stores {
-		s.at, m.position[s.ID] = at, at
+		s.at = rune(at)
+		m.all += storeSet(s.at)
 	}
 
-	m.dead = m.storesThat(func(s *store) bool { return !m.snap.Can(s.Store, cluster.Vote) })
+	m.dead = m.those(m.all, func(s *store) bool { return s.dead })
+
+	switch {
+	case snap.Replication == nil:
+	case !snap.Replication.EnablePlacementRules:
+		m.rulesOff = true
+	case snap.Unread[cluster.FieldRules] == nil && snap.Unread[cluster.FieldRuleGroups] == nil:
+		m.rules = cluster.NewRuleIndex(snap.Rules, snap.RuleGroups)
+	}
+
+	return m
+}
+
+// newStore applies the filters that are about the store alone, all but the add-peer limit:
+// nothing shows how much of it is used up, and it lets more pass every second.
+func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *store {
+	lowSpace := s.LowSpace(snap.Schedule)
+	fails := Removed.when(s.Gone()) |
+		Removing.when(leaving || s.Leaving()) |
+		SpecialUse.when(s.SpecialUse()) |
+		LowSpace.when(lowSpace == cluster.Yes) |
+		Down.when(s.Unheard() || s.StateName == cluster.StateDown) |
+		Disconnected.when(s.Unheard() || s.Silent(snap.ReadAt)) |
+		Busy.when(s.IsBusy) |
+		Snapshots.when(snap.Schedule.TooManySnapshots(s)) |
+		PendingPeers.when(snap.Schedule.TooManyPendingPeers(s))
+
+	// PD's word Down is only for stores that are Up.
+	if age, _ := s.HeartbeatAge(snap.ReadAt); s.State != cluster.Up && snap.Schedule != nil {
+		fails |= Down.when(age > snap.Schedule.MaxStoreDownTime)
+	}
+
+	return &store{Store: s, fails: fails, unsure: lowSpace == cluster.CannotTell, dead: !snap.Can(s, cluster.Vote)}
 }
 
 // store returns the store with an id, or unrecorded.
-func (m *Model) store(id cluster.StoreID) *store {
-	if at, ok := m.position[id]; ok {
-		return m.stores[at]
-	}
+func (m *Model) store(id cluster.StoreID) *store { return cmp.Or(m.byID[id], unrecorded) }
 
-	return unrecorded
-}
-
-func (m *Model) storesThat(keep func(*store) bool) storeSet {
-	positions := make([]int, 0, 128)
-	for at, s := range m.stores {
-		if keep(s) {
-			positions = append(positions, at)
+// those returns the stores of a set for which keep is true.
+func (m *Model) those(set storeSet, keep func(*store) bool) storeSet {
+	kept := make([]byte, 0, 128)
+	for _, at := range set {
+		if keep(m.stores[at]) {
+			kept = utf8.AppendRune(kept, at)
 		}
 	}
 
-	return setOf(positions...)
+	return storeSet(kept)
 }
 
-func (m *Model) ids(stores storeSet) (ids []cluster.StoreID) {
-	for at := range stores.all() {
+// live returns a set without its dead stores.
+func (m *Model) live(set storeSet) storeSet {
+	if !set.meets(m.dead) {
+		return set
+	}
+
+	return m.those(set, func(s *store) bool { return !s.dead })
+}
+
+func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
+	for _, at := range set {
 		ids = append(ids, m.stores[at].ID)
 	}
 
 	return ids
 }
 
-// Stopped says why PD's checkers move nothing at all; "" when they work, as far as PD told.
-func (m *Model) Stopped() string {
-	checker := "rule"
-	if m.replicaChecker != nil {
-		checker = "replica"
+// scope is what a placement rule says of the stores, whatever the Region. Rules that say the same
+// have equal scopes.
+type scope struct {
+	// accepted have the labels that the rule asks for.
+	accepted storeSet
+	*locations
+}
+
+// locations tell how far apart stores are, by their positions.
+type locations struct {
+	distance [][]float64
+	// cell is the location of each store as far as the isolation level keeps peers apart. It is
+	// nil without an isolation level.
+	cell []string
+}
+
+func (m *Model) scopeOf(r *cluster.Rule) scope {
+	name := [2]string{r.GroupID, r.ID}
+	if sc, ok := m.scopes[name]; ok {
+		return sc
 	}
 
-	switch conf := m.snap.Schedule; {
-	case m.snap.UnsafeRecovery != "":
-		return "an unsafe recovery is running: " + m.snap.UnsafeRecovery
-	case conf != nil && conf.HaltScheduling:
-		return "halt-scheduling is true"
-	case slices.Contains(m.snap.PausedCheckers, checker):
-		return "the " + checker + " checker is paused"
-	case conf == nil:
-		return ""
-	case conf.ReplicaScheduleLimit == 0:
-		return "replica-schedule-limit is 0"
-	case checker == "replica" && !conf.ReplaceOfflineReplica:
-		return "enable-replace-offline-replica is false, which counts where placement rules are off"
+	labels := fmt.Sprint(r.LocationLabels, r.IsolationLevel)
+	if m.locations[labels] == nil {
+		m.locations[labels] = m.locate(r)
 	}
 
-	return ""
+	// The replica checker knows no label constraints.
+	accepted := m.those(m.all, func(s *store) bool { return m.rulesOff || r.Accepts(s.Store) })
+	m.scopes[name] = scope{accepted, m.locations[labels]}
+
+	return m.scopes[name]
+}
+
+func (m *Model) locate(r *cluster.Rule) *locations {
+	values := make([][]string, len(m.stores))
+	for at, s := range m.stores {
+		for _, key := range r.LocationLabels {
+			values[at] = append(values[at], s.Label(key))
+		}
+	}
+
+	l := new(locations)
+	for _, a := range values {
+		row := make([]float64, len(values))
+		for at, b := range values {
+			row[at] = distance(a, b)
+		}
+
+		l.distance = append(l.distance, row)
+
+		// An isolation level that is no location label isolates at the first one. Unlike the
+		// distance, it compares exactly (filter.NewIsolationFilter).
+		if r.IsolationLevel != "" && a != nil {
+			depth := max(slices.Index(r.LocationLabels, r.IsolationLevel), 0) + 1
+			l.cell = append(l.cell, strings.Join(a[:depth], "\n"))
+		}
+	}
+
+	return l
+}
+
+// distance scores how far apart two locations are: 0 for the same, 1 if only the last label
+// differs, and a hundred times more for each label before it. It ignores case, and takes a
+// missing label as equal to every value (StoreInfo.CompareLocation, replicaBaseScore).
+func distance(a, b []string) (score float64) {
+	for i := range a {
+		score *= 100
+		if score == 0 && a[i] != "" && b[i] != "" && !strings.EqualFold(a[i], b[i]) {
+			score = 1
+		}
+	}
+
+	return score
+}
+
+// search is what PD knows when it looks for the store of a new peer.
+type search struct {
+	scope
+	// apart are the stores of the rule's other peers, and taken those of all peers that stay.
+	apart, taken storeSet
+}
+
+// Place is where PD can put one new peer of a Region.
+type Place struct {
+	m *Model
+	search
+
+	// passing are the stores that fail no permanent filter. PD chooses from the best of them,
+	// and turns to the others when these are low on space.
+	passing, best storeSet
+	// busy: each of the best stores fails a temporary filter.
+	busy bool
+	// unsure: PD did not show enough to tell whether any of the best stores passes.
+	unsure bool
+	// twice: see movesTwice.
+	twice bool
+}
+
+// place looks for the stores as PD does, once for all Regions that lie alike. Where it is not
+// known whether a store passes, the next best ones count too.
+func (m *Model) place(wanted search) *Place {
+	if p := m.places[wanted]; p != nil {
+		return p
+	}
+
+	p := &Place{m: m, search: wanted}
+	m.places[wanted] = p
+
+	scores := p.scores()
+	p.passing = m.those(p.accepted, func(s *store) bool {
+		return s.fails&permanent == 0 && !p.taken.has(s) && !p.isolatesOut(s)
+	})
+
+	top := -1.0 // the highest score of a store that surely passes
+	for _, at := range p.passing {
+		if scores[at] > top && !m.stores[at].unsure {
+			top = scores[at]
+		}
+	}
+
+	p.best = m.those(p.passing, func(s *store) bool { return scores[s.at] >= top })
+
+	var ready, surelyReady, waits, mayBeBetter bool
+
+	for _, at := range p.best {
+		s := m.stores[at]
+		ready = ready || s.fails == 0
+		surelyReady = surelyReady || s.fails == 0 && !s.unsure
+		waits = waits || s.fails != 0
+		mayBeBetter = mayBeBetter || scores[at] > top
+	}
+
+	p.busy = top >= 0 && !ready
+	p.unsure = top < 0 || ready && waits && (mayBeBetter || !surelyReady)
+	p.twice = p.movesTwice()
+
+	return p
+}
+
+// scores returns how far each store is from the rule's other peers, by position.
+func (p *Place) scores() []float64 {
+	scores := make([]float64, len(p.distance))
+	for _, other := range p.apart {
+		for at, d := range p.distance[other] {
+			scores[at] += d
+		}
+	}
+
+	return scores
+}
+
+// isolatesOut reports whether the isolation level forbids a store. It forbids all if there is no
+// peer to be apart from (filter.isolationFilter).
+func (w *search) isolatesOut(s *store) bool {
+	return w.cell != nil && (w.apart == "" ||
+		strings.ContainsFunc(string(w.apart), func(other rune) bool { return w.cell[other] == w.cell[s.at] }))
+}
+
+// verdict returns all filters that reject a store.
+func (p *Place) verdict(s *store) Filter {
+	return s.fails |
+		HasPeer.when(p.taken.has(s)) |
+		Isolation.when(p.isolatesOut(s)) |
+		LabelConstraint.when(!p.accepted.has(s)) |
+		BestLocation.when(p.passing.has(s) && !p.best.has(s))
+}
+
+// Stores are the stores that PD chooses from, by id.
+func (p *Place) Stores() []cluster.StoreID { return p.m.ids(p.best) }
+
+// Candidate is one store as a place for the peer.
+type Candidate struct {
+	Store    cluster.StoreID `json:"store_id"`
+	Address  string          `json:"address"`
+	Eligible cluster.Answer  `json:"eligible"`
+	// Fails are the filters of PD that reject the store, and Unknown those that go by
+	// something that PD does not show.
+	Fails   []Filter `json:"fails,omitempty"`
+	Unknown []Filter `json:"unknown,omitempty"`
+}
+
+// Candidates judges every store but the Tombstone ones, by id.
+func (p *Place) Candidates() []Candidate {
+	list, scores := []Candidate{}, p.scores()
+	for _, s := range p.m.stores {
+		better := p.m.those(p.best, func(other *store) bool { return scores[other.at] > scores[s.at] })
+		fails, unknown := p.verdict(s), LowSpace.when(s.unsure)|BestLocation.when(p.best.has(s) && better != "")
+
+		c := Candidate{s.ID, s.Address, cluster.Yes, fails.list(), unknown.list()}
+		if fails != 0 {
+			c.Eligible = cluster.No
+		} else if unknown != 0 {
+			c.Eligible = cluster.CannotTell
+		}
+
+		if !s.Gone() {
+			list = append(list, c)
+		}
+	}
+
+	return list
+}
+
+// obstacle returns the filter that stands between the peer and a store, with the stores that
+// would do without it. There are none where more stores are needed, or where other peers of the
+// Region take the best ones.
+func (p *Place) obstacle() (Filter, storeSet) {
+	m := p.m
+	if p.busy {
+		first := m.stores[[]rune(p.best)[0]].fails.list()[0]
+		return first, m.those(p.best, func(s *store) bool { return s.fails&first != 0 })
+	}
+
+	// No change of labels makes a TiKV store of a TiFlash store, and a dead store cannot stay.
+	engines := make(map[cluster.Engine]bool)
+	for _, at := range p.accepted {
+		engines[m.stores[at].Engine()] = true
+	}
+
+	// First comes what a person can change most readily.
+	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
+		curable := m.those(m.all, func(s *store) bool {
+			return p.verdict(s)&permanent == f && engines[s.Engine()] && (f != Removing || !s.dead)
+		})
+		if curable != "" && p.best == "" {
+			return f, curable
+		}
+	}
+
+	return HasPeer, ""
+}
+
+// movesTwice reports whether PD can move the new peer once more: it keeps apart the peers of
+// each rule first, and then finds a better place with a view to those of all rules.
+func (p *Place) movesTwice() bool {
+	neighbours := []rune(p.apart + p.m.those(p.taken, func(s *store) bool {
+		return s.fails&gone == 0 && !p.apart.has(s) && p.accepted.has(s)
+	}))
+	if storeSet(neighbours) == p.apart || p.best == "" {
+		return false
+	}
+
+	away := func(set storeSet) (list []float64) {
+		for _, at := range set {
+			row := p.distance[at]
+			list = append(list, row[slices.MinFunc(neighbours, func(a, b rune) int { return cmp.Compare(row[a], row[b]) })])
+		}
+
+		return list
+	}
+
+	return slices.Min(away(p.best)) < slices.Max(away(p.passing))
+}
+
+// where returns the elements for which keep is true.
+func where[T any](list []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return !keep(v) })
 }

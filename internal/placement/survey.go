@@ -1,91 +1,208 @@
 package placement
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"iter"
 	"slices"
-	"sync"
+	"time"
 
 	"ebb/internal/cluster"
 )
 
-// Survey puts the Regions of the leaving stores into groups. Its size grows with the
-// ways in which Regions lie, not with their number. Several goroutines may add to it.
+// Survey counts the Regions of the leaving stores by their fate. Its size grows with the ways in
+// which Regions lie, not with their number. It is for one goroutine at a time.
 type Survey struct {
-	m  *Model
-	mu sync.Mutex
-
-	groups []*Group
-	index  map[lot]*Group
-	// exposed has an entry for each level of the model.
+	m       *Model
+	holds   []Hold
 	exposed []Exposure
+
+	// best has the Regions by the live stores that PD chooses from. anywhere has them by those to
+	// which it turns when these are full, too.
+	best, anywhere flows
+
+	// asked are the Regions of the stores that are asked about, and total also those of other
+	// stores that PD empties anyway.
+	asked, total amount
+	// These count the Regions that make the time uncertain.
+	unsized, twice, moving, stranded int
+	// awaited are the dead stores that the stranded Regions wait for.
+	awaited storeSet
 }
 
-// Group is Regions with the same fate on the same store.
-type Group struct {
-	lot
-	Regions cluster.RegionCount
-	MiB     int64
-	// Cost is how much the Regions count against store limits.
-	Cost float64
-	// unsized Regions have had no heartbeat since PD started.
-	unsized int
-	// receivers are the live stores that PD chooses from. PD may wait for a dead one, which
-	// receives nothing all the same.
-	receivers storeSet
+// Outlook is what a survey says about the leaving stores as a whole.
+type Outlook struct {
+	Regions int   `json:"regions"`
+	MiB     int64 `json:"size_mib"`
+	// Stopped is why PD moves no Region at all.
+	Stopped string `json:"-"`
+	// Holds say what the Regions wait for, those that hold most Regions first.
+	Holds []Hold `json:"holds"`
+
+	// Room says whether the data fits on the stores that can take it. Full are the stores
+	// that limit it: bytes that can go only there, and bytes that they take until PD calls
+	// them low on space.
+	Room cluster.Answer `json:"room"`
+	Full Bottleneck     `json:"full"`
+	// Misplaced are the bytes that fit only next to another peer of their Region, since
+	// the stores at the best location fill up first. Crowded are these stores.
+	Misplaced int64             `json:"misplaced_bytes,omitempty"`
+	Crowded   []cluster.StoreID `json:"crowded,omitempty"`
+
+	// Zones say how full the stores are, now and afterwards.
+	Zones []Zone `json:"zones,omitempty"`
+	// Exposed counts the Regions that depend on one host or one zone.
+	Exposed []Exposure `json:"exposed"`
+
+	// AtLeast is the time that the store limits need, and Slowest are the stores that set it.
+	AtLeast time.Duration `json:"at_least_ns"`
+	Slowest Bottleneck    `json:"slowest"`
+	// AtBest is the time with limits as high as TiKV can use.
+	AtBest time.Duration `json:"at_best_ns"`
+	// Receivers are the stores that the Regions can go to. Fastest is the highest add-peer limit that
+	// a TiKV can use, and Cost how much a Region counts against a limit, in the mean.
+	Receivers []cluster.StoreID `json:"-"`
+	Fastest   float64           `json:"-"`
+	Cost      float64           `json:"-"`
+	// Untimed is why the time is not known; AtLeast is 0 then.
+	Untimed string `json:"time_unknown,omitempty"`
 }
 
-// lot is what the Regions of a group have in common.
-type lot struct {
-	Store cluster.StoreID
-	Fate
-	// other is set if the store is not asked about, and PD empties it anyway.
-	other bool
+// Hold is Regions that wait for the same thing.
+type Hold struct {
+	Store  cluster.StoreID `json:"store_id"` // the leaving one; 0 for replicas that are missing
+	Reason Reason          `json:"reason"`
+	// Rule is the placement rule whose peer needs a store; "" where none does.
+	Rule string `json:"rule,omitempty"`
+	// Filter is what stands between the peer and a store, and Targets the stores that
+	// would do without it. Where Targets is empty, stores are missing.
+	Filter  string            `json:"filter,omitempty"`
+	Targets []cluster.StoreID `json:"targets,omitempty"`
+	// Only is set where the Regions wait for Targets, and no other store would do however
+	// long PD waits.
+	Only bool `json:"only,omitempty"`
+	// Missing is how many stores too few there are.
+	Missing int                 `json:"missing,omitempty"`
+	Regions cluster.RegionCount `json:"regions"`
+	MiB     int64               `json:"size_mib"`
 }
 
-// NewSurvey returns an empty survey.
+// Exposure counts the Regions of the leaving stores that one failure takes the majority
+// from, as they lie today and once PD has moved them.
+type Exposure struct {
+	// Of is what fails: "host", or a location label, such as "zone".
+	Of string `json:"of"`
+	// Places are the hosts or zones of the TiKV stores that stay.
+	Places int                 `json:"places"`
+	Today  cluster.RegionCount `json:"today"`
+	// After also counts the Regions for which it depends on the store that PD chooses.
+	After cluster.RegionCount `json:"afterwards"`
+
+	// failures has the sets of stores that each store can fail with.
+	failures map[*store][]storeSet
+}
+
+// NewSurvey returns an empty survey. It looks at the levels that tell at least two places apart.
 func (m *Model) NewSurvey() *Survey {
-	s := &Survey{m: m, index: make(map[lot]*Group)}
-	for _, l := range m.levels {
-		s.exposed = append(s.exposed, Exposure{Of: l.of, Places: l.places})
+	s := &Survey{m: m}
+
+	for _, level := range m.snap.Levels() {
+		members, staying := make(map[string]storeSet), make(map[string]bool)
+		for _, one := range m.stores {
+			for i, place := range level.With[one.ID] {
+				members[place] += storeSet(one.at)
+				if i == 0 && one.stays() && one.Engine() == cluster.TiKV {
+					staying[place] = true
+				}
+			}
+		}
+
+		e := Exposure{Of: level.Of, Places: len(staying), failures: make(map[*store][]storeSet)}
+		for _, one := range m.stores {
+			for _, place := range level.With[one.ID] {
+				e.failures[one] = append(e.failures[one], members[place])
+			}
+		}
+
+		if e.Places > 1 && m.snap.Replication != nil {
+			s.exposed = append(s.exposed, e)
+		}
 	}
 
 	return s
 }
+
+// stays reports whether the store is Up, and not judged as leaving.
+func (s *store) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
 // RegionReader streams the Regions with a peer on a store. An error ends it.
 type RegionReader interface {
 	RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error]
 }
 
-// Read surveys all Regions of some stores.
-func (m *Model) Read(ctx context.Context, pd RegionReader, stores []cluster.StoreID) (*Survey, error) {
-	s := m.NewSurvey()
-	for _, id := range stores {
-		for r, err := range pd.RegionsOfStore(ctx, id) {
-			if err != nil {
-				return nil, fmt.Errorf("read the Regions of store %d: %w", id, err)
-			}
+// Add judges a Region that has a peer on the store, and counts it.
+func (s *Survey) Add(r *cluster.Region, id cluster.StoreID) {
+	receivers := s.count(r, id, s.m.Judge(r, id), true)
 
-			s.Add(&r, id)
+	today, after := make([]*store, 0, maxPeers), make([]*store, 0, maxPeers)
+	for _, p := range r.Peers {
+		if p.Role == cluster.Learner {
+			continue
+		}
+
+		today = append(today, s.m.store(p.StoreID))
+		if p.StoreID != id || receivers == "" {
+			after = append(after, today[len(today)-1])
 		}
 	}
 
-	return s, nil
+	// No voter comes if none goes, or if a receiver has an extra one already.
+	if len(after) == len(today) || slices.ContainsFunc(after, receivers.has) {
+		receivers = ""
+	}
+
+	for i := range s.exposed {
+		e := &s.exposed[i]
+		if e.stops(today, "") {
+			e.Today.Add(r.ID)
+		}
+
+		if e.stops(after, receivers) {
+			e.After.Add(r.ID)
+		}
+	}
 }
 
-// Add judges a Region that has a peer on the store, and counts it.
-func (s *Survey) Add(r *cluster.Region, id cluster.StoreID) {
-	g := s.count(r, lot{Store: id, Fate: s.m.Judge(r, id)})
-	s.expose(r, id, g.receivers)
+// stops reports whether one failure takes the majority from the voters. If there are receivers,
+// one more voter is on the worst of them.
+func (e *Exposure) stops(voters []*store, receivers storeSet) bool {
+	comes := min(len(receivers), 1)
+	need := cluster.Majority(len(voters) + comes)
+
+	survivors := func(failed storeSet) (n int) {
+		for _, s := range voters {
+			if !s.dead && !failed.has(s) {
+				n++
+			}
+		}
+
+		return n
+	}
+
+	for _, s := range voters {
+		for _, failed := range e.failures[s] {
+			if n := survivors(failed); n+comes < need || n < need && receivers.meets(failed) {
+				return true
+			}
+		}
+	}
+
+	return comes > 0 && survivors("") < need // the receiver fails
 }
 
 // AddLacking counts a Region that has fewer peers than its rules ask for, on no store.
 func (s *Survey) AddLacking(r *cluster.Region) {
-	if f, ok := s.m.Lacking(r); ok {
-		s.count(r, lot{Fate: f})
+	if f, ok := s.m.lacking(r); ok {
+		s.count(r, 0, f, true)
 	}
 }
 
@@ -94,114 +211,122 @@ func (s *Survey) AddLacking(r *cluster.Region) {
 // the model in which the stores of the survey stay.
 func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
 	f := s.m.Judge(r, id)
-	if f.Reason == Staying {
+
+	switch {
+	case f.Reason == Staying:
 		return
-	}
-
-	heldUp := f.Reason != Waiting && f.Reason != Moving
-	if heldUp && (s.m.store(id).State == cluster.Up || today.Judge(r, id).Reason == f.Reason) {
-		if f.Reason.Lasts() != cluster.No {
-			return
-		}
-
+	case f.Reason == Waiting || f.Reason == Moving:
+	case s.m.store(id).State != cluster.Up && today.Judge(r, id).Reason != f.Reason:
+	case f.Reason.Lasts() != cluster.No:
+		return
+	default:
 		f.Reason = Waiting
 	}
 
-	s.count(r, lot{Store: id, Fate: f, other: true})
+	s.count(r, id, f, false)
 }
 
-func (s *Survey) count(r *cluster.Region, l lot) *Group {
-	if !l.lacksStore() {
-		l.Rule = nil // fewer groups
+// count adds a Region to the sums, and returns the live stores that PD chooses from for it.
+func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool) storeSet {
+	s.hold(r, id, f)
+
+	size := amountOf(r)
+	s.total.add(size)
+
+	if asked {
+		s.asked.add(size)
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	g := s.index[l]
-	if g == nil {
-		g = &Group{lot: l}
-		if l.Place != nil {
-			g.receivers = l.Place.best.without(s.m.dead)
-		}
-
-		s.index[l], s.groups = g, append(s.groups, g)
+	if size.mib <= 0 {
+		s.unsized++ // it has had no heartbeat since PD started
 	}
 
-	g.Regions.Add(r.ID)
-	g.MiB += r.ApproximateSizeMiB
-	g.Cost += cost(r.ApproximateSizeMiB)
-	if r.ApproximateSizeMiB <= 0 {
-		g.unsized++
+	if f.Reason == Moving {
+		s.moving++
 	}
 
-	return g
-}
-
-// lacksStore reports whether no store takes the peer now.
-func (f *Fate) lacksStore() bool { return f.Reason == NoTarget || f.Reason == TargetBusy }
-
-// Groups returns all groups, those with the most Regions first.
-func (s *Survey) Groups() []*Group {
-	return slices.SortedFunc(slices.Values(s.groups), func(a, b *Group) int {
-		return cmp.Or(cmp.Compare(b.Regions.Count, a.Regions.Count),
-			cmp.Compare(a.Regions.Examples[0], b.Regions.Examples[0]))
-	})
-}
-
-// sum adds up the groups for which keep is true. It returns them as one.
-func (s *Survey) sum(keep func(*Group) bool) (total Group) {
-	for _, g := range s.groups {
-		if keep(g) {
-			total.Regions.Count += g.Regions.Count
-			total.MiB += g.MiB
-			total.Cost += g.Cost
-			total.unsized += g.unsized
-		}
-	}
-
-	return total
-}
-
-func (s *Survey) total() Group { return s.sum(func(*Group) bool { return true }) }
-
-// regions counts the Regions of the groups for which keep is true.
-func (s *Survey) regions(keep func(*Group) bool) int { return s.sum(keep).Regions.Count }
-
-func (g *Group) moving() bool { return g.Reason == Moving }
-
-func (g *Group) bestStores() storeSet { return g.receivers }
-
-// anyStores returns the receivers, and the live stores to which PD turns when these are full.
-func (g *Group) anyStores() storeSet {
-	if g.Place == nil {
+	p := f.Place
+	if p == nil {
 		return ""
 	}
 
-	return g.Place.passing.without(g.Place.m.dead)
-}
-
-// demands returns what has to move, by the stores to which it can go.
-func (s *Survey) demands(amount func(*Group) float64, to func(*Group) storeSet) (list []demand) {
-	index := make(map[demand]int)
-	for _, g := range s.groups {
-		key, more := demand{stores: to(g), rivals: g.rivals}, amount(g)
-		if key.stores == "" || more <= 0 {
-			continue
-		}
-
-		at, ok := index[key]
-		if !ok {
-			at = len(list)
-			index[key], list = at, append(list, key)
-		}
-
-		list[at].amount += more
-		list[at].asked = list[at].asked || !g.other
+	if p.twice {
+		s.twice++
 	}
 
-	// Of several demands without any room, spread names the first.
-	asked := those(list, func(d demand) bool { return d.asked })
+	way := route{s.m.store(id), s.m.live(p.passing), f.rivals, asked, f.Reason == Moving}
+	s.anywhere.add(way, size)
 
-	return append(asked, those(list, func(d demand) bool { return !d.asked })...)
+	way.to = s.m.live(p.best)
+	s.best.add(way, size)
+
+	if way.to == "" && p.best != "" {
+		s.stranded++
+		s.awaited = s.m.those(s.m.all, func(one *store) bool { return s.awaited.has(one) || p.best.has(one) })
+	}
+
+	return way.to
+}
+
+// hold counts a Region with those that wait for the same thing.
+func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
+	h := Hold{Store: id, Reason: f.Reason}
+
+	var targets storeSet
+
+	if f.Reason == NoTarget || f.Reason == TargetBusy {
+		var filter Filter
+
+		filter, targets = f.Place.obstacle()
+		h.Filter, h.Missing = filter.String(), f.Missing
+		h.Only = f.Reason == TargetBusy && f.Place.best == f.Place.passing
+
+		if !s.m.rulesOff {
+			h.Rule = f.Rule.Name()
+		}
+	}
+
+	at := slices.IndexFunc(s.holds, func(o Hold) bool {
+		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
+			o.Filter == h.Filter && o.Missing == h.Missing && o.Only == h.Only
+	})
+	if at < 0 {
+		at, s.holds = len(s.holds), append(s.holds, h)
+	}
+
+	same := &s.holds[at]
+	same.Regions.Add(r.ID)
+	same.MiB += r.ApproximateSizeMiB
+
+	same.Targets = append(same.Targets, s.m.ids(targets)...)
+	slices.Sort(same.Targets)
+	same.Targets = slices.Compact(same.Targets)
+}
+
+// Outlook sums up the survey.
+func (s *Survey) Outlook() Outlook {
+	o := Outlook{
+		Regions: int(s.asked.regions),
+		MiB:     int64(s.asked.mib),
+		Stopped: s.m.snap.Stopped(),
+		Holds:   slices.Clone(s.holds),
+		Exposed: slices.Clone(s.exposed),
+	}
+
+	slices.SortStableFunc(o.Holds, func(a, b Hold) int { return b.Regions.Count - a.Regions.Count })
+	s.judgeRoom(&o)
+	s.judgeTime(&o)
+
+	return o
+}
+
+// Stay is how many Regions stay until something is changed, on one store or, with 0, on all.
+func (o *Outlook) Stay(id cluster.StoreID) (n int) {
+	for _, h := range o.Holds {
+		if (id == 0 || h.Store == id) && (o.Stopped != "" || h.Reason.Lasts() == cluster.Yes) {
+			n += h.Regions.Count
+		}
+	}
+
+	return min(n, o.Regions)
 }

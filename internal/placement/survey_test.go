@@ -70,6 +70,6 @@ func BenchmarkSurvey(b *testing.B) {
 	var m runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&m)
-	b.ReportMetric(float64(len(s.groups)), "groups")
+	b.ReportMetric(float64(len(s.anywhere.list)), "groups")
 	b.ReportMetric(float64(m.HeapAlloc)/cluster.MiB, "MiB")
 }

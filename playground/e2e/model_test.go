@@ -96,7 +96,7 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 	}
 
 	m, mLater := placement.New(g.snap, nil, nil), placement.New(rested.snap, nil, nil)
-	if m.Stopped() != "" {
+	if g.snap.Stopped() != "" {
 		return
 	}
 
@@ -283,7 +283,7 @@ func (c *comparison) problem(kind string, store cluster.StoreID) {
 	for id, f := range c.fates {
 		fates = append(fates, fmt.Sprintf("store %d: %s, needs %d", id, f.Reason, f.Needs))
 		if f.Place != nil {
-			fates = append(fates, fmt.Sprint("  to ", f.Place.Stores(), " or ", f.Place.Fallback()))
+			fates = append(fates, fmt.Sprint("  to ", f.Place.Stores()))
 		}
 	}
 

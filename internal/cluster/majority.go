@@ -18,30 +18,119 @@ const (
 	No
 )
 
-func (a Answer) String() string {
-	switch a {
-	case Yes:
-		return "yes"
-	case No:
-		return "no"
-	}
+var answerNames = []string{"cannot tell", "yes", "no"}
 
-	return "cannot tell"
-}
+func (a Answer) String() string { return answerNames[a] }
 
 // MarshalText writes the answer by name.
 func (a Answer) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText reads an answer by name.
+// UnmarshalText reads an answer by name. Any other text is CannotTell.
 func (a *Answer) UnmarshalText(text []byte) error {
-	for _, answer := range []Answer{CannotTell, Yes, No} {
-		if answer.String() == string(text) {
-			*a = answer
-			return nil
+	*a = Answer(max(slices.Index(answerNames, string(text)), 0))
+	return nil
+}
+
+// PeerLive reports whether the vote of a peer counts: its store votes, and the leader
+// reports the peer neither as down nor as pending. A pending peer cannot acknowledge
+// entries before it has received its snapshot.
+func PeerLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
+	return stores[p.StoreID].votes(now) && !r.IsDown(p.ID) && !r.IsPending(p.ID)
+}
+
+// Majority returns the number of votes that n voters need.
+func Majority(n int) int { return n/2 + 1 }
+
+// QuorumReport has the votes in one half of a region.
+type QuorumReport struct {
+	Voters   int `json:"voters"`
+	Live     int `json:"live"`
+	LiveData int `json:"live_data"` // live voters with data, so without witnesses
+}
+
+// OK reports whether the half has a live majority, and a live peer that can lead.
+func (q QuorumReport) OK() bool {
+	return q.majority() && q.LiveData > 0
+}
+
+func (q QuorumReport) majority() bool { return q.Voters > 0 && q.Live >= Majority(q.Voters) }
+
+// countVotes counts the votes in one half of a joint configuration: those of the peers with the
+// role Voter, and of the DemotingVoters before the change or the IncomingVoters after it. An
+// entry needs a majority of both halves (section 4.3 of Ongaro's thesis on Raft).
+func countVotes(r *Region, changing PeerRole, answers func(*Peer) bool) QuorumReport {
+	var q QuorumReport
+	for i := range r.Peers {
+		p := &r.Peers[i]
+		if p.Role != Voter && p.Role != changing {
+			continue
+		}
+
+		q.Voters++
+
+		if !answers(p) {
+			continue
+		}
+
+		q.Live++
+
+		if !p.IsWitness {
+			q.LiveData++
 		}
 	}
 
-	return fmt.Errorf("read answer: unknown name %q", text)
+	return q
+}
+
+// elect returns the peer that can lead the region, and the votes in both halves that
+// reach it: the leader that PD names if it has a majority, else any other. Without one,
+// it returns nil and the most votes that reach any peer. All verdicts about majorities
+// come from here.
+func elect(r *Region, stores Stores, live func(*Peer) bool) (lead *Peer, before, after QuorumReport) {
+	joint := r.InJointState()
+	try := func(answers func(*Peer) bool) bool {
+		b := countVotes(r, DemotingVoter, answers)
+		a := b
+		if joint {
+			a = countVotes(r, IncomingVoter, answers)
+		}
+
+		survives := survivesIn(b, a)
+		if survives || b.Live+a.Live >= before.Live+after.Live {
+			before, after = b, a
+		}
+
+		return survives
+	}
+
+	try(func(p *Peer) bool { return p.IsWitness && live(p) }) // a witness cannot lead
+
+	leader := r.PeerOn(r.Leader.StoreID)
+	for i := -1; i < len(r.Peers); i++ {
+		c := leader
+		if i >= 0 {
+			c = &r.Peers[i]
+		}
+
+		if c == nil || c.Role == Learner || c.IsWitness || !live(c) {
+			continue
+		}
+
+		if try(func(p *Peer) bool { return live(p) && stores.connected(c.StoreID, p.StoreID) }) {
+			return c, before, after
+		}
+	}
+
+	return nil, before, after
+}
+
+// leads reports whether a peer is the leader that PD names.
+func leads(r *Region, p *Peer) bool { return p != nil && p.StoreID == r.Leader.StoreID }
+
+// LeaderLive reports whether the store of the leader sends heartbeats. Without a live
+// leader, no operator of PD reaches the region.
+func LeaderLive(r *Region, stores Stores, now time.Time) bool {
+	return r.HasLeader() && r.PeerOn(r.Leader.StoreID) != nil && stores[r.Leader.StoreID].Live(now)
 }
 
 // LossReason is the reason for a LossVerdict.
@@ -52,6 +141,8 @@ const (
 	LossKeepsMajority LossReason = "keeps-majority"
 	// LossLearnersOnly: only learners are lost; they have no vote.
 	LossLearnersOnly LossReason = "learners-only"
+	// LossElects: the leader is lost, and the remaining peers elect another.
+	LossElects LossReason = "elects-new-leader"
 
 	LossNoMajority    LossReason = "no-majority"
 	LossNoOldMajority LossReason = "no-old-majority" // of a joint configuration
@@ -103,8 +194,7 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 	var lead *Peer
 
 	lead, v.Old, v.New = elect(r, stores, func(p *Peer) bool {
-		return !lost[p.StoreID] &&
-			PeerLive(r, p, stores, now)
+		return !lost[p.StoreID] && PeerLive(r, p, stores, now)
 	})
 	if malformed(r) || v.Old.Voters == 0 || v.New.Voters == 0 {
 		v.Reason = LossMalformed
@@ -202,11 +292,8 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 
 	_, known := s.HeartbeatAge(now)
 
-	return !known || s.Votes(now)
+	return !known || s.votes(now)
 }
-
-// LossElects says that the leader is lost, and that the remaining peers elect another.
-const LossElects LossReason = "elects-new-leader"
 
 // JudgeSuddenLoss judges whether a region survives if every store in lost fails now. It is
 // JudgeLoss for stores that are still running. If the lost leader is live, the record of
@@ -312,4 +399,101 @@ func (e *EarlyTombstone) Sentence(s *Store) string {
 	}
 
 	return text
+}
+
+// RemovalReason is the reason for a RemovalVerdict.
+type RemovalReason string
+
+// Reasons of a RemovalVerdict.
+const (
+	// RemovalKeepsMajority: the other voters are a live majority, so they commit the
+	// removal and go on without the peer.
+	RemovalKeepsMajority RemovalReason = "keeps-majority"
+
+	// RemovalNoPeer: the region has no peer on the store.
+	RemovalNoPeer RemovalReason = "no-peer"
+	// RemovalStoreKnown: PD has the store, and it is not Tombstone. Its peers can be in
+	// use. If the store is Offline, PD moves them by itself.
+	RemovalStoreKnown RemovalReason = "store-known"
+	// RemovalJoint: another change of peers is unfinished. PD refuses a second one (5.0 to
+	// master).
+	RemovalJoint RemovalReason = "joint-state"
+	// RemovalIsLeader: to PD the peer is the leader. Either this is outdated, or the
+	// process is running and has the newest data.
+	RemovalIsLeader RemovalReason = "leader-is-orphan"
+	RemovalNoLeader RemovalReason = "no-leader"
+	// RemovalLeaderDead: the store of the leader is silent, or the leader is down,
+	// pending, a learner or a witness. No operator reaches the region.
+	RemovalLeaderDead RemovalReason = "leader-not-live"
+	// RemovalNoMajority: there are too few live voters to commit the removal.
+	RemovalNoMajority RemovalReason = "no-majority"
+	// RemovalNotHeard: it depends on stores that have not sent a heartbeat to this PD
+	// leader yet.
+	RemovalNotHeard RemovalReason = "stores-not-heard"
+	// RemovalMalformed: the record of the region in PD is invalid.
+	RemovalMalformed RemovalReason = "malformed"
+)
+
+// RemovalVerdict says whether a peer can be removed from a region.
+type RemovalVerdict struct {
+	Answer Answer        `json:"answer"`
+	Reason RemovalReason `json:"reason"`
+	// Votes counts the voters of the region. The peer to be removed is counted in Voters,
+	// but never in Live.
+	Votes QuorumReport `json:"votes"`
+}
+
+// JudgeRemoval judges whether the peer of a region on a removed store can be removed, so
+// that the change is certainly committed and the region stays available.
+//
+// The answer is yes only if the store is unknown to PD or Tombstone, the region is not in
+// a joint state, its leader is another peer that is a live voter with data, and the live
+// voters without the peer are a majority of all voters including the peer. PD checks none
+// of this (4.0 to master). TiKV checks the progress of the log, not which peers are live.
+//
+// The vote of the peer never counts, even if its process may be running. Take one live
+// voter, one dead voter and such an orphan: the live voter and the orphan could commit the
+// removal, which leaves the region with one live and one dead voter. A majority of the old
+// size is also a majority of the new size, so the region stays writable.
+func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) RemovalVerdict {
+	p := r.PeerOn(store)
+	lead, votes, _ := elect(r, stores, func(other *Peer) bool {
+		return other.StoreID != store && PeerLive(r, other, stores, now)
+	})
+
+	v := RemovalVerdict{Votes: votes}
+	switch {
+	case malformed(r):
+		v.Reason = RemovalMalformed
+	case p == nil:
+		v.Answer, v.Reason = No, RemovalNoPeer
+	case !stores[store].Gone():
+		v.Answer, v.Reason = No, RemovalStoreKnown
+	case r.InJointState():
+		v.Answer, v.Reason = No, RemovalJoint
+	case !r.HasLeader():
+		v.Answer, v.Reason = No, RemovalNoLeader
+	case r.Leader.StoreID == store:
+		v.Answer, v.Reason = No, RemovalIsLeader
+	case leads(r, lead):
+		v.Answer, v.Reason = Yes, RemovalKeepsMajority
+	default:
+		v.Answer, v.Reason = shortOfVotes(r, store, stores, now, v.Votes)
+	}
+
+	return v
+}
+
+// shortOfVotes returns no, or CannotTell if stores that have not sent a heartbeat to this
+// PD leader yet can turn out to be live.
+func shortOfVotes(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Answer, RemovalReason) {
+	lead, _, _ := elect(r, stores, func(p *Peer) bool { return p.StoreID != store && peerMayLive(r, p, stores, now) })
+	switch {
+	case leads(r, lead):
+		return CannotTell, RemovalNotHeard
+	case !sure.OK():
+		return No, RemovalNoMajority
+	}
+
+	return No, RemovalLeaderDead
 }

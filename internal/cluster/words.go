@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Plural returns a count with its noun: "1 region", "2 regions", "0 entries".
+func Plural(n int, noun string) string {
+	stem, y := strings.CutSuffix(noun, "y")
+	switch {
+	case n == 1:
+		return "1 " + noun
+	case y:
+		return fmt.Sprintf("%d %sies", n, stem)
+	}
+
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// Agree returns a count with its noun and verb: "1 store is", "2 stores are".
+func Agree(n int, noun, one, many string) string {
+	return Plural(n, noun) + " " + Word(n, one, many)
+}
+
+// Word returns the one that goes with a count.
+func Word(n int, one, many string) string {
+	if n == 1 {
+		return one
+	}
+
+	return many
+}
+
+// Join lists ids, stores or anything else that has a name, with a separator between them.
+func Join[T fmt.Stringer](list []T, separator string) string {
+	parts := make([]string, 0, len(list))
+	for _, item := range list {
+		parts = append(parts, item.String())
+	}
+
+	return strings.Join(parts, separator)
+}
+
+// IDList returns a short list of store ids: "1, 2 and 88 more".
+func IDList(ids []StoreID) string {
+	const most = 12
+	text := Join(ids[:min(len(ids), most)], ", ")
+	if more := len(ids) - most; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+
+	return text
+}
+
+// StoresText names up to four stores, and counts more: "store 4", "stores 4, 5".
+func StoresText(ids []StoreID) string {
+	switch {
+	case len(ids) == 1:
+		return "store " + ids[0].String()
+	case len(ids) <= 4:
+		return "stores " + IDList(ids)
+	}
+
+	return Plural(len(ids), "store")
+}
+
+// StoresInWords is StoresText for sentences that have other numbers: "stores 2 and 3".
+func StoresInWords(ids []StoreID) string {
+	text := StoresText(slices.Sorted(slices.Values(ids)))
+	if at := strings.LastIndex(text, ", "); at >= 0 {
+		return text[:at] + " and" + text[at+1:]
+	}
+
+	return text
+}
+
+// ShellWord quotes a text for a command that people copy or a script runs.
+func ShellWord(text string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:,%"
+	if text != "" && strings.Trim(text, plain) == "" {
+		return text
+	}
+
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// StoreName returns "store 4 (10.0.1.7:20160)", or "store 4" if there is no valid address.
+func StoreName(id StoreID, address string) string {
+	if address == "" {
+		return "store " + id.String()
+	}
+
+	return fmt.Sprintf("store %d (%s)", id, address)
+}
+
+// FormatEstimate writes how long something will take: "about a minute", "about 2.5 min",
+// "about 1h23m". No estimate is good to the second, and what the store limits allow in
+// seconds takes PD a minute.
+func FormatEstimate(d time.Duration) string {
+	half := d.Round(30 * time.Second).Minutes()
+	minutes := int(d.Round(time.Minute).Minutes())
+	switch {
+	case half <= 1:
+		return "about a minute"
+	case half < 4:
+		return fmt.Sprintf("about %g min", half)
+	case minutes < 60:
+		return fmt.Sprintf("about %d min", minutes)
+	case minutes < 24*60:
+		return fmt.Sprintf("about %dh%02dm", minutes/60, minutes%60)
+	}
+
+	return fmt.Sprintf("about %dd%dh", minutes/60/24, minutes/60%24)
+}
+
+// FormatDuration writes a time span in two units at most: "40s", "4m40s", "2h13m",
+// "3d4h"; never as "04:40", which reads like a time of day. A negative one, as two
+// clocks that disagree make it, keeps its sign.
+func FormatDuration(d time.Duration) string {
+	if d < 0 {
+		return "-" + FormatDuration(-d)
+	}
+
+	seconds := int64(d.Round(time.Second) / time.Second)
+	minutes, hours := seconds/60, seconds/3600
+	switch {
+	case seconds < 60:
+		return fmt.Sprintf("%ds", seconds)
+	case seconds < 3600:
+		return fmt.Sprintf("%dm%02ds", minutes, seconds%60)
+	case hours < 24:
+		return fmt.Sprintf("%dh%02dm", hours, minutes%60)
+	}
+
+	return fmt.Sprintf("%dd%dh", hours/24, hours%24)
+}
+
+// Percent writes a share of 1: "62%".
+func Percent(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) }
+
+// FormatMiB is FormatBytes for a size that PD gives in MiB.
+func FormatMiB(mib int64) string { return FormatBytes(uint64(max(mib, 0)) * MiB) }
+
+// FormatBytes writes a size in units of 1024, as PD does: "93.8 GiB".
+func FormatBytes(bytes uint64) string {
+	value, unit := float64(bytes), 0
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
+	for value >= 1023.95 && unit < len(units)-1 {
+		value /= 1024
+		unit++
+	}
+
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[unit]
+}
+
+// nameOf returns the name of a value of an enumeration of PD, or the number of one that is new.
+func nameOf[T ~int](value T, names ...string) string {
+	if value < 0 || int(value) >= len(names) {
+		return strconv.Itoa(int(value))
+	}
+
+	return names[value]
+}
