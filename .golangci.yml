@@ -171,7 +171,7 @@ linters:
               desc: tables are drawn by internal/ui
         foundations:
           list-mode: lax
-          files: ["**/sshexec/*.go", "**/jq/*.go", "**/internal/metadata/*.go", "!$test"]
+          files: ["**/sshexec/*.go", "**/jq/*.go", "!$test"]
           deny:
             - pkg: ebb
               desc: commands on hosts, JSON programs and the journal know nothing of stores

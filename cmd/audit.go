@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,10 +17,12 @@ import (
 	"ebb/internal/ui"
 )
 
-type auditOptions struct {
+// historyOptions are the flags of the verbs that look back.
+type historyOptions struct {
 	selection
 	outputOptions
 	since string
+	html  string // of ebb report
 }
 
 // auditDocument is printed by ebb audit.
@@ -30,7 +31,7 @@ type auditDocument struct {
 	// Operations are the changes, the latest last.
 	Operations []record.Operation `json:"operations"`
 	// Stores says what became of each store whose scale-in was begun, with or without ebb.
-	Stores []storeHistory `json:"stores"`
+	Stores []*storeHistory `json:"stores"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
 	Leaving []decommission.UndoRecord `json:"leaving"`
 	// Raised are the store limits that are raised at the moment.
@@ -39,8 +40,29 @@ type auditDocument struct {
 	Hosts []record.Host `json:"hosts"`
 }
 
+// storeHistory is what became of a store whose scale-in was begun.
+type storeHistory struct {
+	record.Store
+	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
+	State string `json:"state"`
+	// Begun and BegunBy are missing if ebb did not begin the scale-in.
+	Begun   time.Time `json:"begun,omitzero"`
+	BegunBy string    `json:"begun_by,omitempty"`
+	// Ended and EndedBy say when the host was seen clean or called destroyed, or the scale-in cancelled.
+	Ended   time.Time `json:"ended,omitzero"`
+	EndedBy string    `json:"ended_by,omitempty"`
+}
+
+// unfinishedStates are the states of a storeHistory in which something is still to do, with the next command.
+var unfinishedStates = map[string]string{
+	cluster.StateOffline:   "To follow the scale-in of %s: ebb watch %s",
+	cluster.StateTombstone: "To delete the data of %s: ebb prune %s",
+	"not clean":            "The host of %s is not clean. If it comes back: ebb prune %s",
+}
+
 func newAuditCommand(env *Env) *cobra.Command {
-	var opts auditOptions
+	var opts historyOptions
+
 	c := &cobra.Command{
 		Use:        "audit [CLUSTER]",
 		Short:      "Show who changed what, and what became of each store",
@@ -57,111 +79,160 @@ all stores that ebb has removed.` +
 		Example: `  ebb audit prod --since 30d
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return runAudit(c.Context(), env, &opts, args)
-		},
+		RunE: func(c *cobra.Command, args []string) error { return opts.audit(c.Context(), env, args) },
 	}
 
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
-	registerSince(c, &opts.since, "")
+	c.Flags().StringVar(&opts.since, "since", "", sinceUsage)
 
 	return c
 }
 
-func runAudit(ctx context.Context, env *Env, opts *auditOptions, args []string) error {
-	since, err := parseTime(opts.since, env.Now())
+func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) error {
+	since, err := parseTime(o.since, env.Now())
 	if err != nil {
 		return err
 	}
 
-	t, snap, err := opts.read(ctx, env, args)
+	t, snap, err := o.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
 
-	doc, err := env.readAudit(ctx, t, snap)
-	if err != nil {
-		return err
-	}
-
-	doc.Operations = slices.DeleteFunc(doc.Operations, func(o record.Operation) bool {
-		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
-	})
-
-	doc.Stores = slices.DeleteFunc(doc.Stores, func(s storeHistory) bool {
-		return s.endedBefore(since)
-	})
-
-	if opts.json() {
-		return opts.print(ctx, env, doc)
-	}
-
-	return env.printAudit(t, doc)
-}
-
-// readAudit reads the record of a cluster.
-func (e *Env) readAudit(ctx context.Context, t *target, snap *cluster.Snapshot) (*auditDocument, error) {
-	keys := e.record(t, clusterIDOf(snap))
+	keys := env.record(t, clusterIDOf(snap))
 	operations, operationsErr := record.Operations(ctx, keys)
-	begun, begunErr := e.leaving(ctx, t, clusterIDOf(snap))
-	raised, raisedErr := tune.ReadRaised(ctx, keys, e.Now())
+	begun, begunErr := env.leaving(ctx, t, clusterIDOf(snap))
+	raised, raisedErr := tune.ReadRaised(ctx, keys, env.Now())
 	hosts, hostsErr := record.ReadHosts(ctx, keys)
 	keys.tell()
 
 	if err := cmp.Or(operationsErr, begunErr, raisedErr, hostsErr); err != nil {
-		return nil, &codedError{err, ExitCannotTell}
+		return &codedError{err, ExitCannotTell}
 	}
 
-	doc := &auditDocument{
-		envelope:   head("audit"),
-		Operations: operations,
-		Stores:     storeHistories(snap, operations, begun, hosts),
-		Raised:     raised,
-	}
+	doc := auditDocument{envelope: head("audit"), Raised: raised}
 
-	for _, id := range slices.Sorted(maps.Keys(begun)) {
-		if s := snap.Store(id); s != nil && s.Leaving() {
-			doc.Leaving = append(doc.Leaving, begun[id])
+	for _, s := range storeHistories(snap, operations, begun, hosts) {
+		if unfinishedStates[s.State] != "" || !s.Begun.Before(since) || !s.Ended.Before(since) {
+			doc.Stores = append(doc.Stores, s)
+		}
+
+		if undo, ok := begun[s.ID]; ok && s.State == cluster.StateOffline {
+			doc.Leaving = append(doc.Leaving, undo)
 		}
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
 		if h := hosts[key]; !h.Clean && !h.Destroyed {
-			doc.Hosts = append(doc.Hosts, hosts[key])
+			doc.Hosts = append(doc.Hosts, h)
 		}
 	}
 
-	return doc, nil
+	doc.Operations = slices.DeleteFunc(operations, func(o record.Operation) bool {
+		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
+	})
+
+	return o.show(ctx, env, doc, func(*ui.Output) error { return doc.write(env, t.flags) })
 }
 
-func (e *Env) printAudit(t *target, doc *auditDocument) error {
-	out, now := e.Streams.Out, e.Now()
+// storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
+func storeHistories(
+	snap *cluster.Snapshot, operations []record.Operation, begun decommission.History, hosts record.Hosts,
+) []*storeHistory {
+	all := make(map[cluster.StoreID]*storeHistory)
+	of := func(id cluster.StoreID, address string) *storeHistory {
+		all[id] = cmp.Or(all[id], &storeHistory{Store: record.Store{ID: id, Address: address}})
 
-	var err error
-
-	if len(doc.Operations) == 0 {
-		err = e.Streams.Err.Hang("", "ebb has changed nothing here in this time.")
-	} else {
-		err = operationsTable(doc.Operations, now.Location()).Write(out)
+		return all[id]
 	}
 
-	if len(doc.Stores) > 0 {
-		fmt.Fprintln(out)
-		err = errors.Join(err, historiesTable(doc.Stores, now.Location()).Write(out))
+	// Only the commands tell who removed a store by force, and who began and who cancelled the scale-in
+	// of a store that is Up again.
+	scaleIns := make(map[cluster.StoreID]record.Operation)
+
+	for _, o := range operations {
+		for _, named := range o.Stores {
+			now := snap.Store(named.ID)
+
+			switch up := now != nil && now.State == cluster.Up; {
+			case o.Verb == decommission.VerbScaleIn:
+				scaleIns[named.ID] = o
+			case o.Verb == decommission.VerbCancelOffline && up:
+				first := scaleIns[named.ID]
+				all[named.ID] = &storeHistory{named, "", first.Began, first.Actor, o.Began, o.Actor}
+			case o.Verb == decommission.VerbForceRemove && !up && all[named.ID] == nil:
+				all[named.ID] = &storeHistory{Store: named, Begun: o.Began, BegunBy: o.Actor}
+			}
+		}
 	}
 
-	for _, line := range unfinishedLines(doc, t.flags, now) {
-		err = errors.Join(err, e.Streams.Err.Hang("", ui.Clean(line)))
+	for id, undo := range begun {
+		all[id] = &storeHistory{Store: record.Store{ID: id, Address: undo.Address}, Begun: undo.Since, BegunBy: undo.Actor}
 	}
 
-	e.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
+	for _, s := range snap.Stores {
+		if s.State != cluster.Up {
+			of(s.ID, s.Address)
+		}
+	}
 
-	return err
+	for _, host := range hosts {
+		of(host.ID, host.Address)
+	}
+
+	delete(all, 0) // a node that never was a store
+
+	for id, s := range all {
+		s.setState(snap.Store(id), hosts)
+	}
+
+	return slices.SortedFunc(maps.Values(all), func(a, b *storeHistory) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-func operationsTable(operations []record.Operation, zone *time.Location) *ui.Table {
-	t := ui.NewTable(
+// setState says how far the store has come. now is PD's record of it; nil if PD has none.
+func (s *storeHistory) setState(now *cluster.Store, hosts record.Hosts) {
+	switch host := hosts.Of(s.ID); {
+	case now != nil && now.State == cluster.Up:
+		s.State = "Up again"
+	case now != nil && now.State == cluster.Offline:
+		s.State = cluster.StateOffline
+	case host.Clean && (now == nil || hosts.CleanOf(now)):
+		s.State, s.Ended, s.EndedBy = "removed", host.Since, host.Actor
+	case host.Destroyed:
+		s.State, s.Ended, s.EndedBy = "destroyed", host.Since, host.Actor
+	case host.ID != 0:
+		s.State = "not clean"
+	case now != nil:
+		s.State = cluster.StateTombstone
+	default: // another tool has removed PD's record, or PD itself
+		s.State = "not in PD"
+	}
+}
+
+// resultWords replace the names of exit codes that cannot be read alone.
+var resultWords = map[string]string{
+	"no":          "refused",
+	"usage":       "failed",
+	"cannot-tell": "inconclusive",
+	"in-progress": "PD goes on",
+	"partly":      "partly done",
+	"unreachable": "no PD",
+}
+
+// write prints the tables, and on stderr what is still to do.
+func (doc *auditDocument) write(env *Env, flags string) (err error) {
+	out, now := env.Streams.Out, env.Now()
+
+	date := func(at time.Time) ui.Cell {
+		if at.IsZero() {
+			return ui.Text("-")
+		}
+
+		return ui.Text(at.In(now.Location()).Format("2006-01-02 15:04"))
+	}
+
+	operations := ui.NewTable(
 		ui.Column{Name: "When"},
 		ui.Column{Name: "Who", Min: 12},
 		ui.Column{Name: "What"},
@@ -170,23 +241,17 @@ func operationsTable(operations []record.Operation, zone *time.Location) *ui.Tab
 		ui.Column{Name: "Note", Min: 20, Drop: 1, Wrap: true, Optional: true},
 	)
 
-	for i := range operations {
-		o := &operations[i]
-		t.Row(
-			dateCell(o.Began, zone),
-			ui.Text(o.Actor),
-			ui.Text(o.Verb),
-			storesCell(o.Stores...),
-			resultCell(o),
-			ui.Text(cmp.Or(o.Error, o.Note)),
-		)
+	for _, o := range doc.Operations {
+		result := ui.Styled(cmp.Or(resultWords[o.Result], o.Result), ui.Yellow)
+		if o.Result == ExitDone.String() {
+			result = ui.Styled(cmp.Or(o.Goal, o.Result), ui.Green)
+		}
+
+		operations.Row(date(o.Began), ui.Text(o.Actor), ui.Text(o.Verb), storesCell(o.Stores...), result,
+			ui.Text(cmp.Or(o.Error, o.Note)))
 	}
 
-	return t
-}
-
-func historiesTable(stores []storeHistory, zone *time.Location) *ui.Table {
-	t := ui.NewTable(
+	stores := ui.NewTable(
 		ui.Column{Name: "Store"},
 		ui.Column{Name: "Now"},
 		ui.Column{Name: "Begun"},
@@ -195,102 +260,57 @@ func historiesTable(stores []storeHistory, zone *time.Location) *ui.Table {
 		ui.Column{Name: "Ended by", Drop: 2, Optional: true},
 	)
 
-	for i := range stores {
-		s := &stores[i]
-		style := ui.Yellow
-		if s.over() {
-			style = ui.Green
+	todo := make(map[string][]cluster.StoreID)
+
+	for _, s := range doc.Stores {
+		state := ui.Styled(s.State, ui.Green)
+		if next := unfinishedStates[s.State]; next != "" {
+			state.Style, todo[next] = ui.Yellow, append(todo[next], s.ID)
 		}
 
-		t.Row(
-			storesCell(s.Store),
-			ui.Styled(s.State, style),
-			dateCell(s.Begun, zone),
-			ui.Text(cmp.Or(s.BegunBy, "not ebb")),
-			dateCell(s.Ended, zone),
-			ui.Text(cmp.Or(s.EndedBy, "-")),
-		)
+		stores.Row(storesCell(s.Store), state, date(s.Begun), ui.Text(cmp.Or(s.BegunBy, "not ebb")),
+			date(s.Ended), ui.Text(cmp.Or(s.EndedBy, "-")))
 	}
 
-	return t
-}
-
-func dateCell(at time.Time, zone *time.Location) ui.Cell {
-	if at.IsZero() {
-		return ui.Text("-")
+	if len(doc.Operations) > 0 {
+		err = operations.Write(out)
+	} else {
+		env.say(kindNote, "ebb has changed nothing here in this time")
 	}
 
-	return ui.Text(at.In(zone).Format("2006-01-02 15:04"))
+	if len(doc.Stores) > 0 {
+		fmt.Fprintln(out)
+		err = cmp.Or(err, stores.Write(out))
+	}
+
+	for _, next := range slices.Sorted(maps.Keys(todo)) {
+		err = cmp.Or(err, env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), flags)))
+	}
+
+	if r := doc.Raised; r.Faster() {
+		env.say(kindNote, "%s has sped up the scale-in for %s. Return to PD's own speed with: ebb tune restore %s",
+			r.Actor, ui.Age(now.Sub(r.Since)), flags)
+	}
+
+	env.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
+
+	return err
 }
 
 // storesCell names several stores by their ids, and a single one by its address, too.
 func storesCell(stores ...record.Store) ui.Cell {
-	if len(stores) == 1 && stores[0].ID == 0 {
-		return ui.Text(stores[0].Address)
-	}
-
-	if len(stores) == 1 && stores[0].Address != "" {
-		return ui.Text(fmt.Sprintf("%d (%s)", stores[0].ID, stores[0].Address))
-	}
-
 	var ids []cluster.StoreID
+
 	for _, s := range stores {
-		ids = append(ids, s.ID)
+		switch {
+		case len(stores) > 1 || s.Address == "":
+			ids = append(ids, s.ID)
+		case s.ID == 0:
+			return ui.Text(s.Address)
+		default:
+			return ui.Text(fmt.Sprintf("%d (%s)", s.ID, s.Address))
+		}
 	}
 
 	return ui.Text(cluster.IDList(ids))
-}
-
-// resultWords replace the names of exit codes that cannot be read alone.
-var resultWords = map[string]string{
-	ExitNo.String():          "refused",
-	ExitUsage.String():       "failed",
-	ExitCannotTell.String():  "inconclusive",
-	ExitInProgress.String():  "PD goes on",
-	ExitPartly.String():      "partly done",
-	ExitUnreachable.String(): "no PD",
-}
-
-func resultCell(o *record.Operation) ui.Cell {
-	switch o.Result {
-	case ExitDone.String():
-		return ui.Styled(cmp.Or(o.Goal, o.Result), ui.Green)
-	case record.Running:
-		return ui.Styled(o.Result, ui.Green)
-	case record.CutOff:
-		return ui.Styled(o.Result, ui.Red)
-	}
-
-	return ui.Styled(cmp.Or(resultWords[o.Result], o.Result), ui.Yellow)
-}
-
-// unfinishedLines say what goes on and what is still to do, each with its next command.
-func unfinishedLines(doc *auditDocument, flags string, now time.Time) []string {
-	inState := make(map[string][]cluster.StoreID)
-	for i := range doc.Stores {
-		s := &doc.Stores[i]
-		inState[s.State] = append(inState[s.State], s.ID)
-	}
-
-	var lines []string
-	if ids := inState[cluster.StateOffline]; len(ids) > 0 {
-		lines = append(lines, fmt.Sprintf("To follow the scale-in of %s: ebb watch %s", cluster.StoresText(ids), flags))
-	}
-
-	if r := doc.Raised; r.Faster() {
-		lines = append(lines, fmt.Sprintf("%s has sped up the scale-in for %s. Return to PD's own speed with: ebb tune restore %s",
-			r.Actor, ui.Age(now.Sub(r.Since)), flags))
-	}
-
-	if ids := inState[cluster.StateTombstone]; len(ids) > 0 {
-		lines = append(lines, fmt.Sprintf("To delete the data of %s: ebb prune %s", cluster.StoresText(ids), flags))
-	}
-
-	for i := range doc.Hosts {
-		h := &doc.Hosts[i]
-		lines = append(lines, fmt.Sprintf("The host of %s is not clean. If it comes back: ebb prune %s",
-			cluster.StoreName(h.ID, h.Address), flags))
-	}
-
-	return lines
 }

@@ -35,7 +35,7 @@ const (
 )
 
 // goalNames are the goals of a scale-in in ebb audit.
-var goalNames = map[point]string{offline: "begun", tombstone: cluster.StateTombstone, removed: historyRemoved}
+var goalNames = map[point]string{offline: "begun", tombstone: cluster.StateTombstone, removed: "removed"}
 
 // goal is what a verb is for: a point, and the moves that lead there.
 type goal struct {

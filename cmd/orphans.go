@@ -24,22 +24,55 @@ import (
 	"ebb/topology"
 )
 
-// orphanOptions are the flags of all verbs about orphans.
-type orphanOptions struct {
+// orphanSurvey is one run of a verb about orphans. It is the operators.Remover of their removal.
+type orphanSurvey struct {
 	changeOptions
-	stores []uint
-	risks  []string
+	only  []uint
+	risks []string
 	// includeWait also removes what PD would repair by itself.
 	includeWait bool
+
+	*pdclient.Client
+	env   *Env
+	t     *target
+	snap  *cluster.Snapshot
+	flags string // of the next command
+	found orphansDocument
+	// voters are the stores that have to reach each other; none if that risk was accepted.
+	voters []cluster.StoreID
+
+	mu    sync.Mutex
+	judge operators.Judge
+	// readAt is when PD was read for the judge, and askedAt when the stores were asked, by our own clock.
+	readAt, askedAt time.Time
 }
 
-func (o *orphanOptions) register(c *cobra.Command) {
-	o.registerCluster(c)
-	c.Flags().UintSliceVar(&o.stores, "store", nil, "only the peers on these store `ID`s")
+// orphansDocument is printed by ebb orphans.
+type orphansDocument struct {
+	envelope
+	ClusterID uint64    `json:"cluster_id"`
+	ReadAt    time.Time `json:"read_at"`
+	// Regions is the number of all Regions.
+	Regions int                   `json:"regions"`
+	Stores  []operators.GoneStore `json:"stores"`
+	// Summary counts the orphans by their verdicts.
+	Summary map[string]int     `json:"summary"`
+	Orphans []operators.Orphan `json:"orphans"`
+}
+
+// newOrphanSurvey gives a command the common flags, and lets it run a verb.
+func newOrphanSurvey(env *Env, c *cobra.Command, verb func(*orphanSurvey, context.Context, []string) error) *orphanSurvey {
+	s := &orphanSurvey{env: env}
+	s.registerCluster(c)
+	c.Flags().UintSliceVar(&s.only, "store", nil, "only the peers on these store `ID`s")
+
+	c.Args = clusterArg
+	c.RunE = func(c *cobra.Command, args []string) error { return verb(s, c.Context(), args) }
+
+	return s
 }
 
 func newOrphansCommand(env *Env) *cobra.Command {
-	var opts orphanOptions
 	c := &cobra.Command{
 		Use:        "orphans [CLUSTER]",
 		Short:      "Find and remove peers on removed stores",
@@ -60,86 +93,11 @@ ebb orphans apply removes the safe orphans.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb orphans prod --store 97,98
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
-		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runOrphansList(c.Context(), env, &opts, args) },
 	}
 
-	opts.register(c)
-	opts.outputOptions.register(c)
-	c.AddCommand(newOrphansScriptCommand(env), newOrphansApplyCommand(env))
+	newOrphanSurvey(env, c, (*orphanSurvey).list).outputOptions.register(c)
 
-	return c
-}
-
-func runOrphansList(ctx context.Context, env *Env, opts *orphanOptions, args []string) error {
-	s, err := opts.survey(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	list := &render.Orphans{
-		SchemaVersion: cluster.SchemaVersion,
-		Type:          "orphans",
-		ClusterID:     s.Snapshot.Members.ClusterID,
-		PDVersion:     s.Snapshot.PDVersion,
-		ReadAt:        s.Snapshot.ReadAt,
-		Regions:       s.regions,
-		Stores:        s.Gone,
-		Summary:       operators.Summarize(s.orphans),
-		Orphans:       s.orphans,
-		Cluster:       s.flags,
-	}
-
-	if err := opts.show(ctx, env, list, list.Write); err != nil {
-		return err
-	}
-
-	s.tellLacking(ctx, env)
-
-	if len(s.orphans) == 0 {
-		return nil
-	}
-
-	n := &list.Summary
-
-	found := fmt.Errorf("%s: %d safe to remove, %d wait, %d hold, %d refuse",
-		cluster.Plural(n.Total(), "orphan peer"), n.Safe, n.Wait, n.Hold, n.Refuse)
-
-	err = s.noneSafe(found)
-	if n.Safe > 0 {
-		err = &codedError{&hintedError{found, "remove the safe ones with: ebb orphans apply " + s.flags}, ExitNo}
-	}
-
-	if opts.json() || !env.Streams.Out.IsTerminal() {
-		return err
-	}
-
-	if n.Safe > 0 { // the rest of the error is on the screen
-		env.Streams.Hint("%s", hintsOf(err)[0])
-	}
-
-	return opts.told(err)
-}
-
-// noneSafe adds to an error what to do about most of the orphans.
-func (s *orphanSurvey) noneSafe(err error) error {
-	summary := operators.Summarize(s.orphans)
-	return &codedError{&hintedError{err, render.InCluster(summary.Instead(), s.flags)}, ExitNo}
-}
-
-// tellLacking says what keeps PD from adding the replicas that Regions lack, as after a removal.
-func (s *orphanSurvey) tellLacking(ctx context.Context, env *Env) {
-	if f := diagnose.Lacking(ctx, s.target.pd, s.Snapshot, s.target.flags); f != nil {
-		env.say(kindWarning, "%s", f.Summary)
-		env.Streams.Hint("%s", f.Hint())
-	}
-}
-
-func newOrphansScriptCommand(env *Env) *cobra.Command {
-	var opts orphanOptions
-	opts.changes = true // when it is run
-
-	c := &cobra.Command{
+	script := &cobra.Command{
 		Use:   "script [CLUSTER]",
 		Short: "Write the safe removals as commands of pd-ctl",
 		Long: `Write a pd-ctl command for each SAFE orphan, for a machine without ebb. The majority was
@@ -150,39 +108,11 @@ Exit status 3 means that there are orphans, but none that is safe to remove.` +
 			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb orphans script prod
   ebb orphans script prod --store 97 > remove.sh`,
-		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runOrphansScript(c.Context(), env, &opts, args) },
 	}
 
-	opts.register(c)
+	newOrphanSurvey(env, script, (*orphanSurvey).script).changes = true // when it is run
 
-	return c
-}
-
-var errNoneSafe = errors.New("no orphan is safe to remove now")
-
-func runOrphansScript(ctx context.Context, env *Env, opts *orphanOptions, args []string) error {
-	s, err := opts.survey(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	leader, err := s.target.pd.Leader(ctx)
-	if err != nil {
-		return err
-	}
-
-	err = operators.WriteCommands(env.Streams.Out, s.Snapshot, s.orphans, s.target.pdctl(leader))
-	if err == nil && len(s.orphans) > 0 && operators.Summarize(s.orphans).Safe == 0 {
-		return s.noneSafe(errNoneSafe)
-	}
-
-	return err
-}
-
-func newOrphansApplyCommand(env *Env) *cobra.Command {
-	var opts orphanOptions
-	c := &cobra.Command{
+	apply := &cobra.Command{
 		Use:   "apply [CLUSTER]",
 		Short: "Remove the orphans that are safe to remove",
 		Long: `Show which orphans will be removed, ask, and remove them. Before each removal, ebb reads the
@@ -195,72 +125,205 @@ orphans remain, 3 that none was safe.` +
 				ExitUnreachable, ExitLocked, ExitInterrupted),
 		Example: `  ebb orphans apply prod --dry-run
   ebb orphans apply prod --store 97 --yes -o json`,
-		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			for _, risk := range opts.risks {
-				if risk != decommission.RiskNetwork {
-					return &usageError{
-						fmt.Errorf("unknown --accept-risk=%s", risk),
-						"the verdicts name the risk that can be accepted: " + decommission.RiskNetwork,
-					}
-				}
-			}
-
-			if err := opts.checkConfirmable(env); err != nil {
-				return err
-			}
-
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(runOrphansApply(c.Context(), env, &opts, r, args))
-		},
 	}
 
-	opts.register(c)
-	opts.registerConfirm(c)
-
-	c.Flags().BoolVar(&opts.includeWait, "include-wait", false,
+	s := newOrphanSurvey(env, apply, (*orphanSurvey).apply)
+	s.registerConfirm(apply)
+	registerRisks(apply, &s.risks)
+	apply.Flags().BoolVar(&s.includeWait, "include-wait", false,
 		"also remove the WAIT peers, which PD would repair by itself")
 
-	registerRisks(c, &opts.risks)
+	c.AddCommand(script, apply)
 
 	return c
 }
 
-func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *reporter, args []string) error {
-	s, err := opts.survey(ctx, env, args)
+func (s *orphanSurvey) list(ctx context.Context, args []string) error {
+	if err := s.survey(ctx, args); err != nil {
+		return err
+	}
+
+	orphans, n := s.found.Orphans, s.found.Summary
+	summary := fmt.Sprintf("%s: %d safe to remove, %d wait, %d hold, %d refuse", ui.Counted(len(orphans), "orphan peer"),
+		n[operators.Safe], n[operators.Wait], n[operators.Hold], n[operators.Refuse])
+
+	err := s.show(ctx, s.env, s.found, func(o *ui.Output) error {
+		if len(orphans) == 0 {
+			return o.Hang("", o.Paint(ui.Green,
+				"No orphan peers: none of "+ui.Counted(s.found.Regions, "Region")+" has a peer on a removed store."))
+		}
+
+		return render.Orphans(o, ui.Counted(len(orphans), "orphan peer")+" on "+s.goneStores(false), orphans)
+	})
+
+	s.tellLacking(ctx)
+
+	return cmp.Or(err, s.remain(summary))
+}
+
+// remain returns an error that says what to do about the orphans; nil if there are none.
+func (s *orphanSurvey) remain(text string) error {
+	if len(s.found.Orphans) == 0 {
+		return nil
+	}
+
+	hint := "remove the safe ones with: ebb orphans apply " + s.flags
+	if most := operators.Tallies(s.found.Orphans)[0]; most.Verdict != operators.Safe {
+		hint = most.Text + ": " + most.Instead
+	}
+
+	return &codedError{&hintedError{errors.New(text), hint}, ExitNo}
+}
+
+const noneSafe = "no orphan is safe to remove now"
+
+// goneStores names the stores of the orphans, or only those of which ebb has no address; "" if there are none.
+func (s *orphanSurvey) goneStores(withoutAddress bool) string {
+	var ids []cluster.StoreID
+
+	for _, g := range s.found.Stores {
+		if g.Address == "" || !withoutAddress {
+			ids = append(ids, g.ID)
+		}
+	}
+
+	if ids == nil {
+		return ""
+	}
+
+	return cluster.StoresInWords(ids)
+}
+
+// tellLacking says what keeps PD from adding the replicas that Regions lack, as after a removal.
+func (s *orphanSurvey) tellLacking(ctx context.Context) {
+	if f := diagnose.Lacking(ctx, s.t.pd, s.snap, s.t.flags); f != nil {
+		s.env.say(kindWarning, "%s", f.Summary)
+		s.env.say(kindHint, "%s", f.Hint())
+	}
+}
+
+func (s *orphanSurvey) script(ctx context.Context, args []string) error {
+	if err := s.survey(ctx, args); err != nil {
+		return err
+	}
+
+	leader, err := s.Leader(ctx)
 	if err != nil {
 		return err
 	}
 
-	removed, kept := opts.divide(s.orphans)
-	plan := operators.NewPlan(s.Judge, removed, &orphanPD{Client: s.target.pd, env: env, survey: s})
+	text := fmt.Appendf(nil, `# Orphan peers of cluster %d that were safe to remove at %s.
+# Run these commands within minutes: pd-ctl checks no majority. Each has to print Success!,
+# for pd-ctl ends with 0 also when PD refuses.
+`, s.found.ClusterID, s.found.ReadAt.UTC().Format(time.RFC3339))
 
-	if err := r.plan(plan, func(o *ui.Output) error {
-		return render.OrphanPlan(o, s.Judge, removed, kept, s.flags)
-	}); err != nil {
+	var changed cluster.RegionID
+
+	for _, o := range s.found.Orphans {
+		peer := fmt.Sprintf("Region %d, store %d", o.RegionID, o.StoreID)
+
+		switch {
+		case o.Verdict != operators.Safe:
+			text = fmt.Appendf(text, "# %s: %s: %s; %s\n", strings.ToUpper(o.Verdict), peer, o.Text, o.Instead)
+		case o.RegionID == changed:
+			text = fmt.Appendf(text, "# LATER: %s: the removal above changes the Region; then run ebb again\n", peer)
+		default:
+			// pd-ctl prefers the PD of its environment, and takes its input for more arguments.
+			text = fmt.Appendf(text, "PD_ADDR= %s operator add remove-peer %d %d </dev/null  # %d of %d voters are live\n",
+				s.t.pdctl(leader), o.RegionID, o.StoreID, o.Votes.Live, o.Votes.Voters)
+			changed = o.RegionID
+		}
+	}
+
+	if _, err := s.env.Streams.Out.Write(text); err != nil || changed != 0 {
 		return err
 	}
 
-	switch {
-	case len(s.orphans) == 0:
-		r.line("no Region has a peer on a removed store")
-		return nil
-	case len(removed) == 0:
-		return s.noneSafe(errNoneSafe)
+	return s.remain(noneSafe)
+}
+
+func (s *orphanSurvey) apply(ctx context.Context, args []string) error {
+	if slices.ContainsFunc(s.risks, func(risk string) bool { return risk != decommission.RiskNetwork }) {
+		return &usageError{errors.New("unknown --accept-risk"), "the only risk that can be accepted is network"}
 	}
 
-	apply, err := opts.ask(ctx, r, func() (bool, error) {
-		return env.Prompter.TypedConfirm(ctx, "remove "+cluster.Plural(len(removed), "peer"),
-			strconv.Itoa(len(removed)))
-	})
-	if err != nil || !apply {
+	if err := s.checkConfirmable(s.env); err != nil {
 		return err
 	}
 
+	r := newReporter(s.env, &s.outputOptions)
+	if err := s.survey(ctx, args); err != nil {
+		return err
+	}
+
+	q := s.question()
+	if len(q.plan.Steps) == 0 {
+		r.line("nothing to remove")
+
+		return r.end(cmp.Or(r.plan(q.plan, q.text), s.remain(noneSafe)))
+	}
+
+	if err := s.confirm(ctx, r, q); err != nil {
+		return r.end(err)
+	}
+
+	return r.end(s.remove(ctx, r, q.plan))
+}
+
+// question plans the removals. Only their very number is a yes.
+func (s *orphanSurvey) question() *question {
+	plan := planOn(operators.VerbApply, s.snap)
+	plan.SideBySide = 8 // no removal moves data
+
+	var removed, kept []operators.Orphan
+
+	for _, o := range s.found.Orphans {
+		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && s.includeWait {
+			removed = append(removed, o)
+			plan.Add(o.Step(s))
+		} else {
+			kept = append(kept, o)
+		}
+	}
+
+	ask := func(ctx context.Context) (bool, error) {
+		return s.env.Prompter.TypedConfirm(ctx, "remove "+ui.Counted(len(removed), "peer"), strconv.Itoa(len(removed)))
+	}
+
+	text := func(o *ui.Output) error {
+		title := fmt.Sprintf("Remove %s from cluster %d", ui.Counted(len(removed), "orphan peer"), plan.ClusterID)
+		err := render.Orphans(o, title, removed)
+
+		if len(removed) > 0 {
+			fmt.Fprintf(o, "\n%s\n\n", strings.Join(ui.Wrap(s.consequences(), o.Width()), "\n"))
+		}
+
+		return cmp.Or(err, render.Orphans(o, ui.Counted(len(kept), "peer")+" not removed", kept))
+	}
+
+	return &question{plan: plan, document: plan, text: text, ask: ask}
+}
+
+func (s *orphanSurvey) consequences() string {
+	text := "This cannot be undone. "
+
+	if stores := s.goneStores(true); stores != "" {
+		text += "ebb has no address of " + stores + ", and cannot tell whether a process still runs there. " +
+			"These votes are not counted. "
+	}
+
+	if why := s.snap.Stopped(); why != "" {
+		return text + "PD adds no new replicas: " + why + "."
+	}
+
+	return text + "PD adds a new replica where a rule asks for one and a store can take it."
+}
+
+// remove makes the removals, and says how many orphans remain.
+func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Plan) error {
 	gone := 0
 
-	err = env.apply(ctx, s.target, r, plan, func(o change.Outcome) {
+	err := s.env.apply(ctx, s.t, r, plan, func(o change.Outcome) {
 		if o.Result == change.Done {
 			gone++
 		}
@@ -276,303 +339,209 @@ func runOrphansApply(ctx context.Context, env *Env, opts *orphanOptions, r *repo
 	through, end := lastly(ctx)
 	defer end()
 
-	s.tellLacking(through, env)
+	s.tellLacking(through)
 
-	return s.remaining(len(s.orphans)-gone, ctx.Err())
-}
-
-// divide returns the orphans that are to go, and the others.
-func (o *orphanOptions) divide(orphans []operators.Orphan) (removed, kept []operators.Orphan) {
-	for _, orphan := range orphans {
-		if orphan.Verdict == operators.Safe || orphan.Verdict == operators.Wait && o.includeWait {
-			removed = append(removed, orphan)
-		} else {
-			kept = append(kept, orphan)
-		}
-	}
-
-	return removed, kept
-}
-
-// remaining says how many orphans are left; nil if none is.
-func (s *orphanSurvey) remaining(n int, interrupted error) error {
-	if n == 0 {
+	if gone == len(s.found.Orphans) {
 		return nil
 	}
 
-	text := fmt.Sprintf("%s: %s removed, %d remain", operators.VerbApply,
-		cluster.Plural(len(s.orphans)-n, "orphan peer"), n)
+	err = fmt.Errorf("%s: %s removed, %d remain", plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
 
-	if interrupted != nil {
-		text += "; interrupted"
-	}
-
-	return &codedError{
-		&hintedError{errors.New(text), "run the same command again: it checks the remaining peers again, and continues"},
-		ExitPartly,
-	}
-}
-
-// orphanSurvey is what was found about the orphans of a cluster.
-type orphanSurvey struct {
-	*operators.Judge
-	target  *target
-	flags   string // of the next command
-	regions int    // of the whole cluster
-	// voters are the stores that have to reach each other; none if that risk was accepted.
-	voters  []cluster.StoreID
-	orphans []operators.Orphan
+	return &codedError{&hintedError{err, "run the same command again: it checks the remaining peers, and continues"}, ExitPartly}
 }
 
 // survey finds and judges the orphans. PD's count of the peers on each store says whether there
 // are any, so only their Regions are read.
-func (o *orphanOptions) survey(ctx context.Context, env *Env, args []string) (*orphanSurvey, error) {
-	t, err := o.open(env, args)
-	if err != nil {
-		return nil, err
+func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
+	if s.t, err = s.open(s.env, args); err != nil {
+		return err
 	}
 
-	t.warn(env)
+	s.Client, s.flags = s.t.pd, s.t.flags
+	s.t.warn(s.env)
+
 	var stats *cluster.RegionStats
 
-	err = env.readKnown(ctx, t, func() (err error) {
-		stats, err = t.pd.RegionStats(ctx)
+	err = s.env.readKnown(ctx, s.t, func() (err error) {
+		stats, err = s.RegionStats(ctx)
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look for orphan peers: %w", err)
+		return fmt.Errorf("look for orphan peers: %w", err)
 	}
 
 	if stats.Regions == 0 {
-		return nil, &codedError{
-			&hintedError{
-				errors.New("look for orphan peers: PD knows no Region"),
-				"run the command again when the stores have sent heartbeats",
-			},
-			ExitCannotTell,
-		}
+		return cannotTell(errors.New("PD knows no Region"), "run the command again when the stores have sent heartbeats")
 	}
 
 	// Read the stores last: one that has joined meanwhile has no orphans.
-	snap, err := env.snapshot(ctx, t)
-	if err != nil {
-		return nil, err
+	if s.snap, err = s.env.snapshot(ctx, s.t); err != nil {
+		return err
 	}
 
-	s := &orphanSurvey{target: t, flags: t.flags, regions: stats.Regions}
-	in := operators.Reading{Snapshot: snap, Gone: operators.GoneStores(stats, snap.Stores)}
+	regions, err := s.readRegions(ctx, stats)
+	if err != nil {
+		return err
+	}
 
-	if len(o.stores) > 0 {
-		if in.Gone, err = o.only(in.Gone, snap); err != nil {
-			return nil, err
+	s.judge.Operators, err = s.Operators(ctx, "")
+	if err = cmp.Or(err, s.judge.Read(s.snap)); err != nil {
+		return &codedError{err, ExitCannotTell}
+	}
+
+	if stats.Leaders() < stats.Regions {
+		status, err := s.Status(ctx)
+		s.judge.Starting = err == nil && s.snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
+	}
+
+	s.askStores(ctx)
+
+	orphans := s.judge.Orphans(regions)
+	summary := map[string]int{operators.Safe: 0, operators.Wait: 0, operators.Hold: 0, operators.Refuse: 0}
+
+	for i := range orphans {
+		o := &orphans[i]
+		o.Instead = strings.Replace(o.Instead, "ebb orphans apply", "ebb orphans apply "+s.flags, 1)
+		summary[o.Verdict]++
+	}
+
+	s.found = orphansDocument{
+		head("orphans"), s.snap.Members.ClusterID, s.snap.ReadAt, stats.Regions, s.judge.Gone, summary, orphans,
+	}
+
+	return nil
+}
+
+// readRegions finds the removed stores that are meant, and returns the Regions of each one.
+func (s *orphanSurvey) readRegions(ctx context.Context, stats *cluster.RegionStats) (all [][]cluster.Region, _ error) {
+	for _, id := range s.only {
+		if store := s.snap.Store(cluster.StoreID(id)); !store.Gone() {
+			return nil, &usageError{
+				fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans", id, store.StateName),
+				"take it out with ebb scale-in; if its host is lost for good, with ebb force-remove",
+			}
 		}
 
-		s.flags += " --store " + strings.Trim(strings.ReplaceAll(fmt.Sprint(o.stores), " ", ","), "[]")
+		s.flags += fmt.Sprint(" --store ", id)
 	}
 
-	regions, err := regionsOn(ctx, t, in.Gone)
-	if err != nil {
-		return nil, err
-	}
+	s.judge.Gone = slices.DeleteFunc(operators.GoneStores(stats, s.snap.Stores), func(g operators.GoneStore) bool {
+		return len(s.only) > 0 && !slices.Contains(s.only, uint(g.ID))
+	})
 
-	if in.Operators, err = t.pd.Operators(ctx, ""); err != nil {
-		return nil, &codedError{fmt.Errorf("judge orphan peers: read operators: %w", err), ExitCannotTell}
-	}
+	for _, g := range s.judge.Gone {
+		var regions []cluster.Region
 
-	if status, err := t.pd.Status(ctx); err == nil && stats.Leaders() < stats.Regions {
-		in.Starting = !status.StartTime.IsZero() && snap.ReadAt.Sub(status.StartTime) < cluster.CollectTimeout
-	}
-
-	if len(o.risks) == 0 {
-		s.voters = votersOf(regions)
-	}
-
-	s.askStores(ctx, env, &in)
-
-	if s.Judge, err = operators.NewJudge(in); err != nil {
-		return nil, &codedError{err, ExitCannotTell}
-	}
-
-	s.orphans = s.Orphans(regions)
-
-	return s, nil
-}
-
-// askStores adds what PD does not know: which removed stores still run, and which others are cut off.
-func (s *orphanSurvey) askStores(ctx context.Context, env *Env, in *operators.Reading) {
-	in.Gone = slices.Clone(in.Gone) // an earlier reading can be in use
-	env.findProcesses(ctx, s.target, in.Snapshot, in.Gone)
-
-	if len(s.voters) > 0 {
-		in.Unreached = env.unreached(ctx, s.target, in.Snapshot, s.voters)
-	}
-}
-
-// only returns the stores of --store.
-func (o *orphanOptions) only(gone []operators.GoneStore, snap *cluster.Snapshot) ([]operators.GoneStore, error) {
-	for _, id := range o.stores {
-		if s := snap.Store(cluster.StoreID(id)); !s.Gone() {
-			return nil, &usageError{fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans", id,
-				s.StateName),
-				"take it out with ebb scale-in; if its host is lost for good, with ebb force-remove"}
-		}
-	}
-
-	return slices.DeleteFunc(gone, func(g operators.GoneStore) bool {
-		return !slices.Contains(o.stores, uint(g.ID))
-	}), nil
-}
-
-// regionsOn returns the Regions with a peer on one of the stores.
-func regionsOn(ctx context.Context, t *target, stores []operators.GoneStore) ([]cluster.Region, error) {
-	var regions []cluster.Region
-	seen := make(map[cluster.RegionID]bool)
-	for _, g := range stores {
-		for r, err := range t.pd.CountedRegionsOfStore(ctx, g.ID, g.Peers) {
+		for r, err := range s.CountedRegionsOfStore(ctx, g.ID, g.Peers) {
 			if err != nil {
 				return nil, fmt.Errorf("read the Regions of store %d: %w", g.ID, err)
 			}
 
-			if !seen[r.ID] {
-				seen[r.ID] = true
-				regions = append(regions, r)
+			regions = append(regions, r)
+
+			for _, p := range r.Peers {
+				if p.Role != cluster.Learner && len(s.risks) == 0 && !slices.Contains(s.voters, p.StoreID) {
+					s.voters = append(s.voters, p.StoreID)
+				}
 			}
 		}
+
+		all = append(all, regions)
 	}
 
-	return regions, nil
+	return all, nil
 }
 
-// votersOf returns the stores of all voters.
-func votersOf(regions []cluster.Region) []cluster.StoreID {
-	var stores []cluster.StoreID
-	for i := range regions {
-		for _, p := range regions[i].Peers {
-			if p.Role != cluster.Learner && !slices.Contains(stores, p.StoreID) {
-				stores = append(stores, p.StoreID)
-			}
-		}
-	}
-
-	return stores
-}
-
-// findProcesses notes which of the removed stores still have a process that answers. PD knows
-// the address of a Tombstone, and the record of ebb those of the stores that it took out. Any
-// other store can be a node of the topology that PD does not know.
-func (e *Env) findProcesses(ctx context.Context, t *target, snap *cluster.Snapshot, gone []operators.GoneStore) {
-	if len(gone) == 0 {
+// askStores tells the judge what PD does not know: which removed stores still run, and which others are
+// cut off. PD has the address of a Tombstone store, and the record of ebb those of the stores that it took
+// out. Any other store can be a node of the topology that PD does not know.
+func (s *orphanSurvey) askStores(ctx context.Context) {
+	if len(s.judge.Gone) == 0 {
 		return
 	}
 
-	remembered, err := e.leaving(ctx, t, clusterIDOf(snap))
+	remembered, err := s.env.leaving(ctx, s.t, clusterIDOf(s.snap))
 	if err != nil {
-		e.say(kindWarning, "addresses of stores that left are not known: %v", err)
+		s.env.say(kindWarning, "addresses of stores that left are not known: %v", err)
 	}
 
-	var missing []string
-	for _, n := range topology.MatchStores(t.topology, snap.Stores).Nodes {
+	var unknown []string
+
+	for _, n := range topology.MatchStores(s.t.topology, s.snap.Stores).Nodes {
 		if n.Missing() {
-			missing = append(missing, n.Address())
+			unknown = append(unknown, n.Address())
 		}
 	}
 
-	awaited := len(t.awaitedNodes(snap)) > 0
+	runs := func(address string) bool {
+		reused := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
+
+		return !slices.ContainsFunc(s.snap.Stores, reused) && s.env.portState(ctx, address) == decommission.PortOpen
+	}
+
+	s.judge.Gone = slices.Clone(s.judge.Gone) // an earlier judge can be at work
 
 	var wg sync.WaitGroup
-	for i := range gone {
-		g := &gone[i]
+
+	for i := range s.judge.Gone {
+		g := &s.judge.Gone[i]
 		g.Address = cmp.Or(g.Address, remembered[g.ID].Address)
+
 		addresses := []string{g.Address}
 		if g.Address == "" {
-			addresses, g.Awaited = missing, awaited
+			addresses, g.Awaited = unknown, len(s.t.awaitedNodes(s.snap)) > 0
 		}
 
-		wg.Go(func() { g.Answers = cmp.Or(e.answering(ctx, snap, addresses), g.Answers) })
+		wg.Go(func() { g.Runs = g.Runs || slices.ContainsFunc(addresses, runs) })
 	}
 
 	wg.Wait()
+
+	s.judge.Unreached = s.env.unreached(ctx, s.t, s.snap, s.voters)
 }
 
-// answering returns an address at which a process answers that is no store of PD; "" if there is none.
-func (e *Env) answering(ctx context.Context, snap *cluster.Snapshot, addresses []string) string {
-	for _, address := range addresses {
-		reused := slices.ContainsFunc(snap.Stores, func(s cluster.Store) bool {
-			return !s.Gone() && s.Address == address
-		})
-		if !reused && e.portState(ctx, address) == decommission.PortOpen {
-			return address
-		}
+// Latest reads again what is too old: a person can take hours to answer, and thousands of removals
+// minutes. Asking the stores can take seconds, so PD is read last: its reading has to be well below the
+// 20 s after which a silent store is not live.
+func (s *orphanSurvey) Latest(ctx context.Context) (operators.Judge, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.env.Now().Sub(s.readAt) < 2*time.Second {
+		return s.judge, nil
 	}
 
-	return ""
+	if s.env.Now().Sub(s.askedAt) >= 10*time.Second {
+		s.askStores(ctx)
+		s.askedAt = s.env.Now()
+	}
+
+	began := s.env.Now()
+
+	snap, err := s.env.snapshot(ctx, s.t)
+	if err == nil {
+		err = s.judge.Read(snap)
+	}
+
+	if err == nil {
+		s.snap, s.readAt = snap, began
+	}
+
+	return s.judge, err
 }
+
+// Sleep is part of operators.Remover.
+func (s *orphanSurvey) Sleep(ctx context.Context, d time.Duration) error { return s.env.Sleep(ctx, d) }
 
 // awaitedNodes are the stores that the topology has and PD does not know, but for those that
 // are on their way out.
-func (t *target) awaitedNodes(snap *cluster.Snapshot) (nodes []topology.Node) {
-	for _, n := range topology.MatchStores(t.topology, snap.Stores).Nodes {
-		if n.Missing() && n.Instance.Role.IsStore() && !n.Instance.Offline {
-			nodes = append(nodes, n)
-		}
-	}
-
-	return nodes
+func (t *target) awaitedNodes(snap *cluster.Snapshot) []topology.Node {
+	return slices.DeleteFunc(topology.MatchStores(t.topology, snap.Stores).Nodes, func(n topology.Node) bool {
+		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
+	})
 }
 
 // restartOf says how to let a store register with PD again.
 func restartOf(n *topology.Node) string {
 	return fmt.Sprintf("on %s run systemctl restart %s", n.Instance.ManageHost, n.Instance.Unit)
 }
-
-// orphanPD is PD as the removals see it.
-type orphanPD struct {
-	*pdclient.Client
-	env    *Env
-	survey *orphanSurvey
-
-	mu    sync.Mutex
-	judge *operators.Judge // the latest one
-	// readAt is when PD was read for it, and askedAt when the stores were asked, by our own clock.
-	readAt, askedAt time.Time
-}
-
-// How old a reading can be when an operator is created. That of PD is well below the 20 s after which a
-// silent store is not live. Asking the stores themselves can take seconds.
-const (
-	storesAge  = 2 * time.Second
-	answersAge = 10 * time.Second
-)
-
-// Judge reads again what is too old: a person can take hours to answer, and thousands of removals minutes.
-func (p *orphanPD) Judge(ctx context.Context) (*operators.Judge, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	if p.judge != nil && p.env.Now().Sub(p.readAt) < storesAge {
-		return p.judge, nil
-	}
-
-	in := cmp.Or(p.judge, p.survey.Judge).Reading
-	if p.env.Now().Sub(p.askedAt) >= answersAge {
-		p.survey.askStores(ctx, p.env, &in)
-		p.askedAt = p.env.Now()
-	}
-
-	p.readAt = p.env.Now()
-	snap, err := p.env.snapshot(ctx, p.survey.target)
-	if err != nil {
-		return nil, fmt.Errorf("read the cluster again: %w", err)
-	}
-
-	in.Snapshot = snap
-	judge, err := operators.NewJudge(in)
-	if err == nil {
-		p.judge = judge
-	}
-
-	return judge, err
-}
-
-// Sleep is part of operators.PD.
-func (p *orphanPD) Sleep(ctx context.Context, d time.Duration) error { return p.env.Sleep(ctx, d) }

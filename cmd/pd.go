@@ -1,6 +1,10 @@
 package cmd
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
+
+	"ebb/topology"
+)
 
 func newPDCommand(env *Env) *cobra.Command {
 	c := &cobra.Command{
@@ -16,4 +20,12 @@ schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
 	c.AddCommand(newPDHealthCommand(env), newPDBackupCommand(env), newPDRestoreCommand(env), newPDResumeCommand(env))
 
 	return c
+}
+
+func pdNames(instances []*topology.Instance) (names []string) {
+	for _, in := range instances {
+		names = append(names, in.ID)
+	}
+
+	return names
 }

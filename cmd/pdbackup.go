@@ -1,17 +1,18 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"ebb/cmd/render"
 	"ebb/internal/metadata"
 	"ebb/internal/ui"
 )
@@ -23,8 +24,15 @@ type pdBackupOptions struct {
 	every, keep time.Duration
 }
 
+// pdBackupDocument is printed by ebb pd backup for each backup.
+type pdBackupDocument struct {
+	envelope
+	metadata.Contents
+}
+
 func newPDBackupCommand(env *Env) *cobra.Command {
 	var opts pdBackupOptions
+
 	c := &cobra.Command{
 		Use:   "backup [CLUSTER]",
 		Short: "Save PD's metadata, once or all the time",
@@ -38,45 +46,37 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 		Example: `  ebb pd backup prod --dir /var/lib/ebb
   ebb pd backup prod --dir /var/lib/ebb --every 1m`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runPDBackup(c.Context(), env, &opts, args) },
+		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
 	}
 
 	opts.registerCluster(c)
 	opts.outputOptions.register(c)
 	registerDir(c, &opts.dir)
 
-	c.Flags().DurationVar(&opts.every, "every", 0,
-		"go on until stopped, with this time between two backups (0: make one)")
-
-	c.Flags().DurationVar(&opts.keep, "keep", 7*24*time.Hour, "delete files that are older; the newest one stays")
+	f := c.Flags()
+	f.DurationVar(&opts.every, "every", 0, "go on until stopped, with this time between two backups (0: make one)")
+	f.DurationVar(&opts.keep, "keep", 7*24*time.Hour, "delete files that are older; the newest one stays")
 
 	return c
 }
 
-// registerDir is for the verbs that work with backups.
 func registerDir(c *cobra.Command, dir *string) {
 	c.Flags().StringVar(dir, "dir", "", "`DIRECTORY` of the backups (default ~/.local/state/ebb/metadata)")
 	_ = c.MarkFlagDirname("dir") // the flag exists
 }
 
-// pdBackupDocument is printed by ebb pd backup for each backup.
-type pdBackupDocument struct {
-	envelope
-	render.Backup
-}
-
-func runPDBackup(ctx context.Context, env *Env, opts *pdBackupOptions, args []string) error {
+func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) error {
 	for {
-		err := opts.save(ctx, env, args)
-		if opts.every == 0 {
+		err := o.save(ctx, env, args)
+		if o.every == 0 {
 			return err
 		}
 
 		if err != nil && ctx.Err() == nil {
-			env.say(kindWarning, "%v; trying again in %s", err, opts.every)
+			env.say(kindWarning, "%v; trying again in %s", err, o.every)
 		}
 
-		if env.Sleep(ctx, opts.every) != nil {
+		if env.Sleep(ctx, o.every) != nil {
 			return nil //nolint:nilerr // an interrupt is how this command ends
 		}
 	}
@@ -90,74 +90,41 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 	}
 	defer t.pd.Close()
 
-	dir := o.dir
-	if dir == "" {
-		dir = env.metadataDir()
-	} else if err := env.linkBackups(dir); err != nil {
-		env.say(kindWarning, "ebb pd restore will need --dir %s: %v", dir, err)
+	if o.dir != "" {
+		if err := env.linkBackups(o.dir); err != nil && !errors.Is(err, os.ErrExist) {
+			env.say(kindWarning, "ebb pd restore will need --dir %s: %v", o.dir, err)
+		}
 	}
 
-	saved, err := env.saveMetadata(ctx, t, dir, o.keep)
+	saved, err := env.saveMetadata(ctx, t, cmp.Or(o.dir, env.metadataDir()), o.keep)
 	if err != nil {
 		return err
 	}
 
 	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) error {
-		return render.BackupSaved(out, saved)
+		return out.Hang("", ui.Clean("Saved PD's metadata in "+saved.String()))
 	})
 }
 
-// metadataDir is where backups are unless --dir says otherwise.
-func (e *Env) metadataDir() string { return filepath.Join(e.stateDir(), "metadata") }
-
-// linkBackups leaves a link to a directory with backups, so that a restore finds it.
-func (e *Env) linkBackups(dir string) error {
-	dir, err := filepath.Abs(dir)
+// saveMetadata saves the keys of PD's etcd. It deletes the old backups first, for the disk can be full.
+func (e *Env) saveMetadata(
+	ctx context.Context, t *target, dir string, keep time.Duration,
+) (saved metadata.Contents, err error) {
+	b, err := metadata.Take(ctx, t.pd, e.Now)
 	if err != nil {
-		return err
+		return saved, err
 	}
 
-	link := filepath.Join(e.metadataDir(), strings.ReplaceAll(dir, "/", "_"))
-
-	if err := os.MkdirAll(e.metadataDir(), 0o700); err != nil {
-		return err
-	}
-
-	if err := os.Symlink(dir, link); !errors.Is(err, os.ErrExist) {
-		return err
-	}
-
-	return nil
-}
-
-// saveMetadata saves all keys of PD's etcd, and deletes what was saved long ago.
-func (e *Env) saveMetadata(ctx context.Context, t *target, dir string, keep time.Duration) (render.Backup, error) {
-	found, revision, err := t.pd.AllKeys(ctx)
-	if err != nil {
-		return render.Backup{}, err
-	}
-
-	keys := make([]metadata.Key, len(found))
-	for i, kv := range found {
-		keys[i] = metadata.Key{Key: kv.Key, Value: kv.Value, Leased: kv.Lease != 0}
-	}
-
-	b, err := metadata.New(keys, revision, e.Now())
-	if err != nil {
-		return render.Backup{}, err
-	}
-
-	if err := metadata.Expire(dir, b.ClusterID, e.Now().Add(-keep)); err != nil {
+	if err := metadata.Expire(dir, b.ClusterID, b.Time.Add(-keep)); err != nil {
 		e.say(kindWarning, "delete old backups: %v", err)
 	}
 
 	path, err := b.Write(dir)
-	if err != nil {
-		return render.Backup{}, fmt.Errorf("save the metadata: %w", err)
-	}
 
-	return render.NewBackup(path, b), nil
+	return b.Contents(path), err
 }
+
+const saveTimeout = 30 * time.Second
 
 // saveBefore saves the metadata before steps that cannot be undone. Without a backup the change
 // goes on: it was decided on other grounds.
@@ -170,4 +137,48 @@ func (e *Env) saveBefore(ctx context.Context, t *target) {
 	}
 }
 
-const saveTimeout = 30 * time.Second
+// metadataDir is where backups are unless --dir says otherwise.
+func (e *Env) metadataDir() string { return filepath.Join(e.stateDir(), "metadata") }
+
+// linkBackups leaves a link to a directory with backups, so that a restore finds it.
+func (e *Env) linkBackups(dir string) error {
+	dir, err := filepath.Abs(dir)
+	link := filepath.Join(e.metadataDir(), strings.ReplaceAll(dir, "/", "_"))
+
+	return cmp.Or(err, os.MkdirAll(e.metadataDir(), 0o700), os.Symlink(dir, link))
+}
+
+// findBackups returns the backups in a directory and behind the links of linkBackups, the newest
+// first. With the id 0 they have to be of one cluster.
+func findBackups(dir string, clusterID uint64) ([]string, error) {
+	paths, err := metadata.List(dir, clusterID)
+	links, _ := filepath.Glob(filepath.Join(dir, "_*")) // the pattern is well formed
+
+	for _, link := range links {
+		other, _ := os.Readlink(link)
+		if all, _ := metadata.List(link, 0); len(all) == 0 && other != "" {
+			err = fmt.Errorf("ebb pd backup has saved to %s, and there is no backup now", other)
+		}
+
+		more, _ := metadata.List(other, clusterID)
+		paths = append(paths, more...)
+	}
+
+	slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(filepath.Base(b), filepath.Base(a)) })
+
+	const choose = "name the backup with --backup, or its directory with --dir"
+
+	switch {
+	case err != nil:
+		return nil, cannotTell(err, "is it mounted? Otherwise "+choose)
+	case len(paths) == 0:
+		return nil, &usageError{errors.New("no backup of this cluster in " + dir), choose}
+	case metadata.ClusterOf(paths[0]) != metadata.ClusterOf(paths[len(paths)-1]):
+		return nil, &usageError{
+			errors.New("there are backups of several clusters"),
+			"choose one with --backup or --cluster-id",
+		}
+	}
+
+	return paths, nil
+}

@@ -3,11 +3,9 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,8 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/cmd/render"
 	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/finding"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
 	"ebb/internal/ui"
@@ -25,30 +25,44 @@ import (
 	"ebb/topology"
 )
 
-type pdRestoreOptions struct {
+// pdRestore is one run of ebb pd restore.
+type pdRestore struct {
 	changeOptions
 	sshOptions
 	dir, file  string
 	portOffset int
 	risks      []string
+
+	env     *Env
+	r       *reporter
+	t       *target
+	restore *metadata.Restore
+	plan    *change.Plan
+	token   string // of the new PDs
+
+	// pds are those of the topology, without the lost machines.
+	pds []*topology.Instance
+	// hosts is nil without a login, and noLogin says why. A person then makes the steps on the hosts.
+	hosts   hostDialer
+	noLogin error
 }
 
 const (
 	verbPDRestore  = "pd restore"
 	riskOldData    = "old-data"
 	riskMissingPDs = "missing-pds"
-
-	defaultPortOffset = 10000
 )
 
 func newPDRestoreCommand(env *Env) *cobra.Command {
-	var opts pdRestoreOptions
+	x := &pdRestore{env: env}
+	x.r = newReporter(env, &x.outputOptions)
+
 	c := &cobra.Command{
 		Use:   "restore [CLUSTER]",
 		Short: "Restore PD's metadata when all PDs are lost",
 		Long: `Write a backup of PD's metadata into new, empty PDs. TiKV keeps running and keeps its
 data. ebb takes the latest backup that it finds, shows the steps, and does them on the hosts
-of PD. --dry-run shows them with their commands. Where ebb cannot log in, run these by hand.
+of PD. Where ebb cannot log in, start and stop the PDs by hand, as docs/metadata.md says.
 With -u, ebb only writes the backup into the new PDs at that address.
 
 The new PDs first use another port (12379 in place of 2379), because a running TiKV panics
@@ -61,25 +75,17 @@ An interrupted restore can be started again with the same command.` +
 		Example: `  ebb pd restore prod --dry-run
   ebb pd restore prod --dir /var/lib/ebb`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := opts.checkConfirmable(env); err != nil {
-				return err
-			}
-
-			return runPDRestore(c.Context(), env, &opts, args)
-		},
+		RunE: func(c *cobra.Command, args []string) error { return x.r.end(x.run(c.Context(), args)) },
 	}
 
-	opts.registerCluster(c)
-	opts.registerConfirm(c)
-	opts.sshOptions.register(c)
-	registerDir(c, &opts.dir)
-	c.Flags().StringVar(&opts.file, "backup", "", "restore this `FILE` (default: the latest one)")
-
-	c.Flags().IntVar(&opts.portOffset, "port-offset", defaultPortOffset,
-		"the new PDs first use a port that is `N` above their own")
-
-	registerRisks(c, &opts.risks)
+	x.registerCluster(c)
+	x.registerConfirm(c)
+	x.sshOptions.register(c)
+	registerDir(c, &x.dir)
+	registerRisks(c, &x.risks)
+	c.Flags().BoolVarP(&x.verbose, "verbose", "v", false, "also list the checks that passed")
+	c.Flags().StringVar(&x.file, "backup", "", "restore this `FILE` (default: the latest one)")
+	c.Flags().IntVar(&x.portOffset, "port-offset", 10000, "the new PDs first use a port that is `N` above their own")
 
 	return c
 }
@@ -88,247 +94,7 @@ func registerRisks(c *cobra.Command, risks *[]string) {
 	c.Flags().StringSliceVar(risks, "accept-risk", nil, "go on in spite of the refusal that names this `RISK`")
 }
 
-// pdRestoreDocument is printed by ebb pd restore before it changes anything.
-type pdRestoreDocument struct {
-	envelope
-	render.Restore
-}
-
-// restore is one run of ebb pd restore.
-type restore struct {
-	env  *Env
-	opts *pdRestoreOptions
-	r    *reporter
-	// t is the cluster at its own ports, fresh the new PDs at theirs.
-	t, fresh *target
-	file     string
-	plan     *metadata.Plan
-	shown    render.Restore
-	hosts    pdHosts
-	// newer are the stores of the topology that the backup lacks.
-	newer []*topology.Instance
-	// overSSH: ebb has logged in to the hosts of PD. Otherwise a person does the steps there.
-	overSSH bool
-}
-
-func runPDRestore(ctx context.Context, env *Env, opts *pdRestoreOptions, args []string) error {
-	t, err := opts.open(env, args)
-	if err != nil {
-		return err
-	}
-
-	t.quiet = true // new PDs have another cluster id, and say so
-	x := &restore{env: env, opts: opts, t: t, r: newReporter(env, &opts.outputOptions)}
-	if t.topology != nil {
-		x.hosts = pdHosts{topology: t.topology, pds: t.topology.WithRole(topology.RolePD), portOffset: opts.portOffset}
-	}
-
-	if err := x.load(); err != nil {
-		return err
-	}
-
-	x.hosts.token = "ebb-" + x.shown.Backup.Began.UTC().Format("20060102T150405")
-
-	var noLogin error
-
-	if t.topology != nil && len(opts.pd) == 0 {
-		x.hosts.dialer = env.Hosts(t, &opts.sshOptions)
-		defer x.hosts.dialer.Close()
-
-		noLogin = x.hosts.connect(ctx, env, x.accepted(riskMissingPDs))
-		x.overSSH = noLogin == nil
-	}
-
-	if noLogin != nil {
-		x.shown.Warnings = append(x.shown.Warnings, "ebb cannot do the steps on the hosts: "+noLogin.Error())
-	}
-
-	return x.run(ctx, noLogin)
-}
-
-// run shows the steps that are due, and makes those that it can. noLogin is why a person has to make those on
-// the hosts.
-func (x *restore) run(ctx context.Context, noLogin error) (err error) {
-	if x.fresh, err = x.openFresh(); err != nil {
-		return err
-	}
-
-	first, err := x.next(ctx)
-	if err != nil {
-		return err
-	}
-
-	steps := x.steps()
-	x.shown.Steps = x.show(steps, first)
-
-	err = x.opts.show(ctx, x.env, pdRestoreDocument{head("pd-restore"), x.shown}, func(o *ui.Output) error {
-		return render.RestorePlan(o, &x.shown, x.opts.dryRun || !x.overSSH)
-	})
-	if err != nil {
-		return err
-	}
-
-	question := "Write this backup into the new PDs?"
-	switch {
-	case x.overSSH:
-		question = "Do these steps?"
-	case first > stepWrite, first < stepWrite && x.opts.dryRun:
-		return nil
-	case first < stepWrite:
-		return cannotTell(noLogin,
-			strings.Join(append(hintsOf(noLogin), "or do the steps above by hand, in their order"), "; "))
-	}
-
-	ok, err := x.opts.ask(ctx, x.r, func() (bool, error) { return x.env.Prompter.Confirm(ctx, question) })
-	if err != nil || !ok {
-		return err
-	}
-
-	done, err := x.apply(ctx, steps, first)
-	if err != nil || x.opts.json() {
-		return err
-	}
-
-	x.r.line("The backup is in PD. Go on:")
-
-	return render.RestoreSteps(x.env.Streams.Out, x.show(steps, first+done), true)
-}
-
-func (x *restore) accepted(risk string) bool { return slices.Contains(x.opts.risks, risk) }
-
-// load reads the backup and makes the plan.
-func (x *restore) load() (err error) {
-	known := x.opts.clusterID // 0 if this machine does not know the cluster
-	if known == 0 && x.t.file != nil {
-		if known, err = record.ClusterOf(x.env.stateDir(), x.t.file.Path); err != nil {
-			return err
-		}
-	}
-
-	before := ""
-
-	if x.file = x.opts.file; x.file == "" {
-		if x.file, before, err = x.latest(known); err != nil {
-			return err
-		}
-	}
-
-	other := "choose another one with --backup"
-	if before != "" {
-		other = "to take the one before it: --backup " + sshexec.Quote(before)
-	}
-
-	backup, err := metadata.Read(x.file)
-	if err != nil {
-		return refused(fmt.Errorf("the backup cannot be used: %w", err), other)
-	}
-
-	x.newer = storesNotIn(backup, x.t.topology)
-	if err := x.belongs(backup, known); err != nil {
-		return err
-	}
-
-	now := x.env.Now()
-	if x.plan, err = metadata.NewPlan(backup, now); err != nil {
-		return refused(fmt.Errorf("%s: %w", x.file, err), other)
-	}
-
-	x.shown = render.Restore{
-		Backup:     render.NewBackup(x.file, backup),
-		AgeSeconds: now.Sub(backup.Time).Seconds(),
-		Warnings:   x.plan.Warnings,
-	}
-
-	return nil
-}
-
-// latest finds the newest backup of a cluster, and the one before it: in --dir, or wherever ebb
-// has saved to.
-func (x *restore) latest(known uint64) (newest, before string, err error) {
-	dirs := []string{x.opts.dir}
-	if x.opts.dir == "" {
-		dirs, _ = filepath.Glob(filepath.Join(x.env.metadataDir(), "*")) // the pattern is well formed
-		dirs = append(dirs, x.env.metadataDir())
-	}
-
-	var files []metadata.File
-	for _, dir := range dirs {
-		if target, err := os.Readlink(dir); err == nil {
-			dir = target
-		} else if info, err := os.Stat(dir); err == nil && !info.IsDir() {
-			continue
-		}
-
-		found, err := metadata.List(dir)
-		if err == nil && len(found) == 0 && dir != x.opts.dir && dir != x.env.metadataDir() {
-			err = fmt.Errorf("ebb pd backup has saved to %s, and there is no backup now", dir)
-		}
-
-		if err != nil {
-			return "", "", cannotTell(err,
-				"is it mounted? Otherwise name the backup with --backup, or its directory with --dir")
-		}
-
-		files = append(files, found...)
-	}
-
-	files = slices.DeleteFunc(files, func(f metadata.File) bool { return known != 0 && f.ClusterID != known })
-	slices.SortFunc(files, func(a, b metadata.File) int { return b.Time.Compare(a.Time) })
-
-	switch {
-	case len(files) == 0:
-		return "", "", &usageError{
-			errors.New("no backup of this cluster in " + dirs[len(dirs)-1]),
-			"name its directory with --dir, or the file with --backup",
-		}
-	case slices.ContainsFunc(files, func(f metadata.File) bool { return f.ClusterID != files[0].ClusterID }):
-		return "", "", &usageError{
-			errors.New("there are backups of several clusters"), "choose one with --backup or --cluster-id",
-		}
-	case len(files) > 1:
-		before = files[1].Path
-	}
-
-	return files[0].Path, before, nil
-}
-
-// belongs refuses a backup of another cluster: a TiKV panics when it meets a PD with the
-// id of one. Where nothing tells, a person has to.
-func (x *restore) belongs(b *metadata.Backup, known uint64) error {
-	hint := fmt.Sprintf("if it is the right one, add --cluster-id %d", b.ClusterID)
-	switch {
-	case known == b.ClusterID:
-		return nil
-	case known != 0:
-		return refused(fmt.Errorf("%s is of cluster %d, not %d", x.file, b.ClusterID, known), hint)
-	case x.t.topology == nil:
-		return cannotTell(fmt.Errorf("%s can be of any cluster: without a topology, its stores cannot be compared",
-			x.file),
-			hint)
-	case len(x.newer) < len(x.t.topology.Stores()):
-		return nil
-	}
-
-	return refused(fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.file.Path), hint)
-}
-
-// storesNotIn returns the stores of a topology that a backup does not have, or only as Tombstone. Those that
-// were scaled in are not missed.
-func storesNotIn(b *metadata.Backup, t *topology.Topology) []*topology.Instance {
-	if t == nil {
-		return nil
-	}
-
-	saved := b.Stores()
-
-	return slices.DeleteFunc(t.Stores(), func(in *topology.Instance) bool {
-		return slices.ContainsFunc(saved, func(s metadata.Store) bool {
-			return topology.SameAddress(s.Address, in.StoreAddress) && (s.State != "Tombstone" || in.Offline)
-		})
-	})
-}
-
-// refused ends a restore because something says no, cannotTell because nothing says yes.
+// refused ends a command because something says no, cannotTell because nothing says yes.
 func refused(err error, hint string) error    { return unchanged(err, hint, ExitNo) }
 func cannotTell(err error, hint string) error { return unchanged(err, hint, ExitCannotTell) }
 
@@ -336,420 +102,551 @@ func unchanged(err error, hint string, code ExitCode) error {
 	return &codedError{&hintedError{fmt.Errorf("%w; nothing was changed", err), hint}, code}
 }
 
-// openFresh makes a client for the new PDs: those of the topology at other ports, or those of -u.
-func (x *restore) openFresh() (*target, error) {
-	endpoints := slices.Clone(x.opts.pd)
-	if len(endpoints) == 0 {
-		for _, pd := range x.hosts.pds {
-			scheme, _, _ := strings.Cut(pd.PeerURL, "://")
-			endpoints = append(endpoints, scheme+"://"+topology.JoinHostPort(pd.ManageHost, x.hosts.newPort(pd)))
+func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
+	x.t, err = x.open(x.env, args)
+	if err = cmp.Or(x.checkConfirmable(x.env), err); err != nil {
+		return err
+	}
+
+	x.t.quiet = true // new PDs have another cluster id
+
+	if err := x.load(); err != nil {
+		return err
+	}
+
+	if len(x.pds) > 0 && len(x.pd) == 0 {
+		hosts := x.env.Hosts(x.t, &x.sshOptions)
+		defer hosts.Close()
+
+		if x.noLogin = x.logIn(ctx, hosts); x.noLogin != nil {
+			x.warn("no-login", "ebb cannot do the steps on the hosts: "+x.noLogin.Error(),
+				"when the backup is written, restart all PDs at their own ports")
 		}
 	}
 
-	// A PD that is only slow must not be taken for lost.
+	first, err := x.next(ctx)
+	if err != nil {
+		return err
+	}
+
+	x.addSteps(first)
+
+	if err := x.confirm(ctx, x.r, x.env.yesOrNo(x.plan, "Restore this backup?")); err != nil {
+		return err
+	}
+
+	return x.apply(ctx)
+}
+
+// warn adds to the plan what a person has to do when PD is back.
+func (x *pdRestore) warn(name, summary, next string) {
+	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Next: next}
+	x.plan.Findings = append(x.plan.Findings, f)
+}
+
+// apply makes the steps. There is no PD yet that could keep out others, so it is this machine that does.
+func (x *pdRestore) apply(ctx context.Context) error {
+	keys := &record.File{Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.restore.ClusterID))}
+	waiting := func(other *record.Holder) { x.r.line("waiting for %s of %s", other.Verb, other.Actor) }
+
+	ctx, release, err := record.Lock(ctx, keys, record.ClusterLock, x.env.holder(verbPDRestore), x.env.Sleep, waiting)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	unrecorded := func(*change.Step) error { return nil }
+	if _, err := x.plan.Run(ctx, unrecorded, x.r.step); err != nil {
+		return err
+	}
+
+	x.r.line("The backup is in PD. Go on:")
+
+	if len(x.pd) > 0 {
+		x.env.say(kindHint, "restart all PDs, and let the stores reach them")
+	}
+
+	for _, f := range x.plan.Findings[1:] {
+		x.env.say(kindHint, "%s", f.Next)
+	}
+
+	x.env.say(kindHint, "when the stores are back, let PD schedule again: ebb pd resume %s", x.t.flags)
+	x.env.say(kindHint, "then restart the TiDB servers one by one: until then they notice schema changes late")
+
+	return nil
+}
+
+// load reads the backup. It refuses one of another cluster: a TiKV panics when it meets a PD with the
+// id of one. Where nothing tells, a person has to.
+func (x *pdRestore) load() (err error) {
+	id := x.clusterID // 0 if this machine does not know the cluster
+	if id == 0 && x.t.file != nil {
+		if id, err = record.ClusterOf(x.env.stateDir(), x.t.file.Path); err != nil {
+			return err
+		}
+	}
+
+	files := []string{x.file}
+	if x.file == "" {
+		if files, err = findBackups(cmp.Or(x.dir, x.env.metadataDir()), id); err != nil {
+			return err
+		}
+	}
+
+	x.file = files[0]
+
+	b, err := metadata.Read(x.file)
+	if err == nil {
+		x.restore, err = metadata.NewRestore(b, x.env.Now())
+	}
+
+	if err != nil {
+		hint := "choose another one with --backup"
+		if len(files) > 1 {
+			hint = "to take the one before it: --backup " + sshexec.Quote(files[1])
+		}
+
+		return refused(fmt.Errorf("%s cannot be used: %w", x.file, err), hint)
+	}
+
+	x.token = b.Time.UTC().Format("ebb-20060102T150405")
+	x.plan = &change.Plan{
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          verbPDRestore,
+		ClusterID:     b.ClusterID,
+		Findings:      x.restore.Findings,
+		View: change.View{
+			Title: fmt.Sprintf("restore a backup that is %s old: %s", ui.Age(x.env.Now().Sub(b.Time)), b.Contents(x.file)),
+		},
+	}
+
+	shared := x.t.topology != nil && x.matchTopology(b.Stores())
+	hint := fmt.Sprint("if it is the right one, add --cluster-id ", b.ClusterID)
+
+	switch {
+	case id == b.ClusterID, id == 0 && shared:
+		return nil
+	case id != 0:
+		return refused(fmt.Errorf("%s is of cluster %d, not %d", x.file, b.ClusterID, id), hint)
+	case x.t.topology == nil:
+		return cannotTell(fmt.Errorf("%s can be of any cluster: there is no topology to compare", x.file), hint)
+	}
+
+	return refused(fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.file.Path), hint)
+}
+
+// matchTopology takes the PDs from the topology, and reports whether it shares a store with the
+// backup. Its other stores have to register again, but for those that were scaled in.
+func (x *pdRestore) matchTopology(saved []metadata.SavedStore) (shared bool) {
+	x.pds = x.t.topology.WithRole(topology.RolePD)
+
+	for _, in := range x.t.topology.Stores() {
+		if slices.ContainsFunc(saved, func(s metadata.SavedStore) bool {
+			return topology.SameAddress(s.Address, in.StoreAddress) && (s.State != "Tombstone" || in.Offline)
+		}) {
+			shared = true
+			continue
+		}
+
+		x.warn("newer-store", "the backup lacks "+in.ID+", and queries on its Regions fail until it is restarted",
+			"when PD is back, on "+in.ManageHost+" run "+x.systemctl("restart", in))
+	}
+
+	return shared
+}
+
+// logIn logs in to all hosts of PD. If that risk is accepted, it does without machines on which
+// neither SSH nor PD answers.
+func (x *pdRestore) logIn(ctx context.Context, hosts hostDialer) error {
+	var reached []*topology.Instance
+
+	for i, pd := range x.pds {
+		_, err := hosts.Host(ctx, hostAddress(pd), !x.userUnits())
+
+		switch {
+		case err == nil:
+			reached = append(reached, pd)
+		case !errors.Is(err, sshexec.ErrUnreachable):
+			return err
+		case x.env.portState(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
+			return &hintedError{err, "PD runs there, and can have its data: repair the login"}
+		case !slices.Contains(x.risks, riskMissingPDs), i+1 == len(x.pds) && reached == nil:
+			return &hintedError{err, "PD can still run there. If the machine is lost, and another one is not: " +
+				"--accept-risk " + riskMissingPDs}
+		default:
+			x.warn("lost-pd", pd.ID+" does not answer, and is left out",
+				"replace "+pd.ID+": tiup cluster scale-in --force, then scale-out")
+		}
+	}
+
+	x.hosts, x.pds = hosts, reached
+
+	return nil
+}
+
+// The steps of a restore, as addSteps has them.
+const (
+	stepStop = iota
+	stepStartEmpty
+	stepWrite // the only one that ebb makes without a login
+	stepStopAgain
+	stepStartReal
+)
+
+// addSteps plans the steps from one on.
+func (x *pdRestore) addSteps(first int) {
+	steps := []change.Step{
+		{Kind: "stop-pd", Text: "stop PD on all hosts", Do: x.onHosts(x.stop)},
+		{
+			Kind: "start-empty-pd",
+			Text: "start PD empty on another port, where TiKV does not find it; its old data is set aside",
+			Do:   x.onHosts(x.startEmpty),
+		},
+		{Kind: "write-backup", Text: "write the backup into the new PDs", Do: x.write},
+		{Kind: "stop-pd", Text: "stop PD again on all hosts", Do: x.onHosts(x.stop)},
+		{Kind: "start-pd", Text: "start PD on its own port", Do: x.onHosts(x.startReal)},
+	}
+
+	// A restore from another machine can have emptied the PDs again, and every TiKV would panic.
+	steps[stepStartReal].Look = func(ctx context.Context) error {
+		found, err := x.findData(ctx)
+		if err == nil && len(found.copies) <= len(x.pds)/2 {
+			return errOvertaken
+		}
+
+		return err
+	}
+
+	for i, step := range steps {
+		if i >= first && (x.hosts != nil || i == stepWrite) {
+			step.Waits = true // an interrupt ends it: the same command goes on
+			x.plan.Add(step)
+		}
+	}
+
+	x.plan.Unmoved = func(ctx context.Context) error {
+		now, err := x.next(ctx)
+		if err == nil && now != first {
+			return &change.MovedError{Verb: verbPDRestore, Changes: []string{"another step is due"}}
+		}
+
+		return err
+	}
+}
+
+// ask makes a client for some PDs, and reads which cluster they hold. A client stays with the first
+// cluster id that it sees, and new PDs can have been started anew.
+func (x *pdRestore) ask(ctx context.Context, endpoints []string) (*pdclient.Client, metadata.Tenant, error) {
 	pd, err := x.env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
 		TLS:       x.t.tls,
-		Timeout:   20 * time.Second,
-		UseProxy:  x.opts.useProxy,
+		Timeout:   usualPDTimeout, // a PD that is only slow must not be taken for lost
+		UseProxy:  x.useProxy,
 	})
+	if err != nil {
+		return nil, metadata.Tenant{}, err
+	}
 
-	return &target{tls: x.t.tls, flags: x.t.flags, pd: pd}, err
+	tenant, err := metadata.ReadTenant(ctx, pd.Keys())
+
+	return pd, tenant, err
 }
 
-// The steps of a restore, as steps has them.
-const (
-	stepFirst = iota
-	stepEmpty
-	stepWrite // the only one that ebb does without a login
-	stepStop
-	stepReal
-	stepsOfEbb
-)
+// newEndpoints are those of -u, or else the PDs of the topology at their new ports.
+func (x *pdRestore) newEndpoints() (endpoints []string) {
+	if len(x.pd) > 0 {
+		return x.pd
+	}
 
-// restoreStep is a step of a restore: commands for each host of PD, or one to run here.
-type restoreStep struct {
-	title    string
-	commands func(*topology.Instance) []string
-	here     string
+	for _, pd := range x.pds {
+		scheme, _, _ := strings.Cut(pd.PeerURL, "://")
+		endpoints = append(endpoints, scheme+"://"+topology.JoinHostPort(pd.ManageHost, x.newPort(pd)))
+	}
+
+	return endpoints
 }
 
-// steps are all steps of a restore.
-func (x *restore) steps() []restoreStep {
-	again := "ebb pd restore " + x.t.flags + " --backup " + sshexec.Quote(x.file)
-	if x.opts.clusterID != 0 {
-		again += fmt.Sprintf(" --cluster-id %d", x.opts.clusterID)
+// newPort is the client port of a new PD until it has its metadata. TiKV does not find it there.
+func (x *pdRestore) newPort(pd *topology.Instance) int { return pd.Port%50000 + x.portOffset }
+
+// next finds out which step is due: from the new PDs, from those at the real ports, or from the hosts.
+func (x *pdRestore) next(ctx context.Context) (int, error) {
+	pd, tenant, err := x.ask(ctx, x.newEndpoints())
+	if err == nil {
+		return x.nextForNew(ctx, pd, tenant)
 	}
 
-	h := &x.hosts
-	if h.portOffset != defaultPortOffset && h.topology != nil {
-		again += fmt.Sprintf(" --port-offset %d", h.portOffset)
-	}
-
-	steps := []restoreStep{
-		{title: "Stop PD on all hosts", commands: h.stop},
-		{
-			title:    "Start PD empty on another port, where TiKV does not find it; its old data is set aside",
-			commands: h.startEmpty,
-		},
-		{title: "Write the backup into the new PDs", here: again},
-		{title: "Stop PD again on all hosts", commands: h.stop},
-		{title: "Start PD on its own port", commands: h.startReal},
-	}
-
-	for _, in := range x.newer {
-		title := fmt.Sprintf("The backup lacks %s, and queries on its Regions fail until it is restarted: on %s run %s",
-			in.ID, in.ManageHost, h.systemctl("restart", in))
-		steps = append(steps, restoreStep{title: title})
-	}
-
-	steps = append(steps,
-		restoreStep{title: "When the stores are back, let PD schedule again", here: "ebb pd resume " + x.t.flags},
-		restoreStep{title: "Restart the TiDB servers one by one: until then they notice schema changes late"},
-	)
-
-	if t := x.t.topology; t != nil && t.ClusterName != "" {
-		steps[len(steps)-1].here = "tiup cluster reload " + t.ClusterName + " -R tidb"
-	}
-
-	if len(h.gone) > 0 {
-		steps = append(steps,
-			restoreStep{title: "Replace " + strings.Join(pdNames(h.gone), ", ") + ", which did not answer: tiup cluster scale-in --force, then scale-out"})
-	}
-
-	return steps
-}
-
-// show describes steps. A person also has to look for PD's data.
-func (x *restore) show(steps []restoreStep, first int) []render.RestoreStep {
-	steps = steps[first:]
-
-	if first == stepFirst && !x.overSSH {
-		look := restoreStep{title: "Look for PD's data on all hosts, with its disk mounted. If a line is printed, stop here and start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"}
-		look.commands = func(pd *topology.Instance) []string {
-			return []string{hasData(pd, x.plan.ClusterID) + ` && echo "PD's data is here"`}
-		}
-
-		steps = append([]restoreStep{look}, steps...)
-	}
-
-	var shown []render.RestoreStep
-	for _, s := range steps {
-		shown = append(shown, render.RestoreStep{Title: s.title, Here: s.here, Hosts: x.hosts.commands(s.commands)})
-	}
-
-	return shown
-}
-
-// next finds out which step is next.
-func (x *restore) next(ctx context.Context) (int, error) {
-	now, err := readContent(ctx, x.fresh)
-	switch {
-	case err == nil:
-		return x.nextForNew(ctx, now)
-	case ctx.Err() != nil, is[*pdclient.GatewayOffError](err), len(x.opts.pd) > 0:
+	if len(x.pd) > 0 || len(x.pds) == 0 || is[*pdclient.GatewayOffError](err) {
 		return 0, err
 	}
 
-	now, err = readContent(ctx, x.t)
+	_, tenant, err = x.ask(ctx, x.t.topology.PDEndpoints())
+
 	switch {
-	case err == nil && now.id == x.plan.ClusterID:
-		return x.nextForServing(ctx)
-	case err == nil && now.bootstrapped:
-		return 0, refused(fmt.Errorf("PD is there, with another cluster: %d, not %d", now.id, x.plan.ClusterID),
-			"check the addresses of PD, and whether this is the right backup")
 	case ctx.Err() != nil, is[*pdclient.GatewayOffError](err):
-		return 0, err
+		return 0, cmp.Or(ctx.Err(), err)
+	case tenant.ID == x.restore.ClusterID:
+		return x.nextForServing(ctx)
+	case tenant.Bootstrapped:
+		return 0, refused(fmt.Errorf("PD is there, with another cluster: %d, not %d", tenant.ID, x.restore.ClusterID),
+			"check the addresses of PD, and whether this is the right backup")
 	}
 
-	return x.begin(ctx)
+	return x.nextForLost(ctx)
 }
 
 // nextForNew is the next step where the new PDs answer.
-func (x *restore) nextForNew(ctx context.Context, now pdContent) (int, error) {
-	switch {
-	case now.id != x.plan.ClusterID && now.bootstrapped:
-		return 0, refused(fmt.Errorf("the PD at the new port has a cluster already: %d", now.id),
-			"if that is another cluster's PD, choose a free port with --port-offset; if an empty TiKV has found the new PDs, stop both and run the command again")
-	case now.id != x.plan.ClusterID:
-		return x.together(ctx)
-	case len(x.opts.pd) > 0 && x.serves(ctx):
-		return x.nextForServing(ctx)
-	case !strings.HasPrefix(now.restored, x.plan.Mark):
+func (x *pdRestore) nextForNew(ctx context.Context, pd *pdclient.Client, tenant metadata.Tenant) (int, error) {
+	if tenant.ID == x.restore.ClusterID {
+		// Until they are restarted, restored PDs have another id in memory.
+		if m, err := pd.Members(ctx); len(x.pd) > 0 && err == nil && m.ClusterID == tenant.ID {
+			return x.nextForServing(ctx)
+		}
+
+		if strings.HasPrefix(tenant.Mark, x.restore.Mark) {
+			return stepStopAgain, nil
+		}
+
 		return 0, refused(errors.New("the new PDs have this cluster already, and not from this backup"),
-			"to go on with that backup, name it with --backup; to take this one, stop the new PDs and add --accept-risk "+riskOldData)
+			"to go on with that backup, name it with --backup; "+
+				"to take this one, stop the new PDs and add --accept-risk "+riskOldData)
 	}
 
-	return stepStop, nil
-}
+	if tenant.Bootstrapped {
+		return 0, refused(fmt.Errorf("the PD at the new port has a cluster already: %d", tenant.ID),
+			"if that is another cluster's PD, choose a free port with --port-offset; "+
+				"if an empty TiKV has found the new PDs, stop both and run the command again")
+	}
 
-// serves reports whether the PDs of -u work for the cluster. Until they are restarted, restored ones have
-// another id in memory.
-func (x *restore) serves(ctx context.Context) bool {
-	members, err := x.fresh.pd.Members(ctx)
-	return err == nil && members.ClusterID == x.plan.ClusterID
+	members, err := pd.EtcdMembers(ctx)
+	started, all := 0, max(len(x.pds), len(x.pd))
+
+	for _, m := range members {
+		started += min(len(m.ClientURLs), 1)
+	}
+
+	switch {
+	case err != nil, started >= all:
+		return stepWrite, err
+	case x.hosts != nil:
+		return x.nextForLost(ctx)
+	case slices.Contains(x.risks, riskMissingPDs):
+		return stepWrite, nil
+	}
+
+	return 0, refused(fmt.Errorf("only %d of the %d new PDs have found each other", started, all),
+		"empty their data directories, and start all with the same --initial-cluster; "+
+			"if a machine is lost: --accept-risk "+riskMissingPDs)
 }
 
 // nextForServing is the next step where PD works: some may not have been started at their own ports.
-func (x *restore) nextForServing(ctx context.Context) (int, error) {
-	if x.overSSH {
-		if moved, err := x.hosts.moved(ctx); moved || err != nil {
-			return stepReal, err
+func (x *pdRestore) nextForServing(ctx context.Context) (int, error) {
+	if x.hosts != nil {
+		if found, err := x.findData(ctx); found.atNewPort || err != nil {
+			return stepStartReal, err
 		}
 	}
 
-	if x.opts.dryRun {
+	if x.dryRun {
 		x.r.line("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
-		return stepFirst, nil
+		return stepStop, nil
 	}
 
 	return 0, refused(errors.New("PD has this cluster: there is nothing to restore"),
 		"if it was restored just now, switch scheduling on: ebb pd resume "+x.t.flags)
 }
 
-// begin is the first step, unless a host can have PD's data: one copy is enough to get everything back.
-// Only a restore of this backup that was cut off after its last write goes on.
-func (x *restore) begin(ctx context.Context) (int, error) {
-	if !x.overSSH || x.accepted(riskOldData) {
-		return stepFirst, nil
+// nextForLost is the first step, unless a host can have PD's data. Only a restore of this backup that
+// was cut off after its last write goes on with such data.
+func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
+	if x.hosts == nil {
+		ways := append(hintsOf(x.noLogin), "or start the new PDs by hand, as docs/metadata.md says")
+
+		return 0, cannotTell(x.noLogin, strings.Join(ways, "; "))
 	}
 
-	instead := "; if its data is of no use: --accept-risk " + riskOldData
+	if slices.Contains(x.risks, riskOldData) {
+		return stepStop, nil
+	}
 
-	found, err := x.hosts.findData(ctx, x.plan)
-	switch {
+	const instead = "; if its data is of no use: --accept-risk " + riskOldData
+
+	switch found, err := x.findData(ctx); {
 	case err != nil:
 		return 0, cannotTell(err, "look for it by hand"+instead)
-	case len(found.copies) == 0 && len(found.unmounted) > 0:
-		return 0, cannotTell(errors.New(strings.Join(found.unmounted, "; ")), "mount it, and start PD"+instead)
-	case len(found.copies) == 0:
-		return stepFirst, nil
-	case found.restored == len(found.copies) && found.majority:
-		if moved, err := x.hosts.moved(ctx); moved || err != nil {
-			return stepStop, err
+	case found.atNewPort && found.restored == len(found.copies) && found.restored > len(x.pds)/2:
+		return stepStopAgain, nil
+	case len(found.copies) > 0:
+		return 0, refused(errors.New(strings.Join(found.copies, "; ")),
+			"start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+instead)
+	case found.unmounted != nil:
+		return 0, cannotTell(found.unmounted, "mount it, and start PD"+instead)
+	}
+
+	return stepStop, nil
+}
+
+var errOvertaken = &codedError{&hintedError{
+	errors.New("another restore writes into the new PDs, or a TiKV has found them; this backup is not in PD"),
+	"run the same command again to see what is left to do",
+}, ExitNo}
+
+// write puts the metadata into the new PDs, once they have elected a leader.
+func (x *pdRestore) write(ctx context.Context) (note string, err error) {
+	var pd *pdclient.Client
+	var clock time.Time
+
+	err = x.r.await(ctx, "the new PDs", time.Minute, func() (_ bool, err error) {
+		if pd, _, err = x.ask(ctx, x.newEndpoints()); err == nil {
+			clock, err = pd.Clock(ctx)
 		}
-	}
 
-	return 0, refused(errors.New(strings.Join(found.copies, "; ")),
-		"start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+instead)
-}
-
-// together makes sure that all new PDs were started, and are one cluster.
-func (x *restore) together(ctx context.Context) (int, error) {
-	members, err := x.fresh.pd.EtcdMembers(ctx)
-	if err != nil {
-		return 0, err
-	}
-
-	started := 0
-	for _, m := range members {
-		if len(m.ClientURLs) > 0 {
-			started++
-		}
-	}
-
-	all := max(len(x.hosts.pds), len(x.opts.pd))
-	switch {
-	case started < all && x.overSSH:
-		return x.begin(ctx)
-	case started >= all || x.accepted(riskMissingPDs):
-		return stepWrite, nil
-	}
-
-	return 0, refused(fmt.Errorf("only %d of the %d new PDs have found each other", started, all),
-		"empty their data directories, and start all with the same --initial-cluster; if a machine is lost: --accept-risk "+riskMissingPDs)
-}
-
-// pdContent is what the PDs at some addresses have.
-type pdContent struct {
-	id           uint64
-	bootstrapped bool   // the cluster has a store
-	restored     string // the mark of the restore that wrote it
-}
-
-func readContent(ctx context.Context, t *target) (c pdContent, err error) {
-	etcd := t.pd.Keys()
-	id, err := etcd.Value(ctx, metadata.ClusterIDKey)
-	if err != nil {
-		return c, err
-	}
-
-	c.id = metadata.Number(id)
-	raft, err := etcd.Value(ctx, metadata.RaftKey(c.id))
-	if err != nil {
-		return c, err
-	}
-
-	mark, err := etcd.Value(ctx, metadata.RestoredKey)
-	c.bootstrapped, c.restored = raft != nil, string(mark)
-
-	return c, err
-}
-
-// apply makes the steps from one on: those on hosts only with a login. It returns their number.
-func (x *restore) apply(ctx context.Context, steps []restoreStep, first int) (done int, err error) {
-	// There is no PD yet that could keep out others, so it is this machine that does.
-	keys := &record.File{Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.plan.ClusterID))}
-	ctx, release, err := record.Lock(ctx, keys, record.ClusterLock, x.env.holder(verbPDRestore), x.env.Sleep, func(other *record.Holder) {
-		x.r.once(fmt.Sprintf("waiting for %s of %s", other.Verb, other.Actor))
+		return true, err
 	})
 	if err != nil {
-		return 0, err
-	}
-	defer release()
-
-	if now, err := x.next(ctx); err != nil {
-		return 0, err
-	} else if now != first {
-		return 0, refused(errors.New("PD has changed since this plan was made"),
-			"run the same command again for a new plan")
+		return "", err
 	}
 
-	plan := change.Plan{Verb: verbPDRestore}
-	for i := first; i < stepsOfEbb && (i == stepWrite || x.overSSH); i++ {
-		do := func(ctx context.Context) (string, error) { return "", x.do(ctx, i, &steps[i]) }
-		plan.Add(change.Step{
-			Kind:  "restore",
-			Text:  steps[i].title,
-			Waits: true,
-			Do:    do,
-		}) // an interrupt ends it: the same command goes on
-	}
-
-	unrecorded := func(*change.Step) error { return nil } // there is no record yet
-
-	_, err = plan.Run(ctx, unrecorded, func(o change.Outcome) {
-		if o.Result == change.Done && !x.opts.json() {
-			_ = render.Outcome(x.env.Streams.Err, o) // a terminal that is gone
-		}
-	})
-
-	return len(plan.Steps), err
-}
-
-// do makes a step. No PD is started at its own port unless most have the cluster: a restore from another
-// machine can have emptied them again, and every TiKV would panic.
-func (x *restore) do(ctx context.Context, number int, step *restoreStep) error {
-	switch number {
-	case stepWrite:
-		return x.write(ctx)
-	case stepReal:
-		found, err := x.hosts.findData(ctx, x.plan)
-		if err != nil {
-			return err
-		}
-
-		if !found.majority {
-			return x.overtaken(pdContent{})
-		}
-	}
-
-	return x.hosts.do(ctx, step.commands)
-}
-
-// write puts the metadata into the new PDs. They see nothing of it until the last transaction, so
-// a restore that was cut off can be started again by anyone. Of two at the same time the later one
-// goes on, because each transaction needs the mark of its own run.
-func (x *restore) write(ctx context.Context) (err error) {
-	if x.fresh, err = x.openFresh(); err != nil { // they can have been started anew
-		return err
-	}
-
-	if err := awaitPD(ctx, x.env, x.r, x.fresh, time.Minute); err != nil {
-		return err
-	}
-
-	if err := x.compareClocks(ctx); err != nil {
-		return err
-	}
-
-	before, err := readContent(ctx, x.fresh)
-	if err != nil || before.bootstrapped {
-		return cmp.Or(err, x.overtaken(before))
-	}
-
-	mark := x.plan.Mark + " " + rand.Text()
-	done, err := x.transact(ctx, before.id, mark)
-	if err != nil {
-		return err
-	}
-
-	if !done { // or the answer to the last transaction was lost
-		now, err := readContent(ctx, x.fresh)
-		if err != nil || now.id != x.plan.ClusterID || now.restored != mark {
-			return cmp.Or(err, x.overtaken(now))
-		}
-	}
-
-	o := record.NewOperation(x.env.holder(verbPDRestore), nil) // the record itself was restored just now
-
-	return o.End(ctx, x.fresh.pd.Keys(), x.env.Now(), ExitDone.String(), nil)
-}
-
-// transact makes the transactions of a restore, as long as the new PDs have the id that they gave
-// themselves, no cluster, and the mark of this run.
-func (x *restore) transact(ctx context.Context, newID uint64, mark string) (done bool, err error) {
-	etcd := x.fresh.pd.Keys()
-	conditions := []pdclient.Compare{
-		{Key: metadata.ClusterIDKey, Value: binary.BigEndian.AppendUint64(nil, newID)},
-		{Key: metadata.RaftKey(newID), Absent: true},
-		{Key: metadata.RaftKey(x.plan.ClusterID), Absent: true},
-	}
-
-	done, err = etcd.Txn(ctx, conditions, []pdclient.KV{{Key: []byte(metadata.RestoredKey), Value: []byte(mark)}}, nil)
-	if !done || err != nil {
-		return false, err
-	}
-
-	conditions = append(conditions, pdclient.Compare{Key: metadata.RestoredKey, Value: []byte(mark)})
-	done, err = etcd.Txn(ctx, conditions, nil, metadata.Leftovers(x.plan.ClusterID))
-	for _, part := range append(x.plan.Parts(), x.plan.Last) {
-		if !done || err != nil {
-			break
-		}
-
-		puts := make([]pdclient.KV, len(part))
-		for i, k := range part {
-			puts[i] = pdclient.KV{Key: k.Key, Value: k.Value}
-		}
-
-		done, err = etcd.Txn(ctx, conditions, puts, nil)
-	}
-
-	return done, err
-}
-
-// compareClocks refuses to write timestamps that are ahead of PD's clock: PD would give out hardly
-// any new ones until its clock has caught up, and nothing sets them back.
-func (x *restore) compareClocks(ctx context.Context) error {
-	clock, err := x.fresh.pd.Clock(ctx)
-	if err != nil {
-		return err
-	}
-
+	// With timestamps that are ahead of its clock, PD gives out hardly any new ones until it has
+	// caught up, and nothing sets them back.
 	if behind := x.env.Now().Sub(clock); behind > 10*time.Second {
-		return &codedError{
-			fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps depend on them: correct the one that is wrong",
-				ui.Age(behind)),
-			ExitCannotTell,
+		return "", cannotTell(fmt.Errorf("the clocks of PD and of this machine differ by %s", ui.Age(behind)),
+			"correct the one that is wrong: PD's timestamps depend on them")
+	}
+
+	if done, err := x.restore.Write(ctx, pd.Keys()); !done || err != nil {
+		return "", cmp.Or[error](err, errOvertaken)
+	}
+
+	// The record itself was restored just now.
+	operation := record.NewOperation(x.env.holder(verbPDRestore), nil)
+
+	return "", operation.End(ctx, pd.Keys(), x.env.Now(), ExitDone.String(), nil)
+}
+
+// onHosts returns a step that runs commands on each host of PD.
+func (x *pdRestore) onHosts(commands func(*topology.Instance) []string) func(context.Context) (string, error) {
+	return func(ctx context.Context) (string, error) {
+		for _, pd := range x.pds {
+			for _, command := range commands(pd) {
+				if _, err := x.shell(ctx, pd, command); err != nil {
+					return "", &change.HalfError{Err: fmt.Errorf("%s: %w", pd.ManageHost, err)}
+				}
+			}
+		}
+
+		return "", nil
+	}
+}
+
+// shell runs a command on the host of a PD. PD's database can have 8 GiB, and is searched.
+func (x *pdRestore) shell(ctx context.Context, pd *topology.Instance, command string) (string, error) {
+	host, err := x.hosts.Host(ctx, hostAddress(pd), !x.userUnits())
+	if err != nil {
+		return "", err
+	}
+
+	return host.Run(ctx, decommission.Command{Argv: []string{"sh", "-c", command}, Timeout: 5 * time.Minute})
+}
+
+func (x *pdRestore) userUnits() bool { return x.t.topology.Global.SystemdMode == topology.UserUnits }
+
+func (x *pdRestore) systemctl(verb string, in *topology.Instance) string {
+	if x.userUnits() {
+		return "XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user " + verb + " " + in.Unit
+	}
+
+	return "systemctl " + verb + " " + in.Unit
+}
+
+func quotedPath(dir, name string) string { return sshexec.Quote(path.Join(dir, name)) }
+
+const pdRunScript = "scripts/run_pd.sh"
+
+func (x *pdRestore) stop(pd *topology.Instance) []string { return []string{x.systemctl("stop", pd)} }
+
+// startEmpty starts a new PD, and deletes nothing: the old data is moved to lost-* in the same
+// directory. The token makes the PD a stranger to all that were there before: an old one that comes
+// back with its data would take part otherwise, and replace what is new.
+func (x *pdRestore) startEmpty(pd *topology.Instance) []string {
+	var members []string
+	for _, other := range x.pds {
+		members = append(members, other.Name+"="+other.PeerURL)
+	}
+
+	data := sshexec.Quote(pd.DataDirs[0])
+
+	return []string{
+		// The disk may be new.
+		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, sshexec.Quote(pd.DeployDir)),
+
+		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
+
+		// A PD that was added later wants to join the others, which are not there.
+		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' -e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`,
+			pd.Port, x.newPort(pd), strings.Join(members, ","), quotedPath(pd.DeployDir, pdRunScript)),
+
+		// The token is inserted first: after d, sed does nothing more with a line.
+		fmt.Sprintf(`sed -i -e '1i initial-cluster-token = "%s"' -e '/^initial-cluster-token/d' %s`,
+			x.token, quotedPath(pd.DeployDir, "conf/pd.toml")),
+
+		x.systemctl("start", pd),
+	}
+}
+
+// startReal starts a restored PD at its own port.
+func (x *pdRestore) startReal(pd *topology.Instance) []string {
+	return []string{
+		fmt.Sprintf(`sed -i '/client-urls/s/:%d\b/:%d/g' %s`,
+			x.newPort(pd), pd.Port, quotedPath(pd.DeployDir, pdRunScript)),
+		x.systemctl("start", pd),
+	}
+}
+
+// findDataScript prints a line for each thing that findData asks. The key that it looks for is that
+// of a cluster with a store; the byte after it begins the next field in etcd's record. A PD that has
+// started without its disk has made a database too.
+const findDataScript = `grep -qs ':%[4]d\b' %[5]s && echo 'at the new port'
+if [ -e %[1]s ]; then
+  if grep -aqF "$(printf '%[3]s\020')" %[1]s; then echo data; grep -aqF %[2]s %[1]s && echo restored; exit 0
+  elif [ $? -gt 1 ]; then exit 1; fi
+fi
+awk '$1 !~ /^#/ && $2 ~ "^/." {print $2}' /etc/fstab | while read -r disk; do
+  case %[1]s in "$disk"/*) mountpoint -q "$disk" || echo "$disk" ;; esac
+done`
+
+// pdData is what the hosts have of PD's data.
+type pdData struct {
+	copies    []string // a sentence for each host that has the cluster
+	restored  int      // copies that were written from this backup
+	unmounted error    // disks that can have a copy
+	atNewPort bool     // a PD is still to be started at its new port
+}
+
+func (x *pdRestore) findData(ctx context.Context) (found pdData, err error) {
+	for _, pd := range x.pds {
+		database := quotedPath(pd.DataDirs[0], "member/snap/db")
+
+		said, err := x.shell(ctx, pd, fmt.Sprintf(findDataScript, database, sshexec.Quote(x.restore.Mark),
+			metadata.RaftKey(x.restore.ClusterID), x.newPort(pd), quotedPath(pd.DeployDir, pdRunScript)))
+		if err != nil {
+			return found, fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err)
+		}
+
+		for line := range strings.Lines(said) {
+			switch line = strings.TrimSpace(line); line {
+			case "at the new port":
+				found.atNewPort = true
+			case "data":
+				found.copies = append(found.copies, pd.ManageHost+": PD's data is in "+database)
+			case "restored":
+				found.restored++
+			default:
+				found.unmounted = errors.Join(found.unmounted,
+					fmt.Errorf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, line))
+			}
 		}
 	}
 
-	return nil
-}
-
-// overtaken refuses to write into PDs that are not new any more.
-func (x *restore) overtaken(now pdContent) error {
-	who := "another restore writes into the new PDs"
-	if now.bootstrapped && now.id != x.plan.ClusterID {
-		who = "a TiKV has found the new PDs, and made a cluster"
-	}
-
-	return &codedError{
-		&hintedError{
-			errors.New(who + "; this backup is not in PD"),
-			"run the same command again to see what is left to do",
-		},
-		ExitNo,
-	}
+	return found, nil
 }

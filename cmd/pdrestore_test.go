@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http/httptest"
+	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"os"
@@ -14,7 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,503 +25,342 @@ import (
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
-	"ebb/topology"
-	"ebb/topology/file"
 )
 
-// lostCluster is what is left of a cluster whose three PDs are gone: backups, a topology, and
-// hosts to log in to.
-type lostCluster struct {
+// lostPDs is what is left of a cluster whose three PDs are gone: a topology, a backup that is a minute
+// old, and hosts. Their commands run on this machine, with a systemctl that does nothing.
+type lostPDs struct {
 	*testing.T
-	dir           string            // with a backup a minute old in backup/
-	path          string            // of that backup
-	hosts         map[string]string // why a host of PD cannot be logged in to
-	id            uint64
-	store         string // address of the only store
-	cluster, args []string
-	// meanwhile is what happens while the question is on the screen.
-	meanwhile func()
 	ui.Prompter
+	dir, net string // the hosts are net+"1" to net+"3"
+	id       uint64 // of the next backup
+	path     string // of the last backup
+	down     string // a host that does not answer
+	args     []string
+	// meanwhile happens while the question is on the screen.
+	meanwhile func()
 }
 
-func (c *lostCluster) Confirm(context.Context, string) (bool, error) {
-	c.meanwhile()
-	return true, nil
-}
+const (
+	lostID      = 7034215976384921731
+	lostRoot    = "/pd/7034215976384921731/"
+	lostBackups = "state/ebb/metadata"
+)
 
-const lostID = 7034215976384921731
+var lostNets atomic.Int32
 
-func newLostCluster(t *testing.T) *lostCluster {
-	dir, err := os.MkdirTemp("", "lost") //nolint:usetesting // the name of a test can have a comma, which separates directories
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	c := &lostCluster{T: t, dir: dir, hosts: map[string]string{}, id: lostID, store: "10.0.1.11:20160"}
-	topology := "global: {user: root, ssh_port: 22, deploy_dir: " + c.dir + "/deploy, data_dir: " + c.dir + "/data}\ntikv_servers: [{host: 10.0.1.11}]\npd_servers:\n"
-	for i := 1; i <= 3; i++ {
-		topology += fmt.Sprintf("  - {host: 127.7.7.%d, deploy_dir: %s/deploy%[1]d, data_dir: %[2]s/data%[1]d}\n", i,
-			c.dir)
-		c.write(fmt.Sprintf("deploy%d/scripts/run_pd.sh", i), "--client-urls=http://0.0.0.0:2379\n")
-	}
-
-	c.write("topology.yaml", topology)
-	c.program("systemctl", "")
-	c.path = c.backup("backup", time.Minute+10*time.Millisecond)
-	c.cluster = []string{"-t", filepath.Join(c.dir, "topology.yaml")}
-	c.args = []string{"--dir", filepath.Join(c.dir, "backup"), "--dry-run"}
+func newLostPDs(t *testing.T) *lostPDs {
+	c := &lostPDs{T: t, dir: t.TempDir(), net: fmt.Sprintf("127.7.%d.", lostNets.Add(1)%256), id: lostID}
+	c.topology("{host: 10.0.1.11}")
+	c.write("bin/systemctl", "")
+	c.backup(lostBackups, time.Minute)
 
 	return c
 }
 
-func (c *lostCluster) write(name, text string) string {
-	c.Helper()
+func (c *lostPDs) topology(stores string) {
+	text := "global: {user: root}\ntikv_servers: [" + stores + "]\npd_servers:\n"
 
+	for _, n := range "123" {
+		text += fmt.Sprintf("  - {host: %s%c, deploy_dir: %s/%[2]c, data_dir: %s/%[2]c/data}\n", c.net, n, c.dir)
+		c.write(string(n)+"/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:2379\n")
+		c.write(string(n)+"/conf/pd.toml", "initial-cluster-token = \"earlier\"\n[log]\n")
+	}
+
+	c.write("topology.yaml", text)
+}
+
+func (c *lostPDs) write(name, text string) {
 	path := filepath.Join(c.dir, name)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
-		c.Fatal(err)
-	}
-
-	return path
-}
-
-func (c *lostCluster) program(name, script string) {
-	c.Helper()
-
-	if err := os.Chmod(c.write("bin/"+name, "#!/bin/sh\n"+script), 0o700); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o700)); err != nil {
 		c.Fatal(err)
 	}
 }
 
-// backup writes one that was made some time ago. lacks are keys that it does not have.
-func (c *lostCluster) backup(dir string, ago time.Duration, lacks ...string) string {
-	c.Helper()
-	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
-	at := time.Now().Add(-ago)
+func pdNumber(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-	b := &metadata.Backup{
-		Format:    1,
-		ClusterID: c.id,
-		Time:      at,
-		Revision:  9,
-		Keys:      []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: number(c.id)}},
-	}
+// backup writes one that was made some time ago, and returns its mark. lacks are keys that it does not have.
+func (c *lostPDs) backup(dir string, ago time.Duration, lacks ...string) (mark string) {
+	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: time.Now().Add(-ago)}
+	b.Keys = []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: pdNumber(c.id)}}
 
 	for key, value := range map[string][]byte{
-		"raft": {1}, "raft/s/1": append([]byte{8, 1, 18, byte(len(c.store))}, c.store...), "alloc_id": number(1000),
-		"timestamp": number(uint64(at.UnixNano())), "config": []byte(`{"schedule":{}}`),
+		"raft":      {1},
+		"raft/s/1":  []byte("\x08\x01\x12\x0f10.0.1.11:20160"),
+		"alloc_id":  pdNumber(1000),
+		"timestamp": pdNumber(1),
+		"config":    []byte(`{"schedule":{}}`),
 	} {
 		if !slices.Contains(lacks, key) {
 			b.Keys = append(b.Keys, metadata.Key{Key: fmt.Appendf(nil, "/pd/%d/%s", c.id, key), Value: value})
 		}
 	}
 
-	path, err := b.Write(filepath.Join(c.dir, dir))
+	c.path, _ = b.Write(filepath.Join(c.dir, dir))
+
+	if r, err := metadata.NewRestore(b, time.Now()); err == nil {
+		return r.Mark
+	}
+
+	return ""
+}
+
+const lostData = lostRoot + "raft\x10"
+
+// data puts PD's database on some hosts.
+func (c *lostPDs) data(hosts, text string) {
+	for _, n := range hosts {
+		c.write(string(n)+"/data/member/snap/db", text)
+	}
+}
+
+// cutOff lets a restore of the latest backup have written something, and stopped the new PDs again.
+func (c *lostPDs) cutOff(hosts, written string) {
+	c.data(hosts, c.backup(lostBackups, time.Second)+written)
+	c.write("3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
+}
+
+// pd starts a PD with a cluster at a port of the first host.
+func (c *lostPDs) pd(port string, id uint64, members int) *pdtest.PD {
+	pd := pdtest.New(c.T, pdtest.V8_5, pdtest.Members(members))
+	client, _ := pdclient.New(pdclient.Config{Endpoints: pd.URLs()})
+	_ = client.Keys().Write(c.Context(), lostRoot+"raft", nil)
+
+	pd.Edit(func(s *pdtest.State) { s.ClusterID = id })
+	pd.Put(metadata.ClusterIDKey, pdNumber(id))
+
+	if id != emptyPD {
+		pd.Put(metadata.RaftKey(id), []byte{1})
+	}
+
+	listener, err := new(net.ListenConfig).Listen(c.Context(), "tcp4", c.net+"1:"+port)
 	if err != nil {
 		c.Fatal(err)
 	}
 
-	return path
+	behind, _ := url.Parse(pd.URLs()[0])
+	go http.Serve(listener, httputil.NewSingleHostReverseProxy(behind)) //nolint:errcheck // until it is closed
+	c.Cleanup(func() { listener.Close() })
+
+	return pd
 }
 
-// Host is a machine whose commands run on this one, with a systemctl that does nothing.
-func (c *lostCluster) Host(_ context.Context, address string, _ bool) (decommission.Host, error) {
-	if why := c.hosts[address]; why != "" {
-		return nil, fmt.Errorf("%w: %s", sshexec.ErrUnreachable, why)
+// emptyPD is the id of a PD without a cluster.
+const emptyPD = 1
+
+func (c *lostPDs) Host(_ context.Context, address string, _ bool) (decommission.Host, error) {
+	if address == c.net+c.down+":22" {
+		return nil, sshexec.ErrUnreachable
 	}
 
 	return c, nil
 }
 
-func (c *lostCluster) Close() {}
-
-func (c *lostCluster) Run(ctx context.Context, command decommission.Command) (string, error) {
+func (c *lostPDs) Run(ctx context.Context, command decommission.Command) (string, error) {
 	cmd := exec.CommandContext(ctx, command.Argv[0], command.Argv[1:]...)
-	cmd.Env = append(os.Environ(), "PATH="+c.dir+"/bin:"+os.Getenv("PATH"))
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.Env = []string{"PATH=" + c.dir + "/bin:" + os.Getenv("PATH")}
 	out, err := cmd.Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		err = &sshexec.ExitError{Status: exit.ExitCode(), Stderr: string(exit.Stderr)}
-	}
 
 	return string(out), err
 }
 
-// at lets a PD answer at the port of a new one, or at that of a lost one.
-func (c *lostCluster) at(address string, pd *pdtest.PD) {
-	c.Helper()
-	target, _ := url.Parse(pd.URLs()[0]) // of a test server
-	server := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(target))
+func (c *lostPDs) Close() {}
 
-	listener, err := new(net.ListenConfig).Listen(c.Context(), "tcp4", address)
-	if err != nil {
-		c.Fatal(err)
-	}
+func (c *lostPDs) Confirm(context.Context, string) (bool, error) {
+	c.meanwhile()
 
-	server.Listener.Close()
-	server.Listener = listener
-	server.Start()
-	c.Cleanup(server.Close)
+	return true, nil
 }
 
-// emptyPD is a PD without a cluster.
-func (c *lostCluster) emptyPD(id uint64, members int) *pdtest.PD {
-	c.Helper()
-	pd := pdtest.New(c.T, pdtest.V8_5, pdtest.Members(members))
-	client, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs()})
-	if err == nil {
-		err = client.Keys().Write(c.Context(), metadata.RaftKey(pd.ClusterID), nil)
-	}
-
-	if err != nil {
-		c.Fatal(err)
-	}
-
-	pd.Edit(func(s *pdtest.State) { s.ClusterID = id })
-	pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, id))
-
-	return pd
-}
-
-// newPDs lets PD answer at the port of the new ones, for a restore without a login. What it
-// has in the end is the whole backup, or nothing of it.
-func (c *lostCluster) newPDs(pd *pdtest.PD) {
-	c.Helper()
-	c.at("127.7.7.1:12379", pd)
-	c.hosts["127.7.7.1:22"] = "no route to host"
-	c.args[2] = "--yes"
-	root := fmt.Sprintf("/pd/%d/", uint64(lostID))
-
-	c.Cleanup(func() {
-		restored := binary.BigEndian.Uint64(pd.Value("/pd/cluster_id")) == lostID
-		if got := pd.Value(root+"raft/s/1") != nil; got != restored ||
-			restored && pd.Value(root+"rules/left") != nil {
-			c.Errorf("the cluster is there: %v; its stores are there: %v", restored, got)
-		}
-	})
-}
-
-// data puts the database of a PD with the cluster on a host.
-func (c *lostCluster) data(host int) {
-	c.write(fmt.Sprintf("data%d/member/snap/db", host), fmt.Sprintf("\x0a\x20/pd/%d/raft\x10\x02", uint64(lostID)))
-}
-
-// restored lets a restore have written a backup, and stopped the new PDs again.
-func (c *lostCluster) restored(backup string) (mark string) {
-	c.Helper()
-
-	saved, err := metadata.Read(backup)
-	if err != nil {
-		c.Fatal(err)
-	}
-
-	plan, err := metadata.NewPlan(saved, time.Now())
-	if err != nil {
-		c.Fatal(err)
-	}
-
-	for i := 1; i <= 3; i++ {
-		c.write(fmt.Sprintf("data%d/member/snap/db", i),
-			fmt.Sprintf("%s\x00/pd/%d/raft\x10\x02", plan.Mark, uint64(lostID)))
-	}
-
-	c.write("deploy3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
-
-	return plan.Mark
-}
-
-func (c *lostCluster) run() (code ExitCode, said string) {
+// ebb returns the exit code, and the output on one line. Nothing waits for a time to pass.
+func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	streams := ui.Test("")
-	streams.Setenv("HOME", filepath.Join(c.dir, "home"))
+	streams.Setenv("XDG_STATE_HOME", c.dir+"/state")
+	streams.SetTTY(true, false, true)
 
-	env := systemEnv(streams.Streams)
-	if c.meanwhile != nil {
-		streams.SetTTY(true, true, true)
-		env.Prompter = c
-	}
-
-	// No test waits for a time to pass.
-	slept := time.Duration(0)
-	env.Now = func() time.Time { return time.Now().Add(slept) }
-
-	env.Sleep = func(ctx context.Context, d time.Duration) error {
-		slept += d
-		return ctx.Err()
-	}
-
+	env, slept := systemEnv(streams.Streams), time.Duration(0)
+	env.Prompter = c
 	env.Hosts = func(*target, *sshOptions) hostDialer { return c }
-	code = run(c.Context(), env, slices.Concat([]string{"pd", "restore"}, c.cluster, c.args))
+	env.Now = func() time.Time { return time.Now().Add(slept) }
+	env.Sleep = func(context.Context, time.Duration) error { slept += time.Minute; return nil }
 
-	return code, streams.OutBuf.String() + streams.ErrBuf.String()
-}
+	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
+		config.Sleep = func(context.Context, time.Duration) error { return errors.New("no second attempt") }
 
-// link lets ebb pd backup have saved to a directory.
-func (c *lostCluster) link(dir string) {
-	streams := ui.Test("")
-	streams.Setenv("HOME", filepath.Join(c.dir, "home"))
-
-	if err := (&Env{Streams: streams.Streams}).linkBackups(filepath.Join(c.dir, dir)); err != nil {
-		c.Fatal(err)
+		return pdclient.New(config)
 	}
+
+	code := run(c.Context(), env, args)
+
+	return code, strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
 }
 
-func (c *lostCluster) knows(id uint64) {
-	if err := record.SetClusterOf(filepath.Join(c.dir, "home", ".local", "state", "ebb"),
-		filepath.Join(c.dir, "topology.yaml"), id); err != nil {
-		c.Fatal(err)
-	}
-}
-
-// TestPDRestoreEvidence says what a restore does when each piece of what it decides by is
-// missing, empty, stale, or contradicts another one. Exit code 0 is a plan to go on.
+// TestPDRestoreEvidence says what a restore does when each piece of what it decides by is missing, empty,
+// stale, or contradicts another one. A case is "name | flags | exit code | part of the output".
 func TestPDRestoreEvidence(t *testing.T) {
-	const metadataDir = "home/.local/state/ebb/metadata"
-	for _, tt := range []struct {
-		name  string
-		is    func(c *lostCluster)
-		wants ExitCode
-		says  string
-	}{
-		{"all is as it should be", func(*lostCluster) {}, ExitDone, "Backup 60s old"},
+	t.Parallel()
 
+	for text, prepare := range map[string]func(c *lostPDs){
 		// The backup.
-		{"no backup", func(c *lostCluster) { c.args[1] = c.dir + "/none" }, ExitUsage, "no backup"},
-		{"an empty file that is newer", func(c *lostCluster) {
-			c.write(fmt.Sprintf("backup/pd-%d-%s.json.gz", uint64(lostID),
-				time.Now().UTC().Format("20060102T150405.000Z")),
-				"")
-		}, ExitNo, "to take the one before it: --backup "},
-		{"there is a newer one", func(c *lostCluster) { c.backup("backup", 2*time.Second) }, ExitDone, "Backup 2s old"},
-		{"there is what a prune has saved, and no --dir", func(c *lostCluster) {
-			c.args = c.args[2:]
-			c.backup(metadataDir, time.Hour)
-		}, ExitDone, "Backup 60m old"},
-		{"the same, and a newer one in a directory of ebb pd backup", func(c *lostCluster) {
-			c.args = c.args[2:]
-			c.backup(metadataDir, time.Hour)
-			c.link("backup")
-		}, ExitDone, "Backup 60s old"},
-		{"the same, and that directory is not mounted", func(c *lostCluster) {
-			c.args = c.args[2:]
-			c.backup(metadataDir, time.Hour)
-			c.link("nfs")
-		}, ExitCannotTell, "nfs, and there is no backup now"},
-		{
-			"it is from the future",
-			func(c *lostCluster) { c.backup("backup", -time.Hour) },
-			ExitNo,
-			"but this machine's clock says",
+		"all is well | --dry-run | 0 | that is 60s old":          nil,
+		"no backup | --dir none --yes | 4 | no backup":           nil,
+		"there is a newer one | --dry-run | 0 | that is 20s old": func(c *lostPDs) { c.backup(lostBackups, 20*time.Second) },
+		"from the future | --yes | 3 | this machine's clock":     func(c *lostPDs) { c.backup(lostBackups, -time.Hour) },
+		"it lacks the ids | --yes | 3 | alloc_id":                func(c *lostPDs) { c.backup(lostBackups, 0, "alloc_id") },
+		"it lacks the clock | --yes | 3 | last timestamp":        func(c *lostPDs) { c.backup(lostBackups, 0, "timestamp") },
+		"it lacks the stores | --yes | 3 | no stores":            func(c *lostPDs) { c.backup(lostBackups, 0, "raft/s/1") },
+
+		"the newest is empty | --yes | 3 | to take the one before it: --backup": func(c *lostPDs) {
+			c.backup(lostBackups, 0)
+			_ = os.Truncate(c.path, 0)
+		},
+		"a newer one is in the directory of pd backup | --dry-run | 0 | /nfs/pd-": func(c *lostPDs) {
+			c.backup("nfs", 0)
+			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
+		},
+		"that directory is not mounted | --yes | 5 | nfs, and there is no backup now": func(c *lostPDs) {
+			c.ebb("pd", "backup", "--dir", c.dir+"/nfs", "-u", c.net+"1:1")
 		},
 
 		// The cluster.
-		{"this machine knows the cluster, and its id is another one", func(c *lostCluster) {
-			c.knows(5)
-			c.args = append(c.args, "--backup", c.path)
-		}, ExitNo, "is of cluster 7034215976384921731, not 5"},
-		{"none of its stores is in the topology", func(c *lostCluster) {
-			c.store = "10.9.9.9:20160"
-			c.args = append(c.args, "--backup", c.backup("other", time.Second))
-		}, ExitNo, "none of its stores is in"},
-		{"the same, and a person knows better", func(c *lostCluster) {
-			c.store = "10.9.9.9:20160"
-			c.args = append(c.args, "--backup", c.backup("other", time.Second), "--cluster-id",
-				fmt.Sprint(uint64(lostID)))
-		}, ExitDone, "Backup 1s old"},
-		{"a store has joined since", func(c *lostCluster) {
-			text, _ := os.ReadFile(c.cluster[1])
-			c.write("topology.yaml", strings.Replace(string(text), "[{", "[{host: 10.0.1.12}, {", 1))
-		}, ExitDone, "on 10.0.1.12 run systemctl restart tikv-20160.service"},
-		{"there are backups of several clusters", func(c *lostCluster) {
-			c.id = 5
-			c.backup("backup", time.Hour)
-		}, ExitUsage, "backups of several clusters"},
-		{"the same, and this machine knows the cluster", func(c *lostCluster) {
-			c.id = 5
-			c.backup("backup", time.Second)
-			c.knows(lostID)
-		}, ExitDone, "Backup 60s"},
-		{"there is no topology", func(c *lostCluster) {
-			c.cluster, c.args = []string{"-u", "http://127.0.0.1:1"}, []string{"--dir", c.dir + "/backup", "--dry-run"}
-		}, ExitCannotTell, "add --cluster-id 7034215976384921731"},
+		"another cluster | --yes | 3 | none of its stores is in": func(c *lostPDs) { c.topology("{host: 10.9.9.9}") },
 
-		// What PD must not do twice.
-		{
-			"it lacks the ids",
-			func(c *lostCluster) { c.args = append(c.args, "--backup", c.backup("other", 0, "alloc_id")) },
-			ExitNo,
-			"alloc_id",
+		"a person knows better | --dry-run --cluster-id 7034215976384921731 | 0 | stop PD": func(c *lostPDs) {
+			c.topology("{host: 10.9.9.9}")
 		},
-		{
-			"it lacks the timestamp",
-			func(c *lostCluster) { c.args = append(c.args, "--backup", c.backup("other", 0, "timestamp")) },
-			ExitNo,
-			"timestamp",
+		"a store has joined since | --dry-run | 0 | on 10.0.1.12 run systemctl restart tikv-20160.service": func(c *lostPDs) {
+			c.topology("{host: 10.0.1.11}, {host: 10.0.1.12}")
 		},
-		{"it lacks the stores", func(c *lostCluster) {
-			c.args = append(c.args, "--backup", c.backup("other", 0, "raft/s/1"), "--cluster-id",
-				fmt.Sprint(uint64(lostID)))
-		}, ExitNo, "no stores"},
+		"backups of several clusters | --yes | 4 | backups of several clusters": func(c *lostPDs) {
+			c.id = 5
+			c.backup(lostBackups, 0)
+		},
+		"this machine knows which one | --dry-run | 0 | that is 60s old": func(c *lostPDs) {
+			c.id = 5
+			c.backup(lostBackups, 0)
+			_ = record.SetClusterOf(c.dir+"/state/ebb", c.dir+"/topology.yaml", lostID)
+		},
 
 		// The hosts.
-		{"one still has PD's data", func(c *lostCluster) { c.data(2) }, ExitNo, "127.7.7.2: PD's data is in"},
-		{"the same, and it is of no use", func(c *lostCluster) {
-			c.data(2)
-			c.args = append(c.args, "--accept-risk", "old-data")
-		}, ExitDone, "2. Start PD empty"},
-		{"one has the data of a PD that was started empty", func(c *lostCluster) {
-			c.write("data2/member/snap/db", "/pd/5/raft\x10 /pd/7034215976384921731/raft/s/1\x10")
-		}, ExitDone, "2. Start PD empty"},
-		{
-			"a restore was cut off after its last write",
-			func(c *lostCluster) { c.restored(c.path) },
-			ExitDone,
-			"1. Stop PD again",
-		},
-		{"a restore of another backup was cut off after its last write", func(c *lostCluster) {
-			c.restored(c.backup("other", time.Hour))
-		}, ExitNo, "127.7.7.1: PD's data is in"},
-		{"a restore was cut off after its first write", func(c *lostCluster) {
-			mark := c.restored(c.path)
-			for i := 1; i <= 3; i++ {
-				c.write(fmt.Sprintf("data%d/member/snap/db", i), mark)
-			}
-		}, ExitDone, "2. Start PD empty"},
-		{"this backup was restored long ago and one host still has that PD", func(c *lostCluster) {
-			c.restored(c.path)
-			c.write("deploy3/scripts/run_pd.sh", "")
-			c.write("data2/member/snap/db", "")
-			c.write("data3/member/snap/db", "")
-		}, ExitNo, "127.7.7.1: PD's data is in"},
-		{"another restore empties the new PDs before they are started at their ports", func(c *lostCluster) {
-			c.restored(c.path)
-			c.program("systemctl", `[ "$1" = stop ] && rm -f `+c.dir+"/data?/member/snap/db")
-			c.args[2] = "--yes"
-		}, ExitPartly, "another restore writes into the new PDs"},
-		{"a disk is not mounted and PD has started without it", func(c *lostCluster) {
-			c.write("data2/member/snap/db", "")
-			c.program("awk", "echo "+c.dir+"/data2")
-		}, ExitCannotTell, "data2 is not mounted"},
-		{"ebb does the steps without being told to", func(c *lostCluster) {
-			c.restored(c.path)
-			c.args[2] = "--yes"
-		}, ExitDone, "done Start PD on its own port"},
-		{"the data cannot be read", func(c *lostCluster) {
-			if err := os.MkdirAll(filepath.Join(c.dir, "data1/member/snap/db"), 0o700); err != nil {
-				c.Fatal(err)
-			}
-		}, ExitCannotTell, "look for PD's data on 127.7.7.1"},
-		{"one of three does not answer", func(c *lostCluster) {
-			c.hosts["127.7.7.3:22"], c.args[2] = "no route to host", "--yes"
-		}, ExitCannotTell, "PD can still run there"},
-		{
-			"the same, in a dry run",
-			func(c *lostCluster) { c.hosts["127.7.7.3:22"] = "no route to host" },
-			ExitDone,
-			"1. Look for PD's data",
-		},
-		{"the same, and the machine is lost", func(c *lostCluster) {
-			c.hosts["127.7.7.3:22"] = "no route to host"
-			c.args = append(c.args, "--accept-risk", "missing-pds")
-		}, ExitDone, "Replace 127.7.7.3:2379"},
+		"one has PD's data | --yes | 3 | 2: PD's data is in":                    func(c *lostPDs) { c.data("2", lostData) },
+		"which is of no use | --dry-run --accept-risk old-data | 0 | PD empty":  func(c *lostPDs) { c.data("2", lostData) },
+		"cut off after the first write | --dry-run | 0 | start PD empty":        func(c *lostPDs) { c.cutOff("123", "") },
+		"cut off after the last write | --yes | 0 | done start PD on its own":   func(c *lostPDs) { c.cutOff("123", lostData) },
+		"only one host has what was written | --yes | 3 | 1: PD's data is in":   func(c *lostPDs) { c.cutOff("1", lostData) },
+		"the data cannot be read | --yes | 5 | look for PD's data on":           func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
+		"one does not answer | --yes | 5 | PD can still run there":              func(c *lostPDs) { c.down = "3" },
+		"it is lost | --dry-run --accept-risk missing-pds | 0 | replace 127.7.": func(c *lostPDs) { c.down = "3" },
 
-		// The PDs.
-		{"PD works", func(c *lostCluster) {
-			c.at("127.7.7.1:2379", pdtest.New(c.T, pdtest.V8_5))
-			c.args = []string{"--dir", c.dir + "/backup", "--yes"}
-		}, ExitNo, "PD has this cluster: there is nothing to restore"},
-		{"PD works, and is named with -u", func(c *lostCluster) {
-			c.args = []string{"--dir", c.dir + "/backup", "--yes", "-u", pdtest.New(c.T, pdtest.V8_5).URLs()[0]}
-		}, ExitNo, "PD has this cluster: there is nothing to restore"},
-		{"PD works, and does not let its metadata be read", func(c *lostCluster) {
-			pd := pdtest.New(c.T, pdtest.V8_5)
-			pd.Edit(func(s *pdtest.State) { s.Etcd.GatewayOff = true })
-			c.at("127.7.7.1:2379", pd)
-		}, ExitUnreachable, "its JSON gateway is off"},
-		{"another cluster is at its addresses", func(c *lostCluster) {
-			pd := pdtest.New(c.T, pdtest.V8_5)
-			pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, 5))
-			pd.Put("/pd/5/raft", []byte{1})
-			c.at("127.7.7.1:2379", pd)
-		}, ExitNo, "PD is there, with another cluster: 5"},
-		{"PD is back while the question is on the screen", func(c *lostCluster) {
-			c.args = c.args[:2]
-			c.meanwhile = func() { c.at("127.7.7.2:2379", pdtest.New(c.T, pdtest.V8_5)) }
-		}, ExitNo, "PD has this cluster: there is nothing to restore"},
+		"one has a PD that was started empty | --dry-run | 0 | start PD empty": func(c *lostPDs) {
+			c.data("2", "/pd/5/raft\x10 "+lostRoot+"raft/s/1\x10")
+		},
+		"another backup was written | --yes | 3 | 1: PD's data is in": func(c *lostPDs) {
+			c.cutOff("123", lostData)
+			c.backup(lostBackups, 0)
+		},
+		"another restore empties them again | --yes | 8 | another restore writes into the new PDs": func(c *lostPDs) {
+			c.cutOff("123", lostData)
+			c.write("bin/systemctl", "rm -f "+c.dir+"/?/data/member/snap/db")
+		},
+		"a disk is not mounted | --yes | 5 | 2/data is not mounted": func(c *lostPDs) {
+			c.data("2", "")
+			c.write("bin/awk", "echo "+c.dir+"/2/data")
+		},
+
+		// The PDs at the real ports.
+		"PD works | --yes | 3 | there is nothing to restore":                 func(c *lostPDs) { c.pd("2379", lostID, 1) },
+		"another cluster | --yes | 3 | PD is there, with another cluster: 5": func(c *lostPDs) { c.pd("2379", 5, 1) },
+
+		"PD works, and is named | --yes | 3 | there is nothing to restore": func(c *lostPDs) {
+			c.args = []string{"-u", c.pd("2379", lostID, 1).URLs()[0]}
+		},
+		"PD does not serve its keys | --yes | 9 | its JSON gateway is off": func(c *lostPDs) {
+			c.pd("2379", lostID, 1).Edit(func(s *pdtest.State) { s.Etcd.GatewayOff = true })
+		},
+		"PD is back during the question |  | 3 | there is nothing to restore": func(c *lostPDs) {
+			c.meanwhile = func() { c.pd("2379", lostID, 1) }
+		},
+		"one is still at its new port | --dry-run | 0 | them). - start PD on its own port": func(c *lostPDs) {
+			c.pd("2379", lostID, 1)
+			c.cutOff("123", lostData)
+		},
 
 		// The new PDs.
-		{
-			"their port is taken",
-			func(c *lostCluster) { c.args = append(c.args, "--port-offset", "20000") },
-			ExitDone,
-			"/:22379/",
-		},
-		{
-			"they are empty",
-			func(c *lostCluster) { c.newPDs(c.emptyPD(5, 3)) },
-			ExitDone,
-			"done Write the backup into the new PDs",
-		},
-		{"one of them was not started at its own port", func(c *lostCluster) {
-			c.at("127.7.7.1:2379", pdtest.New(c.T, pdtest.V8_5))
-			c.write("deploy3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
-		}, ExitDone, "1. Start PD on its own port"},
-		{
-			"they have another backup",
-			func(c *lostCluster) { c.at("127.7.7.1:12379", pdtest.New(c.T, pdtest.V8_5)) },
-			ExitNo,
-			"not from this backup",
-		},
-		{"a TiKV has found them", func(c *lostCluster) {
-			pd := c.emptyPD(5, 3)
-			pd.Put("/pd/5/raft", []byte{1})
-			c.newPDs(pd)
-		}, ExitNo, "has a cluster already: 5"},
-		{"they do not know each other", func(c *lostCluster) {
-			c.newPDs(c.emptyPD(5, 1))
-		}, ExitNo, "only 1 of the 3 new PDs have found each other"},
-		{"another restore has left half of a backup", func(c *lostCluster) {
-			pd := c.emptyPD(5, 3)
-			pd.Put(fmt.Sprintf("/pd/%d/rules/left", uint64(lostID)), []byte("{}"))
-			c.newPDs(pd)
-		}, ExitDone, "done Write the backup"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c := newLostCluster(t)
-			tt.is(c)
+		"they have another backup | --yes | 3 | not from this backup": func(c *lostPDs) { c.pd("12379", lostID, 1) },
 
-			if code, said := c.run(); code != tt.wants ||
-				!strings.Contains(strings.Join(strings.Fields(said), " "), tt.says) {
-				t.Errorf("exit %d, want %d and %q:\n%s", code, tt.wants, tt.says, said)
+		"a TiKV has found them | --yes --port-offset 20000 | 3 | has a cluster already: 5": func(c *lostPDs) {
+			c.pd("22379", 5, 1)
+		},
+		"they are strangers | --yes | 3 | only 1 of the 3 new PDs have found each other": func(c *lostPDs) {
+			c.pd("12379", emptyPD, 1)
+			c.down = "1"
+		},
+		"another restore has left half of a backup | --yes | 0 | done write the backup": func(c *lostPDs) {
+			pd := c.pd("12379", emptyPD, 3)
+			pd.Put(lostRoot+"rules/half", []byte("{}"))
+			c.down = "1"
+
+			c.Cleanup(func() {
+				if pd.Value(lostRoot+"rules/half") != nil || pd.Value(lostRoot+"raft/s/1") == nil {
+					c.Error("PD does not have the backup, and nothing else")
+				}
+			})
+		},
+		// A step that was cut off is repeated on all hosts. The new PDs only join those with their token.
+		"they do not start, twice | --yes | 8 | done start PD empty": func(c *lostPDs) {
+			c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes")
+
+			c.Cleanup(func() {
+				config, _ := os.ReadFile(c.dir + "/3/conf/pd.toml")
+				script, _ := os.ReadFile(c.dir + "/3/scripts/run_pd.sh")
+
+				if strings.Count(string(config), "token") != 1 || !strings.Contains(string(config), `"ebb-`) ||
+					!strings.Contains(string(script), ":12379") {
+					c.Errorf("PD is started with\n%s%s", config, script)
+				}
+			})
+		},
+	} {
+		parts := strings.Split(text, " | ")
+
+		t.Run(strings.Map(plainName, parts[0]), func(t *testing.T) {
+			t.Parallel()
+
+			c := newLostPDs(t)
+			if prepare != nil {
+				prepare(c)
+			}
+
+			code, said := c.ebb(slices.Concat(
+				[]string{"pd", "restore", "-t", c.dir + "/topology.yaml"}, strings.Fields(parts[1]), c.args)...)
+			if fmt.Sprint(int(code)) != parts[2] || !strings.Contains(said, parts[3]) {
+				t.Errorf("want %s, got %d: %s", text, code, said)
 			}
 		})
 	}
 }
 
-// A step that was cut off is repeated on all hosts. The new PDs only join those with their token.
-func TestStartEmptyTwice(t *testing.T) {
-	c := newLostCluster(t)
-	c.write("deploy1/conf/pd.toml", "# a comment\n[log]\n")
-
-	f, err := file.Load(filepath.Join(c.dir, "topology.yaml"))
-	if err != nil {
-		t.Fatal(err)
+// plainName drops the commas of a test's name: in a topology they separate directories.
+func plainName(r rune) rune {
+	if r == ',' {
+		return -1
 	}
 
-	h := pdHosts{topology: f.Topology, pds: f.Topology.WithRole(topology.RolePD), token: "ebb-1"}
-	for range 3 {
-		for _, command := range h.startEmpty(h.pds[0]) {
-			if strings.HasPrefix(command, "sed ") {
-				if _, err := c.Run(t.Context(), decommission.Command{Argv: []string{"sh", "-c", command}}); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
+	return r
+}
 
-		text, err := os.ReadFile(filepath.Join(c.dir, "deploy1/conf/pd.toml"))
-		if err != nil || strings.Count(string(text), `initial-cluster-token = "ebb-1"`) != 1 {
-			t.Errorf("%v:\n%s", err, text)
-		}
+// A person can take minutes to answer. What was there before may be missing by then.
+func TestPDResumeReadsAgain(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	pd := c.pd("2379", lostID, 1)
+	pd.AddStores(1, 2, 3)
+	pd.AddRegions(3, 1, 2, 3)
+	pd.Put(metadata.SchedulingKey, []byte("{}"))
+	c.meanwhile = func() { pd.Silence(2, time.Hour) }
+
+	if code, said := c.ebb("pd", "resume", "-u", pd.URLs()[0]); code != ExitNo || !strings.Contains(said, "cluster changed") {
+		t.Errorf("exit %d: %s", code, said)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,8 +13,8 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/finding"
 	"ebb/internal/metadata"
-	"ebb/internal/ui"
 	"ebb/operators"
 	"ebb/pdclient"
 )
@@ -26,13 +25,11 @@ type pdResumeOptions struct {
 	risks []string
 }
 
-const (
-	verbPDResume      = "pd resume"
-	riskMissingStores = "missing-stores"
-)
+const riskMissingStores = "missing-stores"
 
 func newPDResumeCommand(env *Env) *cobra.Command {
 	var opts pdResumeOptions
+
 	c := &cobra.Command{
 		Use:   "resume [CLUSTER]",
 		Short: "Let PD schedule again after a restore",
@@ -48,274 +45,231 @@ Restart that store first: it then registers with PD again.` +
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := opts.checkConfirmable(env); err != nil {
-				return err
-			}
+			r := newReporter(env, &opts.outputOptions)
 
-			return runPDResume(c.Context(), env, &opts, args)
+			return r.end(opts.run(c.Context(), r, args))
 		},
 	}
 
 	opts.registerCluster(c)
 	opts.registerConfirm(c)
-	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "longest wait for the stores")
 	registerRisks(c, &opts.risks)
+	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "longest wait for the stores")
 
 	return c
 }
 
-// pdResumeDocument is printed by ebb pd resume.
-type pdResumeDocument struct {
-	envelope
-	// Settings are set again; empty when PD schedules already.
-	Settings map[string]any `json:"settings"`
-	// Leaving are stores that were leaving when PD was lost. They are set Offline again.
-	Leaving []uint64 `json:"leaving"`
-	// Missing says what is not back yet.
-	Missing []string `json:"missing"`
-	Regions int      `json:"regions"`
-}
+func (o *pdResumeOptions) run(ctx context.Context, r *reporter, args []string) error {
+	t, err := o.open(r.env, args)
+	if err = cmp.Or(o.checkConfirmable(r.env), err); err != nil {
+		return err
+	}
 
-func runPDResume(ctx context.Context, env *Env, opts *pdResumeOptions, args []string) error {
-	r := newReporter(env, &opts.outputOptions)
-	t, err := opts.open(env, args)
+	var plan *change.Plan
+
+	err = r.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
+		plan, err = o.plan(ctx, t)
+
+		return plan == nil || plan.Findings[0].Result == finding.OK, err
+	})
 	if err != nil {
 		return err
 	}
 
-	if err := awaitPD(ctx, env, r, t, opts.wait); err != nil {
-		return err
-	}
-
-	settings, err := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
-	if err != nil {
-		return err
-	}
-
-	doc := pdResumeDocument{envelope: head("pd-resume")}
-	if settings == nil {
+	if plan == nil {
 		r.line("PD is not held back by a restore: nothing to do")
-		return opts.printJSON(ctx, env, doc)
+		return nil
 	}
 
-	snap, err := awaitStores(ctx, env, r, t, opts.wait, &doc)
-	if err != nil {
+	if err := o.confirm(ctx, r, r.env.yesOrNo(plan, "Let PD schedule again?")); err != nil {
 		return err
 	}
 
-	schedule, err := t.pd.ScheduleConfig(ctx)
-	if err != nil {
-		return err
-	}
-
-	held, err := metadata.ReadHeld(settings, schedule.HaltScheduling)
-	if err != nil {
-		return err
-	}
-
-	doc.Settings, doc.Leaving = held.Settings, held.Leaving
-	if err := opts.printJSON(ctx, env, doc); err != nil {
-		return err
-	}
-
-	if err := opts.judge(r, &doc); err != nil {
-		return err
-	}
-
-	ok, err := opts.ask(ctx, r, func() (bool, error) { return env.Prompter.Confirm(ctx, "Let PD schedule again?") })
-	if err != nil || !ok {
-		return err
-	}
-
-	if err = env.apply(ctx, t, r, planResume(t, snap, &doc), nil); err == nil {
+	if err = r.env.apply(ctx, t, r, plan, r.step); err == nil {
 		r.line("PD schedules again.")
 	}
 
 	return err
 }
 
-// judge says what is missing, and refuses unless that risk was accepted.
-func (o *pdResumeOptions) judge(r *reporter, doc *pdResumeDocument) error {
-	if len(doc.Missing) == 0 {
-		r.line("All stores are back, and PD knows all %d Regions.", doc.Regions)
-		return nil
-	}
+// await tries again and again until something is there, or the time is over. It returns the error of
+// the last try.
+func (r *reporter) await(ctx context.Context, what string, limit time.Duration, try func() (bool, error)) error {
+	for end := r.env.Now().Add(limit); ; {
+		there, err := try()
 
-	for _, missing := range doc.Missing {
-		r.line("  %s", missing)
-	}
-
-	if slices.Contains(o.risks, riskMissingStores) {
-		return nil
-	}
-
-	return refused(errors.New("stores or Regions are still missing, and PD would replace their replicas"),
-		"start the missing stores and run this again; if they are lost for good: --accept-risk "+riskMissingStores)
-}
-
-// awaitsResume reports whether PD schedules nothing because it was restored.
-func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) (waits bool) {
-	if conf := snap.Schedule; snap.Members != nil && conf != nil &&
-		(conf.HaltScheduling || conf.ReplicaScheduleLimit == 0) {
-		settings, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey) // without an answer the advice is the usual one
-		waits = settings != nil
-	}
-
-	return waits
-}
-
-func planResume(t *target, snap *cluster.Snapshot, doc *pdResumeDocument) *change.Plan {
-	plan := &change.Plan{Verb: verbPDResume, ClusterID: snap.Members.ClusterID, Unmoved: func(ctx context.Context) error {
-		snap, err := t.pd.Snapshot(ctx)
-		if err != nil {
+		lasting := errors.Is(err, pdclient.ErrOtherCluster) || is[*pdclient.GatewayOffError](err)
+		if there && err == nil || lasting || r.env.Now().After(end) {
 			return err
 		}
 
-		now, _, err := missing(ctx, t, snap)
+		r.once(fmt.Sprintf("waiting for %s, %s at most", what, limit))
 
-		text := func(missing string) string { return strings.TrimLeft(missing, "0123456789") }
-		if err == nil && slices.ContainsFunc(now, func(m string) bool {
-			return !slices.ContainsFunc(doc.Missing, func(was string) bool { return text(was) == text(m) })
-		}) {
-			err = &change.MovedError{Verb: verbPDResume, Changes: now}
+		if err := r.env.Sleep(ctx, time.Second); err != nil {
+			return err
 		}
+	}
+}
 
-		return err
-	}}
+// plan returns the steps that end a restore; nil if no restore holds PD back.
+func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, error) {
+	held, err := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
+	if held == nil {
+		return nil, err
+	}
 
-	for _, id := range doc.Leaving {
+	snap, err := t.pd.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := cmp.Or(snap.Unread[cluster.FieldMembers], snap.Unread[cluster.FieldSchedule]); err != nil {
+		return nil, err
+	}
+
+	settings, leaving, heldErr := metadata.ReadHeld(held, snap.Schedule.HaltScheduling)
+	plan := planOn("pd resume", snap)
+	plan.View.Title = "let PD schedule again"
+	plan.Findings, err = o.storesBack(ctx, t, snap)
+	plan.Unmoved = func(ctx context.Context) error { return o.nothingNew(ctx, t, plan) }
+
+	for _, number := range leaving {
+		id := cluster.StoreID(number)
+
 		plan.Add(change.Step{
 			Kind:    decommission.StepDeleteStore,
-			StoreID: cluster.StoreID(id),
-			Group:   fmt.Sprint("store ", id),
+			StoreID: id,
+			Group:   id.String(),
 			Text:    fmt.Sprintf("set store %d Offline again", id),
 			Do: func(ctx context.Context) (string, error) {
-				if len(doc.Missing) > 0 { // PD would make it Tombstone with the Regions that it does not know
-					return "", &change.SkipError{Why: fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d",
-						t.flags, id)}
+				// PD would make it Tombstone with the Regions that it does not know.
+				if plan.Findings[0].Result != finding.OK {
+					why := fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d", t.flags, id)
+					return "", &change.SkipError{Why: why}
 				}
 
-				return "", t.pd.DeleteStore(ctx, cluster.StoreID(id))
+				return "", t.pd.DeleteStore(ctx, id)
 			},
 		})
 	}
 
-	plan.Add(change.Step{Kind: "resume", Always: true, Text: "let PD schedule again", Do: func(ctx context.Context) (string, error) {
-		if err := t.pd.SetConfig(ctx, doc.Settings); err != nil {
-			return "", fmt.Errorf("switch scheduling on: %w", err)
-		}
+	plan.Add(change.Step{
+		Kind:   "resume",
+		Always: true,
+		Text:   "set the limits of scheduling as they were",
+		Do: func(ctx context.Context) (string, error) {
+			if err := t.pd.SetConfig(ctx, settings); err != nil {
+				return "", err
+			}
 
-		return "", t.pd.Keys().Write(ctx, metadata.SchedulingKey, nil)
-	}})
+			return "", t.pd.Keys().Write(ctx, metadata.SchedulingKey, nil)
+		},
+	})
 
-	return plan
+	return plan, cmp.Or(heldErr, err)
 }
 
-func (o *outputOptions) printJSON(ctx context.Context, env *Env, document any) error {
-	return o.show(ctx, env, document, func(*ui.Output) error { return nil })
-}
+// nothingNew is an error if something is missing now that the plan has not shown.
+func (o *pdResumeOptions) nothingNew(ctx context.Context, t *target, shown *change.Plan) error {
+	now, err := o.plan(ctx, t)
+	if err != nil || now == nil {
+		return cmp.Or[error](err, &change.MovedError{Verb: shown.Verb, Changes: []string{"PD schedules"}})
+	}
 
-// awaitPD waits until PD has a leader. New PDs take some seconds to elect one.
-func awaitPD(ctx context.Context, env *Env, r *reporter, t *target, wait time.Duration) error {
-	for end := env.Now().Add(wait); ; {
-		_, err := t.pd.Leader(ctx)
-		if err == nil || errors.Is(err, pdclient.ErrOtherCluster) || !env.Now().Before(end) {
-			return err
-		}
+	for _, f := range now.Findings {
+		same := func(was finding.Finding) bool { return was.Summary == f.Summary }
 
-		r.once("waiting for PD, " + wait.String() + " at most")
-
-		if err := env.Sleep(ctx, time.Second); err != nil {
-			return err
+		if f.Result != finding.OK && !slices.ContainsFunc(shown.Findings, same) {
+			return &change.MovedError{Verb: shown.Verb, Changes: []string{f.Summary}}
 		}
 	}
+
+	return nil
 }
 
-// awaitStores waits until nothing is missing any more, or the time is over.
-func awaitStores(
-	ctx context.Context, env *Env, r *reporter, t *target, wait time.Duration, doc *pdResumeDocument,
-) (*cluster.Snapshot, error) {
-	for end := env.Now().Add(wait); ; {
-		snap, err := t.pd.Snapshot(ctx)
-		if err == nil && snap.Members == nil {
-			err = snap.Unread["members"]
-		}
-
-		if err == nil {
-			doc.Missing, doc.Regions, err = missing(ctx, t, snap)
-		}
-
-		if err == nil && len(doc.Missing) == 0 || !env.Now().Before(end) {
-			return snap, err // PD itself may have needed the time
-		}
-
-		r.once("waiting for the stores, " + wait.String() + " at most")
-
-		if err := env.Sleep(ctx, 2*time.Second); err != nil {
-			return nil, err
-		}
+// storesBack finds what PD does not know or receives no heartbeats from, or else that all is there.
+func (o *pdResumeOptions) storesBack(
+	ctx context.Context, t *target, snap *cluster.Snapshot,
+) (found []finding.Finding, err error) {
+	missing := func(summary, next string) {
+		found = append(found, finding.Finding{
+			Name:     riskMissingStores,
+			Result:   finding.Problem,
+			Summary:  summary,
+			Evidence: []string{"PD would replace the replicas that it misses"},
+			Next:     next,
+			Risk:     riskMissingStores,
+			Accepted: slices.Contains(o.risks, riskMissingStores),
+		})
 	}
-}
 
-// unheardRegions are led by stores that PD does not know, or have not reported yet.
-const unheardRegions = "PD has not received heartbeats of all Regions yet"
-
-// missing lists what PD does not know, or does not hear from, and what to do about it.
-func missing(ctx context.Context, t *target, snap *cluster.Snapshot) (list []string, regions int, err error) {
 	stats, err := t.pd.RegionStats(ctx)
-	if err == nil {
-		err = t.pd.RegionGap(ctx)
-	}
-
-	if err != nil && !is[*pdclient.RegionGapError](err) {
-		return nil, 0, err
+	if err = cmp.Or(err, t.pd.RegionGap(ctx)); err != nil && !is[*pdclient.RegionGapError](err) {
+		return nil, err
 	}
 
 	stats = cmp.Or(stats, new(cluster.RegionStats))
-	gap := err != nil || stats.Regions == 0
+	gap := err != nil || stats.Regions == 0 // these Regions can have peers on any store
 
-	list = missingStores(t, snap, stats, gap)
-	switch leaderless := stats.Regions - stats.Leaders(); {
-	case gap:
-		list = append(list, unheardRegions)
-	case leaderless > 0 && len(list) == 0:
-		list = append(list, cluster.Plural(leaderless, "Region")+" without a leader")
-	}
+	for _, s := range snap.Stores {
+		if joins := s.Unheard() && s.RegionCount == 0; joins || s.Gone() || s.Live(snap.ReadAt) {
+			continue
+		}
 
-	return list, stats.Regions, nil
-}
-
-// missingStores lists the stores that are not back. gap: PD lacks Regions, which can have peers on any store.
-func missingStores(t *target, snap *cluster.Snapshot, stats *cluster.RegionStats, gap bool) (list []string) {
-	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
-		joins := s.Unheard() && s.RegionCount == 0
-		return s.State != cluster.Tombstone && !s.Live(snap.ReadAt) && !joins
-	})
-
-	for _, id := range cluster.StoreIDs(silent) {
 		next := "start the process; if the store was removed after the backup, remove it again with ebb force-remove"
-		if !gap && stats.PeerCount[id] == 0 { // its Regions have left it after the backup
+		if !gap && stats.PeerCount[s.ID] == 0 {
 			next = "no Region has a peer there, so do not start it; remove it with ebb force-remove"
 		}
 
-		list = append(list, fmt.Sprintf("no heartbeats from store %d: %s", id, next))
+		missing(fmt.Sprint("no heartbeats from store ", s.ID), next)
 	}
 
 	for _, n := range t.awaitedNodes(snap) {
-		list = append(list, fmt.Sprintf("%s is not known to PD: %s", n.Name(), restartOf(&n)))
+		missing(n.Name()+" is not known to PD", restartOf(&n))
 	}
 
-	var unknown []cluster.StoreID
 	for _, g := range operators.GoneStores(stats, snap.Stores) {
 		if g.State == operators.StateUnknown {
-			unknown = append(unknown, g.ID)
+			missing(fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
+				`restart it, one store at a time. If it ends with "duplicated store address", `+
+					"PD has an older store at its address: remove that one with ebb force-remove")
 		}
 	}
 
-	if len(unknown) > 0 {
-		list = append(list, "Regions have peers on store "+cluster.IDList(unknown)+", which PD does not know: restart these stores one by one. "+
-			`If one ends with "duplicated store address", PD has an older store at its address: remove that one with ebb force-remove`)
+	const again = "start the missing stores, and run this again"
+
+	switch {
+	case gap:
+		missing("PD has not received heartbeats of all Regions yet", again)
+	case stats.Leaders() < stats.Regions:
+		missing("some Regions have no leader", again)
+	case len(found) == 0:
+		summary := fmt.Sprintf("all stores are back, and PD knows all %d Regions", stats.Regions)
+		found = append(found, finding.Finding{Name: "stores-back", Result: finding.OK, Summary: summary})
 	}
 
-	return list
+	return found, nil
+}
+
+// awaitsResume reports whether PD schedules nothing because it was restored.
+func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) bool {
+	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
+		return false
+	}
+
+	held, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey) // without an answer the advice is the usual one
+
+	return held != nil
+}
+
+// planOn returns a plan without steps that is about the whole cluster.
+func planOn(verb string, snap *cluster.Snapshot) *change.Plan {
+	return &change.Plan{
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          verb,
+		ClusterID:     clusterIDOf(snap),
+		PDVersion:     snap.PDVersion,
+		ReadAt:        snap.ReadAt,
+	}
 }

@@ -134,6 +134,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"key": func(pd *pdtest.PD, w *words) {
 		pd.Put(fmt.Sprintf("/pd/%d/%s", pd.ClusterID, w.next()), []byte(w.next()))
 	},
+	"put": func(pd *pdtest.PD, w *words) { pd.Put(w.next(), []byte(w.next())) },
 	"elect": func(pd *pdtest.PD, w *words) {
 		if w.take("none") {
 			pd.Elect(-1)

@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,21 +22,17 @@ import (
 	"ebb/internal/ui"
 )
 
-type reportOptions struct {
-	selection
-	outputOptions
-	since string
-	html  string
-}
-
 // reportDocument is printed by ebb report.
 type reportDocument struct {
 	envelope
-	*report.Report
+	ClusterID uint64 `json:"cluster_id"`
+	// ScaleIns are in order of their beginning. A store can have several.
+	ScaleIns []*report.ScaleIn `json:"scale_ins"`
 }
 
 func newReportCommand(env *Env) *cobra.Command {
-	var opts reportOptions
+	var opts historyOptions
+
 	c := &cobra.Command{
 		Use:   "report [CLUSTER]",
 		Short: "Report on past scale-ins",
@@ -49,79 +46,71 @@ machine, for 30 days.` + exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotT
   ebb report prod -N 10.0.1.7:20160 --html report.html
   ebb report -o json --jq '.scale_ins[] | [.store_id, .began, .last_seen]'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runReport(c.Context(), env, &opts, args) },
+		RunE: func(c *cobra.Command, args []string) error { return opts.report(c.Context(), env, args) },
 	}
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	registerSince(c, &opts.since, "2d")
+	c.Flags().StringVar(&opts.since, "since", "2d", sinceUsage)
 	c.Flags().StringVar(&opts.html, "html", "", "write a page for a browser to `FILE`")
-	_ = c.MarkFlagFilename("html", "html") // the flag exists
 
 	return c
 }
 
-func runReport(ctx context.Context, env *Env, opts *reportOptions, args []string) error {
-	id, err := opts.recordedCluster(ctx, env, args)
+func (o *historyOptions) report(ctx context.Context, env *Env, args []string) error {
+	since, err := parseTime(o.since, env.Now())
 	if err != nil {
 		return err
 	}
 
-	r, err := report.Read(env.samplesDir(), id, env.Now())
+	id, err := o.recordedCluster(ctx, env, args)
 	if err != nil {
 		return err
 	}
 
-	since, err := parseTime(opts.since, env.Now())
+	samples, err := report.Samples(env.samplesDir(id), time.Time{})
 	if err != nil {
 		return err
 	}
 
-	r.ScaleIns = slices.DeleteFunc(r.ScaleIns, func(s *report.ScaleIn) bool {
-		return s.LastSeen.Before(since) || !opts.selects(s)
+	scaleIns := slices.DeleteFunc(report.ScaleIns(samples, env.Now()), func(s *report.ScaleIn) bool {
+		host, _, _ := net.SplitHostPort(s.Address)
+		named := func(name string) bool { return slices.Contains(o.nodes, name) }
+
+		return s.LastSeen.Before(since) ||
+			o.nodes != nil && !slices.ContainsFunc([]string{s.StoreID.String(), s.Address, s.Node, host}, named)
 	})
-	if len(r.ScaleIns) == 0 {
-		which := "since " + since.Format("2006-01-02 15:04")
-		if len(opts.nodes) > 0 {
-			which = "for " + strings.Join(opts.nodes, ",") + " " + which
-		}
 
-		return nothingRecorded(which)
+	if len(scaleIns) == 0 {
+		return &codedError{&hintedError{
+			errors.New("no such scale-in was recorded on this machine"),
+			"only ebb watch and ebb scale-in --wait record; --since 30d shows all",
+		}, ExitCannotTell}
 	}
 
-	if opts.html != "" {
-		if err := env.writePage(opts.html, r); err != nil {
+	if o.html != "" {
+		if err := writePage(o.html, fmt.Sprint("cluster ", id), scaleIns); err != nil {
 			return err
 		}
+
+		env.say(kindNote, "wrote %s", o.html)
 	}
 
-	return opts.show(ctx, env, reportDocument{head("report"), r}, func(o *ui.Output) error {
-		return render.Report(o, env.Streams.Err, r)
+	return o.show(ctx, env, reportDocument{head("report"), id, scaleIns}, func(out *ui.Output) error {
+		return render.Report(out, env.Streams.Err, scaleIns)
 	})
 }
 
-// selects reports whether -N is missing, or names the store of a scale-in.
-func (o *reportOptions) selects(s *report.ScaleIn) bool {
-	host, _, _ := net.SplitHostPort(s.Address)
-	names := []string{s.StoreID.String(), s.Address, s.Node, host}
-
-	return len(o.nodes) == 0 || slices.ContainsFunc(o.nodes, func(node string) bool {
-		return slices.Contains(names, node)
-	})
-}
-
-// recordedCluster is the id of the cluster that is meant. PD is asked only if this machine
-// does not know it.
-func (o *reportOptions) recordedCluster(ctx context.Context, env *Env, args []string) (uint64, error) {
-	recorded, _ := filepath.Glob(filepath.Join(env.samplesDir(), "*")) // the pattern is valid
+// recordedCluster is the id of the cluster that is meant; 0 if nothing was recorded. PD is asked only
+// if this machine does not know it.
+func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []string) (uint64, error) {
+	recorded, _ := os.ReadDir(filepath.Dir(env.samplesDir(0)))
 	if len(recorded) == 0 {
-		return 0, nothingRecorded("on this machine")
+		return 0, nil
 	}
 
-	meant := o.orUsual(env)
-	if id, err := strconv.ParseUint(filepath.Base(recorded[0]), 10, 64); err == nil && len(recorded) == 1 &&
-		len(args) == 0 && !meant.named() {
-		return id, nil
+	if meant := o.orUsual(env); len(recorded) == 1 && len(args) == 0 && !meant.named() {
+		return strconv.ParseUint(recorded[0].Name(), 10, 64)
 	}
 
 	t, err := o.open(env, args)
@@ -137,68 +126,46 @@ func (o *reportOptions) recordedCluster(ctx context.Context, env *Env, args []st
 
 	members, err := t.pd.Members(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("ask PD for the id of the cluster: %w", err)
+		return 0, err
 	}
 
 	return members.ClusterID, nil
 }
 
-func nothingRecorded(where string) error {
-	err := errors.New("no scale-in was recorded " + where)
-	hint := "only ebb watch and ebb scale-in --wait record; --since 30d shows all"
-	return &codedError{&hintedError{err, hint}, ExitCannotTell}
-}
-
-// writePage writes the report as HTML. It overwrites a file only if that is a report.
-func (e *Env) writePage(path string, r *report.Report) error {
-	if old, err := os.ReadFile(path); err == nil && len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
+// writePage writes a report as HTML. It overwrites a file only if that is a report.
+func writePage(path, name string, scaleIns []*report.ScaleIn) error {
+	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
 		return &usageError{
-			fmt.Errorf("%s exists, and is not a report of ebb", path),
+			errors.New(path + " exists, and is not a report of ebb"),
 			"name another file, or delete this one first",
 		}
 	}
 
 	var page bytes.Buffer
-	if err := render.Page(&page, r); err != nil {
-		return err
-	}
+	err := render.Page(&page, name, scaleIns)
 
-	if err := os.WriteFile(path, page.Bytes(), 0o600); err != nil { // it names hosts
-		return fmt.Errorf("write report: %w", err)
-	}
-
-	e.say(kindNote, "wrote %s", path)
-
-	return nil
+	return cmp.Or(err, os.WriteFile(path, page.Bytes(), 0o600)) // it names hosts
 }
 
-func registerSince(c *cobra.Command, v *string, usual string) {
-	c.Flags().StringVar(v, "since", usual, "leave out what is older: `TIME` is a date, or an age such as 7d")
-}
+const sinceUsage = "leave out what is older: `TIME` is a date, or an age such as 7d"
 
-// parseTime reads a time as people write it: a date, or an age. Nothing
-// is the zero time.
+// parseTime reads a time as people write it: a date, or an age. Nothing is the zero time.
 func parseTime(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-
-	if days, err := strconv.Atoi(strings.TrimSuffix(text, "d")); err == nil && days >= 0 &&
-		strings.HasSuffix(text, "d") {
-		return now.AddDate(0, 0, -days), nil
+	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
+		return now.AddDate(0, 0, -int(days)), nil
 	}
 
 	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
 		return now.Add(-age), nil
 	}
 
-	for _, layout := range []string{time.RFC3339, "2006-01-02 15:04:05", "2006-01-02 15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
-			return t, nil
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil || text == "" {
+			return t, nil //nolint:nilerr // nothing is the zero time
 		}
 	}
 
-	return time.Time{}, &usageError{
+	return now, &usageError{
 		fmt.Errorf("%q is no time", text),
 		"write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d",
 	}

@@ -37,13 +37,11 @@ var jsonTypes = map[string]reflect.Type{
 	"diagnose":       reflect.TypeFor[diagnosisDocument](),
 	"diagnose-rules": reflect.TypeFor[causesDocument](),
 	"explain":        reflect.TypeFor[render.Explain](),
-	"orphans":        reflect.TypeFor[render.Orphans](),
+	"orphans":        reflect.TypeFor[orphansDocument](),
 	"pd-health":      reflect.TypeFor[pdHealthDocument](),
 	"audit":          reflect.TypeFor[auditDocument](),
 	"report":         reflect.TypeFor[reportDocument](),
 	"pd-backup":      reflect.TypeFor[pdBackupDocument](),
-	"pd-restore":     reflect.TypeFor[pdRestoreDocument](),
-	"pd-resume":      reflect.TypeFor[pdResumeDocument](),
 	"version":        reflect.TypeFor[versionDocument](),
 	"error":          reflect.TypeFor[errorDocument](),
 	"message":        reflect.TypeFor[messageDocument](),
@@ -55,6 +53,8 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of prune":          reflect.TypeFor[decommission.PrunePlan](),
 	"plan of force-remove":   reflect.TypeFor[decommission.ForceRemovePlan](),
 	"plan of orphans apply":  reflect.TypeFor[change.Plan](),
+	"plan of pd restore":     reflect.TypeFor[change.Plan](),
+	"plan of pd resume":      reflect.TypeFor[change.Plan](),
 	"plan of tune apply":     reflect.TypeFor[change.Plan](),
 }
 

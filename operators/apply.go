@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ebb/internal/change"
@@ -14,10 +15,10 @@ import (
 // VerbApply is the name of the verb in plans, errors and the record.
 const VerbApply = "orphans apply"
 
-// PD has the calls that removals need.
-type PD interface {
-	// Judge returns a judge who has read the stores within the last seconds.
-	Judge(ctx context.Context) (*Judge, error)
+// Remover has the calls that removals need.
+type Remover interface {
+	// Latest returns a judge who has read the stores within the last seconds.
+	Latest(ctx context.Context) (Judge, error)
 	Operators(ctx context.Context, kind string) ([]cluster.Operator, error)
 	Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error)
 	// AddRemovePeer creates an operator. nil means that it was created, not that it has ended.
@@ -25,154 +26,101 @@ type PD interface {
 	Sleep(ctx context.Context, d time.Duration) error
 }
 
-// atOnce is the number of removals under way at once. None of them moves data.
-const atOnce = 8
+// Step returns the removal of an orphan. The orphan is read and judged again before its turn, and stays
+// if it is not safe to remove any more. The removals in one Region are made one after the other.
+func (o Orphan) Step(pd Remover) change.Step {
+	gone := false
 
-// NewPlan plans the removal of orphans. Each of them is read and judged again before its turn,
-// and stays if it is not safe to remove any more. The removals in one Region are made one after
-// the other.
-func NewPlan(j *Judge, orphans []Orphan, pd PD) *change.Plan {
-	snap := j.Snapshot
-	p := &change.Plan{
-		SchemaVersion: cluster.SchemaVersion,
-		Verb:          VerbApply,
-		ClusterID:     snap.Members.ClusterID,
-		PDVersion:     snap.PDVersion,
-		ReadAt:        snap.ReadAt,
-		SideBySide:    atOnce,
-	}
+	return change.Step{
+		Kind:    "remove-peer",
+		Regions: []cluster.RegionID{o.RegionID},
+		StoreID: o.StoreID,
+		Text:    fmt.Sprintf("remove the peer of Region %d on store %d", o.RegionID, o.StoreID),
+		Undo:    change.NoUndo,
+		Group:   o.RegionID.String(),
+		Waits:   true,
 
-	p.Unmoved = func(ctx context.Context) error {
-		now, err := pd.Judge(ctx)
-		if err != nil {
-			return fmt.Errorf("%s: %w", VerbApply, err)
-		}
+		Look: func(ctx context.Context) (err error) {
+			gone, err = o.judgeAgain(ctx, pd)
+			return err
+		},
 
-		if id := now.Snapshot.Members.ClusterID; id != p.ClusterID {
-			return &change.MovedError{
-				Verb: VerbApply, Changes: []string{fmt.Sprintf("cluster id is %d, was %d", id, p.ClusterID)},
+		Do: func(ctx context.Context) (string, error) {
+			if gone {
+				return "it was gone already", nil
 			}
-		}
 
-		return nil
+			return "", o.remove(ctx, pd)
+		},
 	}
-
-	for _, o := range orphans {
-		r := &removal{pd: pd, orphan: o}
-		p.Add(change.Step{
-			Kind:    "remove-peer",
-			Regions: []cluster.RegionID{o.RegionID},
-			StoreID: o.StoreID,
-			Text:    fmt.Sprintf("remove the peer of Region %d on store %d", o.RegionID, o.StoreID),
-			Undo:    change.NoUndo,
-			Group:   o.RegionID.String(),
-			Waits:   true,
-			Look:    r.judge,
-			Do:      r.remove,
-		})
-	}
-
-	return p
 }
 
-// removal is that of one orphan.
-type removal struct {
-	pd     PD
-	orphan Orphan
-	// gone is set if the peer was gone before its turn.
-	gone bool
-}
+// judgeAgain returns why the peer has to stay, or else whether it is gone already.
+func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err error) {
+	j, err := pd.Latest(ctx)
+	if err == nil {
+		j.Operators, err = pd.Operators(ctx, "")
+	}
 
-// judge reads the Region again, and returns why its peer has to stay.
-func (r *removal) judge(ctx context.Context) error {
-	latest, err := r.pd.Judge(ctx)
 	if err != nil {
-		return &change.StopError{Err: err} // the next Regions would fail in the same way
-	}
-
-	now := *latest
-	if now.Operators, err = r.pd.Operators(ctx, ""); err != nil {
-		return &change.StopError{Err: err}
+		return false, &change.StopError{Err: err} // the next Regions would fail in the same way
 	}
 
 	// Read the Region last: PD creates the operator for its current epoch.
-	region, found, err := r.pd.Region(ctx, r.orphan.RegionID)
-	if err != nil {
-		return fmt.Errorf("read Region %d: %w", r.orphan.RegionID, err)
+	region, found, err := pd.Region(ctx, o.RegionID)
+
+	switch {
+	case err != nil:
+		return false, err
+	case !found:
+		return false, &change.SkipError{Why: fmt.Sprintf("PD does not know Region %d any more", o.RegionID)}
+	case region.PeerOn(o.StoreID) == nil:
+		return true, nil
 	}
 
-	if !found {
-		return &change.SkipError{Why: fmt.Sprintf("PD does not know Region %d any more", r.orphan.RegionID)}
+	at := slices.IndexFunc(j.Gone, func(g GoneStore) bool { return g.ID == o.StoreID })
+
+	if now := j.judge(&region, &j.Gone[at]); now.Verdict != Safe && now.Verdict != o.Verdict {
+		why := fmt.Sprintf("Region %d keeps its peer on store %d: %s", o.RegionID, o.StoreID, now.Text)
+
+		return false, &change.SkipError{Why: why}
 	}
 
-	if r.gone = region.PeerOn(r.orphan.StoreID) == nil; r.gone {
-		return nil
-	}
-
-	o := now.Judge(&region, r.orphan.StoreID)
-	if o.Verdict == Safe || o.Verdict == r.orphan.Verdict {
-		return nil
-	}
-
-	return &change.SkipError{Why: fmt.Sprintf("Region %d keeps its peer on store %d: %s", o.RegionID, o.StoreID,
-		o.Reason.Text())}
+	return false, nil
 }
-
-const (
-	// An operator usually takes a fraction of a second. PD gives up after a minute (6.1.4,
-	// 6.4 and later; before that, after 10).
-	firstPause   = 50 * time.Millisecond
-	longestPause = time.Second
-	longestWait  = 90 * time.Second
-)
 
 // remove creates the operator, and waits until the peer is gone. What PD says of the operator
 // is no proof: it forgets operators when its leader changes.
-func (r *removal) remove(ctx context.Context) (note string, err error) {
-	if r.gone {
-		return "it was gone already", nil
-	}
-
-	answer := r.pd.AddRemovePeer(context.WithoutCancel(ctx), r.orphan.RegionID, r.orphan.StoreID)
+//
+// An operator usually takes a fraction of a second. PD gives up after a minute (6.1.4, 6.4 and later;
+// before that, after 10).
+func (o Orphan) remove(ctx context.Context, pd Remover) error {
+	answer := pd.AddRemovePeer(context.WithoutCancel(ctx), o.RegionID, o.StoreID)
 	if answer != nil && !change.OutcomeUnknown(answer) {
-		return "", answer
+		return answer
 	}
 
-	pause := firstPause
-	for waited := time.Duration(0); waited < longestWait && r.pd.Sleep(ctx, pause) == nil; waited += pause {
-		running, readErr := r.runs(ctx)
-		region, found, err := r.pd.Region(ctx, r.orphan.RegionID)
-		read := readErr == nil && err == nil && found
+	pause := 50 * time.Millisecond
+
+	for waited := pause; waited < 90*time.Second && pd.Sleep(ctx, pause) == nil; waited += pause {
+		running, runningErr := pd.Operators(ctx, "")
+		region, found, err := pd.Region(ctx, o.RegionID)
+		pause = min(2*pause, time.Second)
+
 		switch {
-		case read && region.PeerOn(r.orphan.StoreID) == nil && region.HasLeader():
-			return "", nil
-		case read && !running:
-			return "", &unfinishedError{cmp.Or(answer,
-				errors.New("PD has ended the operator, and the peer is still there"))}
-		}
-
-		pause = min(2*pause, longestPause)
-	}
-
-	return "", &unfinishedError{cmp.Or(answer, errors.New("PD still has the operator"))}
-}
-
-// runs reports whether PD has an operator for the Region.
-func (r *removal) runs(ctx context.Context) (bool, error) {
-	running, err := r.pd.Operators(ctx, "")
-	for i := range running {
-		if running[i].RegionID == r.orphan.RegionID {
-			return true, nil
+		case runningErr != nil, err != nil, !found:
+		case region.PeerOn(o.StoreID) == nil && region.HasLeader():
+			return nil
+		case !hasOperator(running, o.RegionID):
+			return unseenError{cmp.Or(answer, errors.New("PD has ended the operator, and the peer is still there"))}
 		}
 	}
 
-	return false, err
+	return unseenError{cmp.Or(answer, errors.New("PD still has the operator"))}
 }
 
-// unfinishedError is a removal whose end ebb has not seen.
-type unfinishedError struct{ error }
-
-func (e *unfinishedError) Unwrap() error { return e.error }
+// unseenError is a removal whose end ebb has not seen.
+type unseenError struct{ error }
 
 // OutcomeUnknown tells the runner that the peer can still go.
-func (e *unfinishedError) OutcomeUnknown() bool { return true }
+func (unseenError) OutcomeUnknown() bool { return true }

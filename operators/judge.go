@@ -8,28 +8,124 @@ package operators
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"ebb/internal/cluster"
 	"ebb/internal/placement"
 )
 
-// Orphan is a peer on a removed store, and the verdict on its removal.
+// Orphan is a peer on a removed store, and the ruling on its removal.
 type Orphan struct {
 	RegionID cluster.RegionID `json:"region_id"`
 	StoreID  cluster.StoreID  `json:"store_id"`
-	PeerID   uint64           `json:"peer_id"`
-	Role     cluster.PeerRole `json:"role"`
-	// Leader is the store of the leader; 0 if there is none.
-	Leader cluster.StoreID `json:"leader_store_id"`
-	// TableID is the table at the start of the Region; 0 if there is none.
-	TableID int64 `json:"table_id,omitempty"`
-
-	Verdict Verdict `json:"verdict"`
-	Reason  Reason  `json:"reason"`
+	Ruling
 	// Votes are the votes of the Region without the orphan.
 	Votes cluster.QuorumReport `json:"votes"`
 }
+
+// Ruling says whether an orphan can go, and why.
+type Ruling struct {
+	// Verdict is safe, wait, hold or refuse.
+	Verdict string `json:"verdict"`
+	Reason  string `json:"reason"`
+	// Text explains the reason, and Instead says what to do in place of the removal.
+	Text, Instead string `json:"-"`
+}
+
+// The verdicts.
+const (
+	Safe   = "safe"   // a live majority of the other voters commits the removal
+	Wait   = "wait"   // safe, but PD repairs the Region by itself and better
+	Hold   = "hold"   // not now: ask again later
+	Refuse = "refuse" // the removal cannot be committed, or can lose data
+)
+
+const (
+	restart     = "restart its process, which then registers with PD again; "
+	startOthers = "start the stores of its other peers; if they are lost, only an unsafe recovery helps"
+)
+
+// byVotes are the rulings that follow from the majority rule. Their reasons are the keys.
+var byVotes = map[cluster.RemovalReason]Ruling{
+	cluster.RemovalKeepsMajority: {Safe, "", "the other voters are a live majority", ""},
+
+	cluster.RemovalNotHeard: {Hold, "",
+		"it depends on stores that have not sent a heartbeat to PD's leader yet",
+		"look again in ten seconds"},
+
+	cluster.RemovalMalformed: {Hold, "",
+		"PD's record of the Region contradicts itself",
+		"look at it with ebb region ID"},
+
+	cluster.RemovalStoreKnown: {Refuse, "",
+		"PD has a record of the store",
+		"take the store out with ebb scale-in"},
+
+	cluster.RemovalJoint: {Refuse, "",
+		"a change of its peers is half done",
+		"wait a minute; ebb explain REGION says what keeps PD from finishing it"},
+
+	cluster.RemovalIsLeader: {Refuse, "",
+		"PD names it as the leader",
+		restart + "if the store is lost, start the stores of the other peers"},
+
+	cluster.RemovalLeaderDead: {Refuse, "",
+		"the leader that PD names is not live",
+		"start the leader's store, or wait for an election"},
+
+	cluster.RemovalNoLeader:   {Refuse, "", "the Region has no leader", startOthers},
+	cluster.RemovalNoMajority: {Refuse, "", "too few live voters to commit the removal", startOthers},
+}
+
+// The rulings that are not about votes.
+var (
+	pdRepairs = Ruling{Wait, "pd-repairs-it",
+		"PD repairs such a Region by itself within a minute",
+		"look again then; ebb orphans apply --include-wait removes it now, at the cost of one copy until PD adds another"}
+
+	recovering = Ruling{Hold, "unsafe-recovery-runs", "an unsafe recovery is running", "wait until it has ended"}
+
+	starting = Ruling{Hold, "pd-leader-fresh",
+		"PD's leader has just started and does not know all leaders yet",
+		"look again in five minutes"}
+
+	operatorRuns = Ruling{Hold, "operator-runs", "PD is changing the Region", "look again when the operator has ended"}
+
+	peersUnwell = Ruling{Hold, "other-peers-down-or-pending",
+		"another peer is down or waits for data",
+		"wait until that peer is healthy, or PD has replaced it"}
+
+	unreached = Ruling{Hold, "network",
+		"this PD does not tell whether the stores of the other peers reach each other",
+		"make their status ports reachable from here, so that ebb can see it; " +
+			"ebb orphans apply --accept-risk=network removes it all the same"}
+
+	processAnswers = Ruling{Refuse, "process-answers",
+		"its process answers; it can hold the newest data",
+		restart + "take the store out with ebb scale-in"}
+
+	// An unsafe recovery leaves such peers, and what the process still leads then exists twice.
+	learnerAnswers = Ruling{Refuse, "learner-answers",
+		"its process answers, and the peer has no vote: TiFlash, or a TiKV that an unsafe recovery has removed",
+		"for TiFlash, " + restart + "for TiKV, stop it and keep its data"}
+
+	inTopology = Ruling{Refuse, "store-in-topology",
+		"the topology has a store that PD does not know, and it can be this one",
+		restart + "if its machine is lost, take the node out of the topology first: tiup cluster scale-in --force"}
+
+	tombstoneEarly = Ruling{Refuse, "tombstone-too-early",
+		"its store became Tombstone too early, and its process can still lead the Region",
+		cluster.StopProcess}
+
+	tombstoneNeeded = Ruling{Refuse, "tombstone-needed",
+		"its store became Tombstone too early, and Regions need its process",
+		cluster.KeepProcess}
+
+	recovered = Ruling{Refuse, "removed-by-unsafe-recovery",
+		"an unsafe recovery has removed its store, and its process can still lead the Region",
+		cluster.KeepOff}
+)
 
 // GoneStore is a store that PD has no record of, or that is Tombstone, while Regions still have
 // peers on it.
@@ -40,215 +136,196 @@ type GoneStore struct {
 	Address string `json:"address,omitempty"`
 	// Peers is the number of its peers in all Regions.
 	Peers int `json:"peers"`
-	// Answers is the address at which its process answers; "" if none does.
-	Answers string `json:"answers,omitempty"`
+	// Runs is set if its process answers.
+	Runs bool `json:"runs,omitempty"`
 	// Awaited is set if the topology has a store that PD does not know, and it can be this one.
 	Awaited bool `json:"-"`
+
+	needed bool // without it a Region may lose its majority
 }
 
 // StateUnknown is the state of a store that PD has no record of.
 const StateUnknown = "unknown"
 
-// GoneStores returns the stores on which Regions have peers, and which PD has no record of or
-// calls Tombstone.
-func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) []GoneStore {
-	known := cluster.IndexStores(stores)
-	var gone []GoneStore
-	for id, peers := range stats.PeerCount {
-		s := known[id]
-		if id == 0 || peers == 0 || !s.Gone() {
-			continue
-		}
+// GoneStores finds them by PD's count of the peers on each store.
+func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []GoneStore) {
+	index := cluster.IndexStores(stores)
 
-		g := GoneStore{ID: id, State: StateUnknown, Peers: peers}
-		if s != nil {
+	for _, id := range slices.Sorted(maps.Keys(stats.PeerCount)) {
+		g := GoneStore{ID: id, State: StateUnknown, Peers: stats.PeerCount[id]}
+		if s := index[id]; s != nil {
 			g.State, g.Address = s.StateName, s.Address
 		}
 
-		gone = append(gone, g)
+		if id != 0 && g.Peers > 0 && index[id].Gone() {
+			gone = append(gone, g)
+		}
 	}
-
-	slices.SortFunc(gone, func(a, b GoneStore) int { return cmp.Compare(a.ID, b.ID) })
 
 	return gone
 }
 
-// Reading is what orphans are judged by.
-type Reading struct {
-	Snapshot *cluster.Snapshot
-	Gone     []GoneStore
+// Judge judges orphans by what was read of the cluster. It needs a snapshot first: see Read.
+type Judge struct {
+	Gone []GoneStore
 	// Operators are those that PD runs.
 	Operators []cluster.Operator
 	// Starting is set while PD's leader has just started and does not know all leaders.
 	Starting bool
 	// Unreached are stores that the others may not reach.
 	Unreached []cluster.StoreID
-}
 
-// Judge judges orphans by one reading of the cluster.
-type Judge struct {
-	Reading
+	snap      *cluster.Snapshot
 	stores    cluster.Stores
 	placement *placement.Model
-	stopped   string
-	// needed are the Tombstone stores without which a Region may lose its majority.
-	needed map[cluster.StoreID]bool
 }
 
-// NewJudge returns an error if PD did not tell something that a verdict needs.
-func NewJudge(in Reading) (*Judge, error) {
-	snap := in.Snapshot
+// Read takes a new snapshot. It is an error if PD did not tell something that a verdict needs.
+func (j *Judge) Read(snap *cluster.Snapshot) error {
 	for _, field := range []cluster.Field{
 		cluster.FieldMembers, cluster.FieldUnsafeRecovery, cluster.FieldReplication, cluster.FieldSchedule,
 		cluster.FieldRules, cluster.FieldRuleGroups, cluster.FieldPausedCheckers,
 	} {
 		if err := snap.Unread[field]; err != nil {
-			return nil, fmt.Errorf("judge orphan peers: read %s: %w", field, err)
+			return fmt.Errorf("judge orphan peers: read %s: %w", field, err)
 		}
 	}
 
 	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return !s.Live(snap.ReadAt) })
+	j.snap, j.stores = snap, cluster.IndexStores(snap.Stores)
+	j.placement = placement.New(snap, cluster.StoreIDs(silent), nil)
 
-	return &Judge{
-		Reading:   in,
-		stores:    cluster.IndexStores(snap.Stores),
-		stopped:   snap.Stopped(),
-		placement: placement.New(snap, cluster.StoreIDs(silent), nil),
-		needed:    make(map[cluster.StoreID]bool),
-	}, nil
+	return nil
 }
 
-// Stopped is why PD adds no new replicas; "" if it does.
-func (j *Judge) Stopped() string { return j.stopped }
+// Orphans judges the peers on each store of Gone, whose Regions are at the same index. They are sorted
+// by Region and store.
+func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
+	for i := range j.Gone {
+		g := &j.Gone[i]
+		g.needed = g.State != StateUnknown && slices.ContainsFunc(regions[i], func(r cluster.Region) bool {
+			return !cluster.ServesWithout(&r, g.ID, j.stores, j.snap.ReadAt)
+		})
 
-// Orphans judges every peer on the removed stores, sorted by Region and store.
-func (j *Judge) Orphans(regions []cluster.Region) []Orphan {
-	for i := range regions {
-		for _, g := range j.Gone {
-			r := &regions[i]
-			if r.PeerOn(g.ID) != nil && !cluster.ServesWithout(r, g.ID, j.stores, j.Snapshot.ReadAt) {
-				j.needed[g.ID] = true
+		for k := range regions[i] {
+			if r := &regions[i][k]; r.PeerOn(g.ID) != nil {
+				orphans = append(orphans, j.judge(r, g))
 			}
 		}
 	}
 
-	orphans := []Orphan{}
-	for i := range regions {
-		for _, g := range j.Gone {
-			if regions[i].PeerOn(g.ID) != nil {
-				orphans = append(orphans, j.Judge(&regions[i], g.ID))
-			}
-		}
-	}
-
-	slices.SortFunc(orphans, func(a, b Orphan) int {
-		return cmp.Or(cmp.Compare(a.RegionID, b.RegionID), cmp.Compare(a.StoreID, b.StoreID))
-	})
+	slices.SortStableFunc(orphans, func(a, b Orphan) int { return cmp.Compare(a.RegionID, b.RegionID) })
 
 	return orphans
 }
 
-// Judge judges the peer of a Region on a store.
-func (j *Judge) Judge(r *cluster.Region, store cluster.StoreID) Orphan {
-	removal := cluster.JudgeRemoval(r, store, j.stores, j.Snapshot.ReadAt)
-	reason := j.reason(r, store, removal)
+// judge judges the peer that a Region has on a store.
+func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
+	removal := cluster.JudgeRemoval(r, g.ID, j.stores, j.snap.ReadAt)
 
-	o := Orphan{
-		RegionID: r.ID,
-		StoreID:  store,
-		Leader:   r.Leader.StoreID,
-		Verdict:  cmp.Or(rulings[reason].verdict, Hold),
-		Reason:   reason,
-		Votes:    removal.Votes,
-	}
+	ruling := byVotes[removal.Reason]
+	ruling.Verdict, ruling.Reason = cmp.Or(ruling.Verdict, Hold), string(removal.Reason)
 
-	if p := r.PeerOn(store); p != nil {
-		o.PeerID, o.Role = p.ID, p.Role
-	}
-
-	o.TableID, _ = cluster.TableID(r.StartKey)
-
-	return o
-}
-
-// reason returns the first reason against the removal of a peer, or that a majority is left.
-func (j *Judge) reason(r *cluster.Region, store cluster.StoreID, removal cluster.RemovalVerdict) Reason {
-	var g GoneStore
-	if i := slices.IndexFunc(j.Gone, func(g GoneStore) bool { return g.ID == store }); i >= 0 {
-		g = j.Gone[i]
-	}
-
-	answers := g.Answers != ""
-	tombstone := j.stores[store] != nil
-
-	// PD ignores what a Tombstone store reports, so its process can lead the Region unseen.
-	leads := removal.Reason == cluster.RemovalNoLeader || removal.Reason == cluster.RemovalIsLeader
-	switch {
-	case removal.Reason == cluster.RemovalNoPeer, removal.Reason == cluster.RemovalStoreKnown:
-		return Reason(removal.Reason)
-	case j.Snapshot.UnsafeRecovery != "":
-		return ReasonUnsafeRecovery
-	case tombstone && (answers || leads && !j.Starting):
-		return j.tombstone(store)
-	case answers && r.PeerOn(store).Role == cluster.Learner:
-		return ReasonLearnerAnswers
-	case answers:
-		return ReasonProcessAnswers
-	case g.Awaited:
-		return ReasonAwaited
+	switch risk := j.storeRisk(r, g, removal.Reason); {
+	case removal.Reason == cluster.RemovalStoreKnown:
+	case risk.Verdict != "":
+		ruling = risk
 	case j.Starting && (removal.Answer == cluster.Yes || removal.Reason == cluster.RemovalNoLeader):
-		return ReasonStarting
-	case removal.Answer != cluster.Yes:
-		return Reason(removal.Reason)
-	case slices.ContainsFunc(j.Operators, func(op cluster.Operator) bool { return op.RegionID == r.ID }):
-		return ReasonOperatorRuns
-	case slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool { return j.unwell(r, &p) }):
-		return ReasonPeersUnwell
-	case slices.ContainsFunc(r.Peers, j.unreached):
-		return ReasonNetwork
-	case j.repairs(r, store):
-		return ReasonPDRepairs
+		ruling = starting
+	case removal.Answer == cluster.Yes:
+		ruling = cmp.Or(j.delay(r, g.ID), ruling)
 	}
 
-	return Reason(removal.Reason)
+	return Orphan{r.ID, g.ID, ruling, removal.Votes}
 }
 
-// tombstone is the reason to keep the peers of a store that became Tombstone too early.
-func (j *Judge) tombstone(store cluster.StoreID) Reason {
+// storeRisk returns what speaks against a removal whatever the votes are; the zero value if nothing does.
+func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.RemovalReason) Ruling {
+	// PD ignores what a Tombstone store reports, so its process can lead the Region unseen.
+	leads := votes == cluster.RemovalNoLeader || votes == cluster.RemovalIsLeader
+	tooEarly := j.stores[g.ID] != nil && (g.Runs || leads && !j.Starting)
+
 	switch {
-	case slices.Contains(j.Snapshot.Recovered, store):
-		return ReasonRecovered
-	case j.needed[store]:
-		return ReasonTombstoneNeeded
+	case j.snap.UnsafeRecovery != "":
+		return recovering
+	case tooEarly && slices.Contains(j.snap.Recovered, g.ID):
+		return recovered
+	case tooEarly && g.needed:
+		return tombstoneNeeded
+	case tooEarly:
+		return tombstoneEarly
+	case g.Runs && r.PeerOn(g.ID).Role == cluster.Learner:
+		return learnerAnswers
+	case g.Runs:
+		return processAnswers
+	case g.Awaited:
+		return inTopology
 	}
 
-	return ReasonTombstone
+	return Ruling{}
 }
 
-// unwell reports a peer that is down or pending and no orphan. PD is about to change a Region
-// with such a peer.
-func (j *Judge) unwell(r *cluster.Region, p *cluster.Peer) bool {
-	return !j.stores[p.StoreID].Gone() && (r.IsDown(p.ID) || r.IsPending(p.ID))
-}
-
-// unreached reports a voter whose store may be cut off from the others.
-func (j *Judge) unreached(p cluster.Peer) bool {
-	return p.Role != cluster.Learner && slices.Contains(j.Unreached, p.StoreID)
-}
-
-// repairs reports whether PD repairs a Region by itself: it finds a store for every peer that
-// the rules require, and then removes the orphan as an extra peer (rule checker, 5.0 to master).
-func (j *Judge) repairs(r *cluster.Region, orphan cluster.StoreID) bool {
-	if j.Stopped() != "" {
-		return false
+// delay returns why a removal has to wait that keeps the majority; the zero value if it need not.
+func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
+	if hasOperator(j.Operators, r.ID) {
+		return operatorRuns
 	}
 
-	fate := j.placement.Judge(r, orphan)
-	switch fate.Reason {
-	case placement.Waiting, placement.Moving, placement.TargetBusy, placement.JointState, placement.OtherPeer,
-		placement.Unknown:
-		return fate.Missing == 0
+	for _, p := range r.Peers {
+		switch {
+		case !j.stores[p.StoreID].Gone() && (r.IsDown(p.ID) || r.IsPending(p.ID)): // PD is about to change it
+			return peersUnwell
+		case p.Role != cluster.Learner && slices.Contains(j.Unreached, p.StoreID):
+			return unreached
+		}
 	}
 
-	return false
+	if j.snap.Stopped() != "" {
+		return Ruling{}
+	}
+
+	// PD finds a store for every peer that the rules require, and then removes the orphan as an extra
+	// peer (rule checker, 5.0 to master).
+	if fate := j.placement.Judge(r, orphan); fate.Missing == 0 && slices.Contains(repairable, fate.Reason) {
+		return pdRepairs
+	}
+
+	return Ruling{}
+}
+
+var repairable = []placement.Reason{
+	placement.Waiting, placement.Moving, placement.TargetBusy, placement.JointState, placement.OtherPeer,
+	placement.Unknown,
+}
+
+func hasOperator(running []cluster.Operator, id cluster.RegionID) bool {
+	return slices.ContainsFunc(running, func(op cluster.Operator) bool { return op.RegionID == id })
+}
+
+// Tally counts the orphans with one ruling. The examples are their Regions.
+type Tally struct {
+	Ruling
+	cluster.RegionCount
+}
+
+// Tallies counts orphans. The safe ones come first, and within a verdict the most frequent reason.
+func Tallies(orphans []Orphan) (tallies []Tally) {
+	for _, o := range orphans {
+		at := slices.IndexFunc(tallies, func(t Tally) bool { return t.Reason == o.Reason })
+		if at < 0 {
+			at, tallies = len(tallies), append(tallies, Tally{Ruling: o.Ruling})
+		}
+
+		t := &tallies[at]
+		t.Add(o.RegionID)
+		t.Examples = slices.Compact(t.Examples)
+	}
+
+	order := []string{Safe, Wait, Hold, Refuse}
+
+	slices.SortStableFunc(tallies, func(a, b Tally) int {
+		return cmp.Or(slices.Index(order, a.Verdict)-slices.Index(order, b.Verdict), b.Count-a.Count)
+	})
+
+	return tallies
 }

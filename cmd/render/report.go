@@ -3,13 +3,10 @@ package render
 import (
 	"cmp"
 	_ "embed"
-	"errors"
 	"fmt"
 	"html/template"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"ebb/internal/cluster"
@@ -17,75 +14,85 @@ import (
 	"ebb/internal/ui"
 )
 
-var outcomes = map[report.Phase]struct {
-	word  string
-	style ui.Style
-}{
-	report.ScalingIn:         {"scaling in", ui.Yellow},
-	"tombstone":              {"Tombstone", ui.Green},
-	"gone":                   {"removed from PD", ui.Green},
-	"tombstone-with-regions": {"Tombstone too early", ui.Red},
-	"came-back":              {"Up again", ui.Yellow},
-	report.Unseen:            {"last seen leaving", ui.Yellow},
+var outcomeWords = map[string]string{
+	report.ScalingIn:         "scaling in",
+	report.Unseen:            "last seen leaving",
+	"tombstone":              "Tombstone",
+	"gone":                   "removed from PD",
+	"tombstone-with-regions": "Tombstone too early",
+	"came-back":              "Up again",
 }
 
-// Report prints past scale-ins: a row for each to o, and the stalls to prose.
-func Report(o, prose *ui.Output, r *report.Report) error {
-	errs := []error{prose.Hang("", reportTitle(r)), prose.Hang("", "")}
-	t := ui.NewTable(
-		ui.Column{Name: "Store", Align: ui.Right}, ui.Column{Name: "Address", Min: 12, Drop: 1},
-		ui.Column{Name: "Outcome"}, ui.Column{Name: "Began (UTC)", Drop: 2},
-		ui.Column{Name: "Took", Align: ui.Right}, ui.Column{Name: "Moved", Align: ui.Right},
-		ui.Column{Name: "Writes took", Align: ui.Right, Drop: 3})
+// reportColumns are those of reportRow, on the screen and on the page.
+var reportColumns = []ui.Column{
+	{Name: "Store", Align: ui.Right},
+	{Name: "Address", Min: 12, Drop: 1},
+	{Name: "Outcome"},
+	{Name: "Began (UTC)", Drop: 2},
+	{Name: "Took", Align: ui.Right},
+	{Name: "Moved", Align: ui.Right},
+	{Name: "Writes took", Align: ui.Right, Drop: 3},
+}
 
-	for _, s := range r.ScaleIns {
-		outcome := outcomes[s.Outcome]
-		t.Row(ui.Text(s.StoreID.String()), ui.Text(orDash(s.Address)), ui.Styled(outcome.word, outcome.style),
-			ui.Text(reportClock(s.Began)), ui.Text(took(s)), ui.Number(int64(s.Moved())), ui.Text(writes(s)))
+func reportRow(s *report.ScaleIn) []ui.Cell {
+	var latencies []time.Duration
+	for _, p := range s.Points {
+		latencies = append(latencies, p.Latency.Round(100*time.Microsecond))
 	}
 
-	errs = append(errs, t.Write(o))
-	for _, line := range stalls(r) {
-		errs = append(errs, prose.Hang("", line))
+	slices.Sort(latencies)
+
+	writes := "-"
+	if highest := slices.Max(latencies); highest > 0 {
+		writes = fmt.Sprintf("%s, at most %s", latencies[len(latencies)/2], highest)
 	}
 
-	return errors.Join(errs...)
-}
-
-func reportTitle(r *report.Report) string {
-	return fmt.Sprintf("Scale-ins of %s (cluster %d, PD %s)", ui.Clean(cmp.Or(r.Cluster, "the cluster")),
-		r.ClusterID, orDash(ui.Clean(r.PDVersion)))
-}
-
-func reportClock(at time.Time) string { return at.UTC().Format("Jan _2 15:04:05") }
-
-func took(s *report.ScaleIn) string { return cluster.FormatDuration(s.LastSeen.Sub(s.Began)) }
-
-// writes is what a scale-in cost: how long writes took on the slowest store.
-func writes(s *report.ScaleIn) string {
-	median, highest := s.Latency()
-	if highest == 0 {
-		return "-"
+	return []ui.Cell{
+		ui.Text(s.StoreID.String()),
+		ui.Text(ui.Clean(s.Address)),
+		ui.Text(outcomeWords[s.Outcome]),
+		ui.Text(reportClock(s.Began)),
+		ui.Text(cluster.FormatDuration(s.LastSeen.Sub(s.Began))),
+		ui.Number(int64(s.Moved())),
+		ui.Text(writes),
 	}
-
-	return fmt.Sprintf("%s, at most %s", median.Round(100*time.Microsecond), highest.Round(100*time.Microsecond))
 }
 
-func stalls(r *report.Report) (lines []string) {
-	for _, s := range r.ScaleIns {
-		for _, stall := range s.Stalls {
-			text := fmt.Sprintf("%s  store %d: %s did not move for %s", reportClock(stall.From), s.StoreID,
-				ui.Counted(stall.Regions, "Region"), cluster.FormatDuration(stall.To.Sub(stall.From)))
+func reportClock(at time.Time) string { return at.UTC().Format(time.Stamp) }
 
-			for _, c := range stall.Causes {
-				text += ". " + ui.Clean(strings.TrimSuffix(c.ID+" "+c.Name+": "+c.Sentence, ": "))
-			}
+// stalls has a sentence for each time in which no Region moved.
+func stalls(s *report.ScaleIn) (lines []string) {
+	for _, stall := range s.Stalls {
+		text := fmt.Sprintf("%s  store %d: %s did not move for %s", reportClock(stall.From), s.StoreID,
+			ui.Counted(stall.Regions, "Region"), cluster.FormatDuration(stall.To.Sub(stall.From)))
 
-			lines = append(lines, text)
+		for _, c := range stall.Causes {
+			text += ". " + c.ID + ": " + c.Sentence
 		}
+
+		lines = append(lines, ui.Clean(text))
 	}
 
 	return lines
+}
+
+// Report prints past scale-ins: a row for each to o, and the stalls to prose.
+func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) error {
+	t := ui.NewTable(slices.Clone(reportColumns)...)
+
+	var lines []string
+
+	for _, s := range scaleIns {
+		t.Row(reportRow(s)...)
+		lines = append(lines, stalls(s)...)
+	}
+
+	err := t.Write(o)
+	for _, line := range lines {
+		err = cmp.Or(err, prose.Hang("", line))
+	}
+
+	return err
 }
 
 // PageMark is at the beginning of every page.
@@ -94,73 +101,58 @@ const PageMark = `<meta name="generator" content="ebb report">`
 //go:embed report.html
 var pageText string
 
-var pageTemplate = template.Must(template.New("report").Funcs(template.FuncMap{
-	"clean":   ui.Clean,
-	"clock":   reportClock,
-	"took":    took,
-	"writes":  writes,
-	"outcome": func(p report.Phase) string { return outcomes[p].word },
-	"color":   func(i int) int { return i % 4 }, // that the style has
-}).Parse(pageText))
+// Page writes the scale-ins of a cluster as one HTML page, which loads nothing and runs no script.
+func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
+	from := scaleIns[0].Began
+	to := slices.MaxFunc(scaleIns, func(a, b *report.ScaleIn) int { return a.LastSeen.Compare(b.LastSeen) }).LastSeen
 
-// Page writes the report as one HTML page, which loads nothing and runs no script.
-func Page(w io.Writer, r *report.Report) error {
-	from, to := r.ScaleIns[0].Began, r.ScaleIns[0].LastSeen
-	for _, s := range r.ScaleIns {
-		to = slices.MaxFunc([]time.Time{to, s.LastSeen}, time.Time.Compare)
+	// chart has a line for each scale-in, in percent of its width and height.
+	type chart struct {
+		Title string
+		Top   float64
+		Lines []string
 	}
 
-	charts := []chart{
-		newChart("Regions on each store", r, from, to, func(p report.Point) float64 { return float64(p.Regions) }),
-		newChart("Time of a write on the slowest store, in ms", r, from, to, func(p report.Point) float64 {
-			return p.Latency.Seconds() * 1000
-		}),
-	}
+	draw := func(title string, value func(report.Point) float64) chart {
+		c := chart{Title: title, Top: 1}
 
-	err := pageTemplate.Execute(w, struct {
-		*report.Report
-		Mark     template.HTML
-		Title    string
-		From, To time.Time
-		Charts   []chart
-		Stalls   []string
-	}{r, PageMark, reportTitle(r), from, to, charts, stalls(r)})
-	if err != nil {
-		return fmt.Errorf("write page: %w", err)
-	}
-
-	return nil
-}
-
-// chart has a line for each scale-in, in percent of its width and height.
-type chart struct {
-	Title, Top string
-	Lines      []string
-}
-
-func newChart(title string, r *report.Report, from, to time.Time, value func(report.Point) float64) chart {
-	top, whole := 1.0, max(to.Sub(from).Seconds(), 1)
-	for _, s := range r.ScaleIns {
-		for _, p := range s.Points {
-			top = max(top, value(p))
-		}
-	}
-
-	c := chart{Title: title, Top: strconv.FormatFloat(top, 'f', -1, 32)}
-	for _, s := range r.ScaleIns {
-		var path strings.Builder
-		for i, p := range s.Points {
-			x, y := 100*p.Time.Sub(from).Seconds()/whole, 100-100*value(p)/top
-
-			if i == 0 || p.Gap {
-				fmt.Fprintf(&path, "M%.2f %.2fh0", x, y) // h0 makes a single point visible
-			} else {
-				fmt.Fprintf(&path, "L%.2f %.2f", x, y)
+		for _, s := range scaleIns {
+			for _, p := range s.Points {
+				c.Top = max(c.Top, value(p))
 			}
 		}
 
-		c.Lines = append(c.Lines, path.String())
+		for _, s := range scaleIns {
+			var path []byte
+
+			for i, p := range s.Points {
+				stroke := "L%.2f %.2f"
+				if i == 0 || p.Gap {
+					stroke = "M%.2f %.2fh0" // h0 makes a single point visible
+				}
+
+				x := p.Time.Sub(from).Seconds() / max(to.Sub(from).Seconds(), 1)
+				path = fmt.Appendf(path, stroke, 100*x, 100-100*value(p)/c.Top)
+			}
+
+			c.Lines = append(c.Lines, string(path))
+		}
+
+		return c
 	}
 
-	return c
+	page := template.New("report").Funcs(template.FuncMap{"row": reportRow, "stalls": stalls})
+
+	return template.Must(page.Parse(pageText)).Execute(w, map[string]any{
+		"Name":     ui.Clean(name),
+		"Columns":  reportColumns,
+		"ScaleIns": scaleIns,
+		"From":     reportClock(from),
+		"To":       reportClock(to),
+		"Charts": []chart{
+			draw("Regions on each store", func(p report.Point) float64 { return float64(p.Regions) }),
+			draw("Time of a write on the slowest store, in ms",
+				func(p report.Point) float64 { return float64(p.Latency.Microseconds()) / 1000 }),
+		},
+	})
 }

@@ -1,24 +1,28 @@
-// Package metadata is about what PD keeps in its etcd: how it is saved, and what of it goes
-// into new PDs when the old ones are lost. Who reads and writes etcd is its caller.
+// Package metadata saves what PD keeps in its etcd, and writes it into new PDs when the old ones
+// are lost.
 package metadata
 
 import (
 	"bytes"
-	"cmp"
 	"compress/gzip"
+	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/google/renameio/v2"
+
+	"ebb/pdclient"
 )
 
 // format is the version of the files.
@@ -39,21 +43,26 @@ type Key struct {
 	Value []byte `json:"value,omitempty"`
 	// Leased is set for a key that belongs to a running process and goes with it.
 	Leased bool `json:"leased,omitempty"`
-	// Deleted is only in files of earlier versions, which had changes behind the first object.
-	Deleted bool `json:"deleted,omitempty"`
 }
 
-// New makes a backup of keys that were read at one revision. PD without a cluster has nothing
-// worth saving.
-func New(keys []Key, revision int64, now time.Time) (*Backup, error) {
-	b := &Backup{Format: format, Time: now, Revision: revision}
-	b.Keys = slices.DeleteFunc(keys, func(k Key) bool {
-		// Regions are here with use-region-storage off only: there can be millions, and the stores
-		// report them again.
-		return strings.HasPrefix(string(k.Key), "/pd/") && strings.Contains(string(k.Key), "/raft/r/")
-	})
+// Take reads all keys at one revision. That works also while PD has no leader.
+func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Backup, error) {
+	found, revision, err := pd.AllKeys(ctx)
+	if err != nil {
+		return nil, err
+	}
 
-	b.ClusterID = Number(b.value(ClusterIDKey))
+	b := &Backup{Format: format, Time: now(), Revision: revision}
+
+	for _, kv := range found {
+		// Regions are here with use-region-storage off only: there can be millions, and the
+		// stores report them again.
+		if !matches(string(kv.Key), "/pd/*/raft/r/*") {
+			b.Keys = append(b.Keys, Key{kv.Key, kv.Value, kv.Lease != 0})
+		}
+	}
+
+	b.ClusterID = number(b.value(ClusterIDKey))
 	if b.value(RaftKey(b.ClusterID)) == nil {
 		return nil, errors.New("PD has no cluster yet: there is nothing to save")
 	}
@@ -72,137 +81,174 @@ func (b *Backup) value(key string) []byte {
 	return nil
 }
 
+// fileName begins with the cluster, so that the names of its backups sort by their time.
+func fileName(clusterID uint64, at time.Time) string {
+	return fmt.Sprintf("pd-%d-%s.json.gz", clusterID, at.UTC().Format("20060102T150405.000Z"))
+}
+
+var fileNames = regexp.MustCompile(`^pd-\d+-\d{8}T[\d.]+Z\.json\.gz$`)
+
+// ClusterOf returns the id of the cluster that the name of a backup has.
+func ClusterOf(path string) (id uint64) {
+	_, _ = fmt.Sscanf(filepath.Base(path), "pd-%d-", &id) // 0 for another file
+
+	return id
+}
+
 // Write writes a new file into a directory. Only its owner can read it, because it can hold
 // passwords of TiCDC and BR.
 func (b *Backup) Write(dir string) (path string, err error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", err
-	}
-
 	var text bytes.Buffer
+
 	z := gzip.NewWriter(&text)
-	if err := errors.Join(json.NewEncoder(z).Encode(b), z.Close()); err != nil {
+	if err := errors.Join(json.NewEncoder(z).Encode(b), z.Close(), os.MkdirAll(dir, 0o700)); err != nil {
 		return "", err
 	}
 
-	name := fmt.Sprintf("pd-%d-%s%s", b.ClusterID, b.Time.UTC().Format(timeInName), suffix)
-	path = filepath.Join(dir, name)
+	path = filepath.Join(dir, fileName(b.ClusterID, b.Time))
 
 	return path, renameio.WriteFile(path, text.Bytes(), 0o600)
 }
 
 // Read reads a file to its checksum before it believes any of it.
 func Read(path string) (*Backup, error) {
-	b, err := read(path)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-
-	return b, nil
-}
-
-func read(path string) (*Backup, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-
-	z, err := gzip.NewReader(file)
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 
-	text, err := io.ReadAll(z)
+	z, err := gzip.NewReader(bytes.NewReader(text))
 	if err != nil {
+		return nil, err
+	}
+
+	if text, err = io.ReadAll(z); err != nil {
 		return nil, err
 	}
 
 	b := new(Backup)
-
-	keys := make(map[string]Key)
-	for d := json.NewDecoder(bytes.NewReader(text)); d.More(); {
-		later := Backup{Format: b.Format, ClusterID: b.ClusterID}
-		if err := d.Decode(&later); err != nil {
-			return nil, err
-		}
-
-		for _, k := range later.Keys {
-			keys[string(k.Key)] = k
-		}
-
-		*b = later
+	if json.Unmarshal(text, b) != nil || b.Format != format {
+		return nil, errors.New("it is no backup of PD's metadata, or one of another version of ebb")
 	}
-
-	if b.Format != format || b.ClusterID == 0 {
-		return nil, errors.New("not a backup of PD's metadata, or one of a newer ebb")
-	}
-
-	b.Keys = nil
-	for _, k := range keys {
-		if !k.Deleted {
-			b.Keys = append(b.Keys, k)
-		}
-	}
-
-	slices.SortFunc(b.Keys, func(a, b Key) int { return bytes.Compare(a.Key, b.Key) })
 
 	return b, nil
 }
 
-const (
-	suffix     = ".json.gz"
-	timeInName = "20060102T150405.000Z"
-)
-
-// File is a backup in a directory, as its name tells.
-type File struct {
-	Path      string
-	ClusterID uint64
-	Time      time.Time
-}
-
-// List returns the backups in a directory, the oldest first. A directory that does not
-// exist has none.
-func List(dir string) ([]File, error) {
+// List returns the backups of a cluster in a directory, the oldest first; with the id 0, those of
+// all clusters. A directory that does not exist has none.
+func List(dir string, clusterID uint64) (paths []string, err error) {
 	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
 	}
 
-	var files []File
 	for _, entry := range entries {
-		name, isBackup := strings.CutSuffix(entry.Name(), suffix)
-		parts := strings.Split(name, "-")
-		if !isBackup || len(parts) != 3 {
-			continue
-		}
-
-		id, idErr := strconv.ParseUint(parts[1], 10, 64)
-
-		at, timeErr := time.Parse(timeInName, parts[2])
-		if cmp.Or(idErr, timeErr) == nil {
-			files = append(files, File{filepath.Join(dir, entry.Name()), id, at})
+		name := entry.Name()
+		if fileNames.MatchString(name) && (clusterID == 0 || ClusterOf(name) == clusterID) {
+			paths = append(paths, filepath.Join(dir, name))
 		}
 	}
 
-	slices.SortFunc(files, func(a, b File) int { return a.Time.Compare(b.Time) })
-
-	return files, nil
+	return paths, err
 }
 
 // Expire deletes the backups of a cluster that are older than a moment, except the newest one.
 func Expire(dir string, clusterID uint64, before time.Time) error {
-	files, err := List(dir)
-	if err != nil {
-		return err
-	}
+	paths, err := List(dir, clusterID)
 
-	files = slices.DeleteFunc(files, func(f File) bool { return f.ClusterID != clusterID })
-	for len(files) > 1 && files[0].Time.Before(before) {
-		err = errors.Join(err, os.Remove(files[0].Path))
-		files = files[1:]
+	for len(paths) > 1 && filepath.Base(paths[0]) < fileName(clusterID, before) {
+		err = errors.Join(err, os.Remove(paths[0]))
+		paths = paths[1:]
 	}
 
 	return err
+}
+
+// Contents are what people ask of a backup.
+type Contents struct {
+	File      string    `json:"file"`
+	ClusterID uint64    `json:"cluster_id"`
+	Began     time.Time `json:"began"`
+	// Stores counts stores by their state: Up, Offline, Tombstone.
+	Stores map[string]int `json:"stores"`
+	// Rules counts placement rules.
+	Rules int `json:"rules"`
+}
+
+// Contents describes the backup, which is in a file.
+func (b *Backup) Contents(file string) Contents {
+	stores := make(map[string]int)
+	for _, s := range b.Stores() {
+		stores[s.State]++
+	}
+
+	return Contents{file, b.ClusterID, b.Time, stores, len(b.values("rules/"))}
+}
+
+func (c Contents) String() string {
+	var states []string
+	for _, state := range slices.Sorted(maps.Keys(c.Stores)) {
+		states = append(states, fmt.Sprint(c.Stores[state], " ", state))
+	}
+
+	return fmt.Sprintf("%s (stores: %s; placement rules: %d)", c.File, strings.Join(states, ", "), c.Rules)
+}
+
+// values returns those of the cluster's keys that fit a pattern.
+func (b *Backup) values(pattern string) (values [][]byte) {
+	for _, k := range b.Keys {
+		if matches(string(k.Key), root(b.ClusterID)+pattern) {
+			values = append(values, k.Value)
+		}
+	}
+
+	return values
+}
+
+// SavedStore is PD's record of a store, as far as a restore needs it.
+type SavedStore struct {
+	ID        uint64
+	Address   string
+	State     string // Up, Offline, Tombstone
+	Destroyed bool   // it was removed by force
+}
+
+// Stores returns PD's records of stores.
+func (b *Backup) Stores() (stores []SavedStore) {
+	for _, record := range b.values("raft/s/") {
+		stores = append(stores, parseStore(record))
+	}
+
+	return stores
+}
+
+// The fields of metapb.Store in kvproto.
+const (
+	storeID        = 1
+	storeAddress   = 2
+	storeState     = 3
+	storeDestroyed = 12
+	storeNodeState = 13
+)
+
+var storeStates = map[uint64]string{0: "Up", 1: "Offline", 2: "Tombstone"}
+
+// parseStore reads a protocol buffer, in which the last value of a field counts. metapb.Store has
+// nothing but numbers and texts.
+func parseStore(record []byte) SavedStore {
+	numbers, texts := make(map[uint64]uint64), make(map[uint64]string)
+
+	for rest := bytes.NewBuffer(record); rest.Len() > 0; {
+		tag, _ := binary.ReadUvarint(rest) // the file has a checksum
+		n, _ := binary.ReadUvarint(rest)
+		numbers[tag>>3] = n
+
+		if isText := tag&7 == 2; isText {
+			texts[tag>>3] = string(rest.Next(int(uint32(n))))
+		}
+	}
+
+	state := storeStates[numbers[storeState]]
+
+	return SavedStore{numbers[storeID], texts[storeAddress], state, numbers[storeDestroyed] != 0}
 }

@@ -1,7 +1,9 @@
 package metadata
 
 import (
-	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -10,10 +12,23 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"ebb/internal/finding"
+	"ebb/pdclient"
 )
 
-// ClusterIDKey is where PD keeps the id of its cluster.
-const ClusterIDKey = "/pd/cluster_id"
+const (
+	// ClusterIDKey is where PD keeps the id of its cluster.
+	ClusterIDKey = "/pd/cluster_id"
+	// SchedulingKey has the settings that hold PD's scheduling back, as they were. It stays
+	// in etcd until scheduling is on again, so that any machine can switch it on.
+	SchedulingKey = "/ebb/scheduling"
+	// RestoredKey says in PD which backup was restored.
+	RestoredKey = "/ebb/restored"
+)
+
+// root is where PD keeps the keys of a cluster.
+func root(clusterID uint64) string { return fmt.Sprintf("/pd/%d/", clusterID) }
 
 // RaftKey is there once a cluster has a store.
 func RaftKey(clusterID uint64) string { return root(clusterID) + "raft" }
@@ -21,11 +36,11 @@ func RaftKey(clusterID uint64) string { return root(clusterID) + "raft" }
 // TimestampKey is where PD saves a time that its timestamps do not reach.
 func TimestampKey(clusterID uint64) string { return root(clusterID) + "timestamp" }
 
-// root is where PD keeps the keys of a cluster.
-func root(clusterID uint64) string { return fmt.Sprintf("/pd/%d/", clusterID) }
+// Timestamp reads a time that PD has saved, 1970 if there is none.
+func Timestamp(saved []byte) time.Time { return time.Unix(0, int64(number(saved))) }
 
-// Number reads one of PD's numbers, 0 if it is none.
-func Number(value []byte) uint64 {
+// number reads one of PD's numbers, 0 if it is none.
+func number(value []byte) uint64 {
 	if len(value) != 8 {
 		return 0
 	}
@@ -35,169 +50,124 @@ func Number(value []byte) uint64 {
 
 func bytesOf(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// policy is what a restore does with a key.
-type policy int
+// matches reports whether a key fits one of the patterns. In a pattern * is any one folder, and a
+// slash at the end is all below it.
+func matches(key string, patterns ...string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		is, _ := path.Match(pattern, key) // the patterns are well formed
 
-const (
-	putBack policy = iota
-	leaveOut
-	// These two are for numbers that PD must never give out twice.
-	forwardID
-	forwardClock
-	// stayUp is for stores: those that leave have to wait.
-	stayUp
-	// writeLast is for the two keys that make the cluster visible to PD.
-	writeLast
-)
-
-// fate is what becomes of the keys that a pattern matches. In a pattern C/ is the cluster's
-// root, * any one folder, and a slash at the end all below it.
-type fate struct {
-	pattern string
-	policy  policy
-	// warning says what to look at after the restore.
-	warning string
+		return is || strings.HasSuffix(pattern, "/") && strings.HasPrefix(key, pattern)
+	})
 }
 
-// fates are the exceptions; the first one that matches counts. Everything else is put back,
-// but for keys with a lease: these are of processes that are gone.
-var fates = []fate{
-	{pattern: ClusterIDKey, policy: writeLast},
-	{pattern: "C/raft", policy: writeLast},
-	{pattern: "C/alloc_id", policy: forwardID},
-	{pattern: "C/timestamp", policy: forwardClock},
-	{pattern: "C/lta/*/timestamp", policy: forwardClock},
-	{pattern: "/ms/*/tso/*/gta/timestamp", policy: forwardClock},
-	{pattern: "C/raft/s/", policy: stayUp},
-	{pattern: "C/leader", policy: leaveOut},
+// warnings say what to look at after the restore of a backup with such a key of the cluster.
+var warnings = []struct{ pattern, summary, next string }{
 	{
-		pattern: "C/member/*/leader_priority",
-		policy:  leaveOut,
-		warning: "PD members had leader priorities: set them again with pd-ctl member leader_priority",
-	},
-	{pattern: "C/member/", policy: leaveOut},
-	{pattern: "C/maintenance/", policy: leaveOut},
-	{
-		pattern: "C/replication_mode/",
-		warning: "the replication mode is that of the backup: if it says sync, check that both data centers are in sync",
+		"member/*/leader_priority",
+		"the leader priorities of PD's members are not restored",
+		"set the leader priorities again with pd-ctl member leader_priority",
 	},
 	{
-		pattern: "C/keyspaces/alloc_id",
-		warning: "keyspaces made after the backup are missing, and their ids will be given out again",
+		"replication_mode/",
+		"the replication mode is that of the backup",
+		"if the replication mode says sync, check that both data centers are in sync",
 	},
 	{
-		pattern: "C/cluster/markers/",
-		warning: "the backup says that PD was in the middle of a snapshot restore of its data (BR)",
+		"keyspaces/alloc_id",
+		"keyspaces made after the backup are missing, and their ids will be given out again",
+		"check whether keyspaces were made after the backup",
 	},
-	{pattern: "/pd/", policy: leaveOut}, // of another cluster id, from an earlier restore
-	{pattern: RestoredKey, policy: leaveOut},
+	{
+		"cluster/markers/",
+		"the backup says that PD was in the middle of a snapshot restore of its data (BR)",
+		"check whether the snapshot restore of BR has ended",
+	},
 }
 
-func fateOf(clusterID uint64, key string, leased bool) fate {
-	if leased {
-		return fate{policy: leaveOut}
-	}
-
-	if rest, ok := strings.CutPrefix(key, root(clusterID)); ok {
-		key = "C/" + rest
-	}
-
-	for _, f := range fates {
-		is, _ := path.Match(f.pattern, key) // the patterns are well formed
-		if is || strings.HasSuffix(f.pattern, "/") && strings.HasPrefix(key, f.pattern) {
-			return f
-		}
-	}
-
-	return fate{}
-}
-
-// Plan is what a restore writes into new PDs.
-type Plan struct {
+// Restore is what a restore writes into new PDs.
+type Restore struct {
 	ClusterID uint64
-	// Mark is a text that only this backup has. It is in PD, below RestoredKey.
+	// Mark is a text that only this backup has. RestoredKey begins with it.
 	Mark string
-	// Keys are to be written, and Last the two that come when all others are there.
-	Keys, Last []Key
-	// Warnings say what a person has to look at.
-	Warnings []string
+	// Findings say that the backup is whole, and then what a person has to look at.
+	Findings []finding.Finding
 
-	// leaving are stores that were Offline. They are Up until scheduling is on again: PD
-	// makes an Offline store Tombstone of which it knows no Region, and a new PD knows none.
-	leaving []uint64
+	// puts are written first. last are the two keys that make the cluster visible to PD.
+	puts, last []pdclient.KV
 }
 
-const (
-	// SchedulingKey has the settings that hold PD's scheduling back, as they were. It stays
-	// in etcd until scheduling is on again, so that any machine can switch it on.
-	SchedulingKey = "/ebb/scheduling"
-	// RestoredKey says in PD which backup was restored.
-	RestoredKey = "/ebb/restored"
-)
-
-// NewPlan decides what to do with each key. now is this machine's clock: the plan is to
-// be carried out at once.
-func NewPlan(b *Backup, now time.Time) (*Plan, error) {
-	if now.Before(b.Time) {
-		return nil, fmt.Errorf("the backup is from %s, but this machine's clock says %s",
-			b.Time.Local().Format(time.DateTime), now.Local().Format(time.DateTime))
-	}
-
-	if err := b.check(); err != nil {
-		return nil, err
-	}
-
-	p := &Plan{
+// NewRestore decides what becomes of each key. It refuses a backup with which PD would give out
+// ids or timestamps for a second time. now is this machine's clock.
+func NewRestore(b *Backup, now time.Time) (*Restore, error) {
+	r := &Restore{
 		ClusterID: b.ClusterID,
 		Mark:      fmt.Sprintf("ebb restored %d of %d at %d", b.Revision, b.ClusterID, b.Time.UnixNano()),
+		Findings:  findingsOf(b),
 	}
 
-	for _, k := range b.Keys {
-		f := fateOf(b.ClusterID, string(k.Key), k.Leased)
-		if f.warning != "" && !slices.Contains(p.Warnings, f.warning) {
-			p.Warnings = append(p.Warnings, f.warning)
-		}
+	age, hasID, hasClock := now.Sub(b.Time), false, false
 
-		switch f.policy {
-		case leaveOut:
+	var leaving []uint64
+
+	for _, k := range b.Keys {
+		name := strings.Replace(string(k.Key), root(b.ClusterID), "C/", 1) // C/ is the cluster
+		put := pdclient.KV{Key: k.Key, Value: k.Value}
+
+		switch {
+		case matches(name, ClusterIDKey, "C/raft"):
+			r.last = append(r.last, put)
 			continue
-		case writeLast:
-			p.Last = append(p.Last, k)
+
+		// These belong to processes and members that are gone, or to an earlier restore.
+		case k.Leased, matches(name, "C/leader", "C/member/", "C/maintenance/", "/pd/", RestoredKey):
 			continue
-		case forwardID:
-			k.Value = bytesOf(nextID(Number(k.Value), now.Sub(b.Time)))
-		case forwardClock:
-			k.Value = laterClock(k.Value, b.Time, now)
-		case stayUp:
-			if store := parseStore(k.Value); store.State == "Offline" && !store.Destroyed {
-				k.Value = serving(k.Value)
-				p.leaving = append(p.leaving, store.ID)
+
+		case matches(name, "C/config", SchedulingKey): // see hold
+			continue
+
+		case name == "C/alloc_id":
+			put.Value, hasID = bytesOf(nextID(number(k.Value), age)), number(k.Value) > 0
+
+		// PD saves its clock 3 s ahead. If it was further ahead of this machine's, it still is.
+		case matches(name, "C/timestamp", "C/lta/*/timestamp", "/ms/*/tso/*/gta/timestamp"):
+			ahead := max(3*time.Second, Timestamp(k.Value).Sub(b.Time))
+			put.Value, hasClock = bytesOf(uint64(now.Add(ahead).UnixNano())), true
+
+		// PD makes an Offline store Tombstone of which it knows no Region, and a new PD knows none.
+		// So the store is Up (state 0, node state 1) until scheduling is on again.
+		case matches(name, "C/raft/s/"):
+			if s := parseStore(k.Value); s.State == "Offline" && !s.Destroyed {
+				put.Value = append(slices.Clone(k.Value), storeState<<3, 0, storeNodeState<<3, 1)
+				leaving = append(leaving, s.ID)
 			}
 		}
 
-		p.Keys = append(p.Keys, k)
+		r.puts = append(r.puts, put)
 	}
 
-	return p, p.hold(b)
+	switch {
+	case age < 0:
+		return nil, fmt.Errorf("it is from %s, but this machine's clock says %s",
+			b.Time.Local().Format(time.DateTime), now.Format(time.DateTime))
+	case len(r.last) < 2, len(b.Stores()) == 0:
+		return nil, errors.New("it has no stores")
+	case !hasID, !hasClock:
+		return nil, errors.New("it lacks the last id (alloc_id) or the last timestamp that PD has given out")
+	}
+
+	return r, r.hold(b, leaving)
 }
 
-// check returns what a backup lacks that no PD with a cluster is without. PD would begin
-// anew with ids or timestamps that it has given out already.
-func (b *Backup) check() error {
-	switch {
-	case b.value(RaftKey(b.ClusterID)) == nil:
-		return errors.New("it is of a PD without a cluster")
-	case len(b.Stores()) == 0:
-		return errors.New("it has no stores")
-	case Number(b.value(root(b.ClusterID)+"alloc_id")) == 0:
-		return errors.New("it lacks the last id that PD has given out (alloc_id)")
-	case !slices.ContainsFunc(b.Keys, func(k Key) bool {
-		return fateOf(b.ClusterID, string(k.Key), k.Leased).policy == forwardClock
-	}):
-		return errors.New("it lacks PD's last timestamp")
+func findingsOf(b *Backup) []finding.Finding {
+	found := []finding.Finding{{Name: "backup", Result: finding.OK, Summary: "the backup is whole"}}
+
+	for _, w := range warnings {
+		if b.values(w.pattern) != nil {
+			found = append(found, finding.Finding{Name: "backup", Result: finding.Warning, Summary: w.summary, Next: w.next})
+		}
 	}
 
-	return nil
+	return found
 }
 
 // nextID is where the ids of a restored PD begin. PD must never give out an id twice: two
@@ -212,142 +182,170 @@ func (b *Backup) check() error {
 // The fixed part is for a pd-recover that was tried after the backup: it begins 100,000,000
 // above the last id. It also makes up for clocks that differ.
 func nextID(last uint64, age time.Duration) uint64 {
-	const fixed, inMillisecond = 100_000_000, 10
-	return last + fixed + uint64(age.Milliseconds())*inMillisecond
+	return last + 100_000_000 + 10*uint64(age.Milliseconds())
 }
 
-// laterClock is a time that no timestamp of PD has reached. PD's clock can have been
-// ahead of this machine's, and then still is; seen is when the saved one was read.
-func laterClock(saved []byte, seen, now time.Time) []byte {
-	const ahead = 3 * time.Second // how far ahead PD saves its clock
-	at := Timestamp(saved)
-	later := now.Add(max(ahead, at.Sub(seen)))
-
-	return bytesOf(uint64(max(at.UnixNano(), later.UnixNano())))
+// heldSettings make PD schedule nothing. Not every version knows halt-scheduling.
+var heldSettings = map[string]string{
+	"halt-scheduling":           `"true"`,
+	"leader-schedule-limit":     "0",
+	"region-schedule-limit":     "0",
+	"replica-schedule-limit":    "0",
+	"merge-schedule-limit":      "0",
+	"hot-region-schedule-limit": "0",
 }
 
-// Timestamp reads a time that PD has saved, 1970 if there is none.
-func Timestamp(saved []byte) time.Time { return time.Unix(0, int64(Number(saved))) }
-
-const halt = "halt-scheduling"
-
-// heldLimits are the settings that make PD schedule nothing when they are 0. A PD that
-// knows halt-scheduling (6.5 and later, but not every version) has that set, too.
-var heldLimits = []string{
-	"leader-schedule-limit",
-	"region-schedule-limit",
-	"replica-schedule-limit",
-	"merge-schedule-limit",
-	"hot-region-schedule-limit",
-}
-
-// Held is what a restore has changed so that PD schedules nothing.
-type Held struct {
-	// Settings are as PD's API takes them.
-	Settings map[string]any
-	// Leaving are the stores that were Offline.
-	Leaving []uint64
-}
+const haltSetting = "schedule.halt-scheduling"
 
 // hold keeps PD from scheduling until a person has looked at the stores: PD replaces
 // peers on stores that it does not know, and removes replicas whose rules are missing.
-func (p *Plan) hold(b *Backup) error {
-	at := slices.IndexFunc(p.Keys, func(k Key) bool { return string(k.Key) == root(b.ClusterID)+"config" })
-	if at < 0 {
-		return errors.New("the backup has no configuration of PD")
-	}
-
+func (r *Restore) hold(b *Backup, leaving []uint64) error {
 	var config, schedule map[string]json.RawMessage
-	err := json.Unmarshal(p.Keys[at].Value, &config)
-	if err == nil {
-		err = json.Unmarshal(config["schedule"], &schedule)
+
+	key := root(b.ClusterID) + "config"
+	if cmp.Or(json.Unmarshal(b.value(key), &config), json.Unmarshal(config["schedule"], &schedule)) != nil {
+		return errors.New("it has no configuration of PD")
 	}
 
-	if err != nil {
-		return fmt.Errorf("read the configuration of PD in the backup: %w", err)
-	}
+	wasHeld := string(schedule["leader-schedule-limit"]) == "0"
+	before := map[string]any{haltSetting: "false", "leaving": leaving}
 
-	if b.value(SchedulingKey) != nil && string(schedule[heldLimits[0]]) == "0" {
-		return nil // saved between a restore and its end: all is in it
-	}
-
-	before := map[string]any{"schedule." + halt: "false", "leaving": p.leaving}
-	if old, known := schedule[halt]; known {
-		before["schedule."+halt] = old
-	}
-
-	schedule[halt] = json.RawMessage(`"true"`)
-	for _, name := range heldLimits {
-		if old, known := schedule[name]; known {
-			before["schedule."+name] = old
-			schedule[name] = json.RawMessage("0")
+	for name, value := range heldSettings {
+		if old, has := schedule[name]; has {
+			before["schedule."+name], schedule[name] = old, json.RawMessage(value)
 		}
 	}
 
-	// Maps of valid JSON can always be encoded.
-	config["schedule"], _ = json.Marshal(schedule)
-	p.Keys[at].Value, _ = json.Marshal(config)
-	held, _ := json.Marshal(before)
-	// A key that is older than these limits goes.
-	p.Keys = slices.DeleteFunc(p.Keys, func(k Key) bool { return string(k.Key) == SchedulingKey })
-	p.Keys = append(p.Keys, Key{Key: []byte(SchedulingKey), Value: held})
+	schedule["halt-scheduling"] = json.RawMessage(`"true"`)
 
-	return nil
+	// A backup from between a restore and its end has the settings of the time before.
+	held := b.value(SchedulingKey)
+	if held == nil || !wasHeld {
+		held, _ = json.Marshal(before) // maps of valid JSON can always be encoded
+	}
+
+	config["schedule"], _ = json.Marshal(schedule)
+	halted, err := json.Marshal(config)
+
+	r.puts = append(r.puts,
+		pdclient.KV{Key: []byte(key), Value: halted},
+		pdclient.KV{Key: []byte(SchedulingKey), Value: held},
+	)
+
+	return err
 }
 
-// ReadHeld reads the value of SchedulingKey. A PD that does not know halt-scheduling would
-// refuse it.
-func ReadHeld(value []byte, knowsHalt bool) (Held, error) {
-	var held Held
-	var other struct {
-		Leaving []uint64 `json:"leaving"`
+// ReadHeld reads the value of SchedulingKey: the settings as PD's API takes them, and the stores
+// that were Offline. A PD that does not know halt-scheduling would refuse it.
+func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []uint64, err error) {
+	var held struct{ Leaving []uint64 }
+
+	if err := cmp.Or(json.Unmarshal(value, &settings), json.Unmarshal(value, &held)); err != nil {
+		return nil, nil, fmt.Errorf("read %s: %w", SchedulingKey, err)
 	}
 
-	d := json.NewDecoder(bytes.NewReader(value))
-	d.UseNumber()
-
-	if err := errors.Join(d.Decode(&held.Settings), json.Unmarshal(value, &other)); err != nil {
-		return held, fmt.Errorf("read %s: %w", SchedulingKey, err)
-	}
-
-	held.Leaving = other.Leaving
-	delete(held.Settings, "leaving")
+	delete(settings, "leaving")
 
 	if !knowsHalt {
-		delete(held.Settings, "schedule."+halt)
+		delete(settings, haltSetting)
 	}
 
-	return held, nil
+	return settings, held.Leaving, nil
 }
 
-// Parts cuts the keys into transactions that etcd accepts: 128 operations, and in old
-// versions 1.5 MiB.
-func (p *Plan) Parts() [][]Key {
-	const most, mostBytes = 100, 1 << 20
-	var parts [][]Key
+// Tenant is the cluster that the etcd of some PDs holds.
+type Tenant struct {
+	ID           uint64
+	Bootstrapped bool   // it has a store
+	Mark         string // of the restore that wrote it
+}
 
-	size := mostBytes
-	for _, k := range p.Keys {
-		size += len(k.Key) + len(k.Value)
-		if size > mostBytes || len(parts[len(parts)-1]) == most {
-			parts = append(parts, nil)
-			size = len(k.Key) + len(k.Value)
-		}
-
-		parts[len(parts)-1] = append(parts[len(parts)-1], k)
+// ReadTenant asks etcd, because PD keeps the id in memory with which it has started.
+func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
+	id, err := etcd.Value(ctx, ClusterIDKey)
+	if err != nil {
+		return Tenant{}, err
 	}
 
-	return parts
+	raft, raftErr := etcd.Value(ctx, RaftKey(number(id)))
+	mark, err := etcd.Value(ctx, RestoredKey)
+
+	return Tenant{number(id), raft != nil, string(mark)}, cmp.Or(raftErr, err)
 }
 
-// Leftovers are what a restore that was cut off can have left in new PDs: everything but the
-// keys that these have made themselves, and RestoredKey.
-func Leftovers(clusterID uint64) [][2]string {
-	own := root(clusterID)
-	return [][2]string{
+// Write puts the metadata into new PDs, and reports whether they have it. They see nothing of it
+// until the last transaction, so a restore that was cut off can be started again by anyone.
+//
+// Each transaction needs PDs that have the id which they gave themselves, no cluster, and the mark of
+// this run. So of two restores at the same time, the later one goes on.
+func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, err error) {
+	fresh, err := ReadTenant(ctx, etcd)
+	if err != nil {
+		return false, err
+	}
+
+	conditions := []pdclient.Compare{
+		{Key: ClusterIDKey, Value: bytesOf(fresh.ID)},
+		{Key: RaftKey(fresh.ID), Absent: true},
+		{Key: RaftKey(r.ClusterID), Absent: true},
+	}
+
+	// What a restore that was cut off can have left: all but the mark and the keys of the new PDs.
+	leftovers := [][2]string{
 		{"\x00", RestoredKey},
 		{RestoredKey + "\x00", "/pd/"},
-		{own, own[:len(own)-1] + "0"},
+		{root(r.ClusterID), fmt.Sprintf("/pd/%d0", r.ClusterID)},
 		{"/pd0", "\x00"},
 	}
+
+	mark := []byte(r.Mark + " " + rand.Text())
+	done, err = etcd.Txn(ctx, conditions, []pdclient.KV{{Key: []byte(RestoredKey), Value: mark}}, leftovers)
+	conditions = append(conditions, pdclient.Compare{Key: RestoredKey, Value: mark})
+
+	for _, part := range append(r.parts(), r.last) {
+		if done && err == nil {
+			done, err = etcd.Txn(ctx, conditions, part, nil)
+		}
+	}
+
+	if done || err != nil {
+		return done, err
+	}
+
+	// If the answer to the last transaction was lost, its repetition has failed.
+	now, err := ReadTenant(ctx, etcd)
+
+	return now.ID == r.ClusterID && now.Mark == string(mark), err
+}
+
+// parts cuts the keys into transactions that etcd accepts: 128 operations, and in old
+// versions 1.5 MiB.
+func (r *Restore) parts() (parts [][]pdclient.KV) {
+	const most, mostBytes = 100, 1 << 20
+
+	first, size := 0, 0
+
+	for i, put := range r.puts {
+		n := len(put.Key) + len(put.Value)
+		if size += n; size > mostBytes || i-first == most {
+			parts = append(parts, r.puts[first:i])
+			first, size = i, n
+		}
+	}
+
+	return append(parts, r.puts[first:])
+}
+
+// SavedClock returns the latest time that PD or a TSO server has saved; 1970 without an answer.
+func SavedClock(ctx context.Context, etcd *pdclient.Etcd) time.Time {
+	id, _ := etcd.Value(ctx, ClusterIDKey)
+	latest, _ := etcd.Value(ctx, TimestampKey(number(id)))
+
+	_ = etcd.List(ctx, "/ms/", func(key string, value []byte) {
+		if strings.HasSuffix(key, "/timestamp") && number(value) > number(latest) {
+			latest = value
+		}
+	})
+
+	return Timestamp(latest)
 }

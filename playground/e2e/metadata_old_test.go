@@ -29,8 +29,8 @@ func TestMetadataOldBackup(t *testing.T) {
 
 	r := b.runRaw(b.pdArgs("resume", "--yes", "--wait-stores", "20s")...)
 	if id := strconv.FormatUint(joined, 10); r.code != 3 ||
-		!strings.Contains(r.errs, "store "+id+", which PD does not know") &&
-			!strings.Contains(r.errs, "heartbeats of all Regions") {
+		!strings.Contains(r.out, "store "+id+", which PD does not know") &&
+			!strings.Contains(r.out, "heartbeats of all Regions") {
 		t.Errorf("resume without store %s: exit code %d\n%s%s", id, r.code, r.out, r.errs)
 	}
 

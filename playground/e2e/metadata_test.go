@@ -192,12 +192,12 @@ func (b *bench) checkRestore() {
 	before := b.pdAnswers()
 
 	b.await("the backup has the last change", func() bool {
-		files, err := metadata.List(dir)
+		files, err := metadata.List(dir, 0)
 		b.must(err)
-		saved, err := metadata.Read(files[len(files)-1].Path)
+		saved, err := metadata.Read(files[len(files)-1])
 		b.must(err)
 
-		return slices.ContainsFunc(saved.Stores(), func(s metadata.Store) bool { return s.State == "Offline" })
+		return slices.ContainsFunc(saved.Stores(), func(s metadata.SavedStore) bool { return s.State == "Offline" })
 	})
 
 	b.losePD()

@@ -1,0 +1,184 @@
+package metadata
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+var begin = time.Date(2026, 12, 21, 2, 10, 0, 0, time.UTC)
+
+type keys = map[string]string
+
+func clock(at time.Time) string { return string(bytesOf(uint64(at.UnixNano()))) }
+
+// backupOf has what every PD with a cluster has, and more. A key with the value "leased" has a lease.
+func backupOf(more keys) *Backup {
+	all := keys{
+		ClusterIDKey:      string(bytesOf(7)),
+		"/pd/7/raft":      "bootstrapped",
+		"/pd/7/raft/s/1":  "\x08\x01\x12\x01a",
+		"/pd/7/alloc_id":  string(bytesOf(7000)),
+		"/pd/7/timestamp": clock(begin),
+		"/pd/7/config":    `{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64}}`,
+	}
+	maps.Copy(all, more)
+
+	b := &Backup{Format: format, ClusterID: 7, Time: begin}
+	for key, value := range all {
+		b.Keys = append(b.Keys, Key{[]byte(key), []byte(value), value == "leased"})
+	}
+
+	return b
+}
+
+// restored returns what a restore writes some time after the backup, but for its last transaction.
+func restored(t *testing.T, after time.Duration, more keys) map[string][]byte {
+	r, err := NewRestore(backupOf(more), begin.Add(after))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	written := make(map[string][]byte)
+
+	for _, part := range r.parts() {
+		size := 0
+		for _, put := range part {
+			written[string(put.Key)] = put.Value
+			size += len(put.Value)
+		}
+
+		if len(part) > 128 || len(part) > 1 && size > 1<<20 {
+			t.Errorf("etcd refuses a transaction of %d keys and %d bytes", len(part), size)
+		}
+	}
+
+	return written
+}
+
+// A file is whole or no backup, wherever it ends: a full disk, a copy that was cut off.
+func TestFileIsWhole(t *testing.T) {
+	path, _ := backupOf(nil).Write(t.TempDir())
+	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+		t.Fatalf("%v, %v: it holds passwords", info, err)
+	}
+
+	whole, _ := os.ReadFile(path)
+
+	for size := range len(whole) + 1 {
+		_ = os.WriteFile(path, whole[:size], 0o600)
+
+		if _, err := Read(path); (err == nil) != (size == len(whole)) {
+			t.Fatalf("%d of %d bytes: %v", size, len(whole), err)
+		}
+	}
+}
+
+func TestExpireKeepsTheNewest(t *testing.T) {
+	dir := t.TempDir()
+
+	for i, id := range []uint64{1, 1, 1, 2} {
+		_, _ = (&Backup{ClusterID: id, Time: begin.Add(time.Duration(i) * time.Hour)}).Write(dir)
+	}
+
+	for hours, want := range []int{4, 3, 2, 2, 2} {
+		err := Expire(dir, 1, begin.Add(time.Duration(hours)*time.Hour))
+		if files, _ := List(dir, 0); err != nil || len(files) != want {
+			t.Errorf("before hour %d: %v, %v", hours, files, err)
+		}
+	}
+}
+
+func TestWhichKeysArePutBack(t *testing.T) {
+	large := strings.Repeat("x", 1<<20)
+	back := keys{"/tidb/cdc/a": large, "/tidb/cdc/b": large, "/pd/7/keyspaces/alloc_id": "1", "resource_group/a": "1"}
+
+	for i := range 250 {
+		back[fmt.Sprint("/pd/7/rules/", i)] = "{}"
+	}
+
+	all := keys{
+		"/tidb/ddl/owner":                 "leased",
+		"/pd/7/leader":                    "of a member that is gone",
+		"/pd/7/member/14/leader_priority": "the same",
+		"/pd/7/maintenance/ebb":           "a lock",
+		"/pd/1/config":                    "of an earlier restore",
+		RestoredKey:                       "the same",
+		"/pd/7/raft":                      "comes last",
+	}
+	maps.Copy(all, back)
+
+	written := restored(t, 0, all)
+	for key := range all {
+		if string(written[key]) != back[key] {
+			t.Errorf("%s is restored as %.20q", key, written[key])
+		}
+	}
+}
+
+// Whatever the backup says, timestamps that PD gives out after a restore are new.
+func TestClockGoesForward(t *testing.T) {
+	for ahead, want := range map[time.Duration]time.Duration{
+		2 * time.Second: 3 * time.Second,
+		-time.Hour:      3 * time.Second,
+		900 * time.Hour: 900 * time.Hour,
+	} {
+		for _, key := range []string{"/pd/7/timestamp", "/pd/7/lta/dc-1/timestamp", "/ms/7/tso/00000/gta/timestamp"} {
+			got := Timestamp(restored(t, time.Hour, keys{key: clock(begin.Add(ahead))})[key])
+			if !got.Equal(begin.Add(time.Hour + want)) {
+				t.Errorf("%s was %s ahead, and begins at %v", key, ahead, got)
+			}
+		}
+	}
+}
+
+// No id is given out twice, and none is longer than it has to be.
+func TestIDsAreNew(t *testing.T) {
+	first := func(after time.Duration) uint64 { return number(restored(t, after, nil)["/pd/7/alloc_id"]) }
+
+	for name, tt := range map[string]struct{ id, taken uint64 }{
+		"at once":                               {first(0), 7000},
+		"1,000 splits a second for a day":       {first(24 * time.Hour), 4 * 1000 * 86400},
+		"restored 20 s before, and 100,000 ids": {first(80 * time.Second), first(time.Minute) + 100_000},
+		"pd-recover, and 1,000,000 ids since":   {first(time.Hour), 101_007_000},
+	} {
+		if tt.id < tt.taken || tt.id > tt.taken+1_000_000_000 {
+			t.Errorf("%s: ids begin at %d, and %d is taken", name, tt.id, tt.taken)
+		}
+	}
+}
+
+func TestSchedulingIsHeld(t *testing.T) {
+	written := restored(t, 0, keys{
+		"/pd/7/raft/s/4": "\x08\x04\x18\x01",         // Offline
+		"/pd/7/raft/s/5": "\x08\x05\x18\x01\x60\x01", // and destroyed
+		SchedulingKey:    "{}",                       // left from an earlier restore
+	})
+
+	config := string(written["/pd/7/config"])
+	for _, want := range []string{`"halt-scheduling":"true"`, `"leader-schedule-limit":0`, `"max-snapshot-count":64`} {
+		if !strings.Contains(config, want) {
+			t.Errorf("the configuration lacks %s: %s", want, config)
+		}
+	}
+
+	// PD makes an Offline store Tombstone that has no Region, and a new PD knows none.
+	if parseStore(written["/pd/7/raft/s/4"]).State != "Up" || parseStore(written["/pd/7/raft/s/5"]).State != "Offline" {
+		t.Errorf("stores are restored as %q", written)
+	}
+
+	// A backup from before scheduling was on again keeps the first values.
+	again := restored(t, 0, keys{"/pd/7/config": config, SchedulingKey: string(written[SchedulingKey])})
+
+	for knowsHalt, want := range map[bool]string{
+		true:  "map[schedule.halt-scheduling:false schedule.leader-schedule-limit:4] [4] <nil>",
+		false: "map[schedule.leader-schedule-limit:4] [4] <nil>",
+	} {
+		if got := fmt.Sprint(ReadHeld(again[SchedulingKey], knowsHalt)); got != want {
+			t.Errorf("to be set again: %s, want %s", got, want)
+		}
+	}
+}

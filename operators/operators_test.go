@@ -1,0 +1,159 @@
+package operators
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+)
+
+// scene is a cluster with the stores 1 to 4, the Tombstone store 8, and peers on store 9, which PD does
+// not know. PD repairs nothing by itself, and carries out an operator when its Region is read again.
+type scene struct {
+	Judge
+	cluster.Snapshot
+	region  cluster.Region
+	running []cluster.Operator
+	// answer is that to a new operator. PD never carries it out if it ignores it, and has none if it forgets.
+	answer           error
+	ignores, forgets bool
+	added            int
+}
+
+// newScene has one Region with voters on some stores. The first one leads.
+func newScene(stores ...cluster.StoreID) *scene {
+	s, now := new(scene), time.Now()
+	s.Gone = []GoneStore{{ID: 8, State: cluster.StateTombstone}, {ID: 9, State: StateUnknown}}
+
+	s.Snapshot = cluster.Snapshot{
+		ReadAt:      now,
+		PDVersion:   "v8.5.0",
+		Schedule:    &cluster.ScheduleConfig{HaltScheduling: true, ReplicaScheduleLimit: 64, LowSpaceRatio: 0.8},
+		Replication: &cluster.ReplicationConfig{MaxReplicas: 3, EnablePlacementRules: true},
+		Rules:       []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
+		Stores:      []cluster.Store{{ID: 8, State: cluster.Tombstone}},
+	}
+
+	for id := range cluster.StoreID(4) {
+		room := cluster.Size{Bytes: 100 << 30, Known: true}
+		s.Stores = append(s.Stores, cluster.Store{ID: id + 1, LastHeartbeat: now, Capacity: room, Available: room})
+	}
+
+	for _, id := range stores {
+		s.region.Peers = append(s.region.Peers, cluster.Peer{ID: uint64(id), StoreID: id})
+	}
+
+	s.region.ID, s.region.Leader = 1, s.region.Peers[0]
+
+	return s
+}
+
+// orphan is the last one.
+func (s *scene) orphan() Orphan {
+	_ = s.Read(&s.Snapshot)
+	orphans := s.Orphans([][]cluster.Region{{s.region}, {s.region}})
+
+	return orphans[len(orphans)-1]
+}
+
+func TestRulings(t *testing.T) {
+	type on = []cluster.StoreID
+
+	usual := on{1, 2, 9}
+
+	for _, tt := range []struct {
+		want   string
+		stores on
+		edit   func(*scene)
+	}{
+		{"safe keeps-majority", usual, nil},
+		{"safe keeps-majority", on{1, 2, 8}, nil},
+		{"safe keeps-majority", usual, func(s *scene) { s.region.Pending = s.region.Peers[2:] }},
+		{"safe keeps-majority", usual, func(s *scene) { s.Judge.Operators = []cluster.Operator{{RegionID: 2}} }},
+		{"safe keeps-majority", usual, func(s *scene) { s.Schedule.HaltScheduling, s.Rules[0].Count = false, 5 }},
+		{"wait pd-repairs-it", usual, func(s *scene) { s.Schedule.HaltScheduling = false }},
+
+		{"hold unsafe-recovery-runs", usual, func(s *scene) { s.UnsafeRecovery = "runs" }},
+		{"hold pd-leader-fresh", usual, func(s *scene) { s.Starting, s.region.Leader = true, cluster.Peer{} }},
+		{"hold operator-runs", usual, func(s *scene) { s.Judge.Operators = []cluster.Operator{{RegionID: 1}} }},
+		{"hold other-peers-down-or-pending", on{1, 2, 3, 4, 9}, func(s *scene) { s.region.Pending = s.region.Peers[1:2] }},
+		{"hold network", usual, func(s *scene) { s.Unreached = on{2} }},
+
+		{"refuse no-majority", on{1, 9}, nil}, // the vote of the orphan never counts
+		{"refuse no-majority", on{1, 2, 8, 9}, nil},
+		{"refuse no-majority", on{1, 8, 9}, func(s *scene) { s.Starting = true }},
+		{"refuse no-leader", usual, func(s *scene) { s.region.Leader = cluster.Peer{} }},
+		{"refuse process-answers", usual, func(s *scene) { s.Gone[1].Runs = true }},
+		{"refuse learner-answers", usual, func(s *scene) { s.Gone[1].Runs, s.region.Peers[2].Role = true, cluster.Learner }},
+		{"refuse store-in-topology", usual, func(s *scene) { s.Gone[1].Awaited = true }},
+		{"refuse tombstone-too-early", on{1, 2, 8}, func(s *scene) { s.Gone[0].Runs = true }},
+		{"refuse tombstone-needed", on{1, 8}, func(s *scene) { s.Gone[0].Runs = true }},
+		{"refuse removed-by-unsafe-recovery", on{1, 2, 8}, func(s *scene) { s.Gone[0].Runs, s.Recovered = true, on{8} }},
+	} {
+		s := newScene(tt.stores...)
+		if tt.edit != nil {
+			tt.edit(s)
+		}
+
+		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || (o.Instead == "") != (o.Verdict == Safe) {
+			t.Errorf("on %v: %+v, want %s", tt.stores, o.Ruling, tt.want)
+		}
+	}
+}
+
+func (s *scene) Latest(context.Context) (Judge, error) {
+	err := s.Read(&s.Snapshot)
+
+	return s.Judge, err
+}
+
+func (s *scene) Operators(context.Context, string) ([]cluster.Operator, error) { return s.running, nil }
+func (s *scene) Sleep(context.Context, time.Duration) error                    { return nil }
+
+func (s *scene) Region(context.Context, cluster.RegionID) (cluster.Region, bool, error) {
+	if s.added > 0 && s.running != nil && !s.ignores {
+		s.region.Peers, s.running = s.region.Peers[:2], nil
+	}
+
+	return s.region, s.region.ID != 0, nil
+}
+
+func (s *scene) AddRemovePeer(context.Context, cluster.RegionID, cluster.StoreID) error {
+	if s.added++; !s.forgets {
+		s.running = []cluster.Operator{{RegionID: 1}}
+	}
+
+	return s.answer
+}
+
+// Something happens after the plan. The result is followed by the number of operators that ebb created.
+func TestRemoval(t *testing.T) {
+	for name, happens := range map[string]func(*scene){
+		"nothing: done 1":                  func(*scene) {},
+		"the answer is lost: done 1":       func(s *scene) { s.answer = unseenError{errors.New("no answer")} },
+		"PD refuses: failed 1":             func(s *scene) { s.answer = errors.New("no") },
+		"PD never ends it: unknown 1":      func(s *scene) { s.ignores = true },
+		"PD gives it up: unknown 1":        func(s *scene) { s.forgets = true },
+		"PD does not tell all: failed 0":   func(s *scene) { s.Unread = cluster.Unread{cluster.FieldRules: errors.New("no")} },
+		"the peer has gone: done 0":        func(s *scene) { s.region.Peers = s.region.Peers[:2] },
+		"the Region has gone: skipped 0":   func(s *scene) { s.region.ID = 0 },
+		"a store has died: skipped 0":      func(s *scene) { s.Stores[2].LastHeartbeat = s.ReadAt.Add(-time.Hour) },
+		"the store is back: skipped 0":     func(s *scene) { s.Stores = append(slices.Clone(s.Stores), cluster.Store{ID: 9}) },
+		"another operator runs: skipped 0": func(s *scene) { s.running = []cluster.Operator{{RegionID: 1}} },
+	} {
+		s := newScene(1, 2, 9)
+		plan := change.Plan{Steps: []change.Step{s.orphan().Step(s)}}
+		happens(s)
+
+		outcomes, err := plan.Run(t.Context(), func(*change.Step) error { return nil }, nil)
+		if got := fmt.Sprint(outcomes[0].Result, " ", s.added); !strings.HasSuffix(name, got) {
+			t.Errorf("%s, but it is %s: %v", name, got, err)
+		}
+	}
+}
