@@ -140,7 +140,7 @@ linters:
         decommission:
           list-mode: lax
           files: ["**/internal/decommission/*.go", "**/internal/tune/*.go", "!$test"]
-          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/record, ebb/topology$, ebb/operators]
+          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators]
           deny:
             - pkg: ebb
               desc: plans act through interfaces that cmd supplies

@@ -174,7 +174,7 @@ func checkStores(
 	losses.Settle(ctx, snap, t.pd.ReportedEmpty)
 
 	if network {
-		losses.CheckNetwork(ctx, snap, env.removal(t, decommission.Fencing{}).Unreached)
+		losses.Unreached = env.unreached(ctx, t, snap, losses.CountsOn())
 	}
 
 	tables := t.tables(ctx, losses.Tables())

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net"
-	"net/netip"
 	"net/url"
 	"os/exec"
 	"slices"
@@ -17,21 +15,24 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/change"
+	"ebb/cmd/render"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
-	"ebb/internal/finding"
+	"ebb/internal/ui"
 	"ebb/topology"
 )
 
-type fencingOptions struct {
+// fenceOptions are the flags of the verbs that fence.
+type fenceOptions struct {
 	changeOptions
 	sshOptions
-	fenceOptions
+	hook        string
+	hookTimeout time.Duration
+	window      time.Duration
 }
 
 func newFenceCommand(env *Env) *cobra.Command {
-	opts := fencingOptions{changeOptions: changeOptions{choice: chooseFenced, keepsTopology: true}}
+	opts := fenceOptions{changeOptions: changeOptions{choice: chooseFenced, keepsTopology: true}}
 	c := &cobra.Command{
 		Use:        "fence [CLUSTER] -N NODE[,NODE]",
 		Short:      "Stop and mask failed stores so they cannot restart",
@@ -64,161 +65,108 @@ To undo it, unless the store was removed since, run on its host as root:
   ebb fence -t topology.yaml -N 10.0.1.7:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := errors.Join(opts.changeOptions.check(env, c), opts.fenceOptions.check()); err != nil {
-				return err
-			}
-
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(runFence(c.Context(), env, &opts, r, args))
+			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
+				return l.reach(ctx, goal{verb: decommission.VerbFence, destination: fenced, first: opts.plan})
+			})
 		},
 	}
 
-	opts.changeOptions.register(c)
-	opts.sshOptions.register(c)
-	opts.fenceOptions.register(c)
+	opts.register(c)
 
 	return c
 }
 
-func runFence(ctx context.Context, env *Env, opts *fencingOptions, r *reporter, args []string) error {
-	t, snap, nodes, err := opts.readStores(ctx, env, args)
-	if err != nil {
+func (o *fenceOptions) register(c *cobra.Command) {
+	o.changeOptions.register(c)
+	o.sshOptions.register(c)
+
+	f := c.Flags()
+	f.StringVar(&o.hook, "fence-hook", "",
+		"`PROGRAM` that switches a machine off which does not answer (protocol of pacemaker's fence agents)")
+	f.DurationVar(&o.hookTimeout, "fence-hook-timeout", 2*time.Minute, "longest run of the fence hook")
+	f.DurationVar(&o.window, "observe", decommission.DefaultFenceWindow,
+		"watch for `DURATION` that PD receives no heartbeat (at least 20s)")
+}
+
+// run checks the flags, finds the stores, and calls reach with their loop.
+func (o *fenceOptions) run(c *cobra.Command, env *Env, args []string, reach func(context.Context, *loop) error) error {
+	if o.window < decommission.MinFenceWindow {
+		return &usageError{
+			fmt.Errorf("--observe %s is too short to prove anything", o.window),
+			"an election alone can take 20s",
+		}
+	}
+
+	if _, err := exec.LookPath(o.hook); err != nil && o.hook != "" { // now, and not half way
+		return &usageError{fmt.Errorf("fence hook: %w", err), "name an executable program"}
+	}
+
+	if err := o.check(env, c); err != nil {
 		return err
 	}
 
-	l := opts.newLoop(r, args, t, snap, nodes)
+	r := newReporter(env, &o.outputOptions)
 
-	return l.reach(ctx, goal{verb: decommission.VerbFence, destination: fenced, first: opts.plan})
+	t, snap, nodes, err := o.readStores(c.Context(), env, args)
+	if err == nil {
+		err = reach(c.Context(), o.newLoop(r, args, t, snap, nodes))
+	}
+
+	return r.end(err)
 }
 
 // plan looks at the machines of the stores, and returns the step that fences them.
-func (o *fencingOptions) plan(ctx context.Context, l *loop) (*step, error) {
-	f := l.fencing(ctx, &o.sshOptions, &o.fenceOptions)
-	l.env.addReturned(ctx, l.target, l.snap, f.Targets)
+func (o *fenceOptions) plan(ctx context.Context, l *loop) (*step, error) {
+	f := o.fencing(ctx, l)
+	f.Returned = l.env.returned(ctx, l.target, l.snap)
 
-	plan, err := decommission.PlanFence(ctx, l.snap, l.env.removal(l.target, f))
-	if err != nil {
-		return nil, err
-	}
-
+	plan, err := f.PlanFence(ctx)
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.window)
 
-	if o.dryRun && plan.Err() == nil {
-		l.report.line("%s", watching)
-		return nil, cmp.Or(tryFencing(ctx, l.report, &f), errDryRun)
+	if err == nil && o.dryRun && plan.Err() == nil {
+		f.Say(watching)
+		return nil, cmp.Or(f.Run(ctx), errDryRun)
 	}
-
-	text := fmt.Sprintf("Fence %s?", cluster.StoresText(plan.StoreIDs()))
 
 	return &step{
-		question: l.env.yesOrNo(plan.Plan, text),
-		plan:     plan.Plan,
+		question: l.env.yesOrNo(plan, "Fence "+cluster.StoresText(plan.StoreIDs())+"?"),
+		plan:     plan,
 		announce: watching,
 		done:     l.advancing(l.stores, fenced),
-	}, nil
+	}, err
 }
 
-// tryFencing shows for each store whether it is fenced or could be, and changes nothing.
-func tryFencing(ctx context.Context, r *reporter, f *decommission.Fencing) error {
-	reports, err := f.Fence(ctx, false)
+// fencing joins what fencing works with.
+func (o *fenceOptions) fencing(ctx context.Context, l *loop) *decommission.Fencing {
+	e, t := l.env, l.target
+	site, _ := l.site(ctx, &o.sshOptions) // without the record, PD says where a removed store is
 
-	var checks []finding.Finding
+	return &decommission.Fencing{
+		Site:   site,
+		Nodes:  nodesOf(l.stores),
+		Dial:   e.portState,
+		Living: t.living(l.snap, idsOf(l.stores)...),
+		Hook:   o.hook,
+		Window: o.window,
 
-	for i := range reports {
-		r.fence(&reports[i])
-		checks = append(checks, reports[i].Checks...)
-	}
-
-	return errors.Join(err, change.Err(decommission.VerbFence, checks))
-}
-
-// fencing joins what fencing works with. It makes no connection before the first host is asked
-// for.
-func (l *loop) fencing(ctx context.Context, ssh *sshOptions, opts *fenceOptions) decommission.Fencing {
-	e, t, nodes := l.env, l.target, nodesOf(l.stores)
-	show := func(output string) { e.say(kindNote, "%s printed:\n%s", opts.hook, output) }
-
-	f := decommission.Fencing{
-		PD:      t.pd,
-		Members: l.snap.Members,
-		Targets: e.fenceTargets(ctx, t, l.snap, nodes, opts.hook),
-		Living:  t.living(l.snap, storeIDs(nodes)...),
-		Dial:    e.portState,
-		Hook:    opts.program(show),
-		Window:  opts.window,
-		Now:     e.Now,
-		Sleep:   e.Sleep,
-		Fenced:  l.report.fence,
-	}
-
-	if t.topology != nil { // it names the hosts
-		f.PDs = pdNames(t.topology.WithRole(topology.RolePD))
-		f.Host = rootOn(l.dialer(ssh))
-	}
-
-	return f
-}
-
-// removal joins what fence and force-remove are decided from.
-func (e *Env) removal(t *target, f decommission.Fencing) decommission.ForceRemoval {
-	pdctl := "pd-ctl"
-	if f.Members != nil && len(f.Members.Leader.ClientURLs) > 0 {
-		pdctl = t.pdctl(f.Members.Leader.ClientURLs[0])
-	}
-
-	return decommission.ForceRemoval{
-		Fencing: f,
-		Cluster: t.flags,
-		PDCtl:   pdctl,
-		Unreached: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID) []cluster.StoreID {
-			return e.unreached(ctx, t, snap, ids)
+		SwitchOff: func(ctx context.Context, machine string, s *cluster.Store) error {
+			return o.switchOff(ctx, e, machine, s)
 		},
-		Reported: t.pd.ReportedEmpty,
-		Regions:  func(ctx context.Context) iter.Seq2[cluster.Region, error] { return e.allRegions(ctx, t) },
-	}
-}
+		Neighbours: func(ctx context.Context, n *topology.Node) []string {
+			return l.neighbours(ctx, site, namesOfMachine(n))
+		},
+		Losses: func(
+			ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge decommission.LossJudge,
+		) *decommission.Losses {
+			losses := decommission.ScanLosses(snap, ids, judge, e.allRegions(ctx, t))
+			losses.Settle(ctx, snap, t.pd.ReportedEmpty)
+			losses.Unreached = e.unreached(ctx, t, snap, losses.CountsOn())
 
-// fenceTargets resolves where the stores would run. Neighbours matter to a hook only.
-func (e *Env) fenceTargets(
-	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, hook string,
-) []decommission.FenceTarget {
-	var list []decommission.FenceTarget
-	for i := range nodes {
-		s, names := nodes[i].Store, namesOfMachine(&nodes[i])
-		f := decommission.FenceTarget{DeployPath: s.DeployPath, Machine: names[0], Dial: dialAddresses(&nodes[i])}
-		if in := nodes[i].Instance; in != nil {
-			f.Place = decommission.PlaceOf(t.topology, in)
-		}
-
-		f.StoreID, f.Address = s.ID, s.Address
-		if hook != "" {
-			f.Neighbours = e.neighbours(ctx, t, snap, nodes, names)
-		}
-
-		list = append(list, f)
-	}
-
-	return list
-}
-
-// addReturned marks targets that are stopped although they send heartbeats. Those that were
-// removed and are back are not in the topology any more, so it says where they are.
-func (e *Env) addReturned(ctx context.Context, t *target, snap *cluster.Snapshot, targets []decommission.FenceTarget) {
-	back := e.returned(ctx, t, snap)
-	for i := range targets {
-		f := &targets[i]
-		f.Hangs = snap.Store(f.StoreID).Hangs
-		if _, f.Returned = back[f.StoreID]; !f.Returned || f.Host != "" || t.topology == nil {
-			continue
-		}
-
-		known, _ := e.removedHosts(ctx, t, snap.Members.ClusterID)
-		in := t.formerInstance(snap.Store(f.StoreID), known)
-		in.Unit = cmp.Or(in.Unit, fmt.Sprintf("%s-%d.service", in.Role, in.Ports[0]))
-		s := snap.Store(f.StoreID)
-		f.Place = decommission.PlaceOf(t.topology, in)
-		f.StoreID, f.Address, f.Node = s.ID, s.Address, ""
+			return losses
+		},
+		Fenced: func(r *decommission.FenceReport) {
+			l.report.show(render.Event{Type: "fence", Fence: r}, func(o *ui.Output) error { return render.Fence(o, r) })
+		},
 	}
 }
 
@@ -237,77 +185,41 @@ func namesOfMachine(n *topology.Node) []string {
 	return []string{n.Instance.ManageHost, n.Instance.Host, host}
 }
 
-// neighbours are stores and PD members that would not survive that a machine is switched
-// off. One that has been silent for long is none, and neither are those to be fenced.
-func (e *Env) neighbours(
-	ctx context.Context, t *target, snap *cluster.Snapshot, fenced []topology.Node, machine []string,
-) []string {
+// neighbours are the stores and PDs that would not survive that a machine is switched off. One that
+// has been silent for long is none, and neither are those to be fenced.
+func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine []string) (list []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 
-	var list []string
-	var all, others []*topology.Topology
-
-	if t.topology != nil {
-		var objection string
-		if others, objection = otherTopologies(t); objection != "" {
-			list = append(list, objection)
-		}
-
-		all = append(slices.Clone(others), t.topology)
+	if site.TenantsErr != nil {
+		list = append(list, site.TenantsErr.Error())
 	}
 
-	same := topology.SameHost(all, e.withAddresses(ctx, machine)...)
+	same := topology.SameHost(append(slices.Clone(site.Tenants), site.Inventory), l.env.withAddresses(ctx, machine)...)
 
-	for _, r := range slices.Concat(storeResidents(t, snap, fenced), pdResidents(snap), foreignResidents(others)) {
-		if slices.ContainsFunc(e.withAddresses(ctx, r.machine), same) {
-			list = append(list, fmt.Sprintf("%s is on %s, too", r.name, machine[0]))
+	add := func(name string, hosts ...string) {
+		if slices.ContainsFunc(l.env.withAddresses(ctx, hosts), same) {
+			list = append(list, name+" is on "+machine[0]+", too")
 		}
 	}
 
-	return list
-}
-
-// resident is a process that a cluster needs, with the names of its machine.
-type resident struct {
-	name    string
-	machine []string
-}
-
-// storeResidents are the stores that run or can be restarting, without those to be fenced.
-func storeResidents(t *target, snap *cluster.Snapshot, fenced []topology.Node) (list []resident) {
-	needed := t.nodesThat(snap, func(s *cluster.Store, now time.Time) bool {
-		return !s.Gone() && s.MayReturn(now) && !slices.Contains(storeIDs(fenced), s.ID)
-	})
-
-	for i := range needed {
-		list = append(list, resident{needed[i].Store.String(), namesOfMachine(&needed[i])})
+	for _, n := range l.target.nodesThat(l.snap, (*cluster.Store).MayReturn) {
+		if !slices.Contains(idsOf(l.stores), n.Store.ID) {
+			add(n.Store.String(), namesOfMachine(&n)...)
+		}
 	}
 
-	return list
-}
-
-// pdResidents are the healthy members of PD. Where their health is not known, the plan is refused.
-func pdResidents(snap *cluster.Snapshot) (list []resident) {
-	for _, m := range snap.Health {
+	for _, m := range l.snap.Health { // where that is not known, the plan is refused
 		for _, text := range m.ClientURLs {
 			if u, err := url.Parse(text); m.Healthy && err == nil {
-				list = append(list, resident{"PD " + m.Name, []string{u.Hostname()}})
+				add("PD "+m.Name, u.Hostname())
 			}
 		}
 	}
 
-	return list
-}
-
-// foreignResidents are the stores and PDs of other clusters.
-func foreignResidents(others []*topology.Topology) (list []resident) {
-	for _, other := range others {
-		for i := range other.Instances {
-			if in := &other.Instances[i]; in.Role.IsStore() || in.Role == topology.RolePD {
-				list = append(list,
-					resident{in.ID + " of cluster " + other.ClusterName, []string{in.Host, in.ManageHost}})
-			}
+	for _, other := range site.Tenants {
+		for _, in := range other.WithRole(topology.RoleTiKV, topology.RoleTiFlash, topology.RolePD) {
+			add(in.ID+" of cluster "+other.ClusterName, in.Host, in.ManageHost)
 		}
 	}
 
@@ -328,145 +240,34 @@ func (e *Env) withAddresses(ctx context.Context, names []string) []string {
 	return all
 }
 
-// dialAddresses are where the store answers others, by its own word to PD and by
-// the topology. A store that listens everywhere may have told PD an address that
-// means this machine when it is dialled from here: those are left out.
-func dialAddresses(n *topology.Node) []string {
-	s := n.Store
-	candidates := []string{s.Address, s.PeerAddress, s.StatusAddress}
-
-	if in := n.Instance; in != nil {
-		for _, port := range in.Ports {
-			candidates = append(candidates, topology.JoinHostPort(in.Host, port))
-		}
+// switchOff runs the hook by the protocol of pacemaker's fence agents (FenceAgentAPI): key=value
+// lines on standard input, and an exit status, where 0 says that the machine is off. "port" and
+// "plug" are the older and the newer name of one key.
+func (o *fenceOptions) switchOff(ctx context.Context, env *Env, machine string, s *cluster.Store) error {
+	// A line break would add keys of its own, and so make the hook switch off another machine.
+	unprintable := func(r rune) bool { return !unicode.IsPrint(r) }
+	if machine == "" || s.Address == "" || strings.ContainsFunc(machine+s.Address, unprintable) {
+		return fmt.Errorf("%s was not run: %q at %q is no value for a fence agent", o.hook, machine, s.Address)
 	}
 
-	var list []string
-	for _, address := range candidates {
-		if address != "" && !slices.Contains(list, address) && (!meansHere(address) || meansHere(s.Address)) {
-			list = append(list, address)
-		}
-	}
-
-	return list
-}
-
-func meansHere(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil || host == "" || host == "localhost" {
-		return true
-	}
-
-	ip, err := netip.ParseAddr(host)
-
-	return err == nil && (ip.IsUnspecified() || ip.IsLoopback())
-}
-
-// fenceOptions are the flags of the verbs that fence.
-type fenceOptions struct {
-	hook        string
-	hookTimeout time.Duration
-	window      time.Duration
-}
-
-func (o *fenceOptions) register(c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&o.hook, "fence-hook", "",
-		"`PROGRAM` that switches a machine off which does not answer (protocol of pacemaker's fence agents)")
-
-	f.DurationVar(&o.hookTimeout, "fence-hook-timeout", 2*time.Minute, "longest run of the fence hook")
-
-	f.DurationVar(&o.window, "observe", decommission.DefaultFenceWindow,
-		"watch for `DURATION` that PD receives no heartbeat (at least 20s)")
-}
-
-// check also finds the hook, so that its absence is not found out half way.
-func (o *fenceOptions) check() error {
-	if o.window < decommission.MinFenceWindow {
-		return &usageError{
-			fmt.Errorf("--observe %s is too short to prove anything", o.window),
-			fmt.Sprintf("an election alone can take %s", decommission.MinFenceWindow),
-		}
-	}
-
-	if o.hook == "" {
-		return nil
-	}
-
-	if _, err := exec.LookPath(o.hook); err != nil {
-		return &usageError{fmt.Errorf("fence hook: %w", err), "name an executable program"}
-	}
-
-	return nil
-}
-
-// program is the hook; show gets what it has printed, if it fails.
-func (o *fenceOptions) program(show func(output string)) decommission.FenceHook {
-	if o.hook == "" {
-		return nil
-	}
-
-	return &fenceHook{path: o.hook, timeout: o.hookTimeout, show: show}
-}
-
-// fenceHook runs a program by the protocol of pacemaker's fence agents (FenceAgentAPI):
-// key=value lines on standard input, and an exit status, where 0 says that the
-// machine is off. "port" and "plug" are the older and the newer name of one key.
-type fenceHook struct {
-	path    string
-	timeout time.Duration
-	show    func(output string)
-}
-
-func (h *fenceHook) String() string { return h.path }
-
-// outputLimit bounds how much of a hook's output is repeated.
-const outputLimit = 400
-
-// Off runs the hook. Its output is shown and is in no error: errors go into the
-// record, and a hook may print its parameters, passwords too.
-func (h *fenceHook) Off(ctx context.Context, t *decommission.FenceTarget) error {
-	input, err := hookInput(t)
-	if err != nil {
-		return fmt.Errorf("%s was not run: %w", h.path, err)
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, o.hookTimeout, errors.New("not done after "+o.hookTimeout.String()))
 	defer cancel()
 
-	c := exec.CommandContext(ctx, h.path)
-	c.Stdin = strings.NewReader(input)
+	c := exec.CommandContext(ctx, o.hook)
 	c.WaitDelay = time.Second // for children that hold its output open
+	c.Stdin = strings.NewReader(fmt.Sprintf(
+		"action=off\nnodename=%s\nport=%[1]s\nplug=%[1]s\nstore_id=%d\nstore_address=%s\n", machine, s.ID, s.Address))
+
 	out, err := c.CombinedOutput()
 	if err == nil {
 		return nil
 	}
 
+	// The output is in no error: errors go into the record, and a hook may print its passwords.
+	const most = 400
 	if text := strings.TrimSpace(string(out)); text != "" {
-		h.show(text[max(len(text)-outputLimit, 0):])
+		env.say(kindNote, "%s printed:\n%s", o.hook, text[max(len(text)-most, 0):])
 	}
 
-	if ctx.Err() != nil {
-		return fmt.Errorf("run %s: not done after %s", h.path, h.timeout)
-	}
-
-	return fmt.Errorf("run %s: %w", h.path, err)
-}
-
-// hookInput is what the hook reads. A value with a line break would add keys of its
-// own, and so make the hook switch off another machine.
-func hookInput(t *decommission.FenceTarget) (string, error) {
-	var b strings.Builder
-	for _, v := range [][2]string{
-		{"action", "off"}, {"nodename", t.Machine}, {"port", t.Machine}, {"plug", t.Machine},
-		{"store_id", t.StoreID.String()}, {"store_address", t.Address},
-	} {
-		if v[1] == "" || strings.ContainsFunc(v[1], func(r rune) bool { return !unicode.IsPrint(r) }) {
-			return "", fmt.Errorf("%s is %q, which is no value for a fence agent", v[0], v[1])
-		}
-
-		fmt.Fprintf(&b, "%s=%s\n", v[0], v[1])
-	}
-
-	return b.String(), nil
+	return fmt.Errorf("run %s: %w", o.hook, cmp.Or(context.Cause(ctx), err))
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -13,21 +12,20 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
-	"ebb/internal/ui"
-	"ebb/operators"
-	"ebb/topology"
 )
 
 type forceRemoveOptions struct {
-	changeOptions
-	waitOptions
-	sshOptions
 	fenceOptions
+	waitOptions
 	risks []string
+	// judged is nil before the stores were judged.
+	judged *decommission.ForceRemovePlan
 }
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
-	opts := forceRemoveOptions{changeOptions: changeOptions{choice: chooseDead}}
+	var opts forceRemoveOptions
+	opts.choice = chooseDead
+
 	c := &cobra.Command{
 		Use:        "force-remove [CLUSTER] -N NODE[,NODE]",
 		Short:      "Remove stores whose hosts are permanently lost",
@@ -53,40 +51,40 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := errors.Join(opts.check(env, c), opts.fenceOptions.check()); err != nil {
-				return err
+			// --yes alone must not remove a store of whatever cluster a script happens to point at.
+			if opts.yes && !opts.dryRun && opts.clusterID == 0 && opts.nodes != nil {
+				return &usageError{
+					errors.New("--yes is not enough to remove stores by force"),
+					"also name the cluster with --cluster-id; the first line of --dry-run has the id",
+				}
 			}
 
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(runForceRemove(c.Context(), env, &opts, r, args))
+			return opts.run(c, env, args, opts.reach)
 		},
 	}
 
-	opts.changeOptions.register(c)
-	opts.waitOptions.register(c)
-	opts.sshOptions.register(c)
 	opts.fenceOptions.register(c)
+	opts.waitOptions.register(c)
 	registerRisks(c, &opts.risks)
 
 	return c
 }
 
-// check is changeOptions.check with one more condition: --yes alone must not
-// remove a store of whatever cluster a script happens to point at.
-func (o *forceRemoveOptions) check(env *Env, c *cobra.Command) error {
-	if err := o.changeOptions.check(env, c); err != nil {
-		return err
+func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
+	err := l.reach(ctx, goal{
+		verb:        decommission.VerbForceRemove,
+		destination: removed,
+		waiting:     o.waitOptions,
+		first:       o.planWriteOff,
+		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: o.planForgetting}},
+		resume:      fmt.Sprintf("to go on: ebb force-remove %s -N %s", l.target.flags, cluster.Join(idsOf(l.stores), ",")),
+	})
+
+	if !l.agreed && o.judged != nil && !o.json() { // in JSON the plan has them
+		_ = render.Alternatives(l.env.Streams.Out, o.judged.Instead) // a terminal that is gone
 	}
 
-	if o.yes && !o.dryRun && o.clusterID == 0 {
-		return &usageError{
-			errors.New("--yes is not enough to remove stores by force"),
-			"also name the cluster with --cluster-id; the first line of --dry-run has the id",
-		}
-	}
-
-	return nil
+	return err
 }
 
 // knowsVoters refuses while PD lacks a store that the topology has and Regions need, as after a
@@ -99,179 +97,97 @@ func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error 
 
 	stats, err := t.pd.RegionStats(ctx)
 	if err != nil {
-		return nil //nolint:nilerr // the plan reads the Regions themselves, and says what it cannot read
+		return err
 	}
 
-	for _, g := range operators.GoneStores(stats, snap.Stores) {
-		if g.State == operators.StateUnknown {
-			n := &awaited[0]
-			return refused(fmt.Errorf("force-remove: PD does not know %s, and Regions have peers on a store that PD does not know",
-				n.Name()),
-				"restart it first, so that it registers with PD again: "+restartOf(n))
+	for id, peers := range stats.PeerCount {
+		if peers > 0 && snap.Store(id) == nil {
+			return refused(
+				fmt.Errorf("force-remove: PD does not know %s, and Regions have peers on a store that PD does not know",
+					awaited[0].Name()),
+				"restart it first, so that it registers with PD again: "+restartOf(&awaited[0]))
 		}
 	}
 
 	return nil
 }
 
-// forceRemoval is one run of force-remove.
-type forceRemoval struct {
-	*forceRemoveOptions
-	// plan is nil before the stores were judged.
-	plan *decommission.ForceRemovePlan
-}
-
-func runForceRemove(ctx context.Context, env *Env, opts *forceRemoveOptions, r *reporter, args []string) error {
-	t, snap, nodes, err := opts.readStores(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	l := opts.newLoop(r, args, t, snap, nodes)
-
-	f := &forceRemoval{forceRemoveOptions: opts}
-
-	err = l.reach(ctx, goal{
-		verb:        decommission.VerbForceRemove,
-		destination: removed,
-		waiting:     opts.waitOptions,
-		first:       f.planWriteOff,
-		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: f.planForgetting}},
-		resume:      fmt.Sprintf("to go on: ebb force-remove %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
-	})
-
-	if !l.agreed && f.plan != nil && !r.out.json() { // in JSON the plan has them
-		_ = render.Alternatives(env.Streams.Out, f.plan.Instead) // a terminal that is gone
-	}
-
-	return err
-}
-
 // planWriteOff judges all Regions and the machines, and returns the step that fences the stores
 // and marks them as destroyed in PD.
-func (f *forceRemoval) planWriteOff(ctx context.Context, l *loop) (*step, error) {
-	env, t, nodes := l.env, l.target, nodesOf(l.stores)
+func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, error) {
+	t := l.target
 
-	if err := env.editable(t, nodes, true); err != nil {
+	if err := cmp.Or(l.env.editable(t, nodesOf(l.stores), true), t.knowsVoters(ctx, l.snap)); err != nil {
 		return nil, err
 	}
 
-	if err := t.knowsVoters(ctx, l.snap); err != nil {
-		return nil, err
+	pdctl := "pd-ctl"
+	if m := l.snap.Members; m != nil && len(m.Leader.ClientURLs) > 0 {
+		pdctl = t.pdctl(m.Leader.ClientURLs[0])
 	}
 
-	removal := env.removal(t, l.fencing(ctx, &f.sshOptions, &f.fenceOptions))
-	removal.Risks = f.risks
+	f := o.fencing(ctx, l)
+	f.Risks = o.risks
 
-	if t.file != nil {
-		removal.Topology, removal.Editor = t.file.Path, &topologyEditor{t.file, env.Now}
-	}
-
-	for i := range nodes {
-		if nodes[i].Instance != nil {
-			removal.InTopology = append(removal.InTopology, nodes[i].Instance.ID)
-		}
-	}
-
-	plan, err := decommission.PlanForceRemove(ctx, l.snap, removal)
+	plan, err := f.PlanForceRemove(ctx, pdctl)
 	if err != nil {
 		return nil, err
 	}
 
-	f.plan = plan
-	now, _ := plan.Parts()
-	ask := func(ctx context.Context) (bool, error) { return typeAddresses(ctx, env, plan) }
+	o.judged = plan
 
 	return &step{
-		question: &question{plan: plan.Plan, document: plan, ask: ask},
-		plan:     now,
-		report:   env.noteAccepted(l.report),
-		done:     func(ctx context.Context) error { return f.writtenOff(ctx, l) },
+		question: &question{plan: plan.Plan, document: plan, ask: l.typeAddresses},
+		plan:     &plan.WriteOff,
+		report:   l.noteAccepted(),
+
+		done: func(ctx context.Context) error {
+			ctx, end := lastly(ctx)
+			defer end()
+
+			l.advance(l.stores, offline)
+
+			return f.NoteHosts(ctx)
+		},
 	}, nil
 }
 
-// writtenOff notes that PD replaces the peers of the stores, and that their hosts are not clean.
-func (f *forceRemoval) writtenOff(ctx context.Context, l *loop) error {
-	ctx, end := lastly(ctx)
-	defer end()
-
-	l.advance(l.stores, offline)
-
-	for _, address := range f.plan.Awaited() {
-		l.report.line("%s is free: the new TiKV there joins at its next start, within 15 s", address)
-	}
-
-	return l.env.noteUnclean(ctx, l.target, l.snap, nodesOf(l.stores), f.plan.Awaited())
-}
-
 // planForgetting returns the step that takes the nodes out of the topology.
-func (f *forceRemoval) planForgetting(_ context.Context, l *loop) (*step, error) {
-	_, then := f.plan.Parts()
-	s := &step{plan: then, done: l.advancing(l.at(tombstone), removed)}
+func (o *forceRemoveOptions) planForgetting(_ context.Context, l *loop) (*step, error) {
+	s := &step{plan: &o.judged.Forget, done: l.advancing(l.at(tombstone), removed)}
 
-	switch {
-	case l.halted != nil: // the topology says where the data is that Regions still need
-		return nil, l.halted
-	case then.Changes() == 0:
-		return s, nil
+	// While the loop is halted, the topology says where the data is that Regions still need.
+	if l.halted != nil || s.plan.Changes() == 0 {
+		return s, l.halted
 	}
 
 	return s, l.target.file.Reload() // on a small cluster, PD has waited for a new node
 }
 
-// noteUnclean records where the data of removed stores is, so that prune finds it when the hosts
-// are back. At the awaited addresses there are new stores.
-func (e *Env) noteUnclean(
-	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node, awaited []string,
-) error {
-	note := e.noteHost(e.record(t, clusterIDOf(snap)))
-	for i := range nodes {
-		n := &nodes[i]
-		if n.Instance == nil || slices.Contains(awaited, n.Store.Address) {
-			continue
-		}
-
-		if err := note(ctx,
-			&decommission.PruneTarget{
-				Place: decommission.Place{StoreID: n.Store.ID, Address: n.Store.Address}, Instance: n.Instance,
-			},
-			false); err != nil {
-			return err
-		}
-	}
-
-	return nil
-}
-
 // noteAccepted reports steps, and keeps in the record of this command which stores were removed
 // although they were not fenced.
-func (e *Env) noteAccepted(r *reporter) func(change.Outcome) {
+func (l *loop) noteAccepted() func(change.Outcome) {
 	var accepted []cluster.StoreID
+
 	return func(o change.Outcome) {
-		if o.Step.Kind == decommission.StepFence && o.Result == change.Skipped {
+		if o.Result == change.Skipped {
 			accepted = append(accepted, o.Step.StoreID)
-			e.running.Note = "accepted that store " + cluster.IDList(accepted) + " can still run"
+			l.env.running.Note = "accepted that store " + cluster.IDList(accepted) + " can still run"
 		}
 
-		r.step(o)
+		l.report.step(o)
 	}
 }
 
 // typeAddresses asks for the address of every store, one after the other.
-func typeAddresses(ctx context.Context, env *Env, plan *decommission.ForceRemovePlan) (bool, error) {
-	for i := range plan.Targets {
-		t := &plan.Targets[i]
-		name := cmp.Or(t.Address, t.StoreID.String()) // a store that is destroyed already may have no valid address
-		ok, err := env.Prompter.TypedConfirm(ctx, fmt.Sprintf("remove store %d for good", t.StoreID), name)
-		if err != nil || !ok {
+func (l *loop) typeAddresses(ctx context.Context) (bool, error) {
+	for _, s := range l.stores {
+		word := cmp.Or(s.Address(), s.id.String()) // a store that is destroyed already may have no valid address
+
+		if ok, err := l.env.Prompter.TypedConfirm(ctx, "remove store "+s.id.String()+" for good", word); !ok || err != nil {
 			return false, err
 		}
 	}
 
 	return true, nil
-}
-
-// fence shows how the fencing of a store ended.
-func (r *reporter) fence(report *decommission.FenceReport) {
-	r.show(render.Event{Type: "fence", Fence: report}, func(o *ui.Output) error { return render.Fence(o, report) })
 }

@@ -264,8 +264,8 @@ func TestForceRemoveUnfencedStores(t *testing.T) {
 		f := newForceCommand(t, four, uitest.Typed("remove store 5", "10.0.1.5:20160", "10.0.1.5:20160"))
 		f.replaces(4, 5)
 		f.run(ExitDone, "force-remove", "-N", "4,5", "--accept-risk", "unfenced")
-		f.says("skipped  host unreachable, store 4 was not stopped (risk accepted)")
-		f.says("skipped  host unreachable, store 5 was not stopped (risk accepted)")
+		f.says("skipped  store 4 was not fenced, and can still run (risk accepted)")
+		f.says("skipped  store 5 was not fenced, and can still run (risk accepted)")
 		f.pd.ExpectWrites(t, "DELETE /store/4?force=true", "DELETE /store/5?force=true")
 
 		if text := f.audit(); !strings.Contains(text, `"note":"accepted that store 4, 5 can still run"`) {
@@ -575,27 +575,12 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 
 // Whatever the values come from, none adds a line to what the hook reads.
 func TestHookInput(t *testing.T) {
-	for _, name := range []string{"10.0.1.4\nport=10.0.1.1", "a\rb", "a\x00b", "a\u2028b", "a\x1b[2J", ""} {
-		for field, target := range map[string]decommission.FenceTarget{
-			"machine": {Place: decommission.Place{StoreID: 4, Address: "10.0.1.4:20160"}, Machine: name},
-			"address": {Place: decommission.Place{StoreID: 4, Address: name}, Machine: "10.0.1.4"},
-		} {
-			h := &fenceHook{path: "/bin/true", timeout: time.Minute, show: func(string) {}}
-			if err := h.Off(t.Context(), &target); err == nil {
-				t.Errorf("the hook was run with the %s %q", field, name)
-			}
-		}
-	}
-}
+	opts := fenceOptions{hook: "/bin/true", hookTimeout: time.Minute}
 
-func TestDialAddresses(t *testing.T) {
-	for address, here := range map[string]bool{
-		"10.0.1.4:20160": false, "tikv-4:20160": false, "[2001:db8::4]:20160": false,
-		"0.0.0.0:20180": true, "127.0.0.1:20180": true, "localhost:20180": true, "[::]:20180": true, ":20180": true,
-		"": true,
-	} {
-		if got := meansHere(address); got != here {
-			t.Errorf("meansHere(%q) = %v", address, got)
+	for _, name := range []string{"10.0.1.4\nport=10.0.1.1", "a\rb", "a\x00b", "a\u2028b", "a\x1b[2J", ""} {
+		if opts.switchOff(t.Context(), nil, name, &cluster.Store{Address: "a:1"}) == nil ||
+			opts.switchOff(t.Context(), nil, "a", &cluster.Store{Address: name}) == nil {
+			t.Errorf("the hook was run with %q", name)
 		}
 	}
 }

@@ -118,16 +118,15 @@ func askHost(ctx context.Context, dialer hostDialer, t *target, in *topology.Ins
 		return diagnose.Host{Err: "its host was not asked: the topology does not have it"}
 	}
 
-	place := decommission.PlaceOf(t.topology, in)
-	host, err := dialer.Host(ctx, place.Host, false)
+	host, err := dialer.Host(ctx, hostAddress(in), false)
 	if err != nil {
 		return diagnose.Host{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
 	}
 
-	seen, err := place.Look(ctx, host, decommission.ToTell, now, nil, nil)
+	process, err := decommission.AskProcess(ctx, host, t.topology, in, now)
 	if err != nil {
 		return diagnose.Host{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
 	}
 
-	return seen.Process
+	return process
 }

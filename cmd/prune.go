@@ -6,13 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
-	"path"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,9 +17,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/record"
-	"ebb/sshexec"
 	"ebb/topology"
-	"ebb/topology/file"
 )
 
 type pruneOptions struct {
@@ -127,286 +120,64 @@ func runPrune(ctx context.Context, env *Env, opts *pruneOptions, r *reporter, ar
 	return err
 }
 
-// plan looks at the hosts of stores that have left, and returns the step that cleans up after them.
-func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
-	req, err := o.request(ctx, l, nodesOf(stores))
-	if err != nil {
-		return nil, err
-	}
-
-	removedBefore := len(stores) == 0 && len(o.nodes) > 0
-	if removedBefore || len(req.Targets) == 0 && !req.RecordsLeft(l.snap.Stores) {
-		l.report.nothingToPrune(l.target, l.snap, req)
-		return &step{done: l.advancing(stores, removed)}, nil
-	}
-
-	l.report.lookingAt(req.Targets)
-
-	plan, err := decommission.PlanPrune(ctx, l.snap, *req)
-	if err != nil {
-		return nil, err
-	}
-
-	s := &step{plan: plan.Plan, report: l.report.cleaning(plan.Plan)}
-
-	s.done = func(context.Context) error {
-		l.cleaned(stores, plan)
-		return nil
-	}
-
-	if n := len(plan.Targets) - len(plan.Postponed); n > 0 {
-		s.announce = "cleaning " + cluster.Plural(n, "node")
-	}
-
-	if !l.agreed {
-		s.question = o.question(l, plan)
-	}
-
-	return s, nil
-}
-
-// request says what is to be deleted for nodes, as far as that is agreed to, and how to reach
-// their hosts.
-func (o *pruneOptions) request(
-	ctx context.Context, l *loop, nodes []topology.Node,
-) (*decommission.PruneRequest, error) {
-	if l.snap.Members == nil {
-		return nil, fmt.Errorf("read the PD members: %w", l.snap.Unread[cluster.FieldMembers])
-	}
-
-	req, err := l.env.pruneRequest(ctx, l.target, l.snap, nodes)
-	if err != nil {
-		return nil, err
-	}
-
-	if o.destroyed {
-		req.Targets = append(req.Targets, l.succeeded(nodes)...)
-	}
-
-	keep, err := o.agreedBefore(ctx, l)
-	if err != nil {
-		return nil, err
-	}
-
-	for i := range req.Targets {
-		keep(&req.Targets[i])
-	}
-
-	req.Postpone, req.KeepData = l.patient, o.keepData
-	req.SkipUnreachable, req.Destroyed = o.skipUnreachable, o.destroyed
-	req.Host, req.Say = rootOn(l.dialer(&o.sshOptions)), l.report.once
-
-	req.Find = func(ctx context.Context, h decommission.Host, target *decommission.PruneTarget) error {
-		objection, err := decommission.FindInstance(ctx, h, target.Instance)
-		if err != nil {
-			return err
-		}
-
-		complete := l.target.outsideTarget(target.StoreID, target.Instance)
-		complete.Noted, complete.BegunOn = target.Noted, target.BegunOn
-
-		if objection != "" {
-			complete.Objections = append(complete.Objections, objection)
-		}
-
-		*target = complete
-		keep(target)
-
-		return nil
-	}
-
-	return req, nil
-}
-
-// succeeded returns targets for the stores whose addresses other stores have taken. Their hosts cannot
-// be looked at, but a person can still say that they were destroyed.
-func (l *loop) succeeded(nodes []topology.Node) (targets []decommission.PruneTarget) {
-	t := l.target
-
-	for _, n := range nodes {
-		if n.Instance != nil || t.hosts.CleanOf(n.Store) {
-			continue
-		}
-
-		if successor := topology.Successor(l.snap.Stores, n.Store); successor != nil {
-			target := t.outsideTarget(n.Store.ID, t.formerInstance(n.Store, t.hosts))
-			target.Successor = successor
-			targets = append(targets, target)
-		}
-	}
-
-	return targets
-}
-
-// cleaned notes that stores are removed, but for those that the plan has left for later.
-func (l *loop) cleaned(stores []*storeProgress, plan *decommission.PrunePlan) {
-	for _, s := range stores {
-		name := nameOf(&s.Node)
-
-		later := slices.IndexFunc(plan.Postponed, func(p decommission.Postponed) bool {
-			return nameOfTarget(p.Target) == name
-		})
-		if later >= 0 {
-			s.point = tombstone
-			l.postpone(s, plan.Postponed[later].Err)
-
-			continue
-		}
-
-		l.advance([]*storeProgress{s}, removed)
-
-		for i := range plan.Targets {
-			if target := &plan.Targets[i]; l.patient && nameOfTarget(target) == name {
-				l.sayWithheld(s, target)
-			}
-		}
-	}
-}
-
-// sayWithheld says what was not deleted with a store, as no one has seen the plan.
-func (l *loop) sayWithheld(s *storeProgress, target *decommission.PruneTarget) {
-	var stays []string
-	for _, kept := range target.Withheld() {
-		stays = append(stays, kept.Path)
-	}
-
-	if len(stays) == 0 {
-		return
-	}
-
-	s.withheld = true
-
-	l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s",
-		target.Instance.Host, strings.Join(stays, ", "))
-
-	l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, nameOfTarget(target))
-}
-
-// rootOn logs in with the rights that managing a unit takes.
-func rootOn(dialer hostDialer) func(context.Context, *decommission.Place) (decommission.Host, error) {
-	return func(ctx context.Context, p *decommission.Place) (decommission.Host, error) {
-		return dialer.Host(ctx, p.Host, !p.UserUnits)
-	}
-}
-
-// agreedBefore returns what takes from a target the parts that were not agreed to before. It takes
-// nothing where a person sees the list now, or has named the store to ebb prune.
-func (o *pruneOptions) agreedBefore(ctx context.Context, l *loop) (func(*decommission.PruneTarget), error) {
-	named := !l.patient && len(o.nodes) > 0
-	if !l.agreed && (!o.yes || named) {
-		return func(*decommission.PruneTarget) {}, nil
-	}
-
-	agreed, err := record.ReadAgreements(ctx, l.env.record(l.target, clusterIDOf(l.snap)))
-
-	return keepToAgreed(agreed, l.agreed), err
-}
-
-// question returns the question about a plan. What a scale-in has to clean later is then kept in
-// the cluster.
-func (o *pruneOptions) question(l *loop, plan *decommission.PrunePlan) *question {
-	var later []decommission.PruneTarget
-	for _, p := range plan.Postponed {
-		later = append(later, *p.Target)
-	}
-
-	if len(later) > 0 {
-		plan.View.Then = "When ebb reaches the host again, the data will also be deleted for good " + whereData(later) + "."
-	}
-
-	q := &question{plan: plan.Plan, document: plan}
-	q.ask = func(ctx context.Context) (bool, error) { return o.typed(ctx, l.env, plan) }
-
-	if l.patient {
-		q.keep = func(ctx context.Context) error { return l.keepAgreement(ctx, plan.Targets) }
-	}
-
-	return q
-}
-
-// nothingToPrune says so, and what else can be left of a scale-in.
-func (r *reporter) nothingToPrune(t *target, snap *cluster.Snapshot, req *decommission.PruneRequest) {
-	r.line("nothing to prune: no node of the topology is Tombstone")
-	r.keptRecords(snap, req)
-
-	match := topology.MatchStores(t.topology, snap.Stores)
-	for i := range match.Nodes {
-		if n := &match.Nodes[i]; n.Missing() && n.Instance.Offline {
-			r.line("%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
-				n.Instance.ID, t.flags)
-		}
-	}
-}
-
-// keptRecords says why PD still lists Tombstone stores.
-func (r *reporter) keptRecords(snap *cluster.Snapshot, req *decommission.PruneRequest) {
-	if kept := req.StayListed(snap); kept != "" {
-		r.line("%s", kept)
-	}
-}
-
 // find returns the nodes that still have to be cleaned: those that are named, or all that are
 // Tombstone, of which the operator can choose some at a terminal.
 func (o *pruneOptions) find(
 	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot,
 ) ([]topology.Node, *cluster.Snapshot, error) {
-	known, err := env.removedHosts(ctx, t, clusterIDOf(snap))
+	hosts, err := env.removedHosts(ctx, t, clusterIDOf(snap))
 	if err != nil {
 		return nil, nil, err
 	}
 
 	if len(o.nodes) > 0 {
-		nodes, err := o.named(ctx, env, t, snap, forgotten(snap, known))
-		return nodes, snap, err
+		// A store that only the record of ebb still has is named by its id.
+		recorded := slices.DeleteFunc(forgotten(snap, hosts), func(n topology.Node) bool {
+			return !slices.Contains(o.nodes, nameOf(&n))
+		})
+
+		others := slices.DeleteFunc(slices.Clone(o.nodes), func(name string) bool {
+			return slices.Contains(namesOf(recorded), name)
+		})
+
+		nodes, err := env.notRemoved(ctx, t, snap, others)
+
+		return append(nodes, recorded...), snap, err
 	}
 
-	// The topology has nothing of these, and there is nothing to look for, or a person has ended the search.
+	// Outside the topology there can be nothing to look for, or a person has ended the search.
 	settled := func(n topology.Node) bool {
-		return n.Instance == nil && (!toLookAt(snap, known, n.Store) || known.Of(n.Store.ID).Destroyed)
+		return n.Store == nil || !n.Store.Gone() ||
+			n.Instance == nil && (!searchable(snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
 	}
 
-	nodes := t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-	if nodes = slices.DeleteFunc(nodes, settled); len(nodes) == 0 {
-		return slices.DeleteFunc(forgotten(snap, known), settled), snap, nil
-	}
+	match := topology.MatchStores(t.topology, snap.Stores)
+	nodes := slices.DeleteFunc(match.All(), settled)
 
-	if o.dryRun || !o.mayChoose(env) {
+	switch {
+	case len(nodes) == 0:
+		return slices.DeleteFunc(forgotten(snap, hosts), settled), snap, nil
+	case o.dryRun || !o.mayChoose(env):
 		return nodes, snap, nil
 	}
 
 	names, snap, err := env.choose(ctx, t, snap, "Which nodes do you want to prune?", nodes)
-	if err != nil {
-		return nil, nil, err
+	if err == nil {
+		nodes, err = t.nodes(snap, names)
 	}
-
-	nodes, err = t.nodes(snap, names)
 
 	return nodes, snap, err
 }
 
-// named returns the nodes of -N. A store that only the record of ebb still has is named by its id.
-func (o *pruneOptions) named(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, recorded []topology.Node,
-) ([]topology.Node, error) {
-	recorded = slices.DeleteFunc(recorded, func(n topology.Node) bool { return !slices.Contains(o.nodes, nameOf(&n)) })
-	others := slices.DeleteFunc(slices.Clone(o.nodes), func(name string) bool {
-		return slices.Contains(namesOf(recorded), name)
-	})
-
-	nodes, err := env.notRemoved(ctx, t, snap, others)
-
-	return append(nodes, recorded...), err
-}
-
 // forgotten are stores that were left for later, and of which PD has no record any more: others
 // have removed all records.
-func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
-	var nodes []topology.Node
-	for _, key := range slices.Sorted(maps.Keys(known)) {
-		h := known[key]
+func forgotten(snap *cluster.Snapshot, hosts record.Hosts) (nodes []topology.Node) {
+	for _, key := range slices.Sorted(maps.Keys(hosts)) {
+		h := hosts[key]
 		s := &cluster.Store{ID: h.ID, Address: h.Address, State: cluster.Tombstone, StateName: cluster.StateTombstone}
-		if h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != "" && snap.Store(h.ID) == nil &&
-			toLookAt(snap, known, s) {
+		located := h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != ""
+
+		if located && snap.Store(h.ID) == nil && searchable(snap, hosts, s) {
 			nodes = append(nodes, topology.Node{Store: s})
 		}
 	}
@@ -414,24 +185,176 @@ func forgotten(snap *cluster.Snapshot, known record.Hosts) []topology.Node {
 	return nodes
 }
 
-// toLookAt reports whether something of a removed store can be at its address.
-func toLookAt(snap *cluster.Snapshot, known record.Hosts, s *cluster.Store) bool {
-	return !known.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
+// searchable reports whether something of a removed store can be at its address.
+func searchable(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bool {
+	return !hosts.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
 }
 
-// lookingAt names the hosts that are asked now: that can take long, and there is not yet a
-// plan.
-func (r *reporter) lookingAt(targets []decommission.PruneTarget) {
-	if len(targets) == 0 {
-		return
+// prepare says what is to be deleted with stores, as far as that is agreed to.
+func (o *pruneOptions) prepare(ctx context.Context, l *loop, stores []*storeProgress) (*decommission.Prune, error) {
+	if l.snap.Members == nil {
+		return nil, fmt.Errorf("read the PD members: %w", l.snap.Unread[cluster.FieldMembers])
 	}
 
-	hosts := make([]string, len(targets))
-	for i := range targets {
-		hosts[i] = targets[i].Instance.Host
+	site, err := l.site(ctx, &o.sshOptions)
+
+	p := &decommission.Prune{
+		Site:            site,
+		KeepData:        o.keepData,
+		SkipUnreachable: o.skipUnreachable,
+		Destroyed:       o.destroyed,
+		Postpone:        l.patient,
+		OnlyAgreed:      l.agreed,
+		Status:          l.target.status.storeFrom,
 	}
 
-	r.once(fmt.Sprintf("looking at %s …", render.SomeOf(slices.Compact(hosts))))
+	// An earlier list holds, unless a person sees the new one, or has named the store to ebb prune.
+	named := !l.patient && len(o.nodes) > 0
+	if err == nil && (l.agreed || o.yes && !named) {
+		p.Agreed, err = record.ReadAgreements(ctx, site.Record)
+	}
+
+	p.Select(nodesOf(stores))
+
+	return p, cmp.Or(err, l.env.editable(l.target, nodesOf(stores), true))
+}
+
+// plan looks at the hosts of stores that have left, and returns the step that cleans up after them.
+func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+	p, err := o.prepare(ctx, l, stores)
+	if err != nil {
+		return nil, err
+	}
+
+	removedBefore := len(stores) == 0 && len(o.nodes) > 0
+
+	if removable, stay := p.Records(); removedBefore || len(p.Cleanings) == 0 && !removable {
+		l.nothingToPrune(stay)
+		return &step{done: l.advancing(stores, removed)}, nil
+	}
+
+	if hosts, _ := whereData(p.Cleanings); hosts != nil { // that can take long
+		l.report.once("looking at " + render.SomeOf(hosts) + " …")
+	}
+
+	plan, err := p.Plan(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &step{plan: plan, report: l.report.cleaning()}
+
+	s.done = func(context.Context) error {
+		l.cleaned(stores, p.Cleanings)
+		return nil
+	}
+
+	later := slices.DeleteFunc(slices.Clone(p.Cleanings), func(c *decommission.Cleaning) bool { return c.Postponed == nil })
+	if n := len(p.Cleanings) - len(later); n > 0 {
+		s.announce = "cleaning " + cluster.Plural(n, "node")
+	}
+
+	if !l.agreed {
+		s.question = o.question(l, p, plan, later)
+	}
+
+	return s, nil
+}
+
+// question asks for a yes, or for the name of what is deleted. later are the stores that a scale-in
+// has to clean when their hosts answer.
+func (o *pruneOptions) question(
+	l *loop, p *decommission.Prune, plan *change.Plan, later []*decommission.Cleaning,
+) *question {
+	dirs := 0
+
+	for _, c := range later {
+		dirs += len(c.Dirs())
+		plan.View.Then = "When ebb reaches the host again, the data will also be deleted for good " + deletions(later)
+	}
+
+	for _, s := range plan.Steps {
+		if s.Path != "" && s.Unit == "" && !s.Done {
+			dirs++
+		}
+	}
+
+	nodes, does := cluster.Plural(len(p.Cleanings), "node"), "delete "
+	word := "prune " + nodes
+	q := l.env.yesOrNo(plan, "Remove "+nodes+" from the topology? The files stay.")
+
+	if o.keepData {
+		does = "rename "
+	}
+
+	if len(p.Cleanings) == 1 {
+		word = p.Cleanings[0].Address()
+	}
+
+	switch {
+	case dirs > 0:
+		q.ask = l.env.typed(does+cluster.Plural(dirs, "directory"), word)
+	case len(p.Cleanings) == 0:
+		q = l.env.yesOrNo(plan, "Remove the records of the Tombstone stores from PD?")
+	case o.destroyed:
+		q = l.env.yesOrNo(plan, "Give up the search for the data of "+nodes+"?")
+	}
+
+	if l.patient {
+		q.keep = l.keeping(p)
+	}
+
+	return q
+}
+
+// typed asks for a word to be typed.
+func (e *Env) typed(what, word string) func(context.Context) (bool, error) {
+	return func(ctx context.Context) (bool, error) { return e.Prompter.TypedConfirm(ctx, what, word) }
+}
+
+// cleaned notes that stores are removed, but for those that have to wait. In a night it says what
+// was not deleted, as no one has seen the plan.
+func (l *loop) cleaned(stores []*storeProgress, cleanings []*decommission.Cleaning) {
+	byName := make(map[string]*decommission.Cleaning)
+	for _, c := range cleanings {
+		byName[c.Key()] = c
+	}
+
+	for _, s := range stores {
+		c := cmp.Or(byName[nameOf(&s.Node)], new(decommission.Cleaning))
+
+		if c.Postponed != nil {
+			s.point = tombstone
+			l.postpone(s, c.Postponed)
+
+			continue
+		}
+
+		l.advance([]*storeProgress{s}, removed)
+
+		if s.withheld = l.patient && c.Withheld != nil; s.withheld {
+			l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s",
+				c.Host, strings.Join(c.Withheld, ", "))
+			l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, c.Key())
+		}
+	}
+}
+
+// nothingToPrune says so, why PD still lists Tombstone stores, and what else can be left of a
+// scale-in.
+func (l *loop) nothingToPrune(stay string) {
+	l.report.line("nothing to prune: no node of the topology is Tombstone")
+
+	if stay != "" {
+		l.report.line("%s", stay)
+	}
+
+	for _, n := range topology.MatchStores(l.target.topology, l.snap.Stores).Nodes {
+		if n.Missing() && n.Instance.Offline {
+			l.report.line("%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
+				n.Instance.ID, l.target.flags)
+		}
+	}
 }
 
 // removed says what is left to do for tiup when nodes have gone.
@@ -442,221 +365,27 @@ func (r *reporter) removed(t *target) {
 	}
 }
 
-// typed asks for a yes, or for the names of what is deleted.
-func (o *pruneOptions) typed(ctx context.Context, env *Env, plan *decommission.PrunePlan) (bool, error) {
-	n := 0
-	for i := range plan.Steps {
-		if s := &plan.Steps[i]; s.Path != "" && s.Unit == "" && !s.Done {
-			n++
-		}
-	}
-
-	for _, p := range plan.Postponed {
-		n += len(p.Target.Dirs)
-	}
-
-	var ids []cluster.StoreID
-	for i := range plan.Targets {
-		ids = append(ids, plan.Targets[i].StoreID)
-	}
-
-	word, does := fmt.Sprintf("prune %d nodes", len(ids)), "delete "
-	if len(ids) == 1 {
-		word = plan.Targets[0].Address
-	}
-
-	if o.keepData {
-		does = "rename "
-	}
-
-	switch {
-	case len(ids) == 0:
-		return env.Prompter.Confirm(ctx, "Remove the records of the Tombstone stores from PD?")
-	case n == 0 && o.destroyed:
-		return env.Prompter.Confirm(ctx, fmt.Sprintf("Give up the search for the data of %s?", cluster.StoresText(ids)))
-	case n == 0:
-		return env.Prompter.Confirm(ctx,
-			fmt.Sprintf("Remove %s from the topology? The files stay.", cluster.StoresText(ids)))
-	}
-
-	return env.Prompter.TypedConfirm(ctx, does+cluster.Plural(n, "directory"), word)
-}
-
-// cleaning reports one line for each store whose host is clean, and the steps that fail.
-func (r *reporter) cleaning(plan *change.Plan) func(change.Outcome) {
-	onHost := func(s *change.Step) bool { return s.Unit != "" || s.Path != "" }
-	steps := make(map[cluster.StoreID]int)
-	for i := range plan.Steps {
-		if s := &plan.Steps[i]; onHost(s) {
-			steps[s.StoreID]++
-		}
-	}
-
-	made := make(map[cluster.StoreID][]change.Outcome)
+// cleaning reports the steps on the host of a store in one line, but for those that fail.
+func (r *reporter) cleaning() func(change.Outcome) {
+	made := make(map[string][]change.Outcome)
 
 	return func(o change.Outcome) {
-		id := o.Step.StoreID
+		host, shown := o.Step.Host, true
 
-		if o.Step.Kind == decommission.StepCleaned && o.Result == change.Done && !r.out.json() {
-			return // the line of the store has said it
+		switch {
+		case r.out.json():
+
+		case o.Step.Unit != "" || o.Step.Path != "":
+			made[host], shown = append(made[host], o), o.Err != nil
+
+		case made[host] != nil: // the note on the host is its last step
+			_ = render.Cleaned(r.env.Streams.Err, made[host]) // a terminal that is gone
+			made[host], shown = nil, o.Step.Kind != decommission.StepCleaned || o.Err != nil
 		}
 
-		if r.out.json() || !onHost(&o.Step) || o.Result == change.Failed || o.Result == change.Unknown {
+		if shown {
 			r.step(o)
 		}
-
-		if r.out.json() || !onHost(&o.Step) {
-			return
-		}
-
-		if made[id] = append(made[id], o); len(made[id]) < steps[id] {
-			return
-		}
-
-		_ = render.Cleaned(r.env.Streams.Err, made[id]) // a terminal that is gone
-	}
-}
-
-// pruneRequest says where the services and the data of nodes are, and what they are removed with.
-func (e *Env) pruneRequest(
-	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node,
-) (*decommission.PruneRequest, error) {
-	known, err := e.removedHosts(ctx, t, clusterIDOf(snap))
-	if err != nil {
-		return nil, err
-	}
-
-	req := &decommission.PruneRequest{
-		PD:          t.pd,
-		Topology:    t.file.Path,
-		Editor:      &topologyEditor{t.file, e.Now},
-		PDs:         pdNames(t.topology.WithRole(topology.RolePD)),
-		Cluster:     t.flags,
-		Now:         e.Now(),
-		Sleep:       e.Sleep,
-		Clean:       known.CleanOf,
-		Note:        e.noteHost(e.record(t, clusterIDOf(snap))),
-		Unreachable: func(err error) bool { return errors.Is(err, sshexec.ErrUnreachable) },
-		Status:      t.status.storeFrom,
-	}
-
-	var present []topology.Node
-	for i := range nodes {
-		switch n := &nodes[i]; {
-		case n.Instance != nil:
-			present = append(present, *n)
-		case toLookAt(snap, known, n.Store):
-			req.Targets = append(req.Targets, t.outsideTarget(n.Store.ID, t.formerInstance(n.Store, known)))
-		}
-	}
-
-	if err := e.editable(t, present, true); err != nil {
-		return nil, err
-	}
-
-	targets, err := pruneTargets(t, present)
-	req.Targets = append(req.Targets, targets...)
-	for i := range req.Targets {
-		host := known.Of(req.Targets[i].StoreID)
-		req.Targets[i].Noted, req.Targets[i].BegunOn = host.ID != 0, host.BegunOn
-	}
-
-	return req, err
-}
-
-// formerInstance is a store as the topology had it, or would have it, as far as PD knows.
-func (t *target) formerInstance(s *cluster.Store, known record.Hosts) *topology.Instance {
-	if in := known.Of(s.ID).Instance; in != nil {
-		return in
-	}
-
-	host, _, _ := net.SplitHostPort(s.Address) // cluster.Store has no other addresses
-
-	in := &topology.Instance{
-		ID:            s.Address,
-		Role:          topology.RoleTiKV,
-		Host:          host,
-		ManageHost:    host,
-		ListenHost:    host,
-		SSHPort:       t.topology.Global.SSHPort,
-		StoreAddress:  s.Address,
-		StatusAddress: s.StatusAddress,
-	}
-
-	for _, address := range []string{s.Address, s.StatusAddress, s.PeerAddress} {
-		_, port, _ := net.SplitHostPort(address)
-		if n, err := strconv.Atoi(port); err == nil && !slices.Contains(in.Ports, n) {
-			in.Ports = append(in.Ports, n)
-		}
-	}
-
-	if s.Engine() == cluster.TiFlash {
-		in.Role = topology.RoleTiFlash
-	}
-
-	if dir, _, ok := strings.Cut(s.DeployPath+"/", "/bin/"); ok && path.IsAbs(dir) {
-		in.DeployDir = path.Clean(dir)
-	}
-
-	for i := range t.topology.Instances { // its neighbours know how to log in
-		if other := &t.topology.Instances[i]; other.Host == host {
-			in.ManageHost, in.SSHPort = other.ManageHost, other.SSHPort
-		}
-	}
-
-	return in
-}
-
-// outsideTarget is a store that the topology does not have, or has no more. Another
-// instance can have taken its place by now.
-func (t *target) outsideTarget(id cluster.StoreID, in *topology.Instance) decommission.PruneTarget {
-	others, objection := otherTopologies(t)
-	plan := topology.PlanDeletion(t.topology, in, nil, others)
-	n := &topology.Node{Instance: in, Store: &cluster.Store{ID: id, Address: in.StoreAddress}}
-	target := pruneTarget(t.topology, n, &plan)
-	target.Node = ""
-	if objection != "" {
-		target.Objections = append(target.Objections, objection)
-	}
-
-	all := append(slices.Clone(others), t.topology)
-	here := topology.SameHost(all, in.Host, in.ManageHost)
-	for _, o := range all {
-		for i := range o.Instances {
-			if other := &o.Instances[i]; here(other.Host) && other.Unit == in.Unit {
-				target.Objections = append(target.Objections,
-					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, o.File))
-			}
-		}
-	}
-
-	return target
-}
-
-// noteHost records what became of the host of a target.
-func (e *Env) noteHost(keys record.Keys) func(context.Context, *decommission.PruneTarget, bool) error {
-	return func(ctx context.Context, target *decommission.PruneTarget, clean bool) error {
-		h := record.Host{
-			Address: target.Address,
-			Node:    target.Instance.ID,
-			ID:      target.StoreID,
-			Clean:   clean,
-			BegunOn: target.BegunOn,
-			Actor:   e.Actor,
-			Since:   e.Now().UTC(),
-		}
-
-		h.Addresses = target.Instance.Addresses()
-		if !clean {
-			h.Instance, h.Destroyed = target.Instance, target.Destroyed
-			return h.Write(ctx, keys)
-		}
-
-		if err := h.Write(ctx, keys); err != nil {
-			return err
-		}
-
-		return record.EndAgreement(ctx, keys, nameOfTarget(target))
 	}
 }
 
@@ -666,122 +395,16 @@ func (e *Env) uncleaned(ctx context.Context, t *target, snap *cluster.Snapshot) 
 		return nil
 	}
 
-	known, err := e.removedHosts(ctx, t, snap.Members.ClusterID)
+	hosts, err := e.removedHosts(ctx, t, snap.Members.ClusterID)
 	if err != nil {
 		e.say(kindWarning, "%v", err)
 		return nil
 	}
 
 	list := make(map[cluster.StoreID]bool)
-	for _, h := range known {
+	for _, h := range hosts {
 		list[h.ID] = !h.Clean && !h.Destroyed
 	}
 
 	return list
-}
-
-// pruneTargets resolves where the services and the data of nodes are, and which
-// of their directories are theirs alone.
-func pruneTargets(t *target, nodes []topology.Node) ([]decommission.PruneTarget, error) {
-	var ids []string
-	for i := range nodes {
-		ids = append(ids, nodes[i].Instance.ID)
-	}
-
-	others, objection := otherTopologies(t)
-	plans, err := topology.PlanDeletions(t.topology, ids, others)
-	if err != nil {
-		return nil, err
-	}
-
-	targets := make([]decommission.PruneTarget, len(nodes))
-	for i := range nodes {
-		targets[i] = pruneTarget(t.topology, &nodes[i], &plans[i])
-		if objection != "" {
-			targets[i].Objections = append(targets[i].Objections, objection)
-		}
-	}
-
-	return targets, nil
-}
-
-func pruneTarget(t *topology.Topology, n *topology.Node, plan *topology.DeletionPlan) decommission.PruneTarget {
-	target := decommission.PruneTarget{
-		Place:         decommission.PlaceOf(t, n.Instance),
-		Instance:      n.Instance,
-		Others:        plan.Others,
-		StatusAddress: n.Instance.StatusAddress,
-	}
-
-	if n.Store != nil {
-		target.StoreID, target.Address = n.Store.ID, n.Store.Address
-	}
-
-	target.Dirs = nil // only those that are its own
-
-	var ofExporters []decommission.Dir
-	for _, d := range plan.Deletions {
-		dir := decommission.Dir{Path: d.Path, Kind: string(d.Why)}
-
-		if d.Why == topology.ExporterDir {
-			ofExporters = append(ofExporters, dir)
-		} else {
-			target.Dirs = append(target.Dirs, dir)
-		}
-	}
-
-	for _, unit := range plan.ExporterUnits {
-		target.Exporters = append(target.Exporters, decommission.PruneExporter{Unit: unit})
-	}
-
-	if last := len(target.Exporters) - 1; last >= 0 {
-		target.Exporters[last].Dirs = ofExporters // they share them, so they go with the last one
-	}
-
-	for _, refusal := range plan.Refused {
-		target.Kept = append(target.Kept, decommission.KeptDir{
-			Path:   refusal.Path,
-			Data:   refusal.Why == topology.DataDir,
-			Reason: refusal.Reason,
-		})
-	}
-
-	for i := range n.Candidates {
-		target.Objections = append(target.Objections,
-			fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store",
-				n.Candidates[i].ID))
-	}
-
-	return target
-}
-
-// otherTopologies are those of the other clusters that tiup manages from here,
-// and of what it is adding to them. One that cannot be read is an objection: it
-// may use the same directories.
-func otherTopologies(t *target) (others []*topology.Topology, objection string) {
-	paths, err := file.Tenants()
-	if err != nil {
-		return nil, fmt.Sprintf("the other clusters of this tiup cannot be listed: %v", err)
-	}
-
-	for _, path := range paths {
-		name := filepath.Base(filepath.Dir(path))
-		f, err := file.Load(path)
-		switch {
-		case err != nil:
-			return nil, fmt.Sprintf("the topology of cluster %s cannot be read, and can use the same directories: %v",
-				name, err)
-		case f.Path != t.file.Path:
-			f.Topology.ClusterName = name
-			if f.Topology.SameCluster(t.topology) { // another copy: only what this one lacks is another instance
-				f.Topology.Instances = slices.DeleteFunc(f.Topology.Instances, func(in topology.Instance) bool {
-					return t.topology.Instance(in.ID) != nil
-				})
-			}
-
-			others = append(others, f.Topology)
-		}
-	}
-
-	return others, ""
 }

@@ -47,10 +47,10 @@ var jsonTypes = map[string]reflect.Type{
 	"message":        reflect.TypeFor[messageDocument](),
 	"event":          reflect.TypeFor[render.Event](),
 
-	"plan of scale-in":       reflect.TypeFor[change.Plan](),
+	"plan of scale-in":       reflect.TypeFor[deletingPlan](),
 	"plan of cancel-offline": reflect.TypeFor[change.Plan](),
 	"plan of fence":          reflect.TypeFor[change.Plan](),
-	"plan of prune":          reflect.TypeFor[decommission.PrunePlan](),
+	"plan of prune":          reflect.TypeFor[change.Plan](),
 	"plan of force-remove":   reflect.TypeFor[decommission.ForceRemovePlan](),
 	"plan of orphans apply":  reflect.TypeFor[change.Plan](),
 	"plan of pd restore":     reflect.TypeFor[change.Plan](),

@@ -4,17 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
-	"strconv"
-	"strings"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/sshexec"
 	"ebb/topology"
+	"ebb/topology/file"
 )
 
 // hostDialer connects to the machines of a cluster. Connections are kept and shared until Close.
@@ -42,95 +41,102 @@ func (s *sshOptions) register(c *cobra.Command) {
 	f.DurationVar(&s.timeout, "ssh-timeout", 10*time.Second, "longest wait for a connection to a host")
 }
 
-// sshDialer logs in as tiup does: as the topology's user, with the key that tiup made for the cluster,
-// and then with the user's own.
+// sshDialer is a hostDialer over SSH.
 type sshDialer struct {
-	env  *Env
-	pool *sshexec.Pool
-	user string
-	waits
+	*sshexec.Pool
+	env *Env
 }
 
+// sshHosts logs in as tiup does: as the topology's user, with the key that tiup made for the
+// cluster, and then with the user's own.
 func (e *Env) sshHosts(t *target, opts *sshOptions) hostDialer {
-	d := &sshDialer{env: e, user: cmp.Or(opts.user, t.topology.User)}
-	d.say = func(text string) {
+	w := &waits{say: func(text string) {
 		if !opts.silent {
 			e.say(kindNote, "%s", text)
 		}
-	}
+	}}
 
-	d.pool = sshexec.NewPool(sshexec.Options{
+	return sshDialer{sshexec.NewPool(sshexec.Options{
+		User:           cmp.Or(opts.user, t.topology.User),
 		Identities:     opts.identities,
 		KnownHosts:     opts.knownHosts,
 		ClusterKey:     t.file.SSHKey,
 		Home:           e.home(),
 		ConnectTimeout: opts.timeout,
-	})
-
-	return d
+		Waits:          w.begin,
+	}), e}
 }
 
-// Close also says how many hosts were new, in one line for all of them, and where sudo was slow.
-func (d *sshDialer) Close() {
-	d.pool.Close()
-
-	if n := d.pool.NewHosts(); n > 0 {
-		d.env.say(kindNote, "first login on %s: ebb has added the host keys to known_hosts", cluster.Plural(n, "host"))
-	}
-
-	if slow := d.pool.SlowSudo(); len(slow) > 0 {
-		d.env.say(kindNote,
-			"sudo was slow on %s, because the host does not know its own name: add it to /etc/hosts there",
-			strings.Join(slow, ", "))
-	}
+func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (decommission.Host, error) {
+	return d.Connect(ctx, address, sudo)
 }
 
-func (d *sshDialer) Host(ctx context.Context, address string, sudo bool) (decommission.Host, error) {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", address, err)
+func (d sshDialer) Close() {
+	for _, note := range d.Pool.Close() {
+		d.env.say(kindNote, "%s", note)
 	}
-
-	n, err := strconv.Atoi(port)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", address, err)
-	}
-
-	target := sshexec.Target{Host: host, Port: n, User: d.user}
-	connected := d.begin(host, "")
-	err = d.pool.Connect(ctx, target)
-	connected()
-
-	if err != nil && !d.pool.Direct(ctx, target) {
-		err = fmt.Errorf("%w; %w", err, decommission.ErrIndirect)
-	}
-
-	return &sshHost{d, target, sudo && d.user != "root"}, err
-}
-
-// sshHost is a decommission.Host over SSH.
-type sshHost struct {
-	dialer *sshDialer
-	target sshexec.Target
-	sudo   bool
-}
-
-func (h *sshHost) Run(ctx context.Context, c decommission.Command) (string, error) {
-	defer h.dialer.begin(h.target.Host, c.Doing)()
-	return h.dialer.pool.Run(ctx, h.target, sshexec.Cmd{
-		Argv:     c.Argv,
-		Timeout:  c.Timeout,
-		Sudo:     h.sudo,
-		ReadOnly: c.ReadOnly,
-	})
-}
-
-// Dial connects to an address as seen from the host.
-func (h *sshHost) Dial(ctx context.Context, _, address string) (net.Conn, error) {
-	return h.dialer.pool.Dial(ctx, h.target, address)
 }
 
 // hostAddress is where to log in for an instance: its manage_host and ssh_port.
 func hostAddress(instance *topology.Instance) string {
 	return topology.JoinHostPort(instance.ManageHost, instance.SSHPort)
+}
+
+// site joins what the verbs that work on hosts have in common. It makes no connection before the
+// first host is asked for. The error says that the record of removed stores is not complete.
+func (l *loop) site(ctx context.Context, ssh *sshOptions) (s *decommission.Site, err error) {
+	e, t := l.env, l.target
+
+	s = &decommission.Site{
+		Request:   e.requestOf(t, nil),
+		Snap:      l.snap,
+		Inventory: cmp.Or(t.topology, new(topology.Topology)),
+		Record:    e.record(t, clusterIDOf(l.snap)),
+		Actor:     e.Actor,
+		Now:       e.Now,
+		Sleep:     e.Sleep,
+		Say:       l.report.once,
+	}
+
+	if t.topology != nil {
+		s.LogIn = l.dialer(ssh).Host
+		s.Tenants, s.TenantsErr = t.tenants()
+	}
+
+	s.Removed, err = e.removedHosts(ctx, t, clusterIDOf(l.snap))
+
+	return s, err
+}
+
+// tenants are the topologies of the other clusters that tiup manages from here, and of what it is
+// adding to them. They can use the same hosts and directories.
+func (t *target) tenants() (others []*topology.Topology, err error) {
+	paths, err := file.Tenants()
+	if err != nil {
+		return nil, fmt.Errorf("the other clusters of this tiup cannot be listed: %w", err)
+	}
+
+	for _, path := range paths {
+		name := filepath.Base(filepath.Dir(path))
+
+		f, err := file.Load(path)
+		if err != nil {
+			return nil, fmt.Errorf("the topology of cluster %s cannot be read, and can use the same directories: %w", name, err)
+		}
+
+		other := f.Topology
+		other.ClusterName = name
+
+		if other.SameCluster(t.topology) { // a copy: only what this one lacks is another instance
+			other.Instances = slices.DeleteFunc(other.Instances, func(in topology.Instance) bool {
+				return t.topology.Instance(in.ID) != nil
+			})
+		}
+
+		if f.Path != t.file.Path {
+			others = append(others, other)
+		}
+	}
+
+	return others, nil
 }

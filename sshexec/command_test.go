@@ -3,6 +3,7 @@ package sshexec_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -15,14 +16,14 @@ import (
 
 func TestCommands(t *testing.T) {
 	s := start(t)
-	pool := s.pool(t)
+	login := s.pool(t).login(s.address, false)
 	nasty := []string{"", "a b", "it's", "$HOME `id` $(id)", "\n", `\`, "*", "~", "\x80\xff", "é", "!", "-n"}
-	out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: append([]string{"printf", `%s\0`}, nasty...)})
+	out, err := login.Run(t.Context(), sshexec.Cmd{Argv: append([]string{"printf", `%s\0`}, nasty...)})
 	if err != nil || out != strings.Join(nasty, "\x00")+"\x00" {
 		t.Errorf("arguments: %q, %v", out, err)
 	}
 
-	_, err = pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"sh", "-c", "echo why >&2; exit 9"}})
+	_, err = login.Run(t.Context(), command("sh", "-c", "echo why >&2; exit 9"))
 	exit, ok := errors.AsType[*sshexec.ExitError](err)
 	if !ok || exit.Status != 9 || !strings.HasSuffix(err.Error(), "exit status 9: why") {
 		t.Errorf("status: %v", err)
@@ -38,14 +39,7 @@ func TestLoginShells(t *testing.T) {
 		home := t.TempDir()
 		write(t, home+"/.bashrc", script)
 		s := start(t, "SetEnv HOME="+home)
-		out, err := s.pool(t).Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"echo", "me"}})
-		if want == "" && (err != nil || out != "me\n") {
-			t.Errorf("%s: %q, %v", script, out, err)
-		}
-
-		if want != "" && (!errors.Is(err, sshexec.ErrNotStarted) || !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: %q, %v", script, out, err)
-		}
+		s.pool(t).try(script, s.address, want)
 	}
 }
 
@@ -64,12 +58,16 @@ func TestSudo(t *testing.T) {
 
 		s := start(t, "SetEnv HOME="+bin+" PATH="+bin+":/usr/bin:/bin")
 		pool := s.pool(t)
-		for range 3 {
-			out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"echo", "me"}, Sudo: true})
-			wantError(t, script, err, want)
+		pool.login(s.address, false)
+		pool.User = "tidb" // root, who may run the test, needs no sudo
+		login := pool.login(s.address, true)
 
-			if calls, _ := os.ReadFile(bin + "/calls"); want == "" && (out != "me\n" || string(calls) != "called\n") {
-				t.Errorf("%q; sudo was %q", out, calls)
+		for range 3 {
+			out, err := login.Run(t.Context(), command("echo", "me"))
+			calls, _ := os.ReadFile(bin + "/calls")
+
+			if !strings.Contains(fmt.Sprint(err), want) || want == "" && (out != "me\n" || string(calls) != "called\n") {
+				t.Errorf("%q, %v; sudo was %q", out, err, calls)
 			}
 		}
 	}
@@ -78,12 +76,12 @@ func TestSudo(t *testing.T) {
 // Commands for one host do not disturb each other, also if it allows one session only.
 func TestCommandsAtOnce(t *testing.T) {
 	s := start(t, "MaxSessions 1")
-	pool := s.pool(t)
+	login := s.pool(t).login(s.address, false)
 
 	var group sync.WaitGroup
 	for _, word := range []string{"a", "b", "c", "d"} {
 		group.Go(func() {
-			if out, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"printf", word}}); out != word ||
+			if out, err := login.Run(t.Context(), command("printf", word)); out != word ||
 				err != nil {
 				t.Errorf("%s: %q, %v", word, out, err)
 			}
@@ -94,7 +92,7 @@ func TestCommandsAtOnce(t *testing.T) {
 
 	s.cut(t)
 
-	if _, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}}); err != nil {
+	if _, err := login.Run(t.Context(), command("true")); err != nil {
 		t.Errorf("after the connection has ended: %v", err)
 	}
 }
@@ -104,8 +102,8 @@ func TestQuestionWithoutAnswer(t *testing.T) {
 	s := start(t)
 	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
 
-	_, err := s.pool(t).Run(t.Context(), s.Target, question)
-	if !errors.Is(err, sshexec.ErrNoAnswer) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
+	_, err := s.pool(t).login(s.address, false).Run(t.Context(), question)
+	if err == nil || errors.Is(err, sshexec.ErrOutcomeUnknown) {
 		t.Error(err)
 	}
 }
@@ -123,7 +121,7 @@ func TestCommandsThatDoNotEnd(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := start(t)
-			pool := s.pool(t)
+			login := s.pool(t).login(s.address, false)
 			runs := func() bool { return exec.Command("pgrep", "-f", "^sleep "+tt.sleeps).Run() == nil }
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -136,8 +134,8 @@ func TestCommandsThatDoNotEnd(t *testing.T) {
 				tt.end(s, cancel)
 			}()
 
-			_, err := pool.Run(ctx, s.Target, sshexec.Cmd{Argv: []string{"sleep", tt.sleeps}, Timeout: tt.timeout})
-			if !errors.Is(err, sshexec.ErrOutcomeUnknown) || errors.Is(err, sshexec.ErrNotStarted) {
+			_, err := login.Run(ctx, sshexec.Cmd{Argv: []string{"sleep", tt.sleeps}, Timeout: tt.timeout})
+			if !errors.Is(err, sshexec.ErrOutcomeUnknown) {
 				t.Error(err)
 			}
 
@@ -145,7 +143,7 @@ func TestCommandsThatDoNotEnd(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 
-			if _, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}}); err != nil {
+			if _, err := login.Run(t.Context(), command("true")); err != nil {
 				t.Errorf("the next command: %v", err)
 			}
 		})

@@ -16,20 +16,10 @@ import (
 	"ebb/sshexec"
 )
 
-// wantError wants an error with this text, and a command that did not begin; "" for none.
-func wantError(t *testing.T, name string, err error, text string) {
-	t.Helper()
-
-	if text == "" && err != nil ||
-		text != "" && (!errors.Is(err, sshexec.ErrNotStarted) || !strings.Contains(err.Error(), text)) {
-		t.Errorf("%s: %v, want %q", name, err, text)
-	}
-}
-
 func TestHostKeys(t *testing.T) {
 	s := start(t)
 	other := start(t)
-	stranger := strings.Replace(other.known("ed25519"), fmt.Sprint(other.Port), fmt.Sprint(s.Port), 1)
+	stranger := strings.Replace(other.known("ed25519"), other.port, s.port, 1)
 	for name, tt := range map[string]struct {
 		known, want string
 	}{
@@ -43,16 +33,16 @@ func TestHostKeys(t *testing.T) {
 		"a broken line": {"garbage", "known_hosts:1"},
 	} {
 		pool := s.pool(t, tt.known)
-		wantError(t, name, pool.Connect(t.Context(), s.Target), tt.want)
+		pool.try(name, s.address, tt.want)
 		after, _ := os.ReadFile(s.file("known_hosts"))
 		added := len(after) > len(tt.known)+1
-		if added != (tt.known == "" || name == "an authority") || added != (pool.NewHosts() == 1) {
+		if added != (tt.known == "" || name == "an authority") || added != (pool.Close() != nil) {
 			t.Errorf("%s: known_hosts is now\n%s", name, after)
 		}
 	}
 
 	configure(t, "StrictHostKeyChecking yes")
-	wantError(t, "never seen, and strict", s.pool(t).Connect(t.Context(), s.Target), "unknown host")
+	s.pool(t).try("never seen, and strict", s.address, "unknown host")
 }
 
 // What was seen on one machine is not done on another, also where no host keys are saved.
@@ -65,19 +55,17 @@ func TestHostKeyChangesBetweenLogins(t *testing.T) {
 		machine *sshd
 		want    string
 	}{{s, ""}, {s, ""}, {other, "it has changed"}} {
-		forward := fmt.Sprintf("ProxyCommand ssh -F /dev/null -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i %s -p %d -W 127.0.0.1:%d 127.0.0.1",
-			s.file("key"), s.Port, step.machine.Port)
+		forward := fmt.Sprintf("ProxyCommand ssh -F /dev/null -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i %s -p %s -W %s 127.0.0.1",
+			s.file("key"), s.port, step.machine.address)
 
 		configure(t, "UserKnownHostsFile /dev/null", forward)
-		_, err := pool.Run(t.Context(), s.Target, sshexec.Cmd{Argv: []string{"true"}})
-		wantError(t, "login", err, step.want)
 
-		if err == nil {
+		if pool.try("login", s.address, step.want) == nil {
 			s.cut(t)
 		}
 	}
 
-	if pool.NewHosts() > 0 {
+	if pool.Close() != nil {
 		t.Error("a host counts as saved")
 	}
 }
@@ -91,10 +79,10 @@ func TestHostCertificate(t *testing.T) {
 	s := start(t, "HostKey "+ca+"-host", "HostCertificate "+ca+"-host-cert.pub")
 	configure(t, "StrictHostKeyChecking yes")
 	authority, _ := os.ReadFile(ca + ".pub")
-	line := fmt.Sprintf("@cert-authority [127.0.0.1]:%d %s", s.Port, strings.TrimSpace(string(authority)))
-	wantError(t, "of a known authority", s.pool(t, line).Connect(t.Context(), s.Target), "")
-	key := fmt.Sprintf("[127.0.0.1]:%d %s", s.Port, run(t, "cat", ca+"-host.pub"))
-	wantError(t, "of a stranger", s.pool(t, key).Connect(t.Context(), s.Target), "")
+	line := fmt.Sprintf("@cert-authority [127.0.0.1]:%s %s", s.port, strings.TrimSpace(string(authority)))
+	s.pool(t, line).try("of a known authority", s.address, "")
+	key := fmt.Sprintf("[127.0.0.1]:%s %s", s.port, run(t, "cat", ca+"-host.pub"))
+	s.pool(t, key).try("of a stranger", s.address, "")
 }
 
 func TestKeys(t *testing.T) {
@@ -104,16 +92,16 @@ func TestKeys(t *testing.T) {
 	run(t, "ssh-keygen", "-q", "-p", "-a", "1", "-N", "secret", "-f", locked)
 	newKey(t, "ed25519", stranger)
 
-	connect := func(o sshexec.Options) error {
-		o.KnownHosts, o.Home = []string{os.DevNull}, s.dir
-		return newPool(t, o).Connect(t.Context(), s.Target)
+	try := func(name string, o sshexec.Options, want string) {
+		o.KnownHosts = []string{os.DevNull}
+		newPool(t, o).try(name, s.address, want)
 	}
 
 	t.Setenv("SSH_AUTH_SOCK", "")
-	wantError(t, "of the cluster", connect(sshexec.Options{ClusterKey: s.file("key")}), "")
-	wantError(t, "none", connect(sshexec.Options{Identities: []string{s.file("none")}}), "no such file")
-	wantError(t, "wrong", connect(sshexec.Options{Identities: []string{stranger}}), "tried SHA256:")
-	wantError(t, "locked", connect(sshexec.Options{Identities: []string{locked}}), "ssh-add "+locked)
+	try("of the cluster", sshexec.Options{ClusterKey: s.file("key")}, "")
+	try("none", sshexec.Options{Identities: []string{s.file("none")}}, "no such file")
+	try("wrong", sshexec.Options{Identities: []string{stranger}}, "tried SHA256:")
+	try("locked", sshexec.Options{Identities: []string{locked}}, "ssh-add "+locked)
 
 	listener, err := net.Listen("unix", s.file("agent"))
 	if err != nil {
@@ -145,13 +133,13 @@ func TestKeys(t *testing.T) {
 
 	t.Run("agent of ssh_config", func(t *testing.T) {
 		configure(t, "IdentityAgent "+s.file("agent"))
-		wantError(t, "", connect(sshexec.Options{}), "")
+		try("", sshexec.Options{}, "")
 	})
 
 	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
-	wantError(t, "named by its public half", connect(sshexec.Options{Identities: []string{s.file("key.pub")}}), "")
-	wantError(t, "in the agent", connect(sshexec.Options{}), "")
-	wantError(t, "locked, and in the agent", connect(sshexec.Options{Identities: []string{locked}}), "")
+	try("named by its public half", sshexec.Options{Identities: []string{s.file("key.pub")}}, "")
+	try("in the agent", sshexec.Options{}, "")
+	try("locked, and in the agent", sshexec.Options{Identities: []string{locked}}, "")
 }
 
 // The agent of a login that is lost takes connections, and says nothing.
@@ -164,58 +152,34 @@ func TestSilentAgent(t *testing.T) {
 	defer listener.Close()
 
 	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
-	wantError(t, "with a key in a file", s.pool(t).Connect(t.Context(), s.Target), "")
+	s.pool(t).try("with a key in a file", s.address, "")
 }
 
 func TestUserCertificate(t *testing.T) {
 	ca := filepath.Join(t.TempDir(), "ca")
 	newKey(t, "ed25519", ca)
 	s := start(t, "TrustedUserCAKeys "+ca+".pub")
-	run(t, "ssh-keygen", "-q", "-s", ca, "-I", "me", "-n", s.User, s.file("key.pub"))
+	run(t, "ssh-keygen", "-q", "-s", ca, "-I", "me", "-n", s.pool(t).User, s.file("key.pub"))
 	write(t, s.file("key.pub")) // which are the authorized keys
-	wantError(t, "beside its key", s.pool(t).Connect(t.Context(), s.Target), "")
+	s.pool(t).try("beside its key", s.address, "")
 }
 
-// A jump host gets the keys that were named. If it refuses them, the host behind it is not down.
-func TestLoginOnTheJumpHost(t *testing.T) {
+// A jump host gets the keys that were named. If it refuses them, the host behind it is not down, and
+// the silence of that host proves nothing.
+func TestJumpHost(t *testing.T) {
 	s, jump := start(t), start(t)
-	configure(t, "Host far", "  HostName 127.0.0.1", "  ProxyJump "+jump.String())
-	far := s.Target
-	far.Host = "far"
+	configure(t, "Host far", "  HostName 127.0.0.1", "  ProxyJump "+jump.address)
 
-	err := s.pool(t).Connect(t.Context(), far)
-	if wantError(t, "another key", err, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
+	if err := s.pool(t).try("another key", "far:"+s.port, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
 		t.Errorf("unreachable: %v", err)
 	}
 
 	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
-	wantError(t, "the same key", s.pool(t).Connect(t.Context(), far), "")
+	s.pool(t).try("the same key", "far:"+s.port, "")
 
-	far.Port = 1
-	if err := s.pool(t).Connect(t.Context(), far); !errors.Is(err, sshexec.ErrUnreachable) {
-		t.Errorf("nothing behind it: %v", err)
-	}
-}
-
-func TestJumpHost(t *testing.T) {
-	s, jump := start(t), start(t)
-	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
-
-	login := "IdentityFile " + s.file("key") + "\nUserKnownHostsFile " + s.file("jump_hosts")
-	for name, how := range map[string]string{
-		"ProxyJump": "ProxyJump " + jump.String(),
-		"ProxyCommand": fmt.Sprintf("ProxyCommand ssh -o StrictHostKeyChecking=no -p %d -W %%h:%%p 127.0.0.1",
-			jump.Port),
-	} {
-		t.Run(name, func(t *testing.T) {
-			configure(t, login, "Host far", "  HostName 127.0.0.1", "  "+how)
-			pool, far := s.pool(t), s.Target
-			far.Host = "far"
-			out, err := pool.Run(t.Context(), far, sshexec.Cmd{Argv: []string{"echo", "me"}})
-			if err != nil || out != "me\n" || pool.Direct(t.Context(), far) {
-				t.Errorf("%q, %v", out, err)
-			}
-		})
+	err := s.pool(t).try("nothing behind it", "far:1", "hung up")
+	if !errors.Is(err, sshexec.ErrUnreachable) || !errors.Is(err, sshexec.ErrIndirect) {
+		t.Error(err)
 	}
 }
 
@@ -227,13 +191,11 @@ func TestUnreachable(t *testing.T) {
 	}
 	defer mute.Close()
 
-	for name, port := range map[string]int{
-		"connection refused": 1, "no answer in time": mute.Addr().(*net.TCPAddr).Port,
-	} {
+	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no answer in time": mute.Addr().String()} {
 		pool := newPool(t, sshexec.Options{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
-		err := pool.Connect(t.Context(), sshexec.Target{Host: "127.0.0.1", Port: port, User: "tidb"})
-		if !errors.Is(err, sshexec.ErrUnreachable) || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+
+		if err := pool.try(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
+			t.Error(err)
 		}
 	}
 }

@@ -1,10 +1,10 @@
 // Package sshexec runs commands on hosts over SSH.
 //
-// A [Pool] has one connection to each host, and one shell there. It logs in with the keys that were named, with
-// tiup's key of the cluster, with those of the SSH agent, and with those of ssh_config.
+// A [Pool] has one connection to each host, and one shell there. It logs in with the keys that were
+// named, with tiup's key of the cluster, with those of ssh_config, and with those of the SSH agent.
 //
-// A command that exits with a status other than 0 returns an [ExitError]. Every other failure
-// matches [ErrNotStarted] if the command did not begin, or [ErrOutcomeUnknown].
+// A command that exits with a status other than 0 returns an [ExitError]. After any other failure
+// nothing was changed, unless the error matches [ErrOutcomeUnknown].
 package sshexec
 
 import (
@@ -12,30 +12,60 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"slices"
-	"strconv"
+	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 )
 
-// Target is a host, without brackets around IPv6 addresses, and the login on it.
-type Target struct {
-	Host string
-	Port int
-	User string
+// Kinds of failure, for errors.Is.
+var (
+	// ErrOutcomeUnknown: the command was sent. It can have done a part of its work, and can still run.
+	ErrOutcomeUnknown = errors.New("outcome unknown")
+	// ErrUnreachable: no connection could be made. The host can still run.
+	ErrUnreachable = errors.New("host unreachable over ssh")
+	// ErrIndirect comes with a failed login on a host that need not answer this machine.
+	ErrIndirect = errors.New("its silence proves nothing, because it is reached through a jump host")
+)
+
+// failure is the error of a command whose exit status is not known. kind and hint can be missing.
+type failure struct {
+	error
+	kind error
+	hint string
 }
 
-func (t Target) String() string { return t.User + "@" + t.address() }
+func (e *failure) Unwrap() error        { return e.error }
+func (e *failure) Is(kind error) bool   { return kind == e.kind }
+func (e *failure) OutcomeUnknown() bool { return e.Is(ErrOutcomeUnknown) }
+func (e *failure) Hint() string         { return e.hint }
 
-func (t Target) address() string { return net.JoinHostPort(t.Host, strconv.Itoa(t.Port)) }
+func hinted(hint, format string, args ...any) error {
+	return &failure{fmt.Errorf(format, args...), nil, hint}
+}
+
+// ExitError is returned for a command that exited with a status other than 0.
+type ExitError struct {
+	Host   string
+	Status int
+	Stderr string
+}
+
+func (e *ExitError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s: exit status %d: %s", e.Host, e.Status, lastLine(e.Stderr)), ": ")
+}
+
+// lastLine is where most programs say the reason.
+func lastLine(output string) string {
+	output = strings.TrimSpace(output)
+	return output[strings.LastIndex(output, "\n")+1:]
+}
 
 // Options say how a pool logs in. What they leave open, ssh_config says.
 type Options struct {
+	User string
 	// Identities are private key files that were named. One that cannot be used is an error.
 	Identities []string
 	// ClusterKey is the key that tiup made for the cluster. It is used if the file exists.
@@ -46,31 +76,69 @@ type Options struct {
 	Home string
 	// ConnectTimeout is the longest time for a login; 0 means 10 seconds.
 	ConnectTimeout time.Duration
+	// Waits is told that the pool waits for a host to do something, until end is called.
+	Waits func(host, doing string) (end func())
 }
 
 // Pool has one connection to each host. It is safe for concurrent use.
 type Pool struct {
-	options Options
+	Options
 	// life ends with the pool.
 	life context.Context
 	end  context.CancelFunc
 
-	mu    sync.Mutex
-	hosts map[Target]*host
-	// accepted are the keys of hosts that known_hosts did not have, by address. newHosts counts those
-	// that it has now.
+	mu       sync.Mutex
+	machines map[string]*machine
+	// accepted are the keys of hosts that known_hosts did not have. saved counts those that it has now.
 	accepted map[string]ssh.PublicKey
-	newHosts int
+	saved    int
 	slowSudo []string
 }
 
-// host is a host and the connection to it.
-type host struct {
+// NewPool returns a pool without connections.
+func NewPool(options Options) *Pool {
+	p := &Pool{Options: options, machines: map[string]*machine{}, accepted: map[string]ssh.PublicKey{}}
+	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
+	p.life, p.end = context.WithCancel(context.Background())
+
+	return p
+}
+
+// Close ends all connections; the outcome of running commands is then unknown. It returns what is
+// worth knowing about the hosts, in one line for all of them.
+func (p *Pool) Close() (notes []string) {
+	p.end()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.saved > 0 {
+		hosts := "hosts"
+		if p.saved == 1 {
+			hosts = "host"
+		}
+
+		notes = append(notes, fmt.Sprintf("first login on %d %s: ebb has added the host keys to known_hosts", p.saved, hosts))
+	}
+
+	if p.slowSudo != nil {
+		notes = append(notes, "sudo was slow on "+strings.Join(p.slowSudo, ", ")+
+			", because the host does not know its own name: add it to /etc/hosts there")
+	}
+
+	return notes
+}
+
+// machine is a host and the connection to it.
+type machine struct {
+	*Pool
+	host, port string
+
 	// connecting is held during a login.
 	connecting sync.Mutex
 	connection *connection // nil until the first login
-	// failure is that of the last login, which has ended at failedAt.
-	failure  error
+	// failed is the error of the last login, which has ended at failedAt.
+	failed   error
 	failedAt time.Time
 
 	// turn is held during a command.
@@ -78,196 +146,153 @@ type host struct {
 	shell *shell // nil until the first command
 }
 
-// NewPool returns a pool without connections.
-func NewPool(options Options) *Pool {
-	options.ConnectTimeout = cmp.Or(options.ConnectTimeout, 10*time.Second)
-	p := &Pool{options: options, hosts: make(map[Target]*host), accepted: make(map[string]ssh.PublicKey)}
-	p.life, p.end = context.WithCancel(context.Background())
+func (m *machine) String() string { return m.User + "@" + net.JoinHostPort(m.host, m.port) }
 
-	return p
+func (m *machine) unreachable(err error) error {
+	return &failure{fmt.Errorf("connect to %s: %w", m, err), ErrUnreachable, ""}
 }
 
-// Close ends all connections. The outcome of running commands is then unknown.
-func (p *Pool) Close() { p.end() }
+// Login runs commands on one host.
+type Login struct {
+	*machine
+	sudo bool
+}
 
-// NewHosts returns how many hosts were added to known_hosts.
-func (p *Pool) NewHosts() int {
+// Connect logs in to "host:port", if there is no connection yet. With sudo, commands run as root;
+// that must not need a password.
+func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.newHosts
+
+	m := cmp.Or(p.machines[address], &machine{Pool: p, turn: make(chan struct{}, 1)})
+	if p.machines[address] == nil {
+		m.host, m.port, _ = net.SplitHostPort(address) // ssh refuses an empty host
+		p.machines[address] = m
+	}
+
+	p.mu.Unlock()
+
+	defer p.Waits(m.host, "")()
+
+	_, err := m.connect(ctx)
+
+	return Login{m, sudo && p.User != "root"}, err
 }
 
-// SlowSudo returns the hosts on which sudo was slow because they do not know their own names.
-func (p *Pool) SlowSudo() []string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.Compact(slices.Sorted(slices.Values(p.slowSudo)))
-}
-
-// Connect logs in to a host, if there is no connection yet.
-func (p *Pool) Connect(ctx context.Context, t Target) error {
-	_, err := p.connect(ctx, t)
-	return err
-}
-
-// Dial connects to a TCP address as seen from a host. The host can forbid it.
-func (p *Pool) Dial(ctx context.Context, t Target, address string) (net.Conn, error) {
-	c, err := p.connect(ctx, t)
+// Dial connects to an address as seen from the host. The host can forbid it.
+func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := l.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	return c.DialContext(ctx, "tcp", address)
+	return c.DialContext(ctx, network, address)
 }
 
-// Run runs a command on a host and returns its standard output. It is sent once. The commands for a
-// host run one after the other.
-func (p *Pool) Run(ctx context.Context, t Target, cmd Cmd) (stdout string, err error) {
-	h := p.host(t)
+// Run runs a command and returns its standard output. It is sent once. The commands for a host run
+// one after the other.
+func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
+	defer l.Waits(l.host, cmd.Doing)()
 
 	select {
-	case h.turn <- struct{}{}:
-		defer func() { <-h.turn }()
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
 	case <-ctx.Done():
-		return "", &Error{fmt.Errorf("run a command on %s: %w", t, context.Cause(ctx)), ErrNotStarted, ""}
+		return "", fmt.Errorf("run a command on %s: %w", l, context.Cause(ctx))
 	}
 
-	if h.shell != nil && !h.shell.takes(ctx, cmd) {
-		h.shell.close()
-		h.shell = nil
-	}
-
-	if h.shell == nil {
-		if h.shell, err = p.startShell(ctx, t, cmd.Sudo); err != nil {
+	if !l.shell.takes(ctx, l.sudo) {
+		if l.shell, err = l.startShell(ctx); err != nil {
 			return "", err
 		}
 	}
 
-	return h.shell.run(ctx, cmd)
+	return l.shell.run(ctx, cmd)
 }
 
-// open opens a session. A connection that has ended since the last command is made anew.
-func (p *Pool) open(ctx context.Context, t Target) (*ssh.Session, error) {
-	for attempt := 1; ; attempt++ {
-		c, err := p.connect(ctx, t)
+// connection is a login on a host.
+type connection struct {
+	*ssh.Client
+	// life ends with the connection, and end ends it.
+	life context.Context
+	end  context.CancelFunc
+}
+
+// connect returns the connection. Whoever waits for the login of another gets the same answer.
+func (m *machine) connect(ctx context.Context) (*connection, error) {
+	asked := time.Now()
+
+	m.connecting.Lock()
+	defer m.connecting.Unlock()
+
+	switch {
+	case m.connection != nil && m.connection.life.Err() == nil:
+		return m.connection, nil
+	case m.failedAt.After(asked):
+		return nil, m.failed
+	}
+
+	client, err := m.logIn(ctx)
+	if err != nil {
+		m.failed, m.failedAt = err, time.Now()
+		return nil, err
+	}
+
+	c := &connection{Client: client}
+	c.life, c.end = context.WithCancel(m.life)
+	m.connection = c
+
+	context.AfterFunc(c.life, func() { _ = c.Close() })
+
+	go c.keepAlive()
+	go func() {
+		_ = c.Wait() // commands say what it means to them
+		c.end()
+	}()
+
+	return c, nil
+}
+
+// keepAlive ends the connection if the host does not answer any more.
+func (c *connection) keepAlive() {
+	const interval = 10 * time.Second
+
+	for c.life.Err() == nil {
+		time.Sleep(interval)
+
+		late := time.AfterFunc(interval, c.end)
+		_, _, _ = c.SendRequest("keepalive@openssh.com", true, nil) // a refusal is an answer
+		late.Stop()
+	}
+}
+
+// open opens a session. A connection that has ended since the last command is made anew, once.
+func (m *machine) open(ctx context.Context) (*ssh.Session, error) {
+	for range 2 {
+		c, err := m.connect(ctx)
 		if err != nil {
 			return nil, err
 		}
 
-		session, err := c.open(ctx)
-		if err == nil {
+		// x/crypto waits for ever if the connection breaks at this moment.
+		opened := make(chan *ssh.Session, 1)
+
+		go func() {
+			if session, err := c.NewSession(); err == nil {
+				opened <- session
+			} else {
+				c.end()
+			}
+		}()
+
+		select {
+		case session := <-opened:
 			return session, nil
-		}
-
-		_ = c.Close()
-		<-c.ended
-
-		if attempt > 1 || ctx.Err() != nil {
-			return nil, unreachable(t, err)
+		case <-c.life.Done():
+		case <-ctx.Done():
+			c.end()
+			return nil, m.unreachable(context.Cause(ctx))
 		}
 	}
-}
 
-func (p *Pool) host(t Target) *host {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	if p.hosts[t] == nil {
-		p.hosts[t] = &host{turn: make(chan struct{}, 1)}
-	}
-
-	return p.hosts[t]
-}
-
-// connect returns the connection to a host. Whoever waits for the login of another gets the same
-// answer.
-func (p *Pool) connect(ctx context.Context, t Target) (*connection, error) {
-	h, asked := p.host(t), time.Now()
-	h.connecting.Lock()
-	defer h.connecting.Unlock()
-
-	switch {
-	case h.connection != nil && !h.connection.hasEnded():
-		return h.connection, nil
-	case h.failure != nil && h.failedAt.After(asked):
-		return nil, h.failure
-	}
-
-	client, err := p.logIn(ctx, t)
-	if err != nil {
-		h.failure, h.failedAt = err, time.Now()
-		return nil, err
-	}
-
-	h.connection = newConnection(p.life, client)
-
-	return h.connection, nil
-}
-
-// logIn tries again if the host hangs up at once: sshd does so at random if many log in at the
-// same time (MaxStartups).
-func (p *Pool) logIn(ctx context.Context, t Target) (*ssh.Client, error) {
-	r, err := p.route(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-
-	const attempts = 3
-	for attempt := 1; ; attempt++ {
-		client, err := p.dial(ctx, r)
-		if !errors.Is(err, errHungUp) || attempt == attempts || ctx.Err() != nil {
-			return client, err
-		}
-
-		time.Sleep(time.Duration(attempt) * 200 * time.Millisecond)
-	}
-}
-
-// dial connects to a host and logs in.
-func (p *Pool) dial(ctx context.Context, r *route) (*ssh.Client, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, p.options.ConnectTimeout,
-		fmt.Errorf("no answer in time (%s)", p.options.ConnectTimeout))
-	defer cancel()
-
-	conn, err := r.connect(ctx)
-	if err != nil {
-		return nil, unreachable(r.Target, cmp.Or(context.Cause(ctx), err))
-	}
-
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	defer stop()
-
-	keys, err := p.keys(r)
-	if err != nil {
-		conn.Close()
-		return nil, err
-	}
-
-	check, err := p.hostKeys(r)
-	if err != nil {
-		conn.Close()
-		return nil, err
-	}
-
-	handshake, channels, requests, err := ssh.NewClientConn(conn, r.address(), &ssh.ClientConfig{
-		User:              r.User,
-		Auth:              []ssh.AuthMethod{ssh.PublicKeys(keys.signers...)},
-		HostKeyCallback:   check.verify,
-		HostKeyAlgorithms: check.algorithms,
-	})
-
-	switch {
-	case err == nil && ctx.Err() == nil:
-		return ssh.NewClient(handshake, channels, requests), nil
-	case check.refusal != nil:
-		return nil, check.refusal
-	case ctx.Err() != nil:
-		return nil, unreachable(r.Target, context.Cause(ctx))
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrClosedPipe), errors.Is(err, syscall.ECONNRESET):
-		return nil, hungUp(r.Target, conn)
-	case !check.passed:
-		return nil, unreachable(r.Target, err)
-	}
-
-	return nil, keys.refused(r.Target, err)
+	return nil, m.unreachable(errors.New("it opens no session"))
 }

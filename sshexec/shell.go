@@ -10,17 +10,46 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 )
 
+// Cmd is a command. No shell expands anything in it.
+type Cmd struct {
+	Argv []string
+	// Timeout is the time after which the host ends the command; 0 means a minute.
+	Timeout time.Duration
+	// Doing is what the host does, for those who wait for it: "stop tikv-20160.service". "" is for
+	// a question.
+	Doing string
+	// ReadOnly marks a command that changes nothing. If its answer is lost, the outcome is known.
+	ReadOnly bool
+}
+
+func (c Cmd) String() string {
+	var words []string
+	for _, arg := range c.Argv {
+		words = append(words, Quote(arg))
+	}
+
+	return strings.Join(words, " ")
+}
+
+// Quote quotes an argument so that a shell reads exactly the same bytes.
+func Quote(arg string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+,"
+	if arg != "" && strings.Trim(arg, plain) == "" {
+		return arg
+	}
+
+	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+}
+
 // shell is a /bin/sh on a host, which reads one command after the other. So sudo, which can take
 // ten seconds, is called once, and the login shell can be of any kind.
 type shell struct {
-	target         Target
-	root           bool
+	Login
 	session        *ssh.Session
 	input          io.WriteCloser
 	stdout, stderr *bufio.Reader
@@ -64,11 +93,9 @@ const (
 // noStatus is what a shell is asked to answer, to show that it is ready.
 const noStatus = "-1"
 
-var errLost = errors.New("connection lost")
-
 // startShell starts a shell, and waits until it is ready. What the login shell prints is dropped.
-func (p *Pool) startShell(ctx context.Context, t Target, root bool) (*shell, error) {
-	session, err := p.open(ctx, t)
+func (l Login) startShell(ctx context.Context) (*shell, error) {
+	session, err := l.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -78,96 +105,77 @@ func (p *Pool) startShell(ctx context.Context, t Target, root bool) (*shell, err
 	stdout, _ := session.StdoutPipe()
 	stderr, _ := session.StderrPipe()
 
-	s := &shell{
-		target:  t,
-		root:    root,
-		session: session,
-		input:   input,
-		stdout:  bufio.NewReader(stdout),
-		stderr:  bufio.NewReader(stderr),
-	}
+	s := &shell{l, session, input, bufio.NewReader(stdout), bufio.NewReader(stderr), false}
 
 	program, began := "exec /bin/sh", time.Now()
-	if root {
+	if l.sudo {
 		program = "exec env LC_ALL=C sudo -n -- /bin/sh"
 	}
 
 	if err := session.Start(program); err != nil {
 		s.close()
-		return nil, unreachable(t, err)
+		return nil, l.unreachable(err)
 	}
 
 	_, _ = io.WriteString(input, prologue) // the next call fails, too
 
-	a, err := s.call(ctx, startLimit, "ended", noStatus)
-	if err != nil {
-		return nil, s.notStarted(a, err)
+	a := s.call(ctx, startLimit, "ended", noStatus)
+
+	switch said := cmp.Or(lastLine(a.stderr), lastLine(a.stdout)); {
+	case a.err == nil:
+	case said == "":
+		return nil, l.unreachable(a.err)
+	case l.sudo:
+		return nil, hinted("sudo has to work without a password; try it on the host, as "+l.User+": sudo -n true",
+			"become root on %s: %s", l, said)
+	default:
+		return nil, fmt.Errorf("run a command on %s: the login shell did not start it: %s", l, said)
 	}
 
 	if time.Since(began) > slowStart && strings.Contains(a.stderr, "unable to resolve host") {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.slowSudo = append(p.slowSudo, t.Host)
+		l.mu.Lock()
+		l.slowSudo = append(l.slowSudo, l.host)
+		l.mu.Unlock()
 	}
 
 	return s, nil
 }
 
-// notStarted is the error for a shell that has not become ready.
-func (s *shell) notStarted(a answer, err error) error {
-	said := cmp.Or(lastLine(a.stderr), lastLine(a.stdout))
-	switch {
-	case said == "":
-		return unreachable(s.target, err)
-	case s.root:
-		hint := fmt.Sprintf("sudo has to work without a password; try it on the host, as %s: sudo -n true",
-			s.target.User)
-		return &Error{fmt.Errorf("become root on %s: %s", s.target, said), ErrNotStarted, hint}
+// takes reports whether there is a shell with these rights that still answers, and else closes it.
+// A command that is sent to a shell which has ended unnoticed would have an unknown outcome.
+func (s *shell) takes(ctx context.Context, sudo bool) bool {
+	if s != nil && s.sudo != sudo {
+		s.close()
 	}
 
-	return &Error{
-		fmt.Errorf("run a command on %s: the login shell did not start it: %s", s.target, said),
-		ErrNotStarted,
-		"",
-	}
-}
-
-// takes reports whether the shell is one for the command, and still answers.
-func (s *shell) takes(ctx context.Context, cmd Cmd) bool {
-	if s.closed || s.root != cmd.Sudo {
-		return false
-	}
-
-	_, err := s.call(ctx, grace, "ended", noStatus)
-
-	return err == nil
+	return s != nil && !s.closed && s.call(ctx, grace, "ended", noStatus).err == nil
 }
 
 // run runs a command, and waits for its end.
 func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
-	seconds := strconv.Itoa(max(1, int(cmd.timeout().Seconds())))
-	a, err := s.call(ctx, cmd.timeout()+grace, "run", append([]string{seconds}, cmd.Argv...)...)
+	timeout := cmp.Or(cmd.Timeout, time.Minute)
+	seconds := max(1, int(timeout.Seconds()))
+
+	a := s.call(ctx, timeout+grace, "run", fmt.Sprintf("%d %s", seconds, cmd))
+
 	switch {
-	case err != nil:
+	case a.err != nil:
 	case a.status == 0:
 		return a.stdout, nil
 	case a.status == 124, a.status == 137: // timeout(1) has ended it, or killed it
 		s.close() // what is left of it can still print
-		err = fmt.Errorf("not done after %s", cmd.timeout())
+		a.err = fmt.Errorf("not done after %s", timeout)
 	default:
-		return a.stdout, &ExitError{s.target.String(), a.status, a.stderr}
+		return a.stdout, &ExitError{s.String(), a.status, a.stderr}
 	}
 
 	if cmd.ReadOnly {
-		return "", &Error{
-			fmt.Errorf("ask %s: %w", s.target, err),
-			ErrNoAnswer,
-			"the question has changed nothing on the host; run the command again",
-		}
+		return "", hinted("the question has changed nothing on the host; run the command again", "ask %s: %w", s, a.err)
 	}
 
-	return "", &Error{
-		fmt.Errorf("run %s on %s: %w; it can still be running", cmd.Argv[0], s.target, err), ErrOutcomeUnknown,
+	return "", &failure{
+		fmt.Errorf("run %s on %s: %w; it can still be running", cmd.Argv[0], s, a.err),
+		ErrOutcomeUnknown,
 		"the command can have run; check the host before you repeat it",
 	}
 }
@@ -176,63 +184,61 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 type answer struct {
 	stdout, stderr string
 	status         int
+	err            error
 }
 
-// call calls a function of the prologue. An error closes the shell.
-func (s *shell) call(ctx context.Context, limit time.Duration, function string, args ...string) (answer, error) {
-	marker := "ebb-" + rand.Text() + "-end"
-	// The braces keep a line that arrives in part from running.
-	line := fmt.Sprintf("{ %s %s %s; }\n", function, marker, Cmd{Argv: args})
-	_, _ = io.WriteString(s.input, line) // reading says why it failed
-
-	var a answer
-	var err error
-	ended := make(chan struct{})
-
-	go func() {
-		defer close(ended)
-		err = s.read(marker, &a)
-	}()
-
+// call calls a function of the prologue, with arguments that are quoted. An error closes the shell.
+func (s *shell) call(ctx context.Context, limit time.Duration, function, args string) answer {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer in time (%s)", limit))
 	defer cancel()
 
+	// The braces keep a line that arrives in part from running. Reading says why writing has failed.
+	marker := "ebb-" + rand.Text() + "-end"
+	fmt.Fprintf(s.input, "{ %s %s %s; }\n", function, marker, args)
+
+	answered := make(chan answer, 1)
+	go func() { answered <- s.read(marker) }()
+
 	select {
-	case <-ended:
-		if err != nil {
+	case a := <-answered:
+		if a.err != nil {
 			s.close()
 		}
 
-		return a, err
+		return a
+
 	case <-ctx.Done():
 	}
 
-	_ = s.input.Close()
+	_ = s.input.Close() // which ends the command
 
 	select {
-	case <-ended:
+	case <-answered:
 	case <-time.After(700 * time.Millisecond): // a person can wait
 	}
 
 	s.close()
 
-	return answer{}, context.Cause(ctx)
+	return answer{err: context.Cause(ctx)}
 }
 
 // read reads both outputs up to the marker.
-func (s *shell) read(marker string, a *answer) (err error) {
-	var reading sync.WaitGroup
-	defer reading.Wait()
+func (s *shell) read(marker string) (a answer) {
+	stderr := make(chan string)
 
-	reading.Go(func() { a.stderr, _ = readUpTo(s.stderr, marker) })
+	go func() {
+		text, _ := readUpTo(s.stderr, marker)
+		stderr <- text
+	}()
 
-	var status string
-	a.stdout, status = readUpTo(s.stdout, marker)
-	if a.status, err = strconv.Atoi(status); err != nil {
-		return errLost
+	stdout, status := readUpTo(s.stdout, marker)
+	a.stdout, a.stderr = stdout, <-stderr
+
+	if a.status, a.err = strconv.Atoi(status); a.err != nil {
+		a.err = errors.New("connection lost")
 	}
 
-	return nil
+	return a
 }
 
 // readUpTo returns the text before a marker, and the rest of its line. Without a whole line, there is no

@@ -1,6 +1,7 @@
 package sshexec_test
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -16,9 +17,9 @@ import (
 
 // sshd is a real one, in which the user who runs the test logs in with one key.
 type sshd struct {
-	sshexec.Target
-	dir     string
-	process *os.Process
+	address, port string
+	dir           string
+	process       *os.Process
 }
 
 // start starts an sshd until the end of the test. lines are added to its configuration.
@@ -37,16 +38,13 @@ func start(t *testing.T, lines ...string) *sshd {
 		t.Fatal(err)
 	}
 
-	s.Target = sshexec.Target{
-		Host: "127.0.0.1",
-		Port: listener.Addr().(*net.TCPAddr).Port,
-		User: strings.TrimSpace(run(t, "id", "-un")),
-	}
+	s.address = listener.Addr().String()
+	_, s.port, _ = net.SplitHostPort(s.address)
 
 	listener.Close()
 
 	config := []string{
-		"ListenAddress 127.0.0.1:" + fmt.Sprint(s.Port), "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"),
+		"ListenAddress " + s.address, "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"),
 		"StrictModes no", "UsePAM no",
 		"PermitRootLogin yes",
 	}
@@ -62,20 +60,20 @@ func start(t *testing.T, lines ...string) *sshd {
 	write(t, s.file("config"), slices.Concat(config, lines, []string{"SetEnv HOME=" + s.dir})...)
 	_ = os.MkdirAll("/run/sshd", 0o755) // root's sshd wants it
 
-	command := exec.Command(program, "-D", "-f", s.file("config"))
-	if err := command.Start(); err != nil {
+	daemon := exec.Command(program, "-D", "-f", s.file("config"))
+	if err := daemon.Start(); err != nil {
 		t.Fatal(err)
 	}
 
-	s.process = command.Process
+	s.process = daemon.Process
 
 	t.Cleanup(func() {
 		_ = s.process.Kill()
-		_ = command.Wait()
+		_ = daemon.Wait()
 	})
 
 	for {
-		conn, err := net.Dial("tcp", listener.Addr().String())
+		conn, err := net.Dial("tcp", s.address)
 		if err == nil {
 			conn.Close()
 			return s
@@ -95,22 +93,61 @@ func (s *sshd) file(name string) string { return filepath.Join(s.dir, name) }
 // known is the line of known_hosts for one of its keys.
 func (s *sshd) known(kind string) string {
 	key, _ := os.ReadFile(s.file(kind + ".pub"))
-	return fmt.Sprintf("[127.0.0.1]:%d %s", s.Port, strings.TrimSpace(string(key)))
+	return fmt.Sprintf("[127.0.0.1]:%s %s", s.port, strings.TrimSpace(string(key)))
 }
 
 // pool logs in with the right key, and with these lines in known_hosts.
-func (s *sshd) pool(t *testing.T, known ...string) *sshexec.Pool {
-	t.Helper()
+func (s *sshd) pool(t *testing.T, known ...string) pool {
 	write(t, s.file("known_hosts"), known...)
-	return newPool(t,
-		sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}, Home: s.dir})
+
+	return newPool(t, sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}})
 }
 
-func newPool(t *testing.T, options sshexec.Options) *sshexec.Pool {
-	pool := sshexec.NewPool(options)
-	t.Cleanup(pool.Close)
-	return pool
+// pool logs in as the user who runs the test.
+type pool struct {
+	*sshexec.Pool
+	t *testing.T
 }
+
+func newPool(t *testing.T, options sshexec.Options) pool {
+	options.User, options.Home = strings.TrimSpace(run(t, "id", "-un")), t.TempDir()
+	options.Waits = func(string, string) func() { return func() {} }
+
+	p := pool{sshexec.NewPool(options), t}
+	t.Cleanup(func() { p.Close() })
+
+	return p
+}
+
+func (p pool) login(address string, sudo bool) sshexec.Login {
+	login, err := p.Connect(p.t.Context(), address, sudo)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+
+	return login
+}
+
+// try runs a command on a host, and wants an error with this text, after which nothing has changed;
+// "" for none.
+func (p pool) try(name, address, want string) error {
+	p.t.Helper()
+
+	out := ""
+
+	login, err := p.Connect(p.t.Context(), address, false)
+	if err == nil {
+		out, err = login.Run(p.t.Context(), command("echo", "me"))
+	}
+
+	if (out == "me\n") != (want == "") || !strings.Contains(fmt.Sprint(err), want) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
+		p.t.Errorf("%s: %q, %v; want %q", name, out, err, want)
+	}
+
+	return err
+}
+
+func command(argv ...string) sshexec.Cmd { return sshexec.Cmd{Argv: argv} }
 
 // cut ends all connections, and leaves their commands running.
 func (s *sshd) cut(t *testing.T) {

@@ -9,32 +9,25 @@ import (
 	"ebb/internal/ui"
 )
 
-var verdictStyles = map[decommission.FenceVerdict]ui.Style{
-	decommission.FencedByHost: ui.Green,
-	decommission.FencedByHook: ui.Green,
-	decommission.Fenceable:    ui.Yellow,
-	decommission.Alive:        ui.Red,
-	decommission.NotFenced:    ui.Red,
-}
-
 // Fence prints how the fencing of one store ended, and what speaks against it.
 func Fence(o *ui.Output, r *decommission.FenceReport) error {
-	p := &printer{o: o}
-	open := slices.DeleteFunc(slices.Clone(r.Checks), func(f finding.Finding) bool {
-		return f.Result == finding.OK || f.Result == finding.NotApplicable
-	})
+	open := slices.DeleteFunc(slices.Clone(r.Checks), func(f finding.Finding) bool { return f.Result == finding.OK })
 
-	verdict := string(r.Verdict)
+	verdict, style := string(r.Verdict), ui.Green
 	if r.Verdict == decommission.FencedByHost && !r.Changed {
 		verdict = "nothing to stop"
 	}
 
-	p.hang("", fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, ui.Clean(r.Address),
-		o.Paint(verdictStyles[r.Verdict], verdict),
-		ui.Counted(len(r.Checks)-len(open), "check")))
+	if finding.Verdict(open) != finding.OK {
+		style = ui.Red
+	}
 
-	for i := range open {
-		p.cause(&open[i], false)
+	p := &printer{o: o}
+	p.hang("", fmt.Sprintf("store %d (%s): %s, %s passed",
+		r.StoreID, ui.Clean(r.Address), o.Paint(style, verdict), ui.Counted(len(r.Checks)-len(open), "check")))
+
+	for _, f := range open {
+		p.cause(&f, false)
 	}
 
 	return p.err
@@ -49,8 +42,7 @@ func Alternatives(o *ui.Output, list []decommission.Alternative) error {
 	p := &printer{o: o}
 	p.title("Other ways")
 
-	for i := range list {
-		a := &list[i]
+	for i, a := range list {
 		p.hang(fmt.Sprintf("  %d. ", i+1), ui.Clean(a.Title+": "+a.How))
 
 		if a.Command != "" {

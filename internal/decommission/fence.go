@@ -6,639 +6,819 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
-// FenceVerdict is how the ladder of fencing ended.
+// StepFence keeps a store from running.
+const StepFence change.Kind = "fence"
+
+// FenceVerdict is how the fencing of a store ended.
 type FenceVerdict string
 
-// Verdicts: a host that does not answer and a store that sends no heartbeat are unknown, not
-// dead.
+// Verdicts: a host that does not answer and a store that sends no heartbeat are unknown, not dead.
 const (
 	// FencedByHost: the store does not run, and nothing on its machine starts it again.
 	FencedByHost FenceVerdict = "FENCED"
-	// FencedByHook: the fence hook says that the machine is off, PD receives no
-	// heartbeat, and the machine does not answer.
+	// FencedByHook: the fence hook says that the machine is off, PD receives no heartbeat, and the
+	// machine does not answer.
 	FencedByHook FenceVerdict = "FENCED-BY-HOOK"
-	// Alive: something of the store still runs, or its machine answers although it was
-	// switched off.
+	// Alive: something of the store still runs, or its machine answers although it was switched off.
 	Alive FenceVerdict = "ALIVE"
 	// NotFenced: it is not known whether the store still runs.
 	NotFenced FenceVerdict = "UNREACHABLE-NOT-FENCED"
-	// Fenceable comes up only when fencing was not asked to change anything: its
-	// machine answers, and the store could be fenced there.
+	// Fenceable comes up in a dry run only: the store could be fenced on its machine.
 	Fenceable FenceVerdict = "FENCEABLE"
 )
 
-// FenceTarget is a store that must not run any more, and what is known about where it would. Its place
-// is empty when the topology does not have the store: then only a hook can fence it.
-type FenceTarget struct {
-	Place
-	// DeployPath is where the store's program lies, by its own word to PD.
-	DeployPath string `json:"deploy_path,omitempty"`
-	// Machine is the name of the machine for the hook.
-	Machine string `json:"machine"`
-	// Dial lists the addresses at which the store would answer, as seen from here.
-	Dial []string `json:"dial"`
-	// Returned is set for a store that was removed and is back with its old data, and Hangs for one whose
-	// disk hangs. These are stopped although they send heartbeats.
-	Returned bool `json:"returned,omitempty"`
-	Hangs    bool `json:"hangs,omitempty"`
-	// Neighbours are other stores on the machine that live, or can be restarting. A hook would take them
-	// along.
-	Neighbours []string `json:"neighbours,omitempty"`
-}
-
-// stopsAlive reports whether the store is to be stopped although it sends heartbeats.
-func (t *FenceTarget) stopsAlive() bool { return t.Returned || t.Hangs }
-
-// sshAddress is where the machine would answer over SSH, also when the topology does not say how to log
-// in.
-func (t *FenceTarget) sshAddress() string {
-	return cmp.Or(t.Host, net.JoinHostPort(t.Machine, "22"))
-}
-
-// FenceReport is what the ladder found out about one store.
+// FenceReport is what fencing has found out about one store.
 type FenceReport struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`
-	Host    string          `json:"host,omitempty"`
 	Verdict FenceVerdict    `json:"verdict"`
-	// Identified: ebb has logged in, and the unit there is the store's.
-	Identified bool `json:"identified"`
-	// Machine says whether the machine answered when it was asked last.
-	Machine Presence `json:"machine"`
-	// Process is what its host says of its process, nil if that was not asked.
-	Process *diagnose.Host `json:"process,omitempty"`
 	// Changed: ebb has begun to stop and mask the unit, or has called the hook.
-	Changed bool `json:"changed"`
-	// soFar says how far that has come, for a fence that is cut off.
-	soFar  string
-	Checks []finding.Finding `json:"checks"`
-	// LastHeartbeat is the one that did not change; zero when PD knows of none.
-	LastHeartbeat time.Time `json:"last_heartbeat"`
+	Changed bool              `json:"changed"`
+	Checks  []finding.Finding `json:"checks"`
 }
 
-// Err says why a store is not fenced, nil when it is, or can be.
-func (r *FenceReport) Err() error { return change.Err(VerbFence, r.Checks) }
-
-// fenced reports whether the store is proven not to run, nor to start again by itself.
-func (r *FenceReport) fenced() bool {
-	return r.Verdict == FencedByHost || r.Verdict == FencedByHook
-}
-
-// replaced reports whether the store's disk was replaced: there is nothing to stop, and the
-// TiKV that waits for its address is to go on.
-func (r *FenceReport) replaced() bool {
-	return r != nil && r.Process != nil && r.Process.Replaced(r.StoreID)
-}
-
-// FenceHook switches a machine off from the outside. It is for machines that do not
-// answer.
-type FenceHook interface {
-	// Off returns nil when the machine is off.
-	Off(ctx context.Context, t *FenceTarget) error
-	String() string
-}
-
-// Fencing is what fencing works with.
-type Fencing struct {
-	PD      PD
-	Targets []FenceTarget
-	// Members are those of PD, and PDs its nodes in the topology.
-	Members *cluster.Members
-	PDs     []string
-	// Host logs in on a target's machine. The SSH layer has verified its host key.
-	Host func(ctx context.Context, p *Place) (Host, error)
-	// Dial tries to connect from here.
-	Dial func(ctx context.Context, address string) PortState
-	// Living are addresses of stores that live, to see whether the cluster can be reached from here.
-	Living []string
-	Hook   FenceHook // nil when there is none
-	// Window is how long heartbeats are watched; 0 takes one look, which proves
-	// nothing.
-	Window time.Duration
-	Now    func() time.Time
-	Sleep  func(ctx context.Context, d time.Duration) error
-	// Fenced is told how it ended for each store. It may be nil.
-	Fenced func(*FenceReport)
-}
-
-// MinFenceWindow is the shortest watch that counts: longer than an election of
-// a region (TiKV raft-base-tick-interval 1s x raft-max-election-timeout-ticks
-// 20), and two of the heartbeats that a store sends every 10 s. DefaultFenceWindow
-// adds a third.
+// MinFenceWindow is the shortest watch that counts: longer than an election of a Region (TiKV
+// raft-base-tick-interval 1s x raft-max-election-timeout-ticks 20), and two of the heartbeats that
+// a store sends every 10 s. DefaultFenceWindow adds a third.
 const (
 	MinFenceWindow     = 20 * time.Second
 	DefaultFenceWindow = 30 * time.Second
 )
 
-// Fence climbs the ladder for all targets together. Evidence is taken in this
-// order: the identity of the machine, its unit stopped, disabled and masked, or
-// the machine switched off by the hook; then PD's heartbeats over the window;
-// and only after that, so that what woke up meanwhile is seen, what runs on the
-// machine, and what answers from here.
-//
-// Nothing is done to a store that sends heartbeats, and nothing at all unless act is set. The
-// error is that of a context that ended.
-func (f *Fencing) Fence(ctx context.Context, act bool) ([]FenceReport, error) {
-	ladders := make([]*ladder, len(f.Targets))
-	for i := range f.Targets {
-		t := &f.Targets[i]
-		ladders[i] = &ladder{
-			Fencing: f,
-			target:  t,
-			act:     act,
-			report:  FenceReport{StoreID: t.StoreID, Address: t.Address, Host: t.Host},
+// PortState is what a dial from here says about a port.
+type PortState int
+
+// States of a port. The zero value says nothing about the machine: its name was not found, or the
+// dial did not get out of this machine.
+const (
+	PortUnknown PortState = iota
+	PortSilent            // no answer in time, or no route to the machine
+	PortClosed            // refused, which takes a machine that is up
+	PortOpen
+)
+
+var portTexts = [...]string{" could not be asked", " does not answer", " refuses connections", " accepts connections"}
+
+// Fencing keeps stores from running, for fence and for force-remove.
+type Fencing struct {
+	*Site
+	Nodes []topology.Node
+	// Returned are the stores that were removed, and are back with their old data.
+	Returned map[cluster.StoreID]int
+
+	// Dial tries to connect from here. Living are addresses of stores that live, to see whether
+	// the cluster can be reached at all.
+	Dial   func(ctx context.Context, address string) PortState
+	Living []string
+
+	// Hook names the program for machines that do not answer, "" if there is none. SwitchOff runs
+	// it, and Neighbours are the stores and PDs that it would take along.
+	Hook       string
+	SwitchOff  func(ctx context.Context, machine string, s *cluster.Store) error
+	Neighbours func(context.Context, *topology.Node) []string
+
+	// Window is how long heartbeats are watched: MinFenceWindow or longer.
+	Window time.Duration
+	// Losses judges every Region that has a peer on one of the stores.
+	Losses func(context.Context, *cluster.Snapshot, []cluster.StoreID, LossJudge) *Losses
+	// Fenced is told how it ended for each store.
+	Fenced func(*FenceReport)
+
+	plan *planner
+	// all has a fence for each node, and open those that PD has not written off yet.
+	all, open []*fence
+	// act is set once the plan is agreed to. Before, nothing is changed.
+	act bool
+	// unfenced are the stores for which a person takes the risk that they still run.
+	unfenced []cluster.StoreID
+}
+
+// fence is the fencing of one store.
+type fence struct {
+	deployment
+	fencing *Fencing
+	store   *cluster.Store
+
+	// stopsAlive is set for a store that is stopped although it sends heartbeats.
+	stopsAlive bool
+	// reachable is set if a topology says how to log in, and indirect if that takes a jump host.
+	reachable, indirect bool
+	neighbours          []string
+
+	// host, seen and proc are set once the machine is proven to be that of the store.
+	host Host
+	seen *hostView
+	proc diagnose.Host
+
+	// answers says whether the machine answers from here, and why. served are the addresses of the
+	// store that accept connections.
+	answers     cluster.Answer
+	why, served []string
+
+	// soFar says what was changed, for a fence that is cut off; "" for nothing.
+	soFar string
+	// off is set when the hook says that it has switched the machine off.
+	off bool
+	// lastBeat is the heartbeat that did not change while it was watched; zero if that is not proven.
+	lastBeat time.Time
+	verdict  FenceVerdict
+}
+
+// begin looks at the machines, and plans to fence the stores.
+func (f *Fencing) begin(ctx context.Context, verb string) {
+	for _, n := range f.Nodes {
+		one := &fence{deployment: f.deploymentOf(&n), fencing: f, store: n.Store}
+		_, returned := f.Returned[one.id]
+
+		one.stopsAlive = returned || verb == VerbFence && n.Store.Hangs
+		one.reachable = n.Instance != nil || returned && f.LogIn != nil
+		one.Unit = cmp.Or(one.Unit, one.usualUnit())
+
+		if f.Hook != "" {
+			one.neighbours = f.Neighbours(ctx, &n)
+		}
+
+		// That PD has written a store off cannot be taken back (PD 5.0 to master), so a run of
+		// force-remove that was cut short goes on from there.
+		if verb == VerbFence || !n.Store.PhysicallyDestroyed && !n.Store.Gone() {
+			f.open = append(f.open, one)
+		}
+
+		f.all = append(f.all, one)
+		f.Targets = append(f.Targets, Target{StoreID: one.id, Node: one.node})
+	}
+
+	f.plan = newPlanner(verb, f.Snap, &f.Request)
+	f.report(f.plan.pd())
+	f.report(diagnose.Check(f.Snap, f.Cluster, "invalid-address")...)
+
+	eachHost(ctx, f.open, (*fence).preview)
+
+	for _, one := range f.all {
+		f.plan.Add(one.step())
+	}
+}
+
+func (f *Fencing) report(findings ...finding.Finding) {
+	f.plan.Findings = append(f.plan.Findings, findings...)
+}
+
+// PlanFence looks at the machines of the stores, and plans their fencing.
+func (f *Fencing) PlanFence(ctx context.Context) (*change.Plan, error) {
+	f.Topology = "" // which stays as it is
+	f.begin(ctx, VerbFence)
+
+	for _, one := range f.all {
+		if !one.stopsAlive {
+			f.report(one.mayRun()...)
 		}
 	}
 
-	change.SideBySide(HostsAtOnce, len(ladders), func(i int) { ladders[i].identify(ctx) })
+	f.guardMajority(ctx)
 
-	if act {
-		now := readHeartbeats(ctx, f.PD)
-		reached := make([]bool, len(ladders))
+	for _, one := range f.all {
+		for _, found := range one.checks {
+			if found.Risk != "" && one.answers != cluster.Yes {
+				found.Result = finding.Unknown
+			}
 
-		change.SideBySide(HostsAtOnce, len(ladders), func(i int) {
-			_, silent := ladders[i].silentIn(&now)
-			reached[i] = !silent || ladders[i].silence(ctx)
-		})
+			found.Risk = "" // there is none to take: either it is fenced or not
+			f.report(found)
+		}
+	}
 
-		for i, l := range ladders {
-			if !reached[i] && l.Hook != nil && ctx.Err() == nil {
-				l.switchOff(ctx)
+	return f.plan.Plan, ctx.Err()
+}
+
+// guardMajority: no Region may lose its majority with the stores that still run.
+func (f *Fencing) guardMajority(ctx context.Context) {
+	var running, back []cluster.StoreID
+	var next string
+
+	for _, one := range f.all {
+		switch _, returned := f.Returned[one.id]; {
+		case returned: // PD's count of its Regions can be 0 for minutes after a change of its leader
+			back = append(back, one.id)
+		case one.stopsAlive:
+			next = fmt.Sprintf("check the disk of store %d: these Regions need it", one.id)
+		case one.proc.Serves():
+			next = fmt.Sprintf("repair the connection between PD and store %d, whose process runs; if it hangs, stop it on its host", one.id)
+		default:
+			continue
+		}
+
+		running = append(running, one.id)
+	}
+
+	if running == nil {
+		return
+	}
+
+	for _, found := range f.Losses(ctx, f.Snap, running, cluster.JudgeSuddenLoss).findings() {
+		if found.Result == finding.Unknown && back == nil { // fencing can be undone
+			found.Result = finding.Warning
+		}
+
+		if found.Result != finding.OK {
+			found.Next = cmp.Or(next,
+				fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s", f.Cluster, cluster.Join(back, ",")))
+		}
+
+		f.report(found)
+	}
+}
+
+// mayRun refuses a store that has sent a heartbeat lately, or may have. A store that runs has a
+// verb that loses nothing, and one that has just died is known to be silent after
+// DisconnectedAfter.
+func (f *fence) mayRun() []finding.Finding {
+	s := f.store
+	found := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{s.ID}}
+	age, heard := s.HeartbeatAge(f.Snap.ReadAt)
+
+	switch {
+	case s.Address == "" && !s.PhysicallyDestroyed:
+		found.Summary = s.String() + " cannot be fenced: PD has no valid address of it"
+		found.Next = "let PD replace its peers, which takes no address: " + f.command(VerbScaleIn)
+
+	case !heard:
+		found.Result = finding.Unknown
+		found.Summary = s.String() + ": PD has received no heartbeat yet, so it is unknown how long the store has been down"
+		found.Next = "wait a minute and run the command again; if the store never starts, take it offline: " +
+			f.command(VerbScaleIn)
+
+	case age > cluster.DisconnectedAfter, s.Disconnected():
+		return nil
+
+	default:
+		instead := "take it offline without loss: " + f.command(VerbScaleIn)
+		if s.Leaving() {
+			instead = "follow its scale-in, which loses nothing: ebb watch " + f.Cluster
+		}
+
+		retry := (cluster.DisconnectedAfter - age + clockSlack).Truncate(time.Second)
+		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running", s, age.Round(time.Second))
+		found.Next = fmt.Sprintf("if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s",
+			retry, cluster.DisconnectedAfter, instead)
+	}
+
+	return []finding.Finding{found}
+}
+
+// preview leaves one check, which says whether the store can be fenced; none for a store that
+// sends heartbeats, which mayRun refuses.
+func (f *fence) preview(ctx context.Context) {
+	f.identify(ctx)
+
+	identity := f.checks[0]
+	f.checks = nil
+
+	switch {
+	case f.store.Live(f.Snap.ReadAt) && !f.stopsAlive:
+	case f.host != nil:
+		f.previewStop()
+	default:
+		f.previewHook(ctx, identity)
+	}
+}
+
+// previewStop says what fencing does on a machine that is the store's.
+func (f *fence) previewStop() {
+	switch running, _ := f.seen.running(); {
+	case f.replaced():
+		f.check(finding.OK, "fencing", fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.login), "")
+
+	case f.proc.Unmounted != "":
+		f.check(finding.Warning, "fencing",
+			fmt.Sprintf("%s is not mounted on %s: the data of %s may be there", f.proc.Unmounted, f.login, f),
+			"mount it and start the store: if that works, nothing has to be removed")
+
+	case running != "" && !f.stopsAlive:
+		f.check(finding.Warning, "fencing",
+			fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped", f, f.login),
+			"find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed", running)
+
+	default:
+		f.check(finding.OK, "fencing", fmt.Sprintf("%s can be stopped and masked on %s", f, f.login), "")
+	}
+}
+
+// previewHook says what is left to try for a store that cannot be stopped on its machine.
+func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
+	obstacle, next := f.hookObstacle(ctx)
+	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.why, f.neighbours)
+	replace := "PD can replace it: " + f.command(VerbScaleIn)
+
+	switch {
+	case f.served != nil: // no risk covers that
+		f.check(finding.Problem, "fencing", f.String()+" may be running: something answers on its ports",
+			finding.Choose(1, "if it is the store, repair its connection to PD", "if it is something else, "+replace),
+			evidence...)
+
+		return
+
+	case obstacle == "":
+		f.check(finding.Warning, "fencing",
+			f.ManageHost+" does not answer; "+f.fencing.Hook+" will switch it off", "", evidence...)
+
+		if !slices.Contains(f.Risks, RiskUnfenced) { // else it is taken, in case the hook fails
+			return
+		}
+
+	case f.answers == cluster.Yes:
+		f.check(finding.Problem, "fencing", obstacle,
+			finding.Choose(1, identity.Next, "if the store is gone from this machine, "+replace), evidence...)
+
+	default:
+		f.check(finding.Problem, "fencing", obstacle, cmp.Or(next, identity.Next), evidence...)
+	}
+
+	f.checks[0].Risk = RiskUnfenced
+}
+
+// hookObstacle says why no hook may switch the machine off, "" if it may. A machine that answers
+// is not known to be the store's, or it can be asked to stop the store.
+func (f *fence) hookObstacle(ctx context.Context) (obstacle, next string) {
+	f.askMachine(ctx)
+
+	switch {
+	case f.answers == cluster.Yes:
+		obstacle = "%s answers, but ebb cannot stop %s there; it can still be running"
+
+	case f.answers == cluster.CannotTell:
+		obstacle = "cannot tell whether %s answers, so %s can still be running"
+		next = "run the command on a machine that reaches the cluster without a jump host"
+
+	case f.fencing.Hook == "":
+		obstacle = "cannot reach %s to stop %s; it can still be running"
+		next = "name a program that switches the host off (IPMI, cloud) with --fence-hook"
+
+	case f.neighbours != nil:
+		obstacle = "cannot reach %s to stop %s, and the fence hook would switch off others there"
+
+	default:
+		return "", ""
+	}
+
+	return fmt.Sprintf(obstacle, f.ManageHost, f), next
+}
+
+// askMachine dials the SSH port and the ports of the store. One answer is a yes, and a refused
+// connection is an answer. It is a no only when every address was asked and none has answered,
+// while a store that lives does.
+func (f *fence) askMachine(ctx context.Context) {
+	addresses := []string{f.login}
+
+	for _, address := range append([]string{f.address, f.store.PeerAddress, f.store.StatusAddress}, f.Addresses()...) {
+		if address != "" && !slices.Contains(addresses, address) && (!meansHere(address) || meansHere(f.address)) {
+			addresses = append(addresses, address)
+		}
+	}
+
+	states := f.fencing.dialAll(ctx, addresses)
+	f.answers, f.why, f.served = cluster.CannotTell, nil, nil
+
+	for i, address := range addresses {
+		if states[i] != PortSilent {
+			f.why = append(f.why, address+portTexts[states[i]])
+		}
+
+		if states[i] == PortOpen && i > 0 {
+			f.served = append(f.served, address)
+		}
+	}
+
+	switch living := f.fencing.Living; {
+	case slices.Max(states) > PortSilent:
+		f.answers = cluster.Yes
+
+	case f.why != nil, f.indirect: // it might have answered
+
+	case len(living) > 0 && slices.Max(f.fencing.dialAll(ctx, living)) <= PortSilent:
+		f.why = []string{"no store that lives answers either, so this machine may not reach the cluster"}
+
+	default:
+		f.answers = cluster.No
+	}
+}
+
+// meansHere reports an address that leads to this machine. A store that listens everywhere may have
+// told PD such a one.
+func meansHere(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip, _ := netip.ParseAddr(host)
+
+	return host == "" || host == "localhost" || ip.IsUnspecified() || ip.IsLoopback()
+}
+
+func (f *Fencing) dialAll(ctx context.Context, addresses []string) []PortState {
+	states := make([]PortState, len(addresses))
+
+	var wg sync.WaitGroup
+	for i, address := range addresses {
+		wg.Go(func() { states[i] = f.Dial(ctx, address) })
+	}
+
+	wg.Wait()
+
+	return states
+}
+
+// replaced reports whether the disk of the store was replaced: there is nothing to stop, and the
+// TiKV that waits for its address is to go on.
+func (f *fence) replaced() bool { return f.proc.Replaced(f.id) }
+
+func (f *fence) step() change.Step {
+	s := change.Step{
+		Kind:    StepFence,
+		StoreID: f.id,
+		Text:    "fence " + f.String(),
+		Done:    !slices.Contains(f.fencing.open, f),
+		Do:      f.do,
+		// One watch shows how it ended for all stores.
+		Waits: true, Aside: true, Always: true,
+	}
+
+	if f.replaced() {
+		s.Text = "stop nothing on " + f.login + ": the TiKV there is another store, and can join once the address is free"
+		return s
+	}
+
+	if f.reachable {
+		ctl, file := "systemctl", "/etc/systemd/system/"+f.Unit
+		if f.userUnits() {
+			ctl, file = "systemctl --user", "~/.config/systemd/user/"+f.Unit
+		}
+
+		s.Host = f.login
+		s.Text += ": stop, disable and mask " + f.Unit + " on " + f.login
+		s.Undo = fmt.Sprintf("on %s: %s unmask %s && mv %s.ebb-fenced %[4]s && %[2]s daemon-reload && %[2]s enable --now %[3]s",
+			f.login, ctl, f.Unit, file)
+	}
+
+	if hook := f.fencing.Hook; hook != "" {
+		s.Text += ", or else switch " + f.ManageHost + " off with " + hook
+	}
+
+	s.Text += fmt.Sprintf("; check for %s that PD receives no heartbeat from it", f.fencing.Window)
+
+	return s
+}
+
+// do says how the fencing of the store ended. The first call fences all stores, with one watch.
+func (f *fence) do(ctx context.Context) (note string, err error) {
+	all := f.fencing
+	if !all.act {
+		all.act = true
+		_ = all.Run(ctx) // each step has its own part of the error
+	}
+
+	switch err = change.Err(VerbFence, f.checks); {
+	case ctx.Err() != nil: // what was cut off is no verdict
+		note, err = f.soFar, ctx.Err()
+
+	case err == nil && f.soFar == "":
+		return "nothing to stop", nil
+
+	case err == nil:
+		return string(f.verdict), nil
+
+	case f.cleared():
+		err = &change.SkipError{Why: fmt.Sprintf("store %d was not fenced, and can still run (risk accepted)", f.id)}
+
+	default:
+		err = fmt.Errorf("%s is %s: %w", f, f.verdict, err)
+	}
+
+	if slices.ContainsFunc(all.open, func(other *fence) bool { return other.soFar != "" }) {
+		err = &change.HalfError{Err: err}
+	}
+
+	return note, err
+}
+
+// cleared reports whether the store is fenced, or a person has taken the risk. That does not cover
+// a store that runs, or whose silence is not proven.
+func (f *fence) cleared() bool {
+	accepted := slices.Contains(f.fencing.unfenced, f.id)
+	return !f.lastBeat.IsZero() && f.verdict != Alive && (f.verdict != NotFenced || accepted)
+}
+
+// Run fences the stores of the plan together; in a dry run it changes nothing. Evidence is taken in
+// this order: the identity of the machine; its unit stopped, disabled and masked, or the machine
+// switched off by the hook; then PD's heartbeats over the window; and only after that, so that what
+// woke up meanwhile is seen, what runs on the machine, and what answers from here.
+func (f *Fencing) Run(ctx context.Context) error {
+	eachHost(ctx, f.open, (*fence).identify)
+
+	// Nothing is done to a store that sends heartbeats.
+	now := f.readStores(ctx)
+	silent := slices.DeleteFunc(slices.Clone(f.open), func(one *fence) bool { return !one.silentIn(now) })
+
+	if f.act {
+		eachHost(ctx, silent, (*fence).mask)
+
+		for _, one := range silent {
+			if f.Hook != "" && finding.Verdict(one.checks) != finding.OK && ctx.Err() == nil {
+				one.switchOff(ctx)
 			}
 		}
 	}
 
-	f.watch(ctx, ladders)
+	f.watch(ctx, silent)
+	eachHost(ctx, f.open, (*fence).verify)
 
-	change.SideBySide(HostsAtOnce, len(ladders), func(i int) {
-		l := ladders[i]
-		if l.host != nil && !l.off {
-			l.lookThere(ctx)
-		}
-
-		l.lookFromHere(ctx)
-	})
-
-	reports := make([]FenceReport, 0, len(ladders))
-	for _, l := range ladders {
-		l.spare()
-
-		l.report.Verdict = l.verdict()
-		if act && f.Fenced != nil && ctx.Err() == nil { // what an interrupt has cut off says nothing of the store
-			f.Fenced(&l.report)
-		}
-
-		reports = append(reports, l.report)
+	if ctx.Err() != nil { // what an interrupt has cut off says nothing of the store
+		return ctx.Err()
 	}
 
-	return reports, ctx.Err()
-}
+	var checks []finding.Finding
 
-// look is Fence before anything was decided: it changes nothing, and takes the heartbeats from a
-// snapshot.
-func (f *Fencing) look(ctx context.Context, snap *cluster.Snapshot, targets []FenceTarget) ([]FenceReport, error) {
-	looking := *f
-	looking.PD, looking.Targets, looking.Window = snapshotStores{f.PD, snap}, targets, 0
+	for _, one := range f.open {
+		one.conclude()
+		f.Fenced(&FenceReport{one.id, one.address, one.verdict, one.soFar != "", one.checks})
 
-	return looking.Fence(ctx, false)
-}
-
-// snapshotStores is a PD whose stores were read already.
-type snapshotStores struct {
-	PD
-	snap *cluster.Snapshot
-}
-
-func (s snapshotStores) Stores(context.Context) ([]cluster.Store, time.Time, error) {
-	return s.snap.Stores, s.snap.ReadAt, nil
-}
-
-// Rungs of the ladder, in its order.
-const (
-	rungHost      = "host-identity"
-	rungStore     = "store-identity"
-	rungHook      = "hook"
-	rungHeartbeat = "heartbeat"
-	rungUnit      = "unit"
-	rungPorts     = "ports-from-here"
-)
-
-// rungNext says what to do when a rung speaks against the fencing.
-var rungNext = map[string]string{
-	rungHost:      "repair the login, and run the command again",
-	rungStore:     "find out what this machine is used for",
-	rungHook:      "switch the machine off by hand; ebb force-remove then takes --accept-risk=unfenced",
-	rungHeartbeat: "run the command again; if the store runs, take it offline with ebb scale-in",
-	rungUnit:      "end it and mask its unit by hand, and run the command again",
-	rungPorts:     "find out what answers there, and run the command again",
-}
-
-// ladder is the state of fencing one store.
-type ladder struct {
-	*Fencing
-	target *FenceTarget
-	act    bool
-	report FenceReport
-	host   Host // nil unless its identity was proved
-	seen   *Seen
-	off    bool // the hook says that it has switched the machine off
-	// indirect: the machine need not answer this one.
-	indirect bool
-	killed   bool // there is a process that only waits for its disk to end
-}
-
-// check notes one piece of evidence. Problem means that the store lives, Unknown
-// that it is not known. Warning is for a look: there is something left to do.
-func (l *ladder) check(name string, result finding.Result, summary string, evidence ...string) {
-	if result == finding.Warning && l.act {
-		result = finding.Unknown
+		checks = append(checks, one.checks...)
 	}
 
-	f := finding.Finding{
-		Name:     name,
-		Result:   result,
-		Summary:  summary,
-		Evidence: evidence,
-		Stores:   []cluster.StoreID{l.target.StoreID},
-	}
-
-	if result == finding.Problem || result == finding.Unknown {
-		f.Next = rungNext[name]
-	}
-
-	l.report.Checks = append(l.report.Checks, f)
+	return change.Err(VerbFence, checks)
 }
 
-// advise gives the last check a next step of its own.
-func (l *ladder) advise(next string) { l.report.Checks[len(l.report.Checks)-1].Next = next }
-
-// spare leaves a store alone that lives: only the advice on its heartbeats stays.
-func (l *ladder) spare() {
-	lives := slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool {
-		return f.Name == rungHeartbeat && f.Result == finding.Problem
-	})
-
-	for i := range l.report.Checks {
-		if f := &l.report.Checks[i]; lives && !l.target.stopsAlive() && f.Name != rungHeartbeat {
-			f.Next = ""
-		}
+func (f *fence) conclude() {
+	switch verdict := finding.Verdict(f.checks); {
+	case verdict == finding.Problem:
+		f.verdict = Alive
+	case verdict == finding.Unknown:
+		f.verdict = NotFenced
+	case f.off:
+		f.verdict = FencedByHook
+	case f.seen.unit.masked() || f.replaced():
+		f.verdict = FencedByHost
+	default:
+		f.verdict = Fenceable
 	}
 }
 
-// verdict sums the evidence up.
-func (l *ladder) verdict() FenceVerdict {
-	switch finding.Verdict(l.report.Checks) {
-	case finding.Problem:
-		return Alive
-	case finding.Unknown:
-		return NotFenced
+// identify logs in and proves that the machine is the store's. The SSH layer has refused a changed
+// host key, but accepts one that it has never seen, so unit and program are compared as well.
+func (f *fence) identify(ctx context.Context) {
+	f.checks, f.host, f.proc = nil, nil, diagnose.Host{}
+
+	if !f.reachable {
+		f.check(finding.Unknown, "host-identity",
+			"the topology does not have "+f.String()+", so ebb cannot log in to its host",
+			"name a topology that has it, with -t FILE")
+
+		return
 	}
+
+	h, err := f.connect(ctx)
+	if err == nil {
+		f.seen, err = f.look(ctx, h, whySilent)
+	}
+
+	if f.indirect = errors.Is(err, sshexec.ErrIndirect); err != nil {
+		f.check(finding.Unknown, "host-identity", "ebb could not ask "+f.login, f.advice(err), err.Error())
+		return
+	}
+
+	if why := f.notItsUnit(); why != "" {
+		f.check(finding.Unknown, "store-identity", f.Unit+" on "+f.login+" "+why, "find out what this machine is used for")
+		return
+	}
+
+	f.check(finding.OK, "store-identity", fmt.Sprintf("%s on %s runs the store in %s", f.Unit, f.login, f.DeployDir), "")
+	f.host, f.proc = h, f.process(f.seen, f.Now())
+}
+
+// notItsUnit says why the unit on a machine is not the one that runs the store, "" if it is. tiup
+// gives every store of a port the same unit and directory, on whatever machine. If its disk hangs,
+// the unit has to do.
+func (f *fence) notItsUnit() string {
+	deployed, program, started := f.store.DeployPath, f.seen.unit.program(), f.seen.value("started")
+	resolved := cmp.Or(f.seen.dirs[f.DeployDir].resolved, f.DeployDir) // TiKV names its path without links
 
 	switch {
-	case slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool { return f.Result == finding.Warning }):
-		return Fenceable
-	case l.off:
-		return FencedByHook
+	case deployed != "" && !within(deployed, f.DeployDir) && !within(deployed, resolved):
+		return "is in " + f.DeployDir + ", but the store that PD knows was deployed elsewhere: " + deployed
+	case program == "":
+		return "is " + f.seen.unit["LoadState"] + ", and no unit file says whether it was this store's"
+	case !strings.Contains(program, f.DeployDir+"/"):
+		return "runs something else than this store: " + program
+	case started != "" && !topology.SameAddress(started, f.address):
+		return "is another store: " + started
+	case f.foreign(f.seen):
+		return "is started with a PD that this cluster does not have: " + f.seen.value("pds") +
+			"; if it is of this cluster, stop and mask it by hand"
 	}
 
-	return FencedByHost
+	return ""
 }
 
-// identify logs in and proves that the machine is the store's. The SSH layer has refused a changed host
-// key, but accepts one that it has never seen, so unit and program are compared as well.
-func (l *ladder) identify(ctx context.Context) {
-	t := l.target
-	if t.Host == "" {
-		l.check(rungHost, finding.Unknown, "the topology does not have "+t.name()+", so ebb cannot log in to its host")
-		l.advise("name a topology that has it, with -t FILE")
-		return
-	}
-
-	h, err := l.Host(ctx, &t.Place)
-	if err != nil {
-		l.indirect = errors.Is(err, ErrIndirect)
-		l.check(rungHost, finding.Unknown, "ebb could not log in to "+t.Host, err.Error())
-		l.advise(hintOr(err, rungNext[rungHost])) // a host key that has changed needs no other login
-
-		return
-	}
-
-	l.check(rungHost, finding.OK, fmt.Sprintf("%s answers over SSH", t.Host))
-
-	seen, err := t.Look(ctx, h, ToTell, l.Now(), nil, nil)
-	if err != nil {
-		l.check(rungStore, finding.Unknown, fmt.Sprintf("could not ask %s about %s", t.Host, t.Unit), err.Error())
-		l.advise(hintOr(err, rungNext[rungStore]))
-		return
-	}
-
-	if not, evidence := l.notIts(seen); not != "" {
-		l.check(rungStore, finding.Unknown, not, evidence...)
-		return
-	}
-
-	l.check(rungStore, finding.OK, fmt.Sprintf("%s on %s runs the store in %s", t.Unit, t.Host, t.DeployDir))
-	l.host, l.seen, l.report.Identified, l.report.Process = h, seen, true, &seen.Process
-}
-
-// notIts says why the unit on a machine is not the one that runs the store, "" if it is. tiup gives every
-// store of a port the same unit and directory, on whatever machine. If its disk hangs, the unit has to do.
-func (l *ladder) notIts(s *Seen) (not string, evidence []string) {
-	t, runs := l.target, s.Units[l.target.Unit].ExecStart
-	deployed := t.DeployPath == "" || within(t.DeployPath, t.DeployDir)
-	if dir := s.Dirs[t.DeployDir]; !deployed && dir != nil { // TiKV names its own path without links
-		deployed = within(t.DeployPath, dir.Resolved)
-	}
-
-	switch {
-	case !deployed:
-		return "the store that PD knows was deployed elsewhere than the node of the topology", []string{
-			"PD: " + t.DeployPath, "topology: " + t.DeployDir,
-		}
-	case runs == "":
-		return fmt.Sprintf("%s is %s on %s, and no unit file says whether it was this store's", t.Unit,
-			s.Units[t.Unit].Load, t.Host), nil
-	case !strings.Contains(runs, t.DeployDir+"/"):
-		return fmt.Sprintf("%s on %s runs something else than this store", t.Unit, t.Host), []string{
-			"ExecStart: " + runs, "want: something below " + t.DeployDir,
-		}
-	case s.Advertised != "" && !topology.SameAddress(s.Advertised, t.Address):
-		return fmt.Sprintf("%s on %s is another store: %s", t.Unit, t.Host, s.Advertised), []string{"want: " + t.Address}
-	case foreign(s.PDs, l.Members, l.PDs):
-		return fmt.Sprintf("%s on %s is started with a PD that this cluster does not have; if it is of this cluster, stop and mask it by hand",
-			t.Unit, t.Host), []string{"PD: " + strings.Join(s.PDs, ", ")}
-	}
-
-	return "", nil
-}
-
-// fencedSuffix is appended to the name of a unit file that makes way for the mask.
-const fencedSuffix = ".ebb-fenced"
-
-// mask stops, disables and masks the unit $1, whose process has $2 seconds to end. systemd masks by a link at
-// the place where tiup puts the unit file, and refuses when a file is there ("already exists", also with
-// --force; systemd 252 src/shared/install.c create_symlink), so that file is moved aside. It is what the
-// way back needs: a link, which is the mask of an earlier run, must not take its place.
-const mask = stopUnit + `stop "$1" "$2" || exit
-file=$units/$1
+// maskUnit stops, disables and masks the unit $1. systemd masks by a link at the place where tiup
+// puts the unit file, and refuses when a file is there ("already exists", also with --force;
+// systemd 252 src/shared/install.c create_symlink), so that file is moved aside. It is what the way
+// back needs: a link, which is the mask of an earlier run, must not take its place.
+const maskUnit = stopUnit + `file=$units/$1
 if [ -f "$file" ] && [ ! -L "$file" ]; then
   ctl disable -- "$1" && mv -T -- "$file" "$file.ebb-fenced" || exit
 fi
 ctl mask -- "$1"`
 
-// silence keeps the store from running. It reports whether its machine did what it could, so that no hook
-// is needed.
-func (l *ladder) silence(ctx context.Context) bool {
-	switch {
-	case l.report.replaced():
-		return true
-	case l.host == nil:
-		return false
+const maskByHand = "end it and mask its unit by hand, and run the command again"
+
+// mask keeps the store from running on its machine.
+func (f *fence) mask(ctx context.Context) {
+	if f.host == nil || f.replaced() || f.seen.unit.masked() && !f.seen.unit.active() {
+		return
 	}
 
-	t, u := l.target, l.seen.Units[l.target.Unit]
-	if u.Load == "masked" && !u.Running() {
-		return true
-	}
-
-	seconds := inOrder
-	if t.Hangs { // TiKV does not answer SIGTERM then. Without its process the others elect leaders
-		seconds = 0
+	seconds := stopSeconds
+	if f.stopsAlive && f.store.Hangs { // TiKV does not answer SIGTERM then. Without it the others elect leaders
+		seconds = "0"
 	}
 
 	ctx, end := change.SeeThrough(ctx)
 	defer end()
 
-	l.report.Changed, l.report.soFar = true, "the unit was told to stop, and is not masked: it can start again"
-	c := t.script(mask, t.Unit, fmt.Sprint(seconds))
-	c.Doing = "stop " + t.Unit
+	f.soFar = "the unit was told to stop, and is not masked: it can start again"
 
-	if _, err := l.host.Run(ctx, c); err != nil {
-		l.check(rungUnit, finding.Unknown, fmt.Sprintf("could not stop, disable and mask %s on %s", t.Unit, t.Host),
-			err.Error())
+	if _, err := f.host.Run(ctx, f.script("stop "+f.Unit, maskUnit, f.Unit, seconds)); err != nil {
+		f.check(finding.Unknown, "unit", "could not stop, disable and mask "+f.Unit+" on "+f.login, maskByHand, err.Error())
+		return
+	}
+
+	f.soFar = "the unit is stopped and masked; not checked yet"
+}
+
+// switchOff calls the hook for a store that could not be stopped on its machine.
+func (f *fence) switchOff(ctx context.Context) {
+	const next = "switch the machine off by hand; ebb force-remove then takes --accept-risk=unfenced"
+
+	hook := f.fencing.Hook
+
+	if obstacle, _ := f.hookObstacle(ctx); obstacle != "" {
+		f.check(finding.Unknown, "hook", hook+" was not called: "+obstacle, next, append(f.why, f.neighbours...)...)
+		return
+	}
+
+	ctx, end := change.SeeThrough(ctx)
+	defer end()
+
+	f.soFar = "the fence hook was called: the machine can be off"
+
+	if err := f.fencing.SwitchOff(ctx, f.ManageHost, f.store); err != nil {
+		f.check(finding.Unknown, "hook", hook+" did not switch "+f.ManageHost+" off", next, err.Error())
+		return
+	}
+
+	f.off, f.host, f.checks = true, nil, nil // what could not be asked on the machine does not matter any more
+	f.check(finding.OK, "hook", hook+" says that "+f.ManageHost+" is off", "")
+}
+
+const stillBeats = "run the command again; if the store runs, take it offline with ebb scale-in"
+
+// silentIn reports whether PD has clearly received no heartbeat from the store for a while.
+func (f *fence) silentIn(now storeList) bool {
+	s := cmp.Or(now.stores[f.id], new(cluster.Store))
+
+	switch age, heard := s.HeartbeatAge(now.readAt); {
+	case now.err != nil:
+		f.check(finding.Unknown, "heartbeat", "cannot read the heartbeats from PD", stillBeats, now.err.Error())
+	case !heard:
+		f.check(finding.Unknown, "heartbeat", "PD knows of no heartbeat from "+f.String(), stillBeats)
+	case age <= cluster.DisconnectedAfter && !s.Disconnected() && !f.stopsAlive:
+		f.check(finding.Problem, "heartbeat", fmt.Sprintf("%s sent a heartbeat %s ago", f, age.Round(time.Second)), stillBeats)
+	default:
+		return true
+	}
+
+	return false
+}
+
+// watch sees to it that no heartbeat of the stores arrives at PD during the window. PD keeps the
+// last heartbeat of every store, so none between two readings can be missed. The window is measured
+// by our own clock, which does not change with PD's leader.
+func (f *Fencing) watch(ctx context.Context, fences []*fence) {
+	first, end := f.readStores(ctx), f.Now().Add(f.Window)
+	last := first
+
+	for f.Now().Before(end) && f.Sleep(ctx, min(5*time.Second, end.Sub(f.Now()))) == nil {
+		last = f.readStores(ctx)
+
+		// A new PD leader knows the heartbeats as they were last saved (every 5 minutes; PD 4.0 to
+		// master): nothing seen so far counts.
+		if slices.ContainsFunc(fences, func(one *fence) bool { return last.since(first, one.id) < 0 }) {
+			first, end = last, f.Now().Add(f.Window)
+		}
+	}
+
+	others := false // have sent one meanwhile: else what PD says may be old
+	for id := range last.stores {
+		others = others || last.since(first, id) > 0
+	}
+
+	for _, one := range fences {
+		switch {
+		case !one.silentIn(first) || !one.silentIn(last):
+
+		case last.since(first, one.id) != 0:
+			one.check(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched", stillBeats)
+
+		case !others:
+			one.check(finding.Unknown, "heartbeat",
+				"PD has received no heartbeat from any store meanwhile, so the silence of "+one.String()+" proves nothing",
+				"check that PD works, and run the command again: ebb pd health")
+
+		default:
+			one.lastBeat = last.stores[one.id].LastHeartbeat
+			one.check(finding.OK, "heartbeat",
+				fmt.Sprintf("PD has received no heartbeat from %s while it was watched for %s", one, f.Window), "")
+		}
+	}
+}
+
+// since returns how much later the last heartbeat of a store is than in an earlier reading; 0 if
+// one of them does not have the store.
+func (l storeList) since(earlier storeList, id cluster.StoreID) time.Duration {
+	if l.stores[id] == nil || earlier.stores[id] == nil {
+		return 0
+	}
+
+	return l.stores[id].LastHeartbeat.Sub(earlier.stores[id].LastHeartbeat)
+}
+
+// verify asks the machine, and then asks from here: a hook that ended with 0 proves nothing.
+func (f *fence) verify(ctx context.Context) {
+	const next = "find out what answers there, and run the command again"
+
+	if finding.Verdict(f.checks) == finding.Problem { // it sends heartbeats, and is to be left alone
+		return
+	}
+
+	killed := f.host != nil && f.verifyUnit(ctx)
+	f.askMachine(ctx)
+
+	switch {
+	case f.replaced(), killed: // Linux answers for it
+
+	case f.served != nil:
+		f.check(finding.Problem, "ports-from-here", "something answers on its ports", next, f.served...)
+
+	case f.off && f.answers == cluster.Yes:
+		f.check(finding.Problem, "ports-from-here",
+			f.ManageHost+" answers, although "+f.fencing.Hook+" says that it is off", next, f.why...)
+
+	case f.off && f.answers == cluster.CannotTell:
+		f.check(finding.Unknown, "ports-from-here", "cannot tell whether "+f.ManageHost+" answers", next, f.why...)
+
+	default:
+		f.check(finding.OK, "ports-from-here", "nothing answers on its ports", "")
+	}
+}
+
+// verifyUnit asks the machine what of the store runs, and whether it can start again. It reports a
+// process that only waits for its disk to end.
+func (f *fence) verifyUnit(ctx context.Context) bool {
+	now, err := f.look(ctx, f.host, whySilent)
+	if err != nil {
+		f.check(finding.Unknown, "unit", "could not ask "+f.login+" what runs there", maskByHand, err.Error())
 		return false
 	}
 
-	l.report.soFar = "the unit is stopped and masked; not checked yet"
-
-	return true
-}
-
-// switchOff calls the hook, unless the machine answers: then it is not known to be the
-// store's, or it can be asked to stop the store.
-func (l *ladder) switchOff(ctx context.Context) {
-	machine, not := l.target.Machine, ""
-	l.ask(ctx)
-
-	evidence := l.report.Machine.Why
-	switch {
-	case l.report.Machine.Answer == cluster.Yes:
-		not = machine + " answers"
-	case l.report.Machine.Answer == cluster.CannotTell:
-		not = machine + " could answer"
-	case len(l.target.Neighbours) > 0:
-		not, evidence = "it would switch off others on "+machine, l.target.Neighbours
+	if f.seen = now; f.replaced() { // the old disk can be back by now
+		f.proc = f.process(now, f.Now())
 	}
 
-	if not != "" {
-		l.check(rungHook, finding.Unknown, fmt.Sprintf("%s was not called, because %s", l.Hook, not), evidence...)
-		return
-	}
-
-	l.report.Changed, l.report.soFar = true, "the fence hook was called: the machine can be off"
-	through, end := change.SeeThrough(ctx)
-	defer end()
-
-	if err := l.Hook.Off(through, l.target); err != nil {
-		l.check(rungHook, finding.Unknown, fmt.Sprintf("%s did not switch %s off", l.Hook, machine), err.Error())
-		return
-	}
-
-	l.off, l.report.Checks = true, nil // what could not be asked on the machine does not matter any more
-	l.check(rungHook, finding.OK, fmt.Sprintf("%s says that %s is off", l.Hook, machine))
-}
-
-// ask finds out whether the machine answers.
-func (l *ladder) ask(ctx context.Context) {
-	l.report.Machine = AskMachine(ctx, l.Dial, append([]string{l.target.sshAddress()}, l.target.Dial...), l.Living)
-	if l.indirect && l.report.Machine.Answer == cluster.No {
-		l.report.Machine.Answer = cluster.CannotTell
-	}
-}
-
-// heartbeats is one reading of PD.
-type heartbeats struct {
-	err    error
-	readAt time.Time // PD's clock
-	stores cluster.Stores
-}
-
-func readHeartbeats(ctx context.Context, pd PD) heartbeats {
-	stores, readAt, err := pd.Stores(ctx)
-	return heartbeats{err, readAt, cluster.IndexStores(stores)}
-}
-
-// silentIn reports whether PD has clearly received no heartbeat from the store for a
-// while, and for how long. Only then may anything be done to its machine.
-func (l *ladder) silentIn(h *heartbeats) (age time.Duration, silent bool) {
-	s, known := h.stores[l.target.StoreID], false
-	if s != nil {
-		age, known = s.HeartbeatAge(h.readAt)
-	}
+	running, killed := now.running()
+	at := f.Unit + " on " + f.login
 
 	switch {
-	case h.err != nil:
-		l.check(rungHeartbeat, finding.Unknown, "cannot read the heartbeats from PD", h.err.Error())
-	case !known:
-		l.check(rungHeartbeat, finding.Unknown, "PD knows of no heartbeat from "+l.target.name())
-	case age <= cluster.DisconnectedAfter && !s.Disconnected() && !l.target.stopsAlive():
-		l.check(rungHeartbeat, finding.Problem,
-			fmt.Sprintf("%s sent a heartbeat %s ago", l.target.name(), age.Round(time.Second)))
-	default:
-		return age, true
-	}
-
-	return 0, false
-}
-
-// watchInterval is the time between two readings in the window.
-const watchInterval = 5 * time.Second
-
-// watch sees to it that no heartbeat of the targets arrives at PD during the
-// window. PD keeps the last heartbeat of every store, so no reading in between
-// can be missed. The length of the window is measured by our own clock, which
-// does not change with PD's leader.
-func (f *Fencing) watch(ctx context.Context, ladders []*ladder) {
-	first, start := readHeartbeats(ctx, f.PD), f.Now()
-	last := first
-	for f.Window > 0 && ctx.Err() == nil && f.Now().Sub(start) < f.Window {
-		if f.Sleep(ctx, min(watchInterval, f.Window-f.Now().Sub(start))) != nil {
-			break
-		}
-
-		last = readHeartbeats(ctx, f.PD)
-		if slices.ContainsFunc(ladders, func(l *ladder) bool {
-			a, b := first.stores[l.target.StoreID], last.stores[l.target.StoreID]
-			return a != nil && b != nil && b.LastHeartbeat.Before(a.LastHeartbeat)
-		}) {
-			// A new PD leader, which knows the heartbeats as they were last saved (every
-			// 5 minutes; PD 4.0 to master): nothing seen so far counts.
-			first, start = last, f.Now()
-		}
-	}
-
-	others := false // have sent one meanwhile
-	for id, s := range last.stores {
-		others = others || first.stores[id] != nil && s.LastHeartbeat.After(first.stores[id].LastHeartbeat)
-	}
-
-	for _, l := range ladders {
-		l.checkHeartbeats(&first, &last, f.Now().Sub(start), others)
-	}
-}
-
-// checkHeartbeats judges what the window has shown about one store, unless that
-// is clear already. others says whether PD received any heartbeat meanwhile: without one, what
-// it says may be old.
-func (l *ladder) checkHeartbeats(first, last *heartbeats, watched time.Duration, others bool) {
-	if slices.ContainsFunc(l.report.Checks, func(f finding.Finding) bool { return f.Name == rungHeartbeat }) {
-		return
-	}
-
-	if _, silent := l.silentIn(first); !silent {
-		return
-	}
-
-	age, silent := l.silentIn(last)
-	if !silent {
-		return
-	}
-
-	name, id := l.target.name(), l.target.StoreID
-	switch after := last.stores[id].LastHeartbeat; {
-	case !after.Equal(first.stores[id].LastHeartbeat):
-		l.check(rungHeartbeat, finding.Problem, name+" sent a heartbeat while it was watched",
-			after.UTC().Format(time.RFC3339))
-	case watched < MinFenceWindow:
-		l.check(rungHeartbeat, finding.Warning,
-			fmt.Sprintf("PD has received no heartbeat from %s for %s (checked only once)", name, age.Round(time.Second)))
-	case !others:
-		l.check(rungHeartbeat, finding.Unknown,
-			"PD has received no heartbeat from any store meanwhile, so the silence of "+name+" proves nothing")
-		l.advise("check that PD works, and run the command again: ebb pd health")
-	default:
-		l.report.LastHeartbeat = after
-		l.check(rungHeartbeat, finding.OK,
-			fmt.Sprintf("PD has received no heartbeat from %s for %s, of which it was watched for %s", name,
-				age.Round(time.Second), watched.Round(time.Second)))
-	}
-}
-
-// lookThere asks the machine what of the store runs, and whether it can start again. An old disk can be
-// back by now.
-func (l *ladder) lookThere(ctx context.Context) {
-	t := l.target
-	now, err := t.Look(ctx, l.host, ToTell, l.Now(), nil, nil)
-	if err != nil {
-		l.check(rungUnit, finding.Unknown, fmt.Sprintf("could not ask %s what runs there", t.Host), err.Error())
-		return
-	}
-
-	if l.report.replaced() {
-		l.report.Process = &now.Process
-	}
-
-	running, killed := now.Runs(&t.Place)
-	l.killed = killed
-	switch load := now.Units[t.Unit].Load; {
-	case l.report.replaced():
-		l.check(rungUnit, finding.OK,
-			fmt.Sprintf("%s does not run: the TiKV on %s is another store, with an empty disk", t.name(), t.Host))
+	case f.replaced():
+		f.check(finding.OK, "unit", at+" is another store, with an empty disk", "")
 	case running != "":
-		l.check(rungUnit, finding.Problem, fmt.Sprintf("%s still runs on %s", t.name(), t.Host), running)
-	case load != "masked":
-		l.check(rungUnit, finding.Warning,
-			fmt.Sprintf("%s is stopped on %s, but not masked: it can start again", t.Unit, t.Host), "LoadState "+load)
-	case killed:
-		l.check(rungUnit, finding.OK,
-			fmt.Sprintf("%s is masked on %s; its process was killed, and is gone once its disk answers", t.Unit,
-				t.Host))
+		f.check(finding.Problem, "unit", f.String()+" still runs on "+f.login, maskByHand, running)
+	case now.unit.masked():
+		f.check(finding.OK, "unit", at+" is stopped and masked: a reboot or tiup cannot start it", "")
+	case f.fencing.act:
+		f.check(finding.Unknown, "unit", at+" is stopped, but not masked: it can start again", maskByHand)
 	default:
-		l.check(rungUnit, finding.OK,
-			fmt.Sprintf("%s is stopped and masked on %s: a reboot or tiup cannot start it", t.Unit, t.Host))
+		f.check(finding.Warning, "unit", at+" is stopped, but not masked: it can start again", "")
 	}
-}
 
-// lookFromHere asks the machine from here. A hook that ended with 0 proves nothing.
-func (l *ladder) lookFromHere(ctx context.Context) {
-	l.ask(ctx)
-	m := &l.report.Machine
-
-	open := slices.DeleteFunc(slices.Clone(m.Open), func(address string) bool {
-		return address == l.target.sshAddress()
-	})
-
-	switch {
-	case l.report.replaced(), l.killed: // Linux answers for it
-	case len(open) > 0:
-		l.check(rungPorts, finding.Problem, "something answers on its ports", open...)
-	case l.off && m.Answer == cluster.Yes:
-		l.check(rungPorts, finding.Problem,
-			fmt.Sprintf("%s answers, although %s says that it is off", l.target.Machine, l.Hook), m.Why...)
-	case l.off && m.Answer == cluster.CannotTell:
-		l.check(rungPorts, finding.Unknown, "cannot tell whether "+l.target.Machine+" answers", m.Why...)
-	default:
-		l.check(rungPorts, finding.OK, "nothing answers on its ports")
-	}
+	return killed
 }

@@ -1,141 +1,215 @@
 package decommission
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"ebb/internal/change"
 	"ebb/internal/cluster"
+	"ebb/internal/finding"
+	"ebb/internal/record"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
-// Command is what is run on a host: argv, never a shell line.
-type Command struct {
-	Argv []string
-	// Timeout bounds the command; 0 means a minute.
-	Timeout time.Duration
-	// Doing is what the host does, for those who wait for it: "stop tikv-20160.service". "" is for
-	// a question.
-	Doing string
-	// ReadOnly is set for a command that changes nothing.
-	ReadOnly bool
-}
+// Command is what is run on a host.
+type Command = sshexec.Cmd
 
-// Host runs commands on one machine, with the rights that managing the store's unit takes. It
-// returns the standard output.
+// Host runs commands on one machine, and returns their standard output.
 type Host interface {
-	Run(ctx context.Context, c Command) (stdout string, err error)
+	Run(ctx context.Context, c Command) (string, error)
 }
 
-// Place is where a store runs, as the topology has it.
-type Place struct {
-	// StoreID is 0 for a node whose record PD has lost.
-	StoreID cluster.StoreID `json:"store_id"`
-	Address string          `json:"address"`
-	// Node is the tiup ID, "" when the topology does not have the node, or no longer.
-	Node string `json:"node"`
-	// Host is where to log in; the same for all stores on a machine. "" if that is not known.
-	Host string `json:"host,omitempty"`
-	Unit string `json:"unit,omitempty"`
-	// UserUnits: the login user's systemd runs the unit.
-	UserUnits bool   `json:"user_units,omitempty"`
-	DeployDir string `json:"deploy_dir,omitempty"`
-	Dirs      []Dir  `json:"dirs,omitempty"`
-	Ports     []int  `json:"ports,omitempty"`
-	// Listen are the addresses at which the ports are looked at; none for all.
-	Listen []string `json:"listen,omitempty"`
+// HostsAtOnce is how many hosts are worked on at the same time.
+const HostsAtOnce = 16
+
+func eachHost[T any](ctx context.Context, list []T, do func(T, context.Context)) {
+	change.SideBySide(HostsAtOnce, len(list), func(i int) { do(list[i], ctx) })
 }
 
-// Dir is a directory of a store.
-type Dir struct {
-	Path string `json:"path"`
-	Kind string `json:"kind"` // "data", "log", "deploy", ...
+// Site is a cluster with its hosts: what prune, fence and force-remove work on.
+type Site struct {
+	Request
+	Snap *cluster.Snapshot
+
+	// Inventory is the topology of the cluster, and Tenants are those of the other clusters of
+	// this tiup. TenantsErr says why they are not known.
+	Inventory  *topology.Topology
+	Tenants    []*topology.Topology
+	TenantsErr error
+
+	// Record is where ebb keeps its notes, in the name of Actor. Removed are those on the hosts
+	// of stores that have left the topology.
+	Record  record.Keys
+	Actor   string
+	Removed record.Hosts
+
+	// LogIn connects to "host:port". It is nil without a topology, which says how.
+	LogIn func(ctx context.Context, address string, sudo bool) (Host, error)
+	Now   func() time.Time
+	Sleep func(context.Context, time.Duration) error
+	Say   func(text string)
 }
 
-func pathsOf(dirs []Dir) []string {
-	var list []string
-	for _, d := range dirs {
-		list = append(list, d.Path)
+// deployment is a store on its host, with what the guards have found about it.
+type deployment struct {
+	*Site
+	*topology.Instance
+
+	id      cluster.StoreID // 0 for a node of which PD has no record
+	address string
+	node    string // "" if the topology does not have it, or no longer
+	login   string // "host:port", the same for all stores on a machine
+
+	// dirs are the directories that only the processes of the store use.
+	dirs   []string
+	checks []finding.Finding
+	// finished is set once its node may leave the topology.
+	finished bool
+}
+
+// deploymentOf says where the store of a node runs.
+func (s *Site) deploymentOf(n *topology.Node) deployment {
+	d := deployment{Site: s, Instance: n.Instance, address: n.Address()}
+
+	if n.Store != nil {
+		d.id = n.Store.ID
 	}
 
-	return list
-}
-
-// PlaceOf says where an instance of a topology runs. Dirs are all that it uses.
-func PlaceOf(t *topology.Topology, in *topology.Instance) Place {
-	p := Place{
-		Address:   in.StoreAddress,
-		Node:      in.ID,
-		Host:      topology.JoinHostPort(in.ManageHost, in.SSHPort),
-		Unit:      in.Unit,
-		UserUnits: t.Global.SystemdMode == topology.UserUnits,
-		DeployDir: in.DeployDir,
-		Ports:     in.Ports,
-		Listen:    []string{in.Host, in.ListenHost},
+	if n.Instance != nil {
+		d.node = d.ID
+	} else {
+		d.Instance = cmp.Or(s.Removed.Of(d.id).Instance, s.instanceOf(n.Store))
 	}
 
-	for _, dir := range slices.Concat([]string{in.DeployDir, in.LogDir}, in.DataDirs, in.OtherDirs) {
-		if dir != "" {
-			p.Dirs = append(p.Dirs, Dir{Path: dir})
+	d.login = topology.JoinHostPort(d.ManageHost, d.SSHPort)
+
+	// A look reads the log in each directory, so none may come twice.
+	dirs := slices.Concat([]string{d.DeployDir, d.LogDir}, d.DataDirs, d.OtherDirs)
+	d.dirs = slices.Compact(slices.Sorted(slices.Values(dirs)))
+	d.dirs = slices.DeleteFunc(d.dirs, func(dir string) bool { return dir == "" })
+
+	return d
+}
+
+// instanceOf returns a store as the topology would have it, as far as PD knows.
+func (s *Site) instanceOf(store *cluster.Store) *topology.Instance {
+	host, _, _ := net.SplitHostPort(store.Address)
+
+	in := &topology.Instance{
+		ID:            store.Address,
+		Role:          topology.RoleTiKV,
+		Host:          host,
+		ManageHost:    host,
+		ListenHost:    host,
+		SSHPort:       cmp.Or(s.Inventory.Global.SSHPort, 22),
+		StoreAddress:  store.Address,
+		StatusAddress: store.StatusAddress,
+	}
+
+	for _, address := range []string{store.Address, store.StatusAddress, store.PeerAddress} {
+		_, port, _ := net.SplitHostPort(address)
+		if n, err := strconv.Atoi(port); err == nil {
+			in.Ports = append(in.Ports, n)
 		}
 	}
 
-	return p
-}
-
-func (p *Place) name() string { return cluster.StoreName(p.StoreID, p.Address) }
-
-// script is a command that runs a shell script for the unit of the store. units is the directory of
-// its unit file there, and ctl its systemctl.
-func (p *Place) script(text string, args ...string) Command {
-	const system = `units=/etc/systemd/system
-ctl() { systemctl "$@"; }
-`
-
-	const user = `units=$HOME/.config/systemd/user
-ctl() { XDG_RUNTIME_DIR=${XDG_RUNTIME_DIR:-/run/user/$(id -u)} systemctl --user "$@"; }
-`
-
-	if p.UserUnits {
-		text = user + text
-	} else {
-		text = system + text
+	if store.Engine() == cluster.TiFlash {
+		in.Role = topology.RoleTiFlash
 	}
 
-	return Command{Argv: append([]string{"sh", "-c", text, "sh"}, args...)}
+	if dir, _, ok := strings.Cut(store.DeployPath+"/", "/bin/"); ok && path.IsAbs(dir) {
+		in.DeployDir = path.Clean(dir)
+	}
+
+	for _, other := range s.Inventory.Instances { // its neighbours know how to log in
+		if other.Host == host {
+			in.ManageHost, in.SSHPort = other.ManageHost, other.SSHPort
+		}
+	}
+
+	return in
 }
 
-// noUserBusError is the failure of systemctl --user on a host where the user's systemd does not run.
-type noUserBusError struct {
-	error
-	host string
+func (d *deployment) String() string { return cluster.StoreName(d.id, d.address) }
+
+// usualUnit is the name that tiup gives the unit of the store.
+func (d *deployment) usualUnit() string {
+	return fmt.Sprintf("%s-%s.service", d.Role, d.address[strings.LastIndex(d.address, ":")+1:])
 }
 
-func (e *noUserBusError) Unwrap() error { return e.error }
-
-func (e *noUserBusError) Hint() string {
-	return "the deploy user has no systemd on " + e.host + "; run there, as that user: loginctl enable-linger"
+// check notes what a guard has found.
+func (d *deployment) check(result finding.Result, name, summary, next string, evidence ...string) {
+	d.checks = append(d.checks, finding.Finding{
+		Name:     name,
+		Result:   result,
+		Stores:   []cluster.StoreID{d.id},
+		Summary:  summary,
+		Next:     next,
+		Evidence: evidence,
+	})
 }
 
-// noBus matches what the versions of systemctl say then.
+// command is that of a verb of ebb for the store, as advice.
+func (d *deployment) command(verb string) string {
+	return fmt.Sprintf("ebb %s %s -N %d", verb, d.Cluster, d.id)
+}
+
+func (d *deployment) userUnits() bool { return d.Inventory.Global.SystemdMode == topology.UserUnits }
+
+// connect logs in with the rights that managing the unit takes.
+func (d *deployment) connect(ctx context.Context) (Host, error) {
+	return d.LogIn(ctx, d.login, !d.userUnits())
+}
+
+// noBus matches what the versions of systemctl say where the systemd of the user does not run.
 var noBus = regexp.MustCompile(`Failed to (connect to (user scope )?bus|get D-Bus connection)`)
 
-// explainNoBus adds the cure to the error of a script that found no systemd of the user.
-func (p *Place) explainNoBus(err error) error {
-	if p.UserUnits && noBus.MatchString(err.Error()) {
-		return &noUserBusError{err, p.Host}
+// advice is what to do about a host that could not be asked.
+func (d *deployment) advice(err error) string {
+	if d.userUnits() && noBus.MatchString(err.Error()) {
+		return "the deploy user has no systemd on " + d.login + "; run there, as that user: loginctl enable-linger"
 	}
 
-	return err
+	return hintOr(err, "name a key with -i FILE, or repair the login, and run the command again")
 }
 
-// stopUnit stops the unit $1. It does not leave the waiting to systemd, which waits for three minutes: a
-// process that has not ended after $2 seconds is killed. Where its disk hangs, that does not always help;
-// see Process.Killed.
+type hinted interface {
+	error
+	Hint() string
+}
+
+// hintOr is what an error advises, or else another advice.
+func hintOr(err error, otherwise string) string {
+	if h, ok := errors.AsType[hinted](err); ok {
+		return cmp.Or(h.Hint(), otherwise)
+	}
+
+	return otherwise
+}
+
+// The beginnings of all scripts: units is the directory of unit files, and ctl their systemctl.
+const (
+	systemUnits = `units=/etc/systemd/system
+ctl() { systemctl "$@"; }
+`
+	userUnits = `units=$HOME/.config/systemd/user
+ctl() { XDG_RUNTIME_DIR=${XDG_RUNTIME_DIR:-/run/user/$(id -u)} systemctl --user "$@"; }
+`
+)
+
+// stopUnit stops the unit $1. It does not leave the waiting to systemd, which waits for three
+// minutes: a process that has not ended after $2 seconds is killed. Where its disk hangs, it is
+// there until the disk answers.
 const stopUnit = `stopped() {
   case $(ctl show --property=ActiveState -- "$1") in *=inactive | *=failed) ;; *) false ;; esac
 }
@@ -149,40 +223,109 @@ stop() {
     sleep 0.2
   done
 }
+stop "$1" "$2" || exit
 `
 
-// inOrder are the seconds that a process has to end in order.
-const inOrder = 20
+// stopSeconds is how long a process has to end in order.
+const stopSeconds = "20"
+
+// script is a command that runs a shell script. doing says what the host is waited for.
+func (d *deployment) script(doing, text string, args ...string) Command {
+	head := systemUnits
+	if d.userUnits() {
+		head = userUnits
+	}
+
+	return Command{Argv: append([]string{"sh", "-c", head + text, "sh"}, args...), Doing: doing}
+}
 
 // within reports whether a path is a directory or lies below it.
 func within(p, dir string) bool {
-	return p == dir || strings.HasPrefix(path.Clean(p), strings.TrimSuffix(dir, "/")+"/")
+	return strings.HasPrefix(path.Clean(p)+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 
-// foreign reports whether a process is started with PDs that this cluster does not have: neither
-// among the members of PD, nor among the nodes of the topology.
-func foreign(pds []string, members *cluster.Members, nodes []string) bool {
-	return len(pds) > 0 && !members.Has(pds) && !slices.ContainsFunc(pds, func(a string) bool {
-		return slices.Contains(nodes, a)
-	})
-}
+// note records what became of the host.
+func (d *deployment) note(ctx context.Context, h record.Host) error {
+	h.ID, h.Address, h.Node, h.Addresses = d.id, d.address, d.ID, d.Addresses()
+	h.Actor, h.Since = d.Actor, d.Now().UTC()
 
-// unitFiles is where the unit files of a place are, as people write it.
-func (p *Place) unitFiles() string {
-	if p.UserUnits {
-		return "~/.config/systemd/user"
+	if !h.Clean {
+		h.Instance = d.Instance
 	}
 
-	return "/etc/systemd/system"
+	return h.Write(ctx, d.Record)
 }
 
-// unfence is how to take fencing back by hand.
-func (p *Place) unfence() string {
-	file, ctl := path.Join(p.unitFiles(), p.Unit), "systemctl"
-	if p.UserUnits {
-		ctl += " --user"
+// storeList is one reading of PD's stores.
+type storeList struct {
+	stores cluster.Stores
+	readAt time.Time // PD's clock
+	err    error
+}
+
+func (s *Site) readStores(ctx context.Context) storeList {
+	stores, readAt, err := s.PD.Stores(ctx)
+	return storeList{cluster.IndexStores(stores), readAt, err}
+}
+
+// taken is an error if another store has the address of this one, or the address that is started
+// from its directory: the data of that store would be in the same directories.
+func (d *deployment) taken(stores cluster.Stores, started string) error {
+	for _, s := range stores {
+		there := topology.SameAddress(s.Address, d.address) ||
+			started != "" && topology.SameAddress(s.Address, started)
+
+		if there && !s.Gone() && s.ID != d.id {
+			return fmt.Errorf("%s stays as it is: %s is there by now", d.address, s)
+		}
 	}
 
-	return fmt.Sprintf("on %s: %s unmask %s && mv %s%s %s && %s daemon-reload && %s enable --now %s", p.Host, ctl,
-		p.Unit, file, fencedSuffix, file, ctl, ctl, p.Unit)
+	return nil
+}
+
+// StepRemoveFromTopology is the last change of prune and force-remove to a node.
+const StepRemoveFromTopology change.Kind = "remove-from-topology"
+
+// planForgetting plans to take nodes out of the topology: those that are finished by then, unless
+// another store is there.
+func (s *Site) planForgetting(p *planner, when string, list []*deployment) {
+	step := change.Step{
+		Kind:   StepRemoveFromTopology,
+		Undo:   "from the backup that is made beside it",
+		Always: true,
+	}
+
+	for _, d := range list {
+		step.Nodes = append(step.Nodes, d.node)
+	}
+
+	step.Text = fmt.Sprintf("%sremove %s from %s",
+		when, cluster.Plural(len(list), "node"), change.TopologyName(s.Topology))
+
+	step.Do = func(ctx context.Context) (string, error) {
+		now := s.readStores(ctx)
+		if now.err != nil {
+			return "", fmt.Errorf("read the stores before the topology is changed: %w", now.err)
+		}
+
+		var nodes []string
+
+		for _, d := range list {
+			if d.finished && d.taken(now.stores, "") == nil {
+				nodes = append(nodes, d.node)
+			}
+		}
+
+		if nodes == nil {
+			return "", &change.SkipError{
+				Why: "the topology stays as it is: no host is clean, or other stores are there by now",
+			}
+		}
+
+		return s.Editor.RemoveNodes(nodes)
+	}
+
+	if len(list) > 0 {
+		p.Add(step)
+	}
 }

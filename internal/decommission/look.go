@@ -1,467 +1,350 @@
 package decommission
 
 import (
-	"cmp"
 	"context"
 	_ "embed" // for the script
-	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"ebb/internal/diagnose"
+	"ebb/topology"
 )
 
 //go:embed look.sh
 var lookScript string
 
-// Aim is what a look at a host is for.
-type Aim string
-
-// Aims of a look.
+// What a look at a host is for, in the words of the script.
 const (
-	ToStop Aim = "stop" // what runs there
-	ToTell Aim = "why"  // also why PD receives no heartbeats from it
-	Delete Aim = "size" // also what would be deleted
+	whatRuns  = "stop"
+	whySilent = "why"  // also why PD receives no heartbeats from the store
+	whatGoes  = "size" // also what would be deleted
 )
 
-// Seen is what a host says about a store.
-type Seen struct {
-	// Machine tells the machine from another one that gets its address.
-	Machine string
-	// Units are those that were asked for; UnitFiles is where their files belong.
-	Units     map[string]*Unit
-	UnitFiles string
-	Processes []Process
-	Mounts    []string
-	listeners []netip.AddrPort
-	// Advertised is the address for which a process is started in the deploy directory, and PDs those that it
-	// is started with. They are empty if tiup has not deployed it.
-	Advertised string
-	PDs        []string
-	// Dirs are those that were asked for, by path.
-	Dirs map[string]*SeenDir
-	// Disk is one with a file system that is not mounted.
-	Disk string
-	// DiskHangs: what is on the disks is not known.
-	DiskHangs bool
-	// Process says why PD receives no heartbeats.
-	Process diagnose.Host
+// hostView is what a host says about a store.
+type hostView struct {
+	// said has the lines of look.sh by their first word.
+	said  map[string][]string
+	units map[string]unit
+	unit  unit // of the store
+	dirs  map[string]seenDir
+	// ports are those of the store on which something listens.
+	ports []int
 }
 
-// Unit is the state of a systemd unit.
-type Unit struct {
-	// Load is "loaded", "not-found", "masked", ...; Active "active", "inactive", "failed", ...; File
-	// "enabled", "disabled", "masked", "" (no unit file).
-	Load, Active, File string
-	// FragmentPath is the unit file, "" when there is none.
-	FragmentPath string
-	// ExecStart is what it runs; that of a unit that was fenced is in the file beside the mask.
-	ExecStart string
+// unit has the properties of a systemd unit.
+type unit map[string]string
+
+func (u unit) exists() bool { return u["LoadState"] != "not-found" }
+func (u unit) masked() bool { return u["LoadState"] == "masked" }
+
+// active reports whether the unit runs or is about to. Only a clear word for the contrary counts
+// as stopped.
+func (u unit) active() bool {
+	return u.exists() && u["ActiveState"] != "inactive" && u["ActiveState"] != "failed"
 }
 
-// Exists reports whether systemd knows the unit.
-func (u *Unit) Exists() bool { return u.Load != "not-found" }
+// program is what the unit runs. That of a fenced unit is in the file beside the mask, and a fence
+// can be cut off before the mask.
+func (u unit) program() string {
+	if u["Fenced"] != "" && (u.masked() || !u.exists()) {
+		return u["Fenced"]
+	}
 
-// Running reports whether the unit runs or is about to. Only a clear word for the contrary counts as
-// stopped.
-func (u *Unit) Running() bool { return u.Active != "inactive" && u.Active != "failed" }
-
-// Process is a process that uses a directory.
-type Process struct {
-	PID     string
-	Command string
-	// Killed: it got SIGKILL and does nothing any more. It is gone once its disk answers.
-	Killed bool
+	return u["ExecStart"]
 }
 
-// SeenDir is a directory on a host.
-type SeenDir struct {
-	// Resolved is the path with all symbolic links followed.
-	Resolved string
-	Exists   bool
-	Bytes    uint64 // on this file system only, as du counts
-	// Data: a store has its data right there, since Since if that is known.
-	Data  bool
-	Since time.Time
+// seenDir is a directory on a host.
+type seenDir struct {
+	resolved string // with all symbolic links followed
+	exists   bool
+	bytes    uint64 // on this file system only, as du counts
+	// data is set if a store has its data right there; since is in Unix seconds, 0 if unknown.
+	data  bool
+	since int64
 }
 
-// Look asks a host about a store, with one command. It also asks about exporters and other directories,
-// whose processes are none of the store. now is the present time of the reader.
-func (p *Place) Look(
-	ctx context.Context, h Host, aim Aim, now time.Time, exporters []PruneExporter, others []string,
-) (*Seen, error) {
-	args, dirs := p.lookArgs(aim, exporters, others)
-	c := p.script(lookScript, args...)
+// look asks a host about the store, with one command. more are further arguments of look.sh.
+func (d *deployment) look(ctx context.Context, h Host, aim string, more ...string) (*hostView, error) {
+	asked := slices.Concat([]string{d.Unit}, d.dirs, more)
+
+	c := d.script("", lookScript, append([]string{aim, d.DeployDir}, asked...)...)
 	c.ReadOnly = true
-	if aim == Delete {
+
+	if aim == whatGoes {
 		c.Timeout = 15 * time.Minute // a store has millions of small files at worst
 	}
 
 	out, err := h.Run(ctx, c)
-	if err != nil {
-		return nil, fmt.Errorf("look at %s on its host: %w", p.name(), p.explainNoBus(err))
-	}
-
-	s := &Seen{Units: make(map[string]*Unit), Dirs: make(map[string]*SeenDir), DiskHangs: true}
-	r := reading{Seen: s, place: p, clock: hostClock{now: now}}
-	for line := range strings.Lines(out) {
-		if err := r.line(strings.TrimRight(line, "\n")); err != nil {
-			return nil, fmt.Errorf("look at %s on its host: %w", p.name(), err)
-		}
-	}
+	v := readView(out)
+	v.unit = v.units[d.Unit]
 
 	switch {
-	case !s.complete(p.Unit):
-		return nil, fmt.Errorf("look at %s on its host: the answer is not complete: %q", p.name(), out)
-	case aim == Delete && (s.DiskHangs || len(s.Dirs) < len(dirs)):
-		return nil, fmt.Errorf("look at %s on its host: its disk does not answer", p.name())
+	case err != nil:
+	case !v.complete() || !v.readListeners(d.Instance):
+		err = fmt.Errorf("the answer is not complete: %q", out)
+	case aim == whatGoes && (v.diskHangs() || slices.ContainsFunc(asked, v.lacks)):
+		err = errors.New("its disk does not answer")
+	default:
+		return v, nil
 	}
 
-	r.judgeProcess()
-
-	return s, nil
+	return nil, fmt.Errorf("look at %s on its host: %w", d.ID, err)
 }
 
-// lookArgs returns the arguments of the script, and the directories among them, each once.
-func (p *Place) lookArgs(aim Aim, exporters []PruneExporter, others []string) (args, dirs []string) {
-	args = []string{string(aim), p.DeployDir, p.Unit}
-	ask := func(kind, dir string) {
-		if !slices.Contains(dirs, dir) {
-			args, dirs = append(args, kind+dir), append(dirs, dir)
+func readView(out string) *hostView {
+	v := &hostView{said: map[string][]string{}, units: map[string]unit{}, dirs: map[string]seenDir{}}
+	current := unit{}
+
+	for line := range strings.SplitSeq(out, "\n") {
+		key, value, _ := strings.Cut(line, " ")
+		fields := strings.Split(value, "\t")
+
+		switch {
+		case strings.Contains(key, "="):
+			key, value, _ = strings.Cut(line, "=")
+			current[key] = value
+
+		case key == "unit":
+			current = unit{}
+			v.units[value] = current
+
+		case key == "dir" && len(fields) == 5 && v.lacks(fields[0]): // the first one has the size
+			since, data := strings.CutPrefix(fields[4], "data")
+			v.dirs[fields[0]] = seenDir{fields[1], fields[2] != "", kibibytes(fields[3]), data, int64(number(since))}
+
+		case key == "mount":
+			v.said[key] = append(v.said[key], unescapeMount.Replace(value))
+
+		default:
+			v.said[key] = append(v.said[key], value)
 		}
 	}
 
-	for _, dir := range p.Dirs {
-		ask("", dir.Path)
-	}
-
-	for _, e := range exporters {
-		args = append(args, e.Unit)
-
-		for _, dir := range e.Dirs {
-			ask("+", dir.Path)
-		}
-	}
-
-	for _, dir := range others {
-		ask("=", dir)
-	}
-
-	return args, dirs
+	return v
 }
+
+// The kernel escapes these characters in the path of a mount (fs/proc_namespace.c, show_mountinfo).
+var (
+	unescapeMount = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\043`, "#", `\134`, `\`)
+	escapeMount   = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
+)
+
+// number is 0 for what the host did not say.
+func number(text string) int {
+	n, _ := strconv.Atoi(strings.TrimSpace(text))
+	return n
+}
+
+func kibibytes(text string) uint64 { return uint64(number(text)) << 10 }
+
+// value is that of a line which comes once; "" if it did not.
+func (v *hostView) value(key string) string { return strings.Join(v.said[key], " ") }
+
+// diskHangs reports that what is on the disks is not known.
+func (v *hostView) diskHangs() bool { return v.said["end"] == nil }
 
 // complete reports whether the host has told of its mounts and of all units.
-func (s *Seen) complete(unit string) bool {
-	for _, u := range s.Units {
-		if u.Load == "" || u.Active == "" {
+func (v *hostView) complete() bool {
+	for _, u := range v.units {
+		if u["LoadState"] == "" || u["ActiveState"] == "" {
 			return false
 		}
 	}
 
-	return s.Units[unit] != nil && s.Mounts != nil
+	return v.unit != nil && v.said["mount"] != nil
 }
 
-// reading reads the answer to a look.
-type reading struct {
-	*Seen
-	place *Place
-	clock hostClock
-	unit  *Unit // of which properties follow
-	main  bool  // it is that of the store
+// lacks reports whether nothing was said of an argument of look.sh.
+func (v *hostView) lacks(arg string) bool {
+	_, told := v.dirs[strings.TrimLeft(arg, "+=")]
+	return !told && v.units[arg] == nil
 }
 
-// unescapeMount puts back what the kernel escapes in a path (fs/proc_namespace.c, show_mountinfo).
-var unescapeMount = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\043`, "#", `\134`, `\`)
+// readListeners finds the open ports of a store, and reports whether all lines could be read.
+//
+// They have the form "0100007F:1F90": the address as 32-bit words in the byte order of the machine
+// (little endian wherever TiKV runs), and the port.
+func (v *hostView) readListeners(in *topology.Instance) bool {
+	for _, text := range v.said["listener"] {
+		var raw []byte
+		var port int
 
-// escapeMount writes a path as the kernel does.
-var escapeMount = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
+		_, err := fmt.Sscanf(text, "%x:%x", &raw, &port)
 
-func (r *reading) line(line string) error {
-	i := strings.IndexAny(line, " =")
-	if i < 0 {
-		r.DiskHangs = r.DiskHangs && line != "end"
-		return nil
-	}
+		for word := range slices.Chunk(raw, 4) {
+			slices.Reverse(word)
+		}
 
-	key, value := line[:i], line[i+1:]
-	if line[i] == '=' && r.unit != nil {
-		r.property(key, value)
-		return nil
-	}
+		at, ok := netip.AddrFromSlice(raw)
+		if err != nil || !ok {
+			return false
+		}
 
-	switch key {
-	case "now":
-		r.clock.there, _ = time.Parse(time.DateTime, value) // without it no time is told
-	case "units":
-		r.UnitFiles = value
-	case "machine":
-		r.Machine = value
-	case "mount":
-		r.Mounts = append(r.Mounts, unescapeMount.Replace(value))
-	case "listener":
-		at, err := parseProcAddr(value)
-		r.listeners = append(r.listeners, at)
-		return err
-	case "unit":
-		r.unit, r.main = new(Unit), value == r.place.Unit
-		r.Units[value] = r.unit
-	case "process":
-		pid, rest, _ := strings.Cut(value, " ")
-		state, command, _ := strings.Cut(rest, " ")
-		r.Processes = append(r.Processes, Process{pid, strings.TrimSpace(command), state == "killed"})
-	case "started":
-		r.Advertised = value
-	case "pds":
-		r.PDs = strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
-	case "disk":
-		r.Disk = value
-	case "dir":
-		return r.dir(strings.Split(value, "\t"))
-	default:
-		r.why(key, value)
-	}
+		here := func(host string) bool { // a name is not resolved, and can be any address
+			ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
+			return err != nil || at.Unmap().IsUnspecified() || at.Unmap() == ip.Unmap()
+		}
 
-	return nil
-}
-
-func (r *reading) dir(fields []string) error {
-	if len(fields) != 5 {
-		return fmt.Errorf("cannot read %q", fields)
-	}
-
-	kib, _ := strconv.ParseUint(fields[3], 10, 64) // "" if it was not measured
-	since, data := strings.CutPrefix(fields[4], "data")
-	d := &SeenDir{Resolved: fields[1], Exists: fields[2] != "", Bytes: kib * 1024, Data: data}
-	if n, err := strconv.ParseInt(strings.TrimSpace(since), 10, 64); err == nil {
-		d.Since = time.Unix(n, 0)
-	}
-
-	r.Dirs[fields[0]] = d
-
-	return nil
-}
-
-// property reads what systemd says of a unit.
-func (r *reading) property(key, value string) {
-	u, p := r.unit, &r.Process
-	switch key {
-	case "LoadState":
-		u.Load = value
-	case "ActiveState":
-		u.Active = value
-	case "UnitFileState":
-		u.File = value
-	case "FragmentPath":
-		u.FragmentPath = value
-	case "ExecStart":
-		u.ExecStart = value
-	case "Fenced":
-		if u.Load == "masked" || !u.Exists() { // a fence can be cut off before the mask
-			u.ExecStart = value
+		if slices.Contains(in.Ports, port) && (here(in.Host) || here(in.ListenHost)) {
+			v.ports = append(v.ports, port)
 		}
 	}
 
-	if !r.main {
-		return
-	}
-
-	switch key {
-	case "MainPID":
-		p.PID, _ = strconv.Atoi(value) // 0 is systemd's own word for none
-		p.Running = p.PID != 0
-	case "NRestarts":
-		p.Restarts, _ = strconv.Atoi(value) // systemd 235 and later
-	case "Result":
-		p.Result = value
-	case "StateChangeTimestamp":
-		if since := strings.Fields(value); len(since) == 4 { // Tue 2026-12-22 01:50:00 UTC
-			p.Since = r.clock.time(since[1] + " " + since[2])
-		}
-	}
+	return true
 }
 
-// why reads what is asked only to tell why a store is silent.
-func (r *reading) why(key, value string) {
-	p := &r.Process
-	switch key {
-	case "stuck":
-		p.Stopped = p.Stopped || value != "D"
-		p.DiskHangs = p.DiskHangs || value == "D"
-	case "unmounted":
-		if slices.ContainsFunc(r.place.Dirs, func(d Dir) bool { return within(d.Path, value) }) {
-			p.Unmounted = value
-		}
-	case "full":
-		if fields := strings.SplitN(value, " ", 3); len(fields) == 3 {
-			p.Full, p.FullFree, p.FullSize = fields[2], kibibytes(fields[0]), kibibytes(fields[1])
-		}
-	case "stderr":
-		p.LastError = cmp.Or(p.LastError, value)
-	case "log":
-		r.log(value)
+// running names what of the store still runs, "" if nothing does. killed reports a process that
+// only waits for its disk to end; Linux keeps its ports open.
+func (v *hostView) running() (what string, killed bool) {
+	stopping := v.unit["ActiveState"] == "deactivating" // which starts nothing
+	if v.unit.active() && !stopping {
+		return "its unit is " + v.unit["ActiveState"], false
 	}
-}
 
-func kibibytes(text string) uint64 {
-	n, _ := strconv.ParseUint(text, 10, 64)
-	return n * 1024
-}
-
-// log takes in a line in which a start has ended.
-func (r *reading) log(line string) {
-	p := &r.Process
-	at, level, message := parseLog(line)
-	switch {
-	case strings.Contains(message, "TiKV is ready to serve"):
-		p.Ready, p.Tries, p.LastError = r.clock.time(at), 0, ""
-	case level == "FATAL":
-		if p.Tries == 0 {
-			p.FirstTry = r.clock.time(at)
+	for _, line := range v.said["process"] {
+		pid, rest, _ := strings.Cut(line, " ")
+		if state, command, _ := strings.Cut(rest, " "); state != "killed" {
+			return fmt.Sprintf("process %s (%s)", pid, strings.TrimSpace(command)), false
 		}
 
-		p.Tries, p.LastTry, p.LastError = p.Tries+1, r.clock.time(at), message
+		killed = true
 	}
+
+	if v.ports != nil && !killed {
+		return fmt.Sprintf("listener on ports %v", v.ports), false
+	}
+
+	return "", killed || stopping
 }
 
-// judgeProcess completes what is said of the process once all is read.
-func (r *reading) judgeProcess() {
-	p, u := &r.Process, r.Units[r.place.Unit]
-	p.Name, _, _ = net.SplitHostPort(r.place.Host) // "" for a look from nowhere
-	p.Unit, p.UserUnits, p.State = r.place.Unit, r.place.UserUnits, u.Active
-	if u.Load != "loaded" {
-		p.State = u.Load
+// foreign reports whether the store is started with PDs that this cluster does not have: neither
+// among the members of PD, nor among the nodes of the topology.
+func (d *deployment) foreign(v *hostView) bool {
+	pds := strings.Fields(strings.ReplaceAll(v.value("pds"), ",", " "))
+
+	ours := slices.ContainsFunc(d.Inventory.WithRole(topology.RolePD), func(pd *topology.Instance) bool {
+		return slices.Contains(pds, pd.ID)
+	})
+
+	return len(pds) > 0 && !ours && !d.Snap.Members.Has(pds)
+}
+
+// AskProcess asks the host of an instance why PD receives no heartbeats from it.
+func AskProcess(
+	ctx context.Context, h Host, t *topology.Topology, in *topology.Instance, now time.Time,
+) (diagnose.Host, error) {
+	site := Site{Inventory: t}
+	d := site.deploymentOf(&topology.Node{Instance: in})
+
+	v, err := d.look(ctx, h, whySilent)
+	if err != nil {
+		return diagnose.Host{}, err
 	}
 
-	if p.Outdated(r.clock.now) {
-		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
+	return d.process(v, now), nil
+}
+
+// process says what the process of the store does, at the time of the reader.
+func (d *deployment) process(v *hostView, now time.Time) diagnose.Host {
+	p := diagnose.Host{
+		Name:      d.ManageHost,
+		Unit:      d.Unit,
+		UserUnits: d.userUnits(),
+		State:     v.unit["LoadState"],
+		Since:     v.time(v.unit["StateChangeTimestamp"], now),
+		PID:       number(v.unit["MainPID"]),
+		Restarts:  number(v.unit["NRestarts"]), // systemd 235 and later
+		Result:    v.unit["Result"],
+		Stopped:   strings.ContainsAny(v.value("stuck"), "Tt"),
+		LastError: v.value("stderr"),
 	}
+
+	p.Running = p.PID != 0
+
+	if p.State == "loaded" {
+		p.State = v.unit["ActiveState"]
+	}
+
+	for _, mount := range v.said["unmounted"] {
+		if slices.ContainsFunc(d.dirs, func(dir string) bool { return within(dir, mount) }) {
+			p.Unmounted = mount
+		}
+	}
+
+	for _, line := range v.said["full"] {
+		if fields := strings.SplitN(line, " ", 3); len(fields) == 3 {
+			p.FullFree, p.FullSize, p.Full = kibibytes(fields[0]), kibibytes(fields[1]), fields[2]
+		}
+	}
+
+	v.readLog(&p, now)
 
 	// A process that has given up its disk, and is still there, waits for it.
 	gaveUp := p.Running && !p.Since.After(p.LastTry) && strings.Contains(p.LastError, "disk probe timed out")
-	p.DiskHangs = p.DiskHangs || r.DiskHangs || gaveUp
+	p.DiskHangs = gaveUp || v.diskHangs() || strings.Contains(v.value("stuck"), "D")
+
+	return p
 }
 
-// hostClock translates the local times of a host, whose zone does not matter.
-type hostClock struct{ now, there time.Time }
+// readLog counts the starts that have failed since the store was last ready.
+func (v *hostView) readLog(p *diagnose.Host, now time.Time) {
+	for _, line := range v.said["log"] {
+		entry := parseLog(line)
+		at := v.time(entry.Time, now)
 
-func (c hostClock) time(local string) time.Time {
-	at, err := time.Parse(time.DateTime, local)
-	if err != nil || c.there.IsZero() {
+		switch {
+		case strings.Contains(entry.Message, "TiKV is ready to serve"):
+			p.Ready, p.Tries, p.LastError = at, 0, ""
+
+		case entry.Level == "FATAL":
+			if p.Tries++; p.Tries == 1 {
+				p.FirstTry = at
+			}
+
+			p.LastTry, p.LastError = at, entry.Message
+		}
+	}
+
+	if p.Outdated(now) {
+		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
+	}
+}
+
+var localTime = regexp.MustCompile(`\d+-\d+-\d+ \d+:\d+:\d+`)
+
+// time translates a local time of the host, whose zone does not matter, into that of the reader.
+func (v *hostView) time(text string, now time.Time) time.Time {
+	at, err := time.Parse(time.DateTime, localTime.FindString(strings.ReplaceAll(text, "/", "-")))
+
+	there, noClock := time.Parse(time.DateTime, v.value("now"))
+	if err != nil || noClock != nil {
 		return time.Time{}
 	}
 
-	return c.now.Add(at.Sub(c.there))
+	return now.Add(at.Sub(there))
 }
 
-// parseLog reads a line of TiKV's log, [time] [LEVEL] [file:line] [message] ..., of which the end may be
-// missing, or one in JSON.
-func parseLog(line string) (at, level, message string) {
-	if strings.HasPrefix(line, "{") {
-		var l struct{ Time, Level, Message string }
-		_ = json.Unmarshal([]byte(line), &l) // a line that was cut has no message
-		return logTime(l.Time), l.Level, l.Message
-	}
+type logEntry struct{ Time, Level, Message string }
 
+// parseLog reads a line of TiKV's log in JSON, or as [time] [LEVEL] [file:line] [message] ..., of
+// which the end may be missing.
+func parseLog(line string) (entry logEntry) {
 	parts := strings.SplitN(line, "] [", 4)
-	if len(parts) < 4 {
-		return "", "", ""
+	if json.Unmarshal([]byte(line), &entry) == nil || len(parts) < 4 {
+		return entry
 	}
 
-	message = parts[3]
-	if end := strings.Index(message, `"] [`); end > 0 {
-		message = message[:end+1]
+	message := strings.TrimSuffix(parts[3], "]")
+	if quoted, err := strconv.QuotedPrefix(message); err == nil {
+		message, _ = strconv.Unquote(quoted)
 	}
 
-	message = strings.TrimSuffix(message, "]")
-	if text, err := strconv.Unquote(message); err == nil {
-		message = text
-	}
-
-	return logTime(strings.TrimPrefix(parts[0], "[")), parts[1], message
-}
-
-// logTime is 2026/12/22 01:50:00.123 +00:00 as a local time in seconds.
-func logTime(text string) string {
-	text, _, _ = strings.Cut(text, ".")
-	return strings.ReplaceAll(text, "/", "-")
-}
-
-// parseProcAddr reads "0100007F:1F90": the address as 32-bit words in the byte order of the machine
-// (little endian wherever TiKV runs), and the port.
-func parseProcAddr(text string) (netip.AddrPort, error) {
-	addr, port, _ := strings.Cut(text, ":")
-	raw, err := hex.DecodeString(addr)
-
-	n, bad := strconv.ParseUint(port, 16, 16)
-	if err != nil || bad != nil || len(raw) != 4 && len(raw) != 16 {
-		return netip.AddrPort{}, fmt.Errorf("want an address as in /proc/net/tcp, got %q", text)
-	}
-
-	for word := range slices.Chunk(raw, 4) {
-		slices.Reverse(word)
-	}
-
-	ip, _ := netip.AddrFromSlice(raw)
-
-	return netip.AddrPortFrom(ip.Unmap(), uint16(n)), nil
-}
-
-// Listening are the ports of the store on which something listens, at one of its addresses or at all of
-// the host. Names among its addresses are not resolved: then a listener at any address counts.
-func (s *Seen) Listening(p *Place) (open []int) {
-	var at []netip.Addr
-	for _, text := range p.Listen {
-		ip, err := netip.ParseAddr(strings.Trim(text, "[]"))
-		if err != nil {
-			at = nil
-			break
-		}
-
-		at = append(at, ip.Unmap())
-	}
-
-	for _, l := range s.listeners {
-		port, here := int(l.Port()), len(at) == 0 || l.Addr().IsUnspecified() || slices.Contains(at, l.Addr())
-		if here && slices.Contains(p.Ports, port) && !slices.Contains(open, port) {
-			open = append(open, port)
-		}
-	}
-
-	slices.Sort(open)
-
-	return open
-}
-
-// isMount reports whether a file system is mounted right there.
-func (s *Seen) isMount(dir string) bool { return slices.Contains(s.Mounts, dir) }
-
-// Runs names what of a store still runs, "" when nothing does. A unit that is being stopped does not start
-// anything. killed: there is a process that only waits for its disk to end.
-func (s *Seen) Runs(p *Place) (running string, killed bool) {
-	u := s.Units[p.Unit]
-	if u.Exists() && u.Running() && u.Active != "deactivating" {
-		return fmt.Sprintf("unit %s is %s", p.Unit, u.Active), false
-	}
-
-	for _, process := range s.Processes {
-		if !process.Killed {
-			return fmt.Sprintf("process %s (%s)", process.PID, process.Command), false
-		}
-	}
-
-	if len(s.Processes) > 0 {
-		return "", true // Linux keeps its ports open
-	}
-
-	if ports := s.Listening(p); len(ports) > 0 {
-		return fmt.Sprintf("listener on ports %v", ports), false
-	}
-
-	return "", u.Active == "deactivating"
+	return logEntry{parts[0], parts[1], message}
 }

@@ -1,7 +1,6 @@
 package decommission
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"ebb/internal/change"
+	"ebb/internal/diagnose"
+	"ebb/topology"
 )
 
 // localHost runs the commands on this machine, so that the scripts meet a real shell and a real /proc.
@@ -34,7 +35,7 @@ func newLocalHost(t *testing.T, systemctl string) localHost {
 func (h localHost) write(file, text string) {
 	h.t.Helper()
 
-	if err := os.WriteFile(file, []byte(text), 0o700); err != nil {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o700)); err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -42,27 +43,29 @@ func (h localHost) write(file, text string) {
 func (h localHost) Run(ctx context.Context, c Command) (string, error) {
 	cmd := exec.CommandContext(ctx, c.Argv[0], c.Argv[1:]...)
 	cmd.Env = append(os.Environ(), "PATH="+h.bin+":"+os.Getenv("PATH"), "HOME="+h.bin)
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
 
-	if stderr.Len() > 0 {
-		h.t.Logf("%s", stderr.String())
-	}
+	out, err := cmd.Output()
 
-	return stdout.String(), err
+	return string(out), err
 }
 
-func (h localHost) look(p *Place, aim Aim, others ...string) *Seen {
-	h.t.Helper()
-	p.Unit = tikvUnit
-	seen, err := p.Look(h.t.Context(), h, aim, now, nil, others)
+// deployedIn is a store with these directories, and a unit of its user.
+func deployedIn(dirs ...string) *deployment {
+	site := &Site{Inventory: &topology.Topology{Global: topology.Global{SystemdMode: topology.UserUnits}}}
+	return &deployment{Site: site, Instance: &topology.Instance{Unit: tikvUnit}, dirs: dirs}
+}
+
+func (h localHost) look(d *deployment, aim string, more ...string) *hostView {
+	seen, err := d.look(h.t.Context(), h, aim, more...)
 	if err != nil {
 		h.t.Fatal(err)
 	}
 
 	return seen
 }
+
+// process is what the host says of a store that is silent.
+func (h localHost) process(d *deployment) diagnose.Host { return d.process(h.look(d, whySilent), now) }
 
 const showUnit = `printf 'LoadState=loaded\nActiveState=active\nMainPID=%d\n'`
 
@@ -90,23 +93,20 @@ func TestLookForProcesses(t *testing.T) {
 	}
 	defer listener.Close()
 
-	port := listener.Addr().(*net.TCPAddr).Port
-	p := &Place{Dirs: []Dir{{Path: "/nowhere"}, {Path: dir}}, Ports: []int{port, 1}}
-	seen := newLocalHost(t, fmt.Sprintf(showUnit, 0)).look(p, ToStop)
-	if len(seen.Processes) != 1 || seen.Processes[0].PID != fmt.Sprint(pid) || seen.Processes[0].Killed {
-		t.Errorf("processes %+v, want only %d", seen.Processes, pid)
-	}
+	h, d := newLocalHost(t, fmt.Sprintf(showUnit, 0)), deployedIn("/nowhere", dir)
+	d.Ports, d.ListenHost = []int{listener.Addr().(*net.TCPAddr).Port, 1}, "0.0.0.0"
 
-	for _, tt := range []struct {
-		listen []string
-		here   bool
-	}{
-		{[]string{"127.0.77.1"}, true}, {[]string{"127.0.77.2"}, false}, {[]string{"0.0.0.0", "127.0.77.1"}, true},
-		{[]string{"127.0.77.2", "some-host-name"}, true}, // which could be any address
-	} {
-		p.Listen = tt.listen
-		if open := seen.Listening(p); slices.Equal(open, []int{port}) != tt.here {
-			t.Errorf("at %q: %v", tt.listen, open)
+	for host, listens := range map[string]bool{"127.0.77.1": true, "127.0.77.2": false, "any-name": true} {
+		d.Host = host
+		seen := h.look(d, whatRuns)
+
+		processes := seen.said["process"]
+		if len(processes) != 1 || !strings.HasPrefix(processes[0], fmt.Sprint(pid, " runs ")) {
+			t.Errorf("processes %q, want only %d", processes, pid)
+		}
+
+		if slices.Equal(seen.ports, d.Ports[:1]) != listens {
+			t.Errorf("at %s: %v", host, seen.ports)
 		}
 	}
 }
@@ -119,8 +119,8 @@ func TestLookAtAStoppedProcess(t *testing.T) {
 			_ = syscall.Kill(pid, syscall.SIGSTOP)
 		}
 
-		seen := newLocalHost(t, fmt.Sprintf(showUnit, pid)).look(new(Place), ToTell)
-		if p := seen.Process; p.Stopped != stopped || p.DiskHangs || !p.Running {
+		p := newLocalHost(t, fmt.Sprintf(showUnit, pid)).process(deployedIn())
+		if p.Stopped != stopped || p.DiskHangs || !p.Running {
 			t.Errorf("stopped %v: %+v", stopped, p)
 		}
 	}
@@ -167,7 +167,7 @@ func TestLookAtTheLog(t *testing.T) {
 
 		h.write(filepath.Join(dir, "tikv_stderr.log"), c.stderr)
 
-		p := h.look(&Place{Dirs: []Dir{{Path: dir}}}, ToTell).Process
+		p := h.process(deployedIn(dir))
 		if p.Tries != c.tries || !strings.Contains(p.LastError, c.says) || c.says == "" && p.LastError != "" {
 			t.Errorf("%s: %+v", name, p)
 		}
@@ -189,10 +189,6 @@ func TestRealDirectories(t *testing.T) {
 
 	odd, outside, link := filepath.Join(root, "a b$c'd*"), filepath.Join(root, "outside"), filepath.Join(root, "link")
 	for _, dir := range []string{odd, outside} {
-		if err := os.MkdirAll(filepath.Join(dir, "db"), 0o755); err != nil {
-			t.Fatal(err)
-		}
-
 		h.write(filepath.Join(dir, "db", "IDENTITY"), strings.Repeat("x", 1<<20))
 	}
 
@@ -200,13 +196,12 @@ func TestRealDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	dirs := h.look(&Place{Dirs: []Dir{{odd, "data"}, {link, "log"}}}, Delete, root+"/none").Dirs
-	if d := dirs[odd]; !d.Exists || d.Resolved != odd || d.Bytes < 1<<20 || !d.Data ||
-		time.Since(d.Since) > time.Hour {
+	dirs := h.look(deployedIn(odd, link), whatGoes, "="+odd, "="+root+"/none").dirs
+	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data || d.since == 0 {
 		t.Errorf("directory: %+v", d)
 	}
 
-	if !dirs[link].Exists || dirs[link].Resolved != outside || dirs[root+"/none"].Exists {
+	if !dirs[link].exists || dirs[link].resolved != outside || dirs[root+"/none"].exists {
 		t.Errorf("%+v", dirs)
 	}
 
@@ -265,103 +260,77 @@ func TestRealMounts(t *testing.T) {
 	}
 }
 
-// The unit file is kept, however often and wherever masking was cut off.
+// The unit file is kept, however often and wherever masking was cut off. It says what the unit ran,
+// also when systemd has forgotten the unit.
 func TestMaskKeepsTheUnitFile(t *testing.T) {
-	h := newLocalHost(t, `[ "$1" != --user ] || shift
-case $1 in
-show) echo ActiveState=inactive ;;
-mask) [ ! -f "$HOME/.config/systemd/user/$3" ] && ln -sfn /dev/null "$HOME/.config/systemd/user/$3" ;;
-esac`)
+	h, d := newLocalHost(t, `case $2 in
+show) printf 'LoadState=not-found\nActiveState=inactive\n' ;;
+stop) exit 5 ;;
+mask) [ ! -f "$HOME/.config/systemd/user/$4" ] && ln -sfn /dev/null "$HOME/.config/systemd/user/$4" ;;
+esac`), deployedIn()
 
-	dir := filepath.Join(h.bin, ".config/systemd/user")
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	unit, p := filepath.Join(dir, tikvUnit), &Place{UserUnits: true}
-	h.write(unit, "ExecStart=x")
+	file := filepath.Join(h.bin, ".config/systemd/user", tikvUnit)
+	h.write(file, "ExecStart=x")
 
 	for _, when := range []string{"first", "again, with the mask in place", "with neither file nor mask"} {
-		if _, err := h.Run(t.Context(), p.script(mask, tikvUnit, "20")); err != nil {
-			t.Errorf("%s: %v", when, err)
-		}
+		_, err := h.Run(t.Context(), d.script("", maskUnit, tikvUnit, stopSeconds))
+		target, _ := os.Readlink(file)
 
-		kept, _ := os.ReadFile(unit + fencedSuffix)
-		if target, _ := os.Readlink(unit); string(kept) != "ExecStart=x" || target != "/dev/null" {
-			t.Errorf("%s: kept %q, the unit leads to %q", when, kept, target)
+		if ran := h.look(d, whatRuns).unit.program(); err != nil || ran != "x" || target != "/dev/null" {
+			t.Errorf("%s: %v; it ran %q, and leads to %q", when, err, ran, target)
 		}
 
 		if when != "first" {
-			_ = os.Remove(unit)
+			_ = os.Remove(file)
 		}
 	}
 }
+
+type saying string
+
+func (s saying) Run(context.Context, Command) (string, error) { return string(s), nil }
 
 // An answer that is not complete says nothing.
 func TestLookWithoutAnAnswer(t *testing.T) {
-	whole := newFakeHost(t).look([]string{tikvUnit})
+	whole := newBench(t).look([]string{tikvUnit, tikvData})
+
 	for _, out := range []string{
-		"",
+		whole,
 		"end\n",
-		strings.Replace(whole, "ActiveState=", "Active=", 1),
-		strings.ReplaceAll(whole, "mount ", "m "),
 		whole + "listener x\n",
+		strings.Replace(whole, "ActiveState=", "Active=", 1),
+		strings.Replace(whole, "mount ", "m ", 1),
+		strings.Replace(whole, "dir ", "d ", 1),
+		strings.Replace(whole, "end\n", "", 1),
 	} {
-		h := hostFunc(func(Command) (string, error) { return out, nil })
-		if _, err := (&Place{Unit: tikvUnit}).Look(t.Context(), h, ToStop, now, nil, nil); err == nil {
-			t.Errorf("%q was taken for an answer", out)
+		if _, err := deployedIn(tikvData).look(t.Context(), saying(out), whatGoes); (err == nil) != (out == whole) {
+			t.Errorf("%q: %v", out, err)
 		}
 	}
 }
 
-type hostFunc func(Command) (string, error)
-
-func (f hostFunc) Run(_ context.Context, c Command) (string, error) { return f(c) }
-
-// A disk that hangs does not hold up the answer, which has what was read before. The readers that are
-// left behind are no processes of the store.
+// A disk that hangs does not hold up the answer, which has what was read before. The readers that
+// are left behind are no processes of the store.
 func TestLookAtADiskThatHangs(t *testing.T) {
 	t.Parallel()
-	h, deploy := newLocalHost(t, fmt.Sprintf(showUnit, 0)), t.TempDir()
+
+	h, d := newLocalHost(t, fmt.Sprintf(showUnit, 0)), deployedIn(t.TempDir())
+	d.DeployDir = d.dirs[0]
+
 	hangs := filepath.Join(h.bin, "hangs")
-	if err := errors.Join(os.Mkdir(deploy+"/scripts", 0o700), syscall.Mkfifo(hangs, 0o600)); err != nil {
+	if err := syscall.Mkfifo(hangs, 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	t.Cleanup(func() { h.write(hangs, "") })
-	h.write(deploy+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
+	h.write(d.DeployDir+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
 	h.write(filepath.Join(h.bin, "df"), "#!/bin/sh\nread -r _ <"+hangs)
 
-	p := &Place{DeployDir: deploy, Dirs: []Dir{{Path: deploy}}}
-	if seen := h.look(p, ToTell); !seen.DiskHangs || seen.Advertised != "10.0.0.9:20160" {
-		t.Errorf("hangs: %v, started for %q", seen.DiskHangs, seen.Advertised)
+	if seen := h.look(d, whySilent); !seen.diskHangs() || seen.value("started") != "10.0.0.9:20160" {
+		t.Errorf("it says %q", seen.said)
 	}
 
-	if seen := h.look(p, ToStop); len(seen.Processes) > 0 {
-		t.Errorf("processes of the store: %+v", seen.Processes)
-	}
-}
-
-// A fence that was cut off has moved the unit file aside, and systemd knows the unit no more.
-func TestMaskGoesOn(t *testing.T) {
-	h := newLocalHost(t, `case $2 in
-show) printf 'LoadState=not-found\nActiveState=inactive\n' ;;
-stop) exit 5 ;;
-esac`)
-
-	dir := filepath.Join(h.bin, ".config/systemd/user")
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	h.write(filepath.Join(dir, tikvUnit+fencedSuffix), "ExecStart=x")
-
-	p := &Place{UserUnits: true}
-	if runs := h.look(p, ToStop).Units[tikvUnit].ExecStart; runs != "x" {
-		t.Errorf("it ran %q", runs)
-	}
-
-	if _, err := h.Run(t.Context(), p.script(mask, tikvUnit, "20")); err != nil {
-		t.Error(err)
+	if processes := h.look(d, whatRuns).said["process"]; processes != nil {
+		t.Errorf("processes of the store: %q", processes)
 	}
 }

@@ -1,6 +1,7 @@
 package decommission
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,176 +14,52 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/record"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
-// HostsAtOnce is how many hosts are worked on at the same time.
-const HostsAtOnce = 16
-
-// PruneTarget is a node whose store has left. Dirs are those that go.
-type PruneTarget struct {
-	Place
-	// StatusAddress is "host:port" of its status server; "" when it has none.
-	StatusAddress string `json:"status_address,omitempty"`
-	// Objections are reasons against pruning the node at all, such as a second store at its address.
-	Objections []string `json:"objections,omitempty"`
-	// Kept are directories of the instance that stay, because another instance or the system uses
-	// them.
-	Kept []KeptDir `json:"kept,omitempty"`
-	// Others are the directories of whoever remains on the host.
-	Others []string `json:"others,omitempty"`
-	// Exporters go with the last instance of a host.
-	Exporters []PruneExporter `json:"exporters,omitempty"`
-
-	// Instance is the node as the topology has it, or had it.
-	Instance *topology.Instance `json:"-"`
-	// Noted: an earlier run has noted that the host is still to be cleaned, and BegunOn is the machine
-	// on which it has begun to.
-	Noted   bool   `json:"-"`
-	BegunOn string `json:"-"`
-	// Successor is the store that has its address now; nil for none. No host is asked then.
-	Successor *cluster.Store `json:"-"`
-	// Destroyed is set when a person says so of its machine, and nothing that ebb saw contradicts it.
-	Destroyed bool `json:"-"`
-}
-
-// KeptDir is a directory that is not deleted.
-type KeptDir struct {
-	Path string `json:"path"`
-	Data bool   `json:"-"` // of the store
-	// Reason is one sentence that names the directory and who uses it.
-	Reason string `json:"reason"`
-	// Withheld: it stays only because it was not agreed to.
-	Withheld bool `json:"-"`
-}
-
-// PruneExporter is a monitoring agent of the host.
-type PruneExporter struct {
-	Unit string `json:"unit"`
-	Dirs []Dir  `json:"dirs"`
-}
-
-// name is the node, or the address of a store that the topology does not have.
-func (t *PruneTarget) name() string {
-	if t.Node != "" {
-		return t.Node
-	}
-
-	return t.Address
-}
-
-// AllDirs are the directories that go with the target, also those of exporters.
-func (t *PruneTarget) AllDirs() []Dir {
-	dirs := slices.Clone(t.Dirs)
-	for _, e := range t.Exporters {
-		dirs = append(dirs, e.Dirs...)
-	}
-
-	return dirs
-}
-
-// Parts are the directories and exporters that go from the host with the target.
-func (t *PruneTarget) Parts() []string {
-	parts := pathsOf(t.AllDirs())
-	for _, e := range t.Exporters {
-		parts = append(parts, e.Unit)
-	}
-
-	return parts
-}
-
-// KeepTo leaves on the host what is not among the parts that were agreed to. why ends the sentence
-// about what stays.
-func (t *PruneTarget) KeepTo(agreed []string, why string) {
-	stays := func(what string, data bool) {
-		reason := fmt.Sprintf("%s stays on %s: %s", what, t.Instance.Host, why)
-		t.Kept = append(t.Kept, KeptDir{Path: what, Data: data, Withheld: true, Reason: reason})
-	}
-
-	all := t.Dirs
-
-	t.Dirs = nil
-	for _, d := range all {
-		if slices.ContainsFunc(agreed, func(part string) bool { return within(d.Path, part) }) {
-			t.Dirs = append(t.Dirs, d)
-			continue
-		}
-
-		stays(d.Path, d.Kind == string(topology.DataDir))
-
-		for _, part := range agreed {
-			if within(part, d.Path) {
-				t.Dirs = append(t.Dirs, Dir{Path: part, Kind: d.Kind})
-			}
-		}
-	}
-
-	t.Exporters = slices.DeleteFunc(t.Exporters, func(e PruneExporter) bool {
-		if slices.Contains(agreed, e.Unit) {
-			return false
-		}
-
-		stays(e.Unit, false)
-
-		return true
-	})
-}
-
-// Withheld is what stays only because it was not agreed to.
-func (t *PruneTarget) Withheld() []KeptDir {
-	return slices.DeleteFunc(slices.Clone(t.Kept), func(k KeptDir) bool { return !k.Withheld })
-}
-
 // Changes of prune.
 const (
-	StepStopUnit           change.Kind = "stop-unit"
-	StepVerifyStopped      change.Kind = "verify-stopped"
-	StepRemoveUnitFile     change.Kind = "remove-unit-file"
-	StepDelete             change.Kind = "delete"
-	StepEmpty              change.Kind = "empty" // a mount point: its contents
-	StepRename             change.Kind = "rename"
-	StepCleanLater         change.Kind = "clean-later"
-	StepCleaned            change.Kind = "cleaned" // nothing is left to do on the host
-	StepRemoveFromTopology change.Kind = "remove-from-topology"
-	StepRemoveTombstone    change.Kind = "remove-tombstone"
+	StepStopUnit        change.Kind = "stop-unit"
+	StepVerifyStopped   change.Kind = "verify-stopped"
+	StepRemoveUnitFile  change.Kind = "remove-unit-file"
+	StepDelete          change.Kind = "delete"
+	StepEmpty           change.Kind = "empty" // a mount point: its contents
+	StepRename          change.Kind = "rename"
+	StepCleanLater      change.Kind = "clean-later"
+	StepCleaned         change.Kind = "cleaned" // nothing is left to do on the host
+	StepRemoveTombstone change.Kind = "remove-tombstone"
 )
 
-// PruneRequest is what the user asks for, and what it is done with.
-type PruneRequest struct {
-	PD       PD
-	Targets  []PruneTarget
-	Topology string // path of the file, "" when there is none
-	Editor   Topology
-	// PDs are the PD nodes of the topology (host:port). PD itself can have other names.
-	PDs []string
+// Prune cleans up after stores that have left.
+type Prune struct {
+	*Site
+	Cleanings []*Cleaning
+
 	// KeepData renames directories instead of deleting them.
 	KeepData bool
-	// SkipUnreachable takes nodes whose host cannot be reached out of the topology, and leaves their
-	// cleaning for later.
+	// SkipUnreachable takes nodes whose host cannot be reached out of the topology, and leaves
+	// their cleaning for later.
 	SkipUnreachable bool
 	// Destroyed is the word of a person that the machines do not exist any more. Where one answers
 	// all the same and has the store on it, it is cleaned.
 	Destroyed bool
-	// Postpone leaves out the targets that cannot be cleaned now, in place of refusing all.
+	// Postpone leaves out the stores that cannot be cleaned now, in place of refusing all.
 	Postpone bool
-	// Cluster names the cluster on a command line, for advice.
-	Cluster string
-	// Clean reports whether the host of a store was seen clean already.
-	Clean func(*cluster.Store) bool
-	Now   time.Time
-	// Host connects to the machine of a target, and Unreachable reports that it could not, whatever the
-	// login is.
-	Host        func(ctx context.Context, p *Place) (Host, error)
-	Unreachable func(error) bool
-	// Find completes a target that the topology does not have with what its host says of it.
-	Find func(ctx context.Context, h Host, target *PruneTarget) error
+
+	// Agreed limits what is deleted with the stores that it names. With OnlyAgreed, nothing is
+	// deleted with the others.
+	Agreed     record.Agreements
+	OnlyAgreed bool
+
 	// Status asks the process of a store what it holds; nil if it does not answer.
 	Status func(ctx context.Context, h Host, address string) *StoreStatus
-	// Note records that the host of a target is clean, or that it is still to be cleaned.
-	Note  func(ctx context.Context, target *PruneTarget, clean bool) error
-	Sleep func(ctx context.Context, d time.Duration) error
-	// Say is told of a long wait.
-	Say func(text string)
+
+	plan   *planner
+	census *census
+	// leaderless is how many Regions have no leader, however long PD waits.
+	leaderless int
 }
 
 // StoreStatus is what the process behind a store's status port says.
@@ -192,310 +69,380 @@ type StoreStatus struct {
 	Leaders int // 0 as well when it did not say
 }
 
-// PrunePlan is what prune will do, with the targets that it was made from.
-type PrunePlan struct {
-	*change.Plan
-	Targets []PruneTarget `json:"targets"`
-	// Postponed are the targets that were left out, and why.
-	Postponed []Postponed `json:"-"`
+// Cleaning is the pruning of one store.
+type Cleaning struct {
+	deployment
+	prune *Prune
+
+	// Withheld are the directories and exporters that stay only because they were not agreed to.
+	Withheld []string
+	// Postponed says why the store cannot be cleaned now; see Prune.Postpone.
+	Postponed error
+
+	goes topology.DeletionPlan
+	// candidates are other records of PD at its address, and successor is the store that has it now.
+	candidates []cluster.Store
+	successor  *cluster.Store
+
+	seen    *hostView // nil if the host could not be asked
+	begunOn string    // the machine on which a run has begun to delete
+	host    Host      // nil before the first step there
 }
 
-// Postponed is a target that cannot be cleaned now.
-type Postponed struct {
-	Target *PruneTarget
-	Err    error
-}
+// Select adds the nodes of which something can be on a host. They are cleaned in this order: a
+// directory that two of them share goes with the last.
+func (p *Prune) Select(nodes []topology.Node) {
+	gone := make(map[*topology.Instance]bool)
 
-// pruning is the cleaning of one target.
-type pruning struct {
-	*PruneRequest
-	plan   *change.Plan
-	target *PruneTarget
-	census *Census
-	// seen is what its host says, and err why it was not asked.
-	seen *Seen
-	err  error
-	// loggedIn is set if a machine at its address has let ebb in.
-	loggedIn bool
-	status   *StoreStatus
-	host     Host // nil before the first step there
-	left     int  // steps that are still to be made
-}
+	for _, n := range nodes {
+		c := &Cleaning{deployment: p.deploymentOf(&n), prune: p, candidates: n.Candidates}
+		c.begunOn = p.Removed.Of(c.id).BegunOn
 
-// ErrNoDeployDir is the error for a store that was not deployed as tiup does it: PD names no deploy
-// directory.
-var ErrNoDeployDir = errors.New("PD does not know where it was deployed")
-
-// PlanPrune asks PD and the hosts, and plans the cleaning of stores that have left: first the machines,
-// side by side, then the topology, and PD's records last. They are the lock on the door: a TiKV whose
-// record is gone joins the cluster again with its old data. So they stay until the host of every
-// Tombstone store was seen clean, whatever was said about it.
-//
-// The targets of one machine are worked on one after the other: a directory that two of them share is
-// planned for the last. A target whose step fails stays in the topology and in PD; the other machines
-// go on.
-func PlanPrune(ctx context.Context, snap *cluster.Snapshot, req PruneRequest) (*PrunePlan, error) {
-	census, err := Settle(ctx, snap, &req)
-	if err != nil {
-		return nil, err
-	}
-
-	asked := &Request{PD: req.PD, Topology: req.Topology, Cluster: req.Cluster}
-	for i := range req.Targets {
-		asked.Targets = append(asked.Targets, Target{StoreID: req.Targets[i].StoreID, Node: req.Targets[i].Node})
-	}
-
-	p := newPlanner(VerbPrune, snap, asked)
-	p.SideBySide, p.Findings = HostsAtOnce, append(p.Findings, p.pd())
-	if running, err := req.PD.Operators(ctx, ""); err == nil { // else PD cancels them itself, some minutes later
-		futile := diagnose.WaitForDead(running, cluster.IndexStores(snap.Stores), snap.ReadAt)
-		p.planCancel(slices.DeleteFunc(futile, func(f diagnose.Futile) bool { return !p.leaving[f.Store] }))
-	}
-
-	all := make([]*pruning, len(req.Targets))
-	judged := make([][]finding.Finding, len(all))
-
-	change.SideBySide(HostsAtOnce, len(all), func(i int) {
-		all[i] = &pruning{PruneRequest: &req, plan: p.Plan, target: &req.Targets[i], census: census}
-		all[i].look(ctx)
-		judged[i] = all[i].judge(ctx, snap)
-	})
-
-	plan := &PrunePlan{Plan: p.Plan, Targets: req.Targets}
-	var late []*cluster.Store
-
-	cleaned := all[:0:0]
-	for i, w := range all {
-		err := change.Err(VerbPrune, judged[i])
-		if err != nil && req.Postpone {
-			plan.Postponed = append(plan.Postponed, Postponed{w.target, err})
-			judged[i] = asWarnings(judged[i])
+		if n.Instance != nil {
+			gone[n.Instance] = true
+			c.divide(gone)
 		} else {
-			cleaned = append(cleaned, w)
+			// The host of a store with a successor is not asked, but can be called destroyed.
+			c.successor = topology.Successor(p.Snap.Stores, n.Store)
+			if p.Removed.CleanOf(n.Store) || c.successor != nil && !p.Destroyed {
+				continue
+			}
+
+			c.divide(nil)
 		}
 
-		p.Findings = append(p.Findings, judged[i]...)
-
-		clean := (err == nil || !req.Postpone) && w.planSteps()
-		if s := snap.Store(w.target.StoreID); s != nil && !clean {
-			late = append(late, s)
-		}
-	}
-
-	for i := range p.Stores {
-		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
-	}
-
-	p.planRemoval(cleaned, late, &req)
-
-	return plan, ctx.Err()
-}
-
-// asWarnings are findings that stop only what they are about.
-func asWarnings(findings []finding.Finding) []finding.Finding {
-	findings = slices.DeleteFunc(slices.Clone(findings), func(f finding.Finding) bool { return f.Result == finding.OK })
-	for i := range findings {
-		findings[i].Result = finding.Warning
-	}
-
-	return findings
-}
-
-// look asks the host about the target.
-func (w *pruning) look(ctx context.Context) {
-	t := w.target
-	if t.Successor != nil {
-		w.err = fmt.Errorf("%s has its address", t.Successor)
-		return
-	}
-
-	h, err := w.Host(ctx, &t.Place)
-	w.loggedIn = err == nil
-	if err == nil && t.Unit == "" {
-		err = w.Find(ctx, h, t)
-	}
-
-	if w.err = err; err != nil {
-		return
-	}
-
-	others := slices.Concat(t.Others, w.dataDirs())
-	if w.seen, w.err = t.Look(ctx, h, Delete, w.Now, t.Exporters, others); w.err == nil && t.StatusAddress != "" {
-		w.status = w.Status(ctx, h, t.StatusAddress)
+		p.Cleanings = append(p.Cleanings, c)
+		p.Targets = append(p.Targets, Target{StoreID: c.id, Node: c.node})
 	}
 }
 
-// planRemoval ends the plan: the topology, then PD's records.
-func (p *planner) planRemoval(all []*pruning, late []*cluster.Store, req *PruneRequest) {
-	all = slices.DeleteFunc(slices.Clone(all), func(w *pruning) bool { return w.target.Node == "" })
-	if req.Topology != "" && len(all) > 0 {
-		var nodes []string
-		for _, w := range all {
-			nodes = append(nodes, w.target.Node)
+// Key is the id of the store, or its node where PD has no record of it.
+func (c *Cleaning) Key() string {
+	if c.id == 0 {
+		return c.node
+	}
+
+	return c.id.String()
+}
+
+// Address is that of the store.
+func (c *Cleaning) Address() string { return c.address }
+
+// name is the node, or the address of a store that the topology does not have.
+func (c *Cleaning) name() string { return cmp.Or(c.node, c.address) }
+
+// divide decides what goes with the store: what no instance needs but those that are gone, as far
+// as that was agreed to.
+func (c *Cleaning) divide(gone map[*topology.Instance]bool) {
+	c.goes = topology.PlanDeletion(c.Inventory, c.Instance, gone, c.Tenants)
+	c.dirs, c.Withheld = nil, nil
+
+	if agreed, ok := c.prune.Agreed.Of(c.Key(), c.ID); ok && agreed.Host == c.login {
+		c.keepTo(agreed.Parts)
+	} else if ok || c.prune.OnlyAgreed {
+		c.keepTo(nil)
+	}
+
+	for _, dir := range c.goes.Deletions {
+		if dir.Why != topology.ExporterDir {
+			c.dirs = append(c.dirs, dir.Path)
+		}
+	}
+}
+
+// keepTo withholds what is not among the parts. Of a directory that is withheld, the parts inside
+// it go.
+func (c *Cleaning) keepTo(parts []string) {
+	dirs, units := c.goes.Deletions, c.goes.ExporterUnits
+	c.goes.Deletions, c.goes.ExporterUnits = nil, nil
+
+	for _, dir := range dirs {
+		if slices.ContainsFunc(parts, func(part string) bool { return within(dir.Path, part) }) {
+			c.goes.Deletions = append(c.goes.Deletions, dir)
+			continue
 		}
 
-		p.Add(change.Step{
-			Kind:   StepRemoveFromTopology,
-			Nodes:  nodes,
-			Undo:   "from the backup that is made beside it",
-			Always: true,
-			Text: fmt.Sprintf("remove %s from %s", cluster.Plural(len(nodes), "node"),
-				change.TopologyName(req.Topology)),
-			Do: func(ctx context.Context) (string, error) {
-				var done []*Place
-				for _, w := range all {
-					if w.left == 0 {
-						done = append(done, &w.target.Place)
-					}
-				}
+		c.Withheld = append(c.Withheld, dir.Path)
 
-				return removeNodes(ctx, req.PD, req.Editor, done)
-			},
+		for _, part := range parts {
+			if within(part, dir.Path) {
+				c.goes.Deletions = append(c.goes.Deletions, topology.Directory{Path: part, Why: dir.Why})
+			}
+		}
+	}
+
+	for _, name := range units {
+		if slices.Contains(parts, name) {
+			c.goes.ExporterUnits = append(c.goes.ExporterUnits, name)
+		} else {
+			c.Withheld = append(c.Withheld, name)
+		}
+	}
+}
+
+// warnKept says what stays on the host.
+func (c *Cleaning) warnKept() {
+	for _, kept := range c.goes.Refused {
+		c.check(finding.Warning, "paths", kept.Reason, "delete by hand what is left of this store there")
+	}
+
+	for _, part := range c.Withheld {
+		c.check(finding.Warning, "paths",
+			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, c.Host),
+			fmt.Sprintf("to delete it as well: ebb prune %s -N %s", c.Cluster, c.name()))
+	}
+}
+
+// Dirs are the directories that go with the store, also those of exporters.
+func (c *Cleaning) Dirs() (paths []string) {
+	for _, dir := range c.goes.Deletions {
+		paths = append(paths, dir.Path)
+	}
+
+	return paths
+}
+
+// Agreements lists what may be deleted with each store. A directory that two of them share goes
+// with the last one, whichever that is.
+func (p *Prune) Agreements(command string) (list []record.Agreement) {
+	parts := make(map[string][]string)
+	for _, c := range p.Cleanings {
+		parts[c.login] = slices.Concat(parts[c.login], c.Dirs(), c.goes.ExporterUnits)
+	}
+
+	for _, c := range p.Cleanings {
+		list = append(list, record.Agreement{
+			Store:   c.Key(),
+			Node:    c.ID,
+			Command: command,
+			Host:    c.login,
+			Parts:   parts[c.login],
+			Actor:   p.Actor,
+			Since:   p.Now().UTC().Truncate(time.Second),
 		})
 	}
 
-	if unclean := append(req.unclean(p.snap.Stores, true), late...); len(unclean) > 0 {
+	return list
+}
+
+// Preview adds to the plan of a scale-in what will stay on the hosts, and logs in to each: a login
+// that is refused is found out now, and not hours later. It returns the hosts that do not answer,
+// which can do so by then.
+func (p *Prune) Preview(ctx context.Context, plan *change.Plan, timeout time.Duration) (silent []string, err error) {
+	eachHost(ctx, p.Cleanings, func(c *Cleaning, ctx context.Context) {
+		h, err := c.connect(ctx)
+		if err == nil {
+			_, err = h.Run(ctx, Command{Argv: []string{"true"}, Timeout: timeout, ReadOnly: true})
+		}
+
+		c.Postponed = err
+	})
+
+	for _, c := range p.Cleanings {
+		switch err := c.Postponed; {
+		case errors.Is(err, sshexec.ErrUnreachable), change.OutcomeUnknown(err):
+			silent = append(silent, c.Host)
+		case err != nil:
+			return nil, fmt.Errorf("%s could not be cleaned afterwards: %w", c.address, err)
+		}
+
+		c.warnKept()
+		plan.Findings = append(plan.Findings, c.checks...)
+	}
+
+	return slices.Compact(silent), nil
+}
+
+// Plan asks PD and the hosts, and plans the cleaning: first the machines, side by side, then the
+// topology, and PD's records last. They are the lock on the door: a TiKV whose record is gone joins
+// the cluster again with its old data. So they stay until the host of every Tombstone store was
+// seen clean, whatever was said about it.
+//
+// A store whose step fails stays in the topology and in PD; the other machines go on.
+func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
+	if err := p.settle(ctx); err != nil {
+		return nil, err
+	}
+
+	plan := newPlanner(VerbPrune, p.Snap, &p.Request)
+	plan.SideBySide, plan.Findings = HostsAtOnce, []finding.Finding{plan.pd()}
+	p.plan = plan
+
+	running, _ := p.PD.Operators(ctx, "") // else PD cancels them itself, some minutes later
+	futile := diagnose.WaitForDead(running, p.census.stores, p.census.readAt)
+	plan.planCancel(slices.DeleteFunc(futile, func(f diagnose.Futile) bool { return !plan.leaving[f.Store] }))
+
+	eachHost(ctx, p.Cleanings, (*Cleaning).judge)
+
+	var forgotten []*deployment
+	var late []*cluster.Store
+
+	for _, c := range p.Cleanings {
+		if p.Postpone {
+			c.postpone()
+		}
+
+		plan.Findings = append(plan.Findings, c.checks...)
+
+		clean := c.Postponed == nil && c.planSteps()
+		if s := p.Snap.Store(c.id); s != nil && !clean {
+			late = append(late, s)
+		}
+
+		if c.Postponed == nil && c.node != "" {
+			forgotten = append(forgotten, &c.deployment)
+		}
+	}
+
+	for i := range plan.Stores {
+		plan.planStopEviction(&plan.Stores[i], UndoRecord{}, false)
+	}
+
+	p.planForgetting(plan, "", forgotten)
+	p.planRecords(late)
+
+	return plan.Plan, ctx.Err()
+}
+
+// postpone lets a refusal stop this store only.
+func (c *Cleaning) postpone() {
+	c.Postponed = change.Err(VerbPrune, slices.Clone(c.checks))
+
+	for i := range c.checks {
+		if f := &c.checks[i]; f.Result != finding.OK {
+			f.Result = finding.Warning
+		}
+	}
+}
+
+// planRecords plans to remove PD's records, or says why they stay. late are the stores of this run
+// whose hosts will not be clean.
+func (p *Prune) planRecords(late []*cluster.Store) {
+	if unclean := append(p.unclean(p.Snap.Stores), late...); len(unclean) > 0 {
 		f := finding.Finding{
 			Name:    "records",
 			Result:  finding.Warning,
 			Stores:  cluster.StoreIDs(unclean),
-			Summary: stayListed(unclean, p.snap.PDVersion),
+			Summary: p.stayListed(unclean),
 		}
 
-		if len(late) > 0 && !req.Destroyed && p.Err() == nil { // a refusal has its own advice
-			prune := strings.TrimSpace("ebb prune " + req.Cluster)
+		if len(late) > 0 && !p.Destroyed && p.plan.Err() == nil { // a refusal has its own advice
 			f.Next = finding.Choose(1,
-				"if the host comes back: "+prune,
-				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed", prune,
-					cluster.Join(cluster.StoreIDs(late), ",")))
+				"if the host comes back: ebb prune "+p.Cluster,
+				fmt.Sprintf("if the machine was destroyed: ebb prune %s -N %s --destroyed",
+					p.Cluster, cluster.Join(cluster.StoreIDs(late), ",")))
 		}
 
-		p.Findings = append(p.Findings, f)
+		p.plan.Findings = append(p.plan.Findings, f)
 
 		return
 	}
 
-	ids := cluster.StoreIDs(cluster.StoresThat(p.snap.Stores, isTombstone))
+	ids := cluster.StoreIDs(cluster.StoresThat(p.Snap.Stores, (*cluster.Store).Gone))
 	slices.Sort(ids)
 
-	p.Add(change.Step{
+	p.plan.Add(change.Step{
 		Kind: StepRemoveTombstone,
 		Done: len(ids) == 0,
-		Text: fmt.Sprintf("remove %s from PD", cluster.StoresText(ids)),
-		Do:   func(ctx context.Context) (string, error) { return "", req.removeRecords(ctx) },
+		Text: "remove " + cluster.StoresText(ids) + " from PD",
+		Do:   p.removeRecords,
 	})
 }
 
-func isTombstone(s *cluster.Store) bool { return s.State == cluster.Tombstone }
-
-// replaced is an error if another store has the address of the place, or advertised, which is what is
-// started there: its data would be in the same directories.
-func (p *Place) replaced(stores cluster.Stores, advertised string) error {
-	for _, s := range stores {
-		its := topology.SameAddress(s.Address, p.Address) ||
-			advertised != "" && topology.SameAddress(s.Address, advertised)
-		if its && !s.Gone() && s.ID != p.StoreID {
-			return fmt.Errorf("%s stays as it is: %s is there by now", p.Address, s)
-		}
-	}
-
-	return nil
-}
-
-// removeNodes takes the nodes of stores out of the topology, but for those where another store is by
-// now.
-func removeNodes(ctx context.Context, pd PD, topo Topology, places []*Place) (string, error) {
-	stores, _, err := pd.Stores(ctx)
+// removeRecords looks again: deleting may have taken hours, and other stores may have become
+// Tombstone since.
+func (p *Prune) removeRecords(ctx context.Context) (string, error) {
+	stores, _, err := p.PD.Stores(ctx)
 	if err != nil {
-		return "", fmt.Errorf("read the stores before the topology is changed: %w", err)
+		return "", fmt.Errorf("read the stores before their records go: %w", err)
 	}
 
-	var nodes []string
-	for _, p := range places {
-		if p.replaced(cluster.IndexStores(stores), "") == nil {
-			nodes = append(nodes, p.Node)
-		}
+	if others := p.unclean(stores); len(others) > 0 {
+		return "", &change.SkipError{Why: p.stayListed(others)}
 	}
 
-	if len(nodes) == 0 {
-		return "", &change.SkipError{Why: "the topology stays as it is: no host is clean, or other stores are there by now"}
-	}
-
-	return topo.RemoveNodes(nodes)
+	return "", p.PD.RemoveTombstones(ctx)
 }
 
-func (r *PruneRequest) removeRecords(ctx context.Context) error {
-	// Deleting may have taken hours: other stores may have become Tombstone since.
-	stores, _, err := r.PD.Stores(ctx)
-	if err != nil {
-		return fmt.Errorf("read the stores before their records go: %w", err)
-	}
-
-	if others := r.unclean(stores, true); len(others) > 0 {
-		return &change.SkipError{Why: stayListed(others, "")}
-	}
-
-	return r.PD.RemoveTombstones(ctx)
-}
-
-// unclean are the Tombstone stores whose hosts were not seen clean, but for the targets that are being
-// cleaned. PD removes the records of all Tombstone stores at once.
-func (r *PruneRequest) unclean(stores []cluster.Store, cleaning bool) []*cluster.Store {
+// unclean are the Tombstone stores whose hosts were not seen clean, but for those of this run. PD
+// removes the records of all Tombstone stores at once.
+func (p *Prune) unclean(stores []cluster.Store) []*cluster.Store {
 	return cluster.StoresThat(stores, func(s *cluster.Store) bool {
-		mine := cleaning && slices.ContainsFunc(r.Targets, func(t PruneTarget) bool { return t.StoreID == s.ID })
-		return isTombstone(s) && !mine && !r.Clean(s)
+		mine := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.id == s.ID })
+		return s.Gone() && !mine && !p.Removed.CleanOf(s)
 	})
 }
 
-// RecordsLeft reports whether PD has records of nothing but stores whose hosts were seen clean. A run
-// that was cut off between the topology and PD leaves such.
-func (r *PruneRequest) RecordsLeft(stores []cluster.Store) bool {
-	return len(cluster.StoresThat(stores, isTombstone)) > 0 && len(r.unclean(stores, false)) == 0
-}
-
-// StayListed says why PD still lists Tombstone stores, and until when; "" if there is no reason.
-func (r *PruneRequest) StayListed(snap *cluster.Snapshot) string {
-	unclean := r.unclean(snap.Stores, false)
-	if len(unclean) == 0 {
-		return ""
+// Records reports whether PD has records that can go, as after a run that was cut off between the
+// topology and PD. Else it says why they stay, if there are any.
+func (p *Prune) Records() (removable bool, stay string) {
+	if unclean := p.unclean(p.Snap.Stores); len(unclean) > 0 {
+		return false, p.stayListed(unclean)
 	}
 
-	return stayListed(unclean, snap.PDVersion)
+	return len(cluster.StoresThat(p.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
 }
 
 // recordsLast is how long PD keeps the record of a Tombstone store after its last heartbeat
 // (gcTombstoneInterval, PD 6.5 to master).
 const recordsLast = 30 * 24 * time.Hour
 
-func stayListed(stores []*cluster.Store, pdVersion string) string {
-	ids := cluster.StoreIDs(stores)
+func (p *Prune) stayListed(stores []*cluster.Store) string {
 	until := ""
 
-	if cluster.ParseRelease(pdVersion).AtLeast(6, 5) {
-		last := slices.MaxFunc(stores, func(a, b *cluster.Store) int {
-			return a.LastHeartbeat.Compare(b.LastHeartbeat)
-		})
-		until = " until " + last.LastHeartbeat.Add(recordsLast).UTC().Format(time.DateOnly)
+	if cluster.ParseRelease(p.Snap.PDVersion).AtLeast(6, 5) {
+		for _, s := range stores {
+			until = max(until, " until "+day(s.LastHeartbeat.Add(recordsLast)))
+		}
 	}
 
-	if len(ids) == 1 {
-		return fmt.Sprintf("%s stays listed as Tombstone%s, so that its old disk cannot join again",
-			cluster.StoresText(ids), until)
-	}
+	text := cluster.Word(len(stores),
+		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
+		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
 
-	return fmt.Sprintf("%s stay listed as Tombstone%s, so that their old disks cannot join again",
-		cluster.StoresText(ids), until)
+	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
 }
 
-// FindInstance asks a host for what PD does not know of a store: its unit and its data. A host on which
-// nothing of it is left has a unit that does not exist. An objection says why its data cannot be found.
-func FindInstance(ctx context.Context, h Host, in *topology.Instance) (objection string, err error) {
-	if in.DeployDir == "" {
-		return "", fmt.Errorf("find %s on its host: %w", in.ID, ErrNoDeployDir)
+// errNoDeployDir is the error for a store that was not deployed as tiup does it.
+var errNoDeployDir = errors.New("PD does not know where it was deployed")
+
+// inspect asks the host about all that is to go. It returns the host if it could log in.
+func (c *Cleaning) inspect(ctx context.Context) (Host, error) {
+	if c.successor != nil {
+		return nil, fmt.Errorf("%s has its address", c.successor)
 	}
 
-	// The scripts of TiKV name the data directory, and so does the configuration of TiFlash.
-	const find = `for f in /etc/systemd/system/*.service "$HOME"/.config/systemd/user/*.service; do
+	h, err := c.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if c.Unit == "" {
+		if err := c.findInstance(ctx, h); err != nil {
+			return h, err
+		}
+	}
+
+	more := slices.Clone(c.goes.ExporterUnits)
+
+	for _, dir := range c.goes.Deletions {
+		if dir.Why == topology.ExporterDir {
+			more = append(more, "+"+dir.Path)
+		}
+	}
+
+	for _, dir := range slices.Concat(c.goes.Others, c.DataDirs) {
+		more = append(more, "="+dir)
+	}
+
+	c.seen, err = c.look(ctx, h, whatGoes, more...)
+
+	return h, err
+}
+
+// findScript prints the unit and the data of the store in the deploy directory $1. The scripts of
+// TiKV name the data directory, and so does the configuration of TiFlash.
+const findScript = `for f in /etc/systemd/system/*.service "$HOME"/.config/systemd/user/*.service; do
   [ ! -f "$f" ] || ! grep '^ExecStart=' "$f" | grep -qF -- "$1/scripts/" || printf 'unit\t%s\n' "${f##*/}"
 done
 for f in "$1"/scripts/run_*.sh; do [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"\{0,1\}\([^" ]*\).*/data\t\1/p' "$f"; done
@@ -503,30 +450,253 @@ for f in "$1"/scripts/run_*.sh; do [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"
 [ ! -d "$1" ] || ls "$1"/scripts/run_*.sh >/dev/null 2>&1 || echo unknown
 echo end`
 
-	out, err := h.Run(ctx, Command{Argv: []string{"sh", "-c", find, "sh", in.DeployDir}, ReadOnly: true})
-	if err != nil {
-		return "", fmt.Errorf("find %s on its host: %w", in.ID, err)
+// findInstance asks the host for what PD does not know of a store outside the topology. A host on
+// which nothing of it is left has a unit that does not exist.
+func (c *Cleaning) findInstance(ctx context.Context, h Host) error {
+	if c.DeployDir == "" {
+		return errNoDeployDir
 	}
 
-	if !strings.HasSuffix(strings.TrimSpace(out), "end") {
-		return "", fmt.Errorf("find %s on its host: the answer is not complete: %q", in.ID, out)
+	find := c.script("", findScript, c.DeployDir)
+	find.ReadOnly = true
+
+	out, err := h.Run(ctx, find)
+	if err != nil || !strings.HasSuffix(out, "end\n") {
+		return cmp.Or(err, fmt.Errorf("find %s on its host: the answer is not complete: %q", c.ID, out))
 	}
 
-	in.Unit = fmt.Sprintf("%s-%d.service", in.Role, in.Ports[0])
+	c.Unit = c.usualUnit()
+
 	for line := range strings.Lines(out) {
 		switch kind, value, _ := strings.Cut(strings.TrimSpace(line), "\t"); kind {
 		case "unit":
-			in.Unit = value
+			c.Unit = value
+
 		case "unknown":
-			objection = fmt.Sprintf("%s has no scripts of tiup, so its data cannot be found", in.DeployDir)
+			c.refuse("paths", c.DeployDir+" has no scripts of tiup, so its data cannot be found", byHand)
+
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {
 				if path.IsAbs(dir) {
-					in.DataDirs = append(in.DataDirs, path.Clean(dir))
+					c.DataDirs = append(c.DataDirs, path.Clean(dir))
 				}
 			}
 		}
 	}
 
-	return objection, nil
+	c.divide(nil)
+
+	return nil
+}
+
+// planSteps plans what is done on the host, and reports whether it is clean then.
+func (c *Cleaning) planSteps() bool {
+	found := c.found()
+
+	if found {
+		for _, name := range append([]string{c.Unit}, c.goes.ExporterUnits...) {
+			c.planUnit(name)
+		}
+
+		for _, dir := range c.goes.Deletions {
+			c.planDir(dir)
+		}
+	}
+
+	// An old TiKV could start with data that stays.
+	clean := found && c.Withheld == nil && !slices.ContainsFunc(c.goes.Refused, func(kept topology.Refusal) bool {
+		return kept.Why == topology.DataDir && c.seen.dirs[kept.Path].data
+	})
+
+	destroyed := c.prune.Destroyed && !found
+	s := change.Step{Kind: StepCleanLater}
+
+	switch {
+	case clean:
+		s.Kind, s.Text = StepCleaned, "note that "+c.name()+" is clean"
+
+	case destroyed:
+		s.Text = "note that the machine of " + c.name() + " was destroyed; ebb asks no more about it"
+
+	default:
+		s.Text = fmt.Sprintf("note that %s on %s is still to be cleaned", c.name(), c.login)
+		s.Done = !found && c.node == "" && c.Removed.Of(c.id).ID != 0
+	}
+
+	c.add(s, func(ctx context.Context) error {
+		err := c.note(ctx, record.Host{Clean: clean, Destroyed: destroyed, BegunOn: c.begunOn})
+		if err == nil && clean {
+			err = record.EndAgreement(ctx, c.Record, c.Key())
+		}
+
+		c.finished = err == nil // no step of a host is made after one that has failed
+
+		return err
+	})
+
+	return clean
+}
+
+// add plans a step for the host. The steps of one machine are made one after the other.
+func (c *Cleaning) add(s change.Step, do func(context.Context) error) {
+	s.StoreID, s.Host = c.id, c.login
+	s.Group, s.Aside = "host "+c.login, true
+	s.Do = func(ctx context.Context) (string, error) { return "", do(ctx) }
+
+	c.prune.plan.Add(s)
+}
+
+// addCommand plans a command on the host.
+func (c *Cleaning) addCommand(s change.Step, command Command) {
+	c.add(s, func(ctx context.Context) error {
+		if err := c.begin(ctx); err != nil {
+			return err
+		}
+
+		if _, err := c.host.Run(ctx, command); err != nil {
+			return fmt.Errorf("%s: %w", s.Text, err)
+		}
+
+		return nil
+	})
+}
+
+// begin comes before the first step on the host. It takes the census again, and notes the machine:
+// a later run that finds nothing then knows whether this was the right one.
+func (c *Cleaning) begin(ctx context.Context) error {
+	if c.host != nil {
+		return nil
+	}
+
+	now := c.prune.count(ctx, c.readStores(ctx))
+
+	err := cmp.Or(
+		change.Err(VerbPrune, []finding.Finding{c.drained(ctx, now)}),
+		c.taken(now.stores, c.seen.value("started")))
+	if err != nil {
+		return err
+	}
+
+	h, err := c.connect(ctx)
+
+	if machine := c.seen.value("machine"); err == nil && c.id != 0 && c.begunOn != machine {
+		c.begunOn = machine
+		err = c.note(ctx, record.Host{BegunOn: machine})
+	}
+
+	if err == nil {
+		c.host = h
+	}
+
+	return err
+}
+
+// removeUnit disables the unit $1, and removes its file. Only root, or the login user itself, can
+// put a link there. A mask is one.
+const removeUnit = `[ -L "$units/$1" ] || [ ! -e "$units/$1" ] || ctl disable -- "$1" || exit
+rm -f -- "$units/$1" && ctl daemon-reload`
+
+func (c *Cleaning) planUnit(name string) {
+	u, file := c.seen.units[name], path.Join(c.seen.value("units"), name)
+
+	c.addCommand(change.Step{
+		Kind: StepStopUnit,
+		Unit: name,
+		Done: !u.active(),
+		Text: "stop " + name + " on " + c.login,
+	}, c.script("stop "+name, stopUnit, name, stopSeconds))
+
+	if name == c.Unit {
+		c.add(change.Step{
+			Kind: StepVerifyStopped,
+			Unit: name,
+			Text: "verify that no process uses the directories of " + c.name() + " and that nothing listens on its ports",
+		}, c.verifyStopped)
+	}
+
+	c.addCommand(change.Step{
+		Kind: StepRemoveUnitFile,
+		Unit: name,
+		Path: file,
+		Done: !u.exists() || u["FragmentPath"] == "",
+		Text: "disable it, and remove its unit file " + file,
+	}, c.script("", removeUnit, name))
+}
+
+// verifyStopped waits half a minute for the processes and ports of the store to go.
+func (c *Cleaning) verifyStopped(ctx context.Context) error {
+	err := c.begin(ctx)
+
+	for seconds := 30; err == nil; seconds-- {
+		now, failed := c.look(ctx, c.host, whatRuns)
+		if failed != nil {
+			return failed
+		}
+
+		switch running, _ := now.running(); {
+		case running == "":
+			return nil
+		case seconds == 0:
+			return fmt.Errorf("verify that %s has stopped: it has not: %s", c.name(), running)
+		}
+
+		err = c.Sleep(ctx, time.Second)
+	}
+
+	return err
+}
+
+func (c *Cleaning) planDir(dir topology.Directory) {
+	seen := c.seen.dirs[dir.Path]
+	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, c.login, dir.Path, cluster.FormatBytes(seen.bytes))
+	s := change.Step{Kind: StepDelete, Path: dir.Path, Bytes: seen.bytes, Done: !seen.exists, Text: "delete " + at}
+
+	switch {
+	case s.Done:
+
+	case c.prune.KeepData:
+		s.Kind, s.To = StepRename, dir.Path+".ebb-"+c.Snap.ReadAt.UTC().Format("20060102T150405")
+		s.Text = "rename " + at + " to " + s.To
+
+	case slices.Contains(c.seen.said["mount"], dir.Path):
+		s.Kind, s.Text = StepEmpty, "delete everything in "+at+", which is a mount point"
+	}
+
+	c.addCommand(s, removal(s.Kind, s.Path, s.To))
+}
+
+// removal deletes a directory, or what is in it, or renames it. The command stays on one file system and
+// follows no symbolic link: whoever owns a directory above could put one there at any moment, and root
+// must not follow it. So it changes into the directory, and compares where that leads: the kernel names
+// the working directory without symbolic links. What follows acts on names in there. A bind mount of the
+// same file system would be followed, as rm and find tell file systems by their device. And a
+// disk that is to be emptied must still be mounted.
+func removal(kind change.Kind, dir, to string) Command {
+	const enter = `mounted=$(while read -r _ _ _ _ at _; do
+  case $at in "$6" | "$6"/*) printf '%s\n' "$at" ;; esac
+done </proc/self/mountinfo) || exit
+[ "$(printf %s "$mounted" | uniq)" = "$4" ] || { echo "the mounts at $1 have changed" >&2; exit 1; }
+cd -P -- "$2" || exit
+[ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "a symbolic link is on the way to $2 now" >&2; exit 1; }
+[ ! -L "./$3" ] || { echo "$1 is a symbolic link now" >&2; exit 1; }
+`
+
+	script := map[change.Kind]string{
+		StepDelete: `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
+		StepEmpty:  `find . -xdev -mindepth 1 -delete`,
+		StepRename: `[ ! -e "./$5" ] && [ ! -L "./$5" ] && mv -T -- "./$3" "./$5"`,
+	}[kind]
+
+	parent, name, mount := path.Dir(dir), path.Base(dir), ""
+	if kind == StepEmpty {
+		parent, name, mount = dir, ".", escapeMount.Replace(dir)
+	}
+
+	return Command{
+		Argv: []string{
+			"sh", "-c", enter + script, "sh", dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir),
+		},
+		Timeout: 6 * time.Hour, // terabytes on a slow disk
+		Doing:   fmt.Sprintf("%s %s", kind, dir),
+	}
 }

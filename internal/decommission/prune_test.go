@@ -4,496 +4,207 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"ebb/internal/change"
 	"ebb/internal/cluster"
-	"ebb/internal/finding"
+	"ebb/internal/record"
 	"ebb/topology"
 )
 
-// pruneBench is a cluster in which store 4 is Tombstone, no Region names it, and its host answers.
-type pruneBench struct {
-	*fakePD
-	t         *testing.T
-	stats     *cluster.RegionStats
-	count     func() *cluster.RegionStats // in place of stats, when set
-	operators []cluster.Operator
-	host      *fakeHost
-	topo      fakeTopology
-	target    PruneTarget
-	req       PruneRequest
-	noted     []bool // whether the host was clean
-	waited    time.Duration
+// pruning is a bench on which store 4 is Tombstone, and no Region names it.
+type pruning struct {
+	*bench
+	Prune
+	status *StoreStatus
 }
 
-func place4() Place {
-	return Place{
-		StoreID: 4, Address: "10.0.0.4:20160", Node: "10.0.0.4:20160", Host: "10.0.0.4:22",
-		Listen: []string{"10.0.0.4"}, Ports: []int{20160, 20180},
-		Unit: tikvUnit, DeployDir: tikvRoot, Dirs: []Dir{{tikvData, "data"}, {tikvRoot, "deploy"}},
-	}
+func newPruning(b *bench) *pruning {
+	p := &pruning{bench: b}
+	p.Site, p.Status = b.site, func(context.Context, Host, string) *StoreStatus { return p.status }
+
+	b.regions = []cluster.Region{region(1, 1, 2, 3), region(2, 1, 2, 3), region(3, 1, 2, 3)}
+	tombstone(b.store)
+
+	return p
 }
 
-func newPruneBench(t *testing.T, writes ...string) *pruneBench {
-	b := &pruneBench{
-		t: t, fakePD: newFakePD(t, snapshot(tikv(1), tikv(2), tikv(3), tikv(4, tombstone)), writes...),
-		host: newFakeHost(t),
-		stats: &cluster.RegionStats{
-			Regions: 10, PeerCount: map[cluster.StoreID]int{1: 10, 2: 10, 3: 10},
-			LeaderCount: map[cluster.StoreID]int{1: 4, 2: 3, 3: 3},
-		},
-		target: PruneTarget{Place: place4(), Instance: &topology.Instance{DataDirs: []string{tikvData}}},
+func (p *pruning) prune() (ended, said string) {
+	p.Cleanings = nil
+	p.Select(p.nodes(4))
+
+	plan, err := p.Plan(p.Context())
+	if err != nil || p.did != nil {
+		p.Fatalf("the plan has done %q: %v", p.did, err)
 	}
 
-	b.req = PruneRequest{
-		PD: b, Editor: &b.topo, Topology: "topology.yaml", Cluster: "prod", Now: now, Say: func(string) {},
-		Host:        func(context.Context, *Place) (Host, error) { return b.host, nil },
-		Unreachable: func(err error) bool { return errors.Is(err, errDown) },
-		Note: func(_ context.Context, _ *PruneTarget, clean bool) error {
-			b.noted = append(b.noted, clean)
-			return nil
-		},
-		Sleep: func(_ context.Context, d time.Duration) error { b.waited += d; return nil },
-		Clean: func(*cluster.Store) bool { return false },
-	}
+	ended, said = p.run(p.Context(), plan)
 
-	return b
+	return ended, fmt.Sprintln(said, "after", p.clock.Sub(now))
 }
 
-var errDown = errors.New("connection refused")
+// successor gives the address of store 4 to another one.
+func (p *pruning) successor() { p.stores[6].Address = tikvAddress }
 
-func (b *pruneBench) Operators(context.Context, string) ([]cluster.Operator, error) {
-	return b.operators, nil
-}
-func (b *pruneBench) Stores(context.Context) ([]cluster.Store, time.Time, error) {
-	return b.snap.Stores, now, nil
-}
-func (b *pruneBench) RegionStats(context.Context) (*cluster.RegionStats, error) {
-	if b.count != nil {
-		return b.count(), nil
-	}
+// unrecorded lets PD lose its record of store 4.
+func (p *pruning) unrecorded() { p.stores[3] = tikv(8) }
 
-	return b.stats, nil
-}
-func (b *pruneBench) RemoveTombstones(context.Context) error { return b.write("remove-tombstone") }
+const (
+	stopping = "stop, remove, "
+	onHost   = stopping + "delete " + tikvData + ", delete " + tikvRoot
+	pruned   = onHost + ", topology, records"
+)
 
-func (b *pruneBench) plan() *PrunePlan {
-	b.t.Helper()
-	b.req.Targets = []PruneTarget{b.target}
-	plan, err := PlanPrune(b.t.Context(), b.snap, b.req)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+// Nothing is deleted before PD, the Regions and the process agree that the store has left.
+func TestPruneWantsTheStoreDrained(t *testing.T) {
+	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
+		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
+		{"still Offline", func(p *pruning) { offline(p.store) }, refused, "", "ebb watch prod"},
+		{"a Region names it", func(p *pruning) { p.regions[0] = region(1, 1, 2, 4) }, refused, "", "still has a peer"},
+		{"PD counts a peer", func(p *pruning) { p.peers[4] = 1 }, refused, "", "during this check"},
+		{"a peer comes after the plan", func(p *pruning) { p.between = func() { p.peers[4] = 1 } }, stopped, "", "drained"},
+		{"PD has an old count in its record", func(p *pruning) { p.store.RegionCount = 1 }, done, pruned, ""},
+		{"PD knows no Region", func(p *pruning) { p.regions = nil }, cannotTell, "", "cache can be empty"},
+		{"PD lacks some Regions", func(p *pruning) { p.fail["gap"] = errLost }, cannotTell, "", "could not count"},
 
-	return plan
-}
+		{"Tombstone a moment ago", func(p *pruning) {
+			p.store.LastHeartbeat = now.Add(-4 * time.Second)
+		}, done, pruned, "after 10s"},
+		{"it goes on sending heartbeats", func(p *pruning) {
+			p.store.LastHeartbeat = now
+			p.events[10*time.Second] = func() { p.store.LastHeartbeat = p.clock }
+		}, refused, "", "received a heartbeat"},
 
-// prune plans and makes the plan.
-func (b *pruneBench) prune() error {
-	b.t.Helper()
-	_, err := b.plan().Run(b.t.Context(), new(fakeRecord).Begin, nil)
-	return err
-}
+		{"PD's leader is new", func(p *pruning) { p.unled = []int{3, 1, 0} }, done, pruned, "after 2m10s"},
+		{"a Region has no leader for good", func(p *pruning) { p.unled = []int{1} }, done, pruned, "after 1m5s"},
+		{"PD's leader changes again", func(p *pruning) { p.unled = []int{1, 3} }, cannotTell, "", "can be new"},
+		{"it changes after the plan", func(p *pruning) { p.unled = []int{0, 3} }, stopped, "", "can be new"},
 
-func (b *pruneBench) wantGone() {
-	b.t.Helper()
+		{"its process holds Regions", func(p *pruning) { p.status = &StoreStatus{Regions: 70} }, refused, "", "70 Regions"},
+		{"it runs, and its status port is silent", func(p *pruning) { p.listens = true }, cannotTell, "", "still runs"},
 
-	if b.host.unit.Exists() || len(b.host.dirs) > 0 || !slices.Contains(b.topo.removed, "10.0.0.4:20160") {
-		b.t.Errorf("left: %+v, %v; removed from the topology: %q", b.host.unit, b.host.dirs, b.topo.removed)
-	}
-}
-
-var pruneSteps = []string{"stop " + tikvUnit, "remove " + tikvUnit, "delete " + tikvData, "delete " + tikvRoot}
-
-func TestPrune(t *testing.T) {
-	b := newPruneBench(t, "unevict 4", "remove-tombstone")
-	b.snap.EvictLeader = []cluster.StoreID{4} // PD would keep that
-	plan := b.plan()
-	if err := plan.Err(); err != nil || len(b.host.did) > 0 {
-		t.Fatalf("%v: %+v; done: %q", err, plan.Findings, b.host.did)
-	}
-
-	if err := b.prune(); err != nil || !slices.Equal(b.host.did, pruneSteps) {
-		t.Errorf("%v; on the host: %q", err, b.host.did)
-	}
-
-	b.wantGone()
+		{"PD has no record", (*pruning).unrecorded, done, onHost + ", topology", ""},
+		{"no record, and a peer on an unknown store", func(p *pruning) {
+			p.unrecorded()
+			p.peers[4] = 1
+		}, refused, "", "does not know either"},
+	})
 }
 
-// Stopped at every point, the second run ends in the same state and deletes nothing that the first plan did
-// not list.
+// Nothing is deleted that can be of another store, instance or cluster.
+func TestPruneWantsItsOwn(t *testing.T) {
+	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
+		{"the unit runs something else", func(p *pruning) { p.unit["ExecStart"] = "/other" }, refused, "", "whose unit"},
+		{"the unit file is elsewhere", func(p *pruning) { p.unit["FragmentPath"] = "/lib/x" }, refused, "", "whose unit"},
+		{"a stray process", func(p *pruning) {
+			p.unit["ActiveState"], p.process = "inactive", tikvData
+		}, refused, "", "a process uses"},
+		{"a stray listener", func(p *pruning) {
+			p.unit["ActiveState"], p.listens = "inactive", true
+		}, refused, "", "something listens"},
+		{"a process survives the stop", func(p *pruning) { p.process = tikvData }, stopped, "stop", "process 42"},
+		{"another process has its status port", func(p *pruning) {
+			p.status = &StoreStatus{DataDir: "/data/tikv-20161"}
+		}, refused, "", "none of its directories"},
+
+		{"a link", func(p *pruning) { p.links[tikvData] = "/home/x" }, refused, "", "symbolic link"},
+		{"a mount below", func(p *pruning) { p.more = []string{"mount " + tikvData + "/raft"} }, refused, "", "unmount"},
+		{"a mount point cannot be renamed", func(p *pruning) {
+			p.KeepData, p.more = true, []string{"mount " + tikvData}
+		}, refused, "", "cannot be renamed"},
+		{"the link of a neighbour leads into it", func(p *pruning) {
+			p.Tenants = []*topology.Topology{p.parse("pd_servers: [{host: 10.0.0.4}]")}
+			p.links["/data/pd-2379"] = tikvData + "/db"
+		}, refused, "", "an instance that remains"},
+		{"the other clusters are not known", func(p *pruning) { p.TenantsErr = errLost }, refused, "", "whose data"},
+
+		{"another store is started there", func(p *pruning) { p.started = p.stores[2].Address }, refused, "", "store 3"},
+		{"a new store comes after the plan", func(p *pruning) { p.between = p.successor }, stopped, "", "there by now"},
+		{"a new store comes while it deletes", func(p *pruning) {
+			p.after["delete "+tikvRoot] = p.successor
+		}, done, onHost + ", records", ""},
+		{"it is of another cluster by now", func(p *pruning) { p.pds = "10.9.0.1:2379" }, refused, "", "a PD that"},
+		{"its data is older than the cluster", func(p *pruning) {
+			p.unrecorded()
+			p.Snap.Members.ClusterID = uint64(now.Unix()) << 32
+		}, refused, "", "another cluster's"},
+
+		{"its disk is not mounted", func(p *pruning) { p.dirs[tikvData] = 0 }, refused, "", "mount the disk"},
+		{"the same after a new installation", func(p *pruning) {
+			p.unit, p.dirs, p.more = noUnit(), nil, []string{"disk /dev/sdb"}
+		}, refused, "", "/dev/sdb"},
+	})
+}
+
+// PD's records stay until the disk of every Tombstone store was seen clean.
+func TestPruneKeepsTheRecords(t *testing.T) {
+	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
+		{"its host is down", (*pruning).down, cannotTell, "", "--skip-unreachable"},
+		{"down, and skipped", func(p *pruning) { p.down(); p.SkipUnreachable = true }, done, "topology", "stays listed"},
+		{"down, and destroyed", func(p *pruning) { p.down(); p.Destroyed = true }, done, "topology", "stays listed"},
+		{"down, and postponed", func(p *pruning) { p.down(); p.Postpone = true }, done, "", "could not inspect"},
+		{"a refused login is not skipped", func(p *pruning) {
+			p.login, p.SkipUnreachable = errors.New("no key"), true
+		}, cannotTell, "", "repair the login"},
+		{"another machine has its address", func(p *pruning) {
+			p.unit, p.dirs, p.started = noUnit(), nil, ""
+		}, done, "topology", "nothing of store 4"},
+		{"the machine cannot be noted", func(p *pruning) { p.fail["note"] = errLost }, stopped, "", ""},
+
+		{"another store is Tombstone", func(p *pruning) { tombstone(&p.stores[6]) }, done, onHost + ", topology", "store 7"},
+		{"it becomes Tombstone meanwhile", func(p *pruning) {
+			p.after["stop"] = func() { tombstone(&p.stores[6]) }
+		}, done, onHost + ", topology", ""},
+		{"its host was seen clean", func(p *pruning) {
+			tombstone(&p.stores[6])
+			p.Removed["7"] = record.Host{ID: 7, Clean: true, Since: now}
+		}, done, pruned, ""},
+
+		{"a neighbour needs the data directory", func(p *pruning) {
+			p.Tenants = []*topology.Topology{p.parse("pd_servers: [{host: 10.0.0.4, data_dir: " + tikvData + "/pd}]")}
+		}, done, stopping + "delete " + tikvRoot + ", topology", "stays listed"},
+		{"a directory was not agreed to", func(p *pruning) {
+			p.Agreed = record.Agreements{"4": {Host: "10.0.0.4:22", Parts: []string{tikvData}}}
+		}, done, stopping + "delete " + tikvData + ", topology", "not on the list"},
+		{"the list is of another host", func(p *pruning) {
+			p.Agreed = record.Agreements{"4": {Host: "10.0.0.9:22", Parts: []string{tikvData}}}
+		}, done, stopping + "topology", "not on the list"},
+		{"there is no list", func(p *pruning) { p.OnlyAgreed = true }, done, stopping + "topology", "not on the list"},
+	})
+}
+
+func TestPruneTidiesUp(t *testing.T) {
+	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
+		{"--keep-data", func(p *pruning) {
+			p.KeepData = true
+		}, done, stopping + "rename " + tikvData + ", rename " + tikvRoot + ", topology, records", ""},
+		{"PD would keep evict-leader", func(p *pruning) {
+			p.Snap.EvictLeader = []cluster.StoreID{4}
+		}, done, onHost + ", unevict, topology, records", ""},
+		{"an operator waits for the store", func(p *pruning) {
+			p.operators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
+		}, done, "cancel, " + pruned, ""},
+		{"the processes of exporters are not the store's", func(p *pruning) {
+			p.Inventory = p.parse("tikv_servers: [{host: 10.0.0.4}]")
+			p.unit["ActiveState"], p.process = "inactive", "tee /deploy/monitor-9100/log/node_exporter.log"
+		}, done, "remove, remove, remove, delete " + tikvData + ", delete " + tikvRoot + ", topology, records", ""},
+	})
+}
+
+// A store whose step fails stays in the topology and in PD, and the next run does the rest.
 func TestPruneGoesOn(t *testing.T) {
-	for _, at := range pruneSteps {
-		b := newPruneBench(t, "remove-tombstone")
-		b.host.fail[at] = errLost
-		if err := b.prune(); err == nil || len(b.topo.removed) != 0 || len(b.made) != 0 {
-			t.Fatalf("%s: %v, topology %q, PD %q", at, err, b.topo.removed, b.made)
+	for _, at := range []string{"stop", "remove", "delete " + tikvData, "delete " + tikvRoot} {
+		p := newPruning(newBench(t))
+		p.fail[at] = errLost
+
+		if ended, said := p.prune(); ended != stopped || p.did[len(p.did)-1] != at {
+			t.Errorf("%s: %s after %q: %s", at, ended, p.did, said)
 		}
 
-		b.host.fail = nil
-		if err := b.prune(); err != nil {
-			t.Fatalf("%s: second run: %v", at, err)
+		p.fail, p.did = nil, nil
+
+		if ended, said := p.prune(); ended != done || p.unit.exists() || len(p.dirs) > 0 || p.did[len(p.did)-1] != "records" {
+			t.Errorf("%s, second run: %s after %q: %s", at, ended, p.did, said)
 		}
-
-		b.wantGone()
-	}
-}
-
-// Interrupted after any of its steps, prune says what it has done, and the next run does the rest.
-func TestPruneInterrupted(t *testing.T) {
-	steps := len(newPruneBench(t).plan().Steps)
-	for after := 1; after < steps; after++ {
-		b := newPruneBench(t, "remove-tombstone")
-		ctx, cancel := context.WithCancel(t.Context())
-		told := 0
-
-		_, err := b.plan().Run(ctx, new(fakeRecord).Begin, func(change.Outcome) {
-			if told++; told == after {
-				cancel()
-			}
-		})
-
-		want := fmt.Sprintf("prune: %d of %d steps made, %d left: interrupted", after, steps, steps-after)
-		if told != steps || err == nil || err.Error() != want {
-			t.Errorf("%d of %d steps were told of; error %q, want %q", told, steps, err, want)
-		}
-
-		if err := b.prune(); err != nil {
-			t.Errorf("second run: %v", err)
-		}
-
-		b.wantGone()
-	}
-}
-
-func TestPruneRefuses(t *testing.T) {
-	for _, tt := range []struct {
-		name   string
-		change func(*pruneBench)
-		check  string
-		want   finding.Result
-	}{
-		{"the store is still Offline", func(b *pruneBench) { offline(&b.snap.Stores[3]) }, "drained", finding.Problem},
-		{
-			"Regions still name it",
-			func(b *pruneBench) { b.regions = map[cluster.StoreID][]cluster.Region{4: {{ID: 9}}} },
-			"drained",
-			finding.Problem,
-		},
-		{"PD counts peers on it", func(b *pruneBench) { b.stats.PeerCount[4] = 1 }, "drained", finding.Problem},
-		{
-			"it sends heartbeats",
-			func(b *pruneBench) { b.snap.Stores[3].LastHeartbeat = now.Add(-3 * time.Second) },
-			"drained",
-			finding.Problem,
-		},
-		{"PD's leader is fresh", func(b *pruneBench) { // and changes again
-			b.count = func() *cluster.RegionStats {
-				b.stats.LeaderCount[1]--
-				return &cluster.RegionStats{
-					Regions: 10, LeaderCount: map[cluster.StoreID]int{1: b.stats.LeaderCount[1]},
-				}
-			}
-		}, "drained", finding.Unknown},
-		{"PD knows of no Region", func(b *pruneBench) { b.stats = &cluster.RegionStats{} }, "drained", finding.Unknown},
-		{
-			"a unit of that name runs something else",
-			func(b *pruneBench) { b.host.unit.ExecStart = "/other/scripts/run_tikv.sh" },
-			"identity",
-			finding.Problem,
-		},
-		{
-			"its unit does not say what it runs",
-			func(b *pruneBench) { b.host.unit.ExecStart = "" },
-			"identity",
-			finding.Problem,
-		},
-		{
-			"the unit file lies elsewhere",
-			func(b *pruneBench) { b.host.unit.FragmentPath = "/usr/lib/systemd/system/" + tikvUnit },
-			"identity",
-			finding.Problem,
-		},
-		{"a stray process uses the data", func(b *pruneBench) {
-			b.host.unit.Active, b.host.process = "inactive", "tikv-server --data-dir "+tikvData
-		}, "identity", finding.Problem},
-		{
-			"something listens on its ports",
-			func(b *pruneBench) { b.host.unit.Active, b.host.listens = "inactive", true },
-			"identity",
-			finding.Problem,
-		},
-		{
-			"the data directory is a link",
-			func(b *pruneBench) { b.host.links[tikvData] = "/home/x" },
-			"paths",
-			finding.Problem,
-		},
-		{
-			"something is mounted below",
-			func(b *pruneBench) { b.host.mounts = append(b.host.mounts, tikvData+"/raft") },
-			"paths",
-			finding.Problem,
-		},
-		{"another instance's link leads into it", func(b *pruneBench) {
-			b.target.Others, b.host.links["/data2"] = []string{"/data2"}, tikvData+"/db"
-		}, "paths", finding.Problem},
-		{
-			"another store is at its address",
-			func(b *pruneBench) { b.target.Objections = []string{"PD also has store 9 at its address"} },
-			"paths",
-			finding.Problem,
-		},
-		{
-			"another store is there under another name of the machine",
-			func(b *pruneBench) { b.host.started[0] = b.snap.Stores[2].Address },
-			"identity",
-			finding.Problem,
-		},
-		{"its disk is not mounted after a new installation", func(b *pruneBench) {
-			b.host.unit, b.host.dirs, b.host.disk = Unit{Load: "not-found", Active: "inactive"}, nil, "/dev/sdb"
-		}, "paths", finding.Problem},
-		{"its data is older than the cluster, which has no record of it", func(b *pruneBench) {
-			b.snap.Members.ClusterID, b.snap.Stores, b.target.StoreID = uint64(now.Add(-time.Hour).Unix())<<32, b.snap.Stores[:3], 0
-		}, "identity", finding.Problem},
-		{"its disk is not mounted", func(b *pruneBench) { b.host.dirs[tikvData] = 0 }, "paths", finding.Problem},
-		{
-			"the machine belongs to another cluster by now",
-			func(b *pruneBench) { b.host.started[1] = "10.9.0.1:2379" },
-			"identity",
-			finding.Problem,
-		},
-		{
-			"its process holds Regions",
-			func(b *pruneBench) { b.status(&StoreStatus{DataDir: tikvData, Leaders: 23, Regions: 70}) },
-			"drained",
-			finding.Problem,
-		},
-		{
-			"the process at its status port is another",
-			func(b *pruneBench) { b.status(&StoreStatus{DataDir: "/data/tikv-20161"}) },
-			"identity",
-			finding.Problem,
-		},
-		{
-			"it runs, and its status port does not answer",
-			func(b *pruneBench) { b.host.listens = true; b.status(nil) },
-			"drained",
-			finding.Unknown,
-		},
-		{"its host is down", func(b *pruneBench) { b.login(errDown) }, "host", finding.Unknown},
-		{
-			"its host refuses the login, which is not skipped",
-			func(b *pruneBench) { b.req.SkipUnreachable = true; b.login(errors.New("no key")) },
-			"host",
-			finding.Unknown,
-		},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			b := newPruneBench(t)
-			tt.change(b)
-			plan := b.plan()
-
-			found := slices.ContainsFunc(plan.Findings, func(f finding.Finding) bool {
-				return f.Name == tt.check &&
-					f.Result == tt.want
-			})
-
-			if got := finding.Verdict(plan.Findings); got != tt.want || !found {
-				t.Errorf("verdict %v, want %v by %s: %+v", got, tt.want, tt.check, plan.Findings)
-			}
-		})
-	}
-}
-
-// status is the answer of the store's process.
-func (b *pruneBench) status(s *StoreStatus) {
-	b.target.StatusAddress = "10.0.0.4:20180"
-	b.req.Status = func(context.Context, Host, string) *StoreStatus { return s }
-}
-
-func (b *pruneBench) login(err error) {
-	b.req.Host = func(context.Context, *Place) (Host, error) { return nil, err }
-}
-
-// Operators that need the store would wait for ten minutes, and keep others from running.
-func TestPruneCancelsOperators(t *testing.T) {
-	b := newPruneBench(t, "cancel-operator 7", "remove-tombstone")
-	b.operators = []cluster.Operator{{RegionID: 7, Steps: []string{"add learner peer 5 on store 4"}}}
-	if err := b.prune(); err != nil {
-		t.Error(err)
-	}
-}
-
-// What holds when the plan is made may not hold when it is carried out. Deleting can take hours.
-func TestPruneLooksAgain(t *testing.T) {
-	successor := func(b *pruneBench) {
-		s := tikv(9)
-		s.Address = b.target.Address
-		b.snap.Stores = append(slices.Clone(b.snap.Stores), s)
-	}
-
-	for name, change := range map[string]func(*pruneBench){
-		"a Region has a peer there": func(b *pruneBench) { b.stats.PeerCount[4] = 1 },
-		"a new store is there":      successor,
-	} {
-		b := newPruneBench(t)
-		plan := b.plan()
-		change(b)
-
-		if _, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil); err == nil || len(b.host.did) > 0 ||
-			len(b.topo.removed) > 0 {
-			t.Errorf("%s: %v; changed: %q, topology %q", name, err, b.host.did, b.topo.removed)
-		}
-	}
-
-	b := newPruneBench(t, "remove-tombstone")
-	b.host.after[pruneSteps[3]] = func() { successor(b) }
-	if err := b.prune(); err != nil || len(b.topo.removed) > 0 {
-		t.Errorf("a new store has come meanwhile: %v; topology %q", err, b.topo.removed)
-	}
-}
-
-// What is missing of a host keeps PD's record of its store, whatever was said about it.
-func TestPruneUnreachable(t *testing.T) {
-	for _, node := range []string{"10.0.0.4:20160", ""} { // "": left by an earlier run
-		b := newPruneBench(t)
-		b.login(errDown)
-
-		b.target.Node, b.req.SkipUnreachable = node, node != ""
-		if err := b.prune(); err != nil || !slices.Equal(b.noted, []bool{false}) ||
-			strings.Join(b.topo.removed, "") != node {
-			t.Errorf("%v; noted %v, removed from the topology %q", err, b.noted, b.topo.removed)
-		}
-	}
-}
-
-// PD has lost the record of a node: its host is cleaned when no Region can have a peer on it.
-func TestPruneWithoutARecord(t *testing.T) {
-	b := newPruneBench(t)
-	b.target.StoreID, b.snap.Stores = 0, b.snap.Stores[:3]
-	b.stats.PeerCount[4] = 1
-	if got := finding.Verdict(b.plan().Findings); got != finding.Problem {
-		t.Errorf("verdict %v while a Region names an unknown store", got)
-	}
-
-	delete(b.stats.PeerCount, 4)
-
-	if err := b.prune(); err != nil {
-		t.Error(err)
-	}
-
-	b.wantGone()
-}
-
-func TestPruneKeepsData(t *testing.T) {
-	b := newPruneBench(t, "remove-tombstone")
-	b.req.KeepData = true
-	if err := b.prune(); err != nil ||
-		!strings.HasPrefix(b.host.did[2], "rename /data/tikv-20160 to /data/tikv-20160.ebb-") ||
-		strings.Contains(fmt.Sprint(b.host.did), "delete") {
-		t.Errorf("%v; on the host: %q", err, b.host.did)
-	}
-}
-
-// PD removes all Tombstone records at once, so a record of another store keeps them all, unless its host was
-// seen clean. So does data that has to stay: an old TiKV could start with it.
-func TestPruneKeepsRecords(t *testing.T) {
-	b := newPruneBench(t)
-	b.snap.Stores = append(b.snap.Stores, tikv(9, tombstone))
-	if err := b.prune(); err != nil {
-		t.Error(err)
-	}
-
-	b.req.Clean = func(s *cluster.Store) bool { return s.ID == 9 }
-	if steps := b.plan().Steps; steps[len(steps)-1].Kind != StepRemoveTombstone {
-		t.Error("a record that an earlier run left still keeps the others")
-	}
-
-	b = newPruneBench(t)
-	b.target.Dirs, b.target.Kept = b.target.Dirs[1:], []KeptDir{{Path: tikvData, Data: true, Reason: "PD uses it"}}
-	if err := b.prune(); err != nil || slices.Contains(b.noted, true) || b.host.dirs[tikvData] == 0 {
-		t.Errorf("%v; noted as clean: %v; left: %v", err, b.noted, b.host.dirs)
-	}
-}
-
-// What PD says may be too new to judge: it is looked at again after a while.
-func TestSettle(t *testing.T) {
-	for _, tt := range []struct {
-		name       string
-		leaderless []int         // at each look
-		heartbeat  time.Duration // its age
-		waited     time.Duration
-		want       int
-	}{
-		{"nothing is new", []int{0}, time.Minute, 0, 0},
-		{"Tombstone a moment ago", []int{0}, 4 * time.Second, 10 * time.Second, 0},
-		{"a Region lost its majority long ago", []int{1, 1}, time.Minute, regionReports, 1},
-		{"PD's leader is new", []int{9, 3, 0}, time.Minute, 2 * regionReports, 0},
-		{"PD's leader is new, and a Region has lost its majority", []int{9, 1, 1}, time.Minute, 2 * regionReports, 1},
-		{"PD's leader changes while it waits", []int{1, 9}, time.Minute, regionReports, 1},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			b := newPruneBench(t)
-			b.snap.Stores[3].LastHeartbeat = now.Add(-tt.heartbeat)
-			looks := 0
-
-			b.count = func() *cluster.RegionStats {
-				looks++
-				return &cluster.RegionStats{
-					Regions: 10, LeaderCount: map[cluster.StoreID]int{1: 10 - tt.leaderless[looks-1]},
-				}
-			}
-
-			b.req.Targets = []PruneTarget{b.target}
-			c, err := Settle(t.Context(), b.snap, &b.req)
-			if err != nil || c.err != nil || c.leaderless != tt.want || b.waited != tt.waited ||
-				looks != len(tt.leaderless) {
-				t.Errorf("%+v (%v) after %s and %d looks, want %d after %s", c, err, b.waited, looks, tt.want,
-					tt.waited)
-			}
-		})
-	}
-}
-
-// PD can keep an old count in its record of a Tombstone store for ever. A Region that has lost its majority
-// and does not name the store is no reason to keep the store's data either, unless PD's leader has changed
-// since.
-func TestCensus(t *testing.T) {
-	b := newPruneBench(t)
-	b.snap.Stores[3].RegionCount = 1
-	for _, want := range []finding.Result{finding.OK, finding.OK, finding.Unknown} {
-		c := (&Census{pd: b, leaderless: 1}).Again(t.Context())
-		if f := c.Left(t.Context(), 4); f.Result != want {
-			t.Errorf("%+v, want %v", f, want)
-		}
-
-		b.stats.LeaderCount[1]--
-	}
-}
-
-// The exporters of a host run on when its store has ended, and tee(1) writes their logs.
-func TestPruneWhileExportersRun(t *testing.T) {
-	b := newPruneBench(t)
-	b.target.Exporters = []PruneExporter{{
-		Unit: "node_exporter-9100.service", Dirs: []Dir{{"/deploy/monitor-9100", "exporter"}},
-	}}
-
-	b.host.unit.Active, b.host.process = "inactive", "tee -i -a /deploy/monitor-9100/log/node_exporter.log"
-	if err := b.plan().Err(); err != nil {
-		t.Error(err)
-	}
-}
-
-// The deploy directory stays if another instance uses it.
-func TestPruneBesideAnotherInstance(t *testing.T) {
-	b := newPruneBench(t, "remove-tombstone")
-	b.target.Dirs, b.target.Others = b.target.Dirs[:1], []string{tikvRoot}
-	if err := b.prune(); err != nil || len(b.host.dirs) != 1 {
-		t.Errorf("%v; still there: %v", err, b.host.dirs)
 	}
 }
