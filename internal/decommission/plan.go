@@ -343,7 +343,7 @@ func accept(findings []finding.Finding, risks []string) (unused []finding.Findin
 	for _, risk := range risks {
 		used := false
 		for i := range findings {
-			if findings[i].Risk == risk {
+			if risk != "" && findings[i].Risk == risk { // "" is that of refusals which nothing overrides
 				findings[i].Accepted, used = true, true
 			}
 		}
