@@ -23,7 +23,7 @@ func TestExitCodeOf(t *testing.T) {
 		Endpoint: "http://a:1", Err: context.DeadlineExceeded,
 	}}}
 
-	unknownOutcome := &pdclient.OutcomeUnknownError{Err: plain}
+	unknownOutcome := pdclient.ErrOutcomeUnknown
 
 	tests := []struct {
 		name string
@@ -57,7 +57,6 @@ func TestExitCodeOf(t *testing.T) {
 		{"file changed", file.ErrChanged, ExitNo},
 		{"file changed, partly", &change.PartialError{Err: file.ErrChanged}, ExitPartly},
 		{"pd said no", &pdclient.StatusError{Status: 400}, ExitFailed},
-		{"not decoded", &pdclient.DecodeError{Err: plain}, ExitFailed},
 	}
 
 	for _, tt := range tests {

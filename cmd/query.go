@@ -9,125 +9,128 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/cluster"
 	"ebb/internal/ui"
 	"ebb/jq"
+	"ebb/pdclient"
 )
 
-// queryOptions are the flags of the verbs that print what PD says as it says it.
-type queryOptions struct {
+// query is a verb that prints what PD says as it says it: region or store.
+type query struct {
+	selection
 	outputOptions
-	args []string
-	// array names the list that is printed, "regions" or "stores"; "" for a single object.
-	array string
+	noun  string
+	args  []string // of the jq program, as NAME=VALUE
+	store uint64
 }
 
-func (q *queryOptions) register(c *cobra.Command) {
+func newRegionCommand(env *Env) *cobra.Command {
+	q := &query{noun: "Region"}
+	c := q.command(env, &cobra.Command{
+		Use:   "region [CLUSTER] [ID]",
+		Short: "Print Regions as JSON, as pd-ctl does",
+		Long: `Print all Regions, one Region, or those of a store. The JSON is PD's own. A list is
+printed as {"regions":[...],"count":N}.
+
+With --jq, each result is one line. A program that begins with .regions[] and reads
+nothing else, such as those for pd-ctl, runs while Regions arrive, in constant memory.
+Other programs get the whole document, up to 64 MiB.
+
+All Regions are read in pages, in the order of their keys. This is no snapshot: a Region
+that splits or merges meanwhile is printed once, as PD had it last. If keys belong to no
+Region, or an answer breaks off, the output ends with an error.` +
+			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+		Example: `  ebb region -u http://10.0.1.4:2379 1042
+  ebb region prod --jq '.regions[] | select(any(.peers[]; .store_id == 4)) | .id'
+  ebb region prod --store 4 --jq '.regions[].id'
+  ebb region prod --arg s 4 --jq '.regions[] | select(.down_peers and .leader.store_id == ($s | tonumber)) | .id'
+  ebb region prod --jq 'limit(3; .regions[])'`,
+	})
+
+	c.Flags().Uint64Var(&q.store, "store", 0,
+		"Regions with a peer on the store `ID`, also when PD has no record of it")
+
+	return c
+}
+
+func newStoreCommand(env *Env) *cobra.Command {
+	q := &query{noun: "store"}
+
+	return q.command(env, &cobra.Command{
+		Use:   "store [CLUSTER] [ID]",
+		Short: "Print stores as JSON, as pd-ctl does",
+		Long: `Print all stores or one of them. The JSON is PD's own. The list is printed as
+{"stores":[...],"count":N}. With --jq, each result is one line.
+
+Unlike pd-ctl, the list includes Tombstone stores. To leave them out, use
+select(.store.state_name != "Tombstone").` +
+			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
+		Example: `  ebb store -u http://10.0.1.4:2379 4
+  ebb store prod --jq '.stores[] | {id: .store.id, state: .store.state_name, regions: .status.region_count}'
+  ebb store prod -r --jq '.stores[].store.address'`,
+	})
+}
+
+func (q *query) command(env *Env, c *cobra.Command) *cobra.Command {
+	q.registerCluster(c)
 	q.outputOptions.register(c)
-	c.PreRunE = nil // compile knows the arguments of the program
 	c.Flags().StringArrayVar(&q.args, "arg", nil,
 		"set $NAME of the jq program to a string, as in `NAME VALUE`; can be repeated")
+
+	c.Args = clusterAndID
+	c.PreRunE = nil // compile knows the arguments of the program
+	c.RunE = func(c *cobra.Command, args []string) error { return q.run(c.Context(), env, args) }
+
+	return c
 }
 
-// prepare reads the command line of a verb that prints a noun, and opens the cluster. id is 0
-// if all are to be printed.
-func (q *queryOptions) prepare(
-	env *Env, where *clusterChoice, noun string, args []string,
-) (t *target, id uint64, err error) {
-	args, id, err = splitID(noun, args)
-	if err != nil {
-		return nil, 0, err
+func (q *query) run(ctx context.Context, env *Env, args []string) error {
+	var id uint64
+
+	// A number is an id, any other word the name of a cluster.
+	if last := len(args) - 1; last == 1 || last == 0 && strings.Trim(args[0], "0123456789") == "" {
+		if id, _ = strconv.ParseUint(args[last], 10, 64); id == 0 || !isNumber(args[last]) {
+			return &usageError{
+				fmt.Errorf("%q is no id of a %s", args[last], q.noun),
+				"an id is a number above 0, behind the name of the cluster",
+			}
+		}
+
+		args = args[:last]
 	}
 
-	if id == 0 {
-		q.array = strings.ToLower(noun) + "s"
-	}
-
-	if err := q.compile(); err != nil {
-		return nil, 0, err
-	}
-
-	t, err = where.open(env, args)
-
-	return t, id, err
-}
-
-// compile reads the jq program, if there is one.
-func (q *queryOptions) compile() error {
-	if q.format != outputText && q.format != outputJSON {
+	if id != 0 && q.store != 0 {
 		return &usageError{
-			fmt.Errorf("unknown output format %q", q.format),
-			"leave it out: this always prints JSON; -o json makes errors JSON too",
+			errors.New("an ID and --store cannot be given together"),
+			"take one of them, and select the rest with --jq",
 		}
 	}
 
-	args, err := q.arguments()
-	switch {
-	case err != nil:
+	array := strings.ToLower(q.noun) + "s"
+	if err := q.compile(array); err != nil {
 		return err
-	case q.filter == "" && len(args) > 0:
-		return &usageError{errors.New("--arg without --jq"), "an argument is for a jq program: give one with --jq"}
-	case q.filter == "":
-		return q.validateRaw()
 	}
 
-	q.program, err = jq.Compile(q.filter, jq.Options{Args: args, Array: q.array, Raw: q.raw})
+	t, err := q.open(env, args)
 	if err != nil {
-		return &usageError{err: err}
+		return err
 	}
 
-	return nil
-}
-
-func (q *queryOptions) arguments() (map[string]string, error) {
-	args := make(map[string]string, len(q.args))
-	for _, pair := range q.args {
-		name, value, ok := strings.Cut(pair, "=")
-		if !ok || name == "" {
-			return nil, &usageError{fmt.Errorf("--arg %s: no value", pair), "give a name and a value: --arg store 4"}
-		}
-
-		args[name] = value
-	}
-
-	return args, nil
-}
-
-// joinArgs makes one word of the name and the value behind --arg, as jq takes
-// them: a flag has one value. Names of variables contain no "=".
-func joinArgs(words []string) []string {
-	out := make([]string, 0, len(words))
-	for i := 0; i < len(words); i++ {
-		if words[i] == "--" {
-			return append(out, words[i:]...)
-		}
-
-		if words[i] == "--arg" && i+2 < len(words) && !strings.Contains(words[i+1], "=") {
-			out = append(out, words[i], words[i+1]+"="+words[i+2])
-			i += 2
-			continue
-		}
-
-		out = append(out, words[i])
-	}
-
-	return out
-}
-
-// printList prints {ARRAY: [...], "count": N} of the elements that come in batches,
-// or what the jq program makes of it.
-func (q *queryOptions) printList(ctx context.Context, env *Env, batches iter.Seq2[[][]byte, error]) (err error) {
 	out := newLineWriter(env.Streams.Out)
+
 	switch {
-	case q.program == nil:
-		err = out.list(q.array, batches)
-	case q.program.Streams():
-		err = out.results(q.program.RunElements(ctx, batches))
+	case id != 0:
+		err = q.printOne(ctx, out, t, id)
+	case q.noun == "store":
+		err = q.printList(ctx, out, array, t.pd.RawStores(ctx))
 	default:
-		err = out.results(q.program.RunElements(ctx, limited(q.array, batches)))
+		err = q.printList(ctx, out, array, t.pd.RawRegions(ctx, cluster.StoreID(q.store)))
 	}
 
 	if err = cmp.Or(err, out.flush()); err != nil && out.began {
@@ -137,48 +140,122 @@ func (q *queryOptions) printList(ctx context.Context, env *Env, batches iter.Seq
 	return err
 }
 
-// printObject prints one object, or what the jq program makes of it.
-func (q *queryOptions) printObject(ctx context.Context, env *Env, object []byte) (err error) {
-	out := newLineWriter(env.Streams.Out)
+// compile checks the flags for the output, and reads the jq program if there is one.
+func (q *query) compile(array string) (err error) {
+	args := make(map[string]string)
 
-	if q.program != nil {
-		err = out.results(q.program.Run(ctx, object))
-	} else {
-		err = out.line(layOut(object, "", out.tty))
+	for _, pair := range q.args {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok || name == "" {
+			return &usageError{fmt.Errorf("--arg %s: no value", pair), "give a name and a value: --arg store 4"}
+		}
+
+		args[name] = value
 	}
 
-	return cmp.Or(err, out.flush())
+	switch {
+	case q.filter == "" && len(args) > 0:
+		return &usageError{errors.New("--arg without --jq"), "an argument is for a jq program: give one with --jq"}
+	case q.filter == "" || !slices.Contains(outputFormats, q.format):
+		return q.outputOptions.validate()
+	}
+
+	if q.program, err = jq.Compile(q.filter, jq.Options{Args: args, Array: array, Raw: q.raw}); err != nil {
+		return &usageError{err: err}
+	}
+
+	return nil
 }
 
-// wholeLimit bounds the documents that a jq program gets whole, in bytes. As values
-// they take about ten times that.
-const wholeLimit = 64 << 20
+// joinArgs makes one word of the name and the value behind --arg, as jq takes
+// them: a flag has one value. Names of variables contain no "=".
+func joinArgs(words []string) []string {
+	words = slices.Clone(words)
 
-// limited ends batches of more than wholeLimit with an error.
-func limited(array string, batches iter.Seq2[[][]byte, error]) iter.Seq2[[][]byte, error] {
-	tooLarge := &usageError{
-		fmt.Errorf("the jq program needs the whole document, which is larger than %d MiB", wholeLimit>>20),
-		fmt.Sprintf("begin the program with .%s[] and read nothing beside it, or leave out --jq and pipe the output into jq",
-			array),
-	}
-
-	return func(yield func([][]byte, error) bool) {
-		size := 0
-		for batch, err := range batches {
-			for _, element := range batch {
-				size += len(element)
-			}
-
-			if size > wholeLimit {
-				yield(nil, tooLarge)
-				return
-			}
-
-			if !yield(batch, err) {
-				return
-			}
+	for i := 0; i+2 < len(words) && words[i] != "--"; i++ {
+		if words[i] == "--arg" && !strings.Contains(words[i+1], "=") {
+			words = slices.Replace(words, i+1, i+3, words[i+1]+"="+words[i+2])
 		}
 	}
+
+	return words
+}
+
+// printOne prints one store or Region, or what the jq program makes of it.
+func (q *query) printOne(ctx context.Context, out *lineWriter, t *target, id uint64) (err error) {
+	var text []byte
+
+	if q.noun == "store" {
+		text, err = t.pd.RawStore(ctx, cluster.StoreID(id))
+	} else {
+		text, err = t.pd.RawRegion(ctx, cluster.RegionID(id))
+	}
+
+	switch {
+	case errors.Is(err, pdclient.ErrNotFound):
+		return &hintedError{
+			fmt.Errorf("store %d: PD does not know it: %w", id, err),
+			"PD can have removed a Tombstone store; list the ids with: ebb display " + t.flags,
+		}
+	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
+		return &hintedError{
+			fmt.Errorf("read Region %d: this version of PD panics over a Region without leader", id),
+			fmt.Sprintf("look through all of them: ebb region %s --jq '.regions[] | select(.id == %d)'", t.flags, id),
+		}
+	case err != nil:
+		return err
+	case text == nil:
+		return &hintedError{
+			fmt.Errorf("read Region %d: PD does not know it", id),
+			"another Region can have merged with it; after a change of the PD leader, try again in a minute",
+		}
+	case q.program != nil:
+		return out.results(q.program.Run(ctx, text))
+	}
+
+	return out.line(out.layOut(text))
+}
+
+// printList prints {ARRAY: [...], "count": N}, or what the jq program makes of it. The count comes
+// last, because it is not known before. An error leaves the document without its end, so that no
+// reader takes it for whole.
+func (q *query) printList(
+	ctx context.Context, out *lineWriter, array string, elements iter.Seq2[[]byte, error],
+) error {
+	if q.program != nil {
+		err := out.results(q.program.RunElements(ctx, elements))
+		if errors.Is(err, jq.ErrTooLarge) {
+			return &usageError{err, "begin the program with ." + array + "[] and read nothing beside it, " +
+				"or leave out --jq and pipe the output into jq"}
+		}
+
+		return err
+	}
+
+	last := []byte(`{"` + array + `":[`) // held back, because a comma may have to follow
+	n := 0
+
+	for text, err := range elements {
+		if n++; n > 1 {
+			last = append(last, ',')
+		}
+
+		if err == nil {
+			err = out.line(last)
+		}
+
+		if err != nil {
+			return err
+		}
+
+		last = append(last[:0], out.layOut(text)...)
+	}
+
+	if n > 0 {
+		last = append(last, '\n')
+	}
+
+	return out.line(fmt.Appendf(last, `],"count":%d}`, n))
 }
 
 // lineWriter writes whole lines, many at a time: half of an id would be another id
@@ -195,6 +272,7 @@ func newLineWriter(o *ui.Output) *lineWriter { return &lineWriter{w: o, tty: o.I
 func (l *lineWriter) line(text []byte) error {
 	l.began = true
 	l.lines = append(append(l.lines, text...), '\n')
+
 	if len(l.lines) < 64<<10 && !l.tty {
 		return nil
 	}
@@ -215,11 +293,11 @@ func (l *lineWriter) flush() error {
 
 func (l *lineWriter) results(results iter.Seq2[[]byte, error]) error {
 	for line, err := range results {
-		if err != nil {
-			return err
+		if err == nil {
+			err = l.line(line)
 		}
 
-		if err := l.line(line); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -227,65 +305,17 @@ func (l *lineWriter) results(results iter.Seq2[[]byte, error]) error {
 	return nil
 }
 
-// list writes a document: on a terminal as pd-ctl lays it out, else with an element
-// on each line. The count comes last, because it is not known before. An error
-// leaves the document without its end, so that no reader takes it for whole.
-func (l *lineWriter) list(array string, batches iter.Seq2[[][]byte, error]) error {
-	head, margin, tail := `{%q:[`, "", `],"count":%d}`
-	if l.tty {
-		head, margin, tail = "{\n  %q: [", "    ", "  ],\n  \"count\": %d\n}"
-	}
-
-	last := fmt.Appendf(nil, head, array) // held back, because a comma may have to follow
-
-	n := 0
-	for batch, err := range batches {
-		if err != nil {
-			return err
-		}
-
-		for _, element := range batch {
-			if n++; n > 1 {
-				last = append(last, ',')
-			}
-
-			if err := l.line(last); err != nil {
-				return err
-			}
-
-			last = append(append(last[:0], margin...), layOut(element, margin, l.tty)...)
-		}
-	}
-
-	if n == 0 {
-		return l.line(fmt.Appendf(nil, `{%q:[],"count":0}`, array))
-	}
-
-	if err := l.line(last); err != nil {
-		return err
-	}
-
-	return l.line(fmt.Appendf(nil, tail, n))
-}
-
-// layOut spreads an object over lines, or puts it on one; margin is in front of all
-// lines but the first.
-func layOut(object []byte, margin string, wide bool) []byte {
-	if !wide && !bytes.Contains(object, []byte("\n")) {
-		return object // as PD prints lists
-	}
-
+// layOut spreads valid JSON over lines on a terminal, as pd-ctl does, and else puts it on one.
+func (l *lineWriter) layOut(text []byte) []byte {
 	var b bytes.Buffer
-	var err error
 
-	if wide {
-		err = json.Indent(&b, object, margin, "  ")
-	} else {
-		err = json.Compact(&b, object)
-	}
-
-	if err != nil {
-		return object // not reached: pdclient has read it
+	switch {
+	case l.tty:
+		_ = json.Indent(&b, text, "", "  ")
+	case bytes.ContainsRune(text, '\n'):
+		_ = json.Compact(&b, text)
+	default:
+		return text
 	}
 
 	return b.Bytes()

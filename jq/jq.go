@@ -4,14 +4,18 @@
 package jq
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
-	"sync/atomic"
+	"strings"
+	"sync"
 
+	"github.com/clipperhouse/displaywidth"
+	"github.com/go-json-experiment/json/jsontext"
 	"github.com/itchyny/gojq"
 )
 
@@ -27,12 +31,11 @@ type Options struct {
 
 // Program is a compiled jq program. It is safe for concurrent use.
 type Program struct {
+	options Options
 	code    *gojq.Code
-	args    []any
-	array   string
-	raw     bool
+	values  []any // of the variables
 	streams bool
-	members []string // see members
+	members []string // of each element that the program reads; nil for all
 }
 
 // Compile compiles a program. It has no access to the environment or to other inputs.
@@ -42,25 +45,21 @@ func Compile(source string, o Options) (*Program, error) {
 		return nil, syntaxError(source, err)
 	}
 
-	p := &Program{
-		array:   o.Array,
-		raw:     o.Raw,
-		streams: o.Array != "" && streams(query, o.Array),
-		members: members(query, o.Array),
-	}
-
-	var names []string
-
 	named := map[string]any{}
-	for _, name := range slices.Sorted(maps.Keys(o.Args)) {
-		names = append(names, "$"+name)
-		p.args = append(p.args, o.Args[name])
-		named[name] = o.Args[name]
+	names := []string{"$ARGS"}
+	p := &Program{
+		options: o,
+		values:  []any{map[string]any{"positional": []any{}, "named": named}},
+		streams: streams(query, "."+o.Array),
+		members: members(query, "."+o.Array),
 	}
 
-	names = append(names, "$ARGS")
+	for name, value := range o.Args {
+		named[name] = value
+		names = append(names, "$"+name)
+		p.values = append(p.values, value)
+	}
 
-	p.args = append(p.args, map[string]any{"positional": []any{}, "named": named})
 	if p.code, err = gojq.Compile(query, gojq.WithVariables(names)); err != nil {
 		return nil, syntaxError(source, err)
 	}
@@ -68,15 +67,29 @@ func Compile(source string, o Options) (*Program, error) {
 	return p, nil
 }
 
-// Streams reports whether RunElements runs the program while elements arrive. Otherwise it
-// reads all of them into memory first.
-func (p *Program) Streams() bool { return p.streams }
+// syntaxError adds the line of the program to an error, with a caret under the mistake.
+func syntaxError(source string, err error) error {
+	err = fmt.Errorf("compile jq program: %w", err)
+
+	parse, ok := errors.AsType[*gojq.ParseError](err)
+	if !ok {
+		return err
+	}
+
+	source = strings.ReplaceAll(source, "\t", " ") // a tab has no fixed width
+	offset := max(parse.Offset-len(parse.Token), 0)
+	start := strings.LastIndexByte(source[:offset], '\n') + 1
+	line, _, _ := strings.Cut(source[start:], "\n")
+	indent := strings.Repeat(" ", displaywidth.String(source[start:offset]))
+
+	return errors.Join(err, errors.New("  "+line), errors.New("  "+indent+"^"))
+}
 
 // Run runs the program over one JSON document and returns its results as compact
 // JSON. Nothing follows an error.
 func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		input, err := newDecoder().decode(document, nil)
+		input, err := decode(new(jsontext.Decoder), document, nil)
 		if err != nil {
 			yield(nil, fmt.Errorf("run jq program: read document: %w", err))
 			return
@@ -86,64 +99,195 @@ func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, er
 	}
 }
 
-func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) bool) {
-	quick := &quickContext{Context: ctx}
-	defer context.AfterFunc(ctx, func() { quick.ended.Store(true) })()
+// wholeLimit bounds the documents that a program gets whole, in bytes. As values they take about
+// ten times that.
+const wholeLimit = 64 << 20
 
-	results := p.code.RunWithContext(quick, input, p.args...)
-	for {
-		value, ok := results.Next()
+// ErrTooLarge is for a program that cannot run while the elements arrive, when there are too many.
+var ErrTooLarge = errors.New("the jq program needs the whole document, which is larger than 64 MiB")
 
-		if ctx.Err() != nil { // the program takes an incomplete array for a complete one
-			yield(nil, context.Cause(ctx))
-			return
-		}
+// RunElements runs the program over a document {ARRAY: [...], "count": N}, of which it
+// gets only the JSON of the elements, in order. The results are the same as those of Run.
+//
+// An error of the sequence ends the run. A goroutine reads the sequence a little ahead of
+// the program. RunElements waits for it, so the sequence should end when ctx does.
+func (p *Program) RunElements(ctx context.Context, elements iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		var reader sync.WaitGroup
+		defer reader.Wait()
 
-		if !ok {
-			return
-		}
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
 
-		if err, failed := value.(error); failed {
-			if !isPlainHalt(err) {
-				yield(nil, fmt.Errorf("run jq program: %w", err))
+		array := arriving{make(chan any, 512), cancel}
+		reader.Go(func() { p.read(ctx, elements, array.values) })
+
+		document := map[string]any{p.options.Array: array}
+
+		if !p.streams {
+			all := []any{}
+			for value, ok := array.Next(); ok; value, ok = array.Next() {
+				all = append(all, value)
 			}
 
+			document = map[string]any{p.options.Array: all, "count": len(all)}
+		}
+
+		p.run(ctx, document, yield)
+	}
+}
+
+// read sends the values of elements, and last their error if there is one.
+func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- any) {
+	defer close(to)
+
+	d, size := new(jsontext.Decoder), 0
+
+	for text, err := range elements {
+		var value any
+
+		if size += len(text); size > wholeLimit && !p.streams {
+			err = ErrTooLarge
+		} else if err == nil {
+			value, err = decode(d, text, p.members)
+		}
+
+		if err != nil {
+			value = err
+		}
+
+		select {
+		case to <- value:
+		case <-ctx.Done():
 			return
 		}
 
-		if !yield(p.format(value), nil) {
+		if err != nil {
 			return
 		}
 	}
 }
 
-// isPlainHalt reports whether a program has ended with halt, which is no failure.
-func isPlainHalt(err error) bool {
-	halt, halted := errors.AsType[*gojq.HaltError](err)
-	return halted && halt.Value() == nil
+// arriving is an array whose elements are still being read. It is a gojq.Iter, which a
+// program can go through once, like an array. Nothing else works with it.
+type arriving struct {
+	values chan any
+	fail   context.CancelCauseFunc // ends the program, which cannot catch it
 }
 
-func (p *Program) format(result any) []byte {
-	if text, isText := result.(string); isText && p.raw {
-		return []byte(text)
+func (a arriving) Next() (any, bool) {
+	value, ok := <-a.values
+	if err, failed := value.(error); failed {
+		a.fail(err)
+		return nil, false
 	}
 
-	line, _ := gojq.Marshal(result) // cannot fail for the result of a program
+	return value, ok
+}
 
-	return line
+func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) bool) {
+	results := p.code.RunWithContext(quickContext{ctx}, input, p.values...)
+
+	for {
+		value, ok := results.Next()
+		err, _ := value.(error)
+		halt, halted := errors.AsType[*gojq.HaltError](err)
+
+		switch {
+		case ctx.Err() != nil: // the program takes an incomplete array for a complete one
+			yield(nil, context.Cause(ctx))
+			return
+		case !ok, halted && halt.Value() == nil:
+			return
+		case err != nil:
+			yield(nil, fmt.Errorf("run jq program: %w", err))
+			return
+		}
+
+		line, _ := gojq.Marshal(value) // cannot fail for the result of a program
+		if text, isText := value.(string); isText && p.options.Raw {
+			line = []byte(text)
+		}
+
+		if !yield(line, nil) {
+			return
+		}
+	}
 }
 
 // quickContext has no Done channel until the context has ended. gojq checks the channel
 // before each step, which would otherwise take a fifth of the time.
-type quickContext struct {
-	context.Context
-	ended atomic.Bool
-}
+type quickContext struct{ context.Context }
 
-func (c *quickContext) Done() <-chan struct{} {
-	if c.ended.Load() {
-		return c.Context.Done()
+func (c quickContext) Done() <-chan struct{} {
+	if c.Err() == nil {
+		return nil
 	}
 
-	return nil
+	return c.Context.Done()
+}
+
+// decode parses JSON into values for gojq, in half the time of encoding/json. An object gets only
+// the named members; nil means all.
+func decode(d *jsontext.Decoder, text []byte, members []string) (any, error) {
+	d.Reset(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	return readValue(d, members)
+}
+
+func readValue(d *jsontext.Decoder, members []string) (value any, err error) {
+	token, err := d.ReadToken()
+
+	switch token.Kind() {
+	case jsontext.KindString:
+		return token.String(), nil
+	case jsontext.KindTrue, jsontext.KindFalse:
+		return token.Bool(), nil
+	case jsontext.KindNumber:
+		if n, err := token.Int(); err == nil {
+			return int(n), nil
+		}
+
+		return json.Number(token.String()), nil
+	case jsontext.KindBeginArray:
+		array := []any{}
+		for err == nil && d.PeekKind() != jsontext.KindEndArray {
+			value, err = readValue(d, nil)
+			array = append(array, value)
+		}
+
+		value = array
+	case jsontext.KindBeginObject:
+		value, err = readMembers(d, members)
+	default:
+		return nil, err
+	}
+
+	if err == nil {
+		_, err = d.ReadToken()
+	}
+
+	return value, err
+}
+
+func readMembers(d *jsontext.Decoder, members []string) (map[string]any, error) {
+	object := map[string]any{}
+
+	for d.PeekKind() != jsontext.KindEndObject {
+		token, err := d.ReadToken()
+		if err != nil {
+			return nil, err
+		}
+
+		if name := token.String(); members == nil || slices.Contains(members, name) {
+			object[name], err = readValue(d, nil)
+		} else {
+			err = d.SkipValue()
+		}
+
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	return object, nil
 }

@@ -1,173 +1,237 @@
 package jq
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"iter"
-	"slices"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"go.uber.org/goleak"
 )
 
-// collect returns the results before an error.
-func collect(results iter.Seq2[[]byte, error]) (lines []string, err error) {
-	for line, err := range results {
-		if err != nil {
-			return lines, err
-		}
-
-		lines = append(lines, string(line))
-	}
-
-	return lines, nil
+var options = Options{
+	Array: "regions",
+	Args:  map[string]string{"name": "id", "a": "1", "b": "2", "store": "4", "want": "3", "zones": "{}"},
 }
 
-func run(t *testing.T, source, document string) (results []string, err error) {
+func compiled(t *testing.T, source string) *Program {
 	t.Helper()
 
-	program, err := Compile(source, Options{})
+	p, err := Compile(source, options)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	return collect(program.Run(t.Context(), []byte(document)))
+	return p
+}
+
+// printed returns the results, and then the error.
+func printed(results iter.Seq2[[]byte, error]) string {
+	var words []string
+
+	for line, err := range results {
+		if err != nil {
+			line = []byte(err.Error())
+		}
+
+		words = append(words, string(line))
+	}
+
+	return strings.Join(words, " ")
+}
+
+// elements returns texts, and then an error if there is one.
+func elements(texts []string, err error) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for _, text := range texts {
+			if !yield([]byte(text), nil) {
+				return
+			}
+		}
+
+		if err != nil {
+			yield(nil, err)
+		}
+	}
 }
 
 func TestRun(t *testing.T) {
-	tests := []struct {
-		name, source, document string
-		want                   []string
-	}{
-		{"several", ".[]", `[1,"two",{}]`, []string{"1", `"two"`, "{}"}},
-		{"an id above 2^53", ".id", `{"id":9007199254740993}`, []string{"9007199254740993"}},
-		{"the highest id", ".id", `{"id":18446744073709551615}`, []string{"18446744073709551615"}},
-		{"ids compare exactly", ".[0] == .[1]", `[9007199254740993,9007199254740992]`, []string{"false"}},
-		{"ids count exactly", ".id + 1", `{"id":9007199254740993}`, []string{"9007199254740994"}},
-		{"text of an id", ".id | tostring", `{"id":9007199254740993}`, []string{`"9007199254740993"`}},
-		{"no environment", "env", `null`, []string{"{}"}},
-		{"no $ENV", "$ENV | length", `null`, []string{"0"}},
-		{"halt", "1, halt, 2", `null`, []string{"1"}},
-	}
-
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			got, err := run(t, tt.source, tt.document)
-			if err != nil {
-				t.Fatal(err)
-			}
-
-			if !slices.Equal(got, tt.want) {
-				t.Errorf("got %q, want %q", got, tt.want)
-			}
-		})
+	for _, tt := range []struct{ source, document, want string }{
+		{".[]", `[1,"t\u00e9",{"a":[null,true]},[],-1.5]`, `1 "té" {"a":[null,true]} [] -1.5`},
+		{".[] + 1", `[9007199254740993,18446744073709551614]`, "9007199254740994 18446744073709551615"},
+		{"env, $ENV", `null`, "{} {}"},
+		{"$a, $ARGS.named.b", `null`, `"1" "2"`},
+		{"1, halt, 2", `null`, "1"},
+		{`1, error("no"), 2`, `null`, "1 run jq program: error: no"},
+		{".", `{"a":[`, "run jq program: read document"},
+		{".", `[1,]`, "run jq program: read document"},
+		{".", ``, "run jq program: read document"},
+	} {
+		got := printed(compiled(t, tt.source).Run(t.Context(), []byte(tt.document)))
+		if got != tt.want && !strings.HasPrefix(got, tt.want+": ") {
+			t.Errorf("%s over %s: got %s, want %s", tt.source, tt.document, got, tt.want)
+		}
 	}
 }
 
-func TestRuntimeErrors(t *testing.T) {
-	tests := []struct {
-		name, source, document string
-		before                 []string // results in front of the error
-		says                   string
-	}{
-		{"wrong type", ".[0], (.[1] | keys)", `[1,2]`, []string{"1"}, "keys"},
-		{"error", `error("no such store")`, `null`, nil, "no such store"},
-		{"halt_error", `"gone" | halt_error`, `null`, nil, "gone"},
-		{"no JSON", ".", `{"a":`, nil, "read document"},
-		{"nothing", ".", ``, nil, "read document"},
-	}
-
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			got, err := run(t, tt.source, tt.document)
-			if err == nil || !strings.Contains(err.Error(), tt.says) {
-				t.Errorf("error %v, want one with %q", err, tt.says)
-			}
-
-			if !slices.Equal(got, tt.before) {
-				t.Errorf("got %q before the error, want %q", got, tt.before)
-			}
-		})
-	}
-}
-
-// The caret is under the first unexpected character. A wide character takes two columns
-// here, as on a terminal.
-func TestSyntaxErrors(t *testing.T) {
-	tests := []struct{ name, source, picture string }{
-		{"token", ".nodes[] | select(]", "" +
-			"  .nodes[] | select(]\n" +
-			"                    ^"},
-		{"the end", ".nodes[] | select(.id", "" +
-			"  .nodes[] | select(.id\n" +
-			"                       ^"},
-		{"second line", ".nodes[]\n| | .id\n| .x", "" +
-			"  | | .id\n" +
-			"    ^"},
-		{"behind wide characters", `select(.zone == "北京" ]`, "" +
-			`  select(.zone == "北京" ]` + "\n" +
-			"                         ^"},
-		{"behind a tab", ".a\t| ]", "" +
-			"  .a | ]\n" +
-			"       ^"},
-	}
-
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			_, err := Compile(tt.source, Options{})
-			if err == nil {
-				t.Fatal("compiled")
-			}
-
-			first, picture, _ := strings.Cut(err.Error(), "\n")
-			if !strings.HasPrefix(first, "compile jq program: ") || picture != tt.picture {
-				t.Errorf("got\n%s\nwant\n%s", err, tt.picture)
-			}
-		})
-	}
-}
-
+// The caret is under the first unexpected character. A wide one takes two columns, as on a terminal.
 func TestCompileErrors(t *testing.T) {
-	for source, says := range map[string]string{
-		".a | nosuch":      "function not defined: nosuch/0",
-		"$x":               "variable not defined: $x",
-		`import "x" as x;`: "",
-		"input":            "",
-		`"\(`:              "",
+	for source, end := range map[string]string{
+		".nodes[]\n| | .id\n| .x": "\n  | | .id\n    ^",
+		"\"北京\"\t]":               "\n  \"北京\" ]\n         ^",
+		".a | nosuch":             "function not defined: nosuch/0",
+		"input":                   "input(s)/0 is not allowed",
 	} {
-		_, err := Compile(source, Options{})
-		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: error %v, want one with %q", source, err, says)
+		if _, err := Compile(source, options); !strings.HasSuffix(fmt.Sprint(err), end) {
+			t.Errorf("got %v, want %s", err, end)
 		}
 	}
 }
 
-// The position of an unknown name is shown if it is certain.
-func TestUnknownNames(t *testing.T) {
-	for source, picture := range map[string]string{
-		".regions[]\n| nosuch(.id)": "line 2: function not defined: nosuch/1\n  | nosuch(.id)\n    ^",
-		"1 as $a | $b":              "variable not defined: $b\n  1 as $a | $b\n            ^",
-		"nosuch | nosuch":           "function not defined: nosuch/0",
-		"map(1; 2) | nosuch":        "function not defined: map/2\n  map(1; 2) | nosuch\n  ^",
-	} {
-		_, err := Compile(source, Options{})
-		if err == nil || err.Error() != "compile jq program: "+picture {
-			t.Errorf("%q:\n%v\nwant\n%s", source, err, picture)
+var regions = []string{
+	`{"id":7,"start_key":"","peers":[{"id":8,"store_id":5},{"id":9,"store_id":1,"role":1}],"leader":{"store_id":5}}`,
+	`{"id":9007199254740993,"start_key":"7480","peers":[{"id":2,"store_id":5}],"leader":{"role_name":""},` +
+		`"down_peers":[{"peer":{"id":2}}],"approximate_size":96}`,
+	`{"id":3,"start_key":"75","peers":null}`,
+	`"no object"`,
+}
+
+// compare fails unless a program gives the same while Regions arrive as over the whole document.
+func compare(t *testing.T, p *Program, source string) {
+	t.Helper()
+
+	for n := range len(regions) + 1 {
+		whole := fmt.Appendf(nil, `{"count":%d,"regions":[%s]}`, n, strings.Join(regions[:n], ","))
+		want := printed(p.Run(t.Context(), whole))
+
+		if got := printed(p.RunElements(t.Context(), elements(regions[:n], nil))); got != want {
+			t.Errorf("%s over %d Regions\ngot  %s\nwant %s", source, n, got, want)
 		}
 	}
 }
 
-func TestArguments(t *testing.T) {
-	p, err := Compile(`$a, $ARGS`, Options{Args: map[string]string{"a": "x", "b": "y"}, Raw: true})
+func TestPrograms(t *testing.T) {
+	list, err := os.ReadFile("testdata/programs.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	got, err := collect(p.Run(t.Context(), []byte("null")))
-	if want := []string{"x", `{"named":{"a":"x","b":"y"},"positional":[]}`}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v", got, err)
+	for i, part := range strings.Split(string(list), "\n\n") {
+		for _, source := range strings.Split(strings.TrimSpace(part), "\n")[1:] {
+			p := compiled(t, source)
+			if compare(t, p, source); p.streams != (i == 0) {
+				t.Errorf("%s: runs while Regions arrive: %v", source, p.streams)
+			}
+		}
+	}
+}
+
+func TestExamplesStream(t *testing.T) {
+	files, _ := filepath.Glob("../examples/jq/*.jq")
+	if len(files) == 0 {
+		t.Fatal("no examples")
 	}
 
-	for _, name := range []string{"", "1x", "a-b", "$x", "é", "a b"} {
-		if _, err := Compile(".", Options{Args: map[string]string{name: ""}}); err == nil {
-			t.Errorf("%q is the name of a variable", name)
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		if source := string(text); strings.Contains(source, ".regions[]") && !compiled(t, source).streams {
+			t.Errorf("%s needs the whole document", file)
 		}
+	}
+}
+
+// grammar generates programs: D reads the document, E an element, and V mostly neither.
+var grammar = map[rune][]string{
+	'D': {
+		".regions[]", ".regions[].id", ".regions[] | E", ".regions[] | E", ".regions[] | E", ".regions | map(E)",
+		".regions | D", ".count", ".", ".regions", ".[]", "length", "V", "[D]", "(D)", "first(D)", "limit(V; D)",
+		"reduce D as $r (V; . + 1)", "reduce D as $r (D; .)", "foreach D as $r (V; $r)", "D as $r | D", "V as $r | D",
+		"D as $r | E", "D as {a: $r} | $r", "D, D", "D or D", "D // D", "{a: D}", `"\(D)"`, "try D", "(D)?", "D | E", "[D][D]?",
+		".regions[][D]?", "def f: D; f", "def first(f): f, f; D", "def map(f): .; D", "map(D)", "D |= D", "$r | E",
+	},
+	'E': {
+		".id", ".id?", "select(E) | E", "E | E", "[E]", "(E)", "{a: E}", "E == E", `"\(E)"`, "any(E; E)",
+		"E as $r | E", ".peers[E]?", "{id}", ".leader.store_id?", "[.peers[]?.id?]", "V", "D", ".", "length", "empty", "$r",
+	},
+	'V': {"1", "0", "null", `"id"`, "[]", "{a: V}", "[V]", "(V, V)", "$name", "(V | tonumber)", "(V | E)", "[1, 2][]"},
+}
+
+func generate(r *rand.Rand, kind rune, depth int) (program string) {
+	choices := grammar[kind]
+	if depth == 0 {
+		choices = choices[:2]
+	}
+
+	for _, c := range choices[r.IntN(len(choices))] {
+		if grammar[c] != nil {
+			program += generate(r, c, depth-1)
+		} else {
+			program += string(c)
+		}
+	}
+
+	return program
+}
+
+// Programs that get the whole document are right by design.
+func TestGeneratedPrograms(t *testing.T) {
+	r := rand.New(rand.NewPCG(7, 8))
+
+	for streaming := 0; streaming < 500; {
+		source := generate(r, 'D', 3)
+		if p, err := Compile(source, options); err == nil && p.streams { // $r may not be bound
+			streaming++
+			compare(t, p, source)
+		}
+	}
+}
+
+// A program cannot catch an error of the sequence, nor take the elements so far for all.
+func TestSequenceThatBreaks(t *testing.T) {
+	for source, want := range map[string]string{
+		".regions[].id":                   "7 gone",
+		"(.regions[].id)?":                "7 gone",
+		"[.regions[].id]":                 "gone",
+		".count":                          "gone",
+		`try .regions[].id catch "whole"`: "gone",
+	} {
+		got := printed(compiled(t, source).RunElements(t.Context(), elements(regions[:1], errors.New("gone"))))
+		if got != want {
+			t.Errorf("%s: got %s, want %s", source, got, want)
+		}
+	}
+}
+
+// Programs end although the elements do not, and no goroutine stays.
+func TestEndlessSequence(t *testing.T) {
+	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+
+	large := []byte(`{"id":7,"start_key":"` + strings.Repeat("74", 1<<19) + `"}`)
+
+	for source, want := range map[string]string{
+		"limit(2; .regions[] | .id)":     "7 7",
+		".regions[] | .id, halt":         "7",
+		".regions[] | .id | def f: f; f": "context canceled",
+		".count":                         ErrTooLarge.Error(),
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		endless := func(yield func([]byte, error) bool) {
+			for yield(large, nil) {
+				if want == "context canceled" {
+					cancel()
+				}
+			}
+		}
+
+		if got := printed(compiled(t, source).RunElements(ctx, endless)); got != want {
+			t.Errorf("%s: got %s, want %s", source, got, want)
+		}
+
+		cancel()
 	}
 }

@@ -1,146 +1,148 @@
 package jq
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 
 	"github.com/itchyny/gojq"
 )
 
-// streams reports whether a program can run while the elements of an array arrive: it
-// begins with .ARRAY[], and no other part of it reads the document. [...], (...), reduce,
-// foreach, first and limit can be around .ARRAY[], and variables can be bound before it.
-// Any other program gets the whole document.
+// streams reports whether a program can run while the elements of an array arrive: it begins with
+// .ARRAY[], and no other part of it reads the document. [...], (...), reduce, foreach, first and limit
+// can be around .ARRAY[], and variables can be bound before it. Any other program gets the whole
+// document.
 //
-// If array is "", the input is the array itself, as after .regions |.
+// array is the path of the array: ".regions", and behind ".regions |" it is ".".
 func streams(q *gojq.Query, array string) bool {
 	switch {
-	case slices.ContainsFunc(q.FuncDefs, func(def *gojq.FuncDef) bool { return slices.Contains(reliedOn, def.Name) }):
+	case slices.ContainsFunc(q.FuncDefs, func(f *gojq.FuncDef) bool { return slices.Contains(reliedOn, f.Name) }):
 		return false
 	case q.Term != nil:
 		return termStreams(q.Term, array)
-	case q.Op != gojq.OpPipe:
+	case q.Op != gojq.OpPipe || !plain(q.Patterns):
 		return false
 	case q.Patterns == nil: // the right side of a pipe reads only the output of the left side
-		return streams(q.Left, array) || array != "" && q.Left.String() == "."+array && streams(q.Right, "")
-	case !isPlain(q.Patterns):
-		return false
+		return streams(q.Left, array) || q.Left.String() == array && streams(q.Right, ".")
 	}
 
-	return streams(q.Left, array) && isFixed(q.Right, false) || // .regions[] as $r | $r.id
-		isFixed(q.Left, true) && streams(q.Right, array) // 5 as $store | .regions[]
+	var names []string
+
+	return constant(q.Left) && streams(q.Right, array) || // 5 as $store | .regions[]
+		streams(q.Left, array) && reads(q.Right, &names) && names == nil // .regions[] as $r | $r.id
 }
 
-// reliedOn are the functions that streams relies on. A program that redefines one of them
-// does not stream.
-var reliedOn = []string{"first", "limit", "map", "empty", "tonumber", "fromjson", "split"}
+// reliedOn are the functions that a program must not define anew if it is to stream.
+var reliedOn = []string{"first", "limit", "map", "select", "any", "tonumber", "fromjson"}
 
 func termStreams(t *gojq.Term, array string) bool {
-	if !areFixed(t.SuffixList, true) {
+	if !plainSuffixes(t) {
 		return false
 	}
 
-	iterates := len(t.SuffixList) > 0 && t.SuffixList[0].Iter
-
 	switch t.Type {
-	case gojq.TermTypeIdentity:
-		return array == "" && iterates
-	case gojq.TermTypeIndex:
-		return array != "" && t.Index.Name == array && iterates
+	case gojq.TermTypeIdentity, gojq.TermTypeIndex:
+		return strings.HasPrefix(t.String(), array+"[]")
 	case gojq.TermTypeArray:
 		return t.Array.Query != nil && streams(t.Array.Query, array)
 	case gojq.TermTypeQuery:
 		return streams(t.Query, array)
 	case gojq.TermTypeReduce:
-		r := t.Reduce
-		return streams(r.Query, array) && isPlain(r.Patterns) && isFixed(r.Start, true)
+		return streams(t.Reduce.Query, array) && plain(t.Reduce.Patterns) && constant(t.Reduce.Start)
 	case gojq.TermTypeForeach:
-		f := t.Foreach
-		return streams(f.Query, array) && isPlain(f.Patterns) && isFixed(f.Start, true)
-	case gojq.TermTypeFunc:
-		return callStreams(t.Func, array)
+		return streams(t.Foreach.Query, array) && plain(t.Foreach.Patterns) && constant(t.Foreach.Start)
 	}
 
-	return false
+	return calls(t, "map", 1) && array == "." ||
+		calls(t, "first", 1) && streams(t.Func.Args[0], array) ||
+		calls(t, "limit", 2) && constant(t.Func.Args[0]) && streams(t.Func.Args[1], array)
 }
 
-func callStreams(f *gojq.Func, array string) bool {
-	switch args := f.Args; {
-	case f.Name == "map" && len(args) == 1:
-		return array == ""
-	case f.Name == "first" && len(args) == 1:
-		return streams(args[0], array)
-	case f.Name == "limit" && len(args) == 2:
-		return isFixed(args[0], true) && streams(args[1], array)
-	}
-
-	return false
+func calls(t *gojq.Term, name string, args int) bool {
+	return t != nil && t.Func != nil && t.Func.Name == name && len(t.Func.Args) == args
 }
 
-// isPlain reports whether a binding is a pattern without a query, such as $r or {$id,
-// peers: [$first]}.
-func isPlain(patterns []*gojq.Pattern) bool {
-	return len(patterns) == 1 && !strings.Contains(patterns[0].String(), "(")
+// plain reports whether a binding, if there is one, has no query and no alternative.
+func plain(patterns []*gojq.Pattern) bool {
+	return patterns == nil || len(patterns) == 1 && !strings.Contains(patterns[0].String(), "(")
 }
 
-// isFixed reports whether a query returns the same for any input, because it consists of
-// literals and variables. With single, it must also return one value at most, so that the
-// rest of the program runs once.
-func isFixed(q *gojq.Query, single bool) bool {
+// plainSuffixes reports whether the suffixes of a term read nothing else, as .a[0] and .a[].b.
+func plainSuffixes(t *gojq.Term) bool {
+	return !slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool {
+		return s.Index != nil && (s.Index.Str != nil || !constant(s.Index.Start) || !constant(s.Index.End))
+	})
+}
+
+func isVariable(t *gojq.Term) bool { return t.Func != nil && t.Func.Name[0] == '$' }
+
+// constant reports whether a query returns one value, the same for any input: a literal, a variable,
+// or an argument that is converted.
+func constant(q *gojq.Query) bool {
 	switch {
 	case q == nil:
 		return true
-	case q.FuncDefs != nil:
+	case q.FuncDefs != nil || q.Patterns != nil:
 		return false
-	case q.Term != nil:
-		return isFixedTerm(q.Term, single)
-	case q.Op == gojq.OpPipe && q.Patterns == nil:
-		return isFixed(q.Left, single) && (!single || slices.Contains(conversions, q.Right.String()))
-	case q.Op == gojq.OpPipe && !isPlain(q.Patterns), q.Op == gojq.OpComma && single, q.Op >= gojq.OpAssign:
+	case q.Op == gojq.OpPipe:
+		return constant(q.Left) && (q.Right.String() == "tonumber" || q.Right.String() == "fromjson")
+	case q.Term == nil || q.Term.SuffixList != nil:
 		return false
-	}
-
-	return isFixed(q.Left, single) && isFixed(q.Right, single)
-}
-
-// conversions return one value for an argument, which is always a string.
-var conversions = []string{"tonumber", "fromjson", `split(",") | map(tonumber)`}
-
-func isFixedTerm(t *gojq.Term, single bool) bool {
-	if !areFixed(t.SuffixList, single) ||
-		single && slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Iter }) {
-		return false
-	}
-
-	switch t.Type {
-	case gojq.TermTypeNull, gojq.TermTypeTrue, gojq.TermTypeFalse, gojq.TermTypeNumber:
-		return true
-	case gojq.TermTypeFunc:
-		return t.Func.Name[0] == '$' || t.Func.Name == "empty"
-	case gojq.TermTypeQuery:
-		return isFixed(t.Query, single)
-	case gojq.TermTypeArray:
-		return isFixed(t.Array.Query, false)
-	case gojq.TermTypeString:
-		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !isFixed(q, single) })
-	case gojq.TermTypeIf:
-		return t.If.Elif == nil && t.If.Else != nil && isFixed(t.If.Cond, single) && isFixed(t.If.Then, single) &&
-			isFixed(t.If.Else, single)
-	case gojq.TermTypeObject:
-		return !slices.ContainsFunc(t.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
-			ofInput := kv.Val == nil && !strings.HasPrefix(kv.Key, "$") // {id} is {id: .id}
-			return ofInput || kv.KeyString != nil && kv.KeyString.Queries != nil || !isFixed(kv.KeyQuery, single) ||
-				!isFixed(kv.Val, single)
+	case q.Term.Query != nil:
+		return constant(q.Term.Query)
+	case q.Term.Object != nil:
+		return !slices.ContainsFunc(q.Term.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
+			return kv.Key == "" || kv.Val == nil || !constant(kv.Val)
 		})
 	}
 
-	return false
+	return isVariable(q.Term) || json.Valid([]byte(q.String()))
 }
 
-// areFixed reports whether all queries in the suffixes of a term are fixed.
-func areFixed(suffixes []*gojq.Suffix, single bool) bool {
-	return !slices.ContainsFunc(suffixes, func(s *gojq.Suffix) bool {
-		return s.Index != nil &&
-			(s.Index.Str != nil || !isFixed(s.Index.Start, single) || !isFixed(s.Index.End, single))
+// members returns the members of each element that a program reads, so that the others need no time
+// and no memory. nil means all: only programs of the form .ARRAY[] | ... are understood.
+func members(q *gojq.Query, array string) []string {
+	names := []string{}
+	if q.Op != gojq.OpPipe || q.FuncDefs != nil || q.Patterns != nil || q.Left.String() != array+"[]" ||
+		!reads(q.Right, &names) {
+		return nil
+	}
+
+	return names
+}
+
+// reads adds the members of the input that a query reads to names. It returns false if the
+// query can read others.
+func reads(q *gojq.Query, names *[]string) bool {
+	t := q.Term
+
+	switch {
+	case q.FuncDefs != nil || !plain(q.Patterns) || q.Op >= gojq.OpAssign:
+		return false
+	case q.Patterns != nil:
+		return reads(q.Left, names) && reads(q.Right, names)
+	case q.Op == gojq.OpPipe && calls(q.Left.Term, "select", 1) && q.Left.Term.SuffixList == nil:
+		return reads(q.Left.Term.Func.Args[0], names) && reads(q.Right, names) // select passes its input on
+	case t == nil:
+		return reads(q.Left, names) && (q.Op == gojq.OpPipe || reads(q.Right, names))
+	case !plainSuffixes(t):
+		return false
+	case calls(t, "any", 2):
+		return reads(t.Func.Args[0], names)
+	case isVariable(t), constant(q):
+		return true
+	case t.Index != nil:
+		*names = append(*names, t.Index.Name)
+		return t.Index.Name != ""
+	case t.Array != nil:
+		return t.Array.Query == nil || reads(t.Array.Query, names)
+	case t.Query != nil:
+		return reads(t.Query, names)
+	case t.Type == gojq.TermTypeString:
+		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !reads(q, names) })
+	}
+
+	return t.Object != nil && !slices.ContainsFunc(t.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
+		return kv.Key == "" || kv.Val == nil || !reads(kv.Val, names)
 	})
 }

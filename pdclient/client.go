@@ -7,32 +7,28 @@
 //     matches ErrOutcomeUnknown: PD may or may not have done it. Methods that can find out
 //     by reading do so. None sends a write again.
 //
-// Only the status code decides whether a call has succeeded, because the body of a
-// successful write differs between versions. Where versions differ, the client goes by the
-// answers of the server and not by its version string, which can be "None".
+// Only the status code decides whether a write has succeeded, because its body differs
+// between versions. Where versions differ, the client goes by the answers of the server and
+// not by its version string, which can be "None".
 package pdclient
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"ebb/internal/cluster"
@@ -46,15 +42,12 @@ type Config struct {
 	Endpoints []string
 	// TLS can be empty: then https uses the CAs of the system.
 	TLS TLSConfig
-	// Timeout is the longest time for one call, including all attempts; 30 s by default.
-	// Calls that make PD walk over its regions have four times as long. For streams of
-	// regions it is the longest wait for the next byte.
+	// Timeout is the longest time until an answer begins, including all attempts, and then the
+	// longest wait for more of it; 30 s by default. Calls that make PD walk over its Regions
+	// have four times as long to begin.
 	Timeout time.Duration
-	// EndpointTimeout is the longest wait for one server in the first round; it doubles
-	// with every round, and is longer while PD answers slowly. 2 s by default.
-	EndpointTimeout time.Duration
 	// Slow, if set, is called from any goroutine: when a server has been silent for 5 s,
-	// and when an answer took 2 s or longer, or 5 s for regions.
+	// and when an answer took 2 s or longer, or 5 s for Regions.
 	Slow func(path string, took time.Duration, answered bool)
 	// UseProxy uses HTTP_PROXY and HTTPS_PROXY. They are ignored by default, because PD is
 	// an internal service.
@@ -63,73 +56,99 @@ type Config struct {
 	// returns an error, the client sends nothing to that cluster. It must not use the
 	// client. nil accepts any cluster.
 	Accept func(clusterID uint64) error
-	// Sleep replaces the pause between attempts. It returns the error of the context if
-	// that ends first.
+	// Sleep replaces the pause between attempts.
 	Sleep func(context.Context, time.Duration) error
 }
 
+// Client talks to one PD cluster. It is safe for concurrent use.
+type Client struct {
+	config        Config
+	secure        bool // no request is sent unencrypted
+	reads, writes *http.Transport
+	// firstWait is the wait for one server in the first round. It doubles with every round.
+	firstWait time.Duration
+	// pace is the least wait for one server: a few times as long as its last answer took.
+	pace atomic.Int64
+	// finding is a lock for looking for the leader.
+	finding chan struct{}
+
+	mu        sync.Mutex
+	servers   []string             // base URLs: those given, then those that PD advertises
+	failedAt  map[string]time.Time // when a server last gave no answer
+	target    string               // the server for the next request, "" when it must be found
+	foundAt   time.Time
+	clusterID uint64
+	stores    []cluster.Store // the last list that was read
+	storesAt  string          // the server that it came from
+}
+
 // New checks the configuration and loads the TLS files. It sends no request.
-func New(cfg Config) (*Client, error) {
-	tlsConfig, err := cfg.TLS.Load()
-	if err != nil {
+func New(config Config) (*Client, error) {
+	tlsConfig, err := config.TLS.Load()
+	switch {
+	case err != nil:
 		return nil, err
+	case len(config.Endpoints) == 0:
+		return nil, errors.New("connect to pd: no endpoint given")
+	case strings.Contains(strings.Join(config.Endpoints, ","), "@"):
+		// A password with a comma was split in two. The error repeats no part of it.
+		return nil, errors.New("connect to pd: an endpoint has no user name and no password; " +
+			"write http://HOST:2379")
 	}
 
-	endpoints, err := parseEndpoints(cfg.Endpoints, tlsConfig != nil)
-	if err != nil {
-		return nil, err
+	config.Timeout = cmp.Or(max(config.Timeout, 0), 30*time.Second)
+	if config.Sleep == nil {
+		config.Sleep = Sleep
+	}
+
+	if config.Slow == nil {
+		config.Slow = func(string, time.Duration, bool) {}
 	}
 
 	c := &Client{
-		given:   endpoints,
-		timeout: cmp.Or(max(cfg.Timeout, 0), 30*time.Second),
-		attempt: cmp.Or(cfg.EndpointTimeout, 2*time.Second),
-		accept:  cfg.Accept,
-		sleep:   cfg.Sleep,
-		slow:    cfg.Slow,
-		finding: make(chan struct{}, 1),
-		bad:     make(map[string]time.Time),
-	}
-	if c.sleep == nil {
-		c.sleep = Sleep
-	}
-
-	if c.slow == nil {
-		c.slow = func(string, time.Duration, bool) {}
+		config:    config,
+		firstWait: 2 * time.Second,
+		finding:   make(chan struct{}, 1),
+		failedAt:  make(map[string]time.Time),
+		reads: &http.Transport{
+			DialContext:         (&net.Dialer{Timeout: config.Timeout}).DialContext,
+			TLSClientConfig:     tlsConfig,
+			TLSHandshakeTimeout: config.Timeout,
+			MaxIdleConnsPerHost: 32,
+			IdleConnTimeout:     time.Minute,
+		},
 	}
 
-	transport := &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: c.timeout, KeepAlive: 30 * time.Second}).DialContext,
-		TLSClientConfig:     tlsConfig,
-		TLSHandshakeTimeout: c.timeout,
-		MaxIdleConnsPerHost: 32,
-		IdleConnTimeout:     60 * time.Second,
+	for _, endpoint := range config.Endpoints {
+		base, err := parseEndpoint(endpoint, tlsConfig != nil)
+		if err != nil {
+			return nil, err
+		}
+
+		c.learn(base)
 	}
 
-	if cfg.UseProxy {
-		transport.Proxy = http.ProxyFromEnvironment
+	c.secure = strings.HasPrefix(c.servers[0], "https:")
+
+	if config.UseProxy {
+		c.reads.Proxy = http.ProxyFromEnvironment
 	}
 
-	// PD never redirects, and following a redirect would send a write twice. So a redirect
-	// is returned as an error.
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	c.reads = &http.Client{Transport: transport, CheckRedirect: stay}
 	// Every write gets a new connection. PD may be closing an idle one, and the outcome of
 	// the write would then be unknown.
-	fresh := transport.Clone()
-	fresh.DisableKeepAlives = true
-	c.writes = &http.Client{Transport: fresh, CheckRedirect: stay}
+	c.writes = c.reads.Clone()
+	c.writes.DisableKeepAlives = true
 
 	return c, nil
 }
 
+// Close closes idle connections. The client can still be used.
+func (c *Client) Close() { c.reads.CloseIdleConnections() }
+
 // Sleep waits for d. It returns the error of the context if that ends first.
 func Sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -150,367 +169,523 @@ func (t TLSConfig) Load() (*tls.Config, error) {
 		return nil, nil
 	}
 
-	out := &tls.Config{MinVersion: tls.VersionTLS12}
+	out := new(tls.Config)
 
 	if t.CACert != "" {
+		out.RootCAs = x509.NewCertPool()
+
 		pem, err := os.ReadFile(t.CACert)
-		if err != nil {
+		if !out.RootCAs.AppendCertsFromPEM(pem) {
+			err = cmp.Or(err, errors.New("no certificate in it"))
 			return nil, fmt.Errorf("%w %q: %w", ErrTLSFile, t.CACert, err)
 		}
-
-		out.RootCAs = x509.NewCertPool()
-		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%w %q: no certificate in it", ErrTLSFile, t.CACert)
-		}
 	}
 
-	if t.Cert+t.Key == "" {
-		return out, nil
-	}
-
-	if t.Cert == "" || t.Key == "" {
-		return nil, fmt.Errorf("%w %q: a certificate and its key need each other", ErrTLSFile, t.Cert+t.Key)
-	}
-
-	pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
-
-	if missing, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, fmt.Errorf("%w %q: %w", ErrTLSFile, missing.Path, missing.Err)
-	} else if err != nil {
-		return nil, fmt.Errorf("%w %q: with key %q: %w", ErrTLSFile, t.Cert, t.Key, err)
-	}
-
-	out.Certificates = []tls.Certificate{pair}
-
-	return out, nil
-}
-
-// clientPort is the default client port of PD.
-const clientPort = "2379"
-
-// otherPorts are the default ports of other servers in tiup.
-var otherPorts = map[string]string{
-	"2380":  "PD's peer port",
-	"3000":  "Grafana's port",
-	"4000":  "TiDB's port for SQL",
-	"9090":  "Prometheus's port",
-	"10080": "TiDB's status port",
-	"20160": "TiKV's port",
-	"20180": "TiKV's status port",
-}
-
-func parseEndpoints(list []string, secure bool) ([]string, error) {
-	if len(list) == 0 {
-		return nil, errors.New("connect to pd: no endpoint given")
-	}
-
-	// Check the joined list: a password with a comma was split in two. The error repeats
-	// none of it.
-	if strings.Contains(strings.Join(list, ","), "@") {
-		return nil, errors.New("connect to pd: an endpoint has no user name and no password; write http://HOST:" + clientPort)
-	}
-
-	var out []string
-	for _, s := range list {
-		base, err := parseEndpoint(s, secure)
+	if t.Cert+t.Key != "" {
+		pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w %q with key %q: %w", ErrTLSFile, t.Cert, t.Key, err)
 		}
 
-		out = append(out, base)
+		out.Certificates = []tls.Certificate{pair}
 	}
 
 	return out, nil
 }
 
-// hostName matches hosts without characters that are special in a shell or a URL.
-var hostName = regexp.MustCompile(`^[\w.:-]+$`)
+// endpointShape matches scheme, host and port. None of its characters is special in a shell,
+// but for the brackets of an IPv6 address.
+var endpointShape = regexp.MustCompile(`^(?:(https?)://)?([\w.-]+|\[[0-9a-f:.]+\])(?::(\d+))?/*$`)
 
 // parseEndpoint returns scheme://host:port.
-func parseEndpoint(s string, secure bool) (string, error) {
-	s = strings.TrimSpace(s)
-	if !strings.Contains(s, "://") {
-		if secure {
-			s = "https://" + s
-		} else {
-			s = "http://" + s
+func parseEndpoint(text string, secure bool) (string, error) {
+	scheme := "http"
+	if secure {
+		scheme = "https"
+	}
+
+	m := endpointShape.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
+	switch {
+	case m == nil:
+		return "", fmt.Errorf("parse pd endpoint %q: want only scheme, host and port: %s://HOST:2379", text, scheme)
+	case secure && m[1] == "http":
+		return "", fmt.Errorf("parse pd endpoint %q: http cannot use the tls files given", text)
+	}
+
+	return cmp.Or(m[1], scheme) + "://" + m[2] + ":" + cmp.Or(m[3], "2379"), nil
+}
+
+// usable returns the advertised URLs that the client can use, as base URLs.
+func (c *Client) usable(urls []string) (bases []string) {
+	for _, u := range urls {
+		if base, err := parseEndpoint(u, c.secure); err == nil {
+			bases = append(bases, base)
 		}
 	}
 
-	u, err := url.Parse(s)
-	if err != nil {
-		return "", fmt.Errorf("parse pd endpoint %q: %w", s, trimURLError(err))
-	}
-
-	base := strings.ToLower(u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), clientPort)))
-	switch {
-	case u.Scheme != "http" && u.Scheme != "https":
-		return "", fmt.Errorf("parse pd endpoint %q: scheme must be http or https", s)
-	case !hostName.MatchString(u.Hostname()):
-		return "", fmt.Errorf("parse pd endpoint %q: %q is not a host", s, u.Hostname())
-	case strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil:
-		return "", fmt.Errorf("parse pd endpoint: want only scheme, host and port: %s", base)
-	case secure && u.Scheme == "http":
-		return "", fmt.Errorf("parse pd endpoint %q: http cannot use the tls files given", s)
-	}
-
-	return base, nil
+	return bases
 }
-
-// hint explains the mistake in the endpoint if the error or the port shows it.
-func (t Try) hint() string {
-	if off, ok := errors.AsType[*GatewayOffError](t.Err); ok {
-		return off.Hint()
-	}
-
-	u, err := url.Parse(t.Endpoint)
-	if err != nil {
-		return ""
-	}
-
-	if what := otherPorts[u.Port()]; what != "" {
-		return fmt.Sprintf("%s is usually %s; try PD's client port, %s", u.Port(), what, clientPort)
-	}
-
-	status, answered := errors.AsType[*StatusError](t.Err)
-	switch {
-	case t.wrongScheme() && u.Scheme == "https":
-		return fmt.Sprintf("if PD does not use TLS, write enable_tls: false in the topology, or -u http://%s without TLS files",
-			u.Host)
-	case t.wrongScheme():
-		return fmt.Sprintf("if PD uses TLS, write enable_tls: true in the topology, or -u https://%s with the TLS files",
-			u.Host)
-	case !answered:
-		return ""
-	case status.noRoute():
-		return fmt.Sprintf("%s is not PD; PD's client port is usually %s", u.Host, clientPort)
-	}
-
-	return status.Hint()
-}
-
-// wrongScheme reports whether the server behaves as if only one side used TLS. PD then closes or
-// resets the connection; other servers answer with an error.
-func (t Try) wrongScheme() bool {
-	if status, answered := errors.AsType[*StatusError](t.Err); answered {
-		return strings.Contains(status.Message, "HTTP request to an HTTPS server")
-	}
-
-	return errors.Is(t.Err, io.EOF) || errors.Is(t.Err, syscall.ECONNRESET) ||
-		errors.Is(t.Err, http.ErrSchemeMismatch)
-}
-
-const (
-	apiPrefix   = "/pd/api/v1"
-	apiV2Prefix = "/pd/api/v2"
-	callerID    = "ebb"
-	// bodyLimit is the largest answer that is held in memory. Placement rules are the
-	// longest: about 300 bytes for each TiFlash table.
-	bodyLimit = 64 << 20
-)
-
-// Client talks to one PD cluster. It is safe for concurrent use.
-type Client struct {
-	given   []string // base URLs as configured
-	reads   *http.Client
-	writes  *http.Client
-	timeout time.Duration
-	attempt time.Duration
-	accept  func(clusterID uint64) error // nil accepts any
-	sleep   func(context.Context, time.Duration) error
-	slow    func(path string, took time.Duration, answered bool)
-	// pace is the least wait for one server: a few times as long as its last answer took.
-	pace atomic.Int64
-
-	// finding is a lock for looking for the leader.
-	finding chan struct{}
-
-	mu        sync.Mutex
-	target    string // base URL for the next request, "" when it must be found
-	foundAt   time.Time
-	stores    map[cluster.StoreID]string // addresses, as of the last list that was read
-	storesAt  string                     // base URL that it came from
-	learned   []string                   // client URLs that PD advertises
-	bad       map[string]time.Time       // base URL -> last network failure
-	clusterID uint64
-}
-
-// Close closes idle connections. The client can still be used.
-func (c *Client) Close() { c.reads.CloseIdleConnections() }
 
 // request is an HTTP request without the server.
 type request struct {
-	method string
-	path   string // below api
-	api    string // apiPrefix when empty
-	query  url.Values
-	in     any // the body: a text as it is, or what is sent as JSON
-	// slow gives one server the whole time, and more of it. It is for calls that make PD walk
-	// over its regions, which a second attempt would only repeat.
-	slow bool
-	// leaderAge is the longest time since the leader was looked up; 0 for any.
-	leaderAge time.Duration
-	// room is memory to use for the answer. It can be nil.
-	room []byte
-	// count gets the length of a list before its elements are read. An error ends the
-	// reading. It can be nil.
-	count func(n int) error
+	method string // GET if empty
+	path   string // with the query; below /pd/api/v1 unless it begins with /pd/ or /v3/
+	body   string
+	// changes is set if a lost answer leaves the outcome unknown.
+	changes bool
+	// once is set if the request must not be sent again after it has left this machine.
+	once bool
+	// stream leaves the body of the answer to the caller, who closes it.
+	stream bool
 }
 
-// url returns the URL at a server, without the query.
-func (r request) url(base string) string {
-	return base + cmp.Or(r.api, apiPrefix) + r.path
-}
+// walks matches the paths that make PD walk over its Regions. With a million of them it needs
+// up to 14 s before it sends the first byte, and a second attempt would only repeat the work.
+var walks = regexp.MustCompile(`^/(stats/|regions/(store|check|range-holes))`)
 
-func get(path string, query url.Values) request {
-	return request{method: http.MethodGet, path: path, query: query}
-}
-
-// build makes the request for one server.
-func (r request) build(ctx context.Context, base string) (*http.Request, error) {
-	target := r.url(base)
-	if len(r.query) > 0 {
-		target += "?" + r.query.Encode()
-	}
-
-	text, isText := r.in.(string)
-	if r.in != nil && !isText {
-		data, err := json.Marshal(r.in)
-		if err != nil {
-			return nil, fmt.Errorf("build request %s %s: %w", r.method, r.path, err)
-		}
-
-		text = string(data)
-	}
-
-	req, err := http.NewRequestWithContext(ctx, r.method, target, strings.NewReader(text))
-	if err != nil {
-		return nil, fmt.Errorf("build request %s %s: %w", r.method, r.path, err)
-	}
-
-	req.Header.Set("X-Caller-ID", callerID) // PD 7.6 and later
-	req.Header.Set("component", callerID)   // PD before 7.6
-
-	if r.in != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-
-	return req, nil
-}
-
-// patience returns how long to wait for one server that has wait in a healthy cluster.
-func (c *Client) patience(wait time.Duration) time.Duration {
-	return min(max(wait, time.Duration(c.pace.Load())), c.timeout)
-}
-
-// longest returns how long all attempts at a request can take. With a million regions, PD
-// needs up to 14 s before it sends the first byte of the list of a store.
-func (c *Client) longest(r request) time.Duration {
-	if r.slow {
-		return 4 * c.timeout
-	}
-
-	return c.timeout
+// answer is what one server has answered with status 2xx.
+type answer struct {
+	base   string
+	name   string // method and URL, for errors
+	body   []byte
+	stream io.ReadCloser // in place of body
+	date   time.Time     // by PD's clock; zero if the header is absent
+	took   time.Duration
 }
 
 const (
 	silentAfter = 5 * time.Second
 	slowAnswer  = 2 * time.Second
+	// bodyLimit is the largest answer that is held in memory. Placement rules are the
+	// longest: about 300 bytes for each TiFlash table.
+	bodyLimit = 64 << 20
 )
 
-// exchange sends a request to one server. wait is the longest time until the header of the
-// answer; patientBody limits the rest. Any status but 2xx is a *StatusError. The caller
-// closes the body.
-func (c *Client) exchange(
-	ctx context.Context, hc *http.Client, base string, r request, wait time.Duration,
-) (*http.Response, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	var connected atomic.Bool
-
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
-	})
-
-	req, err := r.build(ctx, base)
-	if err != nil {
-		cancel(nil)
-		return nil, err
+// ask sends a request to one server. wait is the longest time until the answer begins. Any
+// status but 2xx is a *StatusError; so is a redirect, which would send a write twice.
+func (c *Client) ask(ctx context.Context, base string, r request, wait time.Duration) (*answer, error) {
+	address := base + "/pd/api/v1" + r.path
+	if strings.HasPrefix(r.path, "/pd/") || strings.HasPrefix(r.path, "/v3/") {
+		address = base + r.path
 	}
 
+	a := &answer{base: base}
+	a.name, _, _ = strings.Cut(cmp.Or(r.method, "GET")+" "+address, "?")
 	began := time.Now()
 
-	silent := time.AfterFunc(silentAfter, func() {
-		c.slow(r.path, silentAfter, false)
-	})
-	defer silent.Stop()
+	resp, sent, err := c.exchange(ctx, address, r, wait) //nolint:bodyclose // below, or by the caller
+	if err == nil {
+		a.date, _ = http.ParseTime(resp.Header.Get("Date"))
 
-	timer := time.AfterFunc(wait, func() { cancel(ErrNoAnswer) })
-	resp, err := hc.Do(req)
-	took := time.Since(began)
-
-	if !timer.Stop() && err == nil {
-		resp.Body.Close()
-		err = ErrNoAnswer
-	}
-
-	if err != nil {
-		switch {
-		case !errors.Is(context.Cause(ctx), ErrNoAnswer):
-		case connected.Load():
-			c.pace.Store(int64(4 * wait)) // a server that is slow needs more, not another attempt
-			err = fmt.Errorf("%w (%v)", ErrNoAnswer, wait)
-		default:
-			err = fmt.Errorf("no connection in time (%v)", wait)
+		ok := resp.StatusCode/100 == 2
+		if ok && r.stream {
+			a.stream = resp.Body
+			return a, nil
 		}
 
-		cancel(nil)
+		a.body, err = io.ReadAll(http.MaxBytesReader(nil, resp.Body, bodyLimit))
+		a.took = time.Since(began)
+		resp.Body.Close()
 
-		return nil, trimURLError(err)
+		if !ok {
+			err = newStatusError(a, resp)
+		}
 	}
 
-	if !r.slow {
+	status, answered := errors.AsType[*StatusError](err)
+	switch {
+	case err == nil:
+		return a, nil
+	case r.changes && sent && (!answered || status.ambiguous()):
+		return nil, fmt.Errorf("%s: %w: %w", a.name, ErrOutcomeUnknown, err)
+	}
+
+	return nil, err
+}
+
+// exchange sends a request, and learns from the time of the answer how slow PD is. sent is false
+// if the request certainly did not leave this machine.
+func (c *Client) exchange(
+	ctx context.Context, address string, r request, wait time.Duration,
+) (resp *http.Response, sent bool, err error) {
+	var connected atomic.Bool
+
+	ctx, cancel := context.WithCancelCause(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		// GotConn is called when the connection is ready for the request, including TLS.
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	}))
+
+	req, err := http.NewRequestWithContext(ctx, r.method, address, strings.NewReader(r.body))
+	if err != nil {
+		cancel(nil)
+		return nil, false, err
+	}
+
+	req.Header = http.Header{
+		"X-Caller-Id":  {"ebb"}, // PD 7.6 and later
+		"Component":    {"ebb"}, // PD before 7.6
+		"Content-Type": {"application/json"},
+	}
+
+	transport := c.reads
+	if r.changes {
+		transport = c.writes
+	}
+
+	path, _, _ := strings.Cut(r.path, "?")
+	silent := time.AfterFunc(silentAfter, func() { c.config.Slow(path, silentAfter, false) })
+	late := time.AfterFunc(wait, func() {
+		if !connected.Load() {
+			cancel(fmt.Errorf("no connection in time (%v)", wait))
+			return
+		}
+
+		c.pace.Store(int64(4 * wait)) // a server that is slow needs more time, not another attempt
+		cancel(fmt.Errorf("%w (%v)", ErrNoAnswer, wait))
+	})
+
+	began := time.Now()
+	resp, err = transport.RoundTrip(req)
+	took := time.Since(began)
+
+	silent.Stop()
+	late.Stop()
+
+	if err != nil {
+		defer cancel(nil)
+		return nil, connected.Load(), cmp.Or(context.Cause(ctx), err)
+	}
+
+	if !walks.MatchString(path) {
 		c.pace.Store(int64(3 * took))
 	}
 
-	slow := slowAnswer
-	if strings.HasPrefix(r.path, "/regions") { // many of them take long in any case
-		slow = silentAfter
+	// Many Regions take long in any case.
+	if took >= silentAfter || took >= slowAnswer && !strings.HasPrefix(path, "/regions") {
+		c.config.Slow(path, took, true)
 	}
 
-	if took >= slow {
-		c.slow(r.path, took, true)
+	resp.Body = &patientBody{resp.Body, cancel, c.config.Timeout, c.config.Timeout}
+
+	return resp, true, nil
+}
+
+// patientBody is the body of an answer of any size. It fails if data arrives too slowly: every
+// 4 KiB extend the deadline by a second, but never beyond patience.
+type patientBody struct {
+	io.ReadCloser
+	cancel              context.CancelCauseFunc
+	patience, remaining time.Duration
+}
+
+func (b *patientBody) Read(p []byte) (int, error) {
+	began := time.Now()
+	late := time.AfterFunc(b.remaining, func() { b.cancel(fmt.Errorf("too little arrived for %v", b.patience)) })
+	defer late.Stop()
+
+	n, err := b.ReadCloser.Read(p)
+	b.remaining = min(b.remaining-time.Since(began)+time.Duration(n)*time.Second/4096, b.patience)
+
+	return n, err
+}
+
+func (b *patientBody) Close() error {
+	defer b.cancel(nil)
+	return b.ReadCloser.Close()
+}
+
+// patience returns how long to wait for one server in a round.
+func (c *Client) patience(round int) time.Duration {
+	return min(max(c.firstWait<<min(round, 10), time.Duration(c.pace.Load())), c.config.Timeout)
+}
+
+// do sends a request to the leader, and to the next one if that fails, until it has an answer
+// that is final or the timeout ends. A request without a path only finds the leader.
+func (c *Client) do(ctx context.Context, r request) (*answer, error) {
+	longest := c.config.Timeout
+	if walks.MatchString(r.path) {
+		longest *= 4
 	}
 
-	body := &patientBody{ReadCloser: resp.Body, cancel: cancel, patience: c.timeout, left: c.timeout}
-	resp.Body = body
-	if err := checkStatus(r.method, r.url(base), resp); err != nil {
-		resp.Body.Close()
+	deadline := time.Now().Add(longest)
+	bounded, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+
+	failed := new(UnreachableError)
+	rounds := make(map[int]int) // so far, by how many the answers were worth
+
+	for round := 0; ; round++ {
+		base, err := c.locate(bounded, round, r.once)
+		if err == nil && r.path == "" {
+			return nil, nil
+		}
+
+		if err == nil {
+			wait := max(time.Until(deadline).Round(time.Second), time.Second)
+			if !r.changes && !walks.MatchString(r.path) {
+				wait = min(wait, c.patience(round))
+			}
+
+			var a *answer
+			if a, err = c.ask(ctx, base, r, wait); err == nil || !c.mayRepeat(base, r, err) {
+				return a, err
+			}
+
+			err = &UnreachableError{[]Try{{base, err}}}
+		}
+
+		if now, ok := errors.AsType[*UnreachableError](err); ok {
+			worth := failed.add(now.Tries)
+			rounds[worth]++
+
+			pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
+			if rounds[worth] < worth && c.config.Sleep(bounded, pause) == nil {
+				continue
+			}
+
+			err = failed
+		}
+
+		// If the caller has cancelled, that is the reason. After a timeout, the answers say more.
+		err = cmp.Or(context.Cause(ctx), err)
+		if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrUnreachable) && failed.Tries != nil {
+			err = fmt.Errorf("%w: %w", failed, err)
+		}
+
+		path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
+
+		return nil, fmt.Errorf("%s %s: %w", cmp.Or(r.method, "GET"), path, err)
+	}
+}
+
+// mayRepeat reports whether a request that has failed is sent again. If the server is at fault,
+// the next request looks for the leader anew.
+func (c *Client) mayRepeat(base string, r request, err error) bool {
+	status, answered := errors.AsType[*StatusError](err)
+	if answered && status.rounds() == 0 {
+		return false
+	}
+
+	c.avoid(base, err)
+
+	if answered {
+		return !r.once || status.Status == http.StatusNotAcceptable // PD has done nothing
+	}
+
+	return !r.once || !errors.Is(err, ErrOutcomeUnknown)
+}
+
+// avoid stops sending requests to a server. If it gave no answer, it is asked last from now on.
+func (c *Client) avoid(base string, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if _, answered := errors.AsType[*StatusError](err); !answered {
+		c.failedAt[base] = time.Now()
+	}
+
+	if c.target == base {
+		c.target = ""
+	}
+}
+
+// write sends a change to the leader, once. If the answer is lost, done reads whether the change was
+// made; it can be nil. Only a yes is final: a request that is on its way can take effect later.
+func (c *Client) write(ctx context.Context, method, path, body string, done func() (bool, error)) error {
+	a, err := c.do(ctx, request{method, path, body, true, true, true})
+	if err == nil {
+		a.stream.Close()
+	}
+
+	if !errors.Is(err, ErrOutcomeUnknown) || done == nil || c.config.Sleep(ctx, 200*time.Millisecond) != nil {
+		return err
+	}
+
+	switch made, unread := done(); {
+	case unread != nil:
+		return fmt.Errorf("%w; read again: %s", err, unread.Error())
+	case !made:
+		return fmt.Errorf("%w; read again: not done so far", err)
+	}
+
+	return nil
+}
+
+// Leader returns the URL at which the leader can be reached from here, as
+// scheme://host:port. It is never the address that PD only claims to have.
+func (c *Client) Leader(ctx context.Context) (string, error) { return c.locate(ctx, 0, false) }
+
+// locate returns the server for the next request: the leader if it can be reached directly,
+// otherwise a server that passes requests on. For a write, the leader was looked up at most 5 s ago,
+// and has the stores that were read.
+func (c *Client) locate(ctx context.Context, round int, write bool) (base string, err error) {
+	select {
+	case c.finding <- struct{}{}:
+		defer func() { <-c.finding }()
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+
+	c.mu.Lock()
+	base, age := c.target, time.Since(c.foundAt)
+	c.mu.Unlock()
+
+	if base == "" || write && age > 5*time.Second {
+		base, err = c.discover(ctx, c.patience(round))
+	}
+
+	if err == nil && write {
+		err = c.checkStores(ctx, base)
+	}
+
+	return base, err
+}
+
+// discover asks one server after the other for the leader.
+func (c *Client) discover(ctx context.Context, wait time.Duration) (string, error) {
+	failed := new(UnreachableError)
+
+	for _, base := range c.candidates() {
+		a, err := c.ask(ctx, base, request{path: "/members"}, wait)
+		if err == nil {
+			_, err = c.adopt(ctx, a)
+		}
+
+		if err == nil || errors.Is(err, ErrOtherCluster) || errors.Is(err, errTooOld) {
+			return a.base, err
+		}
+
+		failed.Tries = append(failed.Tries, Try{base, err})
+		if ctx.Err() != nil {
+			break
+		}
+
+		c.avoid(base, err)
+	}
+
+	return "", failed
+}
+
+// candidates returns all known servers; last those that gave no answer.
+func (c *Client) candidates() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return slices.SortedStableFunc(slices.Values(c.servers), func(a, b string) int {
+		return c.failedAt[a].Compare(c.failedAt[b])
+	})
+}
+
+// learn adds servers that are not known yet.
+func (c *Client) learn(bases ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, base := range bases {
+		if !slices.Contains(c.servers, base) {
+			c.servers = append(c.servers, base)
+		}
+	}
+}
+
+// Members returns the members and the leader of PD.
+func (c *Client) Members(ctx context.Context) (*cluster.Members, error) {
+	a, err := c.do(ctx, request{path: "/members"})
+	if err != nil {
 		return nil, err
 	}
 
-	return resp, nil
+	return c.adopt(ctx, a)
 }
 
-// trimURLError removes the method and the URL from an error of net/http, because the
-// errors of this package have them already.
-func trimURLError(err error) error {
-	if ue, ok := errors.AsType[*url.Error](err); ok {
-		return ue.Err
-	}
-
-	return err
+type wireMembers struct {
+	Header struct{ ClusterID uint64 }
+	cluster.Members
 }
 
-// readSmall reads an answer into memory: into room if it is large enough.
-func readSmall(body io.Reader, room []byte) ([]byte, error) {
-	b := bytes.NewBuffer(room[:0])
-	if _, err := b.ReadFrom(io.LimitReader(body, bodyLimit+1)); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+// adopt reads the members from an answer and checks the cluster. It then sets a.base, and the
+// target of further requests, to the leader if that can be reached.
+func (c *Client) adopt(ctx context.Context, a *answer) (*cluster.Members, error) {
+	wire, err := decode[wireMembers](a)
+	if err != nil {
+		return nil, err
 	}
 
-	if b.Len() > bodyLimit {
-		return nil, fmt.Errorf("read answer: larger than %d MiB", bodyLimit>>20)
+	m := &wire.Members
+	m.ClusterID = wire.Header.ClusterID
+
+	var advertised []string
+	for _, member := range m.Members {
+		advertised = append(advertised, member.ClientURLs...)
+		if member.ID == m.Leader.ID { // only the list has versions
+			m.Leader.Version = member.Version
+		}
 	}
 
-	return b.Bytes(), nil
+	if m.Leader.ID == 0 {
+		return nil, fmt.Errorf("%s: %w", a.name, ErrNoLeader)
+	}
+
+	if r := cluster.ParseRelease(m.Leader.Version); r.Known() && !r.AtLeast(6, 1) {
+		return nil, fmt.Errorf("use pd %s: %w: %s; ebb needs 6.1 or later", a.base, errTooOld, m.Leader.Version)
+	}
+
+	if err := c.checkCluster(a.base, m.ClusterID); err != nil {
+		return nil, err
+	}
+
+	c.learn(c.usable(advertised)...)
+
+	if urls := c.usable(m.Leader.ClientURLs); !slices.Contains(urls, a.base) {
+		if i := slices.IndexFunc(urls, func(u string) bool { return c.serves(ctx, u, m.ClusterID) }); i >= 0 {
+			a.base = urls[i]
+		}
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.target, c.foundAt = a.base, time.Now()
+
+	return m, nil
+}
+
+// serves reports whether an advertised address answers for a cluster. It can be unreachable from
+// here, or belong to another PD behind a NAT. One that has just failed is not asked.
+func (c *Client) serves(ctx context.Context, base string, clusterID uint64) bool {
+	c.mu.Lock()
+	failedAt := c.failedAt[base]
+	c.mu.Unlock()
+
+	if time.Since(failedAt) < 30*time.Second {
+		return false
+	}
+
+	a, err := c.ask(ctx, base, request{path: "/members"}, c.patience(0))
+	if err != nil {
+		c.avoid(base, err)
+		return false
+	}
+
+	wire, err := decode[wireMembers](a)
+
+	return err == nil && wire.Header.ClusterID == clusterID
+}
+
+// checkCluster refuses a server of another cluster than the first one that was accepted.
+func (c *Client) checkCluster(base string, id uint64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.clusterID == 0 && c.config.Accept != nil {
+		if err := c.config.Accept(id); err != nil {
+			return fmt.Errorf("use pd %s: %w: %w", base, ErrOtherCluster, err)
+		}
+	}
+
+	if c.clusterID = cmp.Or(c.clusterID, id); id != c.clusterID {
+		return fmt.Errorf("use pd %s: %w: cluster id %d, expected %d", base, ErrOtherCluster, id, c.clusterID)
+	}
+
+	return nil
 }

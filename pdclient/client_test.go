@@ -1,466 +1,421 @@
-package pdclient_test
+package pdclient
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ebb/internal/cluster"
-	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )
 
-// newPD starts a PD with four stores and some regions.
-func newPD(t *testing.T, p pdtest.Profile, opts ...pdtest.Option) *pdtest.PD {
-	t.Helper()
-	pd := pdtest.New(t, p, opts...)
+// Nothing listens on this port.
+const closed = "http://127.0.0.1:1"
+
+// newPD starts a PD with four stores and 40 Regions, and returns a client of all its members.
+func newPD(t *testing.T, p pdtest.Profile, members int) (*pdtest.PD, *Client) {
+	pd := pdtest.New(t, p, pdtest.Members(members))
 	pd.AddStores(1, 2, 3, 4)
 	pd.AddRegions(40, 1, 2, 3, 4)
 
-	return pd
+	return pd, newClient(t, pd.URLs()...)
 }
 
-// quickly is a sleep that returns at once, unless its context has ended.
-func quickly(ctx context.Context, _ time.Duration) error {
-	time.Sleep(time.Millisecond)
-	return ctx.Err()
-}
-
-func newClient(t *testing.T, endpoints ...string) *pdclient.Client {
-	t.Helper()
-
-	c, err := pdclient.New(pdclient.Config{
-		Endpoints: endpoints, Timeout: 20 * time.Second, EndpointTimeout: 500 * time.Millisecond, Sleep: quickly,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+// newClient returns a client that does not pause.
+func newClient(t *testing.T, endpoints ...string) *Client {
+	c, err := New(Config{Endpoints: endpoints, Sleep: noPause})
+	must(t, err)
 
 	return c
 }
 
-// Nothing listens on these ports.
-const closedEndpoint, closedEndpoint2 = "http://127.0.0.1:1", "http://127.0.0.1:2"
+func noPause(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 
-// A server that says nothing is asked once, not for every read.
-func TestSilentEndpointIsAskedLast(t *testing.T) {
-	t.Parallel()
-	pd, silent := newPD(t, pdtest.V8_5), newPD(t, pdtest.V8_5)
-	silent.Inject(pdtest.Fault{On: "GET *", Hang: true, Times: -1})
+func must(t *testing.T, err error) {
+	t.Helper()
 
-	c := newClient(t, silent.URLs()[0], pd.URLs()[0])
-	for range 3 {
-		if _, err := c.Snapshot(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	if n := silent.Made("GET /members"); n > 2 {
-		t.Errorf("it was asked %d times", n)
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
-func TestUnreachableNamesEveryEndpoint(t *testing.T) {
-	a, b := closedEndpoint, closedEndpoint2
-	_, _, err := newClient(t, a, b).Stores(t.Context())
+// wantError fails unless the error, followed by its hint, has a text.
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
 
-	var unreachable *pdclient.UnreachableError
-	if !errors.As(err, &unreachable) || !errors.Is(err, pdclient.ErrUnreachable) {
-		t.Fatalf("got %v, want an *UnreachableError", err)
+	said := fmt.Sprint(err)
+	if hinted, ok := errors.AsType[interface {
+		error
+		Hint() string
+	}](err); ok {
+		said += "; " + hinted.Hint()
 	}
 
-	if len(unreachable.Tries) != 2 || !strings.Contains(err.Error(), a) || !strings.Contains(err.Error(), b) {
-		t.Errorf("error %q does not name %s and %s", err, a, b)
-	}
-
-	if errors.Is(err, pdclient.ErrNoLeader) {
-		t.Error("refused connections are no missing leader")
+	if err == nil || !strings.Contains(said, text) {
+		t.Errorf("got %s, want %q", said, text)
 	}
 }
 
-func TestNoLeader(t *testing.T) {
-	for _, p := range []pdtest.Profile{pdtest.V6_1, pdtest.V26_3} {
-		pd := newPD(t, p, pdtest.Members(3))
-		pd.Elect(-1)
+func readStores(t *testing.T, c *Client) error {
+	_, _, err := c.Stores(t.Context())
+	return err
+}
 
-		c, err := pdclient.New(pdclient.Config{
-			Endpoints: pd.URLs(),
-			Sleep:     func(context.Context, time.Duration) error { return context.DeadlineExceeded },
-		})
-		if err != nil {
-			t.Fatal(err)
+// spoil makes PD give one answer to all requests of a kind.
+func spoil(pd *pdtest.PD, on string, status int, body string) {
+	pd.Inject(pdtest.Fault{On: on, Times: -1, Status: status, Body: body})
+}
+
+func TestEndpoints(t *testing.T) {
+	for given, want := range map[string]string{
+		"PD":                   "http://pd:2379",
+		" https://pd:12379/":   "https://pd:12379",
+		"[2001:db8::1]:2379":   "http://[2001:db8::1]:2379",
+		"":                     "",
+		"ftp://pd:2379":        "",
+		"http://pd:23:79":      "",
+		"http://pd/pd/api":     "",
+		"http://pd$(reboot)":   "",
+		"root:secret@pd":       "",
+		"root:secret,@pd:2379": "", // -u is split at commas
+	} {
+		c, err := New(Config{Endpoints: strings.Split(given, ",")})
+		if err == nil && c.servers[0] != want || err != nil && (want != "" || strings.Contains(err.Error(), "secret")) {
+			t.Errorf("%q: %v, want %q", given, err, want)
+		}
+	}
+}
+
+func TestTLS(t *testing.T) {
+	ca := pdtest.NewAuthority(t)
+	cert, key := ca.Issue("client", time.Hour)
+	good := TLSConfig{ca.File, cert, key}
+	pd := pdtest.New(t, pdtest.V8_5, pdtest.TLS(ca.Server(time.Hour)))
+	secure := strings.TrimPrefix(pd.URLs()[0], "https://")
+	plain := strings.TrimPrefix(pdtest.New(t, pdtest.V8_5).URLs()[0], "http://")
+
+	for _, tt := range []struct {
+		tls            TLSConfig
+		endpoint, want string
+	}{
+		{good, secure, "store 1 not found"},
+		{TLSConfig{pdtest.NewAuthority(t).File, cert, key}, secure, "unknown authority"},
+		{TLSConfig{CACert: ca.File}, secure, "reach pd"},
+		{TLSConfig{}, secure, "enable_tls: true in the topology, or -u https://" + secure},
+		{good, plain, "enable_tls: false in the topology, or -u http://" + plain},
+		{good, "http://" + plain, "http cannot use the tls files"},
+		{TLSConfig{CACert: "missing.pem"}, secure, `load tls file "missing.pem"`},
+		{TLSConfig{CACert: key}, secure, "no certificate in it"},
+		{TLSConfig{Cert: cert}, secure, "load tls file"},
+	} {
+		c, err := New(Config{Endpoints: []string{tt.endpoint}, TLS: tt.tls, Sleep: noPause})
+		if err == nil {
+			err = c.DeleteStore(t.Context(), 1)
 		}
 
-		_, _, err = c.Stores(t.Context())
-		if !errors.Is(err, pdclient.ErrNoLeader) {
-			t.Errorf("%v: got %v, want ErrNoLeader", p, err)
-		}
+		wantError(t, err, tt.want)
+	}
+}
+
+func TestUnreachableSaysWhy(t *testing.T) {
+	err := readStores(t, newClient(t, closed, "127.0.0.1:2"))
+	if wantError(t, err, "connection refused; http://127.0.0.1:2: "); !errors.Is(err, ErrUnreachable) {
+		t.Errorf("%v is not ErrUnreachable", err)
+	}
+
+	wantError(t, &UnreachableError{[]Try{{"http://pd:2380", err}}}, "2380 is usually PD's peer port")
+
+	for status, want := range map[int]string{404: "is not PD", 302: "give the url that it redirects to"} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		spoil(pd, "*", status, "a page")
+		wantError(t, readStores(t, c), want)
 	}
 }
 
 func TestOldPDIsRefused(t *testing.T) {
-	pd := newPD(t, pdtest.V6_1)
-	pd.Inject(pdtest.Fault{
-		On:     "GET /members",
-		Times:  -1,
-		Status: 200,
-		Body:   `{"leader":{"member_id":1},"members":[{"member_id":1,"binary_version":"v5.4.3"}]}`,
-	})
+	pd, c := newPD(t, pdtest.V6_1, 1)
+	spoil(pd, "GET /members", 200,
+		`{"leader":{"member_id":1},"members":[{"member_id":1,"binary_version":"v5.4.3"}]}`)
 
-	c := newClient(t, pd.URLs()...)
-	if _, _, err := c.Stores(t.Context()); !errors.Is(err, pdclient.ErrTooOld) ||
-		!strings.Contains(err.Error(), "v5.4.3; ebb needs 6.1") {
-		t.Errorf("read: %v, want ErrTooOld", err)
-	}
-
-	if err := c.ForceDeleteStore(t.Context(), 4); !errors.Is(err, pdclient.ErrTooOld) {
-		t.Errorf("write: %v, want ErrTooOld", err)
-	}
-
+	wantError(t, c.ForceDeleteStore(t.Context(), 4), "v5.4.3; ebb needs 6.1")
 	pd.ExpectWrites(t)
 }
 
-func TestReadsSurviveLeaderChange(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5, pdtest.Members(3))
-	c := newClient(t, pd.URLs()[0]) // the others are learned
-	if _, _, err := c.Stores(t.Context()); err != nil {
-		t.Fatal(err)
+func TestStatusErrors(t *testing.T) {
+	for _, tt := range []struct {
+		status              int
+		body                string
+		kind                error
+		repeated, ambiguous bool
+	}{
+		{500, `"[PD:core:ErrStoreNotFound]store 5 not found"`, ErrNotFound, false, false},
+		{500, `"operator not found"`, ErrNotFound, false, false},
+		{404, "null", ErrNotFound, false, false},
+		{404, "404 page not found\n", ErrNotSupported, false, false},
+		{400, `{"code":"input.invalid","msg":"parsing"}`, nil, false, false},
+		{503, "no leader\n", ErrNoLeader, true, false},
+		{503, "[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader\n", ErrNoLeader, true, false},
+		{500, "[PD:apiutil:ErrRedirectToNotLeader]redirect to not leader\n", ErrNoLeader, true, false},
+		{500, "[PD:apiutil:ErrRedirect]redirect failed\n", nil, true, true},
+		{500, `"[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped"`, nil, true, false},
+		{500, "[PD:operator:ErrAddOperator]refused by the scheduling service", nil, false, false},
+		{500, "PANIC: runtime error\ngoroutine 1", ErrPanicked, false, true},
+		{500, "", nil, false, true},
+		{502, "<html>bad gateway</html>", nil, true, true},
+		{429, `{"code":8,"message":"etcdserver: mvcc: database space exceeded"}`, ErrNoSpace, true, false},
+		{503, `{"code":14,"message":"etcdserver: request timed out"}`, nil, true, true},
+	} {
+		e := newStatusError(&answer{body: []byte(tt.body)}, &http.Response{StatusCode: tt.status})
+		if !errors.Is(e.kind, tt.kind) || e.rounds() > 0 != tt.repeated || e.ambiguous() != tt.ambiguous ||
+			strings.Contains(e.Error(), "\n") {
+			t.Errorf("%v: is %v, %d rounds, ambiguous: %v", e, e.kind, e.rounds(), e.ambiguous())
+		}
 	}
+}
+
+// The client was given one member, and has learned of the others.
+func TestReadsAndWritesSurviveAnElection(t *testing.T) {
+	pd, _ := newPD(t, pdtest.V8_5, 3)
+	c := newClient(t, pd.URLs()[0])
+	must(t, readStores(t, c))
 
 	pd.Stop(0)
-	polls := 0
-
-	slow, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Sleep: func(ctx context.Context, d time.Duration) error {
-		if polls++; polls == 3 {
-			pd.Elect(1)
+	pauses := 0
+	c.config.Sleep = func(context.Context, time.Duration) error {
+		if pauses++; pauses == 20 {
+			pd.Elect(2)
 		}
 
-		return quickly(ctx, d)
-	}})
-	if err != nil {
-		t.Fatal(err)
+		return nil
 	}
 
-	if _, _, err := slow.Stores(t.Context()); err != nil {
-		t.Errorf("read over an election: %v", err)
-	}
+	must(t, c.AddEvictLeader(t.Context(), 4))
+	must(t, readStores(t, c))
+	pd.ExpectWrites(t, "POST /schedulers")
+}
 
-	if _, _, err := c.Stores(t.Context()); err != nil {
-		t.Errorf("read through learned members: %v", err)
+func TestSilentServerIsAskedLast(t *testing.T) {
+	t.Parallel()
+
+	pd, _ := newPD(t, pdtest.V8_5, 1)
+	silent := pdtest.New(t, pdtest.V8_5)
+	silent.Inject(pdtest.Fault{Hang: true, Times: -1})
+
+	c := newClient(t, silent.URLs()[0], pd.URLs()[0])
+	c.firstWait = 100 * time.Millisecond
+	must(t, readStores(t, c))
+
+	if order := c.candidates(); c.failedAt[order[0]].IsZero() && order[0] != pd.URLs()[0] {
+		t.Errorf("the order is %v", order)
 	}
 }
 
-func TestWritesFollowTheLeader(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5, pdtest.Members(3))
-	c := newClient(t, pd.URLs()...)
-	if err := c.AddEvictLeader(t.Context(), 4); err != nil {
-		t.Fatal(err)
-	}
+func TestSlowPDGetsAllTheTime(t *testing.T) {
+	t.Parallel()
 
-	pd.Stop(0)
-	pd.Elect(2)
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	c.firstWait = time.Millisecond
+	pd.Inject(pdtest.Fault{On: "GET /stores", Hang: true, Times: 4})
+	pd.Inject(pdtest.Fault{On: "POST /v3/kv/range", Hang: true})
+	must(t, readStores(t, c))
 
-	if err := c.RemoveEvictLeader(t.Context(), 4); err != nil {
-		t.Fatal(err)
-	}
+	_, err := c.Keys().Value(t.Context(), "k")
+	must(t, err)
 
-	pd.ExpectWrites(t, "POST /schedulers", "DELETE /schedulers/evict-leader-scheduler-4")
+	// But not more.
+	c.config.Timeout = 500 * time.Millisecond
+	pd.Inject(pdtest.Fault{Hang: true, Times: -1})
+	wantError(t, readStores(t, c), "reach pd")
 }
 
-func TestAdvertisedAddressOutOfReach(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5, pdtest.Members(2))
-	pd.Elect(1)
-	pd.Advertise(0, "http://127.0.0.1:1")
-	pd.Advertise(1, closedEndpoint)
+// trickle is a body that has a byte each second.
+type trickle struct {
+	io.Closer
+	ctx context.Context
+}
 
-	c := newClient(t, pd.URLs()[0])
-	if err := c.DeleteStore(t.Context(), 4); err != nil {
-		t.Errorf("write through a follower: %v", err)
+func (b trickle) Read([]byte) (int, error) { return 1, Sleep(b.ctx, time.Second) }
+
+func TestTrickleDoesNotExtendTheDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		n, _ := io.Copy(io.Discard, &patientBody{trickle{ctx: ctx}, cancel, time.Minute, time.Minute})
+
+		if wantError(t, context.Cause(ctx), "too little arrived"); n > 62 {
+			t.Errorf("it went on for %d seconds", n)
+		}
+	})
+}
+
+// An advertised address can be out of reach, or lead to another PD. The follower then serves.
+func TestAdvertisedAddressIsTestedFirst(t *testing.T) {
+	other, _ := newPD(t, pdtest.V8_5, 1)
+	other.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
+
+	for _, advertised := range []string{closed, other.URLs()[0]} {
+		pd, _ := newPD(t, pdtest.V8_5, 2)
+		pd.Advertise(0, advertised)
+
+		must(t, newClient(t, pd.URLs()[1]).DeleteStore(t.Context(), 4))
+		pd.ExpectWrites(t, "DELETE /store/4")
+	}
+}
+
+func TestWritesGoWhereTheStoresWereRead(t *testing.T) {
+	for want, change := range map[string]func(*pdtest.PD){
+		"another cluster: cluster id 42": func(pd *pdtest.PD) {
+			pd.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
+		},
+		// A restored copy of a cluster has the same id.
+		"another cluster: store 3 is not at": func(pd *pdtest.PD) {
+			pd.EditStore(3, func(s *cluster.Store) { s.Address = "10.9.9.9:20160" })
+		},
+	} {
+		first, _ := newPD(t, pdtest.V8_5, 1)
+		second, _ := newPD(t, pdtest.V8_5, 1)
+		change(second)
+
+		c := newClient(t, first.URLs()[0], second.URLs()[0])
+		must(t, readStores(t, c))
+		first.Stop(0)
+
+		wantError(t, c.DeleteStore(t.Context(), 4), want)
+		second.ExpectWrites(t)
+	}
+}
+
+func TestWritesAreSentOnce(t *testing.T) {
+	ctx := t.Context()
+	task := cluster.MaintenanceTask{Type: "ebb", ID: "1"}
+
+	// In this order each of them changes something.
+	writes := []struct {
+		request string
+		rereads bool // it finds out the outcome by itself
+		call    func(*Client) error
+	}{
+		{"DELETE /store/4", true, func(c *Client) error { return c.DeleteStore(ctx, 4) }},
+		{"POST /store/4/state?state=Up", true, func(c *Client) error { return c.SetStoreUp(ctx, 4) }},
+		{"POST /schedulers", true, func(c *Client) error { return c.AddEvictLeader(ctx, 4) }},
+		{"DELETE /schedulers/evict-leader-scheduler-4", true, func(c *Client) error {
+			return c.RemoveEvictLeader(ctx, 4)
+		}},
+		{"POST /store/4/limit", true, func(c *Client) error { return c.SetStoreLimit(ctx, 4, cluster.AddPeer, 9) }},
+		{"POST /operators", true, func(c *Client) error { return c.MoveRegion(ctx, 1000, 1, 4) }},
+		{"POST /operators", false, func(c *Client) error { return c.AddRemovePeer(ctx, 1001, 2) }},
+		{"DELETE /store/4?force=true", true, func(c *Client) error { return c.ForceDeleteStore(ctx, 4) }},
+		{"DELETE /stores/remove-tombstone", true, func(c *Client) error { return c.RemoveTombstones(ctx) }},
+		{"PUT /pd/api/v2/maintenance/ebb/1", true, func(c *Client) error { return c.StartMaintenance(ctx, task) }},
+		{"DELETE /pd/api/v2/maintenance/ebb/1", true, func(c *Client) error {
+			return c.EndMaintenance(ctx, "ebb", "1")
+		}},
+		{"POST /v3/kv/txn", false, func(c *Client) error { return c.Etcd(c.servers[0]).Write(ctx, "k", nil) }},
 	}
 
-	pd.ExpectWrites(t, "DELETE /store/4")
+	pd, c := newPD(t, pdtest.V26_3, 1)
+	pd.AddStores(5)
+	pd.EditStore(5, func(s *cluster.Store) { s.State = cluster.Tombstone })
+
+	var made []string
+
+	for _, w := range writes {
+		on, _, _ := strings.Cut(w.request, "?")
+
+		// That nothing has changed proves nothing, because the change can still come.
+		for _, lost := range []pdtest.Fault{{On: on, Cut: true}, {On: on, Status: 504}} {
+			pd.Inject(lost)
+			wantError(t, w.call(c), "the request can still take effect")
+		}
+
+		pd.Inject(pdtest.Fault{On: on, LoseReply: true})
+
+		if err := w.call(c); err != nil && w.rereads || errors.Is(err, ErrOutcomeUnknown) == w.rereads {
+			t.Errorf("%s, whose answer was lost: %v", w.request, err)
+		}
+
+		made = append(made, w.request)
+		pd.ExpectWrites(t, made...)
+	}
+}
+
+// Only 406 is tried again: PD has done nothing then, and is ready some seconds later.
+func TestRefusedWriteIsNotRepeated(t *testing.T) {
+	for _, status := range []int{307, 400, 406, 429, 500, 503} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		pd.Inject(pdtest.Fault{On: "POST /schedulers", Status: status, Body: `"no"`})
+
+		err := c.AddEvictLeader(t.Context(), 4)
+		if hasStatus(err, status) == (status == 406) || errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("status %d: %v", status, err)
+		}
+	}
 }
 
 // PD ends the joining of a store while it is told to set it Offline.
 func TestDeletedStoreThatIsUpAgain(t *testing.T) {
-	for _, test := range []struct {
-		times int // that PD sets the store Up again
-		ok    bool
-	}{{0, true}, {1, true}, {9, false}} {
-		pd, back := newPD(t, pdtest.V8_5), 0
-		c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Sleep: func(context.Context, time.Duration) error {
-			if back++; back <= test.times {
-				pd.EditStore(4, func(s *cluster.Store) { s.State, s.StateName = cluster.Up, cluster.StateUp })
-			}
-
-			return nil
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		if err := c.DeleteStore(t.Context(), 4); (err == nil) != test.ok {
-			t.Errorf("%d times: %v", test.times, err)
-		}
-
-		if s, _ := pd.Store(4); (s.State == cluster.Offline) != test.ok {
-			t.Errorf("%d times: the store is %s", test.times, s.StateName)
-		}
-	}
-}
-
-func TestAdvertisedAddressOfAnotherCluster(t *testing.T) {
-	other := newPD(t, pdtest.V8_5)
-	other.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
-	pd := newPD(t, pdtest.V8_5, pdtest.Members(2))
-	pd.Elect(1)
-	pd.Advertise(1, other.URLs()[0])
-
-	if err := newClient(t, pd.URLs()[0]).DeleteStore(t.Context(), 4); err != nil {
-		t.Error(err)
-	}
-
-	pd.ExpectWrites(t, "DELETE /store/4")
-	other.ExpectWrites(t)
-}
-
-func TestEndpointsOfTwoClustersAreRefused(t *testing.T) {
-	first, second := newPD(t, pdtest.V8_5), newPD(t, pdtest.V8_5)
-	second.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
-
-	c := newClient(t, first.URLs()[0], second.URLs()[0])
-	if _, _, err := c.Stores(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-
-	first.Close()
-
-	if err := c.DeleteStore(t.Context(), 4); !errors.Is(err, pdclient.ErrOtherCluster) {
-		t.Errorf("got %v, want ErrOtherCluster", err)
-	}
-
-	second.ExpectWrites(t)
-}
-
-// A restored copy of a cluster has the same cluster id. If the address of PD changes to
-// it, no write follows.
-func TestWritesGoWhereTheStoresWereRead(t *testing.T) {
-	for _, copied := range []bool{false, true} {
-		pd, other := newPD(t, pdtest.V8_5), newPD(t, pdtest.V8_5)
-		if copied {
-			other.EditStore(3, func(s *cluster.Store) { s.Address = "10.9.9.9:20160" })
-		}
-
-		c := newClient(t, pd.URLs()...)
-		if _, _, err := c.Stores(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-
-		pd.Advertise(0, other.URLs()[0])
-		pd.Inject(pdtest.Fault{On: "DELETE /store/4", Status: 503, Body: "no leader"}) // it is looked for again
-
-		if err := c.DeleteStore(t.Context(), 4); !errors.Is(err, pdclient.ErrNoLeader) {
-			t.Fatal(err)
-		}
-
-		err := c.DeleteStore(t.Context(), 4)
-		pd.ExpectWrites(t)
-
-		if !copied {
-			if err != nil {
-				t.Errorf("another address of the same PD: %v", err)
-			}
-
-			other.ExpectWrites(t, "DELETE /store/4")
-			continue
-		}
-
-		if !errors.Is(err, pdclient.ErrOtherCluster) || !strings.Contains(err.Error(), "store 3") {
-			t.Errorf("got %v, want ErrOtherCluster that names store 3", err)
-		}
-
-		other.ExpectWrites(t)
-	}
-}
-
-func TestRedirectsAreNotFollowed(t *testing.T) {
-	elsewhere := newPD(t, pdtest.V8_5)
-	pd := newPD(t, pdtest.V8_5)
-
-	pd.Inject(pdtest.Fault{
-		On:     "GET *",
-		Status: 302,
-		Header: http.Header{"Location": {elsewhere.URLs()[0] + "/pd/api/v1/members"}},
-		Times:  -1,
-	})
-
-	_, _, err := newClient(t, pd.URLs()...).Stores(t.Context())
-
-	var unreachable *pdclient.UnreachableError
-	if !errors.As(err, &unreachable) || !strings.Contains(err.Error(), "redirects to "+elsewhere.URLs()[0]) {
-		t.Errorf("got %v, want an *UnreachableError that says where it redirects to", err)
-	} else if !strings.Contains(unreachable.Hint(), "redirects to") {
-		t.Errorf("hint %q", unreachable.Hint())
-	}
-
-	if calls := elsewhere.Calls(); len(calls) != 0 {
-		t.Errorf("followed: %v", calls)
-	}
-}
-
-func TestRateLimit(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	pd.Inject(pdtest.Fault{
-		On:     "GET /stores",
-		Status: 429,
-		Body:   `"too many requests"`,
-		Header: http.Header{"Retry-After": {"3"}},
-	})
-
-	var pauses []time.Duration
-
-	c, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Sleep: func(_ context.Context, d time.Duration) error {
-		pauses = append(pauses, d)
-		return nil
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	pd.Inject(pdtest.Fault{On: "DELETE /store/4", Times: 4, Then: func(pd *pdtest.PD) {
+		pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Up })
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
 
-	if _, _, err := c.Stores(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	wantError(t, c.DeleteStore(t.Context(), 4), "sets the store Up again each time")
+	must(t, c.DeleteStore(t.Context(), 4))
 
-	if len(pauses) != 1 || pauses[0] < 3*time.Second {
-		t.Errorf("paused %v, want the 3s that PD asked for", pauses)
-	}
-
-	pd.Inject(pdtest.Fault{On: "DELETE /store/4", Status: 429, Body: `"too many requests"`, Times: -1})
-
-	var status *pdclient.StatusError
-	if err := c.DeleteStore(t.Context(), 4); !errors.As(err, &status) || status.Status != 429 || status.Hint() == "" {
-		t.Errorf("got %v, want a *StatusError 429 with a hint", err)
+	if s, _ := pd.Store(4); s.State != cluster.Offline || s.PhysicallyDestroyed {
+		t.Errorf("the store is %+v", s)
 	}
 }
 
-// A slow PD gets all the time of the caller.
-func TestSlowPD(t *testing.T) {
-	t.Parallel()
-	pd := newPD(t, pdtest.V8_5)
-	pd.Inject(pdtest.Fault{On: "GET /stores", Hang: true, Times: 4})
-
-	c, err := pdclient.New(pdclient.Config{
-		Endpoints: pd.URLs(), Timeout: time.Minute, EndpointTimeout: 10 * time.Millisecond, Sleep: quickly,
-	})
-	if err != nil {
-		t.Fatal(err)
+func TestEtcdPagesAndGateway(t *testing.T) {
+	pd, c := newPD(t, pdtest.V6_1, 1)
+	for i := range 9 {
+		pd.Put(fmt.Sprint("k", i), nil)
 	}
 
-	if _, _, err := c.Stores(t.Context()); err != nil {
-		t.Error(err)
+	pd.Inject(pdtest.Fault{Times: 8, Status: 429, Body: `{"message":"grpc: received message larger than max"}`})
+
+	if keys, _, err := c.Etcd(pd.URLs()[0]).Range(t.Context(), "k", "l", 0); len(keys) != 9 {
+		t.Errorf("%d keys, %v", len(keys), err)
 	}
+
+	pd.Edit(func(s *pdtest.State) { s.Etcd.GatewayOff = true })
+	wantError(t, c.Keys().Write(t.Context(), "k", nil), "remove the line enable-grpc-gateway")
 }
 
-func TestDeadlineEndsARead(t *testing.T) {
-	t.Parallel()
-	pd := newPD(t, pdtest.V8_5)
-	pd.Inject(pdtest.Fault{On: "GET /stores", Hang: true, Times: -1})
-
-	c, err := pdclient.New(pdclient.Config{
-		Endpoints: pd.URLs(), Timeout: 700 * time.Millisecond, EndpointTimeout: 200 * time.Millisecond,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	if _, _, err = c.Stores(t.Context()); err == nil { // PD never answers
-		t.Error("a read ended well without an answer")
-	}
-
-	ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
-	defer cancel()
-
-	if _, _, err := c.Stores(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("got %v, want the caller's deadline", err)
-	} else if !errors.Is(err, pdclient.ErrUnreachable) {
-		t.Errorf("got %v, want what the endpoint did as well", err)
-	}
-}
-
-func TestEndpoints(t *testing.T) {
-	for _, bad := range []string{
-		"", "ftp://pd:2379", "http://", "http://pd:23:79", "http://pd:2379/pd/api", "http://pd:2379/#/statement",
-		"http://pd$(reboot):2379", "http://pd'x:2379",
-	} {
-		if _, err := pdclient.New(pdclient.Config{Endpoints: []string{bad}}); err == nil {
-			t.Errorf("endpoint %q was accepted", bad)
-		}
-	}
-
-	if _, err := pdclient.New(pdclient.Config{}); err == nil {
-		t.Error("no endpoint was accepted")
-	}
-
-	pd := newPD(t, pdtest.V8_5)
-	c := newClient(t, strings.TrimPrefix(pd.URLs()[0], "http://"))
-	if _, err := c.Store(t.Context(), cluster.StoreID(1)); err != nil {
-		t.Errorf("host:port: %v", err)
-	}
-
-	_, err := newClient(t, "127.9.9.9").Store(t.Context(), 1)
-	if err == nil || !strings.Contains(err.Error(), "http://127.9.9.9:2379") {
-		t.Errorf("without a port: %v, want PD's usual one", err)
-	}
-}
-
-// -u is split at commas, even at one in a password.
-func TestPasswordsAreNotRepeated(t *testing.T) {
-	for _, given := range []string{
-		"http://root:secret@pd:2379", "root:secret@pd:2379", "http://root:sec/secret@pd:2379",
-		"http://root:sec#secret@pd:2379",
-		"http://root:sec%secret@pd:2379", "http://root:secret,@pd:2379", "http://root:,secret@pd:2379",
-		"ftp://root:secret@pd",
-	} {
-		_, err := pdclient.New(pdclient.Config{Endpoints: strings.Split(given, ",")})
-		if err == nil || strings.Contains(err.Error(), "sec") {
-			t.Errorf("%s: got %v, want an error without the password", given, err)
-		}
-	}
-}
-
-// If the address belongs to another server, the error says so.
-func TestHintsOfWrongEndpoints(t *testing.T) {
-	var (
-		refused  = errors.New("connection refused")
-		notFound = &pdclient.StatusError{Status: 404, Message: "404 page not found"}
-		wantsTLS = &pdclient.StatusError{Status: 400, Message: "Client sent an HTTP request to an HTTPS server."}
-	)
-
-	for _, tt := range []struct {
-		endpoint string
-		err      error
-		want     string
+// A lock is not lost with a slow PD, nor with one request that gets no answer.
+func TestLeaseIsKept(t *testing.T) {
+	for name, tt := range map[string]struct {
+		first, later time.Duration // that a renewal takes
+		lives, lost  bool
 	}{
-		{"http://pd:2380", notFound, "2380 is usually PD's peer port; try PD's client port, 2379"},
-		{"https://pd:2380", refused, "2380 is usually PD's peer port"},
-		{"http://db:10080", notFound, "TiDB's status port"},
-		{"http://kv:20180", notFound, "TiKV's status port"},
-		{"http://kv:20160", refused, "TiKV's port"},
-		{"http://mon:9090", notFound, "Prometheus's port"},
-		{"http://web:80", notFound, "web:80 is not PD; PD's client port is usually 2379"},
-		{"https://pd:2379", http.ErrSchemeMismatch, "-u http://pd:2379"},
-		{"https://pd:2379", io.EOF, "-u http://pd:2379"},
-		{"http://pd:2379", io.EOF, "-u https://pd:2379"},
-		{"http://pd:2379", wantsTLS, "-u https://pd:2379"},
-		{"http://pd:2379", refused, "check the pd address"},
+		"slow":           {15 * time.Second, 15 * time.Second, true, false},
+		"one is silent":  {time.Hour, 8 * time.Second, true, false},
+		"all are silent": {time.Hour, time.Hour, true, true},
+		"it has expired": {0, 0, false, true},
 	} {
-		err := &pdclient.UnreachableError{Tries: []pdclient.Try{{Endpoint: tt.endpoint, Err: tt.err}}}
-		if !strings.Contains(err.Hint(), tt.want) {
-			t.Errorf("%s: %v: hint %q, want %q", tt.endpoint, tt.err, err.Hint(), tt.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*holdTTL)
+			defer cancel()
+
+			var lost atomic.Bool
+
+			keep(ctx, time.Now(), func(ctx context.Context) (bool, error) {
+				err := Sleep(ctx, tt.first)
+				tt.first = tt.later
+
+				return tt.lives && err == nil, err
+			}, func() { lost.Store(true) })
+
+			if lost.Load() != tt.lost {
+				t.Errorf("%s: lost: %v", name, lost.Load())
+			}
+		})
 	}
 }

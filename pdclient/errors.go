@@ -1,20 +1,28 @@
 package pdclient
 
 import (
+	"cmp"
+	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
-	"time"
+	"syscall"
 )
 
 // Sentinels for errors.Is.
 var (
 	// ErrOutcomeUnknown: a write was sent and no answer came back. PD may or may not have
 	// done it, or may still do it.
-	ErrOutcomeUnknown = errors.New("outcome unknown")
+	ErrOutcomeUnknown error = lostAnswerError{}
+	// ErrUnreachable matches every *UnreachableError.
+	ErrUnreachable = errors.New("pd unreachable")
 	// ErrNoLeader: a PD server answered, but it knows no leader.
 	ErrNoLeader = errors.New("pd has no leader")
 	// ErrNoAnswer: a PD server was silent for as long as the client waits.
@@ -23,10 +31,6 @@ var (
 	ErrNotFound = errors.New("not found")
 	// ErrNotSupported: this version of PD does not have the call.
 	ErrNotSupported = errors.New("not supported by this pd")
-	// ErrTooOld: this version of PD is not supported at all.
-	ErrTooOld = errors.New("pd is too old")
-	// ErrPlacementRulesDisabled: placement rules are off (status 412).
-	ErrPlacementRulesDisabled = errors.New("placement rules are disabled")
 	// ErrPanicked: the handler in PD panicked.
 	ErrPanicked = errors.New("pd panicked")
 	// ErrNoSpace: etcd accepts no writes, because its file has reached the quota.
@@ -36,64 +40,19 @@ var (
 	// ErrOtherCluster: a PD server belongs to another cluster than the first one that
 	// answered.
 	ErrOtherCluster = errors.New("another cluster")
+
+	errTooOld = errors.New("pd is too old")
 )
 
-// OutcomeUnknownError is a write whose answer was lost. It matches
-// ErrOutcomeUnknown.
-type OutcomeUnknownError struct {
-	Method string
-	URL    string
-	Err    error // what broke
-	// Reread is what reading the state afterwards has shown; "" if that was not possible.
-	Reread string
-}
+type lostAnswerError struct{}
 
-func (e *OutcomeUnknownError) Error() string {
-	s := fmt.Sprintf("%s %s: outcome unknown: %v", e.Method, e.URL, e.Err)
-	if e.Reread != "" {
-		s += "; read again: " + e.Reread
-	}
+func (lostAnswerError) Error() string { return "outcome unknown" }
 
-	return s
-}
+// OutcomeUnknown is true, for callers that do not know this package.
+func (lostAnswerError) OutcomeUnknown() bool { return true }
 
-// Is matches ErrOutcomeUnknown.
-func (e *OutcomeUnknownError) Is(target error) bool { return target == ErrOutcomeUnknown }
-
-// OutcomeUnknown is true, for callers that do not know this type.
-func (e *OutcomeUnknownError) OutcomeUnknown() bool { return true }
-
-// Unwrap returns what broke.
-func (e *OutcomeUnknownError) Unwrap() error { return e.Err }
-
-// Hint says what to do next.
-func (e *OutcomeUnknownError) Hint() string {
+func (lostAnswerError) Hint() string {
 	return "the request can still take effect; check the state before you repeat it"
-}
-
-// DecodeError is an answer of PD that does not match its API.
-type DecodeError struct {
-	Method string
-	URL    string
-	Err    error
-}
-
-func (e *DecodeError) Error() string {
-	cause := e.Err.Error()
-	if errors.Is(e.Err, io.ErrUnexpectedEOF) || cause == "unexpected end of JSON input" {
-		cause = "truncated JSON"
-	}
-
-	return fmt.Sprintf("decode answer of %s %s: %s", e.Method, e.URL, cause)
-}
-
-// Unwrap returns the cause.
-func (e *DecodeError) Unwrap() error { return e.Err }
-
-// Try is the result of asking one server.
-type Try struct {
-	Endpoint string
-	Err      error
 }
 
 // UnreachableError means that no PD server gave a usable answer before the timeout.
@@ -101,57 +60,110 @@ type UnreachableError struct {
 	Tries []Try // the last answer of each server, in the order they were asked
 }
 
-// ErrUnreachable matches every *UnreachableError.
-var ErrUnreachable = errors.New("pd unreachable")
-
-func (e *UnreachableError) Error() string {
-	var b strings.Builder
-	b.WriteString("reach pd: ")
-
-	for i, t := range e.Tries {
-		if i > 0 {
-			b.WriteString("; ")
-		}
-
-		fmt.Fprintf(&b, "%s: %v", t.Endpoint, t.Err)
-	}
-
-	return b.String()
+// Try is the result of asking one server.
+type Try struct {
+	Endpoint string
+	Err      error
 }
 
-// Is matches ErrUnreachable.
-func (e *UnreachableError) Is(target error) bool { return target == ErrUnreachable }
+// untilTimeout is a number of rounds without an end of its own.
+const untilTimeout = math.MaxInt
 
-// Unwrap returns what each server said.
-func (e *UnreachableError) Unwrap() []error {
-	out := make([]error, len(e.Tries))
-	for i, t := range e.Tries {
-		out[i] = t.Err
+// add records a round, and returns how many rounds with such answers are worth trying. Servers
+// that refuse connections are given up early. An election takes longer, but then PD answers that
+// it has no leader. And a slow server can still answer.
+func (e *UnreachableError) add(round []Try) (worth int) {
+	worth = 3
+
+	for _, t := range round {
+		i := slices.IndexFunc(e.Tries, func(before Try) bool { return before.Endpoint == t.Endpoint })
+		if i < 0 {
+			e.Tries = append(e.Tries, t)
+		} else if !errors.Is(t.Err, context.DeadlineExceeded) { // that the call ran out of time says less
+			e.Tries[i] = t
+		}
+
+		if errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoAnswer) {
+			worth = untilTimeout
+		} else if status, ok := errors.AsType[*StatusError](t.Err); ok {
+			worth = max(worth, status.rounds())
+		}
 	}
 
-	return out
+	return worth
+}
+
+func (e *UnreachableError) Error() string {
+	var said []string
+	for _, t := range e.Tries {
+		said = append(said, t.Endpoint+": "+t.Err.Error())
+	}
+
+	return "reach pd: " + strings.Join(said, "; ")
+}
+
+// Unwrap returns ErrUnreachable and what each server said.
+func (e *UnreachableError) Unwrap() []error {
+	all := []error{ErrUnreachable}
+	for _, t := range e.Tries {
+		all = append(all, t.Err)
+	}
+
+	return all
 }
 
 // WrongScheme reports whether all servers behave as if only one side used TLS.
 func (e *UnreachableError) WrongScheme() bool {
-	for _, t := range e.Tries {
-		if !t.wrongScheme() {
-			return false
-		}
-	}
-
-	return len(e.Tries) > 0
+	return len(e.Tries) > 0 && !slices.ContainsFunc(e.Tries, func(t Try) bool { return !wrongScheme(t.Err) })
 }
 
-// Hint says what to check.
+// wrongScheme reports whether a server behaves as if only one side used TLS. PD then closes or
+// resets the connection; other servers answer with an error.
+func wrongScheme(err error) bool {
+	return errors.Is(err, io.EOF) ||
+		errors.Is(err, syscall.ECONNRESET) ||
+		errors.As(err, new(tls.RecordHeaderError)) ||
+		strings.Contains(err.Error(), "HTTP request to an HTTPS server")
+}
+
+// otherPorts are the default ports of other servers in tiup.
+var otherPorts = map[string]string{
+	"2380":  "PD's peer port",
+	"3000":  "Grafana's port",
+	"4000":  "TiDB's port for SQL",
+	"9090":  "Prometheus's port",
+	"10080": "TiDB's status port",
+	"20160": "TiKV's port",
+	"20180": "TiKV's status port",
+}
+
+// Hint names the mistake in an endpoint if the error or the port shows it.
 func (e *UnreachableError) Hint() string {
 	if errors.Is(e, ErrNoLeader) {
 		return "pd answers but has no leader: ebb pd health says why"
 	}
 
 	for _, t := range e.Tries {
-		if hint := t.hint(); hint != "" {
-			return hint
+		scheme, host, _ := strings.Cut(t.Endpoint, "://")
+		port := host[strings.LastIndex(host, ":")+1:]
+		off, isOff := errors.AsType[*GatewayOffError](t.Err)
+		status, answered := errors.AsType[*StatusError](t.Err)
+
+		switch {
+		case isOff:
+			return off.Hint()
+		case otherPorts[port] != "":
+			return fmt.Sprintf("%s is usually %s; try PD's client port, 2379", port, otherPorts[port])
+		case wrongScheme(t.Err) && scheme == "https":
+			return "if PD does not use TLS, write enable_tls: false in the topology, or -u http://" + host +
+				" without TLS files"
+		case wrongScheme(t.Err):
+			return "if PD uses TLS, write enable_tls: true in the topology, or -u https://" + host +
+				" with the TLS files"
+		case errors.Is(t.Err, ErrNotSupported):
+			return host + " is not PD; PD's client port is usually 2379"
+		case answered && status.Hint() != "":
+			return status.Hint()
 		}
 	}
 
@@ -160,18 +172,80 @@ func (e *UnreachableError) Hint() string {
 
 // StatusError is an answer of PD with a status other than 2xx.
 type StatusError struct {
-	Method string
-	URL    string
 	Status int
-	// Code is the error code of PD, such as "PD:core:ErrStoreNotFound" or "input.invalid",
-	// if there is one.
+	// Code is the error code of PD, such as "PD:core:ErrStoreNotFound", if there is one.
 	Code string
 	// Message is the text of PD without the code.
 	Message string
 
-	shape      bodyShape
-	retryAfter time.Duration // of a 429 or 503, 0 when PD gave none
+	base, name string // as in answer
+	kind       error  // the sentinel that it matches, if any
+	// handled is set if a handler of PD has answered, and not its proxy, its router, etcd, or a
+	// server in between.
+	handled bool
 }
+
+var (
+	codedMessage = regexp.MustCompile(`^\[(PD:[^\]]*)\] ?(.*)`)
+	// notFoundCode matches the codes that some calls return with status 500 (pkg/errs/errno.go).
+	notFoundCode = regexp.MustCompile(`:Err(Store|Region|Operator|Scheduler)NotFound$`)
+)
+
+// newStatusError reads an error in any of its forms (server/api and pkg/utils/apiutil): a JSON
+// string, null or {code, msg} from a handler, {code, message} from etcd's gateway, or plain text.
+func newStatusError(a *answer, resp *http.Response) *StatusError {
+	e := &StatusError{Status: resp.StatusCode, base: a.base, name: a.name}
+
+	var object struct{ Msg, Message string }
+
+	_ = json.Unmarshal(a.body, &object)
+	e.handled = object.Msg != "" || json.Unmarshal(a.body, &object.Msg) == nil
+	plain := !e.handled && object.Message == ""
+
+	text := cmp.Or(object.Msg, object.Message)
+	if e.Status/100 == 3 {
+		text = "it redirects to " + resp.Header.Get("Location")
+	} else if plain {
+		text = string(a.body)
+	}
+
+	// Keep one line, so that text of another server cannot look like output of ebb.
+	e.Message = strings.Join(strings.Fields(fmt.Sprintf("%.2000s", text)), " ")
+	if m := codedMessage.FindStringSubmatch(e.Message); m != nil {
+		e.Code, e.Message = m[1], m[2]
+	}
+
+	switch {
+	case plain && (e.Status == http.StatusNotFound || e.Status == http.StatusMethodNotAllowed):
+		e.kind = ErrNotSupported
+	case e.Status == http.StatusNotFound, notFoundCode.MatchString(e.Code), text == "operator not found":
+		e.kind = ErrNotFound
+	case plain && strings.HasPrefix(text, "PANIC:"):
+		e.kind = ErrPanicked
+	case !e.handled && strings.Contains(text, "database space exceeded"):
+		e.kind = ErrNoSpace
+
+	// PD says "no leader" (8.x and before), "redirect finds no leader" (later), or "redirect to not
+	// leader" if a follower was taken for the leader.
+	case !e.handled && e.Status == http.StatusServiceUnavailable && strings.Contains(text, "no leader"),
+		plain && e.Message == "redirect to not leader":
+		e.kind = ErrNoLeader
+	}
+
+	return e
+}
+
+func (e *StatusError) Error() string {
+	text := cmp.Or(e.Message, strings.ToLower(http.StatusText(e.Status)))
+	if e.Code != "" {
+		text = "[" + e.Code + "] " + text
+	}
+
+	return fmt.Sprintf("%s: pd returned %d: %s", e.name, e.Status, text)
+}
+
+// Unwrap returns the sentinel that the answer stands for, or nil.
+func (e *StatusError) Unwrap() error { return e.kind }
 
 // hasStatus reports whether PD has answered with a status.
 func hasStatus(err error, status int) bool {
@@ -179,192 +253,51 @@ func hasStatus(err error, status int) bool {
 	return answered && e.Status == status
 }
 
-// bodyShape is the form of an error in the body of an answer (server/api and
-// pkg/utils/apiutil).
-type bodyShape int
-
-const (
-	// plainText comes from the proxy, the middleware or the router of PD, or from any
-	// server in between.
-	plainText bodyShape = iota
-	// jsonString is the text of an error as a JSON string, from a handler.
-	jsonString
-	// jsonObject is {code, msg, data}.
-	jsonObject
-	// gatewayObject is from etcd's JSON gateway: {code, message}, with a gRPC code.
-	gatewayObject
-)
-
-func (e *StatusError) Error() string {
-	s := fmt.Sprintf("%s %s: pd returned %d", e.Method, e.URL, e.Status)
+// rounds returns how often a read is worth trying that gets this answer; 0 if the answer is final.
+func (e *StatusError) rounds() int {
 	switch {
-	case e.Code != "" && e.Message != "":
-		return s + ": [" + e.Code + "] " + e.Message
-	case e.Code+e.Message != "":
-		return s + ": " + e.Code + e.Message
+	case e.Code == "PD:cluster:ErrNotBootstrapped", e.Code == "PD:server:ErrServerNotStarted":
+		return 5 // ends within a second after an election, but never without a cluster
+	case e.Status == http.StatusNotAcceptable:
+		return 8 // the schedulers start some seconds after an election
+	case e.Status == http.StatusTooManyRequests,
+		e.Status >= http.StatusBadGateway && e.Status <= http.StatusGatewayTimeout,
+		errors.Is(e, ErrNoLeader),
+		e.Code == "PD:apiutil:ErrRedirect", e.Message == "redirect failed": // a follower lost the leader
+		return untilTimeout
 	}
 
-	return s + " " + strings.ToLower(http.StatusText(e.Status))
-}
-
-// Is matches ErrNotFound, ErrNoLeader, ErrNoSpace, ErrPanicked and
-// ErrPlacementRulesDisabled.
-func (e *StatusError) Is(target error) bool {
-	switch target {
-	case ErrNotFound:
-		return e.Status == http.StatusNotFound && !e.noRoute() || notFoundCodes[e.Code] ||
-			e.shape == jsonString && e.Message == "operator not found" // where it has no code
-	case ErrNoLeader:
-		return e.noLeader()
-	case ErrPanicked:
-		return e.Status == http.StatusInternalServerError && e.shape == plainText &&
-			strings.HasPrefix(e.Message, "PANIC:")
-	case ErrNoSpace:
-		return e.shape == gatewayObject && strings.Contains(e.Message, "database space exceeded")
-	case ErrPlacementRulesDisabled:
-		return e.Status == http.StatusPreconditionFailed
-	}
-
-	return false
-}
-
-// notFoundCodes are the codes that some calls return with status 500 (pkg/errs/errno.go).
-var notFoundCodes = map[string]bool{
-	"PD:core:ErrStoreNotFound":          true,
-	"PD:region:ErrRegionNotFound":       true,
-	"PD:operator:ErrOperatorNotFound":   true,
-	"PD:scheduler:ErrSchedulerNotFound": true,
-	"PD:progress:ErrProgressNotFound":   true,
-}
-
-// noRoute reports whether this version does not have the path. The router of PD answers in
-// plain text, handlers answer in JSON.
-func (e *StatusError) noRoute() bool {
-	return e.shape == plainText &&
-		(e.Status == http.StatusNotFound || e.Status == http.StatusMethodNotAllowed)
-}
-
-// noLeader reports whether the server could not pass the request on to a leader. PD says
-// 503 "no leader" (8.x and before), 503 "redirect finds no leader" (later), or 500
-// "redirect to not leader" if a follower was taken for the leader.
-func (e *StatusError) noLeader() bool {
-	if e.shape == gatewayObject {
-		return e.Message == "etcdserver: no leader"
-	}
-
-	if e.shape != plainText {
-		return false
-	}
-
-	switch e.Status {
-	case http.StatusServiceUnavailable:
-		return strings.Contains(e.Message, "no leader")
-	case http.StatusInternalServerError:
-		return e.Code == "PD:apiutil:ErrRedirectToNotLeader" || e.Message == "redirect to not leader"
-	}
-
-	return false
-}
-
-// transient reports whether the same read can succeed soon, at this server or another.
-func (e *StatusError) transient() bool {
-	switch e.Status {
-	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable,
-		http.StatusGatewayTimeout:
-		return true
-	case http.StatusInternalServerError:
-		return e.noLeader() || e.starting() || e.redirectFailed()
-	}
-
-	return false
-}
-
-// redirectFailed reports whether a follower lost the leader while it passed the request
-// on.
-func (e *StatusError) redirectFailed() bool {
-	return e.Code == "PD:apiutil:ErrRedirect" || e.shape == plainText && e.Message == "redirect failed"
-}
-
-// starting reports whether the leader does not run the cluster yet. This ends within a
-// second after an election, but never in a cluster that was not bootstrapped.
-func (e *StatusError) starting() bool {
-	return e.Code == "PD:cluster:ErrNotBootstrapped" || e.Code == "PD:server:ErrServerNotStarted"
+	return 0
 }
 
 // ambiguous reports whether PD may have done a write in spite of this answer: it comes
 // from a server that has passed the request on, or from a timeout of etcd.
 func (e *StatusError) ambiguous() bool {
-	refused := strings.HasPrefix(e.Code, "PD:operator:") || strings.HasPrefix(e.Code, "PD:schedule:") // by the scheduling service
-	return e.Status >= 500 && (e.shape == plainText || e.shape == gatewayObject) && !e.noLeader() && !refused
+	// The scheduling service refuses in plain text.
+	refused := strings.HasPrefix(e.Code, "PD:operator:") || strings.HasPrefix(e.Code, "PD:schedule:")
+
+	return e.Status >= 500 && !e.handled && !errors.Is(e, ErrNoLeader) && !refused
+}
+
+var hintsByCode = map[string]string{
+	"PD:core:ErrStoresNotEnough":        "add a store or lower max-replicas before taking this one out",
+	"PD:core:ErrNoStoreForRegionLeader": "remove evict-leader or grant-leader schedulers from the remaining stores",
+	"PD:core:ErrStoreDestroyed":         "the store was removed by force, which cannot be cancelled",
+	"PD:cluster:ErrNotBootstrapped":     "pd has no bootstrapped cluster: is this the right pd?",
 }
 
 // Hint returns the next step if it is obvious.
 func (e *StatusError) Hint() string {
 	switch {
-	case strings.HasPrefix(e.Message, "need to clean up TTL first"): // it has no code: see server/api/config.go
+	case strings.HasPrefix(e.Message, "need to clean up TTL first"): // no code: see server/api/config.go
 		return "another tool (a backup or an import) set this for a time: wait until that has expired"
-	case e.noLeader():
+	case errors.Is(e, ErrNoLeader):
 		return "pd has no leader: ebb pd health says why"
 	case e.Status == http.StatusTooManyRequests:
 		return "pd limits the rate of this call: wait and try again"
-	case e.Code == "PD:core:ErrStoresNotEnough":
-		return "add a store or lower max-replicas before taking this one out"
-	case e.Code == "PD:core:ErrNoStoreForRegionLeader":
-		return "remove evict-leader or grant-leader schedulers from the remaining stores"
-	case e.Code == "PD:core:ErrStoreDestroyed":
-		return "the store was removed by force, which cannot be cancelled"
-	case e.Status >= 300 && e.Status < 400:
+	case e.Status/100 == 3:
 		return "give the url that it redirects to as the pd address"
-	case e.starting():
-		return "pd has no bootstrapped cluster: is this the right pd?"
 	}
 
-	return ""
-}
-
-// parseStatusError reads an error in any of the forms of bodyShape.
-func parseStatusError(method, url string, status int, body []byte) *StatusError {
-	e := &StatusError{Method: method, URL: url, Status: status}
-	var text *string // null is from a handler, too
-
-	var object struct {
-		Code    any    `json:"code"`
-		Msg     string `json:"msg"`
-		Message string `json:"message"`
-	}
-
-	switch {
-	case json.Unmarshal(body, &text) == nil:
-		e.shape = jsonString
-		if text != nil {
-			e.Message = *text
-		}
-	case json.Unmarshal(body, &object) == nil && object.Message != "":
-		e.shape, e.Message = gatewayObject, object.Message
-	case object.Msg != "":
-		e.shape, e.Message = jsonObject, object.Msg
-		e.Code, _ = object.Code.(string)
-	default:
-		e.Message = string(body)
-	}
-
-	// Keep one line, so that text of another server cannot look like output of ebb.
-	e.Message = clip(strings.Join(strings.Fields(e.Message), " "))
-	if rest, ok := strings.CutPrefix(e.Message, "["); ok && e.Code == "" {
-		if code, message, ok := strings.Cut(rest, "]"); ok && strings.HasPrefix(code, "PD:") {
-			e.Code, e.Message = code, strings.TrimSpace(message)
-		}
-	}
-
-	return e
-}
-
-// clip shortens a stack trace or an HTML page.
-func clip(s string) string {
-	const most = 2000
-	if len(s) <= most {
-		return s
-	}
-
-	return strings.ToValidUTF8(s[:most], "") + " …"
+	return hintsByCode[e.Code]
 }

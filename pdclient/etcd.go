@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -16,15 +15,9 @@ import (
 	"ebb/internal/cluster"
 )
 
-const (
-	etcdPrefix = "/v3"
-	// etcdPage is how many keys are read at once. etcd 3.4.3 (PD 6.1) refuses answers above
-	// 4 MiB.
-	etcdPage = 1000
-)
-
 // Etcd is the etcd inside PD, reached through its JSON gateway: that of one member, which is
-// asked once, or that of whichever member answers.
+// asked once, or that of whichever member answers. Errors match *GatewayOffError where PD does not
+// serve the gateway.
 type Etcd struct {
 	client *Client
 	base   string // "" for any member
@@ -33,16 +26,15 @@ type Etcd struct {
 
 // Etcd returns the etcd of the member with this client URL. It sends nothing.
 func (c *Client) Etcd(endpoint string) *Etcd {
-	base, err := parseEndpoint(endpoint, strings.HasPrefix(c.given[0], "https://"))
-	return &Etcd{client: c, base: base, err: err}
+	base, err := parseEndpoint(endpoint, c.secure)
+	return &Etcd{c, base, err}
 }
 
 // Keys returns the etcd of whichever member answers. Unlike a write to PD's own API, a
-// transaction is then tried again, so it must do no harm when it is carried out twice. Errors
-// match *GatewayOffError where PD does not serve its keys.
+// transaction is then tried again, so it must do no harm when it is carried out twice.
 func (c *Client) Keys() *Etcd { return &Etcd{client: c} }
 
-// KV is a key with its value. ModRevision is etcd's own; a put uses Lease only.
+// KV is a key with its value. ModRevision is etcd's own.
 type KV struct {
 	Key         []byte `json:"key"`
 	Value       []byte `json:"value,omitempty"`
@@ -50,43 +42,105 @@ type KV struct {
 	Lease       int64  `json:"lease,omitempty,string"`
 }
 
-// etcdHeader comes with every answer.
-type etcdHeader struct {
-	MemberID uint64 `json:"member_id,string"`
-	Revision int64  `json:"revision,string"`
+// object is a request to the gateway, which takes numbers as strings and bytes in base64.
+type object = map[string]any
+
+// etcdAnswer has the fields of all answers of the gateway.
+type etcdAnswer struct {
+	Header struct {
+		MemberID uint64 `json:"member_id,string"`
+		Revision int64  `json:",string"`
+	}
+	KVs             []KV
+	More, Succeeded bool
+	ID              int64 `json:",string"` // of a new lease
+	Result          struct {
+		TTL int64 `json:",string"` // of a lease that was renewed
+	}
+	Leader              uint64 `json:",string"`
+	DBSize, DBSizeInUse int64  `json:",string"`
+	Members             []struct {
+		ID         uint64 `json:",string"`
+		Name       string
+		ClientURLs []string
+	}
+}
+
+func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer, err error) {
+	body, _ := json.Marshal(in) // has only strings, bytes and switches
+	r := request{method: "POST", path: "/v3/" + path, body: string(body), changes: path == "kv/txn"}
+
+	var a *answer
+
+	switch {
+	case e.err != nil:
+		return out, e.err
+	case e.base != "":
+		a, err = e.client.ask(ctx, e.base, r, e.client.config.Timeout)
+	default:
+		a, err = e.client.do(ctx, r)
+	}
+
+	status, answered := errors.AsType[*StatusError](err)
+	switch {
+	case answered && status.Status == 404 && errors.Is(err, ErrNotSupported) && !errors.Is(err, ErrUnreachable):
+		return out, &GatewayOffError{status.base}
+	case err != nil && !answered && e.base != "":
+		return out, fmt.Errorf("ask etcd of %s: %w", e.base, err)
+	case err != nil:
+		return out, err
+	}
+
+	// A renewal can send more than one value.
+	if err = json.NewDecoder(bytes.NewReader(a.body)).Decode(&out); err != nil && r.changes {
+		return out, a.invalid("%w: %s", ErrOutcomeUnknown, err.Error())
+	} else if err != nil {
+		return out, a.invalid("%w", err)
+	}
+
+	return out, nil
+}
+
+// GatewayOffError says that a member of PD does not serve etcd's JSON gateway, which is
+// on by default.
+type GatewayOffError struct {
+	Endpoint string
+}
+
+func (e *GatewayOffError) Error() string {
+	return fmt.Sprintf("read etcd of %s: its JSON gateway is off", e.Endpoint)
+}
+
+// Hint names the trap: the field has no toml tag in PD, so a line in the file counts as
+// set, and its value is never read.
+func (e *GatewayOffError) Hint() string {
+	return "remove the line enable-grpc-gateway from pd.toml and restart this PD: " +
+		"the line switches the gateway off, even with the value true"
 }
 
 // Range reads the keys from one up to but without end, in order, as of a revision; only the
 // first key when end is empty, and all that follow when end is a zero byte. Revision 0 is the
 // newest one; that of the answer is returned.
-func (e *Etcd) Range(ctx context.Context, key, end string, revision int64) (all []KV, _ int64, err error) {
-	for limit := etcdPage; ; {
-		var page struct {
-			Header etcdHeader `json:"header"`
-			KVs    []KV       `json:"kvs"`
-			More   bool       `json:"more"`
-		}
-
-		err := e.call(ctx, "/kv/range", map[string]any{
+func (e *Etcd) Range(ctx context.Context, key, end string, revision int64) (all []KV, _ int64, _ error) {
+	for limit := 1000; ; {
+		page, err := e.call(ctx, "kv/range", object{
 			"key":       []byte(key),
 			"range_end": []byte(end),
 			"limit":     fmt.Sprint(limit),
 			"revision":  fmt.Sprint(revision),
-		}, &page)
+		})
 
-		if status, ok := errors.AsType[*StatusError](err); ok && limit > 1 &&
-			strings.Contains(status.Message, "larger than max") {
+		// etcd 3.4.3 (PD 6.1) refuses answers above 4 MiB.
+		if err != nil && limit > 1 && strings.Contains(err.Error(), "larger than max") {
 			limit /= 2
 			continue
-		}
-
-		if err != nil {
+		} else if err != nil {
 			return nil, 0, err
 		}
 
 		all = append(all, page.KVs...)
-
 		revision = cmp.Or(revision, page.Header.Revision)
+
 		if !page.More {
 			return all, revision, nil
 		}
@@ -98,7 +152,7 @@ func (e *Etcd) Range(ctx context.Context, key, end string, revision int64) (all 
 // Value returns the value of a key, nil if there is none.
 func (e *Etcd) Value(ctx context.Context, key string) ([]byte, error) {
 	found, _, err := e.Range(ctx, key, "", 0)
-	if err != nil || len(found) == 0 {
+	if len(found) == 0 {
 		return nil, err
 	}
 
@@ -107,8 +161,10 @@ func (e *Etcd) Value(ctx context.Context, key string) ([]byte, error) {
 
 // List calls each for the keys with a prefix, in their order.
 func (e *Etcd) List(ctx context.Context, prefix string, each func(key string, value []byte)) error {
-	last := len(prefix) - 1
-	found, _, err := e.Range(ctx, prefix, prefix[:last]+string(prefix[last]+1), 0)
+	end := []byte(prefix)
+	end[len(end)-1]++
+
+	found, _, err := e.Range(ctx, prefix, string(end), 0)
 	for _, kv := range found {
 		each(string(kv.Key), kv.Value)
 	}
@@ -127,9 +183,8 @@ type Compare struct {
 // reports whether they did. When the answer is lost, the error matches ErrOutcomeUnknown. etcd
 // takes 128 operations, and in old versions 1.5 MiB.
 func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (bool, error) {
-	type object = map[string]any
-
 	conditions, steps := []object{}, []object{}
+
 	for _, c := range compares {
 		condition := object{"key": []byte(c.Key), "target": "VALUE", "value": c.Value}
 		if c.Absent {
@@ -140,133 +195,119 @@ func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [
 	}
 
 	for _, kv := range puts {
-		steps = append(steps, object{"request_put": KV{Key: kv.Key, Value: kv.Value, Lease: kv.Lease}})
+		kv.ModRevision = 0
+		steps = append(steps, object{"request_put": kv})
 	}
 
 	for _, keys := range deletes {
-		steps = append(steps,
-			object{"request_delete_range": object{"key": []byte(keys[0]), "range_end": []byte(keys[1])}})
+		keys := object{"key": []byte(keys[0]), "range_end": []byte(keys[1])}
+		steps = append(steps, object{"request_delete_range": keys})
 	}
 
-	var out struct {
-		Succeeded bool `json:"succeeded"`
-	}
-
-	err := e.call(ctx, txnPath, object{"compare": conditions, "success": steps}, &out)
+	out, err := e.call(ctx, "kv/txn", object{"compare": conditions, "success": steps})
 
 	return out.Succeeded, err
 }
 
 // Write puts a key; nil deletes it.
-func (e *Etcd) Write(ctx context.Context, key string, value []byte) error {
+func (e *Etcd) Write(ctx context.Context, key string, value []byte) (err error) {
 	if value == nil {
-		_, err := e.Txn(ctx, nil, nil, [][2]string{{key}})
-		return err
+		_, err = e.Txn(ctx, nil, nil, [][2]string{{key}})
+	} else {
+		_, err = e.Txn(ctx, nil, []KV{{Key: []byte(key), Value: value}}, nil)
 	}
-
-	_, err := e.Txn(ctx, nil, []KV{{Key: []byte(key), Value: value}}, nil)
 
 	return err
 }
 
-// EtcdMembers returns PD's members. It asks all known servers at once and takes the first
-// answer: each knows them, also when PD has no leader. The member that answered
-// comes first, with the URL that did.
-func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	type answer struct {
-		members []cluster.Member
-		Try
-	}
-
-	candidates := c.candidates()
-	answers := make(chan answer, len(candidates))
-	for _, base := range candidates {
-		go func() {
-			members, err := c.Etcd(base).members(ctx)
-			answers <- answer{members, Try{base, err}}
-		}()
-	}
-
-	var failed UnreachableError
-	for range candidates {
-		a := <-answers
-		if a.Err == nil || errors.Is(a.Err, ErrOtherCluster) {
-			return a.members, a.Err
-		}
-
-		failed.Tries = append(failed.Tries, a.Try)
-	}
-
-	return nil, &failed
+// GrantLease makes a lease. Without keys it is a write that a majority of the members has
+// to store, and that leaves nothing behind. PD's etcd makes it 5 s at least.
+func (e *Etcd) GrantLease(ctx context.Context, ttl time.Duration) (id int64, err error) {
+	out, err := e.call(ctx, "lease/grant", object{"TTL": fmt.Sprint(int64(ttl / time.Second))})
+	return out.ID, err
 }
 
-// AllKeys reads all keys of PD's etcd as of one revision, from the first member that can. It needs
-// no leader of PD: one whose database is full has none, and its etcd still answers.
-func (c *Client) AllKeys(ctx context.Context) (all []KV, revision int64, err error) {
-	members, err := c.EtcdMembers(ctx)
+// holdTTL is how long a held key outlives a process that was killed. A PD that needs 15 s for
+// an answer is slow, and the key is kept.
+const holdTTL = time.Minute
+
+// Hold puts a key that ends with this process. If the key exists with another value than was,
+// nothing is changed and ok is false; was is nil for a key that must not exist. The context
+// that is returned ends when the key was released, or was lost because PD did not answer for
+// a minute.
+func (e *Etcd) Hold(
+	ctx context.Context, key string, value, was []byte,
+) (held context.Context, release func(), ok bool, err error) {
+	granted := time.Now()
+
+	id, err := e.GrantLease(ctx, holdTTL)
 	if err != nil {
-		return nil, 0, err
+		return nil, nil, false, err
 	}
 
-	var failed UnreachableError
+	// An interrupt does not end the lease: a step that has begun is seen through.
+	lease := object{"ID": fmt.Sprint(id)}
+	renewing, stop := context.WithCancel(context.WithoutCancel(ctx))
+	held, lose := context.WithCancelCause(ctx)
 
-	for _, m := range members {
-		for _, base := range m.ClientURLs {
-			if all, revision, err = c.Etcd(base).Range(ctx, "\x00", "\x00", 0); err == nil || ctx.Err() != nil {
-				return all, revision, err
-			}
+	release = func() {
+		stop()
+		lose(nil)
 
-			failed.Tries = append(failed.Tries, Try{base, err})
-		}
+		// The lease would end by itself. This way the next one need not wait for that, and after an
+		// interrupt a person waits only for a moment.
+		through, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTTL/2)
+		defer cancel()
+		defer context.AfterFunc(ctx, func() { time.AfterFunc(300*time.Millisecond, cancel) })()
+
+		_, _ = e.call(through, "lease/revoke", lease)
 	}
 
-	return nil, 0, &failed
+	put := KV{Key: []byte(key), Value: value, Lease: id}
+	if ok, err = e.Txn(ctx, []Compare{{key, was == nil, was}}, []KV{put}, nil); err == nil && !ok {
+		was, err = e.Value(ctx, key) // the answer to an earlier attempt may have been lost
+		ok = bytes.Equal(was, value)
+	}
+
+	if err != nil || !ok {
+		release()
+		return nil, nil, false, err
+	}
+
+	renew := func(ctx context.Context) (bool, error) {
+		out, err := e.call(ctx, "lease/keepalive", lease)
+		return out.Result.TTL > 0, err
+	}
+
+	go keep(renewing, granted, renew, func() {
+		lose(fmt.Errorf("%s was lost: PD has not answered for %s", strings.TrimPrefix(key, "/"), holdTTL))
+	})
+
+	return held, release, true, nil
 }
 
-// members is EtcdMembers at one server, whose cluster has to be the right one.
-func (e *Etcd) members(ctx context.Context) ([]cluster.Member, error) {
-	var id struct {
-		KVs []KV `json:"kvs"`
-	}
+// keep renews a lease until the context ends or etcd says that the lease has expired. It goes on when
+// the lease counts as lost by the time: a new leader of etcd can have it still, and others then see
+// that the process lives.
+func keep(ctx context.Context, granted time.Time, renew func(context.Context) (bool, error), lost func()) {
+	expiry := time.AfterFunc(holdTTL-time.Since(granted), lost)
+	defer expiry.Stop()
 
-	// Without "serializable" it would need a leader.
-	if err := e.call(ctx, "/kv/range", map[string]any{"key": []byte("/pd/cluster_id"), "serializable": true}, &id); err != nil {
-		return nil, err
-	}
+	for asked := granted; Sleep(ctx, holdTTL/5-time.Since(asked)) == nil; {
+		// One request that gets no answer must not take all the time that is left.
+		asked = time.Now()
+		attempt, cancel := context.WithTimeout(ctx, holdTTL/3)
+		lives, err := renew(attempt)
 
-	if len(id.KVs) == 1 && len(id.KVs[0].Value) == 8 {
-		if err := e.client.checkCluster(e.base, binary.BigEndian.Uint64(id.KVs[0].Value)); err != nil {
-			return nil, err
+		cancel()
+
+		if lives {
+			expiry.Reset(holdTTL - time.Since(asked))
+		} else if err == nil {
+			lost()
+			return
 		}
 	}
-
-	var out struct {
-		Header  etcdHeader `json:"header"`
-		Members []struct {
-			ID   uint64   `json:"ID,string"`
-			Name string   `json:"name"`
-			URLs []string `json:"clientURLs"`
-		} `json:"members"`
-	}
-
-	if err := e.call(ctx, "/cluster/member/list", struct{}{}, &out); err != nil {
-		return nil, err
-	}
-
-	var members []cluster.Member
-	for _, m := range out.Members {
-		member, at := cluster.Member{Name: m.Name, ID: m.ID, ClientURLs: e.client.usable(m.URLs)}, len(members)
-		if m.ID == out.Header.MemberID { // the others may be silent
-			member.ClientURLs, at = []string{e.base}, 0
-		}
-
-		members = slices.Insert(members, at, member)
-	}
-
-	return members, nil
 }
 
 // EtcdStatus is what a member knows of itself, without asking the others.
@@ -278,92 +319,93 @@ type EtcdStatus struct {
 
 // Status asks the member for itself. A member that cannot write answers, too.
 func (e *Etcd) Status(ctx context.Context) (EtcdStatus, error) {
-	var out struct {
-		Header etcdHeader `json:"header"`
-		Leader uint64     `json:"leader,string"`
-		Size   int64      `json:"dbSize,string"`
-		InUse  int64      `json:"dbSizeInUse,string"`
+	out, err := e.call(ctx, "maintenance/status", object{})
+	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.DBSize, out.DBSizeInUse}, err
+}
+
+// EtcdMembers returns PD's members. It asks all known servers at once and takes the first
+// answer: each knows them, also when PD has no leader. The member that answered
+// comes first, with the URL that did.
+func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	type result struct {
+		members []cluster.Member
+		Try
 	}
 
-	err := e.call(ctx, "/maintenance/status", struct{}{}, &out)
+	servers := c.candidates()
+	results := make(chan result, len(servers))
 
-	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.Size, out.InUse}, err
-}
-
-const txnPath = "/kv/txn"
-
-func etcdRequest(path string, in any) request {
-	return request{method: http.MethodPost, api: etcdPrefix, path: path, in: in}
-}
-
-// call sends a request, and decodes the answer into out.
-func (e *Etcd) call(ctx context.Context, path string, in, out any) error {
-	r := etcdRequest(path, in)
-	ask := func(ctx context.Context, base string, wait time.Duration) (err error) {
-		var resp *http.Response
-
-		if path == txnPath {
-			resp, _, err = e.client.send(ctx, base, r)
-		} else {
-			resp, err = e.client.exchange(ctx, e.client.reads, base, r, wait)
-		}
-
-		if err != nil {
-			return explainEtcd(base, err)
-		}
-		defer resp.Body.Close()
-
-		text, err := readSmall(resp.Body, nil)
-		if err == nil {
-			err = json.NewDecoder(bytes.NewReader(text)).Decode(out) // keepalive can send more than one
-		}
-
-		if err != nil {
-			err = &DecodeError{r.method, r.url(base), err}
-		}
-
-		if err != nil && path == txnPath {
-			err = &OutcomeUnknownError{Method: r.method, URL: r.url(base), Err: err}
-		}
-
-		return err
+	for _, base := range servers {
+		go func() {
+			members, err := c.membersAt(ctx, base)
+			results <- result{members, Try{base, err}}
+		}()
 	}
 
-	switch {
-	case e.err != nil:
-		return e.err
-	case e.base != "":
-		return ask(ctx, e.base, e.client.timeout)
+	failed := new(UnreachableError)
+
+	for range servers {
+		r := <-results
+		if r.Err == nil || errors.Is(r.Err, ErrOtherCluster) {
+			return r.members, r.Err
+		}
+
+		failed.Tries = append(failed.Tries, r.Try)
 	}
 
-	return e.client.failover(ctx, r, ask)
+	return nil, failed
 }
 
-// explainEtcd gives a failure the name that callers know it by.
-func explainEtcd(base string, err error) error {
-	status, answered := errors.AsType[*StatusError](err)
-	switch {
-	case !answered && !errors.Is(err, ErrOutcomeUnknown):
-		return fmt.Errorf("ask etcd of %s: %w", base, err)
-	case answered && status.Status == http.StatusNotFound && status.noRoute():
-		return &GatewayOffError{base}
+// membersAt is EtcdMembers at one server, whose cluster has to be the right one.
+func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.Member, _ error) {
+	// Without "serializable" it would need a leader.
+	out, err := c.Etcd(base).call(ctx, "kv/range", object{"key": []byte("/pd/cluster_id"), "serializable": true})
+	if len(out.KVs) == 1 && len(out.KVs[0].Value) == 8 {
+		err = c.checkCluster(base, binary.BigEndian.Uint64(out.KVs[0].Value))
 	}
 
-	return err
+	if err != nil {
+		return nil, err
+	}
+
+	out, err = c.Etcd(base).call(ctx, "cluster/member/list", object{})
+	for _, m := range out.Members {
+		member := cluster.Member{Name: m.Name, ID: m.ID, ClientURLs: c.usable(m.ClientURLs)}
+		at := len(members)
+
+		if m.ID == out.Header.MemberID { // the others may be silent
+			member.ClientURLs, at = []string{base}, 0
+		}
+
+		members = slices.Insert(members, at, member)
+	}
+
+	return members, err
 }
 
-// GatewayOffError says that a member of PD does not serve etcd's JSON gateway, which is
-// on by default.
-type GatewayOffError struct {
-	Endpoint string
-}
+// AllKeys reads all keys of PD's etcd as of one revision, from the first member that can. It needs
+// no leader of PD: one whose database is full has none, and its etcd still answers.
+func (c *Client) AllKeys(ctx context.Context) (all []KV, revision int64, err error) {
+	members, err := c.EtcdMembers(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
 
-func (e *GatewayOffError) Error() string {
-	return fmt.Sprintf("read etcd of %s: its JSON gateway is off", e.Endpoint)
-}
+	failed := new(UnreachableError)
 
-// Hint names the trap: the field has no toml tag in PD, so a line in the file counts as
-// set, and its value is never read.
-func (e *GatewayOffError) Hint() string {
-	return "remove the line enable-grpc-gateway from pd.toml and restart this PD: the line switches the gateway off, even with the value true"
+	for _, m := range members {
+		for _, base := range m.ClientURLs {
+			all, revision, err = c.Etcd(base).Range(ctx, "\x00", "\x00", 0)
+			if err == nil || ctx.Err() != nil {
+				return all, revision, err
+			}
+
+			failed.Tries = append(failed.Tries, Try{base, err})
+		}
+	}
+
+	return nil, 0, failed
 }

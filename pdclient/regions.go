@@ -2,205 +2,33 @@ package pdclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
 
+	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
 	"ebb/internal/cluster"
 )
 
-// readListed reads the next region of a list; see readRegion.
-func readListed(d *jsontext.Decoder, r *cluster.Region, whole bool) error {
-	err := readRegion(d, r, whole)
-	if err == nil && r.ID == 0 {
-		err = errors.New("a Region without id")
-	}
-
-	return err
-}
-
-// ReportedEmpty returns the regions of up to 1 MiB of which this PD leader has had a heartbeat. PD
-// lists such a region once it was reported since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in
-// region_collection.go); with other versions the answer is nil.
-func (c *Client) ReportedEmpty(ctx context.Context, snap *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
-	if !cluster.ParseRelease(snap.PDVersion).Has(cluster.Release{Major: 6, Minor: 5, Patch: 9},
-		cluster.Release{Major: 7, Minor: 1, Patch: 4}, cluster.Release{Major: 7, Minor: 5, Patch: 1},
-		cluster.Release{Major: 8}) {
-		return nil, nil
-	}
-
-	reported := make(map[cluster.RegionID]bool)
-	for r, err := range typed(c.stream(ctx, get("/regions/check/empty-region", nil), "regions", false)) {
-		if err != nil {
-			return nil, err
-		}
-
-		reported[r.ID] = true
-	}
-
-	return reported, nil
-}
-
-// LackingPeers returns the regions that have fewer peers than their placement rules ask for. PD
-// keeps this list by the heartbeats of their leaders, so it can be a minute old.
-func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, error] {
-	return typed(c.stream(ctx, get("/regions/check/miss-peer", nil), "regions", false))
-}
-
-// readRegion reads the next region token by token, because a scan reads a million of them
-// and reflection takes twice as long. Unless whole is set, it reads only id, keys and
-// epoch.
-func readRegion(d *jsontext.Decoder, r *cluster.Region, whole bool) error {
-	return readMembers(d, func(name []byte) error {
-		switch string(name) {
-		case "id":
-			return readNumber(d, &r.ID)
-		case "start_key":
-			return readKey(d, &r.StartKey)
-		case "end_key":
-			return readKey(d, &r.EndKey)
-		case "epoch":
-			return readMembers(d, func(name []byte) error {
-				switch string(name) {
-				case "conf_ver":
-					return readNumber(d, &r.Epoch.ConfVer)
-				case "version":
-					return readNumber(d, &r.Epoch.Version)
-				}
-
-				return d.SkipValue()
-			})
-		}
-
-		if !whole {
-			return d.SkipValue()
-		}
-
-		switch string(name) {
-		case "peers":
-			return readPeers(d, &r.Peers)
-		case "leader":
-			return readPeer(d, &r.Leader)
-		case "down_peers":
-			return readDown(d, &r.Down)
-		case "pending_peers":
-			return readPeers(d, &r.Pending)
-		case "approximate_size":
-			return readNumber(d, &r.ApproximateSizeMiB)
-		case "approximate_keys":
-			return readNumber(d, &r.ApproximateKeys)
-		}
-
-		return d.SkipValue()
-	})
-}
-
-// readPeer reads the next peer. PD leaves out the role of voters.
-func readPeer(d *jsontext.Decoder, p *cluster.Peer) error {
-	return readMembers(d, func(name []byte) (err error) {
-		switch string(name) {
-		case "id":
-			return readNumber(d, &p.ID)
-		case "store_id":
-			return readNumber(d, &p.StoreID)
-		case "role":
-			return readNumber(d, &p.Role)
-		case "is_witness":
-			text, err := d.ReadValue()
-			p.IsWitness = text.Kind() == jsontext.KindTrue
-			return err
-		}
-
-		return d.SkipValue()
-	})
-}
-
-// readPeers reads a list of peers. An empty one is nil.
-func readPeers(d *jsontext.Decoder, list *[]cluster.Peer) error {
-	*list = nil
-	_, err := readElements(d, func() error {
-		if *list == nil {
-			*list = make([]cluster.Peer, 0, 3) // as many as most regions have
-		}
-
-		*list = append(*list, cluster.Peer{})
-
-		return readPeer(d, &(*list)[len(*list)-1])
-	})
-
-	return err
-}
-
-func readDown(d *jsontext.Decoder, list *[]cluster.DownPeer) error {
-	_, err := readElements(d, func() error {
-		var down cluster.DownPeer
-		err := readMembers(d, func(name []byte) error {
-			switch string(name) {
-			case "peer":
-				return readPeer(d, &down.Peer)
-			case "down_seconds":
-				return readNumber(d, &down.DownSeconds)
-			}
-
-			return d.SkipValue()
-		})
-
-		*list = append(*list, down)
-
-		return err
-	})
-
-	return err
-}
-
-// wireRegion is an answer that consists of one region.
-type wireRegion cluster.Region
-
-func (r *wireRegion) UnmarshalJSON(text []byte) error {
-	return readRegion(newDecoder(bytes.NewReader(text)), (*cluster.Region)(r), true)
-}
-
-func readNumber[T ~int | ~int64 | ~uint64](d *jsontext.Decoder, to *T) error {
-	token, err := readKind(d, jsontext.KindNumber)
-	if err != nil {
-		return err
-	}
-
-	n, err := token.Uint()
-	if err != nil {
-		return unwanted(d, token.Kind(), err)
-	}
-
-	*to = T(n)
-
-	return nil
-}
-
-// readKey reads a raw key; see hexKey.
-func readKey(d *jsontext.Decoder, key *[]byte) error {
-	text, err := d.ReadValue()
-	if err != nil {
-		return err
-	}
-
-	if text.Kind() != jsontext.KindString {
-		return unwanted(d, text.Kind(), errors.New("want string"))
-	}
-
-	if err := (*hexKey)(key).UnmarshalText(text[1 : len(text)-1]); err != nil {
-		return unwanted(d, text.Kind(), err)
-	}
-
-	return nil
+// listed is a Region with its JSON, of which a reader needs only one.
+type listed struct {
+	cluster.Region
+	text []byte
 }
 
 // hexKey is a raw key that PD prints in hexadecimal. An empty one is nil.
@@ -211,295 +39,720 @@ func (k *hexKey) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Region returns one region. ok is false when PD does not know it; the versions
-// say so in different ways: null (before 6.5.8, 7.1.4, 7.5.1), an object with
-// id 0 (from there to 8.5), 404 (later). Right after an election that also
-// happens to regions which exist. 6.5.4 to 6.5.7, 7.1.2, 7.1.3 and 7.3 to 7.5.0
-// panic over a region without leader; the error then matches ErrPanicked.
-func (c *Client) Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error) {
-	r, _, ok, err = c.region(ctx, id)
-	return r, ok, err
+// wireRegion has the names of cluster.Region, and these. It does without pdJSON, which takes longer,
+// because a scan reads a million of them.
+type wireRegion struct {
+	cluster.Region
+	Start hexKey `json:"start_key"`
+	End   hexKey `json:"end_key"`
+	Size  int64  `json:"approximate_size"`
 }
 
-// RawRegion is Region as PD printed it.
-func (c *Client) RawRegion(ctx context.Context, id cluster.RegionID) (json []byte, ok bool, err error) {
-	_, a, ok, err := c.region(ctx, id)
-	if !ok || err != nil {
-		return nil, false, err
-	}
-
-	return bytes.TrimSpace(a.body), true, nil
+func (w *wireRegion) region() cluster.Region {
+	w.StartKey, w.EndKey, w.ApproximateSizeMiB = w.Start, w.End, w.Size
+	return w.Region
 }
 
-func (c *Client) region(ctx context.Context, id cluster.RegionID) (r cluster.Region, a *answer, ok bool, err error) {
-	a, err = c.read(ctx, get("/region/id/"+id.String(), nil))
-	if hasStatus(err, http.StatusNotFound) {
-		return r, nil, false, nil
+// readRegion reads the next Region of a list.
+func readRegion(d *jsontext.Decoder) (cluster.Region, error) {
+	var w wireRegion
+
+	w.Peers = make([]cluster.Peer, 0, 3) // as many as most Regions have
+
+	err := json.UnmarshalDecode(d, &w)
+	if err == nil && w.ID == 0 {
+		err = errors.New("a Region without id")
 	}
 
-	if err != nil {
-		return r, nil, false, err
+	return w.region(), err
+}
+
+// elements reads a JSON array while it arrives: the function reads one element.
+type elements func(*jsontext.Decoder) error
+
+func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	token, err := d.ReadToken()
+	if token.Kind() != jsontext.KindBeginArray {
+		return err
 	}
 
-	err = a.decode((*wireRegion)(&r))
-	switch {
+	for d.PeekKind() != jsontext.KindEndArray {
+		if err := read(d); err != nil {
+			return err
+		}
+	}
+
+	_, err = d.ReadToken()
+
+	return err
+}
+
+// readList reads {"count":N,"regions":[...]}. counted gets N before the first Region is read, and can
+// be nil. A follower that passes an answer on can break off in the middle of a 200, and even append
+// more. So the list must have as many Regions as it says, and nothing may follow.
+func (a *answer) readList(body io.Reader, counted func(int) error, read elements) error {
+	list := struct {
+		Count   int      `json:"count"`
+		Regions elements `json:"regions"`
+	}{Count: -1}
+
+	n := 0
+	list.Regions = func(d *jsontext.Decoder) error {
+		if n++; n == 1 && counted != nil {
+			if err := counted(list.Count); err != nil {
+				return err
+			}
+		}
+
+		return read(d)
+	}
+
+	switch err := json.UnmarshalRead(body, &list, lenient); {
 	case err != nil:
-		return cluster.Region{}, nil, false, err
-	case r.ID == id:
-		return r, a, true, nil
-	case r.ID == 0:
-		return cluster.Region{}, nil, false, nil
+		return a.invalid("%w", err)
+	case list.Regions == nil:
+		return a.invalid("null in place of a list")
+	case n != list.Count:
+		return a.invalid("count says %d Regions, the list has %d", list.Count, n)
+	case n == 0 && counted != nil:
+		return counted(0)
 	}
 
-	return cluster.Region{}, nil, false, &DecodeError{
-		http.MethodGet, a.url, fmt.Errorf("asked for Region %d, got Region %d", id, r.ID),
-	}
+	return nil
 }
 
-// RegionsOfStore returns the regions with a peer on a store, in no order. This also works
-// for stores that PD no longer has. An error ends the sequence.
-//
-// After an unsafe recovery, PD's list of a store can lack regions for minutes, and so do
-// the counts in PD's record of the store (8.5.7). So the list must be as long as PD counts
-// over all regions. If not, all regions are read.
-func (c *Client) RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
-	return typed(c.ofStore(ctx, id, unknownCount, false))
-}
+// errStopped ends a list whose reader wants no more.
+var errStopped = errors.New("stopped by the reader")
 
-// CountedRegionsOfStore is RegionsOfStore for a caller who has just counted the peers on the
-// store over all regions.
-func (c *Client) CountedRegionsOfStore(
-	ctx context.Context, id cluster.StoreID, peers int,
-) iter.Seq2[cluster.Region, error] {
-	return typed(c.ofStore(ctx, id, peers, false))
-}
+// sequence returns a part of each Region that walk passes on. An error ends the sequence.
+func sequence[T any](part func(*listed) T, walk func(each func(*listed) error) error) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		stopped := false
 
-// unknownCount stands for a number of peers that PD has still to count.
-const unknownCount = -1
-
-// RawRegionsOfStore is RegionsOfStore as PD printed it; see RawRegions.
-func (c *Client) RawRegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[[][]byte, error] {
-	return texts(c.ofStore(ctx, id, unknownCount, true))
-}
-
-func (c *Client) ofStore(ctx context.Context, id cluster.StoreID, counted int, raw bool) iter.Seq2[[]scanned, error] {
-	return func(yield func([]scanned, error) bool) {
-		for batch, err := range c.stream(ctx, c.listOfStore(ctx, id, counted), "regions", raw) {
-			if errors.Is(err, errShortList) { // before the first region
-				c.pages(ctx, RegionScan{store: id}, raw)(yield)
-				return
+		err := walk(func(r *listed) error {
+			if stopped = !yield(part(r), nil); stopped {
+				return errStopped
 			}
 
-			if !yield(batch, err) {
-				return
-			}
+			return nil
+		})
+		if err != nil && !stopped {
+			yield(*new(T), err)
 		}
 	}
 }
 
-// errShortList means that PD's list of a store does not have the regions that PD counts.
-var errShortList = errors.New("the list does not have the Regions that pd counts")
+func regionOf(r *listed) cluster.Region { return r.Region }
+func textOf(r *listed) []byte           { return r.text }
 
-// listOfStore asks for the regions of a store. Regions move all the time, so the length of
-// the list may lie between the counts before and after.
-func (c *Client) listOfStore(ctx context.Context, id cluster.StoreID, before int) request {
-	peers := func() int {
-		stats, err := c.RegionStats(ctx)
-		if gap, ok := errors.AsType[*RegionGapError](err); ok { // the list does not have that region either
-			stats = newRegionStats()
-			err = c.countBefore(ctx, gap.Start, stats)
+// stream reads a list of any length while it arrives. With raw, Regions have their text only.
+func (c *Client) stream(
+	ctx context.Context, path string, raw bool, counted func(int) error, each func(*listed) error,
+) error {
+	a, err := c.do(ctx, request{path: path, stream: true})
+	if err != nil {
+		return err
+	}
+	defer a.stream.Close()
+
+	var r listed
+
+	return a.readList(a.stream, counted, func(d *jsontext.Decoder) (err error) {
+		if raw {
+			r.text, err = d.ReadValue()
+			r.text = bytes.Clone(r.text)
+		} else {
+			r.Region, err = readRegion(d)
 		}
 
 		if err != nil {
-			return unknownCount // then the regions themselves decide
+			return err
+		}
+
+		return each(&r)
+	})
+}
+
+// LackingPeers returns the Regions that have fewer peers than their placement rules ask for. PD
+// keeps this list by the heartbeats of their leaders, so it can be a minute old.
+func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, error] {
+	return sequence(regionOf, func(each func(*listed) error) error {
+		return c.stream(ctx, "/regions/check/miss-peer", false, nil, each)
+	})
+}
+
+// ReportedEmpty returns the Regions of up to 1 MiB of which this PD leader has had a heartbeat. PD
+// lists such a Region once it was reported since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in
+// region_collection.go); with other versions the answer is nil.
+func (c *Client) ReportedEmpty(ctx context.Context, snap *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
+	release := cluster.ParseRelease
+	if !release(snap.PDVersion).Has(release("6.5.9"), release("7.1.4"), release("7.5.1"), release("8.0")) {
+		return nil, nil
+	}
+
+	reported := make(map[cluster.RegionID]bool)
+
+	err := c.stream(ctx, "/regions/check/empty-region", false, nil, func(r *listed) error {
+		reported[r.ID] = true
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return reported, nil
+}
+
+// RegionsOfStore returns the Regions with a peer on a store, in no order. This also works
+// for stores that PD no longer has. An error ends the sequence.
+func (c *Client) RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
+	return c.CountedRegionsOfStore(ctx, id, uncounted)
+}
+
+// CountedRegionsOfStore is RegionsOfStore for a caller who has just counted the peers on the
+// store over all Regions.
+func (c *Client) CountedRegionsOfStore(
+	ctx context.Context, id cluster.StoreID, peers int,
+) iter.Seq2[cluster.Region, error] {
+	return sequence(regionOf, func(each func(*listed) error) error {
+		return c.ofStore(ctx, id, peers, false, each)
+	})
+}
+
+// RawRegions returns Regions as PD printed them: those of a store, or with 0 all. The caller can keep
+// the texts.
+func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq2[[]byte, error] {
+	return sequence(textOf, func(each func(*listed) error) error {
+		if store != 0 {
+			return c.ofStore(ctx, store, uncounted, true, each)
+		}
+
+		// The text of some pages is held at once, and twice the size was not measurably faster.
+		return c.scan(ctx, 2048, each)
+	})
+}
+
+const uncounted = -1
+
+var errShortList = errors.New("the list does not have the Regions that pd counts")
+
+// ofStore reads PD's list of a store. After an unsafe recovery, that list can lack Regions for
+// minutes (8.5.7). So it must be as long as PD counts over all Regions. If not, all Regions are read.
+func (c *Client) ofStore(
+	ctx context.Context, id cluster.StoreID, before int, raw bool, each func(*listed) error,
+) error {
+	count := func() int {
+		stats, err := c.RegionStats(ctx)
+		if gap, ok := errors.AsType[*RegionGapError](err); ok { // the list lacks that Region too
+			stats, err = c.countBefore(ctx, gap.Start)
+		}
+
+		if err != nil {
+			return uncounted
 		}
 
 		return stats.PeerCount[id]
 	}
 
-	if before == unknownCount {
-		before = peers()
+	if before == uncounted {
+		before = count()
 	}
 
-	r := get("/regions/store/"+id.String(), nil)
-
-	r.count = func(n int) error {
+	err := c.stream(ctx, "/regions/store/"+id.String(), raw, func(n int) error {
 		if n == before {
 			return nil
 		}
 
-		after := peers()
-		if before < 0 || after < 0 || n < min(before, after) || n > max(before, after) {
+		// Regions move all the time, so the length may lie between the counts before and after.
+		after := count()
+		if least := min(before, after); least == uncounted || n < least || n > max(before, after) {
 			return errShortList
 		}
 
 		return nil
-	}
-
-	return r
-}
-
-// RegionCount returns the number of regions that PD knows.
-func (c *Client) RegionCount(ctx context.Context) (int, error) {
-	var wire struct {
-		Count int `json:"count"`
-	}
-
-	err := c.readJSON(ctx, get("/regions/count", nil), &wire, "count")
-
-	return wire.Count, err
-}
-
-// RegionStats returns the number of peers and leaders on each store, including stores that
-// PD no longer has. PD walks over its regions for this, but sends little.
-//
-// PD (8.5.4 and later) can loop for ever if the range reaches the end of the key space (see
-// getRegionStats in its pkg/core/region.go). So it counts up to the start of the last region,
-// and that region is added here.
-func (c *Client) RegionStats(ctx context.Context) (*cluster.RegionStats, error) {
-	last, ok, err := c.lastRegion(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("count peers: %w", err)
-	}
-
-	out := newRegionStats()
-	if !ok {
-		return out, nil
-	}
-
-	if len(last.StartKey) > 0 {
-		if err := c.countBefore(ctx, last.StartKey, out); err != nil {
-			return nil, fmt.Errorf("count peers: %w", err)
-		}
-	}
-
-	out.Regions++
-
-	for i := range last.Peers {
-		out.PeerCount[last.Peers[i].StoreID]++
-		out.PeerMiB[last.Peers[i].StoreID] += last.ApproximateSizeMiB
-	}
-
-	if last.HasLeader() {
-		out.LeaderCount[last.Leader.StoreID]++
-	}
-
-	return out, nil
-}
-
-func newRegionStats() *cluster.RegionStats {
-	return &cluster.RegionStats{
-		PeerCount:   make(map[cluster.StoreID]int),
-		LeaderCount: make(map[cluster.StoreID]int),
-		PeerMiB:     make(map[cluster.StoreID]int64),
-	}
-}
-
-// RegionGap returns a *RegionGapError if PD does not know all regions, as for a minute after
-// an unsafe recovery or a restore. A region that it does not know can have a peer on any
-// store. It reads no regions.
-func (c *Client) RegionGap(ctx context.Context) error {
-	r := get("/regions/range-holes", nil)
-	r.slow = true
-
-	var lasting [][2]hexKey
-	for attempt := 0; ; attempt++ {
-		var holes [][2]hexKey
-		if err := c.readJSON(ctx, r, &holes); err != nil {
-			return fmt.Errorf("look for gaps between Regions: %w", err)
-		}
-
-		// A split leaves a gap for a moment.
-		if attempt > 0 {
-			holes = stillOpen(lasting, holes)
-		}
-
-		lasting = holes
-
-		switch {
-		case len(lasting) == 0:
-			return nil
-		case attempt == gapAttempts-1:
-			return &RegionGapError{Start: lasting[0][0], Before: lasting[0][1]}
-		}
-
-		if err := c.sleep(ctx, 200*time.Millisecond<<attempt); err != nil {
-			return err
-		}
-	}
-}
-
-// stillOpen returns the holes that begin where one did before.
-func stillOpen(before, holes [][2]hexKey) [][2]hexKey {
-	starts := make(map[string]bool)
-	for _, hole := range before {
-		starts[string(hole[0])] = true
-	}
-
-	return slices.DeleteFunc(holes, func(hole [2]hexKey) bool { return !starts[string(hole[0])] })
-}
-
-// countBefore asks PD to count the regions before a key, which must not be empty. There is
-// at least one.
-func (c *Client) countBefore(ctx context.Context, end []byte, out *cluster.RegionStats) error {
-	var wire struct {
-		Count   int                       `json:"count"`
-		Peers   map[cluster.StoreID]int   `json:"store_peer_count"`
-		Leaders map[cluster.StoreID]int   `json:"store_leader_count"`
-		Sizes   map[cluster.StoreID]int64 `json:"store_peer_size"`
-	}
-
-	if len(end) == 0 {
-		return errors.New("refused: to count without an end can make pd spin until it is restarted")
-	}
-
-	r := get("/stats/region", url.Values{"start_key": {""}, "end_key": {string(end)}})
-	r.slow = true
-	if err := c.readJSON(ctx, r, &wire, "count", "store_peer_count", "store_leader_count"); err != nil {
+	}, each)
+	if !errors.Is(err, errShortList) {
 		return err
 	}
 
-	if wire.Count == 0 || len(wire.Peers) == 0 {
-		return fmt.Errorf("GET %s: pd counts %d Regions with peers on %d stores, but has Regions", r.path,
-			wire.Count, len(wire.Peers))
-	}
+	return c.scan(ctx, defaultPage, func(r *listed) error {
+		if r.PeerOn(id) == nil {
+			return nil
+		}
 
-	delete(wire.Leaders, 0) // PD counts regions without a leader here
-	out.Regions = wire.Count
-	maps.Copy(out.PeerCount, wire.Peers)
-	maps.Copy(out.LeaderCount, wire.Leaders)
-	maps.Copy(out.PeerMiB, wire.Sizes)
+		return each(r)
+	})
+}
+
+// RegionScan says how to read all Regions.
+type RegionScan struct {
+	// PageSize is the number of Regions in one request. PD returns at most 10240, and locks its
+	// Regions for each page.
+	PageSize int
+}
+
+const (
+	defaultPage = 4096
+	// gapAttempts are enough for a split or a merge, which leave a gap for a moment.
+	gapAttempts = 4
+)
+
+// RegionGapError means that PD knows no Region for the keys from Start to Before (empty:
+// the end of the key space), and not only for a moment.
+type RegionGapError struct {
+	Start, Before []byte
+}
+
+func (e *RegionGapError) Error() string {
+	return fmt.Sprintf(`scan Regions: pd knows of no Region from key "%x" to "%x"`, e.Start, e.Before)
+}
+
+// Hint says when to look again.
+func (e *RegionGapError) Hint() string {
+	return "after an unsafe recovery or a restore, PD knows all Regions within two minutes: " +
+		"run the command again then"
+}
+
+// Regions returns all Regions in the order of their keys. Pages are not one snapshot: if a Region
+// splits or merges between two pages, it is returned once, in its latest form. An error ends the
+// sequence; a gap is a *RegionGapError.
+func (c *Client) Regions(ctx context.Context, scan RegionScan) iter.Seq2[cluster.Region, error] {
+	return sequence(regionOf, func(each func(*listed) error) error {
+		return c.scan(ctx, cmp.Or(scan.PageSize, defaultPage), each)
+	})
+}
+
+// scan holds each page back until the next one has arrived, which can replace some of it.
+func (c *Client) scan(ctx context.Context, size int, each func(*listed) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var (
+		pages = pager{client: c, size: size, ahead: true}
+		held  []listed
+		next  []byte // the key at which the next Region begins
+	)
+
+	for waits := 0; ; {
+		page, err := pages.read(ctx, next)
+		if err != nil || len(page)+len(next) == 0 { // or PD has no Regions
+			return err
+		}
+
+		i, err := replaced(held, page)
+		if err != nil {
+			return err
+		}
+
+		if i >= 0 {
+			held, next = held[:i], held[i].StartKey
+			continue
+		}
+
+		page, gap := contiguous(page, next)
+		if len(page) == 0 {
+			if waits++; waits == gapAttempts {
+				return cmp.Or(passOn(held, each), error(gap))
+			}
+
+			if err := c.config.Sleep(ctx, 200*time.Millisecond<<waits); err != nil {
+				return err
+			}
+
+			continue
+		}
+
+		if err := passOn(held, each); err != nil {
+			return err
+		}
+
+		if held, next, waits = page, page[len(page)-1].EndKey, 0; len(next) == 0 {
+			return passOn(held, each)
+		}
+	}
+}
+
+func passOn(page []listed, each func(*listed) error) error {
+	for i := range page {
+		if err := each(&page[i]); err != nil {
+			return err
+		}
+	}
 
 	return nil
 }
 
-// lastRegion returns the region at the end of the key space. ok is false if PD has no
-// regions.
-func (c *Client) lastRegion(ctx context.Context) (r cluster.Region, ok bool, err error) {
-	key := []byte{0xff, 0xff, 0xff} // above every key that TiDB encodes
-	for range 8 {
-		a, err := c.read(ctx, get("/regions/key", url.Values{"key": {string(key)}, "limit": {"1"}}))
-		if err != nil {
-			return r, false, err
+// replaced returns the first of the held Regions that has changed, as the next page shows: an older
+// form of its first Region, or one that was merged into that. It is -1 for none.
+func replaced(held, page []listed) (int, error) {
+	if len(page) == 0 {
+		return -1, nil
+	}
+
+	first := &page[0]
+	for i := range held {
+		// A new PD leader can lack the last split or merge.
+		if r := &held[i]; r.ID == first.ID && r.Epoch.Version > first.Epoch.Version {
+			return 0, fmt.Errorf("scan Regions: pd has gone back to version %d of Region %d, after version %d",
+				first.Epoch.Version, r.ID, r.Epoch.Version)
+		}
+	}
+
+	return slices.IndexFunc(held, func(r listed) bool {
+		return r.ID == first.ID || bytes.Compare(r.EndKey, first.StartKey) > 0
+	}), nil
+}
+
+// contiguous returns the Regions of a page that follow a key and each other, or else the gap.
+func contiguous(page []listed, key []byte) ([]listed, *RegionGapError) {
+	if len(page) == 0 {
+		return nil, &RegionGapError{Start: key}
+	}
+
+	if bytes.Compare(page[0].StartKey, key) > 0 {
+		return nil, &RegionGapError{key, page[0].StartKey}
+	}
+
+	n := 1
+	for n < len(page) && len(page[n].StartKey) > 0 && bytes.Equal(page[n].StartKey, page[n-1].EndKey) {
+		n++
+	}
+
+	return page[:n], nil
+}
+
+// pager reads pages of Regions.
+type pager struct {
+	client *Client
+	size   int
+	// ahead requests the next page before this one is decoded, so that PD and ebb work at once.
+	ahead bool
+
+	key    []byte // of the page that was requested
+	arrive func() (*answer, error)
+}
+
+// lastEndKey matches the end of a page from its last end key on. That is a guess: a later PD can
+// print other end keys in a Region.
+var lastEndKey = regexp.MustCompile(`^"end_key": ?"(\w+)"`)
+
+func (p *pager) request(ctx context.Context, key []byte) {
+	path := fmt.Sprintf("/regions/key?key=%s&limit=%d", url.QueryEscape(string(key)), p.size)
+	arrive := sync.OnceValues(func() (*answer, error) { return p.client.do(ctx, request{path: path}) })
+	p.key, p.arrive = key, arrive
+
+	go arrive() //nolint:errcheck // read gets the result
+}
+
+// read returns the Regions from the one with a key on.
+func (p *pager) read(ctx context.Context, key []byte) ([]listed, error) {
+	if p.arrive == nil || !bytes.Equal(p.key, key) {
+		p.request(ctx, key)
+	}
+
+	a, err := p.arrive()
+	if p.arrive = nil; err != nil {
+		return nil, err
+	}
+
+	tail := a.body[max(bytes.LastIndex(a.body, []byte(`"end_key"`)), 0):]
+	if m := lastEndKey.FindSubmatch(tail); m != nil && p.ahead {
+		guess, _ := hex.AppendDecode(nil, m[1])
+		p.request(ctx, guess)
+	}
+
+	page := make([]listed, 0, p.size)
+
+	err = a.readList(bytes.NewBuffer(a.body), nil, func(d *jsontext.Decoder) error {
+		start := d.InputOffset()
+		r, err := readRegion(d)
+		page = append(page, listed{r, bytes.TrimLeft(a.body[start:d.InputOffset()], ", \t\r\n")})
+
+		if err == nil && len(r.EndKey) > 0 && bytes.Compare(r.EndKey, key) <= 0 {
+			return fmt.Errorf("Region %d ends at key %X, before the key that was asked for", r.ID, r.EndKey)
 		}
 
-		page, err := decodePage(a, 1, true)
+		return err
+	})
+
+	return page, err
+}
+
+// Region returns one Region. ok is false when PD does not know it; right after an election that also
+// happens to Regions which exist. 6.5.4 to 6.5.7, 7.1.2, 7.1.3 and 7.3 to 7.5.0 panic over a
+// Region without leader; the error then matches ErrPanicked.
+func (c *Client) Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error) {
+	found, err := c.region(ctx, id)
+	return found.Region, found.text != nil, err
+}
+
+// RawRegion is Region as PD printed it; nil when PD does not know it.
+func (c *Client) RawRegion(ctx context.Context, id cluster.RegionID) ([]byte, error) {
+	found, err := c.region(ctx, id)
+	return found.text, err
+}
+
+// region returns nothing for an unknown Region. The versions say so in different ways: null (before
+// 6.5.8, 7.1.4, 7.5.1), an object with id 0 (from there to 8.5), 404 (later).
+func (c *Client) region(ctx context.Context, id cluster.RegionID) (none listed, _ error) {
+	a, err := c.do(ctx, request{path: "/region/id/" + id.String()})
+	if hasStatus(err, http.StatusNotFound) {
+		return none, nil
+	} else if err != nil {
+		return none, err
+	}
+
+	w, err := decode[wireRegion](a)
+	switch w.ID {
+	case 0:
+		return none, err
+	case id:
+		return listed{w.region(), bytes.TrimSpace(a.body)}, nil
+	}
+
+	return none, a.invalid("asked for Region %d, got Region %d", id, w.ID)
+}
+
+func (c *Client) regionCount(ctx context.Context) (int, error) {
+	wire, err := get[struct{ Count int }](ctx, c, "/regions/count", "count")
+	return wire.Count, err
+}
+
+// RegionStats returns the number of peers and leaders on each store, including stores that
+// PD no longer has. PD walks over its Regions for this, but sends little.
+//
+// PD (8.5.4 and later) can loop for ever if the range reaches the end of the key space (see
+// getRegionStats in its pkg/core/region.go). So it counts up to the start of the last Region,
+// and that Region is added here.
+func (c *Client) RegionStats(ctx context.Context) (stats *cluster.RegionStats, err error) {
+	last, err := c.lastRegion(ctx)
+	if err == nil {
+		stats, err = c.countBefore(ctx, last.StartKey)
+	}
+
+	if err != nil {
+		return nil, fmt.Errorf("count peers: %w", err)
+	}
+
+	if last.ID != 0 {
+		stats.Regions++
+		stats.LeaderCount[last.Leader.StoreID]++
+	}
+
+	for _, p := range last.Peers {
+		stats.PeerCount[p.StoreID]++
+		stats.PeerMiB[p.StoreID] += last.ApproximateSizeMiB
+	}
+
+	delete(stats.LeaderCount, 0) // the Regions without a leader
+
+	return stats, nil
+}
+
+// lastRegion returns the Region at the end of the key space; its ID is 0 if PD has no Regions.
+func (c *Client) lastRegion(ctx context.Context) (none cluster.Region, _ error) {
+	pages := pager{client: c, size: 1}
+	key := []byte{0xff, 0xff, 0xff} // above every key that TiDB encodes
+
+	for range 8 {
+		page, err := pages.read(ctx, key)
 		switch {
 		case err != nil:
-			return r, false, err
+			return none, err
 		case len(page) == 0:
-			n, err := c.RegionCount(ctx)
-			if err == nil && n > 0 {
+			n, err := c.regionCount(ctx)
+			if n > 0 {
 				err = &RegionGapError{Start: key}
 			}
 
-			return r, false, err
+			return none, err
 		case len(page[0].EndKey) == 0:
-			return page[0].Region, true, nil
+			return page[0].Region, nil
 		}
 
 		key = page[0].EndKey
 	}
 
-	return r, false, errors.New("find the last Region: the key space goes on and on")
+	return none, errors.New("find the last Region: the key space goes on and on")
+}
+
+// countBefore counts the Regions before a key, of which there is at least one. Before the empty key
+// there is none, and PD must never be asked for that: see RegionStats.
+func (c *Client) countBefore(ctx context.Context, end []byte) (*cluster.RegionStats, error) {
+	stats := &cluster.RegionStats{
+		PeerCount:   map[cluster.StoreID]int{},
+		LeaderCount: map[cluster.StoreID]int{},
+		PeerMiB:     map[cluster.StoreID]int64{},
+	}
+
+	if len(end) == 0 {
+		return stats, nil
+	}
+
+	wire, err := get[struct {
+		Count                            int
+		StorePeerCount, StoreLeaderCount map[cluster.StoreID]int
+		StorePeerSize                    map[cluster.StoreID]int64
+	}](ctx, c, "/stats/region?start_key=&end_key="+url.QueryEscape(string(end)), "store_leader_count")
+	if wire.Count == 0 || len(wire.StorePeerCount) == 0 {
+		return nil, cmp.Or(err, errors.New("GET /stats/region: pd counts no peers, but has Regions"))
+	}
+
+	stats.Regions = wire.Count
+	maps.Copy(stats.PeerCount, wire.StorePeerCount)
+	maps.Copy(stats.LeaderCount, wire.StoreLeaderCount)
+	maps.Copy(stats.PeerMiB, wire.StorePeerSize)
+
+	return stats, nil
+}
+
+// RegionGap returns a *RegionGapError if PD does not know all Regions, as for a minute after
+// an unsafe recovery or a restore. A Region that it does not know can have a peer on any
+// store. It reads no Regions.
+func (c *Client) RegionGap(ctx context.Context) error {
+	seen := make(map[string]int) // how often a hole began at a key
+
+	for attempt := 1; ; attempt++ {
+		holes, err := get[[][2][]byte](ctx, c, "/regions/range-holes")
+		if err != nil {
+			return fmt.Errorf("look for gaps between Regions: %w", err)
+		}
+
+		var lasting error
+
+		for _, hole := range slices.Backward(holes) {
+			if seen[string(hole[0])]++; seen[string(hole[0])] >= attempt {
+				lasting = &RegionGapError{hole[0], hole[1]}
+			}
+		}
+
+		if lasting == nil || attempt == gapAttempts {
+			return lasting
+		}
+
+		if err := c.config.Sleep(ctx, 100*time.Millisecond<<attempt); err != nil {
+			return err
+		}
+	}
+}
+
+// Operators returns the running operators. kind is "admin", "leader", "region", "waiting",
+// or "" for all that run.
+func (c *Client) Operators(ctx context.Context, kind string) ([]cluster.Operator, error) {
+	return get[[]cluster.Operator](ctx, c, strings.TrimSuffix("/operators?kind="+kind, "?kind="))
+}
+
+// OperatorRecords returns the operators that have ended since from. PD remembers them for
+// ten minutes, or until its leader changes.
+func (c *Client) OperatorRecords(ctx context.Context, from time.Time) ([]cluster.Operator, error) {
+	list, err := get[[]cluster.Operator](ctx, c, fmt.Sprint("/operators/records?from=", from.Unix()))
+	if errors.Is(err, ErrNotFound) {
+		return nil, nil // PD's answer when it remembers none (Handler.GetRecords)
+	}
+
+	return list, err
+}
+
+// Operator returns the operator of a Region with its status, up to ten minutes after its
+// end. ok is false if there is none.
+func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.Operator, ok bool, err error) {
+	text, err := get[string](ctx, c, "/operators/"+id.String())
+	if errors.Is(err, ErrNotFound) {
+		return op, false, nil
+	}
+
+	op, _ = parseOperator(text)
+
+	return op, err == nil, err
+}
+
+// AddRemovePeer creates an operator that removes the peer of a Region from a store. PD does not
+// check the majority; the caller must. nil means that the operator was created, not that it has
+// ended: the Region tells, also after a lost answer. PD refuses with status 400 or 500.
+func (c *Client) AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error {
+	body := fmt.Sprintf(`{"name":"remove-peer","region_id":%d,"store_id":%d}`, id, store)
+	return c.write(ctx, "POST", "/operators", body, nil)
+}
+
+// MoveRegion creates an operator that moves the peer of a Region to another store. nil means that
+// it was created, not that it has ended.
+func (c *Client) MoveRegion(ctx context.Context, id cluster.RegionID, from, to cluster.StoreID) error {
+	body := fmt.Sprintf(`{"name":"transfer-peer","region_id":%d,"from_store_id":%d,"to_store_id":%d}`,
+		id, from, to)
+
+	return c.write(ctx, "POST", "/operators", body, func() (bool, error) {
+		op, _, err := c.Operator(ctx, id)
+		return op.TakesOff(from), err
+	})
+}
+
+// CancelOperator cancels the operator of a Region. PD makes another one if the Region still
+// needs it. It is no error if there is none.
+func (c *Client) CancelOperator(ctx context.Context, id cluster.RegionID) error {
+	err := c.write(ctx, "DELETE", "/operators/"+id.String(), "", func() (bool, error) {
+		op, _, err := c.Operator(ctx, id)
+		return op.Status != "RUNNING", err
+	})
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	}
+
+	return err
+}
+
+var (
+	// operatorText is Operator.String of pkg/schedule/operator (server/schedule in older versions):
+	// "desc {brief} (kind:a,b, region:1(version, confver), createAt:..., startAt:..., currentStep:0,
+	// size:96, steps:[0:{...}], timeout:[1m0s])". A record adds "finished" or "timeout" if it ended so,
+	// and the time.
+	operatorText = regexp.MustCompile(`^(?:status: (\w+), operator: )?(\S+) (?s:\{(.*?)\}) ` +
+		`\(kind:([^ ]*), region:(\d+)\((\d+), ?(\d+)\), createAt:(.*?), startAt:(.*?), currentStep:(\d+),` +
+		`.*? steps:\[(?s:(.*?))\], timeout:\[([^\]]*)\]\)` +
+		`(?:.*?(?: (finished|timeout))? \(finishAt:(.*?), duration:.*\))?`)
+	stepText     = regexp.MustCompile(`\d+:\{([^}]*)\}`)
+	recordStatus = map[string]string{"finished": "SUCCESS", "timeout": "TIMEOUT"}
+)
+
+// parseOperator parses the text of an operator as far as it can, and never fails. Text always has
+// all of it.
+func parseOperator(text string) (cluster.Operator, error) {
+	m := operatorText.FindStringSubmatch(text)
+	if m == nil {
+		return cluster.Operator{Text: text}, nil
+	}
+
+	op := cluster.Operator{
+		Text:        text,
+		Status:      cmp.Or(m[1], recordStatus[m[13]]),
+		Desc:        m[2],
+		Brief:       m[3],
+		Kinds:       strings.Split(m[4], ","),
+		RegionID:    cluster.RegionID(number(m[5])),
+		Epoch:       cluster.RegionEpoch{Version: number(m[6]), ConfVer: number(m[7])},
+		CreatedAt:   goTime(m[8]),
+		StartedAt:   goTime(m[9]),
+		CurrentStep: int(number(m[10])),
+		FinishedAt:  goTime(m[14]),
+	}
+
+	op.Timeout, _ = time.ParseDuration(m[12])
+	for _, step := range stepText.FindAllStringSubmatch(m[11], -1) {
+		op.Steps = append(op.Steps, step[1])
+	}
+
+	return op, nil
+}
+
+// number parses digits that a pattern has matched.
+func number(digits string) uint64 {
+	n, _ := strconv.ParseUint(digits, 10, 64)
+	return n
+}
+
+// goTime parses the output of time.Time.String. It returns zero for invalid text.
+func goTime(text string) time.Time {
+	text, _, _ = strings.Cut(text, " m=")
+	t, _ := time.Parse("2006-01-02 15:04:05.999999999 -0700 MST", text)
+
+	return t
 }

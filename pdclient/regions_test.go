@@ -1,248 +1,249 @@
-package pdclient_test
+package pdclient
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
-	"net/http"
 	"strings"
 	"testing"
 
 	"ebb/internal/cluster"
-	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )
 
 // collect reads a sequence up to its error.
-func collect(seq iter.Seq2[cluster.Region, error]) (ids []cluster.RegionID, err error) {
-	for r, err := range seq {
+func collect[T any](seq iter.Seq2[T, error]) (all []T, _ error) {
+	for value, err := range seq {
 		if err != nil {
-			return ids, err
+			return all, err
 		}
 
-		ids = append(ids, r.ID)
+		all = append(all, value)
 	}
 
-	return ids, nil
+	return all, nil
 }
 
-func TestRegionsWithoutAny(t *testing.T) {
-	pd := pdtest.New(t, pdtest.V8_5)
-	ids, err := collect(newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{}))
-	if err != nil || len(ids) != 0 {
-		t.Errorf("got %v, %v", ids, err)
-	}
-}
-
-// A gap that closes while the scan waits is no error.
-func TestRegionsGapThatCloses(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	missing, _ := pd.Region(1013)
-	pd.DropRegion(1013)
-	pd.Inject(pdtest.Fault{On: "GET /regions/key", Skip: 2, Then: func(pd *pdtest.PD) { pd.AddRegion(missing) }})
-
-	ids, err := collect(newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{PageSize: 10}))
-	if err != nil || len(ids) != 40 {
-		t.Errorf("got %d Regions, %v", len(ids), err)
-	}
-}
-
-// A stream that breaks off, ends early or has extra data is an error.
-func TestBrokenStreams(t *testing.T) {
-	faults := map[string]pdtest.Fault{
-		"ended early":    {Truncate: 3000},
-		"connection cut": {Truncate: 3000, CutBody: true},
-		"garbage behind": {Append: `{"error"`},
-		"html":           {Status: 200, Body: "<html>login</html>"},
-		"empty":          {Status: 200, Body: " "},
-		"count":          {Status: 200, Body: `{"count":30,"regions":[{"id":1}]}`},
-	}
-
-	for name, f := range faults {
-		t.Run(name, func(t *testing.T) {
-			pd := newPD(t, pdtest.V8_5)
-			f.On, f.Times = "GET /regions/store/4", -1
-			pd.Inject(f)
-			_, err := collect(newClient(t, pd.URLs()...).RegionsOfStore(t.Context(), 4))
-
-			var decode *pdclient.DecodeError
-			if !errors.As(err, &decode) || !strings.Contains(decode.URL, "/regions/store/4") {
-				t.Errorf("got %v, want a *DecodeError that names the url", err)
-			}
-
-			if _, err := spans(rawSpans(newClient(t, pd.URLs()...).RawRegionsOfStore(t.Context(), 4))); !errors.As(err,
-				&decode) {
-				t.Errorf("as PD printed it: %v", err)
-			}
-
-			f.On = "GET /regions/key"
-			pd.Inject(f)
-
-			if _, err := collect(newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{})); err == nil {
-				t.Error("a broken page was taken for whole")
-			}
-		})
-	}
-}
-
-func TestRegionOfEveryVersion(t *testing.T) {
-	for _, p := range pdtest.Profiles() {
-		pd := newPD(t, p)
-		pd.EditRegion(1003, func(r *cluster.Region) { r.Leader = cluster.Peer{} })
-		pd.EditRegion(1004, func(r *cluster.Region) { r.Peers[2].Role = cluster.Learner })
-
-		c := newClient(t, pd.URLs()...)
-		if _, ok, err := c.Region(t.Context(), 5); ok || err != nil {
-			t.Errorf("%v: unknown Region: %v, %v", p, ok, err)
-		}
-
-		r, ok, err := c.Region(t.Context(), 1003)
-		switch {
-		case p == pdtest.V7_1:
-			if !errors.Is(err, pdclient.ErrPanicked) {
-				t.Errorf("%v: leaderless Region: %v, want ErrPanicked", p, err)
-			}
-		case err != nil || !ok || r.HasLeader():
-			t.Errorf("%v: leaderless Region: %+v, %v, %v", p, r.Leader, ok, err)
-		}
-
-		r, ok, err = c.Region(t.Context(), 1004)
-		if err != nil || !ok || r.Peers[2].Role != cluster.Learner || r.Peers[0].Role != cluster.Voter {
-			t.Errorf("%v: Region with learner: %+v, %v, %v", p, r.Peers, ok, err)
-		}
-	}
-}
-
-// A later PD can print other end keys in a region. The next page is then requested from a
-// wrong key.
-func TestRegionsWhereTheEndOfAPageIsGuessedWrong(t *testing.T) {
-	for _, nested := range []string{"", "00", "74800000000000000021", "nonsense"} {
-		pd := newPD(t, pdtest.V8_5)
-		misleading := strings.TrimSuffix(pageOf(t, pd, 5), "}]}") + `,"buckets":{"end_key":"` + nested + `"}}]}`
-		pd.Inject(pdtest.Fault{On: "GET /regions/key", Status: 200, Body: misleading})
-
-		ids, err := collect(newClient(t, pd.URLs()...).Regions(t.Context(), pdclient.RegionScan{PageSize: 5}))
-		if err != nil || len(ids) != 40 {
-			t.Errorf("nested end key %q: got %d Regions, %v", nested, len(ids), err)
-		}
-	}
-}
-
-// pageOf is the first page as PD sends it.
-func pageOf(t *testing.T, pd *pdtest.PD, n int) string {
+// scanAll fails unless the Regions cover the key space, each of them once.
+func scanAll(t *testing.T, c *Client, page int) []cluster.Region {
 	t.Helper()
 
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
-		fmt.Sprintf("%s/pd/api/v1/regions/key?key=&limit=%d", pd.URLs()[0], n), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	all, err := collect(c.Regions(t.Context(), RegionScan{page}))
+	must(t, err)
 
-	req.Header.Set("X-Caller-ID", "test")
-
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	return string(body)
-}
-
-func TestAnswersAboutSomethingElse(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	c := newClient(t, pd.URLs()...)
-	var decode *pdclient.DecodeError
-	pd.Inject(pdtest.Fault{On: "GET /region/id/1000", Status: 200, Body: `{"id":1001}`})
-
-	if _, ok, err := c.Region(t.Context(), 1000); ok || !errors.As(err, &decode) {
-		t.Errorf("another Region: %v, %v, want a *DecodeError", ok, err)
-	}
-
-	pd.Inject(pdtest.Fault{On: "GET /store/1", Status: 200, Body: `{"store":{"id":2},"status":{}}`})
-
-	if _, err := c.Store(t.Context(), 1); !errors.As(err, &decode) {
-		t.Errorf("another store: %v, want a *DecodeError", err)
-	}
-
-	for _, body := range []string{
-		`{"count":2,"stores":[{"store":{"id":1},"status":{}}]}`, `{"count":1,"stores":[{"store":{},"status":{}}]}`,
-		`{"count":1,"stor`, `[]`,
-	} {
-		pd.Inject(pdtest.Fault{On: "GET /stores", Status: 200, Body: body})
-
-		if _, _, err := c.Stores(t.Context()); !errors.As(err, &decode) {
-			t.Errorf("stores %s: %v, want a *DecodeError", body, err)
+	seen := make(map[cluster.RegionID]bool)
+	for i, r := range all {
+		if next := all[(i+1)%len(all)]; seen[r.ID] || !bytes.Equal(r.EndKey, next.StartKey) {
+			t.Errorf("Region %d is there twice, or Region %d does not follow it", r.ID, next.ID)
 		}
+
+		seen[r.ID] = true
+	}
+
+	return all
+}
+
+// merge merges the Regions from first to last into one of them.
+func merge(pd *pdtest.PD, first, last, into cluster.RegionID) {
+	from, _ := pd.Region(first)
+	to, _ := pd.Region(last)
+	all, _ := pd.Region(into)
+
+	for id := first; id <= last; id++ {
+		pd.DropRegion(id)
+	}
+
+	all.StartKey, all.EndKey = from.StartKey, to.EndKey
+	all.Epoch.Version += 10
+	pd.AddRegion(all)
+}
+
+// split moves the first half of a Region to a new one, as TiKV does.
+func split(pd *pdtest.PD, id cluster.RegionID) {
+	old, _ := pd.Region(id)
+	old.Epoch.Version++
+
+	fresh, middle := old, []byte(string(old.StartKey)+"\x80")
+	fresh.ID, fresh.EndKey, old.StartKey = 2000, middle, middle
+	pd.AddRegion(fresh)
+	pd.AddRegion(old)
+}
+
+// Region 1009 is the last one on the first page.
+func TestScanOverWhatHappensBetweenPages(t *testing.T) {
+	for name, fault := range map[string]pdtest.Fault{
+		"merged to the right": {Then: func(pd *pdtest.PD) { merge(pd, 1009, 1010, 1010) }},
+		"merged to the left":  {Then: func(pd *pdtest.PD) { merge(pd, 1009, 1010, 1009) }},
+		"several merged":      {Then: func(pd *pdtest.PD) { merge(pd, 1007, 1012, 1012) }},
+		"split":               {Then: func(pd *pdtest.PD) { split(pd, 1009) }},
+		"split behind":        {Then: func(pd *pdtest.PD) { split(pd, 1010) }},
+		"split and merged":    {Then: func(pd *pdtest.PD) { split(pd, 1009); merge(pd, 1009, 1010, 1009) }},
+		"another leader":      {Then: func(pd *pdtest.PD) { pd.Elect(1) }},
+		"no leader":           {Skip: 2, Status: 503, Body: "no leader", Times: 2},
+		"cut in the body":     {Skip: 2, Truncate: 700, CutBody: true},
+		"a gap for a moment":  {Skip: 1, Status: 200, Body: `{"count":0,"regions":[]}`},
+		"a page that overlaps itself, with a misleading last key": {Status: 200, Body: `{"count":2,"regions":[
+			{"id":1000,"end_key":"748000000000000001"},{"id":7,"start_key":"74","end_key":"75"}]}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pd, c := newPD(t, pdtest.V8_5, 2)
+			fault.On = "GET /regions/key"
+			pd.Inject(fault)
+			scanAll(t, c, 10)
+		})
 	}
 }
 
-// PD's list of a store lacks regions after an unsafe recovery, and has what moved there
-// since it counted. Only the regions themselves tell which.
-func TestRegionsOfStoreWithAShortList(t *testing.T) {
-	tests := []struct {
-		name  string
-		spoil func(*pdtest.PD)
-	}{
-		{"complete", func(*pdtest.PD) {}},
-		{"some are not listed", func(pd *pdtest.PD) {
-			pd.Inject(pdtest.Fault{
-				On:     "GET /regions/store/2",
-				Times:  -1,
-				Status: http.StatusOK,
-				Body:   `{"count":1,"regions":[{"id":1000}]}`,
-			})
-		}},
-		{"none is listed", func(pd *pdtest.PD) {
-			pd.Inject(pdtest.Fault{
-				On: "GET /regions/store/2", Times: -1, Status: http.StatusOK, Body: `{"count":0,"regions":[]}`,
-			})
-		}},
-		{"PD counts no Region", func(pd *pdtest.PD) {
-			pd.Inject(pdtest.Fault{
-				On:     "GET /stats/region",
-				Times:  -1,
-				Status: http.StatusOK,
-				Body:   `{"count":0,"store_peer_count":{}}`,
-			})
-		}},
-		{"PD does not count", func(pd *pdtest.PD) {
-			pd.Inject(pdtest.Fault{
-				On: "GET /stats/region", Times: -1, Status: http.StatusInternalServerError, Body: `"no"`,
-			})
-		}},
+func TestScanOfPagesThatDoNotFit(t *testing.T) {
+	for region, want := range map[string]string{
+		`{"id":5,"end_key":"00"}`:           "before the key that was asked for",
+		`{"id":1009,"epoch":{"version":9}}`: "gone back to version 9 of Region 1009",
+	} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		pd.Inject(pdtest.Fault{
+			On: "GET /regions/key", Skip: 1, Status: 200, Body: `{"count":1,"regions":[` + region + `]}`,
+		})
+
+		_, err := collect(c.Regions(t.Context(), RegionScan{10}))
+		wantError(t, err, want)
+	}
+}
+
+func TestGapsAreNamed(t *testing.T) {
+	for _, hole := range []cluster.RegionID{1000, 1004, 1009, 1010, 1039} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		missing, _ := pd.Region(hole)
+		pd.DropRegion(hole)
+
+		all, err := collect(c.Regions(t.Context(), RegionScan{10}))
+		same(t, len(all), hole-1000)
+		same(t, err, &RegionGapError{missing.StartKey, missing.EndKey})
+		same(t, c.RegionGap(t.Context()), err)
+
+		// One that closes is none.
+		pd.Inject(pdtest.Fault{Skip: 1, Then: func(pd *pdtest.PD) { pd.AddRegion(missing) }})
+		must(t, c.RegionGap(t.Context()))
+	}
+}
+
+func TestScanEnds(t *testing.T) {
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	for range c.Regions(t.Context(), RegionScan{2}) {
+		break
 	}
 
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			pd := pdtest.New(t, pdtest.V8_5)
-			pd.AddStores(1, 2, 3, 4)
-			pd.AddRegions(40, 1, 2, 3, 4)
-			tt.spoil(pd)
+	if n := pd.Made("GET /regions/key"); n > 3 {
+		t.Errorf("read %d pages for one Region", n)
+	}
 
-			c := newClient(t, pd.URLs()...)
-			if ids, err := collect(c.RegionsOfStore(t.Context(), 2)); err != nil || len(ids) != 30 {
-				t.Errorf("RegionsOfStore: %d Regions, %v; want 30", len(ids), err)
-			}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 
-			raw := 0
-			for batch, err := range c.RawRegionsOfStore(t.Context(), 2) {
-				if err != nil {
-					t.Fatal(err)
-				}
+	var last error
+	for _, last = range c.Regions(ctx, RegionScan{2}) {
+		cancel()
+	}
 
-				raw += len(batch)
-			}
+	wantError(t, last, "context canceled")
+}
 
-			if raw != 30 {
-				t.Errorf("RawRegionsOfStore: %d Regions, want 30", raw)
-			}
-		})
+func TestBrokenListIsNeverTakenForWhole(t *testing.T) {
+	faults := []pdtest.Fault{{Truncate: 3000}, {Append: `{"error"`}}
+	for _, body := range []string{
+		"<html>", " ", "null", `"no leader"`, `{"regions":[]}`, `{"count":30,"regions":"none"}`,
+		`{"count":30,"regions":[{"id":1}]}`, `{"count":30,"regions":[` + strings.Repeat(`{"id":1},`, 29) + `{"id":1`,
+	} {
+		faults = append(faults, pdtest.Fault{Status: 200, Body: body})
+	}
+
+	for _, fault := range faults {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		fault.On, fault.Times = "GET /regions/*", -1
+		pd.Inject(fault)
+
+		_, err := collect(c.CountedRegionsOfStore(t.Context(), 4, 30))
+		wantError(t, err, "decode answer of GET")
+
+		_, err = collect(c.RawRegions(t.Context(), 0))
+		wantError(t, err, "decode answer of GET")
+	}
+}
+
+// PD's list of a store lacks Regions after an unsafe recovery. Only the Regions themselves tell.
+func TestShortListOfAStore(t *testing.T) {
+	for body, on := range map[string]string{
+		`{"count":1,"regions":[{"id":1000}]}`: "GET /regions/store/2",
+		`{"count":0,"regions":null}`:          "GET /regions/store/2",
+		`{"count":0,"store_peer_count":{}}`:   "GET /stats/region",
+	} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		spoil(pd, on, 200, body)
+
+		regions, err := collect(c.RegionsOfStore(t.Context(), 2))
+		texts, rawErr := collect(c.RawRegions(t.Context(), 2))
+		same(t, []any{len(regions), err, len(texts), rawErr}, "[30 <nil> 30 <nil>]")
+	}
+}
+
+// With a multiple of 1000 Regions a real PD hangs if the range has no end; pdtest fails the test.
+func TestRegionStats(t *testing.T) {
+	for _, n := range []int{0, 1, 2, 1000} {
+		pd, c := newPD(t, pdtest.V26_3, 1)
+		pd.AddRegions(n, 1, 2, 99)
+
+		if n > 0 {
+			pd.EditRegion(1000, func(r *cluster.Region) { r.Leader = cluster.Peer{} })
+		}
+
+		stats, err := c.RegionStats(t.Context())
+		must(t, err)
+		same(t, []int{stats.Regions, stats.PeerCount[99], stats.Leaders()}, []int{n, n, max(n-1, 0)})
+		same(t, len(scanAll(t, c, 300)), n)
+	}
+}
+
+// A Region as PD 8.5 prints it, with all that a peer can be.
+const printedRegion = `{"id":7,"start_key":"7480","end_key":"","epoch":{"conf_ver":6,"version":10},"peers":[` +
+	`{"role_name":"Voter","id":1,"store_id":1},` +
+	`{"role_name":"Learner","is_learner":true,"id":8,"store_id":5,"role":1},` +
+	`{"role_name":"DemotingVoter","id":2,"store_id":2,"role":3,"is_witness":true}],` +
+	`"leader":{"role_name":"Voter","id":1,"store_id":1},` +
+	`"down_peers":[{"peer":{"id":8,"store_id":5,"role":1},"down_seconds":700}],` +
+	`"pending_peers":[{"id":8,"store_id":5,"role":1}],"buckets":["74","75"],"cpu_usage":4,` +
+	`"written_bytes":48595,"read_bytes":70634,"approximate_size":96,"approximate_keys":960000}`
+
+func TestRegionAsPDPrintsIt(t *testing.T) {
+	voter, learner := cluster.Peer{ID: 1, StoreID: 1}, cluster.Peer{ID: 8, StoreID: 5, Role: cluster.Learner}
+	want := cluster.Region{
+		ID: 7, StartKey: []byte{0x74, 0x80}, Epoch: cluster.RegionEpoch{ConfVer: 6, Version: 10},
+		Peers:  []cluster.Peer{voter, learner, {ID: 2, StoreID: 2, Role: cluster.DemotingVoter, IsWitness: true}},
+		Leader: voter, Down: []cluster.DownPeer{{Peer: learner, DownSeconds: 700}}, Pending: []cluster.Peer{learner},
+		ApproximateSizeMiB: 96, ApproximateKeys: 960000,
+	}
+
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	spoil(pd, "GET /region/id/*", 200, printedRegion)
+	spoil(pd, "GET /regions/check/*", 200, `{"count":1,"regions":[`+printedRegion+`]}`)
+
+	one, _, err := c.Region(t.Context(), 7)
+	list, listErr := collect(c.LackingPeers(t.Context()))
+	must(t, errors.Join(err, listErr))
+	same(t, append(list, one), []cluster.Region{want, want})
+
+	_, _, err = c.Region(t.Context(), 8)
+	wantError(t, err, "asked for Region 8, got Region 7")
+}
+
+// BenchmarkPage decodes 1000 Regions. PD needs 2 ms of CPU time to print them.
+func BenchmarkPage(b *testing.B) {
+	body := fmt.Appendf(nil, `{"count":1000,"regions":[%s%s]}`, strings.Repeat(printedRegion+",", 999), printedRegion)
+
+	for b.Loop() {
+		pages := pager{size: 1000, arrive: func() (*answer, error) { return &answer{body: body}, nil }}
+		if _, err := pages.read(b.Context(), nil); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

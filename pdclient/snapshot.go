@@ -1,79 +1,436 @@
 package pdclient
 
 import (
+	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
 	"ebb/internal/cluster"
 )
+
+// lenient accepts what encoding/json accepts, because PD writes with that.
+var lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
+// pdJSON reads PD's JSON straight into the types of package cluster. Names match whatever their
+// case, hyphens and underscores. PD prints keys, sizes, operators, durations, some switches and some
+// lists as strings.
+var pdJSON = json.JoinOptions(
+	lenient,
+	json.MatchCaseInsensitiveNames(true),
+	json.WithUnmarshalers(json.JoinUnmarshalers(
+		fromString(hex.DecodeString),
+		fromString(parseSize),
+		fromString(parseOperator),
+		fromString(time.ParseDuration),
+		fromString(strconv.ParseBool),
+		fromString(func(list string) ([]string, error) {
+			return strings.Fields(strings.ReplaceAll(list, ",", " ")), nil
+		}),
+	)),
+)
+
+// fromString parses a T where the JSON has a string.
+func fromString[T any](parse func(string) (T, error)) *json.Unmarshalers {
+	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, to *T) error {
+		if d.PeekKind() != jsontext.KindString {
+			return errors.ErrUnsupported // leaves it to the usual rule
+		}
+
+		token, err := d.ReadToken()
+		if err == nil {
+			*to, err = parse(token.String())
+		}
+
+		return err
+	})
+}
+
+// decode returns the value of an answer. required are names that every version of PD sends: a
+// missing value would look like 0, "" or false.
+func decode[T any](a *answer, required ...string) (T, error) {
+	var value, none T
+
+	var members map[string]jsontext.Value
+
+	err := json.Unmarshal(a.body, &value, pdJSON)
+	if err == nil && required != nil {
+		err = json.Unmarshal(a.body, &members, lenient)
+	}
+
+	if err != nil {
+		return none, a.invalid("%w", err)
+	}
+
+	for _, name := range required {
+		if members[name] == nil {
+			return none, a.invalid("no %s in it", name)
+		}
+	}
+
+	return value, nil
+}
+
+// invalid returns the error for an answer that does not match the API of PD.
+func (a *answer) invalid(format string, args ...any) error {
+	err := fmt.Errorf(format, args...)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = errors.New("truncated JSON")
+	}
+
+	return fmt.Errorf("decode answer of %s: %w", a.name, err)
+}
+
+// get reads a value; see decode.
+func get[T any](ctx context.Context, c *Client, path string, required ...string) (none T, _ error) {
+	a, err := c.do(ctx, request{path: path})
+	if err != nil {
+		return none, err
+	}
+
+	return decode[T](a, required...)
+}
+
+// getSome reads a list that PD never leaves empty. It is nil if the list belongs to placement
+// rules, and these are off.
+func getSome[T any](ctx context.Context, c *Client, path string) ([]T, error) {
+	list, err := get[[]T](ctx, c, path)
+	switch {
+	case hasStatus(err, http.StatusPreconditionFailed):
+		return nil, nil
+	case err == nil && len(list) == 0:
+		return nil, fmt.Errorf("GET %s: pd returned an empty list", path)
+	}
+
+	return list, err
+}
 
 // Snapshot reads the state of the cluster in parallel requests. It fails only if the stores
 // cannot be read. Other parts that could not be read are in Unread.
 func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	// Look up the leader once, not in each request below.
-	if err := c.failover(ctx, get("/members", nil), func(context.Context, string, time.Duration) error {
-		return nil
-	}); err != nil {
+	if _, err := c.do(ctx, request{}); err != nil {
 		return nil, fmt.Errorf("read stores: %w", err)
 	}
 
 	s := &cluster.Snapshot{Unread: make(cluster.Unread)}
-	var storesErr error
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	wg.Go(func() { s.Stores, s.ReadAt, storesErr = c.Stores(ctx) })
 
-	for name, read := range c.snapshotParts(ctx, s) {
+	var (
+		mu sync.Mutex
+		wg sync.WaitGroup
+	)
+
+	for field, read := range c.readings(ctx, s) {
 		wg.Go(func() {
 			if err := read(); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				s.Unread[name] = err
+
+				s.Unread[field] = err
 			}
 		})
 	}
 
+	stores, readAt, err := c.Stores(ctx)
 	wg.Wait()
 
-	if storesErr != nil {
-		return nil, fmt.Errorf("read stores: %w", storesErr)
+	if err != nil {
+		return nil, fmt.Errorf("read stores: %w", err)
 	}
+
+	s.Stores, s.ReadAt = stores, readAt
 
 	return s, nil
 }
 
-// snapshotParts returns a function for each field, which fills only that field.
-func (c *Client) snapshotParts(ctx context.Context, s *cluster.Snapshot) map[cluster.Field]func() error {
+// readings returns a function for each field of a snapshot, which fills only that field.
+func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.Field]func() error {
 	return map[cluster.Field]func() error{
-		cluster.FieldMembers:        func() (err error) { s.Members, err = c.Members(ctx); return err },
-		cluster.FieldHealth:         func() (err error) { s.Health, err = c.Health(ctx); return err },
-		cluster.FieldPDVersion:      func() (err error) { s.PDVersion, err = c.PDVersion(ctx); return err },
-		cluster.FieldDashboardURL:   func() (err error) { s.DashboardURL, err = c.DashboardURL(ctx); return err },
-		cluster.FieldLimits:         func() (err error) { s.Limits, err = c.StoreLimits(ctx); return err },
-		cluster.FieldSchedule:       func() (err error) { s.Schedule, err = c.ScheduleConfig(ctx); return err },
-		cluster.FieldReplication:    func() (err error) { s.Replication, err = c.ReplicationConfig(ctx); return err },
-		cluster.FieldEvictLeader:    func() (err error) { s.EvictLeader, err = c.EvictLeaderStores(ctx); return err },
-		cluster.FieldPausedCheckers: func() (err error) { s.PausedCheckers, err = c.PausedCheckers(ctx); return err },
-		cluster.FieldUnsafeRecovery: func() (err error) {
-			s.UnsafeRecovery, s.Recovered, err = c.UnsafeRecovery(ctx)
+		cluster.FieldMembers: func() (err error) {
+			s.Members, err = c.Members(ctx)
 			return err
 		},
-		cluster.FieldRules: func() (err error) { s.Rules, err = c.Rules(ctx); return ifEnabled(err) },
-		cluster.FieldRuleGroups: func() (err error) {
-			s.RuleGroups, err = c.RuleGroups(ctx)
-			return ifEnabled(err)
+		cluster.FieldHealth: func() (err error) {
+			s.Health, err = getSome[cluster.MemberHealth](ctx, c, "/health")
+			return err
 		},
+		cluster.FieldPDVersion: func() error {
+			wire, err := get[struct{ Version string }](ctx, c, "/version", "version")
+			s.PDVersion = wire.Version // "None" for a build without release information
+
+			return err
+		},
+		cluster.FieldDashboardURL: func() error {
+			wire, err := get[struct {
+				PDServer struct{ DashboardAddress string }
+			}](ctx, c, "/config")
+			if address := wire.PDServer.DashboardAddress; strings.Contains(address, "://") { // or "auto", "none"
+				s.DashboardURL = address
+			}
+
+			return err
+		},
+		cluster.FieldLimits: func() (err error) {
+			s.Limits, err = c.StoreLimits(ctx)
+			return err
+		},
+		cluster.FieldSchedule: func() (err error) {
+			s.Schedule, err = c.ScheduleConfig(ctx)
+			return err
+		},
+		cluster.FieldReplication: func() (err error) {
+			s.Replication, err = get[*cluster.ReplicationConfig](ctx, c, "/config/replicate",
+				"max-replicas", "enable-placement-rules")
+			return err
+		},
+		cluster.FieldRules: func() error {
+			rules, err := getSome[cluster.Rule](ctx, c, "/config/rules") // PD refuses to delete the last one
+			for i := range rules {
+				if rules[i].Role == "" || rules[i].Count <= 0 {
+					return fmt.Errorf("GET /config/rules: rule %s has no role or no count", rules[i].Name())
+				}
+			}
+
+			s.Rules = rules
+
+			return err
+		},
+		cluster.FieldRuleGroups: func() (err error) {
+			s.RuleGroups, err = getSome[cluster.RuleGroup](ctx, c, "/config/rule_groups")
+			return err
+		},
+		cluster.FieldEvictLeader: func() (err error) {
+			s.EvictLeader, err = c.evicting(ctx)
+			return err
+		},
+		cluster.FieldPausedCheckers: func() (err error) {
+			s.PausedCheckers, err = c.pausedCheckers(ctx)
+			return err
+		},
+		cluster.FieldUnsafeRecovery: func() error { return c.readRecovery(ctx, s) },
 	}
 }
 
-// ifEnabled drops the error for placement rules that are off.
-func ifEnabled(err error) error {
-	if errors.Is(err, ErrPlacementRulesDisabled) {
+// pausedCheckers returns the checkers that are paused, sorted.
+func (c *Client) pausedCheckers(ctx context.Context) (paused []string, _ error) {
+	checkers := []string{"joint-state", "learner", "merge", "replica", "rule", "split"}
+	states := make([]struct{ Paused bool }, len(checkers))
+	errs := make([]error, len(checkers))
+
+	var wg sync.WaitGroup
+	for i, name := range checkers {
+		wg.Go(func() { states[i], errs[i] = get[struct{ Paused bool }](ctx, c, "/checker/"+name, "paused") })
+	}
+
+	wg.Wait()
+
+	for i, name := range checkers {
+		if errs[i] != nil {
+			return nil, errs[i]
+		}
+
+		if states[i].Paused {
+			paused = append(paused, name)
+		}
+	}
+
+	return paused, nil
+}
+
+var (
+	// failedStores are in the first stage of an unsafe recovery.
+	failedStores = regexp.MustCompile(`(?i)failed stores ([0-9, ]+)`)
+	// recoveryOver matches a last stage that means that none runs (pkg/unsaferecovery). Any other
+	// text counts as a running recovery.
+	recoveryOver = regexp.MustCompile(`(?i)^(?:no on-going|unsafe recovery (?:finished|(failed)))`)
+)
+
+// readRecovery reads whether an online unsafe recovery runs, and which stores this one or the last
+// one has removed, as long as PD's leader knows it. Those of a recovery that failed are left out,
+// because Regions can still need them.
+func (c *Client) readRecovery(ctx context.Context, s *cluster.Snapshot) error {
+	stages, err := getSome[struct {
+		Info    string
+		Details []string
+	}](ctx, c, "/admin/unsafe/remove-failed-stores/show")
+	if len(stages) == 0 {
+		return cmp.Or(err, ErrNotSupported)
+	}
+
+	last := stages[len(stages)-1].Info
+	if over := recoveryOver.FindStringSubmatch(last); over == nil {
+		s.UnsafeRecovery = last
+	} else if over[1] != "" {
 		return nil
 	}
 
+	first := stages[0].Info + " " + strings.Join(stages[0].Details, " ")
+	if ids := failedStores.FindStringSubmatch(first); ids != nil {
+		for id := range strings.FieldsSeq(strings.ReplaceAll(ids[1], ",", " ")) {
+			s.Recovered = append(s.Recovered, cluster.StoreID(number(id)))
+		}
+	}
+
+	return nil
+}
+
+// ScheduleConfig returns the schedule section, without temporary values.
+func (c *Client) ScheduleConfig(ctx context.Context) (*cluster.ScheduleConfig, error) {
+	return get[*cluster.ScheduleConfig](ctx, c, "/config/schedule",
+		"replica-schedule-limit", "low-space-ratio", "max-store-down-time")
+}
+
+// SetConfig changes configuration items permanently. Keys are dotted, such as
+// "schedule.replica-schedule-limit". PD changes several items one after the other, so after an
+// error some of them can be changed.
+func (c *Client) SetConfig(ctx context.Context, values map[string]any) error {
+	body, err := json.Marshal(values)
+	if err != nil {
+		return err
+	}
+
+	return c.write(ctx, "POST", "/config", string(body), nil)
+}
+
+// RegionLabelRules returns the rules that label Regions.
+func (c *Client) RegionLabelRules(ctx context.Context) ([]cluster.RegionLabelRule, error) {
+	wire, err := get[[]struct {
+		cluster.RegionLabelRule
+		Data jsontext.Value
+	}](ctx, c, "/config/region-label/rules")
+
+	rules := make([]cluster.RegionLabelRule, len(wire))
+	for i, w := range wire {
+		rules[i] = w.RegionLabelRule
+		if w.RuleType == "key-range" { // the form of the data belongs to the type
+			rules[i].Ranges, _ = decode[[]cluster.KeyRange](&answer{body: w.Data})
+		}
+	}
+
+	return rules, err
+}
+
+// Status returns the version and the start time of the leader. From 8.5.5 on, a follower
+// returns its own.
+func (c *Client) Status(ctx context.Context) (cluster.PDStatus, error) {
+	wire, err := get[struct {
+		cluster.PDStatus
+		StartTimestamp int64
+	}](ctx, c, "/status", "start_timestamp")
+	if wire.StartTimestamp > 0 {
+		wire.StartTime = time.Unix(wire.StartTimestamp, 0)
+	}
+
+	return wire.PDStatus, err
+}
+
+// Clock is the time by the clock of PD, to the second. A PD without a cluster has it, too.
+func (c *Client) Clock(ctx context.Context) (time.Time, error) {
+	a, err := c.do(ctx, request{path: "/members"})
+	if err != nil {
+		return time.Time{}, err
+	}
+
+	if a.date.IsZero() {
+		err = a.invalid("no Date header")
+	}
+
+	return a.date, err
+}
+
+// Microservices reports whether PD leaves its clock to TSO servers (8.0 and later).
+func (c *Client) Microservices(ctx context.Context) (bool, error) {
+	_, err := c.do(ctx, request{path: "/pd/api/v2/ms/members/tso"})
+	if hasStatus(err, http.StatusNotFound) {
+		return false, nil
+	}
+
+	return err == nil, err
+}
+
+// MaintenanceBusyError means that another task holds the maintenance lock.
+type MaintenanceBusyError struct {
+	Task cluster.MaintenanceTask
+	base string // of PD
+}
+
+func (e *MaintenanceBusyError) Error() string {
+	return fmt.Sprintf("take PD's maintenance lock: %s holds it", &e.Task)
+}
+
+// Hint says what to do if the task is running, and if it is not.
+func (e *MaintenanceBusyError) Hint() string {
+	// The path is escaped, so it has no single quote.
+	return fmt.Sprintf("wait until it has ended; if it was cut off, release its lock: curl -X DELETE '%s%s'",
+		e.base, taskPath(e.Task.Type, e.Task.ID))
+}
+
+func taskPath(kind, id string) string {
+	return "/pd/api/v2/maintenance/" + url.PathEscape(kind) + "/" + url.PathEscape(id)
+}
+
+// CheckMaintenance returns a *MaintenanceBusyError if a task of another type holds the maintenance
+// lock, of which a cluster has one (RFC 0118). Before 8.5.7 and 26.3, the error matches
+// ErrNotSupported.
+func (c *Client) CheckMaintenance(ctx context.Context, kind string) error {
+	tasks, err := get[[]cluster.MaintenanceTask](ctx, c, "/pd/api/v2/maintenance")
+	switch {
+	case errors.Is(err, ErrNotFound):
+		return nil
+	case len(tasks) > 0 && tasks[0].Type != kind:
+		base, _ := c.Leader(ctx) // it has just answered
+		return &MaintenanceBusyError{tasks[0], base}
+	}
+
 	return err
+}
+
+// StartMaintenance takes the maintenance lock. PD holds it until EndMaintenance, even if this
+// process ends. Errors: as CheckMaintenance.
+func (c *Client) StartMaintenance(ctx context.Context, task cluster.MaintenanceTask) error {
+	// Read first: an older PD returns 404 for the write as well, but logs it as an error.
+	if err := c.CheckMaintenance(ctx, ""); err != nil {
+		return err
+	}
+
+	err := c.changeMaintenance(ctx, "PUT", task)
+	if hasStatus(err, http.StatusConflict) { // taken since then
+		return cmp.Or(c.CheckMaintenance(ctx, ""), err)
+	}
+
+	return err
+}
+
+// EndMaintenance releases the lock if this task holds it.
+func (c *Client) EndMaintenance(ctx context.Context, kind, id string) error {
+	err := c.changeMaintenance(ctx, "DELETE", cluster.MaintenanceTask{Type: kind, ID: id})
+	if errors.Is(err, ErrNotFound) || hasStatus(err, http.StatusConflict) {
+		return nil // it has ended, and another task of this type may have begun
+	}
+
+	return err
+}
+
+func (c *Client) changeMaintenance(ctx context.Context, method string, task cluster.MaintenanceTask) error {
+	return c.write(ctx, method, taskPath(task.Type, task.ID), task.Description, func() (bool, error) {
+		err := c.CheckMaintenance(ctx, "")
+		if busy, ok := errors.AsType[*MaintenanceBusyError](err); ok {
+			holds := busy.Task.Type == task.Type && busy.Task.ID == task.ID
+			return holds == (method == "PUT"), nil
+		}
+
+		return method == "DELETE", err
+	})
 }

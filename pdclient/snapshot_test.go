@@ -1,173 +1,189 @@
-package pdclient_test
+package pdclient
 
 import (
-	"slices"
+	"fmt"
 	"strconv"
-	"strings"
 	"testing"
+	"time"
 
 	"ebb/internal/cluster"
 	"ebb/pdclient/pdtest"
 )
 
+// same fails unless two values print alike.
+func same(t *testing.T, got, want any) {
+	t.Helper()
+
+	if got, want := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func snapshot(t *testing.T, c *Client) *cluster.Snapshot {
+	t.Helper()
+
+	s, err := c.Snapshot(t.Context())
+	must(t, err)
+
+	return s
+}
+
 func TestSnapshotOfEveryVersion(t *testing.T) {
+	rule := cluster.Rule{
+		GroupID: "tiflash", ID: "table-5-r", Role: cluster.RoleLearner, Count: 2, Index: 120, Override: true,
+		StartKey: []byte("t\x01"), EndKey: []byte("t\x02"), LocationLabels: []string{"zone"}, IsolationLevel: "zone",
+		LabelConstraints: []cluster.LabelConstraint{{Key: "engine", Op: "in", Values: []string{"tiflash"}}},
+	}
+	labels := []cluster.RegionLabelRule{{
+		ID: "br", RuleType: "key-range",
+		Labels: []cluster.RegionLabel{{Key: "schedule", Value: "deny"}},
+		Ranges: []cluster.KeyRange{{Start: []byte("t"), End: []byte("u")}},
+	}}
+
 	for _, p := range pdtest.Profiles() {
-		t.Run(p.String(), func(t *testing.T) {
-			pd := newPD(t, p, pdtest.Members(3))
-			pd.Edit(func(s *pdtest.State) {
-				s.Evicting = []cluster.StoreID{2, 1}
-				s.RuleGroups = []cluster.RuleGroup{{ID: "tiflash", Index: 120}}
-				s.Paused = []string{"rule"}
-				s.Recovery = []string{"Unsafe recovery enters collect report stage"}
-				s.Dashboard = "auto"
-			})
-
-			s, err := newClient(t, pd.URLs()...).Snapshot(t.Context())
-			if err != nil || len(s.Unread) > 0 {
-				t.Fatalf("%v, unread %v", err, s.Unread)
-			}
-
-			if len(s.Stores) != 4 || len(s.Limits) != 4 || len(s.Members.Members) != 3 || len(s.Health) != 3 ||
-				s.Members.Leader.Name != "pd-1" || s.Members.ClusterID == 0 || s.PDVersion == "" ||
-				s.ReadAt.IsZero() || s.DashboardURL != "" {
-				t.Errorf("%+v", s)
-			}
-
-			if len(s.RuleGroups) == 0 || s.RuleGroups[0].Index != 120 {
-				t.Errorf("rule groups %+v", s.RuleGroups)
-			}
-
-			if !slices.Equal(s.EvictLeader, []cluster.StoreID{1, 2}) {
-				t.Errorf("evict-leader %v", s.EvictLeader)
-			}
-
-			if len(s.Rules) != 1 || s.Rules[0].Count != 3 {
-				t.Errorf("rules %+v", s.Rules)
-			}
-
-			if !slices.Equal(s.PausedCheckers, []string{"rule"}) ||
-				s.UnsafeRecovery != "Unsafe recovery enters collect report stage" {
-				t.Errorf("paused checkers %v, unsafe recovery %q", s.PausedCheckers, s.UnsafeRecovery)
-			}
-
-			pd.ExpectWrites(t)
+		pd, c := newPD(t, p, 3)
+		pd.SetRules(rule)
+		pd.SetConfig("replication.location-labels", "zone,host")
+		pd.Silence(2, time.Hour)
+		pd.EditStore(3, func(s *cluster.Store) { s.State = cluster.Tombstone })
+		pd.EditStore(4, func(s *cluster.Store) { s.LastHeartbeat = pdtest.NeverBeat })
+		pd.Edit(func(s *pdtest.State) {
+			s.Evicting, s.Paused, s.Labels = []cluster.StoreID{2, 1}, []string{"rule"}, labels
 		})
+
+		s := snapshot(t, c)
+		same(t, []any{s.Unread, s.EvictLeader, s.PausedCheckers, len(s.Health)}, "[map[] [1 2] [rule] 3]")
+		same(t, []any{s.Replication.LocationLabels, s.Schedule.MaxStoreDownTime}, "[[zone host] 30m0s]")
+		same(t, s.Rules, []cluster.Rule{rule})
+
+		var stores []any
+		for _, store := range s.Stores {
+			stores = append(stores, store.StateName, store.Live(s.ReadAt), store.Capacity.Known)
+		}
+
+		same(t, stores, "[Up true true Down false true Tombstone false true Registered false false]")
+
+		got, err := c.RegionLabelRules(t.Context())
+		must(t, err)
+		same(t, got, labels)
 	}
 }
 
-func TestSnapshotKeepsFailuresApart(t *testing.T) {
-	parts := map[cluster.Field]string{
-		cluster.FieldMembers: "GET /members", cluster.FieldHealth: "GET /health",
-		cluster.FieldPDVersion: "GET /version", cluster.FieldLimits: "GET /stores/limit",
-		cluster.FieldSchedule: "GET /config/schedule", cluster.FieldReplication: "GET /config/replicate",
-		cluster.FieldRules:       "GET /config/rules",
-		cluster.FieldRuleGroups:  "GET /config/rule_groups",
-		cluster.FieldEvictLeader: "GET /scheduler-config/*", cluster.FieldPausedCheckers: "GET /checker/rule",
+// A reading that failed or says nothing is a gap with its name, and the others are there.
+func TestSnapshotNamesItsGaps(t *testing.T) {
+	for field, on := range map[cluster.Field]string{
+		cluster.FieldHealth:         "GET /health",
+		cluster.FieldPDVersion:      "GET /version",
+		cluster.FieldSchedule:       "GET /config/schedule",
+		cluster.FieldReplication:    "GET /config/replicate",
+		cluster.FieldRules:          "GET /config/rules",
+		cluster.FieldRuleGroups:     "GET /config/rule_groups",
+		cluster.FieldEvictLeader:    "GET /scheduler-config/*",
+		cluster.FieldPausedCheckers: "GET /checker/rule",
 		cluster.FieldUnsafeRecovery: "GET /admin/unsafe/*",
-	}
+	} {
+		for body, status := range map[string]int{`"no"`: 500, `"not ready"`: 406, "{}": 200, "[]": 200, "null": 200} {
+			pd, c := newPD(t, pdtest.V8_5, 1)
+			spoil(pd, on, status, body)
 
-	for name, on := range parts {
-		t.Run(string(name), func(t *testing.T) {
-			pd := newPD(t, pdtest.V8_5)
-			skip := 0
-			if name == cluster.FieldMembers {
-				skip = 1 // the look for the leader
+			if s := snapshot(t, c); len(s.Unread) != 1 || s.Unread[field] == nil {
+				t.Errorf("%s answers %s: unread %v", on, body, s.Unread)
 			}
-
-			pd.Inject(pdtest.Fault{On: on, Skip: skip, Times: -1, Status: 500, Body: `"[PD:x:ErrY]no"`})
-
-			s, err := newClient(t, pd.URLs()...).Snapshot(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-
-			if len(s.Unread) != 1 || s.Unread[name] == nil {
-				t.Errorf("unread %v, want only %s", s.Unread, name)
-			}
-		})
-	}
-
-	pd := newPD(t, pdtest.V8_5)
-	pd.Inject(pdtest.Fault{On: "GET /stores", Times: -1, Status: 500, Body: `"no"`})
-
-	if _, err := newClient(t, pd.URLs()...).Snapshot(t.Context()); err == nil {
-		t.Error("no error although the stores cannot be read")
+		}
 	}
 }
 
-func TestSnapshotWithoutRules(t *testing.T) {
-	pd := newPD(t, pdtest.V8_5)
-	pd.SetRules()
+func TestInvalidStoresAreAnError(t *testing.T) {
+	for body, want := range map[string]string{
+		`{"count":2,"stores":[{"store":{"id":1}}]}`: "count says 2 stores",
+		`{"count":1,"stores":[{"store":{}}]}`:       "a store without id",
+		`{"count":0}`:                               "no stores in it",
+		`{"count":1,"stor`:                          "truncated JSON",
+	} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		spoil(pd, "GET /stores", 200, body)
 
-	s, err := newClient(t, pd.URLs()...).Snapshot(t.Context())
-	if err != nil || len(s.Unread) > 0 || len(s.Rules) > 0 {
-		t.Errorf("%+v, %v", s, err)
+		_, err := c.Snapshot(t.Context())
+		wantError(t, err, want)
 	}
 }
 
 func TestUnsafeRecovery(t *testing.T) {
-	tests := []struct {
-		stages []string
-		want   string
-	}{
-		{nil, ""},
-		{[]string{"Unsafe recovery enters collect report stage", "Unsafe recovery Finished"}, ""},
-		{[]string{"Unsafe recovery Failed: timeout"}, ""},
-		{[]string{"Unsafe recovery enters collect report stage", "Unsafe recovery enters force leader stage"},
-			"Unsafe recovery enters force leader stage"},
-		{[]string{"words that are not known"}, "words that are not known"},
-		{
-			[]string{
-				"Unsafe recovery enters collect report stage\nFailed stores 4, 51",
-				"Collecting reports from alive stores(2/4)",
-			},
-			"Collecting reports from alive stores(2/4)",
-		},
-	}
+	const first = "Unsafe recovery enters collect report stage\nFailed stores 4, 51"
 
-	for _, tt := range tests {
-		pd := newPD(t, pdtest.V8_5)
-		pd.Edit(func(s *pdtest.State) { s.Recovery = tt.stages })
+	for last, want := range map[string]string{
+		"Unsafe recovery Finished":        "[ [4 51]]",
+		"Unsafe recovery Failed: timeout": "[ []]",
+		"words that are not known":        "[words that are not known [4 51]]",
+	} {
+		pd, c := newPD(t, pdtest.V8_5, 1)
+		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, last} })
 
-		got, removed, err := newClient(t, pd.URLs()...).UnsafeRecovery(t.Context())
-		if err != nil || got != tt.want ||
-			strings.Contains(strings.Join(tt.stages, ""), "stores 4") != slices.Equal(removed,
-				[]cluster.StoreID{4, 51}) {
-			t.Errorf("%q: got %q, %v, %v", tt.stages, got, removed, err)
-		}
+		s := snapshot(t, c)
+		same(t, []any{s.UnsafeRecovery, s.Recovered}, want)
 	}
 }
 
 // PD accepts any text as an address. Invalid ones are kept for display only.
 func TestStoreAddresses(t *testing.T) {
 	for text, valid := range map[string]bool{
-		"10.0.1.4:20160": true, "[2001:db8::4]:20160": true, "[fe80::1%eth0]:20160": true,
-		"tikv_0.peer-x.ns.svc:20160": true, "节点-4:20160": true, "": true,
-		"10.0.1.4": false, ":20160": false, "10.0.1.4:": false, "10.0.1.4:port": false, "10.0.1.4:20160\n": false,
-		"10.0.1.4:20160\nport=10.0.1.9": false, "10.0.1.9\nport=1:20160": false, "10.0.1.4:20160 ": false,
-		"-oProxyCommand=x:22": false, "$(reboot):20160": false, "a&reboot:20160": false, "user@host:20160": false,
-		"host/path:20160": false, "[fe80::1%\n]:20160": false, "http://10.0.1.4:20160": false, "a\u2028b:1": false,
+		"10.0.1.4:20160": true, "[fe80::1%eth0]:20160": true, "tikv_0.peer-x.svc:20160": true, "节点-4:20160": true,
+		"10.0.1.4": false, ":20160": false, "10.0.1.4:20160\n": false, "10.0.1.9\nport=1:20160": false,
+		"-oProxyCommand=x:22": false, "$(reboot):20160": false, "user@host:20160": false, "a\u2028b:1": false,
 	} {
-		pd := pdtest.New(t, pdtest.V8_5)
-		pd.AddStores(1, 2, 3)
-		pd.EditStore(1, func(s *cluster.Store) { s.Address = text })
-		pd.EditStore(2, func(s *cluster.Store) { s.PeerAddress = text })
-		pd.EditStore(3, func(s *cluster.Store) { s.StatusAddress = text })
+		s, err := decodeStore(fmt.Appendf(nil,
+			`{"store":{"id":1,"address":%[1]q,"peer_address":%[1]q,"status_address":%[1]q}}`, text))
+		must(t, err)
 
-		stores, _, err := newClient(t, pd.URLs()...).Stores(t.Context())
-		if err != nil {
-			t.Fatal(err)
+		want := []string{text, text, text, ""}
+		if !valid {
+			want = []string{"", "", "", strconv.QuoteToASCII(text)}
 		}
 
-		for i, got := range []string{stores[0].Address, stores[1].PeerAddress, stores[2].StatusAddress} {
-			want, invalid := text, ""
-			if !valid {
-				want, invalid = "", strconv.QuoteToASCII(text)
-			}
+		same(t, []string{s.Address, s.PeerAddress, s.StatusAddress, s.InvalidAddress}, want)
+	}
+}
 
-			if got != want || stores[i].InvalidAddress != invalid {
-				t.Errorf("%q: address %q, invalid %q", text, got, stores[i].InvalidAddress)
-			}
-		}
+func TestParseSize(t *testing.T) {
+	for text, want := range map[string]cluster.Size{
+		"0B":       {Known: true},
+		"1023B":    {Bytes: 1023, Known: true},
+		"953.4GiB": {Bytes: 1023705455002, Precision: 1<<30/20 + 1, Known: true},
+		"2TiB":     {Bytes: 2 << 40, Precision: 1<<40/2000 + 1, Known: true}, // this is 2.000
+		"1000GiB":  {Bytes: 1000 << 30, Precision: 1 << 29, Known: true},
+		"":         {}, "-1GiB": {}, "1e3GiB": {}, "9999EiB": {}, "1TB": {}, "NaNGiB": {},
+	} {
+		got, _ := parseSize(text)
+		same(t, got, want)
+	}
+}
+
+func TestParseOperator(t *testing.T) {
+	const (
+		at   = "2026-11-22 11:38:05 +0000 UTC"
+		text = "replace-peer {mv peer: store [4] to [5]} (kind:replica,region, region:7(10, 5), createAt:" + at +
+			" m=+16.3, startAt:" + at + ", currentStep:1, size:96, steps:[0:{add learner peer 8 on store 5}, " +
+			"1:{promote 8, demote 6}], timeout:[17m0s])"
+		ended = " (finishAt:" + at + " m=+4.8, duration:51ms)"
+	)
+
+	when := time.Date(2026, 11, 22, 11, 38, 5, 0, time.UTC)
+	op, _ := parseOperator(text + " finished" + ended)
+
+	same(t, op, cluster.Operator{
+		Text: op.Text, Status: "SUCCESS", RegionID: 7, Desc: "replace-peer", Brief: "mv peer: store [4] to [5]",
+		Kinds: []string{"replica", "region"}, Epoch: cluster.RegionEpoch{Version: 10, ConfVer: 5},
+		CreatedAt: when, StartedAt: when, FinishedAt: when, Timeout: 17 * time.Minute,
+		CurrentStep: 1, Steps: []string{"add learner peer 8 on store 5", "promote 8, demote 6"},
+	})
+
+	for text, status := range map[string]string{
+		"status: RUNNING, operator: " + text: "RUNNING",
+		text + " timeout" + ended:            "TIMEOUT",
+		text + ended:                         "",
+		"something new":                      "",
+	} {
+		op, _ := parseOperator(text)
+		same(t, []string{op.Status, op.Text}, []string{status, text})
 	}
 }

@@ -4,156 +4,77 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"net/http"
-	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
 	"ebb/internal/cluster"
 )
 
-// wireStore is a store in GET /stores and GET /store/{id}. PD prints its record and what it
-// has reported as two objects, with the names of cluster.Store except for what is here.
-type wireStore struct {
-	cluster.Store
-	StartTimestamp int64  `json:"start_timestamp"` // seconds
-	LastHeartbeat  int64  `json:"last_heartbeat"`  // nanoseconds
-	Capacity       string `json:"capacity"`
-	Available      string `json:"available"`
-	UsedSize       string `json:"used_size"`
-	LeaderSize     int64  `json:"leader_size"`
-	RegionSize     int64  `json:"region_size"`
-	SlowTrend      struct {
-		CauseValue float64 `json:"cause_value"`
-	} `json:"slow_trend"` // 6.6 and later
-}
-
-func (w *wireStore) UnmarshalJSON(text []byte) error {
-	var parts struct {
-		Store  json.RawMessage `json:"store"`
-		Status json.RawMessage `json:"status"`
-	}
-
-	if err := json.Unmarshal(text, &parts); err != nil {
-		return err
-	}
-
-	type plain wireStore // without this method
-
-	return errors.Join(json.Unmarshal(parts.Store, (*plain)(w)), json.Unmarshal(parts.Status, (*plain)(w)))
-}
-
-// mixedLatency is a value in microseconds that TiKV adds to the mean for each latency that it
-// measures (reporters.rs, 6.6 to master). So a TiKV that has measured something reports at
-// least half of it.
-const mixedLatency = 500_000
-
-func (w *wireStore) store() cluster.Store {
-	out := w.Store
-	out.LeaderSizeMiB, out.RegionSizeMiB = w.LeaderSize, w.RegionSize
-	for _, address := range []*string{&out.Address, &out.PeerAddress, &out.StatusAddress} {
-		if *address != "" && !addressShape.MatchString(*address) {
-			out.InvalidAddress = cmp.Or(out.InvalidAddress,
-				strconv.QuoteToASCII((*address)[:min(len(*address), maxInvalidAddress)]))
-			*address = ""
-		}
-	}
-
-	if w.SlowTrend.CauseValue >= mixedLatency/2 {
-		out.WriteLatency = new(time.Duration((2*w.SlowTrend.CauseValue - mixedLatency) * float64(time.Microsecond)))
-	}
-
-	if w.StartTimestamp > 0 {
-		out.StartTime = time.Unix(w.StartTimestamp, 0)
-	}
-
-	if w.LastHeartbeat > 0 {
-		out.LastHeartbeat = time.Unix(0, w.LastHeartbeat)
-	}
-
-	if !out.Unheard() { // else PD says 0B
-		out.Capacity, out.Available, out.Used = parseSize(w.Capacity), parseSize(w.Available), parseSize(w.UsedSize)
-	} else if out.State == cluster.Up {
-		out.StateName = cluster.StateRegistered // PD says Down, because it counts from 1970
-	}
-
-	return out
-}
-
-// addressShape matches a name, an IPv4 address or an IPv6 address in brackets, with a
-// port; PD accepts any text from a store. None of its characters is special in a shell or in
-// a list, and no name begins like an option.
-var addressShape = regexp.MustCompile(`^(?:[\pL\pN_][\pL\pN\pM_.-]*|\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]):\d{1,5}$`)
-
-// maxInvalidAddress is the length to which an invalid address is cut.
-const maxInvalidAddress = 200
-
-// allStates asks for Tombstone stores too. By default PD returns only stores that are Up
-// or Offline.
-var allStates = []string{"0", "1", "2"}
+// allStores asks for Tombstone stores too, which PD leaves out by default.
+const allStores = "/stores?state=0&state=1&state=2"
 
 // Stores returns all stores, including Tombstone ones, and the time of PD. Ages of
 // heartbeats are relative to that time.
-func (c *Client) Stores(ctx context.Context) ([]cluster.Store, time.Time, error) {
-	a, err := c.read(ctx, get("/stores", url.Values{"state": allStates}))
-	if err != nil {
-		return nil, time.Time{}, err
+func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt time.Time, err error) {
+	a, err := c.do(ctx, request{path: allStores})
+	if err == nil {
+		stores, err = decodeStores(a)
 	}
 
-	stores, err := c.decodeStores(a)
 	if err != nil {
-		return nil, time.Time{}, err
+		return nil, readAt, err
 	}
 
-	c.rememberStores(a.base, stores)
+	c.mu.Lock()
+	c.stores, c.storesAt = slices.Clone(stores), a.base
+	c.mu.Unlock()
+
 	c.recount(ctx, stores)
 
-	return stores, storesReadAt(stores, a.date, a.took), nil
-}
-
-// storesReadAt returns when PD has read its stores, by its own clock. A slow PD dates the answer
-// many seconds later, and healthy stores would look silent. The latest heartbeat tells.
-func storesReadAt(stores []cluster.Store, date time.Time, took time.Duration) time.Time {
-	if took < slowAnswer || date.IsZero() {
-		return date
+	if a.took < slowAnswer {
+		return stores, a.date, nil
 	}
 
-	read := date.Add(-took)
+	// A slow PD dates the answer many seconds after it has read its stores, and healthy ones would
+	// look silent. The latest heartbeat tells when that was.
+	readAt = a.date.Add(-a.took)
 	for i := range stores {
-		if beat := stores[i].LastHeartbeat; beat.After(read) && beat.Before(date) {
-			read = beat
+		if beat := stores[i].LastHeartbeat; beat.After(readAt) && beat.Before(a.date) {
+			readAt = beat
 		}
 	}
 
-	return read
+	return stores, readAt, nil
 }
 
-// recount corrects the counts of regions in PD's records of the stores. After an unsafe
-// recovery they lack regions for minutes (8.5.7). Every region has one leader, so too few
-// leaders show it, and so does a store with more leaders than regions, or with data and no
-// region. Region counts are for people: if PD does not answer, they stay.
+// recount corrects the counts of Regions in PD's records of the stores. After an unsafe
+// recovery they lack Regions for minutes (8.5.7). Every Region has one leader, so too few
+// leaders show it, and so does a store with more leaders than Regions, or with data and no
+// Region. These counts are for people: if PD does not answer, they stay.
 func (c *Client) recount(ctx context.Context, stores []cluster.Store) {
-	ctx, cancel := context.WithTimeout(ctx, c.patience(c.attempt))
+	ctx, cancel := context.WithTimeout(ctx, c.patience(0))
 	defer cancel()
 
-	leaders := 0
-
-	wrong := false
-	for i := range stores {
-		s := &stores[i]
+	leaders, wrong := 0, false
+	for _, s := range stores {
 		leaders += s.LeaderCount
 		wrong = wrong || s.LeaderCount > s.RegionCount || s.RegionCount == 0 && s.RegionSizeMiB > 0
 	}
 
 	// Leaders move all the time, so a few may be missing.
-	regions, err := c.RegionCount(ctx)
+	regions, err := c.regionCount(ctx)
 	if err != nil || !wrong && 100*leaders >= 99*regions {
 		return
 	}
@@ -165,133 +86,204 @@ func (c *Client) recount(ctx context.Context, stores []cluster.Store) {
 
 	for i := range stores {
 		s := &stores[i]
-		s.RegionCount, s.LeaderCount, s.RegionSizeMiB = stats.PeerCount[s.ID], stats.LeaderCount[s.ID], stats.PeerMiB[s.ID]
+		s.RegionCount, s.RegionSizeMiB = stats.PeerCount[s.ID], stats.PeerMiB[s.ID]
+		s.LeaderCount = stats.LeaderCount[s.ID]
 	}
-}
-
-func (c *Client) decodeStores(a *answer) ([]cluster.Store, error) {
-	var wire struct {
-		Count  int         `json:"count"`
-		Stores []wireStore `json:"stores"`
-	}
-
-	if err := errors.Join(a.require("count", "stores"), a.decode(&wire)); err != nil {
-		return nil, err
-	}
-
-	if wire.Count != len(wire.Stores) {
-		return nil, &DecodeError{http.MethodGet, a.url,
-			fmt.Errorf("count says %d stores, the list has %d", wire.Count, len(wire.Stores))}
-	}
-
-	if a.date.IsZero() {
-		return nil, &DecodeError{http.MethodGet, a.url,
-			errors.New("no Date header, so heartbeat ages cannot be computed")}
-	}
-
-	out := make([]cluster.Store, len(wire.Stores))
-	for i := range wire.Stores {
-		if wire.Stores[i].ID == 0 {
-			return nil, &DecodeError{http.MethodGet, a.url, errors.New("a store without id")}
-		}
-
-		out[i] = wire.Stores[i].store()
-	}
-
-	return out, nil
-}
-
-// rememberStores records the stores for checkStores.
-func (c *Client) rememberStores(base string, stores []cluster.Store) {
-	addresses := make(map[cluster.StoreID]string, len(stores))
-	for i := range stores {
-		if stores[i].State != cluster.Tombstone {
-			addresses[stores[i].ID] = stores[i].Address
-		}
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	c.stores, c.storesAt = addresses, base
 }
 
 // checkStores checks that a write goes to the cluster whose stores were read. The cluster
 // id is not enough: a restored copy of a cluster has the same one.
 func (c *Client) checkStores(ctx context.Context, base string) error {
 	c.mu.Lock()
-	known, at := c.stores, c.storesAt
+	before, at := c.stores, c.storesAt
 	c.mu.Unlock()
 
 	if at == "" || at == base {
 		return nil
 	}
 
-	a, err := c.readAt(ctx, base, get("/stores", url.Values{"state": allStates}), c.timeout)
+	a, err := c.ask(ctx, base, request{path: allStores}, c.config.Timeout)
 	if err != nil {
-		return err
+		c.avoid(base, err)
+		return &UnreachableError{[]Try{{base, err}}}
 	}
 
-	stores, err := c.decodeStores(a)
+	stores, err := decodeStores(a)
 	if err != nil {
 		return err
 	}
 
 	now := cluster.IndexStores(stores)
-	for id, address := range known {
-		if now[id] == nil || now[id].Address != address {
-			return fmt.Errorf("use pd %s: %w: store %d is not at %s there, as pd %s said", base, ErrOtherCluster, id,
-				address, at)
+	for _, s := range before {
+		if !s.Gone() && (now[s.ID] == nil || now[s.ID].Address != s.Address) {
+			return fmt.Errorf("use pd %s: %w: store %d is not at %s there, as pd %s said",
+				base, ErrOtherCluster, s.ID, s.Address, at)
 		}
 	}
-
-	c.rememberStores(base, stores)
 
 	return nil
 }
 
-// RawStores returns the JSON of all stores; see RawRegions.
-func (c *Client) RawStores(ctx context.Context) iter.Seq2[[][]byte, error] {
-	return texts(c.stream(ctx, get("/stores", url.Values{"state": allStates}), "stores", true))
-}
-
-// Store returns a store. If PD has no record of it, the error matches ErrNotFound.
-func (c *Client) Store(ctx context.Context, id cluster.StoreID) (cluster.Store, error) {
-	wire, _, err := c.store(ctx, id)
-	if err != nil {
-		return cluster.Store{}, err
+// storeTexts returns the JSON of each store in a list.
+func storeTexts(a *answer) ([]jsontext.Value, error) {
+	list, err := decode[struct {
+		Count  int
+		Stores []jsontext.Value
+	}](a, "count", "stores")
+	if list.Count != len(list.Stores) {
+		return nil, a.invalid("count says %d stores, the list has %d", list.Count, len(list.Stores))
 	}
 
-	return wire.store(), nil
+	return list.Stores, err
 }
 
-// RawStore is Store as PD printed it.
-func (c *Client) RawStore(ctx context.Context, id cluster.StoreID) ([]byte, error) {
-	_, a, err := c.store(ctx, id)
+func decodeStores(a *answer) ([]cluster.Store, error) {
+	texts, err := storeTexts(a)
 	if err != nil {
 		return nil, err
 	}
 
-	return bytes.TrimSpace(a.body), nil
+	if a.date.IsZero() {
+		return nil, a.invalid("no Date header, so heartbeat ages cannot be computed")
+	}
+
+	stores := make([]cluster.Store, len(texts))
+	for i, text := range texts {
+		if stores[i], err = decodeStore(text); err != nil {
+			return nil, a.invalid("%w", err)
+		}
+	}
+
+	return stores, nil
 }
 
-func (c *Client) store(ctx context.Context, id cluster.StoreID) (*wireStore, *answer, error) {
-	a, err := c.read(ctx, get("/store/"+id.String(), nil))
+// wireStore has the names of cluster.Store, and these.
+type wireStore struct {
+	cluster.Store
+	StartTimestamp         int64 // seconds
+	Heartbeat              int64 `json:"last_heartbeat"` // nanoseconds
+	UsedSize               cluster.Size
+	LeaderSize, RegionSize int64
+	SlowTrend              struct{ CauseValue float64 } // 6.6 and later
+}
+
+// mixedLatency is a value in microseconds that TiKV adds to the mean for each latency that it
+// measures (reporters.rs, 6.6 to master). So a TiKV that has measured something reports at
+// least half of it.
+const mixedLatency = 500_000
+
+// addressShape matches a name, an IPv4 address or an IPv6 address in brackets, with a
+// port; PD accepts any text from a store. None of its characters is special in a shell or in
+// a list, and no name begins like an option.
+var addressShape = regexp.MustCompile(
+	`^(?:[\pL\pN_][\pL\pN\pM_.-]*|\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]):\d{1,5}$`)
+
+// decodeStore reads a store. PD prints its record and what it has reported as two objects.
+func decodeStore(text []byte) (cluster.Store, error) {
+	var w wireStore
+
+	err := json.Unmarshal(text, &struct{ Store, Status *wireStore }{&w, &w}, pdJSON)
+	if err == nil && w.ID == 0 {
+		err = errors.New("a store without id")
+	}
+
+	s := w.Store
+	s.Used, s.LeaderSizeMiB, s.RegionSizeMiB = w.UsedSize, w.LeaderSize, w.RegionSize
+
+	for _, address := range []*string{&s.Address, &s.PeerAddress, &s.StatusAddress} {
+		if *address != "" && !addressShape.MatchString(*address) {
+			s.InvalidAddress = cmp.Or(s.InvalidAddress, fmt.Sprintf("%+.200q", *address))
+			*address = ""
+		}
+	}
+
+	if latency := 2*w.SlowTrend.CauseValue - mixedLatency; latency >= 0 {
+		s.WriteLatency = new(time.Duration(latency * float64(time.Microsecond)))
+	}
+
+	if w.StartTimestamp > 0 {
+		s.StartTime = time.Unix(w.StartTimestamp, 0)
+	}
+
+	if w.Heartbeat > 0 {
+		s.LastHeartbeat = time.Unix(0, w.Heartbeat)
+	}
+
+	if s.Unheard() {
+		s.Capacity, s.Available, s.Used = cluster.Size{}, cluster.Size{}, cluster.Size{} // PD says 0B
+		if s.State == cluster.Up {
+			s.StateName = cluster.StateRegistered // PD says Down, because it counts from 1970
+		}
+	}
+
+	return s, err
+}
+
+// sizeShape matches "1.465TiB", "953.4GiB" or "0B": four significant digits and a binary unit
+// (docker/go-units.BytesSize).
+var sizeShape = regexp.MustCompile(`^(\d{1,4}(?:\.\d+)?)(?:([KMGTP])i)?B$`)
+
+// parseSize never fails: invalid text is an unknown size.
+func parseSize(text string) (cluster.Size, error) {
+	m := sizeShape.FindStringSubmatch(text)
+	if m == nil {
+		return cluster.Size{}, nil
+	}
+
+	value, _ := strconv.ParseFloat(m[1], 64)
+	unit := math.Pow(1024, float64(strings.Index(" KMGTP", m[2])))
+	size := cluster.Size{Bytes: uint64(math.Round(value * unit)), Known: true}
+
+	if unit > 1 && value > 0 { // half a unit of the last digit
+		size.Precision = uint64(math.Ceil(math.Pow10(int(math.Floor(math.Log10(value)))-3) * unit / 2))
+	}
+
+	return size, nil
+}
+
+// RawStores returns the JSON of all stores, as PD printed it. An error ends the sequence.
+func (c *Client) RawStores(ctx context.Context) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		var texts []jsontext.Value
+
+		a, err := c.do(ctx, request{path: allStores})
+		if err == nil {
+			texts, err = storeTexts(a)
+		}
+
+		if err != nil {
+			yield(nil, err)
+		}
+
+		for _, text := range texts {
+			if !yield(text, nil) {
+				return
+			}
+		}
+	}
+}
+
+// RawStore returns the JSON of a store. If PD has no record of it, the error matches ErrNotFound.
+func (c *Client) RawStore(ctx context.Context, id cluster.StoreID) ([]byte, error) {
+	_, text, err := c.store(ctx, id)
+	return text, err
+}
+
+func (c *Client) store(ctx context.Context, id cluster.StoreID) (s cluster.Store, text []byte, err error) {
+	a, err := c.do(ctx, request{path: "/store/" + id.String()})
 	if err != nil {
-		return nil, nil, err
+		return s, nil, err
 	}
 
-	wire := new(wireStore)
-	if err := a.decode(wire); err != nil {
-		return nil, nil, err
+	if s, err = decodeStore(a.body); err != nil {
+		return s, nil, a.invalid("%w", err)
 	}
 
-	if wire.ID != id {
-		return nil, nil, &DecodeError{http.MethodGet, a.url,
-			fmt.Errorf("asked for store %d, got store %d", id, wire.ID)}
+	if s.ID != id {
+		return s, nil, a.invalid("asked for store %d, got store %d", id, s.ID)
 	}
 
-	return wire, a, nil
+	return s, bytes.TrimSpace(a.body), nil
 }
 
 // DeleteStore sets a store Offline. It succeeds if the store is Offline already. Errors:
@@ -302,20 +294,23 @@ func (c *Client) store(ctx context.Context, id cluster.StoreID) (*wireStore, *an
 // force=false (server/api/store.go).
 //
 // PD up to 8.1 can set a store that has just joined Up again at the same moment
-// (tikv/pd#8997). So DeleteStore looks a moment later, and asks again.
+// (tikv/pd#8997). So DeleteStore looks when PD has been through its stores once, and asks again.
 func (c *Client) DeleteStore(ctx context.Context, id cluster.StoreID) error {
+	leaves := func() (bool, error) {
+		s, _, err := c.store(ctx, id)
+		return s.State != cluster.Up, err
+	}
+
 	for range 3 {
-		err := c.write(ctx, request{method: http.MethodDelete, path: "/store/" + id.String()})
-		leaves := func(s *cluster.Store) bool { return s.State != cluster.Up }
-		if err := c.settleStore(ctx, id, err, leaves); err != nil {
+		if err := c.write(ctx, "DELETE", "/store/"+id.String(), "", leaves); err != nil {
 			return err
 		}
 
-		if err := c.sleep(ctx, settling); err != nil {
+		if err := c.config.Sleep(ctx, 300*time.Millisecond); err != nil {
 			return err
 		}
 
-		if s, err := c.Store(ctx, id); err != nil || leaves(&s) {
+		if done, err := leaves(); done || err != nil {
 			return nil //nolint:nilerr // PD has accepted it
 		}
 	}
@@ -323,93 +318,97 @@ func (c *Client) DeleteStore(ctx context.Context, id cluster.StoreID) error {
 	return fmt.Errorf("set store %d Offline: pd accepts it, and sets the store Up again each time", id)
 }
 
-// settling is how long PD takes to look at all its stores once, with a margin.
-const settling = 300 * time.Millisecond
-
 // ForceDeleteStore marks a store as physically destroyed. This cannot be undone.
 func (c *Client) ForceDeleteStore(ctx context.Context, id cluster.StoreID) error {
-	err := c.write(ctx, request{
-		method: http.MethodDelete,
-		path:   "/store/" + id.String(),
-		query:  url.Values{"force": {"true"}},
+	return c.write(ctx, "DELETE", "/store/"+id.String()+"?force=true", "", func() (bool, error) {
+		s, _, err := c.store(ctx, id)
+		return s.PhysicallyDestroyed, err
 	})
-
-	return c.settleStore(ctx, id, err, func(s *cluster.Store) bool { return s.PhysicallyDestroyed })
 }
 
 // SetStoreUp sets an Offline store Up again. PD restores its store limits only if the
-// leader is still the same process, so the caller must check and restore
-// them. Errors: ErrNotFound; a *StatusError with status 410 for a Tombstone store, 400 for
-// a destroyed one.
+// leader is still the same process, so the caller must check and restore them. Errors:
+// ErrNotFound; a *StatusError with status 410 for a Tombstone store, 400 for a destroyed one.
 func (c *Client) SetStoreUp(ctx context.Context, id cluster.StoreID) error {
-	err := c.write(ctx, request{
-		method: http.MethodPost,
-		path:   "/store/" + id.String() + "/state",
-		query:  url.Values{"state": {cluster.StateUp}},
-	})
-
-	return c.settleStore(ctx, id, err, func(s *cluster.Store) bool { return s.State == cluster.Up })
-}
-
-func (c *Client) settleStore(ctx context.Context, id cluster.StoreID, err error, done func(*cluster.Store) bool) error {
-	return c.settle(ctx, err, func(ctx context.Context) (bool, string, error) {
-		s, err := c.Store(ctx, id)
-		return done(&s), fmt.Sprintf("store %d is %s", id, s.StateName), err
+	return c.write(ctx, "POST", "/store/"+id.String()+"/state?state=Up", "", func() (bool, error) {
+		s, _, err := c.store(ctx, id)
+		return s.State == cluster.Up, err
 	})
 }
 
 // RemoveTombstones removes the records of all Tombstone stores; PD cannot do it for one.
-// PD keeps those that still have regions. It then returns status 500 and names them, after
+// PD keeps those that still have Regions. It then returns status 500 and names them, after
 // it has removed the others.
 func (c *Client) RemoveTombstones(ctx context.Context) error {
-	err := c.write(ctx, request{method: http.MethodDelete, path: "/stores/remove-tombstone"})
-	return c.settle(ctx, err, func(ctx context.Context) (bool, string, error) {
+	return c.write(ctx, "DELETE", "/stores/remove-tombstone", "", func() (bool, error) {
 		stores, _, err := c.Stores(ctx)
-		left := len(cluster.StoresThat(stores, func(s *cluster.Store) bool { return s.State == cluster.Tombstone }))
-		return left == 0, fmt.Sprintf("%d tombstones left", left), err
+		return !slices.ContainsFunc(stores, func(s cluster.Store) bool { return s.Gone() }), err
 	})
 }
 
-// PD prints sizes with four significant digits and a binary unit
-// (docker/go-units.BytesSize).
-const sizeDigits = 4
-
-var sizeUnits = []struct {
-	name string
-	exp  int // power of 1024
-}{
-	{"KiB", 1}, {"MiB", 2}, {"GiB", 3}, {"TiB", 4}, {"PiB", 5}, {"EiB", 6}, {"B", 0},
+// StoreLimits returns the limits of all stores that are not Tombstone, without temporary
+// ones. With store-limit-version v2 (7.1 and later), PD returns status 400.
+func (c *Client) StoreLimits(ctx context.Context) (cluster.StoreLimits, error) {
+	return get[cluster.StoreLimits](ctx, c, "/stores/limit")
 }
 
-// parseSize parses "1.465TiB", "953.4GiB" or "0B". Invalid text is an unknown size.
-func parseSize(s string) cluster.Size {
-	for _, u := range sizeUnits {
-		number, ok := strings.CutSuffix(s, u.name)
-		if !ok {
-			continue
-		}
+const limitBody = `{"rate":%v,"type":%q}`
 
-		f, err := strconv.ParseFloat(number, 64)
+// SetStoreLimit sets a limit of a store, in peers a minute. cluster.LimitUnlimited removes
+// it. Errors: ErrNotFound for an unknown store.
+func (c *Client) SetStoreLimit(
+	ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64,
+) error {
+	path := fmt.Sprintf("/store/%d/limit", id)
 
-		unit := math.Pow(1024, float64(u.exp))
-		if err != nil || strings.Trim(number, "0123456789.") != "" || f*unit >= math.MaxInt64 {
-			break
-		}
-
-		return cluster.Size{Bytes: uint64(math.Round(f * unit)), Precision: sizePrecision(f, unit), Known: true}
-	}
-
-	return cluster.Size{}
+	return c.write(ctx, "POST", path, fmt.Sprintf(limitBody, rate, t), func() (bool, error) {
+		limits, err := c.StoreLimits(ctx)
+		return limits[id].Rate(t) == rate, err
+	})
 }
 
-// sizePrecision returns the largest rounding error: half a unit of the last digit. Sizes
-// below 10000 bytes are exact.
-func sizePrecision(f, unit float64) uint64 {
-	if unit == 1 && f < 10000 || f == 0 {
-		return 0
+// SetStoreLimitTTL sets a limit that PD drops after ttl (at least a second). It overrides
+// the permanent limit, is not in StoreLimits, and survives a change of the leader. Versions
+// after 8.5 and the betas of 9.0 return status 400.
+func (c *Client) SetStoreLimitTTL(
+	ctx context.Context, id cluster.StoreID, t cluster.LimitType, rate float64, ttl time.Duration,
+) error {
+	path := fmt.Sprintf("/store/%d/limit?ttlSecond=%d", id, max(ttl/time.Second, 1))
+	return c.write(ctx, "POST", path, fmt.Sprintf(limitBody, rate, t), nil)
+}
+
+// evicting returns the stores in the evict-leader scheduler, by id.
+func (c *Client) evicting(ctx context.Context) ([]cluster.StoreID, error) {
+	wire, err := get[struct{ StoreIDRanges map[cluster.StoreID]any }](ctx, c,
+		"/scheduler-config/evict-leader-scheduler/list", "store-id-ranges")
+	if hasStatus(err, http.StatusNotFound) {
+		return nil, nil
 	}
 
-	before := int(math.Floor(math.Log10(f))) + 1 // digits before the point
+	return slices.Sorted(maps.Keys(wire.StoreIDRanges)), err
+}
 
-	return uint64(math.Ceil(math.Pow10(before-sizeDigits) * unit / 2))
+// AddEvictLeader makes PD move all leaders off a store. It is no error if the store is in
+// the scheduler already.
+func (c *Client) AddEvictLeader(ctx context.Context, id cluster.StoreID) error {
+	body := fmt.Sprintf(`{"name":"evict-leader-scheduler","store_id":%d}`, id)
+
+	return c.write(ctx, "POST", "/schedulers", body, func() (bool, error) {
+		stores, err := c.evicting(ctx)
+		return slices.Contains(stores, id), err
+	})
+}
+
+// RemoveEvictLeader removes a store from the evict-leader scheduler. It is no error if the
+// store is not in it.
+func (c *Client) RemoveEvictLeader(ctx context.Context, id cluster.StoreID) error {
+	err := c.write(ctx, "DELETE", "/schedulers/evict-leader-scheduler-"+id.String(), "", func() (bool, error) {
+		stores, err := c.evicting(ctx)
+		return !slices.Contains(stores, id), err
+	})
+	if hasStatus(err, http.StatusNotFound) {
+		return nil
+	}
+
+	return err
 }
