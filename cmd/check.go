@@ -221,9 +221,8 @@ func bestStores(
 	restored := t.awaitsResume(ctx, snap)
 
 	judge := func(ev *diagnose.Evidence) *diagnose.Report {
-		addNodes(ev, t, snap)
-		ev.Restored, ev.Cluster = restored, t.flags
-		ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
+		ev.Restored = restored
+		t.describe(ctx, ev)
 
 		return diagnose.Run(ev)
 	}
@@ -236,7 +235,7 @@ func bestStores(
 
 	reports := make(map[cluster.StoreID]*diagnose.Report)
 	for _, ev := range each {
-		reports[ev.Stores[0]] = judge(ev)
+		reports[ev.Asked[0]] = judge(ev)
 	}
 
 	choice := decommission.NewChoice(snap, reports, env.requestOf(t, nodes))

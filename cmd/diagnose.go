@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
+	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/ui"
+	"ebb/pdclient"
 	"ebb/topology"
 )
 
@@ -23,11 +25,9 @@ type diagnoseOptions struct {
 	selection
 	outputOptions
 	sshOptions
-	between time.Duration
-	bundle  string
-	from    string
-	list    bool
-	rules   bool
+	between      time.Duration
+	bundle, from string
+	list, rules  bool
 }
 
 // diagnosisDocument is printed by ebb diagnose.
@@ -64,7 +64,7 @@ values. --from diagnoses such a file on any machine.
   ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
   ebb diagnose --from night.json -o json --jq '.causes[] | .id'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runDiagnose(c.Context(), env, &opts, args) },
+		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
 	}
 
 	opts.selection.register(c)
@@ -80,46 +80,43 @@ values. --from diagnoses such a file on any machine.
 	return c
 }
 
-func runDiagnose(ctx context.Context, env *Env, opts *diagnoseOptions, args []string) error {
-	if opts.from != "" &&
-		(len(args) > 0 || opts.named() || len(opts.nodes) > 0 || opts.bundle != "" || opts.between != 0) {
-		return &usageError{
-			errors.New("--from reads a file: leave out the cluster, -N, --bundle and --for"),
-			"leave them out",
-		}
+func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) error {
+	if o.list {
+		causes := diagnose.Catalog()
+
+		return o.show(ctx, env, causesDocument{head("diagnose-rules"), causes}, func(out *ui.Output) error {
+			return render.Catalog(out, causes)
+		})
 	}
 
-	if opts.list {
-		return opts.showRules(ctx, env)
+	ev, err := o.evidence(ctx, env, args)
+	if err == nil && o.bundle != "" {
+		err = writeBundle(env, o.bundle, ev)
 	}
 
-	ev, err := opts.evidence(ctx, env, args)
 	if err != nil {
 		return err
 	}
 
-	if opts.bundle != "" {
-		if err := writeBundle(env, opts, ev); err != nil {
-			return err
-		}
-	}
-
 	report := diagnose.Run(ev)
 
-	err = opts.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(o *ui.Output) error {
-		return render.Diagnose(o, report, opts.rules)
+	err = o.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(out *ui.Output) error {
+		return render.Diagnose(out, report, o.rules)
 	})
 
-	hint := ""
-	if c := report.Causes; len(c) > 0 && (c[0].Result == finding.Problem || c[0].Result == finding.Unknown) {
-		hint = c[0].Hint()
-	}
-
-	return errors.Join(err, opts.told(resultError(report.Result, "diagnose: "+report.Headline, hint)))
+	return errors.Join(err, o.answered(report.Result, "diagnose: "+report.Headline, report.Causes))
 }
 
+// evidence reads the bundle, or else the cluster.
 func (o *diagnoseOptions) evidence(ctx context.Context, env *Env, args []string) (*diagnose.Evidence, error) {
 	if o.from != "" {
+		if len(args)+len(o.nodes) > 0 || o.named() || o.bundle != "" || o.between != 0 {
+			return nil, &usageError{
+				errors.New("--from reads a file"),
+				"leave out the cluster, -N, --bundle and --for",
+			}
+		}
+
 		return readBundle(o.from)
 	}
 
@@ -131,17 +128,144 @@ func (o *diagnoseOptions) evidence(ctx context.Context, env *Env, args []string)
 	t.warn(env)
 	t.ssh = o.sshOptions
 
-	return collectEvidence(ctx, env, t, o)
+	snap, err := settledSnapshot(ctx, env, t)
+	if err != nil {
+		return nil, err
+	}
+
+	ev, err := o.ask(ctx, env, t, snap, diagnose.CollectOptions{Stores: diagnose.Leaving(snap), For: o.between})
+	if err == nil {
+		env.remember(t, snap)
+		ev.Returned = env.returned(ctx, t, snap)
+	}
+
+	return ev, err
+}
+
+// ask reads the evidence on the stores of -N, or else on those of the question.
+func (s *selection) ask(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, question diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
+	if len(s.nodes) > 0 {
+		nodes, err := t.stores(snap, s.nodes)
+		if err != nil {
+			return nil, err
+		}
+
+		question.Stores = storeIDs(nodes)
+	}
+
+	return evidenceOf(ctx, env, t, snap, question)
+}
+
+// evidenceOf returns what PD, the hosts, TiDB and the topology say about some stores.
+func evidenceOf(
+	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
+	worked, raised := *snap, env.raised(ctx, t, snap)
+	worked.Limits, opts.Sleep = raised.In(snap.Limits), env.Sleep
+
+	begun := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool {
+		return !slices.Contains(opts.Stores, id)
+	})
+	if len(begun) > 0 {
+		opts.Past = env.past(ctx, t, snap, begun)
+	}
+
+	hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
+	go func() { hosts <- env.askHosts(ctx, t, snap) }()
+
+	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	ev.Hosts, ev.Tuned, ev.Restored = <-hosts, raised.Faster(), t.awaitsResume(ctx, snap)
+	t.describe(ctx, ev)
+
+	return ev, nil
+}
+
+// describe adds to the evidence what the cluster, its stores and its tables are called.
+func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
+	ev.Tool, ev.Cluster, ev.Certificates = "ebb "+Version, t.flags, certificateFlags(t.tls)
+
+	if t.topology == nil {
+		return
+	}
+
+	ev.Tables, ev.Nodes = t.tables(ctx, diagnose.NamedTables(ev)), []diagnose.Listed{}
+
+	for _, n := range topology.MatchStores(t.topology, ev.Stores).Nodes {
+		listed := diagnose.Listed{Address: n.Instance.ID, Offline: n.Instance.Offline, Restart: restartOf(&n)}
+		if n.Store != nil {
+			listed.StoreID = n.Store.ID
+		}
+
+		if n.Instance.Role.IsStore() {
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+
+		for _, s := range n.Candidates {
+			listed.StoreID = s.ID
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+	}
+}
+
+// writeBundle makes a new file, and never overwrites one.
+func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return &usageError{err, "name a file that does not exist yet"}
+	}
+
+	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
+		return fmt.Errorf("write bundle %s: %w", path, err)
+	}
+
+	env.say(kindNote, "wrote %s, without Region keys, hosts and names", path)
+
+	return nil
+}
+
+func readBundle(path string) (ev *diagnose.Evidence, err error) {
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close()
+
+		ev, err = diagnose.Import(f)
+	}
+
+	if err != nil {
+		return nil, &usageError{
+			fmt.Errorf("read bundle %s: %w", path, err),
+			"write one with ebb diagnose --bundle FILE",
+		}
+	}
+
+	return ev, nil
+}
+
+// answered returns the exit code of a diagnosis, with the next command of the cause that decides.
+func (o *outputOptions) answered(r finding.Result, text string, causes []finding.Finding) error {
+	hint := ""
+	if len(causes) > 0 && causes[0].Result == r {
+		hint = causes[0].Hint()
+	}
+
+	return o.told(resultError(r, text, hint))
 }
 
 // resultError gives a result its exit code.
 func resultError(r finding.Result, text, hint string) error {
 	code := ExitNo
+
 	switch r {
-	case finding.Unknown:
-		code = ExitCannotTell
 	case finding.OK:
 		return nil
+	case finding.Unknown:
+		code = ExitCannotTell
 	}
 
 	return &codedError{&hintedError{errors.New(text), hint}, code}
@@ -156,147 +280,89 @@ func (o *outputOptions) told(err error) error {
 	return &codedError{errTold, exitCodeOf(err)}
 }
 
-func (o *diagnoseOptions) showRules(ctx context.Context, env *Env) error {
-	rules := diagnose.Catalog()
-	if o.json() {
-		return o.print(ctx, env, causesDocument{head("diagnose-rules"), rules})
-	}
-
-	t := ui.NewTable(ui.Column{Name: "ID"}, ui.Column{Name: "Name"}, ui.Column{Name: "Title", Min: 30, Wrap: true})
-	for i := range rules {
-		t.Row(ui.Text(rules[i].ID), ui.Text(rules[i].Name), ui.Text(rules[i].Title))
-	}
-
-	return t.Write(env.Streams.Out)
+type explainOptions struct {
+	selection
+	outputOptions
 }
 
-// collectEvidence reads PD, and what the topology leads to: TiDB for the names of
-// tables, and the hosts if they were asked for.
-func collectEvidence(ctx context.Context, env *Env, t *target, opts *diagnoseOptions) (*diagnose.Evidence, error) {
-	snap, err := settledSnapshot(ctx, env, t)
-	if err != nil {
-		return nil, err
-	}
-
-	stores := diagnose.Leaving(snap)
-
-	if len(opts.nodes) > 0 {
-		nodes, err := t.stores(snap, opts.nodes)
-		if err != nil {
-			return nil, err
-		}
-
-		stores = storeIDs(nodes)
-	}
-
-	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: stores, For: opts.between})
-	if err != nil {
-		return nil, err
-	}
-
-	env.remember(t, snap)
-	ev.Returned = env.returned(ctx, t, snap)
-
-	return ev, nil
+// explainDocument is printed by ebb explain.
+type explainDocument struct {
+	envelope
+	*render.Explanation
 }
 
-// evidenceOf is what PD, TiDB and the topology say about some stores.
-func evidenceOf(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, opts diagnose.CollectOptions,
-) (*diagnose.Evidence, error) {
-	worked, raised := *snap, env.raised(ctx, t, snap)
-	worked.Limits, opts.Sleep = raised.In(snap.Limits), env.Sleep
+func newExplainCommand(env *Env) *cobra.Command {
+	var opts explainOptions
 
-	begun := slices.DeleteFunc(slices.Clone(opts.Stores), func(id cluster.StoreID) bool {
-		return !snap.Store(id).Leaving()
-	})
-	if len(begun) > 0 {
-		opts.Past = env.past(ctx, t, snap, begun)
+	c := &cobra.Command{
+		Use:   "explain REGION [CLUSTER] [-N NODE]",
+		Short: "Explain why a Region is still on a store",
+		Long: `Show what keeps one Region on the store that it should leave: its peers and their
+stores, what PD does with it now, and which stores PD could move it to, with the
+reason against each of the others.
+
+-N asks about another store. One that is Up is judged as if it were scaled in now.` +
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+		Example: `  ebb explain 4711 prod
+  ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
 	}
 
-	hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
-	go func() { hosts <- env.askHosts(ctx, t, snap) }()
+	opts.selection.register(c)
+	opts.outputOptions.register(c)
 
-	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)
-	if err != nil {
-		return nil, err
-	}
-
-	ev.Hosts, ev.Tool, ev.Cluster, ev.Tuned = <-hosts, "ebb "+Version, t.flags, raised.Faster()
-	ev.Restored = t.awaitsResume(ctx, snap)
-	ev.Certificates = certificateFlags(t.tls)
-	addNodes(ev, t, snap)
-	ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
-
-	return ev, nil
+	return c
 }
 
-// addNodes adds the stores as the topology has them.
-func addNodes(ev *diagnose.Evidence, t *target, snap *cluster.Snapshot) {
-	if t.topology == nil {
-		return
+func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error {
+	// The cluster may come first, as with the other commands.
+	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
+	if at < 0 || len(args) > 2 {
+		return &usageError{errors.New("want the id of one Region"), "ebb explain REGION [CLUSTER]"}
 	}
 
-	ev.Nodes = []diagnose.Node{}
+	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
 
-	match := topology.MatchStores(t.topology, snap.Stores)
-	for _, n := range match.Nodes {
-		if !n.Instance.Role.IsStore() {
-			continue
-		}
+	t, snap, err := o.read(ctx, env, slices.Delete(args, at, at+1))
+	if err != nil {
+		return err
+	}
 
-		node := diagnose.Node{ID: n.Instance.ID, Offline: n.Instance.Offline, Restart: restartOf(&n)}
-		if n.Store != nil {
-			node.StoreID = n.Store.ID
-		}
+	r, err := t.region(ctx, cluster.RegionID(id))
+	if err != nil {
+		return fmt.Errorf("explain Region %d: %w", id, err)
+	}
 
-		ev.Nodes = append(ev.Nodes, node)
-		for i := range n.Candidates {
-			ev.Nodes = append(ev.Nodes, diagnose.Node{
-				ID:      n.Instance.ID,
-				Offline: n.Instance.Offline,
-				StoreID: n.Candidates[i].ID,
-			})
+	leaving := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool { return r.PeerOn(id) == nil })
+
+	ev, err := o.ask(ctx, env, t, snap, diagnose.CollectOptions{Stores: leaving, Region: r})
+	if err != nil {
+		return err
+	}
+
+	e := render.Explain(ev, r)
+	err = o.show(ctx, env, explainDocument{head("explain"), e}, e.Write)
+
+	return errors.Join(err, o.answered(e.Result, "explain: "+e.Headline, e.Causes))
+}
+
+// region reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
+func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
+	r, ok, err := t.pd.Region(ctx, id)
+
+	if errors.Is(err, pdclient.ErrPanicked) {
+		for r, err = range t.pd.Regions(ctx, pdclient.RegionScan{}) {
+			if ok = r.ID == id; ok || err != nil {
+				break
+			}
 		}
 	}
-}
 
-// writeBundle makes a new file, and never overwrites one.
-func writeBundle(env *Env, opts *diagnoseOptions, ev *diagnose.Evidence) error {
-	f, err := os.OpenFile(opts.bundle, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, fs.ErrExist) {
-		return &usageError{err, "name a file that does not exist yet"}
+	if err == nil && !ok {
+		err = resultError(finding.Unknown, "PD does not know it",
+			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
 	}
 
-	if err != nil {
-		return fmt.Errorf("write bundle: %w", err)
-	}
-
-	err = diagnose.Export(f, ev)
-	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write bundle %s: %w", opts.bundle, err)
-	}
-
-	env.say(kindNote, "wrote %s, without Region keys, hosts and names", opts.bundle)
-
-	return nil
-}
-
-func readBundle(path string) (*diagnose.Evidence, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, &usageError{err, "write one with ebb diagnose --bundle FILE"}
-	}
-	defer f.Close()
-
-	ev, err := diagnose.Import(f)
-	if err != nil {
-		err = fmt.Errorf("%s: %w", path, err)
-	}
-
-	if errors.Is(err, diagnose.ErrFormat) {
-		err = &usageError{err, "give a file that ebb diagnose --bundle wrote"}
-	}
-
-	return ev, err
+	return &r, err
 }

@@ -132,7 +132,7 @@ func TestDiagnoseTables(t *testing.T) {
 		"known": {
 			200,
 			`{"db_info":{"db_name":{"O":"shop"}},"table_info":{"name":{"O":"orders"}}}`,
-			"table shop.orders (45) has 1 TiFlash replica, and 0 TiFlash stores would be left",
+			"table shop.orders has 1 TiFlash replica, and 0 TiFlash stores would be left",
 			"TiDB has dropped",
 		},
 		"dropped": {404, `[schema:1146]Table which ID = 45 does not exist.`, "TiDB has dropped table 45", "ALTER TABLE"},

@@ -1,75 +1,83 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
+	"ebb/internal/change"
 	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
 	"ebb/internal/metadata"
+	"ebb/internal/record"
+	"ebb/topology"
 )
 
-// What PD shows of a store's health can be true or not. These are the looks that tell; a cluster
-// that is well needs none of them.
+// What PD shows of a store's health can be true or not. This file has the looks that tell; a
+// cluster that is well needs none of them.
+
 const (
 	healthPause = time.Second
-	// healthLooks bounds the wait for a heartbeat: PD misses it after 20 seconds.
+	// healthLooks bounds the wait for a heartbeat of a store that can hang: PD misses it after 20 s.
 	healthLooks = 20
+
+	// A new PD leader knows the heartbeats of the stores as they were last saved, until each store
+	// has sent the next one. One that stays the leader has them long before heartbeatsLimit.
+	heartbeatsSaved, heartbeatEvery = 5 * time.Minute, 10 * time.Second
+	heartbeatsLimit                 = time.Minute
+
+	// hostWait is how long a verb that only reads waits for the hosts of silent stores, and
+	// askAgain how long their answers serve a command that looks again and again.
+	hostWait, askAgain = 3 * time.Second, 30 * time.Second
+	// stopTakes is the longest time from the start of a command that stops a unit to its end.
+	stopTakes = 5 * time.Minute
 )
 
 // snapshot reads PD. Every verb that judges stores reads it here, so that all of them say the
 // same of a store.
 func (e *Env) snapshot(ctx context.Context, t *target) (*cluster.Snapshot, error) {
-	snap, err := e.readSettled(ctx, t)
-	if err != nil {
-		return nil, err
-	}
+	var doubted *cluster.Snapshot // the first reading after a store gave rise to doubts
 
-	doubted := snap // the first reading after a store gave rise to doubts
 	for look := 1; ; look++ {
-		silent, err := e.askDoubtful(ctx, t, snap)
+		snap, err := e.readSettled(ctx, t)
 		if err != nil {
 			return nil, err
 		}
 
-		doubtful := slices.DeleteFunc(silent, func(s *cluster.Store) bool { return !canHaveEnded(doubted, s) })
-		for _, s := range doubtful {
-			s.Hangs = false
+		if look <= 2 {
+			doubted = snap
 		}
 
-		if len(doubtful) == 0 || look == healthLooks {
-			return snap, nil
+		if e.askDoubtful(ctx, t, snap, doubted) || look == healthLooks {
+			return snap, ctx.Err()
 		}
 
 		if err := e.Sleep(ctx, healthPause); err != nil {
 			return nil, err
-		}
-
-		if snap, err = e.readSettled(ctx, t); err != nil {
-			return nil, err
-		}
-
-		if look == 1 {
-			doubted = snap
 		}
 	}
 }
 
 // readSettled reads PD once its leader has had the time to receive a heartbeat of each store.
 func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, error) {
-	said, began := false, e.Now()
-	for {
+	began := e.Now()
+
+	for first := true; ; first = false {
 		snap, err := t.pd.Snapshot(ctx)
+
 		switch {
 		case err != nil || !t.awaitsHeartbeats(ctx, snap):
 			return snap, err
 		case e.Now().Sub(began) >= heartbeatsLimit:
 			err := fmt.Errorf("PD's leader has changed again and again for %s, and lacks heartbeats of stores",
 				heartbeatsLimit)
+
 			return nil, &codedError{&hintedError{err, "find out why with: ebb pd health " + t.flags}, ExitUnreachable}
-		case !said:
-			said = true
+		case first:
 			e.say(kindNote, "PD's leader is new: waiting for the heartbeats of the stores, %s at most", heartbeatsLimit)
 		}
 
@@ -78,13 +86,6 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 		}
 	}
 }
-
-// A new PD leader knows the heartbeats of the stores as they were last saved, every 5 minutes,
-// until each store has sent the next one, after 10 seconds.
-const heartbeatsSaved, heartbeatEvery = 5 * time.Minute, 10 * time.Second
-
-// heartbeatsLimit is how long ebb waits for them: a leader that stays has them in a few seconds.
-const heartbeatsLimit = time.Minute
 
 // awaitsHeartbeats reports whether stores seem silent only because PD's leader is new.
 func (t *target) awaitsHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
@@ -110,48 +111,125 @@ func (t *target) awaitsHeartbeats(ctx context.Context, snap *cluster.Snapshot) b
 		snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatEvery+2*time.Second
 }
 
-// canHaveEnded reports whether a store has sent no heartbeat since an earlier reading. If its process
-// has ended just now, PD still shows what it said last.
-func canHaveEnded(earlier *cluster.Snapshot, s *cluster.Store) bool {
-	before := earlier.Store(s.ID)
-	return before != nil && before.LastHeartbeat.Equal(s.LastHeartbeat)
-}
-
 // askDoubtful asks the status ports of stores that can hang whether they write, and of those that
-// the others do not reach whether they run. It returns the stores that do not tell: these are taken
-// at PD's word once they have sent another heartbeat.
-func (e *Env) askDoubtful(ctx context.Context, t *target, snap *cluster.Snapshot) (silent []*cluster.Store, err error) {
+// the others do not reach whether they run. It reports whether all is settled. A store that does
+// not tell can have ended just now, while PD still shows what it said last: it is taken at PD's
+// word once it has sent another heartbeat than in the doubted reading.
+func (e *Env) askDoubtful(ctx context.Context, t *target, snap, doubted *cluster.Snapshot) bool {
 	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
 	})
-	if len(suspects) == 0 {
-		return nil, nil
-	}
 
-	addresses := make(map[cluster.StoreID]string)
-	for _, s := range suspects {
-		addresses[s.ID] = s.StatusAddress
-	}
-
-	before := t.counters(ctx, addresses, raftLogWrites)
 	var after map[cluster.StoreID]float64
 
-	if len(before) > 0 {
-		if err := e.Sleep(ctx, healthPause); err != nil {
-			return nil, err
-		}
-
-		after = t.counters(ctx, addresses, raftLogWrites)
+	before := t.status.counters(ctx, suspects, raftLogWrites)
+	if len(before) > 0 && e.Sleep(ctx, healthPause) == nil {
+		after = t.status.counters(ctx, suspects, raftLogWrites)
 	}
+
+	settled := true
 
 	for _, s := range suspects {
 		was, answered := before[s.ID]
 		is, answers := after[s.ID]
 		s.Hangs = s.CanHang(snap.ReadAt) && is <= was
-		if !answered || !answers || is < was { // another process counts anew
-			silent = append(silent, s)
+
+		untold := !answered || !answers || is < was // another process counts anew
+		if old := doubted.Store(s.ID); untold && old != nil && old.LastHeartbeat.Equal(s.LastHeartbeat) {
+			s.Hangs, settled = false, false
 		}
 	}
 
-	return silent, nil
+	return settled
+}
+
+// askHosts asks the hosts of stores that PD receives no heartbeats from for the reason. A
+// host that cannot be asked has an error in its answer.
+func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) map[cluster.StoreID]diagnose.Host {
+	match := topology.MatchStores(t.topology, snap.Stores)
+
+	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
+		s := n.Store
+
+		return s == nil || s.PhysicallyDestroyed ||
+			!s.Silent(snap.ReadAt) && !(s.Unheard() && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter)
+	})
+	if len(nodes) == 0 {
+		return nil
+	}
+
+	t.asked.Lock() // two questions at once would log in twice
+	defer t.asked.Unlock()
+
+	ids := storeIDs(nodes)
+	if slices.Equal(ids, t.asked.of) && e.Now().Sub(t.asked.at) <= askAgain {
+		return t.asked.hosts
+	}
+
+	opts := t.ssh
+	opts.timeout, opts.silent = min(cmp.Or(opts.timeout, hostWait), hostWait), true
+
+	var dialer hostDialer
+	if t.topology != nil {
+		dialer = e.Hosts(t, &opts)
+		defer dialer.Close()
+	}
+
+	answers := make([]diagnose.Host, len(nodes))
+	change.SideBySide(len(nodes), len(nodes), func(i int) {
+		answers[i] = askHost(ctx, dialer, t, nodes[i].Instance, snap.ReadAt)
+	})
+
+	t.asked.of, t.asked.at, t.asked.hosts = ids, e.Now(), map[cluster.StoreID]diagnose.Host{}
+
+	history := sync.OnceValues(func() ([]record.Operation, error) {
+		return record.Operations(ctx, e.record(t, clusterIDOf(snap)))
+	})
+
+	for i, h := range answers {
+		if h.Down() {
+			operations, _ := history() // without it the name is missing
+			h.StoppedBy = stopperOf(ids[i], h.Since, operations)
+		}
+
+		t.asked.hosts[ids[i]] = h
+	}
+
+	return t.asked.hosts
+}
+
+func askHost(ctx context.Context, dialer hostDialer, t *target, in *topology.Instance, now time.Time) diagnose.Host {
+	if in == nil {
+		return diagnose.Host{Err: "its host was not asked: only a topology that has it says how to log in (-t)"}
+	}
+
+	var answer diagnose.Host
+
+	host, err := dialer.Host(ctx, hostAddress(in), false)
+	if err == nil {
+		answer, err = decommission.AskProcess(ctx, host, t.topology, in, now)
+	}
+
+	if err != nil {
+		return diagnose.Host{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
+	}
+
+	return answer
+}
+
+// stopperOf returns who has stopped the unit of a store with ebb at some time, as far as the record
+// tells.
+func stopperOf(id cluster.StoreID, at time.Time, history []record.Operation) (who string) {
+	for _, o := range history {
+		stops := o.Verb == decommission.VerbFence || o.Verb == decommission.VerbForceRemove
+		after := at.Sub(o.Began)
+
+		for _, s := range o.Stores {
+			if stops && s.ID == id && after > -time.Second && after < stopTakes {
+				who = fmt.Sprintf("%s (ebb %s)", o.Actor, o.Verb)
+			}
+		}
+	}
+
+	return who
 }

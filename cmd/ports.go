@@ -1,7 +1,7 @@
 package cmd
 
 import (
-	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -13,11 +13,11 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strconv"
-	"strings"
+	"sync"
 	"syscall"
 	"time"
 
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
@@ -70,21 +70,30 @@ func (t *target) living(snap *cluster.Snapshot, but ...cluster.StoreID) []string
 	return list
 }
 
-// Stores and TiDB servers have a status port, which speaks HTTP. It knows what PD
-// does not: where a store keeps its data, and what tables are called.
+// Stores and TiDB servers have a status port, which speaks HTTP. It knows what PD does not: where
+// a store keeps its data, whether it writes and is reached, and what tables are called.
 
 const (
-	// statusTimeout bounds the look at a store. Nothing answers there once it has
-	// stopped, so it is not worth more.
+	// statusTimeout bounds one answer. Nothing answers there once a store has stopped, so it is
+	// not worth more.
 	statusTimeout = 2 * time.Second
-	// tableNamesTimeout bounds the look for all names together: they are for people,
-	// and nothing waits for them.
-	tableNamesTimeout = 3 * time.Second
-	// maxTableNames bounds the tables that are asked for; the others go by id.
-	maxTableNames = 200
-	// maxStatusBody bounds what is read of one answer. A store's metrics and a table
-	// with all of its columns are some MiB.
+	// maxStatusBody bounds what is read of it. Metrics, or a table with its columns, are some MiB.
 	maxStatusBody = 16 << 20
+
+	// tableNamesTimeout and maxTableNames bound the look for names, for which nothing waits.
+	tableNamesTimeout, maxTableNames = 3 * time.Second, 200
+
+	// messageWait is how long ebb waits for a store to receive a Raft message. Leaders send one
+	// every two seconds, unless all of their Regions sleep.
+	messageWait, messagePause = 10 * time.Second, 500 * time.Millisecond
+)
+
+// Metrics of TiKV (4.0 to master). Those of TiFlash's proxy have a prefix.
+const (
+	regionsHeld      = `tikv_raftstore_region_count{type="region"}`
+	leadersHeld      = `tikv_raftstore_region_count{type="leader"}`
+	messagesReceived = "tikv_server_raft_message_recv_total"
+	raftLogWrites    = "raft_engine_write_duration_seconds_count" // 6.1 and later
 )
 
 // statusPorts asks status ports. The zero value is for a cluster without TLS.
@@ -93,42 +102,35 @@ type statusPorts struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil connects from here
 }
 
-// get hands an answer to read. Any status but 200 is an error,
-// and returned.
-func (p statusPorts) get(
-	ctx context.Context, address, path string, read func(io.Reader) error,
-) (status int, err error) {
-	client := http.Client{Transport: &http.Transport{
-		TLSClientConfig:   p.tls,
-		DisableKeepAlives: true,
-		DialContext:       p.dial,
-	}}
-
-	url := "http://" + address + path
-	if p.tls != nil {
-		url = "https://" + address + path
+// get returns the status of an answer, 0 for none, and its body if that is 200 and whole.
+func (p statusPorts) get(ctx context.Context, address, path string) ([]byte, int) {
+	client := http.Client{
+		Timeout:   statusTimeout,
+		Transport: &http.Transport{TLSClientConfig: p.tls, DisableKeepAlives: true, DialContext: p.dial},
 	}
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	scheme := "http://"
+	if p.tls != nil {
+		scheme = "https://"
+	}
+
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+address+path, nil)
 	if err != nil {
-		return 0, err
+		return nil, 0
 	}
 
 	resp, err := client.Do(req)
 	if err != nil {
-		return 0, err
+		return nil, 0
 	}
 	defer resp.Body.Close()
 
-	if resp.StatusCode != http.StatusOK {
-		return resp.StatusCode, fmt.Errorf("GET %s: %s", url, resp.Status)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBody))
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return nil, resp.StatusCode
 	}
 
-	return resp.StatusCode, read(io.LimitReader(resp.Body, maxStatusBody))
-}
-
-func decode(into any) func(io.Reader) error {
-	return func(r io.Reader) error { return json.NewDecoder(r).Decode(into) }
+	return body, resp.StatusCode
 }
 
 // storeConfig is what ebb reads of GET /config of TiKV and of TiFlash's proxy (4.0 to master).
@@ -145,40 +147,54 @@ type storeConfig struct {
 	} `json:"server"`
 }
 
-// config returns the configuration of the process behind a status port. It is empty after an error.
-func (p statusPorts) config(ctx context.Context, address string) (config storeConfig, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
+// config returns the configuration of the process behind a status port, and whether it tells.
+func (p statusPorts) config(ctx context.Context, address string) (config storeConfig, ok bool) {
+	body, _ := p.get(ctx, address, "/config")
+	err := json.NewDecoder(bytes.NewReader(body)).Decode(&config)
 
-	_, err = p.get(ctx, address, "/config", decode(&config))
+	return config, err == nil
+}
 
-	return config, err
+// advertised returns the address under which the process behind a status port has registered with
+// PD, "" if it does not tell.
+func (p statusPorts) advertised(ctx context.Context, address string) string {
+	config, _ := p.config(ctx, address)
+	return config.Server.Address
+}
+
+// metric returns a number from the metrics of a store, and whether they have it.
+func metric(metrics []byte, name string) (float64, bool) {
+	_, rest, _ := bytes.Cut(metrics, []byte(name+" "))
+
+	var n float64
+	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil && rest != nil {
+		return metric(rest, name) // that was its HELP or its TYPE
+	}
+
+	return n, rest != nil
 }
 
 // store asks the process behind a store's status port where it keeps its data and what it holds.
 // It is evidence against a store that took over the address, and against a PD that is wrong about
 // this one; nil when nothing answers in that way.
 func (p statusPorts) store(ctx context.Context, address string) *decommission.StoreStatus {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-
-	config, err := p.config(ctx, address)
-	if err != nil {
+	config, ok := p.config(ctx, address)
+	if !ok {
 		return nil
 	}
 
-	status := new(decommission.StoreStatus)
-	if dir := config.Storage.DataDir; strings.HasPrefix(dir, "/") {
+	metrics, _ := p.get(ctx, address, "/metrics")
+	leaders, _ := metric(metrics, leadersHeld)
+
+	regions, counted := metric(metrics, regionsHeld) // not for the first seconds after a start
+	if !counted {
+		return nil
+	}
+
+	status := &decommission.StoreStatus{Regions: int(regions), Leaders: int(leaders)}
+	if dir := config.Storage.DataDir; path.IsAbs(dir) {
 		status.DataDir = path.Clean(dir)
 	}
-
-	held, err := p.metrics(ctx, address, regionsHeld, leadersHeld)
-	regions, counted := held[regionsHeld] // not for the first seconds after a start
-	if err != nil || !counted {
-		return nil
-	}
-
-	status.Regions, status.Leaders = int(regions), int(held[leadersHeld])
 
 	return status
 }
@@ -197,93 +213,111 @@ func (p statusPorts) storeFrom(ctx context.Context, h decommission.Host, address
 	return status
 }
 
-// advertised returns the address under which the process behind a status port has registered with
-// PD, "" if it does not tell.
-func (p statusPorts) advertised(ctx context.Context, address string) string {
-	config, _ := p.config(ctx, address)
-	return config.Server.Address
-}
+// counters asks some stores for a number that grows. A store that does not answer is missing.
+func (p statusPorts) counters(ctx context.Context, stores []*cluster.Store, name string) map[cluster.StoreID]float64 {
+	var mu sync.Mutex
+	counted := map[cluster.StoreID]float64{}
 
-// Metrics of TiKV (4.0 to master). Those of TiFlash's proxy have a prefix.
-const (
-	regionsHeld      = `tikv_raftstore_region_count{type="region"}`
-	leadersHeld      = `tikv_raftstore_region_count{type="leader"}`
-	messagesReceived = "tikv_server_raft_message_recv_total"
-	raftLogWrites    = "raft_engine_write_duration_seconds_count" // 6.1 and later
-)
+	change.SideBySide(len(stores), len(stores), func(i int) {
+		metrics, _ := p.get(ctx, stores[i].StatusAddress, "/metrics")
 
-// metrics reads numbers from a store's status port. What is not there is missing.
-func (p statusPorts) metrics(ctx context.Context, address string, names ...string) (map[string]float64, error) {
-	values := make(map[string]float64)
-	_, err := p.get(ctx, address, "/metrics", func(r io.Reader) error {
-		lines := bufio.NewScanner(r)
-		for len(values) < len(names) && lines.Scan() {
-			for _, name := range names {
-				_, text, found := strings.Cut(lines.Text(), name+" ")
-				if n, err := strconv.ParseFloat(text, 64); found && err == nil {
-					values[name] = n
-				}
-			}
+		if n, ok := metric(metrics, name); ok {
+			mu.Lock()
+			defer mu.Unlock()
+
+			counted[stores[i].ID] = n
 		}
-
-		return lines.Err()
 	})
 
-	return values, err
+	return counted
 }
 
-// tables asks the TiDB servers of the topology what tables are called. Those that no
-// server names in time are left out, and only the first maxTableNames are asked for.
+// unreached returns those of the stores that may be cut off from the others. PD takes a store for
+// well as long as it sends heartbeats. From 8.5.5 on, the stores tell whether they reach each
+// other, unless server.inspect-network-interval switches that off. Else ebb watches whether the
+// replicas follow: a store that receives Raft messages is reached.
+func (e *Env) unreached(
+	ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID,
+) []cluster.StoreID {
+	told := cluster.ParseRelease(snap.PDVersion).ReportsNetwork()
+
+	var unseen []*cluster.Store
+
+	for _, s := range cluster.IndexStores(snap.Stores) {
+		if s.Engine() == cluster.TiKV && s.Live(snap.ReadAt) {
+			told = told && cluster.ParseRelease(s.Version).ReportsNetwork()
+
+			if slices.Contains(ids, s.ID) {
+				unseen = append(unseen, s)
+			}
+		}
+	}
+
+	if told {
+		off := make([]bool, len(unseen))
+
+		change.SideBySide(len(off), len(off), func(i int) {
+			config, _ := t.status.config(ctx, unseen[i].StatusAddress) // it is on by default
+			every, err := time.ParseDuration(config.Server.NetworkInterval)
+			off[i] = err == nil && every == 0
+		})
+
+		if !slices.Contains(off, true) {
+			return nil
+		}
+	}
+
+	// It does not wait for a store whose status port does not answer.
+	awaited := t.status.counters(ctx, unseen, messagesReceived)
+
+	for end := e.Now().Add(messageWait); len(awaited) > 0 && e.Now().Before(end) && e.Sleep(ctx, messagePause) == nil; {
+		now := t.status.counters(ctx, unseen, messagesReceived)
+
+		unseen = slices.DeleteFunc(unseen, func(s *cluster.Store) bool {
+			first, ok := awaited[s.ID]
+
+			receives := ok && now[s.ID] > first
+			if receives {
+				delete(awaited, s.ID)
+			}
+
+			return receives
+		})
+	}
+
+	return slices.Sorted(slices.Values(cluster.StoreIDs(unseen)))
+}
+
+// tables asks the TiDB servers of the topology what tables are called (GET /db-table, TiDB 3.0 to
+// master, which also finds the table of a partition). Those that no server names in time are left out.
 func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Table {
-	names := make(map[int64]diagnose.Table)
-	if t.topology == nil || len(ids) == 0 {
-		return names
+	if t.topology == nil {
+		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, tableNamesTimeout)
 	defer cancel()
 
+	names := map[int64]diagnose.Table{}
 	servers := t.topology.WithRole(topology.RoleTiDB)
-	for _, id := range ids[:min(len(ids), maxTableNames)] {
-		for len(servers) > 0 {
-			name, err := t.status.table(ctx, servers[0].StatusAddress, id)
-			if err == nil {
-				names[id] = name
-				break
-			}
 
-			servers = servers[1:] // it does not answer, or not as a TiDB does
+	for ids = ids[:min(len(ids), maxTableNames)]; len(ids) > 0 && len(servers) > 0; {
+		var wire struct { // O is the name as the user wrote it
+			DB struct {
+				Name struct{ O string } `json:"db_name"`
+			} `json:"db_info"`
+			Table struct{ Name struct{ O string } } `json:"table_info"`
+		}
+
+		switch body, status := t.status.get(ctx, servers[0].StatusAddress, fmt.Sprint("/db-table/", ids[0])); {
+		case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
+			names[ids[0]], ids = diagnose.Table{Gone: true}, ids[1:]
+		case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
+			names[ids[0]], ids = diagnose.Table{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, ids[1:]
+		default: // it does not answer, or not as a TiDB does
+			servers = servers[1:]
 		}
 	}
 
 	return names
-}
-
-// table reads GET /db-table/{id} (TiDB 3.0 to master), which also finds the table
-// of a partition. For a table that does not exist TiDB answers 400, newer ones 404.
-func (p statusPorts) table(ctx context.Context, server string, id int64) (t diagnose.Table, err error) {
-	type name struct {
-		O string `json:"O"` // as written by the user
-	}
-
-	var wire struct {
-		DB struct {
-			Name name `json:"db_name"`
-		} `json:"db_info"`
-		Table struct {
-			Name name `json:"name"`
-		} `json:"table_info"`
-	}
-
-	status, err := p.get(ctx, server, fmt.Sprintf("/db-table/%d", id), decode(&wire))
-	switch {
-	case status == http.StatusBadRequest, status == http.StatusNotFound:
-		return diagnose.Table{Gone: true}, nil
-	case err != nil:
-		return t, err
-	case wire.Table.Name.O == "":
-		return t, fmt.Errorf("name of table %d: %s sent none", id, server)
-	}
-
-	return diagnose.Table{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, nil
 }

@@ -36,7 +36,7 @@ var jsonTypes = map[string]reflect.Type{
 	"check-stores":   reflect.TypeFor[decommission.Choice](),
 	"diagnose":       reflect.TypeFor[diagnosisDocument](),
 	"diagnose-rules": reflect.TypeFor[causesDocument](),
-	"explain":        reflect.TypeFor[render.Explain](),
+	"explain":        reflect.TypeFor[explainDocument](),
 	"orphans":        reflect.TypeFor[orphansDocument](),
 	"pd-health":      reflect.TypeFor[pdHealthDocument](),
 	"audit":          reflect.TypeFor[auditDocument](),
@@ -60,9 +60,8 @@ var jsonTypes = map[string]reflect.Type{
 
 // schemaOptions name the types that are printed as text and are none in Go.
 var schemaOptions = &jsonschema.ForOptions{TypeSchemas: map[reflect.Type]*jsonschema.Schema{
-	reflect.TypeFor[finding.Result]():    {Type: "string"},
-	reflect.TypeFor[finding.Certainty](): {Type: "string"},
-	reflect.TypeFor[json.RawMessage]():   {},
+	reflect.TypeFor[finding.Result]():  {Type: "string"},
+	reflect.TypeFor[json.RawMessage](): {},
 
 	reflect.TypeFor[map[cluster.StoreID]float64](): {Type: "object"}, // by store
 	reflect.TypeFor[[]byte]():                      {Type: "string"},

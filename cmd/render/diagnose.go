@@ -3,6 +3,7 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -14,40 +15,144 @@ import (
 	"ebb/internal/ui"
 )
 
-// headlineStyles colour the answer.
-var headlineStyles = map[finding.Result]ui.Style{
-	finding.OK:      ui.Green,
-	finding.Problem: ui.Red,
-	finding.Unknown: ui.Yellow,
-}
+// headlineStyles colour the answer, and causeStyles the name of a finding.
+var (
+	headlineStyles = map[finding.Result]ui.Style{
+		finding.OK:      ui.Green,
+		finding.Problem: ui.Red,
+		finding.Unknown: ui.Yellow,
+	}
 
-// Diagnose prints the answer first, then what to do, for one screen. With all it also
-// lists what every rule said.
+	causeStyles = map[finding.Result]ui.Style{finding.Problem: ui.Red, finding.Warning: ui.Yellow}
+)
+
+// mostListed is how many facts of a cause, or stores, a screen has room for.
+const mostListed = 4
+
+// Diagnose prints the answer first, then what to do, for one screen. With all it also lists the
+// notes, and what every check said.
 func Diagnose(o *ui.Output, r *diagnose.Report, all bool) error {
 	p := &printer{o: o}
 	p.hang("", o.Paint(headlineStyles[r.Result], ui.Clean(capital(r.Headline))))
 
-	shown := 0
-	for i := range r.Causes {
-		c := &r.Causes[i]
-		if c.Result == finding.Note && !all && (shown > 0 || r.Result == finding.Problem) {
+	notes := 0
+
+	for i, c := range r.Causes {
+		if c.Result == finding.Note {
+			notes++
+		}
+
+		if c.Result != finding.Note || all || i == 0 && r.Result != finding.Problem {
+			p.cause(&c, i == 0 && strings.Contains(r.Headline, c.Summary))
+		}
+	}
+
+	if len(r.Stores) > 0 {
+		p.remaining(r)
+	}
+
+	p.checks(r.Rules, all)
+
+	footer := fmt.Sprintf("PD %s, %s. %s, %s", cmp.Or(r.PDVersion, "-"), r.ReadAt.UTC().Format("15:04:05 UTC"),
+		cluster.Plural(len(r.Causes)-notes, "cause"), cluster.Plural(notes, "note"))
+	if !all {
+		footer += " (all: --rules)"
+	}
+
+	p.printf("\n")
+	p.hang("", o.Paint(ui.Faint, ui.Clean(footer)))
+
+	return p.err
+}
+
+// remaining says what is still on the stores: one line, or one for each of a few stores.
+func (p *printer) remaining(r *diagnose.Report) {
+	p.printf("\n")
+
+	regions, mib := 0, int64(0)
+
+	for _, s := range r.Stores {
+		regions, mib = regions+s.Regions, mib+s.SizeMiB
+
+		if s.Silent > 0 {
+			s.State += fmt.Sprintf(" (no heartbeat for %s)", s.Silent.Round(time.Second))
+		}
+
+		if len(r.Stores) <= mostListed {
+			p.hang(fmt.Sprintf("Store %d   ", s.ID), ui.Clean(fmt.Sprintf("%s, %s: %s, %s, %s left", s.Address, s.State,
+				cluster.Plural(s.Regions, "Region"), cluster.Plural(s.Leaders, "leader"), cluster.FormatMiB(s.SizeMiB))))
+		}
+	}
+
+	if len(r.Stores) > mostListed {
+		p.hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores", regions, cluster.FormatMiB(mib), len(r.Stores)))
+	}
+}
+
+// checks says each reason once for which checks could not run. With all it lists what each one said.
+func (p *printer) checks(rules []diagnose.Judged, all bool) {
+	said := map[string]bool{"": true} // without a reason, a cause says what is undecided
+
+	for _, j := range rules {
+		if j.Result != finding.Unknown || said[j.Reason] {
 			continue
 		}
 
-		p.cause(c, i == 0 && strings.Contains(r.Headline, c.Summary))
-		shown++
-	}
+		if said[j.Reason] = true; len(said) == 2 {
+			p.title("Checks that could not run")
+		}
 
-	p.left(r)
-	p.blind(r)
+		p.hang("  "+p.o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", ui.Clean(j.Reason))
+	}
 
 	if all {
-		p.rules(r)
+		p.title("Checks")
+
+		for _, j := range rules {
+			p.hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID), ui.Clean(strings.TrimSuffix(j.Title+": "+j.Reason, ": ")))
+		}
+	}
+}
+
+// Catalog lists the causes that are known.
+func Catalog(o *ui.Output, causes []diagnose.Cause) error {
+	t := ui.NewTable(ui.Column{Name: "ID"}, ui.Column{Name: "Name"}, ui.Column{Name: "Title", Min: 30, Wrap: true})
+	for _, c := range causes {
+		t.Row(ui.Text(c.ID), ui.Text(c.Name), ui.Text(c.Title))
 	}
 
-	p.footer(r, all)
+	return t.Write(o)
+}
 
-	return p.err
+// Causes are the likeliest of a report, for a place that has no room for all.
+type Causes struct {
+	Result   finding.Result    `json:"result"`
+	Headline string            `json:"headline"`
+	Causes   []finding.Finding `json:"causes"`
+}
+
+// Likeliest takes the first n causes that hold Regions.
+func Likeliest(r *diagnose.Report, n int) *Causes {
+	holding := slices.DeleteFunc(slices.Clone(r.Causes), func(c finding.Finding) bool { return !diagnose.Holds(&c) })
+
+	return &Causes{r.Result, r.Headline, holding[:min(len(holding), n)]}
+}
+
+// Lines are the causes for a person, each with the next command.
+func (c *Causes) Lines() (lines []string) {
+	if len(c.Causes) == 0 {
+		return []string{"  no cause found: " + ui.Clean(c.Headline)}
+	}
+
+	for i, cause := range c.Causes {
+		lines = append(lines, fmt.Sprintf("  %d. %s %s: %s", i+1, cause.ID, cause.Name, ui.Clean(cause.Summary)))
+
+		if cause.Next != "" {
+			lines = append(lines, "     next: "+ui.Clean(cause.Hint()))
+		}
+	}
+
+	return lines
 }
 
 // capital begins a sentence.
@@ -90,33 +195,27 @@ func (p *printer) keep(err error) {
 
 func (p *printer) title(text string) { p.printf("\n%s\n", p.o.Paint(ui.Bold, text)) }
 
-// causeStyles colour the name of a finding.
-var causeStyles = map[finding.Result]ui.Style{finding.Problem: ui.Red, finding.Warning: ui.Yellow}
+func (p *printer) table(t *ui.Table) { p.keep(t.Write(p.o)) }
 
 // cause prints a finding. The summary of the one in the headline is not repeated.
 func (p *printer) cause(c *finding.Finding, headline bool) {
-	p.printf("\n")
-	name := p.o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
+	name := "  " + p.o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
 
-	if headline {
-		p.printf("  %s\n", name)
+	if p.printf("\n"); headline {
+		p.printf("%s\n", name)
 	} else {
-		p.hang("  "+name+"  ", ui.Clean(c.Summary))
+		p.hang(name+"  ", ui.Clean(c.Summary))
 	}
 
 	if c.Result != finding.Note {
 		p.evidence("    why   ", c.Evidence)
 	}
 
-	for i, line := range strings.Split(c.Next, "\n") {
-		head := "          "
-		if i == 0 {
-			head = "    " + p.o.Paint(ui.Cyan, "do") + "    "
-		}
+	head := "    " + p.o.Paint(ui.Cyan, "do") + "    "
 
-		if line != "" {
-			p.hang(head, ui.Clean(line))
-		}
+	for line := range strings.Lines(c.Next) {
+		p.hang(head, ui.Clean(strings.TrimSuffix(line, "\n")))
+		head = "          "
 	}
 
 	if c.Danger != "" && !strings.HasPrefix(c.Danger, "none") && c.Next != "" {
@@ -124,106 +223,10 @@ func (p *printer) cause(c *finding.Finding, headline bool) {
 	}
 }
 
-// evidence prints its first lines; -o json has all, and the keys of regions.
+// evidence prints its first lines; -o json has all, and the keys of Regions.
 func (p *printer) evidence(head string, lines []string) {
-	const most = 4
-	for _, line := range lines[:min(len(lines), most)] {
+	for _, line := range lines[:min(len(lines), mostListed)] {
 		line, _, _ = strings.Cut(line, ", keys ")
 		p.hang(head, ui.Clean(line))
 	}
-}
-
-// left says what is still on the stores: one line, or one for each of a few stores.
-func (p *printer) left(r *diagnose.Report) {
-	const few = 4
-
-	if len(r.Stores) == 0 {
-		return
-	}
-
-	p.printf("\n")
-
-	regions, mib := 0, int64(0)
-	for i := range r.Stores {
-		s := &r.Stores[i]
-		regions, mib = regions+s.Regions, mib+s.SizeMiB
-
-		state := s.State
-		if s.Silent > 0 {
-			state += fmt.Sprintf(" (no heartbeat for %s)", s.Silent.Round(time.Second))
-		}
-
-		if len(r.Stores) <= few {
-			p.hang(fmt.Sprintf("Store %d   ", s.ID), ui.Clean(fmt.Sprintf("%s, %s: %s, %s, %s left", s.Address, state,
-				ui.Counted(s.Regions, "Region"), ui.Counted(s.Leaders, "leader"), cluster.FormatMiB(s.SizeMiB))))
-		}
-	}
-
-	if len(r.Stores) > few {
-		p.hang("Left      ",
-			fmt.Sprintf("%s, %s on %d stores", ui.Counted(regions, "Region"), cluster.FormatMiB(mib), len(r.Stores)))
-	}
-
-	if o := r.Outlook; o != nil && r.Movement != nil && r.Movement.State == diagnose.Standing &&
-		o.AtLeast >= time.Second {
-		p.hang("Then      ", cluster.FormatEstimate(o.AtLeast)+" at the current store limits")
-	}
-}
-
-// blind names checks that could not run.
-func (p *printer) blind(r *diagnose.Report) {
-	const most = 4
-	n := 0
-	for i := range r.Rules {
-		j := &r.Rules[i]
-		if j.Result != finding.Unknown || j.Reason == "" { // a cause says what is undecided
-			continue
-		}
-
-		if n++; n == 1 {
-			p.title("Checks that could not run")
-		}
-
-		if n <= most {
-			p.hang("  "+p.o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", ui.Clean(j.Reason))
-		}
-	}
-
-	if n > most {
-		p.printf("  and %d more\n", n-most)
-	}
-}
-
-func (p *printer) rules(r *diagnose.Report) {
-	p.title("Checks")
-
-	for i := range r.Rules {
-		j := &r.Rules[i]
-		text := j.Title
-		if j.Reason != "" {
-			text += ": " + j.Reason
-		}
-
-		p.hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID), ui.Clean(text))
-	}
-}
-
-// footer says how much was found, and when.
-func (p *printer) footer(r *diagnose.Report, all bool) {
-	notes := 0
-	for i := range r.Causes {
-		if r.Causes[i].Result == finding.Note {
-			notes++
-		}
-	}
-
-	text := fmt.Sprintf("PD %s, %s. %s, %s", orDash(r.PDVersion), r.ReadAt.UTC().Format("15:04:05 UTC"),
-		ui.Counted(len(r.Causes)-notes, "cause"), ui.Counted(notes, "note"))
-
-	if !all {
-		text += " (all: --rules)"
-	}
-
-	p.printf("\n")
-	p.hang("", p.o.Paint(ui.Faint, ui.Clean(text)))
 }

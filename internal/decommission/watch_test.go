@@ -17,7 +17,7 @@ func TestWatchSaysHowLongItTakes(t *testing.T) {
 		name           string
 		each, readings int
 		limits, left   time.Duration // 0: not known
-		state          diagnose.State
+		state          diagnose.Pace
 	}{
 		{"nothing to go by", 0, 1, 0, 0, diagnose.Begun},
 		{"the limits", 10, 1, limits, limits, diagnose.Begun},

@@ -2,9 +2,6 @@ package diagnose
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,46 +12,39 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"ebb/internal/cluster"
+	"time"
 )
 
-// maxBundle bounds what Import reads.
-const maxBundle = 256 << 20
+const (
+	// evidenceFormat is the version of Evidence as JSON. Within a version, fields are only added.
+	evidenceFormat = 2
+	// maxBundle bounds what Import reads.
+	maxBundle = 256 << 20
+)
 
-// ErrFormat is wrapped for a file that is no bundle, or one of a later program.
-var ErrFormat = errors.New("read bundle")
-
-// Import reads what Export wrote. What is missing in it counts as unread.
+// Import reads what Export wrote.
 func Import(r io.Reader) (*Evidence, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxBundle+1))
-	if err != nil {
-		return nil, fmt.Errorf("read bundle: %w", err)
-	}
-
 	var ev Evidence
-	switch err := json.Unmarshal(data, &ev); {
-	case len(data) > maxBundle:
-		return nil, fmt.Errorf("%w: it is larger than %d MiB", ErrFormat, maxBundle>>20)
+
+	switch err := json.NewDecoder(io.LimitReader(r, maxBundle)).Decode(&ev); {
+	case ev.Format != 0 && ev.Format != evidenceFormat:
+		return nil, fmt.Errorf("it has format %d, this program knows %d", ev.Format, evidenceFormat)
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", ErrFormat, err)
-	case ev.Format == 0 || ev.Snapshot == nil:
-		return nil, fmt.Errorf("%w: it has no format number or no snapshot: not written by ebb diagnose --bundle",
-			ErrFormat)
-	case ev.Format > EvidenceFormat:
-		return nil, fmt.Errorf("%w: it has format %d, this program knows %d", ErrFormat, ev.Format, EvidenceFormat)
+		return nil, err
+	case ev.Snapshot == nil || ev.Outlook == nil:
+		return nil, errors.New("it was not written by ebb diagnose --bundle")
 	}
 
 	return &ev, nil
 }
 
-// Export writes the evidence as JSON for others to judge: without logins, Region keys, hosts,
-// names and values of labels. Each has a word of its own instead, the same one wherever it
-// occurs. Ids, numbers, states and settings stay: they are what the rules go by.
+// Export writes the evidence as JSON for others to judge. Numbers, times, states and settings
+// stay: they are what the causes go by. Any other text has a word of its own instead, the same one
+// wherever it occurs: hosts, names, values of labels, and the messages of other programs.
 func Export(w io.Writer, ev *Evidence) error {
 	data, err := json.Marshal(ev)
 	if err != nil {
-		return fmt.Errorf("write bundle: %w", err)
+		return err
 	}
 
 	decoder := json.NewDecoder(bytes.NewReader(data))
@@ -62,173 +52,100 @@ func Export(w io.Writer, ev *Evidence) error {
 
 	var all any
 	if err := decoder.Decode(&all); err != nil {
-		return fmt.Errorf("write bundle: %w", err)
+		return err
 	}
 
-	a := &aliases{words: make(map[string]string), count: make(map[string]int)}
-	for i := range ev.Snapshot.Stores {
-		a.address(ev.Snapshot.Stores[i].Address) // host-1 is the first store
+	a := aliases{}
+	for i := range ev.Stores {
+		a.address(ev.Stores[i].Address) // host-1 is the first store
 	}
 
-	for i := range ev.Snapshot.Rules {
-		a.keys = append(a.keys, ev.Snapshot.Rules[i].StartKey, ev.Snapshot.Rules[i].EndKey)
-	}
-
-	for i := range ev.LabelRules {
-		for _, r := range ev.LabelRules[i].Ranges {
-			a.keys = append(a.keys, r.Start, r.End)
-		}
-	}
-
-	slices.SortFunc(a.keys, bytes.Compare)
-	a.keys = slices.CompactFunc(a.keys, bytes.Equal)
-	all = a.hide(all, "", "", a.field)
-	all = a.hide(all, "", "", a.text)
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", " ")
-
-	if err := encoder.Encode(all); err != nil {
-		return fmt.Errorf("write bundle: %w", err)
-	}
-
-	return nil
+	return json.NewEncoder(w).Encode(a.hide(all, ""))
 }
 
-// aliases gives everything that is hidden a word of its own.
-type aliases struct {
-	words map[string]string
-	count map[string]int
-	keys  [][]byte // of Regions, in order; each becomes its rank, so that ranges compare alike
-}
+// openFields have texts that tell nothing about the cluster's owner.
+var openFields = strings.Fields(`
+	tool pd_version version binary_version store_limit_version absent
+	state state_name engine result paused_checkers
+	id group_id rule role key op location_labels isolation_level
+	reason filter room of time_unknown desc kinds status`)
 
-func (a *aliases) of(kind, secret string) string {
-	if secret == "" {
-		return ""
-	}
+// openLabels have values that PD itself gives a meaning to.
+var openLabels = []string{"engine", "engine_role", "specialuse"}
 
-	key := kind + "\x00" + secret
-	if a.words[key] == "" {
-		a.count[kind]++
-		a.words[key] = fmt.Sprintf("%s-%d", kind, a.count[kind])
-	}
+// splitKeys is the end of the text of an operator, from where on it can have Region keys.
+var splitKeys = regexp.MustCompile(`( and keys |^split ).*`)
 
-	return a.words[key]
-}
+// aliases numbers the hidden texts of each kind.
+type aliases map[string][]string
 
-// address hides the host of "host:port", or of a URL.
-func (a *aliases) address(address string) string {
-	if u, err := url.Parse(address); err == nil && u.Host != "" {
-		return u.Scheme + "://" + a.address(u.Host)
-	}
-
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return a.of("host", strings.Trim(address, "[]"))
-	}
-
-	return net.JoinHostPort(a.of("host", host), port)
-}
-
-// hide changes all strings in a JSON value. Each is named by its field, and that by the list
-// or the object that has it; ids in between do not count.
-func (a *aliases) hide(v any, parent, field string, change func(parent, field, text string) string) any {
+// hide changes all strings in the JSON value of a field.
+func (a aliases) hide(v any, field string) any {
 	switch v := v.(type) {
 	case map[string]any:
-		if key, is := v["key"].(string); is && slices.ContainsFunc(openLabels, func(open string) bool {
-			return strings.EqualFold(key, open)
-		}) {
+		if key, _ := v["key"].(string); slices.Contains(openLabels, strings.ToLower(key)) {
 			return v
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if name[0] >= '0' && name[0] <= '9' {
-				v[name] = a.hide(v[name], parent, field, change)
+			if field == "unread" || field == "absent" { // their keys are the names of readings
+				v[name] = a.hide(v[name], field)
 			} else {
-				v[name] = a.hide(v[name], field, name, change)
+				v[name] = a.hide(v[name], name)
 			}
 		}
 	case []any:
 		for i := range v {
-			v[i] = a.hide(v[i], parent, field, change)
+			v[i] = a.hide(v[i], field)
 		}
 	case string:
-		return change(parent, field, v)
+		return a.text(field, v)
 	}
 
 	return v
 }
 
-// openLabels have values that PD itself gives a meaning to.
-var openLabels = []string{cluster.EngineLabel, "engine_role", cluster.SpecialUseLabel, "schedule"}
-
-// field hides what a field is known to hold.
-func (a *aliases) field(parent, field, text string) string {
-	switch parent + "." + field {
-	case "hosts.name", "nodes.id":
-		return a.address(text)
-	case "tables.name":
-		return a.of("table", text)
-	case "region_labels.id": // "schema/DATABASE/TABLE"
-		return a.of("label-rule", text)
-	case "members.name", "leader.name", "health.name":
-		return a.of("member", text)
-	}
-
-	switch field {
-	case "address", "peer_address", "status_address", "client_urls", "hosts":
-		return a.address(text)
-	case "value", "values":
-		return a.of("label", text)
-	case "unit", "unmounted", "full":
-		return a.of(field, text)
-	case "deploy_path", "dashboard_url", "text", "invalid_address":
-		return strings.Repeat("-", min(len(text), 1)) // whether there is one can matter
-	case "start_key", "end_key":
-		if key, err := base64.StdEncoding.DecodeString(text); err == nil && len(key) > 0 {
-			rank, _ := slices.BinarySearchFunc(a.keys, key, bytes.Compare)
-			return base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, uint32(rank+1)))
-		}
-	}
-
-	return text
-}
-
-// What looks like a host or a key in the texts of other programs.
-var (
-	anyURL      = regexp.MustCompile(`[a-z]+://[^/\s"]+`)
-	anyIPv4     = regexp.MustCompile(`\b\d{1,3}(?:\.\d{1,3}){3}(?::\d+)?\b`)
-	anyIPv6     = regexp.MustCompile(`\[?(?:[0-9a-fA-F]{0,4}:){3,}[0-9a-fA-F]{0,4}\]?(?::\d+)?`)
-	anyName     = regexp.MustCompile(`\b[a-zA-Z][a-zA-Z0-9-]*(?:\.[a-zA-Z0-9-]+)+\b`)
-	versionLike = regexp.MustCompile(`^v\d`)
-	anyKey      = regexp.MustCompile(`((?:start_|end_|start|end)?[kK]ey=)[^&\s":]+|( and keys |^split ).*`)
-)
-
-// text hides in a text the hosts that are known, and then whatever looks like one.
-func (a *aliases) text(parent, field, text string) string {
-	if !slices.Contains([]string{"err", "last_error", "brief", "steps", "unsafe_recovery"}, field) &&
-		parent != "absent" && parent != "unread" {
+// text returns what a bundle has for a string.
+func (a aliases) text(field, text string) string {
+	if _, err := time.Parse(time.RFC3339, text); err == nil || text == "" || slices.Contains(openFields, field) {
 		return text
 	}
 
-	text = anyKey.ReplaceAllString(text, "$1$2...")
-	// The longest first: one host may be the beginning of another.
-	for _, key := range slices.SortedFunc(maps.Keys(a.words), func(x, y string) int {
-		return cmp.Or(len(y)-len(x), strings.Compare(x, y))
-	}) {
-		if kind, secret, _ := strings.Cut(key, "\x00"); kind == "host" || kind == "member" {
-			text = strings.ReplaceAll(text, secret, a.words[key])
+	switch field {
+	case "start_key", "end_key":
+		return ""
+	case "address", "peer_address", "status_address", "client_urls", "hosts", "host":
+		return a.address(text)
+	case "value", "values", "zone":
+		return a.of("label", text)
+	case "brief", "steps", "step":
+		return splitKeys.ReplaceAllString(text, "$1...")
+	case "last_error":
+		if words := regexp.MustCompile(findError(text).pattern).FindString(text); words != "" {
+			return words
 		}
 	}
 
-	text = anyURL.ReplaceAllString(text, "URL")
-	text = anyIPv4.ReplaceAllString(text, "HOST")
-	text = anyIPv6.ReplaceAllString(text, "HOST")
+	return a.of(field, text)
+}
 
-	return anyName.ReplaceAllStringFunc(text, func(name string) string {
-		if versionLike.MatchString(name) {
-			return name
-		}
+// address hides the host of "host:port", or of a URL.
+func (a aliases) address(address string) string {
+	if u, err := url.Parse(address); err == nil && u.Host != "" {
+		return u.Scheme + "://" + a.address(u.Host)
+	}
 
-		return "HOST"
-	})
+	if host, port, err := net.SplitHostPort(address); err == nil {
+		return a.of("host", host) + ":" + port
+	}
+
+	return a.of("host", address)
+}
+
+func (a aliases) of(kind, secret string) string {
+	if !slices.Contains(a[kind], secret) {
+		a[kind] = append(a[kind], secret)
+	}
+
+	return fmt.Sprint(kind, "-", slices.Index(a[kind], secret)+1)
 }

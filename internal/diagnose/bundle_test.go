@@ -2,7 +2,6 @@ package diagnose
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -63,7 +62,7 @@ func secretive(t *testing.T) (*Evidence, []string) {
 	ev.Unread[cluster.FieldSchedule] = fmt.Sprintf("GET https://user:pass-secret@%s:2379/pd/api/v1/regions/key?key=kq-secret-a&end_key=kq-secret-b: lookup other.corp.secret on [fd00:8:7::6]:53",
 		host)
 
-	ev.Absent[FieldLacking] = "db3.corp.secret was not asked"
+	ev.Unread[cluster.FieldPDVersion] = "db3.corp.secret was not asked"
 	ev.Unread[FieldRegions] = "cut off by 10.77.1.2:2379 and [fd77:1::2]:2379"
 
 	// The keys are plain, in hex, and in base64.
@@ -123,8 +122,8 @@ func TestRedactionKeepsTheCauses(t *testing.T) {
 }
 
 func TestImportRefuses(t *testing.T) {
-	for _, text := range []string{"", "ebb", `{"schema_version":1}`, `{"format":1}`, `{"format":99,"snapshot":{}}`} {
-		if _, err := Import(strings.NewReader(text)); !errors.Is(err, ErrFormat) {
+	for _, text := range []string{"", "ebb", `{"schema_version":1}`, `{"format":2}`, `{"format":99,"snapshot":{}}`} {
+		if _, err := Import(strings.NewReader(text)); err == nil {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -133,7 +132,7 @@ func TestImportRefuses(t *testing.T) {
 // No file makes a diagnosis panic, and one that lacks everything is no healthy cluster.
 func FuzzImport(f *testing.F) {
 	f.Add(exported(f, healthy(5, 40).collect(f, standing, tiflash, silent(hour, 2))).Bytes())
-	f.Add([]byte(`{"format":1,"stores":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"tallies":{"4":null}}`))
+	f.Add([]byte(`{"format":2,"asked":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"outlook":{},"bound":{"4":null}}`))
 
 	f.Fuzz(func(t *testing.T, data []byte) {
 		ev, err := Import(bytes.NewReader(data))

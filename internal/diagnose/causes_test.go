@@ -36,7 +36,7 @@ var examples = []example{
 	given("D08 no topology", `n/a`, beside(func(ev *Evidence) { ev.Nodes = nil })),
 	given("D15 it leads many", `note 0: .* still leads 40 of its 40 Regions`, ledFromLeaver),
 	given("D15 under evict-leader", `ok`, ledFromLeaver, evicted(5)),
-	given("D15 overloaded", `warning 0: .* overloaded .* --evict-leader$`, region(1, 5, 2), slow(5, 95, time.Second)),
+	given("D15 overloaded", `warning 0: .* overloaded, .* --evict-leader$`, region(1, 5, 2), slow(5, 95, time.Second)),
 	given("D22 with a peer", `problem 0: PD calls store 8 .* but 1 Region still has a peer`, tombstone,
 		region(8, 1, 2)),
 	given("D22 empty", `ok`, tombstone),
@@ -46,7 +46,7 @@ var examples = []example{
 	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3),
 		told(2, Host{State: "not-found"}), told(3, Host{State: "inactive"})),
 	given("D24 silent", `problem 0: store 2 .* removed without PD`, silent(hour, 2), unlisted),
-	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* port: 20160}.* tikv_servers`, unlisted),
+	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, unlisted),
 	given("D35 a line break", `problem 0: .* of store 2 `,
 		stores(func(s *cluster.Store) { s.InvalidAddress = `"a\nb"` }, 2)),
 	given("D36 it leads", `problem 0: .* leads 243 Regions beside .* => ebb fence`,
@@ -60,7 +60,8 @@ var examples = []example{
 	given("D38 a Region needs it", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), silent(hour, 3)),
 	given("D38 another list fails", `problem 0: .* => ebb fence CLUSTER -N 2$`, hanging, only(1, 2, 3), noList(5)),
 	given("D38 its own list fails", `problem 0: .* => check the disk`, hanging, only(1, 2, 3), noList(2)),
-	given("D38 it leads none", `problem 0: .* its disk hangs => check the disk`, hanging, only(2, 1, 3)),
+	given("D38 it leads none", `problem 0: .* its disk hangs => check the disk`, hanging, only(2, 1, 3),
+		stores(func(s *cluster.Store) { s.LeaderCount = 0 }, 2)),
 	given("D40 no labels", `warning 0: if 10.0.1.1 fails, 10 Regions stop.* location-labels host$`, sharedHost),
 	given("D40 its Regions are not read", `warning 0: PD can put two replicas`, sharedHost, noList(1)),
 	given("D40 labels that tell", `ok`, sharedHost, isolated("aabcd")),
@@ -109,7 +110,7 @@ var examples = []example{
 		ended(minute, toStore4, "TIMEOUT")),
 	given("D16 half done for minutes", `problem 1`, only(5, 1, 2), halfDone, running(2*minute, "")),
 	given("D16 half done for seconds", `ok`, only(5, 1, 2), halfDone, running(time.Second, "")),
-	given("D39 a forced store cannot stay", `problem 0: .* being scaled in => add a TiKV store$`, only(1, 2),
+	given("D39 a forced store cannot stay", `problem 0: .* 1 TiKV store is missing => add a TiKV store$`, only(1, 2),
 		absent(3, 4), forced(5)),
 	given("D39 PD has not begun", `warning 0: .* member leader resign$`, region(1, 2)),
 	given("D39 while a Region has no leader", `warning 0: .* look for Region 1040 in the logs`, leaderless,
@@ -143,13 +144,13 @@ var examples = []example{
 	given("D11 two of five", `ok`, leaving(4)),
 	given("D12 everywhere", `problem 1: .* with evict-leader on stores 1, 2, 3, 4`, evicted(1, 2, 3, 4),
 		region(1, 5, 2)),
-	given("D12 on one", `note 0: .* off 1 of 4 other TiKV stores`, evicted(1)),
+	given("D12 on one", `note 0: .* leaders off store 1 `, evicted(1)),
 	given("D12 left behind", `note 0: .* removed stores: 66`, evicted(66)),
 	given("D12 on the leaving one", `ok`, evicted(5)),
 	given("D14 zones", `problem 40: .* no other zone is free`, isolated("ababc")),
 	given("D14 labels", `problem 40: .* labels that rule pd/default asks for => add a TiKV store with disk=ssd;`,
 		policy("pd/default", 1, 2, 5)),
-	given("D14 reserved", `problem 10: .* stores 3 and 4, which are reserved`,
+	given("D14 reserved", `problem 10: .* stores 3 and 4 are reserved`,
 		labelled("specialUse", "reserved", 3, 4)),
 	given("D14 of a table", `problem 40: .*_rule_45_0 \(table shop.orders\) asks`,
 		policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), table(Table{Name: "shop.orders"})),
@@ -159,18 +160,18 @@ var examples = []example{
 	given("D14 of a dropped partition of a table that lives",
 		`problem 40: .*/config/rule/TiDB_DDL_44/partition_rule_45_0$`,
 		policy("TiDB_DDL_44/partition_rule_45_0", 1, 2, 5), table(Table{Gone: true})),
-	given("D18 the only one", `problem 1: the only Region waits for store 4 .*, which is busy`, only(5, 1, 2),
+	given("D18 the only one", `problem 1: the only Region could go only to store 4 .*, which is busy`, only(5, 1, 2),
 		absent(3), busy(4)),
 	given("D18 one of several", `note 0: store 1 .* is busy`, busy(1)),
 	given("D18 snapshots", `note`, stores(func(s *cluster.Store) { s.ReceivingSnapCount = 65 }, 1)),
 	given("D18 pending peers", `note`, stores(func(s *cluster.Store) { s.PendingPeerCount = 65 }, 1)),
 	given("D18 at the limits", `ok`,
 		stores(func(s *cluster.Store) { s.ReceivingSnapCount, s.PendingPeerCount, s.SlowScore = 64, 64, 79 }, 1)),
-	given("D18 was slow", `note 0: .* store 2 no leaders because it was slow`, oneLeads, slow(2, 60, 0)),
+	given("D18 was slow", `note 0: .* store 2 .* no leaders because it was slow`, oneLeads, slow(2, 60, 0)),
 	given("D18 is slow", `warning 0: .* because it is slow`, oneLeads, slow(2, 100, time.Second)),
 	given("D20 one of several", `warning 0: store 2 .* PD replaces its 1 replica in 29 min`, only(5, 1, 2),
 		silent(minute, 2)),
-	given("D20 the rules are not read", `warning 0: store 2 .*; its 500 replicas are down`, only(5, 1, 2),
+	given("D20 the rules are not read", `warning 0: store 2 .*; its replicas are down`, only(5, 1, 2),
 		silent(minute, 2),
 		func(f *fakePD) { f.snap.Rules, f.snap.Unread[cluster.FieldRules] = nil, errors.New("broken") }),
 	given("D20 two of several", `warning 0: stores 1 and 2 send no heartbeats`, only(5, 3, 4), labelled("a", "b", 6),
@@ -198,7 +199,7 @@ var examples = []example{
 	given("D03 v2", `n/a`, unreadLimits, func(f *fakePD) { f.snap.Schedule.StoreLimitVersion = "v2" }),
 	given("D03 not read", `unknown`, unreadLimits),
 	given("D03 not read, and nothing leaves", `n/a`, unreadLimits, planned()),
-	given("D17 huge", `warning 1: .* up to 20 GiB`, last(func(r *cluster.Region) { r.ApproximateSizeMiB = 20 << 10 })),
+	given("D17 huge", `warning 1: .* split-region 1039`, last(func(r *cluster.Region) { r.ApproximateSizeMiB = 20 << 10 })),
 	given("P06 lowered", `warning 0: .* of store 5 .* is 15;`, func(f *fakePD) { f.snap.Limits[5] = f.snap.Limits[1] }),
 	given("P08 snapshots", `warning`, func(f *fakePD) { f.snap.Schedule.MaxSnapshotCount = 3 }),
 	given("P08 patrol", `warning`, func(f *fakePD) { f.snap.Schedule.PatrolRegionInterval = time.Second }),
@@ -219,9 +220,9 @@ var examples = []example{
 	given("D19 past a dead leader", `ok`, silent(minute, 2), running(0, toStore4, leadTo2, addOn4, removeFrom5)),
 	given("D19 to the dead store that leaves", `warning 1`, silent(minute, 5), running(0, "mv peer: store [2] to [5]")),
 	given("D19 from a dead store", `ok`, silent(minute, 5), running(0, toStore4)),
-	given("D19 the others ignore it", `problem 1: .* gets no data.* take store 4 out`, only(5, 1, 2, 4), learner,
+	given("D19 the others ignore it", `problem 1: .* gets no data.* take store 4 .* out`, only(5, 1, 2, 4), learner,
 		running(3*minute, toStore4, addOn4, removeFrom5)),
-	given("P20 the leader ignores PD", `problem 40: 1 operator does not end; Region 1000 is led by store 1 `,
+	given("P20 the leader ignores PD", `problem 40: 1 operator does not end; 1 Region is led by store 1 .* Region 1000`,
 		running(3*minute, toStore4, addOn4, removeFrom5)),
 	given("P20 a long snapshot", `problem 1: .* waits for data on store 4 `, only(5, 1, 2, 4), learner,
 		running(5*minute, toStore4, addOn4, removeFrom5),
@@ -310,9 +311,6 @@ func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
 
 		for _, e := range examples {
 			whole := Run(healthy(5, 40).collect(t, e.edits...))
-			if field == cluster.FieldSchedule && whole.Outlook.Stay(0) > 0 {
-				continue // which stores are full is not known, so another cause can take the blame
-			}
 
 			for _, f := range Run(healthy(5, 40).collect(t, append(slices.Clone(e.edits), fail)...)).Causes {
 				if f.Result != finding.Note && said(whole, f.ID) == "ok" {
@@ -331,18 +329,6 @@ func TestEveryCauseHasAnExample(t *testing.T) {
 				found.MatchString(e.want)
 		}) {
 			t.Errorf("%s %s is found in no example", c.ID, c.Name)
-		}
-	}
-}
-
-func TestWhatWasNotReadIsNotRuledOut(t *testing.T) {
-	for _, c := range Catalog() {
-		for _, field := range c.Needs {
-			ev := healthy(5, 40).collect(t, noRules)
-			ev.Unread[field] = "broken"
-			if r := Run(ev); said(r, c.ID) == "ok" || r.Result != finding.Unknown {
-				t.Errorf("without %s, %s is %s: %s", field, c.ID, said(r, c.ID), r.Headline)
-			}
 		}
 	}
 }

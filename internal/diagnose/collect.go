@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"bytes"
 	"context"
 	"iter"
 	"maps"
@@ -11,24 +12,202 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
+	"ebb/internal/finding"
 	"ebb/internal/placement"
 )
+
+// Evidence is all that a diagnosis goes by. It can be written to a file and judged elsewhere.
+type Evidence struct {
+	Format int `json:"format"`
+	// Tool is the program that read it, with its version.
+	Tool string `json:"tool,omitempty"`
+	// Cluster names the cluster on a command line, and Certificates are the options with which
+	// pd-ctl and curl reach PD.
+	Cluster, Certificates string `json:"-"`
+
+	*cluster.Snapshot `json:"snapshot"`
+	Subjects
+
+	// Unread has the error of each reading that failed, also of those of the snapshot. Absent has
+	// the reason why one was not asked for.
+	Unread map[cluster.Field]string `json:"unread,omitempty"`
+	Absent map[cluster.Field]string `json:"absent,omitempty"`
+
+	// Running are PD's operators, and Records those that ended within the last ten minutes.
+	Running []cluster.Operator `json:"operators,omitempty"`
+	Records []cluster.Operator `json:"operator_records,omitempty"`
+	// Waits are the operators that have not finished a step for a while.
+	Waits []Wait `json:"waits,omitempty"`
+	// Free are moves that nothing keeps PD from, though it runs no operator for these stores.
+	Free []Move `json:"free_moves,omitempty"`
+
+	// DenyRules are the ids of the rules with the label schedule=deny.
+	DenyRules []string            `json:"deny_rules,omitempty"`
+	Stats     cluster.RegionStats `json:"region_stats"`
+	PDStarted time.Time           `json:"pd_started"`
+
+	// Lost are the Regions without a live majority that have a peer on a silent store, and Dead
+	// says what the replicas on such stores wait for.
+	Lost cluster.RegionCount `json:"lost"`
+	Dead holdList            `json:"dead,omitempty"`
+	// Lacking says why PD has not added the replicas that Regions lack.
+	Lacking holdList `json:"lacking,omitempty"`
+	// Bound are the Regions that were not seen to have a majority without a store whose disk hangs.
+	Bound map[cluster.StoreID]*cluster.RegionCount `json:"bound,omitempty"`
+	// OneMachine are the Regions that stop with a machine that PD takes for several, by the first
+	// of its stores.
+	OneMachine      map[cluster.StoreID]*cluster.RegionCount   `json:"one_machine,omitempty"`
+	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone `json:"early_tombstones,omitempty"`
+
+	// Region is set where only one is asked about; no other one is counted then.
+	Region cluster.RegionID `json:"region,omitempty"`
+	// Past is what ebb knows of each scale-in from before this reading, and Later a second reading.
+	Past  map[cluster.StoreID]Past  `json:"past,omitempty"`
+	Later map[cluster.StoreID]Count `json:"later,omitempty"`
+
+	// What follows is not read from PD: the caller of Collect adds it.
+
+	// Tuned is set while ebb has raised limits, and Restored while PD waits for ebb pd resume.
+	Tuned    bool `json:"tuned,omitempty"`
+	Restored bool `json:"restored,omitempty"`
+	// Tables are the names of tables by id, as far as a TiDB server told them.
+	Tables map[int64]Table `json:"tables"`
+	// Nodes are the stores as the topology has them; nil when it was not read.
+	Nodes []Listed `json:"nodes"`
+	// Returned are stores that were removed from the cluster and run again, with the number of
+	// Regions that they lead by their own word.
+	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
+	// Hosts say why stores send no heartbeats.
+	Hosts map[cluster.StoreID]Host `json:"hosts,omitempty"`
+}
+
+// Subjects are the stores that are asked about, and what was counted of their Regions. A store
+// that is Up is judged as if it were to leave.
+type Subjects struct {
+	Asked     []cluster.StoreID  `json:"asked"`
+	Summaries []StoreSummary     `json:"summaries"`
+	Outlook   *placement.Outlook `json:"outlook,omitempty"`
+
+	// TimedOut are the Regions whose last move ran into its timeout, and HalfDone those that stay
+	// in the middle of a change of replicas. Big ones can take longer to move than PD allows.
+	// Fragile ones have a majority, and a down peer on another store. Orphaned ones have a peer on
+	// a store that PD has no record of. Denied ones lie in a key range with schedule=deny.
+	TimedOut, HalfDone, Big, Fragile, Orphaned, Denied cluster.RegionCount
+
+	survey *placement.Survey
+}
+
+// StoreSummary is one store that was asked about.
+type StoreSummary struct {
+	ID      cluster.StoreID `json:"id"`
+	Address string          `json:"address"`
+	Engine  cluster.Engine  `json:"engine"`
+	State   string          `json:"state"`
+	Regions int             `json:"regions"`
+	Leaders int             `json:"leaders"`
+	SizeMiB int64           `json:"size_mib"`
+	// Silent is the time since the last heartbeat; 0 while the store sends them.
+	Silent time.Duration `json:"silent_ns,omitempty"`
+}
+
+// Table is what TiDB says of a table.
+type Table struct {
+	Name string `json:"name,omitempty"` // database.table
+	// Gone is set when TiDB has no such table: it was dropped, and its rule goes when TiDB
+	// collects the garbage.
+	Gone bool `json:"gone,omitempty"`
+}
+
+// Listed is a TiKV or TiFlash instance as the topology lists it.
+type Listed struct {
+	Address string          `json:"address"`
+	StoreID cluster.StoreID `json:"store_id,omitempty"` // 0: PD has none for it
+	Offline bool            `json:"offline,omitempty"`  // tiup's flag
+	Restart string          `json:"-"`                  // how to restart it
+}
+
+// The readings beside the snapshot.
+const (
+	FieldRegions    = "regions"
+	FieldRegionGaps = "region_gaps"
+
+	fieldOperators = "operators"
+	fieldRecords   = "operator_records"
+	fieldLabels    = "region_labels"
+	fieldStats     = "region_stats"
+	fieldStatus    = "pd_status"
+	fieldLacking   = "lacking_peers"
+)
+
+// newEvidence begins with a snapshot. It takes over its errors, which are no part of its JSON.
+func newEvidence(snap *cluster.Snapshot) *Evidence {
+	ev := &Evidence{
+		Format:     evidenceFormat,
+		Snapshot:   snap,
+		Unread:     map[cluster.Field]string{},
+		Absent:     map[cluster.Field]string{},
+		Bound:      map[cluster.StoreID]*cluster.RegionCount{},
+		OneMachine: map[cluster.StoreID]*cluster.RegionCount{},
+	}
+
+	for field, err := range snap.Unread {
+		ev.Unread[field] = err.Error()
+	}
+
+	return ev
+}
+
+// wasRead reports whether none of some readings has failed.
+func (ev *Evidence) wasRead(fields ...cluster.Field) bool {
+	return !slices.ContainsFunc(fields, func(f cluster.Field) bool { return ev.Unread[f] != "" })
+}
+
+// stores returns those of the stores that PD knows.
+func (ev *Evidence) stores(ids ...cluster.StoreID) (list storeList) {
+	for _, id := range ids {
+		if s := ev.Store(id); s != nil {
+			list = append(list, s)
+		}
+	}
+
+	return list
+}
+
+// having returns those of the stores that have a condition.
+func (ev *Evidence) having(c cluster.Condition, stores storeList) storeList {
+	return filter(stores, func(s *cluster.Store) bool { return ev.Has(s, c) })
+}
+
+// able returns those of the stores that have an ability.
+func (ev *Evidence) able(a cluster.Ability, stores storeList) storeList {
+	return filter(stores, func(s *cluster.Store) bool { return ev.Can(s, a) })
+}
+
+// silent reports whether a store has stopped sending heartbeats, or has sent none yet.
+func (ev *Evidence) silent(s *cluster.Store) bool {
+	return ev.Has(s, cluster.Silent) || ev.Has(s, cluster.Unheard)
+}
+
+// Leaving lists the stores that PD moves Regions away from.
+func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
+	return cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
+}
 
 // Reader is what is read of PD.
 type Reader interface {
 	placement.RegionReader
-	Stores(ctx context.Context) ([]cluster.Store, time.Time, error)
+	Stores(context.Context) ([]cluster.Store, time.Time, error)
 	Operators(ctx context.Context, kind string) ([]cluster.Operator, error)
 	OperatorRecords(ctx context.Context, from time.Time) ([]cluster.Operator, error)
-	RegionLabelRules(ctx context.Context) ([]cluster.RegionLabelRule, error)
-	RegionStats(ctx context.Context) (*cluster.RegionStats, error)
-	// RegionGap is an error if PD does not know all regions.
-	RegionGap(ctx context.Context) error
-	Status(ctx context.Context) (cluster.PDStatus, error)
-	// Region is one region; ok is false when PD does not know it.
-	Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error)
-	// LackingPeers are the regions with fewer peers than their rules ask for.
-	LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, error]
+	RegionLabelRules(context.Context) ([]cluster.RegionLabelRule, error)
+	RegionStats(context.Context) (*cluster.RegionStats, error)
+	Status(context.Context) (cluster.PDStatus, error)
+	// RegionGap is an error if PD does not know all Regions.
+	RegionGap(context.Context) error
+	// Region returns false when PD does not know it.
+	Region(context.Context, cluster.RegionID) (cluster.Region, bool, error)
+	// LackingPeers are the Regions with fewer peers than their rules ask for.
+	LackingPeers(context.Context) iter.Seq2[cluster.Region, error]
 }
 
 // CollectOptions say what to read, and how.
@@ -37,126 +216,134 @@ type CollectOptions struct {
 	Stores []cluster.StoreID
 	// Before leaves out what matters only while stores leave.
 	Before bool
-	// Region restricts the question to one region; nil asks about all that the stores have.
+	// Region restricts the question to one Region; nil asks about all that the stores have.
 	Region *cluster.Region
-	// Each, if set, gets every region that is read, one at a time.
-	Each func(r *cluster.Region, store cluster.StoreID)
+	// Each, if set, gets every Region of the stores, one at a time.
+	Each func(*cluster.Region, cluster.StoreID)
 	// Past is what is known of the scale-ins from before.
 	Past map[cluster.StoreID]Past
 	// For is the time between two readings of the stores. 0 takes a second one only where
 	// nothing else tells whether the Regions of the stores leave.
 	For time.Duration
 	// Sleep waits between two readings; nil: there is only one.
-	Sleep func(ctx context.Context, d time.Duration) error
+	Sleep func(context.Context, time.Duration) error
 }
 
-// Collect reads the evidence. What cannot be read is noted in it, so there is no
-// error but that of a context that ended.
+// collector fills the evidence. First each question says what it counts in the Regions of which
+// stores. Then the Regions of each store are read once, for all of them.
+type collector struct {
+	*Evidence
+	pd   Reader
+	opts CollectOptions
+
+	// judged is the snapshot that the models go by. In it, a store that was deleted by force and
+	// still runs counts as any other that leaves: it votes, and PD empties it.
+	judged cluster.Snapshot
+	byID   cluster.Stores
+	// today is the model in which no store leaves that does not already.
+	today *placement.Model
+
+	denied  []cluster.KeyRange
+	overdue map[cluster.RegionID]cluster.Operator
+
+	mu     sync.Mutex
+	visits map[cluster.StoreID][]func(*cluster.Region)
+}
+
+// Collect reads the evidence. What cannot be read is noted in it, so there is no error but that
+// of a context that ended.
 func Collect(ctx context.Context, pd Reader, snap *cluster.Snapshot, opts CollectOptions) (*Evidence, error) {
 	c := newCollector(pd, snap, opts)
-	ev := c.ev
 	c.readSmall(ctx)
 
-	if ev.RegionStats != nil {
-		ev.EarlyTombstones = EarlyTombstones(ctx, pd, snap, ev.RegionStats)
+	c.Asked = opts.Stores
+	c.survey(&c.Subjects)
+
+	if r := opts.Region; r != nil {
+		c.Region = r.ID
+		one := func(yield func(cluster.Region, error) bool) { yield(*r, nil) }
+
+		c.readRegions(ctx, one, 0)
+		c.readLacking(one)
+	} else {
+		c.readRegions(ctx, nil, 10_000) // more take longer than all else that is read
+		c.readLacking(pd.LackingPeers(ctx))
 	}
 
-	asked, ailing := c.survey(ev), c.surveyAiling()
-
-	if opts.Region == nil {
-		c.countMachines(10_000) // more take longer than all else that is read
-	}
-
-	c.readRegions(ctx)
-	slices.Sort(ev.Lost.Examples)
-	ev.Dead = ailing.Outlook().Holds
-	c.conclude(ctx, ev, asked)
-
-	c.readLacking(ctx)
+	c.conclude(ctx, &c.Subjects)
 	c.readFree(ctx)
 	c.readWaits(ctx)
 	c.readLater(ctx)
 
-	return ev, ctx.Err()
+	return c.Evidence, ctx.Err()
 }
 
-// CollectEach reads the evidence for one question about each store of opts: what if it
-// left alone? regions are all that PD has; they are read once for all stores.
+// CollectEach reads the evidence for one question about each store of opts, in their order: what
+// if it left alone? all are the Regions that PD has; they are read once for all stores.
 func CollectEach(
-	ctx context.Context,
-	pd Reader,
-	regions iter.Seq2[cluster.Region, error],
-	snap *cluster.Snapshot,
+	ctx context.Context, pd Reader, all iter.Seq2[cluster.Region, error], snap *cluster.Snapshot,
 	opts CollectOptions,
-) ([]*Evidence, error) {
-	c := newCollector(pd, snap, CollectOptions{Before: true})
+) (each []*Evidence, _ error) {
+	c := newCollector(pd, snap, CollectOptions{Stores: opts.Stores, Before: true})
 	c.readSmall(ctx)
-	ailing := c.surveyAiling()
-	c.countMachines(math.MaxInt)
 
-	var each []*Evidence
-
-	var surveys []*placement.Survey
-	for _, id := range opts.Stores {
-		ev := *c.ev
-		ev.Stores = []cluster.StoreID{id}
-		each, surveys = append(each, &ev), append(surveys, c.survey(&ev))
+	questions := make([]Subjects, len(opts.Stores))
+	for i := range questions {
+		questions[i].Asked = opts.Stores[i : i+1]
+		c.survey(&questions[i])
 	}
 
-	for r, err := range regions {
-		if c.failed(FieldRegions, err) {
-			clear(c.ev.Led)
-			clear(c.ev.OneMachine)
-			break
-		}
+	c.readRegions(ctx, all, math.MaxInt)
 
-		for _, p := range r.Peers {
-			c.visit(&r, p.StoreID)
-		}
-	}
+	for i := range questions {
+		c.conclude(ctx, &questions[i])
 
-	dead := ailing.Outlook().Holds
-	for i, ev := range each {
-		ev.Lost, ev.Dead = c.ev.Lost, dead
-		c.conclude(ctx, ev, surveys[i])
+		ev := *c.Evidence
+		ev.Subjects = questions[i]
+		each = append(each, &ev)
 	}
 
 	return each, ctx.Err()
 }
 
-type collector struct {
-	pd     Reader
-	opts   CollectOptions
-	stores cluster.Stores
-	// today is the model in which no store leaves that does not already.
-	today func() *placement.Model
+// Lacking returns what keeps Regions at fewer replicas than their rules ask for; nil where none
+// has too few, or PD adds them.
+func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags string) *finding.Finding {
+	c := newCollector(pd, snap, CollectOptions{})
+	c.Cluster, c.today = flags, c.model()
+	c.readLacking(pd.LackingPeers(ctx))
 
-	mu     sync.Mutex
-	ev     *Evidence
-	visits map[cluster.StoreID][]func(*cluster.Region)
-}
-
-func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *collector {
-	ev := newEvidence(snap, opts.Stores)
-	ev.Past = opts.Past
-	if opts.Region != nil {
-		ev.Region = opts.Region.ID
-	}
-
-	if opts.Before {
-		for _, f := range (readings{FieldRegionStats, FieldPDStatus, FieldLacking}) {
-			ev.Absent[f] = "it matters only while stores leave"
+	for _, f := range Run(c.Evidence).Causes {
+		if f.ID == "D39" && f.Result == problem {
+			return &f
 		}
 	}
 
-	return &collector{
-		pd:     pd,
-		opts:   opts,
-		ev:     ev,
-		stores: cluster.IndexStores(ev.supposing().Stores),
-		today:  sync.OnceValue(func() *placement.Model { return ev.model() }),
-		visits: make(map[cluster.StoreID][]func(*cluster.Region)),
+	return nil
+}
+
+func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *collector {
+	c := &collector{Evidence: newEvidence(snap), pd: pd, opts: opts, judged: *snap}
+	c.Past, c.visits = opts.Past, map[cluster.StoreID][]func(*cluster.Region){}
+
+	c.judged.Stores = slices.Clone(snap.Stores)
+	c.byID = cluster.IndexStores(c.judged.Stores)
+
+	for _, s := range c.byID {
+		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.silent(s)
 	}
+
+	if opts.Before {
+		const later = "it matters only while stores leave"
+		c.Absent = map[cluster.Field]string{fieldStats: later, fieldStatus: later, fieldLacking: later}
+	}
+
+	return c
+}
+
+// model returns where PD would move Regions if some stores were scaled in now.
+func (c *collector) model(leaving ...cluster.StoreID) *placement.Model {
+	return placement.New(&c.judged, leaving, c.Running)
 }
 
 // failed notes the error of a reading, and reports whether there is one.
@@ -164,152 +351,280 @@ func (c *collector) failed(f cluster.Field, err error) bool {
 	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.ev.Unread[f] = err.Error()
+
+		c.Unread[f] = err.Error()
 	}
 
 	return err != nil
 }
 
-// readSmall reads in parallel all that does not grow with the regions.
+// readSmall reads side by side all that does not grow with the Regions.
 func (c *collector) readSmall(ctx context.Context) {
-	const remembered = 10 * time.Minute // PD keeps operators that have ended for so long
-	ev, pd := c.ev, c.pd
-	var wg sync.WaitGroup
+	var (
+		labels []cluster.RegionLabelRule
+		stats  *cluster.RegionStats
+		status cluster.PDStatus
+		wg     sync.WaitGroup
+	)
 
-	read := func(f cluster.Field, call func() error) {
-		if ev.Absent[f] == "" {
-			wg.Go(func() { c.failed(f, call()) })
+	since := c.ReadAt.Add(-10 * time.Minute) // PD keeps operators that have ended for so long
+
+	for field, read := range map[cluster.Field]func() error{
+		fieldOperators:  func() (err error) { c.Running, err = c.pd.Operators(ctx, ""); return err },
+		fieldRecords:    func() (err error) { c.Records, err = c.pd.OperatorRecords(ctx, since); return err },
+		fieldLabels:     func() (err error) { labels, err = c.pd.RegionLabelRules(ctx); return err },
+		fieldStats:      func() (err error) { stats, err = c.pd.RegionStats(ctx); return err },
+		fieldStatus:     func() (err error) { status, err = c.pd.Status(ctx); return err },
+		FieldRegionGaps: func() error { return c.pd.RegionGap(ctx) },
+	} {
+		if c.Absent[field] == "" {
+			wg.Go(func() { c.failed(field, read()) })
 		}
 	}
 
-	read(FieldOperators, func() (err error) { ev.Running, err = pd.Operators(ctx, ""); return err })
-
-	read(FieldRecords, func() (err error) {
-		ev.Records, err = pd.OperatorRecords(ctx, ev.Snapshot.ReadAt.Add(-remembered))
-		return err
-	})
-
-	read(FieldRegionLabels, func() (err error) { ev.LabelRules, err = pd.RegionLabelRules(ctx); return err })
-	read(FieldRegionStats, func() (err error) { ev.RegionStats, err = pd.RegionStats(ctx); return err })
-	read(FieldRegionGaps, func() error { return pd.RegionGap(ctx) })
-
-	read(FieldPDStatus, func() error {
-		status, err := pd.Status(ctx)
-		ev.PDStatus = &status
-		return err
-	})
-
 	wg.Wait()
+
+	c.PDStarted, c.today, c.overdue = status.StartTime, c.model(), c.overdueOperators()
+
+	if stats != nil {
+		c.Stats, c.EarlyTombstones = *stats, EarlyTombstones(ctx, c.pd, c.Snapshot, stats)
+	}
+
+	for _, rule := range labels {
+		if rule.DeniesScheduling() {
+			c.DenyRules, c.denied = append(c.DenyRules, rule.ID), append(c.denied, rule.Ranges...)
+		}
+	}
 }
 
-// EarlyTombstones judges the regions that are still on Tombstone stores. stats spares
-// the question about stores without peers; nil asks about all. A store whose regions
-// cannot be read has no entry, and its process is then not to be stopped.
+// maxStreams bounds the lists of Regions that are read at once: PD makes each as one body in its
+// memory.
+const maxStreams = 2
+
+// EarlyTombstones judges the Regions that are still on Tombstone stores. stats spares the
+// question about stores without peers; nil asks about all. A store whose Regions cannot be read
+// has no entry, and its process is then not to be stopped.
 func EarlyTombstones(
 	ctx context.Context, pd placement.RegionReader, snap *cluster.Snapshot, stats *cluster.RegionStats,
 ) map[cluster.StoreID]cluster.EarlyTombstone {
 	stores := cluster.IndexStores(snap.Stores)
-	var ids []cluster.StoreID
-	for id, s := range stores {
-		if s.State == cluster.Tombstone && (stats == nil || stats.PeerCount[id] > 0) {
-			ids = append(ids, id)
-		}
-	}
+	tombstones := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+		return s.Gone() && (stats == nil || stats.PeerCount[s.ID] > 0)
+	})
 
-	early := make(map[cluster.StoreID]cluster.EarlyTombstone)
 	var mu sync.Mutex
+	early := map[cluster.StoreID]cluster.EarlyTombstone{}
 
-	change.SideBySide(maxStreams, len(ids), func(i int) {
-		id := ids[i]
+	change.SideBySide(maxStreams, len(tombstones), func(i int) {
+		id := tombstones[i].ID
 
-		if left, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, stores, snap.ReadAt); err == nil {
-			left.Recovered = slices.Contains(snap.Recovered, id)
+		if e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, stores, snap.ReadAt); err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 
-			early[id] = left
+			e.Recovered = slices.Contains(snap.Recovered, id)
+			early[id] = e
 		}
 	})
 
 	return early
 }
 
-// maxStreams bounds the region lists that are read at once: PD makes each as one
-// body in its memory.
-const maxStreams = 2
+// on has each Region of a store visited when it is read. Visits do not overlap.
+func (c *collector) on(store cluster.StoreID, visit func(*cluster.Region)) {
+	c.visits[store] = append(c.visits[store], visit)
+}
 
-// readRegions reads the Regions of each store that has visits, once.
-func (c *collector) readRegions(ctx context.Context) {
-	ids := slices.Sorted(maps.Keys(c.visits))
-	errs := make([]error, len(ids))
+// survey has the Regions of some stores counted, and judged as if these left now.
+func (c *collector) survey(q *Subjects) {
+	q.survey = c.model(q.Asked...).NewSurvey()
+	q.Summaries = make([]StoreSummary, len(q.Asked))
 
-	change.SideBySide(maxStreams, len(ids), func(i int) {
-		for r, err := range c.orTheOne(c.pd.RegionsOfStore(ctx, ids[i])) {
-			if err != nil {
-				errs[i] = err
+	for i, id := range q.Asked {
+		c.on(id, func(r *cluster.Region) {
+			q.survey.Add(r, id)
+			c.tally(q, &q.Summaries[i], r, id)
+		})
+	}
+
+	// PD empties other stores in any case, and their Regions go to the same places.
+	for id, s := range c.byID {
+		emptied := s.Leaving() || s.StateName == cluster.StateDown
+		if emptied && c.opts.Region == nil && !slices.Contains(q.Asked, id) {
+			c.on(id, func(r *cluster.Region) { q.survey.AddOther(r, id, c.today) })
+		}
+	}
+}
+
+// bigRegionMiB is a size from which on moves run into their timeouts. Regions have 96 to 384 MiB
+// by default.
+const bigRegionMiB = 1024
+
+// tally counts a Region on a store that is asked about.
+func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region, id cluster.StoreID) {
+	sum.Regions++
+	sum.SizeMiB += r.ApproximateSizeMiB
+
+	if r.Leader.StoreID == id {
+		sum.Leaders++
+	}
+
+	count := func(into *cluster.RegionCount, is bool) {
+		if is {
+			into.Add(r.ID)
+		}
+	}
+
+	if op, ok := c.overdue[r.ID]; ok {
+		count(&q.TimedOut, op.TakesOff(id))
+		count(&q.HalfDone, r.InJointState() && (op.TakesOff(id) || op.Desc == leaveJointState))
+	}
+
+	down := slices.ContainsFunc(r.Down, func(d cluster.DownPeer) bool { return d.Peer.StoreID != id })
+	count(&q.Fragile, down && !c.lost(r))
+	count(&q.Big, r.ApproximateSizeMiB >= bigRegionMiB)
+	count(&q.Orphaned, slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool { return c.byID[p.StoreID] == nil }))
+
+	count(&q.Denied, slices.ContainsFunc(c.denied, func(k cluster.KeyRange) bool {
+		return (len(k.End) == 0 || bytes.Compare(r.StartKey, k.End) < 0) &&
+			(len(r.EndKey) == 0 || bytes.Compare(k.Start, r.EndKey) < 0)
+	}))
+
+	if c.opts.Each != nil {
+		c.opts.Each(r, id)
+	}
+}
+
+// lost reports whether a Region has no live majority.
+func (c *collector) lost(r *cluster.Region) bool {
+	return cluster.JudgeLoss(r, c.byID, nil, c.ReadAt).Answer == cluster.No
+}
+
+// countStops has the Regions counted that stop if some stores fail now, each once. With unsure,
+// those count too that the stores lead, and of which that is not known.
+func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCount {
+	stops := new(cluster.RegionCount)
+	failed := map[cluster.StoreID]bool{}
+
+	for i, s := range stores {
+		failed[s.ID] = !c.silent(s) // of a silent one, the evidence itself tells
+
+		c.on(s.ID, func(r *cluster.Region) {
+			if slices.ContainsFunc(stores[:i], func(s *cluster.Store) bool { return r.PeerOn(s.ID) != nil }) {
 				return
 			}
 
-			if c.opts.Region == nil || r.PeerOn(ids[i]) != nil {
-				c.visit(&r, ids[i])
+			survives := cluster.JudgeSuddenLoss(r, c.byID, failed, c.ReadAt).Answer
+			if survives == cluster.No || unsure && survives != cluster.Yes && failed[r.Leader.StoreID] {
+				stops.Add(r.ID)
+			}
+		})
+	}
+
+	return stops
+}
+
+// readRegions reads the Regions for the surveys, and for the stores that are silent, hang, or
+// share a machine with no more than so many replicas. It takes them from all, or, if that is nil,
+// from the list of each store.
+func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Region, error], replicas int) {
+	for _, s := range c.With(cluster.Hanging) {
+		c.Bound[s.ID] = c.countStops(storeList{s}, true)
+	}
+
+	machines := c.Misplaced()
+	for _, m := range machines {
+		for _, s := range m.Stores {
+			replicas -= s.RegionCount
+		}
+	}
+
+	for _, m := range machines {
+		if replicas > 0 {
+			c.OneMachine[m.Stores[0].ID] = c.countStops(m.Stores, false)
+		}
+	}
+
+	dead := storeList(c.With(cluster.Silent))
+	lost := c.countStops(dead, false)
+	survey := c.model(slices.Concat(c.Asked, dead.ids())...).NewSurvey()
+
+	for _, s := range dead {
+		c.on(s.ID, func(r *cluster.Region) { survey.Add(r, s.ID) })
+	}
+
+	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
+		c.read(all, ids...)
+	} else {
+		change.SideBySide(maxStreams, len(ids), func(i int) { c.read(c.pd.RegionsOfStore(ctx, ids[i]), ids[i]) })
+	}
+
+	slices.Sort(lost.Examples)
+	c.Lost, c.Dead = *lost, survey.Outlook().Holds
+}
+
+// read visits a list with the Regions of some stores. If it breaks off, what the Regions wait for
+// is in doubt only where PD has to move or replace those of these stores.
+func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.StoreID) {
+	var r cluster.Region
+	var err error
+
+	for r, err = range list {
+		if err != nil {
+			break
+		}
+
+		c.mu.Lock()
+
+		for _, p := range r.Peers {
+			if len(ids) > 1 || slices.Contains(ids, p.StoreID) {
+				for _, visit := range c.visits[p.StoreID] {
+					visit(&r)
+				}
 			}
 		}
-	})
 
-	for i, err := range errs {
-		if err != nil {
-			c.unlisted(ids[i], err)
+		c.mu.Unlock()
+	}
+
+	for _, s := range c.stores(ids...) {
+		c.failed(listOf(s), err)
+
+		if len(ids) > 1 || slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.silent(s) {
+			c.failed(FieldRegions, err)
 		}
 	}
 }
 
-// unlisted takes back the counts that need all Regions of a store. What the Regions wait for is
-// in doubt only if PD has to move or replace those of this store.
-func (c *collector) unlisted(id cluster.StoreID, err error) {
-	ev, s := c.ev, c.stores[id]
-	if slices.Contains(ev.Stores, id) || s.Leaving() || ev.silent(s) {
-		c.failed(FieldRegions, err)
-	}
-
-	delete(ev.Led, id)
-
-	for _, m := range ev.Snapshot.Misplaced() {
-		if slices.Contains(cluster.StoreIDs(m.Stores), id) {
-			delete(ev.OneMachine, m.Stores[0].ID)
-		}
-	}
-}
-
-// orTheOne returns a list of Regions, or in its place the only one that is asked about.
-func (c *collector) orTheOne(list iter.Seq2[cluster.Region, error]) iter.Seq2[cluster.Region, error] {
-	if c.opts.Region == nil {
-		return list
-	}
-
-	return func(yield func(cluster.Region, error) bool) { yield(*c.opts.Region, nil) }
-}
-
-func (c *collector) visit(r *cluster.Region, store cluster.StoreID) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	for _, visit := range c.visits[store] {
-		visit(r)
-	}
-}
+// listOf is the reading of the Regions of one store.
+func listOf(s *cluster.Store) cluster.Field { return cluster.Field("regions/store/" + s.ID.String()) }
 
 // transient are states that a Region on the move passes through. It was read after the
 // operators, so its own may have been created in between.
 var transient = []placement.Reason{
-	placement.NoLeader, placement.NoMajority, placement.UnknownStore, placement.JointState, placement.OtherPeer,
-	placement.NoTarget,
+	placement.NoLeader, placement.NoMajority, placement.UnknownStore,
+	placement.JointState, placement.OtherPeer, placement.NoTarget,
 }
 
-// conclude takes the sum of a survey into the evidence, and looks once more at some of the Regions
-// in a transient state. Where all of these have moved on, the others are taken to have done so too.
-func (c *collector) conclude(ctx context.Context, ev *Evidence, survey *placement.Survey) {
-	ev.Outlook = new(survey.Outlook())
-	if len(holdList(ev.Outlook.Holds).because(transient...)) == 0 {
+// conclude sums up a survey, and looks once more at some of the Regions in a transient state.
+// Where all of these have moved on, the others are taken to have done so too.
+func (c *collector) conclude(ctx context.Context, q *Subjects) {
+	q.Outlook = new(q.survey.Outlook())
+
+	for i, s := range c.stores(q.Asked...) {
+		sum := &q.Summaries[i]
+		sum.ID, sum.Address, sum.Engine, sum.State = s.ID, s.Address, s.Engine(), s.StateName
+
+		if !c.wasRead(FieldRegions) {
+			sum.Regions, sum.Leaders, sum.SizeMiB = s.RegionCount, s.LeaderCount, s.RegionSizeMiB
+		}
+
+		if c.Has(s, cluster.Silent) {
+			sum.Silent, _ = s.HeartbeatAge(c.ReadAt)
+		}
+	}
+
+	if holdList(q.Outlook.Holds).because(transient...) == nil {
 		return
 	}
 
@@ -318,11 +633,11 @@ func (c *collector) conclude(ctx context.Context, ev *Evidence, survey *placemen
 		return // what was found stands
 	}
 
-	ev.Running = running
-	model := ev.model(ev.Stores...)
+	c.Running = running
+	model := c.model(q.Asked...)
 
-	for i := range ev.Outlook.Holds {
-		h := &ev.Outlook.Holds[i]
+	for i := range q.Outlook.Holds {
+		h := &q.Outlook.Holds[i]
 		if !slices.Contains(transient, h.Reason) {
 			continue
 		}
@@ -332,90 +647,78 @@ func (c *collector) conclude(ctx context.Context, ev *Evidence, survey *placemen
 			return err != nil || ok && model.Judge(&r, h.Store).Reason == h.Reason
 		})
 
-		switch {
-		case len(stay) == 0:
-			h.Reason, h.Filter, h.Targets, h.Missing = placement.Moving, "", nil, 0
-		case h.Regions.Count == len(h.Regions.Examples):
-			h.Regions = cluster.RegionCount{Count: len(stay), Examples: stay}
-		default:
+		if stay == nil {
+			*h = placement.Hold{Store: h.Store, Reason: placement.Moving, Regions: h.Regions, MiB: h.MiB}
+		} else {
+			h.Regions.Count -= len(h.Regions.Examples) - len(stay)
 			h.Regions.Examples = stay
 		}
 	}
 }
 
 const (
-	// anyList is the number of regions of which PD can write a list at any time.
+	// anyList is the number of Regions of which PD can write a list at any time.
 	anyList = 50_000
-	// shortList is how many of more regions may lack a replica for their list to be asked for.
+	// shortList is how many of more Regions may lack a replica for their list to be asked for.
 	shortList = 10_000
 )
 
-// longLacking reports whether the list of regions that lack replicas can be long, as after the
-// replicas of a big cluster were raised: PD makes such a list in its memory, as a whole.
-func (c *collector) longLacking() bool {
-	stats, replication := c.ev.RegionStats, c.ev.Snapshot.Replication
-	if stats == nil || replication == nil || stats.Regions <= anyList {
-		return false
-	}
+// readLacking judges the Regions that have too few replicas. It does not ask for their list if
+// that can be long, as after the replicas of a big cluster were raised: PD makes it in its memory,
+// as a whole.
+func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
+	if c.Region == 0 && c.Replication != nil && c.Stats.Regions > anyList {
+		missing := c.Stats.Regions * c.Replication.MaxReplicas
 
-	missing := stats.Regions * replication.MaxReplicas
-	for id, peers := range stats.PeerCount {
-		if s := c.stores[id]; s == nil || s.Engine() == cluster.TiKV {
-			missing -= peers
+		for id, peers := range c.Stats.PeerCount {
+			if s := c.byID[id]; s == nil || s.Engine() == cluster.TiKV {
+				missing -= peers
+			}
+		}
+
+		if missing <= 0 || missing > shortList { // TiFlash can lack any number
+			c.Absent[fieldLacking] = "PD would have to list too many Regions"
 		}
 	}
 
-	return missing <= 0 || missing > shortList
-}
-
-// readLacking judges the Regions that have too few replicas.
-func (c *collector) readLacking(ctx context.Context) {
-	if c.opts.Region == nil && c.longLacking() {
-		c.ev.Absent[FieldLacking] = "PD would have to list too many Regions"
-	}
-
-	if c.ev.Absent[FieldLacking] != "" {
+	if c.Absent[fieldLacking] != "" {
 		return
 	}
 
-	survey := c.ev.model().NewSurvey()
-	for r, err := range c.orTheOne(c.pd.LackingPeers(ctx)) {
-		if c.failed(FieldLacking, err) {
+	survey := c.today.NewSurvey()
+	for r, err := range list {
+		if c.failed(fieldLacking, err) {
 			return
 		}
 
 		survey.AddLacking(&r)
 	}
 
-	c.ev.Lacking = survey.Outlook().Holds
+	c.Lacking = survey.Outlook().Holds
 }
 
 // readFree finds a Region for each of a few stores that could take one now, where PD moves none.
 func (c *collector) readFree(ctx context.Context) {
-	ev := c.ev
-	if slices.ContainsFunc(ev.Running, ev.movesOff) {
+	if slices.ContainsFunc(c.Running, c.movesOff) {
 		return
 	}
 
-	untaken := func(id cluster.StoreID) bool {
-		return !slices.ContainsFunc(ev.Free, func(m Move) bool { return m.To == id })
-	}
+	taken := map[cluster.StoreID]bool{}
 
-	leaving := cluster.StoresThat(ev.Snapshot.Stores, (*cluster.Store).Leaving)
-	for _, h := range holdList(ev.Outlook.Holds).because(placement.Waiting).on(leaving...) {
+	for _, h := range holdList(c.Outlook.Holds).because(placement.Waiting).on(Leaving(c.Snapshot)...) {
 		for _, id := range h.Regions.Examples {
 			r, _, err := c.pd.Region(ctx, id)
 			if err != nil {
 				return
 			}
 
-			fate := c.today().Judge(&r, h.Store)
+			fate := c.today.Judge(&r, h.Store)
 			if fate.Reason != placement.Waiting || fate.Place == nil {
 				continue
 			}
 
-			if to := filter(fate.Place.Stores(), untaken); len(to) > 0 {
-				ev.Free = append(ev.Free, Move{id, h.Store, to[0]})
+			if to := filter(fate.Place.Stores(), func(id cluster.StoreID) bool { return !taken[id] }); to != nil {
+				c.Free, taken[to[0]] = append(c.Free, Move{id, h.Store, to[0]}), true
 			}
 		}
 	}
@@ -424,10 +727,8 @@ func (c *collector) readFree(ctx context.Context) {
 // readWaits looks at the Regions of the oldest operators: only they show who has to act next.
 func (c *collector) readWaits(ctx context.Context) {
 	const most = 200 // PD runs fewer at once
-	old := filter(c.ev.Running, func(op cluster.Operator) bool {
-		return len(op.Steps) > 0 && c.ev.runsFor(op, longStep)
-	})
 
+	old := filter(c.Running, func(op cluster.Operator) bool { return len(op.Steps) > 0 && c.age(op) >= longStep })
 	slices.SortFunc(old, func(a, b cluster.Operator) int { return a.StartedAt.Compare(b.StartedAt) })
 
 	for _, op := range old[:min(len(old), most)] {
@@ -437,20 +738,20 @@ func (c *collector) readWaits(ctx context.Context) {
 		}
 
 		if ok {
-			c.ev.Waits = append(c.ev.Waits, waitOf(op, &r, c.ev.Snapshot.ReadAt))
+			c.Waits = append(c.Waits, c.waitOf(op, &r))
 		}
 	}
 }
 
-// secondLook is how long ebb looks where nothing else tells whether Regions leave.
-const secondLook = 3 * time.Second
-
 // readLater reads the stores again after a while. Where that fails, the first reading has to do.
 func (c *collector) readLater(ctx context.Context) {
 	after := c.opts.For
-	if after <= 0 && !c.opts.Before && c.opts.Region == nil && c.opts.Sleep != nil {
-		for id, t := range newInquiry(c.ev).tracks {
-			if !t.Tells() && c.stores[id].RegionCount > 0 {
+
+	if after <= 0 && !c.opts.Before && c.Region == 0 && c.opts.Sleep != nil {
+		tracks, _ := c.follow()
+
+		for id, t := range tracks {
+			if !t.tells() && c.byID[id].RegionCount > 0 {
 				after = secondLook
 			}
 		}
@@ -462,8 +763,8 @@ func (c *collector) readLater(ctx context.Context) {
 
 	stores, _, _ := c.pd.Stores(ctx)
 
-	c.ev.Later = Reading{After: after, Regions: make(map[cluster.StoreID]int)}
+	c.Later = map[cluster.StoreID]Count{}
 	for _, s := range stores {
-		c.ev.Later.Regions[s.ID] = s.RegionCount
+		c.Later[s.ID] = Count{c.ReadAt.Add(after), s.RegionCount}
 	}
 }

@@ -71,8 +71,11 @@ func TestLongListIsNotAskedFor(t *testing.T) {
 		{"the replicas of all were raised", million, 2 * million, true},
 	} {
 		c := newCollector(nil, healthy(5, 0).snap, CollectOptions{})
-		c.ev.RegionStats = &cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}
-		if got := c.longLacking(); got != tt.long {
+		c.Stats = cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}
+		c.today = c.model()
+		c.readLacking(healthy(5, 0).LackingPeers(t.Context()))
+
+		if got := c.Absent[fieldLacking] != ""; got != tt.long {
 			t.Errorf("%s: long %t, want %t", tt.name, got, tt.long)
 		}
 	}

@@ -1,110 +1,71 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/cluster"
-	"ebb/internal/finding"
 	"ebb/internal/placement"
 )
 
 // conditions are what can be wrong with a store, whether or not Regions wait for it. Those for
-// which PD passes a store over are at the targetGate: silent, full and busy.
-var conditions = []Cause{
-	{
-		ID:    "D36",
-		Name:  "removed-store-back",
-		Title: "A store that was removed is back with its old data",
-		harm:  writesLost,
-		find:  returnedStores,
-	},
-	{
-		ID:    "D22",
-		Name:  "early-tombstone",
-		Title: "A store is Tombstone while Regions still have peers on it",
-		Needs: readings{FieldRegionStats},
-		harm:  copyAtRisk,
-		find:  earlyTombstones,
-	},
-	{
-		ID:    "D06",
-		Name:  "forced-too-early",
-		Title: "A store was removed by force while Regions still needed it",
-		Needs: readings{FieldRegions},
-		harm:  storeNeeded,
-		find:  forcedStores,
-	},
-	{
-		ID:    "D38",
-		Name:  "hanging-disk",
-		Title: "The disk of a store hangs",
-		harm:  storeNeeded,
-		find:  hangingStores,
-	},
-	{
-		ID:    "D23",
-		Name:  "process-state",
-		Title: "A store does not start, or hangs",
-		find:  ailingStores,
-	},
-	{
-		ID:        "D24",
-		Name:      "not-in-topology",
-		Title:     "PD has a store that the topology does not have",
-		certainty: finding.Likely,
-		find:      notInTopology,
-	},
-	{
-		ID:    "D35",
-		Name:  "invalid-address",
-		Title: "A store has an address that is not host:port",
-		find:  invalidAddresses,
-	},
-	{
-		ID:    "D37",
-		Name:  "cut-off-store",
-		Title: "The other stores do not reach a store",
-		Needs: readings{cluster.FieldPDVersion},
-		find:  cutOffStores,
-	},
-	{
-		ID:    "D40",
-		Name:  "one-machine",
-		Title: "PD takes one machine for several",
-		Needs: placementNeeds,
-		find:  oneMachine,
-	},
-	{
-		ID:    "D08",
-		Name:  "not-pruned",
-		Title: "A Tombstone store is not pruned yet",
-		find:  notPruned,
-	},
-	{
-		ID:    "D15",
-		Name:  "leaders-on-leaving",
-		Title: "A store being scaled in still has many leaders",
-		Needs: readings{cluster.FieldEvictLeader},
-		find:  leadersOnLeaving,
-	},
+// which PD passes a store over are asked at the targetGate: silent, full and busy.
+var conditions = gate{causes: []Cause{
+	{"D36", "removed-store-back", "A store that was removed is back with its old data", returnedStores},
+	{"D22", "early-tombstone", "A store is Tombstone while Regions still have peers on it", earlyTombstones},
+	{"D06", "forced-too-early", "A store was removed by force while Regions still needed it", forcedStores},
+	{"D38", "hanging-disk", "The disk of a store hangs", hangingStores},
+	{"D23", "process-state", "A store does not start, or hangs", ailingStores},
+	{"D24", "not-in-topology", "PD has a store that the topology does not have", notInTopology},
+	{"D35", "invalid-address", "A store has an address that is not host:port", invalidAddresses},
+	{"D37", "cut-off-store", "The other stores do not reach a store", cutOffStores},
+	{"D40", "one-machine", "PD takes one machine for several", oneMachine},
+	{"D08", "not-pruned", "A Tombstone store is not pruned yet", notPruned},
+	{"D15", "leaders-on-leaving", "A store being scaled in still has many leaders", leadersOnLeaving},
+}}
+
+// heartbeat returns the state of a store, how long it has been silent, and why its host could not
+// tell more.
+func (d *inquiry) heartbeat(s *cluster.Store) string {
+	text := "is " + s.StateName + ", no heartbeat yet"
+	if age, ok := s.HeartbeatAge(d.ReadAt); ok {
+		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
+	}
+
+	if err := d.Hosts[s.ID].Err; err != "" {
+		text += "; ssh: " + err
+	}
+
+	return text
 }
 
-type readings = []cluster.Field
+// load returns what PD shows of a store that is slow or busy.
+func (d *inquiry) load(s *cluster.Store) string {
+	text := "reports " + cmp.Or(strings.Join(d.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
+	if s.WriteLatency != nil && s.SlowScore > 1 {
+		text += fmt.Sprintf(", a write takes %d ms", s.WriteLatency.Milliseconds())
+	}
+
+	return text
+}
+
+func space(s *cluster.Store) string {
+	return "has " + cluster.FormatBytes(s.Available.Bytes) + " available of " + cluster.FormatBytes(s.Capacity.Bytes)
+}
 
 // invalidAddresses finds addresses that can be an attack on the programs that read them: PD takes
 // any text from a store that registers.
 func invalidAddresses(d *inquiry) {
-	for _, s := range d.all {
-		if s.InvalidAddress != "" {
-			d.problem("PD has an address of %s that is not host:port; ebb does not use it", s).on(s).
-				why("stores: %s", s.InvalidAddress).
-				do("find out which process registered the store, and who can reach PD: " + d.ebb("display"))
-		}
-	}
+	address := func(s *cluster.Store) string { return s.InvalidAddress }
+	invalid := d.all.that(func(s *cluster.Store) bool { return address(s) != "" })
+
+	d.ofStores(problem, invalid, address, "PD has an address of %s that is not host:port; ebb does not use it").
+		do("find out which process registered the store, and who can reach PD: " + d.ebb("display"))
 }
 
 // returnedStores finds old TiKVs that have joined again, after PD dropped their Tombstone record.
@@ -112,9 +73,8 @@ func invalidAddresses(d *inquiry) {
 func returnedStores(d *inquiry) {
 	for _, s := range d.all {
 		if leaders, back := d.Returned[s.ID]; back {
-			d.problem("%s", Returned(s, leaders)).on(s).
-				why("stores: %s, started %s; it reports that it leads %s", s.StateName,
-					s.StartTime.UTC().Format(time.RFC3339), regions(leaders)).
+			d.say(problem, "%s", Returned(s, leaders)).on(storeList{s}, d.heartbeat).
+				why("status port: it leads %s", regions(leaders)).
 				do(TakeOut(s, leaders, d.flags()))
 		}
 	}
@@ -133,24 +93,28 @@ func Returned(s *cluster.Store, leaders int) string {
 // TakeOut returns the command for a removed store that is back. One that leads Regions beside the
 // real leaders has to stop at once. From another one PD moves the Regions that it placed there.
 func TakeOut(s *cluster.Store, leaders int, flags string) string {
+	verb := "fence"
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
-		return fmt.Sprintf("ebb scale-in %s -N %d", flags, s.ID)
+		verb = "scale-in"
 	}
 
-	return fmt.Sprintf("ebb fence %s -N %d", flags, s.ID)
+	return fmt.Sprintf("ebb %s %s -N %d", verb, flags, s.ID)
 }
 
 // earlyTombstones finds Tombstone stores with peers. PD 9.0 and later decide by size, which is 0
 // after a restart.
 func earlyTombstones(d *inquiry) {
-	for _, s := range d.all.that((*cluster.Store).Gone) {
-		peers := d.stats.PeerCount[s.ID]
-		if peers == 0 {
+	d.need(fieldStats)
+
+	for _, s := range d.all {
+		peers := d.Stats.PeerCount[s.ID]
+		if !s.Gone() || peers == 0 {
 			continue
 		}
 
 		early := d.EarlyTombstones[s.ID]
-		early.Recovered = slices.Contains(d.snap.Recovered, s.ID)
+		early.Recovered = slices.Contains(d.Recovered, s.ID)
+
 		advice := early.Advice()
 		if early.Regions == 0 && !early.Recovered { // they were not read, so any can need the store
 			advice = cluster.KeepProcess
@@ -158,44 +122,39 @@ func earlyTombstones(d *inquiry) {
 
 		early.Regions = max(early.Regions, peers)
 
-		f := d.problem("%s", early.Sentence(s)).on(s).about(early.Needed).
+		f := d.say(problem, "%s", early.Sentence(s)).
 			why("stats/region: store_peer_count of store %d is %d", s.ID, peers).
 			do(advice).
-			risk("a process that was stopped cannot start again, since PD refuses a Tombstone store; its data can be the last copy")
+			risk("PD refuses a Tombstone store that starts again; its data can be the last copy")
 
-		if d.isSubject(s.ID) {
+		f.Stores, f.Regions = []cluster.StoreID{s.ID}, early.Needed.Examples
+
+		if slices.Contains(d.subjects, s) {
 			f.Blocked = peers
 		}
 	}
 }
 
-const dryRunIsSafe = "the dry run changes nothing; it says which Regions lose data"
-
 // forcedStores finds stores that were deleted by force, which skips PD's checks.
 func forcedStores(d *inquiry) {
+	d.need(FieldRegions)
+
 	for _, s := range d.subjects {
-		if !s.PhysicallyDestroyed || s.Gone() {
-			continue
-		}
+		needy := d.holds.on(s.ID).regions(placement.NoLeader, placement.NoMajority)
 
-		needy := d.held(placement.NoLeader, placement.NoMajority).on(s).regions()
-
-		var f *draft
 		switch {
-		case !d.silent(s):
-			f = d.problem("%s was deleted by force but still sends heartbeats", s).
+		case !s.PhysicallyDestroyed || s.Gone():
+		case d.silent(s):
+			d.ofRegions(problem, needy,
+				"%[2]s was deleted by force, which cannot be undone, and %[1]s {needs|need} its data", s).
+				on(storeList{s}, d.heartbeat).
+				do("start "+s.String(), "if its data is lost for good: "+d.ebb("force-remove", s)+" --dry-run")
+		default:
+			d.ofStores(problem, storeList{s}, d.heartbeat, "%s was deleted by force but still sends heartbeats").
+				blocks(needy.Count).
 				do("keep it running until its Regions have left: " + d.ebb("watch", s)).
 				risk("stopping it now turns its Regions into lost copies")
-		case needy.Count > 0:
-			f = d.problem("%s was deleted by force, which cannot be undone, and %s its data", s,
-				cluster.Agree(needy.Count, "Region", "needs", "need")).
-				do("start "+s.String(), "if its data is lost for good: "+d.ebb("force-remove --dry-run", s)).
-				risk(dryRunIsSafe)
-		default:
-			continue
 		}
-
-		f.on(s).holds(needy).why("stores: physically_destroyed is true; it %s", d.heartbeat(s))
 	}
 }
 
@@ -203,31 +162,26 @@ func forcedStores(d *inquiry) {
 // needs the disk too. The other replicas elect leaders once the process has ended.
 func hangingStores(d *inquiry) {
 	for _, s := range d.having(cluster.Hanging, d.all) {
-		f := d.problem("%s does not write: its disk hangs", s).on(s).why("stores: %s", slowness(s))
-		f.Blocked = len(filter(d.Waits, func(w Wait) bool { return w.Store == s.ID && d.keeps(w) }))
+		f := d.ofStores(problem, storeList{s}, d.load, "%s does not write: its disk hangs").
+			blocks(len(filter(d.Waits, func(w Wait) bool { return w.Store == s.ID && w.Subject })))
 
-		led := d.Led[s.ID]
-		counted := led != nil
-		if !counted {
-			led = &Led{Regions: s.LeaderCount}
+		if s.LeaderCount > 0 {
+			f.Summary += ", and clients wait for " + regions(s.LeaderCount)
 		}
 
-		if led.Regions > 0 {
-			f.Summary += ", and clients wait for " + regions(led.Regions)
+		bound := d.Bound[s.ID]
+		if bound != nil && bound.Count > 0 {
+			f.why("regions: no majority without this store has Region %s", bound)
 		}
 
-		if led.Bound.Count > 0 {
-			f.about(led.Bound).why("%s no majority without this store", regionsHave(led.Bound.Count))
-		}
-
-		if !counted || led.Regions == 0 || led.Bound.Count > 0 {
+		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 || !d.wasRead(listOf(s)) {
 			f.do("check the disk of " + s.String())
 			continue
 		}
 
 		f.why("all of its Regions have a majority without this store, and elect another leader when its process ends")
 
-		if d.inTopology(s) {
+		if d.listed(s) != nil {
 			f.do(d.ebb("fence", s))
 		} else { // ebb cannot log in
 			f.do("on " + hostOf(s) + ": end the process of the store with kill -9")
@@ -235,38 +189,219 @@ func hangingStores(d *inquiry) {
 	}
 }
 
-// slowness returns what PD shows of a slow store.
-func slowness(s *cluster.Store) string {
-	text := fmt.Sprintf("slow_score %d", s.SlowScore)
-	if s.WriteLatency != nil {
-		text += fmt.Sprintf(", a write takes %d ms", s.WriteLatency.Milliseconds())
-	}
-
-	return text
-}
-
 func hostOf(s *cluster.Store) string {
 	host, _, _ := net.SplitHostPort(s.Address)
 	return host
 }
 
+// ailingStores finds the stores whose hosts know why they are silent.
+func ailingStores(d *inquiry) {
+	if len(d.Hosts) == 0 {
+		d.skip("PD receives heartbeats from every store")
+		return
+	}
+
+	// Where some Regions could not be judged, a dead store can have the last copy of them.
+	unclear := d.Dead.because(placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown)
+	allSurvive := unclear == nil && d.wasRead(FieldRegions, FieldRegionGaps, fieldStatus) && d.Absent[fieldStatus] == ""
+
+	for _, told := range Silent(d.Hosts, d.flags()) {
+		stores, first := d.stores(told.Stores...), told.Stores[0]
+
+		f := d.say(problem, "%s", told.Summary).risk(told.Danger)
+		f.Evidence, f.Next = told.Evidence, told.Next
+		f.on(stores, d.heartbeat)
+
+		switch up := stores.that(isUp); {
+		case d.UnsafeRecovery != "" && (len(d.Recovered) == 0 || slices.Contains(d.Recovered, first)):
+			f.Next = "keep it off: an unsafe recovery is removing dead stores"
+		case d.UnsafeRecovery != "" || d.outage():
+		case up == nil:
+			f.Result, f.Summary, f.Next = note, f.Summary+needNotStart, ""
+		case allSurvive && findError(d.Hosts[first].LastError).cause == damaged:
+			f.why("every Region has a live majority without it, so its data is not needed").
+				do(d.takeOut(stores) + " --prune").
+				risk("")
+		default:
+			f.why("%s", d.replacing(up))
+		}
+	}
+}
+
+const needNotStart = "; PD copies its Regions from their other replicas, so it need not be started"
+
+// outage reports whether some Regions cannot be used.
+func (d *inquiry) outage() bool {
+	return d.Lost.Count > 0 || d.holds.because(placement.NoLeader, placement.NoMajority) != nil
+}
+
+// silentStores finds the Regions that wait for a silent store, and then the silent stores that
+// nothing else speaks of.
+func silentStores(d *inquiry) {
+	placeless(d)
+
+	if d.UnsafeRecovery != "" {
+		return // to start one can be wrong now
+	}
+
+	untold := d.unnamed(d.all).that(func(s *cluster.Store) bool { return d.silent(s) && d.cureOf(s) == "" })
+	staying := untold.that(isUp).without(d.subjects)
+
+	if dead := d.having(cluster.Silent, staying); dead != nil {
+		d.ofStores(warning, dead, d.heartbeat, "%s {sends|send} no heartbeats; %s", d.replacing(dead)).
+			do("start "+dead.String(), "if the host is permanently lost: "+d.takeOut(dead[:1]))
+	}
+
+	d.ofStores(warning, d.having(cluster.Unheard, staying), d.heartbeat,
+		"this PD leader has received no heartbeat yet from %s").
+		do("look again in half a minute; if that lasts, look at the log of the store")
+
+	leaving := untold.that(func(s *cluster.Store) bool {
+		return s.Leaving() && !s.PhysicallyDestroyed && d.holds.on(s.ID) != nil
+	})
+
+	d.ofStores(note, leaving, d.heartbeat, "%s {sends|send} no heartbeats"+needNotStart)
+}
+
+// replacing says whether PD can place the replicas of dead stores elsewhere, and when.
+func (d *inquiry) replacing(dead storeList) string {
+	holds := d.Dead.on(dead.ids()...)
+	all, stuck := holds.regions().Count, holds.because(placement.NoTarget)
+	replicas := cluster.Plural(all, "replica")
+
+	age, _ := dead[0].HeartbeatAge(d.ReadAt)
+	wait := d.schedule.MaxStoreDownTime - age
+
+	switch stopped := d.Stopped(); {
+	case !d.wasRead(targetNeeds...) || d.Outlook == nil || d.Region != 0:
+		return "its replicas are down"
+	case all == 0:
+		return "no Region has a replica there"
+	case stopped != "":
+		return "PD does not replace its " + replicas + ": " + stopped
+	case stuck != nil:
+		return fmt.Sprintf("PD cannot replace %d of its %s: %s", stuck.regions().Count, replicas, d.missing(stuck))
+	case wait <= 0:
+		return "PD is replacing its " + replicas
+	}
+
+	return fmt.Sprintf("PD replaces its %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
+}
+
+// cureOf returns what the host of a silent store calls for, "" if it did not tell.
+func (d *inquiry) cureOf(s *cluster.Store) string {
+	for _, told := range Silent(map[cluster.StoreID]Host{s.ID: d.Hosts[s.ID]}, d.flags()) {
+		return told.Hint()
+	}
+
+	return ""
+}
+
+// revive returns the ways to bring silent stores back, the soonest first.
+func (d *inquiry) revive(stores storeList) (ways []string) {
+	var untold storeList
+
+	for _, s := range stores {
+		if cure := d.cureOf(s); cure == "" {
+			untold = append(untold, s)
+		} else if len(ways) < cluster.MaxExamples {
+			ways = append(ways, fmt.Sprintf("store %d: %s", s.ID, cure))
+		}
+	}
+
+	if d.having(cluster.Silent, untold) != nil {
+		ways = append(ways, "start "+untold.String())
+	} else if untold != nil {
+		ways = append(ways, "wait for the first heartbeat of "+untold.String())
+	}
+
+	slices.SortStableFunc(ways, sooner)
+
+	return ways
+}
+
+// takeOut returns the command that takes stores out. PD refuses it where fewer stores than
+// replicas would be Up, and counts dead ones among these (ErrStoresNotEnough, 4.0 to master).
+func (d *inquiry) takeOut(stores storeList) string {
+	command := d.ebb("scale-in", stores...)
+	if len(d.staying.of(cluster.TiKV).without(stores)) < d.replication.MaxReplicas {
+		return "add a TiKV store, then: " + command
+	}
+
+	return command
+}
+
+// fullStores finds the Regions that wait for a full store, data that does not fit, and stores that
+// fill up.
+func fullStores(d *inquiry) {
+	placeless(d)
+	d.room()
+
+	full := d.unnamed(d.having(cluster.Full, d.staying))
+
+	used := 0.0
+	for _, s := range full {
+		used = max(used, 100*s.DiskUsed(0))
+	}
+
+	if full != nil {
+		d.ofStores(warning, full, space,
+			"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
+			used, full[0].Engine().Name()).
+			do("free space on "+full.String(), addStores(1, full[0].Engine())+": PD then moves Regions there")
+	}
+}
+
+// busyStores finds the Regions that wait for a busy store, and stores that PD spares. It takes all
+// leaders from one that was slow, until its score is 1 again (evict-slow-store-scheduler, 5.2 and
+// later).
+func busyStores(d *inquiry) {
+	placeless(d)
+
+	anyLeads := slices.ContainsFunc(d.staying, func(s *cluster.Store) bool { return s.LeaderCount > 0 })
+
+	for _, s := range d.able(cluster.Lead, d.staying.of(cluster.TiKV)) {
+		switch {
+		case s.SlowScore <= 1 || s.LeaderCount > 0 || !anyLeads:
+		case s.WriteLatency != nil && *s.WriteLatency >= cluster.SlowLatency:
+			d.ofStores(warning, storeList{s}, d.load, "PD gives %s no leaders because it is slow").
+				do("check disk and CPU of " + s.String())
+		default:
+			d.ofStores(note, storeList{s}, d.load, "PD gives %s no leaders because it was slow").
+				do("wait until slow_score is 1, about 5 minutes after the last slow write")
+		}
+	}
+
+	if d.subjects != nil {
+		d.ofStores(note, d.unnamed(d.having(cluster.Busy, d.staying)), d.load,
+			"%s {is|are} busy, so PD sends no Regions there")
+	}
+}
+
 // cutOffStores finds stores that PD takes for well, though they are in no majority.
 func cutOffStores(d *inquiry) {
-	if d.snap.PDVersion != "" && !d.release.ReportsNetwork() {
-		d.skip("PD " + d.snap.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
+	if d.need(cluster.FieldPDVersion) && !d.release.ReportsNetwork() {
+		d.skip("PD " + d.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
 	}
 
 	for _, s := range d.having(cluster.CutOff, d.all) {
-		witnesses := d.all.that(func(o *cluster.Store) bool { return o.Live(d.now) && o.NetworkSlowScore[s.ID] > 1 })
-		d.problem("%s sends heartbeats to PD, but the other stores do not reach it: its replicas do not count", s).on(s).
-			why("stores: network_slow_score for store %d is high on %s", s.ID, witnesses).
+		d.ofStores(problem, storeList{s}, d.heartbeat,
+			"%s sends heartbeats to PD, but the other stores do not reach it: its replicas do not count").
+			why("stores: network_slow_score between it and most other stores is 100").
 			do("check the network between " + s.String() + " and the other TiKV stores").
 			risk("until then, another store that stops can take the majority from its Regions")
 	}
 }
 
-func (d *inquiry) inTopology(s *cluster.Store) bool {
-	return slices.ContainsFunc(d.Nodes, func(n Node) bool { return n.StoreID == s.ID })
+// listed returns a store as the topology has it, or nil.
+func (d *inquiry) listed(s *cluster.Store) *Listed {
+	for i := range d.Nodes {
+		if d.Nodes[i].StoreID == s.ID {
+			return &d.Nodes[i]
+		}
+	}
+
+	return nil
 }
 
 const noTopology = "no topology was given"
@@ -278,36 +413,27 @@ func notInTopology(d *inquiry) {
 		return
 	}
 
-	extra := d.all.that(func(s *cluster.Store) bool { return !s.Gone() && !d.inTopology(s) })
-	removed := d.having(cluster.Silent, extra.that(isUp).without(d.subjects...))
-	if len(removed) > 0 {
-		d.problem("%s %s removed without PD: not in the topology, and PD still waits for heartbeats", removed,
-			removed.verb("was", "were")).
-			on(removed...).whyEach(removed, d.heartbeat).do(d.takeOut(removed...))
-	}
+	extra := d.all.that(func(s *cluster.Store) bool { return !s.Gone() && d.listed(s) == nil })
+	removed := d.having(cluster.Silent, extra.that(isUp).without(d.subjects))
 
-	if extra = extra.without(removed...); len(extra) == 0 {
+	d.ofStores(problem, removed, d.heartbeat,
+		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
+		do(d.takeOut(removed))
+
+	if extra = extra.without(removed); extra == nil {
 		return
 	}
 
-	host, port, _ := net.SplitHostPort(extra[0].Address)
 	way := d.ebb("scale-in", extra...)
 
-	if unmatched := filter(d.Nodes, func(n Node) bool { return n.StoreID == 0 }); len(unmatched) > 0 {
-		// An older file, or a machine with a new address: the store is in use.
+	// An older file, or a machine with a new address: the store is in use.
+	if n := d.listed(new(cluster.Store)); n != nil {
 		way = fmt.Sprintf(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
-			unmatched[0].ID, host)
+			n.Address, hostOf(extra[0]))
 	}
 
-	portKey := "port"
-	if extra[0].Engine() == cluster.TiFlash {
-		portKey = "flash_service_port"
-	}
-
-	keep := fmt.Sprintf(`to keep it, add "- {host: %s, %s: %s}" and its directories to %s_servers in tiup's meta.yaml; no tiup command does that`,
-		host, portKey, port, extra[0].Engine())
-
-	d.note("%s not in the topology", extra.are()).on(extra...).whyEach(extra, d.heartbeat).do(way, keep)
+	d.ofStores(note, extra, d.heartbeat, "%s {is|are} not in the topology").
+		do(way, "to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
 }
 
 // notPruned compares PD with the marks of tiup, which cleans up only what it has marked itself.
@@ -318,56 +444,152 @@ func notPruned(d *inquiry) {
 	}
 
 	var tombstones, back, unmarked storeList
-	for _, n := range d.Nodes {
-		switch s := d.snap.Store(n.StoreID); {
-		case s == nil:
+
+	for _, s := range d.unnamed(d.all) {
+		switch n := d.listed(s); {
+		case n == nil:
 		case s.Gone():
 			tombstones = append(tombstones, s)
-		case isUp(s) && n.Offline && !d.isSubject(s.ID):
+		case n.Offline && slices.Contains(d.staying, s):
 			back = append(back, s)
-		case s.Leaving() && !n.Offline:
+		case !n.Offline && s.Leaving():
 			unmarked = append(unmarked, s)
 		}
 	}
 
-	if tombstones = d.unnamed(tombstones); len(tombstones) > 0 {
-		d.note("%s Tombstone and can be pruned", tombstones.are()).on(tombstones...).
-			why("stores: Tombstone").
-			do(d.ebb("prune", tombstones...))
-	}
+	d.ofStores(note, tombstones, d.heartbeat, "%s {is|are} Tombstone and can be pruned").
+		do(d.ebb("prune", tombstones...))
 
-	if back = d.unnamed(back); len(back) > 0 {
-		d.warning("%s Up again, though the topology says that a scale-in has begun", back.are()).on(back...).
-			why("stores: Up; topology: offline: true").
-			do("take it out again: "+d.ebb("scale-in", back...), "keep it: "+d.ebb("cancel-offline", back...))
-	}
+	d.ofStores(warning, back, d.heartbeat, "%s {is|are} Up again, though the topology says that a scale-in has begun").
+		do("take it out again: "+d.ebb("scale-in", back...), "keep it: "+d.ebb("cancel-offline", back...))
 
-	if len(unmarked) > 0 {
-		d.note("the topology does not mark %s as offline, so tiup cluster prune will skip them", unmarked).on(unmarked...).
-			why("stores: Offline; topology: no offline: true").
-			do("when Tombstone: " + d.ebb("prune", unmarked...))
-	}
+	d.ofStores(note, unmarked, d.heartbeat,
+		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
+		do("when Tombstone: " + d.ebb("prune", unmarked...))
 }
 
 // leadersOnLeaving finds stores that have to send much data: the leader makes the snapshots.
 func leadersOnLeaving(d *inquiry) {
 	const many = 20
-	for _, s := range d.able(cluster.Lead, d.subjects) {
-		t := d.tallyOf(s)
-		var f *draft
-		switch {
-		case t.Leaders > 0 && d.snap.Has(s, cluster.Busy):
-			f = d.warning("%s is overloaded (%s), and moving its Regions adds to that", s,
-				strings.Join(d.snap.Load(s), ", ")).
-				do("move its leaders away at once: " + d.ebb("scale-in --evict-leader", s)).
+
+	d.need(cluster.FieldEvictLeader)
+
+	for _, sum := range d.Summaries {
+		stores := d.able(cluster.Lead, d.stores(sum.ID))
+
+		if busy := d.having(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
+			d.ofStores(warning, busy, d.load, "%s is overloaded, and moving its Regions adds to that").
+				do("move its leaders away at once: " + d.ebb("scale-in", busy...) + " --evict-leader").
 				risk("its leaders move to the other stores at once")
-		case t.Leaders >= many && s.Leaving():
-			f = d.note("%s still leads %d of its %s and has to send their data itself", s, t.Leaders,
-				regions(t.Regions))
-		default:
+		} else if sum.Leaders >= many {
+			d.ofStores(note, stores.without(d.planned), d.heartbeat,
+				"%s still leads %d of its %s and has to send their data itself", sum.Leaders, regions(sum.Regions))
+		}
+	}
+}
+
+// oneMachine finds machines on which PD can put the majority of a Region: it keeps replicas apart
+// by labels only. All such machines are one finding, the worst one first.
+func oneMachine(d *inquiry) {
+	if !d.need(cluster.FieldReplication, cluster.FieldRules) {
+		return
+	}
+
+	var (
+		worst    cluster.Machine
+		stops    cluster.RegionCount
+		commands []string
+	)
+
+	for _, m := range d.Misplaced() {
+		count := d.OneMachine[m.Stores[0].ID]
+		counted := count != nil && !slices.ContainsFunc(m.Stores, func(s *cluster.Store) bool {
+			return !d.wasRead(listOf(s))
+		})
+
+		// PD takes a missing label as equal to every value.
+		labelled := filter(m.Stores, func(s *cluster.Store) bool { return s.Location(d.LocationLabels()) != "" })
+		harmless := counted && count.Count == 0 && len(labelled) < 2
+
+		if harmless || len(storeList(m.Stores).without(d.subjects)) < 2 {
 			continue
 		}
 
-		f.on(s).why("stores: leader_count %d, sending_snap_count %d", s.LeaderCount, s.SendingSnapCount)
+		if commands == nil {
+			worst = m
+		}
+
+		if counted && count.Count > stops.Count {
+			worst, stops = m, *count
+		}
+
+		commands = append(commands, d.relabel(m.Stores, labelled))
 	}
+
+	harm := "PD can put two replicas of a Region on " + worst.Host
+	if stops.Count > 0 {
+		harm = "if " + worst.Host + " fails, " + cluster.Agree(stops.Count, "Region", "stops", "stop")
+	}
+
+	labels := func(s *cluster.Store) string { return "has " + cmp.Or(d.labelsOf(s), "no location labels") }
+
+	f := d.ofStores(warning, worst.Stores, labels, "%[2]s: %[1]s run there, but their labels do not say so", harm).
+		do(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
+		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, so change server.labels in the topology too")
+
+	f.Regions = stops.Examples
+
+	if more := len(commands) - 1; more > 0 {
+		f.Summary += "; " + cluster.Agree(more, "more machine", "is", "are") + " like it"
+	}
+}
+
+// labelsOf returns the location labels of a store as pd-ctl takes them: before 6.3, each as two
+// words.
+func (d *inquiry) labelsOf(s *cluster.Store) string {
+	equals := "="
+	if !d.release.AtLeast(6, 3) {
+		equals = " "
+	}
+
+	var pairs []string
+	for _, key := range d.LocationLabels() {
+		pairs = append(pairs, cluster.ShellWord(key)+equals+cluster.ShellWord(s.Label(key)))
+	}
+
+	return strings.Join(pairs, " ")
+}
+
+// relabel returns how to tell PD that the stores of a machine are at one place. Of the places that
+// their labels name, it takes that in the smallest zone, so that PD keeps its choice of zones.
+func (d *inquiry) relabel(stores, labelled storeList) string {
+	keys := d.LocationLabels()
+
+	switch {
+	case len(keys) == 0:
+		return "give each TiKV a label host with the name of its machine, then: " +
+			d.pdctl("config set location-labels host")
+	case labelled == nil:
+		return "give each TiKV all location labels, and those of one machine the same: " +
+			d.pdctl("store label ID KEY=VALUE")
+	}
+
+	size := map[string]int{}
+	for _, s := range d.staying.without(stores) {
+		size[s.Label(keys[0])]++
+	}
+
+	place := d.labelsOf(slices.MinFunc(labelled, func(a, b *cluster.Store) int {
+		return size[a.Label(keys[0])] - size[b.Label(keys[0])]
+	}))
+
+	var commands []string
+
+	for _, s := range stores {
+		if d.labelsOf(s) != place {
+			commands = append(commands, d.pdctl("store label %d %s", s.ID, place))
+		}
+	}
+
+	return strings.Join(commands, " && ")
 }

@@ -98,7 +98,7 @@ var (
 	tombstone = stores(func(s *cluster.Store) { s.State = cluster.Tombstone }, 8)
 	// sharedHost puts store 2 on the machine of store 1.
 	sharedHost = stores(func(s *cluster.Store) { s.Address = "10.0.1.1:20161" }, 2)
-	hanging    = stores(func(s *cluster.Store) { s.Hangs = true }, 2)
+	hanging    = stores(func(s *cluster.Store) { s.Hangs, s.LeaderCount = true, 1 }, 2)
 )
 
 // isolated puts the stores into the zones that the letters name, and keeps replicas apart.

@@ -124,7 +124,7 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 
 	ev.Tables, ev.Hosts = make(map[int64]Table), make(map[id]Host)
 	for _, s := range f.snap.Stores {
-		ev.Nodes = append(ev.Nodes, Node{ID: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
+		ev.Nodes = append(ev.Nodes, Listed{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}
 
 	for _, add := range f.beside {

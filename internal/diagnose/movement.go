@@ -1,43 +1,52 @@
 package diagnose
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/finding"
 )
 
-// State says whether Regions leave the stores that are being scaled in.
-type State string
+// Pace says whether Regions leave the stores that are being scaled in.
+type Pace string
 
-// The states.
+// The paces.
 const (
-	// Begun: no Region has left yet, and it is too early to say more.
-	Begun State = "begun"
+	// Standing: no Region has left lately. That is a problem, whatever else is known.
+	Standing Pace = "standing-still"
+	// Moving: one has; see [Standstill].
+	Moving Pace = "moving"
 	// Unmoved: none has left while ebb looked, and nothing is known of the time before.
-	Unmoved State = "unmoved"
-	// Moving: a Region has left lately; see [Standstill].
-	Moving State = "moving"
-	// Standing: none has. That is a problem, whatever else is known.
-	Standing State = "standing-still"
+	Unmoved Pace = "unmoved"
+	// Begun: none has left yet, and it is too early to say more.
+	Begun Pace = "begun"
 	// Emptied: no Region is left, and PD will set Tombstone.
-	Emptied State = "emptied"
+	Emptied Pace = "emptied"
 )
 
-// Standstill is how long no Region may leave: PD's checkers find each Region within seconds.
-// Where the store limits let few of them leave, it is up to five times as long.
-const Standstill = time.Minute
-
-// settledAfter is how long the rate is measured until it counts: PD begins with a burst,
-// or with a pause.
-const settledAfter = 30 * time.Second
+const (
+	// Standstill is how long no Region may leave: PD's checkers find each Region within seconds.
+	// Where the store limits let few of them leave, it is up to five times as long.
+	Standstill = time.Minute
+	// settledAfter is how long the rate is measured until it counts: PD begins with a burst, or
+	// with a pause.
+	settledAfter = 30 * time.Second
+	// secondLook is how long ebb looks where nothing else tells whether Regions leave.
+	secondLook = 3 * time.Second
+	// longStep is the time in which stores that are well have done a step of an operator.
+	longStep = 30 * time.Second
+)
 
 // Movement is what moves off stores that are being scaled in. All commands say it in the same
 // words; see String.
 type Movement struct {
-	State  State             `json:"state"`
+	State  Pace              `json:"state"`
 	Stores []cluster.StoreID `json:"stores"`
 	// For is the time since a Region left last, or since the beginning.
 	For time.Duration `json:"for_ns"`
@@ -53,26 +62,31 @@ type Count struct {
 	Regions int       `json:"regions"`
 }
 
+// Past is what ebb itself knows of a scale-in: when it was begun, and earlier readings.
+type Past struct {
+	Began  time.Time `json:"began,omitzero"`
+	Counts []Count   `json:"counts,omitempty"`
+}
+
 // Track follows how the Regions leave a store. It is a value: With returns the next one.
 type Track struct {
-	counts []Count   // of the last minute, and the last one before
-	since  time.Time // when a Region left last, or the first count
-	left   bool      // a Region has left since the first count
-	late   bool      // the first count is not from the beginning of the scale-in
+	counts []Count       // of the last minute, and the last one before
+	since  time.Time     // when a Region left last, or the first count
+	moved  bool          // a Region has left since the first count
+	late   bool          // the first count is not from the beginning of the scale-in
+	ahead  time.Duration // how far the clock of new counts is ahead of that of the first
 }
 
 // With adds a count.
 func (t Track) With(at time.Time, regions int) Track {
-	n := len(t.counts)
-	switch {
-	case n == 0:
-		t.since = at
-	case regions < t.counts[n-1].Regions:
-		t.since, t.left = at, true
+	at = at.Add(-t.ahead)
+
+	if n := len(t.counts); n == 0 || regions < t.counts[n-1].Regions {
+		t.since, t.moved = at, n > 0
 	}
 
-	from := max(n-1, 0)
-	for from > 0 && t.counts[from].At.After(at.Add(-Standstill)) {
+	from := max(len(t.counts)-1, 0)
+	for from > 0 && at.Sub(t.counts[from].At) < Standstill {
 		from--
 	}
 
@@ -91,22 +105,15 @@ func (t Track) read(at time.Time, regions int) Track {
 	return t.With(at, regions)
 }
 
-// Shift is the track by another clock.
+// Shift returns the track by another clock.
 func (t Track) Shift(by time.Duration) Track {
-	t.counts = slices.Clone(t.counts)
-	for i := range t.counts {
-		t.counts[i].At = t.counts[i].At.Add(by)
-	}
-
-	t.since = t.since.Add(by)
-
+	t.ahead += by
 	return t
 }
 
-// Tells reports whether the track is long enough to say whether Regions leave.
-func (t *Track) Tells() bool {
-	n := len(t.counts)
-	return n > 0 && (t.left || !t.late || t.counts[n-1].At.Sub(t.since) >= secondLook)
+// tells reports whether the track is long enough to say whether Regions leave.
+func (t *Track) tells() bool {
+	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= secondLook
 }
 
 // Movement judges the track of a store. The store limits allow no less time than limits: most
@@ -122,12 +129,13 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 
 	// A store with few Regions loses one now and then while others lose many.
 	patience := min(max(Standstill, 5*limits/time.Duration(max(last.Regions, 1))), 5*Standstill)
+
 	switch {
 	case last.Regions == 0 && m.For < Standstill:
 		m.State = Emptied
 	case m.For >= patience:
 		m.State = Standing
-	case t.left:
+	case t.moved:
 		m.State = Moving
 	case t.late:
 		m.State = Unmoved
@@ -137,41 +145,33 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 		return m
 	}
 
-	m.Left = limits
-
 	span := last.At.Sub(first.At)
 	if gone := first.Regions - last.Regions; gone > 0 && span >= secondLook { // less is no rate
 		m.PerSecond = float64(gone) / span.Seconds()
+
 		if limits == 0 || span >= settledAfter {
-			m.Left = max(limits, time.Duration(float64(last.Regions)/m.PerSecond*float64(time.Second)))
+			m.Left = span * time.Duration(last.Regions) / time.Duration(gone)
 		}
 	}
 
-	m.Left = m.Left.Round(time.Second)
+	m.Left = max(m.Left, limits).Round(time.Second)
 
 	return m
 }
 
 // Together is the movement off several stores: one that stands still is what matters.
-func Together(moves []Movement) Movement {
-	var all Movement
-	for _, state := range []State{Standing, Moving, Unmoved, Begun, Emptied} {
-		for i := range moves {
-			m := &moves[i]
-			if m.State != state {
-				continue
+func Together(moves []Movement) (all Movement) {
+	for _, pace := range []Pace{Standing, Moving, Unmoved, Begun, Emptied} {
+		for _, m := range moves {
+			switch {
+			case m.State != pace:
+			case all.State == "":
+				all = m
+			case all.State == pace:
+				all.Stores = slices.Concat(all.Stores, m.Stores)
+				all.PerSecond += m.PerSecond
+				all.For, all.Left = min(all.For, m.For), max(all.Left, m.Left)
 			}
-
-			if len(all.Stores) == 0 || m.For < all.For {
-				all.For = m.For
-			}
-
-			all.State, all.Stores = state, append(all.Stores, m.Stores...)
-			all.PerSecond, all.Left = all.PerSecond+m.PerSecond, max(all.Left, m.Left)
-		}
-
-		if len(all.Stores) > 0 {
-			break
 		}
 	}
 
@@ -180,23 +180,24 @@ func Together(moves []Movement) Movement {
 
 // String is the first thing that is said of a scale-in, without a full stop.
 func (m Movement) String() string {
-	stores := cluster.StoresInWords(m.Stores)
-	var text string
-	switch m.State {
-	case Emptied:
+	stores, span := cluster.StoresInWords(m.Stores), cluster.FormatDuration(m.For)
+	text := "the scale-in of " + stores + " has just begun"
+
+	switch {
+	case m.State == Emptied:
 		return "no Region is left on " + stores + ", and PD sets Tombstone within ten seconds"
-	case Unmoved:
-		return fmt.Sprintf("no Region has left %s for %s", stores, cluster.FormatDuration(m.For))
-	case Standing:
-		return fmt.Sprintf("%s %s been standing still for %s", stores, cluster.Word(len(m.Stores), "has", "have"),
-			span(m.For))
-	case Moving:
-		text = "Regions are leaving " + stores
-		if m.PerSecond > 0 {
-			text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
+	case m.State == Unmoved:
+		return "no Region has left " + stores + " for " + span
+	case m.State == Standing:
+		if m.For < time.Hour {
+			span = fmt.Sprint(int(m.For.Minutes()), " min")
 		}
-	case Begun:
-		text = "the scale-in of " + stores + " has just begun"
+
+		return stores + agree(len(m.Stores), " {has|have} been standing still for ") + span
+	case m.State == Moving && m.PerSecond > 0:
+		text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
+	case m.State == Moving:
+		text = "Regions are leaving " + stores
 	}
 
 	if m.Left > 0 {
@@ -204,6 +205,28 @@ func (m Movement) String() string {
 	}
 
 	return text
+}
+
+// Headline is the first line on a scale-in: what moves, and what is in the way.
+func Headline(m Movement, causes []finding.Finding) string {
+	if len(causes) == 0 || causes[0].Result != problem {
+		if m.State == Unmoved {
+			return m.String() + "; look again in a minute"
+		}
+
+		return m.String()
+	}
+
+	joint := ": "
+
+	switch {
+	case m.State != Standing && m.State != Unmoved:
+		joint, m.Left = ", but ", 0 // some will stay
+	case !Holds(&causes[0]):
+		joint = ", and " // something else is more urgent
+	}
+
+	return m.String() + joint + causes[0].Summary
 }
 
 // PerMinute writes how many that is in a minute: "45", or "2.9" for few.
@@ -215,92 +238,261 @@ func PerMinute(perSecond float64) string {
 	return fmt.Sprintf("%.0f", perSecond*60)
 }
 
-// span is a time in minutes, hours or days: "4 min".
-func span(d time.Duration) string {
-	if d < time.Hour {
-		return fmt.Sprintf("%d min", int(d.Minutes()))
+// follow reads from the evidence how the Regions leave each store that is being scaled in.
+func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
+	var limits time.Duration
+	if ev.Limits != nil && ev.Outlook != nil {
+		limits = ev.Outlook.AtLeast
 	}
 
-	return cluster.FormatDuration(d)
+	var moves []Movement
+	tracks := map[cluster.StoreID]Track{}
+
+	for _, sum := range ev.Summaries {
+		s := ev.Store(sum.ID)
+		if s == nil || !s.Leaving() {
+			continue
+		}
+
+		if ev.Region != 0 {
+			sum.Regions = s.RegionCount
+		}
+
+		t := ev.track(s.ID, sum.Regions)
+		if later, ok := ev.Later[s.ID]; ok {
+			t = t.With(later.At, max(sum.Regions+later.Regions-s.RegionCount, 0))
+		}
+
+		tracks[s.ID], moves = t, append(moves, t.Movement(s.ID, limits))
+	}
+
+	return tracks, Together(moves)
 }
 
-// Past is what ebb itself knows of a scale-in: when it was begun from this machine, if it was,
-// and earlier readings.
-type Past struct {
-	Began  time.Time `json:"began,omitzero"`
-	Counts []Count   `json:"counts,omitempty"`
-}
+// track returns that of a store that has so many Regions now. PD remembers which Region left it,
+// and when, for ten minutes; what ebb has read itself goes back further.
+func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
+	past, first := ev.Past[id], ev.ReadAt
 
-// newTrack is the track of a store that has so many Regions now. PD remembers which Region left
-// it, and when, for ten minutes; what ebb has read itself goes back further.
-func newTrack(id cluster.StoreID, now Count, past Past, operators []cluster.Operator) Track {
-	first, seen := now.At, false
-	var left []time.Time
-	for _, op := range operators {
+	var moves []time.Time
+
+	for _, op := range slices.Concat(ev.Records, ev.Running) {
 		if op.CreatedAt.IsZero() || !op.TakesOff(id) || op.CreatedAt.Before(past.Began) {
 			continue
 		}
 
-		// Others move Regions at all times.
-		if (strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")) &&
-			op.CreatedAt.Before(first) {
-			first, seen = op.CreatedAt, true
+		// Balancers move Regions at all times.
+		empties := strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")
+		if empties && op.CreatedAt.Before(first) {
+			first = op.CreatedAt
 		}
 
 		if op.Status == "SUCCESS" {
-			left = append(left, op.FinishedAt)
+			moves = append(moves, op.FinishedAt)
 		}
 	}
 
-	left = slices.DeleteFunc(left, func(at time.Time) bool { return at.Before(first) })
-	slices.SortFunc(left, time.Time.Compare)
+	moves = slices.DeleteFunc(moves, first.After)
+	slices.SortFunc(moves, time.Time.Compare)
 
+	seen := first.Before(ev.ReadAt)
 	t := Track{late: !seen && past.Began.IsZero()}
+
 	for _, c := range past.Counts {
 		if c.At.Before(first) {
 			t = t.read(c.At, c.Regions)
 		}
 	}
 
-	regions := now.Regions + len(left)
 	if seen {
-		t = t.read(first, regions)
+		t = t.read(first, regions+len(moves))
 	}
 
-	for _, at := range left {
-		regions--
-		t = t.With(at, regions)
+	for i, at := range moves {
+		t = t.With(at, regions+len(moves)-1-i)
 	}
 
-	return t.read(now.At, now.Regions)
+	return t.read(ev.ReadAt, regions)
 }
 
-// follow reads from the evidence how the Regions leave each store that is being scaled in.
-func (d *inquiry) follow() {
-	var limits time.Duration
-	if d.snap.Limits != nil {
-		limits = d.outlook.AtLeast
-	}
-
-	var moves []Movement
-	for _, s := range d.subjects.that((*cluster.Store).Leaving) {
-		regions := d.tallyOf(s).Regions
-		if d.Region != 0 {
-			regions = s.RegionCount
-		}
-
-		t := newTrack(s.ID, Count{d.now, regions}, d.Past[s.ID], slices.Concat(d.Records, d.Running))
-		if count, ok := d.Later.Regions[s.ID]; ok {
-			t = t.With(d.now.Add(d.Later.After), max(regions+count-s.RegionCount, 0))
-		}
-
-		d.tracks[s.ID] = t
-		moves = append(moves, t.Movement(s.ID, limits))
-	}
-
-	d.movement = Together(moves)
-	slices.Sort(d.movement.Stores)
+// Move is that of a Region to another store.
+type Move struct {
+	Region cluster.RegionID `json:"region_id"`
+	From   cluster.StoreID  `json:"from_store_id"`
+	To     cluster.StoreID  `json:"to_store_id"`
 }
 
-// stands reports whether the stores have been standing still.
-func (d *inquiry) stands() bool { return d.movement.State == Standing }
+// Wait is an operator that has been running for a while, and the store that it waits for.
+type Wait struct {
+	Region cluster.RegionID `json:"region_id"`
+	Store  cluster.StoreID  `json:"store_id"`
+	Step   string           `json:"step"`
+	For    time.Duration    `json:"for_ns"`
+	// Data is set while the store has a peer that waits for the data of the Region. Else the
+	// store leads the Region and has not done what PD asked for.
+	Data bool `json:"data"`
+	// Ignored is set if that store is well and gets no data at all. The others ignore the id of a
+	// store that was Tombstone once until they restart (TiKV through 8.5.7).
+	Ignored bool `json:"ignored"`
+	// Subject is set if the Region has a peer on a store that is asked about.
+	Subject bool `json:"subject"`
+}
+
+// waitOf says which store has to act: the one that gets a peer, once it has one without data,
+// else the leader of the Region.
+func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
+	w := Wait{Region: r.ID, Store: r.Leader.StoreID, Step: stepOf(op), For: ev.age(op)}
+
+	for _, p := range r.Peers {
+		w.Subject = w.Subject || slices.Contains(ev.Asked, p.StoreID)
+
+		empty := r.IsPending(p.ID) || strings.HasPrefix(w.Step, "add ")
+		if empty && slices.Contains(storesIn(onto, w.Step), p.StoreID) {
+			w.Store, w.Data = p.StoreID, true
+		}
+	}
+
+	received := slices.ContainsFunc(ev.Records, func(op cluster.Operator) bool {
+		return op.Status == "SUCCESS" && ev.ReadAt.Sub(op.FinishedAt) < Standstill &&
+			slices.Contains(storesIn(onto, op.Steps...), w.Store)
+	})
+
+	// The leader makes the whole snapshot before it sends any of it: 20 MiB a second on a slow disk.
+	patience := Standstill + time.Duration(r.ApproximateSizeMiB/20)*time.Second
+	s := ev.Store(w.Store)
+
+	w.Ignored = w.Data && w.For >= patience && !strings.HasPrefix(w.Step, transferLeader) &&
+		s.Live(ev.ReadAt) && s.ReceivingSnapCount == 0 && !received && ev.wasRead(fieldRecords)
+
+	return w
+}
+
+// Futile are operators that wait for a store which cannot do its part. PD cancels them after
+// ten minutes or more; until then their Regions have no other, and they can fill
+// replica-schedule-limit, so that nothing moves.
+type Futile struct {
+	Store cluster.StoreID `json:"store_id"`
+	// Dead is set for a store that sends no heartbeats. Else the other stores send it no data.
+	Dead    bool               `json:"dead"`
+	Regions []cluster.RegionID `json:"regions"`
+}
+
+// addFutile adds an operator to those that wait for a store.
+func addFutile(list []Futile, store cluster.StoreID, dead bool, region cluster.RegionID) []Futile {
+	i := slices.IndexFunc(list, func(f Futile) bool { return f.Store == store })
+	if i < 0 {
+		i, list = len(list), append(list, Futile{store, dead, nil})
+	}
+
+	list[i].Regions = append(list[i].Regions, region)
+
+	return list
+}
+
+// WaitForDead returns the operators that need a store which is dead or has left.
+func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Time) (list []Futile) {
+	for _, op := range running {
+		// Where PD tells no steps, the brief has to do. It does not name a store that leads in between.
+		awaited := storesIn(onto, stepsAhead(op)...)
+		if storesIn(onto, op.Steps...) == nil {
+			awaited = storesIn(toward, op.Brief)
+		}
+
+		dead := filter(awaited, func(id cluster.StoreID) bool {
+			s := stores[id]
+			return s != nil && (s.Gone() || s.Silent(now))
+		})
+
+		if dead != nil && !strings.HasPrefix(op.Brief, transferLeader) { // PD gives that up within a minute
+			list = addFutile(list, dead[0], true, op.RegionID)
+		}
+	}
+
+	return list
+}
+
+// futile returns the operators that wait in vain, by store.
+func (ev *Evidence) futile() []Futile {
+	list := WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt)
+
+	for _, w := range ev.Waits {
+		if w.Ignored {
+			list = addFutile(list, w.Store, false, w.Region)
+		}
+	}
+
+	return list
+}
+
+// Words of PD's operators (5.0 to master).
+const (
+	leaveJointState = "leave-joint-state"
+	transferLeader  = "transfer leader"
+)
+
+// overdueOperators returns by Region the last operator that ran into its timeout. One that ends a
+// change which is half done takes moments, so it counts after a minute.
+func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
+	last := map[cluster.RegionID]cluster.Operator{}
+
+	for _, op := range ev.Records {
+		if op.Status == "TIMEOUT" && !strings.HasPrefix(op.Brief, transferLeader) {
+			last[op.RegionID] = op
+		}
+	}
+
+	for _, op := range ev.Running {
+		if op.Desc == leaveJointState && ev.age(op) >= time.Minute {
+			last[op.RegionID] = op
+		}
+	}
+
+	return last
+}
+
+// age returns for how long an operator has been running; 0 if it has not begun.
+func (ev *Evidence) age(op cluster.Operator) time.Duration {
+	return ev.ReadAt.Sub(cmp.Or(op.StartedAt, ev.ReadAt))
+}
+
+// movesOff reports whether an operator takes a peer off a store that is asked about.
+func (ev *Evidence) movesOff(op cluster.Operator) bool {
+	return slices.ContainsFunc(ev.Asked, op.TakesOff)
+}
+
+// addsReplica reports whether an operator is one of PD's checkers, and not of its balancers.
+func addsReplica(op cluster.Operator) bool {
+	return slices.Contains(op.Kinds, "replica") || strings.HasPrefix(op.Desc, "replace-")
+}
+
+// saturated reports whether PD's checkers run as many operators as they may.
+func (ev *Evidence) saturated() bool {
+	return ev.Schedule != nil && len(filter(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
+}
+
+// stepsAhead returns the steps of an operator from the current one on.
+func stepsAhead(op cluster.Operator) []string {
+	return op.Steps[min(max(op.CurrentStep, 0), len(op.Steps)):]
+}
+
+// stepOf returns what an operator does now.
+func stepOf(op cluster.Operator) string { return cmp.Or(cmp.Or(stepsAhead(op)...), op.Brief) }
+
+// The stores that get a peer or the lead, in a step (operator.OpStep, 4.0 to master) and in the
+// brief of an operator.
+var (
+	onto   = regexp.MustCompile(`(?:(?:add|promote) .*?\bon|transfer leader from store \d+ to) store (\d+)`)
+	toward = regexp.MustCompile(`(?:store.* to |^add peer: store )\[?([\d, ]+)`)
+)
+
+// storesIn returns the ids that the group of a pattern finds in some lines.
+func storesIn(pattern *regexp.Regexp, lines ...string) (ids []cluster.StoreID) {
+	for _, m := range pattern.FindAllStringSubmatch(strings.Join(lines, "\n"), -1) {
+		for digits := range strings.FieldsSeq(strings.ReplaceAll(m[1], ",", " ")) {
+			id, _ := strconv.ParseUint(digits, 10, 64) // no store has an id that is too long
+			ids = append(ids, cluster.StoreID(id))
+		}
+	}
+
+	return ids
+}

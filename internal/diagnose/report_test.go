@@ -121,7 +121,7 @@ func TestStandstillByTheLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		regions int
 		limits  time.Duration
-		want    State
+		want    Pace
 	}{
 		"15 a minute":                  {30, 2 * time.Minute, Standing},
 		"one in two minutes":           {30, time.Hour, Moving},

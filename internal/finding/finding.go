@@ -4,7 +4,9 @@
 package finding
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ebb/internal/cluster"
@@ -24,39 +26,12 @@ const (
 	Problem                     // looked, and the answer is no
 )
 
-var resultNames = map[Result]string{
-	Unknown:       "unknown",
-	OK:            "ok",
-	NotApplicable: "n/a",
-	Note:          "note",
-	Warning:       "warning",
-	Problem:       "problem",
-}
+var resultNames = []string{"unknown", "ok", "n/a", "note", "warning", "problem"}
 
 func (r Result) String() string { return resultNames[r] }
 
 // MarshalText writes the result by name.
 func (r Result) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
-
-// Certainty is how sure a finding is.
-type Certainty int
-
-// Certainties, the surest first.
-const (
-	// Certain: PD says so itself.
-	Certain Certainty = iota
-	// Likely: it follows from what PD says, by a rule of PD's that was read or seen.
-	Likely
-	// Possible: it fits, and so do other explanations.
-	Possible
-)
-
-var certaintyNames = [...]string{"certain", "likely", "possible"}
-
-func (c Certainty) String() string { return certaintyNames[c] }
-
-// MarshalText writes the certainty by name.
-func (c Certainty) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // Finding is what one check found.
 type Finding struct {
@@ -64,9 +39,8 @@ type Finding struct {
 	// delete.
 	ID string `json:"id,omitempty"`
 	// Name is the check, such as "low-space". It is stable.
-	Name      string    `json:"name"`
-	Result    Result    `json:"result"`
-	Certainty Certainty `json:"certainty"`
+	Name   string `json:"name"`
+	Result Result `json:"result"`
 	// Blocked is the number of regions that it keeps on the stores; 0 when that is not
 	// what it does, or it was not counted.
 	Blocked int `json:"regions_blocked,omitempty"`
@@ -77,7 +51,7 @@ type Finding struct {
 	Stores   []cluster.StoreID  `json:"stores,omitempty"`
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
 	// Tables are all tables that a finding on TiFlash replicas is about.
-	Tables []Table `json:"tables,omitempty"`
+	Tables []Alter `json:"tables,omitempty"`
 	// Next is what to type or do next, "" when there is nothing to do; see Choose for
 	// several ways. Danger is what that could harm, "" for nothing.
 	Next   string `json:"next,omitempty"`
@@ -94,17 +68,18 @@ type Finding struct {
 const oneOf = "one of these:"
 
 // Choose lists ways forward, of which n are needed, one in a line. A way can be such a list itself.
+// An empty one is left out.
 func Choose(n int, ways ...string) string {
-	if len(ways) == 1 {
-		return ways[0]
+	ways = slices.DeleteFunc(slices.Clone(ways), func(way string) bool { return way == "" })
+	if len(ways) < 2 {
+		return cmp.Or(ways...)
 	}
 
-	head := oneOf
+	text := oneOf
 	if n > 1 {
-		head = fmt.Sprintf("%d of these:", n)
+		text = fmt.Sprintf("%d of these:", n)
 	}
 
-	text := head
 	for _, way := range ways {
 		text += "\n- " + strings.TrimPrefix(way, oneOf+"\n- ")
 	}
@@ -121,18 +96,10 @@ func (f *Finding) Hint() string {
 // Blocks reports whether the finding stops a change.
 func (f *Finding) Blocks() bool { return f.Result == Problem && !f.Accepted }
 
-// Table is a table whose TiFlash replicas do not all find a place.
-type Table struct {
-	ID     int64  `json:"table_id"`
-	Schema string `json:"schema,omitempty"` // "" when TiDB was not asked
-	Name   string `json:"table,omitempty"`
-	// Unknown is set when TiDB has no such table any more.
-	Unknown bool `json:"unknown_to_tidb,omitempty"`
-	// Replicas are asked for, and Places are left.
-	Replicas int `json:"replicas"`
-	Places   int `json:"places"`
-	// SQL lowers the replicas to the places; "" without a name.
-	SQL string `json:"sql,omitempty"`
+// Alter is a table whose TiFlash replicas do not all find a place, with the SQL that lowers them.
+type Alter struct {
+	ID  int64  `json:"table_id"`
+	SQL string `json:"sql"`
 }
 
 // Verdict is the weight of all findings together: Problem if one blocks, else Unknown if

@@ -1,0 +1,1309 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/finding"
+	"ebb/internal/placement"
+)
+
+// schedulingGate is closed by a setting of PD.
+var schedulingGate = gate{
+	open:    "PD moves Regions",
+	refuses: true,
+	causes: []Cause{
+		{"D21", "unsafe-recovery", "An unsafe recovery is running", unsafeRecovery},
+		{"D13", "scheduling-halted", "PD's scheduling is halted", schedulingHalted},
+		{"P16", "checker-paused", "A checker of PD is paused", pausedCheckers},
+		{"P07", "replica-schedule-limit", "PD runs too few operators at once", replicaLimit},
+		{"D31", "replacing-off", "PD does not replace replicas on offline stores", replacingOff},
+		{"D32", "schedule-denied", "Scheduling is denied for some key ranges", scheduleDenied},
+	},
+}
+
+// regionGate is closed for a Region that cannot change its replicas: PD asks its leader for that,
+// and the change needs a majority.
+var regionGate = gate{
+	open:    "every Region has a leader and a live majority",
+	refuses: true,
+	needs:   []cluster.Field{FieldRegions, FieldRegionGaps},
+	causes: []Cause{
+		{"D02", "no-leader-or-majority", "Regions without a leader or a live majority", deadRegions},
+		{"D07", "orphan-peers", "Regions have peers on a store that PD has no record of", orphanPeers},
+		{"D16", "stuck-change", "A change of replicas does not finish", stuckChanges},
+		{"D39", "too-few-replicas", "Regions have fewer replicas than a placement rule asks for", tooFewReplicas},
+	},
+}
+
+// targetNeeds say where replicas belong, and which stores take them.
+var targetNeeds = []cluster.Field{
+	cluster.FieldReplication, cluster.FieldRules, cluster.FieldRuleGroups, cluster.FieldSchedule, FieldRegions,
+}
+
+// targetGate is closed for a Region that no store takes.
+var targetGate = gate{
+	open:    "other stores can take the Regions",
+	refuses: true,
+	needs:   targetNeeds,
+	causes: []Cause{
+		{"D01", "not-enough-stores", "Too few stores remain for a placement rule", tooFewStores},
+		{"D11", "several-leaving", "Too many stores are scaled in at once", placeless},
+		{"D04", "tiflash-replicas", "A table needs more TiFlash replicas than stores remain", placeless},
+		{"D14", "labels-or-isolation", "No store has the labels or the location that a rule asks for", placeless},
+		{"D20", "dead-store", "A store is dead", silentStores},
+		{"D10", "low-space", "Stores are low on space", fullStores},
+		{"D18", "busy-targets", "Regions wait for busy stores", busyStores},
+		{"D12", "evict-leader", "Remaining stores accept no leaders", evictedTargets},
+		{"D25", "refused-by-pd", "PD refuses to take the stores offline", refusedByPD},
+	},
+}
+
+// speedGate lets every Region pass, but not at once.
+var speedGate = gate{
+	open:  "PD moves the Regions at its usual speed",
+	slows: true,
+	needs: []cluster.Field{FieldRegions, cluster.FieldSchedule},
+	causes: []Cause{
+		{"D03", "add-peer-limit", "Store limits set the speed", addPeerLimit},
+		{"P06", "remove-peer-limit", "The remove-peer limit of a store being scaled in was lowered", removePeerLimit},
+		{"P08", "old-limits", "Settings from before PD 5.3 slow down the scale-in", oldLimits},
+		{"D17", "big-regions", "Large Regions take long to move", bigRegions},
+		{"P12", "down-peers", "Regions have peers that are down", downPeers},
+		{"P23", "pd-restarted", "PD has just started", pdRestarted},
+	},
+}
+
+// operatorGate is closed for a Region whose operator does not end, or that gets none.
+var operatorGate = gate{
+	open:  "operators make progress",
+	needs: []cluster.Field{fieldOperators},
+	causes: []Cause{
+		{"D19", "dead-target", "Operators wait for a store that cannot do its part", futileOperators},
+		{standstillID, "slow-operators", "Operators do not finish", standstill},
+	},
+}
+
+// standstillID is the last cause of all: the answer where the stores stand still, and every other
+// gate is open.
+const standstillID = "P20"
+
+// The first gate: scheduling runs.
+
+// stop begins a finding on something that keeps PD from moving or adding any replica.
+func (d *inquiry) stop(summary, evidence string) *draft {
+	f := d.say(problem, "%s", summary).why("%s", evidence).blocks(d.remaining)
+	d.stopped = cmp.Or(d.stopped, f)
+
+	return f
+}
+
+// unsafeRecovery finds a recovery that stops all schedulers and checkers (6.1 and later).
+func unsafeRecovery(d *inquiry) {
+	if d.need(cluster.FieldUnsafeRecovery); d.UnsafeRecovery == "" {
+		return
+	}
+
+	next := "wait for its end: " + d.pdctl("unsafe remove-failed-stores show")
+
+	if len(d.Recovered) > 0 {
+		next = "keep the hosts of " + cluster.StoresText(d.Recovered) + " off, and " + next
+
+		if awaited := d.all.that(d.silent).without(d.stores(d.Recovered...)); awaited != nil {
+			next = "start " + awaited.String() + ", for which the recovery waits; " + next
+		}
+	}
+
+	f := d.stop("an unsafe recovery is running: "+d.UnsafeRecovery,
+		"admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
+		do(next).
+		risk("a removed store that starts again can lead its Regions a second time")
+
+	f.Stores = d.Recovered
+}
+
+func schedulingHalted(d *inquiry) {
+	switch halted := d.schedule.HaltScheduling; {
+	case !d.need(cluster.FieldSchedule, cluster.FieldUnsafeRecovery) || d.stopped != nil:
+		// An unsafe recovery halts it too, and ends that itself (7.2 and later).
+	case d.Restored && (halted || d.schedule.ReplicaScheduleLimit == 0):
+		// Whoever takes the setting back by hand lets PD replace what it does not know yet.
+		d.stop("PD was restored, and moves no Region until ebb pd resume", "config/schedule: set by ebb pd restore").
+			do(d.ebb("pd resume"))
+	case halted:
+		d.stop("scheduling is halted: PD moves no Region", "config/schedule: halt-scheduling is true").
+			do(d.pdctl("config set halt-scheduling false")).
+			risk("all of PD's scheduling starts again, balancing included; ask who stopped it first")
+	}
+}
+
+// pausedCheckers finds those that move peers off a store, or end a change that is half done.
+func pausedCheckers(d *inquiry) {
+	if !d.need(cluster.FieldPausedCheckers, cluster.FieldReplication) {
+		return
+	}
+
+	for _, name := range d.PausedCheckers {
+		var f *draft
+
+		switch rules := d.replication.EnablePlacementRules; {
+		case name == "rule" && rules, name == "replica" && !rules:
+			f = d.stop("the "+name+" checker is paused: PD moves no Region off an offline store",
+				"checker/"+name+": paused is true")
+		case name == "joint-state":
+			f = d.say(problem, "the joint-state checker is paused: PD does not finish changes of replicas").
+				why("checker/joint-state: paused is true").
+				blocks(d.holds.regions(placement.JointState).Count)
+		default:
+			continue
+		}
+
+		f.do(d.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
+			risk("PD starts to repair Regions again; ask who paused it first")
+	}
+}
+
+// replicaLimit looks at the limit for the operators that empty a store. region-schedule-limit
+// is not for these.
+func replicaLimit(d *inquiry) {
+	switch limit := d.schedule.ReplicaScheduleLimit; {
+	case !d.need(cluster.FieldSchedule) || d.Restored:
+	case limit == 0:
+		f := d.stop("replica-schedule-limit is 0: PD moves no Region off an offline store",
+			"config/schedule: replica-schedule-limit is 0").
+			do(d.pdctl("config set replica-schedule-limit 64")).
+			risk("Regions start to move; BR or an unsafe recovery can have set it: ask first")
+
+		if d.subjects == nil {
+			f.Result = note
+		}
+	case d.movement.State == Moving && d.saturated(): // where none leaves, more operators do not help
+		d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
+			cluster.Plural(limit, "operator")).
+			why("operators: %d run", len(d.Running)).
+			do(d.pdctl("config set replica-schedule-limit %d", 2*limit)).
+			risk(moreLoad + "; PD keeps the limit until you set it back")
+	}
+}
+
+const moreLoad = "more load on stores that answer queries"
+
+// replacingOff looks at a switch that only the replica checker knows (4.0 to master).
+func replacingOff(d *inquiry) {
+	switch {
+	case !d.need(cluster.FieldSchedule, cluster.FieldReplication):
+	case d.replication.EnablePlacementRules:
+		d.skip("placement rules are on")
+	case !d.schedule.ReplaceOfflineReplica:
+		d.say(problem, "enable-replace-offline-replica is false: PD moves no Region off an offline store").
+			why("config/replicate: enable-placement-rules is false, so this setting counts").
+			blocks(d.remaining).
+			do(d.pdctl("config set enable-replace-offline-replica true")).
+			risk("Regions of every offline store start to move")
+	}
+}
+
+// scheduleDenied finds key ranges with the label schedule=deny. From 6.0 to 6.5.2, and in 7.0,
+// it also keeps the rule checker away (pd#6426).
+func scheduleDenied(d *inquiry) {
+	r := d.release
+	blocks := r.AtLeast(6, 0) && r.Before(cluster.Release{Major: 6, Minor: 5, Patch: 3}) ||
+		r.Major == 7 && r.Minor == 0
+
+	var f *draft
+
+	switch {
+	case !d.need(cluster.FieldPDVersion) || blocks && !d.need(fieldLabels):
+		return
+	case !blocks && d.planned != nil:
+		d.skip("it does not keep this PD from emptying a store")
+		return
+	case len(d.DenyRules) == 0:
+		return
+	case blocks && d.Denied.Count > 0:
+		f = d.ofRegions(problem, d.Denied,
+			"%s {lies|lie} in key ranges with schedule=deny, which keeps PD %s from moving them at all", d.PDVersion)
+	default:
+		f = d.say(note, "%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
+			cluster.Plural(len(d.DenyRules), "key range rule"))
+	}
+
+	remove := d.curl("DELETE", "config/region-label/rule/"+url.PathEscape(d.DenyRules[0]))
+
+	f.why("config/region-label/rules: %s", d.DenyRules[0]).
+		do("wait until the backup or import has ended", "left behind by a tool that died: "+remove).
+		risk("an import that still runs slows down or fails")
+}
+
+// The second gate: the Region can change its replicas.
+
+// doubtHeld notes that PD did not show enough of some Regions to rule the cause out.
+func (d *inquiry) doubtHeld(reason placement.Reason) {
+	if some := d.holds.regions(reason); some.Count > 0 && d.judged.Result == finding.OK {
+		d.doubt(fmt.Sprintf("PD does not show enough of %s, such as Region %s", regions(some.Count), some))
+	}
+}
+
+func deadRegions(d *inquiry) {
+	d.doubtHeld(placement.MajorityUnknown)
+
+	leaderless, minority := d.holds.regions(placement.NoLeader), d.holds.regions(placement.NoMajority)
+
+	unreported := d.begun && d.starting() && 5*leaderless.Count > d.remaining
+	if unreported || d.having(cluster.Hanging, d.all) != nil { // these are the causes then
+		leaderless = cluster.RegionCount{}
+	}
+
+	blocked := minority.Count + leaderless.Count + d.holds.regions(placement.MajorityUnknown).Count
+
+	// Lost has each Region once, also those that are not on the subjects.
+	if d.Lost.Count*len(d.subjects) >= minority.Count {
+		minority = d.Lost
+	}
+
+	var f *draft
+
+	switch {
+	case minority.Count == 0:
+		f = d.ofRegions(problem, leaderless, "%s {has|have} no leader, and PD cannot move a Region without one")
+	case leaderless.Count == 0:
+		f = d.ofRegions(problem, minority, "%s {has|have} lost the majority of replicas and cannot be read or written")
+	default:
+		f = d.ofRegions(problem, minority, "%s {has|have} lost the majority of replicas, and %d more have no leader",
+			leaderless.Count)
+	}
+
+	both := minority.Plus(leaderless)
+	f.Regions, f.Blocked = both.Examples, blocked
+
+	if dead := d.having(cluster.Silent, d.all.of(cluster.TiKV)); dead != nil {
+		f.on(dead, d.heartbeat).
+			do(d.revive(dead)...).
+			do("if the data is lost for good: " + d.ebb("force-remove", dead...) + " --dry-run")
+	} else {
+		f.do(searchLogs(both))
+	}
+
+	if leaderless.Count > 0 {
+		f.risk(cluster.KeepPDLeader(d.PDVersion))
+	}
+}
+
+// searchLogs is the way forward where only TiKV knows what is wrong with some Regions.
+func searchLogs(some cluster.RegionCount) string {
+	return "look for Region " + some.String() + " in the logs of " + cluster.Word(some.Count, "its", "their") + " stores"
+}
+
+// orphanPeers finds peers on stores that PD has no record of. With placement rules PD repairs
+// such Regions by itself; without, it skips them for ever (replica_checker.go, 4.0 to master).
+func orphanPeers(d *inquiry) {
+	if d.Absent[fieldStats] == "" {
+		d.need(fieldStats)
+	}
+
+	var strangers []cluster.StoreID
+	peers := 0
+
+	for _, id := range slices.Sorted(maps.Keys(d.Stats.PeerCount)) {
+		if n := d.Stats.PeerCount[id]; n > 0 && d.Store(id) == nil {
+			strangers, peers = append(strangers, id), peers+n
+		}
+	}
+
+	var f *draft
+
+	if peers > 0 {
+		f = d.say(problem, "%s on %s that PD has no record of",
+			cluster.Plural(peers, "peer"), cluster.Plural(len(strangers), "store")).
+			why("regions/store: peers on store %s", cluster.IDList(strangers))
+	} else {
+		f = d.ofRegions(problem, d.Orphaned, "%s {has|have} a peer on a store that PD has no record of")
+	}
+
+	f.Stores, f.Regions, f.Blocked = strangers, d.Orphaned.Examples, d.holds.regions(placement.UnknownStore).Count
+	f.Next = d.ebb("orphans")
+
+	// After a restore from a backup that is older than a store.
+	if forgotten := filter(d.Nodes, func(n Listed) bool { return n.StoreID == 0 && !n.Offline }); forgotten != nil {
+		n := forgotten[0]
+		f.Summary = "PD has no record of " + n.Address + ", and Regions have peers on a store that PD does not know"
+
+		f.why("queries on the Regions that it leads wait until it has registered again").
+			do("restart " + n.Address + ", which then registers with PD again: " + n.Restart).
+			risk("do not remove these peers: the store can hold the newest data")
+	}
+}
+
+// stuckChanges finds operators that ran into their timeouts, which are minutes. That one is
+// cancelled means nothing: it happens whenever a Region has changed.
+func stuckChanges(d *inquiry) {
+	d.need(fieldOperators, fieldRecords)
+
+	const timedOut = "the last move of %s timed out; PD tries again"
+
+	var f *draft
+
+	switch n := d.TimedOut.Count; {
+	case d.HalfDone.Count > 0:
+		f = d.ofRegions(problem, d.HalfDone, "%s {is|are} stuck in the middle of a change of replicas").
+			do(searchLogs(d.HalfDone))
+	case n > 1:
+		f = d.ofRegions(d.passing(n), d.TimedOut, timedOut).
+			do("check disk and network of the stores that take the Regions")
+	default: // that happens
+		f = d.ofRegions(note, d.TimedOut, timedOut).blocks(0)
+	}
+
+	if len(f.Regions) > 0 {
+		op := d.overdueOperators()[f.Regions[0]]
+		f.why("operators: Region %d: %s {%s} does not get past: %s", op.RegionID, op.Desc, op.Brief, stepOf(op))
+	}
+}
+
+// tooFewReplicas finds Regions that lose their majority sooner than others. A new replica passes
+// the same gates as one that moves.
+func tooFewReplicas(d *inquiry) {
+	if !d.need(fieldLacking) || !d.need(targetNeeds...) || len(d.Lacking) == 0 {
+		return
+	}
+
+	f := d.ofRegions(problem, d.Lacking.regions(), "%s {has|have} fewer replicas than a placement rule asks for").
+		blocks(0)
+
+	adds := slices.ContainsFunc(d.Running, addsReplica) || slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
+		return addsReplica(op) && d.ReadAt.Sub(op.FinishedAt) < Standstill
+	})
+
+	switch h := append(d.Lacking.because(placement.NoTarget), d.Lacking...)[0]; { // what lasts comes first
+	case d.stopped != nil:
+		reason, _, _ := strings.Cut(d.stopped.Summary, ": PD ")
+		f.Summary += ", and PD adds none: " + reason
+		f.Next, f.Danger = d.stopped.Next, d.stopped.Danger
+	case h.Reason == placement.NoTarget, h.Reason == placement.TargetBusy:
+		f.Summary += ", and new ones"
+		d.obstacle(f, holdList{h}, " find no store")
+	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
+		f.Summary += ", and no leader that could add them"
+		f.do("start the stores of Region " + h.Regions.String())
+	case adds:
+		f.Result, f.Summary = note, f.Summary+"; PD is adding them"
+	default:
+		f.Result = warning
+		d.lastResort(f, d.Lacking)
+		f.Next = "look again in a minute. If PD has not begun to add them, " + f.Next
+	}
+}
+
+// The third gate: a store takes the Region.
+
+// causeByFilter has the cause for Regions that a filter of PD keeps from a store.
+var causeByFilter = map[string]string{
+	placement.LowSpace.String():        "D10",
+	placement.Down.String():            "D20",
+	placement.Disconnected.String():    "D20",
+	placement.SpecialUse.String():      "D14",
+	placement.Isolation.String():       "D14",
+	placement.LabelConstraint.String(): "D14",
+}
+
+// blame returns the one cause that keeps some Regions from all stores.
+func (d *inquiry) blame(h placement.Hold) string {
+	switch {
+	case causeByFilter[h.Filter] != "":
+		return causeByFilter[h.Filter]
+	case h.Reason == placement.TargetBusy:
+		return "D18"
+	case h.Filter == placement.Removing.String() && d.able(cluster.Vote, d.stores(h.Targets...)) != nil:
+		return "D11"
+	case d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
+		return "D04"
+	case len(d.staysInstead(h, h.Missing)) >= max(1, h.Missing):
+		return "D11"
+	case slices.ContainsFunc(d.staying.of(d.engineFor(h)), func(s *cluster.Store) bool { return !d.ruleFor(h).Accepts(s) }):
+		return "D14" // PD's filters do not show it where that store has a replica that the rule does not ask for
+	}
+
+	return "D01"
+}
+
+var allStay = regexp.MustCompile(`^all (\d+ Regions) cannot`)
+
+// placeless finds the Regions that the cause keeps from all stores. Those of a table that was
+// dropped need none, which is said on its own.
+func placeless(d *inquiry) {
+	for _, dropped := range []bool{true, false} {
+		holds := holdList(filter(d.holds.because(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
+			return d.blame(h) == d.cause.ID && d.Tables[tableOf(h)].Gone == dropped
+		}))
+		if holds == nil {
+			continue
+		}
+
+		some := holds.regions()
+
+		f := d.say(problem, "%s", d.share(holds)).blocks(some.Count)
+		f.Regions = some.Examples
+		d.obstacle(f, holds, " cannot leave")
+
+		f.Summary = allStay.ReplaceAllString(f.Summary, "none of the $1 can")
+	}
+}
+
+// share returns "all 77 Regions", or "12 of 77 Regions".
+func (d *inquiry) share(holds holdList) string {
+	switch n := holds.regions().Count; {
+	case len(holds.on(d.Asked...)) < len(holds): // also on stores that are leaving already
+		return regions(n)
+	case n < d.remaining:
+		return fmt.Sprintf("%d of %s", n, regions(d.remaining))
+	default:
+		return cluster.Word(n, "the only Region", "all "+regions(n))
+	}
+}
+
+// obstacle completes a finding on replicas that no store takes: what is in the way, and its cures.
+// cannot follows their subject, unless there are stores for them that are only unwell.
+func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
+	h := holds[0]
+	stores := d.stores(h.Targets...)
+	state := ""
+
+	switch cause := d.blame(h); {
+	case d.Tables[tableOf(h)].Gone:
+		f.Summary += cannot + ": " + d.droppedTable(f, h)
+		return
+	case cause == "D20":
+		state = "{sends|send} no heartbeats"
+		f.on(stores, d.heartbeat).do(d.revive(stores)...)
+	case cause == "D10":
+		state, f.Risk = "{is|are} low on space", RiskLowSpace
+		f.on(stores, space).do("free space on " + stores.String())
+	case cause == "D18":
+		state = "{is|are} busy"
+		f.on(stores, d.load).do("check disk and CPU of " + stores.String())
+	case cause == "D14":
+		f.Summary += cannot + ": " + d.wrongLabels(f, holds)
+	default:
+		f.Summary += cannot + ": " + d.shortage(f, holds, cause)
+	}
+
+	if state != "" {
+		f.Summary += " could go only to " + stores.String() + ", which " + agree(len(stores), state)
+		f.do(d.another(h, 1, h.Reason == placement.TargetBusy))
+	}
+
+	for _, h := range holds {
+		f.Stores = append(f.Stores, h.Targets...)
+	}
+
+	f.Stores = slices.Compact(slices.Sorted(slices.Values(f.Stores)))
+
+	// PD waits for a silent store until max-store-down-time, also where other stores would do.
+	if slices.ContainsFunc(holds, d.lasts) {
+		f.do(d.keepSubject(h.Missing))
+	} else {
+		f.Result = d.passing(f.Blocked)
+	}
+
+	if rule := d.ruleFor(h); h.Reason == placement.NoTarget {
+		asks := append([]string{cluster.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
+		f.why("config/rules: %s asks for %s", d.ruleName(h), strings.Join(asks, ", "))
+	}
+}
+
+// lasts reports whether Regions have no store, or wait for stores that have been silent for longer
+// than a restart takes.
+func (d *inquiry) lasts(h placement.Hold) bool {
+	return h.Reason == placement.NoTarget || !slices.ContainsFunc(d.stores(h.Targets...), func(s *cluster.Store) bool {
+		age, _ := s.HeartbeatAge(d.ReadAt)
+		return age < time.Minute
+	})
+}
+
+// shortage says that there are too few stores, and adds the ways to have enough.
+func (d *inquiry) shortage(f *draft, holds holdList, cause string) string {
+	h := holds[0]
+	engine, n := d.engineFor(h), mostMissing(holds)
+
+	if cause == "D04" {
+		text := d.alterTables(f, holds)
+		f.do(d.another(h, 1, false))
+
+		return text
+	}
+
+	f.needed = n
+	f.do(d.revive(d.staying.of(engine).that(d.silent))...).do(d.staysInstead(h, n)...)
+	f.do(d.another(h, 1, false) + cluster.Word(n, "", " (each one counts)"))
+
+	if cause == "D11" {
+		leaving := len(d.all.of(engine).without(d.staying).without(d.all.that((*cluster.Store).Gone)))
+
+		return fmt.Sprint(leaving, " ", engine.Name(),
+			agree(leaving, " {store that leaves is|stores at once are} too many for the stores that remain"))
+	}
+
+	if d.ruleFor(h).Name() == defaultRule { // others have their own count
+		f.do(d.fewerReplicas(n))
+	}
+
+	return d.missing(holds)
+}
+
+// mostMissing returns how many stores too few there are.
+func mostMissing(holds holdList) int {
+	n := 1
+	for _, h := range holds {
+		n = max(n, h.Missing)
+	}
+
+	return n
+}
+
+// missing returns "2 TiKV stores are missing".
+func (d *inquiry) missing(holds holdList) string {
+	return cluster.Agree(mostMissing(holds), d.engineFor(holds[0]).Name()+" store", "is", "are") + " missing"
+}
+
+// wrongLabels says which labels keep the replicas from the stores, and adds the cures.
+func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
+	h := holds[0]
+	rule, stores := d.ruleFor(h), d.stores(h.Targets...)
+	add, level := d.another(h, mostMissing(holds), false), rule.IsolationLevel
+
+	switch {
+	case h.Filter == placement.SpecialUse.String() && stores != nil:
+		f.do(add, d.pdctl("store label %d specialUse none", stores[0].ID)).
+			risk("the label keeps the store free for something else")
+
+		return stores.String() + agree(len(stores), " {is|are} reserved by the label specialUse")
+	case h.Filter != placement.Isolation.String():
+		f.do(add, "change the placement policy or the rule").
+			risk("with another policy, data lies where it was not allowed before")
+
+		return "no other store has the labels that rule " + d.ruleName(h) + " asks for"
+	case rule.Count == 1:
+		f.do(d.clearIsolation(rule))
+
+		return "PD " + d.PDVersion + " does not move the only replica of a Region while isolation-level is set"
+	}
+
+	// A second replica is at the place of the leaving store.
+	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Label(level) == d.source(h).Label(level) }) {
+		add = addStores(1, d.engineFor(h)) + " in another " + level
+	}
+
+	f.do(add, "clear isolation-level: "+d.clearIsolation(rule)).
+		risk("without isolation-level, PD can put two replicas of a Region into one " + level)
+
+	return fmt.Sprintf("isolation-level %s keeps replicas apart, and no other %[1]s is free", level)
+}
+
+// clearIsolation returns the command. PD carries the setting over to its default rule since
+// 6.5.6, 7.1.2 and 7.4; other rules have their own.
+func (d *inquiry) clearIsolation(rule *cluster.Rule) string {
+	carries := d.release.Has(
+		cluster.ParseRelease("6.5.6"), cluster.ParseRelease("7.1.2"), cluster.ParseRelease("7.4"))
+
+	if rule.Name() == defaultRule && (carries || !d.replication.EnablePlacementRules) {
+		return d.curl("POST", "config") + ` -d '{"isolation-level":""}'`
+	}
+
+	return fmt.Sprintf("remove isolation_level of rule %s in rules.json, between: %s load; %[2]s save",
+		rule.Name(), d.pdctl("config placement-rules"))
+}
+
+// tableRule is the name of a rule that TiDB has made for a table or a partition: for its TiFlash
+// replicas, or for its placement policy.
+var tableRule = regexp.MustCompile(`^(?:tiflash/table-|TiDB_DDL_\d+/(?:table|partition)_rule_)(\d+)[-_]`)
+
+// tableOf returns the table or partition whose rule holds some Regions, 0 for other rules.
+func tableOf(h placement.Hold) (id int64) {
+	if m := tableRule.FindStringSubmatch(h.Rule); m != nil {
+		id, _ = strconv.ParseInt(m[1], 10, 64) // 0 if it is none
+	}
+
+	return id
+}
+
+// NamedTables returns the tables that a report on this evidence can name, for TiDB to be asked about.
+func NamedTables(ev *Evidence) (ids []int64) {
+	for _, h := range slices.Concat(ev.Outlook.Holds, ev.Lacking) {
+		if id := tableOf(h); id != 0 && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+
+	return ids
+}
+
+// ruleName returns the name of the rule, with that of its table.
+func (d *inquiry) ruleName(h placement.Hold) string {
+	if table := d.Tables[tableOf(h)].Name; table != "" {
+		return h.Rule + " (table " + table + ")"
+	}
+
+	return d.ruleFor(h).Name()
+}
+
+// droppedTable says that the rule of a table or partition has outlived it, and adds the cures.
+func (d *inquiry) droppedTable(f *draft, h placement.Hold) string {
+	path := "config/rule/" + h.Rule
+	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); d.ruleFor(h).GroupID == group { // it has no other rules
+		path = "config/placement-rule/" + group
+	}
+
+	f.why("config/rules: %s", h.Rule).
+		do("wait for TiDB's GC", d.curl("DELETE", path)).
+		risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
+
+	return fmt.Sprintf("TiDB has dropped table %d, or the partition with this id, and its rule is left", tableOf(h))
+}
+
+// alterTables says which tables have too many TiFlash replicas, and adds the SQL that makes them
+// as many as the stores that are left.
+func (d *inquiry) alterTables(f *draft, holds holdList) (text string) {
+	var statements, unnamed []string
+
+	for _, h := range holds {
+		id, replicas := tableOf(h), d.ruleFor(h).Count
+		if slices.ContainsFunc(f.Tables, func(t finding.Alter) bool { return t.ID == id }) {
+			continue
+		}
+
+		name, places := d.Tables[id].Name, replicas-max(1, h.Missing)
+		sql := fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d", cmp.Or(name, "..."), places)
+
+		if name == "" {
+			name, sql = fmt.Sprint(id), fmt.Sprintf("%s (table id %d)", sql, id)
+			unnamed = append(unnamed, name)
+		}
+
+		f.Tables, statements = append(f.Tables, finding.Alter{ID: id, SQL: sql}), append(statements, sql)
+		text = fmt.Sprintf("table %s has %s, and %s would be left", name,
+			cluster.Plural(replicas, "TiFlash replica"), cluster.Plural(places, "TiFlash store"))
+	}
+
+	if len(statements) > 1 {
+		text = fmt.Sprint(len(statements), " tables have more TiFlash replicas than stores would be left")
+	}
+
+	if more := len(statements) - few; more > 0 {
+		statements = append(statements[:few],
+			fmt.Sprintf("and %d more: %s --jq '.causes[].tables[]?.sql'", more, d.ebb("diagnose", d.planned...)))
+	}
+
+	sql := strings.Join(statements, "; ")
+	if unnamed != nil {
+		sql += ". Their names: SELECT tidb_table_id, table_schema, table_name FROM information_schema.tables " +
+			"WHERE tidb_table_id IN (" + strings.Join(unnamed[:min(len(unnamed), few)], ", ") + ")"
+	}
+
+	f.do(sql).risk("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
+
+	return text
+}
+
+// defaultRule has max-replicas for its count.
+const defaultRule = "pd/default"
+
+// ruleFor returns the rule that asks for the replicas. Without one, max-replicas and its like do.
+func (d *inquiry) ruleFor(h placement.Hold) *cluster.Rule {
+	for i := range d.Rules {
+		if d.Rules[i].Name() == h.Rule {
+			return &d.Rules[i]
+		}
+	}
+
+	return new(d.replication.DefaultRule())
+}
+
+// source returns the store that the replicas leave. For those that are missing it is a blank one.
+func (d *inquiry) source(h placement.Hold) *cluster.Store {
+	return cmp.Or(d.Store(h.Store), new(cluster.Store))
+}
+
+// engineFor returns the kind of store that the replicas need.
+func (d *inquiry) engineFor(h placement.Hold) cluster.Engine {
+	if d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
+		return cluster.TiFlash
+	}
+
+	return d.source(h).Engine()
+}
+
+func addStores(n int, engine cluster.Engine) string {
+	return "add " + cluster.Word(n, "a", fmt.Sprint(n)) + " " + engine.Name() + cluster.Word(n, " store", " stores")
+}
+
+// another returns the advice to add stores, with the labels that matter. near asks for the
+// location of the leaving store also where no isolation level does: PD prefers a store there.
+func (d *inquiry) another(h placement.Hold, n int, near bool) string {
+	rule, old := d.ruleFor(h), d.source(h)
+
+	var labels []string
+
+	for _, c := range rule.LabelConstraints {
+		switch value := old.Label(c.Key); {
+		case c.Key == cluster.EngineLabel:
+		case c.Op == "in" && slices.Contains(c.Values, value):
+			labels = append(labels, c.Key+"="+value)
+		default:
+			labels = append(labels, strings.TrimSpace(c.Key+" "+c.Op+" "+strings.Join(c.Values, "|")))
+		}
+	}
+
+	for i, key := range rule.LocationLabels {
+		label := key + "=" + old.Label(key)
+		matters := near && i == 0 || i <= slices.Index(rule.LocationLabels, rule.IsolationLevel)
+
+		if matters && old.Label(key) != "" && key != "host" && !slices.Contains(labels, label) {
+			labels = append(labels, label)
+		}
+	}
+
+	return strings.TrimSuffix(addStores(n, d.engineFor(h))+" with "+strings.Join(labels, ", "), " with ")
+}
+
+// fewerReplicas returns the command that makes do without some stores. At least three replicas
+// must be left, and an odd number: one more guards against nothing.
+func (d *inquiry) fewerReplicas(missing int) string {
+	if n := d.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
+		return "keep fewer replicas of all data: " + d.pdctl("config set max-replicas %d", n)
+	}
+
+	return ""
+}
+
+// keepSubject returns how to keep the only store that leaves, if that makes up for those missing.
+func (d *inquiry) keepSubject(missing int) string {
+	if missing > 1 || len(d.subjects) != 1 || !d.begun || !d.Can(d.subjects[0], cluster.Vote) {
+		return ""
+	}
+
+	return fmt.Sprintf("keep store %d: %s", d.subjects[0].ID, d.ebb("cancel-offline", d.subjects...))
+}
+
+// staysInstead returns the ways to keep a leaving store, so that it takes the Regions of the
+// others: the last ones of the subjects, as many as are missing, or any other.
+func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []string) {
+	asked := d.subjects.of(d.engineFor(h))
+	spare := asked[min(len(asked), max(1, len(asked)-max(1, missing))):]
+	others := d.all.of(d.engineFor(h)).that((*cluster.Store).Leaving).without(asked)
+
+	for _, s := range d.able(cluster.Vote, slices.Concat(spare, others)) {
+		if s.Leaving() {
+			ways = append(ways, d.ebb("cancel-offline", s))
+		} else {
+			ways = append(ways, fmt.Sprintf("take out store %d later", s.ID))
+		}
+	}
+
+	return ways[:min(len(ways), few)]
+}
+
+func tooFewStores(d *inquiry) {
+	d.doubtHeld(placement.Unknown)
+	placeless(d)
+
+	// PD does not look ahead, so it can matter what it does first. While stores leave, they show it.
+	if some := d.holds.because(placement.Undecided); some != nil && d.planned != nil {
+		d.ofRegions(undecided, some.regions(), "%s could get stuck, depending on which replicas PD moves first").
+			do(d.another(some[0], 1, true))
+	}
+}
+
+// room says so if the data does not fit, or only next to another replica of its Region.
+func (d *inquiry) room() {
+	o := d.outlook
+	if o.MiB == 0 || len(o.Holds) == 0 {
+		return
+	}
+
+	stores, excess := d.stores(o.Full.Stores...), o.Full.Need-o.Full.Have
+	need := cluster.FormatBytes(uint64(o.Full.Need))
+
+	var f *draft
+
+	switch {
+	case o.Room == cluster.No && stores != nil:
+		f = d.ofStores(problem, stores, space, "not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
+			need, cluster.FormatBytes(uint64(max(0, o.Full.Have))))
+	case o.Room == cluster.CannotTell && stores != nil:
+		f = d.ofStores(warning, stores, space, "space is tight: %[2]s only just fit on %[1]s, if at all", need)
+		if d.planned != nil {
+			f.Result = undecided
+		}
+	case o.Misplaced > 0:
+		stores, excess = d.stores(o.Crowded...), float64(o.Misplaced)
+		f = d.ofStores(warning, stores, space,
+			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, and its loss can then lose data",
+			cluster.FormatBytes(uint64(o.Misplaced)))
+	default:
+		return
+	}
+
+	largest := 1.0
+	for _, s := range stores {
+		largest = max(largest, float64(s.Capacity.Bytes))
+	}
+
+	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
+
+	f.Risk = RiskLowSpace
+	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject(1))
+}
+
+// evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
+func evictedTargets(d *inquiry) {
+	const list = "scheduler-config/evict-leader-scheduler/list: %s"
+
+	d.need(cluster.FieldEvictLeader)
+
+	if gone := filter(d.EvictLeader, func(id cluster.StoreID) bool { return d.Store(id).Gone() }); gone != nil {
+		d.say(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
+			why(list, cluster.IDList(gone)).
+			do(d.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
+	}
+
+	evicted := d.having(cluster.Evicted, d.able(cluster.Vote, d.staying.of(cluster.TiKV))).ids()
+	stuck, some := d.holds.regions(placement.NoNewLeader), d.holds.regions(placement.LeaderUndecided)
+
+	with := "with evict-leader on " + cluster.StoresText(evicted)
+	cure := d.pdctl("scheduler remove evict-leader-scheduler")
+	danger := "the stores get leaders again; first check whether one is being restarted"
+
+	switch len(evicted) {
+	case 0:
+		with, danger = "by the placement rules", ""
+		cure = "add a TiKV store with the labels that the rules ask of leaders, or change the placement policy"
+	case 1:
+		cure += "-" + evicted[0].String()
+	}
+
+	const unsure = "%s could get stuck: PD can choose a store that may not lead {it|them}, %s"
+
+	var f *draft
+
+	switch {
+	case stuck.Count > 0:
+		f = d.ofRegions(problem, stuck, "%s cannot leave: no other store may lead {it|them}, %s", with)
+	case some.Count > 0 && d.planned != nil:
+		f = d.ofRegions(undecided, some, unsure, with)
+	case len(evicted) == 0:
+		return
+	case d.stands && d.most(some.Count):
+		f = d.ofRegions(problem, some, unsure, with)
+	default:
+		f = d.say(note, "evict-leader keeps leaders off %s", cluster.StoresText(evicted))
+		cure = "if no store is being restarted: " + cure
+	}
+
+	f.Stores = evicted
+	f.why(list, cmp.Or(cluster.IDList(evicted), "none")).do(cure).risk(danger)
+}
+
+// refusedByPD forecasts PD's answer to the deletes: as many stores as max-replicas must be Up
+// afterwards, dead ones included (checkReplicaBeforeOfflineStore, 6.1 and later). Up to 26.2,
+// TiFlash stores count too, and are refused like the others.
+func refusedByPD(d *inquiry) {
+	if d.planned == nil {
+		d.skip("no store that is Up was asked about")
+		return
+	}
+
+	saidAlready := slices.ContainsFunc(d.found, func(f *draft) bool {
+		return f.Result == problem && (f.ID == "D01" || f.ID == "D11")
+	})
+
+	replicas := d.replication.MaxReplicas
+	byAll, byTiKV := replicas-len(d.staying), replicas-len(d.staying.of(cluster.TiKV))
+
+	if d.planned.of(cluster.TiKV) == nil {
+		byTiKV = 0
+	}
+
+	switch d.release.Reached(26, 3) {
+	case cluster.Yes:
+		byAll = byTiKV
+	case cluster.No:
+		byTiKV = byAll
+	}
+
+	missing := max(byAll, byTiKV)
+	if missing <= 0 || saidAlready || !d.need(cluster.FieldPDVersion) {
+		return
+	}
+
+	f := d.say(problem, "PD %s refuses: %s would be Up, and max-replicas is %d",
+		d.PDVersion, cluster.Plural(replicas-missing, "store"), replicas).
+		why("config/replicate: max-replicas is %d", replicas).
+		do(addStores(missing, cluster.TiKV), d.fewerReplicas(missing))
+
+	f.Risk = RiskStuckRegions
+
+	if min(byAll, byTiKV) <= 0 { // it depends on a version that is not known
+		f.Result = warning
+	}
+}
+
+// The fourth gate: the limits let the Region pass.
+
+// limited reports whether store limits apply to Regions that are left, and were read.
+func (d *inquiry) limited() bool {
+	if d.schedule.StoreLimitVersion == "v2" { // it goes by the load of the stores (7.1 and later)
+		d.skip("store-limit-version is v2: PD has no limits per minute")
+		return false
+	}
+
+	return d.remaining > 0 && d.need(cluster.FieldSchedule, cluster.FieldLimits)
+}
+
+// addPeerLimit looks at how many peers the stores may add that can take the Regions. Where these
+// leave far more slowly than that, or not at all, the limits are not the cause.
+func addPeerLimit(d *inquiry) {
+	least, slowest := d.outlook.AtLeast, d.outlook.Slowest
+	stores := d.stores(slowest.Stores...)
+
+	crawls := least >= Standstill*time.Duration(d.remaining) // less than a Region a minute
+	if !d.limited() || least < time.Second || slowest.Leaving || stores == nil || d.stands && !crawls {
+		return
+	}
+
+	first := stores[0]
+	limit, usual := d.Limits[first.ID].AddPeer, cluster.DefaultStoreLimit(first.Engine()).AddPeer
+
+	f := d.say(warning, agree(len(stores), "store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
+		why("stores/limit: add-peer of store %d is %g", first.ID, limit)
+
+	f.Stores = slowest.Stores
+
+	if crawls && d.begun {
+		f.Result, f.Blocked = problem, d.remaining
+	}
+
+	low := d.staying.of(first.Engine()).that(func(s *cluster.Store) bool {
+		return d.Limits[s.ID].AddPeer > 0 && d.Limits[s.ID].AddPeer < usual
+	})
+
+	switch {
+	case crawls && low != nil:
+		f.do(d.setLimit(low, usual, cluster.AddPeer))
+	case d.movement.State == Moving && d.movement.Left > 2*least:
+		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
+		f.do("look at disk, CPU and network of " + stores.String())
+	case d.Tuned:
+	case d.release.Reached(26, 3) != cluster.No || !d.TellsLatency(): // ebb tune leaves the limits alone then
+		f.do(d.setLimit(stores[:1], 2*limit, cluster.AddPeer)).
+			risk(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f", moreLoad, limit))
+	default:
+		f.do(d.ebb("tune apply")).risk(moreLoad + "; it slows down when they answer slower")
+	}
+}
+
+// setLimit returns one command, however many stores there are.
+func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitType) string {
+	if len(stores) == 1 {
+		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
+	}
+
+	return "for id in " + cluster.Join(stores.ids(), " ") + "; do " + d.pdctl("store limit $id %.0f %s; done", rate, kind)
+}
+
+func removePeerLimit(d *inquiry) {
+	low := d.subjects.that(func(s *cluster.Store) bool {
+		limit, ok := d.Limits[s.ID]
+		return s.Leaving() && ok && limit.RemovePeer < cluster.LimitUnlimited
+	})
+	if !d.limited() || low == nil {
+		return
+	}
+
+	f := d.ofStores(note, low, d.heartbeat, "the remove-peer limit of %s is %.0f; PD had removed this limit",
+		d.Limits[low[0].ID].RemovePeer).
+		why("stores/limit; setting the limit of all stores at once does that (pd#7091)").
+		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
+
+	if d.outlook.Slowest.Leaving { // and not the add-peer limits of the others
+		f.Result = warning
+	}
+}
+
+// oldLimits finds defaults that a cluster keeps if it was upgraded from before 5.3.
+func oldLimits(d *inquiry) {
+	var commands, facts []string
+
+	old := func(is bool, setting string, value any, usual string) {
+		if is {
+			facts = append(facts, fmt.Sprintf("config/schedule: %s is %v, the default is %s", setting, value, usual))
+			commands = append(commands, d.pdctl("config set %s %s", setting, usual))
+		}
+	}
+
+	snapshots, pending := d.schedule.MaxSnapshotCount, d.schedule.MaxPendingPeerCount
+	patrol := d.schedule.PatrolRegionInterval
+
+	old(snapshots > 0 && snapshots <= 3, "max-snapshot-count", snapshots, "64")
+	old(pending > 0 && pending <= 16, "max-pending-peer-count", pending, "64")
+	old(patrol >= 100*time.Millisecond, "patrol-region-interval", patrol, "10ms")
+
+	if facts != nil && d.remaining > 0 {
+		f := d.say(warning, "settings from before PD 5.3 slow down the scale-in").
+			do(strings.Join(commands, "; ")).
+			risk(moreLoad)
+
+		f.Evidence = facts
+	}
+}
+
+// bigRegions finds Regions that take hours, and are done over when they fail: PD gives a step six
+// seconds for each MiB (6.1.4 and later).
+func bigRegions(d *inquiry) {
+	d.ofRegions(warning, d.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
+		do("split it first: " + d.pdctl("operator add split-region %d --policy=scan", cmp.Or(d.Big.Examples...))).
+		risk("reads the whole Region once to find the middle")
+}
+
+// downPeers finds Regions that wait for another of their peers, or are one failure from losing
+// their majority.
+func downPeers(d *inquiry) {
+	if waiting := d.holds.regions(placement.OtherPeer); waiting.Count > 0 {
+		d.ofRegions(warning, waiting,
+			"%s {waits|wait} for another replica of the same Region, which is down or not up to date").
+			do("if the same Regions still wait in five minutes, " + searchLogs(waiting))
+
+		return
+	}
+
+	d.ofRegions(note, d.Fragile, "%s {has|have} another replica that is down; start its store before another store stops").
+		why("PD never replaces a down peer on a store that is Up (pd#10778)").
+		blocks(0)
+}
+
+// starting reports whether PD's leader may not have heard enough yet to move anything. What has
+// moved shows that it has.
+func (d *inquiry) starting() bool {
+	for _, t := range d.tracks {
+		if t.moved && !t.since.Before(d.PDStarted) {
+			return false
+		}
+	}
+
+	return d.ReadAt.Sub(d.PDStarted) < cluster.CollectTimeout
+}
+
+func pdRestarted(d *inquiry) {
+	if !d.need(fieldStatus) || !d.starting() || d.remaining == 0 || slices.ContainsFunc(d.Running, d.movesOff) {
+		return
+	}
+
+	f := d.say(warning, "the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
+		cluster.FormatDuration(max(d.ReadAt.Sub(d.PDStarted), 0))).
+		why("status: start_timestamp %s", d.PDStarted.UTC().Format("15:04:05Z")).
+		do("wait, and look again")
+
+	if d.stands {
+		f.Blocked = d.remaining
+	}
+}
+
+// The fifth gate: the operator of the Region makes progress.
+
+// futileOperators finds operators that keep their Regions from any other until they time out, ten
+// minutes to half an hour later (pd#11143).
+func futileOperators(d *inquiry) {
+	for _, futile := range d.futile() {
+		awaited := d.stores(futile.Store)
+		operators := filter(d.Running, func(op cluster.Operator) bool { return slices.Contains(futile.Regions, op.RegionID) })
+
+		blocked := len(filter(operators, func(op cluster.Operator) bool {
+			if d.Region != 0 {
+				return op.RegionID == d.Region
+			}
+
+			return slices.Contains(d.Asked, futile.Store) || d.movesOff(op) ||
+				slices.ContainsFunc(d.Waits, func(w Wait) bool { return w.Region == op.RegionID && w.Subject })
+		}))
+
+		state, next := "sends no heartbeats", "nothing: a scale-in cancels them"
+
+		switch {
+		case !futile.Dead:
+			state, next = "gets no data from the other stores", d.withoutIgnored(awaited)
+		case d.begun:
+			next = "cancel them: " + d.ebb("scale-in", d.subjects.that((*cluster.Store).Leaving)...)
+		}
+
+		if d.saturated() && 2*len(operators) >= len(filter(d.Running, addsReplica)) {
+			state, blocked = state+"; PD starts no others meanwhile", d.remaining
+		}
+
+		if blocked > 0 && operators != nil {
+			f := d.ofStores(d.passing(blocked), awaited, d.heartbeat, "%[2]s for %[1]s, which %[3]s",
+				cluster.Agree(len(operators), "operator", "waits", "wait"), state).
+				why("operators: Region %d: %s", operators[0].RegionID, stepOf(operators[0])).
+				blocks(blocked).
+				do(next)
+
+			f.Regions = futile.Regions[:min(len(futile.Regions), cluster.MaxExamples)]
+		}
+	}
+}
+
+// withoutIgnored returns the way out where the others ignore a store: PD goes on choosing it until
+// it leaves, or the others have started anew.
+func (d *inquiry) withoutIgnored(ignored storeList) string {
+	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV))
+	for _, futile := range d.futile() {
+		others = others.without(d.stores(futile.Store))
+	}
+
+	if ignored.without(d.subjects) == nil || len(others) >= d.replication.MaxReplicas {
+		return fmt.Sprintf("cancel them, and take %s out as well: %s", ignored, d.ebb("scale-in", ignored...))
+	}
+
+	return fmt.Sprintf("restart the other TiKV stores, one after the other; they ignore %s until then", ignored)
+}
+
+// standing returns the operators that keep the subjects: those on their Regions, and all where PD
+// starts no others meanwhile.
+func (d *inquiry) standing() []Wait {
+	return filter(d.Waits, func(w Wait) bool { return w.Subject || d.saturated() })
+}
+
+// standstill says what the oldest operators wait for, or that there are none.
+func standstill(d *inquiry) {
+	switch waits := d.standing(); {
+	case !d.stands || !d.wasRead(fieldOperators):
+	case waits != nil:
+		d.slowOperators(waits)
+	case d.starting():
+	case d.remaining == 0:
+		d.say(problem, "no Region is left, and PD does not set Tombstone").
+			why("stores: Offline, region_count 0").
+			do(searchPDLog)
+	default:
+		d.noOperator()
+	}
+}
+
+const searchPDLog = "look for errors in the log of PD's leader"
+
+// slowOperators speaks of the operators that wait for the same thing from the same store, where
+// most do.
+func (d *inquiry) slowOperators(all []Wait) {
+	var waits []Wait
+
+	for _, w := range all {
+		alike := filter(all, func(o Wait) bool { return o.Store == w.Store && o.Data == w.Data })
+		if len(alike) > len(waits) {
+			waits = alike
+		}
+	}
+
+	var some cluster.RegionCount
+	for _, w := range waits {
+		some.Add(w.Region)
+	}
+
+	first := waits[0]
+	store := d.stores(first.Store)
+
+	say := func(text string) *draft {
+		f := d.ofRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
+			cluster.Agree(len(all), "operator", "does", "do"))
+		f.Stores, f.Blocked = store.ids(), d.remaining
+
+		return f.why("operators: Region %d has been waiting for %s: %s",
+			first.Region, cluster.FormatDuration(first.For), first.Step)
+	}
+
+	switch {
+	case first.Data && strings.HasPrefix(first.Step, transferLeader): // PD chooses it again and again (pd#1649)
+		say("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
+			do("let PD choose other stores: " + d.ebb("scale-in", d.subjects...) + " --evict-leader")
+	case first.Data:
+		say("{waits|wait} for data on %[2]s").do("check disk and network of " + store.String())
+	case len(all) <= few: // many Regions have the trouble of their store, few have one of their own
+		say("{is|are} led by %[2]s").do(searchLogs(some) + ": a Region can have lost its majority")
+	case 2*len(waits) < len(all):
+		say("{is|are} led by %[2]s, and others by other stores").
+			do("check the network between PD and the TiKV stores, then restart these one after the other")
+	default:
+		say("{is|are} led by %[2]s").
+			do("restart the TiKV of " + store.String()).
+			risk("clients wait for some seconds until other stores lead its Regions")
+	}
+}
+
+// noOperator says that PD does nothing for the Regions that are left.
+func (d *inquiry) noOperator() {
+	f := d.say(problem, "PD runs no operator for %s", d.share(d.holds)).
+		why("operators: %d run, none of them on these stores for long", len(d.Running)).
+		blocks(d.remaining)
+
+	f.Regions = d.holds.regions().Examples
+
+	justMoved := slices.ContainsFunc(slices.Concat(d.Running, d.Records), func(op cluster.Operator) bool {
+		return d.movedByHand(op) && d.ReadAt.Sub(op.CreatedAt) < Standstill
+	})
+
+	switch {
+	case justMoved:
+		f.do("wait a minute: a Region was moved by hand, after which PD goes on")
+	case len(d.stuck()) > 0:
+		free := d.holds.because(placement.Waiting)
+		f.Blocked = free.regions().Count
+		f.Summary = "PD runs no operator for " + d.share(free) + agree(f.Blocked, ", though other stores can take {it|them}")
+
+		f.why("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
+			do("move one by hand, after which PD goes on: " + d.ebb("scale-in", d.stores(d.movement.Stores...)...))
+	default:
+		d.lastResort(f, d.holds)
+	}
+}
+
+// lastResort adds the way forward where PD does nothing for some Regions, for no reason that it
+// shows. Another PD leader helps only those that nothing holds. While a Region has no leader, it
+// can make a store Tombstone too early; see [cluster.KeepPDLeader].
+func (d *inquiry) lastResort(f *draft, holds holdList) {
+	leaderless := d.outage() || d.Lacking.because(placement.NoLeader, placement.NoMajority) != nil
+
+	switch {
+	case len(holds) == 0:
+		f.do(searchPDLog)
+	case leaderless || holds.because(placement.Waiting) == nil || !d.wasRead(FieldRegions, fieldOperators):
+		f.do(searchLogs(holds.regions()))
+	default:
+		f.do("let another PD lead: " + d.pdctl("member leader resign")).
+			risk("PD moves no Region for up to 5 minutes after a change of its leader")
+	}
+}
+
+// movedByHand reports whether a person or ebb has asked for an operator that empties a subject.
+func (d *inquiry) movedByHand(op cluster.Operator) bool {
+	return op.Desc == "admin-move-peer" && d.movesOff(op)
+}
+
+// stuck returns the moves that make PD begin again. Before 8.5.6 it goes on with an old store
+// limit until an operator for that store has ended (pd#10108). From 6.4 to 7.0 that does not
+// help, and where it has not helped once, it will not either.
+func (d *inquiry) stuck() []Move {
+	tried := slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
+		return d.movedByHand(op) && op.Status == "SUCCESS"
+	})
+	if tried || d.standing() != nil || d.release.AtLeast(6, 4) && !d.release.AtLeast(7, 1) {
+		return nil
+	}
+
+	return d.Free
+}
