@@ -53,7 +53,7 @@ type storeHistory struct {
 	EndedBy string    `json:"ended_by,omitempty"`
 }
 
-// unfinishedStates are the states of a storeHistory in which something is still to do, with the next command.
+// unfinishedStates are the states of a storeHistory that leave something to do, with the next command.
 var unfinishedStates = map[string]string{
 	cluster.StateOffline:   "To follow the scale-in of %s: ebb watch %s",
 	cluster.StateTombstone: "To delete the data of %s: ebb prune %s",
@@ -79,7 +79,9 @@ all stores that ebb has removed.` +
 		Example: `  ebb audit prod --since 30d
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return opts.audit(c.Context(), env, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.audit(c.Context(), env, args)
+		},
 	}
 
 	opts.registerCluster(c)
@@ -133,7 +135,9 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
 	})
 
-	return o.show(ctx, env, doc, func(*ui.Output) error { return doc.write(env, t.flags) })
+	return o.show(ctx, env, doc, func(*ui.Output) error {
+		return doc.write(env, t.flags)
+	})
 }
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
@@ -158,9 +162,11 @@ func storeHistories(
 			switch up := now != nil && now.State == cluster.Up; {
 			case o.Verb == decommission.VerbScaleIn:
 				scaleIns[named.ID] = o
+
 			case o.Verb == decommission.VerbCancelOffline && up:
 				first := scaleIns[named.ID]
 				all[named.ID] = &storeHistory{named, "", first.Began, first.Actor, o.Began, o.Actor}
+
 			case o.Verb == decommission.VerbForceRemove && !up && all[named.ID] == nil:
 				all[named.ID] = &storeHistory{Store: named, Begun: o.Began, BegunBy: o.Actor}
 			}
@@ -168,7 +174,8 @@ func storeHistories(
 	}
 
 	for id, undo := range begun {
-		all[id] = &storeHistory{Store: record.Store{ID: id, Address: undo.Address}, Begun: undo.Since, BegunBy: undo.Actor}
+		s := of(id, undo.Address)
+		*s = storeHistory{Store: s.Store, Begun: undo.Since, BegunBy: undo.Actor}
 	}
 
 	for _, s := range snap.Stores {
@@ -187,7 +194,9 @@ func storeHistories(
 		s.setState(snap.Store(id), hosts)
 	}
 
-	return slices.SortedFunc(maps.Values(all), func(a, b *storeHistory) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.SortedFunc(maps.Values(all), func(a, b *storeHistory) int {
+		return cmp.Compare(a.ID, b.ID)
+	})
 }
 
 // setState says how far the store has come. now is PD's record of it; nil if PD has none.
@@ -195,14 +204,19 @@ func (s *storeHistory) setState(now *cluster.Store, hosts record.Hosts) {
 	switch host := hosts.Of(s.ID); {
 	case now != nil && now.State == cluster.Up:
 		s.State = "Up again"
+
 	case now != nil && now.State == cluster.Offline:
 		s.State = cluster.StateOffline
+
 	case host.Clean && (now == nil || hosts.CleanOf(now)):
 		s.State, s.Ended, s.EndedBy = "removed", host.Since, host.Actor
+
 	case host.Destroyed:
 		s.State, s.Ended, s.EndedBy = "destroyed", host.Since, host.Actor
+
 	case host.ID != 0:
 		s.State = "not clean"
+
 	case now != nil:
 		s.State = cluster.StateTombstone
 	default: // another tool has removed PD's record, or PD itself
@@ -224,15 +238,52 @@ var resultWords = map[string]string{
 func (doc *auditDocument) write(env *Env, flags string) (err error) {
 	out, now := env.Streams.Out, env.Now()
 
-	date := func(at time.Time) ui.Cell {
-		if at.IsZero() {
-			return ui.Text("-")
-		}
-
-		return ui.Text(at.In(now.Location()).Format("2006-01-02 15:04"))
+	if len(doc.Operations) > 0 {
+		err = operationsTable(doc.Operations, now.Location()).Write(out)
+	} else {
+		env.say(kindNote, "ebb has changed nothing here in this time")
 	}
 
-	operations := ui.NewTable(
+	if len(doc.Stores) > 0 {
+		fmt.Fprintln(out)
+		err = cmp.Or(err, historiesTable(doc.Stores, now.Location()).Write(out))
+	}
+
+	todo := make(map[string][]cluster.StoreID)
+
+	for _, s := range doc.Stores {
+		if next := unfinishedStates[s.State]; next != "" {
+			todo[next] = append(todo[next], s.ID)
+		}
+	}
+
+	for _, next := range slices.Sorted(maps.Keys(todo)) {
+		line := fmt.Sprintf(next, cluster.StoresText(todo[next]), flags)
+		err = cmp.Or(err, env.Streams.Err.Hang("", line))
+	}
+
+	for _, h := range doc.Hosts {
+		if h.ID == 0 { // a node that never was a store
+			env.say(kindNote, unfinishedStates["not clean"], h.Address, flags)
+		}
+	}
+
+	if r := doc.Raised; r.Faster() {
+		env.say(kindNote, "%s has sped up the scale-in for %s", r.Actor, ui.Age(now.Sub(r.Since)))
+		env.say(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
+	}
+
+	env.say(
+		kindNote,
+		"times are %s. What tiup or pd-ctl has pruned can be missing here",
+		now.Format("MST"),
+	)
+
+	return err
+}
+
+func operationsTable(operations []record.Operation, zone *time.Location) *ui.Table {
+	t := ui.NewTable(
 		ui.Column{Name: "When"},
 		ui.Column{Name: "Who", Min: 12},
 		ui.Column{Name: "What"},
@@ -241,17 +292,27 @@ func (doc *auditDocument) write(env *Env, flags string) (err error) {
 		ui.Column{Name: "Note", Min: 20, Drop: 1, Wrap: true, Optional: true},
 	)
 
-	for _, o := range doc.Operations {
+	for _, o := range operations {
 		result := ui.Styled(cmp.Or(resultWords[o.Result], o.Result), ui.Yellow)
 		if o.Result == ExitDone.String() {
 			result = ui.Styled(cmp.Or(o.Goal, o.Result), ui.Green)
 		}
 
-		operations.Row(date(o.Began), ui.Text(o.Actor), ui.Text(o.Verb), storesCell(o.Stores...), result,
-			ui.Text(cmp.Or(o.Error, o.Note)))
+		t.Row(
+			dateCell(o.Began, zone),
+			ui.Text(o.Actor),
+			ui.Text(o.Verb),
+			storesCell(o.Stores...),
+			result,
+			ui.Text(cmp.Or(o.Error, o.Note)),
+		)
 	}
 
-	stores := ui.NewTable(
+	return t
+}
+
+func historiesTable(stores []*storeHistory, zone *time.Location) *ui.Table {
+	t := ui.NewTable(
 		ui.Column{Name: "Store"},
 		ui.Column{Name: "Now"},
 		ui.Column{Name: "Begun"},
@@ -260,41 +321,31 @@ func (doc *auditDocument) write(env *Env, flags string) (err error) {
 		ui.Column{Name: "Ended by", Drop: 2, Optional: true},
 	)
 
-	todo := make(map[string][]cluster.StoreID)
-
-	for _, s := range doc.Stores {
-		state := ui.Styled(s.State, ui.Green)
-		if next := unfinishedStates[s.State]; next != "" {
-			state.Style, todo[next] = ui.Yellow, append(todo[next], s.ID)
+	for _, s := range stores {
+		style := ui.Green
+		if unfinishedStates[s.State] != "" {
+			style = ui.Yellow
 		}
 
-		stores.Row(storesCell(s.Store), state, date(s.Begun), ui.Text(cmp.Or(s.BegunBy, "not ebb")),
-			date(s.Ended), ui.Text(cmp.Or(s.EndedBy, "-")))
+		t.Row(
+			storesCell(s.Store),
+			ui.Styled(s.State, style),
+			dateCell(s.Begun, zone),
+			ui.Text(cmp.Or(s.BegunBy, "not ebb")),
+			dateCell(s.Ended, zone),
+			ui.Text(cmp.Or(s.EndedBy, "-")),
+		)
 	}
 
-	if len(doc.Operations) > 0 {
-		err = operations.Write(out)
-	} else {
-		env.say(kindNote, "ebb has changed nothing here in this time")
+	return t
+}
+
+func dateCell(at time.Time, zone *time.Location) ui.Cell {
+	if at.IsZero() {
+		return ui.Text("-")
 	}
 
-	if len(doc.Stores) > 0 {
-		fmt.Fprintln(out)
-		err = cmp.Or(err, stores.Write(out))
-	}
-
-	for _, next := range slices.Sorted(maps.Keys(todo)) {
-		err = cmp.Or(err, env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), flags)))
-	}
-
-	if r := doc.Raised; r.Faster() {
-		env.say(kindNote, "%s has sped up the scale-in for %s. Return to PD's own speed with: ebb tune restore %s",
-			r.Actor, ui.Age(now.Sub(r.Since)), flags)
-	}
-
-	env.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
-
-	return err
+	return ui.Text(at.In(zone).Format("2006-01-02 15:04"))
 }
 
 // storesCell names several stores by their ids, and a single one by its address, too.
@@ -305,8 +356,10 @@ func storesCell(stores ...record.Store) ui.Cell {
 		switch {
 		case len(stores) > 1 || s.Address == "":
 			ids = append(ids, s.ID)
+
 		case s.ID == 0:
 			return ui.Text(s.Address)
+
 		default:
 			return ui.Text(fmt.Sprintf("%d (%s)", s.ID, s.Address))
 		}

@@ -61,13 +61,17 @@ type orphansDocument struct {
 }
 
 // newOrphanSurvey gives a command the common flags, and lets it run a verb.
-func newOrphanSurvey(env *Env, c *cobra.Command, verb func(*orphanSurvey, context.Context, []string) error) *orphanSurvey {
+func newOrphanSurvey(
+	env *Env, c *cobra.Command, verb func(*orphanSurvey, context.Context, []string) error,
+) *orphanSurvey {
 	s := &orphanSurvey{env: env}
 	s.registerCluster(c)
 	c.Flags().UintSliceVar(&s.only, "store", nil, "only the peers on these store `ID`s")
 
 	c.Args = clusterArg
-	c.RunE = func(c *cobra.Command, args []string) error { return verb(s, c.Context(), args) }
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return verb(s, c.Context(), args)
+	}
 
 	return s
 }
@@ -90,7 +94,8 @@ for up to 90 seconds. Exit status 0 means that there are no orphans, 3 that ther
 
 ebb orphans script writes the safe removals as commands, with a line for each other orphan.
 ebb orphans apply removes the safe orphans.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
+				ExitUnreachable, ExitInterrupted),
 		Example: `  ebb orphans prod --store 97,98
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
 	}
@@ -105,7 +110,8 @@ checked when the command was written, and pd-ctl does not check it again: run th
 within minutes. Orphans that are left alone are comments with their reasons.
 
 Exit status 3 means that there are orphans, but none that is safe to remove.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
+				ExitUnreachable, ExitInterrupted),
 		Example: `  ebb orphans script prod
   ebb orphans script prod --store 97 > remove.sh`,
 	}
@@ -144,16 +150,25 @@ func (s *orphanSurvey) list(ctx context.Context, args []string) error {
 	}
 
 	orphans, n := s.found.Orphans, s.found.Summary
-	summary := fmt.Sprintf("%s: %d safe to remove, %d wait, %d hold, %d refuse", ui.Counted(len(orphans), "orphan peer"),
-		n[operators.Safe], n[operators.Wait], n[operators.Hold], n[operators.Refuse])
+	peers := ui.Counted(len(orphans), "orphan peer")
+
+	summary := fmt.Sprintf("%s: %d safe to remove, %d wait, %d hold, %d refuse",
+		peers, n[operators.Safe], n[operators.Wait], n[operators.Hold], n[operators.Refuse])
 
 	err := s.show(ctx, s.env, s.found, func(o *ui.Output) error {
 		if len(orphans) == 0 {
-			return o.Hang("", o.Paint(ui.Green,
-				"No orphan peers: none of "+ui.Counted(s.found.Regions, "Region")+" has a peer on a removed store."))
+			all := ui.Counted(s.found.Regions, "Region")
+			text := "No orphan peers: none of " + all + " has a peer on a removed store."
+
+			return o.Hang("", o.Paint(ui.Green, text))
 		}
 
-		return render.Orphans(o, ui.Counted(len(orphans), "orphan peer")+" on "+s.goneStores(false), orphans)
+		var ids []cluster.StoreID
+		for _, g := range s.found.Stores {
+			ids = append(ids, g.ID)
+		}
+
+		return render.Orphans(o, peers+" on "+cluster.StoresText(ids), orphans)
 	})
 
 	s.tellLacking(ctx)
@@ -176,23 +191,6 @@ func (s *orphanSurvey) remain(text string) error {
 }
 
 const noneSafe = "no orphan is safe to remove now"
-
-// goneStores names the stores of the orphans, or only those of which ebb has no address; "" if there are none.
-func (s *orphanSurvey) goneStores(withoutAddress bool) string {
-	var ids []cluster.StoreID
-
-	for _, g := range s.found.Stores {
-		if g.Address == "" || !withoutAddress {
-			ids = append(ids, g.ID)
-		}
-	}
-
-	if ids == nil {
-		return ""
-	}
-
-	return cluster.StoresInWords(ids)
-}
 
 // tellLacking says what keeps PD from adding the replicas that Regions lack, as after a removal.
 func (s *orphanSurvey) tellLacking(ctx context.Context) {
@@ -224,12 +222,17 @@ func (s *orphanSurvey) script(ctx context.Context, args []string) error {
 
 		switch {
 		case o.Verdict != operators.Safe:
-			text = fmt.Appendf(text, "# %s: %s: %s; %s\n", strings.ToUpper(o.Verdict), peer, o.Text, o.Instead)
+			text = fmt.Appendf(text, "# %s: %s: %s; %s\n",
+				strings.ToUpper(o.Verdict), peer, o.Text, o.Instead)
+
 		case o.RegionID == changed:
-			text = fmt.Appendf(text, "# LATER: %s: the removal above changes the Region; then run ebb again\n", peer)
+			text = fmt.Appendf(text,
+				"# LATER: %s: the removal above changes the Region; then run ebb again\n", peer)
+
 		default:
 			// pd-ctl prefers the PD of its environment, and takes its input for more arguments.
-			text = fmt.Appendf(text, "PD_ADDR= %s operator add remove-peer %d %d </dev/null  # %d of %d voters are live\n",
+			text = fmt.Appendf(text,
+				"PD_ADDR= %s operator add remove-peer %d %d </dev/null  # %d of %d voters are live\n",
 				s.t.pdctl(leader), o.RegionID, o.StoreID, o.Votes.Live, o.Votes.Voters)
 			changed = o.RegionID
 		}
@@ -244,7 +247,10 @@ func (s *orphanSurvey) script(ctx context.Context, args []string) error {
 
 func (s *orphanSurvey) apply(ctx context.Context, args []string) error {
 	if slices.ContainsFunc(s.risks, func(risk string) bool { return risk != decommission.RiskNetwork }) {
-		return &usageError{errors.New("unknown --accept-risk"), "the only risk that can be accepted is network"}
+		return &usageError{
+			errors.New("unknown --accept-risk"),
+			"the only risk that can be accepted is network",
+		}
 	}
 
 	if err := s.checkConfirmable(s.env); err != nil {
@@ -258,7 +264,9 @@ func (s *orphanSurvey) apply(ctx context.Context, args []string) error {
 
 	q := s.question()
 	if len(q.plan.Steps) == 0 {
-		r.line("nothing to remove")
+		if len(s.found.Orphans) == 0 {
+			r.line("no Region has a peer on a removed store")
+		}
 
 		return r.end(cmp.Or(r.plan(q.plan, q.text), s.remain(noneSafe)))
 	}
@@ -287,11 +295,14 @@ func (s *orphanSurvey) question() *question {
 	}
 
 	ask := func(ctx context.Context) (bool, error) {
-		return s.env.Prompter.TypedConfirm(ctx, "remove "+ui.Counted(len(removed), "peer"), strconv.Itoa(len(removed)))
+		what := "remove " + ui.Counted(len(removed), "peer")
+
+		return s.env.Prompter.TypedConfirm(ctx, what, strconv.Itoa(len(removed)))
 	}
 
 	text := func(o *ui.Output) error {
-		title := fmt.Sprintf("Remove %s from cluster %d", ui.Counted(len(removed), "orphan peer"), plan.ClusterID)
+		title := fmt.Sprintf("Remove %s from cluster %d",
+			ui.Counted(len(removed), "orphan peer"), plan.ClusterID)
 		err := render.Orphans(o, title, removed)
 
 		if len(removed) > 0 {
@@ -307,9 +318,9 @@ func (s *orphanSurvey) question() *question {
 func (s *orphanSurvey) consequences() string {
 	text := "This cannot be undone. "
 
-	if stores := s.goneStores(true); stores != "" {
-		text += "ebb has no address of " + stores + ", and cannot tell whether a process still runs there. " +
-			"These votes are not counted. "
+	if slices.ContainsFunc(s.found.Stores, func(g operators.GoneStore) bool { return g.Address == "" }) {
+		text += "ebb cannot tell whether a store still runs of which it has no address. " +
+			"The majority is counted without it. "
 	}
 
 	if why := s.snap.Stopped(); why != "" {
@@ -345,9 +356,13 @@ func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Pla
 		return nil
 	}
 
-	err = fmt.Errorf("%s: %s removed, %d remain", plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
+	err = fmt.Errorf("%s: %s removed, %d remain",
+		plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
 
-	return &codedError{&hintedError{err, "run the same command again: it checks the remaining peers, and continues"}, ExitPartly}
+	return &codedError{&hintedError{
+		err,
+		"run the same command again: it checks the remaining peers, and continues",
+	}, ExitPartly}
 }
 
 // survey finds and judges the orphans. PD's count of the peers on each store says whether there
@@ -364,6 +379,7 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 
 	err = s.env.readKnown(ctx, s.t, func() (err error) {
 		stats, err = s.RegionStats(ctx)
+
 		return err
 	})
 	if err != nil {
@@ -371,7 +387,10 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 	}
 
 	if stats.Regions == 0 {
-		return cannotTell(errors.New("PD knows no Region"), "run the command again when the stores have sent heartbeats")
+		return cannotTell(
+			errors.New("PD knows no Region"),
+			"run the command again when the stores have sent heartbeats",
+		)
 	}
 
 	// Read the stores last: one that has joined meanwhile has no orphans.
@@ -397,7 +416,12 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 	s.askStores(ctx)
 
 	orphans := s.judge.Orphans(regions)
-	summary := map[string]int{operators.Safe: 0, operators.Wait: 0, operators.Hold: 0, operators.Refuse: 0}
+	summary := map[string]int{
+		operators.Safe:   0,
+		operators.Wait:   0,
+		operators.Hold:   0,
+		operators.Refuse: 0,
+	}
 
 	for i := range orphans {
 		o := &orphans[i]
@@ -406,18 +430,27 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 	}
 
 	s.found = orphansDocument{
-		head("orphans"), s.snap.Members.ClusterID, s.snap.ReadAt, stats.Regions, s.judge.Gone, summary, orphans,
+		envelope:  head("orphans"),
+		ClusterID: s.snap.Members.ClusterID,
+		ReadAt:    s.snap.ReadAt,
+		Regions:   stats.Regions,
+		Stores:    s.judge.Gone,
+		Summary:   summary,
+		Orphans:   orphans,
 	}
 
 	return nil
 }
 
 // readRegions finds the removed stores that are meant, and returns the Regions of each one.
-func (s *orphanSurvey) readRegions(ctx context.Context, stats *cluster.RegionStats) (all [][]cluster.Region, _ error) {
+func (s *orphanSurvey) readRegions(
+	ctx context.Context, stats *cluster.RegionStats,
+) (all [][]cluster.Region, _ error) {
 	for _, id := range s.only {
 		if store := s.snap.Store(cluster.StoreID(id)); !store.Gone() {
 			return nil, &usageError{
-				fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans", id, store.StateName),
+				fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans",
+					id, store.StateName),
 				"take it out with ebb scale-in; if its host is lost for good, with ebb force-remove",
 			}
 		}
@@ -425,11 +458,11 @@ func (s *orphanSurvey) readRegions(ctx context.Context, stats *cluster.RegionSta
 		s.flags += fmt.Sprint(" --store ", id)
 	}
 
-	s.judge.Gone = slices.DeleteFunc(operators.GoneStores(stats, s.snap.Stores), func(g operators.GoneStore) bool {
-		return len(s.only) > 0 && !slices.Contains(s.only, uint(g.ID))
-	})
+	for _, g := range operators.GoneStores(stats, s.snap.Stores) {
+		if len(s.only) > 0 && !slices.Contains(s.only, uint(g.ID)) {
+			continue
+		}
 
-	for _, g := range s.judge.Gone {
 		var regions []cluster.Region
 
 		for r, err := range s.CountedRegionsOfStore(ctx, g.ID, g.Peers) {
@@ -438,18 +471,22 @@ func (s *orphanSurvey) readRegions(ctx context.Context, stats *cluster.RegionSta
 			}
 
 			regions = append(regions, r)
-
-			for _, p := range r.Peers {
-				if p.Role != cluster.Learner && len(s.risks) == 0 && !slices.Contains(s.voters, p.StoreID) {
-					s.voters = append(s.voters, p.StoreID)
-				}
-			}
+			s.addVoters(r.Peers)
 		}
 
+		s.judge.Gone = append(s.judge.Gone, g)
 		all = append(all, regions)
 	}
 
 	return all, nil
+}
+
+func (s *orphanSurvey) addVoters(peers []cluster.Peer) {
+	for _, p := range peers {
+		if p.Role != cluster.Learner && len(s.risks) == 0 && !slices.Contains(s.voters, p.StoreID) {
+			s.voters = append(s.voters, p.StoreID)
+		}
+	}
 }
 
 // askStores tells the judge what PD does not know: which removed stores still run, and which others are
@@ -476,7 +513,8 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 	runs := func(address string) bool {
 		reused := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
 
-		return !slices.ContainsFunc(s.snap.Stores, reused) && s.env.portState(ctx, address) == decommission.PortOpen
+		return !slices.ContainsFunc(s.snap.Stores, reused) &&
+			s.env.portState(ctx, address) == decommission.PortOpen
 	}
 
 	s.judge.Gone = slices.Clone(s.judge.Gone) // an earlier judge can be at work
@@ -531,12 +569,16 @@ func (s *orphanSurvey) Latest(ctx context.Context) (operators.Judge, error) {
 }
 
 // Sleep is part of operators.Remover.
-func (s *orphanSurvey) Sleep(ctx context.Context, d time.Duration) error { return s.env.Sleep(ctx, d) }
+func (s *orphanSurvey) Sleep(ctx context.Context, d time.Duration) error {
+	return s.env.Sleep(ctx, d)
+}
 
 // awaitedNodes are the stores that the topology has and PD does not know, but for those that
 // are on their way out.
 func (t *target) awaitedNodes(snap *cluster.Snapshot) []topology.Node {
-	return slices.DeleteFunc(topology.MatchStores(t.topology, snap.Stores).Nodes, func(n topology.Node) bool {
+	match := topology.MatchStores(t.topology, snap.Stores)
+
+	return slices.DeleteFunc(match.Nodes, func(n topology.Node) bool {
 		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
 	})
 }

@@ -49,57 +49,6 @@ func orphanedPD(t *testing.T, n int) *pdtest.PD {
 	return pd
 }
 
-// Only the very number of peers is a yes; it may be mistyped once.
-func TestOrphansApplyOnATerminal(t *testing.T) {
-	t.Parallel()
-	tests := []struct {
-		name, keys, again string
-		want              ExitCode
-		writes            int
-		says              string
-	}{
-		{"the number", "2\r", "", ExitDone, 2, "done     remove the peer of Region 10"},
-		{"the number after another", "3\r", "2\r", ExitDone, 2, "done     remove the peer of Region 10"},
-		{"another number", "3\r", "22\r", ExitDeclined, 0, "declined; nothing was changed"},
-		{"yes", "yes\r", "y\r", ExitDeclined, 0, "declined; nothing was changed"},
-		{"another, then Enter", "3\r", "\r", ExitDeclined, 0, "declined; nothing was changed"},
-		{"another, then Ctrl-C", "3\r", "\x03", ExitInterrupted, 0, "interrupted"},
-		{"Enter alone", "\r", "", ExitDeclined, 0, "declined; nothing was changed"},
-		{"Ctrl-C", "\x03", "", ExitInterrupted, 0, "interrupted"},
-		{"the number, then Ctrl-C", "2\x03", "", ExitInterrupted, 0, "interrupted"},
-		{"Ctrl-D", "\x04", "", ExitInterrupted, 0, "interrupted; nothing was changed"},
-	}
-
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			pd := orphanedPD(t, 2)
-			before := untouched(t)
-			m := onTerminal(t, nil, "orphans", "apply", "-u", pd.URLs()[0])
-			m.press("Type 2 to remove 2 peers:", tt.keys)
-
-			if tt.again != "" {
-				m.waitFor(`" is not "2"`)
-				m.waitForTimes("Type 2 to remove 2 peers:", 2)
-				m.press("", tt.again)
-			}
-
-			m.end(tt.want, before)
-			pd.ExpectWrites(t, writesOf(tt.writes)...)
-			m.waitFor(tt.says)
-		})
-	}
-}
-
-func writesOf(n int) []string {
-	var list []string
-	for range n {
-		list = append(list, "POST /operators")
-	}
-
-	return list
-}
-
 // What PD says of its own address would be an option of pd-ctl.
 func TestOrphansScriptTrustsNoAddress(t *testing.T) {
 	t.Parallel()

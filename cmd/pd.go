@@ -17,7 +17,12 @@ schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 
-	c.AddCommand(newPDHealthCommand(env), newPDBackupCommand(env), newPDRestoreCommand(env), newPDResumeCommand(env))
+	c.AddCommand(
+		newPDHealthCommand(env),
+		newPDBackupCommand(env),
+		newPDRestoreCommand(env),
+		newPDResumeCommand(env),
+	)
 
 	return c
 }

@@ -46,7 +46,9 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 		Example: `  ebb pd backup prod --dir /var/lib/ebb
   ebb pd backup prod --dir /var/lib/ebb --every 1m`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.run(c.Context(), env, args)
+		},
 	}
 
 	opts.registerCluster(c)
@@ -54,14 +56,17 @@ owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one fi
 	registerDir(c, &opts.dir)
 
 	f := c.Flags()
-	f.DurationVar(&opts.every, "every", 0, "go on until stopped, with this time between two backups (0: make one)")
-	f.DurationVar(&opts.keep, "keep", 7*24*time.Hour, "delete files that are older; the newest one stays")
+	f.DurationVar(&opts.every, "every", 0,
+		"go on until stopped, with this time between two backups (0: make one)")
+	f.DurationVar(&opts.keep, "keep", 7*24*time.Hour,
+		"delete files that are older; the newest one stays")
 
 	return c
 }
 
 func registerDir(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "dir", "", "`DIRECTORY` of the backups (default ~/.local/state/ebb/metadata)")
+	c.Flags().StringVar(dir, "dir", "",
+		"`DIRECTORY` of the backups (default ~/.local/state/ebb/metadata)")
 	_ = c.MarkFlagDirname("dir") // the flag exists
 }
 
@@ -164,15 +169,19 @@ func findBackups(dir string, clusterID uint64) ([]string, error) {
 		paths = append(paths, more...)
 	}
 
-	slices.SortFunc(paths, func(a, b string) int { return cmp.Compare(filepath.Base(b), filepath.Base(a)) })
+	slices.SortFunc(paths, func(a, b string) int {
+		return cmp.Compare(filepath.Base(b), filepath.Base(a))
+	})
 
 	const choose = "name the backup with --backup, or its directory with --dir"
 
 	switch {
 	case err != nil:
 		return nil, cannotTell(err, "is it mounted? Otherwise "+choose)
+
 	case len(paths) == 0:
 		return nil, &usageError{errors.New("no backup of this cluster in " + dir), choose}
+
 	case metadata.ClusterOf(paths[0]) != metadata.ClusterOf(paths[len(paths)-1]):
 		return nil, &usageError{
 			errors.New("there are backups of several clusters"),

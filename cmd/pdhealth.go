@@ -44,12 +44,15 @@ majority)? The write is a lease that ends after 5 s and leaves nothing
 behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5 s.
 
 PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
-even while the disk of the leader hangs.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
-			ExitUnreachable, ExitInterrupted),
+even while the disk of the leader hangs.` +
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
+				ExitUnreachable, ExitInterrupted),
 		Example: `  ebb pd health prod
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.run(c.Context(), env, args)
+		},
 	}
 
 	opts.registerCluster(c)
@@ -101,7 +104,10 @@ func (e *Env) whyAway(ctx context.Context, err error) error {
 		return err // the address can be wrong
 	}
 
-	return &hintedError{errors.Join(errors.New(h.Summary), errors.New(h.Evidence[0]), err), h.Hint()}
+	return &hintedError{
+		errors.Join(errors.New(h.Summary), errors.New(h.Evidence[0]), err),
+		h.Hint(),
+	}
 }
 
 // pdHealth tests all members and the clock at the same time. patience is the time for each test.
@@ -126,7 +132,9 @@ func (e *Env) pdHealth(ctx context.Context, t *target, patience time.Duration) (
 	}
 
 	wg.Wait()
-	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
 
 	writes := len(h.In(pdhealth.Up)) > 0
 	if !writes {
@@ -135,7 +143,8 @@ func (e *Env) pdHealth(ctx context.Context, t *target, patience time.Duration) (
 
 	if h.Clock.Advances = <-advances; writes && !h.Clock.Advances {
 		if clock, err := t.pd.Clock(ctx); err == nil {
-			h.Clock.Behind = max(0, metadata.SavedClock(ctx, t.pd.Keys()).Sub(clock).Truncate(time.Second))
+			saved := metadata.SavedClock(ctx, t.pd.Keys())
+			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
 		}
 	}
 
@@ -156,6 +165,7 @@ func membersOf(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, erro
 
 	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
 	if !ok || silent.WrongScheme() { // to restart such a PD would not help
+
 		return members, err
 	}
 

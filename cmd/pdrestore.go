@@ -75,7 +75,9 @@ An interrupted restore can be started again with the same command.` +
 		Example: `  ebb pd restore prod --dry-run
   ebb pd restore prod --dir /var/lib/ebb`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return x.r.end(x.run(c.Context(), args)) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return x.r.end(x.run(c.Context(), args))
+		},
 	}
 
 	x.registerCluster(c)
@@ -85,13 +87,15 @@ An interrupted restore can be started again with the same command.` +
 	registerRisks(c, &x.risks)
 	c.Flags().BoolVarP(&x.verbose, "verbose", "v", false, "also list the checks that passed")
 	c.Flags().StringVar(&x.file, "backup", "", "restore this `FILE` (default: the latest one)")
-	c.Flags().IntVar(&x.portOffset, "port-offset", 10000, "the new PDs first use a port that is `N` above their own")
+	c.Flags().IntVar(&x.portOffset, "port-offset", 10000,
+		"the new PDs first use a port that is `N` above their own")
 
 	return c
 }
 
 func registerRisks(c *cobra.Command, risks *[]string) {
-	c.Flags().StringSliceVar(risks, "accept-risk", nil, "go on in spite of the refusal that names this `RISK`")
+	c.Flags().StringSliceVar(risks, "accept-risk", nil,
+		"go on in spite of the refusal that names this `RISK`")
 }
 
 // refused ends a command because something says no, cannotTell because nothing says yes.
@@ -146,10 +150,19 @@ func (x *pdRestore) warn(name, summary, next string) {
 
 // apply makes the steps. There is no PD yet that could keep out others, so it is this machine that does.
 func (x *pdRestore) apply(ctx context.Context) error {
-	keys := &record.File{Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.restore.ClusterID))}
+	keys := &record.File{
+		Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.restore.ClusterID)),
+	}
 	waiting := func(other *record.Holder) { x.r.line("waiting for %s of %s", other.Verb, other.Actor) }
 
-	ctx, release, err := record.Lock(ctx, keys, record.ClusterLock, x.env.holder(verbPDRestore), x.env.Sleep, waiting)
+	ctx, release, err := record.Lock(
+		ctx,
+		keys,
+		record.ClusterLock,
+		x.env.holder(verbPDRestore),
+		x.env.Sleep,
+		waiting,
+	)
 	if err != nil {
 		return err
 	}
@@ -171,7 +184,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 	}
 
 	x.env.say(kindHint, "when the stores are back, let PD schedule again: ebb pd resume %s", x.t.flags)
-	x.env.say(kindHint, "then restart the TiDB servers one by one: until then they notice schema changes late")
+	x.env.say(kindHint, "then restart the TiDB servers one by one: they notice schema changes late")
 
 	return nil
 }
@@ -209,6 +222,7 @@ func (x *pdRestore) load() (err error) {
 		return refused(fmt.Errorf("%s cannot be used: %w", x.file, err), hint)
 	}
 
+	age := ui.Age(x.env.Now().Sub(b.Time))
 	x.token = b.Time.UTC().Format("ebb-20060102T150405")
 	x.plan = &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
@@ -216,7 +230,7 @@ func (x *pdRestore) load() (err error) {
 		ClusterID:     b.ClusterID,
 		Findings:      x.restore.Findings,
 		View: change.View{
-			Title: fmt.Sprintf("restore a backup that is %s old: %s", ui.Age(x.env.Now().Sub(b.Time)), b.Contents(x.file)),
+			Title: fmt.Sprintf("restore a backup that is %s old: %s", age, b.Contents(x.file)),
 		},
 	}
 
@@ -226,13 +240,21 @@ func (x *pdRestore) load() (err error) {
 	switch {
 	case id == b.ClusterID, id == 0 && shared:
 		return nil
+
 	case id != 0:
 		return refused(fmt.Errorf("%s is of cluster %d, not %d", x.file, b.ClusterID, id), hint)
+
 	case x.t.topology == nil:
-		return cannotTell(fmt.Errorf("%s can be of any cluster: there is no topology to compare", x.file), hint)
+		return cannotTell(
+			fmt.Errorf("%s can be of any cluster: there is no topology to compare", x.file),
+			hint,
+		)
 	}
 
-	return refused(fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.file.Path), hint)
+	return refused(
+		fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.file.Path),
+		hint,
+	)
 }
 
 // matchTopology takes the PDs from the topology, and reports whether it shares a store with the
@@ -248,7 +270,8 @@ func (x *pdRestore) matchTopology(saved []metadata.SavedStore) (shared bool) {
 			continue
 		}
 
-		x.warn("newer-store", "the backup lacks "+in.ID+", and queries on its Regions fail until it is restarted",
+		x.warn("newer-store",
+			"the backup lacks "+in.ID+", and queries on its Regions fail until it is restarted",
 			"when PD is back, on "+in.ManageHost+" run "+x.systemctl("restart", in))
 	}
 
@@ -266,13 +289,17 @@ func (x *pdRestore) logIn(ctx context.Context, hosts hostDialer) error {
 		switch {
 		case err == nil:
 			reached = append(reached, pd)
+
 		case !errors.Is(err, sshexec.ErrUnreachable):
 			return err
+
 		case x.env.portState(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
 			return &hintedError{err, "PD runs there, and can have its data: repair the login"}
+
 		case !slices.Contains(x.risks, riskMissingPDs), i+1 == len(x.pds) && reached == nil:
-			return &hintedError{err, "PD can still run there. If the machine is lost, and another one is not: " +
-				"--accept-risk " + riskMissingPDs}
+			return &hintedError{err, "PD can still run there. " +
+				"If the machine is lost, and another one is not: --accept-risk " + riskMissingPDs}
+
 		default:
 			x.warn("lost-pd", pd.ID+" does not answer, and is left out",
 				"replace "+pd.ID+": tiup cluster scale-in --force, then scale-out")
@@ -385,18 +412,25 @@ func (x *pdRestore) next(ctx context.Context) (int, error) {
 	switch {
 	case ctx.Err() != nil, is[*pdclient.GatewayOffError](err):
 		return 0, cmp.Or(ctx.Err(), err)
+
 	case tenant.ID == x.restore.ClusterID:
 		return x.nextForServing(ctx)
+
 	case tenant.Bootstrapped:
-		return 0, refused(fmt.Errorf("PD is there, with another cluster: %d, not %d", tenant.ID, x.restore.ClusterID),
-			"check the addresses of PD, and whether this is the right backup")
+		return 0, refused(
+			fmt.Errorf("PD is there, with another cluster: %d, not %d",
+				tenant.ID, x.restore.ClusterID),
+			"check the addresses of PD, and whether this is the right backup",
+		)
 	}
 
 	return x.nextForLost(ctx)
 }
 
 // nextForNew is the next step where the new PDs answer.
-func (x *pdRestore) nextForNew(ctx context.Context, pd *pdclient.Client, tenant metadata.Tenant) (int, error) {
+func (x *pdRestore) nextForNew(
+	ctx context.Context, pd *pdclient.Client, tenant metadata.Tenant,
+) (int, error) {
 	if tenant.ID == x.restore.ClusterID {
 		// Until they are restarted, restored PDs have another id in memory.
 		if m, err := pd.Members(ctx); len(x.pd) > 0 && err == nil && m.ClusterID == tenant.ID {
@@ -428,8 +462,10 @@ func (x *pdRestore) nextForNew(ctx context.Context, pd *pdclient.Client, tenant 
 	switch {
 	case err != nil, started >= all:
 		return stepWrite, err
+
 	case x.hosts != nil:
 		return x.nextForLost(ctx)
+
 	case slices.Contains(x.risks, riskMissingPDs):
 		return stepWrite, nil
 	}
@@ -449,6 +485,7 @@ func (x *pdRestore) nextForServing(ctx context.Context) (int, error) {
 
 	if x.dryRun {
 		x.r.line("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
+
 		return stepStop, nil
 	}
 
@@ -474,11 +511,14 @@ func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
 	switch found, err := x.findData(ctx); {
 	case err != nil:
 		return 0, cannotTell(err, "look for it by hand"+instead)
+
 	case found.atNewPort && found.restored == len(found.copies) && found.restored > len(x.pds)/2:
 		return stepStopAgain, nil
+
 	case len(found.copies) > 0:
 		return 0, refused(errors.New(strings.Join(found.copies, "; ")),
 			"start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+instead)
+
 	case found.unmounted != nil:
 		return 0, cannotTell(found.unmounted, "mount it, and start PD"+instead)
 	}
@@ -487,7 +527,8 @@ func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
 }
 
 var errOvertaken = &codedError{&hintedError{
-	errors.New("another restore writes into the new PDs, or a TiKV has found them; this backup is not in PD"),
+	errors.New("another restore writes into the new PDs, or a TiKV has found them; " +
+		"this backup is not in PD"),
 	"run the same command again to see what is left to do",
 }, ExitNo}
 
@@ -510,8 +551,10 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 	// With timestamps that are ahead of its clock, PD gives out hardly any new ones until it has
 	// caught up, and nothing sets them back.
 	if behind := x.env.Now().Sub(clock); behind > 10*time.Second {
-		return "", cannotTell(fmt.Errorf("the clocks of PD and of this machine differ by %s", ui.Age(behind)),
-			"correct the one that is wrong: PD's timestamps depend on them")
+		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps "+
+			"depend on them: correct the one that is wrong", ui.Age(behind))
+
+		return "", &codedError{err, ExitCannotTell}
 	}
 
 	if done, err := x.restore.Write(ctx, pd.Keys()); !done || err != nil {
@@ -525,7 +568,9 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 }
 
 // onHosts returns a step that runs commands on each host of PD.
-func (x *pdRestore) onHosts(commands func(*topology.Instance) []string) func(context.Context) (string, error) {
+func (x *pdRestore) onHosts(
+	commands func(*topology.Instance) []string,
+) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
 		for _, pd := range x.pds {
 			for _, command := range commands(pd) {
@@ -546,7 +591,10 @@ func (x *pdRestore) shell(ctx context.Context, pd *topology.Instance, command st
 		return "", err
 	}
 
-	return host.Run(ctx, decommission.Command{Argv: []string{"sh", "-c", command}, Timeout: 5 * time.Minute})
+	return host.Run(ctx, decommission.Command{
+		Argv:    []string{"sh", "-c", command},
+		Timeout: 5 * time.Minute,
+	})
 }
 
 func (x *pdRestore) userUnits() bool { return x.t.topology.Global.SystemdMode == topology.UserUnits }
@@ -563,7 +611,9 @@ func quotedPath(dir, name string) string { return sshexec.Quote(path.Join(dir, n
 
 const pdRunScript = "scripts/run_pd.sh"
 
-func (x *pdRestore) stop(pd *topology.Instance) []string { return []string{x.systemctl("stop", pd)} }
+func (x *pdRestore) stop(pd *topology.Instance) []string {
+	return []string{x.systemctl("stop", pd)}
+}
 
 // startEmpty starts a new PD, and deletes nothing: the old data is moved to lost-* in the same
 // directory. The token makes the PD a stranger to all that were there before: an old one that comes
@@ -580,10 +630,12 @@ func (x *pdRestore) startEmpty(pd *topology.Instance) []string {
 		// The disk may be new.
 		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, sshexec.Quote(pd.DeployDir)),
 
-		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
+		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && ` +
+			`find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
 
 		// A PD that was added later wants to join the others, which are not there.
-		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' -e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`,
+		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' `+
+			`-e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`,
 			pd.Port, x.newPort(pd), strings.Join(members, ","), quotedPath(pd.DeployDir, pdRunScript)),
 
 		// The token is inserted first: after d, sed does nothing more with a line.
@@ -637,10 +689,13 @@ func (x *pdRestore) findData(ctx context.Context) (found pdData, err error) {
 			switch line = strings.TrimSpace(line); line {
 			case "at the new port":
 				found.atNewPort = true
+
 			case "data":
 				found.copies = append(found.copies, pd.ManageHost+": PD's data is in "+database)
+
 			case "restored":
 				found.restored++
+
 			default:
 				found.unmounted = errors.Join(found.unmounted,
 					fmt.Errorf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, line))

@@ -71,7 +71,7 @@ func (o *pdResumeOptions) run(ctx context.Context, r *reporter, args []string) e
 	err = r.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
 		plan, err = o.plan(ctx, t)
 
-		return plan == nil || plan.Findings[0].Result == finding.OK, err
+		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
 	})
 	if err != nil {
 		return err
@@ -79,6 +79,7 @@ func (o *pdResumeOptions) run(ctx context.Context, r *reporter, args []string) e
 
 	if plan == nil {
 		r.line("PD is not held back by a restore: nothing to do")
+
 		return nil
 	}
 
@@ -95,7 +96,9 @@ func (o *pdResumeOptions) run(ctx context.Context, r *reporter, args []string) e
 
 // await tries again and again until something is there, or the time is over. It returns the error of
 // the last try.
-func (r *reporter) await(ctx context.Context, what string, limit time.Duration, try func() (bool, error)) error {
+func (r *reporter) await(
+	ctx context.Context, what string, limit time.Duration, try func() (bool, error),
+) error {
 	for end := r.env.Now().Add(limit); ; {
 		there, err := try()
 
@@ -145,7 +148,9 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 			Do: func(ctx context.Context) (string, error) {
 				// PD would make it Tombstone with the Regions that it does not know.
 				if plan.Findings[0].Result != finding.OK {
-					why := fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d", t.flags, id)
+					why := fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d",
+						t.flags, id)
+
 					return "", &change.SkipError{Why: why}
 				}
 
@@ -174,7 +179,10 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 func (o *pdResumeOptions) nothingNew(ctx context.Context, t *target, shown *change.Plan) error {
 	now, err := o.plan(ctx, t)
 	if err != nil || now == nil {
-		return cmp.Or[error](err, &change.MovedError{Verb: shown.Verb, Changes: []string{"PD schedules"}})
+		return cmp.Or[error](
+			err,
+			&change.MovedError{Verb: shown.Verb, Changes: []string{"PD schedules"}},
+		)
 	}
 
 	for _, f := range now.Findings {
@@ -217,7 +225,7 @@ func (o *pdResumeOptions) storesBack(
 			continue
 		}
 
-		next := "start the process; if the store was removed after the backup, remove it again with ebb force-remove"
+		next := "start it; if it was removed after the backup, remove it again with ebb force-remove"
 		if !gap && stats.PeerCount[s.ID] == 0 {
 			next = "no Region has a peer there, so do not start it; remove it with ebb force-remove"
 		}
@@ -242,11 +250,17 @@ func (o *pdResumeOptions) storesBack(
 	switch {
 	case gap:
 		missing("PD has not received heartbeats of all Regions yet", again)
+
 	case stats.Leaders() < stats.Regions:
 		missing("some Regions have no leader", again)
+
 	case len(found) == 0:
 		summary := fmt.Sprintf("all stores are back, and PD knows all %d Regions", stats.Regions)
-		found = append(found, finding.Finding{Name: "stores-back", Result: finding.OK, Summary: summary})
+		found = append(found, finding.Finding{
+			Name:    "stores-back",
+			Result:  finding.OK,
+			Summary: summary,
+		})
 	}
 
 	return found, nil
@@ -258,7 +272,8 @@ func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) bool 
 		return false
 	}
 
-	held, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey) // without an answer the advice is the usual one
+	// Without an answer the advice is the usual one.
+	held, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
 
 	return held != nil
 }

@@ -41,12 +41,15 @@ how long writes took meanwhile. --html writes a page for a browser, which shows 
 Regions and the writes over time. The page loads nothing and runs no script.
 
 ebb watch, scale-in --wait and force-remove record the stores while they run, on this
-machine, for 30 days.` + exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+machine, for 30 days.` +
+			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb report
   ebb report prod -N 10.0.1.7:20160 --html report.html
   ebb report -o json --jq '.scale_ins[] | [.store_id, .began, .last_seen]'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return opts.report(c.Context(), env, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.report(c.Context(), env, args)
+		},
 	}
 
 	opts.selection.register(c)
@@ -75,10 +78,10 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 
 	scaleIns := slices.DeleteFunc(report.ScaleIns(samples, env.Now()), func(s *report.ScaleIn) bool {
 		host, _, _ := net.SplitHostPort(s.Address)
-		named := func(name string) bool { return slices.Contains(o.nodes, name) }
+		names := []string{s.StoreID.String(), s.Address, s.Node, host}
+		named := func(name string) bool { return slices.Contains(names, name) }
 
-		return s.LastSeen.Before(since) ||
-			o.nodes != nil && !slices.ContainsFunc([]string{s.StoreID.String(), s.Address, s.Node, host}, named)
+		return s.LastSeen.Before(since) || o.nodes != nil && !slices.ContainsFunc(o.nodes, named)
 	})
 
 	if len(scaleIns) == 0 {
@@ -151,7 +154,8 @@ const sinceUsage = "leave out what is older: `TIME` is a date, or an age such as
 
 // parseTime reads a time as people write it: a date, or an age. Nothing is the zero time.
 func parseTime(text string, now time.Time) (time.Time, error) {
-	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
+	number, inDays := strings.CutSuffix(text, "d")
+	if days, err := strconv.ParseUint(number, 10, 16); err == nil && inDays {
 		return now.AddDate(0, 0, -int(days)), nil
 	}
 

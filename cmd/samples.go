@@ -53,7 +53,8 @@ func (s *sampler) event(e decommission.Event) {
 		return
 	}
 
-	if due := e.Type == decommission.EventProgress && e.At.Sub(s.last[w.ID]).Abs() >= pause; !due && !w.Phase.Final() {
+	due := e.Type == decommission.EventProgress && e.At.Sub(s.last[w.ID]).Abs() >= pause
+	if !due && !w.Phase.Final() {
 		return
 	}
 
@@ -102,7 +103,10 @@ func (e *Env) past(
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
 			began := undo.Since.Add(shift)
-			past[id] = diagnose.Past{Began: began, Counts: []diagnose.Count{{At: began, Regions: undo.Regions}}}
+			past[id] = diagnose.Past{
+				Began:  began,
+				Counts: []diagnose.Count{{At: began, Regions: undo.Regions}},
+			}
 		}
 	}
 
@@ -115,6 +119,7 @@ func (e *Env) past(
 		switch at := s.Time.Add(shift); {
 		case s.Phase != report.ScalingIn:
 			p.Counts = nil // what comes next is another scale-in
+
 		case at.After(p.Began):
 			p.Counts = append(p.Counts, diagnose.Count{At: at, Regions: s.Regions})
 		}
@@ -140,8 +145,9 @@ func (e *Env) remember(_ *target, snap *cluster.Snapshot, back ...cluster.StoreI
 			sample.Phase = string(decommission.PhaseCameBack)
 		}
 
+		// After a failure the next command looks for some seconds.
 		if s.Leaving() && snap.Members != nil {
-			_ = sample.Append(e.samplesDir(snap.Members.ClusterID)) // the next command then looks for some seconds
+			_ = sample.Append(e.samplesDir(snap.Members.ClusterID))
 		}
 	}
 }

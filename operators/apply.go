@@ -42,6 +42,7 @@ func (o Orphan) Step(pd Remover) change.Step {
 
 		Look: func(ctx context.Context) (err error) {
 			gone, err = o.judgeAgain(ctx, pd)
+
 			return err
 		},
 
@@ -72,8 +73,12 @@ func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err erro
 	switch {
 	case err != nil:
 		return false, err
+
 	case !found:
-		return false, &change.SkipError{Why: fmt.Sprintf("PD does not know Region %d any more", o.RegionID)}
+		why := fmt.Sprintf("PD does not know Region %d any more", o.RegionID)
+
+		return false, &change.SkipError{Why: why}
+
 	case region.PeerOn(o.StoreID) == nil:
 		return true, nil
 	}
@@ -111,8 +116,12 @@ func (o Orphan) remove(ctx context.Context, pd Remover) error {
 		case runningErr != nil, err != nil, !found:
 		case region.PeerOn(o.StoreID) == nil && region.HasLeader():
 			return nil
+
 		case !hasOperator(running, o.RegionID):
-			return unseenError{cmp.Or(answer, errors.New("PD has ended the operator, and the peer is still there"))}
+			return unseenError{cmp.Or(
+				answer,
+				errors.New("PD has ended the operator, and the peer is still there"),
+			)}
 		}
 	}
 

@@ -50,29 +50,41 @@ const (
 var byVotes = map[cluster.RemovalReason]Ruling{
 	cluster.RemovalKeepsMajority: {Safe, "", "the other voters are a live majority", ""},
 
-	cluster.RemovalNotHeard: {Hold, "",
+	cluster.RemovalNotHeard: {
+		Hold, "",
 		"it depends on stores that have not sent a heartbeat to PD's leader yet",
-		"look again in ten seconds"},
+		"look again in ten seconds",
+	},
 
-	cluster.RemovalMalformed: {Hold, "",
+	cluster.RemovalMalformed: {
+		Hold, "",
 		"PD's record of the Region contradicts itself",
-		"look at it with ebb region ID"},
+		"look at it with ebb region ID",
+	},
 
-	cluster.RemovalStoreKnown: {Refuse, "",
+	cluster.RemovalStoreKnown: {
+		Refuse, "",
 		"PD has a record of the store",
-		"take the store out with ebb scale-in"},
+		"take the store out with ebb scale-in",
+	},
 
-	cluster.RemovalJoint: {Refuse, "",
+	cluster.RemovalJoint: {
+		Refuse, "",
 		"a change of its peers is half done",
-		"wait a minute; ebb explain REGION says what keeps PD from finishing it"},
+		"wait a minute; ebb explain REGION says what keeps PD from finishing it",
+	},
 
-	cluster.RemovalIsLeader: {Refuse, "",
+	cluster.RemovalIsLeader: {
+		Refuse, "",
 		"PD names it as the leader",
-		restart + "if the store is lost, start the stores of the other peers"},
+		restart + "if the store is lost, start the stores of the other peers",
+	},
 
-	cluster.RemovalLeaderDead: {Refuse, "",
+	cluster.RemovalLeaderDead: {
+		Refuse, "",
 		"the leader that PD names is not live",
-		"start the leader's store, or wait for an election"},
+		"start the leader's store, or wait for an election",
+	},
 
 	cluster.RemovalNoLeader:   {Refuse, "", "the Region has no leader", startOthers},
 	cluster.RemovalNoMajority: {Refuse, "", "too few live voters to commit the removal", startOthers},
@@ -80,51 +92,84 @@ var byVotes = map[cluster.RemovalReason]Ruling{
 
 // The rulings that are not about votes.
 var (
-	pdRepairs = Ruling{Wait, "pd-repairs-it",
+	pdRepairs = Ruling{
+		Wait, "pd-repairs-it",
 		"PD repairs such a Region by itself within a minute",
-		"look again then; ebb orphans apply --include-wait removes it now, at the cost of one copy until PD adds another"}
+		"look again then; ebb orphans apply --include-wait removes it now, " +
+			"at the cost of one copy until PD adds another",
+	}
 
-	recovering = Ruling{Hold, "unsafe-recovery-runs", "an unsafe recovery is running", "wait until it has ended"}
+	recovering = Ruling{
+		Hold,
+		"unsafe-recovery-runs",
+		"an unsafe recovery is running",
+		"wait until it has ended",
+	}
 
-	starting = Ruling{Hold, "pd-leader-fresh",
+	starting = Ruling{
+		Hold, "pd-leader-fresh",
 		"PD's leader has just started and does not know all leaders yet",
-		"look again in five minutes"}
+		"look again in five minutes",
+	}
 
-	operatorRuns = Ruling{Hold, "operator-runs", "PD is changing the Region", "look again when the operator has ended"}
+	operatorRuns = Ruling{
+		Hold,
+		"operator-runs",
+		"PD is changing the Region",
+		"look again when the operator has ended",
+	}
 
-	peersUnwell = Ruling{Hold, "other-peers-down-or-pending",
+	peersUnwell = Ruling{
+		Hold, "other-peers-down-or-pending",
 		"another peer is down or waits for data",
-		"wait until that peer is healthy, or PD has replaced it"}
+		"wait until that peer is healthy, or PD has replaced it",
+	}
 
-	unreached = Ruling{Hold, "network",
+	unreached = Ruling{
+		Hold, "network",
 		"this PD does not tell whether the stores of the other peers reach each other",
 		"make their status ports reachable from here, so that ebb can see it; " +
-			"ebb orphans apply --accept-risk=network removes it all the same"}
+			"ebb orphans apply --accept-risk=network removes it all the same",
+	}
 
-	processAnswers = Ruling{Refuse, "process-answers",
+	processAnswers = Ruling{
+		Refuse, "process-answers",
 		"its process answers; it can hold the newest data",
-		restart + "take the store out with ebb scale-in"}
+		restart + "take the store out with ebb scale-in",
+	}
 
 	// An unsafe recovery leaves such peers, and what the process still leads then exists twice.
-	learnerAnswers = Ruling{Refuse, "learner-answers",
-		"its process answers, and the peer has no vote: TiFlash, or a TiKV that an unsafe recovery has removed",
-		"for TiFlash, " + restart + "for TiKV, stop it and keep its data"}
+	learnerAnswers = Ruling{
+		Refuse, "learner-answers",
+		"its process answers, and the peer has no vote: " +
+			"TiFlash, or a TiKV that an unsafe recovery has removed",
+		"for TiFlash, " + restart + "for TiKV, stop it and keep its data",
+	}
 
-	inTopology = Ruling{Refuse, "store-in-topology",
+	inTopology = Ruling{
+		Refuse, "store-in-topology",
 		"the topology has a store that PD does not know, and it can be this one",
-		restart + "if its machine is lost, take the node out of the topology first: tiup cluster scale-in --force"}
+		restart + "if its machine is lost, take the node out of the topology first: " +
+			"tiup cluster scale-in --force",
+	}
 
-	tombstoneEarly = Ruling{Refuse, "tombstone-too-early",
+	tombstoneEarly = Ruling{
+		Refuse, "tombstone-too-early",
 		"its store became Tombstone too early, and its process can still lead the Region",
-		cluster.StopProcess}
+		cluster.StopProcess,
+	}
 
-	tombstoneNeeded = Ruling{Refuse, "tombstone-needed",
+	tombstoneNeeded = Ruling{
+		Refuse, "tombstone-needed",
 		"its store became Tombstone too early, and Regions need its process",
-		cluster.KeepProcess}
+		cluster.KeepProcess,
+	}
 
-	recovered = Ruling{Refuse, "removed-by-unsafe-recovery",
+	recovered = Ruling{
+		Refuse, "removed-by-unsafe-recovery",
 		"an unsafe recovery has removed its store, and its process can still lead the Region",
-		cluster.KeepOff}
+		cluster.KeepOff,
+	}
 )
 
 // GoneStore is a store that PD has no record of, or that is Tombstone, while Regions still have
@@ -191,7 +236,9 @@ func (j *Judge) Read(snap *cluster.Snapshot) error {
 		}
 	}
 
-	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return !s.Live(snap.ReadAt) })
+	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+		return !s.Live(snap.ReadAt)
+	})
 	j.snap, j.stores = snap, cluster.IndexStores(snap.Stores)
 	j.placement = placement.New(snap, cluster.StoreIDs(silent), nil)
 
@@ -214,7 +261,9 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 		}
 	}
 
-	slices.SortStableFunc(orphans, func(a, b Orphan) int { return cmp.Compare(a.RegionID, b.RegionID) })
+	slices.SortStableFunc(orphans, func(a, b Orphan) int {
+		return cmp.Compare(a.RegionID, b.RegionID)
+	})
 
 	return orphans
 }
@@ -230,8 +279,10 @@ func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
 	case removal.Reason == cluster.RemovalStoreKnown:
 	case risk.Verdict != "":
 		ruling = risk
+
 	case j.Starting && (removal.Answer == cluster.Yes || removal.Reason == cluster.RemovalNoLeader):
 		ruling = starting
+
 	case removal.Answer == cluster.Yes:
 		ruling = cmp.Or(j.delay(r, g.ID), ruling)
 	}
@@ -248,16 +299,22 @@ func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.Removal
 	switch {
 	case j.snap.UnsafeRecovery != "":
 		return recovering
+
 	case tooEarly && slices.Contains(j.snap.Recovered, g.ID):
 		return recovered
+
 	case tooEarly && g.needed:
 		return tombstoneNeeded
+
 	case tooEarly:
 		return tombstoneEarly
+
 	case g.Runs && r.PeerOn(g.ID).Role == cluster.Learner:
 		return learnerAnswers
+
 	case g.Runs:
 		return processAnswers
+
 	case g.Awaited:
 		return inTopology
 	}
@@ -273,8 +330,10 @@ func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 
 	for _, p := range r.Peers {
 		switch {
-		case !j.stores[p.StoreID].Gone() && (r.IsDown(p.ID) || r.IsPending(p.ID)): // PD is about to change it
+		// PD is about to change a Region with such a peer.
+		case !j.stores[p.StoreID].Gone() && (r.IsDown(p.ID) || r.IsPending(p.ID)):
 			return peersUnwell
+
 		case p.Role != cluster.Learner && slices.Contains(j.Unreached, p.StoreID):
 			return unreached
 		}

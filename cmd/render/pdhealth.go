@@ -40,7 +40,13 @@ func PDHealth(o *ui.Output, h *pdhealth.Health) error {
 			size = cluster.FormatBytes(uint64(m.Size))
 		}
 
-		t.Row(ui.Text(m.Name), ui.Text(m.Address), status, ui.Text(write), ui.Text(size))
+		t.Row(
+			ui.Text(m.Name),
+			ui.Text(m.Address),
+			status,
+			ui.Text(write),
+			ui.Text(size),
+		)
 	}
 
 	p.printf("\n")

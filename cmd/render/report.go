@@ -103,43 +103,12 @@ var pageText string
 
 // Page writes the scale-ins of a cluster as one HTML page, which loads nothing and runs no script.
 func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
-	from := scaleIns[0].Began
-	to := slices.MaxFunc(scaleIns, func(a, b *report.ScaleIn) int { return a.LastSeen.Compare(b.LastSeen) }).LastSeen
+	to := slices.MaxFunc(scaleIns, func(a, b *report.ScaleIn) int {
+		return a.LastSeen.Compare(b.LastSeen)
+	}).LastSeen
 
-	// chart has a line for each scale-in, in percent of its width and height.
-	type chart struct {
-		Title string
-		Top   float64
-		Lines []string
-	}
-
-	draw := func(title string, value func(report.Point) float64) chart {
-		c := chart{Title: title, Top: 1}
-
-		for _, s := range scaleIns {
-			for _, p := range s.Points {
-				c.Top = max(c.Top, value(p))
-			}
-		}
-
-		for _, s := range scaleIns {
-			var path []byte
-
-			for i, p := range s.Points {
-				stroke := "L%.2f %.2f"
-				if i == 0 || p.Gap {
-					stroke = "M%.2f %.2fh0" // h0 makes a single point visible
-				}
-
-				x := p.Time.Sub(from).Seconds() / max(to.Sub(from).Seconds(), 1)
-				path = fmt.Appendf(path, stroke, 100*x, 100-100*value(p)/c.Top)
-			}
-
-			c.Lines = append(c.Lines, string(path))
-		}
-
-		return c
-	}
+	regions := func(p report.Point) float64 { return float64(p.Regions) }
+	latency := func(p report.Point) float64 { return float64(p.Latency.Microseconds()) / 1000 }
 
 	page := template.New("report").Funcs(template.FuncMap{"row": reportRow, "stalls": stalls})
 
@@ -147,12 +116,48 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 		"Name":     ui.Clean(name),
 		"Columns":  reportColumns,
 		"ScaleIns": scaleIns,
-		"From":     reportClock(from),
+		"From":     reportClock(scaleIns[0].Began),
 		"To":       reportClock(to),
 		"Charts": []chart{
-			draw("Regions on each store", func(p report.Point) float64 { return float64(p.Regions) }),
-			draw("Time of a write on the slowest store, in ms",
-				func(p report.Point) float64 { return float64(p.Latency.Microseconds()) / 1000 }),
+			newChart("Regions on each store", scaleIns, to, regions),
+			newChart("Time of a write on the slowest store, in ms", scaleIns, to, latency),
 		},
 	})
+}
+
+// chart has a line for each scale-in, in percent of its width and height.
+type chart struct {
+	Title string
+	Top   float64
+	Lines []string
+}
+
+func newChart(
+	title string, scaleIns []*report.ScaleIn, to time.Time, value func(report.Point) float64,
+) chart {
+	c, from := chart{Title: title, Top: 1}, scaleIns[0].Began
+
+	for _, s := range scaleIns {
+		for _, p := range s.Points {
+			c.Top = max(c.Top, value(p))
+		}
+	}
+
+	for _, s := range scaleIns {
+		var path []byte
+
+		for i, p := range s.Points {
+			stroke := "L%.2f %.2f"
+			if i == 0 || p.Gap {
+				stroke = "M%.2f %.2fh0" // h0 makes a single point visible
+			}
+
+			x := p.Time.Sub(from).Seconds() / max(to.Sub(from).Seconds(), 1)
+			path = fmt.Appendf(path, stroke, 100*x, 100-100*value(p)/c.Top)
+		}
+
+		c.Lines = append(c.Lines, string(path))
+	}
+
+	return c
 }

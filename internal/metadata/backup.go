@@ -191,7 +191,8 @@ func (c Contents) String() string {
 		states = append(states, fmt.Sprint(c.Stores[state], " ", state))
 	}
 
-	return fmt.Sprintf("%s (stores: %s; placement rules: %d)", c.File, strings.Join(states, ", "), c.Rules)
+	return fmt.Sprintf("%s (stores: %s; placement rules: %d)",
+		c.File, strings.Join(states, ", "), c.Rules)
 }
 
 // values returns those of the cluster's keys that fit a pattern.

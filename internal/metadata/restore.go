@@ -101,8 +101,9 @@ type Restore struct {
 func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	r := &Restore{
 		ClusterID: b.ClusterID,
-		Mark:      fmt.Sprintf("ebb restored %d of %d at %d", b.Revision, b.ClusterID, b.Time.UnixNano()),
-		Findings:  findingsOf(b),
+		Mark: fmt.Sprintf("ebb restored %d of %d at %d",
+			b.Revision, b.ClusterID, b.Time.UnixNano()),
+		Findings: findingsOf(b),
 	}
 
 	age, hasID, hasClock := now.Sub(b.Time), false, false
@@ -149,8 +150,10 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	case age < 0:
 		return nil, fmt.Errorf("it is from %s, but this machine's clock says %s",
 			b.Time.Local().Format(time.DateTime), now.Format(time.DateTime))
+
 	case len(r.last) < 2, len(b.Stores()) == 0:
 		return nil, errors.New("it has no stores")
+
 	case !hasID, !hasClock:
 		return nil, errors.New("it lacks the last id (alloc_id) or the last timestamp that PD has given out")
 	}
@@ -163,7 +166,12 @@ func findingsOf(b *Backup) []finding.Finding {
 
 	for _, w := range warnings {
 		if b.values(w.pattern) != nil {
-			found = append(found, finding.Finding{Name: "backup", Result: finding.Warning, Summary: w.summary, Next: w.next})
+			found = append(found, finding.Finding{
+				Name:    "backup",
+				Result:  finding.Warning,
+				Summary: w.summary,
+				Next:    w.next,
+			})
 		}
 	}
 
@@ -299,7 +307,9 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 	}
 
 	mark := []byte(r.Mark + " " + rand.Text())
-	done, err = etcd.Txn(ctx, conditions, []pdclient.KV{{Key: []byte(RestoredKey), Value: mark}}, leftovers)
+	claim := []pdclient.KV{{Key: []byte(RestoredKey), Value: mark}}
+
+	done, err = etcd.Txn(ctx, conditions, claim, leftovers)
 	conditions = append(conditions, pdclient.Compare{Key: RestoredKey, Value: mark})
 
 	for _, part := range append(r.parts(), r.last) {

@@ -69,8 +69,10 @@ func (h *Health) Judge() {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
 		h.outage("no-space", "PD cannot write: its database has reached the quota",
 			"shrink the database and end the alarm: docs/metadata.md has the commands")
+
 	case len(h.In(Up)) == 0:
 		h.withoutWrites()
+
 	default:
 		h.withWrites()
 	}
@@ -124,7 +126,9 @@ func (h *Health) withWrites() {
 	failed, untested := h.In(Unreachable, Down, Silent, ReadOnly), h.In(Untested)
 	names, fixes := describe(failed)
 	quorum := len(h.Members)/2 + 1
-	slowest := slices.MaxFunc(h.Members, func(a, b Probe) int { return cmp.Compare(a.Write, b.Write) })
+	slowest := slices.MaxFunc(h.Members, func(a, b Probe) int {
+		return cmp.Compare(a.Write, b.Write)
+	})
 
 	switch {
 	// PD saves a time 3 s ahead. With a clock that is further behind, it only counts.
@@ -146,27 +150,51 @@ func (h *Health) withWrites() {
 	case len(failed) > 0:
 		h.found(finding.Problem, "member-failed", "PD works, but without "+names,
 			finding.Choose(len(failed), fixes...),
-			fmt.Sprintf("PD stops with fewer than %d members, and has %d", quorum, len(h.Members)-len(failed)))
+			fmt.Sprintf("PD stops with fewer than %d members, and has %d",
+				quorum, len(h.Members)-len(failed)))
 
 	case len(untested) > 0:
-		h.found(finding.Unknown, "untested", "PD works, but not all members can be tested", untested[0].Fix)
+		h.found(
+			finding.Unknown,
+			"untested",
+			"PD works, but not all members can be tested",
+			untested[0].Fix,
+		)
 
 	case slowest.Write >= time.Second: // a healthy PD needs some milliseconds
 		h.found(finding.Warning, "slow",
-			fmt.Sprintf("PD works, but slowly: a write through %s took %.1fs", slowest.Name, slowest.Write.Seconds()),
+			fmt.Sprintf("PD works, but slowly: a write through %s took %.1fs",
+				slowest.Name, slowest.Write.Seconds()),
 			checkLoad)
 
 	default:
-		h.found(finding.OK, "healthy", "PD is healthy: all members accept writes, and its clock advances", "")
+		h.found(
+			finding.OK,
+			"healthy",
+			"PD is healthy: all members accept writes, and its clock advances",
+			"",
+		)
 	}
 }
 
 func (h *Health) found(result finding.Result, name, summary, next string, evidence ...string) {
-	h.Finding = finding.Finding{Name: name, Result: result, Summary: summary, Next: next, Evidence: evidence}
+	h.Finding = finding.Finding{
+		Name:     name,
+		Result:   result,
+		Summary:  summary,
+		Next:     next,
+		Evidence: evidence,
+	}
 }
 
 func (h *Health) outage(name, summary, next string) {
-	h.found(finding.Problem, name, summary, next, "PD gives out no timestamps meanwhile, so TiDB stands still")
+	h.found(
+		finding.Problem,
+		name,
+		summary,
+		next,
+		"PD gives out no timestamps meanwhile, so TiDB stands still",
+	)
 }
 
 // describe returns the names of some members, and what brings each one back.

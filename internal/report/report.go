@@ -137,7 +137,9 @@ type Stall struct {
 }
 
 // Moved is the number of Regions that were moved off the store while ebb was watching.
-func (s *ScaleIn) Moved() int { return max(s.Points[0].Regions-s.regions, 0) }
+func (s *ScaleIn) Moved() int {
+	return max(s.Points[0].Regions-s.regions, 0)
+}
 
 // ScaleIns returns the scale-ins of some samples, in the order of their beginning. A store can have several.
 func ScaleIns(samples []Sample, now time.Time) (all []*ScaleIn) {
