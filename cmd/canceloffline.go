@@ -80,7 +80,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 
 	done := func(ctx context.Context) error {
 		l.advance(l.stores, upAgain)
-		env.remember(t, snap, storeIDs(nodes)...)
+		env.remember(snap, storeIDs(nodes)...)
 
 		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
 			return nil // the same command can still need the record

@@ -135,7 +135,7 @@ func (o *diagnoseOptions) evidence(ctx context.Context, env *Env, args []string)
 
 	ev, err := o.ask(ctx, env, t, snap, diagnose.CollectOptions{Stores: diagnose.Leaving(snap), For: o.between})
 	if err == nil {
-		env.remember(t, snap)
+		env.remember(snap)
 		ev.Returned = env.returned(ctx, t, snap)
 	}
 

@@ -92,7 +92,7 @@ func (l *loop) follow(ctx context.Context) {
 	}
 
 	if l.sampler == nil {
-		l.sampler = newSampler(l.env, l.target, l.snap, l.waiting.interval)
+		l.sampler = newSampler(l.env, l.snap, l.waiting.interval)
 	}
 
 	l.answered = l.env.Now()
@@ -304,7 +304,7 @@ func (e *Env) follow(ctx context.Context, t *target, snap *cluster.Snapshot) *de
 		_, _ = w.Update(ctx, t.pd, snap, e.Now())               // fails only for a store that has left
 	}
 
-	e.remember(t, snap)
+	e.remember(snap)
 
 	return w
 }

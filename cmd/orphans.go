@@ -319,8 +319,8 @@ func (s *orphanSurvey) consequences() string {
 	text := "This cannot be undone. "
 
 	if slices.ContainsFunc(s.found.Stores, func(g operators.GoneStore) bool { return g.Address == "" }) {
-		text += "ebb cannot tell whether a store still runs of which it has no address. " +
-			"The majority is counted without it. "
+		text += "ebb lacks addresses of these stores, and cannot tell whether they still run. " +
+			"The majority is counted without them. "
 	}
 
 	if why := s.snap.Stopped(); why != "" {

@@ -2,8 +2,6 @@ package cmd
 
 import (
 	"github.com/spf13/cobra"
-
-	"ebb/topology"
 )
 
 func newPDCommand(env *Env) *cobra.Command {
@@ -25,12 +23,4 @@ schedulers, and the timestamps (TSO).` + exitStatus(ExitDone, ExitUsage),
 	)
 
 	return c
-}
-
-func pdNames(instances []*topology.Instance) (names []string) {
-	for _, in := range instances {
-		names = append(names, in.ID)
-	}
-
-	return names
 }

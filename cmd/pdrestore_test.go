@@ -139,7 +139,7 @@ func (c *lostPDs) pd(port string, id uint64, members int) *pdtest.PD {
 	}
 
 	behind, _ := url.Parse(pd.URLs()[0])
-	go http.Serve(listener, httputil.NewSingleHostReverseProxy(behind)) //nolint:errcheck // until it is closed
+	go http.Serve(listener, httputil.NewSingleHostReverseProxy(behind))
 	c.Cleanup(func() { listener.Close() })
 
 	return pd

@@ -165,7 +165,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 
 	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil || text == "" {
-			return t, nil //nolint:nilerr // nothing is the zero time
+			return t, nil
 		}
 	}
 

@@ -34,7 +34,7 @@ type sampler struct {
 	causes map[cluster.StoreID][]report.StallCause
 }
 
-func newSampler(env *Env, _ *target, snap *cluster.Snapshot, interval time.Duration) *sampler {
+func newSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *sampler {
 	return &sampler{
 		env:       env,
 		clusterID: clusterIDOf(snap),
@@ -132,7 +132,7 @@ func (e *Env) past(
 
 // remember keeps a reading for the next command. back are stores whose scale-in was cancelled
 // since it was read.
-func (e *Env) remember(_ *target, snap *cluster.Snapshot, back ...cluster.StoreID) {
+func (e *Env) remember(snap *cluster.Snapshot, back ...cluster.StoreID) {
 	for _, s := range snap.Stores {
 		sample := report.Sample{
 			Point:   report.Point{Time: e.Now(), Regions: s.RegionCount},

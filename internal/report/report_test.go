@@ -28,10 +28,10 @@ func TestScaleIns(t *testing.T) {
 		var samples []Sample
 
 		for text := range strings.SplitSeq(tt.samples, ", ") {
-			s, second := Sample{Phase: ScalingIn}, time.Duration(0)
+			s, second := Sample{Phase: ScalingIn}, 0
 			_, _ = fmt.Sscan(text, &second, &s.Regions, &s.Phase)
 
-			if s.Time, s.Stalled = began.Add(second*time.Second), s.Phase == "stalled"; s.Stalled {
+			if s.Time, s.Stalled = began.Add(time.Duration(second)*time.Second), s.Phase == "stalled"; s.Stalled {
 				s.Phase = ScalingIn
 			}
 
