@@ -11,75 +11,197 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ui"
 )
 
-var jobs = schema.GroupVersionResource{Group: "batch", Version: "v1", Resource: "jobs"}
-
 // condition has what conditions of all kinds have.
-type condition struct {
-	Type    string `json:"type"`
-	Status  string `json:"status"`
-	Reason  string `json:"reason"`
-	Message string `json:"message"`
-}
+type condition struct{ Type, Status, Message string }
 
 type conditions []condition
 
-// find returns a condition that holds, or nil.
-func (all conditions) find(name string) *condition {
-	for i := range all {
-		if all[i].Type == name && all[i].Status == string(corev1.ConditionTrue) {
-			return &all[i]
-		}
-	}
-	return nil
+// holding returns one of the conditions that holds, nil for none.
+func (all conditions) holding(names ...string) *condition {
+	return find(all, func(c condition) bool { return slices.Contains(names, c.Type) && c.Status == "True" })
 }
-
-// backup is a Backup or a Restore of either operator.
-type backup struct {
-	metav1.TypeMeta   `json:",inline"`
-	metav1.ObjectMeta `json:"metadata"`
-	Spec              struct {
-		CleanPolicy string     `json:"cleanPolicy"`
-		Mode        string     `json:"backupMode"`
-		S3          *s3Storage `json:"s3"`
-	} `json:"spec"`
-	Status struct {
-		BackupPath  string     `json:"backupPath"`
-		BackupSize  int64      `json:"backupSize"`
-		CommitTS    string     `json:"commitTs"`
-		Conditions  conditions `json:"conditions"`
-		LogCommands map[string]struct {
-			Phase string `json:"phase"`
-		} `json:"logSubCommandStatuses"`
-	} `json:"status"`
-}
-
-func (b *backup) String() string { return strings.ToLower(b.Kind) + "/" + b.Name }
-
-// Modes and policies of a Backup.
-const (
-	modeLog         = "log"
-	modeVolumes     = "volume-snapshot"
-	policyDelete    = "Delete"
-	policyOnFailure = "OnFailure"
-	policyRetain    = "Retain"
-)
 
 // has reports whether one of the conditions is or was there.
 func (all conditions) has(names ...string) bool {
 	return slices.ContainsFunc(all, func(c condition) bool { return slices.Contains(names, c.Type) })
 }
 
+// object is the head of what Kubernetes keeps.
+type object struct {
+	Kind              string
+	metav1.ObjectMeta `json:"metadata"`
+}
+
+func (o *object) String() string { return strings.ToLower(o.Kind) + "/" + o.Name }
+
+// job is a Job that works for a Backup or a Restore, or a pod that has outlived its Job.
+type job struct {
+	object
+
+	Status struct {
+		Failed     int
+		Conditions conditions
+	}
+
+	// trouble is why its pod does not start, "" if it does.
+	trouble string
+}
+
+func (j *job) ended() bool { return j.Status.Conditions.holding("Complete", "Failed") != nil }
+
+func (j *job) failed() bool { return j != nil && j.Status.Conditions.holding("Failed") != nil }
+
+// backup is a Backup or a Restore of either operator, with all that a judgement on it needs.
+type backup struct {
+	object
+
+	Spec struct {
+		CleanPolicy string
+		BackupMode  string
+		S3          *s3Storage
+	}
+
+	Status struct {
+		BackupPath string
+		BackupSize int64
+		CommitTS   string
+
+		Conditions  conditions
+		LogCommands map[string]struct{ Phase string } `json:"logSubCommandStatuses"`
+	}
+
+	k        *kube
+	operator *operator
+	jobs     []*job
+
+	// namespaceEnds is set while its namespace is being deleted.
+	namespaceEnds bool
+
+	// found and storageErr are the answer of the storage. Both are nil if it was not asked.
+	found      *contents
+	storageErr error
+
+	// others are the Backups with the same storage, or one below or above it: the clean job of
+	// one deletes the data of the other as well.
+	others []string
+}
+
+// Modes and policies of a Backup.
+const (
+	modeLog     = "log"
+	modeVolumes = "volume-snapshot"
+
+	policyDelete    = "Delete"
+	policyOnFailure = "OnFailure"
+	policyRetain    = "Retain"
+)
+
+// readBackups reads the Backups or the Restores of this namespace, by the label of their jobs.
+func (k *kube) readBackups(ctx context.Context, label string) (all []*backup, err error) {
+	byName, err := k.jobsFor(ctx, label)
+	if err != nil {
+		return nil, err
+	}
+
+	// Whoever may read only in a namespace does not see its end.
+	namespace, err := k.dynamic.Resource(namespaces).Get(ctx, k.namespace, metav1.GetOptions{})
+	if err != nil && !apierrors.IsForbidden(err) {
+		return nil, fmt.Errorf("read namespace %s: %w", k.namespace, err)
+	}
+
+	ends := err == nil && namespace.GetDeletionTimestamp() != nil
+
+	err = eachOperator(func(o *operator) error {
+		of := o.backups
+		if label == restoreLabel {
+			of = o.restores
+		}
+
+		found, err := list[backup](ctx, k, of, "")
+		for _, b := range found {
+			b.k, b.operator = k, o
+			b.jobs, b.namespaceEnds = byName[b.Name], ends
+			all = append(all, b)
+		}
+
+		return err
+	})
+
+	return all, err
+}
+
+// askStorages looks into the storage of those of the wanted Backups that are being deleted.
+func (k *kube) askStorages(ctx context.Context, wanted, all []*backup) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	for _, b := range wanted {
+		if b.DeletionTimestamp == nil || b.Spec.S3 == nil {
+			continue
+		}
+
+		for _, other := range all {
+			if other != b && other.Spec.S3 != nil && other.Spec.S3.overlaps(b.Spec.S3) {
+				b.others = append(b.others, other.String())
+			}
+		}
+
+		wg.Go(func() { b.found, b.storageErr = k.listStorage(ctx, b.Spec.S3) })
+	}
+}
+
+// jobsFor groups the jobs of a namespace by the Backup or Restore that they work for.
+func (k *kube) jobsFor(ctx context.Context, label string) (map[string][]*job, error) {
+	all, err := list[job](ctx, k, jobs, label)
+	if err != nil {
+		return nil, err
+	}
+
+	members, err := list[corev1.Pod](ctx, k, pods, label)
+	for _, pod := range members {
+		at := slices.IndexFunc(all, func(j *job) bool { return j.Name == pod.Labels["job-name"] && !j.ended() })
+
+		switch phase := pod.Status.Phase; {
+		case phase == corev1.PodSucceeded || phase == corev1.PodFailed:
+		case at < 0: // on a silent node it can still run
+			all = append(all, &job{object: object{"Pod", pod.ObjectMeta}})
+		case phase == corev1.PodPending:
+			all[at].trouble = strings.TrimRight(startTrouble(pod), ".: ")
+		}
+	}
+
+	byName := make(map[string][]*job)
+	for _, j := range all {
+		name := j.Labels[label]
+		byName[name] = append(byName[name], j)
+	}
+
+	return byName, err
+}
+
+// startTrouble is why the containers of a pending pod do not start, "" if they do.
+func startTrouble(pod *corev1.Pod) string {
+	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" {
+			return w.Reason + ": " + w.Message
+		}
+	}
+
+	return podCondition(pod, corev1.PodScheduled).Message // which it has while it finds no node
+}
+
 // started reports whether br has begun to write. The operator says Running before it
 // starts br, and Restart when it starts it again.
 func (b *backup) started() bool {
-	return b.Status.Conditions.has("Running", "Restart", "Complete") || len(b.Status.LogCommands) > 0 || b.Status.BackupSize > 0 || b.Status.CommitTS != ""
+	return b.Status.Conditions.has("Running", "Restart", "Complete") || len(b.Status.LogCommands) > 0 || b.measured()
 }
+
+// measured reports whether the status has a result of br.
+func (b *backup) measured() bool { return b.Status.BackupSize > 0 || b.Status.CommitTS != "" }
 
 // unstarted reports whether br has certainly written nothing: its status shows how the
 // backup began, and that it got no further. An ordinary update can overwrite the status (in
@@ -96,347 +218,281 @@ func (b *backup) stopped() bool {
 	return began && b.Status.LogCommands["log-stop"].Phase == "Complete"
 }
 
-// job is a Job that works for a Backup or a Restore, or a pod that has outlived its Job.
-type job struct {
-	metav1.TypeMeta   `json:",inline"`
-	metav1.ObjectMeta `json:"metadata"`
-	Status            struct {
-		Failed     int        `json:"failed"`
-		Conditions conditions `json:"conditions"`
-	} `json:"status"`
-	// trouble is why its pod does not start, "" if it does.
-	trouble string
-}
+// job returns the first job of which something is true, nil for none.
+func (b *backup) job(is func(*job) bool) *job {
+	if at := slices.IndexFunc(b.jobs, is); at >= 0 {
+		return b.jobs[at]
+	}
 
-func (j *job) String() string { return strings.ToLower(j.Kind) + "/" + j.Name }
-
-func (j *job) ended() bool {
-	return j.Status.Conditions.find("Complete") != nil || j.Status.Conditions.find("Failed") != nil
-}
-
-// backupCase is all that a judgement on a Backup needs.
-type backupCase struct {
-	*backup
-	operator *operator
-	jobs     []job // of this Backup
-	// namespaceEnds is set while its namespace is being deleted.
-	namespaceEnds bool
-	// found and lookErr are the answer of the storage. Both are nil if it was not asked.
-	found   *contents
-	lookErr error
-	// others are Backups with the same storage, or one below or above it.
-	others []string
-	self   string // the program, for commands
+	return nil
 }
 
 // cleanJob is the job that deletes the data, nil while there is none.
-func (c *backupCase) cleanJob() *job {
-	for i := range c.jobs {
-		if c.jobs[i].Name == "clean-"+c.Name {
-			return &c.jobs[i]
-		}
-	}
-	return nil
+func (b *backup) cleanJob() *job {
+	return b.job(func(j *job) bool { return j.Name == "clean-"+b.Name })
 }
 
 // running is a job that can still write to the storage, or delete from it.
-func (c *backupCase) running() *job {
-	for i := range c.jobs {
-		if !c.jobs[i].ended() {
-			return &c.jobs[i]
-		}
-	}
-	return nil
+func (b *backup) running() *job {
+	return b.job(func(j *job) bool { return !j.ended() })
 }
 
-// evidence lists what the answers about a Backup rest on.
-func (c *backupCase) evidence() []string {
-	var out []string
-	add := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	if clean := c.cleanJob(); clean != nil {
-		state := "running"
-		if clean.Status.Conditions.find("Failed") != nil {
-			state = "failed"
-		} else if clean.ended() {
-			state = "complete"
+// protected reports whether it has the finalizer of TiDB Operator.
+func (b *backup) protected() bool { return slices.Contains(b.Finalizers, b.operator.backupFinalizer) }
+
+func (b *backup) heldBy() string { return strings.Join(b.Finalizers, ", ") }
+
+// resource names a Backup for kubectl.
+func (b *backup) resource() string { return resource(b.operator.backups, b.Name) }
+
+// evidence returns a finding with what the answers about a Backup rest on.
+func (b *backup) evidence() *finding {
+	f := about(b)
+
+	switch cleaner := b.cleanJob(); {
+	case cleaner == nil:
+	case cleaner.failed():
+		f.note("Clean job: %s, failed", cleaner.Name)
+	case cleaner.ended():
+		f.note("Clean job: %s, complete", cleaner.Name)
+	default:
+		f.note("Clean job: %s, running", cleaner.Name)
+	}
+
+	for _, what := range [][2]string{
+		{"CleanFailed", "Its error"},
+		{"RetryFailed", "TiDB Operator"},
+		{"Failed", "Backup failed"},
+	} {
+		if failed := b.Status.Conditions.holding(what[0]); failed != nil && failed.Message != "" {
+			f.note("%s: %s", what[1], failed.Message)
 		}
-		add("Clean job: %s, %s", clean.Name, state)
 	}
-	for _, what := range [][2]string{{"CleanFailed", "Its error"}, {"RetryFailed", "TiDB Operator"}, {"Failed", "Backup failed"}} {
-		if failed := c.Status.Conditions.find(what[0]); failed != nil && failed.Message != "" {
-			add("%s: %s", what[1], failed.Message)
-		}
-	}
-	if c.started() && c.Status.Conditions.find("Complete") == nil && c.Status.BackupSize == 0 && c.Status.CommitTS == "" {
-		add("Status: no size and no commitTs, so br has not finished")
-	}
-	if !c.started() && !c.unstarted() {
-		add("Status: it does not show how the backup began, so it can have been overwritten")
-	}
+
 	switch {
-	case c.Spec.S3 == nil:
-		add("Storage: not S3, so it was not read")
-	case c.lookErr != nil:
-		add("Storage: %s could not be read: %v", c.Spec.S3, c.lookErr)
-	case c.found != nil:
-		add("Storage: %s has %s", c.Spec.S3, c.found)
+	case b.started() && b.Status.Conditions.holding("Complete") == nil && !b.measured():
+		f.note("Status: no size and no commitTs, so br has not finished")
+	case !b.started() && !b.unstarted():
+		f.note("Status: it does not show how the backup began, so it can have been overwritten")
 	}
-	if len(c.others) > 0 {
-		add("Same storage: %s", strings.Join(c.others, ", "))
+
+	switch {
+	case b.Spec.S3 == nil:
+		f.note("Storage: not S3, so it was not read")
+	case b.storageErr != nil:
+		f.note("Storage: %s could not be read: %v", b.Spec.S3, b.storageErr)
+	case b.found != nil:
+		f.note("Storage: %s has %s", b.Spec.S3, b.found)
 	}
-	return out
+
+	if len(b.others) > 0 {
+		f.note("%s", listed("Same storage: ", b.others))
+	}
+
+	return f
 }
 
 // releasable answers whether the finalizer of a Backup can be removed without forgetting
 // data. Removing it deletes nothing; what the Backup has written would stay for ever.
-func (c *backupCase) releasable() finding {
-	f := finding{Object: c.String(), Answer: no, Evidence: c.evidence()}
-	at := fmt.Sprintf("kubectl -n %s ", c.Namespace)
-	switch busy := c.running(); {
-	case c.DeletionTimestamp == nil:
-		f.Summary = fmt.Sprintf("%s is not being deleted, so there is nothing to release.", c)
-		f.Next = []step{{"delete it first", at + "delete " + c.resource()}}
-	case !slices.Contains(c.Finalizers, c.operator.backupFinalizer):
-		f.Summary = fmt.Sprintf("%s does not have the finalizer of TiDB Operator. It is held by %s.", c, strings.Join(c.Finalizers, ", "))
+func (b *backup) releasable() *finding {
+	f, busy, storage := b.evidence(), b.running(), b.Spec.S3
+	hasData := b.found != nil && !b.found.empty()
+
+	switch {
+	case b.DeletionTimestamp == nil:
+		f.advise("delete it first", b.k.ctl("delete %s", b.resource()))
+		return f.say(no, "%s is not being deleted, so there is nothing to release.", b)
+
+	case !b.protected():
+		return f.say(no, "%s does not have the finalizer of TiDB Operator. It is held by %s.", b, b.heldBy())
+
 	case busy != nil:
-		f.Summary = fmt.Sprintf("%s of %s has not ended, and can still write or delete data.", busy, c)
-		f.Next = []step{{"wait for it", at + "get " + busy.String() + " -w"}}
-	case c.found != nil && !c.found.empty():
-		f.Summary = fmt.Sprintf("%s has data: %s holds %s.", c, c.Spec.S3, c.found)
-		f.Next = c.cure()
-		if c.namespaceEnds {
-			f.Next = c.keepOrDelete()
-		}
-		if c.unstarted() && len(c.others) > 0 {
-			f.Answer = cannotTell
-			f.Summary = fmt.Sprintf("%s has never written, but its storage has data, probably of %s.", c, strings.Join(c.others, ", "))
-			f.Next = nil
-		}
-	case c.unstarted():
-		f.Answer, f.Summary = yes, fmt.Sprintf("%s has written nothing: br was never started.", c)
-	case c.Spec.Mode == modeVolumes:
-		f.Answer, f.Summary = cannotTell, fmt.Sprintf("%s consists of volume snapshots, which cannot be looked for.", c)
-	case c.Spec.Mode == modeLog && !c.stopped():
-		f.Answer, f.Summary = cannotTell, fmt.Sprintf("%s is a log backup, and its status does not show that it was stopped. TiKV can still write to its storage.", c)
-	case c.found == nil:
-		f.Answer, f.Summary = cannotTell, fmt.Sprintf("It is not known whether %s has data: its storage could not be read.", c)
-		f.Next = c.cure()
-	case c.Status.BackupPath == "":
-		f.Answer = cannotTell
-		f.Summary = fmt.Sprintf("%s is empty, but the status of %s does not say that it wrote there.", c.Spec.S3, c)
-	case c.Spec.S3 == nil || strings.TrimSuffix(c.Status.BackupPath, "/") != strings.TrimSuffix(c.Spec.S3.String(), "/"):
-		f.Answer = cannotTell
-		f.Summary = fmt.Sprintf("%s wrote to %s, but its storage is now %s.", c, c.Status.BackupPath, c.Spec.S3)
-	default:
-		f.Answer = yes
-		f.Summary = fmt.Sprintf("%s has no data: %s is empty. Old versions in a versioned bucket are not counted.", c, c.Spec.S3)
+		f.advise("wait for it", b.k.ctl("get %s -w", busy))
+		return f.say(no, "%s of %s has not ended, and can still write or delete data.", busy, b)
+
+	case hasData && b.unstarted() && len(b.others) > 0:
+		return f.say(cannotTell, "%s has never written, but its storage has data, %s.",
+			b, listed("probably of ", b.others))
+
+	case hasData:
+		return b.cure(f).say(no, "%s has data: %s holds %s.", b, storage, b.found)
+
+	case b.unstarted():
+		return f.say(yes, "%s has written nothing: br was never started.", b)
+
+	case b.Spec.BackupMode == modeVolumes:
+		return f.say(cannotTell, "%s consists of volume snapshots, which cannot be looked for.", b)
+
+	case b.Spec.BackupMode == modeLog && !b.stopped():
+		return f.say(cannotTell, "%s is a log backup, and its status does not show that it was stopped. "+
+			"TiKV can still write to its storage.", b)
+
+	case b.found == nil:
+		return b.cure(f).say(cannotTell, "It is not known whether %s has data: its storage could not be read.", b)
+
+	case b.Status.BackupPath == "":
+		return f.say(cannotTell, "%s is empty, but the status of %s does not say that it wrote there.", storage, b)
+
+	case strings.TrimSuffix(b.Status.BackupPath, "/")+"/" != storage.String():
+		return f.say(cannotTell, "%s wrote to %s, but its storage is now %s.", b, b.Status.BackupPath, storage)
 	}
+
+	return f.say(yes,
+		"%s has no data: %s is empty. Old versions in a versioned bucket are not counted.", b, storage)
+}
+
+// cure advises how a deletion ends whose clean job has failed, or cannot start.
+func (b *backup) cure(f *finding) *finding {
+	if b.namespaceEnds { // Kubernetes starts no job there
+		return b.keep(f).advise("to delete the data, do it in the storage itself, and then end the deletion"+
+			listed("; below the prefix is also the data of ", b.others), b.k.again("release "+b.String()))
+	}
+
+	f.advise("correct the storage, or the secret that it names", b.k.ctl("edit %s", b.resource()))
+	if b.cleanJob() == nil {
+		return f
+	}
+
+	f.advise("then delete the failed clean job; TiDB Operator makes a new one, which deletes "+b.everything(),
+		b.k.ctl("delete job clean-%s", b.Name))
+	b.keep(f)
+
+	if b.Spec.BackupMode != modeLog {
+		f.advise("do not change cleanPolicy to Retain: the deletion would then never end", "")
+	}
+
 	return f
 }
 
-// resource names the object for kubectl, also where both operators are installed.
-func (c *backupCase) resource() string {
-	return c.operator.backups.Resource + "." + c.operator.backups.Group + "/" + c.Name
+// everything says what a clean job deletes.
+func (b *backup) everything() string {
+	return "everything below the prefix" + listed(", also the data of ", b.others)
 }
 
-// cure is how TiDB Operator itself ends a deletion whose clean job has failed.
-func (c *backupCase) cure() []step {
-	edit := step{"correct the storage, or the secret that it names", fmt.Sprintf("kubectl -n %s edit %s", c.Namespace, c.resource())}
-	if c.cleanJob() == nil {
-		return []step{edit}
-	}
-	again := step{Text: "then delete the failed clean job; TiDB Operator makes a new one, which deletes everything below the prefix"}
-	again.Command = fmt.Sprintf("kubectl -n %s delete job clean-%s", c.Namespace, c.Name)
-	again.Text += c.alsoOf()
-	next := append([]step{edit, again}, c.keep()...)
-	if c.Spec.Mode != modeLog {
-		next = append(next, step{Text: "do not change cleanPolicy to Retain: the deletion would then never end"})
-	}
-	return next
-}
+// keep advises how the data stays: TiDB Operator then removes the finalizer at once. A log backup
+// has failed for it when one of its commands has, and only such a one may be retained
+// (IsBackupClean and IsCleanCandidate in 1.5, 1.6 and 2).
+func (b *backup) keep(f *finding) *finding {
+	const text = "to keep the data, and end the deletion at once, use "
 
-// alsoOf names the other Backups whose data is below the same prefix.
-func (c *backupCase) alsoOf() string {
-	if len(c.others) == 0 {
-		return ""
-	}
-	return ", also the data of " + strings.Join(c.others, ", ")
-}
-
-// explain says why the deletion of a Backup does not end.
-func (c *backupCase) explain(now time.Time) finding {
-	f := finding{Object: c.String(), Answer: stuck, Evidence: c.evidence()}
-	clean, busy := c.cleanJob(), c.running()
-	retry := c.Status.Conditions.find("RetryFailed")
-	candidate := c.Spec.Mode == modeLog || c.Spec.CleanPolicy == policyDelete || c.Spec.CleanPolicy == policyOnFailure
 	switch {
-	case !slices.Contains(c.Finalizers, c.operator.backupFinalizer):
-		f.Summary = fmt.Sprintf("%s is held by a finalizer that is not of TiDB Operator: %s.", c, strings.Join(c.Finalizers, ", "))
-	case !candidate:
-		f.Summary = fmt.Sprintf("%s cannot be deleted since its cleanPolicy is %q: TiDB Operator leaves such a deletion alone for ever.", c, c.Spec.CleanPolicy)
-		f.Next = append([]step{c.policy(policyDelete, "to delete the data as well, change cleanPolicy back to Delete: it deletes everything below the prefix"+c.alsoOf())}, c.keep()...)
-	case c.namespaceEnds && busy == nil:
-		f.Summary = fmt.Sprintf("%s holds its namespace: Kubernetes starts no clean job in a namespace that is being deleted.", c)
-		f.Next = c.keepOrDelete()
+	case b.Spec.BackupMode == modeLog:
+		f.advise(text+"Retain", b.setPolicy(policyRetain))
+	case b.Status.Conditions.holding("Failed") == nil:
+		f.advise(text+"OnFailure: it deletes only the data of a Backup that has failed",
+			b.setPolicy(policyOnFailure))
+	}
+
+	return f
+}
+
+// setPolicy returns the command that changes cleanPolicy.
+func (b *backup) setPolicy(policy string) string {
+	return b.k.ctl(`patch %s --type merge -p '{"spec":{"cleanPolicy":"%s"}}'`, b.resource(), policy)
+}
+
+// whyNotDeleted says why the deletion of a Backup does not end.
+func (b *backup) whyNotDeleted() *finding {
+	f, busy, policy := b.evidence(), b.running(), b.Spec.CleanPolicy
+
+	switch {
+	case !b.protected():
+		f.say(stuck, "%s is held by a finalizer that is not of TiDB Operator: %s.", b, b.heldBy())
+
+	case b.Spec.BackupMode != modeLog && policy != policyDelete && policy != policyOnFailure:
+		f.advise("to delete the data as well, change cleanPolicy back to Delete: it deletes "+b.everything(),
+			b.setPolicy(policyDelete))
+		b.keep(f).say(stuck, "%s cannot be deleted since its cleanPolicy is %q: "+
+			"TiDB Operator leaves such a deletion alone for ever.", b, policy)
+
 	case busy != nil && busy.trouble != "":
-		f.Summary = fmt.Sprintf("%s waits for %s, whose pod does not start: %s.", c, busy, busy.trouble)
+		b.podTrouble(f, busy)
+
 	case busy != nil:
-		f.Answer = waiting
-		f.Summary = fmt.Sprintf("%s is being deleted, and waits for %s.", c, busy)
+		f.say(waiting, "%s is being deleted, and waits for %s.", b, busy)
 		if busy.Status.Failed > 0 {
 			f.Summary += " It has failed " + ui.Counted(busy.Status.Failed, "time") + " so far."
 		}
-	case clean != nil && clean.Status.Conditions.find("Failed") != nil:
-		f.Summary = fmt.Sprintf("%s cannot be deleted: its clean job has failed, and TiDB Operator does not start another one.", c)
-		f.Next = c.cure()
-		if c.Status.Conditions.find("CleanFailed") == nil { // which has the last error of its log
-			f.Next = append([]step{{"see why it has failed", fmt.Sprintf("kubectl -n %s logs job/%s --tail=5", c.Namespace, clean.Name)}}, f.Next...)
+
+	case b.namespaceEnds:
+		return b.cure(f).say(stuck,
+			"%s holds its namespace: Kubernetes starts no clean job in a namespace that is being deleted.", b)
+
+	case b.cleanJob().failed():
+		if b.Status.Conditions.holding("CleanFailed") == nil { // which has the last error of its log
+			f.advise("see why it has failed", b.k.ctl("logs job/clean-%s --tail=5", b.Name))
 		}
-	case retry != nil:
-		f.Summary = fmt.Sprintf("%s cannot be deleted: TiDB Operator cannot start the clean job.", c)
-		f.Next = c.cure()
-	case now.Sub(c.DeletionTimestamp.Time) < time.Minute:
-		f.Answer = waiting
-		f.Summary = fmt.Sprintf("The deletion of %s has only just begun.", c)
+
+		b.cure(f).say(stuck,
+			"%s cannot be deleted: its clean job has failed, and TiDB Operator does not start another one.", b)
+
+	case b.Status.Conditions.holding("RetryFailed") != nil:
+		b.cure(f).say(stuck, "%s cannot be deleted: TiDB Operator cannot start the clean job.", b)
+
+	case time.Since(b.DeletionTimestamp.Time) < time.Minute:
+		return f.say(waiting, "The deletion of %s has only just begun.", b)
+
 	default:
-		f.Summary = fmt.Sprintf("TiDB Operator does not react to the deletion of %s, which was asked for %s ago.", c, cluster.FormatDuration(since(*c.DeletionTimestamp, now)))
-		f.Next = []step{operatorRuns}
+		f.Next = []step{b.k.operatorRuns()}
+		f.say(stuck, "TiDB Operator does not react to the deletion of %s, which was asked for %s ago.",
+			b, since(*b.DeletionTimestamp))
 	}
-	if f.Answer == stuck && !c.namespaceEnds && c.releasable().Answer == yes {
-		f.Next = append(slices.DeleteFunc(f.Next, func(s step) bool { return s != operatorRuns }), step{"it has no data, so end the deletion", c.release()})
+
+	if !b.namespaceEnds && b.releasable().Answer == yes {
+		f.Next = slices.DeleteFunc(f.Next, func(s step) bool { return s != b.k.operatorRuns() })
+		f.advise("it has no data, so end the deletion", b.k.again("release "+b.String()))
 	}
+
 	return f
 }
 
-// keep is how the data stays: TiDB Operator then removes the finalizer at once. A log backup
-// has failed for it when one of its commands has, and only such a one may be retained
-// (IsBackupClean and IsCleanCandidate in 1.5, 1.6 and 2).
-func (c *backupCase) keep() []step {
+func (b *backup) podTrouble(f *finding, j *job) *finding {
+	return f.say(stuck, "%s waits for %s, whose pod does not start: %s.", b, j, j.trouble)
+}
+
+func (k *kube) operatorRuns() step {
+	return step{"check that it runs", k.kubectl + " get pods -A -l app.kubernetes.io/name=tidb-operator"}
+}
+
+// whyUnfinished says why a Backup or Restore gets no further, nil if it does or has come to its
+// end. A log backup has none.
+func (b *backup) whyUnfinished() *finding {
+	f := about(b)
+	end := b.Status.Conditions.holding("Complete", "Failed", "Invalid", "VolumeBackupComplete", "VolumeBackupFailed")
+	retry := b.Status.Conditions.holding("RetryFailed")
+	troubled := b.job(func(j *job) bool { return j.trouble != "" })
+
 	switch {
-	case c.Spec.Mode == modeLog:
-		return []step{c.policy(policyRetain, "to keep the data, and end the deletion at once, use Retain")}
-	case c.Status.Conditions.find("Failed") != nil:
-		return nil
+	case end != nil || b.Spec.BackupMode == modeLog:
+
+	case troubled != nil:
+		return b.podTrouble(f, troubled)
+
+	case len(b.jobs) > 0:
+
+	case retry != nil:
+		return f.say(stuck, "%s does not start: %s.", b, strings.TrimSuffix(retry.Message, "."))
+
+	case time.Since(b.CreationTimestamp.Time) > time.Minute:
+		f.Next = []step{b.k.operatorRuns()}
+		return f.say(stuck, "TiDB Operator does not react to %s, which was created %s ago.",
+			b, since(b.CreationTimestamp))
 	}
-	return []step{c.policy(policyOnFailure, "to keep the data, and end the deletion at once, use OnFailure: it deletes only the data of a Backup that has failed")}
+
+	return nil
 }
 
-// keepOrDelete is for a namespace in which no clean job can start.
-func (c *backupCase) keepOrDelete() []step {
-	text := "to delete the data, do it in the storage itself, and then end the deletion"
-	if len(c.others) > 0 {
-		text += "; below the prefix is" + strings.TrimPrefix(c.alsoOf(), ",")
+// whyRestoreIsHeld explains the deletion of a Restore. TiDB Operator 2 removes its finalizer only
+// when the Restore is Complete or Failed.
+func (b *backup) whyRestoreIsHeld() *finding {
+	f := about(b)
+	if !b.protected() || b.Status.Conditions.holding("Invalid") == nil {
+		return f.say(waiting, "%s is being deleted, and held by %s.", b, b.heldBy())
 	}
-	return append(c.keep(), step{text, c.release()})
-}
 
-func (c *backupCase) release() string {
-	return fmt.Sprintf("%s release backup/%s -n %s", c.self, c.Name, c.Namespace)
-}
+	f.advise("a Restore owns no data: remove the line "+b.operator.backupFinalizer,
+		b.k.ctl("edit %s", resource(b.operator.restores, b.Name)))
 
-func (c *backupCase) policy(value, text string) step {
-	return step{text, fmt.Sprintf(`kubectl -n %s patch %s --type merge -p '{"spec":{"cleanPolicy":"%s"}}'`, c.Namespace, c.resource(), value)}
-}
-
-// jobsFor groups the jobs of a namespace by the Backup or Restore that they work for.
-func (k *kube) jobsFor(ctx context.Context, label string) (map[string][]job, error) {
-	all, err := list[job](ctx, k, jobs, k.namespace, label)
-	if err != nil {
-		return nil, err
-	}
-	members, err := list[corev1.Pod](ctx, k, pods, k.namespace, label)
-	for i := range members {
-		pod := &members[i]
-		at := slices.IndexFunc(all, func(j job) bool { return j.Name == pod.Labels["job-name"] && !j.ended() })
-		switch {
-		case pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
-		case at >= 0:
-			all[at].trouble = startTrouble(pod)
-		default: // on a silent node it can still run
-			all = append(all, job{TypeMeta: metav1.TypeMeta{Kind: "Pod"}, ObjectMeta: pod.ObjectMeta})
-		}
-	}
-	out := make(map[string][]job)
-	for _, j := range all {
-		out[j.Labels[label]] = append(out[j.Labels[label]], j)
-	}
-	return out, err
-}
-
-// startTrouble is why the containers of a pod do not start, "" if they do.
-func startTrouble(pod *corev1.Pod) string {
-	if pod.Status.Phase != corev1.PodPending {
-		return ""
-	}
-	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" {
-			return strings.TrimSuffix(w.Reason+": "+w.Message, ": ")
-		}
-	}
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse {
-			return c.Message
-		}
-	}
-	return ""
-}
-
-const (
-	backupLabel  = "tidb.pingcap.com/backup"
-	restoreLabel = "tidb.pingcap.com/restore"
-)
-
-// backupCases reads the Backups of this namespace that pick wants, with all that a
-// judgement needs.
-func (k *kube) backupCases(ctx context.Context, self string, pick func(*backup) bool) ([]backupCase, error) {
-	byName, err := k.jobsFor(ctx, backupLabel)
-	if err != nil {
-		return nil, err
-	}
-	ends, err := k.namespaceEnds(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var cases []backupCase
-	err = eachOperator(func(o *operator) error {
-		all, err := list[backup](ctx, k, o.backups, k.namespace, "")
-		for i := range all {
-			if b := &all[i]; pick(b) {
-				cases = append(cases, backupCase{backup: b, operator: o, jobs: byName[b.Name], namespaceEnds: ends, others: sharing(all, i), self: self})
-			}
-		}
-		return err
-	})
-	var wg sync.WaitGroup
-	for i := range cases {
-		if c := &cases[i]; c.DeletionTimestamp != nil && c.Spec.S3 != nil {
-			wg.Go(func() { c.found, c.lookErr = k.lookBelow(ctx, c.Spec.S3) })
-		}
-	}
-	wg.Wait()
-	return cases, err
-}
-
-// sharing names the Backups whose data the clean job of one deletes as well, or the other
-// way round.
-func sharing(all []backup, one int) []string {
-	var out []string
-	for i := range all {
-		if i != one && all[i].Spec.S3 != nil && all[one].Spec.S3 != nil && all[i].Spec.S3.overlaps(all[one].Spec.S3) {
-			out = append(out, all[i].String())
-		}
-	}
-	return out
-}
-
-func (k *kube) namespaceEnds(ctx context.Context) (bool, error) {
-	all := schema.GroupVersionResource{Version: "v1", Resource: "namespaces"}
-	object, err := k.dynamic.Resource(all).Get(ctx, k.namespace, metav1.GetOptions{})
-	if apierrors.IsForbidden(err) {
-		return false, nil // whoever may read only in a namespace does not see its end
-	}
-	if err != nil {
-		return false, fmt.Errorf("read namespace %s: %w", k.namespace, err)
-	}
-	return object.GetDeletionTimestamp() != nil, nil
+	return f.say(stuck,
+		"%s cannot be deleted: it is invalid, and TiDB Operator waits until it is Complete or Failed.", b)
 }

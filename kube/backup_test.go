@@ -1,7 +1,7 @@
 package main
 
 import (
-	"bytes"
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,7 +10,6 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
-	"github.com/minio/minio-go/v7"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -19,91 +18,32 @@ import (
 	"ebb/internal/ui/uitest"
 )
 
-// storage is an S3 server with the bucket "tidb".
-func storage(t *testing.T, keys ...string) string {
+// nightly returns a Backup that is being deleted and whose clean job has failed. Its storage
+// has nothing below its prefix, but below others.
+func nightly(t *testing.T) string {
 	backend := s3mem.New()
-	if err := backend.CreateBucket("tidb"); err != nil {
-		t.Fatal(err)
+	check(t, backend.CreateBucket("tidb"))
+
+	for _, key := range []string{"full/1/a.sst", "full/backupmeta", "none-2/b.sst"} {
+		_, err := backend.PutObject("tidb", key, nil, strings.NewReader("12345"), 5, nil)
+		check(t, err)
 	}
-	for _, key := range keys {
-		if _, err := backend.PutObject("tidb", key, nil, strings.NewReader("12345"), 5, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	fake := gofakes3.New(backend).Server()
+
+	s3 := gofakes3.New(backend).Server()
+	s3.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/tidb/began/1.sst?uploads", nil))
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.Contains(r.Header.Get("Authorization"), "Credential=key-id/") {
+		if strings.Contains(r.Header.Get("Authorization"), "Credential=key-id/") {
+			s3.ServeHTTP(w, r)
+		} else {
 			w.WriteHeader(http.StatusForbidden)
-			fmt.Fprint(w, `<Error><Code>AccessDenied</Code><Message>Access Denied.</Message></Error>`)
-			return
 		}
-		fake.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	return server.URL
-}
 
-const secret = `
-apiVersion: v1
-kind: Secret
-metadata: {name: s3, namespace: tidb}
-data: {access_key: a2V5LWlk, secret_key: c2VjcmV0}
+	return `
+{apiVersion: v1, kind: Secret, metadata: {name: s3, namespace: tidb}, data: {access_key: a2V5LWlk, secret_key: c2VjcmV0}}
 ---
-apiVersion: v1
-kind: Secret
-metadata: {name: wrong, namespace: tidb}
-data: {access_key: eA==, secret_key: eA==}
----
-apiVersion: v1
-kind: Namespace
-metadata: {name: tidb}
-`
-
-func TestLookBelow(t *testing.T) {
-	w := newWorld(t, secret)
-	url := storage(t, "full/1/a.sst", "full/backupmeta", "full-2/b.sst")
-	look := func(edit func(*s3Storage)) string {
-		s := &s3Storage{Provider: "ceph", Endpoint: url, Bucket: "tidb", Prefix: "/full/", SecretName: "s3"}
-		edit(s)
-		found, err := w.kube.lookBelow(t.Context(), s)
-		if err != nil {
-			return err.Error()
-		}
-		return found.String()
-	}
-	for _, test := range []struct {
-		want string
-		edit func(*s3Storage)
-	}{
-		{"2 objects, 10 B, with backupmeta", func(*s3Storage) {}},
-		{"1 object, 5 B, without backupmeta", func(s *s3Storage) { s.Prefix = "full-2" }},
-		{"no objects and no unfinished uploads", func(s *s3Storage) { s.Prefix = "ful" }}, // not a folder
-		{"3 objects, 15 B, without backupmeta", func(s *s3Storage) { s.Prefix = "" }},
-		{"2 objects, 10 B, with backupmeta", func(s *s3Storage) { s.Bucket, s.Prefix = "tidb/full", "" }},
-		{"bucket does not exist", func(s *s3Storage) { s.Bucket = "other" }},
-		{"Access Denied", func(s *s3Storage) { s.SecretName = "wrong" }},
-		{"secrets/none", func(s *s3Storage) { s.SecretName = "none" }},
-		{"refused", func(s *s3Storage) { s.Endpoint = "http://127.0.0.1:1" }},
-	} {
-		if got := look(test.edit); !strings.Contains(got, test.want) {
-			t.Errorf("got %q, want %q", got, test.want)
-		}
-	}
-	client, err := w.kube.s3Client(t.Context(), &s3Storage{Endpoint: url, SecretName: "s3"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := (minio.Core{Client: client}).NewMultipartUpload(t.Context(), "tidb", "began/1.sst", minio.PutObjectOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	if got := look(func(s *s3Storage) { s.Prefix = "began" }); !strings.Contains(got, "1 unfinished upload") {
-		t.Errorf("got %q", got)
-	}
-}
-
-// nightly is a Backup that is being deleted and whose clean job has failed.
-func nightly(storageURL, spec, status string) string {
-	return fmt.Sprintf(`
 apiVersion: pingcap.com/v1alpha1
 kind: Backup
 metadata:
@@ -115,117 +55,159 @@ metadata:
   finalizers: [other/finalizer, tidb.pingcap.com/backup-protection]
 spec:
   cleanPolicy: Delete
-  s3: {provider: ceph, endpoint: "%s", bucket: tidb, prefix: full, secretName: s3}
-  %s
+  backupMode: snapshot
+  s3: {provider: ceph, endpoint: "` + server.URL + `", bucket: tidb, prefix: /none/, secretName: s3}
 status:
-  backupPath: s3://tidb/full
-  conditions: [{type: Running, status: "True"}, {type: Failed, status: "True", message: "connection refused"}]
-  %s
+  backupPath: s3://tidb/none
+  logSubCommandStatuses: {}
+  conditions: [{type: Running, status: "True"}, {type: Failed, status: "True", message: broken}]
 ---
 apiVersion: batch/v1
 kind: Job
 metadata: {name: clean-nightly, namespace: tidb, labels: {tidb.pingcap.com/backup: nightly}}
-status: {conditions: [{type: Failed, status: "True"}]}
-`, storageURL, spec, status)
-}
-
-// lost is the same Backup with another status, and without jobs.
-func lost(storageURL, status string) string {
-	before, _, _ := strings.Cut(nightly(storageURL, "", ""), "\nstatus:")
-	return before + "\nstatus: " + status + "\n"
-}
-
-func finalizers(w *world) string {
-	object, err := w.fake.Resource(operator1.backups).Namespace("tidb").Get(w.Context(), "nightly", metav1.GetOptions{})
-	if err != nil {
-		w.Fatal(err)
-	}
-	return strings.Join(object.GetFinalizers(), " ")
-}
-
-// Only a Backup without data loses its finalizer, and only this one.
-func TestRelease(t *testing.T) {
-	const both, other = "other/finalizer tidb.pingcap.com/backup-protection", "other/finalizer"
-	empty, full := storage(t), storage(t, "full/1/a.sst", "full/backupmeta")
-	const refused = "http://127.0.0.1:1"
-	type answers []uitest.Answer
-	for _, test := range []struct {
-		name     string
-		manifest string
-		args     string
-		answers  answers
-		code     int
-		want     string
-		says     string
-	}{
-		{"empty storage", nightly(empty, "", ""), "--yes", nil, exitDone, other, "s3://tidb/full/ is empty"},
-		{"asked", nightly(empty, "", ""), "", answers{uitest.Confirm("Remove the finalizer of backup/nightly?", true)}, exitDone, other, "Released"},
-		{"declined", nightly(empty, "", ""), "", answers{uitest.Confirm("Remove", false)}, exitDeclined, both, "declined"},
-		{"data", nightly(full, "", ""), "--yes", nil, exitNo, both, "holds 2 objects, 10 B, with backupmeta"},
-		{"storage refuses", nightly(refused, "", ""), "--yes", answers{uitest.Typed("can have data", "nightly", "no")}, exitDeclined, both, "could not be read"},
-		{"storage refuses, and a person decides", nightly(refused, "", ""), "", answers{uitest.Typed("can have data", "nightly", "nightly")}, exitDone, other, "Released"},
-		{"never started", strings.Replace(nightly(refused, "", ""), "type: Running", "type: Prepare", 1), "--yes", nil, exitDone, other, "br was never started"},
-		{"never started, but there is data", strings.Replace(nightly(full, "", ""), "type: Running", "type: Prepare", 1), "--yes", nil, exitNo, both, "has data"},
-		{"status overwritten", strings.Replace(nightly(refused, "", ""), "[{type: Running", "[] #", 1), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "not known"},
-		{"no status and no job", lost(refused, ""), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "can have been overwritten"},
-		{"only the status of the deletion", lost(refused, "{conditions: [{type: Scheduled, status: 'True'}, {type: CleanFailed, status: 'True'}]}"), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "not known"},
-		{"no status, and the storage is empty", lost(empty, ""), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "does not say that it wrote there"},
-		{"no status, and the storage has data", lost(full, ""), "--yes", nil, exitNo, both, "has data"},
-		{"volume snapshots", nightly(empty, "backupMode: volume-snapshot", ""), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "volume snapshots"},
-		{"log backup that runs", nightly(empty, "backupMode: log", "logSubCommandStatuses: {log-start: {phase: Complete}}"), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "does not show that it was stopped"},
-		{"log backup that was stopped", nightly(empty, "backupMode: log", "logSubCommandStatuses: {log-start: {phase: Complete}, log-stop: {phase: Complete}}"), "--yes", nil, exitDone, other, "is empty"},
-		{"log backup that only the deletion calls stopped", nightly(empty, "backupMode: log", "logSubCommandStatuses: {log-stop: {phase: Complete}}"), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "does not show that it was stopped"},
-		{"storage edited", strings.Replace(nightly(empty, "", ""), "s3://tidb/full", "s3://tidb/old", 1), "", answers{uitest.Typed("can have data", "nightly", "")}, exitDeclined, both, "wrote to s3://tidb/old"},
-		{"clean job still runs", strings.Replace(nightly(empty, "", ""), "status: {conditions: [{type: Failed", "status: {conditions: [{type: Suspended", 1), "--yes", nil, exitNo, both, "has not ended"},
-		{"a pod of br still runs", nightly(empty, "", "") + `
+status: {conditions: [{type: Failed, status: 'True'}]}
 ---
 apiVersion: v1
 kind: Pod
-metadata: {name: p, namespace: tidb, labels: {job-name: backup-nightly, tidb.pingcap.com/backup: nightly}}
-status: {phase: Running}
-`, "--yes", nil, exitNo, both, "pod/p of backup/nightly has not ended"},
-		{"not being deleted", strings.Replace(nightly(empty, "", ""), "deletionTimestamp", "creationTimestamp", 1), "--yes", nil, exitNo, both, "not being deleted"},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			w := newWorld(t, secret, test.manifest)
-			w.SetTTY(true, false, true)
-			w.env.prompter = uitest.NewPrompter(t, test.answers...)
-			out := w.run(test.code, "release backup/nightly "+test.args)
-			w.says(out, test.says)
-			if got := finalizers(w); got != test.want {
-				t.Errorf("finalizers %q, want %q\n%s", got, test.want, out)
-			}
-		})
+metadata: {name: p, namespace: tidb, labels: {job-name: clean-nightly, tidb.pingcap.com/backup: nightly}}
+status: {phase: Failed}
+---
+apiVersion: pingcap.com/v1alpha1
+kind: Backup
+metadata: {name: weekly, namespace: tidb}
+spec: {s3: {endpoint: "` + server.URL + `", bucket: elsewhere}}
+status: {conditions: [{type: Complete, status: "True"}]}
+`
+}
+
+// Edits of nightly. Each ends so that another one can follow.
+const (
+	full       = "/none => /full | "
+	denied     = "a2V5LWlk => eA== | "
+	unstarted  = "type: Running => type: Prepare | "
+	shared     = "bucket: elsewhere => bucket: tidb | "
+	jobRuns    = "conditions: [{type: Failed, status: 'True'}] => failed: 2 | "
+	noJob      = "name: clean-nightly, namespace: tidb => name: clean-nightly, namespace: other | "
+	noStatus   = "backupPath: s3://tidb/none => | conditions: [{type: Running => conditions: [] # | " + noJob
+	podRuns    = "phase: Failed => phase: Running | "
+	retain     = "cleanPolicy: Delete => cleanPolicy: Retain | "
+	logBackup  = "backupMode: snapshot => backupMode: log | logSubCommandStatuses: {} => logSubCommandStatuses: "
+	logStarted = "log-start: {phase: Complete}"
+	logStopped = "log-stop: {phase: Complete}"
+)
+
+// wantReleased fails unless the Backup has lost the finalizer of TiDB Operator and no other, or none.
+func (w *world) wantReleased(released bool) {
+	object, err := w.fake.Resource(operator1.backups).Namespace("tidb").Get(context.Background(), "nightly", metav1.GetOptions{})
+	check(w.T, err)
+
+	if got := object.GetFinalizers(); got[0] != "other/finalizer" || released != (len(got) == 1) {
+		w.Errorf("finalizers %q", got)
 	}
 }
 
-// Off a terminal nothing is asked, and a doubt is no yes.
-func TestReleaseInScript(t *testing.T) {
-	w := newWorld(t, secret, nightly(storage(t), "", ""))
-	w.says(w.run(exitUsage, "release backup/nightly"), "hint: repeat with --yes")
-	w.says(w.run(exitUsage, "release restore/nightly -o json"), "only a Backup", `"hints":["write backup/NAME"],"code":"usage","exit_code":4}`)
-	w.says(w.run(exitUsage, "release backup/other"), "no backup/other")
-	w.says(w.run(exitDone, "release backup/nightly --yes -o json"), `"type":"kube-release","object":"backup/nightly","answer":"yes"`)
-	if got := finalizers(w); got != "other/finalizer" {
-		t.Errorf("finalizers %q", got)
-	}
-	w = newWorld(t, secret, nightly("http://127.0.0.1:1", "", ""))
-	w.says(w.run(exitCannotTell, "release backup/nightly --yes"), "a person has to decide")
-}
+// Only a Backup without data loses its finalizer. Off a terminal nothing is asked, and a doubt is no yes.
+func TestRelease(t *testing.T) {
+	tryEach(t, nightly(t), "release backup/nightly --yes", func(w *world, e example) {
+		w.Cleanup(func() { w.wantReleased(e.code == exitDone) })
+	}, []example{
+		{"empty storage", "", exitDone, "s3://tidb/none/ is empty | still held by other/finalizer"},
+		{"never started", unstarted + denied, exitDone, "br was never started"},
+		{"log backup that was stopped", logBackup + "{" + logStarted + ", " + logStopped + "}", exitDone, "is empty"},
 
-// The patch names the object as it was judged.
-func TestReleaseIsGuarded(t *testing.T) {
-	w := newWorld(t, secret, nightly(storage(t), "", ""))
-	var patch string
-	w.fake.PrependReactor("patch", "backups", func(action k8stesting.Action) (bool, runtime.Object, error) {
-		patch = string(bytes.TrimSpace(action.(k8stesting.PatchAction).GetPatch()))
-		return true, nil, apierrors.NewInvalid(operator1.backups.GroupVersion().WithKind("Backup").GroupKind(), "nightly", nil)
+		{"data", full, exitNo, "holds 2 objects, 10 B, with backupmeta"},
+		{"the whole bucket", "/none/ => ''", exitNo, "3 objects, 15 B, 1 unfinished upload, without backupmeta"},
+		{"a prefix in the bucket", "bucket: tidb, prefix: /none/ => bucket: tidb/full", exitNo, "2 objects"},
+		{"an unfinished upload", "/none => /began", exitNo, "1 unfinished upload"},
+		{"never started, but there is data", unstarted + full, exitNo, "has data"},
+		{"no status, and there is data", noStatus + full, exitNo, "has data"},
+		{"clean job still runs", jobRuns, exitNo, "job/clean-nightly of backup/nightly has not ended"},
+		{"a pod still runs", podRuns, exitNo, "pod/p of backup/nightly has not ended"},
+		{"not being deleted", "deletionTimestamp => creationTimestamp", exitNo, "not being deleted"},
+
+		{"access denied", denied, exitCannotTell, "Access Denied | a person has to decide"},
+		{"no such bucket", "bucket: tidb => bucket: other", exitCannotTell, "bucket does not exist"},
+		{"no such secret", "secretName: s3 => secretName: none", exitCannotTell, "secrets/none"},
+		{"no storage at the address", "127.0.0.1: => 127.0.0.2:", exitCannotTell, "refused"},
+		{"data of another Backup", unstarted + full + shared, exitCannotTell, "probably of backup/weekly"},
+		{"no status", noStatus + denied, exitCannotTell, "can have been overwritten"},
+		{"only the status of the deletion", "type: Running => type: Scheduled | " + denied, exitCannotTell, "not known"},
+		{"no status, and the storage is empty", noStatus, exitCannotTell, "does not say that it wrote there"},
+		{"storage edited", "s3://tidb/none => s3://tidb/old", exitCannotTell, "wrote to s3://tidb/old"},
+		{"volume snapshots", "snapshot => volume-snapshot", exitCannotTell, "volume snapshots"},
+		{"log backup that runs", logBackup + "{" + logStarted + "}", exitCannotTell, "does not show that it was stopped"},
+		{"log backup that only the deletion calls stopped", logBackup + "{" + logStopped + "}", exitCannotTell, "was stopped"},
 	})
-	w.says(w.run(exitNo, "release backup/nightly --yes"), "it has changed since it was read")
-	const want = `[{"op":"test","path":"/metadata/uid","value":"u1"},{"op":"test","path":"/metadata/resourceVersion","value":"7"},` +
-		`{"op":"test","path":"/metadata/finalizers/1","value":"tidb.pingcap.com/backup-protection"},{"op":"remove","path":"/metadata/finalizers/1"}]`
-	if patch != want {
-		t.Errorf("patch\n%s\nwant\n%s", patch, want)
+}
+
+// What is proven needs a yes. A doubt needs the name, also with --yes.
+func TestReleaseAsks(t *testing.T) {
+	for _, test := range []struct {
+		edits, flag string
+		answer      uitest.Answer
+		code        int
+	}{
+		{"", "", uitest.Confirm("Remove the finalizer of backup/nightly?", true), exitDone},
+		{"", "", uitest.Confirm("Remove", false), exitDeclined},
+		{denied, "", uitest.Typed("can have data", "nightly", "nightly"), exitDone},
+		{denied, "--yes", uitest.Typed("can have data", "nightly", "no"), exitDeclined},
+	} {
+		w := newWorld(t, nightly(t), split(test.edits)...)
+		w.SetTTY(true, false, true)
+		w.kube.prompter = uitest.NewPrompter(t, test.answer)
+
+		w.run(test.code, "release backup/nightly "+test.flag)
+		w.wantReleased(test.code == exitDone)
 	}
+}
+
+func TestReleaseInScript(t *testing.T) {
+	w := newWorld(t, nightly(t))
+	w.run(exitUsage, "release backup/nightly", "hint: repeat with --yes")
+	w.run(exitUsage, "release restore/nightly -o json", `"code":"usage","exit_code":4,"hints":["write backup/NAME"]`)
+	w.run(exitUsage, "release backup/other", "no backup/other")
+
+	// The patch names the object as it was judged.
+	w.fake.PrependReactor("patch", "backups", func(action k8stesting.Action) (bool, runtime.Object, error) {
+		fmt.Fprintf(w.Out, "%s", action.(k8stesting.PatchAction).GetPatch())
+		return true, nil, apierrors.NewConflict(pods.GroupResource(), "nightly", nil)
+	})
+	w.run(exitNo, "release backup/nightly --yes -o json",
+		`"type":"kube-release","object":"backup/nightly","answer":"yes"`, "it has changed since it was read",
+		`"test", "path": "/metadata/uid", "value": "u1"`, `"test", "path": "/metadata/resourceVersion", "value": "7"`,
+		`"test", "path": "/metadata/finalizers/1", "value": "tidb.pingcap.com/backup-protection"`)
+}
+
+func TestStuckBackups(t *testing.T) {
+	const (
+		pullFails = "phase: Failed => phase: Pending, containerStatuses: [{state: {waiting: {reason: ImagePullBackOff}}}]"
+		restore   = "pingcap.com/v1alpha1 => br.pingcap.com/v1alpha1 | kind: Backup => kind: Restore | " +
+			"tidb.pingcap.com/backup-protection => pingcap.com/finalizer | "
+	)
+
+	tryEach(t, nightly(t), "stuck", func(*world, example) {}, []example{
+		{"failed clean job", full, exitNo, "its clean job has failed | kubectl -n tidb delete job clean-nightly | " +
+			"do not change cleanPolicy to Retain | with backupmeta | logs job/clean-nightly"},
+		{"failed clean job, and no data", "", exitNo, "ebb kube release backup/nightly -n tidb | !delete job"},
+		{"failed clean job, and nothing is known", denied, exitNo, "delete job | !release"},
+		{"another Backup has the same storage", full + shared, exitNo, "also the data of backup/weekly"},
+
+		{"Retain for one that has failed", full + noJob + retain, exitNo, `{"cleanPolicy":"Delete"} | !OnFailure`},
+		{"Retain for a good one", full + noJob + retain + "type: Failed => type: Complete", exitNo, `:"OnFailure"`},
+		{"namespace is being deleted", full + noJob + `{name: tidb} => {name: tidb, deletionTimestamp: "2026-05-01T02:00:00Z"}`,
+			exitNo, "holds its namespace | do it in the storage itself"},
+
+		{"clean job runs", jobRuns, exitDone, "waits for job/clean-nightly | failed 2 times"},
+		{"a pod still runs on a silent node", podRuns, exitDone, "waits for pod/p"},
+		{"clean job does not start", jobRuns + pullFails, exitNo, "does not start: ImagePullBackOff."},
+		{"operator does not react", noJob + unstarted + denied, exitNo, "does not react | get pods -A | release"},
+		{"secret is missing", full + noJob + "type: Failed => type: RetryFailed", exitNo,
+			"cannot start the clean job | TiDB Operator: broken"},
+		{"another finalizer", ", tidb.pingcap.com/backup-protection =>", exitNo, "not of TiDB Operator: other/finalizer"},
+
+		{"invalid Restore", restore + "type: Running => type: Invalid", exitNo, "restore/nightly cannot be deleted: it is invalid"},
+		{"Restore that does not begin", restore + "deletionTimestamp => creationTimestamp | type: Failed => type: Scheduled",
+			exitNo, "does not react to restore/nightly"},
+		{"nothing", "deletionTimestamp => creationTimestamp", exitDone, "No Backup, Restore or scale-in is stuck"},
+	})
 }

@@ -1,13 +1,12 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic/fake"
 	"sigs.k8s.io/yaml"
 
@@ -18,58 +17,78 @@ import (
 // world is a Kubernetes in memory with a PD in memory.
 type world struct {
 	*testing.T
-	kube *kube
+	*ui.TestStreams
+
+	kube kube // each run gets a copy
 	fake *fake.FakeDynamicClient
 	pd   *pdtest.PD
-	env  *env
-	*ui.TestStreams
 }
 
-// newWorld takes objects in YAML, separated by "---".
-func newWorld(t *testing.T, manifests ...string) *world {
-	kinds := map[schema.GroupVersionResource]string{
-		pods: "PodList", nodes: "NodeList", events: "EventList", secrets: "SecretList", claims: "PersistentVolumeClaimList",
-		volumes: "PersistentVolumeList", attachments: "VolumeAttachmentList", jobs: "JobList", tikvs: "TiKVList", tikvGroups: "TiKVGroupList",
-		operator1.clusters: "TidbClusterList", operator1.backups: "BackupList", operator1.restores: "RestoreList",
-		operator2.clusters: "ClusterList", operator2.backups: "BackupList", operator2.restores: "RestoreList",
+const namespace = `
+---
+{apiVersion: v1, kind: Namespace, metadata: {name: tidb}}
+`
+
+// newWorld takes objects in YAML, separated by "---", and edits to them: "old => new".
+func newWorld(t *testing.T, manifest string, edits ...string) *world {
+	manifest += namespace
+	for _, edit := range edits {
+		old, now, _ := strings.Cut(edit, " =>")
+		if !strings.Contains(manifest, old) {
+			t.Fatalf("there is no %q", old)
+		}
+
+		manifest = strings.ReplaceAll(manifest, old, strings.TrimPrefix(now, " "))
 	}
+
 	var objects []runtime.Object
-	for text := range strings.SplitSeq(strings.Join(manifests, "\n---\n"), "\n---\n") {
-		if strings.TrimSpace(text) == "" {
-			continue
+	for text := range strings.SplitSeq(manifest, "\n---\n") {
+		object := new(unstructured.Unstructured)
+		check(t, yaml.Unmarshal([]byte(text), &object.Object))
+
+		if object.Object != nil {
+			objects = append(objects, object)
 		}
-		object := &unstructured.Unstructured{}
-		if err := yaml.Unmarshal([]byte(text), &object.Object); err != nil {
-			t.Fatalf("%v:\n%s", err, text)
-		}
-		objects = append(objects, object)
 	}
+
+	kinds := map[kind]string{}
+	for _, of := range []kind{
+		pods, nodes, events, claims, volumes, attachments, jobs, tikvs, tikvGroups,
+		operator1.clusters, operator1.backups, operator1.restores,
+		operator2.clusters, operator2.backups, operator2.restores,
+	} {
+		kinds[of] = of.Resource + "List"
+	}
+
 	w := &world{T: t, TestStreams: ui.Test(""), pd: pdtest.New(t, pdtest.V8_5)}
 	w.pd.StopClock()
 	w.fake = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds, objects...)
-	w.kube = &kube{dynamic: w.fake, namespace: "tidb", pd: w.pd.URLs()[0]}
-	w.env = newEnv(w.Streams)
-	w.env.connect = func(*kubeFlags) (*kube, error) { return w.kube, nil }
+	w.kube = kube{Streams: w.Streams, dynamic: w.fake}
+
 	return w
 }
 
-// run runs a command line and compares the exit code.
-func (w *world) run(want int, line string) string {
+func check(t *testing.T, err error) {
+	if t.Helper(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// run runs a command line and compares the exit code. It has to print each text, but none that
+// has "!" before it.
+func (w *world) run(want int, line string, texts ...string) {
 	w.Helper()
 	w.OutBuf.Reset()
 	w.ErrBuf.Reset()
-	code := run(w.Context(), append([]string{"ebb-kube"}, strings.Fields(line)...), w.env)
-	out := w.OutBuf.String() + w.ErrBuf.String()
+
+	k := w.kube
+	code := k.main(w.Context(), strings.Fields("ebb-kube -n tidb --pd="+w.pd.URLs()[0]+" "+line))
+	out := strings.ReplaceAll(w.OutBuf.String()+w.ErrBuf.String(), " --pd="+w.pd.URLs()[0], "")
+
 	if code != want {
 		w.Errorf("%s: exit code %d, want %d\n%s", line, code, want, out)
 	}
-	return out
-}
 
-// says fails the test for each text that is missing; "!" before it means that it must not
-// be there.
-func (w *world) says(out string, texts ...string) {
-	w.Helper()
 	for _, text := range texts {
 		if bare, not := strings.CutPrefix(text, "!"); strings.Contains(out, bare) == not {
 			w.Errorf("want %q in\n%s", text, out)
@@ -77,16 +96,28 @@ func (w *world) says(out string, texts ...string) {
 	}
 }
 
-// annotate sets an annotation of a pod.
-func (w *world) annotate(pod, key, value string) {
-	w.Helper()
-	all := w.fake.Resource(pods).Namespace("tidb")
-	object, err := all.Get(w.Context(), pod, metav1.GetOptions{})
-	if err == nil {
-		object.SetAnnotations(map[string]string{key: value})
-		_, err = all.Update(w.Context(), object, metav1.UpdateOptions{})
-	}
-	if err != nil {
-		w.Fatal(err)
+// example is a row of a table: a world with edits, and what a command makes of it. Edits and
+// texts have " | " between them.
+type example struct {
+	name  string
+	edits string
+	code  int
+	says  string
+}
+
+func split(list string) []string {
+	return slices.DeleteFunc(strings.Split(list, " | "), func(s string) bool { return s == "" })
+}
+
+// tryEach runs a command line in the world of each example, once that is prepared.
+func tryEach(t *testing.T, manifest, line string, prepare func(*world, example), examples []example) {
+	for _, e := range examples {
+		t.Run(e.name, func(t *testing.T) {
+			t.Parallel()
+
+			w := newWorld(t, manifest, split(e.edits)...)
+			prepare(w, e)
+			w.run(e.code, line, split(e.says)...)
+		})
 	}
 }

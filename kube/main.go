@@ -6,7 +6,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -16,65 +18,87 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
 
 	"ebb/internal/cluster"
 	"ebb/internal/ui"
+	"ebb/pdclient"
 )
 
 func main() {
-	os.Exit(run(context.Background(), os.Args, newEnv(ui.System()))) //nolint:forbidigo // only main ends the program
+	streams := ui.System()
+	k := &kube{Streams: streams, prompter: ui.NewPrompter(streams)}
+
+	os.Exit(k.main(context.Background(), os.Args)) //nolint:forbidigo // only main ends the program
 }
 
-// env is what commands take from the outside. Tests replace parts of it.
-type env struct {
+// kube is one run of the program, in one namespace of a Kubernetes cluster.
+type kube struct {
 	*ui.Streams
 	prompter ui.Prompter
-	// connect reads the kubeconfig; it sends nothing.
-	connect func(*kubeFlags) (*kube, error)
-	// child runs a program on the terminal of this one.
-	child func(ctx context.Context, path string, args []string) error
+
+	// Flags.
+	kubeconfig string
+	context    string
+	namespace  string
+	pd, s3     string // URLs at which PD and the storage of backups can be reached from here
+	format     string
+	wide       bool
+
+	// Set by connect.
+	dynamic dynamic.Interface
+	config  *rest.Config // for port-forward
+
 	// self is how the program was called, and kubectl how kubectl reaches the same
 	// Kubernetes, for commands that are printed.
 	self, kubectl string
 }
 
-func newEnv(streams *ui.Streams) *env {
-	return &env{Streams: streams, prompter: ui.NewPrompter(streams), connect: connect, child: runChild(streams), self: "ebb kube", kubectl: "kubectl"}
-}
-
 // ends are the signals that end a program. Without a handler for each, the cluster's key would
 // stay on disk.
 func ends() []os.Signal {
-	if signal.Ignored(syscall.SIGHUP) { // as with nohup
-		return []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+	list := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // as with nohup
+		list = append(list, syscall.SIGHUP)
 	}
-	return []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}
+
+	return list
 }
 
-// run executes one command line and returns its exit code.
-func run(ctx context.Context, args []string, e *env) int {
+// main executes one command line and returns its exit code.
+func (k *kube) main(ctx context.Context, args []string) int {
 	ctx, stop := signal.NotifyContext(ctx, ends()...)
 	defer stop()
+
 	context.AfterFunc(ctx, stop) // the second interrupt ends the program at once
-	defer e.Restore()
+	defer k.Restore()
+
+	k.self, k.kubectl = "ebb kube", "kubectl"
 	if strings.HasPrefix(filepath.Base(args[0]), "kubectl-") {
-		e.self = "kubectl ebb"
+		k.self = "kubectl ebb"
 	}
-	root := newRoot(e)
+
+	root := k.newRoot()
 	root.SetArgs(args[1:])
+
+	// cobra calls this once flags and arguments are checked.
+	understood := false
+	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
+
 	c, err := root.ExecuteContextC(ctx)
-	return e.report(c, err)
+	if err == nil {
+		return exitDone
+	}
+
+	if !understood {
+		err = usage("see "+c.CommandPath()+" --help", "%w", err)
+	}
+
+	return k.report(err)
 }
 
-// kubeFlags say which Kubernetes, as those of kubectl.
-type kubeFlags struct {
-	kubeconfig, context, namespace string
-	// pd and s3 are URLs at which PD and the storage of backups can be reached from here.
-	pd, s3 string
-}
-
-func newRoot(e *env) *cobra.Command {
-	var flags kubeFlags
+func (k *kube) newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ebb-kube",
 		Short: "Explain what blocks a TiDB cluster on Kubernetes",
@@ -83,42 +107,79 @@ func newRoot(e *env) *cobra.Command {
 PD is reached through the Kubernetes API server; nothing has to be exposed. All commands
 only read, except "release", which removes the finalizer of one Backup, and "run" with a
 command that changes PD.`,
-		Example: fmt.Sprintf("  %[1]s display -n tidb\n  %[1]s check basic-tikv-2 -n tidb", e.self),
-		Args:    usageArgs(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-		SilenceErrors: true, SilenceUsage: true,
-		Annotations: map[string]string{cobra.CommandDisplayNameAnnotation: e.self},
+		Example:       k.examples("display -n tidb", "check basic-tikv-2 -n tidb"),
+		SilenceErrors: true,
+		SilenceUsage:  true,
+		Annotations:   map[string]string{cobra.CommandDisplayNameAnnotation: k.self},
 	}
-	root.SetOut(e.Out)
-	root.SetErr(e.Err)
+
+	root.SetOut(k.Out)
+	root.SetErr(k.Err)
 	root.SetUsageTemplate(root.UsageTemplate() + exitStatus)
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return &failure{err, exitUsage, "see " + c.CommandPath() + " --help"}
-	})
-	f := root.PersistentFlags()
-	f.StringVar(&flags.kubeconfig, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, then ~/.kube/config)")
-	f.StringVar(&flags.context, "context", "", "`CONTEXT` of the kubeconfig")
-	f.StringVarP(&flags.namespace, "namespace", "n", "", "`NAMESPACE` (default: that of the context)")
-	f.StringVar(&flags.pd, "pd", "", "reach PD at this `URL` and not through Kubernetes")
-	f.StringVar(&flags.s3, "s3", "", "reach the S3 storage of Backups at this `URL`, if its own is known only inside Kubernetes")
-	f.Bool("wide", false, "show all columns of a table, even if lines wrap")
-	root.PersistentPreRun = func(c *cobra.Command, _ []string) { e.repeat(c) }
 	root.CompletionOptions.HiddenDefaultCmd = true
-	root.AddCommand(newDisplayCommand(e, &flags), newCheckCommand(e, &flags), newStuckCommand(e, &flags), newReleaseCommand(e, &flags), newRunCommand(e, &flags))
+
+	f := root.PersistentFlags()
+	f.StringVar(&k.kubeconfig, "kubeconfig", "", "kubeconfig `FILE` (default: $KUBECONFIG, then ~/.kube/config)")
+	f.StringVar(&k.context, "context", "", "`CONTEXT` of the kubeconfig")
+	f.StringVarP(&k.namespace, "namespace", "n", "", "`NAMESPACE` (default: that of the context)")
+	f.StringVar(&k.pd, "pd", "", "reach PD at this `URL` and not through Kubernetes")
+	f.StringVar(&k.s3, "s3", "",
+		"reach the S3 storage of Backups at this `URL`, if its own is known only inside Kubernetes")
+	f.BoolVar(&k.wide, "wide", false, "show all columns of a table, even if lines wrap")
+
+	root.AddCommand(k.displayCommand(), k.checkCommand(), k.stuckCommand(), k.releaseCommand())
+	for _, c := range root.Commands() {
+		c.Flags().StringVarP(&k.format, "output", "o", "text", "output format: text, json")
+	}
+
+	root.AddCommand(k.runCommand())
+
 	return root
 }
 
-// repeat adds the flags that were given to the commands that are printed. These name the
-// namespace themselves.
-func (e *env) repeat(c *cobra.Command) {
-	for _, name := range []string{"kubeconfig", "context", "pd", "s3"} {
+func (k *kube) examples(lines ...string) string {
+	head := "  " + k.self + " "
+	return head + strings.Join(lines, "\n"+head)
+}
+
+// connected returns the RunE of a command that needs Kubernetes.
+func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		if k.format != "text" && k.format != "json" {
+			return usage("use one of text, json", "unknown output format %q", k.format)
+		}
+
+		k.SetWide(k.wide)
+
+		// Commands that are printed repeat these flags, and name the namespace themselves.
+		k.kubectl += given(c, "kubeconfig", "context")
+		k.self += given(c, "kubeconfig", "context", "pd", "s3")
+
+		if err := k.connect(); err != nil {
+			return err
+		}
+
+		return run(c.Context(), args)
+	}
+}
+
+// given returns those of the flags that were given, as on a command line.
+func given(c *cobra.Command, names ...string) (line string) {
+	for _, name := range names {
 		if flag := c.Flag(name); flag.Changed {
-			given := fmt.Sprintf(" --%s=%s", name, cluster.ShellWord(flag.Value.String()))
-			e.self += given
-			if name == "kubeconfig" || name == "context" {
-				e.kubectl += given
-			}
+			line += " --" + name + "=" + cluster.ShellWord(flag.Value.String())
 		}
 	}
+
+	return line
+}
+
+// again returns a command of this program for the same namespace.
+func (k *kube) again(verb string) string { return k.self + " " + verb + " -n " + k.namespace }
+
+// ctl returns a command of kubectl for the same namespace.
+func (k *kube) ctl(format string, args ...any) string {
+	return k.kubectl + " -n " + k.namespace + " " + fmt.Sprintf(format, args...)
 }
 
 // Exit codes. They mean what they mean in ebb.
@@ -135,8 +196,13 @@ const (
 
 // exitNames are the names of errors in JSON.
 var exitNames = map[int]string{
-	exitFailed: "failed", exitNo: "no", exitUsage: "usage", exitCannotTell: "cannot-tell",
-	exitDeclined: "declined", exitUnreachable: "unreachable", exitInterrupted: "interrupted",
+	exitFailed:      "failed",
+	exitNo:          "no",
+	exitUsage:       "usage",
+	exitCannotTell:  "cannot-tell",
+	exitDeclined:    "declined",
+	exitUnreachable: "unreachable",
+	exitInterrupted: "interrupted",
 }
 
 // exitStatus is the end of every help text.
@@ -161,21 +227,153 @@ type failure struct {
 
 func (f *failure) Unwrap() error { return f.error }
 
-var errAnswered = errors.New("answered")
-
-// answered ends a command whose output has said all, with an exit code.
-func answered(code int) error {
-	if code == exitDone {
-		return nil
-	}
-	return &failure{errAnswered, code, ""}
+func fail(code int, hint, format string, args ...any) *failure {
+	return &failure{fmt.Errorf(format, args...), code, hint}
 }
 
-func usageArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		if err := check(c, args); err != nil {
-			return &failure{err, exitUsage, "see " + c.CommandPath() + " --help"}
-		}
-		return nil
+func usage(hint, format string, args ...any) error { return fail(exitUsage, hint, format, args...) }
+
+// answered is the exit code of a command whose output has said all.
+type answered int
+
+func (answered) Error() string { return "answered" }
+
+// report prints an error with its hint, and returns its exit code.
+func (k *kube) report(err error) int {
+	if code, ok := errors.AsType[answered](err); ok {
+		return int(code)
 	}
+
+	f := &failure{err, exitFailed, ""}
+
+	switch {
+	case errors.As(err, &f):
+	case errors.Is(err, context.Canceled), errors.Is(err, ui.ErrInterrupted):
+		f = fail(exitInterrupted, "", "interrupted; nothing was changed")
+	case errors.Is(err, pdclient.ErrUnreachable):
+		f.code = exitUnreachable
+	}
+
+	if k.format == "json" {
+		fields := map[string]any{"message": f.Error(), "code": exitNames[f.code], "exit_code": f.code}
+		if f.hint != "" {
+			fields["hints"] = []string{f.hint}
+		}
+
+		_ = printJSON(k.Err, "error", fields) // there is nowhere left to report a failure
+		return f.code
+	}
+
+	_ = k.Err.Hang(k.Err.Paint(ui.Red, "ebb: "), ui.Clean(f.Error())) // nor here
+	if f.hint != "" {
+		k.Hint("%s", ui.Clean(f.hint))
+	}
+
+	return f.code
+}
+
+// printJSON prints the fields of an object behind those that every document begins with.
+func printJSON(o *ui.Output, documentType string, object any) error {
+	text, err := json.Marshal(object)
+	if err != nil {
+		return err
+	}
+
+	_, err = fmt.Fprintf(o, `{"schema_version":%d,"type":%q,%s`+"\n", cluster.SchemaVersion, documentType, text[1:])
+
+	return err
+}
+
+// finding is an answer: what holds, the evidence, and what to do.
+type finding struct {
+	// Object is what it is about, as kubectl names it, such as "pod/basic-tikv-1".
+	Object string `json:"object"`
+
+	// Answer is yes, no or cannot-tell for a question, and stuck or waiting for what does
+	// not end.
+	Answer string `json:"answer"`
+
+	// Summary is the answer in one or two sentences.
+	Summary string `json:"summary"`
+
+	// Evidence has the facts behind it.
+	Evidence []string `json:"evidence,omitempty"`
+
+	// Next says what to do, the best first.
+	Next []step `json:"next,omitempty"`
+}
+
+// step is advice, with the command that does it if there is one.
+type step struct {
+	Text    string `json:"text"`
+	Command string `json:"command,omitempty"`
+}
+
+// The answers.
+const (
+	yes        = "yes"
+	no         = "no"
+	cannotTell = "cannot-tell"
+	stuck      = "stuck"
+	waiting    = "waiting"
+)
+
+var (
+	answerCodes  = map[string]answered{no: exitNo, cannotTell: exitCannotTell, stuck: exitNo}
+	answerStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
+)
+
+// about begins a finding on an object.
+func about(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
+
+// say gives the answer.
+func (f *finding) say(answer, format string, args ...any) *finding {
+	f.Answer = answer
+	f.Summary = fmt.Sprintf(format, args...)
+
+	return f
+}
+
+// note adds a fact.
+func (f *finding) note(format string, args ...any) {
+	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
+}
+
+// advise adds a next step; its command may be empty.
+func (f *finding) advise(text, command string) *finding {
+	f.Next = append(f.Next, step{text, command})
+	return f
+}
+
+// answer prints one finding.
+func (k *kube) answer(documentType string, f *finding) error {
+	if k.format == "json" {
+		return printJSON(k.Out, documentType, f)
+	}
+
+	return f.show(k.Out)
+}
+
+// show prints the answer first.
+func (f *finding) show(o *ui.Output) error {
+	style := cmp.Or(answerStyles[f.Answer], ui.Yellow)
+	err := o.Hang("", o.Paint(style, ui.Clean(f.Summary)))
+
+	for _, fact := range f.Evidence {
+		err = cmp.Or(err, o.Hang("  ", ui.Clean(fact)))
+	}
+
+	if len(f.Next) > 0 {
+		fmt.Fprintln(o, "Next:")
+	}
+
+	for _, s := range f.Next {
+		err = cmp.Or(err, o.Hang("  - ", ui.Clean(s.Text)))
+
+		if s.Command != "" { // on a line of its own and never wrapped, so that it can be copied
+			fmt.Fprintln(o, "     ", ui.Clean(s.Command))
+		}
+	}
+
+	return err
 }

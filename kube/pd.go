@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,155 +20,149 @@ import (
 	"ebb/pdclient"
 )
 
-// pd is a connection to the PD of a cluster.
-type pd struct {
+// tunnel is a connection to the PD of a cluster.
+type tunnel struct {
 	*pdclient.Client
-	url  string
-	tls  pdclient.TLSConfig
-	stop []func()
+
+	url   string
+	tls   pdclient.TLSConfig
+	stops []func()
 }
 
-// Close ends the connection and removes the certificates.
-func (p *pd) Close() {
-	if p == nil {
-		return
-	}
-	for _, stop := range p.stop {
+// close ends as much of the connection as was made, and removes the certificates.
+func (t *tunnel) close() {
+	for _, stop := range t.stops {
 		stop()
 	}
 }
 
 // reachPD forwards a local port to a PD pod, unless a URL was given. A pod that is not the
 // leader passes requests on.
-func (k *kube) reachPD(ctx context.Context, c *tidbCluster) (*pd, error) {
-	p := &pd{url: k.pd}
-	err := k.reach(ctx, c, p)
-	if err == nil {
-		p.Client, err = pdclient.New(pdclient.Config{Endpoints: []string{p.url}, TLS: p.tls})
-	}
-	if err != nil {
-		p.Close()
-		return nil, err
-	}
-	p.stop = append(p.stop, p.Client.Close)
-	return p, nil
-}
+func (k *kube) reachPD(ctx context.Context, c *tidbCluster, t *tunnel) (err error) {
+	scheme := "http://"
 
-func (k *kube) reach(ctx context.Context, c *tidbCluster, p *pd) error {
-	scheme := "http"
 	if c.Spec.TLSCluster.Enabled {
-		scheme = "https"
-		if err := k.certificates(ctx, c, p); err != nil {
+		if strings.HasPrefix(k.pd, scheme) {
+			return usage("write https://", "the cluster uses TLS, and --pd is an http URL")
+		}
+
+		scheme = "https://"
+
+		if err := k.writeCertificates(ctx, c, t); err != nil {
+			return fmt.Errorf("the cluster uses TLS: %w", err)
+		}
+	}
+
+	if t.url = k.pd; t.url == "" {
+		address, err := k.forwardAny(ctx, c, t)
+		if err != nil {
 			return err
 		}
+
+		t.url = scheme + address
 	}
-	if k.pd != "" {
-		return nil
+
+	if t.Client, err = pdclient.New(pdclient.Config{Endpoints: []string{t.url}, TLS: t.tls}); err == nil {
+		t.stops = append(t.stops, t.Close)
 	}
+
+	return err
+}
+
+// forwardAny returns the local address that leads to the first PD pod which can be reached.
+func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (string, error) {
 	members, err := k.podsOf(ctx, c, "pd")
 	if err != nil {
-		return err
+		return "", err
 	}
-	errs := []error{fmt.Errorf("reach PD of %s/%s: no PD pod is ready", c.Namespace, c.Name)}
-	for i := range members {
-		if !isReady(&members[i]) {
+
+	last := fmt.Errorf("reach PD of %s/%s: no PD pod is ready", k.namespace, c.Name)
+
+	for _, pod := range members {
+		if podCondition(pod, corev1.PodReady).Status != corev1.ConditionTrue {
 			continue
 		}
-		port, err := k.forward(ctx, &members[i], p)
+
+		ports, err := k.forward(ctx, pod, t)
 		if err == nil {
-			p.url = fmt.Sprintf("%s://127.0.0.1:%d", scheme, port)
-			return nil
+			return fmt.Sprint("127.0.0.1:", ports[0].Local), nil
 		}
-		errs = append(errs, fmt.Errorf("forward a port to pod/%s: %w", members[i].Name, err))
-	}
-	return &failure{errs[len(errs)-1], exitUnreachable, "if PD can be reached in another way, give its URL with --pd"}
-}
 
-func isReady(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
+		last = fmt.Errorf("forward a port to pod/%s: %w", pod.Name, err)
 	}
-	return false
-}
 
-// clientPort is PD's port for clients, in both operators.
-const clientPort = 2379
+	return "", &failure{last, exitUnreachable, "if PD can be reached in another way, give its URL with --pd"}
+}
 
 // forwardTimeout is the longest wait for one node: one that hangs can still count as ready.
 const forwardTimeout = 30 * time.Second
 
-// forward listens on a free local port until p is closed.
-func (k *kube) forward(ctx context.Context, pod *corev1.Pod, p *pd) (uint16, error) {
-	transport, upgrader, err := spdy.RoundTripperFor(k.config)
-	if err != nil {
-		return 0, err
+// forward leads a free local port to PD's port for clients, until the tunnel is closed.
+func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portforward.ForwardedPort, error) {
+	transport, upgrader, transportErr := spdy.RoundTripperFor(k.config)
+	target, _, urlErr := rest.DefaultServerUrlFor(k.config)
+
+	if err := cmp.Or(transportErr, urlErr); err != nil {
+		return nil, err
 	}
-	target, _, err := rest.DefaultServerUrlFor(k.config)
-	if err != nil {
-		return 0, err
-	}
+
 	target = target.JoinPath("api/v1/namespaces", pod.Namespace, "pods", pod.Name, "portforward")
 	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: transport}, http.MethodPost, target)
-	stop, ready, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	f, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{fmt.Sprintf("0:%d", clientPort)}, stop, ready, io.Discard, io.Discard)
+
+	stop, ready := make(chan struct{}), make(chan struct{})
+	t.stops = append(t.stops, func() { close(stop) })
+
+	forwarder, err := portforward.NewOnAddresses(dialer,
+		[]string{"127.0.0.1"}, []string{"0:2379"}, stop, ready, io.Discard, io.Discard)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	go func() {
-		ended <- f.ForwardPorts()
-		close(ended)
-	}()
+
+	ended := make(chan error, 1)
+	go func() { ended <- forwarder.ForwardPorts() }()
+
 	select {
-	case err := <-ended:
-		if err == nil {
-			err = errors.New("it ended at once")
-		}
-		return 0, err
-	case <-ctx.Done():
-		close(stop)
-		return 0, ctx.Err()
-	case <-time.After(forwardTimeout):
-		close(stop)
-		return 0, fmt.Errorf("the node has not answered for %s", forwardTimeout)
 	case <-ready:
+		return forwarder.GetPorts()
+	case err := <-ended:
+		return nil, cmp.Or(err, errors.New("it ended at once"))
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(forwardTimeout):
+		return nil, fmt.Errorf("the node has not answered for %s", forwardTimeout)
 	}
-	p.stop = append(p.stop, func() {
-		close(stop)
-		for range ended { // its error says only that it was told to stop
-		}
-	})
-	ports, err := f.GetPorts()
-	if err != nil {
-		return 0, err
-	}
-	return ports[0].Local, nil
 }
 
-// certificates writes the client certificate that the operator's own tools use into a
+// writeCertificates writes the client certificate that the operator's own tools use into a
 // directory that only this user can read.
-func (k *kube) certificates(ctx context.Context, c *tidbCluster, p *pd) error {
+func (k *kube) writeCertificates(ctx context.Context, c *tidbCluster, t *tunnel) error {
 	secret, err := get[corev1.Secret](ctx, k, secrets, c.Name+"-cluster-client-secret")
 	if err != nil {
-		return fmt.Errorf("the cluster uses TLS: %w", err)
+		return err
 	}
+
 	dir, err := os.MkdirTemp("", "ebb-kube-") // with mode 0700
 	if err != nil {
 		return err
 	}
-	p.stop = append(p.stop, func() { _ = os.RemoveAll(dir) }) // in the temporary directory
-	for key, path := range map[string]*string{"ca.crt": &p.tls.CACert, "tls.crt": &p.tls.Cert, "tls.key": &p.tls.Key} {
+
+	t.stops = append(t.stops, func() { _ = os.RemoveAll(dir) }) // in the temporary directory
+
+	for key, path := range map[string]*string{
+		"ca.crt":  &t.tls.CACert,
+		"tls.crt": &t.tls.Cert,
+		"tls.key": &t.tls.Key,
+	} {
 		if len(secret.Data[key]) == 0 {
 			return fmt.Errorf("secret/%s has no %s", secret.Name, key)
 		}
+
 		*path = filepath.Join(dir, key)
+
 		if err := os.WriteFile(*path, secret.Data[key], 0o600); err != nil {
 			return err
 		}
 	}
-	if strings.HasPrefix(k.pd, "http://") {
-		return &failure{errors.New("the cluster uses TLS, and --pd is an http URL"), exitUsage, "write https://"}
-	}
+
 	return nil
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,8 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-func newReleaseCommand(e *env, flags *kubeFlags) *cobra.Command {
+func (k *kube) releaseCommand() *cobra.Command {
 	var sure bool
+
 	c := &cobra.Command{
 		Use:   "release backup/NAME",
 		Short: "End the deletion of a Backup that has no data",
@@ -25,102 +24,132 @@ Kubernetes deletes it. Nothing is deleted in the storage.
 This is done only if the Backup has written nothing, or if its storage has nothing below
 its prefix. If that cannot be found out, you decide, and type the name of the Backup.
 Other finalizers stay. The exit code is 0 only if the finalizer was removed.`,
-		Example: fmt.Sprintf("  %s release backup/nightly -n tidb", e.self),
-		Args:    usageArgs(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
-			defer e.Outlive()()
-			return runRelease(c.Context(), e, flags, args[0], sure, outputOf(c) == "json")
-		},
+		Example: k.examples("release backup/nightly -n tidb"),
+		Args:    cobra.ExactArgs(1),
+		RunE: k.connected(func(ctx context.Context, args []string) error {
+			defer k.Outlive()()
+			return k.release(ctx, args[0], sure)
+		}),
 	}
 	c.Flags().BoolVarP(&sure, "yes", "y", false, "do not ask if it is proven that there is no data")
-	addOutput(c, "text", "json")
+
 	return c
 }
 
-func runRelease(ctx context.Context, e *env, flags *kubeFlags, object string, sure, asJSON bool) error {
-	kind, name, _ := strings.Cut(object, "/")
-	if kind, _, _ = strings.Cut(kind, "."); name == "" || kind != "backup" && kind != "backups" {
-		return &failure{fmt.Errorf("release %s: only a Backup can be released", object), exitUsage, "write backup/NAME"}
-	}
-	k, err := e.connect(flags)
+func (k *kube) release(ctx context.Context, object string, sure bool) error {
+	b, err := k.findBackup(ctx, object)
 	if err != nil {
 		return err
 	}
-	cases, err := k.backupCases(ctx, e.self, func(b *backup) bool { return b.Name == name })
-	if err != nil {
+
+	f := b.releasable()
+	if err := k.answer("kube-release", f); err != nil {
 		return err
 	}
-	if len(cases) == 0 {
-		return &failure{fmt.Errorf("namespace %s has no backup/%s", k.namespace, name), exitUsage, "see " + e.self + " stuck -n " + k.namespace}
-	}
-	c := &cases[max(slices.IndexFunc(cases, func(c backupCase) bool { return c.DeletionTimestamp != nil }), 0)]
-	f := c.releasable()
-	if err := e.answer("kube-release", &f, asJSON); err != nil {
-		return err
-	}
+
 	if f.Answer == no {
 		return answered(exitNo)
 	}
-	if err := e.confirm(ctx, c, f.Answer, sure); err != nil {
+
+	if !sure || f.Answer != yes {
+		if err := k.confirm(ctx, b, f.Answer == yes); err != nil {
+			return err
+		}
+	}
+
+	if err := k.removeFinalizer(ctx, b); err != nil || k.format == "json" {
 		return err
 	}
-	if err := k.release(ctx, c); err != nil || asJSON {
-		return err
+
+	if len(b.Finalizers) == 0 {
+		return k.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes deletes it now.", b))
 	}
-	if len(c.Finalizers) == 1 {
-		return e.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes deletes it now.", c))
-	}
-	others := slices.DeleteFunc(slices.Clone(c.Finalizers), func(f string) bool { return f == c.operator.backupFinalizer })
-	return e.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", c, strings.Join(others, ", ")))
+
+	return k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.heldBy()))
 }
 
-// confirm asks for as much as the answer leaves open.
-func (e *env) confirm(ctx context.Context, c *backupCase, answer string, sure bool) error {
-	what := fmt.Sprintf("remove the finalizer of %s", c)
-	agreed, err := sure && answer == yes, error(nil)
+// findBackup reads the Backup that is named as kubectl does it, and its storage.
+func (k *kube) findBackup(ctx context.Context, object string) (found *backup, err error) {
+	of, name, _ := strings.Cut(object, "/")
+	of, _, _ = strings.Cut(of, ".")
+
+	if name == "" || strings.TrimSuffix(of, "s") != "backup" {
+		return nil, usage("write backup/NAME", "release %s: only a Backup can be released", object)
+	}
+
+	all, err := k.readBackups(ctx, backupLabel)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, b := range all { // each operator can have one of that name
+		if b.Name == name && (found == nil || found.DeletionTimestamp == nil) {
+			found = b
+		}
+	}
+
+	if found == nil {
+		return nil, usage("see "+k.again("stuck"), "namespace %s has no backup/%s", k.namespace, name)
+	}
+
+	k.askStorages(ctx, []*backup{found}, all)
+
+	return found, nil
+}
+
+// confirm asks for as much as the answer leaves open: a yes if it is proven that there is no data,
+// and else the name.
+func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) {
+	var agreed bool
+
 	switch {
-	case agreed:
-		return nil
-	case !e.CanPrompt() && answer == yes:
-		return &failure{errors.New("cannot ask for confirmation off a terminal; nothing was changed"), exitUsage, "repeat with --yes"}
-	case !e.CanPrompt():
-		return &failure{errors.New("a person has to decide this at a terminal; nothing was changed"), exitCannotTell, ""}
-	case answer == yes:
-		agreed, err = e.prompter.Confirm(ctx, strings.ToUpper(what[:1])+what[1:]+"?")
+	case !k.CanPrompt() && proven:
+		return usage("repeat with --yes", "cannot ask for confirmation off a terminal; nothing was changed")
+
+	case !k.CanPrompt():
+		return fail(exitCannotTell, "", "a person has to decide this at a terminal; nothing was changed")
+
+	case proven:
+		agreed, err = k.prompter.Confirm(ctx, "Remove the finalizer of "+b.String()+"?")
+
 	default:
-		agreed, err = e.prompter.TypedConfirm(ctx, what+" although it can have data, which then stays in the storage", c.Name)
+		agreed, err = k.prompter.TypedConfirm(ctx,
+			"remove the finalizer of "+b.String()+" although it can have data, which then stays in the storage",
+			b.Name)
 	}
+
 	if err == nil && !agreed {
-		err = &failure{errors.New("declined; nothing was changed"), exitDeclined, ""}
+		return fail(exitDeclined, "", "declined; nothing was changed")
 	}
+
 	return err
 }
 
-// release removes one finalizer, and only from the object that was judged: the API server
-// refuses the patch if anything in it has changed since.
-func (k *kube) release(ctx context.Context, c *backupCase) error {
-	type operation struct {
-		Op    string `json:"op"`
-		Path  string `json:"path"`
-		Value string `json:"value,omitempty"`
+// releasePatch removes one finalizer, and only from the object that was judged: the API server
+// refuses it if anything in that has changed since.
+const releasePatch = `[
+	{"op": "test", "path": "/metadata/uid", "value": %q},
+	{"op": "test", "path": "/metadata/resourceVersion", "value": %q},
+	{"op": "test", "path": "/metadata/finalizers/%d", "value": %q},
+	{"op": "remove", "path": "/metadata/finalizers/%[3]d"}
+]`
+
+func (k *kube) removeFinalizer(ctx context.Context, b *backup) error {
+	at := slices.Index(b.Finalizers, b.operator.backupFinalizer)
+	patch := fmt.Appendf(nil, releasePatch, b.UID, b.ResourceVersion, at, b.Finalizers[at])
+
+	_, err := k.dynamic.Resource(b.operator.backups).Namespace(k.namespace).
+		Patch(ctx, b.Name, types.JSONPatchType, patch, metav1.PatchOptions{FieldManager: "ebb-kube"})
+
+	switch {
+	case apierrors.IsInvalid(err) || apierrors.IsConflict(err) || apierrors.IsNotFound(err):
+		return fail(exitNo, "look again",
+			"release %s: it has changed since it was read; nothing was changed: %w", b, err)
+	case err != nil:
+		return fmt.Errorf("release %s: %w", b, err)
 	}
-	path := fmt.Sprintf("/metadata/finalizers/%d", slices.Index(c.Finalizers, c.operator.backupFinalizer))
-	patch, err := json.Marshal([]operation{
-		{"test", "/metadata/uid", string(c.UID)},
-		{"test", "/metadata/resourceVersion", c.ResourceVersion},
-		{"test", path, c.operator.backupFinalizer},
-		{"remove", path, ""},
-	})
-	if err != nil {
-		return err
-	}
-	_, err = k.dynamic.Resource(c.operator.backups).Namespace(c.Namespace).
-		Patch(ctx, c.Name, types.JSONPatchType, patch, metav1.PatchOptions{FieldManager: "ebb-kube"})
-	if apierrors.IsInvalid(err) || apierrors.IsConflict(err) || absent(err) {
-		return &failure{fmt.Errorf("release %s: it has changed since it was read; nothing was changed: %w", c, err), exitNo, "look again"}
-	}
-	if err != nil {
-		return fmt.Errorf("release %s: %w", c, err)
-	}
+
+	b.Finalizers = slices.Delete(b.Finalizers, at, at+1)
+
 	return nil
 }

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"crypto/tls"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -10,8 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,11 +17,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/httpstream/spdy"
 	"k8s.io/client-go/rest"
 
-	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )
 
 const pdPod = `
+---
 apiVersion: v1
 kind: Pod
 metadata: {name: basic-pd-0, namespace: tidb, labels: {app.kubernetes.io/instance: basic, app.kubernetes.io/component: pd}}
@@ -67,74 +63,51 @@ func relay(stream httpstream.Stream, to string) {
 	io.Copy(stream, pd)
 }
 
-// PD is reached through the API server, and ebb gets its address on the command line.
+// PD is reached through the API server, and ebb gets its address on the command line. The
+// certificates are there for as long as ebb runs, and only for this user.
 func TestRun(t *testing.T) {
 	ours := pdtest.NewAuthority(t)
 	certFile, keyFile := ours.Issue("client", time.Hour)
+
 	encoded := func(path string) string {
 		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check(t, err)
+
 		return base64.StdEncoding.EncodeToString(text)
 	}
 	certificate := fmt.Sprintf(`
+---
 apiVersion: v1
 kind: Secret
 metadata: {name: basic-cluster-client-secret, namespace: tidb}
 data: {ca.crt: %s, tls.crt: %s, tls.key: %s}
 `, encoded(ours.File), encoded(certFile), encoded(keyFile))
-	for name, server := range map[string]*tls.Config{"http": nil, "https": ours.Server(time.Hour)} {
-		t.Run(name, func(t *testing.T) {
-			manifest, options := basic, []pdtest.Option{}
-			if server != nil {
-				manifest = strings.Replace(basic, "spec: {", "spec: {tlsCluster: {enabled: true}, ", 1)
-				options = append(options, pdtest.TLS(server))
-			}
-			w := newWorld(t, manifest, pdPod, certificate)
-			pd := pdtest.New(t, pdtest.V8_5, options...)
-			pd.AddStores(1, 2, 3)
-			_, address, _ := strings.Cut(pd.URLs()[0], "://")
-			w.kube.pd, w.kube.config = "", forwarding(t, address)
-			dir := ""
-			w.env.child = func(ctx context.Context, _ string, args []string) error {
-				if len(args) < 3 || !slices.Equal(args[:2], []string{"orphans", "--pd"}) || args[len(args)-1] != "--" {
-					t.Fatalf("arguments %q", args)
-				}
-				config := pdclient.Config{Endpoints: args[2:3]}
-				if server != nil {
-					config.TLS = pdclient.TLSConfig{CACert: args[4], Cert: args[6], Key: args[8]}
-					dir = filepath.Dir(args[4])
-					if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
-						t.Errorf("%v, %v", info, err)
-					}
-				}
-				client, err := pdclient.New(config)
-				if err != nil {
-					return err
-				}
-				defer client.Close()
-				stores, _, err := client.Stores(ctx)
-				if len(stores) != 3 {
-					t.Errorf("%d stores, %v", len(stores), err)
-				}
-				return err
-			}
-			t.Setenv("PATH", fakeEbb(t))
-			w.run(exitDone, "run basic -- orphans --")
-			if _, err := os.Stat(dir); server != nil && !os.IsNotExist(err) {
-				t.Errorf("the certificates were not removed: %v", err)
-			}
-			w.says(w.run(exitUsage, "run basic -- prune"), "ebb prune does not run on Kubernetes")
-		})
-	}
-}
 
-// fakeEbb is a folder with a program named ebb, which is never run.
-func fakeEbb(t *testing.T) string {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "ebb"), nil, 0o700); err != nil {
-		t.Fatal(err)
+	programs, temp := t.TempDir(), t.TempDir()
+	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
+	t.Setenv("TMPDIR", temp)
+	check(t, os.WriteFile(programs+"/ebb", []byte("#!/bin/sh\necho $*; ls -l $TMPDIR; exit 7"), 0o700))
+
+	for scheme, options := range map[string][]pdtest.Option{"http": nil, "https": {pdtest.TLS(ours.Server(time.Hour))}} {
+		w := newWorld(t, basic+pdPod+certificate,
+			fmt.Sprintf("{tikv: => {tlsCluster: {enabled: %t}, tikv:", options != nil))
+
+		pd := pdtest.New(t, pdtest.V8_5, options...)
+		pd.AddStores(77)
+		w.kube.config = forwarding(t, strings.TrimPrefix(pd.URLs()[0], scheme+"://"))
+
+		says := []string{"orphans --pd " + scheme + "://127.0.0.1:", " --\n"}
+		if options != nil {
+			says = append(says, "--cacert "+temp, "/tls.crt --key ", "drwx------")
+		}
+
+		w.run(exitDone, "--pd= display", " 77 ")
+		w.run(7, "--pd= run basic -- orphans --", says...)
+		w.run(exitUsage, "run basic -- prune", "ebb prune does not run on Kubernetes")
+		w.run(exitUsage, "run basic -- orphans script", "-- orphans apply")
 	}
-	return dir
+
+	if stay, _ := os.ReadDir(temp); len(stay) > 0 {
+		t.Errorf("the certificates were not removed: %v", stay)
+	}
 }

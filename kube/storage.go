@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -10,6 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"ebb/internal/cluster"
 	"ebb/internal/ui"
@@ -17,13 +19,15 @@ import (
 
 // s3Storage is spec.s3 of a Backup.
 type s3Storage struct {
-	Provider       string `json:"provider"`
-	Region         string `json:"region"`
-	Endpoint       string `json:"endpoint"`
-	Bucket         string `json:"bucket"`
-	Prefix         string `json:"prefix"`
-	SecretName     string `json:"secretName"`
-	ForcePathStyle *bool  `json:"forcePathStyle"`
+	Provider string
+	Region   string
+	Endpoint string
+
+	Bucket string
+	Prefix string
+
+	SecretName     string
+	ForcePathStyle *bool
 }
 
 // place splits the bucket and the prefix as TiDB Operator does. Below the prefix are the
@@ -33,6 +37,7 @@ func (s *s3Storage) place() (bucket, prefix string) {
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
 		prefix += "/"
 	}
+
 	return bucket, prefix
 }
 
@@ -43,7 +48,9 @@ func (s *s3Storage) String() string {
 
 // overlaps reports whether one of the two storages lies below the other.
 func (s *s3Storage) overlaps(other *s3Storage) bool {
-	return s.Endpoint == other.Endpoint && (strings.HasPrefix(s.String(), other.String()) || strings.HasPrefix(other.String(), s.String()))
+	a, b := s.String(), other.String()
+
+	return s.Endpoint == other.Endpoint && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }
 
 // contents is what lies below a prefix.
@@ -61,16 +68,20 @@ func (c *contents) String() string {
 	if c.empty() {
 		return "no objects and no unfinished uploads"
 	}
+
 	text := ui.Counted(c.objects, "object") + ", " + cluster.FormatBytes(c.bytes)
 	if c.more {
 		text = "more than " + text
 	}
+
 	if c.uploads > 0 {
 		text += ", " + ui.Counted(c.uploads, "unfinished upload")
 	}
+
 	if c.meta {
 		return text + ", with backupmeta"
 	}
+
 	return text + ", without backupmeta"
 }
 
@@ -79,45 +90,54 @@ const (
 	storageTimeout = 15 * time.Second
 )
 
-// lookBelow lists what a storage has below its prefix. Any error means that nothing is
+// listStorage lists what a storage has below its prefix. Any error means that nothing is
 // known: an answer such as "no such bucket" is none about the time when br wrote.
-func (k *kube) lookBelow(ctx context.Context, s *s3Storage) (*contents, error) {
+func (k *kube) listStorage(ctx context.Context, s *s3Storage) (*contents, error) {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
+
 	client, err := k.s3Client(ctx, s)
 	if err != nil {
 		return nil, err
 	}
+
 	found := new(contents)
 	bucket, prefix := s.place()
-	for object := range client.ListObjectsIter(ctx, bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
+
+	below := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
+	for object := range client.ListObjectsIter(ctx, bucket, below) {
 		if object.Err != nil {
 			return nil, object.Err
 		}
+
 		if found.objects == countedObjects {
 			found.more = true
 			break
 		}
+
 		found.objects++
 		found.bytes += uint64(max(object.Size, 0))
 	}
+
 	uploads, err := minio.Core{Client: client}.ListMultipartUploads(ctx, bucket, prefix, "", "", "", countedObjects)
 	if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload { // as some servers say "none"
 		return nil, fmt.Errorf("list unfinished uploads: %w", err)
 	}
+
 	found.uploads = len(uploads.Uploads)
-	for object := range client.ListObjectsIter(ctx, bucket, minio.ListObjectsOptions{Prefix: prefix + "backupmeta"}) {
+
+	meta := minio.ListObjectsOptions{Prefix: prefix + "backupmeta"}
+	for object := range client.ListObjectsIter(ctx, bucket, meta) {
 		found.meta = object.Err == nil
 		break
 	}
+
 	return found, nil
 }
 
 func (k *kube) s3Client(ctx context.Context, s *s3Storage) (*minio.Client, error) {
-	endpoint := s.Endpoint
-	if k.s3 != "" {
-		endpoint = k.s3
-	}
+	endpoint := cmp.Or(k.s3, s.Endpoint)
+
 	switch {
 	case endpoint == "" && s.Provider != "aws" && s.Provider != "":
 		return nil, fmt.Errorf("the Backup names no endpoint for provider %s", s.Provider)
@@ -128,17 +148,26 @@ func (k *kube) s3Client(ctx context.Context, s *s3Storage) (*minio.Client, error
 	case !strings.Contains(endpoint, "://"):
 		endpoint = "https://" + endpoint
 	}
+
 	u, err := url.Parse(endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("read the endpoint: %w", err)
 	}
-	options := &minio.Options{Secure: u.Scheme == "https", Region: s.Region, BucketLookup: minio.BucketLookupPath, MaxRetries: 2}
-	if s.Provider == "alibaba" || s.Provider == "netease" || s.ForcePathStyle != nil && !*s.ForcePathStyle {
+
+	options := &minio.Options{
+		Secure:       u.Scheme == "https",
+		Region:       s.Region,
+		BucketLookup: minio.BucketLookupPath,
+		MaxRetries:   2,
+	}
+	if s.Provider == "alibaba" || s.Provider == "netease" || !ptr.Deref(s.ForcePathStyle, true) {
 		options.BucketLookup = minio.BucketLookupDNS
 	}
+
 	if options.Creds, err = k.s3Credentials(ctx, s); err != nil {
 		return nil, err
 	}
+
 	return minio.New(u.Host, options)
 }
 
@@ -146,15 +175,21 @@ func (k *kube) s3Client(ctx context.Context, s *s3Storage) (*minio.Client, error
 // which only pods have; the credentials of this shell can then stand in.
 func (k *kube) s3Credentials(ctx context.Context, s *s3Storage) (*credentials.Credentials, error) {
 	if s.SecretName == "" {
-		return credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}), nil
+		return credentials.NewChainCredentials([]credentials.Provider{
+			&credentials.EnvAWS{},
+			&credentials.FileAWSCredentials{},
+		}), nil
 	}
+
 	secret, err := get[corev1.Secret](ctx, k, secrets, s.SecretName)
 	if err != nil {
 		return nil, err
 	}
+
 	id, key := string(secret.Data["access_key"]), string(secret.Data["secret_key"])
 	if id == "" || key == "" {
 		return nil, fmt.Errorf("secret/%s has no access_key or no secret_key", s.SecretName)
 	}
+
 	return credentials.NewStaticV4(id, key, ""), nil
 }

@@ -8,7 +8,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/utils/ptr"
 
 	"ebb/internal/cluster"
 )
@@ -18,230 +19,229 @@ type store struct {
 	pod     *corev1.Pod
 	node    *corev1.Node // nil also if nodes could not be read
 	volumes []volume
-	pd      *cluster.Store
+
+	pd    *cluster.Store
+	age   time.Duration // of its last heartbeat, by the clock of PD
+	alive bool          // that heartbeat is fresh
 }
 
 // volume is a persistent volume of a pod.
 type volume struct {
 	claim string
 	name  string // "" while it is not bound
+
 	// host is the only node that can use it, "" for a volume that can move.
 	host string
+
 	// attachedTo are the nodes that it is attached to. Local volumes are never attached.
 	attachedTo []string
 }
 
-func (v *volume) String() string {
+func (v volume) String() string {
 	switch {
 	case v.name == "":
 		return v.claim + " (not bound)"
 	case v.host != "":
 		return v.claim + " (local)"
 	}
+
 	return v.claim
 }
 
-// view is what was read of a cluster.
+// view is what was read of a cluster. Its connection to PD has to be closed.
 type view struct {
 	cluster *tidbCluster
-	stores  []store
-	// now is the time of PD, for ages of heartbeats.
-	now   time.Time
+	stores  []*store // those with a pod first
+
+	pd    tunnel
 	pdErr error // PD could not be read
+
 	// unread says what Kubernetes did not tell, mostly for want of permission.
-	unread []string
+	unread []error
 }
 
-// look reads the stores of a cluster from Kubernetes and from PD.
-func (k *kube) look(ctx context.Context, c *tidbCluster) (*view, *pd, error) {
+// readStores reads the stores of a cluster from Kubernetes and from PD.
+func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 	v := &view{cluster: c}
+
 	members, err := k.podsOf(ctx, c, "tikv,tiflash")
 	if err != nil {
-		return nil, nil, err
+		return v, err
 	}
-	nodesByName, volumesOf := k.machines(ctx, v)
-	for i := range members {
-		pod := &members[i]
-		v.stores = append(v.stores, store{pod: pod, node: nodesByName[pod.Spec.NodeName], volumes: volumesOf(pod)})
-	}
-	connection, err := k.reachPD(ctx, c)
-	if err == nil {
-		var stores []cluster.Store
-		if stores, v.now, err = connection.Stores(ctx); err == nil {
-			v.join(stores)
-		}
-	}
-	v.pdErr = err
-	slices.SortFunc(v.stores, before)
-	return v, connection, ctx.Err()
-}
 
-// machines reads what does not belong to a namespace. A reader without permission for it
-// still gets the rest.
-func (k *kube) machines(ctx context.Context, v *view) (map[string]*corev1.Node, func(*corev1.Pod) []volume) {
+	// The pods of a StatefulSet go by number: of two names the shorter one is less.
+	slices.SortFunc(members, func(a, b *corev1.Pod) int {
+		return cmp.Or(len(a.Name)-len(b.Name), strings.Compare(a.Name, b.Name))
+	})
+
+	byClaim := k.readVolumes(ctx, v)
+
 	byName := make(map[string]*corev1.Node)
-	allNodes, err := list[corev1.Node](ctx, k, nodes, "", "")
-	v.note(err)
-	for i := range allNodes {
-		byName[allNodes[i].Name] = &allNodes[i]
+	for _, node := range tolerant[corev1.Node](ctx, k, v, nodes) {
+		byName[node.Name] = node
 	}
-	bound := make(map[string]string) // claim -> volume
-	allClaims, err := list[corev1.PersistentVolumeClaim](ctx, k, claims, k.namespace, "")
-	v.note(err)
-	for i := range allClaims {
-		bound[allClaims[i].Name] = allClaims[i].Spec.VolumeName
-	}
-	hosts := make(map[string]string) // volume -> node
-	allVolumes, err := list[corev1.PersistentVolume](ctx, k, volumes, "", "")
-	v.note(err)
-	for i := range allVolumes {
-		hosts[allVolumes[i].Name] = hostOf(&allVolumes[i])
-	}
-	attached := make(map[string][]string) // volume -> nodes
-	allAttachments, err := list[attachment](ctx, k, attachments, "", "")
-	v.note(err)
-	for _, a := range allAttachments {
-		if a.Status.Attached {
-			attached[a.Spec.Source.Volume] = append(attached[a.Spec.Source.Volume], a.Spec.Node)
-		}
-	}
-	return byName, func(pod *corev1.Pod) []volume {
-		var out []volume
+
+	for _, pod := range members {
+		s := &store{pod: pod, node: byName[pod.Spec.NodeName]}
+
 		for _, source := range pod.Spec.Volumes {
-			if source.PersistentVolumeClaim != nil {
-				claim := source.PersistentVolumeClaim.ClaimName
-				name := bound[claim]
-				out = append(out, volume{claim, name, hosts[name], attached[name]})
+			if claim := source.PersistentVolumeClaim; claim != nil {
+				found := byClaim[claim.ClaimName]
+				found.claim = claim.ClaimName
+				s.volumes = append(s.volumes, found)
 			}
 		}
-		return out
+
+		v.stores = append(v.stores, s)
 	}
+
+	if v.pdErr = k.reachPD(ctx, c, &v.pd); v.pdErr == nil {
+		v.pdErr = v.join(ctx)
+	}
+
+	return v, ctx.Err()
 }
 
-// attachment is a VolumeAttachment.
-type attachment struct {
-	Spec struct {
-		Node   string `json:"nodeName"`
-		Source struct {
-			Volume string `json:"persistentVolumeName"`
-		} `json:"source"`
-	} `json:"spec"`
-	Status struct {
-		Attached bool `json:"attached"`
-	} `json:"status"`
-}
-
-func (v *view) note(err error) {
+// tolerant lists objects that a reader may lack the permission for, and who still gets the rest.
+func tolerant[T any](ctx context.Context, k *kube, v *view, of kind) []*T {
+	all, err := list[T](ctx, k, of, "")
 	if err != nil {
-		v.unread = append(v.unread, err.Error())
+		v.unread = append(v.unread, err)
 	}
+
+	return all
+}
+
+// readVolumes returns the volumes by their claims.
+func (k *kube) readVolumes(ctx context.Context, v *view) map[string]volume {
+	hosts := make(map[string]string)
+	for _, p := range tolerant[corev1.PersistentVolume](ctx, k, v, volumes) {
+		hosts[p.Name] = hostOf(p)
+	}
+
+	attached := make(map[string][]string)
+	for _, a := range tolerant[storagev1.VolumeAttachment](ctx, k, v, attachments) {
+		if name := ptr.Deref(a.Spec.Source.PersistentVolumeName, ""); a.Status.Attached {
+			attached[name] = append(attached[name], a.Spec.NodeName)
+		}
+	}
+
+	byClaim := make(map[string]volume)
+	for _, claim := range tolerant[corev1.PersistentVolumeClaim](ctx, k, v, claims) {
+		name := claim.Spec.VolumeName
+		byClaim[claim.Name] = volume{name: name, host: hosts[name], attachedTo: attached[name]}
+	}
+
+	return byClaim
 }
 
 // hostOf returns the node to which a volume is tied: its affinity names the host, as that
 // of local disks does, and not just a zone.
 func hostOf(p *corev1.PersistentVolume) string {
-	if p.Spec.NodeAffinity == nil || p.Spec.NodeAffinity.Required == nil {
+	affinity := p.Spec.NodeAffinity
+	if affinity == nil || affinity.Required == nil {
 		return ""
 	}
-	for _, term := range p.Spec.NodeAffinity.Required.NodeSelectorTerms {
+
+	for _, term := range affinity.Required.NodeSelectorTerms {
 		for _, e := range term.MatchExpressions {
 			if e.Key == corev1.LabelHostname && e.Operator == corev1.NodeSelectorOpIn {
 				return strings.Join(e.Values, ",")
 			}
 		}
 	}
+
 	return ""
 }
 
-// join finds the store of each pod. A pod that started as a new store has the old id in
-// its label for a while, so a live store at the address of the pod comes first.
-func (v *view) join(stores []cluster.Store) {
-	used := make(map[cluster.StoreID]bool)
-	for i := range v.stores {
-		pod := v.stores[i].pod
-		var labelled, addressed, tombstone *cluster.Store
-		for j := range stores {
-			s := &stores[j]
-			if s.ID.String() == pod.Labels[storeIDLabel] {
-				labelled = s
-			}
-			if host, _, _ := strings.Cut(s.Address, "."); host == pod.Name && s.State != cluster.Tombstone {
-				addressed = s
-			} else if host == pod.Name && (tombstone == nil || s.ID > tombstone.ID) {
-				tombstone = s
-			}
-		}
-		v.stores[i].pd = cmp.Or(addressed, labelled, tombstone)
-		if v.stores[i].pd != nil {
-			used[v.stores[i].pd.ID] = true
+// join reads PD's stores, and gives each pod its own. Those that are left have no pod here.
+func (v *view) join(ctx context.Context) error {
+	records, now, err := v.pd.Stores(ctx)
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(records, func(a, b cluster.Store) int { return cmp.Compare(a.ID, b.ID) })
+
+	used := make(map[*cluster.Store]bool)
+	for _, s := range v.stores {
+		s.pd = recordOf(s.pod, records)
+		used[s.pd] = true
+	}
+
+	for i := range records {
+		if record := &records[i]; !used[record] && record.State != cluster.Tombstone {
+			v.stores = append(v.stores, &store{pd: record})
 		}
 	}
-	for i := range stores {
-		if s := &stores[i]; !used[s.ID] && s.State != cluster.Tombstone {
-			v.stores = append(v.stores, store{pd: s})
+
+	for _, s := range v.stores {
+		if s.pd != nil {
+			age, sent := s.pd.HeartbeatAge(now)
+			s.age, s.alive = age, sent && age <= cluster.DisconnectedAfter
 		}
 	}
+
+	return nil
 }
 
-// before orders the pods of a StatefulSet by number: of two names the shorter one is less.
-// Stores without a pod come last.
-func before(a, b store) int {
-	switch {
-	case a.pod == nil && b.pod == nil:
-		return cmp.Compare(a.pd.ID, b.pd.ID)
-	case a.pod == nil:
-		return 1
-	case b.pod == nil:
-		return -1
+// recordOf finds the store of a pod among those of PD, which are in order. A pod that started as a
+// new store has the old id in its label for a while, so a live store at its address comes first.
+func recordOf(pod *corev1.Pod, records []cluster.Store) *cluster.Store {
+	var addressed, labelled, tombstone *cluster.Store
+
+	for i := range records {
+		record := &records[i]
+		if record.ID.String() == pod.Labels[storeIDLabel] {
+			labelled = record
+		}
+
+		switch host, _, _ := strings.Cut(record.Address, "."); {
+		case host != pod.Name:
+		case record.State == cluster.Tombstone:
+			tombstone = record
+		default:
+			addressed = record
+		}
 	}
-	return cmp.Or(cmp.Compare(len(a.pod.Name), len(b.pod.Name)), strings.Compare(a.pod.Name, b.pod.Name))
+
+	return cmp.Or(addressed, labelled, tombstone)
 }
 
-// nodeState is what the Kubernetes of a node is like, for people.
+// silent is the state of a node whose kubelet says nothing.
+const silent = "silent"
+
+// nodeState returns the word of the kubelet of the store's pod, or why there is none.
 func (s *store) nodeState() string {
-	switch {
+	switch ready := s.nodeReady(); {
 	case s.pod == nil:
 		return ""
 	case s.pod.Spec.NodeName == "":
 		return "not scheduled"
-	case s.node == nil:
+	case ready == nil:
 		return "unknown"
-	}
-	return readiness(s.node)
-}
-
-// readiness is the word of the kubelet, or that it is silent.
-func readiness(n *corev1.Node) string {
-	switch c := readyCondition(n); {
-	case c == nil:
-		return "unknown"
-	case c.Status == corev1.ConditionTrue:
+	case ready.Status == corev1.ConditionTrue:
 		return "Ready"
-	case c.Status == corev1.ConditionFalse:
+	case ready.Status == corev1.ConditionFalse:
 		return "NotReady"
-	default:
-		return "silent"
 	}
+
+	return silent
 }
 
-func readyCondition(n *corev1.Node) *corev1.NodeCondition {
-	for i := range n.Status.Conditions {
-		if n.Status.Conditions[i].Type == corev1.NodeReady {
-			return &n.Status.Conditions[i]
-		}
+// nodeReady returns the condition Ready of the store's node, nil for none.
+func (s *store) nodeReady() *corev1.NodeCondition {
+	if s.node == nil {
+		return nil
 	}
-	return nil
+
+	return find(s.node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady })
 }
 
-// heartbeat is the age of the last heartbeat that PD got.
-func (s *store) heartbeat(now time.Time) (age time.Duration, fresh bool) {
-	if s.pd == nil {
-		return 0, false
+func (s *store) isTiKV() bool {
+	if s.pd != nil {
+		return s.pd.Engine() == cluster.TiKV
 	}
-	age, known := s.pd.HeartbeatAge(now)
-	return age, known && age <= cluster.DisconnectedAfter
-}
 
-func since(t metav1.Time, now time.Time) time.Duration {
-	return max(now.Sub(t.Time), 0).Round(time.Second)
+	return strings.Contains(s.pod.Name, "tikv")
 }

@@ -1,0 +1,231 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime"
+	k8stesting "k8s.io/client-go/testing"
+
+	"ebb/internal/cluster"
+)
+
+const basic = `
+apiVersion: pingcap.com/v1alpha1
+kind: TidbCluster
+metadata: {name: basic, namespace: tidb}
+spec: {tikv: {replicas: 2}}
+---
+{apiVersion: v1, kind: Node, metadata: {name: worker-1}, status: {conditions: [{type: Ready, status: "True"}]}}
+---
+apiVersion: v1
+kind: Node
+metadata: {name: worker-2, managedFields: []}
+spec: {taints: []}
+status: {conditions: [{type: Ready, status: Unknown}]}
+`
+
+// member is a pod with its claim and a local volume.
+func member(number, node, storeID int) string {
+	return fmt.Sprintf(`
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: basic-tikv-%[1]d
+  namespace: tidb
+  labels: {app.kubernetes.io/instance: basic, app.kubernetes.io/component: tikv, tidb.pingcap.com/store-id: "%[3]d"}
+  annotations: {}
+spec:
+  nodeName: worker-%[2]d
+  containers: [{name: tikv}]
+  volumes: [{name: tikv, persistentVolumeClaim: {claimName: tikv-%[1]d}}]
+status: {phase: Running}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: tikv-%[1]d, namespace: tidb}, spec: {volumeName: pv-%[1]d}}
+---
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: pv-%[1]d}
+spec:
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [worker-%[2]d]}]}]}}
+`, number, node, storeID)
+}
+
+func (w *world) setState(id cluster.StoreID, state cluster.StoreState) {
+	w.pd.EditStore(id, func(s *cluster.Store) { s.State = state })
+}
+
+func TestDisplay(t *testing.T) {
+	w := newWorld(t, basic+member(10, 1, 1)+member(2, 2, 4)+member(3, 2, 5)+member(4, 1, 9)+member(5, 1, 0))
+	w.pd.AddStores(1, 4, 5, 6, 7, 9)
+	w.pd.Silence(5, 181*time.Minute)
+	w.setState(6, cluster.Tombstone)
+	w.setState(9, cluster.Offline)
+
+	w.run(exitDone, "display", `Pod            Node      Node state  Volume           Store  State    Regions  Heartbeat  Problem
+basic-tikv-2   worker-2  silent      tikv-2 (local)       4  Up             0         0s  only the kubelet is silent, the store is alive
+basic-tikv-3   worker-2  silent      tikv-3 (local)       5  Down           0         3h  no heartbeat for 3h
+basic-tikv-4   worker-1  Ready       tikv-4 (local)       9  Offline        0         0s  is being scaled in: 0 Regions left
+basic-tikv-5   worker-1  Ready       tikv-5 (local)       -  -              -          -  PD has no store for this pod
+basic-tikv-10  worker-1  Ready       tikv-10 (local)      1  Up             0         0s  -
+-              -         -           -                    7  Up             0         0s  has no pod here, but its process is alive
+hint: why a scale-in does not end: ebb kube stuck -n tidb
+`)
+	w.run(exitDone, "display basic -o json", `"schema_version":2,"type":"kube-display","cluster":"basic"`, `"store_id":4`)
+	w.run(exitNo, "check pod/basic-tikv-10 -o json --context c",
+		`"type":"kube-check","object":"pod/basic-tikv-10","answer":"no"`, "kubectl --context=c -n tidb delete pod")
+
+	w.run(exitUsage, "check basic-tikv-7", "basic-tikv-7", "hint: ")
+	w.run(exitUsage, "display other", "no TiDB cluster other")
+	w.run(exitUsage, "display -o yaml", "use one of text, json")
+	w.run(exitUsage, "displa", "--help")
+
+	w.pd.Stop(0)
+	w.run(exitUnreachable, "display basic", "basic-tikv-2   worker-2", "ebb: ")
+	w.run(exitCannotTell, "check basic-tikv-2", "silence is no proof", "PD: could not be read")
+	w.run(exitCannotTell, "stuck", "Cannot tell whether a scale-in of basic is stuck")
+}
+
+// A role can name the resources of one operator only: then the other one is forbidden, not
+// unknown.
+func TestOperators(t *testing.T) {
+	w := newWorld(t, basic)
+
+	answers := map[string]error{}
+	w.fake.PrependReactor("list", "*", func(action k8stesting.Action) (bool, runtime.Object, error) {
+		err := answers[action.GetResource().Group]
+		return err != nil, nil, err
+	})
+
+	missing := apierrors.NewNotFound(pods.GroupResource(), "")
+
+	answers["core.pingcap.com"] = apierrors.NewForbidden(pods.GroupResource(), "", nil)
+	w.run(exitDone, "display")
+
+	answers["pingcap.com"] = missing
+	w.run(exitFailed, "display", "forbidden")
+
+	answers["core.pingcap.com"] = missing
+	w.run(exitUsage, "display", "no TiDB Operator")
+}
+
+// A pod may be force-deleted only if something proves that its process has ended, and only if that
+// is of use. Its node is silent, and so is its store unless the example says that it is alive.
+func TestCheck(t *testing.T) {
+	const (
+		works    = `status: Unknown => status: "True"`
+		movable  = " | kubernetes.io/hostname => zone"
+		shutDown = "taints: [] => taints: [{key: " + taintShutdown + "}]"
+		saidOff  = "taints: [] => taints: [{key: " + taintOutOfService + "}]"
+		deleted  = ` | annotations: {} => deletionTimestamp: "2026-05-01T02:00:00Z"`
+	)
+
+	ended := func(at string) string {
+		return `phase: Running => containerStatuses: [{state: {terminated: {containerID: x, finishedAt: "2026-05-01T` + at + `Z"}}}]`
+	}
+	taintedBy := func(manager string) string {
+		return ` | managedFields: [] => managedFields: [{manager: ` + manager + `, time: "2026-05-01T02:00:00Z", fieldsV1: {"f:taints": {}}}]`
+	}
+
+	tryEach(t, basic+member(2, 2, 4), "check basic-tikv-2", func(w *world, e example) {
+		if w.pd.AddStores(4); !strings.Contains(e.name, "alive") {
+			w.pd.Silence(4, time.Hour)
+		}
+	}, []example{
+		{"alive", movable, exitNo, `sent a heartbeat to PD 0s ago. Only the kubelet | "replicas":3 | !--force | !power off`},
+		{"alive, whatever a person says", saidOff, exitNo, "is alive"},
+		{"alive, whatever the cloud says", shutDown, exitNo, "is alive"},
+		{"alive in another process", "nodeName: worker-2 =>", exitNo, "is alive"},
+
+		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
+		{"shut down", shutDown + movable, exitDone, "is shut down | --force | !power off"},
+		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !--force"},
+		{"a person says that it is off", saidOff + taintedBy("kubectl-taint"), exitDone, "if it is true | kubectl-taint set"},
+		{"the person is not known", saidOff + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
+		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have ended"},
+
+		{"the node works", works + movable, exitNo, "Delete the pod normally | !--force"},
+		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitNo, "Delete the pod normally"},
+		{"shut down, and back", shutDown + " | " + works, exitNo, "kubelet of worker-2 works"},
+		{"said to be off, and working", saidOff + " | " + works, exitNo, "kubelet of worker-2 works"},
+
+		{"both are silent", movable, exitCannotTell, "silence is no proof | power off | !--force"},
+		{"silent with a local volume", "", exitCannotTell, "exists only on worker-2 | !power off | !--force"},
+		{"crashed before it was deleted", ended("01:59:00") + deleted, exitCannotTell, "silence is no proof"},
+		{"crashed, and can have been started again", ended("02:01:00"), exitCannotTell, "silence is no proof"},
+		{"the node was deleted", "{name: worker-2, => {name: other,", exitCannotTell, "nothing is known"},
+	})
+}
+
+// Three pods run, and two were asked for. The name of an example begins with the state of store 4.
+func TestStuckScaleIns(t *testing.T) {
+	const (
+		three = "replicas: 2 => replicas: 3"
+		event = `
+---
+{apiVersion: v1, kind: Event, metadata: {name: e, namespace: tidb}, involvedObject: {name: basic}, reason: FailedScaleIn, message: too few}`
+	)
+
+	begun := `annotations: {} => annotations: {tidb.pingcap.com/scale-in-time: "` + time.Now().Format(time.RFC3339) + `"}`
+
+	tryEach(t, basic+member(0, 1, 1)+member(1, 1, 2)+member(2, 1, 4)+event, "stuck", func(w *world, e example) {
+		w.pd.AddStores(1, 2, 4)
+		w.pd.Advance(time.Hour)
+		w.pd.EditStore(4, func(s *cluster.Store) { s.Address = "basic-tikv-2.basic-tikv-peer.tidb.svc:20160" })
+
+		switch strings.Fields(e.name)[0] {
+		case "Offline":
+			w.pd.AddRegions(10, 1, 2, 4)
+			w.setState(4, cluster.Offline)
+		case "Tombstone":
+			w.setState(4, cluster.Tombstone)
+		}
+	}, []example{
+		{"Up", "", exitNo, "The scale-in of basic has not begun | TiDB Operator: too few"},
+		{"Up while leaders move", begun, exitDone, "moves the leaders away from pod/basic-tikv-"},
+		{"Offline without a place to go", "", exitNo, "ebb kube run basic -n tidb -- diagnose"},
+
+		{"Tombstone", "", exitDone, "TiDB Operator now removes pod/basic-tikv-2"},
+		{"Tombstone with a wrong label", `store-id: "4" => store-id: "3"`, exitNo, "store-id=4 --overwrite"},
+		{"Tombstone that was not asked for", three, exitNo, "it was asked for no scale-in | !kubectl"},
+		{"Tombstone and a new pod of its name", three + " | Running => Pending", exitDone, "No Backup, Restore or scale-in"},
+	})
+}
+
+// TiDB Operator 2 has an object for each store, and other labels.
+func TestOperator2(t *testing.T) {
+	const manifest = `
+{apiVersion: core.pingcap.com/v1alpha1, kind: Cluster, metadata: {name: basic, namespace: tidb}, spec: {paused: true}}
+---
+apiVersion: core.pingcap.com/v1alpha1
+kind: TiKVGroup
+metadata: {name: kv, namespace: tidb}
+spec: {cluster: {name: basic}, replicas: 0}
+---
+apiVersion: core.pingcap.com/v1alpha1
+kind: TiKV
+metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic}}
+spec: {offline: true}
+status: {id: "4"}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingcap.com/component: tikv, tidb.pingcap.com/store-id: "4"}}
+`
+
+	w := newWorld(t, manifest)
+	w.pd.AddStores(4)
+	w.run(exitNo, "check x", "Store 4 sent a heartbeat")
+	w.run(exitNo, "stuck", "has not begun", "tikv/x (store 4) is to go offline", "edit clusters.core.pingcap.com/basic")
+
+	w.setState(4, cluster.Tombstone)
+	w.run(exitDone, "stuck", "TiDB Operator now removes pod/x")
+
+	w = newWorld(t, manifest, "offline: true => offline: false")
+	w.pd.AddStores(4)
+	w.run(exitNo, "stuck", "has not begun", "is paused")
+}
