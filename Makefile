@@ -57,7 +57,7 @@ test-main: deps
 
 test-playground: deps build
 	@echo "testing the playground: the first time compiles PD, which takes minutes"
-	cd playground && $(GOTEST) -parallel 6 -count=1 ./...
+	cd playground && EBB_BIN=$(CURDIR)/$(BIN) $(GOTEST) -parallel 6 -count=1 ./...
 
 test-kube:
 	cd kube && $(GOTEST) .
@@ -66,7 +66,7 @@ e2e: deps build ## run every end-to-end test against a real PD (PD_SERVER=FILE f
 	go test ./internal/cluster ./operators
 	go test ./cmd -run '^Test(Nights|UntidyClusters|StuckClusters)$$' -nights 16 -parallel 8 -timeout 30m
 	go test ./cmd -run '^TestScripts$$/slow'
-	cd playground && PD_SERVER='$(abspath $(PD_SERVER))' go test $(if $(RACE),-race) -count=1 -p 1 -timeout 60m ./e2e/...
+	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' go test $(if $(RACE),-race) -count=1 -p 1 -timeout 60m ./e2e/...
 
 # The limit of time is also one for the builds.
 kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD

@@ -69,7 +69,7 @@ func TestCausePages(t *testing.T) {
 
 // The list says of each cause whether the scenarios in the playground have it.
 func TestCausesSayHowTheyAreTested(t *testing.T) {
-	files, err := filepath.Glob("../playground/e2e/*_test.go")
+	files, err := filepath.Glob("../playground/e2e/testdata/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
@@ -81,7 +81,7 @@ func TestCausesSayHowTheyAreTested(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, m := range regexp.MustCompile(`(?:cause: +|of\()"([DP]\d\d)"`).FindAllStringSubmatch(string(data), -1) {
+		for _, m := range regexp.MustCompile(`cause(?: |\(")([DP]\d\d)`).FindAllStringSubmatch(string(data), -1) {
 			named[m[1]] = true
 		}
 	}

@@ -29,9 +29,9 @@ var elsewhere = map[string]string{
 	"make install":   ".ci/package",
 	"make dist":      ".ci/package",
 	"cd /tmp/play":   "the shell",
-	"ebb playground": "TestQuickStart in playground/e2e",
+	"ebb playground": "example_quick_start in playground/e2e",
 	"mirror":         ".ci/package checks the archive",
-	"ebb pd restore": "TestExampleAllPDsGone in playground/e2e",
+	"ebb pd restore": "example_all_pds_gone in playground/e2e",
 	"bin/pd-server":  "nothing: PD's own way, for one surviving data directory",
 	"pd-recover":     "nothing: as above",
 }

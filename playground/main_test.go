@@ -84,7 +84,7 @@ func TestFaults(t *testing.T) {
 		{"stop 2 3", "done"},
 		{"start 2", "is registered with PD"},
 		{"new-disk 5", "ends at every start: duplicated store address\n"},
-		{"slow 2 --factor 3 --busy", "done"},
+		{"busy 2", "done"},
 		{"hang-disk 4", "done"},
 		{"host-down tiflash-1", "done"},
 		{"pd-leader pd-3", "done"},
@@ -97,7 +97,7 @@ func TestFaults(t *testing.T) {
 	u.want(exitFailed, "no such playground runs", "stop --name=")
 
 	for _, says := range []string{
-		"stopped", "slow, busy", "disk hangs", "PD leader: pd-3", "Regions without a majority: ",
+		"stopped", "busy", "disk hangs", "PD leader: pd-3", "Regions without a majority: ",
 	} {
 		u.want(exitDone, says, "status")
 	}

@@ -6,9 +6,11 @@ import (
 	"net"
 	"net/rpc"
 	"net/rpc/jsonrpc"
+	"os"
 
 	"github.com/spf13/cobra"
 
+	"ebb/playground/fault"
 	"ebb/playground/local"
 )
 
@@ -25,7 +27,7 @@ func serve(ctx context.Context, p *local.Playground) {
 	}
 
 	for {
-		conn, err := p.Control().Accept()
+		conn, err := p.Network.Accept()
 		if err != nil {
 			return
 		}
@@ -55,4 +57,23 @@ func call(cmd *cobra.Command, method string, request, answer any) error {
 	defer stop()
 
 	return jsonrpc.NewClient(conn).Call("Remote."+method, request, answer)
+}
+
+func newFaultCmd() *cobra.Command {
+	cmd := fault.NewCommand(func(cmd *cobra.Command, order fault.Order) error {
+		var note string
+		err := call(cmd, "Fault", order, &note)
+		fmt.Fprint(os.Stderr, note)
+
+		return err
+	})
+	addNameFlag(cmd)
+
+	return cmd
+}
+
+// Fault carries out an order, and answers with what there is to say about it.
+func (r *Remote) Fault(order fault.Order, note *string) (err error) {
+	*note, err = order.Do(r.ctx, r.playground)
+	return err
 }

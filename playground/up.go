@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	"ebb/internal/record"
@@ -75,17 +74,14 @@ const logName = "playground.log"
 type launch struct {
 	local.Config
 
-	name         string
-	topologyFile string
-	background   bool
-	detached     bool // this is the process that --background has started
-	output       format
+	name       string
+	background bool
+	detached   bool // this is the process that --background has started
+	output     format
 }
 
 func newUpCmd() *cobra.Command {
 	l := &launch{output: "text"}
-	l.RegionSize = 96 << 20
-	l.Capacity = 2 << 40
 
 	cmd := &cobra.Command{
 		Use:     "ebb-playground",
@@ -103,19 +99,8 @@ func newUpCmd() *cobra.Command {
 
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.IntVar(&l.Shape.TiKV, "stores", 5, "`number` of TiKV stores")
-	flags.IntVar(&l.Shape.TiFlash, "tiflash", 1, "`number` of TiFlash stores")
-	flags.IntVar(&l.Shape.Zones, "zones", 3, "`number` of zones; 0 for no zone label")
-	flags.IntVar(&l.Shape.Replicas, "replicas", 3, "`voters` of each Region (PD's max-replicas)")
-	flags.IntVar(&l.Shape.PD, "pd-count", 1, "`number` of PD members, 1 or 3")
-	flags.BoolVar(&l.Hosts, "hosts", true, "give the stores hosts with SSH; false for a large cluster")
-	flags.StringVar(&l.topologyFile, "topology", "", "take all of the above from the tiup topology in this `file`")
-	flags.IntVar(&l.Regions, "regions", 2000, "`number` of Regions")
-	flags.Var((*size)(&l.RegionSize), "region-size", "of each Region")
-	flags.Var((*size)(&l.Capacity), "capacity", "of each store's disk")
-	flags.Float64Var(&l.Speed, "speed", 1, "`factor` by which heartbeats, operators and snapshots are faster")
-	flags.Float64Var(&l.StoreLimit, "store-limit", 0, "`peers` that each store may add in a minute; 0 for PD's default")
-	flags.StringVar(&l.PDBinary, "pd-server", "", "run this pd-server `file` instead of the embedded PD")
+	l.AddFlags(flags)
+
 	flags.StringVar(&l.name, "name", "playground", "`name` of the playground, to run several")
 	flags.StringVar(&l.Dir, "dir", "", "`directory` for data, logs and topology.yaml (default a temporary one)")
 	flags.BoolVar(&l.background, "background", false, "return when the playground is ready and leave it running")
@@ -132,8 +117,8 @@ func newUpCmd() *cobra.Command {
 
 var validName = regexp.MustCompile(`^\w[\w.-]{0,63}$`)
 
-// validate checks the flags, and reads the file of --topology.
-func (l *launch) validate(cmd *cobra.Command, _ []string) (err error) {
+// validate checks the flags.
+func (l *launch) validate(cmd *cobra.Command, _ []string) error {
 	switch {
 	case !validName.MatchString(l.name):
 		return fmt.Errorf("check --name %q: want letters, digits, '-', '_' and '.'", l.name)
@@ -143,11 +128,10 @@ func (l *launch) validate(cmd *cobra.Command, _ []string) (err error) {
 		return fmt.Errorf("check --speed %g: want more than 0, up to 1000", l.Speed)
 	case l.StoreLimit < 0:
 		return fmt.Errorf("check --store-limit %g: want 0 or more", l.StoreLimit)
-	case l.topologyFile != "":
-		l.Topology, err = os.ReadFile(l.topologyFile)
+
 	}
 
-	return cmp.Or(cmd.ValidateFlagGroups(), err, l.Shape.Validate())
+	return cmp.Or(cmd.ValidateFlagGroups(), l.Shape.Validate())
 }
 
 // run runs a playground in this process until ctx ends.
@@ -219,10 +203,10 @@ func (l *launch) claimDir() (logFile *os.File, err error) {
 func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 	ready := instance{
 		Name: l.name, PID: os.Getpid(), Dir: l.Dir, Topology: p.Topology(), Regions: l.Regions,
-		PD: p.PD(), PDVersion: p.PDVersion(), Control: p.Control().Addr().String(), TLS: p.Certs(),
+		PD: p.PD.Endpoints(), PDVersion: p.PDVersion, Control: p.Network.Addr().String(), TLS: p.Certs,
 	}
 
-	for _, s := range p.Fleet().Stores() {
+	for _, s := range p.Fleet.Stores() {
 		if s.Engine == store.TiKV {
 			ready.TiKV = append(ready.TiKV, s.Address)
 		} else {
@@ -230,7 +214,7 @@ func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 		}
 	}
 
-	if set := p.Hosts(); set != nil {
+	if set := p.Hosts; set != nil {
 		ready.User, ready.SSHPort = layout.User, layout.SSHPort
 		ready.Key, ready.KnownHosts = set.KeyFile(), set.KnownHosts()
 	}
@@ -246,21 +230,4 @@ func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 	}
 
 	return redirectOutput(logFile)
-}
-
-// size is a flag value in bytes, written like "96MiB" or "2TiB".
-type size uint64
-
-func (s *size) String() string { return units.BytesSize(float64(*s)) }
-func (s *size) Type() string   { return "size" }
-
-func (s *size) Set(text string) error {
-	bytes, err := units.RAMInBytes(text)
-	if err != nil || bytes < units.MiB {
-		return errors.New("want a size from 1MiB on, such as 96MiB or 2TiB")
-	}
-
-	*s = size(bytes)
-
-	return nil
 }

@@ -2,258 +2,406 @@ package e2e
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
+	"fmt"
+	"io"
 	"log/slog"
-	"net/http"
 	"os"
+	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
-	"testing"
+	"sync"
 	"time"
 
-	"ebb/playground/layout"
+	"github.com/itchyny/gojq"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"ebb/playground/fault"
+	"ebb/playground/hosts"
 	"ebb/playground/local"
+	"ebb/playground/pd"
 	"ebb/playground/store"
 )
 
-// setup describes a playground. Zero fields take the values in brackets.
-type setup struct {
-	members  int     // of PD (1)
-	tikv     int     // stores (5)
-	tiflash  int     // stores, with one replica of some tables if there are any
-	zones    int     // label values that the stores are spread over; 0 for no zones
-	regions  int     // (120)
-	limit    float64 // add-peer of each store, a minute (noBrake, and for remove-peer as well)
-	speed    float64 // of the stores (4)
-	capacity uint64  // bytes of each store (2 TiB)
-	// hosts gives the stores machines with SSH, units, processes and directories.
-	hosts bool
-	// userUnits gives the hosts units of a user (tiup's systemd_mode: user).
-	userUnits bool
-	// example is a topology below examples/ to adopt, in place of the numbers of
-	// stores; jump is the number of a host through which alone the others can be
-	// logged in to, 0 for none.
-	example string
-	jump    int
-	// topology is the text of one that is no example.
-	topology string
-	// direct lets ebb talk to PD itself. Otherwise a recording proxy stands in
-	// between, which checks every request.
-	direct bool
-}
+// verbs are the words of a script, beside those of testscript. A line that ends in | 'JQ' also
+// needs the jq program to be true of what was printed; ebb then prints JSON.
+//
+// TiKV store 4 is on the host $NET.14, which is called tikv-4. TiFlash stores have the next ids.
+func verbs() map[string]func(*bench, ...string) {
+	return map[string]func(*bench, ...string){
+		// The playground.
+		"play":      (*bench).play,      // FLAGS of ebb playground: start it, and set $NET, $PD and $CLUSTER
+		"fault":     (*bench).fault,     // as ebb playground fault
+		"truth":     (*bench).truth,     // as ebb playground status
+		"add-store": (*bench).addStore,  // [KEY=VALUE...]: one more, with these labels
+		"tiup":      (*bench).tiup,      // NAME: let tiup know the cluster
+		"elsewhere": (*bench).elsewhere, // go on at another machine
 
-// noBrake is a store limit that is never felt.
-const noBrake = 100_000
+		// Programs.
+		"ebb":       (*bench).ebb,       // ARGS: it ends with 0
+		"exitcode":  (*bench).exitcode,  // N PROGRAM ARGS, or N wait
+		"start":     (*bench).start,     // PROGRAM ARGS in the background
+		"printed":   (*bench).printed,   // TEXT: wait until that program has
+		"interrupt": (*bench).interrupt, // as Ctrl-C
+		"kill-9":    (*bench).kill,      // and wait for its end
+		"installed": (*bench).installed, // ebb playground can be run
 
-func (s setup) withDefaults() setup {
-	s.members, s.tikv, s.regions = orElse(s.members, 1), orElse(s.tikv, 5), orElse(s.regions, 120)
-	s.limit, s.speed, s.capacity = orElse(s.limit, noBrake), orElse(s.speed, 4), orElse(s.capacity, 2<<40)
-	return s
-}
+		// What was printed last.
+		"says":       (*bench).says,       // TEXT...
+		"json":       (*bench).json,       // JQ is true of it
+		"let":        (*bench).let,        // NAME VERB ... | JQ: set a variable
+		"eventually": (*bench).eventually, // VERB ...: try until it holds
 
-func orElse[T comparable](value, otherwise T) T {
-	var zero T
-	if value == zero {
-		return otherwise
+		// PD, past ebb.
+		"pd":               (*bench).request,         // METHOD PATH [JSON]: PD accepts it
+		"pd-ctl":           (*bench).pdctl,           // ARGS
+		"state":            (*bench).state,           // STATE STORE...: PD says so; "none" for no record
+		"leave":            (*bench).leave,           // STORE...: set them Offline
+		"silent":           (*bench).silent,          // STORE...: wait until they count as silent
+		"limit":            (*bench).limit,           // RATE: add-peer of all stores
+		"halt":             (*bench).halt,            // let the Regions stay where they are
+		"pace":             (*bench).pace,            // STORE: print how many Regions leave it in 5 s
+		"tiflash-replicas": (*bench).tiflashReplicas, // COUNT, as ALTER TABLE
+		"new-pd":           (*bench).newPD,           // PORT: start PD there, with the data that it has
+		"before-pd-9":      (*bench).beforePD9,       // skip the rest with a later PD
+
+		// Diagnosis.
+		"diagnose": (*bench).diagnose, // ARGS: whatever it finds
+		"cause":    (*bench).cause,    // ID [RESULT] [+ID...] [-N STORES]: wait until it is named
+		"obey":     (*bench).obey,     // [WAY]: do what that cause recommends
+
+		// What became of the cluster. The last four compare with what was remembered.
+		"retire":    (*bench).retire,    // STORE...: scale them in with ebb
+		"emptied":   (*bench).emptied,   // STORE...: they hold nothing, and all Regions are whole
+		"remember":  (*bench).remember,  // PD's settings and stores, the topology and all disks
+		"unchanged": (*bench).unchanged, // [PART...]: all of that, or pd, topology or disks
+		"changed":   (*bench).changed,   // REGEXP: no other file on a host has
+		"deleted":   (*bench).deleted,   // STORE... or REGEXP: exactly their files are gone
+		"pruned":    (*bench).pruned,    // STORE...: deleted, and cut out of the topology
 	}
-
-	return value
 }
 
-// bench is a playground, and a machine from which ebb is used on it.
+// bench is a playground, and a machine from which ebb is used on it. It is used by one
+// goroutine. Its methods fail by panic: see want.
 type bench struct {
-	*testing.T
-	*local.Playground
-	proxy *proxy // nil if ebb talks to PD itself
-	// endpoints is what ebb gets for -u, state its XDG_STATE_HOME.
-	endpoints string
-	state     string
+	*local.Playground // nil before play
+
+	dir      string // of the playground, and where programs run
+	home     string
+	skip     func(...any)
+	setenv   func(name, value string) // for the script
+	env      []string
+	cleanups []func()
+
+	last  *process // its output is what says and json look at
+	job   *process // in the background
+	value any      // of the last jq program
+
+	named    namedCause // by cause
+	before   picture
+	secondPD *pd.Cluster // see newPD
 }
 
-// newBench starts a playground that ends with the test.
-func newBench(t *testing.T, s setup) *bench {
-	t.Helper()
-	t.Parallel()
-
-	return startBench(t, s)
-}
-
-// startBench is newBench for a test that calls t.Parallel itself.
-func startBench(t *testing.T, s setup) *bench {
-	t.Helper()
-
-	s = s.withDefaults()
-	playground := startPlayground(t, s)
-	b := &bench{T: t, Playground: playground, state: t.TempDir(), endpoints: strings.Join(playground.PD(), ",")}
-	if !s.direct {
-		b.proxy = startProxy(t, playground.PD())
-		b.endpoints = strings.Join(b.proxy.urls(), ",")
-	}
-
-	b.awaitSchedulers()
-	removePeer := 15.0 // PD's default. The one of this process is what another test has set.
-
-	if s.limit == noBrake {
-		// PD's evict-leader cuts operators short that then leave a learner behind each,
-		// to be removed at that pace.
-		removePeer = noBrake
-	}
-
-	b.tell(http.MethodPost, "/stores/limit", map[string]any{"rate": removePeer, "type": "remove-peer"})
-	b.awaitStoreLimits(map[string]float64{"add-peer": s.limit, "remove-peer": removePeer})
+func newBench(dir string, skip func(...any)) *bench {
+	b := &bench{dir: dir, skip: skip, setenv: func(string, string) {}, last: new(process)}
+	b.env = append(os.Environ(), "ROOT="+root, "PATH="+dir+"/bin:"+binaries+":"+os.Getenv("PATH"))
+	b.elsewhere()
 
 	return b
 }
 
-// startPlayground starts what a setup describes, until the test ends.
-func startPlayground(t testing.TB, s setup) *local.Playground {
-	t.Helper()
-	shape := layout.Shape{
-		PD: s.members, TiKV: s.tikv, TiFlash: s.tiflash, Zones: s.zones, Replicas: 3,
+func (b *bench) close() {
+	for _, cleanup := range slices.Backward(b.cleanups) {
+		cleanup()
+	}
+}
+
+// do carries out one line of a script.
+func (b *bench) do(words ...string) {
+	at := slices.Index(words, "|")
+	if at < 0 || words[0] == "eventually" || words[0] == "let" {
+		verbs()[words[0]](b, words[1:]...)
+		return
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	line := slices.Clone(words[:at])
+	if slices.Contains(line, "ebb") {
+		line = append(line, "-o", "json")
+	}
+
+	b.do(line...)
+	b.json(words[at+1])
+}
+
+// line is do for a line without quotes.
+func (b *bench) line(format string, args ...any) {
+	b.do(strings.Fields(fmt.Sprintf(format, args...))...)
+}
+
+// set sets a variable for the script and for programs.
+func (b *bench) set(name string, value any) {
+	b.setenv(name, fmt.Sprint(value))
+	b.env = append(b.env, fmt.Sprint(name, "=", value))
+}
+
+// noBrake is a store limit that is never felt.
+const noBrake = "100000"
+
+// usual are the flags of a playground unless a test gives others.
+const usual = "--hosts=false --tiflash 0 --zones 0 --regions 60 --speed 4 --store-limit " + noBrake
+
+func (b *bench) play(args ...string) {
+	cfg := local.Config{Dir: b.dir, Log: slog.New(slog.DiscardHandler)}
+
+	var flags pflag.FlagSet
+	cfg.AddFlags(&flags)
+	flags.BoolVar(&cfg.UserUnits, "user-units", false, "")
+	flags.IntVar(&cfg.JumpHost, "jump-host", 0, "")
+	must(flags.Parse(append(strings.Fields(usual), args...)))
+	cfg.PDBinary = os.Getenv("PD_SERVER")
+
+	if cfg.Hosts && !cfg.UserUnits && hosts.Namespaces() == 0 {
+		b.skip("this machine allows no namespaces")
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), eventually)
 	defer cancel()
 
-	var topology []byte
-	if s.topology != "" {
-		topology = []byte(s.topology)
+	b.Playground = sure(local.Start(ctx, cfg))
+	b.cleanups = append(b.cleanups, func() { b.Close() })
+
+	// PD's evict-leader cuts operators short that then leave a learner behind each, to be removed
+	// at this pace. Each store gets its own limits: PD's default is one for this whole process.
+	removePeer := "15"
+	if fmt.Sprint(cfg.StoreLimit) == noBrake {
+		removePeer = noBrake
 	}
 
-	if s.example != "" {
-		topology = readExample(t, s.example)
-	}
+	b.limit(removePeer, "remove-peer")
+	b.limit(fmt.Sprint(cfg.StoreLimit))
 
-	playground, err := local.Start(ctx, local.Config{
-		Shape: shape, Topology: topology, JumpHost: s.jump, Dir: tempDir(t), Regions: s.regions,
-		RegionSize: 96 << 20,
-		Capacity:   s.capacity, StoreLimit: s.limit, Speed: s.speed, Hosts: s.hosts, UserUnits: s.userUnits,
-		Log: slog.New(slog.DiscardHandler), PDBinary: os.Getenv("PD_SERVER"),
+	b.set("EBB_CLUSTER", b.Topology())
+	b.set("NET", strings.TrimSuffix(b.Network.Host(1), ".1"))
+	b.set("PD", b.PD.Endpoints()[0])
+	b.line("let CLUSTER pd GET /cluster | .id")
+}
+
+func (b *bench) fault(args ...string) {
+	cmd := fault.NewCommand(func(cmd *cobra.Command, order fault.Order) error {
+		note, err := order.Do(cmd.Context(), b.Playground)
+		b.print(note)
+
+		return err
 	})
-	if errors.Is(err, local.ErrNoNamespaces) {
-		t.Skip(err)
+	cmd.SetArgs(args)
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(io.Discard)
+
+	must(cmd.Execute())
+}
+
+func (b *bench) truth(...string) { b.print(string(sure(json.Marshal(b.Truth(context.Background()))))) }
+
+// store returns what a store holds at this moment, whatever PD believes.
+func (b *bench) store(id string) store.StoreState {
+	return sure(b.Fleet.Store(sure(strconv.ParseUint(id, 10, 64))))
+}
+
+// addStore prints the id of the new store.
+func (b *bench) addStore(labels ...string) {
+	spec := store.Spec{Host: b.Network.Host(200 + len(b.Fleet.Stores())), Labels: map[string]string{}}
+	spec.Labels["host"] = spec.Host
+
+	for _, label := range labels {
+		key, value, _ := strings.Cut(label, "=")
+		spec.Labels[key] = value
 	}
 
-	if err != nil {
-		t.Fatal(err)
+	spec.Engine = spec.Labels["engine"]
+	delete(spec.Labels, "engine") // PD keeps all Regions off a TiKV that has it
+
+	id := sure(b.Fleet.AddStore(context.Background(), spec))
+	b.line("pd-ctl store limit %d %s add-peer", id, noBrake)
+	b.print(fmt.Sprint(id))
+}
+
+func (b *bench) tiup(name ...string) {
+	b.exitcode("0", "sh", "-ec", `
+		dir=$TIUP_HOME/storage/cluster/clusters/$0
+		mkdir -p $dir
+		{ printf 'user: tidb\ntidb_version: v8.1.0\ntopology:\n'; sed 's/^/  /' topology.yaml; } >$dir/meta.yaml
+		for keys in ssh tls; do [ ! -d $keys ] || cp -rp $keys $dir; done`, name[0])
+}
+
+func (b *bench) elsewhere(...string) {
+	b.home = sure(os.MkdirTemp(b.dir, "home-"))
+	b.env = append(b.env, "HOME="+b.home, "XDG_STATE_HOME="+b.home, "TIUP_HOME="+b.home)
+}
+
+func (b *bench) installed(...string) {
+	build("ebb-playground", ".", root+"/playground")
+	b.cleanups = append(b.cleanups, func() { b.launch("ebb", "playground", "stop", "--all").wait() })
+}
+
+// process is a run of a program, which may not have ended.
+type process struct {
+	cmd       *exec.Cmd
+	ended     chan struct{}
+	out, errs output
+}
+
+// output is text that can be read while it is written.
+type output struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (o *output) Write(text []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	o.text = append(o.text, text...)
+	return len(text), nil
+}
+
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	return string(o.text)
+}
+
+func (p *process) String() string { return p.out.String() + p.errs.String() }
+
+// over reports whether the program has ended.
+func (p *process) over() bool {
+	select {
+	case <-p.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// wait returns the exit code.
+func (p *process) wait() int {
+	select {
+	case <-p.ended:
+	case <-time.After(2 * eventually):
+		want(false, "%q did not end", p.cmd.Args)
 	}
 
-	t.Cleanup(func() {
-		if err := playground.Close(); err != nil {
-			t.Log("close playground:", err)
-		}
+	return p.cmd.ProcessState.ExitCode()
+}
+
+// launch starts a program, which ends with the test at the latest.
+func (b *bench) launch(args ...string) *process {
+	p := &process{cmd: exec.Command("env", args...), ended: make(chan struct{})}
+	p.cmd.Dir, p.cmd.Env = b.dir, b.env
+	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.errs
+	must(p.cmd.Start())
+
+	go func() {
+		p.cmd.Wait()
+		close(p.ended)
+	}()
+
+	b.cleanups = append(b.cleanups, func() { p.cmd.Process.Kill() })
+	b.last = p
+
+	return p
+}
+
+// print makes a text that which was printed last.
+func (b *bench) print(text string) { b.last = &process{out: output{text: []byte(text)}} }
+
+func (b *bench) ebb(args ...string) { b.exitcode(append([]string{"0", "ebb"}, args...)...) }
+
+// exitcode takes several codes with commas between.
+func (b *bench) exitcode(args ...string) {
+	if args[1] == "wait" {
+		b.last = b.job
+	} else {
+		b.launch(args[1:]...)
+	}
+
+	code := fmt.Sprint(b.last.wait())
+	want(slices.Contains(strings.Split(args[0], ","), code), "%q ends with %s, want %s", args[1:], code, args[0])
+}
+
+func (b *bench) start(args ...string) { b.job = b.launch(args...) }
+
+func (b *bench) printed(text ...string) {
+	b.last = b.job
+
+	poll(5*time.Millisecond, "it prints "+text[0], func() bool {
+		over := b.job.over()
+		found := strings.Contains(b.job.String(), text[0])
+		want(found || !over, "it has ended without %q", text[0])
+
+		return found
 	})
-
-	return playground
 }
 
-// awaitSchedulers waits until PD runs its four default schedulers. It begins when
-// it has heard of most regions, and again at each change of its leader; the list
-// grows one by one.
-func (b *bench) awaitSchedulers() {
-	b.Helper()
+func (b *bench) interrupt(...string) { must(b.job.cmd.Process.Signal(os.Interrupt)) }
 
-	ctx, cancel := context.WithTimeout(b.Context(), eventually)
-	defer cancel()
-
-	b.must(b.Members().AwaitSchedulers(ctx))
+func (b *bench) kill(...string) {
+	b.job.cmd.Process.Kill()
+	b.job.wait()
 }
 
-// restartPD stops the only member and starts it again.
-func (b *bench) restartPD() {
-	b.Helper()
-	name := b.Members().Members()[0]
-	b.must(b.Members().StopMember(name))
-	b.must(b.Members().StartMember(b.Context(), name))
-	b.awaitSchedulers()
-}
-
-// in is the bench for a subtest.
-func (b *bench) in(t *testing.T) *bench {
-	c := *b
-	c.T = t
-	return &c
-}
-
-// must fails the test on an error.
-func (b *bench) must(err error) {
-	b.Helper()
-
-	if err != nil {
-		b.Fatal(err)
+// says looks at both streams, wherever lines were broken.
+func (b *bench) says(texts ...string) {
+	said := strings.Join(strings.Fields(b.last.String()), " ")
+	for _, text := range texts {
+		want(strings.Contains(said, text), "it does not say %q", text)
 	}
 }
 
-// eventually bounds every wait for something that has to come. It is no measure
-// of speed: a test that waits this long is a test that fails.
-const eventually = 3 * time.Minute
+// definitions are known to all jq programs.
+const definitions = `
+	def cause($id): first(.causes[] | select(.id == $id)) // null;
+	def refused($check): any(.. | objects; .name == $check and .result == "problem");
+	def events($type): map(select(.type == $type) | .[$type]);
+	def store($id): .stores[] | select(.id == $id);
+`
 
-// await polls until ok.
-func (b *bench) await(what string, ok func() bool) {
-	b.Helper()
+// query returns the first result of a jq program. Several JSON values are one list for it.
+func query(program, text string) any {
+	var values []any
 
-	for deadline := time.Now().Add(eventually); !ok(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			b.Fatalf("did not happen: %s", what)
-		}
-	}
-}
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
 
-// tikv and tiflash return the stores of an engine in the order of the topology.
-func (b *bench) tikv() []store.StoreState    { return b.engine(store.TiKV) }
-func (b *bench) tiflash() []store.StoreState { return b.engine(store.TiFlash) }
-
-func (b *bench) engine(engine string) []store.StoreState {
-	return slices.DeleteFunc(b.Fleet().Stores(), func(s store.StoreState) bool { return s.Engine != engine })
-}
-
-// truth is what a store holds at this moment, whatever PD believes.
-func (b *bench) truth(id uint64) store.StoreState {
-	b.Helper()
-	s, err := b.Fleet().Store(id)
-	b.must(err)
-
-	return s
-}
-
-// wantEmptied fails unless no region has a peer on the stores any more and every
-// region has at least three voters that live.
-func (b *bench) wantEmptied(ids ...uint64) {
-	b.Helper()
-
-	regions := b.Fleet().Regions(store.RegionFilter{})
-	if len(regions) == 0 {
-		b.Error("the fleet has no Regions at all")
+	for decoder.More() {
+		values = append(values, nil)
+		must(decoder.Decode(&values[len(values)-1]))
 	}
 
-	for _, r := range regions {
-		voters := 0
-		for _, p := range r.Peers {
-			if slices.Contains(ids, p.Store) {
-				b.Errorf("Region %d still has a peer on store %d", r.ID, p.Store)
-			}
-
-			if p.Votes {
-				voters++
-			}
-		}
-
-		if voters < 3 || !r.Majority {
-			b.Errorf("Region %d has %d live voters (majority: %v), want 3: %+v", r.ID, voters, r.Majority, r.Peers)
-		}
+	var input any = values
+	if len(values) == 1 {
+		input = values[0]
 	}
+
+	result, _ := sure(gojq.Parse(definitions + program)).Run(input).Next()
+	err, _ := result.(error)
+	must(err)
+
+	return result
 }
 
-// tempDir is like t.TempDir, which would fail a test over a killed PD that still writes there.
-func tempDir(t testing.TB) string {
-	t.Helper()
+func (b *bench) json(program ...string) {
+	b.value = query(program[0], b.last.out.String())
+	want(b.value != nil && b.value != false, "not true: %s", program[0])
+}
 
-	dir, err := os.MkdirTemp("", "ebb-e2e-") //nolint:usetesting // see above
-	if err != nil {
-		t.Fatal(err)
-	}
+func (b *bench) let(args ...string) {
+	b.do(args[1:]...)
+	b.set(args[0], b.value)
+}
 
-	t.Cleanup(func() { os.RemoveAll(dir) })
-
-	return dir
+func (b *bench) eventually(words ...string) {
+	await(strings.Join(words, " "), func() bool { return try(func() { b.do(words...) }) == nil })
 }

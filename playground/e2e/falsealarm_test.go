@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -13,10 +15,11 @@ import (
 // unrest is what happens to every cluster: stores restart, PD elects leaders, clients come and go.
 type unrest struct {
 	*bench
+	t *testing.T
+
 	mu   sync.Mutex
 	away map[uint64]time.Time // since when a store runs again; zero while it does not
 
-	restarts, elections, loads int
 }
 
 // lingers is how long PD can still show that a store was away, or slow.
@@ -28,30 +31,27 @@ func (u *unrest) run(ctx context.Context) {
 		case 0, 1:
 			u.restart(ctx)
 		case 2:
-			if u.Members().TransferLeader(ctx, "") == nil {
-				u.elections++
-			}
+			u.PD.TransferLeader(ctx, "")
 		case 3: // from idle to far more than the disks can take
-			u.Fleet().BusyClients([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
-			u.loads++
+			u.Fleet.BusyClients([]float64{0.03, 0.5, 0.9, 0.97, 0.99}[rand.IntN(5)])
+
 		}
 	}
 }
 
 // restart takes a store away for up to 40 seconds, as a large TiKV needs to start.
 func (u *unrest) restart(ctx context.Context) {
-	s := u.tikv()[rand.IntN(len(u.tikv()))]
+	s := u.Fleet.Stores()[rand.IntN(4)]
 	u.note(s.ID, time.Time{})
-	u.restarts++
 
-	if err := u.Fleet().StopStore(s.ID); err != nil {
-		u.Error(err)
+	if err := u.Fleet.StopStore(s.ID); err != nil {
+		u.t.Error(err)
 	}
 
 	wait(ctx, time.Duration(rand.IntN(40))*time.Second)
 
-	if err := u.Fleet().StartStore(s.ID); err != nil && ctx.Err() == nil {
-		u.Error(err)
+	if err := u.Fleet.StartStore(s.ID); err != nil && ctx.Err() == nil {
+		u.t.Error(err)
 	}
 
 	u.note(s.ID, time.Now())
@@ -90,7 +90,7 @@ func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 		case "D20", "D23":
 			return !u.wasAway(id, began)
 		case "D18":
-			return u.truth(id).SlowScore == 1 && !u.wasAway(id, began) // it was slow when it ended
+			return u.store(fmt.Sprint(id)).SlowScore == 1 && !u.wasAway(id, began) // it was slow when it ended
 		}
 
 		return true
@@ -101,42 +101,27 @@ func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 // whose clients sometimes ask for more than it can do. Whoever is called out of bed for that
 // switches the alarm off. EBB_SOAK is how long to look, such as 1h.
 func TestNoFalseAlarm(t *testing.T) {
-	long := 3 * time.Minute
+	long := sure(time.ParseDuration(cmp.Or(os.Getenv("EBB_SOAK"), "3m")))
 
-	if text := os.Getenv("EBB_SOAK"); text != "" {
-		var err error
-		if long, err = time.ParseDuration(text); err != nil {
-			t.Fatal(err)
+	journey(t, "--pd-count 3 --stores 4 --speed 1", func(b *bench) {
+		u := &unrest{bench: b, t: t, away: make(map[uint64]time.Time)}
+
+		var wg sync.WaitGroup
+		defer wg.Wait()
+
+		ctx, cancel := context.WithTimeout(t.Context(), long)
+		defer cancel()
+
+		wg.Go(func() { u.run(ctx) })
+
+		for wait(ctx, 3*time.Second) {
+			began := time.Now()
+			d := b.diagnosis()
+
+			wrong := func(c namedCause) bool { return c.Result != "note" && !u.isTrue(&c, began) }
+			if d.Result == "unknown" || slices.ContainsFunc(d.Causes, wrong) {
+				t.Errorf("false alarm at %s: %+v", began.Format(time.TimeOnly), d)
+			}
 		}
-	}
-
-	b := newBench(t, setup{members: 3, tikv: 4, regions: 60, speed: 1})
-	u := &unrest{bench: b, away: make(map[uint64]time.Time)}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() { u.run(ctx) })
-
-	looks, alarms := 0, 0
-	for end := time.Now().Add(long); time.Now().Before(end); looks++ {
-		began := time.Now()
-		d := b.diagnose()
-
-		wrong := slices.DeleteFunc(slices.Clone(d.Causes), func(c namedCause) bool {
-			return c.Result == "note" ||
-				u.isTrue(&c, began)
-		})
-		if len(wrong) > 0 || d.Result == "unknown" {
-			alarms++
-			t.Errorf("false alarm %d, %s after the start:\n%s", alarms,
-				time.Since(end.Add(-long)).Round(time.Second), d.brief())
-		}
-
-		time.Sleep(time.Until(began.Add(3 * time.Second)))
-	}
-
-	cancel()
-	wg.Wait()
-
-	t.Logf("%d false alarms at %d looks in %v, with %d restarts, %d elections, %d changes of load", alarms, looks,
-		long, u.restarts, u.elections, u.loads)
+	})
 }

@@ -2,97 +2,189 @@
 // stores, and believes none of the three: what ebb says is compared with what PD
 // says over HTTP, and that with what the stores truly hold.
 //
-// Most of the time is PD's own: it makes drained stores Tombstone every ten seconds and
-// calls one Disconnected after twenty. So the tests run side by side, each with
-// a playground, a loopback network and a state directory of its own.
+// Most tests are scripts in testdata; their words are listed in bench_test.go. Most of the time
+// is PD's own: it makes drained stores Tombstone every ten seconds and calls one Disconnected
+// after twenty. So the tests run side by side, each with a playground of its own.
 package e2e
 
 import (
+	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// program is the ebb that is tested: EBB, or one built from this repository.
-var program = os.Getenv("EBB")
+// short is what -short runs unless -run says otherwise: journeys that wait for no silent store.
+const short = "^TestScripts$/^(scalein_journey|cancel_half_way|check_loss|prune_exactly|pd_restore)$"
 
 // sideBySide is how many tests run at once unless -parallel says otherwise. A
 // playground at rest takes a few percent of a core.
-const sideBySide = "6"
+const sideBySide = "8"
 
-// short is what -short runs unless -run says otherwise: a journey for each verb.
-var short = []string{
-	"TestCancelHalfWayPutsEverythingBack",
-	"TestCheckForetellsALoss",
-	"TestColleagueSeesAndTakesBack",
-	"TestDiagnoseOfAnOutage",
-	"TestExplainOneRegion",
-	"TestForceRemoveOfADeadHost",
-	"TestMetadataRestore",
-	"TestOrphans",
-	"TestPrune",
-	"TestTuneAndRestore",
-	"TestWholeJourney",
-}
+var (
+	// binaries is the directory of the programs that are tested: EBB_BIN, or one in which they
+	// are built.
+	binaries = os.Getenv("EBB_BIN")
+	program  string // ebb
+
+	// root is the top of the repository.
+	root, _ = filepath.Abs("../..")
+)
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 
 	defaults := map[string]string{"test.parallel": sideBySide}
 	if testing.Short() {
-		defaults["test.run"] = "^(" + strings.Join(short, "|") + ")$"
+		defaults["test.run"] = short
 	}
 
 	flag.Visit(func(f *flag.Flag) { delete(defaults, f.Name) })
-
 	for name, value := range defaults {
-		if err := flag.Set(name, value); err != nil {
-			panic(err)
+		must(flag.Set(name, value))
+	}
+
+	if binaries == "" {
+		binaries = sure(os.MkdirTemp("", "ebb-e2e-"))
+		defer os.RemoveAll(binaries)
+	}
+
+	program = build("ebb", "./cmd/ebb", root)
+	m.Run()
+}
+
+var building sync.Mutex
+
+// build compiles a program of a module into binaries, unless it is there.
+func build(name, pkg, module string) (path string) {
+	building.Lock()
+	defer building.Unlock()
+
+	path = filepath.Join(binaries, name)
+	if _, err := os.Stat(path); err != nil {
+		out, err := exec.Command("go", "build", "-C", module, "-o", path, pkg).CombinedOutput()
+		want(err == nil, "build %s: %v\n%s", name, err, out)
+	}
+
+	return path
+}
+
+func TestScripts(t *testing.T) {
+	t.Parallel()
+
+	commands := map[string]func(*testscript.TestScript, bool, []string){}
+	for name := range verbs() {
+		commands[name] = func(ts *testscript.TestScript, negated bool, args []string) {
+			b := ts.Value("bench").(*bench)
+			b.setenv = ts.Setenv
+
+			err := try(func() { b.do(append([]string{name}, args...)...) })
+			if negated != (err != nil) {
+				ts.Fatalf("%v\n%s", cmp.Or(err, errors.New("unexpected success")), b.last)
+			}
 		}
 	}
 
-	os.Exit(run(m))
+	testscript.Run(t, testscript.Params{
+		Dir:  "testdata",
+		Cmds: commands,
+		Setup: func(env *testscript.Env) error {
+			b := newBench(env.WorkDir, env.T().Skip)
+			env.Defer(b.close)
+			env.Values["bench"] = b
+			env.Setenv("ROOT", root)
+
+			return nil
+		},
+	})
 }
 
-// binaries is the directory of the programs that the tests build.
-var binaries string
+// journey runs a test that is written in Go beside the others, on a playground with these flags.
+func journey(t *testing.T, flags string, test func(*bench)) {
+	t.Helper()
+	t.Parallel()
 
-// build compiles a program of this repository into binaries.
-func build(name, module, pkg string) error {
-	cmd := exec.Command("go", "build", "-o", filepath.Join(binaries, name), pkg)
-	cmd.Dir = module
+	b := newBench(tempDir(t), t.Skip)
+	defer b.close()
 
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %s: %w\n%s", name, err, out)
+	err := try(func() {
+		b.line("play %s", flags)
+		test(b)
+	})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, b.last)
 	}
+}
 
+// eachSeed runs a subtest for each seed of a range such as 1-200, or of that in a variable.
+func eachSeed(t *testing.T, variable, usual string, test func(*testing.T, uint64)) {
+	t.Parallel()
+
+	var first, last uint64
+	sure(fmt.Sscanf(cmp.Or(os.Getenv(variable), usual), "%d-%d", &first, &last))
+
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { test(t, seed) })
+	}
+}
+
+// failure is what a verb panics with when it fails, so that verbs can be tried again.
+type failure struct{ error }
+
+func want(ok bool, format string, args ...any) {
+	if !ok {
+		panic(failure{fmt.Errorf(format, args...)})
+	}
+}
+
+func must(err error) { want(err == nil, "%v", err) }
+
+func sure[T any](value T, err error) T {
+	must(err)
+	return value
+}
+
+// try returns the failure of a function, nil for none.
+func try(do func()) (err error) {
+	defer func() {
+		switch cause := recover().(type) {
+		case nil:
+		case failure:
+			err = cause
+		default:
+			panic(cause)
+		}
+	}()
+
+	do()
 	return nil
 }
 
-// buildPlayground builds ebb-playground once, for the tests that start it as a user does.
-var buildPlayground = sync.OnceValue(func() error { return build("ebb-playground", "..", ".") })
+// eventually bounds every wait for something that has to come. It is no measure
+// of speed: a test that waits this long is a test that fails.
+const eventually = 4 * time.Minute
 
-func run(m *testing.M) int {
-	var err error
+// await polls until ok.
+func await(what string, ok func() bool) { poll(300*time.Millisecond, what, ok) }
 
-	if binaries, err = os.MkdirTemp("", "ebb-e2e-"); err != nil {
-		panic(err)
+func poll(pause time.Duration, what string, ok func() bool) {
+	for deadline := time.Now().Add(eventually); !ok(); time.Sleep(pause) {
+		want(time.Now().Before(deadline), "did not happen: %s", what)
 	}
-	defer os.RemoveAll(binaries)
+}
 
-	if program == "" {
-		program = filepath.Join(binaries, "ebb")
+// tempDir is like t.TempDir, which would fail a test over a killed PD that still writes there.
+func tempDir(t testing.TB) string {
+	dir := sure(os.MkdirTemp("", "ebb-e2e-")) //nolint:usetesting // see above
+	t.Cleanup(func() { os.RemoveAll(dir) })
 
-		if err := build("ebb", "../..", "./cmd/ebb"); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-	}
-
-	return m.Run()
+	return dir
 }

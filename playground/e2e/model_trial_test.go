@@ -3,231 +3,154 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net/http"
-	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"ebb/playground/store"
 )
 
 // TestTrial asks ebb about scale-ins of made-up clusters, and has a real PD try them:
 // uneven labels, placement policies, small disks, stores that leave already, and faults.
-// What ebb calls safe ends, in about the time that it says; what it refuses does not.
+// What ebb calls safe ends; what it refuses does not.
 //
 // EBB_TRIALS are the seeds, such as 1-200. Each takes one to three minutes, most of them
-// waiting. Each logs a line: the seed, the forecast, and what PD did.
+// waiting. Each logs what was made up, the forecast with its time, and what PD did.
 func TestTrial(t *testing.T) {
-	t.Parallel()
+	eachSeed(t, "EBB_TRIALS", "1-2", func(t *testing.T, seed uint64) {
+		c := &trial{t: t, rand: rand.New(rand.NewPCG(seed, 2))}
 
-	first, last := 1, 2
-
-	if text := os.Getenv("EBB_TRIALS"); text != "" {
-		if _, err := fmt.Sscanf(text, "%d-%d", &first, &last); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	for seed := first; seed <= last; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { forecast(t, uint64(seed)) })
-	}
+		journey(t, c.shape(), func(b *bench) {
+			c.bench = b
+			c.run()
+		})
+	})
 }
 
 // trial is one made-up cluster on a real PD.
 type trial struct {
 	*bench
-	rand  *rand.Rand
-	about []string // what was made up
-	limit float64
-	// silent is a Region that has lost its majority, and with it its voice.
-	silent uint64
-}
+	t    *testing.T
+	rand *rand.Rand
 
-func forecast(t *testing.T, seed uint64) {
-	c := &trial{rand: rand.New(rand.NewPCG(seed, 2))}
-	c.limit = []float64{60, 150, 600}[c.rand.IntN(3)]
-	regions := 60 + c.rand.IntN(200)
-	tikv := 4 + c.rand.IntN(5)
-	s := setup{tikv: tikv, regions: regions, speed: 10, direct: true}
-	if c.chance(20) {
-		s.tiflash = 1 + c.rand.IntN(2)
-	}
+	addPeer       int // the limit of each store
+	tikv, tiflash int // stores; those of TiKV have the first ids
 
-	if c.chance(35) { // what the Regions need is half to nine tenths of what PD fills
-		used := uint64(regions) * 96 * 3 << 20
-		s.capacity = used * 100 / 80 * 100 / uint64(50+c.rand.IntN(40)) / uint64(tikv)
-		c.note("disks of %d GiB", s.capacity>>30)
-	}
-
-	c.note("%d stores, %d Regions, limit %.0f", tikv, regions, c.limit)
-	c.bench = newBench(t, s)
-	c.labels()
-	c.policies()
-
-	if !c.rest() {
-		t.Skipf("%d: PD finds no rest: %s", seed, strings.Join(c.about, ", "))
-	}
-
-	c.tell(http.MethodPost, "/stores/limit", map[string]any{"rate": c.limit, "type": "add-peer"})
-
-	stores := c.tikv()
-	if flash := c.tiflash(); len(flash) > 0 && c.chance(40) {
-		stores = flash
-	}
-
-	leaver := stores[c.rand.IntN(len(stores))]
-	c.fault(leaver)
-	both := []store.StoreState{leaver}
-
-	if c.chance(30) {
-		if other := c.tikv()[c.rand.IntN(tikv)]; other.ID != leaver.ID {
-			c.note("store %d leaves already", other.ID)
-
-			refused := c.run("scale-in", "-N", other.Address, "--yes").code != 0
-			if refused { // it gets stuck, whatever the other one does
-				c.run("scale-in", "-N", other.Address, "--yes", "--accept-risk", "stuck-regions")
-			}
-
-			if !refused && c.pdState(other.ID) == "Offline" &&
-				slices.ContainsFunc(c.tikv(), func(s store.StoreState) bool { return s.ID == leaver.ID }) {
-				both = append(both, other)
-				time.Sleep(time.Duration(c.rand.IntN(5)) * time.Second)
-			}
-		}
-	}
-
-	said := c.forecastFor(leaver)
-
-	if status, text := c.ask(http.MethodDelete, fmt.Sprintf("/store/%d", leaver.ID), nil); status != http.StatusOK {
-		verdict := "agrees"
-		if said.Leave.Answer != "no" {
-			verdict = "WRONG"
-		}
-
-		c.Logf("RESULT %d\t%s\t%s\tPD refuses: %s\t%s", seed, verdict, said, text, strings.Join(c.about, ", "))
-
-		return
-	}
-
-	left, took := c.drain(both)
-
-	verdict := "agrees"
-	switch {
-	case left > 0 && said.Leave.Answer == "yes":
-		verdict = "STUCK"
-
-		if d := c.diagnose(); len(d.Causes) > 0 && said.warnsOf(d.Causes[0].Name) {
-			verdict = "warned"
-		} else if c.silent != 0 && left == 1 {
-			// PD does not know that a Region has no leader any more. The standstill shows it.
-			c.await("diagnose names the Region", func() bool {
-				d := c.diagnose()
-				return d.Result == "problem" &&
-					slices.ContainsFunc(d.Causes, func(n namedCause) bool {
-						return slices.Contains(n.Regions,
-							c.silent)
-					})
-			})
-
-			verdict = "unseen"
-		}
-	case left == 0 && said.Leave.Answer == "no":
-		verdict = "ALARM"
-	case said.Leave.Answer == "unknown":
-		verdict = "cannot tell"
-	case left == 0 && said.Leave.Estimate != nil &&
-		(took > said.Leave.Estimate.Left*5/4+8*time.Second || took < said.Leave.Estimate.Left*4/5-8*time.Second):
-		verdict = "TIME"
-	case left == 0 && said.Leave.Estimate == nil && took > 15*time.Second:
-		verdict = "no time" // not known before
-	}
-
-	c.Logf("RESULT %d\t%s\t%s\t%d stay after %s\t%s", seed, verdict, said, left, took.Round(time.Second),
-		strings.Join(c.about, ", "))
-
-	if verdict != "agrees" {
-		d := c.diagnose()
-		var running []string
-		c.read("/operators", &running)
-
-		c.Logf("DETAIL %d\n%s\nafterwards: %s\noperators: %s", seed, said.details(), d.brief(),
-			strings.Join(running, "\n"))
-	}
-
-	if verdict == "STUCK" || verdict == "ALARM" {
-		t.Fail()
-	}
-}
-
-// forecastOf is what check says about a scale-in.
-type forecastOf struct {
-	Leave struct {
-		Answer   string    `json:"answer"`
-		Findings []finding `json:"findings"`
-		Estimate *struct {
-			Left  time.Duration `json:"left_ns"`
-			Basis string        `json:"basis"`
-		} `json:"estimate"`
-	} `json:"leave"`
-}
-
-// warnsOf reports whether a cause was named before, as one that can pass by itself.
-func (f *forecastOf) warnsOf(cause string) bool {
-	return slices.ContainsFunc(f.Leave.Findings, func(c finding) bool {
-		return c.Result == "warning" &&
-			c.Check == cause
-	})
-}
-
-func (f *forecastOf) String() string {
-	text := f.Leave.Answer
-	for _, c := range f.Leave.Findings {
-		if c.Result == "problem" || c.Result == "unknown" || c.Result == "warning" {
-			text += " " + c.Result[:1] + ":" + c.Check
-		}
-	}
-
-	if e := f.Leave.Estimate; e != nil {
-		text += " in " + e.Left.String()
-	}
-
-	return text
-}
-
-func (f *forecastOf) details() string {
-	var lines []string
-	for _, c := range f.Leave.Findings {
-		if c.Result != "ok" {
-			lines = append(lines, fmt.Sprintf("%s %s: %s; next: %s", c.Result, c.Check, c.Summary, c.Fix))
-		}
-	}
-
-	if e := f.Leave.Estimate; e != nil {
-		lines = append(lines, e.Left.String()+" "+e.Basis)
-	}
-
-	return strings.Join(lines, "\n")
-}
-
-func (c *trial) forecastFor(leaver store.StoreState) *forecastOf {
-	c.Helper()
-	r := c.run("check", "-N", leaver.Address)
-
-	f := new(forecastOf)
-	if err := json.Unmarshal([]byte(r.out), f); err != nil {
-		c.Fatalf("check: exit code %d: %v\n%s%s", r.code, err, r.out, r.errs)
-	}
-
-	return f
+	// mute is a Region that has lost its majority, and with it its voice.
+	mute uint64
 }
 
 func (c *trial) chance(percent int) bool { return c.rand.IntN(100) < percent }
 
-func (c *trial) note(format string, args ...any) {
-	c.about = append(c.about, fmt.Sprintf(format, args...))
+// make carries out a line of a script, and logs it.
+func (c *trial) make(format string, args ...any) {
+	c.t.Logf(format, args...)
+	c.line(format, args...)
+}
+
+// shape returns the flags of the playground.
+func (c *trial) shape() string {
+	c.addPeer = []int{60, 150, 600}[c.rand.IntN(3)]
+	regions := 60 + c.rand.IntN(200)
+	c.tikv = 4 + c.rand.IntN(5)
+
+	if c.chance(20) {
+		c.tiflash = 1 + c.rand.IntN(2)
+	}
+
+	flags := fmt.Sprintf("--stores %d --tiflash %d --regions %d --speed 10", c.tikv, c.tiflash, regions)
+	if c.chance(35) { // what the Regions need is half to nine tenths of what PD fills
+		used := regions * 96 * 3
+		flags += fmt.Sprintf(" --capacity %dMiB", used*100/80*100/(50+c.rand.IntN(40))/c.tikv)
+	}
+
+	c.t.Log("play", flags)
+	return flags
+}
+
+// forecast is what check says about a scale-in.
+type forecast struct {
+	Answer   string
+	Findings []struct{ Name, Result, Summary string }
+	Estimate struct {
+		Left time.Duration `json:"left_ns"`
+	}
+}
+
+func (c *trial) run() {
+	c.labels()
+	c.policy()
+	c.rest()
+	c.make("limit %d", c.addPeer)
+
+	first, count := 1, c.tikv
+	if c.tiflash > 0 && c.chance(40) {
+		first, count = c.tikv+1, c.tiflash
+	}
+
+	leaver := first + c.rand.IntN(count)
+	c.trouble(leaver)
+	leaving := append(c.leavesAlready(leaver), leaver)
+
+	var said struct{ Leave forecast }
+	c.make("exitcode 0,3,5 ebb check -N %d -o json", leaver)
+	must(json.Unmarshal([]byte(c.last.out.String()), &said))
+	c.t.Logf("ebb says %s, in %s", said.Leave.Answer, said.Leave.Estimate.Left)
+
+	if status, text := c.ask(http.MethodDelete, fmt.Sprint("/store/", leaver), ""); status != http.StatusOK {
+		c.t.Log("PD refuses:", text)
+		return
+	}
+
+	stay, took := c.drain(leaving)
+	c.t.Logf("%d peers stay after %s", stay, took.Round(time.Second))
+
+	want(stay > 0 || said.Leave.Answer != "no", "ebb refuses, and PD is done")
+	if stay > 0 && said.Leave.Answer == "yes" {
+		c.wantExcuse(&said.Leave, stay)
+	}
+}
+
+// wantExcuse fails for a scale-in that was called safe and is stuck, unless ebb had warned of the
+// cause as one that can pass by itself, or PD could not know of it.
+func (c *trial) wantExcuse(said *forecast, stay int) {
+	d := c.diagnosis()
+	for _, f := range said.Findings {
+		if f.Result == "warning" && len(d.Causes) > 0 && f.Name == d.Causes[0].Name {
+			return
+		}
+	}
+
+	want(c.mute != 0 && stay == 1, "ebb calls it safe, and it is stuck; it said %+v", *said)
+
+	// PD does not know that a Region has no leader any more. The standstill shows it.
+	c.line(`eventually diagnose | .result=="problem"and(any(.causes[].regions[]?;.==%d))`, c.mute)
+}
+
+// leavesAlready lets another store begin to leave in every third cluster, and returns it if it
+// should get to its end.
+func (c *trial) leavesAlready(leaver int) []int {
+	if !c.chance(30) {
+		return nil
+	}
+
+	other := 1 + c.rand.IntN(c.tikv)
+	if other == leaver {
+		return nil
+	}
+
+	if try(func() { c.make("ebb scale-in -N %d --yes", other) }) != nil { // it gets stuck, whatever the leaver does
+		c.make("exitcode 0,3,4,5 ebb scale-in -N %d --yes --accept-risk stuck-regions", other)
+		return nil
+	}
+
+	if c.stateOf(fmt.Sprint(other)) != "Offline" || leaver > c.tikv {
+		return nil
+	}
+
+	time.Sleep(time.Duration(c.rand.IntN(5)) * time.Second)
+	return []int{other}
 }
 
 // labels gives the stores zones and disks, not evenly.
@@ -237,169 +160,152 @@ func (c *trial) labels() {
 		zones = 2 + c.rand.IntN(3)
 	}
 
-	var text []string
-	for _, s := range c.tikv() {
-		labels := map[string]string{"disk": []string{"ssd", "ssd", "hdd"}[c.rand.IntN(3)]}
+	for i := range c.tikv {
+		labels := fmt.Sprintf(`"disk": %q`, []string{"ssd", "ssd", "hdd"}[c.rand.IntN(3)])
 		if zones > 0 && !c.chance(5) {
-			labels["zone"] = fmt.Sprintf("z%d", c.rand.IntN(zones)+1)
+			labels += fmt.Sprintf(`, "zone": "z%d"`, c.rand.IntN(zones)+1)
 		}
 
-		c.tell(http.MethodPost, fmt.Sprintf("/store/%d/label", s.ID), labels)
-		text = append(text, fmt.Sprintf("%d:%s/%s", s.ID, labels["zone"], labels["disk"]))
+		c.make("pd POST /store/%d/label {%s}", i+1, labels)
 	}
 
-	c.note("%s", strings.Join(text, " "))
-
-	if zones == 0 {
-		c.config(map[string]any{"replication.location-labels": "host"})
-		return
+	if zones > 0 {
+		c.make("pd-ctl config set location-labels zone,host")
 	}
-
-	c.config(map[string]any{"replication.location-labels": "zone,host"})
 
 	if zones > 2 && c.chance(25) {
-		c.config(map[string]any{"replication.isolation-level": "zone"}) // one of the labels that PD knows by now
-		c.note("isolated")
+		c.make("pd-ctl config set isolation-level zone")
 	}
 }
 
-// policies sets placement rules for some of the keys, as TiDB does.
-func (c *trial) policies() {
+// policy sets placement rules for some of the keys, as TiDB does.
+func (c *trial) policy() {
 	if !c.chance(50) {
 		return
 	}
 
-	regions := c.Fleet().Regions(store.RegionFilter{})
-	from, to := c.rand.IntN(len(regions)/2), len(regions)/2+c.rand.IntN(len(regions)/2)
+	regions := c.Fleet.Regions()
+	half := len(regions) / 2
+	from, to := regions[c.rand.IntN(half)].StartKey, regions[half+c.rand.IntN(half)].StartKey
+
+	policies := [][]string{ // of each rule: role, count and a constraint
+		{"leader 1 zone in z1", "follower 2 zone notIn z1"},
+		{"voter 3 disk in ssd"},
+		{"voter 3 disk in hdd"},
+		{"voter 5"},
+		{"voter 2 disk notIn hdd", "voter 1 disk in hdd"},
+		{"voter 3", "learner 1 zone in z2"},
+	}
+
 	var rules []any
+	for i, text := range policies[c.rand.IntN(len(policies))] {
+		words := strings.Fields(text)
+		rule := map[string]any{
+			"group_id": "policy", "id": fmt.Sprint(i + 1), "role": words[0], "count": json.Number(words[1]),
+			"start_key": from, "end_key": to, "location_labels": []string{"zone", "host"},
+		}
+		if len(words) > 2 {
+			rule["label_constraints"] = []any{map[string]any{"key": words[2], "op": words[3], "values": words[4:]}}
+		}
 
-	rule := func(id, role string, count int, constraints ...any) {
-		rules = append(rules, map[string]any{
-			"group_id": "policy", "id": id, "role": role, "count": count, "start_key": regions[from].StartKey,
-			"end_key":           regions[to].StartKey,
-			"label_constraints": constraints, "location_labels": []string{"zone", "host"},
-		})
+		rules = append(rules, rule)
 	}
 
-	where := func(key, op string, values ...string) any {
-		return map[string]any{"key": key, "op": op, "values": values}
-	}
-
-	kind := c.rand.IntN(6)
-	switch kind {
-	case 0:
-		rule("1", "leader", 1, where("zone", "in", "z1"))
-		rule("2", "follower", 2, where("zone", "notIn", "z1"))
-	case 1:
-		rule("1", "voter", 3, where("disk", "in", "ssd"))
-	case 2:
-		rule("1", "voter", 3, where("disk", "in", "hdd"))
-	case 3:
-		rule("1", "voter", 5)
-	case 4:
-		rule("1", "voter", 2, where("disk", "notIn", "hdd"))
-		rule("2", "voter", 1, where("disk", "in", "hdd"))
-	case 5:
-		rule("1", "voter", 3)
-		rule("2", "learner", 1, where("zone", "in", "z2"))
-	}
-
-	c.note("policy %d for %d Regions", kind, to-from)
-
-	if status, text := c.ask(http.MethodPost, "/config/placement-rule/policy",
-		map[string]any{"group_id": "policy", "group_index": 40, "group_override": true, "rules": rules}); status != http.StatusOK {
-		c.note("PD refuses the policy: %s", text) // no store fits it
+	err := try(func() {
+		c.make(`pd POST /config/placement-rule/policy {"group_id": "policy", "group_index": 40, `+
+			`"group_override": true, "rules": %s}`, sure(json.Marshal(rules)))
+	})
+	if err != nil {
+		c.t.Log("PD refuses the policy:", c.last) // no store fits it
 	}
 }
 
-// rest waits until PD moves no region any more.
-func (c *trial) rest() bool {
-	calm := 0
-	for deadline := time.Now().Add(2 * time.Minute); calm < 6; time.Sleep(time.Second) {
-		var running []string
-		c.read("/operators", &running)
-		calm++
+// rest waits until PD moves no Region any more.
+func (c *trial) rest() {
+	deadline := time.Now().Add(2 * time.Minute)
 
-		if slices.ContainsFunc(running, func(op string) bool { return strings.Contains(op, "region") }) {
-			calm = 0
-		}
-
+	for calm := 0; calm < 6; calm++ {
 		if time.Now().After(deadline) {
-			return false
+			c.skip("PD finds no rest")
 		}
-	}
 
-	return true
+		if strings.Contains(c.read("/operators", "."), "region") {
+			calm = -1
+		}
+
+		time.Sleep(time.Second)
+	}
 }
 
-// fault breaks something in every third cluster.
-func (c *trial) fault(leaver store.StoreState) {
+// trouble breaks something in two clusters of five.
+func (c *trial) trouble(leaver int) {
 	if !c.chance(40) {
 		return
 	}
 
-	others := slices.DeleteFunc(c.tikv(), func(s store.StoreState) bool { return s.ID == leaver.ID })
+	var others []int
+	for id := 1; id <= c.tikv; id++ {
+		if id != leaver {
+			others = append(others, id)
+		}
+	}
+
 	other := others[c.rand.IntN(len(others))]
 
-	regions := c.Fleet().Regions(store.RegionFilter{Store: leaver.ID})
+	regions := strings.Fields(c.read(fmt.Sprint("/regions/store/", leaver), `[.regions[]?.id] | sort | join(" ")`))
 	if len(regions) == 0 {
 		return
 	}
 
-	region := regions[c.rand.IntN(len(regions))].ID
+	region, lasts := regions[c.rand.IntN(len(regions))], 3*time.Second
+
 	switch c.rand.IntN(7) {
 	case 0:
-		c.note("store %d dead for a minute", other.ID)
-		c.must(c.Fleet().StopStore(other.ID))
-		time.Sleep(65 * time.Second)
+		c.make("fault stop %d", other)
+		lasts = 65 * time.Second
 	case 1:
-		c.note("store %d busy", other.ID)
-		c.must(c.Fleet().SlowStore(other.ID, store.Slowness{Busy: true}))
-		time.Sleep(2 * time.Second)
+		c.make("fault busy %d", other)
 	case 2:
-		if _, err := c.Fleet().LoseMajority(store.Loss{Region: region}); err == nil {
-			c.note("Region %d without a majority", region)
-			c.silent = region
-			time.Sleep(5 * time.Second)
-		}
+		c.make("fault lose-majority %d", leaver)
+		fmt.Sscanf(c.last.String(), "Regions [%d]", &c.mute)
+		lasts = 5 * time.Second
 	case 3:
-		if c.Fleet().JointStuck(c.Context(), region) == nil {
-			c.note("Region %d in a joint state for 75 s", region)
-			time.Sleep(75 * time.Second)
+		if try(func() { c.make("fault joint %s", region) }) == nil {
+			lasts = 75 * time.Second
 		}
 	case 4, 5:
-		count := 1 + c.rand.IntN(len(others))
-		for _, s := range others[:count] {
-			c.tell(http.MethodPost, "/schedulers", map[string]any{"name": "evict-leader-scheduler", "store_id": s.ID})
+		for _, id := range others[:1+c.rand.IntN(len(others))] {
+			c.make("pd-ctl scheduler add evict-leader-scheduler %d", id)
 		}
-
-		c.note("evict-leader on the first %d others", count)
-		time.Sleep(3 * time.Second)
 	case 6:
-		c.note("store %d filled", other.ID)
-		c.must(c.Fleet().FillStore(other.ID, 0.9))
-		time.Sleep(2 * time.Second)
+		c.make("fault fill %d 0.9", other)
 	}
+
+	time.Sleep(lasts)
 }
 
-// drain returns how many peers stay on the stores when nothing has moved for a while, and
-// when the last one left.
-func (c *trial) drain(stores []store.StoreState) (left int, took time.Duration) {
-	const still = 45 * time.Second
-	count := func() (n int) {
-		for _, s := range stores {
-			n += c.truth(s.ID).Regions
-		}
-
-		return n
-	}
+// drain returns how many peers stay on the stores when none has left for a while, and when the
+// last one left. Peers that come and go again are no progress.
+func (c *trial) drain(stores []int) (stay int, took time.Duration) {
+	const (
+		still = 45 * time.Second
+		// At the lowest limit, one store takes all Regions of the largest cluster in half of this.
+		longest = 10 * time.Minute
+	)
 
 	began, last := time.Now(), time.Now()
-	for left = count(); left > 0 && time.Since(last) < still; time.Sleep(200 * time.Millisecond) {
-		if n := count(); n != left {
-			left, last = n, time.Now()
+	for stay = math.MaxInt; stay > 0 && time.Since(last) < still; time.Sleep(200 * time.Millisecond) {
+		want(time.Since(began) < longest, "%d peers are still leaving after %s", stay, longest)
+
+		peers := 0
+		for _, id := range stores {
+			peers += c.store(fmt.Sprint(id)).Regions
+		}
+
+		if peers < stay {
+			stay, last = peers, time.Now()
 		}
 	}
 
-	return left, last.Sub(began)
+	return stay, last.Sub(began)
 }

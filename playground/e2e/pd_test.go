@@ -1,321 +1,213 @@
 package e2e
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/json"
+	"context"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
+
+	"ebb/internal/cluster"
+	"ebb/pdclient/pdtest"
+	"ebb/playground/pd"
 )
 
-// ask sends a request past the proxy to the first PD member that answers, and
-// returns what it said.
-func (b *bench) ask(method, path string, in any) (status int, body string) {
-	b.Helper()
-	raw, err := json.Marshal(in)
-	b.must(err)
+const api = "/pd/api/v1"
 
-	if in == nil {
-		raw = nil
+// notServing matches answers that are not about the question: PD has no leader, or it has just
+// begun. A busy machine makes PD lose its leadership now and then.
+var notServing = regexp.MustCompile("TiKV cluster not bootstrapped|ErrRedirectToNotLeader")
+
+// ask sends a request to the first PD member that answers, and returns what it said.
+func (b *bench) ask(method, path, body string) (status int, answer string) {
+	transport := &http.Transport{TLSClientConfig: sure(b.Certs.Config()), DisableKeepAlives: true}
+
+	answers := func(endpoint string) bool {
+		resp, err := transport.RoundTrip(sure(http.NewRequest(method, endpoint+api+path, strings.NewReader(body))))
+		if err != nil {
+			return false
+		}
+		defer resp.Body.Close()
+
+		text, err := io.ReadAll(resp.Body)
+		status, answer = resp.StatusCode, string(text)
+
+		return err == nil && status != http.StatusServiceUnavailable && !notServing.Match(text)
 	}
 
-	for deadline := time.Now().Add(eventually); ; time.Sleep(250 * time.Millisecond) {
-		// While there is no leader, or it has just begun, the answer is not about the
-		// question. A busy machine makes PD lose its leadership now and then.
-		for _, endpoint := range b.PD() {
-			req, err := http.NewRequest(method, endpoint+api+path, bytes.NewReader(raw))
-			b.must(err)
-			req.Close = true
-			resp, err := b.client().Do(req)
-			if err != nil {
-				continue
+	await("PD answers "+path, func() bool { return slices.ContainsFunc(b.PD.Endpoints(), answers) })
+
+	return status, answer
+}
+
+func (b *bench) request(args ...string) {
+	status, answer := b.ask(args[0], args[1], strings.Join(args[2:], " "))
+	b.print(answer)
+	want(status == http.StatusOK, "%q: PD says %d", args, status)
+}
+
+// read returns the result of a jq program on an answer of PD, as text.
+func (b *bench) read(path, program string) string {
+	status, answer := b.ask(http.MethodGet, path, "")
+	want(status == http.StatusOK, "GET %s: PD says %d %s", path, status, answer)
+
+	return fmt.Sprint(query(program, answer))
+}
+
+// pdctlCalls are commands of pd-ctl, and the requests that it makes for them.
+var pdctlCalls = [][2]string{
+	{`config set (\S+) ([\d.]+)`, `POST /config {"$1": $2}`},
+	{`config set (\S+) (\S*)`, `POST /config {"$1": "$2"}`},
+	{`scheduler add (evict-leader-scheduler) (\d+)`, `POST /schedulers {"name": "$1", "store_id": $2}`},
+	{`scheduler remove (\S+)`, `DELETE /schedulers/$1`},
+	{`scheduler resume (\S+)`, `POST /schedulers/$1 {"delay": 0}`},
+	{`store limit (\d+) (\S+) (\S+)`, `POST /store/$1/limit {"rate": $2, "type": "$3"}`},
+	{`store label (\d+) (\w+)=(\S+) (\w+)=(\S+)`, `POST /store/$1/label {"$2": "$3", "$4": "$5"}`},
+	{`store remove-tombstone`, `DELETE /stores/remove-tombstone`},
+	{`operator remove (\d+)`, `DELETE /operators/$1`},
+	{`operator add (split-region) (\d+) --policy=(\S+)`, `POST /operators {"name": "$1", "region_id": $2, "policy": "$3"}`},
+	{`unsafe remove-failed-stores show`, `GET /admin/unsafe/remove-failed-stores/show`},
+	{`unsafe remove-failed-stores (\S+)`, `POST /admin/unsafe/remove-failed-stores {"stores": [$1], "timeout": 600}`},
+}
+
+func (b *bench) pdctl(args ...string) {
+	if args[0] == "-u" {
+		args = args[2:]
+	}
+
+	line := strings.Join(args, " ")
+	for _, call := range pdctlCalls {
+		if command := regexp.MustCompile("^" + call[0] + "$"); command.MatchString(line) {
+			err := try(func() { b.line("pd %s", command.ReplaceAllString(line, call[1])) })
+			if !strings.Contains(b.last.String(), "operator not found") { // it has ended by itself
+				must(err)
 			}
 
-			text, err := io.ReadAll(resp.Body)
-			resp.Body.Close()
-
-			if err == nil && resp.StatusCode != http.StatusServiceUnavailable &&
-				!strings.Contains(string(text), "TiKV cluster not bootstrapped") &&
-				!strings.Contains(string(text), "ErrRedirectToNotLeader") {
-				return resp.StatusCode, strings.TrimSpace(string(text))
-			}
-		}
-
-		if time.Now().After(deadline) {
-			b.Fatalf("%s %s: no PD member answers", method, path)
-		}
-	}
-}
-
-// client speaks to PD, with the certificates of the playground if it has any.
-func (b *bench) client() *http.Client {
-	b.Helper()
-	config, err := b.Certs().Config()
-	b.must(err)
-
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
-}
-
-// tell is a write that PD has to accept.
-func (b *bench) tell(method, path string, in any) {
-	b.Helper()
-
-	if status, body := b.ask(method, path, in); status != http.StatusOK {
-		b.Fatalf("%s %s: PD says %d %s", method, path, status, body)
-	}
-}
-
-// read decodes an answer of PD.
-func (b *bench) read(path string, out any) {
-	b.Helper()
-
-	status, body := b.ask(http.MethodGet, path, nil)
-	if status != http.StatusOK {
-		b.Fatalf("GET %s: PD says %d %s", path, status, body)
-	}
-
-	if err := json.Unmarshal([]byte(body), out); err != nil {
-		b.Fatalf("GET %s: %v\n%s", path, err, body)
-	}
-}
-
-// config sets items of PD's configuration.
-func (b *bench) config(items map[string]any) {
-	b.Helper()
-	b.tell(http.MethodPost, "/config", items)
-}
-
-// pdStore is PD's record of a store.
-type pdStore struct {
-	Store struct {
-		ID        uint64 `json:"id"`
-		Address   string `json:"address"`
-		State     *int   `json:"state"`
-		StateName string `json:"state_name"`
-		NodeState int    `json:"node_state"` // 0 is Preparing
-		Destroyed bool   `json:"physically_destroyed"`
-	} `json:"store"`
-	Status struct {
-		Leaders   int    `json:"leader_count"`
-		Regions   int    `json:"region_count"`
-		SlowScore uint64 `json:"slow_score"`
-		// Unreachable is 100 for stores that this one does not reach.
-		Unreachable map[uint64]int `json:"network_slow_score"`
-		Heartbeat   time.Time      `json:"last_heartbeat_ts"`
-	} `json:"status"`
-}
-
-const allStates = "/stores?state=0&state=1&state=2"
-
-// stores are PD's records in all states.
-func (b *bench) stores() map[uint64]pdStore {
-	b.Helper()
-	var list struct {
-		Stores []pdStore `json:"stores"`
-	}
-
-	b.read(allStates, &list)
-
-	stores := make(map[uint64]pdStore)
-	for _, s := range list.Stores {
-		stores[s.Store.ID] = s
-	}
-
-	return stores
-}
-
-// state is PD's word for a store, "" when it has no record.
-func (b *bench) pdState(id uint64) string {
-	b.Helper()
-	return b.stores()[id].Store.StateName
-}
-
-// regionsOn counts the regions that PD knows to have a peer on a store.
-func (b *bench) regionsOn(id uint64) int {
-	b.Helper()
-	var list struct {
-		Count int `json:"count"`
-	}
-
-	b.read(fmt.Sprintf("/regions/store/%d", id), &list)
-
-	return list.Count
-}
-
-// limits are the store limits as PD reports them.
-func (b *bench) limits() map[string]map[string]float64 {
-	b.Helper()
-	limits := make(map[string]map[string]float64)
-	b.read("/stores/limit", &limits)
-
-	return limits
-}
-
-// picture is all that ebb may change, each part as PD or the disk has it, byte
-// for byte.
-type picture map[string]string
-
-func (b *bench) picture() picture {
-	b.Helper()
-
-	p := make(picture)
-	for _, path := range []string{
-		"/stores/limit",
-		"/config",
-		"/schedulers",
-		"/scheduler-config/evict-leader-scheduler/list",
-		"/config/rules",
-		"/config/region-label/rules",
-	} {
-		status, body := b.ask(http.MethodGet, path, nil)
-		if path == "/schedulers" {
-			body = sortedNames(body)
-		}
-
-		p[path] = fmt.Sprintf("%d %s", status, body)
-	}
-
-	text, err := os.ReadFile(b.Topology())
-	b.must(err)
-	p["topology"] = string(text)
-
-	stores := b.stores()
-	for _, id := range slices.Sorted(maps.Keys(stores)) {
-		// The words for a silent store change by themselves.
-		name := strings.NewReplacer("Disconnected", "Up", "Down", "Up").Replace(stores[id].Store.StateName)
-		p["stores"] += fmt.Sprintf("%d %s %s %v\n", id, stores[id].Store.Address, name, stores[id].Store.Destroyed)
-	}
-
-	return p
-}
-
-// sortedNames puts a JSON list of names in order: PD lists its schedulers by
-// walking over a map.
-func sortedNames(list string) string {
-	var names []string
-	if json.Unmarshal([]byte(list), &names) != nil {
-		return list
-	}
-
-	slices.Sort(names)
-
-	return strings.Join(names, " ")
-}
-
-// wantSame compares two pictures.
-func (b *bench) wantSame(before, after picture) {
-	b.Helper()
-
-	for part := range before {
-		if before[part] != after[part] {
-			b.Errorf("%s changed:\n%s", part, differences(before[part], after[part]))
-		}
-	}
-}
-
-// differences lists the lines that only one of two texts has.
-func differences(before, after string) string {
-	var b strings.Builder
-	for _, side := range []struct{ sign, text, other string }{{"-", before, after}, {"+", after, before}} {
-		others := strings.Split(side.other, "\n")
-		for line := range strings.SplitSeq(side.text, "\n") {
-			if !slices.Contains(others, line) {
-				fmt.Fprintln(&b, side.sign, line)
-			}
+			return
 		}
 	}
 
-	return b.String()
+	want(false, "pd-ctl knows no %q", line)
 }
 
-// evicting are the stores under evict-leader.
-func (b *bench) evicting() []string {
-	b.Helper()
+const allStores = "/stores?state=0&state=1&state=2"
 
-	status, body := b.ask(http.MethodGet, "/scheduler-config/evict-leader-scheduler/list", nil)
-	if status == http.StatusNotFound {
-		return nil
-	}
-
-	var list struct {
-		Ranges map[string]any `json:"store-id-ranges"`
-	}
-
-	if err := json.Unmarshal([]byte(body), &list); err != nil {
-		b.Fatalf("evict-leader: %d %s", status, body)
-	}
-
-	return slices.Sorted(maps.Keys(list.Ranges))
+// stateOf returns PD's word for a store.
+func (b *bench) stateOf(id string) string {
+	return b.read(allStores, `first(.stores[].store | select(.id == `+id+`) | .state_name) // "none"`)
 }
 
-// awaitStoreLimits waits until PD keeps these limits for every store. PD copies its
-// settings, adds a store and writes them back without a lock, so of stores that join
-// at the same time one may stay without, to get the entry whenever PD looks for it
-// next: a change of /config that no request made.
-func (b *bench) awaitStoreLimits(rates map[string]float64) {
-	b.Helper()
-	b.await("PD keeps limits for every store", func() bool {
-		var schedule struct {
-			StoreLimit map[string]map[string]float64 `json:"store-limit"`
-		}
+func (b *bench) state(args ...string) {
+	for _, id := range args[1:] {
+		state := b.stateOf(id)
+		want(state == args[0], "PD says %s of store %s", state, id)
+	}
+}
 
-		b.read("/config/schedule", &schedule)
+// leave tries again: PD can set a store that has just joined Up at the same moment (tikv/pd#8997).
+func (b *bench) leave(ids ...string) {
+	for _, id := range ids {
+		await("PD takes the store offline", func() bool {
+			b.request(http.MethodDelete, "/store/"+id)
+			time.Sleep(200 * time.Millisecond) // for what PD has begun
 
-		complete := true
-		for _, s := range slices.Concat(b.tikv(), b.tiflash()) {
-			if maps.Equal(schedule.StoreLimit[strconv.FormatUint(s.ID, 10)], rates) {
-				continue
-			}
+			return b.stateOf(id) != "Up"
+		})
+	}
+}
 
-			complete = false
+// silence is after how long a store counts as silent: PD after 20 s, and
+// ebb, which reads PD's clock in whole seconds, up to a second later.
+const silence = 22 * time.Second
 
-			for kind, rate := range rates {
-				b.tell(http.MethodPost, fmt.Sprintf("/store/%d/limit", s.ID),
-					map[string]any{"rate": rate, "type": kind})
-			}
-		}
+func (b *bench) silent(ids ...string) {
+	for _, id := range ids {
+		await("PD misses store "+id, func() bool {
+			heartbeat := sure(time.Parse(time.RFC3339, b.read("/store/"+id, ".status.last_heartbeat_ts")))
+			return time.Since(heartbeat) > silence
+		})
+	}
+}
 
-		return complete
+// limit takes another kind of limit behind the rate.
+func (b *bench) limit(args ...string) {
+	args = append(args, "add-peer")
+	for _, s := range b.Fleet.Stores() {
+		b.line("pd-ctl store limit %d %s %s", s.ID, args[0], args[1])
+	}
+}
+
+func (b *bench) halt(...string) {
+	b.line("pd-ctl config set halt-scheduling true")
+	b.line("eventually pd GET /operators | length==0")
+}
+
+func (b *bench) pace(id ...string) {
+	before := b.store(id[0]).Regions
+	time.Sleep(5 * time.Second)
+	b.print(fmt.Sprint(before - b.store(id[0]).Regions))
+}
+
+// tiflashReplicas does to PD what TiDB does, for all tables that have any.
+func (b *bench) tiflashReplicas(count ...string) {
+	change := `. + {action: "add", count: ` + count[0] + `}`
+	if count[0] == "0" {
+		change = `{action: "del", group_id, id}`
+	}
+
+	b.request(http.MethodPost, "/config/rules/batch", b.read("/config/rules/group/tiflash", "map("+change+") | tojson"))
+}
+
+// newPD is for a playground without hosts, where a person starts PD by hand.
+func (b *bench) newPD(port ...string) {
+	if b.secondPD != nil {
+		must(b.secondPD.Close())
+	}
+
+	started := sure(pd.Start(context.Background(), pd.Config{
+		Hosts:        []string{b.Network.Host(1)},
+		Dir:          b.dir + "/pd",
+		TLS:          b.Certs,
+		ClientPort:   sure(strconv.Atoi(port[0])),
+		ServerBinary: os.Getenv("PD_SERVER"),
+	}))
+
+	b.secondPD = started
+	b.cleanups = append(b.cleanups, func() { started.Close() })
+}
+
+// profile returns the dialect of the PD that is tested: the embedded one, or PD_SERVER. A
+// PD that calls itself 9.0 is taken for a build of the master branch.
+func (b *bench) profile() pdtest.Profile {
+	switch r := cluster.ParseRelease(b.PDVersion); {
+	case r.AtLeast(9, 0):
+		return pdtest.V26_3
+	case r.AtLeast(8, 5):
+		return pdtest.V8_5
+	}
+
+	return pdtest.V8_1
+}
+
+func (b *bench) beforePD9(...string) {
+	if b.profile() >= pdtest.V26_3 {
+		b.skip("this PD counts TiKV stores only")
+	}
+}
+
+// TestPDConforms holds what the project believes about PD, and what its PD in memory does,
+// against the real one. A Tombstone is made for the checks that need one.
+func TestPDConforms(t *testing.T) {
+	journey(t, "--stores 6 --regions 120", func(b *bench) {
+		b.retire("6")
+
+		b.env = append(os.Environ(), "PD_URL="+b.PD.Endpoints()[0], "PD_PROFILE="+b.profile().String())
+		b.exitcode("0", "go", "test", "-C", root, "-vet=off", "-run", "^TestPDConforms$", "-count=1", "./pdclient")
 	})
-}
-
-// regionInPD is a region as PD lists it.
-type regionInPD struct {
-	ID    uint64 `json:"id"`
-	Start string `json:"start_key"`
-	End   string `json:"end_key"`
-	Size  int    `json:"approximate_size"`
-	Peers []struct {
-		Store uint64 `json:"store_id"`
-		Role  string `json:"role_name"`
-	} `json:"peers"`
-	Leader struct {
-		Store uint64 `json:"store_id"`
-	} `json:"leader"`
-}
-
-func (r *regionInPD) stores() []uint64 {
-	var ids []uint64
-	for _, p := range r.Peers {
-		ids = append(ids, p.Store)
-	}
-
-	return ids
-}
-
-// pdRegions are all regions in the order of their keys, as PD lists them at once.
-func (b *bench) pdRegions() []regionInPD {
-	b.Helper()
-	var list struct{ Regions []regionInPD }
-	b.read("/regions", &list)
-	slices.SortFunc(list.Regions, func(x, y regionInPD) int { return cmp.Compare(x.Start, y.Start) })
-
-	return list.Regions
 }

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,26 +13,18 @@ import (
 // BenchmarkPlans compares what ebb needs on a large cluster with the time that PD takes to
 // deliver the same data: 90 stores in three zones, 30,000 regions, 100 placement policies.
 func BenchmarkPlans(b *testing.B) {
-	p := startPlayground(b, setup{tikv: 90, zones: 3, regions: 30_000, limit: 15, speed: 1}.withDefaults())
-	url, leaver := p.PD()[0], fmt.Sprint(p.Fleet().Stores()[89].ID)
+	p := newBench(tempDir(b), b.Skip)
+	defer p.close()
+
+	p.line("play --stores 90 --zones 3 --regions 30000 --store-limit 15 --speed 1")
+	url, leaver := p.PD.Endpoints()[0], "90"
+
 	for i := range 100 {
 		table := func(id int) string { return fmt.Sprintf("7480000000000000FF%02X00000000000000F8", id) }
-		rule, err := json.Marshal(map[string]any{
-			"group_id": fmt.Sprintf("TiDB_DDL_%d", i), "id": "policy", "role": "follower", "count": 1,
-			"start_key": table(i), "end_key": table(i + 1),
-			"label_constraints": []map[string]any{{"key": "zone", "op": "in", "values": []string{"z1"}}},
-		})
-		if err != nil {
-			b.Fatal(err)
-		}
-
-		resp, err := http.Post(url+"/pd/api/v1/config/rule", "application/json", bytes.NewReader(rule))
-		if err != nil || resp.StatusCode != http.StatusOK {
-			body, _ := io.ReadAll(resp.Body)
-			b.Fatalf("%s, %v", body, err)
-		}
-
-		resp.Body.Close()
+		p.line(`pd POST /config/rule {
+			"group_id": "TiDB_DDL_%d", "id": "policy", "role": "follower", "count": 1, "start_key": %q, "end_key": %q,
+			"label_constraints": [{"key": "zone", "op": "in", "values": ["z1"]}]
+		}`, i, table(i), table(i+1))
 	}
 
 	for _, verb := range [][]string{{"scale-in", "--dry-run"}, {"check"}, {"diagnose"}} {

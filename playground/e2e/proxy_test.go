@@ -1,220 +1,192 @@
 package e2e
 
 import (
-	"bytes"
+	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 )
 
-const api = "/pd/api/v1"
-
-// proxy stands between ebb and every PD member. It writes down each request,
-// fails the test over those that ebb must never send, and lets a test change what
-// PD answers. The addresses in PD's answers are replaced by its own: ebb goes
-// where PD says that the leader is, and would go past it.
+// proxy stands between ebb and every PD member, and lets a test step in. The addresses in PD's
+// answers are replaced by its own: ebb goes where PD says that the leader is, and would go past it.
 type proxy struct {
-	servers []*httptest.Server
-	names   *strings.Replacer
+	urls string // for -u
 
-	mu    sync.Mutex
-	calls []call
-	rules []rule
-	// mayForce is the path of the one store that may be deleted by force.
-	mayForce string
+	// hook sees each request first. pass sends it to PD, and gives the answer to a writer.
+	hook atomic.Pointer[hook]
 }
 
-// call is one request of ebb.
-type call struct {
-	method, path string // path is below /pd/api/v1
-	query        url.Values
-	rawQuery     string
-	caller       string // X-Caller-ID
-}
+type hook func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter))
 
-func (c call) String() string { return c.method + " " + c.path + "?" + c.rawQuery }
+func (p *proxy) on(h hook) { p.hook.Store(&h) }
 
-// rule is what happens to requests of a method and path in place of next. Without
-// a method it is for all that may change something.
-type rule struct {
-	method, path string
-	serve        func(w http.ResponseWriter, r *http.Request, next http.Handler)
-}
+func passOn(w http.ResponseWriter, _ *http.Request, pass func(http.ResponseWriter)) { pass(w) }
 
-func startProxy(t *testing.T, members []string) *proxy {
-	t.Helper()
-	p := &proxy{}
+func (b *bench) proxy() *proxy {
+	p := new(proxy)
+	p.on(passOn)
 
-	var pairs []string
-	for _, member := range members {
-		target, err := url.Parse(member)
-		if err != nil {
-			t.Fatal(err)
+	var urls, pairs []string
+	for _, endpoint := range b.PD.Endpoints() {
+		member := httputil.NewSingleHostReverseProxy(sure(url.Parse(endpoint)))
+		member.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+		member.ModifyResponse = func(resp *http.Response) error {
+			text, err := io.ReadAll(resp.Body)
+			resp.Body = io.NopCloser(strings.NewReader(strings.NewReplacer(pairs...).Replace(string(text))))
+			resp.Header.Del("Content-Length")
+
+			return err
 		}
 
-		server := httptest.NewServer(p.front(target))
-		t.Cleanup(server.Close)
-		p.servers = append(p.servers, server)
-		pairs = append(pairs, member, server.URL)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			(*p.hook.Load())(w, r, func(w http.ResponseWriter) { member.ServeHTTP(w, r) })
+		}))
+		b.cleanups = append(b.cleanups, server.Close)
+
+		urls, pairs = append(urls, server.URL), append(pairs, endpoint, server.URL)
 	}
 
-	p.names = strings.NewReplacer(pairs...)
-
-	t.Cleanup(func() {
-		for _, bad := range p.forbidden() {
-			t.Error(bad)
-		}
-	})
-
+	p.urls = strings.Join(urls, ",")
 	return p
 }
 
-func (p *proxy) urls() []string {
-	urls := make([]string, len(p.servers))
-	for i, s := range p.servers {
-		urls[i] = s.URL
-	}
-
-	return urls
+// writes reports whether a request may change something. etcd's gateway takes everything as POST.
+func writes(r *http.Request) bool {
+	return r.Method != http.MethodGet && r.URL.Path != "/v3/kv/range" && r.URL.Path != "/v3/lease/keepalive"
 }
 
-// front serves one member.
-func (p *proxy) front(target *url.URL) http.Handler {
-	member := &httputil.ReverseProxy{
-		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
-		// A member that is away is a broken connection, not a bad gateway.
-		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
-	}
+// holdAt starts a command and lets it hang at a moment: before its first write for 0, after that
+// write and before its answer for 1, and so on. It reports whether the moment came.
+func (b *bench) holdAt(p *proxy, moment int, command string) bool {
+	var count, held atomic.Int64
 
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next := http.Handler(member)
-		if path := strings.TrimPrefix(r.URL.Path, api); path == "/members" || path == "/health" {
-			next = edited(member, func(body string) string { return p.names.Replace(body) })
-		}
-
-		if serve := p.record(r); serve != nil {
-			serve(w, r, next)
+	p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
+		if !writes(r) || count.Add(1)-1 != int64(moment/2) {
+			pass(w)
 			return
 		}
 
-		next.ServeHTTP(w, r)
+		if moment%2 == 1 {
+			pass(httptest.NewRecorder())
+		}
+
+		held.Store(1)
+		io.Copy(io.Discard, r.Body) // or the server does not see that ebb has gone
+		<-r.Context().Done()
+	})
+	defer p.on(passOn)
+
+	b.line("start %s -u %s --pd-timeout 10m", command, p.urls)
+	await("the moment comes, or ebb ends", func() bool { return held.Load() > 0 || b.job.over() })
+
+	return held.Load() > 0
+}
+
+// TestKilledScaleInAndCancel kills scale-in and then cancel-offline at their writes. Run
+// again from another machine, each ends as if nothing had happened; and because the second
+// takes all of the first back, one store serves for all of it.
+func TestKilledScaleInAndCancel(t *testing.T) {
+	journey(t, "", func(b *bench) {
+		p := b.proxy()
+		b.line("pd-ctl store limit 3 41.5 add-peer")
+		b.line("pd-ctl store limit 3 77 remove-peer")
+		b.fault("ignore-operators")
+
+		commands := []string{"ebb scale-in -N 3 --evict-leader --yes", "ebb cancel-offline -N 3 --yes"}
+
+		up := b.picture()
+		b.line("%s", commands[0])
+		results := []picture{b.picture(), up}
+		b.line("%s", commands[1])
+
+		moment := 0
+		for came := true; came; moment += 3 { // odd, so that both kinds of moments come
+			came = false
+
+			for i, command := range commands {
+				came = b.holdAt(p, moment, command) || came
+				b.kill()
+
+				b.elsewhere()
+				b.line("%s", command)
+
+				b.before = results[i]
+				err := try(func() { b.unchanged() })
+				want(err == nil, "%s, after a kill at moment %d: %v", command, moment, err)
+			}
+		}
+
+		want(moment > 9, "the commands have fewer than %d moments", moment)
 	})
 }
 
-// record writes a request down and returns what a rule says about it.
-func (p *proxy) record(r *http.Request) func(http.ResponseWriter, *http.Request, http.Handler) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
+	journey(t, "--stores 6", func(b *bench) {
+		want(b.holdAt(b.proxy(), 4, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
 
-	c := call{
-		method: r.Method, path: strings.TrimPrefix(r.URL.Path, api), query: r.URL.Query(),
-		rawQuery: r.URL.RawQuery, caller: r.Header.Get("X-Caller-ID"),
-	}
-	if c.path == "/v3/kv/range" || c.path == "/v3/lease/keepalive" {
-		c.method = http.MethodGet // etcd's gateway takes everything as POST
-	}
+		b.line("exitcode 10 ebb scale-in -N 2 --yes")
+		b.says(fmt.Sprint(b.job.cmd.Process.Pid))
+		b.state("Up", "2")
 
-	p.calls = append(p.calls, c)
-	for _, rule := range p.rules {
-		if rule.method == c.method && rule.path == c.path || rule.method == "" && c.method != http.MethodGet {
-			return rule.serve
-		}
-	}
-
-	return nil
-}
-
-// edited is a handler whose answers are changed on the way.
-func edited(next http.Handler, change func(body string) string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer := httptest.NewRecorder()
-		next.ServeHTTP(answer, r)
-
-		body := answer.Body.Bytes()
-		if answer.Code == http.StatusOK {
-			body = []byte(change(string(body)))
-		}
-
-		for name, values := range answer.Header() {
-			w.Header()[name] = values
-		}
-
-		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-		w.WriteHeader(answer.Code)
-		_, _ = bytes.NewReader(body).WriteTo(w)
+		b.kill()
+		b.line("ebb scale-in -N 2 --yes")
+		want(b.stateOf("2") != "Up", "store 2 is still Up")
 	})
 }
 
-// on makes a rule. It holds until forget.
-func (p *proxy) on(method, path string, serve func(w http.ResponseWriter, r *http.Request, next http.Handler)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.rules = append(p.rules, rule{method, path, serve})
-}
+// Where PD does not serve its etcd, a file on this machine takes its place.
+func TestWithoutGateway(t *testing.T) {
+	journey(t, "", func(b *bench) {
+		p := b.proxy()
+		p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
+			if strings.HasPrefix(r.URL.Path, "/v3/") {
+				http.NotFound(w, r)
+			} else {
+				pass(w)
+			}
+		})
 
-// answer replaces PD's answer; PD does not see the request.
-func (p *proxy) answer(method, path string, status int, body string) {
-	p.on(method, path, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		w.Header().Set("Content-Type", "application/json; charset=UTF-8")
-		w.WriteHeader(status)
-		_, _ = w.Write([]byte(body))
-	})
-}
+		b.fault("ignore-operators")
+		b.remember()
 
-// forget removes all rules.
-func (p *proxy) forget() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.rules = nil
-}
-
-// made returns the requests of a method, in order; "" is all of them.
-func (p *proxy) made(method string) []call {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(p.calls), func(c call) bool { return method != "" && c.method != method })
-}
-
-// writes are the requests that may change something.
-func (p *proxy) writes() []call {
-	return slices.DeleteFunc(p.made(""), func(c call) bool { return c.method == http.MethodGet })
-}
-
-// deletes are the DELETE requests, without those that release PD's maintenance lock.
-func (p *proxy) deletes() []call {
-	return slices.DeleteFunc(p.made(http.MethodDelete), func(c call) bool {
-		return strings.Contains(c.path,
-			"/maintenance/")
-	})
-}
-
-// forbidden lists the requests that ebb must never send, whatever it was told:
-// PD takes the mere presence of a force key for force, spins for ever over
-// statistics of an open range, and forgets all operators.
-func (p *proxy) forbidden() []string {
-	var bad []string
-	for _, c := range p.made("") {
-		_, force := c.query["force"]
-		switch {
-		case c.method == http.MethodDelete && c.path == p.mayForce && c.rawQuery == "force=true":
-		case force:
-			bad = append(bad, c.String()+": has a force key")
-		case c.method == http.MethodDelete && strings.HasPrefix(c.path, "/store/") && c.rawQuery != "":
-			bad = append(bad, c.String()+": a delete with a query")
-		case c.path == "/stats/region" && c.query.Get("end_key") == "":
-			bad = append(bad, c.String()+": has no end_key")
-		case c.method == http.MethodDelete && c.path == "/operators":
-			bad = append(bad, c.String()+": cancels all operators")
-		case c.caller == "":
-			bad = append(bad, c.String()+": does not say who calls")
+		for _, verb := range []string{"scale-in", "cancel-offline"} {
+			b.line("ebb %s -N 3 --yes -u %s", verb, p.urls)
+			b.says("on this machine")
 		}
-	}
 
-	return bad
+		b.unchanged()
+		b.line("ebb audit -u %s | .operations|length==2", p.urls)
+	})
+}
+
+// ebb reads the Regions in pages. Each is listed once and in the order of keys, also when PD's
+// leader changes between two pages.
+func TestRegionsWhileLeaderMoves(t *testing.T) {
+	journey(t, "--pd-count 3 --regions 14000 --speed 1", func(b *bench) {
+		var pages atomic.Int64
+
+		p := b.proxy()
+		p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
+			if r.URL.Path == api+"/regions/key" && pages.Add(1) == 3 {
+				if err := b.PD.TransferLeader(t.Context(), ""); err != nil {
+					t.Error(err)
+				}
+			}
+
+			pass(w)
+		})
+
+		var ids strings.Builder
+		for _, r := range b.Fleet.Regions() {
+			fmt.Fprintln(&ids, r.ID)
+		}
+
+		b.line("ebb region -u %s --jq .regions[].id", p.urls)
+		want(b.last.out.String() == ids.String() && pages.Load() >= 3, "other Regions, from %d pages", pages.Load())
+	})
 }

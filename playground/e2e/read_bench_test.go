@@ -140,9 +140,9 @@ func cpuTime(b *testing.B) (sum time.Duration) {
 func startLargePD(b *testing.B, regions int) (pd *barePD, lost []string) {
 	pd = startBarePD(b, 1, map[string]any{"schedule.halt-scheduling": true, "log.level": "warn"})
 
-	srv, err := pd.Server(b.Context())
-	if err != nil {
-		b.Fatal(err)
+	srv := pd.Server("pd-1")
+	if srv == nil {
+		b.Skip("this needs the embedded PD")
 	}
 
 	joinStores(b, srv)

@@ -1,7 +1,7 @@
 package e2e
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 )
 
@@ -54,29 +54,16 @@ var failedStarts = []struct{ log, says, next string }{
 
 // A store that does not start is asked itself, and the first line says why.
 func TestStoresThatDoNotStart(t *testing.T) {
-	b := newHostedBench(t, setup{tikv: 5, regions: 100, limit: 600})
-	failing := b.tikv()[4]
-	keys := []string{"-i", b.Hosts().KeyFile(), "--known-hosts", b.Hosts().KnownHosts()}
+	journey(t, "--hosts", func(b *bench) {
+		for _, start := range failedStarts {
+			b.fault("fail-start", "5", start.log)
+			b.silent("5")
 
-	var last diagnosis
-	for i, start := range failedStarts {
-		b.must(b.Fleet().FailStart(failing.ID, start.log))
-
-		if i == 0 {
-			b.awaitSilent(failing)
+			b.eventually("diagnose", "|", fmt.Sprintf(
+				`(.headline | contains("does not start") and contains(%q)) and (cause("D23").next | contains(%q))`,
+				start.says, start.next))
 		}
 
-		b.await("diagnose says "+start.says, func() bool {
-			last = b.diagnose(keys...)
-			c := last.of("D23")
-			return c != nil && strings.Contains(last.Headline, "does not start") &&
-				strings.Contains(last.Headline, start.says) && strings.Contains(c.Next, start.next)
-		})
-
-		t.Logf("%s\n    next: %s", last.Headline, last.of("D23").Next)
-	}
-
-	// The last one is for ebb to mend.
-	b.wantCode(b.overSSH("scale-in", "-N", failing.Address, "--wait", "--interval", "200ms", "--yes"), 0)
-	b.wantEmptied(failing.ID)
+		b.retire("5") // the last one is for ebb to mend
+	})
 }

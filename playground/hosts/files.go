@@ -103,7 +103,7 @@ func (h *Host) writeStore(spec store.Spec) error {
 	if spec.Engine == store.TiFlash {
 		program, log, args = "bin/tiflash/tiflash", "tiflash_tikv", "server --config-file conf/tiflash.toml"
 	}
-	report := strings.Replace(h.set.processes.Addr().String(), ":", "/", 1)
+	report := strings.Replace(h.set.Processes.Addr().String(), ":", "/", 1)
 	dirs := strings.Split(spec.DataDir, ",")
 	if err := writeFile(h.onDisk(filepath.Join(spec.DeployDir, program)), fmt.Sprintf(serverText, report, dirs[0], address, log, unitOf(spec)), 0o755); err != nil {
 		return err
@@ -135,7 +135,7 @@ func (h *Host) writePD() error {
 		return nil
 	}
 	dir := filepath.Join(h.root, "deploy", "pd-2379")
-	report := strings.Replace(h.set.pds.Addr().String(), ":", "/", 1)
+	report := strings.Replace(h.set.PDProcesses.Addr().String(), ":", "/", 1)
 	if err := writeFile(filepath.Join(dir, "bin", "pd-server"), fmt.Sprintf(pdText, report), 0o755); err != nil {
 		return err
 	}

@@ -57,11 +57,14 @@ type Machine struct {
 
 // Set is all hosts of a playground.
 type Set struct {
-	cfg       Config
-	login     ssh.PublicKey // the one key that the hosts let in
-	processes net.Listener
-	pds       net.Listener
-	hosts     []*Host
+	// Processes is where the processes of the stores report, see store.Config. PDProcesses is
+	// where those of PD do, see pd.Cluster.FollowUnits.
+	Processes   net.Listener
+	PDProcesses net.Listener
+
+	cfg   Config
+	login ssh.PublicKey // the one key that the hosts let in
+	hosts []*Host
 }
 
 //go:embed programs/boot
@@ -105,12 +108,12 @@ func Start(cfg Config) (s *Set, err error) {
 		return nil, err
 	}
 
-	if s.processes, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
+	if s.Processes, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
 		return nil, err
 	}
 
-	if s.pds, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
-		return nil, errors.Join(err, s.processes.Close())
+	if s.PDProcesses, err = net.Listen("tcp4", "127.0.0.1:0"); err != nil {
+		return nil, errors.Join(err, s.Processes.Close())
 	}
 
 	for _, m := range cfg.Machines {
@@ -153,8 +156,8 @@ func SharedDir(dir string) string { return filepath.Join(dir, "hosts", "deploy")
 
 // Close ends all hosts.
 func (s *Set) Close() error {
-	defer s.processes.Close()
-	defer s.pds.Close()
+	defer s.Processes.Close()
+	defer s.PDProcesses.Close()
 
 	return s.each((*Host).leave)
 }
@@ -179,12 +182,6 @@ func (s *Set) KeyFile() string { return filepath.Join(s.cfg.Dir, "ssh", "id_ed25
 
 // KnownHosts is a file for the hosts' keys. It does not exist before the first login.
 func (s *Set) KnownHosts() string { return filepath.Join(s.cfg.Dir, "ssh", "known_hosts") }
-
-// Processes is where the processes of the stores report, see store.Config.
-func (s *Set) Processes() net.Listener { return s.processes }
-
-// PDProcesses is where those of PD report, see pd.Cluster.FollowUnits.
-func (s *Set) PDProcesses() net.Listener { return s.pds }
 
 // StartStore starts the unit of a store, also one that waits for its next start. It is
 // part of store.Machines.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -20,7 +21,12 @@ import (
 //   - an absolute directory /d becomes <shared>/d, which is another directory on each
 //     host, as /d is on real ones;
 //   - the user and the port of the SSH servers become those of the playground.
-func Adopt(text []byte, host func(int) string, shared string) ([]byte, error) {
+func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+
 	var document yaml.Node
 	if err := yaml.Unmarshal(text, &document); err != nil {
 		return nil, err
@@ -35,7 +41,7 @@ func Adopt(text []byte, host func(int) string, shared string) ([]byte, error) {
 
 	encoder := yaml.NewEncoder(&moved)
 	encoder.SetIndent(2)
-	err := errors.Join(encoder.Encode(&document), encoder.Close())
+	err = errors.Join(encoder.Encode(&document), encoder.Close())
 
 	return moved.Bytes(), err
 }

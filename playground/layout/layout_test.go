@@ -21,9 +21,7 @@ func TestEbbReadsTheSameStores(t *testing.T) {
 
 	examples, _ := filepath.Glob("../../examples/topologies/*.yaml") // the pattern is well formed
 	for _, file := range examples {
-		if text, err = os.ReadFile(file); err == nil {
-			text, err = Adopt(text, host, "/shared")
-		}
+		text, err = Adopt(file, host, "/shared")
 
 		wantSameStores(t, text, err)
 	}
@@ -62,7 +60,10 @@ func TestTopologiesThatCannotRun(t *testing.T) {
 		"{host: 10.0.1.4, data_dir: rel}": "absolute",
 		"{host: 10.0.1.4, log_dir: /log}": "log_dir",
 	} {
-		text, err := Adopt([]byte(head+third+"]"), host, "/shared")
+		file := filepath.Join(t.TempDir(), "topology.yaml")
+		os.WriteFile(file, []byte(head+third+"]"), 0o600)
+
+		text, err := Adopt(file, host, "/shared")
 		if err == nil {
 			_, err = Read(text)
 		}

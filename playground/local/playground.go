@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/pflag"
 
 	"ebb/playground/certs"
 	"ebb/playground/hosts"
@@ -25,9 +27,9 @@ import (
 // Config describes a playground before it starts.
 type Config struct {
 	Shape layout.Shape
-	// Topology is a tiup topology to adopt in place of Shape, see layout.Adopt.
-	Topology []byte
-	Dir      string // exists
+	// TopologyFile is a tiup topology to adopt in place of Shape, see layout.Adopt.
+	TopologyFile string
+	Dir          string // exists
 	// PDBinary is a pd-server to run instead of the embedded PD.
 	PDBinary string
 
@@ -51,19 +53,54 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// ErrNoNamespaces says that the directories of a topology cannot be made.
-var ErrNoNamespaces = errors.New("its hosts need file systems of their own, and this machine allows no namespaces")
+// AddFlags adds the flags that describe a playground, and sets their defaults.
+func (c *Config) AddFlags(flags *pflag.FlagSet) {
+	c.RegionSize = 96 << 20
+	c.Capacity = 2 << 40
+
+	flags.IntVar(&c.Shape.TiKV, "stores", 5, "`number` of TiKV stores")
+	flags.IntVar(&c.Shape.TiFlash, "tiflash", 1, "`number` of TiFlash stores")
+	flags.IntVar(&c.Shape.Zones, "zones", 3, "`number` of zones; 0 for no zone label")
+	flags.IntVar(&c.Shape.Replicas, "replicas", 3, "`voters` of each Region (PD's max-replicas)")
+	flags.IntVar(&c.Shape.PD, "pd-count", 1, "`number` of PD members, 1 or 3")
+	flags.BoolVar(&c.Hosts, "hosts", true, "give the stores hosts with SSH; false for a large cluster")
+	flags.StringVar(&c.TopologyFile, "topology", "", "take all of the above from the tiup topology in this `file`")
+	flags.IntVar(&c.Regions, "regions", 2000, "`number` of Regions")
+	flags.Var((*size)(&c.RegionSize), "region-size", "of each Region")
+	flags.Var((*size)(&c.Capacity), "capacity", "of each store's disk")
+	flags.Float64Var(&c.Speed, "speed", 1, "`factor` by which heartbeats, operators and snapshots are faster")
+	flags.Float64Var(&c.StoreLimit, "store-limit", 0, "`peers` that each store may add in a minute; 0 for PD's default")
+	flags.StringVar(&c.PDBinary, "pd-server", "", "run this pd-server `file` instead of the embedded PD")
+}
+
+// size is a flag value in bytes, written like "96MiB" or "2TiB".
+type size uint64
+
+func (s *size) String() string { return units.BytesSize(float64(*s)) }
+func (s *size) Type() string   { return "size" }
+
+func (s *size) Set(text string) error {
+	bytes, err := units.RAMInBytes(text)
+	if err != nil || bytes < units.MiB {
+		return errors.New("want a size from 1MiB on, such as 96MiB or 2TiB")
+	}
+
+	*s = size(bytes)
+
+	return nil
+}
 
 // Playground is a running playground.
 type Playground struct {
-	cfg     Config
-	network *loopback.Network
-	layout  *layout.Layout
-	certs   *certs.Files // nil without TLS
-	pd      *pd.Cluster
-	hosts   *hosts.Set // nil without hosts
-	fleet   *store.Fleet
-	version string
+	Network   *loopback.Network // it listens at the control address
+	PD        *pd.Cluster
+	PDVersion string // what PD says it is
+	Fleet     *store.Fleet
+	Hosts     *hosts.Set   // nil without hosts
+	Certs     *certs.Files // nil without TLS
+
+	cfg    Config
+	layout *layout.Layout
 }
 
 // Start starts everything and returns when all Regions are known to PD. ctx
@@ -75,7 +112,7 @@ func Start(ctx context.Context, cfg Config) (*Playground, error) {
 		return nil, err
 	}
 
-	p := &Playground{cfg: cfg, network: network}
+	p := &Playground{cfg: cfg, Network: network}
 	if err := p.start(ctx); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
@@ -93,12 +130,12 @@ func (p *Playground) start(ctx context.Context) (err error) {
 		return fmt.Errorf("lay out playground: %w", err)
 	}
 
-	if p.pd, err = pd.Start(ctx, p.pdConfig()); err != nil {
+	if p.PD, err = pd.Start(ctx, p.pdConfig()); err != nil {
 		return err
 	}
 
 	if p.cfg.Hosts {
-		p.hosts, err = hosts.Start(hosts.Config{
+		p.Hosts, err = hosts.Start(hosts.Config{
 			Dir:          p.cfg.Dir,
 			Namespaces:   namespaces,
 			Machines:     p.machines(),
@@ -110,18 +147,18 @@ func (p *Playground) start(ctx context.Context) (err error) {
 			return err
 		}
 
-		go p.pd.FollowUnits(p.hosts.PDProcesses())
+		go p.PD.FollowUnits(p.Hosts.PDProcesses)
 	}
 
 	if err := p.startStores(ctx); err != nil || p.cfg.StoreLimit == 0 {
 		return err
 	}
 
-	if err := p.pd.AwaitSchedulers(ctx); err != nil {
+	if err := p.PD.AwaitSchedulers(ctx); err != nil {
 		return err
 	}
 
-	return p.pd.Post(ctx, "/stores/limit", map[string]any{"type": "add-peer", "rate": p.cfg.StoreLimit})
+	return p.PD.Post(ctx, "/stores/limit", map[string]any{"type": "add-peer", "rate": p.cfg.StoreLimit})
 }
 
 // layOut writes the topology and reads it, and makes the certificates if it asks for TLS.
@@ -130,16 +167,16 @@ func (p *Playground) layOut(isolated bool) (err error) {
 	var text []byte
 
 	switch {
-	case p.cfg.Topology != nil && p.cfg.Hosts && !isolated:
-		err = ErrNoNamespaces
-	case p.cfg.Topology != nil:
-		text, err = layout.Adopt(p.cfg.Topology, p.network.Host, hosts.SharedDir(p.cfg.Dir))
+	case p.cfg.TopologyFile != "" && p.cfg.Hosts && !isolated:
+		err = errors.New("its hosts need file systems of their own, and this machine allows no namespaces")
+	case p.cfg.TopologyFile != "":
+		text, err = layout.Adopt(p.cfg.TopologyFile, p.Network.Host, hosts.SharedDir(p.cfg.Dir))
 	case isolated:
-		text, err = p.cfg.Shape.Topology(p.network.Host, p.cfg.Dir, "system")
+		text, err = p.cfg.Shape.Topology(p.Network.Host, p.cfg.Dir, "system")
 	case p.cfg.Hosts:
-		text, err = p.cfg.Shape.Topology(p.network.Host, p.cfg.Dir, "user")
+		text, err = p.cfg.Shape.Topology(p.Network.Host, p.cfg.Dir, "user")
 	default:
-		text, err = p.cfg.Shape.Topology(p.network.Host, p.cfg.Dir, "")
+		text, err = p.cfg.Shape.Topology(p.Network.Host, p.cfg.Dir, "")
 	}
 
 	if err != nil {
@@ -156,7 +193,7 @@ func (p *Playground) layOut(isolated bool) (err error) {
 			addresses = append(addresses, spec.Host)
 		}
 
-		p.certs, err = certs.Make(filepath.Join(p.cfg.Dir, "tls"), addresses)
+		p.Certs, err = certs.Make(filepath.Join(p.cfg.Dir, "tls"), addresses)
 	}
 
 	return errors.Join(err, os.WriteFile(p.Topology(), text, 0o644))
@@ -173,7 +210,7 @@ func (p *Playground) pdConfig() pd.Config {
 		Hosts:        p.layout.PDHosts,
 		Dir:          filepath.Join(p.cfg.Dir, "pd"),
 		ServerBinary: p.cfg.PDBinary,
-		TLS:          p.certs,
+		TLS:          p.Certs,
 		Settings:     settings,
 	}
 }
@@ -193,10 +230,10 @@ func (p *Playground) machines() []hosts.Machine {
 	}
 
 	for i, ip := range p.layout.PDHosts {
-		m := at(ip, p.pd.Members()[i])
+		m := at(ip, p.PD.Members()[i])
 
-		if p.cfg.Topology == nil { // an adopted one has other directories for PD
-			m.PD = p.pd.Command(i)
+		if p.cfg.TopologyFile == "" { // an adopted one has other directories for PD
+			m.PD = p.PD.Command(i)
 		}
 	}
 
@@ -209,7 +246,7 @@ func (p *Playground) machines() []hosts.Machine {
 	}
 
 	if p.cfg.JumpHost != 0 {
-		jump := p.network.Host(p.cfg.JumpHost)
+		jump := p.Network.Host(p.cfg.JumpHost)
 		for i := range machines {
 			machines[i].OnlyVia = jump
 		}
@@ -221,16 +258,16 @@ func (p *Playground) machines() []hosts.Machine {
 }
 
 func (p *Playground) startStores(ctx context.Context) (err error) {
-	if p.version, err = p.pd.Version(ctx); err != nil {
+	if p.PDVersion, err = p.PD.Version(ctx); err != nil {
 		return err
 	}
 
 	cfg := store.Config{
-		PD:         p.PD(),
-		Post:       p.pd.Post,
+		PD:         p.PD.Endpoints(),
+		Post:       p.PD.Post,
 		Stores:     p.layout.Stores,
-		SpareHost:  p.network.Host(253),
-		Version:    strings.TrimPrefix(p.version, "v"),
+		SpareHost:  p.Network.Host(253),
+		Version:    strings.TrimPrefix(p.PDVersion, "v"),
 		Capacity:   p.cfg.Capacity,
 		Regions:    p.cfg.Regions,
 		Replicas:   p.layout.Replicas,
@@ -239,19 +276,19 @@ func (p *Playground) startStores(ctx context.Context) (err error) {
 		Log:        p.cfg.Log,
 	}
 
-	if p.version == "None" { // a PD that was built without a version
+	if p.PDVersion == "None" { // a PD that was built without a version
 		cfg.Version = "8.1.0"
 	}
 
-	if p.hosts != nil {
-		cfg.Processes, cfg.Machines = p.hosts.Processes(), p.hosts
+	if p.Hosts != nil {
+		cfg.Processes, cfg.Machines = p.Hosts.Processes, p.Hosts
 	}
 
-	if cfg.TLS, err = p.certs.Config(); err != nil {
+	if cfg.TLS, err = p.Certs.Config(); err != nil {
 		return err
 	}
 
-	p.fleet, err = store.Start(ctx, cfg)
+	p.Fleet, err = store.Start(ctx, cfg)
 
 	return err
 }
@@ -259,18 +296,18 @@ func (p *Playground) startStores(ctx context.Context) (err error) {
 // Close ends everything within seconds. The network is given back last, when all of its ports
 // are free.
 func (p *Playground) Close() (err error) {
-	defer p.network.Close()
+	defer p.Network.Close()
 
-	if p.hosts != nil {
-		err = p.hosts.Close()
+	if p.Hosts != nil {
+		err = p.Hosts.Close()
 	}
 
-	if p.fleet != nil {
-		p.fleet.Close()
+	if p.Fleet != nil {
+		p.Fleet.Close()
 	}
 
-	if p.pd != nil {
-		err = errors.Join(err, p.pd.Close(), p.pd.AwaitUnits())
+	if p.PD != nil {
+		err = errors.Join(err, p.PD.Close(), p.PD.AwaitUnits())
 	}
 
 	return err
@@ -279,23 +316,38 @@ func (p *Playground) Close() (err error) {
 // Topology returns the path of the topology file.
 func (p *Playground) Topology() string { return filepath.Join(p.cfg.Dir, "topology.yaml") }
 
-// PD returns the client URLs of PD.
-func (p *Playground) PD() []string { return p.pd.Endpoints() }
+// Truth is what is true in a playground; PD may learn it later or never.
+type Truth struct {
+	PDLeader string             `json:"pd_leader"` // empty if there is none
+	Stores   []store.StoreState `json:"stores"`
 
-// PDVersion returns what PD says it is.
-func (p *Playground) PDVersion() string { return p.version }
+	// The ids of Regions in trouble.
+	NoMajority []uint64 `json:"no_majority"`
+	TwoLeaders []uint64 `json:"two_leaders"`
+	Unanswered []uint64 `json:"unanswered"` // their clients wait
+}
 
-// Members returns the PD cluster.
-func (p *Playground) Members() *pd.Cluster { return p.pd }
+// Truth returns what is true now.
+func (p *Playground) Truth(ctx context.Context) Truth {
+	regions := p.Fleet.Regions()
+	those := func(have func(store.RegionState) bool) []uint64 {
+		ids := []uint64{}
+		for _, r := range regions {
+			if have(r) {
+				ids = append(ids, r.ID)
+			}
+		}
 
-// Fleet returns the simulated stores.
-func (p *Playground) Fleet() *store.Fleet { return p.fleet }
+		return ids
+	}
 
-// Hosts returns the hosts, or nil if there are none.
-func (p *Playground) Hosts() *hosts.Set { return p.hosts }
+	leader, _ := p.PD.Leader(ctx) // none is a state to show
 
-// Certs returns the certificates, or nil if there is no TLS.
-func (p *Playground) Certs() *certs.Files { return p.certs }
-
-// Control returns the listener at the control address of the playground's network.
-func (p *Playground) Control() net.Listener { return p.network }
+	return Truth{
+		PDLeader:   leader,
+		Stores:     p.Fleet.Stores(),
+		NoMajority: those(func(r store.RegionState) bool { return !r.Majority }),
+		TwoLeaders: those(func(r store.RegionState) bool { return r.TwoLeaders }),
+		Unanswered: those(func(r store.RegionState) bool { return !r.Answers }),
+	}
+}

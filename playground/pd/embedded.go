@@ -16,10 +16,10 @@ import (
 
 // embedded is a PD member that runs inside this process.
 type embedded struct {
-	at      endpoint
-	server  *server.Server
-	answers *answers
-	cancel  context.CancelFunc
+	at     endpoint
+	server *server.Server
+
+	cancel context.CancelFunc
 }
 
 // startEmbedded starts the member at e. It returns once etcd has a quorum, so
@@ -34,8 +34,8 @@ func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 	}
 	// The member outlives ctx, which only bounds the start.
 	serverCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	said := &answers{}
-	srv, err := server.CreateServer(serverCtx, cfg, nil, said.build)
+
+	srv, err := server.CreateServer(serverCtx, cfg, nil, newAPI)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -56,7 +56,7 @@ func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 		}
 		return nil, err
 	}
-	return &embedded{at: e, server: srv, answers: said, cancel: cancel}, nil
+	return &embedded{at: e, server: srv, cancel: cancel}, nil
 }
 
 // processLogMu keeps two members that start at once from racing for PD's

@@ -14,7 +14,7 @@ func (m *sim) measure(s *member) {
 	after := time.Duration(float64(now.Sub(s.measuredAt)) * m.timing.Speed)
 	s.measuredAt = now
 	s.health.look(after, burden{
-		queries: m.queries(s), slowFactor: s.slowFactor, diskHangs: s.diskHangs, unreachable: m.unreachable(s),
+		queries: m.queries(s), diskHangs: s.diskHangs, unreachable: m.unreachable(s),
 	})
 	if s.health.hanging >= diskProbeTimeout && !s.gaveUp && m.fail != nil {
 		s.gaveUp = true

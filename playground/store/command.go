@@ -15,42 +15,42 @@ func (m *sim) obey(s *member, resp *pdpb.RegionHeartbeatResponse) {
 	if r == nil || s.ignore || s.diskHangs || r.proposing || m.leaderStore(r) != s || r.leader != resp.GetTargetPeer().GetId() {
 		return
 	}
-	epoch := resp.GetRegionEpoch()
-	switch {
-	case resp.GetChangePeer() != nil:
-		change := []*pdpb.ChangePeer{resp.GetChangePeer()}
-		m.propose(s, r, epoch, func() { m.changePeers(r, change) })
-	case resp.GetChangePeerV2() != nil:
-		changes := resp.GetChangePeerV2().GetChanges()
-		m.propose(s, r, epoch, func() { m.changePeers(r, changes) })
-	case resp.GetTransferLeader() != nil:
-		m.propose(s, r, epoch, func() { m.transferLeader(r, resp.GetTransferLeader()) })
-	case resp.GetMerge() != nil:
-		m.propose(s, r, epoch, func() { m.merge(r, resp.GetMerge().GetTarget()) })
-	case resp.GetSplitRegion() != nil:
-		m.propose(s, r, epoch, func() { m.orderSplit(r, resp.GetSplitRegion()) })
-	}
-}
-
-// propose runs change after the operator delay, if by then the region still is
-// the one PD spoke about and its group can commit. TiKV compares the epoch when
-// it proposes and again when it applies.
-func (m *sim) propose(s *member, r *region, epoch *metapb.RegionEpoch, change func()) {
-	if epoch.GetConfVer() != r.confVer || epoch.GetVersion() != r.version {
+	// TiKV compares the epoch when it proposes, and again when it applies.
+	if !r.hasEpoch(resp.GetRegionEpoch()) {
 		return
 	}
+
 	r.proposing = true
 	leader, term := r.leader, r.term
-	m.after(m.delay(s), func() {
+
+	m.after(m.timing.OperatorDelay, func() {
 		r.proposing = false
-		if m.regions[r.id] != r || r.leader != leader || r.term != term || !s.running {
-			return
+
+		same := m.regions[r.id] == r && r.leader == leader && r.term == term
+		if same && r.hasEpoch(resp.GetRegionEpoch()) && m.backed(r, *r.leaderPeer()) {
+			m.commit(r, resp)
 		}
-		if epoch.GetConfVer() != r.confVer || epoch.GetVersion() != r.version || !m.backed(r, *r.leaderPeer()) {
-			return
-		}
-		change()
 	})
+}
+
+func (r *region) hasEpoch(epoch *metapb.RegionEpoch) bool {
+	return epoch.GetConfVer() == r.confVer && epoch.GetVersion() == r.version
+}
+
+// commit applies an order that a majority of the region has taken.
+func (m *sim) commit(r *region, order *pdpb.RegionHeartbeatResponse) {
+	switch {
+	case order.ChangePeer != nil:
+		m.changePeers(r, []*pdpb.ChangePeer{order.ChangePeer})
+	case order.ChangePeerV2 != nil:
+		m.changePeers(r, order.ChangePeerV2.Changes)
+	case order.TransferLeader != nil:
+		m.transferLeader(r, order.TransferLeader)
+	case order.Merge != nil:
+		m.merge(r, order.Merge.Target)
+	case order.SplitRegion != nil:
+		m.orderSplit(r, order.SplitRegion)
+	}
 }
 
 // changePeers commits a conf change and starts the snapshots of new peers.
@@ -62,8 +62,8 @@ func (m *sim) changePeers(r *region, changes []*pdpb.ChangePeer) {
 	if r.forced {
 		leader = 0 // may be demoted, and takes its vote back then
 	}
-	next, n, err := changePeers(r.peers, changes, leader)
-	if err != nil {
+	next, n := changePeers(r.peers, changes, leader)
+	if next == nil {
 		m.report(r) // PD's view may be what is wrong
 		return
 	}
@@ -103,7 +103,7 @@ func (m *sim) merge(r *region, want *metapb.Region) {
 	if target == nil || target == r || target.proposing || target.leader == 0 || !m.backed(target, *target.leaderPeer()) {
 		return
 	}
-	if target.version != want.GetRegionEpoch().GetVersion() || target.confVer != want.GetRegionEpoch().GetConfVer() {
+	if !target.hasEpoch(want.GetRegionEpoch()) {
 		return
 	}
 	before := bytes.Equal(r.end, target.start) && len(r.end) > 0

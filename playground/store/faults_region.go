@@ -4,37 +4,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// Loss says which regions lose their majority.
-type Loss struct {
-	Region uint64 // one region, or
-	Store  uint64 // regions with a peer on this store,
-	Count  int    // this many of them
-}
-
-// LoseMajority destroys so many peers of a region that it cannot commit any
+// LoseMajority destroys so many peers of some regions that they cannot commit any
 // more, while all stores run on: a disk, not a machine, was lost. The peer on
-// Loss.Store survives if there is one, so that the region is stuck there. After
+// the store survives, so that the region is stuck there. After
 // the election timeout the region is silent; PD keeps its last view of it. It
 // returns the ids of the regions.
-func (f *Fleet) LoseMajority(l Loss) ([]uint64, error) {
+func (f *Fleet) LoseMajority(store uint64, count int) ([]uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	var ids []uint64
 
 	for _, r := range f.sim.sorted() {
-		meant := r.id == l.Region || len(ids) < l.Count && peerOnStore(r.peers, l.Store) >= 0
-		if !meant || !f.sim.canCommit(r) {
+		if len(ids) >= count || peerOnStore(r.peers, store) < 0 || !f.sim.canCommit(r) {
 			continue
 		}
 
 		for i := range r.peers {
-			if p := &r.peers[i]; f.sim.canCommit(r) && p.store != l.Store && p.role != metapb.PeerRole_Learner {
+			if p := &r.peers[i]; f.sim.canCommit(r) && p.store != store && p.role != metapb.PeerRole_Learner {
 				p.dead, p.silentSince = true, f.sim.now()
 			}
 		}
@@ -127,31 +120,23 @@ func (f *Fleet) JointStuck(ctx context.Context, id uint64) error {
 		return err
 	}
 	return f.onRegion(id, func(m *sim, r *region) error {
-		target := m.freeStore(r)
+		var target *member
+		for _, s := range m.stores {
+			if s.running && s.spec.Engine == TiKV && peerOnStore(r.peers, s.id) < 0 {
+				target = s
+			}
+		}
+
 		if target == nil || !m.canCommit(r) || isJoint(r.peers) {
 			return fmt.Errorf("hold Region %d in a joint state: it needs a majority, and a running TiKV store without a peer of it", id)
 		}
-		next := append([]peer(nil), r.peers...)
-		for i := range next {
-			if next[i].role == metapb.PeerRole_Voter && next[i].id != r.leader {
-				next[i].role = metapb.PeerRole_DemotingVoter
-				break
-			}
+		next := slices.Clone(r.peers)
+		if at := m.replaceable(r, Orphan{}); at >= 0 {
+			next[at].role = metapb.PeerRole_DemotingVoter
 		}
 		m.setPeers(r, append(next, peer{id: peerID, store: target.id, role: metapb.PeerRole_IncomingVoter}))
 		r.confVer += 3 // the learner's addition, and two changes on entering
 		r.jointStuck = true
 		return nil
 	})
-}
-
-// freeStore is a running TiKV store without a peer of r, the emptiest one.
-func (m *sim) freeStore(r *region) *member {
-	var best *member
-	for _, s := range m.stores {
-		if s.running && s.spec.Engine == TiKV && peerOnStore(r.peers, s.id) < 0 && (best == nil || s.peers < best.peers) {
-			best = s
-		}
-	}
-	return best
 }

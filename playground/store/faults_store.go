@@ -98,15 +98,6 @@ func (f *Fleet) awaitStart(s *member, refused int) error {
 	})
 }
 
-// RestartStore stops a store and starts it again.
-func (f *Fleet) RestartStore(id uint64) error {
-	if err := f.StopStore(id); err != nil {
-		return err
-	}
-
-	return f.StartStore(id)
-}
-
 // FailStart ends a store's process, which then ends at every start with a message in its
 // log. With an empty message, the next start succeeds.
 func (f *Fleet) FailStart(id uint64, message string) error {
@@ -202,22 +193,9 @@ func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
 	return s.id, f.pd.putStore(ctx, f.storeMeta(s))
 }
 
-// Slowness is how slow a store is. The zero value is a store that is well.
-type Slowness struct {
-	// Factor, above 1, divides the store's snapshot bandwidth and multiplies its operator delay.
-	Factor float64
-	// Score is the least of TiKV's slow score, 1 (well) to 100; PD evicts leaders at 80.
-	Score uint64
-	// Busy is reported as is_busy: PD sends the store no new peers.
-	Busy bool
-}
-
-// SlowStore makes a store slow, or well again.
-func (f *Fleet) SlowStore(id uint64, how Slowness) error {
-	return f.withStore(id, func(s *member) {
-		s.slowFactor, s.slowScore, s.busy = max(how.Factor, 1), how.Score, how.Busy
-		s.health.disk = 1
-	})
+// BusyStore lets a store report is_busy, so that PD sends it no new peers, or no longer.
+func (f *Fleet) BusyStore(id uint64, busy bool) error {
+	return f.withStore(id, func(s *member) { s.busy = busy })
 }
 
 // FillStore makes a store report that this fraction (0 to 1) of its capacity is
@@ -230,24 +208,14 @@ func (f *Fleet) FillStore(id uint64, fraction float64) error {
 	})
 }
 
-// Obedience says whether stores carry out PD's orders.
-type Obedience struct {
-	Store  uint64 // 0 is all stores
-	Ignore bool
-}
-
-// IgnoreOperators makes the leaders on a store, or on all, deaf to PD's orders until the
+// IgnoreOperators makes the leaders on a store, or with 0 on all, deaf to PD's orders until the
 // store starts anew; operators then run into PD's timeouts.
-func (f *Fleet) IgnoreOperators(o Obedience) error {
-	if o.Store != 0 {
-		return f.withStore(o.Store, func(s *member) { s.ignore = o.Ignore })
-	}
-
+func (f *Fleet) IgnoreOperators(id uint64, ignore bool) {
 	f.withSim(func(m *sim) {
 		for _, s := range m.stores {
-			s.ignore = o.Ignore
+			if id == 0 || id == s.id {
+				s.ignore = ignore
+			}
 		}
 	})
-
-	return nil
 }

@@ -49,7 +49,6 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 
 	f.opened.Store(true)
 	f.wg.Go(f.followTombstones)
-	f.withSim((*sim).ask)
 
 	return f, nil
 }

@@ -74,8 +74,8 @@ type health struct {
 
 // burden is what a store has to cope with besides snapshots.
 type burden struct {
-	queries     float64 // the share of its time that clients take
-	slowFactor  float64 // by which snapshots take longer than on other stores
+	queries float64 // the share of its time that clients take
+
 	diskHangs   bool
 	unreachable []uint64 // store ids
 }
@@ -88,7 +88,7 @@ func (h *health) look(after time.Duration, b burden) {
 	rate := float64(h.moved) / after.Seconds()
 	h.moved = 0
 	h.snapshots += (rate - h.snapshots) * (1 - math.Exp(-after.Seconds()/snapshotWindow.Seconds()))
-	h.latency = writeLatency(b.queries + snapshotShare*min(h.snapshots*b.slowFactor/snapshotRate, 1))
+	h.latency = writeLatency(b.queries + snapshotShare*min(h.snapshots/snapshotRate, 1))
 	var slow time.Duration // for how long writes were
 	switch {
 	case b.diskHangs:

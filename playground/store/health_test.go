@@ -41,7 +41,7 @@ func TestLatencyGrowsWithSnapshots(t *testing.T) {
 		{0, 0.2, 0, time.Millisecond},
 	} {
 		var h health
-		h.seconds(120, burden{queries: row.queries, slowFactor: 1}, perMinute(row.regions))
+		h.seconds(120, burden{queries: row.queries}, perMinute(row.regions))
 
 		if h.latency < row.least || h.latency > row.most {
 			t.Errorf("%d Regions a minute and %g of queries: %v, want %v to %v", row.regions, row.queries, h.latency,
@@ -53,8 +53,8 @@ func TestLatencyGrowsWithSnapshots(t *testing.T) {
 // Clients that wait longer ask less.
 func TestRequestsFallWithLatency(t *testing.T) {
 	var idle, busy health
-	idle.seconds(60, burden{queries: idleClients, slowFactor: 1}, nil)
-	busy.seconds(60, burden{queries: idleClients, slowFactor: 1}, perMinute(1000))
+	idle.seconds(60, burden{queries: idleClients}, nil)
+	busy.seconds(60, burden{queries: idleClients}, perMinute(1000))
 
 	if idle.requests < 250 || idle.requests > 300 || busy.requests > idle.requests/2 {
 		t.Errorf("%.0f requests a second, and %.0f at %v", idle.requests, busy.requests, busy.latency)

@@ -1,8 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"reflect"
 	"slices"
+
+	"github.com/tikv/pd/pkg/codec"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
@@ -30,8 +35,8 @@ const rowsPerRegion = 1_000_000
 // (PD's pkg/keyspace MakeRegionBound). PD splits there a few seconds after the
 // cluster's bootstrap; a cluster that has aged a little has these regions.
 var keyspaceEdges = [][]byte{
-	encodeBytes([]byte{'r', 0, 0, 0}), encodeBytes([]byte{'r', 0, 0, 1}),
-	encodeBytes([]byte{'x', 0, 0, 0}), encodeBytes([]byte{'x', 0, 0, 1}),
+	codec.EncodeBytes([]byte("r\x00\x00\x00")), codec.EncodeBytes([]byte("r\x00\x00\x01")),
+	codec.EncodeBytes([]byte("x\x00\x00\x00")), codec.EncodeBytes([]byte("x\x00\x00\x01")),
 }
 
 // edgedRegions is the region count from which the layout has the keyspace's
@@ -77,7 +82,7 @@ func layoutTables(rest int, flash bool) (spans []span, rules []keyRange) {
 		for i := 1; i < n; i++ {
 			key := recordKey(id)
 			if i > 1 {
-				key = rowKey(id, int64(i-1)*rowsPerRegion)
+				key = codec.EncodeBytes(codec.GenerateRowKey(id, int64(i-1)*rowsPerRegion))
 			}
 			spans = append(spans, span{start: key, flash: replicated})
 		}
@@ -114,10 +119,9 @@ func (f *Fleet) load(ctx context.Context, first *metapb.Region) error {
 	last := map[uint64]*metapb.Region{} // by the store that leads it
 
 	f.withSim(func(m *sim) {
-		place := newPlacer(m)
 
 		for i, sp := range spans {
-			r := f.newRegion(sp, ids[i*each:], place, uint64(len(spans)))
+			r := f.newRegion(sp, ids[i*each:], uint64(len(spans)))
 			m.addRegion(r)
 			last[r.leaderPeer().store] = r.meta()
 		}
@@ -153,20 +157,59 @@ func (f *Fleet) loadIDs(ctx context.Context, first *metapb.Region, n int) ([]uin
 // newRegion fills a span with peers; ids are its own and then its peers'. Its epoch
 // is what a TiKV cluster that split and replicated its way here would have: every
 // split raises the version, every added replica costs an add and a promotion.
-func (f *Fleet) newRegion(sp span, ids []uint64, place *placer, version uint64) *region {
+func (f *Fleet) newRegion(sp span, ids []uint64, version uint64) *region {
 	r := &region{
 		id: ids[0], start: sp.start, end: sp.end, size: f.cfg.RegionSize,
 		version: version, confVer: uint64(1 + 2*(f.cfg.Replicas-1)), term: 6,
 	}
-	for i, s := range place.pick(TiKV, f.cfg.Replicas) {
+	voters := f.sim.place(TiKV, f.cfg.Replicas)
+	for i, s := range voters {
 		r.peers = append(r.peers, peer{id: ids[1+i], store: s.id})
 	}
-	r.leader = place.leader(r)
+	leader := slices.MinFunc(voters, func(a, b *member) int { return len(a.led) - len(b.led) })
+	r.leader = r.peers[peerOnStore(r.peers, leader.id)].id
 
 	if sp.flash {
-		r.peers = append(r.peers, peer{id: ids[1+f.cfg.Replicas], store: place.pick(TiFlash, 1)[0].id, role: metapb.PeerRole_Learner})
+		r.peers = append(r.peers, peer{id: ids[1+f.cfg.Replicas], store: f.sim.place(TiFlash, 1)[0].id, role: metapb.PeerRole_Learner})
 		r.confVer++
 	}
 
 	return r
+}
+
+// place chooses n stores of one engine for a new region as PD would have: as far apart as the
+// labels allow, then evenly. A layout that PD dislikes would set its balancers to work at once.
+func (m *sim) place(engine string, n int) (chosen []*member) {
+	var free []*member
+	for _, id := range slices.Sorted(maps.Keys(m.stores)) { // in order, so that a layout repeats
+		if s := m.stores[id]; s.spec.Engine == engine {
+			free = append(free, s)
+		}
+	}
+
+	m.rng.Shuffle(len(free), reflect.Swapper(free))
+
+	for range n {
+		best := slices.MinFunc(free, func(a, b *member) int {
+			return cmp.Or(distance(b, chosen)-distance(a, chosen), a.peers-b.peers)
+		})
+
+		chosen = append(chosen, best)
+		free = slices.DeleteFunc(free, func(s *member) bool { return s == best })
+	}
+
+	return chosen
+}
+
+// distance counts the labels in which a store differs from those chosen before.
+func distance(s *member, chosen []*member) (n int) {
+	for _, other := range chosen {
+		for key, value := range s.spec.Labels {
+			if other.spec.Labels[key] != value {
+				n++
+			}
+		}
+	}
+
+	return n
 }

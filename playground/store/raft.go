@@ -1,8 +1,6 @@
 package store
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/pingcap/kvproto/pkg/eraftpb"
@@ -50,131 +48,99 @@ func hasMajority(peers []peer, votes func(peer) bool) bool {
 	return carries(inOldHalf) && carries(inNewHalf)
 }
 
-var (
-	errLeaderChange = errors.New("reject conf change: it removes or demotes the leader")
-	errJoint        = errors.New("reject conf change: Region is in a joint state")
-	errUnsafe       = errors.New("reject conf change: too few voters of the new configuration have caught up")
-)
-
-// changePeers applies PD's changes to a configuration and returns the new one
-// and by how much conf_ver grows. One change is a simple change; several enter
+// changePeers applies PD's changes to a configuration. It returns the new one, nil if TiKV
+// refuses, and by how much conf_ver grows. One change is a simple change; several enter
 // a joint state; none leaves it. leader is the id of the leader's peer, or 0 for
 // one that an unsafe recovery forced: nothing is unsafe then. The rules and refusals
 // are those of TiKV's check_conf_change and exec_change_peer_v2
 // (components/raftstore/src/store/fsm/apply.rs).
-func changePeers(peers []peer, changes []*pdpb.ChangePeer, leader uint64) ([]peer, uint64, error) {
-	next := append([]peer(nil), peers...)
-	if len(changes) == 0 {
-		return leaveJoint(next, leader)
+func changePeers(peers []peer, changes []*pdpb.ChangePeer, leader uint64) ([]peer, uint64) {
+	if isJoint(peers) != (len(changes) == 0) {
+		return nil, 0
 	}
-	if isJoint(peers) {
-		return nil, 0, errJoint
+
+	next, n := slices.Clone(peers), uint64(len(changes))
+	if n == 0 {
+		n = leaveJoint(next)
 	}
-	joint := len(changes) > 1
+
 	for _, c := range changes {
-		var err error
-		if next, err = changeOne(next, c, leader, joint); err != nil {
-			return nil, 0, err
+		if next = changeOne(next, c, len(changes) > 1); next == nil {
+			return nil, 0
 		}
 	}
-	if leader != 0 && !safeAfter(peers, next) {
-		return nil, 0, errUnsafe
+
+	if leader != 0 && !safeAfter(peers, next, leader) {
+		return nil, 0
 	}
-	return next, uint64(len(changes)), nil
+
+	return next, n
 }
 
-// safeAfter is TiKV's guard against conf changes that would stall the region: a
-// majority of the new configuration must have the log. It is about log
-// progress, not liveness, so a peer that died is still counted as caught up.
-// A region of one voter may always change, or it could never grow.
-func safeAfter(before, after []peer) bool {
-	voters := 0
-	for _, p := range before {
-		if p.role != metapb.PeerRole_Learner {
-			voters++
+// safeAfter is TiKV's guard against conf changes that would stall the region. The leader must
+// keep its vote: PD has to move the leadership first. And a majority of the new configuration
+// must have the log. That is about log progress, not liveness, so a peer that died still counts.
+// A region of one peer may always change, or it could never grow.
+func safeAfter(before, after []peer, leader uint64) bool {
+	at := peerByID(after, leader)
+	if at < 0 || after[at].role == metapb.PeerRole_Learner {
+		return false
+	}
+
+	return len(before) == 1 || hasMajority(after, func(p peer) bool { return !p.pending })
+}
+
+// changeOne returns the peers after one change, nil if it is refused.
+func changeOne(peers []peer, c *pdpb.ChangePeer, joint bool) []peer {
+	at := peerOnStore(peers, c.Peer.StoreId)
+	wasLearner := at >= 0 && peers[at].role == metapb.PeerRole_Learner
+
+	if c.ChangeType == eraftpb.ConfChangeType_RemoveNode {
+		if at < 0 || joint && !wasLearner { // a joint change demotes a voter first
+			return nil
 		}
-	}
-	return voters == 1 || hasMajority(after, func(p peer) bool { return !p.pending })
-}
 
-func changeOne(peers []peer, c *pdpb.ChangePeer, leader uint64, joint bool) ([]peer, error) {
-	at := peerOnStore(peers, c.GetPeer().GetStoreId())
-	switch c.GetChangeType() {
-	case eraftpb.ConfChangeType_RemoveNode:
-		switch {
-		case at < 0:
-			return nil, fmt.Errorf("reject conf change: no peer on store %d", c.GetPeer().GetStoreId())
-		case peers[at].id == leader:
-			return nil, errLeaderChange
-		case joint && peers[at].role != metapb.PeerRole_Learner:
-			return nil, errors.New("reject conf change: a voter must be demoted before a joint change removes it")
-		}
-		return append(peers[:at], peers[at+1:]...), nil
-	case eraftpb.ConfChangeType_AddNode:
-		return addVoter(peers, at, c.GetPeer(), joint)
-	default:
-		return addLearner(peers, at, c.GetPeer(), leader, joint)
+		return slices.Delete(peers, at, at+1)
 	}
-}
 
-func addVoter(peers []peer, at int, p *metapb.Peer, joint bool) ([]peer, error) {
-	role := metapb.PeerRole_Voter
-	if joint {
+	votes := c.ChangeType == eraftpb.ConfChangeType_AddNode
+
+	role := metapb.PeerRole_Learner
+	switch {
+	case votes && joint:
 		role = metapb.PeerRole_IncomingVoter
+	case votes:
+		role = metapb.PeerRole_Voter
+	case joint && at >= 0:
+		role = metapb.PeerRole_DemotingVoter
 	}
+
 	if at < 0 {
-		return append(peers, peer{id: p.GetId(), store: p.GetStoreId(), role: role, pending: true}), nil
+		return append(peers, peer{id: c.Peer.Id, store: c.Peer.StoreId, role: role, pending: true})
 	}
-	if peers[at].id != p.GetId() || peers[at].role != metapb.PeerRole_Learner {
-		return nil, fmt.Errorf("reject conf change: store %d has peer %d already", p.GetStoreId(), peers[at].id)
+
+	if peers[at].id != c.Peer.Id || votes != wasLearner { // the store has such a peer already
+		return nil
 	}
+
 	peers[at].role = role
-	return peers, nil
+	return peers
 }
 
-func addLearner(peers []peer, at int, p *metapb.Peer, leader uint64, joint bool) ([]peer, error) {
-	if at < 0 {
-		return append(peers, peer{id: p.GetId(), store: p.GetStoreId(), role: metapb.PeerRole_Learner, pending: true}), nil
-	}
-	if peers[at].id != p.GetId() || peers[at].role == metapb.PeerRole_Learner {
-		return nil, fmt.Errorf("reject conf change: store %d has peer %d already", p.GetStoreId(), peers[at].id)
-	}
-	if joint {
-		peers[at].role = metapb.PeerRole_DemotingVoter
-		return peers, nil
-	}
-	if peers[at].id == leader {
-		return nil, errLeaderChange
-	}
-	peers[at].role = metapb.PeerRole_Learner
-	return peers, nil
-}
-
-// leaveJoint settles a joint state. A leader that is being demoted must be
-// replaced first: TiKV ignores the order until PD has moved the leadership.
-func leaveJoint(peers []peer, leader uint64) ([]peer, uint64, error) {
-	var n uint64
-	for i := range peers {
-		switch peers[i].role {
+// leaveJoint settles a joint state, and returns how many peers have changed.
+func leaveJoint(peers []peer) (n uint64) {
+	for i, p := range peers {
+		switch p.role {
 		case metapb.PeerRole_IncomingVoter:
 			peers[i].role = metapb.PeerRole_Voter
+			n++
 		case metapb.PeerRole_DemotingVoter:
-			if peers[i].id == leader {
-				return nil, 0, errLeaderChange
-			}
 			peers[i].role = metapb.PeerRole_Learner
-		default:
-			continue
+			n++
 		}
-		n++
 	}
-	if n == 0 {
-		return nil, 0, errors.New("reject conf change: Region is not in a joint state")
-	}
-	if leader != 0 && !hasMajority(peers, func(p peer) bool { return !p.pending }) {
-		return nil, 0, errUnsafe
-	}
-	return peers, n, nil
+
+	return n
 }
 
 // peerOnStore and peerByID return the index of a peer, -1 for none.

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/pingcap/kvproto/pkg/metapb"
@@ -145,41 +144,27 @@ func TestConfChangeNeedsMajority(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	w := newWorld(t, 5)
-	r := w.region(1, 1, 2, 3)
+	r, lagging, single := w.region(1, 1, 2, 3), w.region(2, 1, 2, 3), w.region(3, 1)
+	lagging.peers[1].pending, lagging.peers[2].pending = true, true
 
-	cases := []struct {
-		name string
-		run  func() error
-		want error
-	}{
-		{"remove the leader", func() error { return refused(r, remove(r, 1)) }, errLeaderChange},
-		{"demote the leader", func() error { return refused(r, learn(r, 1)) }, errLeaderChange},
-		{"leave without joint", func() error { return refused(r) }, nil},
-		{"voter twice", func() error { return refused(r, add(r, 2)) }, nil},
-		{"remove a voter jointly", func() error { return refused(r, remove(r, 2), learn(r, 4)) }, nil},
-		{"majority without the log", func() error {
-			r.peers[1].pending, r.peers[2].pending = true, true
-			defer func() { r.peers[1].pending, r.peers[2].pending = false, false }()
-			return refused(r, learn(r, 4))
-		}, errUnsafe},
+	refused := func(r *region, changes ...*pdpb.ChangePeer) bool {
+		next, _ := changePeers(r.peers, changes, r.leader)
+		return next == nil
 	}
 
-	for _, c := range cases {
-		if err := c.run(); err == nil || c.want != nil && !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+	for name, right := range map[string]bool{
+		"remove the leader":        refused(r, remove(r, 1)),
+		"demote the leader":        refused(r, learn(r, 1)),
+		"leave without joint":      refused(r),
+		"voter twice":              refused(r, add(r, 2)),
+		"remove a voter jointly":   refused(r, remove(r, 2), learn(r, 4)),
+		"majority without the log": refused(lagging, learn(lagging, 4)),
+		"a single voter may grow":  !refused(single, add(single, 2)),
+	} {
+		if !right {
+			t.Error(name)
 		}
 	}
-
-	// A single voter may always grow, or no cluster could.
-	one := w.region(2, 1)
-	if err := refused(one, add(one, 2)); err != nil {
-		t.Error(err)
-	}
-}
-
-func refused(r *region, changes ...*pdpb.ChangePeer) error {
-	_, _, err := changePeers(r.peers, changes, r.leader)
-	return err
 }
 
 func transferTo(r *region, store uint64) *pdpb.RegionHeartbeatResponse {

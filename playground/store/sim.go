@@ -27,7 +27,6 @@ type sim struct {
 	tombstones map[uint64]time.Time
 	snapshots  []*snapshot // waiting for a free slot at both ends, in order
 	clients    float64     // the share of the time of all stores that clients take
-	askers     [clientCount]client
 
 	// fail ends the process of a store that cannot go on, for a reason that TiKV would
 	// log. Nil leaves it running.
@@ -67,17 +66,15 @@ type member struct {
 	diskHangs  bool
 	gaveUp     bool // its process has ended because of its disk
 
-	slowFactor float64 // 1 is normal speed
-	slowScore  uint64  // at least
-	busy       bool
-	ignore     bool   // operators are not obeyed
-	cutOff     bool   // reaches PD, but no other store
-	ledBefore  int    // Regions that it led when it was cut off
-	failure    string // with which its process ends at every start; see FailStart
-	lastError  string
-	refused    int   // starts that failed since the last one that did not
-	received   int64 // Raft messages; see metrics
-	written    int64 // to its Raft log; see metrics
+	busy      bool
+	ignore    bool   // operators are not obeyed
+	cutOff    bool   // reaches PD, but no other store
+	ledBefore int    // Regions that it led when it was cut off
+	failure   string // with which its process ends at every start; see FailStart
+	lastError string
+	refused   int   // starts that failed since the last one that did not
+	received  int64 // Raft messages; see metrics
+	written   int64 // to its Raft log; see metrics
 }
 
 func newSim(t Timing, now func() time.Time) *sim {
@@ -90,7 +87,7 @@ func newSim(t Timing, now func() time.Time) *sim {
 }
 
 func (m *sim) addStore(id uint64, spec Spec) *member {
-	s := &member{id: id, spec: spec, notify: make(chan struct{}, 1), slowFactor: 1, slowScore: 1, outdated: map[uint64]*region{}}
+	s := &member{id: id, spec: spec, notify: make(chan struct{}, 1), outdated: map[uint64]*region{}}
 	m.stores[id] = s
 	return s
 }

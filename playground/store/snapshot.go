@@ -47,7 +47,7 @@ func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
 	}
 	from.sending++
 	to.receiving++
-	rate := min(m.share(from, from.sending), m.share(to, to.receiving))
+	rate := m.timing.SnapshotBandwidth / float64(max(from.sending, to.receiving))
 	took := time.Duration(float64(r.size) / rate * float64(time.Second))
 	fromTerm, toTerm := from.term, to.term
 	m.after(took, func() {
@@ -70,17 +70,12 @@ func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
 	return true
 }
 
-// share is the MiB/s one of n transfers gets at a store.
-func (m *sim) share(s *member, n int) float64 {
-	return m.timing.SnapshotBandwidth / s.slowFactor / float64(n)
-}
-
 // apply ingests an arrived snapshot; then the peer is a full replica, and the
 // leader tells PD that it is no longer pending.
 func (m *sim) apply(s *snapshot, to *member) {
 	to.applying++
 	term := to.term
-	m.after(m.delay(to), func() {
+	m.after(m.timing.OperatorDelay, func() {
 		if to.running && to.term == term {
 			to.applying--
 		}
@@ -99,9 +94,4 @@ func (m *sim) apply(s *snapshot, to *member) {
 			m.report(r)
 		}
 	})
-}
-
-// delay is the operator delay on a store, longer on a slow one.
-func (m *sim) delay(s *member) time.Duration {
-	return time.Duration(float64(m.timing.OperatorDelay) * s.slowFactor)
 }

@@ -53,8 +53,7 @@ func (m *sim) finishSplit(order splitOrder, ids []*pdpb.SplitID) {
 		return
 	}
 	r.proposing = false
-	if len(ids) != len(order.keys) || r.version != order.region.GetRegionEpoch().GetVersion() ||
-		r.confVer != order.region.GetRegionEpoch().GetConfVer() || r.leader != order.leader.GetId() || !m.backed(r, *r.leaderPeer()) {
+	if len(ids) != len(order.keys) || !r.hasEpoch(order.region.GetRegionEpoch()) || r.leader != order.leader.GetId() || !m.backed(r, *r.leaderPeer()) {
 		return
 	}
 	m.leaveBehind(r)

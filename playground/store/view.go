@@ -35,15 +35,17 @@ type StoreState struct {
 type RegionState struct {
 	ID       uint64
 	StartKey string // upper-case hex, as PD prints it
-	EndKey   string
-	ConfVer  uint64
-	Version  uint64
-	SizeMiB  int64
+
+	ConfVer uint64
+
 	// LeaderStore is 0 when the region has no leader.
 	LeaderStore uint64
-	// SecondLeaders are stores that lead old replicas of the region, beside LeaderStore:
+	// TwoLeaders says that old replicas of the region have a leader too, beside LeaderStore:
 	// each of these groups takes writes that the others never see.
-	SecondLeaders []uint64
+	TwoLeaders bool
+
+	// Answers says whether clients can read and write.
+	Answers bool
 	// Majority says whether the group can commit: a majority of voters, in both
 	// halves of a joint configuration, run and hold the log.
 	Majority bool
@@ -56,16 +58,6 @@ type PeerState struct {
 	Role  string // PD's role_name: Voter, Learner, IncomingVoter, DemotingVoter
 	// Votes: it answers its leader, has the log, and is no learner.
 	Votes bool
-	// Orphan: on a store id that PD had no record of when the peer was made.
-	Orphan bool
-}
-
-// RegionFilter selects regions; zero fields select all.
-type RegionFilter struct {
-	Store      uint64 // with a peer on this store
-	ID         uint64
-	NoMajority bool // only regions that cannot commit
-	TwoLeaders bool // only regions with second leaders
 }
 
 // Stores returns all stores by id, those that are stopped or were replaced included.
@@ -92,27 +84,13 @@ func (f *Fleet) state(s *member) (state StoreState) {
 	return state
 }
 
-// Regions returns the regions that pass the filter, in key order.
-func (f *Fleet) Regions(filter RegionFilter) (list []RegionState) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	second := f.sim.secondLeaders()
-
-	if r := f.sim.regions[filter.ID]; r != nil {
-		return []RegionState{f.sim.regionState(r, second)}
-	}
-
-	for _, r := range f.sim.sorted() {
-		switch {
-		case filter.ID != 0:
-		case filter.Store != 0 && peerOnStore(r.peers, filter.Store) < 0:
-		case filter.NoMajority && f.sim.canCommit(r):
-		case filter.TwoLeaders && second[r.id] == nil:
-		default:
-			list = append(list, f.sim.regionState(r, second))
+// Regions returns all regions, in key order.
+func (f *Fleet) Regions() (list []RegionState) {
+	f.withSim(func(m *sim) {
+		for _, r := range m.sorted() {
+			list = append(list, m.regionState(r))
 		}
-	}
+	})
 
 	return list
 }
@@ -132,7 +110,7 @@ func (m *sim) storeState(s *member) StoreState {
 
 	note(s.replaced, "replaced by a store with an empty disk")
 	note(s.diskHangs, "disk hangs")
-	note(s.slowFactor > 1 || state.SlowScore > 1, "slow")
+	note(state.SlowScore > 1, "slow")
 	note(s.busy, "busy")
 	note(s.ignore, "ignores operators")
 	note(s.cutOff, "cut off from the other stores")
@@ -141,41 +119,38 @@ func (m *sim) storeState(s *member) StoreState {
 	return state
 }
 
-// secondLeaders has the stores that lead old replicas, by region.
-func (m *sim) secondLeaders() map[uint64][]uint64 {
-	second := map[uint64][]uint64{}
+func (m *sim) regionState(r *region) RegionState {
+	state := RegionState{
+		ID:       r.id,
+		StartKey: fmt.Sprintf("%X", r.start),
+		ConfVer:  r.confVer,
+		Majority: m.canCommit(r),
+	}
+
+	if s := m.leaderStore(r); s != nil {
+		state.LeaderStore = s.id
+		state.Answers = s.works() && m.backed(r, *r.leaderPeer())
+	}
+
 	for _, s := range m.stores {
-		for id, old := range s.outdated {
-			if old != nil && m.leaderStore(old) == s {
-				second[id] = append(second[id], s.id)
-			}
+		if old := s.outdated[r.id]; old != nil && old.leader != 0 {
+			state.TwoLeaders = true
 		}
 	}
-	return second
-}
 
-func (m *sim) regionState(r *region, second map[uint64][]uint64) RegionState {
-	st := RegionState{
-		ID: r.id, StartKey: fmt.Sprintf("%X", r.start), EndKey: fmt.Sprintf("%X", r.end),
-		ConfVer: r.confVer, Version: r.version, SizeMiB: r.size,
-		SecondLeaders: second[r.id], Majority: m.canCommit(r),
-	}
-	if lead := r.leaderPeer(); lead != nil {
-		st.LeaderStore = lead.store
-	}
 	for _, p := range r.peers {
-		_, ghost := m.ghosts[p.store]
-		st.Peers = append(st.Peers, PeerState{
-			Store: p.store, Role: p.role.String(),
-			Votes: m.responds(r, p) && m.votes(p) && p.role != metapb.PeerRole_Learner, Orphan: ghost,
+		state.Peers = append(state.Peers, PeerState{
+			Store: p.store,
+			Role:  p.role.String(),
+			Votes: m.responds(r, p) && m.votes(p) && p.role != metapb.PeerRole_Learner,
 		})
 	}
-	return st
+
+	return state
 }
 
-// score is the slow score that a store reports: what it measured, or a fault if that is
-// worse.
-func (s *member) score() uint64 { return max(s.slowScore, uint64(s.health.disk), 1) }
+// score is the slow score that a store reports.
+func (s *member) score() uint64 { return max(uint64(s.health.disk), 1) }
 
 // works reports whether the process of a store runs and can write.
 func (s *member) works() bool { return s.running && !s.diskHangs }

@@ -1,0 +1,215 @@
+// Package fault lists the ways to break a playground, for its command line and for the
+// end-to-end tests alike.
+package fault
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"ebb/playground/hosts"
+	"ebb/playground/layout"
+	"ebb/playground/local"
+	"ebb/playground/store"
+)
+
+const faultLong = `Break something in a running playground, or mend it.
+
+STORE is a store id, or an address as PD or tiup show it. REGION is a Region id.
+MEMBER is the name of a PD member, such as pd-1. HOST is an address, such as
+127.41.1.11, or a name, such as tikv-1.`
+
+const faultExample = `  # a TiKV dies; twenty seconds later PD calls the store Disconnected
+  ebb-playground fault stop 4
+
+  # PD takes this store for well, but the other stores do not reach it
+  ebb-playground fault cut-off 127.41.1.11:20160
+  ebb-playground fault cut-off 127.41.1.11:20160 --undo
+
+  # ten Regions get a peer on a store that PD has no record of
+  ebb-playground fault orphan --count 10 --replace
+
+  # the power of a host fails, with its SSH server and all that runs there
+  ebb-playground fault host-down tikv-1`
+
+// Order is the command line of a fault, which the process of the playground carries out.
+type Order struct {
+	Fault int // index in faults
+	Args  []string
+
+	Undo   bool
+	Count  int
+	Orphan store.Orphan
+	Takes  time.Duration
+}
+
+// flags returns the flags of all faults. Each fault names those that it takes.
+func (o *Order) flags() *pflag.FlagSet {
+	flags := new(pflag.FlagSet)
+	flags.BoolVar(&o.Undo, "undo", false, "mend it")
+	flags.IntVar(&o.Count, "count", 1, "`number` of Regions")
+	flags.DurationVar(&o.Takes, "takes", 12*time.Second, "`duration` of each sudo; 0s for none")
+
+	flags.Uint64Var(&o.Orphan.Store, "store", 99, "the `id` that PD does not know, or that of a stopped store")
+	flags.Uint64Var(&o.Orphan.Region, "region", 0, "this `Region` instead of the first that qualify")
+	flags.BoolVar(&o.Orphan.Replace, "replace", false, "in the place of a peer, not beside the others")
+	flags.BoolVar(&o.Orphan.Learner, "learner", false, "as a learner, not a voter")
+	flags.BoolVar(&o.Orphan.Alive, "alive", false, "the process behind the id still runs and votes")
+
+	return flags
+}
+
+// NewCommand returns the command "fault", which hands each order to send.
+func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "fault",
+		Short:   "Break something in a running playground, or mend it",
+		Long:    faultLong,
+		Example: faultExample,
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+
+	var order Order
+	flags := order.flags()
+
+	for i, f := range faults {
+		kinds := len(f.kinds())
+		sub := &cobra.Command{
+			Use:   f.use,
+			Short: f.short,
+			Args:  cobra.RangeArgs(kinds-strings.Count(f.use, "["), kinds),
+			RunE: func(sub *cobra.Command, args []string) error {
+				order.Fault, order.Args = i, args
+				return send(sub, order)
+			},
+		}
+		if strings.HasSuffix(f.use, "...") {
+			sub.Args = cobra.MinimumNArgs(1)
+		}
+
+		for name := range strings.FieldsSeq(f.flags) {
+			sub.Flags().AddFlag(flags.Lookup(name))
+		}
+
+		cmd.AddCommand(sub)
+	}
+
+	return cmd
+}
+
+// fault is one way to break a playground.
+type fault struct {
+	// use is its name and the kinds of its arguments. One in brackets may be left out, and one
+	// with dots may be repeated.
+	use   string
+	flags string // names, see Order.flags
+	short string
+	do    func(t *target) error
+}
+
+// kinds returns what the arguments are, such as STORE.
+func (f fault) kinds() []string { return strings.Fields(f.use)[1:] }
+
+// target is an Order with its arguments looked up, and the playground that it is for.
+type target struct {
+	Order
+	*local.Playground
+	ctx context.Context //nolint:containedctx // of the one call of Do
+
+	store    uint64 // 0 for none
+	region   uint64
+	host     *hosts.Host
+	fraction float64
+	size     int64  // bytes
+	text     string // an argument of any other kind
+
+	note string // what the user cannot know of the outcome
+}
+
+// Do carries the order out, and returns what there is to say about it.
+func (o Order) Do(ctx context.Context, p *local.Playground) (note string, err error) {
+	f := faults[o.Fault]
+	kinds := f.kinds()
+	t := &target{Order: o, Playground: p, ctx: ctx}
+
+	for rest := o.Args; ; rest = rest[1:] { // once for each of several stores
+		for i := range min(len(kinds), len(rest)) {
+			if err := t.take(strings.Trim(kinds[i], "[]."), rest[i]); err != nil {
+				return "", fmt.Errorf("read %q: %w", rest[i], err)
+			}
+		}
+
+		if err := f.do(t); err != nil || len(rest) <= len(kinds) {
+			return cmp.Or(t.note, "done\n"), err
+		}
+	}
+}
+
+// take looks up one argument.
+func (t *target) take(kind, arg string) (err error) {
+	switch kind {
+	case "STORE":
+		t.store, err = t.findStore(arg)
+	case "REGION":
+		t.region, err = strconv.ParseUint(arg, 10, 64)
+	case "HOST":
+		t.host, err = t.Hosts.Find(arg)
+	case "SIZE":
+		t.size, err = units.RAMInBytes(arg)
+	case "FRACTION":
+		t.fraction, err = strconv.ParseFloat(arg, 64)
+		if err != nil || !(t.fraction >= 0 && t.fraction <= 1) {
+			err = errors.New("want a number from 0 to 1")
+		}
+	default:
+		t.text = arg
+	}
+
+	return err
+}
+
+// findStore returns the id of a store that is named by id or address.
+func (t *target) findStore(text string) (uint64, error) {
+	for _, s := range slices.Backward(t.Fleet.Stores()) { // of two at one address the newer one is there
+		inTiup := s.Engine == store.TiFlash && text == fmt.Sprint(s.Host, ":", layout.TiFlashTCPPort)
+		if text == s.Address || text == fmt.Sprint(s.ID) || inTiup {
+			return s.ID, nil
+		}
+	}
+
+	return 0, errors.New("no such store\nhint: ebb playground status")
+}
+
+// noteStore tells which store came of a fault, and why it does not start.
+func (t *target) noteStore(id uint64, err error) error {
+	if err != nil {
+		return err
+	}
+
+	s, err := t.Fleet.Store(id)
+
+	outcome := "is registered with PD"
+	if s.Refused > 0 {
+		reason, _, _ := strings.Cut(s.LastError, ": id:") // PD describes both stores behind that
+		outcome = "ends at every start: " + reason
+	}
+
+	t.note += fmt.Sprintf("store %d (%s) %s\n", id, s.Address, outcome)
+	return err
+}
+
+// noteRegions tells which Regions a fault has chosen.
+func (t *target) noteRegions(ids []uint64, err error) error {
+	t.note = fmt.Sprintln("Regions", ids)
+	return err
+}
