@@ -6,15 +6,12 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"ebb/internal/cluster"
-	"ebb/internal/ui"
 	"ebb/topology"
 	"ebb/topology/file"
 )
@@ -27,263 +24,83 @@ func completeTree(env *Env, c *cobra.Command) {
 		completeTree(env, sub)
 	}
 
-	if c.DisableFlagParsing || c.HasSubCommands() && !strings.Contains(c.Use, "[CLUSTER]") {
-		return
+	if strings.Contains(c.Use, "[CLUSTER]") {
+		c.ValidArgsFunction = completeClusters
 	}
 
-	if c.Runnable() && c.ValidArgsFunction == nil {
-		c.ValidArgsFunction = completeArgs(env)
-	}
-
-	byFlag := map[string]cobra.CompletionFunc{
-		"node":  completeNodes(env, eligibleFor(c.Name())),
-		"store": completeStores(env),
-		"zone":  completeZones(env),
-	}
+	// A command that lacks one of these flags is no mistake.
+	_ = c.RegisterFlagCompletionFunc("node", env.completeNodes(false))
+	_ = c.RegisterFlagCompletionFunc("store", env.completeNodes(true))
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if _, has := c.GetFlagCompletionFunc(f.Name); has {
-			return
-		}
-
-		complete := byFlag[f.Name]
-		if placeholder, _ := pflag.UnquoteUsage(f); complete == nil && placeholder != "FILE" &&
-			placeholder != "PROGRAM" {
-			complete = cobra.NoFileCompletions // a shell would offer files
-		}
-
-		if complete != nil {
-			_ = c.RegisterFlagCompletionFunc(f.Name, complete) // the flag exists
+		if takesFile(f) {
+			_ = c.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault))
 		}
 	})
-
-	if c.Flags().Lookup("topology") != nil {
-		_ = c.MarkFlagFilename("topology", "yaml", "yml") // the flag exists
-	}
 }
 
-// eligibleFor tells which stores a verb may be meant for; nil: every one.
-func eligibleFor(verb string) func(*cluster.Store, time.Time) bool {
-	switch verb {
-	case "scale-in":
-		return chooseLeaving.eligible
-	case "cancel-offline":
-		return chooseReturning.eligible
-	case "fence":
-		return chooseFenced.eligible
-	case "force-remove":
-		return chooseDead.eligible
-	case "prune":
-		return func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone }
-	case "watch":
-		return func(s *cluster.Store, _ time.Time) bool { return s.Leaving() }
-	}
-
-	return nil
+// completeValues completes a flag from a fixed list.
+func completeValues(c *cobra.Command, flag string, values ...string) {
+	_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, noFiles)) // the flag exists
 }
 
-// completeArgs completes the name of a cluster, and ids of stores where they are
-// arguments.
-func completeArgs(env *Env) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		clusterAt := slices.Index(strings.Fields(c.Use)[1:], "[CLUSTER]")
-		idAt := 1
-		if env.cluster.named() || c.Flags().Changed("topology") || c.Flags().Changed("pd") {
-			clusterAt, idAt = -1, 0
+const noFiles = cobra.ShellCompDirectiveNoFileComp
+
+// notPlain matches what an offer may not have. The scripts of the shells hand offers on to be
+// expanded, and names come from a cluster.
+var notPlain = regexp.MustCompile(`^[^\t]* |[^-\w.,:\[\]\t ]`)
+
+func completeClusters(_ *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	if len(args) == 0 {
+		names, _ = file.ClusterNames()
+	}
+
+	return slices.DeleteFunc(names, notPlain.MatchString), noFiles
+}
+
+// completionPatience bounds what completion asks PD. At a prompt a late answer is as bad as none.
+const completionPatience = 900 * time.Millisecond
+
+// completeNodes completes the last of several nodes with commas between them, by name or by
+// store id. If PD does not answer, it offers the names in the topology.
+func (e *Env) completeNodes(byID bool) cobra.CompletionFunc {
+	return func(c *cobra.Command, args []string, typed string) (offers []string, _ cobra.ShellCompDirective) {
+		where, f := clusterChoice{pdTimeout: completionPatience}, c.Flags()
+
+		where.topologyPath, _ = f.GetString("topology")
+		where.pd, _ = f.GetStringSlice("pd")
+		where.tls.CACert, _ = f.GetString("cacert")
+		where.tls.Cert, _ = f.GetString("cert")
+		where.tls.Key, _ = f.GetString("key")
+
+		t, err := where.open(e, args)
+		if err != nil {
+			return nil, noFiles
 		}
 
-		var offers []cobra.Completion
-		switch {
-		case len(args) == clusterAt:
-			offers = completeClusters(typed)
-		case len(args) == idAt && c.Name() == "store":
-			offers = readForCompletion(env, c, args).storeIDs(listWord{last: typed})
-		}
+		t.quiet = true
+		defer t.pd.Close()
 
-		return offers, cobra.ShellCompDirectiveNoFileComp
-	}
-}
+		ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
+		defer cancel()
 
-func completeClusters(toComplete string) []cobra.Completion {
-	names, err := file.ClusterNames()
-	if err != nil {
-		return nil
-	}
+		stores, _, _ := t.pd.Stores(ctx)
+		match := topology.MatchStores(t.topology, stores)
+		before := typed[:strings.LastIndex(typed, ",")+1]
 
-	var offers []cobra.Completion
-	for _, name := range names {
-		offers = offer(offers, "", name, toComplete, "tiup cluster")
-	}
-
-	return offers
-}
-
-// completeNodes completes the last of the nodes with commas between.
-func completeNodes(env *Env, eligible func(*cluster.Store, time.Time) bool) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		word := splitListWord(c, "node", typed)
-		source := readForCompletion(env, c, args)
-		source.eligible = eligible
-
-		offers := source.nodeNames(word)
-		if word.last != "" {
-			offers = append(offers, source.storeIDs(word)...)
-		}
-
-		return offers, cobra.ShellCompDirectiveNoFileComp
-	}
-}
-
-// listWord is the value of a flag that takes a list, while it is typed.
-type listWord struct {
-	// given are the elements so far, also those of earlier uses of the flag.
-	given []string
-	// last is the element to complete, and before what stands in front of it.
-	before, last string
-}
-
-func splitListWord(c *cobra.Command, flag, typed string) listWord {
-	at := strings.LastIndexByte(typed, ',') + 1
-	earlier, _ := c.Flags().GetStringSlice(flag) // nil where it is no such list
-
-	return listWord{
-		given:  slices.Concat(earlier, strings.Split(typed[:at], ",")),
-		before: typed[:at],
-		last:   typed[at:],
-	}
-}
-
-// completeStores completes ids of stores, one or several with commas between.
-func completeStores(env *Env) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		word := splitListWord(c, "store", typed)
-		return readForCompletion(env, c, args).storeIDs(word), cobra.ShellCompDirectiveNoFileComp
-	}
-}
-
-// completeZones completes labels that stores have.
-func completeZones(env *Env) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, toComplete string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		stores := make(map[string]int)
-		source := readForCompletion(env, c, args)
-		for i := range source.stores {
-			for _, l := range source.stores[i].Labels {
-				stores[l.Key+"="+l.Value]++
+		for _, n := range match.All() {
+			switch s := n.Store; {
+			case s != nil && byID:
+				offers = append(offers, fmt.Sprintf("%s%d\t%s, %s", before, s.ID, n.Name(), s.StateName))
+			case s != nil:
+				offers = append(offers, fmt.Sprintf("%s%s\tstore %d, %s", before, n.Name(), s.ID, s.StateName))
+			case !byID:
+				offers = append(offers, before+n.Name())
 			}
 		}
 
-		var offers []cobra.Completion
-		for label, n := range stores {
-			offers = offer(offers, "", label, toComplete, strconv.Itoa(n)+" stores")
-		}
-
-		slices.Sort(offers)
-
-		return offers, cobra.ShellCompDirectiveNoFileComp
+		return slices.DeleteFunc(offers, notPlain.MatchString), noFiles
 	}
-}
-
-// completionPatience bounds what completion asks PD. At a prompt a late answer is as
-// bad as none.
-const completionPatience = 900 * time.Millisecond
-
-// completionSource is what nodes and stores are offered from. stores is nil where
-// PD did not answer in time; now is PD's clock.
-type completionSource struct {
-	match  topology.Match
-	stores []cluster.Store
-	now    time.Time
-	// eligible tells which stores to offer; nil: all.
-	eligible func(*cluster.Store, time.Time) bool
-}
-
-// readForCompletion reads the cluster that the words so far name.
-func readForCompletion(env *Env, c *cobra.Command, args []string) *completionSource {
-	var where clusterChoice
-	f := c.Flags()
-	// Flags that a command lacks, or that were not given, stay empty.
-	where.topologyPath, _ = f.GetString("topology")
-	where.pd, _ = f.GetStringSlice("pd")
-	where.tls.CACert, _ = f.GetString("cacert")
-	where.tls.Cert, _ = f.GetString("cert")
-	where.tls.Key, _ = f.GetString("key")
-	where.useProxy, _ = f.GetBool("pd-proxy")
-	where.pdTimeout = completionPatience
-	args = slices.DeleteFunc(slices.Clone(args), isNumber)
-	t, err := where.open(env, args[:min(len(args), 1)])
-	if err != nil {
-		return new(completionSource)
-	}
-
-	t.quiet = true
-	defer t.pd.Close()
-
-	ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
-	defer cancel()
-
-	stores, now, err := t.pd.Stores(ctx)
-	if err != nil {
-		stores = nil
-	}
-
-	return &completionSource{match: topology.MatchStores(t.topology, stores), stores: stores, now: now}
-}
-
-// fits reports whether a store can be the next element of a list.
-func (s *completionSource) fits(store *cluster.Store, word listWord) bool {
-	if slices.Contains(word.given, store.ID.String()) {
-		return false
-	}
-
-	return s.eligible == nil || s.eligible(store, s.now)
-}
-
-func (s *completionSource) storeIDs(word listWord) (offers []cobra.Completion) {
-	for i := range s.stores {
-		if store := &s.stores[i]; s.fits(store, word) {
-			offers = offer(offers, word.before, store.ID.String(), word.last, store.Address+", "+store.StateName)
-		}
-	}
-
-	return offers
-}
-
-// nodeNames offers the nodes that have a store, or all of the topology if PD did not answer.
-func (s *completionSource) nodeNames(word listWord) (offers []cobra.Completion) {
-	for _, n := range s.match.All() {
-		switch store := n.Store; {
-		case slices.Contains(word.given, n.Name()):
-		case s.stores == nil:
-			offers = offer(offers, word.before, n.Name(), word.last, "PD does not answer")
-		case store != nil && s.fits(store, word):
-			what := fmt.Sprintf("store %d, %s, %d Regions", store.ID, store.StateName, store.RegionCount)
-			offers = offer(offers, word.before, n.Name(), word.last, what)
-		}
-	}
-
-	return offers
-}
-
-// plainWord is what the words of an offer may be made of. The scripts of the shells
-// hand them on to be expanded, and names come from a cluster.
-var plainWord = regexp.MustCompile(`^[-A-Za-z0-9._:=/\[\]]+$`)
-
-// offer adds a word that begins as what was typed.
-func offer(offers []cobra.Completion, before, word, typed, what string) []cobra.Completion {
-	if !strings.HasPrefix(word, typed) || !plainWord.MatchString(word) {
-		return offers
-	}
-
-	return append(offers, cobra.CompletionWithDesc(before+word, strings.Map(describable, ui.Clean(what))))
-}
-
-// describable leaves out of a description what a shell might expand.
-func describable(r rune) rune {
-	if strings.ContainsRune("$`\\'\"\t\n", r) {
-		return -1
-	}
-
-	return r
 }
 
 // bashWithoutPackage takes the place of what the script calls of the package
@@ -327,26 +144,19 @@ The first three examples load the script into the running shell, the others inst
   ebb completion bash > /usr/local/share/bash-completion/completions/ebb
   ebb completion zsh > /usr/local/share/zsh/site-functions/_ebb
   ebb completion fish > ~/.config/fish/completions/ebb.fish`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 || !slices.Contains(shells, args[0]) {
-				return &usageError{errors.New("which shell?"), oneOf(strings.Join(args, " "), shells)}
-			}
-
-			return nil
-		},
-		ValidArgsFunction: cobra.FixedCompletions(shells, cobra.ShellCompDirectiveNoFileComp),
+		ValidArgsFunction: cobra.FixedCompletions(shells, noFiles),
 		RunE: func(c *cobra.Command, args []string) error {
-			switch args[0] {
+			switch out := env.Streams.Out; strings.Join(args, " ") {
 			case "zsh":
-				return c.Root().GenZshCompletion(env.Streams.Out)
+				return c.Root().GenZshCompletion(out)
 			case "fish":
-				return c.Root().GenFishCompletion(env.Streams.Out, true)
+				return c.Root().GenFishCompletion(out, true)
+			case "bash":
+				defer fmt.Fprint(out, bashWithoutPackage)
+				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			err := c.Root().GenBashCompletionV2(env.Streams.Out, true)
-			fmt.Fprint(env.Streams.Out, bashWithoutPackage)
-
-			return err
+			return &usageError{errors.New("which shell?"), oneOf("", shells)}
 		},
 	}
 }

@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -35,34 +36,35 @@ const (
 	ExitInterrupted ExitCode = 130
 )
 
-// exitCodes documents the codes in the order of "ebb help exit-codes".
-var exitCodes = []struct {
-	Code ExitCode
-	Name string // in JSON errors
-	Text string
-}{
-	{ExitDone, "done", "done, or there was nothing to do"},
-	{ExitFailed, "failed", "failed; stderr says what and why"},
-	{ExitNo, "no", "no: refused as unsafe, with nothing changed, or a problem was found"},
-	{ExitUsage, "usage", "wrong flags or arguments, or an invalid file; nothing was changed"},
-	{ExitCannotTell, "cannot-tell", "inconclusive: a check could not run; nothing was changed"},
-	{ExitDeclined, "declined", "declined at the prompt; nothing was changed"},
-	{ExitInProgress, "in-progress", "in progress: timed out or detached; the scale-in continues"},
-	{ExitPartly, "partly", "partly done; stderr lists what is left, and the same command continues"},
-	{ExitUnreachable, "unreachable", "PD could not be reached in time"},
-	{ExitLocked, "locked", "another operation holds the lock"},
-	{ExitCancelled, "cancelled", "the scale-in was cancelled half way; the same command would start it again"},
-	{ExitInterrupted, "interrupted", "interrupted before anything was changed"},
+// exitCodes has the name of each code in JSON errors, and what it means.
+var exitCodes = map[ExitCode]struct{ name, text string }{
+	ExitDone:        {"done", "done, or there was nothing to do"},
+	ExitFailed:      {"failed", "failed; stderr says what and why"},
+	ExitNo:          {"no", "no: refused as unsafe, with nothing changed, or a problem was found"},
+	ExitUsage:       {"usage", "wrong flags or arguments, or an invalid file; nothing was changed"},
+	ExitCannotTell:  {"cannot-tell", "inconclusive: a check could not run; nothing was changed"},
+	ExitDeclined:    {"declined", "declined at the prompt; nothing was changed"},
+	ExitInProgress:  {"in-progress", "in progress: timed out or detached; the scale-in continues"},
+	ExitPartly:      {"partly", "partly done; stderr lists what is left, and the same command continues"},
+	ExitUnreachable: {"unreachable", "PD could not be reached in time"},
+	ExitLocked:      {"locked", "another operation holds the lock"},
+	ExitCancelled:   {"cancelled", "the scale-in was cancelled half way; the same command would start it again"},
+	ExitInterrupted: {"interrupted", "interrupted before anything was changed"},
 }
 
-func (c ExitCode) String() string {
-	for _, e := range exitCodes {
-		if e.Code == c {
-			return e.Name
-		}
+func (c ExitCode) String() string { return exitCodes[c].name }
+
+// exitTitle is where the exit codes begin in the help of a command.
+const exitTitle = "\n\nExit status:\n"
+
+// exitStatus is the end of a command's help.
+func exitStatus(codes ...ExitCode) string {
+	var lines []string
+	for _, code := range slices.Compact(slices.Sorted(slices.Values(codes))) {
+		lines = append(lines, fmt.Sprintf("  %3d  %s", code, exitCodes[code].text))
 	}
 
-	return "failed"
+	return exitTitle + strings.Join(lines, "\n")
 }
 
 // usageError is a mistake in the command line.
@@ -78,9 +80,6 @@ func (e *usageError) Hint() string  { return e.hint }
 // errDeclined is returned when the answer at a prompt is not yes.
 var errDeclined = errors.New("declined; nothing was changed")
 
-// errInterrupted is what a run says that ended before it changed anything.
-var errInterrupted = errors.New("interrupted; nothing was changed")
-
 // errTold stands for what another program has said on stderr itself.
 var errTold = errors.New("failed; why was said already")
 
@@ -94,20 +93,18 @@ func (e *codedError) Unwrap() error { return e.error }
 
 // exitCodeOf is the one place where errors become exit codes.
 func exitCodeOf(err error) ExitCode {
-	if err == nil {
-		return ExitDone
-	}
-
 	coded, isCoded := errors.AsType[*codedError](err)
 	refused, isRefused := errors.AsType[*change.RefusedError](err)
 	partial, isPartial := errors.AsType[*change.PartialError](err)
 
 	switch {
+	case err == nil:
+		return ExitDone
 	case isPartial && is[*codedError](partial.Err): // the code of one step says nothing of those before it
 		return ExitPartly
 	case isCoded:
 		return coded.code
-	case is[*usageError](err), is[*topology.NodeError](err), errors.Is(err, pdclient.ErrTLSFile):
+	case is[*usageError](err), isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
 		return ExitUsage
 	case isPartial:
 		return ExitPartly
@@ -117,31 +114,24 @@ func exitCodeOf(err error) ExitCode {
 		return ExitCannotTell
 	case errors.Is(err, errDeclined):
 		return ExitDeclined
-	case errors.Is(err, ui.ErrInterrupted), errors.Is(err, context.Canceled):
+	case isAny(err, ui.ErrInterrupted, context.Canceled):
 		return ExitInterrupted
 	case errors.Is(err, pdclient.ErrOutcomeUnknown):
 		return ExitPartly
-	case isLocked(err):
+	case isAny(err, file.ErrLocked, file.ErrScaleOut),
+		is[*record.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
 		return ExitLocked
-	case isPDAway(err):
+	case isAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, context.DeadlineExceeded),
+		is[*pdclient.GatewayOffError](err):
 		return ExitUnreachable
 	}
 
 	return ExitFailed
 }
 
-func isLocked(err error) bool {
-	return errors.Is(err, file.ErrLocked) ||
-		is[*file.ScaleOutError](err) ||
-		is[*record.LockedError](err) ||
-		is[*pdclient.MaintenanceBusyError](err)
-}
-
-func isPDAway(err error) bool {
-	return is[*pdclient.GatewayOffError](err) ||
-		errors.Is(err, pdclient.ErrUnreachable) ||
-		errors.Is(err, pdclient.ErrNoLeader) ||
-		errors.Is(err, context.DeadlineExceeded)
+// isAny reports whether one of some errors is in err.
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
 // is reports whether there is an error of type E in err.
@@ -188,28 +178,30 @@ func hintsOf(err error) []string {
 	return nil
 }
 
-// linesOf are the lines on which an error is printed. Only joined errors begin new
-// ones: a line break in a text that another machine sent must not look like a line
-// of ebb.
-func linesOf(err error) []string {
-	text := err.Error()
-	switch wrapper := err.(type) { //nolint:errorlint // every level is looked at by itself
-	case interface{ Unwrap() error }:
-		if inner := wrapper.Unwrap(); inner != nil && strings.HasSuffix(text, inner.Error()) {
-			lines := linesOf(inner)
-			lines[0] = ui.Clean(strings.TrimSuffix(text, inner.Error())) + lines[0]
-			return lines
-		}
-	case interface{ Unwrap() []error }:
-		var lines, texts []string
-		for _, e := range wrapper.Unwrap() {
-			lines, texts = append(lines, linesOf(e)...), append(texts, e.Error())
-		}
-
-		if len(lines) > 0 && text == strings.Join(texts, "\n") {
-			return lines
-		}
+// printError prints the error that has ended a command, and its hints. All lines but the first are
+// indented, so that a line break in a text that another machine sent begins no line of ebb.
+func (e *Env) printError(err error, code ExitCode, asJSON bool) {
+	hints := hintsOf(err)
+	for i := range hints {
+		hints[i] = e.again(hints[i])
 	}
 
-	return []string{ui.Clean(text)}
+	if asJSON {
+		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, code.String(), code})
+		return
+	}
+
+	label, indent := e.Streams.Err.Paint(ui.Red, "ebb: "), "     "
+	if code == ExitInProgress {
+		label, indent = "", "  " // to stop watching is no error
+	}
+
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		_ = e.Streams.Err.Hang(label, ui.Clean(line)) // there is nowhere left to report a failure
+		label = indent
+	}
+
+	for _, hint := range hints {
+		e.Streams.Hint("%s", hint)
+	}
 }

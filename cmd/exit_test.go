@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"testing"
 
 	"ebb/internal/finding"
@@ -36,9 +34,9 @@ func TestExitCodeOf(t *testing.T) {
 		{"coded", &codedError{plain, ExitLocked}, ExitLocked},
 		{"coded over all else", &codedError{&usageError{err: plain}, ExitNo}, ExitNo},
 		{"declined", errDeclined, ExitDeclined},
-		{"unknown node", &topology.NodeError{}, ExitUsage},
+		{"unknown node", topology.ErrNode, ExitUsage},
 		{"tls file", pdclient.ErrTLSFile, ExitUsage},
-		{"joined nodes", errors.Join(&topology.NodeError{}, &topology.NodeError{}), ExitUsage},
+		{"joined nodes", errors.Join(topology.ErrNode, topology.ErrNode), ExitUsage},
 		{"refused", &change.RefusedError{}, ExitNo},
 		{"moved", &change.MovedError{}, ExitNo},
 		{"cannot tell", &change.RefusedError{Findings: []finding.Finding{{}}}, ExitCannotTell},
@@ -53,7 +51,7 @@ func TestExitCodeOf(t *testing.T) {
 		{"partly, then interrupted", &change.PartialError{Err: context.Canceled}, ExitPartly},
 		{"partly, then unreachable", &change.PartialError{Err: unreachable}, ExitPartly},
 		{"file locked", file.ErrLocked, ExitLocked},
-		{"tiup's lock", &file.ScaleOutError{}, ExitLocked},
+		{"tiup's lock", file.ErrScaleOut, ExitLocked},
 		{"file changed", file.ErrChanged, ExitNo},
 		{"file changed, partly", &change.PartialError{Err: file.ErrChanged}, ExitPartly},
 		{"pd said no", &pdclient.StatusError{Status: 400}, ExitFailed},
@@ -77,38 +75,5 @@ func TestExitCodeOf(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestExitCodesAreDocumented(t *testing.T) {
-	topic := newExitCodesTopic().Long
-	numbers, names := make(map[ExitCode]bool), make(map[string]bool)
-	for _, e := range exitCodes {
-		if numbers[e.Code] || names[e.Name] {
-			t.Errorf("exit code %d (%s) is listed twice", e.Code, e.Name)
-		}
-
-		numbers[e.Code], names[e.Name] = true, true
-		if e.Code.String() != e.Name || e.Text == "" || strings.HasSuffix(e.Text, ".") {
-			t.Errorf("exit code %d: name %q, text %q", e.Code, e.Code, e.Text)
-		}
-
-		if !strings.Contains(topic, fmt.Sprintf("%5s  %s\n", strconv.Itoa(int(e.Code)), e.Text)) {
-			t.Errorf("help exit-codes does not list %d", e.Code)
-		}
-	}
-
-	if numbers[2] {
-		t.Error("2 is what a panic of the Go runtime ends with")
-	}
-
-	for code := ExitDone; code <= ExitLocked; code++ {
-		if code != 2 && !numbers[code] {
-			t.Errorf("exit code %d is not documented", code)
-		}
-	}
-
-	if !numbers[ExitInterrupted] {
-		t.Error("130 is not documented")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"embed"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,23 +24,24 @@ func newHelpCommand() *cobra.Command {
 ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitDone, ExitUsage),
 		Example: "  ebb help scale-in\n  ebb help tune apply\n  ebb help safety",
 		RunE: func(c *cobra.Command, args []string) error {
-			about, rest, err := c.Root().Find(args)
-			if err != nil || len(rest) > 0 {
-				return cmp.Or(err, unknownCommand(about, strings.Join(rest, " ")))
+			about, rest, _ := c.Root().Find(args)
+			if err := noArgs(about, rest); err != nil {
+				return err
 			}
 
 			about.InitDefaultHelpFlag()
 
 			return about.Help()
 		},
-		ValidArgsFunction: func(c *cobra.Command, args []string, _ string) (offers []cobra.Completion, _ cobra.ShellCompDirective) {
-			if about, rest, err := c.Root().Find(args); err == nil && len(rest) == 0 {
-				for _, sub := range about.Commands() {
-					offers = append(offers, cobra.CompletionWithDesc(sub.Name(), sub.Short))
-				}
+		ValidArgsFunction: func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			about, _, _ := c.Root().Find(args)
+
+			var names []string
+			for _, sub := range about.Commands() {
+				names = append(names, sub.Name())
 			}
 
-			return offers, cobra.ShellCompDirectiveNoFileComp
+			return names, noFiles
 		},
 	}
 }
@@ -49,19 +51,23 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 //go:embed topics
 var topicFiles embed.FS
 
-// newTopics are the pages that are about no command.
+// newTopics returns the pages that are about no command.
 func newTopics() []*cobra.Command {
-	topics := []*cobra.Command{newExitCodesTopic()}
-	files, _ := topicFiles.ReadDir("topics") // it is part of the program
+	topics := []*cobra.Command{{
+		Use:   "exit-codes",
+		Short: "List the exit codes",
+		Long: "Every command ends with one of these, in every output format:\n\n" +
+			strings.TrimPrefix(exitStatus(slices.Collect(maps.Keys(exitCodes))...), exitTitle) +
+			"\n\n2 is never used: it is what a crash of the program ends with.",
+	}}
+
+	files, _ := topicFiles.ReadDir("topics") // they are part of the program
 	for _, file := range files {
 		text, _ := topicFiles.ReadFile("topics/" + file.Name())
-		short, long, _ := strings.Cut(string(text), "\n\n")
+		short, long, _ := strings.Cut(strings.TrimSpace(string(text)), "\n\n")
+		name := strings.TrimSuffix(file.Name(), ".txt")
 
-		topics = append(topics, &cobra.Command{
-			Use:   strings.TrimSuffix(file.Name(), ".txt"),
-			Short: short,
-			Long:  strings.TrimSpace(long),
-		})
+		topics = append(topics, &cobra.Command{Use: name, Short: short, Long: long})
 	}
 
 	return topics
@@ -69,23 +75,27 @@ func newTopics() []*cobra.Command {
 
 // shortHelp lists the commands for a cluster of tiup, on one screen of 24 lines.
 func shortHelp(root *cobra.Command, inShell bool) string {
-	usage := "Usage: ebb COMMAND [CLUSTER] [flags]"
-	more := "To try it without a cluster: ebb playground\n" +
-		"Details: ebb help COMMAND. All commands and topics: ebb --help"
+	frame := `Usage: ebb COMMAND [CLUSTER] [flags]
+Inspect:
+%sChange:
+%s
+To try it without a cluster: ebb playground
+Details: ebb help COMMAND. All commands and topics: ebb --help
+`
 
 	if inShell {
-		usage = "Usage: COMMAND [flags]"
-		more = "Tab completes, Ctrl-R searches the history, exit leaves.\n" +
-			"Details: help COMMAND. All commands and topics: --help"
+		frame = `Usage: COMMAND [flags]
+Inspect:
+%sChange:
+%s
+Tab completes, Ctrl-R searches the history, exit leaves.
+Details: help COMMAND. All commands and topics: --help
+`
 	}
 
-	inspect := commandList(root, func(c *cobra.Command) bool {
-		return c.GroupID == groupRead && c.Name() != "kube"
-	})
+	inspect, _, _ := strings.Cut(commandList(root, groupRead), "  kube ")
 
-	change := commandList(root, inGroup(groupChange))
-
-	return fmt.Sprintf("%s\nInspect:\n%sChange:\n%s\n%s\n", usage, inspect, change, more)
+	return fmt.Sprintf(frame, inspect, commandList(root, groupChange))
 }
 
 // helpWidth is the widest that help gets.
@@ -95,130 +105,82 @@ const helpWidth = 100
 // does and how to call it, the flags and the exit codes last.
 func helpText(c *cobra.Command, width int) string {
 	about, exits, _ := strings.Cut(c.Long, exitTitle)
-	blocks := []string{reflow(about, width)}
+	text := reflow(about, width) + "\n"
 
-	block := func(title, text string) {
-		if text = strings.TrimRight(text, "\n"); text != "" {
-			blocks = append(blocks, title+"\n"+text)
+	if !c.Runnable() {
+		return text
+	}
+
+	block := func(title, lines string) {
+		if lines != "" {
+			text += "\n" + title + "\n" + strings.TrimRight(lines, "\n") + "\n"
 		}
 	}
 
-	if c.Runnable() {
-		usage := "  " + c.UseLine()
-		if c.HasAvailableSubCommands() {
-			usage += "\n  " + c.CommandPath() + " COMMAND"
-		}
-
-		block("Usage:", usage)
-
-		for _, g := range c.Groups() {
-			block(g.Title, commandList(c, inGroup(g.ID)))
-		}
-
-		title := "Commands:"
-		if len(c.Groups()) > 0 {
-			title = "Other:"
-		}
-
-		block(title, commandList(c, inGroup("")))
-		block("Examples:", c.Example)
-
-		if width <= 0 || width > helpWidth {
-			width = helpWidth
-		}
-
-		block("Flags:", c.LocalFlags().FlagUsagesWrapped(width))
-		block("Global flags:", c.InheritedFlags().FlagUsagesWrapped(width))
-		block("Exit status:", exits)
+	usage, ungrouped := "  "+c.UseLine(), "Commands:"
+	if c.HasAvailableSubCommands() {
+		usage += "\n  " + c.CommandPath() + " COMMAND"
 	}
 
-	if c.HasHelpSubCommands() {
-		block("Topics, for ebb help:", commandList(c, (*cobra.Command).IsAdditionalHelpTopicCommand))
+	block("Usage:", usage)
+
+	for _, g := range c.Groups() {
+		block(g.Title, commandList(c, g.ID))
+		ungrouped = "Other:"
 	}
 
-	return strings.Join(blocks, "\n\n") + "\n"
+	width = min(cmp.Or(width, helpWidth), helpWidth)
+
+	block(ungrouped, commandList(c, ""))
+	block("Examples:", c.Example)
+	block("Flags:", c.LocalFlags().FlagUsagesWrapped(width))
+	block("Global flags:", c.InheritedFlags().FlagUsagesWrapped(width))
+	block("Exit status:", exits)
+	block("Topics, for ebb help:", commandList(c, groupTopics))
+
+	return text
 }
 
-// column is the first of two columns, with the blanks around it.
-var column = regexp.MustCompile(`^ *\S+(?: \S+)*?  +|^ *`)
+// commandList has a line for each command of a group below c.
+func commandList(c *cobra.Command, group string) (list string) {
+	for _, sub := range c.Commands() {
+		of := sub.GroupID
+		if sub.IsAdditionalHelpTopicCommand() {
+			of = groupTopics
+		}
 
-// reflow breaks paragraphs anew where the terminal is narrower than their lines.
+		if of == group && !sub.Hidden {
+			list += fmt.Sprintf("  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
+		}
+	}
+
+	return list
+}
+
+// firstColumn matches what the text of a line hangs behind: the first of two columns, or blanks.
+var firstColumn = regexp.MustCompile(`^ *\S+(?: \S+)*?  +|^ *`)
+
+// reflow breaks the lines anew that are too long for a width, 0 for no limit. A line that begins
+// below the text of the one before continues it.
 func reflow(text string, width int) string {
-	tooWide := func(line string) bool { return width > 0 && ui.Width(line) > width }
+	var wrapped []string
 
-	paragraphs := strings.Split(text, "\n\n")
-	for i, paragraph := range paragraphs {
-		if lines := strings.Split(paragraph, "\n"); slices.ContainsFunc(lines, tooWide) {
-			paragraphs[i] = strings.Join(rewrap(lines, width), "\n")
-		}
-	}
+	for lines := strings.Split(text, "\n"); len(lines) > 0; {
+		head := firstColumn.FindString(lines[0])
+		rest := lines[0][len(head):]
 
-	return strings.Join(paragraphs, "\n\n")
-}
+		tooLong := width > 0 && ui.Width(lines[0]) > width
 
-// rewrap keeps the columns of a paragraph. A line that begins below the text of the one before
-// continues it.
-func rewrap(lines []string, width int) (wrapped []string) {
-	for len(lines) > 0 {
-		head := column.FindString(lines[0])
-		text := lines[0][len(head):]
-
-		for lines = lines[1:]; len(lines) > 0; lines = lines[1:] {
-			rest := strings.TrimLeft(lines[0], " ")
-			if len(lines[0])-len(rest) != len(head) {
+		for lines = lines[1:]; tooLong && len(lines) > 0 && lines[0] != ""; lines = lines[1:] {
+			if firstColumn.FindString(lines[0]) != strings.Repeat(" ", len(head)) {
 				break
 			}
 
-			text += " " + rest
+			rest += " " + lines[0][len(head):]
 		}
 
-		wrapped = append(wrapped, ui.HangLines(head, text, width)...)
+		wrapped = append(wrapped, ui.HangLines(head, rest, width)...)
 	}
 
-	return wrapped
-}
-
-// commandList has a line for each command or topic below c that is wanted.
-func commandList(c *cobra.Command, wanted func(*cobra.Command) bool) string {
-	var b strings.Builder
-	for _, sub := range c.Commands() {
-		if wanted(sub) {
-			fmt.Fprintf(&b, "  %-*s %s\n", sub.NamePadding(), sub.Name(), sub.Short)
-		}
-	}
-
-	return b.String()
-}
-
-func inGroup(id string) func(*cobra.Command) bool {
-	return func(c *cobra.Command) bool { return c.GroupID == id && (c.IsAvailableCommand() || c.Name() == "help") }
-}
-
-// newExitCodesTopic is "ebb help exit-codes".
-func newExitCodesTopic() *cobra.Command {
-	var b strings.Builder
-	b.WriteString("Every command ends with one of these, in every output format:\n\n")
-
-	for _, e := range exitCodes {
-		fmt.Fprintf(&b, "  %3d  %s\n", e.Code, e.Text)
-	}
-
-	b.WriteString("\n2 is never used: it is what a crash of the program ends with.")
-
-	return &cobra.Command{Use: "exit-codes", Short: "List the exit codes", Long: b.String()}
-}
-
-// exitTitle is where the exit codes begin in the help of a command.
-const exitTitle = "\n\nExit status:\n"
-
-// exitStatus is the end of a command's help.
-func exitStatus(codes ...ExitCode) string {
-	var lines []string
-	for _, e := range exitCodes {
-		if slices.Contains(codes, e.Code) {
-			lines = append(lines, fmt.Sprintf("  %3d  %s", e.Code, e.Text))
-		}
-	}
-
-	return exitTitle + strings.Join(lines, "\n")
+	return strings.Join(wrapped, "\n")
 }

@@ -6,14 +6,16 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"os/signal"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -41,95 +43,152 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	defer stop()
 
 	context.AfterFunc(ctx, func() { time.AfterFunc(sameInterrupt, stop) })
-	ctx, end := endsWithTerminal(ctx)
-	defer end()
+
+	// When the terminal closes, shells and the system send several signals. None ends the program.
+	if signals := hangUp(); signals != nil {
+		var end func()
+
+		ctx, end = signal.NotifyContext(ctx, signals...)
+		defer end()
+	}
+
 	defer env.Streams.Restore()
 
 	env.Args, env.slowPD = args, new(slowPD)
+
 	root := newRoot(env)
 	root.SetArgs(joinArgs(args))
+	env.command, _, _ = root.Find(joinArgs(args))
 
-	if c, _, err := root.Find(joinArgs(args)); err == nil && changesSomething(c) {
+	if env.command.GroupID == groupChange || env.command.HasParent() && env.command.Parent().GroupID == groupChange {
 		defer env.Streams.Outlive()()
 	}
 
-	command, err := root.ExecuteContextC(ctx)
+	err := root.ExecuteContext(ctx)
 	code := exitCodeOf(err)
+
 	env.ended(ctx, code, err)
 	env.slowPD.tell(env)
 
-	if code != ExitDone && !errors.Is(err, errTold) {
-		asJSON := wantsJSON(command) || code == ExitUsage && asksForJSON(args)
-		env.printError(env.explained(ctx, err, code), code, asJSON)
+	switch {
+	case code == ExitDone, errors.Is(err, errTold):
+		return code
+	case code == ExitUsage:
+		err = orPDCtl(args, err)
+	case code == ExitUnreachable:
+		err = env.whyAway(ctx, err)
+	case code == ExitInterrupted && !is[*codedError](err):
+		err = errors.New("interrupted; nothing was changed")
 	}
+
+	// A command line that could not be parsed can still ask for JSON.
+	flags, _, _ := strings.Cut(strings.Join(args, " "), " -- ")
+	env.printError(err, code, env.wantsJSON() || code == ExitUsage && jsonFlag.MatchString(flags))
 
 	return code
 }
 
-// explained returns the error to print for one that has ended a command.
-func (e *Env) explained(ctx context.Context, err error, code ExitCode) error {
-	switch {
-	case code == ExitUsage:
-		return orPDCtl(e.Args, err)
-	case code == ExitUnreachable:
-		return e.whyAway(ctx, err)
-	case code == ExitInterrupted && !is[*codedError](err):
-		return errInterrupted
-	}
+var jsonFlag = regexp.MustCompile(`(^| )(-o ?=?|--output[ =])json( |$)`)
 
-	return err
-}
-
-// endsWithTerminal cancels the context when the terminal closes, as an interrupt does.
-// Shells and the system then send several signals, so none of them ends the program.
-func endsWithTerminal(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
+// hangUp returns the signal that says that the terminal has closed. Under nohup it returns none.
+func hangUp() []os.Signal {
 	if signal.Ignored(syscall.SIGHUP) {
-		return ctx, cancel // nohup
+		return nil
 	}
 
-	closed := make(chan os.Signal, 1)
-	signal.Notify(closed, syscall.SIGHUP)
-
-	go func() {
-		select {
-		case <-closed:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-
-	return ctx, func() { signal.Stop(closed); cancel() }
+	return []os.Signal{syscall.SIGHUP}
 }
 
-// changesSomething reports whether a command belongs to the group of those that do.
-func changesSomething(c *cobra.Command) bool {
-	return c.GroupID == groupChange || c.HasParent() && changesSomething(c.Parent())
+// The groups of commands in the help.
+const (
+	groupRead   = "read"
+	groupChange = "change"
+	groupLocal  = "local"
+	groupTopics = "topics"
+)
+
+// newRoot builds a fresh command tree. Flag values live in it, so it is built
+// once per command line.
+func newRoot(env *Env) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "ebb",
+		Short: "Scale in TiKV and TiFlash stores of a TiDB cluster",
+		Long: `ebb scales in TiKV and TiFlash stores of a TiDB cluster safely, and can cancel a
+scale-in. It reads a tiup topology and uses PD's HTTP API.
+
+During a scale-in a store goes Up -> Offline (PD moves its Regions away) -> Tombstone.
+Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDone, ExitUsage),
+		Example: "  ebb playground --background\n  ebb display prod\n  ebb scale-in prod -N 10.0.1.7:20160 --dry-run",
+		Args:    noArgs,
+		Run: func(c *cobra.Command, _ []string) {
+			fmt.Fprint(env.Streams.Out, shortHelp(c, env.inShell))
+		},
+		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
+			wide, _ := c.Flags().GetBool("wide")
+			env.Streams.SetWide(wide)
+
+			return checkValues(c, env.Args)
+		},
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Version:       Version,
+	}
+
+	root.SetOut(env.Streams.Out)
+	root.SetErr(env.Streams.Err)
+	root.SetVersionTemplate("ebb {{.Version}}\n")
+	root.SetFlagErrorFunc(flagError)
+	root.CompletionOptions.SetDefaultShellCompDirective(noFiles)
+
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
+		fmt.Fprint(env.Streams.Out, helpText(c, env.Streams.Out.Width()))
+	})
+
+	root.Flags().Bool("version", false, "print the version")
+	root.PersistentFlags().Bool("wide", false, "show all columns of a table, even if lines wrap")
+
+	addGroup(root, groupRead, "Inspect:",
+		newDisplayCommand(env),
+		newCheckCommand(env),
+		newWatchCommand(env),
+		newDiagnoseCommand(env),
+		newExplainCommand(env),
+		newReportCommand(env),
+		newAuditCommand(env),
+		newRegionCommand(env),
+		newStoreCommand(env),
+		newKubeCommand(env),
+	)
+
+	addGroup(root, groupChange, "Change:",
+		newScaleInCommand(env),
+		newCancelOfflineCommand(env),
+		newPruneCommand(env),
+		newTuneCommand(env),
+		newFenceCommand(env),
+		newForceRemoveCommand(env),
+		newOrphansCommand(env),
+		newPDCommand(env),
+	)
+
+	addGroup(root, groupLocal, "Try out:", newPlaygroundCommand(env))
+
+	help := newHelpCommand()
+	root.SetHelpCommand(help)
+	root.AddCommand(help, newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
+	root.AddCommand(newTopics()...)
+
+	completeTree(env, root)
+
+	return root
 }
 
-func (e *Env) printError(err error, code ExitCode, asJSON bool) {
-	hints := hintsOf(err)
-	for i := range hints {
-		hints[i] = e.again(hints[i])
-	}
+func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: id, Title: title})
 
-	if asJSON {
-		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, code.String(), code})
-		return
-	}
-
-	label := e.Streams.Err.Paint(ui.Red, "ebb: ")
-	if code == ExitInProgress {
-		label = "" // to stop watching is no error
-	}
-
-	for _, line := range linesOf(err) {
-		_ = e.Streams.Err.Hang(label, line) // there is nowhere left to report a failure
-		label = strings.Repeat(" ", ui.Width(label))
-	}
-
-	for _, hint := range hints {
-		e.Streams.Hint("%s", ui.Clean(hint))
+	for _, c := range commands {
+		c.GroupID = id
+		root.AddCommand(c)
 	}
 }
 
@@ -169,82 +228,39 @@ type Env struct {
 	inShell bool
 	// cluster is that of the shell.
 	cluster clusterChoice
-	// wide is set for all tables of a shell.
-	wide bool
-	// jsonMessages reports whether what is said on stderr is to be JSON, too; nil
-	// is no.
-	jsonMessages func() bool
+	// command is the one that runs.
+	command *cobra.Command
 }
 
 func systemEnv(streams *ui.Streams) *Env {
-	dialer := new(net.Dialer)
+	host, _ := os.Hostname()
+
 	env := &Env{
 		Streams:  streams,
 		Prompter: ui.NewPrompter(streams),
 		Now:      time.Now,
 		Sleep:    pdclient.Sleep,
 		NewPD:    pdclient.New,
-		Dial:     dialer.DialContext,
+		Dial:     new(net.Dialer).DialContext,
 		Lookup:   net.DefaultResolver.LookupHost,
-		Run:      runChild(streams),
-		Actor:    actor(),
+		Actor:    currentUser().Username + "@" + host,
 		PID:      os.Getpid(),
 	}
 
-	env.Hosts = env.sshHosts
+	env.Hosts, env.Run = env.sshHosts, env.runChild
 
 	return env
 }
 
-func actor() string {
-	name := "unknown"
-	if u, err := user.Current(); err == nil {
-		name = u.Username
-	}
-
-	host, err := os.Hostname()
-	if err != nil {
-		host = "unknown"
-	}
-
-	return name + "@" + host
+func currentUser() *user.User {
+	u, _ := user.Current()
+	return cmp.Or(u, &user.User{Username: "unknown"})
 }
 
-// runChild runs a program on the terminal of this one. An interrupt reaches
-// both; the child decides when it ends.
-func runChild(streams *ui.Streams) func(context.Context, string, []string, bool) error {
-	return func(ctx context.Context, path string, args []string, replace bool) error {
-		if replace {
-			return syscall.Exec(path, append([]string{path}, args...), os.Environ())
-		}
-
-		c := exec.CommandContext(context.WithoutCancel(ctx), path, args...)
-		streams.Connect(c)
-
-		return c.Run()
-	}
-}
-
-// stateDir is where ebb keeps what is of this machine only: $XDG_STATE_HOME/ebb, by default
-// ~/.local/state/ebb.
+// stateDir is where ebb keeps what is of this machine only.
 func (e *Env) stateDir() string {
-	base := e.Streams.Getenv("XDG_STATE_HOME")
-	if base == "" {
-		base = filepath.Join(e.home(), ".local", "state")
-	}
-
-	return filepath.Join(base, "ebb")
+	return filepath.Join(cmp.Or(e.Streams.Getenv("XDG_STATE_HOME"), e.home()+"/.local/state"), "ebb")
 }
 
-// home is the user's home directory, "." when it is unknown.
-func (e *Env) home() string {
-	if home := e.Streams.Getenv("HOME"); home != "" {
-		return home
-	}
-
-	if u, err := user.Current(); err == nil && u.HomeDir != "" {
-		return u.HomeDir // under cron and systemd there may be no HOME
-	}
-
-	return "."
-}
+// home is the user's home directory. Under cron and systemd there may be no HOME.
+func (e *Env) home() string { return cmp.Or(e.Streams.Getenv("HOME"), currentUser().HomeDir, ".") }

@@ -3,6 +3,7 @@ package cmd
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -140,16 +141,14 @@ func TestMoments(t *testing.T) {
 						t.Fatal(err)
 					}
 
-					c := &console{
-						onTerminalOf(t, width, screenRows, home, []string{"NO_COLOR=1"}, m.args...), width,
-						screenRows,
-					}
+					c := onTerminalOf(t, width, screenRows, home, []string{"NO_COLOR=1"}, m.args...)
+					c.waitFor(m.end)
 
-					s := c.shows("the end", func(text string) bool { return strings.Contains(text, m.end) })
-					text, _, _ := strings.Cut(s.String(), m.end) // survey moves the cursor behind it
+					erased := regexp.MustCompile(".*\x1b\\[K\r\n") // progress
+					text, _, _ := strings.Cut(withoutCursor(erased.ReplaceAllString(c.screen.String(), "")), m.end)
 					golden.Check(t, fmt.Sprintf("moments/%s-%d-%d.txt", name, n, width), steady(text+m.end))
 
-					if rows := strings.Count(s.String(), "\n") + 1; rows >= screenRows {
+					if rows := strings.Count(text+m.end, "\n") + 1; rows >= screenRows {
 						t.Errorf("%d lines on a screen of %d", rows, screenRows)
 					}
 				})

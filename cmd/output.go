@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 
 	jsonv2 "github.com/go-json-experiment/json"
 	jsonv1 "github.com/go-json-experiment/json/v1"
@@ -42,23 +40,21 @@ func (o *outputOptions) register(c *cobra.Command) {
 
 var outputFormats = []string{outputText, outputJSON}
 
-func (o *outputOptions) validate() error {
-	if !slices.Contains(outputFormats, o.format) {
+func (o *outputOptions) validate() (err error) {
+	switch {
+	case !slices.Contains(outputFormats, o.format):
 		return &usageError{fmt.Errorf("unknown output format %q", o.format), oneOf(o.format, outputFormats)}
-	}
-
-	if o.filter == "" {
+	case o.filter == "":
 		return o.validateRaw()
 	}
 
-	program, err := jq.Compile(o.filter, jq.Options{Raw: o.raw})
-	if err != nil {
-		// The format stays what it is: the caret under the mistake is for eyes,
-		// and would be unreadable inside a JSON string.
+	// With an error the format stays what it is: the caret under the mistake is for eyes, and would be
+	// unreadable inside a JSON string.
+	if o.program, err = jq.Compile(o.filter, jq.Options{Raw: o.raw}); err != nil {
 		return &usageError{err: err}
 	}
 
-	o.format, o.program = outputJSON, program
+	o.format = outputJSON
 
 	return nil
 }
@@ -107,12 +103,6 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 	return cmp.Or(out.results(o.program.Run(ctx, data)), out.flush())
 }
 
-// completeValues completes a flag from a fixed list.
-func completeValues(c *cobra.Command, flag string, values ...string) {
-	// The only error is a flag that does not exist, which the first test shows.
-	_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
-}
-
 // envelope is the head of every JSON document.
 type envelope struct {
 	// SchemaVersion is the version of all documents. Within one, fields are only added.
@@ -154,29 +144,23 @@ const (
 	kindHint    messageKind = "hint"    // what could be done
 )
 
-var kindStyles = map[messageKind]ui.Style{kindWarning: ui.Yellow, kindNote: ui.Yellow, kindHint: ui.Cyan}
-
-// say prints a message of one line on stderr, behind its kind, or as one object
-// with -o json.
+// say prints a message of one line on stderr, behind its kind, or as one object with -o json.
 func (e *Env) say(kind messageKind, format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	if e.jsonMessages != nil && e.jsonMessages() {
+	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
+	case e.wantsJSON():
 		e.printJSONMessage(messageDocument{head(string(kind)), text})
-		return
+	case kind == kindHint:
+		e.Streams.Hint("%s", text)
+	default:
+		_ = screen.Hang(screen.Paint(ui.Yellow, string(kind)+":")+" ", ui.Clean(text)) // a terminal that is gone
 	}
-
-	label := e.Streams.Err.Paint(kindStyles[kind], string(kind)+":") + " "
-	_ = e.Streams.Err.Hang(label, ui.Clean(text)) // a terminal that is gone
 }
 
 func (e *Env) printJSONMessage(document any) {
-	line, err := json.Marshal(document)
-	if err != nil {
-		return // not reached: these documents are made of texts and numbers
-	}
+	line, _ := json.Marshal(document) // it is made of texts and numbers
 
 	e.printed(line)
-	fmt.Fprintln(e.Streams.Err, string(line))
+	fmt.Fprintf(e.Streams.Err, "%s\n", line)
 }
 
 // printed shows a document to the test that watches, if any.
@@ -186,21 +170,17 @@ func (e *Env) printed(document []byte) {
 	}
 }
 
-// wantsJSON reports whether a command was asked for JSON. A jq program counts once
-// it has been compiled.
-func wantsJSON(c *cobra.Command) bool {
-	output, _ := c.Flags().GetString("output")
-	format, _ := c.Flags().GetString("format") // of a script
+// wantsJSON reports whether the command was asked for JSON. A jq program counts once it has been
+// compiled.
+func (e *Env) wantsJSON() bool {
+	if e.command == nil {
+		return false
+	}
+
+	output, _ := e.command.Flags().GetString("output")
+	format, _ := e.command.Flags().GetString("format") // of a script
+
 	return output == outputJSON || format == outputJSON
-}
-
-var jsonFlag = regexp.MustCompile(`(^| )(-o ?=?|--output[ =])json( |$)`)
-
-// asksForJSON reports whether a command line that could not be parsed asks for JSON, as far as
-// the flags can be read: then its error is JSON, too.
-func asksForJSON(args []string) bool {
-	flags, _, _ := strings.Cut(strings.Join(args, " "), " -- ")
-	return jsonFlag.MatchString(flags)
 }
 
 // printedJSON are the options of all documents on stdout: those of encoding/json, but no list

@@ -6,14 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 )
 
-// playgroundProgram is a program of its own, because it contains a whole PD.
-const playgroundProgram = "ebb-playground"
-
+// newPlaygroundCommand runs a program of its own, because that contains a whole PD.
 func newPlaygroundCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:        "playground [flags]",
@@ -27,36 +25,60 @@ commands, see: ebb playground --help` +
 		Example: `  ebb playground --stores 5 --tiflash 1 --regions 2000
   ebb playground stop --all`,
 		DisableFlagParsing: true,
-		RunE: func(c *cobra.Command, args []string) error {
-			return runProgram(c.Context(), env, playgroundProgram, args)
-		},
+		RunE:               env.runProgram,
 	}
 }
 
-// runProgram runs another program of ebb, which says itself why it fails.
-func runProgram(ctx context.Context, env *Env, name string, args []string) error {
-	path, err := findProgram(name)
-	if err != nil {
-		return &hintedError{err, "build it with: make " + strings.TrimPrefix(name, "ebb-")}
+// newKubeCommand runs a program of its own, because that contains a client for Kubernetes.
+func newKubeCommand(env *Env) *cobra.Command {
+	return &cobra.Command{
+		Use:        "kube [flags]",
+		Short:      "Explain what blocks a TiDB cluster on Kubernetes",
+		SuggestFor: []string{"k8s", "kubectl", "kubernetes"},
+		Long: `Explain which pod, node and volume belong to a store, whether a pod can be replaced, and
+why a Backup, Restore or scale-in of TiDB Operator does not end.
+
+This runs the program ebb-kube, which is installed beside ebb or on PATH. For its
+commands, see: ebb kube --help` +
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitUnreachable,
+				ExitInterrupted),
+		Example: `  ebb kube display -n tidb
+  ebb kube check basic-tikv-2 -n tidb
+  ebb kube run basic -n tidb -- diagnose`,
+		DisableFlagParsing: true,
+		RunE:               env.runProgram,
+	}
+}
+
+// runProgram runs the program of a command, beside this one or on PATH. It says itself why it fails.
+func (e *Env) runProgram(c *cobra.Command, args []string) error {
+	self, unknown := os.Executable()
+
+	path, err := exec.LookPath(filepath.Dir(self) + "/ebb-" + c.Name())
+	if err != nil || unknown != nil {
+		path, err = exec.LookPath("ebb-" + c.Name())
 	}
 
-	err = env.Run(ctx, path, args, !env.inShell)
+	if err != nil {
+		return &hintedError{err, "build it with: make " + c.Name()}
+	}
 
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.Exited() {
+	err = e.Run(c.Context(), path, args, !e.inShell)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return &codedError{errTold, ExitCode(exit.ExitCode())}
 	}
 
 	return err
 }
 
-func findProgram(name string) (string, error) {
-	if self, err := os.Executable(); err == nil {
-		beside := filepath.Join(filepath.Dir(self), name)
-		if info, err := os.Stat(beside); err == nil && info.Mode().IsRegular() {
-			return beside, nil
-		}
+// runChild is Env.Run. An interrupt reaches both programs; the child decides when it ends.
+func (e *Env) runChild(ctx context.Context, path string, args []string, replace bool) error {
+	child := exec.CommandContext(context.WithoutCancel(ctx), path, args...)
+	if replace {
+		return syscall.Exec(path, child.Args, os.Environ())
 	}
 
-	return exec.LookPath(name)
+	e.Streams.Connect(child)
+
+	return child.Run()
 }

@@ -1,9 +1,11 @@
 package cmd
 
 import (
-	"errors"
+	"io"
 	"os"
 	"os/exec"
+	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/term"
 
+	"ebb/internal/cluster"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 )
@@ -22,7 +25,7 @@ type terminal struct {
 	master *os.File
 	tty    *os.File
 	screen ui.Buffer
-	prompt string // of a shell
+	seen   int // how much of the screen talk has waited for
 	cmd    *exec.Cmd
 	done   chan error
 }
@@ -38,39 +41,27 @@ func onTerminal(t *testing.T, environ []string, args ...string) *terminal {
 func onTerminalOf(t *testing.T, cols, rows int, home string, environ []string, args ...string) *terminal {
 	t.Helper()
 
-	path, err := exec.LookPath("ebb")
-	if err != nil {
-		t.Fatal(err)
-	}
+	return startOnTerminal(t, cols, rows, home, environ, exec.Command("ebb", args...))
+}
 
+func startOnTerminal(t *testing.T, cols, rows int, home string, environ []string, c *exec.Cmd) *terminal {
 	master, tty := openTerminal(t, cols, rows)
-	m := &terminal{t: t, master: master, tty: tty, done: make(chan error, 1)}
-	m.cmd = exec.Command(path, args...)
-	m.cmd.Dir = home
+	m := &terminal{t: t, master: master, tty: tty, cmd: c, done: make(chan error, 1)}
 
-	m.cmd.Env = append([]string{
-		"HOME=" + home,
-		"XDG_STATE_HOME=" + home,
-		"TERM=xterm",
-		"GORACE=atexit_sleep_ms=0",
-		"PATH=" + os.Getenv("PATH"),
-	},
+	c.Env = append([]string{"HOME=" + home, "TERM=xterm", "GORACE=atexit_sleep_ms=0", "PATH=" + os.Getenv("PATH")},
 		environ...)
 
-	m.cmd.Stdin, m.cmd.Stdout, m.cmd.Stderr = tty, tty, tty
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	if err := m.cmd.Start(); err != nil {
+	c.Dir, c.Stdin, c.Stdout, c.Stderr = home, tty, tty, tty
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+
+	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
 
 	go func() { m.done <- m.cmd.Wait() }()
-	go m.serve()
+	go io.Copy(&m.screen, master)
 
-	t.Cleanup(func() {
-		m.cmd.Process.Kill()
-		tty.Close()
-		master.Close()
-	})
+	t.Cleanup(func() { c.Process.Kill() })
 
 	return m
 }
@@ -84,24 +75,10 @@ func openTerminal(t *testing.T, cols, rows int) (master, tty *os.File) {
 		t.Skipf("no pseudo terminal: %v", err)
 	}
 
-	if err := pty.Setsize(master, &pty.Winsize{Cols: uint16(cols), Rows: uint16(rows)}); err != nil {
-		t.Fatal(err)
-	}
+	t.Cleanup(func() { tty.Close(); master.Close() })
+	pty.Setsize(master, &pty.Winsize{Cols: uint16(cols), Rows: uint16(rows)})
 
 	return master, tty
-}
-
-// serve shows what is written.
-func (m *terminal) serve() {
-	buf := make([]byte, 4096)
-	for {
-		n, err := m.master.Read(buf)
-		if err != nil {
-			return
-		}
-
-		m.screen.Write(buf[:n])
-	}
 }
 
 func (m *terminal) waitFor(text string) {
@@ -128,131 +105,211 @@ func (m *terminal) press(prompt, keys string) {
 	m.master.WriteString(keys)
 }
 
-// end waits for the program and checks its exit code, and that it left the
-// terminal as it found it.
+// talk takes turns: it waits for a text behind the one before, and types keys.
+func (m *terminal) talk(turns ...string) {
+	m.t.Helper()
+
+	for turn := range slices.Chunk(turns, 2) {
+		m.waitForTimes(turn[0], strings.Count(m.screen.String()[:m.seen], turn[0])+1)
+		m.seen += strings.Index(m.screen.String()[m.seen:], turn[0]) + len(turn[0])
+		m.master.WriteString(turn[1])
+	}
+}
+
+// end waits for the program and checks its exit code, and that it left the terminal as it found it.
 func (m *terminal) end(want ExitCode, before *term.State) {
 	m.t.Helper()
 
 	select {
-	case err := <-m.done:
-		var exit *exec.ExitError
-		got := 0
-		if errors.As(err, &exit) {
-			got = exit.ExitCode()
-		}
-
-		if got != int(want) {
-			m.t.Errorf("exit code %d, want %d; the screen got %q", got, want, m.screen.String())
-		}
+	case <-m.done:
 	case <-time.After(patience):
-		m.t.Fatalf("the program did not end; the screen got %q", m.screen.String())
+		m.t.Fatalf("the program did not end; the screen got %q", &m.screen)
 	}
 
-	after, err := term.GetState(int(m.tty.Fd()))
-	if err != nil {
-		m.t.Fatal(err)
+	if got := m.cmd.ProcessState.ExitCode(); got != int(want) || *m.mode() != *before {
+		m.t.Errorf("exit code %d, want %d; mode %v, was %v; the screen got %q", got, want, m.mode(), before, &m.screen)
 	}
-
-	if *after != *before {
-		m.t.Errorf("the terminal is in another mode than before: %+v, was %+v", after, before)
-	}
-
-	for deadline := time.Now().Add(patience); !m.cursorVisible(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			m.t.Fatalf("the cursor is hidden: %q", m.screen.String())
-		}
-	}
-}
-
-// cursorVisible may be late: what the program wrote last is still on its way
-// when it has ended.
-func (m *terminal) cursorVisible() bool {
-	shown := m.screen.String()
-	return strings.LastIndex(shown, "\x1b[?25l") <= strings.LastIndex(shown, "\x1b[?25h")
 }
 
 func (m *terminal) mode() *term.State {
-	m.t.Helper()
-
-	state, err := term.GetState(int(m.tty.Fd()))
-	if err != nil {
-		m.t.Fatal(err)
-	}
-
+	state, _ := term.GetState(int(m.tty.Fd()))
 	return state
 }
 
 // untouched is the mode of a terminal on which nothing has run.
 func untouched(t *testing.T) *term.State {
-	t.Helper()
-	master, tty := openTerminal(t, 120, 40)
-	defer master.Close()
-	defer tty.Close()
-
-	return (&terminal{t: t, tty: tty}).mode()
+	_, tty := openTerminal(t, 120, 40)
+	return (&terminal{tty: tty}).mode()
 }
 
-func TestConfirmOnATerminal(t *testing.T) {
+// Keys, and what a terminal puts around pasted text.
+const (
+	ctrlC, ctrlD, ctrlR = "\x03", "\x04", "\x12"
+	arrowUp             = "\x1b[A"
+	paste, pasted       = "\x1b[200~", "\x1b[201~"
+)
+
+// TestDialogues has what ebb shows at a terminal, and what the operator types then. PD is changed only
+// where the table says so.
+func TestDialogues(t *testing.T) {
 	t.Parallel()
-	const question = "offline? (y/N) "
 
-	tests := []struct {
-		name   string
-		env    []string
-		keys   string
-		want   ExitCode
-		writes []string
-		says   string
+	const prompt, question, dumb = "> ", "offline? (y/N) ", "TERM=dumb"
+	offline := []string{"DELETE /store/41"}
+
+	for name, tt := range map[string]struct {
+		command, variable string
+		turns             []string
+		code              ExitCode
+		writes            []string
 	}{
-		{"yes", nil, "y\r", ExitDone, []string{"DELETE /store/4"}, "done"},
-		{"no", nil, "n\r", ExitDeclined, nil, "declined; nothing was changed"},
-		{"Enter alone", nil, "\r", ExitDeclined, nil, "declined; nothing was changed"},
-		{"Ctrl-C", nil, "\x03", ExitInterrupted, nil, "interrupted"},
-		{"a dumb terminal says yes", []string{"TERM=dumb"}, "y\r", ExitDone, []string{"DELETE /store/4"}, "done"},
-		{"a dumb terminal interrupts", []string{"TERM=dumb"}, "\x03", ExitInterrupted, nil, "ebb: "},
-	}
+		"yes":           {"scale-in -N 41", "", []string{question, "n\x7fYES\r"}, ExitDone, offline},
+		"yes, dumb":     {"scale-in -N 41", dumb, []string{question, "y\r"}, ExitDone, offline},
+		"Enter alone":   {"scale-in -N 41", "", []string{question, "\r", "nothing was changed", ""}, ExitDeclined, nil},
+		"Ctrl-C":        {"scale-in -N 41", "", []string{question, ctrlC}, ExitInterrupted, nil},
+		"Ctrl-D":        {"scale-in -N 41", "", []string{question, ctrlD}, ExitInterrupted, nil},
+		"Ctrl-C, list":  {"scale-in", "", []string{"Which stores", " ", "Which stores", ctrlC}, ExitInterrupted, nil},
+		"Ctrl-C, waits": {"scale-in -N 41 --yes --wait", "", []string{"0.0%", ctrlC}, ExitInProgress, offline},
 
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
+		"typed wrong twice": {"force-remove -N 9 --accept-risk=unfenced", "", []string{
+			"Type 127.9.9.9:20160 to ", "y\r",
+			"Type 127.9.9.9:20160 to ", "127.9.9.9\r",
+		}, ExitDeclined, nil},
+
+		"what was typed ahead is no answer": {"shell", "", []string{
+			prompt, "scale-in -N 41\ry\r",
+			question, ctrlC,
+			"interrupted; nothing was changed", "",
+			prompt, "scale-in\r",
+			"Which stores", "41",
+			"41", " ",
+			"Which stores", "\r",
+			question, "y\r",
+			prompt, "exit\r",
+		}, ExitDone, offline},
+
+		"completion and history": {"shell", "", []string{
+			prompt, "ebb che\t--node 10.0.1.\t",
+			"10.0.1.41:20160  store 41, Up", "4\t",
+			"41:20160 ", ctrlC,
+			prompt, "store 3 --jq .store.address\r",
+			`"10.0.1.3:20160"`, "nonsense\r",
+			`unknown command "nonsense"`, arrowUp + arrowUp + "\r",
+			`"10.0.1.3:20160"`, "help\r",
+			"Ctrl-R searches", ctrlR,
+			"History:", "nons",
+			"nons", "\r",
+			"\x1b[?2004h", "2\r", // the editor is back
+			`unknown command "nonsense2"`, "quit\r",
+		}, ExitDone, nil},
+
+		// A command from a wiki or a chat can be wrapped, and have tabs in it.
+		"paste": {"shell", "", []string{
+			prompt, paste + "scale-in -N 41 --yes\r  --dry-run\r" + pasted,
+			"␊  --dry-run␊", "\r",
+			"dry run", "",
+			prompt, paste + "scale-in\t-N\t10.0.1.4\t--yes" + pasted + "\r",
+			`find node "10.0.1.4"`, "exit\r",
+		}, ExitDone, nil},
+
+		"an interrupt ends the command, not the shell": {"shell", "", []string{
+			prompt, "scale-in -N 41 --yes --wait\r",
+			"0.0%", ctrlC,
+			prompt, "watch\r",
+			"0.0%", ctrlC,
+			prompt, ctrlD,
+		}, ExitDone, offline},
+
+		"a line that is wrong does not run": {"shell", "", []string{
+			prompt, `scale-in -N 41 --yes "--dry-run` + "\r",
+			"not run: Unterminated", "scale-in -N " + strings.Repeat("41,", 1400) + "41 --yes --dry-run\r",
+			"not run: the line is too long", "exit\r",
+		}, ExitDone, nil},
+
+		"a dumb shell": {"shell", dumb, []string{
+			prompt, "scale-in -N 41 --yes" + ctrlC,
+			prompt, "scale-in -N " + strings.Repeat("41,", 1400) + "41 --yes --dry-run\r",
+			"not run: the line is too long", "exit\r",
+		}, ExitDone, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			pd := pdtest.New(t, pdtest.V8_5)
-			pd.AddStores(1, 2, 3, 4)
-			before := untouched(t)
-			m := onTerminal(t, tt.env, "scale-in", "-u", pd.URLs()[0], "-N", "4")
-			m.press(question, tt.keys)
-			m.end(tt.want, before)
+			pd.AddStores(1, 2, 3, 9, 41)
+			pd.AddRegions(10, 1, 2, 41)
+			pd.EditStore(9, func(s *cluster.Store) { s.Address, s.StatusAddress = "127.9.9.9:20160", "" })
+			pd.Silence(9, time.Hour)
+
+			m := onTerminal(t, strings.Fields(tt.variable), strings.Fields(tt.command+" -u "+pd.URLs()[0])...)
+			m.talk(tt.turns...)
+			m.end(tt.code, untouched(t))
 			pd.ExpectWrites(t, tt.writes...)
-			m.waitFor(tt.says)
 		})
 	}
 }
 
-// What was typed before the question is no answer to it.
-func TestTypeAheadIsNoAnswer(t *testing.T) {
+func TestShellTerminated(t *testing.T) {
 	t.Parallel()
-	pd := pdtest.New(t, pdtest.V8_5)
-	pd.AddStores(1, 2, 3, 4)
-	pd.Inject(pdtest.Fault{On: "GET /regions/store/4", Delay: 300 * time.Millisecond})
-	m := onTerminal(t, nil, "scale-in", "-u", pd.URLs()[0], "-N", "4")
-	m.master.WriteString("y\r")
-	m.press("(y/N) ", "\r")
-	m.end(ExitDeclined, untouched(t))
-	pd.ExpectWrites(t)
+
+	m := onTerminal(t, nil, "shell")
+	m.talk("ebb> ", "force-remo", "force-remo", "")
+	m.cmd.Process.Signal(syscall.SIGTERM)
+	m.end(ExitInterrupted, untouched(t))
 }
 
-// On a terminal there are progress lines that are redrawn; Ctrl-C leaves the
-// terminal in order.
-func TestWaitingOnATerminal(t *testing.T) {
+// A command that does not heed the first interrupt is ended by the second, and the shell with it.
+func TestShellSecondInterrupt(t *testing.T) {
 	t.Parallel()
-	pd := pdtest.New(t, pdtest.V8_5)
-	pd.AddStores(1, 2, 3, 4)
-	pd.AddRegions(10, 1, 2, 3, 4)
-	before := untouched(t)
-	m := onTerminal(t, nil, "scale-in", "-u", pd.URLs()[0], "-N", "4", "--yes", "--wait", "--interval", "100ms")
-	m.waitFor("0.0%") // in the table
-	pd.MoveRegions(4, 3)
-	m.waitFor("42.8%")
-	m.master.WriteString("\x03")
-	m.end(ExitInProgress, before)
-	pd.ExpectWrites(t, "DELETE /store/4")
+
+	// Tests in the background of a script ignore interrupts, and what they start would inherit that.
+	_, stop := signal.NotifyContext(t.Context(), syscall.SIGINT)
+	defer stop()
+
+	dir := t.TempDir()
+	os.WriteFile(dir+"/ebb-playground", []byte("#!/bin/sh\ntrap '' INT\necho stubborn\nread a\nread a\n"), 0o700)
+
+	m := onTerminal(t, []string{"PATH=" + dir}, "shell")
+	m.talk("ebb> ", "playground\r", "stubborn", ctrlC+"\r\r", "ebb> ", "playground\r", "stubborn", "")
+
+	for deadline := time.Now().Add(patience); len(m.done) == 0 && time.Now().Before(deadline); {
+		m.master.WriteString(ctrlC)
+		time.Sleep(50 * time.Millisecond)
+	}
+
+	m.end(-1, untouched(t)) // by the signal
+}
+
+// A word is completed in a real shell, also behind the colon of an address.
+func TestCompletionInShells(t *testing.T) {
+	t.Parallel()
+
+	for _, tt := range [][2]string{
+		{"bash --norc", "source <(ebb completion bash)"},
+		{"bash --norc", ". /usr/share/bash-completion/bash_completion; source <(ebb completion bash)"},
+		{"zsh -f", "autoload -U compinit; compinit -u; source <(ebb completion zsh)"},
+		{"fish --no-config", "ebb completion fish | source"},
+	} {
+		t.Run(tt[0], func(t *testing.T) {
+			t.Parallel()
+
+			shell, flag, _ := strings.Cut(tt[0], " ")
+			if _, err := exec.LookPath(shell); err != nil {
+				t.Skip(err)
+			}
+
+			pd := pdtest.New(t, pdtest.V8_5)
+			pd.AddStores(1, 2)
+
+			m := startOnTerminal(t, 200, 40, t.TempDir(), nil, exec.Command(shell, flag, "-i"))
+			m.talk("", tt[1]+`; touch topology.yaml; echo SET"UP"`+"\r",
+				"SETUP", "ebb scale-i\t-u "+pd.URLs()[0]+" -N 10.0.1.2:\t",
+				"20160", " -t topo\t",
+				"logy.yaml", "")
+
+			if strings.Contains(m.screen.String(), "10.0.1.2:10.0.1.2") {
+				t.Errorf("the word was written twice: %q", &m.screen)
+			}
+		})
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -100,9 +101,13 @@ func (s *clusterChoice) named() bool {
 	return s.name != "" || s.topologyPath != "" || len(s.pd) > 0
 }
 
-// orUsual is the cluster of the shell, of $EBB_CLUSTER, or the only one of tiup, if a command
-// line names none.
-func (s clusterChoice) orUsual(env *Env) clusterChoice {
+// orUsual returns the cluster that the flags and the arguments of a command line name. If they name
+// none, it is that of the shell, of $EBB_CLUSTER, or the only one of tiup.
+func (s clusterChoice) orUsual(env *Env, args ...string) clusterChoice {
+	if len(args) == 1 {
+		s.name = args[0]
+	}
+
 	if s.named() {
 		return s
 	}
@@ -128,12 +133,7 @@ func (s clusterChoice) orUsual(env *Env) clusterChoice {
 
 // open reads the topology and makes a client for PD. It sends nothing.
 func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
-	where := *s
-	if len(args) == 1 {
-		where.name = args[0]
-	}
-
-	where = where.orUsual(env)
+	where := s.orUsual(env, args...)
 
 	f, err := where.load()
 	if err != nil {
@@ -189,8 +189,7 @@ func (s *clusterChoice) load() (f *file.File, err error) {
 		}
 	}
 
-	invalid, isInvalid := errors.AsType[*file.InvalidError](err)
-	switch {
+	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
 	case isInvalid:
 		return nil, damagedTopology(err, invalid.Path,
 			"correct the file; PD alone can be named with -u http://HOST:2379")
@@ -303,46 +302,35 @@ func (t *target) warn(env *Env) {
 
 // name is what to call the cluster on the screen.
 func (t *target) name() string {
-	switch {
-	case t.topology == nil:
+	if t.topology == nil {
 		return ""
-	case t.topology.ClusterName != "":
-		return t.topology.ClusterName
 	}
 
-	return t.file.Path
+	return cmp.Or(t.topology.ClusterName, t.file.Path)
 }
 
 // flags repeats on a command line how the cluster was named, for hints.
 func (s *clusterChoice) flags() string {
-	var parts []string
-	switch {
-	case s.name != "":
-		parts = append(parts, sshexec.Quote(s.name))
-	case s.topologyPath != "":
-		parts = append(parts, "-t "+sshexec.Quote(s.topologyPath))
-	}
-
-	if len(s.pd) > 0 {
-		parts = append(parts, "-u "+sshexec.Quote(strings.Join(s.pd, ",")))
-	}
-
+	flags := flagWith("", s.name) + flagWith(" -t", s.topologyPath) + flagWith(" -u", strings.Join(s.pd, ","))
 	if s.useProxy {
-		parts = append(parts, "--pd-proxy")
+		flags += " --pd-proxy"
 	}
 
-	return strings.TrimSpace(strings.Join(parts, " ") + certificateFlags(s.tls))
+	return strings.TrimSpace(flags + certificateFlags(s.tls))
+}
+
+// flagWith returns a flag with its value as a shell wants it, and "" without a value.
+func flagWith(flag, value string) string {
+	if value == "" {
+		return ""
+	}
+
+	return flag + " " + sshexec.Quote(value)
 }
 
 // certificateFlags are those of ebb, pd-ctl and curl, each after a blank.
-func certificateFlags(tls pdclient.TLSConfig) (flags string) {
-	for _, f := range [][2]string{{"--cacert", tls.CACert}, {"--cert", tls.Cert}, {"--key", tls.Key}} {
-		if f[1] != "" {
-			flags += " " + f[0] + " " + sshexec.Quote(f[1])
-		}
-	}
-
-	return flags
+func certificateFlags(tls pdclient.TLSConfig) string {
+	return flagWith(" --cacert", tls.CACert) + flagWith(" --cert", tls.Cert) + flagWith(" --key", tls.Key)
 }
 
 // pdctl begins a command for pd-ctl.
@@ -393,4 +381,83 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 	}
 
 	return ids
+}
+
+// matchAddresses finds the nodes that PD knows under another address than the topology: the
+// topology has a name, the machine got another IP, or the file is an old one. For every verb, such a
+// node and its store are one.
+func (e *Env) matchAddresses(ctx context.Context, t *target, snap *cluster.Snapshot) {
+	match := topology.MatchStores(t.topology, snap.Stores)
+	found := make([]*cluster.Store, len(match.Nodes))
+
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+
+	var wg sync.WaitGroup
+
+	for i, n := range match.Nodes {
+		if n.Missing() {
+			wg.Go(func() { found[i] = e.underAnotherAddress(ctx, t, n.Instance, match.PDOnly) })
+		}
+	}
+
+	wg.Wait()
+
+	for i, s := range found {
+		if s == nil || slices.Index(found, s) != i || slices.Contains(found[i+1:], s) {
+			continue // two nodes cannot be one store
+		}
+
+		in := match.Nodes[i].Instance
+		in.KnownAs = s.Address
+		host, _, _ := net.SplitHostPort(s.Address)
+
+		e.say(kindNote, "%s of the topology is %s: one node with two addresses", in.ID, s)
+		e.say(kindHint, `write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,
+			host, in.Line, t.file.Path)
+	}
+}
+
+// underAnotherAddress returns the only store that can be an instance; nil if there is none, or several.
+func (e *Env) underAnotherAddress(
+	ctx context.Context, t *target, in *topology.Instance, others []topology.Node,
+) *cluster.Store {
+	_, port, _ := net.SplitHostPort(in.StoreAddress)
+	names := sync.OnceValue(func() []string { return e.withAddresses(ctx, []string{in.Host, in.ManageHost}) })
+
+	// The process at the address of the topology knows best under which one it has registered.
+	advertised := sync.OnceValue(func() string { return t.status.advertised(ctx, in.StatusAddress) })
+
+	var onMachine, elsewhere []*cluster.Store
+
+	for _, n := range others {
+		s := n.Store
+		host, other, _ := net.SplitHostPort(s.Address)
+		isOurs := func(name string) bool { return slices.Contains(names(), name) }
+
+		switch {
+		case other != port || string(s.Engine()) != string(in.Role):
+		case slices.ContainsFunc(e.withAddresses(ctx, []string{host}), isOurs):
+			onMachine = append(onMachine, s)
+		default:
+			elsewhere = append(elsewhere, s)
+		}
+	}
+
+	if onMachine == nil {
+		onMachine = slices.DeleteFunc(elsewhere, func(s *cluster.Store) bool {
+			if own := advertised(); own != "" {
+				return s.Address != own && s.PeerAddress != own
+			}
+
+			return s.Gone() || in.HostLabel == "" || s.Label("host") != in.HostLabel ||
+				!strings.HasPrefix(s.DeployPath, in.DeployDir+"/")
+		})
+	}
+
+	if len(onMachine) != 1 {
+		return nil
+	}
+
+	return onMachine[0]
 }

@@ -1,7 +1,7 @@
 package cmd
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 
 	"ebb/internal/ui"
@@ -40,44 +40,31 @@ func TestUsualCluster(t *testing.T) {
 	}
 }
 
-func TestShellCompletion(t *testing.T) {
-	pd := mixedPD(t)
-	s := &shell{env: systemEnv(ui.Test("").Streams)}
-	s.env.inShell, s.env.cluster = true, clusterChoice{pd: pd.URLs()[:1], pdTimeout: usualPDTimeout}
-	complete := s.complete(t.Context())
-	for _, tt := range []struct {
-		line string // | is the cursor
-		want string
-		show string // part of what is shown when nothing is certain
-	}{
-		{"sca|", "scale-in |", ""},
-		{"ebb sca|", "ebb scale-in |", ""},
-		{"ex|", "ex|", "exit"},
-		{"qui|", "quit |", ""},
-		{"she|", "she|", ""},
-		{"scale-in -N |", "scale-in -N 10.0.1.|", ""},
-		{"scale-in -N 10.0.1.|", "scale-in -N 10.0.1.|", "10.0.1.41:20160  store 41, Down"},
-		{"scale-in -N 10.0.1.4|", "scale-in -N 10.0.1.41:20160 |", ""},
-		{"scale-in -N 10.0.1.4| --dry-run", "scale-in -N 10.0.1.41:20160| --dry-run", ""},
-		{"scale-in -N 1,4|", "scale-in -N 1,41 |", ""},
-		{"cancel-offline -N |", "cancel-offline -N 10.0.1.2:20160 |", ""},
-		{"scale-in --dry|", "scale-in --dry-run |", ""},
-		{"region --store |", "region --store |", "41"},
-		{"region --jq '.regions[]|", "region --jq '.regions[]|", ""},
-		{"scale-in 'x'|", "scale-in 'x'|", ""},
-		{"display -t 'topo'|", "display -t 'topo'|", ""},
-		{"nonsense |", "nonsense |", ""},
-	} {
-		pos := strings.LastIndex(tt.line, "|")
-		line, at, shown := complete(tt.line[:pos]+tt.line[pos+1:], pos)
-		if got := line[:at] + "|" + line[at:]; got != tt.want {
-			t.Errorf("%q becomes %q, want %q", tt.line, got, tt.want)
-		}
+// A line runs as it was meant or not at all: each of these would change the cluster if ebb left out
+// what it does not understand, or read it as something else.
+func TestShellRunsNoLineThatIsWrong(t *testing.T) {
+	for line, want := range map[string]string{
+		`prune --yes "--keep-data`:      "[] not run: Unterminated double-quoted string",
+		`prune --yes '--keep-data`:      "[] not run: Unterminated single-quoted string",
+		`prune --yes \`:                 "[] not run: Unterminated backslash-escape",
+		`prune --yes; display`:          "[] not run: ; is not supported here",
+		`prune --yes > plan --dry-run`:  "[] not run: > is not supported here",
+		`prune --yes | less`:            "[] not run: there are no pipes here",
+		`prune --yes “--keep-data”`:     "[] not run: “ is neither a quote nor a dash of a command line",
+		`prune --yes —keep-data`:        "[] not run: — is neither a quote nor a dash of a command line",
+		"prune --yes\u00a0--keep-data":  "[] not run: the line has an invisible character",
+		`prune --yes -N "$STORE"`:       "[] not run: variables are not expanded here",
+		`prune --yes -N $STORE`:         "[] not run: variables are not expanded here",
+		"prune --yes -N `cat stores`":   "[] not run: variables are not expanded here",
+		`prune --yes -t ~/a.yaml`:       "[] not run: ~ is not expanded here",
+		`# prune --yes`:                 "[] <nil>",
+		"prune # it's; go\n--keep-data": `["prune" "--keep-data"] <nil>`,
 
-		if got := strings.Join(shown, "\n"); !strings.Contains(got, tt.show) {
-			t.Errorf("%q shows %q, want %q in it", tt.line, got, tt.show)
+		`ebb store --jq '"a;b“—”" | $x' "a #b|" c#d \#e`: `["store" "--jq" "\"a;b“—”\" | $x" "a #b|" "c#d" "#e"] <nil>`,
+	} {
+		words, err := splitLine(line)
+		if got := fmt.Sprintf("%q %v", words, err); got != want {
+			t.Errorf("%s: %s, want %s", line, got, want)
 		}
 	}
-
-	pd.ExpectWrites(t)
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -73,58 +72,6 @@ pd_servers:
   - {host: 10.0.1.1}
 `
 
-// console is a terminal of a size on which the program runs.
-type console struct {
-	*terminal
-	cols, rows int
-}
-
-func newConsole(t *testing.T, cols, rows int, environ []string, args ...string) *console {
-	t.Helper()
-
-	home := t.TempDir()
-	if err := os.WriteFile(home+"/topology.yaml", []byte(nightTopology), 0o600); err != nil {
-		t.Fatal(err)
-	}
-
-	return &console{onTerminalOf(t, cols, rows, home, environ, args...), cols, rows}
-}
-
-func (c *console) resize(cols, rows int) {
-	c.t.Helper()
-
-	c.cols, c.rows = cols, rows
-	if err := pty.Setsize(c.master, &pty.Winsize{Cols: uint16(cols), Rows: uint16(rows)}); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-// shows waits until the screen shows what the condition wants, and returns it.
-func (c *console) shows(what string, want func(string) bool) *Screen {
-	c.t.Helper()
-
-	var s *Screen
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		s = showScreen(c.screenWidth(), c.rows, c.screen.String())
-		if want(s.String()) {
-			return s
-		}
-	}
-
-	c.t.Fatalf("%s was not shown; the screen is\n%s", what, s)
-
-	return nil
-}
-
-// screenWidth: a pty of no width is taken for one of 80 columns.
-func (c *console) screenWidth() int {
-	if c.cols == 0 {
-		return 80
-	}
-
-	return c.cols
-}
-
 // fleeting is what differs from run to run, and what stands for it; both are
 // equally wide, for the sake of the columns.
 var fleeting = []struct {
@@ -161,145 +108,77 @@ func checkWidth(t *testing.T, written string, width int) {
 	}
 }
 
-// TestDisplayOnATerminal is what an operator sees, at every width, with and
-// without colour.
+// TestDisplayOnATerminal is what an operator sees at each width.
 func TestDisplayOnATerminal(t *testing.T) {
 	t.Parallel()
 
-	pd := nightPD(t)
-	for name, width := range screens {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newConsole(t, width, 40, colours(name), "display", "topology.yaml", "-u", pd.URLs()[0])
-			c.end(ExitDone, untouched(t))
+	for _, width := range []int{80, 200} {
+		url, home := nightPD(t).URLs()[0], t.TempDir()
+		os.WriteFile(home+"/topology.yaml", []byte(nightTopology), 0o600)
 
-			s := c.shows("the last note", func(text string) bool {
-				return strings.HasSuffix(text,
-					"ebb prune topology.yaml -u "+pd.URLs()[0])
-			})
+		m := onTerminalOf(t, width, 40, home, []string{"NO_COLOR=1"}, "display", "topology.yaml", "-u", url)
+		m.end(ExitDone, untouched(t))
+		m.tty.WriteString("END")
+		m.waitFor("END")
 
-			if colour := strings.Contains(name, "colour"); strings.Contains(c.screen.String(), "\x1b[") != colour {
-				t.Errorf("colour %v: %q", colour, c.screen.String())
-			}
-
-			golden.Check(t, "tables/display-"+name+".txt", steady(s.Styled()))
-			checkWidth(t, c.screen.String(), c.screenWidth())
-		})
+		text := strings.TrimSuffix(withoutCursor(m.screen.String()), "\nEND")
+		golden.Check(t, fmt.Sprintf("tables/display-%d.txt", width), steady(text))
+		checkWidth(t, text, width)
 	}
 }
 
-// screens have a width, and colour if their name says so.
-var screens = map[string]int{"80": 80, "80-colour": 80, "200": 200}
+// picture waits until watch has drawn its table twice more, and returns that.
+func (m *terminal) picture() string {
+	m.seen = len(m.screen.String())
+	m.talk("  all ", "", "  all ", "", "\x1b[J", "")
 
-func colours(screen string) []string {
-	if strings.HasSuffix(screen, "colour") {
-		return nil
-	}
+	text := m.screen.String()[:m.seen]
+	text = text[strings.LastIndex(text, "\r\x1b[1A"):]
 
-	return []string{"NO_COLOR=1"}
+	return strings.TrimSuffix(withoutCursor(text), "\n")
 }
 
-// TestWatchOnATerminal is the live picture at every width.
+// withoutCursor returns what a terminal got, without what moves the cursor or erases.
+func withoutCursor(text string) string {
+	return regexp.MustCompile("\r|\x1b(\\[[0-9?]*[A-Zhl]|[78])").ReplaceAllString(text, "")
+}
+
+// The live picture of watch is laid out anew for another size of the window. A key that is pressed
+// in impatience does not move it.
 func TestWatchOnATerminal(t *testing.T) {
 	t.Parallel()
 
-	pd := nightPD(t)
-	for name, width := range screens {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newConsole(t, width, 40, colours(name), "watch", "-u", pd.URLs()[0], "--interval", "100ms")
+	m := onTerminal(t, []string{"NO_COLOR=1"}, "watch", "-u", nightPD(t).URLs()[0], "--interval", "100ms")
+	m.talk("  all ", "impatience")
 
-			s := c.shows("the picture", func(text string) bool {
-				return strings.Contains(text, "\n  all ")
-			})
+	for _, width := range []uint16{200, 80} {
+		pty.Setsize(m.master, &pty.Winsize{Cols: width, Rows: 40})
+		golden.Check(t, fmt.Sprintf("tables/watch-%d.txt", width), steady(m.picture()))
+	}
 
-			golden.Check(t, "tables/watch-"+name+".txt", steady(s.Styled()))
-			c.interrupt()
-		})
+	m.talk("", ctrlC, "resume with: ebb watch -u", "")
+	m.end(ExitInProgress, untouched(t))
+
+	if strings.Contains(m.screen.String(), "impatience") {
+		t.Error("the keys were shown")
 	}
 }
 
-// TestKeysWhileWaiting: a key that is pressed in impatience leaves the picture whole.
-func TestKeysWhileWaiting(t *testing.T) {
+// Of 40 stores that leave, 24 lines show the headline, those that need attention, and the total.
+func TestWatchManyStores(t *testing.T) {
 	t.Parallel()
-	c := newConsole(t, 100, 40, []string{"NO_COLOR=1"}, "watch", "-u", nightPD(t).URLs()[0], "--interval", "100ms")
-	c.shows("the picture", func(text string) bool { return strings.Contains(text, "\n  all ") })
 
-	if _, err := c.master.WriteString("\n\n"); err != nil {
-		t.Fatal(err)
-	}
-
-	drawn := strings.Count(c.screen.String(), "Moved")
-	c.waitForTimes("Moved", drawn+3)
-
-	if text := showScreen(100, 40, c.screen.String()).String(); strings.Count(text, "Moved") != 1 {
-		t.Errorf("the screen is\n%s", text)
-	}
-
-	c.interrupt()
-
-	if text := showScreen(100, 40, c.screen.String()).String(); !strings.Contains(text, "\n  all ") ||
-		!strings.Contains(text, "resume with: ebb watch -u") {
-		t.Errorf("after Ctrl-C the screen is\n%s", text)
-	}
-}
-
-func (c *console) interrupt() {
-	c.t.Helper()
-
-	if err := c.cmd.Process.Signal(syscall.SIGINT); err != nil {
-		c.t.Fatal(err)
-	}
-
-	c.end(ExitInProgress, untouched(c.t))
-}
-
-// TestWatchResized: the picture is laid out anew for another size of the window.
-func TestWatchResized(t *testing.T) {
-	t.Parallel()
-	pd := nightPD(t)
-	c := newConsole(t, 200, 40, []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms")
-	c.shows("a wide picture", func(text string) bool { return strings.Contains(text, "Leaders") })
-	c.resize(60, 12)
-
-	c.shows("a narrow picture", func(text string) bool {
-		at := strings.LastIndex(text, "Store  ")
-		return at >= 0 && !strings.Contains(text[at:], "Leaders") && strings.Contains(text[at:], "  Moved") &&
-			strings.Contains(text[at:], "  all")
-	})
-
-	c.resize(200, 40)
-
-	c.shows("a wide picture again", func(text string) bool {
-		at := strings.LastIndex(text, "Store  ")
-		return at >= 0 && strings.Contains(text[at:], "Leaders") && strings.Contains(text[at:], "  all")
-	})
-
-	c.interrupt()
-}
-
-// TestManyStores: 500 stores on 24 lines. What is above and below the table stays
-// on the screen, and so do the stores that need attention.
-func TestManyStores(t *testing.T) {
-	t.Parallel()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.StopClock()
 
 	for id := cluster.StoreID(1); id <= 500; id++ {
 		pd.AddStores(id)
+
+		if id > 300 && id <= 340 {
+			pd.EditStore(id, func(s *cluster.Store) { s.State, s.RegionCount = cluster.Offline, int(id) })
+		}
 	}
 
-	for id := cluster.StoreID(301); id <= 340; id++ {
-		pd.EditStore(id, func(s *cluster.Store) { s.State, s.RegionCount = cluster.Offline, int(id) })
-	}
-
-	pd.Silence(444, 61*time.Minute+30*time.Second)
-
-	t.Run("watch", func(t *testing.T) {
-		t.Parallel()
-		c := newConsole(t, 80, 24, []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms")
-		s := c.shows("the total", func(text string) bool { return strings.Contains(text, "\n  all ") })
-		golden.Check(t, "tables/watch-500.txt", steady(s.String()))
-		c.interrupt()
-	})
+	m := onTerminalOf(t, 80, 24, t.TempDir(), []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms")
+	golden.Check(t, "tables/watch-500.txt", steady(m.picture()))
 }

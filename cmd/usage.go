@@ -1,55 +1,28 @@
 package cmd
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"ebb/topology"
 )
 
-// noArgs refuses arguments, naming the nearest command where one was meant.
+// noArgs refuses arguments.
 func noArgs(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
+	switch {
+	case len(args) == 0:
 		return nil
+	case c.HasSubCommands():
+		return wrongWords(c, args, "unknown command %q for %q", args[0], c.CommandPath())
 	}
 
-	if !c.HasSubCommands() {
-		err := fmt.Errorf("%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
-		return &usageError{err, seeHelp(c)}
-	}
-
-	err := unknownCommand(c, args[0])
-	if args[0] != "cluster" { // as in tiup cluster display
-		return err
-	}
-
-	if meant, _, _ := c.Find(args[1:]); meant != c {
-		return &hintedError{err, didYouMean([]string{meant.CommandPath()})}
-	}
-
-	return err
-}
-
-// unknownCommand says that c has no command of that name, and which one can be meant.
-func unknownCommand(c *cobra.Command, name string) error {
-	return &usageError{
-		fmt.Errorf("unknown command %q for %q", name, c.CommandPath()),
-		cmp.Or(didYouMean(nearCommands(c, name)), seeHelp(c)),
-	}
-}
-
-// nearCommands are the commands below c that name may be meant for.
-func nearCommands(c *cobra.Command, name string) []string {
-	c.SuggestionsMinimumDistance = 2
-	return slices.Compact(c.SuggestionsFor(name)) // a name can be near for two reasons
+	return wrongWords(c, args, "%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
 }
 
 // clusterArg takes at most one argument, the name of a tiup cluster.
@@ -58,15 +31,7 @@ func clusterArg(c *cobra.Command, args []string) error {
 		return nil
 	}
 
-	hint := seeHelp(c)
-	if c.Flags().Lookup("node") != nil {
-		hint += "; nodes are given with -N"
-	}
-
-	return &usageError{
-		errors.New("more than one cluster name: " + strings.Join(args, " ")),
-		cmp.Or(didYouMean(nearCommands(c, args[0])), hint),
-	}
+	return wrongWords(c, args, "more than one cluster name: %s", strings.Join(args, " "))
 }
 
 // clusterAndID takes the name of a cluster, an id, or both.
@@ -75,178 +40,119 @@ func clusterAndID(c *cobra.Command, args []string) error {
 		return nil
 	}
 
-	return &usageError{errors.New("give a cluster name and one id: " + strings.Join(args, " ")), seeHelp(c)}
+	return wrongWords(c, args, "give a cluster name and one id: %s", strings.Join(args, " "))
 }
 
-// flagError says what is wrong with a flag, and which one may be meant.
+// wrongWords returns the error for arguments that c does not take. Its hint names the commands that
+// the first one can be meant for.
+func wrongWords(c *cobra.Command, args []string, format string, values ...any) error {
+	hint := "see " + c.CommandPath() + " --help"
+	c.SuggestionsMinimumDistance = 2
+
+	if near := slices.Compact(c.SuggestionsFor(args[0])); len(near) > 0 {
+		hint = "did you mean " + strings.Join(near, " or ") + "?"
+	} else if c.Flags().Lookup("node") != nil {
+		hint += "; nodes are given with -N"
+	}
+
+	return &usageError{fmt.Errorf(format, values...), hint}
+}
+
+// flagError says what is wrong with a flag.
 func flagError(c *cobra.Command, err error) error {
-	if words := c.Flags().Args(); c.HasSubCommands() && len(words) > 0 && c.Flags().Lookup("output") == nil {
+	if words := c.Flags().Args(); len(words) > 0 && c.Flags().Lookup("output") == nil && c.HasSubCommands() {
 		return noArgs(c, words) // of a command that does not exist no flag is known
 	}
 
-	var (
-		unknown *pflag.NotExistError
-		invalid *pflag.InvalidValueError
-		hint    = seeHelp(c)
-	)
-	if errors.As(err, &invalid) && strings.Contains(invalid.GetValue(), "@") { // with a password, perhaps
-		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, errors.Unwrap(invalid))
-	}
+	hint := "see " + c.CommandPath() + " --help"
 
-	switch {
-	case errors.As(err, &unknown):
-		hint = cmp.Or(meantFlag(c, unknown), hint)
-	case errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration":
+	switch invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err); {
+	case err.Error() == "unknown flag: --force":
+		hint = "no flag skips the checks; a refusal that can be overridden names its --accept-risk; " +
+			"for lost hosts, use ebb force-remove"
+	case isInvalid && strings.Contains(invalid.GetValue(), "@"): // with a password, perhaps
+		err = fmt.Errorf("invalid argument for --%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
+	case isInvalid && invalid.GetFlag().Value.Type() == "duration":
 		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
 	}
 
 	return &usageError{err, hint}
 }
 
-// meantFlag is a hint for a flag that c does not have, "" if there is none.
-func meantFlag(c *cobra.Command, unknown *pflag.NotExistError) string {
-	name := unknown.GetSpecifiedName()
-	if short := unknown.GetSpecifiedShortnames(); len(short) > 1 {
-		name, _, _ = strings.Cut(short, "=") // -dry-run: one dash is missing
-	}
-
-	if name == "force" {
-		return "no flag skips the checks; a refusal that can be overridden names its --accept-risk; for lost hosts, use ebb force-remove"
-	}
-
-	var names []string
-	c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, "--"+f.Name) })
-
-	return didYouMean(topology.Nearest("--"+name, names, 2))
-}
-
 // leastInterval is the shortest time between two readings of PD, as with watch(1).
-// The stores send PD their figures every ten seconds.
 const leastInterval = 100 * time.Millisecond
+
+const emptyHint = "leave it out, or set the variable that it comes from"
+
+func isBlank(word string) bool { return strings.Trim(word, "\" \t\n") == "" }
 
 // checkValues refuses the values that are slips in every command: most come from
 // a script in which a variable is not set. It looks at the words themselves: a list
 // no longer shows that an empty element was given. args are those of the program.
 func checkValues(c *cobra.Command, args []string) error {
 	_, words, err := c.Root().Find(joinArgs(args))
-	if err != nil || c.DisableFlagParsing {
-		return err
-	}
 
-	if slices.ContainsFunc(c.Flags().Args(), isBlank) {
+	switch {
+	case c.DisableFlagParsing:
+		return err
+	case slices.ContainsFunc(c.Flags().Args(), isBlank):
 		return &usageError{errors.New("an argument is empty"), emptyHint}
 	}
 
 	return c.Flags().ParseAll(words, checkValue)
 }
 
-const emptyHint = "leave it out, or set the variable that it comes from"
-
-func isBlank(word string) bool { return strings.Trim(word, "\" \t\n") == "" }
-
-// checkValue checks one value of a flag. Which file a FILE may be and which number
-// a number may be is the same for all commands.
+// checkValue checks one value of a flag. Zero is a good number where it is the default. Numbers
+// without a sign are ids, and none of those is 0.
 func checkValue(f *pflag.Flag, value string) error {
+	refuse := func(why, hint string) error {
+		return &usageError{fmt.Errorf("--%s %s: %s", f.Name, value, why), hint}
+	}
+
+	kind := f.Value.Type()
+	parsed := strings.Trim(f.Value.String(), "[]") // 0s for 0h, and 0 for 0x0
+	duration, _ := time.ParseDuration(parsed)
+
 	elements := []string{value}
-	if strings.HasSuffix(f.Value.Type(), "Slice") {
+	if strings.HasSuffix(kind, "Slice") {
 		elements = strings.Split(value, ",")
 	}
 
-	placeholder, _ := pflag.UnquoteUsage(f)
-	switch {
+	switch signed := kind == "duration" || kind == "int"; {
 	case slices.ContainsFunc(elements, isBlank):
-		return &usageError{fmt.Errorf("--%s %q: a value is empty", f.Name, value), emptyHint}
-	case placeholder == "FILE":
-		for _, path := range elements {
-			if err := checkFile(f, path); err != nil {
-				return err
-			}
-		}
-
-		return nil
+		value = strconv.Quote(value)
+		return refuse("a value is empty", emptyHint)
+	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return endless(f, path) }):
+		return refuse("this is not a regular file, or far too large",
+			"name the right file; a pipe or a device could not be read twice")
+	case strings.HasPrefix(kind, "uint") && slices.Contains(strings.Split(parsed, ","), "0"):
+		return refuse("want an id, which is more than 0", emptyHint)
+	case signed && parsed != f.DefValue && (parsed[0] == '-' || parsed[0] == '0'):
+		return refuse("want more than 0", "leave it out for the default")
+	case f.Name == "interval" && duration < leastInterval:
+		return refuse("want at least "+leastInterval.String(), "the stores send PD their figures every 10 seconds")
 	}
 
-	return checkNumber(f, value)
+	return nil
 }
 
-// largestFile is far above any topology, certificate or list of hosts.
-const largestFile = 16 << 20
+func takesFile(f *pflag.Flag) bool { return strings.Contains(f.Usage, "`FILE`") }
 
-// checkFile refuses what would be read without an end. A bundle may be larger and
-// has a limit of its own, and a report is only written. That a file is missing is
-// left to the command, which knows what to do instead.
-func checkFile(f *pflag.Flag, path string) error {
+// endless reports whether the file of a flag could not be read to its end. A missing file is left to
+// the command, and /dev/null is what people give to ssh to know no host. A bundle has a limit of its
+// own, and a report is only written.
+func endless(f *pflag.Flag, path string) bool {
+	const largest = 16 << 20
+
 	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil //nolint:nilerr // see above
-	case path == os.DevNull && f.Name == "known-hosts":
-		return nil // as people do with ssh to know no host
-	case !info.Mode().IsRegular():
-		return &usageError{
-			fmt.Errorf("--%s %s: this is not a regular file", f.Name, path),
-			"name a file; a pipe or a device could not be read twice",
-		}
-	case info.Size() > largestFile && f.Name != "from" && f.Name != "html":
-		return &usageError{
-			fmt.Errorf("--%s %s: the file is larger than %d MiB", f.Name, path, largestFile>>20),
-			"see whether it is the right file",
-		}
+	if err != nil || path == os.DevNull {
+		return false
 	}
 
-	return nil
-}
-
-// checkNumber refuses a number or a time below 0. Zero is good where it is the
-// default. Numbers without a sign are ids, and none of those is 0.
-func checkNumber(f *pflag.Flag, value string) error {
-	parsed := strings.Trim(f.Value.String(), "[]") // 0s for 0h, and 0 for 0x0
-	want := func(what, hint string) error {
-		return &usageError{fmt.Errorf("--%s %s: want %s", f.Name, value, what), hint}
-	}
-
-	switch f.Value.Type() {
-	case "uint", "uint64", "uintSlice":
-		if slices.Contains(strings.Split(parsed, ","), "0") {
-			return want("an id, which is more than 0", emptyHint)
-		}
-	case "duration", "int":
-		negative := strings.HasPrefix(parsed, "-")
-		if negative && isZero(f.DefValue) {
-			return want("0 or more", "leave it out for the default")
-		}
-
-		if negative || isZero(parsed) && !isZero(f.DefValue) {
-			return want("more than 0", "leave it out for the default")
-		}
-	}
-
-	if d, _ := time.ParseDuration(parsed); f.Name == "interval" && d < leastInterval {
-		return want("at least "+leastInterval.String(), "the stores send PD their figures every 10 seconds")
-	}
-
-	return nil
-}
-
-func isZero(number string) bool { return number == "0" || number == "0s" }
-
-func seeHelp(c *cobra.Command) string { return fmt.Sprintf("see %s --help", c.CommandPath()) }
-
-// didYouMean is a hint, "" where nothing is near.
-func didYouMean(near []string) string {
-	if len(near) == 0 {
-		return ""
-	}
-
-	return "did you mean " + strings.Join(near, " or ") + "?"
+	return !info.Mode().IsRegular() || info.Size() > largest && f.Name != "from" && f.Name != "html"
 }
 
 // oneOf is a hint for a word that is none of the choices.
-func oneOf[S ~string](word string, choices []S) string {
-	names := make([]string, len(choices))
-	for i := range choices {
-		names[i] = string(choices[i])
-	}
-
-	return cmp.Or(didYouMean(topology.Nearest(word, names, 3)), "use one of: "+strings.Join(names, ", "))
+func oneOf[S ~string](_ string, choices []S) string {
+	return "use one of: " + strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", ", ")
 }

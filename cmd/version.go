@@ -3,8 +3,8 @@ package cmd
 import (
 	"fmt"
 	"runtime"
-	"strings"
-	"time"
+
+	"ebb/internal/ui"
 
 	"github.com/spf13/cobra"
 )
@@ -31,15 +31,15 @@ type versionDocument struct {
 	Platform string `json:"platform"`
 }
 
-func (v versionDocument) String() string {
-	const shortCommit, day = 12, len(time.DateOnly)
-	facts := []string{v.Go, v.Platform}
+func (v versionDocument) write(o *ui.Output) error {
+	var commit string
 	if v.Commit != "" {
-		facts = append([]string{"commit " + v.Commit[:min(shortCommit, len(v.Commit))], v.Date[:min(day, len(v.Date))]},
-			facts...)
+		commit = fmt.Sprintf("commit %.12s, %.10s, ", v.Commit, v.Date)
 	}
 
-	return fmt.Sprintf("ebb %s (%s)", v.Version, strings.Join(facts, ", "))
+	_, err := fmt.Fprintf(o, "ebb %s (%s%s, %s)\n", v.Version, commit, v.Go, v.Platform)
+
+	return err
 }
 
 func newVersionCommand(env *Env) *cobra.Command {
@@ -56,13 +56,7 @@ toolchain that built it, and the platform that it was built for.` + exitStatus(E
 				head("version"), Version, Commit, Date, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH,
 			}
 
-			if out.json() {
-				return out.print(c.Context(), env, v)
-			}
-
-			_, err := fmt.Fprintln(env.Streams.Out, v)
-
-			return err
+			return out.show(c.Context(), env, v, v.write)
 		},
 	}
 

@@ -1,24 +1,30 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
-	"net/netip"
 	"path"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Purpose is what a directory is for.
 type Purpose string
 
-// The purposes of directories. A ConfigDir is named only in the configuration of a store
-// (see Instance.OtherDirs). An ExporterDir belongs to the exporters of the host.
+// The purposes of directories.
 const (
 	DataDir     Purpose = "data"
-	ConfigDir   Purpose = "config"
+	ConfigDir   Purpose = "config" // see Instance.OtherDirs
 	LogDir      Purpose = "log"
 	DeployDir   Purpose = "deploy"
 	ExporterDir Purpose = "exporter"
+
+	// globalDir is one such as deploy_dir of "global". Each instance has its own directory in it.
+	globalDir Purpose = "global"
 )
 
 // Directory is a directory of an instance. Path is literal: blanks, '$' and '*' are part
@@ -39,13 +45,21 @@ type DeletionPlan struct {
 	// Deletions can be deleted with everything in them. They never overlap.
 	Deletions []Directory
 	Refused   []Refusal
+
 	// ExporterUnits are the units of the exporters, if no other instance uses them.
-	// Otherwise ExportersStay says why they stay.
 	ExporterUnits []string
-	ExportersStay string
+
 	// Others are the directories of the instances that remain on the host. The caller must
 	// check on the host that no symbolic link leads from them into a deletion.
 	Others []string
+
+	held []held
+}
+
+// held is a directory that must stay, and who needs it.
+type held struct {
+	Directory
+	holder string
 }
 
 // PlanDeletions decides which directories can be deleted when instances of t are removed:
@@ -54,15 +68,14 @@ type DeletionPlan struct {
 //
 // A directory stays if the system or all users of the host can need it. It also stays if
 // it is, contains or lies in a directory of an instance that remains on the host, whatever
-// topology that instance is in. Two instances are on one host if they share their host or
-// manage_host, directly or through a third instance.
+// topology that instance is in.
 //
 // The instances are removed one after the other. A directory that two of them share stays
 // in the first plan and is deleted by the second, so a plan is valid only after the plans
 // before it were carried out.
-func PlanDeletions(t *Topology, ids []string, others []*Topology) ([]DeletionPlan, error) {
+func PlanDeletions(t *Topology, ids []string, others []*Topology) (plans []DeletionPlan, err error) {
 	gone := make(map[*Instance]bool)
-	plans := make([]DeletionPlan, 0, len(ids))
+
 	for _, id := range ids {
 		in, err := t.only(id)
 		if err != nil {
@@ -76,142 +89,99 @@ func PlanDeletions(t *Topology, ids []string, others []*Topology) ([]DeletionPla
 	return plans, nil
 }
 
-// held is a directory that must stay, and the instance that needs it.
-type held struct {
-	path, holder string
-	// shared is true for a global directory, such as deploy_dir, in which each instance
-	// has its own: directories inside it can be deleted.
-	shared bool
-}
-
 // PlanDeletion is PlanDeletions for one instance. gone is nil for one that is not in t: it was
 // removed before its host was cleaned, or was never there. Another instance can use its
 // directories by now.
 func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
+	var p DeletionPlan
+
 	others = slices.DeleteFunc(slices.Clone(others), func(o *Topology) bool { return o == t })
-	sameHost := SameHost(append([]*Topology{t}, others...), leaving.Host, leaving.ManageHost)
+	sameHost := SameHost(append(others, t), leaving.Host, leaving.ManageHost)
+	exporters := t.Monitored
+	exportersStay := leaving.IgnoreExporter // they are not of this cluster
 
-	remaining := func(o *Topology) []*Instance {
-		return slices.DeleteFunc(o.tenants(), func(in *Instance) bool { return gone[in] || !sameHost(in.Host) })
+	for _, in := range t.tenants() {
+		if sameHost(in.Host) && !gone[in] {
+			p.hold(in.ID, in.directories())
+			exportersStay = true
+		}
 	}
 
-	var p deletionPlanner
-	if leaving.IgnoreExporter {
-		p.ExportersStay = "ignore_exporter is set: they are not of this cluster"
-	}
+	p.hold(t.name(), t.Global.directories())
 
-	for _, in := range remaining(t) {
-		p.hold(in.directories(), in.ID)
-		p.keepExporters(in.ID)
-	}
-
-	p.holds = append(p.holds, t.globalDirs()...)
 	for _, o := range others {
-		p.holdOther(o, remaining(o), o.Monitored.sharesPort(&t.Monitored))
+		for _, in := range o.tenants() {
+			if !sameHost(in.Host) {
+				continue
+			}
+
+			p.hold(in.ID+" of "+o.name(), in.directories())
+			p.hold(o.name(), append(o.Monitored.directories(), o.Global.directories()...))
+
+			exportersStay = exportersStay || in.IgnoreExporter ||
+				o.Monitored.NodeExporterPort == exporters.NodeExporterPort ||
+				o.Monitored.BlackboxExporterPort == exporters.BlackboxExporterPort
+		}
 	}
 
 	own := leaving.directories()
 
-	if m := &t.Monitored; p.ExportersStay != "" {
-		p.hold(m.directories(), t.name())
+	if exportersStay {
+		p.hold(t.name(), exporters.directories())
 	} else {
-		own = append(own, m.directories()...)
+		own = append(own, exporters.directories()...)
 		p.ExporterUnits = []string{
-			fmt.Sprintf("node_exporter-%d.service", m.NodeExporterPort),
-			fmt.Sprintf("blackbox_exporter-%d.service", m.BlackboxExporterPort),
+			fmt.Sprintf("node_exporter-%d.service", exporters.NodeExporterPort),
+			fmt.Sprintf("blackbox_exporter-%d.service", exporters.BlackboxExporterPort),
 		}
 	}
 
-	p.divide(leaving.ID, own, p.holds)
+	p.divide(leaving.ID, own)
 
-	return p.DeletionPlan
+	return p
 }
 
-// deletionPlanner collects what has to stay on a host.
-type deletionPlanner struct {
-	DeletionPlan
-	holds []held
-}
-
-func (p *deletionPlanner) hold(dirs []Directory, holder string) {
+func (p *DeletionPlan) hold(holder string, dirs []Directory) {
 	for _, dir := range dirs {
-		p.holds = append(p.holds, held{
-			path:   dir.Path,
-			holder: fmt.Sprintf("the %s directory of %s", dir.Why, holder),
-		})
-		if !slices.Contains(p.Others, dir.Path) {
+		p.held = append(p.held, held{dir, holder})
+
+		if dir.Why != globalDir && !slices.Contains(p.Others, dir.Path) {
 			p.Others = append(p.Others, dir.Path)
 		}
 	}
 }
 
-func (p *deletionPlanner) keepExporters(user string) {
-	if p.ExportersStay == "" {
-		p.ExportersStay = user + " is on the host and can use them"
-	}
-}
+// divide sorts the directories of an instance into deletions and refusals.
+func (p *DeletionPlan) divide(id string, dirs []Directory) {
+	reasons := make([]string, len(dirs))
 
-// holdOther holds what another topology needs for its instances on the host.
-func (p *deletionPlanner) holdOther(o *Topology, onHost []*Instance, sharesExporters bool) {
-	if len(onHost) == 0 {
-		return
-	}
+	for i, dir := range dirs {
+		reasons[i] = objection(dir.Path)
 
-	for _, in := range onHost {
-		name := in.ID + " of " + o.name()
-		p.hold(in.directories(), name)
-
-		if sharesExporters || in.IgnoreExporter {
-			p.keepExporters(name)
+		for _, h := range p.held {
+			reasons[i] = cmp.Or(reasons[i], h.objection(dir.Path))
 		}
 	}
 
-	p.hold(o.Monitored.directories(), o.name())
-	p.holds = append(p.holds, o.globalDirs()...)
-}
+	for i, dir := range dirs {
+		reason := reasons[i]
 
-// divide sorts directories into deletions and refusals.
-func (p *DeletionPlan) divide(id string, dirs []Directory, holds []held) {
-	refuse := func(dir Directory, reason string) {
-		p.Refused = append(p.Refused,
-			Refusal{dir, fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, shown(dir.Path), id, reason)})
-	}
-
-	for _, dir := range dirs {
-		reason := objection(dir.Path)
-		for i := 0; i < len(holds) && reason == ""; i++ {
-			reason = holds[i].objection(dir.Path)
+		for j, inner := range dirs {
+			if reasons[j] != "" && within(path.Clean(inner.Path), dir.Path) {
+				reason = cmp.Or(reason, "it contains "+shown(inner.Path)+", which is still used")
+			}
 		}
 
 		if reason != "" {
-			refuse(dir, reason)
-		} else {
-			p.Deletions = append(p.Deletions, dir)
-		}
-	}
+			reason = fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, shown(dir.Path), id, reason)
+			p.Refused = append(p.Refused, Refusal{dir, reason})
 
-	// Keep the directories around one that stays.
-	for _, stays := range slices.Clone(p.Refused) {
-		p.Deletions = slices.DeleteFunc(p.Deletions, func(dir Directory) bool {
-			around := within(path.Clean(stays.Path), dir.Path)
-			if around {
-				refuse(dir, fmt.Sprintf("it contains %s, which is still used", shown(stays.Path)))
-			}
-
-			return around
-		})
-	}
-
-	all := p.Deletions
-
-	p.Deletions = nil
-	for i, dir := range all {
-		inAnother := false
-		for j, other := range all {
-			inAnother = inAnother || i != j && within(dir.Path, other.Path) && (dir.Path != other.Path || j < i)
+			continue
 		}
 
-		if !inAnother {
+		// Of two directories that overlap, the outer one is enough.
+		if !slices.ContainsFunc(p.Deletions, func(d Directory) bool { return within(dir.Path, d.Path) }) {
+			p.Deletions = slices.DeleteFunc(p.Deletions, func(d Directory) bool { return within(d.Path, dir.Path) })
 			p.Deletions = append(p.Deletions, dir)
 		}
 	}
@@ -220,43 +190,33 @@ func (p *DeletionPlan) divide(id string, dirs []Directory, holds []held) {
 // directories returns all directories of an instance, data first: if a run is interrupted,
 // the scripts and logs are still there to explain the rest.
 func (in *Instance) directories() []Directory {
-	var dirs []Directory
-	add := func(why Purpose, paths ...string) {
-		for _, p := range paths {
-			if p != "" {
-				dirs = append(dirs, Directory{p, why})
-			}
-		}
-	}
-
-	add(DataDir, in.DataDirs...)
-	add(ConfigDir, in.OtherDirs...)
-	add(LogDir, in.LogDir)
-	add(DeployDir, in.DeployDir)
-
-	return dirs
+	return slices.Concat(
+		dirsFor(DataDir, in.DataDirs...),
+		dirsFor(ConfigDir, in.OtherDirs...),
+		dirsFor(LogDir, in.LogDir),
+		dirsFor(DeployDir, in.DeployDir),
+	)
 }
 
 func (m *Monitored) directories() []Directory {
-	return []Directory{{m.DataDir, ExporterDir}, {m.LogDir, ExporterDir}, {m.DeployDir, ExporterDir}}
+	return dirsFor(ExporterDir, m.DataDir, m.LogDir, m.DeployDir)
 }
 
-// sharesPort reports whether two topologies have an exporter in common.
-func (m *Monitored) sharesPort(o *Monitored) bool {
-	return m.NodeExporterPort == o.NodeExporterPort || m.BlackboxExporterPort == o.BlackboxExporterPort
+// directories returns those that contain the directories of instances by default, also of
+// topologies that ebb cannot see.
+func (g *Global) directories() []Directory {
+	dirs := dirsFor(globalDir, g.inHome(g.DeployDir), g.DataDir, g.LogDir)
+	return slices.DeleteFunc(dirs, func(d Directory) bool { return !path.IsAbs(d.Path) })
 }
 
-// globalDirs returns the directories that contain those of instances by default, including
-// the defaults of topologies that ebb cannot see.
-func (t *Topology) globalDirs() []held {
-	var list []held
-	for _, dir := range []string{inHome(&t.Global, t.Global.DeployDir), t.Global.DataDir, t.Global.LogDir} {
-		if path.IsAbs(dir) {
-			list = append(list, held{path.Clean(dir), "a global directory of " + t.name(), true})
+func dirsFor(why Purpose, paths ...string) (dirs []Directory) {
+	for _, p := range paths {
+		if p != "" {
+			dirs = append(dirs, Directory{p, why})
 		}
 	}
 
-	return list
+	return dirs
 }
 
 // name returns the name of a topology for messages.
@@ -266,18 +226,6 @@ func (t *Topology) name() string {
 	}
 
 	return t.File
-}
-
-// tenants returns all instances on hosts of the topology. They point into t.
-func (t *Topology) tenants() []*Instance {
-	all := make([]*Instance, 0, len(t.Instances)+len(t.Unknown))
-	for _, list := range [][]Instance{t.Instances, t.Unknown} {
-		for i := range list {
-			all = append(all, &list[i])
-		}
-	}
-
-	return all
 }
 
 // SameHost returns a function that reports whether a name or an address means the host
@@ -304,14 +252,101 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 	return func(name string) bool { return names[hostKey(name)] }
 }
 
-// hostKey is normalHost with one name for all names of this machine. Other addresses of
-// 127.0.0.0/8 stay different hosts: playgrounds use them.
+// hostKey returns one name for all names of this machine. Other addresses of 127.0.0.0/8 stay
+// different hosts: playgrounds use them.
 func hostKey(host string) string {
-	host = normalHost(host)
-	if ip, err := netip.ParseAddr(host); err == nil &&
-		(ip == netip.IPv6Loopback() || strings.HasPrefix(host, "127.0.0.")) {
+	if host = normal(host); host == "::1" || strings.HasPrefix(host, "127.0.0.") {
 		return "localhost"
 	}
 
 	return host
+}
+
+var (
+	// systemTree matches top-level directories that never belong to a cluster.
+	systemTree = regexp.MustCompile(
+		`^(bin|boot|dev|efi|etc|lib(x?\d+)?|lost\+found|nix|proc|run|sbin|selinux|snap|sys)$`)
+
+	// ownName matches directories of a cluster in /usr/local and /var.
+	ownName = regexp.MustCompile(`(?i)tidb|tikv|tiflash|pingcap`)
+
+	// expandable matches the first part of a path that a shell would expand, because tiup puts
+	// paths on command lines. Where such a path leads is unknown, so it stands for every path
+	// with the same beginning.
+	expandable = regexp.MustCompile("/(~(/|$)|[^/]*[$`])")
+)
+
+// objection returns why a path must never be deleted, or "". It is strict: a directory
+// that is refused without need can be deleted by hand.
+func objection(p string) string {
+	parts := strings.Split(strings.TrimPrefix(p, "/"), "/")
+	isOdd := func(part string) bool { return part == "~" || strings.TrimSpace(part) != part }
+
+	switch top := parts[0]; {
+	case !path.IsAbs(p):
+		return "it is not an absolute path"
+	case hasInvisible(p):
+		return "its name has characters that cannot be seen"
+	case path.Clean(p) != p, slices.ContainsFunc(parts, isOdd):
+		return "its name is ambiguous: it has '~', '..', an extra slash, or a blank at an end"
+	case len(parts) == 1:
+		return "it stands at the root, where only whole file systems and system directories do"
+	case systemTree.MatchString(top), top == "usr" && parts[1] != "local":
+		return "it belongs to the system"
+	case (top == "usr" || top == "var") && !ownName.MatchString(p):
+		return "nothing in its name says that it is not another program's"
+	case top == "home" && len(parts) == 2:
+		return "it is a home directory"
+	case top == "home" && strings.HasPrefix(parts[2], "."), strings.HasPrefix(p, "/root/."):
+		return "it holds keys and settings of a user"
+	}
+
+	return ""
+}
+
+// objection returns why a clean path must stay while h is needed, or "" if they do not overlap.
+func (h *held) objection(p string) string {
+	dir := path.Clean(h.Path)
+	at := expandable.FindStringIndex(dir)
+
+	var how string
+
+	switch {
+	case !path.IsAbs(dir):
+		how = "cannot be compared with"
+	case p == dir:
+		how = "is"
+	case within(dir, p):
+		how = "contains"
+	case h.Why == globalDir:
+		return ""
+	case within(p, dir):
+		how = "lies in"
+	case at != nil && (within(p, dir[:at[0]]) || within(dir[:at[0]], p)):
+		how = "can overlap with"
+	default:
+		return ""
+	}
+
+	return fmt.Sprintf("it %s %s, the %s directory of %s", how, shown(h.Path), h.Why, h.holder)
+}
+
+// within reports whether a clean path is dir or lies below it.
+func within(p, dir string) bool {
+	return p == dir || strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/")
+}
+
+// hasInvisible reports whether a path has characters that a terminal does not show as they are:
+// control characters, zero-width and bidirectional marks, and blanks other than a space.
+func hasInvisible(p string) bool {
+	return !utf8.ValidString(p) || strings.ContainsFunc(p, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+// shown returns a path for a message, quoted if it could be misread.
+func shown(p string) string {
+	if hasInvisible(p) || strings.ContainsAny(p, ` "`) {
+		return strconv.Quote(p)
+	}
+
+	return p
 }

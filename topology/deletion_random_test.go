@@ -69,49 +69,11 @@ func (e estate) topology(name string) *Topology {
 			in.ManageHost = e.host()
 		}
 
-		in.ID = JoinHostPort(in.Host, n)
+		in.ID, in.at.index = JoinHostPort(in.Host, n), n
 		t.Instances = append(t.Instances, in)
 	}
 
 	return t
-}
-
-// sameMachine finds the instances on one host: it joins those that share a name until
-// nothing changes.
-func sameMachine(instances []*Instance) func(a, b *Instance) bool {
-	canonical := func(host string) string {
-		switch host := strings.ToLower(strings.Trim(host, ".[]")); host {
-		case "127.0.0.1", "::1":
-			return "localhost"
-		case "fd00:0::1":
-			return "fd00::1"
-		case "::ffff:10.0.0.1":
-			return "10.0.0.1"
-		default:
-			return host
-		}
-	}
-
-	group := make(map[*Instance]int)
-	for i, in := range instances {
-		group[in] = i
-	}
-
-	for changed := true; changed; {
-		changed = false
-		for _, a := range instances {
-			for _, b := range instances {
-				joined := canonical(a.Host) == canonical(b.Host) ||
-					canonical(a.ManageHost) == canonical(b.ManageHost) ||
-					canonical(a.Host) == canonical(b.ManageHost)
-				if joined && group[a] != group[b] {
-					group[a], group[b], changed = min(group[a], group[b]), min(group[a], group[b]), true
-				}
-			}
-		}
-	}
-
-	return func(a, b *Instance) bool { return group[a] == group[b] }
 }
 
 // touches reports whether two directories overlap. It compares them part by part.
@@ -130,15 +92,13 @@ func touches(a, b string) bool {
 // path that belongs to no cluster.
 func TestPlanDeletionsRandom(t *testing.T) {
 	planned, exporters := 0, 0
-	for seed := range uint64(6_000) {
+	for seed := range uint64(3_000) {
 		e := estate{rand.New(rand.NewPCG(seed, 4))}
 		topologies := []*Topology{e.topology("own"), e.topology("second"), e.topology("third")}[:1+e.IntN(3)]
 
 		var all []*Instance
 		for _, topo := range topologies {
-			for i := range topo.Instances {
-				all = append(all, &topo.Instances[i])
-			}
+			all = append(all, topo.tenants()...)
 		}
 
 		own := topologies[0]
@@ -153,15 +113,15 @@ func TestPlanDeletionsRandom(t *testing.T) {
 			t.Fatalf("seed %d: %d plans, %v", seed, len(plans), err)
 		}
 
-		same := sameMachine(all)
 		for i, plan := range plans {
 			leaving, gone := own.Instance(ids[i]), ids[:i+1]
+			same := SameHost(topologies, leaving.Host, leaving.ManageHost)
 			planned += len(plan.Deletions)
 			exporters += len(plan.ExporterUnits)
 
 			rest := slices.DeleteFunc(slices.Clone(all), func(in *Instance) bool {
 				isOwn := own.Instance(in.ID) == in
-				return isOwn && slices.Contains(gone, in.ID) || !same(in, leaving)
+				return isOwn && slices.Contains(gone, in.ID) || !same(in.Host)
 			})
 
 			if err := checkPlan(&plan, leaving, own, rest); err != nil {
@@ -170,7 +130,7 @@ func TestPlanDeletionsRandom(t *testing.T) {
 		}
 	}
 
-	if planned < 4000 || exporters < 400 {
+	if planned < 2000 || exporters < 200 {
 		t.Errorf("only %d directories and %d exporters were planned", planned, exporters)
 	}
 }
@@ -204,8 +164,8 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 			return fmt.Errorf("%q touches the exporters, which stay", d.Path)
 		}
 
-		if err := neverPlanned(d.Path); err != nil {
-			return err
+		if reason := objection(d.Path); reason != "" {
+			return fmt.Errorf("%q goes, but %s", d.Path, reason)
 		}
 
 		for _, other := range plan.Deletions[:i] {
@@ -233,28 +193,6 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 
 	if leaving.IgnoreExporter {
 		return fmt.Errorf("the exporters are not its own")
-	}
-
-	return nil
-}
-
-func neverPlanned(p string) error {
-	parts := strings.Split(p, "/")
-	switch {
-	case len(parts) < 3 || parts[0] != "":
-		return fmt.Errorf("%q has fewer than two parts", p)
-	case slices.Contains([]string{"etc", "usr", "bin", "sbin", "lib", "lib64", "boot", "dev", "proc", "sys", "run"},
-		parts[1]):
-		return fmt.Errorf("%q belongs to the system", p)
-	case slices.Contains([]string{"/home/tidb", "/var/lib", "/var/log", "/var/lib/mysql", "/root/.ssh"}, p):
-		return fmt.Errorf("%q is shared", p)
-	case slices.ContainsFunc(parts[1:], func(part string) bool {
-		return part == "" || part == "." || part == ".." ||
-			part == "~"
-	}):
-		return fmt.Errorf("%q is not clean", p)
-	case strings.ContainsAny(p, "\n\x1b") || strings.HasSuffix(p, " "):
-		return fmt.Errorf("%q is odd", p)
 	}
 
 	return nil

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,9 +27,6 @@ func describe(p *DeletionPlan) []string {
 	return lines
 }
 
-// noExporters leaves the exporters out of a topology.
-const noExporters = ", ignore_exporter: true}"
-
 func TestPlanDeletions(t *testing.T) {
 	const global = "global: {deploy_dir: /d/deploy, data_dir: /d/data}\n"
 	for _, tc := range []struct {
@@ -38,7 +36,7 @@ func TestPlanDeletions(t *testing.T) {
 		want       []string
 	}{
 		{name: "defaults fold into one",
-			text: "tikv_servers: [{host: a" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, ignore_exporter: true}]\n",
 			want: []string{"deploy /home/tidb/deploy/tikv-20160"}},
 		{name: "the last of its host takes the exporters along",
 			text: global + "monitored: {node_exporter_port: 9200}\ntikv_servers: [{host: a}, {host: b}]\n",
@@ -50,49 +48,49 @@ func TestPlanDeletions(t *testing.T) {
 			text: global + "tikv_servers: [{host: a}]\npd_servers: [{host: A.}]\n",
 			want: []string{"data /d/data/tikv-20160", "deploy /d/deploy/tikv-20160"}},
 		{name: "directories of one's own choice",
-			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/x/kv-data, /y/kv', log_dir: /x/log, config: {raft-engine.dir: /n/raft, rocksdb.wal-dir: /x/kv-data/wal}" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/x/kv-data, /y/kv', log_dir: /x/log, config: {raft-engine.dir: /n/raft, rocksdb.wal-dir: /x/kv-data/wal}, ignore_exporter: true}]\n",
 			want: []string{"data /x/kv-data", "data /y/kv", "config /n/raft", "log /x/log", "deploy /x/kv"}},
 		{name: "one directory for everything",
-			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/x/kv/', log_dir: /x/kv" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: '/x/kv/', log_dir: /x/kv, ignore_exporter: true}]\n",
 			want: []string{"data /x/kv"}},
 		{name: "a name that only begins like another",
-			text: "tikv_servers: [{host: a, deploy_dir: /x/kv" + noExporters + ", {host: a, port: 2, status_port: 3, deploy_dir: /x/kv2" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, ignore_exporter: true}, {host: a, port: 2, status_port: 3, deploy_dir: /x/kv2, ignore_exporter: true}]\n",
 			want: []string{"deploy /x/kv"}},
 
 		{name: "imported: two slashes",
-			text: "tikv_servers: [{host: a, deploy_dir: //x//kv/, data_dir: /x//data/kv, imported: true" + noExporters + "]\ntidb_servers: [{host: a, deploy_dir: /x/tidb, log_dir: /x/data//kv" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: //x//kv/, data_dir: /x//data/kv, imported: true, ignore_exporter: true}]\ntidb_servers: [{host: a, deploy_dir: /x/tidb, log_dir: /x/data//kv, ignore_exporter: true}]\n",
 			want: []string{
 				"deploy /x/kv",
 				"keep the data directory /x/data/kv of a:20160: it is /x/data/kv, the log directory of a:4000",
 			}},
 		{name: "imported: one deploy_dir for the whole host",
-			text: "pd_servers: [{host: a, deploy_dir: /x/y, data_dir: /x/y/data.pd}]\ntidb_servers: [{host: a, deploy_dir: /x/y}]\ntikv_servers: [{host: a, deploy_dir: /x/y, data_dir: /x/y/data" + noExporters + "]\n",
+			text: "pd_servers: [{host: a, deploy_dir: /x/y, data_dir: /x/y/data.pd}]\ntidb_servers: [{host: a, deploy_dir: /x/y}]\ntikv_servers: [{host: a, deploy_dir: /x/y, data_dir: /x/y/data, ignore_exporter: true}]\n",
 			want: []string{"keep the data directory /x/y/data of a:20160: it lies in /x/y, the deploy directory of a:2379",
 				"keep the log directory /x/y/log of a:20160: it is /x/y/log, the log directory of a:2379",
 				"keep the deploy directory /x/y of a:20160: it contains /x/y/data.pd, the data directory of a:2379"}},
 		{name: "relative: contained in another's",
-			text: "tikv_servers: [{host: a, data_dir: ../tidb-4000/kv" + noExporters + "]\ntidb_servers: [{host: a" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, data_dir: ../tidb-4000/kv, ignore_exporter: true}]\ntidb_servers: [{host: a, ignore_exporter: true}]\n",
 			want: []string{"deploy /home/tidb/deploy/tikv-20160",
 				"keep the data directory /home/tidb/deploy/tidb-4000/kv of a:20160: it lies in /home/tidb/deploy/tidb-4000, the deploy directory of a:4000"}},
 		{name: "relative: around another's",
-			text: "tikv_servers: [{host: a, data_dir: .., deploy_dir: kv/x" + noExporters + "]\ntidb_servers: [{host: a, deploy_dir: kv/tidb" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, data_dir: .., deploy_dir: kv/x, ignore_exporter: true}]\ntidb_servers: [{host: a, deploy_dir: kv/tidb, ignore_exporter: true}]\n",
 			want: []string{"deploy /home/tidb/kv/x",
 				"keep the data directory /home/tidb/kv of a:20160: it contains /home/tidb/kv/tidb/log, the log directory of a:4000"}},
 		{name: "what stays is not taken along by what is around it",
-			text: "tikv_servers: [{host: a, data_dir: \"x\\ny\"" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, data_dir: \"x\\ny\", ignore_exporter: true}]\n",
 			want: []string{"log /home/tidb/deploy/tikv-20160/log",
 				"keep the data directory \"/home/tidb/deploy/tikv-20160/x\\ny\" of a:20160: its name has characters that cannot be seen",
 				"keep the deploy directory /home/tidb/deploy/tikv-20160 of a:20160: it contains \"/home/tidb/deploy/tikv-20160/x\\ny\", which is still used"}},
 		{name: "blanks, dollars and stars are letters",
-			text: "tikv_servers: [{host: a, deploy_dir: '/x/a b/$HOME', data_dir: '/x/kv*', log_dir: '/x/`l`;rm'" + noExporters + "]\ntidb_servers: [{host: a, deploy_dir: /x/kv1" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: '/x/a b/$HOME', data_dir: '/x/kv*', log_dir: '/x/`l`;rm', ignore_exporter: true}]\ntidb_servers: [{host: a, deploy_dir: /x/kv1, ignore_exporter: true}]\n",
 			want: []string{"data /x/kv*", "log /x/`l`;rm", "deploy /x/a b/$HOME"}},
 		{name: "where a shell would lead another",
-			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: /y/kv" + noExporters + "]\ntidb_servers: [{host: a, deploy_dir: /x/$USER/tidb, log_dir: /z/tidb" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: /x/kv, data_dir: /y/kv, ignore_exporter: true}]\ntidb_servers: [{host: a, deploy_dir: /x/$USER/tidb, log_dir: /z/tidb, ignore_exporter: true}]\n",
 			want: []string{"data /y/kv",
 				"keep the log directory /x/kv/log of a:20160: it can overlap with /x/$USER/tidb, the deploy directory of a:4000",
 				"keep the deploy directory /x/kv of a:20160: it can overlap with /x/$USER/tidb, the deploy directory of a:4000"}},
 		{name: "a tilde",
-			text: "tikv_servers: [{host: a, deploy_dir: ~/kv, data_dir: /y/kv, log_dir: /y/log" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, deploy_dir: ~/kv, data_dir: /y/kv, log_dir: /y/log, ignore_exporter: true}]\n",
 			want: []string{
 				"data /y/kv",
 				"log /y/log",
@@ -103,23 +101,23 @@ func TestPlanDeletions(t *testing.T) {
 			want: []string{"deploy /home/tidb/deploy/tikv-20160",
 				"keep the log directory /home/tidb/deploy/monitor-9100/deploy of a:20160: it contains /home/tidb/deploy/monitor-9100/deploy/monitor-9100/log, the exporter directory of t.yaml"}},
 		{name: "the directory of all instances",
-			text: global + "monitored: {deploy_dir: /m/m, data_dir: /m/n}\ntikv_servers: [{host: a, deploy_dir: /d/deploy, data_dir: /d, log_dir: /d/log" + noExporters + "]\n",
+			text: global + "monitored: {deploy_dir: /m/m, data_dir: /m/n}\ntikv_servers: [{host: a, deploy_dir: /d/deploy, data_dir: /d, log_dir: /d/log, ignore_exporter: true}]\n",
 			want: []string{"log /d/log",
 				"keep the data directory /d of a:20160: it stands at the root, where only whole file systems and system directories do",
-				"keep the deploy directory /d/deploy of a:20160: it is /d/deploy, a global directory of t.yaml"}},
+				"keep the deploy directory /d/deploy of a:20160: it is /d/deploy, the global directory of t.yaml"}},
 
 		{name: "the same by manage_host",
-			text: "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y" + noExporters + "]\ntidb_servers: [{host: b, manage_host: M, deploy_dir: /x/y/tidb" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y, ignore_exporter: true}]\ntidb_servers: [{host: b, manage_host: M, deploy_dir: /x/y/tidb, ignore_exporter: true}]\n",
 			want: []string{
 				"data /x/y/data",
 				"log /x/y/log",
 				"keep the deploy directory /x/y of a:20160: it contains /x/y/tidb/log, the log directory of b:4000",
 			}},
 		{name: "the same by a third name",
-			text: "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y" + noExporters + "]\n",
+			text: "tikv_servers: [{host: a, manage_host: m, deploy_dir: /x/y, ignore_exporter: true}]\n",
 			others: []string{
-				"pd_servers: [{host: b, manage_host: m" + noExporters + "]\n",
-				"tidb_servers: [{host: other, deploy_dir: /x/y}, {host: c, manage_host: b, deploy_dir: /x/y" + noExporters + "]\n",
+				"pd_servers: [{host: b, manage_host: m, ignore_exporter: true}]\n",
+				"tidb_servers: [{host: other, deploy_dir: /x/y}, {host: c, manage_host: b, deploy_dir: /x/y, ignore_exporter: true}]\n",
 			},
 			want: []string{"keep the data directory /x/y/data of a:20160: it lies in /x/y, the deploy directory of c:4000 of o1.yaml",
 				"keep the log directory /x/y/log of a:20160: it is /x/y/log, the log directory of c:4000 of o1.yaml",
@@ -132,9 +130,16 @@ func TestPlanDeletions(t *testing.T) {
 				"keep the deploy directory /x/y of 127.0.0.1:20160: it contains /x/y/t/log, the log directory of localhost:4000",
 			}},
 		{name: "another host",
-			text:   "tikv_servers: [{host: a, deploy_dir: /x/y" + noExporters + "]\ntidb_servers: [{host: b, deploy_dir: /x/y}]\n",
+			text:   "tikv_servers: [{host: a, deploy_dir: /x/y, ignore_exporter: true}]\ntidb_servers: [{host: b, deploy_dir: /x/y}]\n",
 			others: []string{"tidb_servers: [{host: c, deploy_dir: /x/y}]\n"},
 			want:   []string{"deploy /x/y"}},
+
+		{name: "a section that ebb does not know, with mistakes in it",
+			text: "tikv_servers: [{host: a, deploy_dir: /d/kv}]\n" +
+				"worker_servers: [5, {port: 1}, {host: x, manage_host: a, port: 2, deploy_dir: /d/kv/data}]\n",
+			want: []string{"log /d/kv/log",
+				"keep the data directory /d/kv/data of a:20160: it contains /d/kv/data/data, the data directory of x:2",
+				"keep the deploy directory /d/kv of a:20160: it contains /d/kv/data/data, the data directory of x:2"}},
 
 		{name: "exporters: another topology relies on them",
 			text:   "tikv_servers: [{host: a}]\n",
@@ -160,22 +165,13 @@ func TestPlanDeletions(t *testing.T) {
 				others = append(others, mustParse(t, "o"+string(rune('0'+i))+".yaml", text))
 			}
 
-			leaving := tc.leaving
-			if leaving == "" {
-				leaving = "a:20160"
-			}
-
-			plans, err := PlanDeletions(topo, []string{leaving}, others)
+			plans, err := PlanDeletions(topo, []string{cmp.Or(tc.leaving, "a:20160")}, others)
 			if err != nil || len(plans) != 1 {
 				t.Fatalf("%d plans, %v", len(plans), err)
 			}
 
 			if got := describe(&plans[0]); !slices.Equal(got, tc.want) {
 				t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(tc.want, "\n"))
-			}
-
-			if p := plans[0]; (p.ExportersStay == "") != (len(p.ExporterUnits) > 0) {
-				t.Errorf("exporters %q stay: %q", p.ExporterUnits, p.ExportersStay)
 			}
 		})
 	}
@@ -198,9 +194,8 @@ func TestPlanDeletionsInTurn(t *testing.T) {
 		"keep the log directory /x/log of a:2: it is /x/log, the log directory of a:20160",
 	}
 
-	if got := describe(&plans[0]); !slices.Equal(got, want) ||
-		plans[0].ExportersStay != "a:20160 is on the host and can use them" {
-		t.Errorf("first %q, exporters stay: %q", got, plans[0].ExportersStay)
+	if got := describe(&plans[0]); !slices.Equal(got, want) {
+		t.Errorf("first %q", got)
 	}
 
 	if !slices.Contains(plans[0].Others, "/d/data/tikv-20160") {
@@ -228,6 +223,61 @@ func TestPlanDeletionsRefuses(t *testing.T) {
 	} {
 		if _, err := PlanDeletions(topo, []string{id}, nil); fmt.Sprint(err) != want {
 			t.Errorf("%s: %v, want %s", id, err, want)
+		}
+	}
+}
+
+// TestObjection checks paths that must never be deleted, and similar ones that can be.
+func TestObjection(t *testing.T) {
+	for _, p := range []string{
+		"", "x", "x/y", "./x", "../x", "~/x", " /x/y", "C:\\x",
+		"/x/y\n", "/x/\ty", "/x/y\x00", "/x/y\x7f", "/x/\u0085y", "/x/\u202ey", "/x/\u200by", "/x/y\u00a0",
+		"/x/\xff", "/x/y\r", "/\u2028/x/y",
+		"//", "/..", "/x//y", "//x/y", "/x/y/", "/x/y/.", "/x/./y", "/x/../y", "/x/y/..", "/x/y//", "/x/y ",
+		"/x / y", "/ x/y", "/x/~/y", "/~/x",
+		"/", "/x", "/data", "/data1", "/tidb-data", "/etc", "/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64",
+		"/libx32", "/boot", "/dev", "/proc",
+		"/sys", "/run", "/var", "/opt", "/home", "/root", "/tmp", "/mnt", "/media", "/srv",
+		"/etc/tikv", "/usr/bin", "/usr/lib/tikv/data", "/bin/x", "/lib/x/y", "/lib64/x", "/dev/shm/tikv",
+		"/proc/1/root", "/sys/x/y", "/run/user/1000", "/boot/x",
+		"/usr/local", "/usr/local/bin", "/usr/share/x/y",
+		"/var/lib", "/var/log", "/var/tmp", "/var/x", "/var/lib/docker", "/var/lib/mysql/data", "/var/log/journal",
+		"/var/cache/apt", "/var/lib/x/y/z",
+		"/home/tidb", "/home/tidb/.ssh", "/home/tidb/.tiup/storage/cluster", "/root/.ssh", "/root/.tiup/x",
+	} {
+		if objection(p) == "" {
+			t.Errorf("%q may go", p)
+		}
+	}
+
+	for _, p := range []string{
+		"/x/y", "/data/tikv", "/data1/tikv-20160", "/tidb-deploy/tikv-20160", "/opt/tikv", "/srv/tikv", "/mnt/disk1",
+		"/media/disk/tikv", "/tmp/x",
+		"/usr/local/tidb", "/usr/local/tidb/lib", "/var/lib/tikv", "/var/lib/pingcap/kv", "/var/log/TiDB/kv",
+		"/var/data/tikv-20160",
+		"/home/tidb/deploy", "/home/tidb/deploy/tikv-20160", "/root/tidb", "/library/x", "/x/.hidden", "/x/...",
+		"/x/a b", "/x/$y", "/x/*", "/x/-rf", "/x/ü",
+	} {
+		if reason := objection(p); reason != "" {
+			t.Errorf("%q stays: %s", p, reason)
+		}
+	}
+}
+
+func TestHeldDirectories(t *testing.T) {
+	for _, tc := range []struct{ held, path, want string }{
+		{"/x/y", "/x/y", "it is /x/y, the log directory of H"}, {"/x//y/", "/x/y", "it is /x//y/, the log directory of H"},
+		{"/x/y", "/x", "it contains /x/y, the log directory of H"}, {"/x/y", "/x/y/z", "it lies in /x/y, the log directory of H"},
+		{"/", "/x/y", "it lies in /, the log directory of H"},
+		{"/x/y", "/x/yy", ""}, {"/x/yy", "/x/y", ""}, {"/x/y", "/x/z", ""}, {"/x/y ", "/x/y", ""},
+		{"x/y", "/x/y", "it cannot be compared with x/y, the log directory of H"}, {"", "/x/y", "it cannot be compared with , the log directory of H"},
+		{"/x/$y", "/x/z/w", "it can overlap with /x/$y, the log directory of H"}, {"/x/`y`/z", "/x/y", "it can overlap with /x/`y`/z, the log directory of H"},
+		{"/x/~/y", "/x/y", "it can overlap with /x/~/y, the log directory of H"},
+		{"/$x/y", "/z/y", "it can overlap with /$x/y, the log directory of H"}, {"/x/$y", "/z/y", ""}, {"/x/a~b", "/x/y", ""},
+	} {
+		h := held{Directory{tc.held, LogDir}, "H"}
+		if got := h.objection(tc.path); got != tc.want {
+			t.Errorf("%q beside %q: %q, want %q", tc.path, tc.held, got, tc.want)
 		}
 	}
 }

@@ -2,10 +2,8 @@ package topology
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"reflect"
 	"regexp"
 	"slices"
@@ -14,140 +12,13 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// editError is returned if an edit would change more than it should.
-type editError struct{ place, reason, advice string }
-
-func (e *editError) Error() string { return e.place + ": " + e.reason }
-
-// Hint says how to edit the file by hand.
-func (e *editError) Hint() string { return e.advice }
-
-// SetOffline sets or clears tiup's mark "offline: true" on the instances with the given
-// ids. It returns the new text, and the ids whose mark has changed. name is used in
-// messages.
+// SetOffline sets or clears tiup's mark "offline: true" on the instances with the given ids. It
+// returns the new text, and the ids whose mark has changed. name is used in messages.
 //
 // Only the line of the mark is added or removed. If that would change another entry too, or
 // an entry is in a list in brackets, SetOffline returns an error.
-func SetOffline(name string, data []byte, ids []string, offline bool) (edited []byte, changed []string, err error) {
-	t, err := Parse(name, data)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	var marked []*Instance
-	for _, id := range ids {
-		in, err := t.only(id)
-		if err != nil {
-			return nil, nil, err
-		}
-
-		if in.Offline != offline {
-			in.Offline = offline
-			marked = append(marked, in)
-		}
-	}
-
-	mark := func(list []any, i int) []any {
-		if entry, ok := list[i].(map[string]any); ok {
-			entry["offline"] = offline
-		}
-
-		return list
-	}
-
-	text := fmt.Sprintf("\"offline: %t\"", offline)
-
-	return t.edit(data, marked, func(in *Instance, data []byte) []byte { return in.mark(data, offline) }, mark,
-		"marked "+text, "write "+text+" into the entry by hand")
-}
-
-// edit changes the lines of some instances, and returns their ids. It parses the text before
-// and after each change, and compares what it means with the old meaning after change. done
-// and advice are for an instance that cannot be changed alone.
-func (t *Topology) edit(
-	data []byte,
-	chosen []*Instance,
-	lines func(*Instance, []byte) []byte,
-	change func(list []any, i int) []any,
-	done, advice string,
-) (edited []byte, ids []string, err error) {
-	for _, in := range chosen {
-		ids = append(ids, in.ID)
-	}
-
-	// The last one first, so that an edit does not move the lines of the next one.
-	slices.SortFunc(chosen, func(a, b *Instance) int { return cmp.Compare(b.Line, a.Line) })
-
-	for _, in := range chosen {
-		place := fmt.Sprintf("%s:%d", t.File, in.Line)
-
-		if in.list.Style&yaml.FlowStyle != 0 {
-			return nil, nil, &editError{place,
-				fmt.Sprintf("%s is in a list in brackets (%s), which ebb does not edit", in.ID, in.section),
-				`write each instance on lines of its own that begin with "- host:"`}
-		}
-
-		edited := lines(in, data)
-		if !reflect.DeepEqual(t.meaning(data, in, change), t.meaning(edited, nil, nil)) {
-			return nil, nil, &editError{place, in.ID + " cannot be " + done + " without changing other entries", advice}
-		}
-
-		data = edited
-	}
-
-	return data, ids, nil
-}
-
-// mark returns the text with the mark of one instance changed.
-func (in *Instance) mark(data []byte, offline bool) []byte {
-	lines, word, end := strings.SplitAfter(string(data), "\n"), fmt.Sprint(offline), "\n"
-	if strings.HasSuffix(lines[0], "\r\n") {
-		end = "\r\n"
-	}
-
-	lines = append(lines, make([]string, in.node.Line)...) // yaml.v3 knows more line breaks than these
-	line := func(n *yaml.Node) *string { return &lines[min(n.Line, len(lines))-1] }
-
-	// put replaces the text at a node, if it is there.
-	put := func(at *yaml.Node, old, text string) bool {
-		l := line(at)
-		i := min(at.Column-1, len(*l))
-		found := strings.HasPrefix((*l)[i:], old)
-		if found {
-			*l = (*l)[:i] + text + (*l)[i+len(old):]
-		}
-
-		return found
-	}
-
-	fields := make(map[string][2]*yaml.Node)
-	for i := 0; i+1 < len(in.node.Content); i += 2 {
-		fields[in.node.Content[i].Value] = [2]*yaml.Node(in.node.Content[i : i+2])
-	}
-
-	own, marked := fields["offline"]
-
-	host, named := fields["host"]
-	switch {
-	case marked && strings.TrimSpace(*line(own[0])) == "offline: true":
-		*line(own[0]) = ""
-	case marked && put(own[0], "offline: true, ", ""):
-	case marked:
-		put(own[1], own[1].Value, word)
-	case in.node.Style&yaml.FlowStyle != 0:
-		put(in.node, "{", "{offline: "+word+", ")
-	case named:
-		l := line(host[1])
-		mark := strings.Repeat(" ", host[0].Column-1) + "offline: " + word
-
-		if strings.HasSuffix(*l, "\n") {
-			*l += mark + end
-		} else {
-			*l += end + mark
-		}
-	}
-
-	return []byte(strings.Join(lines, ""))
+func SetOffline(name string, data []byte, ids []string, offline bool) ([]byte, []string, error) {
+	return edit(name, data, ids, &offline)
 }
 
 // Remove removes the instances with the given ids from a topology. It returns the new text
@@ -155,98 +26,180 @@ func (in *Instance) mark(data []byte, offline bool) []byte {
 // interrupted run can be repeated.
 //
 // The lines of the entries are removed, with the comments in them and directly above them.
-// Comments above the first entry of a section stay, because they are mostly about the
-// section; so do entries that are commented out. Errors are those of SetOffline.
-func Remove(name string, data []byte, ids []string) (edited []byte, removed []string, err error) {
-	t, err := Parse(name, data)
-	if err != nil {
-		return nil, nil, err
-	}
+// Errors are those of SetOffline.
+func Remove(name string, data []byte, ids []string) ([]byte, []string, error) {
+	return edit(name, data, ids, nil)
+}
 
-	var leaving []*Instance
+// edit marks instances, or removes them if offline is nil.
+func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, changed []string, _ error) {
 	for _, id := range ids {
-		in := t.Instance(id)
-		if in == nil || slices.Contains(leaving, in) {
-			continue
-		}
-
-		if err := t.onlyOne(in); err != nil {
+		t, err := Parse(name, data) // anew: the edit before has moved lines
+		if err != nil {
 			return nil, nil, err
 		}
 
-		leaving = append(leaving, in)
+		if offline == nil && t.Instance(id) == nil {
+			continue
+		}
+
+		in, err := t.only(id)
+		if err != nil {
+			return nil, nil, err
+		}
+
+		if offline != nil && in.Offline == *offline {
+			continue
+		}
+
+		if data, err = t.editEntry(data, in, offline); err != nil {
+			return nil, nil, err
+		}
+
+		changed = append(changed, in.ID)
 	}
 
-	return t.edit(data, leaving, (*Instance).cut, func(list []any, i int) []any { return slices.Delete(list, i, i+1) },
-		"taken out", "take the entry out by hand")
+	return data, changed, nil
 }
 
-// disabledEntry is an entry of a list that is commented out.
-var disabledEntry = regexp.MustCompile(`^\s*#+\s*-\s`)
+// editEntry changes the lines of one instance, and proves the edit: the new text has to mean what
+// the old one means after the same change.
+func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, error) {
+	refuse := func(why, advice string) error {
+		return &HintedError{fmt.Errorf("%s:%d: %s %s", t.File, in.Line, in.ID, why), advice}
+	}
 
-// cut returns the text without the lines of an instance.
-func (in *Instance) cut(data []byte) []byte {
-	lines := bytes.SplitAfter(data, []byte("\n"))
-	indent := func(i int) int { return len(lines[i]) - len(bytes.TrimLeft(lines[i], " ")) }
-	starts := func(i int, prefix string) bool { return strings.HasPrefix(strings.TrimSpace(string(lines[i])), prefix) }
-	blank := func(i int) bool { return len(bytes.TrimSpace(lines[i])) == 0 }
+	if in.at.inBrackets {
+		return nil, refuse("is in a list in brackets ("+in.at.section+"), which ebb does not edit",
+			`write each instance on lines of its own that begin with "- host:"`)
+	}
 
-	dash := min(in.node.Line, len(lines)) - 1
+	lines := strings.SplitAfter(strings.TrimSuffix(string(data), "\n")+"\n", "\n")
+	head, dash, end := in.extent(lines)
+
+	want, sections := t.meaning(data)
+	list, _ := sections[in.at.section].([]any)
+	if in.at.index >= len(list) {
+		return nil, refuse("is in a file that ebb cannot edit", "edit the entry by hand")
+	}
+
+	advice := "take the entry out by hand"
+
+	if offline == nil {
+		lines = slices.Delete(lines, head, end)
+		sections[in.at.section] = slices.Delete(list, in.at.index, in.at.index+1)
+	} else {
+		mark := fmt.Sprint("offline: ", *offline)
+		advice = fmt.Sprintf("write %q into the entry by hand", mark)
+		lines = slices.Replace(lines, dash, end, marked(strings.Join(lines[dash:end], ""), mark))
+
+		if entry, ok := list[in.at.index].(map[string]any); ok {
+			entry["offline"] = *offline
+		}
+	}
+
+	edited := []byte(strings.Join(lines, ""))
+	if !bytes.HasSuffix(data, []byte("\n")) {
+		edited = bytes.TrimSuffix(edited, []byte("\n"))
+	}
+
+	got, gotSections := t.meaning(edited)
+
+	maps.DeleteFunc(sections, saysNothing)
+	maps.DeleteFunc(gotSections, saysNothing)
+
+	if !reflect.DeepEqual(want, got) {
+		return nil, refuse("cannot be edited without changing other entries", advice)
+	}
+
+	return edited, nil
+}
+
+// meaning returns a text as any reader of YAML sees it, and the sections in that. Both are nil for
+// a text that is no YAML.
+func (t *Topology) meaning(data []byte) (all, sections map[string]any) {
+	if yaml.Unmarshal(data, &all) != nil {
+		return nil, nil
+	}
+
+	if !t.Meta {
+		return all, all
+	}
+
+	sections, _ = all["topology"].(map[string]any)
+
+	return all, sections
+}
+
+// saysNothing reports whether a section has no entries, and drops "offline: false" from those that
+// it has. To tiup, both are the same as nothing.
+func saysNothing(_ string, section any) bool {
+	list, isList := section.([]any)
+
+	for _, item := range list {
+		if entry, _ := item.(map[string]any); entry["offline"] == false {
+			delete(entry, "offline")
+		}
+	}
+
+	return section == nil || isList && len(list) == 0
+}
+
+// extent returns where the comments above an entry begin, where the entry begins, and where it ends.
+// Comments above the first entry are mostly about the section, and do not count. Neither does an
+// entry that is commented out.
+func (in *Instance) extent(lines []string) (head, dash, end int) {
+	indent := func(i int) int { return len(lines[i]) - len(strings.TrimLeft(lines[i], " ")) }
+	starts := func(i int, with string) bool { return strings.HasPrefix(lines[i][indent(i):], with) }
+
+	dash = min(in.Line, len(lines)) - 1 // yaml.v3 knows more line breaks than these
 	for dash > 0 && !starts(dash, "-") {
 		dash--
 	}
 
-	end := dash + 1
-	for i := end; i < len(lines) && (blank(i) || starts(i, "#") || indent(i) > indent(dash)); i++ {
-		// A comment after a blank line does not belong to the entry, unless more lines of
-		// the entry follow.
-		if !blank(i) && indent(i) > indent(dash) && (i == end || !starts(i, "#")) {
+	end = dash + 1
+
+	for i := end; i < len(lines); i++ {
+		switch deeper := indent(i) > indent(dash); {
+		case strings.TrimSpace(lines[i]) == "":
+		case starts(i, "#") && (!deeper || i > end): // it belongs to the entry only if more of that follows
+		case deeper:
 			end = i + 1
+		default:
+			i = len(lines)
 		}
 	}
 
-	head := dash
-	for in.index > 0 && head > 0 && starts(head-1, "#") && indent(head-1) == indent(dash) {
-		if head--; disabledEntry.Match(lines[head]) {
-			head = dash
-			break
+	for head = dash; in.at.index > 0 && head > 0 && starts(head-1, "#") && indent(head-1) == indent(dash); {
+		if head--; disabledEntry.MatchString(lines[head]) {
+			return dash, dash, end
 		}
 	}
 
-	return bytes.Join(slices.Concat(lines[:head], lines[end:]), nil)
+	return head, dash, end
 }
 
-// meaning parses a text and applies a change to the entry of an instance, if one is given.
-// Texts that cannot be parsed are never equal.
-func (t *Topology) meaning(data []byte, in *Instance, change func(list []any, index int) []any) any {
-	var all map[string]any
-	if yaml.Unmarshal(data, &all) != nil {
-		return math.NaN()
+// Parts of the text of an entry.
+var (
+	disabledEntry = regexp.MustCompile(`^\s*#+\s*-\s`)
+	ownMark       = regexp.MustCompile(`(?m)^ *offline: true\r?\n|offline: true, `)
+	otherMark     = regexp.MustCompile(`(?m)^([^#\n]*?)"?\boffline"?: *[\w~]*`)
+	openingBrace  = regexp.MustCompile(`^ *- +(&\S+ +)?\{`)
+	hostLine      = regexp.MustCompile(`(?m)^([ -]*)['"]?host['"]? *:.*?(\r?\n)`)
+)
+
+// marked returns the text of an entry with a mark. A mark that ebb has set is taken out again.
+func marked(entry, mark string) string {
+	host := hostLine.FindStringSubmatch(entry)
+
+	switch {
+	case ownMark.MatchString(entry):
+		return ownMark.ReplaceAllString(entry, "")
+	case otherMark.MatchString(entry):
+		return otherMark.ReplaceAllString(entry, "${1}"+mark)
+	case host != nil && !openingBrace.MatchString(entry):
+		return strings.Replace(entry, host[0], host[0]+strings.Repeat(" ", len(host[1]))+mark+host[2], 1)
 	}
 
-	sections := all
-	if t.Meta {
-		sections, _ = all["topology"].(map[string]any)
-	}
-
-	if in != nil {
-		if list, ok := sections[in.section].([]any); ok && in.index < len(list) {
-			sections[in.section] = change(list, in.index)
-		}
-	}
-
-	// To tiup, a section without entries is the same as no section, and "offline: false" the
-	// same as nothing.
-	maps.DeleteFunc(sections, func(_ string, v any) bool {
-		list, ok := v.([]any)
-		for _, item := range list {
-			if entry, ok := item.(map[string]any); ok && entry["offline"] == false {
-				delete(entry, "offline")
-			}
-		}
-
-		return v == nil || ok && len(list) == 0
-	})
-
-	return all
+	return openingBrace.ReplaceAllString(entry, "${0}"+mark+", ")
 }

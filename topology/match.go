@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,12 +17,15 @@ import (
 type Node struct {
 	// Instance is nil for a store that only PD knows.
 	Instance *Instance
+
 	// Store is nil if PD has no record at the address of the instance, or if it has
-	// several and the right one is unknown (see Candidates).
+	// several and the right one is unknown.
 	Store *cluster.Store
+
 	// Candidates are the other records at the address that can belong to the instance. If
 	// there are any, it is unknown whose data is on the host.
 	Candidates []cluster.Store
+
 	// Former are the Tombstone records of earlier stores at the address.
 	Former []cluster.Store
 }
@@ -46,7 +47,7 @@ func (n *Node) Address() string {
 }
 
 // Name returns the tiup id of the node. For a store that only PD knows it is the address
-// in PD, or the store id if that address is invalid.
+// in PD, or the store id if it has none.
 func (n *Node) Name() string {
 	if n.Instance != nil {
 		return n.Instance.ID
@@ -59,13 +60,14 @@ func (n *Node) Name() string {
 type Match struct {
 	// Nodes has one element per TiKV and TiFlash instance, in the topology's order.
 	Nodes []Node
+
 	// PDOnly are the stores whose addresses are not in the topology, by id.
 	PDOnly []Node
 
 	// TombstonesToo makes Select take the Tombstone stores of a host also where it has others.
 	TombstonesToo bool
 
-	topology *Topology // can be nil
+	topology *Topology
 }
 
 // All returns the topology's nodes and then PD's own, as one list.
@@ -74,174 +76,139 @@ func (m *Match) All() []Node { return slices.Concat(m.Nodes, m.PDOnly) }
 // MatchStores matches the stores of a topology with those of PD by address. stores must
 // include Offline and Tombstone stores. t can be nil.
 func MatchStores(t *Topology, stores []cluster.Store) Match {
-	m := Match{topology: t}
-	byAddress := make(map[string][]cluster.Store)
+	m := Match{topology: cmp.Or(t, new(Topology))}
+	stores = slices.SortedFunc(slices.Values(stores), func(a, b cluster.Store) int {
+		return cmp.Compare(a.ID, b.ID)
+	})
+
+	records := make(map[string][]cluster.Store)
 	for _, s := range stores {
-		key := normalAddress(s.Address)
-		byAddress[key] = append(byAddress[key], s)
+		records[normal(s.Address)] = append(records[normal(s.Address)], s)
 	}
 
-	if t != nil {
-		for _, in := range t.Stores() {
-			n := Node{Instance: in}
-			n.join(byAddress[in.addressInPD()])
-			m.Nodes = append(m.Nodes, n)
+	inTopology := make(map[string]bool)
+
+	for _, in := range m.topology.Stores() {
+		address := normal(cmp.Or(in.KnownAs, in.StoreAddress))
+		inTopology[address] = true
+		m.Nodes = append(m.Nodes, nodeOf(in, records[address]))
+	}
+
+	for _, s := range stores {
+		if !inTopology[normal(s.Address)] {
+			m.PDOnly = append(m.PDOnly, Node{Store: &s})
 		}
-
-		for _, in := range t.Stores() {
-			delete(byAddress, in.addressInPD())
-		}
 	}
-
-	for _, s := range slices.Concat(slices.Collect(maps.Values(byAddress))...) {
-		m.PDOnly = append(m.PDOnly, Node{Store: &s})
-	}
-
-	slices.SortFunc(m.PDOnly, func(a, b Node) int { return byID(*a.Store, *b.Store) })
 
 	return m
 }
 
-func (in *Instance) addressInPD() string {
-	return normalAddress(cmp.Or(in.KnownAs, in.StoreAddress))
+// nodeOf chooses between the records that PD has at the address of an instance. If two are equally
+// good, it chooses none.
+func nodeOf(in *Instance, records []cluster.Store) Node {
+	n := Node{Instance: in}
+
+	for _, s := range records {
+		if newer(s, slices.MaxFunc(records, newer)) < 0 {
+			n.Former = append(n.Former, s)
+		} else {
+			n.Candidates = append(n.Candidates, s)
+		}
+	}
+
+	if len(n.Candidates) == 1 {
+		n.Store, n.Candidates = &n.Candidates[0], nil
+	}
+
+	return n
 }
 
-func byID(a, b cluster.Store) int { return cmp.Compare(a.ID, b.ID) }
-
-// join chooses between the records that PD has at the address of an instance. It prefers
-// the one that is not Tombstone, as tiup does; if there are two, it chooses none. Between
-// Tombstone records the last heartbeat decides, because a higher id is not always newer
+// newer compares two records of one address. It prefers the one that is not gone, as tiup does.
+// Between those that are gone the last heartbeat decides, because a higher id is not always newer
 // (tikv/pd#3303).
-func (n *Node) join(records []cluster.Store) {
-	slices.SortFunc(records, func(a, b cluster.Store) int { return cmp.Or(preferred(&b, &a), byID(a, b)) })
-
-	best := 0
-	for best < len(records) && preferred(&records[best], &records[0]) == 0 {
-		best++
-	}
-
-	if n.Former = slices.SortedFunc(slices.Values(records[best:]), byID); best == 1 {
-		n.Store = &records[0]
-	} else {
-		n.Candidates = records[:best:best]
-	}
-}
-
-// Successor is the store that came to the address of one that is gone, nil if none did. What
-// answers at that address is the successor, and the disk of the old store is elsewhere or empty.
-func Successor(stores []cluster.Store, old *cluster.Store) *cluster.Store {
-	latest := old
-	for i := range stores {
-		s := &stores[i]
-		if s.ID == old.ID || !SameAddress(s.Address, old.Address) {
-			continue
-		}
-
-		if c := preferred(s, latest); c > 0 || c == 0 && s.Gone() && s.ID > latest.ID {
-			latest = s
-		}
-	}
-
-	if latest == old {
-		return nil
-	}
-
-	return latest
-}
-
-// preferred compares two records of one address. It returns 1 if a is the better one.
-func preferred(a, b *cluster.Store) int {
-	// Another store can have the address of one that was deleted by force.
-	dead, otherDead := a.State == cluster.Tombstone || a.PhysicallyDestroyed, b.State == cluster.Tombstone ||
-		b.PhysicallyDestroyed
-
+func newer(a, b cluster.Store) int {
 	switch {
-	case dead && otherDead:
+	case vacated(&a) && vacated(&b):
 		return a.LastHeartbeat.Compare(b.LastHeartbeat)
-	case dead:
+	case vacated(&a):
 		return -1
-	case otherDead:
+	case vacated(&b):
 		return 1
 	}
 
 	return 0
 }
 
-// NodeError is returned for a name that does not identify one store.
-type NodeError struct {
-	Name, Reason string
-	Advice       string // may be ""
-}
+// vacated reports whether another store can have the address of this one.
+func vacated(s *cluster.Store) bool { return s.Gone() || s.PhysicallyDestroyed }
 
-func (e *NodeError) Error() string { return fmt.Sprintf("find node %q: %s", e.Name, e.Reason) }
+// Successor is the store that came to the address of one that is gone, nil if none did. What
+// answers at that address is the successor, and the disk of the old store is elsewhere or empty.
+func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.Store) {
+	for i, s := range stores {
+		if s.ID == old.ID || !SameAddress(s.Address, old.Address) {
+			continue
+		}
 
-// Hint says how to name the node, or what else to do.
-func (e *NodeError) Hint() string { return e.Advice }
-
-func unknownNode(name string, nearest []string) *NodeError {
-	e := &NodeError{Name: name, Reason: "no such tiup id, store address or store id"}
-	if len(nearest) > 0 {
-		e.Advice = "did you mean " + strings.Join(nearest, " or ") + "?"
+		latest := cmp.Or(successor, old)
+		if c := newer(s, *latest); c > 0 || c == 0 && s.Gone() && s.ID > latest.ID {
+			successor = &stores[i]
+		}
 	}
 
-	return e
+	return successor
 }
 
-// only returns the instance with an id, or an error if there are several.
+// ErrNode is returned, wrapped, for a name that does not identify one store.
+var ErrNode = errors.New("find node")
+
+const noSuchNode = "no such tiup id, store address or store id"
+
+func nodeError(name, why, advice string) error {
+	return &HintedError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
+}
+
+// only returns the instance with an id. It is an error if another one has the same id or store
+// address: a command for one would also act on the other.
 func (t *Topology) only(id string) (*Instance, error) {
 	in := t.Instance(id)
 	if in == nil {
-		var ids []string
-		for i := range t.Instances {
-			ids = append(ids, t.Instances[i].ID)
-		}
-
-		return nil, unknownNode(id, Nearest(id, ids, 3))
+		return nil, nodeError(id, noSuchNode, "")
 	}
 
-	return in, t.onlyOne(in)
-}
+	for _, other := range t.Instances {
+		sameStore := in.Role.IsStore() && SameAddress(other.StoreAddress, in.StoreAddress)
 
-// onlyOne returns an error if another instance has the same id or store address: a command
-// for one would also act on the other.
-func (t *Topology) onlyOne(in *Instance) error {
-	for i := range t.Instances {
-		other := &t.Instances[i]
-		if other != in &&
-			(SameAddress(other.ID, in.ID) ||
-				in.StoreAddress != "" && SameAddress(other.StoreAddress, in.StoreAddress)) {
-			return &NodeError{
-				in.ID,
-				fmt.Sprintf("%s has this address on line %d and on line %d", t.File, in.Line, other.Line),
-				"correct the file",
-			}
+		if other.at != in.at && (sameStore || SameAddress(other.ID, id)) {
+			why := fmt.Sprintf("%s has this address on line %d and on line %d", t.File, in.Line, other.Line)
+			return nil, nodeError(in.ID, why, "correct the file")
 		}
 	}
 
-	return nil
+	return in, nil
 }
 
 // Select resolves the values of -N: a tiup id, any other address of a store, a store id, or a
 // host, which stands for all its stores; or several with commas between them. It returns each
-// node once, in the order of the arguments.
+// node once, in the order of the arguments. The errors of all arguments are joined.
 //
 // A store id also chooses between the candidates of an ambiguous node. The node then still
 // has the other Candidates, as a warning before changes on the host. The id of a former
 // store selects its PD record alone, without Instance, because the host belongs to a newer
 // store.
-//
-// The errors of all arguments are joined, each a *NodeError.
-func (m *Match) Select(specs []string) ([]Node, error) {
-	var selected []Node
-	var errs []error
-
+func (m *Match) Select(specs []string) (selected []Node, failed error) {
 	for name := range strings.SplitSeq(strings.Join(specs, ","), ",") {
-		nodes, err := m.named(strings.TrimSpace(name))
-		errs = append(errs, err)
+		if name = strings.TrimSpace(name); name == "" {
+			continue
+		}
+
+		nodes, err := m.named(name)
+		failed = errors.Join(failed, err)
 
 		for _, n := range nodes {
 			if n.Instance != nil {
-				errs = append(errs, m.topology.onlyOne(n.Instance))
+				_, err := m.topology.only(n.Instance.ID)
+				failed = errors.Join(failed, err)
 			}
 
 			if !slices.ContainsFunc(selected, n.same) {
@@ -250,157 +217,129 @@ func (m *Match) Select(specs []string) ([]Node, error) {
 		}
 	}
 
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
+	if failed != nil {
+		return nil, failed
 	}
 
 	return selected, nil
 }
 
 func (n *Node) same(other Node) bool {
-	if n.Store == nil || other.Store == nil {
-		return n.Instance == other.Instance && n.Store == other.Store
-	}
-
-	return n.Instance == other.Instance && n.Store.ID == other.Store.ID
+	return n.Instance == other.Instance &&
+		(n.Store == other.Store || n.Store != nil && other.Store != nil && n.Store.ID == other.Store.ID)
 }
 
 // named returns the nodes that one name stands for.
 func (m *Match) named(name string) ([]Node, error) {
-	if name == "" {
-		return nil, nil
+	if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
+		advice := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
+			cluster.ShellWord(cmp.Or(m.topology.ClusterName, "<cluster-name>")), cluster.ShellWord(in.ID))
+
+		return nil, nodeError(in.ID, fmt.Sprintf("it is a %s, not a TiKV or TiFlash store", in.Role), advice)
 	}
 
-	if nodes := m.onHost(name); len(nodes) > 0 {
-		return nodes, nil
-	}
+	var onHost, called, listening []Node
 
-	n, err := m.find(name)
-	if err != nil {
-		return nil, err
-	}
-
-	return []Node{n}, nil
-}
-
-// onHost returns the stores of a host that is named without a port. Tombstone stores count if
-// it has no others, or with TombstonesToo if the topology has them.
-func (m *Match) onHost(name string) []Node {
-	var present, gone []Node
 	for _, n := range m.All() {
-		host, _, _ := net.SplitHostPort(n.Address())
-		hosts := []string{host}
-		if in := n.Instance; in != nil {
-			hosts = []string{in.Host, in.ManageHost}
+		if chosen := n.withID(name); chosen != nil {
+			return []Node{*chosen}, nil
 		}
 
-		switch {
-		case !slices.ContainsFunc(hosts, func(h string) bool { return h != "" && normalHost(h) == normalHost(name) }):
-		case n.Store != nil && n.Store.State == cluster.Tombstone && !(m.TombstonesToo && n.Instance != nil):
-			gone = append(gone, n)
-		default:
-			present = append(present, n)
-		}
-	}
-
-	if slices.ContainsFunc(present, func(n Node) bool { return n.Store == nil || n.Store.State != cluster.Tombstone }) {
-		return present
-	}
-
-	return slices.Concat(present, gone)
-}
-
-func (m *Match) find(name string) (Node, error) {
-	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
-		return m.findID(cluster.StoreID(id), name)
-	}
-
-	return m.findAddress(name)
-}
-
-func (m *Match) findID(id cluster.StoreID, name string) (Node, error) {
-	hasID := func(s cluster.Store) bool { return s.ID == id }
-	for _, n := range m.All() {
-		if n.Store != nil && n.Store.ID == id {
-			return n, nil
-		}
-
-		if i := slices.IndexFunc(n.Candidates, hasID); i >= 0 {
-			s := n.Candidates[i]
-			n.Store, n.Candidates = &s, slices.Delete(slices.Clone(n.Candidates), i, i+1)
-			return n, nil
-		}
-
-		if i := slices.IndexFunc(n.Former, hasID); i >= 0 {
-			return Node{Store: &n.Former[i]}, nil
+		switch hosts, addresses := n.names(); {
+		case hasAddress(hosts, name):
+			onHost = append(onHost, n)
+		case SameAddress(n.Name(), name), SameAddress(n.Address(), name):
+			called = append(called, n)
+		case hasAddress(addresses, name):
+			listening = append(listening, n)
 		}
 	}
 
-	return Node{}, unknownNode(name, nil)
-}
-
-func (m *Match) findAddress(name string) (Node, error) {
-	if m.topology != nil {
-		if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
-			return Node{}, m.notAStore(in)
-		}
-	}
-
-	found := slices.DeleteFunc(m.All(), func(n Node) bool { return !n.isCalled(name) })
-	if len(found) == 0 {
-		found = slices.DeleteFunc(m.All(), func(n Node) bool { return !n.listensOn(name) })
-	}
-
-	if len(found) > 1 && !slices.ContainsFunc(found, func(n Node) bool { return n.Instance != nil }) {
-		// PD has several records at an address that the topology does not have: take the
-		// one that is not Tombstone.
-		var n Node
-		var records []cluster.Store
-		for i := range found {
-			records = append(records, *found[i].Store)
-		}
-
-		if n.join(records); n.Store != nil && n.Store.State != cluster.Tombstone {
-			return Node{Store: n.Store}, nil
-		}
+	// The Tombstone stores of a host count only if it has no others.
+	if slices.ContainsFunc(onHost, func(n Node) bool { return !n.tombstone() }) {
+		onHost = slices.DeleteFunc(onHost, func(n Node) bool {
+			return n.tombstone() && (!m.TombstonesToo || n.Instance == nil)
+		})
 	}
 
 	switch {
-	case len(found) == 1 && !found[0].Ambiguous():
-		return found[0], nil
-	case len(found) > 0:
-		return Node{}, ambiguousNode(name, found)
+	case onHost != nil:
+		return onHost, nil
+	case called != nil:
+		return theOne(name, called)
+	case listening != nil:
+		return theOne(name, listening)
 	}
 
-	return Node{}, unknownNode(name, m.nearby(name))
+	var advice string
+
+	if host, _, err := net.SplitHostPort(name); err == nil { // the port is the usual slip
+		if nodes, _ := m.named(host); len(nodes) == 1 && host != "" {
+			advice = "did you mean " + nodes[0].Name() + "?"
+		}
+	}
+
+	return nil, nodeError(name, noSuchNode, advice)
 }
 
-// isCalled reports whether an address is the tiup id of the node, or its address in PD.
-func (n *Node) isCalled(address string) bool {
-	return SameAddress(n.Name(), address) || SameAddress(n.Address(), address)
+func (n *Node) tombstone() bool { return n.Store != nil && n.Store.Gone() }
+
+// withID returns the node with the store of an id. It returns nil if the node has no such record.
+func (n *Node) withID(id string) *Node {
+	hasID := func(s cluster.Store) bool { return s.ID.String() == id }
+
+	if n.Store != nil && hasID(*n.Store) {
+		return n
+	}
+
+	if i := slices.IndexFunc(n.Candidates, hasID); i >= 0 {
+		return &Node{n.Instance, &n.Candidates[i], slices.DeleteFunc(slices.Clone(n.Candidates), hasID), n.Former}
+	}
+
+	if i := slices.IndexFunc(n.Former, hasID); i >= 0 {
+		return &Node{Store: &n.Former[i]}
+	}
+
+	return nil
 }
 
-// listensOn reports whether an address is any port of the node. Alerts and Grafana name a store by
-// the port of its metrics.
-func (n *Node) listensOn(address string) bool {
-	var addresses []string
+// names returns the names of the node's host, and all addresses that the node listens on. Alerts
+// and Grafana name a store by the port of its metrics.
+func (n *Node) names() (hosts, addresses []string) {
 	if s := n.Store; s != nil {
-		addresses = append(addresses, s.StatusAddress, s.PeerAddress)
+		host, _, _ := net.SplitHostPort(s.Address)
+		hosts, addresses = []string{host}, []string{s.StatusAddress, s.PeerAddress}
 	}
 
 	if in := n.Instance; in != nil {
-		addresses = append(addresses, in.Addresses()...)
+		hosts, addresses = []string{in.Host, in.ManageHost}, append(addresses, in.Addresses()...)
 	}
 
-	return slices.ContainsFunc(addresses, func(a string) bool { return SameAddress(a, address) })
+	return hosts, addresses
 }
 
-func ambiguousNode(name string, found []Node) *NodeError {
+func hasAddress(list []string, address string) bool {
+	return slices.ContainsFunc(list, func(other string) bool { return SameAddress(other, address) })
+}
+
+// theOne returns the node that an address means, or an error that lists the stores it can mean.
+// Of several stores that only PD knows, it means the one that is not gone.
+func theOne(address string, found []Node) ([]Node, error) {
+	if len(found) == 1 && !found[0].Ambiguous() {
+		return found, nil
+	}
+
+	var present []Node
 	var list []string
+
 	for _, n := range found {
+		if n.Instance != nil || !vacated(n.Store) {
+			present = append(present, n)
+		}
+
 		stores := n.Candidates
 		if n.Store != nil {
-			stores = append([]cluster.Store{*n.Store}, stores...)
+			stores = []cluster.Store{*n.Store}
 		}
 
 		for _, s := range stores {
@@ -413,48 +352,10 @@ func ambiguousNode(name string, found []Node) *NodeError {
 		}
 	}
 
-	return &NodeError{name, "it may be " + strings.Join(list, " or "), "give the store id instead of the address"}
-}
-
-// notAStore is the error for an instance that is neither TiKV nor TiFlash.
-func (m *Match) notAStore(in *Instance) *NodeError {
-	hint := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
-		cluster.ShellWord(cmp.Or(m.topology.ClusterName, "<cluster-name>")), cluster.ShellWord(in.ID))
-
-	if in.Role == RolePD {
-		hint += fmt.Sprintf(" (or, without tiup: pd-ctl member delete name %s)", cluster.ShellWord(in.Name))
+	if len(present) == 1 && present[0].Instance == nil {
+		return present, nil
 	}
 
-	return &NodeError{in.ID, fmt.Sprintf("it is a %s, not a TiKV or TiFlash store", in.Role), hint}
-}
-
-// nearby suggests names in place of an unknown one: all stores on its host, or else
-// similar names.
-func (m *Match) nearby(name string) []string {
-	const most = 3
-	var all, onHost []string
-
-	hostOf := func(address string) string {
-		if host, _, err := net.SplitHostPort(address); err == nil {
-			address = host
-		}
-
-		return normalHost(address)
-	}
-
-	for _, n := range m.All() {
-		if all = append(all, n.Name()); !SameAddress(n.Name(), n.Address()) {
-			all = append(all, n.Address())
-		}
-
-		if hostOf(n.Name()) == hostOf(name) && len(onHost) < most {
-			onHost = append(onHost, n.Name())
-		}
-	}
-
-	if len(onHost) > 0 {
-		return onHost
-	}
-
-	return Nearest(name, all, most)
+	return nil, nodeError(address, "it may be "+strings.Join(list, " or "),
+		"give the store id instead of the address")
 }

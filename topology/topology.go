@@ -2,15 +2,22 @@
 // meta.yaml of tiup. It fills in tiup's defaults, matches instances with the stores of PD,
 // edits the file, and decides which directories can be deleted with an instance.
 //
-// An edit adds or removes whole lines; every other byte stays. The package does no file
-// I/O: see topology/file. It follows the rules of tiup 1.16.
+// The package does no file I/O: see topology/file. It follows the rules of tiup 1.16.
 package topology
 
 import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
 	"net"
 	"net/netip"
+	"path"
 	"reflect"
+	"regexp"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -19,37 +26,32 @@ import (
 
 // Topology is a parsed topology file, with the defaults of tiup.
 type Topology struct {
-	// ClusterName is set by the caller; it is not in the file.
-	ClusterName string
-	// File is the name that Parse was given.
-	File string
-	// Meta is true for tiup's meta.yaml, false for a topology.yaml.
-	Meta bool
-	// Version is the TiDB version ("v8.5.1"), known only from a meta.yaml.
-	Version string
-	// User is the login user of the hosts.
-	User      string
-	Global    Global
-	Monitored Monitored
+	ClusterName string // set by the caller; it is not in the file
+	File        string // the name that Parse was given
+	Meta        bool   // it is tiup's meta.yaml, and no topology.yaml
+	Version     string // of TiDB ("v8.5.1"); only a meta.yaml has it
+	User        string // who logs in to the hosts
+	Global      Global
+	Monitored   Monitored
+
 	// Instances of all components, in the order in which tiup starts them.
 	Instances []Instance
+
 	// Unknown are the instances of sections that ebb does not know, such as those of DM
 	// and of newer components. They are not shown, but their files on the hosts must stay.
 	Unknown []Instance
 }
 
-// Global is the section "global".
+// Global is the section "global". Its directories can be relative.
 type Global struct {
-	User       string `yaml:"user"`
-	SSHPort    int    `yaml:"ssh_port"`
-	EnableTLS  bool   `yaml:"enable_tls"`
-	ListenHost string `yaml:"listen_host"`
-	DeployDir  string `yaml:"deploy_dir"` // may be relative, as the next two
-	DataDir    string `yaml:"data_dir"`
-	LogDir     string `yaml:"log_dir"`
-	OS         string `yaml:"os"`
-	Arch       string `yaml:"arch"`
-	// SystemdMode is UserUnits if the systemd of the deploy user runs the units.
+	User        string
+	OS, Arch    string
+	SSHPort     int    `yaml:"ssh_port"`
+	EnableTLS   bool   `yaml:"enable_tls"`
+	ListenHost  string `yaml:"listen_host"`
+	DeployDir   string `yaml:"deploy_dir"`
+	DataDir     string `yaml:"data_dir"`
+	LogDir      string `yaml:"log_dir"`
 	SystemdMode string `yaml:"systemd_mode"`
 }
 
@@ -79,54 +81,68 @@ const (
 // IsStore reports whether instances of the role are stores in PD.
 func (r Role) IsStore() bool { return r == RoleTiKV || r == RoleTiFlash }
 
-// Instance is one process of the cluster.
+// Instance is one process of the cluster. The record in PD keeps it by the names of these fields.
 type Instance struct {
-	// ID is the id in tiup, "host:port". The address of a TiFlash store in PD is
-	// different: see StoreAddress.
-	ID   string
-	Role Role
-	// Name is the member name of a PD instance, and PeerURL where the other members find it.
-	Name, PeerURL string
-	Host          string // IPv6 without brackets
-	// ManageHost is the host for SSH. It is Host unless the file has a manage_host.
-	ManageHost string
-	ListenHost string
-	SSHPort    int
-	Port       int   // the one in the ID
-	Ports      []int // all, in tiup's order
-	Unit       string
-	// DeployDir, DataDirs and LogDir are absolute and clean.
-	DeployDir string
-	DataDirs  []string // nil for components without data
-	LogDir    string
-	// OtherDirs are directories that are only in the configuration of a store, such as
-	// raft-engine.dir of TiKV. tiup does not delete them.
-	OtherDirs []string
-	// StoreAddress is the address of a store in PD; "" for other roles.
-	StoreAddress string
-	// KnownAs is set by the caller where PD knows the store under another address.
-	KnownAs string `json:"-"`
-	// HostLabel is the label "host" of a store, "" if it has none.
-	HostLabel string `json:"-"`
-	// StatusAddress is "host:port" of the HTTP status server of a TiKV, TiFlash,
-	// TiDB or TiProxy.
-	StatusAddress string
-	// Offline is tiup's mark that a scale-in of the node has begun.
-	Offline        bool
-	IgnoreExporter bool
-	OS             string
-	Arch           string // "" when the file does not say
-	Line           int    // first line in the file
+	// ID is the id in tiup, "host:port". The address of a TiFlash store in PD is another one.
+	ID   string `yaml:"-"`
+	Role Role   `yaml:"-"`
+	Unit string `yaml:"-"`
 
-	// Where it is in the file, for edits.
-	node, list *yaml.Node
-	section    string
-	index      int
+	// Name is the member name of a PD, and PeerURL where the other members find it.
+	Name    string
+	PeerURL string `yaml:"advertise_peer_addr"`
+
+	Host       string // IPv6 without brackets
+	ManageHost string `yaml:"manage_host"` // for SSH
+	ListenHost string `yaml:"listen_host"`
+	SSHPort    int    `yaml:"ssh_port"`
+	Port       int    `yaml:"-"` // the one in the ID
+	Ports      []int  `yaml:"-"` // all, in tiup's order
+
+	// The directories are absolute and clean. OtherDirs are only in the configuration of a store,
+	// such as raft-engine.dir of TiKV: tiup does not delete them.
+	DeployDir           string   `yaml:"deploy_dir"`
+	LogDir              string   `yaml:"log_dir"`
+	DataDirs, OtherDirs []string `yaml:"-"`
+
+	// StoreAddress is the address of a store in PD; "" for other roles.
+	StoreAddress string `yaml:"advertise_addr"`
+	// StatusAddress is that of the HTTP status server of a TiKV, TiFlash, TiDB or TiProxy.
+	StatusAddress string `yaml:"advertise_status_addr"`
+	// KnownAs is set by the caller where PD knows the store under another address.
+	KnownAs string `json:"-" yaml:"-"`
+	// HostLabel is the label "host" of a store.
+	HostLabel string `json:"-" yaml:"-"`
+
+	Offline        bool // tiup's mark that a scale-in has begun
+	IgnoreExporter bool `yaml:"ignore_exporter"`
+	OS, Arch       string
+	Line           int `yaml:"-"` // the first one in the file
+
+	at position
 }
 
+// position is where an instance is in the file.
+type position struct {
+	section    string
+	index      int
+	inBrackets bool
+}
+
+// HintedError is an error with advice on what to do.
+type HintedError struct {
+	Err    error
+	Advice string
+}
+
+func (e *HintedError) Error() string { return e.Err.Error() }
+func (e *HintedError) Unwrap() error { return e.Err }
+
+// Hint returns the advice.
+func (e *HintedError) Hint() string { return e.Advice }
+
 // Addresses returns "host:port" for all ports of the instance.
-func (in *Instance) Addresses() []string {
-	var addresses []string
+func (in *Instance) Addresses() (addresses []string) {
 	for _, port := range in.Ports {
 		addresses = append(addresses, JoinHostPort(in.Host, port))
 	}
@@ -138,10 +154,9 @@ func (in *Instance) Addresses() []string {
 func (t *Topology) Stores() []*Instance { return t.WithRole(RoleTiKV, RoleTiFlash) }
 
 // WithRole returns the instances with one of the roles. They point into t.
-func (t *Topology) WithRole(roles ...Role) []*Instance {
-	var found []*Instance
-	for i := range t.Instances {
-		if slices.Contains(roles, t.Instances[i].Role) {
+func (t *Topology) WithRole(roles ...Role) (found []*Instance) {
+	for i, in := range t.Instances {
+		if slices.Contains(roles, in.Role) {
 			found = append(found, &t.Instances[i])
 		}
 	}
@@ -149,7 +164,7 @@ func (t *Topology) WithRole(roles ...Role) []*Instance {
 	return found
 }
 
-// Instance finds an instance by its id, nil when there is none.
+// Instance finds an instance by its id. It returns nil if there is none.
 func (t *Topology) Instance(id string) *Instance {
 	for i := range t.Instances {
 		if SameAddress(t.Instances[i].ID, id) {
@@ -160,79 +175,461 @@ func (t *Topology) Instance(id string) *Instance {
 	return nil
 }
 
+// tenants returns all instances on the hosts of the topology. They point into t.
+func (t *Topology) tenants() []*Instance {
+	var all []*Instance
+
+	for _, list := range [][]Instance{t.Instances, t.Unknown} {
+		for i := range list {
+			all = append(all, &list[i])
+		}
+	}
+
+	return all
+}
+
 // OnlyLacks reports whether t is the topology before, but for nodes that are gone and marks
 // of a scale-in. Both are of the same file, read at different times.
 func (t *Topology) OnlyLacks(before *Topology) bool {
-	among := func(now, before []Instance) bool {
-		return !slices.ContainsFunc(now, func(i Instance) bool {
-			return !slices.ContainsFunc(before, func(b Instance) bool {
-				return reflect.DeepEqual(lasting(i), lasting(b))
-			})
-		})
+	earlier := slices.Concat(before.Instances, before.Unknown)
+
+	for _, in := range t.tenants() {
+		same := func(old Instance) bool {
+			old.Offline, old.KnownAs, old.Line, old.at = in.Offline, in.KnownAs, in.Line, in.at
+			return reflect.DeepEqual(&old, in)
+		}
+
+		if !slices.ContainsFunc(earlier, same) {
+			return false
+		}
 	}
 
-	return t.User == before.User && t.Version == before.Version && t.Global == before.Global &&
-		t.Monitored == before.Monitored &&
-		among(t.Instances, before.Instances) && among(t.Unknown, before.Unknown)
-}
-
-// lasting is the instance without what an edit of other instances changes, and its mark.
-func lasting(i Instance) Instance {
-	i.Offline, i.KnownAs, i.Line, i.node, i.list, i.index = false, "", 0, nil, nil, 0
-	return i
+	return t.User == before.User && t.Version == before.Version &&
+		t.Global == before.Global && t.Monitored == before.Monitored
 }
 
 // SameCluster reports whether two topologies have a PD in common, as a copy has.
 func (t *Topology) SameCluster(other *Topology) bool {
-	return slices.ContainsFunc(t.WithRole(RolePD), func(pd *Instance) bool { return other.Instance(pd.ID) != nil })
+	return slices.ContainsFunc(t.WithRole(RolePD), func(pd *Instance) bool {
+		return other.Instance(pd.ID) != nil
+	})
 }
 
 // PDEndpoints returns the URLs of the PD members. Like tiup, it uses their manage_host.
-func (t *Topology) PDEndpoints() []string {
-	var urls []string
+func (t *Topology) PDEndpoints() (urls []string) {
 	for _, pd := range t.WithRole(RolePD) {
-		urls = append(urls, t.Global.scheme()+JoinHostPort(pd.ManageHost, pd.Port))
+		urls = append(urls, t.Global.url(pd.ManageHost, pd.Port))
 	}
 
 	return urls
 }
 
-func (g *Global) scheme() string {
+func (g *Global) url(host string, port int) string {
 	if g.EnableTLS {
-		return "https://"
+		return "https://" + JoinHostPort(host, port)
 	}
 
-	return "http://"
+	return "http://" + JoinHostPort(host, port)
 }
 
-// JoinHostPort returns "host:port" as tiup writes it in ids. IPv6 hosts get brackets if
-// they have none.
+// JoinHostPort returns "host:port" as tiup writes it in ids: an IPv6 host is in brackets.
 func JoinHostPort(host string, port int) string {
 	return net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(port))
 }
 
-// SameAddress reports whether two "host:port" addresses are one, however spelled.
-func SameAddress(a, b string) bool { return normalAddress(a) == normalAddress(b) }
+// SameAddress reports whether two addresses or hosts are one, however spelled.
+func SameAddress(a, b string) bool { return normal(a) == normal(b) }
 
-// normalAddress returns the form in which "host:port" addresses are compared. An address
-// without a port is compared as a host.
-func normalAddress(address string) string {
-	address = strings.TrimSpace(address)
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return normalHost(address)
+// normal returns the form in which hosts and addresses are compared.
+func normal(address string) string {
+	if host, port, err := net.SplitHostPort(strings.TrimSpace(address)); err == nil {
+		return net.JoinHostPort(normal(host), port)
 	}
 
-	return net.JoinHostPort(normalHost(host), port)
-}
-
-// normalHost returns the form in which hosts are compared: lower case, and IP addresses in
-// canonical form.
-func normalHost(host string) string {
-	host = strings.ToLower(strings.Trim(host, "[]"))
+	host := strings.ToLower(strings.Trim(address, "[] "))
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap().String()
 	}
 
 	return strings.TrimSuffix(host, ".")
+}
+
+// component is a section of the topology.
+type component struct {
+	section string
+	role    Role
+	ports   []port // as tiup lists them; the first one is in the id
+}
+
+// port is a field of an instance, and its default. With 0 it is not used by default.
+type port struct {
+	field string
+	usual int
+}
+
+// components are the sections of tiup, in the order in which it starts them.
+var components = []component{
+	{"pd_servers", RolePD, []port{{"client_port", 2379}, {"peer_port", 2380}}},
+	{"tso_servers", "tso", []port{{"port", 3379}}},
+	{"scheduling_servers", "scheduling", []port{{"port", 3379}}},
+	{"resource_manager_servers", "resource-manager", []port{{"port", 3379}}},
+	{"router_servers", "router", []port{{"port", 3379}}},
+	{"tidb_dashboard_servers", "tidb-dashboard", []port{{"port", 12333}}},
+	{"tiproxy_servers", "tiproxy", []port{{"port", 6000}, {"status_port", 3080}}},
+	{"tikv_servers", RoleTiKV, []port{{"port", 20160}, {"status_port", 20180}}},
+	{"pump_servers", "pump", []port{{"port", 8250}}},
+	{"tidb_servers", RoleTiDB, []port{{"port", 4000}, {"status_port", 10080}}},
+	{"tiflash_servers", RoleTiFlash, []port{
+		{"tcp_port", 9000},
+		{"flash_service_port", 3930},
+		{"flash_proxy_port", 20170},
+		{"flash_proxy_status_port", 20292},
+		{"metrics_port", 8234},
+		{"http_port", 8123},
+	}},
+	{"drainer_servers", "drainer", []port{{"port", 8249}}},
+	{"cdc_servers", "cdc", []port{{"port", 8300}}},
+	{"kvcdc_servers", "tikv-cdc", []port{{"port", 8600}}},
+	{"monitoring_servers", "prometheus", []port{{"port", 9090}, {"ng_port", 0}}},
+	{"grafana_servers", "grafana", []port{{"port", 3000}}},
+	{"alertmanager_servers", "alertmanager", []port{{"web_port", 9093}, {"cluster_port", 9094}}},
+	{"tispark_masters", "tispark-master", []port{{"port", 7077}, {"web_port", 8080}}},
+	{"tispark_workers", "tispark-worker", []port{{"port", 7078}, {"web_port", 8081}}},
+}
+
+// withoutData are the components that have no data directory.
+var withoutData = []Role{"tiproxy", RoleTiDB, "grafana", "tispark-master", "tispark-worker"}
+
+// dirSettings are the settings in the configuration of a store that name directories.
+var dirSettings = map[Role][]string{
+	RoleTiKV: {
+		"storage.data-dir", "raft-engine.dir", "raftstore.raftdb-path", "rocksdb.wal-dir", "raftdb.wal-dir",
+	},
+	RoleTiFlash: {
+		"storage.latest.dir", "storage.main.dir", "storage.raft.dir", "storage.remote.cache.dir", "tmp_path",
+	},
+}
+
+// Roles returns all components that a tiup topology can hold.
+func Roles() (roles []Role) {
+	for _, c := range components {
+		roles = append(roles, c.role)
+	}
+
+	return roles
+}
+
+var (
+	// sectionName matches the names of sections with instances, including those of DM.
+	sectionName = regexp.MustCompile(`^(.+)_(servers?|masters|workers)$`)
+
+	// misspelled matches slips in the names of the sections that ebb needs.
+	misspelled = regexp.MustCompile(`^(pd|tikv|tiflash)[-_]?[serv]{5,8}$`)
+)
+
+// document is a topology.yaml, or a meta.yaml, which has the topology inside.
+type document struct {
+	Global    Global
+	Monitored Monitored
+	Configs   map[Role]map[string]any `yaml:"server_configs"`
+	Sections  map[string]yaml.Node    `yaml:",inline"`
+
+	User     string
+	Version  string `yaml:"tidb_version"`
+	Topology *document
+}
+
+// entry is an instance as it is written.
+type entry struct {
+	Instance `yaml:",inline"`
+
+	DataDir  string `yaml:"data_dir"`
+	Config   map[string]any
+	Imported bool           // from tidb-ansible
+	Others   map[string]any `yaml:",inline"` // the ports are among them
+}
+
+// Parse reads a topology.yaml or meta.yaml. name is used in messages. Parse does not
+// repeat the checks that tiup makes at deployment.
+func Parse(name string, data []byte) (*Topology, error) {
+	if len(bytes.Trim(data, " \t\r\n\x00")) == 0 { // a crash can leave zeros
+		return nil, fmt.Errorf("%s: the file is empty", name)
+	}
+
+	var top document
+	if err := yaml.Unmarshal(data, &top); err != nil {
+		return nil, located(name, data, err)
+	}
+
+	doc := cmp.Or(top.Topology, &top)
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(doc.Sections)), sectionName.MatchString) {
+		return nil, fmt.Errorf("%s: this is not a tiup topology: it has no section such as tikv_servers", name)
+	}
+
+	doc.setDefaults()
+
+	t := &Topology{
+		File:      name,
+		Meta:      top.Topology != nil,
+		Version:   top.Version,
+		User:      cmp.Or(top.User, doc.Global.User),
+		Global:    doc.Global,
+		Monitored: doc.Monitored,
+	}
+
+	for _, c := range components {
+		instances, err := doc.takeSection(c)
+		if err != nil {
+			return nil, located(name, data, err)
+		}
+
+		t.Instances = append(t.Instances, instances...)
+	}
+
+	for _, section := range slices.Sorted(maps.Keys(doc.Sections)) {
+		if slip := misspelled.FindStringSubmatch(section); slip != nil {
+			return nil, fmt.Errorf("%s: unknown section %q: did you mean %s_servers?", name, section, slip[1])
+		}
+
+		// A mistake in a component that is newer than ebb must not block work on the others.
+		if parts := sectionName.FindStringSubmatch(section); parts != nil {
+			role := Role(strings.ReplaceAll(parts[1], "_", "-"))
+			instances, _ := doc.takeSection(component{section, role, []port{{"port", 0}}})
+			t.Unknown = append(t.Unknown, instances...)
+		}
+	}
+
+	return t, nil
+}
+
+// yamlLine matches the line number in a message of yaml.v3.
+var yamlLine = regexp.MustCompile(`(?s)^(?:yaml: )?(?:.*?line (\d+): )?`)
+
+// plainWords replaces the Go types in messages of yaml.v3.
+var plainWords = strings.NewReplacer(
+	"cannot unmarshal !!seq", "unexpected list",
+	"cannot unmarshal !!map", "unexpected mapping",
+	"cannot unmarshal !!", "unexpected ",
+	" into string", ", want a string",
+	" into int", ", want a number",
+	" into bool", ", want true or false",
+	" into []yaml.Node", ", want a list of instances",
+	" into topology.entry", ", want an instance",
+	" into topology.document", ", want a topology",
+)
+
+// located puts file and line before the first mistake of an error in the words of yaml.v3.
+func located(name string, data []byte, err error) error {
+	place := yamlLine.FindStringSubmatch(err.Error())
+	text, _, _ := strings.Cut(strings.TrimPrefix(err.Error(), place[0]), "\n")
+
+	// For bad syntax, yaml.v3 names the line of the block around it. The mistake is on the first
+	// line that makes the text invalid.
+	lines := bytes.SplitAfter(data, []byte("\n"))
+	invalid := func(last int) bool {
+		return yaml.Unmarshal(bytes.Join(lines[:last+1], nil), new(yaml.Node)) != nil
+	}
+
+	if last := len(lines) - 1; invalid(last) {
+		place[1] = strconv.Itoa(1 + sort.Search(last, invalid))
+	}
+
+	return fmt.Errorf("%s:%s: %s", name, place[1], plainWords.Replace(text))
+}
+
+// takeSection removes a section from the document. It returns the instances that have a host,
+// also with an error.
+func (d *document) takeSection(c component) (found []Instance, err error) {
+	list := d.Sections[c.section]
+	delete(d.Sections, c.section)
+
+	var items []yaml.Node
+	err = list.Decode(&items)
+
+	for i, item := range items {
+		var e entry
+		err = errors.Join(err, item.Decode(&e))
+
+		if e.Host == "" {
+			err = errors.Join(err, fmt.Errorf("line %d: host is missing", item.Line))
+			continue
+		}
+
+		e.Role, e.Line = c.role, item.Line
+		e.at = position{c.section, i, list.Style == yaml.FlowStyle}
+
+		err = errors.Join(err, e.resolve(&d.Global, c.ports))
+		e.resolveDirs(&d.Global, d.Configs[c.role])
+
+		found = append(found, e.Instance)
+	}
+
+	return found, err
+}
+
+func (d *document) setDefaults() {
+	g, m := &d.Global, &d.Monitored
+
+	g.User = cmp.Or(g.User, "tidb")
+	g.SSHPort = cmp.Or(g.SSHPort, 22)
+	g.DeployDir = cmp.Or(g.DeployDir, "deploy")
+	g.DataDir = cmp.Or(g.DataDir, "data")
+
+	m.NodeExporterPort = cmp.Or(m.NodeExporterPort, 9100)
+	m.BlackboxExporterPort = cmp.Or(m.BlackboxExporterPort, 9115)
+
+	leaf := fmt.Sprintf("monitor-%d", m.NodeExporterPort)
+	deploy := cmp.Or(m.DeployDir, path.Join(g.DeployDir, leaf))
+
+	// tiup joins the two paths before it makes them absolute, so that a relative deploy_dir is in
+	// the path of the log twice. The log is really there.
+	log := cmp.Or(m.LogDir, "log")
+	if !strings.HasPrefix(log, deploy) {
+		log = inside(deploy, log)
+	}
+
+	m.DeployDir = g.inHome(deploy)
+	m.DataDir = inside(m.DeployDir, cmp.Or(m.DataDir, path.Join(g.DataDir, leaf)))
+	m.LogDir = inside(m.DeployDir, log)
+}
+
+// resolve fills in the hosts, ports and names of an instance.
+func (e *entry) resolve(g *Global, ports []port) (err error) {
+	e.Host = strings.Trim(e.Host, "[]")
+	e.ManageHost = strings.Trim(cmp.Or(e.ManageHost, e.Host), "[]")
+	e.SSHPort = cmp.Or(e.SSHPort, g.SSHPort)
+	e.OS = cmp.Or(e.OS, g.OS, "linux")
+	e.Arch = cmp.Or(e.Arch, g.Arch)
+
+	e.ListenHost = cmp.Or(e.ListenHost, g.ListenHost, "0.0.0.0")
+	if e.ListenHost == "0.0.0.0" && strings.Contains(e.Host, ":") {
+		e.ListenHost = "::"
+	}
+
+	for _, p := range ports {
+		n, isNumber := e.Others[p.field].(int)
+		if !isNumber && e.Others[p.field] != nil {
+			err = fmt.Errorf("line %d: %s is not a number", e.Line, p.field)
+		}
+
+		if n = cmp.Or(n, p.usual); n != 0 {
+			e.Ports = append(e.Ports, n)
+		}
+
+		if strings.HasSuffix(p.field, "status_port") {
+			e.StatusAddress = cmp.Or(e.StatusAddress, JoinHostPort(e.Host, n))
+		}
+	}
+
+	e.Port = cmp.Or(e.Ports...)
+	e.ID = JoinHostPort(e.Host, e.Port)
+	e.Unit = fmt.Sprintf("%s-%d.service", e.Role, e.Port)
+
+	switch e.Role {
+	case RoleTiKV:
+		e.StoreAddress = cmp.Or(e.StoreAddress, e.ID)
+		e.HostLabel, _ = flatten(e.Config)["server.labels.host"].(string)
+	case RoleTiFlash:
+		e.StoreAddress = JoinHostPort(e.Host, e.Ports[1])
+		e.HostLabel, _ = flatten(e.Others)["learner_config.server.labels.host"].(string)
+	case RolePD:
+		e.Name = cmp.Or(e.Name, fmt.Sprintf("pd-%s-%d", e.Host, e.Port))
+		e.PeerURL = cmp.Or(e.PeerURL, g.url(e.Host, e.Ports[1]))
+
+		fallthrough
+	default:
+		e.StoreAddress = ""
+	}
+
+	return err
+}
+
+// resolveDirs applies tiup's rules for paths (spec/spec.go setCustomDefaults,
+// spec/parse_topology.go expandRelativePath). Relative data and log directories are in the
+// deploy_dir. config is that of all instances of the role.
+func (e *entry) resolveDirs(g *Global, config map[string]any) {
+	leaf := fmt.Sprintf("%s-%d", e.Role, e.Port)
+
+	// An imported instance has its own directory even below a relative global one.
+	global := func(dir string) string {
+		if dir != "" && e.Imported || path.IsAbs(dir) {
+			return path.Join(dir, leaf)
+		}
+
+		return dir
+	}
+
+	e.DeployDir = g.inHome(cmp.Or(e.DeployDir, path.Join(g.DeployDir, leaf)))
+	e.LogDir = inside(e.DeployDir, cmp.Or(e.LogDir, global(g.LogDir), "log"))
+
+	if slices.Contains(withoutData, e.Role) {
+		return
+	}
+
+	// tiup uses these settings of TiFlash in place of data_dir only if the instance has them as
+	// dotted keys. TiFlash reads the other forms as well.
+	var configured []string
+	if e.Role == RoleTiFlash {
+		e.DataDirs = dirsIn(e.Config, "storage.latest.dir", "storage.main.dir")
+		configured = dirsIn(e.Others, "tmp_path")
+	}
+
+	if e.DataDirs == nil {
+		for dir := range strings.SplitSeq(cmp.Or(e.DataDir, global(g.DataDir)), ",") {
+			e.DataDirs = append(e.DataDirs, inside(e.DeployDir, strings.TrimSpace(dir)))
+		}
+	}
+
+	for _, dir := range append(configured, dirsIn(flatten(config, e.Config), dirSettings[e.Role]...)...) {
+		if !slices.ContainsFunc(e.directories(), func(own Directory) bool { return within(dir, own.Path) }) {
+			e.OtherDirs = append(e.OtherDirs, dir)
+		}
+	}
+}
+
+// dirsIn returns the absolute directories in some settings, each once. A setting has one, or a list.
+func dirsIn(settings map[string]any, names ...string) (dirs []string) {
+	for _, name := range names {
+		list, _ := settings[name].([]any)
+
+		for _, item := range append(list, settings[name]) {
+			dir, _ := item.(string)
+			if dir = path.Clean(dir); path.IsAbs(dir) && !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
+		}
+	}
+
+	return dirs
+}
+
+// inHome resolves a directory relative to /home/<user>, as tiup does wherever the user's home is.
+func (g *Global) inHome(dir string) string { return inside("/home/"+g.User, dir) }
+
+// inside resolves dir relative to base.
+func inside(base, dir string) string {
+	if path.IsAbs(dir) {
+		return path.Clean(dir)
+	}
+
+	return path.Join(base, dir)
+}
+
+// flatten merges configurations into one map with dotted keys. Later ones win. To tiup,
+// dotted keys and nested mappings are the same.
+func flatten(configs ...map[string]any) map[string]any {
+	flat := make(map[string]any)
+
+	for _, config := range configs {
+		for _, key := range slices.Sorted(maps.Keys(config)) {
+			flat[key] = config[key]
+
+			nested, _ := config[key].(map[string]any)
+			for name, value := range flatten(nested) {
+				flat[key+"."+name] = value
+			}
+		}
+	}
+
+	return flat
 }

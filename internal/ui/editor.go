@@ -2,163 +2,212 @@ package ui
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 
+	"github.com/AlecAivazis/survey/v2"
+	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 )
 
-// Completer completes the word at pos, a byte offset of line. It returns the
-// line with what is certain filled in, the new position, and the candidates to
-// show when nothing more is certain.
-type Completer func(line string, pos int) (newLine string, newPos int, candidates []string)
-
-// Editor reads lines at a terminal, which can be edited, completed with the
-// tabulator and taken from a history, also by a search with Ctrl-R. What it writes goes to stderr. On a
-// terminal that cannot redraw it reads plain lines.
+// Editor reads lines at a terminal. They can be edited, completed with Tab, and taken from a
+// history with the arrow keys or Ctrl-R. On a terminal that cannot redraw it reads plain lines.
 type Editor struct {
-	Streams  *Streams
-	History  term.History
-	Complete Completer
-}
+	Streams *Streams
+	History *History
 
-// ReadLine reads one line. [ErrInterrupted] stands for Ctrl-C, which drops the
-// line, and [io.EOF] for Ctrl-D on an empty one.
-func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
-	s := e.Streams
-	keys, err := s.keyboard(ctx)
-	if err != nil {
-		return "", err
-	}
-
-	if !s.Err.CanRedraw() { // echo and editing are left to the terminal
-		fmt.Fprint(s.Err, prompt)
-
-		line, err := keys.readLine()
-		if err != nil {
-			fmt.Fprintln(s.Err)
-		}
-
-		return line, err
-	}
-
-	s.save()
-
-	if _, err := term.MakeRaw(s.inFd); err != nil {
-		return "", fmt.Errorf("read from the terminal: %w", err)
-	}
-	defer s.Restore()
-
-	screen := &editorScreen{keys: keys, out: s.Err}
-	screen.Terminal = term.NewTerminal(screen, Clean(prompt))
-	screen.SetBracketedPasteMode(true)
-	defer screen.SetBracketedPasteMode(false)
-
-	screen.fit()
-	screen.History = e.History
-	screen.search = historySearch{terminal: screen.Terminal, prompt: Clean(prompt)}
-
-	screen.AutoCompleteCallback = func(line string, pos int, key rune) (string, int, bool) {
-		return e.onKey(screen, line, pos, key)
-	}
-
-	line, err := screen.ReadLine()
-	if err != nil {
-		fmt.Fprint(s.Err, "\r\n")
-	}
-
-	return strings.ReplaceAll(line, shownBreak, "\n"), err
-}
-
-// candidateLimit is how many candidates are shown at most.
-const candidateLimit = 60
-
-// onKey searches the history, or completes on the tabulator. It leaves the other keys alone.
-func (e *Editor) onKey(screen *editorScreen, line string, pos int, key rune) (string, int, bool) {
-	if key == keySearch || screen.search.active {
-		found := screen.search.press(key, line)
-		return found, len(found), true
-	}
-
-	if key != '\t' {
-		return "", 0, false
-	}
-
-	newLine, newPos, candidates := e.Complete(line, pos)
-	if newLine != line {
-		return newLine, newPos, true
-	}
-
-	if more := len(candidates) - candidateLimit; more > 0 {
-		candidates = append(candidates[:candidateLimit:candidateLimit], fmt.Sprintf("... and %d more", more))
-	}
-
-	for _, c := range candidates { // above the line that is being edited
-		_, _ = fmt.Fprintln(screen.Terminal, Truncate(Clean(c), e.Streams.Err.Width()-1))
-	}
-
-	return newLine, newPos, true
+	// Complete returns the words that the last word of a line can become, each with a tab and a
+	// description behind it if it has one.
+	Complete func(line string) []string
 }
 
 // shownBreak stands for a line break in pasted text. The break does not end the line: a
 // command that was wrapped somewhere must not run without its second half.
 const shownBreak = "␊"
 
-// What a terminal puts around pasted text.
-const (
-	pasteBegins = "\x1b[200~"
-	pasteEnds   = "\x1b[201~"
-)
+// errSearch ends the editing of a line for Ctrl-R.
+var errSearch = errors.New("search the history")
+
+// ReadLine reads one line. [ErrInterrupted] stands for Ctrl-C, which drops the
+// line, and [io.EOF] for Ctrl-D on an empty one.
+func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
+	if !e.Streams.Err.CanRedraw() {
+		return e.Streams.plainLine(ctx, prompt)
+	}
+
+	line, err := e.edit(ctx, prompt, "")
+
+	// The line that is chosen from the history can be edited before it runs.
+	for errors.Is(err, errSearch) {
+		p, lines, chosen := terminalPrompter{e.Streams}, e.History.lines, 0
+
+		if err = p.pick(ctx, &survey.Select{Message: "History:", Options: p.fitted(lines)}, &chosen); err == nil {
+			line, err = e.edit(ctx, prompt, lines[chosen])
+		}
+	}
+
+	return strings.ReplaceAll(line, shownBreak, "\n"), err
+}
+
+// edit lets the operator edit a line that begins as text.
+func (e *Editor) edit(ctx context.Context, prompt, text string) (string, error) {
+	before, err := term.MakeRaw(unix.Stdin)
+	if err != nil {
+		return "", err
+	}
+
+	e.Streams.mode.Store(before)
+	defer e.Streams.Restore()
+
+	screen := &editorScreen{Output: e.Streams.Err, keys: keyboard{ctx: ctx}, ahead: text}
+	t := term.NewTerminal(screen, Clean(prompt))
+	t.History = e.History
+
+	t.SetBracketedPasteMode(true)
+	defer t.SetBracketedPasteMode(false)
+
+	t.AutoCompleteCallback = func(line string, pos int, key rune) (string, int, bool) {
+		const ctrlR = 0x12
+
+		switch {
+		case key == ctrlR && e.History.Len() > 0:
+			screen.keys.err = errSearch
+		case key == '\t':
+			begun := e.complete(t, line[:pos])
+			return begun + line[pos:], len(begun), true
+		}
+
+		return "", 0, false
+	}
+
+	_ = t.SetSize(screen.Width(), screen.Height()) // fails with the output only, which shows soon enough
+
+	line, err := t.ReadLine()
+	if err != nil {
+		fmt.Fprint(screen, "\r\n")
+	}
+
+	return line, err
+}
+
+// complete returns a line with what is certain filled in. If nothing more is, it lists the choices.
+func (e *Editor) complete(t *term.Terminal, line string) string {
+	offers := e.Complete(line)
+	if offers == nil {
+		return line
+	}
+
+	list := NewTable(Column{}, Column{})
+	list.NoHeader = true
+
+	certain, _, _ := strings.Cut(offers[0], "\t")
+	certain += " "
+
+	for _, offer := range offers {
+		word, description, _ := strings.Cut(offer, "\t")
+		list.Row(Text(word), Text(description))
+
+		for !strings.HasPrefix(word+" ", certain) {
+			certain = certain[:len(certain)-1]
+		}
+	}
+
+	completed := line[:strings.LastIndex(line, " ")+1] + certain
+	if completed == line {
+		fmt.Fprintln(t, strings.Join(list.Lines(e.Streams.Err.Width()-1, false), "\n"))
+	}
+
+	return completed
+}
 
 // editorScreen is the terminal that a term.Terminal works on. It hands on one
 // byte at a time: what was typed ahead, or pasted behind the end of the line, is
 // still there for the next line or for the program that the line starts.
 type editorScreen struct {
-	*term.Terminal
-	keys          *keyboard
-	out           *Output
-	width, height int
-	latest        string // bytes, as many as pasteBegins has
-	pasting       bool
-	search        historySearch
+	*Output
+	keys  keyboard
+	ahead string // comes before the keys
+	typed string
 }
 
-// Read implements [io.Reader], and sees to it that a resized window is noticed
-// with the next key. Pasted blanks and breaks are text, and neither complete nor end a line.
+// Read implements [io.Reader]. Pasted tabs and breaks are text, and neither complete nor end a line.
 func (s *editorScreen) Read(p []byte) (int, error) {
-	s.fit()
+	if s.ahead != "" {
+		n := copy(p, s.ahead)
+		s.ahead = s.ahead[n:]
 
-	n, err := s.keys.Read(p[:min(len(p), 1)])
-	if err != nil || n == 0 {
-		return n, err
+		return n, nil
 	}
 
-	p[0] = s.search.see(p[0])
+	n, err := s.keys.Read(p[:1])
+	s.typed += string(p[:n])
 
-	s.latest += string(p[:n])
-	s.latest = s.latest[max(len(s.latest)-len(pasteBegins), 0):]
+	// A terminal puts these around pasted text.
+	pasting := strings.LastIndex(s.typed, "\x1b[200~") > strings.LastIndex(s.typed, "\x1b[201~")
+
 	switch {
-	case s.latest == pasteBegins:
-		s.pasting = true
-	case s.latest == pasteEnds:
-		s.pasting = false
-	case s.pasting && p[0] == '\t':
+	case err != nil || !pasting:
+	case p[0] == '\t':
 		p[0] = ' '
-	case s.pasting && (p[0] == '\r' || p[0] == '\n'):
-		return copy(p, shownBreak), nil
+	case p[0] == '\r', p[0] == '\n':
+		n = copy(p, shownBreak)
 	}
 
-	return n, nil
+	return n, err
 }
 
-// fit adapts to the size of the window. SetSize draws the line again, so it is
-// called for a change only.
-func (s *editorScreen) fit() {
-	if w, h := s.out.Width(), s.out.Height(); w != s.width || h != s.height {
-		s.width, s.height = w, h
-		_ = s.SetSize(w, h) // fails with the output only, which shows soon enough
+// historyLines is how many lines are kept from one run to the next.
+const historyLines = 1000
+
+// History are the lines of this and earlier runs, the latest first.
+type History struct {
+	path  string
+	lines []string
+}
+
+// OpenHistory reads a history. With an error lines are still remembered, as long as the program runs.
+func OpenHistory(path string) (*History, error) {
+	h := &History{path: path}
+
+	data, _ := os.ReadFile(path) // whether it can be written is seen below
+	for line := range strings.Lines(string(data)) {
+		h.lines = append(h.lines, Clean(strings.TrimSpace(line)))
+	}
+
+	slices.Reverse(h.lines)
+
+	return h, h.save()
+}
+
+func (h *History) save() error {
+	lines := slices.Clone(h.lines[:min(len(h.lines), historyLines)])
+	slices.Reverse(lines)
+
+	_ = os.MkdirAll(filepath.Dir(h.path), 0o700) // the next call fails, too
+
+	return os.WriteFile(h.path, []byte(strings.Join(append(lines, ""), "\n")), 0o600)
+}
+
+// Len implements [term.History].
+func (h *History) Len() int { return len(h.lines) }
+
+// At implements [term.History].
+func (h *History) At(index int) string { return h.lines[index] }
+
+// private matches lines that are not remembered: those that are blank, begin with a blank,
+// or can hold a password.
+var private = regexp.MustCompile(`^\s|^$|--pass|://.*@`)
+
+// Add implements [term.History]. A line is kept once.
+func (h *History) Add(line string) {
+	if !private.MatchString(line) {
+		others := slices.DeleteFunc(h.lines, func(other string) bool { return other == line })
+		h.lines = slices.Insert(others, 0, line)
+		_ = h.save() // OpenHistory has told whether the file can be written
 	}
 }
-
-// Write implements [io.Writer]; it is what term.Terminal draws with.
-func (s *editorScreen) Write(p []byte) (int, error) { return s.out.Write(p) }

@@ -1,17 +1,21 @@
 package ui
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/AlecAivazis/survey/v2"
 	"github.com/AlecAivazis/survey/v2/core"
-	"github.com/AlecAivazis/survey/v2/terminal"
+	"golang.org/x/sys/unix"
 )
 
 // Prompter asks the questions that stand before a change. An answer that is not
@@ -19,79 +23,107 @@ import (
 type Prompter interface {
 	// Confirm asks a yes-or-no question. Enter alone means no.
 	Confirm(ctx context.Context, question string) (bool, error)
+
 	// TypedConfirm asks the operator to type expected, exactly, in order to do
 	// what ("delete the data of store 4"). One mistake may be corrected; the
 	// second means no.
 	TypedConfirm(ctx context.Context, what, expected string) (bool, error)
+
 	// Choose lets the operator mark some of the options and returns their indices
 	// in rising order. Empty means that nothing was chosen. Typing narrows the list.
 	Choose(ctx context.Context, question string, options []string) ([]int, error)
 }
 
-// ErrNotTerminal is returned instead of asking when stdin or stderr is no
-// terminal. Commands check [Streams.CanPrompt] long before, where it is a usage
-// error that names --yes.
-var ErrNotTerminal = errors.New("cannot ask for confirmation: stdin and stderr must be terminals")
-
-// ErrInterrupted is returned for Ctrl-D, and for Ctrl-C where the terminal sends no SIGINT
-// for it. Elsewhere the context ends.
+// ErrInterrupted is returned for Ctrl-D at a question, and for Ctrl-C where the terminal sends no
+// SIGINT for it. Elsewhere the context ends.
 var ErrInterrupted = errors.New("interrupted")
 
 // NewPrompter returns the prompter for the terminal behind s. It reads from
 // stdin and writes to stderr, and never asks when [Streams.CanPrompt] is false.
 func NewPrompter(s *Streams) Prompter { return terminalPrompter{s} }
 
-type terminalPrompter struct{ streams *Streams }
+type terminalPrompter struct{ *Streams }
 
 func (p terminalPrompter) Confirm(ctx context.Context, question string) (bool, error) {
 	answer, err := p.line(ctx, question+" (y/N) ")
 	answer = strings.ToLower(strings.TrimSpace(answer))
+
 	return answer == "y" || answer == "yes", err
 }
 
 func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected string) (bool, error) {
-	if expected == "" || Clean(expected) != expected {
-		// Enter alone would match, or nothing that can be typed would.
+	if expected == "" || Clean(expected) != expected { // Enter alone would match, or nothing would
 		return false, fmt.Errorf("cannot ask to type %q", expected)
 	}
 
-	typed := expected
-	if strings.Contains(typed, " ") {
-		typed = fmt.Sprintf("%q", typed)
+	shown := expected
+	if strings.Contains(shown, " ") {
+		shown = strconv.Quote(shown)
 	}
 
 	for range 2 {
-		answer, err := p.line(ctx, fmt.Sprintf("Type %s to %s: ", typed, what))
-		if err != nil || answer == "" || answer == expected {
+		answer, err := p.line(ctx, "Type "+shown+" to "+what+": ")
+		if answer == "" || answer == expected {
 			return answer == expected, err
 		}
 
-		fmt.Fprintf(p.streams.Err, "%q is not %q\n", Clean(answer), expected)
+		fmt.Fprintf(p.Err, "%q is not %q\n", answer, expected)
 	}
 
 	return false, nil
 }
 
+func init() {
+	survey.MultiSelectQuestionTemplate = strings.Replace(survey.MultiSelectQuestionTemplate,
+		" type to filter", " type to filter, enter when done", 1)
+}
+
+func (p terminalPrompter) Choose(ctx context.Context, question string, options []string) ([]int, error) {
+	var chosen []int
+
+	err := p.pick(ctx, &survey.MultiSelect{Message: Clean(question), Options: p.fitted(options)}, &chosen)
+	slices.Sort(chosen)
+
+	return chosen, err
+}
+
+// fitted returns the lines of a list as the terminal can show them beside survey's marks.
+func (p terminalPrompter) fitted(lines []string) (shown []string) {
+	for _, line := range lines {
+		shown = append(shown, truncate(Clean(line), max(p.Err.Width()-8, 20)))
+	}
+
+	return shown
+}
+
+// pick shows a list of survey.
+func (p terminalPrompter) pick(ctx context.Context, list survey.Prompt, answer any) error {
+	if !p.Err.CanRedraw() {
+		return errors.New("this terminal cannot show a list (TERM=dumb)")
+	}
+
+	if err := p.begin(); err != nil {
+		return err
+	}
+	defer p.Restore()
+
+	core.DisableColor = !p.Err.Color()
+
+	return survey.AskOne(list, answer,
+		survey.WithStdio(&keyboard{ctx: ctx}, os.Stderr, os.Stderr), // its default is stdout, which is for data
+		survey.WithPageSize(max(p.Err.Height()-4, 5)),
+		survey.WithKeepFilter(true), // else the list grows at each mark, and the cursor is on another option
+	)
+}
+
 // line asks for a line. The terminal echoes and edits it, and sends a signal for Ctrl-C.
-// Nothing is read when the context ends: the next line may be a command.
 func (p terminalPrompter) line(ctx context.Context, prompt string) (string, error) {
-	keys, err := p.streams.keyboard(ctx)
-	if err != nil {
+	if err := cmp.Or(ctx.Err(), p.begin()); err != nil {
 		return "", err
 	}
-	defer p.streams.Restore()
+	defer p.Restore()
 
-	if err := p.streams.echo(true, setTermiosFlush); err != nil {
-		return "", fmt.Errorf("read from the terminal: %w", err)
-	}
-
-	fmt.Fprint(p.streams.Err, Clean(prompt))
-
-	answer, err := keys.readLine()
-	if err != nil {
-		fmt.Fprintln(p.streams.Err)
-	}
-
+	answer, err := p.plainLine(ctx, prompt)
 	if errors.Is(err, io.EOF) {
 		err = ErrInterrupted
 	}
@@ -99,57 +131,71 @@ func (p terminalPrompter) line(ctx context.Context, prompt string) (string, erro
 	return answer, err
 }
 
-// What the list of options leaves of the terminal: survey's marks beside each
-// option, and the question above them, which may take two lines.
-const (
-	pickMargin  = 8
-	pickHead    = 4
-	leastOption = 20
-	leastPage   = 5
-)
+// begin prepares the terminal for a question. What was typed before is no answer, and is thrown away.
+func (p terminalPrompter) begin() error {
+	if !p.CanPrompt() || p.In != os.Stdin {
+		return errors.New("cannot ask for confirmation: stdin and stderr must be terminals")
+	}
 
-func init() {
-	survey.MultiSelectQuestionTemplate = strings.Replace(survey.MultiSelectQuestionTemplate, " type to filter",
-		" type to filter, enter when done", 1)
+	return p.echo(true, setTermiosFlush)
 }
 
-func (p terminalPrompter) Choose(ctx context.Context, question string, options []string) ([]int, error) {
-	keys, err := p.streams.keyboard(ctx)
-	if err != nil {
-		return nil, err
+// plainLine reads from a terminal in line mode, which hands on no more than a line at a time.
+func (s *Streams) plainLine(ctx context.Context, prompt string) (string, error) {
+	fmt.Fprint(s.Err, Clean(prompt))
+
+	keys := keyboard{ctx: ctx}
+	line := make([]byte, 4096)
+
+	n, err := keys.Read(line)
+
+	text, entered := strings.CutSuffix(string(line[:n]), "\n")
+	if !entered {
+		fmt.Fprintln(s.Err)
+		return "", cmp.Or(err, io.EOF)
 	}
 
-	screen := p.streams.Err
-	if !screen.CanRedraw() {
-		return nil, errors.New("this terminal cannot show a list (TERM=dumb)")
+	return text, nil
+}
+
+// keyboard reads what is typed on the terminal. The end of a context ends the wait for a key,
+// and Ctrl-C is an error of its own: package term takes it for the end of the input.
+type keyboard struct {
+	ctx context.Context
+	err error // once set, there is nothing more to read
+}
+
+// Fd is what survey changes the terminal's mode through.
+func (k *keyboard) Fd() uintptr { return os.Stdin.Fd() }
+
+// Read implements [io.Reader].
+func (k *keyboard) Read(p []byte) (int, error) {
+	const ctrlC, milliseconds = 0x03, 50
+
+	for k.err == nil {
+		ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(unix.Stdin), Events: unix.POLLIN}}, milliseconds)
+		if k.err = k.ctx.Err(); k.err != nil || ready == 0 {
+			continue
+		}
+
+		// Ctrl-C makes the terminal throw its input away, also after it was found ready: a read that
+		// waits would then not notice the interrupt until Enter is pressed. The shell that has started
+		// ebb shares the flag.
+		_ = unix.SetNonblock(unix.Stdin, true)
+		n, err := unix.Read(unix.Stdin, p)
+		_ = unix.SetNonblock(unix.Stdin, false)
+
+		switch {
+		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EINTR):
+			time.Sleep(10 * time.Millisecond) // it may be a terminal that cannot be polled
+		case n <= 0:
+			k.err = cmp.Or(err, io.EOF)
+		case bytes.IndexByte(p[:n], ctrlC) >= 0:
+			k.err = ErrInterrupted
+		default:
+			return n, nil
+		}
 	}
-	defer p.streams.Restore()
 
-	if err := p.streams.echo(true, setTermiosFlush); err != nil {
-		return nil, fmt.Errorf("read from the terminal: %w", err)
-	}
-
-	list := &survey.MultiSelect{Message: Clean(question), PageSize: max(screen.Height()-pickHead, leastPage)}
-	for _, option := range options {
-		list.Options = append(list.Options, Truncate(Clean(option), max(screen.Width()-pickMargin, leastOption)))
-	}
-
-	core.DisableColor = !screen.Color()
-	// Without KeepFilter the list grows again at each mark, and another option comes to be
-	// under the cursor. survey's default for output is stdout, which is for data.
-	out, _ := screen.w.(*os.File) // a terminal is one
-	var chosen []int
-	err = survey.AskOne(list, &chosen, survey.WithStdio(keys, out, out), survey.WithKeepFilter(true))
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case errors.Is(err, terminal.InterruptErr):
-		return nil, ErrInterrupted
-	case err != nil:
-		return nil, err
-	}
-
-	slices.Sort(chosen)
-
-	return chosen, nil
+	return 0, k.err
 }

@@ -13,12 +13,16 @@
 package ui
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"os/signal"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -29,44 +33,36 @@ import (
 // the terminals behind them. Tests get them from [Test], the program from
 // [System]; nothing else touches os.Stdout.
 type Streams struct {
-	In  io.Reader
-	Out *Output
-	Err *Output
-	// Getenv looks up an environment variable, "" when it is not set.
-	Getenv func(string) string
+	In       io.Reader
+	Out, Err *Output
+	Getenv   func(string) string
 
-	inTTY bool
-	inFd  int // -1 when In is not a file
-
-	mu    sync.Mutex
-	state *term.State // of the terminal before it was changed first
+	inTTY   bool
+	wide    bool
+	outlive atomic.Int32
+	frame   atomic.Pointer[Frame]      // the one that is live
+	mode    atomic.Pointer[term.State] // of the terminal, while it is changed
 }
 
 // System returns the streams of the process.
 func System() *Streams {
-	fd := int(os.Stdin.Fd())
-	return &Streams{
-		In:     os.Stdin,
-		Out:    fileOutput(os.Stdout, os.Getenv),
-		Err:    fileOutput(os.Stderr, os.Getenv),
-		Getenv: os.Getenv,
-		inFd:   fd,
-		inTTY:  term.IsTerminal(fd),
-	}
+	s := &Streams{In: os.Stdin, Getenv: os.Getenv, inTTY: term.IsTerminal(unix.Stdin)}
+	s.Out = &Output{streams: s, w: os.Stdout, fd: unix.Stdout, tty: term.IsTerminal(unix.Stdout)}
+	s.Err = &Output{streams: s, w: os.Stderr, fd: unix.Stderr, tty: term.IsTerminal(unix.Stderr)}
+
+	return s
 }
 
 // CanPrompt reports whether a question can be asked: stdin and stderr are both
 // terminals. stdout may be redirected, because it carries only data.
 func (s *Streams) CanPrompt() bool { return s.inTTY && s.Err.tty }
 
-// SetWide makes every table that is printed from now on show all columns and cut nothing,
-// also where lines then wrap.
-func (s *Streams) SetWide(wide bool) { s.Out.wide, s.Err.wide = wide, wide }
+// SetWide makes tables show all columns and cut nothing, also where lines then wrap.
+func (s *Streams) SetWide(wide bool) { s.wide = wide }
 
-// Hint prints advice on stderr, on a line of its own that starts with "hint:".
-// An error says what is wrong, a hint says what to do about it.
+// Hint prints advice on stderr. An error says what is wrong, a hint says what to do about it.
 func (s *Streams) Hint(format string, args ...any) {
-	_ = s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", cleanLine(fmt.Sprintf(format, args...))) // a terminal that is gone
+	_ = s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", Clean(fmt.Sprintf(format, args...))) // a terminal that is gone
 }
 
 // Outlive lets the program live on when the reader of its output ends, as head does after
@@ -74,67 +70,223 @@ func (s *Streams) Hint(format string, args ...any) {
 // next line, even in the middle of a change. end takes that back.
 func (s *Streams) Outlive() (end func()) {
 	broken := make(chan os.Signal, 1)
-	signal.Notify(broken, syscall.SIGPIPE) // without this, the write does not return
-	s.Out.outlive.Add(1)
-	s.Err.outlive.Add(1)
+	signal.Notify(broken, syscall.SIGPIPE)
+	s.outlive.Add(1)
 
 	return func() {
 		signal.Stop(broken)
-		s.Out.outlive.Add(-1)
-		s.Err.outlive.Add(-1)
+		s.outlive.Add(-1)
 	}
-}
-
-// Restore puts the terminal back as it was: echo and line mode on, cursor
-// visible. It is for the exits that run no deferred calls, such as the second
-// Ctrl-C; it may be called from any goroutine and more than once.
-func (s *Streams) Restore() {
-	s.Err.hideCursor(false)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if s.state != nil && s.inForeground() {
-		_ = term.Restore(s.inFd, s.state) // nothing is left to do if this fails
-	}
-}
-
-// inForeground reports whether the terminal does not belong to another program: to change it
-// then would stop this one.
-func (s *Streams) inForeground() bool {
-	group, err := unix.IoctlGetInt(s.inFd, unix.TIOCGPGRP)
-	return err != nil || group == unix.Getpgrp()
-}
-
-// save remembers the state of the terminal before the first change. A state that is read
-// during a prompt would be the wrong one to return to.
-func (s *Streams) save() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if s.state == nil {
-		s.state, _ = term.GetState(s.inFd) // nil where there is none
-	}
-}
-
-// echo says whether the terminal shows what is typed. request is the way to set it.
-func (s *Streams) echo(on bool, request uint) error {
-	s.save()
-
-	state, err := unix.IoctlGetTermios(s.inFd, getTermios)
-	if err != nil {
-		return err
-	}
-
-	state.Lflag &^= unix.ECHO
-	if on {
-		state.Lflag |= unix.ECHO
-	}
-
-	return unix.IoctlSetTermios(s.inFd, request, state)
 }
 
 // Connect gives the streams themselves to a child process, so that it sees the
 // same terminals. A frame must not be live meanwhile.
 func (s *Streams) Connect(child *exec.Cmd) {
 	child.Stdin, child.Stdout, child.Stderr = s.In, s.Out.w, s.Err.w
+}
+
+// echo says whether the terminal shows what is typed, until [Streams.Restore]. request is the way
+// to set it.
+func (s *Streams) echo(on bool, request uint) error {
+	mode, err := unix.IoctlGetTermios(unix.Stdin, getTermios)
+	if err != nil {
+		return err
+	}
+
+	before, _ := term.GetState(unix.Stdin)
+	s.mode.CompareAndSwap(nil, before)
+
+	mode.Lflag &^= unix.ECHO
+	if on {
+		mode.Lflag |= unix.ECHO
+	}
+
+	return unix.IoctlSetTermios(unix.Stdin, request, mode)
+}
+
+// Restore puts the terminal back as it was. It may be called from any goroutine and more than once.
+func (s *Streams) Restore() {
+	if mode := s.mode.Swap(nil); mode != nil && s.inForeground() {
+		_ = term.Restore(unix.Stdin, mode) // nothing is left to do if this fails
+	}
+}
+
+// inForeground reports whether the terminal does not belong to another program: to change it
+// then would stop this one.
+func (s *Streams) inForeground() bool {
+	group, err := unix.IoctlGetInt(unix.Stdin, unix.TIOCGPGRP)
+	return s.In == os.Stdin && (err != nil || group == unix.Getpgrp())
+}
+
+// Output is stdout or stderr: a writer that knows whether a terminal is behind it.
+type Output struct {
+	streams *Streams
+	w       io.Writer
+	fd      int
+	tty     bool
+
+	width, height int // where the terminal does not tell its own
+}
+
+// Write implements [io.Writer]. While a [Frame] is live, what goes to the terminal stands above it.
+func (o *Output) Write(p []byte) (int, error) {
+	if frame := o.streams.frame.Load(); frame != nil && o.tty {
+		frame.mu.Lock()
+		defer frame.mu.Unlock()
+
+		frame.draw(nil)
+		defer frame.draw(frame.lines)
+	}
+
+	n, err := o.w.Write(p)
+
+	gone := errors.Is(err, syscall.EPIPE) || o.tty && errors.Is(err, syscall.EIO)
+	if gone && o.streams.outlive.Load() > 0 {
+		return len(p), nil
+	}
+
+	return n, err
+}
+
+// Hang prints text wrapped to the width of the output: see [HangLines].
+func (o *Output) Hang(head, text string) error {
+	_, err := fmt.Fprintln(o, strings.Join(HangLines(head, text, o.Width()), "\n"))
+	return err
+}
+
+// IsTerminal reports whether a terminal is behind this output.
+func (o *Output) IsTerminal() bool { return o.tty }
+
+// Wide reports whether everything is to be shown, also where lines then wrap.
+func (o *Output) Wide() bool { return o.streams.wide }
+
+// CanRedraw reports whether the cursor can be moved: a terminal, and not one
+// that calls itself dumb (serial consoles, editors' shells, some CI logs).
+func (o *Output) CanRedraw() bool { return o.tty && o.streams.Getenv("TERM") != "dumb" }
+
+// Color reports whether colour is wanted (https://no-color.org).
+func (o *Output) Color() bool { return o.CanRedraw() && o.streams.Getenv("NO_COLOR") == "" }
+
+// Width is the number of columns of the terminal now. It is 0 when there is none: no limit.
+func (o *Output) Width() int {
+	if !o.tty {
+		return 0
+	}
+
+	width, _, _ := term.GetSize(o.fd)
+
+	return cmp.Or(width, o.width, 80)
+}
+
+// Height is the number of rows of a terminal.
+func (o *Output) Height() int {
+	_, height, _ := term.GetSize(o.fd)
+	return cmp.Or(height, o.height, 24)
+}
+
+// Style is a colour code of terminals. tiup uses the same colours for the same states.
+type Style string
+
+// The styles. The empty one changes nothing.
+const (
+	BrightGreen Style = "92" // tiup: the PD leader, "Up|L"
+	Green       Style = "32" // tiup: Up
+	Yellow      Style = "33" // tiup: Tombstone, Disconnected, Offline, N/A
+	Red         Style = "31" // tiup: Down, ERR, inactive
+	Cyan        Style = "36" // hints and names of commands
+	Bold        Style = "1"
+	Faint       Style = "2"
+)
+
+// Paint returns text in a style, or unchanged where colour is off. It does not [Clean] the text.
+func (o *Output) Paint(style Style, text string) string { return style.paint(text, o.Color()) }
+
+func (s Style) paint(text string, color bool) string {
+	if !color || s == "" || text == "" {
+		return text
+	}
+
+	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
+}
+
+// Frame is a block of lines at the bottom of the terminal that is rewritten in
+// place: progress, or a table that refreshes. Where the cursor cannot be
+// moved (a pipe, a dumb terminal) a frame draws nothing. Always close it.
+type Frame struct {
+	streams *Streams
+
+	mu    sync.Mutex
+	lines []string
+	drawn []int // the width of each line that is on the screen now
+}
+
+// NewFrame returns a frame on stderr.
+func (s *Streams) NewFrame() *Frame {
+	f := &Frame{streams: s}
+
+	if s.Err.CanRedraw() {
+		s.frame.Store(f)
+	}
+
+	if f.Live() && s.inForeground() {
+		_ = s.echo(false, setTermios) // a key that is shown moves the cursor, and with it the frame
+	}
+
+	return f
+}
+
+// Live reports whether Update draws anything.
+func (f *Frame) Live() bool { return f.streams.frame.Load() == f }
+
+// Update replaces the lines of the frame. Their colours are kept, other control characters are
+// made visible. No lines at all erase the frame.
+func (f *Frame) Update(lines ...string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	f.lines = lines
+	f.draw(lines)
+}
+
+// Close leaves the last lines on the screen and restores the terminal. It may
+// be called more than once.
+func (f *Frame) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if f.streams.frame.CompareAndSwap(f, nil) {
+		fmt.Fprint(f.streams.Err.w, "\r\x1b[K") // the terminal may have shown ^C
+		f.streams.Restore()
+	}
+}
+
+// draw writes lines over those that are on the screen. Each line is erased only
+// behind its end, so that the terminal does not flicker.
+func (f *Frame) draw(lines []string) {
+	if !f.Live() {
+		return
+	}
+
+	screen := f.streams.Err
+	width := screen.Width()
+
+	var b strings.Builder
+	for _, drawn := range f.drawn { // a terminal that became narrower has wrapped what no longer fits
+		fmt.Fprintf(&b, "\r\x1b[%dA", (drawn-1)/width+1)
+	}
+
+	// One row stays free for the cursor, and one column, so that no terminal wraps.
+	if rows := max(screen.Height()-2, 0); len(lines) > rows+1 {
+		lines = append(lines[:rows:rows], fmt.Sprintf("… %d more lines", len(lines)-rows))
+	}
+
+	f.drawn = nil
+
+	for _, line := range lines {
+		line = truncate(cleanColored(line), width-1)
+		b.WriteString(line + "\x1b[K\n")
+		f.drawn = append(f.drawn, max(Width(line), 1))
+	}
+
+	fmt.Fprint(screen.w, b.String()+"\x1b[J")
 }

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"io"
 	"regexp"
 	"slices"
@@ -11,19 +12,17 @@ import (
 	"github.com/olekukonko/tablewriter/tw"
 )
 
-// Align says which edge of a column its cells keep to.
-type Align = tw.Align
+// Right is the alignment of numbers.
+const Right = tw.AlignRight
 
-// Text goes left, numbers go right.
-const (
-	Left  = tw.AlignLeft
-	Right = tw.AlignRight
-)
+// columnGap stands between two columns.
+const columnGap = "  "
 
 // Column describes one column of a [Table].
 type Column struct {
 	Name  string
-	Align Align
+	Align tw.Align
+
 	// Drop says how early the column is left out on a narrow terminal: the
 	// highest number goes first. 0: the column always stays.
 	Drop int
@@ -55,8 +54,7 @@ func Styled(s string, style Style) Cell { return Cell{s, style} }
 // Number returns a cell for a count: "12,345".
 func Number(n int64) Cell { return Text(Count(n)) }
 
-// Table is a table under construction. It has aligned columns and fits the width of the
-// terminal; in a pipe nothing is cut. Cell text is cleaned (see [Clean]).
+// Table has aligned columns and fits the width of the terminal; in a pipe nothing is cut.
 type Table struct {
 	// NoHeader leaves out the names of the columns.
 	NoHeader bool
@@ -67,61 +65,64 @@ type Table struct {
 // NewTable returns an empty table with the given columns.
 func NewTable(columns ...Column) *Table { return &Table{columns: columns} }
 
-// Row adds a row. Missing cells at the end are empty.
+// Row adds a row, and cleans its text. Missing cells at the end are empty.
 func (t *Table) Row(cells ...Cell) {
-	for i := range t.columns {
-		var cell Cell
-		if i < len(cells) {
-			cell = cells[i]
-		}
+	cells = append(cells, make([]Cell, len(t.columns))...)
 
-		cell.Text = strings.TrimRight(Clean(cell.Text), " ")
-		t.columns[i].cells = append(t.columns[i].cells, cell)
+	for i := range t.columns {
+		c, text := &t.columns[i], strings.TrimRight(Clean(cells[i].Text), " ")
+
+		c.cells = append(c.cells, Cell{text, cells[i].Style})
+		c.width = max(c.width, Width(text))
+		c.Optional = c.Optional && (text == "" || text == "-")
 	}
 }
 
 // Write prints the table, and below it what the terminal has no room for.
 func (t *Table) Write(o *Output) error {
 	width := o.Width()
-	if o.wide {
+	if o.Wide() {
 		width = 0
 	}
 
-	shown, missing := t.fit(width, o.wide)
-	lines := t.render(shown, width, o.Color())
-	if len(missing) > 0 && len(t.columns[0].cells) > 0 {
+	shown, missing := t.fit(width, o.Wide())
+	lines := render(shown, width, o.Color())
+
+	if missing != nil {
 		lines = append(lines, Wrap("not shown in full: "+strings.Join(missing, ", ")+" (--wide)", width)...)
 	}
 
-	for _, line := range lines {
-		if _, err := io.WriteString(o, line+"\n"); err != nil {
-			return err
-		}
-	}
+	_, err := io.WriteString(o, strings.Join(append(lines, ""), "\n"))
 
-	return nil
+	return err
 }
 
-// Lines renders the table for a terminal of the given width (0: no limit),
-// without line ends and without trailing blanks, as a [Frame] wants it.
+// Lines renders the table for a terminal of a width (0: no limit), as a [Frame] wants it.
 func (t *Table) Lines(width int, color bool) []string {
 	shown, _ := t.fit(width, false)
-	return t.render(shown, width, color)
+	return render(shown, width, color)
 }
 
-// fit returns the columns to show in width terminal columns (0: no limit), and the names of
-// those that are shortened or left out. Whole columns go first, those that always stay are
-// shortened then.
+// fit returns the columns to show in a width (0: no limit), and the names of those that are
+// shortened or left out. Whole columns go first, those that always stay are shortened then.
 func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
-	excess, spare := -columnGap-width, 0
+	excess, spare := -len(columnGap)-width, 0
+
 	for _, c := range t.columns {
-		if !c.measure(t.NoHeader) || c.Detail && !wide {
-			continue
+		if !t.NoHeader {
+			c.cells = slices.Concat([]Cell{Text(c.Name)}, c.cells)
+			c.width = max(c.width, Width(c.Name))
 		}
 
-		shown = append(shown, c)
-		excess += columnGap + c.width
-		spare += c.spare()
+		if c.Drop > 0 || c.Min == 0 || c.Min > c.width {
+			c.Min = c.width
+		}
+
+		if !c.Optional && (wide || !c.Detail) {
+			shown = append(shown, c)
+			excess += len(columnGap) + c.width
+			spare += c.width - c.Min
+		}
 	}
 
 	if width <= 0 {
@@ -129,20 +130,25 @@ func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
 	}
 
 	for excess > spare {
-		last := leastImportant(shown)
-		if shown[last].Drop == 0 {
+		next := 0 // of those that matter least, the rightmost
+		for i, c := range shown {
+			if c.Drop >= shown[next].Drop {
+				next = i
+			}
+		}
+
+		if shown[next].Drop == 0 {
 			break
 		}
 
-		missing = append(missing, shown[last].Name)
-		excess -= columnGap + shown[last].width
-		shown = slices.Delete(shown, last, last+1)
+		missing = append(missing, shown[next].Name)
+		excess -= len(columnGap) + shown[next].width
+		shown = slices.Delete(shown, next, next+1)
 	}
 
-	for i := range shown {
-		c := &shown[i]
-		less := min(max(excess, 0), c.spare())
-		c.width -= less
+	for i, c := range shown {
+		less := min(max(excess, 0), c.width-c.Min)
+		shown[i].width -= less
 		excess -= less
 
 		if less > 0 && !c.Wrap {
@@ -153,124 +159,56 @@ func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
 	return shown, missing
 }
 
-// leastImportant is the column to leave out next. Among equals it is the rightmost.
-func leastImportant(columns []Column) int {
-	last := 0
-	for i := range columns {
-		if columns[i].Drop >= columns[last].Drop {
-			last = i
-		}
-	}
-
-	return last
-}
-
-// columnGap is the number of blanks between two columns.
-const columnGap = 2
-
-// measure finds out how wide a column is, and whether it says anything.
-func (c *Column) measure(noHeader bool) (says bool) {
-	if !noHeader {
-		c.width = Width(c.Name)
-	}
-
-	says = !c.Optional
-	for _, cell := range c.cells {
-		c.width = max(c.width, Width(cell.Text))
-		says = says || cell.Text != "" && cell.Text != "-"
-	}
-
-	return says
-}
-
-// spare is by how much the column can be shortened.
-func (c *Column) spare() int {
-	if c.Drop > 0 || c.Min == 0 {
-		return 0
-	}
-
-	return max(c.width-c.Min, 0)
-}
-
-// render lays the columns out with tablewriter.
-func (t *Table) render(columns []Column, width int, color bool) []string {
-	var b strings.Builder
-	table := newPlainTable(&b, columns)
-	if !t.NoHeader {
-		_ = table.Append(row(columns, func(c Column) string { return c.Name })) // memory takes all
-	}
-
-	for i := range t.columns[0].cells {
-		_ = table.Append(row(columns, func(c Column) string { return c.text(i, color) }))
-	}
-
-	_ = table.Render()
-
-	var lines []string
-	for line := range strings.Lines(b.String()) {
-		line = strings.TrimRight(spareReset.ReplaceAllString(line, "$1"), " \n")
-		if width > 0 {
-			line = Truncate(line, width)
-		}
-
-		lines = append(lines, line)
-	}
-
-	return lines
-}
-
-func row(columns []Column, text func(Column) string) []string {
-	cells := make([]string, len(columns))
-	for i := range columns {
-		cells[i] = text(columns[i])
-	}
-
-	return cells
-}
-
-// text is a cell in the width of the column, with its colour on each line: cutting coloured
-// text would cut its colour codes.
-func (c *Column) text(i int, color bool) string {
-	cell := c.cells[i]
-	lines := []string{Truncate(cell.Text, c.width)}
-	if c.Wrap {
-		lines = Wrap(cell.Text, c.width)
-	}
-
-	for i := range lines {
-		if color {
-			lines[i] = cell.Style.apply(lines[i])
-		}
-	}
-
-	return strings.Join(lines, "\n")
-}
-
-// spareReset is a colour reset that resets nothing, behind the one before it: tablewriter
-// adds one after the padding of every coloured cell.
+// spareReset is a colour reset that resets nothing: tablewriter adds one after the padding of
+// every coloured cell.
 var spareReset = regexp.MustCompile(`(\x1b\[0m *)\x1b\[0m`)
 
-// newPlainTable configures tablewriter for columns separated by blanks: no
-// lines, no wrapping, and text left as it is (its defaults rewrite headers and
-// trim indented cells).
-func newPlainTable(w io.Writer, columns []Column) *tablewriter.Table {
-	align := make(tw.Alignment, len(columns))
-	for i := range columns {
-		align[i] = columns[i].Align
+// render lays columns out with blanks between them. It turns off what tablewriter does by default:
+// lines, wrapping, rewritten and trimmed text.
+func render(columns []Column, width int, color bool) (lines []string) {
+	var align tw.Alignment
+	var rows [][]string
+
+	for _, c := range columns {
+		align = append(align, cmp.Or(c.Align, tw.AlignLeft))
+
+		for i, cell := range c.cells {
+			if i == len(rows) {
+				rows = append(rows, nil)
+			}
+
+			parts := []string{truncate(cell.Text, c.width)}
+			if c.Wrap {
+				parts = Wrap(cell.Text, c.width)
+			}
+
+			for j := range parts { // after the cut, which would cut colour codes
+				parts[j] = cell.Style.paint(parts[j], color)
+			}
+
+			rows[i] = append(rows[i], strings.Join(parts, "\n"))
+		}
 	}
 
-	return tablewriter.NewTable(
-		w,
+	var b strings.Builder
+
+	table := tablewriter.NewTable(&b,
 		tablewriter.WithRenderer(renderer.NewBlueprint(tw.Rendition{
 			Borders:  tw.BorderNone,
-			Symbols:  tw.NewSymbols(tw.StyleNone),
 			Settings: tw.Settings{Lines: tw.LinesNone, Separators: tw.SeparatorsNone},
 		})),
 		tablewriter.WithRowAutoWrap(tw.WrapNone),
-		tablewriter.WithRowAutoFormat(tw.Off),
 		tablewriter.WithTrimSpace(tw.Off),
-		tablewriter.WithPadding(tw.Padding{Right: strings.Repeat(" ", columnGap), Overwrite: true}),
+		tablewriter.WithPadding(tw.Padding{Right: columnGap, Overwrite: true}),
 		tablewriter.WithAlignment(align),
-		tablewriter.WithEastAsian(tw.Off),
 	)
+
+	_ = table.Bulk(rows) // memory takes all
+	_ = table.Render()
+
+	for line := range strings.Lines(spareReset.ReplaceAllString(b.String(), "$1")) {
+		lines = append(lines, truncate(strings.TrimRight(line, " \n"), width))
+	}
+
+	return lines
 }

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -66,7 +65,7 @@ func TestTableFitsEveryWidth(t *testing.T) {
 	for width := 1; width <= 220; width++ {
 		table := storeTable()
 		for _, line := range table.Lines(width, true) {
-			if Width(line) > width || strings.TrimRight(line, " ") != line || cleanLine(line) != line {
+			if Width(line) > width || strings.TrimRight(line, " ") != line || cleanColored(line) != line {
 				t.Errorf("on a terminal of %d columns: %q", width, line)
 			}
 		}
@@ -81,23 +80,5 @@ func TestTableFitsEveryWidth(t *testing.T) {
 
 	if before != 10 {
 		t.Errorf("only %d columns at 220", before)
-	}
-}
-
-func TestTableWithoutRows(t *testing.T) {
-	table := NewTable(Column{Name: "ID"}, Column{Name: "Status"})
-	if got := table.Lines(80, false); !slices.Equal(got, []string{"ID  Status"}) {
-		t.Errorf("empty table = %q", got)
-	}
-
-	table.NoHeader = true
-	if got := table.Lines(80, false); len(got) != 0 {
-		t.Errorf("without a header: %q", got)
-	}
-
-	table.Row(Text("a"), Text("b"))
-
-	if got := table.Lines(80, false); !slices.Equal(got, []string{"a  b"}) {
-		t.Errorf("with a row: %q", got)
 	}
 }

@@ -1,96 +1,72 @@
 package ui
 
 import (
-	"bytes"
 	"strings"
 	"sync"
 )
 
 // TestStreams are streams over buffers, for tests. They start as no terminal
 // at all, 80 columns by 24 rows once one is switched on, and with an empty
-// environment.
+// environment. Set them up before they are used.
 type TestStreams struct {
 	*Streams
-	OutBuf *Buffer
-	ErrBuf *Buffer
+	OutBuf, ErrBuf *Buffer
 
-	mu            sync.Mutex
-	width, height int
-	env           map[string]string
+	env map[string]string
 }
 
 // Test returns streams over buffers, with the given text on stdin.
 func Test(stdin string) *TestStreams {
-	t := &TestStreams{
-		OutBuf: &Buffer{},
-		ErrBuf: &Buffer{},
-		width:  defaultWidth,
-		height: defaultHeight,
-		env:    map[string]string{},
-	}
+	s := &Streams{In: strings.NewReader(stdin)}
+	t := &TestStreams{s, new(Buffer), new(Buffer), make(map[string]string)}
 
-	t.Streams = &Streams{In: strings.NewReader(stdin), Getenv: t.getenv, inFd: -1}
-	t.Out = &Output{w: t.OutBuf, getenv: t.getenv, size: t.size}
-	t.Err = &Output{w: t.ErrBuf, getenv: t.getenv, size: t.size}
+	s.Out = &Output{streams: s, w: t.OutBuf, fd: -1}
+	s.Err = &Output{streams: s, w: t.ErrBuf, fd: -1}
+	s.Getenv = func(key string) string { return t.env[key] }
 
 	return t
 }
 
 // SetTTY says which of the three streams are terminals.
-func (t *TestStreams) SetTTY(in, out, err bool) {
-	t.inTTY, t.Out.tty, t.Err.tty = in, out, err
-}
+func (t *TestStreams) SetTTY(in, out, err bool) { t.inTTY, t.Out.tty, t.Err.tty = in, out, err }
 
 // SetSize sets the size of the terminal in columns and rows.
 func (t *TestStreams) SetSize(width, height int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.width, t.height = width, height
+	t.Out.width, t.Out.height = width, height
+	t.Err.width, t.Err.height = width, height
 }
 
-// Setenv sets a variable of the environment that the streams see; the process
-// environment is not touched.
-func (t *TestStreams) Setenv(key, value string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.env[key] = value
-}
+// Setenv sets a variable of the environment that the streams see.
+func (t *TestStreams) Setenv(key, value string) { t.env[key] = value }
 
-func (t *TestStreams) size() (int, int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.width, t.height
-}
-
-func (t *TestStreams) getenv(key string) string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.env[key]
-}
-
-// Buffer is a bytes.Buffer that several goroutines may use at once.
+// Buffer keeps what is written to it. Several goroutines may use it at once.
 type Buffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
+	mu   sync.Mutex
+	data []byte
 }
 
 // Write implements [io.Writer].
 func (b *Buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.buf.Write(p)
+
+	b.data = append(b.data, p...)
+
+	return len(p), nil
 }
 
 // String returns what has been written so far.
 func (b *Buffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.buf.String()
+
+	return string(b.data)
 }
 
 // Reset forgets what has been written.
 func (b *Buffer) Reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.buf.Reset()
+
+	b.data = nil
 }

@@ -15,94 +15,80 @@ import (
 
 func init() { twwidth.SetEastAsian(false) } // otherwise LANG decides how wide "…" is
 
+// unsafeRunes move the cursor, change the state of the terminal, break a line, reorder or hide their
+// neighbours, or cannot be seen themselves: two labels that differ must look different.
+var unsafeRunes = []*unicode.RangeTable{
+	unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp,
+	unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point,
+}
+
 // Clean makes text from outside safe to print on a terminal. A store's labels,
 // addresses and versions are whatever the machine that registered them said, so
 // an escape sequence in one could rewrite what the operator reads just before
-// confirming. Control characters become visible escapes (\n, \x1b), text
-// direction overrides and invalid UTF-8 likewise; the result is one line.
+// confirming. Unsafe characters and invalid UTF-8 become visible escapes (\n, \x1b); the result
+// is one line.
 func Clean(s string) string {
 	var b strings.Builder
-	for s != "" {
-		r, n := utf8.DecodeRuneInString(s)
-		char := s[:n]
-		if unsafeRune(r) || r == utf8.RuneError && n == 1 {
+
+	for char := range strings.SplitSeq(s, "") {
+		if r, _ := utf8.DecodeRuneInString(char); r == utf8.RuneError || unicode.In(r, unsafeRunes...) {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
 
 		b.WriteString(char)
-		s = s[n:]
 	}
 
 	return b.String()
 }
 
-// unsafeRune reports characters that move the cursor, change the state of the
-// terminal, break a line, reorder or hide their neighbours, or cannot be seen
-// themselves: two labels that differ must look different. Among those are the
-// joiners and selectors of emoji, which also take another width on every terminal.
-func unsafeRune(r rune) bool {
-	return unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp, unicode.Variation_Selector,
-		unicode.Other_Default_Ignorable_Code_Point)
-}
-
 // colorCode is a sequence that changes the colour, and nothing else.
 var colorCode = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// cleanLine is Clean for a line composed by the program itself, which may hold colours.
-func cleanLine(s string) string {
-	var b strings.Builder
-	from := 0
-	for _, code := range colorCode.FindAllStringIndex(s, -1) {
-		b.WriteString(Clean(s[from:code[0]]))
-		b.WriteString(s[code[0]:code[1]])
-		from = code[1]
+// cleanColored is Clean for a line that the program has composed itself: its colours stay.
+func cleanColored(s string) string {
+	at := colorCode.FindStringIndex(s)
+	if at == nil {
+		return Clean(s)
 	}
 
-	return b.String() + Clean(s[from:])
+	return Clean(s[:at[0]]) + s[at[0]:at[1]] + cleanColored(s[at[1]:])
 }
 
 // Width is the number of terminal columns that s takes: a Chinese character takes two, a
 // combining mark none, a colour none.
 func Width(s string) int { return twwidth.Width(s) }
 
-// Truncate shortens s to at most width columns, and marks the cut.
-func Truncate(s string, width int) string {
-	if Width(s) <= width {
+// truncate shortens s to a width, 0 for no limit, and marks the cut.
+func truncate(s string, width int) string {
+	if width <= 0 || Width(s) <= width {
 		return s
 	}
 
 	return twwidth.Truncate(s, width, "…")
 }
 
-// Wrap breaks text into lines of at most width columns at spaces; a word that is
-// longer keeps a line of its own. width 0 means no limit, as Output.Width says
-// of a pipe.
-func Wrap(text string, width int) []string {
+// Wrap breaks text at blanks into lines of a width, 0 for no limit. A word that is longer keeps a
+// line of its own.
+func Wrap(text string, width int) (lines []string) {
 	if width <= 0 || Width(text) <= width {
 		return []string{text}
 	}
 
-	var lines []string
-
-	line := ""
 	for word := range strings.FieldsSeq(text) {
-		switch {
-		case line == "":
-			line = word
-		case Width(line)+1+Width(word) <= width:
-			line += " " + word
-		default:
-			lines = append(lines, line)
-			line = word
+		if last := len(lines) - 1; last >= 0 && Width(lines[last]+word) < width {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
 		}
 	}
 
-	return append(lines, line)
+	return lines
 }
 
 // command is the end of a text that is to be copied: all behind the last colon, or all
 // of the text.
-var command = regexp.MustCompile(`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|loginctl|systemctl|ALTER TABLE) .*)$`)
+var command = regexp.MustCompile(
+	`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|loginctl|systemctl|ALTER TABLE) .*)$`)
 
 // leastWrap is the least number of columns that are worth wrapping into.
 const leastWrap = 20
@@ -110,34 +96,24 @@ const leastWrap = 20
 // HangLines wraps text to a width, 0 for no limit: the first line stands behind head, the
 // others are indented by as many columns. A command at the end of the text is not broken:
 // where there is no room for it, it gets a line of its own.
-func HangLines(head, text string, width int) []string {
+func HangLines(head, text string, width int) (lines []string) {
 	indent := strings.Repeat(" ", Width(head))
 	room := width - len(indent)
-	if width <= 0 || Width(text) <= room {
+	found := command.FindStringSubmatch(text)
+
+	switch {
+	case room <= leastWrap, Width(text) <= room, found != nil && !strings.Contains(found[1], ":"):
 		return []string{head + text}
-	}
-
-	if found := command.FindStringSubmatch(text); found != nil {
-		before := strings.TrimSpace(found[1])
-		if before == "" || before == "-" {
-			return []string{head + text}
+	case found != nil:
+		if Width(found[2])+2 > room {
+			indent = ""
 		}
 
-		line := indent + "  " + found[2]
-		if Width(line) > width {
-			line = "  " + found[2]
-		}
-
-		return append(HangLines(head, before, width), line)
+		return append(HangLines(head, strings.TrimSpace(found[1]), width), indent+"  "+found[2])
 	}
 
-	if room <= leastWrap {
-		room = 0
-	}
-
-	lines := Wrap(text, room)
-	for i := range lines {
-		lines[i] = head + lines[i]
+	for _, line := range Wrap(text, room) {
+		lines = append(lines, head+line)
 		head = indent
 	}
 
@@ -165,17 +141,16 @@ func Counted(n int, noun string) string {
 
 // Age prints how long ago something was in one unit: "12s", "4m", "2h", "3d".
 func Age(d time.Duration) string {
-	day := 24 * time.Hour
 	switch {
 	case d < 2*time.Minute:
 		return fmt.Sprintf("%ds", d/time.Second)
 	case d < 2*time.Hour:
 		return fmt.Sprintf("%dm", d/time.Minute)
-	case d < 2*day:
+	case d < 48*time.Hour:
 		return fmt.Sprintf("%dh", d/time.Hour)
 	}
 
-	return fmt.Sprintf("%dd", d/day)
+	return fmt.Sprintf("%dd", d/time.Hour/24)
 }
 
 // Share prints a part of 1 with one decimal, rounded down: "61.7%". "100.0%" means all.

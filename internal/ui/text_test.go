@@ -1,10 +1,12 @@
 package ui
 
 import (
+	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 )
 
 func TestClean(t *testing.T) {
@@ -27,33 +29,10 @@ func TestClean(t *testing.T) {
 		"\x1b[1;31mDown\x1b[0m": "\x1b[1;31mDown\x1b[0m",
 		"\x1b[2Jx\n":            `\x1b[2Jx\n`,
 	} {
-		if got := cleanLine(in); got != want {
-			t.Errorf("cleanLine(%q) = %q, want %q", in, got, want)
+		if got := cleanColored(in); got != want {
+			t.Errorf("cleanColored(%q) = %q, want %q", in, got, want)
 		}
 	}
-}
-
-// Whatever comes in, one harmless line comes out, and can be cut to any width.
-func FuzzClean(f *testing.F) {
-	for _, seed := range []string{
-		"", "上海北京", "e\u0301e\u0301e\u0301", "\x1b[2J\x9b\xff", "a\u202eb\n", "\x1b[31mred\x1b[0m",
-	} {
-		f.Add(seed, 2)
-	}
-
-	f.Fuzz(func(t *testing.T, s string, width int) {
-		clean := Clean(s)
-		if !utf8.ValidString(clean) || slices.ContainsFunc([]rune(clean), unsafeRune) {
-			t.Errorf("Clean(%q) = %q is not safe", s, clean)
-		}
-
-		width = max(width%300, 0)
-		for _, cut := range []string{Truncate(clean, width), Truncate(cleanLine(s), width)} {
-			if Width(cut) > width {
-				t.Errorf("%q cut to %d columns is %q of %d", clean, width, cut, Width(cut))
-			}
-		}
-	})
 }
 
 // A command is to be copied, so it never breaks; the text before it does.
@@ -108,7 +87,7 @@ func TestNumbers(t *testing.T) {
 
 func TestOutput(t *testing.T) {
 	s := Test("")
-	if s.Out.Width() != 0 || s.Out.Height() != 0 || s.Out.Paint(Green, "Up") != "Up" {
+	if s.Out.Width() != 0 || s.Out.Paint(Green, "Up") != "Up" {
 		t.Error("a pipe has a size or colours")
 	}
 
@@ -116,13 +95,6 @@ func TestOutput(t *testing.T) {
 
 	if got := s.Out.Paint(Green, "Up"); got != "\x1b[32mUp\x1b[0m" {
 		t.Errorf("on a terminal: %q", got)
-	}
-
-	s.SetSize(0, 0)
-	s.Setenv("COLUMNS", "132")
-
-	if w, h := s.Out.Width(), s.Out.Height(); w != 132 || h != 24 {
-		t.Errorf("a terminal of unknown size is %d by %d", w, h)
 	}
 
 	for key, value := range map[string]string{"NO_COLOR": "1", "TERM": "dumb"} {
@@ -133,5 +105,49 @@ func TestOutput(t *testing.T) {
 		}
 
 		s.Setenv(key, "")
+	}
+}
+
+// What is written while a frame is live stands above it. The frame fits the terminal, also after that
+// has become narrower and wrapped its lines.
+func TestFrame(t *testing.T) {
+	s := Test("")
+	s.NewFrame().Update("not in a pipe")
+
+	s.SetTTY(true, true, true)
+	s.SetSize(10, 4)
+
+	f := s.NewFrame()
+	f.Update("regions")
+	fmt.Fprintln(s.Err, "note")
+	f.Update("上海上海上海上海", "second\x1b[2J", "third", "fourth", "fifth")
+	s.SetSize(5, 4)
+	f.Update("done")
+	f.Close()
+	f.Update("too late")
+
+	shown := strings.NewReplacer("\x1b[K", "", "\x1b[J", "", "\r\x1b[1A", "↑", "\r\x1b[2A", "↑↑", "\r", "")
+	want := "regions\n↑note\nregions\n↑上海上海…\nsecond\\x…\n… 3 more…\n↑↑↑↑↑↑done\n"
+
+	if got := shown.Replace(s.ErrBuf.String()); got != want {
+		t.Errorf("the terminal got %q, want %q", got, want)
+	}
+}
+
+func TestHistory(t *testing.T) {
+	path := t.TempDir() + "/state/history"
+	h, _ := OpenHistory(path)
+
+	for _, line := range []string{"watch", "display", " secret", "", "-u http://root:pw@pd", "--passphrase pw", "watch"} {
+		h.Add(line)
+	}
+
+	data, _ := os.ReadFile(path)
+	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || string(data) != "display\nwatch\n" {
+		t.Errorf("the file has %q: %v, %v", data, info, err)
+	}
+
+	if h, err := OpenHistory(path); err != nil || h.Len() != 2 || h.At(0) != "watch" {
+		t.Errorf("%q, %v", h.lines, err)
 	}
 }
