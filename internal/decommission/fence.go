@@ -183,9 +183,7 @@ func (f *Fencing) PlanFence(ctx context.Context) (*change.Plan, error) {
 	f.begin(ctx, VerbFence)
 
 	for _, one := range f.all {
-		if !one.stopsAlive {
-			f.report(one.mayRun()...)
-		}
+		f.report(one.mayRun(one.store, f.Snap.ReadAt)...)
 	}
 
 	f.guardMajority(ctx)
@@ -216,7 +214,7 @@ func (f *Fencing) guardMajority(ctx context.Context) {
 		case one.stopsAlive:
 			next = fmt.Sprintf("check the disk of store %d: these Regions need it", one.id)
 		case one.proc.Serves():
-			next = fmt.Sprintf("repair the connection between PD and store %d, whose process runs; if it hangs, stop it on its host", one.id)
+			next = one.reconnect()
 		default:
 			continue
 		}
@@ -228,27 +226,30 @@ func (f *Fencing) guardMajority(ctx context.Context) {
 		return
 	}
 
-	for _, found := range f.Losses(ctx, f.Snap, running, cluster.JudgeSuddenLoss).findings() {
+	next = cmp.Or(next, fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s",
+		f.Cluster, cluster.Join(back, ",")))
+
+	for _, found := range f.Losses(ctx, f.Snap, running, cluster.JudgeSuddenLoss).findings(next) {
 		if found.Result == finding.Unknown && back == nil { // fencing can be undone
 			found.Result = finding.Warning
-		}
-
-		if found.Result != finding.OK {
-			found.Next = cmp.Or(next,
-				fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s", f.Cluster, cluster.Join(back, ",")))
 		}
 
 		f.report(found)
 	}
 }
 
+// reconnect is the advice for a store that runs, and sends no heartbeats.
+func (f *fence) reconnect() string {
+	return "repair the connection between PD and store " + f.id.String() + ", whose process runs. " +
+		"If it is still starting, wait; if it hangs, stop it on its host"
+}
+
 // mayRun refuses a store that has sent a heartbeat lately, or may have. A store that runs has a
 // verb that loses nothing, and one that has just died is known to be silent after
-// DisconnectedAfter.
-func (f *fence) mayRun() []finding.Finding {
-	s := f.store
-	found := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{s.ID}}
-	age, heard := s.HeartbeatAge(f.Snap.ReadAt)
+// DisconnectedAfter. s is its record as PD had it at some time.
+func (f *fence) mayRun(s *cluster.Store, at time.Time) []finding.Finding {
+	found := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{f.id}}
+	age, heard := s.HeartbeatAge(at)
 
 	switch {
 	case s.Address == "" && !s.PhysicallyDestroyed:
@@ -261,7 +262,7 @@ func (f *fence) mayRun() []finding.Finding {
 		found.Next = "wait a minute and run the command again; if the store never starts, take it offline: " +
 			f.command(VerbScaleIn)
 
-	case age > cluster.DisconnectedAfter, s.Disconnected():
+	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
 		return nil
 
 	default:
@@ -690,24 +691,22 @@ func (f *fence) switchOff(ctx context.Context) {
 	f.check(finding.OK, "hook", hook+" says that "+f.ManageHost+" is off", "")
 }
 
-const stillBeats = "run the command again; if the store runs, take it offline with ebb scale-in"
-
 // silentIn reports whether PD has clearly received no heartbeat from the store for a while.
 func (f *fence) silentIn(now storeList) bool {
-	s := cmp.Or(now.stores[f.id], new(cluster.Store))
+	s := now.stores[f.id]
+	if s == nil {
+		f.check(finding.Unknown, "heartbeat",
+			"cannot read the heartbeats of "+f.String()+" from PD",
+			"run the command again",
+			fmt.Sprint(cmp.Or(now.err, errors.New("PD has no record of it"))))
 
-	switch age, heard := s.HeartbeatAge(now.readAt); {
-	case now.err != nil:
-		f.check(finding.Unknown, "heartbeat", "cannot read the heartbeats from PD", stillBeats, now.err.Error())
-	case !heard:
-		f.check(finding.Unknown, "heartbeat", "PD knows of no heartbeat from "+f.String(), stillBeats)
-	case age <= cluster.DisconnectedAfter && !s.Disconnected() && !f.stopsAlive:
-		f.check(finding.Problem, "heartbeat", fmt.Sprintf("%s sent a heartbeat %s ago", f, age.Round(time.Second)), stillBeats)
-	default:
-		return true
+		return false
 	}
 
-	return false
+	running := f.mayRun(s, now.readAt)
+	f.checks = append(f.checks, running...)
+
+	return running == nil
 }
 
 // watch sees to it that no heartbeat of the stores arrives at PD during the window. PD keeps the
@@ -737,7 +736,8 @@ func (f *Fencing) watch(ctx context.Context, fences []*fence) {
 		case !one.silentIn(first) || !one.silentIn(last):
 
 		case last.since(first, one.id) != 0:
-			one.check(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched", stillBeats)
+			one.check(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched",
+				"run the command again; if the store runs, take it offline with ebb scale-in")
 
 		case !others:
 			one.check(finding.Unknown, "heartbeat",

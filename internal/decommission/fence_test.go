@@ -124,12 +124,12 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 		{"PD cannot be read", func(f *fencing) { f.unread = errLost }, "ALIVE", "", "cannot read the heartbeats"},
 		{"one after the plan", func(f *fencing) {
 			f.between = func() { f.beat(); f.store.StateName = cluster.StateUp }
-		}, "ALIVE", "", "sent a heartbeat"},
+		}, "ALIVE", "", "can still be running"},
 		{"one at the end", func(f *fencing) { f.events[29*time.Second] = f.beat }, "ALIVE", "mask", "sent a heartbeat"},
 		{"none from any store", func(f *fencing) { f.stale = true }, unfenced, "mask", "from any store"},
 		{"PD forgets the store", func(f *fencing) {
 			f.events[10*time.Second] = func() { *f.store = tikv(8) }
-		}, unfenced, "mask", "knows of no heartbeat"},
+		}, unfenced, "mask", "no record of it"},
 		{"a new PD leader knows an older one", func(f *fencing) {
 			f.events[20*time.Second] = func() { f.store.LastHeartbeat = now.Add(-4 * time.Minute) }
 		}, "FENCED", "mask", "after 50s"},

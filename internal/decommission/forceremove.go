@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
@@ -51,13 +50,12 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 
 	p := &ForceRemovePlan{Plan: f.plan.Plan}
 	p.Losses = f.Losses(ctx, f.Snap, p.StoreIDs(), cluster.JudgeLoss)
-	p.Instead = f.alternatives(p.Losses, pdctl)
 
 	for _, one := range f.all {
 		f.report(one.guardState())
 	}
 
-	f.guardLosses(p)
+	f.guardLosses(p, pdctl)
 	f.takeRisks()
 	f.warnUnreplaced()
 	f.report(diagnose.Check(f.Snap, f.Cluster, "unsafe-recovery")...)
@@ -102,7 +100,7 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 
 // guardState: force-remove is for stores that send no heartbeats.
 func (f *fence) guardState() finding.Finding {
-	s, running := f.store, f.mayRun()
+	s, running := f.store, f.mayRun(f.store, f.Snap.ReadAt)
 	found := finding.Finding{Name: "store-state", Result: finding.OK, Stores: []cluster.StoreID{s.ID}}
 
 	switch {
@@ -124,24 +122,40 @@ func (f *fence) guardState() finding.Finding {
 }
 
 // guardLosses: every Region has to survive without the stores.
-func (f *Fencing) guardLosses(p *ForceRemovePlan) {
-	for _, found := range p.Losses.findings() {
-		switch {
-		case f.open == nil && (found.Result == finding.Problem || found.Result == finding.Unknown):
+func (f *Fencing) guardLosses(p *ForceRemovePlan, pdctl string) {
+	next := f.cure()
+
+	// Where a store is only cut off, the data is there.
+	if next == startOne && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
+		p.Instead = f.alternatives(p.Losses, pdctl)
+	}
+
+	for _, found := range p.Losses.findings(next) {
+		if f.open == nil && (found.Result == finding.Problem || found.Result == finding.Unknown) {
 			found.Result, found.Risk = finding.Warning, ""
 			found.Summary = "PD cannot replace the peers: " + found.Summary
-
-		case found.Result != finding.Problem, len(p.Losses.CutOff) > 0:
-
-		case len(p.Instead) == 0:
-			found.Next = "leave the store running"
-
-		case len(p.Instead) == 1:
-			found.Next = strings.Replace(p.Instead[0].Title, "Repair", "repair", 1)
 		}
 
 		f.report(found)
 	}
+}
+
+const startOne = "start one of the dead stores, or see the other ways below"
+
+// cure is what keeps Regions from being lost. To recover without a store that runs would lose what
+// it commits.
+func (f *Fencing) cure() string {
+	for _, one := range f.all {
+		switch {
+		case one.store.Live(f.Snap.ReadAt):
+			return "leave the store running"
+
+		case one.proc.Serves():
+			return one.reconnect()
+		}
+	}
+
+	return startOne
 }
 
 // takeRisks says whether each store can be fenced, and lets through what --accept-risk names.
@@ -197,7 +211,7 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 		return err
 	}
 
-	findings := f.Losses(ctx, f.plan.snap, f.plan.StoreIDs(), cluster.JudgeLoss).findings()
+	findings := f.Losses(ctx, f.plan.snap, f.plan.StoreIDs(), cluster.JudgeLoss).findings("start one of the dead stores")
 	accept(findings, f.Risks)
 
 	now := f.readStores(ctx) // last: reading all Regions can take minutes
@@ -240,35 +254,9 @@ func (f *Fencing) NoteHosts(ctx context.Context) error {
 
 // alternatives are the ways out where Regions would be lost with dead stores, the cheapest first.
 func (f *Fencing) alternatives(l *Losses, pdctl string) []Alternative {
-	const nothing = "nothing is lost"
-
-	now := f.Snap.ReadAt
-
-	if l.Lost == 0 || slices.ContainsFunc(f.all, func(one *fence) bool { return one.store.Live(now) }) {
-		return nil
-	}
-
-	if len(l.CutOff) > 0 { // the data is there
-		return []Alternative{{
-			Title: "Repair the network of " + cluster.StoresText(l.CutOff),
-			How:   "the other stores must reach it; then run the command again",
-			Costs: nothing,
-		}}
-	}
-
-	for _, one := range f.open {
-		if one.proc.Serves() { // to recover without it would lose what it commits
-			return []Alternative{{
-				Title: "Repair the connection between PD and store " + one.id.String(),
-				How:   "its process runs on " + one.login + ", and PD receives no heartbeats from it; then run the command again. If it is still starting, wait; if it hangs, stop it there first",
-				Costs: nothing,
-			}}
-		}
-	}
-
 	// A store that has just registered is not dead: unsafe recovery would remove it.
 	others := cluster.StoresThat(f.Snap.Stores, func(s *cluster.Store) bool {
-		return !s.Gone() && !f.plan.leaving[s.ID] && !s.Live(now) && !s.Unheard()
+		return !s.Gone() && !f.plan.leaving[s.ID] && !s.Live(f.Snap.ReadAt) && !s.Unheard()
 	})
 
 	start := "one more live voter makes a majority; then scale in the other stores one at a time"
@@ -277,7 +265,7 @@ func (f *Fencing) alternatives(l *Losses, pdctl string) []Alternative {
 	}
 
 	return []Alternative{
-		{Title: "Start one of the dead stores again", How: start, Costs: nothing},
+		{Title: "Start one of the dead stores again", How: start, Costs: "nothing is lost"},
 		{
 			Title: "Move the data directory to another host",
 			How:   "stop the store, move its disk or a complete copy, and start it there with the same address or a new advertise-addr. Never start two copies",

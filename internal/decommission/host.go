@@ -265,7 +265,11 @@ type storeList struct {
 
 func (s *Site) readStores(ctx context.Context) storeList {
 	stores, readAt, err := s.PD.Stores(ctx)
-	return storeList{cluster.IndexStores(stores), readAt, err}
+	if err != nil {
+		return storeList{err: err}
+	}
+
+	return storeList{cluster.IndexStores(stores), readAt, nil}
 }
 
 // taken is an error if another store has the address of this one, or the address that is started

@@ -229,31 +229,31 @@ func (g *LossGroup) illustrate(f *finding.Finding) {
 	}
 }
 
-const startOne = "start one of the dead stores, or see the other ways below"
+// lossTexts say what happens to the Regions of a group.
+var lossTexts = map[cluster.LossReason]string{
+	cluster.LossNoMajority:    "would have no majority of voters left",
+	cluster.LossNoOldMajority: "are in a joint configuration and would have no majority left in its old half",
+	cluster.LossNoNewMajority: "are in a joint configuration and would have no majority left in its new half",
+	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
+	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
+	cluster.LossLeaderGone:    "have no leader on a remaining live store, so PD's data about them can be old",
+	cluster.LossMalformed:     "have contradictory data in PD",
 
-// lossTexts say what happens to the Regions of a group, and what to do next.
-var lossTexts = map[cluster.LossReason]struct{ happens, next string }{
-	cluster.LossNoMajority:    {"would have no majority of voters left", startOne},
-	cluster.LossNoOldMajority: {"are in a joint configuration and would have no majority left in its old half", startOne},
-	cluster.LossNoNewMajority: {"are in a joint configuration and would have no majority left in its new half", startOne},
-	cluster.LossOnlyWitnesses: {"would have only witnesses left, which hold no data and cannot lead", startOne},
-	cluster.LossMalformed:     {"have contradictory data in PD", "look at one with pd-ctl region ID"},
-	cluster.LossNotHeard: {
-		"depend on stores that have sent no heartbeat to this PD leader yet",
-		"run the command again in 10s",
-	},
-	cluster.LossLeaderGone: {
-		"have no leader on a remaining live store, so PD's data about them can be old",
-		"run the command again in 5 minutes, when hibernating Regions have elected a leader; then look at one with: pd-ctl region ID",
-	},
-	cluster.LossNotReported: {
-		"have sent no heartbeat to this PD leader yet, so it does not know which of their replicas are down",
-		"run the command again in a minute; one that still has sent none has probably lost its majority: start the stores of its replicas",
-	},
+	cluster.LossNotReported: "have sent no heartbeat to this PD leader yet, so it does not know which of their replicas are down",
 }
 
-// findings say whether the Regions survive.
-func (l *Losses) findings() (list []finding.Finding) {
+// lossCures say what to do where it is not known what happens.
+var lossCures = map[cluster.LossReason]string{
+	cluster.LossNotHeard:  "run the command again in 10s",
+	cluster.LossMalformed: "look at one with pd-ctl region ID",
+
+	cluster.LossLeaderGone: "run the command again in 5 minutes, when hibernating Regions have elected a leader; then look at one with: pd-ctl region ID",
+
+	cluster.LossNotReported: "run the command again in a minute; one that still has sent none has probably lost its majority: start the stores of its replicas",
+}
+
+// findings say whether the Regions survive. cure is what to do for those that would not.
+func (l *Losses) findings(cure string) (list []finding.Finding) {
 	add := func(result finding.Result, name, summary, next string, evidence ...string) *finding.Finding {
 		list = append(list, finding.Finding{
 			Name: name, Result: result, Stores: l.Stores, Summary: summary, Next: next, Evidence: evidence,
@@ -272,16 +272,15 @@ func (l *Losses) findings() (list []finding.Finding) {
 	regions, elect := cluster.Plural(l.Regions, "Region"), " or its leader"
 
 	for _, g := range l.Groups {
-		text := lossTexts[g.Reason]
-		summary := fmt.Sprintf("%d of %s %s", g.Count, regions, text.happens)
+		summary := fmt.Sprintf("%d of %s %s", g.Count, regions, lossTexts[g.Reason])
 
 		switch cutOff := cluster.StoresText(l.CutOff); {
 		case g.Reason == cluster.LossElects:
 			elect = fmt.Sprintf("; %d elect another leader", g.Count)
 		case g.Answer == cluster.CannotTell:
-			g.illustrate(add(finding.Unknown, "majority", summary, text.next))
+			g.illustrate(add(finding.Unknown, "majority", summary, lossCures[g.Reason]))
 		case g.Answer == cluster.No && len(l.CutOff) == 0:
-			g.illustrate(add(finding.Problem, "majority", summary, text.next))
+			g.illustrate(add(finding.Problem, "majority", summary, cure))
 		case g.Answer == cluster.No:
 			g.illustrate(add(finding.Problem, "majority", summary, "repair the network of "+cutOff,
 				"not counted: "+cutOff+", which the other stores do not reach"))
@@ -322,13 +321,7 @@ func (l *Losses) sudden(tables map[int64]diagnose.Table, dead []*cluster.Store) 
 		next = "start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store"
 	}
 
-	findings := l.findings()
-
-	for i := range findings {
-		if findings[i].Next == startOne {
-			findings[i].Next = next
-		}
-	}
+	findings := l.findings(next)
 
 	var names []string
 
