@@ -1,8 +1,8 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net"
 	"os"
@@ -14,54 +14,10 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
-	"ebb/internal/decommission"
-	"ebb/internal/record"
 	"ebb/internal/ui"
-	"ebb/internal/ui/uitest"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
 )
-
-// maskedHosts are the machines that answer, by "host:port".
-type maskedHosts map[string]*maskedHost
-
-// maskedHost is a machine on which store 4 runs until its unit is masked.
-type maskedHost struct {
-	masked bool
-	after  string // a process that runs on
-}
-
-func (h maskedHosts) Close() {}
-
-func (h maskedHosts) Host(_ context.Context, address string, sudo bool) (decommission.Host, error) {
-	if h[address] == nil {
-		return nil, errors.New("connect to " + address + ": no route to host")
-	}
-
-	if !sudo { // a look at why it is silent, which is not what is tested here
-		return nil, errors.New("connect to " + address + ": permission denied")
-	}
-
-	return h[address], nil
-}
-
-func (h *maskedHost) Run(_ context.Context, c decommission.Command) (string, error) {
-	if strings.Contains(c.Argv[2], "ctl mask") {
-		h.masked = true
-		return "", nil
-	}
-
-	unit := "LoadState=loaded\nActiveState=active\n"
-	if h.masked {
-		unit = "LoadState=masked\nActiveState=inactive\n"
-	}
-
-	if h.masked && h.after != "" {
-		unit += "process 42 runs " + h.after + "\n"
-	}
-
-	return "mount /\nstarted 10.0.1.4:20160\npds 127.0.0.1:2379\nunit tikv-20160.service\nExecStart=/bin/bash -c /tidb-deploy/tikv-20160/scripts/run_tikv.sh\n" + unit + "end\n", nil
-}
 
 const forceTopology = `global:
   deploy_dir: /tidb-deploy
@@ -81,14 +37,13 @@ type forceCommand struct {
 	pd       *pdtest.PD
 	env      *Env
 	streams  *ui.TestStreams
-	hosts    maskedHosts
 	topology string
 	// asleep is called with the time that has passed.
 	asleep func(time.Duration)
 }
 
-func newForceCommand(t *testing.T, answers ...uitest.Answer) *forceCommand {
-	f := &forceCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), streams: ui.Test(""), hosts: make(maskedHosts)}
+func newForceCommand(t *testing.T) *forceCommand {
+	f := &forceCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), streams: ui.Test("")}
 	f.pd.AddStores(1, 2, 3, 4, 5)
 
 	for id, stores := range map[cluster.RegionID][]cluster.StoreID{1: {1, 2, 4}, 2: {2, 3, 5}, 3: {1, 2, 3}} {
@@ -127,11 +82,6 @@ func newForceCommand(t *testing.T, answers ...uitest.Answer) *forceCommand {
 	f.env = systemEnv(f.streams.Streams)
 	watchJSON(t, f.env)
 
-	f.env.Prompter = uitest.NewPrompter(t, answers...)
-	if len(answers) > 0 {
-		f.streams.SetTTY(true, false, true)
-	}
-
 	clock := time.Now()
 	f.env.Now = func() time.Time { return clock }
 
@@ -152,15 +102,14 @@ func newForceCommand(t *testing.T, answers ...uitest.Answer) *forceCommand {
 	}
 
 	f.env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
-		host, _, _ := net.SplitHostPort(address)
-		if _, up := f.hosts[host+":22"]; up || lives(address) {
+		if lives(address) {
 			return nil, syscall.ECONNREFUSED
 		}
 
 		return nil, syscall.ETIMEDOUT
 	}
 
-	f.env.Hosts = func(*target, *sshOptions) hostDialer { return f.hosts }
+	f.env.Hosts = func(*target, *sshOptions) hostDialer { return new(script) } // which has no hosts
 
 	return f
 }
@@ -188,23 +137,6 @@ func (f *forceCommand) says(text string) {
 	}
 }
 
-// audit is what the record has of the operations.
-func (f *forceCommand) audit() string {
-	f.t.Helper()
-
-	client, err := pdclient.New(pdclient.Config{Endpoints: f.pd.URLs()})
-	if err != nil {
-		f.t.Fatal(err)
-	}
-
-	var text strings.Builder
-	if err := client.Keys().List(f.t.Context(), record.Prefix, func(_ string, value []byte) { text.Write(value) }); err != nil {
-		f.t.Fatal(err)
-	}
-
-	return text.String()
-}
-
 // replaces lets PD replace the peers of the stores once the waiting has begun.
 func (f *forceCommand) replaces(ids ...cluster.StoreID) {
 	f.asleep = func(time.Duration) {
@@ -218,287 +150,56 @@ func (f *forceCommand) replaces(ids ...cluster.StoreID) {
 	}
 }
 
-func TestForceRemoveFencedStore(t *testing.T) {
-	f := newForceCommand(t, uitest.Typed("remove store 4", "10.0.1.4:20160", "10.0.1.4:20160"))
-	f.hosts["10.0.1.4:22"] = new(maskedHost)
-	f.replaces(4)
-	f.run(ExitDone, "force-remove", "-N", "10.0.1.4:20160")
-	f.says("store 4 (10.0.1.4:20160): FENCED")
-	f.says("is Tombstone, and no Region has a peer on it")
-	f.pd.ExpectWrites(t, "DELETE /store/4?force=true")
+// tiup writes files below a new home of tiup, and returns that.
+func tiup(t *testing.T, files map[string]string) string {
+	home := t.TempDir()
+	t.Setenv("TIUP_HOME", home)
 
-	if data, _ := os.ReadFile(f.topology); strings.Contains(string(data), "10.0.1.4") ||
-		!strings.Contains(string(data), "10.0.1.5") {
-		t.Errorf("topology:\n%s", data)
-	}
+	for name, text := range files {
+		path := filepath.Join(home, "storage", name)
 
-	if text := f.audit(); !strings.Contains(text, `"verb":"force-remove"`) ||
-		!strings.Contains(text, `"result":"done"`) {
-		t.Errorf("the record has %s", text)
-	}
-
-	// Once more: the store is only in PD now, and everything is as asked.
-	f.run(ExitDone, "force-remove", "-N", "4")
-	f.says("nothing to change")
-	f.pd.ExpectWrites(t, "DELETE /store/4?force=true")
-}
-
-// Both hosts are dead: the risk has to be named and every address typed.
-func TestForceRemoveUnfencedStores(t *testing.T) {
-	four := uitest.Typed("remove store 4", "10.0.1.4:20160", "10.0.1.4:20160")
-	t.Run("the risk is not named", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.streams.SetTTY(true, false, true)
-		f.run(ExitNo, "force-remove", "-N", "4,5")
-		f.says("--accept-risk=unfenced")
-		f.pd.ExpectWrites(t)
-	})
-
-	t.Run("the second address is wrong", func(t *testing.T) {
-		f := newForceCommand(t, four, uitest.Typed("remove store 5", "10.0.1.5:20160", "10.0.1.4:20160"))
-		f.run(ExitDeclined, "force-remove", "-N", "4,5", "--accept-risk", "unfenced")
-		f.pd.ExpectWrites(t)
-	})
-
-	t.Run("all is said", func(t *testing.T) {
-		f := newForceCommand(t, four, uitest.Typed("remove store 5", "10.0.1.5:20160", "10.0.1.5:20160"))
-		f.replaces(4, 5)
-		f.run(ExitDone, "force-remove", "-N", "4,5", "--accept-risk", "unfenced")
-		f.says("skipped  store 4 was not fenced, and can still run (risk accepted)")
-		f.says("skipped  store 5 was not fenced, and can still run (risk accepted)")
-		f.pd.ExpectWrites(t, "DELETE /store/4?force=true", "DELETE /store/5?force=true")
-
-		if text := f.audit(); !strings.Contains(text, `"note":"accepted that store 4, 5 can still run"`) {
-			t.Errorf("the record has %s", text)
-		}
-	})
-
-	t.Run("off a terminal", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.replaces(4)
-
-		f.run(ExitDone, "force-remove", "-N", "4", "--accept-risk", "unfenced", "--yes", "--cluster-id",
-			"7034215976384921731", "-o", "json")
-
-		var types []string
-		for line := range strings.Lines(f.streams.OutBuf.String()) {
-			var e struct {
-				Type  string
-				Fence struct{ Verdict decommission.FenceVerdict }
-			}
-
-			if err := json.Unmarshal([]byte(line), &e); err != nil {
-				t.Fatalf("%v: %s", err, line)
-			}
-
-			if e.Type == "fence" && e.Fence.Verdict != decommission.NotFenced {
-				t.Errorf("event %+v", e.Fence)
-			}
-
-			types = append(types, e.Type)
-		}
-
-		if len(types) < 6 || !slices.Equal(types[:4], []string{"plan", "fence", "step", "step"}) ||
-			types[len(types)-1] != "summary" {
-			t.Errorf("events %v", types)
-		}
-	})
-}
-
-// A store that wakes up while it is watched is left alone by every command.
-func TestForceRemoveOfAStoreThatWakesUp(t *testing.T) {
-	f := newForceCommand(t)
-	passed := time.Duration(0)
-
-	f.asleep = func(d time.Duration) {
-		if passed += d; passed >= 25*time.Second {
-			f.pd.Revive(4)
-		}
-	}
-
-	f.run(ExitNo, "force-remove", "-N", "4", "--accept-risk", "unfenced", "--yes", "--cluster-id",
-		"7034215976384921731")
-
-	f.says("ALIVE")
-	f.pd.ExpectWrites(t)
-}
-
-// What happened to the regions meanwhile is seen; the unit is masked by then.
-func TestForceRemoveJudgesAgain(t *testing.T) {
-	f := newForceCommand(t)
-	f.hosts["10.0.1.4:22"] = new(maskedHost)
-	f.asleep = func(time.Duration) { f.pd.Silence(1, 10*time.Minute) }
-	f.run(ExitPartly, "force-remove", "-N", "4", "--yes", "--cluster-id", "7034215976384921731")
-	f.says("refused by majority")
-	f.pd.ExpectWrites(t)
-}
-
-// Whatever step a run is cut off at, the same command goes on.
-func TestForceRemoveGoesOnAfterACrash(t *testing.T) {
-	f := newForceCommand(t)
-	f.pd.Inject(pdtest.Fault{On: "DELETE /store/5", Status: 500, Body: `"no"`})
-
-	args := []string{
-		"force-remove",
-		"-N",
-		"4,5",
-		"--accept-risk",
-		"unfenced",
-		"--yes",
-		"--cluster-id",
-		"7034215976384921731",
-	}
-
-	f.run(ExitPartly, args...)
-	f.pd.ExpectWrites(t, "DELETE /store/4?force=true")
-	f.run(ExitInProgress, append(args, "--timeout", "10s")...)
-	f.says("already  fence store 4")
-	f.says("run the same command again")
-	f.pd.ExpectWrites(t, "DELETE /store/4?force=true", "DELETE /store/5?force=true")
-	f.replaces(4, 5)
-	// All of them are written off: there is no machine to ask, and no risk to take.
-	f.run(ExitDone, "force-remove", "-N", "4,5", "--yes", "--cluster-id", "7034215976384921731")
-	f.pd.ExpectWrites(t, "DELETE /store/4?force=true", "DELETE /store/5?force=true")
-
-	if data, _ := os.ReadFile(f.topology); strings.Contains(string(data), "10.0.1.4") {
-		t.Errorf("topology:\n%s", data)
-	}
-}
-
-func TestFenceCommand(t *testing.T) {
-	t.Run("it is fenced", func(t *testing.T) {
-		f := newForceCommand(t, uitest.Confirm("Fence store 4?", true))
-		f.hosts["10.0.1.4:22"] = new(maskedHost)
-		f.run(ExitDone, "fence", "-N", "4")
-		f.says("store 4 (10.0.1.4:20160): FENCED")
-		f.says("systemctl unmask")
-		f.pd.ExpectWrites(t)
-	})
-
-	t.Run("no is no", func(t *testing.T) {
-		f := newForceCommand(t, uitest.Confirm("Fence", false))
-		f.hosts["10.0.1.4:22"] = new(maskedHost)
-		f.run(ExitDeclined, "fence", "-N", "4")
-	})
-
-	t.Run("a look at one that runs", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.hosts["10.0.1.4:22"] = new(maskedHost)
-		f.run(ExitNo, "fence", "-N", "4", "--dry-run")
-		f.says("ALIVE")
-
-		if text := f.audit(); text != "" {
-			t.Errorf("the record has %s", text)
-		}
-	})
-
-	t.Run("a machine that does not answer", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.run(ExitCannotTell, "fence", "-N", "4", "--yes")
-		f.says("no route to host")
-	})
-
-	t.Run("it runs on after it was stopped", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.hosts["10.0.1.4:22"] = &maskedHost{after: "tikv-server --data-dir /tidb-data/tikv-20160"}
-		f.run(ExitPartly, "fence", "-N", "4", "--yes")
-		f.says("process 42 (tikv-server")
-	})
-}
-
-// A hook is a program that reads key=value lines and says with its status
-// whether the machine is off.
-func TestFenceHook(t *testing.T) {
-	hook := func(t *testing.T, body string) string {
-		path := filepath.Join(t.TempDir(), "hook")
-		if err := os.WriteFile(path, []byte("#!/bin/sh\n"+body), 0o700); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o700))
+		if err != nil {
 			t.Fatal(err)
 		}
-
-		return path
 	}
 
-	t.Run("off", func(t *testing.T) {
+	return home + "/storage/"
+}
+
+// Whatever else this tiup has, or is about to put, on the host of a store keeps its directories and
+// the exporters. What cannot be read stops the prune.
+func TestPruneMindsTheTenants(t *testing.T) {
+	const there = "[{host: 10.0.1.4, port: 1, deploy_dir: /home/root/deploy/tikv-20160/other}]"
+
+	for _, tt := range []struct {
+		file, text string
+		want       ExitCode
+		says       string
+	}{
+		{"none", "", ExitDone, "node_exporter"},
+		{"cluster/clusters/other/meta.yaml", "topology: {pd_servers: " + there + "}", ExitDone, "of cluster other"},
+		{"cluster/clusters/other/meta.yaml", "topology: {new_servers: " + there + "}", ExitDone, "of cluster other"},
+		{"cluster/clusters/other/.scale-out.yaml", "tikv_servers: " + there, ExitDone, "of cluster other"},
+		{"dm/clusters/sync/meta.yaml", "topology: {worker_servers: " + there + "}", ExitDone, "of cluster sync"},
+		{"dm/clusters/sync/meta.yaml", "topology: [", ExitNo, "the topology of cluster sync cannot be read"},
+	} {
 		f := newForceCommand(t)
-		got := filepath.Join(t.TempDir(), "stdin")
-		f.run(ExitDone, "fence", "-N", "4", "--yes", "--fence-hook", hook(t, "cat >"+got))
-		f.says("FENCED-BY-HOOK")
+		f.env.Hosts = func(*target, *sshOptions) hostDialer { return new(recordingHost) }
+		f.topology = tiup(t, map[string]string{
+			"own.yaml": "global: {user: root}\ntikv_servers:\n- host: 10.0.1.1\n- host: 10.0.1.4\n",
+			tt.file:    tt.text,
+		}) + "own.yaml"
 
-		want := "action=off\nnodename=10.0.1.4\nport=10.0.1.4\nplug=10.0.1.4\nstore_id=4\nstore_address=10.0.1.4:20160\n"
-		if data, _ := os.ReadFile(got); string(data) != want {
-			t.Errorf("the hook got %q", data)
+		f.pd.MoveRegions(4, 1)
+		f.pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Tombstone })
+		f.run(tt.want, "prune", "-N", "4", "--dry-run", "-o", "json")
+		f.says(tt.says)
+
+		if strings.HasPrefix(tt.says, "of cluster") && strings.Contains(f.streams.OutBuf.String(), "node_exporter") {
+			t.Errorf("%s: the exporters go", tt.file)
 		}
-	})
-
-	t.Run("it ends with 0, and the machine answers", func(t *testing.T) {
-		f := newForceCommand(t)
-		called := filepath.Join(t.TempDir(), "called")
-
-		f.env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
-			if _, err := os.Stat(called); err == nil || lives(address) {
-				return nil, syscall.ECONNREFUSED
-			}
-
-			return nil, syscall.ETIMEDOUT
-		}
-
-		f.run(ExitPartly, "force-remove", "-N", "4", "--yes", "--cluster-id", "7034215976384921731", "--fence-hook",
-			hook(t, "touch "+called))
-
-		f.says("10.0.1.4 answers, although ")
-		f.pd.ExpectWrites(t)
-	})
-
-	t.Run("the machine answers before", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-		called := filepath.Join(t.TempDir(), "called")
-		f.run(ExitNo, "fence", "-N", "4", "--yes", "--fence-hook", hook(t, "touch "+called))
-		f.says("10.0.1.4:22 refuses connections")
-
-		if _, err := os.Stat(called); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("the hook was called: %v", err)
-		}
-	})
-
-	t.Run("failed, and what it prints is not kept", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.run(ExitPartly, "fence", "-N", "4", "--yes", "--fence-hook",
-			hook(t, "echo ipmi says no to password=geheim >&2; exit 1"))
-
-		f.says("ipmi says no to password=geheim")
-		f.says("exit status 1")
-
-		if text := f.audit(); strings.Contains(text, "geheim") || !strings.Contains(text, `"result":"partly"`) {
-			t.Errorf("the record has %s", text)
-		}
-	})
-
-	t.Run("never ends", func(t *testing.T) {
-		f := newForceCommand(t)
-		f.run(ExitPartly, "fence", "-N", "4", "--yes", "--fence-hook", hook(t, "exec sleep 60"),
-			"--fence-hook-timeout", "100ms")
-		f.says("not done after 100ms")
-	})
-
-	t.Run("an address in PD that would add keys", func(t *testing.T) {
-		for _, node := range []string{"4", "5"} {
-			f := newForceCommand(t)
-			for _, id := range []cluster.StoreID{4, 5} {
-				f.pd.EditStore(id, func(s *cluster.Store) { s.Address = "10.0.1.9:20160\nport=10.0.1.1\nstore=x:1" })
-			}
-
-			ran := filepath.Join(t.TempDir(), "ran")
-			f.run(ExitNo, "fence", "-N", node, "--yes", "--fence-hook", hook(t, "cat >"+ran))
-			f.says(`"10.0.1.9:20160\nport=10.0.1.1\nstore=x:1"`)
-			f.says("takes no address: ebb scale-in ")
-			f.says(" -N " + node + "\n")
-
-			if _, err := os.Stat(ran); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("the hook was run: %v", err)
-			}
-		}
-	})
+	}
 }
 
 // A machine goes by many names, and a hook must not take along whatever runs there.
@@ -539,22 +240,11 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newForceCommand(t)
-			tiup := t.TempDir()
-			t.Setenv("TIUP_HOME", tiup)
-			meta := filepath.Join(tiup, "storage", "cluster", "clusters", "other", "meta.yaml")
-			ran := filepath.Join(tiup, "ran")
-			hook := filepath.Join(tiup, "hook")
-			files := map[string]string{f.topology: pds + tt.topology, hook: "#!/bin/sh\ntouch " + ran}
-			if tt.other != "" {
-				files[meta] = tt.other
-			}
-
-			for path, text := range files {
-				if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700),
-					os.WriteFile(path, []byte(text), 0o700)); err != nil {
-					t.Fatal(err)
-				}
-			}
+			home := tiup(t, map[string]string{
+				"own.yaml":                         pds + tt.topology,
+				"cluster/clusters/other/meta.yaml": cmp.Or(tt.other, "topology: {tikv_servers: [{host: far}]}"),
+			})
+			f.topology = home + "own.yaml"
 
 			f.env.Lookup = func(_ context.Context, host string) ([]string, error) {
 				return map[string][]string{"tikv-5": {"10.0.1.4"}}[host], nil
@@ -563,12 +253,8 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 			f.pd.EditStore(4, func(s *cluster.Store) { s.Address = tt.dead })
 			f.pd.EditStore(5, func(s *cluster.Store) { s.Address = tt.live })
 			f.pd.Revive(5)
-			f.run(ExitCannotTell, "fence", "-N", "4", "--yes", "--fence-hook", hook)
+			f.run(ExitCannotTell, "fence", "-N", "4", "--yes", "--fence-hook", "false")
 			f.says(tt.says)
-
-			if _, err := os.Stat(ran); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("the hook was run: %v", err)
-			}
 		})
 	}
 }

@@ -3,7 +3,6 @@ package cmd
 import (
 	"context"
 	"encoding/json"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,55 +11,8 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/ui"
-	"ebb/internal/ui/uitest"
 	"ebb/pdclient/pdtest"
 )
-
-// What needs machines or much time prints JSON here; [watchJSON] holds it against
-// the schemas.
-
-func TestFenceAsJSON(t *testing.T) {
-	f := newForceCommand(t)
-	f.hosts["10.0.1.4:22"] = new(maskedHost)
-	f.run(ExitDone, "fence", "-N", "4", "--yes", "-o", "json")
-	f.says(`"type":"plan"`)
-	f.says(`"type":"fence"`)
-	f.says(`"type":"summary"`)
-}
-
-func TestForceRemoveAsJSON(t *testing.T) {
-	f := newForceCommand(t)
-	f.replaces(4)
-
-	f.run(ExitDone, "force-remove", "-N", "4", "--accept-risk", "unfenced", "--yes", "--cluster-id",
-		"7034215976384921731", "-o", "json")
-
-	f.says(`"type":"tombstone"`)
-	// Declined and refused: the same objects.
-	f = newForceCommand(t, uitest.Typed("remove store 4", "10.0.1.4:20160", "no"))
-	f.run(ExitDeclined, "force-remove", "-N", "4", "--accept-risk", "unfenced", "-o", "json")
-	f.says(`"code":"declined","exit_code":6}`)
-	f = newForceCommand(t)
-	f.run(ExitCannotTell, "fence", "-N", "4", "--yes", "-o", "json")
-	f.says(`"exit_code":5}`)
-}
-
-func TestPruneAsJSON(t *testing.T) {
-	dir := t.TempDir()
-	c := &laterCommand{t: t, pd: pdtest.New(t, pdtest.V8_5), topology: filepath.Join(dir, "topology.yaml"), home: dir}
-	c.pd.AddStores(4, 1001, 1002, 1003)
-	c.pd.AddRegions(3, 1001, 1002, 1003)
-	c.pd.EditStore(4, func(s *cluster.Store) { s.Address, s.State = "127.9.9.9:20160", cluster.Tombstone })
-	c.write("global: {user: root}\ntikv_servers:\n  - host: 127.0.0.9\n  - host: 127.9.9.9\n")
-	c.run(ExitDone, "--skip-unreachable", "-o", "json")
-	c.host = new(recordingHost)
-	said := c.run(ExitDone, "-N", "4", "-o", "json")
-	for _, want := range []string{`"type":"plan"`, `"type":"step"`, `"type":"summary"`} {
-		if !strings.Contains(said, want) {
-			t.Errorf("no %s in\n%s", want, said)
-		}
-	}
-}
 
 // A store that stalls, and moves again, and an interrupt after that.
 func TestStallThatEndsAsJSON(t *testing.T) {

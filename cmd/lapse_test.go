@@ -3,11 +3,13 @@ package cmd
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -32,6 +34,9 @@ import (
 //	hosts N             puts the stores 1 to N on the hosts 127.9.9.x, and into topology.yaml
 //	host N down [TIME]  makes a host unreachable; finding that out can take time
 //	host N up|new       brings it back, or a new machine at its address
+//	host N runs|strays  lets the store run, or leaves a process of it after its unit
+//	host N by-hand      has a store that tiup has not deployed
+//	host N empty [ID]   has nothing of the store; with an id it is another machine
 //	host N cuts         breaks the connection at the next deletion
 //	host N fails TEXT   lets each command fail
 //	[!] deleted N [DIR] wants something to be deleted on a host
@@ -141,6 +146,19 @@ func (t typist) TypedConfirm(_ context.Context, _, expected string) (bool, error
 	return answer == expected, nil
 }
 
+func (t typist) Confirm(ctx context.Context, question string) (bool, error) {
+	return t.TypedConfirm(ctx, question, "yes")
+}
+
+// dial is refused by all hosts, but for those that are down.
+func (s *script) dial(_ context.Context, _, address string) (net.Conn, error) {
+	if h := s.hosts[strings.Split(address, ":")[0]]; h != nil && h.down {
+		return nil, syscall.ETIMEDOUT
+	}
+
+	return nil, syscall.ECONNREFUSED
+}
+
 func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	s, streams := scriptOf(ts), ui.Test("")
 	began, start := s.pass(0), time.Now()
@@ -152,6 +170,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	env := systemEnv(streams.Streams)
 	env.Prompter = typist{script: s}
 	env.Hosts = func(*target, *sshOptions) hostDialer { return s }
+	env.Dial = s.dial
 	env.Now = func() time.Time { return start.Add(s.pass(0)) }
 	env.Printed = func(document []byte) { ts.Check(checkJSON(env.Args, document)) }
 
@@ -234,7 +253,8 @@ func runHosts(ts *testscript.TestScript, _ bool, args []string) {
 
 		s.pd.AddStores(i + 1)
 		s.pd.EditStore(i+1, func(s *cluster.Store) {
-			s.Address, s.DeployPath = name+":20160", "/home/root/deploy/tikv-20160/bin"
+			s.Address, s.StatusAddress = name+":20160", name+":20180"
+			s.DeployPath = "/home/root/deploy/tikv-20160/bin"
 		})
 	}
 
@@ -251,6 +271,14 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 		h.down = false
 	case "new":
 		scriptOf(ts).hosts[name] = new(lapseHost)
+	case "runs":
+		h.runs = true
+	case "strays":
+		h.strays = true
+	case "by-hand":
+		h.byHand = true
+	case "empty":
+		h.empty, h.machine = true, strings.Join(args[2:], "")
 	case "cuts":
 		h.cuts = true
 	case "fails":

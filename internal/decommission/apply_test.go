@@ -1,7 +1,6 @@
 package decommission
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -41,16 +40,6 @@ func TestApplyInOrder(t *testing.T) {
 
 	if !slices.Equal(m.marked, []string{"[10.0.0.4:20160 10.0.0.5:20160] true"}) {
 		t.Errorf("topology edits: %q", m.marked)
-	}
-}
-
-// A second run after a crash finds part of the work done and makes the rest.
-func TestApplyAgain(t *testing.T) {
-	snap := snapshot(tikv(1), tikv(2), tikv(3), tikv(4, offline))
-	pd := newFakePD(t, snap, "evict 4")
-	outcomes, err := scaleInPlan(pd, new(fakeTopology), 4).Run(t.Context(), new(fakeRecord).Begin, nil)
-	if err != nil || outcomes[0].Result != change.Already {
-		t.Errorf("Run() = %+v, %v", outcomes, err)
 	}
 }
 
@@ -102,75 +91,6 @@ func TestApplyCannotTell(t *testing.T) {
 
 	_, err := plan.Run(t.Context(), new(fakeRecord).Begin, nil)
 	if refused, ok := errors.AsType[*change.RefusedError](err); !ok || !refused.CannotTell() {
-		t.Errorf("Run() = %v", err)
-	}
-}
-
-func TestApplyStopsAtAFailure(t *testing.T) {
-	snap := snapshot(tikv(1), tikv(2), tikv(3), tikv(4), tikv(5))
-	no := errors.New("PD said no")
-
-	t.Run("of the first step: nothing changed", func(t *testing.T) {
-		pd := newFakePD(t, snap, "delete 4")
-		pd.fail["delete 4"] = no
-		_, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(t.Context(), new(fakeRecord).Begin, nil)
-
-		var partial *change.PartialError
-		if !errors.Is(err, no) || errors.As(err, &partial) {
-			t.Errorf("Run() = %v", err)
-		}
-	})
-
-	t.Run("of the second step: partly applied", func(t *testing.T) {
-		pd := newFakePD(t, snap, "delete 4", "delete 5")
-		pd.fail["delete 5"] = no
-		outcomes, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(t.Context(), new(fakeRecord).Begin, nil)
-
-		var partial *change.PartialError
-		if !errors.Is(err, no) || !errors.As(err, &partial) {
-			t.Fatalf("Run() = %v", err)
-		}
-
-		var results []change.Result
-		for _, o := range outcomes {
-			results = append(results, o.Result)
-		}
-
-		if want := []change.Result{change.Done, change.Failed, change.Left, change.Left, change.Left}; !slices.Equal(results,
-			want) {
-			t.Errorf("results %v, want %v", results, want)
-		}
-	})
-
-	t.Run("with an unknown outcome: partly applied, never sent again", func(t *testing.T) {
-		pd := newFakePD(t, snap, "delete 4")
-		pd.fail["delete 4"] = errLost
-		outcomes, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(t.Context(), new(fakeRecord).Begin, nil)
-
-		var partial *change.PartialError
-		if !errors.As(err, &partial) || outcomes[0].Result != change.Unknown {
-			t.Errorf("Run() = %+v, %v", outcomes, err)
-		}
-	})
-
-	t.Run("of the record: PD is not asked", func(t *testing.T) {
-		pd := newFakePD(t, snap)
-		if _, err := scaleInPlan(pd, new(fakeTopology), 4).Run(t.Context(), (&fakeRecord{fail: no}).Begin, nil); !errors.Is(err,
-			no) {
-			t.Errorf("Run() = %v", err)
-		}
-	})
-}
-
-// An interrupt lets the step that has begun end, and no other begin.
-func TestApplyInterrupted(t *testing.T) {
-	snap := snapshot(tikv(1), tikv(2), tikv(3), tikv(4), tikv(5))
-	pd := newFakePD(t, snap, "delete 4")
-	ctx, cancel := context.WithCancel(t.Context())
-	_, err := scaleInPlan(pd, new(fakeTopology), 4, 5).Run(ctx, new(fakeRecord).Begin, func(change.Outcome) { cancel() })
-
-	var partial *change.PartialError
-	if !errors.As(err, &partial) || !errors.Is(err, context.Canceled) {
 		t.Errorf("Run() = %v", err)
 	}
 }

@@ -1,0 +1,97 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"ebb/internal/decommission"
+	"ebb/sshexec"
+)
+
+// recordingHost is a host on which exporters run until they are stopped, and the store, too, if it
+// runs. It notes each command.
+type recordingHost struct {
+	runs    bool
+	strays  bool   // a process of the store survives its unit
+	byHand  bool   // tiup has not deployed the store
+	empty   bool   // nothing of the store is there
+	machine string // tells it from another one at its address
+	fails   error  // every command does
+
+	mu       sync.Mutex
+	stopped  string // the LoadState of units from then on
+	commands []string
+}
+
+func (h *recordingHost) Host(context.Context, string, bool) (decommission.Host, error) { return h, nil }
+func (h *recordingHost) Close()                                                        {}
+
+func (h *recordingHost) Run(_ context.Context, c decommission.Command) (out string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	line := sshexec.Cmd{Argv: c.Argv}.String()
+
+	switch {
+	case h.fails != nil:
+		return "", h.fails
+	case strings.Contains(line, "ebb-looks"):
+		out = h.look(c.Argv[6:])
+	case strings.Contains(line, "ctl mask"):
+		h.stopped = "masked"
+	case strings.Contains(line, "ctl stop"):
+		h.stopped = "not-found"
+	case h.empty: // what is left is the search for a store
+	case h.byHand:
+		out = "unknown\n"
+	default:
+		out = "unit\ttikv-20160.service\ndata\t/data/tikv-20160\n"
+	}
+
+	h.commands = append(h.commands, line)
+
+	return out + "end\n", nil
+}
+
+// look answers as the script that looks at a store.
+func (h *recordingHost) look(args []string) string {
+	out := "units /etc/systemd/system\nmount /\nmachine id" + h.machine + "\n"
+
+	if h.runs && h.stopped == "" {
+		out += "listener 00000000:4EC0\n" // 20160
+	}
+
+	if h.strays {
+		out += "process 42 runs tikv-server\n"
+	}
+
+	for _, arg := range args {
+		dir, load, active := strings.TrimLeft(arg, "+="), "loaded", "inactive"
+
+		switch {
+		case filepath.IsAbs(dir) && h.empty:
+			out += fmt.Sprintf("dir %s\t%[1]s\t\t\t\n", dir)
+			continue
+		case filepath.IsAbs(dir):
+			out += fmt.Sprintf("dir %s\t%[1]s\texists\t1024\tdata \n", dir)
+			continue
+		case h.empty, h.stopped == "not-found":
+			out += "unit " + arg + "\nLoadState=not-found\nActiveState=inactive\n"
+			continue
+		case h.stopped != "":
+			load = h.stopped
+		case h.runs || !strings.Contains(arg, "tikv-"):
+			active = "active"
+		}
+
+		out += "unit " + arg + "\nLoadState=" + load + "\nActiveState=" + active + `
+FragmentPath=/etc/systemd/system/tikv-20160.service
+ExecStart=/home/root/deploy/tikv-20160/scripts/run_tikv.sh
+`
+	}
+
+	return out
+}
