@@ -33,8 +33,10 @@ func (o *scaleInOptions) find(
 
 	switch {
 	case err != nil:
+
 	case !o.prune:
 		nodes, err = t.stores(snap, namesOf(nodes))
+
 	case o.yes:
 		nodes, err = o.onlyAgreed(ctx, env, t, snap, nodes)
 	}
@@ -88,7 +90,8 @@ func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.
 	for _, s := range l.stores {
 		if s.Instance == nil && !s.Store.Gone() {
 			return nil, &usageError{
-				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", s.Name()),
+				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete",
+					s.Name()),
 				"scale it in without --prune; ebb prune then shows what it finds",
 			}
 		}

@@ -32,7 +32,9 @@ type fenceOptions struct {
 }
 
 func newFenceCommand(env *Env) *cobra.Command {
-	opts := fenceOptions{changeOptions: changeOptions{choice: chooseFenced, keepsTopology: true}}
+	opts := fenceOptions{
+		changeOptions: changeOptions{choice: chooseFenced, keepsTopology: true},
+	}
 	c := &cobra.Command{
 		Use:        "fence [CLUSTER] -N NODE[,NODE]",
 		Short:      "Stop and mask failed stores so they cannot restart",
@@ -66,7 +68,8 @@ To undo it, unless the store was removed since, run on its host as root:
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				return l.reach(ctx, goal{verb: decommission.VerbFence, destination: fenced, first: opts.plan})
+				return l.reach(ctx,
+					goal{verb: decommission.VerbFence, destination: fenced, first: opts.plan})
 			})
 		},
 	}
@@ -89,7 +92,9 @@ func (o *fenceOptions) register(c *cobra.Command) {
 }
 
 // run checks the flags, finds the stores, and calls reach with their loop.
-func (o *fenceOptions) run(c *cobra.Command, env *Env, args []string, reach func(context.Context, *loop) error) error {
+func (o *fenceOptions) run(
+	c *cobra.Command, env *Env, args []string, reach func(context.Context, *loop) error,
+) error {
 	if o.window < decommission.MinFenceWindow {
 		return &usageError{
 			fmt.Errorf("--observe %s is too short to prove anything", o.window),
@@ -165,7 +170,9 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop) *decommission.Fenci
 			return losses
 		},
 		Fenced: func(r *decommission.FenceReport) {
-			l.report.show(render.Event{Type: "fence", Fence: r}, func(o *ui.Output) error { return render.Fence(o, r) })
+			l.report.show(
+				render.Event{Type: "fence", Fence: r},
+				func(o *ui.Output) error { return render.Fence(o, r) })
 		},
 	}
 }
@@ -195,7 +202,8 @@ func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine 
 		list = append(list, site.TenantsErr.Error())
 	}
 
-	same := topology.SameHost(append(slices.Clone(site.Tenants), site.Inventory), l.env.withAddresses(ctx, machine)...)
+	same := topology.SameHost(
+		append(slices.Clone(site.Tenants), site.Inventory), l.env.withAddresses(ctx, machine)...)
 
 	add := func(name string, hosts ...string) {
 		if slices.ContainsFunc(l.env.withAddresses(ctx, hosts), same) {
@@ -247,16 +255,19 @@ func (o *fenceOptions) switchOff(ctx context.Context, env *Env, machine string, 
 	// A line break would add keys of its own, and so make the hook switch off another machine.
 	unprintable := func(r rune) bool { return !unicode.IsPrint(r) }
 	if machine == "" || s.Address == "" || strings.ContainsFunc(machine+s.Address, unprintable) {
-		return fmt.Errorf("%s was not run: %q at %q is no value for a fence agent", o.hook, machine, s.Address)
+		return fmt.Errorf("%s was not run: %q at %q is no value for a fence agent",
+			o.hook, machine, s.Address)
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, o.hookTimeout, errors.New("not done after "+o.hookTimeout.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, o.hookTimeout,
+		errors.New("not done after "+o.hookTimeout.String()))
 	defer cancel()
 
 	c := exec.CommandContext(ctx, o.hook)
 	c.WaitDelay = time.Second // for children that hold its output open
 	c.Stdin = strings.NewReader(fmt.Sprintf(
-		"action=off\nnodename=%s\nport=%[1]s\nplug=%[1]s\nstore_id=%d\nstore_address=%s\n", machine, s.ID, s.Address))
+		"action=off\nnodename=%s\nport=%[1]s\nplug=%[1]s\nstore_id=%d\nstore_address=%s\n",
+		machine, s.ID, s.Address))
 
 	out, err := c.CombinedOutput()
 	if err == nil {

@@ -77,7 +77,8 @@ func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
 		waiting:     o.waitOptions,
 		first:       o.planWriteOff,
 		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: o.planForgetting}},
-		resume:      fmt.Sprintf("to go on: ebb force-remove %s -N %s", l.target.flags, cluster.Join(idsOf(l.stores), ",")),
+		resume: fmt.Sprintf("to go on: ebb force-remove %s -N %s",
+			l.target.flags, cluster.Join(idsOf(l.stores), ",")),
 	})
 
 	if !l.agreed && o.judged != nil && !o.json() { // in JSON the plan has them
@@ -103,7 +104,9 @@ func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error 
 	for id, peers := range stats.PeerCount {
 		if peers > 0 && snap.Store(id) == nil {
 			return refused(
-				fmt.Errorf("force-remove: PD does not know %s, and Regions have peers on a store that PD does not know",
+				fmt.Errorf(
+					"force-remove: PD does not know %s, "+
+						"and Regions have peers on a store that PD does not know",
 					awaited[0].Name()),
 				"restart it first, so that it registers with PD again: "+restartOf(&awaited[0]))
 		}
@@ -182,9 +185,11 @@ func (l *loop) noteAccepted() func(change.Outcome) {
 // typeAddresses asks for the address of every store, one after the other.
 func (l *loop) typeAddresses(ctx context.Context) (bool, error) {
 	for _, s := range l.stores {
-		word := cmp.Or(s.Address(), s.id.String()) // a store that is destroyed already may have no valid address
+		// A store that is destroyed already may have no valid address.
+		word := cmp.Or(s.Address(), s.id.String())
 
-		if ok, err := l.env.Prompter.TypedConfirm(ctx, "remove store "+s.id.String()+" for good", word); !ok || err != nil {
+		ok, err := l.env.Prompter.TypedConfirm(ctx, "remove store "+s.id.String()+" for good", word)
+		if !ok || err != nil {
 			return false, err
 		}
 	}

@@ -116,7 +116,8 @@ func newForceCommand(t *testing.T) *forceCommand {
 
 // lives reports whether an address is that of a store that lives in the PDs of these tests.
 func lives(address string) bool {
-	return slices.Contains([]string{"10.0.1.1:20160", "10.0.1.2:20160", "10.0.1.3:20160", "10.0.1.1001:20160"}, address)
+	return slices.Contains(
+		[]string{"10.0.1.1:20160", "10.0.1.2:20160", "10.0.1.3:20160", "10.0.1.1001:20160"}, address)
 }
 
 func (f *forceCommand) run(want ExitCode, args ...string) {
@@ -178,10 +179,25 @@ func TestPruneMindsTheTenants(t *testing.T) {
 		says       string
 	}{
 		{"none", "", ExitDone, "node_exporter"},
-		{"cluster/clusters/other/meta.yaml", "topology: {pd_servers: " + there + "}", ExitDone, "of cluster other"},
-		{"cluster/clusters/other/meta.yaml", "topology: {new_servers: " + there + "}", ExitDone, "of cluster other"},
+		{
+			"cluster/clusters/other/meta.yaml",
+			"topology: {pd_servers: " + there + "}",
+			ExitDone,
+			"of cluster other",
+		},
+		{
+			"cluster/clusters/other/meta.yaml",
+			"topology: {new_servers: " + there + "}",
+			ExitDone,
+			"of cluster other",
+		},
 		{"cluster/clusters/other/.scale-out.yaml", "tikv_servers: " + there, ExitDone, "of cluster other"},
-		{"dm/clusters/sync/meta.yaml", "topology: {worker_servers: " + there + "}", ExitDone, "of cluster sync"},
+		{
+			"dm/clusters/sync/meta.yaml",
+			"topology: {worker_servers: " + there + "}",
+			ExitDone,
+			"of cluster sync",
+		},
 		{"dm/clusters/sync/meta.yaml", "topology: [", ExitNo, "the topology of cluster sync cannot be read"},
 	} {
 		f := newForceCommand(t)
@@ -204,17 +220,21 @@ func TestPruneMindsTheTenants(t *testing.T) {
 
 // A machine goes by many names, and a hook must not take along whatever runs there.
 func TestFenceHookSparesNeighbours(t *testing.T) {
-	const pds, store1 = "pd_servers:\n  - host: 127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n", "store 5 (10.0.1.4:20161) is on "
+	const pds, store1 = "pd_servers:\n  - host: " +
+		"127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n", "store 5 (10.0.1.4:20161) is on "
 	for name, tt := range map[string]struct {
 		dead, live string // addresses of stores 4 and 5
 		topology   string
 		other      string // cluster of tiup
 		says       string
 	}{
-		"the same address": {"10.0.1.4:20160", "10.0.1.4:20161", "  - host: 10.0.1.4\n", "", store1 + "10.0.1.4"},
+		"the same address": {
+			"10.0.1.4:20160", "10.0.1.4:20161", "  - host: 10.0.1.4\n", "", store1 + "10.0.1.4",
+		},
 		"the dead store has a manage_host": {
 			"10.0.1.4:20160", "10.0.1.4:20161",
-			"  - {host: 10.0.1.4, manage_host: 10.9.0.4}\n  - {host: 10.0.1.4, port: 20161, status_port: 20181}\n",
+			"  - {host: 10.0.1.4, manage_host: 10.9.0.4}\n  - {host: 10.0.1.4, port: 20161, " +
+				"status_port: 20181}\n",
 			"", store1 + "10.9.0.4",
 		},
 		"both have the same manage_host": {
@@ -241,8 +261,9 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newForceCommand(t)
 			home := tiup(t, map[string]string{
-				"own.yaml":                         pds + tt.topology,
-				"cluster/clusters/other/meta.yaml": cmp.Or(tt.other, "topology: {tikv_servers: [{host: far}]}"),
+				"own.yaml": pds + tt.topology,
+				"cluster/clusters/other/meta.yaml": cmp.Or(
+					tt.other, "topology: {tikv_servers: [{host: far}]}"),
 			})
 			f.topology = home + "own.yaml"
 

@@ -62,7 +62,8 @@ with its old data. PD drops a record by itself after 30 days.` +
 		RunE: func(c *cobra.Command, args []string) error {
 			if opts.destroyed && len(opts.nodes) == 0 {
 				return &usageError{
-					errors.New("--destroyed needs the nodes whose machines were destroyed"), "name them with -N",
+					errors.New("--destroyed needs the nodes whose machines were destroyed"),
+					"name them with -N",
 				}
 			}
 
@@ -157,6 +158,7 @@ func (o *pruneOptions) find(
 	switch {
 	case len(nodes) == 0:
 		return slices.DeleteFunc(forgotten(snap, hosts), settled), snap, nil
+
 	case o.dryRun || !o.mayChoose(env):
 		return nodes, snap, nil
 	}
@@ -174,7 +176,12 @@ func (o *pruneOptions) find(
 func forgotten(snap *cluster.Snapshot, hosts record.Hosts) (nodes []topology.Node) {
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
 		h := hosts[key]
-		s := &cluster.Store{ID: h.ID, Address: h.Address, State: cluster.Tombstone, StateName: cluster.StateTombstone}
+		s := &cluster.Store{
+			ID:        h.ID,
+			Address:   h.Address,
+			State:     cluster.Tombstone,
+			StateName: cluster.StateTombstone,
+		}
 		located := h.ID != 0 && h.Instance != nil && h.Instance.DeployDir != ""
 
 		if located && snap.Store(h.ID) == nil && searchable(snap, hosts, s) {
@@ -191,7 +198,9 @@ func searchable(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bo
 }
 
 // prepare says what is to be deleted with stores, as far as that is agreed to.
-func (o *pruneOptions) prepare(ctx context.Context, l *loop, stores []*storeProgress) (*decommission.Prune, error) {
+func (o *pruneOptions) prepare(
+	ctx context.Context, l *loop, stores []*storeProgress,
+) (*decommission.Prune, error) {
 	if l.snap.Members == nil {
 		return nil, fmt.Errorf("read the PD members: %w", l.snap.Unread[cluster.FieldMembers])
 	}
@@ -249,7 +258,9 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 		return nil
 	}
 
-	later := slices.DeleteFunc(slices.Clone(p.Cleanings), func(c *decommission.Cleaning) bool { return c.Postponed == nil })
+	later := slices.DeleteFunc(slices.Clone(p.Cleanings), func(c *decommission.Cleaning) bool {
+		return c.Postponed == nil
+	})
 	if n := len(p.Cleanings) - len(later); n > 0 {
 		s.announce = "cleaning " + cluster.Plural(n, "node")
 	}
@@ -270,7 +281,8 @@ func (o *pruneOptions) question(
 
 	for _, c := range later {
 		dirs += len(c.Dirs())
-		plan.View.Then = "When ebb reaches the host again, the data will also be deleted for good " + deletions(later)
+		plan.View.Then = "When ebb reaches the host again, " +
+			"the data will also be deleted for good " + deletions(later)
 	}
 
 	for _, s := range plan.Steps {
@@ -294,8 +306,10 @@ func (o *pruneOptions) question(
 	switch {
 	case dirs > 0:
 		q.ask = l.env.typed(does+cluster.Plural(dirs, "directory"), word)
+
 	case len(p.Cleanings) == 0:
 		q = l.env.yesOrNo(plan, "Remove the records of the Tombstone stores from PD?")
+
 	case o.destroyed:
 		q = l.env.yesOrNo(plan, "Give up the search for the data of "+nodes+"?")
 	}
@@ -351,7 +365,8 @@ func (l *loop) nothingToPrune(stay string) {
 
 	for _, n := range topology.MatchStores(l.target.topology, l.snap.Stores).Nodes {
 		if n.Missing() && n.Instance.Offline {
-			l.report.line("%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
+			l.report.line(
+				"%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
 				n.Instance.ID, l.target.flags)
 		}
 	}
@@ -361,7 +376,8 @@ func (l *loop) nothingToPrune(stay string) {
 func (r *reporter) removed(t *target) {
 	if len(t.topology.WithRole("prometheus")) > 0 {
 		name := cmp.Or(t.topology.ClusterName, "<cluster-name>")
-		r.once("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
+		r.once("Prometheus still asks the removed nodes. Last step: " +
+			"tiup cluster reload " + name + " -R prometheus")
 	}
 }
 

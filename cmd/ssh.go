@@ -37,7 +37,8 @@ func (s *sshOptions) register(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&s.user, "ssh-user", "", "log in as this `USER` (default: the topology's user)")
 	f.StringSliceVarP(&s.identities, "identity-file", "i", nil, "private key `FILE`s to log in with")
-	f.StringSliceVar(&s.knownHosts, "known-hosts", nil, "known_hosts `FILE`s, in place of those of ssh_config")
+	f.StringSliceVar(
+		&s.knownHosts, "known-hosts", nil, "known_hosts `FILE`s, in place of those of ssh_config")
 	f.DurationVar(&s.timeout, "ssh-timeout", 10*time.Second, "longest wait for a connection to a host")
 }
 
@@ -121,7 +122,8 @@ func (t *target) tenants() (others []*topology.Topology, err error) {
 
 		f, err := file.Load(path)
 		if err != nil {
-			return nil, fmt.Errorf("the topology of cluster %s cannot be read, and can use the same directories: %w", name, err)
+			return nil, fmt.Errorf(
+				"the topology of cluster %s cannot be read, and can use the same directories: %w", name, err)
 		}
 
 		other := f.Topology

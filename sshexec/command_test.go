@@ -15,6 +15,8 @@ import (
 )
 
 func TestCommands(t *testing.T) {
+	t.Parallel()
+
 	s := start(t)
 	login := s.pool(t).login(s.address, false)
 	nasty := []string{"", "a b", "it's", "$HOME `id` $(id)", "\n", `\`, "*", "~", "\x80\xff", "é", "!", "-n"}
@@ -32,9 +34,12 @@ func TestCommands(t *testing.T) {
 
 // The files of a login shell print something, or end it.
 func TestLoginShells(t *testing.T) {
+	t.Parallel()
+
 	for script, want := range map[string]string{
 		"echo NOISE; echo ERR >&2; printf 'no newline'": "",
-		"echo This account is not available; exit 1":    "the login shell did not start it: This account is not available",
+		"echo This account is not available; exit 1": "the login shell did not start it: " +
+			"This account is not available",
 	} {
 		home := t.TempDir()
 		write(t, home+"/.bashrc", script)
@@ -75,6 +80,8 @@ func TestSudo(t *testing.T) {
 
 // Commands for one host do not disturb each other, also if it allows one session only.
 func TestCommandsAtOnce(t *testing.T) {
+	t.Parallel()
+
 	s := start(t, "MaxSessions 1")
 	login := s.pool(t).login(s.address, false)
 
@@ -99,6 +106,8 @@ func TestCommandsAtOnce(t *testing.T) {
 
 // A question that gets no answer has changed nothing.
 func TestQuestionWithoutAnswer(t *testing.T) {
+	t.Parallel()
+
 	s := start(t)
 	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
 
@@ -110,6 +119,8 @@ func TestQuestionWithoutAnswer(t *testing.T) {
 
 // A command whose end is not known is called so, and ends on its host all the same.
 func TestCommandsThatDoNotEnd(t *testing.T) {
+	t.Parallel()
+
 	for name, tt := range map[string]struct {
 		sleeps  string
 		timeout time.Duration

@@ -96,15 +96,23 @@ func (m *machine) routeBy(config string) *route {
 		switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); {
 		case value == "none":
 			delete(settings, key)
+
 		case key == "identityfile":
 			identities = append(identities, value)
+
 		default:
 			settings[key] = value
 		}
 	}
 
 	host := settings["hostname"]
-	tokens := strings.NewReplacer("%%", "%", "%h", host, "%n", m.host, "%p", m.port, "%r", m.User, "%d", m.Home)
+	tokens := strings.NewReplacer(
+		"%%", "%",
+		"%h", host,
+		"%n", m.host,
+		"%p", m.port,
+		"%r", m.User,
+		"%d", m.Home)
 
 	expand := func(files ...string) (list []string) {
 		for _, file := range files {
@@ -123,9 +131,13 @@ func (m *machine) routeBy(config string) *route {
 		address:   net.JoinHostPort(host, m.port),
 		keyFiles:  slices.Concat(m.Identities, []string{m.ClusterKey}, expand(identities...)),
 		hostFiles: m.KnownHosts,
-		agent:     expand(strings.Replace(settings["identityagent"], "SSH_AUTH_SOCK", os.Getenv("SSH_AUTH_SOCK"), 1))[0],
+		agent:     expand(settings["identityagent"])[0],
 		strict:    settings["stricthostkeychecking"] == "true",
 		proxy:     tokens.Replace(settings["proxycommand"]),
+	}
+
+	if r.agent == "SSH_AUTH_SOCK" {
+		r.agent = os.Getenv(r.agent)
 	}
 
 	if r.alias = r.address; settings["hostkeyalias"] != "" {
@@ -178,7 +190,8 @@ func existing(files []string) []string {
 
 // dial connects to the host and logs in.
 func (r *route) dial(ctx context.Context) (*ssh.Client, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, r.ConnectTimeout, fmt.Errorf("no answer in time (%s)", r.ConnectTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx,
+		r.ConnectTimeout, fmt.Errorf("no answer in time (%s)", r.ConnectTimeout))
 	defer cancel()
 
 	conn, err := r.transport(ctx)
@@ -211,16 +224,22 @@ func (r *route) dial(ctx context.Context) (*ssh.Client, error) {
 	switch {
 	case err == nil && keep():
 		return ssh.NewClient(handshake, channels, requests), nil
+
 	case refusal != nil:
 		return nil, refusal
+
 	case ctx.Err() != nil:
 		return nil, r.unreachable(context.Cause(ctx))
+
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrClosedPipe), errors.Is(err, syscall.ECONNRESET):
 		return nil, r.hungUp(conn)
+
 	case !checked:
 		return nil, r.unreachable(err)
+
 	case keys.signers == nil:
-		return nil, hinted("name a key with -i FILE, or add one to the ssh agent", "log in to %s: %w%s", r, err, keys.story)
+		return nil, hinted("name a key with -i FILE, or add one to the ssh agent",
+			"log in to %s: %w%s", r, err, keys.story)
 	}
 
 	return nil, hinted("check the user name, and that one of these keys is in its authorized_keys",
@@ -246,8 +265,9 @@ func (r *route) transport(ctx context.Context) (net.Conn, error) {
 	c := &proxyConn{Conn: here, command: command, ended: make(chan struct{})}
 
 	command.Stdin, command.Stdout, command.Stderr = there, there, &c.stderr
-	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is not for it: a step can have to end first
-	command.WaitDelay = time.Second                           // for a master connection that stays behind
+	// Ctrl-C is not for it: a step can have to end first.
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	command.WaitDelay = time.Second // for a master connection that stays behind
 
 	if err := command.Start(); err != nil {
 		return nil, err
@@ -281,11 +301,14 @@ func (r *route) hungUp(conn net.Conn) error {
 	<-proxy.ended
 
 	said := strings.Join(strings.Fields(proxy.stderr.String()), " ")
-	if strings.Contains(said, "Permission denied") || strings.Contains(said, "Host key verification failed") {
-		return hinted("ssh has to log in there without a question", "log in to the jump host of %s: %s", r, said)
+	if strings.Contains(said, "Permission denied") ||
+		strings.Contains(said, "Host key verification failed") {
+		return hinted("ssh has to log in there without a question",
+			"log in to the jump host of %s: %s", r, said)
 	}
 
-	return r.unreachable(fmt.Errorf("%w, or a jump host did%s", errHungUp, strings.TrimSuffix(": "+said, ": ")))
+	return r.unreachable(
+		fmt.Errorf("%w, or a jump host did%s", errHungUp, strings.TrimSuffix(": "+said, ": ")))
 }
 
 func (r *route) readKnownHosts() (*knownhosts.HostKeyDB, error) {
@@ -294,7 +317,8 @@ func (r *route) readKnownHosts() (*knownhosts.HostKeyDB, error) {
 
 	listed, err := knownhosts.NewDB(existing(r.hostFiles)...)
 	if err != nil {
-		return nil, hinted("delete that line, or name another file with --known-hosts", "verify host key of %s: %w", r, err)
+		return nil, hinted("delete that line, or name another file with --known-hosts",
+			"verify host key of %s: %w", r, err)
 	}
 
 	return listed, nil
@@ -318,7 +342,9 @@ func (r *route) verify(listed *knownhosts.HostKeyDB, key ssh.PublicKey) error {
 	shown := key.Type() + " " + ssh.FingerprintSHA256(key)
 
 	// Keys of authorities do not count: a host without a certificate is not another machine.
-	changed := slices.ContainsFunc(listed.HostKeys(r.alias), func(k knownhosts.PublicKey) bool { return !k.Cert })
+	changed := slices.ContainsFunc(listed.HostKeys(r.alias), func(k knownhosts.PublicKey) bool {
+		return !k.Cert
+	})
 
 	switch {
 	case err == nil:
@@ -329,16 +355,23 @@ func (r *route) verify(listed *knownhosts.HostKeyDB, key ssh.PublicKey) error {
 	case changed:
 		line := unlisted.Want[len(unlisted.Want)-1]
 
-		return hinted(hint+"; if it was reinstalled: ssh-keygen -R "+Quote(knownhosts.Normalize(r.alias))+" -f "+Quote(line.Filename),
-			"verify host key of %s: it has changed: the host shows %s, but %s:%d has another key", r, shown, line.Filename, line.Line)
+		return hinted(
+			hint+"; if it was reinstalled: "+
+				"ssh-keygen -R "+Quote(knownhosts.Normalize(r.alias))+" -f "+Quote(line.Filename),
+			"verify host key of %s: it has changed: the host shows %s, but %s:%d has another key",
+			r, shown, line.Filename, line.Line)
 
 	case r.strict:
-		return hinted("ssh_config has StrictHostKeyChecking=yes: compare the key with the host's own, and add it to known_hosts",
+		return hinted(
+			"ssh_config has StrictHostKeyChecking=yes: compare the key with the host's own, "+
+				"and add it to known_hosts",
 			"verify host key of %s: unknown host: %s", r, shown)
 
 	case !r.accept(key):
 		return hinted(hint,
-			"verify host key of %s: it has changed: the host shows %s, and had another key at the last login", r, shown)
+			"verify host key of %s: it has changed: the host shows %s, "+
+				"and had another key at the last login",
+			r, shown)
 	}
 
 	return nil
@@ -427,8 +460,10 @@ func (k *keyring) add(signer ssh.Signer, from string) {
 
 	switch {
 	case signer == nil, withKey(k.signers, signer.PublicKey()) != nil:
+
 	case len(k.signers) == most:
 		k.story += "; not tried: " + from + ": too many keys"
+
 	default:
 		k.signers = append(k.signers, signer)
 		k.story += "; tried " + ssh.FingerprintSHA256(signer.PublicKey()) + " (" + from + ")"

@@ -55,7 +55,9 @@ func TestHostKeyChangesBetweenLogins(t *testing.T) {
 		machine *sshd
 		want    string
 	}{{s, ""}, {s, ""}, {other, "it has changed"}} {
-		forward := fmt.Sprintf("ProxyCommand ssh -F /dev/null -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i %s -p %s -W %s 127.0.0.1",
+		forward := fmt.Sprintf(
+			"ProxyCommand ssh -F /dev/null -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i "+
+				"%s -p %s -W %s 127.0.0.1",
 			s.file("key"), s.port, step.machine.address)
 
 		configure(t, "UserKnownHostsFile /dev/null", forward)
@@ -156,6 +158,8 @@ func TestSilentAgent(t *testing.T) {
 }
 
 func TestUserCertificate(t *testing.T) {
+	t.Parallel()
+
 	ca := filepath.Join(t.TempDir(), "ca")
 	newKey(t, "ed25519", ca)
 	s := start(t, "TrustedUserCAKeys "+ca+".pub")
@@ -185,6 +189,8 @@ func TestJumpHost(t *testing.T) {
 
 // Only a host to which no connection can be made is unreachable.
 func TestUnreachable(t *testing.T) {
+	t.Parallel()
+
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +198,8 @@ func TestUnreachable(t *testing.T) {
 	defer mute.Close()
 
 	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no answer in time": mute.Addr().String()} {
-		pool := newPool(t, sshexec.Options{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
+		pool := newPool(t,
+			sshexec.Options{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
 
 		if err := pool.try(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
 			t.Error(err)

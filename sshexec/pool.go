@@ -54,7 +54,8 @@ type ExitError struct {
 }
 
 func (e *ExitError) Error() string {
-	return strings.TrimSuffix(fmt.Sprintf("%s: exit status %d: %s", e.Host, e.Status, lastLine(e.Stderr)), ": ")
+	return strings.TrimSuffix(
+		fmt.Sprintf("%s: exit status %d: %s", e.Host, e.Status, lastLine(e.Stderr)), ": ")
 }
 
 // lastLine is where most programs say the reason.
@@ -97,7 +98,11 @@ type Pool struct {
 
 // NewPool returns a pool without connections.
 func NewPool(options Options) *Pool {
-	p := &Pool{Options: options, machines: map[string]*machine{}, accepted: map[string]ssh.PublicKey{}}
+	p := &Pool{
+		Options:  options,
+		machines: map[string]*machine{},
+		accepted: map[string]ssh.PublicKey{},
+	}
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())
 
@@ -118,7 +123,8 @@ func (p *Pool) Close() (notes []string) {
 			hosts = "host"
 		}
 
-		notes = append(notes, fmt.Sprintf("first login on %d %s: ebb has added the host keys to known_hosts", p.saved, hosts))
+		notes = append(notes,
+			fmt.Sprintf("first login on %d %s: ebb has added the host keys to known_hosts", p.saved, hosts))
 	}
 
 	if p.slowSudo != nil {
@@ -196,6 +202,7 @@ func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 	select {
 	case l.turn <- struct{}{}:
 		defer func() { <-l.turn }()
+
 	case <-ctx.Done():
 		return "", fmt.Errorf("run a command on %s: %w", l, context.Cause(ctx))
 	}
@@ -227,6 +234,7 @@ func (m *machine) connect(ctx context.Context) (*connection, error) {
 	switch {
 	case m.connection != nil && m.connection.life.Err() == nil:
 		return m.connection, nil
+
 	case m.failedAt.After(asked):
 		return nil, m.failed
 	}
@@ -287,7 +295,9 @@ func (m *machine) open(ctx context.Context) (*ssh.Session, error) {
 		select {
 		case session := <-opened:
 			return session, nil
+
 		case <-c.life.Done():
+
 		case <-ctx.Done():
 			c.end()
 			return nil, m.unreachable(context.Cause(ctx))

@@ -123,11 +123,15 @@ func (l Login) startShell(ctx context.Context) (*shell, error) {
 
 	switch said := cmp.Or(lastLine(a.stderr), lastLine(a.stdout)); {
 	case a.err == nil:
+
 	case said == "":
 		return nil, l.unreachable(a.err)
+
 	case l.sudo:
-		return nil, hinted("sudo has to work without a password; try it on the host, as "+l.User+": sudo -n true",
+		return nil, hinted(
+			"sudo has to work without a password; try it on the host, as "+l.User+": sudo -n true",
 			"become root on %s: %s", l, said)
+
 	default:
 		return nil, fmt.Errorf("run a command on %s: the login shell did not start it: %s", l, said)
 	}
@@ -160,17 +164,21 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 
 	switch {
 	case a.err != nil:
+
 	case a.status == 0:
 		return a.stdout, nil
+
 	case a.status == 124, a.status == 137: // timeout(1) has ended it, or killed it
 		s.close() // what is left of it can still print
 		a.err = fmt.Errorf("not done after %s", timeout)
+
 	default:
 		return a.stdout, &ExitError{s.String(), a.status, a.stderr}
 	}
 
 	if cmd.ReadOnly {
-		return "", hinted("the question has changed nothing on the host; run the command again", "ask %s: %w", s, a.err)
+		return "", hinted("the question has changed nothing on the host; run the command again",
+			"ask %s: %w", s, a.err)
 	}
 
 	return "", &failure{
@@ -214,6 +222,7 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function, args st
 
 	select {
 	case <-answered:
+
 	case <-time.After(700 * time.Millisecond): // a person can wait
 	}
 
@@ -253,6 +262,7 @@ func readUpTo(r *bufio.Reader, marker string) (before, rest string) {
 		switch {
 		case err != nil:
 			return text.String(), ""
+
 		case found:
 			return text.String(), strings.TrimSpace(rest)
 		}

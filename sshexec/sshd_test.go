@@ -100,7 +100,8 @@ func (s *sshd) known(kind string) string {
 func (s *sshd) pool(t *testing.T, known ...string) pool {
 	write(t, s.file("known_hosts"), known...)
 
-	return newPool(t, sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}})
+	return newPool(t,
+		sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}})
 }
 
 // pool logs in as the user who runs the test.

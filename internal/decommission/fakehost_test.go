@@ -111,7 +111,8 @@ func (h *fakeHost) look(args []string) string {
 			data = fmt.Sprint("data ", now.Add(-24*time.Hour).Unix())
 		}
 
-		lines = append(lines, fmt.Sprintf("dir %s\t%s\t%s\t%d\t%s", dir, cmp.Or(h.links[dir], dir), exists, h.dirs[dir], data))
+		lines = append(lines,
+			fmt.Sprintf("dir %s\t%s\t%s\t%d\t%s", dir, cmp.Or(h.links[dir], dir), exists, h.dirs[dir], data))
 	}
 
 	return strings.Join(slices.Concat(lines, h.more, []string{"end\n"}), "\n")
@@ -153,9 +154,11 @@ func newBench(t *testing.T) *bench {
 		clock:   now,
 		events:  map[time.Duration]func(){},
 		between: func() {},
-		ports:   map[string]PortState{"10.0.0.4:22": PortOpen, tikvAddress: PortClosed, "10.0.0.4:20180": PortClosed},
-		unled:   []int{0},
-		peers:   map[cluster.StoreID]int{},
+		ports: map[string]PortState{
+			"10.0.0.4:22": PortOpen, tikvAddress: PortClosed, "10.0.0.4:20180": PortClosed,
+		},
+		unled: []int{0},
+		peers: map[cluster.StoreID]int{},
 	}
 
 	b.fakeHost = fakeHost{
@@ -193,7 +196,8 @@ func newBench(t *testing.T) *bench {
 }
 
 func (b *bench) parse(servers string) *topology.Topology {
-	t, err := topology.Parse("topology.yaml", []byte("global: {deploy_dir: /deploy, data_dir: /data}\n"+servers))
+	t, err := topology.Parse("topology.yaml",
+		[]byte("global: {deploy_dir: /deploy, data_dir: /data}\n"+servers))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -373,7 +377,8 @@ func try[B any](t *testing.T, prepare func(*bench) B, verb func(B) (ended, said 
 
 			ended, said := verb(prepared)
 			if did := strings.Join(b.did, ", "); ended != tt.ends || did != tt.did || !strings.Contains(said, tt.says) {
-				t.Errorf("%s after %q, want %s after %q with %q:\n%s", ended, did, tt.ends, tt.did, tt.says, said)
+				t.Errorf("%s after %q, want %s after %q with %q:\n%s",
+					ended, did, tt.ends, tt.did, tt.says, said)
 			}
 		})
 	}

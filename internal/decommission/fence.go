@@ -71,7 +71,12 @@ const (
 	PortOpen
 )
 
-var portTexts = [...]string{" could not be asked", " does not answer", " refuses connections", " accepts connections"}
+// portTexts follow an address that is not silent.
+var portTexts = map[PortState]string{
+	PortUnknown: " could not be asked",
+	PortClosed:  " refuses connections",
+	PortOpen:    " accepts connections",
+}
 
 // Fencing keeps stores from running, for fence and for force-remove.
 type Fencing struct {
@@ -138,7 +143,8 @@ type fence struct {
 	verdict  FenceVerdict
 }
 
-// begin looks at the machines, and plans to fence the stores.
+// begin looks at the machines, and plans to fence the stores. The check of each on whether it can
+// be fenced is left to the verb.
 func (f *Fencing) begin(ctx context.Context, verb string) {
 	for _, n := range f.Nodes {
 		one := &fence{deployment: f.deploymentOf(&n), fencing: f, store: n.Store}
@@ -211,10 +217,13 @@ func (f *Fencing) guardMajority(ctx context.Context) {
 		switch _, returned := f.Returned[one.id]; {
 		case returned: // PD's count of its Regions can be 0 for minutes after a change of its leader
 			back = append(back, one.id)
+
 		case one.stopsAlive:
 			next = fmt.Sprintf("check the disk of store %d: these Regions need it", one.id)
+
 		case one.proc.Serves():
 			next = one.reconnect()
+
 		default:
 			continue
 		}
@@ -248,7 +257,11 @@ func (f *fence) reconnect() string {
 // verb that loses nothing, and one that has just died is known to be silent after
 // DisconnectedAfter. s is its record as PD had it at some time.
 func (f *fence) mayRun(s *cluster.Store, at time.Time) []finding.Finding {
-	found := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{f.id}}
+	found := finding.Finding{
+		Name:   "store-state",
+		Result: finding.Problem,
+		Stores: []cluster.StoreID{f.id},
+	}
 	age, heard := s.HeartbeatAge(at)
 
 	switch {
@@ -258,9 +271,10 @@ func (f *fence) mayRun(s *cluster.Store, at time.Time) []finding.Finding {
 
 	case !heard:
 		found.Result = finding.Unknown
-		found.Summary = s.String() + ": PD has received no heartbeat yet, so it is unknown how long the store has been down"
-		found.Next = "wait a minute and run the command again; if the store never starts, take it offline: " +
-			f.command(VerbScaleIn)
+		found.Summary = s.String() + ": PD has received no heartbeat yet, " +
+			"so it is unknown how long the store has been down"
+		found.Next = "wait a minute and run the command again; " +
+			"if the store never starts, take it offline: " + f.command(VerbScaleIn)
 
 	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
 		return nil
@@ -272,8 +286,10 @@ func (f *fence) mayRun(s *cluster.Store, at time.Time) []finding.Finding {
 		}
 
 		retry := (cluster.DisconnectedAfter - age + clockSlack).Truncate(time.Second)
-		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running", s, age.Round(time.Second))
-		found.Next = fmt.Sprintf("if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s",
+		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running",
+			s, age.Round(time.Second))
+		found.Next = fmt.Sprintf(
+			"if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s",
 			retry, cluster.DisconnectedAfter, instead)
 	}
 
@@ -290,8 +306,10 @@ func (f *fence) preview(ctx context.Context) {
 
 	switch {
 	case f.store.Live(f.Snap.ReadAt) && !f.stopsAlive:
+
 	case f.host != nil:
 		f.previewStop()
+
 	default:
 		f.previewHook(ctx, identity)
 	}
@@ -301,20 +319,25 @@ func (f *fence) preview(ctx context.Context) {
 func (f *fence) previewStop() {
 	switch running, _ := f.seen.running(); {
 	case f.replaced():
-		f.check(finding.OK, "fencing", fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.login), "")
+		f.check(finding.OK, "fencing",
+			fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.login), "")
 
 	case f.proc.Unmounted != "":
 		f.check(finding.Warning, "fencing",
-			fmt.Sprintf("%s is not mounted on %s: the data of %s may be there", f.proc.Unmounted, f.login, f),
+			fmt.Sprintf("%s is not mounted on %s: the data of %s may be there",
+				f.proc.Unmounted, f.login, f),
 			"mount it and start the store: if that works, nothing has to be removed")
 
 	case running != "" && !f.stopsAlive:
 		f.check(finding.Warning, "fencing",
-			fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped", f, f.login),
-			"find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed", running)
+			fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped",
+				f, f.login),
+			"find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed",
+			running)
 
 	default:
-		f.check(finding.OK, "fencing", fmt.Sprintf("%s can be stopped and masked on %s", f, f.login), "")
+		f.check(finding.OK, "fencing",
+			fmt.Sprintf("%s can be stopped and masked on %s", f, f.login), "")
 	}
 }
 
@@ -327,7 +350,8 @@ func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 	switch {
 	case f.served != nil: // no risk covers that
 		f.check(finding.Problem, "fencing", f.String()+" may be running: something answers on its ports",
-			finding.Choose(1, "if it is the store, repair its connection to PD", "if it is something else, "+replace),
+			finding.Choose(1,
+				"if it is the store, repair its connection to PD", "if it is something else, "+replace),
 			evidence...)
 
 		return
@@ -342,10 +366,14 @@ func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 
 	case f.answers == cluster.Yes:
 		f.check(finding.Problem, "fencing", obstacle,
-			finding.Choose(1, identity.Next, "if the store is gone from this machine, "+replace), evidence...)
+			finding.Choose(1, identity.Next, "if the store is gone from this machine, "+replace),
+			evidence...)
 
 	default:
-		f.check(finding.Problem, "fencing", obstacle, cmp.Or(next, identity.Next), evidence...)
+		f.check(finding.Problem, "fencing",
+			obstacle,
+			cmp.Or(next, identity.Next),
+			evidence...)
 	}
 
 	f.checks[0].Risk = RiskUnfenced
@@ -383,9 +411,12 @@ func (f *fence) hookObstacle(ctx context.Context) (obstacle, next string) {
 // while a store that lives does.
 func (f *fence) askMachine(ctx context.Context) {
 	addresses := []string{f.login}
+	byPD := []string{f.address, f.store.PeerAddress, f.store.StatusAddress}
 
-	for _, address := range append([]string{f.address, f.store.PeerAddress, f.store.StatusAddress}, f.Addresses()...) {
-		if address != "" && !slices.Contains(addresses, address) && (!meansHere(address) || meansHere(f.address)) {
+	for _, address := range append(byPD, f.Addresses()...) {
+		misleads := meansHere(address) && !meansHere(f.address)
+
+		if address != "" && !misleads && !slices.Contains(addresses, address) {
 			addresses = append(addresses, address)
 		}
 	}
@@ -450,12 +481,17 @@ func (f *fence) step() change.Step {
 		Text:    "fence " + f.String(),
 		Done:    !slices.Contains(f.fencing.open, f),
 		Do:      f.do,
+
 		// One watch shows how it ended for all stores.
-		Waits: true, Aside: true, Always: true,
+		Waits:  true,
+		Aside:  true,
+		Always: true,
 	}
 
 	if f.replaced() {
-		s.Text = "stop nothing on " + f.login + ": the TiKV there is another store, and can join once the address is free"
+		s.Text = "stop nothing on " + f.login + ": the TiKV there is another store, " +
+			"and can join once the address is free"
+
 		return s
 	}
 
@@ -467,7 +503,8 @@ func (f *fence) step() change.Step {
 
 		s.Host = f.login
 		s.Text += ": stop, disable and mask " + f.Unit + " on " + f.login
-		s.Undo = fmt.Sprintf("on %s: %s unmask %s && mv %s.ebb-fenced %[4]s && %[2]s daemon-reload && %[2]s enable --now %[3]s",
+		s.Undo = fmt.Sprintf("on %s: %s unmask %s && mv %s.ebb-fenced %[4]s && "+
+			"%[2]s daemon-reload && %[2]s enable --now %[3]s",
 			f.login, ctl, f.Unit, file)
 	}
 
@@ -499,7 +536,9 @@ func (f *fence) do(ctx context.Context) (note string, err error) {
 		return string(f.verdict), nil
 
 	case f.cleared():
-		err = &change.SkipError{Why: fmt.Sprintf("store %d was not fenced, and can still run (risk accepted)", f.id)}
+		err = &change.SkipError{
+			Why: fmt.Sprintf("store %d was not fenced, and can still run (risk accepted)", f.id),
+		}
 
 	default:
 		err = fmt.Errorf("%s is %s: %w", f, f.verdict, err)
@@ -528,7 +567,9 @@ func (f *Fencing) Run(ctx context.Context) error {
 
 	// Nothing is done to a store that sends heartbeats.
 	now := f.readStores(ctx)
-	silent := slices.DeleteFunc(slices.Clone(f.open), func(one *fence) bool { return !one.silentIn(now) })
+	silent := slices.DeleteFunc(slices.Clone(f.open), func(one *fence) bool {
+		return !one.silentIn(now)
+	})
 
 	if f.act {
 		eachHost(ctx, silent, (*fence).mask)
@@ -563,12 +604,16 @@ func (f *fence) conclude() {
 	switch verdict := finding.Verdict(f.checks); {
 	case verdict == finding.Problem:
 		f.verdict = Alive
+
 	case verdict == finding.Unknown:
 		f.verdict = NotFenced
+
 	case f.off:
 		f.verdict = FencedByHook
+
 	case f.seen.unit.masked() || f.replaced():
 		f.verdict = FencedByHost
+
 	default:
 		f.verdict = Fenceable
 	}
@@ -593,16 +638,24 @@ func (f *fence) identify(ctx context.Context) {
 	}
 
 	if f.indirect = errors.Is(err, sshexec.ErrIndirect); err != nil {
-		f.check(finding.Unknown, "host-identity", "ebb could not ask "+f.login, f.advice(err), err.Error())
+		f.check(finding.Unknown, "host-identity",
+			"ebb could not ask "+f.login,
+			f.advice(err),
+			err.Error())
+
 		return
 	}
 
 	if why := f.notItsUnit(); why != "" {
-		f.check(finding.Unknown, "store-identity", f.Unit+" on "+f.login+" "+why, "find out what this machine is used for")
+		f.check(finding.Unknown, "store-identity",
+			f.Unit+" on "+f.login+" "+why,
+			"find out what this machine is used for")
+
 		return
 	}
 
-	f.check(finding.OK, "store-identity", fmt.Sprintf("%s on %s runs the store in %s", f.Unit, f.login, f.DeployDir), "")
+	f.check(finding.OK, "store-identity",
+		fmt.Sprintf("%s on %s runs the store in %s", f.Unit, f.login, f.DeployDir), "")
 	f.host, f.proc = h, f.process(f.seen, f.Now())
 }
 
@@ -616,12 +669,16 @@ func (f *fence) notItsUnit() string {
 	switch {
 	case deployed != "" && !within(deployed, f.DeployDir) && !within(deployed, resolved):
 		return "is in " + f.DeployDir + ", but the store that PD knows was deployed elsewhere: " + deployed
+
 	case program == "":
 		return "is " + f.seen.unit["LoadState"] + ", and no unit file says whether it was this store's"
+
 	case !strings.Contains(program, f.DeployDir+"/"):
 		return "runs something else than this store: " + program
+
 	case started != "" && !topology.SameAddress(started, f.address):
 		return "is another store: " + started
+
 	case f.foreign(f.seen):
 		return "is started with a PD that this cluster does not have: " + f.seen.value("pds") +
 			"; if it is of this cluster, stop and mask it by hand"
@@ -649,7 +706,9 @@ func (f *fence) mask(ctx context.Context) {
 	}
 
 	seconds := stopSeconds
-	if f.stopsAlive && f.store.Hangs { // TiKV does not answer SIGTERM then. Without it the others elect leaders
+
+	// TiKV does not answer SIGTERM while its disk hangs. Without it the others elect leaders.
+	if f.stopsAlive && f.store.Hangs {
 		seconds = "0"
 	}
 
@@ -659,7 +718,11 @@ func (f *fence) mask(ctx context.Context) {
 	f.soFar = "the unit was told to stop, and is not masked: it can start again"
 
 	if _, err := f.host.Run(ctx, f.script("stop "+f.Unit, maskUnit, f.Unit, seconds)); err != nil {
-		f.check(finding.Unknown, "unit", "could not stop, disable and mask "+f.Unit+" on "+f.login, maskByHand, err.Error())
+		f.check(finding.Unknown, "unit",
+			"could not stop, disable and mask "+f.Unit+" on "+f.login,
+			maskByHand,
+			err.Error())
+
 		return
 	}
 
@@ -673,7 +736,11 @@ func (f *fence) switchOff(ctx context.Context) {
 	hook := f.fencing.Hook
 
 	if obstacle, _ := f.hookObstacle(ctx); obstacle != "" {
-		f.check(finding.Unknown, "hook", hook+" was not called: "+obstacle, next, append(f.why, f.neighbours...)...)
+		f.check(finding.Unknown, "hook",
+			hook+" was not called: "+obstacle,
+			next,
+			append(f.why, f.neighbours...)...)
+
 		return
 	}
 
@@ -683,11 +750,16 @@ func (f *fence) switchOff(ctx context.Context) {
 	f.soFar = "the fence hook was called: the machine can be off"
 
 	if err := f.fencing.SwitchOff(ctx, f.ManageHost, f.store); err != nil {
-		f.check(finding.Unknown, "hook", hook+" did not switch "+f.ManageHost+" off", next, err.Error())
+		f.check(finding.Unknown, "hook",
+			hook+" did not switch "+f.ManageHost+" off",
+			next,
+			err.Error())
+
 		return
 	}
 
-	f.off, f.host, f.checks = true, nil, nil // what could not be asked on the machine does not matter any more
+	// What could not be asked on the machine does not matter any more.
+	f.off, f.host, f.checks = true, nil, nil
 	f.check(finding.OK, "hook", hook+" says that "+f.ManageHost+" is off", "")
 }
 
@@ -741,13 +813,15 @@ func (f *Fencing) watch(ctx context.Context, fences []*fence) {
 
 		case !others:
 			one.check(finding.Unknown, "heartbeat",
-				"PD has received no heartbeat from any store meanwhile, so the silence of "+one.String()+" proves nothing",
+				"PD has received no heartbeat from any store meanwhile, "+
+					"so the silence of "+one.String()+" proves nothing",
 				"check that PD works, and run the command again: ebb pd health")
 
 		default:
 			one.lastBeat = last.stores[one.id].LastHeartbeat
 			one.check(finding.OK, "heartbeat",
-				fmt.Sprintf("PD has received no heartbeat from %s while it was watched for %s", one, f.Window), "")
+				fmt.Sprintf("PD has received no heartbeat from %s while it was watched for %s",
+					one, f.Window), "")
 		}
 	}
 }
@@ -777,14 +851,20 @@ func (f *fence) verify(ctx context.Context) {
 	case f.replaced(), killed: // Linux answers for it
 
 	case f.served != nil:
-		f.check(finding.Problem, "ports-from-here", "something answers on its ports", next, f.served...)
+		f.check(finding.Problem, "ports-from-here",
+			"something answers on its ports",
+			next,
+			f.served...)
 
 	case f.off && f.answers == cluster.Yes:
 		f.check(finding.Problem, "ports-from-here",
 			f.ManageHost+" answers, although "+f.fencing.Hook+" says that it is off", next, f.why...)
 
 	case f.off && f.answers == cluster.CannotTell:
-		f.check(finding.Unknown, "ports-from-here", "cannot tell whether "+f.ManageHost+" answers", next, f.why...)
+		f.check(finding.Unknown, "ports-from-here",
+			"cannot tell whether "+f.ManageHost+" answers",
+			next,
+			f.why...)
 
 	default:
 		f.check(finding.OK, "ports-from-here", "nothing answers on its ports", "")
@@ -796,7 +876,11 @@ func (f *fence) verify(ctx context.Context) {
 func (f *fence) verifyUnit(ctx context.Context) bool {
 	now, err := f.look(ctx, f.host, whySilent)
 	if err != nil {
-		f.check(finding.Unknown, "unit", "could not ask "+f.login+" what runs there", maskByHand, err.Error())
+		f.check(finding.Unknown, "unit",
+			"could not ask "+f.login+" what runs there",
+			maskByHand,
+			err.Error())
+
 		return false
 	}
 
@@ -810,14 +894,25 @@ func (f *fence) verifyUnit(ctx context.Context) bool {
 	switch {
 	case f.replaced():
 		f.check(finding.OK, "unit", at+" is another store, with an empty disk", "")
+
 	case running != "":
-		f.check(finding.Problem, "unit", f.String()+" still runs on "+f.login, maskByHand, running)
+		f.check(finding.Problem, "unit",
+			f.String()+" still runs on "+f.login,
+			maskByHand,
+			running)
+
 	case now.unit.masked():
-		f.check(finding.OK, "unit", at+" is stopped and masked: a reboot or tiup cannot start it", "")
+		f.check(finding.OK, "unit",
+			at+" is stopped and masked: a reboot or tiup cannot start it", "")
+
 	case f.fencing.act:
-		f.check(finding.Unknown, "unit", at+" is stopped, but not masked: it can start again", maskByHand)
+		f.check(finding.Unknown, "unit",
+			at+" is stopped, but not masked: it can start again",
+			maskByHand)
+
 	default:
-		f.check(finding.Warning, "unit", at+" is stopped, but not masked: it can start again", "")
+		f.check(finding.Warning, "unit",
+			at+" is stopped, but not masked: it can start again", "")
 	}
 
 	return killed

@@ -56,7 +56,9 @@ func (f *fencing) happen(what string) {
 	}
 }
 
-func (f *fencing) losses(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossJudge) *Losses {
+func (f *fencing) losses(
+	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossJudge,
+) *Losses {
 	defer f.happen("scan")
 
 	l := ScanLosses(snap, ids, judge, f.RegionsOfStore(ctx, 0))
@@ -119,13 +121,21 @@ func TestFenceWatchesHeartbeats(t *testing.T) {
 	try(t, newFencing, (*fencing).fence, []trial[*fencing]{
 		{"all is well", func(*fencing) {}, "FENCED", "mask", "after 30s"},
 		{"recent", func(f *fencing) { *f.store = tikv(4) }, refused, "", "ebb scale-in"},
-		{"none yet", func(f *fencing) { f.store.LastHeartbeat = time.Time{} }, cannotTell, "", "no heartbeat yet"},
-		{"later than PD's clock", func(f *fencing) { f.store.LastHeartbeat = now.Add(time.Hour) }, cannotTell, "", ""},
-		{"PD cannot be read", func(f *fencing) { f.unread = errLost }, "ALIVE", "", "cannot read the heartbeats"},
+		{"none yet", func(f *fencing) {
+			f.store.LastHeartbeat = time.Time{}
+		}, cannotTell, "", "no heartbeat yet"},
+		{"later than PD's clock", func(f *fencing) {
+			f.store.LastHeartbeat = now.Add(time.Hour)
+		}, cannotTell, "", ""},
+		{"PD cannot be read", func(f *fencing) {
+			f.unread = errLost
+		}, "ALIVE", "", "cannot read the heartbeats"},
 		{"one after the plan", func(f *fencing) {
 			f.between = func() { f.beat(); f.store.StateName = cluster.StateUp }
 		}, "ALIVE", "", "can still be running"},
-		{"one at the end", func(f *fencing) { f.events[29*time.Second] = f.beat }, "ALIVE", "mask", "sent a heartbeat"},
+		{"one at the end", func(f *fencing) {
+			f.events[29*time.Second] = f.beat
+		}, "ALIVE", "mask", "sent a heartbeat"},
 		{"none from any store", func(f *fencing) { f.stale = true }, unfenced, "mask", "from any store"},
 		{"PD forgets the store", func(f *fencing) {
 			f.events[10*time.Second] = func() { *f.store = tikv(8) }
@@ -146,20 +156,30 @@ func TestFenceAsksTheHost(t *testing.T) {
 	}
 
 	try(t, newFencing, (*fencing).fence, []trial[*fencing]{
-		{"no login", func(f *fencing) { f.login = errors.New("its key has changed") }, refused, "", "its key has changed"},
+		{"no login", func(f *fencing) {
+			f.login = errors.New("its key has changed")
+		}, refused, "", "its key has changed"},
 		{"no answer", func(f *fencing) { f.fail["look"] = errLost }, refused, "", "reply lost"},
 		{"no deploy path", func(f *fencing) { f.store.DeployPath = "" }, "FENCED", "mask", ""},
-		{"another deploy path", func(f *fencing) { f.store.DeployPath = "/disk/bin" }, refused, "", "deployed elsewhere"},
+		{"another deploy path", func(f *fencing) {
+			f.store.DeployPath = "/disk/bin"
+		}, refused, "", "deployed elsewhere"},
 		{"a link leads there", func(f *fencing) {
 			f.store.DeployPath, f.links[tikvRoot] = "/disk/bin", "/disk"
 		}, "FENCED", "mask", ""},
-		{"another store", func(f *fencing) { f.started = "kv4:20160" }, refused, "", "is another store: kv4:20160"},
+		{"another store", func(f *fencing) {
+			f.started = "kv4:20160"
+		}, refused, "", "is another store: kv4:20160"},
 		{"another store after the plan", func(f *fencing) {
 			f.between = func() { f.started = "kv4:20160" }
 		}, unfenced, "", "is another store"},
-		{"another cluster", func(f *fencing) { f.pds = "10.9.0.1:2379" }, refused, "", "a PD that this cluster"},
+		{"another cluster", func(f *fencing) {
+			f.pds = "10.9.0.1:2379"
+		}, refused, "", "a PD that this cluster"},
 		{"no unit", func(f *fencing) { f.unit = noUnit() }, refused, "", "no unit file says"},
-		{"a unit of something else", func(f *fencing) { f.unit["ExecStart"] = tikvRoot + "0/run" }, refused, "", "something else"},
+		{"a unit of something else", func(f *fencing) {
+			f.unit["ExecStart"] = tikvRoot + "0/run"
+		}, refused, "", "something else"},
 		{"masked before", func(f *fencing) {
 			f.unit["LoadState"], f.unit["ActiveState"] = "masked", "inactive"
 		}, "FENCED", "", ""},
@@ -167,29 +187,39 @@ func TestFenceAsksTheHost(t *testing.T) {
 		{"another store has the disk", func(f *fencing) {
 			f.more, f.ports[tikvAddress] = []string{duplicated + ` "]`}, PortOpen
 		}, "FENCED", "", "empty disk"},
-		{"it waits for yet another store", func(f *fencing) { f.more = []string{duplicated + `4 "]`} }, "FENCED", "mask", ""},
+		{"it waits for yet another store", func(f *fencing) {
+			f.more = []string{duplicated + `4 "]`}
+		}, "FENCED", "mask", ""},
 		{"the old disk is back meanwhile", func(f *fencing) {
 			f.more = []string{duplicated + ` "]`}
 			f.events[15*time.Second] = func() { f.more = nil }
 		}, "ALIVE", "", "is active"},
 
-		{"it does not stop", func(f *fencing) { f.fail["mask"] = errHost }, "ALIVE", "mask", "mask its unit by hand"},
+		{"it does not stop", func(f *fencing) {
+			f.fail["mask"] = errHost
+		}, "ALIVE", "mask", "mask its unit by hand"},
 		{"it starts again", afterMask("ActiveState", "activating"), "ALIVE", "mask", "is activating"},
 		{"it is unmasked again", afterMask("LoadState", "loaded"), unfenced, "mask", "not masked"},
 		{"the host says no more", afterMask("LoadState", ""), unfenced, "mask", "not complete"},
 		{"a process is left", func(f *fencing) { f.process = tikvData }, "ALIVE", "mask", "process 42"},
 		{"a listener is left", func(f *fencing) { f.listens = true }, "ALIVE", "mask", "listener on ports"},
 		{"a killed process waits for its disk", func(f *fencing) {
-			f.more, f.listens, f.ports[tikvAddress] = []string{"process 42 killed tikv-server"}, true, PortOpen
+			f.more, f.listens, f.ports[tikvAddress] = []string{
+				"process 42 killed tikv-server",
+			}, true, PortOpen
 		}, "FENCED", "mask", ""},
 		{"a firewall", func(f *fencing) { f.answer(PortSilent) }, "FENCED", "mask", ""},
-		{"its port answers from here", func(f *fencing) { f.ports[tikvAddress] = PortOpen }, "ALIVE", "mask", tikvAddress},
+		{"its port answers from here", func(f *fencing) {
+			f.ports[tikvAddress] = PortOpen
+		}, "ALIVE", "mask", tikvAddress},
 		{"its status address means this machine", func(f *fencing) {
 			f.store.StatusAddress, f.ports["0.0.0.0:20180"] = "0.0.0.0:20180", PortOpen
 		}, "FENCED", "mask", ""},
 
 		{"a dry run of one that runs", func(f *fencing) { f.dryRun = true }, "ALIVE", "", ""},
-		{"a dry run of a stopped one", func(f *fencing) { f.dryRun, f.unit["ActiveState"] = true, "failed" }, "FENCEABLE", "", ""},
+		{"a dry run of a stopped one", func(f *fencing) {
+			f.dryRun, f.unit["ActiveState"] = true, "failed"
+		}, "FENCEABLE", "", ""},
 		{"a dry run calls no hook", func(f *fencing) { f.hooked(); f.dryRun = true }, unfenced, "", ""},
 		{"no hook is needed", func(f *fencing) { f.Hook = "hook" }, "FENCED", "mask", ""},
 	})
@@ -217,17 +247,31 @@ func TestFenceByHook(t *testing.T) {
 		{"it fails", func(f *fencing) { f.fail[off] = errHost }, unfenced, off, "exit status 1"},
 		{"the machine answers afterwards", afterHook(PortClosed), "ALIVE", off, "although hook says"},
 		{"its name is gone afterwards", afterHook(PortUnknown), unfenced, off, "cannot tell whether"},
-		{"a heartbeat afterwards", func(f *fencing) { f.events[15*time.Second] = f.beat }, "ALIVE", off, "sent a heartbeat"},
+		{"a heartbeat afterwards", func(f *fencing) {
+			f.events[15*time.Second] = f.beat
+		}, "ALIVE", off, "sent a heartbeat"},
 
-		{"it refuses connections", func(f *fencing) { f.ports[tikvAddress] = PortClosed }, refused, "", "10.0.0.4 answers"},
+		{"it refuses connections", func(f *fencing) {
+			f.ports[tikvAddress] = PortClosed
+		}, refused, "", "10.0.0.4 answers"},
 		{"it does so after the plan", func(f *fencing) {
 			f.between = func() { f.answer(PortClosed) }
 		}, unfenced, "", "was not called"},
-		{"something runs there", func(f *fencing) { f.ports[tikvAddress] = PortOpen }, refused, "", "answers on its ports"},
-		{"its name leads nowhere", func(f *fencing) { f.ports["10.0.0.4:22"] = PortUnknown }, cannotTell, "", "not be asked"},
-		{"a jump host", func(f *fencing) { f.login = sshexec.ErrIndirect }, cannotTell, "", "proves nothing"},
-		{"no live store answers", func(f *fencing) { f.Living = []string{"10.0.0.1:22"} }, cannotTell, "", "not reach the cluster"},
-		{"a neighbour", func(f *fencing) { f.neighbours = []string{"store 5 is on"} }, cannotTell, "", "store 5 is on"},
+		{"something runs there", func(f *fencing) {
+			f.ports[tikvAddress] = PortOpen
+		}, refused, "", "answers on its ports"},
+		{"its name leads nowhere", func(f *fencing) {
+			f.ports["10.0.0.4:22"] = PortUnknown
+		}, cannotTell, "", "not be asked"},
+		{"a jump host", func(f *fencing) {
+			f.login = sshexec.ErrIndirect
+		}, cannotTell, "", "proves nothing"},
+		{"no live store answers", func(f *fencing) {
+			f.Living = []string{"10.0.0.1:22"}
+		}, cannotTell, "", "not reach the cluster"},
+		{"a neighbour", func(f *fencing) {
+			f.neighbours = []string{"store 5 is on"}
+		}, cannotTell, "", "store 5 is on"},
 	})
 }
 
@@ -243,7 +287,10 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 	try(t, needed, (*fencing).fence, []trial[*fencing]{
 		{"it does not run", func(*fencing) {}, "FENCED", "mask", ""},
 		{"it has only lost its way to PD", func(f *fencing) { f.unit["MainPID"] = "7" }, refused, "", lost},
-		{"its disk hangs", func(f *fencing) { *f.store = tikv(4); f.store.Hangs = true }, refused, "", "check the disk"},
+		{"its disk hangs", func(f *fencing) {
+			*f.store = tikv(4)
+			f.store.Hangs = true
+		}, refused, "", "check the disk"},
 		{"its disk hangs, and it is not needed", func(f *fencing) {
 			f.stores[1], *f.store = tikv(2), tikv(4)
 			f.store.Hangs = true

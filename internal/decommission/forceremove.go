@@ -72,10 +72,11 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 		s := change.Step{
 			Kind:    StepForceDelete,
 			StoreID: one.id,
-			Text:    "mark " + one.String() + " as physically destroyed in PD, which then replaces its peers",
-			Undo:    change.NoUndo,
-			Done:    !slices.Contains(f.open, one),
-			Do:      call(f.PD.ForceDeleteStore, one.id),
+			Text: "mark " + one.String() + " as physically destroyed in PD, " +
+				"which then replaces its peers",
+			Undo: change.NoUndo,
+			Done: !slices.Contains(f.open, one),
+			Do:   call(f.PD.ForceDeleteStore, one.id),
 		}
 
 		if !s.Done && one == f.open[0] { // no step is made after one that has failed
@@ -101,7 +102,11 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 // guardState: force-remove is for stores that send no heartbeats.
 func (f *fence) guardState() finding.Finding {
 	s, running := f.store, f.mayRun(f.store, f.Snap.ReadAt)
-	found := finding.Finding{Name: "store-state", Result: finding.OK, Stores: []cluster.StoreID{s.ID}}
+	found := finding.Finding{
+		Name:   "store-state",
+		Result: finding.OK,
+		Stores: []cluster.StoreID{s.ID},
+	}
 
 	switch {
 	case s.Gone() && !s.PhysicallyDestroyed:
@@ -211,7 +216,8 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 		return err
 	}
 
-	findings := f.Losses(ctx, f.plan.snap, f.plan.StoreIDs(), cluster.JudgeLoss).findings("start one of the dead stores")
+	losses := f.Losses(ctx, f.plan.snap, f.plan.StoreIDs(), cluster.JudgeLoss)
+	findings := losses.findings("start one of the dead stores")
 	accept(findings, f.Risks)
 
 	now := f.readStores(ctx) // last: reading all Regions can take minutes
@@ -228,7 +234,10 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 		for _, s := range []*cluster.Store{f.plan.snap.Store(one.id), now.stores[one.id]} {
 			if s == nil || !s.LastHeartbeat.Equal(one.lastBeat) {
 				moved := one.String() + " has sent a heartbeat, or PD has another leader"
-				return &change.MovedError{Verb: VerbForceRemove, Changes: []string{moved}}
+				return &change.MovedError{
+					Verb:    VerbForceRemove,
+					Changes: []string{moved},
+				}
 			}
 		}
 	}
@@ -268,7 +277,8 @@ func (f *Fencing) alternatives(l *Losses, pdctl string) []Alternative {
 		{Title: "Start one of the dead stores again", How: start, Costs: "nothing is lost"},
 		{
 			Title: "Move the data directory to another host",
-			How:   "stop the store, move its disk or a complete copy, and start it there with the same address or a new advertise-addr. Never start two copies",
+			How: "stop the store, move its disk or a complete copy, " +
+				"and start it there with the same address or a new advertise-addr. Never start two copies",
 			Costs: "nothing is lost if the copy is complete and the process was stopped",
 		},
 		f.unsafeRecovery(slices.Concat(f.plan.targets, others), pdctl),
@@ -281,16 +291,23 @@ func (f *Fencing) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternativ
 
 	a := Alternative{
 		Title: "Online unsafe recovery",
-		How: fmt.Sprintf("name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, and never start them again: ebb fence %s -N %s. Follow the recovery with: %s unsafe remove-failed-stores show",
+		How: fmt.Sprintf(
+			"name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, "+
+				"and never start them again: ebb fence %s -N %s. Follow the recovery with: "+
+				"%s unsafe remove-failed-stores show",
 			f.Cluster, ids, pdctl),
-		Costs:   "recent writes to these Regions can be lost, a Region without any copy becomes empty, and indexes can differ from rows. Run ADMIN CHECK TABLE afterwards, or restore the tables from a backup. This cannot be undone",
+		Costs: "recent writes to these Regions can be lost, a Region without any copy becomes empty, " +
+			"and indexes can differ from rows. Run ADMIN CHECK TABLE afterwards, " +
+			"or restore the tables from a backup. This cannot be undone",
 		Command: pdctl + " unsafe remove-failed-stores " + ids,
 	}
 
 	back := slices.DeleteFunc(dead, func(s *cluster.Store) bool { return !s.MayReturn(f.Snap.ReadAt) })
 	if len(back) > 0 {
 		a.Command = ""
-		a.How = fmt.Sprintf("not yet: %s can still come back, after less than %.0f minutes of silence. Wait, and run the command again",
+		a.How = fmt.Sprintf(
+			"not yet: %s can still come back, after less than %.0f minutes of silence. "+
+				"Wait, and run the command again",
 			cluster.StoresText(cluster.StoreIDs(back)), cluster.RestartTime.Minutes())
 	}
 

@@ -18,7 +18,8 @@ func (f *fencing) forceRemove() (ended, said string) {
 	}
 
 	if ended, said = f.run(f.ctx, &plan.WriteOff); ended == done {
-		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil) // it shows in what was done
+		// It shows in what was done.
+		_, _ = plan.Forget.Run(f.ctx, func(*change.Step) error { return nil }, nil)
 	}
 
 	return ended, fmt.Sprintln(said, plan.Instead)
@@ -40,9 +41,15 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		{"all is well", func(*fencing) {}, done, "mask, " + forced, "none of 2 Regions"},
 		{"Up", func(f *fencing) { *f.store = tikv(4) }, refused, "", "ebb scale-in"},
 		{"Tombstone", func(f *fencing) { tombstone(f.store) }, refused, "", "ebb prune"},
-		{"Offline after the plan", func(f *fencing) { f.between = func() { offline(f.store) } }, stopped, "", "was Up"},
-		{"PD's members are not known", func(f *fencing) { f.Snap.Members, f.pds = nil, "" }, cannotTell, "", "PD members"},
-		{"an unsafe recovery runs", func(f *fencing) { f.Snap.UnsafeRecovery = "running" }, refused, "", "unsafe-recovery"},
+		{"Offline after the plan", func(f *fencing) {
+			f.between = func() { offline(f.store) }
+		}, stopped, "", "was Up"},
+		{"PD's members are not known", func(f *fencing) {
+			f.Snap.Members, f.pds = nil, ""
+		}, cannotTell, "", "PD members"},
+		{"an unsafe recovery runs", func(f *fencing) {
+			f.Snap.UnsafeRecovery = "running"
+		}, refused, "", "unsafe-recovery"},
 		{"that is not known", func(f *fencing) {
 			f.Snap.Unread[cluster.FieldUnsafeRecovery] = errLost
 		}, cannotTell, "", "unsafe-recovery"},
@@ -54,12 +61,24 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 			longDead(f)
 			f.unit["MainPID"] = "7"
 		}, refused, "", "repair the connection between PD and store 4"},
-		{"one loses it after the plan", func(f *fencing) { f.between = func() { lose(f) } }, stopped, "mask", "majority"},
-		{"another dead store matters", func(f *fencing) { dead(&f.stores[2]) }, refused, "", "also dead: store 3"},
-		{"one has no leader", func(f *fencing) { f.regions[1].Leader = cluster.Peer{} }, cannotTell, "", "have no leader"},
-		{"one has not reported", func(f *fencing) { f.unreported = 1 }, cannotTell, "", "have sent no heartbeat"},
-		{"that is not known either", func(f *fencing) { f.fail["reported"] = errLost }, cannotTell, "", "could not read"},
-		{"the list breaks off", func(f *fencing) { f.fail["regions"] = errLost }, cannotTell, "", "could not read"},
+		{"one loses it after the plan", func(f *fencing) {
+			f.between = func() { lose(f) }
+		}, stopped, "mask", "majority"},
+		{"another dead store matters", func(f *fencing) {
+			dead(&f.stores[2])
+		}, refused, "", "also dead: store 3"},
+		{"one has no leader", func(f *fencing) {
+			f.regions[1].Leader = cluster.Peer{}
+		}, cannotTell, "", "have no leader"},
+		{"one has not reported", func(f *fencing) {
+			f.unreported = 1
+		}, cannotTell, "", "have sent no heartbeat"},
+		{"that is not known either", func(f *fencing) {
+			f.fail["reported"] = errLost
+		}, cannotTell, "", "could not read"},
+		{"the list breaks off", func(f *fencing) {
+			f.fail["regions"] = errLost
+		}, cannotTell, "", "could not read"},
 		{"the list is empty", func(f *fencing) { f.regions = nil }, cannotTell, "", "cache can be empty"},
 
 		{"the last TiFlash replica", func(f *fencing) {
@@ -68,9 +87,16 @@ func TestForceRemoveKeepsEveryRegion(t *testing.T) {
 		{"PD will not replace the peers", func(f *fencing) {
 			f.Snap.Schedule.HaltScheduling = true
 		}, done, "mask, " + forced, "halt-scheduling"},
-		{"a new TiKV waits at its address", func(f *fencing) { f.more = []string{duplicated + ` "]`} }, done, "force 4", ""},
-		{"PD's answer is lost", func(f *fencing) { f.fail["force 4"] = errLost }, stopped, "mask, force 4", "unknown outcome"},
-		{"only the topology is left", func(f *fencing) { writtenOff(f.store); tombstone(f.store) }, done, "topology", ""},
+		{"a new TiKV waits at its address", func(f *fencing) {
+			f.more = []string{duplicated + ` "]`}
+		}, done, "force 4", ""},
+		{"PD's answer is lost", func(f *fencing) {
+			f.fail["force 4"] = errLost
+		}, stopped, "mask, force 4", "unknown outcome"},
+		{"only the topology is left", func(f *fencing) {
+			writtenOff(f.store)
+			tombstone(f.store)
+		}, done, "topology", ""},
 	})
 }
 
@@ -91,9 +117,15 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 			f.Risks, f.regions[0] = append(f.Risks, ""), region(1, 1, 4)
 		}, refused, "", "no majority"},
 		{"the machine refuses connections", func(f *fencing) { f.answer(PortClosed) }, done, forced, ""},
-		{"a port is open", func(f *fencing) { f.ports[tikvAddress] = PortOpen }, refused, "", "may be running"},
-		{"a port opens later", func(f *fencing) { f.between = func() { f.answer(PortOpen) } }, stopped, "", "ALIVE"},
-		{"a heartbeat while it is watched", func(f *fencing) { f.events[25*time.Second] = f.beat }, stopped, "", "ALIVE"},
+		{"a port is open", func(f *fencing) {
+			f.ports[tikvAddress] = PortOpen
+		}, refused, "", "may be running"},
+		{"a port opens later", func(f *fencing) {
+			f.between = func() { f.answer(PortOpen) }
+		}, stopped, "", "ALIVE"},
+		{"a heartbeat while it is watched", func(f *fencing) {
+			f.events[25*time.Second] = f.beat
+		}, stopped, "", "ALIVE"},
 		{"a heartbeat while the Regions are read", func(f *fencing) {
 			f.between = func() { f.after["scan"] = f.beat }
 		}, stopped, "", "has sent a heartbeat"},
@@ -108,6 +140,9 @@ func TestForceRemoveWithTheRisk(t *testing.T) {
 			f.secondDead()
 			f.events[25*time.Second] = func() { f.stores[4].LastHeartbeat = f.clock }
 		}, stopped, "", "ALIVE"},
-		{"PD has the first of two already", func(f *fencing) { f.secondDead(); writtenOff(f.store) }, done, "force 5, topology", ""},
+		{"PD has the first of two already", func(f *fencing) {
+			f.secondDead()
+			writtenOff(f.store)
+		}, done, "force 5, topology", ""},
 	})
 }

@@ -177,7 +177,8 @@ var noBus = regexp.MustCompile(`Failed to (connect to (user scope )?bus|get D-Bu
 // advice is what to do about a host that could not be asked.
 func (d *deployment) advice(err error) string {
 	if d.userUnits() && noBus.MatchString(err.Error()) {
-		return "the deploy user has no systemd on " + d.login + "; run there, as that user: loginctl enable-linger"
+		return "the deploy user has no systemd on " + d.login + "; run there, as that user: " +
+			"loginctl enable-linger"
 	}
 
 	return hintOr(err, "name a key with -i FILE, or repair the login, and run the command again")
@@ -236,7 +237,10 @@ func (d *deployment) script(doing, text string, args ...string) Command {
 		head = userUnits
 	}
 
-	return Command{Argv: append([]string{"sh", "-c", head + text, "sh"}, args...), Doing: doing}
+	return Command{
+		Argv:  append([]string{"sh", "-c", head + text, "sh"}, args...),
+		Doing: doing,
+	}
 }
 
 // within reports whether a path is a directory or lies below it.

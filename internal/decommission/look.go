@@ -87,10 +87,13 @@ func (d *deployment) look(ctx context.Context, h Host, aim string, more ...strin
 
 	switch {
 	case err != nil:
+
 	case !v.complete() || !v.readListeners(d.Instance):
 		err = fmt.Errorf("the answer is not complete: %q", out)
+
 	case aim == whatGoes && (v.diskHangs() || slices.ContainsFunc(asked, v.lacks)):
 		err = errors.New("its disk does not answer")
+
 	default:
 		return v, nil
 	}
@@ -99,7 +102,11 @@ func (d *deployment) look(ctx context.Context, h Host, aim string, more ...strin
 }
 
 func readView(out string) *hostView {
-	v := &hostView{said: map[string][]string{}, units: map[string]unit{}, dirs: map[string]seenDir{}}
+	v := &hostView{
+		said:  map[string][]string{},
+		units: map[string]unit{},
+		dirs:  map[string]seenDir{},
+	}
 	current := unit{}
 
 	for line := range strings.SplitSeq(out, "\n") {
@@ -117,7 +124,13 @@ func readView(out string) *hostView {
 
 		case key == "dir" && len(fields) == 5 && v.lacks(fields[0]): // the first one has the size
 			since, data := strings.CutPrefix(fields[4], "data")
-			v.dirs[fields[0]] = seenDir{fields[1], fields[2] != "", kibibytes(fields[3]), data, int64(number(since))}
+			v.dirs[fields[0]] = seenDir{
+				resolved: fields[1],
+				exists:   fields[2] != "",
+				bytes:    kibibytes(fields[3]),
+				data:     data,
+				since:    int64(number(since)),
+			}
 
 		case key == "mount":
 			v.said[key] = append(v.said[key], unescapeMount.Replace(value))

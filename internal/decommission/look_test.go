@@ -29,6 +29,7 @@ type localHost struct {
 func newLocalHost(t *testing.T, systemctl string) localHost {
 	h := localHost{t, t.TempDir()}
 	h.write(filepath.Join(h.bin, "systemctl"), "#!/bin/sh\n"+systemctl)
+
 	return h
 }
 
@@ -245,7 +246,10 @@ func TestRealMounts(t *testing.T) {
 		kind    change.Kind
 		at      string
 		emptied bool
-	}{{StepEmpty, "", true}, {StepEmpty, "/raft", false}, {StepDelete, "", false}, {StepDelete, "/raft", false}} {
+	}{{StepEmpty, "", true},
+		{StepEmpty, "/raft", false},
+		{StepDelete, "", false},
+		{StepDelete, "/raft", false}} {
 		h, disk := newLocalHost(t, ""), t.TempDir()
 		h.write(disk+"/IDENTITY", "")
 		dir := filepath.Join(t.TempDir(), "tikv 1")
@@ -332,5 +336,20 @@ func TestLookAtADiskThatHangs(t *testing.T) {
 
 	if processes := h.look(d, whatRuns).said["process"]; processes != nil {
 		t.Errorf("processes of the store: %q", processes)
+	}
+}
+
+// The scripts of tiup say where a store that the topology does not have keeps its data.
+func TestFindInstance(t *testing.T) {
+	h, deploy := newLocalHost(t, ""), t.TempDir()
+	h.write(deploy+"/scripts/run_tikv.sh", `exec bin/tikv-server --data-dir "/data/kv" --pd x`)
+	h.write(deploy+"/conf/tiflash.toml", "[storage.main]\ndir = [\"/data/a\", \"/data/b\"]\n")
+	h.write(h.bin+"/.config/systemd/user/kv.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
+
+	c := Cleaning{deployment: *deployedIn(), prune: new(Prune)}
+	c.DeployDir = deploy
+
+	if err := c.findInstance(t.Context(), h); fmt.Sprint(c.Unit, c.DataDirs) != "kv.service[/data/kv /data/a /data/b]" {
+		t.Errorf("%s, %q, %v", c.Unit, c.DataDirs, err)
 	}
 }

@@ -165,7 +165,9 @@ func (l *Losses) Settle(
 	}
 
 	l.unsized = nil
-	l.CutOff = slices.DeleteFunc(l.CutOff, func(id cluster.StoreID) bool { return !l.voters[id] })
+	l.CutOff = slices.DeleteFunc(l.CutOff, func(id cluster.StoreID) bool {
+		return !l.voters[id]
+	})
 }
 
 // CountsOn are the stores whose votes the Regions survive with; see Unreached.
@@ -190,7 +192,9 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 		}
 	}
 
-	at := slices.IndexFunc(l.Groups, func(g *LossGroup) bool { return g.Reason == v.Reason })
+	at := slices.IndexFunc(l.Groups, func(g *LossGroup) bool {
+		return g.Reason == v.Reason
+	})
 	if at < 0 {
 		at, l.Groups = len(l.Groups), append(l.Groups, &LossGroup{Reason: v.Reason, Answer: v.Answer})
 	}
@@ -231,15 +235,19 @@ func (g *LossGroup) illustrate(f *finding.Finding) {
 
 // lossTexts say what happens to the Regions of a group.
 var lossTexts = map[cluster.LossReason]string{
-	cluster.LossNoMajority:    "would have no majority of voters left",
-	cluster.LossNoOldMajority: "are in a joint configuration and would have no majority left in its old half",
-	cluster.LossNoNewMajority: "are in a joint configuration and would have no majority left in its new half",
+	cluster.LossNoMajority: "would have no majority of voters left",
+	cluster.LossNoOldMajority: "are in a joint configuration " +
+		"and would have no majority left in its old half",
+	cluster.LossNoNewMajority: "are in a joint configuration " +
+		"and would have no majority left in its new half",
 	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
 	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
-	cluster.LossLeaderGone:    "have no leader on a remaining live store, so PD's data about them can be old",
-	cluster.LossMalformed:     "have contradictory data in PD",
+	cluster.LossLeaderGone: "have no leader on a remaining live store, " +
+		"so PD's data about them can be old",
+	cluster.LossMalformed: "have contradictory data in PD",
 
-	cluster.LossNotReported: "have sent no heartbeat to this PD leader yet, so it does not know which of their replicas are down",
+	cluster.LossNotReported: "have sent no heartbeat to this PD leader yet, " +
+		"so it does not know which of their replicas are down",
 }
 
 // lossCures say what to do where it is not known what happens.
@@ -247,9 +255,11 @@ var lossCures = map[cluster.LossReason]string{
 	cluster.LossNotHeard:  "run the command again in 10s",
 	cluster.LossMalformed: "look at one with pd-ctl region ID",
 
-	cluster.LossLeaderGone: "run the command again in 5 minutes, when hibernating Regions have elected a leader; then look at one with: pd-ctl region ID",
+	cluster.LossLeaderGone: "run the command again in 5 minutes, " +
+		"when hibernating Regions have elected a leader; then look at one with: pd-ctl region ID",
 
-	cluster.LossNotReported: "run the command again in a minute; one that still has sent none has probably lost its majority: start the stores of its replicas",
+	cluster.LossNotReported: "run the command again in a minute; " +
+		"one that still has sent none has probably lost its majority: start the stores of its replicas",
 }
 
 // findings say whether the Regions survive. cure is what to do for those that would not.
@@ -277,10 +287,13 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 		switch cutOff := cluster.StoresText(l.CutOff); {
 		case g.Reason == cluster.LossElects:
 			elect = fmt.Sprintf("; %d elect another leader", g.Count)
+
 		case g.Answer == cluster.CannotTell:
 			g.illustrate(add(finding.Unknown, "majority", summary, lossCures[g.Reason]))
+
 		case g.Answer == cluster.No && len(l.CutOff) == 0:
 			g.illustrate(add(finding.Problem, "majority", summary, cure))
+
 		case g.Answer == cluster.No:
 			g.illustrate(add(finding.Problem, "majority", summary, "repair the network of "+cutOff,
 				"not counted: "+cutOff+", which the other stores do not reach"))
@@ -293,21 +306,26 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 
 	if l.untold > 0 {
 		add(finding.Warning, "majority",
-			"this PD does not tell whether its leader has had a heartbeat of "+cluster.Plural(l.untold, "Region")+" without a size: if not, a damaged replica elsewhere was not seen",
+			"this PD does not tell whether its leader has had a heartbeat of "+
+				cluster.Plural(l.untold, "Region")+" without a size: "+
+				"if not, a damaged replica elsewhere was not seen",
 			"if PD's leader has just changed, wait a few minutes")
 	}
 
 	if len(l.Unreached) > 0 {
 		f := add(finding.Unknown, "network",
-			"cannot tell whether the other stores reach "+cluster.StoresText(l.Unreached)+": PD tells only since 8.5.5, if TiKV checks its network",
-			"check the network between the TiKV stores, and that their status ports can be reached from here",
+			"cannot tell whether the other stores reach "+cluster.StoresText(l.Unreached)+
+				": PD tells only since 8.5.5, if TiKV checks its network",
+			"check the network between the TiKV stores, "+
+				"and that their status ports can be reached from here",
 			"their status ports do not show that they receive Raft messages")
 		f.Stores, f.Risk = l.Unreached, RiskNetwork
 	}
 
 	if g := &l.LastTiFlash; g.Count > 0 {
 		g.illustrate(add(finding.Warning, "tiflash",
-			cluster.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, but queries that need TiFlash fail until PD has made another",
+			cluster.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, "+
+				"but queries that need TiFlash fail until PD has made another",
 			""))
 	}
 

@@ -95,7 +95,11 @@ func (p *Prune) Select(nodes []topology.Node) {
 	gone := make(map[*topology.Instance]bool)
 
 	for _, n := range nodes {
-		c := &Cleaning{deployment: p.deploymentOf(&n), prune: p, candidates: n.Candidates}
+		c := &Cleaning{
+			deployment: p.deploymentOf(&n),
+			prune:      p,
+			candidates: n.Candidates,
+		}
 		c.begunOn = p.Removed.Of(c.id).BegunOn
 
 		if n.Instance != nil {
@@ -183,7 +187,9 @@ func (c *Cleaning) keepTo(parts []string) {
 // warnKept says what stays on the host.
 func (c *Cleaning) warnKept() {
 	for _, kept := range c.goes.Refused {
-		c.check(finding.Warning, "paths", kept.Reason, "delete by hand what is left of this store there")
+		c.check(finding.Warning, "paths",
+			kept.Reason,
+			"delete by hand what is left of this store there")
 	}
 
 	for _, part := range c.Withheld {
@@ -228,7 +234,9 @@ func (p *Prune) Agreements(command string) (list []record.Agreement) {
 // Preview adds to the plan of a scale-in what will stay on the hosts, and logs in to each: a login
 // that is refused is found out now, and not hours later. It returns the hosts that do not answer,
 // which can do so by then.
-func (p *Prune) Preview(ctx context.Context, plan *change.Plan, timeout time.Duration) (silent []string, err error) {
+func (p *Prune) Preview(
+	ctx context.Context, plan *change.Plan, timeout time.Duration,
+) (silent []string, err error) {
 	eachHost(ctx, p.Cleanings, func(c *Cleaning, ctx context.Context) {
 		h, err := c.connect(ctx)
 		if err == nil {
@@ -242,6 +250,7 @@ func (p *Prune) Preview(ctx context.Context, plan *change.Plan, timeout time.Dur
 		switch err := c.Postponed; {
 		case errors.Is(err, sshexec.ErrUnreachable), change.OutcomeUnknown(err):
 			silent = append(silent, c.Host)
+
 		case err != nil:
 			return nil, fmt.Errorf("%s could not be cleaned afterwards: %w", c.address, err)
 		}
@@ -270,7 +279,10 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 
 	running, _ := p.PD.Operators(ctx, "") // else PD cancels them itself, some minutes later
 	futile := diagnose.WaitForDead(running, p.census.stores, p.census.readAt)
-	plan.planCancel(slices.DeleteFunc(futile, func(f diagnose.Futile) bool { return !plan.leaving[f.Store] }))
+
+	plan.planCancel(slices.DeleteFunc(futile, func(f diagnose.Futile) bool {
+		return !plan.leaving[f.Store]
+	}))
 
 	eachHost(ctx, p.Cleanings, (*Cleaning).judge)
 
@@ -368,7 +380,10 @@ func (p *Prune) removeRecords(ctx context.Context) (string, error) {
 // removes the records of all Tombstone stores at once.
 func (p *Prune) unclean(stores []cluster.Store) []*cluster.Store {
 	return cluster.StoresThat(stores, func(s *cluster.Store) bool {
-		mine := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.id == s.ID })
+		mine := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool {
+			return c.id == s.ID
+		})
+
 		return s.Gone() && !mine && !p.Removed.CleanOf(s)
 	})
 }
@@ -445,8 +460,11 @@ func (c *Cleaning) inspect(ctx context.Context) (Host, error) {
 const findScript = `for f in /etc/systemd/system/*.service "$HOME"/.config/systemd/user/*.service; do
   [ ! -f "$f" ] || ! grep '^ExecStart=' "$f" | grep -qF -- "$1/scripts/" || printf 'unit\t%s\n' "${f##*/}"
 done
-for f in "$1"/scripts/run_*.sh; do [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"\{0,1\}\([^" ]*\).*/data\t\1/p' "$f"; done
-[ ! -f "$1/conf/tiflash.toml" ] || sed -n -e 's/^path *= *"\(.*\)".*/data\t\1/p' -e '/^ *dir *= *\[/{s/[][" ]//g;s/^dir=/data\t/p}' "$1/conf/tiflash.toml"
+for f in "$1"/scripts/run_*.sh; do
+  [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"\{0,1\}\([^" ]*\).*/data\t\1/p' "$f"
+done
+[ ! -f "$1/conf/tiflash.toml" ] || sed -n -e 's/^path *= *"\(.*\)".*/data\t\1/p' \
+  -e '/^ *dir *= *\[/{s/[][" ]//g;s/^dir=/data\t/p}' "$1/conf/tiflash.toml"
 [ ! -d "$1" ] || ls "$1"/scripts/run_*.sh >/dev/null 2>&1 || echo unknown
 echo end`
 
@@ -473,7 +491,8 @@ func (c *Cleaning) findInstance(ctx context.Context, h Host) error {
 			c.Unit = value
 
 		case "unknown":
-			c.refuse("paths", c.DeployDir+" has no scripts of tiup, so its data cannot be found", byHand)
+			c.refuse("paths",
+				c.DeployDir+" has no scripts of tiup, so its data cannot be found", byHand)
 
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {
@@ -504,7 +523,8 @@ func (c *Cleaning) planSteps() bool {
 	}
 
 	// An old TiKV could start with data that stays.
-	clean := found && c.Withheld == nil && !slices.ContainsFunc(c.goes.Refused, func(kept topology.Refusal) bool {
+	clean := found && c.Withheld == nil
+	clean = clean && !slices.ContainsFunc(c.goes.Refused, func(kept topology.Refusal) bool {
 		return kept.Why == topology.DataDir && c.seen.dirs[kept.Path].data
 	})
 
@@ -610,7 +630,8 @@ func (c *Cleaning) planUnit(name string) {
 		c.add(change.Step{
 			Kind: StepVerifyStopped,
 			Unit: name,
-			Text: "verify that no process uses the directories of " + c.name() + " and that nothing listens on its ports",
+			Text: "verify that no process uses the directories of " + c.name() +
+				" and that nothing listens on its ports",
 		}, c.verifyStopped)
 	}
 
@@ -636,6 +657,7 @@ func (c *Cleaning) verifyStopped(ctx context.Context) error {
 		switch running, _ := now.running(); {
 		case running == "":
 			return nil
+
 		case seconds == 0:
 			return fmt.Errorf("verify that %s has stopped: it has not: %s", c.name(), running)
 		}
@@ -649,7 +671,13 @@ func (c *Cleaning) verifyStopped(ctx context.Context) error {
 func (c *Cleaning) planDir(dir topology.Directory) {
 	seen := c.seen.dirs[dir.Path]
 	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, c.login, dir.Path, cluster.FormatBytes(seen.bytes))
-	s := change.Step{Kind: StepDelete, Path: dir.Path, Bytes: seen.bytes, Done: !seen.exists, Text: "delete " + at}
+	s := change.Step{
+		Kind:  StepDelete,
+		Path:  dir.Path,
+		Bytes: seen.bytes,
+		Done:  !seen.exists,
+		Text:  "delete " + at,
+	}
 
 	switch {
 	case s.Done:
@@ -694,7 +722,8 @@ cd -P -- "$2" || exit
 
 	return Command{
 		Argv: []string{
-			"sh", "-c", enter + script, "sh", dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir),
+			"sh", "-c", enter + script, "sh",
+			dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir),
 		},
 		Timeout: 6 * time.Hour, // terabytes on a slow disk
 		Doing:   fmt.Sprintf("%s %s", kind, dir),

@@ -66,7 +66,10 @@ func (p *Prune) settle(ctx context.Context) error {
 		}
 	}
 
-	stores := storeList{stores: cluster.IndexStores(p.Snap.Stores), readAt: p.Snap.ReadAt}
+	stores := storeList{
+		stores: cluster.IndexStores(p.Snap.Stores),
+		readAt: p.Snap.ReadAt,
+	}
 
 	for p.leaderless = math.MaxInt; wait == 0 || p.Sleep(ctx, wait) == nil; wait = regionReports {
 		if wait > 0 {
@@ -92,7 +95,11 @@ func (p *Prune) settle(ctx context.Context) error {
 // nothing contradicts that.
 func (c *Cleaning) drained(ctx context.Context, now *census) finding.Finding {
 	summary, next, err := c.inUse(ctx, now)
-	f := finding.Finding{Name: "drained", Result: finding.Unknown, Stores: []cluster.StoreID{c.id}}
+	f := finding.Finding{
+		Name:   "drained",
+		Result: finding.Unknown,
+		Stores: []cluster.StoreID{c.id},
+	}
 	f.Next = "run the command again in a minute, when the Regions have reported"
 
 	switch leaderless := now.Regions - now.Leaders(); {
@@ -129,7 +136,8 @@ func (c *Cleaning) drained(ctx context.Context, now *census) finding.Finding {
 // taken under another lock, so that an old copy can replace a new one and then stays (PD 8.1,
 // BasicCluster.UpdateStoreStatus).
 func (c *Cleaning) inUse(ctx context.Context, now *census) (summary, next string, err error) {
-	const keep = "keep its data, and restart its process: it registers with PD again; ebb orphans judges each peer"
+	const keep = "keep its data, and restart its process: it registers with PD again; " +
+		"ebb orphans judges each peer"
 
 	s := now.stores[c.id]
 	if !s.Gone() {
@@ -144,7 +152,9 @@ func (c *Cleaning) inUse(ctx context.Context, now *census) (summary, next string
 	if c.id == 0 { // it can be any store that PD does not know
 		for other, peers := range now.PeerCount {
 			if now.stores[other] == nil && peers > 0 {
-				return fmt.Sprintf("PD has no record of this node, and Regions have %s on store %d, which PD does not know either",
+				return fmt.Sprintf(
+					"PD has no record of this node, and Regions have %s on store %d, "+
+						"which PD does not know either",
 					cluster.Plural(peers, "peer"), other), keep, nil
 			}
 		}
@@ -163,13 +173,15 @@ func (c *Cleaning) inUse(ctx context.Context, now *census) (summary, next string
 			cluster.Agree(early.Regions, "Region", "still has", "still have"), c.id), keep, nil
 
 	case now.PeerCount[c.id] > 0:
-		return fmt.Sprintf("a Region has got a peer on store %d during this check", c.id), "run the command again", nil
+		summary = "a Region has got a peer on " + c.String() + " during this check"
+		next = "run the command again"
 
 	case s != nil:
 		if age, heard := s.HeartbeatAge(now.readAt); heard && age < heartbeatsEnd {
 			summary = fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago",
 				s, age.Round(time.Second))
-			next = "keep its data, and check that this is the right PD; a Tombstone store sends no heartbeats"
+			next = "keep its data, and check that this is the right PD; " +
+				"a Tombstone store sends no heartbeats"
 		}
 	}
 
@@ -202,12 +214,15 @@ func (c *Cleaning) judge(ctx context.Context) {
 	switch {
 	case !c.found():
 		c.check(finding.Warning, "host",
-			fmt.Sprintf("nothing of store %d is on %s: it is another machine, or its disk was emptied", c.id, c.login),
-			"if its old disk still exists, delete the data there before that machine joins the network again")
+			fmt.Sprintf("nothing of store %d is on %s: it is another machine, or its disk was emptied",
+				c.id, c.login),
+			"if its old disk still exists, "+
+				"delete the data there before that machine joins the network again")
 
 	case finding.Verdict(c.checks) == finding.OK:
 		c.check(finding.OK, "host",
-			fmt.Sprintf("all files and processes to be removed on %s belong to %s only", c.login, c.name()), "")
+			fmt.Sprintf("all files and processes to be removed on %s belong to %s only", c.login, c.name()),
+			"")
 	}
 }
 
@@ -221,8 +236,10 @@ func (c *Cleaning) found() bool {
 	switch {
 	case c.seen == nil:
 		return false
+
 	case c.id == 0, c.begunOn != "" && c.begunOn == c.seen.value("machine"):
 		return true
+
 	case c.seen.value("started") != "":
 		return topology.SameAddress(c.seen.value("started"), c.address)
 	}
@@ -245,14 +262,16 @@ func (c *Cleaning) unseen(err error, loggedIn bool) {
 		"if the machine was destroyed: "+prune+" --destroyed")
 
 	switch unknown := errors.Is(err, errNoDeployDir); {
-	case c.prune.Destroyed && (!loggedIn || unknown): // another machine, with another key, can have its address
+	// Another machine, with another key, can have its address.
+	case c.prune.Destroyed && (!loggedIn || unknown):
 		result, next = finding.Warning, ""
 		summary = "nothing of " + c.name() + " is deleted, because ebb cannot inspect its host"
 
 	case unknown:
 		result = finding.Warning
 		summary = fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", c.name(), c.login, err)
-		next = "delete its service and its data there. When the hosts of all Tombstone stores are clean, pd-ctl store remove-tombstone removes their records"
+		next = "delete its service and its data there. When the hosts of all Tombstone stores are clean, " +
+			"pd-ctl store remove-tombstone removes their records"
 
 	case !errors.Is(err, sshexec.ErrUnreachable): // a host that answers wrongly is not down
 		next = c.advice(err)
@@ -281,8 +300,11 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 		// A TiKV that PD calls Tombstone ends right after each start, and serves nothing.
 		if c.seen.unit["ActiveState"] == "active" && c.seen.ports != nil {
 			c.check(finding.Unknown, "drained",
-				c.name()+" still runs, and could not be asked whether it leads Regions: its status port does not answer",
-				fmt.Sprintf("let this machine reach %s; or stop the process with systemctl stop %s, and run the command again",
+				c.name()+" still runs, and could not be asked whether it leads Regions: "+
+					"its status port does not answer",
+				fmt.Sprintf(
+					"let this machine reach %s; or stop the process with systemctl stop %s, "+
+						"and run the command again",
 					c.StatusAddress, c.Unit))
 		}
 
@@ -294,8 +316,10 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 		own = append(own, kept.Path)
 	}
 
-	if s.DataDir != "" && !slices.ContainsFunc(own, func(dir string) bool { return within(s.DataDir, dir) }) {
-		c.refuse("identity", "the process at its status port uses "+s.DataDir+", which is none of its directories",
+	its := slices.ContainsFunc(own, func(dir string) bool { return within(s.DataDir, dir) })
+	if s.DataDir != "" && !its {
+		c.refuse("identity",
+			"the process at its status port uses "+s.DataDir+", which is none of its directories",
 			"another store can run at this address: find out which")
 	}
 
@@ -310,7 +334,8 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 
 	default:
 		c.refuse("drained", "PD says Tombstone, but its process still holds "+holds,
-			"check that this is the right PD; if it is, stop the process, keep its data, and run the command again in two minutes")
+			"check that this is the right PD; if it is, stop the process, keep its data, "+
+				"and run the command again in two minutes")
 	}
 }
 
@@ -321,7 +346,9 @@ const byHand = "find out whose data is there, then delete it by hand"
 func (c *Cleaning) guardOwner() {
 	for _, other := range c.candidates {
 		c.refuse("paths",
-			fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store", other.ID), byHand)
+			fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store",
+				other.ID),
+			byHand)
 	}
 
 	if c.TenantsErr != nil {
@@ -334,7 +361,8 @@ func (c *Cleaning) guardOwner() {
 	for _, t := range all {
 		for _, other := range t.Instances {
 			if c.node == "" && here(other.Host) && other.Unit == c.Unit {
-				c.refuse("paths", fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, t.File), byHand)
+				c.refuse("paths",
+					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, t.File), byHand)
 			}
 		}
 	}
@@ -345,7 +373,8 @@ func (c *Cleaning) guardOwner() {
 	}
 
 	if err := c.taken(c.prune.census.stores, c.seen.value("started")); err != nil {
-		c.refuse("identity", err.Error(), "leave the old record in PD until that store has left too")
+		c.refuse("identity",
+			err.Error(), "leave the old record in PD until that store has left too")
 	}
 }
 
@@ -357,7 +386,8 @@ func (c *Cleaning) guardUnit() {
 	for name, u := range c.seen.units {
 		file, usual := u["FragmentPath"], c.seen.value("units")
 		if !u.masked() && file != "" && path.Dir(file) != usual {
-			c.refuse("identity", fmt.Sprintf("unit %s comes from %s, not from %s", name, file, usual), whose)
+			c.refuse("identity",
+				fmt.Sprintf("unit %s comes from %s, not from %s", name, file, usual), whose)
 		}
 	}
 
@@ -393,8 +423,11 @@ func (c *Cleaning) guardData() {
 		since := time.Unix(seen.since, 0)
 		if c.id == 0 && !c.prune.KeepData && seen.since != 0 && began.Sub(since) >= clockSkew {
 			c.refuse("identity",
-				fmt.Sprintf("its data is from %s, and this cluster only from %s: it is another cluster's", day(since), day(began)),
-				"keep it: if the PDs of that cluster are lost, it can be brought back with ebb pd restore. To remove the node all the same, add --keep-data, or move the data away")
+				fmt.Sprintf("its data is from %s, and this cluster only from %s: it is another cluster's",
+					day(since), day(began)),
+				"keep it: if the PDs of that cluster are lost, "+
+					"it can be brought back with ebb pd restore. To remove the node all the same, "+
+					"add --keep-data, or move the data away")
 		}
 	}
 
@@ -403,7 +436,9 @@ func (c *Cleaning) guardData() {
 
 	case missing && file != "": // prune removes the unit first, so it was not ebb that deleted the data
 		c.refuse("paths", "unit "+c.Unit+" is there, but not all data: a disk may not be mounted",
-			fmt.Sprintf("mount the disk; if the data was deleted by hand, delete %s/%s too, and run the command again",
+			fmt.Sprintf(
+				"mount the disk; if the data was deleted by hand, delete %s/%s too, "+
+					"and run the command again",
 				c.seen.value("units"), c.Unit), c.dirs...)
 
 	case !c.hasData() && disk != "": // a new operating system has no unit either
@@ -433,7 +468,8 @@ func (c *Cleaning) guardDir(dir topology.Directory) {
 				"leave --keep-data out to delete its contents, or move them by hand")
 
 		case mount != dir.Path && within(mount, dir.Path):
-			c.refuse("paths", "something is mounted below "+at+": "+mount, "unmount it first")
+			c.refuse("paths",
+				"something is mounted below "+at+": "+mount, "unmount it first")
 		}
 	}
 

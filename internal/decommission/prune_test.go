@@ -60,12 +60,20 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
 		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
 		{"still Offline", func(p *pruning) { offline(p.store) }, refused, "", "ebb watch prod"},
-		{"a Region names it", func(p *pruning) { p.regions[0] = region(1, 1, 2, 4) }, refused, "", "still has a peer"},
+		{"a Region names it", func(p *pruning) {
+			p.regions[0] = region(1, 1, 2, 4)
+		}, refused, "", "still has a peer"},
 		{"PD counts a peer", func(p *pruning) { p.peers[4] = 1 }, refused, "", "during this check"},
-		{"a peer comes after the plan", func(p *pruning) { p.between = func() { p.peers[4] = 1 } }, stopped, "", "drained"},
-		{"PD has an old count in its record", func(p *pruning) { p.store.RegionCount = 1 }, done, pruned, ""},
+		{"a peer comes after the plan", func(p *pruning) {
+			p.between = func() { p.peers[4] = 1 }
+		}, stopped, "", "drained"},
+		{"PD has an old count in its record", func(p *pruning) {
+			p.store.RegionCount = 1
+		}, done, pruned, ""},
 		{"PD knows no Region", func(p *pruning) { p.regions = nil }, cannotTell, "", "cache can be empty"},
-		{"PD lacks some Regions", func(p *pruning) { p.fail["gap"] = errLost }, cannotTell, "", "could not count"},
+		{"PD lacks some Regions", func(p *pruning) {
+			p.fail["gap"] = errLost
+		}, cannotTell, "", "could not count"},
 
 		{"Tombstone a moment ago", func(p *pruning) {
 			p.store.LastHeartbeat = now.Add(-4 * time.Second)
@@ -76,12 +84,20 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		}, refused, "", "received a heartbeat"},
 
 		{"PD's leader is new", func(p *pruning) { p.unled = []int{3, 1, 0} }, done, pruned, "after 2m10s"},
-		{"a Region has no leader for good", func(p *pruning) { p.unled = []int{1} }, done, pruned, "after 1m5s"},
-		{"PD's leader changes again", func(p *pruning) { p.unled = []int{1, 3} }, cannotTell, "", "can be new"},
+		{"a Region has no leader for good", func(p *pruning) {
+			p.unled = []int{1}
+		}, done, pruned, "after 1m5s"},
+		{"PD's leader changes again", func(p *pruning) {
+			p.unled = []int{1, 3}
+		}, cannotTell, "", "can be new"},
 		{"it changes after the plan", func(p *pruning) { p.unled = []int{0, 3} }, stopped, "", "can be new"},
 
-		{"its process holds Regions", func(p *pruning) { p.status = &StoreStatus{Regions: 70} }, refused, "", "70 Regions"},
-		{"it runs, and its status port is silent", func(p *pruning) { p.listens = true }, cannotTell, "", "still runs"},
+		{"its process holds Regions", func(p *pruning) {
+			p.status = &StoreStatus{Regions: 70}
+		}, refused, "", "70 Regions"},
+		{"it runs, and its status port is silent", func(p *pruning) {
+			p.listens = true
+		}, cannotTell, "", "still runs"},
 
 		{"PD has no record", (*pruning).unrecorded, done, onHost + ", topology", ""},
 		{"no record, and a peer on an unknown store", func(p *pruning) {
@@ -94,21 +110,29 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 // Nothing is deleted that can be of another store, instance or cluster.
 func TestPruneWantsItsOwn(t *testing.T) {
 	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
-		{"the unit runs something else", func(p *pruning) { p.unit["ExecStart"] = "/other" }, refused, "", "whose unit"},
-		{"the unit file is elsewhere", func(p *pruning) { p.unit["FragmentPath"] = "/lib/x" }, refused, "", "whose unit"},
+		{"the unit runs something else", func(p *pruning) {
+			p.unit["ExecStart"] = "/other"
+		}, refused, "", "whose unit"},
+		{"the unit file is elsewhere", func(p *pruning) {
+			p.unit["FragmentPath"] = "/lib/x"
+		}, refused, "", "whose unit"},
 		{"a stray process", func(p *pruning) {
 			p.unit["ActiveState"], p.process = "inactive", tikvData
 		}, refused, "", "a process uses"},
 		{"a stray listener", func(p *pruning) {
 			p.unit["ActiveState"], p.listens = "inactive", true
 		}, refused, "", "something listens"},
-		{"a process survives the stop", func(p *pruning) { p.process = tikvData }, stopped, "stop", "process 42"},
+		{"a process survives the stop", func(p *pruning) {
+			p.process = tikvData
+		}, stopped, "stop", "process 42"},
 		{"another process has its status port", func(p *pruning) {
 			p.status = &StoreStatus{DataDir: "/data/tikv-20161"}
 		}, refused, "", "none of its directories"},
 
 		{"a link", func(p *pruning) { p.links[tikvData] = "/home/x" }, refused, "", "symbolic link"},
-		{"a mount below", func(p *pruning) { p.more = []string{"mount " + tikvData + "/raft"} }, refused, "", "unmount"},
+		{"a mount below", func(p *pruning) {
+			p.more = []string{"mount " + tikvData + "/raft"}
+		}, refused, "", "unmount"},
 		{"a mount point cannot be renamed", func(p *pruning) {
 			p.KeepData, p.more = true, []string{"mount " + tikvData}
 		}, refused, "", "cannot be renamed"},
@@ -116,20 +140,30 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.Tenants = []*topology.Topology{p.parse("pd_servers: [{host: 10.0.0.4}]")}
 			p.links["/data/pd-2379"] = tikvData + "/db"
 		}, refused, "", "an instance that remains"},
-		{"the other clusters are not known", func(p *pruning) { p.TenantsErr = errLost }, refused, "", "whose data"},
+		{"the other clusters are not known", func(p *pruning) {
+			p.TenantsErr = errLost
+		}, refused, "", "whose data"},
 
-		{"another store is started there", func(p *pruning) { p.started = p.stores[2].Address }, refused, "", "store 3"},
-		{"a new store comes after the plan", func(p *pruning) { p.between = p.successor }, stopped, "", "there by now"},
+		{"another store is started there", func(p *pruning) {
+			p.started = p.stores[2].Address
+		}, refused, "", "store 3"},
+		{"a new store comes after the plan", func(p *pruning) {
+			p.between = p.successor
+		}, stopped, "", "there by now"},
 		{"a new store comes while it deletes", func(p *pruning) {
 			p.after["delete "+tikvRoot] = p.successor
 		}, done, onHost + ", records", ""},
-		{"it is of another cluster by now", func(p *pruning) { p.pds = "10.9.0.1:2379" }, refused, "", "a PD that"},
+		{"it is of another cluster by now", func(p *pruning) {
+			p.pds = "10.9.0.1:2379"
+		}, refused, "", "a PD that"},
 		{"its data is older than the cluster", func(p *pruning) {
 			p.unrecorded()
 			p.Snap.Members.ClusterID = uint64(now.Unix()) << 32
 		}, refused, "", "another cluster's"},
 
-		{"its disk is not mounted", func(p *pruning) { p.dirs[tikvData] = 0 }, refused, "", "mount the disk"},
+		{"its disk is not mounted", func(p *pruning) {
+			p.dirs[tikvData] = 0
+		}, refused, "", "mount the disk"},
 		{"the same after a new installation", func(p *pruning) {
 			p.unit, p.dirs, p.more = noUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
@@ -140,9 +174,18 @@ func TestPruneWantsItsOwn(t *testing.T) {
 func TestPruneKeepsTheRecords(t *testing.T) {
 	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
 		{"its host is down", (*pruning).down, cannotTell, "", "--skip-unreachable"},
-		{"down, and skipped", func(p *pruning) { p.down(); p.SkipUnreachable = true }, done, "topology", "stays listed"},
-		{"down, and destroyed", func(p *pruning) { p.down(); p.Destroyed = true }, done, "topology", "stays listed"},
-		{"down, and postponed", func(p *pruning) { p.down(); p.Postpone = true }, done, "", "could not inspect"},
+		{"down, and skipped", func(p *pruning) {
+			p.down()
+			p.SkipUnreachable = true
+		}, done, "topology", "stays listed"},
+		{"down, and destroyed", func(p *pruning) {
+			p.down()
+			p.Destroyed = true
+		}, done, "topology", "stays listed"},
+		{"down, and postponed", func(p *pruning) {
+			p.down()
+			p.Postpone = true
+		}, done, "", "could not inspect"},
 		{"a refused login is not skipped", func(p *pruning) {
 			p.login, p.SkipUnreachable = errors.New("no key"), true
 		}, cannotTell, "", "repair the login"},
@@ -151,7 +194,9 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, "topology", "nothing of store 4"},
 		{"the machine cannot be noted", func(p *pruning) { p.fail["note"] = errLost }, stopped, "", ""},
 
-		{"another store is Tombstone", func(p *pruning) { tombstone(&p.stores[6]) }, done, onHost + ", topology", "store 7"},
+		{"another store is Tombstone", func(p *pruning) {
+			tombstone(&p.stores[6])
+		}, done, onHost + ", topology", "store 7"},
 		{"it becomes Tombstone meanwhile", func(p *pruning) {
 			p.after["stop"] = func() { tombstone(&p.stores[6]) }
 		}, done, onHost + ", topology", ""},
@@ -161,7 +206,9 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, pruned, ""},
 
 		{"a neighbour needs the data directory", func(p *pruning) {
-			p.Tenants = []*topology.Topology{p.parse("pd_servers: [{host: 10.0.0.4, data_dir: " + tikvData + "/pd}]")}
+			p.Tenants = []*topology.Topology{
+				p.parse("pd_servers: [{host: 10.0.0.4, data_dir: " + tikvData + "/pd}]"),
+			}
 		}, done, stopping + "delete " + tikvRoot + ", topology", "stays listed"},
 		{"a directory was not agreed to", func(p *pruning) {
 			p.Agreed = record.Agreements{"4": {Host: "10.0.0.4:22", Parts: []string{tikvData}}}
@@ -169,7 +216,9 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		{"the list is of another host", func(p *pruning) {
 			p.Agreed = record.Agreements{"4": {Host: "10.0.0.9:22", Parts: []string{tikvData}}}
 		}, done, stopping + "topology", "not on the list"},
-		{"there is no list", func(p *pruning) { p.OnlyAgreed = true }, done, stopping + "topology", "not on the list"},
+		{"there is no list", func(p *pruning) {
+			p.OnlyAgreed = true
+		}, done, stopping + "topology", "not on the list"},
 	})
 }
 
