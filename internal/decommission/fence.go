@@ -901,6 +901,10 @@ func (f *fence) verifyUnit(ctx context.Context) bool {
 			maskByHand,
 			running)
 
+	case now.unit.masked() && killed:
+		f.check(finding.OK, "unit",
+			at+" is masked; its process was killed, and is gone once its disk answers", "")
+
 	case now.unit.masked():
 		f.check(finding.OK, "unit",
 			at+" is stopped and masked: a reboot or tiup cannot start it", "")

@@ -207,7 +207,7 @@ func TestFenceAsksTheHost(t *testing.T) {
 			f.more, f.listens, f.ports[tikvAddress] = []string{
 				"process 42 killed tikv-server",
 			}, true, PortOpen
-		}, "FENCED", "mask", ""},
+		}, "FENCED", "mask", "its process was killed"},
 		{"a firewall", func(f *fencing) { f.answer(PortSilent) }, "FENCED", "mask", ""},
 		{"its port answers from here", func(f *fencing) {
 			f.ports[tikvAddress] = PortOpen

@@ -342,7 +342,7 @@ func TestLookAtADiskThatHangs(t *testing.T) {
 // The scripts of tiup say where a store that the topology does not have keeps its data.
 func TestFindInstance(t *testing.T) {
 	h, deploy := newLocalHost(t, ""), t.TempDir()
-	h.write(deploy+"/scripts/run_tikv.sh", `exec bin/tikv-server --data-dir "/data/kv" --pd x`)
+	h.write(deploy+"/scripts/run_tikv.sh", "exec bin/tikv-server --data-dir \"/data/kv\"\n")
 	h.write(deploy+"/conf/tiflash.toml", "[storage.main]\ndir = [\"/data/a\", \"/data/b\"]\n")
 	h.write(h.bin+"/.config/systemd/user/kv.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
 
