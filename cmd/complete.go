@@ -34,7 +34,8 @@ func completeTree(env *Env, c *cobra.Command) {
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if takesFile(f) {
-			_ = c.RegisterFlagCompletionFunc(f.Name, cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault))
+			_ = c.RegisterFlagCompletionFunc(f.Name,
+				cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault))
 		}
 	})
 }
@@ -156,7 +157,7 @@ The first three examples load the script into the running shell, the others inst
 				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			return &usageError{errors.New("which shell?"), oneOf("", shells)}
+			return &usageError{errors.New("which shell?"), oneOf(shells)}
 		},
 	}
 }

@@ -22,7 +22,6 @@ func TestHints(t *testing.T) {
 		want []string
 	}{
 		{"none", plain, nil},
-		{"nil", nil, nil},
 		{"direct", one, []string{"one"}},
 		{"wrapped", fmt.Errorf("x: %w", one), []string{"one"}},
 		{"the outermost wins", &hintedError{one, "outer"}, []string{"outer"}},

@@ -60,7 +60,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	root.SetArgs(joinArgs(args))
 	env.command, _, _ = root.Find(joinArgs(args))
 
-	if env.command.GroupID == groupChange || env.command.HasParent() && env.command.Parent().GroupID == groupChange {
+	if c := env.command; c.GroupID == groupChange || c.HasParent() && c.Parent().GroupID == groupChange {
 		defer env.Streams.Outlive()()
 	}
 

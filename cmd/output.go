@@ -43,9 +43,14 @@ var outputFormats = []string{outputText, outputJSON}
 func (o *outputOptions) validate() (err error) {
 	switch {
 	case !slices.Contains(outputFormats, o.format):
-		return &usageError{fmt.Errorf("unknown output format %q", o.format), oneOf(o.format, outputFormats)}
+		return &usageError{fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats)}
+	case o.filter == "" && o.raw:
+		return &usageError{
+			errors.New("--raw-output without --jq"),
+			"JSON is printed as it is without a jq program: give one with --jq",
+		}
 	case o.filter == "":
-		return o.validateRaw()
+		return nil
 	}
 
 	// With an error the format stays what it is: the caret under the mistake is for eyes, and would be
@@ -55,18 +60,6 @@ func (o *outputOptions) validate() (err error) {
 	}
 
 	o.format = outputJSON
-
-	return nil
-}
-
-// validateRaw is for command lines without a jq program.
-func (o *outputOptions) validateRaw() error {
-	if o.raw {
-		return &usageError{
-			errors.New("--raw-output without --jq"),
-			"JSON is printed as it is without a jq program: give one with --jq",
-		}
-	}
 
 	return nil
 }
@@ -152,7 +145,8 @@ func (e *Env) say(kind messageKind, format string, args ...any) {
 	case kind == kindHint:
 		e.Streams.Hint("%s", text)
 	default:
-		_ = screen.Hang(screen.Paint(ui.Yellow, string(kind)+":")+" ", ui.Clean(text)) // a terminal that is gone
+		label := screen.Paint(ui.Yellow, string(kind)+":")
+		_ = screen.Hang(label+" ", ui.Clean(text)) // a terminal that is gone
 	}
 }
 

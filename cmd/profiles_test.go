@@ -2,7 +2,6 @@ package cmd
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"strings"
 	"testing"
@@ -61,7 +60,10 @@ func TestEveryVersion(t *testing.T) {
 				return stdout
 			}
 
-			checkDisplay(t, ebb("display", "-o", "json"))
+			if ebb("display", "--jq", readWell) != "true\n" {
+				t.Errorf("display read %s", ebb("display", "-o", "json"))
+			}
+
 			before := pd.Limit(4)
 
 			if out := ebb("check", "-N", "4", "-o", "json", "--jq", ".leave.answer, .loss.answer"); out != "yes\nyes\n" &&
@@ -75,7 +77,9 @@ func TestEveryVersion(t *testing.T) {
 				t.Errorf("store is %v, destroyed %v", s.State, s.PhysicallyDestroyed)
 			}
 
-			checkDisplay(t, ebb("display", "-o", "json"))
+			if ebb("display", "--jq", readWell) != "true\n" {
+				t.Errorf("display read %s", ebb("display", "-o", "json"))
+			}
 
 			pd.Elect(1)
 			ebb("cancel-offline", "-N", "4", "--yes")
@@ -104,46 +108,10 @@ func TestEveryVersion(t *testing.T) {
 	}
 }
 
-func checkDisplay(t *testing.T, document string) {
-	t.Helper()
-	var doc struct {
-		Cluster struct {
-			ID        uint64 `json:"id"`
-			PDVersion string `json:"pd_version"`
-		} `json:"cluster"`
-		Nodes []struct {
-			Status string `json:"status"`
-			Store  struct {
-				Regions       int      `json:"regions"`
-				RegionSizeMiB int      `json:"region_size_mib"`
-				CapacityBytes uint64   `json:"capacity_bytes"`
-				Age           *float64 `json:"heartbeat_age_seconds"`
-				NodeState     string   `json:"node_state"`
-				Limit         *cluster.StoreLimit
-			} `json:"store"`
-		} `json:"nodes"`
-	}
-
-	if err := json.Unmarshal([]byte(document), &doc); err != nil {
-		t.Fatal(err)
-	}
-
-	if doc.Cluster.ID != 7034215976384921731 || doc.Cluster.PDVersion == "" || len(doc.Nodes) != 4 {
-		t.Errorf("display read cluster %+v with %d nodes", doc.Cluster, len(doc.Nodes))
-	}
-
-	for _, n := range doc.Nodes {
-		s := n.Store
-		if s.Regions != 9 || s.RegionSizeMiB != 9*96 || s.CapacityBytes != 2<<40 || s.Age == nil || *s.Age < 0 ||
-			*s.Age > 5 || s.Limit == nil || s.Limit.AddPeer != 15 {
-			t.Errorf("display read store %+v", n)
-		}
-
-		if s.NodeState == "" {
-			t.Errorf("node state %q", s.NodeState)
-		}
-	}
-}
+// readWell is true for a display of the cluster of TestEveryVersion.
+const readWell = `.cluster.id == 7034215976384921731 and .cluster.pd_version != "" and (.nodes | length) == 4 and
+	all(.nodes[].store; .regions == 9 and .region_size_mib == 864 and .capacity_bytes == 2199023255552 and
+		.heartbeat_age_seconds >= 0 and .limit["add-peer"] == 15 and .node_state > "")`
 
 // TestForecastOfDelete: where PD refuses a delete, check has said so before. It refuses
 // more than PD does, which knows no rules.

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"ebb/cmd/render"
@@ -285,4 +286,12 @@ func scriptMain(args []string) int {
 	}
 
 	return exitAsDocumented(args, code)
+}
+
+// Readers that go through a list or a map need not look for null.
+func TestListsAreNeverNull(t *testing.T) {
+	data, err := jsonv2.Marshal([]any{[]int(nil), map[string]int(nil)}, printedJSON)
+	if string(data) != "[[],{}]" {
+		t.Errorf("%s, %v", data, err)
+	}
 }

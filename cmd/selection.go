@@ -44,7 +44,8 @@ type selection struct {
 
 func (s *selection) register(c *cobra.Command) {
 	s.registerCluster(c)
-	c.Flags().StringSliceVarP(&s.nodes, "node", "N", nil, "`NODE`s: host:port, store id, or a host for all its stores")
+	c.Flags().StringSliceVarP(&s.nodes, "node", "N", nil,
+		"`NODE`s: host:port, store id, or a host for all its stores")
 }
 
 // registerCluster is register for verbs that are not about nodes.
@@ -275,8 +276,8 @@ func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 		}
 	case remembered != id:
 		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, t.file.Path, remembered)
-		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, say so once: ebb display %s --cluster-id %d",
-			id, t.flags, id)
+		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, "+
+			"say so once: ebb display %s --cluster-id %d", id, t.flags, id)
 
 		if s.changes {
 			return &codedError{&hintedError{other, hint}, ExitNo}
@@ -358,7 +359,8 @@ func (t *target) stores(snap *cluster.Snapshot, names []string) ([]topology.Node
 		if nodes[i].Store == nil {
 			return nil, &usageError{
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
-				fmt.Sprintf("start it if it is to join; to remove it: ebb prune %s -N %s", t.flags, nodes[i].Name()),
+				fmt.Sprintf("start it if it is to join; to remove it: ebb prune %s -N %s",
+					t.flags, nodes[i].Name()),
 			}
 		}
 	}
@@ -367,7 +369,9 @@ func (t *target) stores(snap *cluster.Snapshot, names []string) ([]topology.Node
 }
 
 // nodesThat are the nodes whose stores are wanted; now is PD's clock.
-func (t *target) nodesThat(snap *cluster.Snapshot, wanted func(s *cluster.Store, now time.Time) bool) []topology.Node {
+func (t *target) nodesThat(
+	snap *cluster.Snapshot, wanted func(s *cluster.Store, now time.Time) bool,
+) []topology.Node {
 	match := topology.MatchStores(t.topology, snap.Stores)
 	return slices.DeleteFunc(match.All(), func(n topology.Node) bool {
 		return n.Store == nil || !wanted(n.Store, snap.ReadAt)

@@ -163,11 +163,14 @@ func splitLine(line string) ([]string, error) {
 	case err != nil:
 		return notRun(err.Error(), "complete the line: the arrow key up brings it back")
 	case expansion.MatchString(quoting.ReplaceAllString(line, "$2 ")):
-		return notRun("variables are not expanded here", "write the value itself; a jq program needs single quotes")
+		return notRun("variables are not expanded here",
+			"write the value itself; a jq program needs single quotes")
 	}
 
+	unquoted := quoting.ReplaceAllString(line, "_")
+
 	for _, syntax := range foreignSyntax {
-		if found := regexp.MustCompile(syntax.pattern).FindString(quoting.ReplaceAllString(line, "_")); found != "" {
+		if found := regexp.MustCompile(syntax.pattern).FindString(unquoted); found != "" {
 			return notRun(strings.Replace(syntax.why, "$0", found, 1), syntax.hint)
 		}
 	}

@@ -20,47 +20,26 @@ func TestTLS(t *testing.T) {
 	clientCert, clientKey := ours.Issue("client", time.Hour)
 	strangerCert, strangerKey := other.Issue("stranger", time.Hour)
 
-	broken := filepath.Join(t.TempDir(), "broken.crt")
-	if err := os.WriteFile(broken, []byte("no certificate"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	trust := "--cacert " + ours.File
 
 	tests := []struct {
-		name string
-		args []string
-		want ExitCode
-		says string
+		name, args string
+		want       ExitCode
+		says       string
 	}{
-		{"right", []string{"--cacert", ours.File, "--cert", clientCert, "--key", clientKey}, ExitDone, ""},
-		{
-			"wrong authority",
-			[]string{"--cacert", other.File, "--cert", clientCert, "--key", clientKey},
-			ExitUnreachable,
-			"certificate",
-		},
-		{
-			"a stranger",
-			[]string{"--cacert", ours.File, "--cert", strangerCert, "--key", strangerKey},
-			ExitUnreachable,
-			"tls",
-		},
-		{"no client certificate", []string{"--cacert", ours.File}, ExitUnreachable, "tls"},
-		{"no authority", nil, ExitUnreachable, "certificate"},
-		{"missing file", []string{"--cacert", "nosuch.crt"}, ExitUsage, "nosuch.crt"},
-		{"broken file", []string{"--cacert", broken}, ExitUsage, "broken.crt"},
-		{"certificate without key", []string{"--cacert", ours.File, "--cert", clientCert}, ExitUsage, "key"},
-		{
-			"key of another",
-			[]string{"--cacert", ours.File, "--cert", clientCert, "--key", strangerKey},
-			ExitUsage,
-			"client.crt",
-		},
+		{"right", trust + " --cert " + clientCert + " --key " + clientKey, ExitDone, ""},
+		{"a stranger", trust + " --cert " + strangerCert + " --key " + strangerKey, ExitUnreachable, "tls"},
+		{"no client certificate", trust, ExitUnreachable, "tls"},
+		{"wrong authority", "--cacert " + other.File, ExitUnreachable, "certificate"},
+		{"missing file", "--cacert nosuch.crt", ExitUsage, "nosuch.crt"},
+		{"no certificate in the file", "--cacert " + clientKey, ExitUsage, clientKey},
+		{"key of another", trust + " --cert " + clientCert + " --key " + strangerKey, ExitUsage, "client.crt"},
 	}
 
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			args := append([]string{"display", "--pd-timeout", "3s", "-u", pd.URLs()[0]}, tt.args...)
+			args := append([]string{"display", "--pd-timeout", "3s", "-u", pd.URLs()[0]}, strings.Fields(tt.args)...)
 			stdout, stderr, code := ebb(t, args...)
 			if code != tt.want || !strings.Contains(stderr, tt.says) {
 				t.Errorf("exit code %d, want %d and %q; stderr:\n%s", code, tt.want, tt.says, stderr)

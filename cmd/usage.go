@@ -130,7 +130,8 @@ func checkValue(f *pflag.Flag, value string) error {
 	case signed && parsed != f.DefValue && (parsed[0] == '-' || parsed[0] == '0'):
 		return refuse("want more than 0", "leave it out for the default")
 	case f.Name == "interval" && duration < leastInterval:
-		return refuse("want at least "+leastInterval.String(), "the stores send PD their figures every 10 seconds")
+		return refuse("want at least "+leastInterval.String(),
+			"the stores send PD their figures every 10 seconds")
 	}
 
 	return nil
@@ -153,6 +154,6 @@ func endless(f *pflag.Flag, path string) bool {
 }
 
 // oneOf is a hint for a word that is none of the choices.
-func oneOf[S ~string](_ string, choices []S) string {
+func oneOf[S ~string](choices []S) string {
 	return "use one of: " + strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", ", ")
 }

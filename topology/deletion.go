@@ -180,9 +180,11 @@ func (p *DeletionPlan) divide(id string, dirs []Directory) {
 		}
 
 		// Of two directories that overlap, the outer one is enough.
-		if !slices.ContainsFunc(p.Deletions, func(d Directory) bool { return within(dir.Path, d.Path) }) {
-			p.Deletions = slices.DeleteFunc(p.Deletions, func(d Directory) bool { return within(d.Path, dir.Path) })
-			p.Deletions = append(p.Deletions, dir)
+		isOuter := func(d Directory) bool { return within(dir.Path, d.Path) }
+		isInner := func(d Directory) bool { return within(d.Path, dir.Path) }
+
+		if !slices.ContainsFunc(p.Deletions, isOuter) {
+			p.Deletions = append(slices.DeleteFunc(p.Deletions, isInner), dir)
 		}
 	}
 }

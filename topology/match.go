@@ -293,7 +293,9 @@ func (n *Node) withID(id string) *Node {
 	}
 
 	if i := slices.IndexFunc(n.Candidates, hasID); i >= 0 {
-		return &Node{n.Instance, &n.Candidates[i], slices.DeleteFunc(slices.Clone(n.Candidates), hasID), n.Former}
+		others := slices.DeleteFunc(slices.Clone(n.Candidates), hasID)
+
+		return &Node{n.Instance, &n.Candidates[i], others, n.Former}
 	}
 
 	if i := slices.IndexFunc(n.Former, hasID); i >= 0 {

@@ -204,8 +204,10 @@ func (t *Topology) OnlyLacks(before *Topology) bool {
 		}
 	}
 
-	return t.User == before.User && t.Version == before.Version &&
-		t.Global == before.Global && t.Monitored == before.Monitored
+	return t.User == before.User &&
+		t.Version == before.Version &&
+		t.Global == before.Global &&
+		t.Monitored == before.Monitored
 }
 
 // SameCluster reports whether two topologies have a PD in common, as a copy has.

@@ -45,8 +45,9 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	// The line that is chosen from the history can be edited before it runs.
 	for errors.Is(err, errSearch) {
 		p, lines, chosen := terminalPrompter{e.Streams}, e.History.lines, 0
+		list := &survey.Select{Message: "History:", Options: p.fitted(lines)}
 
-		if err = p.pick(ctx, &survey.Select{Message: "History:", Options: p.fitted(lines)}, &chosen); err == nil {
+		if err = p.pick(ctx, list, &chosen); err == nil {
 			line, err = e.edit(ctx, prompt, lines[chosen])
 		}
 	}

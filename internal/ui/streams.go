@@ -62,7 +62,8 @@ func (s *Streams) SetWide(wide bool) { s.wide = wide }
 
 // Hint prints advice on stderr. An error says what is wrong, a hint says what to do about it.
 func (s *Streams) Hint(format string, args ...any) {
-	_ = s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", Clean(fmt.Sprintf(format, args...))) // a terminal that is gone
+	text := Clean(fmt.Sprintf(format, args...))
+	_ = s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", text) // a terminal that is gone
 }
 
 // Outlive lets the program live on when the reader of its output ends, as head does after

@@ -104,24 +104,20 @@ func (t *Table) Lines(width int, color bool) []string {
 }
 
 // fit returns the columns to show in a width (0: no limit), and the names of those that are
-// shortened or left out. Whole columns go first, those that always stay are shortened then.
+// shortened or left out.
 func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
-	excess, spare := -len(columnGap)-width, 0
-
 	for _, c := range t.columns {
 		if !t.NoHeader {
 			c.cells = slices.Concat([]Cell{Text(c.Name)}, c.cells)
 			c.width = max(c.width, Width(c.Name))
 		}
 
-		if c.Drop > 0 || c.Min == 0 || c.Min > c.width {
+		if c.Drop > 0 || c.Min == 0 {
 			c.Min = c.width
 		}
 
 		if !c.Optional && (wide || !c.Detail) {
 			shown = append(shown, c)
-			excess += len(columnGap) + c.width
-			spare += c.width - c.Min
 		}
 	}
 
@@ -129,26 +125,33 @@ func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
 		return shown, nil
 	}
 
-	for excess > spare {
-		next := 0 // of those that matter least, the rightmost
-		for i, c := range shown {
-			if c.Drop >= shown[next].Drop {
-				next = i
-			}
-		}
+	return narrow(shown, width)
+}
 
-		if shown[next].Drop == 0 {
-			break
-		}
+// narrow makes columns fit a width. Whole columns go first, those that always stay are shortened then.
+func narrow(columns []Column, width int) (_ []Column, missing []string) {
+	excess, spare := -len(columnGap)-width, 0
+	next := 0 // of those that matter least, the rightmost
 
-		missing = append(missing, shown[next].Name)
-		excess -= len(columnGap) + shown[next].width
-		shown = slices.Delete(shown, next, next+1)
+	for i, c := range columns {
+		excess += len(columnGap) + c.width
+		spare += max(c.width-c.Min, 0)
+
+		if c.Drop >= columns[next].Drop {
+			next = i
+		}
 	}
 
-	for i, c := range shown {
-		less := min(max(excess, 0), c.width-c.Min)
-		shown[i].width -= less
+	if excess > spare && columns[next].Drop > 0 {
+		name := columns[next].Name
+		columns, missing = narrow(slices.Delete(columns, next, next+1), width)
+
+		return columns, slices.Insert(missing, 0, name)
+	}
+
+	for i, c := range columns {
+		less := max(min(excess, c.width-c.Min), 0)
+		columns[i].width -= less
 		excess -= less
 
 		if less > 0 && !c.Wrap {
@@ -156,7 +159,7 @@ func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
 		}
 	}
 
-	return shown, missing
+	return columns, missing
 }
 
 // spareReset is a colour reset that resets nothing: tablewriter adds one after the padding of

@@ -124,7 +124,9 @@ func LoadCluster(name string) (*File, error) {
 // clustersDir is where a component of tiup keeps its clusters: below $TIUP_HOME, which tiup also
 // sets for the programs that it starts, or ~/.tiup.
 func clustersDir(component string) string {
-	return filepath.Join(cmp.Or(os.Getenv("TIUP_HOME"), os.Getenv("HOME")+"/.tiup"), "storage", component, "clusters")
+	home := cmp.Or(os.Getenv("TIUP_HOME"), os.Getenv("HOME")+"/.tiup")
+
+	return filepath.Join(home, "storage", component, "clusters")
 }
 
 // clusterFiles returns the files with some names in all clusters of a component. It includes a file
