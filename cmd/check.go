@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,15 +60,28 @@ answered, and the exit code is that answer.` +
   ebb check -u http://10.0.1.1:2379 -N 4 --jq .leave.outlook.exposed`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := opts.check(c); err != nil {
+			named := len(opts.nodes)+len(opts.zones) > 0
+
+			switch {
+			case opts.pick < 1 || named && c.Flags().Changed("pick"):
+				return &usageError{
+					errors.New("--pick needs a number from 1 on, and no named stores"),
+					"for instance ebb check prod --pick 3",
+				}
+			case opts.lost && !named:
+				return &usageError{errors.New("--lost is for stores that are named"), "name them with -N or --zone"}
+			}
+
+			t, snap, err := opts.read(c.Context(), env, args)
+			if err != nil {
 				return err
 			}
 
-			if !opts.names() {
-				return runChoice(c.Context(), env, &opts, args)
+			if named {
+				return opts.checkNamed(c.Context(), env, t, snap)
 			}
 
-			return runCheck(c.Context(), env, &opts, args)
+			return opts.nameBest(c.Context(), env, t, snap)
 		},
 	}
 
@@ -81,85 +95,19 @@ answered, and the exit code is that answer.` +
 	return c
 }
 
-// names reports whether the command line names stores.
-func (o *checkOptions) names() bool { return len(o.nodes)+len(o.zones) > 0 }
-
-func (o *checkOptions) check(c *cobra.Command) error {
-	if o.pick < 1 || o.names() && c.Flags().Changed("pick") {
-		return &usageError{
-			errors.New("--pick needs a number from 1 on, and no named stores"),
-			"for instance ebb check prod --pick 3",
-		}
-	}
-
-	if o.lost && !o.names() {
-		return &usageError{
-			errors.New("--lost is for stores that are named"),
-			fmt.Sprintf("name nodes with -N, or a label with --zone; see %s --help", c.CommandPath()),
-		}
-	}
-
-	for _, zone := range o.zones {
-		if key, value, ok := strings.Cut(zone, "="); !ok || key == "" || value == "" {
-			return &usageError{
-				fmt.Errorf("--zone %q is not LABEL=VALUE", zone),
-				"for instance --zone zone=eu-1; see ebb display --wide",
-			}
-		}
-	}
-
-	return nil
-}
-
-func runCheck(ctx context.Context, env *Env, opts *checkOptions, args []string) error {
-	t, snap, err := opts.read(ctx, env, args)
+// checkNamed answers both questions about the named stores, from one reading of their Regions.
+func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) error {
+	nodes, err := o.named(t, snap)
 	if err != nil {
 		return err
 	}
 
-	nodes, err := opts.asked(t, snap)
-	if err != nil {
-		return err
-	}
-
-	report, err := checkStores(ctx, env, t, snap, nodes, opts.lost)
-	if err != nil {
-		return err
-	}
-
-	findings := report.Leave.Findings
-
-	text := func(o *ui.Output) error {
-		return render.Check(o, report, change.View{Cluster: t.flags, Verbose: opts.verbose})
-	}
-
-	if opts.lost {
-		findings = report.Loss.Findings
-		text = func(o *ui.Output) error { return render.Loss(o, report) }
-	}
-
-	if err := opts.show(ctx, env, report, text); err != nil {
-		return err
-	}
-
-	refused := change.Err(decommission.VerbCheck, findings)
-	if env.Streams.Out.IsTerminal() {
-		return opts.told(refused)
-	}
-
-	return refused
-}
-
-// checkStores answers both questions from one reading of the stores' Regions. With network, it
-// also asks the other stores whether they reach each other.
-func checkStores(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, network bool,
-) (*decommission.CheckReport, error) {
 	ids := storeIDs(nodes)
 	losses, add := decommission.NewLosses(snap, ids, cluster.JudgeSuddenLoss)
+
 	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	if text, failed := ev.Unread[diagnose.FieldRegions]; failed {
@@ -173,49 +121,58 @@ func checkStores(
 
 	losses.Settle(ctx, snap, t.pd.ReportedEmpty)
 
-	if network {
+	if o.lost {
 		losses.Unreached = env.unreached(ctx, t, snap, losses.CountsOn())
 	}
 
 	tables := t.tables(ctx, losses.Tables())
+	report := decommission.NewCheckReport(snap, diagnose.Run(ev), losses, tables, env.requestOf(t, nodes))
 
-	return decommission.NewCheckReport(snap, diagnose.Run(ev), losses, tables, env.requestOf(t, nodes)), nil
-}
-
-// runChoice answers which stores are best to scale in.
-func runChoice(ctx context.Context, env *Env, opts *checkOptions, args []string) error {
-	t, snap, err := opts.read(ctx, env, args)
-	if err != nil {
-		return err
+	findings, text := report.Leave.Findings, func(out *ui.Output) error { return render.Check(out, report, o.view(t)) }
+	if o.lost {
+		findings, text = report.Loss.Findings, func(out *ui.Output) error { return render.Loss(out, report) }
 	}
 
-	match := topology.MatchStores(t.topology, snap.Stores)
+	refused := change.Err(decommission.VerbCheck, findings)
+	if env.Streams.Out.IsTerminal() {
+		refused = o.told(refused)
+	}
 
-	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
-		return n.Store == nil || n.Store.State != cluster.Up
-	})
+	return cmp.Or(o.show(ctx, env, report, text), refused)
+}
+
+func (o *checkOptions) view(t *target) change.View {
+	return change.View{Cluster: t.flags, Verbose: o.verbose}
+}
+
+// named returns the nodes of -N and those of --zone, each once.
+func (o *checkOptions) named(t *target, snap *cluster.Snapshot) ([]topology.Node, error) {
+	names := o.nodes
+
+	for _, zone := range o.zones {
+		key, value, _ := strings.Cut(zone, "=")
+
+		inZone := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Label(key) == value })
+		if value == "" || len(inZone) == 0 {
+			return nil, &usageError{
+				fmt.Errorf("no store has the label %s", zone),
+				"give LABEL=VALUE, for instance --zone zone=eu-1; see ebb display --wide",
+			}
+		}
+
+		names = append(names, cluster.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))
+	}
+
+	return t.stores(snap, names)
+}
+
+// nameBest judges each store that is Up alone, from one reading of all Regions, and then sets of them.
+func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) error {
+	nodes := t.nodesThat(snap, chooseLeaving.eligible)
 	if len(nodes) == 0 {
 		return chooseLeaving.nothing(env)
 	}
 
-	choice, err := bestStores(ctx, env, t, snap, nodes, opts.pick)
-	if err != nil {
-		return err
-	}
-
-	view := change.View{Cluster: t.flags, Verbose: opts.verbose}
-	err = opts.show(ctx, env, choice, func(o *ui.Output) error { return render.Choice(o, choice, opts.pick, view) })
-	if err != nil || len(choice.Best) > 0 {
-		return err
-	}
-
-	return opts.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings))
-}
-
-// bestStores judges each node alone, from one reading of all Regions, and then sets of up to size.
-func bestStores(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node, size int,
-) (*decommission.Choice, error) {
 	worked := *snap
 	worked.Limits = env.raised(ctx, t, snap).In(snap.Limits)
 	restored := t.awaitsResume(ctx, snap)
@@ -230,52 +187,29 @@ func bestStores(
 	each, err := diagnose.CollectEach(ctx, t.pd, env.allRegions(ctx, t), &worked,
 		diagnose.CollectOptions{Stores: storeIDs(nodes)})
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	reports := make(map[cluster.StoreID]*diagnose.Report)
+	var alone []*diagnose.Report
 	for _, ev := range each {
-		reports[ev.Asked[0]] = judge(ev)
+		alone = append(alone, judge(ev))
 	}
 
-	choice := decommission.NewChoice(snap, reports, env.requestOf(t, nodes))
-
-	return choice, choice.Extend(size, func(ids []cluster.StoreID) (*diagnose.Report, error) {
+	together := func(ids []cluster.StoreID) (*diagnose.Report, error) {
 		ev, err := diagnose.Collect(ctx, t.pd, &worked, diagnose.CollectOptions{Stores: ids, Before: true})
 		if err != nil {
 			return nil, err
 		}
 
 		return judge(ev), nil
-	})
-}
-
-// asked are the nodes of -N and those of --zone, each once.
-func (o *checkOptions) asked(t *target, snap *cluster.Snapshot) ([]topology.Node, error) {
-	var nodes []topology.Node
-	if len(o.nodes) > 0 {
-		var err error
-		if nodes, err = t.stores(snap, o.nodes); err != nil {
-			return nil, err
-		}
 	}
 
-	match := topology.MatchStores(t.topology, snap.Stores)
-	for _, zone := range o.zones {
-		key, value, _ := strings.Cut(zone, "=")
-		inZone := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
-			return n.Store.Gone() || n.Store.Label(key) != value
-		})
-		if len(inZone) == 0 {
-			return nil, &usageError{fmt.Errorf("no store has the label %s", zone), "see ebb display --wide"}
-		}
-
-		named := storeIDs(nodes)
-
-		nodes = append(nodes, slices.DeleteFunc(inZone, func(n topology.Node) bool {
-			return slices.Contains(named, n.Store.ID)
-		})...)
+	choice, err := decommission.Choose(snap, env.requestOf(t, nodes), alone, o.pick, together)
+	if err != nil {
+		return err
 	}
 
-	return nodes, nil
+	err = o.show(ctx, env, choice, func(out *ui.Output) error { return render.Choice(out, choice, o.pick, o.view(t)) })
+
+	return cmp.Or(err, o.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings)))
 }

@@ -100,24 +100,18 @@ func (c *choice) nothing(env *Env) error {
 
 // nodeOptions describes nodes that have a store on one line each, in columns.
 func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
-	rows := make([][]string, len(nodes))
-	for i := range nodes {
-		s := nodes[i].Store
-		row := []string{
-			nodes[i].Name(),
-			"store " + s.ID.String(),
-			snap.Zone(s),
-			s.StateName,
-			ui.Count(int64(s.RegionCount)) + " Regions",
-			cluster.FormatMiB(s.RegionSizeMiB),
+	var rows [][]string
+
+	for _, n := range nodes {
+		s, silent := n.Store, ""
+		if age, _ := s.HeartbeatAge(snap.ReadAt); s.Silent(snap.ReadAt) {
+			silent = "silent for " + ui.Age(age)
 		}
 
-		if s.Silent(snap.ReadAt) {
-			age, _ := s.HeartbeatAge(snap.ReadAt)
-			row = append(row, "silent for "+ui.Age(age))
-		}
-
-		rows[i] = row
+		rows = append(rows, []string{
+			n.Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName,
+			ui.Counted(s.RegionCount, "Region"), cluster.FormatMiB(s.RegionSizeMiB), silent,
+		})
 	}
 
 	return alignColumns(rows)

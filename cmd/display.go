@@ -5,13 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/ui"
@@ -36,8 +34,8 @@ come, and where the topology and PD differ. Disk is how full the disk of a store
 terminal has no room for all nodes, those that are Up are summed up by zone. During a
 scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
---wide shows all nodes, and adds hosts, ports, directories and labels, and how fast a store empties.` + exitStatus(ExitDone,
-			ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
+--wide shows all nodes, and adds hosts, ports, directories and labels.` +
+			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb display prod
   ebb display topology.yaml
   ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
@@ -76,161 +74,82 @@ func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []stri
 	}
 
 	doc := render.NewDisplay(inv)
-	if err := keepNodes(doc, &inv.Match, opts.nodes); err != nil && unread == nil {
-		return err
-	}
 
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
-		return len(opts.roles) > 0 && !slices.Contains(opts.roles, n.Role)
-	})
-
-	return cmp.Or(opts.show(ctx, env, doc, func(o *ui.Output) error { return printDisplay(env, o, doc) }), unread)
-}
-
-// keepNodes leaves the nodes that -N names.
-func keepNodes(doc *render.Display, match *topology.Match, names []string) error {
-	wanted := make(map[string]bool)
-	var unknown error
-	for _, name := range names {
-		has := func(n render.Node) bool { return n.ID == name || n.Host == name }
-
-		if nodes, err := match.Select([]string{name}); err == nil {
-			for i := range nodes {
-				wanted[nodes[i].Name()] = true
-			}
-		} else if !slices.ContainsFunc(doc.Nodes, has) {
-			unknown = cmp.Or(unknown, err)
+	// -N takes whatever names a store, and the id or the host of any other node.
+	wanted := slices.Clone(opts.nodes)
+	for _, name := range opts.nodes {
+		nodes, err := inv.Match.Select([]string{name})
+		for _, n := range nodes {
+			wanted = append(wanted, n.Name())
 		}
 
-		wanted[name] = true
-	}
-
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
-		return len(names) > 0 && !wanted[n.ID] && !wanted[n.Host]
-	})
-
-	return unknown
-}
-
-// spareRows are the lines of a terminal around the table and the notes.
-const spareRows = 8
-
-func printDisplay(env *Env, o *ui.Output, doc *render.Display) error {
-	if doc.Headline != "" {
-		_ = env.Streams.Err.Hang("", doc.Headline) // a terminal that is gone
-	}
-
-	if o.IsTerminal() && doc.Cluster.ReadAt != nil {
-		name := cmp.Or(doc.Cluster.Name, fmt.Sprintf("cluster %d", doc.Cluster.ID))
-		fmt.Fprintf(o, "%s  PD %s, %s\n\n", ui.Clean(name), ui.Clean(doc.Cluster.PDVersion),
-			doc.Cluster.ReadAt.UTC().Format("15:04:05 UTC"))
-	}
-
-	if err := printNodes(o, doc); err != nil {
-		return err
-	}
-
-	for _, note := range doc.Notes {
-		env.say(kindNote, "%s", note)
-	}
-
-	return nil
-}
-
-// printNodes prints the table. A terminal also gets the zones while a scale-in changes them, and
-// in place of the nodes that are Up where it has no room for all.
-func printNodes(o *ui.Output, doc *render.Display) error {
-	zones := render.ZoneLines(doc.Zones, doc.Forecast, o.Width())
-	all := len(doc.Nodes)
-	rows := all + len(doc.Notes) + spareRows
-	if doc.Forecast {
-		rows += len(zones)
-	}
-
-	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
-		doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool { return strings.HasPrefix(n.Status, "Up") })
-	}
-
-	hidden := all - len(doc.Nodes)
-	if len(doc.Nodes) > 0 || hidden == 0 {
-		if err := doc.Table().Write(o); err != nil {
+		called := func(n render.Node) bool { return n.ID == name || n.Host == name }
+		if err != nil && unread == nil && !slices.ContainsFunc(doc.Nodes, called) {
 			return err
 		}
 	}
 
-	switch hidden {
-	case 0:
-	case all:
-		fmt.Fprintf(o, "All %d nodes are Up (--wide lists them)\n", all)
-	default:
-		fmt.Fprintf(o, "and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))
-	}
+	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
+		return len(opts.roles) > 0 && !slices.Contains(opts.roles, n.Role) ||
+			len(wanted) > 0 && !slices.Contains(wanted, n.ID) && !slices.Contains(wanted, n.Host)
+	})
 
-	if o.IsTerminal() && len(zones) > 0 && (hidden > 0 || doc.Forecast) {
-		fmt.Fprintf(o, "\n%s\n", strings.Join(zones, "\n"))
-	}
+	return cmp.Or(opts.show(ctx, env, doc, func(o *ui.Output) error {
+		if doc.Headline != "" {
+			_ = env.Streams.Err.Hang("", doc.Headline) // a terminal that is gone
+		}
 
-	return nil
+		err := doc.Write(o)
+
+		for _, note := range doc.Notes {
+			env.say(kindNote, "%s", note)
+		}
+
+		return err
+	}), unread)
 }
 
 // readInventory asks PD and the other components in parallel. A PD that does
 // not answer is an error, and the inventory is then what the topology says.
 func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory, error) {
-	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology}
-	answers := make(chan map[string]bool, 1)
-	go func() { answers <- probe(ctx, env, t.topology) }()
+	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology, Answers: make(map[string]bool)}
 
-	snap, err := env.snapshot(ctx, t)
-	if err == nil {
-		inv.Snapshot = snap
-		env.matchAddresses(ctx, t, snap)
-		hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
-		go func() { hosts <- env.askHosts(ctx, t, snap) }()
-		defer func() { inv.Hosts = <-hosts }()
+	var (
+		mu sync.Mutex
+		wg sync.WaitGroup
+	)
 
-		inv.Leaving = env.follow(ctx, t, snap)
-		inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap, nil)
-		inv.Uncleaned = env.uncleaned(ctx, t, snap)
-	}
+	defer wg.Wait()
 
-	inv.Answers = <-answers
-
-	var stores []cluster.Store
-	if snap != nil {
-		stores = snap.Stores
-	}
-
-	inv.Match = topology.MatchStores(t.topology, stores)
-
-	return inv, err
-}
-
-// probe tries the main port of every component that PD does not report on.
-func probe(ctx context.Context, env *Env, t *topology.Topology) map[string]bool {
-	answers := make(map[string]bool)
-	if t == nil {
-		return answers
-	}
-
-	var mu sync.Mutex
-
-	var wg sync.WaitGroup
-	for i := range t.Instances {
-		instance := &t.Instances[i]
-		if instance.Role.IsStore() || instance.Role == topology.RolePD {
+	// PD reports on itself and on the stores. Of the others, only the port tells.
+	for _, in := range cmp.Or(t.topology, new(topology.Topology)).Instances {
+		if in.Role.IsStore() || in.Role == topology.RolePD {
 			continue
 		}
 
 		wg.Go(func() {
-			open := env.portState(ctx, topology.JoinHostPort(instance.ManageHost, instance.Port)) == decommission.PortOpen
+			state := env.portState(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
+
 			mu.Lock()
 			defer mu.Unlock()
 
-			answers[instance.ID] = open
+			inv.Answers[in.ID] = state == decommission.PortOpen
 		})
 	}
 
-	wg.Wait()
+	snap, err := env.snapshot(ctx, t)
+	if err != nil {
+		inv.Match = topology.MatchStores(t.topology, nil)
+		return inv, err
+	}
 
-	return answers
+	env.matchAddresses(ctx, t, snap)
+	wg.Go(func() { inv.Hosts = env.askHosts(ctx, t, snap) })
+
+	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.topology, snap.Stores)
+	inv.Leaving = env.follow(ctx, t, snap)
+	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap, nil)
+	inv.Uncleaned = env.uncleaned(ctx, t, snap)
+
+	return inv, nil
 }

@@ -2,6 +2,8 @@ package render
 
 import (
 	"cmp"
+	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/finding"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 	"ebb/topology"
@@ -28,7 +31,7 @@ type Inventory struct {
 	// Answers says for components that are no stores whether their port accepts
 	// connections.
 	Answers map[string]bool
-	// Leaving has the stores that are being scaled in; nil when PD could not be read.
+	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *decommission.Watch
 	// EarlyTombstones has the regions that are still on stores that are Tombstone.
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
@@ -44,9 +47,9 @@ type Display struct {
 	Type          string         `json:"type"` // "display"
 	Cluster       DisplayCluster `json:"cluster"`
 	Nodes         []Node         `json:"nodes"`
-	// Zones sum up the live stores; with what follows from the scale-ins that run, if Forecast is set.
+	// Zones sum up the live stores; with what follows from the scale-ins that run, if forecast is set.
 	Zones    []placement.Zone `json:"zones,omitempty"`
-	Forecast bool             `json:"-"`
+	forecast bool
 	// Notes are what the nodes together call for, one sentence each.
 	Notes []string `json:"notes"`
 	// Headline says what moves while stores are being scaled in.
@@ -87,7 +90,6 @@ type Node struct {
 type StoreInfo struct {
 	ID             cluster.StoreID `json:"id"`
 	Address        string          `json:"address"`
-	InvalidAddress string          `json:"invalid_address,omitempty"`
 	State          string          `json:"state"`
 	NodeState      string          `json:"node_state,omitempty"`
 	Leaders        int             `json:"leaders"`
@@ -99,14 +101,12 @@ type StoreInfo struct {
 	Version        string          `json:"version,omitempty"`
 	Labels         []cluster.Label `json:"labels,omitempty"`
 	Zone           string          `json:"zone,omitempty"` // by the location labels
-	LastHeartbeat  *time.Time      `json:"last_heartbeat"`
 	HeartbeatAge   *float64        `json:"heartbeat_age_seconds"`
 	// Live is false for a store that cannot be counted on: no heartbeat for 20 s, or
 	// Tombstone. PD's own state does not tell for a store that is being scaled in.
-	Live      bool                `json:"live"`
-	Leaving   *LeavingInfo        `json:"leaving,omitempty"`
-	FormerIDs []cluster.StoreID   `json:"former_ids,omitempty"`
-	Limit     *cluster.StoreLimit `json:"limit,omitempty"`
+	Live    bool                `json:"live"`
+	Leaving *LeavingInfo        `json:"leaving,omitempty"`
+	Limit   *cluster.StoreLimit `json:"limit,omitempty"`
 }
 
 // LeavingInfo is how far a leaving store has come.
@@ -115,16 +115,34 @@ type LeavingInfo struct {
 	Fraction         *float64 `json:"fraction"`
 	RegionsPerSecond *float64 `json:"regions_per_second"`
 	ETASeconds       *float64 `json:"eta_seconds"`
-	// AtLeast is set when the time is what the store limits need: nothing was measured yet.
-	AtLeast bool `json:"at_least"`
 }
 
-// NewDisplay makes the document.
+// NewDisplay makes the document. Its nodes are sorted by role, host and port, as tiup sorts them;
+// what only PD knows stands last.
 func NewDisplay(inv *Inventory) *Display {
-	d := &Display{SchemaVersion: cluster.SchemaVersion, Type: "display", Nodes: inv.nodes(), Notes: inv.notes()}
+	d := &Display{SchemaVersion: cluster.SchemaVersion, Type: "display", Notes: []string{}}
 	d.Cluster.Name = inv.Cluster
-	if inv.Topology != nil {
-		d.Cluster.Version = inv.Topology.Version
+
+	for _, n := range inv.Match.Nodes {
+		d.Nodes = append(d.Nodes, inv.node(&n))
+	}
+
+	if t := inv.Topology; t != nil {
+		d.Cluster.Version = t.Version
+
+		for _, in := range t.Instances {
+			if !in.Role.IsStore() {
+				d.Nodes = append(d.Nodes, inv.node(&topology.Node{Instance: &in}))
+			}
+		}
+	}
+
+	slices.SortStableFunc(d.Nodes, func(a, b Node) int {
+		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Host, b.Host), slices.Compare(a.Ports, b.Ports))
+	})
+
+	for _, n := range inv.Match.PDOnly {
+		d.Nodes = append(d.Nodes, inv.node(&n))
 	}
 
 	snap := inv.Snapshot
@@ -137,80 +155,53 @@ func NewDisplay(inv *Inventory) *Display {
 		d.Cluster.ID, d.Cluster.PDLeader = snap.Members.ClusterID, snap.Members.Leader.Name
 	}
 
-	d.Zones = placement.Zones(snap)
+	d.Zones, d.Notes = placement.Zones(snap), append(d.Notes, inv.conditions()...)
 
-	if inv.Leaving != nil && !inv.Leaving.Done() {
-		d.Headline = Headline(inv.Leaving)
-		if r := inv.Leaving.Report; r != nil && r.Outlook != nil {
-			d.Zones, d.Forecast = r.Outlook.Zones, true
+	if w := inv.Leaving; !w.Done() {
+		d.Headline, d.Notes = Headline(w), append(d.Notes, inv.progress())
+		if w.Report != nil && w.Report.Outlook != nil {
+			d.Zones, d.forecast = w.Report.Outlook.Zones, true
 		}
 	}
+
+	d.Notes = append(d.Notes, inv.differences()...)
 
 	return d
 }
 
-// nodes are sorted by role, host and port, as tiup sorts them; what only PD knows stands last.
-func (inv *Inventory) nodes() (nodes []Node) {
-	if inv.Topology != nil {
-		for i := range inv.Topology.Instances {
-			if in := &inv.Topology.Instances[i]; !in.Role.IsStore() {
-				nodes = append(nodes, inv.node(&topology.Node{Instance: in}))
-			}
-		}
-	}
-
-	for i := range inv.Match.Nodes {
-		nodes = append(nodes, inv.node(&inv.Match.Nodes[i]))
-	}
-
-	slices.SortStableFunc(nodes, func(a, b Node) int {
-		return cmp.Or(strings.Compare(a.Role, b.Role), strings.Compare(a.Host, b.Host),
-			slices.Compare(a.Ports, b.Ports))
-	})
-
-	for i := range inv.Match.PDOnly {
-		nodes = append(nodes, inv.node(&inv.Match.PDOnly[i]))
-	}
-
-	return nodes
-}
-
 func (inv *Inventory) node(node *topology.Node) Node {
 	n := Node{ID: node.Name(), Status: "N/A", InPD: node.Store != nil}
-	if in := node.Instance; in != nil {
+	in, s := node.Instance, node.Store
+
+	if in != nil {
 		n.Role, n.Host, n.Ports, n.OSArch = string(in.Role), in.Host, in.Ports, strings.Trim(in.OS+"/"+in.Arch, "/")
 		n.DataDirs, n.DeployDir, n.Offline, n.InTopology = in.DataDirs, in.DeployDir, in.Offline, true
+	} else if address, port, err := net.SplitHostPort(s.Address); err == nil {
+		number, _ := strconv.Atoi(port) // the address of a store is valid or empty
+		n.Host, n.Ports = address, []int{number}
 	}
 
-	for i := range node.Candidates {
-		n.Candidates = append(n.Candidates, node.Candidates[i].ID)
+	for _, candidate := range node.Candidates {
+		n.Candidates = append(n.Candidates, candidate.ID)
 	}
 
-	s := node.Store
 	switch {
 	case s != nil:
+		n.Role, n.DeployDir = cmp.Or(n.Role, string(s.Engine())), cmp.Or(n.DeployDir, s.DeployPath)
 		n.Status, n.Store = s.StateName, inv.store(s)
-		if n.Offline && s.StateName == cluster.StateOffline {
+
+		if n.Offline && s.Leaving() {
 			n.Status = "Pending Offline"
 		}
 	case node.Ambiguous():
 		n.Status = "Ambiguous"
-	case node.Instance.Role == topology.RolePD:
-		n.Status = inv.memberStatus(node.Instance)
+	case in.Role == topology.RolePD:
+		n.Status = inv.memberStatus(in)
 		n.InPD = n.Status != "N/A"
-	case !node.Instance.Role.IsStore() && inv.Answers[n.ID]:
+	case inv.Answers[n.ID]:
 		n.Status = "Up"
-	case !node.Instance.Role.IsStore():
+	case !in.Role.IsStore():
 		n.Status = "Down"
-	}
-
-	if node.Instance == nil {
-		n.Role, n.DeployDir = string(s.Engine()), s.DeployPath
-		n.Host, n.Ports = splitAddress(s.Address)
-	}
-
-	for i := range node.Former {
-		n.Store.FormerIDs = append(n.Store.FormerIDs, node.Former[i].ID)
 	}
 
 	return n
@@ -248,24 +239,11 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	return "N/A"
 }
 
-func splitAddress(address string) (host string, ports []int) {
-	i := strings.LastIndexByte(address, ':')
-	if i < 0 {
-		return address, nil
-	}
-
-	if port, err := strconv.Atoi(address[i+1:]); err == nil {
-		ports = []int{port}
-	}
-
-	return strings.Trim(address[:i], "[]"), ports
-}
-
 func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
+	snap := inv.Snapshot
 	info := &StoreInfo{
 		ID:             s.ID,
 		Address:        s.Address,
-		InvalidAddress: s.InvalidAddress,
 		State:          s.StateName,
 		NodeState:      s.NodeState.String(),
 		Leaders:        s.LeaderCount,
@@ -275,53 +253,240 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 		AvailableBytes: s.Available.Bytes,
 		Version:        s.Version,
 		Labels:         s.Labels,
-		Zone:           inv.Snapshot.Zone(s),
+		Zone:           snap.Zone(s),
 		DiskUsed:       s.DiskUsed(0),
-		Live:           s.Live(inv.Snapshot.ReadAt),
+		Live:           s.Live(snap.ReadAt),
 	}
 
-	if !s.LastHeartbeat.IsZero() {
-		info.LastHeartbeat = &s.LastHeartbeat
-	}
-
-	if age, ok := s.HeartbeatAge(inv.Snapshot.ReadAt); ok {
+	if age, ok := s.HeartbeatAge(snap.ReadAt); ok {
 		info.HeartbeatAge = new(age.Seconds())
 	}
 
-	if limit, ok := inv.Snapshot.Limits[s.ID]; ok {
+	if limit, ok := snap.Limits[s.ID]; ok {
 		info.Limit = &limit
 	}
 
-	if inv.Leaving == nil {
-		return info
-	}
-
-	for i := range inv.Leaving.Stores {
-		if w := &inv.Leaving.Stores[i]; w.ID == s.ID && !w.Phase.Final() {
-			info.Leaving = leaving(w)
+	for _, w := range inv.Leaving.Leaving() {
+		if w.ID == s.ID {
+			info.Leaving = &LeavingInfo{orNull(doneShare(&w)), orNull(w.Movement.PerSecond), orNull(w.Movement.Left.Seconds())}
 		}
 	}
 
 	return info
 }
 
-func leaving(w *decommission.StoreWatch) *LeavingInfo {
-	info := new(LeavingInfo)
-	if done := doneShare(w); done > 0 {
-		info.Fraction = &done
+// orNull is nil for a figure that is not known yet.
+func orNull(figure float64) *float64 {
+	if figure <= 0 {
+		return nil
 	}
 
-	m := w.Movement
-	if m.PerSecond > 0 {
-		info.RegionsPerSecond = &m.PerSecond
-	}
-
-	if m.Left > 0 {
-		info.ETASeconds, info.AtLeast = new(m.Left.Seconds()), m.State == diagnose.Begun
-	}
-
-	return info
+	return &figure
 }
 
-// Table lays the nodes out in nodeColumns.
-func (d *Display) Table() *ui.Table { return tableOf(nodeColumns, d.Nodes) }
+// conditions says what keeps stores from doing their part.
+func (inv *Inventory) conditions() (notes []string) {
+	silent := slices.DeleteFunc(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
+		return s.Engine() != cluster.TiKV || s.RegionCount == 0
+	})
+	if len(silent) > 1 {
+		const text = "%d TiKV stores are silent: Regions with replicas on several of them can be unavailable. Find out: ebb diagnose %s"
+		notes = append(notes, fmt.Sprintf(text, len(silent), inv.Flags))
+	}
+
+	findings := diagnose.Check(inv.Snapshot, inv.Flags, "hanging-disk", "cut-off-store", "low-space", "invalid-address")
+	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
+		if f.Result == finding.Warning || f.Result == finding.Problem {
+			notes = append(notes, f.Summary+". Details: ebb diagnose "+inv.Flags)
+		}
+	}
+
+	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
+		notes = append(notes, unasked)
+	}
+
+	for _, s := range inv.Snapshot.Stores {
+		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
+			notes = append(notes, early.Sentence(&s)+"; "+early.Advice())
+		}
+	}
+
+	return notes
+}
+
+// progress says how far the scale-ins have come.
+func (inv *Inventory) progress() string {
+	var stores []cluster.StoreID
+	for _, s := range inv.Leaving.Leaving() {
+		stores = append(stores, s.ID)
+	}
+
+	all, verb := sumOf(inv.Leaving), "watch"
+
+	how := ui.Counted(all.Regions, "Region") + " left" // of how many is known only where ebb saw its beginning
+	if moved := all.InitialRegions - all.Regions; moved > 0 {
+		how = count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
+	}
+
+	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
+		verb = "diagnose"
+	}
+
+	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s", cluster.StoresInWords(stores), how, verb, inv.Flags)
+}
+
+// differences says each way in which the topology and PD differ once, with its nodes.
+func (inv *Inventory) differences() (notes []string) {
+	for note, nodes := range groups(inv.Match.All(), inv.differs) {
+		var names []string
+		for _, n := range nodes {
+			names = append(names, n.Name())
+		}
+
+		notes = append(notes, strings.Replace(note, "NODES", SomeOf(names), 1))
+	}
+
+	return notes
+}
+
+// differs says where the topology and PD differ on a node, and what follows; "" where they agree.
+func (inv *Inventory) differs(n topology.Node) string {
+	s, in := n.Store, n.Instance
+	marked := in != nil && in.Offline
+	byTiup := inv.Topology != nil && inv.Topology.Meta
+
+	switch {
+	case n.Ambiguous():
+		return "PD has several stores at one address: NODES. Name them by id"
+	case s == nil && marked && byTiup:
+		return "marked offline in the topology, but not in PD: NODES. This makes tiup cluster prune fail"
+	case s == nil:
+		return "in the topology, but not in PD: NODES"
+	}
+
+	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
+	case inv.EarlyTombstones[s.ID].Regions > 0: // a note of its own says what to do
+	case in == nil && uncleaned:
+		return "host not cleaned yet: NODES. If it comes back: ebb prune " + inv.Flags
+	case in != nil && s.Gone():
+		return "Tombstone: NODES. Delete data and services: ebb prune " + inv.Flags
+	case in != nil && s.Leaving() && !marked && byTiup:
+		return "Offline in PD, but not marked offline in the topology: NODES. ebb scale-in marks it"
+	case marked && !s.Leaving():
+		return fmt.Sprintf("marked offline in the topology, but %s in PD: NODES. Delete the mark: ebb cancel-offline %s -N %s",
+			s.StateName, inv.Flags, n.Name())
+	case in != nil || inv.Topology == nil:
+	case !s.Gone():
+		return "in PD, but not in the topology: NODES"
+	case !removed && topology.Successor(inv.Snapshot.Stores, s) == nil:
+		return "Tombstone in PD, but not in the topology: NODES. Clean its host: ebb prune " + inv.Flags
+	}
+
+	return ""
+}
+
+// Write prints the table. A terminal also gets the zones while a scale-in changes them, and in
+// place of the nodes that are Up where it has no room for all.
+func (d *Display) Write(o *ui.Output) error {
+	const spareRows = 8 // around the table and the notes
+
+	p := &printer{o: o}
+	shown, zones := d.Nodes, zoneLines(d.Zones, d.forecast, o.Width())
+
+	rows := len(shown) + len(d.Notes) + spareRows
+	if d.forecast {
+		rows += len(zones)
+	}
+
+	if c := d.Cluster; o.IsTerminal() && c.ReadAt != nil {
+		name := cmp.Or(c.Name, fmt.Sprint("cluster ", c.ID))
+		p.printf("%s  PD %s, %s\n\n", ui.Clean(name), ui.Clean(c.PDVersion), c.ReadAt.UTC().Format("15:04:05 UTC"))
+	}
+
+	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
+		shown = slices.DeleteFunc(slices.Clone(shown), func(n Node) bool { return strings.HasPrefix(n.Status, "Up") })
+	}
+
+	hidden := len(d.Nodes) - len(shown)
+	if hidden > 0 && len(shown) == 0 {
+		p.printf("All %d nodes are Up (--wide lists them)\n", hidden)
+	} else if p.table(tableOf(shown, nodeRow)); hidden > 0 {
+		p.printf("and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))
+	}
+
+	if o.IsTerminal() && (hidden > 0 || d.forecast) {
+		p.paragraph(zones)
+	}
+
+	return p.err
+}
+
+// nodeRow has the columns of display: tiup's, with PD's figures after the status.
+func nodeRow(n Node) []field {
+	s := cmp.Or(n.Store, new(StoreInfo))
+	status, heartbeat := text("Status", 0, n.Status).in(StatusStyle(n.Status)), figure("Heartbeat", 4, "none yet")
+
+	if s.HeartbeatAge != nil {
+		heartbeat.Text = ui.Age(time.Duration(*s.HeartbeatAge * float64(time.Second)))
+	}
+
+	switch {
+	case s.State == cluster.StateTombstone && s.HeartbeatAge == nil:
+		heartbeat.Text = "-"
+	case s.Live || s.State == cluster.StateTombstone:
+	case s.State == cluster.StateOffline: // PD says so of a dead one, too
+		status, heartbeat = text("Status", 0, n.Status+" (no heartbeat)").in(ui.Red), heartbeat.in(ui.Red)
+	case s.HeartbeatAge != nil:
+		heartbeat = heartbeat.in(ui.Red)
+	}
+
+	var labels []string
+	for _, l := range s.Labels {
+		labels = append(labels, l.Key+"="+l.Value)
+	}
+
+	slices.Sort(labels)
+
+	ofStore := []field{
+		figure("Store", 0, s.ID.String()),
+		figure("Leaders", 6, count(s.Leaders)),
+		figure("Regions", 2, count(s.Regions)),
+		figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
+		figure("Disk", 1, percent(s.DiskUsed)),
+		heartbeat,
+		text("Zone", 1, s.Zone).optional(),
+		text("Labels", wide, strings.Join(labels, ",")),
+	}
+
+	if n.Store == nil {
+		for i := range ofStore {
+			ofStore[i].Cell = ui.Text("-")
+		}
+	}
+
+	return slices.Concat([]field{
+		text("ID", 0, n.ID),
+		text("Role", 3, n.Role),
+		text("Host", wide, n.Host),
+		text("Ports", wide, strings.Trim(strings.ReplaceAll(fmt.Sprint(n.Ports), " ", "/"), "[]")),
+		text("OS/Arch", wide, n.OSArch),
+		status,
+	}, ofStore, []field{
+		text("Data Dir", wide, strings.Join(n.DataDirs, ",")),
+		text("Deploy Dir", wide, n.DeployDir),
+	})
+}
+
+// StatusStyle gives a status the colour that tiup gives it.
+func StatusStyle(status string) ui.Style {
+	switch {
+	case strings.HasPrefix(status, "Up|L"):
+		return ui.BrightGreen
+	case strings.HasPrefix(status, "Up"):
+		return ui.Green
+	case strings.HasPrefix(status, "Down"), status == "Ambiguous":
+		return ui.Red
+	}
+
+	return ui.Yellow
+}

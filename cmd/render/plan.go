@@ -3,13 +3,17 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/placement"
+	"ebb/internal/tune"
 	"ebb/internal/ui"
 )
 
@@ -24,135 +28,409 @@ var planWords = map[string]string{
 
 // Plan prints the answer first, then what a person decides by: what is changed, how long
 // it takes and how it is undone.
-func Plan(o *ui.Output, p *change.Plan) error {
-	q := &printer{o: o, late: p.View.Late}
-	what := fmt.Sprintf(planWords[p.Verb], planned(p.Stores))
-	if len(p.Stores) == 0 {
-		what = cmp.Or(p.View.Title, "clean up after stores that were removed")
+func Plan(o *ui.Output, plan *change.Plan) error {
+	p := &printer{o: o}
+
+	what := fmt.Sprintf(planWords[plan.Verb], planned(plan.Stores))
+	if len(plan.Stores) == 0 {
+		what = cmp.Or(plan.View.Title, "clean up after stores that were removed")
 	}
 
-	switch finding.Verdict(p.Findings) {
-	case finding.OK:
-		switch {
-		case p.Verb == decommission.VerbForceRemove: // --cluster-id asks for it
-			what += fmt.Sprintf(" from cluster %d", p.ClusterID)
-		case p.Topology != "":
-			what += " of " + ui.Clean(cmp.Or(change.ClusterOf(p.Topology), p.Topology))
-		}
+	title := capital(what)
+	if plan.Verb == decommission.VerbForceRemove { // --cluster-id asks for it
+		title += fmt.Sprint(" from cluster ", plan.ClusterID)
+	} else if plan.Topology != "" {
+		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
+	}
 
-		q.hang("", o.Paint(ui.Bold, capital(what)))
-		q.verdict(p.Findings, p.View.Verbose)
+	pending := slices.DeleteFunc(slices.Clone(plan.Steps), func(s change.Step) bool { return s.Done })
 
-		switch p.Verb {
-		case decommission.VerbScaleIn:
-			q.facts(p.Stores, p.Outlook, p.Estimate, p.View)
-			q.undo(p.Stores, p.View.Cluster)
-			q.zones(p.Stores, p.Outlook)
-			q.printf("\n")
-			q.hang("", whatChanges(p))
-		case decommission.VerbPrune:
-			q.deletions(p)
-		default:
-			q.steps(p)
+	switch {
+	case !p.verdict(title, what, plan.Stores, plan.Findings, plan.View):
+		if !plan.View.Late {
+			p.printf("\nNothing was changed.\n")
 		}
-	case finding.Problem:
-		q.refused("Cannot "+what, p.Stores, finding.Problem, p.Findings, p.View.Verbose)
+	case plan.Verb == decommission.VerbScaleIn:
+		p.outlook(plan.Stores, plan.Outlook, plan.View,
+			"until the "+cluster.Word(len(plan.Stores), "store is", "stores are")+" Tombstone:",
+			"ebb cancel-offline "+plan.View.Cluster+" -N "+idsOf(plan.Stores))
+		p.printf("\n")
+		p.hang("", whatChanges(plan, pending))
+	case plan.Verb == decommission.VerbPrune:
+		p.deletions(plan, pending)
 	default:
-		q.refused("Cannot tell whether to "+what, p.Stores, finding.Unknown, p.Findings, p.View.Verbose)
+		p.steps(plan, pending)
 	}
 
-	return q.err
+	return p.err
 }
 
-// steps lists what will be done: the first steps of each kind, and the number of others.
-func (p *printer) steps(plan *change.Plan) {
-	const most = 2
-	steps, undo := plan.Steps, ""
-	for kind, n := change.Kind(""), 0; len(steps) > 0; steps = steps[1:] {
-		s := &steps[0]
-		if s.Kind != kind {
-			kind, n = s.Kind, 0
-		}
+// line prints a sentence in a style.
+func (p *printer) line(style ui.Style, sentence string) {
+	p.hang("", p.o.Paint(style, ui.Clean(sentence)))
+}
 
-		if s.Done {
-			continue
-		}
+// planned names one store in full, and several by their ids.
+func planned(stores []change.Store) string {
+	if len(stores) != 1 {
+		return fmt.Sprintf("%d stores (%s)", len(stores), cluster.IDList(change.IDsOf(stores)))
+	}
 
-		if n++; n <= most {
-			p.hang("  - ", ui.Clean(s.Text))
-		}
+	s := stores[0]
+	kind := strings.TrimSuffix(s.Engine.Name()+", zone "+s.Zone, ", zone ")
 
-		if last := len(steps) == 1 || steps[1].Kind != kind; last && n > most {
-			p.printf("    and %d more like it\n", n-most)
-		}
+	return fmt.Sprintf("store %d (%s, %s)", s.ID, s.Address, kind)
+}
 
-		if s.Undo != "" && undo == "" || s.Undo == change.NoUndo {
-			undo = s.Undo // a plan with a final step is final
+// idsOf is the value of -N for stores.
+func idsOf(stores []change.Store) string { return cluster.Join(change.IDsOf(stores), ",") }
+
+// aboutTheStore takes the name of a store out of a sentence, for places that have named it already.
+func aboutTheStore(sentence string, s *change.Store) string {
+	if rest, ok := strings.CutPrefix(sentence, s.Name()+" "); ok {
+		return "the store " + rest
+	}
+
+	return strings.TrimPrefix(sentence, s.Name()+": ")
+}
+
+// verdict prints what the checks found, and reports whether they allow the change. Then title is
+// the first line, and else that ebb cannot do what was asked, and why.
+func (p *printer) verdict(title, what string, stores []change.Store, findings []finding.Finding, view change.View) bool {
+	var against, warnings, passed []finding.Finding
+
+	for _, f := range findings {
+		switch {
+		case f.Accepted:
+			f.Summary, f.Evidence, f.Next = f.Summary+" (risk accepted)", nil, ""
+			warnings = append(warnings, f)
+		case f.Result == finding.Warning:
+			warnings = append(warnings, f)
+		case f.Result == finding.OK:
+			passed = append(passed, f)
+		case f.Result == finding.Problem || f.Result == finding.Unknown:
+			against = append(against, f)
+		}
+	}
+
+	switch checks := ui.Counted(len(passed), "check") + " passed"; {
+	case against != nil:
+		p.refusal(what, stores, against)
+	case warnings != nil:
+		p.line(ui.Bold, title)
+		p.line(ui.Yellow, "Possible, with "+ui.Counted(len(warnings), "warning")+"; "+checks+".")
+	case view.Verbose:
+		p.line(ui.Bold, title)
+		p.line(ui.Green, "Safe: "+checks+".")
+	default:
+		p.line(ui.Bold, title)
+		p.line(ui.Green, "Safe: "+checks+" (-v lists them).")
+	}
+
+	for _, f := range warnings {
+		p.cause(&f, false)
+	}
+
+	if view.Verbose {
+		p.title("Passed")
+
+		for _, f := range passed {
+			p.hang(fmt.Sprintf("  %-22s ", f.Name), ui.Clean(f.Summary))
+		}
+	}
+
+	if against == nil {
+		p.printf("\n")
+	}
+
+	return against == nil
+}
+
+// refusal prints the findings that stand in the way, the worst in the first line.
+func (p *printer) refusal(what string, stores []change.Store, against []finding.Finding) {
+	slices.SortStableFunc(against, decommission.WorstFirst)
+
+	head, reason := "Cannot ", against[0].Summary
+	if against[0].Result == finding.Unknown {
+		head = "Cannot tell whether to "
+	}
+
+	if len(stores) == 1 {
+		reason = aboutTheStore(reason, &stores[0])
+	}
+
+	p.line(ui.Red, head+what+": "+reason)
+
+	for i, f := range against {
+		if p.cause(&f, i == 0); f.Risk != "" {
+			p.hang("    or    ", "continue anyway with --accept-risk="+f.Risk)
+		}
+	}
+}
+
+// fact prints each sentence on a line of its own, the first behind a label.
+func (p *printer) fact(label string, sentences ...string) {
+	for _, text := range sentences {
+		p.hang(fmt.Sprintf("  %-12s", label), ui.Clean(text))
+		label = ""
+	}
+}
+
+// outlook prints what a person decides a scale-in by, and how full the zones are afterwards.
+func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view change.View, undo ...string) {
+	if o == nil {
+		p.fact("Undo", undo...)
+		return
+	}
+
+	p.fact("Data", ui.Counted(o.Regions, "Region")+", "+cluster.FormatMiB(o.MiB))
+	p.fact("Duration", duration(o, view.Speed != "")...)
+
+	if view.Speed != "" {
+		p.fact("Speed", view.Speed)
+	}
+
+	engines := make(map[cluster.Engine]bool)
+	for _, s := range stores {
+		engines[s.Engine] = true
+	}
+
+	if o.Regions > 0 {
+		p.fact("Afterwards", afterwards(o, engines)...)
+	}
+
+	p.fact("Undo", undo...)
+
+	zones := slices.DeleteFunc(slices.Clone(o.Zones), func(z placement.Zone) bool { return !engines[z.Engine] })
+	if lines := zoneLines(zones, true, max(p.o.Width()-2, 0)); lines != nil {
+		p.printf("\n  %s\n", strings.Join(lines, "\n  "))
+	}
+}
+
+// duration says how long a scale-in takes, also with --tune where that can be much less, and why.
+func duration(o *placement.Outlook, tuned bool) []string {
+	own := placement.EstimateOf(o.AtLeast, o.Slowest)
+
+	switch stay := o.Stay(0); {
+	case o.Regions == 0:
+		return []string{"no Region has to move"}
+	case stay == o.Regions:
+		return []string{"never ends: no Region can leave until the cause above is gone"}
+	case stay > 0:
+		return []string{fmt.Sprintf("never ends: %d of %d Regions stay until the cause above is gone", stay, o.Regions)}
+	case o.Untimed != "":
+		return []string{"not known: " + o.Untimed}
+	case own == nil:
+		return []string{"as long as disks and networks need; no store limit slows it down"}
+	}
+
+	best := tune.AtBest(own.Left, o.AtBest)
+	most, least := estimate(own.Left), estimate(best)
+
+	if best > own.Left*3/4 || least == most {
+		return []string{most, own.Basis}
+	}
+
+	if strings.HasSuffix(most, " min") {
+		least = strings.TrimSuffix(least, " min")
+	}
+
+	between := "between " + least + " and " + most
+	if !tuned {
+		between = most + "; with --tune " + between
+	}
+
+	return []string{between, own.Basis}
+}
+
+// estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
+func estimate(d time.Duration) string {
+	return strings.Replace(strings.TrimPrefix(cluster.FormatEstimate(d), "about "), "a minute", "1 min", 1)
+}
+
+// afterwards says what one more failure would do to the Regions that move. What is worse than
+// today is left to the warnings.
+func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentences []string) {
+	var safe []string
+
+	for _, e := range o.Exposed {
+		if n := e.After.Count; n == 0 {
+			safe = append(safe, e.Of)
+		} else if n <= e.Today.Count {
+			sentences = append(sentences, fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n,
+				cluster.Word(n, "Region stops", "Regions stop")))
 		}
 	}
 
 	switch {
-	case undo == "":
+	case !engines[cluster.TiKV]:
+		sentences = nil
+	case len(o.Exposed) == 0:
+		sentences = []string{"if the only host fails, all Regions stop"}
+	case safe != nil:
+		sentences = slices.Insert(sentences, 0, "moved Regions survive the loss of any one "+strings.Join(safe, " or "))
+	}
+
+	if now, after := o.TiFlash(); now == 1 && after == 1 {
+		sentences = append(sentences, "queries on TiFlash stop if its only store fails, as today")
+	} else if after > 1 && engines[cluster.TiFlash] {
+		sentences = append(sentences,
+			"only tables with 2 or more TiFlash replicas survive the loss of a TiFlash store, as today")
+	}
+
+	return sentences
+}
+
+// whatChanges says what the confirmation of a scale-in starts.
+func whatChanges(plan *change.Plan, pending []change.Step) string {
+	silent := slices.ContainsFunc(plan.Stores, func(s change.Store) bool {
+		return s.StateName == cluster.StateDisconnected || s.StateName == cluster.StateDown
+	})
+
+	first, more := "The scale-in is running already.", ""
+
+	for _, s := range pending {
+		switch {
+		case s.Kind == decommission.StepDeleteStore && (silent || plan.View.Then != ""):
+			first = "PD moves the Regions to other stores."
+		case s.Kind == decommission.StepDeleteStore:
+			first = "PD moves the Regions to other stores; the process and its data stay."
+		case s.Kind == decommission.StepEvictLeader:
+			more += fmt.Sprintf(" Leaders leave store %d first (evict-leader).", s.StoreID)
+		case s.Kind == decommission.StepMarkOffline:
+			more += " The topology marks " + ui.Counted(len(s.Nodes), "node") + " as offline."
+		}
+	}
+
+	return ui.Clean(strings.TrimSpace(first + more + " " + plan.View.Then))
+}
+
+// steps lists what will be done: the first steps of each kind, and the number of others.
+func (p *printer) steps(plan *change.Plan, pending []change.Step) {
+	const most = 2
+
+	undo := ""
+
+	for _, steps := range groups(pending, func(s change.Step) string { return string(s.Kind) }) {
+		for i, s := range steps {
+			if i < most {
+				p.hang("  - ", ui.Clean(s.Text))
+			}
+
+			if undo == "" || s.Undo == change.NoUndo { // a plan with a final step is final
+				undo = s.Undo
+			}
+		}
+
+		if len(steps) > most {
+			p.printf("    and %d more like it\n", len(steps)-most)
+		}
+	}
+
+	switch {
 	case undo == change.NoUndo:
 		p.hang("", "This cannot be undone.")
-	case plan.Verb == decommission.VerbCancelOffline:
-		p.hang("Undo: ", ui.Clean(fmt.Sprintf("%s %s -N %s", undo, plan.View.Cluster, idsOf(plan.Stores))))
-	default:
+	case undo != "" && plan.Verb == decommission.VerbCancelOffline:
+		p.hang("Undo: ", ui.Clean(undo+" "+plan.View.Cluster+" -N "+idsOf(plan.Stores)))
+	case undo != "":
 		p.hang("Undo: ", ui.Clean(undo))
 	}
 }
 
-// dir is a directory to delete, with the hosts that have it.
-type dir struct {
-	path  string
-	bytes uint64
-	hosts []string
+// removal sums up the steps of a prune.
+type removal struct {
+	// dirs are the steps that delete or rename a directory, on hosts.
+	dirs         []change.Step
+	hosts, units []string
+	bytes        uint64
+	renames      bool
 }
 
-// where names the only one of several hosts, or counts them.
-func (d *dir) where(all int) string {
-	switch {
-	case all == 1:
-		return ""
-	case len(d.hosts) == 1:
-		return "on " + d.hosts[0]
+func removalOf(steps []change.Step) (r removal) {
+	for _, s := range steps {
+		switch s.Kind {
+		case decommission.StepDelete, decommission.StepEmpty, decommission.StepRename:
+			r.dirs, r.hosts = append(r.dirs, s), appendNew(r.hosts, hostOf(&s))
+			r.bytes += s.Bytes
+			r.renames = r.renames || s.Kind == decommission.StepRename
+		case decommission.StepVerifyStopped:
+		default:
+			r.units = appendNew(r.units, s.Unit)
+		}
 	}
 
-	return "on " + ui.Counted(len(d.hosts), "host")
+	return r
 }
 
-// deletions says what a prune removes.
-func (p *printer) deletions(plan *change.Plan) {
-	var dirs []*change.Step
-	var units, records []string
-	for i := range plan.Steps {
-		switch s := &plan.Steps[i]; {
-		case s.Done:
-		case s.Kind == decommission.StepDelete, s.Kind == decommission.StepEmpty, s.Kind == decommission.StepRename:
-			dirs = append(dirs, s)
-		case s.Unit != "" && !slices.Contains(units, s.Unit):
-			units = append(units, s.Unit)
-		case s.Kind == decommission.StepRemoveFromTopology:
+// appendNew appends a name unless the list has it, or it is "".
+func appendNew(list []string, name string) []string {
+	if name == "" || slices.Contains(list, name) {
+		return list
+	}
+
+	return append(list, name)
+}
+
+func hostOf(s *change.Step) string {
+	host, _, _ := net.SplitHostPort(s.Host)
+	return cmp.Or(host, s.Host)
+}
+
+// deletions says what a prune removes. It lists every directory once, however many hosts have it,
+// the largest first.
+func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
+	all := removalOf(pending)
+
+	var dirs []removal
+	for _, steps := range groups(all.dirs, func(s change.Step) string { return s.Path + s.To }) {
+		dirs = append(dirs, removalOf(steps))
+	}
+
+	slices.SortStableFunc(dirs, func(a, b removal) int { return cmp.Compare(b.bytes, a.bytes) })
+
+	t := ui.NewTable(ui.Column{}, ui.Column{Align: ui.Right}, ui.Column{Optional: true})
+	t.NoHeader = true
+
+	for _, d := range dirs {
+		path, where := strings.TrimSuffix(d.dirs[0].Path+" to "+d.dirs[0].To, " to "), ""
+		if len(all.hosts) > 1 {
+			where = "on " + cluster.Word(len(d.hosts), d.hosts[0], ui.Counted(len(d.hosts), "host"))
+		}
+
+		t.Row(ui.Text("  "+path), ui.Text(cluster.FormatBytes(d.bytes)), ui.Text(where))
+	}
+
+	if all.renames {
+		p.hang("", ui.Clean("Will be renamed on "+SomeOf(all.hosts)+":"))
+		p.table(t)
+	} else if dirs != nil {
+		p.hang("", ui.Clean("Will be deleted for good on "+SomeOf(all.hosts)+":"))
+		p.table(t)
+		p.hang("  ", "--keep-data renames the directories instead.")
+	}
+
+	if all.units != nil {
+		p.hang("Will be stopped and removed: ", ui.Clean(SomeOf(all.units)))
+	}
+
+	var records []string
+
+	for _, s := range pending {
+		switch s.Kind {
+		case decommission.StepRemoveFromTopology:
 			records = append(records,
-				fmt.Sprintf("%s from %s (a backup is kept)", ui.Counted(len(s.Nodes), "node"),
-					change.TopologyName(plan.Topology)))
-		case s.Kind == decommission.StepRemoveTombstone, s.Kind == decommission.StepStopEviction:
+				ui.Counted(len(s.Nodes), "node")+" from "+change.TopologyName(plan.Topology)+" (a backup is kept)")
+		case decommission.StepRemoveTombstone, decommission.StepStopEviction:
 			records = append(records, strings.TrimPrefix(s.Text, "remove "))
 		}
 	}
 
-	label := "Will be removed: "
-	if len(dirs) > 0 {
-		p.directories(dirs)
-		label = "Will also be removed: "
+	label := "Will also be removed: "
+	if dirs == nil && all.units == nil {
+		label = "Will be removed: "
 	}
 
-	if len(units) > 0 {
-		p.hang("Will be stopped and removed: ", ui.Clean(SomeOf(units)))
-		label = "Will also be removed: "
-	}
-
-	if len(records) > 0 {
+	if records != nil {
 		p.hang(label, ui.Clean(strings.Join(records, ", ")))
 	}
 
@@ -161,107 +439,41 @@ func (p *printer) deletions(plan *change.Plan) {
 	}
 }
 
-// directories lists every directory once, however many hosts have it, the largest first.
-func (p *printer) directories(steps []*change.Step) {
-	var dirs []*dir
-	var hosts []string
-
-	renames := false
-	for _, s := range steps {
-		path := s.Path
-		if s.Kind == decommission.StepRename {
-			path, renames = s.Path+" to "+s.To, true
-		}
-
-		at := slices.IndexFunc(dirs, func(d *dir) bool { return d.path == path })
-		if at < 0 {
-			at, dirs = len(dirs), append(dirs, &dir{path: path})
-		}
-
-		host, _ := splitAddress(s.Host)
-		dirs[at].bytes += s.Bytes
-		dirs[at].hosts = append(dirs[at].hosts, host)
-		if !slices.Contains(hosts, host) {
-			hosts = append(hosts, host)
-		}
-	}
-
-	slices.SortStableFunc(dirs, func(a, b *dir) int { return cmp.Compare(b.bytes, a.bytes) })
-
-	t := ui.NewTable(ui.Column{Name: "path"}, ui.Column{Name: "size", Align: ui.Right},
-		ui.Column{Name: "hosts", Optional: true})
-
-	t.NoHeader = true
-	for _, d := range dirs {
-		t.Row(ui.Text("  "+d.path), ui.Text(cluster.FormatBytes(d.bytes)), ui.Text(d.where(len(hosts))))
-	}
-
-	if renames {
-		p.hang("", ui.Clean("Will be renamed on "+SomeOf(hosts)+":"))
-		p.table(t)
-		return
-	}
-
-	p.hang("", ui.Clean("Will be deleted for good on "+SomeOf(hosts)+":"))
-	p.table(t)
-	p.hang("  ", "--keep-data renames the directories instead.")
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-
-	return ui.Clean(s)
-}
-
 // Cleaned prints in one line what came of the steps on the host of a store.
 func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
-	var units []string
-	deleted, renamed, left, bytes := 0, 0, 0, uint64(0)
-	for i := range outcomes {
-		s := &outcomes[i].Step
-		switch {
-		case outcomes[i].Result == change.Already:
-		case outcomes[i].Result != change.Done:
-			left++
-		case s.Kind == decommission.StepRename:
-			renamed++
-		case s.Kind == decommission.StepDelete, s.Kind == decommission.StepEmpty:
-			deleted, bytes = deleted+1, bytes+s.Bytes
-		case s.Kind != decommission.StepVerifyStopped && !slices.Contains(units, s.Unit):
-			units = append(units, s.Unit)
+	var made []change.Step
+
+	undone := 0
+
+	for _, outcome := range outcomes {
+		if outcome.Result == change.Done {
+			made = append(made, outcome.Step)
+		} else if outcome.Result != change.Already {
+			undone++
 		}
 	}
 
 	var parts []string
-	if len(units) > 0 {
-		parts = append(parts, ui.Counted(len(units), "service")+" removed")
+
+	r, result := removalOf(made), change.Done
+	if r.units != nil {
+		parts = append(parts, ui.Counted(len(r.units), "service")+" removed")
 	}
 
-	if deleted > 0 {
-		parts = append(parts,
-			fmt.Sprintf("%s deleted (%s)", cluster.Plural(deleted, "directory"), cluster.FormatBytes(bytes)))
+	if dirs := cluster.Plural(len(r.dirs), "directory"); r.renames {
+		parts = append(parts, dirs+" renamed")
+	} else if r.dirs != nil {
+		parts = append(parts, dirs+" deleted ("+cluster.FormatBytes(r.bytes)+")")
 	}
 
-	if renamed > 0 {
-		parts = append(parts, cluster.Plural(renamed, "directory")+" renamed")
+	if undone > 0 {
+		result, parts = change.Left, append(parts, count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
 	}
 
-	result := change.Done
-	if left > 0 {
-		result, parts = change.Left, append(parts,
-			fmt.Sprintf("%d of %s left", left, ui.Counted(len(outcomes), "step")))
-	}
+	first := &outcomes[0].Step
+	said := cmp.Or(strings.Join(parts, ", "), "nothing was left to clean")
 
-	if len(parts) == 0 {
-		parts = []string{"nothing was left to clean"}
-	}
-
-	host, _ := splitAddress(outcomes[0].Step.Host)
-
-	return o.Hang(fmt.Sprintf("%-8s ", result),
-		ui.Clean(fmt.Sprintf("store %d on %s: %s", outcomes[0].Step.StoreID, host, strings.Join(parts, ", "))))
+	return o.Hang(fmt.Sprintf("%-8s ", result), ui.Clean(fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said)))
 }
 
 // Outcome prints what came of one step.

@@ -123,8 +123,8 @@ func TestDisplay(t *testing.T) {
 	}
 
 	golden.Check(t, "display.json", append(data, '\n'))
-	golden.Check(t, "display-80.txt", []byte(strings.Join(doc.Table().Lines(80, false), "\n")+"\n"))
-	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(doc.Table().Lines(200, true), "\n")+"\n")))
+	golden.Check(t, "display-80.txt", []byte(strings.Join(tableOf(doc.Nodes, nodeRow).Lines(80, false), "\n")+"\n"))
+	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(tableOf(doc.Nodes, nodeRow).Lines(200, true), "\n")+"\n")))
 }
 
 // Without PD every store is N/A, and nothing is called dead or drifting.
@@ -179,13 +179,10 @@ func plan(findings ...finding.Finding) *change.Plan {
 		Findings: findings,
 		Outlook: &placement.Outlook{
 			Regions: 12345, MiB: 900 << 10, AtLeast: 4 * time.Hour,
-			Full: placement.Bottleneck{Stores: []cluster.StoreID{1, 2, 3}, Need: 900 << 30, Have: 6 << 40},
+			Slowest: placement.Bottleneck{Stores: []cluster.StoreID{1, 2, 3}, Need: 12345, Have: 45, Regions: 12345},
 			Exposed: []placement.Exposure{
 				{Of: "host", Places: 4}, {Of: "zone", Places: 3, After: cluster.RegionCount{Count: 59}},
 			},
-		},
-		Estimate: &placement.Estimate{
-			Left: 4 * time.Hour, Basis: "store limit: 12345 Regions go to 3 stores, 45 a minute",
 		},
 		View: change.View{Cluster: "prod"},
 	}

@@ -1,6 +1,11 @@
 package decommission
 
 import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"ebb/internal/change"
@@ -50,28 +55,15 @@ type LossReport struct {
 // NewCheckReport answers both questions. It is pure. tables are the names of the tables
 // of losses.Tables, as far as they are known.
 func NewCheckReport(
-	snap *cluster.Snapshot,
-	report *diagnose.Report,
-	losses *Losses,
-	tables map[int64]diagnose.Table,
-	req Request,
+	snap *cluster.Snapshot, report *diagnose.Report, losses *Losses, tables map[int64]diagnose.Table, req Request,
 ) *CheckReport {
 	p := newPlanner(VerbCheck, snap, &req)
-	dead := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+
+	loss := losses.sudden(tables, cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
-	})
+	}))
 
-	r := &CheckReport{
-		CheckHead: p.head("check"),
-		Stores:    p.Stores,
-		Leave:     p.leaveReport(report),
-		Loss:      LossReport{Findings: losses.sudden(tables, dead), Losses: losses},
-	}
-
-	countRegions(r.Stores, report)
-	r.Loss.Answer = answerOf(r.Loss.Findings)
-
-	return r
+	return &CheckReport{p.head("check"), p.Stores, p.leave(report), LossReport{answerOf(loss), loss, losses}}
 }
 
 func (p *planner) head(kind string) CheckHead {
@@ -89,14 +81,368 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 	return cluster.CannotTell
 }
 
-// leaveReport answers whether the stores of the checker can leave.
-func (c *checker) leaveReport(report *diagnose.Report) LeaveReport {
-	r := LeaveReport{Findings: c.leave(report), Outlook: report.Outlook}
+// leave is all that is checked before stores leave. The stores get the numbers that were counted,
+// in place of those of PD's list.
+func (p *planner) leave(report *diagnose.Report) LeaveReport {
+	r := LeaveReport{Findings: []finding.Finding{p.pd()}, Outlook: report.Outlook}
+
+	for i, s := range p.targets {
+		r.Findings = append(r.Findings, p.stateOf(s))
+
+		for _, counted := range report.Stores {
+			if counted.ID == s.ID {
+				p.Stores[i].Regions, p.Stores[i].Leaders = counted.Regions, counted.Leaders
+			}
+		}
+	}
+
+	r.Findings = append(r.Findings, report.Before()...)
+
 	if o := report.Outlook; o != nil {
+		r.Findings = append(r.Findings, p.tolerance(report)...)
 		r.Estimate = placement.EstimateOf(o.AtLeast, o.Slowest)
 	}
 
 	r.Answer = answerOf(r.Findings)
 
 	return r
+}
+
+// unread makes a finding of what could not be read.
+func (c *checker) unread(check string, field cluster.Field, what string) finding.Finding {
+	return finding.Finding{
+		Name:     check,
+		Result:   finding.Unknown,
+		Summary:  "could not read " + what,
+		Evidence: []string{fmt.Sprint(c.snap.Unread[field])},
+		Next:     "run the command again when PD answers",
+	}
+}
+
+// pd checks that a majority of the PD members answers, and that one of them leads. Without that a
+// change may be lost, and nothing is scheduled.
+func (c *checker) pd() finding.Finding {
+	f := finding.Finding{Name: "pd", Result: finding.Problem}
+
+	switch {
+	case c.snap.Members == nil:
+		return c.unread(f.Name, cluster.FieldMembers, "the PD members")
+	case !hasLeader(c.snap):
+		f.Summary, f.Next = "PD has no leader", "wait for an election; look at the PD members that are down"
+		return f
+	case c.snap.Unread[cluster.FieldHealth] != nil:
+		return c.unread(f.Name, cluster.FieldHealth, "the health of the PD members")
+	}
+
+	for _, m := range c.snap.Health {
+		if !m.Healthy {
+			f.Evidence = append(f.Evidence, "not healthy: "+m.Name)
+		}
+	}
+
+	total := len(c.snap.Health)
+	healthy := total - len(f.Evidence)
+	f.Summary = fmt.Sprintf("%d of %d PD members answer, leader %s", healthy, total, c.snap.Members.Leader.Name)
+
+	switch {
+	case healthy < cluster.Majority(total):
+		f.Next = "start the PD members first"
+	case healthy < total:
+		f.Result = finding.Warning
+	default:
+		f.Result = finding.OK
+	}
+
+	return f
+}
+
+func hasLeader(snap *cluster.Snapshot) bool {
+	return snap.Members != nil && (snap.Members.Leader.Name != "" || snap.Members.Leader.ID != 0)
+}
+
+// stateOf checks that a store is in a state from which it can leave.
+func (c *checker) stateOf(s *cluster.Store) finding.Finding {
+	const copies = "; PD copies the Regions that keep a majority from their other replicas"
+
+	f := finding.Finding{Name: "store-state", Result: finding.Warning, Stores: []cluster.StoreID{s.ID}}
+	age, heard := s.HeartbeatAge(c.now)
+	age = age.Round(time.Second)
+
+	switch {
+	case s.Gone():
+		f.Result, f.Summary = finding.Problem, "is Tombstone already"
+		f.Next = fmt.Sprintf("delete its data and services: ebb prune %s -N %d", c.cluster, s.ID)
+	case s.Leaving() && s.PhysicallyDestroyed:
+		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
+	case s.Leaving():
+		f.Result, f.Summary = finding.OK, "is being scaled in already"
+	case !heard:
+		f.Summary = "has sent no heartbeat to this PD leader" + copies
+	case !s.Live(c.now):
+		f.Summary = fmt.Sprintf("is %s, silent for %s"+copies, s.StateName, age)
+		f.Next = "if it can be started again, start it first"
+	default:
+		f.Result, f.Summary = finding.OK, fmt.Sprintf("is %s, heartbeat %s ago", s.StateName, age)
+	}
+
+	f.Summary = s.String() + " " + f.Summary
+
+	return f
+}
+
+// tolerance warns where one more failure will do more harm than it would today.
+func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
+	o := report.Outlook
+	if o.Misplaced > 0 { // which low-space warns of
+		return nil
+	}
+
+	f := finding.Finding{
+		Name:    "fault-tolerance",
+		Result:  finding.OK,
+		Summary: "no Region will depend on fewer hosts or zones than today",
+	}
+
+	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool { return c.Name == "one-machine" })
+
+	for _, e := range o.Exposed {
+		// Regions that stay where they are can depend on one place too, so this is no total.
+		more := e.After.Count - e.Today.Count
+		if more <= 0 {
+			continue
+		}
+
+		f.Result, f.Regions = finding.Warning, e.After.Examples
+		f.Summary = fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, more,
+			cluster.Word(more, "Region stops", "Regions stop"))
+
+		switch {
+		case e.Of != "host":
+			c.adviseOnZones(&f, e.Of)
+		case mislabelled < 0:
+			f.Next = "add a store on another host"
+		default:
+			f.ID, f.Doc = report.Causes[mislabelled].ID, report.Causes[mislabelled].Doc
+			f.Next = "correct the labels first: PD then keeps the replicas apart"
+		}
+	}
+
+	if now, after := o.TiFlash(); now < 2 || after != 1 {
+		return []finding.Finding{f}
+	}
+
+	return []finding.Finding{f, {
+		Name:    f.Name,
+		Result:  finding.Warning,
+		Summary: "afterwards, one TiFlash store remains: if it fails, queries on TiFlash stop",
+		Next:    "add a TiFlash store",
+	}}
+}
+
+// adviseOnZones names why the Regions cannot stay in the zone of their store: the stores that
+// remain there are full or dead, or there is none. label is the zone's location label.
+func (c *checker) adviseOnZones(f *finding.Finding, label string) {
+	f.Next = "add a store in another " + label
+	for _, leaving := range c.targets {
+		zone := leaving.Label(label)
+		rest := cluster.StoresThat(c.snap.Stores, func(s *cluster.Store) bool {
+			return s.State == cluster.Up && !c.leaving[s.ID] && s.Engine() == leaving.Engine() &&
+				s.Label(label) == zone
+		})
+
+		takes := func(s *cluster.Store) bool { return !c.snap.Has(s, cluster.Silent) && !c.snap.Has(s, cluster.Full) }
+		if zone == "" || slices.ContainsFunc(rest, takes) {
+			continue
+		}
+
+		add := fmt.Sprintf("add a %s store with %s=%s", leaving.Engine().Name(), label, zone)
+		switch {
+		case len(rest) == 0:
+			f.Next = add
+		case c.snap.Has(rest[0], cluster.Full):
+			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
+				cluster.Percent(rest[0].DiskUsed(0)))
+			f.Next = finding.Choose(1, "free space on "+rest[0].String(), add)
+		default:
+			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)
+			f.Next = finding.Choose(1, "start "+rest[0].String(), add)
+		}
+
+		return
+	}
+}
+
+// Choice says which stores are best to scale in.
+type Choice struct {
+	CheckHead
+	// Best are the best store, the best two, and so on. The list ends where no more can leave.
+	Best []Option `json:"best"`
+	// Stores are judged each alone, the best first.
+	Stores []Candidate `json:"stores"`
+	// Zones are as they are now.
+	Zones []placement.Zone `json:"zones"`
+	// Common was found for most stores: it is about the cluster, whichever store leaves.
+	Common []finding.Finding `json:"-"`
+}
+
+// Option is what follows if some stores leave together. Its findings are without the checks that
+// passed, the worst first.
+type Option struct {
+	Stores []change.Store `json:"stores,omitempty"`
+	LeaveReport
+	// Receivers is the highest load afterwards among the zones that receive Regions.
+	Receivers placement.Load `json:"receivers"`
+	// Objection is the worst finding that is not Common; "" if there is none.
+	Objection string `json:"objection,omitempty"`
+}
+
+// Candidate is one store as an option.
+type Candidate struct {
+	change.Store
+	Option
+}
+
+// Choose judges the stores of the request, each by its own report. It then adds one store after
+// the other to the best set, until that has size stores or no more can leave. judge returns the
+// report on stores that leave together.
+func Choose(
+	snap *cluster.Snapshot,
+	req Request,
+	reports []*diagnose.Report,
+	size int,
+	judge func([]cluster.StoreID) (*diagnose.Report, error),
+) (*Choice, error) {
+	head := newPlanner(VerbCheck, snap, &req).head("check-stores")
+	c := &Choice{CheckHead: head, Best: []Option{}, Zones: placement.Zones(snap)}
+
+	var options []*Option
+
+	found := make(map[string]int)
+
+	for i, report := range reports {
+		options = append(options, optionOf(snap, req.Targets[i:i+1], report))
+
+		for _, f := range options[i].Findings {
+			if found[f.Summary]++; f.ID != "" && len(reports) > 1 && found[f.Summary] == len(reports)/2+1 {
+				c.Common = append(c.Common, f)
+			}
+		}
+	}
+
+	slices.SortStableFunc(c.Common, WorstFirst)
+	c.pick(options)
+
+	for _, o := range options {
+		c.Stores = append(c.Stores, Candidate{o.Stores[0], Option{nil, o.LeaveReport, o.Receivers, o.Objection}})
+	}
+
+	for n := 1; n < size && len(c.Best) == n; n++ {
+		options = nil
+
+		for _, partner := range c.partners(c.Best[n-1].Stores) {
+			ids := append(change.IDsOf(c.Best[n-1].Stores), partner)
+
+			report, err := judge(ids)
+			if err != nil {
+				return nil, err
+			}
+
+			targets := slices.DeleteFunc(slices.Clone(req.Targets), func(t Target) bool {
+				return !slices.Contains(ids, t.StoreID)
+			})
+			options = append(options, optionOf(snap, targets, report))
+		}
+
+		c.pick(options)
+	}
+
+	return c, nil
+}
+
+func optionOf(snap *cluster.Snapshot, targets []Target, report *diagnose.Report) *Option {
+	p := newPlanner(VerbCheck, snap, &Request{Targets: targets})
+	o := &Option{Stores: p.Stores, LeaveReport: p.leave(report)}
+
+	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool { return f.Result == finding.OK })
+	slices.SortStableFunc(o.Findings, WorstFirst)
+
+	for _, z := range cmp.Or(o.Outlook, new(placement.Outlook)).Zones {
+		if z.Receives {
+			o.Receivers.Stores += z.After.Stores
+			o.Receivers.Disk = max(o.Receivers.Disk, z.After.Disk)
+			o.Receivers.Regions = max(o.Receivers.Regions, z.After.Regions)
+		}
+	}
+
+	return o
+}
+
+// WorstFirst orders findings: problems, what could not be checked, warnings, and all others.
+func WorstFirst(a, b finding.Finding) int {
+	order := []finding.Result{finding.Warning, finding.Unknown, finding.Problem}
+	return slices.Index(order, b.Result) - slices.Index(order, a.Result)
+}
+
+// partners returns the few stores that are worth trying beside a set, since that reads their
+// Regions: the best other store of each zone, and then the next best ones.
+func (c *Choice) partners(set []change.Store) []cluster.StoreID {
+	var first, next []cluster.StoreID
+
+	tried := make(map[string]bool)
+
+	for _, s := range c.Stores {
+		switch zone, _, _ := strings.Cut(s.Zone, "/"); {
+		case s.Answer != cluster.Yes || s.Engine != set[0].Engine || slices.Contains(change.IDsOf(set), s.ID):
+		case tried[zone]:
+			next = append(next, s.ID)
+		default:
+			first, tried[zone] = append(first, s.ID), true
+		}
+	}
+
+	first = append(first, next...)
+
+	return first[:min(len(first), 3)]
+}
+
+// pick sorts the options, and adds the first to Best if its stores can leave.
+func (c *Choice) pick(options []*Option) {
+	for _, o := range options {
+		for _, f := range o.Findings {
+			// A warning is about the cluster also where only its cause is common.
+			if !slices.ContainsFunc(c.Common, func(common finding.Finding) bool {
+				return common.ID == f.ID && (f.Result == finding.Warning || common.Summary == f.Summary)
+			}) {
+				o.Objection = cmp.Or(o.Objection, f.Summary)
+			}
+		}
+	}
+
+	slices.SortStableFunc(options, func(a, b *Option) int { return slices.Compare(a.costs(), b.costs()) })
+
+	if len(options) > 0 && options[0].Answer == cluster.Yes {
+		c.Best = append(c.Best, *options[0])
+	}
+}
+
+// costs are what options are compared by, the weightiest first. Small differences are rounded
+// away, so that the next one decides.
+func (o *Option) costs() []int {
+	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
+
+	minutes := cmp.Or(o.Estimate, new(placement.Estimate)).Left.Round(time.Minute).Minutes()
+	if o.Outlook == nil || o.Outlook.Untimed != "" {
+		minutes = math.MaxInt32
+	}
+
+	return []int{
+		slices.Index([]cluster.Answer{cluster.Yes, cluster.CannotTell, cluster.No}, o.Answer),
+		slices.Index([]cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}, o.Stores[0].Engine),
+		min(len(o.Objection), 1),
+		min(o.Receivers.Stores, 1),
+		int(math.Round(o.Receivers.Disk * 20)),
+		coarse(float64(o.Receivers.Regions)),
+		coarse(minutes),
+		coarse(float64(cmp.Or(o.Outlook, new(placement.Outlook)).MiB)),
+	}
 }

@@ -110,6 +110,17 @@ const (
 	StepMoveRegion    change.Kind = "move-region"
 )
 
+// checker holds a snapshot as the checks before a change need it.
+type checker struct {
+	snap    *cluster.Snapshot // read again before the first step
+	now     time.Time
+	leaving map[cluster.StoreID]bool
+	// targets are the stores that the change is about and that PD knows.
+	targets []*cluster.Store
+	// cluster names the cluster on a command line, for advice.
+	cluster string
+}
+
 // planner makes a plan, with the checks before it.
 type planner struct {
 	*change.Plan
@@ -125,17 +136,25 @@ func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
 		ReadAt:        snap.ReadAt,
 		Topology:      req.Topology,
 		View:          change.View{Cluster: req.Cluster},
-	}, newChecker(snap, req.Targets), req}
+	}, checker{snap, snap.ReadAt, make(map[cluster.StoreID]bool), nil, req.Cluster}, req}
 
-	p.cluster, p.Unmoved = req.Cluster, p.readAgain
+	p.Unmoved = p.readAgain
 	if m := snap.Members; m != nil {
 		p.ClusterID, p.PDLeader = m.ClusterID, m.Leader.Name
 	}
 
-	for _, s := range p.targets {
+	for _, t := range req.Targets {
+		p.leaving[t.StoreID] = true
+
+		s := snap.Store(t.StoreID)
+		if s == nil {
+			continue
+		}
+
 		planned := change.Store{
 			ID:            s.ID,
 			Address:       s.Address,
+			Node:          t.Node,
 			Zone:          snap.Zone(s),
 			Engine:        s.Engine(),
 			State:         s.State,
@@ -149,12 +168,11 @@ func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
 			EvictLeader:   slices.Contains(snap.EvictLeader, s.ID),
 		}
 
-		planned.Node = req.Targets[slices.IndexFunc(req.Targets, func(t Target) bool { return t.StoreID == s.ID })].Node
 		if limit, ok := snap.Limits[s.ID]; ok {
 			planned.Limit = &limit
 		}
 
-		p.Stores = append(p.Stores, planned)
+		p.targets, p.Stores = append(p.targets, s), append(p.Stores, planned)
 	}
 
 	return p
@@ -169,61 +187,45 @@ func (p *planner) readAgain(ctx context.Context) error {
 		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Verb, err)
 	}
 
-	if snap.Members == nil {
-		return change.Err(p.Verb, []finding.Finding{{
-			Name:    "pd",
-			Result:  finding.Unknown,
-			Next:    "run the command again when PD answers",
-			Summary: fmt.Sprintf("the PD members can no longer be read: %v", snap.Unread[cluster.FieldMembers]),
-		}})
+	if p.snap = snap; snap.Members == nil {
+		return change.Err(p.Verb, []finding.Finding{p.pd()})
 	}
-
-	p.snap = snap
 
 	var changes []string
+
+	changed := func(format string, args ...any) { changes = append(changes, fmt.Sprintf(format, args...)) }
+
 	if snap.Members.ClusterID != p.ClusterID {
-		changes = append(changes, fmt.Sprintf("cluster id is %d, was %d", snap.Members.ClusterID, p.ClusterID))
+		changed("cluster id is %d, was %d", snap.Members.ClusterID, p.ClusterID)
 	}
 
-	for i := range p.Stores {
-		s, now := &p.Stores[i], snap.Store(p.Stores[i].ID)
-		left := p.Verb == VerbScaleIn && s.State == cluster.Offline && now != nil && now.State == cluster.Tombstone &&
-			now.Address == s.Address
-
-		if text := moved(s, now); text != "" && !left { // as it should
-			changes = append(changes, text)
+	for _, s := range p.Stores {
+		switch now := snap.Store(s.ID); {
+		case now == nil:
+			changed("%s is unknown to PD now", s.Name())
+		case now.Address != s.Address:
+			changed("store %d has address %s, had %s", s.ID, now.Address, s.Address)
+		case p.Verb == VerbScaleIn && s.State == cluster.Offline && now.Gone(): // as it should
+		case now.State != s.State:
+			changed("%s is %s, was %s", s.Name(), now.State, s.State)
+		case !now.StartTime.Equal(s.StartTime):
+			changed("%s was restarted", s.Name())
 		}
 	}
 
 	for _, id := range p.CountsOn {
-		switch s := snap.Store(id); {
-		case s == nil:
-			changes = append(changes, fmt.Sprintf("store %d, which the plan needs, is unknown to PD now", id))
-		case s.State != cluster.Up:
-			changes = append(changes, fmt.Sprintf("%s is %s now, but the plan needs it Up", s, s.StateName))
+		if s := snap.Store(id); s == nil {
+			changed("store %d, which the plan needs, is unknown to PD now", id)
+		} else if s.State != cluster.Up {
+			changed("%s is %s now, but the plan needs it Up", s, s.StateName)
 		}
 	}
 
-	if len(changes) > 0 {
+	if changes != nil {
 		return &change.MovedError{Verb: p.Verb, Changes: changes}
 	}
 
 	return nil
-}
-
-func moved(s *change.Store, now *cluster.Store) string {
-	switch {
-	case now == nil:
-		return s.Name() + " is unknown to PD now"
-	case now.State != s.State:
-		return fmt.Sprintf("%s is %s, was %s", s.Name(), now.State, s.State)
-	case now.Address != s.Address:
-		return fmt.Sprintf("store %d has address %s, had %s", s.ID, now.Address, s.Address)
-	case !now.StartTime.Equal(s.StartTime):
-		return fmt.Sprintf("%s was restarted", s.Name())
-	}
-
-	return ""
 }
 
 // call makes a step of a change in PD.
@@ -251,22 +253,47 @@ type UndoRecord struct {
 // The plan is returned with all findings also when they refuse it.
 func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *change.Plan {
 	p := newPlanner(VerbScaleIn, snap, &req)
-	leave := p.leaveReport(report)
+	leave := p.leave(report)
 	p.Findings, p.Outlook, p.Estimate = leave.Findings, leave.Outlook, leave.Estimate
-	countRegions(p.Stores, report)
-	p.acceptRisks()
 
 	p.CountsOn = cluster.StoreIDs(cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.State == cluster.Up && !p.leaving[s.ID]
 	}))
 
-	for i := range p.Stores {
-		p.planOffline(&p.Stores[i])
+	for _, s := range p.Stores {
+		p.Add(change.Step{
+			Kind:    StepDeleteStore,
+			StoreID: s.ID,
+			Text:    "set " + s.Name() + " Offline; PD moves its Regions to other stores",
+			Undo:    "ebb cancel-offline, until it is Tombstone",
+			Done:    s.State == cluster.Offline,
+			Do:      call(req.PD.DeleteStore, s.ID),
+			Before: UndoRecord{
+				StoreID:     s.ID,
+				Address:     s.Address,
+				State:       s.StateName,
+				Limit:       s.Limit,
+				EvictLeader: s.EvictLeader,
+				Regions:     s.Regions,
+			},
+		})
 	}
 
-	for i := range p.Stores {
-		if s := &p.Stores[i]; req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash leads nothing
-			p.planEviction(s)
+	// Where all stores are Offline already, nothing refuses: to wait for them can do no harm.
+	switch unused := accept(p.Findings, req.Risks); {
+	case p.Changes() == 0:
+		for i, f := range p.Findings {
+			if f.Result == finding.Problem || f.Result == finding.Unknown {
+				p.Findings[i].Result = finding.Warning
+			}
+		}
+	case p.Changes() == len(p.Stores) && !req.Begun:
+		p.Findings = append(p.Findings, unused...)
+	}
+
+	for _, s := range p.Stores {
+		if req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash leads nothing
+			p.planEviction(&s)
 		}
 	}
 
@@ -276,63 +303,28 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 	return p.Plan
 }
 
-// acceptRisks lets through what --accept-risk names. Where all stores are Offline already, nothing
-// refuses: the command only goes on, and to wait for them can do no harm.
-func (p *planner) acceptRisks() {
-	unused := accept(p.Findings, p.req.Risks)
-
-	offline := 0
-
-	for i := range p.Stores {
-		if p.Stores[i].State == cluster.Offline {
-			offline++
-		}
-	}
-
-	switch {
-	case offline == len(p.Stores):
-		for i := range p.Findings {
-			if r := &p.Findings[i].Result; *r == finding.Problem || *r == finding.Unknown {
-				*r = finding.Warning
-			}
-		}
-	case offline == 0 && !p.req.Begun:
-		p.Findings = append(p.Findings, unused...)
-	}
-}
-
-func (p *planner) planOffline(s *change.Store) {
-	p.Add(change.Step{
-		Kind:    StepDeleteStore,
-		StoreID: s.ID,
-		Text:    fmt.Sprintf("set %s Offline; PD moves its Regions to other stores", s.Name()),
-		Undo:    "ebb cancel-offline, until it is Tombstone",
-		Done:    s.State == cluster.Offline,
-		Do:      call(p.req.PD.DeleteStore, s.ID),
-		Before: UndoRecord{
-			StoreID:     s.ID,
-			Address:     s.Address,
-			State:       s.StateName,
-			Limit:       s.Limit,
-			EvictLeader: s.EvictLeader,
-			Regions:     s.Regions,
-		},
-	})
-}
-
-// planCure plans what makes PD go on where it would not by itself. The findings then need not
-// advise this very command.
+// planCure plans what makes PD go on where it would not by itself: to cancel operators that wait
+// in vain, and to move some Regions by hand. The findings then need not advise this very command.
 func (p *planner) planCure(report *diagnose.Report) {
-	if len(report.Futile)+len(report.Stuck) == 0 {
-		return
+	p.planCancel(report.Futile)
+
+	for _, m := range report.Stuck {
+		p.Add(change.Step{
+			Kind:    StepMoveRegion,
+			StoreID: m.From,
+			Regions: []cluster.RegionID{m.Region},
+			Undo:    change.NoUndo,
+			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD then goes on by itself",
+				m.Region, m.From, m.To),
+			Do: func(ctx context.Context) (string, error) {
+				return "", p.req.PD.MoveRegion(ctx, m.Region, m.From, m.To)
+			},
+		})
 	}
 
-	p.planCancel(report.Futile)
-	p.planMoves(report.Stuck)
-
-	for i := range p.Findings {
-		if f := &p.Findings[i]; strings.Contains(f.Next, ": ebb scale-in ") {
-			f.Next, f.Danger = "", ""
+	for i, f := range p.Findings {
+		if len(report.Futile)+len(report.Stuck) > 0 && strings.Contains(f.Next, ": ebb scale-in ") {
+			p.Findings[i].Next, p.Findings[i].Danger = "", ""
 		}
 	}
 }
@@ -403,23 +395,6 @@ func (p *planner) planCancel(futile []diagnose.Futile) {
 	}
 }
 
-// planMoves plans to move some Regions by hand, after which PD moves the others.
-func (p *planner) planMoves(moves []diagnose.Move) {
-	for _, m := range moves {
-		p.Add(change.Step{
-			Kind:    StepMoveRegion,
-			StoreID: m.From,
-			Regions: []cluster.RegionID{m.Region},
-			Undo:    change.NoUndo,
-			Text: fmt.Sprintf("move Region %d from store %d to store %d; PD then goes on by itself", m.Region,
-				m.From, m.To),
-			Do: func(ctx context.Context) (string, error) {
-				return "", p.req.PD.MoveRegion(ctx, m.Region, m.From, m.To)
-			},
-		})
-	}
-}
-
 // PlanUnblock plans what a wait can do itself for stores that are being removed.
 func PlanUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd PD) *change.Plan {
 	p := newPlanner(verb, snap, &Request{PD: pd})
@@ -443,21 +418,17 @@ func (p *planner) planMark(offline bool) {
 		return
 	}
 
-	s := change.Step{
-		Kind:  StepMarkOffline,
-		Nodes: nodes,
-		Undo:  "ebb cancel-offline",
-		Done:  done,
-		Text: fmt.Sprintf("mark as offline: %s in %s", cluster.Plural(len(nodes), "node"),
-			change.TopologyName(p.Topology)),
-		Do: func(context.Context) (string, error) { return p.req.Editor.MarkOffline(nodes, offline) },
-	}
-
+	kind, verb, undo := StepMarkOffline, "mark as offline", "ebb cancel-offline"
 	if !offline {
-		s.Kind, s.Undo = StepUnmarkOffline, ""
-		s.Text = fmt.Sprintf("remove the offline mark: %s in %s", cluster.Plural(len(nodes), "node"),
-			change.TopologyName(p.Topology))
+		kind, verb, undo = StepUnmarkOffline, "remove the offline mark", ""
 	}
 
-	p.Add(s)
+	p.Add(change.Step{
+		Kind:  kind,
+		Nodes: nodes,
+		Undo:  undo,
+		Done:  done,
+		Text:  verb + ": " + cluster.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Topology),
+		Do:    func(context.Context) (string, error) { return p.req.Editor.MarkOffline(nodes, offline) },
+	})
 }

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -313,7 +314,10 @@ func (s *Survey) Outlook() Outlook {
 		Exposed: slices.Clone(s.exposed),
 	}
 
-	slices.SortStableFunc(o.Holds, func(a, b Hold) int { return b.Regions.Count - a.Regions.Count })
+	slices.SortStableFunc(o.Holds, func(a, b Hold) int {
+		return cmp.Or(b.Regions.Count-a.Regions.Count, cmp.Compare(a.Store, b.Store))
+	})
+
 	s.judgeRoom(&o)
 	s.judgeTime(&o)
 

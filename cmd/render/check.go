@@ -1,0 +1,219 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/finding"
+	"ebb/internal/placement"
+	"ebb/internal/ui"
+)
+
+// Check prints both answers about a set of stores.
+func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
+	p := &printer{o: o}
+	name, possible := planned(r.Stores), r.Leave.Answer == cluster.Yes
+
+	if p.verdict("Can be scaled in: "+name, "scale in "+name, r.Stores, r.Leave.Findings, view) {
+		p.outlook(r.Stores, r.Leave.Outlook, view)
+	}
+
+	p.printf("\n")
+
+	these := cluster.Word(len(r.Stores), "this store", "these stores")
+
+	switch l := r.Loss.Losses; {
+	case r.Loss.Answer == cluster.No && l.Err == nil:
+		warning := fmt.Sprintf("Do not just switch %s off: %s would stop.", these, ui.Counted(l.Lost, "Region"))
+		if possible {
+			warning += " A scale-in moves the Regions first."
+		}
+
+		p.line(ui.Yellow, warning)
+	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0:
+		p.hang("", "If "+these+" died now, all data would stay available.")
+
+		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
+			p.hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
+		}
+	default:
+		p.keep(Loss(o, r))
+	}
+
+	if possible {
+		p.next(r.Stores, view)
+	}
+
+	return p.err
+}
+
+func (p *printer) next(stores []change.Store, view change.View) {
+	p.hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+idsOf(stores))
+}
+
+// Loss prints what the loss of the stores at this moment would do.
+func Loss(o *ui.Output, r *decommission.CheckReport) error {
+	p := &printer{o: o}
+
+	head, style := "Cannot tell what the loss of %s does", ui.Red
+	switch r.Loss.Answer {
+	case cluster.Yes:
+		head, style = "The cluster survives the loss of %s", ui.Green
+	case cluster.No:
+		head = "The cluster does not survive the loss of %s"
+	}
+
+	for i, f := range slices.SortedStableFunc(slices.Values(r.Loss.Findings), decommission.WorstFirst) {
+		if i == 0 {
+			p.line(style, fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)
+		} else {
+			p.hang("  ", ui.Clean(f.Summary))
+		}
+
+		p.evidence("    ", f.Evidence)
+
+		if f.Next != "" && f.Result != finding.OK {
+			p.hang("    "+o.Paint(ui.Cyan, "do")+"  ", ui.Clean(f.Next))
+		}
+	}
+
+	return p.err
+}
+
+// Choice prints which stores are best to scale in, and a row for each store, the best first.
+// size is the largest set that was asked for. Unless view is verbose, a terminal without room for
+// all rows shows the first ones, and sums up all stores by zone.
+func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) error {
+	p := &printer{o: o}
+	also := p.best(c, size)
+
+	const spareRows = 12 // around the table, without the findings
+
+	shown, room := c.Stores, o.Height()-spareRows-3*len(also)
+	if o.IsTerminal() && !view.Verbose && len(shown) > room {
+		zones := zoneLines(c.Zones, false, o.Width())
+		p.paragraph(zones)
+		shown = shown[:min(len(shown), max(3, room-len(zones)-3))]
+	}
+
+	p.printf("\n")
+	p.table(tableOf(shown, candidateRow))
+
+	if rest := len(c.Stores) - len(shown); rest > 0 {
+		p.printf("and %s (-v)\n", ui.Counted(rest, "more store"))
+	}
+
+	objection := func(s decommission.Candidate) string { return aboutTheStore(s.Objection, &s.Store) }
+
+	for sentence, stores := range groups(shown, objection) {
+		var ids []cluster.StoreID
+		for _, s := range stores {
+			ids = append(ids, s.ID)
+		}
+
+		p.hang(capital(cluster.StoresInWords(ids))+": ", ui.Clean(sentence))
+	}
+
+	for _, f := range also {
+		p.hang("Also  ", ui.Clean(f.Summary))
+	}
+
+	if len(also) > 0 {
+		p.hang("      ", fmt.Sprintf("Details: ebb check %s -N %d", view.Cluster, c.Stores[len(c.Stores)/2].ID))
+	}
+
+	if len(c.Best) > 0 {
+		p.printf("\n")
+		p.next(c.Best[0].Stores, view)
+	}
+
+	return p.err
+}
+
+// best prints the best store, the best two, and so on, or why none can leave. It returns the
+// common findings that are still to be said.
+func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
+	all := ui.Counted(len(c.Stores), "store")
+
+	if len(c.Best) == 0 {
+		head := "None of the " + all + " can be scaled in now"
+		if c.Stores[0].Answer == cluster.CannotTell {
+			head = "Cannot tell which store can be scaled in"
+		}
+
+		if len(c.Common) == 0 || c.Common[0].Result == finding.Warning {
+			p.line(ui.Red, head+".")
+			return c.Common
+		}
+
+		p.line(ui.Red, head+": "+c.Common[0].Summary)
+		p.cause(&c.Common[0], true)
+
+		return c.Common[1:]
+	}
+
+	possible := slices.DeleteFunc(slices.Clone(c.Stores), func(s decommission.Candidate) bool {
+		return s.Answer != cluster.Yes
+	})
+	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
+
+	for i, best := range c.Best {
+		outcome := "no Region has to move"
+		if best.Receivers.Stores > 0 {
+			outcome = "receivers afterwards " + load(best.Receivers)
+		}
+
+		p.fact("Best "+count(i+1), cluster.StoresInWords(change.IDsOf(best.Stores))+": "+outcome)
+
+		if best.Objection != "" && i > 0 {
+			p.fact("", "but "+best.Objection)
+		}
+	}
+
+	if len(c.Best) < size {
+		p.fact("Best "+count(len(c.Best)+1), "none found that can leave together")
+	}
+
+	return c.Common
+}
+
+func load(l placement.Load) string { return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region") }
+
+func candidateRow(c decommission.Candidate) []field {
+	possible, style, took, receivers := "yes", ui.Green, "", ""
+
+	switch {
+	case c.Answer == cluster.No:
+		possible, style = "no", ui.Red
+	case c.Answer == cluster.CannotTell:
+		possible, style = "cannot tell", ui.Yellow
+	case c.Objection != "":
+		possible, style = "yes, but", ui.Yellow
+	}
+
+	if c.Answer == cluster.Yes && c.Receivers.Stores > 0 {
+		receivers = load(c.Receivers)
+	}
+
+	if c.Answer == cluster.Yes && c.Regions == 0 {
+		took = "at once"
+	} else if c.Answer == cluster.Yes && c.Estimate != nil {
+		took = estimate(c.Estimate.Left)
+	}
+
+	return []field{
+		text("ID", 1, cmp.Or(c.Node, c.Address)),
+		figure("Store", 0, c.ID.String()),
+		text("Role", wide, string(c.Engine)),
+		text("Zone", 0, c.Zone).optional(),
+		figure("Regions", wide, count(c.Regions)),
+		figure("Disk", 0, percent(c.DiskUsed)),
+		text("Possible", 0, possible).in(style),
+		text("Time", 0, took),
+		text("Receivers afterwards", 0, receivers).optional(),
+	}
+}
