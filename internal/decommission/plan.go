@@ -188,7 +188,10 @@ func (p *planner) readAgain(ctx context.Context) error {
 	}
 
 	if p.snap = snap; snap.Members == nil {
-		return change.Err(p.Verb, []finding.Finding{p.pd()})
+		unread := p.pd()
+		unread.Summary += ": " + unread.Evidence[0]
+
+		return change.Err(p.Verb, []finding.Finding{unread})
 	}
 
 	var changes []string
