@@ -2,74 +2,150 @@ package placement
 
 import (
 	"fmt"
-	"math/rand/v2"
-	"runtime"
+	"strings"
 	"testing"
 
 	"ebb/internal/cluster"
 )
 
-// policies is a cluster of 90 stores on 30 hosts in three zones, with 100 placement
-// policies, and 30,000 regions of its first store.
-func policies() (*cluster.Snapshot, []cluster.Region) {
-	const stores, rules, regions = 90, 100, 30_000
-	names := make([]string, stores)
-	for i := range names {
-		names[i] = fmt.Sprint("z", i%3)
-	}
-
-	snap := zones(names...)
-	snap.Replication.LocationLabels = []string{"zone", "host"}
-	for i := range snap.Stores {
-		s := &snap.Stores[i]
-		s.Labels = append(s.Labels, cluster.Label{Key: "host", Value: fmt.Sprint("h", i/3)},
-			cluster.Label{Key: "rack", Value: fmt.Sprint("r", i/30)})
-	}
-
-	key := func(n int) []byte { return fmt.Appendf(nil, "k%05d", n) }
-
-	snap.Rules, snap.RuleGroups = nil, nil
-	for i := range rules {
-		r := snap.Replication.DefaultRule()
-		r.GroupID, r.ID, r.StartKey, r.EndKey = fmt.Sprint("policy", i), "voters", key(i*regions/rules), key((i+1)*regions/rules)
-
-		r.LabelConstraints = []cluster.LabelConstraint{{
-			Key: "rack", Op: "in", Values: []string{"r0", "r1", "r2", fmt.Sprint("p", i)},
-		}}
-
-		snap.Rules = append(snap.Rules, r)
-	}
-
-	random := rand.New(rand.NewPCG(1, 2))
-
-	list := make([]cluster.Region, regions)
-	for i := range list {
-		b, c := random.IntN(stores/3)*3+2, random.IntN(stores/3)*3+3
-		r := region(1, cluster.StoreID(b), cluster.StoreID(c))
-		r.ID, r.StartKey, r.EndKey = cluster.RegionID(i+1), key(i), key(i+1)
-		list[i] = *r
-	}
-
-	return snap, list
-}
-
-// BenchmarkSurvey adds all regions once. A region may take a microsecond.
-func BenchmarkSurvey(b *testing.B) {
-	snap, regions := policies()
-	b.ReportAllocs()
-
-	var s *Survey
-	for b.Loop() {
-		s = New(snap, []cluster.StoreID{1}, nil).NewSurvey()
-		for i := range regions {
-			s.Add(&regions[i], 1)
+// outlook is that of the leaving stores, with n Regions like that of the scene.
+func (s *scene) outlook(n int, leaving ...cluster.StoreID) Outlook {
+	survey := New(s.Snapshot, leaving, nil).NewSurvey()
+	for _, id := range leaving {
+		for range n {
+			survey.Add(s.region, id)
 		}
 	}
 
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(regions)), "ns/region")
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	b.ReportMetric(float64(len(s.anywhere.list)), "groups")
-	b.ReportMetric(float64(m.HeapAlloc)/cluster.MiB, "MiB")
+	return survey.Outlook()
+}
+
+// Each store takes 40 GiB until it is low on space, and 500 Regions have 46.9 GiB.
+func TestRoom(t *testing.T) {
+	given := func(name string, o Outlook, want cluster.Answer, misplacedGiB int64) {
+		if o.Room != want || o.Misplaced/gib != misplacedGiB {
+			t.Errorf("%s: room %v, %d bytes misplaced, full %+v", name, o.Room, o.Misplaced, o.Full)
+		}
+	}
+
+	compressed := func(s *scene) {
+		s.Stores[0].RegionSizeMiB, s.Stores[0].Used = 48000, cluster.Size{Bytes: 24000 * cluster.MiB, Known: true}
+	}
+
+	large := func(s *scene) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
+
+	given("too much", newScene("abca").outlook(500, 1), cluster.No, 0)
+	given("close", newScene("abca").outlook(400, 1), cluster.CannotTell, 0)
+	given("compressed", newScene("abca", compressed).outlook(500, 1), cluster.Yes, 0)
+	given("the rest goes to another zone", newScene("abcab").outlook(500, 1), cluster.Yes, 6)
+
+	// Each of three new stores gets a replica of everything.
+	given("three leave", newScene("aaaaaa", large).outlook(300, 1, 2, 3), cluster.Yes, 0)
+	given("one new store is too small", newScene("aaaaaa", large).outlook(500, 1, 2, 3), cluster.No, 0)
+	given("also without rules", newScene("aaaaaa", large, rulesOff).outlook(500, 1, 2, 3), cluster.No, 0)
+	given("two in each zone", newScene("abcaabbcc", isolated).outlook(700, 1, 2, 3), cluster.Yes, 0)
+	given("these are too few", newScene("abcaabbcc", isolated).outlook(1000, 1, 2, 3), cluster.No, 0)
+}
+
+// 60 Regions leave store 1.
+func TestTime(t *testing.T) {
+	given := func(zones, want string, edits ...edit) {
+		o := newScene(zones, edits...).outlook(60, 1)
+
+		got := o.Untimed
+		if e := EstimateOf(o.AtLeast, o.Slowest); e != nil {
+			got = fmt.Sprint(e.Left, ", ", e.Basis)
+		}
+
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+
+	limit := func(id cluster.StoreID, add, remove float64) edit {
+		return func(s *scene) { s.Limits[id] = cluster.StoreLimit{AddPeer: add, RemovePeer: remove} }
+	}
+
+	size := func(mib int64) edit { return func(s *scene) { s.region.ApproximateSizeMiB = mib } }
+	offline := func(s *scene) { s.Store(1).State, s.Store(1).StateName = cluster.Offline, cluster.StateOffline }
+
+	given("abcab", "4m0s, store limit: store 4 takes 15 Regions a minute")
+	given("abcaa", "1m0s, store limit: stores 4 and 5 together take 60 Regions a minute", limit(4, 45, 15))
+	given("abcaa", "4m0s, store limit: store 4 takes 15 Regions a minute", silent(5, cluster.StateDisconnected))
+	given("abca", "48s, store limit: store 4 takes 75 Regions a minute", size(20))
+	given("abca", "6m0s, store limit: store 1 gives away 10 Regions a minute", limit(1, 15, 10), offline)
+	given("abca", "4m0s, store limit: store 4 takes 15 Regions a minute", limit(1, 15, 10))
+
+	given("abca", "", size(1))
+	given("abca", "", func(s *scene) { s.Schedule.StoreLimitVersion = "v2" })
+	given("abca", "PD moves only 64 Regions at the same time (replica-schedule-limit)", limit(4, 0, 0))
+	given("abca", "PD has no size yet of 60 Regions", size(0))
+	given("abca", "60 Regions wait for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
+}
+
+// The obstacle is the filter without which a store would take the Regions.
+func TestHolds(t *testing.T) {
+	given := func(want string, edits ...edit) {
+		h := newScene("abca", edits...).outlook(1, 1).Holds[0]
+		if got := fmt.Sprint(h.Reason, " ", h.Filter, " ", h.Targets, h.Only, h.Missing); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+
+	leaves := func(s *scene) { s.Store(4).State = cluster.Offline }
+
+	given("target-busy busy [4] true 0", busy)
+	given("no-target low-space [4] false 1", full)
+	given("no-target removing [4] false 1", leaves)
+	given("no-target has-peer [] false 1", leaves, silent(4, cluster.StateDisconnected)) // it cannot stay
+}
+
+func TestLackingReplicas(t *testing.T) {
+	for _, edits := range [][]edit{{on(1)}, {on(1), rulesOff}} {
+		s := newScene("a", edits...)
+		survey := New(s.Snapshot, nil, nil).NewSurvey()
+		survey.AddLacking(s.region)
+
+		if h := survey.Outlook().Holds[0]; h.Reason != NoTarget || h.Missing != 2 {
+			t.Errorf("%+v, want 2 stores to be missing", h)
+		}
+	}
+}
+
+// From how many of 10 Regions one zone takes the majority, today and afterwards.
+func TestExposure(t *testing.T) {
+	given := func(name string, s *scene, today, after int) {
+		if e := s.outlook(10, 1).Exposed[0]; e.Today.Count != today || e.After.Count != after {
+			t.Errorf("%s: %+v, want %d and %d", name, e, today, after)
+		}
+	}
+
+	given("another zone is free", newScene("abcd"), 0, 0)
+	given("two replicas share a zone", newScene("abcb"), 0, 10)
+	given("they do already", newScene("abcb", on(1, 2, 4)), 10, 10)
+	given("a replica too many", newScene("abcd", on(1, 2, 3, 4)), 0, 0)
+}
+
+// 30 GiB go to the two other disks of the zone. A dead store does not count.
+func TestZones(t *testing.T) {
+	zones := newScene("abcaad", silent(6, cluster.StateDown)).outlook(320, 1).Zones
+	a, b, d := zones[0], zones[1], zones[3]
+
+	if !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 ||
+		b.Receives || b.After != b.Now || d.Now.Stores != 0 {
+		t.Errorf("%+v", zones)
+	}
+}
+
+// BenchmarkSurvey judges 30,000 Regions of one store among 90 in three zones.
+func BenchmarkSurvey(b *testing.B) {
+	s := newScene(strings.Repeat("abc", 30))
+
+	for b.Loop() {
+		survey := New(s.Snapshot, ids{1}, nil).NewSurvey()
+		for i := range cluster.StoreID(30_000) {
+			s.region.Peers[1].StoreID, s.region.Peers[2].StoreID = i%30*3+2, i/30%30*3+3
+			survey.Add(s.region, 1)
+		}
+	}
 }
