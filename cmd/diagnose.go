@@ -58,22 +58,29 @@ cause comes first.
 values. --from diagnoses such a file on any machine.
 
 --list names all causes. docs/causes (installed in share/doc/ebb) describes them.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
+				ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb diagnose prod
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
   ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
   ebb diagnose --from night.json -o json --jq '.causes[] | .id'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.run(c.Context(), env, args)
+		},
 	}
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	opts.sshOptions.register(c)
 	f := c.Flags()
-	f.DurationVar(&opts.between, "for", 0, "read the stores again after this time, to measure their rate (0: do not)")
+	f.DurationVar(&opts.between, "for", 0,
+		"read the stores again after this time, to measure their rate (0: do not)")
+
 	f.StringVar(&opts.bundle, "bundle", "", "keep what was read in a new `FILE`")
-	f.StringVar(&opts.from, "from", "", "diagnose the bundle in this `FILE` instead of a cluster")
+	f.StringVar(&opts.from, "from", "",
+		"diagnose the bundle in this `FILE` instead of a cluster")
+
 	f.BoolVar(&opts.list, "list", false, "list the causes that are known, and stop")
 	f.BoolVar(&opts.rules, "rules", false, "also list the checks that found nothing")
 
@@ -108,7 +115,9 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 }
 
 // evidence reads the bundle, or else the cluster.
-func (o *diagnoseOptions) evidence(ctx context.Context, env *Env, args []string) (*diagnose.Evidence, error) {
+func (o *diagnoseOptions) evidence(
+	ctx context.Context, env *Env, args []string,
+) (*diagnose.Evidence, error) {
 	if o.from != "" {
 		if len(args)+len(o.nodes) > 0 || o.named() || o.bundle != "" || o.between != 0 {
 			return nil, &usageError{
@@ -133,7 +142,9 @@ func (o *diagnoseOptions) evidence(ctx context.Context, env *Env, args []string)
 		return nil, err
 	}
 
-	ev, err := o.ask(ctx, env, t, snap, diagnose.CollectOptions{Stores: diagnose.Leaving(snap), For: o.between})
+	question := diagnose.CollectOptions{Stores: diagnose.Leaving(snap), For: o.between}
+
+	ev, err := o.ask(ctx, env, t, snap, question)
 	if err == nil {
 		env.remember(snap)
 		ev.Returned = env.returned(ctx, t, snap)
@@ -162,8 +173,10 @@ func (s *selection) ask(
 func evidenceOf(
 	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, opts diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
-	worked, raised := *snap, env.raised(ctx, t, snap)
-	worked.Limits, opts.Sleep = raised.In(snap.Limits), env.Sleep
+	worked := *snap
+	raised := env.raised(ctx, t, snap)
+	worked.Limits = raised.In(snap.Limits)
+	opts.Sleep = env.Sleep
 
 	begun := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool {
 		return !slices.Contains(opts.Stores, id)
@@ -180,7 +193,9 @@ func evidenceOf(
 		return nil, err
 	}
 
-	ev.Hosts, ev.Tuned, ev.Restored = <-hosts, raised.Faster(), t.awaitsResume(ctx, snap)
+	ev.Hosts = <-hosts
+	ev.Tuned = raised.Faster()
+	ev.Restored = t.awaitsResume(ctx, snap)
 	t.describe(ctx, ev)
 
 	return ev, nil
@@ -188,16 +203,20 @@ func evidenceOf(
 
 // describe adds to the evidence what the cluster, its stores and its tables are called.
 func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
-	ev.Tool, ev.Cluster, ev.Certificates = "ebb "+Version, t.flags, certificateFlags(t.tls)
+	ev.Tool = "ebb " + Version
+	ev.Cluster = t.flags
+	ev.Certificates = certificateFlags(t.tls)
 
 	if t.topology == nil {
 		return
 	}
 
-	ev.Tables, ev.Nodes = t.tables(ctx, diagnose.NamedTables(ev)), []diagnose.Listed{}
+	ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
+	ev.Nodes = []diagnose.Listed{}
 
 	for _, n := range topology.MatchStores(t.topology, ev.Stores).Nodes {
-		listed := diagnose.Listed{Address: n.Instance.ID, Offline: n.Instance.Offline, Restart: restartOf(&n)}
+		listed := diagnose.Listed{Address: n.Instance.ID,
+			Offline: n.Instance.Offline, Restart: restartOf(&n)}
 		if n.Store != nil {
 			listed.StoreID = n.Store.ID
 		}
@@ -302,11 +321,14 @@ stores, what PD does with it now, and which stores PD could move it to, with the
 reason against each of the others.
 
 -N asks about another store. One that is Up is judged as if it were scaled in now.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
+				ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb explain 4711 prod
   ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(c *cobra.Command, args []string) error { return opts.run(c.Context(), env, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.run(c.Context(), env, args)
+		},
 	}
 
 	opts.selection.register(c)
@@ -334,7 +356,9 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}
 
-	leaving := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool { return r.PeerOn(id) == nil })
+	leaving := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool {
+		return r.PeerOn(id) == nil
+	})
 
 	ev, err := o.ask(ctx, env, t, snap, diagnose.CollectOptions{Stores: leaving, Region: r})
 	if err != nil {

@@ -76,9 +76,13 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 			err := fmt.Errorf("PD's leader has changed again and again for %s, and lacks heartbeats of stores",
 				heartbeatsLimit)
 
-			return nil, &codedError{&hintedError{err, "find out why with: ebb pd health " + t.flags}, ExitUnreachable}
+			return nil, &codedError{&hintedError{err, "find out why with: ebb pd health " + t.flags},
+				ExitUnreachable}
+
 		case first:
-			e.say(kindNote, "PD's leader is new: waiting for the heartbeats of the stores, %s at most", heartbeatsLimit)
+			e.say(kindNote,
+				"PD's leader is new: waiting for the heartbeats of the stores, %s at most",
+				heartbeatsLimit)
 		}
 
 		if err := e.Sleep(ctx, healthPause); err != nil {
@@ -135,7 +139,8 @@ func (e *Env) askDoubtful(ctx context.Context, t *target, snap, doubted *cluster
 		s.Hangs = s.CanHang(snap.ReadAt) && is <= was
 
 		untold := !answered || !answers || is < was // another process counts anew
-		if old := doubted.Store(s.ID); untold && old != nil && old.LastHeartbeat.Equal(s.LastHeartbeat) {
+		if old := doubted.Store(s.ID); untold && old != nil &&
+			old.LastHeartbeat.Equal(s.LastHeartbeat) {
 			s.Hangs, settled = false, false
 		}
 	}
@@ -145,14 +150,18 @@ func (e *Env) askDoubtful(ctx context.Context, t *target, snap, doubted *cluster
 
 // askHosts asks the hosts of stores that PD receives no heartbeats from for the reason. A
 // host that cannot be asked has an error in its answer.
-func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) map[cluster.StoreID]diagnose.Host {
+func (e *Env) askHosts(
+	ctx context.Context, t *target, snap *cluster.Snapshot,
+) map[cluster.StoreID]diagnose.Host {
 	match := topology.MatchStores(t.topology, snap.Stores)
 
 	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
 		s := n.Store
 
 		return s == nil || s.PhysicallyDestroyed ||
-			!s.Silent(snap.ReadAt) && !(s.Unheard() && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter)
+			!s.Silent(snap.ReadAt) &&
+				!(s.Unheard() &&
+					snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter)
 	})
 	if len(nodes) == 0 {
 		return nil
@@ -167,7 +176,8 @@ func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) m
 	}
 
 	opts := t.ssh
-	opts.timeout, opts.silent = min(cmp.Or(opts.timeout, hostWait), hostWait), true
+	opts.timeout = min(cmp.Or(opts.timeout, hostWait), hostWait)
+	opts.silent = true
 
 	var dialer hostDialer
 	if t.topology != nil {
@@ -180,7 +190,9 @@ func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) m
 		answers[i] = askHost(ctx, dialer, t, nodes[i].Instance, snap.ReadAt)
 	})
 
-	t.asked.of, t.asked.at, t.asked.hosts = ids, e.Now(), map[cluster.StoreID]diagnose.Host{}
+	t.asked.of = ids
+	t.asked.at = e.Now()
+	t.asked.hosts = map[cluster.StoreID]diagnose.Host{}
 
 	history := sync.OnceValues(func() ([]record.Operation, error) {
 		return record.Operations(ctx, e.record(t, clusterIDOf(snap)))
@@ -198,7 +210,9 @@ func (e *Env) askHosts(ctx context.Context, t *target, snap *cluster.Snapshot) m
 	return t.asked.hosts
 }
 
-func askHost(ctx context.Context, dialer hostDialer, t *target, in *topology.Instance, now time.Time) diagnose.Host {
+func askHost(
+	ctx context.Context, dialer hostDialer, t *target, in *topology.Instance, now time.Time,
+) diagnose.Host {
 	if in == nil {
 		return diagnose.Host{Err: "its host was not asked: only a topology that has it says how to log in (-t)"}
 	}
@@ -221,7 +235,9 @@ func askHost(ctx context.Context, dialer hostDialer, t *target, in *topology.Ins
 // tells.
 func stopperOf(id cluster.StoreID, at time.Time, history []record.Operation) (who string) {
 	for _, o := range history {
-		stops := o.Verb == decommission.VerbFence || o.Verb == decommission.VerbForceRemove
+		stops := o.Verb == decommission.VerbFence ||
+			o.Verb == decommission.VerbForceRemove
+
 		after := at.Sub(o.Began)
 
 		for _, s := range o.Stores {

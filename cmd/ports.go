@@ -58,7 +58,9 @@ func (t *target) living(snap *cluster.Snapshot, but ...cluster.StoreID) []string
 
 	match := topology.MatchStores(t.topology, snap.Stores)
 	for _, n := range match.All() {
-		if s := n.Store; s == nil || !s.Live(snap.ReadAt) || slices.Contains(but, s.ID) || len(list) >= 2*enough {
+		if s := n.Store; s == nil || !s.Live(snap.ReadAt) ||
+			slices.Contains(but, s.ID) ||
+			len(list) >= 2*enough {
 			continue
 		}
 
@@ -123,6 +125,7 @@ func (p statusPorts) get(ctx context.Context, address, path string) ([]byte, int
 	if err != nil {
 		return nil, 0
 	}
+
 	defer resp.Body.Close()
 
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatusBody))
@@ -167,7 +170,8 @@ func metric(metrics []byte, name string) (float64, bool) {
 	_, rest, _ := bytes.Cut(metrics, []byte(name+" "))
 
 	var n float64
-	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil && rest != nil {
+	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil &&
+		rest != nil {
 		return metric(rest, name) // that was its HELP or its TYPE
 	}
 
@@ -201,7 +205,9 @@ func (p statusPorts) store(ctx context.Context, address string) *decommission.St
 
 // storeFrom asks as the host does, if there is no answer from here: a firewall can admit its own cluster
 // only.
-func (p statusPorts) storeFrom(ctx context.Context, h decommission.Host, address string) *decommission.StoreStatus {
+func (p statusPorts) storeFrom(
+	ctx context.Context, h decommission.Host, address string,
+) *decommission.StoreStatus {
 	status := p.store(ctx, address)
 	if way, ok := h.(interface {
 		Dial(ctx context.Context, network, address string) (net.Conn, error)
@@ -214,7 +220,9 @@ func (p statusPorts) storeFrom(ctx context.Context, h decommission.Host, address
 }
 
 // counters asks some stores for a number that grows. A store that does not answer is missing.
-func (p statusPorts) counters(ctx context.Context, stores []*cluster.Store, name string) map[cluster.StoreID]float64 {
+func (p statusPorts) counters(
+	ctx context.Context, stores []*cluster.Store, name string,
+) map[cluster.StoreID]float64 {
 	var mu sync.Mutex
 	counted := map[cluster.StoreID]float64{}
 
@@ -270,7 +278,8 @@ func (e *Env) unreached(
 	// It does not wait for a store whose status port does not answer.
 	awaited := t.status.counters(ctx, unseen, messagesReceived)
 
-	for end := e.Now().Add(messageWait); len(awaited) > 0 && e.Now().Before(end) && e.Sleep(ctx, messagePause) == nil; {
+	for end := e.Now().Add(messageWait); len(awaited) > 0 && e.Now().Before(end) &&
+		e.Sleep(ctx, messagePause) == nil; {
 		now := t.status.counters(ctx, unseen, messagesReceived)
 
 		unseen = slices.DeleteFunc(unseen, func(s *cluster.Store) bool {
@@ -309,11 +318,14 @@ func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Tab
 			Table struct{ Name struct{ O string } } `json:"table_info"`
 		}
 
-		switch body, status := t.status.get(ctx, servers[0].StatusAddress, fmt.Sprint("/db-table/", ids[0])); {
+		switch body, status := t.status.get(ctx, servers[0].StatusAddress,
+			fmt.Sprint("/db-table/", ids[0])); {
 		case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
-			names[ids[0]], ids = diagnose.Table{Gone: true}, ids[1:]
+			names[ids[0]] = diagnose.Table{Gone: true}
+			ids = ids[1:]
 		case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
-			names[ids[0]], ids = diagnose.Table{Name: wire.DB.Name.O + "." + wire.Table.Name.O}, ids[1:]
+			names[ids[0]] = diagnose.Table{Name: wire.DB.Name.O + "." + wire.Table.Name.O}
+			ids = ids[1:]
 		default: // it does not answer, or not as a TiDB does
 			servers = servers[1:]
 		}

@@ -53,7 +53,8 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) error {
 
 	p.checks(r.Rules, all)
 
-	footer := fmt.Sprintf("PD %s, %s. %s, %s", cmp.Or(r.PDVersion, "-"), r.ReadAt.UTC().Format("15:04:05 UTC"),
+	footer := fmt.Sprintf("PD %s, %s. %s, %s", cmp.Or(r.PDVersion, "-"),
+		r.ReadAt.UTC().Format("15:04:05 UTC"),
 		cluster.Plural(len(r.Causes)-notes, "cause"), cluster.Plural(notes, "note"))
 	if !all {
 		footer += " (all: --rules)"
@@ -79,13 +80,16 @@ func (p *printer) remaining(r *diagnose.Report) {
 		}
 
 		if len(r.Stores) <= mostListed {
-			p.hang(fmt.Sprintf("Store %d   ", s.ID), ui.Clean(fmt.Sprintf("%s, %s: %s, %s, %s left", s.Address, s.State,
-				cluster.Plural(s.Regions, "Region"), cluster.Plural(s.Leaders, "leader"), cluster.FormatMiB(s.SizeMiB))))
+			p.hang(fmt.Sprintf("Store %d   ", s.ID),
+				ui.Clean(fmt.Sprintf("%s, %s: %s, %s, %s left", s.Address, s.State,
+					cluster.Plural(s.Regions, "Region"), cluster.Plural(s.Leaders,
+						"leader"), cluster.FormatMiB(s.SizeMiB))))
 		}
 	}
 
 	if len(r.Stores) > mostListed {
-		p.hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores", regions, cluster.FormatMiB(mib), len(r.Stores)))
+		p.hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores",
+			regions, cluster.FormatMiB(mib), len(r.Stores)))
 	}
 }
 
@@ -109,14 +113,17 @@ func (p *printer) checks(rules []diagnose.Judged, all bool) {
 		p.title("Checks")
 
 		for _, j := range rules {
-			p.hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID), ui.Clean(strings.TrimSuffix(j.Title+": "+j.Reason, ": ")))
+			p.hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID),
+				ui.Clean(strings.TrimSuffix(j.Title+": "+j.Reason, ": ")))
 		}
 	}
 }
 
 // Catalog lists the causes that are known.
 func Catalog(o *ui.Output, causes []diagnose.Cause) error {
-	t := ui.NewTable(ui.Column{Name: "ID"}, ui.Column{Name: "Name"}, ui.Column{Name: "Title", Min: 30, Wrap: true})
+	t := ui.NewTable(ui.Column{Name: "ID"}, ui.Column{Name: "Name"},
+		ui.Column{Name: "Title", Min: 30, Wrap: true})
+
 	for _, c := range causes {
 		t.Row(ui.Text(c.ID), ui.Text(c.Name), ui.Text(c.Title))
 	}
@@ -133,7 +140,9 @@ type Causes struct {
 
 // Likeliest takes the first n causes that hold Regions.
 func Likeliest(r *diagnose.Report, n int) *Causes {
-	holding := slices.DeleteFunc(slices.Clone(r.Causes), func(c finding.Finding) bool { return !diagnose.Holds(&c) })
+	holding := slices.DeleteFunc(slices.Clone(r.Causes), func(c finding.Finding) bool {
+		return !diagnose.Holds(&c)
+	})
 
 	return &Causes{r.Result, r.Headline, holding[:min(len(holding), n)]}
 }
@@ -145,7 +154,8 @@ func (c *Causes) Lines() (lines []string) {
 	}
 
 	for i, cause := range c.Causes {
-		lines = append(lines, fmt.Sprintf("  %d. %s %s: %s", i+1, cause.ID, cause.Name, ui.Clean(cause.Summary)))
+		lines = append(lines, fmt.Sprintf("  %d. %s %s: %s", i+1,
+			cause.ID, cause.Name, ui.Clean(cause.Summary)))
 
 		if cause.Next != "" {
 			lines = append(lines, "     next: "+ui.Clean(cause.Hint()))
@@ -193,9 +203,13 @@ func (p *printer) keep(err error) {
 	p.err = cmp.Or(p.err, err)
 }
 
-func (p *printer) title(text string) { p.printf("\n%s\n", p.o.Paint(ui.Bold, text)) }
+func (p *printer) title(text string) {
+	p.printf("\n%s\n", p.o.Paint(ui.Bold, text))
+}
 
-func (p *printer) table(t *ui.Table) { p.keep(t.Write(p.o)) }
+func (p *printer) table(t *ui.Table) {
+	p.keep(t.Write(p.o))
+}
 
 // cause prints a finding. The summary of the one in the headline is not repeated.
 func (p *printer) cause(c *finding.Finding, headline bool) {

@@ -68,10 +68,12 @@ var oneRegion = regexp.MustCompile(`^(Region \d+): (1|the only) Region `)
 // name a removed store of it.
 func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	e := &Explanation{Region: r.ID}
-	e.Result, e.Headline = finding.OK, " can stay: none of its stores is being scaled in"
+	e.Result = finding.OK
+	e.Headline = " can stay: none of its stores is being scaled in"
 
 	if !r.HasLeader() { // which a new leader of PD may not have heard yet
-		e.Result, e.Headline = finding.Unknown, " has no leader that PD knows of"
+		e.Result = finding.Unknown
+		e.Headline = " has no leader that PD knows of"
 	}
 
 	model := placement.New(ev.Snapshot, ev.Asked, ev.Running)
@@ -85,7 +87,8 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 		}
 
 		if i == 0 || e.Stores[i-1].Reason == placement.NotHere {
-			e.Headline = fmt.Sprintf(" on store %d: %s", id, cmp.Or(reasonWords[s.Reason], string(s.Reason)))
+			e.Headline = fmt.Sprintf(" on store %d: %s", id,
+				cmp.Or(reasonWords[s.Reason], string(s.Reason)))
 		}
 
 		if s.Reason.Lasts() == cluster.CannotTell {
@@ -95,13 +98,17 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 		e.Stores = append(e.Stores, s)
 	}
 
-	removed := func(id cluster.StoreID) bool { return r.PeerOn(id) != nil && ev.Store(id).Gone() }
+	removed := func(id cluster.StoreID) bool {
+		return r.PeerOn(id) != nil && ev.Store(id).Gone()
+	}
 
 	causes := slices.DeleteFunc(diagnose.Run(ev).Causes, func(c finding.Finding) bool {
-		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) && !slices.ContainsFunc(c.Stores, removed)
+		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) &&
+			!slices.ContainsFunc(c.Stores, removed)
 	})
 	if len(causes) > 0 && causes[0].Result == finding.Problem {
-		e.Result, e.Headline = finding.Problem, ": "+causes[0].Summary
+		e.Result = finding.Problem
+		e.Headline = ": " + causes[0].Summary
 	}
 
 	e.Causes = causes
@@ -164,8 +171,10 @@ func (e *Explanation) Write(o *ui.Output) error {
 		ui.Column{Name: "Role", Drop: 2},
 		ui.Column{Name: "Health"},
 	)
+
 	for _, peer := range e.Peers {
-		peers.Row(ui.Text(peer.Store.String()), ui.Text(peer.Address), ui.Text(peer.State), ui.Text(peer.Role),
+		peers.Row(ui.Text(peer.Store.String()), ui.Text(peer.Address),
+			ui.Text(peer.State), ui.Text(peer.Role),
 			ui.Text(peer.Health))
 	}
 

@@ -18,6 +18,7 @@ import (
 const (
 	// evidenceFormat is the version of Evidence as JSON. Within a version, fields are only added.
 	evidenceFormat = 2
+
 	// maxBundle bounds what Import reads.
 	maxBundle = 256 << 20
 )
@@ -28,7 +29,8 @@ func Import(r io.Reader) (*Evidence, error) {
 
 	switch err := json.NewDecoder(io.LimitReader(r, maxBundle)).Decode(&ev); {
 	case ev.Format != 0 && ev.Format != evidenceFormat:
-		return nil, fmt.Errorf("it has format %d, this program knows %d", ev.Format, evidenceFormat)
+		return nil, fmt.Errorf("it has format %d, this program knows %d",
+			ev.Format, evidenceFormat)
 	case err != nil:
 		return nil, err
 	case ev.Snapshot == nil || ev.Outlook == nil:
@@ -88,16 +90,19 @@ func (a aliases) hide(v any, field string) any {
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if field == "unread" || field == "absent" { // their keys are the names of readings
+			if field == "unread" ||
+				field == "absent" { // their keys are the names of readings
 				v[name] = a.hide(v[name], field)
 			} else {
 				v[name] = a.hide(v[name], name)
 			}
 		}
+
 	case []any:
 		for i := range v {
 			v[i] = a.hide(v[i], field)
 		}
+
 	case string:
 		return a.text(field, v)
 	}
@@ -107,7 +112,8 @@ func (a aliases) hide(v any, field string) any {
 
 // text returns what a bundle has for a string.
 func (a aliases) text(field, text string) string {
-	if _, err := time.Parse(time.RFC3339, text); err == nil || text == "" || slices.Contains(openFields, field) {
+	if _, err := time.Parse(time.RFC3339, text); err == nil || text == "" ||
+		slices.Contains(openFields, field) {
 		return text
 	}
 

@@ -125,7 +125,7 @@ var examples = []example{
 	given("D01 TiFlash is no TiKV", `problem 1`, only(5, 1, 2), labelled("engine", "tiflash", 3, 4)),
 	given("D01 nothing on the store", `ok`, only(1, 2), absent(3, 4)),
 	given("D01 forced stores cannot stay", `problem 1`, only(5, 1, 2), leaving(3, 4), forced(3, 4, 5)),
-	given("D04 by id", `problem 1: .* table 45 has 2 TiFlash replicas, and 1 TiFlash store .* IN \(45\)`, tiflash),
+	given("D04 by id", `problem 1: .* table 45 has 2 TiFlash replicas, and 1 TiFlash store .* replica_count > 1`, tiflash),
 	given("D04 by name", `problem 1: .* => ALTER TABLE shop.orders SET TIFLASH REPLICA 1;`, tiflash,
 		table(Table{Name: "shop.orders"})),
 	given("D04 dropped",

@@ -19,8 +19,10 @@ import (
 // Evidence is all that a diagnosis goes by. It can be written to a file and judged elsewhere.
 type Evidence struct {
 	Format int `json:"format"`
+
 	// Tool is the program that read it, with its version.
 	Tool string `json:"tool,omitempty"`
+
 	// Cluster names the cluster on a command line, and Certificates are the options with which
 	// pd-ctl and curl reach PD.
 	Cluster, Certificates string `json:"-"`
@@ -36,8 +38,10 @@ type Evidence struct {
 	// Running are PD's operators, and Records those that ended within the last ten minutes.
 	Running []cluster.Operator `json:"operators,omitempty"`
 	Records []cluster.Operator `json:"operator_records,omitempty"`
+
 	// Waits are the operators that have not finished a step for a while.
 	Waits []Wait `json:"waits,omitempty"`
+
 	// Free are moves that nothing keeps PD from, though it runs no operator for these stores.
 	Free []Move `json:"free_moves,omitempty"`
 
@@ -50,10 +54,13 @@ type Evidence struct {
 	// says what the replicas on such stores wait for.
 	Lost cluster.RegionCount `json:"lost"`
 	Dead holdList            `json:"dead,omitempty"`
+
 	// Lacking says why PD has not added the replicas that Regions lack.
 	Lacking holdList `json:"lacking,omitempty"`
+
 	// Bound are the Regions that were not seen to have a majority without a store whose disk hangs.
 	Bound map[cluster.StoreID]*cluster.RegionCount `json:"bound,omitempty"`
+
 	// OneMachine are the Regions that stop with a machine that PD takes for several, by the first
 	// of its stores.
 	OneMachine      map[cluster.StoreID]*cluster.RegionCount   `json:"one_machine,omitempty"`
@@ -61,6 +68,7 @@ type Evidence struct {
 
 	// Region is set where only one is asked about; no other one is counted then.
 	Region cluster.RegionID `json:"region,omitempty"`
+
 	// Past is what ebb knows of each scale-in from before this reading, and Later a second reading.
 	Past  map[cluster.StoreID]Past  `json:"past,omitempty"`
 	Later map[cluster.StoreID]Count `json:"later,omitempty"`
@@ -70,13 +78,17 @@ type Evidence struct {
 	// Tuned is set while ebb has raised limits, and Restored while PD waits for ebb pd resume.
 	Tuned    bool `json:"tuned,omitempty"`
 	Restored bool `json:"restored,omitempty"`
+
 	// Tables are the names of tables by id, as far as a TiDB server told them.
 	Tables map[int64]Table `json:"tables"`
+
 	// Nodes are the stores as the topology has them; nil when it was not read.
 	Nodes []Listed `json:"nodes"`
+
 	// Returned are stores that were removed from the cluster and run again, with the number of
 	// Regions that they lead by their own word.
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
+
 	// Hosts say why stores send no heartbeats.
 	Hosts map[cluster.StoreID]Host `json:"hosts,omitempty"`
 }
@@ -106,6 +118,7 @@ type StoreSummary struct {
 	Regions int             `json:"regions"`
 	Leaders int             `json:"leaders"`
 	SizeMiB int64           `json:"size_mib"`
+
 	// Silent is the time since the last heartbeat; 0 while the store sends them.
 	Silent time.Duration `json:"silent_ns,omitempty"`
 }
@@ -113,6 +126,7 @@ type StoreSummary struct {
 // Table is what TiDB says of a table.
 type Table struct {
 	Name string `json:"name,omitempty"` // database.table
+
 	// Gone is set when TiDB has no such table: it was dropped, and its rule goes when TiDB
 	// collects the garbage.
 	Gone bool `json:"gone,omitempty"`
@@ -159,7 +173,9 @@ func newEvidence(snap *cluster.Snapshot) *Evidence {
 
 // wasRead reports whether none of some readings has failed.
 func (ev *Evidence) wasRead(fields ...cluster.Field) bool {
-	return !slices.ContainsFunc(fields, func(f cluster.Field) bool { return ev.Unread[f] != "" })
+	return !slices.ContainsFunc(fields, func(f cluster.Field) bool {
+		return ev.Unread[f] != ""
+	})
 }
 
 // stores returns those of the stores that PD knows.
@@ -175,12 +191,16 @@ func (ev *Evidence) stores(ids ...cluster.StoreID) (list storeList) {
 
 // having returns those of the stores that have a condition.
 func (ev *Evidence) having(c cluster.Condition, stores storeList) storeList {
-	return filter(stores, func(s *cluster.Store) bool { return ev.Has(s, c) })
+	return filter(stores, func(s *cluster.Store) bool {
+		return ev.Has(s, c)
+	})
 }
 
 // able returns those of the stores that have an ability.
 func (ev *Evidence) able(a cluster.Ability, stores storeList) storeList {
-	return filter(stores, func(s *cluster.Store) bool { return ev.Can(s, a) })
+	return filter(stores, func(s *cluster.Store) bool {
+		return ev.Can(s, a)
+	})
 }
 
 // silent reports whether a store has stopped sending heartbeats, or has sent none yet.
@@ -202,10 +222,13 @@ type Reader interface {
 	RegionLabelRules(context.Context) ([]cluster.RegionLabelRule, error)
 	RegionStats(context.Context) (*cluster.RegionStats, error)
 	Status(context.Context) (cluster.PDStatus, error)
+
 	// RegionGap is an error if PD does not know all Regions.
 	RegionGap(context.Context) error
+
 	// Region returns false when PD does not know it.
 	Region(context.Context, cluster.RegionID) (cluster.Region, bool, error)
+
 	// LackingPeers are the Regions with fewer peers than their rules ask for.
 	LackingPeers(context.Context) iter.Seq2[cluster.Region, error]
 }
@@ -214,17 +237,23 @@ type Reader interface {
 type CollectOptions struct {
 	// Stores are those that are asked about.
 	Stores []cluster.StoreID
+
 	// Before leaves out what matters only while stores leave.
 	Before bool
+
 	// Region restricts the question to one Region; nil asks about all that the stores have.
 	Region *cluster.Region
+
 	// Each, if set, gets every Region of the stores, one at a time.
 	Each func(*cluster.Region, cluster.StoreID)
+
 	// Past is what is known of the scale-ins from before.
 	Past map[cluster.StoreID]Past
+
 	// For is the time between two readings of the stores. 0 takes a second one only where
 	// nothing else tells whether the Regions of the stores leave.
 	For time.Duration
+
 	// Sleep waits between two readings; nil: there is only one.
 	Sleep func(context.Context, time.Duration) error
 }
@@ -236,10 +265,9 @@ type collector struct {
 	pd   Reader
 	opts CollectOptions
 
-	// judged is the snapshot that the models go by. In it, a store that was deleted by force and
-	// still runs counts as any other that leaves: it votes, and PD empties it.
-	judged cluster.Snapshot
-	byID   cluster.Stores
+	// byID are the stores as the models take them; see supposing.
+	byID cluster.Stores
+
 	// today is the model in which no store leaves that does not already.
 	today *placement.Model
 
@@ -252,7 +280,9 @@ type collector struct {
 
 // Collect reads the evidence. What cannot be read is noted in it, so there is no error but that
 // of a context that ended.
-func Collect(ctx context.Context, pd Reader, snap *cluster.Snapshot, opts CollectOptions) (*Evidence, error) {
+func Collect(
+	ctx context.Context, pd Reader, snap *cluster.Snapshot, opts CollectOptions,
+) (*Evidence, error) {
 	c := newCollector(pd, snap, opts)
 	c.readSmall(ctx)
 
@@ -261,7 +291,9 @@ func Collect(ctx context.Context, pd Reader, snap *cluster.Snapshot, opts Collec
 
 	if r := opts.Region; r != nil {
 		c.Region = r.ID
-		one := func(yield func(cluster.Region, error) bool) { yield(*r, nil) }
+		one := func(yield func(cluster.Region, error) bool) {
+			yield(*r, nil)
+		}
 
 		c.readRegions(ctx, one, 0)
 		c.readLacking(one)
@@ -314,7 +346,7 @@ func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags strin
 	c.readLacking(pd.LackingPeers(ctx))
 
 	for _, f := range Run(c.Evidence).Causes {
-		if f.ID == "D39" && f.Result == problem {
+		if f.Name == "too-few-replicas" && f.Result == problem {
 			return &f
 		}
 	}
@@ -323,15 +355,15 @@ func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags strin
 }
 
 func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *collector {
-	c := &collector{Evidence: newEvidence(snap), pd: pd, opts: opts, judged: *snap}
-	c.Past, c.visits = opts.Past, map[cluster.StoreID][]func(*cluster.Region){}
-
-	c.judged.Stores = slices.Clone(snap.Stores)
-	c.byID = cluster.IndexStores(c.judged.Stores)
-
-	for _, s := range c.byID {
-		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.silent(s)
+	c := &collector{
+		Evidence: newEvidence(snap),
+		pd:       pd,
+		opts:     opts,
+		visits:   map[cluster.StoreID][]func(*cluster.Region){},
 	}
+
+	c.Past = opts.Past
+	c.byID = cluster.IndexStores(c.supposing(nil).Stores)
 
 	if opts.Before {
 		const later = "it matters only while stores leave"
@@ -341,9 +373,26 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	return c
 }
 
+// supposing returns the snapshot as it would be if some stores were scaled in now. A store that
+// was deleted by force and still runs counts as any other that leaves: it votes, and PD empties it.
+func (c *collector) supposing(leaving []cluster.StoreID) *cluster.Snapshot {
+	snap := *c.Snapshot
+	snap.Stores = slices.Clone(snap.Stores)
+
+	for id, s := range cluster.IndexStores(snap.Stores) {
+		if isUp(s) && slices.Contains(leaving, id) {
+			s.State = cluster.Offline
+		}
+
+		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.silent(s)
+	}
+
+	return &snap
+}
+
 // model returns where PD would move Regions if some stores were scaled in now.
 func (c *collector) model(leaving ...cluster.StoreID) *placement.Model {
-	return placement.New(&c.judged, leaving, c.Running)
+	return placement.New(c.supposing(leaving), leaving, c.Running)
 }
 
 // failed notes the error of a reading, and reports whether there is one.
@@ -370,12 +419,29 @@ func (c *collector) readSmall(ctx context.Context) {
 	since := c.ReadAt.Add(-10 * time.Minute) // PD keeps operators that have ended for so long
 
 	for field, read := range map[cluster.Field]func() error{
-		fieldOperators:  func() (err error) { c.Running, err = c.pd.Operators(ctx, ""); return err },
-		fieldRecords:    func() (err error) { c.Records, err = c.pd.OperatorRecords(ctx, since); return err },
-		fieldLabels:     func() (err error) { labels, err = c.pd.RegionLabelRules(ctx); return err },
-		fieldStats:      func() (err error) { stats, err = c.pd.RegionStats(ctx); return err },
-		fieldStatus:     func() (err error) { status, err = c.pd.Status(ctx); return err },
-		FieldRegionGaps: func() error { return c.pd.RegionGap(ctx) },
+		fieldOperators: func() (err error) {
+			c.Running, err = c.pd.Operators(ctx, "")
+			return err
+		},
+		fieldRecords: func() (err error) {
+			c.Records, err = c.pd.OperatorRecords(ctx, since)
+			return err
+		},
+		fieldLabels: func() (err error) {
+			labels, err = c.pd.RegionLabelRules(ctx)
+			return err
+		},
+		fieldStats: func() (err error) {
+			stats, err = c.pd.RegionStats(ctx)
+			return err
+		},
+		fieldStatus: func() (err error) {
+			status, err = c.pd.Status(ctx)
+			return err
+		},
+		FieldRegionGaps: func() error {
+			return c.pd.RegionGap(ctx)
+		},
 	} {
 		if c.Absent[field] == "" {
 			wg.Go(func() { c.failed(field, read()) })
@@ -384,15 +450,19 @@ func (c *collector) readSmall(ctx context.Context) {
 
 	wg.Wait()
 
-	c.PDStarted, c.today, c.overdue = status.StartTime, c.model(), c.overdueOperators()
+	c.PDStarted = status.StartTime
+	c.today = c.model()
+	c.overdue = c.overdueOperators()
 
 	if stats != nil {
-		c.Stats, c.EarlyTombstones = *stats, EarlyTombstones(ctx, c.pd, c.Snapshot, stats)
+		c.Stats = *stats
+		c.EarlyTombstones = EarlyTombstones(ctx, c.pd, c.Snapshot, stats)
 	}
 
 	for _, rule := range labels {
 		if rule.DeniesScheduling() {
-			c.DenyRules, c.denied = append(c.DenyRules, rule.ID), append(c.denied, rule.Ranges...)
+			c.DenyRules = append(c.DenyRules, rule.ID)
+			c.denied = append(c.denied, rule.Ranges...)
 		}
 	}
 }
@@ -418,7 +488,8 @@ func EarlyTombstones(
 	change.SideBySide(maxStreams, len(tombstones), func(i int) {
 		id := tombstones[i].ID
 
-		if e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, stores, snap.ReadAt); err == nil {
+		if e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id),
+			id, stores, snap.ReadAt); err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 
@@ -437,6 +508,7 @@ func (c *collector) on(store cluster.StoreID, visit func(*cluster.Region)) {
 
 // survey has the Regions of some stores counted, and judged as if these left now.
 func (c *collector) survey(q *Subjects) {
+	q.Asked = c.stores(q.Asked...).ids()
 	q.survey = c.model(q.Asked...).NewSurvey()
 	q.Summaries = make([]StoreSummary, len(q.Asked))
 
@@ -451,7 +523,9 @@ func (c *collector) survey(q *Subjects) {
 	for id, s := range c.byID {
 		emptied := s.Leaving() || s.StateName == cluster.StateDown
 		if emptied && c.opts.Region == nil && !slices.Contains(q.Asked, id) {
-			c.on(id, func(r *cluster.Region) { q.survey.AddOther(r, id, c.today) })
+			c.on(id, func(r *cluster.Region) {
+				q.survey.AddOther(r, id, c.today)
+			})
 		}
 	}
 }
@@ -477,13 +551,19 @@ func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region, id 
 
 	if op, ok := c.overdue[r.ID]; ok {
 		count(&q.TimedOut, op.TakesOff(id))
-		count(&q.HalfDone, r.InJointState() && (op.TakesOff(id) || op.Desc == leaveJointState))
+		count(&q.HalfDone, r.InJointState() &&
+			(op.TakesOff(id) || op.Desc == leaveJointState))
 	}
 
-	down := slices.ContainsFunc(r.Down, func(d cluster.DownPeer) bool { return d.Peer.StoreID != id })
+	down := slices.ContainsFunc(r.Down, func(d cluster.DownPeer) bool {
+		return d.Peer.StoreID != id
+	})
+
 	count(&q.Fragile, down && !c.lost(r))
 	count(&q.Big, r.ApproximateSizeMiB >= bigRegionMiB)
-	count(&q.Orphaned, slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool { return c.byID[p.StoreID] == nil }))
+	count(&q.Orphaned, slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
+		return c.byID[p.StoreID] == nil
+	}))
 
 	count(&q.Denied, slices.ContainsFunc(c.denied, func(k cluster.KeyRange) bool {
 		return (len(k.End) == 0 || bytes.Compare(r.StartKey, k.End) < 0) &&
@@ -510,12 +590,15 @@ func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCou
 		failed[s.ID] = !c.silent(s) // of a silent one, the evidence itself tells
 
 		c.on(s.ID, func(r *cluster.Region) {
-			if slices.ContainsFunc(stores[:i], func(s *cluster.Store) bool { return r.PeerOn(s.ID) != nil }) {
+			if slices.ContainsFunc(stores[:i], func(s *cluster.Store) bool {
+				return r.PeerOn(s.ID) != nil
+			}) {
 				return
 			}
 
 			survives := cluster.JudgeSuddenLoss(r, c.byID, failed, c.ReadAt).Answer
-			if survives == cluster.No || unsure && survives != cluster.Yes && failed[r.Leader.StoreID] {
+			if survives == cluster.No ||
+				unsure && survives != cluster.Yes && failed[r.Leader.StoreID] {
 				stops.Add(r.ID)
 			}
 		})
@@ -550,28 +633,29 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	survey := c.model(slices.Concat(c.Asked, dead.ids())...).NewSurvey()
 
 	for _, s := range dead {
-		c.on(s.ID, func(r *cluster.Region) { survey.Add(r, s.ID) })
+		c.on(s.ID, func(r *cluster.Region) {
+			survey.Add(r, s.ID)
+		})
 	}
 
 	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
 		c.read(all, ids...)
 	} else {
-		change.SideBySide(maxStreams, len(ids), func(i int) { c.read(c.pd.RegionsOfStore(ctx, ids[i]), ids[i]) })
+		change.SideBySide(maxStreams, len(ids), func(i int) {
+			c.read(c.pd.RegionsOfStore(ctx, ids[i]), ids[i])
+		})
 	}
 
 	slices.Sort(lost.Examples)
 	c.Lost, c.Dead = *lost, survey.Outlook().Holds
 }
 
-// read visits a list with the Regions of some stores. If it breaks off, what the Regions wait for
-// is in doubt only where PD has to move or replace those of these stores.
+// read visits a list with the Regions of some stores.
 func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.StoreID) {
-	var r cluster.Region
-	var err error
-
-	for r, err = range list {
+	for r, err := range list {
 		if err != nil {
-			break
+			c.brokenOff(ids, err)
+			return
 		}
 
 		c.mu.Lock()
@@ -586,18 +670,24 @@ func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.S
 
 		c.mu.Unlock()
 	}
-
-	for _, s := range c.stores(ids...) {
-		c.failed(listOf(s), err)
-
-		if len(ids) > 1 || slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.silent(s) {
-			c.failed(FieldRegions, err)
-		}
-	}
 }
 
-// listOf is the reading of the Regions of one store.
-func listOf(s *cluster.Store) cluster.Field { return cluster.Field("regions/store/" + s.ID.String()) }
+// brokenOff takes back the counts that need all Regions of some stores. What the Regions wait for is
+// in doubt only where PD has to move or replace those of these stores.
+func (c *collector) brokenOff(ids []cluster.StoreID, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, s := range c.stores(ids...) {
+		delete(c.Bound, s.ID)
+
+		if slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.silent(s) {
+			c.Unread[FieldRegions] = err.Error()
+		}
+	}
+
+	clear(c.OneMachine)
+}
 
 // transient are states that a Region on the move passes through. It was read after the
 // operators, so its own may have been created in between.
@@ -613,10 +703,15 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 
 	for i, s := range c.stores(q.Asked...) {
 		sum := &q.Summaries[i]
-		sum.ID, sum.Address, sum.Engine, sum.State = s.ID, s.Address, s.Engine(), s.StateName
+		sum.ID = s.ID
+		sum.Address = s.Address
+		sum.Engine = s.Engine()
+		sum.State = s.StateName
 
 		if !c.wasRead(FieldRegions) {
-			sum.Regions, sum.Leaders, sum.SizeMiB = s.RegionCount, s.LeaderCount, s.RegionSizeMiB
+			sum.Regions = s.RegionCount
+			sum.Leaders = s.LeaderCount
+			sum.SizeMiB = s.RegionSizeMiB
 		}
 
 		if c.Has(s, cluster.Silent) {
@@ -659,6 +754,7 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 const (
 	// anyList is the number of Regions of which PD can write a list at any time.
 	anyList = 50_000
+
 	// shortList is how many of more Regions may lack a replica for their list to be asked for.
 	shortList = 10_000
 )
@@ -717,8 +813,11 @@ func (c *collector) readFree(ctx context.Context) {
 				continue
 			}
 
-			if to := filter(fate.Place.Stores(), func(id cluster.StoreID) bool { return !taken[id] }); to != nil {
-				c.Free, taken[to[0]] = append(c.Free, Move{id, h.Store, to[0]}), true
+			if to := filter(fate.Place.Stores(), func(id cluster.StoreID) bool {
+				return !taken[id]
+			}); to != nil {
+				c.Free = append(c.Free, Move{id, h.Store, to[0]})
+				taken[to[0]] = true
 			}
 		}
 	}
@@ -728,8 +827,13 @@ func (c *collector) readFree(ctx context.Context) {
 func (c *collector) readWaits(ctx context.Context) {
 	const most = 200 // PD runs fewer at once
 
-	old := filter(c.Running, func(op cluster.Operator) bool { return len(op.Steps) > 0 && c.age(op) >= longStep })
-	slices.SortFunc(old, func(a, b cluster.Operator) int { return a.StartedAt.Compare(b.StartedAt) })
+	old := filter(c.Running, func(op cluster.Operator) bool {
+		return len(op.Steps) > 0 && c.age(op) >= longStep
+	})
+
+	slices.SortFunc(old, func(a, b cluster.Operator) int {
+		return a.StartedAt.Compare(b.StartedAt)
+	})
 
 	for _, op := range old[:min(len(old), most)] {
 		r, ok, err := c.pd.Region(ctx, op.RegionID)

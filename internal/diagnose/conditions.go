@@ -16,23 +16,67 @@ import (
 // conditions are what can be wrong with a store, whether or not Regions wait for it. Those for
 // which PD passes a store over are asked at the targetGate: silent, full and busy.
 var conditions = gate{causes: []Cause{
-	{"D36", "removed-store-back", "A store that was removed is back with its old data", returnedStores},
-	{"D22", "early-tombstone", "A store is Tombstone while Regions still have peers on it", earlyTombstones},
-	{"D06", "forced-too-early", "A store was removed by force while Regions still needed it", forcedStores},
-	{"D38", "hanging-disk", "The disk of a store hangs", hangingStores},
-	{"D23", "process-state", "A store does not start, or hangs", ailingStores},
-	{"D24", "not-in-topology", "PD has a store that the topology does not have", notInTopology},
-	{"D35", "invalid-address", "A store has an address that is not host:port", invalidAddresses},
-	{"D37", "cut-off-store", "The other stores do not reach a store", cutOffStores},
-	{"D40", "one-machine", "PD takes one machine for several", oneMachine},
-	{"D08", "not-pruned", "A Tombstone store is not pruned yet", notPruned},
-	{"D15", "leaders-on-leaving", "A store being scaled in still has many leaders", leadersOnLeaving},
+	{
+		"D36", "removed-store-back",
+		"A store that was removed is back with its old data",
+		returnedStores,
+	},
+	{
+		"D22", "early-tombstone",
+		"A store is Tombstone while Regions still have peers on it",
+		earlyTombstones,
+	},
+	{
+		"D06", "forced-too-early",
+		"A store was removed by force while Regions still needed it",
+		forcedStores,
+	},
+	{
+		"D38", "hanging-disk",
+		"The disk of a store hangs",
+		hangingStores,
+	},
+	{
+		"D23", "process-state",
+		"A store does not start, or hangs",
+		ailingStores,
+	},
+	{
+		"D24", "not-in-topology",
+		"PD has a store that the topology does not have",
+		notInTopology,
+	},
+	{
+		"D35", "invalid-address",
+		"A store has an address that is not host:port",
+		invalidAddresses,
+	},
+	{
+		"D37", "cut-off-store",
+		"The other stores do not reach a store",
+		cutOffStores,
+	},
+	{
+		"D40", "one-machine",
+		"PD takes one machine for several",
+		oneMachine,
+	},
+	{
+		"D08", "not-pruned",
+		"A Tombstone store is not pruned yet",
+		notPruned,
+	},
+	{
+		"D15", "leaders-on-leaving",
+		"A store being scaled in still has many leaders",
+		leadersOnLeaving,
+	},
 }}
 
 // heartbeat returns the state of a store, how long it has been silent, and why its host could not
 // tell more.
 func (d *inquiry) heartbeat(s *cluster.Store) string {
-	text := "is " + s.StateName + ", no heartbeat yet"
+	text := "is " + s.StateName + ", and PD knows of no heartbeat"
 	if age, ok := s.HeartbeatAge(d.ReadAt); ok {
 		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
@@ -46,25 +90,27 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 
 // load returns what PD shows of a store that is slow or busy.
 func (d *inquiry) load(s *cluster.Store) string {
-	text := "reports " + cmp.Or(strings.Join(d.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
-	if s.WriteLatency != nil && s.SlowScore > 1 {
-		text += fmt.Sprintf(", a write takes %d ms", s.WriteLatency.Milliseconds())
-	}
-
-	return text
+	return "reports " + cmp.Or(strings.Join(d.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
 }
 
 func space(s *cluster.Store) string {
-	return "has " + cluster.FormatBytes(s.Available.Bytes) + " available of " + cluster.FormatBytes(s.Capacity.Bytes)
+	return "has " + cluster.FormatBytes(s.Available.Bytes) +
+		" available of " + cluster.FormatBytes(s.Capacity.Bytes)
 }
 
 // invalidAddresses finds addresses that can be an attack on the programs that read them: PD takes
 // any text from a store that registers.
 func invalidAddresses(d *inquiry) {
-	address := func(s *cluster.Store) string { return s.InvalidAddress }
-	invalid := d.all.that(func(s *cluster.Store) bool { return address(s) != "" })
+	address := func(s *cluster.Store) string {
+		return s.InvalidAddress
+	}
 
-	d.ofStores(problem, invalid, address, "PD has an address of %s that is not host:port; ebb does not use it").
+	invalid := d.all.that(func(s *cluster.Store) bool {
+		return address(s) != ""
+	})
+
+	d.ofStores(problem, invalid, address,
+		"PD has an address of %s that is not host:port; ebb does not use it").
 		do("find out which process registered the store, and who can reach PD: " + d.ebb("display"))
 }
 
@@ -84,7 +130,8 @@ func returnedStores(d *inquiry) {
 func Returned(s *cluster.Store, leaders int) string {
 	text := s.String() + " was removed from the cluster and is back with its old data"
 	if leaders > s.LeaderCount {
-		text += ": it leads " + regions(leaders) + " beside the real leaders, and what is written there is lost"
+		text += ": it leads " + regions(leaders) +
+			" beside the real leaders, and what is written there is lost"
 	}
 
 	return text
@@ -116,7 +163,8 @@ func earlyTombstones(d *inquiry) {
 		early.Recovered = slices.Contains(d.Recovered, s.ID)
 
 		advice := early.Advice()
-		if early.Regions == 0 && !early.Recovered { // they were not read, so any can need the store
+		if early.Regions == 0 &&
+			!early.Recovered { // they were not read, so any can need the store
 			advice = cluster.KeepProcess
 		}
 
@@ -127,7 +175,8 @@ func earlyTombstones(d *inquiry) {
 			do(advice).
 			risk("PD refuses a Tombstone store that starts again; its data can be the last copy")
 
-		f.Stores, f.Regions = []cluster.StoreID{s.ID}, early.Needed.Examples
+		f.Stores = []cluster.StoreID{s.ID}
+		f.Regions = early.Needed.Examples
 
 		if slices.Contains(d.subjects, s) {
 			f.Blocked = peers
@@ -146,11 +195,15 @@ func forcedStores(d *inquiry) {
 		case !s.PhysicallyDestroyed || s.Gone():
 		case d.silent(s):
 			d.ofRegions(problem, needy,
-				"%[2]s was deleted by force, which cannot be undone, and %[1]s {needs|need} its data", s).
+				"%[2]s was deleted by force, which cannot be undone, and %[1]s {needs|need} its data",
+				s).
 				on(storeList{s}, d.heartbeat).
-				do("start "+s.String(), "if its data is lost for good: "+d.ebb("force-remove", s)+" --dry-run")
+				do("start "+s.String(),
+					"if its data is lost for good: "+d.ebb("force-remove", s)+" --dry-run")
+
 		default:
-			d.ofStores(problem, storeList{s}, d.heartbeat, "%s was deleted by force but still sends heartbeats").
+			d.ofStores(problem, storeList{s}, d.heartbeat,
+				"%s was deleted by force but still sends heartbeats").
 				blocks(needy.Count).
 				do("keep it running until its Regions have left: " + d.ebb("watch", s)).
 				risk("stopping it now turns its Regions into lost copies")
@@ -163,23 +216,21 @@ func forcedStores(d *inquiry) {
 func hangingStores(d *inquiry) {
 	for _, s := range d.having(cluster.Hanging, d.all) {
 		f := d.ofStores(problem, storeList{s}, d.load, "%s does not write: its disk hangs").
-			blocks(len(filter(d.Waits, func(w Wait) bool { return w.Store == s.ID && w.Subject })))
+			blocks(len(filter(d.Waits, func(w Wait) bool {
+				return w.Store == s.ID && w.keeps(d.Asked)
+			})))
 
 		if s.LeaderCount > 0 {
 			f.Summary += ", and clients wait for " + regions(s.LeaderCount)
 		}
 
-		bound := d.Bound[s.ID]
-		if bound != nil && bound.Count > 0 {
-			f.why("regions: no majority without this store has Region %s", bound)
-		}
-
-		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 || !d.wasRead(listOf(s)) {
+		if bound := d.Bound[s.ID]; s.LeaderCount == 0 || bound == nil ||
+			bound.Count > 0 {
 			f.do("check the disk of " + s.String())
 			continue
 		}
 
-		f.why("all of its Regions have a majority without this store, and elect another leader when its process ends")
+		f.why("all of its Regions have a majority without this store, and elect new leaders once it has ended")
 
 		if d.listed(s) != nil {
 			f.do(d.ebb("fence", s))
@@ -202,26 +253,36 @@ func ailingStores(d *inquiry) {
 	}
 
 	// Where some Regions could not be judged, a dead store can have the last copy of them.
-	unclear := d.Dead.because(placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown)
-	allSurvive := unclear == nil && d.wasRead(FieldRegions, FieldRegionGaps, fieldStatus) && d.Absent[fieldStatus] == ""
+	unclear := d.Dead.because(
+		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
+	)
+
+	allSurvive := unclear == nil &&
+		d.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
 
 	for _, told := range Silent(d.Hosts, d.flags()) {
-		stores, first := d.stores(told.Stores...), told.Stores[0]
+		stores := d.stores(told.Stores...)
+		first := told.Stores[0]
 
-		f := d.say(problem, "%s", told.Summary).risk(told.Danger)
+		f := d.say(problem, "%s", told.Summary)
+
 		f.Evidence, f.Next = told.Evidence, told.Next
 		f.on(stores, d.heartbeat)
 
 		switch up := stores.that(isUp); {
-		case d.UnsafeRecovery != "" && (len(d.Recovered) == 0 || slices.Contains(d.Recovered, first)):
+		case d.UnsafeRecovery != "" &&
+			(len(d.Recovered) == 0 || slices.Contains(d.Recovered, first)):
 			f.Next = "keep it off: an unsafe recovery is removing dead stores"
 		case d.UnsafeRecovery != "" || d.outage():
 		case up == nil:
-			f.Result, f.Summary, f.Next = note, f.Summary+needNotStart, ""
+			f.Result = note
+			f.Summary += needNotStart
+			f.Next = ""
+
 		case allSurvive && findError(d.Hosts[first].LastError).cause == damaged:
 			f.why("every Region has a live majority without it, so its data is not needed").
-				do(d.takeOut(stores) + " --prune").
-				risk("")
+				do(d.takeOut(stores) + " --prune")
+
 		default:
 			f.why("%s", d.replacing(up))
 		}
@@ -232,7 +293,8 @@ const needNotStart = "; PD copies its Regions from their other replicas, so it n
 
 // outage reports whether some Regions cannot be used.
 func (d *inquiry) outage() bool {
-	return d.Lost.Count > 0 || d.holds.because(placement.NoLeader, placement.NoMajority) != nil
+	return d.Lost.Count > 0 ||
+		d.holds.because(placement.NoLeader, placement.NoMajority) != nil
 }
 
 // silentStores finds the Regions that wait for a silent store, and then the silent stores that
@@ -244,11 +306,16 @@ func silentStores(d *inquiry) {
 		return // to start one can be wrong now
 	}
 
-	untold := d.unnamed(d.all).that(func(s *cluster.Store) bool { return d.silent(s) && d.cureOf(s) == "" })
+	untold := d.unnamed(d.all).that(func(s *cluster.Store) bool {
+		return d.silent(s) && d.cureOf(s) == ""
+	})
+
 	staying := untold.that(isUp).without(d.subjects)
 
 	if dead := d.having(cluster.Silent, staying); dead != nil {
-		d.ofStores(warning, dead, d.heartbeat, "%s {sends|send} no heartbeats; %s", d.replacing(dead)).
+		d.ofStores(warning, dead, d.heartbeat,
+			"%s {sends|send} no heartbeats; %s",
+			d.replacing(dead)).
 			do("start "+dead.String(), "if the host is permanently lost: "+d.takeOut(dead[:1]))
 	}
 
@@ -266,7 +333,8 @@ func silentStores(d *inquiry) {
 // replacing says whether PD can place the replicas of dead stores elsewhere, and when.
 func (d *inquiry) replacing(dead storeList) string {
 	holds := d.Dead.on(dead.ids()...)
-	all, stuck := holds.regions().Count, holds.because(placement.NoTarget)
+	all := holds.regions().Count
+	stuck := holds.because(placement.NoTarget)
 	replicas := cluster.Plural(all, "replica")
 
 	age, _ := dead[0].HeartbeatAge(d.ReadAt)
@@ -280,7 +348,8 @@ func (d *inquiry) replacing(dead storeList) string {
 	case stopped != "":
 		return "PD does not replace its " + replicas + ": " + stopped
 	case stuck != nil:
-		return fmt.Sprintf("PD cannot replace %d of its %s: %s", stuck.regions().Count, replicas, d.missing(stuck))
+		return fmt.Sprintf("PD cannot replace %d of its %s: %s",
+			stuck.regions().Count, replicas, d.missing(stuck))
 	case wait <= 0:
 		return "PD is replacing its " + replicas
 	}
@@ -346,9 +415,11 @@ func fullStores(d *inquiry) {
 
 	if full != nil {
 		d.ofStores(warning, full, space,
-			"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
+			"the {disk|disks} of %s {is|are up to} %.0f %% full: "+
+				"PD sends no Regions there, and %s stops when its disk is full",
 			used, full[0].Engine().Name()).
-			do("free space on "+full.String(), addStores(1, full[0].Engine())+": PD then moves Regions there")
+			do("free space on "+full.String(),
+				addStores(1, full[0].Engine())+": PD then moves Regions there")
 	}
 }
 
@@ -358,16 +429,21 @@ func fullStores(d *inquiry) {
 func busyStores(d *inquiry) {
 	placeless(d)
 
-	anyLeads := slices.ContainsFunc(d.staying, func(s *cluster.Store) bool { return s.LeaderCount > 0 })
+	anyLeads := slices.ContainsFunc(d.staying, func(s *cluster.Store) bool {
+		return s.LeaderCount > 0
+	})
 
 	for _, s := range d.able(cluster.Lead, d.staying.of(cluster.TiKV)) {
 		switch {
 		case s.SlowScore <= 1 || s.LeaderCount > 0 || !anyLeads:
 		case s.WriteLatency != nil && *s.WriteLatency >= cluster.SlowLatency:
-			d.ofStores(warning, storeList{s}, d.load, "PD gives %s no leaders because it is slow").
+			d.ofStores(warning, storeList{s}, d.load,
+				"PD gives %s no leaders because it is slow").
 				do("check disk and CPU of " + s.String())
+
 		default:
-			d.ofStores(note, storeList{s}, d.load, "PD gives %s no leaders because it was slow").
+			d.ofStores(note, storeList{s}, d.load,
+				"PD gives %s no leaders because it was slow").
 				do("wait until slow_score is 1, about 5 minutes after the last slow write")
 		}
 	}
@@ -413,7 +489,10 @@ func notInTopology(d *inquiry) {
 		return
 	}
 
-	extra := d.all.that(func(s *cluster.Store) bool { return !s.Gone() && d.listed(s) == nil })
+	extra := d.all.that(func(s *cluster.Store) bool {
+		return !s.Gone() && d.listed(s) == nil
+	})
+
 	removed := d.having(cluster.Silent, extra.that(isUp).without(d.subjects))
 
 	d.ofStores(problem, removed, d.heartbeat,
@@ -433,7 +512,8 @@ func notInTopology(d *inquiry) {
 	}
 
 	d.ofStores(note, extra, d.heartbeat, "%s {is|are} not in the topology").
-		do(way, "to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
+		do(way,
+			"to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
 }
 
 // notPruned compares PD with the marks of tiup, which cleans up only what it has marked itself.
@@ -460,7 +540,8 @@ func notPruned(d *inquiry) {
 	d.ofStores(note, tombstones, d.heartbeat, "%s {is|are} Tombstone and can be pruned").
 		do(d.ebb("prune", tombstones...))
 
-	d.ofStores(warning, back, d.heartbeat, "%s {is|are} Up again, though the topology says that a scale-in has begun").
+	d.ofStores(warning, back, d.heartbeat,
+		"%s {is|are} Up again, though the topology says that a scale-in has begun").
 		do("take it out again: "+d.ebb("scale-in", back...), "keep it: "+d.ebb("cancel-offline", back...))
 
 	d.ofStores(note, unmarked, d.heartbeat,
@@ -478,12 +559,14 @@ func leadersOnLeaving(d *inquiry) {
 		stores := d.able(cluster.Lead, d.stores(sum.ID))
 
 		if busy := d.having(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
-			d.ofStores(warning, busy, d.load, "%s is overloaded, and moving its Regions adds to that").
+			d.ofStores(warning, busy, d.load,
+				"%s is overloaded, and moving its Regions adds to that").
 				do("move its leaders away at once: " + d.ebb("scale-in", busy...) + " --evict-leader").
 				risk("its leaders move to the other stores at once")
 		} else if sum.Leaders >= many {
 			d.ofStores(note, stores.without(d.planned), d.heartbeat,
-				"%s still leads %d of its %s and has to send their data itself", sum.Leaders, regions(sum.Regions))
+				"%s still leads %d of its %s and has to send their data itself",
+				sum.Leaders, regions(sum.Regions))
 		}
 	}
 }
@@ -503,12 +586,13 @@ func oneMachine(d *inquiry) {
 
 	for _, m := range d.Misplaced() {
 		count := d.OneMachine[m.Stores[0].ID]
-		counted := count != nil && !slices.ContainsFunc(m.Stores, func(s *cluster.Store) bool {
-			return !d.wasRead(listOf(s))
-		})
+		counted := count != nil
 
 		// PD takes a missing label as equal to every value.
-		labelled := filter(m.Stores, func(s *cluster.Store) bool { return s.Location(d.LocationLabels()) != "" })
+		labelled := filter(m.Stores, func(s *cluster.Store) bool {
+			return s.Location(d.LocationLabels()) != ""
+		})
+
 		harmless := counted && count.Count == 0 && len(labelled) < 2
 
 		if harmless || len(storeList(m.Stores).without(d.subjects)) < 2 {
@@ -531,11 +615,16 @@ func oneMachine(d *inquiry) {
 		harm = "if " + worst.Host + " fails, " + cluster.Agree(stops.Count, "Region", "stops", "stop")
 	}
 
-	labels := func(s *cluster.Store) string { return "has " + cmp.Or(d.labelsOf(s), "no location labels") }
+	labels := func(s *cluster.Store) string {
+		return "has " + cmp.Or(d.labelsOf(s), "no location labels")
+	}
 
-	f := d.ofStores(warning, worst.Stores, labels, "%[2]s: %[1]s run there, but their labels do not say so", harm).
+	f := d.ofStores(warning, worst.Stores, labels,
+		"%[2]s: %[1]s run there, but their labels do not say so",
+		harm).
 		do(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
-		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, so change server.labels in the topology too")
+		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, " +
+			"so change server.labels in the topology too")
 
 	f.Regions = stops.Examples
 

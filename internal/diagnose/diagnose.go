@@ -22,6 +22,7 @@ import (
 const (
 	// RiskStuckRegions: Regions stay on the stores until the cause is gone.
 	RiskStuckRegions = "stuck-regions"
+
 	// RiskLowSpace: what moves does not fit below low-space-ratio.
 	RiskLowSpace = "low-space"
 )
@@ -43,15 +44,19 @@ type Cause struct {
 }
 
 // Doc returns the path of its page.
-func (c *Cause) Doc() string { return "docs/causes/" + c.ID + "-" + c.Name + ".md" }
+func (c *Cause) Doc() string {
+	return "docs/causes/" + c.ID + "-" + c.Name + ".md"
+}
 
 // gate is something that must hold for PD to move a Region.
 type gate struct {
 	// open says what must hold.
 	open string
+
 	// Before a scale-in, a closed gate refuses it, or only slows it down. If neither is set, the
 	// scale-in opens the gate itself.
 	refuses, slows bool
+
 	// needs are the readings without which none of its causes can be ruled out.
 	needs  []cluster.Field
 	causes []Cause
@@ -61,7 +66,14 @@ type gate struct {
 var gates = []*gate{&conditions, &schedulingGate, &regionGate, &targetGate, &speedGate, &operatorGate}
 
 // harmful are the causes that matter more than any Region that waits, the worst one last.
-var harmful = []string{"D02", "D06", "D38", "D22", "D21", "D36"}
+var harmful = []string{
+	"no-leader-or-majority",
+	"forced-too-early",
+	"hanging-disk",
+	"early-tombstone",
+	"unsafe-recovery",
+	"removed-store-back",
+}
 
 // Catalog returns all causes in the order of their ids.
 func Catalog() (all []Cause) {
@@ -69,7 +81,9 @@ func Catalog() (all []Cause) {
 		all = append(all, g.causes...)
 	}
 
-	slices.SortFunc(all, func(a, b Cause) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(all, func(a, b Cause) int {
+		return cmp.Compare(a.ID, b.ID)
+	})
 
 	return all
 }
@@ -84,20 +98,25 @@ type Report struct {
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`
+
 	// Causes are those that hold now, the worst first.
 	Causes []finding.Finding `json:"causes"`
 
 	// Outlook says what the Regions wait for, whether there is room, and the least time.
 	Outlook *placement.Outlook `json:"outlook,omitempty"`
+
 	// Movement is nil when no store is being scaled in.
 	Movement *Movement `json:"movement,omitempty"`
+
 	// Futile are operators that wait for a store which cannot do its part.
 	Futile []Futile `json:"futile_operators,omitempty"`
+
 	// Stuck are moves that make PD go on where it has stopped for no reason.
 	Stuck []Move `json:"stuck_moves,omitempty"`
 
 	// Rules say of every cause whether it was found, in the order of their ids.
 	Rules []Judged `json:"rules"`
+
 	// Tracks say how the Regions left each store so far.
 	Tracks map[cluster.StoreID]Track `json:"-"`
 
@@ -112,6 +131,7 @@ type Judged struct {
 	Name   string         `json:"name"`
 	Title  string         `json:"title"`
 	Result finding.Result `json:"result"`
+
 	// Reason says why it could not be looked for, or does not apply.
 	Reason string `json:"reason,omitempty"`
 }
@@ -143,7 +163,10 @@ func Run(ev *Evidence) *Report {
 		}
 	}
 
-	slices.SortFunc(r.Rules, func(a, b Judged) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(r.Rules, func(a, b Judged) int {
+		return cmp.Compare(a.ID, b.ID)
+	})
+
 	d.rank()
 
 	for _, f := range d.found {
@@ -167,7 +190,9 @@ func Run(ev *Evidence) *Report {
 // results are in the order of their weight.
 var results = []finding.Result{finding.NotApplicable, finding.OK, note, warning, undecided, problem}
 
-func heavier(a, b finding.Result) int { return slices.Index(results, a) - slices.Index(results, b) }
+func heavier(a, b finding.Result) int {
+	return slices.Index(results, a) - slices.Index(results, b)
+}
 
 // judge looks for one cause. What it finds stands. That it finds no problem counts only if all
 // that it needs was read.
@@ -211,13 +236,15 @@ func (d *inquiry) need(fields ...cluster.Field) bool {
 
 // skip notes why the cause cannot exist here.
 func (d *inquiry) skip(reason string) {
-	d.judged.Result, d.judged.Reason = finding.NotApplicable, reason
+	d.judged.Result = finding.NotApplicable
+	d.judged.Reason = reason
 }
 
 // doubt notes why the cause cannot be ruled out. Before a scale-in, each reason is said once, at
 // the first gate that has it.
 func (d *inquiry) doubt(reason string) {
-	d.judged.Result, d.judged.Reason = undecided, reason
+	d.judged.Result = undecided
+	d.judged.Reason = reason
 
 	f := finding.Finding{
 		ID:       d.cause.ID,
@@ -227,8 +254,11 @@ func (d *inquiry) doubt(reason string) {
 	}
 
 	switch {
-	case slices.ContainsFunc(d.doubts, func(said finding.Finding) bool { return said.Evidence[0] == reason }):
+	case slices.ContainsFunc(d.doubts, func(said finding.Finding) bool {
+		return said.Evidence[0] == reason
+	}):
 		return
+
 	case d.gate.refuses:
 		f.Next, f.Risk = askAgain, RiskStuckRegions
 	case d.gate.slows:
@@ -269,7 +299,7 @@ func (d *inquiry) rank() {
 	slices.SortStableFunc(d.found, func(a, b *draft) int {
 		return cmp.Or(
 			heavier(b.Result, a.Result),
-			slices.Index(harmful, b.ID)-slices.Index(harmful, a.ID),
+			slices.Index(harmful, b.Name)-slices.Index(harmful, a.Name),
 			b.Blocked-a.Blocked,
 		)
 	})
@@ -282,7 +312,10 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 		top = r.Causes[0]
 	}
 
-	blind := len(filter(r.Rules, func(j Judged) bool { return j.Result == undecided }))
+	blind := len(filter(r.Rules, func(j Judged) bool {
+		return j.Result == undecided
+	}))
+
 	couldNot := cluster.Plural(blind, "check") + " could not run"
 
 	atRest := "no scale-in is running"
@@ -342,7 +375,9 @@ func (r *Report) Before() []finding.Finding {
 	list := slices.Clone(r.objections)
 
 	for _, j := range r.Rules {
-		listed := slices.ContainsFunc(r.objections, func(f finding.Finding) bool { return f.ID == j.ID })
+		listed := slices.ContainsFunc(r.objections, func(f finding.Finding) bool {
+			return f.ID == j.ID
+		})
 		if !listed && j.Result != undecided && j.Result != finding.NotApplicable {
 			list = append(list, j.alone())
 		}
@@ -355,8 +390,10 @@ func (r *Report) Before() []finding.Finding {
 func (j *Judged) alone() finding.Finding {
 	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
-		f.Result, f.Summary = undecided, "could not check "+j.Name
-		f.Evidence, f.Next = []string{j.Reason}, askAgain
+		f.Result = undecided
+		f.Summary = "could not check " + j.Name
+		f.Evidence = []string{j.Reason}
+		f.Next = askAgain
 	}
 
 	return f
@@ -366,7 +403,9 @@ func (j *Judged) alone() finding.Finding {
 // only warn there.
 func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
 	for _, g := range gates {
-		for _, c := range filter(g.causes, func(c Cause) bool { return slices.Contains(names, c.Name) }) {
+		for _, c := range filter(g.causes, func(c Cause) bool {
+			return slices.Contains(names, c.Name)
+		}) {
 			d := newInquiry(newEvidence(snap))
 			d.Cluster = flags
 
@@ -391,6 +430,7 @@ func Check(snap *cluster.Snapshot, flags string, names ...string) (list []findin
 type inquiry struct {
 	*Evidence
 	release cluster.Release
+
 	// Where these were not read, they are PD's defaults, or empty: no cause is found in them.
 	schedule    *cluster.ScheduleConfig
 	replication *cluster.ReplicationConfig
@@ -400,11 +440,13 @@ type inquiry struct {
 	// all are the stores by id, subjects those that are asked about, planned those of them that
 	// are still Up, and staying the other ones that are Up.
 	all, subjects, planned, staying storeList
+
 	// remaining is the number of Regions on the subjects.
 	remaining int
 
 	tracks   map[cluster.StoreID]Track
 	movement Movement
+
 	// begun is set while a scale-in runs; else the question is what would happen. stands is set if
 	// it has been standing still.
 	begun, stands bool
@@ -416,6 +458,7 @@ type inquiry struct {
 
 	found  []*draft
 	doubts []finding.Finding
+
 	// stopped says why PD moves no Region at all.
 	stopped *draft
 }
@@ -449,13 +492,16 @@ func newInquiry(ev *Evidence) *inquiry {
 	}
 
 	d.tracks, d.movement = ev.follow()
-	d.begun, d.stands = d.movement.State != "", d.movement.State == Standing
+	d.begun = d.movement.State != ""
+	d.stands = d.movement.State == Standing
 
 	return d
 }
 
 // most reports whether so many Regions are at least half of those that remain.
-func (d *inquiry) most(regions int) bool { return regions > 0 && 2*regions >= d.remaining }
+func (d *inquiry) most(regions int) bool {
+	return regions > 0 && 2*regions >= d.remaining
+}
 
 // passing returns the result for something that passes by itself, and holds Regions until then.
 func (d *inquiry) passing(regions int) finding.Result {
@@ -482,6 +528,7 @@ func (d *inquiry) unnamed(stores storeList) storeList {
 type draft struct {
 	finding.Finding
 	gate *gate
+
 	// ways lead forward, and it takes so many of them as needed says.
 	ways   []string
 	needed int
@@ -490,8 +537,11 @@ type draft struct {
 // say begins a finding of the cause that is being looked for.
 func (d *inquiry) say(result finding.Result, format string, args ...any) *draft {
 	f := &draft{gate: d.gate}
-	f.ID, f.Name, f.Doc = d.cause.ID, d.cause.Name, d.cause.Doc()
-	f.Result, f.Summary = result, fmt.Sprintf(format, args...)
+	f.ID = d.cause.ID
+	f.Name = d.cause.Name
+	f.Doc = d.cause.Doc()
+	f.Result = result
+	f.Summary = fmt.Sprintf(format, args...)
 
 	d.found = append(d.found, f)
 
@@ -513,7 +563,9 @@ func (d *inquiry) ofStores(
 }
 
 // ofRegions is ofStores for Regions that wait because of the cause.
-func (d *inquiry) ofRegions(result finding.Result, some cluster.RegionCount, format string, args ...any) *draft {
+func (d *inquiry) ofRegions(
+	result finding.Result, some cluster.RegionCount, format string, args ...any,
+) *draft {
 	if some.Count == 0 {
 		return new(draft)
 	}
@@ -576,7 +628,9 @@ func agree(n int, text string) string {
 }
 
 // regions returns "1 Region" or "2 Regions".
-func regions(n int) string { return cluster.Plural(n, "Region") }
+func regions(n int) string {
+	return cluster.Plural(n, "Region")
+}
 
 // ebb returns a command for this cluster and some stores.
 func (d *inquiry) ebb(verb string, stores ...*cluster.Store) string {
@@ -589,7 +643,9 @@ func (d *inquiry) ebb(verb string, stores ...*cluster.Store) string {
 }
 
 // flags name the cluster on a command line.
-func (d *inquiry) flags() string { return cmp.Or(d.Cluster, "CLUSTER") }
+func (d *inquiry) flags() string {
+	return cmp.Or(d.Cluster, "CLUSTER")
+}
 
 // pdctl returns a command of pd-ctl.
 func (d *inquiry) pdctl(format string, args ...any) string {
@@ -598,7 +654,8 @@ func (d *inquiry) pdctl(format string, args ...any) string {
 
 // curl returns a call of PD's API, for what pd-ctl cannot do.
 func (d *inquiry) curl(method, path string) string {
-	return "curl" + d.Certificates + " -X " + method + " " + cluster.ShellWord(d.leaderURL()+"/pd/api/v1/"+path)
+	return "curl" + d.Certificates + " -X " + method + " " +
+		cluster.ShellWord(d.leaderURL()+"/pd/api/v1/"+path)
 }
 
 func (d *inquiry) leaderURL() string {
@@ -614,12 +671,16 @@ type holdList []placement.Hold
 
 // because returns those that wait for one of some reasons.
 func (l holdList) because(reasons ...placement.Reason) holdList {
-	return filter(l, func(h placement.Hold) bool { return slices.Contains(reasons, h.Reason) })
+	return filter(l, func(h placement.Hold) bool {
+		return slices.Contains(reasons, h.Reason)
+	})
 }
 
 // on returns those that wait on some stores.
 func (l holdList) on(stores ...cluster.StoreID) holdList {
-	return filter(l, func(h placement.Hold) bool { return slices.Contains(stores, h.Store) })
+	return filter(l, func(h placement.Hold) bool {
+		return slices.Contains(stores, h.Store)
+	})
 }
 
 // regions adds up their Regions; with reasons, only those that wait for one of them.
@@ -636,17 +697,25 @@ func (l holdList) regions(reasons ...placement.Reason) (sum cluster.RegionCount)
 // storeList is stores that a sentence speaks of together.
 type storeList []*cluster.Store
 
-func (l storeList) that(keep func(*cluster.Store) bool) storeList { return filter(l, keep) }
+func (l storeList) that(keep func(*cluster.Store) bool) storeList {
+	return filter(l, keep)
+}
 
 func (l storeList) without(others storeList) storeList {
-	return filter(l, func(s *cluster.Store) bool { return !slices.Contains(others, s) })
+	return filter(l, func(s *cluster.Store) bool {
+		return !slices.Contains(others, s)
+	})
 }
 
 func (l storeList) of(engine cluster.Engine) storeList {
-	return filter(l, func(s *cluster.Store) bool { return s.Engine() == engine })
+	return filter(l, func(s *cluster.Store) bool {
+		return s.Engine() == engine
+	})
 }
 
-func (l storeList) ids() []cluster.StoreID { return cluster.StoreIDs(l) }
+func (l storeList) ids() []cluster.StoreID {
+	return cluster.StoreIDs(l)
+}
 
 // String names one store with its address, and several by their ids.
 func (l storeList) String() string {
@@ -662,7 +731,9 @@ func (l storeList) String() string {
 	}
 }
 
-func isUp(s *cluster.Store) bool { return s.State == cluster.Up }
+func isUp(s *cluster.Store) bool {
+	return s.State == cluster.Up
+}
 
 // filter returns a new list of the items that keep accepts.
 func filter[T any](list []T, keep func(T) bool) (kept []T) {

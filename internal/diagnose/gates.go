@@ -22,12 +22,36 @@ var schedulingGate = gate{
 	open:    "PD moves Regions",
 	refuses: true,
 	causes: []Cause{
-		{"D21", "unsafe-recovery", "An unsafe recovery is running", unsafeRecovery},
-		{"D13", "scheduling-halted", "PD's scheduling is halted", schedulingHalted},
-		{"P16", "checker-paused", "A checker of PD is paused", pausedCheckers},
-		{"P07", "replica-schedule-limit", "PD runs too few operators at once", replicaLimit},
-		{"D31", "replacing-off", "PD does not replace replicas on offline stores", replacingOff},
-		{"D32", "schedule-denied", "Scheduling is denied for some key ranges", scheduleDenied},
+		{
+			"D21", "unsafe-recovery",
+			"An unsafe recovery is running",
+			unsafeRecovery,
+		},
+		{
+			"D13", "scheduling-halted",
+			"PD's scheduling is halted",
+			schedulingHalted,
+		},
+		{
+			"P16", "checker-paused",
+			"A checker of PD is paused",
+			pausedCheckers,
+		},
+		{
+			"P07", "replica-schedule-limit",
+			"PD runs too few operators at once",
+			replicaLimit,
+		},
+		{
+			"D31", "replacing-off",
+			"PD does not replace replicas on offline stores",
+			replacingOff,
+		},
+		{
+			"D32", "schedule-denied",
+			"Scheduling is denied for some key ranges",
+			scheduleDenied,
+		},
 	},
 }
 
@@ -38,16 +62,36 @@ var regionGate = gate{
 	refuses: true,
 	needs:   []cluster.Field{FieldRegions, FieldRegionGaps},
 	causes: []Cause{
-		{"D02", "no-leader-or-majority", "Regions without a leader or a live majority", deadRegions},
-		{"D07", "orphan-peers", "Regions have peers on a store that PD has no record of", orphanPeers},
-		{"D16", "stuck-change", "A change of replicas does not finish", stuckChanges},
-		{"D39", "too-few-replicas", "Regions have fewer replicas than a placement rule asks for", tooFewReplicas},
+		{
+			"D02", "no-leader-or-majority",
+			"Regions without a leader or a live majority",
+			deadRegions,
+		},
+		{
+			"D07", "orphan-peers",
+			"Regions have peers on a store that PD has no record of",
+			orphanPeers,
+		},
+		{
+			"D16", "stuck-change",
+			"A change of replicas does not finish",
+			stuckChanges,
+		},
+		{
+			"D39", "too-few-replicas",
+			"Regions have fewer replicas than a placement rule asks for",
+			tooFewReplicas,
+		},
 	},
 }
 
 // targetNeeds say where replicas belong, and which stores take them.
 var targetNeeds = []cluster.Field{
-	cluster.FieldReplication, cluster.FieldRules, cluster.FieldRuleGroups, cluster.FieldSchedule, FieldRegions,
+	cluster.FieldReplication,
+	cluster.FieldRules,
+	cluster.FieldRuleGroups,
+	cluster.FieldSchedule,
+	FieldRegions,
 }
 
 // targetGate is closed for a Region that no store takes.
@@ -56,15 +100,51 @@ var targetGate = gate{
 	refuses: true,
 	needs:   targetNeeds,
 	causes: []Cause{
-		{"D01", "not-enough-stores", "Too few stores remain for a placement rule", tooFewStores},
-		{"D11", "several-leaving", "Too many stores are scaled in at once", placeless},
-		{"D04", "tiflash-replicas", "A table needs more TiFlash replicas than stores remain", placeless},
-		{"D14", "labels-or-isolation", "No store has the labels or the location that a rule asks for", placeless},
-		{"D20", "dead-store", "A store is dead", silentStores},
-		{"D10", "low-space", "Stores are low on space", fullStores},
-		{"D18", "busy-targets", "Regions wait for busy stores", busyStores},
-		{"D12", "evict-leader", "Remaining stores accept no leaders", evictedTargets},
-		{"D25", "refused-by-pd", "PD refuses to take the stores offline", refusedByPD},
+		{
+			"D01", "not-enough-stores",
+			"Too few stores remain for a placement rule",
+			tooFewStores,
+		},
+		{
+			"D11", "several-leaving",
+			"Too many stores are scaled in at once",
+			placeless,
+		},
+		{
+			"D04", "tiflash-replicas",
+			"A table needs more TiFlash replicas than stores remain",
+			placeless,
+		},
+		{
+			"D14", "labels-or-isolation",
+			"No store has the labels or the location that a rule asks for",
+			placeless,
+		},
+		{
+			"D20", "dead-store",
+			"A store is dead",
+			silentStores,
+		},
+		{
+			"D10", "low-space",
+			"Stores are low on space",
+			fullStores,
+		},
+		{
+			"D18", "busy-targets",
+			"Regions wait for busy stores",
+			busyStores,
+		},
+		{
+			"D12", "evict-leader",
+			"Remaining stores accept no leaders",
+			evictedTargets,
+		},
+		{
+			"D25", "refused-by-pd",
+			"PD refuses to take the stores offline",
+			refusedByPD,
+		},
 	},
 }
 
@@ -74,12 +154,36 @@ var speedGate = gate{
 	slows: true,
 	needs: []cluster.Field{FieldRegions, cluster.FieldSchedule},
 	causes: []Cause{
-		{"D03", "add-peer-limit", "Store limits set the speed", addPeerLimit},
-		{"P06", "remove-peer-limit", "The remove-peer limit of a store being scaled in was lowered", removePeerLimit},
-		{"P08", "old-limits", "Settings from before PD 5.3 slow down the scale-in", oldLimits},
-		{"D17", "big-regions", "Large Regions take long to move", bigRegions},
-		{"P12", "down-peers", "Regions have peers that are down", downPeers},
-		{"P23", "pd-restarted", "PD has just started", pdRestarted},
+		{
+			"D03", "add-peer-limit",
+			"Store limits set the speed",
+			addPeerLimit,
+		},
+		{
+			"P06", "remove-peer-limit",
+			"The remove-peer limit of a store being scaled in was lowered",
+			removePeerLimit,
+		},
+		{
+			"P08", "old-limits",
+			"Settings from before PD 5.3 slow down the scale-in",
+			oldLimits,
+		},
+		{
+			"D17", "big-regions",
+			"Large Regions take long to move",
+			bigRegions,
+		},
+		{
+			"P12", "down-peers",
+			"Regions have peers that are down",
+			downPeers,
+		},
+		{
+			"P23", "pd-restarted",
+			"PD has just started",
+			pdRestarted,
+		},
 	},
 }
 
@@ -88,8 +192,16 @@ var operatorGate = gate{
 	open:  "operators make progress",
 	needs: []cluster.Field{fieldOperators},
 	causes: []Cause{
-		{"D19", "dead-target", "Operators wait for a store that cannot do its part", futileOperators},
-		{standstillID, "slow-operators", "Operators do not finish", standstill},
+		{
+			"D19", "dead-target",
+			"Operators wait for a store that cannot do its part",
+			futileOperators,
+		},
+		{
+			standstillID, "slow-operators",
+			"Operators do not finish",
+			standstill,
+		},
 	},
 }
 
@@ -100,11 +212,19 @@ const standstillID = "P20"
 // The first gate: scheduling runs.
 
 // stop begins a finding on something that keeps PD from moving or adding any replica.
-func (d *inquiry) stop(summary, evidence string) *draft {
-	f := d.say(problem, "%s", summary).why("%s", evidence).blocks(d.remaining)
+func (d *inquiry) stop(summary string) *draft {
+	f := d.say(problem, "%s", summary).
+		blocks(d.remaining)
+
 	d.stopped = cmp.Or(d.stopped, f)
 
 	return f
+}
+
+// setting adds the value of one of PD's settings, and the command that gives it a better one.
+func (d *inquiry) setting(f *draft, name string, value, better any) *draft {
+	return f.why("config/schedule: %s is %v", name, value).
+		do(d.pdctl("config set %s %v", name, better))
 }
 
 // unsafeRecovery finds a recovery that stops all schedulers and checkers (6.1 and later).
@@ -123,8 +243,8 @@ func unsafeRecovery(d *inquiry) {
 		}
 	}
 
-	f := d.stop("an unsafe recovery is running: "+d.UnsafeRecovery,
-		"admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
+	f := d.stop("an unsafe recovery is running: " + d.UnsafeRecovery).
+		why("admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
 		do(next).
 		risk("a removed store that starts again can lead its Regions a second time")
 
@@ -133,15 +253,19 @@ func unsafeRecovery(d *inquiry) {
 
 func schedulingHalted(d *inquiry) {
 	switch halted := d.schedule.HaltScheduling; {
-	case !d.need(cluster.FieldSchedule, cluster.FieldUnsafeRecovery) || d.stopped != nil:
+	case !d.need(cluster.FieldSchedule, cluster.FieldUnsafeRecovery) ||
+		d.stopped != nil:
 		// An unsafe recovery halts it too, and ends that itself (7.2 and later).
 	case d.Restored && (halted || d.schedule.ReplicaScheduleLimit == 0):
 		// Whoever takes the setting back by hand lets PD replace what it does not know yet.
-		d.stop("PD was restored, and moves no Region until ebb pd resume", "config/schedule: set by ebb pd restore").
+		d.stop("PD was restored, and moves no Region until ebb pd resume").
+			why("config/schedule: ebb pd restore has stopped scheduling").
 			do(d.ebb("pd resume"))
+
 	case halted:
-		d.stop("scheduling is halted: PD moves no Region", "config/schedule: halt-scheduling is true").
-			do(d.pdctl("config set halt-scheduling false")).
+		f := d.stop("scheduling is halted: PD moves no Region")
+
+		d.setting(f, "halt-scheduling", true, false).
 			risk("all of PD's scheduling starts again, balancing included; ask who stopped it first")
 	}
 }
@@ -157,17 +281,18 @@ func pausedCheckers(d *inquiry) {
 
 		switch rules := d.replication.EnablePlacementRules; {
 		case name == "rule" && rules, name == "replica" && !rules:
-			f = d.stop("the "+name+" checker is paused: PD moves no Region off an offline store",
-				"checker/"+name+": paused is true")
+			f = d.stop("the " + name + " checker is paused: PD moves no Region off an offline store")
 		case name == "joint-state":
-			f = d.say(problem, "the joint-state checker is paused: PD does not finish changes of replicas").
-				why("checker/joint-state: paused is true").
+			f = d.say(problem,
+				"the joint-state checker is paused: PD does not finish changes of replicas").
 				blocks(d.holds.regions(placement.JointState).Count)
+
 		default:
 			continue
 		}
 
-		f.do(d.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
+		f.why("checker/%s: paused is true", name).
+			do(d.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
 			risk("PD starts to repair Regions again; ask who paused it first")
 	}
 }
@@ -178,19 +303,21 @@ func replicaLimit(d *inquiry) {
 	switch limit := d.schedule.ReplicaScheduleLimit; {
 	case !d.need(cluster.FieldSchedule) || d.Restored:
 	case limit == 0:
-		f := d.stop("replica-schedule-limit is 0: PD moves no Region off an offline store",
-			"config/schedule: replica-schedule-limit is 0").
-			do(d.pdctl("config set replica-schedule-limit 64")).
+		f := d.stop("replica-schedule-limit is 0: PD moves no Region off an offline store")
+
+		d.setting(f, "replica-schedule-limit", 0, 64).
 			risk("Regions start to move; BR or an unsafe recovery can have set it: ask first")
 
 		if d.subjects == nil {
 			f.Result = note
 		}
-	case d.movement.State == Moving && d.saturated(): // where none leaves, more operators do not help
-		d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
-			cluster.Plural(limit, "operator")).
-			why("operators: %d run", len(d.Running)).
-			do(d.pdctl("config set replica-schedule-limit %d", 2*limit)).
+
+	case d.movement.State == Moving &&
+		d.saturated(): // where none leaves, more operators do not help
+		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
+			cluster.Plural(limit, "operator"))
+
+		d.setting(f, "replica-schedule-limit", limit, 2*limit).
 			risk(moreLoad + "; PD keeps the limit until you set it back")
 	}
 }
@@ -204,10 +331,11 @@ func replacingOff(d *inquiry) {
 	case d.replication.EnablePlacementRules:
 		d.skip("placement rules are on")
 	case !d.schedule.ReplaceOfflineReplica:
-		d.say(problem, "enable-replace-offline-replica is false: PD moves no Region off an offline store").
-			why("config/replicate: enable-placement-rules is false, so this setting counts").
+		f := d.say(problem,
+			"enable-replace-offline-replica is false: PD moves no Region off an offline store")
+
+		d.setting(f, "enable-replace-offline-replica", false, true).
 			blocks(d.remaining).
-			do(d.pdctl("config set enable-replace-offline-replica true")).
 			risk("Regions of every offline store start to move")
 	}
 }
@@ -216,7 +344,8 @@ func replacingOff(d *inquiry) {
 // it also keeps the rule checker away (pd#6426).
 func scheduleDenied(d *inquiry) {
 	r := d.release
-	blocks := r.AtLeast(6, 0) && r.Before(cluster.Release{Major: 6, Minor: 5, Patch: 3}) ||
+	blocks := r.AtLeast(6, 0) &&
+		r.Before(cluster.Release{Major: 6, Minor: 5, Patch: 3}) ||
 		r.Major == 7 && r.Minor == 0
 
 	var f *draft
@@ -231,16 +360,20 @@ func scheduleDenied(d *inquiry) {
 		return
 	case blocks && d.Denied.Count > 0:
 		f = d.ofRegions(problem, d.Denied,
-			"%s {lies|lie} in key ranges with schedule=deny, which keeps PD %s from moving them at all", d.PDVersion)
+			"%s {lies|lie} in key ranges with schedule=deny, which keeps PD %s from moving them at all",
+			d.PDVersion)
+
 	default:
-		f = d.say(note, "%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
+		f = d.say(note,
+			"%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
 			cluster.Plural(len(d.DenyRules), "key range rule"))
 	}
 
 	remove := d.curl("DELETE", "config/region-label/rule/"+url.PathEscape(d.DenyRules[0]))
 
 	f.why("config/region-label/rules: %s", d.DenyRules[0]).
-		do("wait until the backup or import has ended", "left behind by a tool that died: "+remove).
+		do("wait until the backup or import has ended",
+			"left behind by a tool that died: "+remove).
 		risk("an import that still runs slows down or fails")
 }
 
@@ -248,18 +381,22 @@ func scheduleDenied(d *inquiry) {
 
 // doubtHeld notes that PD did not show enough of some Regions to rule the cause out.
 func (d *inquiry) doubtHeld(reason placement.Reason) {
-	if some := d.holds.regions(reason); some.Count > 0 && d.judged.Result == finding.OK {
-		d.doubt(fmt.Sprintf("PD does not show enough of %s, such as Region %s", regions(some.Count), some))
+	if some := d.holds.regions(reason); some.Count > 0 &&
+		d.judged.Result == finding.OK {
+		d.doubt(fmt.Sprintf("PD does not show enough of %s, such as Region %s",
+			regions(some.Count), some))
 	}
 }
 
 func deadRegions(d *inquiry) {
 	d.doubtHeld(placement.MajorityUnknown)
 
-	leaderless, minority := d.holds.regions(placement.NoLeader), d.holds.regions(placement.NoMajority)
+	leaderless := d.holds.regions(placement.NoLeader)
+	minority := d.holds.regions(placement.NoMajority)
 
 	unreported := d.begun && d.starting() && 5*leaderless.Count > d.remaining
-	if unreported || d.having(cluster.Hanging, d.all) != nil { // these are the causes then
+	if unreported ||
+		d.having(cluster.Hanging, d.all) != nil { // these are the causes then
 		leaderless = cluster.RegionCount{}
 	}
 
@@ -274,11 +411,14 @@ func deadRegions(d *inquiry) {
 
 	switch {
 	case minority.Count == 0:
-		f = d.ofRegions(problem, leaderless, "%s {has|have} no leader, and PD cannot move a Region without one")
+		f = d.ofRegions(problem, leaderless,
+			"%s {has|have} no leader, and PD cannot move a Region without one")
 	case leaderless.Count == 0:
-		f = d.ofRegions(problem, minority, "%s {has|have} lost the majority of replicas and cannot be read or written")
+		f = d.ofRegions(problem, minority,
+			"%s {has|have} lost the majority of replicas and cannot be read or written")
 	default:
-		f = d.ofRegions(problem, minority, "%s {has|have} lost the majority of replicas, and %d more have no leader",
+		f = d.ofRegions(problem, minority,
+			"%s {has|have} lost the majority of replicas, and %d more have no leader",
 			leaderless.Count)
 	}
 
@@ -300,7 +440,8 @@ func deadRegions(d *inquiry) {
 
 // searchLogs is the way forward where only TiKV knows what is wrong with some Regions.
 func searchLogs(some cluster.RegionCount) string {
-	return "look for Region " + some.String() + " in the logs of " + cluster.Word(some.Count, "its", "their") + " stores"
+	return "look for Region " + some.String() + agree(some.Count,
+		" in the logs of {its|their} stores")
 }
 
 // orphanPeers finds peers on stores that PD has no record of. With placement rules PD repairs
@@ -315,7 +456,8 @@ func orphanPeers(d *inquiry) {
 
 	for _, id := range slices.Sorted(maps.Keys(d.Stats.PeerCount)) {
 		if n := d.Stats.PeerCount[id]; n > 0 && d.Store(id) == nil {
-			strangers, peers = append(strangers, id), peers+n
+			strangers = append(strangers, id)
+			peers = peers + n
 		}
 	}
 
@@ -326,16 +468,22 @@ func orphanPeers(d *inquiry) {
 			cluster.Plural(peers, "peer"), cluster.Plural(len(strangers), "store")).
 			why("regions/store: peers on store %s", cluster.IDList(strangers))
 	} else {
-		f = d.ofRegions(problem, d.Orphaned, "%s {has|have} a peer on a store that PD has no record of")
+		f = d.ofRegions(problem, d.Orphaned,
+			"%s {has|have} a peer on a store that PD has no record of")
 	}
 
-	f.Stores, f.Regions, f.Blocked = strangers, d.Orphaned.Examples, d.holds.regions(placement.UnknownStore).Count
+	f.Stores = strangers
+	f.Regions = d.Orphaned.Examples
+	f.Blocked = d.holds.regions(placement.UnknownStore).Count
 	f.Next = d.ebb("orphans")
 
 	// After a restore from a backup that is older than a store.
-	if forgotten := filter(d.Nodes, func(n Listed) bool { return n.StoreID == 0 && !n.Offline }); forgotten != nil {
+	if forgotten := filter(d.Nodes, func(n Listed) bool {
+		return n.StoreID == 0 && !n.Offline
+	}); forgotten != nil {
 		n := forgotten[0]
-		f.Summary = "PD has no record of " + n.Address + ", and Regions have peers on a store that PD does not know"
+		f.Summary = "PD has no record of " + n.Address +
+			", and Regions have peers on a store that PD does not know"
 
 		f.why("queries on the Regions that it leads wait until it has registered again").
 			do("restart " + n.Address + ", which then registers with PD again: " + n.Restart).
@@ -354,18 +502,22 @@ func stuckChanges(d *inquiry) {
 
 	switch n := d.TimedOut.Count; {
 	case d.HalfDone.Count > 0:
-		f = d.ofRegions(problem, d.HalfDone, "%s {is|are} stuck in the middle of a change of replicas").
+		f = d.ofRegions(problem, d.HalfDone,
+			"%s {is|are} stuck in the middle of a change of replicas").
 			do(searchLogs(d.HalfDone))
+
 	case n > 1:
 		f = d.ofRegions(d.passing(n), d.TimedOut, timedOut).
 			do("check disk and network of the stores that take the Regions")
 	default: // that happens
-		f = d.ofRegions(note, d.TimedOut, timedOut).blocks(0)
+		f = d.ofRegions(note, d.TimedOut, timedOut).
+			blocks(0)
 	}
 
 	if len(f.Regions) > 0 {
 		op := d.overdueOperators()[f.Regions[0]]
-		f.why("operators: Region %d: %s {%s} does not get past: %s", op.RegionID, op.Desc, op.Brief, stepOf(op))
+		f.why("operators: Region %d: %s {%s} does not get past: %s",
+			op.RegionID, op.Desc, op.Brief, stepOf(op))
 	}
 }
 
@@ -376,26 +528,31 @@ func tooFewReplicas(d *inquiry) {
 		return
 	}
 
-	f := d.ofRegions(problem, d.Lacking.regions(), "%s {has|have} fewer replicas than a placement rule asks for").
+	f := d.ofRegions(problem, d.Lacking.regions(),
+		"%s {has|have} fewer replicas than a placement rule asks for").
 		blocks(0)
 
-	adds := slices.ContainsFunc(d.Running, addsReplica) || slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
-		return addsReplica(op) && d.ReadAt.Sub(op.FinishedAt) < Standstill
-	})
+	adds := slices.ContainsFunc(d.Running, addsReplica) ||
+		slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
+			return addsReplica(op) && d.ReadAt.Sub(op.FinishedAt) < Standstill
+		})
 
 	switch h := append(d.Lacking.because(placement.NoTarget), d.Lacking...)[0]; { // what lasts comes first
 	case d.stopped != nil:
 		reason, _, _ := strings.Cut(d.stopped.Summary, ": PD ")
 		f.Summary += ", and PD adds none: " + reason
-		f.Next, f.Danger = d.stopped.Next, d.stopped.Danger
+		f.Next = d.stopped.Next
+		f.Danger = d.stopped.Danger
+
 	case h.Reason == placement.NoTarget, h.Reason == placement.TargetBusy:
 		f.Summary += ", and new ones"
-		d.obstacle(f, holdList{h}, " find no store")
+		d.obstacle(f, holdList{h}, " find no store: ")
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
 		f.Summary += ", and no leader that could add them"
 		f.do("start the stores of Region " + h.Regions.String())
 	case adds:
-		f.Result, f.Summary = note, f.Summary+"; PD is adding them"
+		f.Result = note
+		f.Summary += "; PD is adding them"
 	default:
 		f.Result = warning
 		d.lastResort(f, d.Lacking)
@@ -407,32 +564,36 @@ func tooFewReplicas(d *inquiry) {
 
 // causeByFilter has the cause for Regions that a filter of PD keeps from a store.
 var causeByFilter = map[string]string{
-	placement.LowSpace.String():        "D10",
-	placement.Down.String():            "D20",
-	placement.Disconnected.String():    "D20",
-	placement.SpecialUse.String():      "D14",
-	placement.Isolation.String():       "D14",
-	placement.LabelConstraint.String(): "D14",
+	placement.LowSpace.String():        "low-space",
+	placement.Down.String():            "dead-store",
+	placement.Disconnected.String():    "dead-store",
+	placement.SpecialUse.String():      "labels-or-isolation",
+	placement.Isolation.String():       "labels-or-isolation",
+	placement.LabelConstraint.String(): "labels-or-isolation",
 }
 
-// blame returns the one cause that keeps some Regions from all stores.
+// blame returns the name of the one cause that keeps some Regions from all stores.
 func (d *inquiry) blame(h placement.Hold) string {
 	switch {
 	case causeByFilter[h.Filter] != "":
 		return causeByFilter[h.Filter]
 	case h.Reason == placement.TargetBusy:
-		return "D18"
-	case h.Filter == placement.Removing.String() && d.able(cluster.Vote, d.stores(h.Targets...)) != nil:
-		return "D11"
+		return "busy-targets"
+	case h.Filter == placement.Removing.String() &&
+		d.able(cluster.Vote, d.stores(h.Targets...)) != nil:
+		return "several-leaving"
 	case d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
-		return "D04"
+		return "tiflash-replicas"
 	case len(d.staysInstead(h, h.Missing)) >= max(1, h.Missing):
-		return "D11"
-	case slices.ContainsFunc(d.staying.of(d.engineFor(h)), func(s *cluster.Store) bool { return !d.ruleFor(h).Accepts(s) }):
-		return "D14" // PD's filters do not show it where that store has a replica that the rule does not ask for
+		return "several-leaving"
+	case slices.ContainsFunc(d.staying.of(d.engineFor(h)), func(s *cluster.Store) bool {
+		return !d.ruleFor(h).Accepts(s)
+	}):
+		// PD's filters do not show it where that store has a replica that the rule does not ask for.
+		return "labels-or-isolation"
 	}
 
-	return "D01"
+	return "not-enough-stores"
 }
 
 var allStay = regexp.MustCompile(`^all (\d+ Regions) cannot`)
@@ -440,9 +601,11 @@ var allStay = regexp.MustCompile(`^all (\d+ Regions) cannot`)
 // placeless finds the Regions that the cause keeps from all stores. Those of a table that was
 // dropped need none, which is said on its own.
 func placeless(d *inquiry) {
+	all := d.holds.because(placement.NoTarget, placement.TargetBusy)
+
 	for _, dropped := range []bool{true, false} {
-		holds := holdList(filter(d.holds.because(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
-			return d.blame(h) == d.cause.ID && d.Tables[tableOf(h)].Gone == dropped
+		holds := holdList(filter(all, func(h placement.Hold) bool {
+			return d.blame(h) == d.cause.Name && d.Tables[tableOf(h)].Gone == dropped
 		}))
 		if holds == nil {
 			continue
@@ -450,9 +613,11 @@ func placeless(d *inquiry) {
 
 		some := holds.regions()
 
-		f := d.say(problem, "%s", d.share(holds)).blocks(some.Count)
+		f := d.say(problem, "%s", d.share(holds)).
+			blocks(some.Count)
+
 		f.Regions = some.Examples
-		d.obstacle(f, holds, " cannot leave")
+		d.obstacle(f, holds, " cannot leave: ")
 
 		f.Summary = allStay.ReplaceAllString(f.Summary, "none of the $1 can")
 	}
@@ -475,81 +640,71 @@ func (d *inquiry) share(holds holdList) string {
 func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	h := holds[0]
 	stores := d.stores(h.Targets...)
-	state := ""
+	rule := d.ruleFor(h)
+
+	unwell := func(state string, fact func(*cluster.Store) string, cures ...string) {
+		f.Summary += " could go only to " + stores.String() + ", which " + agree(len(stores), state)
+
+		f.on(stores, fact).
+			do(cures...).
+			do(d.another(h, 1, h.Reason == placement.TargetBusy))
+	}
 
 	switch cause := d.blame(h); {
 	case d.Tables[tableOf(h)].Gone:
-		f.Summary += cannot + ": " + d.droppedTable(f, h)
-		return
-	case cause == "D20":
-		state = "{sends|send} no heartbeats"
-		f.on(stores, d.heartbeat).do(d.revive(stores)...)
-	case cause == "D10":
-		state, f.Risk = "{is|are} low on space", RiskLowSpace
-		f.on(stores, space).do("free space on " + stores.String())
-	case cause == "D18":
-		state = "{is|are} busy"
-		f.on(stores, d.load).do("check disk and CPU of " + stores.String())
-	case cause == "D14":
-		f.Summary += cannot + ": " + d.wrongLabels(f, holds)
+		f.Summary += cannot + d.droppedTable(f, h)
+	case cause == "dead-store":
+		unwell("{sends|send} no heartbeats", d.heartbeat, d.revive(stores)...)
+	case cause == "low-space":
+		unwell("{is|are} low on space", space, "free space on "+stores.String())
+		f.Risk = RiskLowSpace
+	case cause == "busy-targets":
+		unwell("{is|are} busy", d.load, "check disk and CPU of "+stores.String())
+	case cause == "labels-or-isolation":
+		f.Summary += cannot + d.wrongLabels(f, holds)
+	case cause == "tiflash-replicas":
+		f.Summary += cannot + d.alterTables(f, holds)
 	default:
-		f.Summary += cannot + ": " + d.shortage(f, holds, cause)
+		f.Summary += cannot + d.shortage(f, holds)
 	}
 
-	if state != "" {
-		f.Summary += " could go only to " + stores.String() + ", which " + agree(len(stores), state)
-		f.do(d.another(h, 1, h.Reason == placement.TargetBusy))
-	}
-
-	for _, h := range holds {
-		f.Stores = append(f.Stores, h.Targets...)
-	}
-
-	f.Stores = slices.Compact(slices.Sorted(slices.Values(f.Stores)))
-
-	// PD waits for a silent store until max-store-down-time, also where other stores would do.
-	if slices.ContainsFunc(holds, d.lasts) {
-		f.do(d.keepSubject(h.Missing))
-	} else {
+	if !slices.ContainsFunc(holds, d.lasts) {
 		f.Result = d.passing(f.Blocked)
 	}
 
-	if rule := d.ruleFor(h); h.Reason == placement.NoTarget {
+	if h.Reason == placement.NoTarget {
 		asks := append([]string{cluster.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
 		f.why("config/rules: %s asks for %s", d.ruleName(h), strings.Join(asks, ", "))
 	}
 }
 
 // lasts reports whether Regions have no store, or wait for stores that have been silent for longer
-// than a restart takes.
+// than a restart takes: PD waits for these until max-store-down-time, also where others would do.
 func (d *inquiry) lasts(h placement.Hold) bool {
-	return h.Reason == placement.NoTarget || !slices.ContainsFunc(d.stores(h.Targets...), func(s *cluster.Store) bool {
-		age, _ := s.HeartbeatAge(d.ReadAt)
-		return age < time.Minute
-	})
+	return h.Reason == placement.NoTarget ||
+		!slices.ContainsFunc(d.stores(h.Targets...), func(s *cluster.Store) bool {
+			age, _ := s.HeartbeatAge(d.ReadAt)
+			return age < time.Minute
+		})
 }
 
 // shortage says that there are too few stores, and adds the ways to have enough.
-func (d *inquiry) shortage(f *draft, holds holdList, cause string) string {
+func (d *inquiry) shortage(f *draft, holds holdList) string {
 	h := holds[0]
 	engine, n := d.engineFor(h), mostMissing(holds)
 
-	if cause == "D04" {
-		text := d.alterTables(f, holds)
-		f.do(d.another(h, 1, false))
-
-		return text
-	}
-
 	f.needed = n
-	f.do(d.revive(d.staying.of(engine).that(d.silent))...).do(d.staysInstead(h, n)...)
+	f.do(d.revive(d.staying.of(engine).that(d.silent))...).
+		do(d.staysInstead(h, n)...)
+
 	f.do(d.another(h, 1, false) + cluster.Word(n, "", " (each one counts)"))
 
-	if cause == "D11" {
+	if d.blame(h) == "several-leaving" {
 		leaving := len(d.all.of(engine).without(d.staying).without(d.all.that((*cluster.Store).Gone)))
 
 		return fmt.Sprint(leaving, " ", engine.Name(),
-			agree(leaving, " {store that leaves is|stores at once are} too many for the stores that remain"))
+			agree(leaving,
+				" {store that leaves is|stores at once are} too many for the stores that remain"))
 	}
 
 	if d.ruleFor(h).Name() == defaultRule { // others have their own count
@@ -571,41 +726,51 @@ func mostMissing(holds holdList) int {
 
 // missing returns "2 TiKV stores are missing".
 func (d *inquiry) missing(holds holdList) string {
-	return cluster.Agree(mostMissing(holds), d.engineFor(holds[0]).Name()+" store", "is", "are") + " missing"
+	return cluster.Agree(mostMissing(holds),
+		d.engineFor(holds[0]).Name()+" store", "is", "are") + " missing"
 }
 
 // wrongLabels says which labels keep the replicas from the stores, and adds the cures.
 func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 	h := holds[0]
-	rule, stores := d.ruleFor(h), d.stores(h.Targets...)
-	add, level := d.another(h, mostMissing(holds), false), rule.IsolationLevel
+	rule := d.ruleFor(h)
+	stores := d.stores(h.Targets...)
+	add := d.another(h, mostMissing(holds), false)
+	level := rule.IsolationLevel
 
 	switch {
 	case h.Filter == placement.SpecialUse.String() && stores != nil:
 		f.do(add, d.pdctl("store label %d specialUse none", stores[0].ID)).
 			risk("the label keeps the store free for something else")
 
-		return stores.String() + agree(len(stores), " {is|are} reserved by the label specialUse")
+		return stores.String() + agree(len(stores),
+			" {is|are} reserved by the label specialUse")
+
 	case h.Filter != placement.Isolation.String():
 		f.do(add, "change the placement policy or the rule").
 			risk("with another policy, data lies where it was not allowed before")
 
 		return "no other store has the labels that rule " + d.ruleName(h) + " asks for"
+
 	case rule.Count == 1:
 		f.do(d.clearIsolation(rule))
 
-		return "PD " + d.PDVersion + " does not move the only replica of a Region while isolation-level is set"
+		return "PD " + d.PDVersion +
+			" does not move the only replica of a Region while isolation-level is set"
 	}
 
 	// A second replica is at the place of the leaving store.
-	if slices.ContainsFunc(stores, func(s *cluster.Store) bool { return s.Label(level) == d.source(h).Label(level) }) {
+	if slices.ContainsFunc(stores, func(s *cluster.Store) bool {
+		return s.Label(level) == d.source(h).Label(level)
+	}) {
 		add = addStores(1, d.engineFor(h)) + " in another " + level
 	}
 
 	f.do(add, "clear isolation-level: "+d.clearIsolation(rule)).
 		risk("without isolation-level, PD can put two replicas of a Region into one " + level)
 
-	return fmt.Sprintf("isolation-level %s keeps replicas apart, and no other %[1]s is free", level)
+	return fmt.Sprintf("isolation-level %s keeps replicas apart, and no other %[1]s is free",
+		level)
 }
 
 // clearIsolation returns the command. PD carries the setting over to its default rule since
@@ -658,59 +823,56 @@ func (d *inquiry) ruleName(h placement.Hold) string {
 // droppedTable says that the rule of a table or partition has outlived it, and adds the cures.
 func (d *inquiry) droppedTable(f *draft, h placement.Hold) string {
 	path := "config/rule/" + h.Rule
-	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); d.ruleFor(h).GroupID == group { // it has no other rules
+	if group := fmt.Sprint("TiDB_DDL_",
+		tableOf(h)); d.ruleFor(h).GroupID == group { // it has no other rules
 		path = "config/placement-rule/" + group
 	}
 
-	f.why("config/rules: %s", h.Rule).
-		do("wait for TiDB's GC", d.curl("DELETE", path)).
+	f.do("wait for TiDB's GC", d.curl("DELETE", path)).
 		risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
 
-	return fmt.Sprintf("TiDB has dropped table %d, or the partition with this id, and its rule is left", tableOf(h))
+	return fmt.Sprintf("TiDB has dropped table %d, or the partition with this id, and its rule is left",
+		tableOf(h))
 }
 
 // alterTables says which tables have too many TiFlash replicas, and adds the SQL that makes them
 // as many as the stores that are left.
-func (d *inquiry) alterTables(f *draft, holds holdList) (text string) {
-	var statements, unnamed []string
+func (d *inquiry) alterTables(f *draft, holds holdList) string {
+	h := holds[0]
+	replicas := d.ruleFor(h).Count
+	places := replicas - max(1, h.Missing)
+
+	var statements []string
 
 	for _, h := range holds {
-		id, replicas := tableOf(h), d.ruleFor(h).Count
-		if slices.ContainsFunc(f.Tables, func(t finding.Alter) bool { return t.ID == id }) {
-			continue
+		name := cmp.Or(d.Tables[tableOf(h)].Name, "...")
+		sql := fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
+			name, d.ruleFor(h).Count-max(1, h.Missing))
+
+		if !slices.Contains(statements, sql) {
+			statements = append(statements, sql)
 		}
-
-		name, places := d.Tables[id].Name, replicas-max(1, h.Missing)
-		sql := fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d", cmp.Or(name, "..."), places)
-
-		if name == "" {
-			name, sql = fmt.Sprint(id), fmt.Sprintf("%s (table id %d)", sql, id)
-			unnamed = append(unnamed, name)
-		}
-
-		f.Tables, statements = append(f.Tables, finding.Alter{ID: id, SQL: sql}), append(statements, sql)
-		text = fmt.Sprintf("table %s has %s, and %s would be left", name,
-			cluster.Plural(replicas, "TiFlash replica"), cluster.Plural(places, "TiFlash store"))
 	}
 
-	if len(statements) > 1 {
-		text = fmt.Sprint(len(statements), " tables have more TiFlash replicas than stores would be left")
+	sql := strings.Join(statements[:min(len(statements), few)], "; ")
+	if len(statements) > few || strings.Contains(sql, "...") {
+		sql += fmt.Sprint(". Their names: SELECT table_schema, table_name ",
+			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
 	}
 
-	if more := len(statements) - few; more > 0 {
-		statements = append(statements[:few],
-			fmt.Sprintf("and %d more: %s --jq '.causes[].tables[]?.sql'", more, d.ebb("diagnose", d.planned...)))
+	f.do(sql, d.another(h, 1, false)).
+		risk("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
+
+	if slices.ContainsFunc(holds, func(other placement.Hold) bool {
+		return other.Rule != h.Rule
+	}) {
+		return "several tables have more TiFlash replicas than stores would be left"
 	}
 
-	sql := strings.Join(statements, "; ")
-	if unnamed != nil {
-		sql += ". Their names: SELECT tidb_table_id, table_schema, table_name FROM information_schema.tables " +
-			"WHERE tidb_table_id IN (" + strings.Join(unnamed[:min(len(unnamed), few)], ", ") + ")"
-	}
-
-	f.do(sql).risk("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
-
-	return text
+	return fmt.Sprintf("table %s has %s, and %s would be left",
+		cmp.Or(d.Tables[tableOf(h)].Name, fmt.Sprint(tableOf(h))),
+		cluster.Plural(replicas, "TiFlash replica"),
+		cluster.Plural(places, "TiFlash store"))
 }
 
 // defaultRule has max-replicas for its count.
@@ -742,36 +904,36 @@ func (d *inquiry) engineFor(h placement.Hold) cluster.Engine {
 }
 
 func addStores(n int, engine cluster.Engine) string {
-	return "add " + cluster.Word(n, "a", fmt.Sprint(n)) + " " + engine.Name() + cluster.Word(n, " store", " stores")
+	return agree(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
 }
 
-// another returns the advice to add stores, with the labels that matter. near asks for the
-// location of the leaving store also where no isolation level does: PD prefers a store there.
+// another returns the advice to add stores, with those labels of the leaving one that the rule
+// goes by. near asks for its zone also where no isolation level does: PD prefers a store there.
 func (d *inquiry) another(h placement.Hold, n int, near bool) string {
-	rule, old := d.ruleFor(h), d.source(h)
+	rule := d.ruleFor(h)
+	depth := slices.Index(rule.LocationLabels, rule.IsolationLevel) + 1
 
-	var labels []string
+	if near {
+		depth = max(depth, 1)
+	}
 
-	for _, c := range rule.LabelConstraints {
-		switch value := old.Label(c.Key); {
-		case c.Key == cluster.EngineLabel:
-		case c.Op == "in" && slices.Contains(c.Values, value):
-			labels = append(labels, c.Key+"="+value)
-		default:
-			labels = append(labels, strings.TrimSpace(c.Key+" "+c.Op+" "+strings.Join(c.Values, "|")))
+	text := addStores(n, d.engineFor(h))
+	joint := " with "
+
+	for _, l := range d.source(h).Labels {
+		at := slices.Index(rule.LocationLabels, l.Key)
+		asked := slices.ContainsFunc(rule.LabelConstraints, func(c cluster.LabelConstraint) bool {
+			return c.Key == l.Key
+		})
+
+		// A new host is another one.
+		if asked && l.Key != cluster.EngineLabel ||
+			at >= 0 && at < depth && l.Key != "host" {
+			text, joint = text+joint+l.Key+"="+l.Value, ", "
 		}
 	}
 
-	for i, key := range rule.LocationLabels {
-		label := key + "=" + old.Label(key)
-		matters := near && i == 0 || i <= slices.Index(rule.LocationLabels, rule.IsolationLevel)
-
-		if matters && old.Label(key) != "" && key != "host" && !slices.Contains(labels, label) {
-			labels = append(labels, label)
-		}
-	}
-
-	return strings.TrimSuffix(addStores(n, d.engineFor(h))+" with "+strings.Join(labels, ", "), " with ")
+	return text
 }
 
 // fewerReplicas returns the command that makes do without some stores. At least three replicas
@@ -782,15 +944,6 @@ func (d *inquiry) fewerReplicas(missing int) string {
 	}
 
 	return ""
-}
-
-// keepSubject returns how to keep the only store that leaves, if that makes up for those missing.
-func (d *inquiry) keepSubject(missing int) string {
-	if missing > 1 || len(d.subjects) != 1 || !d.begun || !d.Can(d.subjects[0], cluster.Vote) {
-		return ""
-	}
-
-	return fmt.Sprintf("keep store %d: %s", d.subjects[0].ID, d.ebb("cancel-offline", d.subjects...))
 }
 
 // staysInstead returns the ways to keep a leaving store, so that it takes the Regions of the
@@ -817,7 +970,8 @@ func tooFewStores(d *inquiry) {
 
 	// PD does not look ahead, so it can matter what it does first. While stores leave, they show it.
 	if some := d.holds.because(placement.Undecided); some != nil && d.planned != nil {
-		d.ofRegions(undecided, some.regions(), "%s could get stuck, depending on which replicas PD moves first").
+		d.ofRegions(undecided, some.regions(),
+			"%s could get stuck, depending on which replicas PD moves first").
 			do(d.another(some[0], 1, true))
 	}
 }
@@ -829,25 +983,34 @@ func (d *inquiry) room() {
 		return
 	}
 
-	stores, excess := d.stores(o.Full.Stores...), o.Full.Need-o.Full.Have
+	stores := d.stores(o.Full.Stores...)
+	excess := o.Full.Need - o.Full.Have
 	need := cluster.FormatBytes(uint64(o.Full.Need))
 
 	var f *draft
 
 	switch {
 	case o.Room == cluster.No && stores != nil:
-		f = d.ofStores(problem, stores, space, "not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
+		f = d.ofStores(problem, stores, space,
+			"not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
 			need, cluster.FormatBytes(uint64(max(0, o.Full.Have))))
+
 	case o.Room == cluster.CannotTell && stores != nil:
-		f = d.ofStores(warning, stores, space, "space is tight: %[2]s only just fit on %[1]s, if at all", need)
+		f = d.ofStores(warning, stores, space,
+			"space is tight: %[2]s only just fit on %[1]s, if at all",
+			need)
 		if d.planned != nil {
 			f.Result = undecided
 		}
+
 	case o.Misplaced > 0:
-		stores, excess = d.stores(o.Crowded...), float64(o.Misplaced)
+		stores = d.stores(o.Crowded...)
+		excess = float64(o.Misplaced)
 		f = d.ofStores(warning, stores, space,
-			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, and its loss can then lose data",
+			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, "+
+				"and its loss can then lose data",
 			cluster.FormatBytes(uint64(o.Misplaced)))
+
 	default:
 		return
 	}
@@ -860,7 +1023,7 @@ func (d *inquiry) room() {
 	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
 
 	f.Risk = RiskLowSpace
-	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject(1))
+	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String())
 }
 
 // evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
@@ -869,14 +1032,17 @@ func evictedTargets(d *inquiry) {
 
 	d.need(cluster.FieldEvictLeader)
 
-	if gone := filter(d.EvictLeader, func(id cluster.StoreID) bool { return d.Store(id).Gone() }); gone != nil {
+	if gone := filter(d.EvictLeader, func(id cluster.StoreID) bool {
+		return d.Store(id).Gone()
+	}); gone != nil {
 		d.say(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
 			why(list, cluster.IDList(gone)).
 			do(d.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
 	}
 
 	evicted := d.having(cluster.Evicted, d.able(cluster.Vote, d.staying.of(cluster.TiKV))).ids()
-	stuck, some := d.holds.regions(placement.NoNewLeader), d.holds.regions(placement.LeaderUndecided)
+	stuck := d.holds.regions(placement.NoNewLeader)
+	some := d.holds.regions(placement.LeaderUndecided)
 
 	with := "with evict-leader on " + cluster.StoresText(evicted)
 	cure := d.pdctl("scheduler remove evict-leader-scheduler")
@@ -885,7 +1051,7 @@ func evictedTargets(d *inquiry) {
 	switch len(evicted) {
 	case 0:
 		with, danger = "by the placement rules", ""
-		cure = "add a TiKV store with the labels that the rules ask of leaders, or change the placement policy"
+		cure = "add a TiKV store with the labels that the rules ask of leaders, or change the policy"
 	case 1:
 		cure += "-" + evicted[0].String()
 	}
@@ -896,7 +1062,10 @@ func evictedTargets(d *inquiry) {
 
 	switch {
 	case stuck.Count > 0:
-		f = d.ofRegions(problem, stuck, "%s cannot leave: no other store may lead {it|them}, %s", with)
+		f = d.ofRegions(problem, stuck,
+			"%s cannot leave: no other store may lead {it|them}, %s",
+			with)
+
 	case some.Count > 0 && d.planned != nil:
 		f = d.ofRegions(undecided, some, unsure, with)
 	case len(evicted) == 0:
@@ -909,7 +1078,9 @@ func evictedTargets(d *inquiry) {
 	}
 
 	f.Stores = evicted
-	f.why(list, cmp.Or(cluster.IDList(evicted), "none")).do(cure).risk(danger)
+	f.why(list, cmp.Or(cluster.IDList(evicted), "none")).
+		do(cure).
+		risk(danger)
 }
 
 // refusedByPD forecasts PD's answer to the deletes: as many stores as max-replicas must be Up
@@ -922,11 +1093,13 @@ func refusedByPD(d *inquiry) {
 	}
 
 	saidAlready := slices.ContainsFunc(d.found, func(f *draft) bool {
-		return f.Result == problem && (f.ID == "D01" || f.ID == "D11")
+		return f.Result == problem &&
+			(f.Name == "not-enough-stores" || f.Name == "several-leaving")
 	})
 
 	replicas := d.replication.MaxReplicas
-	byAll, byTiKV := replicas-len(d.staying), replicas-len(d.staying.of(cluster.TiKV))
+	byAll := replicas - len(d.staying)
+	byTiKV := replicas - len(d.staying.of(cluster.TiKV))
 
 	if d.planned.of(cluster.TiKV) == nil {
 		byTiKV = 0
@@ -971,18 +1144,22 @@ func (d *inquiry) limited() bool {
 // addPeerLimit looks at how many peers the stores may add that can take the Regions. Where these
 // leave far more slowly than that, or not at all, the limits are not the cause.
 func addPeerLimit(d *inquiry) {
-	least, slowest := d.outlook.AtLeast, d.outlook.Slowest
+	least := d.outlook.AtLeast
+	slowest := d.outlook.Slowest
 	stores := d.stores(slowest.Stores...)
 
 	crawls := least >= Standstill*time.Duration(d.remaining) // less than a Region a minute
-	if !d.limited() || least < time.Second || slowest.Leaving || stores == nil || d.stands && !crawls {
+	if !d.limited() || least < time.Second || slowest.Leaving || stores == nil ||
+		d.stands && !crawls {
 		return
 	}
 
 	first := stores[0]
-	limit, usual := d.Limits[first.ID].AddPeer, cluster.DefaultStoreLimit(first.Engine()).AddPeer
+	limit := d.Limits[first.ID].AddPeer
+	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
 
-	f := d.say(warning, agree(len(stores), "store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
+	f := d.say(warning, agree(len(stores),
+		"store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
 		why("stores/limit: add-peer of store %d is %g", first.ID, limit)
 
 	f.Stores = slowest.Stores
@@ -1002,11 +1179,15 @@ func addPeerLimit(d *inquiry) {
 		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
 		f.do("look at disk, CPU and network of " + stores.String())
 	case d.Tuned:
-	case d.release.Reached(26, 3) != cluster.No || !d.TellsLatency(): // ebb tune leaves the limits alone then
+	case d.release.Reached(26, 3) != cluster.No ||
+		!d.TellsLatency(): // ebb tune leaves the limits alone then
 		f.do(d.setLimit(stores[:1], 2*limit, cluster.AddPeer)).
-			risk(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f", moreLoad, limit))
+			risk(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
+				moreLoad, limit))
+
 	default:
-		f.do(d.ebb("tune apply")).risk(moreLoad + "; it slows down when they answer slower")
+		f.do(d.ebb("tune apply")).
+			risk(moreLoad + "; it slows down when they answer slower")
 	}
 }
 
@@ -1016,7 +1197,9 @@ func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitTyp
 		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
 	}
 
-	return "for id in " + cluster.Join(stores.ids(), " ") + "; do " + d.pdctl("store limit $id %.0f %s; done", rate, kind)
+	return "for id in " + cluster.Join(stores.ids(),
+		" ") + "; do " + d.pdctl("store limit $id %.0f %s; done",
+		rate, kind)
 }
 
 func removePeerLimit(d *inquiry) {
@@ -1028,7 +1211,8 @@ func removePeerLimit(d *inquiry) {
 		return
 	}
 
-	f := d.ofStores(note, low, d.heartbeat, "the remove-peer limit of %s is %.0f; PD had removed this limit",
+	f := d.ofStores(note, low, d.heartbeat,
+		"the remove-peer limit of %s is %.0f; PD had removed this limit",
 		d.Limits[low[0].ID].RemovePeer).
 		why("stores/limit; setting the limit of all stores at once does that (pd#7091)").
 		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
@@ -1044,12 +1228,15 @@ func oldLimits(d *inquiry) {
 
 	old := func(is bool, setting string, value any, usual string) {
 		if is {
-			facts = append(facts, fmt.Sprintf("config/schedule: %s is %v, the default is %s", setting, value, usual))
+			facts = append(facts, fmt.Sprintf("config/schedule: %s is %v, the default is %s",
+				setting, value, usual))
+
 			commands = append(commands, d.pdctl("config set %s %s", setting, usual))
 		}
 	}
 
-	snapshots, pending := d.schedule.MaxSnapshotCount, d.schedule.MaxPendingPeerCount
+	snapshots := d.schedule.MaxSnapshotCount
+	pending := d.schedule.MaxPendingPeerCount
 	patrol := d.schedule.PatrolRegionInterval
 
 	old(snapshots > 0 && snapshots <= 3, "max-snapshot-count", snapshots, "64")
@@ -1069,7 +1256,8 @@ func oldLimits(d *inquiry) {
 // seconds for each MiB (6.1.4 and later).
 func bigRegions(d *inquiry) {
 	d.ofRegions(warning, d.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
-		do("split it first: " + d.pdctl("operator add split-region %d --policy=scan", cmp.Or(d.Big.Examples...))).
+		do("split it first: " + d.pdctl("operator add split-region %d --policy=scan",
+			cmp.Or(d.Big.Examples...))).
 		risk("reads the whole Region once to find the middle")
 }
 
@@ -1084,7 +1272,8 @@ func downPeers(d *inquiry) {
 		return
 	}
 
-	d.ofRegions(note, d.Fragile, "%s {has|have} another replica that is down; start its store before another store stops").
+	d.ofRegions(note, d.Fragile,
+		"%s {has|have} another replica that is down; start its store before another store stops").
 		why("PD never replaces a down peer on a store that is Up (pd#10778)").
 		blocks(0)
 }
@@ -1102,11 +1291,13 @@ func (d *inquiry) starting() bool {
 }
 
 func pdRestarted(d *inquiry) {
-	if !d.need(fieldStatus) || !d.starting() || d.remaining == 0 || slices.ContainsFunc(d.Running, d.movesOff) {
+	if !d.need(fieldStatus) || !d.starting() || d.remaining == 0 ||
+		slices.ContainsFunc(d.Running, d.movesOff) {
 		return
 	}
 
-	f := d.say(warning, "the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
+	f := d.say(warning,
+		"the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
 		cluster.FormatDuration(max(d.ReadAt.Sub(d.PDStarted), 0))).
 		why("status: start_timestamp %s", d.PDStarted.UTC().Format("15:04:05Z")).
 		do("wait, and look again")
@@ -1123,40 +1314,57 @@ func pdRestarted(d *inquiry) {
 func futileOperators(d *inquiry) {
 	for _, futile := range d.futile() {
 		awaited := d.stores(futile.Store)
-		operators := filter(d.Running, func(op cluster.Operator) bool { return slices.Contains(futile.Regions, op.RegionID) })
-
-		blocked := len(filter(operators, func(op cluster.Operator) bool {
-			if d.Region != 0 {
-				return op.RegionID == d.Region
-			}
-
-			return slices.Contains(d.Asked, futile.Store) || d.movesOff(op) ||
-				slices.ContainsFunc(d.Waits, func(w Wait) bool { return w.Region == op.RegionID && w.Subject })
-		}))
-
-		state, next := "sends no heartbeats", "nothing: a scale-in cancels them"
+		state := "sends no heartbeats"
+		next := "nothing: a scale-in cancels them"
 
 		switch {
 		case !futile.Dead:
-			state, next = "gets no data from the other stores", d.withoutIgnored(awaited)
+			state = "gets no data from the other stores"
+			next = d.withoutIgnored(awaited)
 		case d.begun:
-			next = "cancel them: " + d.ebb("scale-in", d.subjects.that((*cluster.Store).Leaving)...)
+			next = "cancel them: " + d.ebb("scale-in", d.subjects.without(d.planned)...)
 		}
 
-		if d.saturated() && 2*len(operators) >= len(filter(d.Running, addsReplica)) {
-			state, blocked = state+"; PD starts no others meanwhile", d.remaining
+		var all cluster.RegionCount
+		blocked := 0
+
+		for _, id := range futile.Regions {
+			all.Add(id)
+
+			if d.onSubject(id) ||
+				d.Region == 0 && slices.Contains(d.Asked, futile.Store) {
+				blocked++
+			}
 		}
 
-		if blocked > 0 && operators != nil {
-			f := d.ofStores(d.passing(blocked), awaited, d.heartbeat, "%[2]s for %[1]s, which %[3]s",
-				cluster.Agree(len(operators), "operator", "waits", "wait"), state).
-				why("operators: Region %d: %s", operators[0].RegionID, stepOf(operators[0])).
+		if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
+			state = state + "; PD starts no others meanwhile"
+			blocked = d.remaining
+		}
+
+		if blocked > 0 {
+			d.ofRegions(d.passing(blocked), all,
+				"%[2]d {operator waits|operators wait} for %[3]s, which %[4]s",
+				all.Count, awaited, state).
+				on(awaited, d.heartbeat).
 				blocks(blocked).
 				do(next)
-
-			f.Regions = futile.Regions[:min(len(futile.Regions), cluster.MaxExamples)]
 		}
 	}
+}
+
+// onSubject reports whether the Region of an operator is asked about.
+func (d *inquiry) onSubject(id cluster.RegionID) bool {
+	if d.Region != 0 {
+		return id == d.Region
+	}
+
+	return slices.ContainsFunc(d.Running, func(op cluster.Operator) bool {
+		return op.RegionID == id && d.movesOff(op)
+	}) ||
+		slices.ContainsFunc(d.Waits, func(w Wait) bool {
+			return w.Region == id && w.keeps(d.Asked)
+		})
 }
 
 // withoutIgnored returns the way out where the others ignore a store: PD goes on choosing it until
@@ -1168,16 +1376,20 @@ func (d *inquiry) withoutIgnored(ignored storeList) string {
 	}
 
 	if ignored.without(d.subjects) == nil || len(others) >= d.replication.MaxReplicas {
-		return fmt.Sprintf("cancel them, and take %s out as well: %s", ignored, d.ebb("scale-in", ignored...))
+		return fmt.Sprintf("cancel them, and take %s out as well: %s",
+			ignored, d.ebb("scale-in", ignored...))
 	}
 
-	return fmt.Sprintf("restart the other TiKV stores, one after the other; they ignore %s until then", ignored)
+	return fmt.Sprintf("restart the other TiKV stores, one after the other; they ignore %s until then",
+		ignored)
 }
 
-// standing returns the operators that keep the subjects: those on their Regions, and all where PD
-// starts no others meanwhile.
+// standing returns the operators that keep the stores which stand still: those on their Regions,
+// and all where PD starts no others meanwhile.
 func (d *inquiry) standing() []Wait {
-	return filter(d.Waits, func(w Wait) bool { return w.Subject || d.saturated() })
+	return filter(d.Waits, func(w Wait) bool {
+		return w.keeps(d.movement.Stores) || d.saturated()
+	})
 }
 
 // standstill says what the oldest operators wait for, or that there are none.
@@ -1191,6 +1403,7 @@ func standstill(d *inquiry) {
 		d.say(problem, "no Region is left, and PD does not set Tombstone").
 			why("stores: Offline, region_count 0").
 			do(searchPDLog)
+
 	default:
 		d.noOperator()
 	}
@@ -1204,7 +1417,9 @@ func (d *inquiry) slowOperators(all []Wait) {
 	var waits []Wait
 
 	for _, w := range all {
-		alike := filter(all, func(o Wait) bool { return o.Store == w.Store && o.Data == w.Data })
+		alike := filter(all, func(o Wait) bool {
+			return o.Store == w.Store && o.Data == w.Data
+		})
 		if len(alike) > len(waits) {
 			waits = alike
 		}
@@ -1221,6 +1436,7 @@ func (d *inquiry) slowOperators(all []Wait) {
 	say := func(text string) *draft {
 		f := d.ofRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
 			cluster.Agree(len(all), "operator", "does", "do"))
+
 		f.Stores, f.Blocked = store.ids(), d.remaining
 
 		return f.why("operators: Region %d has been waiting for %s: %s",
@@ -1228,13 +1444,17 @@ func (d *inquiry) slowOperators(all []Wait) {
 	}
 
 	switch {
-	case first.Data && strings.HasPrefix(first.Step, transferLeader): // PD chooses it again and again (pd#1649)
+	case first.Data &&
+		strings.HasPrefix(first.Step, transferLeader): // PD chooses it again and again (pd#1649)
 		say("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
 			do("let PD choose other stores: " + d.ebb("scale-in", d.subjects...) + " --evict-leader")
+
 	case first.Data:
-		say("{waits|wait} for data on %[2]s").do("check disk and network of " + store.String())
+		say("{waits|wait} for data on %[2]s").
+			do("check disk and network of " + store.String())
 	case len(all) <= few: // many Regions have the trouble of their store, few have one of their own
-		say("{is|are} led by %[2]s").do(searchLogs(some) + ": a Region can have lost its majority")
+		say("{is|are} led by %[2]s").
+			do(searchLogs(some) + ": a Region can have lost its majority")
 	case 2*len(waits) < len(all):
 		say("{is|are} led by %[2]s, and others by other stores").
 			do("check the network between PD and the TiKV stores, then restart these one after the other")
@@ -1263,10 +1483,13 @@ func (d *inquiry) noOperator() {
 	case len(d.stuck()) > 0:
 		free := d.holds.because(placement.Waiting)
 		f.Blocked = free.regions().Count
-		f.Summary = "PD runs no operator for " + d.share(free) + agree(f.Blocked, ", though other stores can take {it|them}")
+		f.Summary = "PD runs no operator for " + d.share(free) + agree(f.Blocked,
+			", though other stores can take {it|them}")
 
 		f.why("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
-			do("move one by hand, after which PD goes on: " + d.ebb("scale-in", d.stores(d.movement.Stores...)...))
+			do("move one by hand, after which PD goes on: " +
+				d.ebb("scale-in", d.stores(d.movement.Stores...)...))
+
 	default:
 		d.lastResort(f, d.holds)
 	}
@@ -1276,12 +1499,14 @@ func (d *inquiry) noOperator() {
 // shows. Another PD leader helps only those that nothing holds. While a Region has no leader, it
 // can make a store Tombstone too early; see [cluster.KeepPDLeader].
 func (d *inquiry) lastResort(f *draft, holds holdList) {
-	leaderless := d.outage() || d.Lacking.because(placement.NoLeader, placement.NoMajority) != nil
+	leaderless := d.outage() ||
+		d.Lacking.because(placement.NoLeader, placement.NoMajority) != nil
 
 	switch {
 	case len(holds) == 0:
 		f.do(searchPDLog)
-	case leaderless || holds.because(placement.Waiting) == nil || !d.wasRead(FieldRegions, fieldOperators):
+	case leaderless || holds.because(placement.Waiting) == nil ||
+		!d.wasRead(FieldRegions, fieldOperators):
 		f.do(searchLogs(holds.regions()))
 	default:
 		f.do("let another PD lead: " + d.pdctl("member leader resign")).
@@ -1301,7 +1526,8 @@ func (d *inquiry) stuck() []Move {
 	tried := slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
 		return d.movedByHand(op) && op.Status == "SUCCESS"
 	})
-	if tried || d.standing() != nil || d.release.AtLeast(6, 4) && !d.release.AtLeast(7, 1) {
+	if tried || d.standing() != nil ||
+		d.release.AtLeast(6, 4) && !d.release.AtLeast(7, 1) {
 		return nil
 	}
 

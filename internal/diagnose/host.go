@@ -18,18 +18,23 @@ import (
 type Host struct {
 	Name string `json:"host,omitempty"`
 	Unit string `json:"unit,omitempty"`
+
 	// Err is why the host could not be asked.
 	Err string `json:"err,omitempty"`
+
 	// State is systemd's word for the unit, "active", "activating", "inactive" or "failed",
 	// or "not-found" or "masked"; Since is when it began.
 	State string    `json:"state,omitempty"`
 	Since time.Time `json:"since,omitzero"`
+
 	// Running is whether there is a process, and PID its number.
 	Running bool `json:"running"`
 	PID     int  `json:"pid,omitempty"`
+
 	// Stopped is a process that got SIGSTOP; DiskHangs one that waits for its disk.
 	Stopped   bool `json:"stopped,omitempty"`
 	DiskHangs bool `json:"disk_hangs,omitempty"`
+
 	// Ready is when it was last ready. Since then it has ended Tries times at its start, from
 	// FirstTry to LastTry, and LastError is the last FATAL line of its log.
 	Ready     time.Time `json:"ready,omitzero"`
@@ -37,13 +42,17 @@ type Host struct {
 	FirstTry  time.Time `json:"first_try,omitzero"`
 	LastTry   time.Time `json:"last_try,omitzero"`
 	LastError string    `json:"last_error,omitempty"`
+
 	// Restarts and Result are systemd's, for a process that has not logged why it ended.
 	Restarts int    `json:"restarts,omitempty"`
 	Result   string `json:"result,omitempty"`
+
 	// StoppedBy is who stopped the unit, and with which command of ebb; "" if that is not known.
 	StoppedBy string `json:"stopped_by,omitempty"`
+
 	// UserUnits is set if the unit is one of the login user.
 	UserUnits bool `json:"user_units,omitempty"`
+
 	// Unmounted is a file system of the store in fstab that is not mounted, Full one
 	// without space, with its size.
 	Unmounted string `json:"unmounted,omitempty"`
@@ -63,9 +72,11 @@ type ailment struct {
 type startError struct {
 	// pattern finds it in the last FATAL line of the log.
 	pattern string
+
 	// cause is for the first line, and means says more about it.
 	cause, means string
 	next         string
+
 	// passes is set if it can be over by the next start, of itself.
 	passes bool
 }
@@ -76,9 +87,10 @@ const (
 	checkDisk = "check the disk, on HOST: dmesg | tail"
 	keepDisk  = "keep its disk: it can have the last copy of some data. What would be lost with it: " +
 		writeOff + " --dry-run"
-	moreFiles = "on HOST: set LimitNOFILE=1000000 in UNIT, then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT"
-	reload    = " with tiup cluster edit-config, then tiup cluster reload"
-	unfence   = "on HOST: SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
+	moreFiles = "on HOST: set LimitNOFILE=1000000 in UNIT, " +
+		"then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT"
+	reload  = " with tiup cluster edit-config, then tiup cluster reload"
+	unfence = "on HOST: SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
 		"SYSTEMCTL daemon-reload && SYSTEMCTL enable --now UNIT"
 )
 
@@ -95,19 +107,31 @@ var startErrors = []startError{
 		"its data is that of a store that was removed from the cluster",
 		writeOff, false,
 	},
-	{"file descriptors is too small", "too few open files", "", moreFiles, false},
+	{
+		"file descriptors is too small", "too few open files",
+		"",
+		moreFiles, false,
+	},
 	{"Too many open files", "too many open files", "", moreFiles, false},
 	{
 		"o space left on device", "no space left on device", "",
 		"free space on HOST; systemd then starts the store", true,
 	},
-	{"disk probe timed out", "disk probe timed out", "its disk did not answer for a minute", checkDisk, true},
-	{"Read-only file system", "read-only file system", "Linux does that after disk errors", checkDisk, true},
+	{
+		"disk probe timed out", "disk probe timed out",
+		"its disk did not answer for a minute",
+		checkDisk, true,
+	},
+	{
+		"Read-only file system", "read-only file system",
+		"Linux does that after disk errors",
+		checkDisk, true,
+	},
 	{"nput/output error", "input/output error", "", checkDisk, true},
 	{
 		"cluster ID mismatch", "cluster ID mismatch",
 		"its data is that of another cluster, or it was started with the PD of another cluster",
-		"on HOST: compare --pd in scripts/run_tikv.sh with ebb pd health CLUSTER, and check which disk is mounted",
+		"on HOST: compare --pd in scripts/run_tikv.sh with ebb pd health CLUSTER, and check the mounts",
 		false,
 	},
 	{
@@ -120,7 +144,11 @@ var startErrors = []startError{
 		"a part of its Raft log is missing, as after a power cut; later starts end in the same way",
 		keepDisk, false,
 	},
-	{"Corruption|checksum mismatch|No such file or directory: While open", damaged, "", keepDisk, false},
+	{
+		"Corruption|checksum mismatch|No such file or directory: While open", damaged,
+		"",
+		keepDisk, false,
+	},
 	{
 		"another instance|ddress already in use", "another process uses its port or its directory", "",
 		"on HOST: find the other process with ss -tlnp, and stop it", true,
@@ -138,7 +166,11 @@ var startErrors = []startError{
 		"its labels do not match PD's location-labels", "",
 		"set server.labels of the store" + reload, false,
 	},
-	{"have been changed, former", "its directories were changed", "", "set the directories back" + reload, false},
+	{
+		"have been changed, former", "its directories were changed",
+		"",
+		"set the directories back" + reload, false,
+	},
 }
 
 // findError finds an error by the last FATAL line of a log. One that is not known can pass.
@@ -168,7 +200,8 @@ func plain(line string) string {
 // now: the unit was stopped since, or the process runs again, and for longer than one that ends at
 // each start. What does not pass of itself is true until the store is ready.
 func (h *Host) Outdated(now time.Time) bool {
-	again := h.Running && h.Since.After(h.LastTry) && (h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
+	again := h.Running && h.Since.After(h.LastTry) &&
+		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
 
 	return h.LastError != "" && findError(h.LastError).passes && (h.Down() || again)
 }
@@ -182,7 +215,8 @@ func (h *Host) Down() bool {
 // Serves reports whether the process runs, so that its replicas are there, although PD receives
 // no heartbeats from it.
 func (h *Host) Serves() bool {
-	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs && h.LastError == ""
+	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs &&
+		h.LastError == ""
 }
 
 // Replaced reports whether the TiKV there is another store with an empty disk, which PD
@@ -207,8 +241,13 @@ func (h *Host) ailment() ailment {
 			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
 			finding.Choose(1, unfence, "if its data is of no use: "+writeOff),
 		}
+
 	case h.Stopped:
-		return ailment{"{is|are} frozen: its process on HOST was stopped with SIGSTOP", "on HOST: kill -CONT PID"}
+		return ailment{
+			"{is|are} frozen: its process on HOST was stopped with SIGSTOP",
+			"on HOST: kill -CONT PID",
+		}
+
 	case h.DiskHangs:
 		return ailment{"{hangs|hang}: its disk on HOST does not answer", checkDisk}
 	case h.Unmounted != "" && !h.Serves():
@@ -216,13 +255,17 @@ func (h *Host) ailment() ailment {
 			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
 			"on HOST: mount " + cluster.ShellWord(h.Unmounted) + " && SYSTEMCTL restart UNIT",
 		}
+
 	case h.Full != "" && e.passes:
 		return ailment{
 			fmt.Sprintf("{does|do} not start: %s on HOST is full, %s of %s free",
 				h.Full, cluster.FormatBytes(h.FullFree), cluster.FormatBytes(h.FullSize)),
-			fmt.Sprintf("free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
-				"To see what uses the space: du -xhd2 %[1]s | sort -h | tail", cluster.ShellWord(h.Full)),
+			fmt.Sprintf(
+				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
+					"To see what uses the space: du -xhd2 %[1]s | sort -h | tail",
+				cluster.ShellWord(h.Full)),
 		}
+
 	case h.LastError != "":
 		return ailment{"{does|do} not start: HOST tried TRIES: " + e.cause, e.next}
 	case h.Running && h.Ready.Before(h.Since):
@@ -230,15 +273,19 @@ func (h *Host) ailment() ailment {
 			"{is|are} starting since SINCE on HOST",
 			"wait, and look at log/tikv.log in its deploy directory on HOST",
 		}
+
 	case h.Running:
-		return ailment{"{runs|run} on HOST, but PD receives no heartbeats", "check the network between HOST and PD"}
+		return ailment{"{runs|run} on HOST, but PD receives no heartbeats",
+			"check the network between HOST and PD"}
 	case h.Result == "oom-kill":
 		return ailment{
 			"{does|do} not stay up: HOST is out of memory",
 			"free memory on HOST, or lower storage.block-cache.capacity",
 		}
+
 	case h.Down():
-		return ailment{"{is|are} down: UNIT on HOST was stopped at SINCE" + by, "on HOST: SYSTEMCTL start UNIT"}
+		return ailment{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
+			"on HOST: SYSTEMCTL start UNIT"}
 	}
 
 	return ailment{
@@ -270,7 +317,9 @@ func Silent(hosts map[cluster.StoreID]Host, flags string) (list []finding.Findin
 		}
 	}
 
-	slices.SortStableFunc(order, func(a, b ailment) int { return sooner(a.next, b.next) })
+	slices.SortStableFunc(order, func(a, b ailment) int {
+		return sooner(a.next, b.next)
+	})
 
 	for _, a := range order {
 		ids := ill[a]
@@ -293,7 +342,9 @@ func Silent(hosts map[cluster.StoreID]Host, flags string) (list []finding.Findin
 	return list
 }
 
-func isEmpty(text string) bool { return text == "" }
+func isEmpty(text string) bool {
+	return text == ""
+}
 
 // sooner orders two cures. To write a store off takes longest, and can lose data.
 func sooner(a, b string) int {
@@ -313,8 +364,13 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Host) *
 
 	first := hosts[ids[0]]
 
+	since := first.Since
+	if first.LastError != "" {
+		since = cmp.Or(first.FirstTry, since)
+	}
+
 	at := "a time that is not known"
-	if since := cmp.Or(first.FirstTry, first.Since); !since.IsZero() {
+	if !since.IsZero() {
 		at = since.UTC().Format("15:04 UTC")
 	}
 
@@ -322,7 +378,8 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Host) *
 
 	ctl, units := "systemctl", "/etc/systemd/system"
 	if first.UserUnits {
-		ctl, units = "systemctl --user", "~/.config/systemd/user"
+		ctl = "systemctl --user"
+		units = "~/.config/systemd/user"
 	}
 
 	return strings.NewReplacer(

@@ -20,12 +20,16 @@ type Pace string
 const (
 	// Standing: no Region has left lately. That is a problem, whatever else is known.
 	Standing Pace = "standing-still"
+
 	// Moving: one has; see [Standstill].
 	Moving Pace = "moving"
+
 	// Unmoved: none has left while ebb looked, and nothing is known of the time before.
 	Unmoved Pace = "unmoved"
+
 	// Begun: none has left yet, and it is too early to say more.
 	Begun Pace = "begun"
+
 	// Emptied: no Region is left, and PD will set Tombstone.
 	Emptied Pace = "emptied"
 )
@@ -34,11 +38,14 @@ const (
 	// Standstill is how long no Region may leave: PD's checkers find each Region within seconds.
 	// Where the store limits let few of them leave, it is up to five times as long.
 	Standstill = time.Minute
+
 	// settledAfter is how long the rate is measured until it counts: PD begins with a burst, or
 	// with a pause.
 	settledAfter = 30 * time.Second
+
 	// secondLook is how long ebb looks where nothing else tells whether Regions leave.
 	secondLook = 3 * time.Second
+
 	// longStep is the time in which stores that are well have done a step of an operator.
 	longStep = 30 * time.Second
 )
@@ -48,10 +55,13 @@ const (
 type Movement struct {
 	State  Pace              `json:"state"`
 	Stores []cluster.StoreID `json:"stores"`
+
 	// For is the time since a Region left last, or since the beginning.
 	For time.Duration `json:"for_ns"`
+
 	// PerSecond is the number of Regions that leave in a second, over the last minute.
 	PerSecond float64 `json:"regions_per_second"`
+
 	// Left is the time until all have left; 0 if it is not known.
 	Left time.Duration `json:"left_ns"`
 }
@@ -98,7 +108,8 @@ func (t Track) With(at time.Time, regions int) Track {
 // read adds a count that PD keeps no record of. Between two that lie far apart, the Regions can
 // have left at any time.
 func (t Track) read(at time.Time, regions int) Track {
-	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions && at.Sub(t.counts[n-1].At) > Standstill {
+	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions &&
+		at.Sub(t.counts[n-1].At) > Standstill {
 		t = Track{late: true}
 	}
 
@@ -124,7 +135,8 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 		return m
 	}
 
-	first, last := t.counts[0], t.counts[len(t.counts)-1]
+	first := t.counts[0]
+	last := t.counts[len(t.counts)-1]
 	m.For = max(last.At.Sub(t.since), 0) // the track may begin with counts by another clock
 
 	// A store with few Regions loses one now and then while others lose many.
@@ -146,11 +158,12 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	}
 
 	span := last.At.Sub(first.At)
-	if gone := first.Regions - last.Regions; gone > 0 && span >= secondLook { // less is no rate
+	if gone := first.Regions - last.Regions; gone > 0 &&
+		span >= secondLook { // less is no rate
 		m.PerSecond = float64(gone) / span.Seconds()
 
 		if limits == 0 || span >= settledAfter {
-			m.Left = span * time.Duration(last.Regions) / time.Duration(gone)
+			m.Left = span / time.Duration(gone) * time.Duration(last.Regions)
 		}
 	}
 
@@ -170,7 +183,8 @@ func Together(moves []Movement) (all Movement) {
 			case all.State == pace:
 				all.Stores = slices.Concat(all.Stores, m.Stores)
 				all.PerSecond += m.PerSecond
-				all.For, all.Left = min(all.For, m.For), max(all.Left, m.Left)
+				all.For = min(all.For, m.For)
+				all.Left = max(all.Left, m.Left)
 			}
 		}
 	}
@@ -180,7 +194,8 @@ func Together(moves []Movement) (all Movement) {
 
 // String is the first thing that is said of a scale-in, without a full stop.
 func (m Movement) String() string {
-	stores, span := cluster.StoresInWords(m.Stores), cluster.FormatDuration(m.For)
+	stores := cluster.StoresInWords(m.Stores)
+	span := cluster.FormatDuration(m.For)
 	text := "the scale-in of " + stores + " has just begun"
 
 	switch {
@@ -194,6 +209,7 @@ func (m Movement) String() string {
 		}
 
 		return stores + agree(len(m.Stores), " {has|have} been standing still for ") + span
+
 	case m.State == Moving && m.PerSecond > 0:
 		text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
 	case m.State == Moving:
@@ -263,7 +279,8 @@ func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
 			t = t.With(later.At, max(sum.Regions+later.Regions-s.RegionCount, 0))
 		}
 
-		tracks[s.ID], moves = t, append(moves, t.Movement(s.ID, limits))
+		tracks[s.ID] = t
+		moves = append(moves, t.Movement(s.ID, limits))
 	}
 
 	return tracks, Together(moves)
@@ -277,12 +294,14 @@ func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
 	var moves []time.Time
 
 	for _, op := range slices.Concat(ev.Records, ev.Running) {
-		if op.CreatedAt.IsZero() || !op.TakesOff(id) || op.CreatedAt.Before(past.Began) {
+		if op.CreatedAt.IsZero() || !op.TakesOff(id) ||
+			op.CreatedAt.Before(past.Began) {
 			continue
 		}
 
 		// Balancers move Regions at all times.
-		empties := strings.Contains(op.Desc, "offline") || strings.Contains(op.Desc, "-down-")
+		empties := strings.Contains(op.Desc, "offline") ||
+			strings.Contains(op.Desc, "-down-")
 		if empties && op.CreatedAt.Before(first) {
 			first = op.CreatedAt
 		}
@@ -328,14 +347,24 @@ type Wait struct {
 	Store  cluster.StoreID  `json:"store_id"`
 	Step   string           `json:"step"`
 	For    time.Duration    `json:"for_ns"`
+
 	// Data is set while the store has a peer that waits for the data of the Region. Else the
 	// store leads the Region and has not done what PD asked for.
 	Data bool `json:"data"`
+
 	// Ignored is set if that store is well and gets no data at all. The others ignore the id of a
 	// store that was Tombstone once until they restart (TiKV through 8.5.7).
 	Ignored bool `json:"ignored"`
-	// Subject is set if the Region has a peer on a store that is asked about.
-	Subject bool `json:"subject"`
+
+	// Peers are the stores that have a peer of the Region.
+	Peers []cluster.StoreID `json:"peers"`
+}
+
+// keeps reports whether the Region has a peer on one of some stores, which cannot leave meanwhile.
+func (w *Wait) keeps(stores []cluster.StoreID) bool {
+	return slices.ContainsFunc(w.Peers, func(id cluster.StoreID) bool {
+		return slices.Contains(stores, id)
+	})
 }
 
 // waitOf says which store has to act: the one that gets a peer, once it has one without data,
@@ -344,7 +373,7 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	w := Wait{Region: r.ID, Store: r.Leader.StoreID, Step: stepOf(op), For: ev.age(op)}
 
 	for _, p := range r.Peers {
-		w.Subject = w.Subject || slices.Contains(ev.Asked, p.StoreID)
+		w.Peers = append(w.Peers, p.StoreID)
 
 		empty := r.IsPending(p.ID) || strings.HasPrefix(w.Step, "add ")
 		if empty && slices.Contains(storesIn(onto, w.Step), p.StoreID) {
@@ -361,8 +390,10 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	patience := Standstill + time.Duration(r.ApproximateSizeMiB/20)*time.Second
 	s := ev.Store(w.Store)
 
-	w.Ignored = w.Data && w.For >= patience && !strings.HasPrefix(w.Step, transferLeader) &&
-		s.Live(ev.ReadAt) && s.ReceivingSnapCount == 0 && !received && ev.wasRead(fieldRecords)
+	w.Ignored = w.Data && w.For >= patience &&
+		!strings.HasPrefix(w.Step, transferLeader) &&
+		s.Live(ev.ReadAt) && s.ReceivingSnapCount == 0 && !received &&
+		ev.wasRead(fieldRecords)
 
 	return w
 }
@@ -372,6 +403,7 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 // replica-schedule-limit, so that nothing moves.
 type Futile struct {
 	Store cluster.StoreID `json:"store_id"`
+
 	// Dead is set for a store that sends no heartbeats. Else the other stores send it no data.
 	Dead    bool               `json:"dead"`
 	Regions []cluster.RegionID `json:"regions"`
@@ -379,9 +411,12 @@ type Futile struct {
 
 // addFutile adds an operator to those that wait for a store.
 func addFutile(list []Futile, store cluster.StoreID, dead bool, region cluster.RegionID) []Futile {
-	i := slices.IndexFunc(list, func(f Futile) bool { return f.Store == store })
+	i := slices.IndexFunc(list, func(f Futile) bool {
+		return f.Store == store
+	})
 	if i < 0 {
-		i, list = len(list), append(list, Futile{store, dead, nil})
+		i = len(list)
+		list = append(list, Futile{store, dead, nil})
 	}
 
 	list[i].Regions = append(list[i].Regions, region)
@@ -403,7 +438,8 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 			return s != nil && (s.Gone() || s.Silent(now))
 		})
 
-		if dead != nil && !strings.HasPrefix(op.Brief, transferLeader) { // PD gives that up within a minute
+		if dead != nil &&
+			!strings.HasPrefix(op.Brief, transferLeader) { // PD gives that up within a minute
 			list = addFutile(list, dead[0], true, op.RegionID)
 		}
 	}
@@ -462,12 +498,14 @@ func (ev *Evidence) movesOff(op cluster.Operator) bool {
 
 // addsReplica reports whether an operator is one of PD's checkers, and not of its balancers.
 func addsReplica(op cluster.Operator) bool {
-	return slices.Contains(op.Kinds, "replica") || strings.HasPrefix(op.Desc, "replace-")
+	return slices.Contains(op.Kinds, "replica") ||
+		strings.HasPrefix(op.Desc, "replace-")
 }
 
 // saturated reports whether PD's checkers run as many operators as they may.
 func (ev *Evidence) saturated() bool {
-	return ev.Schedule != nil && len(filter(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
+	return ev.Schedule != nil &&
+		len(filter(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
 }
 
 // stepsAhead returns the steps of an operator from the current one on.
@@ -476,7 +514,9 @@ func stepsAhead(op cluster.Operator) []string {
 }
 
 // stepOf returns what an operator does now.
-func stepOf(op cluster.Operator) string { return cmp.Or(cmp.Or(stepsAhead(op)...), op.Brief) }
+func stepOf(op cluster.Operator) string {
+	return cmp.Or(cmp.Or(stepsAhead(op)...), op.Brief)
+}
 
 // The stores that get a peer or the lead, in a step (operator.OpStep, 4.0 to master) and in the
 // brief of an operator.

@@ -50,8 +50,6 @@ type Finding struct {
 	Evidence []string           `json:"evidence,omitempty"`
 	Stores   []cluster.StoreID  `json:"stores,omitempty"`
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
-	// Tables are all tables that a finding on TiFlash replicas is about.
-	Tables []Alter `json:"tables,omitempty"`
 	// Next is what to type or do next, "" when there is nothing to do; see Choose for
 	// several ways. Danger is what that could harm, "" for nothing.
 	Next   string `json:"next,omitempty"`
@@ -95,12 +93,6 @@ func (f *Finding) Hint() string {
 
 // Blocks reports whether the finding stops a change.
 func (f *Finding) Blocks() bool { return f.Result == Problem && !f.Accepted }
-
-// Alter is a table whose TiFlash replicas do not all find a place, with the SQL that lowers them.
-type Alter struct {
-	ID  int64  `json:"table_id"`
-	SQL string `json:"sql"`
-}
 
 // Verdict is the weight of all findings together: Problem if one blocks, else Unknown if
 // one could not look, else OK.
