@@ -619,6 +619,13 @@ func placeless(d *inquiry) {
 		f.Regions = some.Examples
 		d.obstacle(f, holds, " cannot leave: ")
 
+		// To keep the only store that leaves makes up for one that is missing.
+		able := d.able(cluster.Vote, d.subjects.without(d.planned))
+		if len(d.subjects) == 1 && able != nil && !dropped &&
+ holds[0].Reason == placement.NoTarget && mostMissing(holds) == 1 {
+			f.do(fmt.Sprintf("keep store %d: %s", able[0].ID, d.ebb("cancel-offline", able...)))
+		}
+
 		f.Summary = allStay.ReplaceAllString(f.Summary, "none of the $1 can")
 	}
 }
