@@ -1,13 +1,10 @@
 package cmd
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -61,110 +58,19 @@ func TestDiagnoseEveryVersion(t *testing.T) {
 	}
 }
 
-// diagnoseTopology writes a topology of five stores and one TiDB server.
-func diagnoseTopology(t *testing.T, tidb string) string {
-	t.Helper()
-	var b strings.Builder
-	b.WriteString("global:\n  user: root\npd_servers:\n  - host: 10.0.0.1\ntikv_servers:\n")
-
+// diagnoseTopology writes a topology of five stores.
+func diagnoseTopology(t *testing.T) string {
+	text := "global: {user: root}\npd_servers: [{host: 10.0.0.1}]\ntikv_servers:\n"
 	for i := 1; i <= 5; i++ {
-		fmt.Fprintf(&b, "  - host: 10.0.1.%d\n", i)
+		text += fmt.Sprintf("  - host: 10.0.1.%d\n", i)
 	}
 
-	host, port, _ := strings.Cut(tidb, ":")
-	fmt.Fprintf(&b, "tidb_servers:\n  - host: %s\n    status_port: %s\n", host, port)
-
 	path := filepath.Join(t.TempDir(), "topology.yaml")
-	if err := os.WriteFile(path, []byte(b.String()), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	return path
-}
-
-// tiflashShort gives table 45 one TiFlash replica, on the only TiFlash store,
-// which leaves.
-func tiflashShort(pd *pdtest.PD) {
-	tiflash := cluster.Label{Key: cluster.EngineLabel, Value: "tiflash"}
-	pd.AddStores(9)
-
-	pd.EditStore(9, func(s *cluster.Store) {
-		s.Address, s.State, s.Labels = "10.0.1.9:3930", cluster.Offline, []cluster.Label{tiflash}
-	})
-
-	pd.SetRules(
-		cluster.Rule{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3},
-		cluster.Rule{
-			GroupID: cluster.TiFlashRuleGroup, ID: "table-45-r", Role: cluster.RoleLearner, Count: 1, Index: 120,
-			StartKey: []byte("m"), EndKey: []byte("n"),
-			LabelConstraints: []cluster.LabelConstraint{{
-				Key: cluster.EngineLabel, Op: "in", Values: []string{"tiflash"},
-			}},
-		})
-
-	r := cluster.Region{
-		ID:                 9000,
-		StartKey:           []byte("m1"),
-		EndKey:             []byte("m2"),
-		ApproximateSizeMiB: 96,
-		Epoch:              cluster.RegionEpoch{ConfVer: 1, Version: 1},
-	}
-
-	for i, id := range []cluster.StoreID{1, 2, 3, 9} {
-		r.Peers = append(r.Peers, cluster.Peer{ID: uint64(90000 + i), StoreID: id})
-	}
-
-	r.Peers[3].Role, r.Leader = cluster.Learner, r.Peers[0]
-	pd.AddRegion(r)
-}
-
-// The tables of TiFlash rules are named by TiDB; one that it does not know makes
-// the rule a leftover; without an answer of TiDB it is unknown.
-func TestDiagnoseTables(t *testing.T) {
-	t.Parallel()
-
-	for name, c := range map[string]struct {
-		status int
-		body   string
-		want   string
-		not    string
-	}{
-		"known": {
-			200,
-			`{"db_info":{"db_name":{"O":"shop"}},"table_info":{"name":{"O":"orders"}}}`,
-			"table shop.orders has 1 TiFlash replica, and 0 TiFlash stores would be left",
-			"TiDB has dropped",
-		},
-		"dropped": {404, `[schema:1146]Table which ID = 45 does not exist.`, "TiDB has dropped table 45", "ALTER TABLE"},
-		"broken":  {500, `oops`, "Their names: SELECT", "TiDB has dropped"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			db := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.URL.Path != "/db-table/45" {
-					t.Errorf("TiDB was asked for %s", r.URL.Path)
-				}
-
-				w.WriteHeader(c.status)
-				fmt.Fprint(w, c.body)
-			}))
-
-			t.Cleanup(db.Close)
-			pd := leavingCluster(t, pdtest.V8_5)
-			tiflashShort(pd)
-
-			stdout, stderr, code := ebb(t, "diagnose", "-N", "9", "-u", pd.URLs()[0], "-t",
-				diagnoseTopology(t, strings.TrimPrefix(db.URL, "http://")))
-			if code != ExitNo {
-				t.Fatalf("exit %d\n%s%s", code, stdout, stderr)
-			}
-
-			if !strings.Contains(stdout, "D04 tiflash-replicas") || !strings.Contains(stdout, c.want) ||
-				strings.Contains(stdout, c.not) {
-				t.Errorf("says\n%s\nwant %q", stdout, c.want)
-			}
-		})
-	}
 }
 
 // toldHosts are machines whose units are in a given state.
@@ -190,37 +96,6 @@ func (h *toldHosts) Run(_ context.Context, c decommission.Command) (string, erro
 }
 
 func (h *toldHosts) Close() {}
-
-// Two stores of one machine were stopped. The command started the first of them only.
-func TestEachStoppedStoreIsStarted(t *testing.T) {
-	t.Parallel()
-	pd := leavingCluster(t, pdtest.V8_5)
-	pd.EditStore(3, func(s *cluster.Store) { s.Address = "10.0.1.2:20161" })
-	pd.Silence(2, 5*time.Minute)
-	pd.Silence(3, 5*time.Minute)
-	streams := ui.Test("")
-	streams.Setenv("HOME", t.TempDir())
-	env := systemEnv(streams.Streams)
-	env.Hosts = func(*target, *sshOptions) hostDialer { return &toldHosts{unit: "ActiveState=inactive"} }
-	path := diagnoseTopology(t, "127.0.0.1:1")
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = os.WriteFile(path,
-			bytes.Replace(text, []byte("- host: 10.0.1.3\n"), []byte("- host: 10.0.1.2\n    port: 20161\n"), 1), 0o600)
-	}
-
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0], "-t", path})
-
-	for _, unit := range []string{"tikv-20160", "tikv-20161"} {
-		if text := streams.OutBuf.String(); !strings.Contains(text, "on 10.0.1.2: systemctl start "+unit+".service\n") {
-			t.Errorf("%s stays down:\n%s%s", unit, text, streams.ErrBuf)
-		}
-	}
-}
 
 // The host of a silent store says why it is silent; those of others are not asked.
 func TestSilentStoreIsAsked(t *testing.T) {
@@ -289,7 +164,7 @@ func TestSilentStoreIsAsked(t *testing.T) {
 			env := systemEnv(streams.Streams)
 			watchJSON(t, env)
 			env.Hosts = func(*target, *sshOptions) hostDialer { return c.hosts }
-			run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t, "127.0.0.1:1")})
+			run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t)})
 
 			if text := streams.OutBuf.String(); !strings.Contains(text, c.want) {
 				t.Errorf("says\n%s%s\nwant %q", text, streams.ErrBuf, c.want)

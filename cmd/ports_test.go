@@ -13,8 +13,10 @@ import (
 	"syscall"
 	"testing"
 
+	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/placement"
 	"ebb/topology"
 )
 
@@ -127,11 +129,18 @@ func TestTableNames(t *testing.T) {
 		}
 	}
 
-	got := tidbs(t, broken, notTiDB, works).tables(t.Context(), []int64{45, 46, 47})
+	ev := &diagnose.Evidence{Snapshot: new(cluster.Snapshot)}
+	ev.Outlook = &placement.Outlook{Holds: []placement.Hold{
+		{Rule: "tiflash/table-45-r"},
+		{Rule: "TiDB_DDL_46/table_rule_46_0"},
+		{Rule: "TiDB_DDL_46/partition_rule_47_0"},
+	}}
+
+	tidbs(t, broken, notTiDB, works).describe(t.Context(), ev)
 
 	want := map[int64]diagnose.Table{45: {Name: "Shop.Orders"}, 46: {Gone: true}, 47: {Gone: true}}
-	if !maps.Equal(got, want) {
-		t.Errorf("names %+v, want %+v", got, want)
+	if !maps.Equal(ev.Tables, want) {
+		t.Errorf("names %+v, want %+v", ev.Tables, want)
 	}
 
 	// The owner is unknown: no names, and no error either.

@@ -100,6 +100,8 @@ func exported(t testing.TB, ev *Evidence) *bytes.Buffer {
 
 // What was equal is equal in the bundle, so the same causes are found in it.
 func TestRedactionKeepsTheCauses(t *testing.T) {
+	t.Parallel()
+
 	causes := func(ev *Evidence) (text string) {
 		for _, f := range Run(ev).Causes {
 			text += fmt.Sprintln(f.ID, f.Result, f.Blocked, f.Regions)

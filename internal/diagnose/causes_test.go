@@ -45,6 +45,12 @@ var examples = []example{
 	given("D23 it leaves", `note 0: .* need not be started => $`, silent(hour, 5), told(5, Host{State: "inactive"})),
 	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3),
 		told(2, Host{State: "not-found"}), told(3, Host{State: "inactive"})),
+	given("D23 two on one machine", `problem .* => on h2: systemctl start tikv.service$`, silent(hour, 2, 3),
+		told(2, Host{State: "inactive"}), told(3, Host{State: "inactive", Name: "h2", Unit: "other.service"})),
+	given("D23 damaged, and not needed", `problem .* damaged => ebb scale-in CLUSTER -N 2 --prune$`,
+		only(5, 1, 2), silent(hour, 2), told(2, Host{State: "activating", LastError: "Corruption"})),
+	given("D23 damaged, and PD lacks Regions", `problem .* damaged => keep its disk`, gap,
+		only(5, 1, 2), silent(hour, 2), told(2, Host{State: "activating", LastError: "Corruption"})),
 	given("D24 silent", `problem 0: store 2 .* removed without PD`, silent(hour, 2), unlisted),
 	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, unlisted),
 	given("D35 a line break", `problem 0: .* of store 2 `,
@@ -270,11 +276,22 @@ func TestCauses(t *testing.T) {
 
 			for _, f := range r.Causes {
 				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next == "" ||
-					strings.Contains(f.Next, "ebb explain") {
-					t.Errorf("it lacks evidence or a cure: %+v", f)
+					strings.Contains(fmt.Sprint(f), "%!") || twoForms.MatchString(f.Summary) {
+					t.Errorf("it lacks evidence, a cure or a word: %+v", f)
 				}
 			}
 		})
+	}
+}
+
+// ebb diagnose and ebb explain give the same advice, which never sends to either of them.
+func TestAdviceHasNoCircles(t *testing.T) {
+	for _, e := range examples {
+		for _, f := range Run(healthy(5, 40).collect(t, e.edits...)).Causes {
+			if strings.Contains(f.Next, "ebb explain") || strings.Contains(f.Next, "ebb diagnose") {
+				t.Errorf("%s: %s", e.name, f.Next)
+			}
+		}
 	}
 }
 
@@ -296,6 +313,8 @@ func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
 
 // A reading that fails can hide a cause, but does not make one.
 func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
+	t.Parallel()
+
 	for field, drop := range map[cluster.Field]func(*cluster.Snapshot){
 		cluster.FieldReplication: func(s *cluster.Snapshot) { s.Replication, s.Rules = nil, nil },
 		cluster.FieldRules:       func(s *cluster.Snapshot) { s.Rules = nil },
@@ -329,6 +348,19 @@ func TestEveryCauseHasAnExample(t *testing.T) {
 				found.MatchString(e.want)
 		}) {
 			t.Errorf("%s %s is found in no example", c.ID, c.Name)
+		}
+	}
+}
+
+func TestWhatWasNotReadIsNotRuledOut(t *testing.T) {
+	for _, field := range strings.Fields(`pd_version limits schedule replication rules rule_groups
+		evict_leader paused_checkers unsafe_recovery operators operator_records region_labels
+		region_stats region_gaps pd_status regions lacking_peers`) {
+		ev := healthy(5, 40).collect(t, version("v6.5.2"))
+		ev.Unread[cluster.Field(field)] = "broken"
+
+		if r := Run(ev); r.Result != finding.Unknown {
+			t.Errorf("without %s: %s", field, r.Headline)
 		}
 	}
 }

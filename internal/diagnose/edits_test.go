@@ -1,6 +1,8 @@
 package diagnose
 
 import (
+	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -145,6 +147,9 @@ func tiflash(f *fakePD) {
 
 func noRules(f *fakePD) { f.snap.Replication.EnablePlacementRules, f.snap.Rules = false, nil }
 
+// gap: PD does not know all Regions.
+func gap(f *fakePD) { f.gap = errors.New("a gap") }
+
 func halted(f *fakePD) { f.snap.Schedule.HaltScheduling = true }
 
 func recovery(f *fakePD) { f.snap.UnsafeRecovery = "collecting" }
@@ -235,7 +240,7 @@ func beside(add func(*Evidence)) edit { return func(f *fakePD) { f.beside = appe
 
 // told is what the host of a store says.
 func told(store id, h Host) edit {
-	h.Name, h.Unit = "h"+store.String(), "tikv.service"
+	h.Name, h.Unit = cmp.Or(h.Name, "h"+store.String()), cmp.Or(h.Unit, "tikv.service")
 	return beside(func(ev *Evidence) { ev.Hosts[store] = h })
 }
 

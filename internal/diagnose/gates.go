@@ -622,7 +622,7 @@ func placeless(d *inquiry) {
 		// To keep the only store that leaves makes up for one that is missing.
 		able := d.able(cluster.Vote, d.subjects.without(d.planned))
 		if len(d.subjects) == 1 && able != nil && !dropped &&
- holds[0].Reason == placement.NoTarget && mostMissing(holds) == 1 {
+			holds[0].Reason == placement.NoTarget && mostMissing(holds) == 1 {
 			f.do(fmt.Sprintf("keep store %d: %s", able[0].ID, d.ebb("cancel-offline", able...)))
 		}
 

@@ -34,6 +34,8 @@ func obstacles(rnd *rand.Rand, last id) []edit {
 
 // Where Regions stay until something is changed, a problem holds them, and has a cure.
 func TestNeverWellWhileRegionsStay(t *testing.T) {
+	t.Parallel()
+
 	seen := make(map[string]int)
 	for seed := range uint64(600) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
@@ -62,6 +64,8 @@ func TestNeverWellWhileRegionsStay(t *testing.T) {
 // Regions in transition, a store that restarts and a policy that PD has just begun to apply are
 // all in a day's work, in every version.
 func TestUntidyIsNoProblem(t *testing.T) {
+	t.Parallel()
+
 	versions := []string{"v4.0.16", "v5.4.3", "v6.1.7", "v6.5.2", "v7.1.5", "v8.5.3", "v9.0.0-beta.2", "None"}
 	for seed := range uint64(400) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
@@ -85,7 +89,16 @@ func TestUntidyIsNoProblem(t *testing.T) {
 		if r := Run(f.collect(t, edits...)); r.Result != finding.OK {
 			t.Fatalf("seed %d: %s\n%+v", seed, r.Headline, r.Causes)
 		}
+
+		if list := Run(f.collect(t, upAgain)).Before(); finding.Verdict(list) != finding.OK {
+			t.Fatalf("seed %d, before the scale-in: %+v", seed, list)
+		}
 	}
+}
+
+func upAgain(f *fakePD) {
+	s := f.store(f.asked[0])
+	s.State, s.StateName = cluster.Up, cluster.StateUp
 }
 
 // untidy puts a Region into one of the states that Regions pass through. Store 2 can be

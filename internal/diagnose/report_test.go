@@ -1,7 +1,6 @@
 package diagnose
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"testing"
@@ -68,6 +67,11 @@ func TestBefore(t *testing.T) {
 		given("another leaves too", `ok`, leaving(6), region(6, 1, 2), leaderless),
 
 		given("halted", `problem D13`+stuck, halted),
+		given("no operators", `problem P07`+stuck, operatorLimit(0)),
+		given("paused", `problem P16`+stuck, paused("rule")),
+		given("a recovery", `problem D21`+stuck, recovery),
+		given("no store may lead", `problem D12`+stuck, evicted(1, 2, 3, 4), ledFromLeaver),
+		given("an unknown store, without rules", `problem D07`+stuck, noRules, region(99, 1, 5)),
 		given("no leader", `problem D02`+stuck, leaderless),
 		given("a forced store was never heard", `problem.* D02`+stuck, only(4, 5, 1),
 			last(func(r *cluster.Region) { r.Leader = r.Peers[2] }),
@@ -89,7 +93,7 @@ func TestBefore(t *testing.T) {
 		given("it hardly fits", `unknown D10 unknown low-space`, free(1<<30, 1, 2, 3, 4)),
 		given("a gap, and others are lost", `unknown D02 warning .* D02 unknown stuck-regions$`, only(5, 1, 4),
 			region(2, 3, 4), labelled("a", "b", 6),
-			silent(hour, 2, 3), func(f *fakePD) { f.gap = errors.New("a gap") }),
+			silent(hour, 2, 3), gap),
 		given("no list of another that leaves", `unknown D02 unknown stuck-regions$`, leaving(6), noList(6)),
 		given("the list breaks off", `unknown D02 unknown stuck-regions$`, func(f *fakePD) { f.cutAt = 3 }),
 	} {
