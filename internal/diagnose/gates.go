@@ -645,8 +645,15 @@ func (d *inquiry) share(holds holdList) string {
 // obstacle completes a finding on replicas that no store takes: what is in the way, and its cures.
 // cannot follows their subject, unless there are stores for them that are only unwell.
 func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
+	var targets []cluster.StoreID
+	for _, h := range holds {
+		targets = append(targets, h.Targets...)
+	}
+
+	slices.Sort(targets)
+
 	h := holds[0]
-	stores := d.stores(h.Targets...)
+	stores := d.stores(slices.Compact(targets)...)
 	rule := d.ruleFor(h)
 
 	unwell := func(state string, fact func(*cluster.Store) string, cures ...string) {
