@@ -31,40 +31,106 @@ type listed struct {
 	text []byte
 }
 
-// hexKey is a raw key that PD prints in hexadecimal. An empty one is nil.
-type hexKey []byte
+// readRegion reads the next Region token by token, because a scan reads a million of them and
+// reflection takes twice as long. With raw, it reads only id, keys and epoch.
+func readRegion(d *jsontext.Decoder, r *cluster.Region, raw bool) error {
+	return readObject(d, func(name []byte) error {
+		switch string(name) {
+		case "id":
+			return readNumber(d, &r.ID)
+		case "start_key":
+			return readKey(d, &r.StartKey)
+		case "end_key":
+			return readKey(d, &r.EndKey)
+		case "epoch":
+			return json.UnmarshalDecode(d, &r.Epoch)
+		}
 
-func (k *hexKey) UnmarshalText(text []byte) (err error) {
-	*k, err = hex.AppendDecode(nil, text)
+		if raw {
+			return d.SkipValue()
+		}
+
+		switch string(name) {
+		case "peers":
+			r.Peers = make([]cluster.Peer, 0, 3) // as many as most Regions have
+
+			return elements(func(d *jsontext.Decoder) error {
+				r.Peers = append(r.Peers, cluster.Peer{})
+				return readPeer(d, &r.Peers[len(r.Peers)-1])
+			}).UnmarshalJSONFrom(d)
+		case "leader":
+			return readPeer(d, &r.Leader)
+		case "down_peers":
+			return json.UnmarshalDecode(d, &r.Down)
+		case "pending_peers":
+			return json.UnmarshalDecode(d, &r.Pending)
+		case "approximate_size":
+			return readNumber(d, &r.ApproximateSizeMiB)
+		case "approximate_keys":
+			return readNumber(d, &r.ApproximateKeys)
+		}
+
+		return d.SkipValue()
+	})
+}
+
+// readPeer reads the next peer. PD leaves out the role of voters.
+func readPeer(d *jsontext.Decoder, p *cluster.Peer) error {
+	return readObject(d, func(name []byte) error {
+		switch string(name) {
+		case "id":
+			return readNumber(d, &p.ID)
+		case "store_id":
+			return readNumber(d, &p.StoreID)
+		case "role":
+			return readNumber(d, &p.Role)
+		case "is_witness":
+			return json.UnmarshalDecode(d, &p.IsWitness)
+		}
+
+		return d.SkipValue()
+	})
+}
+
+// readObject reads an object, or null. member reads the value of a name.
+func readObject(d *jsontext.Decoder, member func(name []byte) error) error {
+	if d.PeekKind() != jsontext.KindBeginObject {
+		return json.UnmarshalDecode(d, new(struct{})) // for its error
+	}
+
+	_, err := d.ReadToken()
+	for err == nil && d.PeekKind() == jsontext.KindString {
+		var name []byte
+		if name, err = d.ReadValue(); err == nil {
+			err = member(name[1 : len(name)-1])
+		}
+	}
+
+	if err == nil {
+		_, err = d.ReadToken()
+	}
+
 	return err
 }
 
-// wireRegion has the names of cluster.Region, and these. It does without pdJSON, which takes longer,
-// because a scan reads a million of them.
-type wireRegion struct {
-	cluster.Region
-	Start hexKey `json:"start_key"`
-	End   hexKey `json:"end_key"`
-	Size  int64  `json:"approximate_size"`
+func readNumber[T ~int | ~int64 | ~uint64](d *jsontext.Decoder, to *T) error {
+	text, err := d.ReadValue()
+	n, invalid := strconv.ParseUint(string(text), 10, 64)
+	*to = T(n)
+
+	return cmp.Or(err, invalid)
 }
 
-func (w *wireRegion) region() cluster.Region {
-	w.StartKey, w.EndKey, w.ApproximateSizeMiB = w.Start, w.End, w.Size
-	return w.Region
-}
-
-// readRegion reads the next Region of a list.
-func readRegion(d *jsontext.Decoder) (cluster.Region, error) {
-	var w wireRegion
-
-	w.Peers = make([]cluster.Peer, 0, 3) // as many as most Regions have
-
-	err := json.UnmarshalDecode(d, &w)
-	if err == nil && w.ID == 0 {
-		err = errors.New("a Region without id")
+// readKey reads a key that PD prints in hexadecimal. An empty one is nil.
+func readKey(d *jsontext.Decoder, key *[]byte) error {
+	text, err := d.ReadValue()
+	if text.Kind() != jsontext.KindString {
+		return cmp.Or(err, errors.New("a key that is no string"))
 	}
 
-	return w.region(), err
+	*key, err = hex.AppendDecode(nil, text[1:len(text)-1])
+
+	return err
 }
 
 // elements reads a JSON array while it arrives: the function reads one element.
@@ -72,8 +138,10 @@ type elements func(*jsontext.Decoder) error
 
 func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	token, err := d.ReadToken()
-	if token.Kind() != jsontext.KindBeginArray {
-		return err
+	if token.Kind() == jsontext.KindNull {
+		return nil
+	} else if token.Kind() != jsontext.KindBeginArray {
+		return cmp.Or(err, errors.New("no list"))
 	}
 
 	for d.PeekKind() != jsontext.KindEndArray {
@@ -121,8 +189,11 @@ func (a *answer) readList(body io.Reader, counted func(int) error, read elements
 	return nil
 }
 
-// errStopped ends a list whose reader wants no more.
-var errStopped = errors.New("stopped by the reader")
+var (
+	errNoID      = errors.New("a Region without id")
+	errStopped   = errors.New("stopped by the reader")
+	errShortList = errors.New("the list does not have the Regions that pd counts")
+)
 
 // sequence returns a part of each Region that walk passes on. An error ends the sequence.
 func sequence[T any](part func(*listed) T, walk func(each func(*listed) error) error) iter.Seq2[T, error] {
@@ -158,11 +229,11 @@ func (c *Client) stream(
 	var r listed
 
 	return a.readList(a.stream, counted, func(d *jsontext.Decoder) (err error) {
-		if raw {
+		if r = (listed{}); raw {
 			r.text, err = d.ReadValue()
 			r.text = bytes.Clone(r.text)
-		} else {
-			r.Region, err = readRegion(d)
+		} else if err = readRegion(d, &r.Region, false); err == nil && r.ID == 0 {
+			err = errNoID
 		}
 
 		if err != nil {
@@ -228,13 +299,11 @@ func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq
 		}
 
 		// The text of some pages is held at once, and twice the size was not measurably faster.
-		return c.scan(ctx, 2048, each)
+		return c.scan(ctx, pager{size: 2048, raw: true}, each)
 	})
 }
 
 const uncounted = -1
-
-var errShortList = errors.New("the list does not have the Regions that pd counts")
 
 // ofStore reads PD's list of a store. After an unsafe recovery, that list can lack Regions for
 // minutes (8.5.7). So it must be as long as PD counts over all Regions. If not, all Regions are read.
@@ -275,7 +344,7 @@ func (c *Client) ofStore(
 		return err
 	}
 
-	return c.scan(ctx, defaultPage, func(r *listed) error {
+	return c.scan(ctx, pager{size: defaultPage}, func(r *listed) error {
 		if r.PeerOn(id) == nil {
 			return nil
 		}
@@ -318,23 +387,22 @@ func (e *RegionGapError) Hint() string {
 // sequence; a gap is a *RegionGapError.
 func (c *Client) Regions(ctx context.Context, scan RegionScan) iter.Seq2[cluster.Region, error] {
 	return sequence(regionOf, func(each func(*listed) error) error {
-		return c.scan(ctx, cmp.Or(scan.PageSize, defaultPage), each)
+		return c.scan(ctx, pager{size: cmp.Or(scan.PageSize, defaultPage)}, each)
 	})
 }
 
 // scan holds each page back until the next one has arrived, which can replace some of it.
-func (c *Client) scan(ctx context.Context, size int, each func(*listed) error) error {
+func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	var (
-		pages = pager{client: c, size: size, ahead: true}
 		held  []listed
 		next  []byte // the key at which the next Region begins
 	)
 
 	for waits := 0; ; {
-		page, err := pages.read(ctx, next)
+		page, err := pages.read(ctx, c, next)
 		if err != nil || len(page)+len(next) == 0 { // or PD has no Regions
 			return err
 		}
@@ -421,12 +489,11 @@ func contiguous(page []listed, key []byte) ([]listed, *RegionGapError) {
 	return page[:n], nil
 }
 
-// pager reads pages of Regions.
+// pager reads pages of Regions. It requests the next page before it decodes one, so that PD and ebb
+// work at the same time.
 type pager struct {
-	client *Client
-	size   int
-	// ahead requests the next page before this one is decoded, so that PD and ebb work at once.
-	ahead bool
+	size int
+	raw  bool // see readRegion
 
 	key    []byte // of the page that was requested
 	arrive func() (*answer, error)
@@ -436,18 +503,18 @@ type pager struct {
 // print other end keys in a Region.
 var lastEndKey = regexp.MustCompile(`^"end_key": ?"(\w+)"`)
 
-func (p *pager) request(ctx context.Context, key []byte) {
+func (p *pager) request(ctx context.Context, c *Client, key []byte) {
 	path := fmt.Sprintf("/regions/key?key=%s&limit=%d", url.QueryEscape(string(key)), p.size)
-	arrive := sync.OnceValues(func() (*answer, error) { return p.client.do(ctx, request{path: path}) })
+	arrive := sync.OnceValues(func() (*answer, error) { return c.do(ctx, request{path: path}) })
 	p.key, p.arrive = key, arrive
 
 	go arrive() //nolint:errcheck // read gets the result
 }
 
 // read returns the Regions from the one with a key on.
-func (p *pager) read(ctx context.Context, key []byte) ([]listed, error) {
+func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]listed, error) {
 	if p.arrive == nil || !bytes.Equal(p.key, key) {
-		p.request(ctx, key)
+		p.request(ctx, c, key)
 	}
 
 	a, err := p.arrive()
@@ -456,23 +523,28 @@ func (p *pager) read(ctx context.Context, key []byte) ([]listed, error) {
 	}
 
 	tail := a.body[max(bytes.LastIndex(a.body, []byte(`"end_key"`)), 0):]
-	if m := lastEndKey.FindSubmatch(tail); m != nil && p.ahead {
+	if m := lastEndKey.FindSubmatch(tail); m != nil {
 		guess, _ := hex.AppendDecode(nil, m[1])
-		p.request(ctx, guess)
+		p.request(ctx, c, guess)
 	}
 
 	page := make([]listed, 0, p.size)
 
 	err = a.readList(bytes.NewBuffer(a.body), nil, func(d *jsontext.Decoder) error {
 		start := d.InputOffset()
-		r, err := readRegion(d)
-		page = append(page, listed{r, bytes.TrimLeft(a.body[start:d.InputOffset()], ", \t\r\n")})
+		page = append(page, listed{})
+		r := &page[len(page)-1]
 
-		if err == nil && len(r.EndKey) > 0 && bytes.Compare(r.EndKey, key) <= 0 {
+		switch err := readRegion(d, &r.Region, p.raw); {
+		case err != nil || r.ID == 0:
+			return cmp.Or(err, errNoID)
+		case len(r.EndKey) > 0 && bytes.Compare(r.EndKey, key) <= 0:
 			return fmt.Errorf("Region %d ends at key %X, before the key that was asked for", r.ID, r.EndKey)
 		}
 
-		return err
+		r.text = bytes.TrimLeft(a.body[start:d.InputOffset()], ", \t\r\n")
+
+		return nil
 	})
 
 	return page, err
@@ -502,12 +574,16 @@ func (c *Client) region(ctx context.Context, id cluster.RegionID) (none listed, 
 		return none, err
 	}
 
-	w, err := decode[wireRegion](a)
-	switch w.ID {
+	w, err := decode[struct {
+		cluster.Region
+		ApproximateSize int64
+	}](a)
+
+	switch w.ApproximateSizeMiB = w.ApproximateSize; w.ID {
 	case 0:
 		return none, err
 	case id:
-		return listed{w.region(), bytes.TrimSpace(a.body)}, nil
+		return listed{w.Region, bytes.TrimSpace(a.body)}, nil
 	}
 
 	return none, a.invalid("asked for Region %d, got Region %d", id, w.ID)
@@ -551,11 +627,11 @@ func (c *Client) RegionStats(ctx context.Context) (stats *cluster.RegionStats, e
 
 // lastRegion returns the Region at the end of the key space; its ID is 0 if PD has no Regions.
 func (c *Client) lastRegion(ctx context.Context) (none cluster.Region, _ error) {
-	pages := pager{client: c, size: 1}
+	pages := pager{size: 1}
 	key := []byte{0xff, 0xff, 0xff} // above every key that TiDB encodes
 
 	for range 8 {
-		page, err := pages.read(ctx, key)
+		page, err := pages.read(ctx, c, key)
 		switch {
 		case err != nil:
 			return none, err

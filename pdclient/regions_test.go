@@ -242,7 +242,7 @@ func BenchmarkPage(b *testing.B) {
 
 	for b.Loop() {
 		pages := pager{size: 1000, arrive: func() (*answer, error) { return &answer{body: body}, nil }}
-		if _, err := pages.read(b.Context(), nil); err != nil {
+		if _, err := pages.read(b.Context(), nil, nil); err != nil {
 			b.Fatal(err)
 		}
 	}
