@@ -110,7 +110,10 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	},
 	"revive":       func(pd *pdtest.PD, w *words) { pd.Revive(id(w)) },
 	"drop":         func(pd *pdtest.PD, w *words) { pd.DropStore(id(w)) },
-	"starts-again": func(pd *pdtest.PD, w *words) { pd.StartAgain(id(w), w.duration()) },
+	"starts-again": func(pd *pdtest.PD, w *words) {
+		store, started := id(w), pd.Now().Add(-w.duration())
+		pd.EditStore(store, func(s *cluster.Store) { s.StartTime = started })
+	},
 	"restarted": func(pd *pdtest.PD, w *words) {
 		pd.EditStore(id(w), func(s *cluster.Store) { s.StartTime = s.StartTime.Add(time.Minute) })
 	},

@@ -397,8 +397,8 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error
 	defer cancel()
 
 	var (
-		held  []listed
-		next  []byte // the key at which the next Region begins
+		held []listed
+		next []byte // the key at which the next Region begins
 	)
 
 	for waits := 0; ; {

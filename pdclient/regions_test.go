@@ -247,3 +247,13 @@ func BenchmarkPage(b *testing.B) {
 		}
 	}
 }
+
+// TestRegionStats, and all tests of commands, rest on this.
+func TestPDInMemoryNoticesACountWithoutAnEnd(t *testing.T) {
+	pd := pdtest.Start(pdtest.V8_5)
+	defer pd.Close()
+
+	_, err := get[any](t.Context(), newClient(t, pd.URLs()...), "/stats/region?end_key=")
+	must(t, err)
+	same(t, pd.Violations(), "[GET /stats/region: without end_key, which can hang PD]")
+}

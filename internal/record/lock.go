@@ -2,14 +2,21 @@ package record
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/google/renameio/v2"
 )
 
 // Locks, as Lock takes them. None is held while files are deleted, or while a command waits.
@@ -18,8 +25,6 @@ const (
 	ClusterLock = locks + "cluster"
 	// OrphansLock is for the removal of orphan peers, each of which is judged again.
 	OrphansLock = locks + "orphans"
-	// RestoreLock is for writing a backup into new PDs.
-	RestoreLock = locks + "restore"
 
 	locks = Prefix + "lock/"
 )
@@ -39,93 +44,9 @@ func NewHolder(verb, actor string, pid int, since time.Time) Holder {
 	return Holder{verb, actor, pid, since.UTC(), machine()}
 }
 
-// LockedError says that another operation holds a lock.
-type LockedError struct {
-	Holder Holder
-}
-
-func (e *LockedError) Error() string {
-	return fmt.Sprintf("wait for the lock: %s of %s (pid %d) has been running since %s",
-		e.Holder.Verb, e.Holder.Actor, e.Holder.PID, e.Holder.Since.Local().Format(time.DateTime))
-}
-
-// Hint says what to do.
-func (e *LockedError) Hint() string {
-	return "wait for it to end; the lock of a process that was killed ends by itself within a minute"
-}
-
-// patience is how many seconds Lock waits: longer than the lock of a killed process lasts.
-const patience = 65
-
-// Lock takes a lock, and waits for it for some seconds. waiting is called once when it has
-// to. The context that is returned ends when the lock is released or lost: no step may begin
-// after that.
-//
-// Errors: *LockedError.
-func Lock(
-	ctx context.Context,
-	keys Keys,
-	key string,
-	h Holder,
-	sleep func(context.Context, time.Duration) error,
-	waiting func(*Holder),
-) (held context.Context, release func(), err error) {
-	value, err := json.Marshal(h)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	var was []byte // what is taken over
-	for waited := 0; ; {
-		held, release, ok, err := keys.Hold(ctx, key, value, was)
-		if err != nil {
-			return nil, nil, fmt.Errorf("take the lock of ebb: %w", err)
-		}
-
-		if ok {
-			return held, release, nil
-		}
-
-		now, other, err := holderOf(ctx, keys, key)
-		switch {
-		case err != nil:
-			return nil, nil, err
-		case now == nil: // it has just ended
-			was = nil
-			continue
-		case other.dead() && !bytes.Equal(now, was):
-			was = now
-			continue
-		case waited == patience:
-			return nil, nil, &LockedError{other}
-		case waited == 0:
-			waiting(&other)
-		}
-
-		was = nil
-
-		if err := sleep(ctx, time.Second); err != nil {
-			return nil, nil, err
-		}
-
-		waited++
-	}
-}
-
-// holderOf returns who holds a key, as it is written, and nil when it is free.
-func holderOf(ctx context.Context, keys Keys, key string) (value []byte, h Holder, err error) {
-	err = keys.List(ctx, key, func(found string, v []byte) {
-		if found == key {
-			value = v
-		}
-	})
-	if err != nil {
-		return nil, h, fmt.Errorf("read the lock of ebb: %w", err)
-	}
-
-	_ = json.Unmarshal(value, &h) // of a later version: then it has no names
-
-	return value, h, nil
+func (h Holder) text() []byte {
+	text, _ := json.Marshal(h) // has only strings, a number and a time
+	return text
 }
 
 // dead reports whether a holder was a process of this machine that has ended.
@@ -144,4 +65,208 @@ func machine() string {
 	}
 
 	return strings.TrimSpace(string(boot)) + " " + space
+}
+
+// LockedError says that another operation holds a lock.
+type LockedError struct {
+	Holder Holder
+}
+
+func (e *LockedError) Error() string {
+	return fmt.Sprintf("wait for the lock: %s of %s (pid %d) has been running since %s",
+		e.Holder.Verb, e.Holder.Actor, e.Holder.PID, e.Holder.Since.Local().Format(time.DateTime))
+}
+
+// Hint says what to do.
+func (e *LockedError) Hint() string {
+	return "wait for it to end; the lock of a process that was killed ends by itself within a minute"
+}
+
+// Lock takes a lock, and waits for it a little longer than that of a killed process lasts. waiting is
+// called once when it has to. The context that is returned ends when the lock is released or lost: no
+// step may begin after that.
+//
+// Errors: *LockedError.
+func Lock(
+	ctx context.Context,
+	keys Keys,
+	key string,
+	h Holder,
+	sleep func(context.Context, time.Duration) error,
+	waiting func(*Holder),
+) (held context.Context, release func(), err error) {
+	var was []byte // what is taken over
+
+	for seconds := 0; ; {
+		held, release, ok, err := keys.Hold(ctx, key, h.text(), was)
+		if ok {
+			return held, release, nil
+		}
+
+		var now []byte
+		if err == nil {
+			err = keys.List(ctx, key, func(_ string, value []byte) { now = value })
+		}
+
+		var other Holder
+
+		_ = json.Unmarshal(now, &other) // of a later version: then it has no names
+
+		switch {
+		case err != nil:
+			return nil, nil, fmt.Errorf("take the lock of ebb: %w", err)
+		case now == nil, other.dead() && !bytes.Equal(now, was): // it has ended
+			was = now
+			continue
+		case seconds == 65:
+			return nil, nil, &LockedError{other}
+		case seconds == 0:
+			waiting(&other)
+		}
+
+		if err := sleep(ctx, time.Second); err != nil {
+			return nil, nil, err
+		}
+
+		was = nil
+		seconds++
+	}
+}
+
+// File keeps a record in a file on this machine: for a PD whose etcd cannot be reached.
+// Other machines do not see it.
+type File struct {
+	Path string
+}
+
+// List implements Keys.
+func (f *File) List(_ context.Context, prefix string, each func(key string, value []byte)) error {
+	keys, err := f.read()
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		if strings.HasPrefix(key, prefix) {
+			each(key, keys[key])
+		}
+	}
+
+	return err
+}
+
+func (f *File) read() (map[string]json.RawMessage, error) {
+	keys := make(map[string]json.RawMessage)
+
+	text, err := os.ReadFile(f.Path)
+	if err == nil {
+		err = json.Unmarshal(text, &keys)
+	}
+
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", f.Path, err)
+	}
+
+	// The file is of this machine only, so holders of an earlier boot have ended.
+	boot, _, _ := strings.Cut(machine(), " ")
+
+	maps.DeleteFunc(keys, func(key string, value json.RawMessage) bool {
+		var h Holder
+
+		held := strings.HasPrefix(key, locks) || strings.HasPrefix(key, running)
+
+		return held && json.Unmarshal(value, &h) == nil && !strings.HasPrefix(h.Machine+" ", boot+" ")
+	})
+
+	return keys, nil
+}
+
+// Write implements Keys.
+func (f *File) Write(_ context.Context, key string, value []byte) error {
+	_, err := f.change(key, value, nil)
+	return err
+}
+
+// Hold implements Keys. A process that is killed leaves the key; see Holder.dead.
+func (f *File) Hold(
+	ctx context.Context, key string, value, was []byte,
+) (held context.Context, release func(), ok bool, err error) {
+	ok, err = f.change(key, value, func(now []byte) bool { return bytes.Equal(now, was) })
+	if err != nil || !ok {
+		return nil, nil, false, err
+	}
+
+	held, end := context.WithCancel(ctx)
+
+	return held, func() {
+		end()
+		_, _ = f.change(key, nil, func(now []byte) bool { return bytes.Equal(now, value) })
+	}, true, nil
+}
+
+// change writes a key if only, which can be nil, accepts the one that is there. It reports whether it did.
+func (f *File) change(key string, value []byte, only func(now []byte) bool) (done bool, err error) {
+	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
+		return false, err
+	}
+
+	// The file of the lock stays: if it was removed, two processes could lock two files of one name.
+	lock, err := os.OpenFile(f.Path+".lock", os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return false, err
+	}
+	defer lock.Close()
+
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return false, err
+	}
+	defer syscall.Flock(int(lock.Fd()), syscall.LOCK_UN) //nolint:errcheck // a starting child has it open too
+
+	keys, err := f.read()
+	if err != nil || only != nil && !only(keys[key]) {
+		return false, err
+	}
+
+	if keys[key] = value; value == nil {
+		delete(keys, key)
+	}
+
+	text, err := json.Marshal(keys)
+	if err == nil {
+		err = renameio.WriteFile(f.Path, text, 0o600)
+	}
+
+	return err == nil, err
+}
+
+// topologies returns the file that says to which cluster each topology of this machine belongs, and
+// the key of one: the same for all its names.
+func topologies(dir, topology string) (*File, string) {
+	key, _ := filepath.Abs(topology)
+	resolved, _ := filepath.EvalSymlinks(key)
+
+	return &File{filepath.Join(dir, "topologies.json")}, cmp.Or(resolved, key, topology)
+}
+
+// ClusterOf returns the id of the cluster that a topology belongs to; 0 if there is none.
+func ClusterOf(dir, topology string) (id uint64, err error) {
+	file, key := topologies(dir, topology)
+
+	keys, err := file.read()
+	if keys[key] != nil {
+		err = json.Unmarshal(keys[key], &id)
+	}
+
+	if err != nil {
+		return 0, fmt.Errorf("find out the cluster of %s: %w", topology, err)
+	}
+
+	return id, nil
+}
+
+// SetClusterOf remembers the cluster that a topology belongs to. With id 0, it belongs to none.
+func SetClusterOf(dir, topology string, id uint64) error {
+	if before, err := ClusterOf(dir, topology); err != nil || before == id {
+		return err
+	}
+
+	file, key := topologies(dir, topology)
+
+	return Write(context.Background(), file, key, id)
 }

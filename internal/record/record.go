@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -25,7 +26,13 @@ import (
 // Prefix is where all keys of the record are.
 const Prefix = "/ebb/"
 
-const hosts = Prefix + "host/" // the id of the store follows
+// The name of a store, or the id of an operation, follows each of these.
+const (
+	hosts      = Prefix + "host/"
+	agreements = Prefix + "agreed/"
+	operations = Prefix + "operation/"
+	running    = Prefix + "running/" // the operations whose processes live
+)
 
 // Keys is where a record is: PD's etcd, or a file.
 type Keys interface {
@@ -61,9 +68,13 @@ func Read[T any](ctx context.Context, keys Keys, prefix string, each func(id str
 	return nil
 }
 
-// Write writes a value.
-func Write(ctx context.Context, keys Keys, key string, value any) error {
-	text, err := json.Marshal(value)
+// Write writes a value; nil deletes it.
+func Write(ctx context.Context, keys Keys, key string, value any) (err error) {
+	var text []byte
+	if value != nil {
+		text, err = json.Marshal(value)
+	}
+
 	if err == nil {
 		err = keys.Write(ctx, key, text)
 	}
@@ -76,13 +87,7 @@ func Write(ctx context.Context, keys Keys, key string, value any) error {
 }
 
 // Delete deletes a value.
-func Delete(ctx context.Context, keys Keys, key string) error {
-	if err := keys.Write(ctx, key, nil); err != nil {
-		return fmt.Errorf("write the record of ebb: %w", err)
-	}
-
-	return nil
-}
+func Delete(ctx context.Context, keys Keys, key string) error { return Write(ctx, keys, key, nil) }
 
 // Hosts are those of removed stores, by key.
 type Hosts map[string]Host
@@ -119,7 +124,7 @@ func (h *Host) key() string {
 	return h.ID.String()
 }
 
-// Of is what is known of the host of a store; its ID is 0 if that is nothing.
+// Of is what is all of the host of a store; its ID is 0 if that is nothing.
 func (h Hosts) Of(id cluster.StoreID) Host { return h[id.String()] }
 
 // CleanOf reports whether the host of a store was seen clean after the store ran there.
@@ -143,20 +148,194 @@ func (h Hosts) Removed(name string) (Host, bool) {
 	return Host{}, false
 }
 
-// ReadHosts reads what is known of hosts. Beside an error it returns those that can be read.
+// ReadHosts reads what is all of hosts. Beside an error it returns those that can be read.
 func ReadHosts(ctx context.Context, keys Keys) (Hosts, error) {
-	known := make(Hosts)
+	all := make(Hosts)
 	err := Read(ctx, keys, hosts, func(_ string, h Host) {
 		// Earlier versions wrote under the address, so there can be two of one store.
-		if !known[h.key()].Since.After(h.Since) {
-			known[h.key()] = h
+		if !all[h.key()].Since.After(h.Since) {
+			all[h.key()] = h
 		}
 	})
 
-	return known, err
+	return all, err
 }
 
-// Write records what is known of a host.
+// Write records what is all of a host.
 func (h *Host) Write(ctx context.Context, keys Keys) error {
 	return Write(ctx, keys, hosts+h.key(), h)
+}
+
+// Agreement is what may be deleted with a store once it is Tombstone. It was shown, and agreed
+// to, before the scale-in began. By the end of it, hours later, more could be deleted: an
+// instance that shared a directory can have gone.
+type Agreement struct {
+	// Store is the id of the store, or its node in tiup where PD has no record of it.
+	Store string `json:"store"`
+	Node  string `json:"node"`
+	// Command is the value of -N: the same command again means the same stores.
+	Command string `json:"command"`
+	Host    string `json:"host"`
+	// Parts are the directories and exporters that may go from the host.
+	Parts []string  `json:"parts"`
+	Actor string    `json:"actor"` // user@host
+	Since time.Time `json:"since"`
+}
+
+// Agreements are those of all stores, by their names.
+type Agreements map[string]Agreement
+
+// Of finds the agreement about a store; by its node if PD has lost the record of the store since.
+func (a Agreements) Of(store, node string) (Agreement, bool) {
+	found, ok := a[store]
+	if !ok && store == node {
+		for _, other := range a {
+			if other.Node == node {
+				return other, true
+			}
+		}
+	}
+
+	return found, ok
+}
+
+// Named finds the agreement about a store by its id, its node or its host.
+func (a Agreements) Named(name string) (Agreement, bool) {
+	for _, found := range a {
+		if host, _, _ := net.SplitHostPort(found.Node); found.Store == name || found.Node == name || host == name {
+			return found, true
+		}
+	}
+
+	return Agreement{}, false
+}
+
+// ReadAgreements reads what was agreed to, and is not done yet.
+func ReadAgreements(ctx context.Context, keys Keys) (Agreements, error) {
+	all := make(Agreements)
+	err := Read(ctx, keys, agreements, func(store string, a Agreement) { all[store] = a })
+	return all, err
+}
+
+// Write records an agreement in place of an earlier one.
+func (a *Agreement) Write(ctx context.Context, keys Keys) error {
+	return Write(ctx, keys, agreements+a.Store, a)
+}
+
+// EndAgreement drops the agreement about a store: everything is done, or the scale-in was
+// cancelled.
+func EndAgreement(ctx context.Context, keys Keys, store string) error {
+	return Delete(ctx, keys, agreements+store)
+}
+
+// Operation is one run of a command that changed something, or tried to.
+type Operation struct {
+	ID     string  `json:"id"` // begins with the time
+	Verb   string  `json:"verb"`
+	Actor  string  `json:"actor"` // user@host
+	Stores []Store `json:"stores,omitempty"`
+	// Ended is zero for an operation that runs, or was cut off.
+	Began time.Time `json:"began"`
+	Ended time.Time `json:"ended,omitzero"`
+	// Result is the name of the exit code, or Running or CutOff.
+	Result string `json:"result,omitempty"`
+	Error  string `json:"error,omitempty"`
+	// Goal is what a scale-in has reached when it is done: begun, Tombstone or removed.
+	Goal string `json:"goal,omitempty"`
+	// Note is what a person has decided that no check could settle, or the speed that was restored.
+	Note string `json:"note,omitempty"`
+}
+
+// Results of an operation that has not ended.
+const (
+	Running = "running"
+	CutOff  = "cut off"
+)
+
+// Store names a store, also when PD has forgotten it.
+type Store struct {
+	ID      cluster.StoreID `json:"id"`
+	Address string          `json:"address,omitempty"`
+}
+
+const idTime = "20060102T150405.000"
+
+// NewOperation is an operation that begins now.
+func NewOperation(h Holder, stores []Store) *Operation {
+	return &Operation{
+		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID),
+		Verb:   h.Verb,
+		Actor:  h.Actor,
+		Stores: stores,
+		Began:  h.Since.Truncate(time.Second),
+	}
+}
+
+// AddStores adds the stores that the operation does not have yet.
+func (o *Operation) AddStores(stores []Store) {
+	for _, s := range stores {
+		if !slices.Contains(o.Stores, s) {
+			o.Stores = append(o.Stores, s)
+		}
+	}
+}
+
+// Begin records that an operation begins, and that its process lives until end is called. It drops
+// operations beyond 100 or 90 days, so that the record stays small.
+func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(), err error) {
+	var before []string
+
+	err = keys.List(ctx, operations, func(key string, _ []byte) { before = append(before, key) })
+	for i, key := range before {
+		if err == nil && (i <= len(before)-100 || key < operations+h.Since.AddDate(0, 0, -90).Format(idTime)) {
+			err = Delete(ctx, keys, key)
+		}
+	}
+
+	if err == nil {
+		err = o.Write(ctx, keys)
+	}
+
+	if err == nil {
+		_, end, _, err = keys.Hold(ctx, running+o.ID, h.text(), nil)
+	}
+
+	return end, err
+}
+
+// End records how an operation has ended: of an error, the beginning of its first line.
+func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result string, cause error) error {
+	o.Ended, o.Result = at.UTC().Truncate(time.Second), result
+	if cause != nil {
+		o.Error, _, _ = strings.Cut(fmt.Sprintf("%.160s", cause), "\n")
+	}
+
+	return o.Write(ctx, keys)
+}
+
+// Write records an operation as it is.
+func (o *Operation) Write(ctx context.Context, keys Keys) error {
+	return Write(ctx, keys, operations+o.ID, o)
+}
+
+// Operations returns the latest operations, in the order in which they began. Beside an error
+// it returns those that can be read.
+func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
+	live := make(map[string]bool)
+	unread := Read(ctx, keys, running, func(id string, h Holder) { live[id] = !h.dead() })
+	var list []Operation
+
+	err := Read(ctx, keys, operations, func(id string, o Operation) {
+		switch {
+		case !o.Ended.IsZero():
+		case live[id]:
+			o.Result = Running
+		default:
+			o.Result = CutOff
+		}
+
+		list = append(list, o)
+	})
+
+	return list, errors.Join(err, unread)
 }

@@ -1,183 +1,305 @@
 package pdtest
 
 import (
-	"encoding/hex"
-	"encoding/json"
+	"cmp"
 	"fmt"
-	"io"
-	"maps"
-	"net/http"
-	"reflect"
+	"path"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/go-json-experiment/json"
 
 	"ebb/internal/cluster"
 )
 
-const (
-	apiPrefix   = "/pd/api/v1"
-	apiV2Prefix = "/pd/api/v2"
-)
-
-// request is what a handler gets; the state is locked meanwhile.
+// request is a call of PD's API with its parameters.
 type request struct {
-	*http.Request
-	text string
-	body map[string]any // of text, if that is an object
-}
-
-// id is the one in the path.
-func (r *request) id() uint64 {
-	n, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // answer has checked it
-	return n
-}
-
-func (r *request) storeID() cluster.StoreID { return cluster.StoreID(r.id()) }
-
-// reply is what a handler answers: JSON, or plain text.
-type reply struct {
-	status int
-	body   any
-}
-
-// plain is a body that is not JSON, as PD's router and proxy answer.
-type plain string
-
-func ok(body any) reply { return reply{http.StatusOK, body} }
-
-// failed is an error as most handlers answer it: a JSON string.
-func failed(status int, format string, args ...any) reply {
-	return reply{status, fmt.Sprintf(format, args...)}
-}
-
-var notFound = reply{http.StatusNotFound, plain("404 page not found")}
-
-// since is a handler that older versions do not have.
-func (pd *PD) since(first Profile, handle func(*request) reply) func(*request) reply {
-	if pd.profile < first {
-		return func(*request) reply { return notFound }
+	Call
+	id cluster.StoreID // the number in the path, also that of a Region
+	in struct {        // the fields of all bodies
+		Name, Type                      string
+		Rate                            float64
+		RegionID                        cluster.RegionID
+		StoreID, FromStoreID, ToStoreID cluster.StoreID
 	}
-
-	return handle
 }
 
-// newRoutes has all calls of the API.
-func (pd *PD) newRoutes() *http.ServeMux {
-	mux := http.NewServeMux()
-	for on, handle := range map[string]func(*request) reply{
-		"GET /members": pd.getMembers,
-		"GET /health":  pd.getHealth,
-		"GET /version": pd.getStatus,
-		"GET /status":  pd.getStatus,
+// routes has the calls of the API that change something or can fail. N is a number.
+var routes = map[string]func(*PD, *request) any{
+	"GET /stores":                     (*PD).getStores,
+	"GET /store/N":                    (*PD).onStore,
+	"DELETE /store/N":                 (*PD).onStore,
+	"POST /store/N/state":             (*PD).onStore,
+	"POST /store/N/limit":             (*PD).setLimit,
+	"GET /stores/limit":               (*PD).getLimits,
+	"DELETE /stores/remove-tombstone": (*PD).removeTombstones,
 
-		"GET /stores":                     pd.getStores,
-		"GET /store/{id}":                 pd.getStore,
-		"DELETE /store/{id}":              pd.deleteStore,
-		"POST /store/{id}/state":          pd.setStoreState,
-		"POST /store/{id}/limit":          pd.setLimit,
-		"GET /stores/limit":               pd.getLimits,
-		"DELETE /stores/remove-tombstone": pd.removeTombstones,
+	"GET /regions/key":                (*PD).listRegions,
+	"GET /regions/store/N":            (*PD).listRegions,
+	"GET /regions/check/empty-region": (*PD).listRegions,
+	"GET /regions/check/miss-peer":    (*PD).listRegions,
+	"GET /regions/range-holes":        (*PD).getHoles,
+	"GET /region/id/N":                (*PD).getRegion,
+	"GET /stats/region":               (*PD).getStats,
 
-		"GET /regions/key":                pd.scanRegions,
-		"GET /regions/store/{id}":         pd.storeRegions,
-		"GET /regions/check/empty-region": pd.emptyRegions,
-		"GET /regions/check/miss-peer":    pd.lackingPeers,
-		"GET /regions/count":              pd.countRegions,
-		"GET /regions/range-holes":        pd.getHoles,
-		"GET /region/id/{id}":             pd.getRegion,
-		"GET /stats/region":               pd.getStats,
+	"GET /operators":         (*PD).getOperators,
+	"GET /operators/N":       (*PD).getOperator,
+	"GET /operators/records": (*PD).getOperators,
+	"POST /operators":        (*PD).addOperator,
 
-		"GET /operators":         pd.getOperators,
-		"POST /operators":        pd.addOperator,
-		"GET /operators/records": pd.getRecords,
-		"GET /operators/{id}":    pd.getOperator,
+	"POST /config":                                (*PD).setConfig,
+	"GET /config/rules":                           (*PD).getRules,
+	"GET /config/rule_groups":                     (*PD).getRules,
+	"GET /config/region-label/rules":              (*PD).getLabelRules,
+	"GET /admin/unsafe/remove-failed-stores/show": (*PD).getRecovery,
 
-		"GET /config":                                 pd.getConfig,
-		"POST /config":                                pd.setConfig,
-		"GET /config/schedule":                        func(*request) reply { return ok(pd.section("schedule.")) },
-		"GET /config/replicate":                       func(*request) reply { return ok(pd.section("replication.")) },
-		"GET /config/rules":                           pd.getRules,
-		"GET /config/rule_groups":                     pd.getRuleGroups,
-		"GET /config/region-label/rules":              pd.getLabelRules,
-		"POST /schedulers":                            pd.addScheduler,
-		"DELETE /schedulers/{name}":                   pd.removeScheduler,
-		"GET /scheduler-config/{name}/list":           pd.getEvicting,
-		"GET /checker/{name}":                         pd.getChecker,
-		"GET /admin/unsafe/remove-failed-stores/show": pd.getRecovery,
+	"POST /schedulers": (*PD).onEvictLeader,
+	"DELETE /schedulers/evict-leader-scheduler-N":       (*PD).onEvictLeader,
+	"GET /scheduler-config/evict-leader-scheduler/list": (*PD).onEvictLeader,
+}
 
-		"GET " + apiV2Prefix + "/ms/members/tso": func(*request) reply {
-			return failed(http.StatusNotFound, "not support micro service")
-		},
-		"GET " + apiV2Prefix + "/maintenance":                  pd.since(V26_3, pd.getMaintenance),
-		"PUT " + apiV2Prefix + "/maintenance/{kind}/{task}":    pd.since(V26_3, pd.startMaintenance),
-		"DELETE " + apiV2Prefix + "/maintenance/{kind}/{task}": pd.since(V26_3, pd.endMaintenance),
-	} {
-		if !strings.Contains(on, apiV2Prefix) {
-			on = strings.Replace(on, " ", " "+apiPrefix, 1)
+var number = regexp.MustCompile(`\b\d+\b`)
+
+// route returns the answer of the leader: a value for JSON, or a reply.
+func (pd *PD) route(call Call) any {
+	name := call.Method + " " + call.Path
+
+	switch {
+	case name == "GET /members":
+		leader := pd.members[pd.leader]
+		leader.Version = "" // it is in the list only
+
+		return object{"header": object{"cluster_id": pd.ClusterID}, "members": pd.members, "leader": leader}
+	case name == "GET /health":
+		var list []object
+		for _, m := range pd.members {
+			list = append(list, object{"name": m.Name, "member_id": m.ID, "client_urls": m.ClientURLs, "health": true})
 		}
 
-		mux.HandleFunc(on, pd.handler(handle))
+		return list
+	case name == "GET /version", name == "GET /status":
+		return object{"version": pdVersions[pd.profile], "start_timestamp": pd.started.Unix()}
+	case name == "GET /config":
+		return object{"pd-server": object{"dashboard-address": "auto"}}
+	case name == "GET /config/schedule":
+		return pd.section("schedule.")
+	case name == "GET /config/replicate":
+		return pd.section("replication.")
+	case name == "GET /regions/count":
+		return object{"count": len(pd.regions), "regions": nil}
+	case call.matches("GET /checker/*"):
+		return object{"paused": slices.Contains(pd.Paused, path.Base(call.Path))}
+	case name == "GET /pd/api/v2/ms/members/tso":
+		return refuse(404, "not support micro service")
+	case strings.HasPrefix(call.Path, "/pd/api/v2/maintenance"):
+		return pd.onMaintenance(call)
 	}
 
-	mux.HandleFunc("/", pd.handler(func(r *request) reply {
-		pd.violate("%s %s: pd has no such call", r.Method, r.URL.Path)
-		return notFound
-	}))
+	handle := routes[number.ReplaceAllString(name, "N")]
+	if handle == nil {
+		pd.violations = append(pd.violations, name+": pd has no such call")
+		return noRoute
+	}
 
-	return mux
+	id, _ := strconv.ParseUint(number.FindString(name), 10, 64)
+	r := &request{Call: call, id: cluster.StoreID(id)}
+	_ = json.Unmarshal([]byte(call.Body), &r.in, json.MatchCaseInsensitiveNames(true)) // handlers check
+
+	return handle(pd, r)
 }
 
-// handler logs a request and answers it.
-func (pd *PD) handler(handle func(*request) reply) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		text, err := io.ReadAll(r.Body)
-		if err != nil {
-			panic(http.ErrAbortHandler)
+// defaultConfig is that of a new cluster. Some switches are strings, in every version.
+func defaultConfig(p Profile) object {
+	config := object{
+		"schedule.replica-schedule-limit":         64.0,
+		"schedule.merge-schedule-limit":           8.0,
+		"schedule.max-snapshot-count":             64.0,
+		"schedule.max-pending-peer-count":         64.0,
+		"schedule.max-store-down-time":            "30m0s",
+		"schedule.patrol-region-interval":         "10ms",
+		"schedule.low-space-ratio":                0.8,
+		"schedule.high-space-ratio":               0.7,
+		"schedule.leader-schedule-limit":          4.0,
+		"schedule.region-schedule-limit":          2048.0,
+		"schedule.hot-region-schedule-limit":      4.0,
+		"schedule.enable-replace-offline-replica": "true",
+		"schedule.enable-make-up-replica":         "true",
+		"schedule.enable-remove-extra-replica":    "true",
+		"schedule.enable-remove-down-replica":     "true",
+		"schedule.enable-location-replacement":    "true",
+		"schedule.enable-joint-consensus":         "true",
+
+		"replication.max-replicas":           3.0,
+		"replication.location-labels":        "",
+		"replication.isolation-level":        "",
+		"replication.enable-placement-rules": "true",
+	}
+
+	if p >= V7_1 {
+		config["schedule.store-limit-version"] = "v1"
+	}
+
+	if p >= V8_1 {
+		config["schedule.halt-scheduling"] = "false"
+	}
+
+	if p >= V8_5 {
+		config["schedule.patrol-region-worker-count"] = 1.0
+	}
+
+	return config
+}
+
+// Config returns a setting, such as "schedule.max-snapshot-count" or "replication.max-replicas".
+func (pd *PD) Config(name string) any {
+	defer pd.lock()()
+	return pd.config[name]
+}
+
+// SetConfig changes a setting without a request. Numbers are float64. A name without a section is
+// one of "schedule".
+func (pd *PD) SetConfig(name string, value any) {
+	defer pd.lock()()
+
+	if !strings.Contains(name, ".") {
+		name = "schedule." + name
+	}
+
+	pd.config[name] = value
+}
+
+func (pd *PD) section(prefix string) object {
+	out := object{}
+
+	for name, value := range pd.config {
+		if item, ok := strings.CutPrefix(name, prefix); ok {
+			out[item] = value
+		}
+	}
+
+	return out
+}
+
+func (pd *PD) setConfig(r *request) any {
+	var items object
+
+	_ = json.Unmarshal([]byte(r.Body), &items)
+
+	for name, value := range items {
+		switch pd.config[name].(type) {
+		case nil:
+			return refuse(400, "config item %s not found", name)
+		case string:
+			value = fmt.Sprint(value)
 		}
 
-		req := &request{Request: r, text: string(text)}
-		_ = json.Unmarshal(text, &req.body) // handlers refuse what is missing
-
-		pd.answer(w, func() reply {
-			pd.calls = append(pd.calls, Call{Method: r.Method, Path: pathOf(r), Query: r.URL.Query(), Body: req.text})
-
-			if name := r.PathValue("id"); name != "" && req.id() == 0 { // as PD's checks of parameters answer
-				return reply{
-					http.StatusBadRequest,
-					map[string]string{"code": "input.invalid", "msg": "parse " + name + ": invalid syntax"},
-				}
-			}
-
-			return handle(req)
-		})
+		pd.config[name] = value
 	}
+
+	return "The config is updated."
 }
 
-// pathOf is the path below the API's prefix.
-func pathOf(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, apiPrefix) }
+// SetRules replaces the placement rules and switches them on; none switches them off.
+func (pd *PD) SetRules(rules ...cluster.Rule) {
+	defer pd.lock()()
+	pd.rules, pd.config["replication.enable-placement-rules"] = rules, fmt.Sprint(len(rules) > 0)
+}
 
-// answer locks the state for a handler, and sends what it returns.
-func (pd *PD) answer(w http.ResponseWriter, handle func() reply) {
-	pd.mu.Lock()
-	a := handle()
-	data, err := json.Marshal(a.body)
-	pd.mu.Unlock()
-
-	if text, is := a.body.(plain); is {
-		http.Error(w, string(text), a.status)
-	} else if err != nil { // so PD answers for a number that JSON does not have
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-	} else {
-		w.Header().Set("Content-Type", "application/json; charset=UTF-8")
-		w.WriteHeader(a.status)
-		_, _ = w.Write(data)
+func (pd *PD) getRules(r *request) any {
+	switch {
+	case pd.config["replication.enable-placement-rules"] != "true":
+		return refuse(412, "placement rules feature is disabled")
+	case r.Path == "/config/rules":
+		return pd.rules
 	}
+
+	groups := slices.Clone(pd.RuleGroups)
+
+	for _, rule := range pd.rules { // PD makes a group for every rule without one
+		if !slices.ContainsFunc(groups, func(g cluster.RuleGroup) bool { return g.ID == rule.GroupID }) {
+			groups = append(groups, cluster.RuleGroup{ID: rule.GroupID})
+		}
+	}
+
+	return groups
 }
 
-// withoutZeros leaves out what PD leaves out of its records.
-func withoutZeros(record map[string]any) map[string]any {
-	maps.DeleteFunc(record, func(_ string, v any) bool { return reflect.ValueOf(v).IsZero() })
-	return record
+func (pd *PD) getLabelRules(*request) any {
+	var list []object
+	for _, l := range pd.Labels {
+		list = append(list, object{"id": l.ID, "labels": l.Labels, "rule_type": "key-range", "data": l.Ranges})
+	}
+
+	return list
 }
 
-func hexKey(key []byte) string { return strings.ToUpper(hex.EncodeToString(key)) }
+func (pd *PD) getRecovery(*request) any {
+	var list []object
+
+	for _, stage := range pd.Recovery {
+		lines := strings.Split(stage, "\n")
+		list = append(list, object{"info": lines[0], "details": lines[1:]})
+	}
+
+	if list == nil {
+		return []object{{"info": "No on-going recovery."}}
+	}
+
+	return list
+}
+
+// EvictLeaders are the stores under the evict-leader scheduler, in order.
+func (pd *PD) EvictLeaders() []cluster.StoreID {
+	defer pd.lock()()
+	return slices.Sorted(slices.Values(pd.Evicting))
+}
+
+func (pd *PD) onEvictLeader(r *request) any {
+	id := cmp.Or(r.id, r.in.StoreID)
+	others := slices.DeleteFunc(slices.Clone(pd.Evicting), func(other cluster.StoreID) bool { return other == id })
+
+	switch {
+	case r.Method == "POST":
+		pd.Evicting = append(others, id)
+		return "The scheduler is created."
+	case r.Method == "DELETE" && !slices.Contains(pd.Evicting, id):
+		return reply{404, nil} // handed on to the scheduler itself, whose answer is dropped
+	case r.Method == "DELETE":
+		pd.Evicting = others
+		return nil
+	case len(pd.Evicting) == 0:
+		return noRoute
+	}
+
+	ranges := object{}
+	for _, id := range pd.Evicting {
+		ranges[id.String()] = []object{{"start-key": "", "end-key": ""}}
+	}
+
+	return object{"store-id-ranges": ranges}
+}
+
+// onMaintenance is PD's maintenance lock: one task at a time, whatever its type.
+func (pd *PD) onMaintenance(call Call) any {
+	task := pd.Maintenance
+	kind, id := path.Base(path.Dir(call.Path)), path.Base(call.Path)
+
+	switch {
+	case pd.profile < V26_3:
+		return noRoute
+	case call.Method == "PUT" && task == nil:
+		pd.Maintenance = &cluster.MaintenanceTask{Type: kind, ID: id, Started: pd.now().Unix(), Description: call.Body}
+	case task == nil, call.Method == "DELETE" && task.Type != kind:
+		return refuse(404, "No maintenance task is running")
+	case call.Method == "GET":
+		return []any{task}
+	case call.Method == "DELETE" && task.ID == id:
+		pd.Maintenance = nil
+	default:
+		return reply{409, object{"error": "another task holds the lock", "existing_task": task}}
+	}
+
+	return "Done."
+}

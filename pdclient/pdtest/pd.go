@@ -11,20 +11,33 @@
 // A call that the API does not have, and any request that is known to harm a real PD is a
 // violation, which fails the test (New) or can be collected (Violations).
 //
-// Nothing happens by itself: regions move, stores become Tombstone, clocks advance and
+// Nothing happens by itself: Regions move, stores become Tombstone, clocks advance and
 // leaders change when the test says so. What PD does by itself is tested with a real one,
 // in the module playground.
 package pdtest
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
+	"io"
+	"log"
+	"maps"
 	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"net/url"
+	"reflect"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 
 	"ebb/internal/cluster"
 )
@@ -41,45 +54,39 @@ const (
 	V26_3
 )
 
-// releases has the name of each profile, what PD says about itself, and the version of its
-// stores.
-var releases = [...]struct{ name, version, stores string }{
-	V6_1:  {"6.1", "v6.1.7", "6.1.7"},
-	V7_1:  {"7.1", "v7.1.3", "7.1.3"},
-	V8_1:  {"8.1", "None", "8.0.0"},
-	V8_5:  {"8.5", "v8.5.6", "8.5.6"},
-	V26_3: {"26.3", "v26.3.4", "26.3.4"},
-}
+// For each profile: its name, what PD says about itself, and the version of its stores.
+var (
+	names         = []string{"6.1", "7.1", "8.1", "8.5", "26.3"}
+	pdVersions    = []string{"v6.1.7", "v7.1.3", "None", "v8.5.6", "v26.3.4"}
+	storeVersions = []string{"6.1.7", "7.1.3", "8.0.0", "8.5.6", "26.3.4"}
+)
 
 // String is the name that ParseProfile reads.
-func (p Profile) String() string { return releases[p].name }
+func (p Profile) String() string { return names[p] }
 
 // Profiles lists all of them, oldest first.
 func Profiles() []Profile { return []Profile{V6_1, V7_1, V8_1, V8_5, V26_3} }
 
 // ParseProfile reads a name such as "8.5", for scripts.
 func ParseProfile(name string) (Profile, error) {
-	for _, p := range Profiles() {
-		if p.String() == name {
-			return p, nil
-		}
+	if !slices.Contains(names, name) {
+		return 0, fmt.Errorf("parse pd profile %q: want one of %v", name, names)
 	}
 
-	return 0, fmt.Errorf("parse pd profile %q: want one of %v", name, Profiles())
+	return Profile(slices.Index(names, name)), nil
 }
 
 // PD is a cluster of PD servers over one state.
 type PD struct {
 	profile Profile
-	routes  *http.ServeMux
-	members []*member
-	closing chan struct{}
-	close   sync.Once
+	tls     *tls.Config
+	servers []*httptest.Server
 
 	mu         sync.Mutex
-	leader     int           // index into members, -1 for none
-	offset     time.Duration // of PD's clock
-	stopped    time.Time     // what it shows if it is stopped, else zero
+	members    []cluster.Member // as they announce themselves
+	leader     int              // index into servers, -1 for none
+	offset     time.Duration    // of PD's clock
+	stopped    time.Time        // when the clock was stopped, if it was
 	started    time.Time
 	calls      []Call
 	violations []string
@@ -87,8 +94,7 @@ type PD struct {
 	State
 }
 
-// State is the state that the servers return. [PD.Edit] changes it. The memory of the
-// leader is separate, because it is lost with the leader.
+// State is the state that the servers return. [PD.Edit] changes it.
 type State struct {
 	ClusterID   uint64
 	Limits      cluster.StoreLimits // for good; EffectiveLimit has the temporary ones
@@ -97,52 +103,34 @@ type State struct {
 	Evicting    []cluster.StoreID        // under the evict-leader scheduler
 	Paused      []string                 // checkers
 	Maintenance *cluster.MaintenanceTask // that holds the lock; nil for none
-	Dashboard   string                   // URL of the member that serves it, "auto" or "none"
-	Recovery    []string                 // stages that PD shows of an unsafe recovery, with details in further lines; none is idle
+	Recovery    []string                 // stages of an unsafe recovery, with details in further lines
 	Obey        bool                     // stores carry out operators as soon as they are created
 	Etcd        Etcd
 
 	stores    map[cluster.StoreID]*cluster.Store
 	regions   []*cluster.Region // by start key
-	holes     [][2]string       // keys of forgotten regions
+	holes     [][2][]byte       // keys of forgotten Regions
 	rules     []cluster.Rule
-	config    map[string]any       // "schedule.max-snapshot-count"
-	temporary map[string]temporary // limits such as "add-peer-4"
-	memory
-}
+	config    object               // "schedule.max-snapshot-count"
+	temporary map[string]temporary // limits such as "add-peer4"
 
-type temporary struct {
-	rate  float64
-	until time.Time
-}
-
-type memory struct {
-	previous  map[cluster.StoreID]float64    // remove-peer limits before Offline
-	operators map[cluster.RegionID]*operator // the last one of each region
-}
-
-func newMemory() memory {
-	return memory{make(map[cluster.StoreID]float64), make(map[cluster.RegionID]*operator)}
+	// These are in the memory of the leader, and lost with it.
+	previous  map[cluster.StoreID]float64            // remove-peer limits before Offline
+	operators map[cluster.RegionID]*cluster.Operator // the last one of each Region
 }
 
 // Option changes how a PD is started.
-type Option func(*options)
-
-type options struct {
-	members int
-	tls     *tls.Config
-}
+type Option func(*PD)
 
 // Members sets the number of servers; one when not given. The first leads, the
 // others pass requests on to it.
-func Members(n int) Option { return func(o *options) { o.members = n } }
+func Members(n int) Option { return func(pd *PD) { pd.servers = make([]*httptest.Server, n) } }
 
 // TLS makes the servers speak https. The configuration needs a certificate.
-func TLS(c *tls.Config) Option { return func(o *options) { o.tls = c } }
+func TLS(c *tls.Config) Option { return func(pd *PD) { pd.tls = c } }
 
 // New starts a PD that ends with the test, and fails the test for violations.
 func New(t testing.TB, p Profile, opts ...Option) *PD {
-	t.Helper()
 	pd := Start(p, opts...)
 
 	t.Cleanup(func() {
@@ -158,107 +146,404 @@ func New(t testing.TB, p Profile, opts ...Option) *PD {
 
 // Start starts a PD outside of a test. The caller closes it.
 func Start(p Profile, opts ...Option) *PD {
-	o := options{members: 1}
-	for _, opt := range opts {
-		opt(&o)
-	}
-
-	pd := &PD{
-		profile: p,
-		closing: make(chan struct{}),
-		started: time.Now(),
-		State: State{
-			ClusterID: 7034215976384921731,
-			Etcd:      Etcd{revision: 1, leases: make(map[int64]bool)},
-			Limits:    make(cluster.StoreLimits),
-			stores:    make(map[cluster.StoreID]*cluster.Store),
-			config:    defaultConfig(p),
-			temporary: make(map[string]temporary),
-			memory:    newMemory(),
-			rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
-		},
+	pd := &PD{profile: p, servers: make([]*httptest.Server, 1), started: time.Now()}
+	pd.State = State{
+		ClusterID: 7034215976384921731,
+		Limits:    cluster.StoreLimits{},
+		Etcd:      Etcd{revision: 1, versions: map[string][]etcdKV{}, leases: map[int64]bool{}},
+		stores:    map[cluster.StoreID]*cluster.Store{},
+		rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
+		config:    defaultConfig(p),
+		temporary: map[string]temporary{},
+		previous:  map[cluster.StoreID]float64{},
+		operators: map[cluster.RegionID]*cluster.Operator{},
 	}
 
 	pd.Put("/pd/cluster_id", binary.BigEndian.AppendUint64(nil, pd.ClusterID))
 	pd.Put(fmt.Sprintf("/pd/%d/raft", pd.ClusterID), []byte("bootstrapped"))
 
-	pd.routes = pd.newRoutes()
-	for i := range o.members {
-		pd.members = append(pd.members, startMember(pd, i, o.tls))
+	for _, opt := range opts {
+		opt(pd)
+	}
+
+	for i := range pd.servers {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			pd.serve(w, r, i)
+		}))
+		server.Config.ErrorLog = log.New(io.Discard, "", 0)
+
+		if server.TLS = pd.tls; pd.tls != nil {
+			server.StartTLS()
+		} else {
+			server.Start()
+		}
+
+		pd.servers[i] = server
+		pd.members = append(pd.members, cluster.Member{
+			Name:       fmt.Sprint("pd-", i+1),
+			ID:         uint64(i + 1),
+			ClientURLs: []string{server.URL},
+			Version:    pdVersions[p],
+		})
 	}
 
 	return pd
 }
 
-// Close stops the servers and ends requests that hang.
-func (pd *PD) Close() {
-	pd.close.Do(func() {
-		close(pd.closing)
-
-		for _, m := range pd.members {
-			m.stop()
-		}
-	})
-}
-
-// URLs are the client URLs of all members, the first leader first.
-func (pd *PD) URLs() []string {
-	var out []string
-	for _, m := range pd.members {
-		out = append(out, m.server.URL)
-	}
-
-	return out
-}
-
-// Now is PD's clock, which is also in the Date header of every answer.
-func (pd *PD) Now() time.Time {
+// lock locks the state until the function that it returns is called.
+func (pd *PD) lock() (unlock func()) {
 	pd.mu.Lock()
-	defer pd.mu.Unlock()
-	return pd.now()
-}
-
-func (pd *PD) now() time.Time {
-	if !pd.stopped.IsZero() {
-		return pd.stopped
-	}
-
-	return time.Now().Add(pd.offset)
-}
-
-// StopClock stops the clock of PD, so that ages stay the same however long a test takes.
-func (pd *PD) StopClock() {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
-	pd.stopped = pd.now()
-}
-
-// Advance moves the clock of PD forward: heartbeats get older, temporary values expire.
-func (pd *PD) Advance(d time.Duration) {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
-
-	pd.offset += d
-	if !pd.stopped.IsZero() {
-		pd.stopped = pd.stopped.Add(d)
-	}
+	return pd.mu.Unlock
 }
 
 // Edit changes the state without a request.
 func (pd *PD) Edit(edit func(*State)) {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
+	defer pd.lock()()
 	edit(&pd.State)
+}
+
+// URLs are the client URLs of all members, the first leader first.
+func (pd *PD) URLs() (urls []string) {
+	for _, server := range pd.servers {
+		urls = append(urls, server.URL)
+	}
+
+	return urls
+}
+
+// Close stops the servers and ends requests that hang.
+func (pd *PD) Close() {
+	for _, server := range pd.servers {
+		_ = server.Config.Close()
+		server.Close()
+	}
+}
+
+// Stop kills one member: connections to it are refused from now on. If it led,
+// there is no leader until Elect.
+func (pd *PD) Stop(index int) {
+	defer pd.lock()()
+
+	if pd.leader == index {
+		pd.leader = -1
+	}
+
+	server := pd.servers[index]
+	_ = server.Config.Close()
+	server.Listener.Close()
+
+	// Take the port without listening, so that no other server of the tests gets it.
+	port := netip.MustParseAddrPort(server.Listener.Addr().String()).Port()
+	fd, _ := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	_ = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1)
+	_ = syscall.Bind(fd, &syscall.SockaddrInet4{Port: int(port), Addr: [4]byte{127, 0, 0, 1}})
+}
+
+// Elect makes a member the leader; -1 leaves the cluster without one. What the
+// old leader kept in memory is lost: the limits to restore at state=Up, and operators.
+func (pd *PD) Elect(index int) {
+	defer pd.lock()()
+
+	if index != pd.leader {
+		pd.leader, pd.started = index, pd.now()
+		clear(pd.previous)
+		clear(pd.operators)
+	}
+}
+
+// Advertise sets the client URL that a member announces, which can differ from its real
+// one, as behind a NAT.
+func (pd *PD) Advertise(index int, url string) {
+	defer pd.lock()()
+	pd.members[index].ClientURLs = []string{url}
+}
+
+// Now is PD's clock, which is also in the Date header of every answer.
+func (pd *PD) Now() time.Time {
+	defer pd.lock()()
+	return pd.now()
+}
+
+func (pd *PD) now() time.Time { return cmp.Or(pd.stopped, time.Now()).Add(pd.offset) }
+
+// StopClock stops the clock of PD, so that ages stay the same however long a test takes.
+func (pd *PD) StopClock() {
+	defer pd.lock()()
+	pd.stopped = cmp.Or(pd.stopped, time.Now())
+}
+
+// Advance moves the clock of PD forward: heartbeats get older, temporary values expire.
+func (pd *PD) Advance(d time.Duration) {
+	defer pd.lock()()
+	pd.offset += d
 }
 
 // Violations returns the requests that are not allowed.
 func (pd *PD) Violations() []string {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
+	defer pd.lock()()
 	return slices.Clone(pd.violations)
 }
 
-// violate records a violation; the lock is held.
-func (pd *PD) violate(format string, args ...any) {
-	pd.violations = append(pd.violations, fmt.Sprintf(format, args...))
+// Call is a request that reached the handlers.
+type Call struct {
+	Method string
+	Path   string // below /pd/api/v1
+	Query  url.Values
+	Body   string
+}
+
+// String returns text such as "DELETE /store/4" or "POST /config?ttlSecond=60".
+func (c Call) String() string {
+	return strings.TrimSuffix(c.Method+" "+c.Path+"?"+c.Query.Encode(), "?")
+}
+
+// IsWrite is true for all that is not GET. Of etcd, where reads are POST too, it is true
+// for transactions, but not for those on the keys that ebb has for itself below /ebb/.
+func (c Call) IsWrite() bool {
+	if strings.HasPrefix(c.Path, "/v3/") {
+		return c.Path == "/v3/kv/txn" && !strings.Contains(c.Body, "L2ViYi9") // "/ebb/" in base64
+	}
+
+	return c.Method != http.MethodGet
+}
+
+// matches reports whether a call has the method and the path of a pattern, in which one "*" matches
+// any text.
+func (c Call) matches(pattern string) bool {
+	text := c.Method + " " + c.Path
+	before, after, open := strings.Cut(pattern, "*")
+
+	return text == pattern || open && strings.HasPrefix(text, before) && strings.HasSuffix(text, after)
+}
+
+// Calls returns all calls so far.
+func (pd *PD) Calls() []Call {
+	defer pd.lock()()
+	return slices.Clone(pd.calls)
+}
+
+// Made counts the calls that match a pattern such as "GET /regions/*".
+func (pd *PD) Made(pattern string) int {
+	return len(slices.DeleteFunc(pd.Calls(), func(c Call) bool { return !c.matches(pattern) }))
+}
+
+// Writes returns the calls that write, as strings.
+func (pd *PD) Writes() (writes []string) {
+	for _, c := range pd.Calls() {
+		if c.IsWrite() {
+			writes = append(writes, c.String())
+		}
+	}
+
+	return writes
+}
+
+// ExpectWrites fails the test unless exactly these writes were made, in this
+// order; none means that nothing was changed.
+func (pd *PD) ExpectWrites(t testing.TB, want ...string) {
+	t.Helper()
+
+	if got := pd.Writes(); !slices.Equal(got, want) {
+		t.Errorf("pd got the writes %q, want %q", got, want)
+	}
+}
+
+// Fault is an error to inject into requests. Several effects can be combined.
+type Fault struct {
+	// On is a pattern as in Made; "" for every request.
+	On string
+	// Skip is the number of matching requests before the fault.
+	Skip int
+	// Times is the number of requests with the fault: 1 by default, all if negative.
+	Times int
+	// Member is the number of a member, from 1, at whose door the fault happens,
+	// before it passes the request on if it does not lead. 0 is at the leader.
+	Member int
+
+	Delay time.Duration
+	// Status and Body replace the answer. The request has no effect.
+	Status int
+	Body   string
+	// Cut breaks the connection instead of answering, and Hang never answers. The request has no effect.
+	Cut, Hang bool
+	// LoseReply carries the request out and then breaks the connection.
+	LoseReply bool
+	// Truncate ends the body after so many bytes, properly, so that only its content
+	// tells; CutBody breaks the connection there instead.
+	Truncate int
+	CutBody  bool
+	// Append puts garbage behind the body.
+	Append string
+	// Then is called after the request, before the answer: to change the leader or
+	// the state in between.
+	Then func(*PD)
+
+	hits int // requests so far, without and with the fault
+}
+
+// Inject adds a fault. Of those that match a request, the first is used.
+func (pd *PD) Inject(f Fault) {
+	defer pd.lock()()
+
+	f.On, f.Times = cmp.Or(f.On, "*"), cmp.Or(f.Times, 1)
+	pd.faults = append(pd.faults, &f)
+}
+
+// Unused lists the faults that never hit a request.
+func (pd *PD) Unused() (unused []string) {
+	defer pd.lock()()
+
+	for _, f := range pd.faults {
+		if f.hits <= f.Skip {
+			unused = append(unused, "fault on "+f.On)
+		}
+	}
+
+	return unused
+}
+
+// faultOf finds the fault for a request at a member, or at the leader behind it. Without one it
+// returns a fault that does nothing.
+func (pd *PD) faultOf(c Call, member int) Fault {
+	defer pd.lock()()
+
+	passesOn := !strings.HasPrefix(c.Path, "/v3/") // each member has an etcd of its own
+
+	for _, f := range pd.faults {
+		at := cmp.Or(f.Member, pd.leader+1) - 1
+		here := at == member || passesOn && at == pd.leader && at >= 0
+
+		if here && c.matches(f.On) && (f.Times < 0 || f.hits < f.Skip+f.Times) {
+			if f.hits++; f.hits > f.Skip {
+				return *f
+			}
+		}
+	}
+
+	return Fault{}
+}
+
+// serve answers a request at a member. A panic breaks the connection.
+func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
+	text, err := io.ReadAll(r.Body)
+	call := Call{r.Method, strings.TrimPrefix(r.URL.Path, "/pd/api/v1"), r.URL.Query(), string(text)}
+
+	f := pd.faultOf(call, member)
+	if f.Hang {
+		f.Delay = time.Hour
+	}
+
+	select {
+	case <-time.After(f.Delay):
+	case <-r.Context().Done():
+	}
+
+	if err != nil || f.Cut || r.Context().Err() != nil {
+		panic(http.ErrAbortHandler)
+	}
+
+	w.Header().Set("Date", pd.Now().UTC().Format(http.TimeFormat))
+
+	status, body := f.Status, []byte(f.Body)
+	if status == 0 {
+		status, body = pd.answer(call, member)
+	}
+
+	if f.Then != nil {
+		f.Then(pd)
+	}
+
+	if f.LoseReply {
+		panic(http.ErrAbortHandler)
+	}
+
+	if f.Truncate > 0 {
+		body = body[:min(f.Truncate, len(body))]
+	}
+
+	w.WriteHeader(status)
+	_, _ = w.Write(append(body, f.Append...))
+
+	if f.CutBody {
+		_ = http.NewResponseController(w).Flush()
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// answer carries a call out.
+func (pd *PD) answer(call Call, member int) (status int, body []byte) {
+	defer pd.lock()()
+
+	var value any
+
+	switch {
+	case strings.HasPrefix(call.Path, "/v3/"):
+		pd.calls = append(pd.calls, call)
+		value = pd.answerEtcd(call, member)
+	case pd.leader < 0 && pd.profile >= V26_3:
+		value = reply{503, plain("[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader")}
+	case pd.leader < 0:
+		value = reply{503, plain("no leader")}
+	default:
+		pd.calls = append(pd.calls, call)
+		value = pd.route(call)
+	}
+
+	r, isReply := value.(reply)
+	if !isReply {
+		r = reply{200, value}
+	}
+
+	if text, isPlain := r.body.(plain); isPlain {
+		return r.status, []byte(text + "\n")
+	}
+
+	body, err := json.Marshal(r.body, asPD)
+	if err != nil {
+		panic(err)
+	}
+
+	return r.status, body
+}
+
+type (
+	object = map[string]any
+	// reply is an answer with another status than 200.
+	reply struct {
+		status int
+		body   any
+	}
+	// plain is a body that is not JSON, as PD's router and proxy answer.
+	plain string
+)
+
+var noRoute = reply{404, plain("404 page not found")}
+
+// refuse is an error as most handlers answer it: a JSON string.
+func refuse(status int, format string, args ...any) reply {
+	return reply{status, fmt.Sprintf(format, args...)}
+}
+
+// asPD prints keys and peers as PD does.
+var asPD = json.JoinOptions(json.Deterministic(true), jsontext.AllowInvalidUTF8(true), json.WithMarshalers(
+	json.JoinMarshalers(
+		json.MarshalFunc(func(key []byte) ([]byte, error) { return fmt.Appendf(nil, `"%X"`, key), nil }),
+		json.MarshalFunc(func(p cluster.Peer) ([]byte, error) {
+			return json.Marshal(wirePeer{p.ID, p.StoreID, p.Role, p.Role.String(), p.IsWitness},
+				json.OmitZeroStructFields(true))
+		}),
+	)))
+
+type wirePeer struct {
+	ID        uint64           `json:"id"`
+	StoreID   cluster.StoreID  `json:"store_id"`
+	Role      cluster.PeerRole `json:"role"`
+	RoleName  string           `json:"role_name"`
+	IsWitness bool             `json:"is_witness"`
+}
+
+// withoutZeros leaves out what PD leaves out of its records.
+func withoutZeros(record object) object {
+	maps.DeleteFunc(record, func(_ string, v any) bool { return reflect.ValueOf(v).IsZero() })
+	return record
 }

@@ -2,83 +2,72 @@ package pdtest
 
 import (
 	"bytes"
-	"net/http"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"path"
 	"slices"
+	"sort"
 	"strconv"
+	"strings"
 
 	"ebb/internal/cluster"
 )
 
-// AddRegion adds a region, or replaces the one with the same id. It allows gaps and
-// overlaps.
+// AddRegion adds a Region, or replaces the one with the same id. It allows gaps and overlaps.
 func (pd *PD) AddRegion(r cluster.Region) {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
+	defer pd.lock()()
 
 	pd.dropRegion(r.ID)
-
-	i := slices.IndexFunc(pd.regions, func(other *cluster.Region) bool {
-		return bytes.Compare(other.StartKey, r.StartKey) > 0
-	})
-	if i < 0 {
-		i = len(pd.regions)
-	}
-
+	i := sort.Search(len(pd.regions), func(i int) bool { return bytes.Compare(pd.regions[i].StartKey, r.StartKey) > 0 })
 	pd.regions = slices.Insert(pd.regions, i, &r)
 }
 
-// AddRegions covers the key space with n regions of 96 MiB with ids from 1000 on.
+// AddRegions covers the key space with n Regions of 96 MiB with ids from 1000 on.
 // Region i has voters on three of the given stores, or on all if there are fewer,
 // starting with store i modulo their number, which leads.
 func (pd *PD) AddRegions(n int, stores ...cluster.StoreID) {
-	list := make([]*cluster.Region, n)
-	for i := range list {
+	defer pd.lock()()
+
+	pd.regions = nil
+
+	var start []byte
+
+	for i := range n {
 		r := &cluster.Region{
 			ID:                 cluster.RegionID(1000 + i),
-			StartKey:           regionKey(i),
-			EndKey:             regionKey((i + 1) % n),
+			StartKey:           start,
 			Epoch:              cluster.RegionEpoch{ConfVer: 5, Version: 10},
 			ApproximateSizeMiB: 96,
 			ApproximateKeys:    960000,
+		}
+
+		if i < n-1 {
+			r.EndKey = binary.BigEndian.AppendUint64([]byte("t"), 1<<63+uint64(i+1))
 		}
 
 		for p := range min(3, len(stores)) {
 			r.Peers = append(r.Peers, cluster.Peer{ID: uint64(1000000 + 3*i + p), StoreID: stores[(i+p)%len(stores)]})
 		}
 
-		r.Leader = r.Peers[0]
-		list[i] = r
+		r.Leader, start = r.Peers[0], r.EndKey
+		pd.regions = append(pd.regions, r)
 	}
-
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
-
-	pd.regions = list
 }
 
-// regionKey is "t" and a number, nil for 0.
-func regionKey(i int) []byte {
-	if i == 0 {
-		return nil
-	}
-
-	return append([]byte("t\x80\x00\x00\x00"), byte(i>>24), byte(i>>16), byte(i>>8), byte(i))
-}
-
-// EditRegion changes a registered region; its keys stay.
+// EditRegion changes a registered Region; its keys stay.
 func (pd *PD) EditRegion(id cluster.RegionID, edit func(*cluster.Region)) {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
+	defer pd.lock()()
 	edit(pd.region(id))
 }
 
-// DropRegion makes PD forget a region, and know of the gap.
+// DropRegion makes PD forget a Region, and know of the gap.
 func (pd *PD) DropRegion(id cluster.RegionID) {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
+	defer pd.lock()()
 
 	if r := pd.region(id); r != nil {
-		pd.holes = append(pd.holes, [2]string{hexKey(r.StartKey), hexKey(r.EndKey)})
+		pd.holes = append(pd.holes, [2][]byte{r.StartKey, r.EndKey})
 	}
 
 	pd.dropRegion(id)
@@ -88,20 +77,14 @@ func (pd *PD) dropRegion(id cluster.RegionID) {
 	pd.regions = slices.DeleteFunc(pd.regions, func(r *cluster.Region) bool { return r.ID == id })
 }
 
-// Region returns a copy of a region.
+// Region returns a copy of a Region.
 func (pd *PD) Region(id cluster.RegionID) (cluster.Region, bool) {
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
+	defer pd.lock()()
 
-	r := pd.region(id)
-	if r == nil {
-		return cluster.Region{}, false
-	}
+	r := *cmp.Or(pd.region(id), new(cluster.Region))
+	r.Peers = slices.Clone(r.Peers)
 
-	out := *r
-	out.Peers = slices.Clone(r.Peers)
-
-	return out, true
+	return r, r.ID != 0
 }
 
 func (pd *PD) region(id cluster.RegionID) *cluster.Region {
@@ -114,168 +97,206 @@ func (pd *PD) region(id cluster.RegionID) *cluster.Region {
 	return nil
 }
 
-// wireRegion prints a region as PD does.
-func wireRegion(r *cluster.Region) map[string]any {
-	out := withoutZeros(map[string]any{"pending_peers": wirePeers(r.Pending), "down_peers": wireDown(r.Down)})
-	out["id"], out["start_key"], out["end_key"], out["epoch"] = r.ID, hexKey(r.StartKey), hexKey(r.EndKey), r.Epoch
-	out["peers"], out["leader"] = append([]any{}, wirePeers(r.Peers)...), wirePeer(r.Leader)
-	out["approximate_size"], out["approximate_keys"] = r.ApproximateSizeMiB, r.ApproximateKeys
+// movePeer moves the peer of a Region to another store, or with 0 removes it.
+func movePeer(r *cluster.Region, from, to cluster.StoreID) {
+	r.PeerOn(from).StoreID = to
+	r.Peers = slices.DeleteFunc(r.Peers, func(p cluster.Peer) bool { return p.StoreID == 0 })
+	r.Epoch.ConfVer++
 
-	return out
-}
-
-func wirePeers(list []cluster.Peer) (out []any) {
-	for _, p := range list {
-		out = append(out, wirePeer(p))
+	if to != 0 {
+		r.Epoch.ConfVer++
 	}
 
-	return out
-}
-
-func wirePeer(p cluster.Peer) map[string]any {
-	return withoutZeros(map[string]any{
-		"id":         p.ID,
-		"store_id":   p.StoreID,
-		"role":       int(p.Role),
-		"role_name":  p.Role.String(),
-		"is_learner": p.Role == cluster.Learner,
-		"is_witness": p.IsWitness,
-	})
-}
-
-func wireDown(list []cluster.DownPeer) (out []any) {
-	for _, d := range list {
-		out = append(out, map[string]any{"peer": wirePeer(d.Peer), "down_seconds": d.DownSeconds})
+	if r.Leader.StoreID == from {
+		r.Leader = *cmp.Or(r.PeerOn(to), &r.Peers[0])
 	}
-
-	return out
 }
 
-// regionList answers with the regions that pass a test.
-func (pd *PD) regionList(list []*cluster.Region, keep func(*cluster.Region) bool) reply {
-	out := []any{}
-	for _, r := range list {
-		if keep(r) {
-			out = append(out, wireRegion(r))
-		}
-	}
-
-	return ok(struct {
-		Count   int   `json:"count"`
-		Regions []any `json:"regions"`
-	}{len(out), out})
+// wireRegion is a Region as PD prints it.
+type wireRegion struct {
+	ID       cluster.RegionID    `json:"id"`
+	StartKey []byte              `json:"start_key"`
+	EndKey   []byte              `json:"end_key"`
+	Epoch    cluster.RegionEpoch `json:"epoch"`
+	Peers    []cluster.Peer      `json:"peers"`
+	Leader   cluster.Peer        `json:"leader"`
+	Down     []cluster.DownPeer  `json:"down_peers,omitempty"`
+	Pending  []cluster.Peer      `json:"pending_peers,omitempty"`
+	Size     int64               `json:"approximate_size"`
+	Keys     int64               `json:"approximate_keys"`
 }
 
-// getRegion is where the versions differ most: an unknown region is null, an
-// object of zeros, or a 404; a region without leader makes some panic.
-func (pd *PD) getRegion(r *request) reply {
-	region := pd.region(cluster.RegionID(r.id()))
+// getRegion is where the versions differ most: an unknown Region is null, an
+// object of zeros, or a 404; a Region without leader makes some panic.
+func (pd *PD) getRegion(r *request) any {
+	region := pd.region(cluster.RegionID(r.id))
+
 	switch {
 	case region == nil && pd.profile >= V26_3:
-		return failed(http.StatusNotFound, "[PD:region:ErrRegionNotFound]region %d not found", r.id())
+		return refuse(404, "[PD:region:ErrRegionNotFound]region %d not found", r.id)
 	case region == nil && pd.profile >= V8_1:
-		return ok(wireRegion(&cluster.Region{}))
+		return wireRegion{}
 	case region == nil:
-		return ok(nil)
+		return nil
 	case !region.HasLeader() && pd.profile == V7_1: // 7.1.2 and 7.1.3, among others
-		return reply{
-			http.StatusInternalServerError,
-			plain("PANIC: runtime error: invalid memory address or nil pointer dereference\ngoroutine 1 [running]:"),
-		}
+		return reply{500, plain("PANIC: runtime error: invalid memory address or nil pointer dereference")}
 	}
 
-	return ok(wireRegion(region))
+	return toWire(region)
 }
 
-func (pd *PD) countRegions(*request) reply {
-	return ok(map[string]any{"count": len(pd.regions), "regions": nil})
-}
-
-func (pd *PD) scanRegions(r *request) reply {
-	query := r.URL.Query()
-	limit, err := strconv.Atoi(query.Get("limit"))
-	if err != nil {
-		return failed(http.StatusBadRequest, "%v", err)
+func toWire(r *cluster.Region) wireRegion {
+	return wireRegion{
+		r.ID, r.StartKey, r.EndKey, r.Epoch, r.Peers, r.Leader, r.Down, r.Pending,
+		r.ApproximateSizeMiB, r.ApproximateKeys,
 	}
-
-	left := min(limit, 10240)
-
-	return pd.regionList(pd.between(query.Get("key"), query.Get("end_key")), func(*cluster.Region) bool {
-		left--
-		return left >= 0
-	})
 }
 
-// between are the regions that overlap a key range.
-func (pd *PD) between(start, end string) []*cluster.Region {
-	var out []*cluster.Region
-	for _, r := range pd.regions {
-		if end != "" && string(r.StartKey) >= end {
-			break
-		}
-
-		if len(r.EndKey) == 0 || string(r.EndKey) > start {
-			out = append(out, r)
-		}
-	}
-
-	return out
-}
-
-// emptyRegions are those of up to 1 MiB. All have been reported.
-func (pd *PD) emptyRegions(*request) reply {
-	return pd.regionList(pd.regions, func(region *cluster.Region) bool { return region.ApproximateSizeMiB <= 1 })
-}
-
-// lackingPeers are the regions with fewer peers than their rules ask for.
-func (pd *PD) lackingPeers(*request) reply {
+// listRegions answers with a page of Regions, those of a store, or those of a check.
+func (pd *PD) listRegions(r *request) any {
+	limit, _ := strconv.Atoi(r.Query.Get("limit"))
 	rules := cluster.NewRuleIndex(pd.rules, pd.RuleGroups)
-	return pd.regionList(pd.regions, func(region *cluster.Region) bool {
-		count := 0
-		for _, rule := range rules.At(region) {
-			count += rule.Count
+
+	var list []wireRegion
+
+	for _, region := range pd.regions {
+		listed := region.PeerOn(r.id) != nil
+
+		switch path.Base(r.Path) {
+		case "key":
+			reaches := len(region.EndKey) == 0 || string(region.EndKey) > r.Query.Get("key")
+			listed = reaches && len(list) < min(limit, 10240)
+		case "empty-region":
+			listed = region.ApproximateSizeMiB <= 1
+		case "miss-peer":
+			want := 0
+			for _, rule := range rules.At(region) {
+				want += rule.Count
+			}
+
+			listed = len(region.Peers) < want
 		}
 
-		return len(region.Peers) < count
-	})
-}
+		if listed {
+			list = append(list, toWire(region))
+		}
+	}
 
-func (pd *PD) storeRegions(r *request) reply {
-	return pd.regionList(pd.regions, func(region *cluster.Region) bool { return region.PeerOn(r.storeID()) != nil })
+	return object{"count": len(list), "regions": list}
 }
 
 // getHoles returns the gaps that DropRegion has left and that AddRegion has not closed.
 // Regions of tests have others.
-func (pd *PD) getHoles(*request) reply {
-	return ok(slices.DeleteFunc(append([][2]string{}, pd.holes...), func(hole [2]string) bool {
-		return slices.ContainsFunc(pd.regions, func(r *cluster.Region) bool { return hexKey(r.StartKey) == hole[0] })
-	}))
+func (pd *PD) getHoles(*request) any {
+	return slices.DeleteFunc(slices.Clone(pd.holes), func(hole [2][]byte) bool {
+		return slices.ContainsFunc(pd.regions, func(r *cluster.Region) bool { return bytes.Equal(r.StartKey, hole[0]) })
+	})
 }
 
-// getStats refuses to be asked up to the end of the key space: that can make a
-// real PD spin until it is restarted.
-func (pd *PD) getStats(r *request) reply {
-	query := r.URL.Query()
-	if query.Get("end_key") == "" {
-		pd.violate("GET /stats/region: without end_key, which can hang PD")
+// getStats must not be asked up to the end of the key space: that can make a real PD spin until
+// it is restarted.
+func (pd *PD) getStats(r *request) any {
+	end := r.Query.Get("end_key")
+	if end == "" {
+		pd.violations = append(pd.violations, "GET /stats/region: without end_key, which can hang PD")
 	}
 
-	list := pd.between(query.Get("start_key"), query.Get("end_key"))
+	type counts = map[cluster.StoreID]int64
 
-	peers, leaders, sizes := make(map[cluster.StoreID]int), make(map[cluster.StoreID]int), make(map[cluster.StoreID]int64)
-	for _, region := range list {
+	n, peers, leaders, sizes := 0, counts{}, counts{}, counts{}
+
+	for _, region := range pd.regions {
+		if string(region.StartKey) >= end {
+			break
+		}
+
+		n++
+		leaders[region.Leader.StoreID]++
+
 		for _, p := range region.Peers {
 			peers[p.StoreID]++
 			sizes[p.StoreID] += region.ApproximateSizeMiB
 		}
-
-		leaders[region.Leader.StoreID]++
 	}
 
-	return ok(map[string]any{
-		"count":              len(list),
-		"store_leader_count": leaders,
-		"store_peer_count":   peers,
-		"store_peer_size":    sizes,
-	})
+	return object{"count": n, "store_leader_count": leaders, "store_peer_count": peers, "store_peer_size": sizes}
+}
+
+// AddOperator adds an operator of PD's own, such as "replace-rule-offline-peer", which is
+// RUNNING or has ended.
+func (pd *PD) AddOperator(id cluster.RegionID, desc, brief, kind, status string) {
+	defer pd.lock()()
+	pd.putOperator(&cluster.Region{ID: id}, desc, brief, kind, status)
+}
+
+// putOperator records an operator with the text that PD prints.
+func (pd *PD) putOperator(r *cluster.Region, desc, brief, kind, status string) {
+	text := fmt.Sprintf("%s {%s} (kind:%s, region:%d(%d, %d), createAt:%s, startAt:%[7]s, currentStep:0, size:96, "+
+		"steps:[0:{remove peer on store 0}], timeout:[1m0s])",
+		desc, brief, kind, r.ID, r.Epoch.Version, r.Epoch.ConfVer, pd.now())
+
+	pd.operators[r.ID] = &cluster.Operator{Text: text, Desc: desc, Status: status, CreatedAt: pd.now()}
+}
+
+var noOperator = refuse(500, "[PD:operator:ErrOperatorNotFound]operator not found")
+
+// getOperators lists the operators that run, or the records of those that have ended.
+func (pd *PD) getOperators(r *request) any {
+	from, _ := strconv.ParseInt(r.Query.Get("from"), 10, 64)
+	records := r.Query.Has("from")
+
+	var list []string
+
+	for _, id := range slices.Sorted(maps.Keys(pd.operators)) {
+		if op := pd.operators[id]; !records && op.Status == "RUNNING" {
+			list = append(list, op.Text)
+		} else if records && op.Status == "SUCCESS" && op.CreatedAt.Unix() >= from {
+			list = append(list, fmt.Sprintf("%s finished (finishAt:%s, duration:1s)", op.Text, op.CreatedAt))
+		}
+	}
+
+	if records && list == nil {
+		return noOperator
+	}
+
+	return list
+}
+
+func (pd *PD) getOperator(r *request) any {
+	if op := pd.operators[cluster.RegionID(r.id)]; op != nil {
+		return "status: " + op.Status + ", operator: " + op.Text
+	}
+
+	return noOperator
+}
+
+// addOperator removes or moves a peer. It has the checks of PD, which do not include the majority.
+func (pd *PD) addOperator(r *request) any {
+	region, running := pd.region(r.in.RegionID), pd.operators[r.in.RegionID]
+	from, to := cmp.Or(r.in.StoreID, r.in.FromStoreID), r.in.ToStoreID
+
+	switch {
+	case region == nil:
+		return refuse(500, "[PD:region:ErrRegionNotFound]region %d not found", r.in.RegionID)
+	case region.PeerOn(from) == nil || region.PeerOn(to) != nil:
+		return refuse(500, "region has no peer in store %d", from)
+	case !region.HasLeader() || region.InJointState() || to == 0 && len(region.Peers) == 1:
+		return refuse(500, "cannot build operator for region with no leader, in joint state, or without a voter")
+	case running != nil && running.Status == "RUNNING" && strings.Contains(running.Text, "kind:admin"):
+		return refuse(500, "[PD:server:ErrAddOperator]failed to add operator, maybe already have one")
+	}
+
+	desc, brief := "admin-remove-peer", fmt.Sprintf("rm peer: store [%d]", from)
+	if to != 0 {
+		desc, brief = "admin-move-peer", fmt.Sprintf("mv peer: store [%d] to [%d]", from, to)
+	}
+
+	pd.putOperator(region, desc, brief, "admin,region", "RUNNING")
+
+	if pd.Obey {
+		movePeer(region, from, to)
+		pd.operators[region.ID].Status = "SUCCESS"
+	}
+
+	return "The operator is created."
 }

@@ -1,0 +1,31 @@
+package cmd
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+)
+
+// writes keeps each Write apart.
+type writes [][]byte
+
+func (w *writes) Write(p []byte) (int, error) {
+	*w = append(*w, bytes.Clone(p))
+	return len(p), nil
+}
+
+// Half of an id would be another id if ebb is killed, and a person sees each line at once.
+func TestOutputIsWrittenInWholeLines(t *testing.T) {
+	for tty, want := range map[bool]int{false: 4, true: 300} {
+		var got writes
+
+		out := &lineWriter{w: &got, tty: tty}
+		for range 300 {
+			out.line(bytes.Repeat([]byte("x"), 999))
+		}
+
+		if len(got) != want || slices.ContainsFunc(got, func(w []byte) bool { return len(w)%1000 != 0 }) {
+			t.Errorf("terminal: %v: %d writes, want %d of whole lines", tty, len(got), want)
+		}
+	}
+}
