@@ -108,8 +108,8 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"never-beat": func(pd *pdtest.PD, w *words) {
 		pd.EditStore(id(w), func(s *cluster.Store) { s.LastHeartbeat = pdtest.NeverBeat })
 	},
-	"revive":       func(pd *pdtest.PD, w *words) { pd.Revive(id(w)) },
-	"drop":         func(pd *pdtest.PD, w *words) { pd.DropStore(id(w)) },
+	"revive": func(pd *pdtest.PD, w *words) { pd.Revive(id(w)) },
+	"drop":   func(pd *pdtest.PD, w *words) { pd.DropStore(id(w)) },
 	"starts-again": func(pd *pdtest.PD, w *words) {
 		store, started := id(w), pd.Now().Add(-w.duration())
 		pd.EditStore(store, func(s *cluster.Store) { s.StartTime = started })

@@ -57,9 +57,9 @@ type etcdAnswer struct {
 	Result          struct {
 		TTL int64 `json:",string"` // of a lease that was renewed
 	}
-	Leader              uint64 `json:",string"`
-	DBSize, DBSizeInUse int64  `json:",string"`
-	Members             []struct {
+	Leader  uint64 `json:",string"`
+	DBSize  int64  `json:",string"`
+	Members []struct {
 		ID         uint64 `json:",string"`
 		Name       string
 		ClientURLs []string
@@ -314,13 +314,12 @@ func keep(ctx context.Context, granted time.Time, renew func(context.Context) (b
 type EtcdStatus struct {
 	Leads bool
 	Size  int64 // of the file, which never shrinks by itself
-	InUse int64 // of Size
 }
 
 // Status asks the member for itself. A member that cannot write answers, too.
 func (e *Etcd) Status(ctx context.Context) (EtcdStatus, error) {
 	out, err := e.call(ctx, "maintenance/status", object{})
-	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.DBSize, out.DBSizeInUse}, err
+	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.DBSize}, err
 }
 
 // EtcdMembers returns PD's members. It asks all known servers at once and takes the first

@@ -350,16 +350,6 @@ func (c *Client) Clock(ctx context.Context) (time.Time, error) {
 	return a.date, err
 }
 
-// Microservices reports whether PD leaves its clock to TSO servers (8.0 and later).
-func (c *Client) Microservices(ctx context.Context) (bool, error) {
-	_, err := c.do(ctx, request{path: "/pd/api/v2/ms/members/tso"})
-	if hasStatus(err, http.StatusNotFound) {
-		return false, nil
-	}
-
-	return err == nil, err
-}
-
 // MaintenanceBusyError means that another task holds the maintenance lock.
 type MaintenanceBusyError struct {
 	Task cluster.MaintenanceTask

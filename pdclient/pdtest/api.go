@@ -91,8 +91,6 @@ func (pd *PD) route(call Call) any {
 		return object{"count": len(pd.regions), "regions": nil}
 	case call.matches("GET /checker/*"):
 		return object{"paused": slices.Contains(pd.Paused, path.Base(call.Path))}
-	case name == "GET /pd/api/v2/ms/members/tso":
-		return refuse(404, "not support micro service")
 	case strings.HasPrefix(call.Path, "/pd/api/v2/maintenance"):
 		return pd.onMaintenance(call)
 	}
