@@ -28,9 +28,7 @@ func completeTree(env *Env, c *cobra.Command) {
 		c.ValidArgsFunction = completeClusters
 	}
 
-	// A command that lacks one of these flags is no mistake.
-	_ = c.RegisterFlagCompletionFunc("node", env.completeNodes(false))
-	_ = c.RegisterFlagCompletionFunc("store", env.completeNodes(true))
+	_ = c.RegisterFlagCompletionFunc("node", env.completeNodes) // not every command has it
 
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if takesFile(f) {
@@ -62,46 +60,39 @@ func completeClusters(_ *cobra.Command, args []string, _ string) (names []string
 // completionPatience bounds what completion asks PD. At a prompt a late answer is as bad as none.
 const completionPatience = 900 * time.Millisecond
 
-// completeNodes completes the last of several nodes with commas between them, by name or by
-// store id. If PD does not answer, it offers the names in the topology.
-func (e *Env) completeNodes(byID bool) cobra.CompletionFunc {
-	return func(c *cobra.Command, args []string, typed string) (offers []string, _ cobra.ShellCompDirective) {
-		where, f := clusterChoice{pdTimeout: completionPatience}, c.Flags()
+// completeNodes completes the last of several nodes with commas between them. If PD does not answer,
+// it offers the names in the topology.
+func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	where := clusterChoice{pdTimeout: completionPatience}
+	where.topologyPath, _ = c.Flags().GetString("topology")
+	where.pd, _ = c.Flags().GetStringSlice("pd")
 
-		where.topologyPath, _ = f.GetString("topology")
-		where.pd, _ = f.GetStringSlice("pd")
-		where.tls.CACert, _ = f.GetString("cacert")
-		where.tls.Cert, _ = f.GetString("cert")
-		where.tls.Key, _ = f.GetString("key")
-
-		t, err := where.open(e, args)
-		if err != nil {
-			return nil, noFiles
-		}
-
-		t.quiet = true
-		defer t.pd.Close()
-
-		ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
-		defer cancel()
-
-		stores, _, _ := t.pd.Stores(ctx)
-		match := topology.MatchStores(t.topology, stores)
-		before := typed[:strings.LastIndex(typed, ",")+1]
-
-		for _, n := range match.All() {
-			switch s := n.Store; {
-			case s != nil && byID:
-				offers = append(offers, fmt.Sprintf("%s%d\t%s, %s", before, s.ID, n.Name(), s.StateName))
-			case s != nil:
-				offers = append(offers, fmt.Sprintf("%s%s\tstore %d, %s", before, n.Name(), s.ID, s.StateName))
-			case !byID:
-				offers = append(offers, before+n.Name())
-			}
-		}
-
-		return slices.DeleteFunc(offers, notPlain.MatchString), noFiles
+	t, err := where.open(e, args)
+	if err != nil {
+		return nil, noFiles
 	}
+
+	t.quiet = true
+	defer t.pd.Close()
+
+	ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
+	defer cancel()
+
+	stores, _, _ := t.pd.Stores(ctx)
+	match := topology.MatchStores(t.topology, stores)
+
+	var offers []string
+
+	for _, n := range match.All() {
+		offer := typed[:strings.LastIndex(typed, ",")+1] + n.Name()
+		if n.Store != nil {
+			offer += fmt.Sprintf("\tstore %d, %s", n.Store.ID, n.Store.StateName)
+		}
+
+		offers = append(offers, offer)
+	}
+
+	return slices.DeleteFunc(offers, notPlain.MatchString), noFiles
 }
 
 // bashWithoutPackage takes the place of what the script calls of the package
@@ -133,8 +124,8 @@ func newCompletionCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion SHELL",
 		Short: "Print the completion script for bash, zsh or fish",
-		Long: `Print a script that makes a shell complete ebb's commands, flags, clusters and stores
-with Tab. ebb reads the stores from PD, and waits less than a second for them. The script
+		Long: `Print a script that makes a shell complete ebb's commands, flags, clusters and nodes
+with Tab. ebb reads the nodes from PD, and waits less than a second for them. The script
 for bash needs bash 4.1 or later.
 
 The first three examples load the script into the running shell, the others install it.` + exitStatus(ExitDone,

@@ -33,18 +33,6 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 
 			return about.Help()
 		},
-		ValidArgsFunction: func(
-			c *cobra.Command, args []string, _ string,
-		) ([]string, cobra.ShellCompDirective) {
-			about, _, _ := c.Root().Find(args)
-
-			var names []string
-			for _, sub := range about.Commands() {
-				names = append(names, sub.Name())
-			}
-
-			return names, noFiles
-		},
 	}
 }
 

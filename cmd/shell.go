@@ -26,7 +26,7 @@ func newShellCommand(env *Env) *cobra.Command {
 		Long: `Run commands without typing ebb before each. A command that names no cluster (no
 CLUSTER, -t or -u) gets the one that is named here.
 
-Tab completes commands, flags, nodes and stores. Ctrl-R searches the history. The history
+Tab completes commands, flags and nodes. Ctrl-R searches the history. The history
 is kept in $XDG_STATE_HOME/ebb/history, except for lines that begin with a blank or
 contain a password. Ctrl-C drops the line, or interrupts the command that runs. To leave,
 type exit or quit, or press Ctrl-D.

@@ -196,7 +196,8 @@ func TestDialogues(t *testing.T) {
 			`"10.0.1.3:20160"`, "nonsense\r",
 			`unknown command "nonsense"`, arrowUp + arrowUp + "\r",
 			`"10.0.1.3:20160"`, "help\r",
-			"Ctrl-R searches", ctrlR,
+			"Ctrl-R searches", "",
+			prompt, ctrlR,
 			"History:", "nons",
 			"nons", "\r",
 			"\x1b[?2004h", "2\r", // the editor is back

@@ -62,35 +62,16 @@ type held struct {
 	holder string
 }
 
-// PlanDeletions decides which directories can be deleted when instances of t are removed:
-// one plan for each instance, in the order of ids. others are further topologies that can
-// have instances on the same hosts.
+// PlanDeletion decides which directories can be deleted when an instance is removed. others are
+// further topologies that can have instances on the same host.
 //
 // A directory stays if the system or all users of the host can need it. It also stays if
 // it is, contains or lies in a directory of an instance that remains on the host, whatever
 // topology that instance is in.
 //
-// The instances are removed one after the other. A directory that two of them share stays
-// in the first plan and is deleted by the second, so a plan is valid only after the plans
-// before it were carried out.
-func PlanDeletions(t *Topology, ids []string, others []*Topology) (plans []DeletionPlan, err error) {
-	gone := make(map[*Instance]bool)
-
-	for _, id := range ids {
-		in, err := t.only(id)
-		if err != nil {
-			return nil, err
-		}
-
-		gone[in] = true
-		plans = append(plans, PlanDeletion(t, in, gone, others))
-	}
-
-	return plans, nil
-}
-
-// PlanDeletion is PlanDeletions for one instance. gone is nil for one that is not in t: it was
-// removed before its host was cleaned, or was never there. Another instance can use its
+// gone has the instances of t that do not remain: the one that leaves, and those that are removed
+// before it. So a directory that two of them share is deleted with the second one. leaving need
+// not be in t: it can have been removed before its host was cleaned, and another instance can use its
 // directories by now.
 func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
 	var p DeletionPlan

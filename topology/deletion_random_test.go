@@ -108,7 +108,7 @@ func TestPlanDeletionsRandom(t *testing.T) {
 			ids = append(ids, own.Instances[i].ID)
 		}
 
-		plans, err := PlanDeletions(own, ids, topologies[1:])
+		plans, err := planInTurn(own, ids, topologies[1:])
 		if err != nil || len(plans) != len(ids) {
 			t.Fatalf("seed %d: %d plans, %v", seed, len(plans), err)
 		}

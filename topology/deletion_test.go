@@ -2,7 +2,6 @@ package topology
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -165,7 +164,7 @@ func TestPlanDeletions(t *testing.T) {
 				others = append(others, mustParse(t, "o"+string(rune('0'+i))+".yaml", text))
 			}
 
-			plans, err := PlanDeletions(topo, []string{cmp.Or(tc.leaving, "a:20160")}, others)
+			plans, err := planInTurn(topo, []string{cmp.Or(tc.leaving, "a:20160")}, others)
 			if err != nil || len(plans) != 1 {
 				t.Fatalf("%d plans, %v", len(plans), err)
 			}
@@ -183,7 +182,7 @@ func TestPlanDeletionsInTurn(t *testing.T) {
 	topo := mustParse(t, "t.yaml", "global: {deploy_dir: /d/deploy, data_dir: /d/data}\n"+
 		"tikv_servers:\n- {host: a, log_dir: /x/log}\n- {host: a, port: 2, status_port: 3, log_dir: /x/log}\n")
 
-	plans, err := PlanDeletions(topo, []string{"a:2", "A:20160"}, nil)
+	plans, err := planInTurn(topo, []string{"a:2", "A:20160"}, nil)
 	if err != nil || len(plans) != 2 {
 		t.Fatalf("%d plans, %v", len(plans), err)
 	}
@@ -208,22 +207,6 @@ func TestPlanDeletionsInTurn(t *testing.T) {
 
 	if got := describe(&plans[1]); !slices.Equal(got, want) || len(plans[1].Others) > 0 {
 		t.Errorf("second %q, others %q", got, plans[1].Others)
-	}
-}
-
-// TestPlanDeletionsRefuses: it must be certain whose directories they are.
-func TestPlanDeletionsRefuses(t *testing.T) {
-	topo := mustParse(t, "t.yaml",
-		"tikv_servers:\n- {host: a, advertise_addr: 'x:1'}\n- {host: b, advertise_addr: 'X:1'}\n- host: c\n")
-
-	for id, want := range map[string]string{
-		"a:20160": `find node "a:20160": t.yaml has this address on line 2 and on line 3`,
-		"d:20160": `find node "d:20160": no such tiup id, store address or store id`,
-		"c:20160": "<nil>",
-	} {
-		if _, err := PlanDeletions(topo, []string{id}, nil); fmt.Sprint(err) != want {
-			t.Errorf("%s: %v, want %s", id, err, want)
-		}
 	}
 }
 
@@ -280,4 +263,21 @@ func TestHeldDirectories(t *testing.T) {
 			t.Errorf("%q beside %q: %q, want %q", tc.path, tc.held, got, tc.want)
 		}
 	}
+}
+
+// planInTurn plans the deletions of instances that are removed one after the other.
+func planInTurn(t *Topology, ids []string, others []*Topology) (plans []DeletionPlan, err error) {
+	gone := make(map[*Instance]bool)
+
+	for _, id := range ids {
+		in, err := t.only(id)
+		if err != nil {
+			return nil, err
+		}
+
+		gone[in] = true
+		plans = append(plans, PlanDeletion(t, in, gone, others))
+	}
+
+	return plans, nil
 }

@@ -188,11 +188,12 @@ func TestEditRefused(t *testing.T) {
 	const others = "t.yaml:2: a:20160 cannot be edited without changing other entries"
 
 	for text, want := range map[string]string{
-		"tikv_servers: [\n  {host: a},\n  {host: b}]\n":           "t.yaml:2: a:20160 is in a list in brackets",
-		"tikv_servers:\n- &kv\n  host: a\n- <<: *kv\n  host: b\n": others,
-		"x_servers: &all\n- host: a\ntikv_servers: *all\n":        others,
-		"tikv_servers:\n- host: a\n- host: A\n":                   "has this address on line 2 and on line 3",
-		"tikv_servers: [\n":                                       "t.yaml:1: did not find expected node content",
+		"tikv_servers: [\n  {host: a},\n  {host: b}]\n":                                           "t.yaml:2: a:20160 is in a list in brackets",
+		"tikv_servers:\n- &kv\n  host: a\n- <<: *kv\n  host: b\n":                                 others,
+		"x_servers: &all\n- host: a\ntikv_servers: *all\n":                                        others,
+		"tikv_servers:\n- host: a\n- host: A\n":                                                   "has this address on line 2 and on line 3",
+		"tikv_servers:\n- {host: a, advertise_addr: 'x:1'}\n- {host: b, advertise_addr: 'X:1'}\n": "on line 2 and on line 3",
+		"tikv_servers: [\n": "t.yaml:1: did not find expected node content",
 	} {
 		_, _, markErr := SetOffline("t.yaml", []byte(text), []string{"a:20160"}, true)
 		_, _, removeErr := Remove("t.yaml", []byte(text), []string{"a:20160"})

@@ -75,7 +75,7 @@ func TestExamples(t *testing.T) {
 			}
 		}
 
-		plans, err := PlanDeletions(topo, ids, nil)
+		plans, err := planInTurn(topo, ids, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
