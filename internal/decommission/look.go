@@ -1,6 +1,7 @@
 package decommission
 
 import (
+	"cmp"
 	"context"
 	_ "embed" // for the script
 	"encoding/json"
@@ -276,7 +277,6 @@ func (d *deployment) process(v *hostView, now time.Time) diagnose.Host {
 		Restarts:  number(v.unit["NRestarts"]), // systemd 235 and later
 		Result:    v.unit["Result"],
 		Stopped:   strings.ContainsAny(v.value("stuck"), "Tt"),
-		LastError: v.value("stderr"),
 	}
 
 	p.Running = p.PID != 0
@@ -324,6 +324,8 @@ func (v *hostView) readLog(p *diagnose.Host, now time.Time) {
 			p.LastTry, p.LastError = at, entry.Message
 		}
 	}
+
+	p.LastError = cmp.Or(p.LastError, v.value("stderr")) // which is newer than the log
 
 	if p.Outdated(now) {
 		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}

@@ -154,6 +154,7 @@ func TestLookAtTheLog(t *testing.T) {
 			"no space",
 		},
 		"cut off": {strings.TrimSuffix(line(0, "FATAL", strings.Repeat("x", 3000)), "\n"), "", 1, "xxxx"},
+		"the log ends with a start that went well": {ready, "No space left on device\n", 0, "No space"},
 		"no log": {
 			"",
 			"failed to create engine log dir: No space left on device (os error 28)\n",
