@@ -316,8 +316,14 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	return plan.Plan, ctx.Err()
 }
 
-// postpone lets a refusal stop this store only.
+// postpone lets a refusal stop this store only, and those that would delete what it shares with them.
 func (c *Cleaning) postpone() {
+	for _, other := range c.prune.Cleanings {
+		if other.Postponed != nil && other.login == c.login {
+			c.guardShared(other)
+		}
+	}
+
 	c.Postponed = change.Err(VerbPrune, slices.Clone(c.checks))
 
 	for i := range c.checks {

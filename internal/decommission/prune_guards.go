@@ -40,13 +40,16 @@ type census struct {
 
 func (p *Prune) count(ctx context.Context, stores storeList) *census {
 	c := &census{storeList: stores}
+	if c.err != nil { // every peer would seem to be on a store that PD does not know
+		return c
+	}
 
 	stats, err := p.PD.RegionStats(ctx)
 	if err == nil {
 		c.RegionStats, err = *stats, p.PD.RegionGap(ctx)
 	}
 
-	c.err = errors.Join(c.err, err)
+	c.err = err
 
 	return c
 }
@@ -477,6 +480,18 @@ func (c *Cleaning) guardDir(dir topology.Directory) {
 		if target := c.seen.dirs[other].resolved; within(target, seen.resolved) {
 			c.refuse("paths", at+" holds "+target+", which an instance that remains uses",
 				"clean this node by hand, then run the command again")
+		}
+	}
+}
+
+// guardShared: what another store has left for this one to delete stays while that store has to wait.
+func (c *Cleaning) guardShared(waiting *Cleaning) {
+	for _, kept := range waiting.goes.Refused {
+		overlaps := func(dir string) bool { return within(kept.Path, dir) || within(dir, kept.Path) }
+
+		if slices.ContainsFunc(c.Dirs(), overlaps) {
+			c.refuse("paths", "it shares "+kept.Path+" with "+waiting.name()+", which has to wait",
+				"prune that node first")
 		}
 	}
 }

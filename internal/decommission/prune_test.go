@@ -104,6 +104,10 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 			p.unrecorded()
 			p.peers[4] = 1
 		}, refused, "", "does not know either"},
+		{"no record, and the stores cannot be read", func(p *pruning) {
+			p.unrecorded()
+			p.peers[1], p.unled, p.unread = 3, []int{1, 0}, errLost
+		}, cannotTell, "", "could not count"},
 	})
 }
 
@@ -255,5 +259,31 @@ func TestPruneGoesOn(t *testing.T) {
 		if ended, said := p.prune(); ended != done || p.unit.exists() || len(p.dirs) > 0 || p.did[len(p.did)-1] != "records" {
 			t.Errorf("%s, second run: %s after %q: %s", at, ended, p.did, said)
 		}
+	}
+}
+
+// A directory that two stores share goes with the last one, but not while the first has to wait.
+func TestPruneSparesPostponedNeighbour(t *testing.T) {
+	p := newPruning(newBench(t))
+	p.Postpone = true
+	p.Inventory = p.parse(`tikv_servers:
+  - {host: 10.0.0.4}
+  - {host: 10.0.0.4, port: 20161, status_port: 20181, data_dir: ` + tikvRoot + `/other}`)
+
+	tombstone(&p.stores[4])
+	p.stores[4].Address = "10.0.0.4:20161"
+	p.regions[0] = region(1, 1, 2, 5)
+
+	nodes := p.nodes(5, 4)
+	nodes[0].Instance = p.Inventory.Instance("10.0.0.4:20161")
+	p.Select(nodes)
+
+	plan, err := p.Plan(p.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, said := p.run(p.Context(), plan); p.did != nil {
+		t.Errorf("did %q: %s", p.did, said)
 	}
 }
