@@ -1,9 +1,11 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -76,6 +78,39 @@ func (e estate) topology(name string) *Topology {
 	return t
 }
 
+// The next three say what is right without asking the code under test.
+var (
+	// spellings has the names of estate.host that mean another one.
+	spellings = map[string]string{
+		"H2": "h2", "127.0.0.1": "localhost", "::1": "localhost",
+		"FD00:0::1": "[fd00::1]", "::ffff:10.0.0.1": "10.0.0.1",
+	}
+
+	// deletable matches the directories of estate.dir that can belong to a cluster.
+	deletable = regexp.MustCompile("^(/([abc*]|aa|a b|tikv|[$]b|`b`)){2,}$")
+)
+
+// neighbours returns the instances on the machine of one: those that a chain of common names leads to.
+func neighbours(of *Instance, all []*Instance) []*Instance {
+	names := func(in *Instance) []string {
+		return []string{cmp.Or(spellings[in.Host], in.Host), cmp.Or(spellings[in.ManageHost], in.ManageHost)}
+	}
+
+	found := []*Instance{of}
+
+	for i := 0; i < len(found); i++ {
+		common := func(name string) bool { return slices.Contains(names(found[i]), name) }
+
+		for _, in := range all {
+			if slices.ContainsFunc(names(in), common) && !slices.Contains(found, in) {
+				found = append(found, in)
+			}
+		}
+	}
+
+	return found
+}
+
 // touches reports whether two directories overlap. It compares them part by part.
 func touches(a, b string) bool {
 	split := func(p string) []string {
@@ -115,13 +150,11 @@ func TestPlanDeletionsRandom(t *testing.T) {
 
 		for i, plan := range plans {
 			leaving, gone := own.Instance(ids[i]), ids[:i+1]
-			same := SameHost(topologies, leaving.Host, leaving.ManageHost)
 			planned += len(plan.Deletions)
 			exporters += len(plan.ExporterUnits)
 
-			rest := slices.DeleteFunc(slices.Clone(all), func(in *Instance) bool {
-				isOwn := own.Instance(in.ID) == in
-				return isOwn && slices.Contains(gone, in.ID) || !same(in.Host)
+			rest := slices.DeleteFunc(neighbours(leaving, all), func(in *Instance) bool {
+				return own.Instance(in.ID) == in && slices.Contains(gone, in.ID)
 			})
 
 			if err := checkPlan(&plan, leaving, own, rest); err != nil {
@@ -164,8 +197,8 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 			return fmt.Errorf("%q touches the exporters, which stay", d.Path)
 		}
 
-		if reason := objection(d.Path); reason != "" {
-			return fmt.Errorf("%q goes, but %s", d.Path, reason)
+		if !deletable.MatchString(d.Path) {
+			return fmt.Errorf("%q belongs to no cluster", d.Path)
 		}
 
 		for _, other := range plan.Deletions[:i] {
