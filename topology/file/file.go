@@ -363,6 +363,13 @@ func (f *File) put(path string, data []byte) error {
 		return err
 	}
 
-	// Before the directory is synced, a power cut can undo the rename.
-	return cmp.Or(pending.CloseAtomicallyReplace(), dir.Sync())
+	if err := pending.CloseAtomicallyReplace(); err != nil {
+		return err
+	}
+
+	if err := dir.Sync(); err != nil {
+		return fmt.Errorf("the text is in place, but may be lost in a power cut: %w", err)
+	}
+
+	return nil
 }

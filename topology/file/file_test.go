@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -149,6 +150,48 @@ func TestConcurrentWriters(t *testing.T) {
 	if backups, _ := filepath.Glob("*.bak"); len(backups) != 1 {
 		t.Errorf("writers: %q", backups)
 	}
+}
+
+// The file and its backups are whole at any moment, so also after a kill. What the killed writer
+// leaves is not in the way of the next one.
+func TestKilledWriter(t *testing.T) {
+	for os.Getenv("EBB_WRITE_UNTIL_KILLED") != "" {
+		_, err := load(t, "t.yaml").Write([]byte(edited), time.Now())
+		must(t, err)
+	}
+
+	inHome(t)
+	write(t, "t.yaml", sample)
+
+	wantWhole := func(name string) {
+		if data, err := os.ReadFile(name); string(data) != sample && string(data) != edited {
+			t.Fatalf("%s is %q: %v", name, data, err)
+		}
+	}
+
+	self, _ := os.Executable()
+	writer := exec.CommandContext(t.Context(), self, "-test.run=^TestKilledWriter$", "-test.timeout=1m")
+	writer.Env = append(os.Environ(), "EBB_WRITE_UNTIL_KILLED=1")
+	must(t, writer.Start())
+
+	var backups []string
+
+	for end := time.Now().Add(time.Minute); len(backups) < 30; backups, _ = filepath.Glob("*.bak") {
+		if wantWhole("t.yaml"); time.Now().After(end) {
+			t.Fatal("the writer has stopped")
+		}
+	}
+
+	must(t, writer.Process.Kill())
+	_ = writer.Wait()
+
+	backups, _ = filepath.Glob("*.bak")
+	for _, name := range append(backups, "t.yaml") {
+		wantWhole(name)
+	}
+
+	_, err := load(t, "t.yaml").Write([]byte(sample), now)
+	must(t, err)
 }
 
 // A limit on the size of files stands for a full disk.
