@@ -117,6 +117,7 @@ func TestMistakes(t *testing.T) {
 		{"no truth", pd + "    offline: 1\n", "t.yaml:3: unexpected int `1`, want true or false"},
 		{"no port", pd + "    peer_port: '1'\n", "t.yaml:2: peer_port is not a number"},
 		{"slip", pd + "tikv_server: []\n", `t.yaml: unknown section "tikv_server": did you mean tikv_servers?`},
+		{"other slip", pd + "tikv_servars: []\n", `t.yaml: unknown section "tikv_servars": did you mean tikv_servers?`},
 		{"duplicate key", pd + "pd_servers: []\n", `t.yaml:3: mapping key "pd_servers" already defined at line 1`},
 		{"duplicate field", pd + "    host: q\n", `t.yaml:3: mapping key "host" already defined at line 2`},
 		{"placeholder", "pd_servers:\n  - host: {{ pd }}\n", "t.yaml:2: unexpected mapping, want a string"},

@@ -325,8 +325,9 @@ var (
 	// sectionName matches the names of sections with instances, including those of DM.
 	sectionName = regexp.MustCompile(`^(.+)_(servers?|masters|workers)$`)
 
-	// misspelled matches slips in the names of the sections that ebb needs.
-	misspelled = regexp.MustCompile(`^(pd|tikv|tiflash)[-_]?[serv]{5,8}$`)
+	// misspelled matches slips in the names of the sections that ebb needs. Such a section
+	// would be skipped, and nothing would hold the directories of its instances.
+	misspelled = regexp.MustCompile(`^(pd|tikv|tiflash).?([serv]{5,8}|ser.{3,5}|.{2,4}vers)$`)
 )
 
 // document is a topology.yaml, or a meta.yaml, which has the topology inside.
