@@ -171,27 +171,22 @@ type History struct {
 	lines []string
 }
 
-// OpenHistory reads a history. With an error lines are still remembered, as long as the program runs.
+// OpenHistory reads a history and cuts its file. With an error lines are still remembered, as long
+// as the program runs.
 func OpenHistory(path string) (*History, error) {
 	h := &History{path: path}
 
 	data, _ := os.ReadFile(path) // whether it can be written is seen below
 	for line := range strings.Lines(string(data)) {
-		h.lines = append(h.lines, Clean(strings.TrimSpace(line)))
+		h.remember(Clean(strings.TrimSpace(line)))
 	}
 
-	slices.Reverse(h.lines)
-
-	return h, h.save()
-}
-
-func (h *History) save() error {
 	lines := slices.Clone(h.lines[:min(len(h.lines), historyLines)])
 	slices.Reverse(lines)
 
-	_ = os.MkdirAll(filepath.Dir(h.path), 0o700) // the next call fails, too
+	_ = os.MkdirAll(filepath.Dir(path), 0o700) // the next call fails, too
 
-	return os.WriteFile(h.path, []byte(strings.Join(append(lines, ""), "\n")), 0o600)
+	return h, os.WriteFile(path, []byte(strings.Join(append(lines, ""), "\n")), 0o600)
 }
 
 // Len implements [term.History].
@@ -204,11 +199,22 @@ func (h *History) At(index int) string { return h.lines[index] }
 // or can hold a password.
 var private = regexp.MustCompile(`^\s|^$|--pass|://.*@`)
 
-// Add implements [term.History]. A line is kept once.
+// Add implements [term.History]. It appends to the file, which other shells write, too.
 func (h *History) Add(line string) {
-	if !private.MatchString(line) {
-		others := slices.DeleteFunc(h.lines, func(other string) bool { return other == line })
-		h.lines = slices.Insert(others, 0, line)
-		_ = h.save() // OpenHistory has told whether the file can be written
+	if private.MatchString(line) {
+		return
 	}
+
+	h.remember(line)
+
+	if f, err := os.OpenFile(h.path, os.O_APPEND|os.O_WRONLY, 0); err == nil {
+		fmt.Fprintln(f, line) // OpenHistory has told whether the file can be written
+		f.Close()
+	}
+}
+
+// remember makes a line the latest one. A line is kept once.
+func (h *History) remember(line string) {
+	others := slices.DeleteFunc(h.lines, func(other string) bool { return other == line })
+	h.lines = slices.Insert(others, 0, line)
 }

@@ -138,16 +138,19 @@ func TestHistory(t *testing.T) {
 	path := t.TempDir() + "/state/history"
 	h, _ := OpenHistory(path)
 
+	other, _ := OpenHistory(path) // a shell in a second terminal
+	other.Add("check")
+
 	for _, line := range []string{"watch", "display", " secret", "", "-u http://root:pw@pd", "--passphrase pw", "watch"} {
 		h.Add(line)
 	}
 
 	data, _ := os.ReadFile(path)
-	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || string(data) != "display\nwatch\n" {
+	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || string(data) != "check\nwatch\ndisplay\nwatch\n" {
 		t.Errorf("the file has %q: %v, %v", data, info, err)
 	}
 
-	if h, err := OpenHistory(path); err != nil || h.Len() != 2 || h.At(0) != "watch" {
+	if h, err := OpenHistory(path); err != nil || h.Len() != 3 || h.At(0) != "watch" {
 		t.Errorf("%q, %v", h.lines, err)
 	}
 }
