@@ -125,7 +125,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 		},
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
 			wide, _ := c.Flags().GetBool("wide")
-			env.Streams.SetWide(wide)
+			env.Streams.SetWide(wide || env.wide)
 
 			return checkValues(c, env.Args)
 		},
@@ -224,8 +224,8 @@ type Env struct {
 	slowPD *slowPD
 	// Printed, if set, is shown every JSON document, as it is before a jq program.
 	Printed func(document []byte)
-	// inShell is set for the lines of a shell.
-	inShell bool
+	// inShell is set for the lines of a shell, and wide if that was started with --wide.
+	inShell, wide bool
 	// cluster is that of the shell.
 	cluster clusterChoice
 	// command is the one that runs.

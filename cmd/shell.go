@@ -52,6 +52,7 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 		}
 
 		env.inShell, env.cluster = true, where.orUsual(env, args...)
+		env.wide = env.Streams.Out.Wide()
 		name := "ebb"
 
 		if env.cluster.named() { // an error in the topology is found before the first line

@@ -227,6 +227,8 @@ func TestDialogues(t *testing.T) {
 			"not run: the line is too long", "exit\r",
 		}, ExitDone, nil},
 
+		"a wide shell": {"shell --wide", "", []string{prompt, "display\r", "Labels", "exit\r"}, ExitDone, nil},
+
 		"a dumb shell": {"shell", dumb, []string{
 			prompt, "scale-in -N 41 --yes" + ctrlC,
 			prompt, "scale-in -N " + strings.Repeat("41,", 1400) + "41 --yes --dry-run\r",
