@@ -164,18 +164,10 @@ func membersOf(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, erro
 	members, err := pd.EtcdMembers(ctx)
 
 	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
-	if !ok || silent.WrongScheme() { // to restart such a PD would not help
 
+	// To restart a PD would not help that speaks another scheme, or does not serve its keys.
+	if !ok || silent.WrongScheme() || is[*pdclient.GatewayOffError](err) {
 		return members, err
-	}
-
-	if is[*pdclient.GatewayOffError](err) { // or it is not PD
-		listed, err := pd.Members(ctx)
-		if err != nil {
-			return nil, err
-		}
-
-		return listed.Members, nil
 	}
 
 	for _, try := range silent.Tries {
