@@ -73,7 +73,8 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 		case err != nil || !t.awaitsHeartbeats(ctx, snap):
 			return snap, err
 		case e.Now().Sub(began) >= heartbeatsLimit:
-			err := fmt.Errorf("PD's leader has changed again and again for %s, and lacks heartbeats of stores",
+			err := fmt.Errorf(
+				"PD's leader has changed again and again for %s, and lacks heartbeats of stores",
 				heartbeatsLimit)
 
 			return nil, &codedError{&hintedError{err, "find out why with: ebb pd health " + t.flags},
@@ -214,7 +215,9 @@ func askHost(
 	ctx context.Context, dialer hostDialer, t *target, in *topology.Instance, now time.Time,
 ) diagnose.Host {
 	if in == nil {
-		return diagnose.Host{Err: "its host was not asked: only a topology that has it says how to log in (-t)"}
+		return diagnose.Host{
+			Err: "its host was not asked: only a topology that has it says how to log in (-t)",
+		}
 	}
 
 	var answer diagnose.Host

@@ -80,10 +80,14 @@ func (p *printer) remaining(r *diagnose.Report) {
 		}
 
 		if len(r.Stores) <= mostListed {
-			p.hang(fmt.Sprintf("Store %d   ", s.ID),
-				ui.Clean(fmt.Sprintf("%s, %s: %s, %s, %s left", s.Address, s.State,
-					cluster.Plural(s.Regions, "Region"), cluster.Plural(s.Leaders,
-						"leader"), cluster.FormatMiB(s.SizeMiB))))
+			text := fmt.Sprintf("%s, %s: %s, %s, %s left",
+				s.Address,
+				s.State,
+				cluster.Plural(s.Regions, "Region"),
+				cluster.Plural(s.Leaders, "leader"),
+				cluster.FormatMiB(s.SizeMiB))
+
+			p.hang(fmt.Sprintf("Store %d   ", s.ID), ui.Clean(text))
 		}
 	}
 
@@ -121,8 +125,11 @@ func (p *printer) checks(rules []diagnose.Judged, all bool) {
 
 // Catalog lists the causes that are known.
 func Catalog(o *ui.Output, causes []diagnose.Cause) error {
-	t := ui.NewTable(ui.Column{Name: "ID"}, ui.Column{Name: "Name"},
-		ui.Column{Name: "Title", Min: 30, Wrap: true})
+	t := ui.NewTable(
+		ui.Column{Name: "ID"},
+		ui.Column{Name: "Name"},
+		ui.Column{Name: "Title", Min: 30, Wrap: true},
+	)
 
 	for _, c := range causes {
 		t.Row(ui.Text(c.ID), ui.Text(c.Name), ui.Text(c.Title))
@@ -154,8 +161,8 @@ func (c *Causes) Lines() (lines []string) {
 	}
 
 	for i, cause := range c.Causes {
-		lines = append(lines, fmt.Sprintf("  %d. %s %s: %s", i+1,
-			cause.ID, cause.Name, ui.Clean(cause.Summary)))
+		lines = append(lines, fmt.Sprintf("  %d. %s %s: %s",
+			i+1, cause.ID, cause.Name, ui.Clean(cause.Summary)))
 
 		if cause.Next != "" {
 			lines = append(lines, "     next: "+ui.Clean(cause.Hint()))
@@ -175,8 +182,6 @@ func capital(text string) string {
 type printer struct {
 	o   *ui.Output
 	err error
-	// late: something was changed before.
-	late bool
 	// lines counts what was printed.
 	lines int
 }

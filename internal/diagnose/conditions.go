@@ -230,7 +230,7 @@ func hangingStores(d *inquiry) {
 			continue
 		}
 
-		f.why("all of its Regions have a majority without this store, and elect new leaders once it has ended")
+		f.why("all of its Regions have a majority without this store, and elect leaders once it has ended")
 
 		if d.listed(s) != nil {
 			f.do(d.ebb("fence", s))
