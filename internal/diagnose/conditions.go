@@ -337,11 +337,17 @@ func (d *inquiry) replacing(dead storeList) string {
 	stuck := holds.because(placement.NoTarget)
 	replicas := cluster.Plural(all, "replica")
 
-	age, _ := dead[0].HeartbeatAge(d.ReadAt)
-	wait := d.schedule.MaxStoreDownTime - age
+	var wait time.Duration
+	uncounted := false // the Regions of a store that PD has never heard are not read
+
+	for _, s := range dead {
+		age, _ := s.HeartbeatAge(d.ReadAt)
+		wait = max(wait, d.schedule.MaxStoreDownTime-age)
+		uncounted = uncounted || s.Unheard() || all == 0 && s.RegionCount > 0
+	}
 
 	switch stopped := d.Stopped(); {
-	case !d.wasRead(targetNeeds...) || d.Outlook == nil || d.Region != 0:
+	case uncounted || !d.wasRead(targetNeeds...) || d.Region != 0:
 		return "its replicas are down"
 	case all == 0:
 		return "no Region has a replica there"
