@@ -934,6 +934,11 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 	text := addStores(n, d.engineFor(h))
 	joint := " with "
 
+	// A store that the rule does not accept, or none at all, is no example for the new one.
+	if !rule.Accepts(d.source(h)) && d.engineFor(h) != cluster.TiFlash && rule.Conditions() != nil {
+		return text + joint + strings.Join(rule.Conditions(), ", ")
+	}
+
 	for _, l := range d.source(h).Labels {
 		at := slices.Index(rule.LocationLabels, l.Key)
 		asked := slices.ContainsFunc(rule.LabelConstraints, func(c cluster.LabelConstraint) bool {
