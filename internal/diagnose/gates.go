@@ -1331,7 +1331,12 @@ func pdRestarted(d *inquiry) {
 // futileOperators finds operators that keep their Regions from any other until they time out, ten
 // minutes to half an hour later (pd#11143).
 func futileOperators(d *inquiry) {
-	for _, futile := range d.futile() {
+	list, inVain := d.futile(), 0
+	for _, futile := range list {
+		inVain += len(futile.Regions)
+	}
+
+	for _, futile := range list {
 		awaited := d.stores(futile.Store)
 		state := "sends no heartbeats"
 		next := "nothing: a scale-in cancels them"
@@ -1356,7 +1361,7 @@ func futileOperators(d *inquiry) {
 			}
 		}
 
-		if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
+		if d.saturated() && 2*inVain >= d.schedule.ReplicaScheduleLimit {
 			state = state + "; PD starts no others meanwhile"
 			blocked = d.remaining
 		}
