@@ -305,6 +305,13 @@ func TestAdviceHasNoCircles(t *testing.T) {
 	}
 }
 
+func TestRegionsThatNeedAHangingStoreAreNamed(t *testing.T) {
+	f := Run(healthy(5, 40).collect(t, hanging, only(1, 2, 3), silent(hour, 3))).Causes[0]
+	if f.ID != "D38" || len(f.Regions) != 1 {
+		t.Errorf("the first cause is %+v", f)
+	}
+}
+
 func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
 	r := Run(healthy(5, 40).collect(t, planned(5), only(5, 1, 2), silent(30*second, 3), silent(10*minute, 4),
 		policy("pd/default", 1, 2, 3, 5)))

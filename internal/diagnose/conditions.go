@@ -224,8 +224,13 @@ func hangingStores(d *inquiry) {
 			f.Summary += ", and clients wait for " + regions(s.LeaderCount)
 		}
 
-		if bound := d.Bound[s.ID]; s.LeaderCount == 0 || bound == nil ||
-			bound.Count > 0 {
+		bound := d.Bound[s.ID]
+		if bound != nil && bound.Count > 0 {
+			f.why("regions: no majority was seen without this store for Region %s", *bound)
+			f.Regions = bound.Examples
+		}
+
+		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 {
 			f.do("check the disk of " + s.String())
 			continue
 		}
