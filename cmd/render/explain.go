@@ -78,7 +78,9 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 
 	model := placement.New(ev.Snapshot, ev.Asked, ev.Running)
 
-	for i, id := range ev.Asked {
+	told := false // the headline is about a store that has the Region
+
+	for _, id := range ev.Asked {
 		fate := model.Judge(r, id)
 
 		s := ExplainedStore{Store: id, Reason: fate.Reason}
@@ -86,7 +88,8 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 			s.Candidates = fate.Place.Candidates()
 		}
 
-		if i == 0 || e.Stores[i-1].Reason == placement.NotHere {
+		if !told {
+			told = s.Reason != placement.NotHere
 			e.Headline = fmt.Sprintf(" on store %d: %s", id,
 				cmp.Or(reasonWords[s.Reason], string(s.Reason)))
 		}
