@@ -118,7 +118,7 @@ func (a aliases) text(field, text string) string {
 	}
 
 	switch field {
-	case "start_key", "end_key":
+	case "start_key", "end_key", "text": // no cause goes by the whole text of an operator
 		return ""
 	case "address", "peer_address", "status_address", "client_urls", "hosts", "host":
 		return a.address(text)
