@@ -52,7 +52,8 @@ live majority.
 
 The exit code is the answer to the first question. With --lost, only the second one is
 answered, and the exit code is that answer.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
+				ExitCannotTell, ExitUnreachable, ExitInterrupted),
 		Example: `  ebb check prod
   ebb check prod --pick 3
   ebb check prod -N 10.0.1.7:20160,10.0.1.8:20160
@@ -69,7 +70,10 @@ answered, and the exit code is that answer.` +
 					"for instance ebb check prod --pick 3",
 				}
 			case opts.lost && !named:
-				return &usageError{errors.New("--lost is for stores that are named"), "name them with -N or --zone"}
+				return &usageError{
+					errors.New("--lost is for stores that are named"),
+					"name them with -N or --zone",
+				}
 			}
 
 			t, snap, err := opts.read(c.Context(), env, args)
@@ -128,7 +132,9 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *target, snap
 	tables := t.tables(ctx, losses.Tables())
 	report := decommission.NewCheckReport(snap, diagnose.Run(ev), losses, tables, env.requestOf(t, nodes))
 
-	findings, text := report.Leave.Findings, func(out *ui.Output) error { return render.Check(out, report, o.view(t)) }
+	findings := report.Leave.Findings
+	text := func(out *ui.Output) error { return render.Check(out, report, o.view(t)) }
+
 	if o.lost {
 		findings, text = report.Loss.Findings, func(out *ui.Output) error { return render.Loss(out, report) }
 	}
@@ -152,7 +158,9 @@ func (o *checkOptions) named(t *target, snap *cluster.Snapshot) ([]topology.Node
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
 
-		inZone := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return !s.Gone() && s.Label(key) == value })
+		inZone := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+			return !s.Gone() && s.Label(key) == value
+		})
 		if value == "" || len(inZone) == 0 {
 			return nil, &usageError{
 				fmt.Errorf("no store has the label %s", zone),
@@ -209,7 +217,9 @@ func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *target, snap *
 		return err
 	}
 
-	err = o.show(ctx, env, choice, func(out *ui.Output) error { return render.Choice(out, choice, o.pick, o.view(t)) })
+	err = o.show(ctx, env, choice, func(out *ui.Output) error {
+		return render.Choice(out, choice, o.pick, o.view(t))
+	})
 
 	return cmp.Or(err, o.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings)))
 }

@@ -40,7 +40,9 @@ scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
   ebb display topology.yaml
   ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runDisplay(c.Context(), env, &opts, args) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return runDisplay(c.Context(), env, &opts, args)
+		},
 	}
 
 	opts.selection.register(c)
@@ -75,24 +77,9 @@ func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []stri
 
 	doc := render.NewDisplay(inv)
 
-	// -N takes whatever names a store, and the id or the host of any other node.
-	wanted := slices.Clone(opts.nodes)
-	for _, name := range opts.nodes {
-		nodes, err := inv.Match.Select([]string{name})
-		for _, n := range nodes {
-			wanted = append(wanted, n.Name())
-		}
-
-		called := func(n render.Node) bool { return n.ID == name || n.Host == name }
-		if err != nil && unread == nil && !slices.ContainsFunc(doc.Nodes, called) {
-			return err
-		}
+	if err := opts.narrow(doc, &inv.Match); err != nil && unread == nil {
+		return err
 	}
-
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
-		return len(opts.roles) > 0 && !slices.Contains(opts.roles, n.Role) ||
-			len(wanted) > 0 && !slices.Contains(wanted, n.ID) && !slices.Contains(wanted, n.Host)
-	})
 
 	return cmp.Or(opts.show(ctx, env, doc, func(o *ui.Output) error {
 		if doc.Headline != "" {
@@ -109,10 +96,36 @@ func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []stri
 	}), unread)
 }
 
+// narrow leaves the nodes that -N and -R name. -N takes whatever names a store, and the id or the
+// host of any other node. The error is about a name that nothing has.
+func (o *displayOptions) narrow(doc *render.Display, match *topology.Match) (unknown error) {
+	wanted := slices.Clone(o.nodes)
+
+	for _, name := range o.nodes {
+		nodes, err := match.Select([]string{name})
+		for _, n := range nodes {
+			wanted = append(wanted, n.Name())
+		}
+
+		called := func(n render.Node) bool { return n.ID == name || n.Host == name }
+		if !slices.ContainsFunc(doc.Nodes, called) {
+			unknown = cmp.Or(unknown, err)
+		}
+	}
+
+	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
+		return len(o.roles) > 0 && !slices.Contains(o.roles, n.Role) ||
+			len(wanted) > 0 && !slices.Contains(wanted, n.ID) && !slices.Contains(wanted, n.Host)
+	})
+
+	return unknown
+}
+
 // readInventory asks PD and the other components in parallel. A PD that does
 // not answer is an error, and the inventory is then what the topology says.
 func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory, error) {
-	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology, Answers: make(map[string]bool)}
+	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology}
+	inv.Answers = make(map[string]bool)
 
 	var (
 		mu sync.Mutex

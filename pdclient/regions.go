@@ -256,8 +256,7 @@ func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, err
 // lists such a Region once it was reported since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in
 // region_collection.go); with other versions the answer is nil.
 func (c *Client) ReportedEmpty(ctx context.Context, snap *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
-	release := cluster.ParseRelease
-	if !release(snap.PDVersion).Has(release("6.5.9"), release("7.1.4"), release("7.5.1"), release("8.0")) {
+	if !cluster.ParseRelease(snap.PDVersion).Since("6.5.9", "7.1.4", "7.5.1", "8.0") {
 		return nil, nil
 	}
 

@@ -28,7 +28,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 
 	switch l := r.Loss.Losses; {
 	case r.Loss.Answer == cluster.No && l.Err == nil:
-		warning := fmt.Sprintf("Do not just switch %s off: %s would stop.", these, ui.Counted(l.Lost, "Region"))
+		warning := "Do not just switch " + these + " off: " + ui.Counted(l.Lost, "Region") + " would stop."
 		if possible {
 			warning += " A scale-in moves the Regions first."
 		}
@@ -109,13 +109,13 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 
 	objection := func(s decommission.Candidate) string { return aboutTheStore(s.Objection, &s.Store) }
 
-	for sentence, stores := range groups(shown, objection) {
+	for _, stores := range groups(shown, objection) {
 		var ids []cluster.StoreID
 		for _, s := range stores {
 			ids = append(ids, s.ID)
 		}
 
-		p.hang(capital(cluster.StoresInWords(ids))+": ", ui.Clean(sentence))
+		p.hang(capital(cluster.StoresInWords(ids))+": ", ui.Clean(objection(stores[0])))
 	}
 
 	for _, f := range also {
@@ -123,7 +123,11 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 	}
 
 	if len(also) > 0 {
-		p.hang("      ", fmt.Sprintf("Details: ebb check %s -N %d", view.Cluster, c.Stores[len(c.Stores)/2].ID))
+		example := where(c.Stores, func(s decommission.Candidate) bool {
+			return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.ID == also[0].ID })
+		})[0]
+
+		p.hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", example.ID))
 	}
 
 	if len(c.Best) > 0 {
@@ -156,9 +160,7 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 		return c.Common[1:]
 	}
 
-	possible := slices.DeleteFunc(slices.Clone(c.Stores), func(s decommission.Candidate) bool {
-		return s.Answer != cluster.Yes
-	})
+	possible := where(c.Stores, func(s decommission.Candidate) bool { return s.Answer == cluster.Yes })
 	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
 
 	for i, best := range c.Best {

@@ -138,7 +138,10 @@ func NewDisplay(inv *Inventory) *Display {
 	}
 
 	slices.SortStableFunc(d.Nodes, func(a, b Node) int {
-		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Host, b.Host), slices.Compare(a.Ports, b.Ports))
+		return cmp.Or(
+			cmp.Compare(a.Role, b.Role),
+			cmp.Compare(a.Host, b.Host),
+			slices.Compare(a.Ports, b.Ports))
 	})
 
 	for _, n := range inv.Match.PDOnly {
@@ -174,7 +177,8 @@ func (inv *Inventory) node(node *topology.Node) Node {
 	in, s := node.Instance, node.Store
 
 	if in != nil {
-		n.Role, n.Host, n.Ports, n.OSArch = string(in.Role), in.Host, in.Ports, strings.Trim(in.OS+"/"+in.Arch, "/")
+		n.Role, n.Host, n.Ports = string(in.Role), in.Host, in.Ports
+		n.OSArch = strings.Trim(in.OS+"/"+in.Arch, "/")
 		n.DataDirs, n.DeployDir, n.Offline, n.InTopology = in.DataDirs, in.DeployDir, in.Offline, true
 	} else if address, port, err := net.SplitHostPort(s.Address); err == nil {
 		number, _ := strconv.Atoi(port) // the address of a store is valid or empty
@@ -268,7 +272,9 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 
 	for _, w := range inv.Leaving.Leaving() {
 		if w.ID == s.ID {
-			info.Leaving = &LeavingInfo{orNull(doneShare(&w)), orNull(w.Movement.PerSecond), orNull(w.Movement.Left.Seconds())}
+			info.Leaving = &LeavingInfo{
+				orNull(doneShare(&w)), orNull(w.Movement.PerSecond), orNull(w.Movement.Left.Seconds()),
+			}
 		}
 	}
 
@@ -290,11 +296,12 @@ func (inv *Inventory) conditions() (notes []string) {
 		return s.Engine() != cluster.TiKV || s.RegionCount == 0
 	})
 	if len(silent) > 1 {
-		const text = "%d TiKV stores are silent: Regions with replicas on several of them can be unavailable. Find out: ebb diagnose %s"
-		notes = append(notes, fmt.Sprintf(text, len(silent), inv.Flags))
+		notes = append(notes, count(len(silent))+" TiKV stores are silent: Regions with replicas on several "+
+			"of them can be unavailable. Find out: ebb diagnose "+inv.Flags)
 	}
 
-	findings := diagnose.Check(inv.Snapshot, inv.Flags, "hanging-disk", "cut-off-store", "low-space", "invalid-address")
+	findings := diagnose.Check(inv.Snapshot, inv.Flags,
+		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
 	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
 		if f.Result == finding.Warning || f.Result == finding.Problem {
 			notes = append(notes, f.Summary+". Details: ebb diagnose "+inv.Flags)
@@ -323,7 +330,8 @@ func (inv *Inventory) progress() string {
 
 	all, verb := sumOf(inv.Leaving), "watch"
 
-	how := ui.Counted(all.Regions, "Region") + " left" // of how many is known only where ebb saw its beginning
+	// Of how many is known only where ebb saw the beginning.
+	how := ui.Counted(all.Regions, "Region") + " left"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
 		how = count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
 	}
@@ -332,24 +340,26 @@ func (inv *Inventory) progress() string {
 		verb = "diagnose"
 	}
 
-	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s", cluster.StoresInWords(stores), how, verb, inv.Flags)
+	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s",
+		cluster.StoresInWords(stores), how, verb, inv.Flags)
 }
 
 // differences says each way in which the topology and PD differ once, with its nodes.
 func (inv *Inventory) differences() (notes []string) {
-	for note, nodes := range groups(inv.Match.All(), inv.differs) {
+	for _, nodes := range groups(inv.Match.All(), inv.differs) {
 		var names []string
 		for _, n := range nodes {
 			names = append(names, n.Name())
 		}
 
-		notes = append(notes, strings.Replace(note, "NODES", SomeOf(names), 1))
+		notes = append(notes, strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1))
 	}
 
 	return notes
 }
 
 // differs says where the topology and PD differ on a node, and what follows; "" where they agree.
+// NODES stands for the names of all nodes of which the same is said.
 func (inv *Inventory) differs(n topology.Node) string {
 	s, in := n.Store, n.Instance
 	marked := in != nil && in.Offline
@@ -373,8 +383,8 @@ func (inv *Inventory) differs(n topology.Node) string {
 	case in != nil && s.Leaving() && !marked && byTiup:
 		return "Offline in PD, but not marked offline in the topology: NODES. ebb scale-in marks it"
 	case marked && !s.Leaving():
-		return fmt.Sprintf("marked offline in the topology, but %s in PD: NODES. Delete the mark: ebb cancel-offline %s -N %s",
-			s.StateName, inv.Flags, n.Name())
+		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
+			"Delete the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
 	case in != nil || inv.Topology == nil:
 	case !s.Gone():
 		return "in PD, but not in the topology: NODES"
@@ -400,11 +410,11 @@ func (d *Display) Write(o *ui.Output) error {
 
 	if c := d.Cluster; o.IsTerminal() && c.ReadAt != nil {
 		name := cmp.Or(c.Name, fmt.Sprint("cluster ", c.ID))
-		p.printf("%s  PD %s, %s\n\n", ui.Clean(name), ui.Clean(c.PDVersion), c.ReadAt.UTC().Format("15:04:05 UTC"))
+		p.printf("%s, %s\n\n", ui.Clean(name+"  PD "+c.PDVersion), c.ReadAt.UTC().Format("15:04:05 UTC"))
 	}
 
 	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
-		shown = slices.DeleteFunc(slices.Clone(shown), func(n Node) bool { return strings.HasPrefix(n.Status, "Up") })
+		shown = where(shown, func(n Node) bool { return !strings.HasPrefix(n.Status, "Up") })
 	}
 
 	hidden := len(d.Nodes) - len(shown)
@@ -424,7 +434,8 @@ func (d *Display) Write(o *ui.Output) error {
 // nodeRow has the columns of display: tiup's, with PD's figures after the status.
 func nodeRow(n Node) []field {
 	s := cmp.Or(n.Store, new(StoreInfo))
-	status, heartbeat := text("Status", 0, n.Status).in(StatusStyle(n.Status)), figure("Heartbeat", 4, "none yet")
+	status := text("Status", 0, n.Status).in(StatusStyle(n.Status))
+	heartbeat := figure("Heartbeat", 4, "none yet")
 
 	if s.HeartbeatAge != nil {
 		heartbeat.Text = ui.Age(time.Duration(*s.HeartbeatAge * float64(time.Second)))

@@ -43,7 +43,7 @@ func Plan(o *ui.Output, plan *change.Plan) error {
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
 	}
 
-	pending := slices.DeleteFunc(slices.Clone(plan.Steps), func(s change.Step) bool { return s.Done })
+	pending := where(plan.Steps, func(s change.Step) bool { return !s.Done })
 
 	switch {
 	case !p.verdict(title, what, plan.Stores, plan.Findings, plan.View):
@@ -96,7 +96,9 @@ func aboutTheStore(sentence string, s *change.Store) string {
 
 // verdict prints what the checks found, and reports whether they allow the change. Then title is
 // the first line, and else that ebb cannot do what was asked, and why.
-func (p *printer) verdict(title, what string, stores []change.Store, findings []finding.Finding, view change.View) bool {
+func (p *printer) verdict(
+	title, what string, stores []change.Store, findings []finding.Finding, view change.View,
+) bool {
 	var against, warnings, passed []finding.Finding
 
 	for _, f := range findings {
@@ -201,7 +203,7 @@ func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view chan
 
 	p.fact("Undo", undo...)
 
-	zones := slices.DeleteFunc(slices.Clone(o.Zones), func(z placement.Zone) bool { return !engines[z.Engine] })
+	zones := where(o.Zones, func(z placement.Zone) bool { return engines[z.Engine] })
 	if lines := zoneLines(zones, true, max(p.o.Width()-2, 0)); lines != nil {
 		p.printf("\n  %s\n", strings.Join(lines, "\n  "))
 	}
@@ -209,15 +211,17 @@ func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view chan
 
 // duration says how long a scale-in takes, also with --tune where that can be much less, and why.
 func duration(o *placement.Outlook, tuned bool) []string {
+	const until = " until the cause above is gone"
+
 	own := placement.EstimateOf(o.AtLeast, o.Slowest)
 
 	switch stay := o.Stay(0); {
 	case o.Regions == 0:
 		return []string{"no Region has to move"}
 	case stay == o.Regions:
-		return []string{"never ends: no Region can leave until the cause above is gone"}
+		return []string{"never ends: no Region can leave" + until}
 	case stay > 0:
-		return []string{fmt.Sprintf("never ends: %d of %d Regions stay until the cause above is gone", stay, o.Regions)}
+		return []string{fmt.Sprintf("never ends: %d of %d Regions stay"+until, stay, o.Regions)}
 	case o.Untimed != "":
 		return []string{"not known: " + o.Untimed}
 	case own == nil:
@@ -268,7 +272,8 @@ func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentence
 	case len(o.Exposed) == 0:
 		sentences = []string{"if the only host fails, all Regions stop"}
 	case safe != nil:
-		sentences = slices.Insert(sentences, 0, "moved Regions survive the loss of any one "+strings.Join(safe, " or "))
+		sentences = slices.Insert(sentences, 0,
+			"moved Regions survive the loss of any one "+strings.Join(safe, " or "))
 	}
 
 	if now, after := o.TiFlash(); now == 1 && after == 1 {
@@ -418,8 +423,8 @@ func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 	for _, s := range pending {
 		switch s.Kind {
 		case decommission.StepRemoveFromTopology:
-			records = append(records,
-				ui.Counted(len(s.Nodes), "node")+" from "+change.TopologyName(plan.Topology)+" (a backup is kept)")
+			records = append(records, ui.Counted(len(s.Nodes), "node")+" from "+
+				change.TopologyName(plan.Topology)+" (a backup is kept)")
 		case decommission.StepRemoveTombstone, decommission.StepStopEviction:
 			records = append(records, strings.TrimPrefix(s.Text, "remove "))
 		}
@@ -467,13 +472,16 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
 	}
 
 	if undone > 0 {
-		result, parts = change.Left, append(parts, count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
+		result = change.Left
+		parts = append(parts, count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
 	}
 
 	first := &outcomes[0].Step
 	said := cmp.Or(strings.Join(parts, ", "), "nothing was left to clean")
 
-	return o.Hang(fmt.Sprintf("%-8s ", result), ui.Clean(fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said)))
+	said = fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said)
+
+	return Outcome(o, change.Outcome{Result: result, Step: change.Step{Text: said}})
 }
 
 // Outcome prints what came of one step.

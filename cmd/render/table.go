@@ -3,7 +3,6 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -76,11 +75,10 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 		return nil
 	}
 
-	shown := zones
-	if len(zones) > most {
-		shown = slices.DeleteFunc(slices.Clone(zones), func(z placement.Zone) bool { return forecast && z.After == z.Now })
-		shown = shown[:min(len(shown), most-1)]
-	}
+	shown := where(zones, func(z placement.Zone) bool {
+		return len(zones) <= most || !forecast || z.After != z.Now
+	})
+	shown = shown[:min(len(shown), most)]
 
 	lines := tableOf(shown, func(z placement.Zone) []field {
 		if !forecast {
@@ -107,29 +105,21 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	return lines
 }
 
-// groups yields the elements that have the same key, in the order in which the keys first occur.
+// groups returns the elements that have the same key, in the order in which the keys first occur.
 // It leaves out those with the key "".
-func groups[T any](list []T, key func(T) string) iter.Seq2[string, []T] {
-	var keys []string
-
-	members := make(map[string][]T)
+func groups[T any](list []T, key func(T) string) (all [][]T) {
+	position := make(map[string]int)
 
 	for _, element := range list {
 		k := key(element)
-		if members[k] == nil && k != "" {
-			keys = append(keys, k)
-		}
-
-		members[k] = append(members[k], element)
-	}
-
-	return func(yield func(string, []T) bool) {
-		for _, k := range keys {
-			if !yield(k, members[k]) {
-				return
-			}
+		if at, ok := position[k]; ok {
+			all[at] = append(all[at], element)
+		} else if k != "" {
+			position[k], all = len(all), append(all, []T{element})
 		}
 	}
+
+	return all
 }
 
 // fromTo writes "3 -> 2", or "3" where nothing changes.
@@ -160,4 +150,9 @@ func SomeOf(names []string) string {
 	}
 
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), len(names)-most+1)
+}
+
+// where returns the elements for which keep is true.
+func where[T any](list []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return !keep(v) })
 }

@@ -240,7 +240,7 @@ func (r Release) Known() bool { return r.Major > 0 }
 
 // AtLeast returns false for an unknown release.
 func (r Release) AtLeast(major, minor int) bool {
-	return !r.Before(Release{major, minor, 0})
+	return cmp.Or(r.Major-major, r.Minor-minor) >= 0
 }
 
 // Reached reports whether a PD has a feature of 26.3 or a later release. The answer is
@@ -260,24 +260,21 @@ func (r Release) Reached(major, minor int) Answer {
 // ReportsNetwork reports whether a PD or a TiKV tells how well stores reach each other: 8.5.5
 // and later, but not the betas of 9.0.
 func (r Release) ReportsNetwork() bool {
-	return r.Major != 9 && !r.Before(Release{8, 5, 5})
+	return r.Major != 9 && r.Since("8.5.5")
 }
 
-// Has reports whether a release has a change: since are the first releases of each line that
+// Since reports whether a release has a change. versions are the first releases of each line that
 // got it, and last the one since which all have it.
-func (r Release) Has(since ...Release) bool {
-	for _, s := range since {
-		if r.Major == s.Major && r.Minor == s.Minor {
-			return !r.Before(s)
+func (r Release) Since(versions ...string) bool {
+	var first Release
+
+	for _, version := range versions {
+		if first = ParseRelease(version); r.Major == first.Major && r.Minor == first.Minor {
+			break
 		}
 	}
 
-	return !r.Before(since[len(since)-1])
-}
-
-// Before compares releases. An unknown one is before all others.
-func (r Release) Before(other Release) bool {
-	return cmp.Or(r.Major-other.Major, r.Minor-other.Minor, r.Patch-other.Patch) < 0
+	return cmp.Or(r.Major-first.Major, r.Minor-first.Minor, r.Patch-first.Patch) >= 0
 }
 
 // ScheduleConfig has the settings of the schedule section that affect a scale-in. A

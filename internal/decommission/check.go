@@ -55,7 +55,11 @@ type LossReport struct {
 // NewCheckReport answers both questions. It is pure. tables are the names of the tables
 // of losses.Tables, as far as they are known.
 func NewCheckReport(
-	snap *cluster.Snapshot, report *diagnose.Report, losses *Losses, tables map[int64]diagnose.Table, req Request,
+	snap *cluster.Snapshot,
+	report *diagnose.Report,
+	losses *Losses,
+	tables map[int64]diagnose.Table,
+	req Request,
 ) *CheckReport {
 	p := newPlanner(VerbCheck, snap, &req)
 
@@ -142,7 +146,8 @@ func (c *checker) pd() finding.Finding {
 
 	total := len(c.snap.Health)
 	healthy := total - len(f.Evidence)
-	f.Summary = fmt.Sprintf("%d of %d PD members answer, leader %s", healthy, total, c.snap.Members.Leader.Name)
+	f.Summary = fmt.Sprintf("%d of %d PD members answer, leader %s",
+		healthy, total, c.snap.Members.Leader.Name)
 
 	switch {
 	case healthy < cluster.Majority(total):
@@ -203,7 +208,9 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		Summary: "no Region will depend on fewer hosts or zones than today",
 	}
 
-	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool { return c.Name == "one-machine" })
+	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool {
+		return c.Name == "one-machine"
+	})
 
 	for _, e := range o.Exposed {
 		// Regions that stay where they are can depend on one place too, so this is no total.
@@ -250,7 +257,9 @@ func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 				s.Label(label) == zone
 		})
 
-		takes := func(s *cluster.Store) bool { return !c.snap.Has(s, cluster.Silent) && !c.snap.Has(s, cluster.Full) }
+		takes := func(s *cluster.Store) bool {
+			return !c.snap.Has(s, cluster.Silent) && !c.snap.Has(s, cluster.Full)
+		}
 		if zone == "" || slices.ContainsFunc(rest, takes) {
 			continue
 		}
@@ -333,7 +342,9 @@ func Choose(
 	c.pick(options)
 
 	for _, o := range options {
-		c.Stores = append(c.Stores, Candidate{o.Stores[0], Option{nil, o.LeaveReport, o.Receivers, o.Objection}})
+		alone := Candidate{o.Stores[0], *o}
+		alone.Stores = nil
+		c.Stores = append(c.Stores, alone)
 	}
 
 	for n := 1; n < size && len(c.Best) == n; n++ {
@@ -435,9 +446,11 @@ func (o *Option) costs() []int {
 		minutes = math.MaxInt32
 	}
 
+	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}
+
 	return []int{
 		slices.Index([]cluster.Answer{cluster.Yes, cluster.CannotTell, cluster.No}, o.Answer),
-		slices.Index([]cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}, o.Stores[0].Engine),
+		slices.Index(engines, o.Stores[0].Engine),
 		min(len(o.Objection), 1),
 		min(o.Receivers.Stores, 1),
 		int(math.Round(o.Receivers.Disk * 20)),

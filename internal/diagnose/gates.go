@@ -344,8 +344,7 @@ func replacingOff(d *inquiry) {
 // it also keeps the rule checker away (pd#6426).
 func scheduleDenied(d *inquiry) {
 	r := d.release
-	blocks := r.AtLeast(6, 0) &&
-		r.Before(cluster.Release{Major: 6, Minor: 5, Patch: 3}) ||
+	blocks := r.AtLeast(6, 0) && !r.Since("6.5.3") ||
 		r.Major == 7 && r.Minor == 0
 
 	var f *draft
@@ -790,8 +789,7 @@ func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 // clearIsolation returns the command. PD carries the setting over to its default rule since
 // 6.5.6, 7.1.2 and 7.4; other rules have their own.
 func (d *inquiry) clearIsolation(rule *cluster.Rule) string {
-	carries := d.release.Has(
-		cluster.ParseRelease("6.5.6"), cluster.ParseRelease("7.1.2"), cluster.ParseRelease("7.4"))
+	carries := d.release.Since("6.5.6", "7.1.2", "7.4")
 
 	if rule.Name() == defaultRule && (carries || !d.replication.EnablePlacementRules) {
 		return d.curl("POST", "config") + ` -d '{"isolation-level":""}'`

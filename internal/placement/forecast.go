@@ -212,7 +212,9 @@ func (s *Survey) judgeRoom(o *Outlook) {
 
 	// Other Regions can fill the only stores that some have.
 	for _, f := range s.anywhere.list {
-		elsewhere := s.m.those(f.to, func(one *store) bool { return !slices.Contains(crowded.Stores, one.ID) })
+		elsewhere := s.m.those(f.to, func(one *store) bool {
+			return !slices.Contains(crowded.Stores, one.ID)
+		})
 		if f.to != "" && elsewhere == "" {
 			o.Room, o.Full = cluster.CannotTell, crowded
 		}
@@ -404,7 +406,9 @@ func (s *Survey) judgeTime(o *Outlook) {
 	// Regions that PD moves already look as if they needed yet another store.
 	queue := where(s.best.list, func(f *flow) bool { return !f.moving && f.to != "" })
 	o.Receivers = s.m.ids(s.m.those(s.m.all, func(one *store) bool {
-		return slices.ContainsFunc(s.best.list, func(f *flow) bool { return f.to.has(one) && (!f.moving || len(queue) == 0) })
+		return slices.ContainsFunc(s.best.list, func(f *flow) bool {
+			return f.to.has(one) && (!f.moving || len(queue) == 0)
+		})
 	}))
 
 	own := s.m.pace(queue, 0)
@@ -477,9 +481,11 @@ func (s *Survey) untimed(o *Outlook) string {
 	case slices.ContainsFunc(o.Holds, awaitsPeer) && slices.ContainsFunc(s.m.stores, isSilent):
 		return "Regions wait for a replica on a store that is silent"
 	case s.twice > many:
-		return "PD can move " + cluster.Plural(s.twice, "Region") + " twice, to keep the peers of several rules apart"
+		return "PD can move " + cluster.Plural(s.twice, "Region") +
+			" twice, to keep the peers of several rules apart"
 	case atOnce > 0 && o.Slowest.PerMinute() > float64(60*atOnce): // each takes a second or more
-		return "PD moves only " + cluster.Plural(atOnce, "Region") + " at the same time (replica-schedule-limit)"
+		return "PD moves only " + cluster.Plural(atOnce, "Region") +
+			" at the same time (replica-schedule-limit)"
 	case elsewhere > maxElsewhere:
 		return "PD moves " + cluster.Plural(elsewhere, "other Region") + " elsewhere at the same time"
 	}

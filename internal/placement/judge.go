@@ -85,7 +85,7 @@ type Fate struct {
 type layout struct {
 	*Model
 	peers []*peer
-	// applying are its placement rules; nil without rules, or if it crosses a rule boundary.
+	// applying are its placement rules; nil if they are not known, or it crosses a rule boundary.
 	applying []cluster.Rule
 }
 
@@ -113,8 +113,11 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 
 	keepsDown := m.rulesOff && m.snap.Schedule != nil && !m.snap.Schedule.RemoveDownReplica
 
-	for i := range r.Peers {
-		p := &peer{Peer: &r.Peers[i], on: m.store(r.Peers[i].StoreID)}
+	peers := make([]peer, len(r.Peers))
+	for i := range peers {
+		p := &peers[i]
+		p.Peer, p.on = &r.Peers[i], m.store(r.Peers[i].StoreID)
+
 		if r.IsDown(p.ID) {
 			p.lag, p.expired = 2, p.on.fails&Down != 0 && !keepsDown
 		} else if r.IsPending(p.ID) {
@@ -145,7 +148,7 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 	f := l.successor(p)
 
 	switch op := m.running[r.ID]; {
-	case op != nil && (op.TakesOff(id) || f.Reason != NoTarget || m.hasEnoughStores(f.Rule)):
+	case op != nil && (op.TakesOff(id) || f.Reason != NoTarget || l.hasEnoughStores(f.Rule)):
 		f.Reason = Moving
 	case !p.goes:
 		f.Reason = Staying
@@ -210,10 +213,14 @@ func (m *Model) unable(r *cluster.Region) Reason {
 
 // hasEnoughStores reports whether a rule's stores suffice for its peers, wherever these are now.
 // If not, a Region that loses another peer to a running operator gains nothing by it.
-func (m *Model) hasEnoughStores(r *cluster.Rule) bool {
-	used := search{scope: m.scopeOf(r)}
+func (l *layout) hasEnoughStores(r *cluster.Rule) bool {
+	if l.rulesOff {
+		r = &l.applying[0]
+	}
+
+	used := search{scope: l.scopeOf(r)}
 	for _, at := range used.accepted {
-		if s := m.stores[at]; s.fails&gone == 0 && (used.apart == "" || !used.isolatesOut(s)) {
+		if s := l.stores[at]; s.fails&gone == 0 && (used.apart == "" || !used.isolatesOut(s)) {
 			used.apart += storeSet(at)
 		}
 	}
@@ -232,11 +239,6 @@ type ruleFit struct {
 // fit assigns the peers to the rules as PD does (placement.fitWorker, 4.0 to master). A peer
 // that no rule gets is an extra one.
 func (l *layout) fit() []ruleFit {
-	if l.rulesOff {
-		recorded := where(l.peers, func(p *peer) bool { return p.on != unrecorded })
-		return []ruleFit{{rule: new(l.snap.Replication.DefaultRule()), peers: recorded}}
-	}
-
 	slices.SortFunc(l.peers, func(a, b *peer) int { return cmp.Or(a.lag-b.lag, cmp.Compare(a.ID, b.ID)) })
 
 	return l.bestFit(l.applying, l.peers)
@@ -308,12 +310,12 @@ func peersOf(fits []ruleFit) (peers []*peer) {
 // successor looks for the store that takes the place of a peer.
 func (l *layout) successor(p *peer) Fate {
 	switch {
-	case l.rulesOff:
-		return l.successorWithoutRules(p)
 	case l.rules == nil || len(l.peers) > maxPeers:
 		return Fate{Reason: Unknown}
 	case len(l.applying) == 0:
 		return Fate{Reason: Split}
+	case l.rulesOff:
+		return l.successorWithoutRules(p)
 	}
 
 	var rule *cluster.Rule // nil for an extra peer
@@ -331,8 +333,12 @@ func (l *layout) successor(p *peer) Fate {
 
 	// PD drops extra peers only once each rule has its peers, and all of them are well.
 	extras := len(l.peers) - len(fitted)
-	unwell := slices.ContainsFunc(fitted, func(p *peer) bool { return p.lag > 0 || p.on.fails&Disconnected != 0 })
-	incomplete := slices.ContainsFunc(needs, func(n *need) bool { return n.adds() && (!n.met() || n.place.unsure) })
+	unwell := slices.ContainsFunc(fitted, func(p *peer) bool {
+		return p.lag > 0 || p.on.fails&Disconnected != 0
+	})
+	incomplete := slices.ContainsFunc(needs, func(n *need) bool {
+		return n.adds() && (!n.met() || n.place.unsure)
+	})
 
 	if extras == 0 || !unwell && !incomplete {
 		return f
@@ -364,7 +370,7 @@ func (l *layout) successorWithoutRules(p *peer) Fate {
 	slices.Reverse(order)
 	order = append(order, where(l.peers, func(p *peer) bool { return !p.expired })...)
 
-	fit := ruleFit{rule: new(l.snap.Replication.DefaultRule())}
+	fit := ruleFit{rule: new(l.applying[0])}
 	extra := len(order) - fit.rule.Count
 
 	for i, other := range order {
@@ -383,10 +389,7 @@ func (l *layout) successorWithoutRules(p *peer) Fate {
 
 	fit.rule.Count = len(fit.peers) // the replica checker replaces peers before it adds missing ones
 
-	f := l.outcome(p, fit.rule, l.needsOf([]ruleFit{fit}, fit.peers))
-	fit.rule.Count = l.snap.Replication.MaxReplicas
-
-	return f
+	return l.outcome(p, fit.rule, l.needsOf([]ruleFit{fit}, fit.peers))
 }
 
 // need is one new peer of a Region.
@@ -408,8 +411,8 @@ func (n *need) adds() bool    { return n.old == nil }
 func (n *need) met() bool     { return n.to != nil }
 func (n *need) expired() bool { return n.old != nil && n.old.expired }
 
-// needsOf returns the new peers of a Region, and finds their stores one after the other, in PD's
-// order. kept are the peers that stay until they are replaced.
+// needsOf returns the new peers of a Region, in the order in which PD looks for their stores.
+// kept are the peers that stay until they are replaced.
 func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
 	for i := range fits {
 		fit := &fits[i]
@@ -428,6 +431,13 @@ func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
 		n.place = l.placeFor(n, kept, nil)
 	}
 
+	l.meet(needs, kept)
+
+	return needs
+}
+
+// meet finds a store for one need after the other.
+func (l *layout) meet(needs []*need, kept []*peer) {
 	var stuck *need
 
 	for i, n := range needs {
@@ -450,8 +460,6 @@ func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
 			}
 		}
 	}
-
-	return needs
 }
 
 // placeFor returns the place for a need once PD has met others. Peers that leave as well count
@@ -486,7 +494,9 @@ func (l *layout) leastWanted(set storeSet, later []*need) (best *store) {
 	fewest := len(later) + 1
 	for _, at := range set {
 		s := l.stores[at]
-		if wanted := len(where(later, func(n *need) bool { return n.place.passing.has(s) })); wanted < fewest {
+		wanted := len(where(later, func(n *need) bool { return n.place.passing.has(s) }))
+
+		if wanted < fewest {
 			best, fewest = s, wanted
 		}
 
@@ -501,7 +511,9 @@ func (l *layout) leastWanted(set storeSet, later []*need) (best *store) {
 // outcome tells the fate of a peer from the needs of its Region. rule is nil for an extra peer,
 // which has no successor: it goes when no peer is missing.
 func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
-	awaited := where(needs, func(n *need) bool { return n.rule == rule || rule == nil && n.adds() })
+	awaited := where(needs, func(n *need) bool {
+		return n.rule == rule || rule == nil && n.adds()
+	})
 	f := Fate{
 		Reason:  l.handover(p, needs),
 		Rule:    rule,
@@ -510,6 +522,7 @@ func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 	}
 
 	own, earlier := noNeed, awaited
+
 	for i, n := range awaited {
 		if n.old == p || rule == nil && (i == 0 || own.met()) {
 			own, earlier, f.Place = n, awaited[:i], n.place
@@ -538,8 +551,10 @@ func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 // withoutStore returns NoTarget, unless the isolation level can let a store pass after other peers
 // of the Region have moved.
 func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
-	companyComes := len(needs) > 1 || l.rulesOff && l.snap.Replication.MaxReplicas > 1
-	othersMove := slices.ContainsFunc(needs, func(n *need) bool { return n.met() && !slices.Contains(awaited, n) })
+	companyComes := len(needs) > 1 || l.rulesOff && l.applying[0].Count > 1
+	othersMove := slices.ContainsFunc(needs, func(n *need) bool {
+		return n.met() && !slices.Contains(awaited, n)
+	})
 
 	if own.place.cell != nil && (own.place.apart == "" && companyComes || othersMove) {
 		return Undecided
@@ -609,5 +624,5 @@ func (l *layout) mayLead(s *store) bool {
 		}
 	}
 
-	return l.rulesOff
+	return false
 }

@@ -59,7 +59,7 @@ var filterNames = []string{
 	"disconnected", "busy", "snapshots", "pending-peers",
 }
 
-// String returns the name of the filter, or of the first one of a set.
+// String returns the name of the filter.
 func (f Filter) String() string { return filterNames[bits.TrailingZeros(uint(f))] }
 
 // MarshalText writes the filter by name.
@@ -93,9 +93,10 @@ type Model struct {
 	byID      map[cluster.StoreID]*store
 	all, dead storeSet
 
-	// rules is nil where placement rules are off, or could not be read.
+	// rules is nil where they could not be read.
 	rules *cluster.RuleIndex
-	// rulesOff is set where PD's replica checker works in place of its rule checker.
+	// rulesOff is set where PD's replica checker works in place of its rule checker. The
+	// settings that it goes by are then the only rule.
 	rulesOff bool
 	// singleApart is set if PD keeps the successor of a rule's only peer apart from the
 	// store that it leaves. Before tikv/pd#7996 it had nothing to keep it apart from.
@@ -125,6 +126,7 @@ var unrecorded = &store{Store: &cluster.Store{}, at: -1, fails: Removed, dead: t
 // is small, and can be a map key.
 type storeSet string
 
+// setOf sorts the positions.
 func setOf(positions []rune) storeSet {
 	slices.Sort(positions)
 	return storeSet(positions)
@@ -136,12 +138,6 @@ func (set storeSet) meets(other storeSet) bool {
 	return strings.ContainsAny(string(set), string(other))
 }
 
-// since7996 are the first releases with the fix tikv/pd#7996.
-var since7996 = []cluster.Release{
-	cluster.ParseRelease("6.5.10"), cluster.ParseRelease("7.1.6"), cluster.ParseRelease("7.5.2"),
-	cluster.ParseRelease("8.1.1"), cluster.ParseRelease("8.2"),
-}
-
 // New prepares the answers of one reading of PD. The stores of leaving are judged as if they
 // were Offline. running are the operators that PD runs now; nil where that does not matter.
 func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Operator) *Model {
@@ -151,7 +147,7 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		records:     cluster.IndexStores(snap.Stores),
 		running:     make(map[cluster.RegionID]*cluster.Operator),
 		byID:        make(map[cluster.StoreID]*store),
-		singleApart: !release.Known() || release.Has(since7996...),
+		singleApart: !release.Known() || release.Since("6.5.10", "7.1.6", "7.5.2", "8.1.1", "8.2"),
 		scopes:      make(map[[2]string]scope),
 		locations:   make(map[string]*locations),
 		places:      make(map[search]*Place),
@@ -180,7 +176,7 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	switch {
 	case snap.Replication == nil:
 	case !snap.Replication.EnablePlacementRules:
-		m.rulesOff = true
+		m.rules, m.rulesOff = cluster.NewRuleIndex([]cluster.Rule{snap.Replication.DefaultRule()}, nil), true
 	case snap.Unread[cluster.FieldRules] == nil && snap.Unread[cluster.FieldRuleGroups] == nil:
 		m.rules = cluster.NewRuleIndex(snap.Rules, snap.RuleGroups)
 	}
@@ -207,7 +203,12 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *store {
 		fails |= Down.when(age > snap.Schedule.MaxStoreDownTime)
 	}
 
-	return &store{Store: s, fails: fails, unsure: lowSpace == cluster.CannotTell, dead: !snap.Can(s, cluster.Vote)}
+	return &store{
+		Store:  s,
+		fails:  fails,
+		unsure: lowSpace == cluster.CannotTell,
+		dead:   !snap.Can(s, cluster.Vote),
+	}
 }
 
 // store returns the store with an id, or unrecorded.
@@ -352,16 +353,20 @@ func (m *Model) place(wanted search) *Place {
 	m.places[wanted] = p
 
 	scores := p.scores()
-	p.passing = m.those(p.accepted, func(s *store) bool {
-		return s.fails&permanent == 0 && !p.taken.has(s) && !p.isolatesOut(s)
-	})
+	for _, at := range p.taken {
+		scores[at] = -1
+	}
 
 	top := -1.0 // the highest score of a store that surely passes
-	for _, at := range p.passing {
-		if scores[at] > top && !m.stores[at].unsure {
-			top = scores[at]
+
+	p.passing = m.those(p.accepted, func(s *store) bool {
+		passes := scores[s.at] >= 0 && s.fails&permanent == 0 && !p.isolatesOut(s)
+		if passes && !s.unsure && scores[s.at] > top {
+			top = scores[s.at]
 		}
-	}
+
+		return passes
+	})
 
 	p.best = m.those(p.passing, func(s *store) bool { return scores[s.at] >= top })
 
@@ -429,7 +434,8 @@ func (p *Place) Candidates() []Candidate {
 	list, scores := []Candidate{}, p.scores()
 	for _, s := range p.m.stores {
 		better := p.m.those(p.best, func(other *store) bool { return scores[other.at] > scores[s.at] })
-		fails, unknown := p.verdict(s), LowSpace.when(s.unsure)|BestLocation.when(p.best.has(s) && better != "")
+		fails := p.verdict(s)
+		unknown := LowSpace.when(s.unsure) | BestLocation.when(p.best.has(s) && better != "")
 
 		c := Candidate{s.ID, s.Address, cluster.Yes, fails.list(), unknown.list()}
 		if fails != 0 {
@@ -488,7 +494,8 @@ func (p *Place) movesTwice() bool {
 	away := func(set storeSet) (list []float64) {
 		for _, at := range set {
 			row := p.distance[at]
-			list = append(list, row[slices.MinFunc(neighbours, func(a, b rune) int { return cmp.Compare(row[a], row[b]) })])
+			nearest := slices.MinFunc(neighbours, func(a, b rune) int { return cmp.Compare(row[a], row[b]) })
+			list = append(list, row[nearest])
 		}
 
 		return list

@@ -78,9 +78,6 @@ type Hold struct {
 	// would do without it. Where Targets is empty, stores are missing.
 	Filter  string            `json:"filter,omitempty"`
 	Targets []cluster.StoreID `json:"targets,omitempty"`
-	// Only is set where the Regions wait for Targets, and no other store would do however
-	// long PD waits.
-	Only bool `json:"only,omitempty"`
 	// Missing is how many stores too few there are.
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
@@ -107,29 +104,39 @@ func (m *Model) NewSurvey() *Survey {
 	s := &Survey{m: m}
 
 	for _, level := range m.snap.Levels() {
-		members, staying := make(map[string]storeSet), make(map[string]bool)
-		for _, one := range m.stores {
-			for i, place := range level.With[one.ID] {
-				members[place] += storeSet(one.at)
-				if i == 0 && one.stays() && one.Engine() == cluster.TiKV {
-					staying[place] = true
-				}
-			}
-		}
-
-		e := Exposure{Of: level.Of, Places: len(staying), failures: make(map[*store][]storeSet)}
-		for _, one := range m.stores {
-			for _, place := range level.With[one.ID] {
-				e.failures[one] = append(e.failures[one], members[place])
-			}
-		}
-
-		if e.Places > 1 && m.snap.Replication != nil {
+		if e := m.exposure(level); e.Places > 1 {
 			s.exposed = append(s.exposed, e)
 		}
 	}
 
 	return s
+}
+
+func (m *Model) exposure(level cluster.Level) Exposure {
+	members := make(map[string]storeSet)
+	staying := make(map[string]bool)
+
+	for _, s := range m.stores {
+		for i, place := range level.With[s.ID] {
+			members[place] += storeSet(s.at)
+
+			if i == 0 && s.stays() && s.Engine() == cluster.TiKV {
+				staying[place] = true
+			}
+		}
+	}
+
+	failures := make(map[*store][]storeSet)
+
+	for _, s := range m.stores {
+		for _, place := range level.With[s.ID] {
+			failures[s] = append(failures[s], members[place])
+		}
+
+		failures[s] = slices.Compact(failures[s]) // a host can have several names
+	}
+
+	return Exposure{Of: level.Of, Places: len(staying), failures: failures}
 }
 
 // stays reports whether the store is Up, and not judged as leaving.
@@ -280,16 +287,15 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 
 		filter, targets = f.Place.obstacle()
 		h.Filter, h.Missing = filter.String(), f.Missing
-		h.Only = f.Reason == TargetBusy && f.Place.best == f.Place.passing
 
-		if !s.m.rulesOff {
+		if f.Rule != nil && !s.m.rulesOff {
 			h.Rule = f.Rule.Name()
 		}
 	}
 
 	at := slices.IndexFunc(s.holds, func(o Hold) bool {
 		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
-			o.Filter == h.Filter && o.Missing == h.Missing && o.Only == h.Only
+			o.Filter == h.Filter && o.Missing == h.Missing
 	})
 	if at < 0 {
 		at, s.holds = len(s.holds), append(s.holds, h)

@@ -87,17 +87,17 @@ func TestTime(t *testing.T) {
 func TestHolds(t *testing.T) {
 	given := func(want string, edits ...edit) {
 		h := newScene("abca", edits...).outlook(1, 1).Holds[0]
-		if got := fmt.Sprint(h.Reason, " ", h.Filter, " ", h.Targets, h.Only, h.Missing); got != want {
+		if got := fmt.Sprint(h.Reason, " ", h.Filter, " ", h.Targets, h.Missing); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 
 	leaves := func(s *scene) { s.Store(4).State = cluster.Offline }
 
-	given("target-busy busy [4] true 0", busy)
-	given("no-target low-space [4] false 1", full)
-	given("no-target removing [4] false 1", leaves)
-	given("no-target has-peer [] false 1", leaves, silent(4, cluster.StateDisconnected)) // it cannot stay
+	given("target-busy busy [4] 0", busy)
+	given("no-target low-space [4] 1", full)
+	given("no-target removing [4] 1", leaves)
+	given("no-target has-peer [] 1", leaves, silent(4, cluster.StateDisconnected)) // it cannot stay
 }
 
 func TestLackingReplicas(t *testing.T) {
