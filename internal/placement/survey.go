@@ -14,6 +14,7 @@ import (
 // which Regions lie, not with their number. It is for one goroutine at a time.
 type Survey struct {
 	m       *Model
+	batch   []arrival
 	holds   []Hold
 	exposed []Exposure
 
@@ -147,8 +148,33 @@ type RegionReader interface {
 	RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error]
 }
 
-// Add judges a Region that has a peer on the store, and counts it.
+// arrival is a Region with a peer on a store.
+type arrival struct {
+	cluster.Region
+	store cluster.StoreID
+}
+
+// Add has a Region judged and counted. It keeps the Region's lists of peers for a while.
+//
+// Regions are judged in batches: one reading of PD can feed a hundred surveys in turn, and to
+// change between their models for each Region takes twice the time.
 func (s *Survey) Add(r *cluster.Region, id cluster.StoreID) {
+	const batch = 256
+
+	if s.batch = append(s.batch, arrival{*r, id}); len(s.batch) == batch {
+		s.flush()
+	}
+}
+
+func (s *Survey) flush() {
+	for i := range s.batch {
+		s.add(&s.batch[i].Region, s.batch[i].store)
+	}
+
+	s.batch = s.batch[:0]
+}
+
+func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	receivers := s.count(r, id, s.m.Judge(r, id), true)
 
 	today, after := make([]*store, 0, maxPeers), make([]*store, 0, maxPeers)
@@ -312,6 +338,8 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 
 // Outlook sums up the survey.
 func (s *Survey) Outlook() Outlook {
+	s.flush()
+
 	o := Outlook{
 		Regions: int(s.asked.regions),
 		MiB:     int64(s.asked.mib),

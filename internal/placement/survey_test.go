@@ -144,7 +144,7 @@ func BenchmarkSurvey(b *testing.B) {
 	for b.Loop() {
 		survey := New(s.Snapshot, ids{1}, nil).NewSurvey()
 		for i := range cluster.StoreID(30_000) {
-			s.region.Peers[1].StoreID, s.region.Peers[2].StoreID = i%30*3+2, i/30%30*3+3
+			on(1, i%30*3+2, i/30%30*3+3)(s)
 			survey.Add(s.region, 1)
 		}
 	}
