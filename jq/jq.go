@@ -111,7 +111,9 @@ var ErrTooLarge = errors.New("the jq program needs the whole document, which is 
 //
 // An error of the sequence ends the run. A goroutine reads the sequence a little ahead of
 // the program. RunElements waits for it, so the sequence should end when ctx does.
-func (p *Program) RunElements(ctx context.Context, elements iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
+func (p *Program) RunElements(
+	ctx context.Context, elements iter.Seq2[[]byte, error],
+) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		var reader sync.WaitGroup
 		defer reader.Wait()
@@ -197,8 +199,10 @@ func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) 
 		case ctx.Err() != nil: // the program takes an incomplete array for a complete one
 			yield(nil, context.Cause(ctx))
 			return
+
 		case !ok, halted && halt.Value() == nil:
 			return
+
 		case err != nil:
 			yield(nil, fmt.Errorf("run jq program: %w", err))
 			return
@@ -240,14 +244,17 @@ func readValue(d *jsontext.Decoder, members []string) (value any, err error) {
 	switch token.Kind() {
 	case jsontext.KindString:
 		return token.String(), nil
+
 	case jsontext.KindTrue, jsontext.KindFalse:
 		return token.Bool(), nil
+
 	case jsontext.KindNumber:
 		if n, err := token.Int(); err == nil {
 			return int(n), nil
 		}
 
 		return json.Number(token.String()), nil
+
 	case jsontext.KindBeginArray:
 		array := []any{}
 		for err == nil && d.PeekKind() != jsontext.KindEndArray {
@@ -256,8 +263,10 @@ func readValue(d *jsontext.Decoder, members []string) (value any, err error) {
 		}
 
 		value = array
+
 	case jsontext.KindBeginObject:
 		value, err = readMembers(d, members)
+
 	default:
 		return nil, err
 	}

@@ -15,13 +15,19 @@ import (
 //
 // array is the path of the array: ".regions", and behind ".regions |" it is ".".
 func streams(q *gojq.Query, array string) bool {
+	for _, f := range q.FuncDefs {
+		if slices.Contains(reliedOn, f.Name) {
+			return false
+		}
+	}
+
 	switch {
-	case slices.ContainsFunc(q.FuncDefs, func(f *gojq.FuncDef) bool { return slices.Contains(reliedOn, f.Name) }):
-		return false
 	case q.Term != nil:
 		return termStreams(q.Term, array)
+
 	case q.Op != gojq.OpPipe || !plain(q.Patterns):
 		return false
+
 	case q.Patterns == nil: // the right side of a pipe reads only the output of the left side
 		return streams(q.Left, array) || q.Left.String() == array && streams(q.Right, ".")
 	}
@@ -43,12 +49,16 @@ func termStreams(t *gojq.Term, array string) bool {
 	switch t.Type {
 	case gojq.TermTypeIdentity, gojq.TermTypeIndex:
 		return strings.HasPrefix(t.String(), array+"[]")
+
 	case gojq.TermTypeArray:
 		return t.Array.Query != nil && streams(t.Array.Query, array)
+
 	case gojq.TermTypeQuery:
 		return streams(t.Query, array)
+
 	case gojq.TermTypeReduce:
 		return streams(t.Reduce.Query, array) && plain(t.Reduce.Patterns) && constant(t.Reduce.Start)
+
 	case gojq.TermTypeForeach:
 		return streams(t.Foreach.Query, array) && plain(t.Foreach.Patterns) && constant(t.Foreach.Start)
 	}
@@ -82,14 +92,19 @@ func constant(q *gojq.Query) bool {
 	switch {
 	case q == nil:
 		return true
+
 	case q.FuncDefs != nil || q.Patterns != nil:
 		return false
+
 	case q.Op == gojq.OpPipe:
 		return constant(q.Left) && (q.Right.String() == "tonumber" || q.Right.String() == "fromjson")
+
 	case q.Term == nil || q.Term.SuffixList != nil:
 		return false
+
 	case q.Term.Query != nil:
 		return constant(q.Term.Query)
+
 	case q.Term.Object != nil:
 		return !slices.ContainsFunc(q.Term.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
 			return kv.Key == "" || kv.Val == nil || !constant(kv.Val)
@@ -119,25 +134,35 @@ func reads(q *gojq.Query, names *[]string) bool {
 	switch {
 	case q.FuncDefs != nil || !plain(q.Patterns) || q.Op >= gojq.OpAssign:
 		return false
+
 	case q.Patterns != nil:
 		return reads(q.Left, names) && reads(q.Right, names)
+
 	case q.Op == gojq.OpPipe && calls(q.Left.Term, "select", 1) && q.Left.Term.SuffixList == nil:
 		return reads(q.Left.Term.Func.Args[0], names) && reads(q.Right, names) // select passes its input on
+
 	case t == nil:
 		return reads(q.Left, names) && (q.Op == gojq.OpPipe || reads(q.Right, names))
+
 	case !plainSuffixes(t):
 		return false
+
 	case calls(t, "any", 2):
 		return reads(t.Func.Args[0], names)
+
 	case isVariable(t), constant(q):
 		return true
+
 	case t.Index != nil:
 		*names = append(*names, t.Index.Name)
 		return t.Index.Name != ""
+
 	case t.Array != nil:
 		return t.Array.Query == nil || reads(t.Array.Query, names)
+
 	case t.Query != nil:
 		return reads(t.Query, names)
+
 	case t.Type == gojq.TermTypeString:
 		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !reads(q, names) })
 	}

@@ -207,7 +207,8 @@ func parseEndpoint(text string, secure bool) (string, error) {
 	m := endpointShape.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	switch {
 	case m == nil:
-		return "", fmt.Errorf("parse pd endpoint %q: want only scheme, host and port: %s://HOST:2379", text, scheme)
+		return "", fmt.Errorf("parse pd endpoint %q: want only scheme, host and port: %s://HOST:2379",
+			text, scheme)
 	case secure && m[1] == "http":
 		return "", fmt.Errorf("parse pd endpoint %q: http cannot use the tls files given", text)
 	}
@@ -380,7 +381,9 @@ type patientBody struct {
 
 func (b *patientBody) Read(p []byte) (int, error) {
 	began := time.Now()
-	late := time.AfterFunc(b.remaining, func() { b.cancel(fmt.Errorf("too little arrived for %v", b.patience)) })
+	late := time.AfterFunc(b.remaining, func() {
+		b.cancel(fmt.Errorf("too little arrived for %v", b.patience))
+	})
 	defer late.Stop()
 
 	n, err := b.ReadCloser.Read(p)
@@ -401,61 +404,70 @@ func (c *Client) patience(round int) time.Duration {
 
 // do sends a request to the leader, and to the next one if that fails, until it has an answer
 // that is final or the timeout ends. A request without a path only finds the leader.
-func (c *Client) do(ctx context.Context, r request) (*answer, error) {
+func (c *Client) do(ctx context.Context, r request) (a *answer, err error) {
 	longest := c.config.Timeout
 	if walks.MatchString(r.path) {
 		longest *= 4
 	}
 
-	deadline := time.Now().Add(longest)
-	bounded, cancel := context.WithDeadline(ctx, deadline)
+	bounded, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 
 	failed := new(UnreachableError)
 	rounds := make(map[int]int) // so far, by how many the answers were worth
 
 	for round := 0; ; round++ {
-		base, err := c.locate(bounded, round, r.once)
-		if err == nil && r.path == "" {
-			return nil, nil
+		a, err = c.attempt(ctx, bounded, r, round)
+
+		now, again := errors.AsType[*UnreachableError](err)
+		if !again {
+			break
 		}
 
-		if err == nil {
-			wait := max(time.Until(deadline).Round(time.Second), time.Second)
-			if !r.changes && !walks.MatchString(r.path) {
-				wait = min(wait, c.patience(round))
-			}
+		worth := failed.add(now.Tries)
+		rounds[worth]++
 
-			var a *answer
-			if a, err = c.ask(ctx, base, r, wait); err == nil || !c.mayRepeat(base, r, err) {
-				return a, err
-			}
-
-			err = &UnreachableError{[]Try{{base, err}}}
+		pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
+		if rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
+			err = cmp.Or(context.Cause(ctx), error(failed))
+			break
 		}
-
-		if now, ok := errors.AsType[*UnreachableError](err); ok {
-			worth := failed.add(now.Tries)
-			rounds[worth]++
-
-			pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
-			if rounds[worth] < worth && c.config.Sleep(bounded, pause) == nil {
-				continue
-			}
-
-			err = failed
-		}
-
-		// If the caller has cancelled, that is the reason. After a timeout, the answers say more.
-		err = cmp.Or(context.Cause(ctx), err)
-		if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrUnreachable) && failed.Tries != nil {
-			err = fmt.Errorf("%w: %w", failed, err)
-		}
-
-		path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
-
-		return nil, fmt.Errorf("%s %s: %w", cmp.Or(r.method, "GET"), path, err)
 	}
+
+	path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
+	name := cmp.Or(r.method, "GET") + " " + path
+
+	switch {
+	case errors.Is(err, ErrUnreachable):
+		return nil, fmt.Errorf("%s: %w", name, err)
+	case errors.Is(err, context.DeadlineExceeded) && failed.Tries != nil: // the answers say more
+		return nil, fmt.Errorf("%s: %w: %w", name, failed, err)
+	}
+
+	return a, err
+}
+
+// attempt is one round of do; after an *UnreachableError there can be another. bounded limits the time
+// until the answer begins, and ctx all of it.
+func (c *Client) attempt(ctx, bounded context.Context, r request, round int) (*answer, error) {
+	base, err := c.locate(bounded, round, r.once)
+	if err != nil || r.path == "" {
+		return nil, err
+	}
+
+	deadline, _ := bounded.Deadline()
+
+	wait := max(time.Until(deadline).Round(time.Second), time.Second)
+	if !r.changes && !walks.MatchString(r.path) {
+		wait = min(wait, c.patience(round))
+	}
+
+	a, err := c.ask(ctx, base, r, wait)
+	if err != nil && c.mayRepeat(base, r, err) {
+		err = &UnreachableError{[]Try{{base, err}}}
+	}
+
+	return a, err
 }
 
 // mayRepeat reports whether a request that has failed is sent again. If the server is at fault,
@@ -492,7 +504,7 @@ func (c *Client) avoid(base string, err error) {
 // write sends a change to the leader, once. If the answer is lost, done reads whether the change was
 // made; it can be nil. Only a yes is final: a request that is on its way can take effect later.
 func (c *Client) write(ctx context.Context, method, path, body string, done func() (bool, error)) error {
-	a, err := c.do(ctx, request{method, path, body, true, true, true})
+	a, err := c.do(ctx, request{method: method, path: path, body: body, changes: true, once: true, stream: true})
 	if err == nil {
 		a.stream.Close()
 	}
@@ -523,7 +535,7 @@ func (c *Client) locate(ctx context.Context, round int, write bool) (base string
 	case c.finding <- struct{}{}:
 		defer func() { <-c.finding }()
 	case <-ctx.Done():
-		return "", context.Cause(ctx)
+		return "", fmt.Errorf("find the leader of pd: %w", context.Cause(ctx))
 	}
 
 	c.mu.Lock()

@@ -136,6 +136,10 @@ func TestUnreachableSaysWhy(t *testing.T) {
 		pd, c := newPD(t, pdtest.V8_5, 1)
 		spoil(pd, "*", status, "a page")
 		wantError(t, readStores(t, c), want)
+
+		if err := c.CheckMaintenance(t.Context(), ""); err == nil || errors.Is(err, ErrNotSupported) {
+			t.Errorf("a server that is not PD says that PD has no lock: %v", err)
+		}
 	}
 }
 

@@ -102,11 +102,14 @@ func (e *UnreachableError) Error() string {
 	return "reach pd: " + strings.Join(said, "; ")
 }
 
-// Unwrap returns ErrUnreachable and what each server said.
+// Unwrap returns ErrUnreachable and what each server said. A 404 is left out: it is from a server
+// that is not PD, and no caller may take it for PD's word that it has no lock or no scheduler.
 func (e *UnreachableError) Unwrap() []error {
 	all := []error{ErrUnreachable}
 	for _, t := range e.Tries {
-		all = append(all, t.Err)
+		if !hasStatus(t.Err, http.StatusNotFound) {
+			all = append(all, t.Err)
+		}
 	}
 
 	return all
@@ -167,7 +170,8 @@ func (e *UnreachableError) Hint() string {
 		}
 	}
 
-	return "check the pd address, the network, and the tls files if pd uses tls; ebb pd health tests each member"
+	return "check the pd address, the network, and the tls files if pd uses tls; " +
+		"ebb pd health tests each member"
 }
 
 // StatusError is an answer of PD with a status other than 2xx.
@@ -281,7 +285,7 @@ func (e *StatusError) ambiguous() bool {
 
 var hintsByCode = map[string]string{
 	"PD:core:ErrStoresNotEnough":        "add a store or lower max-replicas before taking this one out",
-	"PD:core:ErrNoStoreForRegionLeader": "remove evict-leader or grant-leader schedulers from the remaining stores",
+	"PD:core:ErrNoStoreForRegionLeader": "remove evict-leader or grant-leader from the remaining stores",
 	"PD:core:ErrStoreDestroyed":         "the store was removed by force, which cannot be cancelled",
 	"PD:cluster:ErrNotBootstrapped":     "pd has no bootstrapped cluster: is this the right pd?",
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -83,7 +84,7 @@ func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer
 
 	status, answered := errors.AsType[*StatusError](err)
 	switch {
-	case answered && status.Status == 404 && errors.Is(err, ErrNotSupported) && !errors.Is(err, ErrUnreachable):
+	case hasStatus(err, http.StatusNotFound) && errors.Is(err, ErrNotSupported):
 		return out, &GatewayOffError{status.base}
 	case err != nil && !answered && e.base != "":
 		return out, fmt.Errorf("ask etcd of %s: %w", e.base, err)
@@ -361,7 +362,10 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 // membersAt is EtcdMembers at one server, whose cluster has to be the right one.
 func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.Member, _ error) {
 	// Without "serializable" it would need a leader.
-	out, err := c.Etcd(base).call(ctx, "kv/range", object{"key": []byte("/pd/cluster_id"), "serializable": true})
+	out, err := c.Etcd(base).call(ctx, "kv/range", object{
+		"key":          []byte("/pd/cluster_id"),
+		"serializable": true,
+	})
 	if len(out.KVs) == 1 && len(out.KVs[0].Value) == 8 {
 		err = c.checkCluster(base, binary.BigEndian.Uint64(out.KVs[0].Value))
 	}

@@ -255,7 +255,9 @@ func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, err
 // ReportedEmpty returns the Regions of up to 1 MiB of which this PD leader has had a heartbeat. PD
 // lists such a Region once it was reported since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in
 // region_collection.go); with other versions the answer is nil.
-func (c *Client) ReportedEmpty(ctx context.Context, snap *cluster.Snapshot) (map[cluster.RegionID]bool, error) {
+func (c *Client) ReportedEmpty(
+	ctx context.Context, snap *cluster.Snapshot,
+) (map[cluster.RegionID]bool, error) {
 	if !cluster.ParseRelease(snap.PDVersion).Since("6.5.9", "7.1.4", "7.5.1", "8.0") {
 		return nil, nil
 	}
@@ -398,45 +400,38 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error
 	var (
 		held []listed
 		next []byte // the key at which the next Region begins
+		gap  error
 	)
 
-	for waits := 0; ; {
+	for waits := 0; waits < gapAttempts; {
 		page, err := pages.read(ctx, c, next)
 		if err != nil || len(page)+len(next) == 0 { // or PD has no Regions
 			return err
 		}
 
 		i, err := replaced(held, page)
+		page, gap = contiguous(page, next)
+
+		switch {
+		case err != nil:
+		case i >= 0:
+			held, next = held[:i], held[i].StartKey
+		case len(page) == 0:
+			err = c.config.Sleep(ctx, 200*time.Millisecond<<waits)
+			waits++
+		case len(page[len(page)-1].EndKey) == 0:
+			return passOn(append(held, page...), each)
+		default:
+			err = passOn(held, each)
+			held, next, waits = page, page[len(page)-1].EndKey, 0
+		}
+
 		if err != nil {
 			return err
 		}
-
-		if i >= 0 {
-			held, next = held[:i], held[i].StartKey
-			continue
-		}
-
-		page, gap := contiguous(page, next)
-		if len(page) == 0 {
-			if waits++; waits == gapAttempts {
-				return cmp.Or(passOn(held, each), error(gap))
-			}
-
-			if err := c.config.Sleep(ctx, 200*time.Millisecond<<waits); err != nil {
-				return err
-			}
-
-			continue
-		}
-
-		if err := passOn(held, each); err != nil {
-			return err
-		}
-
-		if held, next, waits = page, page[len(page)-1].EndKey, 0; len(next) == 0 {
-			return passOn(held, each)
-		}
 	}
+
+	return cmp.Or(passOn(held, each), gap)
 }
 
 func passOn(page []listed, each func(*listed) error) error {
@@ -471,7 +466,7 @@ func replaced(held, page []listed) (int, error) {
 }
 
 // contiguous returns the Regions of a page that follow a key and each other, or else the gap.
-func contiguous(page []listed, key []byte) ([]listed, *RegionGapError) {
+func contiguous(page []listed, key []byte) ([]listed, error) {
 	if len(page) == 0 {
 		return nil, &RegionGapError{Start: key}
 	}
@@ -730,7 +725,7 @@ func (c *Client) OperatorRecords(ctx context.Context, from time.Time) ([]cluster
 
 // Operator returns the operator of a Region with its status, up to ten minutes after its
 // end. ok is false if there is none.
-func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.Operator, ok bool, err error) {
+func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.Operator, ok bool, _ error) {
 	text, err := get[string](ctx, c, "/operators/"+id.String())
 	if errors.Is(err, ErrNotFound) {
 		return op, false, nil

@@ -43,7 +43,9 @@ type Keys interface {
 	// Hold puts a key that ends with this process, at the latest after some seconds. If
 	// the key exists with another value than was, nothing is changed and ok is false; was
 	// is nil for a key that must not exist. held ends at release, or when the key was lost.
-	Hold(ctx context.Context, key string, value, was []byte) (held context.Context, release func(), ok bool, err error)
+	Hold(
+		ctx context.Context, key string, value, was []byte,
+	) (held context.Context, release func(), ok bool, err error)
 }
 
 // Read calls each for the values below a prefix, with what follows the prefix in their

@@ -73,9 +73,11 @@ func (pd *PD) route(call Call) any {
 
 		return object{"header": object{"cluster_id": pd.ClusterID}, "members": pd.members, "leader": leader}
 	case name == "GET /health":
-		var list []object
+		var list []cluster.MemberHealth
 		for _, m := range pd.members {
-			list = append(list, object{"name": m.Name, "member_id": m.ID, "client_urls": m.ClientURLs, "health": true})
+			list = append(list, cluster.MemberHealth{
+				Name: m.Name, ID: m.ID, ClientURLs: m.ClientURLs, Healthy: true,
+			})
 		}
 
 		return list
@@ -256,7 +258,7 @@ func (pd *PD) EvictLeaders() []cluster.StoreID {
 
 func (pd *PD) onEvictLeader(r *request) any {
 	id := cmp.Or(r.id, r.in.StoreID)
-	others := slices.DeleteFunc(slices.Clone(pd.Evicting), func(other cluster.StoreID) bool { return other == id })
+	others := slices.DeleteFunc(slices.Clone(pd.Evicting), func(s cluster.StoreID) bool { return s == id })
 
 	switch {
 	case r.Method == "POST":
@@ -288,7 +290,9 @@ func (pd *PD) onMaintenance(call Call) any {
 	case pd.profile < V26_3:
 		return noRoute
 	case call.Method == "PUT" && task == nil:
-		pd.Maintenance = &cluster.MaintenanceTask{Type: kind, ID: id, Started: pd.now().Unix(), Description: call.Body}
+		pd.Maintenance = &cluster.MaintenanceTask{
+			Type: kind, ID: id, Started: pd.now().Unix(), Description: call.Body,
+		}
 	case task == nil, call.Method == "DELETE" && task.Type != kind:
 		return refuse(404, "No maintenance task is running")
 	case call.Method == "GET":

@@ -189,7 +189,9 @@ func (pd *PD) readRange(in *etcdRequest) object {
 func (e *Etcd) commit(in *etcdRequest) bool {
 	for _, c := range in.Compare {
 		found := e.at(e.revision, keyRange{Key: c.Key})
-		if absent := found == nil; absent != (c.Target == "CREATE") || !absent && !bytes.Equal(found[0].Value, c.Value) {
+		absent := found == nil
+
+		if absent != (c.Target == "CREATE") || !absent && !bytes.Equal(found[0].Value, c.Value) {
 			return false
 		}
 	}

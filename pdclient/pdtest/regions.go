@@ -20,7 +20,9 @@ func (pd *PD) AddRegion(r cluster.Region) {
 	defer pd.lock()()
 
 	pd.dropRegion(r.ID)
-	i := sort.Search(len(pd.regions), func(i int) bool { return bytes.Compare(pd.regions[i].StartKey, r.StartKey) > 0 })
+	i := sort.Search(len(pd.regions), func(i int) bool {
+		return bytes.Compare(pd.regions[i].StartKey, r.StartKey) > 0
+	})
 	pd.regions = slices.Insert(pd.regions, i, &r)
 }
 
@@ -189,7 +191,9 @@ func (pd *PD) listRegions(r *request) any {
 // Regions of tests have others.
 func (pd *PD) getHoles(*request) any {
 	return slices.DeleteFunc(slices.Clone(pd.holes), func(hole [2][]byte) bool {
-		return slices.ContainsFunc(pd.regions, func(r *cluster.Region) bool { return bytes.Equal(r.StartKey, hole[0]) })
+		return slices.ContainsFunc(pd.regions, func(r *cluster.Region) bool {
+			return bytes.Equal(r.StartKey, hole[0])
+		})
 	})
 }
 
@@ -219,7 +223,12 @@ func (pd *PD) getStats(r *request) any {
 		}
 	}
 
-	return object{"count": n, "store_leader_count": leaders, "store_peer_count": peers, "store_peer_size": sizes}
+	return object{
+		"count":              n,
+		"store_leader_count": leaders,
+		"store_peer_count":   peers,
+		"store_peer_size":    sizes,
+	}
 }
 
 // AddOperator adds an operator of PD's own, such as "replace-rule-offline-peer", which is
@@ -231,8 +240,8 @@ func (pd *PD) AddOperator(id cluster.RegionID, desc, brief, kind, status string)
 
 // putOperator records an operator with the text that PD prints.
 func (pd *PD) putOperator(r *cluster.Region, desc, brief, kind, status string) {
-	text := fmt.Sprintf("%s {%s} (kind:%s, region:%d(%d, %d), createAt:%s, startAt:%[7]s, currentStep:0, size:96, "+
-		"steps:[0:{remove peer on store 0}], timeout:[1m0s])",
+	text := fmt.Sprintf("%s {%s} (kind:%s, region:%d(%d, %d), createAt:%s, startAt:%[7]s, "+
+		"currentStep:0, size:96, steps:[0:{remove peer on store 0}], timeout:[1m0s])",
 		desc, brief, kind, r.ID, r.Epoch.Version, r.Epoch.ConfVer, pd.now())
 
 	pd.operators[r.ID] = &cluster.Operator{Text: text, Desc: desc, Status: status, CreatedAt: pd.now()}
