@@ -363,6 +363,8 @@ type RegionScan struct {
 
 const (
 	defaultPage = 4096
+	// smallPage is tried when a page does not arrive: PD can be too slow for it, or the keys too long.
+	smallPage = 1024
 	// gapAttempts are enough for a split or a merge, which leave a gap for a moment.
 	gapAttempts = 4
 )
@@ -398,27 +400,29 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error
 	defer cancel()
 
 	var (
-		held []listed
-		next []byte // the key at which the next Region begins
-		gap  error
+		held  []listed
+		next  []byte // the key at which the next Region begins
+		waits int
 	)
 
-	for waits := 0; waits < gapAttempts; {
+	for {
 		page, err := pages.read(ctx, c, next)
 		if err != nil || len(page)+len(next) == 0 { // or PD has no Regions
 			return err
 		}
 
-		i, err := replaced(held, page)
-		page, gap = contiguous(page, next)
+		i, stale := replaced(held, page)
+		page, gap := contiguous(page, next)
 
-		switch {
-		case err != nil:
+		switch problem := cmp.Or(stale, gap); {
 		case i >= 0:
 			held, next = held[:i], held[i].StartKey
-		case len(page) == 0:
+		case problem != nil: // the next heartbeat can mend it
+			if waits++; waits == gapAttempts {
+				return cmp.Or(passOn(held, each), problem)
+			}
+
 			err = c.config.Sleep(ctx, 200*time.Millisecond<<waits)
-			waits++
 		case len(page[len(page)-1].EndKey) == 0:
 			return passOn(append(held, page...), each)
 		default:
@@ -430,8 +434,6 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error
 			return err
 		}
 	}
-
-	return cmp.Or(passOn(held, each), gap)
 }
 
 func passOn(page []listed, each func(*listed) error) error {
@@ -455,7 +457,7 @@ func replaced(held, page []listed) (int, error) {
 	for i := range held {
 		// A new PD leader can lack the last split or merge.
 		if r := &held[i]; r.ID == first.ID && r.Epoch.Version > first.Epoch.Version {
-			return 0, fmt.Errorf("scan Regions: pd has gone back to version %d of Region %d, after version %d",
+			return -1, fmt.Errorf("scan Regions: pd has gone back to version %d of Region %d, after version %d",
 				first.Epoch.Version, r.ID, r.Epoch.Version)
 		}
 	}
@@ -512,7 +514,12 @@ func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]listed, erro
 	}
 
 	a, err := p.arrive()
-	if p.arrive = nil; err != nil {
+	p.arrive = nil
+
+	if errors.Is(err, ErrUnreachable) && p.size > smallPage {
+		p.size = smallPage
+		return p.read(ctx, c, key)
+	} else if err != nil {
 		return nil, err
 	}
 

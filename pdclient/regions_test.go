@@ -83,7 +83,10 @@ func TestScanOverWhatHappensBetweenPages(t *testing.T) {
 		"another leader":      {Then: func(pd *pdtest.PD) { pd.Elect(1) }},
 		"no leader":           {Skip: 2, Status: 503, Body: "no leader", Times: 2},
 		"cut in the body":     {Skip: 2, Truncate: 700, CutBody: true},
-		"a gap for a moment":  {Skip: 1, Status: 200, Body: `{"count":0,"regions":[]}`},
+		"an old version for a moment": {
+			Skip: 1, Times: 3, Status: 200, Body: `{"count":1,"regions":[{"id":1009,"epoch":{"version":9}}]}`,
+		},
+		"a gap for a moment": {Skip: 1, Status: 200, Body: `{"count":0,"regions":[]}`},
 		"a page that overlaps itself, with a misleading last key": {Status: 200, Body: `{"count":2,"regions":[
 			{"id":1000,"end_key":"748000000000000001"},{"id":7,"start_key":"74","end_key":"75"}]}`},
 	} {
@@ -103,12 +106,18 @@ func TestScanOfPagesThatDoNotFit(t *testing.T) {
 	} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
 		pd.Inject(pdtest.Fault{
-			On: "GET /regions/key", Skip: 1, Status: 200, Body: `{"count":1,"regions":[` + region + `]}`,
+			On: "GET /regions/key", Skip: 1, Times: -1, Status: 200, Body: `{"count":1,"regions":[` + region + `]}`,
 		})
 
 		_, err := collect(c.Regions(t.Context(), RegionScan{10}))
 		wantError(t, err, want)
 	}
+}
+
+func TestScanGoesOnWithSmallerPages(t *testing.T) {
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	pd.Inject(pdtest.Fault{On: "GET /regions/key", Times: 3, Truncate: 700, CutBody: true})
+	same(t, len(scanAll(t, c, 10240)), 40)
 }
 
 func TestGapsAreNamed(t *testing.T) {
