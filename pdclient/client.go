@@ -563,8 +563,13 @@ func (c *Client) discover(ctx context.Context, wait time.Duration) (string, erro
 			_, err = c.adopt(ctx, a)
 		}
 
-		if err == nil || errors.Is(err, ErrOtherCluster) || errors.Is(err, errTooOld) {
-			return a.base, err
+		if err == nil {
+			return a.base, nil
+		}
+
+		if errors.Is(err, ErrOtherCluster) || errors.Is(err, errTooOld) {
+			c.avoid(base, err) // or it would stay in front of a server that has failed once
+			return "", err
 		}
 
 		failed.Tries = append(failed.Tries, Try{base, err})
@@ -607,7 +612,13 @@ func (c *Client) Members(ctx context.Context) (*cluster.Members, error) {
 		return nil, err
 	}
 
-	return c.adopt(ctx, a)
+	m, err := c.adopt(ctx, a)
+	if errors.Is(err, ErrNoLeader) { // the search for the leader waits for the election
+		c.avoid(a.base, err)
+		return c.Members(ctx)
+	}
+
+	return m, err
 }
 
 type wireMembers struct {

@@ -205,6 +205,29 @@ func TestReadsAndWritesSurviveAnElection(t *testing.T) {
 	pd.ExpectWrites(t, "POST /schedulers")
 }
 
+func TestMembersWaitForAnElection(t *testing.T) {
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	must(t, readStores(t, c))
+	pd.Inject(pdtest.Fault{On: "GET /members", Times: 2, Status: 200, Body: `{"members":[]}`})
+
+	_, err := c.Members(t.Context())
+	must(t, err)
+}
+
+// An advertised address can lead to another PD. One broken connection must not leave the client with that.
+func TestServerOfAnotherClusterIsAskedLast(t *testing.T) {
+	other, _ := newPD(t, pdtest.V8_5, 1)
+	other.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
+
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	pd.Advertise(0, other.URLs()[0])
+	pd.Inject(pdtest.Fault{On: "GET /stores", Cut: true, Times: 2})
+
+	wantError(t, readStores(t, c), "another cluster")
+	_ = readStores(t, c)
+	must(t, readStores(t, c))
+}
+
 func TestSilentServerIsAskedLast(t *testing.T) {
 	t.Parallel()
 
