@@ -126,7 +126,7 @@ func (h *Host) key() string {
 	return h.ID.String()
 }
 
-// Of is what is all of the host of a store; its ID is 0 if that is nothing.
+// Of is what is known of the host of a store; its ID is 0 if that is nothing.
 func (h Hosts) Of(id cluster.StoreID) Host { return h[id.String()] }
 
 // CleanOf reports whether the host of a store was seen clean after the store ran there.
@@ -150,7 +150,7 @@ func (h Hosts) Removed(name string) (Host, bool) {
 	return Host{}, false
 }
 
-// ReadHosts reads what is all of hosts. Beside an error it returns those that can be read.
+// ReadHosts reads what is known of hosts. Beside an error it returns those that can be read.
 func ReadHosts(ctx context.Context, keys Keys) (Hosts, error) {
 	all := make(Hosts)
 	err := Read(ctx, keys, hosts, func(_ string, h Host) {
@@ -163,7 +163,7 @@ func ReadHosts(ctx context.Context, keys Keys) (Hosts, error) {
 	return all, err
 }
 
-// Write records what is all of a host.
+// Write records what is known of a host.
 func (h *Host) Write(ctx context.Context, keys Keys) error {
 	return Write(ctx, keys, hosts+h.key(), h)
 }
