@@ -156,6 +156,7 @@ var grammar = map[rune][]string{
 	},
 	'E': {
 		".id", ".id?", "select(E) | E", "E | E", "[E]", "(E)", "{a: E}", "E == E", `"\(E)"`, "any(E; E)",
+		"if E then E else E end", "if E then E end", `{"a": E}`, `{"\(E)": E}`,
 		"E as $r | E", ".peers[E]?", "{id}", ".leader.store_id?", "[.peers[]?.id?]", "V", "D", ".", "length", "empty", "$r",
 	},
 	'V': {"1", "0", "null", `"id"`, "[]", "{a: V}", "[V]", "(V, V)", "$name", "(V | tonumber)", "(V | E)", "[1, 2][]"},

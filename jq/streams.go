@@ -32,14 +32,15 @@ func streams(q *gojq.Query, array string) bool {
 		return streams(q.Left, array) || q.Left.String() == array && streams(q.Right, ".")
 	}
 
-	var names []string
-
 	return constant(q.Left) && streams(q.Right, array) || // 5 as $store | .regions[]
-		streams(q.Left, array) && reads(q.Right, &names) && names == nil // .regions[] as $r | $r.id
+		streams(q.Left, array) && ignoresInput(q.Right) // .regions[] as $r | $r.id
 }
 
 // reliedOn are the functions that a program must not define anew if it is to stream.
-var reliedOn = []string{"first", "limit", "map", "select", "any", "tonumber", "fromjson"}
+var reliedOn = []string{"first", "limit", "map", "select", "any", "empty", "tonumber", "fromjson", "split"}
+
+// conversions return one value for an argument, which is always a string.
+var conversions = []string{"tonumber", "fromjson", `split(",")`, `split(",") | map(tonumber)`}
 
 func termStreams(t *gojq.Term, array string) bool {
 	if !plainSuffixes(t) {
@@ -84,6 +85,16 @@ func plainSuffixes(t *gojq.Term) bool {
 	})
 }
 
+// plainKey reports whether a member of an object has a value, and a name that is no query.
+func plainKey(kv *gojq.ObjectKeyVal) bool {
+	return kv.Val != nil && (kv.Key != "" || kv.KeyString != nil && kv.KeyString.Queries == nil)
+}
+
+func ignoresInput(q *gojq.Query) bool {
+	var names []string
+	return reads(q, &names) && names == nil
+}
+
 func isVariable(t *gojq.Term) bool { return t.Func != nil && t.Func.Name[0] == '$' }
 
 // constant reports whether a query returns one value, the same for any input: a literal, a variable,
@@ -97,7 +108,7 @@ func constant(q *gojq.Query) bool {
 		return false
 
 	case q.Op == gojq.OpPipe:
-		return constant(q.Left) && (q.Right.String() == "tonumber" || q.Right.String() == "fromjson")
+		return constant(q.Left) && slices.Contains(conversions, q.Right.String())
 
 	case q.Term == nil || q.Term.SuffixList != nil:
 		return false
@@ -105,9 +116,12 @@ func constant(q *gojq.Query) bool {
 	case q.Term.Query != nil:
 		return constant(q.Term.Query)
 
+	case q.Term.Array != nil:
+		return ignoresInput(q.Term.Array.Query)
+
 	case q.Term.Object != nil:
 		return !slices.ContainsFunc(q.Term.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
-			return kv.Key == "" || kv.Val == nil || !constant(kv.Val)
+			return !plainKey(kv) || !constant(kv.Val)
 		})
 	}
 
@@ -129,6 +143,10 @@ func members(q *gojq.Query, array string) []string {
 // reads adds the members of the input that a query reads to names. It returns false if the
 // query can read others.
 func reads(q *gojq.Query, names *[]string) bool {
+	if q == nil {
+		return true
+	}
+
 	t := q.Term
 
 	switch {
@@ -150,7 +168,7 @@ func reads(q *gojq.Query, names *[]string) bool {
 	case calls(t, "any", 2):
 		return reads(t.Func.Args[0], names)
 
-	case isVariable(t), constant(q):
+	case isVariable(t), constant(q), calls(t, "empty", 0):
 		return true
 
 	case t.Index != nil:
@@ -158,7 +176,11 @@ func reads(q *gojq.Query, names *[]string) bool {
 		return t.Index.Name != ""
 
 	case t.Array != nil:
-		return t.Array.Query == nil || reads(t.Array.Query, names)
+		return reads(t.Array.Query, names)
+
+	case t.If != nil: // without else it passes its input on
+		return t.If.Else != nil && t.If.Elif == nil &&
+			reads(t.If.Cond, names) && reads(t.If.Then, names) && reads(t.If.Else, names)
 
 	case t.Query != nil:
 		return reads(t.Query, names)
@@ -168,6 +190,6 @@ func reads(q *gojq.Query, names *[]string) bool {
 	}
 
 	return t.Object != nil && !slices.ContainsFunc(t.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
-		return kv.Key == "" || kv.Val == nil || !reads(kv.Val, names)
+		return !plainKey(kv) || !reads(kv.Val, names)
 	})
 }
