@@ -420,7 +420,7 @@ func (c *Client) do(ctx context.Context, r request) (a *answer, err error) {
 		a, err = c.attempt(ctx, bounded, r, round)
 
 		now, again := errors.AsType[*UnreachableError](err)
-		if !again {
+		if !again || r.once && errors.Is(err, ErrOutcomeUnknown) {
 			break
 		}
 

@@ -372,6 +372,18 @@ func TestWritesAreSentOnce(t *testing.T) {
 	}
 }
 
+// A step beside the write has failed to reach PD, and ends the run with its error.
+func TestWriteThatIsCutOffStaysUnknown(t *testing.T) {
+	pd, c := newPD(t, pdtest.V8_5, 1)
+	ctx, stop := context.WithCancelCause(t.Context())
+
+	pd.Inject(pdtest.Fault{On: "DELETE /store/4", LoseReply: true, Then: func(*pdtest.PD) {
+		stop(new(UnreachableError))
+	}})
+
+	wantError(t, c.ForceDeleteStore(ctx, 4), "outcome unknown")
+}
+
 // Only 406 is tried again: PD has done nothing then, and is ready some seconds later.
 func TestRefusedWriteIsNotRepeated(t *testing.T) {
 	for _, status := range []int{307, 400, 406, 429, 500, 503} {
