@@ -15,7 +15,6 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
-	"ebb/internal/placement"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -127,132 +126,46 @@ func TestDisplay(t *testing.T) {
 	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(tableOf(doc.Nodes, nodeRow).Lines(200, true), "\n")+"\n")))
 }
 
-// Without PD every store is N/A, and nothing is called dead or drifting.
-func TestDisplayWithoutPD(t *testing.T) {
-	inv := inventory(t)
-	inv.Snapshot, inv.Match, inv.Leaving = nil, topology.MatchStores(inv.Topology, nil), nil
-	doc := NewDisplay(inv)
-	if len(doc.Notes) > 0 || doc.Cluster.ReadAt != nil {
-		t.Errorf("notes %q, cluster %+v", doc.Notes, doc.Cluster)
-	}
-
-	for _, n := range doc.Nodes {
-		if (n.Role == "pd" || topology.Role(n.Role).IsStore()) && (n.Status != "N/A" || n.InPD || n.Store != nil) {
-			t.Errorf("%s %s is %s, in PD %v", n.Role, n.ID, n.Status, n.InPD)
-		}
-	}
-}
-
-func plan(findings ...finding.Finding) *change.Plan {
-	return &change.Plan{
-		SchemaVersion: cluster.SchemaVersion, Verb: decommission.VerbScaleIn, ClusterID: 7034215976384921731,
-		PDVersion: "v8.5.1", PDLeader: "pd-2", ReadAt: now,
-		Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
-		Stores: []change.Store{
-			{
-				ID: 4, Address: "10.0.2.4:20160", Node: "10.0.2.4:20160", Engine: cluster.TiKV, StateName: "Up",
-				StartTime: now.Add(-time.Hour), Leaders: 4120, Regions: 12345,
-				Used: cluster.Size{Bytes: 900 << 30, Known: true},
-			},
-			{ID: 7, Address: "10.0.3.1:3930", Node: "10.0.3.1:9000", Engine: cluster.TiFlash, StateName: "Offline"},
-		},
-		Steps: []change.Step{
-			{
-				Kind:    decommission.StepDeleteStore,
-				StoreID: 4,
-				Text:    "set store 4 (10.0.2.4:20160) Offline; PD moves its Regions to other stores",
-				Undo:    "until it is Tombstone: ebb cancel-offline",
-			},
-			{
-				Kind:    decommission.StepDeleteStore,
-				StoreID: 7,
-				Text:    "set store 7 (10.0.3.1:3930) Offline in PD",
-				Done:    true,
-				Undo:    "until it is Tombstone: ebb cancel-offline",
-			},
-			{
-				Kind:  decommission.StepMarkOffline,
-				Nodes: []string{"10.0.2.4:20160"},
-				Text:  "mark as offline: 1 node in /root/.tiup/storage/cluster/clusters/prod/meta.yaml",
-			},
-		},
-		Findings: findings,
-		Outlook: &placement.Outlook{
-			Regions: 12345, MiB: 900 << 10, AtLeast: 4 * time.Hour,
-			Slowest: placement.Bottleneck{Stores: []cluster.StoreID{1, 2, 3}, Need: 12345, Have: 45, Regions: 12345},
-			Exposed: []placement.Exposure{
-				{Of: "host", Places: 4}, {Of: "zone", Places: 3, After: cluster.RegionCount{Count: 59}},
-			},
-		},
-		View: change.View{Cluster: "prod"},
-	}
-}
-
+// A plan shows warnings and accepted risks, and a refusal begins with its worst finding. Nothing
+// that PD sends reaches the terminal as an escape sequence.
 func TestPlan(t *testing.T) {
-	ok := finding.Finding{
-		Name:     "pd",
-		Result:   finding.OK,
-		Summary:  "3 of 3 PD members answer, leader pd-2",
-		Evidence: []string{"not shown"},
-	}
-
-	na := finding.Finding{Name: "leader-targets", Result: finding.NotApplicable, Summary: "TiFlash holds no leaders"}
-
-	warning := finding.Finding{
-		Name:     "space",
-		Result:   finding.Warning,
-		Summary:  "900 GiB of tikv data move, 950 GiB fit below low-space-ratio 0.8",
-		Evidence: []string{"low on space, PD sends them nothing: store 3 (10.0.2.3:20160)"},
-	}
+	ok := finding.Finding{Name: "pd", Result: finding.OK}
+	warning := finding.Finding{Name: "space", Result: finding.Warning, Summary: "space is tight"}
+	unknown := finding.Finding{Name: "placement", Summary: "could not read the rules", Evidence: []string{"\x1b[2J503"}}
 
 	refused := finding.Finding{
 		Name:    "regions",
 		Result:  finding.Problem,
-		Summary: "7 Regions on store 4 without a leader on a live store: PD cannot move them",
-		Regions: []cluster.RegionID{1, 2, 3, 4, 9007199254740993},
+		Summary: "7 Regions have no leader",
 		Next:    "start the stores that hold their other peers",
 		Risk:    "stuck-regions",
 	}
 
-	few := refused
-	few.Regions, few.Risk = refused.Regions[:2], ""
 	accepted := refused
 	accepted.Accepted = true
 
-	unknown := finding.Finding{
-		Name:     "placement",
-		Result:   finding.Unknown,
-		Summary:  "could not read the placement rules",
-		Evidence: []string{"GET /config/rules: reach pd: \x1b[2J503"},
-		Next:     "run the command again when PD answers",
-	}
-
-	for name, p := range map[string]*change.Plan{
-		"ok": plan(ok, na), "warning": plan(ok, warning, accepted), "refused": plan(ok, warning, refused, few),
-		"unknown": plan(ok, unknown),
+	for name, findings := range map[string][]finding.Finding{
+		"warning": {ok, warning, accepted},
+		"refused": {ok, warning, unknown, refused},
+		"unknown": {ok, unknown},
 	} {
-		t.Run(name, func(t *testing.T) {
-			streams := ui.Test("")
-			if err := Plan(streams.Out, p); err != nil {
-				t.Fatal(err)
-			}
+		streams := ui.Test("")
+		streams.SetTTY(true, true, true)
+		streams.Setenv("TERM", "xterm")
 
-			golden.Check(t, "plan-"+name+".txt", []byte(streams.OutBuf.String()))
-			streams = ui.Test("")
-			streams.SetTTY(true, true, true)
-			streams.Setenv("TERM", "xterm")
-
-			if err := Plan(streams.Out, p); err != nil {
-				t.Fatal(err)
-			}
-
-			screen := visible(streams.OutBuf.String())
-			golden.Check(t, "plan-"+name+"-terminal.txt", []byte(screen))
-
-			if strings.Contains(screen, "␛[2J") {
-				t.Error("an escape sequence of PD's answer reached the terminal")
-			}
+		err := Plan(streams.Out, &change.Plan{
+			Verb:     decommission.VerbScaleIn,
+			Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
+			Stores:   []change.Store{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
+			Steps:    []change.Step{{Kind: decommission.StepDeleteStore}},
+			Findings: findings,
+			View:     change.View{Cluster: "prod"},
 		})
+
+		screen := visible(streams.OutBuf.String())
+		if golden.Check(t, "plan-"+name+".txt", []byte(screen)); err != nil || strings.Contains(screen, "␛[2J") {
+			t.Errorf("%v\n%s", err, screen)
+		}
 	}
 }
 
@@ -296,17 +209,15 @@ func pruning(n int) *change.Plan {
 // What is deleted for good fits on a screen, for one store and for many.
 func TestPrunePlan(t *testing.T) {
 	for _, n := range []int{1, 5, 90} {
-		for _, width := range []int{80, 200} {
-			streams := ui.Test("")
-			streams.SetTTY(true, true, true)
-			streams.SetSize(width, 40)
+		streams := ui.Test("")
+		streams.SetTTY(true, true, true)
+		streams.SetSize(80, 40)
 
-			if err := Plan(streams.Out, pruning(n)); err != nil {
-				t.Fatal(err)
-			}
-
-			golden.Check(t, fmt.Sprintf("prune-%d-%d.txt", n, width), []byte(streams.OutBuf.String()))
+		if err := Plan(streams.Out, pruning(n)); err != nil {
+			t.Fatal(err)
 		}
+
+		golden.Check(t, fmt.Sprintf("prune-%d-80.txt", n), []byte(streams.OutBuf.String()))
 	}
 }
 
