@@ -12,9 +12,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/renameio/v2"
@@ -166,18 +169,30 @@ type Contents struct {
 	File      string    `json:"file"`
 	ClusterID uint64    `json:"cluster_id"`
 	Began     time.Time `json:"began"`
-	// Stores counts stores, also Tombstone ones, and Rules placement rules.
-	Stores int `json:"store_count"`
-	Rules  int `json:"rules"`
+	// Stores counts stores by their state: Up, Offline, Tombstone.
+	Stores map[string]int `json:"stores"`
+	// Rules counts placement rules.
+	Rules int `json:"rules"`
 }
 
 // Contents describes the backup, which is in a file.
 func (b *Backup) Contents(file string) Contents {
-	return Contents{file, b.ClusterID, b.Time, len(b.Stores()), len(b.values("rules/"))}
+	stores := make(map[string]int)
+	for _, s := range b.Stores() {
+		stores[s.State]++
+	}
+
+	return Contents{file, b.ClusterID, b.Time, stores, len(b.values("rules/"))}
 }
 
 func (c Contents) String() string {
-	return fmt.Sprintf("%s (stores: %d, placement rules: %d)", c.File, c.Stores, c.Rules)
+	var states []string
+	for _, state := range slices.Sorted(maps.Keys(c.Stores)) {
+		states = append(states, fmt.Sprint(c.Stores[state], " ", state))
+	}
+
+	return fmt.Sprintf("%s (stores: %s; placement rules: %d)",
+		c.File, strings.Join(states, ", "), c.Rules)
 }
 
 // values returns those of the cluster's keys that fit a pattern.
