@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"ebb/internal/cluster"
 	"ebb/internal/placement"
@@ -223,6 +224,8 @@ type Judge struct {
 	snap      *cluster.Snapshot
 	stores    cluster.Stores
 	placement *placement.Model
+	// placing guards the model, which the copies of a judge share.
+	placing *sync.Mutex
 }
 
 // Read takes a new snapshot. It is an error if PD did not tell something that a verdict needs.
@@ -240,7 +243,7 @@ func (j *Judge) Read(snap *cluster.Snapshot) error {
 		return !s.Live(snap.ReadAt)
 	})
 	j.snap, j.stores = snap, cluster.IndexStores(snap.Stores)
-	j.placement = placement.New(snap, cluster.StoreIDs(silent), nil)
+	j.placement, j.placing = placement.New(snap, cluster.StoreIDs(silent), nil), new(sync.Mutex)
 
 	return nil
 }
@@ -342,6 +345,9 @@ func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 	if j.snap.Stopped() != "" {
 		return Ruling{}
 	}
+
+	j.placing.Lock()
+	defer j.placing.Unlock()
 
 	// PD finds a store for every peer that the rules require, and then removes the orphan as an extra
 	// peer (rule checker, 5.0 to master).

@@ -157,3 +157,20 @@ func TestRemoval(t *testing.T) {
 		}
 	}
 }
+
+// The removals that run side by side have copies of one judge. Without a lock this ends in "concurrent map
+// writes".
+func TestJudgesSideBySide(t *testing.T) {
+	s := newScene(1, 2, 9)
+	s.Schedule.HaltScheduling = false
+
+	for range 3000 {
+		j, _ := s.Latest(t.Context())
+
+		change.SideBySide(8, 8, func(int) {
+			if own := j; own.judge(&s.region, &own.Gone[1]).Verdict != Wait {
+				t.Error("PD does not repair the Region")
+			}
+		})
+	}
+}
