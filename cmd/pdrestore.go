@@ -367,7 +367,7 @@ func (x *pdRestore) ask(ctx context.Context, endpoints []string) (*pdclient.Clie
 	pd, err := x.env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
 		TLS:       x.t.tls,
-		Timeout:   usualPDTimeout, // a PD that is only slow must not be taken for lost
+		Timeout:   max(x.pdTimeout, usualPDTimeout), // a slow PD must not be taken for lost
 		UseProxy:  x.useProxy,
 	})
 	if err != nil {

@@ -39,6 +39,7 @@ type lostPDs struct {
 	args     []string
 	// meanwhile happens while the question is on the screen.
 	meanwhile func()
+	patience  time.Duration // of the last client of PD
 }
 
 const (
@@ -185,6 +186,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	env.Sleep = func(context.Context, time.Duration) error { slept += time.Minute; return nil }
 
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
+		c.patience = config.Timeout
 		config.Sleep = func(context.Context, time.Duration) error { return errors.New("no second attempt") }
 
 		return pdclient.New(config)
@@ -271,6 +273,13 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"PD works | --yes | 3 | there is nothing to restore":                 func(c *lostPDs) { c.pd("2379", lostID, 1) },
 		"another cluster | --yes | 3 | PD is there, with another cluster: 5": func(c *lostPDs) { c.pd("2379", 5, 1) },
 
+		"PD may be slow | --dry-run --pd-timeout 2m | 0 | stop PD": func(c *lostPDs) {
+			c.Cleanup(func() {
+				if c.patience != 2*time.Minute {
+					c.Errorf("PD is taken for lost after %s", c.patience)
+				}
+			})
+		},
 		"PD works, and is named | --yes | 3 | there is nothing to restore": func(c *lostPDs) {
 			c.args = []string{"-u", c.pd("2379", lostID, 1).URLs()[0]}
 		},
