@@ -78,12 +78,15 @@ expect 4 '' ebb scale-in -t "$topology" -N "$leaver" </dev/null
 expect 3 '"no"' ebb check -t "$topology" -N 1,2 --jq .leave.answer
 expect 9 '' ebb display -u http://127.0.0.1:1 --pd-timeout 2s
 
-# A dry run changes nothing, and a scale-in can be cancelled.
+# A dry run changes nothing, and a scale-in can be cancelled. No Region moves meanwhile, or the
+# store could be Tombstone before the cancel.
+expect 0 '' ebb playground fault --name "$name" ignore-operators
 expect 0 '' ebb scale-in -t "$topology" -N "$leaver" --dry-run
 expect 0 '"Up"' ebb display -t "$topology" -N "$leaver" --jq '.nodes[0].store.state'
 expect 0 '' ebb scale-in -t "$topology" -N "$leaver" --yes
 expect 0 '' ebb cancel-offline -t "$topology" -N "$leaver" --yes
 expect 0 '"Up"' ebb display -t "$topology" -N "$leaver" --jq '.nodes[0].store.state'
+expect 0 '' ebb playground fault --name "$name" ignore-operators --undo
 
 # Scale in and prune.
 expect 0 '{"exit_code":0,"result":"done"}' ebb scale-in -t "$topology" -N "$leaver" --wait --timeout 5m --yes \
