@@ -23,7 +23,7 @@ import (
 )
 
 // short is what -short runs unless -run says otherwise: journeys that wait for no silent store.
-const short = "^TestScripts$/^(scalein_journey|cancel_half_way|check_loss|prune_exactly|pd_restore)$"
+const short = "^TestScripts$/^(scalein_journey|cancel_half_way|check_loss|prune_exactly|pd_restore|playground_usage)$"
 
 // sideBySide is how many tests run at once unless -parallel says otherwise. A
 // playground at rest takes a few percent of a core.
