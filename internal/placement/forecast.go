@@ -152,6 +152,15 @@ func (d *deal) emptiest(f *flow) (to []rune) {
 	return to
 }
 
+// fill returns how full a store is. One without load is empty, also if it has no capacity.
+func (d *deal) fill(at rune) float64 {
+	if d.load[at] == 0 {
+		return 0
+	}
+
+	return d.load[at] / d.capacity[at]
+}
+
 // next returns how full a store would be with one more piece.
 func (d *deal) next(at rune) float64 { return (d.load[at] + d.piece) / d.capacity[at] }
 
@@ -163,8 +172,15 @@ func (d *deal) findBottleneck(m *Model, list []*flow) {
 	level, regions := 0.0, 0.0
 
 	for _, f := range list {
+		// The level is never above the fullest store: one more piece can be far too much for a
+		// store that is nearly full, though the little that it gets fits.
+		reached := 0.0
+		for _, at := range f.to {
+			reached = max(reached, d.fill(at))
+		}
+
 		if to := d.emptiest(f); f.asked {
-			level = max(level, d.next(to[len(to)-1]))
+			level = max(level, min(reached, d.next(to[len(to)-1])))
 		}
 	}
 
@@ -173,7 +189,7 @@ func (d *deal) findBottleneck(m *Model, list []*flow) {
 			continue
 		}
 
-		fill := d.load[s.at] / d.capacity[s.at]
+		fill := d.fill(s.at)
 		d.fullest = max(d.fullest, fill)
 
 		if fill <= level*near && level <= d.next(s.at)*near {

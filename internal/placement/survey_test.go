@@ -47,6 +47,27 @@ func TestRoom(t *testing.T) {
 	given("these are too few", newScene("abcaabbcc", isolated).outlook(1000, 1, 2, 3), cluster.No, 0)
 }
 
+// A store with little room, which takes one small Region, must not hide one that overflows.
+func TestRoomBesideNearlyFullStore(t *testing.T) {
+	s := newScene("abcab", isolated)
+	s.Store(5).Available.Bytes -= 40*gib - 10*cluster.MiB
+
+	survey := New(s.Snapshot, ids{1, 2}, nil).NewSurvey()
+
+	on(1, 5, 3)(s)
+	for range 1000 {
+		survey.Add(s.region, 1)
+	}
+
+	on(2, 4, 3)(s)
+	s.region.ApproximateSizeMiB = 1
+	survey.Add(s.region, 2)
+
+	if o := survey.Outlook(); o.Room != cluster.No {
+		t.Errorf("room %v, full %+v", o.Room, o.Full)
+	}
+}
+
 // 60 Regions leave store 1.
 func TestTime(t *testing.T) {
 	given := func(zones, want string, edits ...edit) {
