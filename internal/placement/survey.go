@@ -189,10 +189,12 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		}
 	}
 
-	// No voter comes if none goes, or if a receiver has an extra one already.
-	if len(after) == len(today) || slices.ContainsFunc(after, receivers.has) {
-		receivers = ""
+	if len(after) == len(today) {
+		receivers = "" // no voter comes if none goes
 	}
+
+	// A voter on a receiver is an extra one. PD can drop it, and then choose another store.
+	after = slices.DeleteFunc(after, receivers.has)
 
 	for i := range s.exposed {
 		e := &s.exposed[i]

@@ -141,10 +141,13 @@ func TestExposure(t *testing.T) {
 		}
 	}
 
+	unlabelled := func(s *scene) { s.Rules[0].LocationLabels, s.Replication.LocationLabels = nil, []string{"zone"} }
+
 	given("another zone is free", newScene("abcd"), 0, 0)
 	given("two replicas share a zone", newScene("abcb"), 0, 10)
 	given("they do already", newScene("abcb", on(1, 2, 4)), 10, 10)
 	given("a replica too many", newScene("abcd", on(1, 2, 3, 4)), 0, 0)
+	given("PD drops it, and then takes either store", newScene("abcdb", on(1, 2, 3, 4), unlabelled), 0, 10)
 }
 
 // 30 GiB go to the two other disks of the zone. A dead store does not count.
