@@ -20,6 +20,7 @@ import (
 	"math/bits"
 	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"ebb/internal/cluster"
@@ -340,6 +341,8 @@ type Place struct {
 	unsure bool
 	// twice: see movesTwice.
 	twice bool
+	// obstacle is findObstacle, worked out once for all Regions.
+	obstacle func() (Filter, storeSet)
 }
 
 // place looks for the stores as PD does, once for all Regions that lie alike. Where it is not
@@ -350,6 +353,7 @@ func (m *Model) place(wanted search) *Place {
 	}
 
 	p := &Place{m: m, search: wanted}
+	p.obstacle = sync.OnceValues(p.findObstacle)
 	m.places[wanted] = p
 
 	scores := p.scores()
@@ -452,10 +456,10 @@ func (p *Place) Candidates() []Candidate {
 	return list
 }
 
-// obstacle returns the filter that stands between the peer and a store, with the stores that
+// findObstacle returns the filter that stands between the peer and a store, with the stores that
 // would do without it. There are none where more stores are needed, or where other peers of the
 // Region take the best ones.
-func (p *Place) obstacle() (Filter, storeSet) {
+func (p *Place) findObstacle() (Filter, storeSet) {
 	m := p.m
 	if p.busy {
 		first := m.stores[[]rune(p.best)[0]].fails.list()[0]
