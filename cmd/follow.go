@@ -21,9 +21,9 @@ type following struct {
 	watch   decommission.Watch
 	sampler *sampler
 
-	// away is why PD could not be read, nil while it answers. answered is when it last did.
-	away     error
-	answered time.Time
+	// away is why PD could not be read, nil while it answers. lost is when that first failed.
+	away error
+	lost time.Time
 
 	// diagnosed is the reading of PD that watch.Report was made from, and nextDiagnosis when
 	// to find out again what the Regions wait for.
@@ -70,14 +70,11 @@ func (l *loop) read(ctx context.Context) *cluster.Snapshot {
 	}
 
 	if ctx.Err() == nil && (err == nil) != (l.away == nil) {
+		l.lost = l.env.Now()
 		l.report.contact(err)
 	}
 
-	if l.away = err; err == nil {
-		l.answered = l.env.Now()
-	}
-
-	if err != nil || l.watch.Done() {
+	if l.away = err; err != nil || l.watch.Done() {
 		return nil
 	}
 
@@ -95,7 +92,6 @@ func (l *loop) follow(ctx context.Context) {
 		l.sampler = newSampler(l.env, l.snap, l.waiting.interval)
 	}
 
-	l.answered = l.env.Now()
 	l.watch.Stores = append(l.watch.Stores, l.env.watchesOf(ctx, l.target, l.snap, nodesOf(begun))...)
 }
 

@@ -358,7 +358,7 @@ func (l *loop) pause(ctx context.Context) error {
 // overdue returns why the loop must not wait any longer, nil if it may.
 func (l *loop) overdue(ctx context.Context) error {
 	now := l.env.Now()
-	away := now.Sub(l.answered).Round(time.Second)
+	away := now.Sub(l.lost).Round(time.Second)
 
 	switch {
 	case ctx.Err() != nil:
