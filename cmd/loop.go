@@ -305,6 +305,10 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 		l.env.running.Goal = goalNames[l.destination]
 	}
 
+	if s.plan.Changes() == 0 { // the speed is recorded, but needs no lock
+		return nil
+	}
+
 	if s.announce != "" {
 		l.report.line("%s", s.announce)
 	}

@@ -227,7 +227,12 @@ func newTuner(env *Env, unlimited bool) *tuner {
 // set sets the speed for a reading of the stores, if it has to change or would expire.
 func (u *tuner) set(ctx context.Context, l *loop, stores *cluster.Snapshot) {
 	now := l.env.Now()
-	if u == nil || u.over || stores == nil || l.diagnosed == nil || now.Sub(u.looked) < tune.LookEvery {
+	if u == nil || u.over || stores == nil || now.Sub(u.looked) < tune.LookEvery {
+		return
+	}
+
+	if l.diagnosed == nil {
+		l.report.once("could not set the speed, trying again: it is not known yet which stores receive the Regions")
 		return
 	}
 
@@ -246,9 +251,10 @@ func (u *tuner) set(ctx context.Context, l *loop, stores *cluster.Snapshot) {
 
 // decide returns the speed for a reading of the stores.
 func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
-	// The receivers change. At the very end there are none, which is no news.
+	// The receivers change. That there are none is news only if Regions are stuck: there are none at
+	// the very end either, or when the Regions could not be read.
 	outlook := cmp.Or(l.watch.Report.Outlook, new(placement.Outlook))
-	if u.scope == nil || len(outlook.Receivers) > 0 {
+	if u.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
 		u.scope = tune.NewScope(l.diagnosed, outlook)
 	}
 
@@ -258,12 +264,12 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 			movedUntil = u.looked
 		}
 
-		u.since, u.pace = stores, tune.NewPace(movedUntil, u.scope.Most)
+		u.since, u.pace = stores, tune.NewPace(movedUntil)
 	}
 
 	if u.unlimited && u.scope.Cannot == "" {
-		if u.raised == nil {
-			u.why = "queries will be slower"
+		if u.raised == nil || u.raised.Speed != tune.Unlimited {
+			u.why, u.pace = "queries will be slower", tune.NewPace(u.looked)
 		}
 
 		return tune.Unlimited
@@ -291,7 +297,7 @@ func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 		return err
 	case set != nil && set.ID != u.id:
 		l.report.once(set.Actor + " sets the speed already; this command takes over when that run ends")
-		u.raised, u.pace = nil, tune.NewPace(now, u.scope.Most)
+		u.raised, u.pace = nil, tune.NewPace(now)
 
 		return nil
 	case set == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall

@@ -20,6 +20,8 @@ type Reading struct {
 	Queued int
 	// Used is how much of its store limit the busiest receiver has used lately, 0 to 1.
 	Used float64
+	// Most is the highest speed that TiKV can take. It changes with the receivers.
+	Most float64
 }
 
 // LookEvery is how often stores report.
@@ -71,7 +73,6 @@ const (
 type Pace struct {
 	speed float64
 	since time.Time // when the speed was set
-	most  float64   // what TiKV can take
 	// usual are the usual latencies. While they are measured, seen are the reports so far.
 	usual     latencies
 	measuring bool
@@ -98,9 +99,9 @@ type harm struct {
 }
 
 // NewPace begins at PD's own speed. since is when a higher one may have ended, zero if there
-// was none. most is the highest speed that TiKV can take.
-func NewPace(since time.Time, most float64) Pace {
-	return Pace{speed: 1, since: since, measuring: true, most: max(most, 1)}
+// was none.
+func NewPace(since time.Time) Pace {
+	return Pace{speed: 1, since: since, measuring: true}
 }
 
 // AtBest is how long a scale-in takes if no store ever suffers. own is the time at PD's own
@@ -109,9 +110,9 @@ func AtBest(own, fastest time.Duration) time.Duration {
 	most := float64(own) / float64(max(fastest, time.Second))
 	begin, left := time.Time{}.Add(time.Hour), own
 
-	p := NewPace(time.Time{}, most)
+	p := NewPace(time.Time{})
 	for at := time.Duration(0); ; at += LookEvery {
-		p, _ = p.Step(begin.Add(at), Reading{Used: 1})
+		p, _ = p.Step(begin.Add(at), Reading{Used: 1, Most: most})
 		step := time.Duration(p.Speed() * float64(LookEvery))
 		if left <= step || at > time.Hour {
 			return at + time.Duration(float64(left)/p.Speed())
@@ -280,12 +281,12 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 		return ""
 	}
 
-	speed, reports := min(p.most, toward(p.speed, times)), 1
+	speed, reports := min(r.Most, toward(p.speed, times)), 1
 	if !p.harmed.IsZero() {
 		speed, reports = min(speed, p.speed*smallStep), manyReports
 	}
 
-	if p.reports < reports || speed <= p.speed || speed < min(p.speed*smallStep, p.most) {
+	if p.reports < reports || speed <= p.speed || speed < min(p.speed*smallStep, r.Most) {
 		return ""
 	}
 

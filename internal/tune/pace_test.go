@@ -98,7 +98,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		m.last[i] = m.answers(0, 0)
 	}
 
-	p, alive := NewPace(time.Time{}, most/own), time.Duration(0)
+	p, alive := NewPace(time.Time{}), time.Duration(0)
 	for at := time.Duration(0); at < whole; at += time.Second {
 		arrived := m.second(at, limit)
 		got += arrived
@@ -112,7 +112,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		case at%LookEvery != 0:
 			continue
 		case m.dead != nil && m.dead(at):
-			if p = NewPace(begin.Add(at), most/own); at-alive > Life {
+			if p = NewPace(begin.Add(at)); at-alive > Life {
 				limit = own
 			}
 
@@ -125,6 +125,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		}
 
 		reading := Reading{
+			Most:    most / own,
 			Latency: latencies{4: time.Duration(mean), 5: noise}, Queued: int(m.queue), Used: got * 6 / limit,
 		}
 
@@ -276,14 +277,14 @@ func TestNoLatency(t *testing.T) {
 // A store that PD has not reported before, and one that is gone, are no reason to fall.
 func TestOtherStores(t *testing.T) {
 	begin := time.Unix(0, 0)
-	p := NewPace(begin, 8)
+	p := NewPace(begin)
 	for i := range 100 {
 		l := latencies{1: 3 * time.Millisecond}
 		if i > 50 {
 			l = latencies{cluster.StoreID(i / 10): 9 * time.Millisecond}
 		}
 
-		next, why := p.Step(begin.Add(time.Duration(i)*LookEvery), Reading{Latency: l, Used: 1})
+		next, why := p.Step(begin.Add(time.Duration(i)*LookEvery), Reading{Latency: l, Used: 1, Most: 8})
 		if next.Speed() < p.Speed() || next.Speed() > 8 {
 			t.Fatalf("from %.1f to %.1f: %s", p.Speed(), next.Speed(), why)
 		}

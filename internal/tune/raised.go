@@ -52,7 +52,7 @@ func (r *Raised) Faster() bool { return r != nil && len(r.AddPeer) > 0 }
 
 // In returns the limits that are in force.
 func (r *Raised) In(limits cluster.StoreLimits) cluster.StoreLimits {
-	if r == nil {
+	if r == nil || limits == nil { // they could not be read
 		return limits
 	}
 

@@ -17,11 +17,11 @@ import (
 
 // Scope is how fast a scale-in can be.
 type Scope struct {
-	// Most is how many times faster than at PD's own speed TiKV can receive Regions.
-	Most float64
 	// Cannot says why the speed cannot be raised; "" if it can.
 	Cannot string
 
+	// most is how many times faster than at PD's own speed TiKV can receive Regions.
+	most float64
 	// own are the add-peer limits in PD, of the stores that receive Regions and have one.
 	own     map[cluster.StoreID]float64
 	outlook *placement.Outlook
@@ -29,17 +29,21 @@ type Scope struct {
 
 // NewScope returns the scope for a reading of PD, and for what becomes of the Regions that leave.
 func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
-	s := &Scope{Most: 1, Cannot: Cannot(snap), own: make(map[cluster.StoreID]float64), outlook: o}
+	s := &Scope{most: 1, Cannot: Cannot(snap), own: make(map[cluster.StoreID]float64), outlook: o}
 
 	for _, id := range o.Receivers {
 		// For PD 0 is unlimited, too.
 		if own := OwnLimit(snap, id).AddPeer; own > 0 && own < cluster.LimitUnlimited {
 			s.own[id] = own
-			s.Most = max(s.Most, o.Fastest/own)
+			s.most = max(s.most, o.Fastest/own)
 		}
 	}
 
-	if len(s.own) == 0 {
+	switch stay := o.Stay(0); {
+	case len(s.own) > 0:
+	case stay > 0:
+		s.Cannot = cmp.Or(s.Cannot, cluster.Plural(stay, "Region")+" cannot leave; ebb diagnose names the cause")
+	default:
 		s.Cannot = cmp.Or(s.Cannot, "no store limit slows down the scale-in")
 	}
 
@@ -135,7 +139,7 @@ const worstLatency = 500 * time.Millisecond
 // Measure returns what [Pace] needs of the stores now. They have had this speed since an earlier reading.
 func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Reading) {
 	r.Latency, r.Unknown = Latencies(now.Stores, now.ReadAt)
-	r.Unknown = cmp.Or(s.Cannot, r.Unknown)
+	r.Unknown, r.Most = cmp.Or(s.Cannot, r.Unknown), s.most
 
 	minutes := max(now.ReadAt.Sub(since.ReadAt), time.Second).Minutes()
 
