@@ -89,11 +89,11 @@ type deletingPlan struct {
 func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.Plan) (*question, error) {
 	for _, s := range l.stores {
 		if s.Instance == nil && !s.Store.Gone() {
-			return nil, &usageError{
+			return nil, ExitUsage.wrap(
 				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete",
 					s.Name()),
 				"scale it in without --prune; ebb prune then shows what it finds",
-			}
+			)
 		}
 	}
 
@@ -180,5 +180,5 @@ func (o *scaleInOptions) askRest(ctx context.Context, l *loop) error {
 		return nil
 	}
 
-	return &codedError{err, ExitPartly}
+	return ExitPartly.wrap(err, "")
 }

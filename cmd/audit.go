@@ -110,7 +110,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 	keys.tell()
 
 	if err := cmp.Or(operationsErr, begunErr, raisedErr, hostsErr); err != nil {
-		return &codedError{err, ExitCannotTell}
+		return ExitCannotTell.wrap(err, "")
 	}
 
 	doc := auditDocument{envelope: head("audit"), Raised: raised}

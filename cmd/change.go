@@ -62,10 +62,10 @@ func (o *changeOptions) mayChoose(env *Env) bool {
 // check finds the mistakes that need no reading.
 func (o *changeOptions) check(env *Env, c *cobra.Command) error {
 	if len(o.nodes) == 0 && (o.choice == nil || !o.mayChoose(env)) {
-		return &usageError{
-			errors.New("no node given"),
+		return ExitUsage.error(
+			"no node given",
 			fmt.Sprintf("name the nodes with -N, as ebb display has them; see %s --help", c.CommandPath()),
-		}
+		)
 	}
 
 	return o.checkConfirmable(env)
@@ -74,10 +74,10 @@ func (o *changeOptions) check(env *Env, c *cobra.Command) error {
 // checkConfirmable refuses to begin what could not be confirmed.
 func (o *changeOptions) checkConfirmable(env *Env) error {
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
-		return &usageError{
-			errors.New("cannot ask for confirmation: this is no terminal"),
+		return ExitUsage.error(
+			"cannot ask for confirmation: this is no terminal",
 			"confirm with --yes, or look first with --dry-run",
-		}
+		)
 	}
 
 	return nil
@@ -91,7 +91,7 @@ func (o *changeOptions) read(ctx context.Context, env *Env, args []string) (*tar
 	}
 
 	if t.file == nil && o.needsTopology != "" {
-		return nil, nil, &usageError{errors.New(o.needsTopology), "name a tiup cluster, or use -t topology.yaml"}
+		return nil, nil, ExitUsage.error(o.needsTopology, "name a tiup cluster, or use -t topology.yaml")
 	}
 
 	if t.file != nil && !o.keepsTopology {
@@ -278,7 +278,7 @@ func (e *Env) editable(t *target, nodes []topology.Node, removed bool) error {
 	}
 
 	if err != nil {
-		return &usageError{err: e.unchanged(err)}
+		return ExitUsage.wrap(e.unchanged(err), "")
 	}
 
 	return nil

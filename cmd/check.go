@@ -65,15 +65,12 @@ answered, and the exit code is that answer.` +
 
 			switch {
 			case opts.pick < 1 || named && c.Flags().Changed("pick"):
-				return &usageError{
-					errors.New("--pick needs a number from 1 on, and no named stores"),
+				return ExitUsage.error(
+					"--pick needs a number from 1 on, and no named stores",
 					"for instance ebb check prod --pick 3",
-				}
+				)
 			case opts.lost && !named:
-				return &usageError{
-					errors.New("--lost is for stores that are named"),
-					"name them with -N or --zone",
-				}
+				return ExitUsage.error("--lost is for stores that are named", "name them with -N or --zone")
 			}
 
 			t, snap, err := opts.read(c.Context(), env, args)
@@ -162,10 +159,10 @@ func (o *checkOptions) named(t *target, snap *cluster.Snapshot) ([]topology.Node
 			return !s.Gone() && s.Label(key) == value
 		})
 		if value == "" || len(inZone) == 0 {
-			return nil, &usageError{
+			return nil, ExitUsage.wrap(
 				fmt.Errorf("no store has the label %s", zone),
 				"give LABEL=VALUE, for instance --zone zone=eu-1; see ebb display --wide",
-			}
+			)
 		}
 
 		names = append(names, cluster.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))

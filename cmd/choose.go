@@ -92,10 +92,10 @@ func (e *Env) choose(
 func (c *choice) nothing(env *Env) error {
 	if c.code == ExitDone {
 		fmt.Fprintln(env.Streams.Err, c.none)
-		return &codedError{errors.New(c.none), ExitDone}
+		return ExitDone.error(c.none, "")
 	}
 
-	return &codedError{&hintedError{errors.New(c.none), c.hint}, c.code}
+	return c.code.error(c.none, c.hint)
 }
 
 // nodeOptions describes nodes that have a store on one line each, in columns.

@@ -2,7 +2,6 @@ package cmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -148,7 +147,7 @@ The first three examples load the script into the running shell, the others inst
 				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			return &usageError{errors.New("which shell?"), oneOf(shells)}
+			return ExitUsage.error("which shell?", oneOf(shells))
 		},
 	}
 }

@@ -120,10 +120,10 @@ func (o *diagnoseOptions) evidence(
 ) (*diagnose.Evidence, error) {
 	if o.from != "" {
 		if len(args)+len(o.nodes) > 0 || o.named() || o.bundle != "" || o.between != 0 {
-			return nil, &usageError{
-				errors.New("--from reads a file"),
+			return nil, ExitUsage.error(
+				"--from reads a file",
 				"leave out the cluster, -N, --bundle and --for",
-			}
+			)
 		}
 
 		return readBundle(o.from)
@@ -236,7 +236,7 @@ func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
 func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return &usageError{err, "name a file that does not exist yet"}
+		return ExitUsage.wrap(err, "name a file that does not exist yet")
 	}
 
 	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
@@ -257,10 +257,10 @@ func readBundle(path string) (ev *diagnose.Evidence, err error) {
 	}
 
 	if err != nil {
-		return nil, &usageError{
+		return nil, ExitUsage.wrap(
 			fmt.Errorf("read bundle %s: %w", path, err),
 			"write one with ebb diagnose --bundle FILE",
-		}
+		)
 	}
 
 	return ev, nil
@@ -287,7 +287,7 @@ func resultError(r finding.Result, text, hint string) error {
 		code = ExitCannotTell
 	}
 
-	return &codedError{&hintedError{errors.New(text), hint}, code}
+	return code.error(text, hint)
 }
 
 // told keeps only the exit code of an answer that a person has read already.
@@ -296,7 +296,7 @@ func (o *outputOptions) told(err error) error {
 		return err
 	}
 
-	return &codedError{errTold, exitCodeOf(err)}
+	return exitCodeOf(err).wrap(errTold, "")
 }
 
 type explainOptions struct {
@@ -341,7 +341,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 	// The cluster may come first, as with the other commands.
 	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
 	if at < 0 || len(args) > 2 {
-		return &usageError{errors.New("want the id of one Region"), "ebb explain REGION [CLUSTER]"}
+		return ExitUsage.error("want the id of one Region", "ebb explain REGION [CLUSTER]")
 	}
 
 	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it

@@ -55,7 +55,7 @@ scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []string) error {
 	for _, role := range opts.roles {
 		if roles := topology.Roles(); !slices.Contains(roles, topology.Role(role)) {
-			return &usageError{fmt.Errorf("unknown role %q", role), oneOf(roles)}
+			return ExitUsage.wrap(fmt.Errorf("unknown role %q", role), oneOf(roles))
 		}
 	}
 

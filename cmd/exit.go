@@ -67,16 +67,6 @@ func exitStatus(codes ...ExitCode) string {
 	return exitTitle + strings.Join(lines, "\n")
 }
 
-// usageError is a mistake in the command line.
-type usageError struct {
-	err  error
-	hint string
-}
-
-func (e *usageError) Error() string { return e.err.Error() }
-func (e *usageError) Unwrap() error { return e.err }
-func (e *usageError) Hint() string  { return e.hint }
-
 // errDeclined is returned when the answer at a prompt is not yes.
 var errDeclined = errors.New("declined; nothing was changed")
 
@@ -85,11 +75,20 @@ var errTold = errors.New("failed; why was said already")
 
 // codedError is an error that knows its exit code.
 type codedError struct {
-	error
+	hintedError
 	code ExitCode
 }
 
-func (e *codedError) Unwrap() error { return e.error }
+// wrap returns an error that ends a command with this code. The hint says what to do; with "" that of
+// err does.
+func (c ExitCode) wrap(err error, hint string) error {
+	return &codedError{hintedError{err, hint}, c}
+}
+
+// error is wrap for an error without a cause.
+func (c ExitCode) error(text, hint string) error {
+	return c.wrap(errors.New(text), hint)
+}
 
 // exitCodeOf is the one place where errors become exit codes.
 func exitCodeOf(err error) ExitCode {
@@ -104,7 +103,7 @@ func exitCodeOf(err error) ExitCode {
 		return ExitPartly
 	case isCoded:
 		return coded.code
-	case is[*usageError](err), isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
+	case isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
 		return ExitUsage
 	case isPartial:
 		return ExitPartly

@@ -96,14 +96,14 @@ func (o *fenceOptions) run(
 	c *cobra.Command, env *Env, args []string, reach func(context.Context, *loop) error,
 ) error {
 	if o.window < decommission.MinFenceWindow {
-		return &usageError{
+		return ExitUsage.wrap(
 			fmt.Errorf("--observe %s is too short to prove anything", o.window),
 			"an election alone can take 20s",
-		}
+		)
 	}
 
 	if _, err := exec.LookPath(o.hook); err != nil && o.hook != "" { // now, and not half way
-		return &usageError{fmt.Errorf("fence hook: %w", err), "name an executable program"}
+		return ExitUsage.wrap(fmt.Errorf("fence hook: %w", err), "name an executable program")
 	}
 
 	if err := o.check(env, c); err != nil {

@@ -244,16 +244,16 @@ func (l *loop) halt(w *decommission.StoreWatch) {
 	switch {
 	case w.Phase == decommission.PhaseCameBack:
 		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", name, w.State)
-		l.halted = cmp.Or[error](l.halted, &codedError{&hintedError{err, "ebb audit says who cancelled it"}, ExitCancelled})
+		l.halted = cmp.Or[error](l.halted, ExitCancelled.wrap(err, "ebb audit says who cancelled it"))
 	case w.Phase != decommission.PhaseEarlyTombstone:
 		return
 	case w.State == "":
 		regions := cluster.Agree(w.Regions, "Region", "still has", "still have")
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
-		l.halted = &codedError{&hintedError{err, "keep its data; ebb orphans says what to do with each peer"}, ExitNo}
+		l.halted = ExitNo.wrap(err, "keep its data; ebb orphans says what to do with each peer")
 	default:
 		err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
-		l.halted = &codedError{&hintedError{err, w.Remaining.Advice()}, ExitNo}
+		l.halted = ExitNo.wrap(err, w.Remaining.Advice())
 	}
 
 	for _, s := range l.stores {

@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -53,10 +52,10 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 		RunE: func(c *cobra.Command, args []string) error {
 			// --yes alone must not remove a store of whatever cluster a script happens to point at.
 			if opts.yes && !opts.dryRun && opts.clusterID == 0 && opts.nodes != nil {
-				return &usageError{
-					errors.New("--yes is not enough to remove stores by force"),
+				return ExitUsage.error(
+					"--yes is not enough to remove stores by force",
 					"also name the cluster with --cluster-id; the first line of --dry-run has the id",
-				}
+				)
 			}
 
 			return opts.run(c, env, args, opts.reach)

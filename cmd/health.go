@@ -77,8 +77,7 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 				"PD's leader has changed again and again for %s, and lacks heartbeats of stores",
 				heartbeatsLimit)
 
-			return nil, &codedError{&hintedError{err, "find out why with: ebb pd health " + t.flags},
-				ExitUnreachable}
+			return nil, ExitUnreachable.wrap(err, "find out why with: ebb pd health "+t.flags)
 
 		case first:
 			e.say(kindNote,

@@ -370,7 +370,7 @@ func (l *loop) overdue(ctx context.Context) error {
 	case l.timeLeft() <= 0:
 		return l.stopped(errors.New("--timeout has expired"), "not finished in time")
 	case l.away != nil && (away >= giveUp || away >= contactTimeout && !l.patient):
-		return &codedError{fmt.Errorf("watch: PD has not answered for %s: %w", away, l.away), ExitUnreachable}
+		return ExitUnreachable.wrap(fmt.Errorf("watch: PD has not answered for %s: %w", away, l.away), "")
 	case l.watch.Done() && now.Sub(l.advanced) >= giveUp:
 		return errGivenUp
 	}
@@ -391,7 +391,7 @@ func (l *loop) stopped(err error, why string) error {
 		return err
 	}
 
-	return &codedError{errors.New(why + "; the scale-in continues"), ExitInProgress}
+	return ExitInProgress.error(why+"; the scale-in continues", "")
 }
 
 // advance notes that stores have come to a point.
@@ -552,10 +552,10 @@ func (l *loop) end(ctx context.Context, err error) error {
 	case !l.env.changed(), l.halted != nil, code == ExitUnreachable, code == ExitInterrupted:
 		return err
 	case len(hintsOf(err)) == 0:
-		return &codedError{&hintedError{err, l.resume}, ExitPartly}
+		return ExitPartly.wrap(err, l.resume)
 	}
 
-	return &codedError{err, ExitPartly}
+	return ExitPartly.wrap(err, "")
 }
 
 // counted replaces an error that only says that the loop has stopped with how many stores are finished.
@@ -588,7 +588,7 @@ func (l *loop) summary(ctx context.Context, err error) error {
 	}
 
 	if l.halted == nil {
-		return &codedError{&hintedError{errors.Join(lines...), "to go on: " + l.env.sameCommand()}, code}
+		return code.wrap(errors.Join(lines...), "to go on: "+l.env.sameCommand())
 	}
 
 	// The same command would undo what a colleague did.
@@ -598,7 +598,7 @@ func (l *loop) summary(ctx context.Context, err error) error {
 		lines[last] = &hintedError{lines[last], hint}
 	}
 
-	return &codedError{errors.Join(lines...), code}
+	return code.wrap(errors.Join(lines...), "")
 }
 
 // howFar says how far a store came, and why not further. unread is why stores could not be read.

@@ -187,7 +187,7 @@ func (s *orphanSurvey) remain(text string) error {
 		hint = most.Text + ": " + most.Instead
 	}
 
-	return &codedError{&hintedError{errors.New(text), hint}, ExitNo}
+	return ExitNo.error(text, hint)
 }
 
 const noneSafe = "no orphan is safe to remove now"
@@ -247,10 +247,7 @@ func (s *orphanSurvey) script(ctx context.Context, args []string) error {
 
 func (s *orphanSurvey) apply(ctx context.Context, args []string) error {
 	if slices.ContainsFunc(s.risks, func(risk string) bool { return risk != decommission.RiskNetwork }) {
-		return &usageError{
-			errors.New("unknown --accept-risk"),
-			"the only risk that can be accepted is network",
-		}
+		return ExitUsage.error("unknown --accept-risk", "the only risk that can be accepted is network")
 	}
 
 	if err := s.checkConfirmable(s.env); err != nil {
@@ -359,10 +356,7 @@ func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Pla
 	err = fmt.Errorf("%s: %s removed, %d remain",
 		plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
 
-	return &codedError{&hintedError{
-		err,
-		"run the same command again: it checks the remaining peers, and continues",
-	}, ExitPartly}
+	return ExitPartly.wrap(err, "run the same command again: it checks the remaining peers, and continues")
 }
 
 // survey finds and judges the orphans. PD's count of the peers on each store says whether there
@@ -405,7 +399,7 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 
 	s.judge.Operators, err = s.Operators(ctx, "")
 	if err = cmp.Or(err, s.judge.Read(s.snap)); err != nil {
-		return &codedError{err, ExitCannotTell}
+		return ExitCannotTell.wrap(err, "")
 	}
 
 	if stats.Leaders() < stats.Regions {
@@ -448,11 +442,11 @@ func (s *orphanSurvey) readRegions(
 ) (all [][]cluster.Region, _ error) {
 	for _, id := range s.only {
 		if store := s.snap.Store(cluster.StoreID(id)); !store.Gone() {
-			return nil, &usageError{
+			return nil, ExitUsage.wrap(
 				fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans",
 					id, store.StateName),
 				"take it out with ebb scale-in; if its host is lost for good, with ebb force-remove",
-			}
+			)
 		}
 
 		s.flags += fmt.Sprint(" --store ", id)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -43,12 +42,12 @@ var outputFormats = []string{outputText, outputJSON}
 func (o *outputOptions) validate() (err error) {
 	switch {
 	case !slices.Contains(outputFormats, o.format):
-		return &usageError{fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats)}
+		return ExitUsage.wrap(fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats))
 	case o.filter == "" && o.raw:
-		return &usageError{
-			errors.New("--raw-output without --jq"),
+		return ExitUsage.error(
+			"--raw-output without --jq",
 			"JSON is printed as it is without a jq program: give one with --jq",
-		}
+		)
 	case o.filter == "":
 		return nil
 	}
@@ -56,7 +55,7 @@ func (o *outputOptions) validate() (err error) {
 	// With an error the format stays what it is: the caret under the mistake is for eyes, and would be
 	// unreadable inside a JSON string.
 	if o.program, err = jq.Compile(o.filter, jq.Options{Raw: o.raw}); err != nil {
-		return &usageError{err: err}
+		return ExitUsage.wrap(err, "")
 	}
 
 	o.format = outputJSON

@@ -180,13 +180,13 @@ func findBackups(dir string, clusterID uint64) ([]string, error) {
 		return nil, cannotTell(err, "is it mounted? Otherwise "+choose)
 
 	case len(paths) == 0:
-		return nil, &usageError{errors.New("no backup of this cluster in " + dir), choose}
+		return nil, ExitUsage.error("no backup of this cluster in "+dir, choose)
 
 	case metadata.ClusterOf(paths[0]) != metadata.ClusterOf(paths[len(paths)-1]):
-		return nil, &usageError{
-			errors.New("there are backups of several clusters"),
+		return nil, ExitUsage.error(
+			"there are backups of several clusters",
 			"choose one with --backup or --cluster-id",
-		}
+		)
 	}
 
 	return paths, nil

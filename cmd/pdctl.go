@@ -39,7 +39,7 @@ func orPDCtl(args []string, err error) error {
 			hint = strings.Replace(hint, "ID", args[n], 1)
 		}
 
-		return &usageError{fmt.Errorf("%q is a command of pd-ctl, not of ebb", command), hint}
+		return ExitUsage.wrap(fmt.Errorf("%q is a command of pd-ctl, not of ebb", command), hint)
 	}
 
 	return err

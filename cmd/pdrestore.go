@@ -103,7 +103,7 @@ func refused(err error, hint string) error    { return unchanged(err, hint, Exit
 func cannotTell(err error, hint string) error { return unchanged(err, hint, ExitCannotTell) }
 
 func unchanged(err error, hint string, code ExitCode) error {
-	return &codedError{&hintedError{fmt.Errorf("%w; nothing was changed", err), hint}, code}
+	return code.wrap(fmt.Errorf("%w; nothing was changed", err), hint)
 }
 
 func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
@@ -526,11 +526,11 @@ func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
 	return stepStop, nil
 }
 
-var errOvertaken = &codedError{&hintedError{
-	errors.New("another restore writes into the new PDs, or a TiKV has found them; " +
-		"this backup is not in PD"),
+var errOvertaken = ExitNo.error(
+	"another restore writes into the new PDs, or a TiKV has found them; "+
+		"this backup is not in PD",
 	"run the same command again to see what is left to do",
-}, ExitNo}
+)
 
 // write puts the metadata into the new PDs, once they have elected a leader.
 func (x *pdRestore) write(ctx context.Context) (note string, err error) {
@@ -554,7 +554,7 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps "+
 			"depend on them: correct the one that is wrong", ui.Age(behind))
 
-		return "", &codedError{err, ExitCannotTell}
+		return "", ExitCannotTell.wrap(err, "")
 	}
 
 	if done, err := x.restore.Write(ctx, pd.Keys()); !done || err != nil {

@@ -65,7 +65,7 @@ func (e *Env) runProgram(c *cobra.Command, args []string) error {
 
 	err = e.Run(c.Context(), path, args, !e.inShell)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		return &codedError{errTold, ExitCode(exit.ExitCode())}
+		return ExitCode(exit.ExitCode()).wrap(errTold, "")
 	}
 
 	return err

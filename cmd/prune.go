@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -61,10 +60,10 @@ with its old data. PD drops a record by itself after 30 days.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			if opts.destroyed && len(opts.nodes) == 0 {
-				return &usageError{
-					errors.New("--destroyed needs the nodes whose machines were destroyed"),
+				return ExitUsage.error(
+					"--destroyed needs the nodes whose machines were destroyed",
 					"name them with -N",
-				}
+				)
 			}
 
 			if err := opts.checkConfirmable(env); err != nil {

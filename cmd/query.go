@@ -96,20 +96,20 @@ func (q *query) run(ctx context.Context, env *Env, args []string) error {
 	// A number is an id, any other word the name of a cluster.
 	if last := len(args) - 1; last == 1 || last == 0 && strings.Trim(args[0], "0123456789") == "" {
 		if id, _ = strconv.ParseUint(args[last], 10, 64); id == 0 || !isNumber(args[last]) {
-			return &usageError{
+			return ExitUsage.wrap(
 				fmt.Errorf("%q is no id of a %s", args[last], q.noun),
 				"an id is a number above 0, behind the name of the cluster",
-			}
+			)
 		}
 
 		args = args[:last]
 	}
 
 	if id != 0 && q.store != 0 {
-		return &usageError{
-			errors.New("an ID and --store cannot be given together"),
+		return ExitUsage.error(
+			"an ID and --store cannot be given together",
 			"take one of them, and select the rest with --jq",
-		}
+		)
 	}
 
 	array := strings.ToLower(q.noun) + "s"
@@ -147,7 +147,10 @@ func (q *query) compile(array string) (err error) {
 	for _, pair := range q.args {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || name == "" {
-			return &usageError{fmt.Errorf("--arg %s: no value", pair), "give a name and a value: --arg store 4"}
+			return ExitUsage.wrap(
+				fmt.Errorf("--arg %s: no value", pair),
+				"give a name and a value: --arg store 4",
+			)
 		}
 
 		args[name] = value
@@ -155,13 +158,13 @@ func (q *query) compile(array string) (err error) {
 
 	switch {
 	case q.filter == "" && len(args) > 0:
-		return &usageError{errors.New("--arg without --jq"), "an argument is for a jq program: give one with --jq"}
+		return ExitUsage.error("--arg without --jq", "an argument is for a jq program: give one with --jq")
 	case q.filter == "" || !slices.Contains(outputFormats, q.format):
 		return q.outputOptions.validate()
 	}
 
 	if q.program, err = jq.Compile(q.filter, jq.Options{Args: args, Array: array, Raw: q.raw}); err != nil {
-		return &usageError{err: err}
+		return ExitUsage.wrap(err, "")
 	}
 
 	return nil
@@ -225,8 +228,11 @@ func (q *query) printList(
 	if q.program != nil {
 		err := out.results(q.program.RunElements(ctx, elements))
 		if errors.Is(err, jq.ErrTooLarge) {
-			return &usageError{err, "begin the program with ." + array + "[] and read nothing beside it, " +
-				"or leave out --jq and pipe the output into jq"}
+			return ExitUsage.wrap(
+				err,
+				"begin the program with ."+array+"[] and read nothing beside it, "+
+					"or leave out --jq and pipe the output into jq",
+			)
 		}
 
 		return err

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -85,10 +84,10 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	})
 
 	if len(scaleIns) == 0 {
-		return &codedError{&hintedError{
-			errors.New("no such scale-in was recorded on this machine"),
+		return ExitCannotTell.error(
+			"no such scale-in was recorded on this machine",
 			"only ebb watch and ebb scale-in --wait record; --since 30d shows all",
-		}, ExitCannotTell}
+		)
 	}
 
 	if o.html != "" {
@@ -138,10 +137,10 @@ func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []s
 // writePage writes a report as HTML. It overwrites a file only if that is a report.
 func writePage(path, name string, scaleIns []*report.ScaleIn) error {
 	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
-		return &usageError{
-			errors.New(path + " exists, and is not a report of ebb"),
+		return ExitUsage.error(
+			path+" exists, and is not a report of ebb",
 			"name another file, or delete this one first",
-		}
+		)
 	}
 
 	var page bytes.Buffer
@@ -169,8 +168,8 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 	}
 
-	return now, &usageError{
+	return now, ExitUsage.wrap(
 		fmt.Errorf("%q is no time", text),
 		"write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d",
-	}
+	)
 }

@@ -44,7 +44,7 @@ func (r *reporter) end(err error) error {
 	}
 
 	if exitCodeOf(err) == ExitInterrupted && r.env.changed() {
-		err = &codedError{&hintedError{errors.New("interrupted"), "to go on: " + r.env.sameCommand()}, ExitPartly}
+		err = ExitPartly.error("interrupted", "to go on: "+r.env.sameCommand())
 	}
 
 	if r.out.json() && (r.began || err == nil) {

@@ -67,9 +67,10 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
 		Args: func(c *cobra.Command, args []string) error {
 			if opts.tune != "" && slices.Contains(args, tuneMax) { // cobra takes the value only with "="
-				return &usageError{
-					fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax), "write --tune=" + tuneMax,
-				}
+				return ExitUsage.wrap(
+					fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax),
+					"write --tune="+tuneMax,
+				)
 			}
 
 			return clusterArg(c, args)
@@ -114,15 +115,15 @@ const (
 func (o *scaleInOptions) checkTune() error {
 	switch {
 	case o.tune != "" && o.tune != tuneAuto && o.tune != tuneMax:
-		return &usageError{
+		return ExitUsage.wrap(
 			fmt.Errorf("unknown speed --tune=%s", o.tune),
 			"--tune goes as fast as queries allow, --tune=max as fast as disks allow",
-		}
+		)
 	case o.tune != "" && !o.wait && !o.dryRun:
-		return &usageError{
-			errors.New("--tune needs --wait: the speed has to be watched"),
+		return ExitUsage.error(
+			"--tune needs --wait: the speed has to be watched",
 			"add --wait, or run ebb tune apply after ebb scale-in",
-		}
+		)
 	}
 
 	return nil

@@ -165,7 +165,7 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 		Slow:      env.slowPD.note(env),
 	})
 	if err != nil {
-		return nil, &usageError{err: err}
+		return nil, ExitUsage.wrap(err, "")
 	}
 
 	t.status.tls, err = t.tls.Load()
@@ -178,16 +178,16 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 func (s *clusterChoice) load() (f *file.File, err error) {
 	switch {
 	case s.name != "" && s.topologyPath != "":
-		return nil, &usageError{errors.New("both a cluster name and --topology were given"), "give one of them"}
+		return nil, ExitUsage.error("both a cluster name and --topology were given", "give one of them")
 	case s.name != "":
 		f, err = file.LoadCluster(s.name)
 	case s.topologyPath != "":
 		f, err = file.Load(s.topologyPath)
 	case len(s.pd) == 0:
-		return nil, &usageError{
-			errors.New("no cluster given"),
+		return nil, ExitUsage.error(
+			"no cluster given",
 			"name a tiup cluster, a topology file, or PD with -u http://HOST:2379; EBB_CLUSTER names the usual one",
-		}
+		)
 	}
 
 	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
@@ -195,9 +195,9 @@ func (s *clusterChoice) load() (f *file.File, err error) {
 		return nil, damagedTopology(err, invalid.Path,
 			"correct the file; PD alone can be named with -u http://HOST:2379")
 	case s.topologyPath != "" && errors.Is(err, fs.ErrNotExist):
-		return nil, &usageError{err, "-t is for files; a tiup cluster is named without it"}
+		return nil, ExitUsage.wrap(err, "-t is for files; a tiup cluster is named without it")
 	case err != nil:
-		return nil, &usageError{err: err}
+		return nil, ExitUsage.wrap(err, "")
 	}
 
 	return f, nil
@@ -208,7 +208,7 @@ func (s *clusterChoice) load() (f *file.File, err error) {
 func damagedTopology(err error, path, hint string) error {
 	backup, written := file.LatestBackup(path)
 	if backup == nil {
-		return &usageError{err, hint}
+		return ExitUsage.wrap(err, hint)
 	}
 
 	pd := "-u " + sshexec.Quote(backup.Topology.PDEndpoints()[0])
@@ -217,12 +217,12 @@ func damagedTopology(err error, path, hint string) error {
 	}
 
 	return errors.Join(
-		&usageError{err, "to see the cluster without the file: ebb display " + pd},
-		&usageError{
+		ExitUsage.wrap(err, "to see the cluster without the file: ebb display "+pd),
+		ExitUsage.wrap(
 			fmt.Errorf("its latest backup is from %s, and lacks the changes since then",
 				written.Format("2006-01-02 15:04")),
 			fmt.Sprintf("to restore it: cp %s %s", sshexec.Quote(backup.Path), sshexec.Quote(path)),
-		},
+		),
 	)
 }
 
@@ -255,10 +255,10 @@ func (t *target) read(ctx context.Context, env *Env) (*cluster.Snapshot, error) 
 // belongs to the first cluster that it was used with.
 func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 	if s.clusterID != 0 && id != s.clusterID {
-		return &usageError{
+		return ExitUsage.wrap(
 			fmt.Errorf("its id is %d, not %d as --cluster-id says", id, s.clusterID),
 			"check the addresses of PD",
-		}
+		)
 	}
 
 	if t.file == nil || t.quiet {
@@ -280,7 +280,7 @@ func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 			"say so once: ebb display %s --cluster-id %d", id, t.flags, id)
 
 		if s.changes {
-			return &codedError{&hintedError{other, hint}, ExitNo}
+			return ExitNo.wrap(other, hint)
 		}
 
 		env.say(kindWarning, "another cluster answers: %v", other)
@@ -357,11 +357,11 @@ func (t *target) stores(snap *cluster.Snapshot, names []string) ([]topology.Node
 	nodes, err := t.nodes(snap, names)
 	for i := range nodes {
 		if nodes[i].Store == nil {
-			return nil, &usageError{
+			return nil, ExitUsage.wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
 				fmt.Sprintf("start it if it is to join; to remove it: ebb prune %s -N %s",
 					t.flags, nodes[i].Name()),
-			}
+			)
 		}
 	}
 

@@ -43,12 +43,12 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case env.inShell:
-			return &usageError{errors.New("this is already a shell"), "leave it with exit"}
+			return ExitUsage.error("this is already a shell", "leave it with exit")
 		case !env.Streams.CanPrompt():
-			return &usageError{
-				errors.New("cannot show a prompt: stdin and stderr must be terminals"),
+			return ExitUsage.error(
+				"cannot show a prompt: stdin and stderr must be terminals",
 				"in a script, write ebb before each command",
-			}
+			)
 		}
 
 		env.inShell, env.cluster = true, where.orUsual(env, args...)
@@ -104,7 +104,7 @@ func (e *Env) interact(ctx context.Context, prompt string) error {
 
 		switch command := strings.Join(words, " "); {
 		case ctx.Err() != nil:
-			return &codedError{errors.New("terminated"), ExitInterrupted}
+			return ExitInterrupted.error("terminated", "")
 		case errors.Is(err, io.EOF), command == "exit", command == "quit":
 			return nil
 		case exitCodeOf(err) == ExitInterrupted:
@@ -153,7 +153,7 @@ var foreignSyntax = []struct{ pattern, why, hint string }{
 // lack the very flag that keeps data.
 func splitLine(line string) ([]string, error) {
 	notRun := func(why, hint string) ([]string, error) {
-		return nil, &usageError{errors.New("not run: " + why), hint}
+		return nil, ExitUsage.error("not run: "+why, hint)
 	}
 
 	words, err := shellquote.Split(quoting.ReplaceAllString(line, "$1$2"))

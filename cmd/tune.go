@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -96,13 +95,10 @@ func runTuneApply(ctx context.Context, env *Env, opts *scaleInOptions, r *report
 
 	nodes := t.leavingNodes(snap)
 	if len(nodes) == 0 {
-		return &codedError{
-			&hintedError{
-				errors.New("tune apply: no scale-in is running"),
-				"start with: ebb scale-in " + t.flags + " --wait --tune",
-			},
-			ExitNo,
-		}
+		return ExitNo.error(
+			"tune apply: no scale-in is running",
+			"start with: ebb scale-in "+t.flags+" --wait --tune",
+		)
 	}
 
 	return opts.scaleIn(ctx, opts.newLoop(r, args, t, snap, nodes))
@@ -145,7 +141,7 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 	keys.tell()
 
 	if err != nil {
-		return &codedError{err, ExitCannotTell}
+		return ExitCannotTell.wrap(err, "")
 	}
 
 	if raised == nil {

@@ -55,7 +55,7 @@ func wrongWords(c *cobra.Command, args []string, format string, values ...any) e
 		hint += "; nodes are given with -N"
 	}
 
-	return &usageError{fmt.Errorf(format, values...), hint}
+	return ExitUsage.wrap(fmt.Errorf(format, values...), hint)
 }
 
 // flagError says what is wrong with a flag.
@@ -76,7 +76,7 @@ func flagError(c *cobra.Command, err error) error {
 		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
 	}
 
-	return &usageError{err, hint}
+	return ExitUsage.wrap(err, hint)
 }
 
 // leastInterval is the shortest time between two readings of PD, as with watch(1).
@@ -96,7 +96,7 @@ func checkValues(c *cobra.Command, args []string) error {
 	case c.DisableFlagParsing:
 		return err
 	case slices.ContainsFunc(c.Flags().Args(), isBlank):
-		return &usageError{errors.New("an argument is empty"), emptyHint}
+		return ExitUsage.error("an argument is empty", emptyHint)
 	}
 
 	return c.Flags().ParseAll(words, checkValue)
@@ -106,7 +106,7 @@ func checkValues(c *cobra.Command, args []string) error {
 // without a sign are ids, and none of those is 0.
 func checkValue(f *pflag.Flag, value string) error {
 	refuse := func(why, hint string) error {
-		return &usageError{fmt.Errorf("--%s %s: %s", f.Name, value, why), hint}
+		return ExitUsage.wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), hint)
 	}
 
 	kind := f.Value.Type()

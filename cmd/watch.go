@@ -117,13 +117,10 @@ func (opts *watchOptions) watched(
 	}
 
 	if len(leaving) == 0 && err != nil {
-		return nil, &codedError{
-			&hintedError{
-				fmt.Errorf("watch: %w", err),
-				fmt.Sprintf("start with: ebb scale-in %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
-			},
-			ExitNo,
-		}
+		return nil, ExitNo.wrap(
+			fmt.Errorf("watch: %w", err),
+			fmt.Sprintf("start with: ebb scale-in %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
+		)
 	}
 
 	return leaving, nil
