@@ -15,33 +15,26 @@ import (
 	"ebb/topology"
 )
 
-// find reads the cluster, and finds the stores of -N or those that are chosen at a terminal. It
-// leaves out those that an earlier run or a colleague has removed.
-func (o *scaleInOptions) find(
-	ctx context.Context, env *Env, args []string,
-) (*target, *cluster.Snapshot, []topology.Node, error) {
+// find gives the loop the stores of -N, or those that are chosen at a terminal. A night leaves out
+// those that an earlier run or a colleague has removed.
+func (o *scaleInOptions) find(ctx context.Context, l *loop) error {
 	if len(o.nodes) == 0 || !o.prune && !o.oneByOne {
-		return o.readStores(ctx, env, args)
+		return l.takeNamed(ctx)
 	}
 
-	t, snap, err := o.changeOptions.read(ctx, env, args)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-
-	nodes, err := env.notRemoved(ctx, t, snap, o.nodes)
+	nodes, err := l.target.notRemoved(ctx, o.nodes)
 
 	switch {
 	case err != nil:
-
 	case !o.prune:
-		nodes, err = t.stores(snap, namesOf(nodes))
-
+		nodes, err = l.target.stores(namesOf(nodes))
 	case o.yes:
-		nodes, err = o.onlyAgreed(ctx, env, t, snap, nodes)
+		nodes, err = o.onlyAgreed(ctx, l.target, nodes)
 	}
 
-	return t, snap, nodes, err
+	l.take(nodes)
+
+	return err
 }
 
 // command is how the stores were named. Their hosts can have other stores by now.
@@ -52,9 +45,9 @@ func (s *selection) command() string {
 // onlyAgreed leaves out stores that have come since the same command began: --yes answers for
 // what was shown then.
 func (s *selection) onlyAgreed(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, nodes []topology.Node,
+	ctx context.Context, t *target, nodes []topology.Node,
 ) ([]topology.Node, error) {
-	agreed, err := record.ReadAgreements(ctx, env.record(t, clusterIDOf(snap)))
+	agreed, err := record.ReadAgreements(ctx, t.record)
 
 	var actor string
 
@@ -70,8 +63,8 @@ func (s *selection) onlyAgreed(
 			return false
 		}
 
-		env.say(kindWarning, "%s stays: it was not on the list that %s agreed to", n.Store, actor)
-		env.say(kindHint, "to remove it as well: ebb scale-in %s -N %d --prune", t.flags, n.Store.ID)
+		t.say(kindWarning, "%s stays: it was not on the list that %s agreed to", n.Store, actor)
+		t.say(kindHint, "to remove it as well: ebb scale-in %s -N %d --prune", t.flags, n.Store.ID)
 
 		return true
 	}), err
@@ -175,7 +168,13 @@ func (o *scaleInOptions) askRest(ctx context.Context, l *loop) error {
 	rest := o.pruning()
 	rest.nodes = namesOf(nodesOf(withheld))
 
-	err := runPrune(ctx, l.env, rest, l.report, l.args)
+	again := &loop{env: l.env, report: l.report, options: &rest.changeOptions, args: l.args}
+
+	err := again.open(ctx)
+	if err == nil {
+		err = rest.prune(ctx, again)
+	}
+
 	if err == nil || errors.Is(err, errDeclined) {
 		return nil
 	}

@@ -109,15 +109,15 @@ var irreversible = []string{decommission.VerbForceRemove, decommission.VerbPrune
 
 // apply makes the steps of a plan while no other change is made in the cluster. One that edits
 // the topology begins only while the file holds what the plan was made from.
-func (e *Env) apply(ctx context.Context, t *target, r *reporter, p *change.Plan, notify func(change.Outcome)) error {
-	defer e.Streams.Outlive()() // also for the end of ebb watch
+func (t *target) apply(ctx context.Context, r *reporter, p *change.Plan, notify func(change.Outcome)) error {
+	defer t.Streams.Outlive()() // also for the end of ebb watch
 
 	var stores []record.Store
 	for _, s := range p.Stores {
 		stores = append(stores, record.Store{ID: s.ID, Address: s.Address})
 	}
 
-	if err := e.begin(ctx, e.record(t, p.ClusterID), p.Verb, stores); err != nil {
+	if err := t.begin(ctx, t.record, p.Verb, stores); err != nil {
 		return err
 	}
 
@@ -131,19 +131,19 @@ func (e *Env) apply(ctx context.Context, t *target, r *reporter, p *change.Plan,
 	// The file is no reason to leave a store Offline.
 	if p.Topology != "" && p.Verb != decommission.VerbCancelOffline {
 		if err := t.file.Follow(); errors.Is(err, file.ErrChanged) {
-			return &hintedError{fmt.Errorf("%s: %w", p.Verb, e.unchanged(err)), "run the command again for a new plan"}
+			return &hintedError{fmt.Errorf("%s: %w", p.Verb, t.unchanged(err)), "run the command again for a new plan"}
 		} else if err != nil {
-			return fmt.Errorf("%s: %w", p.Verb, e.unchanged(err))
+			return fmt.Errorf("%s: %w", p.Verb, t.unchanged(err))
 		}
 	}
 
 	if slices.Contains(irreversible, p.Verb) {
-		e.saveBefore(ctx, t)
+		t.saveBefore(ctx)
 	}
 
 	_, err := p.Run(ctx, lock.before, notify)
 	if err == nil && p.Changes() > 0 || is[*change.PartialError](err) {
-		e.running.changed = true
+		t.running.changed = true
 	}
 
 	return err
@@ -310,9 +310,9 @@ func (e *Env) forget(ctx context.Context, ids []cluster.StoreID) (err error) {
 
 // leaving returns the stores that ebb has taken offline, from whatever machine, as they were before.
 // They are listed until cancel-offline is done.
-func (e *Env) leaving(ctx context.Context, t *target, clusterID uint64) (decommission.History, error) {
+func (t *target) leaving(ctx context.Context) (decommission.History, error) {
 	history := make(decommission.History)
-	err := record.Read(ctx, e.record(t, clusterID), takenOffline, func(_ string, s decommission.UndoRecord) {
+	err := record.Read(ctx, t.record, takenOffline, func(_ string, s decommission.UndoRecord) {
 		history[s.StoreID] = s
 	})
 

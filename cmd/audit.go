@@ -97,14 +97,14 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 
-	t, snap, err := o.read(ctx, env, args)
+	t, err := o.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
 
-	keys := env.record(t, clusterIDOf(snap))
+	keys := t.record
 	operations, operationsErr := record.Operations(ctx, keys)
-	begun, begunErr := env.leaving(ctx, t, clusterIDOf(snap))
+	begun, begunErr := t.leaving(ctx)
 	raised, raisedErr := tune.ReadRaised(ctx, keys, env.Now())
 	hosts, hostsErr := record.ReadHosts(ctx, keys)
 	keys.tell()
@@ -115,7 +115,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 	doc := auditDocument{envelope: head("audit"), Raised: raised}
 
-	for _, s := range storeHistories(snap, operations, begun, hosts) {
+	for _, s := range storeHistories(t.snap, operations, begun, hosts) {
 		if unfinishedStates[s.State] != "" || !s.Begun.Before(since) || !s.Ended.Before(since) {
 			doc.Stores = append(doc.Stores, s)
 		}

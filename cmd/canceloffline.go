@@ -31,13 +31,13 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` + e
   ebb cancel-offline -t topology.yaml -N 4 --dry-run -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := opts.check(env, c); err != nil {
-				return err
-			}
+			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
+				if err := l.takeNamed(ctx); err != nil {
+					return err
+				}
 
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(runCancelOffline(c.Context(), env, &opts, r, args))
+				return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, destination: upAgain, first: planCancel})
+			})
 		},
 	}
 
@@ -46,22 +46,11 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` + e
 	return c
 }
 
-func runCancelOffline(ctx context.Context, env *Env, opts *changeOptions, r *reporter, args []string) error {
-	t, snap, nodes, err := opts.readStores(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	l := opts.newLoop(r, args, t, snap, nodes)
-
-	return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, destination: upAgain, first: planCancel})
-}
-
 // planCancel returns the step that sets the stores Up, and restores what their scale-in has changed.
 func planCancel(ctx context.Context, l *loop) (*step, error) {
-	env, t, snap, nodes := l.env, l.target, l.snap, nodesOf(l.stores)
+	env, t, snap, nodes := l.env, l.target, l.target.snap, nodesOf(l.stores)
 
-	history, err := env.leaving(ctx, t, clusterIDOf(snap))
+	history, err := t.leaving(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +59,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 		env.say(kindNote, "%s", begunBy(s.Store.ID, history, env.Now()))
 	}
 
-	req := env.requestOf(t, nodes)
+	req := t.requestOf(nodes)
 	if err := t.markStays(&req); err != nil {
 		env.say(kindWarning, "%v: the offline mark stays in the topology; run the same command again to remove it", err)
 		req.Topology = ""

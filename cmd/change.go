@@ -59,18 +59,6 @@ func (o *changeOptions) mayChoose(env *Env) bool {
 	return env.Streams.CanPrompt() && !o.yes && o.format == outputText && o.filter == ""
 }
 
-// check finds the mistakes that need no reading.
-func (o *changeOptions) check(env *Env, c *cobra.Command) error {
-	if len(o.nodes) == 0 && (o.choice == nil || !o.mayChoose(env)) {
-		return ExitUsage.error(
-			"no node given",
-			fmt.Sprintf("name the nodes with -N, as ebb display has them; see %s --help", c.CommandPath()),
-		)
-	}
-
-	return o.checkConfirmable(env)
-}
-
 // checkConfirmable refuses to begin what could not be confirmed.
 func (o *changeOptions) checkConfirmable(env *Env) error {
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
@@ -83,69 +71,89 @@ func (o *changeOptions) checkConfirmable(env *Env) error {
 	return nil
 }
 
-// read opens the cluster and reads it, for a verb that is about to change it.
-func (o *changeOptions) read(ctx context.Context, env *Env, args []string) (*target, *cluster.Snapshot, error) {
-	t, err := o.open(env, args)
-	if err != nil {
-		return nil, nil, err
+// run runs a verb that changes a cluster: it reads the cluster, and has the events of do closed.
+func (o *changeOptions) run(
+	c *cobra.Command, env *Env, args []string, do func(context.Context, *loop) error,
+) error {
+	if len(o.nodes) == 0 && o.choice != nil && !o.mayChoose(env) {
+		return ExitUsage.error(
+			"no node given",
+			"name the nodes with -N, as ebb display has them; see "+c.CommandPath()+" --help",
+		)
 	}
 
-	if t.file == nil && o.needsTopology != "" {
-		return nil, nil, ExitUsage.error(o.needsTopology, "name a tiup cluster, or use -t topology.yaml")
+	if err := o.checkConfirmable(env); err != nil {
+		return err
 	}
 
-	if t.file != nil && !o.keepsTopology {
-		// tiup itself refuses most things while it is in the middle of a scale-out.
-		if err := t.file.CheckScaleOut(); err != nil {
-			return nil, nil, err
-		}
+	l := newLoop(env, &o.outputOptions)
+	l.options, l.args = o, args
+
+	err := l.open(c.Context())
+	if err == nil {
+		err = do(c.Context(), l)
 	}
 
-	snap, err := t.read(ctx, env)
-
-	return t, snap, err
+	return l.report.end(err)
 }
 
-// readStores is read for a verb about stores: those of -N, or those that are chosen at a
-// terminal.
-func (o *changeOptions) readStores(
-	ctx context.Context, env *Env, args []string,
-) (*target, *cluster.Snapshot, []topology.Node, error) {
-	t, snap, err := o.read(ctx, env, args)
-	if err != nil {
-		return nil, nil, nil, err
+// open reads the topology and PD, for a verb that is about to change them.
+func (l *loop) open(ctx context.Context) error {
+	t, err := l.options.open(l.env, l.args)
+
+	switch {
+	case err != nil:
+	case t.file == nil && l.options.needsTopology != "":
+		err = ExitUsage.error(l.options.needsTopology, "name a tiup cluster, or use -t topology.yaml")
+	case t.file != nil && !l.options.keepsTopology:
+		err = t.file.CheckScaleOut() // tiup itself refuses most things in the middle of a scale-out
 	}
 
-	names := o.nodes
-	if len(names) == 0 { // check has seen that there is a terminal
-		eligible := t.nodesThat(snap, o.choice.eligible)
+	if err == nil {
+		err = t.read(ctx)
+	}
+
+	if err == nil {
+		l.target = t
+	}
+
+	return err
+}
+
+// takeNamed gives the loop the stores of -N, or those that are chosen at a terminal.
+func (l *loop) takeNamed(ctx context.Context) (err error) {
+	t, names, choice := l.target, l.options.nodes, l.options.choice
+
+	if len(names) == 0 { // run has seen that there is a terminal
+		eligible := t.nodesThat(choice.eligible)
 		if len(eligible) == 0 {
-			return nil, nil, nil, o.choice.nothing(env)
+			return choice.nothing(l.env)
 		}
 
-		if names, snap, err = env.choose(ctx, t, snap, o.choice.question, eligible); err != nil {
-			return nil, nil, nil, err
+		if names, err = t.choose(ctx, choice.question, eligible); err != nil {
+			return err
 		}
 	}
 
-	nodes, err := t.stores(snap, names)
+	nodes, err := t.stores(names)
+	l.take(nodes)
 
-	return t, snap, nodes, err
+	return err
 }
 
 // notRemoved finds nodes, and leaves out those that an earlier run has removed already.
-func (e *Env) notRemoved(
-	ctx context.Context, t *target, snap *cluster.Snapshot, names []string,
+func (t *target) notRemoved(
+	ctx context.Context, names []string,
 ) ([]topology.Node, error) {
-	known, err := e.removedHosts(ctx, t, clusterIDOf(snap))
+	known, err := t.removedHosts(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	match := topology.MatchStores(t.topology, snap.Stores)
+	match := topology.MatchStores(t.topology, t.snap.Stores)
 	match.TombstonesToo = true
 
-	agreed, err := record.ReadAgreements(ctx, e.record(t, clusterIDOf(snap)))
+	agreed, err := record.ReadAgreements(ctx, t.record)
 	if err != nil {
 		return nil, err
 	}
@@ -164,13 +172,13 @@ func (e *Env) notRemoved(
 				name = "store " + name
 			}
 
-			e.say(kindNote, "%s was removed by %s %s ago", name, h.Actor, ui.Age(e.Now().Sub(h.Since)))
+			t.say(kindNote, "%s was removed by %s %s ago", name, h.Actor, ui.Age(t.Now().Sub(h.Since)))
 		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool {
 			return n.Instance.ID == a.Node && n.Missing()
 		}):
 			left = append(left, a.Node)
 		case begun:
-			e.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
+			t.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
 		default:
 			left = append(left, name) // which is an error
 		}
@@ -186,26 +194,26 @@ const (
 	settlePause    = time.Second
 )
 
-func settledSnapshot(ctx context.Context, env *Env, t *target) (*cluster.Snapshot, error) {
+// settle reads PD into snap, and matches its stores with the topology.
+func (t *target) settle(ctx context.Context) (err error) {
 	for attempt := 1; ; attempt++ {
-		snap, err := env.snapshot(ctx, t)
-		if err != nil {
-			return snap, err
+		if t.snap, err = t.snapshot(ctx); err != nil {
+			return err
 		}
 
 		if attempt == 1 {
-			env.matchAddresses(ctx, t, snap)
+			t.matchAddresses(ctx, t.snap)
 		}
 
-		t.nameHosts(snap)
+		t.nameHosts(t.snap)
 
-		unwell := slices.ContainsFunc(snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
+		unwell := slices.ContainsFunc(t.snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
 		if !unwell || attempt >= settleAttempts {
-			return snap, nil
+			return nil
 		}
 
-		if err := env.Sleep(ctx, settlePause); err != nil {
-			return nil, err
+		if err := t.Sleep(ctx, settlePause); err != nil {
+			return err
 		}
 	}
 }
@@ -236,10 +244,10 @@ func (t *target) nameHosts(snap *cluster.Snapshot) {
 }
 
 // requestOf describes the selected nodes to a plan.
-func (e *Env) requestOf(t *target, nodes []topology.Node) decommission.Request {
+func (t *target) requestOf(nodes []topology.Node) decommission.Request {
 	req := decommission.Request{PD: t.pd, Cluster: t.flags, NodesMarked: make(map[string]bool)}
 	if t.file != nil {
-		req.Topology, req.Editor = t.file.Path, &topologyEditor{t.file, e.Now}
+		req.Topology, req.Editor = t.file.Path, &topologyEditor{t.file, t.Now}
 	}
 
 	for i := range nodes {
@@ -257,7 +265,7 @@ func (e *Env) requestOf(t *target, nodes []topology.Node) decommission.Request {
 
 // editable refuses nodes whose entries in the topology cannot be marked offline,
 // or removed: that has to be known before they are changed.
-func (e *Env) editable(t *target, nodes []topology.Node, removed bool) error {
+func (t *target) editable(nodes []topology.Node, removed bool) error {
 	if t.file == nil {
 		return nil
 	}
@@ -278,20 +286,10 @@ func (e *Env) editable(t *target, nodes []topology.Node, removed bool) error {
 	}
 
 	if err != nil {
-		return ExitUsage.wrap(e.unchanged(err), "")
+		return ExitUsage.wrap(t.unchanged(err), "")
 	}
 
 	return nil
-}
-
-// newLoop returns a loop that asks as the flags say, and reads the cluster that they name.
-func (o *changeOptions) newLoop(
-	r *reporter, args []string, t *target, snap *cluster.Snapshot, nodes []topology.Node,
-) *loop {
-	l := newLoop(r, t, snap, nodes)
-	l.options, l.args = o, args
-
-	return l
 }
 
 // question is a plan that a person has to agree to.

@@ -73,16 +73,16 @@ answered, and the exit code is that answer.` +
 				return ExitUsage.error("--lost is for stores that are named", "name them with -N or --zone")
 			}
 
-			t, snap, err := opts.read(c.Context(), env, args)
+			t, err := opts.read(c.Context(), env, args)
 			if err != nil {
 				return err
 			}
 
 			if named {
-				return opts.checkNamed(c.Context(), env, t, snap)
+				return opts.checkNamed(c.Context(), t)
 			}
 
-			return opts.nameBest(c.Context(), env, t, snap)
+			return opts.nameBest(c.Context(), t)
 		},
 	}
 
@@ -97,16 +97,16 @@ answered, and the exit code is that answer.` +
 }
 
 // checkNamed answers both questions about the named stores, from one reading of their Regions.
-func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) error {
-	nodes, err := o.named(t, snap)
+func (o *checkOptions) checkNamed(ctx context.Context, t *target) error {
+	nodes, err := o.named(t)
 	if err != nil {
 		return err
 	}
 
 	ids := storeIDs(nodes)
-	losses, add := decommission.NewLosses(snap, ids, cluster.JudgeSuddenLoss)
+	losses, add := decommission.NewLosses(t.snap, ids, cluster.JudgeSuddenLoss)
 
-	ev, err := evidenceOf(ctx, env, t, snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
+	ev, err := t.evidenceOf(ctx, t.snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
 	if err != nil {
 		return err
 	}
@@ -120,14 +120,14 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *target, snap
 		}
 	}
 
-	losses.Settle(ctx, snap, t.pd.ReportedEmpty)
+	losses.Settle(ctx, t.snap, t.pd.ReportedEmpty)
 
 	if o.lost {
-		losses.Unreached = env.unreached(ctx, t, snap, losses.CountsOn())
+		losses.Unreached = t.unreached(ctx, t.snap, losses.CountsOn())
 	}
 
 	tables := t.tables(ctx, losses.Tables())
-	report := decommission.NewCheckReport(snap, diagnose.Run(ev), losses, tables, env.requestOf(t, nodes))
+	report := decommission.NewCheckReport(t.snap, diagnose.Run(ev), losses, tables, t.requestOf(nodes))
 
 	findings := report.Leave.Findings
 	text := func(out *ui.Output) error { return render.Check(out, report, o.view(t)) }
@@ -137,11 +137,11 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *target, snap
 	}
 
 	refused := change.Err(decommission.VerbCheck, findings)
-	if env.Streams.Out.IsTerminal() {
+	if t.Streams.Out.IsTerminal() {
 		refused = o.told(refused)
 	}
 
-	return cmp.Or(o.show(ctx, env, report, text), refused)
+	return cmp.Or(o.show(ctx, t.Env, report, text), refused)
 }
 
 func (o *checkOptions) view(t *target) change.View {
@@ -149,13 +149,13 @@ func (o *checkOptions) view(t *target) change.View {
 }
 
 // named returns the nodes of -N and those of --zone, each once.
-func (o *checkOptions) named(t *target, snap *cluster.Snapshot) ([]topology.Node, error) {
+func (o *checkOptions) named(t *target) ([]topology.Node, error) {
 	names := o.nodes
 
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
 
-		inZone := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+		inZone := cluster.StoresThat(t.snap.Stores, func(s *cluster.Store) bool {
 			return !s.Gone() && s.Label(key) == value
 		})
 		if value == "" || len(inZone) == 0 {
@@ -168,19 +168,19 @@ func (o *checkOptions) named(t *target, snap *cluster.Snapshot) ([]topology.Node
 		names = append(names, cluster.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))
 	}
 
-	return t.stores(snap, names)
+	return t.stores(names)
 }
 
 // nameBest judges each store that is Up alone, from one reading of all Regions, and then sets of them.
-func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *target, snap *cluster.Snapshot) error {
-	nodes := t.nodesThat(snap, chooseLeaving.eligible)
+func (o *checkOptions) nameBest(ctx context.Context, t *target) error {
+	nodes := t.nodesThat(chooseLeaving.eligible)
 	if len(nodes) == 0 {
-		return chooseLeaving.nothing(env)
+		return chooseLeaving.nothing(t.Env)
 	}
 
-	worked := *snap
-	worked.Limits = env.raised(ctx, t, snap).In(snap.Limits)
-	restored := t.awaitsResume(ctx, snap)
+	worked := *t.snap
+	worked.Limits = t.raised(ctx, t.snap).In(t.snap.Limits)
+	restored := t.awaitsResume(ctx, t.snap)
 
 	judge := func(ev *diagnose.Evidence) *diagnose.Report {
 		ev.Restored = restored
@@ -189,7 +189,7 @@ func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *target, snap *
 		return diagnose.Run(ev)
 	}
 
-	each, err := diagnose.CollectEach(ctx, t.pd, env.allRegions(ctx, t), &worked,
+	each, err := diagnose.CollectEach(ctx, t.pd, t.allRegions(ctx), &worked,
 		diagnose.CollectOptions{Stores: storeIDs(nodes)})
 	if err != nil {
 		return err
@@ -209,12 +209,12 @@ func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *target, snap *
 		return judge(ev), nil
 	}
 
-	choice, err := decommission.Choose(snap, env.requestOf(t, nodes), alone, o.pick, together)
+	choice, err := decommission.Choose(t.snap, t.requestOf(nodes), alone, o.pick, together)
 	if err != nil {
 		return err
 	}
 
-	err = o.show(ctx, env, choice, func(out *ui.Output) error {
+	err = o.show(ctx, t.Env, choice, func(out *ui.Output) error {
 		return render.Choice(out, choice, o.pick, o.view(t))
 	})
 

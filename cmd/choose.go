@@ -58,21 +58,21 @@ var (
 
 // choose lets the operator choose among nodes, and reads the cluster once more: an operator
 // takes time, and the plan is to be made of what is so now.
-func (e *Env) choose(
-	ctx context.Context, t *target, snap *cluster.Snapshot, question string, nodes []topology.Node,
-) (names []string, _ *cluster.Snapshot, err error) {
+func (t *target) choose(
+	ctx context.Context, question string, nodes []topology.Node,
+) (names []string, err error) {
 	chosen := []int{0}
 	if len(nodes) > 1 {
-		chosen, err = e.Prompter.Choose(ctx, question, nodeOptions(nodes, snap))
+		chosen, err = t.Prompter.Choose(ctx, question, nodeOptions(nodes, t.snap))
 	}
 
 	switch {
 	case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
-		return nil, nil, err
+		return nil, err
 	case err != nil:
-		return nil, nil, fmt.Errorf("ask which nodes are meant: %w", err)
+		return nil, fmt.Errorf("ask which nodes are meant: %w", err)
 	case len(chosen) == 0:
-		return nil, nil, &hintedError{errDeclined, "no line was marked: the space bar marks one"}
+		return nil, &hintedError{errDeclined, "no line was marked: the space bar marks one"}
 	}
 
 	var shown []string
@@ -81,11 +81,10 @@ func (e *Env) choose(
 		shown = append(shown, nodes[i].Name())
 	}
 
-	e.chosen = strings.Join(names, ",") // what has an address can change
-	fmt.Fprintf(e.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
-	snap, err = settledSnapshot(ctx, e, t)
+	t.chosen = strings.Join(names, ",") // what has an address can change
+	fmt.Fprintf(t.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 
-	return names, snap, err
+	return names, t.settle(ctx)
 }
 
 // nothing ends a verb that has no store to offer.

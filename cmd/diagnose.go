@@ -134,20 +134,19 @@ func (o *diagnoseOptions) evidence(
 		return nil, err
 	}
 
-	t.warn(env)
+	t.warn()
 	t.ssh = o.sshOptions
 
-	snap, err := settledSnapshot(ctx, env, t)
-	if err != nil {
+	if err := t.settle(ctx); err != nil {
 		return nil, err
 	}
 
-	question := diagnose.CollectOptions{Stores: diagnose.Leaving(snap), For: o.between}
+	question := diagnose.CollectOptions{Stores: diagnose.Leaving(t.snap), For: o.between}
 
-	ev, err := o.ask(ctx, env, t, snap, question)
+	ev, err := o.ask(ctx, t, question)
 	if err == nil {
-		env.remember(snap)
-		ev.Returned = env.returned(ctx, t, snap)
+		t.remember(t.snap)
+		ev.Returned = t.returned(ctx)
 	}
 
 	return ev, err
@@ -155,10 +154,10 @@ func (o *diagnoseOptions) evidence(
 
 // ask reads the evidence on the stores of -N, or else on those of the question.
 func (s *selection) ask(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, question diagnose.CollectOptions,
+	ctx context.Context, t *target, question diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
 	if len(s.nodes) > 0 {
-		nodes, err := t.stores(snap, s.nodes)
+		nodes, err := t.stores(s.nodes)
 		if err != nil {
 			return nil, err
 		}
@@ -166,27 +165,27 @@ func (s *selection) ask(
 		question.Stores = storeIDs(nodes)
 	}
 
-	return evidenceOf(ctx, env, t, snap, question)
+	return t.evidenceOf(ctx, t.snap, question)
 }
 
 // evidenceOf returns what PD, the hosts, TiDB and the topology say about some stores.
-func evidenceOf(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+func (t *target) evidenceOf(
+	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
 	worked := *snap
-	raised := env.raised(ctx, t, snap)
+	raised := t.raised(ctx, snap)
 	worked.Limits = raised.In(snap.Limits)
-	opts.Sleep = env.Sleep
+	opts.Sleep = t.Sleep
 
 	begun := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool {
 		return !slices.Contains(opts.Stores, id)
 	})
 	if len(begun) > 0 {
-		opts.Past = env.past(ctx, t, snap, begun)
+		opts.Past = t.past(ctx, snap, begun)
 	}
 
 	hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
-	go func() { hosts <- env.askHosts(ctx, t, snap) }()
+	go func() { hosts <- t.askHosts(ctx, snap) }()
 
 	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)
 	if err != nil {
@@ -346,7 +345,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 
 	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
 
-	t, snap, err := o.read(ctx, env, slices.Delete(args, at, at+1))
+	t, err := o.read(ctx, env, slices.Delete(args, at, at+1))
 	if err != nil {
 		return err
 	}
@@ -356,11 +355,11 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}
 
-	leaving := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool {
+	leaving := slices.DeleteFunc(diagnose.Leaving(t.snap), func(id cluster.StoreID) bool {
 		return r.PeerOn(id) == nil
 	})
 
-	ev, err := o.ask(ctx, env, t, snap, diagnose.CollectOptions{Stores: leaving, Region: r})
+	ev, err := o.ask(ctx, t, diagnose.CollectOptions{Stores: leaving, Region: r})
 	if err != nil {
 		return err
 	}

@@ -64,15 +64,15 @@ func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []stri
 		return err
 	}
 
-	t.warn(env)
+	t.warn()
 
-	inv, unread := readInventory(ctx, env, t)
+	inv, unread := t.readInventory(ctx)
 	if unread != nil && t.topology == nil {
 		return unread
 	}
 
 	if inv.Snapshot != nil {
-		env.warnReturned(ctx, t, inv.Snapshot)
+		t.warnReturned(ctx)
 	}
 
 	doc := render.NewDisplay(inv)
@@ -123,7 +123,7 @@ func (o *displayOptions) narrow(doc *render.Display, match *topology.Match) (unk
 
 // readInventory asks PD and the other components in parallel. A PD that does
 // not answer is an error, and the inventory is then what the topology says.
-func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory, error) {
+func (t *target) readInventory(ctx context.Context) (*render.Inventory, error) {
 	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology}
 	inv.Answers = make(map[string]bool)
 
@@ -141,7 +141,7 @@ func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory,
 		}
 
 		wg.Go(func() {
-			state := env.portState(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
+			state := t.portState(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -150,19 +150,20 @@ func readInventory(ctx context.Context, env *Env, t *target) (*render.Inventory,
 		})
 	}
 
-	snap, err := env.snapshot(ctx, t)
+	snap, err := t.snapshot(ctx)
 	if err != nil {
 		inv.Match = topology.MatchStores(t.topology, nil)
 		return inv, err
 	}
 
-	env.matchAddresses(ctx, t, snap)
-	wg.Go(func() { inv.Hosts = env.askHosts(ctx, t, snap) })
+	t.snap = snap
+	t.matchAddresses(ctx, snap)
+	wg.Go(func() { inv.Hosts = t.askHosts(ctx, snap) })
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.topology, snap.Stores)
-	inv.Leaving = env.follow(ctx, t, snap)
+	inv.Leaving = t.follow(ctx)
 	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap, nil)
-	inv.Uncleaned = env.uncleaned(ctx, t, snap)
+	inv.Uncleaned = t.uncleaned(ctx)
 
 	return inv, nil
 }

@@ -106,24 +106,19 @@ func (o *fenceOptions) run(
 		return ExitUsage.wrap(fmt.Errorf("fence hook: %w", err), "name an executable program")
 	}
 
-	if err := o.check(env, c); err != nil {
-		return err
-	}
+	return o.changeOptions.run(c, env, args, func(ctx context.Context, l *loop) error {
+		if err := l.takeNamed(ctx); err != nil {
+			return err
+		}
 
-	r := newReporter(env, &o.outputOptions)
-
-	t, snap, nodes, err := o.readStores(c.Context(), env, args)
-	if err == nil {
-		err = reach(c.Context(), o.newLoop(r, args, t, snap, nodes))
-	}
-
-	return r.end(err)
+		return reach(ctx, l)
+	})
 }
 
 // plan looks at the machines of the stores, and returns the step that fences them.
 func (o *fenceOptions) plan(ctx context.Context, l *loop) (*step, error) {
 	f := o.fencing(ctx, l)
-	f.Returned = l.env.returned(ctx, l.target, l.snap)
+	f.Returned = l.target.returned(ctx)
 
 	plan, err := f.PlanFence(ctx)
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.window)
@@ -150,7 +145,7 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop) *decommission.Fenci
 		Site:   site,
 		Nodes:  nodesOf(l.stores),
 		Dial:   e.portState,
-		Living: t.living(l.snap, idsOf(l.stores)...),
+		Living: t.living(idsOf(l.stores)...),
 		Hook:   o.hook,
 		Window: o.window,
 
@@ -163,9 +158,9 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop) *decommission.Fenci
 		Losses: func(
 			ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge decommission.LossJudge,
 		) *decommission.Losses {
-			losses := decommission.ScanLosses(snap, ids, judge, e.allRegions(ctx, t))
+			losses := decommission.ScanLosses(snap, ids, judge, t.allRegions(ctx))
 			losses.Settle(ctx, snap, t.pd.ReportedEmpty)
-			losses.Unreached = e.unreached(ctx, t, snap, losses.CountsOn())
+			losses.Unreached = t.unreached(ctx, snap, losses.CountsOn())
 
 			return losses
 		},
@@ -211,13 +206,13 @@ func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine 
 		}
 	}
 
-	for _, n := range l.target.nodesThat(l.snap, (*cluster.Store).MayReturn) {
+	for _, n := range l.target.nodesThat((*cluster.Store).MayReturn) {
 		if !slices.Contains(idsOf(l.stores), n.Store.ID) {
 			add(n.Store.String(), namesOfMachine(&n)...)
 		}
 	}
 
-	for _, m := range l.snap.Health { // where that is not known, the plan is refused
+	for _, m := range l.target.snap.Health { // where that is not known, the plan is refused
 		for _, text := range m.ClientURLs {
 			if u, err := url.Parse(text); m.Healthy && err == nil {
 				add("PD "+m.Name, u.Hostname())

@@ -89,10 +89,10 @@ func (l *loop) follow(ctx context.Context) {
 	}
 
 	if l.sampler == nil {
-		l.sampler = newSampler(l.env, l.snap, l.waiting.interval)
+		l.sampler = newSampler(l.env, l.target.snap, l.waiting.interval)
 	}
 
-	l.watch.Stores = append(l.watch.Stores, l.env.watchesOf(ctx, l.target, l.snap, nodesOf(begun))...)
+	l.watch.Stores = append(l.watch.Stores, l.target.watchesOf(ctx, nodesOf(begun))...)
 }
 
 // observe takes a reading of the stores, and shows what has happened since the last one.
@@ -154,7 +154,7 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 		l.nextDiagnosis = now.Add(max(diagnoseEvery, diagnosePause*now.Sub(begun)))
 	}()
 
-	snap, err := l.env.snapshot(ctx, t)
+	snap, err := t.snapshot(ctx)
 	if err != nil {
 		return
 	}
@@ -165,7 +165,7 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 		}
 	}
 
-	report, err := l.env.lookInto(ctx, t, snap, leaving)
+	report, err := t.lookInto(ctx, snap, leaving)
 	if err != nil {
 		return
 	}
@@ -268,10 +268,10 @@ func (l *loop) store(id cluster.StoreID) *storeProgress {
 
 // watchesOf returns what watches nodes that PD empties. Where ebb has begun their scale-in, the
 // record has how many Regions there were.
-func (e *Env) watchesOf(
-	ctx context.Context, t *target, snap *cluster.Snapshot, nodes []topology.Node,
+func (t *target) watchesOf(
+	ctx context.Context, nodes []topology.Node,
 ) (watches []decommission.StoreWatch) {
-	before, _ := e.leaving(ctx, t, clusterIDOf(snap)) // whoever needs the record says why it cannot be read
+	before, _ := t.leaving(ctx) // whoever needs the record says why it cannot be read
 
 	for _, n := range nodes {
 		w := decommission.StoreWatch{
@@ -291,25 +291,25 @@ func (e *Env) watchesOf(
 }
 
 // follow returns how far the stores have come that are being scaled in, by one reading.
-func (e *Env) follow(ctx context.Context, t *target, snap *cluster.Snapshot) *decommission.Watch {
+func (t *target) follow(ctx context.Context) *decommission.Watch {
 	w := new(decommission.Watch)
 
-	if nodes := t.leavingNodes(snap); len(nodes) > 0 {
-		w.Stores = e.watchesOf(ctx, t, snap, nodes)
-		w.Report, _ = e.lookInto(ctx, t, snap, storeIDs(nodes)) // nil if it cannot be read
-		_, _ = w.Update(ctx, t.pd, snap, e.Now())               // fails only for a store that has left
+	if nodes := t.leavingNodes(); len(nodes) > 0 {
+		w.Stores = t.watchesOf(ctx, nodes)
+		w.Report, _ = t.lookInto(ctx, t.snap, storeIDs(nodes)) // nil if it cannot be read
+		_, _ = w.Update(ctx, t.pd, t.snap, t.Now())            // fails only for a store that has left
 	}
 
-	e.remember(snap)
+	t.remember(t.snap)
 
 	return w
 }
 
 // lookInto says what stores that are being scaled in wait for, without logging in to their hosts.
-func (e *Env) lookInto(
-	ctx context.Context, t *target, snap *cluster.Snapshot, leaving []cluster.StoreID,
+func (t *target) lookInto(
+	ctx context.Context, snap *cluster.Snapshot, leaving []cluster.StoreID,
 ) (*diagnose.Report, error) {
-	ev, err := evidenceOf(ctx, e, t, snap, diagnose.CollectOptions{Stores: leaving})
+	ev, err := t.evidenceOf(ctx, snap, diagnose.CollectOptions{Stores: leaving})
 	if err != nil {
 		return nil, err
 	}

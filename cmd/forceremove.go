@@ -89,8 +89,8 @@ func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
 
 // knowsVoters refuses while PD lacks a store that the topology has and Regions need, as after a
 // restore from an old backup: its replicas look lost, and can be the newest ones.
-func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error {
-	awaited := t.awaitedNodes(snap)
+func (t *target) knowsVoters(ctx context.Context) error {
+	awaited := t.awaitedNodes(t.snap)
 	if len(awaited) == 0 {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error 
 	}
 
 	for id, peers := range stats.PeerCount {
-		if peers > 0 && snap.Store(id) == nil {
+		if peers > 0 && t.snap.Store(id) == nil {
 			return refused(
 				fmt.Errorf(
 					"force-remove: PD does not know %s, "+
@@ -119,12 +119,12 @@ func (t *target) knowsVoters(ctx context.Context, snap *cluster.Snapshot) error 
 func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, error) {
 	t := l.target
 
-	if err := cmp.Or(l.env.editable(t, nodesOf(l.stores), true), t.knowsVoters(ctx, l.snap)); err != nil {
+	if err := cmp.Or(t.editable(nodesOf(l.stores), true), t.knowsVoters(ctx)); err != nil {
 		return nil, err
 	}
 
 	pdctl := "pd-ctl"
-	if m := l.snap.Members; m != nil && len(m.Leader.ClientURLs) > 0 {
+	if m := l.target.snap.Members; m != nil && len(m.Leader.ClientURLs) > 0 {
 		pdctl = t.pdctl(m.Leader.ClientURLs[0])
 	}
 

@@ -39,11 +39,11 @@ const (
 
 // snapshot reads PD. Every verb that judges stores reads it here, so that all of them say the
 // same of a store.
-func (e *Env) snapshot(ctx context.Context, t *target) (*cluster.Snapshot, error) {
+func (t *target) snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	var doubted *cluster.Snapshot // the first reading after a store gave rise to doubts
 
 	for look := 1; ; look++ {
-		snap, err := e.readSettled(ctx, t)
+		snap, err := t.readSettled(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -52,19 +52,19 @@ func (e *Env) snapshot(ctx context.Context, t *target) (*cluster.Snapshot, error
 			doubted = snap
 		}
 
-		if e.askDoubtful(ctx, t, snap, doubted) || look == healthLooks {
+		if t.askDoubtful(ctx, snap, doubted) || look == healthLooks {
 			return snap, ctx.Err()
 		}
 
-		if err := e.Sleep(ctx, healthPause); err != nil {
+		if err := t.Sleep(ctx, healthPause); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // readSettled reads PD once its leader has had the time to receive a heartbeat of each store.
-func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, error) {
-	began := e.Now()
+func (t *target) readSettled(ctx context.Context) (*cluster.Snapshot, error) {
+	began := t.Now()
 
 	for first := true; ; first = false {
 		snap, err := t.pd.Snapshot(ctx)
@@ -72,7 +72,7 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 		switch {
 		case err != nil || !t.awaitsHeartbeats(ctx, snap):
 			return snap, err
-		case e.Now().Sub(began) >= heartbeatsLimit:
+		case t.Now().Sub(began) >= heartbeatsLimit:
 			err := fmt.Errorf(
 				"PD's leader has changed again and again for %s, and lacks heartbeats of stores",
 				heartbeatsLimit)
@@ -80,12 +80,12 @@ func (e *Env) readSettled(ctx context.Context, t *target) (*cluster.Snapshot, er
 			return nil, ExitUnreachable.wrap(err, "find out why with: ebb pd health "+t.flags)
 
 		case first:
-			e.say(kindNote,
+			t.say(kindNote,
 				"PD's leader is new: waiting for the heartbeats of the stores, %s at most",
 				heartbeatsLimit)
 		}
 
-		if err := e.Sleep(ctx, healthPause); err != nil {
+		if err := t.Sleep(ctx, healthPause); err != nil {
 			return nil, err
 		}
 	}
@@ -119,7 +119,7 @@ func (t *target) awaitsHeartbeats(ctx context.Context, snap *cluster.Snapshot) b
 // the others do not reach whether they run. It reports whether all is settled. A store that does
 // not tell can have ended just now, while PD still shows what it said last: it is taken at PD's
 // word once it has sent another heartbeat than in the doubted reading.
-func (e *Env) askDoubtful(ctx context.Context, t *target, snap, doubted *cluster.Snapshot) bool {
+func (t *target) askDoubtful(ctx context.Context, snap, doubted *cluster.Snapshot) bool {
 	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
 	})
@@ -127,7 +127,7 @@ func (e *Env) askDoubtful(ctx context.Context, t *target, snap, doubted *cluster
 	var after map[cluster.StoreID]float64
 
 	before := t.status.counters(ctx, suspects, raftLogWrites)
-	if len(before) > 0 && e.Sleep(ctx, healthPause) == nil {
+	if len(before) > 0 && t.Sleep(ctx, healthPause) == nil {
 		after = t.status.counters(ctx, suspects, raftLogWrites)
 	}
 
@@ -150,8 +150,8 @@ func (e *Env) askDoubtful(ctx context.Context, t *target, snap, doubted *cluster
 
 // askHosts asks the hosts of stores that PD receives no heartbeats from for the reason. A
 // host that cannot be asked has an error in its answer.
-func (e *Env) askHosts(
-	ctx context.Context, t *target, snap *cluster.Snapshot,
+func (t *target) askHosts(
+	ctx context.Context, snap *cluster.Snapshot,
 ) map[cluster.StoreID]diagnose.Host {
 	match := topology.MatchStores(t.topology, snap.Stores)
 
@@ -167,12 +167,12 @@ func (e *Env) askHosts(
 		return nil
 	}
 
-	t.asked.Lock() // two questions at once would log in twice
-	defer t.asked.Unlock()
+	t.inspected.Lock() // two questions at once would log in twice
+	defer t.inspected.Unlock()
 
 	ids := storeIDs(nodes)
-	if slices.Equal(ids, t.asked.of) && e.Now().Sub(t.asked.at) <= askAgain {
-		return t.asked.hosts
+	if slices.Equal(ids, t.inspected.of) && t.Now().Sub(t.inspected.at) <= askAgain {
+		return t.inspected.hosts
 	}
 
 	opts := t.ssh
@@ -181,7 +181,7 @@ func (e *Env) askHosts(
 
 	var dialer hostDialer
 	if t.topology != nil {
-		dialer = e.Hosts(t, &opts)
+		dialer = t.Hosts(t, &opts)
 		defer dialer.Close()
 	}
 
@@ -190,12 +190,12 @@ func (e *Env) askHosts(
 		answers[i] = askHost(ctx, dialer, t, nodes[i].Instance, snap.ReadAt)
 	})
 
-	t.asked.of = ids
-	t.asked.at = e.Now()
-	t.asked.hosts = map[cluster.StoreID]diagnose.Host{}
+	t.inspected.of = ids
+	t.inspected.at = t.Now()
+	t.inspected.hosts = map[cluster.StoreID]diagnose.Host{}
 
 	history := sync.OnceValues(func() ([]record.Operation, error) {
-		return record.Operations(ctx, e.record(t, clusterIDOf(snap)))
+		return record.Operations(ctx, t.record)
 	})
 
 	for i, h := range answers {
@@ -204,10 +204,10 @@ func (e *Env) askHosts(
 			h.StoppedBy = stopperOf(ids[i], h.Since, operations)
 		}
 
-		t.asked.hosts[ids[i]] = h
+		t.inspected.hosts[ids[i]] = h
 	}
 
-	return t.asked.hosts
+	return t.inspected.hosts
 }
 
 func askHost(

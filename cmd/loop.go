@@ -12,7 +12,6 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
-	"ebb/internal/record"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -101,9 +100,8 @@ type loop struct {
 	// goal without a first step.
 	options *changeOptions
 	args    []string
-	// target and snap are the last complete reading.
+	// target has the last complete reading.
 	target *target
-	snap   *cluster.Snapshot
 	// hosts is nil while the loop is not logged in to any.
 	hosts hostDialer
 
@@ -156,10 +154,14 @@ var (
 	errDryRun = errors.New("dry run")
 )
 
-// newLoop returns a loop for nodes as they are in a reading of the cluster.
-func newLoop(r *reporter, t *target, snap *cluster.Snapshot, nodes []topology.Node) *loop {
-	now := r.env.Now()
-	l := &loop{env: r.env, report: r, target: t, snap: snap, began: now, advanced: now}
+// newLoop returns a loop that has no cluster and no stores yet.
+func newLoop(env *Env, out *outputOptions) *loop {
+	return &loop{env: env, report: newReporter(env, out)}
+}
+
+// take gives the loop its stores.
+func (l *loop) take(nodes []topology.Node) {
+	l.stores = nil
 
 	for _, n := range nodes {
 		s := &storeProgress{Node: n}
@@ -169,13 +171,13 @@ func newLoop(r *reporter, t *target, snap *cluster.Snapshot, nodes []topology.No
 
 		l.stores = append(l.stores, s)
 	}
-
-	return l
 }
 
 // reach takes the stores to a goal. If that fails, the error says how far they came.
 func (l *loop) reach(ctx context.Context, g goal) error {
 	l.goal = g
+	l.began, l.advanced = l.env.Now(), l.env.Now()
+
 	if g.first == nil {
 		l.agreed = true
 		l.advance(l.stores, offline)
@@ -297,7 +299,7 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 		return nil
 	}
 
-	if err := l.env.begin(ctx, l.keys(), cmp.Or(l.verb, s.plan.Verb), recorded(nodesOf(l.stores))); err != nil {
+	if err := l.env.begin(ctx, l.target.record, cmp.Or(l.verb, s.plan.Verb), recorded(nodesOf(l.stores))); err != nil {
 		return err
 	}
 
@@ -318,12 +320,7 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 		report = l.report.step
 	}
 
-	return l.env.apply(ctx, l.target, l.report, s.plan, report)
-}
-
-// keys is the record of the cluster.
-func (l *loop) keys() record.Keys {
-	return l.env.record(l.target, clusterIDOf(l.snap))
+	return l.target.apply(ctx, l.report, s.plan, report)
 }
 
 // postpone lets a store wait before its next step, and says once why.
@@ -493,14 +490,14 @@ func (l *loop) logOut() {
 // reread reads the topology and all of PD, and what they say about the stores now. What neither of
 // them has was removed by a colleague, or by a step after which another one has failed.
 func (l *loop) reread(ctx context.Context) error {
-	t, snap, err := l.options.read(ctx, l.env, l.args)
-	if err != nil {
+	before := l.target
+	if err := l.open(ctx); err != nil {
 		return err
 	}
 
-	l.target.pd.Close() // a night reads anew every minute
-	l.target, l.snap = t, snap
+	before.pd.Close() // a night reads anew every minute
 
+	t, snap := l.target, l.target.snap
 	match := topology.MatchStores(t.topology, snap.Stores)
 	nodes := match.All()
 

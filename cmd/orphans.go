@@ -331,7 +331,7 @@ func (s *orphanSurvey) consequences() string {
 func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Plan) error {
 	gone := 0
 
-	err := s.env.apply(ctx, s.t, r, plan, func(o change.Outcome) {
+	err := s.t.apply(ctx, r, plan, func(o change.Outcome) {
 		if o.Result == change.Done {
 			gone++
 		}
@@ -367,11 +367,11 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 	}
 
 	s.Client, s.flags = s.t.pd, s.t.flags
-	s.t.warn(s.env)
+	s.t.warn()
 
 	var stats *cluster.RegionStats
 
-	err = s.env.readKnown(ctx, s.t, func() (err error) {
+	err = s.t.readKnown(ctx, func() (err error) {
 		stats, err = s.RegionStats(ctx)
 
 		return err
@@ -388,7 +388,7 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 	}
 
 	// Read the stores last: one that has joined meanwhile has no orphans.
-	if s.snap, err = s.env.snapshot(ctx, s.t); err != nil {
+	if s.snap, err = s.t.snapshot(ctx); err != nil {
 		return err
 	}
 
@@ -491,7 +491,7 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 		return
 	}
 
-	remembered, err := s.env.leaving(ctx, s.t, clusterIDOf(s.snap))
+	remembered, err := s.t.leaving(ctx)
 	if err != nil {
 		s.env.say(kindWarning, "addresses of stores that left are not known: %v", err)
 	}
@@ -529,7 +529,7 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.judge.Unreached = s.env.unreached(ctx, s.t, s.snap, s.voters)
+	s.judge.Unreached = s.t.unreached(ctx, s.snap, s.voters)
 }
 
 // Latest reads again what is too old: a person can take hours to answer, and thousands of removals
@@ -550,7 +550,7 @@ func (s *orphanSurvey) Latest(ctx context.Context) (operators.Judge, error) {
 
 	began := s.env.Now()
 
-	snap, err := s.env.snapshot(ctx, s.t)
+	snap, err := s.t.snapshot(ctx)
 	if err == nil {
 		err = s.judge.Read(snap)
 	}

@@ -101,7 +101,7 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 		}
 	}
 
-	saved, err := env.saveMetadata(ctx, t, cmp.Or(o.dir, env.metadataDir()), o.keep)
+	saved, err := t.saveMetadata(ctx, cmp.Or(o.dir, env.metadataDir()), o.keep)
 	if err != nil {
 		return err
 	}
@@ -112,16 +112,16 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 }
 
 // saveMetadata saves the keys of PD's etcd. It deletes the old backups first, for the disk can be full.
-func (e *Env) saveMetadata(
-	ctx context.Context, t *target, dir string, keep time.Duration,
+func (t *target) saveMetadata(
+	ctx context.Context, dir string, keep time.Duration,
 ) (saved metadata.Contents, err error) {
-	b, err := metadata.Take(ctx, t.pd, e.Now)
+	b, err := metadata.Take(ctx, t.pd, t.Now)
 	if err != nil {
 		return saved, err
 	}
 
 	if err := metadata.Expire(dir, b.ClusterID, b.Time.Add(-keep)); err != nil {
-		e.say(kindWarning, "delete old backups: %v", err)
+		t.say(kindWarning, "delete old backups: %v", err)
 	}
 
 	path, err := b.Write(dir)
@@ -133,12 +133,12 @@ const saveTimeout = 30 * time.Second
 
 // saveBefore saves the metadata before steps that cannot be undone. Without a backup the change
 // goes on: it was decided on other grounds.
-func (e *Env) saveBefore(ctx context.Context, t *target) {
+func (t *target) saveBefore(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
 	defer cancel()
 
-	if _, err := e.saveMetadata(ctx, t, e.metadataDir(), 90*24*time.Hour); err != nil {
-		e.say(kindWarning, "PD's metadata was not saved before this change: %v", err)
+	if _, err := t.saveMetadata(ctx, t.metadataDir(), 90*24*time.Hour); err != nil {
+		t.say(kindWarning, "PD's metadata was not saved before this change: %v", err)
 	}
 }
 

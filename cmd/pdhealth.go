@@ -72,7 +72,7 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 		return err
 	}
 
-	h, err := env.pdHealth(ctx, t, o.pdTimeout)
+	h, err := t.pdHealth(ctx, o.pdTimeout)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (e *Env) whyAway(ctx context.Context, err error) error {
 		return err
 	}
 
-	h, failed := e.pdHealth(ctx, e.asked, 2*time.Second)
+	h, failed := e.asked.pdHealth(ctx, 2*time.Second)
 	if failed != nil || h.Result != finding.Problem {
 		return err
 	}
@@ -111,7 +111,7 @@ func (e *Env) whyAway(ctx context.Context, err error) error {
 }
 
 // pdHealth tests all members and the clock at the same time. patience is the time for each test.
-func (e *Env) pdHealth(ctx context.Context, t *target, patience time.Duration) (*pdhealth.Health, error) {
+func (t *target) pdHealth(ctx context.Context, patience time.Duration) (*pdhealth.Health, error) {
 	members, unknown := membersOf(ctx, t.pd)
 	if len(members) == 0 {
 		return nil, cmp.Or(unknown, errors.New("PD names no members"))
@@ -128,7 +128,7 @@ func (e *Env) pdHealth(ctx context.Context, t *target, patience time.Duration) (
 
 	var wg sync.WaitGroup
 	for i, m := range members {
-		wg.Go(func() { h.Members[i] = e.probeMember(testing, t, m) })
+		wg.Go(func() { h.Members[i] = t.probeMember(testing, m) })
 	}
 
 	wg.Wait()
@@ -179,7 +179,7 @@ func membersOf(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, erro
 }
 
 // probeMember goes as far as the member lets it. The write is a lease, which leaves no key.
-func (e *Env) probeMember(ctx context.Context, t *target, m cluster.Member) pdhealth.Probe {
+func (t *target) probeMember(ctx context.Context, m cluster.Member) pdhealth.Probe {
 	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
 
 	if len(m.ClientURLs) == 0 {
@@ -210,7 +210,7 @@ func (e *Env) probeMember(ctx context.Context, t *target, m cluster.Member) pdhe
 		return p
 	}
 
-	switch port := e.portState(context.WithoutCancel(ctx), p.Address); {
+	switch port := t.portState(context.WithoutCancel(ctx), p.Address); {
 	case port == decommission.PortClosed:
 		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
 

@@ -87,7 +87,7 @@ func (o *pdResumeOptions) run(ctx context.Context, r *reporter, args []string) e
 		return err
 	}
 
-	if err = r.env.apply(ctx, t, r, plan, r.step); err == nil {
+	if err = t.apply(ctx, r, plan, r.step); err == nil {
 		r.line("PD schedules again.")
 	}
 

@@ -52,13 +52,13 @@ func (e *Env) portState(ctx context.Context, address string) decommission.PortSt
 
 // living returns addresses of some stores that send heartbeats, and of their hosts, to see whether
 // the cluster can be reached from here.
-func (t *target) living(snap *cluster.Snapshot, but ...cluster.StoreID) []string {
+func (t *target) living(but ...cluster.StoreID) []string {
 	const enough = 3
 	var list []string
 
-	match := topology.MatchStores(t.topology, snap.Stores)
+	match := topology.MatchStores(t.topology, t.snap.Stores)
 	for _, n := range match.All() {
-		if s := n.Store; s == nil || !s.Live(snap.ReadAt) ||
+		if s := n.Store; s == nil || !s.Live(t.snap.ReadAt) ||
 			slices.Contains(but, s.ID) ||
 			len(list) >= 2*enough {
 			continue
@@ -244,8 +244,8 @@ func (p statusPorts) counters(
 // well as long as it sends heartbeats. From 8.5.5 on, the stores tell whether they reach each
 // other, unless server.inspect-network-interval switches that off. Else ebb watches whether the
 // replicas follow: a store that receives Raft messages is reached.
-func (e *Env) unreached(
-	ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID,
+func (t *target) unreached(
+	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
 ) []cluster.StoreID {
 	told := cluster.ParseRelease(snap.PDVersion).ReportsNetwork()
 
@@ -278,8 +278,8 @@ func (e *Env) unreached(
 	// It does not wait for a store whose status port does not answer.
 	awaited := t.status.counters(ctx, unseen, messagesReceived)
 
-	for end := e.Now().Add(messageWait); len(awaited) > 0 && e.Now().Before(end) &&
-		e.Sleep(ctx, messagePause) == nil; {
+	for end := t.Now().Add(messageWait); len(awaited) > 0 && t.Now().Before(end) &&
+		t.Sleep(ctx, messagePause) == nil; {
 		now := t.status.counters(ctx, unseen, messagesReceived)
 
 		unseen = slices.DeleteFunc(unseen, func(s *cluster.Store) bool {

@@ -66,13 +66,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 				)
 			}
 
-			if err := opts.checkConfirmable(env); err != nil {
-				return err
-			}
-
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(runPrune(c.Context(), env, &opts, r, args))
+			return opts.run(c, env, args, opts.prune)
 		},
 	}
 
@@ -98,23 +92,19 @@ with its old data. PD drops a record by itself after 30 days.` +
 	return c
 }
 
-func runPrune(ctx context.Context, env *Env, opts *pruneOptions, r *reporter, args []string) error {
-	t, snap, err := opts.read(ctx, env, args)
+// prune takes the stores that have left to their end.
+func (o *pruneOptions) prune(ctx context.Context, l *loop) error {
+	nodes, err := o.find(ctx, l.target)
 	if err != nil {
 		return err
 	}
 
-	nodes, snap, err := opts.find(ctx, env, t, snap)
-	if err != nil {
-		return err
-	}
-
-	l := opts.newLoop(r, args, t, snap, nodes)
-	first := func(ctx context.Context, l *loop) (*step, error) { return opts.plan(ctx, l, l.stores) }
+	l.take(nodes)
+	first := func(ctx context.Context, l *loop) (*step, error) { return o.plan(ctx, l, l.stores) }
 
 	err = l.reach(ctx, goal{verb: decommission.VerbPrune, destination: removed, first: first})
-	if err == nil && env.changed() {
-		r.removed(t)
+	if err == nil && l.env.changed() {
+		l.report.removed(l.target)
 	}
 
 	return err
@@ -123,16 +113,16 @@ func runPrune(ctx context.Context, env *Env, opts *pruneOptions, r *reporter, ar
 // find returns the nodes that still have to be cleaned: those that are named, or all that are
 // Tombstone, of which the operator can choose some at a terminal.
 func (o *pruneOptions) find(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot,
-) ([]topology.Node, *cluster.Snapshot, error) {
-	hosts, err := env.removedHosts(ctx, t, clusterIDOf(snap))
+	ctx context.Context, t *target,
+) ([]topology.Node, error) {
+	hosts, err := t.removedHosts(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
 	if len(o.nodes) > 0 {
 		// A store that only the record of ebb still has is named by its id.
-		recorded := slices.DeleteFunc(forgotten(snap, hosts), func(n topology.Node) bool {
+		recorded := slices.DeleteFunc(forgotten(t.snap, hosts), func(n topology.Node) bool {
 			return !slices.Contains(o.nodes, nameOf(&n))
 		})
 
@@ -140,34 +130,34 @@ func (o *pruneOptions) find(
 			return slices.Contains(namesOf(recorded), name)
 		})
 
-		nodes, err := env.notRemoved(ctx, t, snap, others)
+		nodes, err := t.notRemoved(ctx, others)
 
-		return append(nodes, recorded...), snap, err
+		return append(nodes, recorded...), err
 	}
 
 	// Outside the topology there can be nothing to look for, or a person has ended the search.
 	settled := func(n topology.Node) bool {
 		return n.Store == nil || !n.Store.Gone() ||
-			n.Instance == nil && (!searchable(snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
+			n.Instance == nil && (!searchable(t.snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
 	}
 
-	match := topology.MatchStores(t.topology, snap.Stores)
+	match := topology.MatchStores(t.topology, t.snap.Stores)
 	nodes := slices.DeleteFunc(match.All(), settled)
 
 	switch {
 	case len(nodes) == 0:
-		return slices.DeleteFunc(forgotten(snap, hosts), settled), snap, nil
+		return slices.DeleteFunc(forgotten(t.snap, hosts), settled), nil
 
-	case o.dryRun || !o.mayChoose(env):
-		return nodes, snap, nil
+	case o.dryRun || !o.mayChoose(t.Env):
+		return nodes, nil
 	}
 
-	names, snap, err := env.choose(ctx, t, snap, "Which nodes do you want to prune?", nodes)
+	names, err := t.choose(ctx, "Which nodes do you want to prune?", nodes)
 	if err == nil {
-		nodes, err = t.nodes(snap, names)
+		nodes, err = t.nodes(names)
 	}
 
-	return nodes, snap, err
+	return nodes, err
 }
 
 // forgotten are stores that were left for later, and of which PD has no record any more: others
@@ -200,8 +190,8 @@ func searchable(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bo
 func (o *pruneOptions) prepare(
 	ctx context.Context, l *loop, stores []*storeProgress,
 ) (*decommission.Prune, error) {
-	if l.snap.Members == nil {
-		return nil, fmt.Errorf("read the PD members: %w", l.snap.Unread[cluster.FieldMembers])
+	if l.target.snap.Members == nil {
+		return nil, fmt.Errorf("read the PD members: %w", l.target.snap.Unread[cluster.FieldMembers])
 	}
 
 	site, err := l.site(ctx, &o.sshOptions)
@@ -224,7 +214,7 @@ func (o *pruneOptions) prepare(
 
 	p.Select(nodesOf(stores))
 
-	return p, cmp.Or(err, l.env.editable(l.target, nodesOf(stores), true))
+	return p, cmp.Or(err, l.target.editable(nodesOf(stores), true))
 }
 
 // plan looks at the hosts of stores that have left, and returns the step that cleans up after them.
@@ -362,7 +352,7 @@ func (l *loop) nothingToPrune(stay string) {
 		l.report.line("%s", stay)
 	}
 
-	for _, n := range topology.MatchStores(l.target.topology, l.snap.Stores).Nodes {
+	for _, n := range topology.MatchStores(l.target.topology, l.target.snap.Stores).Nodes {
 		if n.Missing() && n.Instance.Offline {
 			l.report.line(
 				"%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
@@ -405,14 +395,14 @@ func (r *reporter) cleaning() func(change.Outcome) {
 }
 
 // uncleaned says of removed stores whether their hosts are still to be cleaned.
-func (e *Env) uncleaned(ctx context.Context, t *target, snap *cluster.Snapshot) map[cluster.StoreID]bool {
-	if snap.Members == nil {
+func (t *target) uncleaned(ctx context.Context) map[cluster.StoreID]bool {
+	if t.snap.Members == nil {
 		return nil
 	}
 
-	hosts, err := e.removedHosts(ctx, t, snap.Members.ClusterID)
+	hosts, err := t.removedHosts(ctx)
 	if err != nil {
-		e.say(kindWarning, "%v", err)
+		t.say(kindWarning, "%v", err)
 		return nil
 	}
 

@@ -2,9 +2,7 @@ package cmd
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"sync"
 
@@ -15,26 +13,13 @@ import (
 	"ebb/topology"
 )
 
-// record is that of the cluster that a command works on.
-func (e *Env) record(t *target, clusterID uint64) *recordKeys {
-	if t.record == nil {
-		t.record = &recordKeys{
-			pd:   t.pd.Keys(),
-			file: record.File{Path: filepath.Join(e.stateDir(), "record", fmt.Sprint(clusterID))},
-			say:  e.say,
-		}
-	}
-
-	return t.record
-}
-
 // removedHosts is what the record has of removed stores and their hosts. It is read once.
-func (e *Env) removedHosts(ctx context.Context, t *target, clusterID uint64) (record.Hosts, error) {
+func (t *target) removedHosts(ctx context.Context) (record.Hosts, error) {
 	if t.hosts != nil {
 		return t.hosts, nil
 	}
 
-	known, err := record.ReadHosts(ctx, e.record(t, clusterID))
+	known, err := record.ReadHosts(ctx, t.record)
 	if err == nil {
 		t.hosts = known
 	}
@@ -46,21 +31,21 @@ func (e *Env) removedHosts(ctx context.Context, t *target, clusterID uint64) (re
 // data: those whose hosts were never cleaned, and those that lead Regions of which PD knows
 // other leaders. The value is the number of these Regions. What cannot be read is left out.
 // It looks once.
-func (e *Env) returned(ctx context.Context, t *target, snap *cluster.Snapshot) map[cluster.StoreID]int {
-	if t.back != nil || snap.Members == nil {
+func (t *target) returned(ctx context.Context) map[cluster.StoreID]int {
+	if t.back != nil || t.snap.Members == nil {
 		return t.back
 	}
 
-	hosts, _ := e.removedHosts(ctx, t, snap.Members.ClusterID)
+	hosts, _ := t.removedHosts(ctx)
 	t.back = make(map[cluster.StoreID]int)
 	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return t.pd.RegionStats(ctx) })
 
-	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool { return mayBeBack(snap, hosts, s) })
+	suspects := cluster.StoresThat(t.snap.Stores, func(s *cluster.Store) bool { return mayBeBack(t.snap, hosts, s) })
 	for i, claim := range t.claims(ctx, suspects) {
 		s := suspects[i]
-		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(snap.Recovered, s.ID)
+		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(t.snap.Recovered, s.ID)
 		switch {
-		case seenAfterRemoval(snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
+		case seenAfterRemoval(t.snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
 			t.back[s.ID] = claim.leaders
 		case claim.leaders > 0:
 			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
@@ -132,11 +117,11 @@ func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID)
 }
 
 // warnReturned names stores that were removed and are back, before anything else is said.
-func (e *Env) warnReturned(ctx context.Context, t *target, snap *cluster.Snapshot) {
-	back := e.returned(ctx, t, snap)
+func (t *target) warnReturned(ctx context.Context) {
+	back := t.returned(ctx)
 	for _, id := range slices.Sorted(maps.Keys(back)) {
-		e.say(kindWarning, "%s", diagnose.Returned(snap.Store(id), back[id]))
-		e.say(kindHint, "take it out again: %s", diagnose.TakeOut(snap.Store(id), back[id], t.flags))
+		t.say(kindWarning, "%s", diagnose.Returned(t.snap.Store(id), back[id]))
+		t.say(kindHint, "take it out again: %s", diagnose.TakeOut(t.snap.Store(id), back[id], t.flags))
 	}
 }
 

@@ -93,12 +93,12 @@ func (s *sampler) diagnosed(id cluster.StoreID, found *diagnose.Report) {
 
 // past is what is known of scale-ins that are running, by PD's clock: when ebb began them, and
 // what this machine has read since. What cannot be read is not known.
-func (e *Env) past(
-	ctx context.Context, t *target, snap *cluster.Snapshot, ids []cluster.StoreID,
+func (t *target) past(
+	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
 ) map[cluster.StoreID]diagnose.Past {
 	past := make(map[cluster.StoreID]diagnose.Past)
-	shift := snap.ReadAt.Sub(e.Now())
-	begun, _ := e.leaving(ctx, t, clusterIDOf(snap))
+	shift := snap.ReadAt.Sub(t.Now())
+	begun, _ := t.leaving(ctx)
 
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
@@ -111,7 +111,7 @@ func (e *Env) past(
 	}
 
 	// A scale-in can take days, but a standstill of more than one is no news.
-	samples, _ := report.Samples(e.samplesDir(clusterIDOf(snap)), e.Now().AddDate(0, 0, -1))
+	samples, _ := report.Samples(t.samplesDir(clusterIDOf(snap)), t.Now().AddDate(0, 0, -1))
 
 	for _, s := range samples {
 		p := past[s.StoreID]

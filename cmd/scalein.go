@@ -3,7 +3,6 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -81,13 +80,17 @@ fast as disks and networks can: for a cluster that is not in use.` + exitStatus(
 				opts.needsTopology = needsDirectories
 			}
 
-			if err := errors.Join(opts.check(env, c), opts.checkTune()); err != nil {
+			if err := opts.checkTune(); err != nil {
 				return err
 			}
 
-			r := newReporter(env, &opts.outputOptions)
+			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
+				if err := opts.find(ctx, l); err != nil {
+					return err
+				}
 
-			return r.end(runScaleIn(c.Context(), env, &opts, r, args))
+				return opts.scaleIn(ctx, l)
+			})
 		},
 	}
 
@@ -129,22 +132,13 @@ func (o *scaleInOptions) checkTune() error {
 	return nil
 }
 
-func runScaleIn(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter, args []string) error {
-	t, snap, nodes, err := opts.find(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	if len(nodes) == 0 {
-		r.line("nothing is left to do")
+// scaleIn takes the stores to the goal, and says what is left to do then.
+func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
+	if len(l.stores) == 0 {
+		l.report.line("nothing is left to do")
 		return nil
 	}
 
-	return opts.scaleIn(ctx, opts.newLoop(r, args, t, snap, nodes))
-}
-
-// scaleIn takes the stores to the goal, and says what is left to do then.
-func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
 	if err := l.reach(ctx, o.goal(l)); err != nil {
 		return err
 	}
@@ -282,20 +276,20 @@ func (o *scaleInOptions) planNext(ctx context.Context, l *loop) (*step, error) {
 
 // planOffline judges stores together, and returns the step that takes them offline.
 func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
-	t, snap, nodes := l.target, l.snap, nodesOf(stores)
+	t, snap, nodes := l.target, l.target.snap, nodesOf(stores)
 
-	req := l.env.requestOf(t, nodes)
+	req := t.requestOf(nodes)
 
 	if o.keepsTopology {
 		req.Topology = ""
-	} else if err := l.env.editable(t, nodes, false); err != nil {
+	} else if err := t.editable(nodes, false); err != nil {
 		return nil, err
 	}
 
 	req.EvictLeader, req.Risks = o.evictLeader, o.risks
 	req.Begun = l.agreed || len(stores) < max(len(l.stores), len(o.nodes))
 
-	ev, err := evidenceOf(ctx, l.env, t, snap, diagnose.CollectOptions{Stores: storeIDs(nodes), Before: true})
+	ev, err := t.evidenceOf(ctx, snap, diagnose.CollectOptions{Stores: storeIDs(nodes), Before: true})
 	if err != nil {
 		return nil, err
 	}
@@ -313,7 +307,7 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
 	outlook, unlimited := plan.Outlook, o.tune == tuneMax
 
-	if tune.OwnOnly(l.snap, unlimited) != "" {
+	if tune.OwnOnly(l.target.snap, unlimited) != "" {
 		outlook.AtBest = outlook.AtLeast
 	}
 
@@ -321,7 +315,7 @@ func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
 		return
 	}
 
-	plan.View.Speed = l.target.speedText(l.snap, unlimited, outlook.Slowest.Stores)
+	plan.View.Speed = l.target.speedText(unlimited, outlook.Slowest.Stores)
 
 	// A warning needs no one's attention if this very command cures it.
 	plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {

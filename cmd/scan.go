@@ -19,8 +19,8 @@ const regionsPatience = 90 * time.Second
 
 // readKnown calls read again and again until PD knows all Regions, which it does not for a
 // minute after an unsafe recovery or a restore.
-func (e *Env) readKnown(ctx context.Context, t *target, read func() error) error {
-	for start, told := e.Now(), false; ; told = true {
+func (t *target) readKnown(ctx context.Context, read func() error) error {
+	for start, told := t.Now(), false; ; told = true {
 		var gap error
 		var wg sync.WaitGroup
 		wg.Go(func() { gap = t.pd.RegionGap(ctx) })
@@ -28,41 +28,41 @@ func (e *Env) readKnown(ctx context.Context, t *target, read func() error) error
 		wg.Wait()
 
 		err = cmp.Or(gap, err)
-		if !is[*pdclient.RegionGapError](err) || e.Now().Sub(start) >= regionsPatience {
+		if !is[*pdclient.RegionGapError](err) || t.Now().Sub(start) >= regionsPatience {
 			return err
 		}
 
 		if !told {
-			e.say(kindNote,
+			t.say(kindNote,
 				"PD does not know all Regions yet, as after an unsafe recovery or a restore: waiting up to %s",
 				regionsPatience)
 		}
 
-		if err := e.Sleep(ctx, 5*time.Second); err != nil {
+		if err := t.Sleep(ctx, 5*time.Second); err != nil {
 			return err
 		}
 	}
 }
 
 // allRegions reads all Regions once PD knows them, and shows how many there were.
-func (e *Env) allRegions(ctx context.Context, t *target) iter.Seq2[cluster.Region, error] {
+func (t *target) allRegions(ctx context.Context) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
-		if err := e.readKnown(ctx, t, func() error { return nil }); err != nil {
+		if err := t.readKnown(ctx, func() error { return nil }); err != nil {
 			yield(cluster.Region{}, err)
 			return
 		}
 
-		frame := e.Streams.NewFrame()
+		frame := t.Streams.NewFrame()
 		defer frame.Close()
 		defer frame.Update()
 
 		n := 0
 
-		shown := e.Now()
+		shown := t.Now()
 		// The largest pages take the least time.
 		for r, err := range t.pd.Regions(ctx, pdclient.RegionScan{PageSize: 10240}) {
-			if n++; n%1024 == 0 && e.Now().Sub(shown) >= time.Second {
-				shown = e.Now()
+			if n++; n%1024 == 0 && t.Now().Sub(shown) >= time.Second {
+				shown = t.Now()
 				frame.Update(fmt.Sprintf("read %s Regions", ui.Count(int64(n))))
 			}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -65,8 +66,12 @@ func (s *clusterChoice) registerCluster(c *cobra.Command) {
 		"work on the cluster with this `ID` only, and remember that for the topology")
 }
 
-// target is the cluster that a command line names.
+// target is the cluster that a command line names: its topology, its PD, and the record of ebb in it.
 type target struct {
+	*Env
+
+	// snap is the reading that plans are made from; nil before the first one. See read.
+	snap *cluster.Snapshot
 	// topology and file are nil when only PD's URL was given.
 	topology *topology.Topology
 	file     *file.File
@@ -80,16 +85,15 @@ type target struct {
 	quiet bool
 	// ssh is how to log in; the zero value is as tiup does.
 	ssh sshOptions
-	// asked is what the hosts of silent stores said last; see askHosts.
-	asked struct {
+	// inspected is what the hosts of silent stores said last; see askHosts.
+	inspected struct {
 		sync.Mutex
 		of    []cluster.StoreID
 		at    time.Time
 		hosts map[cluster.StoreID]diagnose.Host
 	}
-	// record is what Env.record returned first, so that it says only once where it is.
 	record *recordKeys
-	// hosts and back are what Env.removedHosts and Env.returned have found out.
+	// hosts and back are what removedHosts and returned have found out.
 	hosts record.Hosts
 	back  map[cluster.StoreID]int
 }
@@ -141,7 +145,7 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 		return nil, err
 	}
 
-	t := &target{file: f, tls: where.tls, flags: where.flags()}
+	t := &target{Env: env, file: f, tls: where.tls, flags: where.flags()}
 	if f != nil {
 		t.topology = f.Topology
 		t.tls = cmp.Or(t.tls, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
@@ -161,13 +165,14 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 		TLS:       t.tls,
 		Timeout:   where.pdTimeout,
 		UseProxy:  where.useProxy,
-		Accept:    func(id uint64) error { return where.recognize(env, t, id) },
+		Accept:    func(id uint64) error { return where.recognize(t, id) },
 		Slow:      env.slowPD.note(env),
 	})
 	if err != nil {
 		return nil, ExitUsage.wrap(err, "")
 	}
 
+	t.record = &recordKeys{pd: t.pd.Keys(), say: env.say}
 	t.status.tls, err = t.tls.Load()
 	env.asked = t
 
@@ -227,33 +232,33 @@ func damagedTopology(err error, path, hint string) error {
 }
 
 // read opens the cluster and reads it.
-func (s *clusterChoice) read(ctx context.Context, env *Env, args []string) (*target, *cluster.Snapshot, error) {
+func (s *clusterChoice) read(ctx context.Context, env *Env, args []string) (*target, error) {
 	t, err := s.open(env, args)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
-	snap, err := t.read(ctx, env)
-
-	return t, snap, err
+	return t, t.read(ctx)
 }
 
-// read reads the cluster, and warns of what is wrong with it at first sight.
-func (t *target) read(ctx context.Context, env *Env) (*cluster.Snapshot, error) {
-	t.warn(env)
+// read reads the cluster into snap, and warns of what is wrong with it at first sight.
+func (t *target) read(ctx context.Context) error {
+	t.warn()
 
-	snap, err := settledSnapshot(ctx, env, t)
+	err := t.settle(ctx)
 	if err == nil {
-		env.warnReturned(ctx, t, snap)
+		t.warnReturned(ctx)
 	}
 
-	return snap, err
+	return err
 }
 
 // recognize judges the cluster that answers at PD's addresses. Another cluster can
 // have taken them over from the one that the topology describes, so each topology
 // belongs to the first cluster that it was used with.
-func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
+func (s *clusterChoice) recognize(t *target, id uint64) error {
+	t.record.file.Path = filepath.Join(t.stateDir(), "record", fmt.Sprint(id))
+
 	if s.clusterID != 0 && id != s.clusterID {
 		return ExitUsage.wrap(
 			fmt.Errorf("its id is %d, not %d as --cluster-id says", id, s.clusterID),
@@ -265,14 +270,14 @@ func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 		return nil
 	}
 
-	remembered, err := record.ClusterOf(env.stateDir(), t.file.Path)
+	remembered, err := record.ClusterOf(t.stateDir(), t.file.Path)
 	switch {
 	case err != nil:
-		env.say(kindWarning, "%v", err)
+		t.say(kindWarning, "%v", err)
 	case remembered == 0 || id == s.clusterID:
 		// Where nothing can be written, the next command remembers it.
-		if err := record.SetClusterOf(env.stateDir(), t.file.Path, id); err != nil && s.clusterID != 0 {
-			env.say(kindWarning, "%v", err)
+		if err := record.SetClusterOf(t.stateDir(), t.file.Path, id); err != nil && s.clusterID != 0 {
+			t.say(kindWarning, "%v", err)
 		}
 	case remembered != id:
 		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, t.file.Path, remembered)
@@ -283,21 +288,21 @@ func (s *clusterChoice) recognize(env *Env, t *target, id uint64) error {
 			return ExitNo.wrap(other, hint)
 		}
 
-		env.say(kindWarning, "another cluster answers: %v", other)
-		env.say(kindHint, "%s", hint)
+		t.say(kindWarning, "another cluster answers: %v", other)
+		t.say(kindHint, "%s", hint)
 	}
 
 	return nil
 }
 
 // warn says that tiup is in the middle of a change.
-func (t *target) warn(env *Env) {
+func (t *target) warn() {
 	if t.file == nil {
 		return
 	}
 
 	if err := t.file.CheckScaleOut(); err != nil {
-		env.say(kindWarning, "%v; the topology is not edited meanwhile", err)
+		t.say(kindWarning, "%v; the topology is not edited meanwhile", err)
 	}
 }
 
@@ -338,8 +343,8 @@ func certificateFlags(tls pdclient.TLSConfig) string {
 func (t *target) pdctl(url string) string { return "pd-ctl -u " + url + certificateFlags(t.tls) }
 
 // nodes finds the nodes of -N in the topology and in PD.
-func (t *target) nodes(snap *cluster.Snapshot, names []string) ([]topology.Node, error) {
-	match := topology.MatchStores(t.topology, snap.Stores)
+func (t *target) nodes(names []string) ([]topology.Node, error) {
+	match := topology.MatchStores(t.topology, t.snap.Stores)
 	return t.selected(&match, names)
 }
 
@@ -353,8 +358,8 @@ func (t *target) selected(match *topology.Match, names []string) ([]topology.Nod
 }
 
 // stores is nodes for those that PD knows.
-func (t *target) stores(snap *cluster.Snapshot, names []string) ([]topology.Node, error) {
-	nodes, err := t.nodes(snap, names)
+func (t *target) stores(names []string) ([]topology.Node, error) {
+	nodes, err := t.nodes(names)
 	for i := range nodes {
 		if nodes[i].Store == nil {
 			return nil, ExitUsage.wrap(
@@ -370,11 +375,11 @@ func (t *target) stores(snap *cluster.Snapshot, names []string) ([]topology.Node
 
 // nodesThat are the nodes whose stores are wanted; now is PD's clock.
 func (t *target) nodesThat(
-	snap *cluster.Snapshot, wanted func(s *cluster.Store, now time.Time) bool,
+	wanted func(s *cluster.Store, now time.Time) bool,
 ) []topology.Node {
-	match := topology.MatchStores(t.topology, snap.Stores)
+	match := topology.MatchStores(t.topology, t.snap.Stores)
 	return slices.DeleteFunc(match.All(), func(n topology.Node) bool {
-		return n.Store == nil || !wanted(n.Store, snap.ReadAt)
+		return n.Store == nil || !wanted(n.Store, t.snap.ReadAt)
 	})
 }
 
@@ -390,7 +395,7 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 // matchAddresses finds the nodes that PD knows under another address than the topology: the
 // topology has a name, the machine got another IP, or the file is an old one. For every verb, such a
 // node and its store are one.
-func (e *Env) matchAddresses(ctx context.Context, t *target, snap *cluster.Snapshot) {
+func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
 	match := topology.MatchStores(t.topology, snap.Stores)
 	found := make([]*cluster.Store, len(match.Nodes))
 
@@ -401,7 +406,7 @@ func (e *Env) matchAddresses(ctx context.Context, t *target, snap *cluster.Snaps
 
 	for i, n := range match.Nodes {
 		if n.Missing() {
-			wg.Go(func() { found[i] = e.underAnotherAddress(ctx, t, n.Instance, match.PDOnly) })
+			wg.Go(func() { found[i] = t.underAnotherAddress(ctx, n.Instance, match.PDOnly) })
 		}
 	}
 
@@ -416,18 +421,18 @@ func (e *Env) matchAddresses(ctx context.Context, t *target, snap *cluster.Snaps
 		in.KnownAs = s.Address
 		host, _, _ := net.SplitHostPort(s.Address)
 
-		e.say(kindNote, "%s of the topology is %s: one node with two addresses", in.ID, s)
-		e.say(kindHint, `write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,
+		t.say(kindNote, "%s of the topology is %s: one node with two addresses", in.ID, s)
+		t.say(kindHint, `write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,
 			host, in.Line, t.file.Path)
 	}
 }
 
 // underAnotherAddress returns the only store that can be an instance; nil if there is none, or several.
-func (e *Env) underAnotherAddress(
-	ctx context.Context, t *target, in *topology.Instance, others []topology.Node,
+func (t *target) underAnotherAddress(
+	ctx context.Context, in *topology.Instance, others []topology.Node,
 ) *cluster.Store {
 	_, port, _ := net.SplitHostPort(in.StoreAddress)
-	names := sync.OnceValue(func() []string { return e.withAddresses(ctx, []string{in.Host, in.ManageHost}) })
+	names := sync.OnceValue(func() []string { return t.withAddresses(ctx, []string{in.Host, in.ManageHost}) })
 
 	// The process at the address of the topology knows best under which one it has registered.
 	advertised := sync.OnceValue(func() string { return t.status.advertised(ctx, in.StatusAddress) })
@@ -441,7 +446,7 @@ func (e *Env) underAnotherAddress(
 
 		switch {
 		case other != port || string(s.Engine()) != string(in.Role):
-		case slices.ContainsFunc(e.withAddresses(ctx, []string{host}), isOurs):
+		case slices.ContainsFunc(t.withAddresses(ctx, []string{host}), isOurs):
 			onMachine = append(onMachine, s)
 		default:
 			elsewhere = append(elsewhere, s)

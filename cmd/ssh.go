@@ -89,10 +89,10 @@ func (l *loop) site(ctx context.Context, ssh *sshOptions) (s *decommission.Site,
 	e, t := l.env, l.target
 
 	s = &decommission.Site{
-		Request:   e.requestOf(t, nil),
-		Snap:      l.snap,
+		Request:   t.requestOf(nil),
+		Snap:      l.target.snap,
 		Inventory: cmp.Or(t.topology, new(topology.Topology)),
-		Record:    e.record(t, clusterIDOf(l.snap)),
+		Record:    t.record,
 		Actor:     e.Actor,
 		Now:       e.Now,
 		Sleep:     e.Sleep,
@@ -104,7 +104,7 @@ func (l *loop) site(ctx context.Context, ssh *sshOptions) (s *decommission.Site,
 		s.Tenants, s.TenantsErr = t.tenants()
 	}
 
-	s.Removed, err = e.removedHosts(ctx, t, clusterIDOf(l.snap))
+	s.Removed, err = t.removedHosts(ctx)
 
 	return s, err
 }

@@ -68,9 +68,7 @@ answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDo
 				opts.verb, opts.tune = "tune apply --max", tuneMax
 			}
 
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(runTuneApply(c.Context(), env, &opts, r, args))
+			return opts.run(c, env, args, opts.speedUp)
 		},
 	}
 
@@ -82,26 +80,16 @@ answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDo
 	return c
 }
 
-// runTuneApply is scale-in --wait --tune for the stores that are leaving already.
-func runTuneApply(ctx context.Context, env *Env, opts *scaleInOptions, r *reporter, args []string) error {
-	if err := opts.checkConfirmable(env); err != nil {
-		return err
-	}
-
-	t, snap, err := opts.read(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	nodes := t.leavingNodes(snap)
-	if len(nodes) == 0 {
+// speedUp is scale-in --wait --tune for the stores that are leaving already.
+func (o *scaleInOptions) speedUp(ctx context.Context, l *loop) error {
+	if l.take(l.target.leavingNodes()); len(l.stores) == 0 {
 		return ExitNo.error(
 			"tune apply: no scale-in is running",
-			"start with: ebb scale-in "+t.flags+" --wait --tune",
+			"start with: ebb scale-in "+l.target.flags+" --wait --tune",
 		)
 	}
 
-	return opts.scaleIn(ctx, opts.newLoop(r, args, t, snap, nodes))
+	return o.scaleIn(ctx, l)
 }
 
 func newTuneRestoreCommand(env *Env) *cobra.Command {
@@ -115,8 +103,7 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 		Example: "  ebb tune restore prod\n  ebb tune restore -u http://10.0.1.1:2379 --dry-run",
 		Args:    clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			r := newReporter(env, &opts.outputOptions)
-			return r.end(runTuneRestore(c.Context(), env, &opts, r, args))
+			return opts.run(c, env, args, restoreSpeed)
 		},
 	}
 
@@ -126,17 +113,10 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 	return c
 }
 
-func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *reporter, args []string) error {
-	if err := opts.checkConfirmable(env); err != nil {
-		return err
-	}
+// restoreSpeed takes no lock, so that it works at once whatever else runs.
+func restoreSpeed(ctx context.Context, l *loop) error {
+	env, t, r, keys := l.env, l.target, l.report, l.target.record
 
-	t, snap, err := opts.read(ctx, env, args)
-	if err != nil {
-		return err
-	}
-
-	keys := env.record(t, clusterIDOf(snap))
 	raised, err := tune.ReadRaised(ctx, keys, env.Now())
 	keys.tell()
 
@@ -152,14 +132,14 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 	r.line("%s has set the speed since %s: %s", raised.Actor, raised.Since.Local().Format(time.TimeOnly),
 		render.Times(raised.Speed))
 
-	apply, err := opts.ask(ctx, r, func() (bool, error) {
+	apply, err := l.options.ask(ctx, r, func() (bool, error) {
 		return env.Prompter.Confirm(ctx, "Return to PD's own speed?")
 	})
 	if err != nil || !apply {
 		return err
 	}
 
-	if err := env.begin(ctx, keys, "tune restore", recorded(t.leavingNodes(snap))); err != nil {
+	if err := env.begin(ctx, keys, "tune restore", recorded(t.leavingNodes())); err != nil {
 		return err
 	}
 
@@ -167,7 +147,7 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 	ctx, end := lastly(ctx)
 	defer end()
 
-	if err = raised.Replace(ctx, nil, keys, t.pd, snap); err == nil {
+	if err = raised.Replace(ctx, nil, keys, t.pd, t.snap); err == nil {
 		r.line("PD's own speed is back")
 	}
 
@@ -175,14 +155,14 @@ func runTuneRestore(ctx context.Context, env *Env, opts *changeOptions, r *repor
 }
 
 // speedText says in a plan what --tune is going to do. slow are the stores that limit the speed.
-func (t *target) speedText(snap *cluster.Snapshot, unlimited bool, slow []cluster.StoreID) string {
-	why := tune.OwnOnly(snap, unlimited)
-	byHand := tune.Cannot(snap) != "" || !snap.TellsLatency()
+func (t *target) speedText(unlimited bool, slow []cluster.StoreID) string {
+	why := tune.OwnOnly(t.snap, unlimited)
+	byHand := tune.Cannot(t.snap) != "" || !t.snap.TellsLatency()
 	switch {
-	case why != "" && byHand && len(slow) > 0 && snap.Members != nil && len(snap.Members.Leader.ClientURLs) > 0:
-		own := tune.OwnLimit(snap, slow[0]).AddPeer
+	case why != "" && byHand && len(slow) > 0 && t.snap.Members != nil && len(t.snap.Members.Leader.ClientURLs) > 0:
+		own := tune.OwnLimit(t.snap, slow[0]).AddPeer
 		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
-			why, own, t.pdctl(snap.Members.Leader.ClientURLs[0]), slow[0], 2*own)
+			why, own, t.pdctl(t.snap.Members.Leader.ClientURLs[0]), slow[0], 2*own)
 	case why != "":
 		return "not raised: " + why
 	case unlimited:
@@ -256,7 +236,7 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 	if u.since == nil {
 		var movedUntil time.Time // a speed of before can still be felt
-		if len(diagnose.Leaving(l.snap)) > 0 {
+		if len(diagnose.Leaving(l.target.snap)) > 0 {
 			movedUntil = u.looked
 		}
 
@@ -284,7 +264,7 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 // raise sets the store limits of a speed, unless another run sets the speed, or has restored it.
 func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
-	now, keys := u.looked, l.keys()
+	now, keys := u.looked, l.target.record
 
 	set, err := tune.ReadRaised(ctx, keys, now)
 
@@ -339,7 +319,7 @@ func (u *tuner) end(ctx context.Context, l *loop) {
 	ctx, end := lastly(ctx)
 	defer end()
 
-	keys := l.keys()
+	keys := l.target.record
 	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
 		return // another run sets the speed since this one was suspended
 	}

@@ -47,30 +47,32 @@ Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, Exit
 }
 
 func runWatch(ctx context.Context, env *Env, opts *watchOptions, args []string) error {
-	t, snap, err := opts.read(ctx, env, args)
+	t, err := opts.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
 
-	nodes, err := opts.watched(ctx, env, t, snap)
+	nodes, err := opts.watched(ctx, t)
 	if err != nil {
 		return err
 	}
 
-	r := newReporter(env, &opts.outputOptions)
+	l := newLoop(env, &opts.outputOptions)
+	l.target = t
+	l.take(nodes)
+
+	r := l.report
 
 	if len(nodes) == 0 {
 		r.line("no scale-in is running")
 
-		left := t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+		left := t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
 		if left = slices.DeleteFunc(left, func(n topology.Node) bool { return n.Instance == nil }); len(left) > 0 {
 			r.line("%s", t.toPrune(storeIDs(left)))
 		}
 
 		return r.end(nil)
 	}
-
-	l := newLoop(r, t, snap, nodes)
 
 	err = l.reach(ctx, goal{
 		destination: tombstone,
@@ -92,15 +94,15 @@ func (l *loop) watchCommand() string {
 
 // watched are the stores named by -N, else all that are leaving.
 func (opts *watchOptions) watched(
-	ctx context.Context, env *Env, t *target, snap *cluster.Snapshot,
+	ctx context.Context, t *target,
 ) ([]topology.Node, error) {
 	if len(opts.nodes) == 0 {
-		return t.leavingNodes(snap), nil
+		return t.leavingNodes(), nil
 	}
 
-	nodes, err := env.notRemoved(ctx, t, snap, opts.nodes)
+	nodes, err := t.notRemoved(ctx, opts.nodes)
 	if err == nil {
-		nodes, err = t.stores(snap, namesOf(nodes))
+		nodes, err = t.stores(namesOf(nodes))
 	}
 
 	if err != nil {
@@ -112,7 +114,7 @@ func (opts *watchOptions) watched(
 		if s := nodes[i].Store; s.State != cluster.Up {
 			leaving = append(leaving, nodes[i])
 		} else if err = fmt.Errorf("%s is %s, not being scaled in", s, s.StateName); len(nodes) > 1 {
-			env.say(kindNote, "%v", err)
+			t.say(kindNote, "%v", err)
 		}
 	}
 
@@ -127,8 +129,8 @@ func (opts *watchOptions) watched(
 }
 
 // leavingNodes are those that are being scaled in.
-func (t *target) leavingNodes(snap *cluster.Snapshot) []topology.Node {
-	return t.nodesThat(snap, func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
+func (t *target) leavingNodes() []topology.Node {
+	return t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
 }
 
 // waitOptions are the flags of every verb that waits.
@@ -182,12 +184,12 @@ func (t *target) toPrune(ids []cluster.StoreID) string {
 
 // raised are the limits that a run of ebb has raised, which PD does not show. What cannot be
 // read is not known.
-func (e *Env) raised(ctx context.Context, t *target, snap *cluster.Snapshot) *tune.Raised {
+func (t *target) raised(ctx context.Context, snap *cluster.Snapshot) *tune.Raised {
 	if snap.Members == nil {
 		return nil
 	}
 
-	raised, _ := tune.ReadRaised(ctx, e.record(t, snap.Members.ClusterID), e.Now())
+	raised, _ := tune.ReadRaised(ctx, t.record, t.Now())
 
 	return raised
 }
