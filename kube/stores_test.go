@@ -75,7 +75,7 @@ basic-tikv-10  worker-1  Ready       tikv-10 (local)      1  Up             0   
 -              -         -           -                    7  Up             0         0s  has no pod here, but its process is alive
 hint: why a scale-in does not end: ebb kube stuck -n tidb
 `)
-	w.run(exitDone, "display basic -o json", `"schema_version":2,"type":"kube-display","cluster":"basic"`, `"store_id":4`)
+	w.run(exitDone, "display basic -o json", `"schema_version":3,"type":"kube-display","cluster":"basic"`, `"store_id":4`)
 	w.run(exitNo, "check pod/basic-tikv-10 -o json --context c",
 		`"type":"kube-check","object":"pod/basic-tikv-10","answer":"no"`, "kubectl --context=c -n tidb delete pod")
 

@@ -42,7 +42,7 @@ type Unread map[Field]error
 
 // SchemaVersion is the version of every JSON document that ebb prints. Within a version
 // fields are only added.
-const SchemaVersion = 2
+const SchemaVersion = 3
 
 // Snapshot is the state of the cluster, read from PD in parallel requests. A field that
 // could not be read is empty; Unread then has the reason.
