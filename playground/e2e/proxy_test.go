@@ -60,13 +60,13 @@ func writes(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.URL.Path != "/v3/kv/range" && r.URL.Path != "/v3/lease/keepalive"
 }
 
-// holdAt starts a command and lets it hang at a moment: before its first write for 0, after that
-// write and before its answer for 1, and so on. It reports whether the moment came.
-func (b *bench) holdAt(p *proxy, moment int, command string) bool {
+// holdAt starts a command and lets it hang at a moment: before the first request that counts for 0,
+// after that request and before its answer for 1, and so on. It reports whether the moment came.
+func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, command string) bool {
 	var count, held atomic.Int64
 
 	p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
-		if !writes(r) || count.Add(1)-1 != int64(moment/2) {
+		if !counts(r) || count.Add(1)-1 != int64(moment/2) {
 			pass(w)
 			return
 		}
@@ -109,7 +109,7 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 			came = false
 
 			for i, command := range commands {
-				came = b.holdAt(p, moment, command) || came
+				came = b.holdAt(p, writes, moment, command) || came
 				b.kill()
 
 				b.elsewhere()
@@ -127,7 +127,8 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 
 func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
 	journey(t, "--stores 6", func(b *bench) {
-		want(b.holdAt(b.proxy(), 4, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
+		evicts := func(r *http.Request) bool { return writes(r) && r.URL.Path == api+"/schedulers" }
+		want(b.holdAt(b.proxy(), evicts, 0, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
 
 		b.line("exitcode 10 ebb scale-in -N 2 --yes")
 		b.says(fmt.Sprint(b.job.cmd.Process.Pid))
