@@ -274,7 +274,7 @@ func (c *Client) ask(ctx context.Context, base string, r request, wait time.Dura
 	a.name, _, _ = strings.Cut(cmp.Or(r.method, "GET")+" "+address, "?")
 	began := time.Now()
 
-	resp, sent, err := c.exchange(ctx, address, r, wait) //nolint:bodyclose // below, or by the caller
+	resp, sent, err := c.exchange(ctx, address, r, wait)
 	if err == nil {
 		a.date, _ = http.ParseTime(resp.Header.Get("Date"))
 
