@@ -11,6 +11,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/topology"
 )
@@ -58,7 +59,7 @@ func (s *selection) onlyAgreed(
 	}
 
 	return slices.DeleteFunc(nodes, func(n topology.Node) bool {
-		_, listed := agreed[nameOf(&n)]
+		_, listed := agreed[nameOf(n)]
 		if actor == "" || listed || n.Store == nil || n.Store.State != cluster.Up {
 			return false
 		}
@@ -123,20 +124,11 @@ func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.
 // whereData returns the hosts and the directories of which the data goes, each once.
 func whereData(cleanings []*decommission.Cleaning) (hosts, dirs []string) {
 	for _, c := range cleanings {
-		hosts, dirs = appendNew(hosts, c.Host), appendNew(dirs, c.Dirs()...)
+		hosts = lists.AppendNew(hosts, c.Host)
+		dirs = lists.AppendNew(dirs, c.Dirs()...)
 	}
 
 	return hosts, dirs
-}
-
-func appendNew(list []string, more ...string) []string {
-	for _, item := range more {
-		if !slices.Contains(list, item) {
-			list = append(list, item)
-		}
-	}
-
-	return list
 }
 
 // deletions ends a sentence about data that will be deleted.
@@ -160,7 +152,7 @@ func (l *loop) keeping(p *decommission.Prune) func(context.Context) error {
 
 // askRest asks at a terminal about what was not on the list at the beginning, as ebb prune does.
 func (o *scaleInOptions) askRest(ctx context.Context, l *loop) error {
-	withheld := those(l.stores, func(s *storeProgress) bool { return s.withheld })
+	withheld := lists.Where(l.stores, func(s *storeProgress) bool { return s.withheld })
 	if len(withheld) == 0 || o.yes {
 		return nil
 	}

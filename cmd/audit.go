@@ -75,13 +75,11 @@ A scale-in that tiup or pd-ctl began is listed too, but without a date: PD keeps
 
 The record is in PD's etcd, below /ebb/. It has the last 100 commands of 90 days, and
 all stores that ebb has removed.` +
-			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitCannotTell),
 		Example: `  ebb audit prod --since 30d
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.audit(c.Context(), env, args)
-		},
+		RunE: env.runE(opts.audit),
 	}
 
 	opts.registerCluster(c)

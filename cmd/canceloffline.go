@@ -10,6 +10,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -25,8 +26,8 @@ also restores what the scale-in changed: the store limits, which PD forgets when
 leader changes, the evict-leader scheduler, and the offline mark in the topology. Without
 -N, a terminal offers the Offline stores to choose from.
 
-A store that is Tombstone, or was removed by force, cannot be set Up again.` + exitStatus(ExitDone, ExitFailed,
-			ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+A store that is Tombstone, or was removed by force, cannot be set Up again.` +
+			changingStatus(),
 		Example: `  ebb cancel-offline prod -N 10.0.1.7:20160
   ebb cancel-offline -t topology.yaml -N 4 --dry-run -o json`,
 		Args: clusterArg,
@@ -55,7 +56,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 		return nil, err
 	}
 
-	for _, s := range those(l.stores, func(s *storeProgress) bool { return s.Store.Leaving() }) {
+	for _, s := range lists.Where(l.stores, func(s *storeProgress) bool { return s.Store.Leaving() }) {
 		env.say(kindNote, "%s", begunBy(s.Store.ID, history, env.Now()))
 	}
 
@@ -94,15 +95,6 @@ func begunBy(id cluster.StoreID, history decommission.History, now time.Time) st
 
 	return fmt.Sprintf("%s began the scale-in of store %d %s ago (%s)", begun.Actor, id,
 		ui.Age(now.Sub(begun.Since)), when)
-}
-
-// clusterIDOf is 0 where PD's members could not be read.
-func clusterIDOf(snap *cluster.Snapshot) uint64 {
-	if snap.Members == nil {
-		return 0
-	}
-
-	return snap.Members.ClusterID
 }
 
 // markStays says why the topology cannot be edited now, if a node has tiup's offline

@@ -18,6 +18,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/ui"
 	"ebb/topology"
@@ -227,7 +228,7 @@ func (t *target) nameHosts(snap *cluster.Snapshot) {
 			continue
 		}
 
-		address, _, _ := net.SplitHostPort(n.Store.Address)
+		address := cluster.HostOf(n.Store.Address)
 		store := snap.Store(n.Store.ID)
 
 		login := n.Instance.ManageHost
@@ -236,8 +237,8 @@ func (t *target) nameHosts(snap *cluster.Snapshot) {
 		}
 
 		for _, host := range []string{login, n.Instance.Host} {
-			if host != address && !slices.Contains(store.Hosts, host) {
-				store.Hosts = append(store.Hosts, host)
+			if host != address {
+				store.Hosts = lists.AppendNew(store.Hosts, host)
 			}
 		}
 	}

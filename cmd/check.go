@@ -52,8 +52,7 @@ live majority.
 
 The exit code is the answer to the first question. With --lost, only the second one is
 answered, and the exit code is that answer.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
-				ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb check prod
   ebb check prod --pick 3
   ebb check prod -N 10.0.1.7:20160,10.0.1.8:20160

@@ -58,16 +58,13 @@ cause comes first.
 values. --from diagnoses such a file on any machine.
 
 --list names all causes. docs/causes (installed in share/doc/ebb) describes them.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
-				ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb diagnose prod
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
   ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
   ebb diagnose --from night.json -o json --jq '.causes[] | .id'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c.Context(), env, args)
-		},
+		RunE: env.runE(opts.run),
 	}
 
 	opts.selection.register(c)
@@ -320,14 +317,11 @@ stores, what PD does with it now, and which stores PD could move it to, with the
 reason against each of the others.
 
 -N asks about another store. One that is Up is judged as if it were scaled in now.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
-				ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb explain 4711 prod
   ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
 		Args: cobra.ArbitraryArgs,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c.Context(), env, args)
-		},
+		RunE: env.runE(opts.run),
 	}
 
 	opts.selection.register(c)

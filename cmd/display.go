@@ -35,14 +35,12 @@ terminal has no room for all nodes, those that are Up are summed up by zone. Dur
 scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
 --wide shows all nodes, and adds hosts, ports, directories and labels.` +
-			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
+			readingStatus(),
 		Example: `  ebb display prod
   ebb display topology.yaml
   ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return runDisplay(c.Context(), env, &opts, args)
-		},
+		RunE: env.runE(opts.run),
 	}
 
 	opts.selection.register(c)
@@ -52,14 +50,14 @@ scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 	return c
 }
 
-func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []string) error {
-	for _, role := range opts.roles {
+func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error {
+	for _, role := range o.roles {
 		if roles := topology.Roles(); !slices.Contains(roles, topology.Role(role)) {
 			return ExitUsage.wrap(fmt.Errorf("unknown role %q", role), oneOf(roles))
 		}
 	}
 
-	t, err := opts.open(env, args)
+	t, err := o.open(env, args)
 	if err != nil {
 		return err
 	}
@@ -77,16 +75,16 @@ func runDisplay(ctx context.Context, env *Env, opts *displayOptions, args []stri
 
 	doc := render.NewDisplay(inv)
 
-	if err := opts.narrow(doc, &inv.Match); err != nil && unread == nil {
+	if err := o.narrow(doc, &inv.Match); err != nil && unread == nil {
 		return err
 	}
 
-	return cmp.Or(opts.show(ctx, env, doc, func(o *ui.Output) error {
+	return cmp.Or(o.show(ctx, env, doc, func(out *ui.Output) error {
 		if doc.Headline != "" {
 			_ = env.Streams.Err.Hang("", doc.Headline) // a terminal that is gone
 		}
 
-		err := doc.Write(o)
+		err := doc.Write(out)
 
 		for _, note := range doc.Notes {
 			env.say(kindNote, "%s", note)

@@ -14,6 +14,7 @@ import (
 	"ebb/topology/file"
 
 	"ebb/internal/change"
+	"ebb/internal/lists"
 )
 
 // ExitCode is the status that the program ends with. It is the same in every
@@ -65,6 +66,16 @@ func exitStatus(codes ...ExitCode) string {
 	}
 
 	return exitTitle + strings.Join(lines, "\n")
+}
+
+// readingStatus is exitStatus for a command that reads a cluster, with more codes of its own.
+func readingStatus(more ...ExitCode) string {
+	return exitStatus(append(more, ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted)...)
+}
+
+// changingStatus is readingStatus for a command that plans a change, and asks.
+func changingStatus(more ...ExitCode) string {
+	return readingStatus(append(more, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)...)
 }
 
 // errDeclined is returned when the answer at a prompt is not yes.
@@ -164,11 +175,7 @@ func hintsOf(err error) []string {
 	case interface{ Unwrap() []error }:
 		var hints []string
 		for _, e := range wrapper.Unwrap() {
-			for _, hint := range hintsOf(e) {
-				if !slices.Contains(hints, hint) {
-					hints = append(hints, hint)
-				}
-			}
+			hints = lists.AppendNew(hints, hintsOf(e)...)
 		}
 
 		return hints

@@ -61,8 +61,7 @@ To undo it, unless the store was removed since, run on its host as root:
   systemctl unmask UNIT
   mv /etc/systemd/system/UNIT.ebb-fenced /etc/systemd/system/UNIT
   systemctl daemon-reload && systemctl enable --now UNIT` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
-				ExitUnreachable, ExitLocked, ExitInterrupted),
+			changingStatus(),
 		Example: `  ebb fence prod -N 10.0.1.7:20160 --dry-run
   ebb fence -t topology.yaml -N 10.0.1.7:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/topology"
 	"ebb/topology/file"
 )
@@ -52,7 +53,7 @@ func (l *loop) read(ctx context.Context) *cluster.Snapshot {
 	}
 
 	// That others have taken a store out is verified, by the watch or by the guards of prune.
-	if gone := those(l.at(found), (*storeProgress).hasLeft); l.destination == removed {
+	if gone := lists.Where(l.at(found), (*storeProgress).hasLeft); l.destination == removed {
 		l.advance(gone, tombstone)
 	} else {
 		l.advance(gone, offline)
@@ -83,7 +84,7 @@ func (l *loop) read(ctx context.Context) *cluster.Snapshot {
 
 // follow begins to watch the stores that have become Offline.
 func (l *loop) follow(ctx context.Context) {
-	begun := those(l.at(offline), func(s *storeProgress) bool { return !l.watch.Has(s.id) })
+	begun := lists.Where(l.at(offline), func(s *storeProgress) bool { return !l.watch.Has(s.id) })
 	if len(begun) == 0 {
 		return
 	}
@@ -98,7 +99,7 @@ func (l *loop) follow(ctx context.Context) {
 // observe takes a reading of the stores, and shows what has happened since the last one.
 func (l *loop) observe(ctx context.Context, now *cluster.Snapshot) error {
 	// Where others have begun with a store meanwhile, their cancel is seen too.
-	for _, s := range those(l.at(found), (*storeProgress).isUp) {
+	for _, s := range lists.Where(l.at(found), (*storeProgress).isUp) {
 		if store := now.Store(s.id); store != nil && store.Leaving() {
 			l.advance([]*storeProgress{s}, offline)
 		}

@@ -44,8 +44,7 @@ and --cluster-id.
 Without -N, a terminal offers the stores without heartbeats to choose from.
 
 While PD replaces peers, Ctrl-C only stops the waiting. The same command continues.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress,
-				ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+			changingStatus(ExitInProgress),
 		Example: `  ebb force-remove prod -N 10.0.1.7:20160 --dry-run
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
@@ -124,8 +123,8 @@ func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, 
 	}
 
 	pdctl := "pd-ctl"
-	if m := l.target.snap.Members; m != nil && len(m.Leader.ClientURLs) > 0 {
-		pdctl = t.pdctl(m.Leader.ClientURLs[0])
+	if url := t.snap.LeaderURL(); url != "" {
+		pdctl = t.pdctl(url)
 	}
 
 	f := o.fencing(ctx, l)

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
 	"ebb/topology"
@@ -185,9 +185,8 @@ func (t *target) askHosts(
 		defer dialer.Close()
 	}
 
-	answers := make([]diagnose.Host, len(nodes))
-	change.SideBySide(len(nodes), len(nodes), func(i int) {
-		answers[i] = askHost(ctx, dialer, t, nodes[i].Instance, snap.ReadAt)
+	answers := lists.MapAtOnce(nodes, func(n topology.Node) diagnose.Host {
+		return askHost(ctx, dialer, t, n.Instance, snap.ReadAt)
 	})
 
 	t.inspected.of = ids

@@ -12,6 +12,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -216,7 +217,7 @@ func (l *loop) try(ctx context.Context, m *move) error {
 	case !l.triesAgain() || ctx.Err() != nil:
 		return err
 	default:
-		for _, s := range those(due, l.onItsWay) {
+		for _, s := range lists.Where(due, l.onItsWay) {
 			l.postpone(s, err)
 		}
 	}
@@ -418,39 +419,26 @@ func (l *loop) onItsWay(s *storeProgress) bool {
 }
 
 func (l *loop) unfinished() []*storeProgress {
-	return those(l.stores, l.onItsWay)
+	return lists.Where(l.stores, l.onItsWay)
 }
 
 // at returns the unfinished stores that are at a point.
 func (l *loop) at(p point) []*storeProgress {
-	return those(l.unfinished(), func(s *storeProgress) bool { return s.point == p })
+	return lists.Where(l.unfinished(), func(s *storeProgress) bool { return s.point == p })
 }
 
 // ready returns stores without those whose last step has failed a moment ago.
 func (l *loop) ready(stores []*storeProgress) []*storeProgress {
 	now := l.env.Now()
-	return those(stores, func(s *storeProgress) bool { return !now.Before(s.again) })
+	return lists.Where(stores, func(s *storeProgress) bool { return !now.Before(s.again) })
 }
 
-// those returns the stores that are wanted.
-func those(stores []*storeProgress, wanted func(*storeProgress) bool) []*storeProgress {
-	return slices.DeleteFunc(slices.Clone(stores), func(s *storeProgress) bool { return !wanted(s) })
+func nodesOf(stores []*storeProgress) []topology.Node {
+	return lists.Map(stores, func(s *storeProgress) topology.Node { return s.Node })
 }
 
-func nodesOf(stores []*storeProgress) (nodes []topology.Node) {
-	for _, s := range stores {
-		nodes = append(nodes, s.Node)
-	}
-
-	return nodes
-}
-
-func idsOf(stores []*storeProgress) (ids []cluster.StoreID) {
-	for _, s := range stores {
-		ids = append(ids, s.id)
-	}
-
-	return ids
+func idsOf(stores []*storeProgress) []cluster.StoreID {
+	return lists.Map(stores, func(s *storeProgress) cluster.StoreID { return s.id })
 }
 
 // hasLeft reports whether the store was Tombstone, or unknown to PD, when it was read last.
@@ -561,7 +549,7 @@ func (l *loop) counted(err error) error {
 		return err
 	}
 
-	finished := those(l.stores, func(s *storeProgress) bool { return s.point == l.destination })
+	finished := lists.Where(l.stores, func(s *storeProgress) bool { return s.point == l.destination })
 
 	return fmt.Errorf("%d of %s finished", len(finished), cluster.Agree(len(l.stores), "store", "is", "are"))
 }

@@ -183,6 +183,11 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	return root
 }
 
+// runE makes the RunE of a command.
+func (e *Env) runE(verb func(context.Context, *Env, []string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error { return verb(c.Context(), e, args) }
+}
+
 func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: id, Title: title})
 

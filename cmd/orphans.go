@@ -18,6 +18,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/operators"
 	"ebb/pdclient"
@@ -94,8 +95,7 @@ for up to 90 seconds. Exit status 0 means that there are no orphans, 3 that ther
 
 ebb orphans script writes the safe removals as commands, with a line for each other orphan.
 ebb orphans apply removes the safe orphans.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
-				ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb orphans prod --store 97,98
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
 	}
@@ -110,8 +110,7 @@ checked when the command was written, and pd-ctl does not check it again: run th
 within minutes. Orphans that are left alone are comments with their reasons.
 
 Exit status 3 means that there are orphans, but none that is safe to remove.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
-				ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb orphans script prod
   ebb orphans script prod --store 97 > remove.sh`,
 	}
@@ -127,8 +126,7 @@ operator at a time. Operators of others are never cancelled.
 
 Ctrl-C starts no more removals. The same command continues. Exit status 8 means that some
 orphans remain, 3 that none was safe.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
-				ExitUnreachable, ExitLocked, ExitInterrupted),
+			changingStatus(),
 		Example: `  ebb orphans apply prod --dry-run
   ebb orphans apply prod --store 97 --yes -o json`,
 	}
@@ -163,10 +161,7 @@ func (s *orphanSurvey) list(ctx context.Context, args []string) error {
 			return o.Hang("", o.Paint(ui.Green, text))
 		}
 
-		var ids []cluster.StoreID
-		for _, g := range s.found.Stores {
-			ids = append(ids, g.ID)
-		}
+		ids := lists.Map(s.found.Stores, func(g operators.GoneStore) cluster.StoreID { return g.ID })
 
 		return render.Orphans(o, peers+" on "+cluster.StoresText(ids), orphans)
 	})
@@ -397,7 +392,7 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 		return err
 	}
 
-	s.judge.Operators, err = s.Operators(ctx, "")
+	s.judge.Operators, err = s.Operators(ctx)
 	if err = cmp.Or(err, s.judge.Read(s.snap)); err != nil {
 		return ExitCannotTell.wrap(err, "")
 	}
@@ -477,8 +472,8 @@ func (s *orphanSurvey) readRegions(
 
 func (s *orphanSurvey) addVoters(peers []cluster.Peer) {
 	for _, p := range peers {
-		if p.Role != cluster.Learner && len(s.risks) == 0 && !slices.Contains(s.voters, p.StoreID) {
-			s.voters = append(s.voters, p.StoreID)
+		if p.Role != cluster.Learner && len(s.risks) == 0 {
+			s.voters = lists.AppendNew(s.voters, p.StoreID)
 		}
 	}
 }

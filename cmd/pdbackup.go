@@ -42,13 +42,11 @@ report them.
 
 Run it on a machine that is not lost together with PD. The files are readable for their
 owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one file.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo),
 		Example: `  ebb pd backup prod --dir /var/lib/ebb
   ebb pd backup prod --dir /var/lib/ebb --every 1m`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c.Context(), env, args)
-		},
+		RunE: env.runE(opts.run),
 	}
 
 	opts.registerCluster(c)

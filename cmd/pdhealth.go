@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/pdhealth"
 	"ebb/internal/ui"
@@ -45,14 +45,11 @@ behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5
 
 PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
 even while the disk of the leader hangs.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
-				ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb pd health prod
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c.Context(), env, args)
-		},
+		RunE: env.runE(opts.run),
 	}
 
 	opts.registerCluster(c)
@@ -124,14 +121,10 @@ func (t *target) pdHealth(ctx context.Context, patience time.Duration) (*pdhealt
 	advances := make(chan bool, 1)
 	go func() { advances <- clockAdvances(testing, t.pd) }()
 
-	h := &pdhealth.Health{Members: make([]pdhealth.Probe, len(members))}
-
-	var wg sync.WaitGroup
-	for i, m := range members {
-		wg.Go(func() { h.Members[i] = t.probeMember(testing, m) })
-	}
-
-	wg.Wait()
+	h := new(pdhealth.Health)
+	h.Members = lists.MapAtOnce(members, func(m cluster.Member) pdhealth.Probe {
+		return t.probeMember(testing, m)
+	})
 	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {
 		return cmp.Compare(a.Name, b.Name)
 	})

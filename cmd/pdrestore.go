@@ -70,8 +70,7 @@ when it meets a PD with another cluster id. New ids and timestamps are higher th
 earlier ones. PD moves and removes nothing until you run ebb pd resume.
 
 An interrupted restore can be started again with the same command.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
-				ExitUnreachable, ExitLocked, ExitInterrupted),
+			changingStatus(),
 		Example: `  ebb pd restore prod --dry-run
   ebb pd restore prod --dir /var/lib/ebb`,
 		Args: clusterArg,

@@ -39,8 +39,7 @@ they were. Stores that were being scaled in are Up until then, and set Offline a
 
 PD does not know a store that joined after the backup, and would replace its peers.
 Restart that store first: it then registers with PD again.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
-				ExitUnreachable, ExitLocked, ExitInterrupted),
+			changingStatus(),
 		Example: `  ebb pd resume prod
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,
@@ -283,7 +282,7 @@ func planOn(verb string, snap *cluster.Snapshot) *change.Plan {
 	return &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
 		Verb:          verb,
-		ClusterID:     clusterIDOf(snap),
+		ClusterID:     snap.ClusterID(),
 		PDVersion:     snap.PDVersion,
 		ReadAt:        snap.ReadAt,
 	}

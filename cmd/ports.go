@@ -17,10 +17,10 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/topology"
 )
 
@@ -226,7 +226,7 @@ func (p statusPorts) counters(
 	var mu sync.Mutex
 	counted := map[cluster.StoreID]float64{}
 
-	change.SideBySide(len(stores), len(stores), func(i int) {
+	lists.SideBySide(len(stores), len(stores), func(i int) {
 		metrics, _ := p.get(ctx, stores[i].StatusAddress, "/metrics")
 
 		if n, ok := metric(metrics, name); ok {
@@ -262,12 +262,11 @@ func (t *target) unreached(
 	}
 
 	if told {
-		off := make([]bool, len(unseen))
-
-		change.SideBySide(len(off), len(off), func(i int) {
-			config, _ := t.status.config(ctx, unseen[i].StatusAddress) // it is on by default
+		off := lists.MapAtOnce(unseen, func(s *cluster.Store) bool {
+			config, _ := t.status.config(ctx, s.StatusAddress) // it is on by default
 			every, err := time.ParseDuration(config.Server.NetworkInterval)
-			off[i] = err == nil && every == 0
+
+			return err == nil && every == 0
 		})
 
 		if !slices.Contains(off, true) {

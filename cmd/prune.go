@@ -15,6 +15,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/topology"
 )
@@ -53,8 +54,7 @@ ebb then asks no more about it.
 PD can only remove the records of all Tombstone stores at once. So they stay until all
 their hosts were seen clean: without its record, an old TiKV could join the cluster again
 with its old data. PD drops a record by itself after 30 days.` +
-			exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly,
-				ExitUnreachable, ExitLocked, ExitInterrupted),
+			changingStatus(),
 		Example: `  ebb prune prod --dry-run
   ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data`,
 		Args: clusterArg,
@@ -123,10 +123,10 @@ func (o *pruneOptions) find(
 	if len(o.nodes) > 0 {
 		// A store that only the record of ebb still has is named by its id.
 		recorded := slices.DeleteFunc(forgotten(t.snap, hosts), func(n topology.Node) bool {
-			return !slices.Contains(o.nodes, nameOf(&n))
+			return !slices.Contains(o.nodes, nameOf(n))
 		})
 
-		others := slices.DeleteFunc(slices.Clone(o.nodes), func(name string) bool {
+		others := lists.Without(o.nodes, func(name string) bool {
 			return slices.Contains(namesOf(recorded), name)
 		})
 
@@ -247,7 +247,7 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 		return nil
 	}
 
-	later := slices.DeleteFunc(slices.Clone(p.Cleanings), func(c *decommission.Cleaning) bool {
+	later := lists.Without(p.Cleanings, func(c *decommission.Cleaning) bool {
 		return c.Postponed == nil
 	})
 	if n := len(p.Cleanings) - len(later); n > 0 {
@@ -324,7 +324,7 @@ func (l *loop) cleaned(stores []*storeProgress, cleanings []*decommission.Cleani
 	}
 
 	for _, s := range stores {
-		c := cmp.Or(byName[nameOf(&s.Node)], new(decommission.Cleaning))
+		c := cmp.Or(byName[nameOf(s.Node)], new(decommission.Cleaning))
 
 		if c.Postponed != nil {
 			s.point = tombstone

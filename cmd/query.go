@@ -45,7 +45,7 @@ Other programs get the whole document, up to 64 MiB.
 All Regions are read in pages, in the order of their keys. This is no snapshot: a Region
 that splits or merges meanwhile is printed once, as PD had it last. If keys belong to no
 Region, or an answer breaks off, the output ends with an error.` +
-			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitCannotTell),
 		Example: `  ebb region -u http://10.0.1.4:2379 1042
   ebb region prod --jq '.regions[] | select(any(.peers[]; .store_id == 4)) | .id'
   ebb region prod --store 4 --jq '.regions[].id'
@@ -70,7 +70,7 @@ func newStoreCommand(env *Env) *cobra.Command {
 
 Unlike pd-ctl, the list includes Tombstone stores. To leave them out, use
 select(.store.state_name != "Tombstone").` +
-			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
+			readingStatus(),
 		Example: `  ebb store -u http://10.0.1.4:2379 4
   ebb store prod --jq '.stores[] | {id: .store.id, state: .store.state_name, regions: .status.region_count}'
   ebb store prod -r --jq '.stores[].store.address'`,

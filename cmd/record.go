@@ -1,13 +1,16 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sync"
 
 	"ebb/internal/cluster"
+	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/pdclient"
 	"ebb/topology"
@@ -88,19 +91,11 @@ type regionClaim struct{ replicas, leaders int }
 
 // claims asks the status ports of some stores. One that does not answer claims nothing.
 func (t *target) claims(ctx context.Context, stores []*cluster.Store) []regionClaim {
-	claims := make([]regionClaim, len(stores))
-	var wg sync.WaitGroup
-	for i, s := range stores {
-		wg.Go(func() {
-			if status := t.status.store(ctx, s.StatusAddress); status != nil {
-				claims[i] = regionClaim{replicas: status.Regions, leaders: status.Leaders}
-			}
-		})
-	}
+	return lists.MapAtOnce(stores, func(s *cluster.Store) regionClaim {
+		status := cmp.Or(t.status.store(ctx, s.StatusAddress), new(decommission.StoreStatus))
 
-	wg.Wait()
-
-	return claims
+		return regionClaim{replicas: status.Regions, leaders: status.Leaders}
+	})
 }
 
 // contradicts reports whether a store leads Regions beside the leaders that PD knows. PD's counts

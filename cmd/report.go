@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/cluster"
 	"ebb/internal/record"
 	"ebb/internal/report"
 	"ebb/internal/ui"
@@ -41,14 +41,12 @@ Regions and the writes over time. The page loads nothing and runs no script.
 
 ebb watch, scale-in --wait and force-remove record the stores while they run, on this
 machine, for 30 days.` +
-			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitCannotTell, ExitUnreachable, ExitInterrupted),
+			readingStatus(ExitCannotTell),
 		Example: `  ebb report
   ebb report prod -N 10.0.1.7:20160 --html report.html
   ebb report -o json --jq '.scale_ins[] | [.store_id, .began, .last_seen]'`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error {
-			return opts.report(c.Context(), env, args)
-		},
+		RunE: env.runE(opts.report),
 	}
 
 	opts.selection.register(c)
@@ -76,7 +74,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	}
 
 	scaleIns := slices.DeleteFunc(report.ScaleIns(samples, env.Now()), func(s *report.ScaleIn) bool {
-		host, _, _ := net.SplitHostPort(s.Address)
+		host := cluster.HostOf(s.Address)
 		names := []string{s.StoreID.String(), s.Address, s.Node, host}
 		named := func(name string) bool { return slices.Contains(names, name) }
 

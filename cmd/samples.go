@@ -37,7 +37,7 @@ type sampler struct {
 func newSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *sampler {
 	return &sampler{
 		env:       env,
-		clusterID: clusterIDOf(snap),
+		clusterID: snap.ClusterID(),
 		began:     env.Now(),
 		interval:  interval,
 		last:      make(map[cluster.StoreID]time.Time),
@@ -111,7 +111,7 @@ func (t *target) past(
 	}
 
 	// A scale-in can take days, but a standstill of more than one is no news.
-	samples, _ := report.Samples(t.samplesDir(clusterIDOf(snap)), t.Now().AddDate(0, 0, -1))
+	samples, _ := report.Samples(t.samplesDir(snap.ClusterID()), t.Now().AddDate(0, 0, -1))
 
 	for _, s := range samples {
 		p := past[s.StoreID]

@@ -14,6 +14,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -57,9 +58,8 @@ stores that are leaving go on; the same command does the rest.
 
 With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
 tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
-fast as disks and networks can: for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo,
-			ExitUsage, ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked,
-			ExitCancelled, ExitInterrupted),
+fast as disks and networks can: for a cluster that is not in use.` +
+			changingStatus(ExitInProgress, ExitCancelled),
 		Example: `  ebb scale-in prod -N 10.0.1.7:20160 --wait
   ebb scale-in prod -N 10.0.1.7:20160 --wait --tune
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
@@ -193,7 +193,7 @@ func (o *scaleInOptions) goal(l *loop) goal {
 // propose shows what will become of all stores, and asks the one question. Unless the stores
 // leave one by one, its step takes them offline.
 func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
-	leaving := those(l.stores, func(s *storeProgress) bool { return !s.hasLeft() })
+	leaving := lists.Without(l.stores, (*storeProgress).hasLeft)
 
 	switch {
 	case len(leaving) > 0:
@@ -245,8 +245,8 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 // nextToLeave returns the stores whose turn it is to go offline. With --one-by-one a store waits
 // for those before it, and for those that an earlier run has begun with.
 func (o *scaleInOptions) nextToLeave(l *loop) []*storeProgress {
-	waiting := those(l.at(found), func(s *storeProgress) bool { return !s.hasLeft() })
-	begun := those(waiting, func(s *storeProgress) bool { return !s.isUp() })
+	waiting := lists.Without(l.at(found), (*storeProgress).hasLeft)
+	begun := lists.Without(waiting, (*storeProgress).isUp)
 
 	switch {
 	case !o.oneByOne || len(waiting) == 0:
@@ -348,15 +348,11 @@ func (o *scaleInOptions) pruning() *pruneOptions {
 }
 
 // namesOf are names for -N. An id is never ambiguous.
-func namesOf(nodes []topology.Node) (names []string) {
-	for i := range nodes {
-		names = append(names, nameOf(&nodes[i]))
-	}
-
-	return names
+func namesOf(nodes []topology.Node) []string {
+	return lists.Map(nodes, nameOf)
 }
 
-func nameOf(n *topology.Node) string {
+func nameOf(n topology.Node) string {
 	if n.Store != nil {
 		return n.Store.ID.String()
 	}

@@ -17,6 +17,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/pdclient"
 	"ebb/sshexec"
@@ -384,12 +385,7 @@ func (t *target) nodesThat(
 }
 
 func storeIDs(nodes []topology.Node) []cluster.StoreID {
-	ids := make([]cluster.StoreID, 0, len(nodes))
-	for i := range nodes {
-		ids = append(ids, nodes[i].Store.ID)
-	}
-
-	return ids
+	return lists.Map(nodes, func(n topology.Node) cluster.StoreID { return n.Store.ID })
 }
 
 // matchAddresses finds the nodes that PD knows under another address than the topology: the
@@ -397,20 +393,17 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 // node and its store are one.
 func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
 	match := topology.MatchStores(t.topology, snap.Stores)
-	found := make([]*cluster.Store, len(match.Nodes))
 
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 
-	var wg sync.WaitGroup
-
-	for i, n := range match.Nodes {
-		if n.Missing() {
-			wg.Go(func() { found[i] = t.underAnotherAddress(ctx, n.Instance, match.PDOnly) })
+	found := lists.MapAtOnce(match.Nodes, func(n topology.Node) *cluster.Store {
+		if !n.Missing() {
+			return nil
 		}
-	}
 
-	wg.Wait()
+		return t.underAnotherAddress(ctx, n.Instance, match.PDOnly)
+	})
 
 	for i, s := range found {
 		if s == nil || slices.Index(found, s) != i || slices.Contains(found[i+1:], s) {
@@ -419,7 +412,7 @@ func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
 
 		in := match.Nodes[i].Instance
 		in.KnownAs = s.Address
-		host, _, _ := net.SplitHostPort(s.Address)
+		host := cluster.HostOf(s.Address)
 
 		t.say(kindNote, "%s of the topology is %s: one node with two addresses", in.ID, s)
 		t.say(kindHint, `write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,

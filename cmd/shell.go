@@ -34,7 +34,7 @@ type exit or quit, or press Ctrl-D.
 Words are quoted as in a POSIX shell, and # begins a comment. There are no variables,
 wildcards, pipes or several commands on a line: such a line is refused, and so is one with
 an open quote. Pasted text runs when you press Enter; its line breaks are shown as ␊.` +
-			exitStatus(ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted),
+			readingStatus(),
 		Example: `  ebb shell prod
   ebb shell -u http://10.0.1.4:2379`,
 		Args: clusterArg,

@@ -56,9 +56,8 @@ command keeps running: it watches the stores, and prints a line for each new spe
 Ctrl-C returns to PD's own speed, and the scale-in continues.
 
 With --max, the scale-in goes as fast as disks and networks can, whatever the stores
-answer meanwhile. That is for a cluster that is not in use.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage,
-			ExitCannotTell, ExitDeclined, ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled,
-			ExitInterrupted),
+answer meanwhile. That is for a cluster that is not in use.` +
+			changingStatus(ExitInProgress, ExitCancelled),
 		Example: `  ebb tune apply prod
   ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
 		Args: clusterArg,
@@ -98,8 +97,8 @@ func newTuneRestoreCommand(env *Env) *cobra.Command {
 		Use:   "restore [CLUSTER]",
 		Short: "Return to PD's own speed",
 		Long: `Return a scale-in to PD's own speed at once, whoever has raised it and from which
-machine. The command that raised it goes on waiting and leaves the speed alone.` + exitStatus(ExitDone, ExitFailed,
-			ExitNo, ExitUsage, ExitCannotTell, ExitDeclined, ExitPartly, ExitUnreachable, ExitLocked, ExitInterrupted),
+machine. The command that raised it goes on waiting and leaves the speed alone.` +
+			changingStatus(),
 		Example: "  ebb tune restore prod\n  ebb tune restore -u http://10.0.1.1:2379 --dry-run",
 		Args:    clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -159,10 +158,10 @@ func (t *target) speedText(unlimited bool, slow []cluster.StoreID) string {
 	why := tune.OwnOnly(t.snap, unlimited)
 	byHand := tune.Cannot(t.snap) != "" || !t.snap.TellsLatency()
 	switch {
-	case why != "" && byHand && len(slow) > 0 && t.snap.Members != nil && len(t.snap.Members.Leader.ClientURLs) > 0:
+	case why != "" && byHand && len(slow) > 0 && t.snap.LeaderURL() != "":
 		own := tune.OwnLimit(t.snap, slow[0]).AddPeer
 		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
-			why, own, t.pdctl(t.snap.Members.Leader.ClientURLs[0]), slow[0], 2*own)
+			why, own, t.pdctl(t.snap.LeaderURL()), slow[0], 2*own)
 	case why != "":
 		return "not raised: " + why
 	case unlimited:

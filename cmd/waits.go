@@ -1,11 +1,14 @@
 package cmd
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"ebb/internal/lists"
 )
 
 // silenceLimit is how long a command may wait for hosts without a word.
@@ -71,8 +74,8 @@ func (w *waits) tick() {
 func (w *waits) text(oldest *openWait, age time.Duration) string {
 	var hosts []string
 	for _, o := range w.open {
-		if o.doing == oldest.doing && !slices.Contains(hosts, o.host) {
-			hosts = append(hosts, o.host)
+		if o.doing == oldest.doing {
+			hosts = lists.AppendNew(hosts, o.host)
 		}
 	}
 
@@ -81,10 +84,7 @@ func (w *waits) text(oldest *openWait, age time.Duration) string {
 		names = fmt.Sprintf("%s and %d more hosts", strings.Join(hosts[:2], ", "), len(hosts)-2)
 	}
 
-	doing := "answer"
-	if oldest.doing != "" {
-		doing = oldest.doing
-	}
+	doing := cmp.Or(oldest.doing, "answer")
 
 	return fmt.Sprintf("waiting for %s to %s (%s)", names, doing, age.Round(time.Second))
 }

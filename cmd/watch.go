@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/internal/tune"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -31,12 +32,12 @@ func newWatchCommand(env *Env) *cobra.Command {
 has a peer on the stores. This works from any machine. Without -N all such stores
 are followed. When a store is Tombstone, its evict-leader scheduler is removed.
 
-Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, ExitNo, ExitUsage, ExitCannotTell,
-			ExitInProgress, ExitPartly, ExitUnreachable, ExitLocked, ExitCancelled, ExitInterrupted),
+Ctrl-C is safe: the scale-in continues.` +
+			readingStatus(ExitNo, ExitCannotTell, ExitInProgress, ExitPartly, ExitLocked, ExitCancelled),
 		Example: `  ebb watch prod
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,
-		RunE: func(c *cobra.Command, args []string) error { return runWatch(c.Context(), env, &opts, args) },
+		RunE: env.runE(opts.run),
 	}
 
 	opts.selection.register(c)
@@ -46,7 +47,7 @@ Ctrl-C is safe: the scale-in continues.` + exitStatus(ExitDone, ExitFailed, Exit
 	return c
 }
 
-func runWatch(ctx context.Context, env *Env, opts *watchOptions, args []string) error {
+func (opts *watchOptions) run(ctx context.Context, env *Env, args []string) error {
 	t, err := opts.read(ctx, env, args)
 	if err != nil {
 		return err
@@ -160,10 +161,7 @@ func (e *Env) again(advice string) string {
 
 // sameCommand is the command line of this run, for the hint to run it again.
 func (e *Env) sameCommand() string {
-	words := []string{"ebb"}
-	for _, arg := range e.Args {
-		words = append(words, sshexec.Quote(arg))
-	}
+	words := append([]string{"ebb"}, lists.Map(e.Args, sshexec.Quote)...)
 
 	if e.chosen != "" {
 		words = append(words, "-N", e.chosen)

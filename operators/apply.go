@@ -19,7 +19,7 @@ const VerbApply = "orphans apply"
 type Remover interface {
 	// Latest returns a judge who has read the stores within the last seconds.
 	Latest(ctx context.Context) (Judge, error)
-	Operators(ctx context.Context, kind string) ([]cluster.Operator, error)
+	Operators(ctx context.Context) ([]cluster.Operator, error)
 	Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error)
 	// AddRemovePeer creates an operator. nil means that it was created, not that it has ended.
 	AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error
@@ -60,7 +60,7 @@ func (o Orphan) Step(pd Remover) change.Step {
 func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err error) {
 	j, err := pd.Latest(ctx)
 	if err == nil {
-		j.Operators, err = pd.Operators(ctx, "")
+		j.Operators, err = pd.Operators(ctx)
 	}
 
 	if err != nil {
@@ -108,7 +108,7 @@ func (o Orphan) remove(ctx context.Context, pd Remover) error {
 	pause := 50 * time.Millisecond
 
 	for waited := pause; waited < 90*time.Second && pd.Sleep(ctx, pause) == nil; waited += pause {
-		running, runningErr := pd.Operators(ctx, "")
+		running, runningErr := pd.Operators(ctx)
 		region, found, err := pd.Region(ctx, o.RegionID)
 		pause = min(2*pause, time.Second)
 

@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // scene is a cluster with the stores 1 to 4, the Tombstone store 8, and peers on store 9, which PD does
@@ -113,8 +114,8 @@ func (s *scene) Latest(context.Context) (Judge, error) {
 	return s.Judge, err
 }
 
-func (s *scene) Operators(context.Context, string) ([]cluster.Operator, error) { return s.running, nil }
-func (s *scene) Sleep(context.Context, time.Duration) error                    { return nil }
+func (s *scene) Operators(context.Context) ([]cluster.Operator, error) { return s.running, nil }
+func (s *scene) Sleep(context.Context, time.Duration) error            { return nil }
 
 func (s *scene) Region(context.Context, cluster.RegionID) (cluster.Region, bool, error) {
 	if s.added > 0 && s.running != nil && !s.ignores {
@@ -167,7 +168,7 @@ func TestJudgesSideBySide(t *testing.T) {
 	for range 3000 {
 		j, _ := s.Latest(t.Context())
 
-		change.SideBySide(8, 8, func(int) {
+		lists.SideBySide(8, 8, func(int) {
 			if own := j; own.judge(&s.region, &own.Gone[1]).Verdict != Wait {
 				t.Error("PD does not repair the Region")
 			}

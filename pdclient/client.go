@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // Config says how to reach PD.
@@ -598,11 +599,7 @@ func (c *Client) learn(bases ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	for _, base := range bases {
-		if !slices.Contains(c.servers, base) {
-			c.servers = append(c.servers, base)
-		}
-	}
+	c.servers = lists.AppendNew(c.servers, bases...)
 }
 
 // Members returns the members and the leader of PD.

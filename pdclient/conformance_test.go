@@ -82,7 +82,7 @@ func (c conformance) readAll(t *testing.T) {
 
 	status, statusErr := c.Status(t.Context())
 	_, labelsErr := c.RegionLabelRules(t.Context())
-	_, runningErr := c.Operators(t.Context(), "")
+	_, runningErr := c.Operators(t.Context())
 	_, recordsErr := c.OperatorRecords(t.Context(), time.Now())
 	must(t, errors.Join(statusErr, labelsErr, runningErr, recordsErr))
 

@@ -713,10 +713,9 @@ func (c *Client) RegionGap(ctx context.Context) error {
 	}
 }
 
-// Operators returns the running operators. kind is "admin", "leader", "region", "waiting",
-// or "" for all that run.
-func (c *Client) Operators(ctx context.Context, kind string) ([]cluster.Operator, error) {
-	return get[[]cluster.Operator](ctx, c, strings.TrimSuffix("/operators?kind="+kind, "?kind="))
+// Operators returns the running operators.
+func (c *Client) Operators(ctx context.Context) ([]cluster.Operator, error) {
+	return get[[]cluster.Operator](ctx, c, "/operators")
 }
 
 // OperatorRecords returns the operators that have ended since from. PD remembers them for

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
+
+	"ebb/internal/lists"
 )
 
 // Cmd is a command. No shell expands anything in it.
@@ -28,12 +30,7 @@ type Cmd struct {
 }
 
 func (c Cmd) String() string {
-	var words []string
-	for _, arg := range c.Argv {
-		words = append(words, Quote(arg))
-	}
-
-	return strings.Join(words, " ")
+	return strings.Join(lists.Map(c.Argv, Quote), " ")
 }
 
 // Quote quotes an argument so that a shell reads exactly the same bytes.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"ebb/internal/lists"
 )
 
 // Purpose is what a directory is for.
@@ -76,7 +78,7 @@ type held struct {
 func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
 	var p DeletionPlan
 
-	others = slices.DeleteFunc(slices.Clone(others), func(o *Topology) bool { return o == t })
+	others = lists.Without(others, func(o *Topology) bool { return o == t })
 	sameHost := SameHost(append(others, t), leaving.Host, leaving.ManageHost)
 	exporters := t.Monitored
 	exportersStay := leaving.IgnoreExporter // they are not of this cluster
@@ -126,8 +128,8 @@ func (p *DeletionPlan) hold(holder string, dirs []Directory) {
 	for _, dir := range dirs {
 		p.held = append(p.held, held{dir, holder})
 
-		if dir.Why != globalDir && !slices.Contains(p.Others, dir.Path) {
-			p.Others = append(p.Others, dir.Path)
+		if dir.Why != globalDir {
+			p.Others = lists.AppendNew(p.Others, dir.Path)
 		}
 	}
 }

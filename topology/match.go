@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // Node is a store as tiup and PD see it: the instance in the topology and the record in
@@ -293,7 +294,7 @@ func (n *Node) withID(id string) *Node {
 	}
 
 	if i := slices.IndexFunc(n.Candidates, hasID); i >= 0 {
-		others := slices.DeleteFunc(slices.Clone(n.Candidates), hasID)
+		others := lists.Without(n.Candidates, hasID)
 
 		return &Node{n.Instance, &n.Candidates[i], others, n.Former}
 	}
@@ -309,8 +310,8 @@ func (n *Node) withID(id string) *Node {
 // and Grafana name a store by the port of its metrics.
 func (n *Node) names() (hosts, addresses []string) {
 	if s := n.Store; s != nil {
-		host, _, _ := net.SplitHostPort(s.Address)
-		hosts, addresses = []string{host}, []string{s.StatusAddress, s.PeerAddress}
+		hosts = []string{cluster.HostOf(s.Address)}
+		addresses = []string{s.StatusAddress, s.PeerAddress}
 	}
 
 	if in := n.Instance; in != nil {

@@ -22,6 +22,8 @@ import (
 	"strings"
 
 	"gopkg.in/yaml.v3"
+
+	"ebb/internal/lists"
 )
 
 // Topology is a parsed topology file, with the defaults of tiup.
@@ -142,12 +144,8 @@ func (e *HintedError) Unwrap() error { return e.Err }
 func (e *HintedError) Hint() string { return e.Advice }
 
 // Addresses returns "host:port" for all ports of the instance.
-func (in *Instance) Addresses() (addresses []string) {
-	for _, port := range in.Ports {
-		addresses = append(addresses, JoinHostPort(in.Host, port))
-	}
-
-	return addresses
+func (in *Instance) Addresses() []string {
+	return lists.Map(in.Ports, func(port int) string { return JoinHostPort(in.Host, port) })
 }
 
 // Stores returns the TiKV and TiFlash instances. They point into t.
@@ -313,12 +311,8 @@ var dirSettings = map[Role][]string{
 }
 
 // Roles returns all components that a tiup topology can hold.
-func Roles() (roles []Role) {
-	for _, c := range components {
-		roles = append(roles, c.role)
-	}
-
-	return roles
+func Roles() []Role {
+	return lists.Map(components, func(c component) Role { return c.role })
 }
 
 var (
@@ -597,8 +591,8 @@ func dirsIn(settings map[string]any, names ...string) (dirs []string) {
 
 		for _, item := range append(list, settings[name]) {
 			dir, _ := item.(string)
-			if dir = path.Clean(dir); path.IsAbs(dir) && !slices.Contains(dirs, dir) {
-				dirs = append(dirs, dir)
+			if dir = path.Clean(dir); path.IsAbs(dir) {
+				dirs = lists.AppendNew(dirs, dir)
 			}
 		}
 	}

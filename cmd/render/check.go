@@ -9,6 +9,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 )
@@ -123,7 +124,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 	}
 
 	if len(also) > 0 {
-		example := where(c.Stores, func(s decommission.Candidate) bool {
+		example := lists.Where(c.Stores, func(s decommission.Candidate) bool {
 			return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.ID == also[0].ID })
 		})[0]
 
@@ -160,7 +161,7 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 		return c.Common[1:]
 	}
 
-	possible := where(c.Stores, func(s decommission.Candidate) bool { return s.Answer == cluster.Yes })
+	possible := lists.Where(c.Stores, func(s decommission.Candidate) bool { return s.Answer == cluster.Yes })
 	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
 
 	for i, best := range c.Best {

@@ -3,7 +3,6 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -12,6 +11,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
 
@@ -147,7 +147,7 @@ type Causes struct {
 
 // Likeliest takes the first n causes that hold Regions.
 func Likeliest(r *diagnose.Report, n int) *Causes {
-	holding := slices.DeleteFunc(slices.Clone(r.Causes), func(c finding.Finding) bool {
+	holding := lists.Without(r.Causes, func(c finding.Finding) bool {
 		return !diagnose.Holds(&c)
 	})
 
@@ -182,18 +182,13 @@ func capital(text string) string {
 type printer struct {
 	o   *ui.Output
 	err error
-	// lines counts what was printed.
-	lines int
 }
 
 func (p *printer) printf(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	p.lines += strings.Count(text, "\n")
-	fmt.Fprint(p.o, text)
+	fmt.Fprintf(p.o, format, args...)
 }
 
 func (p *printer) hang(head, text string) {
-	p.lines += len(ui.HangLines(head, text, p.o.Width()))
 	p.keep(p.o.Hang(head, text))
 }
 

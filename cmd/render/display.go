@@ -13,6 +13,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 	"ebb/topology"
@@ -414,7 +415,7 @@ func (d *Display) Write(o *ui.Output) error {
 	}
 
 	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
-		shown = where(shown, func(n Node) bool { return !strings.HasPrefix(n.Status, "Up") })
+		shown = lists.Where(shown, func(n Node) bool { return !strings.HasPrefix(n.Status, "Up") })
 	}
 
 	hidden := len(d.Nodes) - len(shown)

@@ -195,7 +195,7 @@ func (e *Explanation) Write(o *ui.Output) error {
 		p.title("PD's operator")
 		p.hang("  ", ui.Clean(cmp.Or(op.Status, "RUNNING")+" "+op.Desc+" "+op.Brief))
 
-		for _, step := range op.Steps[min(max(op.CurrentStep, 0), len(op.Steps)):] {
+		for _, step := range op.StepsAhead() {
 			p.hang("  to do: ", ui.Clean(step))
 		}
 	}

@@ -2,16 +2,16 @@ package render
 
 import (
 	"fmt"
-	"slices"
 
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
 
 // Fence prints how the fencing of one store ended, and what speaks against it.
 func Fence(o *ui.Output, r *decommission.FenceReport) error {
-	open := slices.DeleteFunc(slices.Clone(r.Checks), func(f finding.Finding) bool { return f.Result == finding.OK })
+	open := lists.Without(r.Checks, func(f finding.Finding) bool { return f.Result == finding.OK })
 
 	verdict, style := string(r.Verdict), ui.Green
 	if r.Verdict == decommission.FencedByHost && !r.Changed {

@@ -3,7 +3,6 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
@@ -43,7 +43,7 @@ func Plan(o *ui.Output, plan *change.Plan) error {
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
 	}
 
-	pending := where(plan.Steps, func(s change.Step) bool { return !s.Done })
+	pending := lists.Where(plan.Steps, func(s change.Step) bool { return !s.Done })
 
 	switch {
 	case !p.verdict(title, what, plan.Stores, plan.Findings, plan.View):
@@ -203,7 +203,7 @@ func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view chan
 
 	p.fact("Undo", undo...)
 
-	zones := where(o.Zones, func(z placement.Zone) bool { return engines[z.Engine] })
+	zones := lists.Where(o.Zones, func(z placement.Zone) bool { return engines[z.Engine] })
 	if lines := zoneLines(zones, true, max(p.o.Width()-2, 0)); lines != nil {
 		p.printf("\n  %s\n", strings.Join(lines, "\n  "))
 	}
@@ -355,30 +355,23 @@ func removalOf(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
 		case decommission.StepDelete, decommission.StepEmpty, decommission.StepRename:
-			r.dirs, r.hosts = append(r.dirs, s), appendNew(r.hosts, hostOf(&s))
+			r.dirs = append(r.dirs, s)
+			r.hosts = lists.AppendNew(r.hosts, hostOf(&s))
 			r.bytes += s.Bytes
 			r.renames = r.renames || s.Kind == decommission.StepRename
 		case decommission.StepVerifyStopped:
 		default:
-			r.units = appendNew(r.units, s.Unit)
+			if s.Unit != "" {
+				r.units = lists.AppendNew(r.units, s.Unit)
+			}
 		}
 	}
 
 	return r
 }
 
-// appendNew appends a name unless the list has it, or it is "".
-func appendNew(list []string, name string) []string {
-	if name == "" || slices.Contains(list, name) {
-		return list
-	}
-
-	return append(list, name)
-}
-
 func hostOf(s *change.Step) string {
-	host, _, _ := net.SplitHostPort(s.Host)
-	return cmp.Or(host, s.Host)
+	return cmp.Or(cluster.HostOf(s.Host), s.Host)
 }
 
 // deletions says what a prune removes. It lists every directory once, however many hosts have it,
@@ -386,10 +379,8 @@ func hostOf(s *change.Step) string {
 func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 	all := removalOf(pending)
 
-	var dirs []removal
-	for _, steps := range groups(all.dirs, func(s change.Step) string { return s.Path + s.To }) {
-		dirs = append(dirs, removalOf(steps))
-	}
+	paths := groups(all.dirs, func(s change.Step) string { return s.Path + s.To })
+	dirs := lists.Map(paths, removalOf)
 
 	slices.SortStableFunc(dirs, func(a, b removal) int { return cmp.Compare(b.bytes, a.bytes) })
 

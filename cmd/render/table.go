@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"ebb/internal/cluster"
-	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 )
@@ -23,7 +23,9 @@ const wide = -1
 
 // text returns a field. The column with the highest drop goes first; one with 0 always stays.
 func text(name string, drop int, value string) field {
-	return field{ui.Column{Name: name, Drop: max(drop, 0), Detail: drop == wide}, ui.Text(orDash(value))}
+	column := ui.Column{Name: name, Drop: max(drop, 0), Detail: drop == wide}
+
+	return field{column, ui.Text(ui.Clean(cmp.Or(value, "-")))}
 }
 
 // figure is text, aligned to the right.
@@ -47,20 +49,12 @@ func (f field) optional() field {
 
 // tableOf returns a table with a row for each element.
 func tableOf[T any](list []T, row func(T) []field) *ui.Table {
-	var columns []ui.Column
-	for _, f := range row(*new(T)) {
-		columns = append(columns, f.column)
-	}
+	column := func(f field) ui.Column { return f.column }
+	cell := func(f field) ui.Cell { return f.Cell }
 
-	t := ui.NewTable(columns...)
-
+	t := ui.NewTable(lists.Map(row(*new(T)), column)...)
 	for _, element := range list {
-		var cells []ui.Cell
-		for _, f := range row(element) {
-			cells = append(cells, f.Cell)
-		}
-
-		t.Row(cells...)
+		t.Row(lists.Map(row(element), cell)...)
 	}
 
 	return t
@@ -75,7 +69,7 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 		return nil
 	}
 
-	shown := where(zones, func(z placement.Zone) bool {
+	shown := lists.Where(zones, func(z placement.Zone) bool {
 		return len(zones) <= most || !forecast || z.After != z.Now
 	})
 	shown = shown[:min(len(shown), most)]
@@ -129,10 +123,6 @@ func fromTo(now, after string) string {
 
 func count(n int) string { return ui.Count(int64(n)) }
 
-func rate(perSecond float64) string { return diagnose.PerMinute(perSecond) + "/min" }
-
-func orDash(s string) string { return ui.Clean(cmp.Or(s, "-")) }
-
 // percent writes how full a disk is, "-" where that is not known.
 func percent(share float64) string {
 	if share == 0 {
@@ -150,9 +140,4 @@ func SomeOf(names []string) string {
 	}
 
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), len(names)-most+1)
-}
-
-// where returns the elements for which keep is true.
-func where[T any](list []T, keep func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return !keep(v) })
 }

@@ -8,6 +8,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
 	"ebb/internal/ui"
 )
 
@@ -79,7 +80,7 @@ func Watch(w *decommission.Watch, width int, color bool) []string {
 		}
 
 		if s.Movement.PerSecond > 0 {
-			speed = rate(s.Movement.PerSecond)
+			speed = diagnose.PerMinute(s.Movement.PerSecond) + "/min"
 		}
 
 		t.Row(

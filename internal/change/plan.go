@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
 
@@ -107,14 +107,7 @@ func (p *Plan) Add(s Step) { p.Steps = append(p.Steps, s) }
 
 // Changes counts the steps that are still to be made.
 func (p *Plan) Changes() int {
-	n := 0
-	for i := range p.Steps {
-		if !p.Steps[i].Done {
-			n++
-		}
-	}
-
-	return n
+	return len(lists.Without(p.Steps, func(s Step) bool { return s.Done }))
 }
 
 // StoreIDs are the stores that the plan is about.
@@ -122,12 +115,7 @@ func (p *Plan) StoreIDs() []cluster.StoreID { return IDsOf(p.Stores) }
 
 // IDsOf are the ids of stores.
 func IDsOf(stores []Store) []cluster.StoreID {
-	ids := make([]cluster.StoreID, 0, len(stores))
-	for i := range stores {
-		ids = append(ids, stores[i].ID)
-	}
-
-	return ids
+	return lists.Map(stores, func(s Store) cluster.StoreID { return s.ID })
 }
 
 // Err is nil when nothing speaks against the plan; see Err.
@@ -151,11 +139,8 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string {
 	var names []string
-	against := e.against()
-	for i := range against {
-		if !slices.Contains(names, against[i].Name) {
-			names = append(names, against[i].Name)
-		}
+	for _, f := range e.against() {
+		names = lists.AppendNew(names, f.Name)
 	}
 
 	text := strings.Join(names, ", ")
@@ -187,7 +172,7 @@ func (e *RefusedError) Why() string {
 // against are the findings that stop the verb.
 func (e *RefusedError) against() []finding.Finding {
 	verdict := finding.Verdict(e.Findings)
-	return slices.DeleteFunc(slices.Clone(e.Findings), func(f finding.Finding) bool {
+	return lists.Without(e.Findings, func(f finding.Finding) bool {
 		return f.Result != verdict || f.Accepted
 	})
 }
@@ -196,10 +181,9 @@ func (e *RefusedError) against() []finding.Finding {
 // their findings.
 func (e *RefusedError) Hint() string {
 	var fixes []string
-	against := e.against()
-	for i := range against {
-		if fix := against[i].Hint(); fix != "" && !slices.Contains(fixes, fix) {
-			fixes = append(fixes, fix)
+	for _, f := range e.against() {
+		if fix := f.Hint(); fix != "" {
+			fixes = lists.AppendNew(fixes, fix)
 		}
 	}
 

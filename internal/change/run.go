@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"ebb/internal/lists"
 )
 
 // Run makes the steps of a plan in their order, but for those that are done already, once
@@ -78,22 +80,7 @@ func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 	}
 
 	failed := len(r.failed) > 0 || r.stopped // in a stage before
-	SideBySide(sideBySide, len(order), func(i int) { r.group(ctx, groups[order[i]], failed) })
-}
-
-// SideBySide calls do with each number below count, for n of them at once.
-func SideBySide(n, count int, do func(i int)) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, max(n, 1))
-	for i := range count {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			do(i)
-		})
-	}
-
-	wg.Wait()
+	lists.SideBySide(sideBySide, len(order), func(i int) { r.group(ctx, groups[order[i]], failed) })
 }
 
 func (r *run) group(ctx context.Context, steps []*Step, failed bool) {

@@ -148,16 +148,11 @@ type KeyRange struct {
 type RegionLabel struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
-	// TTL is a duration in the notation of Go, beginning at StartAt; "" for a permanent
-	// label.
-	TTL     string `json:"ttl,omitempty"`
-	StartAt string `json:"start_at,omitempty"`
 }
 
 // RegionLabelRule labels the regions of some key ranges.
 type RegionLabelRule struct {
 	ID       string        `json:"id"`
-	Index    int           `json:"index"`
 	Labels   []RegionLabel `json:"labels"`
 	RuleType string        `json:"rule_type"`
 	// Ranges is empty for rule types other than "key-range".
@@ -244,6 +239,11 @@ func (o *Operator) TakesOff(store StoreID) bool {
 	list, _, _ = strings.Cut(list, "]")
 
 	return (change == "mv" || change == "rm") && slices.Contains(strings.Fields(list), store.String())
+}
+
+// StepsAhead returns the steps from the current one on.
+func (o *Operator) StepsAhead() []string {
+	return o.Steps[min(max(o.CurrentStep, 0), len(o.Steps)):]
 }
 
 // MovesLeaderOnly reports whether the region's peers stay as they are. PD says "region"

@@ -86,6 +86,14 @@ func (s *Snapshot) Store(id StoreID) *Store {
 	return nil
 }
 
+// ClusterID is 0 where PD's members could not be read.
+func (s *Snapshot) ClusterID() uint64 { return cmp.Or(s.Members, new(Members)).ClusterID }
+
+// LeaderURL is the first client URL of PD's leader; "" if there is none, or it could not be read.
+func (s *Snapshot) LeaderURL() string {
+	return cmp.Or(cmp.Or(s.Members, new(Members)).Leader.ClientURLs...)
+}
+
 // TellsLatency reports whether stores say how fast they answer: since PD and TiKV 6.6.
 func (s *Snapshot) TellsLatency() bool {
 	return slices.ContainsFunc(s.Stores, func(store Store) bool { return store.WriteLatency != nil })
@@ -187,7 +195,7 @@ const CollectTimeout = 5 * time.Minute
 // PDStatus describes the process of the PD leader.
 type PDStatus struct {
 	Version string `json:"version"`
-	GitHash string `json:"git_hash"`
+
 	// StartTime is the start of the process, which can be earlier than its election as
 	// leader; zero if PD did not return it.
 	StartTime time.Time `json:"start_time"`
@@ -439,7 +447,9 @@ func (r *Rule) Conditions() []string {
 func (r *Rule) Accepts(s *Store) bool {
 	unnamed := func(l Label) bool {
 		exclusive := l.Key == EngineLabel || l.Key == "exclusive" || strings.HasPrefix(l.Key, "$")
-		return exclusive && !slices.ContainsFunc(r.LabelConstraints, func(c LabelConstraint) bool { return c.Key == l.Key })
+		names := func(c LabelConstraint) bool { return c.Key == l.Key }
+
+		return exclusive && !slices.ContainsFunc(r.LabelConstraints, names)
 	}
 
 	return !slices.ContainsFunc(s.Labels, unnamed) &&
@@ -505,7 +515,11 @@ func NewRuleIndex(rules []Rule, groups []RuleGroup) *RuleIndex {
 
 	for _, r := range inOrder {
 		hides := func(earlier Rule) bool {
-			return earlier.GroupID == r.GroupID && r.Override || earlier.GroupID != r.GroupID && group[r.GroupID].Override
+			if earlier.GroupID == r.GroupID {
+				return r.Override
+			}
+
+			return group[r.GroupID].Override
 		}
 
 		for i := x.segment(r.StartKey); i < len(x.starts) && x.endsAfter(r.EndKey, i); i++ {

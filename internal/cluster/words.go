@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -86,6 +87,13 @@ func ShellWord(text string) string {
 	}
 
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// HostOf returns the host of "host:port", and "" for any other text.
+func HostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+
+	return host
 }
 
 // StoreName returns "store 4 (10.0.1.7:20160)", or "store 4" if there is no valid address.

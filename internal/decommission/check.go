@@ -12,6 +12,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
 
@@ -358,7 +359,7 @@ func Choose(
 				return nil, err
 			}
 
-			targets := slices.DeleteFunc(slices.Clone(req.Targets), func(t Target) bool {
+			targets := lists.Without(req.Targets, func(t Target) bool {
 				return !slices.Contains(ids, t.StoreID)
 			})
 			options = append(options, optionOf(snap, targets, report))

@@ -287,7 +287,7 @@ func (b *bench) change(words ...any) error {
 }
 
 func (b *bench) RegionGap(context.Context) error { return b.fail["gap"] }
-func (b *bench) Operators(context.Context, string) ([]cluster.Operator, error) {
+func (b *bench) Operators(context.Context) ([]cluster.Operator, error) {
 	return b.operators, nil
 }
 func (b *bench) CancelOperator(context.Context, cluster.RegionID) error   { return b.change("cancel") }

@@ -5,17 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/sshexec"
 	"ebb/topology"
 )
@@ -416,8 +415,8 @@ func (f *fence) askMachine(ctx context.Context) {
 	for _, address := range append(byPD, f.Addresses()...) {
 		misleads := meansHere(address) && !meansHere(f.address)
 
-		if address != "" && !misleads && !slices.Contains(addresses, address) {
-			addresses = append(addresses, address)
+		if address != "" && !misleads {
+			addresses = lists.AppendNew(addresses, address)
 		}
 	}
 
@@ -451,23 +450,14 @@ func (f *fence) askMachine(ctx context.Context) {
 // meansHere reports an address that leads to this machine. A store that listens everywhere may have
 // told PD such a one.
 func meansHere(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
+	host := cluster.HostOf(address)
 	ip, _ := netip.ParseAddr(host)
 
 	return host == "" || host == "localhost" || ip.IsUnspecified() || ip.IsLoopback()
 }
 
 func (f *Fencing) dialAll(ctx context.Context, addresses []string) []PortState {
-	states := make([]PortState, len(addresses))
-
-	var wg sync.WaitGroup
-	for i, address := range addresses {
-		wg.Go(func() { states[i] = f.Dial(ctx, address) })
-	}
-
-	wg.Wait()
-
-	return states
+	return lists.MapAtOnce(addresses, func(address string) PortState { return f.Dial(ctx, address) })
 }
 
 // replaced reports whether the disk of the store was replaced: there is nothing to stop, and the
@@ -567,7 +557,7 @@ func (f *Fencing) Run(ctx context.Context) error {
 
 	// Nothing is done to a store that sends heartbeats.
 	now := f.readStores(ctx)
-	silent := slices.DeleteFunc(slices.Clone(f.open), func(one *fence) bool {
+	silent := lists.Without(f.open, func(one *fence) bool {
 		return !one.silentIn(now)
 	})
 

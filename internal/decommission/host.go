@@ -16,6 +16,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -33,7 +34,7 @@ type Host interface {
 const HostsAtOnce = 16
 
 func eachHost[T any](ctx context.Context, list []T, do func(T, context.Context)) {
-	change.SideBySide(HostsAtOnce, len(list), func(i int) { do(list[i], ctx) })
+	lists.SideBySide(HostsAtOnce, len(list), func(i int) { do(list[i], ctx) })
 }
 
 // Site is a cluster with its hosts: what prune, fence and force-remove work on.
@@ -103,7 +104,7 @@ func (s *Site) deploymentOf(n *topology.Node) deployment {
 
 // instanceOf returns a store as the topology would have it, as far as PD knows.
 func (s *Site) instanceOf(store *cluster.Store) *topology.Instance {
-	host, _, _ := net.SplitHostPort(store.Address)
+	host := cluster.HostOf(store.Address)
 
 	in := &topology.Instance{
 		ID:            store.Address,

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 )
 
 // RiskNetwork is the risk that a store whose replicas count is cut off from the others.
@@ -362,7 +363,7 @@ func (l *Losses) sudden(tables map[int64]diagnose.Table, dead []*cluster.Store) 
 
 // needed are those of the stores without which Regions would be lost.
 func (l *Losses) needed(stores []*cluster.Store) []*cluster.Store {
-	return slices.DeleteFunc(slices.Clone(stores), func(s *cluster.Store) bool {
+	return lists.Without(stores, func(s *cluster.Store) bool {
 		return !l.voters[s.ID] && !slices.Contains(l.Stores, s.ID)
 	})
 }
@@ -371,8 +372,8 @@ func (l *Losses) needed(stores []*cluster.Store) []*cluster.Store {
 func (l *Losses) Tables() (ids []int64) {
 	for _, g := range append(slices.Clone(l.Groups), &l.LastTiFlash) {
 		for _, e := range g.Examples {
-			if e.TableID != 0 && g.Answer != cluster.Yes && !slices.Contains(ids, e.TableID) {
-				ids = append(ids, e.TableID)
+			if e.TableID != 0 && g.Answer != cluster.Yes {
+				ids = lists.AppendNew(ids, e.TableID)
 			}
 		}
 	}

@@ -35,8 +35,8 @@ type PD interface {
 	RegionGap(ctx context.Context) error
 	// RegionStats counts the peers of all regions by store.
 	RegionStats(ctx context.Context) (*cluster.RegionStats, error)
-	// Operators are those that run; kind "" is for all.
-	Operators(ctx context.Context, kind string) ([]cluster.Operator, error)
+	// Operators are those that run.
+	Operators(ctx context.Context) ([]cluster.Operator, error)
 
 	DeleteStore(ctx context.Context, id cluster.StoreID) error
 	// ForceDeleteStore marks a store as physically destroyed. It cannot be taken back.

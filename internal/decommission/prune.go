@@ -14,6 +14,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -200,12 +201,8 @@ func (c *Cleaning) warnKept() {
 }
 
 // Dirs are the directories that go with the store, also those of exporters.
-func (c *Cleaning) Dirs() (paths []string) {
-	for _, dir := range c.goes.Deletions {
-		paths = append(paths, dir.Path)
-	}
-
-	return paths
+func (c *Cleaning) Dirs() []string {
+	return lists.Map(c.goes.Deletions, func(dir topology.Directory) string { return dir.Path })
 }
 
 // Agreements lists what may be deleted with each store. A directory that two of them share goes
@@ -277,7 +274,7 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	plan.SideBySide, plan.Findings = HostsAtOnce, []finding.Finding{plan.pd()}
 	p.plan = plan
 
-	running, _ := p.PD.Operators(ctx, "") // else PD cancels them itself, some minutes later
+	running, _ := p.PD.Operators(ctx) // else PD cancels them itself, some minutes later
 	futile := diagnose.WaitForDead(running, p.census.stores, p.census.readAt)
 
 	plan.planCancel(slices.DeleteFunc(futile, func(f diagnose.Futile) bool {

@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 )
 
 // Phase is where a watched store stands.
@@ -92,7 +93,7 @@ func (w *Watch) Has(id cluster.StoreID) bool {
 
 // Leaving returns the stores that have not come to an end.
 func (w *Watch) Leaving() []StoreWatch {
-	return slices.DeleteFunc(slices.Clone(w.Stores), func(s StoreWatch) bool { return s.Phase.Final() })
+	return lists.Without(w.Stores, func(s StoreWatch) bool { return s.Phase.Final() })
 }
 
 // Done reports whether every store has come to an end.

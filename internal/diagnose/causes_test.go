@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 )
 
 // example is what is said of one cause where store 5 of five leaves with 40 Regions.
@@ -273,7 +274,7 @@ func said(r *Report, cause string) string {
 		}
 	}
 
-	return filter(r.Rules, func(j Judged) bool { return j.ID == cause })[0].Result.String()
+	return lists.Where(r.Rules, func(j Judged) bool { return j.ID == cause })[0].Result.String()
 }
 
 func TestCauses(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
 
@@ -191,14 +191,14 @@ func (ev *Evidence) stores(ids ...cluster.StoreID) (list storeList) {
 
 // having returns those of the stores that have a condition.
 func (ev *Evidence) having(c cluster.Condition, stores storeList) storeList {
-	return filter(stores, func(s *cluster.Store) bool {
+	return lists.Where(stores, func(s *cluster.Store) bool {
 		return ev.Has(s, c)
 	})
 }
 
 // able returns those of the stores that have an ability.
 func (ev *Evidence) able(a cluster.Ability, stores storeList) storeList {
-	return filter(stores, func(s *cluster.Store) bool {
+	return lists.Where(stores, func(s *cluster.Store) bool {
 		return ev.Can(s, a)
 	})
 }
@@ -217,7 +217,7 @@ func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
 type Reader interface {
 	placement.RegionReader
 	Stores(context.Context) ([]cluster.Store, time.Time, error)
-	Operators(ctx context.Context, kind string) ([]cluster.Operator, error)
+	Operators(ctx context.Context) ([]cluster.Operator, error)
 	OperatorRecords(ctx context.Context, from time.Time) ([]cluster.Operator, error)
 	RegionLabelRules(context.Context) ([]cluster.RegionLabelRule, error)
 	RegionStats(context.Context) (*cluster.RegionStats, error)
@@ -420,7 +420,7 @@ func (c *collector) readSmall(ctx context.Context) {
 
 	for field, read := range map[cluster.Field]func() error{
 		fieldOperators: func() (err error) {
-			c.Running, err = c.pd.Operators(ctx, "")
+			c.Running, err = c.pd.Operators(ctx)
 			return err
 		},
 		fieldRecords: func() (err error) {
@@ -485,7 +485,7 @@ func EarlyTombstones(
 	var mu sync.Mutex
 	early := map[cluster.StoreID]cluster.EarlyTombstone{}
 
-	change.SideBySide(maxStreams, len(tombstones), func(i int) {
+	lists.SideBySide(maxStreams, len(tombstones), func(i int) {
 		id := tombstones[i].ID
 
 		if e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id),
@@ -641,7 +641,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
 		c.read(all, ids...)
 	} else {
-		change.SideBySide(maxStreams, len(ids), func(i int) {
+		lists.SideBySide(maxStreams, len(ids), func(i int) {
 			c.read(c.pd.RegionsOfStore(ctx, ids[i]), ids[i])
 		})
 	}
@@ -723,7 +723,7 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 		return
 	}
 
-	running, err := c.pd.Operators(ctx, "")
+	running, err := c.pd.Operators(ctx)
 	if err != nil {
 		return // what was found stands
 	}
@@ -737,7 +737,7 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 			continue
 		}
 
-		stay := filter(h.Regions.Examples, func(id cluster.RegionID) bool {
+		stay := lists.Where(h.Regions.Examples, func(id cluster.RegionID) bool {
 			r, ok, err := c.pd.Region(ctx, id)
 			return err != nil || ok && model.Judge(&r, h.Store).Reason == h.Reason
 		})
@@ -813,7 +813,7 @@ func (c *collector) readFree(ctx context.Context) {
 				continue
 			}
 
-			if to := filter(fate.Place.Stores(), func(id cluster.StoreID) bool {
+			if to := lists.Where(fate.Place.Stores(), func(id cluster.StoreID) bool {
 				return !taken[id]
 			}); to != nil {
 				c.Free = append(c.Free, Move{id, h.Store, to[0]})
@@ -827,7 +827,7 @@ func (c *collector) readFree(ctx context.Context) {
 func (c *collector) readWaits(ctx context.Context) {
 	const most = 200 // PD runs fewer at once
 
-	old := filter(c.Running, func(op cluster.Operator) bool {
+	old := lists.Where(c.Running, func(op cluster.Operator) bool {
 		return len(op.Steps) > 0 && c.age(op) >= longStep
 	})
 

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
 
@@ -216,7 +216,7 @@ func forcedStores(d *inquiry) {
 func hangingStores(d *inquiry) {
 	for _, s := range d.having(cluster.Hanging, d.all) {
 		f := d.ofStores(problem, storeList{s}, d.load, "%s does not write: its disk hangs").
-			blocks(len(filter(d.Waits, func(w Wait) bool {
+			blocks(len(lists.Where(d.Waits, func(w Wait) bool {
 				return w.Store == s.ID && w.keeps(d.Asked)
 			})))
 
@@ -240,14 +240,9 @@ func hangingStores(d *inquiry) {
 		if d.listed(s) != nil {
 			f.do(d.ebb("fence", s))
 		} else { // ebb cannot log in
-			f.do("on " + hostOf(s) + ": end the process of the store with kill -9")
+			f.do("on " + cluster.HostOf(s.Address) + ": end the process of the store with kill -9")
 		}
 	}
-}
-
-func hostOf(s *cluster.Store) string {
-	host, _, _ := net.SplitHostPort(s.Address)
-	return host
 }
 
 // ailingStores finds the stores whose hosts know why they are silent.
@@ -519,7 +514,7 @@ func notInTopology(d *inquiry) {
 	// An older file, or a machine with a new address: the store is in use.
 	if n := d.listed(new(cluster.Store)); n != nil {
 		way = fmt.Sprintf(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
-			n.Address, hostOf(extra[0]))
+			n.Address, cluster.HostOf(extra[0].Address))
 	}
 
 	d.ofStores(note, extra, d.heartbeat, "%s {is|are} not in the topology").
@@ -600,7 +595,7 @@ func oneMachine(d *inquiry) {
 		counted := count != nil
 
 		// PD takes a missing label as equal to every value.
-		labelled := filter(m.Stores, func(s *cluster.Store) bool {
+		labelled := lists.Where(m.Stores, func(s *cluster.Store) bool {
 			return s.Location(d.LocationLabels()) != ""
 		})
 

@@ -15,6 +15,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
 
@@ -141,16 +142,13 @@ func Run(ev *Evidence) *Report {
 	d := newInquiry(ev)
 	r := &Report{
 		ReadAt:    d.ReadAt,
+		ClusterID: d.ClusterID(),
 		PDVersion: d.PDVersion,
 		Stores:    d.Summaries,
 		Causes:    []finding.Finding{},
 		Outlook:   d.Outlook,
 		Futile:    d.futile(),
 		Tracks:    d.tracks,
-	}
-
-	if d.Members != nil {
-		r.ClusterID = d.Members.ClusterID
 	}
 
 	if d.begun {
@@ -312,7 +310,7 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 		top = r.Causes[0]
 	}
 
-	blind := len(filter(r.Rules, func(j Judged) bool {
+	blind := len(lists.Where(r.Rules, func(j Judged) bool {
 		return j.Result == undecided
 	}))
 
@@ -403,7 +401,7 @@ func (j *Judged) alone() finding.Finding {
 // only warn there.
 func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
 	for _, g := range gates {
-		for _, c := range filter(g.causes, func(c Cause) bool {
+		for _, c := range lists.Where(g.causes, func(c Cause) bool {
 			return slices.Contains(names, c.Name)
 		}) {
 			d := newInquiry(newEvidence(snap))
@@ -659,11 +657,7 @@ func (d *inquiry) curl(method, path string) string {
 }
 
 func (d *inquiry) leaderURL() string {
-	if m := d.Members; m != nil && len(m.Leader.ClientURLs) > 0 {
-		return m.Leader.ClientURLs[0]
-	}
-
-	return "PD"
+	return cmp.Or(d.LeaderURL(), "PD")
 }
 
 // holdList is groups of Regions that wait, the largest first.
@@ -671,14 +665,14 @@ type holdList []placement.Hold
 
 // because returns those that wait for one of some reasons.
 func (l holdList) because(reasons ...placement.Reason) holdList {
-	return filter(l, func(h placement.Hold) bool {
+	return lists.Where(l, func(h placement.Hold) bool {
 		return slices.Contains(reasons, h.Reason)
 	})
 }
 
 // on returns those that wait on some stores.
 func (l holdList) on(stores ...cluster.StoreID) holdList {
-	return filter(l, func(h placement.Hold) bool {
+	return lists.Where(l, func(h placement.Hold) bool {
 		return slices.Contains(stores, h.Store)
 	})
 }
@@ -698,17 +692,17 @@ func (l holdList) regions(reasons ...placement.Reason) (sum cluster.RegionCount)
 type storeList []*cluster.Store
 
 func (l storeList) that(keep func(*cluster.Store) bool) storeList {
-	return filter(l, keep)
+	return lists.Where(l, keep)
 }
 
 func (l storeList) without(others storeList) storeList {
-	return filter(l, func(s *cluster.Store) bool {
+	return lists.Where(l, func(s *cluster.Store) bool {
 		return !slices.Contains(others, s)
 	})
 }
 
 func (l storeList) of(engine cluster.Engine) storeList {
-	return filter(l, func(s *cluster.Store) bool {
+	return lists.Where(l, func(s *cluster.Store) bool {
 		return s.Engine() == engine
 	})
 }
@@ -733,15 +727,4 @@ func (l storeList) String() string {
 
 func isUp(s *cluster.Store) bool {
 	return s.State == cluster.Up
-}
-
-// filter returns a new list of the items that keep accepts.
-func filter[T any](list []T, keep func(T) bool) (kept []T) {
-	for _, item := range list {
-		if keep(item) {
-			kept = append(kept, item)
-		}
-	}
-
-	return kept
 }

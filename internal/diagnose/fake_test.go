@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -136,7 +137,7 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 
 func (f *fakePD) list(keep func(cluster.Region) bool) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
-		for i, r := range filter(f.regions, keep) {
+		for i, r := range lists.Where(f.regions, keep) {
 			var err error
 			if i > 0 && i == f.cutAt {
 				err = errors.New("cut off")
@@ -184,7 +185,7 @@ func (f *fakePD) Stores(context.Context) ([]cluster.Store, time.Time, error) {
 	return slices.Concat(f.snap.Stores, f.later), noon, nil
 }
 
-func (f *fakePD) Operators(context.Context, string) ([]cluster.Operator, error) {
+func (f *fakePD) Operators(context.Context) ([]cluster.Operator, error) {
 	return f.running, nil
 }
 

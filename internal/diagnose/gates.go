@@ -14,6 +14,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
 
@@ -477,7 +478,7 @@ func orphanPeers(d *inquiry) {
 	f.Next = d.ebb("orphans")
 
 	// After a restore from a backup that is older than a store.
-	if forgotten := filter(d.Nodes, func(n Listed) bool {
+	if forgotten := lists.Where(d.Nodes, func(n Listed) bool {
 		return n.StoreID == 0 && !n.Offline
 	}); forgotten != nil {
 		n := forgotten[0]
@@ -603,9 +604,9 @@ func placeless(d *inquiry) {
 	all := d.holds.because(placement.NoTarget, placement.TargetBusy)
 
 	for _, dropped := range []bool{true, false} {
-		holds := holdList(filter(all, func(h placement.Hold) bool {
+		holds := lists.Where(all, func(h placement.Hold) bool {
 			return d.blame(h) == d.cause.Name && d.Tables[tableOf(h)].Gone == dropped
-		}))
+		})
 		if holds == nil {
 			continue
 		}
@@ -815,8 +816,8 @@ func tableOf(h placement.Hold) (id int64) {
 // NamedTables returns the tables that a report on this evidence can name, for TiDB to be asked about.
 func NamedTables(ev *Evidence) (ids []int64) {
 	for _, h := range slices.Concat(ev.Outlook.Holds, ev.Lacking) {
-		if id := tableOf(h); id != 0 && !slices.Contains(ids, id) {
-			ids = append(ids, id)
+		if id := tableOf(h); id != 0 {
+			ids = lists.AppendNew(ids, id)
 		}
 	}
 
@@ -861,9 +862,7 @@ func (d *inquiry) alterTables(f *draft, holds holdList) string {
 		sql := fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
 			name, d.ruleFor(h).Count-max(1, h.Missing))
 
-		if !slices.Contains(statements, sql) {
-			statements = append(statements, sql)
-		}
+		statements = lists.AppendNew(statements, sql)
 	}
 
 	sql := strings.Join(statements[:min(len(statements), few)], "; ")
@@ -1049,7 +1048,7 @@ func evictedTargets(d *inquiry) {
 
 	d.need(cluster.FieldEvictLeader)
 
-	if gone := filter(d.EvictLeader, func(id cluster.StoreID) bool {
+	if gone := lists.Where(d.EvictLeader, func(id cluster.StoreID) bool {
 		return d.Store(id).Gone()
 	}); gone != nil {
 		d.say(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
@@ -1409,7 +1408,7 @@ func (d *inquiry) withoutIgnored(ignored storeList) string {
 // standing returns the operators that keep the stores which stand still: those on their Regions,
 // and all where PD starts no others meanwhile.
 func (d *inquiry) standing() []Wait {
-	return filter(d.Waits, func(w Wait) bool {
+	return lists.Where(d.Waits, func(w Wait) bool {
 		return w.keeps(d.movement.Stores) || d.saturated()
 	})
 }
@@ -1439,7 +1438,7 @@ func (d *inquiry) slowOperators(all []Wait) {
 	var waits []Wait
 
 	for _, w := range all {
-		alike := filter(all, func(o Wait) bool {
+		alike := lists.Where(all, func(o Wait) bool {
 			return o.Store == w.Store && o.Data == w.Data
 		})
 		if len(alike) > len(waits) {

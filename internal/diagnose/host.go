@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 )
 
 // Host is what the host of a store says of its process.
@@ -333,17 +334,16 @@ func Silent(hosts map[cluster.StoreID]Host, flags string) (list []finding.Findin
 		}
 
 		if line := hosts[ids[0]].LastError; line != "" {
-			f.Evidence = slices.DeleteFunc([]string{findError(line).means, "log: " + plain(line)}, isEmpty)
+			f.Evidence = []string{"log: " + plain(line)}
+			if means := findError(line).means; means != "" {
+				f.Evidence = slices.Insert(f.Evidence, 0, means)
+			}
 		}
 
 		list = append(list, f)
 	}
 
 	return list
-}
-
-func isEmpty(text string) bool {
-	return text == ""
 }
 
 // sooner orders two cures. To write a store off takes longest, and can lose data.
@@ -389,7 +389,7 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Host) *
 
 // Unasked says in one line why hosts of silent stores could not be asked, "" when all were.
 func Unasked(hosts map[cluster.StoreID]Host) string {
-	ids := filter(slices.Sorted(maps.Keys(hosts)), func(id cluster.StoreID) bool {
+	ids := lists.Where(slices.Sorted(maps.Keys(hosts)), func(id cluster.StoreID) bool {
 		return hosts[id].Err != "" && hosts[id].Name != ""
 	})
 	if ids == nil {

@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 )
 
 // Pace says whether Regions leave the stores that are being scaled in.
@@ -428,12 +429,12 @@ func addFutile(list []Futile, store cluster.StoreID, dead bool, region cluster.R
 func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Time) (list []Futile) {
 	for _, op := range running {
 		// Where PD tells no steps, the brief has to do. It does not name a store that leads in between.
-		awaited := storesIn(onto, stepsAhead(op)...)
+		awaited := storesIn(onto, op.StepsAhead()...)
 		if storesIn(onto, op.Steps...) == nil {
 			awaited = storesIn(toward, op.Brief)
 		}
 
-		dead := filter(awaited, func(id cluster.StoreID) bool {
+		dead := lists.Where(awaited, func(id cluster.StoreID) bool {
 			s := stores[id]
 			return s != nil && (s.Gone() || s.Silent(now))
 		})
@@ -505,17 +506,12 @@ func addsReplica(op cluster.Operator) bool {
 // saturated reports whether PD's checkers run as many operators as they may.
 func (ev *Evidence) saturated() bool {
 	return ev.Schedule != nil &&
-		len(filter(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
-}
-
-// stepsAhead returns the steps of an operator from the current one on.
-func stepsAhead(op cluster.Operator) []string {
-	return op.Steps[min(max(op.CurrentStep, 0), len(op.Steps)):]
+		len(lists.Where(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
 }
 
 // stepOf returns what an operator does now.
 func stepOf(op cluster.Operator) string {
-	return cmp.Or(cmp.Or(stepsAhead(op)...), op.Brief)
+	return cmp.Or(cmp.Or(op.StepsAhead()...), op.Brief)
 }
 
 // The stores that get a peer or the lead, in a step (operator.OpStep, 4.0 to master) and in the

@@ -6,10 +6,10 @@ package finding
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // Result is what a check says. The zero value is Unknown, so that a check that forgets
@@ -68,7 +68,7 @@ const oneOf = "one of these:"
 // Choose lists ways forward, of which n are needed, one in a line. A way can be such a list itself.
 // An empty one is left out.
 func Choose(n int, ways ...string) string {
-	ways = slices.DeleteFunc(slices.Clone(ways), func(way string) bool { return way == "" })
+	ways = lists.Without(ways, func(way string) bool { return way == "" })
 	if len(ways) < 2 {
 		return cmp.Or(ways...)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 )
 
 // Rung is how far a member got in the tests.
@@ -58,7 +59,7 @@ type Health struct {
 
 // In returns the members in one of the states.
 func (h *Health) In(states ...Rung) []Probe {
-	return slices.DeleteFunc(slices.Clone(h.Members), func(m Probe) bool {
+	return lists.Without(h.Members, func(m Probe) bool {
 		return !slices.Contains(states, m.State)
 	})
 }

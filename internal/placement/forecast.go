@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // amount is some Regions: their number, their size, and how much they count against store limits.
@@ -107,7 +108,7 @@ func (m *Model) deal(list []*flow, weigh func(*flow) float64, capacity func(*sto
 		d.capacity = append(d.capacity, capacity(s))
 	}
 
-	list = where(list, func(f *flow) bool { return f.to != "" && weigh(f) > 0 })
+	list = lists.Where(list, func(f *flow) bool { return f.to != "" && weigh(f) > 0 })
 
 	given, weights := make([]float64, len(list)), make([]float64, len(list))
 	for i, f := range list {
@@ -370,7 +371,7 @@ func Zones(snap *cluster.Snapshot) []Zone {
 }
 
 func (m *Model) zones(d *deal) (zones []Zone) {
-	for _, s := range where(m.stores, func(s *store) bool { return !s.Gone() }) {
+	for _, s := range lists.Where(m.stores, func(s *store) bool { return !s.Gone() }) {
 		name, _, _ := strings.Cut(m.snap.Zone(s.Store), "/")
 
 		i := slices.IndexFunc(zones, func(z Zone) bool { return z.Name == name && z.Engine == s.Engine() })
@@ -420,7 +421,7 @@ func (s *Survey) judgeTime(o *Outlook) {
 	o.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))
 
 	// Regions that PD moves already look as if they needed yet another store.
-	queue := where(s.best.list, func(f *flow) bool { return !f.moving && f.to != "" })
+	queue := lists.Where(s.best.list, func(f *flow) bool { return !f.moving && f.to != "" })
 	o.Receivers = s.m.ids(s.m.those(s.m.all, func(one *store) bool {
 		return slices.ContainsFunc(s.best.list, func(f *flow) bool {
 			return f.to.has(one) && (!f.moving || len(queue) == 0)
@@ -453,9 +454,9 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 
 	// PD lifts the remove-peer limit when a store goes Offline, but setting the limits of all
 	// stores brings it back (tikv/pd#7091).
-	for _, from := range where(m.stores, func(s *store) bool { return s.StateName == cluster.StateOffline }) {
+	for _, from := range lists.Where(m.stores, func(s *store) bool { return s.StateName == cluster.StateOffline }) {
 		var off amount
-		for _, f := range where(queue, func(f *flow) bool { return f.from == from && f.asked }) {
+		for _, f := range lists.Where(queue, func(f *flow) bool { return f.from == from && f.asked }) {
 			off.add(f.amount)
 		}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // Reason says why a Region still has a peer on a leaving store.
@@ -252,7 +253,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 	}
 
 	sc := l.scopeOf(&rules[0])
-	accepted := where(free, func(p *peer) bool { return sc.accepted.has(p.on) })
+	accepted := lists.Where(free, func(p *peer) bool { return sc.accepted.has(p.on) })
 
 	for pick := range uint(1) << len(accepted) {
 		if bits.OnesCount(pick) != min(len(accepted), rules[0].Count) {
@@ -266,7 +267,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 			}
 		}
 
-		rest := where(free, func(p *peer) bool { return !slices.Contains(fit.peers, p) })
+		rest := lists.Where(free, func(p *peer) bool { return !slices.Contains(fit.peers, p) })
 
 		fits := append([]ruleFit{fit}, l.bestFit(rules[1:], rest)...)
 		if slices.CompareFunc(fits, best, compareFits) > 0 {
@@ -366,9 +367,9 @@ func (l *layout) successor(p *peer) Fate {
 
 // successorWithoutRules is successor for clusters with placement rules off.
 func (l *layout) successorWithoutRules(p *peer) Fate {
-	order := where(l.peers, func(p *peer) bool { return p.expired }) // PD looks at these first
+	order := lists.Where(l.peers, func(p *peer) bool { return p.expired }) // PD looks at these first
 	slices.Reverse(order)
-	order = append(order, where(l.peers, func(p *peer) bool { return !p.expired })...)
+	order = append(order, lists.Where(l.peers, func(p *peer) bool { return !p.expired })...)
 
 	fit := ruleFit{rule: new(l.applying[0])}
 	extra := len(order) - fit.rule.Count
@@ -443,7 +444,7 @@ func (l *layout) meet(needs []*need, kept []*peer) {
 	for i, n := range needs {
 		then := n.place
 		if i > 0 {
-			then = l.placeFor(n, kept, where(needs, (*need).met))
+			then = l.placeFor(n, kept, lists.Where(needs, (*need).met))
 		}
 
 		n.short = then.passing == ""
@@ -494,7 +495,7 @@ func (l *layout) leastWanted(set storeSet, later []*need) (best *store) {
 	fewest := len(later) + 1
 	for _, at := range set {
 		s := l.stores[at]
-		wanted := len(where(later, func(n *need) bool { return n.place.passing.has(s) }))
+		wanted := len(lists.Where(later, func(n *need) bool { return n.place.passing.has(s) }))
 
 		if wanted < fewest {
 			best, fewest = s, wanted
@@ -511,14 +512,14 @@ func (l *layout) leastWanted(set storeSet, later []*need) (best *store) {
 // outcome tells the fate of a peer from the needs of its Region. rule is nil for an extra peer,
 // which has no successor: it goes when no peer is missing.
 func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
-	awaited := where(needs, func(n *need) bool {
+	awaited := lists.Where(needs, func(n *need) bool {
 		return n.rule == rule || rule == nil && n.adds()
 	})
 	f := Fate{
 		Reason:  l.handover(p, needs),
 		Rule:    rule,
 		Needs:   len(awaited),
-		Missing: len(where(awaited, func(n *need) bool { return n.short })),
+		Missing: len(lists.Where(awaited, func(n *need) bool { return n.short })),
 	}
 
 	own, earlier := noNeed, awaited
@@ -529,7 +530,7 @@ func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 		}
 	}
 
-	f.rivals = len(where(needs, func(n *need) bool {
+	f.rivals = len(lists.Where(needs, func(n *need) bool {
 		return n.place.best == own.place.best || n.rule == rule && n.place.best.meets(own.place.best)
 	}))
 

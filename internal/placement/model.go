@@ -507,8 +507,3 @@ func (p *Place) movesTwice() bool {
 
 	return slices.Min(away(p.best)) < slices.Max(away(p.passing))
 }
-
-// where returns the elements for which keep is true.
-func where[T any](list []T, keep func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return !keep(v) })
-}

@@ -14,12 +14,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/topology"
 )
 
@@ -140,7 +140,7 @@ func (h Hosts) CleanOf(store *cluster.Store) bool {
 func (h Hosts) Removed(name string) (Host, bool) {
 	isName := func(other string) bool { return topology.SameAddress(other, name) }
 	for _, host := range h {
-		machine, _, _ := net.SplitHostPort(host.Address)
+		machine := cluster.HostOf(host.Address)
 		names := append([]string{host.Address, host.Node, host.ID.String(), machine}, host.Addresses...)
 		if host.Clean && slices.ContainsFunc(names, isName) {
 			return host, true
@@ -204,7 +204,7 @@ func (a Agreements) Of(store, node string) (Agreement, bool) {
 // Named finds the agreement about a store by its id, its node or its host.
 func (a Agreements) Named(name string) (Agreement, bool) {
 	for _, found := range a {
-		if host, _, _ := net.SplitHostPort(found.Node); found.Store == name || found.Node == name || host == name {
+		if found.Store == name || found.Node == name || cluster.HostOf(found.Node) == name {
 			return found, true
 		}
 	}
@@ -275,11 +275,7 @@ func NewOperation(h Holder, stores []Store) *Operation {
 
 // AddStores adds the stores that the operation does not have yet.
 func (o *Operation) AddStores(stores []Store) {
-	for _, s := range stores {
-		if !slices.Contains(o.Stores, s) {
-			o.Stores = append(o.Stores, s)
-		}
-	}
+	o.Stores = lists.AppendNew(o.Stores, stores...)
 }
 
 // Begin records that an operation begins, and that its process lives until end is called. It drops

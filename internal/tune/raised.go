@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/change"
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 )
 
@@ -98,7 +98,7 @@ func (r *Raised) Replace(ctx context.Context, next *Raised, keys record.Keys, pd
 	ids := slices.Collect(maps.Keys(rates))
 	failed := make([]error, len(ids))
 
-	change.SideBySide(storesAtOnce, len(ids), func(i int) {
+	lists.SideBySide(storesAtOnce, len(ids), func(i int) {
 		failed[i] = setLimits(ctx, pd, snap, ids[i], rates[ids[i]])
 	})
 

@@ -177,7 +177,7 @@ type worldPD struct {
 }
 
 // Operators are those for stores that stay: under some policies PD finds no end.
-func (p worldPD) Operators(context.Context, string) (running []cluster.Operator, _ error) {
+func (p worldPD) Operators(context.Context) (running []cluster.Operator, _ error) {
 	for i := range p.w.regions {
 		r := &p.w.regions[i]
 

@@ -1,0 +1,70 @@
+// Package lists has what package slices lacks.
+package lists
+
+import (
+	"slices"
+	"sync"
+)
+
+// Where returns a new list of the elements that keep accepts; nil if there are none.
+func Where[S ~[]T, T any](list S, keep func(T) bool) (kept S) {
+	for i, element := range list {
+		if !keep(element) {
+			continue
+		}
+
+		if kept == nil {
+			kept = make(S, 0, len(list)-i)
+		}
+		kept = append(kept, element)
+	}
+
+	return kept
+}
+
+// Without is Where for the elements that drop does not accept.
+func Without[S ~[]T, T any](list S, drop func(T) bool) S {
+	return Where(list, func(element T) bool { return !drop(element) })
+}
+
+// AppendNew appends the elements that the list does not have yet.
+func AppendNew[T comparable](list []T, more ...T) []T {
+	for _, element := range more {
+		if !slices.Contains(list, element) {
+			list = append(list, element)
+		}
+	}
+
+	return list
+}
+
+// Map returns the result of f for each element.
+func Map[T, R any](list []T, f func(T) R) (results []R) {
+	for _, element := range list {
+		results = append(results, f(element))
+	}
+
+	return results
+}
+
+// MapAtOnce is Map with all calls at the same time.
+func MapAtOnce[T, R any](list []T, f func(T) R) []R {
+	results := make([]R, len(list))
+	SideBySide(len(list), len(list), func(i int) { results[i] = f(list[i]) })
+
+	return results
+}
+
+// SideBySide calls do with each number below count, for n of them at once.
+func SideBySide(n, count int, do func(i int)) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, max(n, 1))
+	for i := range count {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			do(i)
+		})
+	}
+	wg.Wait()
+}
