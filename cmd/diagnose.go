@@ -231,8 +231,10 @@ func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
 // writeBundle makes a new file, and never overwrites one.
 func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
+	if errors.Is(err, os.ErrExist) {
 		return ExitUsage.wrap(err, "name a file that does not exist yet")
+	} else if err != nil {
+		return ExitUsage.wrap(err, "name a file in a directory that you can write to")
 	}
 
 	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
