@@ -414,7 +414,11 @@ func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
 
 	for i := range orphans {
 		o := &orphans[i]
-		o.Instead = strings.Replace(o.Instead, "ebb orphans apply", "ebb orphans apply "+s.flags, 1)
+		o.Instead = strings.NewReplacer(
+			"ebb orphans apply", "ebb orphans apply "+s.flags,
+			"REGION", fmt.Sprint(s.t.flags, " ", o.RegionID),
+			"ebb scale-in", fmt.Sprint("ebb scale-in ", s.t.flags, " -N ", o.StoreID),
+		).Replace(o.Instead)
 		summary[o.Verdict]++
 	}
 
@@ -440,7 +444,7 @@ func (s *orphanSurvey) readRegions(
 			return nil, ExitUsage.wrap(
 				fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans",
 					id, store.StateName),
-				"take it out with ebb scale-in; if its host is lost for good, with ebb force-remove",
+				fmt.Sprintf("take it out with: ebb scale-in %s -N %d", s.t.flags, id),
 			)
 		}
 

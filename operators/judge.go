@@ -60,7 +60,7 @@ var byVotes = map[cluster.RemovalReason]Ruling{
 	cluster.RemovalMalformed: {
 		Hold, "",
 		"PD's record of the Region contradicts itself",
-		"look at it with ebb region ID",
+		"look at it with ebb region REGION",
 	},
 
 	cluster.RemovalStoreKnown: {
