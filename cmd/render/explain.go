@@ -68,13 +68,7 @@ var oneRegion = regexp.MustCompile(`^(Region \d+): (1|the only) Region `)
 // name a removed store of it.
 func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	e := &Explanation{Region: r.ID}
-	e.Result = finding.OK
-	e.Headline = " can stay: none of its stores is being scaled in"
-
-	if !r.HasLeader() { // which a new leader of PD may not have heard yet
-		e.Result = finding.Unknown
-		e.Headline = " has no leader that PD knows of"
-	}
+	e.Result, e.Headline = atRest(ev.Snapshot, r)
 
 	model := placement.New(ev.Snapshot, ev.Asked, ev.Running)
 
@@ -128,6 +122,21 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	}
 
 	return e
+}
+
+// atRest is the answer where no store is asked about, and no cause is found.
+func atRest(snap *cluster.Snapshot, r *cluster.Region) (finding.Result, string) {
+	for _, p := range r.Peers {
+		if snap.Store(p.StoreID).Gone() {
+			return finding.Problem, fmt.Sprintf(" has a peer on store %d, which was removed", p.StoreID)
+		}
+	}
+
+	if !r.HasLeader() { // which a new leader of PD may not have heard yet
+		return finding.Unknown, " has no leader that PD knows of"
+	}
+
+	return finding.OK, " can stay: none of its stores is being scaled in"
 }
 
 func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) ExplainedPeer {
