@@ -122,7 +122,8 @@ func (o *fenceOptions) plan(ctx context.Context, l *loop) (*step, error) {
 	plan, err := f.PlanFence(ctx)
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.window)
 
-	if err == nil && o.dryRun && plan.Err() == nil {
+	// Of a store that is known to run, a watch would only say that it does.
+	if err == nil && o.dryRun && plan.Err() == nil && !f.StopsAlive() {
 		f.Say(watching)
 		return nil, cmp.Or(f.Run(ctx), errDryRun)
 	}

@@ -207,6 +207,11 @@ func (f *Fencing) PlanFence(ctx context.Context) (*change.Plan, error) {
 	return f.plan.Plan, ctx.Err()
 }
 
+// StopsAlive reports whether the plan stops a store that sends heartbeats.
+func (f *Fencing) StopsAlive() bool {
+	return slices.ContainsFunc(f.all, func(one *fence) bool { return one.stopsAlive })
+}
+
 // guardMajority: no Region may lose its majority with the stores that still run.
 func (f *Fencing) guardMajority(ctx context.Context) {
 	var running, back []cluster.StoreID
