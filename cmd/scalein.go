@@ -15,6 +15,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/placement"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -295,17 +296,14 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 	}
 
 	plan := decommission.PlanScaleIn(snap, diagnose.Run(ev), req)
-
-	if plan.Outlook != nil {
-		o.planSpeed(l, plan)
-	}
+	o.planSpeed(l, plan)
 
 	return &step{plan: plan, done: l.advancing(stores, offline)}, nil
 }
 
 // planSpeed adds to a plan what --tune does, or could do.
 func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
-	outlook, unlimited := plan.Outlook, o.tune == tuneMax
+	outlook, unlimited := cmp.Or(plan.Outlook, new(placement.Outlook)), o.tune == tuneMax
 
 	if tune.OwnOnly(l.target.snap, unlimited) != "" {
 		outlook.AtBest = outlook.AtLeast

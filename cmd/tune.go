@@ -230,7 +230,9 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 	// the very end either, or when the Regions could not be read.
 	outlook := cmp.Or(l.watch.Report.Outlook, new(placement.Outlook))
 	if u.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
-		u.scope = tune.NewScope(l.diagnosed, outlook)
+		if u.scope = tune.NewScope(l.diagnosed, outlook); l.watch.Report.Outlook == nil {
+			u.scope.Cannot = "the Regions could not be read"
+		}
 	}
 
 	if u.since == nil {

@@ -36,14 +36,17 @@ func Plan(o *ui.Output, plan *change.Plan) error {
 		what = cmp.Or(plan.View.Title, "clean up after stores that were removed")
 	}
 
+	pending := lists.Where(plan.Steps, func(s change.Step) bool { return !s.Done })
+	if plan.View.Speed != "" && len(pending) == 0 {
+		what = "speed up the scale-in of " + planned(plan.Stores)
+	}
+
 	title := capital(what)
 	if plan.Verb == decommission.VerbForceRemove { // --cluster-id asks for it
 		title += fmt.Sprint(" from cluster ", plan.ClusterID)
 	} else if plan.Topology != "" {
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
 	}
-
-	pending := lists.Where(plan.Steps, func(s change.Step) bool { return !s.Done })
 
 	switch {
 	case !p.verdict(title, what, plan.Stores, plan.Findings, plan.View):
@@ -181,12 +184,11 @@ func (p *printer) fact(label string, sentences ...string) {
 // outlook prints what a person decides a scale-in by, and how full the zones are afterwards.
 func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view change.View, undo ...string) {
 	if o == nil {
-		p.fact("Undo", undo...)
-		return
+		o = new(placement.Outlook)
+	} else {
+		p.fact("Data", ui.Counted(o.Regions, "Region")+", "+cluster.FormatMiB(o.MiB))
+		p.fact("Duration", duration(o, view.Speed != "")...)
 	}
-
-	p.fact("Data", ui.Counted(o.Regions, "Region")+", "+cluster.FormatMiB(o.MiB))
-	p.fact("Duration", duration(o, view.Speed != "")...)
 
 	if view.Speed != "" {
 		p.fact("Speed", view.Speed)

@@ -103,7 +103,8 @@ type Report struct {
 	// Causes are those that hold now, the worst first.
 	Causes []finding.Finding `json:"causes"`
 
-	// Outlook says what the Regions wait for, whether there is room, and the least time.
+	// Outlook says what the Regions wait for, whether there is room, and the least time. It is
+	// nil if they could not be read.
 	Outlook *placement.Outlook `json:"outlook,omitempty"`
 
 	// Movement is nil when no store is being scaled in.
@@ -146,9 +147,12 @@ func Run(ev *Evidence) *Report {
 		PDVersion: d.PDVersion,
 		Stores:    d.Summaries,
 		Causes:    []finding.Finding{},
-		Outlook:   d.Outlook,
 		Futile:    d.futile(),
 		Tracks:    d.tracks,
+	}
+
+	if d.wasRead(FieldRegions) {
+		r.Outlook = d.Outlook
 	}
 
 	if d.begun {
