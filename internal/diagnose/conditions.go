@@ -330,6 +330,16 @@ func silentStores(d *inquiry) {
 	d.ofStores(note, leaving, d.heartbeat, "%s {sends|send} no heartbeats"+needNotStart)
 }
 
+// untilDown returns the time until PD has given up on all of some silent stores.
+func (d *inquiry) untilDown(dead storeList) (wait time.Duration) {
+	for _, s := range dead {
+		age, _ := s.HeartbeatAge(d.ReadAt)
+		wait = max(wait, d.schedule.MaxStoreDownTime-age)
+	}
+
+	return wait
+}
+
 // replacing says whether PD can place the replicas of dead stores elsewhere, and when.
 func (d *inquiry) replacing(dead storeList) string {
 	holds := d.Dead.on(dead.ids()...)
@@ -337,12 +347,10 @@ func (d *inquiry) replacing(dead storeList) string {
 	stuck := holds.because(placement.NoTarget)
 	replicas := cluster.Plural(all, "replica")
 
-	var wait time.Duration
+	wait := d.untilDown(dead)
 	uncounted := false // the Regions of a store that PD has never heard are not read
 
 	for _, s := range dead {
-		age, _ := s.HeartbeatAge(d.ReadAt)
-		wait = max(wait, d.schedule.MaxStoreDownTime-age)
 		uncounted = uncounted || s.Unheard() || all == 0 && s.RegionCount > 0
 	}
 

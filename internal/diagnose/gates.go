@@ -620,14 +620,22 @@ func placeless(d *inquiry) {
 		d.obstacle(f, holds, " cannot leave: ")
 
 		// To keep the only store that leaves makes up for one that is missing.
-		able := d.able(cluster.Vote, d.subjects.without(d.planned))
-		if len(d.subjects) == 1 && able != nil && !dropped &&
-			holds[0].Reason == placement.NoTarget && mostMissing(holds) == 1 {
-			f.do(fmt.Sprintf("keep store %d: %s", able[0].ID, d.ebb("cancel-offline", able...)))
+		if !dropped && holds[0].Reason == placement.NoTarget && mostMissing(holds) == 1 {
+			f.do(d.keepSubject())
 		}
 
 		f.Summary = allStay.ReplaceAllString(f.Summary, "none of the $1 can")
 	}
+}
+
+// keepSubject returns the command that cancels the scale-in, if it is that of one live store.
+func (d *inquiry) keepSubject() string {
+	able := d.able(cluster.Vote, d.subjects.without(d.planned))
+	if len(d.subjects) != 1 || able == nil {
+		return ""
+	}
+
+	return fmt.Sprintf("keep store %d: %s", able[0].ID, d.ebb("cancel-offline", able...))
 }
 
 // share returns "all 77 Regions", or "12 of 77 Regions".
@@ -669,6 +677,7 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 		f.Summary += cannot + d.droppedTable(f, h)
 	case cause == "dead-store":
 		unwell("{sends|send} no heartbeats", d.heartbeat, d.revive(stores)...)
+		f.do(d.waitForOthers(h))
 	case cause == "low-space":
 		unwell("{is|are} low on space", space, "free space on "+stores.String())
 		f.Risk = RiskLowSpace
@@ -690,6 +699,17 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 		asks := append([]string{cluster.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
 		f.why("config/rules: %s asks for %s", d.ruleName(h), strings.Join(asks, ", "))
 	}
+}
+
+// waitForOthers returns the advice to wait until PD gives up on silent stores, if that cures.
+func (d *inquiry) waitForOthers(h placement.Hold) string {
+	dead := d.having(cluster.Silent, d.stores(h.Targets...))
+	if dead == nil || !h.Others {
+		return ""
+	}
+
+	return "wait " + cluster.FormatDuration(d.untilDown(dead)) +
+		": PD then takes other stores (max-store-down-time)"
 }
 
 // lasts reports whether Regions have no store, or wait for stores that have been silent for longer
@@ -1039,7 +1059,7 @@ func (d *inquiry) room() {
 	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
 
 	f.Risk = RiskLowSpace
-	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String())
+	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject())
 }
 
 // evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
@@ -1419,7 +1439,7 @@ func standstill(d *inquiry) {
 	case !d.stands || !d.wasRead(fieldOperators):
 	case waits != nil:
 		d.slowOperators(waits)
-	case d.starting():
+	case d.starting(), !d.wasRead(FieldRegions):
 	case d.remaining == 0:
 		d.say(problem, "no Region is left, and PD does not set Tombstone").
 			why("stores: Offline, region_count 0").

@@ -79,6 +79,8 @@ type Hold struct {
 	// would do without it. Where Targets is empty, stores are missing.
 	Filter  string            `json:"filter,omitempty"`
 	Targets []cluster.StoreID `json:"targets,omitempty"`
+	// Others is set where stores at a worse location do, once PD gives up on the Targets.
+	Others bool `json:"others,omitempty"`
 	// Missing is how many stores too few there are.
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
@@ -315,6 +317,7 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 
 		filter, targets = f.Place.obstacle()
 		h.Filter, h.Missing = filter.String(), f.Missing
+		h.Others = f.Reason == TargetBusy && f.Place.best != f.Place.passing
 
 		if f.Rule != nil && !s.m.rulesOff {
 			h.Rule = f.Rule.Name()
@@ -323,7 +326,7 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 
 	at := slices.IndexFunc(s.holds, func(o Hold) bool {
 		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
-			o.Filter == h.Filter && o.Missing == h.Missing
+			o.Filter == h.Filter && o.Missing == h.Missing && o.Others == h.Others
 	})
 	if at < 0 {
 		at, s.holds = len(s.holds), append(s.holds, h)
