@@ -33,7 +33,7 @@ LINT_VERSION := v2.15.0
 LINT         := $(BIN)/golangci-lint-$(LINT_VERSION)
 
 .DEFAULT_GOAL := help
-.PHONY: build ebb playground kube test test-main test-playground test-kube e2e kube-e2e demo bench lint docs readme picture fmt clean completions dist install uninstall deps help
+.PHONY: build ebb playground kube test test-main test-playground test-kube e2e kube-e2e demo bench lint docs golden readme picture fmt clean completions dist install uninstall deps help
 
 build: ebb playground kube ## build bin/ebb, bin/ebb-playground and bin/ebb-kube
 
@@ -98,6 +98,11 @@ $(LINT):
 
 docs: ## write the help texts in docs/commands and the JSON schemas anew
 	go test ./cmd -run '^(TestHelp|TestSchema)$$' -count=1 -update
+
+golden: ## write all expected output anew: tables, screens, help, schema, and the files in scripts
+	go test ./cmd/render ./internal/ui -count=1 -update
+	go test ./cmd -short -parallel 12 -count=1 -update \
+		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
 
 readme: deps build ## run the demo anew for the transcript in both READMEs
 	PATH="$(CURDIR)/$(BIN):$$PATH" .ci/readme
