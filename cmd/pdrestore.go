@@ -329,7 +329,7 @@ func (x *pdRestore) addSteps(first int) {
 			Do:   x.onHosts(x.startEmpty),
 		},
 		{Kind: "write-backup", Text: "write the backup into the new PDs", Do: x.write},
-		{Kind: "stop-pd", Text: "stop PD again on all hosts", Do: x.onHosts(x.stop)},
+		{Kind: "stop-new-pd", Text: "stop PD again on all hosts", Do: x.onHosts(x.stop)},
 		{Kind: "start-pd", Text: "start PD on its own port", Do: x.onHosts(x.startReal)},
 	}
 

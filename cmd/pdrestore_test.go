@@ -273,7 +273,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"PD works | --yes | 3 | there is nothing to restore":                 func(c *lostPDs) { c.pd("2379", lostID, 1) },
 		"another cluster | --yes | 3 | PD is there, with another cluster: 5": func(c *lostPDs) { c.pd("2379", 5, 1) },
 
-		"PD may be slow | --dry-run --pd-timeout 2m | 0 | stop PD": func(c *lostPDs) {
+		"PD may be slow | --dry-run --pd-timeout 2m | 0 | new PDs - stop PD again": func(c *lostPDs) {
 			c.Cleanup(func() {
 				if c.patience != 2*time.Minute {
 					c.Errorf("PD is taken for lost after %s", c.patience)
