@@ -231,7 +231,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 
 	if o.oneByOne && len(leaving) > 1 {
 		s = new(step)
-		plan.View.Then = "One store leaves after the other."
+		plan.View.Then, plan.View.Turns = "One store leaves after the other.", len(leaving)
 		text += ", one by one"
 	}
 

@@ -190,6 +190,10 @@ func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view chan
 		p.fact("Duration", duration(o, view.Speed != "")...)
 	}
 
+	if view.Turns > 1 && o.AtLeast > 0 && o.Stay(0) == 0 {
+		p.fact("", "that is for all at once; one by one up to "+estimate(o.AtLeast*time.Duration(view.Turns)))
+	}
+
 	if view.Speed != "" {
 		p.fact("Speed", view.Speed)
 	}

@@ -81,6 +81,8 @@ type View struct {
 	Late bool
 	// Speed says how fast the scale-in will be with --tune.
 	Speed string
+	// Turns is the number of stores that leave one by one. The outlook is for all at once.
+	Turns int
 }
 
 // ClusterOf returns the name of the cluster if path is a meta.yaml in tiup's directory, else "".
