@@ -210,7 +210,10 @@ func (ev *Evidence) silent(s *cluster.Store) bool {
 
 // Leaving lists the stores that PD moves Regions away from.
 func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
-	return cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
+	ids := cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
+	slices.Sort(ids) // PD lists them in any order
+
+	return ids
 }
 
 // Reader is what is read of PD.
