@@ -21,8 +21,6 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 	xknownhosts "golang.org/x/crypto/ssh/knownhosts"
-
-	"ebb/internal/lists"
 )
 
 // route is how to reach a host, with what ssh_config says.
@@ -184,7 +182,7 @@ func (r *route) throughJump(chain string) string {
 }
 
 func existing(files []string) []string {
-	return lists.Without(files, func(file string) bool {
+	return slices.DeleteFunc(slices.Clone(files), func(file string) bool {
 		_, err := os.Stat(file)
 		return errors.Is(err, fs.ErrNotExist)
 	})

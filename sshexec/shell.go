@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
-
-	"ebb/internal/lists"
 )
 
 // Cmd is a command. No shell expands anything in it.
@@ -30,7 +28,12 @@ type Cmd struct {
 }
 
 func (c Cmd) String() string {
-	return strings.Join(lists.Map(c.Argv, Quote), " ")
+	var words []string
+	for _, arg := range c.Argv {
+		words = append(words, Quote(arg))
+	}
+
+	return strings.Join(words, " ")
 }
 
 // Quote quotes an argument so that a shell reads exactly the same bytes.
