@@ -30,7 +30,7 @@ type operation struct {
 
 // begin records that this command changes a cluster, once for all of its changes. Stores that come
 // later are written when the command ends.
-func (e *Env) begin(ctx context.Context, keys record.Keys, verb string, stores []record.Store) (err error) {
+func (e *Env) begin(ctx context.Context, keys record.Keys, verb string, stores []record.StoreRef) (err error) {
 	if e.running != nil {
 		e.running.AddStores(stores)
 		return nil
@@ -54,8 +54,8 @@ func (e *Env) holder(verb string) record.Holder {
 }
 
 // recorded returns nodes as ebb audit lists them.
-func recorded(nodes []topology.Node) []record.Store {
-	stores := make([]record.Store, len(nodes))
+func recorded(nodes []topology.Node) []record.StoreRef {
+	stores := make([]record.StoreRef, len(nodes))
 
 	for i, n := range nodes {
 		if stores[i].Address = n.Address(); n.Store != nil {
@@ -112,9 +112,9 @@ var irreversible = []string{decommission.VerbForceRemove, decommission.VerbPrune
 func (t *target) apply(ctx context.Context, r *reporter, p *change.Plan, notify func(change.Outcome)) error {
 	defer t.Streams.Outlive()() // also for the end of ebb watch
 
-	var stores []record.Store
+	var stores []record.StoreRef
 	for _, s := range p.Stores {
-		stores = append(stores, record.Store{ID: s.ID, Address: s.Address})
+		stores = append(stores, record.StoreRef{ID: s.ID, Address: s.Address})
 	}
 
 	if err := t.begin(ctx, t.record, p.Verb, stores); err != nil {
@@ -310,8 +310,8 @@ func (e *Env) forget(ctx context.Context, ids []cluster.StoreID) (err error) {
 
 // leaving returns the stores that ebb has taken offline, from whatever machine, as they were before.
 // They are listed until cancel-offline is done.
-func (t *target) leaving(ctx context.Context) (decommission.History, error) {
-	history := make(decommission.History)
+func (t *target) leaving(ctx context.Context) (decommission.UndoRecords, error) {
+	history := make(decommission.UndoRecords)
 	err := record.Read(ctx, t.record, takenOffline, func(_ string, s decommission.UndoRecord) {
 		history[s.StoreID] = s
 	})

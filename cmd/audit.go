@@ -37,12 +37,12 @@ type auditDocument struct {
 	// Raised are the store limits that are raised at the moment.
 	Raised *tune.Raised `json:"raised,omitempty"`
 	// Hosts are those that still have to be cleaned.
-	Hosts []record.Host `json:"hosts"`
+	Hosts []record.RemovedHost `json:"hosts"`
 }
 
 // storeHistory is what became of a store whose scale-in was begun.
 type storeHistory struct {
-	record.Store
+	record.StoreRef
 	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
 	State string `json:"state"`
 	// Begun and BegunBy are missing if ebb did not begin the scale-in.
@@ -140,11 +140,11 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
 func storeHistories(
-	snap *cluster.Snapshot, operations []record.Operation, begun decommission.History, hosts record.Hosts,
+	snap *cluster.Snapshot, operations []record.Operation, begun decommission.UndoRecords, hosts record.RemovedHosts,
 ) []*storeHistory {
 	all := make(map[cluster.StoreID]*storeHistory)
 	of := func(id cluster.StoreID, address string) *storeHistory {
-		all[id] = cmp.Or(all[id], &storeHistory{Store: record.Store{ID: id, Address: address}})
+		all[id] = cmp.Or(all[id], &storeHistory{StoreRef: record.StoreRef{ID: id, Address: address}})
 
 		return all[id]
 	}
@@ -166,14 +166,14 @@ func storeHistories(
 				all[named.ID] = &storeHistory{named, "", first.Began, first.Actor, o.Began, o.Actor}
 
 			case o.Verb == decommission.VerbForceRemove && !up && all[named.ID] == nil:
-				all[named.ID] = &storeHistory{Store: named, Begun: o.Began, BegunBy: o.Actor}
+				all[named.ID] = &storeHistory{StoreRef: named, Begun: o.Began, BegunBy: o.Actor}
 			}
 		}
 	}
 
 	for id, undo := range begun {
 		s := of(id, undo.Address)
-		*s = storeHistory{Store: s.Store, Begun: undo.Since, BegunBy: undo.Actor}
+		*s = storeHistory{StoreRef: s.StoreRef, Begun: undo.Since, BegunBy: undo.Actor}
 	}
 
 	for _, s := range snap.Stores {
@@ -198,7 +198,7 @@ func storeHistories(
 }
 
 // setState says how far the store has come. now is PD's record of it; nil if PD has none.
-func (s *storeHistory) setState(now *cluster.Store, hosts record.Hosts) {
+func (s *storeHistory) setState(now *cluster.Store, hosts record.RemovedHosts) {
 	switch host := hosts.Of(s.ID); {
 	case now != nil && now.State == cluster.Up:
 		s.State = "Up again"
@@ -326,7 +326,7 @@ func historiesTable(stores []*storeHistory, zone *time.Location) *ui.Table {
 		}
 
 		t.Row(
-			storesCell(s.Store),
+			storesCell(s.StoreRef),
 			ui.Styled(s.State, style),
 			dateCell(s.Begun, zone),
 			ui.Text(cmp.Or(s.BegunBy, "not ebb")),
@@ -347,7 +347,7 @@ func dateCell(at time.Time, zone *time.Location) ui.Cell {
 }
 
 // storesCell names several stores by their ids, and a single one by its address, too.
-func storesCell(stores ...record.Store) ui.Cell {
+func storesCell(stores ...record.StoreRef) ui.Cell {
 	var ids []cluster.StoreID
 
 	for _, s := range stores {

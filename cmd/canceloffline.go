@@ -85,7 +85,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 }
 
 // begunBy says who has begun the scale-in of a store, and when: it can be the work of a colleague.
-func begunBy(id cluster.StoreID, history decommission.History, now time.Time) string {
+func begunBy(id cluster.StoreID, history decommission.UndoRecords, now time.Time) string {
 	begun, byEbb := history[id]
 	if !byEbb {
 		return fmt.Sprintf("the scale-in of store %d was begun without ebb", id)

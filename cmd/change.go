@@ -146,7 +146,7 @@ func (l *loop) takeNamed(ctx context.Context) (err error) {
 func (t *target) notRemoved(
 	ctx context.Context, names []string,
 ) ([]topology.Node, error) {
-	known, err := t.removedHosts(ctx)
+	hosts, err := t.removedHosts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -159,15 +159,15 @@ func (t *target) notRemoved(
 		return nil, err
 	}
 
-	var left []string
+	var present []string
 	for _, name := range names {
 		_, unknown := match.Select([]string{name})
-		h, removed := known.Removed(name)
+		h, removed := hosts.Removed(name)
 
 		a, begun := agreed.Named(name)
 		switch {
 		case unknown == nil:
-			left = append(left, name)
+			present = append(present, name)
 		case removed:
 			if _, err := strconv.ParseUint(name, 10, 64); err == nil {
 				name = "store " + name
@@ -177,15 +177,15 @@ func (t *target) notRemoved(
 		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool {
 			return n.Instance.ID == a.Node && n.Missing()
 		}):
-			left = append(left, a.Node)
+			present = append(present, a.Node)
 		case begun:
 			t.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
 		default:
-			left = append(left, name) // which is an error
+			present = append(present, name) // which is an error
 		}
 	}
 
-	return t.selected(&match, left)
+	return t.selected(&match, present)
 }
 
 // For a second or two after a change of its leader PD calls members unhealthy
@@ -384,7 +384,7 @@ type topologyEditor struct {
 	now  func() time.Time
 }
 
-// MarkOffline is part of decommission.Topology, as the next one.
+// MarkOffline is part of decommission.TopologyEditor, as the next one.
 func (e *topologyEditor) MarkOffline(nodes []string, offline bool) (note string, err error) {
 	_, note, err = e.edit(func(path string, data []byte) ([]byte, []string, error) {
 		return topology.SetOffline(path, data, nodes, offline)

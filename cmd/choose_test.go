@@ -19,7 +19,7 @@ import (
 )
 
 // onStreams runs the program with a scripted operator.
-func onStreams(t *testing.T, answers []uitest.Answer, args ...string) (ExitCode, *ui.TestStreams) {
+func onStreams(t *testing.T, answers []uitest.Reply, args ...string) (ExitCode, *ui.TestStreams) {
 	t.Helper()
 	streams := ui.Test("")
 	streams.SetTTY(true, true, true)
@@ -39,7 +39,7 @@ func onStreams(t *testing.T, answers []uitest.Answer, args ...string) (ExitCode,
 func TestChooseNodes(t *testing.T) {
 	var pd *pdtest.PD
 
-	given := func(verb string, set func(*pdtest.PD), want ExitCode, says string, answers ...uitest.Answer) {
+	given := func(verb string, set func(*pdtest.PD), want ExitCode, says string, answers ...uitest.Reply) {
 		t.Helper()
 
 		pd = pdtest.New(t, pdtest.V8_5)
@@ -173,7 +173,7 @@ func TestChooseTombstones(t *testing.T) {
 	}
 
 	// That host does not answer, so the plan refuses; but it is about the one store.
-	answers := []uitest.Answer{uitest.Choose("to prune", "store 5")}
+	answers := []uitest.Reply{uitest.Choose("to prune", "store 5")}
 	code, streams := onStreams(t, answers, "prune", "-u", pd.URLs()[0], "-t", file)
 
 	if said := streams.OutBuf.String(); code == ExitDone || !strings.Contains(said, "prune store 5 ") {

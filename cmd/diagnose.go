@@ -181,7 +181,7 @@ func (t *target) evidenceOf(
 		opts.Past = t.past(ctx, snap, begun)
 	}
 
-	hosts := make(chan map[cluster.StoreID]diagnose.Host, 1)
+	hosts := make(chan map[cluster.StoreID]diagnose.Process, 1)
 	go func() { hosts <- t.askHosts(ctx, snap) }()
 
 	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)

@@ -105,13 +105,13 @@ func (o *displayOptions) narrow(doc *render.Display, match *topology.Match) (unk
 			wanted = append(wanted, n.Name())
 		}
 
-		called := func(n render.Node) bool { return n.ID == name || n.Host == name }
+		called := func(n render.DisplayNode) bool { return n.ID == name || n.Host == name }
 		if !slices.ContainsFunc(doc.Nodes, called) {
 			unknown = cmp.Or(unknown, err)
 		}
 	}
 
-	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.Node) bool {
+	doc.Nodes = slices.DeleteFunc(doc.Nodes, func(n render.DisplayNode) bool {
 		return len(o.roles) > 0 && !slices.Contains(o.roles, n.Role) ||
 			len(wanted) > 0 && !slices.Contains(wanted, n.ID) && !slices.Contains(wanted, n.Host)
 	})

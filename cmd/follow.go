@@ -166,7 +166,7 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 		}
 	}
 
-	report, err := t.lookInto(ctx, snap, leaving)
+	report, err := t.diagnoseLeaving(ctx, snap, leaving)
 	if err != nil {
 		return
 	}
@@ -297,8 +297,8 @@ func (t *target) follow(ctx context.Context) *decommission.Watch {
 
 	if nodes := t.leavingNodes(); len(nodes) > 0 {
 		w.Stores = t.watchesOf(ctx, nodes)
-		w.Report, _ = t.lookInto(ctx, t.snap, storeIDs(nodes)) // nil if it cannot be read
-		_, _ = w.Update(ctx, t.pd, t.snap, t.Now())            // fails only for a store that has left
+		w.Report, _ = t.diagnoseLeaving(ctx, t.snap, storeIDs(nodes)) // nil if it cannot be read
+		_, _ = w.Update(ctx, t.pd, t.snap, t.Now())                   // fails only for a store that has left
 	}
 
 	t.remember(t.snap)
@@ -306,8 +306,8 @@ func (t *target) follow(ctx context.Context) *decommission.Watch {
 	return w
 }
 
-// lookInto says what stores that are being scaled in wait for, without logging in to their hosts.
-func (t *target) lookInto(
+// diagnoseLeaving says what stores that are being scaled in wait for, without logging in to their hosts.
+func (t *target) diagnoseLeaving(
 	ctx context.Context, snap *cluster.Snapshot, leaving []cluster.StoreID,
 ) (*diagnose.Report, error) {
 	ev, err := t.evidenceOf(ctx, snap, diagnose.CollectOptions{Stores: leaving})

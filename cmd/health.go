@@ -22,8 +22,8 @@ import (
 
 const (
 	healthPause = time.Second
-	// healthLooks bounds the wait for a heartbeat of a store that can hang: PD misses it after 20 s.
-	healthLooks = 20
+	// healthReadings bounds the wait for a heartbeat of a store that can hang: PD misses it after 20 s.
+	healthReadings = 20
 
 	// A new PD leader knows the heartbeats of the stores as they were last saved, until each store
 	// has sent the next one. One that stays the leader has them long before heartbeatsLimit.
@@ -42,17 +42,17 @@ const (
 func (t *target) snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	var doubted *cluster.Snapshot // the first reading after a store gave rise to doubts
 
-	for look := 1; ; look++ {
+	for reading := 1; ; reading++ {
 		snap, err := t.readSettled(ctx)
 		if err != nil {
 			return nil, err
 		}
 
-		if look <= 2 {
+		if reading <= 2 {
 			doubted = snap
 		}
 
-		if t.askDoubtful(ctx, snap, doubted) || look == healthLooks {
+		if t.askDoubtful(ctx, snap, doubted) || reading == healthReadings {
 			return snap, ctx.Err()
 		}
 
@@ -152,7 +152,7 @@ func (t *target) askDoubtful(ctx context.Context, snap, doubted *cluster.Snapsho
 // host that cannot be asked has an error in its answer.
 func (t *target) askHosts(
 	ctx context.Context, snap *cluster.Snapshot,
-) map[cluster.StoreID]diagnose.Host {
+) map[cluster.StoreID]diagnose.Process {
 	match := topology.MatchStores(t.topology, snap.Stores)
 
 	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
@@ -185,13 +185,13 @@ func (t *target) askHosts(
 		defer dialer.Close()
 	}
 
-	answers := lists.MapAtOnce(nodes, func(n topology.Node) diagnose.Host {
+	answers := lists.MapAtOnce(nodes, func(n topology.Node) diagnose.Process {
 		return askHost(ctx, dialer, t, n.Instance, snap.ReadAt)
 	})
 
 	t.inspected.of = ids
 	t.inspected.at = t.Now()
-	t.inspected.hosts = map[cluster.StoreID]diagnose.Host{}
+	t.inspected.hosts = map[cluster.StoreID]diagnose.Process{}
 
 	history := sync.OnceValues(func() ([]record.Operation, error) {
 		return record.Operations(ctx, t.record)
@@ -211,14 +211,14 @@ func (t *target) askHosts(
 
 func askHost(
 	ctx context.Context, dialer hostDialer, t *target, in *topology.Instance, now time.Time,
-) diagnose.Host {
+) diagnose.Process {
 	if in == nil {
-		return diagnose.Host{
+		return diagnose.Process{
 			Err: "its host was not asked: only a topology that has it says how to log in (-t)",
 		}
 	}
 
-	var answer diagnose.Host
+	var answer diagnose.Process
 
 	host, err := dialer.Host(ctx, hostAddress(in), false)
 	if err == nil {
@@ -226,7 +226,7 @@ func askHost(
 	}
 
 	if err != nil {
-		return diagnose.Host{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
+		return diagnose.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
 	}
 
 	return answer

@@ -347,7 +347,7 @@ func (l *loop) pause(ctx context.Context) error {
 	case l.watch.Done():
 		sleep = tryAgain
 	case l.speed != nil:
-		sleep = min(sleep, tune.LookEvery)
+		sleep = min(sleep, tune.ReadEvery)
 	}
 
 	if l.env.Sleep(ctx, min(sleep, l.timeLeft())) != nil {

@@ -331,7 +331,7 @@ func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Pla
 			gone++
 		}
 
-		if o.Result != change.Left { // thousands can come at once; the end counts them
+		if o.Result != change.NotTried { // thousands can come at once; the end counts them
 			r.step(o)
 		}
 	})

@@ -149,7 +149,7 @@ func (x *pdRestore) warn(name, summary, next string) {
 
 // apply makes the steps. There is no PD yet that could keep out others, so it is this machine that does.
 func (x *pdRestore) apply(ctx context.Context) error {
-	keys := &record.File{
+	keys := &record.FileKeys{
 		Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.restore.ClusterID)),
 	}
 	waiting := func(other *record.Holder) { x.r.line("waiting for %s of %s", other.Verb, other.Actor) }
@@ -334,7 +334,7 @@ func (x *pdRestore) addSteps(first int) {
 	}
 
 	// A restore from another machine can have emptied the PDs again, and every TiKV would panic.
-	steps[stepStartReal].Look = func(ctx context.Context) error {
+	steps[stepStartReal].Guard = func(ctx context.Context) error {
 		found, err := x.findData(ctx)
 		if err == nil && len(found.copies) <= len(x.pds)/2 {
 			return errOvertaken

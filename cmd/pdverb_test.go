@@ -197,7 +197,7 @@ var pdVerbs = func() map[string]pdVerb {
 }()
 
 // editEtcd is "etcd full", "etcd writable" or "etcd gateway-off".
-func editEtcd(e *pdtest.Etcd, w *words) {
+func editEtcd(e *pdtest.FakeEtcd, w *words) {
 	switch word := w.next(); word {
 	case "full", "writable":
 		e.Full = word == "full"

@@ -298,7 +298,7 @@ func (t *target) unreached(
 
 // tables asks the TiDB servers of the topology what tables are called (GET /db-table, TiDB 3.0 to
 // master, which also finds the table of a partition). Those that no server names in time are left out.
-func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Table {
+func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.TableInfo {
 	if t.topology == nil {
 		return nil
 	}
@@ -306,7 +306,7 @@ func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Tab
 	ctx, cancel := context.WithTimeout(ctx, tableNamesTimeout)
 	defer cancel()
 
-	names := map[int64]diagnose.Table{}
+	names := map[int64]diagnose.TableInfo{}
 	servers := t.topology.WithRole(topology.RoleTiDB)
 
 	for ids = ids[:min(len(ids), maxTableNames)]; len(ids) > 0 && len(servers) > 0; {
@@ -320,10 +320,10 @@ func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Tab
 		switch body, status := t.status.get(ctx, servers[0].StatusAddress,
 			fmt.Sprint("/db-table/", ids[0])); {
 		case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
-			names[ids[0]] = diagnose.Table{Gone: true}
+			names[ids[0]] = diagnose.TableInfo{Gone: true}
 			ids = ids[1:]
 		case json.Unmarshal(body, &wire) == nil && wire.Table.Name.O != "":
-			names[ids[0]] = diagnose.Table{Name: wire.DB.Name.O + "." + wire.Table.Name.O}
+			names[ids[0]] = diagnose.TableInfo{Name: wire.DB.Name.O + "." + wire.Table.Name.O}
 			ids = ids[1:]
 		default: // it does not answer, or not as a TiDB does
 			servers = servers[1:]

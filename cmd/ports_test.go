@@ -138,7 +138,7 @@ func TestTableNames(t *testing.T) {
 
 	tidbs(t, broken, notTiDB, works).describe(t.Context(), ev)
 
-	want := map[int64]diagnose.Table{45: {Name: "Shop.Orders"}, 46: {Gone: true}, 47: {Gone: true}}
+	want := map[int64]diagnose.TableInfo{45: {Name: "Shop.Orders"}, 46: {Gone: true}, 47: {Gone: true}}
 	if !maps.Equal(ev.Tables, want) {
 		t.Errorf("names %+v, want %+v", ev.Tables, want)
 	}

@@ -162,7 +162,7 @@ func (o *pruneOptions) find(
 
 // forgotten are stores that were left for later, and of which PD has no record any more: others
 // have removed all records.
-func forgotten(snap *cluster.Snapshot, hosts record.Hosts) (nodes []topology.Node) {
+func forgotten(snap *cluster.Snapshot, hosts record.RemovedHosts) (nodes []topology.Node) {
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
 		h := hosts[key]
 		s := &cluster.Store{
@@ -182,7 +182,7 @@ func forgotten(snap *cluster.Snapshot, hosts record.Hosts) (nodes []topology.Nod
 }
 
 // searchable reports whether something of a removed store can be at its address.
-func searchable(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bool {
+func searchable(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
 	return !hosts.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
 }
 

@@ -17,17 +17,17 @@ import (
 )
 
 // removedHosts is what the record has of removed stores and their hosts. It is read once.
-func (t *target) removedHosts(ctx context.Context) (record.Hosts, error) {
+func (t *target) removedHosts(ctx context.Context) (record.RemovedHosts, error) {
 	if t.hosts != nil {
 		return t.hosts, nil
 	}
 
-	known, err := record.ReadHosts(ctx, t.record)
+	hosts, err := record.ReadHosts(ctx, t.record)
 	if err == nil {
-		t.hosts = known
+		t.hosts = hosts
 	}
 
-	return known, err
+	return hosts, err
 }
 
 // returned finds stores that were removed from the cluster and run again with their old
@@ -62,13 +62,13 @@ func (t *target) returned(ctx context.Context) map[cluster.StoreID]int {
 
 // seenAfterRemoval reports whether a store has sent a heartbeat since ebb removed it, or is still
 // listed after an unsafe recovery has removed it.
-func seenAfterRemoval(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bool {
+func seenAfterRemoval(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
 	h := hosts.Of(s.ID)
 	return h.ID != 0 && s.LastHeartbeat.After(h.Since) || slices.Contains(snap.Recovered, s.ID)
 }
 
 // mayBeBack reports whether it is worth asking a store which Regions it leads.
-func mayBeBack(snap *cluster.Snapshot, hosts record.Hosts, s *cluster.Store) bool {
+func mayBeBack(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
 	switch {
 	case topology.Successor(snap.Stores, s) != nil: // which would answer in its place
 		return false
@@ -123,7 +123,7 @@ func (t *target) warnReturned(ctx context.Context) {
 // recordKeys keeps the record in PD's etcd, or in a file where PD does not serve its keys.
 type recordKeys struct {
 	pd   *pdclient.Etcd
-	file record.File
+	file record.FileKeys
 	say  func(kind messageKind, format string, args ...any)
 	// off says why the file serves, and told is set when that was said.
 	off  error

@@ -137,7 +137,7 @@ func (r *reporter) step(o change.Outcome) {
 const pipeInterval = 30 * time.Second
 
 // progress shows the events of one reading. aside is said below the first line.
-func (r *reporter) progress(w *decommission.Watch, events []decommission.Event, aside string) {
+func (r *reporter) progress(w *decommission.Watch, events []decommission.WatchEvent, aside string) {
 	screen := r.env.Streams.Err
 
 	if r.frame == nil && !r.out.json() && !w.Done() {

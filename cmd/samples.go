@@ -47,7 +47,7 @@ func newSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *sampl
 
 // event records the end of a scale-in, and its progress: every two seconds at first, later once in every
 // 600th part of the time so far.
-func (s *sampler) event(e decommission.Event) {
+func (s *sampler) event(e decommission.WatchEvent) {
 	w, pause := e.Store, max(2*time.Second, e.At.Sub(s.began)/600)
 	if s.clusterID == 0 || w == nil {
 		return

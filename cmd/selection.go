@@ -91,11 +91,11 @@ type target struct {
 		sync.Mutex
 		of    []cluster.StoreID
 		at    time.Time
-		hosts map[cluster.StoreID]diagnose.Host
+		hosts map[cluster.StoreID]diagnose.Process
 	}
 	record *recordKeys
 	// hosts and back are what removedHosts and returned have found out.
-	hosts record.Hosts
+	hosts record.RemovedHosts
 	back  map[cluster.StoreID]int
 }
 

@@ -57,7 +57,7 @@ func (e *Env) sshHosts(t *target, opts *sshOptions) hostDialer {
 		}
 	}}
 
-	return sshDialer{sshexec.NewPool(sshexec.Options{
+	return sshDialer{sshexec.NewPool(sshexec.PoolOptions{
 		User:           cmp.Or(opts.user, t.topology.User),
 		Identities:     opts.identities,
 		KnownHosts:     opts.knownHosts,

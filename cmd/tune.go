@@ -180,9 +180,9 @@ type tuner struct {
 	// scope is nil until the first diagnosis has found the receivers.
 	scope *tune.Scope
 	pace  tune.Pace
-	// since is the reading at which the speed was last changed, and looked when it was last judged.
+	// since is the reading at which the speed was last changed, and judged when it was last decided on.
 	since  *cluster.Snapshot
-	looked time.Time
+	judged time.Time
 
 	// raised is what is in force, nil before it is set for the first time.
 	raised *tune.Raised
@@ -202,7 +202,7 @@ func newTuner(env *Env, unlimited bool) *tuner {
 // set sets the speed for a reading of the stores, if it has to change or would expire.
 func (u *tuner) set(ctx context.Context, l *loop, stores *cluster.Snapshot) {
 	now := l.env.Now()
-	if u == nil || u.over || stores == nil || now.Sub(u.looked) < tune.LookEvery {
+	if u == nil || u.over || stores == nil || now.Sub(u.judged) < tune.ReadEvery {
 		return
 	}
 
@@ -211,7 +211,7 @@ func (u *tuner) set(ctx context.Context, l *loop, stores *cluster.Snapshot) {
 		return
 	}
 
-	u.looked = now
+	u.judged = now
 	speed := u.decide(l, stores)
 
 	inForce := u.raised != nil && u.raised.Speed == speed && now.Sub(u.raised.Until) < tune.RenewEvery-tune.Life
@@ -238,7 +238,7 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 	if u.since == nil {
 		var movedUntil time.Time // a speed of before can still be felt
 		if len(diagnose.Leaving(l.target.snap)) > 0 {
-			movedUntil = u.looked
+			movedUntil = u.judged
 		}
 
 		u.since, u.pace = stores, tune.NewPace(movedUntil)
@@ -246,14 +246,14 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 	if u.unlimited && u.scope.Cannot == "" {
 		if u.raised == nil || u.raised.Speed != tune.Unlimited {
-			u.why, u.pace = "queries will be slower", tune.NewPace(u.looked)
+			u.why, u.pace = "queries will be slower", tune.NewPace(u.judged)
 		}
 
 		return tune.Unlimited
 	}
 
 	before := u.pace.Speed()
-	pace, why := u.pace.Step(u.looked, u.scope.Measure(u.since, stores, before))
+	pace, why := u.pace.Step(u.judged, u.scope.Measure(u.since, stores, before))
 
 	u.pace, u.why = pace, cmp.Or(why, u.why)
 	if pace.Speed() != before {
@@ -265,7 +265,7 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 // raise sets the store limits of a speed, unless another run sets the speed, or has restored it.
 func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
-	now, keys := u.looked, l.target.record
+	now, keys := u.judged, l.target.record
 
 	set, err := tune.ReadRaised(ctx, keys, now)
 

@@ -67,9 +67,9 @@ func (opts *watchOptions) run(ctx context.Context, env *Env, args []string) erro
 	if len(nodes) == 0 {
 		r.line("no scale-in is running")
 
-		left := t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-		if left = slices.DeleteFunc(left, func(n topology.Node) bool { return n.Instance == nil }); len(left) > 0 {
-			r.line("%s", t.toPrune(storeIDs(left)))
+		unpruned := t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+		if unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil }); len(unpruned) > 0 {
+			r.line("%s", t.toPrune(storeIDs(unpruned)))
 		}
 
 		return r.end(nil)

@@ -144,7 +144,7 @@ func TestRelease(t *testing.T) {
 func TestReleaseAsks(t *testing.T) {
 	for _, test := range []struct {
 		edits, flag string
-		answer      uitest.Answer
+		answer      uitest.Reply
 		code        int
 	}{
 		{"", "", uitest.Confirm("Remove the finalizer of backup/nightly?", true), exitDone},

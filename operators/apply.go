@@ -40,7 +40,7 @@ func (o Orphan) Step(pd Remover) change.Step {
 		Group:   o.RegionID.String(),
 		Waits:   true,
 
-		Look: func(ctx context.Context) (err error) {
+		Guard: func(ctx context.Context) (err error) {
 			gone, err = o.judgeAgain(ctx, pd)
 
 			return err

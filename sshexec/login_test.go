@@ -50,7 +50,7 @@ func TestHostKeyChangesBetweenLogins(t *testing.T) {
 	s, other := start(t), start(t)
 	run(t, "cp", s.file("key.pub"), other.file("key.pub"))
 
-	pool := newPool(t, sshexec.Options{Identities: []string{s.file("key")}})
+	pool := newPool(t, sshexec.PoolOptions{Identities: []string{s.file("key")}})
 	for _, step := range []struct {
 		machine *sshd
 		want    string
@@ -94,16 +94,16 @@ func TestKeys(t *testing.T) {
 	run(t, "ssh-keygen", "-q", "-p", "-a", "1", "-N", "secret", "-f", locked)
 	newKey(t, "ed25519", stranger)
 
-	try := func(name string, o sshexec.Options, want string) {
+	try := func(name string, o sshexec.PoolOptions, want string) {
 		o.KnownHosts = []string{os.DevNull}
 		newPool(t, o).try(name, s.address, want)
 	}
 
 	t.Setenv("SSH_AUTH_SOCK", "")
-	try("of the cluster", sshexec.Options{ClusterKey: s.file("key")}, "")
-	try("none", sshexec.Options{Identities: []string{s.file("none")}}, "no such file")
-	try("wrong", sshexec.Options{Identities: []string{stranger}}, "tried SHA256:")
-	try("locked", sshexec.Options{Identities: []string{locked}}, "ssh-add "+locked)
+	try("of the cluster", sshexec.PoolOptions{ClusterKey: s.file("key")}, "")
+	try("none", sshexec.PoolOptions{Identities: []string{s.file("none")}}, "no such file")
+	try("wrong", sshexec.PoolOptions{Identities: []string{stranger}}, "tried SHA256:")
+	try("locked", sshexec.PoolOptions{Identities: []string{locked}}, "ssh-add "+locked)
 
 	listener, err := net.Listen("unix", s.file("agent"))
 	if err != nil {
@@ -135,13 +135,13 @@ func TestKeys(t *testing.T) {
 
 	t.Run("agent of ssh_config", func(t *testing.T) {
 		configure(t, "IdentityAgent "+s.file("agent"))
-		try("", sshexec.Options{}, "")
+		try("", sshexec.PoolOptions{}, "")
 	})
 
 	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
-	try("named by its public half", sshexec.Options{Identities: []string{s.file("key.pub")}}, "")
-	try("in the agent", sshexec.Options{}, "")
-	try("locked, and in the agent", sshexec.Options{Identities: []string{locked}}, "")
+	try("named by its public half", sshexec.PoolOptions{Identities: []string{s.file("key.pub")}}, "")
+	try("in the agent", sshexec.PoolOptions{}, "")
+	try("locked, and in the agent", sshexec.PoolOptions{Identities: []string{locked}}, "")
 }
 
 // The agent of a login that is lost takes connections, and says nothing.
@@ -199,7 +199,7 @@ func TestUnreachable(t *testing.T) {
 
 	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no answer in time": mute.Addr().String()} {
 		pool := newPool(t,
-			sshexec.Options{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
+			sshexec.PoolOptions{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
 
 		if err := pool.try(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
 			t.Error(err)

@@ -64,8 +64,8 @@ func lastLine(output string) string {
 	return output[strings.LastIndex(output, "\n")+1:]
 }
 
-// Options say how a pool logs in. What they leave open, ssh_config says.
-type Options struct {
+// PoolOptions say how a pool logs in. What they leave open, ssh_config says.
+type PoolOptions struct {
 	User string
 	// Identities are private key files that were named. One that cannot be used is an error.
 	Identities []string
@@ -83,7 +83,7 @@ type Options struct {
 
 // Pool has one connection to each host. It is safe for concurrent use.
 type Pool struct {
-	Options
+	PoolOptions
 	// life ends with the pool.
 	life context.Context
 	end  context.CancelFunc
@@ -97,11 +97,11 @@ type Pool struct {
 }
 
 // NewPool returns a pool without connections.
-func NewPool(options Options) *Pool {
+func NewPool(options PoolOptions) *Pool {
 	p := &Pool{
-		Options:  options,
-		machines: map[string]*machine{},
-		accepted: map[string]ssh.PublicKey{},
+		PoolOptions: options,
+		machines:    map[string]*machine{},
+		accepted:    map[string]ssh.PublicKey{},
 	}
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())

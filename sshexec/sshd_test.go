@@ -101,7 +101,7 @@ func (s *sshd) pool(t *testing.T, known ...string) pool {
 	write(t, s.file("known_hosts"), known...)
 
 	return newPool(t,
-		sshexec.Options{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}})
+		sshexec.PoolOptions{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}})
 }
 
 // pool logs in as the user who runs the test.
@@ -110,7 +110,7 @@ type pool struct {
 	t *testing.T
 }
 
-func newPool(t *testing.T, options sshexec.Options) pool {
+func newPool(t *testing.T, options sshexec.PoolOptions) pool {
 	options.User, options.Home = strings.TrimSpace(run(t, "id", "-un")), t.TempDir()
 	options.Waits = func(string, string) func() { return func() {} }
 

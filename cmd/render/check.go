@@ -52,7 +52,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 	return p.err
 }
 
-func (p *printer) next(stores []change.Store, view change.View) {
+func (p *printer) next(stores []change.PlannedStore, view change.View) {
 	p.hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+idsOf(stores))
 }
 
@@ -108,7 +108,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 		p.printf("and %s (-v)\n", ui.Counted(rest, "more store"))
 	}
 
-	objection := func(s decommission.Candidate) string { return aboutTheStore(s.Objection, &s.Store) }
+	objection := func(s decommission.RatedStore) string { return aboutTheStore(s.Objection, &s.PlannedStore) }
 
 	for _, stores := range groups(shown, objection) {
 		var ids []cluster.StoreID
@@ -124,7 +124,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 	}
 
 	if len(also) > 0 {
-		example := lists.Where(c.Stores, func(s decommission.Candidate) bool {
+		example := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
 			return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.ID == also[0].ID })
 		})[0]
 
@@ -161,7 +161,7 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 		return c.Common[1:]
 	}
 
-	possible := lists.Where(c.Stores, func(s decommission.Candidate) bool { return s.Answer == cluster.Yes })
+	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool { return s.Answer == cluster.Yes })
 	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
 
 	for i, best := range c.Best {
@@ -186,7 +186,7 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 
 func load(l placement.Load) string { return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region") }
 
-func candidateRow(c decommission.Candidate) []field {
+func candidateRow(c decommission.RatedStore) []field {
 	possible, style, took, receivers := "yes", ui.Green, "", ""
 
 	switch {
@@ -205,7 +205,7 @@ func candidateRow(c decommission.Candidate) []field {
 	if c.Answer == cluster.Yes && c.Regions == 0 {
 		took = "at once"
 	} else if c.Answer == cluster.Yes && c.Estimate != nil {
-		took = estimate(c.Estimate.Left)
+		took = estimate(c.Estimate.TimeLeft)
 	}
 
 	return []field{

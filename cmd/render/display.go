@@ -39,7 +39,7 @@ type Inventory struct {
 	// Uncleaned says of removed stores whether ebb prune has left their hosts for later.
 	Uncleaned map[cluster.StoreID]bool
 	// Hosts say why stores send no heartbeats.
-	Hosts map[cluster.StoreID]diagnose.Host
+	Hosts map[cluster.StoreID]diagnose.Process
 }
 
 // Display is the JSON document of display, and what its table is made of.
@@ -47,7 +47,7 @@ type Display struct {
 	SchemaVersion int            `json:"schema_version"`
 	Type          string         `json:"type"` // "display"
 	Cluster       DisplayCluster `json:"cluster"`
-	Nodes         []Node         `json:"nodes"`
+	Nodes         []DisplayNode  `json:"nodes"`
 	// Zones sum up the live stores; with what follows from the scale-ins that run, if forecast is set.
 	Zones    []placement.Zone `json:"zones,omitempty"`
 	forecast bool
@@ -67,8 +67,8 @@ type DisplayCluster struct {
 	ReadAt    *time.Time `json:"read_at"`
 }
 
-// Node is one line of display.
-type Node struct {
+// DisplayNode is one line of display.
+type DisplayNode struct {
 	ID        string   `json:"id"`
 	Role      string   `json:"role"`
 	Host      string   `json:"host"`
@@ -138,7 +138,7 @@ func NewDisplay(inv *Inventory) *Display {
 		}
 	}
 
-	slices.SortStableFunc(d.Nodes, func(a, b Node) int {
+	slices.SortStableFunc(d.Nodes, func(a, b DisplayNode) int {
 		return cmp.Or(
 			cmp.Compare(a.Role, b.Role),
 			cmp.Compare(a.Host, b.Host),
@@ -173,8 +173,8 @@ func NewDisplay(inv *Inventory) *Display {
 	return d
 }
 
-func (inv *Inventory) node(node *topology.Node) Node {
-	n := Node{ID: node.Name(), Status: "N/A", InPD: node.Store != nil}
+func (inv *Inventory) node(node *topology.Node) DisplayNode {
+	n := DisplayNode{ID: node.Name(), Status: "N/A", InPD: node.Store != nil}
 	in, s := node.Instance, node.Store
 
 	if in != nil {
@@ -274,7 +274,7 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 	for _, w := range inv.Leaving.Leaving() {
 		if w.ID == s.ID {
 			info.Leaving = &LeavingInfo{
-				orNull(doneShare(&w)), orNull(w.Movement.PerSecond), orNull(w.Movement.Left.Seconds()),
+				orNull(doneShare(&w)), orNull(w.Movement.PerSecond), orNull(w.Movement.TimeLeft.Seconds()),
 			}
 		}
 	}
@@ -415,7 +415,7 @@ func (d *Display) Write(o *ui.Output) error {
 	}
 
 	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
-		shown = lists.Where(shown, func(n Node) bool { return !strings.HasPrefix(n.Status, "Up") })
+		shown = lists.Where(shown, func(n DisplayNode) bool { return !strings.HasPrefix(n.Status, "Up") })
 	}
 
 	hidden := len(d.Nodes) - len(shown)
@@ -433,7 +433,7 @@ func (d *Display) Write(o *ui.Output) error {
 }
 
 // nodeRow has the columns of display: tiup's, with PD's figures after the status.
-func nodeRow(n Node) []field {
+func nodeRow(n DisplayNode) []field {
 	s := cmp.Or(n.Store, new(StoreInfo))
 	status := text("Status", 0, n.Status).in(StatusStyle(n.Status))
 	heartbeat := figure("Heartbeat", 4, "none yet")

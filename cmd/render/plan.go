@@ -74,7 +74,7 @@ func (p *printer) line(style ui.Style, sentence string) {
 }
 
 // planned names one store in full, and several by their ids.
-func planned(stores []change.Store) string {
+func planned(stores []change.PlannedStore) string {
 	if len(stores) != 1 {
 		return fmt.Sprintf("%d stores (%s)", len(stores), cluster.IDList(change.IDsOf(stores)))
 	}
@@ -86,10 +86,10 @@ func planned(stores []change.Store) string {
 }
 
 // idsOf is the value of -N for stores.
-func idsOf(stores []change.Store) string { return cluster.Join(change.IDsOf(stores), ",") }
+func idsOf(stores []change.PlannedStore) string { return cluster.Join(change.IDsOf(stores), ",") }
 
 // aboutTheStore takes the name of a store out of a sentence, for places that have named it already.
-func aboutTheStore(sentence string, s *change.Store) string {
+func aboutTheStore(sentence string, s *change.PlannedStore) string {
 	if rest, ok := strings.CutPrefix(sentence, s.Name()+" "); ok {
 		return "the store " + rest
 	}
@@ -100,7 +100,7 @@ func aboutTheStore(sentence string, s *change.Store) string {
 // verdict prints what the checks found, and reports whether they allow the change. Then title is
 // the first line, and else that ebb cannot do what was asked, and why.
 func (p *printer) verdict(
-	title, what string, stores []change.Store, findings []finding.Finding, view change.View,
+	title, what string, stores []change.PlannedStore, findings []finding.Finding, view change.View,
 ) bool {
 	var against, warnings, passed []finding.Finding
 
@@ -152,7 +152,7 @@ func (p *printer) verdict(
 }
 
 // refusal prints the findings that stand in the way, the worst in the first line.
-func (p *printer) refusal(what string, stores []change.Store, against []finding.Finding) {
+func (p *printer) refusal(what string, stores []change.PlannedStore, against []finding.Finding) {
 	slices.SortStableFunc(against, decommission.WorstFirst)
 
 	head, reason := "Cannot ", against[0].Summary
@@ -182,7 +182,7 @@ func (p *printer) fact(label string, sentences ...string) {
 }
 
 // outlook prints what a person decides a scale-in by, and how full the zones are afterwards.
-func (p *printer) outlook(stores []change.Store, o *placement.Outlook, view change.View, undo ...string) {
+func (p *printer) outlook(stores []change.PlannedStore, o *placement.Outlook, view change.View, undo ...string) {
 	if o == nil {
 		o = new(placement.Outlook)
 	} else {
@@ -234,10 +234,10 @@ func duration(o *placement.Outlook, tuned bool) []string {
 		return []string{"as long as disks and networks need; no store limit slows it down"}
 	}
 
-	best := tune.AtBest(own.Left, o.AtBest)
-	most, least := estimate(own.Left), estimate(best)
+	best := tune.AtBest(own.TimeLeft, o.AtBest)
+	most, least := estimate(own.TimeLeft), estimate(best)
 
-	if best > own.Left*3/4 || least == most {
+	if best > own.TimeLeft*3/4 || least == most {
 		return []string{most, own.Basis}
 	}
 
@@ -294,7 +294,7 @@ func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentence
 
 // whatChanges says what the confirmation of a scale-in starts.
 func whatChanges(plan *change.Plan, pending []change.Step) string {
-	silent := slices.ContainsFunc(plan.Stores, func(s change.Store) bool {
+	silent := slices.ContainsFunc(plan.Stores, func(s change.PlannedStore) bool {
 		return s.StateName == cluster.StateDisconnected || s.StateName == cluster.StateDown
 	})
 
@@ -469,7 +469,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
 	}
 
 	if undone > 0 {
-		result = change.Left
+		result = change.NotTried
 		parts = append(parts, count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
 	}
 

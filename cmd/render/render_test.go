@@ -105,7 +105,7 @@ func inventory(t *testing.T) *Inventory {
 		Leaving: &decommission.Watch{Stores: []decommission.StoreWatch{{
 			ID: 2, Phase: decommission.PhaseLeaving, Regions: 12345, InitialRegions: 20000,
 			Movement: diagnose.Movement{
-				State: diagnose.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, Left: 16 * time.Minute,
+				State: diagnose.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, TimeLeft: 16 * time.Minute,
 			},
 		}}},
 	}
@@ -156,7 +156,7 @@ func TestPlan(t *testing.T) {
 		err := Plan(streams.Out, &change.Plan{
 			Verb:     decommission.VerbScaleIn,
 			Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
-			Stores:   []change.Store{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
+			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
 			Steps:    []change.Step{{Kind: decommission.StepDeleteStore}},
 			Findings: findings,
 			View:     change.View{Cluster: "prod"},
@@ -181,7 +181,7 @@ func pruning(n int) *change.Plan {
 		address := fmt.Sprintf("10.0.1.%d:20160", i+1)
 
 		p.Stores = append(p.Stores,
-			change.Store{ID: id, Address: address, Engine: cluster.TiKV, StateName: "Tombstone"})
+			change.PlannedStore{ID: id, Address: address, Engine: cluster.TiKV, StateName: "Tombstone"})
 
 		for _, unit := range []string{
 			"tikv-20160.service", "node_exporter-9100.service", "blackbox_exporter-9115.service",
@@ -231,7 +231,7 @@ func TestCleaned(t *testing.T) {
 		for i, s := range steps {
 			result := change.Done
 			if i >= done {
-				result = change.Left
+				result = change.NotTried
 			}
 
 			outcomes = append(outcomes, change.Outcome{Step: s, Result: result})

@@ -21,7 +21,7 @@ type Event struct {
 
 	Plan  any                       `json:"plan,omitempty"`  // type "plan": the verb's plan
 	Step  *change.Outcome           `json:"step,omitempty"`  // type "step"
-	Store *decommission.StoreWatch  `json:"store,omitempty"` // types of decommission.Event
+	Store *decommission.StoreWatch  `json:"store,omitempty"` // types of decommission.WatchEvent
 	Fence *decommission.FenceReport `json:"fence,omitempty"` // type "fence": how the fencing of one store ended
 	Speed *SpeedEvent               `json:"speed,omitempty"` // type "speed"
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
@@ -168,8 +168,8 @@ func StoreLine(s *decommission.StoreWatch) string {
 
 	if note := watchNote(s).Text; note != "" {
 		parts = append(parts, note)
-	} else if s.Movement.Left > 0 {
-		parts = append(parts, cluster.FormatEstimate(s.Movement.Left)+" to go")
+	} else if s.Movement.TimeLeft > 0 {
+		parts = append(parts, cluster.FormatEstimate(s.Movement.TimeLeft)+" to go")
 	}
 
 	return ui.Clean(strings.Join(parts, ", "))

@@ -18,7 +18,7 @@ func watching() *decommission.Watch {
 		{
 			ID: 4, Address: "10.0.1.4:20160", Phase: decommission.PhaseLeaving, State: "Offline",
 			Regions: 480, InitialRegions: 1200, Leaders: 7, RegionSizeMiB: 480 * 96,
-			Movement: diagnose.Movement{State: diagnose.Moving, PerSecond: 4, Left: 2 * time.Minute},
+			Movement: diagnose.Movement{State: diagnose.Moving, PerSecond: 4, TimeLeft: 2 * time.Minute},
 		},
 		{
 			ID: 15, Address: "存储节点-十五.example:20160", Phase: decommission.PhaseLeaving, State: "Offline",

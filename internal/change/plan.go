@@ -18,14 +18,14 @@ import (
 
 // Plan is what will be done, and what it was decided from.
 type Plan struct {
-	SchemaVersion int       `json:"schema_version"`
-	Verb          string    `json:"verb"`
-	ClusterID     uint64    `json:"cluster_id"`
-	PDVersion     string    `json:"pd_version"`
-	PDLeader      string    `json:"pd_leader,omitempty"`
-	ReadAt        time.Time `json:"read_at"`
-	Topology      string    `json:"topology,omitempty"`
-	Stores        []Store   `json:"stores,omitempty"`
+	SchemaVersion int            `json:"schema_version"`
+	Verb          string         `json:"verb"`
+	ClusterID     uint64         `json:"cluster_id"`
+	PDVersion     string         `json:"pd_version"`
+	PDLeader      string         `json:"pd_leader,omitempty"`
+	ReadAt        time.Time      `json:"read_at"`
+	Topology      string         `json:"topology,omitempty"`
+	Stores        []PlannedStore `json:"stores,omitempty"`
 	// CountsOn are the stores that are Up and stay. A scale-in was judged safe with
 	// them, so it is refused when one of them leaves as well.
 	CountsOn []cluster.StoreID `json:"counts_on,omitempty"`
@@ -45,8 +45,8 @@ type Plan struct {
 	SideBySide int `json:"-"`
 }
 
-// Store is the state of a store that a plan was made from.
-type Store struct {
+// PlannedStore is the state of a store that a plan was made from.
+type PlannedStore struct {
 	ID            cluster.StoreID     `json:"store_id"`
 	Address       string              `json:"address"`
 	Node          string              `json:"node,omitempty"`
@@ -65,7 +65,7 @@ type Store struct {
 }
 
 // Name returns "store 4 (10.0.1.7:20160)".
-func (s *Store) Name() string { return cluster.StoreName(s.ID, s.Address) }
+func (s *PlannedStore) Name() string { return cluster.StoreName(s.ID, s.Address) }
 
 // View says how a plan is shown.
 type View struct {
@@ -116,8 +116,8 @@ func (p *Plan) Changes() int {
 func (p *Plan) StoreIDs() []cluster.StoreID { return IDsOf(p.Stores) }
 
 // IDsOf are the ids of stores.
-func IDsOf(stores []Store) []cluster.StoreID {
-	return lists.Map(stores, func(s Store) cluster.StoreID { return s.ID })
+func IDsOf(stores []PlannedStore) []cluster.StoreID {
+	return lists.Map(stores, func(s PlannedStore) cluster.StoreID { return s.ID })
 }
 
 // Err is nil when nothing speaks against the plan; see Err.

@@ -85,7 +85,7 @@ func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 
 func (r *run) group(ctx context.Context, steps []*Step, failed bool) {
 	for _, s := range steps {
-		o, stopped := Outcome{Step: *s, Result: Left}, false
+		o, stopped := Outcome{Step: *s, Result: NotTried}, false
 
 		if !failed || s.Always {
 			if stopped = ctx.Err() != nil; !stopped {
@@ -107,11 +107,11 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		return o
 	}
 
-	if s.Look != nil {
-		o.ended("", s.Look(ctx))
+	if s.Guard != nil {
+		o.ended("", s.Guard(ctx))
 
 		if ctx.Err() != nil {
-			o.Result, o.Err = Left, ctx.Err()
+			o.Result, o.Err = NotTried, ctx.Err()
 		}
 
 		if o.Result != Done {
@@ -122,7 +122,7 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 	if err := r.begin(s); err != nil {
 		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not begun: %w", s.Text, err)}
 		if ctx.Err() != nil {
-			o.Result, o.Err = Left, ctx.Err()
+			o.Result, o.Err = NotTried, ctx.Err()
 		}
 
 		return o

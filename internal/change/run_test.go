@@ -40,7 +40,7 @@ func TestOneStep(t *testing.T) {
 		record *fakeRecord
 		err    error // of what is done
 		done   bool
-		want   Result
+		want   StepResult
 		errs   []error
 	}{
 		{"done", new(fakeRecord), nil, true, Done, nil},
@@ -125,7 +125,7 @@ func TestRun(t *testing.T) {
 					s.Group = name[:1]
 				}
 
-				s.Look = func(context.Context) error { return tt.fails["look "+name] }
+				s.Guard = func(context.Context) error { return tt.fails["look "+name] }
 				s.Do = func(context.Context) (string, error) { return "", tt.fails[name] }
 				p.Add(s)
 			}

@@ -41,9 +41,9 @@ type Step struct {
 
 	// Before is what has to be known to take the step back later.
 	Before any `json:"-"`
-	// Look, if set, looks once more whether the step can be made. On an error nothing is
+	// Guard, if set, checks once more whether the step can be made. On an error nothing is
 	// done or recorded.
-	Look func(context.Context) error `json:"-"`
+	Guard func(context.Context) error `json:"-"`
 	// Do makes the step. What has begun is seen through if that takes only a moment after an
 	// interrupt; see SeeThrough. A step that Waits ends at once. note is what else is worth knowing.
 	Do func(context.Context) (note string, err error) `json:"-"`
@@ -58,7 +58,7 @@ type Step struct {
 	Always bool `json:"-"`
 }
 
-// SkipError says why a step was not made. That is no failure. Look and Do return it.
+// SkipError says why a step was not made. That is no failure. Guard and Do return it.
 type SkipError struct{ Why string }
 
 func (e *SkipError) Error() string { return e.Why }
@@ -76,24 +76,24 @@ type StopError struct{ Err error }
 func (e *StopError) Error() string { return e.Err.Error() }
 func (e *StopError) Unwrap() error { return e.Err }
 
-// Result is what came of a step.
-type Result string
+// StepResult is what came of a step.
+type StepResult string
 
 // Results of a step.
 const (
-	Done    Result = "done"
-	Already Result = "already" // nothing was left to do
-	Skipped Result = "skipped" // not made, and that is no failure; the note says why
-	Failed  Result = "failed"  // PD or the file said no; nothing changed
-	Unknown Result = "unknown" // sent, but it is not known whether it was done
-	Left    Result = "left"    // not tried, because an earlier step failed
+	Done     StepResult = "done"
+	Already  StepResult = "already" // nothing was left to do
+	Skipped  StepResult = "skipped" // not made, and that is no failure; the note says why
+	Failed   StepResult = "failed"  // PD or the file said no; nothing changed
+	Unknown  StepResult = "unknown" // sent, but it is not known whether it was done
+	NotTried StepResult = "left"    // not tried, because an earlier step failed
 )
 
 // Outcome is a step and what came of it.
 type Outcome struct {
-	Step   Step   `json:"step"`
-	Result Result `json:"result"`
-	Err    error  `json:"-"`
-	Note   string `json:"note,omitempty"`
-	half   bool   // see HalfError
+	Step   Step       `json:"step"`
+	Result StepResult `json:"result"`
+	Err    error      `json:"-"`
+	Note   string     `json:"note,omitempty"`
+	half   bool       // see HalfError
 }

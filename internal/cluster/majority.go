@@ -290,9 +290,9 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 		return false
 	}
 
-	_, known := s.HeartbeatAge(now)
+	_, heard := s.HeartbeatAge(now)
 
-	return !known || s.votes(now)
+	return !heard || s.votes(now)
 }
 
 // JudgeSuddenLoss judges whether a region survives if every store in lost fails now. It is

@@ -196,8 +196,8 @@ const clockResolution = time.Second
 // It is false if the age is unknown, and for a Tombstone store, whose heartbeats PD
 // rejects.
 func (s *Store) Silent(now time.Time) bool {
-	age, known := s.HeartbeatAge(now)
-	return s.State != Tombstone && known && (age > DisconnectedAfter || s.Disconnected())
+	age, heard := s.HeartbeatAge(now)
+	return s.State != Tombstone && heard && (age > DisconnectedAfter || s.Disconnected())
 }
 
 // Disconnected reports whether PD misses heartbeats of a store that is Up. Its clock is more
@@ -212,8 +212,8 @@ const RestartTime = 10 * time.Minute
 // MayReturn reports whether the store runs, or can be restarting: it has not been silent for
 // longer than that can take.
 func (s *Store) MayReturn(now time.Time) bool {
-	age, known := s.HeartbeatAge(now)
-	return s.State != Tombstone && !(known && age >= RestartTime)
+	age, heard := s.HeartbeatAge(now)
+	return s.State != Tombstone && !(heard && age >= RestartTime)
 }
 
 // Live reports whether the vote of the store counts: PD has the store, it is Up or Offline

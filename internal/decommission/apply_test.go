@@ -103,16 +103,16 @@ func TestCancel(t *testing.T) {
 		return snap
 	}
 
-	recorded := func(evict bool) History {
-		return History{4: {StoreID: 4, Limit: &cluster.StoreLimit{AddPeer: 20, RemovePeer: 25}, EvictLeader: evict}}
+	recorded := func(evict bool) UndoRecords {
+		return UndoRecords{4: {StoreID: 4, Limit: &cluster.StoreLimit{AddPeer: 20, RemovePeer: 25}, EvictLeader: evict}}
 	}
 
-	none := History{}
+	none := UndoRecords{}
 
 	tests := []struct {
 		name    string
 		snap    *cluster.Snapshot
-		history History
+		history UndoRecords
 		writes  []string
 	}{
 		{
@@ -179,7 +179,7 @@ func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 		{Name: "pd-1", ID: 1, Healthy: true}, {Name: "pd-2", ID: 2}, {Name: "pd-3", ID: 3},
 	}
 
-	none := History{}
+	none := UndoRecords{}
 	if err := PlanCancel(snap, nil, request(4), none).Err(); err != nil {
 		t.Errorf("with a leader: %v", err)
 	}
@@ -192,7 +192,7 @@ func TestCancelInSpiteOfUnhealthyMembers(t *testing.T) {
 
 func TestCancelRefuses(t *testing.T) {
 	destroyed := func(s *cluster.Store) { offline(s); s.PhysicallyDestroyed = true }
-	none := History{}
+	none := UndoRecords{}
 	for name, edit := range map[string]func(*cluster.Store){"Tombstone": tombstone, "physically destroyed": destroyed} {
 		t.Run(name, func(t *testing.T) {
 			plan := PlanCancel(snapshot(tikv(1), tikv(4, edit)), nil, request(4), none)

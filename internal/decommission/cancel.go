@@ -10,16 +10,16 @@ import (
 	"ebb/internal/finding"
 )
 
-// History has what stores were like before ebb took them offline.
-type History map[cluster.StoreID]UndoRecord
+// UndoRecords has what stores were like before ebb took them offline.
+type UndoRecords map[cluster.StoreID]UndoRecord
 
 // PlanCancel plans the way back of stores that are leaving: Up in PD, and then
 // everything around it that scale-in or PD itself had changed. It is planned
 // for stores that are Up again as well, so that a cancel that was cut short, or
-// was made by another tool, can be completed. left has the regions that are still
+// was made by another tool, can be completed. tombstones has the regions that are still
 // on stores that are Tombstone, as far as they could be read.
 func PlanCancel(
-	snap *cluster.Snapshot, left map[cluster.StoreID]cluster.EarlyTombstone, req Request, history History,
+	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req Request, history UndoRecords,
 ) *change.Plan {
 	p := newPlanner(VerbCancelOffline, snap, &req)
 	pd := p.pd()
@@ -29,7 +29,7 @@ func PlanCancel(
 
 	p.Findings = append(p.Findings, pd)
 	for _, s := range p.targets {
-		early, read := left[s.ID]
+		early, read := tombstones[s.ID]
 		p.Findings = append(p.Findings, cancelState(s, early, read))
 	}
 
@@ -67,12 +67,12 @@ func PlanCancel(
 }
 
 // cancelState says for one store whether there is a way back.
-func cancelState(s *cluster.Store, left cluster.EarlyTombstone, read bool) finding.Finding {
+func cancelState(s *cluster.Store, early cluster.EarlyTombstone, read bool) finding.Finding {
 	f := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{s.ID}}
 	switch {
-	case s.State == cluster.Tombstone && left.Regions > 0:
-		f.Summary = left.Sentence(s) + "; a Tombstone store cannot be set Up again"
-		f.Next = left.Advice()
+	case s.State == cluster.Tombstone && early.Regions > 0:
+		f.Summary = early.Sentence(s) + "; a Tombstone store cannot be set Up again"
+		f.Next = early.Advice()
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
 		f.Next = "to use the host again: ebb prune, then tiup cluster scale-out"
@@ -96,7 +96,7 @@ func cancelState(s *cluster.Store, left cluster.EarlyTombstone, read bool) findi
 // of the leader that took the delete, and before 6.1 not at all, so a value of
 // our own record comes first; without one the limits of the other stores are
 // the best guess, and they are only used where PD left the store unlimited.
-func (p *planner) planLimit(s *change.Store, before UndoRecord, recorded bool) {
+func (p *planner) planLimit(s *change.PlannedStore, before UndoRecord, recorded bool) {
 	step := change.Step{Kind: StepRestoreLimit, StoreID: s.ID}
 	switch {
 	case recorded && before.Limit != nil:
@@ -130,15 +130,15 @@ func (p *planner) planLimit(s *change.Store, before UndoRecord, recorded bool) {
 
 // restoreLimit sets only what differs: PD puts the old limit back by itself as
 // long as its leader has not changed since the delete.
-func restoreLimit(ctx context.Context, pd PD, step *change.Step) error {
+func restoreLimit(ctx context.Context, pd PDClient, step *change.Step) error {
 	limits, err := pd.StoreLimits(ctx)
 	if err != nil {
 		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)
 	}
 
-	now, known := limits[step.StoreID]
+	now, listed := limits[step.StoreID]
 	for _, t := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
-		if known && (now.Rate(t) == step.Limit.Rate(t) || step.Guessed && now.Rate(t) < cluster.LimitUnlimited) {
+		if listed && (now.Rate(t) == step.Limit.Rate(t) || step.Guessed && now.Rate(t) < cluster.LimitUnlimited) {
 			continue
 		}
 
@@ -152,7 +152,7 @@ func restoreLimit(ctx context.Context, pd PD, step *change.Step) error {
 
 // commonLimit is the limit that most other Up stores of the engine have, the
 // default of PD when there is none.
-func (p *planner) commonLimit(s *change.Store) cluster.StoreLimit {
+func (p *planner) commonLimit(s *change.PlannedStore) cluster.StoreLimit {
 	votes := make(map[cluster.StoreLimit]int)
 	best := cluster.DefaultStoreLimit(s.Engine)
 	for i := range p.snap.Stores {
@@ -173,7 +173,7 @@ func (p *planner) commonLimit(s *change.Store) cluster.StoreLimit {
 
 // planStopEviction removes evict-leader unless the store had it before. On a store that is Up and
 // of which nothing is recorded, it is of another tool.
-func (p *planner) planStopEviction(s *change.Store, before UndoRecord, recorded bool) {
+func (p *planner) planStopEviction(s *change.PlannedStore, before UndoRecord, recorded bool) {
 	if s.EvictLeader && !(recorded && before.EvictLeader) && (recorded || s.State != cluster.Up) {
 		p.Add(change.Step{
 			Kind:    StepStopEviction,
@@ -186,7 +186,7 @@ func (p *planner) planStopEviction(s *change.Store, before UndoRecord, recorded 
 
 // PlanFinish plans what is left to do for stores that have become Tombstone:
 // they need no evict-leader any more, and PD would keep it (4.0 to master).
-func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PD) *change.Plan {
+func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PDClient) *change.Plan {
 	req := Request{PD: pd}
 	for _, id := range ids {
 		s := snap.Store(id)

@@ -31,9 +31,9 @@ type CheckHead struct {
 type CheckReport struct {
 	CheckHead
 	// Stores are those that are asked about.
-	Stores []change.Store `json:"stores"`
-	Leave  LeaveReport    `json:"leave"`
-	Loss   LossReport     `json:"loss"`
+	Stores []change.PlannedStore `json:"stores"`
+	Leave  LeaveReport           `json:"leave"`
+	Loss   LossReport            `json:"loss"`
 }
 
 // LeaveReport says whether the stores can leave in order. Its findings are those of a
@@ -59,7 +59,7 @@ func NewCheckReport(
 	snap *cluster.Snapshot,
 	report *diagnose.Report,
 	losses *Losses,
-	tables map[int64]diagnose.Table,
+	tables map[int64]diagnose.TableInfo,
 	req Request,
 ) *CheckReport {
 	p := newPlanner(VerbCheck, snap, &req)
@@ -286,19 +286,19 @@ func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 type Choice struct {
 	CheckHead
 	// Best are the best store, the best two, and so on. The list ends where no more can leave.
-	Best []Option `json:"best"`
+	Best []Scenario `json:"best"`
 	// Stores are judged each alone, the best first.
-	Stores []Candidate `json:"stores"`
+	Stores []RatedStore `json:"stores"`
 	// Zones are as they are now.
 	Zones []placement.Zone `json:"zones"`
 	// Common was found for most stores: it is about the cluster, whichever store leaves.
 	Common []finding.Finding `json:"-"`
 }
 
-// Option is what follows if some stores leave together. Its findings are without the checks that
+// Scenario is what follows if some stores leave together. Its findings are without the checks that
 // passed, the worst first.
-type Option struct {
-	Stores []change.Store `json:"stores,omitempty"`
+type Scenario struct {
+	Stores []change.PlannedStore `json:"stores,omitempty"`
 	LeaveReport
 	// Receivers is the highest load afterwards among the zones that receive Regions.
 	Receivers placement.Load `json:"receivers"`
@@ -306,10 +306,10 @@ type Option struct {
 	Objection string `json:"objection,omitempty"`
 }
 
-// Candidate is one store as an option.
-type Candidate struct {
-	change.Store
-	Option
+// RatedStore is one store as an option.
+type RatedStore struct {
+	change.PlannedStore
+	Scenario
 }
 
 // Choose judges the stores of the request, each by its own report. It then adds one store after
@@ -323,14 +323,14 @@ func Choose(
 	judge func([]cluster.StoreID) (*diagnose.Report, error),
 ) (*Choice, error) {
 	head := newPlanner(VerbCheck, snap, &req).head("check-stores")
-	c := &Choice{CheckHead: head, Best: []Option{}, Zones: placement.Zones(snap)}
+	c := &Choice{CheckHead: head, Best: []Scenario{}, Zones: placement.Zones(snap)}
 
-	var options []*Option
+	var options []*Scenario
 
 	found := make(map[string]int)
 
 	for i, report := range reports {
-		options = append(options, optionOf(snap, req.Targets[i:i+1], report))
+		options = append(options, scenarioOf(snap, req.Targets[i:i+1], report))
 
 		for _, f := range options[i].Findings {
 			if found[f.Summary]++; f.ID != "" && len(reports) > 1 && found[f.Summary] == len(reports)/2+1 {
@@ -343,7 +343,7 @@ func Choose(
 	c.pick(options)
 
 	for _, o := range options {
-		alone := Candidate{o.Stores[0], *o}
+		alone := RatedStore{o.Stores[0], *o}
 		alone.Stores = nil
 		c.Stores = append(c.Stores, alone)
 	}
@@ -362,7 +362,7 @@ func Choose(
 			targets := lists.Without(req.Targets, func(t Target) bool {
 				return !slices.Contains(ids, t.StoreID)
 			})
-			options = append(options, optionOf(snap, targets, report))
+			options = append(options, scenarioOf(snap, targets, report))
 		}
 
 		c.pick(options)
@@ -371,9 +371,9 @@ func Choose(
 	return c, nil
 }
 
-func optionOf(snap *cluster.Snapshot, targets []Target, report *diagnose.Report) *Option {
+func scenarioOf(snap *cluster.Snapshot, targets []Target, report *diagnose.Report) *Scenario {
 	p := newPlanner(VerbCheck, snap, &Request{Targets: targets})
-	o := &Option{Stores: p.Stores, LeaveReport: p.leave(report)}
+	o := &Scenario{Stores: p.Stores, LeaveReport: p.leave(report)}
 
 	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool { return f.Result == finding.OK })
 	slices.SortStableFunc(o.Findings, WorstFirst)
@@ -397,7 +397,7 @@ func WorstFirst(a, b finding.Finding) int {
 
 // partners returns the few stores that are worth trying beside a set, since that reads their
 // Regions: the best other store of each zone, and then the next best ones.
-func (c *Choice) partners(set []change.Store) []cluster.StoreID {
+func (c *Choice) partners(set []change.PlannedStore) []cluster.StoreID {
 	var first, next []cluster.StoreID
 
 	tried := make(map[string]bool)
@@ -418,7 +418,7 @@ func (c *Choice) partners(set []change.Store) []cluster.StoreID {
 }
 
 // pick sorts the options, and adds the first to Best if its stores can leave.
-func (c *Choice) pick(options []*Option) {
+func (c *Choice) pick(options []*Scenario) {
 	for _, o := range options {
 		for _, f := range o.Findings {
 			// A warning is about the cluster also where only its cause is common.
@@ -430,7 +430,7 @@ func (c *Choice) pick(options []*Option) {
 		}
 	}
 
-	slices.SortStableFunc(options, func(a, b *Option) int { return slices.Compare(a.costs(), b.costs()) })
+	slices.SortStableFunc(options, func(a, b *Scenario) int { return slices.Compare(a.costs(), b.costs()) })
 
 	if len(options) > 0 && options[0].Answer == cluster.Yes {
 		c.Best = append(c.Best, *options[0])
@@ -439,10 +439,10 @@ func (c *Choice) pick(options []*Option) {
 
 // costs are what options are compared by, the weightiest first. Small differences are rounded
 // away, so that the next one decides.
-func (o *Option) costs() []int {
+func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
-	minutes := cmp.Or(o.Estimate, new(placement.Estimate)).Left.Round(time.Minute).Minutes()
+	minutes := cmp.Or(o.Estimate, new(placement.Estimate)).TimeLeft.Round(time.Minute).Minutes()
 	if o.Outlook == nil || o.Outlook.Untimed != "" {
 		minutes = math.MaxInt32
 	}

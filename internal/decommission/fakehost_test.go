@@ -121,7 +121,7 @@ func (h *fakeHost) look(args []string) string {
 // bench is a cluster of seven stores with a clock, of which store 4 has been silent for a minute.
 // Its machine answers, its process hangs, and every Region survives without it.
 type bench struct {
-	PD
+	PDClient
 	record.Keys
 	*testing.T
 	fakeHost
@@ -183,7 +183,7 @@ func newBench(t *testing.T) *bench {
 		Request: Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
 		Snap:    snapshot(b.stores...),
 		Record:  b,
-		Removed: record.Hosts{},
+		Removed: record.RemovedHosts{},
 		LogIn:   func(context.Context, string, bool) (Host, error) { return &b.fakeHost, b.login },
 		Now:     func() time.Time { return b.clock },
 		Sleep:   b.sleep,
@@ -299,7 +299,7 @@ func (b *bench) ForceDeleteStore(_ context.Context, id cluster.StoreID) error {
 func (b *bench) Write(context.Context, string, []byte) error { return b.fail["note"] }
 
 type editor struct {
-	Topology
+	TopologyEditor
 	b *bench
 }
 

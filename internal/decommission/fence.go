@@ -126,7 +126,7 @@ type fence struct {
 	// host, seen and proc are set once the machine is proven to be that of the store.
 	host Host
 	seen *hostView
-	proc diagnose.Host
+	proc diagnose.Process
 
 	// answers says whether the machine answers from here, and why. served are the addresses of the
 	// store that accept connections.
@@ -617,7 +617,7 @@ func (f *fence) conclude() {
 // identify logs in and proves that the machine is the store's. The SSH layer has refused a changed
 // host key, but accepts one that it has never seen, so unit and program are compared as well.
 func (f *fence) identify(ctx context.Context) {
-	f.checks, f.host, f.proc = nil, nil, diagnose.Host{}
+	f.checks, f.host, f.proc = nil, nil, diagnose.Process{}
 
 	if !f.reachable {
 		f.check(finding.Unknown, "host-identity",
@@ -629,7 +629,7 @@ func (f *fence) identify(ctx context.Context) {
 
 	h, err := f.connect(ctx)
 	if err == nil {
-		f.seen, err = f.look(ctx, h, whySilent)
+		f.seen, err = f.askHost(ctx, h, whySilent)
 	}
 
 	if f.indirect = errors.Is(err, sshexec.ErrIndirect); err != nil {
@@ -869,7 +869,7 @@ func (f *fence) verify(ctx context.Context) {
 // verifyUnit asks the machine what of the store runs, and whether it can start again. It reports a
 // process that only waits for its disk to end.
 func (f *fence) verifyUnit(ctx context.Context) bool {
-	now, err := f.look(ctx, f.host, whySilent)
+	now, err := f.askHost(ctx, f.host, whySilent)
 	if err != nil {
 		f.check(finding.Unknown, "unit",
 			"could not ask "+f.login+" what runs there",

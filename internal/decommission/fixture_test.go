@@ -101,7 +101,7 @@ func request(ids ...cluster.StoreID) Request {
 // fakePD is a strict fake: every write must have been announced, and every
 // announced write must be made.
 type fakePD struct {
-	PD
+	PDClient
 	t       *testing.T
 	snap    *cluster.Snapshot
 	expect  []string // writes, in order

@@ -80,7 +80,7 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 		}
 
 		if !s.Done && one == f.open[0] { // no step is made after one that has failed
-			s.Look = f.guardAgain
+			s.Guard = f.guardAgain
 		}
 
 		p.Add(s)
@@ -250,7 +250,7 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 func (f *Fencing) NoteHosts(ctx context.Context) error {
 	for _, one := range f.all {
 		if one.finished {
-			if err := one.note(ctx, record.Host{}); err != nil {
+			if err := one.note(ctx, record.RemovedHost{}); err != nil {
 				return err
 			}
 		} else if one.node != "" {

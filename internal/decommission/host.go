@@ -52,7 +52,7 @@ type Site struct {
 	// of stores that have left the topology.
 	Record  record.Keys
 	Actor   string
-	Removed record.Hosts
+	Removed record.RemovedHosts
 
 	// LogIn connects to "host:port". It is nil without a topology, which says how.
 	LogIn func(ctx context.Context, address string, sudo bool) (Host, error)
@@ -250,7 +250,7 @@ func within(p, dir string) bool {
 }
 
 // note records what became of the host.
-func (d *deployment) note(ctx context.Context, h record.Host) error {
+func (d *deployment) note(ctx context.Context, h record.RemovedHost) error {
 	h.ID, h.Address, h.Node, h.Addresses = d.id, d.address, d.ID, d.Addresses()
 	h.Actor, h.Since = d.Actor, d.Now().UTC()
 

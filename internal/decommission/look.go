@@ -71,8 +71,8 @@ type seenDir struct {
 	since int64
 }
 
-// look asks a host about the store, with one command. more are further arguments of look.sh.
-func (d *deployment) look(ctx context.Context, h Host, aim string, more ...string) (*hostView, error) {
+// askHost asks a host about the store, with one command. more are further arguments of look.sh.
+func (d *deployment) askHost(ctx context.Context, h Host, aim string, more ...string) (*hostView, error) {
 	asked := slices.Concat([]string{d.Unit}, d.dirs, more)
 
 	c := d.script("", lookScript, append([]string{aim, d.DeployDir}, asked...)...)
@@ -253,21 +253,21 @@ func (d *deployment) foreign(v *hostView) bool {
 // AskProcess asks the host of an instance why PD receives no heartbeats from it.
 func AskProcess(
 	ctx context.Context, h Host, t *topology.Topology, in *topology.Instance, now time.Time,
-) (diagnose.Host, error) {
+) (diagnose.Process, error) {
 	site := Site{Inventory: t}
 	d := site.deploymentOf(&topology.Node{Instance: in})
 
-	v, err := d.look(ctx, h, whySilent)
+	v, err := d.askHost(ctx, h, whySilent)
 	if err != nil {
-		return diagnose.Host{}, err
+		return diagnose.Process{}, err
 	}
 
 	return d.process(v, now), nil
 }
 
 // process says what the process of the store does, at the time of the reader.
-func (d *deployment) process(v *hostView, now time.Time) diagnose.Host {
-	p := diagnose.Host{
+func (d *deployment) process(v *hostView, now time.Time) diagnose.Process {
+	p := diagnose.Process{
 		Name:      d.ManageHost,
 		Unit:      d.Unit,
 		UserUnits: d.userUnits(),
@@ -307,7 +307,7 @@ func (d *deployment) process(v *hostView, now time.Time) diagnose.Host {
 }
 
 // readLog counts the starts that have failed since the store was last ready.
-func (v *hostView) readLog(p *diagnose.Host, now time.Time) {
+func (v *hostView) readLog(p *diagnose.Process, now time.Time) {
 	for _, line := range v.said["log"] {
 		entry := parseLog(line)
 		at := v.time(entry.Time, now)

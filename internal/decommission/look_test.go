@@ -57,7 +57,7 @@ func deployedIn(dirs ...string) *deployment {
 }
 
 func (h localHost) look(d *deployment, aim string, more ...string) *hostView {
-	seen, err := d.look(h.t.Context(), h, aim, more...)
+	seen, err := d.askHost(h.t.Context(), h, aim, more...)
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -66,7 +66,9 @@ func (h localHost) look(d *deployment, aim string, more ...string) *hostView {
 }
 
 // process is what the host says of a store that is silent.
-func (h localHost) process(d *deployment) diagnose.Host { return d.process(h.look(d, whySilent), now) }
+func (h localHost) process(d *deployment) diagnose.Process {
+	return d.process(h.look(d, whySilent), now)
+}
 
 const showUnit = `printf 'LoadState=loaded\nActiveState=active\nMainPID=%d\n'`
 
@@ -308,7 +310,7 @@ func TestLookWithoutAnAnswer(t *testing.T) {
 		strings.Replace(whole, "dir ", "d ", 1),
 		strings.Replace(whole, "end\n", "", 1),
 	} {
-		if _, err := deployedIn(tikvData).look(t.Context(), saying(out), whatGoes); (err == nil) != (out == whole) {
+		if _, err := deployedIn(tikvData).askHost(t.Context(), saying(out), whatGoes); (err == nil) != (out == whole) {
 			t.Errorf("%q: %v", out, err)
 		}
 	}

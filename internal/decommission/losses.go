@@ -334,7 +334,7 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 }
 
 // sudden words the losses for stores that still run. dead are those to start first.
-func (l *Losses) sudden(tables map[int64]diagnose.Table, dead []*cluster.Store) []finding.Finding {
+func (l *Losses) sudden(tables map[int64]diagnose.TableInfo, dead []*cluster.Store) []finding.Finding {
 	next := "do not switch them off; a scale-in moves the Regions first: ebb scale-in"
 	if dead = l.needed(dead); len(dead) > 0 {
 		next = "start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store"

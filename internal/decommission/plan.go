@@ -20,9 +20,9 @@ import (
 	"ebb/internal/finding"
 )
 
-// PD is what is read of PD, and changed there. A nil error of a change means that PD accepted
+// PDClient is what is read of PD, and changed there. A nil error of a change means that PD accepted
 // it, or that it had been made already.
-type PD interface {
+type PDClient interface {
 	// Snapshot reads PD once, in one round of requests.
 	Snapshot(ctx context.Context) (*cluster.Snapshot, error)
 	// Stores reads the stores in all states, with PD's clock.
@@ -52,8 +52,8 @@ type PD interface {
 	RemoveTombstones(ctx context.Context) error
 }
 
-// Topology edits the topology file. note says what was changed, and where the backup is.
-type Topology interface {
+// TopologyEditor edits the topology file. note says what was changed, and where the backup is.
+type TopologyEditor interface {
 	// MarkOffline sets or clears tiup's offline flag.
 	MarkOffline(nodes []string, offline bool) (note string, err error)
 	RemoveNodes(nodes []string) (note string, err error)
@@ -69,7 +69,7 @@ type Target struct {
 
 // Request is what the user asks for, and what it is done with.
 type Request struct {
-	PD      PD
+	PD      PDClient
 	Targets []Target
 	// Cluster names the cluster on a command line, for advice.
 	Cluster string
@@ -81,7 +81,7 @@ type Request struct {
 	Begun bool
 	// Topology is the path of the topology file, "" when there is none to edit.
 	Topology string
-	Editor   Topology
+	Editor   TopologyEditor
 	// NodesMarked are the nodes whose offline flag is set in the topology.
 	NodesMarked map[string]bool
 }
@@ -151,7 +151,7 @@ func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
 			continue
 		}
 
-		planned := change.Store{
+		planned := change.PlannedStore{
 			ID:            s.ID,
 			Address:       s.Address,
 			Node:          t.Node,
@@ -356,14 +356,14 @@ func accept(findings []finding.Finding, risks []string) (unused []finding.Findin
 	return unused
 }
 
-func (p *planner) planEviction(s *change.Store) {
+func (p *planner) planEviction(s *change.PlannedStore) {
 	p.Add(change.Step{
 		Kind:    StepEvictLeader,
 		StoreID: s.ID,
 		Done:    s.EvictLeader,
 		Undo:    "ebb cancel-offline; it is removed by itself when the store is Tombstone",
 		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
-		Look: func(context.Context) error {
+		Guard: func(context.Context) error {
 			if now := p.snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
 				return &change.SkipError{Why: "the store is Tombstone already"}
 			}
@@ -399,7 +399,7 @@ func (p *planner) planCancel(futile []diagnose.Futile) {
 }
 
 // PlanUnblock plans what a wait can do itself for stores that are being removed.
-func PlanUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd PD) *change.Plan {
+func PlanUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd PDClient) *change.Plan {
 	p := newPlanner(verb, snap, &Request{PD: pd})
 	p.planCure(report)
 

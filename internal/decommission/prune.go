@@ -293,8 +293,8 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 
 		plan.Findings = append(plan.Findings, c.checks...)
 
-		clean := c.Postponed == nil && c.planSteps()
-		if s := p.Snap.Store(c.id); s != nil && !clean {
+		endsClean := c.Postponed == nil && c.planSteps()
+		if s := p.Snap.Store(c.id); s != nil && !endsClean {
 			late = append(late, s)
 		}
 
@@ -453,7 +453,7 @@ func (c *Cleaning) inspect(ctx context.Context) (Host, error) {
 		more = append(more, "="+dir)
 	}
 
-	c.seen, err = c.look(ctx, h, whatGoes, more...)
+	c.seen, err = c.askHost(ctx, h, whatGoes, more...)
 
 	return h, err
 }
@@ -526,8 +526,8 @@ func (c *Cleaning) planSteps() bool {
 	}
 
 	// An old TiKV could start with data that stays.
-	clean := found && c.Withheld == nil
-	clean = clean && !slices.ContainsFunc(c.goes.Refused, func(kept topology.Refusal) bool {
+	endsClean := found && c.Withheld == nil
+	endsClean = endsClean && !slices.ContainsFunc(c.goes.Refused, func(kept topology.Refusal) bool {
 		return kept.Why == topology.DataDir && c.seen.dirs[kept.Path].data
 	})
 
@@ -535,7 +535,7 @@ func (c *Cleaning) planSteps() bool {
 	s := change.Step{Kind: StepCleanLater}
 
 	switch {
-	case clean:
+	case endsClean:
 		s.Kind, s.Text = StepCleaned, "note that "+c.name()+" is clean"
 
 	case destroyed:
@@ -547,8 +547,8 @@ func (c *Cleaning) planSteps() bool {
 	}
 
 	c.add(s, func(ctx context.Context) error {
-		err := c.note(ctx, record.Host{Clean: clean, Destroyed: destroyed, BegunOn: c.begunOn})
-		if err == nil && clean {
+		err := c.note(ctx, record.RemovedHost{Clean: endsClean, Destroyed: destroyed, BegunOn: c.begunOn})
+		if err == nil && endsClean {
 			err = record.EndAgreement(ctx, c.Record, c.Key())
 		}
 
@@ -557,7 +557,7 @@ func (c *Cleaning) planSteps() bool {
 		return err
 	})
 
-	return clean
+	return endsClean
 }
 
 // add plans a step for the host. The steps of one machine are made one after the other.
@@ -604,7 +604,7 @@ func (c *Cleaning) begin(ctx context.Context) error {
 
 	if machine := c.seen.value("machine"); err == nil && c.id != 0 && c.begunOn != machine {
 		c.begunOn = machine
-		err = c.note(ctx, record.Host{BegunOn: machine})
+		err = c.note(ctx, record.RemovedHost{BegunOn: machine})
 	}
 
 	if err == nil {
@@ -652,7 +652,7 @@ func (c *Cleaning) verifyStopped(ctx context.Context) error {
 	err := c.begin(ctx)
 
 	for seconds := 30; err == nil; seconds-- {
-		now, failed := c.look(ctx, c.host, whatRuns)
+		now, failed := c.askHost(ctx, c.host, whatRuns)
 		if failed != nil {
 			return failed
 		}

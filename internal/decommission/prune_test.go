@@ -206,7 +206,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, onHost + ", topology", ""},
 		{"its host was seen clean", func(p *pruning) {
 			tombstone(&p.stores[6])
-			p.Removed["7"] = record.Host{ID: 7, Clean: true, Since: now}
+			p.Removed["7"] = record.RemovedHost{ID: 7, Clean: true, Since: now}
 		}, done, pruned, ""},
 
 		{"a neighbour needs the data directory", func(p *pruning) {

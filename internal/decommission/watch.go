@@ -31,8 +31,8 @@ const (
 // Final reports whether the phase ends the watching of the store.
 func (p Phase) Final() bool { return p != PhaseLeaving }
 
-// Event is what has happened to a watched store.
-type Event struct {
+// WatchEvent is what has happened to a watched store.
+type WatchEvent struct {
 	// Type is one of those in docs/json.md: a final Phase, EventProgress, or a turn on the way.
 	Type  string
 	At    time.Time
@@ -114,7 +114,7 @@ func (w *Watch) Headline() string {
 // Update takes a reading of the stores at the time now, by the watcher's own clock, and returns what
 // has happened. The error says that the Regions of a store that PD is done with could not be
 // read; that store is still leaving then.
-func (w *Watch) Update(ctx context.Context, pd PD, snap *cluster.Snapshot, now time.Time) (events []Event, err error) {
+func (w *Watch) Update(ctx context.Context, pd PDClient, snap *cluster.Snapshot, now time.Time) (events []WatchEvent, err error) {
 	for i := range w.Stores {
 		s := &w.Stores[i]
 		store, before := snap.Store(s.ID), *s
@@ -140,7 +140,7 @@ func (w *Watch) Update(ctx context.Context, pd PD, snap *cluster.Snapshot, now t
 		}
 
 		if kind, text := s.turn(&before); kind != "" {
-			events = append(events, Event{kind, now, s, text})
+			events = append(events, WatchEvent{kind, now, s, text})
 		}
 
 		switch {
@@ -148,12 +148,12 @@ func (w *Watch) Update(ctx context.Context, pd PD, snap *cluster.Snapshot, now t
 			continue
 		case s.Stands() && !before.Stands():
 			text := "is standing still with " + cluster.Plural(s.Regions, "Region")
-			events = append(events, Event{"stalled", now, s, text})
+			events = append(events, WatchEvent{"stalled", now, s, text})
 		case before.Stands() && !s.Stands():
-			events = append(events, Event{"moving", now, s, "is moving Regions again"})
+			events = append(events, WatchEvent{"moving", now, s, "is moving Regions again"})
 		}
 
-		events = append(events, Event{EventProgress, now, s, ""})
+		events = append(events, WatchEvent{EventProgress, now, s, ""})
 	}
 
 	return events, err
@@ -179,7 +179,7 @@ func (s *StoreWatch) forgotten(store *cluster.Store, now time.Time) bool {
 }
 
 // settle finds out whether Regions still have a peer on a store that PD is done with.
-func (s *StoreWatch) settle(ctx context.Context, pd PD, snap *cluster.Snapshot) (err error) {
+func (s *StoreWatch) settle(ctx context.Context, pd PDClient, snap *cluster.Snapshot) (err error) {
 	s.Movement, s.Stuck = diagnose.Movement{}, nil
 
 	regions := pd.RegionsOfStore(ctx, s.ID)

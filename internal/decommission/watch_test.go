@@ -17,7 +17,7 @@ func TestWatchSaysHowLongItTakes(t *testing.T) {
 		name           string
 		each, readings int
 		limits, left   time.Duration // 0: not known
-		state          diagnose.Pace
+		state          diagnose.MovementState
 	}{
 		{"nothing to go by", 0, 1, 0, 0, diagnose.Begun},
 		{"the limits", 10, 1, limits, limits, diagnose.Begun},
@@ -39,7 +39,7 @@ func TestWatchSaysHowLongItTakes(t *testing.T) {
 			w.Update(t.Context(), nil, &cluster.Snapshot{Stores: stores}, time.Unix(int64(10*i), 0))
 		}
 
-		if m := w.Stores[0].Movement; m.Left != tt.left || m.State != tt.state {
+		if m := w.Stores[0].Movement; m.TimeLeft != tt.left || m.State != tt.state {
 			t.Errorf("%s: %+v, want %s, %s", tt.name, m, tt.left, tt.state)
 		}
 	}

@@ -80,7 +80,7 @@ type Evidence struct {
 	Restored bool `json:"restored,omitempty"`
 
 	// Tables are the names of tables by id, as far as a TiDB server told them.
-	Tables map[int64]Table `json:"tables"`
+	Tables map[int64]TableInfo `json:"tables"`
 
 	// Nodes are the stores as the topology has them; nil when it was not read.
 	Nodes []Listed `json:"nodes"`
@@ -90,7 +90,7 @@ type Evidence struct {
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
 
 	// Hosts say why stores send no heartbeats.
-	Hosts map[cluster.StoreID]Host `json:"hosts,omitempty"`
+	Hosts map[cluster.StoreID]Process `json:"hosts,omitempty"`
 }
 
 // Subjects are the stores that are asked about, and what was counted of their Regions. A store
@@ -123,8 +123,8 @@ type StoreSummary struct {
 	Silent time.Duration `json:"silent_ns,omitempty"`
 }
 
-// Table is what TiDB says of a table.
-type Table struct {
+// TableInfo is what TiDB says of a table.
+type TableInfo struct {
 	Name string `json:"name,omitempty"` // database.table
 
 	// Gone is set when TiDB has no such table: it was dropped, and its rule goes when TiDB
@@ -859,7 +859,7 @@ func (c *collector) readLater(ctx context.Context) {
 
 		for id, t := range tracks {
 			if !t.tells() && c.byID[id].RegionCount > 0 {
-				after = secondLook
+				after = secondReading
 			}
 		}
 	}

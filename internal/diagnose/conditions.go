@@ -373,7 +373,7 @@ func (d *inquiry) replacing(dead storeList) string {
 
 // cureOf returns what the host of a silent store calls for, "" if it did not tell.
 func (d *inquiry) cureOf(s *cluster.Store) string {
-	for _, told := range Silent(map[cluster.StoreID]Host{s.ID: d.Hosts[s.ID]}, d.flags()) {
+	for _, told := range Silent(map[cluster.StoreID]Process{s.ID: d.Hosts[s.ID]}, d.flags()) {
 		return told.Hint()
 	}
 

@@ -239,12 +239,12 @@ func standing(f *fakePD) { counted(10*time.Minute, len(f.regions))(f) }
 func beside(add func(*Evidence)) edit { return func(f *fakePD) { f.beside = append(f.beside, add) } }
 
 // told is what the host of a store says.
-func told(store id, h Host) edit {
+func told(store id, h Process) edit {
 	h.Name, h.Unit = cmp.Or(h.Name, "h"+store.String()), cmp.Or(h.Unit, "tikv.service")
 	return beside(func(ev *Evidence) { ev.Hosts[store] = h })
 }
 
-func table(t Table) edit { return beside(func(ev *Evidence) { ev.Tables[45] = t }) }
+func table(t TableInfo) edit { return beside(func(ev *Evidence) { ev.Tables[45] = t }) }
 
 // unlisted takes store 2 out of the topology.
 var unlisted = beside(func(ev *Evidence) { ev.Nodes = slices.Delete(ev.Nodes, 1, 2) })

@@ -123,7 +123,7 @@ func (f *fakePD) collect(t testing.TB, edits ...edit) *Evidence {
 		t.Fatal(err)
 	}
 
-	ev.Tables, ev.Hosts = make(map[int64]Table), make(map[id]Host)
+	ev.Tables, ev.Hosts = make(map[int64]TableInfo), make(map[id]Process)
 	for _, s := range f.snap.Stores {
 		ev.Nodes = append(ev.Nodes, Listed{Address: s.Address, StoreID: s.ID, Offline: s.State != cluster.Up})
 	}

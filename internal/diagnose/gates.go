@@ -1211,7 +1211,7 @@ func addPeerLimit(d *inquiry) {
 	switch {
 	case crawls && low != nil:
 		f.do(d.setLimit(low, usual, cluster.AddPeer))
-	case d.movement.State == Moving && d.movement.Left > 2*least:
+	case d.movement.State == Moving && d.movement.TimeLeft > 2*least:
 		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
 		f.do("look at disk, CPU and network of " + stores.String())
 	case d.Tuned:

@@ -15,8 +15,8 @@ import (
 	"ebb/internal/lists"
 )
 
-// Host is what the host of a store says of its process.
-type Host struct {
+// Process is what the host of a store says of its process.
+type Process struct {
 	Name string `json:"host,omitempty"`
 	Unit string `json:"unit,omitempty"`
 
@@ -200,7 +200,7 @@ func plain(line string) string {
 // Outdated reports whether the last FATAL line of the log says nothing about the process as it is
 // now: the unit was stopped since, or the process runs again, and for longer than one that ends at
 // each start. What does not pass of itself is true until the store is ready.
-func (h *Host) Outdated(now time.Time) bool {
+func (h *Process) Outdated(now time.Time) bool {
 	again := h.Running && h.Since.After(h.LastTry) &&
 		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
 
@@ -209,13 +209,13 @@ func (h *Host) Outdated(now time.Time) bool {
 
 // Down reports whether nothing starts the process again. tiup's units always restart, unless they
 // are stopped. A process that does not end then is killed, and its unit has failed.
-func (h *Host) Down() bool {
+func (h *Process) Down() bool {
 	return h.State == "inactive" || h.State == "failed" || h.State == "masked"
 }
 
 // Serves reports whether the process runs, so that its replicas are there, although PD receives
 // no heartbeats from it.
-func (h *Host) Serves() bool {
+func (h *Process) Serves() bool {
 	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs &&
 		h.LastError == ""
 }
@@ -223,7 +223,7 @@ func (h *Host) Serves() bool {
 // Replaced reports whether the TiKV there is another store with an empty disk, which PD
 // refuses for as long as the old one has the address. The disk is not empty if it is only not
 // mounted.
-func (h *Host) Replaced(id cluster.StoreID) bool {
+func (h *Process) Replaced(id cluster.StoreID) bool {
 	_, refused, found := strings.Cut(h.LastError, "duplicated store address: id:")
 
 	return found && h.Unmounted == "" && !strings.HasPrefix(refused, id.String()+" ") &&
@@ -231,7 +231,7 @@ func (h *Host) Replaced(id cluster.StoreID) bool {
 }
 
 // ailment says what is wrong with the process.
-func (h *Host) ailment() ailment {
+func (h *Process) ailment() ailment {
 	by := strings.TrimSuffix(" by "+h.StoppedBy, " by ")
 
 	switch e := findError(h.LastError); {
@@ -298,7 +298,7 @@ func (h *Host) ailment() ailment {
 // Silent says in one sentence why some stores send no heartbeats, the same for all that have the
 // same ailment, the soonest cure first. What their hosts did not tell is left out. flags name the
 // cluster on a command line.
-func Silent(hosts map[cluster.StoreID]Host, flags string) (list []finding.Finding) {
+func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
 	var order []ailment
 	ill := map[ailment][]cluster.StoreID{}
 
@@ -352,7 +352,7 @@ func sooner(a, b string) int {
 }
 
 // fill completes the texts of an ailment for the stores that have it.
-func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Host) *strings.Replacer {
+func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
 	var names []string
 	for _, id := range ids {
 		names = append(names, hosts[id].Name)
@@ -388,7 +388,7 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Host) *
 }
 
 // Unasked says in one line why hosts of silent stores could not be asked, "" when all were.
-func Unasked(hosts map[cluster.StoreID]Host) string {
+func Unasked(hosts map[cluster.StoreID]Process) string {
 	ids := lists.Where(slices.Sorted(maps.Keys(hosts)), func(id cluster.StoreID) bool {
 		return hosts[id].Err != "" && hosts[id].Name != ""
 	})

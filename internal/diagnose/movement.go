@@ -14,25 +14,25 @@ import (
 	"ebb/internal/lists"
 )
 
-// Pace says whether Regions leave the stores that are being scaled in.
-type Pace string
+// MovementState says whether Regions leave the stores that are being scaled in.
+type MovementState string
 
-// The paces.
+// The states of a movement.
 const (
 	// Standing: no Region has left lately. That is a problem, whatever else is known.
-	Standing Pace = "standing-still"
+	Standing MovementState = "standing-still"
 
 	// Moving: one has; see [Standstill].
-	Moving Pace = "moving"
+	Moving MovementState = "moving"
 
 	// Unmoved: none has left while ebb looked, and nothing is known of the time before.
-	Unmoved Pace = "unmoved"
+	Unmoved MovementState = "unmoved"
 
 	// Begun: none has left yet, and it is too early to say more.
-	Begun Pace = "begun"
+	Begun MovementState = "begun"
 
 	// Emptied: no Region is left, and PD will set Tombstone.
-	Emptied Pace = "emptied"
+	Emptied MovementState = "emptied"
 )
 
 const (
@@ -44,8 +44,8 @@ const (
 	// with a pause.
 	settledAfter = 30 * time.Second
 
-	// secondLook is how long ebb looks where nothing else tells whether Regions leave.
-	secondLook = 3 * time.Second
+	// secondReading is how long ebb looks where nothing else tells whether Regions leave.
+	secondReading = 3 * time.Second
 
 	// longStep is the time in which stores that are well have done a step of an operator.
 	longStep = 30 * time.Second
@@ -54,7 +54,7 @@ const (
 // Movement is what moves off stores that are being scaled in. All commands say it in the same
 // words; see String.
 type Movement struct {
-	State  Pace              `json:"state"`
+	State  MovementState     `json:"state"`
 	Stores []cluster.StoreID `json:"stores"`
 
 	// For is the time since a Region left last, or since the beginning.
@@ -63,8 +63,8 @@ type Movement struct {
 	// PerSecond is the number of Regions that leave in a second, over the last minute.
 	PerSecond float64 `json:"regions_per_second"`
 
-	// Left is the time until all have left; 0 if it is not known.
-	Left time.Duration `json:"left_ns"`
+	// TimeLeft is the time until all have left; 0 if it is not known.
+	TimeLeft time.Duration `json:"left_ns"`
 }
 
 // Count is the number of Regions on a store at some time.
@@ -125,7 +125,7 @@ func (t Track) Shift(by time.Duration) Track {
 
 // tells reports whether the track is long enough to say whether Regions leave.
 func (t *Track) tells() bool {
-	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= secondLook
+	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= secondReading
 }
 
 // Movement judges the track of a store. The store limits allow no less time than limits: most
@@ -160,22 +160,22 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 
 	span := last.At.Sub(first.At)
 	if gone := first.Regions - last.Regions; gone > 0 &&
-		span >= secondLook { // less is no rate
+		span >= secondReading { // less is no rate
 		m.PerSecond = float64(gone) / span.Seconds()
 
 		if limits == 0 || span >= settledAfter {
-			m.Left = span / time.Duration(gone) * time.Duration(last.Regions)
+			m.TimeLeft = span / time.Duration(gone) * time.Duration(last.Regions)
 		}
 	}
 
-	m.Left = max(m.Left, limits).Round(time.Second)
+	m.TimeLeft = max(m.TimeLeft, limits).Round(time.Second)
 
 	return m
 }
 
 // Together is the movement off several stores: one that stands still is what matters.
 func Together(moves []Movement) (all Movement) {
-	for _, pace := range []Pace{Standing, Moving, Unmoved, Begun, Emptied} {
+	for _, pace := range []MovementState{Standing, Moving, Unmoved, Begun, Emptied} {
 		for _, m := range moves {
 			switch {
 			case m.State != pace:
@@ -185,7 +185,7 @@ func Together(moves []Movement) (all Movement) {
 				all.Stores = slices.Concat(all.Stores, m.Stores)
 				all.PerSecond += m.PerSecond
 				all.For = min(all.For, m.For)
-				all.Left = max(all.Left, m.Left)
+				all.TimeLeft = max(all.TimeLeft, m.TimeLeft)
 			}
 		}
 	}
@@ -217,8 +217,8 @@ func (m Movement) String() string {
 		text = "Regions are leaving " + stores
 	}
 
-	if m.Left > 0 {
-		text += "; " + cluster.FormatEstimate(m.Left) + " left"
+	if m.TimeLeft > 0 {
+		text += "; " + cluster.FormatEstimate(m.TimeLeft) + " left"
 	}
 
 	return text
@@ -238,7 +238,7 @@ func Headline(m Movement, causes []finding.Finding) string {
 
 	switch {
 	case m.State != Standing && m.State != Unmoved:
-		joint, m.Left = ", but ", 0 // some will stay
+		joint, m.TimeLeft = ", but ", 0 // some will stay
 	case !Holds(&causes[0]):
 		joint = ", and " // something else is more urgent
 	}

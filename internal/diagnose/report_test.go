@@ -125,7 +125,7 @@ func TestStandstillByTheLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		regions int
 		limits  time.Duration
-		want    Pace
+		want    MovementState
 	}{
 		"15 a minute":                  {30, 2 * time.Minute, Standing},
 		"one in two minutes":           {30, time.Hour, Moving},

@@ -524,8 +524,8 @@ func (b *Bottleneck) Rate() string {
 
 // Estimate is the time that PD needs by the store limits to move all Regions off the stores.
 type Estimate struct {
-	Left  time.Duration `json:"left_ns"`
-	Basis string        `json:"basis"`
+	TimeLeft time.Duration `json:"left_ns"`
+	Basis    string        `json:"basis"`
 }
 
 // EstimateOf words the time by the store limits; nil when they hold up nothing.

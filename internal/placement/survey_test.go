@@ -75,7 +75,7 @@ func TestTime(t *testing.T) {
 
 		got := o.Untimed
 		if e := EstimateOf(o.AtLeast, o.Slowest); e != nil {
-			got = fmt.Sprint(e.Left, ", ", e.Basis)
+			got = fmt.Sprint(e.TimeLeft, ", ", e.Basis)
 		}
 
 		if got != want {

@@ -133,14 +133,14 @@ func Lock(
 	}
 }
 
-// File keeps a record in a file on this machine: for a PD whose etcd cannot be reached.
+// FileKeys keeps a record in a file on this machine: for a PD whose etcd cannot be reached.
 // Other machines do not see it.
-type File struct {
+type FileKeys struct {
 	Path string
 }
 
 // List implements Keys.
-func (f *File) List(_ context.Context, prefix string, each func(key string, value []byte)) error {
+func (f *FileKeys) List(_ context.Context, prefix string, each func(key string, value []byte)) error {
 	keys, err := f.read()
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if strings.HasPrefix(key, prefix) {
@@ -151,7 +151,7 @@ func (f *File) List(_ context.Context, prefix string, each func(key string, valu
 	return err
 }
 
-func (f *File) read() (map[string]json.RawMessage, error) {
+func (f *FileKeys) read() (map[string]json.RawMessage, error) {
 	keys := make(map[string]json.RawMessage)
 
 	text, err := os.ReadFile(f.Path)
@@ -178,13 +178,13 @@ func (f *File) read() (map[string]json.RawMessage, error) {
 }
 
 // Write implements Keys.
-func (f *File) Write(_ context.Context, key string, value []byte) error {
+func (f *FileKeys) Write(_ context.Context, key string, value []byte) error {
 	_, err := f.change(key, value, nil)
 	return err
 }
 
 // Hold implements Keys. A process that is killed leaves the key; see Holder.dead.
-func (f *File) Hold(
+func (f *FileKeys) Hold(
 	ctx context.Context, key string, value, was []byte,
 ) (held context.Context, release func(), ok bool, err error) {
 	ok, err = f.change(key, value, func(now []byte) bool { return bytes.Equal(now, was) })
@@ -201,7 +201,7 @@ func (f *File) Hold(
 }
 
 // change writes a key if only, which can be nil, accepts the one that is there. It reports whether it did.
-func (f *File) change(key string, value []byte, only func(now []byte) bool) (done bool, err error) {
+func (f *FileKeys) change(key string, value []byte, only func(now []byte) bool) (done bool, err error) {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return false, err
 	}
@@ -237,11 +237,11 @@ func (f *File) change(key string, value []byte, only func(now []byte) bool) (don
 
 // topologies returns the file that says to which cluster each topology of this machine belongs, and
 // the key of one: the same for all its names.
-func topologies(dir, topology string) (*File, string) {
+func topologies(dir, topology string) (*FileKeys, string) {
 	key, _ := filepath.Abs(topology)
 	resolved, _ := filepath.EvalSymlinks(key)
 
-	return &File{filepath.Join(dir, "topologies.json")}, cmp.Or(resolved, key, topology)
+	return &FileKeys{filepath.Join(dir, "topologies.json")}, cmp.Or(resolved, key, topology)
 }
 
 // ClusterOf returns the id of the cluster that a topology belongs to; 0 if there is none.

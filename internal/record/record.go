@@ -2,7 +2,7 @@
 // whoever comes next sees it from any machine, and can go on with it or take it back.
 //
 // The record is a few small keys below /ebb/ in PD's etcd, beside those of TiCDC and BR.
-// Where PD's JSON gateway is off, a file on this machine serves; see File.
+// Where PD's JSON gateway is off, a file on this machine serves; see FileKeys.
 //
 // A debt is written before the change that makes it, and deleted when it is paid. So a
 // process that is killed at any moment leaves nothing, or a debt that another one finds.
@@ -91,11 +91,11 @@ func Write(ctx context.Context, keys Keys, key string, value any) (err error) {
 // Delete deletes a value.
 func Delete(ctx context.Context, keys Keys, key string) error { return Write(ctx, keys, key, nil) }
 
-// Hosts are those of removed stores, by key.
-type Hosts map[string]Host
+// RemovedHosts are those of removed stores, by key.
+type RemovedHosts map[string]RemovedHost
 
-// Host is the host of a store that is in no topology any more.
-type Host struct {
+// RemovedHost is the host of a store that is in no topology any more.
+type RemovedHost struct {
 	Address string          `json:"address"`        // of the store
 	Node    string          `json:"node,omitempty"` // its id in tiup
 	ID      cluster.StoreID `json:"store_id,omitempty"`
@@ -118,7 +118,7 @@ type Host struct {
 
 // key is the id of the store: another store, on another machine, can get its address. A node of
 // which PD had no record has its address only, and that says nothing about any store.
-func (h *Host) key() string {
+func (h *RemovedHost) key() string {
 	if h.ID == 0 {
 		return h.Address
 	}
@@ -127,17 +127,17 @@ func (h *Host) key() string {
 }
 
 // Of is what is known of the host of a store; its ID is 0 if that is nothing.
-func (h Hosts) Of(id cluster.StoreID) Host { return h[id.String()] }
+func (h RemovedHosts) Of(id cluster.StoreID) RemovedHost { return h[id.String()] }
 
 // CleanOf reports whether the host of a store was seen clean after the store ran there.
-func (h Hosts) CleanOf(store *cluster.Store) bool {
+func (h RemovedHosts) CleanOf(store *cluster.Store) bool {
 	host := h.Of(store.ID)
 	return host.Clean && !store.LastHeartbeat.After(host.Since)
 }
 
 // Removed finds the store that was removed under this name: one of its addresses, its id, or its
 // host for all stores there.
-func (h Hosts) Removed(name string) (Host, bool) {
+func (h RemovedHosts) Removed(name string) (RemovedHost, bool) {
 	isName := func(other string) bool { return topology.SameAddress(other, name) }
 	for _, host := range h {
 		machine := cluster.HostOf(host.Address)
@@ -147,13 +147,13 @@ func (h Hosts) Removed(name string) (Host, bool) {
 		}
 	}
 
-	return Host{}, false
+	return RemovedHost{}, false
 }
 
 // ReadHosts reads what is known of hosts. Beside an error it returns those that can be read.
-func ReadHosts(ctx context.Context, keys Keys) (Hosts, error) {
-	all := make(Hosts)
-	err := Read(ctx, keys, hosts, func(_ string, h Host) {
+func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
+	all := make(RemovedHosts)
+	err := Read(ctx, keys, hosts, func(_ string, h RemovedHost) {
 		// Earlier versions wrote under the address, so there can be two of one store.
 		if !all[h.key()].Since.After(h.Since) {
 			all[h.key()] = h
@@ -164,7 +164,7 @@ func ReadHosts(ctx context.Context, keys Keys) (Hosts, error) {
 }
 
 // Write records what is known of a host.
-func (h *Host) Write(ctx context.Context, keys Keys) error {
+func (h *RemovedHost) Write(ctx context.Context, keys Keys) error {
 	return Write(ctx, keys, hosts+h.key(), h)
 }
 
@@ -232,10 +232,10 @@ func EndAgreement(ctx context.Context, keys Keys, store string) error {
 
 // Operation is one run of a command that changed something, or tried to.
 type Operation struct {
-	ID     string  `json:"id"` // begins with the time
-	Verb   string  `json:"verb"`
-	Actor  string  `json:"actor"` // user@host
-	Stores []Store `json:"stores,omitempty"`
+	ID     string     `json:"id"` // begins with the time
+	Verb   string     `json:"verb"`
+	Actor  string     `json:"actor"` // user@host
+	Stores []StoreRef `json:"stores,omitempty"`
 	// Ended is zero for an operation that runs, or was cut off.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
@@ -254,8 +254,8 @@ const (
 	CutOff  = "cut off"
 )
 
-// Store names a store, also when PD has forgotten it.
-type Store struct {
+// StoreRef names a store, also when PD has forgotten it.
+type StoreRef struct {
 	ID      cluster.StoreID `json:"id"`
 	Address string          `json:"address,omitempty"`
 }
@@ -263,7 +263,7 @@ type Store struct {
 const idTime = "20060102T150405.000"
 
 // NewOperation is an operation that begins now.
-func NewOperation(h Holder, stores []Store) *Operation {
+func NewOperation(h Holder, stores []StoreRef) *Operation {
 	return &Operation{
 		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID),
 		Verb:   h.Verb,
@@ -274,7 +274,7 @@ func NewOperation(h Holder, stores []Store) *Operation {
 }
 
 // AddStores adds the stores that the operation does not have yet.
-func (o *Operation) AddStores(stores []Store) {
+func (o *Operation) AddStores(stores []StoreRef) {
 	o.Stores = lists.AppendNew(o.Stores, stores...)
 }
 

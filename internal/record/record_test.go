@@ -34,7 +34,7 @@ var places = map[string]func(t *testing.T) func() record.Keys{
 	},
 	"file": func(t *testing.T) func() record.Keys {
 		path := filepath.Join(t.TempDir(), "state", "42.json")
-		return func() record.Keys { return &record.File{Path: path} }
+		return func() record.Keys { return &record.FileKeys{Path: path} }
 	},
 }
 
@@ -44,7 +44,7 @@ func TestRecordIsShared(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
-			host := record.Host{Address: "[::1]:20160", ID: 4, Instance: &topology.Instance{Unit: "x"}}
+			host := record.RemovedHost{Address: "[::1]:20160", ID: 4, Instance: &topology.Instance{Unit: "x"}}
 			must(t, host.Write(t.Context(), ann))
 
 			if seen := read(t, bob).Of(4); seen.Instance == nil || seen.Instance.Unit != "x" || seen.Clean {
@@ -52,7 +52,7 @@ func TestRecordIsShared(t *testing.T) {
 			}
 
 			now := time.Now()
-			host = record.Host{Address: host.Address, ID: 4, Clean: true, Since: now}
+			host = record.RemovedHost{Address: host.Address, ID: 4, Clean: true, Since: now}
 			must(t, host.Write(t.Context(), bob))
 
 			seen := read(t, ann)
@@ -75,7 +75,7 @@ func TestRecordIsShared(t *testing.T) {
 // Earlier versions kept one record for each address. What it says is true of the store that it
 // names, and of no other that had the address.
 func TestRecordOfAnAddress(t *testing.T) {
-	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
 		keys.Write(t.Context(), "/ebb/host/10.0.1.4:20160",
 			[]byte(`{"address":"10.0.1.4:20160","store_id":4,"clean":true,"since":"2026-01-02T03:04:05Z"}`)))
@@ -93,7 +93,7 @@ func TestRecordOfAnAddress(t *testing.T) {
 		}
 	}
 
-	again := record.Host{Address: "10.0.1.4:20160", ID: 4, Since: time.Now()}
+	again := record.RemovedHost{Address: "10.0.1.4:20160", ID: 4, Since: time.Now()}
 	must(t, again.Write(t.Context(), keys))
 
 	if known = read(t, keys); known.Of(4).Clean || len(known) != 2 {
@@ -103,7 +103,7 @@ func TestRecordOfAnAddress(t *testing.T) {
 
 // What a later version has written is no proof that nothing is owed.
 func TestUnreadableRecord(t *testing.T) {
-	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t, keys.Write(t.Context(), "/ebb/host/a", []byte(`{"since":1}`)))
 
 	if known, err := record.ReadHosts(t.Context(), keys); err == nil ||
@@ -112,7 +112,7 @@ func TestUnreadableRecord(t *testing.T) {
 	}
 }
 
-func read(t *testing.T, keys record.Keys) record.Hosts {
+func read(t *testing.T, keys record.Keys) record.RemovedHosts {
 	t.Helper()
 	known, err := record.ReadHosts(t.Context(), keys)
 	must(t, err)
@@ -136,7 +136,7 @@ func TestOperations(t *testing.T) {
 
 			begin := func(verb string, pid int) (*record.Operation, func()) {
 				h := record.NewHolder(verb, "ann@a", pid, time.Now())
-				o := record.NewOperation(h, []record.Store{{ID: 4, Address: "10.0.1.4:20160"}})
+				o := record.NewOperation(h, []record.StoreRef{{ID: 4, Address: "10.0.1.4:20160"}})
 				end, err := o.Begin(t.Context(), ann, h)
 				must(t, err)
 
@@ -177,7 +177,7 @@ func deadPID(t *testing.T) int {
 
 // The record stays small, however long a cluster lives.
 func TestOldOperationsGo(t *testing.T) {
-	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 	begin := func() []record.Operation {
@@ -252,7 +252,7 @@ func TestLock(t *testing.T) {
 
 // The file is of this machine: whoever held a lock when it went down holds none.
 func TestLockFromBeforeAReboot(t *testing.T) {
-	keys := &record.File{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
 		keys.Write(t.Context(), record.ClusterLock,
 			[]byte(`{"verb":"prune","actor":"ann@a","pid":1,"machine":"boot-1 pid:[4026531836]"}`)))

@@ -24,8 +24,8 @@ type Reading struct {
 	Most float64
 }
 
-// LookEvery is how often stores report.
-const LookEvery = 10 * time.Second
+// ReadEvery is how often stores report.
+const ReadEvery = 10 * time.Second
 
 // These values are fitted to the model in the tests.
 const (
@@ -108,17 +108,17 @@ func NewPace(since time.Time) Pace {
 // speed, and fastest the time at the highest speed that TiKV can take.
 func AtBest(own, fastest time.Duration) time.Duration {
 	most := float64(own) / float64(max(fastest, time.Second))
-	begin, left := time.Time{}.Add(time.Hour), own
+	begin, timeLeft := time.Time{}.Add(time.Hour), own
 
 	p := NewPace(time.Time{})
-	for at := time.Duration(0); ; at += LookEvery {
+	for at := time.Duration(0); ; at += ReadEvery {
 		p, _ = p.Step(begin.Add(at), Reading{Used: 1, Most: most})
-		step := time.Duration(p.Speed() * float64(LookEvery))
-		if left <= step || at > time.Hour {
-			return at + time.Duration(float64(left)/p.Speed())
+		step := time.Duration(p.Speed() * float64(ReadEvery))
+		if timeLeft <= step || at > time.Hour {
+			return at + time.Duration(float64(timeLeft)/p.Speed())
 		}
 
-		left -= step
+		timeLeft -= step
 	}
 }
 
@@ -233,7 +233,7 @@ func (p *Pace) goOn(at time.Time, before latencies) (why string) {
 func (p *Pace) recovered() bool {
 	var sum, n time.Duration
 	for _, seen := range p.seen[max(0, len(p.seen)-2):] {
-		if latency, known := seen[p.fell.store]; known {
+		if latency, ok := seen[p.fell.store]; ok {
 			sum, n = sum+latency, n+1
 		}
 	}
@@ -303,13 +303,13 @@ func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, l
 
 	recent := make(latencies, len(r.Latency))
 	for id, latency := range r.Latency {
-		usual, known := p.usual[id]
-		if !known {
+		usual, ok := p.usual[id]
+		if !ok {
 			continue // until it is measured the next time
 		}
 
 		recent[id] = max(latency, noise)
-		if last, known := p.recent[id]; known && p.reports > 0 && float64(latency) < muchSlower*float64(usual) {
+		if last, ok := p.recent[id]; ok && p.reports > 0 && float64(latency) < muchSlower*float64(usual) {
 			recent[id] = last + (recent[id]-last)/time.Duration(min(p.reports, manyReports))
 		}
 

@@ -109,7 +109,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 		}
 
 		switch {
-		case at%LookEvery != 0:
+		case at%ReadEvery != 0:
 			continue
 		case m.dead != nil && m.dead(at):
 			if p = NewPace(begin.Add(at)); at-alive > Life {
@@ -269,7 +269,7 @@ func TestNoLatency(t *testing.T) {
 	}
 
 	m.missing = func(at time.Duration) bool { return at >= 30*time.Minute }
-	if r := m.run(time.Hour, 1); r.times[len(r.times)-1] != 30*time.Minute+2*LookEvery {
+	if r := m.run(time.Hour, 1); r.times[len(r.times)-1] != 30*time.Minute+2*ReadEvery {
 		t.Errorf("it said %q at %s", r.said, r.times)
 	}
 }
@@ -284,7 +284,7 @@ func TestOtherStores(t *testing.T) {
 			l = latencies{cluster.StoreID(i / 10): 9 * time.Millisecond}
 		}
 
-		next, why := p.Step(begin.Add(time.Duration(i)*LookEvery), Reading{Latency: l, Used: 1, Most: 8})
+		next, why := p.Step(begin.Add(time.Duration(i)*ReadEvery), Reading{Latency: l, Used: 1, Most: 8})
 		if next.Speed() < p.Speed() || next.Speed() > 8 {
 			t.Fatalf("from %.1f to %.1f: %s", p.Speed(), next.Speed(), why)
 		}

@@ -52,8 +52,8 @@ func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 
 // OwnLimit is the limit of a store that PD shows.
 func OwnLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
-	limit, known := snap.Limits[id]
-	if s := snap.Store(id); !known && s != nil {
+	limit, listed := snap.Limits[id]
+	if s := snap.Store(id); !listed && s != nil {
 		limit = cluster.DefaultStoreLimit(s.Engine())
 	}
 
@@ -108,8 +108,8 @@ func (s *Scope) Limits(speed float64) map[cluster.StoreID]float64 {
 // Latencies are how long a write takes on each TiKV store. unknown says why one is missing. A
 // silent store has none: the speed can be what silenced it. One that is leaving, or dead for so
 // long that it is not restarting, does not matter: it receives nothing.
-func Latencies(stores []cluster.Store, now time.Time) (known map[cluster.StoreID]time.Duration, unknown string) {
-	known = make(latencies)
+func Latencies(stores []cluster.Store, now time.Time) (byStore map[cluster.StoreID]time.Duration, unknown string) {
+	byStore = make(latencies)
 	for i := range stores {
 		s := &stores[i]
 		switch {
@@ -118,19 +118,19 @@ func Latencies(stores []cluster.Store, now time.Time) (known map[cluster.StoreID
 		case s.Silent(now):
 			unknown = "PD receives no heartbeats from store " + s.ID.String()
 		case s.IsBusy || s.Slow():
-			known[s.ID] = worstLatency
+			byStore[s.ID] = worstLatency
 		case s.WriteLatency == nil:
 			unknown = "PD has no latency of store " + s.ID.String() + "; it needs PD and TiKV 6.6 or later"
 		default:
-			known[s.ID] = *s.WriteLatency
+			byStore[s.ID] = *s.WriteLatency
 		}
 	}
 
-	if len(known) == 0 && unknown == "" {
+	if len(byStore) == 0 && unknown == "" {
 		unknown = "PD receives no heartbeats"
 	}
 
-	return known, unknown
+	return byStore, unknown
 }
 
 // worstLatency is the highest that TiKV reports.

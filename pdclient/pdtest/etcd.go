@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Etcd is what the members share: keys with their history. The only key that PD itself
+// FakeEtcd is what the members share: keys with their history. The only key that PD itself
 // writes here is its clock, whenever that is read.
-type Etcd struct {
+type FakeEtcd struct {
 	Full bool // the quota is used up, which stops all writes
 	// GatewayOff makes a member answer 404, as with enable-grpc-gateway in pd.toml.
 	GatewayOff bool
@@ -37,7 +37,7 @@ type keyRange struct {
 }
 
 // at returns the keys of a range as of a revision, in their order.
-func (e *Etcd) at(revision int64, keys keyRange) (found []etcdKV) {
+func (e *FakeEtcd) at(revision int64, keys keyRange) (found []etcdKV) {
 	first, end := string(keys.Key), string(keys.End)
 
 	for key, versions := range e.versions {
@@ -53,12 +53,12 @@ func (e *Etcd) at(revision int64, keys keyRange) (found []etcdKV) {
 }
 
 // set writes a version of a key in the current revision.
-func (e *Etcd) set(key []byte, kv etcdKV) {
+func (e *FakeEtcd) set(key []byte, kv etcdKV) {
 	kv.Mod = e.revision
 	e.versions[string(key)] = append(e.versions[string(key)], kv)
 }
 
-func (e *Etcd) revoke(lease int64) {
+func (e *FakeEtcd) revoke(lease int64) {
 	e.leases[lease] = false
 	e.revision++
 
@@ -186,7 +186,7 @@ func (pd *PD) readRange(in *etcdRequest) object {
 }
 
 // commit carries out a transaction if its conditions hold.
-func (e *Etcd) commit(in *etcdRequest) bool {
+func (e *FakeEtcd) commit(in *etcdRequest) bool {
 	for _, c := range in.Compare {
 		found := e.at(e.revision, keyRange{Key: c.Key})
 		absent := found == nil

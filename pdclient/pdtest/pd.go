@@ -105,7 +105,7 @@ type State struct {
 	Maintenance *cluster.MaintenanceTask // that holds the lock; nil for none
 	Recovery    []string                 // stages of an unsafe recovery, with details in further lines
 	Obey        bool                     // stores carry out operators as soon as they are created
-	Etcd        Etcd
+	Etcd        FakeEtcd
 
 	stores    map[cluster.StoreID]*cluster.Store
 	regions   []*cluster.Region // by start key
@@ -150,7 +150,7 @@ func Start(p Profile, opts ...Option) *PD {
 	pd.State = State{
 		ClusterID: 7034215976384921731,
 		Limits:    cluster.StoreLimits{},
-		Etcd:      Etcd{revision: 1, versions: map[string][]etcdKV{}, leases: map[int64]bool{}},
+		Etcd:      FakeEtcd{revision: 1, versions: map[string][]etcdKV{}, leases: map[int64]bool{}},
 		stores:    map[cluster.StoreID]*cluster.Store{},
 		rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
 		config:    defaultConfig(p),

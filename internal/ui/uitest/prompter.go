@@ -11,8 +11,8 @@ import (
 	"ebb/internal/ui"
 )
 
-// Answer is one prompt that a test expects and how it is answered.
-type Answer struct {
+// Reply is one prompt that a test expects and how it is answered.
+type Reply struct {
 	asked  string // a part of the question
 	yes    bool
 	choice []string // parts of the options to mark, or what is to be typed
@@ -20,29 +20,29 @@ type Answer struct {
 }
 
 // Confirm expects a yes-or-no question whose text contains the given part.
-func Confirm(contains string, yes bool) Answer { return Answer{asked: contains, yes: yes} }
+func Confirm(contains string, yes bool) Reply { return Reply{asked: contains, yes: yes} }
 
 // Typed expects a question that wants the text expected, for an act whose description contains the
 // given part. The operator types typed.
-func Typed(contains, expected, typed string) Answer {
-	return Answer{asked: contains, choice: []string{expected}, yes: typed == expected}
+func Typed(contains, expected, typed string) Reply {
+	return Reply{asked: contains, choice: []string{expected}, yes: typed == expected}
 }
 
 // Choose expects to be offered options, and marks those that contain one of the parts.
-func Choose(contains string, parts ...string) Answer { return Answer{asked: contains, choice: parts} }
+func Choose(contains string, parts ...string) Reply { return Reply{asked: contains, choice: parts} }
 
 // Fails expects a question of any kind that ends with err.
-func Fails(contains string, err error) Answer { return Answer{asked: contains, err: err} }
+func Fails(contains string, err error) Reply { return Reply{asked: contains, err: err} }
 
 // prompter answers from a script, in order.
 type prompter struct {
 	t      testing.TB
-	script []Answer
+	script []Reply
 }
 
 // NewPrompter returns a prompter with a script. A question that is not the next one of the script
 // fails the test and is answered with no. An answer that was not asked for fails the test, too.
-func NewPrompter(t testing.TB, script ...Answer) ui.Prompter {
+func NewPrompter(t testing.TB, script ...Reply) ui.Prompter {
 	p := &prompter{t, script}
 
 	t.Cleanup(func() {
@@ -82,7 +82,7 @@ func (p *prompter) Choose(_ context.Context, question string, options []string) 
 	return chosen, a.err
 }
 
-func (p *prompter) next(question string) (a Answer) {
+func (p *prompter) next(question string) (a Reply) {
 	if len(p.script) > 0 && strings.Contains(question, p.script[0].asked) {
 		a, p.script = p.script[0], p.script[1:]
 	} else {
