@@ -290,7 +290,7 @@ func readMembers(d *jsontext.Decoder, members []string) (map[string]any, error) 
 		if name := token.String(); members == nil || slices.Contains(members, name) {
 			object[name], err = readValue(d, nil)
 		} else {
-			err = d.SkipValue()
+			_, err = d.ReadValue() // faster than SkipValue
 		}
 
 		if err != nil {

@@ -13,6 +13,7 @@
 package pdclient
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -239,6 +240,8 @@ type request struct {
 	once bool
 	// stream leaves the body of the answer to the caller, who closes it.
 	stream bool
+	// size is the room to make for the answer, which is copied if it needs more.
+	size int
 }
 
 // walks matches the paths that make PD walk over its Regions. With a million of them it needs
@@ -285,8 +288,9 @@ func (c *Client) ask(ctx context.Context, base string, r request, wait time.Dura
 			return a, nil
 		}
 
-		a.body, err = io.ReadAll(http.MaxBytesReader(nil, resp.Body, bodyLimit))
-		a.took = time.Since(began)
+		body := bytes.NewBuffer(make([]byte, 0, r.size))
+		_, err = body.ReadFrom(http.MaxBytesReader(nil, resp.Body, bodyLimit))
+		a.body, a.took = body.Bytes(), time.Since(began)
 		resp.Body.Close()
 
 		if !ok {

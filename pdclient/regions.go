@@ -43,11 +43,11 @@ func readRegion(d *jsontext.Decoder, r *cluster.Region, raw bool) error {
 		case "end_key":
 			return readKey(d, &r.EndKey)
 		case "epoch":
-			return json.UnmarshalDecode(d, &r.Epoch)
+			return readEpoch(d, &r.Epoch)
 		}
 
 		if raw {
-			return d.SkipValue()
+			return skip(d)
 		}
 
 		switch string(name) {
@@ -70,8 +70,27 @@ func readRegion(d *jsontext.Decoder, r *cluster.Region, raw bool) error {
 			return readNumber(d, &r.ApproximateKeys)
 		}
 
-		return d.SkipValue()
+		return skip(d)
 	})
+}
+
+func readEpoch(d *jsontext.Decoder, e *cluster.RegionEpoch) error {
+	return readObject(d, func(name []byte) error {
+		switch string(name) {
+		case "conf_ver":
+			return readNumber(d, &e.ConfVer)
+		case "version":
+			return readNumber(d, &e.Version)
+		}
+
+		return skip(d)
+	})
+}
+
+// skip is SkipValue, which takes twice as long for an object or a list.
+func skip(d *jsontext.Decoder) error {
+	_, err := d.ReadValue()
+	return err
 }
 
 // readPeer reads the next peer. PD leaves out the role of voters.
@@ -88,7 +107,7 @@ func readPeer(d *jsontext.Decoder, p *cluster.Peer) error {
 			return json.UnmarshalDecode(d, &p.IsWitness)
 		}
 
-		return d.SkipValue()
+		return skip(d)
 	})
 }
 
@@ -499,9 +518,10 @@ type pager struct {
 // print other end keys in a Region.
 var lastEndKey = regexp.MustCompile(`^"end_key": ?"(\w+)"`)
 
-func (p *pager) request(ctx context.Context, c *Client, key []byte) {
+// request asks for a page of about so many bytes; 0 if that is not known.
+func (p *pager) request(ctx context.Context, c *Client, key []byte, size int) {
 	path := fmt.Sprintf("/regions/key?key=%s&limit=%d", url.QueryEscape(string(key)), p.size)
-	arrive := sync.OnceValues(func() (*answer, error) { return c.do(ctx, request{path: path}) })
+	arrive := sync.OnceValues(func() (*answer, error) { return c.do(ctx, request{path: path, size: size}) })
 	p.key, p.arrive = key, arrive
 
 	go arrive() //nolint:errcheck // read gets the result
@@ -510,7 +530,7 @@ func (p *pager) request(ctx context.Context, c *Client, key []byte) {
 // read returns the Regions from the one with a key on.
 func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]listed, error) {
 	if p.arrive == nil || !bytes.Equal(p.key, key) {
-		p.request(ctx, c, key)
+		p.request(ctx, c, key, 0)
 	}
 
 	a, err := p.arrive()
@@ -526,7 +546,7 @@ func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]listed, erro
 	tail := a.body[max(bytes.LastIndex(a.body, []byte(`"end_key"`)), 0):]
 	if m := lastEndKey.FindSubmatch(tail); m != nil {
 		guess, _ := hex.AppendDecode(nil, m[1])
-		p.request(ctx, c, guess)
+		p.request(ctx, c, guess, len(a.body)*17/16)
 	}
 
 	page := make([]listed, 0, p.size)
