@@ -89,7 +89,7 @@ func syntaxError(source string, err error) error {
 // JSON. Nothing follows an error.
 func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		input, err := decode(new(jsontext.Decoder), document, nil)
+		input, err := newDecoder().decode(document, nil)
 		if err != nil {
 			yield(nil, fmt.Errorf("run jq program: read document: %w", err))
 			return
@@ -143,7 +143,7 @@ func (p *Program) RunElements(
 func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- any) {
 	defer close(to)
 
-	d, size := new(jsontext.Decoder), 0
+	d, size := newDecoder(), 0
 
 	for text, err := range elements {
 		var value any
@@ -151,7 +151,7 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 		if size += len(text); size > wholeLimit && !p.streams {
 			err = ErrTooLarge
 		} else if err == nil {
-			value, err = decode(d, text, p.members)
+			value, err = d.decode(text, p.members)
 		}
 
 		if err != nil {
@@ -231,14 +231,22 @@ func (c quickContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
+// decoder keeps some names of members by their JSON, since all elements have the same.
+type decoder struct {
+	jsontext.Decoder
+	names map[string]string
+}
+
+func newDecoder() *decoder { return &decoder{names: map[string]string{}} }
+
 // decode parses JSON into values for gojq, in half the time of encoding/json. An object gets only
 // the named members; nil means all.
-func decode(d *jsontext.Decoder, text []byte, members []string) (any, error) {
+func (d *decoder) decode(text []byte, members []string) (any, error) {
 	d.Reset(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	return readValue(d, members)
 }
 
-func readValue(d *jsontext.Decoder, members []string) (value any, err error) {
+func readValue(d *decoder, members []string) (value any, err error) {
 	token, err := d.ReadToken()
 
 	switch token.Kind() {
@@ -278,16 +286,24 @@ func readValue(d *jsontext.Decoder, members []string) (value any, err error) {
 	return value, err
 }
 
-func readMembers(d *jsontext.Decoder, members []string) (map[string]any, error) {
+func readMembers(d *decoder, members []string) (map[string]any, error) {
 	object := map[string]any{}
 
 	for d.PeekKind() != jsontext.KindEndObject {
-		token, err := d.ReadToken()
+		text, err := d.ReadValue()
 		if err != nil {
 			return nil, err
 		}
 
-		if name := token.String(); members == nil || slices.Contains(members, name) {
+		name, known := d.names[string(text)]
+		if !known {
+			plain, _ := jsontext.AppendUnquote(nil, text) // it replaces what is no UTF-8
+			if name = string(plain); len(d.names) < 1000 {
+				d.names[string(text)] = name
+			}
+		}
+
+		if members == nil || slices.Contains(members, name) {
 			object[name], err = readValue(d, nil)
 		} else {
 			_, err = d.ReadValue() // faster than SkipValue
