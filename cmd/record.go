@@ -43,7 +43,9 @@ func (t *target) returned(ctx context.Context) map[cluster.StoreID]int {
 	t.back = make(map[cluster.StoreID]int)
 	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return t.pd.RegionStats(ctx) })
 
-	suspects := cluster.StoresThat(t.snap.Stores, func(s *cluster.Store) bool { return mayBeBack(t.snap, hosts, s) })
+	suspects := cluster.StoresThat(t.snap.Stores, func(s *cluster.Store) bool {
+		return mayBeBack(t.snap, hosts, s) && topology.Successor(t.snap.Stores, s) == nil // which would answer for it
+	})
 	for i, claim := range t.claims(ctx, suspects) {
 		s := suspects[i]
 		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(t.snap.Recovered, s.ID)
@@ -70,8 +72,6 @@ func seenAfterRemoval(snap *cluster.Snapshot, hosts record.RemovedHosts, s *clus
 // mayBeBack reports whether it is worth asking a store which Regions it leads.
 func mayBeBack(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
 	switch {
-	case topology.Successor(snap.Stores, s) != nil: // which would answer in its place
-		return false
 	case s.Gone(): // PD ignores its heartbeats
 		return seenAfterRemoval(snap, hosts, s)
 	case !s.Live(snap.ReadAt):
