@@ -5,6 +5,7 @@ package jq
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,7 +13,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 
 	"github.com/clipperhouse/displaywidth"
 	"github.com/go-json-experiment/json/jsontext"
@@ -115,14 +116,17 @@ func (p *Program) RunElements(
 	ctx context.Context, elements iter.Seq2[[]byte, error],
 ) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		var reader sync.WaitGroup
-		defer reader.Wait()
-
 		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
+		array := &arriving{batches: make(chan []any, 4), fail: cancel}
 
-		array := arriving{make(chan any, 512), cancel}
-		reader.Go(func() { p.read(ctx, elements, array.values) })
+		go p.read(ctx, elements, array.batches)
+
+		defer func() {
+			cancel(nil)
+
+			for range array.batches { // wait until the reader has ended
+			}
+		}()
 
 		document := map[string]any{p.options.Array: array}
 
@@ -139,9 +143,12 @@ func (p *Program) RunElements(
 	}
 }
 
-// read sends the values of elements, and last their error if there is one.
-func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- any) {
+// read sends the values of elements, and last their error if there is one. It sends them in
+// batches, since it would be woken for each one.
+func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- []any) {
 	defer close(to)
+
+	var batch []any
 
 	d, size := newDecoder(), 0
 
@@ -154,41 +161,51 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 			value, err = d.decode(text, p.members)
 		}
 
-		if err != nil {
-			value = err
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			batch = append(batch, err)
+			break
 		}
 
-		select {
-		case to <- value:
-		case <-ctx.Done():
-			return
-		}
-
-		if err != nil {
-			return
+		if batch = append(batch, value); len(batch) == 128 {
+			to <- batch
+			batch = nil
 		}
 	}
+
+	to <- batch
 }
 
 // arriving is an array whose elements are still being read. It is a gojq.Iter, which a
 // program can go through once, like an array. Nothing else works with it.
 type arriving struct {
-	values chan any
-	fail   context.CancelCauseFunc // ends the program, which cannot catch it
+	batches chan []any
+	values  []any                   // the rest of a batch
+	fail    context.CancelCauseFunc // ends the program, which cannot catch it
 }
 
-func (a arriving) Next() (any, bool) {
-	value, ok := <-a.values
+func (a *arriving) Next() (any, bool) {
+	if len(a.values) == 0 {
+		if a.values = <-a.batches; len(a.values) == 0 { // only the last batch can be empty
+			return nil, false
+		}
+	}
+
+	value := a.values[0]
+	a.values = a.values[1:]
+
 	if err, failed := value.(error); failed {
 		a.fail(err)
 		return nil, false
 	}
 
-	return value, ok
+	return value, true
 }
 
 func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) bool) {
-	results := p.code.RunWithContext(quickContext{ctx}, input, p.values...)
+	quick := &quickContext{Context: ctx}
+	defer context.AfterFunc(ctx, func() { quick.ended.Store(true) })()
+
+	results := p.code.RunWithContext(quick, input, p.values...)
 
 	for {
 		value, ok := results.Next()
@@ -221,10 +238,13 @@ func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) 
 
 // quickContext has no Done channel until the context has ended. gojq checks the channel
 // before each step, which would otherwise take a fifth of the time.
-type quickContext struct{ context.Context }
+type quickContext struct {
+	context.Context
+	ended atomic.Bool
+}
 
-func (c quickContext) Done() <-chan struct{} {
-	if c.Err() == nil {
+func (c *quickContext) Done() <-chan struct{} {
+	if !c.ended.Load() {
 		return nil
 	}
 
