@@ -404,7 +404,9 @@ func (e *topologyEditor) RemoveNodes(nodes []string) (note string, err error) {
 }
 
 // edit changes the file as it is now: others may have edited it since the plan was made.
-func (e *topologyEditor) edit(change func(path string, data []byte) ([]byte, []string, error)) (changed []string, note string, _ error) {
+func (e *topologyEditor) edit(
+	change func(path string, data []byte) ([]byte, []string, error),
+) (changed []string, note string, _ error) {
 	if err := e.file.Follow(); err != nil {
 		return nil, "", err
 	}

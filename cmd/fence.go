@@ -213,10 +213,8 @@ func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine 
 	}
 
 	for _, m := range l.target.snap.Health { // where that is not known, the plan is refused
-		for _, text := range m.ClientURLs {
-			if u, err := url.Parse(text); m.Healthy && err == nil {
-				add("PD "+m.Name, u.Hostname())
-			}
+		for _, host := range healthyHosts(m) {
+			add("PD "+m.Name, host)
 		}
 	}
 
@@ -227,6 +225,17 @@ func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine 
 	}
 
 	return list
+}
+
+// healthyHosts returns the hosts of the client URLs of a PD; none if it is not healthy.
+func healthyHosts(m cluster.MemberHealth) (hosts []string) {
+	for _, text := range m.ClientURLs {
+		if u, err := url.Parse(text); m.Healthy && err == nil {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+
+	return hosts
 }
 
 // lookupTimeout bounds the search for the addresses of all machines together.

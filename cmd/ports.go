@@ -170,8 +170,7 @@ func metric(metrics []byte, name string) (float64, bool) {
 	_, rest, _ := bytes.Cut(metrics, []byte(name+" "))
 
 	var n float64
-	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil &&
-		rest != nil {
+	if _, err := fmt.Sscan(string(rest[:min(len(rest), 64)]), &n); err != nil && rest != nil {
 		return metric(rest, name) // that was its HELP or its TYPE
 	}
 
@@ -317,8 +316,8 @@ func (t *target) tables(ctx context.Context, ids []int64) map[int64]diagnose.Tab
 			Table struct{ Name struct{ O string } } `json:"table_info"`
 		}
 
-		switch body, status := t.status.get(ctx, servers[0].StatusAddress,
-			fmt.Sprint("/db-table/", ids[0])); {
+		body, status := t.status.get(ctx, servers[0].StatusAddress, fmt.Sprint("/db-table/", ids[0]))
+		switch {
 		case status == http.StatusBadRequest, status == http.StatusNotFound: // the latter from newer ones
 			names[ids[0]] = diagnose.TableInfo{Gone: true}
 			ids = ids[1:]

@@ -17,7 +17,8 @@ import (
 // Check prints both answers about a set of stores.
 func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 	p := &printer{o: o}
-	name, possible := planned(r.Stores), r.Leave.Answer == cluster.Yes
+	name := planned(r.Stores)
+	possible := r.Leave.Answer == cluster.Yes
 
 	if p.verdict("Can be scaled in: "+name, "scale in "+name, r.Stores, r.Leave.Findings, view) {
 		p.outlook(r.Stores, r.Leave.Outlook, view)
@@ -68,7 +69,8 @@ func Loss(o *ui.Output, r *decommission.CheckReport) error {
 		head = "The cluster does not survive the loss of %s"
 	}
 
-	for i, f := range slices.SortedStableFunc(slices.Values(r.Loss.Findings), decommission.WorstFirst) {
+	findings := slices.SortedStableFunc(slices.Values(r.Loss.Findings), decommission.WorstFirst)
+	for i, f := range findings {
 		if i == 0 {
 			p.line(style, fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)
 		} else {
@@ -94,7 +96,8 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 
 	const spareRows = 12 // around the table, without the findings
 
-	shown, room := c.Stores, o.Height()-spareRows-3*len(also)
+	shown := c.Stores
+	room := o.Height() - spareRows - 3*len(also)
 	if o.IsTerminal() && !view.Verbose && len(shown) > room {
 		zones := zoneLines(c.Zones, false, o.Width())
 		p.paragraph(zones)
@@ -108,7 +111,9 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 		p.printf("and %s (-v)\n", ui.Counted(rest, "more store"))
 	}
 
-	objection := func(s decommission.RatedStore) string { return aboutTheStore(s.Objection, &s.PlannedStore) }
+	objection := func(s decommission.RatedStore) string {
+		return aboutTheStore(s.Objection, &s.PlannedStore)
+	}
 
 	for _, stores := range groups(shown, objection) {
 		var ids []cluster.StoreID
@@ -125,7 +130,9 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 
 	if len(also) > 0 {
 		example := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
-			return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.ID == also[0].ID })
+			return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool {
+				return f.ID == also[0].ID
+			})
 		})[0]
 
 		p.hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", example.ID))
@@ -161,7 +168,9 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 		return c.Common[1:]
 	}
 
-	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool { return s.Answer == cluster.Yes })
+	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
+		return s.Answer == cluster.Yes
+	})
 	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
 
 	for i, best := range c.Best {
@@ -184,7 +193,9 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 	return c.Common
 }
 
-func load(l placement.Load) string { return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region") }
+func load(l placement.Load) string {
+	return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region")
+}
 
 func candidateRow(c decommission.RatedStore) []field {
 	possible, style, took, receivers := "yes", ui.Green, "", ""

@@ -154,15 +154,19 @@ func NewDisplay(inv *Inventory) *Display {
 		return d
 	}
 
-	d.Cluster.PDVersion, d.Cluster.ReadAt = snap.PDVersion, &snap.ReadAt
+	d.Cluster.PDVersion = snap.PDVersion
+	d.Cluster.ReadAt = &snap.ReadAt
 	if snap.Members != nil {
-		d.Cluster.ID, d.Cluster.PDLeader = snap.Members.ClusterID, snap.Members.Leader.Name
+		d.Cluster.ID = snap.Members.ClusterID
+		d.Cluster.PDLeader = snap.Members.Leader.Name
 	}
 
-	d.Zones, d.Notes = placement.Zones(snap), append(d.Notes, inv.conditions()...)
+	d.Zones = placement.Zones(snap)
+	d.Notes = append(d.Notes, inv.conditions()...)
 
 	if w := inv.Leaving; !w.Done() {
-		d.Headline, d.Notes = Headline(w), append(d.Notes, inv.progress())
+		d.Headline = Headline(w)
+		d.Notes = append(d.Notes, inv.progress())
 		if w.Report != nil && w.Report.Outlook != nil {
 			d.Zones, d.forecast = w.Report.Outlook.Zones, true
 		}
@@ -178,9 +182,14 @@ func (inv *Inventory) node(node *topology.Node) DisplayNode {
 	in, s := node.Instance, node.Store
 
 	if in != nil {
-		n.Role, n.Host, n.Ports = string(in.Role), in.Host, in.Ports
+		n.InTopology = true
+		n.Role = string(in.Role)
+		n.Host = in.Host
+		n.Ports = in.Ports
 		n.OSArch = strings.Trim(in.OS+"/"+in.Arch, "/")
-		n.DataDirs, n.DeployDir, n.Offline, n.InTopology = in.DataDirs, in.DeployDir, in.Offline, true
+		n.DataDirs = in.DataDirs
+		n.DeployDir = in.DeployDir
+		n.Offline = in.Offline
 	} else if address, port, err := net.SplitHostPort(s.Address); err == nil {
 		number, _ := strconv.Atoi(port) // the address of a store is valid or empty
 		n.Host, n.Ports = address, []int{number}
@@ -192,8 +201,10 @@ func (inv *Inventory) node(node *topology.Node) DisplayNode {
 
 	switch {
 	case s != nil:
-		n.Role, n.DeployDir = cmp.Or(n.Role, string(s.Engine())), cmp.Or(n.DeployDir, s.DeployPath)
-		n.Status, n.Store = s.StateName, inv.store(s)
+		n.Role = cmp.Or(n.Role, string(s.Engine()))
+		n.DeployDir = cmp.Or(n.DeployDir, s.DeployPath)
+		n.Status = s.StateName
+		n.Store = inv.store(s)
 
 		if n.Offline && s.Leaving() {
 			n.Status = "Pending Offline"
@@ -220,7 +231,9 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 
 	at := "//" + topology.JoinHostPort(in.Host, in.Port)
 	for _, m := range inv.Snapshot.Health {
-		serves := func(url string) bool { return strings.HasSuffix(strings.TrimSuffix(url, "/"), at) }
+		serves := func(url string) bool {
+			return strings.HasSuffix(strings.TrimSuffix(url, "/"), at)
+		}
 		if m.Name != in.Name && !slices.ContainsFunc(m.ClientURLs, serves) {
 			continue
 		}
@@ -274,7 +287,9 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 	for _, w := range inv.Leaving.Leaving() {
 		if w.ID == s.ID {
 			info.Leaving = &LeavingInfo{
-				orNull(doneShare(&w)), orNull(w.Movement.PerSecond), orNull(w.Movement.TimeLeft.Seconds()),
+				Fraction:         orNull(doneShare(&w)),
+				RegionsPerSecond: orNull(w.Movement.PerSecond),
+				ETASeconds:       orNull(w.Movement.TimeLeft.Seconds()),
 			}
 		}
 	}
@@ -402,7 +417,8 @@ func (d *Display) Write(o *ui.Output) error {
 	const spareRows = 8 // around the table and the notes
 
 	p := &printer{o: o}
-	shown, zones := d.Nodes, zoneLines(d.Zones, d.forecast, o.Width())
+	shown := d.Nodes
+	zones := zoneLines(d.Zones, d.forecast, o.Width())
 
 	rows := len(shown) + len(d.Notes) + spareRows
 	if d.forecast {
@@ -411,11 +427,14 @@ func (d *Display) Write(o *ui.Output) error {
 
 	if c := d.Cluster; o.IsTerminal() && c.ReadAt != nil {
 		name := cmp.Or(c.Name, fmt.Sprint("cluster ", c.ID))
-		p.printf("%s, %s\n\n", ui.Clean(name+"  PD "+c.PDVersion), c.ReadAt.UTC().Format("15:04:05 UTC"))
+		clock := c.ReadAt.UTC().Format("15:04:05 UTC")
+		p.printf("%s, %s\n\n", ui.Clean(name+"  PD "+c.PDVersion), clock)
 	}
 
 	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
-		shown = lists.Where(shown, func(n DisplayNode) bool { return !strings.HasPrefix(n.Status, "Up") })
+		shown = lists.Where(shown, func(n DisplayNode) bool {
+			return !strings.HasPrefix(n.Status, "Up")
+		})
 	}
 
 	hidden := len(d.Nodes) - len(shown)
@@ -447,7 +466,8 @@ func nodeRow(n DisplayNode) []field {
 		heartbeat.Text = "-"
 	case s.Live || s.State == cluster.StateTombstone:
 	case s.State == cluster.StateOffline: // PD says so of a dead one, too
-		status, heartbeat = text("Status", 0, n.Status+" (no heartbeat)").in(ui.Red), heartbeat.in(ui.Red)
+		status = text("Status", 0, n.Status+" (no heartbeat)").in(ui.Red)
+		heartbeat = heartbeat.in(ui.Red)
 	case s.HeartbeatAge != nil:
 		heartbeat = heartbeat.in(ui.Red)
 	}

@@ -185,9 +185,13 @@ func (e *Explanation) Write(o *ui.Output) error {
 	)
 
 	for _, peer := range e.Peers {
-		peers.Row(ui.Text(peer.Store.String()), ui.Text(peer.Address),
-			ui.Text(peer.State), ui.Text(peer.Role),
-			ui.Text(peer.Health))
+		peers.Row(
+			ui.Text(peer.Store.String()),
+			ui.Text(peer.Address),
+			ui.Text(peer.State),
+			ui.Text(peer.Role),
+			ui.Text(peer.Health),
+		)
 	}
 
 	p.printf("\n")

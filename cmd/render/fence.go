@@ -11,7 +11,9 @@ import (
 
 // Fence prints how the fencing of one store ended, and what speaks against it.
 func Fence(o *ui.Output, r *decommission.FenceReport) error {
-	open := lists.Without(r.Checks, func(f finding.Finding) bool { return f.Result == finding.OK })
+	open := lists.Without(r.Checks, func(f finding.Finding) bool {
+		return f.Result == finding.OK
+	})
 
 	verdict, style := string(r.Verdict), ui.Green
 	if r.Verdict == decommission.FencedByHost && !r.Changed {
@@ -23,8 +25,9 @@ func Fence(o *ui.Output, r *decommission.FenceReport) error {
 	}
 
 	p := &printer{o: o}
+	passed := ui.Counted(len(r.Checks)-len(open), "check")
 	p.hang("", fmt.Sprintf("store %d (%s): %s, %s passed",
-		r.StoreID, ui.Clean(r.Address), o.Paint(style, verdict), ui.Counted(len(r.Checks)-len(open), "check")))
+		r.StoreID, ui.Clean(r.Address), o.Paint(style, verdict), passed))
 
 	for _, f := range open {
 		p.cause(&f, false)

@@ -86,7 +86,9 @@ func planned(stores []change.PlannedStore) string {
 }
 
 // idsOf is the value of -N for stores.
-func idsOf(stores []change.PlannedStore) string { return cluster.Join(change.IDsOf(stores), ",") }
+func idsOf(stores []change.PlannedStore) string {
+	return cluster.Join(change.IDsOf(stores), ",")
+}
 
 // aboutTheStore takes the name of a store out of a sentence, for places that have named it already.
 func aboutTheStore(sentence string, s *change.PlannedStore) string {
@@ -182,7 +184,9 @@ func (p *printer) fact(label string, sentences ...string) {
 }
 
 // outlook prints what a person decides a scale-in by, and how full the zones are afterwards.
-func (p *printer) outlook(stores []change.PlannedStore, o *placement.Outlook, view change.View, undo ...string) {
+func (p *printer) outlook(
+	stores []change.PlannedStore, o *placement.Outlook, view change.View, undo ...string,
+) {
 	if o == nil {
 		o = new(placement.Outlook)
 	} else {
@@ -255,7 +259,9 @@ func duration(o *placement.Outlook, tuned bool) []string {
 
 // estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
 func estimate(d time.Duration) string {
-	return strings.Replace(strings.TrimPrefix(cluster.FormatEstimate(d), "about "), "a minute", "1 min", 1)
+	text := strings.TrimPrefix(cluster.FormatEstimate(d), "about ")
+
+	return strings.Replace(text, "a minute", "1 min", 1)
 }
 
 // afterwards says what one more failure would do to the Regions that move. What is worse than
@@ -267,8 +273,9 @@ func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentence
 		if n := e.After.Count; n == 0 {
 			safe = append(safe, e.Of)
 		} else if n <= e.Today.Count {
-			sentences = append(sentences, fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n,
-				cluster.Word(n, "Region stops", "Regions stop")))
+			stop := cluster.Word(n, "Region stops", "Regions stop")
+			sentences = append(sentences,
+				fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, stop))
 		}
 	}
 
@@ -399,7 +406,11 @@ func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 			where = "on " + cluster.Word(len(d.hosts), d.hosts[0], ui.Counted(len(d.hosts), "host"))
 		}
 
-		t.Row(ui.Text("  "+path), ui.Text(cluster.FormatBytes(d.bytes)), ui.Text(where))
+		t.Row(
+			ui.Text("  "+path),
+			ui.Text(cluster.FormatBytes(d.bytes)),
+			ui.Text(where),
+		)
 	}
 
 	if all.renames {

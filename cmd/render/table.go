@@ -79,6 +79,7 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 			z.After = z.Now
 		}
 
+		stores := fromTo(count(z.Now.Stores), count(z.After.Stores))
 		disk := fromTo(percent(z.Now.Disk), percent(z.After.Disk))
 		if z.After.Fullest != 0 {
 			disk += fmt.Sprintf(" (store %d)", z.After.Fullest)
@@ -86,7 +87,7 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 
 		return []field{
 			text("Zone", 0, z.Name).optional(),
-			text("Live stores", 0, fromTo(count(z.Now.Stores), count(z.After.Stores))+" "+z.Engine.Name()),
+			text("Live stores", 0, stores+" "+z.Engine.Name()),
 			text("Fullest disk", 0, disk).optional(),
 			text("Regions per store", 0, fromTo(count(z.Now.Regions), count(z.After.Regions))),
 		}

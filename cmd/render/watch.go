@@ -159,7 +159,8 @@ func watchNote(s *decommission.StoreWatch) ui.Cell {
 func StoreLine(s *decommission.StoreWatch) string {
 	parts := []string{
 		fmt.Sprintf("store %d (%s) %s: %s", s.ID, s.Address, s.State, ui.Counted(s.Regions, "Region")),
-		ui.Counted(s.Leaders, "leader"), cluster.FormatMiB(s.RegionSizeMiB) + " left",
+		ui.Counted(s.Leaders, "leader"),
+		cluster.FormatMiB(s.RegionSizeMiB) + " left",
 	}
 
 	if done := doneShare(s); done > 0 {

@@ -322,7 +322,8 @@ func KeepPDLeader(pdVersion string) string {
 		return ""
 	}
 
-	return "until then, do not restart PD or change its leader: PD would make the store Tombstone with these Regions on it"
+	return "until then, do not restart PD or change its leader: " +
+		"PD would make the store Tombstone with these Regions on it"
 }
 
 // EarlyTombstone counts the regions that still have a peer on a Tombstone store. 9.0
@@ -367,9 +368,11 @@ func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
 
 // What to do with a store that became Tombstone too early.
 const (
-	StopProcess = "stop its process and keep its data; the other replicas then elect leaders, and PD removes the peers on it"
+	StopProcess = "stop its process and keep its data; " +
+		"the other replicas then elect leaders, and PD removes the peers on it"
 	KeepOff     = "keep its host off: PD removes these replicas within minutes"
-	KeepProcess = "keep its process running and keep its data, since Regions need it for their majority; start the stores of their other replicas"
+	KeepProcess = "keep its process running and keep its data, since Regions need it for their majority; " +
+		"start the stores of their other replicas"
 )
 
 // Advice says what to do with the process and the data of the store.

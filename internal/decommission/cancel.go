@@ -113,7 +113,8 @@ func (p *planner) planLimit(s *change.PlannedStore, before UndoRecord, recorded 
 		guess := p.commonLimit(s)
 		step.Limit, step.Guessed = &guess, true
 
-		step.Text = fmt.Sprintf("if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, as the other stores have",
+		step.Text = fmt.Sprintf(
+			"if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, as the other stores have",
 			s.ID, guess.AddPeer, guess.RemovePeer)
 
 		p.Findings = append(p.Findings, finding.Finding{

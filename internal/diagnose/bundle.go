@@ -90,8 +90,7 @@ func (a aliases) hide(v any, field string) any {
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if field == "unread" ||
-				field == "absent" { // their keys are the names of readings
+			if field == "unread" || field == "absent" { // their keys are the names of readings
 				v[name] = a.hide(v[name], field)
 			} else {
 				v[name] = a.hide(v[name], name)

@@ -491,8 +491,8 @@ func EarlyTombstones(
 	lists.SideBySide(maxStreams, len(tombstones), func(i int) {
 		id := tombstones[i].ID
 
-		if e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id),
-			id, stores, snap.ReadAt); err == nil {
+		e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, stores, snap.ReadAt)
+		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 

@@ -163,8 +163,7 @@ func earlyTombstones(d *inquiry) {
 		early.Recovered = slices.Contains(d.Recovered, s.ID)
 
 		advice := early.Advice()
-		if early.Regions == 0 &&
-			!early.Recovered { // they were not read, so any can need the store
+		if early.Regions == 0 && !early.Recovered { // they were not read, so any can need the store
 			advice = cluster.KeepProcess
 		}
 

@@ -313,8 +313,7 @@ func replicaLimit(d *inquiry) {
 			f.Result = note
 		}
 
-	case d.movement.State == Moving &&
-		d.saturated(): // where none leaves, more operators do not help
+	case d.movement.State == Moving && d.saturated(): // where none leaves, more operators do not help
 		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
 			cluster.Plural(limit, "operator"))
 
@@ -440,8 +439,7 @@ func deadRegions(d *inquiry) {
 
 // searchLogs is the way forward where only TiKV knows what is wrong with some Regions.
 func searchLogs(some cluster.RegionCount) string {
-	return "look for Region " + some.String() + agree(some.Count,
-		" in the logs of {its|their} stores")
+	return "look for Region " + some.String() + agree(some.Count, " in the logs of {its|their} stores")
 }
 
 // orphanPeers finds peers on stores that PD has no record of. With placement rules PD repairs
@@ -856,8 +854,8 @@ func (d *inquiry) ruleName(h placement.Hold) string {
 // droppedTable says that the rule of a table or partition has outlived it, and adds the cures.
 func (d *inquiry) droppedTable(f *draft, h placement.Hold) string {
 	path := "config/rule/" + h.Rule
-	if group := fmt.Sprint("TiDB_DDL_",
-		tableOf(h)); d.ruleFor(h).GroupID == group { // it has no other rules
+	group := fmt.Sprint("TiDB_DDL_", tableOf(h))
+	if d.ruleFor(h).GroupID == group { // it has no other rules
 		path = "config/placement-rule/" + group
 	}
 
@@ -1233,9 +1231,8 @@ func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitTyp
 		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
 	}
 
-	return "for id in " + cluster.Join(stores.ids(),
-		" ") + "; do " + d.pdctl("store limit $id %.0f %s; done",
-		rate, kind)
+	return "for id in " + cluster.Join(stores.ids(), " ") + "; do " +
+		d.pdctl("store limit $id %.0f %s; done", rate, kind)
 }
 
 func removePeerLimit(d *inquiry) {
@@ -1367,15 +1364,13 @@ func futileOperators(d *inquiry) {
 		}
 
 		var all cluster.RegionCount
-		blocked := 0
-
 		for _, id := range futile.Regions {
 			all.Add(id)
+		}
 
-			if d.onSubject(id) ||
-				d.Region == 0 && slices.Contains(d.Asked, futile.Store) {
-				blocked++
-			}
+		blocked := len(lists.Where(futile.Regions, d.onSubject))
+		if d.Region == 0 && slices.Contains(d.Asked, futile.Store) {
+			blocked = all.Count
 		}
 
 		if d.saturated() && 2*inVain >= d.schedule.ReplicaScheduleLimit {

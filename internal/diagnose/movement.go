@@ -159,8 +159,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	}
 
 	span := last.At.Sub(first.At)
-	if gone := first.Regions - last.Regions; gone > 0 &&
-		span >= secondReading { // less is no rate
+	if gone := first.Regions - last.Regions; gone > 0 && span >= secondReading { // less is no rate
 		m.PerSecond = float64(gone) / span.Seconds()
 
 		if limits == 0 || span >= settledAfter {

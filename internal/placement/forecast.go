@@ -103,14 +103,18 @@ const (
 
 // deal gives out the flows. weigh returns the load of a flow, and capacity what a store takes.
 func (m *Model) deal(list []*flow, weigh func(*flow) float64, capacity func(*store) float64) *deal {
-	d := &deal{load: make([]float64, len(m.stores)), regions: make([]float64, len(m.stores))}
+	d := &deal{
+		load:    make([]float64, len(m.stores)),
+		regions: make([]float64, len(m.stores)),
+	}
 	for _, s := range m.stores {
 		d.capacity = append(d.capacity, capacity(s))
 	}
 
 	list = lists.Where(list, func(f *flow) bool { return f.to != "" && weigh(f) > 0 })
 
-	given, weights := make([]float64, len(list)), make([]float64, len(list))
+	given := make([]float64, len(list))
+	weights := make([]float64, len(list))
 	for i, f := range list {
 		weights[i] = weigh(f)
 		d.piece += weights[i] / pieces
@@ -201,7 +205,8 @@ func (d *deal) findBottleneck(m *Model, list []*flow) {
 		}
 	}
 
-	d.Need, d.Regions = math.Round(d.Need*1000)/1000, int(math.Round(regions))
+	d.Need = math.Round(d.Need*1000) / 1000
+	d.Regions = int(math.Round(regions))
 }
 
 // nearlyFull is how much of their room stores can get until it is close: PD does not deal out
@@ -284,7 +289,9 @@ func (s *Survey) fill(f flows, hopeful bool) *deal {
 		}
 	}
 
-	bytes := func(f *flow) float64 { return max(f.mib*cluster.MiB, 1) * density[f.from.Engine()] }
+	bytes := func(f *flow) float64 {
+		return max(f.mib*cluster.MiB, 1) * density[f.from.Engine()]
+	}
 
 	// PD lets a store pass that reported no capacity, and one with few Regions as long as there
 	// is some space.
@@ -294,9 +301,13 @@ func (s *Survey) fill(f flows, hopeful bool) *deal {
 			return math.MaxInt64
 		}
 
-		available, capacity, regions := one.Available.AtLeast(), one.Capacity.AtMost(), int(s.total.regions)
+		available := one.Available.AtLeast()
+		capacity := one.Capacity.AtMost()
+		regions := int(s.total.regions)
 		if hopeful {
-			available, capacity, regions = one.Available.AtMost(), one.Capacity.AtLeast(), 0
+			available = one.Available.AtMost()
+			capacity = one.Capacity.AtLeast()
+			regions = 0
 		}
 
 		reserve := float64(capacity) * (1 - conf.LowSpaceRatio)
@@ -374,7 +385,9 @@ func (m *Model) zones(d *deal) (zones []Zone) {
 	for _, s := range lists.Where(m.stores, func(s *store) bool { return !s.Gone() }) {
 		name, _, _ := strings.Cut(m.snap.Zone(s.Store), "/")
 
-		i := slices.IndexFunc(zones, func(z Zone) bool { return z.Name == name && z.Engine == s.Engine() })
+		i := slices.IndexFunc(zones, func(z Zone) bool {
+			return z.Name == name && z.Engine == s.Engine()
+		})
 		if i < 0 {
 			i, zones = len(zones), append(zones, Zone{Name: name, Engine: s.Engine()})
 		}
@@ -429,7 +442,9 @@ func (s *Survey) judgeTime(o *Outlook) {
 	}))
 
 	own := s.m.pace(queue, 0)
-	o.AtLeast, o.Slowest, o.AtBest = own.time(), own.Bottleneck, s.m.pace(queue, o.Fastest).time()
+	o.AtLeast = own.time()
+	o.Slowest = own.Bottleneck
+	o.AtBest = s.m.pace(queue, o.Fastest).time()
 
 	o.Untimed = s.untimed(o)
 	if s.total != s.asked && own.fullest > max(o.AtLeast*5/4, o.AtLeast+10*time.Second).Minutes() {
@@ -449,19 +464,28 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 	}
 
 	d := m.deal(queue, func(f *flow) float64 { return f.cost }, func(s *store) float64 {
-		return max(least, cmp.Or(m.snap.Limits.Of(s.Store).AddPeer, cluster.LimitUnlimited)) // so PD takes 0
+		limit := m.snap.Limits.Of(s.Store).AddPeer
+
+		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // so PD takes 0
 	})
 
 	// PD lifts the remove-peer limit when a store goes Offline, but setting the limits of all
 	// stores brings it back (tikv/pd#7091).
-	for _, from := range lists.Where(m.stores, func(s *store) bool { return s.StateName == cluster.StateOffline }) {
+	isOffline := func(s *store) bool { return s.StateName == cluster.StateOffline }
+	for _, from := range lists.Where(m.stores, isOffline) {
 		var off amount
 		for _, f := range lists.Where(queue, func(f *flow) bool { return f.from == from && f.asked }) {
 			off.add(f.amount)
 		}
 
 		if rate := m.snap.Limits[from.ID].RemovePeer; rate > 0 && off.cost*d.Have > d.Need*rate {
-			d.Bottleneck = Bottleneck{[]cluster.StoreID{from.ID}, off.cost, rate, int(off.regions), true}
+			d.Bottleneck = Bottleneck{
+				Stores:  []cluster.StoreID{from.ID},
+				Need:    off.cost,
+				Have:    rate,
+				Regions: int(off.regions),
+				Leaving: true,
+			}
 		}
 	}
 
@@ -477,7 +501,8 @@ func (d *deal) time() time.Duration {
 func (s *Survey) untimed(o *Outlook) string {
 	const maxElsewhere = 8 // so many Regions PD may move for other reasons until that is felt
 
-	many, elsewhere := int(s.total.regions)/5, len(s.m.running)-s.moving
+	many := int(s.total.regions) / 5
+	elsewhere := len(s.m.running) - s.moving
 	atOnce := cmp.Or(s.m.snap.Schedule, new(cluster.ScheduleConfig)).ReplicaScheduleLimit
 
 	isBusy := func(id cluster.StoreID) bool { return s.m.store(id).IsBusy }
@@ -488,7 +513,8 @@ func (s *Survey) untimed(o *Outlook) string {
 	case s.total.regions == 0:
 	case s.stranded > 0:
 		return fmt.Sprintf("%s for %s, which cannot receive Regions now",
-			cluster.Agree(s.stranded, "Region", "waits", "wait"), cluster.StoresText(s.m.ids(s.awaited)))
+			cluster.Agree(s.stranded, "Region", "waits", "wait"),
+			cluster.StoresText(s.m.ids(s.awaited)))
 	case s.unsized > many:
 		return "PD has no size yet of " + cluster.Plural(s.unsized, "Region")
 	case o.Misplaced > 0:

@@ -117,10 +117,12 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 	peers := make([]peer, len(r.Peers))
 	for i := range peers {
 		p := &peers[i]
-		p.Peer, p.on = &r.Peers[i], m.store(r.Peers[i].StoreID)
+		p.Peer = &r.Peers[i]
+		p.on = m.store(r.Peers[i].StoreID)
 
 		if r.IsDown(p.ID) {
-			p.lag, p.expired = 2, p.on.fails&Down != 0 && !keepsDown
+			p.lag = 2
+			p.expired = p.on.fails&Down != 0 && !keepsDown
 		} else if r.IsPending(p.ID) {
 			p.lag = 1
 		}
@@ -240,7 +242,9 @@ type ruleFit struct {
 // fit assigns the peers to the rules as PD does (placement.fitWorker, 4.0 to master). A peer
 // that no rule gets is an extra one.
 func (l *layout) fit() []ruleFit {
-	slices.SortFunc(l.peers, func(a, b *peer) int { return cmp.Or(a.lag-b.lag, cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(l.peers, func(a, b *peer) int {
+		return cmp.Or(a.lag-b.lag, cmp.Compare(a.ID, b.ID))
+	})
 
 	return l.bestFit(l.applying, l.peers)
 }
@@ -296,7 +300,11 @@ func (fit *ruleFit) add(p *peer, sc scope) {
 
 // compareFits ranks more peers above fewer, then right roles above wrong ones, then better isolation.
 func compareFits(a, b ruleFit) int {
-	return cmp.Or(len(a.peers)-len(b.peers), b.wrongRoles-a.wrongRoles, cmp.Compare(a.isolation, b.isolation))
+	return cmp.Or(
+		len(a.peers)-len(b.peers),
+		b.wrongRoles-a.wrongRoles,
+		cmp.Compare(a.isolation, b.isolation),
+	)
 }
 
 // peersOf returns the peers that a rule asks for.
@@ -466,7 +474,8 @@ func (l *layout) meet(needs []*need, kept []*peer) {
 // placeFor returns the place for a need once PD has met others. Peers that leave as well count
 // until they have gone.
 func (l *layout) placeFor(n *need, kept []*peer, met []*need) *Place {
-	apart, taken := make([]rune, 0, maxPeers), make([]rune, 0, maxPeers)
+	apart := make([]rune, 0, maxPeers)
+	taken := make([]rune, 0, maxPeers)
 	for _, other := range kept {
 		if other.on != unrecorded {
 			taken = append(taken, other.on.at)
@@ -620,7 +629,8 @@ func (l *layout) mayLead(s *store) bool {
 
 	for i := range l.applying {
 		r := &l.applying[i]
-		if (r.Role == cluster.RoleLeader || r.Role == cluster.RoleVoter) && l.scopeOf(r).accepted.has(s) {
+		leads := r.Role == cluster.RoleLeader || r.Role == cluster.RoleVoter
+		if leads && l.scopeOf(r).accepted.has(s) {
 			return true
 		}
 	}

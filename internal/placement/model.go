@@ -177,7 +177,8 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	switch {
 	case snap.Replication == nil:
 	case !snap.Replication.EnablePlacementRules:
-		m.rules, m.rulesOff = cluster.NewRuleIndex([]cluster.Rule{snap.Replication.DefaultRule()}, nil), true
+		m.rulesOff = true
+		m.rules = cluster.NewRuleIndex([]cluster.Rule{snap.Replication.DefaultRule()}, nil)
 	case snap.Unread[cluster.FieldRules] == nil && snap.Unread[cluster.FieldRuleGroups] == nil:
 		m.rules = cluster.NewRuleIndex(snap.Rules, snap.RuleGroups)
 	}
@@ -406,8 +407,9 @@ func (p *Place) scores() []float64 {
 // isolatesOut reports whether the isolation level forbids a store. It forbids all if there is no
 // peer to be apart from (filter.isolationFilter).
 func (w *search) isolatesOut(s *store) bool {
-	return w.cell != nil && (w.apart == "" ||
-		strings.ContainsFunc(string(w.apart), func(other rune) bool { return w.cell[other] == w.cell[s.at] }))
+	sameCell := func(other rune) bool { return w.cell[other] == w.cell[s.at] }
+
+	return w.cell != nil && (w.apart == "" || strings.ContainsFunc(string(w.apart), sameCell))
 }
 
 // verdict returns all filters that reject a store.
@@ -437,7 +439,9 @@ type Candidate struct {
 func (p *Place) Candidates() []Candidate {
 	list, scores := []Candidate{}, p.scores()
 	for _, s := range p.m.stores {
-		better := p.m.those(p.best, func(other *store) bool { return scores[other.at] > scores[s.at] })
+		better := p.m.those(p.best, func(other *store) bool {
+			return scores[other.at] > scores[s.at]
+		})
 		fails := p.verdict(s)
 		unknown := LowSpace.when(s.unsure) | BestLocation.when(p.best.has(s) && better != "")
 
@@ -498,7 +502,9 @@ func (p *Place) movesTwice() bool {
 	away := func(set storeSet) (list []float64) {
 		for _, at := range set {
 			row := p.distance[at]
-			nearest := slices.MinFunc(neighbours, func(a, b rune) int { return cmp.Compare(row[a], row[b]) })
+			nearest := slices.MinFunc(neighbours, func(a, b rune) int {
+				return cmp.Compare(row[a], row[b])
+			})
 			list = append(list, row[nearest])
 		}
 

@@ -179,7 +179,8 @@ func (s *Survey) flush() {
 func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	receivers := s.count(r, id, s.m.Judge(r, id), true)
 
-	today, after := make([]*store, 0, maxPeers), make([]*store, 0, maxPeers)
+	today := make([]*store, 0, maxPeers)
+	after := make([]*store, 0, maxPeers)
 	for _, p := range r.Peers {
 		if p.Role == cluster.Learner {
 			continue
@@ -292,7 +293,13 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 		s.twice++
 	}
 
-	way := route{s.m.store(id), s.m.live(p.passing), f.rivals, asked, f.Reason == Moving}
+	way := route{
+		from:   s.m.store(id),
+		to:     s.m.live(p.passing),
+		rivals: f.rivals,
+		asked:  asked,
+		moving: f.Reason == Moving,
+	}
 	s.anywhere.add(way, size)
 
 	way.to = s.m.live(p.best)
@@ -300,7 +307,9 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 
 	if way.to == "" && p.best != "" {
 		s.stranded++
-		s.awaited = s.m.those(s.m.all, func(one *store) bool { return s.awaited.has(one) || p.best.has(one) })
+		s.awaited = s.m.those(s.m.all, func(one *store) bool {
+			return s.awaited.has(one) || p.best.has(one)
+		})
 	}
 
 	return way.to

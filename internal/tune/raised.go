@@ -68,7 +68,9 @@ func (r *Raised) In(limits cluster.StoreLimits) cluster.StoreLimits {
 
 // Limiter sets a limit of a store for some time.
 type Limiter interface {
-	SetStoreLimitTTL(ctx context.Context, id cluster.StoreID, limit cluster.LimitType, perMinute float64, ttl time.Duration) error
+	SetStoreLimitTTL(
+		ctx context.Context, id cluster.StoreID, limit cluster.LimitType, perMinute float64, ttl time.Duration,
+	) error
 }
 
 // shortest is the shortest life of a limit. PD cannot drop one when it is asked, so a limit returns
@@ -80,7 +82,9 @@ const storesAtOnce = 8
 
 // Replace puts the limits of next in the place of those of r, in the record and in PD. next is
 // nil for PD's own limits, which are in the snapshot. An error for one store does not stop the others.
-func (r *Raised) Replace(ctx context.Context, next *Raised, keys record.Keys, pd Limiter, snap *cluster.Snapshot) error {
+func (r *Raised) Replace(
+	ctx context.Context, next *Raised, keys record.Keys, pd Limiter, snap *cluster.Snapshot,
+) error {
 	rates := make(map[cluster.StoreID]float64)
 
 	for id := range r.AddPeer {
@@ -112,7 +116,9 @@ func (r *Raised) Replace(ctx context.Context, next *Raised, keys record.Keys, pd
 // setLimits raises the limits of a store to a rate for [Life], or with 0 restores PD's own. Moved
 // leaders leave learners behind on the receivers, which are removed by the remove-peer limit: so that
 // one is raised as well.
-func setLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, id cluster.StoreID, rate float64) (failed error) {
+func setLimits(
+	ctx context.Context, pd Limiter, snap *cluster.Snapshot, id cluster.StoreID, rate float64,
+) (failed error) {
 	life := Life
 	if rate == 0 {
 		life = shortest
