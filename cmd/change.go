@@ -111,6 +111,7 @@ func (l *loop) open(ctx context.Context) error {
 	}
 
 	if err == nil {
+		t.again = l.target != nil
 		err = t.read(ctx)
 	}
 

@@ -84,6 +84,8 @@ type target struct {
 	flags string
 	// quiet is set where it does not matter whether this is the cluster of the topology.
 	quiet bool
+	// again is set if the command has read the cluster before, and said what it saw at first sight.
+	again bool
 	// ssh is how to log in; the zero value is as tiup does.
 	ssh sshOptions
 	// inspected is what the hosts of silent stores said last; see askHosts.
@@ -411,7 +413,10 @@ func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
 		}
 
 		in := match.Nodes[i].Instance
-		in.KnownAs = s.Address
+		if in.KnownAs = s.Address; t.again {
+			continue
+		}
+
 		host := cluster.HostOf(s.Address)
 
 		t.say(kindNote, "%s of the topology is %s: one node with two addresses", in.ID, s)
