@@ -138,6 +138,12 @@ func (o *diagnoseOptions) evidence(
 		return nil, err
 	}
 
+	for _, m := range t.snap.Health {
+		if !m.Healthy {
+			env.say(kindNote, "PD member %s is not healthy. Details: ebb pd health %s", m.Name, t.flags)
+		}
+	}
+
 	question := diagnose.CollectOptions{Stores: diagnose.Leaving(t.snap), For: o.between}
 
 	ev, err := o.ask(ctx, t, question)

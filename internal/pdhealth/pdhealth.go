@@ -151,8 +151,7 @@ func (h *Health) withWrites() {
 	case len(failed) > 0:
 		h.found(finding.Problem, "member-failed", "PD works, but without "+names,
 			finding.Choose(len(failed), fixes...),
-			fmt.Sprintf("PD stops with fewer than %d members, and has %d",
-				quorum, len(h.Members)-len(failed)))
+			fmt.Sprintf("%d members work, and PD needs %d", len(h.Members)-len(failed), quorum))
 
 	case len(untested) > 0:
 		h.found(
