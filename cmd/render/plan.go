@@ -37,7 +37,9 @@ func Plan(o *ui.Output, plan *change.Plan) error {
 	}
 
 	pending := lists.Where(plan.Steps, func(s change.Step) bool { return !s.Done })
-	if plan.View.Speed != "" && len(pending) == 0 {
+	begins := func(s change.Step) bool { return s.Kind == decommission.StepDeleteStore }
+
+	if plan.View.Speed != "" && !slices.ContainsFunc(pending, begins) {
 		what = "speed up the scale-in of " + planned(plan.Stores)
 	}
 
