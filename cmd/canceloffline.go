@@ -73,7 +73,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 		env.remember(snap, storeIDs(nodes)...)
 
 		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
-			return nil // the same command can still need the record
+			return nil //nolint:nilerr // the same command can still need the record
 		}
 
 		return env.forget(ctx, storeIDs(nodes))

@@ -152,7 +152,7 @@ func (t *target) notRemoved(
 		return nil, err
 	}
 
-	match := topology.MatchStores(t.topology, t.snap.Stores)
+	match := t.match(t.snap)
 	match.TombstonesToo = true
 
 	agreed, err := record.ReadAgreements(ctx, t.record)
@@ -186,7 +186,7 @@ func (t *target) notRemoved(
 		}
 	}
 
-	return t.selected(&match, present)
+	return t.selected(match, present)
 }
 
 // For a second or two after a change of its leader PD calls members unhealthy
@@ -223,8 +223,7 @@ func (t *target) settle(ctx context.Context) (err error) {
 // nameHosts adds to the stores what only the topology says of their machines: two of them can be
 // one machine with two addresses.
 func (t *target) nameHosts(snap *cluster.Snapshot) {
-	match := topology.MatchStores(t.topology, snap.Stores)
-	for _, n := range match.Nodes {
+	for _, n := range t.match(snap).Nodes {
 		if n.Store == nil {
 			continue
 		}

@@ -153,9 +153,7 @@ func (t *target) askDoubtful(ctx context.Context, snap, doubted *cluster.Snapsho
 func (t *target) askHosts(
 	ctx context.Context, snap *cluster.Snapshot,
 ) map[cluster.StoreID]diagnose.Process {
-	match := topology.MatchStores(t.topology, snap.Stores)
-
-	nodes := slices.DeleteFunc(match.All(), func(n topology.Node) bool {
+	nodes := slices.DeleteFunc(t.match(snap).All(), func(n topology.Node) bool {
 		s := n.Store
 
 		return s == nil || s.PhysicallyDestroyed ||

@@ -486,8 +486,7 @@ func (l *loop) reread(ctx context.Context) error {
 	before.pd.Close() // a night reads anew every minute
 
 	t, snap := l.target, l.target.snap
-	match := topology.MatchStores(t.topology, snap.Stores)
-	nodes := match.All()
+	nodes := t.match(snap).All()
 
 	for _, s := range l.unfinished() {
 		i := slices.IndexFunc(nodes, s.is)

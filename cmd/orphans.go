@@ -497,7 +497,7 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 
 	var unknown []string
 
-	for _, n := range topology.MatchStores(s.t.topology, s.snap.Stores).Nodes {
+	for _, n := range s.t.match(s.snap).Nodes {
 		if n.Missing() {
 			unknown = append(unknown, n.Address())
 		}
@@ -569,9 +569,7 @@ func (s *orphanSurvey) Sleep(ctx context.Context, d time.Duration) error {
 // awaitedNodes are the stores that the topology has and PD does not know, but for those that
 // are on their way out.
 func (t *target) awaitedNodes(snap *cluster.Snapshot) []topology.Node {
-	match := topology.MatchStores(t.topology, snap.Stores)
-
-	return slices.DeleteFunc(match.Nodes, func(n topology.Node) bool {
+	return slices.DeleteFunc(t.match(snap).Nodes, func(n topology.Node) bool {
 		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
 	})
 }

@@ -56,8 +56,7 @@ func (t *target) living(but ...cluster.StoreID) []string {
 	const enough = 3
 	var list []string
 
-	match := topology.MatchStores(t.topology, t.snap.Stores)
-	for _, n := range match.All() {
+	for _, n := range t.match(t.snap).All() {
 		if s := n.Store; s == nil || !s.Live(t.snap.ReadAt) ||
 			slices.Contains(but, s.ID) ||
 			len(list) >= 2*enough {

@@ -141,8 +141,7 @@ func (o *pruneOptions) find(
 			n.Instance == nil && (!searchable(t.snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
 	}
 
-	match := topology.MatchStores(t.topology, t.snap.Stores)
-	nodes := slices.DeleteFunc(match.All(), settled)
+	nodes := slices.DeleteFunc(t.match(t.snap).All(), settled)
 
 	switch {
 	case len(nodes) == 0:
@@ -352,7 +351,7 @@ func (l *loop) nothingToPrune(stay string) {
 		l.report.line("%s", stay)
 	}
 
-	for _, n := range topology.MatchStores(l.target.topology, l.target.snap.Stores).Nodes {
+	for _, n := range l.target.match(l.target.snap).Nodes {
 		if n.Missing() && n.Instance.Offline {
 			l.report.line(
 				"%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",

@@ -345,10 +345,14 @@ func certificateFlags(tls pdclient.TLSConfig) string {
 // pdctl begins a command for pd-ctl.
 func (t *target) pdctl(url string) string { return "pd-ctl -u " + url + certificateFlags(t.tls) }
 
+// match joins the stores of the topology with those of a reading of PD.
+func (t *target) match(snap *cluster.Snapshot) *topology.Match {
+	return new(topology.MatchStores(t.topology, snap.Stores))
+}
+
 // nodes finds the nodes of -N in the topology and in PD.
 func (t *target) nodes(names []string) ([]topology.Node, error) {
-	match := topology.MatchStores(t.topology, t.snap.Stores)
-	return t.selected(&match, names)
+	return t.selected(t.match(t.snap), names)
 }
 
 func (t *target) selected(match *topology.Match, names []string) ([]topology.Node, error) {
@@ -380,8 +384,7 @@ func (t *target) stores(names []string) ([]topology.Node, error) {
 func (t *target) nodesThat(
 	wanted func(s *cluster.Store, now time.Time) bool,
 ) []topology.Node {
-	match := topology.MatchStores(t.topology, t.snap.Stores)
-	return slices.DeleteFunc(match.All(), func(n topology.Node) bool {
+	return slices.DeleteFunc(t.match(t.snap).All(), func(n topology.Node) bool {
 		return n.Store == nil || !wanted(n.Store, t.snap.ReadAt)
 	})
 }
@@ -394,7 +397,7 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 // topology has a name, the machine got another IP, or the file is an old one. For every verb, such a
 // node and its store are one.
 func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
-	match := topology.MatchStores(t.topology, snap.Stores)
+	match := t.match(snap)
 
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

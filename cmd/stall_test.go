@@ -14,17 +14,6 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// stalledPD is a PD with a scale-in of store 4, for which it does nothing.
-func stalledPD(t *testing.T) *pdtest.PD {
-	pd := pdtest.New(t, pdtest.V8_5)
-	pd.AddStores(1, 2, 3, 4)
-	pd.AddRegions(20, 1, 2, 3, 4)
-	pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Offline })
-	pd.Advance(time.Hour)
-
-	return pd
-}
-
 // While PD's leader changes every few seconds, none of them has the heartbeats of the stores.
 // Every command waited for them for ever, and said nothing.
 func TestLeaderOfPDChangesAgainAndAgain(t *testing.T) {

@@ -121,7 +121,8 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 			ids = append(ids, s.ID)
 		}
 
-		p.hang(capital(cluster.StoresInWords(ids))+": ", ui.Clean(objection(stores[0])))
+		head := capital(cluster.StoresInWords(ids)) + ": "
+		p.hang(head, ui.Clean(objection(stores[0])))
 	}
 
 	for _, f := range also {
@@ -171,7 +172,8 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
 		return s.Answer == cluster.Yes
 	})
-	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
+	headline := fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all)
+	p.line(ui.Bold, headline)
 
 	for i, best := range c.Best {
 		outcome := "no Region has to move"
@@ -179,7 +181,8 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 			outcome = "receivers afterwards " + load(best.Receivers)
 		}
 
-		p.fact("Best "+count(i+1), cluster.StoresInWords(change.IDsOf(best.Stores))+": "+outcome)
+		stores := cluster.StoresInWords(change.IDsOf(best.Stores))
+		p.fact("Best "+count(i+1), stores+": "+outcome)
 
 		if best.Objection != "" && i > 0 {
 			p.fact("", "but "+best.Objection)

@@ -312,8 +312,9 @@ func (inv *Inventory) conditions() (notes []string) {
 		return s.Engine() != cluster.TiKV || s.RegionCount == 0
 	})
 	if len(silent) > 1 {
-		notes = append(notes, count(len(silent))+" TiKV stores are silent: Regions with replicas on several "+
-			"of them can be unavailable. Find out: ebb diagnose "+inv.Flags)
+		notes = append(notes, count(len(silent))+" TiKV stores are silent: "+
+			"Regions with replicas on several of them can be unavailable. "+
+			"Find out: ebb diagnose "+inv.Flags)
 	}
 
 	findings := diagnose.Check(inv.Snapshot, inv.Flags,
@@ -363,12 +364,9 @@ func (inv *Inventory) progress() string {
 // differences says each way in which the topology and PD differ once, with its nodes.
 func (inv *Inventory) differences() (notes []string) {
 	for _, nodes := range groups(inv.Match.All(), inv.differs) {
-		var names []string
-		for _, n := range nodes {
-			names = append(names, n.Name())
-		}
-
-		notes = append(notes, strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1))
+		names := lists.Map(nodes, func(n topology.Node) string { return n.Name() })
+		note := strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1)
+		notes = append(notes, note)
 	}
 
 	return notes
@@ -500,7 +498,7 @@ func nodeRow(n DisplayNode) []field {
 		text("ID", 0, n.ID),
 		text("Role", 3, n.Role),
 		text("Host", wide, n.Host),
-		text("Ports", wide, strings.Trim(strings.ReplaceAll(fmt.Sprint(n.Ports), " ", "/"), "[]")),
+		text("Ports", wide, strings.Join(lists.Map(n.Ports, strconv.Itoa), "/")),
 		text("OS/Arch", wide, n.OSArch),
 		status,
 	}, ofStore, []field{

@@ -197,7 +197,8 @@ func (p *printer) outlook(
 	}
 
 	if view.Turns > 1 && o.AtLeast > 0 && o.Stay(0) == 0 {
-		p.fact("", "that is for all at once; one by one up to "+estimate(o.AtLeast*time.Duration(view.Turns)))
+		inTurns := o.AtLeast * time.Duration(view.Turns)
+		p.fact("", "that is for all at once; one by one up to "+estimate(inTurns))
 	}
 
 	if view.Speed != "" {
@@ -241,7 +242,8 @@ func duration(o *placement.Outlook, tuned bool) []string {
 	}
 
 	best := tune.AtBest(own.TimeLeft, o.AtBest)
-	most, least := estimate(own.TimeLeft), estimate(best)
+	most := estimate(own.TimeLeft)
+	least := estimate(best)
 
 	if best > own.TimeLeft*3/4 || least == most {
 		return []string{most, own.Basis}
@@ -331,7 +333,8 @@ func (p *printer) steps(plan *change.Plan, pending []change.Step) {
 
 	undo := ""
 
-	for _, steps := range groups(pending, func(s change.Step) string { return string(s.Kind) }) {
+	kind := func(s change.Step) string { return string(s.Kind) }
+	for _, steps := range groups(pending, kind) {
 		for i, s := range steps {
 			if i < most {
 				p.hang("  - ", ui.Clean(s.Text))
@@ -403,7 +406,8 @@ func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 	t.NoHeader = true
 
 	for _, d := range dirs {
-		path, where := strings.TrimSuffix(d.dirs[0].Path+" to "+d.dirs[0].To, " to "), ""
+		path := strings.TrimSuffix(d.dirs[0].Path+" to "+d.dirs[0].To, " to ")
+		where := ""
 		if len(all.hosts) > 1 {
 			where = "on " + cluster.Word(len(d.hosts), d.hosts[0], ui.Counted(len(d.hosts), "host"))
 		}
@@ -470,7 +474,8 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
 
 	var parts []string
 
-	r, result := removalOf(made), change.Done
+	r := removalOf(made)
+	result := change.Done
 	if r.units != nil {
 		parts = append(parts, ui.Counted(len(r.units), "service")+" removed")
 	}

@@ -94,7 +94,7 @@ func (s *Site) deploymentOf(n *topology.Node) deployment {
 
 	d.login = topology.JoinHostPort(d.ManageHost, d.SSHPort)
 
-	// A look reads the log in each directory, so none may come twice.
+	// look.sh reads the log in each directory, so none may come twice.
 	dirs := slices.Concat([]string{d.DeployDir, d.LogDir}, d.DataDirs, d.OtherDirs)
 	d.dirs = slices.Compact(slices.Sorted(slices.Values(dirs)))
 	d.dirs = slices.DeleteFunc(d.dirs, func(dir string) bool { return dir == "" })
