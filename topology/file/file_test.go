@@ -194,8 +194,20 @@ func TestKilledWriter(t *testing.T) {
 	must(t, err)
 }
 
-// A limit on the size of files stands for a full disk.
+// A limit on the size of files stands for a full disk. It holds for a whole process, and would also stop
+// the log that go test has it write: so the test runs in a process of its own.
 func TestDiskFull(t *testing.T) {
+	if os.Getenv("EBB_DISK_FULL") == "" {
+		t.Setenv("EBB_DISK_FULL", "1")
+
+		self, _ := os.Executable()
+		if out, err := exec.CommandContext(t.Context(), self, "-test.run=^TestDiskFull$").CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+
+		return
+	}
+
 	inHome(t)
 	write(t, "t.yaml", sample)
 
