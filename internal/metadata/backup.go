@@ -43,6 +43,8 @@ type Key struct {
 	Value []byte `json:"value,omitempty"`
 	// Leased is set for a key that belongs to a running process and goes with it.
 	Leased bool `json:"leased,omitempty"`
+	// Deleted is only in files of earlier versions of ebb; see Read.
+	Deleted bool `json:"deleted,omitempty"`
 }
 
 // Take reads all keys at one revision. That works also while PD has no leader.
@@ -58,7 +60,7 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 		// Regions are here with use-region-storage off only: there can be millions, and the
 		// stores report them again.
 		if !matches(string(kv.Key), "/pd/*/raft/r/*") {
-			b.Keys = append(b.Keys, Key{kv.Key, kv.Value, kv.Lease != 0})
+			b.Keys = append(b.Keys, Key{Key: kv.Key, Value: kv.Value, Leased: kv.Lease != 0})
 		}
 	}
 
@@ -126,9 +128,29 @@ func Read(path string) (*Backup, error) {
 		return nil, err
 	}
 
-	b := new(Backup)
-	if json.Unmarshal(text, b) != nil || b.Format != format {
+	// Earlier versions of ebb wrote the changes since the backup behind it. After the loss of all PDs,
+	// such a file can be all that there is.
+	b, keys := new(Backup), make(map[string]Key)
+
+	for d := json.NewDecoder(bytes.NewReader(text)); err == nil && d.More(); {
+		b.Keys = nil
+		err = d.Decode(b)
+
+		for _, k := range b.Keys {
+			keys[string(k.Key)] = k
+		}
+	}
+
+	if err != nil || b.Format != format {
 		return nil, errors.New("it is no backup of PD's metadata, or one of another version of ebb")
+	}
+
+	b.Keys = nil
+
+	for _, name := range slices.Sorted(maps.Keys(keys)) {
+		if !keys[name].Deleted {
+			b.Keys = append(b.Keys, keys[name])
+		}
 	}
 
 	return b, nil

@@ -29,7 +29,7 @@ func backupOf(more keys) *Backup {
 
 	b := &Backup{Format: format, ClusterID: 7, Time: begin}
 	for key, value := range all {
-		b.Keys = append(b.Keys, Key{[]byte(key), []byte(value), value == "leased"})
+		b.Keys = append(b.Keys, Key{Key: []byte(key), Value: []byte(value), Leased: value == "leased"})
 	}
 
 	return b

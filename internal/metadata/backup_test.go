@@ -1,0 +1,32 @@
+package metadata
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Earlier versions of ebb added to a backup what changed afterwards. Here key a gets a new value, and b goes.
+func TestReadsBackupWithChanges(t *testing.T) {
+	var text bytes.Buffer
+
+	for _, object := range []string{
+		`{"format":1,"cluster_id":7,"revision":1,"changes":[{"key":"YQ==","value":"MQ=="},{"key":"Yg==","value":"MQ=="}]}`,
+		`{"revision":2,"changes":[{"key":"YQ==","value":"Mg=="},{"key":"Yg==","deleted":true}]}`,
+	} {
+		z := gzip.NewWriter(&text)
+		fmt.Fprintln(z, object)
+		z.Close()
+	}
+
+	path := filepath.Join(t.TempDir(), "backup")
+	os.WriteFile(path, text.Bytes(), 0o600)
+
+	b, err := Read(path)
+	if err != nil || b.ClusterID != 7 || b.Revision != 2 || len(b.Keys) != 1 || string(b.value("a")) != "2" {
+		t.Errorf("%+v, %v", b, err)
+	}
+}
