@@ -1,7 +1,7 @@
 // Package cmd is the command line: one file per verb, which collects, plans,
 // shows, confirms, applies and shows again. The rules are in the packages that
 // it joins; only this package knows all of them. To read it, follow a scale-in: scalein.go
-// shows the plan and asks, loop.go takes the stores from Up to clean, and change.go has how
+// shows the plan and asks, loop.go takes the stores from Up to clean, and apply.go has how
 // each step is recorded and made.
 package cmd
 
