@@ -44,7 +44,11 @@ func night(t *testing.T, b *bench, dice *rand.Rand) {
 		b.line("truth | .no_majority==[]")
 
 		for _, id := range leavers {
-			if b.stateOf(id) == "none" {
+			var state string
+
+			await("PD has a leader again", func() bool { return try(func() { state = b.stateOf(id) }) == nil })
+
+			if state == "none" {
 				_, err := os.Stat(b.store(id).DataDir)
 				want(os.IsNotExist(err), "PD has no record of store %s, whose data is still there", id)
 			}

@@ -187,7 +187,15 @@ func TestRegionsWhileLeaderMoves(t *testing.T) {
 			fmt.Fprintln(&ids, r.ID)
 		}
 
-		b.line("ebb region -u %s --jq .regions[].id", p.urls)
+		// Just after the start a follower can lack the last Regions. If it becomes the leader, ebb has to say so.
+		await("the new leader knows all Regions", func() bool {
+			pages.Store(0)
+			b.line("exitcode 0,5 ebb region -u %s --jq .regions[].id", p.urls)
+			want(strings.HasPrefix(ids.String(), b.last.out.String()), "other Regions")
+
+			return !strings.Contains(b.last.String(), "the output is incomplete")
+		})
+
 		want(b.last.out.String() == ids.String() && pages.Load() >= 3, "other Regions, from %d pages", pages.Load())
 	})
 }
