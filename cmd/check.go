@@ -15,6 +15,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -36,10 +37,11 @@ func newCheckCommand(env *Env) *cobra.Command {
 		Use:   "check [CLUSTER] [-N NODE[,NODE]]",
 		Short: "Check which stores can be scaled in safely",
 		Long: `Without -N, name the best store to scale in, and the best two (or more, with --pick).
-Best is what leaves the cluster best: no warning, the emptiest disks, the fewest Regions
-on a store, and then the shortest time. Each set is the one before it and one more store.
-Below that, every store that is Up is judged alone; on a small screen, -v lists them all.
-Nothing is changed.
+Best is what leaves the cluster best: a dead store before a live one, no zone that has lost a
+store, no warning, the emptiest disks, the fewest Regions on a store, and then the shortest
+time. Each set is the one before it and one more store. Below that, each store is judged alone.
+Of more than 12 stores, only the smallest is judged of those that are alike in zone, disk and
+health; -v and -o json judge them all. Nothing is changed.
 
 With -N or --zone, answer two questions about these stores:
 
@@ -88,7 +90,7 @@ answered, and the exit code is that answer.` +
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
 	c.Flags().StringArrayVar(&opts.zones, "zone", nil, "all stores with this label, `LABEL=VALUE`")
-	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed; without -N, judge every store")
 	c.Flags().BoolVar(&opts.lost, "lost", false, "only say what happens if these stores die now")
 	c.Flags().IntVar(&opts.pick, "pick", 2, "without -N: name the best sets of up to `N` stores")
 
@@ -170,7 +172,7 @@ func (o *checkOptions) named(t *target) ([]topology.Node, error) {
 	return t.stores(names)
 }
 
-// nameBest judges each store that is Up alone, from one reading of all Regions, and then sets of them.
+// nameBest judges the stores that are Up alone, and then sets of them.
 func (o *checkOptions) nameBest(ctx context.Context, t *target) error {
 	nodes := t.nodesThat(chooseLeaving.eligible)
 	if len(nodes) == 0 {
@@ -181,34 +183,24 @@ func (o *checkOptions) nameBest(ctx context.Context, t *target) error {
 	worked.Limits = t.raised(ctx, t.snap).In(t.snap.Limits)
 	restored := t.awaitsResume(ctx, t.snap)
 
-	judge := func(ev *diagnose.Evidence) *diagnose.Report {
-		ev.Restored = restored
-		t.describe(ctx, ev)
-
-		return diagnose.Run(ev)
-	}
-
-	each, err := diagnose.CollectEach(ctx, t.pd, t.allRegions(ctx), &worked,
-		diagnose.CollectOptions{Stores: storeIDs(nodes)})
-	if err != nil {
-		return err
-	}
-
-	var alone []*diagnose.Report
-	for _, ev := range each {
-		alone = append(alone, judge(ev))
-	}
-
-	together := func(ids []cluster.StoreID) (*diagnose.Report, error) {
-		ev, err := diagnose.Collect(ctx, t.pd, &worked, diagnose.CollectOptions{Stores: ids, Before: true})
-		if err != nil {
-			return nil, err
+	judge := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {
+		// A Region is in the lists of three stores, so those of a third are as long as that of all.
+		all := t.allRegions(ctx)
+		if 3*len(sets) < len(nodes) {
+			all = nil
 		}
 
-		return judge(ev), nil
+		each, err := diagnose.CollectEach(ctx, t.pd, all, &worked, sets)
+
+		return lists.Map(each, func(ev *diagnose.Evidence) *diagnose.Report {
+			ev.Restored = restored
+			t.describe(ctx, ev)
+
+			return diagnose.Run(ev)
+		}), err
 	}
 
-	choice, err := decommission.Choose(t.snap, t.requestOf(nodes), alone, o.pick, together)
+	choice, err := decommission.Choose(t.snap, t.requestOf(nodes), o.pick, o.verbose || o.json(), judge)
 	if err != nil {
 		return err
 	}

@@ -88,34 +88,32 @@ func Loss(o *ui.Output, r *decommission.CheckReport) error {
 }
 
 // Choice prints which stores are best to scale in, and a row for each store, the best first.
-// size is the largest set that was asked for. Unless view is verbose, a terminal without room for
-// all rows shows the first ones, and sums up all stores by zone.
+// size is the largest set that was asked for. Unless view is verbose, it shows only the first few rows.
 func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) error {
 	p := &printer{o: o}
 	also := p.best(c, size)
 
-	const spareRows = 12 // around the table, without the findings
+	if len(c.Stores) < c.Up {
+		p.paragraph(zoneLines(c.Zones, false, o.Width()))
+	}
 
 	shown := c.Stores
-	room := o.Height() - spareRows - 3*len(also)
-	if o.IsTerminal() && !view.Verbose && len(shown) > room {
-		zones := zoneLines(c.Zones, false, o.Width())
-		p.paragraph(zones)
-		shown = shown[:min(len(shown), max(3, room-len(zones)-3))]
+	if !view.Verbose {
+		shown = shown[:min(len(shown), decommission.FewStores)]
 	}
 
 	p.printf("\n")
 	p.table(tableOf(shown, candidateRow))
 
-	if rest := len(c.Stores) - len(shown); rest > 0 {
-		p.printf("and %s (-v)\n", ui.Counted(rest, "more store"))
+	if rest := c.Up - len(shown); rest > 0 {
+		p.printf("and %s (-v judges and shows all)\n", ui.Counted(rest, "more store"))
 	}
 
 	objection := func(s decommission.RatedStore) string {
 		return aboutTheStore(s.Objection, &s.PlannedStore)
 	}
 
-	for _, stores := range groups(shown, objection) {
+	for _, stores := range lists.Groups(shown, objection) {
 		var ids []cluster.StoreID
 		for _, s := range stores {
 			ids = append(ids, s.ID)
@@ -130,13 +128,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 	}
 
 	if len(also) > 0 {
-		example := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
-			return slices.ContainsFunc(s.Findings, func(f finding.Finding) bool {
-				return f.ID == also[0].ID
-			})
-		})[0]
-
-		p.hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", example.ID))
+		p.hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", also[0].Stores[0]))
 	}
 
 	if len(c.Best) > 0 {
@@ -172,8 +164,11 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
 		return s.Answer == cluster.Yes
 	})
-	headline := fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all)
-	p.line(ui.Bold, headline)
+	if len(c.Stores) < c.Up {
+		all = ui.Counted(len(c.Stores), "judged store")
+	}
+
+	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
 
 	for i, best := range c.Best {
 		outcome := "no Region has to move"

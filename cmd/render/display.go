@@ -363,7 +363,7 @@ func (inv *Inventory) progress() string {
 
 // differences says each way in which the topology and PD differ once, with its nodes.
 func (inv *Inventory) differences() (notes []string) {
-	for _, nodes := range groups(inv.Match.All(), inv.differs) {
+	for _, nodes := range lists.Groups(inv.Match.All(), inv.differs) {
 		names := lists.Map(nodes, func(n topology.Node) string { return n.Name() })
 		note := strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1)
 		notes = append(notes, note)

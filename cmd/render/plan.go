@@ -334,7 +334,7 @@ func (p *printer) steps(plan *change.Plan, pending []change.Step) {
 	undo := ""
 
 	kind := func(s change.Step) string { return string(s.Kind) }
-	for _, steps := range groups(pending, kind) {
+	for _, steps := range lists.Groups(pending, kind) {
 		for i, s := range steps {
 			if i < most {
 				p.hang("  - ", ui.Clean(s.Text))
@@ -397,7 +397,7 @@ func hostOf(s *change.Step) string {
 func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 	all := removalOf(pending)
 
-	paths := groups(all.dirs, func(s change.Step) string { return s.Path + s.To })
+	paths := lists.Groups(all.dirs, func(s change.Step) string { return s.Path + s.To })
 	dirs := lists.Map(paths, removalOf)
 
 	slices.SortStableFunc(dirs, func(a, b removal) int { return cmp.Compare(b.bytes, a.bytes) })

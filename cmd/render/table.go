@@ -100,23 +100,6 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	return lines
 }
 
-// groups returns the elements that have the same key, in the order in which the keys first occur.
-// It leaves out those with the key "".
-func groups[T any](list []T, key func(T) string) (all [][]T) {
-	position := make(map[string]int)
-
-	for _, element := range list {
-		k := key(element)
-		if at, ok := position[k]; ok {
-			all[at] = append(all[at], element)
-		} else if k != "" {
-			position[k], all = len(all), append(all, []T{element})
-		}
-	}
-
-	return all
-}
-
 // fromTo writes "3 -> 2", or "3" where nothing changes.
 func fromTo(now, after string) string {
 	return strings.Join(slices.Compact([]string{now, after}), " -> ")

@@ -251,6 +251,7 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 // remain there are full or dead, or there is none. label is the zone's location label.
 func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 	f.Next = "add a store in another " + label
+
 	for _, leaving := range c.targets {
 		zone := leaving.Label(label)
 		rest := cluster.StoresThat(c.snap.Stores, func(s *cluster.Store) bool {
@@ -291,7 +292,10 @@ type Choice struct {
 	Stores []RatedStore `json:"stores"`
 	// Zones are as they are now.
 	Zones []placement.Zone `json:"zones"`
-	// Common was found for most stores: it is about the cluster, whichever store leaves.
+	// Up is the number of all stores that could be meant, also of those that were not judged.
+	Up int `json:"-"`
+	// Common was found for most stores: it is about the cluster, whichever store leaves. Each
+	// finding has one of these stores as its Stores.
 	Common []finding.Finding `json:"-"`
 }
 
@@ -304,6 +308,9 @@ type Scenario struct {
 	Receivers placement.Load `json:"receivers"`
 	// Objection is the worst finding that is not Common; "" if there is none.
 	Objection string `json:"objection,omitempty"`
+
+	// live is how many of the stores are live, and lacking how many dead ones remain in their zones.
+	live, lacking int
 }
 
 // RatedStore is one store as an option.
@@ -312,70 +319,88 @@ type RatedStore struct {
 	Scenario
 }
 
-// Choose judges the stores of the request, each by its own report. It then adds one store after
-// the other to the best set, until that has size stores or no more can leave. judge returns the
-// report on stores that leave together.
-func Choose(
-	snap *cluster.Snapshot,
-	req Request,
-	reports []*diagnose.Report,
-	size int,
-	judge func([]cluster.StoreID) (*diagnose.Report, error),
-) (*Choice, error) {
-	head := newPlanner(VerbCheck, snap, &req).head("check-stores")
-	c := &Choice{CheckHead: head, Best: []Scenario{}, Zones: placement.Zones(snap)}
+// Judge returns a report for each set of stores: what if these left together?
+type Judge func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
 
-	var options []*Scenario
+// FewStores is the number of stores that a person takes in at a glance.
+const FewStores = 12
 
-	found := make(map[string]int)
+// Choose judges the stores of the request alone. It then adds one store after the other to the best
+// set, until that has size stores or no more can leave.
+//
+// To judge a store means to read all its Regions. So of many stores, only one of each kind is judged,
+// unless each is set or none of these can leave.
+func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge Judge) (*Choice, error) {
+	p := newPlanner(VerbCheck, snap, &req)
+	c := &Choice{CheckHead: p.head("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
+	c.Up = len(p.targets)
 
-	for i, report := range reports {
-		options = append(options, scenarioOf(snap, req.Targets[i:i+1], report))
+	kinds := p.kinds(each || c.Up <= FewStores)
+	sets := lists.Map(kinds, func(kind []cluster.StoreID) []cluster.StoreID { return kind[:1] })
 
-		for _, f := range options[i].Findings {
-			if found[f.Summary]++; f.ID != "" && len(reports) > 1 && found[f.Summary] == len(reports)/2+1 {
-				c.Common = append(c.Common, f)
-			}
-		}
-	}
-
-	slices.SortStableFunc(c.Common, WorstFirst)
-	c.pick(options)
-
-	for _, o := range options {
-		alone := RatedStore{o.Stores[0], *o}
-		alone.Stores = nil
-		c.Stores = append(c.Stores, alone)
-	}
-
-	for n := 1; n < size && len(c.Best) == n; n++ {
-		options = nil
-
-		for _, partner := range c.partners(c.Best[n-1].Stores) {
-			ids := append(change.IDsOf(c.Best[n-1].Stores), partner)
-
-			report, err := judge(ids)
-			if err != nil {
-				return nil, err
-			}
-
-			targets := lists.Without(req.Targets, func(t Target) bool {
-				return !slices.Contains(ids, t.StoreID)
-			})
-			options = append(options, scenarioOf(snap, targets, report))
+	for len(c.Best) < size && sets != nil {
+		reports, err := judge(sets)
+		if err != nil {
+			return nil, err
 		}
 
-		c.pick(options)
+		options := lists.Map(reports, p.scenario)
+		c.rank(options)
+
+		if options[0].Answer != cluster.Yes {
+			break
+		}
+
+		c.Best = append(c.Best, *options[0])
+		sets = c.larger(options[0].Stores, kinds)
+	}
+
+	if len(c.Best) == 0 && len(kinds) < c.Up {
+		return Choose(snap, req, size, true, judge)
 	}
 
 	return c, nil
 }
 
-func scenarioOf(snap *cluster.Snapshot, targets []Target, report *diagnose.Report) *Scenario {
-	p := newPlanner(VerbCheck, snap, &Request{Targets: targets})
-	o := &Scenario{Stores: p.Stores, LeaveReport: p.leave(report)}
+// kinds groups the stores that are alike in zone, engine, disk and health, each group with its
+// smallest store first. With each, no two are alike.
+func (p *planner) kinds(each bool) [][]cluster.StoreID {
+	groups := lists.Groups(p.targets, func(s *cluster.Store) string {
+		if each {
+			return s.String()
+		}
 
-	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool { return f.Result == finding.OK })
+		well := p.snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
+
+		return fmt.Sprintln(widest(p.snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), well)
+	})
+
+	for _, group := range groups {
+		slices.SortStableFunc(group, func(a, b *cluster.Store) int {
+			return cmp.Compare(a.RegionSizeMiB, b.RegionSizeMiB)
+		})
+	}
+
+	return lists.Map(groups, cluster.StoreIDs)
+}
+
+// widest returns a zone without its racks.
+func widest(zone string) string { return strings.Split(zone, "/")[0] }
+
+// scenario says what follows from the report on some stores of the request.
+func (p *planner) scenario(report *diagnose.Report) *Scenario {
+	targets := lists.Where(p.req.Targets, func(t Target) bool {
+		return slices.ContainsFunc(report.Stores, func(s diagnose.StoreSummary) bool {
+			return s.ID == t.StoreID
+		})
+	})
+
+	p = newPlanner(VerbCheck, p.snap, &Request{Targets: targets})
+	o := &Scenario{Stores: p.Stores, LeaveReport: p.leave(report), live: len(targets)}
+
+	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool {
+		return f.Result == finding.OK
+	})
 	slices.SortStableFunc(o.Findings, WorstFirst)
 
 	for _, z := range cmp.Or(o.Outlook, new(placement.Outlook)).Zones {
@@ -383,6 +408,18 @@ func scenarioOf(snap *cluster.Snapshot, targets []Target, report *diagnose.Repor
 			o.Receivers.Stores += z.After.Stores
 			o.Receivers.Disk = max(o.Receivers.Disk, z.After.Disk)
 			o.Receivers.Regions = max(o.Receivers.Regions, z.After.Regions)
+		}
+	}
+
+	for _, dead := range p.snap.With(cluster.Silent) {
+		beside := func(s change.PlannedStore) bool {
+			return s.Engine == dead.Engine() && widest(s.Zone) == widest(p.snap.Zone(dead))
+		}
+
+		if p.leaving[dead.ID] {
+			o.live--
+		} else if slices.ContainsFunc(o.Stores, beside) {
+			o.lacking++
 		}
 	}
 
@@ -395,20 +432,25 @@ func WorstFirst(a, b finding.Finding) int {
 	return slices.Index(order, b.Result) - slices.Index(order, a.Result)
 }
 
-// partners returns the few stores that are worth trying beside a set, since that reads their
-// Regions: the best other store of each zone, and then the next best ones.
-func (c *Choice) partners(set []change.PlannedStore) []cluster.StoreID {
-	var first, next []cluster.StoreID
+// larger returns the few sets with one more store that are worth reading: with the best other store
+// of each zone, and then with the next best ones.
+func (c *Choice) larger(set []change.PlannedStore, kinds [][]cluster.StoreID) [][]cluster.StoreID {
+	var first, next [][]cluster.StoreID
 
 	tried := make(map[string]bool)
 
 	for _, s := range c.Stores {
-		switch zone, _, _ := strings.Cut(s.Zone, "/"); {
-		case s.Answer != cluster.Yes || s.Engine != set[0].Engine || slices.Contains(change.IDsOf(set), s.ID):
-		case tried[zone]:
-			next = append(next, s.ID)
-		default:
-			first, tried[zone] = append(first, s.ID), true
+		at := slices.IndexFunc(kinds, func(kind []cluster.StoreID) bool { return kind[0] == s.ID })
+
+		for _, id := range kinds[at] {
+			switch ids := change.IDsOf(set); {
+			case s.Answer != cluster.Yes || s.Engine != set[0].Engine || slices.Contains(ids, id):
+			case tried[widest(s.Zone)]:
+				next = append(next, append(ids, id))
+			default:
+				first = append(first, append(ids, id))
+				tried[widest(s.Zone)] = true
+			}
 		}
 	}
 
@@ -417,8 +459,14 @@ func (c *Choice) partners(set []change.PlannedStore) []cluster.StoreID {
 	return first[:min(len(first), 3)]
 }
 
-// pick sorts the options, and adds the first to Best if its stores can leave.
-func (c *Choice) pick(options []*Scenario) {
+// rank sorts the options, the best first. The first ones are the single stores, which also show
+// what is Common.
+func (c *Choice) rank(options []*Scenario) {
+	single := c.Stores == nil
+	if single && len(options) > 1 {
+		c.findCommon(options)
+	}
+
 	for _, o := range options {
 		for _, f := range o.Findings {
 			// A warning is about the cluster also where only its cause is common.
@@ -430,33 +478,56 @@ func (c *Choice) pick(options []*Scenario) {
 		}
 	}
 
-	slices.SortStableFunc(options, func(a, b *Scenario) int { return slices.Compare(a.costs(), b.costs()) })
+	slices.SortStableFunc(options, func(a, b *Scenario) int {
+		return slices.Compare(a.costs(), b.costs())
+	})
 
-	if len(options) > 0 && options[0].Answer == cluster.Yes {
-		c.Best = append(c.Best, *options[0])
+	if single {
+		c.Stores = lists.Map(options, func(o *Scenario) RatedStore {
+			alone := RatedStore{o.Stores[0], *o}
+			alone.Stores = nil
+
+			return alone
+		})
 	}
 }
 
+func (c *Choice) findCommon(options []*Scenario) {
+	found := make(map[string]int)
+
+	for _, o := range options {
+		for _, f := range o.Findings {
+			if found[f.Summary]++; f.ID != "" && found[f.Summary] == len(options)/2+1 {
+				f.Stores = change.IDsOf(o.Stores)
+				c.Common = append(c.Common, f)
+			}
+		}
+	}
+
+	slices.SortStableFunc(c.Common, WorstFirst)
+}
+
 // costs are what options are compared by, the weightiest first. Small differences are rounded
-// away, so that the next one decides.
+// away, so that the next one decides. A dead store goes before a live one, and a zone that has
+// lost a store keeps its others.
 func (o *Scenario) costs() []int {
 	coarse := func(amount float64) int { return int(math.Round(10 * math.Log1p(amount))) }
 
-	minutes := cmp.Or(o.Estimate, new(placement.Estimate)).TimeLeft.Round(time.Minute).Minutes()
-	if o.Outlook == nil || o.Outlook.Untimed != "" {
-		minutes = math.MaxInt32
-	}
-
+	outlook := cmp.Or(o.Outlook, &placement.Outlook{Untimed: "not read"})
 	engines := []cluster.Engine{cluster.TiKV, cluster.TiFlash, cluster.TiFlashCompute}
 
 	return []int{
 		slices.Index([]cluster.Answer{cluster.Yes, cluster.CannotTell, cluster.No}, o.Answer),
 		slices.Index(engines, o.Stores[0].Engine),
+		o.live,
+		o.lacking,
 		min(len(o.Objection), 1),
 		min(o.Receivers.Stores, 1),
 		int(math.Round(o.Receivers.Disk * 20)),
 		coarse(float64(o.Receivers.Regions)),
-		coarse(minutes),
-		coarse(float64(cmp.Or(o.Outlook, new(placement.Outlook)).MiB)),
+		min(len(outlook.Untimed), 1),
+		coarse(outlook.AtLeast.Round(time.Minute).Minutes()),
+		coarse(float64(outlook.MiB)),
+		o.Receivers.Regions,
 	}
 }

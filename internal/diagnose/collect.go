@@ -313,18 +313,19 @@ func Collect(
 	return c.Evidence, ctx.Err()
 }
 
-// CollectEach reads the evidence for one question about each store of opts, in their order: what
-// if it left alone? all are the Regions that PD has; they are read once for all stores.
+// CollectEach reads the evidence for one question about each set of stores, in their order: what if
+// these left together? all are the Regions that PD has, or nil for the lists of the stores. They are
+// read once for all sets.
 func CollectEach(
 	ctx context.Context, pd Reader, all iter.Seq2[cluster.Region, error], snap *cluster.Snapshot,
-	opts CollectOptions,
+	sets [][]cluster.StoreID,
 ) (each []*Evidence, _ error) {
-	c := newCollector(pd, snap, CollectOptions{Stores: opts.Stores, Before: true})
+	c := newCollector(pd, snap, CollectOptions{Stores: slices.Concat(sets...), Before: true})
 	c.readSmall(ctx)
 
-	questions := make([]Subjects, len(opts.Stores))
+	questions := make([]Subjects, len(sets))
 	for i := range questions {
-		questions[i].Asked = opts.Stores[i : i+1]
+		questions[i].Asked = sets[i]
 		c.survey(&questions[i])
 	}
 

@@ -47,6 +47,23 @@ func Map[T, R any](list []T, f func(T) R) (results []R) {
 	return results
 }
 
+// Groups returns the elements that have the same key, in the order in which the keys first occur.
+// It leaves out those with the key "".
+func Groups[T any](list []T, key func(T) string) (all [][]T) {
+	position := make(map[string]int)
+
+	for _, element := range list {
+		k := key(element)
+		if at, ok := position[k]; ok {
+			all[at] = append(all[at], element)
+		} else if k != "" {
+			position[k], all = len(all), append(all, []T{element})
+		}
+	}
+
+	return all
+}
+
 // MapAtOnce is Map with all calls at the same time.
 func MapAtOnce[T, R any](list []T, f func(T) R) []R {
 	results := make([]R, len(list))
