@@ -182,7 +182,7 @@ func (in *Instance) extent(lines []string) (head, dash, end int) {
 // Parts of the text of an entry.
 var (
 	disabledEntry = regexp.MustCompile(`^\s*#+\s*-\s`)
-	ownMark       = regexp.MustCompile(`(?m)^ *offline: true\r?\n|offline: true, `)
+	ownMark       = regexp.MustCompile(`(?m)^ *offline: true\r?\n|\A( *- +(?:&\S+ +)?\{)offline: true, `)
 	otherMark     = regexp.MustCompile(`(?m)^([^#\n]*?)"?\boffline"?: *[\w~]*`)
 	openingBrace  = regexp.MustCompile(`^ *- +(&\S+ +)?\{`)
 	hostLine      = regexp.MustCompile(`(?m)^([ -]*)['"]?host['"]? *:.*?(\r?\n)`)
@@ -194,7 +194,7 @@ func marked(entry, mark string) string {
 
 	switch {
 	case ownMark.MatchString(entry):
-		return ownMark.ReplaceAllString(entry, "")
+		return ownMark.ReplaceAllString(entry, "$1")
 	case otherMark.MatchString(entry):
 		return otherMark.ReplaceAllString(entry, "${1}"+mark)
 	case host != nil && !openingBrace.MatchString(entry):

@@ -46,6 +46,16 @@ func TestSetOffline(t *testing.T) {
 			after:  "tikv_servers:\n- {offline: true, host: a, port: 1}\n",
 		},
 		{
+			name:   "the mark in a comment",
+			before: "tikv_servers:\n- host: a # offline: true, once it is empty\n",
+			after:  "tikv_servers:\n- host: a # offline: true, once it is empty\n  offline: true\n",
+		},
+		{
+			name:   "braces, and the mark in a comment",
+			before: "tikv_servers:\n- {host: a} # {offline: true, later}\n",
+			after:  "tikv_servers:\n- {offline: true, host: a} # {offline: true, later}\n",
+		},
+		{
 			name:   "false by hand",
 			before: "tikv_servers:\n- host: a\n  offline: false # not yet\n",
 			after:  "tikv_servers:\n- host: a\n  offline: true # not yet\n",

@@ -249,7 +249,12 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 			return fmt.Errorf("back up: %w", err)
 		}
 
-		return f.put(f.Path, edited)
+		err := f.put(f.Path, edited)
+		if err != nil && f.unchanged() == nil { // each further try would leave another copy
+			_ = os.Remove(backup)
+		}
+
+		return err
 	})
 	if err != nil {
 		return "", err
@@ -329,11 +334,20 @@ func (f *File) locked(write func() error) (err error) {
 
 	// If another process has replaced the file while it had the lock, ours is on the old file.
 	// So read the path again.
+	if err := f.unchanged(); err != nil {
+		return err
+	}
+
+	return write()
+}
+
+// unchanged returns nil if the file still has the text that was read.
+func (f *File) unchanged() error {
 	if data, err := os.ReadFile(f.Path); !bytes.Equal(data, f.Data) {
 		return cmp.Or(err, ErrChanged)
 	}
 
-	return write()
+	return nil
 }
 
 // put replaces a file in one step, with the mode and the owner of the topology. Without data it

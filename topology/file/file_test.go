@@ -224,7 +224,7 @@ func TestDiskFull(t *testing.T) {
 		t.Error(err)
 	}
 
-	wantFiles(t, "t-2026-03-04T05:06:07.089Z.yaml.bak", sample, "t.yaml", sample)
+	wantFiles(t, "t.yaml", sample)
 }
 
 // tiup's lock and its directory of backups count however its meta.yaml is named.
