@@ -252,6 +252,34 @@ func TestDialogues(t *testing.T) {
 	}
 }
 
+// Only the number of the peers removes them: a yes does not, nor does another number.
+func TestOrphansPrompt(t *testing.T) {
+	t.Parallel()
+
+	const prompt = "Type 1 to remove 1 peer"
+
+	for _, tt := range []struct {
+		turns  []string
+		code   ExitCode
+		writes []string
+	}{
+		{[]string{"cannot be undone", "", prompt, "1\r"}, ExitDone, []string{"POST /operators"}},
+		{[]string{prompt, "y\r", "Type 1 to", "2\r"}, ExitDeclined, nil},
+		{[]string{prompt, "1" + ctrlC}, ExitInterrupted, nil},
+	} {
+		pd := pdtest.New(t, pdtest.V8_5)
+		pd.AddStores(1, 2, 3)
+		pd.AddRegions(1, 1, 2, 3)
+		pd.DropStore(3)
+		pd.Edit(func(s *pdtest.State) { s.Obey = true })
+
+		m := onTerminal(t, nil, "orphans", "apply", "-u", pd.URLs()[0])
+		m.talk(tt.turns...)
+		m.end(tt.code, untouched(t))
+		pd.ExpectWrites(t, tt.writes...)
+	}
+}
+
 func TestShellTerminated(t *testing.T) {
 	t.Parallel()
 

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -235,4 +236,45 @@ func TestEndlessSequence(t *testing.T) {
 
 		cancel()
 	}
+}
+
+// What a program has gone through is not kept: memory is the same after ten times as many elements.
+func TestConstantMemory(t *testing.T) {
+	const many = 20_000
+
+	for _, source := range []string{
+		".regions[] | select(.id < 0)",
+		".regions[] as $r | $r.peers[] | select(.id < 0)",
+		".regions | map(select(.id < 0)) | length",
+		"[.regions[] | select(any(.peers[]; .store_id == 9)) | .id]",
+		"reduce .regions[].peers[] as $p ({}; .[$p.store_id | tostring] += 1)",
+		"foreach .regions[] as $r (0; . + 1; empty)",
+		"first(.regions[] | select(.id < 0))",
+	} {
+		var used []int64
+
+		long := func(yield func([]byte, error) bool) {
+			for i := 1; i <= many && yield([]byte(regions[0]), nil); i++ {
+				if i == many/10 || i == many {
+					used = append(used, liveBytes())
+				}
+			}
+		}
+
+		got := printed(compiled(t, source).RunElements(t.Context(), long))
+
+		// Some batches can be on their way, each with a kilobyte for an element.
+		if len(used) != 2 || used[1]-used[0] > 2<<20 {
+			t.Errorf("%s: %s with %v bytes", source, got, used)
+		}
+	}
+}
+
+func liveBytes() int64 {
+	var stats runtime.MemStats
+
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+
+	return int64(stats.HeapAlloc)
 }
