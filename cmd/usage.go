@@ -122,6 +122,8 @@ func checkValue(f *pflag.Flag, value string) error {
 	case slices.ContainsFunc(elements, isBlank):
 		value = strconv.Quote(value)
 		return refuse("a value is empty", emptyHint)
+	case strings.HasPrefix(value, "--"): // the command would run without that flag, such as --dry-run
+		return refuse("the value is missing, and a flag stands in its place", emptyHint)
 	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return endless(f, path) }):
 		return refuse("this is not a regular file, or far too large",
 			"name the right file; a pipe or a device could not be read twice")

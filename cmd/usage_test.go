@@ -114,7 +114,7 @@ func absurdValues(t *testing.T, f *pflag.Flag) []string {
 	}
 
 	if !strings.Contains(f.Usage, "(empty: ") {
-		values = append(values, "", " ")
+		values = append(values, "", " ", "--dry-run") // the last one follows a variable that is not set
 	}
 
 	switch f.Value.Type() {
