@@ -41,6 +41,8 @@ type fakeHost struct {
 	// started and pds are what the deploy directory starts, more are further lines of look.sh.
 	started, pds string
 	more         []string
+	// made is when the data was, by the clock of the host; "" for a day ago.
+	made string
 
 	// did are the changes, in order. Those in fail are refused, and after is what happens behind one.
 	did   []string
@@ -108,7 +110,7 @@ func (h *fakeHost) look(args []string) string {
 		}
 
 		if dir == tikvData && h.dirs[dir] > 0 {
-			data = fmt.Sprint("data ", now.Add(-24*time.Hour).Unix())
+			data = "data " + cmp.Or(h.made, "2026-12-21 01:55:00") + ".123456789 +0800"
 		}
 
 		lines = append(lines,

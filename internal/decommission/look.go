@@ -66,9 +66,10 @@ type seenDir struct {
 	resolved string // with all symbolic links followed
 	exists   bool
 	bytes    uint64 // on this file system only, as du counts
-	// data is set if a store has its data right there; since is in Unix seconds, 0 if unknown.
+	// data is set if a store has its data right there; since is when RocksDB made it, by the clock
+	// of the host; it can be missing.
 	data  bool
-	since int64
+	since string
 }
 
 // askHost asks a host about the store, with one command. more are further arguments of look.sh.
@@ -130,7 +131,7 @@ func readView(out string) *hostView {
 				exists:   fields[2] != "",
 				bytes:    kibibytes(fields[3]),
 				data:     data,
-				since:    int64(number(since)),
+				since:    since,
 			}
 
 		case key == "mount":
@@ -179,6 +180,18 @@ func (v *hostView) complete() bool {
 func (v *hostView) lacks(arg string) bool {
 	_, told := v.dirs[strings.TrimLeft(arg, "+=")]
 	return !told && v.units[arg] == nil
+}
+
+// unmounted returns where /etc/fstab has a disk for one of the directories that is not mounted; "" if
+// it has none.
+func (v *hostView) unmounted(dirs []string) string {
+	for _, mount := range v.said["unmounted"] {
+		if slices.ContainsFunc(dirs, func(dir string) bool { return within(dir, mount) }) {
+			return mount
+		}
+	}
+
+	return ""
 }
 
 // readListeners finds the open ports of a store, and reports whether all lines could be read.
@@ -276,6 +289,7 @@ func (d *deployment) process(v *hostView, now time.Time) diagnose.Process {
 		PID:       number(v.unit["MainPID"]),
 		Restarts:  number(v.unit["NRestarts"]), // systemd 235 and later
 		Result:    v.unit["Result"],
+		Unmounted: v.unmounted(d.dirs),
 		Stopped:   strings.ContainsAny(v.value("stuck"), "Tt"),
 	}
 
@@ -283,12 +297,6 @@ func (d *deployment) process(v *hostView, now time.Time) diagnose.Process {
 
 	if p.State == "loaded" {
 		p.State = v.unit["ActiveState"]
-	}
-
-	for _, mount := range v.said["unmounted"] {
-		if slices.ContainsFunc(d.dirs, func(dir string) bool { return within(dir, mount) }) {
-			p.Unmounted = mount
-		}
 	}
 
 	for _, line := range v.said["full"] {

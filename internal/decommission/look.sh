@@ -103,7 +103,7 @@ disks() {
       [ -z "$own" ] || [ "$what" != size ] || size=$(du -skx -- "$dir" | cut -f 1)
     fi
     if [ -e "$dir/db" ] || [ -e "$dir/raft-engine" ] || [ -e "$dir/flash" ]; then
-      data="data $(stat -c %Y -- "$dir/db/IDENTITY" "$dir/flash/db/IDENTITY" | head -n 1)"
+      data="data $(stat -c %y -- "$dir/db/IDENTITY" "$dir/flash/db/IDENTITY" | head -n 1)"
     fi
     printf 'dir %s\t%s\t%s\t%s\t%s\n' "$dir" "$(readlink -m -- "$dir")" "$exists" "$size" "$data"
     if [ "$what" = why ] && [ -n "$own" ]; then

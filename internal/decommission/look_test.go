@@ -201,7 +201,7 @@ func TestRealDirectories(t *testing.T) {
 	}
 
 	dirs := h.look(deployedIn(odd, link), whatGoes, "="+odd, "="+root+"/none").dirs
-	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data || d.since == 0 {
+	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data || d.since == "" {
 		t.Errorf("directory: %+v", d)
 	}
 
@@ -354,5 +354,21 @@ func TestFindInstance(t *testing.T) {
 
 	if err := c.findInstance(t.Context(), h); fmt.Sprint(c.Unit, c.DataDirs) != "kv.service[/data/kv /data/a /data/b]" {
 		t.Errorf("%s, %q, %v", c.Unit, c.DataDirs, err)
+	}
+}
+
+// A disk that is frozen can be read. No deletion begins there: nothing could end it.
+func TestRemovalOnAFrozenDisk(t *testing.T) {
+	h := newLocalHost(t, "")
+	dir, _ := filepath.EvalSymlinks(t.TempDir())
+
+	h.write(dir+"/data/db", "")
+	h.write(h.bin+"/touch", "#!/bin/sh\nwhile [ -e $0 ]; do sleep 0.05; done")
+	h.write(h.bin+"/timeout", "#!/bin/sh\nshift; PATH=${PATH#*:} exec timeout 0.01 \"$@\"")
+
+	_, err := h.Run(t.Context(), removal(StepDelete, dir+"/data", ""))
+
+	if _, gone := os.Stat(dir + "/data/db"); err == nil || gone != nil {
+		t.Errorf("%v; the data: %v", err, gone)
 	}
 }

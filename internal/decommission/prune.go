@@ -702,6 +702,9 @@ func (c *Cleaning) planDir(dir topology.Directory) {
 // the working directory without symbolic links. What follows acts on names in there. A bind mount of the
 // same file system would be followed, as rm and find tell file systems by their device. And a
 // disk that is to be emptied must still be mounted.
+//
+// Nothing can end a deletion on a disk that hangs, and it has hours. So a small write comes first, for
+// which no one waits longer than 20 s.
 func removal(kind change.Kind, dir, to string) Command {
 	const enter = `mounted=$(while read -r _ _ _ _ at _; do
   case $at in "$6" | "$6"/*) printf '%s\n' "$at" ;; esac
@@ -710,6 +713,8 @@ done </proc/self/mountinfo) || exit
 cd -P -- "$2" || exit
 [ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "a symbolic link is on the way to $2 now" >&2; exit 1; }
 [ ! -L "./$3" ] || { echo "$1 is a symbolic link now" >&2; exit 1; }
+(exec 2>/dev/null; { touch -ch -- "./$3"; echo; } &) | timeout 20 head -n 1 >/dev/null ||
+  { echo "the disk of $1 does not answer" >&2; exit 1; }
 `
 
 	script := map[change.Kind]string{

@@ -1,6 +1,7 @@
 package decommission
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -240,7 +241,7 @@ func (c *Cleaning) found() bool {
 	case c.seen == nil:
 		return false
 
-	case c.id == 0, c.begunOn != "" && c.begunOn == c.seen.value("machine"):
+	case c.id == 0, c.resumes():
 		return true
 
 	case c.seen.value("started") != "":
@@ -248,6 +249,11 @@ func (c *Cleaning) found() bool {
 	}
 
 	return c.hasData() || c.seen.unit.exists()
+}
+
+// resumes reports whether an earlier run has begun to delete on this very machine.
+func (c *Cleaning) resumes() bool {
+	return c.begunOn != "" && c.begunOn == c.seen.value("machine")
 }
 
 func (c *Cleaning) hasData() bool {
@@ -412,41 +418,64 @@ func (c *Cleaning) guardUnit() {
 	}
 }
 
-// guardData: the data has to be there, on a disk that is mounted, and it has to be of this cluster.
+// guardData: the data has to be there, on a disk that is mounted.
 func (c *Cleaning) guardData() {
-	// PD makes the id of a cluster from the time at which it begins, in Unix seconds
-	// (InitOrGetClusterID, PD 2.0 to master).
-	began := time.Unix(int64(c.Snap.Members.ClusterID>>32), 0)
 	missing := !c.hasData()
 
 	for _, dir := range c.DataDirs {
 		seen := c.seen.dirs[dir]
 		missing = missing || !seen.exists && slices.Contains(c.dirs, dir)
 
-		since := time.Unix(seen.since, 0)
-		if c.id == 0 && !c.prune.KeepData && seen.since != 0 && began.Sub(since) >= clockSkew {
-			c.refuse("identity",
-				fmt.Sprintf("its data is from %s, and this cluster only from %s: it is another cluster's",
-					day(since), day(began)),
-				"keep it: if the PDs of that cluster are lost, "+
-					"it can be brought back with ebb pd restore. To remove the node all the same, "+
-					"add --keep-data, or move the data away")
+		if since := c.seen.time(seen.since, c.Snap.ReadAt); !since.IsZero() {
+			c.guardAge(since)
 		}
 	}
 
-	switch file, disk := c.seen.unit["FragmentPath"], c.seen.value("disk"); {
+	disk := c.seen.unmounted(c.DataDirs)
+	if !c.resumes() { // a new operating system does not know which disk has the data
+		disk = cmp.Or(disk, c.seen.value("disk"))
+	}
+
+	switch {
 	case c.id == 0:
 
-	case missing && file != "": // prune removes the unit first, so it was not ebb that deleted the data
+	// prune removes the unit first, so it was not ebb that deleted the data.
+	case missing && c.seen.unit["FragmentPath"] != "":
 		c.refuse("paths", "unit "+c.Unit+" is there, but not all data: a disk may not be mounted",
 			fmt.Sprintf(
 				"mount the disk; if the data was deleted by hand, delete %s/%s too, "+
 					"and run the command again",
 				c.seen.value("units"), c.Unit), c.dirs...)
 
-	case !c.hasData() && disk != "": // a new operating system has no unit either
+	case !c.hasData() && disk != "":
 		c.refuse("paths", fmt.Sprintf("no data is left, but a disk of %s is not mounted: %s", c.login, disk),
 			"mount the disk to see what it holds, and run the command again", c.dirs...)
+	}
+}
+
+// guardAge: a store makes its data after its cluster has begun, and before its first heartbeat. An
+// address does not tell whose data is there: a new TiKV can have it, of which PD knows nothing yet, or
+// nothing any more after a restore.
+func (c *Cleaning) guardAge(since time.Time) {
+	// PD makes the id of a cluster from the time at which it begins, in Unix seconds
+	// (InitOrGetClusterID, PD 2.0 to master).
+	began := time.Unix(int64(c.Snap.Members.ClusterID>>32), 0)
+
+	if c.id == 0 && !c.prune.KeepData && began.Sub(since) >= clockSkew {
+		c.refuse("identity",
+			fmt.Sprintf("its data is from %s, and this cluster only from %s: it is another cluster's",
+				day(since), day(began)),
+			"keep it: if the PDs of that cluster are lost, "+
+				"it can be brought back with ebb pd restore. To remove the node all the same, "+
+				"add --keep-data, or move the data away")
+	}
+
+	if s := c.Snap.Store(c.id); s != nil && !s.LastHeartbeat.IsZero() && since.Sub(s.LastHeartbeat) > clockSlack {
+		c.refuse("identity",
+			fmt.Sprintf("its data is newer than the last heartbeat of store %d: it is another store's", c.id),
+			finding.Choose(1,
+				"restart "+c.Unit+", so that it registers with PD",
+				"if it never held data, delete its unit and its directories by hand, and run the command again"))
 	}
 }
 

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/record"
 	"ebb/topology"
@@ -164,6 +167,12 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.unrecorded()
 			p.Snap.Members.ClusterID = uint64(now.Unix()) << 32
 		}, refused, "", "another cluster's"},
+		{"its data is newer than its last heartbeat", func(p *pruning) {
+			p.made = "2026-12-22 00:56:00"
+		}, refused, "", "another store's"},
+		{"it has lived for a second only", func(p *pruning) {
+			p.made = "2026-12-22 00:55:01"
+		}, done, pruned, ""},
 
 		{"its disk is not mounted", func(p *pruning) {
 			p.dirs[tikvData] = 0
@@ -171,6 +180,10 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		{"the same after a new installation", func(p *pruning) {
 			p.unit, p.dirs, p.more = noUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
+		{"the same after a run that was cut off", func(p *pruning) {
+			p.Removed["4"] = record.RemovedHost{ID: 4, BegunOn: "7f3a"}
+			p.unit, p.dirs, p.more = noUnit(), nil, []string{"unmounted /data"}
+		}, refused, "", "not mounted: /data"},
 	})
 }
 
@@ -258,6 +271,70 @@ func TestPruneGoesOn(t *testing.T) {
 
 		if ended, said := p.prune(); ended != done || p.unit.exists() || len(p.dirs) > 0 || p.did[len(p.did)-1] != "records" {
 			t.Errorf("%s, second run: %s after %q: %s", at, ended, p.did, said)
+		}
+	}
+}
+
+// memory is a record that later runs read.
+type memory struct {
+	record.Keys
+	values map[string][]byte
+}
+
+func (m memory) Write(_ context.Context, key string, value []byte) error {
+	m.values[key] = value
+	return nil
+}
+
+func (m memory) List(_ context.Context, prefix string, each func(string, []byte)) error {
+	for key, value := range m.values {
+		if value != nil && strings.HasPrefix(key, prefix) {
+			each(key, value)
+		}
+	}
+
+	return nil
+}
+
+// After an interrupt behind any step, the next run makes the other steps, and no step twice. The host
+// has a spare disk, which is no reason to doubt that ebb itself has deleted the data.
+func TestPruneIsInterrupted(t *testing.T) {
+	for steps := 1; ; steps++ {
+		p := newPruning(newBench(t))
+		p.Record, p.more = memory{values: map[string][]byte{}}, []string{"disk /dev/sdb"}
+		p.after["delete "+tikvRoot] = func() { p.started, p.pds = "", "" }
+		p.Select(p.nodes(4))
+
+		plan, err := p.Plan(p.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if steps == len(plan.Steps) {
+			return
+		}
+
+		ctx, interrupt := context.WithCancel(p.Context())
+		plan.Steps[steps-1].Text = "the last one"
+
+		_, err = plan.Run(ctx, func(*change.Step) error { return nil }, func(o change.Outcome) {
+			if o.Step.Text == "the last one" {
+				interrupt()
+			}
+		})
+		interrupt()
+
+		first := p.did
+		if slices.Contains(first, "topology") {
+			p.Inventory = p.parse("tikv_servers: [{host: 10.0.0.1}]")
+		}
+
+		p.did = nil
+		p.Removed, _ = record.ReadHosts(p.Context(), p.Record)
+
+		ended, said := p.prune()
+		if did := strings.Join(append(first, p.did...), ", "); err == nil || ended != done || did != pruned {
+			t.Errorf("after step %d: %v, then %s after %q: %s", steps, err, ended, did, said)
 		}
 	}
 }
