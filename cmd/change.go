@@ -196,18 +196,12 @@ const (
 	settlePause    = time.Second
 )
 
-// settle reads PD into snap, and matches its stores with the topology.
+// settle reads PD into snap.
 func (t *target) settle(ctx context.Context) (err error) {
 	for attempt := 1; ; attempt++ {
 		if t.snap, err = t.snapshot(ctx); err != nil {
 			return err
 		}
-
-		if attempt == 1 {
-			t.matchAddresses(ctx, t.snap)
-		}
-
-		t.nameHosts(t.snap)
 
 		unwell := slices.ContainsFunc(t.snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
 		if !unwell || attempt >= settleAttempts {

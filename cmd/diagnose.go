@@ -218,7 +218,7 @@ func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
 
 	for _, n := range topology.MatchStores(t.topology, ev.Stores).Nodes {
 		listed := diagnose.Listed{Address: n.Instance.ID,
-			Offline: n.Instance.Offline, Restart: restartOf(&n)}
+			Offline: n.Instance.Offline, Restart: t.restartOf(&n)}
 		if n.Store != nil {
 			listed.StoreID = n.Store.ID
 		}

@@ -155,7 +155,6 @@ func (t *target) readInventory(ctx context.Context) (*render.Inventory, error) {
 	}
 
 	t.snap = snap
-	t.matchAddresses(ctx, snap)
 	wg.Go(func() { inv.Hosts = t.askHosts(ctx, snap) })
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.topology, snap.Stores)

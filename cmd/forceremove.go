@@ -94,19 +94,20 @@ func (t *target) knowsVoters(ctx context.Context) error {
 		return nil
 	}
 
+	node := &awaited[0]
+	lacks := "force-remove: PD does not know " + node.Name()
+	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
+		"if it is lost: tiup cluster scale-in %s -N %s --force",
+		t.restartOf(node), cmp.Or(t.topology.ClusterName, "<cluster-name>"), node.Name())
+
 	stats, err := t.pd.RegionStats(ctx)
 	if err != nil {
-		return err
+		return cannotTell(fmt.Errorf("%s, and cannot count the peers of its Regions: %w", lacks, err), hint)
 	}
 
 	for id, peers := range stats.PeerCount {
 		if peers > 0 && t.snap.Store(id) == nil {
-			return refused(
-				fmt.Errorf(
-					"force-remove: PD does not know %s, "+
-						"and Regions have peers on a store that PD does not know",
-					awaited[0].Name()),
-				"restart it first, so that it registers with PD again: "+restartOf(&awaited[0]))
+			return refused(fmt.Errorf("%s, and Regions have peers on a store that PD does not know", lacks), hint)
 		}
 	}
 

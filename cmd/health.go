@@ -48,6 +48,9 @@ func (t *target) snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			return nil, err
 		}
 
+		t.matchAddresses(ctx, snap)
+		t.nameHosts(snap)
+
 		if reading <= 2 {
 			doubted = snap
 		}

@@ -573,8 +573,3 @@ func (t *target) awaitedNodes(snap *cluster.Snapshot) []topology.Node {
 		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
 	})
 }
-
-// restartOf says how to let a store register with PD again.
-func restartOf(n *topology.Node) string {
-	return fmt.Sprintf("on %s run systemctl restart %s", n.Instance.ManageHost, n.Instance.Unit)
-}

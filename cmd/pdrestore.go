@@ -113,7 +113,7 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 
 	x.t.quiet = true // new PDs have another cluster id
 
-	if err := x.load(); err != nil {
+	if err := x.load(ctx); err != nil {
 		return err
 	}
 
@@ -190,7 +190,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 
 // load reads the backup. It refuses one of another cluster: a TiKV panics when it meets a PD with the
 // id of one. Where nothing tells, a person has to.
-func (x *pdRestore) load() (err error) {
+func (x *pdRestore) load(ctx context.Context) (err error) {
 	id := x.clusterID // 0 if this machine does not know the cluster
 	if id == 0 && x.t.file != nil {
 		if id, err = record.ClusterOf(x.env.stateDir(), x.t.file.Path); err != nil {
@@ -233,7 +233,7 @@ func (x *pdRestore) load() (err error) {
 		},
 	}
 
-	shared := x.t.topology != nil && x.matchTopology(b.Stores())
+	shared := x.t.topology != nil && x.matchTopology(ctx, &cluster.Snapshot{Stores: b.Stores()})
 	hint := fmt.Sprint("if it is the right one, add --cluster-id ", b.ClusterID)
 
 	switch {
@@ -258,20 +258,19 @@ func (x *pdRestore) load() (err error) {
 
 // matchTopology takes the PDs from the topology, and reports whether it shares a store with the
 // backup. Its other stores have to register again, but for those that were scaled in.
-func (x *pdRestore) matchTopology(saved []metadata.SavedStore) (shared bool) {
+func (x *pdRestore) matchTopology(ctx context.Context, saved *cluster.Snapshot) (shared bool) {
 	x.pds = x.t.topology.WithRole(topology.RolePD)
+	x.t.matchAddresses(ctx, saved)
 
-	for _, in := range x.t.topology.Stores() {
-		if slices.ContainsFunc(saved, func(s metadata.SavedStore) bool {
-			return topology.SameAddress(s.Address, in.StoreAddress) && (s.State != "Tombstone" || in.Offline)
-		}) {
+	for _, n := range x.t.match(saved).Nodes {
+		if !n.Store.Gone() || !n.Missing() && n.Instance.Offline {
 			shared = true
 			continue
 		}
 
 		x.warn("newer-store",
-			"the backup lacks "+in.ID+", and queries on its Regions fail until it is restarted",
-			"when PD is back, on "+in.ManageHost+" run "+x.systemctl("restart", in))
+			"the backup lacks "+n.Name()+", and queries on its Regions fail until it is restarted",
+			"when PD is back, "+x.t.restartOf(&n))
 	}
 
 	return shared
@@ -283,7 +282,7 @@ func (x *pdRestore) logIn(ctx context.Context, hosts hostDialer) error {
 	var reached []*topology.Instance
 
 	for i, pd := range x.pds {
-		_, err := hosts.Host(ctx, hostAddress(pd), !x.userUnits())
+		_, err := hosts.Host(ctx, hostAddress(pd), !x.t.userUnits())
 
 		switch {
 		case err == nil:
@@ -585,7 +584,7 @@ func (x *pdRestore) onHosts(
 
 // shell runs a command on the host of a PD. PD's database can have 8 GiB, and is searched.
 func (x *pdRestore) shell(ctx context.Context, pd *topology.Instance, command string) (string, error) {
-	host, err := x.hosts.Host(ctx, hostAddress(pd), !x.userUnits())
+	host, err := x.hosts.Host(ctx, hostAddress(pd), !x.t.userUnits())
 	if err != nil {
 		return "", err
 	}
@@ -596,10 +595,15 @@ func (x *pdRestore) shell(ctx context.Context, pd *topology.Instance, command st
 	})
 }
 
-func (x *pdRestore) userUnits() bool { return x.t.topology.Global.SystemdMode == topology.UserUnits }
+func (t *target) userUnits() bool { return t.topology.Global.SystemdMode == topology.UserUnits }
 
-func (x *pdRestore) systemctl(verb string, in *topology.Instance) string {
-	if x.userUnits() {
+// restartOf says how to let a store register with PD again.
+func (t *target) restartOf(n *topology.Node) string {
+	return "on " + n.Instance.ManageHost + " run " + t.systemctl("restart", n.Instance)
+}
+
+func (t *target) systemctl(verb string, in *topology.Instance) string {
+	if t.userUnits() {
 		return "XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user " + verb + " " + in.Unit
 	}
 
@@ -611,7 +615,7 @@ func quotedPath(dir, name string) string { return sshexec.Quote(path.Join(dir, n
 const pdRunScript = "scripts/run_pd.sh"
 
 func (x *pdRestore) stop(pd *topology.Instance) []string {
-	return []string{x.systemctl("stop", pd)}
+	return []string{x.t.systemctl("stop", pd)}
 }
 
 // startEmpty starts a new PD, and deletes nothing: the old data is moved to lost-* in the same
@@ -641,7 +645,7 @@ func (x *pdRestore) startEmpty(pd *topology.Instance) []string {
 		fmt.Sprintf(`sed -i -e '1i initial-cluster-token = "%s"' -e '/^initial-cluster-token/d' %s`,
 			x.token, quotedPath(pd.DeployDir, "conf/pd.toml")),
 
-		x.systemctl("start", pd),
+		x.t.systemctl("start", pd),
 	}
 }
 
@@ -650,7 +654,7 @@ func (x *pdRestore) startReal(pd *topology.Instance) []string {
 	return []string{
 		fmt.Sprintf(`sed -i '/client-urls/s/:%d\b/:%d/g' %s`,
 			x.newPort(pd), pd.Port, quotedPath(pd.DeployDir, pdRunScript)),
-		x.systemctl("start", pd),
+		x.t.systemctl("start", pd),
 	}
 }
 

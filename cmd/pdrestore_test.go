@@ -37,9 +37,10 @@ type lostPDs struct {
 	path     string // of the last backup
 	down     string // a host that does not answer
 	args     []string
+	shell    clusterChoice // what ebb shell was started with
 	// meanwhile happens while the question is on the screen.
 	meanwhile func()
-	patience  time.Duration // of the last client of PD
+	client    pdclient.Config // the last one
 }
 
 const (
@@ -180,13 +181,16 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	streams.SetTTY(true, false, true)
 
 	env, slept := systemEnv(streams.Streams), time.Duration(0)
-	env.Prompter = c
+	env.Prompter, env.cluster = c, c.shell
 	env.Hosts = func(*target, *sshOptions) hostDialer { return c }
+	env.Lookup = func(_ context.Context, host string) ([]string, error) {
+		return []string{strings.Replace(host, "kv", "10.0.1.", 1)}, nil
+	}
 	env.Now = func() time.Time { return time.Now().Add(slept) }
 	env.Sleep = func(context.Context, time.Duration) error { slept += time.Minute; return nil }
 
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
-		c.patience = config.Timeout
+		c.client = config
 		config.Sleep = func(context.Context, time.Duration) error { return errors.New("no second attempt") }
 
 		return pdclient.New(config)
@@ -233,6 +237,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"a store has joined since | --dry-run | 0 | on 10.0.1.12 run systemctl restart tikv-20160.service": func(c *lostPDs) {
 			c.topology("{host: 10.0.1.11}, {host: 10.0.1.12}")
 		},
+		"the topology has the name of its host | --dry-run | 0 | one node with two addresses": func(c *lostPDs) {
+			c.topology("{host: kv11}")
+		},
 		"backups of several clusters | --yes | 4 | backups of several clusters": func(c *lostPDs) {
 			c.id = 5
 			c.backup(lostBackups, 0)
@@ -275,8 +282,8 @@ func TestPDRestoreEvidence(t *testing.T) {
 
 		"PD may be slow | --dry-run --pd-timeout 2m | 0 | new PDs - stop PD again": func(c *lostPDs) {
 			c.Cleanup(func() {
-				if c.patience != 2*time.Minute {
-					c.Errorf("PD is taken for lost after %s", c.patience)
+				if c.client.Timeout != 2*time.Minute {
+					c.Errorf("PD is taken for lost after %s", c.client.Timeout)
 				}
 			})
 		},
@@ -356,6 +363,19 @@ func plainName(r rune) rune {
 	}
 
 	return r
+}
+
+func TestPDRestoreInShell(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+	pd := c.pd("22379", emptyPD, 1)
+	c.shell = clusterChoice{pd: pd.URLs(), useProxy: true, clusterID: lostID}
+
+	code, said := c.ebb("pd", "restore", "--yes")
+	if code != ExitDone || pd.Value(lostRoot+"raft/s/1") == nil || !c.client.UseProxy {
+		t.Errorf("exit %d with %+v: %s", code, c.client, said)
+	}
 }
 
 // A person can take minutes to answer. What was there before may be missing by then.

@@ -130,15 +130,15 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		return nil, err
 	}
 
+	t.matchAddresses(ctx, snap)
+
 	settings, leaving, heldErr := metadata.ReadHeld(held, snap.Schedule.HaltScheduling)
 	plan := planOn("pd resume", snap)
 	plan.View.Title = "let PD schedule again"
 	plan.Findings, err = o.storesBack(ctx, t, snap)
 	plan.Unmoved = func(ctx context.Context) error { return o.nothingNew(ctx, t, plan) }
 
-	for _, number := range leaving {
-		id := cluster.StoreID(number)
-
+	for _, id := range leaving {
 		plan.Add(change.Step{
 			Kind:    decommission.StepDeleteStore,
 			StoreID: id,
@@ -233,7 +233,7 @@ func (o *pdResumeOptions) storesBack(
 	}
 
 	for _, n := range t.awaitedNodes(snap) {
-		missing(n.Name()+" is not known to PD", restartOf(&n))
+		missing(n.Name()+" is not known to PD", t.restartOf(&n))
 	}
 
 	for _, g := range operators.GoneStores(stats, snap.Stores) {

@@ -86,6 +86,8 @@ type target struct {
 	quiet bool
 	// again is set if the command has read the cluster before, and said what it saw at first sight.
 	again bool
+	// matched is the number of PD's stores when they were last matched with the topology.
+	matched int
 	// ssh is how to log in; the zero value is as tiup does.
 	ssh sshOptions
 	// inspected is what the hosts of silent stores said last; see askHosts.
@@ -139,22 +141,23 @@ func (s clusterChoice) orUsual(env *Env, args ...string) clusterChoice {
 	return s
 }
 
-// open reads the topology and makes a client for PD. It sends nothing.
+// open reads the topology and makes a client for PD. It sends nothing. Afterwards s has what the
+// command line has left to the shell.
 func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
-	where := s.orUsual(env, args...)
+	*s = s.orUsual(env, args...)
 
-	f, err := where.load()
+	f, err := s.load()
 	if err != nil {
 		return nil, err
 	}
 
-	t := &target{Env: env, file: f, tls: where.tls, flags: where.flags()}
+	t := &target{Env: env, file: f, tls: s.tls, flags: s.flags()}
 	if f != nil {
 		t.topology = f.Topology
 		t.tls = cmp.Or(t.tls, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
 	}
 
-	endpoints := where.pd
+	endpoints := s.pd
 	if len(endpoints) == 0 {
 		endpoints = t.topology.PDEndpoints()
 	}
@@ -166,9 +169,9 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 	t.pd, err = env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
 		TLS:       t.tls,
-		Timeout:   where.pdTimeout,
-		UseProxy:  where.useProxy,
-		Accept:    func(id uint64) error { return where.recognize(t, id) },
+		Timeout:   s.pdTimeout,
+		UseProxy:  s.useProxy,
+		Accept:    func(id uint64) error { return s.recognize(t, id) },
 		Slow:      env.slowPD.note(env),
 	})
 	if err != nil {
@@ -371,7 +374,7 @@ func (t *target) stores(names []string) ([]topology.Node, error) {
 		if nodes[i].Store == nil {
 			return nil, ExitUsage.wrap(
 				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
-				fmt.Sprintf("start it if it is to join; to remove it: ebb prune %s -N %s",
+				fmt.Sprintf("restart it if it is to join; to remove it: ebb prune %s -N %s",
 					t.flags, nodes[i].Name()),
 			)
 		}
@@ -397,6 +400,11 @@ func storeIDs(nodes []topology.Node) []cluster.StoreID {
 // topology has a name, the machine got another IP, or the file is an old one. For every verb, such a
 // node and its store are one.
 func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
+	if t.matched == len(snap.Stores) {
+		return
+	}
+
+	t.matched = len(snap.Stores)
 	match := t.match(snap)
 
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
@@ -420,11 +428,9 @@ func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
 			continue
 		}
 
-		host := cluster.HostOf(s.Address)
-
 		t.say(kindNote, "%s of the topology is %s: one node with two addresses", in.ID, s)
 		t.say(kindHint, `write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,
-			host, in.Line, t.file.Path)
+			cluster.HostOf(s.Address), in.Line, t.file.Path)
 	}
 }
 
@@ -438,6 +444,8 @@ func (t *target) underAnotherAddress(
 	// The process at the address of the topology knows best under which one it has registered.
 	advertised := sync.OnceValue(func() string { return t.status.advertised(ctx, in.StatusAddress) })
 
+	stores := lists.Map(others, func(n topology.Node) cluster.Store { return *n.Store })
+
 	var onMachine, elsewhere []*cluster.Store
 
 	for _, n := range others {
@@ -446,7 +454,7 @@ func (t *target) underAnotherAddress(
 		isOurs := func(name string) bool { return slices.Contains(names(), name) }
 
 		switch {
-		case other != port || string(s.Engine()) != string(in.Role):
+		case other != port, topology.Successor(stores, s) != nil:
 		case slices.ContainsFunc(t.withAddresses(ctx, []string{host}), isOurs):
 			onMachine = append(onMachine, s)
 		default:

@@ -22,6 +22,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"ebb/internal/cluster"
 	"ebb/pdclient"
 )
 
@@ -201,7 +202,7 @@ type Contents struct {
 func (b *Backup) Contents(file string) Contents {
 	stores := make(map[string]int)
 	for _, s := range b.Stores() {
-		stores[s.State]++
+		stores[s.State.String()]++
 	}
 
 	return Contents{file, b.ClusterID, b.Time, stores, len(b.values("rules/"))}
@@ -228,16 +229,8 @@ func (b *Backup) values(pattern string) (values [][]byte) {
 	return values
 }
 
-// SavedStore is PD's record of a store, as far as a restore needs it.
-type SavedStore struct {
-	ID        uint64
-	Address   string
-	State     string // Up, Offline, Tombstone
-	Destroyed bool   // it was removed by force
-}
-
-// Stores returns PD's records of stores.
-func (b *Backup) Stores() (stores []SavedStore) {
+// Stores returns PD's records of stores, as far as a restore needs them.
+func (b *Backup) Stores() (stores []cluster.Store) {
 	for _, record := range b.values("raft/s/") {
 		stores = append(stores, parseStore(record))
 	}
@@ -254,11 +247,9 @@ const (
 	storeNodeState = 13
 )
 
-var storeStates = map[uint64]string{0: "Up", 1: "Offline", 2: "Tombstone"}
-
 // parseStore reads a protocol buffer, in which the last value of a field counts. metapb.Store has
 // nothing but numbers and texts.
-func parseStore(record []byte) SavedStore {
+func parseStore(record []byte) cluster.Store {
 	numbers, texts := make(map[uint64]uint64), make(map[uint64]string)
 
 	for rest := bytes.NewBuffer(record); rest.Len() > 0; {
@@ -271,7 +262,10 @@ func parseStore(record []byte) SavedStore {
 		}
 	}
 
-	state := storeStates[numbers[storeState]]
-
-	return SavedStore{numbers[storeID], texts[storeAddress], state, numbers[storeDestroyed] != 0}
+	return cluster.Store{
+		ID:                  cluster.StoreID(numbers[storeID]),
+		Address:             texts[storeAddress],
+		State:               cluster.StoreState(numbers[storeState]),
+		PhysicallyDestroyed: numbers[storeDestroyed] != 0,
+	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ebb/internal/cluster"
 )
 
 var begin = time.Date(2026, 12, 21, 2, 10, 0, 0, time.UTC)
@@ -166,7 +168,7 @@ func TestSchedulingIsHeld(t *testing.T) {
 	}
 
 	// PD makes an Offline store Tombstone that has no Region, and a new PD knows none.
-	if parseStore(written["/pd/7/raft/s/4"]).State != "Up" || parseStore(written["/pd/7/raft/s/5"]).State != "Offline" {
+	if parseStore(written["/pd/7/raft/s/4"]).State != cluster.Up || parseStore(written["/pd/7/raft/s/5"]).State != cluster.Offline {
 		t.Errorf("stores are restored as %q", written)
 	}
 

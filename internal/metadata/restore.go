@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/pdclient"
 )
@@ -108,7 +109,7 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 
 	age, hasID, hasClock := now.Sub(b.Time), false, false
 
-	var leaving []uint64
+	var leaving []cluster.StoreID
 
 	for _, k := range b.Keys {
 		name := strings.Replace(string(k.Key), root(b.ClusterID), "C/", 1) // C/ is the cluster
@@ -137,7 +138,7 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 		// PD makes an Offline store Tombstone of which it knows no Region, and a new PD knows none.
 		// So the store is Up (state 0, node state 1) until scheduling is on again.
 		case matches(name, "C/raft/s/"):
-			if s := parseStore(k.Value); s.State == "Offline" && !s.Destroyed {
+			if s := parseStore(k.Value); s.Leaving() && !s.PhysicallyDestroyed {
 				put.Value = append(slices.Clone(k.Value), storeState<<3, 0, storeNodeState<<3, 1)
 				leaving = append(leaving, s.ID)
 			}
@@ -207,7 +208,7 @@ const haltSetting = "schedule.halt-scheduling"
 
 // hold keeps PD from scheduling until a person has looked at the stores: PD replaces
 // peers on stores that it does not know, and removes replicas whose rules are missing.
-func (r *Restore) hold(b *Backup, leaving []uint64) error {
+func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 	var config, schedule map[string]json.RawMessage
 
 	key := root(b.ClusterID) + "config"
@@ -245,8 +246,8 @@ func (r *Restore) hold(b *Backup, leaving []uint64) error {
 
 // ReadHeld reads the value of SchedulingKey: the settings as PD's API takes them, and the stores
 // that were Offline. A PD that does not know halt-scheduling would refuse it.
-func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []uint64, err error) {
-	var held struct{ Leaving []uint64 }
+func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
+	var held struct{ Leaving []cluster.StoreID }
 
 	if err := cmp.Or(json.Unmarshal(value, &settings), json.Unmarshal(value, &held)); err != nil {
 		return nil, nil, fmt.Errorf("read %s: %w", SchedulingKey, err)
