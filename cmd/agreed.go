@@ -160,13 +160,7 @@ func (o *scaleInOptions) askRest(ctx context.Context, l *loop) error {
 	rest := o.pruning()
 	rest.nodes = namesOf(nodesOf(withheld))
 
-	again := &loop{env: l.env, report: l.report, options: &rest.changeOptions, args: l.args}
-
-	err := again.open(ctx)
-	if err == nil {
-		err = rest.prune(ctx, again)
-	}
-
+	err := rest.loop(ctx, l.report, l.args, rest.prune)
 	if err == nil || errors.Is(err, errDeclined) {
 		return nil
 	}

@@ -12,10 +12,10 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/operators"
 	"ebb/pdclient"
-	"ebb/topology"
 	"ebb/topology/file"
 )
 
@@ -30,16 +30,22 @@ type operation struct {
 
 // begin records that this command changes a cluster, once for all of its changes. Stores that come
 // later are written when the command ends.
-func (e *Env) begin(ctx context.Context, keys record.Keys, verb string, stores []record.StoreRef) (err error) {
+func (l *loop) begin(ctx context.Context, verb string) (err error) {
+	e, stores := l.env, lists.Map(l.stores, (*storeProgress).recorded)
+
 	if e.running != nil {
 		e.running.AddStores(stores)
 		return nil
 	}
 
 	holder := e.holder(verb)
-	o := &operation{Operation: record.NewOperation(holder, stores), keys: keys}
+	o := &operation{Operation: record.NewOperation(holder, stores), keys: l.target.record}
 
-	if o.end, err = o.Begin(ctx, keys, holder); err != nil {
+	if verb == decommission.VerbScaleIn { // which has several goals
+		o.Goal = goalNames[l.destination]
+	}
+
+	if o.end, err = o.Begin(ctx, o.keys, holder); err != nil {
 		return fmt.Errorf("%s: %w", verb, e.unchanged(err))
 	}
 
@@ -53,17 +59,9 @@ func (e *Env) holder(verb string) record.Holder {
 	return record.NewHolder(verb, e.Actor, e.PID, e.Now())
 }
 
-// recorded returns nodes as ebb audit lists them.
-func recorded(nodes []topology.Node) []record.StoreRef {
-	stores := make([]record.StoreRef, len(nodes))
-
-	for i, n := range nodes {
-		if stores[i].Address = n.Address(); n.Store != nil {
-			stores[i].ID = n.Store.ID
-		}
-	}
-
-	return stores
+// recorded returns the store as ebb audit lists it.
+func (s *storeProgress) recorded() record.StoreRef {
+	return record.StoreRef{ID: s.id, Address: s.Address()}
 }
 
 // changed reports whether this command has changed something.
@@ -107,25 +105,31 @@ func (e *Env) ended(ctx context.Context, code ExitCode, err error) {
 // irreversible are the verbs before which PD's metadata is saved.
 var irreversible = []string{decommission.VerbForceRemove, decommission.VerbPrune, operators.VerbApply}
 
-// apply makes the steps of a plan while no other change is made in the cluster. One that edits
-// the topology begins only while the file holds what the plan was made from.
-func (t *target) apply(ctx context.Context, r *reporter, p *change.Plan, notify func(change.Outcome)) error {
+// apply makes the change of a step while no other change is made in the cluster. One that edits the
+// topology begins only while the file holds what the plan was made from.
+func (l *loop) apply(ctx context.Context, s *step) error {
+	t, p := l.target, s.plan
+	if p == nil || p.Changes() == 0 {
+		return nil
+	}
+
 	defer t.Streams.Outlive()() // also for the end of ebb watch
 
-	var stores []record.StoreRef
-	for _, s := range p.Stores {
-		stores = append(stores, record.StoreRef{ID: s.ID, Address: s.Address})
-	}
-
-	if err := t.begin(ctx, t.record, p.Verb, stores); err != nil {
+	if err := l.begin(ctx, cmp.Or(l.verb, p.Verb)); err != nil {
 		return err
 	}
 
-	lock := &changeLock{reporter: r, pd: t.pd, ctx: ctx, verb: p.Verb}
+	if s.announce != "" {
+		l.report.line("%s", s.announce)
+	}
+
+	lock := &changeLock{reporter: l.report, pd: t.pd, ctx: ctx, verb: p.Verb}
 	defer lock.release()
 
-	if err := lock.take(); err != nil {
-		return err
+	if !s.unlocked {
+		if err := lock.take(); err != nil {
+			return err
+		}
 	}
 
 	// The file is no reason to leave a store Offline.
@@ -141,8 +145,12 @@ func (t *target) apply(ctx context.Context, r *reporter, p *change.Plan, notify 
 		t.saveBefore(ctx)
 	}
 
-	_, err := p.Run(ctx, lock.before, notify)
-	if err == nil && p.Changes() > 0 || is[*change.PartialError](err) {
+	if s.report == nil {
+		s.report = l.report.step
+	}
+
+	_, err := p.Run(ctx, lock.before, s.report)
+	if err == nil || is[*change.PartialError](err) {
 		t.running.changed = true
 	}
 

@@ -37,7 +37,7 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` +
 					return err
 				}
 
-				return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, destination: upAgain, first: planCancel})
+				return l.reach(ctx, once(decommission.VerbCancelOffline, upAgain, planCancel))
 			})
 		},
 	}
@@ -48,15 +48,15 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` +
 }
 
 // planCancel returns the step that sets the stores Up, and restores what their scale-in has changed.
-func planCancel(ctx context.Context, l *loop) (*step, error) {
-	env, t, snap, nodes := l.env, l.target, l.target.snap, nodesOf(l.stores)
+func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+	env, t, snap, nodes := l.env, l.target, l.target.snap, nodesOf(stores)
 
 	history, err := t.leaving(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, s := range lists.Where(l.stores, func(s *storeProgress) bool { return s.Store.Leaving() }) {
+	for _, s := range lists.Where(stores, func(s *storeProgress) bool { return s.Store.Leaving() }) {
 		env.say(kindNote, "%s", begunBy(s.Store.ID, history, env.Now()))
 	}
 
@@ -69,7 +69,7 @@ func planCancel(ctx context.Context, l *loop) (*step, error) {
 	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.pd, snap, nil), req, history)
 
 	done := func(ctx context.Context) error {
-		l.advance(l.stores, upAgain)
+		l.advance(stores, upAgain)
 		env.remember(snap, storeIDs(nodes)...)
 
 		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
@@ -102,7 +102,7 @@ func begunBy(id cluster.StoreID, history decommission.UndoRecords, now time.Time
 func (t *target) markStays(req *decommission.Request) error {
 	var marked []string
 	for _, t := range req.Targets {
-		if req.NodesMarked[t.Node] {
+		if t.Marked {
 			marked = append(marked, t.Node)
 		}
 	}

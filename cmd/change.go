@@ -38,6 +38,8 @@ type changeOptions struct {
 	// needsTopology says why a verb cannot do without the topology itself.
 	keepsTopology bool
 	needsTopology string
+	// readsItself is set for a verb that needs no reading of the stores before it begins.
+	readsItself bool
 }
 
 func (o *changeOptions) register(c *cobra.Command) {
@@ -87,15 +89,21 @@ func (o *changeOptions) run(
 		return err
 	}
 
-	l := newLoop(env, &o.outputOptions)
-	l.options, l.args = o, args
+	r := newReporter(env, &o.outputOptions)
 
-	err := l.open(c.Context())
-	if err == nil {
-		err = do(c.Context(), l)
+	return r.end(o.loop(c.Context(), r, args, do))
+}
+
+// loop reads the cluster, and calls do with a loop that has no stores yet.
+func (o *changeOptions) loop(
+	ctx context.Context, r *reporter, args []string, do func(context.Context, *loop) error,
+) error {
+	l := &loop{env: r.env, report: r, options: o, args: args}
+	if err := l.open(ctx); err != nil {
+		return err
 	}
 
-	return l.report.end(err)
+	return do(ctx, l)
 }
 
 // open reads the topology and PD, for a verb that is about to change them.
@@ -110,7 +118,7 @@ func (l *loop) open(ctx context.Context) error {
 		err = t.file.CheckScaleOut() // tiup itself refuses most things in the middle of a scale-out
 	}
 
-	if err == nil {
+	if err == nil && !l.options.readsItself {
 		t.again = l.target != nil
 		err = t.read(ctx)
 	}
@@ -240,7 +248,7 @@ func (t *target) nameHosts(snap *cluster.Snapshot) {
 
 // requestOf describes the selected nodes to a plan.
 func (t *target) requestOf(nodes []topology.Node) decommission.Request {
-	req := decommission.Request{PD: t.pd, Cluster: t.flags, NodesMarked: make(map[string]bool)}
+	req := decommission.Request{PD: t.pd, Cluster: t.flags}
 	if t.file != nil {
 		req.Topology, req.Editor = t.file.Path, &topologyEditor{t.file, t.Now}
 	}
@@ -248,8 +256,7 @@ func (t *target) requestOf(nodes []topology.Node) decommission.Request {
 	for i := range nodes {
 		n := decommission.Target{StoreID: nodes[i].Store.ID}
 		if instance := nodes[i].Instance; instance != nil {
-			n.Node = instance.ID
-			req.NodesMarked[instance.ID] = instance.Offline
+			n.Node, n.Marked = instance.ID, instance.Offline
 		}
 
 		req.Targets = append(req.Targets, n)
@@ -325,51 +332,34 @@ func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) e
 	}
 
 	switch refused := p.Err(); {
-	case refused != nil && onTerminal:
+	case refused != nil && onTerminal && !p.View.Late:
 		return o.told(refused)
 	case refused != nil:
 		return refused
-	case !o.dryRun && p.Changes() == 0 && p.View.Then == "":
+	case o.dryRun:
+		r.line("dry run: nothing was changed")
+		return errDryRun
+	case p.Changes() == 0 && p.View.Then == "":
 		r.line("nothing to change now")
 		return nil
 	}
 
-	yes, err := o.ask(ctx, r, func() (bool, error) { return q.ask(ctx) })
-
-	switch {
-	case err != nil:
-		return err
-	case !yes:
-		return cmp.Or(ctx.Err(), errDryRun)
-	case q.keep != nil:
-		return q.keep(ctx)
+	if !o.yes {
+		switch yes, err := q.ask(ctx); {
+		case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
+			return cmp.Or(err, ctx.Err())
+		case err != nil:
+			return fmt.Errorf("ask for confirmation: %w", err)
+		case !yes:
+			return errDeclined
+		}
 	}
 
-	return nil
-}
-
-// ask asks whether to go on, unless the flags have the answer.
-func (o *changeOptions) ask(ctx context.Context, r *reporter, ask func() (bool, error)) (bool, error) {
-	if o.dryRun {
-		r.line("dry run: nothing was changed")
-		return false, nil
+	if q.keep == nil {
+		return nil
 	}
 
-	if o.yes {
-		return true, nil
-	}
-
-	ok, err := ask()
-	switch {
-	case errors.Is(err, ui.ErrInterrupted), ctx.Err() != nil:
-		return false, err
-	case err != nil:
-		return false, fmt.Errorf("ask for confirmation: %w", err)
-	case !ok:
-		return false, errDeclined
-	}
-
-	return true, nil
+	return q.keep(ctx)
 }
 
 // topologyEditor changes the entries of nodes in the topology file.
@@ -411,7 +401,11 @@ func (e *topologyEditor) edit(
 	}
 
 	backup, err := e.file.Write(edited, e.now())
+	if err != nil {
+		return nil, "", err
+	}
+
 	backup = strings.TrimPrefix(backup, filepath.Dir(e.file.Path)+"/") // the step has named the file
 
-	return changed, "backup: " + backup, err
+	return changed, "backup: " + backup, nil
 }

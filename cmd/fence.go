@@ -18,6 +18,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -51,6 +52,7 @@ answer.
 
 The result for each store is FENCED, FENCED-BY-HOOK, ALIVE (exit 3) or
 UNREACHABLE-NOT-FENCED (exit 5): a host that does not answer can still run the store.
+The other stores are fenced first, and ebb then tries that host again (else exit 8).
 Where a store cannot run anyway, the result is "nothing to stop" (in JSON: FENCED).
 With --dry-run nothing is changed; a store that could be fenced is FENCEABLE.
 Stores that send heartbeats are refused, except one that was removed and is back with its
@@ -67,8 +69,7 @@ To undo it, unless the store was removed since, run on its host as root:
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				return l.reach(ctx,
-					goal{verb: decommission.VerbFence, destination: fenced, first: opts.plan})
+				return l.reach(ctx, once(decommission.VerbFence, fenced, opts.plan))
 			})
 		},
 	}
@@ -114,12 +115,24 @@ func (o *fenceOptions) run(
 	})
 }
 
-// plan looks at the machines of the stores, and returns the step that fences them.
-func (o *fenceOptions) plan(ctx context.Context, l *loop) (*step, error) {
-	f := o.fencing(ctx, l)
+// plan looks at the machines of the stores, and returns the step that fences them. Those whose hosts
+// do not answer wait for the others.
+func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+	f := o.fencing(ctx, l, stores)
 	f.Returned = l.target.returned(ctx)
 
 	plan, err := f.PlanFence(ctx)
+
+	if unanswered := f.Unanswered(); err == nil && len(unanswered) > 0 && len(unanswered) < len(stores) {
+		for _, s := range stores {
+			if why := unanswered[s.id]; why != nil {
+				l.postpone(s, why)
+			}
+		}
+
+		return o.plan(ctx, l, lists.Where(stores, func(s *storeProgress) bool { return unanswered[s.id] == nil }))
+	}
+
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.window)
 
 	// Of a store that is known to run, a watch would only say that it does.
@@ -132,18 +145,18 @@ func (o *fenceOptions) plan(ctx context.Context, l *loop) (*step, error) {
 		question: l.env.yesOrNo(plan, "Fence "+cluster.StoresText(plan.StoreIDs())+"?"),
 		plan:     plan,
 		announce: watching,
-		done:     l.advancing(l.stores, fenced),
+		done:     l.advancing(stores, fenced),
 	}, err
 }
 
 // fencing joins what fencing works with.
-func (o *fenceOptions) fencing(ctx context.Context, l *loop) *decommission.Fencing {
+func (o *fenceOptions) fencing(ctx context.Context, l *loop, stores []*storeProgress) *decommission.Fencing {
 	e, t := l.env, l.target
 	site, _ := l.site(ctx, &o.sshOptions) // without the record, PD says where a removed store is
 
 	return &decommission.Fencing{
 		Site:   site,
-		Nodes:  nodesOf(l.stores),
+		Nodes:  nodesOf(stores),
 		Dial:   e.portState,
 		Living: t.living(idsOf(l.stores)...),
 		Hook:   o.hook,

@@ -22,6 +22,8 @@ type following struct {
 	watch   decommission.Watch
 	sampler *sampler
 
+	// latest has the stores as they were just read; nil if none is leaving, or PD does not answer.
+	latest *cluster.Snapshot
 	// away is why PD could not be read, nil while it answers. lost is when that first failed.
 	away error
 	lost time.Time
@@ -46,10 +48,10 @@ var (
 )
 
 // read reads and shows how far the stores are that PD empties, and once a minute what their Regions
-// wait for. It returns the stores of the cluster; nil if none is leaving, or PD does not answer.
-func (l *loop) read(ctx context.Context) *cluster.Snapshot {
-	if !l.agreed {
-		return nil
+// wait for.
+func (l *loop) read(ctx context.Context) {
+	if l.latest = nil; !l.agreed || l.destination < offline {
+		return
 	}
 
 	// That others have taken a store out is verified, by the watch or by the guards of prune.
@@ -60,7 +62,7 @@ func (l *loop) read(ctx context.Context) *cluster.Snapshot {
 	}
 
 	if l.follow(ctx); len(l.watch.Stores) == 0 {
-		return nil
+		return
 	}
 
 	now := new(cluster.Snapshot)
@@ -75,11 +77,9 @@ func (l *loop) read(ctx context.Context) *cluster.Snapshot {
 		l.report.contact(err)
 	}
 
-	if l.away = err; err != nil || l.watch.Done() {
-		return nil
+	if l.away = err; err == nil && !l.watch.Done() {
+		l.latest = now
 	}
-
-	return now
 }
 
 // follow begins to watch the stores that have become Offline.
@@ -121,7 +121,7 @@ func (l *loop) observe(ctx context.Context, now *cluster.Snapshot) error {
 		l.sampler.event(e)
 		l.halt(e.Store)
 
-		if e.Type == "stalled" || e.Type == "moving" { // the reason is another one now
+		if e.Type == decommission.EventStalled || e.Type == decommission.EventMoving { // the reason is another one now
 			l.nextDiagnosis = time.Time{}
 			l.store(e.Store.ID).unexplained = e.Store.Stands()
 		}
@@ -209,7 +209,7 @@ func blockedStores(l *loop) []*storeProgress {
 	return l.at(offline)
 }
 
-func planUnblocking(_ context.Context, l *loop) (*step, error) {
+func planUnblocking(_ context.Context, l *loop, _ []*storeProgress) (*step, error) {
 	cure := l.cure
 	l.cure = nil // if it fails, the next diagnosis finds it again
 
@@ -225,9 +225,7 @@ func emptiedStores(l *loop) []*storeProgress {
 	return l.ready(l.at(offline))
 }
 
-func planReleasing(ctx context.Context, l *loop) (*step, error) {
-	stores := emptiedStores(l)
-
+func planReleasing(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
 	snap, err := l.target.pd.Snapshot(ctx)
 	if err := cmp.Or(ctx.Err(), err); err != nil { // an interrupt leaves gaps in a snapshot
 		return nil, err

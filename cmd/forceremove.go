@@ -116,10 +116,12 @@ func (t *target) knowsVoters(ctx context.Context) error {
 
 // planWriteOff judges all Regions and the machines, and returns the step that fences the stores
 // and marks them as destroyed in PD.
-func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, error) {
+func (o *forceRemoveOptions) planWriteOff(
+	ctx context.Context, l *loop, stores []*storeProgress,
+) (*step, error) {
 	t := l.target
 
-	if err := cmp.Or(t.editable(nodesOf(l.stores), true), t.knowsVoters(ctx)); err != nil {
+	if err := cmp.Or(t.editable(nodesOf(stores), true), t.knowsVoters(ctx)); err != nil {
 		return nil, err
 	}
 
@@ -128,7 +130,7 @@ func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, 
 		pdctl = t.pdctl(url)
 	}
 
-	f := o.fencing(ctx, l)
+	f := o.fencing(ctx, l, stores)
 	f.Risks = o.risks
 
 	plan, err := f.PlanForceRemove(ctx, pdctl)
@@ -147,7 +149,7 @@ func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, 
 			ctx, end := lastly(ctx)
 			defer end()
 
-			l.advance(l.stores, offline)
+			l.advance(stores, offline)
 
 			return f.NoteHosts(ctx)
 		},
@@ -155,8 +157,10 @@ func (o *forceRemoveOptions) planWriteOff(ctx context.Context, l *loop) (*step, 
 }
 
 // planForgetting returns the step that takes the nodes out of the topology.
-func (o *forceRemoveOptions) planForgetting(_ context.Context, l *loop) (*step, error) {
-	s := &step{plan: &o.judged.Forget, done: l.advancing(l.at(tombstone), removed)}
+func (o *forceRemoveOptions) planForgetting(
+	_ context.Context, l *loop, stores []*storeProgress,
+) (*step, error) {
+	s := &step{plan: &o.judged.Forget, done: l.advancing(stores, removed)}
 
 	// While the loop is halted, the topology says where the data is that Regions still need.
 	if l.halted != nil || s.plan.Changes() == 0 {

@@ -33,6 +33,7 @@ import (
 //	                    the file limits
 //	hosts N             puts the stores 1 to N on the hosts 127.9.9.x, and into topology.yaml
 //	host N down [TIME]  makes a host unreachable; finding that out can take time
+//	host N misses K     lets the next K logins get no answer
 //	host N up|new       brings it back, or a new machine at its address
 //	host N runs|strays  lets the store run, or leaves a process of it after its unit
 //	host N by-hand      has a store that tiup has not deployed
@@ -89,6 +90,7 @@ type lapseHost struct {
 	recordingHost
 	down, cuts bool
 	hangs      time.Duration
+	misses     int
 }
 
 func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, error) {
@@ -108,7 +110,9 @@ func (s *script) Host(_ context.Context, address string, _ bool) (decommission.H
 	name, _, _ := strings.Cut(address, ":")
 
 	h := s.hosts[name]
-	if h != nil && !h.down {
+	if h != nil && h.misses > 0 {
+		h.misses--
+	} else if h != nil && !h.down {
 		return h, nil
 	}
 
@@ -267,6 +271,8 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	switch h := scriptOf(ts).hosts[name]; args[1] {
 	case "down":
 		h.down, h.hangs = true, durationOf(ts, append(args, "0s")[2])
+	case "misses":
+		h.misses, h.hangs = int(storeOf(ts, args[2])), 10*time.Second
 	case "up":
 		h.down = false
 	case "new":

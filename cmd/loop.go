@@ -11,9 +11,8 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
-	"ebb/internal/decommission"
 	"ebb/internal/lists"
-	"ebb/internal/tune"
+	"ebb/internal/ui"
 	"ebb/topology"
 )
 
@@ -45,17 +44,18 @@ type goal struct {
 	destination point
 
 	// first plans the step that is shown and asked about. The answer covers the later moves as
-	// well. It is nil where the stores are leaving already, and nothing has to be asked.
+	// well, unless they have a question of their own. It is nil where the stores are leaving
+	// already, and nothing has to be asked.
 	first planner
 	// later are the moves that become due after that. Those that are due take turns.
 	later []move
-	// speed sets the speed of the scale-ins; nil for PD's own.
-	speed *tuner
+	// last is made however the loop ends, also after an interrupt. It can be nil.
+	last *move
 	// waiting says how often to read PD, and for how long.
 	waiting waitOptions
 
 	// patient is set for a command that runs through a night. What fails for one store is tried
-	// again, while the other stores go on.
+	// again and again, while the other stores go on.
 	patient bool
 	// resume says how to go on after Ctrl-C.
 	resume string
@@ -66,12 +66,14 @@ type move struct {
 	// due returns the stores whose turn it is.
 	due  func(*loop) []*storeProgress
 	plan planner
+	// afresh is set for a move that is planned from a new reading of the topology and all of PD.
+	afresh bool
 	// optional is set for a move that only saves time: its failure ends nothing.
 	optional bool
 }
 
-// planner asks the guards of a move, and returns its step. It changes nothing.
-type planner func(context.Context, *loop) (*step, error)
+// planner asks the guards of a move for some stores, and returns its step. It changes nothing.
+type planner func(context.Context, *loop, []*storeProgress) (*step, error)
 
 // step is a change that is due.
 type step struct {
@@ -79,6 +81,8 @@ type step struct {
 	question *question
 	// plan is the change; nil if there is none to make.
 	plan *change.Plan
+	// unlocked is set for a change that has to work at once, whatever else runs.
+	unlocked bool
 
 	// announce is said before the change, and report is told how each part of it ended. Without
 	// report, each part gets a line.
@@ -97,8 +101,7 @@ type loop struct {
 
 	env    *Env
 	report *reporter
-	// options and args say how to read the cluster again, and how to ask. options is nil for a
-	// goal without a first step.
+	// options and args say how to read the cluster again, and how to ask.
 	options *changeOptions
 	args    []string
 	// target has the last complete reading.
@@ -155,11 +158,6 @@ var (
 	errDryRun = errors.New("dry run")
 )
 
-// newLoop returns a loop that has no cluster and no stores yet.
-func newLoop(env *Env, out *outputOptions) *loop {
-	return &loop{env: env, report: newReporter(env, out)}
-}
-
 // take gives the loop its stores.
 func (l *loop) take(nodes []topology.Node) {
 	l.stores = nil
@@ -187,13 +185,10 @@ func (l *loop) reach(ctx context.Context, g goal) error {
 	return l.end(ctx, l.run(ctx))
 }
 
-// run is the loop. All that these verbs change in a cluster is changed by speed.set and make.
+// run is the loop. All that it changes in a cluster is changed by make.
 func (l *loop) run(ctx context.Context) (err error) {
-	defer l.speed.end(ctx, l)
-
 	for err == nil && !l.reached() {
-		now := l.read(ctx) // and show what has happened
-		l.speed.set(ctx, l, now)
+		l.read(ctx) // and show what has happened
 
 		if m := l.next(); m != nil && l.away == nil && ctx.Err() == nil {
 			err = l.try(ctx, m)
@@ -202,46 +197,34 @@ func (l *loop) run(ctx context.Context) (err error) {
 		}
 	}
 
-	return cmp.Or(err, l.halted)
-}
+	if l.last != nil {
+		ctx, end := lastly(ctx)
+		defer end()
 
-// try makes a move. It returns an error if its failure ends the loop. Otherwise the stores for which
-// it has failed wait for a while.
-func (l *loop) try(ctx context.Context, m *move) error {
-	due := m.due(l)
-
-	switch err := l.make(ctx, m); {
-	case err == nil:
-	case m.optional:
-		l.report.line("%v; ebb tries again", err)
-	case !l.triesAgain() || ctx.Err() != nil:
-		return err
-	default:
-		for _, s := range lists.Where(due, l.onItsWay) {
-			l.postpone(s, err)
+		if err := l.make(ctx, l.last); err != nil {
+			l.report.line("%s", because(err))
 		}
 	}
 
-	// Attempts can take so long that one is always due, and the loop never pauses.
-	if slices.ContainsFunc(due, func(s *storeProgress) bool { return l.onItsWay(s) && s.failed != nil }) {
-		return l.overdue(ctx)
-	}
-
-	return nil
-}
-
-// triesAgain reports whether a step that has failed is tried again. It is not while the person who has
-// just answered the question is still there to read the error.
-func (l *loop) triesAgain() bool {
-	attended := !l.env.changed() && l.env.Now().Sub(l.began) < tryAgain
-	return l.patient && l.agreed && !attended
+	return cmp.Or(err, l.halted)
 }
 
 // make asks the guards of a move, shows what was not agreed to yet, and makes the change.
 func (l *loop) make(ctx context.Context, m *move) error {
 	defer l.logOut()
 
-	s, err := m.plan(ctx, l)
+	if m.afresh {
+		if err := l.reread(ctx); err != nil {
+			return err
+		}
+	}
+
+	stores := m.due(l)
+	if len(stores) == 0 && l.agreed { // others have done it
+		return nil
+	}
+
+	s, err := m.plan(ctx, l, stores)
 	if err != nil {
 		return err
 	}
@@ -255,6 +238,52 @@ func (l *loop) make(ctx context.Context, m *move) error {
 	}
 
 	return s.done(ctx)
+}
+
+// try makes a move. It returns an error if its failure ends the loop. Otherwise the stores for which
+// it has failed wait for a while.
+func (l *loop) try(ctx context.Context, m *move) error {
+	due := m.due(l)
+
+	switch err := l.make(ctx, m); {
+	case err == nil, m.optional && ctx.Err() != nil:
+	case m.optional:
+		l.report.once(because(err) + "; ebb tries again")
+	case !l.triesAgain() || ctx.Err() != nil:
+		if l.agreed && ctx.Err() == nil { // it was a second try, and the reason can be another one
+			for _, s := range lists.Where(due, (*storeProgress).waits) {
+				s.failed = err
+			}
+		}
+
+		return err
+	default:
+		for _, s := range lists.Where(due, l.onItsWay) {
+			l.postpone(s, err)
+		}
+	}
+
+	// Attempts can take so long that one is always due, and the loop never pauses.
+	if slices.ContainsFunc(lists.Where(due, l.onItsWay), (*storeProgress).waits) {
+		return l.overdue(ctx)
+	}
+
+	return nil
+}
+
+// once returns a goal that one step reaches. Stores that the step has left out, as their hosts did
+// not answer, are tried once more when the others are finished.
+func once(verb string, destination point, plan planner) goal {
+	again := move{due: (*loop).unfinished, plan: plan, afresh: true}
+
+	return goal{verb: verb, destination: destination, first: plan, later: []move{again}}
+}
+
+// triesAgain reports whether a step that has failed is tried again. It is not while the person who has
+// just answered the question is still there to read the error.
+func (l *loop) triesAgain() bool {
+	attended := !l.env.changed() && l.env.Now().Sub(l.began) < tryAgain
+	return l.patient && l.agreed && !attended
 }
 
 // next returns the move that is due, nil if there is none now.
@@ -294,36 +323,6 @@ func (l *loop) agree(ctx context.Context, s *step) error {
 	return err
 }
 
-// apply makes the change of a step. ebb audit lists all changes of a loop as one operation.
-func (l *loop) apply(ctx context.Context, s *step) error {
-	if s.plan == nil || s.plan.Changes() == 0 && l.speed == nil {
-		return nil
-	}
-
-	if err := l.env.begin(ctx, l.target.record, cmp.Or(l.verb, s.plan.Verb), recorded(nodesOf(l.stores))); err != nil {
-		return err
-	}
-
-	if l.verb == decommission.VerbScaleIn { // which has several goals
-		l.env.running.Goal = goalNames[l.destination]
-	}
-
-	if s.plan.Changes() == 0 { // the speed is recorded, but needs no lock
-		return nil
-	}
-
-	if s.announce != "" {
-		l.report.line("%s", s.announce)
-	}
-
-	report := s.report
-	if report == nil {
-		report = l.report.step
-	}
-
-	return l.target.apply(ctx, l.report, s.plan, report)
-}
-
 // postpone lets a store wait before its next step, and says once why.
 func (l *loop) postpone(s *storeProgress, err error) {
 	if s.failed == nil {
@@ -342,12 +341,8 @@ func (l *loop) pause(ctx context.Context) error {
 	}
 
 	sleep := l.waiting.interval
-
-	switch {
-	case l.watch.Done():
+	if l.watch.Done() {
 		sleep = tryAgain
-	case l.speed != nil:
-		sleep = min(sleep, tune.ReadEvery)
 	}
 
 	if l.env.Sleep(ctx, min(sleep, l.timeLeft())) != nil {
@@ -422,6 +417,10 @@ func (l *loop) unfinished() []*storeProgress {
 	return lists.Where(l.stores, l.onItsWay)
 }
 
+func (l *loop) finished() []*storeProgress {
+	return lists.Where(l.stores, func(s *storeProgress) bool { return s.point == l.destination })
+}
+
 // at returns the unfinished stores that are at a point.
 func (l *loop) at(p point) []*storeProgress {
 	return lists.Where(l.unfinished(), func(s *storeProgress) bool { return s.point == p })
@@ -445,6 +444,9 @@ func idsOf(stores []*storeProgress) []cluster.StoreID {
 func (s *storeProgress) hasLeft() bool {
 	return s.Store.Gone()
 }
+
+// waits reports whether the last step of the store was not made.
+func (s *storeProgress) waits() bool { return s.failed != nil }
 
 // isUp reports whether the store was Up when it was read last.
 func (s *storeProgress) isUp() bool {
@@ -520,7 +522,10 @@ func (s *storeProgress) is(n topology.Node) bool {
 func (l *loop) end(ctx context.Context, err error) error {
 	l.report.waited(&l.watch, err)
 
-	if err == nil || errors.Is(err, errDryRun) {
+	switch waiting := lists.Where(l.stores, (*storeProgress).waits); {
+	case errors.Is(err, errDryRun) && len(waiting) > 0 && !l.patient:
+		return waiting[0].failed // the plan has left the store out
+	case err == nil, errors.Is(err, errDryRun):
 		return err
 	}
 
@@ -528,8 +533,10 @@ func (l *loop) end(ctx context.Context, err error) error {
 		err = errors.Join(l.halted, l.counted(err))
 	}
 
+	uneven := len(l.finished()) > 0 && len(l.unfinished()) > 0
+
 	switch code := exitCodeOf(err); {
-	case l.patient && (l.env.changed() || code == ExitInProgress):
+	case (l.patient || uneven) && (l.env.changed() || code == ExitInProgress):
 		return l.summary(ctx, l.counted(err))
 	case code == ExitInProgress:
 		return &hintedError{err, l.resume}
@@ -544,16 +551,15 @@ func (l *loop) end(ctx context.Context, err error) error {
 
 // counted replaces an error that only says that the loop has stopped with how many stores are finished.
 func (l *loop) counted(err error) error {
-	if !errors.Is(err, errGivenUp) && !errors.Is(err, context.Canceled) {
+	refused := is[*change.RefusedError](err) && !is[*change.PartialError](err) // as its plan has shown
+	if !refused && !isAny(err, errGivenUp, errDeclined, ui.ErrInterrupted, context.Canceled) {
 		return err
 	}
 
-	finished := lists.Where(l.stores, func(s *storeProgress) bool { return s.point == l.destination })
-
-	return fmt.Errorf("%d of %s finished", len(finished), cluster.Agree(len(l.stores), "store", "is", "are"))
+	return fmt.Errorf("%d of %s finished", len(l.finished()), cluster.Agree(len(l.stores), "store", "is", "are"))
 }
 
-// summary adds to the error of a night how far each store came, and how to go on.
+// summary adds to an error how far each store came, and how to go on.
 func (l *loop) summary(ctx context.Context, err error) error {
 	code := exitCodeOf(err)
 	if code != ExitInProgress && code != ExitCancelled {
@@ -594,10 +600,16 @@ func (l *loop) howFar(s *storeProgress, stores cluster.Stores, unread error) str
 	switch {
 	case s.point == removed:
 		return "was removed"
+	case s.point == fenced:
+		return "is fenced"
 	case s.point == l.destination:
 		return "is Tombstone"
+	case l.destination == fenced:
+		text = "is not fenced"
 	case unread != nil:
 		text = "is not finished, and PD does not say how far it came"
+	case now.Gone() && is[*change.PartialError](s.failed):
+		text = "is Tombstone, and pruned in part"
 	case now.Gone():
 		text = "is Tombstone, its data is still on the host"
 	case now.State == cluster.Up && s.point > found:
@@ -608,7 +620,7 @@ func (l *loop) howFar(s *storeProgress, stores cluster.Stores, unread error) str
 		text = "is Offline, its Regions still move"
 	}
 
-	if s.failed != nil {
+	if s.waits() {
 		text += ": " + because(s.failed)
 	}
 
@@ -625,7 +637,7 @@ func because(err error) string {
 		return because(partial.Err)
 	}
 
-	first, _, _ := strings.Cut(err.Error(), "\n")
+	first, _, _ := strings.Cut(strings.TrimSuffix(err.Error(), "; nothing was changed"), "\n")
 
 	return first
 }

@@ -61,17 +61,24 @@ type orphansDocument struct {
 	Orphans []operators.Orphan `json:"orphans"`
 }
 
-// newOrphanSurvey gives a command the common flags, and lets it run a verb.
-func newOrphanSurvey(
-	env *Env, c *cobra.Command, verb func(*orphanSurvey, context.Context, []string) error,
-) *orphanSurvey {
-	s := &orphanSurvey{env: env}
+// newOrphanSurvey gives a command the common flags, and lets it run a verb that changes nothing.
+func newOrphanSurvey(env *Env, c *cobra.Command, verb func(*orphanSurvey, context.Context) error) *orphanSurvey {
+	s := &orphanSurvey{changeOptions: changeOptions{keepsTopology: true, readsItself: true}, env: env}
 	s.registerCluster(c)
 	c.Flags().UintSliceVar(&s.only, "store", nil, "only the peers on these store `ID`s")
 
 	c.Args = clusterArg
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return verb(s, c.Context(), args)
+		t, err := s.open(env, args)
+		if err == nil {
+			err = s.survey(c.Context(), t)
+		}
+
+		if err != nil {
+			return err
+		}
+
+		return verb(s, c.Context())
 	}
 
 	return s
@@ -131,7 +138,9 @@ orphans remain, 3 that none was safe.` +
   ebb orphans apply prod --store 97 --yes -o json`,
 	}
 
-	s := newOrphanSurvey(env, apply, (*orphanSurvey).apply)
+	s := newOrphanSurvey(env, apply, nil)
+	apply.RunE = s.apply
+
 	s.registerConfirm(apply)
 	registerRisks(apply, &s.risks)
 	apply.Flags().BoolVar(&s.includeWait, "include-wait", false,
@@ -142,11 +151,7 @@ orphans remain, 3 that none was safe.` +
 	return c
 }
 
-func (s *orphanSurvey) list(ctx context.Context, args []string) error {
-	if err := s.survey(ctx, args); err != nil {
-		return err
-	}
-
+func (s *orphanSurvey) list(ctx context.Context) error {
 	orphans, n := s.found.Orphans, s.found.Summary
 	peers := ui.Counted(len(orphans), "orphan peer")
 
@@ -195,11 +200,7 @@ func (s *orphanSurvey) tellLacking(ctx context.Context) {
 	}
 }
 
-func (s *orphanSurvey) script(ctx context.Context, args []string) error {
-	if err := s.survey(ctx, args); err != nil {
-		return err
-	}
-
+func (s *orphanSurvey) script(ctx context.Context) error {
 	leader, err := s.Leader(ctx)
 	if err != nil {
 		return err
@@ -240,34 +241,12 @@ func (s *orphanSurvey) script(ctx context.Context, args []string) error {
 	return s.remain(noneSafe)
 }
 
-func (s *orphanSurvey) apply(ctx context.Context, args []string) error {
+func (s *orphanSurvey) apply(c *cobra.Command, args []string) error {
 	if slices.ContainsFunc(s.risks, func(risk string) bool { return risk != decommission.RiskNetwork }) {
 		return ExitUsage.error("unknown --accept-risk", "the only risk that can be accepted is network")
 	}
 
-	if err := s.checkConfirmable(s.env); err != nil {
-		return err
-	}
-
-	r := newReporter(s.env, &s.outputOptions)
-	if err := s.survey(ctx, args); err != nil {
-		return err
-	}
-
-	q := s.question()
-	if len(q.plan.Steps) == 0 {
-		if len(s.found.Orphans) == 0 {
-			r.line("no Region has a peer on a removed store")
-		}
-
-		return r.end(cmp.Or(r.plan(q.plan, q.text), s.remain(noneSafe)))
-	}
-
-	if err := s.confirm(ctx, r, q); err != nil {
-		return r.end(err)
-	}
-
-	return r.end(s.remove(ctx, r, q.plan))
+	return s.run(c, s.env, args, s.remove)
 }
 
 // question plans the removals. Only their very number is a yes.
@@ -323,18 +302,37 @@ func (s *orphanSurvey) consequences() string {
 }
 
 // remove makes the removals, and says how many orphans remain.
-func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Plan) error {
+func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
+	if err := s.survey(ctx, l.target); err != nil {
+		return err
+	}
+
+	q := s.question()
+	if len(q.plan.Steps) == 0 {
+		if len(s.found.Orphans) == 0 {
+			l.report.line("no Region has a peer on a removed store")
+		}
+
+		return cmp.Or(l.report.plan(q.plan, q.text), s.remain(noneSafe))
+	}
+
 	gone := 0
 
-	err := s.t.apply(ctx, r, plan, func(o change.Outcome) {
+	count := func(o change.Outcome) {
 		if o.Result == change.Done {
 			gone++
 		}
 
 		if o.Result != change.NotTried { // thousands can come at once; the end counts them
-			r.step(o)
+			l.report.step(o)
 		}
-	})
+	}
+
+	first := func(context.Context, *loop, []*storeProgress) (*step, error) {
+		return &step{question: q, plan: q.plan, report: count}, nil
+	}
+
+	err := l.reach(ctx, goal{first: first})
 	if err != nil && !is[*change.PartialError](err) {
 		return err
 	}
@@ -349,19 +347,15 @@ func (s *orphanSurvey) remove(ctx context.Context, r *reporter, plan *change.Pla
 	}
 
 	err = fmt.Errorf("%s: %s removed, %d remain",
-		plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
+		q.plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
 
 	return ExitPartly.wrap(err, "run the same command again: it checks the remaining peers, and continues")
 }
 
 // survey finds and judges the orphans. PD's count of the peers on each store says whether there
 // are any, so only their Regions are read.
-func (s *orphanSurvey) survey(ctx context.Context, args []string) (err error) {
-	if s.t, err = s.open(s.env, args); err != nil {
-		return err
-	}
-
-	s.Client, s.flags = s.t.pd, s.t.flags
+func (s *orphanSurvey) survey(ctx context.Context, t *target) (err error) {
+	s.t, s.Client, s.flags = t, t.pd, t.flags
 	s.t.warn()
 
 	var stats *cluster.RegionStats

@@ -28,7 +28,7 @@ type pdResumeOptions struct {
 const riskMissingStores = "missing-stores"
 
 func newPDResumeCommand(env *Env) *cobra.Command {
-	var opts pdResumeOptions
+	opts := pdResumeOptions{changeOptions: changeOptions{keepsTopology: true, readsItself: true}}
 
 	c := &cobra.Command{
 		Use:   "resume [CLUSTER]",
@@ -44,9 +44,9 @@ Restart that store first: it then registers with PD again.` +
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			r := newReporter(env, &opts.outputOptions)
-
-			return r.end(opts.run(c.Context(), r, args))
+			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
+				return l.reach(ctx, goal{first: opts.planWhenBack})
+			})
 		},
 	}
 
@@ -59,38 +59,31 @@ Restart that store first: it then registers with PD again.` +
 	return c
 }
 
-func (o *pdResumeOptions) run(ctx context.Context, r *reporter, args []string) error {
-	t, err := o.open(r.env, args)
-	if err = cmp.Or(o.checkConfirmable(r.env), err); err != nil {
-		return err
-	}
-
+// planWhenBack waits for PD and the stores, and returns the step that ends a restore.
+func (o *pdResumeOptions) planWhenBack(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
 	var plan *change.Plan
 
-	err = r.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
-		plan, err = o.plan(ctx, t)
+	err := l.report.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
+		plan, err = o.plan(ctx, l.target)
 
 		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	if plan == nil {
-		r.line("PD is not held back by a restore: nothing to do")
+		l.report.line("PD is not held back by a restore: nothing to do")
 
+		return new(step), nil
+	}
+
+	done := func(context.Context) error {
+		l.report.line("PD schedules again.")
 		return nil
 	}
 
-	if err := o.confirm(ctx, r, r.env.yesOrNo(plan, "Let PD schedule again?")); err != nil {
-		return err
-	}
-
-	if err = t.apply(ctx, r, plan, r.step); err == nil {
-		r.line("PD schedules again.")
-	}
-
-	return err
+	return &step{question: l.env.yesOrNo(plan, "Let PD schedule again?"), plan: plan, done: done}, nil
 }
 
 // await tries again and again until something is there, or the time is over. It returns the error of

@@ -47,9 +47,9 @@ on the store, that the store itself reports no Region, and that the unit, proces
 ports and directories belong to the store. The plan lists every directory with its size.
 A directory that another instance uses is not deleted.
 
-If a host cannot be reached, --skip-unreachable removes its node from the topology and
-leaves the host for a later run. If the machine was destroyed, say so with --destroyed:
-ebb then asks no more about it.
+If a host does not answer, the other stores go first, and ebb then tries it again.
+--skip-unreachable removes its node from the topology and leaves the host for a later run.
+If the machine was destroyed, say so with --destroyed: ebb then asks no more about it.
 
 PD can only remove the records of all Tombstone stores at once. So they stay until all
 their hosts were seen clean: without its record, an old TiKV could join the cluster again
@@ -100,9 +100,8 @@ func (o *pruneOptions) prune(ctx context.Context, l *loop) error {
 	}
 
 	l.take(nodes)
-	first := func(ctx context.Context, l *loop) (*step, error) { return o.plan(ctx, l, l.stores) }
 
-	err = l.reach(ctx, goal{verb: decommission.VerbPrune, destination: removed, first: first})
+	err = l.reach(ctx, once(decommission.VerbPrune, removed, o.plan))
 	if err == nil && l.env.changed() {
 		l.report.removed(l.target)
 	}
@@ -201,13 +200,13 @@ func (o *pruneOptions) prepare(
 		SkipUnreachable: o.skipUnreachable,
 		Destroyed:       o.destroyed,
 		Postpone:        l.patient,
-		OnlyAgreed:      l.agreed,
+		OnlyAgreed:      l.covers(),
 		Status:          l.target.status.storeFrom,
 	}
 
 	// An earlier list holds, unless a person sees the new one, or has named the store to ebb prune.
 	named := !l.patient && len(o.nodes) > 0
-	if err == nil && (l.agreed || o.yes && !named) {
+	if err == nil && (l.covers() || o.yes && !named) {
 		p.Agreed, err = record.ReadAgreements(ctx, site.Record)
 	}
 
@@ -239,31 +238,61 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 		return nil, err
 	}
 
+	var now, later []*decommission.Cleaning
+
+	for _, c := range p.Cleanings {
+		if c.Postponed == nil {
+			now = append(now, c)
+			continue
+		}
+
+		later = append(later, c)
+
+		s := progressOf(c, stores)
+		if s.point = tombstone; !l.covers() {
+			s.failed = c.Postponed // which the plan says
+		}
+
+		l.postpone(s, c.Postponed)
+
+		stores = lists.Without(stores, func(other *storeProgress) bool { return other == s })
+	}
+
 	s := &step{plan: plan, report: l.report.cleaning()}
 
 	s.done = func(context.Context) error {
-		l.cleaned(stores, p.Cleanings)
+		l.cleaned(stores, now)
 		return nil
 	}
 
-	later := lists.Without(p.Cleanings, func(c *decommission.Cleaning) bool {
-		return c.Postponed == nil
-	})
-	if n := len(p.Cleanings) - len(later); n > 0 {
-		s.announce = "cleaning " + cluster.Plural(n, "node")
+	if len(now) > 0 {
+		s.announce = "cleaning " + cluster.Plural(len(now), "node")
 	}
 
-	if !l.agreed {
-		s.question = o.question(l, p, plan, later)
+	switch {
+	case !l.patient:
+		s.question = o.question(l, plan, now, nil)
+
+	case !l.agreed: // one answer is for the whole night
+		s.question = o.question(l, plan, p.Cleanings, later)
+		s.question.keep = l.keeping(p)
 	}
 
 	return s, nil
 }
 
-// question asks for a yes, or for the name of what is deleted. later are the stores that a scale-in
-// has to clean when their hosts answer.
+// covers reports whether an earlier answer says what may be deleted, and no one is asked again.
+func (l *loop) covers() bool { return l.patient && l.agreed }
+
+// progressOf returns the store that a cleaning is for.
+func progressOf(c *decommission.Cleaning, stores []*storeProgress) *storeProgress {
+	return stores[slices.Index(namesOf(nodesOf(stores)), c.Key())]
+}
+
+// question asks about some stores for a yes, or for the name of what is deleted. later are those of
+// them that a scale-in has to clean when their hosts answer.
 func (o *pruneOptions) question(
-	l *loop, p *decommission.Prune, plan *change.Plan, later []*decommission.Cleaning,
+	l *loop, plan *change.Plan, all, later []*decommission.Cleaning,
 ) *question {
 	dirs := 0
 
@@ -279,7 +308,7 @@ func (o *pruneOptions) question(
 		}
 	}
 
-	nodes, does := cluster.Plural(len(p.Cleanings), "node"), "delete "
+	nodes, does := cluster.Plural(len(all), "node"), "delete "
 	word := "prune " + nodes
 	q := l.env.yesOrNo(plan, "Remove "+nodes+" from the topology? The files stay.")
 
@@ -287,23 +316,19 @@ func (o *pruneOptions) question(
 		does = "rename "
 	}
 
-	if len(p.Cleanings) == 1 {
-		word = p.Cleanings[0].Address()
+	if len(all) == 1 {
+		word = all[0].Address()
 	}
 
 	switch {
 	case dirs > 0:
 		q.ask = l.env.typed(does+cluster.Plural(dirs, "directory"), word)
 
-	case len(p.Cleanings) == 0:
+	case len(all) == 0:
 		q = l.env.yesOrNo(plan, "Remove the records of the Tombstone stores from PD?")
 
 	case o.destroyed:
 		q = l.env.yesOrNo(plan, "Give up the search for the data of "+nodes+"?")
-	}
-
-	if l.patient {
-		q.keep = l.keeping(p)
 	}
 
 	return q
@@ -314,31 +339,21 @@ func (e *Env) typed(what, word string) func(context.Context) (bool, error) {
 	return func(ctx context.Context) (bool, error) { return e.Prompter.TypedConfirm(ctx, what, word) }
 }
 
-// cleaned notes that stores are removed, but for those that have to wait. In a night it says what
-// was not deleted, as no one has seen the plan.
+// cleaned notes that stores are removed. In a night it says what was not deleted, as no one has
+// seen the plan.
 func (l *loop) cleaned(stores []*storeProgress, cleanings []*decommission.Cleaning) {
-	byName := make(map[string]*decommission.Cleaning)
+	l.advance(stores, removed)
+
 	for _, c := range cleanings {
-		byName[c.Key()] = c
-	}
-
-	for _, s := range stores {
-		c := cmp.Or(byName[nameOf(s.Node)], new(decommission.Cleaning))
-
-		if c.Postponed != nil {
-			s.point = tombstone
-			l.postpone(s, c.Postponed)
-
+		if !l.patient || c.Withheld == nil {
 			continue
 		}
 
-		l.advance([]*storeProgress{s}, removed)
+		progressOf(c, stores).withheld = true
 
-		if s.withheld = l.patient && c.Withheld != nil; s.withheld {
-			l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s",
-				c.Host, strings.Join(c.Withheld, ", "))
-			l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, c.Key())
-		}
+		l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s",
+			c.Host, strings.Join(c.Withheld, ", "))
+		l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, c.Key())
 	}
 }
 

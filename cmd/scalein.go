@@ -146,7 +146,12 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
 
 	switch l.destination {
 	case offline:
-		l.report.line("the scale-in has begun; follow it with: %s", l.watchCommand())
+		state := "is running"
+		if slices.ContainsFunc(l.stores, (*storeProgress).isUp) {
+			state = "has begun"
+		}
+
+		l.report.line("the scale-in %s; follow it with: %s", state, l.watchCommand())
 	case tombstone:
 		l.sayRest()
 	default:
@@ -175,16 +180,17 @@ func (o *scaleInOptions) goal(l *loop) goal {
 
 	if o.prune {
 		g.destination = removed
-		g.later = append(g.later, move{due: uncleanedStores, plan: o.planCleaning})
+		g.later = append(g.later, move{due: uncleanedStores, plan: o.pruning().plan, afresh: true})
 	}
 
-	g.later = append(g.later, move{due: o.nextToLeave, plan: o.planNext})
+	// Hours can have passed since the question, so each store is judged again when its turn comes.
+	g.later = append(g.later, move{due: o.nextToLeave, plan: o.planOffline, afresh: true})
 
 	if o.tune != "" {
-		g.speed = newTuner(l.env, o.tune == tuneMax)
+		newTuner(l.env, o.tune == tuneMax).join(&g)
 	}
 
-	if g.patient || g.speed != nil {
+	if g.patient || o.tune != "" {
 		g.resume = runAgain
 	}
 
@@ -193,15 +199,15 @@ func (o *scaleInOptions) goal(l *loop) goal {
 
 // propose shows what will become of all stores, and asks the one question. Unless the stores
 // leave one by one, its step takes them offline.
-func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
-	leaving := lists.Without(l.stores, (*storeProgress).hasLeft)
+func (o *scaleInOptions) propose(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+	leaving := lists.Without(stores, (*storeProgress).hasLeft)
 
 	switch {
 	case len(leaving) > 0:
 	case o.prune:
-		return o.pruning().plan(ctx, l, l.stores)
+		return o.pruning().plan(ctx, l, stores)
 	case o.wait:
-		l.report.line("%s already", cluster.Agree(len(l.stores), "store", "is Tombstone", "are Tombstone"))
+		l.report.line("%s already", cluster.Agree(len(stores), "store", "is Tombstone", "are Tombstone"))
 
 		if o.dryRun {
 			return nil, errDryRun
@@ -209,7 +215,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 
 		return new(step), nil
 	default:
-		leaving = l.stores // which the plan refuses
+		leaving = stores // which the plan refuses
 	}
 
 	s, err := o.planOffline(ctx, l, leaving)
@@ -226,6 +232,8 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop) (*step, error) {
 
 		if o.tune != "" {
 			plan.View.Then = "ebb sets the speed until the scale-in is finished."
+		} else if o.wait {
+			plan.View.Then = "ebb waits, and steps in if PD stops moving Regions for no reason."
 		}
 	}
 
@@ -261,20 +269,6 @@ func (o *scaleInOptions) nextToLeave(l *loop) []*storeProgress {
 	return nil
 }
 
-// planNext judges the stores whose turn it is by what is so now, hours after the question.
-func (o *scaleInOptions) planNext(ctx context.Context, l *loop) (*step, error) {
-	if err := l.reread(ctx); err != nil {
-		return nil, err
-	}
-
-	next := o.nextToLeave(l)
-	if len(next) == 0 { // others have taken them out
-		return new(step), nil
-	}
-
-	return o.planOffline(ctx, l, next)
-}
-
 // planOffline judges stores together, and returns the step that takes them offline.
 func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
 	t, snap, nodes := l.target, l.target.snap, nodesOf(stores)
@@ -287,7 +281,7 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 		return nil, err
 	}
 
-	req.EvictLeader, req.Risks = o.evictLeader, o.risks
+	req.EvictLeader, req.Risks, req.Watched = o.evictLeader, o.risks, o.wait
 	req.Begun = l.agreed || len(stores) < max(len(l.stores), len(o.nodes))
 
 	ev, err := t.evidenceOf(ctx, snap, diagnose.CollectOptions{Stores: storeIDs(nodes), Before: true})
@@ -324,20 +318,6 @@ func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
 // uncleanedStores are those that have left, and whose hosts are to be cleaned now.
 func uncleanedStores(l *loop) []*storeProgress {
 	return l.ready(l.at(tombstone))
-}
-
-// planCleaning plans to prune the stores that have left, by what is so now.
-func (o *scaleInOptions) planCleaning(ctx context.Context, l *loop) (*step, error) {
-	if err := l.reread(ctx); err != nil {
-		return nil, err
-	}
-
-	stores := uncleanedStores(l)
-	if len(stores) == 0 { // others have pruned them
-		return new(step), nil
-	}
-
-	return o.pruning().plan(ctx, l, stores)
 }
 
 // pruning returns the flags that --prune has in common with ebb prune.

@@ -3,6 +3,7 @@ package cmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -10,10 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/placement"
 	"ebb/internal/tune"
+	"ebb/internal/ui"
 )
 
 func newTuneCommand(env *Env) *cobra.Command {
@@ -102,7 +105,11 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 		Example: "  ebb tune restore prod\n  ebb tune restore -u http://10.0.1.1:2379 --dry-run",
 		Args:    clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c, env, args, restoreSpeed)
+			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
+				l.take(l.target.leavingNodes())
+
+				return l.reach(ctx, goal{first: planRestoring})
+			})
 		},
 	}
 
@@ -112,45 +119,59 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 	return c
 }
 
-// restoreSpeed takes no lock, so that it works at once whatever else runs.
-func restoreSpeed(ctx context.Context, l *loop) error {
-	env, t, r, keys := l.env, l.target, l.report, l.target.record
+// planRestoring returns the step that ends the speed of whichever run has raised it.
+func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+	t := l.target
 
-	raised, err := tune.ReadRaised(ctx, keys, env.Now())
-	keys.tell()
+	raised, err := tune.ReadRaised(ctx, t.record, t.Now())
+	t.record.tell()
 
 	if err != nil {
-		return ExitCannotTell.wrap(err, "")
+		return nil, ExitCannotTell.wrap(err, "")
 	}
 
 	if raised == nil {
-		r.line("nothing to restore: no run of ebb has raised the speed")
+		l.report.line("nothing to restore: no run of ebb has raised the speed")
+		return new(step), nil
+	}
+
+	s := speedStep(t.snap, "tune restore", "return to PD's own speed", func(ctx context.Context) error {
+		t.running.Note = fmt.Sprintf("was %s, set by %s", render.Times(raised.Speed), raised.Actor)
+
+		ctx, end := lastly(ctx)
+		defer end()
+
+		return raised.Replace(ctx, nil, t.record, t.pd, t.snap)
+	})
+
+	s.question = t.yesOrNo(s.plan, "Return to PD's own speed?")
+
+	s.question.text = func(o *ui.Output) error {
+		return o.Hang("", ui.Clean(fmt.Sprintf("%s has set the speed since %s: %s",
+			raised.Actor, raised.Since.Local().Format(time.TimeOnly), render.Times(raised.Speed))))
+	}
+
+	s.done = func(context.Context) error {
+		l.report.line("PD's own speed is back")
 		return nil
 	}
 
-	r.line("%s has set the speed since %s: %s", raised.Actor, raised.Since.Local().Format(time.TimeOnly),
-		render.Times(raised.Speed))
+	return s, nil
+}
 
-	apply, err := l.options.ask(ctx, r, func() (bool, error) {
-		return env.Prompter.Confirm(ctx, "Return to PD's own speed?")
+// speedStep returns a step that sets store limits. It takes no lock, and gets no line of its own.
+func speedStep(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *step {
+	plan := planOn(verb, snap)
+
+	plan.Add(change.Step{
+		Kind:  "set-speed",
+		Text:  text,
+		Aside: true,
+		Waits: true, // PD drops by itself what an interrupt leaves
+		Do:    func(ctx context.Context) (string, error) { return "", set(ctx) },
 	})
-	if err != nil || !apply {
-		return err
-	}
 
-	if err := env.begin(ctx, keys, "tune restore", recorded(t.leavingNodes())); err != nil {
-		return err
-	}
-
-	env.running.Note = fmt.Sprintf("was %s, set by %s", render.Times(raised.Speed), raised.Actor)
-	ctx, end := lastly(ctx)
-	defer end()
-
-	if err = raised.Replace(ctx, nil, keys, t.pd, t.snap); err == nil {
-		r.line("PD's own speed is back")
-	}
-
-	return err
+	return &step{plan: plan, unlocked: true, report: func(change.Outcome) {}}
 }
 
 // speedText says in a plan what --tune is going to do. slow are the stores that limit the speed.
@@ -172,7 +193,7 @@ func (t *target) speedText(unlimited bool, slow []cluster.StoreID) string {
 }
 
 // tuner sets the speed of a scale-in while a loop waits for its end. Whatever fails here never ends
-// the wait: PD returns to its own speed by itself. A nil tuner leaves the speed to PD.
+// the wait: PD returns to its own speed by itself.
 type tuner struct {
 	id        string
 	unlimited bool
@@ -199,30 +220,61 @@ func newTuner(env *Env, unlimited bool) *tuner {
 	}
 }
 
-// set sets the speed for a reading of the stores, if it has to change or would expire.
-func (u *tuner) set(ctx context.Context, l *loop, stores *cluster.Snapshot) {
-	now := l.env.Now()
-	if u == nil || u.over || stores == nil || now.Sub(u.judged) < tune.ReadEvery {
-		return
+// join adds the moves of the tuner to a goal.
+func (u *tuner) join(g *goal) {
+	g.later = append(g.later, move{due: u.due, plan: u.plan, optional: true})
+	g.last = &move{due: func(l *loop) []*storeProgress { return l.stores }, plan: u.planEnd}
+	g.waiting.interval = min(g.waiting.interval, tune.ReadEvery)
+}
+
+// due returns the stores that are leaving, once for each report of the stores.
+func (u *tuner) due(l *loop) []*storeProgress {
+	if u.over || l.latest == nil || l.env.Now().Sub(u.judged) < tune.ReadEvery {
+		return nil
 	}
+
+	return l.at(offline)
+}
+
+// plan returns the step that sets the speed, if that has to change or would expire.
+func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+	now := l.env.Now()
+	u.judged = now
 
 	if l.diagnosed == nil {
-		l.report.once("could not set the speed, trying again: it is not known yet which stores receive the Regions")
-		return
+		return nil, errors.New(notSet + ": it is not known yet which stores receive the Regions")
 	}
 
-	u.judged = now
-	speed := u.decide(l, stores)
+	speed := u.decide(l, l.latest)
 
 	inForce := u.raised != nil && u.raised.Speed == speed && now.Sub(u.raised.Until) < tune.RenewEvery-tune.Life
 	if inForce && u.why == "" {
-		return
+		return new(step), nil
 	}
 
-	if err := u.raise(ctx, l, speed); err != nil && ctx.Err() == nil {
-		l.report.once(fmt.Sprintf("could not set the speed, trying again: %v", err))
+	switch set, err := tune.ReadRaised(ctx, l.target.record, now); {
+	case err != nil:
+		return nil, fmt.Errorf(notSet+": %w", err)
+
+	case set != nil && set.ID != u.id:
+		l.report.once(set.Actor + " sets the speed already; this command takes over when that run ends")
+		u.raised, u.pace = nil, tune.NewPace(now)
+
+		return new(step), nil
+
+	case set == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
+		l.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
+		u.over = true
+
+		return new(step), nil
 	}
+
+	raise := func(ctx context.Context) error { return u.raise(ctx, l, speed) }
+
+	return speedStep(l.diagnosed, l.verb, render.Times(speed), raise), nil
 }
+
+const notSet = "could not set the speed"
 
 // decide returns the speed for a reading of the stores.
 func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
@@ -263,26 +315,9 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 	return pace.Speed()
 }
 
-// raise sets the store limits of a speed, unless another run sets the speed, or has restored it.
+// raise sets the store limits of a speed, and says why.
 func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 	now, keys := u.judged, l.target.record
-
-	set, err := tune.ReadRaised(ctx, keys, now)
-
-	switch {
-	case err != nil:
-		return err
-	case set != nil && set.ID != u.id:
-		l.report.once(set.Actor + " sets the speed already; this command takes over when that run ends")
-		u.raised, u.pace = nil, tune.NewPace(now)
-
-		return nil
-	case set == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
-		l.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
-		u.over = true
-
-		return nil
-	}
 
 	before := cmp.Or(u.raised, &tune.Raised{Since: now})
 	u.raised = &tune.Raised{
@@ -299,7 +334,7 @@ func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 		maps.Copy(u.raised.AddPeer, before.AddPeer)
 		u.raised.Until = now
 
-		return err
+		return fmt.Errorf(notSet+": %w", err)
 	}
 
 	if u.why != "" {
@@ -311,21 +346,22 @@ func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 	return nil
 }
 
-// end returns to PD's own speed, also after an interrupt.
-func (u *tuner) end(ctx context.Context, l *loop) {
-	if u == nil || u.over || u.raised == nil {
-		return
+// planEnd returns the step that returns to PD's own speed.
+func (u *tuner) planEnd(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+	if u.over || u.raised == nil {
+		return new(step), nil
 	}
-
-	ctx, end := lastly(ctx)
-	defer end()
 
 	keys := l.target.record
 	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
-		return // another run sets the speed since this one was suspended
+		return new(step), nil // another run sets the speed since this one was suspended
 	}
 
-	if err := u.raised.Replace(ctx, nil, keys, l.target.pd, l.diagnosed); err != nil {
-		l.report.line("PD returns to its own speed within %s: %v", tune.Life, err)
-	}
+	return speedStep(l.diagnosed, l.verb, render.Times(1), func(ctx context.Context) error {
+		if err := u.raised.Replace(ctx, nil, keys, l.target.pd, l.diagnosed); err != nil {
+			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
+		}
+
+		return nil
+	}), nil
 }

@@ -17,13 +17,12 @@ import (
 )
 
 type watchOptions struct {
-	selection
+	changeOptions
 	waitOptions
-	outputOptions
 }
 
 func newWatchCommand(env *Env) *cobra.Command {
-	var opts watchOptions
+	opts := watchOptions{changeOptions: changeOptions{keepsTopology: true, yes: true}} // it asks nothing
 	c := &cobra.Command{
 		Use:        "watch [CLUSTER]",
 		Short:      "Follow a scale-in until it is finished",
@@ -37,7 +36,9 @@ Ctrl-C is safe: the scale-in continues.` +
 		Example: `  ebb watch prod
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,
-		RunE: env.runE(opts.run),
+		RunE: func(c *cobra.Command, args []string) error {
+			return opts.run(c, env, args, opts.watch)
+		},
 	}
 
 	opts.selection.register(c)
@@ -47,22 +48,15 @@ Ctrl-C is safe: the scale-in continues.` +
 	return c
 }
 
-func (opts *watchOptions) run(ctx context.Context, env *Env, args []string) error {
-	t, err := opts.read(ctx, env, args)
-	if err != nil {
-		return err
-	}
+func (opts *watchOptions) watch(ctx context.Context, l *loop) error {
+	t, r := l.target, l.report
 
 	nodes, err := opts.watched(ctx, t)
 	if err != nil {
 		return err
 	}
 
-	l := newLoop(env, &opts.outputOptions)
-	l.target = t
 	l.take(nodes)
-
-	r := l.report
 
 	if len(nodes) == 0 {
 		r.line("no scale-in is running")
@@ -72,7 +66,7 @@ func (opts *watchOptions) run(ctx context.Context, env *Env, args []string) erro
 			r.line("%s", t.toPrune(storeIDs(unpruned)))
 		}
 
-		return r.end(nil)
+		return nil
 	}
 
 	err = l.reach(ctx, goal{
@@ -85,7 +79,7 @@ func (opts *watchOptions) run(ctx context.Context, env *Env, args []string) erro
 		l.sayRest()
 	}
 
-	return r.end(err)
+	return err
 }
 
 // watchCommand is the command that follows the stores of the loop.

@@ -207,6 +207,24 @@ func (f *Fencing) PlanFence(ctx context.Context) (*change.Plan, error) {
 	return f.plan.Plan, ctx.Err()
 }
 
+// Unanswered says for which stores the plan of PlanFence is refused because their hosts do not
+// answer. It is empty if a check has answered no: that is about all stores together.
+func (f *Fencing) Unanswered() map[cluster.StoreID]error {
+	why := make(map[cluster.StoreID]error)
+
+	for _, found := range f.plan.Findings {
+		switch {
+		case found.Blocks():
+			return nil
+
+		case found.Result == finding.Unknown && found.Name == "fencing":
+			why[found.Stores[0]] = change.Err(VerbFence, []finding.Finding{found})
+		}
+	}
+
+	return why
+}
+
 // StopsAlive reports whether the plan stops a store that sends heartbeats.
 func (f *Fencing) StopsAlive() bool {
 	return slices.ContainsFunc(f.all, func(one *fence) bool { return one.stopsAlive })

@@ -65,6 +65,8 @@ type Target struct {
 	// Node is the tiup ID (host:port) of the node in the topology, "" when the
 	// store is in PD only.
 	Node string
+	// Marked is set if the node has tiup's offline flag in the topology.
+	Marked bool
 }
 
 // Request is what the user asks for, and what it is done with.
@@ -79,11 +81,11 @@ type Request struct {
 	// named may have passed.
 	Risks []string
 	Begun bool
+	// Watched is set where the caller waits for the scale-in, and uses PlanUnblock meanwhile.
+	Watched bool
 	// Topology is the path of the topology file, "" when there is none to edit.
 	Topology string
 	Editor   TopologyEditor
-	// NodesMarked are the nodes whose offline flag is set in the topology.
-	NodesMarked map[string]bool
 }
 
 // The verbs, as plans, errors and the record name them.
@@ -300,14 +302,24 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 		}
 	}
 
-	p.planCure(report)
+	if !req.Watched {
+		p.planCure(report)
+	}
+
+	// The findings need not advise this very command.
+	for i, f := range p.Findings {
+		if len(report.Futile)+len(report.Stuck) > 0 && strings.Contains(f.Next, ": ebb scale-in ") {
+			p.Findings[i].Next, p.Findings[i].Danger = "", ""
+		}
+	}
+
 	p.planMark(true)
 
 	return p.Plan
 }
 
 // planCure plans what makes PD go on where it would not by itself: to cancel operators that wait
-// in vain, and to move some Regions by hand. The findings then need not advise this very command.
+// in vain, and to move some Regions by hand.
 func (p *planner) planCure(report *diagnose.Report) {
 	p.planCancel(report.Futile)
 
@@ -323,12 +335,6 @@ func (p *planner) planCure(report *diagnose.Report) {
 				return "", p.req.PD.MoveRegion(ctx, m.Region, m.From, m.To)
 			},
 		})
-	}
-
-	for i, f := range p.Findings {
-		if len(report.Futile)+len(report.Stuck) > 0 && strings.Contains(f.Next, ": ebb scale-in ") {
-			p.Findings[i].Next, p.Findings[i].Danger = "", ""
-		}
 	}
 }
 
@@ -413,7 +419,7 @@ func (p *planner) planMark(offline bool) {
 	for _, t := range p.req.Targets {
 		if t.Node != "" {
 			nodes = append(nodes, t.Node)
-			done = done && p.req.NodesMarked[t.Node] == offline
+			done = done && t.Marked == offline
 		}
 	}
 

@@ -46,7 +46,8 @@ type Prune struct {
 	// Destroyed is the word of a person that the machines do not exist any more. Where one answers
 	// all the same and has the store on it, it is cleaned.
 	Destroyed bool
-	// Postpone leaves out the stores that cannot be cleaned now, in place of refusing all.
+	// Postpone leaves out all stores that cannot be cleaned now, in place of refusing the others.
+	// Without it, only those are left out whose hosts do not answer while another one does.
 	Postpone bool
 
 	// Agreed limits what is deleted with the stores that it names. With OnlyAgreed, nothing is
@@ -86,6 +87,7 @@ type Cleaning struct {
 	successor  *cluster.Store
 
 	seen    *hostView // nil if the host could not be asked
+	silent  bool      // that is because it does not answer
 	begunOn string    // the machine on which a run has begun to delete
 	host    Host      // nil before the first step there
 }
@@ -245,7 +247,7 @@ func (p *Prune) Preview(
 
 	for _, c := range p.Cleanings {
 		switch err := c.Postponed; {
-		case errors.Is(err, sshexec.ErrUnreachable), change.OutcomeUnknown(err):
+		case unanswered(err):
 			silent = append(silent, c.Host)
 
 		case err != nil:
@@ -257,6 +259,11 @@ func (p *Prune) Preview(
 	}
 
 	return slices.Compact(silent), nil
+}
+
+// unanswered reports whether an error says that a host is down or hangs, which can pass.
+func unanswered(err error) bool {
+	return errors.Is(err, sshexec.ErrUnreachable) || change.OutcomeUnknown(err)
 }
 
 // Plan asks PD and the hosts, and plans the cleaning: first the machines, side by side, then the
@@ -286,8 +293,12 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	var forgotten []*deployment
 	var late []*cluster.Store
 
+	someAnswer := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.seen != nil })
+
 	for _, c := range p.Cleanings {
-		if p.Postpone {
+		c.guardShared()
+
+		if p.Postpone || someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown {
 			c.postpone()
 		}
 
@@ -303,6 +314,12 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 		}
 	}
 
+	if !p.Postpone { // they get a plan of their own
+		plan.Stores = slices.DeleteFunc(plan.Stores, func(s change.PlannedStore) bool {
+			return slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.id == s.ID && c.Postponed != nil })
+		})
+	}
+
 	for i := range plan.Stores {
 		plan.planStopEviction(&plan.Stores[i], UndoRecord{}, false)
 	}
@@ -313,14 +330,8 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	return plan.Plan, ctx.Err()
 }
 
-// postpone lets a refusal stop this store only, and those that would delete what it shares with them.
+// postpone lets a refusal stop this store only.
 func (c *Cleaning) postpone() {
-	for _, other := range c.prune.Cleanings {
-		if other.Postponed != nil && other.login == c.login {
-			c.guardShared(other)
-		}
-	}
-
 	c.Postponed = change.Err(VerbPrune, slices.Clone(c.checks))
 
 	for i := range c.checks {
@@ -418,7 +429,9 @@ func (p *Prune) stayListed(stores []*cluster.Store) string {
 		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
 		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
 
-	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
+	ids := slices.Sorted(slices.Values(cluster.StoreIDs(stores)))
+
+	return fmt.Sprintf(text, cluster.StoresText(ids), until)
 }
 
 // errNoDeployDir is the error for a store that was not deployed as tiup does it.

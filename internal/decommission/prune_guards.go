@@ -198,7 +198,9 @@ func (c *Cleaning) judge(ctx context.Context) {
 	c.checks = append(c.checks, c.drained(ctx, c.prune.census))
 
 	if err != nil {
+		c.silent = unanswered(err)
 		c.unseen(err, host != nil)
+
 		return
 	}
 
@@ -514,13 +516,19 @@ func (c *Cleaning) guardDir(dir topology.Directory) {
 }
 
 // guardShared: what another store has left for this one to delete stays while that store has to wait.
-func (c *Cleaning) guardShared(waiting *Cleaning) {
-	for _, kept := range waiting.goes.Refused {
-		overlaps := func(dir string) bool { return within(kept.Path, dir) || within(dir, kept.Path) }
+func (c *Cleaning) guardShared() {
+	for _, other := range c.prune.Cleanings {
+		if other.Postponed == nil || other.login != c.login {
+			continue
+		}
 
-		if slices.ContainsFunc(c.Dirs(), overlaps) {
-			c.refuse("paths", "it shares "+kept.Path+" with "+waiting.name()+", which has to wait",
-				"prune that node first")
+		for _, kept := range other.goes.Refused {
+			overlaps := func(dir string) bool { return within(kept.Path, dir) || within(dir, kept.Path) }
+
+			if slices.ContainsFunc(c.Dirs(), overlaps) {
+				c.refuse("paths", "it shares "+kept.Path+" with "+other.name()+", which has to wait",
+					"prune that node first")
+			}
 		}
 	}
 }

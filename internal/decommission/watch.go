@@ -41,8 +41,12 @@ type WatchEvent struct {
 	Text string
 }
 
-// EventProgress comes with each reading of a store that is still leaving.
-const EventProgress = "progress"
+// Types of a WatchEvent that callers act on.
+const (
+	EventProgress = "progress" // comes with each reading of a store that is still leaving
+	EventStalled  = "stalled"  // no Region leaves the store any more
+	EventMoving   = "moving"   // Regions leave it again
+)
 
 // Watch follows stores until they have left.
 type Watch struct {
@@ -148,9 +152,9 @@ func (w *Watch) Update(ctx context.Context, pd PDClient, snap *cluster.Snapshot,
 			continue
 		case s.Stands() && !before.Stands():
 			text := "is standing still with " + cluster.Plural(s.Regions, "Region")
-			events = append(events, WatchEvent{"stalled", now, s, text})
+			events = append(events, WatchEvent{EventStalled, now, s, text})
 		case before.Stands() && !s.Stands():
-			events = append(events, WatchEvent{"moving", now, s, "is moving Regions again"})
+			events = append(events, WatchEvent{EventMoving, now, s, "is moving Regions again"})
 		}
 
 		events = append(events, WatchEvent{EventProgress, now, s, ""})
