@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
@@ -133,9 +134,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
 	})
 
-	return o.show(ctx, env, doc, func(*ui.Output) error {
-		return doc.write(env, t.flags)
-	})
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.flags) })
 }
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
@@ -233,18 +232,18 @@ var resultWords = map[string]string{
 }
 
 // write prints the tables, and on stderr what is still to do.
-func (doc *auditDocument) write(env *Env, flags string) (err error) {
+func (doc *auditDocument) write(env *Env, flags string) {
 	out, now := env.Streams.Out, env.Now()
 
-	if len(doc.Operations) > 0 {
-		err = operationsTable(doc.Operations, now.Location()).Write(out)
-	} else {
+	out.Table(lists.Map(doc.Operations, env.operationRow))
+
+	if len(doc.Operations) == 0 {
 		env.say(kindNote, "ebb has changed nothing here in this time")
 	}
 
 	if len(doc.Stores) > 0 {
-		fmt.Fprintln(out)
-		err = cmp.Or(err, historiesTable(doc.Stores, now.Location()).Write(out))
+		out.Blank()
+		out.Table(lists.Map(doc.Stores, env.historyRow))
 	}
 
 	todo := make(map[string][]cluster.StoreID)
@@ -256,8 +255,7 @@ func (doc *auditDocument) write(env *Env, flags string) (err error) {
 	}
 
 	for _, next := range slices.Sorted(maps.Keys(todo)) {
-		line := fmt.Sprintf(next, cluster.StoresText(todo[next]), flags)
-		err = cmp.Or(err, env.Streams.Err.Hang("", line))
+		env.Streams.Err.Hang("", fmt.Sprintf(next, cluster.StoresText(todo[next]), flags))
 	}
 
 	for _, h := range doc.Hosts {
@@ -271,83 +269,52 @@ func (doc *auditDocument) write(env *Env, flags string) (err error) {
 		env.say(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
 	}
 
-	env.say(
-		kindNote,
-		"times are %s. What tiup or pd-ctl has pruned can be missing here",
-		now.Format("MST"),
-	)
-
-	return err
+	env.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
 }
 
-func operationsTable(operations []record.Operation, zone *time.Location) *ui.Table {
-	t := ui.NewTable(
-		ui.Column{Name: "When"},
-		ui.Column{Name: "Who", Min: 12},
-		ui.Column{Name: "What"},
-		ui.Column{Name: "Store", Min: 20, Wrap: true},
-		ui.Column{Name: "Result"},
-		ui.Column{Name: "Note", Min: 20, Drop: 1, Wrap: true, Optional: true},
-	)
-
-	for _, o := range operations {
-		result := ui.Styled(cmp.Or(resultWords[o.Result], o.Result), ui.Yellow)
-		if o.Result == ExitDone.String() {
-			result = ui.Styled(cmp.Or(o.Goal, o.Result), ui.Green)
-		}
-
-		t.Row(
-			dateCell(o.Began, zone),
-			ui.Text(o.Actor),
-			ui.Text(o.Verb),
-			storesCell(o.Stores...),
-			result,
-			ui.Text(cmp.Or(o.Error, o.Note)),
-		)
+func (e *Env) operationRow(o record.Operation) []ui.Cell {
+	result, style := resultWords[o.Result], ui.Yellow
+	if o.Result == ExitDone.String() {
+		result, style = o.Goal, ui.Green
 	}
 
-	return t
+	return []ui.Cell{
+		ui.Text("When", 0, e.date(o.Began)),
+		ui.Text("Who", 0, o.Actor).Shrinks(12),
+		ui.Text("What", 0, o.Verb),
+		ui.Text("Store", 0, storeNames(o.Stores...)).Shrinks(20),
+		ui.Text("Result", 0, cmp.Or(result, o.Result)).In(style),
+		ui.Text("Note", 1, cmp.Or(o.Error, o.Note)).Optional(),
+	}
 }
 
-func historiesTable(stores []*storeHistory, zone *time.Location) *ui.Table {
-	t := ui.NewTable(
-		ui.Column{Name: "Store"},
-		ui.Column{Name: "Now"},
-		ui.Column{Name: "Begun"},
-		ui.Column{Name: "By"},
-		ui.Column{Name: "Ended", Drop: 1, Optional: true},
-		ui.Column{Name: "Ended by", Drop: 2, Optional: true},
-	)
-
-	for _, s := range stores {
-		style := ui.Green
-		if unfinishedStates[s.State] != "" {
-			style = ui.Yellow
-		}
-
-		t.Row(
-			storesCell(s.StoreRef),
-			ui.Styled(s.State, style),
-			dateCell(s.Begun, zone),
-			ui.Text(cmp.Or(s.BegunBy, "not ebb")),
-			dateCell(s.Ended, zone),
-			ui.Text(cmp.Or(s.EndedBy, "-")),
-		)
+func (e *Env) historyRow(s *storeHistory) []ui.Cell {
+	style := ui.Green
+	if unfinishedStates[s.State] != "" {
+		style = ui.Yellow
 	}
 
-	return t
+	return []ui.Cell{
+		ui.Text("Store", 0, storeNames(s.StoreRef)),
+		ui.Text("Now", 0, s.State).In(style),
+		ui.Text("Begun", 0, e.date(s.Begun)),
+		ui.Text("By", 0, cmp.Or(s.BegunBy, "not ebb")),
+		ui.Text("Ended", 1, e.date(s.Ended)).Optional(),
+		ui.Text("Ended by", 2, s.EndedBy).Optional(),
+	}
 }
 
-func dateCell(at time.Time, zone *time.Location) ui.Cell {
+// date writes a time in the zone of this machine; "" for none.
+func (e *Env) date(at time.Time) string {
 	if at.IsZero() {
-		return ui.Text("-")
+		return ""
 	}
 
-	return ui.Text(at.In(zone).Format("2006-01-02 15:04"))
+	return at.In(e.Now().Location()).Format("2006-01-02 15:04")
 }
 
-// storesCell names several stores by their ids, and a single one by its address, too.
-func storesCell(stores ...record.StoreRef) ui.Cell {
+// storeNames names several stores by their ids, and a single one by its address, too.
+func storeNames(stores ...record.StoreRef) string {
 	var ids []cluster.StoreID
 
 	for _, s := range stores {
@@ -356,12 +323,12 @@ func storesCell(stores ...record.StoreRef) ui.Cell {
 			ids = append(ids, s.ID)
 
 		case s.ID == 0:
-			return ui.Text(s.Address)
+			return s.Address
 
 		default:
-			return ui.Text(fmt.Sprintf("%d (%s)", s.ID, s.Address))
+			return fmt.Sprintf("%d (%s)", s.ID, s.Address)
 		}
 	}
 
-	return ui.Text(cluster.IDList(ids))
+	return cluster.IDList(ids)
 }

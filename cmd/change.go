@@ -300,7 +300,7 @@ type question struct {
 	// document is the plan in JSON, where it can hold more.
 	document any
 	// text prints the plan for people; nil is render.Plan.
-	text func(*ui.Output) error
+	text func(*ui.Output)
 	ask  func(context.Context) (bool, error)
 	// keep records a yes for later runs. It can be nil.
 	keep func(context.Context) error
@@ -320,7 +320,7 @@ func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) e
 	p.View.Verbose, p.View.Late = o.verbose, r.env.changed()
 
 	if q.text == nil {
-		q.text = func(o *ui.Output) error { return render.Plan(o, p) }
+		q.text = func(o *ui.Output) { render.Plan(o, p) }
 	}
 
 	if err := r.plan(q.document, q.text); err != nil {

@@ -131,10 +131,10 @@ func (o *checkOptions) checkNamed(ctx context.Context, t *target) error {
 	report := decommission.NewCheckReport(t.snap, diagnose.Run(ev), losses, tables, t.requestOf(nodes))
 
 	findings := report.Leave.Findings
-	text := func(out *ui.Output) error { return render.Check(out, report, o.view(t)) }
+	text := func(out *ui.Output) { render.Check(out, report, o.view(t)) }
 
 	if o.lost {
-		findings, text = report.Loss.Findings, func(out *ui.Output) error { return render.Loss(out, report) }
+		findings, text = report.Loss.Findings, func(out *ui.Output) { render.Loss(out, report) }
 	}
 
 	refused := change.Err(decommission.VerbCheck, findings)
@@ -205,8 +205,8 @@ func (o *checkOptions) nameBest(ctx context.Context, t *target) error {
 		return err
 	}
 
-	err = o.show(ctx, t.Env, choice, func(out *ui.Output) error {
-		return render.Choice(out, choice, o.pick, o.view(t))
+	err = o.show(ctx, t.Env, choice, func(out *ui.Output) {
+		render.Choice(out, choice, o.pick, o.view(t))
 	})
 
 	return cmp.Or(err, o.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings)))

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -117,18 +117,10 @@ func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 }
 
 // alignColumns joins cells to lines, so that each column begins at one place. Empty columns
-// are left out, and seven are enough for all.
+// are left out.
 func alignColumns(rows [][]string) []string {
-	t := ui.NewTable(slices.Repeat([]ui.Column{{Optional: true}}, 7)...)
-	t.NoHeader = true
-	for _, row := range rows {
-		cells := make([]ui.Cell, len(row))
-		for i, text := range row {
-			cells[i].Text = text
-		}
+	cell := func(text string) ui.Cell { return ui.Text("", 0, text).Optional() }
+	row := func(texts []string) []ui.Cell { return lists.Map(texts, cell) }
 
-		t.Row(cells...)
-	}
-
-	return t.Lines(0, false)
+	return ui.TableLines(lists.Map(rows, row), 0, false)
 }

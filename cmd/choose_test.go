@@ -64,7 +64,7 @@ func TestChooseNodes(t *testing.T) {
 	silent := func(pd *pdtest.PD) { pd.Silence(4, time.Hour) }
 
 	given("scale-in", nil, ExitDone, "chosen: -N ",
-		uitest.Choose(which, "store 4", "store 5"), uitest.Confirm("Take stores 4, 5 offline?", true))
+		uitest.Choose(which, "store 4", "store 5"), uitest.Confirm("Take stores 4 and 5 offline?", true))
 	pd.ExpectWrites(t, "DELETE /store/4", "DELETE /store/5")
 
 	given("scale-in", silent, ExitDeclined, "declined; nothing was changed",

@@ -88,8 +88,8 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	if o.list {
 		causes := diagnose.Catalog()
 
-		return o.show(ctx, env, causesDocument{head("diagnose-rules"), causes}, func(out *ui.Output) error {
-			return render.Catalog(out, causes)
+		return o.show(ctx, env, causesDocument{head("diagnose-rules"), causes}, func(out *ui.Output) {
+			render.Catalog(out, causes)
 		})
 	}
 
@@ -104,8 +104,8 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 
 	report := diagnose.Run(ev)
 
-	err = o.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(out *ui.Output) error {
-		return render.Diagnose(out, report, o.rules)
+	err = o.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(out *ui.Output) {
+		render.Diagnose(out, report, o.rules)
 	})
 
 	return errors.Join(err, o.answered(report.Result, "diagnose: "+report.Headline, report.Causes))

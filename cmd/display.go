@@ -79,19 +79,19 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	return cmp.Or(o.show(ctx, env, doc, func(out *ui.Output) error {
+	err = o.show(ctx, env, doc, func(out *ui.Output) {
 		if doc.Headline != "" {
-			_ = env.Streams.Err.Hang("", doc.Headline) // a terminal that is gone
+			env.Streams.Err.Hang("", doc.Headline)
 		}
 
-		err := doc.Write(out)
+		doc.Write(out)
 
 		for _, note := range doc.Notes {
 			env.say(kindNote, "%s", note)
 		}
+	})
 
-		return err
-	}), unread)
+	return cmp.Or(err, unread)
 }
 
 // narrow leaves the nodes that -N and -R name. -N takes whatever names a store, and the id or the

@@ -203,7 +203,7 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	}
 
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		_ = e.Streams.Err.Hang(label, ui.Clean(line)) // there is nowhere left to report a failure
+		e.Streams.Err.Hang(label, line)
 		label = indent
 	}
 

@@ -180,7 +180,7 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop, stores []*storeProg
 		Fenced: func(r *decommission.FenceReport) {
 			l.report.show(
 				render.Event{Type: "fence", Fence: r},
-				func(o *ui.Output) error { return render.Fence(o, r) })
+				func(o *ui.Output) { render.Fence(o, r) })
 		},
 	}
 }

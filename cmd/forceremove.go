@@ -80,7 +80,7 @@ func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
 	})
 
 	if !l.agreed && o.judged != nil && !o.json() { // in JSON the plan has them
-		_ = render.Alternatives(l.env.Streams.Out, o.judged.Instead) // a terminal that is gone
+		render.Alternatives(l.env.Streams.Out, o.judged.Instead)
 	}
 
 	return err

@@ -158,17 +158,19 @@ func (s *orphanSurvey) list(ctx context.Context) error {
 	summary := fmt.Sprintf("%s: %d safe to remove, %d wait, %d hold, %d refuse",
 		peers, n[operators.Safe], n[operators.Wait], n[operators.Hold], n[operators.Refuse])
 
-	err := s.show(ctx, s.env, s.found, func(o *ui.Output) error {
+	err := s.show(ctx, s.env, s.found, func(o *ui.Output) {
 		if len(orphans) == 0 {
 			all := ui.Counted(s.found.Regions, "Region")
 			text := "No orphan peers: none of " + all + " has a peer on a removed store."
 
-			return o.Hang("", o.Paint(ui.Green, text))
+			o.Line(ui.Green, text)
+
+			return
 		}
 
 		ids := lists.Map(s.found.Stores, func(g operators.GoneStore) cluster.StoreID { return g.ID })
 
-		return render.Orphans(o, peers+" on "+cluster.StoresText(ids), orphans)
+		render.Orphans(o, peers+" on "+cluster.StoresText(ids), orphans)
 	})
 
 	s.tellLacking(ctx)
@@ -271,16 +273,16 @@ func (s *orphanSurvey) question() *question {
 		return s.env.Prompter.TypedConfirm(ctx, what, strconv.Itoa(len(removed)))
 	}
 
-	text := func(o *ui.Output) error {
+	text := func(o *ui.Output) {
 		title := fmt.Sprintf("Remove %s from cluster %d",
 			ui.Counted(len(removed), "orphan peer"), plan.ClusterID)
-		err := render.Orphans(o, title, removed)
+		render.Orphans(o, title, removed)
 
 		if len(removed) > 0 {
 			fmt.Fprintf(o, "\n%s\n\n", strings.Join(ui.Wrap(s.consequences(), o.Width()), "\n"))
 		}
 
-		return cmp.Or(err, render.Orphans(o, ui.Counted(len(kept), "peer")+" not removed", kept))
+		render.Orphans(o, ui.Counted(len(kept), "peer")+" not removed", kept)
 	}
 
 	return &question{plan: plan, document: plan, text: text, ask: ask}

@@ -66,12 +66,14 @@ func (o *outputOptions) validate() (err error) {
 func (o *outputOptions) json() bool { return o.format == outputJSON }
 
 // show prints a document, or a text in its place.
-func (o *outputOptions) show(ctx context.Context, env *Env, document any, text func(*ui.Output) error) error {
+func (o *outputOptions) show(ctx context.Context, env *Env, document any, text func(*ui.Output)) error {
 	if o.json() {
 		return o.print(ctx, env, document)
 	}
 
-	return text(env.Streams.Out)
+	text(env.Streams.Out)
+
+	return env.Streams.Out.Failure()
 }
 
 // print writes one JSON document on one line, or what the jq program makes of
@@ -145,7 +147,7 @@ func (e *Env) say(kind messageKind, format string, args ...any) {
 		e.Streams.Hint("%s", text)
 	default:
 		label := screen.Paint(ui.Yellow, string(kind)+":")
-		_ = screen.Hang(label+" ", ui.Clean(text)) // a terminal that is gone
+		screen.Hang(label+" ", text)
 	}
 }
 

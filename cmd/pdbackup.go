@@ -104,8 +104,8 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 
-	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) error {
-		return out.Hang("", ui.Clean("Saved PD's metadata in "+saved.String()))
+	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) {
+		out.Hang("", "Saved PD's metadata in "+saved.String())
 	})
 }
 

@@ -74,8 +74,8 @@ func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) erro
 		return err
 	}
 
-	err = o.show(ctx, env, pdHealthDocument{head("pd-health"), h}, func(out *ui.Output) error {
-		return render.PDHealth(out, h)
+	err = o.show(ctx, env, pdHealthDocument{head("pd-health"), h}, func(out *ui.Output) {
+		render.PDHealth(out, h)
 	})
 
 	if h.Name == "no-quorum" {

@@ -398,7 +398,7 @@ func (r *reporter) cleaning() func(change.Outcome) {
 			made[host], shown = append(made[host], o), o.Err != nil
 
 		case made[host] != nil: // the note on the host is its last step
-			_ = render.Cleaned(r.env.Streams.Err, made[host]) // a terminal that is gone
+			render.Cleaned(r.env.Streams.Err, made[host])
 			made[host], shown = nil, o.Step.Kind != decommission.StepCleaned || o.Err != nil
 		}
 

@@ -96,8 +96,8 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		env.say(kindNote, "wrote %s", o.html)
 	}
 
-	return o.show(ctx, env, reportDocument{head("report"), id, scaleIns}, func(out *ui.Output) error {
-		return render.Report(out, env.Streams.Err, scaleIns)
+	return o.show(ctx, env, reportDocument{head("report"), id, scaleIns}, func(out *ui.Output) {
+		render.Report(out, env.Streams.Err, scaleIns)
 	})
 }
 

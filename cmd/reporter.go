@@ -76,7 +76,7 @@ func textOf(err error) string {
 // line says something in passing; JSON readers do not need it.
 func (r *reporter) line(format string, args ...any) {
 	if !r.out.json() {
-		_ = r.env.Streams.Err.Hang("", ui.Clean(fmt.Sprintf(format, args...))) // a terminal that is gone
+		r.env.Streams.Err.Hang("", fmt.Sprintf(format, args...))
 	}
 }
 
@@ -98,23 +98,25 @@ func (r *reporter) emit(e render.Event) {
 }
 
 // show emits an event, or prints a text in its place.
-func (r *reporter) show(e render.Event, text func(*ui.Output) error) {
+func (r *reporter) show(e render.Event, text func(*ui.Output)) {
 	if r.out.json() {
 		r.emit(e)
 		return
 	}
 
-	_ = text(r.env.Streams.Err) // a terminal that is gone
+	text(r.env.Streams.Err)
 }
 
 // plan prints what will be done. Without it nothing is done.
-func (r *reporter) plan(document any, text func(*ui.Output) error) error {
+func (r *reporter) plan(document any, text func(*ui.Output)) error {
 	if r.out.json() {
 		r.emit(render.Event{Type: "plan", Plan: document})
 		return r.failed
 	}
 
-	return text(r.env.Streams.Out)
+	text(r.env.Streams.Out)
+
+	return r.env.Streams.Out.Failure()
 }
 
 // warn says on stderr what a plan warns of: scripts may keep nothing else, and a step that can
@@ -128,8 +130,8 @@ func (r *reporter) warn(p *change.Plan) {
 }
 
 func (r *reporter) step(o change.Outcome) {
-	r.show(render.Event{Type: "step", Step: &o, Error: textOf(o.Err)}, func(w *ui.Output) error {
-		return render.Outcome(w, o)
+	r.show(render.Event{Type: "step", Step: &o, Error: textOf(o.Err)}, func(w *ui.Output) {
+		render.Outcome(w, o)
 	})
 }
 
@@ -172,12 +174,10 @@ func (r *reporter) progress(w *decommission.Watch, events []decommission.WatchEv
 
 // event emits an event, or prints the time and a text in its place, if there is one.
 func (r *reporter) event(e render.Event, text string) {
-	r.show(e, func(o *ui.Output) error {
-		if text == "" {
-			return nil
+	r.show(e, func(o *ui.Output) {
+		if text != "" {
+			o.Hang(r.env.Now().Format("15:04:05  "), text)
 		}
-
-		return o.Hang(r.env.Now().Format("15:04:05  "), ui.Clean(text))
 	})
 }
 
@@ -212,12 +212,10 @@ func (r *reporter) waited(w *decommission.Watch, err error) {
 func (r *reporter) diagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
 	causes := render.Likeliest(report, likeliest)
 
-	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, func(screen *ui.Output) error {
+	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, func(screen *ui.Output) {
 		for _, line := range causes.Lines() {
 			rest := strings.TrimLeft(line, " ")
-			_ = screen.Hang(line[:len(line)-len(rest)], rest)
+			screen.Hang(line[:len(line)-len(rest)], rest)
 		}
-
-		return nil
 	})
 }

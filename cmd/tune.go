@@ -146,8 +146,8 @@ func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*step, err
 
 	s.question = t.yesOrNo(s.plan, "Return to PD's own speed?")
 
-	s.question.text = func(o *ui.Output) error {
-		return o.Hang("", ui.Clean(fmt.Sprintf("%s has set the speed since %s: %s",
+	s.question.text = func(o *ui.Output) {
+		o.Hang("", ui.Clean(fmt.Sprintf("%s has set the speed since %s: %s",
 			raised.Actor, raised.Since.Local().Format(time.TimeOnly), render.Times(raised.Speed))))
 	}
 

@@ -31,15 +31,13 @@ type versionDocument struct {
 	Platform string `json:"platform"`
 }
 
-func (v versionDocument) write(o *ui.Output) error {
+func (v versionDocument) write(o *ui.Output) {
 	var commit string
 	if v.Commit != "" {
 		commit = fmt.Sprintf("commit %.12s, %.10s, ", v.Commit, v.Date)
 	}
 
-	_, err := fmt.Fprintf(o, "ebb %s (%s%s, %s)\n", v.Version, commit, v.Go, v.Platform)
-
-	return err
+	o.Printf("ebb %s (%s%s, %s)\n", v.Version, commit, v.Go, v.Platform)
 }
 
 func newVersionCommand(env *Env) *cobra.Command {

@@ -56,23 +56,13 @@ func (k *kube) display(ctx context.Context, args []string) error {
 		return err
 	}
 
-	table := ui.NewTable(
-		ui.Column{Name: "Pod"},
-		ui.Column{Name: "Node", Min: 10, Drop: 1},
-		ui.Column{Name: "Node state"},
-		ui.Column{Name: "Volume", Min: 12, Drop: 3},
-		ui.Column{Name: "Store", Align: ui.Right},
-		ui.Column{Name: "State"},
-		ui.Column{Name: "Regions", Align: ui.Right},
-		ui.Column{Name: "Heartbeat", Align: ui.Right, Drop: 2},
-		ui.Column{Name: "Problem", Min: 20, Wrap: true, Optional: true},
-	)
+	var table [][]ui.Cell
 
 	rows := []storeRow{}
 	for _, s := range v.stores {
 		row, cells := v.row(s)
 		rows = append(rows, row)
-		table.Row(cells...)
+		table = append(table, cells)
 	}
 
 	if k.format == "json" {
@@ -87,7 +77,8 @@ func (k *kube) display(ctx context.Context, args []string) error {
 			fmt.Fprintf(k.Out, "%s/%s  TiDB Operator %s\n\n", k.namespace, c.Name, c.operator.release)
 		}
 
-		err = table.Write(k.Out)
+		k.Out.Table(table)
+		err = k.Out.Failure()
 	}
 
 	for _, gap := range v.unread {
@@ -128,21 +119,24 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 
 	if s.pd != nil {
 		row.StoreID, row.State, row.Regions = s.pd.ID, s.pd.StateName, s.pd.RegionCount
-		id, regions, heartbeat = s.pd.ID.String(), ui.Count(int64(row.Regions)), "none yet"
+		id, regions, heartbeat = s.pd.ID.String(), ui.Count(row.Regions), "none yet"
 
 		if !s.pd.LastHeartbeat.IsZero() {
 			row.HeartbeatAge, heartbeat = new(s.age.Seconds()), ui.Age(s.age)
 		}
 	}
 
-	for _, text := range []string{
-		row.Pod, row.Node, row.NodeState, strings.Join(row.Volumes, ", "),
-		id, row.State, regions, heartbeat, row.Problem,
-	} {
-		cells = append(cells, ui.Styled(cmp.Or(text, "-"), stateStyles[text]))
+	return row, []ui.Cell{
+		ui.Text("Pod", 0, row.Pod),
+		ui.Text("Node", 1, row.Node),
+		ui.Text("Node state", 0, row.NodeState).In(stateStyles[row.NodeState]),
+		ui.Text("Volume", 3, strings.Join(row.Volumes, ", ")),
+		ui.Figure("Store", 0, id),
+		ui.Text("State", 0, row.State).In(stateStyles[row.State]),
+		ui.Figure("Regions", 0, regions),
+		ui.Figure("Heartbeat", 2, heartbeat),
+		ui.Text("Problem", 0, row.Problem).Shrinks(20).Optional(),
 	}
-
-	return row, cells
 }
 
 // problem says in a few words what is in the way of a store; "" for nothing.

@@ -264,7 +264,7 @@ func (k *kube) report(err error) int {
 		return f.code
 	}
 
-	_ = k.Err.Hang(k.Err.Paint(ui.Red, "ebb: "), ui.Clean(f.Error())) // nor here
+	k.Err.Hang(k.Err.Paint(ui.Red, "ebb: "), f.Error())
 	if f.hint != "" {
 		k.Hint("%s", ui.Clean(f.hint))
 	}
@@ -357,10 +357,10 @@ func (k *kube) answer(documentType string, f *finding) error {
 // show prints the answer first.
 func (f *finding) show(o *ui.Output) error {
 	style := cmp.Or(answerStyles[f.Answer], ui.Yellow)
-	err := o.Hang("", o.Paint(style, ui.Clean(f.Summary)))
+	o.Line(style, f.Summary)
 
 	for _, fact := range f.Evidence {
-		err = cmp.Or(err, o.Hang("  ", ui.Clean(fact)))
+		o.Hang("  ", fact)
 	}
 
 	if len(f.Next) > 0 {
@@ -368,12 +368,12 @@ func (f *finding) show(o *ui.Output) error {
 	}
 
 	for _, s := range f.Next {
-		err = cmp.Or(err, o.Hang("  - ", ui.Clean(s.Text)))
+		o.Hang("  - ", s.Text)
 
 		if s.Command != "" { // on a line of its own and never wrapped, so that it can be copied
 			fmt.Fprintln(o, "     ", ui.Clean(s.Command))
 		}
 	}
 
-	return err
+	return o.Failure()
 }

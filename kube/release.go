@@ -62,10 +62,12 @@ func (k *kube) release(ctx context.Context, object string, sure bool) error {
 	}
 
 	if len(b.Finalizers) == 0 {
-		return k.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes deletes it now.", b))
+		k.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes deletes it now.", b))
+	} else {
+		k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.heldBy()))
 	}
 
-	return k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.heldBy()))
+	return k.Out.Failure()
 }
 
 // findBackup reads the Backup that is named as kubectl does it, and its storage.

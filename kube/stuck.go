@@ -95,7 +95,8 @@ func (k *kube) showAll(found []*finding) (err error) {
 	}
 
 	if len(found) == 0 {
-		return k.Out.Hang("", "No Backup, Restore or scale-in is stuck in namespace "+k.namespace+".")
+		k.Out.Hang("", "No Backup, Restore or scale-in is stuck in namespace "+k.namespace+".")
+		return k.Out.Failure()
 	}
 
 	for i, f := range found {

@@ -15,16 +15,15 @@ import (
 )
 
 // Check prints both answers about a set of stores.
-func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
-	p := &printer{o: o}
+func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 	name := planned(r.Stores)
 	possible := r.Leave.Answer == cluster.Yes
 
-	if p.verdict("Can be scaled in: "+name, "scale in "+name, r.Stores, r.Leave.Findings, view) {
-		p.outlook(r.Stores, r.Leave.Outlook, view)
+	if printVerdict(o, "Can be scaled in: "+name, "scale in "+name, r.Stores, r.Leave.Findings, view) {
+		printOutlook(o, r.Stores, r.Leave.Outlook, view)
 	}
 
-	p.printf("\n")
+	o.Blank()
 
 	these := cluster.Word(len(r.Stores), "this store", "these stores")
 
@@ -35,32 +34,28 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) error {
 			warning += " A scale-in moves the Regions first."
 		}
 
-		p.line(ui.Yellow, warning)
+		o.Line(ui.Yellow, warning)
 	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0:
-		p.hang("", "If "+these+" died now, all data would stay available.")
+		o.Hang("", "If "+these+" died now, all data would stay available.")
 
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
-			p.hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
+			o.Hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
 		}
 	default:
-		p.keep(Loss(o, r))
+		Loss(o, r)
 	}
 
 	if possible {
-		p.next(r.Stores, view)
+		printNext(o, r.Stores, view)
 	}
-
-	return p.err
 }
 
-func (p *printer) next(stores []change.PlannedStore, view change.View) {
-	p.hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+idsOf(stores))
+func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
+	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+idsOf(stores))
 }
 
 // Loss prints what the loss of the stores at this moment would do.
-func Loss(o *ui.Output, r *decommission.CheckReport) error {
-	p := &printer{o: o}
-
+func Loss(o *ui.Output, r *decommission.CheckReport) {
 	head, style := "Cannot tell what the loss of %s does", ui.Red
 	switch r.Loss.Answer {
 	case cluster.Yes:
@@ -72,29 +67,26 @@ func Loss(o *ui.Output, r *decommission.CheckReport) error {
 	findings := slices.SortedStableFunc(slices.Values(r.Loss.Findings), decommission.WorstFirst)
 	for i, f := range findings {
 		if i == 0 {
-			p.line(style, fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)
+			o.Line(style, fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)
 		} else {
-			p.hang("  ", ui.Clean(f.Summary))
+			o.Hang("  ", f.Summary)
 		}
 
-		p.evidence("    ", f.Evidence)
+		printEvidence(o, "    ", f.Evidence)
 
 		if f.Next != "" && f.Result != finding.OK {
-			p.hang("    "+o.Paint(ui.Cyan, "do")+"  ", ui.Clean(f.Next))
+			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", f.Next)
 		}
 	}
-
-	return p.err
 }
 
 // Choice prints which stores are best to scale in, and a row for each store, the best first.
 // size is the largest set that was asked for. Unless view is verbose, it shows only the first few rows.
-func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) error {
-	p := &printer{o: o}
-	also := p.best(c, size)
+func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
+	also := printBest(o, c, size)
 
 	if len(c.Stores) < c.Up {
-		p.paragraph(zoneLines(c.Zones, false, o.Width()))
+		o.Paragraph(zoneLines(c.Zones, false, o.Width()))
 	}
 
 	shown := c.Stores
@@ -102,11 +94,11 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 		shown = shown[:min(len(shown), decommission.FewStores)]
 	}
 
-	p.printf("\n")
-	p.table(tableOf(shown, candidateRow))
+	o.Blank()
+	o.Table(lists.Map(shown, candidateRow))
 
 	if rest := c.Up - len(shown); rest > 0 {
-		p.printf("and %s (-v judges and shows all)\n", ui.Counted(rest, "more store"))
+		o.Printf("and %s (-v judges and shows all)\n", ui.Counted(rest, "more store"))
 	}
 
 	objection := func(s decommission.RatedStore) string {
@@ -119,29 +111,27 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) er
 			ids = append(ids, s.ID)
 		}
 
-		head := capital(cluster.StoresInWords(ids)) + ": "
-		p.hang(head, ui.Clean(objection(stores[0])))
+		head := capital(cluster.StoresText(ids)) + ": "
+		o.Hang(head, objection(stores[0]))
 	}
 
 	for _, f := range also {
-		p.hang("Also  ", ui.Clean(f.Summary))
+		o.Hang("Also  ", f.Summary)
 	}
 
 	if len(also) > 0 {
-		p.hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", also[0].Stores[0]))
+		o.Hang("      ", fmt.Sprint("Details: ebb check ", view.Cluster, " -N ", also[0].Stores[0]))
 	}
 
 	if len(c.Best) > 0 {
-		p.printf("\n")
-		p.next(c.Best[0].Stores, view)
+		o.Blank()
+		printNext(o, c.Best[0].Stores, view)
 	}
-
-	return p.err
 }
 
-// best prints the best store, the best two, and so on, or why none can leave. It returns the
+// printBest prints the best store, the best two, and so on, or why none can leave. It returns the
 // common findings that are still to be said.
-func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
+func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding {
 	all := ui.Counted(len(c.Stores), "store")
 
 	if len(c.Best) == 0 {
@@ -151,12 +141,12 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 		}
 
 		if len(c.Common) == 0 || c.Common[0].Result == finding.Warning {
-			p.line(ui.Red, head+".")
+			o.Line(ui.Red, head+".")
 			return c.Common
 		}
 
-		p.line(ui.Red, head+": "+c.Common[0].Summary)
-		p.cause(&c.Common[0], true)
+		o.Line(ui.Red, head+": "+c.Common[0].Summary)
+		printCause(o, &c.Common[0], true)
 
 		return c.Common[1:]
 	}
@@ -168,7 +158,7 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 		all = ui.Counted(len(c.Stores), "judged store")
 	}
 
-	p.line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
+	o.Line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
 
 	for i, best := range c.Best {
 		outcome := "no Region has to move"
@@ -176,16 +166,16 @@ func (p *printer) best(c *decommission.Choice, size int) []finding.Finding {
 			outcome = "receivers afterwards " + load(best.Receivers)
 		}
 
-		stores := cluster.StoresInWords(change.IDsOf(best.Stores))
-		p.fact("Best "+count(i+1), stores+": "+outcome)
+		stores := cluster.StoresText(change.IDsOf(best.Stores))
+		printFact(o, "Best "+ui.Count(i+1), stores+": "+outcome)
 
 		if best.Objection != "" && i > 0 {
-			p.fact("", "but "+best.Objection)
+			printFact(o, "", "but "+best.Objection)
 		}
 	}
 
 	if len(c.Best) < size {
-		p.fact("Best "+count(len(c.Best)+1), "none found that can leave together")
+		printFact(o, "Best "+ui.Count(len(c.Best)+1), "none found that can leave together")
 	}
 
 	return c.Common
@@ -195,7 +185,7 @@ func load(l placement.Load) string {
 	return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region")
 }
 
-func candidateRow(c decommission.RatedStore) []field {
+func candidateRow(c decommission.RatedStore) []ui.Cell {
 	possible, style, took, receivers := "yes", ui.Green, "", ""
 
 	switch {
@@ -217,15 +207,15 @@ func candidateRow(c decommission.RatedStore) []field {
 		took = estimate(c.Estimate.TimeLeft)
 	}
 
-	return []field{
-		text("ID", 1, cmp.Or(c.Node, c.Address)),
-		figure("Store", 0, c.ID.String()),
-		text("Role", wide, string(c.Engine)),
-		text("Zone", 0, c.Zone).optional(),
-		figure("Regions", wide, count(c.Regions)),
-		figure("Disk", 0, percent(c.DiskUsed)),
-		text("Possible", 0, possible).in(style),
-		text("Time", 0, took),
-		text("Receivers afterwards", 0, receivers).optional(),
+	return []ui.Cell{
+		ui.Text("ID", 1, cmp.Or(c.Node, c.Address)),
+		ui.Figure("Store", 0, c.ID.String()),
+		ui.Text("Role", ui.Wide, string(c.Engine)),
+		ui.Text("Zone", 0, c.Zone).Optional(),
+		ui.Figure("Regions", ui.Wide, ui.Count(c.Regions)),
+		ui.Figure("Disk", 0, percent(c.DiskUsed)),
+		ui.Text("Possible", 0, possible).In(style),
+		ui.Text("Time", 0, took),
+		ui.Text("Receivers afterwards", 0, receivers).Optional(),
 	}
 }

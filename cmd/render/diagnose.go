@@ -31,9 +31,8 @@ const mostListed = 4
 
 // Diagnose prints the answer first, then what to do, for one screen. With all it also lists the
 // notes, and what every check said.
-func Diagnose(o *ui.Output, r *diagnose.Report, all bool) error {
-	p := &printer{o: o}
-	p.hang("", o.Paint(headlineStyles[r.Result], ui.Clean(capital(r.Headline))))
+func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
+	o.Line(headlineStyles[r.Result], capital(r.Headline))
 
 	notes := 0
 
@@ -43,15 +42,15 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) error {
 		}
 
 		if c.Result != finding.Note || all || i == 0 && r.Result != finding.Problem {
-			p.cause(&c, i == 0 && strings.Contains(r.Headline, c.Summary))
+			printCause(o, &c, i == 0 && strings.Contains(r.Headline, c.Summary))
 		}
 	}
 
 	if len(r.Stores) > 0 {
-		p.remaining(r)
+		printRemaining(o, r)
 	}
 
-	p.checks(r.Rules, all)
+	printChecks(o, r.Rules, all)
 
 	footer := fmt.Sprintf("PD %s, %s. %s, %s", cmp.Or(r.PDVersion, "-"),
 		r.ReadAt.UTC().Format("15:04:05 UTC"),
@@ -60,15 +59,13 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) error {
 		footer += " (all: --rules)"
 	}
 
-	p.printf("\n")
-	p.hang("", o.Paint(ui.Faint, ui.Clean(footer)))
-
-	return p.err
+	o.Blank()
+	o.Line(ui.Faint, footer)
 }
 
-// remaining says what is still on the stores: one line, or one for each of a few stores.
-func (p *printer) remaining(r *diagnose.Report) {
-	p.printf("\n")
+// printRemaining says what is still on the stores: one line, or one for each of a few stores.
+func printRemaining(o *ui.Output, r *diagnose.Report) {
+	o.Blank()
 
 	regions, mib := 0, int64(0)
 
@@ -87,18 +84,18 @@ func (p *printer) remaining(r *diagnose.Report) {
 				cluster.Plural(s.Leaders, "leader"),
 				cluster.FormatMiB(s.SizeMiB))
 
-			p.hang(fmt.Sprintf("Store %d   ", s.ID), ui.Clean(text))
+			o.Hang(fmt.Sprintf("Store %d   ", s.ID), text)
 		}
 	}
 
 	if len(r.Stores) > mostListed {
-		p.hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores",
+		o.Hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores",
 			regions, cluster.FormatMiB(mib), len(r.Stores)))
 	}
 }
 
-// checks says each reason once for which checks could not run. With all it lists what each one said.
-func (p *printer) checks(rules []diagnose.Judged, all bool) {
+// printChecks says each reason once for which checks could not run. With all it lists what each one said.
+func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
 	said := map[string]bool{"": true} // without a reason, a cause says what is undecided
 
 	for _, j := range rules {
@@ -107,35 +104,31 @@ func (p *printer) checks(rules []diagnose.Judged, all bool) {
 		}
 
 		if said[j.Reason] = true; len(said) == 2 {
-			p.title("Checks that could not run")
+			o.Title("Checks that could not run")
 		}
 
-		p.hang("  "+p.o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", ui.Clean(j.Reason))
+		o.Hang("  "+o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", j.Reason)
 	}
 
 	if all {
-		p.title("Checks")
+		o.Title("Checks")
 
 		for _, j := range rules {
-			p.hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID),
-				ui.Clean(strings.TrimSuffix(j.Title+": "+j.Reason, ": ")))
+			o.Hang(fmt.Sprintf("  %-9s %s  ", j.Result, j.ID),
+				strings.TrimSuffix(j.Title+": "+j.Reason, ": "))
 		}
 	}
 }
 
 // Catalog lists the causes that are known.
-func Catalog(o *ui.Output, causes []diagnose.Cause) error {
-	t := ui.NewTable(
-		ui.Column{Name: "ID"},
-		ui.Column{Name: "Name"},
-		ui.Column{Name: "Title", Min: 30, Wrap: true},
-	)
-
-	for _, c := range causes {
-		t.Row(ui.Text(c.ID), ui.Text(c.Name), ui.Text(c.Title))
-	}
-
-	return t.Write(o)
+func Catalog(o *ui.Output, causes []diagnose.Cause) {
+	o.Table(lists.Map(causes, func(c diagnose.Cause) []ui.Cell {
+		return []ui.Cell{
+			ui.Text("ID", 0, c.ID),
+			ui.Text("Name", 0, c.Name),
+			ui.Text("Title", 0, c.Title).Shrinks(30),
+		}
+	}))
 }
 
 // Causes are the likeliest of a report, for a place that has no room for all.
@@ -178,69 +171,36 @@ func capital(text string) string {
 	return string(unicode.ToUpper(first)) + text[size:]
 }
 
-// printer keeps the first error of writing until the end.
-type printer struct {
-	o   *ui.Output
-	err error
-}
+// printCause prints a finding. The summary of the one in the headline is not repeated.
+func printCause(o *ui.Output, c *finding.Finding, headline bool) {
+	name := "  " + o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
 
-func (p *printer) printf(format string, args ...any) {
-	fmt.Fprintf(p.o, format, args...)
-}
-
-func (p *printer) hang(head, text string) {
-	p.keep(p.o.Hang(head, text))
-}
-
-// paragraph prints lines below an empty one.
-func (p *printer) paragraph(lines []string) {
-	if len(lines) > 0 {
-		p.printf("\n%s\n", strings.Join(lines, "\n"))
-	}
-}
-
-func (p *printer) keep(err error) {
-	p.err = cmp.Or(p.err, err)
-}
-
-func (p *printer) title(text string) {
-	p.printf("\n%s\n", p.o.Paint(ui.Bold, text))
-}
-
-func (p *printer) table(t *ui.Table) {
-	p.keep(t.Write(p.o))
-}
-
-// cause prints a finding. The summary of the one in the headline is not repeated.
-func (p *printer) cause(c *finding.Finding, headline bool) {
-	name := "  " + p.o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
-
-	if p.printf("\n"); headline {
-		p.printf("%s\n", name)
+	if o.Blank(); headline {
+		o.Printf("%s\n", name)
 	} else {
-		p.hang(name+"  ", ui.Clean(c.Summary))
+		o.Hang(name+"  ", c.Summary)
 	}
 
 	if c.Result != finding.Note {
-		p.evidence("    why   ", c.Evidence)
+		printEvidence(o, "    why   ", c.Evidence)
 	}
 
-	head := "    " + p.o.Paint(ui.Cyan, "do") + "    "
+	head := "    " + o.Paint(ui.Cyan, "do") + "    "
 
 	for line := range strings.Lines(c.Next) {
-		p.hang(head, ui.Clean(strings.TrimSuffix(line, "\n")))
+		o.Hang(head, strings.TrimSuffix(line, "\n"))
 		head = "          "
 	}
 
 	if c.Danger != "" && !strings.HasPrefix(c.Danger, "none") && c.Next != "" {
-		p.hang("    "+p.o.Paint(ui.Cyan, "risk")+"  ", ui.Clean(c.Danger))
+		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)
 	}
 }
 
-// evidence prints its first lines; -o json has all, and the keys of Regions.
-func (p *printer) evidence(head string, lines []string) {
+// printEvidence prints its first lines; -o json has all, and the keys of Regions.
+func printEvidence(o *ui.Output, head string, lines []string) {
 	for _, line := range lines[:min(len(lines), mostListed)] {
 		line, _, _ = strings.Cut(line, ", keys ")
-		p.hang(head, ui.Clean(line))
+		o.Hang(head, line)
 	}
 }

@@ -312,7 +312,7 @@ func (inv *Inventory) conditions() (notes []string) {
 		return s.Engine() != cluster.TiKV || s.RegionCount == 0
 	})
 	if len(silent) > 1 {
-		notes = append(notes, count(len(silent))+" TiKV stores are silent: "+
+		notes = append(notes, ui.Count(len(silent))+" TiKV stores are silent: "+
 			"Regions with replicas on several of them can be unavailable. "+
 			"Find out: ebb diagnose "+inv.Flags)
 	}
@@ -350,7 +350,7 @@ func (inv *Inventory) progress() string {
 	// Of how many is known only where ebb saw the beginning.
 	how := ui.Counted(all.Regions, "Region") + " left"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
+		how = ui.Count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
 	}
 
 	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
@@ -358,7 +358,7 @@ func (inv *Inventory) progress() string {
 	}
 
 	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s",
-		cluster.StoresInWords(stores), how, verb, inv.Flags)
+		cluster.StoresText(stores), how, verb, inv.Flags)
 }
 
 // differences says each way in which the topology and PD differ once, with its nodes.
@@ -409,65 +409,71 @@ func (inv *Inventory) differs(n topology.Node) string {
 	return ""
 }
 
-// Write prints the table. A terminal also gets the zones while a scale-in changes them, and in
-// place of the nodes that are Up where it has no room for all.
-func (d *Display) Write(o *ui.Output) error {
+// Write prints the table. Where a terminal has no room for all nodes, the zones stand in for those
+// that are Up. While a scale-in changes the zones, they are also shown if there is room.
+func (d *Display) Write(o *ui.Output) {
 	const spareRows = 8 // around the table and the notes
 
-	p := &printer{o: o}
-	shown := d.Nodes
-	zones := zoneLines(d.Zones, d.forecast, o.Width())
-
-	rows := len(shown) + len(d.Notes) + spareRows
-	if d.forecast {
-		rows += len(zones)
+	if !o.IsTerminal() {
+		o.Table(lists.Map(d.Nodes, nodeRow))
+		return
 	}
 
-	if c := d.Cluster; o.IsTerminal() && c.ReadAt != nil {
+	if c := d.Cluster; c.ReadAt != nil {
 		name := cmp.Or(c.Name, fmt.Sprint("cluster ", c.ID))
 		clock := c.ReadAt.UTC().Format("15:04:05 UTC")
-		p.printf("%s, %s\n\n", ui.Clean(name+"  PD "+c.PDVersion), clock)
+
+		o.Hang("", name+"  PD "+c.PDVersion+", "+clock)
+		o.Blank()
 	}
 
-	if o.IsTerminal() && !o.Wide() && rows > o.Height() {
-		shown = lists.Where(shown, func(n DisplayNode) bool {
-			return !strings.HasPrefix(n.Status, "Up")
+	shown := d.Nodes
+	room := o.Height() - len(shown) - len(d.Notes) - spareRows
+
+	if room < 0 && !o.Wide() {
+		shown = lists.Without(shown, func(n DisplayNode) bool {
+			return strings.HasPrefix(n.Status, "Up")
 		})
 	}
 
+	o.Table(lists.Map(shown, nodeRow))
+
 	hidden := len(d.Nodes) - len(shown)
 	if hidden > 0 && len(shown) == 0 {
-		p.printf("All %d nodes are Up (--wide lists them)\n", hidden)
-	} else if p.table(tableOf(shown, nodeRow)); hidden > 0 {
-		p.printf("and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))
+		o.Printf("All %d nodes are Up (--wide lists them)\n", hidden)
+	} else if hidden > 0 {
+		o.Printf("and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))
 	}
 
-	if o.IsTerminal() && (hidden > 0 || d.forecast) {
-		p.paragraph(zones)
+	zones := zoneLines(d.Zones, d.forecast, o.Width())
+	if hidden > 0 || d.forecast && (len(zones) <= room || o.Wide()) {
+		o.Paragraph(zones)
 	}
-
-	return p.err
 }
 
 // nodeRow has the columns of display: tiup's, with PD's figures after the status.
-func nodeRow(n DisplayNode) []field {
+func nodeRow(n DisplayNode) []ui.Cell {
 	s := cmp.Or(n.Store, new(StoreInfo))
-	status := text("Status", 0, n.Status).in(StatusStyle(n.Status))
-	heartbeat := figure("Heartbeat", 4, "none yet")
+	status := ui.Text("Status", 0, n.Status).In(statusStyle(n.Status))
+	heartbeat := ui.Figure("Heartbeat", 4, "none yet")
 
 	if s.HeartbeatAge != nil {
-		heartbeat.Text = ui.Age(time.Duration(*s.HeartbeatAge * float64(time.Second)))
+		heartbeat.Text = ui.Age(time.Duration(*s.HeartbeatAge) * time.Second)
 	}
 
 	switch {
 	case s.State == cluster.StateTombstone && s.HeartbeatAge == nil:
 		heartbeat.Text = "-"
+
 	case s.Live || s.State == cluster.StateTombstone:
+
 	case s.State == cluster.StateOffline: // PD says so of a dead one, too
-		status = text("Status", 0, n.Status+" (no heartbeat)").in(ui.Red)
-		heartbeat = heartbeat.in(ui.Red)
+		status.Text += " (no heartbeat)"
+		status = status.In(ui.Red)
+		heartbeat = heartbeat.In(ui.Red)
+
 	case s.HeartbeatAge != nil:
-		heartbeat = heartbeat.in(ui.Red)
+		heartbeat = heartbeat.In(ui.Red)
 	}
 
 	var labels []string
@@ -477,38 +483,40 @@ func nodeRow(n DisplayNode) []field {
 
 	slices.Sort(labels)
 
-	ofStore := []field{
-		figure("Store", 0, s.ID.String()),
-		figure("Leaders", 6, count(s.Leaders)),
-		figure("Regions", 2, count(s.Regions)),
-		figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
-		figure("Disk", 1, percent(s.DiskUsed)),
+	ofStore := []ui.Cell{
+		ui.Figure("Store", 0, s.ID.String()),
+		ui.Figure("Leaders", 6, ui.Count(s.Leaders)),
+		ui.Figure("Regions", 2, ui.Count(s.Regions)),
+		ui.Figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
+		ui.Figure("Disk", 1, percent(s.DiskUsed)),
 		heartbeat,
-		text("Zone", 1, s.Zone).optional(),
-		text("Labels", wide, strings.Join(labels, ",")),
+		ui.Text("Zone", 1, s.Zone).Optional(),
+		ui.Text("Labels", ui.Wide, strings.Join(labels, ",")),
 	}
 
 	if n.Store == nil {
 		for i := range ofStore {
-			ofStore[i].Cell = ui.Text("-")
+			ofStore[i].Text = "-"
 		}
 	}
 
-	return slices.Concat([]field{
-		text("ID", 0, n.ID),
-		text("Role", 3, n.Role),
-		text("Host", wide, n.Host),
-		text("Ports", wide, strings.Join(lists.Map(n.Ports, strconv.Itoa), "/")),
-		text("OS/Arch", wide, n.OSArch),
+	ports := lists.Map(n.Ports, strconv.Itoa)
+
+	return slices.Concat([]ui.Cell{
+		ui.Text("ID", 0, n.ID),
+		ui.Text("Role", 3, n.Role),
+		ui.Text("Host", ui.Wide, n.Host),
+		ui.Text("Ports", ui.Wide, strings.Join(ports, "/")),
+		ui.Text("OS/Arch", ui.Wide, n.OSArch),
 		status,
-	}, ofStore, []field{
-		text("Data Dir", wide, strings.Join(n.DataDirs, ",")),
-		text("Deploy Dir", wide, n.DeployDir),
+	}, ofStore, []ui.Cell{
+		ui.Text("Data Dir", ui.Wide, strings.Join(n.DataDirs, ",")),
+		ui.Text("Deploy Dir", ui.Wide, n.DeployDir),
 	})
 }
 
-// StatusStyle gives a status the colour that tiup gives it.
-func StatusStyle(status string) ui.Style {
+// statusStyle gives a status the colour that tiup gives it.
+func statusStyle(status string) ui.Style {
 	switch {
 	case strings.HasPrefix(status, "Up|L"):
 		return ui.BrightGreen

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 )
@@ -168,57 +169,44 @@ func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) Expl
 }
 
 // Write prints the answer first, then the facts.
-func (e *Explanation) Write(o *ui.Output) error {
-	p := &printer{o: o}
-	p.hang("", o.Paint(headlineStyles[e.Result], ui.Clean(e.Headline)))
+func (e *Explanation) Write(o *ui.Output) {
+	o.Line(headlineStyles[e.Result], e.Headline)
 
 	for i, c := range e.Causes {
-		p.cause(&c, i == 0 && e.Result == finding.Problem)
+		printCause(o, &c, i == 0 && e.Result == finding.Problem)
 	}
 
-	peers := ui.NewTable(
-		ui.Column{Name: "Store", Align: ui.Right},
-		ui.Column{Name: "Address", Min: 12, Drop: 1},
-		ui.Column{Name: "State"},
-		ui.Column{Name: "Role", Drop: 2},
-		ui.Column{Name: "Health"},
-	)
-
-	for _, peer := range e.Peers {
-		peers.Row(
-			ui.Text(peer.Store.String()),
-			ui.Text(peer.Address),
-			ui.Text(peer.State),
-			ui.Text(peer.Role),
-			ui.Text(peer.Health),
-		)
-	}
-
-	p.printf("\n")
-	p.table(peers)
+	o.Blank()
+	o.Table(lists.Map(e.Peers, func(peer ExplainedPeer) []ui.Cell {
+		return []ui.Cell{
+			ui.Figure("Store", 0, peer.Store.String()),
+			ui.Text("Address", 1, peer.Address),
+			ui.Text("State", 0, peer.State),
+			ui.Text("Role", 2, peer.Role),
+			ui.Text("Health", 0, peer.Health),
+		}
+	}))
 
 	for _, s := range e.Stores {
 		if len(s.Candidates) > 0 {
-			p.title(fmt.Sprintf("Where the replica on store %d can go", s.Store))
-			p.candidates(s.Candidates)
+			o.Title(fmt.Sprintf("Where the replica on store %d can go", s.Store))
+			printCandidates(o, s.Candidates)
 		}
 	}
 
 	if op := e.Operator; op != nil {
-		p.title("PD's operator")
-		p.hang("  ", ui.Clean(cmp.Or(op.Status, "RUNNING")+" "+op.Desc+" "+op.Brief))
+		o.Title("PD's operator")
+		o.Hang("  ", cmp.Or(op.Status, "RUNNING")+" "+op.Desc+" "+op.Brief)
 
 		for _, step := range op.StepsAhead() {
-			p.hang("  to do: ", ui.Clean(step))
+			o.Hang("  to do: ", step)
 		}
 	}
-
-	return p.err
 }
 
-// candidates has a line for each answer, however many stores there are. It names the first filter
+// printCandidates has a line for each answer, however many stores there are. It names the first filter
 // of PD that rejects them.
-func (p *printer) candidates(list []placement.Candidate) {
+func printCandidates(o *ui.Output, list []placement.Candidate) {
 	stores := map[string][]cluster.StoreID{}
 
 	for _, c := range list {
@@ -231,6 +219,6 @@ func (p *printer) candidates(list []placement.Candidate) {
 	}
 
 	for _, answer := range slices.Backward(slices.Sorted(maps.Keys(stores))) { // yes, no, cannot tell
-		p.hang(fmt.Sprintf("  %-22s", answer), "store "+cluster.IDList(stores[answer]))
+		o.Hang(fmt.Sprintf("  %-22s", answer), "store "+cluster.IDList(stores[answer]))
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Fence prints how the fencing of one store ended, and what speaks against it.
-func Fence(o *ui.Output, r *decommission.FenceReport) error {
+func Fence(o *ui.Output, r *decommission.FenceReport) {
 	open := lists.Without(r.Checks, func(f finding.Finding) bool {
 		return f.Result == finding.OK
 	})
@@ -24,36 +24,27 @@ func Fence(o *ui.Output, r *decommission.FenceReport) error {
 		style = ui.Red
 	}
 
-	p := &printer{o: o}
 	passed := ui.Counted(len(r.Checks)-len(open), "check")
-	p.hang("", fmt.Sprintf("store %d (%s): %s, %s passed",
-		r.StoreID, ui.Clean(r.Address), o.Paint(style, verdict), passed))
+	o.Line(style, fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, r.Address, verdict, passed))
 
 	for _, f := range open {
-		p.cause(&f, false)
+		printCause(o, &f, false)
 	}
-
-	return p.err
 }
 
 // Alternatives prints what a person can do where force-remove refuses.
-func Alternatives(o *ui.Output, list []decommission.Alternative) error {
-	if len(list) == 0 {
-		return nil
+func Alternatives(o *ui.Output, list []decommission.Alternative) {
+	if len(list) > 0 {
+		o.Title("Other ways")
 	}
-
-	p := &printer{o: o}
-	p.title("Other ways")
 
 	for i, a := range list {
-		p.hang(fmt.Sprintf("  %d. ", i+1), ui.Clean(a.Title+": "+a.How))
+		o.Hang(fmt.Sprintf("  %d. ", i+1), a.Title+": "+a.How)
 
 		if a.Command != "" {
-			p.printf("     %s\n", ui.Clean(a.Command))
+			o.Printf("     %s\n", ui.Clean(a.Command))
 		}
 
-		p.hang("     "+o.Paint(ui.Cyan, "cost")+"  ", ui.Clean(a.Costs))
+		o.Hang("     "+o.Paint(ui.Cyan, "cost")+"  ", a.Costs)
 	}
-
-	return p.err
 }

@@ -17,24 +17,20 @@ var orphanStyles = map[string]ui.Style{
 
 // Orphans prints a title, and a line for each reason with some of its Regions and what to do. It prints
 // nothing without orphans.
-func Orphans(o *ui.Output, title string, orphans []operators.Orphan) error {
-	p := &printer{o: o}
-
+func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 	if len(orphans) > 0 {
-		p.hang("", o.Paint(ui.Bold, title))
+		o.Line(ui.Bold, title)
 	}
 
 	for _, t := range operators.Tallies(orphans) {
 		verdict := fmt.Sprintf("%-6s", strings.ToUpper(t.Verdict))
 
-		p.printf("\n")
-		p.hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
+		o.Blank()
+		o.Hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
 			fmt.Sprintf("%s: %s (Region %s)", ui.Counted(t.Count, "peer"), t.Text, t.RegionCount))
 
 		if t.Instead != "" {
-			p.hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead)
+			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead)
 		}
 	}
-
-	return p.err
 }

@@ -5,52 +5,46 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/pdhealth"
 	"ebb/internal/ui"
 )
 
 // PDHealth prints the answer, why and what to do, and a row for each member.
-func PDHealth(o *ui.Output, h *pdhealth.Health) error {
-	p := &printer{o: o}
-	p.hang("", o.Paint(headlineStyles[h.Result], ui.Clean(h.Summary)))
+func PDHealth(o *ui.Output, h *pdhealth.Health) {
+	o.Line(headlineStyles[h.Result], h.Summary)
 
 	if h.Result != finding.OK {
-		p.cause(&h.Finding, true)
+		printCause(o, &h.Finding, true)
 	}
 
-	t := ui.NewTable(
-		ui.Column{Name: "Member"},
-		ui.Column{Name: "Address", Min: 12, Drop: 2},
-		ui.Column{Name: "Status"},
-		ui.Column{Name: "Write", Align: ui.Right},
-		ui.Column{Name: "Database", Align: ui.Right, Drop: 1},
-	)
+	o.Blank()
+	o.Table(lists.Map(h.Members, memberRow))
+}
 
-	for _, m := range h.Members {
-		status, write, size := ui.Styled(string(m.State), ui.Red), "-", "-"
-		if m.Leader {
-			status.Text += "|L"
-		}
+func memberRow(m pdhealth.Probe) []ui.Cell {
+	var write, size string
 
-		if m.State == pdhealth.Up {
-			status.Style, write = ui.Green, m.Write.Round(time.Millisecond).String()
-		}
-
-		if m.Size > 0 {
-			size = cluster.FormatBytes(uint64(m.Size))
-		}
-
-		t.Row(
-			ui.Text(m.Name),
-			ui.Text(m.Address),
-			status,
-			ui.Text(write),
-			ui.Text(size),
-		)
+	status := string(m.State)
+	if m.Leader {
+		status += "|L"
 	}
 
-	p.printf("\n")
-	p.table(t)
+	style := ui.Red
+	if m.State == pdhealth.Up {
+		style = ui.Green
+		write = m.Write.Round(time.Millisecond).String()
+	}
 
-	return p.err
+	if m.Size > 0 {
+		size = cluster.FormatBytes(uint64(m.Size))
+	}
+
+	return []ui.Cell{
+		ui.Text("Member", 0, m.Name),
+		ui.Text("Address", 2, m.Address),
+		ui.Text("Status", 0, status).In(style),
+		ui.Figure("Write", 0, write),
+		ui.Figure("Database", 1, size),
+	}
 }

@@ -28,9 +28,7 @@ var planWords = map[string]string{
 
 // Plan prints the answer first, then what a person decides by: what is changed, how long
 // it takes and how it is undone.
-func Plan(o *ui.Output, plan *change.Plan) error {
-	p := &printer{o: o}
-
+func Plan(o *ui.Output, plan *change.Plan) {
 	what := fmt.Sprintf(planWords[plan.Verb], planned(plan.Stores))
 	if len(plan.Stores) == 0 {
 		what = cmp.Or(plan.View.Title, "clean up after stores that were removed")
@@ -51,28 +49,21 @@ func Plan(o *ui.Output, plan *change.Plan) error {
 	}
 
 	switch {
-	case !p.verdict(title, what, plan.Stores, plan.Findings, plan.View):
+	case !printVerdict(o, title, what, plan.Stores, plan.Findings, plan.View):
 		if !plan.View.Late {
-			p.printf("\nNothing was changed.\n")
+			o.Printf("\nNothing was changed.\n")
 		}
 	case plan.Verb == decommission.VerbScaleIn:
-		p.outlook(plan.Stores, plan.Outlook, plan.View,
+		printOutlook(o, plan.Stores, plan.Outlook, plan.View,
 			"until the "+cluster.Word(len(plan.Stores), "store is", "stores are")+" Tombstone:",
 			"ebb cancel-offline "+plan.View.Cluster+" -N "+idsOf(plan.Stores))
-		p.printf("\n")
-		p.hang("", whatChanges(plan, pending))
+		o.Blank()
+		o.Hang("", whatChanges(plan, pending))
 	case plan.Verb == decommission.VerbPrune:
-		p.deletions(plan, pending)
+		printDeletions(o, plan, pending)
 	default:
-		p.steps(plan, pending)
+		printSteps(o, plan, pending)
 	}
-
-	return p.err
-}
-
-// line prints a sentence in a style.
-func (p *printer) line(style ui.Style, sentence string) {
-	p.hang("", p.o.Paint(style, ui.Clean(sentence)))
 }
 
 // planned names one store in full, and several by their ids.
@@ -101,10 +92,10 @@ func aboutTheStore(sentence string, s *change.PlannedStore) string {
 	return strings.TrimPrefix(sentence, s.Name()+": ")
 }
 
-// verdict prints what the checks found, and reports whether they allow the change. Then title is
+// printVerdict prints what the checks found, and reports whether they allow the change. Then title is
 // the first line, and else that ebb cannot do what was asked, and why.
-func (p *printer) verdict(
-	title, what string, stores []change.PlannedStore, findings []finding.Finding, view change.View,
+func printVerdict(
+	o *ui.Output, title, what string, stores []change.PlannedStore, findings []finding.Finding, view change.View,
 ) bool {
 	var against, warnings, passed []finding.Finding
 
@@ -124,39 +115,39 @@ func (p *printer) verdict(
 
 	switch checks := ui.Counted(len(passed), "check") + " passed"; {
 	case against != nil:
-		p.refusal(what, stores, against)
+		printRefusal(o, what, stores, against)
 	case warnings != nil:
-		p.line(ui.Bold, title)
-		p.line(ui.Yellow, "Possible, with "+ui.Counted(len(warnings), "warning")+"; "+checks+".")
+		o.Line(ui.Bold, title)
+		o.Line(ui.Yellow, "Possible, with "+ui.Counted(len(warnings), "warning")+"; "+checks+".")
 	case view.Verbose:
-		p.line(ui.Bold, title)
-		p.line(ui.Green, "Safe: "+checks+".")
+		o.Line(ui.Bold, title)
+		o.Line(ui.Green, "Safe: "+checks+".")
 	default:
-		p.line(ui.Bold, title)
-		p.line(ui.Green, "Safe: "+checks+" (-v lists them).")
+		o.Line(ui.Bold, title)
+		o.Line(ui.Green, "Safe: "+checks+" (-v lists them).")
 	}
 
 	for _, f := range warnings {
-		p.cause(&f, false)
+		printCause(o, &f, false)
 	}
 
 	if view.Verbose {
-		p.title("Passed")
+		o.Title("Passed")
 
 		for _, f := range passed {
-			p.hang(fmt.Sprintf("  %-22s ", f.Name), ui.Clean(f.Summary))
+			o.Hang(fmt.Sprintf("  %-22s ", f.Name), f.Summary)
 		}
 	}
 
 	if against == nil {
-		p.printf("\n")
+		o.Blank()
 	}
 
 	return against == nil
 }
 
-// refusal prints the findings that stand in the way, the worst in the first line.
-func (p *printer) refusal(what string, stores []change.PlannedStore, against []finding.Finding) {
+// printRefusal prints the findings that stand in the way, the worst in the first line.
+func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, against []finding.Finding) {
 	slices.SortStableFunc(against, decommission.WorstFirst)
 
 	head, reason := "Cannot ", against[0].Summary
@@ -168,41 +159,41 @@ func (p *printer) refusal(what string, stores []change.PlannedStore, against []f
 		reason = aboutTheStore(reason, &stores[0])
 	}
 
-	p.line(ui.Red, head+what+": "+reason)
+	o.Line(ui.Red, head+what+": "+reason)
 
 	for i, f := range against {
-		if p.cause(&f, i == 0); f.Risk != "" {
-			p.hang("    or    ", "continue anyway with --accept-risk="+f.Risk)
+		if printCause(o, &f, i == 0); f.Risk != "" {
+			o.Hang("    or    ", "continue anyway with --accept-risk="+f.Risk)
 		}
 	}
 }
 
-// fact prints each sentence on a line of its own, the first behind a label.
-func (p *printer) fact(label string, sentences ...string) {
+// printFact prints each sentence on a line of its own, the first behind a label.
+func printFact(o *ui.Output, label string, sentences ...string) {
 	for _, text := range sentences {
-		p.hang(fmt.Sprintf("  %-12s", label), ui.Clean(text))
+		o.Hang(fmt.Sprintf("  %-12s", label), text)
 		label = ""
 	}
 }
 
-// outlook prints what a person decides a scale-in by, and how full the zones are afterwards.
-func (p *printer) outlook(
-	stores []change.PlannedStore, o *placement.Outlook, view change.View, undo ...string,
+// printOutlook prints what a person decides a scale-in by, and how full the zones are afterwards.
+func printOutlook(
+	o *ui.Output, stores []change.PlannedStore, ahead *placement.Outlook, view change.View, undo ...string,
 ) {
-	if o == nil {
-		o = new(placement.Outlook)
+	if ahead == nil {
+		ahead = new(placement.Outlook)
 	} else {
-		p.fact("Data", ui.Counted(o.Regions, "Region")+", "+cluster.FormatMiB(o.MiB))
-		p.fact("Duration", duration(o, view.Speed != "")...)
+		printFact(o, "Data", ui.Counted(ahead.Regions, "Region")+", "+cluster.FormatMiB(ahead.MiB))
+		printFact(o, "Duration", duration(ahead, view.Speed != "")...)
 	}
 
-	if view.Turns > 1 && o.AtLeast > 0 && o.Stay(0) == 0 {
-		inTurns := o.AtLeast * time.Duration(view.Turns)
-		p.fact("", "that is for all at once; one by one up to "+estimate(inTurns))
+	if view.Turns > 1 && ahead.AtLeast > 0 && ahead.Stay(0) == 0 {
+		inTurns := ahead.AtLeast * time.Duration(view.Turns)
+		printFact(o, "", "that is for all at once; one by one up to "+estimate(inTurns))
 	}
 
 	if view.Speed != "" {
-		p.fact("Speed", view.Speed)
+		printFact(o, "Speed", view.Speed)
 	}
 
 	engines := make(map[cluster.Engine]bool)
@@ -210,15 +201,18 @@ func (p *printer) outlook(
 		engines[s.Engine] = true
 	}
 
-	if o.Regions > 0 {
-		p.fact("Afterwards", afterwards(o, engines)...)
+	if ahead.Regions > 0 {
+		printFact(o, "Afterwards", afterwards(ahead, engines)...)
 	}
 
-	p.fact("Undo", undo...)
+	printFact(o, "Undo", undo...)
 
-	zones := lists.Where(o.Zones, func(z placement.Zone) bool { return engines[z.Engine] })
-	if lines := zoneLines(zones, true, max(p.o.Width()-2, 0)); lines != nil {
-		p.printf("\n  %s\n", strings.Join(lines, "\n  "))
+	zones := lists.Where(ahead.Zones, func(z placement.Zone) bool {
+		return engines[z.Engine]
+	})
+
+	if lines := zoneLines(zones, true, max(o.Width()-2, 0)); lines != nil {
+		o.Printf("\n  %s\n", strings.Join(lines, "\n  "))
 	}
 }
 
@@ -324,11 +318,11 @@ func whatChanges(plan *change.Plan, pending []change.Step) string {
 		}
 	}
 
-	return ui.Clean(strings.TrimSpace(first + more + " " + plan.View.Then))
+	return strings.TrimSpace(first + more + " " + plan.View.Then)
 }
 
-// steps lists what will be done: the first steps of each kind, and the number of others.
-func (p *printer) steps(plan *change.Plan, pending []change.Step) {
+// printSteps lists what will be done: the first steps of each kind, and the number of others.
+func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	const most = 2
 
 	undo := ""
@@ -337,7 +331,7 @@ func (p *printer) steps(plan *change.Plan, pending []change.Step) {
 	for _, steps := range lists.Groups(pending, kind) {
 		for i, s := range steps {
 			if i < most {
-				p.hang("  - ", ui.Clean(s.Text))
+				o.Hang("  - ", s.Text)
 			}
 
 			if undo == "" || s.Undo == change.NoUndo { // a plan with a final step is final
@@ -346,17 +340,17 @@ func (p *printer) steps(plan *change.Plan, pending []change.Step) {
 		}
 
 		if len(steps) > most {
-			p.printf("    and %d more like it\n", len(steps)-most)
+			o.Printf("    and %d more like it\n", len(steps)-most)
 		}
 	}
 
 	switch {
 	case undo == change.NoUndo:
-		p.hang("", "This cannot be undone.")
+		o.Hang("", "This cannot be undone.")
 	case undo != "" && plan.Verb == decommission.VerbCancelOffline:
-		p.hang("Undo: ", ui.Clean(undo+" "+plan.View.Cluster+" -N "+idsOf(plan.Stores)))
+		o.Hang("Undo: ", undo+" "+plan.View.Cluster+" -N "+idsOf(plan.Stores))
 	case undo != "":
-		p.hang("Undo: ", ui.Clean(undo))
+		o.Hang("Undo: ", undo)
 	}
 }
 
@@ -392,9 +386,9 @@ func hostOf(s *change.Step) string {
 	return cmp.Or(cluster.HostOf(s.Host), s.Host)
 }
 
-// deletions says what a prune removes. It lists every directory once, however many hosts have it,
+// printDeletions says what a prune removes. It lists every directory once, however many hosts have it,
 // the largest first.
-func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
+func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	all := removalOf(pending)
 
 	paths := lists.Groups(all.dirs, func(s change.Step) string { return s.Path + s.To })
@@ -402,8 +396,7 @@ func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 
 	slices.SortStableFunc(dirs, func(a, b removal) int { return cmp.Compare(b.bytes, a.bytes) })
 
-	t := ui.NewTable(ui.Column{}, ui.Column{Align: ui.Right}, ui.Column{Optional: true})
-	t.NoHeader = true
+	var rows [][]ui.Cell
 
 	for _, d := range dirs {
 		path := strings.TrimSuffix(d.dirs[0].Path+" to "+d.dirs[0].To, " to ")
@@ -412,24 +405,24 @@ func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 			where = "on " + cluster.Word(len(d.hosts), d.hosts[0], ui.Counted(len(d.hosts), "host"))
 		}
 
-		t.Row(
-			ui.Text("  "+path),
-			ui.Text(cluster.FormatBytes(d.bytes)),
-			ui.Text(where),
-		)
+		rows = append(rows, []ui.Cell{
+			ui.Text("", 0, "  "+path),
+			ui.Figure("", 0, cluster.FormatBytes(d.bytes)),
+			ui.Text("", 0, where).Optional(),
+		})
 	}
 
 	if all.renames {
-		p.hang("", ui.Clean("Will be renamed on "+SomeOf(all.hosts)+":"))
-		p.table(t)
+		o.Hang("", "Will be renamed on "+SomeOf(all.hosts)+":")
+		o.Table(rows)
 	} else if dirs != nil {
-		p.hang("", ui.Clean("Will be deleted for good on "+SomeOf(all.hosts)+":"))
-		p.table(t)
-		p.hang("  ", "--keep-data renames the directories instead.")
+		o.Hang("", "Will be deleted for good on "+SomeOf(all.hosts)+":")
+		o.Table(rows)
+		o.Hang("  ", "--keep-data renames the directories instead.")
 	}
 
 	if all.units != nil {
-		p.hang("Will be stopped and removed: ", ui.Clean(SomeOf(all.units)))
+		o.Hang("Will be stopped and removed: ", SomeOf(all.units))
 	}
 
 	var records []string
@@ -450,16 +443,16 @@ func (p *printer) deletions(plan *change.Plan, pending []change.Step) {
 	}
 
 	if records != nil {
-		p.hang(label, ui.Clean(strings.Join(records, ", ")))
+		o.Hang(label, strings.Join(records, ", "))
 	}
 
 	if plan.View.Then != "" {
-		p.hang("", ui.Clean(plan.View.Then))
+		o.Hang("", plan.View.Then)
 	}
 }
 
 // Cleaned prints in one line what came of the steps on the host of a store.
-func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
+func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	var made []change.Step
 
 	undone := 0
@@ -488,7 +481,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
 
 	if undone > 0 {
 		result = change.NotTried
-		parts = append(parts, count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
+		parts = append(parts, ui.Count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
 	}
 
 	first := &outcomes[0].Step
@@ -496,18 +489,18 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) error {
 
 	said = fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said)
 
-	return Outcome(o, change.Outcome{Result: result, Step: change.Step{Text: said}})
+	Outcome(o, change.Outcome{Result: result, Step: change.Step{Text: said}})
 }
 
 // Outcome prints what came of one step.
-func Outcome(o *ui.Output, outcome change.Outcome) error {
-	text := ui.Clean(outcome.Step.Text)
+func Outcome(o *ui.Output, outcome change.Outcome) {
+	text := outcome.Step.Text
 
 	if outcome.Result == change.Skipped {
-		text = ui.Clean(outcome.Note) // the text would say what did not happen
+		text = outcome.Note // the text would say what did not happen
 	} else if outcome.Note != "" {
-		text += " (" + ui.Clean(outcome.Note) + ")"
+		text += " (" + outcome.Note + ")"
 	}
 
-	return o.Hang(fmt.Sprintf("%-8s ", outcome.Result), text)
+	o.Hang(fmt.Sprintf("%-8s ", outcome.Result), text)
 }

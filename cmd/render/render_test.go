@@ -15,6 +15,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -122,8 +123,8 @@ func TestDisplay(t *testing.T) {
 	}
 
 	golden.Check(t, "display.json", append(data, '\n'))
-	golden.Check(t, "display-80.txt", []byte(strings.Join(tableOf(doc.Nodes, nodeRow).Lines(80, false), "\n")+"\n"))
-	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(tableOf(doc.Nodes, nodeRow).Lines(200, true), "\n")+"\n")))
+	golden.Check(t, "display-80.txt", []byte(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 80, false), "\n")+"\n"))
+	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 200, true), "\n")+"\n")))
 }
 
 // A plan shows warnings and accepted risks, and a refusal begins with its worst finding. Nothing
@@ -153,7 +154,7 @@ func TestPlan(t *testing.T) {
 		streams.SetTTY(true, true, true)
 		streams.Setenv("TERM", "xterm")
 
-		err := Plan(streams.Out, &change.Plan{
+		Plan(streams.Out, &change.Plan{
 			Verb:     decommission.VerbScaleIn,
 			Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
 			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
@@ -163,8 +164,8 @@ func TestPlan(t *testing.T) {
 		})
 
 		screen := visible(streams.OutBuf.String())
-		if golden.Check(t, "plan-"+name+".txt", []byte(screen)); err != nil || strings.Contains(screen, "␛[2J") {
-			t.Errorf("%v\n%s", err, screen)
+		if golden.Check(t, "plan-"+name+".txt", []byte(screen)); strings.Contains(screen, "␛[2J") {
+			t.Error(screen)
 		}
 	}
 }
@@ -213,10 +214,7 @@ func TestPrunePlan(t *testing.T) {
 		streams.SetTTY(true, true, true)
 		streams.SetSize(80, 40)
 
-		if err := Plan(streams.Out, pruning(n)); err != nil {
-			t.Fatal(err)
-		}
-
+		Plan(streams.Out, pruning(n))
 		golden.Check(t, fmt.Sprintf("prune-%d-80.txt", n), []byte(streams.OutBuf.String()))
 	}
 }
@@ -237,9 +235,7 @@ func TestCleaned(t *testing.T) {
 			outcomes = append(outcomes, change.Outcome{Step: s, Result: result})
 		}
 
-		if err := Cleaned(streams.Err, outcomes); err != nil {
-			t.Fatal(err)
-		}
+		Cleaned(streams.Err, outcomes)
 	}
 
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))

@@ -1,7 +1,6 @@
 package render
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"html/template"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/internal/report"
 	"ebb/internal/ui"
 )
@@ -23,17 +23,7 @@ var outcomeWords = map[string]string{
 	"came-back":              "Up again",
 }
 
-// reportColumns are those of reportRow, on the screen and on the page.
-var reportColumns = []ui.Column{
-	{Name: "Store", Align: ui.Right},
-	{Name: "Address", Min: 12, Drop: 1},
-	{Name: "Outcome"},
-	{Name: "Began (UTC)", Drop: 2},
-	{Name: "Took", Align: ui.Right},
-	{Name: "Moved", Align: ui.Right},
-	{Name: "Writes took", Align: ui.Right, Drop: 3},
-}
-
+// reportRow has the columns of a report, on the screen and on the page.
 func reportRow(s *report.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
 	for _, p := range s.Points {
@@ -42,29 +32,34 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 
 	slices.Sort(latencies)
 
-	writes := "-"
+	writes := ""
 	if highest := slices.Max(latencies); highest > 0 {
 		writes = fmt.Sprintf("%s, at most %s", latencies[len(latencies)/2], highest)
 	}
 
 	return []ui.Cell{
-		ui.Text(s.StoreID.String()),
-		ui.Text(ui.Clean(s.Address)),
-		ui.Text(outcomeWords[s.Outcome]),
-		ui.Text(reportClock(s.Began)),
-		ui.Text(cluster.FormatDuration(s.LastSeen.Sub(s.Began))),
-		ui.Number(int64(s.Moved())),
-		ui.Text(writes),
+		ui.Figure("Store", 0, s.StoreID.String()),
+		ui.Text("Address", 3, s.Address),
+		ui.Text("Outcome", 0, outcomeWords[s.Outcome]),
+		ui.Text("Began (UTC)", 1, reportClock(s.Began)),
+		ui.Figure("Took", 0, cluster.FormatDuration(s.LastSeen.Sub(s.Began))),
+		ui.Figure("Moved", 0, ui.Count(s.Moved())),
+		ui.Figure("Writes took", 2, writes),
 	}
 }
 
-func reportClock(at time.Time) string { return at.UTC().Format(time.Stamp) }
+func reportClock(at time.Time) string {
+	return at.UTC().Format(time.Stamp)
+}
 
 // stalls has a sentence for each time in which no Region moved.
 func stalls(s *report.ScaleIn) (lines []string) {
 	for _, stall := range s.Stalls {
-		text := fmt.Sprintf("%s  store %d: %s did not move for %s", reportClock(stall.From), s.StoreID,
-			ui.Counted(stall.Regions, "Region"), cluster.FormatDuration(stall.To.Sub(stall.From)))
+		text := fmt.Sprintf("%s  store %d: %s did not move for %s",
+			reportClock(stall.From),
+			s.StoreID,
+			ui.Counted(stall.Regions, "Region"),
+			cluster.FormatDuration(stall.To.Sub(stall.From)))
 
 		for _, c := range stall.Causes {
 			text += ". " + c.ID + ": " + c.Sentence
@@ -77,22 +72,14 @@ func stalls(s *report.ScaleIn) (lines []string) {
 }
 
 // Report prints past scale-ins: a row for each to o, and the stalls to prose.
-func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) error {
-	t := ui.NewTable(slices.Clone(reportColumns)...)
-
-	var lines []string
+func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) {
+	o.Table(lists.Map(scaleIns, reportRow))
 
 	for _, s := range scaleIns {
-		t.Row(reportRow(s)...)
-		lines = append(lines, stalls(s)...)
+		for _, line := range stalls(s) {
+			prose.Hang("", line)
+		}
 	}
-
-	err := t.Write(o)
-	for _, line := range lines {
-		err = cmp.Or(err, prose.Hang("", line))
-	}
-
-	return err
 }
 
 // PageMark is at the beginning of every page.
@@ -107,14 +94,21 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 		return a.LastSeen.Compare(b.LastSeen)
 	}).LastSeen
 
-	regions := func(p report.Point) float64 { return float64(p.Regions) }
-	latency := func(p report.Point) float64 { return float64(p.Latency.Microseconds()) / 1000 }
+	regions := func(p report.Point) float64 {
+		return float64(p.Regions)
+	}
 
-	page := template.New("report").Funcs(template.FuncMap{"row": reportRow, "stalls": stalls})
+	latency := func(p report.Point) float64 {
+		return float64(p.Latency.Microseconds()) / 1000
+	}
+
+	page := template.New("report").Funcs(template.FuncMap{
+		"row":    reportRow,
+		"stalls": stalls,
+	})
 
 	return template.Must(page.Parse(pageText)).Execute(w, map[string]any{
 		"Name":     ui.Clean(name),
-		"Columns":  reportColumns,
 		"ScaleIns": scaleIns,
 		"From":     reportClock(scaleIns[0].Began),
 		"To":       reportClock(to),
@@ -135,7 +129,8 @@ type chart struct {
 func newChart(
 	title string, scaleIns []*report.ScaleIn, to time.Time, value func(report.Point) float64,
 ) chart {
-	c, from := chart{Title: title, Top: 1}, scaleIns[0].Began
+	c := chart{Title: title, Top: 1}
+	from := scaleIns[0].Began
 
 	for _, s := range scaleIns {
 		for _, p := range s.Points {

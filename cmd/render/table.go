@@ -1,111 +1,66 @@
 package render
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"ebb/internal/cluster"
-	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 )
-
-// field is one cell of a row, with the head of its column.
-type field struct {
-	column ui.Column
-	ui.Cell
-}
-
-// wide, in place of the order in which columns go on a narrow screen, leaves a column to --wide.
-const wide = -1
-
-// text returns a field. The column with the highest drop goes first; one with 0 always stays.
-func text(name string, drop int, value string) field {
-	column := ui.Column{Name: name, Drop: max(drop, 0), Detail: drop == wide}
-
-	return field{column, ui.Text(ui.Clean(cmp.Or(value, "-")))}
-}
-
-// figure is text, aligned to the right.
-func figure(name string, drop int, value string) field {
-	f := text(name, drop, value)
-	f.column.Align = ui.Right
-
-	return f
-}
-
-func (f field) in(style ui.Style) field {
-	f.Style = style
-	return f
-}
-
-// optional leaves the column out if no row has a value.
-func (f field) optional() field {
-	f.column.Optional = true
-	return f
-}
-
-// tableOf returns a table with a row for each element.
-func tableOf[T any](list []T, row func(T) []field) *ui.Table {
-	column := func(f field) ui.Column { return f.column }
-	cell := func(f field) ui.Cell { return f.Cell }
-
-	t := ui.NewTable(lists.Map(row(*new(T)), column)...)
-	for _, element := range list {
-		t.Row(lists.Map(row(element), cell)...)
-	}
-
-	return t
-}
 
 // zoneLines is the table of how full the zones are, for a screen with so many columns. With
 // forecast it also shows what changes with the scale-in.
 func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	const most = 6
 
-	if len(zones) == 0 {
-		return nil
-	}
+	var rows [][]ui.Cell
 
-	shown := lists.Where(zones, func(z placement.Zone) bool {
-		return len(zones) <= most || !forecast || z.After != z.Now
-	})
-	shown = shown[:min(len(shown), most)]
-
-	lines := tableOf(shown, func(z placement.Zone) []field {
+	for _, z := range zones {
 		if !forecast {
 			z.After = z.Now
 		}
 
-		stores := fromTo(count(z.Now.Stores), count(z.After.Stores))
-		disk := fromTo(percent(z.Now.Disk), percent(z.After.Disk))
-		if z.After.Fullest != 0 {
-			disk += fmt.Sprintf(" (store %d)", z.After.Fullest)
+		worthARow := len(zones) <= most || !forecast || z.After != z.Now
+		if worthARow && len(rows) < most {
+			rows = append(rows, zoneRow(z))
 		}
+	}
 
-		return []field{
-			text("Zone", 0, z.Name).optional(),
-			text("Live stores", 0, stores+" "+z.Engine.Name()),
-			text("Fullest disk", 0, disk).optional(),
-			text("Regions per store", 0, fromTo(count(z.Now.Regions), count(z.After.Regions))),
-		}
-	}).Lines(width, false)
+	lines := ui.TableLines(rows, width, false)
 
-	if more := len(zones) - len(shown); more > 0 {
+	if more := len(zones) - len(rows); more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more (-o json)", more))
 	}
 
 	return lines
 }
 
-// fromTo writes "3 -> 2", or "3" where nothing changes.
-func fromTo(now, after string) string {
-	return strings.Join(slices.Compact([]string{now, after}), " -> ")
+func zoneRow(z placement.Zone) []ui.Cell {
+	stores := fromTo(z.Now.Stores, z.After.Stores, ui.Count)
+	regions := fromTo(z.Now.Regions, z.After.Regions, ui.Count)
+
+	disk := fromTo(z.Now.Disk, z.After.Disk, percent)
+	if z.After.Fullest != 0 {
+		disk += fmt.Sprintf(" (store %d)", z.After.Fullest)
+	}
+
+	return []ui.Cell{
+		ui.Text("Zone", 0, z.Name).Optional(),
+		ui.Text("Live stores", 0, stores+" "+z.Engine.Name()),
+		ui.Text("Fullest disk", 0, disk).Optional(),
+		ui.Text("Regions per store", 0, regions),
+	}
 }
 
-func count(n int) string { return ui.Count(int64(n)) }
+// fromTo writes "3 -> 2", or "3" where nothing changes.
+func fromTo[T any](now, after T, write func(T) string) string {
+	if write(now) == write(after) {
+		return write(now)
+	}
+
+	return write(now) + " -> " + write(after)
+}
 
 // percent writes how full a disk is, "-" where that is not known.
 func percent(share float64) string {
@@ -119,9 +74,12 @@ func percent(share float64) string {
 // SomeOf lists names, and counts those behind the first ones.
 func SomeOf(names []string) string {
 	const most = 6
+
 	if len(names) <= most {
 		return strings.Join(names, ", ")
 	}
 
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most-1], ", "), len(names)-most+1)
+	first := names[:most-1]
+
+	return fmt.Sprintf("%s and %d more", SomeOf(first), len(names)-len(first))
 }

@@ -2,7 +2,7 @@ package render
 
 import (
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"ebb/internal/change"
@@ -61,65 +61,60 @@ func Times(speed float64) string {
 // columns: their total where there are several, and a row for each. Those that stand still
 // are first, as the screen can be too short.
 func Watch(w *decommission.Watch, width int, color bool) []string {
-	t := ui.NewTable(
-		ui.Column{Name: "Store", Align: ui.Right},
-		ui.Column{Name: "Address", Drop: 3},
-		ui.Column{Name: "State", Drop: 4},
-		ui.Column{Name: "Regions", Align: ui.Right},
-		ui.Column{Name: "Leaders", Align: ui.Right, Drop: 6},
-		ui.Column{Name: "Size", Align: ui.Right, Drop: 5},
-		ui.Column{Name: "Moved", Align: ui.Right},
-		ui.Column{Name: "Rate", Align: ui.Right, Drop: 2},
-		ui.Column{Name: "Note", Min: 17, Optional: true},
-	)
+	var standing, moving, rows [][]ui.Cell
 
-	row := func(s decommission.StoreWatch, name string) {
-		moved, speed := "-", "-"
-		if s.InitialRegions > 0 {
-			moved = ui.Share(doneShare(&s))
-		}
-
-		if s.Movement.PerSecond > 0 {
-			speed = diagnose.PerMinute(s.Movement.PerSecond) + "/min"
-		}
-
-		t.Row(
-			ui.Text(name),
-			ui.Text(s.Address),
-			ui.Styled(s.State, StatusStyle(s.State)),
-			ui.Number(int64(s.Regions)),
-			ui.Number(int64(s.Leaders)),
-			ui.Text(cluster.FormatMiB(s.RegionSizeMiB)),
-			ui.Text(moved),
-			ui.Text(speed),
-			watchNote(&s),
-		)
-	}
-
-	stores := w.Leaving()
-	if len(stores) > 1 {
-		row(sumOf(w), "all")
-	}
-
-	for _, standing := range []bool{true, false} {
-		for _, s := range stores {
-			if s.Stands() == standing {
-				row(s, s.ID.String())
-			}
+	for _, s := range w.Leaving() {
+		if row := watchRow(s, s.ID.String()); s.Stands() {
+			standing = append(standing, row)
+		} else {
+			moving = append(moving, row)
 		}
 	}
 
-	return append(ui.HangLines("", Headline(w), width), t.Lines(width, color)...)
+	if len(w.Leaving()) > 1 {
+		rows = append(rows, watchRow(sumOf(w), "all"))
+	}
+
+	headline := ui.HangLines("", Headline(w), width)
+	table := ui.TableLines(slices.Concat(rows, standing, moving), width, color)
+
+	return append(headline, table...)
+}
+
+func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
+	var moved, speed string
+
+	if s.InitialRegions > 0 {
+		moved = ui.Share(doneShare(&s))
+	}
+
+	if s.Movement.PerSecond > 0 {
+		speed = diagnose.PerMinute(s.Movement.PerSecond) + "/min"
+	}
+
+	note, style := watchNote(&s)
+
+	return []ui.Cell{
+		ui.Figure("Store", 0, name),
+		ui.Text("Address", 3, s.Address),
+		ui.Text("State", 4, s.State).In(statusStyle(s.State)),
+		ui.Figure("Regions", 0, ui.Count(s.Regions)),
+		ui.Figure("Leaders", 6, ui.Count(s.Leaders)),
+		ui.Figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
+		ui.Figure("Moved", 0, moved),
+		ui.Figure("Rate", 2, speed),
+		ui.Text("Note", 0, note).In(style).Optional(),
+	}
 }
 
 // Headline is the first line on scale-ins that are running.
-func Headline(w *decommission.Watch) string { return ui.Clean(capital(w.Headline())) }
+func Headline(w *decommission.Watch) string {
+	return ui.Clean(capital(w.Headline()))
+}
 
 // sumOf is all stores together, also those that have come to an end.
-func sumOf(w *decommission.Watch) decommission.StoreWatch {
-	all := decommission.StoreWatch{}
-	for i := range w.Stores {
-		s := &w.Stores[i]
+func sumOf(w *decommission.Watch) (all decommission.StoreWatch) {
+	for _, s := range w.Stores {
 		all.Regions += s.Regions
 		all.Leaders += s.Leaders
 		all.RegionSizeMiB += s.RegionSizeMiB
@@ -140,38 +135,41 @@ func doneShare(s *decommission.StoreWatch) float64 {
 }
 
 // watchNote says what is special about a store.
-func watchNote(s *decommission.StoreWatch) ui.Cell {
+func watchNote(s *decommission.StoreWatch) (string, ui.Style) {
 	switch {
 	case s.NoHeartbeat:
-		return ui.Styled("no heartbeat", ui.Red)
+		return "no heartbeat", ui.Red
+
 	case s.Stands() && s.Stuck != nil && *s.Stuck > 0:
-		return ui.Styled(ui.Count(int64(*s.Stuck))+" stuck", ui.Yellow)
+		return ui.Count(*s.Stuck) + " stuck", ui.Yellow
+
 	case s.Stands():
-		return ui.Styled("standing still", ui.Yellow)
+		return "standing still", ui.Yellow
+
 	case s.Regions == 0 && s.ID != 0:
-		return ui.Text("empty, done in 10s")
+		return "empty, done in 10s", ""
 	}
 
-	return ui.Text("")
+	return "", ""
 }
 
 // StoreLine is the progress of one store for a person: what is left, and whether it moves.
 func StoreLine(s *decommission.StoreWatch) string {
-	parts := []string{
-		fmt.Sprintf("store %d (%s) %s: %s", s.ID, s.Address, s.State, ui.Counted(s.Regions, "Region")),
+	line := fmt.Sprintf("store %d (%s) %s: %s, %s, %s left",
+		s.ID, s.Address, s.State,
+		ui.Counted(s.Regions, "Region"),
 		ui.Counted(s.Leaders, "leader"),
-		cluster.FormatMiB(s.RegionSizeMiB) + " left",
-	}
+		cluster.FormatMiB(s.RegionSizeMiB))
 
 	if done := doneShare(s); done > 0 {
-		parts = append(parts, ui.Share(done)+" moved")
+		line += ", " + ui.Share(done) + " moved"
 	}
 
-	if note := watchNote(s).Text; note != "" {
-		parts = append(parts, note)
+	if note, _ := watchNote(s); note != "" {
+		line += ", " + note
 	} else if s.Movement.TimeLeft > 0 {
-		parts = append(parts, cluster.FormatEstimate(s.Movement.TimeLeft)+" to go")
+		line += ", " + cluster.FormatEstimate(s.Movement.TimeLeft) + " to go"
 	}
 
-	return ui.Clean(strings.Join(parts, ", "))
+	return line
 }

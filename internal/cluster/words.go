@@ -57,26 +57,18 @@ func IDList(ids []StoreID) string {
 	return text
 }
 
-// StoresText names up to four stores, and counts more: "store 4", "stores 4, 5".
+// StoresText names up to four stores, and counts more: "store 4", "stores 2, 4 and 5".
 func StoresText(ids []StoreID) string {
-	switch {
-	case len(ids) == 1:
+	ids = slices.Sorted(slices.Values(ids))
+
+	switch last := len(ids) - 1; last {
+	case 0:
 		return "store " + ids[0].String()
-	case len(ids) <= 4:
-		return "stores " + IDList(ids)
+	case 1, 2, 3:
+		return "stores " + IDList(ids[:last]) + " and " + ids[last].String()
 	}
 
 	return Plural(len(ids), "store")
-}
-
-// StoresInWords is StoresText for sentences that have other numbers: "stores 2 and 3".
-func StoresInWords(ids []StoreID) string {
-	text := StoresText(slices.Sorted(slices.Values(ids)))
-	if at := strings.LastIndex(text, ", "); at >= 0 {
-		return text[:at] + " and" + text[at+1:]
-	}
-
-	return text
 }
 
 // ShellWord quotes a text for a command that people copy or a script runs.

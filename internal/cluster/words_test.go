@@ -10,7 +10,7 @@ func TestWords(t *testing.T) {
 	for want, got := range map[string]string{
 		"2 entries":               Plural(2, "entry"),
 		"1 store is":              Agree(1, "store", "is", "are"),
-		"stores 2, 3 and 7":       StoresInWords([]StoreID{7, 2, 3}),
+		"stores 2, 3 and 7":       StoresText([]StoreID{7, 2, 3}),
 		"http://10.0.1.2:2379/pd": ShellWord("http://10.0.1.2:2379/pd"),
 		"'a&reboot'":              ShellWord("a&reboot"),
 		`'it'\''s'`:               ShellWord("it's"),

@@ -151,7 +151,7 @@ var examples = []example{
 		`problem 40: .* 3 TiKV stores at once are too many.* => ebb cancel-offline CLUSTER -N 5; or add`,
 		leaving(3, 4)),
 	given("D11 two of five", `ok`, leaving(4)),
-	given("D12 everywhere", `problem 1: .* with evict-leader on stores 1, 2, 3, 4`, evicted(1, 2, 3, 4),
+	given("D12 everywhere", `problem 1: .* with evict-leader on stores 1, 2, 3 and 4`, evicted(1, 2, 3, 4),
 		region(1, 5, 2)),
 	given("D12 on one", `note 0: .* leaders off store 1 `, evicted(1)),
 	given("D12 left behind", `note 0: .* removed stores: 66`, evicted(66)),

@@ -194,7 +194,7 @@ func Together(moves []Movement) (all Movement) {
 
 // String is the first thing that is said of a scale-in, without a full stop.
 func (m Movement) String() string {
-	stores := cluster.StoresInWords(m.Stores)
+	stores := cluster.StoresText(m.Stores)
 	span := cluster.FormatDuration(m.For)
 	text := "the scale-in of " + stores + " has just begun"
 

@@ -565,7 +565,7 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		verb = "gives away"
 	}
 
-	stores := cluster.StoresInWords(slowest.Stores)
+	stores := cluster.StoresText(slowest.Stores)
 
 	return &Estimate{d, fmt.Sprintf("store limit: %s %s %s a minute", stores, verb, slowest.Rate())}
 }

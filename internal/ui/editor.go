@@ -103,15 +103,14 @@ func (e *Editor) complete(t *term.Terminal, line string) string {
 		return line
 	}
 
-	list := NewTable(Column{}, Column{})
-	list.NoHeader = true
+	var list [][]Cell
 
 	certain, _, _ := strings.Cut(offers[0], "\t")
 	certain += " "
 
 	for _, offer := range offers {
 		word, description, _ := strings.Cut(offer, "\t")
-		list.Row(Text(word), Text(description))
+		list = append(list, []Cell{Text("", 0, word), Text("", 0, description)})
 
 		for !strings.HasPrefix(word+" ", certain) {
 			certain = certain[:len(certain)-1]
@@ -120,7 +119,7 @@ func (e *Editor) complete(t *term.Terminal, line string) string {
 
 	completed := line[:strings.LastIndex(line, " ")+1] + certain
 	if completed == line {
-		fmt.Fprintln(t, strings.Join(list.Lines(e.Streams.Err.Width()-1, false), "\n"))
+		fmt.Fprintln(t, strings.Join(TableLines(list, e.Streams.Err.Width()-1, false), "\n"))
 	}
 
 	return completed

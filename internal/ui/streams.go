@@ -62,8 +62,7 @@ func (s *Streams) SetWide(wide bool) { s.wide = wide }
 
 // Hint prints advice on stderr. An error says what is wrong, a hint says what to do about it.
 func (s *Streams) Hint(format string, args ...any) {
-	text := Clean(fmt.Sprintf(format, args...))
-	_ = s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", text) // a terminal that is gone
+	s.Err.Hang(s.Err.Paint(Cyan, "hint:")+" ", fmt.Sprintf(format, args...))
 }
 
 // Outlive lets the program live on when the reader of its output ends, as head does after
@@ -125,6 +124,7 @@ type Output struct {
 	w       io.Writer
 	fd      int
 	tty     bool
+	failed  atomic.Pointer[error] // see Failure
 
 	width, height int // where the terminal does not tell its own
 }
@@ -146,13 +146,54 @@ func (o *Output) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 
+	if err != nil {
+		o.failed.Store(&err)
+	}
+
 	return n, err
 }
 
-// Hang prints text wrapped to the width of the output: see [HangLines].
-func (o *Output) Hang(head, text string) error {
-	_, err := fmt.Fprintln(o, strings.Join(HangLines(head, text, o.Width()), "\n"))
-	return err
+// Failure returns an error if something could not be written since the last call. So what prints
+// need not look at each line.
+func (o *Output) Failure() error {
+	if err := o.failed.Swap(nil); err != nil {
+		return fmt.Errorf("write output: %w", *err)
+	}
+
+	return nil
+}
+
+// Printf prints without wrapping. It does not [Clean] the text.
+func (o *Output) Printf(format string, args ...any) { fmt.Fprintf(o, format, args...) }
+
+// Blank prints an empty line.
+func (o *Output) Blank() { fmt.Fprintln(o) }
+
+// Hang cleans text and prints it wrapped to the width of the output: see [HangLines].
+func (o *Output) Hang(head, text string) {
+	for _, line := range HangLines(head, Clean(text), o.Width()) {
+		fmt.Fprintln(o, line)
+	}
+}
+
+// Line is Hang for a sentence in a style.
+func (o *Output) Line(style Style, text string) {
+	for _, line := range HangLines("", Clean(text), o.Width()) {
+		fmt.Fprintln(o, o.Paint(style, line))
+	}
+}
+
+// Title begins a section.
+func (o *Output) Title(text string) {
+	o.Blank()
+	o.Line(Bold, text)
+}
+
+// Paragraph prints lines, if there are any, below an empty one.
+func (o *Output) Paragraph(lines []string) {
+	if len(lines) > 0 {
+		o.Printf("\n%s\n", strings.Join(lines, "\n"))
+	}
 }
 
 // IsTerminal reports whether a terminal is behind this output.

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"cmp"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,154 +11,179 @@ import (
 	"github.com/olekukonko/tablewriter/tw"
 )
 
-// Right is the alignment of numbers.
-const Right = tw.AlignRight
-
-// columnGap stands between two columns.
-const columnGap = "  "
-
-// Column describes one column of a [Table].
-type Column struct {
-	Name  string
-	Align tw.Align
-
-	// Drop says how early the column is left out on a narrow terminal: the
-	// highest number goes first. 0: the column always stays.
-	Drop int
-	// Min is how narrow a column that always stays may become. 0: it keeps its width.
-	Min int
-	// Wrap breaks cells that are too long into several lines, for sentences. It needs a Min.
-	Wrap bool
-	// Optional leaves the column out while all of its cells are empty or "-".
-	Optional bool
-	// Detail leaves the column out unless the user wants wide tables.
-	Detail bool
-
-	cells []Cell
-	width int
-}
-
-// Cell is one value, and its colour on a terminal.
+// Cell is one value in a row of a table, with all that describes its column. So a new column is one
+// more cell, in the function that makes a row.
 type Cell struct {
-	Text  string
-	Style Style
+	Name, Text string
+
+	style    Style
+	align    tw.Align
+	drop     int
+	least    int
+	optional bool
 }
 
-// Text returns a cell without a colour.
-func Text(s string) Cell { return Cell{Text: s} }
+// Wide, in place of the order in which columns give way, shows a column only with --wide.
+const Wide = -1
 
-// Styled returns a cell with a colour.
-func Styled(s string, style Style) Cell { return Cell{s, style} }
-
-// Number returns a cell for a count: "12,345".
-func Number(n int64) Cell { return Text(Count(n)) }
-
-// Table has aligned columns and fits the width of the terminal; in a pipe nothing is cut.
-type Table struct {
-	// NoHeader leaves out the names of the columns.
-	NoHeader bool
-
-	columns []Column
-}
-
-// NewTable returns an empty table with the given columns.
-func NewTable(columns ...Column) *Table { return &Table{columns: columns} }
-
-// Row adds a row, and cleans its text. Missing cells at the end are empty.
-func (t *Table) Row(cells ...Cell) {
-	cells = append(cells, make([]Cell, len(t.columns))...)
-
-	for i := range t.columns {
-		c, text := &t.columns[i], strings.TrimRight(Clean(cells[i].Text), " ")
-
-		c.cells = append(c.cells, Cell{text, cells[i].Style})
-		c.width = max(c.width, Width(text))
-		c.Optional = c.Optional && (text == "" || text == "-")
+// Text returns a cell of the column with this name. On a narrow terminal the column with the highest
+// drop gives way first; one with 0 always stays. If the columns have no names, there is no header.
+func Text(name string, drop int, text string) Cell {
+	if text == "" && name != "" {
+		text = "-"
 	}
+
+	return Cell{Name: name, Text: Clean(text), drop: drop, align: tw.AlignLeft}
 }
 
-// Write prints the table, and below it what the terminal has no room for.
-func (t *Table) Write(o *Output) error {
+// Figure is Text, aligned to the right.
+func Figure(name string, drop int, text string) Cell {
+	c := Text(name, drop, text)
+	c.align = tw.AlignRight
+
+	return c
+}
+
+// In gives the cell a colour.
+func (c Cell) In(style Style) Cell {
+	c.style = style
+	return c
+}
+
+// Optional leaves the column out if no row has a value.
+func (c Cell) Optional() Cell {
+	c.optional = true
+	return c
+}
+
+// Shrinks lets the column become as narrow as least. Its text is then wrapped, and long words are cut.
+func (c Cell) Shrinks(least int) Cell {
+	c.least = least
+	return c
+}
+
+// Table prints rows in aligned columns, and below them what the terminal has no room for. In a pipe
+// nothing is cut.
+func (o *Output) Table(rows [][]Cell) {
 	width := o.Width()
 	if o.Wide() {
 		width = 0
 	}
 
-	shown, missing := t.fit(width, o.Wide())
-	lines := render(shown, width, o.Color())
+	shown, missing := fit(columnsOf(rows, o.Wide()), width)
 
-	if missing != nil {
-		lines = append(lines, Wrap("not shown in full: "+strings.Join(missing, ", ")+" (--wide)", width)...)
+	for _, line := range render(shown, width, o.Color()) {
+		o.Printf("%s\n", line)
 	}
 
-	_, err := io.WriteString(o, strings.Join(append(lines, ""), "\n"))
-
-	return err
+	if missing != nil {
+		o.Hang("", "not shown in full: "+strings.Join(missing, ", ")+" (--wide)")
+	}
 }
 
-// Lines renders the table for a terminal of a width (0: no limit), as a [Frame] wants it.
-func (t *Table) Lines(width int, color bool) []string {
-	shown, _ := t.fit(width, false)
+// TableLines renders rows for a terminal of a width (0: no limit), as a [Frame] wants them.
+func TableLines(rows [][]Cell, width int, color bool) []string {
+	shown, _ := fit(columnsOf(rows, false), width)
 	return render(shown, width, color)
 }
 
-// fit returns the columns to show in a width (0: no limit), and the names of those that are
-// shortened or left out.
-func (t *Table) fit(width int, wide bool) (shown []Column, missing []string) {
-	for _, c := range t.columns {
-		if !t.NoHeader {
-			c.cells = slices.Concat([]Cell{Text(c.Name)}, c.cells)
-			c.width = max(c.width, Width(c.Name))
-		}
-
-		if c.Drop > 0 || c.Min == 0 {
-			c.Min = c.width
-		}
-
-		if !c.Optional && (wide || !c.Detail) {
-			shown = append(shown, c)
-		}
-	}
-
-	if width <= 0 {
-		return shown, nil
-	}
-
-	return narrow(shown, width)
+// column is the cells of a table that stand below each other.
+type column struct {
+	Cell  // the first one, which describes the column
+	cells []Cell
+	width int
 }
 
-// narrow makes columns fit a width. Whole columns go first, those that always stay are shortened then.
-func narrow(columns []Column, width int) (_ []Column, missing []string) {
-	excess, spare := -len(columnGap)-width, 0
+// columnGap stands between two columns.
+const columnGap = "  "
+
+// columnsOf returns the columns that a terminal without a limit shows, with their headers.
+func columnsOf(rows [][]Cell, wide bool) (columns []column) {
+	if len(rows) == 0 {
+		return nil
+	}
+
+	for i, first := range rows[0] {
+		c := column{Cell: first, width: Width(first.Name)}
+		if c.Name != "" {
+			c.cells = []Cell{{Text: c.Name}}
+		}
+
+		for _, row := range rows {
+			c.cells = append(c.cells, row[i])
+			c.width = max(c.width, Width(row[i].Text))
+			c.optional = c.optional && strings.Trim(row[i].Text, "-") == ""
+		}
+
+		if !c.optional && (wide || c.drop != Wide) {
+			columns = append(columns, c)
+		}
+	}
+
+	return columns
+}
+
+// spare is how much narrower the column can become.
+func (c *column) spare() int {
+	return max(c.width-cmp.Or(c.least, c.width), 0)
+}
+
+// fit makes columns fit a width, 0 for no limit. Whole columns go until it is enough to shrink the
+// others. missing has the names of those that are left out or cut.
+func fit(columns []column, width int) (_ []column, missing []string) {
+	if width <= 0 {
+		return columns, nil
+	}
+
+	excess := -len(columnGap) - width
+	spare := 0
 	next := 0 // of those that matter least, the rightmost
 
 	for i, c := range columns {
 		excess += len(columnGap) + c.width
-		spare += max(c.width-c.Min, 0)
+		spare += c.spare()
 
-		if c.Drop >= columns[next].Drop {
+		if c.drop >= columns[next].drop {
 			next = i
 		}
 	}
 
-	if excess > spare && columns[next].Drop > 0 {
+	if excess > spare && columns[next].drop > 0 {
 		name := columns[next].Name
-		columns, missing = narrow(slices.Delete(columns, next, next+1), width)
+		columns, missing = fit(slices.Delete(columns, next, next+1), width)
 
 		return columns, slices.Insert(missing, 0, name)
 	}
 
-	for i, c := range columns {
-		less := max(min(excess, c.width-c.Min), 0)
-		columns[i].width -= less
+	for i := range columns {
+		c := &columns[i]
+
+		less := max(min(excess, c.spare()), 0)
+		c.width -= less
 		excess -= less
 
-		if less > 0 && !c.Wrap {
+		if c.wrap() {
 			missing = append(missing, c.Name)
 		}
 	}
 
 	return columns, missing
+}
+
+// wrap breaks the cells into lines of the column's width, and reports whether it had to cut a word.
+func (c *column) wrap() (cut bool) {
+	for i, cell := range c.cells {
+		lines := Wrap(cell.Text, c.width)
+
+		for j, line := range lines {
+			lines[j] = truncate(line, c.width)
+			cut = cut || lines[j] != line
+		}
+
+		c.cells[i].Text = strings.Join(lines, "\n")
+	}
+
+	return cut
 }
 
 // spareReset is a colour reset that resets nothing: tablewriter adds one after the padding of
@@ -168,28 +192,19 @@ var spareReset = regexp.MustCompile(`(\x1b\[0m *)\x1b\[0m`)
 
 // render lays columns out with blanks between them. It turns off what tablewriter does by default:
 // lines, wrapping, rewritten and trimmed text.
-func render(columns []Column, width int, color bool) (lines []string) {
+func render(columns []column, width int, color bool) (lines []string) {
 	var align tw.Alignment
 	var rows [][]string
 
 	for _, c := range columns {
-		align = append(align, cmp.Or(c.Align, tw.AlignLeft))
+		align = append(align, c.align)
 
 		for i, cell := range c.cells {
 			if i == len(rows) {
 				rows = append(rows, nil)
 			}
 
-			parts := []string{truncate(cell.Text, c.width)}
-			if c.Wrap {
-				parts = Wrap(cell.Text, c.width)
-			}
-
-			for j := range parts { // after the cut, which would cut colour codes
-				parts[j] = cell.Style.paint(parts[j], color)
-			}
-
-			rows[i] = append(rows[i], strings.Join(parts, "\n"))
+			rows[i] = append(rows[i], cell.style.paint(cell.Text, color))
 		}
 	}
 

@@ -9,35 +9,33 @@ import (
 
 // storeTable is a table as display prints it: mixed widths, Chinese labels,
 // colours, and a hostile label.
-func storeTable() *Table {
-	t := NewTable(
-		Column{Name: "ID"},
-		Column{Name: "Store", Align: Right, Drop: 1},
-		Column{Name: "Role", Drop: 2},
-		Column{Name: "Status"},
-		Column{Name: "Heartbeat", Align: Right, Drop: 4},
-		Column{Name: "Leaders", Align: Right, Drop: 2},
-		Column{Name: "Regions", Align: Right},
-		Column{Name: "Size", Align: Right, Drop: 3},
-		Column{Name: "Labels", Drop: 6},
-		Column{Name: "Data Dir", Min: 12},
-	)
+func storeTable() [][]Cell {
+	row := func(style Style, line string) []Cell {
+		v := strings.Split(line, "|")
 
-	t.Row(Text("10.0.1.7:20160"), Text("1"), Text("tikv"), Styled("Up", Green),
-		Text("3s"), Number(8123), Number(24567), Text("1023.0 GiB"),
-		Text("zone=上海,rack=机架一,host=tikv-7"), Text("/tidb-data/tikv-20160"))
+		return []Cell{
+			Text("ID", 0, v[0]),
+			Figure("Store", 1, v[1]),
+			Text("Role", 2, v[2]),
+			Text("Status", 0, v[3]).In(style),
+			Figure("Heartbeat", 4, v[4]),
+			Figure("Leaders", 2, v[5]),
+			Figure("Regions", 0, v[6]),
+			Figure("Size", 3, v[7]),
+			Text("Labels", 6, v[8]),
+			Text("Data Dir", 0, v[9]).Shrinks(12),
+		}
+	}
 
-	t.Row(Text("10.0.1.8:20160"), Text("4"), Text("tikv"), Styled("Pending Offline", Yellow),
-		Text("12s"), Number(0), Number(312), Text("20.0 GiB"),
-		Text("zone=北京,rack=r1"), Text("/data1/deploy/tidb-data/tikv-20160"))
-
-	t.Row(Text("tiflash-主机.example:9000"), Text("1001"), Text("tiflash"), Styled("Down", Red),
-		Text("3d"), Number(0), Number(99), Text("512 B"),
-		Text("zone=\x1b[2Jevil\ttab\nline,e\u0301=1"), Text("/tidb-data/tiflash-9000"))
-
-	t.Row(Text("10.0.1.9:20160"))
-
-	return t
+	return [][]Cell{
+		row(Green, "10.0.1.7:20160|1|tikv|Up|3s|8,123|24,567|1023.0 GiB|"+
+			"zone=上海,rack=机架一,host=tikv-7|/tidb-data/tikv-20160"),
+		row(Yellow, "10.0.1.8:20160|4|tikv|Pending Offline|12s|0|312|20.0 GiB|"+
+			"zone=北京,rack=r1|/data1/deploy/tidb-data/tikv-20160"),
+		row(Red, "tiflash-主机.example:9000|1001|tiflash|Down|3d|0|99|512 B|"+
+			"zone=\x1b[2Jevil\ttab\nline,e\u0301=1|/tidb-data/tiflash-9000"),
+		row("", "10.0.1.9:20160|||||||||"),
+	}
 }
 
 func TestTable(t *testing.T) {
@@ -50,10 +48,7 @@ func TestTable(t *testing.T) {
 			streams.Setenv("NO_COLOR", "1")
 		}
 
-		if err := storeTable().Write(streams.Out); err != nil {
-			t.Fatal(err)
-		}
-
+		streams.Out.Table(storeTable())
 		golden.Check(t, "table-"+name+".golden", []byte(streams.OutBuf.String()))
 	}
 }
@@ -64,13 +59,13 @@ func TestTableFitsEveryWidth(t *testing.T) {
 	before := 0
 	for width := 1; width <= 220; width++ {
 		table := storeTable()
-		for _, line := range table.Lines(width, true) {
+		for _, line := range TableLines(table, width, true) {
 			if Width(line) > width || strings.TrimRight(line, " ") != line || cleanColored(line) != line {
 				t.Errorf("on a terminal of %d columns: %q", width, line)
 			}
 		}
 
-		shown, _ := table.fit(width, false)
+		shown, _ := fit(columnsOf(table, false), width)
 		if len(shown) < before {
 			t.Errorf("%d columns shown at width %d, %d at a smaller one", len(shown), width, before)
 		}

@@ -121,8 +121,8 @@ func HangLines(head, text string, width int) (lines []string) {
 }
 
 // Count prints a number with its thousands set apart: "1,234,567".
-func Count(n int64) string {
-	text := strconv.FormatInt(n, 10)
+func Count[N int | int64](n N) string {
+	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
@@ -136,7 +136,7 @@ func Counted(n int, noun string) string {
 		noun += "s"
 	}
 
-	return Count(int64(n)) + " " + noun
+	return Count(n) + " " + noun
 }
 
 // Age prints how long ago something was in one unit: "12s", "4m", "2h", "3d".
