@@ -134,7 +134,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
 	})
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.flags) })
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.flags, since) })
 }
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
@@ -232,13 +232,13 @@ var resultWords = map[string]string{
 }
 
 // write prints the tables, and on stderr what is still to do.
-func (doc *auditDocument) write(env *Env, flags string) {
+func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	out, now := env.Streams.Out, env.Now()
 
 	out.Table(lists.Map(doc.Operations, env.operationRow))
 
 	if len(doc.Operations) == 0 {
-		env.say(kindNote, "ebb has changed nothing here in this time")
+		env.say(kindNote, "ebb has changed nothing here since %s", cmp.Or(env.date(since), "90 days ago"))
 	}
 
 	if len(doc.Stores) > 0 {

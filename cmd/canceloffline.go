@@ -3,7 +3,6 @@ package cmd
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -56,9 +55,9 @@ func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, e
 		return nil, err
 	}
 
-	for _, s := range lists.Where(stores, func(s *storeProgress) bool { return s.Store.Leaving() }) {
-		env.say(kindNote, "%s", begunBy(s.Store.ID, history, env.Now()))
-	}
+	env.sayWhoBegan(history, lists.Where(storeIDs(nodes), func(id cluster.StoreID) bool {
+		return snap.Store(id).Leaving()
+	}))
 
 	req := t.requestOf(nodes)
 	if err := t.markStays(&req); err != nil {
@@ -70,7 +69,7 @@ func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, e
 
 	done := func(ctx context.Context) error {
 		l.advance(stores, upAgain)
-		env.remember(snap, storeIDs(nodes)...)
+		env.rememberAs(string(decommission.PhaseCameBack), snap, storeIDs(nodes))
 
 		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
 			return nil //nolint:nilerr // the same command can still need the record
@@ -84,17 +83,23 @@ func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, e
 	return &step{question: env.yesOrNo(plan, text), plan: plan, done: done}, nil
 }
 
-// begunBy says who has begun the scale-in of a store, and when: it can be the work of a colleague.
-func begunBy(id cluster.StoreID, history decommission.UndoRecords, now time.Time) string {
-	begun, byEbb := history[id]
-	if !byEbb {
-		return fmt.Sprintf("the scale-in of store %d was begun without ebb", id)
+// sayWhoBegan says who has begun the scale-in of stores, and when: it can be the work of a colleague.
+// The stores of one person and one minute have one line.
+func (e *Env) sayWhoBegan(history decommission.UndoRecords, ids []cluster.StoreID) {
+	occasion := func(id cluster.StoreID) string {
+		return history[id].Actor + " " + e.date(history[id].Since)
 	}
 
-	when := begun.Since.Local().Format("2006-01-02 15:04")
+	for _, ids := range lists.Groups(ids, occasion) {
+		stores := cluster.StoresText(ids)
 
-	return fmt.Sprintf("%s began the scale-in of store %d %s ago (%s)", begun.Actor, id,
-		ui.Age(now.Sub(begun.Since)), when)
+		if begun, byEbb := history[ids[0]]; byEbb {
+			e.say(kindNote, "%s began the scale-in of %s %s ago (%s)",
+				begun.Actor, stores, ui.Age(e.Now().Sub(begun.Since)), e.date(begun.Since))
+		} else {
+			e.say(kindNote, "the scale-in of %s was begun without ebb", stores)
+		}
+	}
 }
 
 // markStays says why the topology cannot be edited now, if a node has tiup's offline

@@ -31,7 +31,7 @@ func newDisplayCommand(env *Env) *cobra.Command {
 		Long: `Show every node of the topology and every store in PD. "Pending Offline" is tiup's word
 for what PD calls Offline. Below the table stands what is wrong, how far a scale-in has
 come, and where the topology and PD differ. Disk is how full the disk of a store is. If the
-terminal has no room for all nodes, those that are Up are summed up by zone. During a
+terminal has no room for all nodes, it lists those that need attention, and the zones. During a
 scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
 --wide shows all nodes, and adds hosts, ports, directories and labels.` +
@@ -71,6 +71,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 
 	if inv.Snapshot != nil {
 		t.warnReturned(ctx)
+		t.warnCutOff()
 	}
 
 	doc := render.NewDisplay(inv)

@@ -16,7 +16,7 @@ import (
 
 // newHelpCommand is cobra's help, which says yes to whatever it is asked: here a
 // command or topic that does not exist is a usage error.
-func newHelpCommand() *cobra.Command {
+func newHelpCommand(env *Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND]",
 		Short: "Explain a command or a topic",
@@ -27,6 +27,13 @@ ebb help lists at its end. ebb COMMAND --help says the same.` + exitStatus(ExitD
 			about, rest, _ := c.Root().Find(args)
 			if err := noArgs(about, rest); err != nil {
 				return err
+			}
+
+			if env.inShell && about.HasExample() { // there is no pager, and the whole text would scroll away
+				env.Streams.Out.Printf("%s\n\n%s\n\nThe whole text, with all flags: %s --help\n",
+					about.Short, about.Example, about.CommandPath())
+
+				return nil
 			}
 
 			about.InitDefaultHelpFlag()
@@ -79,13 +86,11 @@ Inspect:
 %sChange:
 %s
 Tab completes, Ctrl-R searches the history, exit leaves.
-Details: help COMMAND. All commands and topics: --help
+Examples: help COMMAND. All commands and topics: --help
 `
 	}
 
-	inspect, _, _ := strings.Cut(commandList(root, groupRead), "  kube ")
-
-	return fmt.Sprintf(frame, inspect, commandList(root, groupChange))
+	return fmt.Sprintf(frame, commandList(root, groupRead), commandList(root, groupChange))
 }
 
 // helpWidth is the widest that help gets.
@@ -125,7 +130,7 @@ func helpText(c *cobra.Command, width int) string {
 	block("Examples:", c.Example)
 	block("Flags:", c.LocalFlags().FlagUsagesWrapped(width))
 	block("Global flags:", c.InheritedFlags().FlagUsagesWrapped(width))
-	block("Exit status:", exits)
+	block("Exit status:", reflow(exits, width))
 	block("Topics, for ebb help:", commandList(c, groupTopics))
 
 	return text

@@ -140,9 +140,11 @@ func TestHelpOnANarrowTerminal(t *testing.T) {
 	for _, c := range commands(t) {
 		c.InitDefaultHelpFlag()
 
-		text, _, _ := strings.Cut(helpText(c, width), "\nExamples:\n")
-		for line := range strings.Lines(text) {
-			if w := ui.Width(strings.TrimSpace(line)); w > width && strings.Contains(strings.TrimSpace(line), " ") &&
+		text, rest, _ := strings.Cut(helpText(c, width), "\nExamples:\n")
+		_, exits, _ := strings.Cut(rest, "\nExit status:\n")
+
+		for line := range strings.Lines(text + exits) {
+			if w := ui.Width(strings.TrimRight(line, "\n")); w > width && strings.Contains(strings.TrimSpace(line), " ") &&
 				!strings.Contains(line, "ebb ") {
 				t.Errorf("%s: %d columns: %s", c.CommandPath(), w, line)
 			}

@@ -157,7 +157,6 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 		newAuditCommand(env),
 		newRegionCommand(env),
 		newStoreCommand(env),
-		newKubeCommand(env),
 	)
 
 	addGroup(root, groupChange, "Change:",
@@ -173,9 +172,9 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 
 	addGroup(root, groupLocal, "Try out:", newPlaygroundCommand(env))
 
-	help := newHelpCommand()
+	help := newHelpCommand(env)
 	root.SetHelpCommand(help)
-	root.AddCommand(help, newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
+	root.AddCommand(help, newKubeCommand(env), newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
 	root.AddCommand(newTopics()...)
 
 	completeTree(env, root)

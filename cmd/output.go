@@ -34,12 +34,22 @@ func (o *outputOptions) register(c *cobra.Command) {
 	c.Flags().StringVar(&o.filter, "jq", "", "filter the JSON with a jq `program` (implies -o json)")
 	c.Flags().BoolVarP(&o.raw, "raw-output", "r", false, "print strings that the jq program makes without quotes")
 	completeValues(c, "output", outputFormats...)
-	c.PreRunE = func(*cobra.Command, []string) error { return o.validate() }
+	c.PreRunE = func(*cobra.Command, []string) error {
+		// With an error the format stays what it is: the caret under the mistake is for eyes, and would be
+		// unreadable inside a JSON string.
+		err := o.validate(jq.Options{})
+		if o.program != nil {
+			o.format = outputJSON
+		}
+
+		return err
+	}
 }
 
 var outputFormats = []string{outputText, outputJSON}
 
-func (o *outputOptions) validate() (err error) {
+// validate checks the flags, and compiles the jq program if there is one.
+func (o *outputOptions) validate(options jq.Options) (err error) {
 	switch {
 	case !slices.Contains(outputFormats, o.format):
 		return ExitUsage.wrap(fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats))
@@ -52,13 +62,10 @@ func (o *outputOptions) validate() (err error) {
 		return nil
 	}
 
-	// With an error the format stays what it is: the caret under the mistake is for eyes, and would be
-	// unreadable inside a JSON string.
-	if o.program, err = jq.Compile(o.filter, jq.Options{Raw: o.raw}); err != nil {
+	options.Raw = o.raw
+	if o.program, err = jq.Compile(o.filter, options); err != nil {
 		return ExitUsage.wrap(err, "")
 	}
-
-	o.format = outputJSON
 
 	return nil
 }

@@ -1,51 +1,50 @@
 package cmd
 
 import (
+	"cmp"
 	"fmt"
-	"strconv"
+	"regexp"
 	"strings"
 )
 
-// pdctlCommands are the beginnings of commands of pd-ctl, and what does their work here. People
-// type them out of habit, most of all in ebb shell. ID stands for the word that follows.
-var pdctlCommands = map[string]string{
-	"config":                 "use pd-ctl; ebb diagnose names settings that block a scale-in",
-	"scheduler":              "use pd-ctl; ebb diagnose names schedulers that block a scale-in",
-	"member":                 "did you mean ebb pd health?",
-	"health":                 "did you mean ebb pd health?",
-	"operator add":           "did you mean ebb orphans apply?",
-	"operator check":         "did you mean ebb explain ID?",
-	"operator show":          "did you mean ebb diagnose?",
-	"region check":           "select with --jq, as in: ebb region --jq '.regions[] | select(.down_peers) | .id'",
-	"region key":             "select with --jq, as in: ebb region --jq '.regions[] | {id, start_key, end_key}'",
-	"region store":           "did you mean ebb region --store ID?",
-	"store cancel-delete":    "did you mean ebb cancel-offline -N ID?",
-	"store delete":           "did you mean ebb scale-in -N ID?",
-	"store limit":            "did you mean ebb tune?",
-	"store remove-tombstone": "did you mean ebb prune?",
-	"unsafe":                 "did you mean ebb force-remove?",
+// pdctlCommands match the beginnings of commands of pd-ctl, and say what does their work here. People
+// type them out of habit, most of all in ebb shell. The first match counts. ID stands for the number
+// that follows.
+var pdctlCommands = []struct{ pattern, hint string }{
+	{"config|scheduler", "use pd-ctl; ebb diagnose names settings and schedulers that block a scale-in"},
+	{"member|health|ping", "did you mean ebb pd health?"},
+	{"cluster|label", "did you mean ebb display --wide?"},
+	{"hot|keyspace|tso|store (label|weight)", "use pd-ctl"},
+	{"operator add", "did you mean ebb orphans apply?"},
+	{"operator check", "did you mean ebb explain ID?"},
+	{"operator", "did you mean ebb diagnose?"},
+	{"region store", "did you mean ebb region --store ID?"},
+	{
+		`region (check|keys?|scan|sibling|top\w+)`,
+		"select with --jq, as in: ebb region --jq '.regions[] | select(.down_peers) | .id'",
+	},
+	{"store check", "did you mean ebb display?"},
+	{"store cancel-delete", "did you mean ebb cancel-offline -N ID?"},
+	{"store delete", "did you mean ebb scale-in -N ID?"},
+	{"store limit", "did you mean ebb tune apply?"},
+	{"store remove-tombstone", "did you mean ebb prune?"},
+	{"unsafe", "did you mean ebb force-remove?"},
 }
 
 // orPDCtl replaces the usage error of a command line that was meant for pd-ctl.
 func orPDCtl(args []string, err error) error {
-	for n := 1; n <= min(len(args), 2); n++ {
-		command := strings.Join(args[:n], " ")
-		hint, found := pdctlCommands[command]
-		if !found {
-			continue
-		}
+	for _, c := range pdctlCommands {
+		pattern := regexp.MustCompile(`^(?:pd-ctl )?(` + c.pattern + `) (\d*)`)
 
-		if n < len(args) && isNumber(args[n]) {
-			hint = strings.Replace(hint, "ID", args[n], 1)
-		}
+		if found := pattern.FindStringSubmatch(strings.Join(args, " ") + " "); found != nil {
+			id := cmp.Or(found[len(found)-1], "ID")
 
-		return ExitUsage.wrap(fmt.Errorf("%q is a command of pd-ctl, not of ebb", command), hint)
+			return ExitUsage.wrap(
+				fmt.Errorf("%q is a command of pd-ctl, not of ebb", found[1]),
+				strings.Replace(c.hint, "ID", id, 1),
+			)
+		}
 	}
 
 	return err
-}
-
-func isNumber(word string) bool {
-	_, err := strconv.ParseUint(word, 10, 64)
-	return err == nil
 }

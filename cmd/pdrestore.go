@@ -17,6 +17,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
 	"ebb/internal/ui"
@@ -62,7 +63,7 @@ func newPDRestoreCommand(env *Env) *cobra.Command {
 		Short: "Restore PD's metadata when all PDs are lost",
 		Long: `Write a backup of PD's metadata into new, empty PDs. TiKV keeps running and keeps its
 data. ebb takes the latest backup that it finds, shows the steps, and does them on the hosts
-of PD. Where ebb cannot log in, start and stop the PDs by hand, as docs/metadata.md says.
+of PD. --dry-run also shows their shell commands: run them by hand where ebb cannot log in.
 With -u, ebb only writes the backup into the new PDs at that address.
 
 The new PDs first use another port (12379 in place of 2379), because a running TiKV panics
@@ -123,22 +124,25 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 
 		if x.noLogin = x.logIn(ctx, hosts); x.noLogin != nil {
 			x.warn("no-login", "ebb cannot do the steps on the hosts: "+x.noLogin.Error(),
-				"when the backup is written, restart all PDs at their own ports")
+				"make the steps on the hosts by hand")
 		}
 	}
 
 	first, err := x.next(ctx)
-	if err != nil {
-		return err
+	if err == nil {
+		x.addSteps(first)
+		err = x.confirm(ctx, x.r, x.env.yesOrNo(x.plan, "Restore this backup?"))
 	}
 
-	x.addSteps(first)
+	switch {
+	case err == nil:
+		return x.apply(ctx)
 
-	if err := x.confirm(ctx, x.r, x.env.yesOrNo(x.plan, "Restore this backup?")); err != nil {
-		return err
+	case x.dryRun && len(x.pd) == 0 && (errors.Is(err, errDryRun) || errors.Is(err, x.noLogin)):
+		x.showCommands(first)
 	}
 
-	return x.apply(ctx)
+	return err
 }
 
 // warn adds to the plan what a person has to do when PD is back.
@@ -173,6 +177,10 @@ func (x *pdRestore) apply(ctx context.Context) error {
 	}
 
 	x.r.line("The backup is in PD. Go on:")
+
+	if x.noLogin != nil {
+		x.showCommands(stepStopAgain)
+	}
 
 	if len(x.pd) > 0 {
 		x.env.say(kindHint, "restart all PDs, and let the stores reach them")
@@ -309,7 +317,7 @@ func (x *pdRestore) logIn(ctx context.Context, hosts hostDialer) error {
 	return nil
 }
 
-// The steps of a restore, as addSteps has them.
+// The positions of the steps in restoreSteps.
 const (
 	stepStop = iota
 	stepStartEmpty
@@ -318,19 +326,74 @@ const (
 	stepStartReal
 )
 
+// restoreSteps are the steps of a restore. ebb runs their commands on each host of PD, or a person does.
+var restoreSteps = []struct {
+	kind     change.Kind
+	text     string
+	commands func(*pdRestore, *topology.Instance) []string
+}{
+	{"stop-pd", "stop PD on all hosts", (*pdRestore).stop},
+	{
+		"start-empty-pd",
+		"start PD empty on another port, where TiKV does not find it; its old data is set aside",
+		(*pdRestore).startEmpty,
+	},
+	{"write-backup", "write the backup into the new PDs", nil},
+	{"stop-new-pd", "stop PD again on all hosts", (*pdRestore).stop},
+	{"start-pd", "start PD on its own port", (*pdRestore).startReal},
+}
+
+// showCommands prints the steps from one on, so that a person can paste them on the hosts.
+func (x *pdRestore) showCommands(first int) {
+	if x.json() {
+		return
+	}
+
+	out := x.env.Streams.Out
+	show := func(text string, commands func(*pdRestore, *topology.Instance) []string) {
+		out.Blank()
+		out.Printf("# %s\n", text)
+
+		script := func(pd *topology.Instance) string {
+			return strings.Join(commands(x, pd), " &&\n") // a PD must not start if its port was not changed
+		}
+
+		for _, alike := range lists.Groups(x.pds, script) {
+			hosts := lists.Map(alike, func(pd *topology.Instance) string { return pd.ManageHost })
+			out.Printf("# on %s:\n%s\n", strings.Join(hosts, ", "), script(alike[0]))
+		}
+	}
+
+	user := "root"
+	if x.t.userUnits() {
+		user = x.t.topology.User
+	}
+
+	out.Title("By hand, as " + user + ". Finish each step on all hosts before the next one.")
+
+	if first == stepStop {
+		show("mount PD's disk. If a host counts more than 0, it has PD's data: start PD there instead",
+			(*pdRestore).countData)
+	}
+
+	for _, step := range restoreSteps[first:] {
+		if step.commands == nil {
+			out.Printf("\n# %s: here, run the same command without --dry-run, until it succeeds\n", step.text)
+		} else {
+			show(step.text, step.commands)
+		}
+	}
+}
+
 // addSteps plans the steps from one on.
 func (x *pdRestore) addSteps(first int) {
-	steps := []change.Step{
-		{Kind: "stop-pd", Text: "stop PD on all hosts", Do: x.onHosts(x.stop)},
-		{
-			Kind: "start-empty-pd",
-			Text: "start PD empty on another port, where TiKV does not find it; its old data is set aside",
-			Do:   x.onHosts(x.startEmpty),
-		},
-		{Kind: "write-backup", Text: "write the backup into the new PDs", Do: x.write},
-		{Kind: "stop-new-pd", Text: "stop PD again on all hosts", Do: x.onHosts(x.stop)},
-		{Kind: "start-pd", Text: "start PD on its own port", Do: x.onHosts(x.startReal)},
+	var steps []change.Step
+
+	for _, s := range restoreSteps {
+		steps = append(steps, change.Step{Kind: s.kind, Text: s.text, Do: x.onHosts(s.commands)})
 	}
+
+	steps[stepWrite].Do = x.write
 
 	// A restore from another machine can have emptied the PDs again, and every TiKV would panic.
 	steps[stepStartReal].Guard = func(ctx context.Context) error {
@@ -495,7 +558,7 @@ func (x *pdRestore) nextForServing(ctx context.Context) (int, error) {
 // was cut off after its last write goes on with such data.
 func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
 	if x.hosts == nil {
-		ways := append(hintsOf(x.noLogin), "or start the new PDs by hand, as docs/metadata.md says")
+		ways := append(hintsOf(x.noLogin), "or make the steps by hand: --dry-run shows their commands")
 
 		return 0, cannotTell(x.noLogin, strings.Join(ways, "; "))
 	}
@@ -567,11 +630,11 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 
 // onHosts returns a step that runs commands on each host of PD.
 func (x *pdRestore) onHosts(
-	commands func(*topology.Instance) []string,
+	commands func(*pdRestore, *topology.Instance) []string,
 ) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
 		for _, pd := range x.pds {
-			for _, command := range commands(pd) {
+			for _, command := range commands(x, pd) {
 				if _, err := x.shell(ctx, pd, command); err != nil {
 					return "", &change.HalfError{Err: fmt.Errorf("%s: %w", pd.ManageHost, err)}
 				}
@@ -613,6 +676,11 @@ func (t *target) systemctl(verb string, in *topology.Instance) string {
 func quotedPath(dir, name string) string { return sshexec.Quote(path.Join(dir, name)) }
 
 const pdRunScript = "scripts/run_pd.sh"
+
+// countData is findData for a person: it counts the records of stores in PD's database.
+func (*pdRestore) countData(pd *topology.Instance) []string {
+	return []string{"grep -ac /raft/s/ " + quotedPath(pd.DataDirs[0], "member/snap/db")}
+}
 
 func (x *pdRestore) stop(pd *topology.Instance) []string {
 	return []string{x.t.systemctl("stop", pd)}

@@ -208,13 +208,14 @@ func TestPDRestoreEvidence(t *testing.T) {
 
 	for text, prepare := range map[string]func(c *lostPDs){
 		// The backup.
-		"all is well | --dry-run | 0 | that is 60s old":          nil,
-		"no backup | --dir none --yes | 4 | no backup":           nil,
-		"there is a newer one | --dry-run | 0 | that is 20s old": func(c *lostPDs) { c.backup(lostBackups, 20*time.Second) },
-		"from the future | --yes | 3 | this machine's clock":     func(c *lostPDs) { c.backup(lostBackups, -time.Hour) },
-		"it lacks the ids | --yes | 3 | alloc_id":                func(c *lostPDs) { c.backup(lostBackups, 0, "alloc_id") },
-		"it lacks the clock | --yes | 3 | last timestamp":        func(c *lostPDs) { c.backup(lostBackups, 0, "timestamp") },
-		"it lacks the stores | --yes | 3 | no stores":            func(c *lostPDs) { c.backup(lostBackups, 0, "raft/s/1") },
+		"all is well | --dry-run | 0 | that is 60s old":                             nil,
+		"it shows the commands | --dry-run | 0 | 3: systemctl stop pd-2379.service": nil,
+		"no backup | --dir none --yes | 4 | no backup":                              nil,
+		"there is a newer one | --dry-run | 0 | that is 20s old":                    func(c *lostPDs) { c.backup(lostBackups, 20*time.Second) },
+		"from the future | --yes | 3 | this machine's clock":                        func(c *lostPDs) { c.backup(lostBackups, -time.Hour) },
+		"it lacks the ids | --yes | 3 | alloc_id":                                   func(c *lostPDs) { c.backup(lostBackups, 0, "alloc_id") },
+		"it lacks the clock | --yes | 3 | last timestamp":                           func(c *lostPDs) { c.backup(lostBackups, 0, "timestamp") },
+		"it lacks the stores | --yes | 3 | no stores":                               func(c *lostPDs) { c.backup(lostBackups, 0, "raft/s/1") },
 
 		"the newest is empty | --yes | 3 | to take the one before it: --backup": func(c *lostPDs) {
 			c.backup(lostBackups, 0)
@@ -251,14 +252,15 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 
 		// The hosts.
-		"one has PD's data | --yes | 3 | 2: PD's data is in":                    func(c *lostPDs) { c.data("2", lostData) },
-		"which is of no use | --dry-run --accept-risk old-data | 0 | PD empty":  func(c *lostPDs) { c.data("2", lostData) },
-		"cut off after the first write | --dry-run | 0 | start PD empty":        func(c *lostPDs) { c.cutOff("123", "") },
-		"cut off after the last write | --yes | 0 | done start PD on its own":   func(c *lostPDs) { c.cutOff("123", lostData) },
-		"only one host has what was written | --yes | 3 | 1: PD's data is in":   func(c *lostPDs) { c.cutOff("1", lostData) },
-		"the data cannot be read | --yes | 5 | look for PD's data on":           func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
-		"one does not answer | --yes | 5 | PD can still run there":              func(c *lostPDs) { c.down = "3" },
-		"it is lost | --dry-run --accept-risk missing-pds | 0 | replace 127.7.": func(c *lostPDs) { c.down = "3" },
+		"one has PD's data | --yes | 3 | 2: PD's data is in":                            func(c *lostPDs) { c.data("2", lostData) },
+		"which is of no use | --dry-run --accept-risk old-data | 0 | PD empty":          func(c *lostPDs) { c.data("2", lostData) },
+		"cut off after the first write | --dry-run | 0 | start PD empty":                func(c *lostPDs) { c.cutOff("123", "") },
+		"cut off after the last write | --yes | 0 | done start PD on its own":           func(c *lostPDs) { c.cutOff("123", lostData) },
+		"only one host has what was written | --yes | 3 | 1: PD's data is in":           func(c *lostPDs) { c.cutOff("1", lostData) },
+		"the data cannot be read | --yes | 5 | look for PD's data on":                   func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
+		"one does not answer | --yes | 5 | PD can still run there":                      func(c *lostPDs) { c.down = "3" },
+		"a person can log in | --dry-run | 5 | systemctl start pd-2379.service # write": func(c *lostPDs) { c.down = "3" },
+		"it is lost | --dry-run --accept-risk missing-pds | 0 | replace 127.7.":         func(c *lostPDs) { c.down = "3" },
 
 		"one has a PD that was started empty | --dry-run | 0 | start PD empty": func(c *lostPDs) {
 			c.data("2", "/pd/5/raft\x10 "+lostRoot+"raft/s/1\x10")
@@ -321,6 +323,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 					c.Error("PD does not have the backup, and nothing else")
 				}
 			})
+		},
+		"a person goes on | --yes | 0 | the next one. # stop PD again": func(c *lostPDs) {
+			c.pd("12379", emptyPD, 3)
+			c.down = "1"
 		},
 		// A step that was cut off is repeated on all hosts. The new PDs only join those with their token.
 		"they do not start, twice | --yes | 8 | done start PD empty": func(c *lostPDs) {

@@ -90,15 +90,15 @@ func (q *query) command(env *Env, c *cobra.Command) *cobra.Command {
 	return c
 }
 
-func (q *query) run(ctx context.Context, env *Env, args []string) error {
+func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 	var id uint64
 
 	// A number is an id, any other word the name of a cluster.
 	if last := len(args) - 1; last == 1 || last == 0 && strings.Trim(args[0], "0123456789") == "" {
-		if id, _ = strconv.ParseUint(args[last], 10, 64); id == 0 || !isNumber(args[last]) {
+		if id, err = strconv.ParseUint(args[last], 10, 64); id == 0 || err != nil {
 			return ExitUsage.wrap(
 				fmt.Errorf("%q is no id of a %s", args[last], q.noun),
-				"an id is a number above 0, behind the name of the cluster",
+				"an id is a number above 0, behind the name of the cluster; ebb display -N takes addresses",
 			)
 		}
 
@@ -141,7 +141,7 @@ func (q *query) run(ctx context.Context, env *Env, args []string) error {
 }
 
 // compile checks the flags for the output, and reads the jq program if there is one.
-func (q *query) compile(array string) (err error) {
+func (q *query) compile(array string) error {
 	args := make(map[string]string)
 
 	for _, pair := range q.args {
@@ -156,18 +156,11 @@ func (q *query) compile(array string) (err error) {
 		args[name] = value
 	}
 
-	switch {
-	case q.filter == "" && len(args) > 0:
+	if q.filter == "" && len(args) > 0 {
 		return ExitUsage.error("--arg without --jq", "an argument is for a jq program: give one with --jq")
-	case q.filter == "" || !slices.Contains(outputFormats, q.format):
-		return q.outputOptions.validate()
 	}
 
-	if q.program, err = jq.Compile(q.filter, jq.Options{Args: args, Array: array, Raw: q.raw}); err != nil {
-		return ExitUsage.wrap(err, "")
-	}
-
-	return nil
+	return q.validate(jq.Options{Args: args, Array: array})
 }
 
 // joinArgs makes one word of the name and the value behind --arg, as jq takes

@@ -16,6 +16,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/report"
 	"ebb/internal/ui"
@@ -39,7 +40,7 @@ func newReportCommand(env *Env) *cobra.Command {
 how long writes took meanwhile. --html writes a page for a browser, which shows the
 Regions and the writes over time. The page loads nothing and runs no script.
 
-ebb watch, scale-in --wait and force-remove record the stores while they run, on this
+ebb records the stores when it begins a scale-in and while it waits for one, on this
 machine, for 30 days.` +
 			readingStatus(ExitCannotTell),
 		Example: `  ebb report
@@ -73,18 +74,14 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		return err
 	}
 
-	scaleIns := slices.DeleteFunc(report.ScaleIns(samples, env.Now()), func(s *report.ScaleIn) bool {
-		host := cluster.HostOf(s.Address)
-		names := []string{s.StoreID.String(), s.Address, s.Node, host}
-		named := func(name string) bool { return slices.Contains(names, name) }
-
-		return s.LastSeen.Before(since) || o.nodes != nil && !slices.ContainsFunc(o.nodes, named)
+	scaleIns := slices.DeleteFunc(named(report.ScaleIns(samples, env.Now()), o.nodes), func(s *report.ScaleIn) bool {
+		return s.LastSeen.Before(since)
 	})
 
 	if len(scaleIns) == 0 {
 		return ExitCannotTell.error(
 			"no such scale-in was recorded on this machine",
-			"only ebb watch and ebb scale-in --wait record; --since 30d shows all",
+			"ebb records the scale-ins that it begins or watches; --since 30d shows all",
 		)
 	}
 
@@ -99,6 +96,24 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	return o.show(ctx, env, reportDocument{head("report"), id, scaleIns}, func(out *ui.Output) {
 		render.Report(out, env.Streams.Err, scaleIns)
 	})
+}
+
+// named returns the scale-ins of the stores that -N names. The samples have no other ports of a store,
+// such as that of an alert: if no store has one of the names, their hosts count.
+func named(all []*report.ScaleIn, names []string) []*report.ScaleIn {
+	found := lists.Where(all, func(s *report.ScaleIn) bool {
+		own := []string{s.StoreID.String(), s.Address, s.Node, cluster.HostOf(s.Address)}
+
+		return names == nil || slices.ContainsFunc(names, func(name string) bool {
+			return name != "" && slices.Contains(own, name)
+		})
+	})
+
+	if hosts := lists.Map(names, cluster.HostOf); found == nil && !slices.Equal(hosts, names) {
+		return named(all, hosts)
+	}
+
+	return found
 }
 
 // recordedCluster is the id of the cluster that is meant; 0 if nothing was recorded. PD is asked only
@@ -160,7 +175,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		return now.Add(-age), nil
 	}
 
-	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly, "2006-01"} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil || text == "" {
 			return t, nil
 		}

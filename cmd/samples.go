@@ -130,24 +130,25 @@ func (t *target) past(
 	return past
 }
 
-// remember keeps a reading for the next command. back are stores whose scale-in was cancelled
-// since it was read.
-func (e *Env) remember(snap *cluster.Snapshot, back ...cluster.StoreID) {
+// remember keeps a reading of the stores that are being scaled in, for the next command.
+func (e *Env) remember(snap *cluster.Snapshot) {
+	leaving := cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving)
+	e.rememberAs(report.ScalingIn, snap, cluster.StoreIDs(leaving))
+}
+
+// rememberAs keeps a reading of some stores, with the phase that they have come to since.
+func (e *Env) rememberAs(phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
 	for _, s := range snap.Stores {
 		sample := report.Sample{
 			Point:   report.Point{Time: e.Now(), Regions: s.RegionCount},
 			StoreID: s.ID,
 			Address: s.Address,
-			Phase:   report.ScalingIn,
-		}
-
-		if slices.Contains(back, s.ID) {
-			sample.Phase = string(decommission.PhaseCameBack)
+			Phase:   phase,
 		}
 
 		// After a failure the next command looks for some seconds.
-		if s.Leaving() && snap.Members != nil {
-			_ = sample.Append(e.samplesDir(snap.Members.ClusterID))
+		if slices.Contains(ids, s.ID) && snap.Members != nil {
+			_ = sample.Append(e.samplesDir(snap.ClusterID()))
 		}
 	}
 }

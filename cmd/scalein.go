@@ -16,6 +16,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/internal/report"
 	"ebb/internal/tune"
 	"ebb/topology"
 )
@@ -151,6 +152,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
 			state = "has begun"
 		}
 
+		l.env.rememberAs(report.ScalingIn, l.target.snap, storeIDs(nodesOf(l.stores)))
 		l.report.line("the scale-in %s; follow it with: %s", state, l.watchCommand())
 	case tombstone:
 		l.sayRest()

@@ -204,7 +204,7 @@ func (s *clusterChoice) load() (f *file.File, err error) {
 	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
 	case isInvalid:
 		return nil, damagedTopology(err, invalid.Path,
-			"correct the file; PD alone can be named with -u http://HOST:2379")
+			"correct the file; to see the cluster without it: ebb display -u http://HOST:2379")
 	case s.topologyPath != "" && errors.Is(err, fs.ErrNotExist):
 		return nil, ExitUsage.wrap(err, "-t is for files; a tiup cluster is named without it")
 	case err != nil:
@@ -254,6 +254,7 @@ func (t *target) read(ctx context.Context) error {
 	err := t.settle(ctx)
 	if err == nil {
 		t.warnReturned(ctx)
+		t.warnCutOff()
 	}
 
 	return err
@@ -309,6 +310,31 @@ func (t *target) warn() {
 
 	if err := t.file.CheckScaleOut(); err != nil {
 		t.say(kindWarning, "%v; the topology is not edited meanwhile", err)
+	}
+}
+
+// warnCutOff says that the topology lacks stores that are Up, and that its backup has. A file that
+// was cut off between two lines is still valid.
+func (t *target) warnCutOff() {
+	lacking := lists.Where(t.match(t.snap).PDOnly, func(n topology.Node) bool {
+		return n.Store.State == cluster.Up
+	})
+	if t.file == nil || t.again || lacking == nil {
+		return
+	}
+
+	backup, _ := file.LatestBackup(t.file.Path)
+	if backup == nil {
+		return
+	}
+
+	for _, n := range topology.MatchStores(backup.Topology, t.snap.Stores).Nodes {
+		if n.Store != nil && slices.Contains(storeIDs(lacking), n.Store.ID) {
+			t.say(kindWarning, "%s can be cut off: it lacks %s, which its latest backup has", t.file.Path, n.Name())
+			t.say(kindHint, "compare them: diff%s%s", flagWith("", backup.Path), flagWith("", t.file.Path))
+
+			return
+		}
 	}
 }
 

@@ -32,7 +32,7 @@ contain a password. Ctrl-C drops the line, or interrupts the command that runs. 
 type exit or quit, or press Ctrl-D.
 
 Words are quoted as in a POSIX shell, and # begins a comment. There are no variables,
-wildcards, pipes or several commands on a line: such a line is refused, and so is one with
+pipes, redirections or several commands on a line: such a line is refused, and so is one with
 an open quote. Pasted text runs when you press Enter; its line breaks are shown as ␊.` +
 			readingStatus(),
 		Example: `  ebb shell prod

@@ -197,6 +197,8 @@ func TestDialogues(t *testing.T) {
 			`unknown command "nonsense"`, arrowUp + arrowUp + "\r",
 			`"10.0.1.3:20160"`, "help\r",
 			"Ctrl-R searches", "",
+			prompt, "help scale-in\r",
+			"with all flags: ebb scale-in --help", "",
 			prompt, ctrlR,
 			"History:", "nons",
 			"nons", "\r",

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/lists"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -52,7 +54,9 @@ func wrongWords(c *cobra.Command, args []string, format string, values ...any) e
 	if near := slices.Compact(c.SuggestionsFor(args[0])); len(near) > 0 {
 		hint = "did you mean " + strings.Join(near, " or ") + "?"
 	} else if c.Flags().Lookup("node") != nil {
-		hint += "; nodes are given with -N"
+		hint += "; nodes are given with -N, with commas between them"
+	} else if c.HasParent() && c.HasSubCommands() {
+		hint = oneOf(lists.Map(c.Commands(), (*cobra.Command).Name))
 	}
 
 	return ExitUsage.wrap(fmt.Errorf(format, values...), hint)

@@ -121,19 +121,21 @@ type LeavingInfo struct {
 // NewDisplay makes the document. Its nodes are sorted by role, host and port, as tiup sorts them;
 // what only PD knows stands last.
 func NewDisplay(inv *Inventory) *Display {
-	d := &Display{SchemaVersion: cluster.SchemaVersion, Type: "display", Notes: []string{}}
+	d := &Display{
+		SchemaVersion: cluster.SchemaVersion,
+		Type:          "display",
+	}
+
 	d.Cluster.Name = inv.Cluster
 
-	for _, n := range inv.Match.Nodes {
-		d.Nodes = append(d.Nodes, inv.node(&n))
-	}
+	d.Nodes = lists.Map(inv.Match.Nodes, inv.node)
 
 	if t := inv.Topology; t != nil {
 		d.Cluster.Version = t.Version
 
 		for _, in := range t.Instances {
 			if !in.Role.IsStore() {
-				d.Nodes = append(d.Nodes, inv.node(&topology.Node{Instance: &in}))
+				d.Nodes = append(d.Nodes, inv.node(topology.Node{Instance: &in}))
 			}
 		}
 	}
@@ -145,9 +147,7 @@ func NewDisplay(inv *Inventory) *Display {
 			slices.Compare(a.Ports, b.Ports))
 	})
 
-	for _, n := range inv.Match.PDOnly {
-		d.Nodes = append(d.Nodes, inv.node(&n))
-	}
+	d.Nodes = append(d.Nodes, lists.Map(inv.Match.PDOnly, inv.node)...)
 
 	snap := inv.Snapshot
 	if snap == nil {
@@ -156,17 +156,19 @@ func NewDisplay(inv *Inventory) *Display {
 
 	d.Cluster.PDVersion = snap.PDVersion
 	d.Cluster.ReadAt = &snap.ReadAt
+
 	if snap.Members != nil {
 		d.Cluster.ID = snap.Members.ClusterID
 		d.Cluster.PDLeader = snap.Members.Leader.Name
 	}
 
 	d.Zones = placement.Zones(snap)
-	d.Notes = append(d.Notes, inv.conditions()...)
+	d.Notes = inv.conditions()
 
 	if w := inv.Leaving; !w.Done() {
 		d.Headline = Headline(w)
 		d.Notes = append(d.Notes, inv.progress())
+
 		if w.Report != nil && w.Report.Outlook != nil {
 			d.Zones, d.forecast = w.Report.Outlook.Zones, true
 		}
@@ -177,9 +179,13 @@ func NewDisplay(inv *Inventory) *Display {
 	return d
 }
 
-func (inv *Inventory) node(node *topology.Node) DisplayNode {
-	n := DisplayNode{ID: node.Name(), Status: "N/A", InPD: node.Store != nil}
+func (inv *Inventory) node(node topology.Node) DisplayNode {
 	in, s := node.Instance, node.Store
+	n := DisplayNode{
+		ID:     node.Name(),
+		Status: "N/A",
+		InPD:   s != nil,
+	}
 
 	if in != nil {
 		n.InTopology = true
@@ -308,21 +314,26 @@ func orNull(figure float64) *float64 {
 
 // conditions says what keeps stores from doing their part.
 func (inv *Inventory) conditions() (notes []string) {
-	silent := slices.DeleteFunc(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
-		return s.Engine() != cluster.TiKV || s.RegionCount == 0
+	silent := lists.Where(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiKV && s.RegionCount > 0
 	})
+
 	if len(silent) > 1 {
 		notes = append(notes, ui.Count(len(silent))+" TiKV stores are silent: "+
-			"Regions with replicas on several of them can be unavailable. "+
-			"Find out: ebb diagnose "+inv.Flags)
+			"Regions with replicas on several of them can be unavailable")
 	}
 
 	findings := diagnose.Check(inv.Snapshot, inv.Flags,
 		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
+
 	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
 		if f.Result == finding.Warning || f.Result == finding.Problem {
-			notes = append(notes, f.Summary+". Details: ebb diagnose "+inv.Flags)
+			notes = append(notes, f.Summary)
 		}
+	}
+
+	if notes != nil {
+		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
 	}
 
 	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
@@ -357,14 +368,17 @@ func (inv *Inventory) progress() string {
 		verb = "diagnose"
 	}
 
-	return fmt.Sprintf("Scale-in of %s: %s. Details: ebb %s %s",
+	return fmt.Sprintf("scale-in of %s: %s. Details: ebb %s %s",
 		cluster.StoresText(stores), how, verb, inv.Flags)
 }
 
 // differences says each way in which the topology and PD differ once, with its nodes.
 func (inv *Inventory) differences() (notes []string) {
 	for _, nodes := range lists.Groups(inv.Match.All(), inv.differs) {
-		names := lists.Map(nodes, func(n topology.Node) string { return n.Name() })
+		names := lists.Map(nodes, func(n topology.Node) string {
+			return n.Name()
+		})
+
 		note := strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1)
 		notes = append(notes, note)
 	}
@@ -402,7 +416,9 @@ func (inv *Inventory) differs(n topology.Node) string {
 	case in != nil || inv.Topology == nil:
 	case !s.Gone():
 		return "in PD, but not in the topology: NODES"
-	case !removed && topology.Successor(inv.Snapshot.Stores, s) == nil:
+	case removed:
+		return "removed, and nothing is left to do: NODES. PD lists such stores as Tombstone for 30 days"
+	case topology.Successor(inv.Snapshot.Stores, s) == nil:
 		return "Tombstone in PD, but not in the topology: NODES. Clean its host: ebb prune " + inv.Flags
 	}
 
@@ -427,27 +443,54 @@ func (d *Display) Write(o *ui.Output) {
 		o.Blank()
 	}
 
-	shown := d.Nodes
-	room := o.Height() - len(shown) - len(d.Notes) - spareRows
-
-	if room < 0 && !o.Wide() {
-		shown = lists.Without(shown, func(n DisplayNode) bool {
-			return strings.HasPrefix(n.Status, "Up")
-		})
-	}
-
-	o.Table(lists.Map(shown, nodeRow))
-
-	hidden := len(d.Nodes) - len(shown)
-	if hidden > 0 && len(shown) == 0 {
-		o.Printf("All %d nodes are Up (--wide lists them)\n", hidden)
-	} else if hidden > 0 {
-		o.Printf("and %s Up (--wide)\n", cluster.Agree(hidden, "node", "is", "are"))
-	}
-
 	zones := zoneLines(d.Zones, d.forecast, o.Width())
-	if hidden > 0 || d.forecast && (len(zones) <= room || o.Wide()) {
+	room := o.Height() - len(d.Notes) - spareRows
+
+	if len(d.Nodes) > room && !o.Wide() {
+		d.writeBriefly(o, room-len(zones))
 		o.Paragraph(zones)
+
+		return
+	}
+
+	o.Table(lists.Map(d.Nodes, nodeRow))
+
+	if d.forecast && (len(d.Nodes)+len(zones) <= room || o.Wide()) {
+		o.Paragraph(zones)
+	}
+}
+
+// writeBriefly counts the nodes that are Up, and lists the others. If these need more than room, it
+// also counts the stores that leave or have left without trouble.
+func (d *Display) writeBriefly(o *ui.Output, room int) {
+	const leastRoom = 4
+
+	up := func(n DisplayNode) bool {
+		return strings.HasPrefix(n.Status, "Up")
+	}
+
+	crowded := len(lists.Without(d.Nodes, up)) > max(room, leastRoom)
+
+	calm := func(n DisplayNode) bool {
+		s := cmp.Or(n.Store, new(StoreInfo))
+		return up(n) || crowded && (s.Live || s.State == cluster.StateTombstone)
+	}
+
+	o.Table(lists.Map(lists.Without(d.Nodes, calm), nodeRow))
+
+	status := func(n DisplayNode) string {
+		word, _, _ := strings.Cut(n.Status, "|")
+		return word
+	}
+
+	for _, nodes := range lists.Groups(lists.Where(d.Nodes, calm), status) {
+		first := "and"
+		if len(nodes) == len(d.Nodes) {
+			first = "All"
+		}
+
+		are := cluster.Agree(len(nodes), "node", "is", "are")
+		o.Printf("%s %s %s (--wide lists them)\n", first, are, status(nodes[0]))
 	}
 }
 

@@ -127,6 +127,41 @@ func TestDisplay(t *testing.T) {
 	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 200, true), "\n")+"\n")))
 }
 
+// However many stores leave, the one in trouble is on the first screen.
+func TestDisplayOfManyStores(t *testing.T) {
+	d := &Display{Nodes: []DisplayNode{{ID: "dead", Status: "Down", Store: &StoreInfo{}}}}
+
+	for range 30 {
+		for _, status := range []string{"Up", "Offline"} {
+			d.Nodes = append(d.Nodes, DisplayNode{Status: status, Store: &StoreInfo{Live: true}})
+		}
+	}
+
+	streams := ui.Test("")
+	streams.SetTTY(true, true, true)
+	d.Write(streams.Out)
+
+	screen := streams.OutBuf.String()
+	if strings.Count(screen, "\n") > 5 || !strings.Contains(screen, "dead") || !strings.Contains(screen, "30 nodes are Offline") {
+		t.Error(screen)
+	}
+}
+
+// Each host that is fenced has its own way back.
+func TestPlanSaysEachUndo(t *testing.T) {
+	streams := ui.Test("")
+
+	Plan(streams.Out, &change.Plan{Steps: []change.Step{
+		{Kind: "mask", Undo: "on a"},
+		{Kind: "mask", Undo: "on b"},
+		{Kind: "edit", Undo: "from the backup"},
+	}})
+
+	if screen := streams.OutBuf.String(); !strings.HasSuffix(screen, "\nUndo: on a\nUndo: on b\n") {
+		t.Error(screen)
+	}
+}
+
 // A plan shows warnings and accepted risks, and a refusal begins with its worst finding. Nothing
 // that PD sends reaches the terminal as an escape sequence.
 func TestPlan(t *testing.T) {

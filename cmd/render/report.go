@@ -27,14 +27,16 @@ var outcomeWords = map[string]string{
 func reportRow(s *report.ScaleIn) []ui.Cell {
 	var latencies []time.Duration
 	for _, p := range s.Points {
-		latencies = append(latencies, p.Latency.Round(100*time.Microsecond))
+		if p.Latency > 0 { // only a wait measures it
+			latencies = append(latencies, p.Latency.Round(100*time.Microsecond))
+		}
 	}
 
 	slices.Sort(latencies)
 
 	writes := ""
-	if highest := slices.Max(latencies); highest > 0 {
-		writes = fmt.Sprintf("%s, at most %s", latencies[len(latencies)/2], highest)
+	if n := len(latencies); n > 0 {
+		writes = fmt.Sprintf("%s, at most %s", latencies[n/2], latencies[n-1])
 	}
 
 	return []ui.Cell{

@@ -177,7 +177,7 @@ func (c *checker) stateOf(s *cluster.Store) finding.Finding {
 	switch {
 	case s.Gone():
 		f.Result, f.Summary = finding.Problem, "is Tombstone already"
-		f.Next = fmt.Sprintf("delete its data and services: ebb prune %s -N %d", c.cluster, s.ID)
+		f.Next = fmt.Sprintf("if its host is not clean yet: ebb prune %s -N %d", c.cluster, s.ID)
 	case s.Leaving() && s.PhysicallyDestroyed:
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
 	case s.Leaving():

@@ -269,7 +269,7 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 		p.Add(change.Step{
 			Kind:    StepDeleteStore,
 			StoreID: s.ID,
-			Text:    "set " + s.Name() + " Offline; PD moves its Regions to other stores",
+			Text:    "set " + s.Name() + " Offline",
 			Undo:    "ebb cancel-offline, until it is Tombstone",
 			Done:    s.State == cluster.Offline,
 			Do:      call(req.PD.DeleteStore, s.ID),

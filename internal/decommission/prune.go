@@ -352,6 +352,10 @@ func (p *Prune) planRecords(late []*cluster.Store) {
 			Summary: p.stayListed(unclean),
 		}
 
+		if gone := cluster.StoresThat(p.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
+			f.Summary += "; PD lists the clean stores for 30 days, too, as it can only drop all at once"
+		}
+
 		if len(late) > 0 && !p.Destroyed && p.plan.Err() == nil { // a refusal has its own advice
 			f.Next = finding.Choose(1,
 				"if the host comes back: ebb prune "+p.Cluster,

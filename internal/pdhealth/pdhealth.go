@@ -171,7 +171,7 @@ func (h *Health) withWrites() {
 		h.found(
 			finding.OK,
 			"healthy",
-			"PD is healthy: all members accept writes, and its clock advances",
+			"PD is healthy: all members accept writes, and the TSO advances",
 			"",
 		)
 	}

@@ -1,0 +1,185 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/lists"
+	"ebb/internal/placement"
+	"ebb/internal/tune"
+	"ebb/internal/ui"
+)
+
+// printScaleIn prints the outlook of a scale-in, and what its confirmation starts.
+func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
+	are := cluster.Word(len(plan.Stores), "store is", "stores are")
+
+	printOutlook(o, plan.Stores, plan.Outlook, plan.View,
+		"until the "+are+" Tombstone:",
+		"ebb cancel-offline"+sameStores(plan))
+
+	text := "The scale-in is running already."
+	if slices.ContainsFunc(pending, begins) {
+		text = "PD moves the Regions to other stores."
+	}
+
+	for _, s := range pending {
+		switch s.Kind {
+		case decommission.StepEvictLeader:
+			text += fmt.Sprintf(" Leaders leave store %d first (evict-leader).", s.StoreID)
+
+		case decommission.StepMarkOffline:
+			text += " The topology marks " + ui.Counted(len(s.Nodes), "node") + " as offline."
+		}
+	}
+
+	o.Blank()
+	o.Hang("", text+" "+cmp.Or(plan.View.Then, "Nothing is stopped or deleted."))
+}
+
+// printFact prints each sentence on a line of its own, the first behind a label.
+func printFact(o *ui.Output, label string, sentences ...string) {
+	for _, text := range sentences {
+		o.Hang(fmt.Sprintf("  %-12s", label), text)
+		label = ""
+	}
+}
+
+// printOutlook prints what a person decides a scale-in by, and how full the zones are afterwards.
+func printOutlook(
+	o *ui.Output,
+	stores []change.PlannedStore,
+	ahead *placement.Outlook,
+	view change.View,
+	undo ...string,
+) {
+	if ahead == nil {
+		ahead = new(placement.Outlook)
+	} else {
+		regions := ui.Counted(ahead.Regions, "Region")
+
+		printFact(o, "Data", regions+", "+cluster.FormatMiB(ahead.MiB))
+		printFact(o, "Duration", duration(ahead, view.Speed != "")...)
+	}
+
+	if view.Turns > 1 && ahead.AtLeast > 0 && ahead.Stay(0) == 0 {
+		inTurns := ahead.AtLeast * time.Duration(view.Turns)
+		printFact(o, "", "that is for all at once; one by one up to "+estimate(inTurns))
+	}
+
+	if view.Speed != "" {
+		printFact(o, "Speed", view.Speed)
+	}
+
+	engines := make(map[cluster.Engine]bool)
+	for _, s := range stores {
+		engines[s.Engine] = true
+	}
+
+	if ahead.Regions > 0 {
+		printFact(o, "Afterwards", afterwards(ahead, engines)...)
+	}
+
+	printFact(o, "Undo", undo...)
+
+	zones := lists.Where(ahead.Zones, func(z placement.Zone) bool {
+		return engines[z.Engine]
+	})
+
+	if lines := zoneLines(zones, true, max(o.Width()-2, 0)); lines != nil {
+		o.Printf("\n  %s\n", strings.Join(lines, "\n  "))
+	}
+}
+
+// duration says how long a scale-in takes, also with --tune where that can be much less, and why.
+func duration(o *placement.Outlook, tuned bool) []string {
+	const until = " until the cause above is gone"
+
+	own := placement.EstimateOf(o.AtLeast, o.Slowest)
+
+	switch stay := o.Stay(0); {
+	case o.Regions == 0:
+		return []string{"no Region has to move"}
+
+	case stay == o.Regions:
+		return []string{"never ends: no Region can leave" + until}
+
+	case stay > 0:
+		return []string{fmt.Sprintf("never ends: %d of %d Regions stay"+until, stay, o.Regions)}
+
+	case o.Untimed != "":
+		return []string{"not known: " + o.Untimed}
+
+	case own == nil:
+		return []string{"as long as disks and networks need; no store limit slows it down"}
+	}
+
+	best := tune.AtBest(own.TimeLeft, o.AtBest)
+	most := estimate(own.TimeLeft)
+	least := estimate(best)
+
+	if best > own.TimeLeft*3/4 || least == most {
+		return []string{most, own.Basis}
+	}
+
+	if strings.HasSuffix(most, " min") {
+		least = strings.TrimSuffix(least, " min")
+	}
+
+	between := "between " + least + " and " + most
+	if !tuned {
+		between = most + "; with --tune " + between
+	}
+
+	return []string{between, own.Basis}
+}
+
+// estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
+func estimate(d time.Duration) string {
+	text := strings.TrimPrefix(cluster.FormatEstimate(d), "about ")
+
+	return strings.Replace(text, "a minute", "1 min", 1)
+}
+
+// afterwards says what one more failure would do to the Regions that move. What is worse than
+// today is left to the warnings.
+func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentences []string) {
+	var safe []string
+
+	for _, e := range o.Exposed {
+		if n := e.After.Count; n == 0 {
+			safe = append(safe, e.Of)
+		} else if n <= e.Today.Count {
+			stop := cluster.Word(n, "Region stops", "Regions stop")
+			sentences = append(sentences,
+				fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, stop))
+		}
+	}
+
+	switch {
+	case !engines[cluster.TiKV]:
+		sentences = nil
+
+	case len(o.Exposed) == 0:
+		sentences = []string{"if the only host fails, all Regions stop"}
+
+	case safe != nil:
+		sentences = slices.Insert(sentences, 0,
+			"moved Regions survive the loss of any one "+strings.Join(safe, " or "))
+	}
+
+	if now, after := o.TiFlash(); now == 1 && after == 1 {
+		sentences = append(sentences, "queries on TiFlash stop if its only store fails, as today")
+	} else if after > 1 && engines[cluster.TiFlash] {
+		sentences = append(sentences,
+			"only tables with 2 or more TiFlash replicas survive the loss of a TiFlash store, as today")
+	}
+
+	return sentences
+}

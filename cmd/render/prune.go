@@ -1,0 +1,159 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/lists"
+	"ebb/internal/ui"
+)
+
+// removal sums up the steps of a prune.
+type removal struct {
+	// dirs are the steps that delete or rename a directory, on hosts.
+	dirs         []change.Step
+	hosts, units []string
+	bytes        uint64
+	renames      bool
+}
+
+func removalOf(steps []change.Step) (r removal) {
+	for _, s := range steps {
+		switch s.Kind {
+		case decommission.StepDelete, decommission.StepEmpty, decommission.StepRename:
+			r.dirs = append(r.dirs, s)
+			r.hosts = lists.AppendNew(r.hosts, hostOf(&s))
+			r.bytes += s.Bytes
+			r.renames = r.renames || s.Kind == decommission.StepRename
+
+		case decommission.StepVerifyStopped:
+
+		default:
+			if s.Unit != "" {
+				r.units = lists.AppendNew(r.units, s.Unit)
+			}
+		}
+	}
+
+	return r
+}
+
+func hostOf(s *change.Step) string {
+	return cmp.Or(cluster.HostOf(s.Host), s.Host)
+}
+
+// printDeletions says what a prune removes. It lists every directory once, however many hosts have it,
+// the largest first.
+func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
+	all := removalOf(pending)
+
+	paths := lists.Groups(all.dirs, func(s change.Step) string {
+		return s.Path + s.To
+	})
+
+	dirs := lists.Map(paths, removalOf)
+	slices.SortStableFunc(dirs, func(a, b removal) int {
+		return cmp.Compare(b.bytes, a.bytes)
+	})
+
+	var rows [][]ui.Cell
+
+	for _, d := range dirs {
+		path := strings.TrimSuffix(d.dirs[0].Path+" to "+d.dirs[0].To, " to ")
+
+		where := ""
+		if len(all.hosts) > 1 {
+			where = "on " + cluster.Word(len(d.hosts), d.hosts[0], ui.Counted(len(d.hosts), "host"))
+		}
+
+		rows = append(rows, []ui.Cell{
+			ui.Text("", 0, "  "+path),
+			ui.Figure("", 0, cluster.FormatBytes(d.bytes)),
+			ui.Text("", 0, where).Optional(),
+		})
+	}
+
+	if all.renames {
+		o.Hang("", "Will be renamed on "+SomeOf(all.hosts)+":")
+		o.Table(rows)
+	} else if dirs != nil {
+		o.Hang("", "Will be deleted for good on "+SomeOf(all.hosts)+":")
+		o.Table(rows)
+		o.Hang("  ", "--keep-data renames the directories instead.")
+	}
+
+	if all.units != nil {
+		o.Hang("Will be stopped and removed: ", SomeOf(all.units))
+	}
+
+	var records []string
+
+	for _, s := range pending {
+		switch s.Kind {
+		case decommission.StepRemoveFromTopology:
+			records = append(records, ui.Counted(len(s.Nodes), "node")+" from "+
+				change.TopologyName(plan.Topology)+" (a backup is kept)")
+
+		case decommission.StepRemoveTombstone, decommission.StepStopEviction:
+			records = append(records, strings.TrimPrefix(s.Text, "remove "))
+		}
+	}
+
+	label := "Will also be removed: "
+	if dirs == nil && all.units == nil {
+		label = "Will be removed: "
+	}
+
+	if records != nil {
+		o.Hang(label, strings.Join(records, ", "))
+	}
+
+	if plan.View.Then != "" {
+		o.Hang("", plan.View.Then)
+	}
+}
+
+// Cleaned prints in one line what came of the steps on the host of a store.
+func Cleaned(o *ui.Output, outcomes []change.Outcome) {
+	var made []change.Step
+
+	undone := 0
+
+	for _, outcome := range outcomes {
+		if outcome.Result == change.Done {
+			made = append(made, outcome.Step)
+		} else if outcome.Result != change.Already {
+			undone++
+		}
+	}
+
+	var parts []string
+
+	r := removalOf(made)
+
+	if r.units != nil {
+		parts = append(parts, ui.Counted(len(r.units), "service")+" removed")
+	}
+
+	if dirs := cluster.Plural(len(r.dirs), "directory"); r.renames {
+		parts = append(parts, dirs+" renamed")
+	} else if r.dirs != nil {
+		parts = append(parts, dirs+" deleted ("+cluster.FormatBytes(r.bytes)+")")
+	}
+
+	result := change.Done
+	if undone > 0 {
+		result = change.NotTried
+		parts = append(parts, ui.Count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
+	}
+
+	first := &outcomes[0].Step
+	said := cmp.Or(strings.Join(parts, ", "), "nothing was left to clean")
+
+	printResult(o, result, fmt.Sprintf("store %d on %s: %s", first.StoreID, hostOf(first), said))
+}
