@@ -112,7 +112,7 @@ func TestQuestionWithoutAnswer(t *testing.T) {
 	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
 
 	_, err := s.pool(t).login(s.address, false).Run(t.Context(), question)
-	if err == nil || errors.Is(err, sshexec.ErrOutcomeUnknown) {
+	if !errors.Is(err, sshexec.ErrNoAnswer) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
 		t.Error(err)
 	}
 }

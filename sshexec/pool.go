@@ -26,6 +26,8 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrUnreachable: no connection could be made. The host can still run.
 	ErrUnreachable = errors.New("host unreachable over ssh")
+	// ErrNoAnswer: the answer to a command that changes nothing was lost, or took too long.
+	ErrNoAnswer = errors.New("does not answer")
 	// ErrIndirect comes with a failed login on a host that need not answer this machine.
 	ErrIndirect = errors.New("its silence proves nothing, because it is reached through a jump host")
 )

@@ -177,8 +177,11 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	}
 
 	if cmd.ReadOnly {
-		return "", hinted("the question has changed nothing on the host; run the command again",
-			"ask %s: %w", s, a.err)
+		return "", &failure{
+			fmt.Errorf("ask %s: %w", s, a.err),
+			ErrNoAnswer,
+			"the question has changed nothing on the host; run the command again",
+		}
 	}
 
 	return "", &failure{

@@ -36,6 +36,7 @@ type fakeHost struct {
 	// process is the command line of one that uses the data.
 	process string
 	listens bool
+	hangs   bool           // its disk
 	dirs    map[string]int // size in KiB
 	links   map[string]string
 	// started and pds are what the deploy directory starts, more are further lines of look.sh.
@@ -115,6 +116,10 @@ func (h *fakeHost) look(args []string) string {
 
 		lines = append(lines,
 			fmt.Sprintf("dir %s\t%s\t%s\t%d\t%s", dir, cmp.Or(h.links[dir], dir), exists, h.dirs[dir], data))
+	}
+
+	if h.hangs {
+		return strings.Join(lines, "\n")
 	}
 
 	return strings.Join(slices.Concat(lines, h.more, []string{"end\n"}), "\n")

@@ -182,6 +182,10 @@ func (d *deployment) advice(err error) string {
 			"loginctl enable-linger"
 	}
 
+	if errors.Is(err, errDiskHangs) {
+		return "check the disk, on " + d.ManageHost + ": dmesg | tail"
+	}
+
 	return hintOr(err, "name a key with -i FILE, or repair the login, and run the command again")
 }
 

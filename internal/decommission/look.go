@@ -5,7 +5,6 @@ import (
 	"context"
 	_ "embed" // for the script
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/netip"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"ebb/internal/diagnose"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -72,6 +72,8 @@ type seenDir struct {
 	since string
 }
 
+var errDiskHangs = fmt.Errorf("its disk %w", sshexec.ErrNoAnswer)
+
 // askHost asks a host about the store, with one command. more are further arguments of look.sh.
 func (d *deployment) askHost(ctx context.Context, h Host, aim string, more ...string) (*hostView, error) {
 	asked := slices.Concat([]string{d.Unit}, d.dirs, more)
@@ -94,7 +96,7 @@ func (d *deployment) askHost(ctx context.Context, h Host, aim string, more ...st
 		err = fmt.Errorf("the answer is not complete: %q", out)
 
 	case aim == whatGoes && (v.diskHangs() || slices.ContainsFunc(asked, v.lacks)):
-		err = errors.New("its disk does not answer")
+		err = errDiskHangs
 
 	default:
 		return v, nil

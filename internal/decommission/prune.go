@@ -111,7 +111,12 @@ func (p *Prune) Select(nodes []topology.Node) {
 		} else {
 			// The host of a store with a successor is not asked, but can be called destroyed.
 			c.successor = topology.Successor(p.Snap.Stores, n.Store)
-			if p.Removed.CleanOf(n.Store) || c.successor != nil && !p.Destroyed {
+			if p.Removed.CleanOf(n.Store) {
+				continue
+			}
+
+			if c.successor != nil && !p.Destroyed {
+				p.Say(fmt.Sprintf("nothing of store %d is deleted: %s has its address now", c.id, c.successor))
 				continue
 			}
 
@@ -263,7 +268,7 @@ func (p *Prune) Preview(
 
 // unanswered reports whether an error says that a host is down or hangs, which can pass.
 func unanswered(err error) bool {
-	return errors.Is(err, sshexec.ErrUnreachable) || change.OutcomeUnknown(err)
+	return errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrNoAnswer)
 }
 
 // Plan asks PD and the hosts, and plans the cleaning: first the machines, side by side, then the
@@ -295,10 +300,15 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 
 	someAnswer := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.seen != nil })
 
+	// Where each store is refused before anything was agreed to, a person has to act: time cures nothing.
+	patient := p.Postpone && (p.OnlyAgreed || slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool {
+		return finding.Verdict(c.checks) != finding.Problem
+	}))
+
 	for _, c := range p.Cleanings {
 		c.guardShared()
 
-		if p.Postpone || someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown {
+		if patient || someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown {
 			c.postpone()
 		}
 

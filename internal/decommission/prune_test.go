@@ -12,6 +12,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -63,6 +64,9 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
 		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
 		{"still Offline", func(p *pruning) { offline(p.store) }, refused, "", "ebb watch prod"},
+		{"a no is not waited out before the question", func(p *pruning) {
+			p.Postpone, p.status = true, &StoreStatus{Regions: 70}
+		}, refused, "", "70 Regions"},
 		{"a Region names it", func(p *pruning) {
 			p.regions[0] = region(1, 1, 2, 4)
 		}, refused, "", "still has a peer"},
@@ -203,6 +207,9 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			p.down()
 			p.Postpone = true
 		}, done, "", "could not inspect"},
+		{"its disk hangs", func(p *pruning) {
+			p.hangs = true
+		}, cannotTell, "", "check the disk"},
 		{"a refused login is not skipped", func(p *pruning) {
 			p.login, p.SkipUnreachable = errors.New("no key"), true
 		}, cannotTell, "", "repair the login"},
@@ -364,3 +371,18 @@ func TestPruneSparesPostponedNeighbour(t *testing.T) {
 		t.Errorf("did %q: %s", p.did, said)
 	}
 }
+
+// A connection that breaks while the hosts are tried out is no reason not to begin a night.
+func TestPreviewOutlastsALostAnswer(t *testing.T) {
+	p := newPruning(newBench(t))
+	p.LogIn = func(context.Context, string, bool) (Host, error) { return mute{}, nil }
+	p.Select(p.nodes(4))
+
+	if silent, err := p.Preview(p.Context(), new(change.Plan), 0); len(silent) != 1 || err != nil {
+		t.Errorf("silent: %q, %v", silent, err)
+	}
+}
+
+type mute struct{}
+
+func (mute) Run(context.Context, Command) (string, error) { return "", sshexec.ErrNoAnswer }
