@@ -31,6 +31,8 @@ type scaleInOptions struct {
 	wait        bool
 	risks       []string
 	tune        string
+	// lessSafe is set if the plan that was agreed to has warned of a lost safety.
+	lessSafe bool
 	// verb is set for ebb tune apply, which goes on with the scale-ins that are running.
 	verb string
 }
@@ -293,8 +295,25 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 
 	plan := decommission.PlanScaleIn(snap, diagnose.Run(ev), req)
 	o.planSpeed(l, plan)
+	o.keepSafety(l, plan)
 
 	return &step{plan: plan, done: l.advancing(stores, offline)}, nil
+}
+
+// keepSafety lets a store wait whose scale-in would cost a safety now, if the plan that was agreed to
+// cost none: hours later, the other store of its zone can be dead or gone.
+func (o *scaleInOptions) keepSafety(l *loop, plan *change.Plan) {
+	i := slices.IndexFunc(plan.Findings, func(f finding.Finding) bool {
+		return f.Name == decommission.LostSafety && f.Result == finding.Warning
+	})
+
+	switch {
+	case !l.agreed:
+		o.lessSafe = i >= 0
+
+	case i >= 0 && !o.lessSafe && plan.Changes() > 0:
+		plan.Findings[i].Result = finding.Problem
+	}
 }
 
 // planSpeed adds to a plan what --tune does, or could do.

@@ -204,7 +204,7 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 	}
 
 	f := finding.Finding{
-		Name:    "fault-tolerance",
+		Name:    LostSafety,
 		Result:  finding.OK,
 		Summary: "no Region will depend on fewer hosts or zones than today",
 	}

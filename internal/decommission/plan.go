@@ -99,6 +99,9 @@ const (
 	VerbCheck         = "check"
 )
 
+// LostSafety names the finding that the failure of a host or zone stops more Regions afterwards.
+const LostSafety = "fault-tolerance"
+
 // The changes that scale-in and cancel-offline make.
 const (
 	StepDeleteStore   change.Kind = "delete-store"

@@ -235,15 +235,8 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 		return "", fmt.Errorf("write %s: the new text is not a topology: %w", f.Path, err)
 	}
 
-	backup, ofTiup := backupNames(f.Path, now.Format(time.RFC3339Nano))
-	if f.clusterDir != "" {
-		backup = filepath.Join(f.clusterDir, "backup", filepath.Base(ofTiup))
-	}
-
 	err = f.locked(func() error {
-		if _, err := os.Lstat(backup); err == nil {
-			return fmt.Errorf("back up as %s: %w", backup, fs.ErrExist)
-		}
+		backup = f.newBackup(now)
 
 		if err := cmp.Or(os.MkdirAll(filepath.Dir(backup), 0o755), f.put(backup, f.Data)); err != nil {
 			return fmt.Errorf("back up: %w", err)
@@ -263,6 +256,20 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 	f.take(edited, parsed)
 
 	return backup, nil
+}
+
+// newBackup returns a path for a backup that no file has.
+func (f *File) newBackup(now time.Time) string {
+	backup, ofTiup := backupNames(f.Path, now.Format(time.RFC3339Nano))
+	if f.clusterDir != "" {
+		backup = filepath.Join(f.clusterDir, "backup", filepath.Base(ofTiup))
+	}
+
+	if _, err := os.Lstat(backup); err == nil {
+		return f.newBackup(now.Add(time.Nanosecond))
+	}
+
+	return backup
 }
 
 // backupNames returns the paths of a backup beside a file, and of one in tiup's place.

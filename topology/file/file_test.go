@@ -3,7 +3,6 @@ package file
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -87,8 +86,8 @@ func TestWriteKeepsBackupModeOwnerAndLink(t *testing.T) {
 		}
 	}
 
-	if _, err := f.Write([]byte(sample), now); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("a backup was replaced: %v", err)
+	if second, err := f.Write([]byte(edited), now); err != nil || second == backup {
+		t.Errorf("the second backup is %s: %v", second, err)
 	}
 
 	if _, err := f.Write([]byte("tikv_servers: ["), now.Add(1)); err == nil || !f.Topology.Instances[1].Offline {
