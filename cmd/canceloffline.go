@@ -65,7 +65,7 @@ func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, e
 		req.Topology = ""
 	}
 
-	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.pd, snap, nil), req, history)
+	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.pd, snap), req, history)
 
 	done := func(ctx context.Context) error {
 		l.advance(stores, upAgain)

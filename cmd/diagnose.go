@@ -180,10 +180,7 @@ func (t *target) evidenceOf(
 	worked.Limits = raised.In(snap.Limits)
 	opts.Sleep = t.Sleep
 
-	begun := slices.DeleteFunc(diagnose.Leaving(snap), func(id cluster.StoreID) bool {
-		return !slices.Contains(opts.Stores, id)
-	})
-	if len(begun) > 0 {
+	if begun := diagnose.Leaving(snap); len(begun) > 0 {
 		opts.Past = t.past(ctx, snap, begun)
 	}
 
@@ -384,8 +381,12 @@ func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Regi
 		}
 	}
 
-	if err == nil && !ok {
-		err = resultError(finding.Unknown, "PD does not know it",
+	switch {
+	case err != nil || ok:
+	case t.snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
+		err = ExitUsage.error("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", t.flags, id))
+	default:
+		err = ExitCannotTell.error("PD does not know it",
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
 	}
 

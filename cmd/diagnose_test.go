@@ -141,7 +141,7 @@ func TestSilentStoreIsAsked(t *testing.T) {
 			log: fmt.Sprintf(tried,
 				"[region 40] 43 validate state fail: max(commit index, recorded commit index) > last index"),
 		},
-			": its data is damaged\n"},
+			": its data is damaged; "},
 		"stopped after an error": {&toldHosts{
 			unit: "ActiveState=failed\nResult=timeout", log: fmt.Sprintf(tried, "disk probe timed out"),
 		},

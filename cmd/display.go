@@ -160,7 +160,7 @@ func (t *target) readInventory(ctx context.Context) (*render.Inventory, error) {
 
 	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.topology, snap.Stores)
 	inv.Leaving = t.follow(ctx)
-	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap, nil)
+	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap)
 	inv.Uncleaned = t.uncleaned(ctx)
 
 	return inv, nil

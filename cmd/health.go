@@ -25,10 +25,10 @@ const (
 	// healthReadings bounds the wait for a heartbeat of a store that can hang: PD misses it after 20 s.
 	healthReadings = 20
 
-	// A new PD leader knows the heartbeats of the stores as they were last saved, until each store
-	// has sent the next one. One that stays the leader has them long before heartbeatsLimit.
-	heartbeatsSaved, heartbeatEvery = 5 * time.Minute, 10 * time.Second
-	heartbeatsLimit                 = time.Minute
+	// A new PD leader knows the heartbeats of the stores as they were last saved, or as a backup has
+	// them, until each store has sent the next one. One that stays the leader has them long before
+	// heartbeatsLimit.
+	heartbeatEvery, heartbeatsLimit = 10 * time.Second, time.Minute
 
 	// hostWait is how long a verb that only reads waits for the hosts of silent stores, and
 	// askAgain how long their answers serve a command that looks again and again.
@@ -37,44 +37,32 @@ const (
 	stopTakes = 5 * time.Minute
 )
 
-// snapshot reads PD. Every verb that judges stores reads it here, so that all of them say the
-// same of a store.
+// snapshot reads PD, once its leader has had the time to receive a heartbeat of each store. Every
+// verb that judges stores reads it here, so that all of them say the same of a store.
 func (t *target) snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	var doubted *cluster.Snapshot // the first reading after a store gave rise to doubts
 
-	for reading := 1; ; reading++ {
-		snap, err := t.readSettled(ctx)
-		if err != nil {
-			return nil, err
-		}
-
-		t.matchAddresses(ctx, snap)
-		t.nameHosts(snap)
-
-		if reading <= 2 {
-			doubted = snap
-		}
-
-		if t.askDoubtful(ctx, snap, doubted) || reading == healthReadings {
-			return snap, ctx.Err()
-		}
-
-		if err := t.Sleep(ctx, healthPause); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// readSettled reads PD once its leader has had the time to receive a heartbeat of each store.
-func (t *target) readSettled(ctx context.Context) (*cluster.Snapshot, error) {
-	began := t.Now()
+	began, readings := t.Now(), 0
 
 	for first := true; ; first = false {
 		snap, err := t.pd.Snapshot(ctx)
 
 		switch {
-		case err != nil || !t.awaitsHeartbeats(ctx, snap):
-			return snap, err
+		case err != nil:
+			return nil, err
+
+		case !t.awaitsHeartbeats(ctx, snap):
+			t.matchAddresses(ctx, snap)
+			t.nameHosts(snap)
+
+			if readings++; readings <= 2 {
+				doubted = snap
+			}
+
+			if t.askDoubtful(ctx, snap, doubted) || readings == healthReadings {
+				return snap, ctx.Err()
+			}
+
 		case t.Now().Sub(began) >= heartbeatsLimit:
 			err := fmt.Errorf(
 				"PD's leader has changed again and again for %s, and lacks heartbeats of stores",
@@ -94,28 +82,29 @@ func (t *target) readSettled(ctx context.Context) (*cluster.Snapshot, error) {
 	}
 }
 
-// awaitsHeartbeats reports whether stores seem silent only because PD's leader is new.
+// awaitsHeartbeats reports whether stores can seem silent only because PD's leader is new.
 func (t *target) awaitsHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
-	silent := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
-		age, heard := s.HeartbeatAge(snap.ReadAt)
-		return s.State != cluster.Tombstone && !s.Live(snap.ReadAt) &&
-			!(heard && age > heartbeatsSaved+2*heartbeatEvery)
-	})
-	if len(silent) == 0 || snap.Members == nil {
+	if snap.With(cluster.Silent) == nil && snap.With(cluster.Unheard) == nil {
+		return false
+	}
+
+	etcd, id := t.pd.Keys(), snap.ClusterID()
+
+	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
+	if len(leader) == 0 {
 		return false
 	}
 
 	// PD saves its time every few seconds, so that of the leader's election is in etcd.
-	etcd, id := t.pd.Keys(), snap.Members.ClusterID
-	leader, _, err := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
-	if err != nil || len(leader) == 0 {
-		return false
+	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
+	if len(clock) > 0 && snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatEvery+2*time.Second {
+		return true
 	}
 
-	clock, _, err := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
+	// After all members were down, that time is an old one, and the stores have to connect first.
+	status, _ := t.pd.Status(ctx)
 
-	return err == nil && len(clock) > 0 &&
-		snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatEvery+2*time.Second
+	return snap.ReadAt.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
 }
 
 // askDoubtful asks the status ports of stores that can hang whether they write, and of those that
@@ -159,10 +148,9 @@ func (t *target) askHosts(
 	nodes := slices.DeleteFunc(t.match(snap).All(), func(n topology.Node) bool {
 		s := n.Store
 
-		return s == nil || s.PhysicallyDestroyed ||
-			!s.Silent(snap.ReadAt) &&
-				!(s.Unheard() &&
-					snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter)
+		overdue := snap.Has(s, cluster.Unheard) && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter
+
+		return !snap.Has(s, cluster.Silent) && !overdue || s.PhysicallyDestroyed
 	})
 	if len(nodes) == 0 {
 		return nil

@@ -1,6 +1,8 @@
 package cmd
 
 import (
+	"context"
+	"encoding/binary"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -10,6 +12,8 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/metadata"
+	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 )
 
@@ -44,6 +48,45 @@ func TestLoadIsNoHangingDisk(t *testing.T) {
 			_, streams := onStreams(t, nil, "diagnose", "-u", pd.URLs()[0])
 			if said := streams.OutBuf.String(); strings.Contains(said, "its disk hangs") != (writes == 0) {
 				t.Errorf("diagnose says:\n%s", said)
+			}
+		})
+	}
+}
+
+// A restored PD has the heartbeats of its backup, and one that was down those from before. The stores
+// are not to blame for that.
+func TestNewPDIsGivenTimeForHeartbeats(t *testing.T) {
+	for name, saved := range map[string]time.Duration{"restored": 0, "started again": -time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			pd := pdtest.New(t, pdtest.V8_5)
+			pd.AddStores(1, 2, 3)
+			pd.AddRegions(12, 1, 2, 3)
+			pd.Silence(1, 9*time.Hour)
+			pd.Silence(2, 9*time.Hour)
+
+			pd.Put(metadata.TimestampKey(pd.ClusterID),
+				binary.BigEndian.AppendUint64(nil, uint64(pd.Now().Add(saved).UnixNano())))
+			pd.Put(fmt.Sprintf("/pd/%d/leader", pd.ClusterID), []byte("a new one"))
+
+			if saved != 0 {
+				pd.Inject(pdtest.Fault{
+					On: "GET /status", Status: 200, Body: fmt.Sprintf(`{"start_timestamp": %d}`, pd.Now().Unix()),
+				})
+			}
+
+			streams := ui.Test("")
+			env := systemEnv(streams.Streams)
+			env.Sleep = func(ctx context.Context, _ time.Duration) error {
+				pd.Revive(1)
+				pd.Revive(2)
+
+				return ctx.Err()
+			}
+
+			streams.Setenv("HOME", t.TempDir())
+
+			if code := run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0]}); code != ExitDone {
+				t.Errorf("exit %d: %s", code, streams.OutBuf)
 			}
 		})
 	}

@@ -57,7 +57,7 @@ func (t *target) living(but ...cluster.StoreID) []string {
 	var list []string
 
 	for _, n := range t.match(t.snap).All() {
-		if s := n.Store; s == nil || !s.Live(t.snap.ReadAt) ||
+		if s := n.Store; !s.Live(t.snap.ReadAt) ||
 			slices.Contains(but, s.ID) ||
 			len(list) >= 2*enough {
 			continue
@@ -155,13 +155,6 @@ func (p statusPorts) config(ctx context.Context, address string) (config storeCo
 	err := json.NewDecoder(bytes.NewReader(body)).Decode(&config)
 
 	return config, err == nil
-}
-
-// advertised returns the address under which the process behind a status port has registered with
-// PD, "" if it does not tell.
-func (p statusPorts) advertised(ctx context.Context, address string) string {
-	config, _ := p.config(ctx, address)
-	return config.Server.Address
 }
 
 // metric returns a number from the metrics of a store, and whether they have it.

@@ -468,7 +468,10 @@ func (t *target) underAnotherAddress(
 	names := sync.OnceValue(func() []string { return t.withAddresses(ctx, []string{in.Host, in.ManageHost}) })
 
 	// The process at the address of the topology knows best under which one it has registered.
-	advertised := sync.OnceValue(func() string { return t.status.advertised(ctx, in.StatusAddress) })
+	advertised := sync.OnceValue(func() string {
+		config, _ := t.status.config(ctx, in.StatusAddress)
+		return config.Server.Address
+	})
 
 	stores := lists.Map(others, func(n topology.Node) cluster.Store { return *n.Store })
 

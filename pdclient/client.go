@@ -48,7 +48,7 @@ type Config struct {
 	// longest wait for more of it; 30 s by default. Calls that make PD walk over its Regions
 	// have four times as long to begin.
 	Timeout time.Duration
-	// Slow, if set, is called from any goroutine: when a server has been silent for 5 s,
+	// Slow, if set, is called from any goroutine: when a call has had no answer for 2 s or one server none for 5 s,
 	// and when an answer took 2 s or longer, or 5 s for Regions.
 	Slow func(path string, took time.Duration, answered bool)
 	// UseProxy uses HTTP_PROXY and HTTPS_PROXY. They are ignored by default, because PD is
@@ -259,6 +259,10 @@ type answer struct {
 }
 
 const (
+	// electionTime is how long PD is asked on while most of its servers cannot be reached. They can
+	// still have a majority: their addresses can be wrong from here.
+	electionTime = 5 * time.Second
+
 	silentAfter = 5 * time.Second
 	slowAnswer  = 2 * time.Second
 	// bodyLimit is the largest answer that is held in memory. Placement rules are the
@@ -418,7 +422,13 @@ func (c *Client) do(ctx context.Context, r request) (a *answer, err error) {
 	bounded, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
 
-	failed := new(UnreachableError)
+	path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
+
+	// Servers can refuse at once, for a long time.
+	silent := time.AfterFunc(slowAnswer, func() { c.config.Slow(path, slowAnswer, false) })
+	defer silent.Stop()
+
+	began, failed := time.Now(), new(UnreachableError)
 	rounds := make(map[int]int) // so far, by how many the answers were worth
 
 	for round := 0; ; round++ {
@@ -433,13 +443,14 @@ func (c *Client) do(ctx context.Context, r request) (a *answer, err error) {
 		rounds[worth]++
 
 		pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
-		if rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
+		hopeless := now.lacksMajority() && time.Since(began) >= electionTime
+
+		if hopeless || rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
 			err = cmp.Or(context.Cause(ctx), error(failed))
 			break
 		}
 	}
 
-	path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
 	name := cmp.Or(r.method, "GET") + " " + path
 
 	switch {

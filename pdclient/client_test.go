@@ -1,13 +1,16 @@
 package pdclient
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -203,6 +206,46 @@ func TestReadsAndWritesSurviveAnElection(t *testing.T) {
 	must(t, c.AddEvictLeader(t.Context(), 4))
 	must(t, readStores(t, c))
 	pd.ExpectWrites(t, "POST /schedulers")
+}
+
+// A member without a leader refuses at once, again and again. That is said, and where most members
+// are down, no election is waited for.
+func TestNoLeaderIsNotAwaitedInSilence(t *testing.T) {
+	for down, want := range map[int]time.Duration{1: 30 * time.Second, 2: 5100 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			var said atomic.Int64
+
+			began := time.Now()
+			c, err := New(Config{
+				Endpoints: []string{"pd:1", "pd:2", "pd:3"},
+				Slow:      func(string, time.Duration, bool) { said.CompareAndSwap(0, int64(time.Since(began))) },
+			})
+			must(t, err)
+
+			c.reads.DialContext = func(_ context.Context, _, address string) (net.Conn, error) {
+				if address <= fmt.Sprint("pd:", down) {
+					return nil, syscall.ECONNREFUSED
+				}
+
+				near, far := net.Pipe()
+
+				go func() {
+					defer far.Close()
+
+					_, _ = http.ReadRequest(bufio.NewReader(far))
+					fmt.Fprint(far, "HTTP/1.0 500 Internal Server Error\r\n\r\n[PD:apiutil:ErrRedirect]redirect failed")
+				}()
+
+				return near, nil
+			}
+
+			wantError(t, readStores(t, c), "redirect failed")
+
+			if took := time.Since(began); took != want || time.Duration(said.Load()) != slowAnswer {
+				t.Errorf("%d down: a word after %s, the end after %s", down, time.Duration(said.Load()), took)
+			}
+		})
+	}
 }
 
 func TestMembersWaitForAnElection(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"ebb/internal/lists"
 )
 
 // Sentinels for errors.Is.
@@ -91,6 +93,16 @@ func (e *UnreachableError) add(round []Try) (worth int) {
 	}
 
 	return worth
+}
+
+// lacksMajority reports whether most of several servers took no connection. No election ends then.
+func (e *UnreachableError) lacksMajority() bool {
+	down := lists.Without(e.Tries, func(t Try) bool {
+		_, answered := errors.AsType[*StatusError](t.Err)
+		return answered || errors.Is(t.Err, ErrNoAnswer) || errors.Is(t.Err, ErrNoLeader)
+	})
+
+	return len(down) > 1 && 2*len(down) > len(e.Tries)
 }
 
 func (e *UnreachableError) Error() string {

@@ -35,6 +35,7 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	o.Line(headlineStyles[r.Result], capital(r.Headline))
 
 	notes := 0
+	said := ""
 
 	for i, c := range r.Causes {
 		if c.Result == finding.Note {
@@ -42,6 +43,7 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 		}
 
 		if c.Result != finding.Note || all || i == 0 && r.Result != finding.Problem {
+			said += withoutRepeats(&c, said)
 			printCause(o, &c, i == 0 && strings.Contains(r.Headline, c.Summary))
 		}
 	}
@@ -61,6 +63,19 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 
 	o.Blank()
 	o.Line(ui.Faint, footer)
+}
+
+// withoutRepeats takes the facts and the advice from a cause that were said before, and returns the rest.
+func withoutRepeats(c *finding.Finding, said string) string {
+	c.Evidence = lists.Without(c.Evidence, func(fact string) bool {
+		return strings.Contains(said, fact+"\n")
+	})
+
+	if strings.Contains(said, c.Next+"\n") {
+		c.Next = ""
+	}
+
+	return strings.Join(append(c.Evidence, c.Next, ""), "\n")
 }
 
 // printRemaining says what is still on the stores: one line, or one for each of a few stores.
@@ -175,10 +190,12 @@ func capital(text string) string {
 func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 	name := "  " + o.Paint(causeStyles[c.Result], strings.TrimSpace(c.ID+" "+c.Name))
 
-	if o.Blank(); headline {
-		o.Printf("%s\n", name)
-	} else {
+	o.Blank()
+
+	if !headline {
 		o.Hang(name+"  ", c.Summary)
+	} else if c.ID != "" { // a name without an id has no page, and would read as a statement
+		o.Printf("%s\n", name)
 	}
 
 	if c.Result != finding.Note {
@@ -192,7 +209,7 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 		head = "          "
 	}
 
-	if c.Danger != "" && !strings.HasPrefix(c.Danger, "none") && c.Next != "" {
+	if c.Danger != "" && c.Next != "" {
 		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)
 	}
 }

@@ -28,6 +28,9 @@ type Explanation struct {
 	Stores []ExplainedStore `json:"stores"`
 	// Operator is what PD does with the Region now, or did last within ten minutes.
 	Operator *cluster.Operator `json:"operator,omitempty"`
+
+	// byCause is set if the headline says the first cause.
+	byCause bool
 }
 
 // ExplainedPeer is one peer and the store that it is on.
@@ -65,15 +68,19 @@ var reasonWords = map[placement.Reason]string{
 // oneRegion is how a cause begins that speaks of a single Region.
 var oneRegion = regexp.MustCompile(`^(Region \d+): (1|the only) Region `)
 
-// Explain judges the evidence on one Region. Its causes are those that hold the Region, name it, or
+// Explain judges the evidence on one Region. Its causes are those that hold the Region or name it, or
 // name a removed store of it.
 func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
-	e := &Explanation{Region: r.ID}
-	e.Result, e.Headline = atRest(ev.Snapshot, r)
+	e := &Explanation{Region: r.ID, Result: finding.OK}
+	answer := " can stay: none of its stores is being scaled in"
+
+	if !r.HasLeader() { // which a new leader of PD may not have heard yet
+		e.Result, answer = finding.Unknown, " has no leader that PD knows of"
+	}
 
 	model := placement.New(ev.Snapshot, ev.Asked, ev.Running)
 
-	told := false // the headline is about a store that has the Region
+	told := false // the answer is about a store that has the Region
 
 	for _, id := range ev.Asked {
 		fate := model.Judge(r, id)
@@ -85,8 +92,7 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 
 		if !told {
 			told = s.Reason != placement.NotHere
-			e.Headline = fmt.Sprintf(" on store %d: %s", id,
-				cmp.Or(reasonWords[s.Reason], string(s.Reason)))
+			answer = fmt.Sprintf(" on store %d: %s", id, cmp.Or(reasonWords[s.Reason], string(s.Reason)))
 		}
 
 		if s.Reason.Lasts() == cluster.CannotTell {
@@ -96,25 +102,29 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 		e.Stores = append(e.Stores, s)
 	}
 
-	removed := func(id cluster.StoreID) bool {
-		return r.PeerOn(id) != nil && ev.Store(id).Gone()
-	}
-
-	causes := slices.DeleteFunc(diagnose.Run(ev).Causes, func(c finding.Finding) bool {
-		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) &&
-			!slices.ContainsFunc(c.Stores, removed)
-	})
-	if len(causes) > 0 && causes[0].Result == finding.Problem {
-		e.Result = finding.Problem
-		e.Headline = ": " + causes[0].Summary
-	}
-
-	e.Causes = causes
-	e.Headline = oneRegion.ReplaceAllString("Region "+r.ID.String()+e.Headline, "$1 ")
+	var removed []cluster.StoreID
 
 	for _, p := range r.Peers {
 		e.Peers = append(e.Peers, explainPeer(ev.Snapshot, r, p))
+
+		if ev.Store(p.StoreID).Gone() {
+			removed = append(removed, p.StoreID)
+		}
 	}
+
+	e.Causes = slices.DeleteFunc(diagnose.Run(ev).Causes, func(c finding.Finding) bool {
+		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) &&
+			!slices.ContainsFunc(removed, func(id cluster.StoreID) bool { return slices.Contains(c.Stores, id) })
+	})
+
+	if removed != nil {
+		e.Result, answer = finding.Problem, " has a peer on "+cluster.StoresText(removed)+", which was removed"
+	} else if len(e.Causes) > 0 && e.Causes[0].Result == finding.Problem {
+		e.Result, answer = finding.Problem, ": "+e.Causes[0].Summary
+		e.byCause = true
+	}
+
+	e.Headline = oneRegion.ReplaceAllString("Region "+r.ID.String()+answer, "$1 ")
 
 	for _, op := range slices.Concat(ev.Records, ev.Running) {
 		if op.RegionID == r.ID {
@@ -123,21 +133,6 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	}
 
 	return e
-}
-
-// atRest is the answer where no store is asked about, and no cause is found.
-func atRest(snap *cluster.Snapshot, r *cluster.Region) (finding.Result, string) {
-	for _, p := range r.Peers {
-		if snap.Store(p.StoreID).Gone() {
-			return finding.Problem, fmt.Sprintf(" has a peer on store %d, which was removed", p.StoreID)
-		}
-	}
-
-	if !r.HasLeader() { // which a new leader of PD may not have heard yet
-		return finding.Unknown, " has no leader that PD knows of"
-	}
-
-	return finding.OK, " can stay: none of its stores is being scaled in"
 }
 
 func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) ExplainedPeer {
@@ -173,7 +168,7 @@ func (e *Explanation) Write(o *ui.Output) {
 	o.Line(headlineStyles[e.Result], e.Headline)
 
 	for i, c := range e.Causes {
-		printCause(o, &c, i == 0 && e.Result == finding.Problem)
+		printCause(o, &c, i == 0 && e.byCause)
 	}
 
 	o.Blank()

@@ -86,7 +86,9 @@ func fourStores() *cluster.Snapshot { return snapshot(tikv(1), tikv(2), tikv(3),
 
 // passed is a report in which every check passed.
 func passed() *diagnose.Report {
-	return &diagnose.Report{Rules: []diagnose.Judged{{ID: "D01", Name: "not-enough-stores", Result: finding.OK}}}
+	return &diagnose.Report{Rules: []diagnose.Judged{
+		{Cause: diagnose.Cause{ID: "D01", Name: "not-enough-stores"}, Result: finding.OK},
+	}}
 }
 
 func request(ids ...cluster.StoreID) Request {

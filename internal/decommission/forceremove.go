@@ -186,7 +186,7 @@ func (f *Fencing) warnUnreplaced() {
 
 	for _, r := range f.Snap.Rules {
 		places := cluster.StoresThat(f.Snap.Stores, func(s *cluster.Store) bool {
-			return !f.plan.leaving[s.ID] && s.State == cluster.Up && s.Live(f.Snap.ReadAt) && r.Accepts(s)
+			return !f.plan.leaving[s.ID] && s.State == cluster.Up && f.Snap.Can(s, cluster.Vote) && r.Accepts(s)
 		})
 
 		if len(places) < r.Count && slices.ContainsFunc(f.plan.targets, r.Accepts) {

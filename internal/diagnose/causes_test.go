@@ -86,6 +86,7 @@ var examples = []example{
 	given("P07 used up", `warning 0: .* allows 1 operator at a time`, operatorLimit(1), running(0, toStore4),
 		moved(4*time.Second)),
 	given("P07 used up, and nothing moves", `ok`, operatorLimit(1), running(0, toStore4)),
+	given("P07 used up in vain", `ok`, operatorLimit(1), running(0, toStore4), moved(4*time.Second), silent(minute, 4)),
 	given("P16 rule checker", `problem 40`, paused("rule")),
 	given("P16 replica checker", `problem 40`, noRules, paused("replica")),
 	given("P16 joint-state checker", `problem 0`, paused("joint-state")),
@@ -95,6 +96,16 @@ var examples = []example{
 	// The Region can change its replicas.
 	given("D02 no majority", `problem 11: 1 Region has lost the majority of replicas, and 10 more have no leader`,
 		silent(hour, 1), region(1, 5)),
+	given("D02 one dead, one cut off",
+		`problem .* => store 3: check the network between store 3 .*; or start store 1 \S+$`,
+		only(5, 1, 3), silent(hour, 1), cutOff3),
+	given("D02 one dead, one cut off, before 8.5.5",
+		`problem .* => start store 1 .*; or check the network between store 3 \S+ and the other TiKV stores$`,
+		only(1, 5, 3), silent(hour, 1), peerDown, version("v8.1.2")),
+	given("D02 one hangs, one cut off", `problem 0: 1 Region has lost .* => store 2: check the disk .*; or store 3: check`,
+		only(2, 1, 3), hanging, cutOff3),
+	given("D16 half done, for a dead store", `ok`, only(5, 1, 2), halfDone, silent(hour, 2),
+		running(2*minute, "", leadTo2, removeFrom5)),
 	given("D02 no leader", `problem 1: 1 Region has no leader`, leaderless),
 	given("D02 in a part of the list", `problem 1`, only(5, 1, 2), leaderless, region(5, 1, 2), func(f *fakePD) { f.cutAt = 1 }),
 	given("D02 on two leaving stores", `problem 2: 1 Region has lost`, only(4, 5, 1), planned(4, 5),
@@ -133,11 +144,11 @@ var examples = []example{
 	given("D01 TiFlash is no TiKV", `problem 1`, only(5, 1, 2), labelled("engine", "tiflash", 3, 4)),
 	given("D01 nothing on the store", `ok`, only(1, 2), absent(3, 4)),
 	given("D01 forced stores cannot stay", `problem 1`, only(5, 1, 2), leaving(3, 4), forced(3, 4, 5)),
-	given("D04 by id", `problem 1: .* table 45 has 2 TiFlash replicas, and 1 TiFlash store .* replica_count > 1`, tiflash),
+	given("D04 by id", `problem 1: .* table or partition 45 has 2 TiFlash replicas, and 1 TiFlash store .* replica_count > 1`, tiflash),
 	given("D04 by name", `problem 1: .* => ALTER TABLE shop.orders SET TIFLASH REPLICA 1;`, tiflash,
 		table(TableInfo{Name: "shop.orders"})),
 	given("D04 dropped",
-		`problem 1: .* dropped table 45.* -X DELETE http://pd/pd/api/v1/config/rule/tiflash/table-45-r$`, tiflash,
+		`problem 1: .* dropped table or partition 45.* -X DELETE http://pd/pd/api/v1/config/rule/tiflash/table-45-r$`, tiflash,
 		table(TableInfo{Gone: true})),
 	given("D04 enough", `ok`, tiflash, labelled("engine", "tiflash", 93)),
 	given("D10 the only ones",
@@ -165,8 +176,10 @@ var examples = []example{
 		labelled("specialUse", "reserved", 3, 4)),
 	given("D14 of a table", `problem 40: .*_rule_45_0 \(table shop.orders\) asks`,
 		policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5), table(TableInfo{Name: "shop.orders"})),
+	given("D14 of a table without a name", `problem 40: .* \(table or partition 45\) .* it was dropped: curl .*TiDB_DDL_45`,
+		policy("TiDB_DDL_45/table_rule_45_0", 1, 2, 5)),
 	given("D14 of a dropped partition",
-		`problem 40: .* dropped table 45.* -X DELETE http://pd/pd/api/v1/config/placement-rule/TiDB_DDL_45$`,
+		`problem 40: .* dropped table or partition 45.* -X DELETE http://pd/pd/api/v1/config/placement-rule/TiDB_DDL_45$`,
 		policy("TiDB_DDL_45/partition_rule_45_0", 1, 2, 5), table(TableInfo{Gone: true})),
 	given("D14 of a dropped partition of a table that lives",
 		`problem 40: .*/config/rule/TiDB_DDL_44/partition_rule_45_0$`,
@@ -237,6 +250,10 @@ var examples = []example{
 	given("D19 several dead stores use up the limit", `problem 40: .* PD starts no others meanwhile`, operatorLimit(3),
 		silent(minute, 6, 7, 8), running(0, "mv peer: store [5] to [6]"), running(0, "mv peer: store [5] to [7]"),
 		running(0, "mv peer: store [5] to [8]")),
+	given("D19 two dead stores", `warning 2: 2 operators wait for stores 3 and 4, which send no heartbeats`,
+		silent(minute, 3, 4), running(0, toStore4), running(0, "mv peer: store [5] to [3]")),
+	given("D19 it is cut off", `problem 1: .* gets no data.* => store 3: check the network`, only(5, 1, 2, 3), learner,
+		cutOff3, running(3*minute, "mv peer: store [5] to [3]", "add learner peer 9 on store 3", removeFrom5)),
 	given("D19 from a dead store", `ok`, silent(minute, 5), running(0, toStore4)),
 	given("D19 the others ignore it", `problem 1: .* gets no data.* take store 4 .* out`, only(5, 1, 2, 4), learner,
 		running(3*minute, toStore4, addOn4, removeFrom5)),
@@ -260,6 +277,8 @@ const (
 	leadTo2     = "transfer leader from store 5 to store 2"
 	removeFrom5 = "remove peer on store 5"
 )
+
+var cutOff3 = stores(func(s *cluster.Store) { s.NetworkSlowScore = map[id]int{3: 100} }, 1, 2, 4, 5)
 
 var oneLeads = stores(func(s *cluster.Store) { s.LeaderCount = 9 }, 1)
 

@@ -50,10 +50,14 @@ type Evidence struct {
 	Stats     cluster.RegionStats `json:"region_stats"`
 	PDStarted time.Time           `json:"pd_started"`
 
-	// Lost are the Regions without a live majority that have a peer on a silent store, and Dead
-	// says what the replicas on such stores wait for.
+	// Lost are the Regions without a live majority that have a peer on a store whose vote does not
+	// count. Dead says what the replicas on silent stores wait for.
 	Lost cluster.RegionCount `json:"lost"`
 	Dead holdList            `json:"dead,omitempty"`
+
+	// Down are the stores with peers that are reported as down, in Regions that stop. Before 8.5.5, PD
+	// shows no more of a store that is cut off.
+	Down []cluster.StoreID `json:"down,omitempty"`
 
 	// Lacking says why PD has not added the replicas that Regions lack.
 	Lacking holdList `json:"lacking,omitempty"`
@@ -162,6 +166,8 @@ func newEvidence(snap *cluster.Snapshot) *Evidence {
 		Absent:     map[cluster.Field]string{},
 		Bound:      map[cluster.StoreID]*cluster.RegionCount{},
 		OneMachine: map[cluster.StoreID]*cluster.RegionCount{},
+
+		EarlyTombstones: map[cluster.StoreID]cluster.EarlyTombstone{},
 	}
 
 	for field, err := range snap.Unread {
@@ -208,6 +214,11 @@ func (ev *Evidence) silent(s *cluster.Store) bool {
 	return ev.Has(s, cluster.Silent) || ev.Has(s, cluster.Unheard)
 }
 
+// voteless returns the stores that are silent, hang or are cut off.
+func (ev *Evidence) voteless() storeList {
+	return slices.Concat(ev.With(cluster.Silent), ev.With(cluster.Hanging), ev.With(cluster.CutOff))
+}
+
 // Leaving lists the stores that PD moves Regions away from.
 func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
 	ids := cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
@@ -218,13 +229,16 @@ func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
 
 // Reader is what is read of PD.
 type Reader interface {
-	placement.RegionReader
 	Stores(context.Context) ([]cluster.Store, time.Time, error)
 	Operators(ctx context.Context) ([]cluster.Operator, error)
 	OperatorRecords(ctx context.Context, from time.Time) ([]cluster.Operator, error)
 	RegionLabelRules(context.Context) ([]cluster.RegionLabelRule, error)
 	RegionStats(context.Context) (*cluster.RegionStats, error)
 	Status(context.Context) (cluster.PDStatus, error)
+
+	// CountedRegionsOfStore returns the Regions on a store for which RegionStats has counted so many
+	// peers, or -1 if it has not. To count takes PD long, and shows whether its list is complete.
+	CountedRegionsOfStore(ctx context.Context, id cluster.StoreID, peers int) iter.Seq2[cluster.Region, error]
 
 	// RegionGap is an error if PD does not know all Regions.
 	RegionGap(context.Context) error
@@ -277,6 +291,7 @@ type collector struct {
 	denied  []cluster.KeyRange
 	overdue map[cluster.RegionID]cluster.Operator
 
+	wg     sync.WaitGroup
 	mu     sync.Mutex
 	visits map[cluster.StoreID][]func(*cluster.Region)
 }
@@ -288,9 +303,7 @@ func Collect(
 ) (*Evidence, error) {
 	c := newCollector(pd, snap, opts)
 	c.readSmall(ctx)
-
-	c.Asked = opts.Stores
-	c.survey(&c.Subjects)
+	c.survey(&c.Subjects, opts.Stores)
 
 	if r := opts.Region; r != nil {
 		c.Region = r.ID
@@ -301,8 +314,9 @@ func Collect(
 		c.readRegions(ctx, one, 0)
 		c.readLacking(one)
 	} else {
+		c.wg.Go(func() { c.readLacking(pd.LackingPeers(ctx)) })
 		c.readRegions(ctx, nil, 10_000) // more take longer than all else that is read
-		c.readLacking(pd.LackingPeers(ctx))
+		c.wg.Wait()
 	}
 
 	c.conclude(ctx, &c.Subjects)
@@ -325,8 +339,7 @@ func CollectEach(
 
 	questions := make([]Subjects, len(sets))
 	for i := range questions {
-		questions[i].Asked = sets[i]
-		c.survey(&questions[i])
+		c.survey(&questions[i], sets[i])
 	}
 
 	c.readRegions(ctx, all, math.MaxInt)
@@ -346,7 +359,7 @@ func CollectEach(
 // has too few, or PD adds them.
 func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags string) *finding.Finding {
 	c := newCollector(pd, snap, CollectOptions{})
-	c.Cluster, c.today = flags, c.model()
+	c.Cluster = flags
 	c.readLacking(pd.LackingPeers(ctx))
 
 	for _, f := range Run(c.Evidence).Causes {
@@ -371,7 +384,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 
 	if opts.Before {
 		const later = "it matters only while stores leave"
-		c.Absent = map[cluster.Field]string{fieldStats: later, fieldStatus: later, fieldLacking: later}
+		c.Absent = map[cluster.Field]string{fieldStatus: later, fieldLacking: later}
 	}
 
 	return c
@@ -413,61 +426,52 @@ func (c *collector) failed(f cluster.Field, err error) bool {
 
 // readSmall reads side by side all that does not grow with the Regions.
 func (c *collector) readSmall(ctx context.Context) {
-	var (
-		labels []cluster.RegionLabelRule
-		stats  *cluster.RegionStats
-		status cluster.PDStatus
-		wg     sync.WaitGroup
-	)
-
 	since := c.ReadAt.Add(-10 * time.Minute) // PD keeps operators that have ended for so long
 
-	for field, read := range map[cluster.Field]func() error{
-		fieldOperators: func() (err error) {
-			c.Running, err = c.pd.Operators(ctx)
-			return err
-		},
-		fieldRecords: func() (err error) {
-			c.Records, err = c.pd.OperatorRecords(ctx, since)
-			return err
-		},
-		fieldLabels: func() (err error) {
-			labels, err = c.pd.RegionLabelRules(ctx)
-			return err
-		},
-		fieldStats: func() (err error) {
-			stats, err = c.pd.RegionStats(ctx)
-			return err
-		},
-		fieldStatus: func() (err error) {
-			status, err = c.pd.Status(ctx)
-			return err
-		},
-		FieldRegionGaps: func() error {
-			return c.pd.RegionGap(ctx)
-		},
-	} {
-		if c.Absent[field] == "" {
-			wg.Go(func() { c.failed(field, read()) })
+	c.begin(fieldOperators, func() (err error) {
+		c.Running, err = c.pd.Operators(ctx)
+		return err
+	})
+
+	c.begin(fieldRecords, func() (err error) {
+		c.Records, err = c.pd.OperatorRecords(ctx, since)
+		return err
+	})
+
+	c.begin(fieldStatus, func() error {
+		status, err := c.pd.Status(ctx)
+		c.PDStarted = status.StartTime
+
+		return err
+	})
+
+	c.begin(fieldLabels, func() error {
+		rules, err := c.pd.RegionLabelRules(ctx)
+		for _, rule := range rules {
+			if rule.DeniesScheduling() {
+				c.DenyRules = append(c.DenyRules, rule.ID)
+				c.denied = append(c.denied, rule.Ranges...)
+			}
 		}
-	}
 
-	wg.Wait()
+		return err
+	})
 
-	c.PDStarted = status.StartTime
+	c.begin(FieldRegionGaps, func() error {
+		return c.pd.RegionGap(ctx)
+	})
+
+	c.readStats(ctx)
+	c.wg.Wait()
+
 	c.today = c.model()
 	c.overdue = c.overdueOperators()
+}
 
-	if stats != nil {
-		c.Stats = *stats
-		c.EarlyTombstones = EarlyTombstones(ctx, c.pd, c.Snapshot, stats)
-	}
-
-	for _, rule := range labels {
-		if rule.DeniesScheduling() {
-			c.DenyRules = append(c.DenyRules, rule.ID)
-			c.denied = append(c.denied, rule.Ranges...)
-		}
+// begin begins a reading beside the others, unless it is left out.
+func (c *collector) begin(field cluster.Field, read func() error) {
+	if c.Absent[field] == "" {
+		c.wg.Go(func() { c.failed(field, read()) })
 	}
 }
 
@@ -475,34 +479,49 @@ func (c *collector) readSmall(ctx context.Context) {
 // memory.
 const maxStreams = 2
 
-// EarlyTombstones judges the Regions that are still on Tombstone stores. stats spares the
-// question about stores without peers; nil asks about all. A store whose Regions cannot be read
-// has no entry, and its process is then not to be stopped.
+// EarlyTombstones judges the Regions that are still on each Tombstone store. A store whose Regions
+// cannot be read has no entry, and its process is then not to be stopped.
 func EarlyTombstones(
-	ctx context.Context, pd placement.RegionReader, snap *cluster.Snapshot, stats *cluster.RegionStats,
+	ctx context.Context, pd Reader, snap *cluster.Snapshot,
 ) map[cluster.StoreID]cluster.EarlyTombstone {
-	stores := cluster.IndexStores(snap.Stores)
-	tombstones := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
-		return s.Gone() && (stats == nil || stats.PeerCount[s.ID] > 0)
-	})
+	c := newCollector(pd, snap, CollectOptions{})
+	if cluster.StoresThat(snap.Stores, (*cluster.Store).Gone) != nil {
+		c.readStats(ctx)
+	}
 
-	var mu sync.Mutex
-	early := map[cluster.StoreID]cluster.EarlyTombstone{}
+	return c.EarlyTombstones
+}
 
-	lists.SideBySide(maxStreams, len(tombstones), func(i int) {
-		id := tombstones[i].ID
+// readStats has PD count the peers on all stores, once, and judges those on Tombstone stores.
+func (c *collector) readStats(ctx context.Context) {
+	if stats, err := c.pd.RegionStats(ctx); !c.failed(fieldStats, err) {
+		c.Stats = *stats
+	}
 
-		e, err := cluster.JudgeTombstone(pd.RegionsOfStore(ctx, id), id, stores, snap.ReadAt)
-		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-
-			e.Recovered = slices.Contains(snap.Recovered, id)
-			early[id] = e
+	for id, s := range c.byID {
+		if !s.Gone() {
+			continue
 		}
-	})
 
-	return early
+		if early, err := cluster.JudgeTombstone(c.regionsOn(ctx, id), id, c.byID, c.ReadAt); err == nil {
+			early.Recovered = slices.Contains(c.Recovered, id)
+			c.EarlyTombstones[id] = early
+		}
+	}
+}
+
+// regionsOn returns the Regions with a peer on a store.
+func (c *collector) regionsOn(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
+	peers := c.Stats.PeerCount[id]
+
+	switch {
+	case c.Stats.PeerCount == nil:
+		peers = -1
+	case peers == 0 && c.byID[id].Gone(): // a cluster can have hundreds of these
+		return func(func(cluster.Region, error) bool) {}
+	}
+
+	return c.pd.CountedRegionsOfStore(ctx, id, peers)
 }
 
 // on has each Region of a store visited when it is read. Visits do not overlap.
@@ -511,15 +530,21 @@ func (c *collector) on(store cluster.StoreID, visit func(*cluster.Region)) {
 }
 
 // survey has the Regions of some stores counted, and judged as if these left now.
-func (c *collector) survey(q *Subjects) {
-	q.Asked = c.stores(q.Asked...).ids()
+func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
+	q.Asked = c.stores(asked...).ids()
 	q.survey = c.model(q.Asked...).NewSurvey()
 	q.Summaries = make([]StoreSummary, len(q.Asked))
 
-	for i, id := range q.Asked {
-		c.on(id, func(r *cluster.Region) {
-			q.survey.Add(r, id)
-			c.tally(q, &q.Summaries[i], r, id)
+	for i, s := range c.stores(asked...) {
+		sum := &q.Summaries[i]
+		*sum = StoreSummary{ID: s.ID, Address: s.Address, Engine: s.Engine(), State: s.StateName}
+
+		if c.Has(s, cluster.Silent) {
+			sum.Silent, _ = s.HeartbeatAge(c.ReadAt)
+		}
+
+		c.on(s.ID, func(r *cluster.Region) {
+			c.tally(q, sum, r)
 		})
 	}
 
@@ -539,7 +564,10 @@ func (c *collector) survey(q *Subjects) {
 const bigRegionMiB = 1024
 
 // tally counts a Region on a store that is asked about.
-func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region, id cluster.StoreID) {
+func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region) {
+	id := sum.ID
+	q.survey.Add(r, id)
+
 	sum.Regions++
 	sum.SizeMiB += r.ApproximateSizeMiB
 
@@ -563,8 +591,9 @@ func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region, id 
 		return d.Peer.StoreID != id
 	})
 
-	count(&q.Fragile, down && !c.lost(r))
+	count(&q.Fragile, down && cluster.JudgeLoss(r, c.byID, nil, c.ReadAt).Answer != cluster.No)
 	count(&q.Big, r.ApproximateSizeMiB >= bigRegionMiB)
+
 	count(&q.Orphaned, slices.ContainsFunc(r.Peers, func(p cluster.Peer) bool {
 		return c.byID[p.StoreID] == nil
 	}))
@@ -577,11 +606,6 @@ func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region, id 
 	if c.opts.Each != nil {
 		c.opts.Each(r, id)
 	}
-}
-
-// lost reports whether a Region has no live majority.
-func (c *collector) lost(r *cluster.Region) bool {
-	return cluster.JudgeLoss(r, c.byID, nil, c.ReadAt).Answer == cluster.No
 }
 
 // countStops has the Regions counted that stop if some stores fail now, each once. With unsure,
@@ -604,6 +628,10 @@ func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCou
 			if survives == cluster.No ||
 				unsure && survives != cluster.Yes && failed[r.Leader.StoreID] {
 				stops.Add(r.ID)
+
+				for _, down := range r.Down {
+					c.Down = lists.AppendNew(c.Down, down.Peer.StoreID)
+				}
 			}
 		})
 	}
@@ -633,7 +661,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	}
 
 	dead := storeList(c.With(cluster.Silent))
-	lost := c.countStops(dead, false)
+	lost := c.countStops(c.voteless(), false)
 	survey := c.model(slices.Concat(c.Asked, dead.ids())...).NewSurvey()
 
 	for _, s := range dead {
@@ -646,7 +674,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 		c.read(all, ids...)
 	} else {
 		lists.SideBySide(maxStreams, len(ids), func(i int) {
-			c.read(c.pd.RegionsOfStore(ctx, ids[i]), ids[i])
+			c.read(c.regionsOn(ctx, ids[i]), ids[i])
 		})
 	}
 
@@ -706,20 +734,10 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 	q.Outlook = new(q.survey.Outlook())
 
 	for i, s := range c.stores(q.Asked...) {
-		sum := &q.Summaries[i]
-		sum.ID = s.ID
-		sum.Address = s.Address
-		sum.Engine = s.Engine()
-		sum.State = s.StateName
-
-		if !c.wasRead(FieldRegions) {
+		if sum := &q.Summaries[i]; !c.wasRead(FieldRegions) {
 			sum.Regions = s.RegionCount
 			sum.Leaders = s.LeaderCount
 			sum.SizeMiB = s.RegionSizeMiB
-		}
-
-		if c.Has(s, cluster.Silent) {
-			sum.Silent, _ = s.HeartbeatAge(c.ReadAt)
 		}
 	}
 
@@ -785,7 +803,7 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 		return
 	}
 
-	survey := c.today.NewSurvey()
+	survey := c.model().NewSurvey()
 	for r, err := range list {
 		if c.failed(fieldLacking, err) {
 			return
@@ -839,16 +857,14 @@ func (c *collector) readWaits(ctx context.Context) {
 		return a.StartedAt.Compare(b.StartedAt)
 	})
 
-	for _, op := range old[:min(len(old), most)] {
-		r, ok, err := c.pd.Region(ctx, op.RegionID)
-		if err != nil {
-			return // PD may take its time for each
-		}
+	waits := lists.MapAtOnce(old[:min(len(old), most)], func(op cluster.Operator) Wait {
+		r, _, _ := c.pd.Region(ctx, op.RegionID)
+		return c.waitOf(op, &r)
+	})
 
-		if ok {
-			c.Waits = append(c.Waits, c.waitOf(op, &r))
-		}
-	}
+	c.Waits = lists.Where(waits, func(w Wait) bool {
+		return w.Region != 0 // PD has sent it
+	})
 }
 
 // readLater reads the stores again after a while. Where that fails, the first reading has to do.

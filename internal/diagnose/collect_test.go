@@ -1,57 +1,26 @@
 package diagnose
 
 import (
-	"context"
-	"errors"
-	"iter"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"ebb/internal/cluster"
 )
 
-// slowLists needs a second for the regions of a store, and fails for store 9.
-type slowLists struct{}
+// PD needs 0.36 s to count the peers of a million Regions, so one count serves all lists. Those of
+// Tombstone stores without peers are not asked for.
+func TestPeersAreCountedOnce(t *testing.T) {
+	f := healthy(5, 0)
+	ev := f.collect(t, only(5, 1, 2), region(8, 1, 2), region(9, 1, 2), silent(hour, 2), noList(9),
+		stores(func(s *cluster.Store) { s.State = cluster.Tombstone }, 7, 8, 9))
 
-func (slowLists) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
-	return func(yield func(cluster.Region, error) bool) {
-		time.Sleep(time.Second)
-
-		if id == 9 {
-			yield(cluster.Region{}, errors.New("cut off"))
-			return
+	for store, want := range map[id]any{5: 1, 2: 3, 8: 1, 9: 1, 7: nil, 1: nil} {
+		if got, _ := f.lists.Load(store); got != want {
+			t.Errorf("the list of store %d was asked for with %v peers, want %v", store, got, want)
 		}
-
-		yield(cluster.Region{ID: 1, Peers: []cluster.Peer{{ID: 2, StoreID: id}}}, nil)
-	}
-}
-
-func TestEarlyTombstones(t *testing.T) {
-	snap := &cluster.Snapshot{Stores: []cluster.Store{{ID: 100, State: cluster.Up}}}
-	for id := range cluster.StoreID(20) {
-		snap.Stores = append(snap.Stores, cluster.Store{ID: id + 1, State: cluster.Tombstone})
 	}
 
-	for _, c := range []struct {
-		stats *cluster.RegionStats
-		took  time.Duration
-		found int
-	}{
-		{nil, 20 * time.Second / maxStreams, 19},
-		{&cluster.RegionStats{PeerCount: map[cluster.StoreID]int{3: 7, 100: 7}}, time.Second, 1},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			found := EarlyTombstones(t.Context(), slowLists{}, snap, c.stats)
-			if _, failed := found[9]; len(found) != c.found || failed || found[3].Regions != 1 {
-				t.Errorf("found %v, want %d stores and not store 9", found, c.found)
-			}
-
-			if took := time.Since(began); took != c.took {
-				t.Errorf("the lists took %s, want %s with %d at once", took, c.took, maxStreams)
-			}
-		})
+	if _, read := ev.EarlyTombstones[9]; read || len(ev.EarlyTombstones) != 2 || ev.EarlyTombstones[8].Regions != 1 {
+		t.Errorf("found %v, want stores 7 and 8 and not store 9", ev.EarlyTombstones)
 	}
 }
 
@@ -72,7 +41,6 @@ func TestLongListIsNotAskedFor(t *testing.T) {
 	} {
 		c := newCollector(nil, healthy(5, 0).snap, CollectOptions{})
 		c.Stats = cluster.RegionStats{Regions: tt.regions, PeerCount: map[cluster.StoreID]int{1: tt.replicas}}
-		c.today = c.model()
 		c.readLacking(healthy(5, 0).LackingPeers(t.Context()))
 
 		if got := c.Absent[fieldLacking] != ""; got != tt.long {

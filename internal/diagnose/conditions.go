@@ -81,6 +81,10 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
 
+	if slices.Contains(d.Down, s.ID) && !d.silent(s) {
+		text += ", but the leaders report its replicas as down"
+	}
+
 	if err := d.Hosts[s.ID].Err; err != "" {
 		text += "; ssh: " + err
 	}
@@ -153,24 +157,22 @@ func TakeOut(s *cluster.Store, leaders int, flags string) string {
 func earlyTombstones(d *inquiry) {
 	d.need(fieldStats)
 
-	for _, s := range d.all {
-		peers := d.Stats.PeerCount[s.ID]
-		if !s.Gone() || peers == 0 {
+	for _, s := range d.all.that((*cluster.Store).Gone) {
+		early, read := d.EarlyTombstones[s.ID]
+		early.Recovered = slices.Contains(d.Recovered, s.ID)
+		early.Regions = max(early.Regions, d.Stats.PeerCount[s.ID])
+
+		if early.Regions == 0 {
 			continue
 		}
 
-		early := d.EarlyTombstones[s.ID]
-		early.Recovered = slices.Contains(d.Recovered, s.ID)
-
 		advice := early.Advice()
-		if early.Regions == 0 && !early.Recovered { // they were not read, so any can need the store
+		if !read && !early.Recovered { // any of its Regions can need the store
 			advice = cluster.KeepProcess
 		}
 
-		early.Regions = max(early.Regions, peers)
-
 		f := d.say(problem, "%s", early.Sentence(s)).
-			why("stats/region: store_peer_count of store %d is %d", s.ID, peers).
+			why("stats/region: store_peer_count of store %d is %d", s.ID, early.Regions).
 			do(advice).
 			risk("PD refuses a Tombstone store that starts again; its data can be the last copy")
 
@@ -178,7 +180,7 @@ func earlyTombstones(d *inquiry) {
 		f.Regions = early.Needed.Examples
 
 		if slices.Contains(d.subjects, s) {
-			f.Blocked = peers
+			f.Blocked = early.Regions
 		}
 	}
 }
@@ -225,7 +227,7 @@ func hangingStores(d *inquiry) {
 
 		bound := d.Bound[s.ID]
 		if bound != nil && bound.Count > 0 {
-			f.why("regions: no majority was seen without this store for Region %s", *bound)
+			f.why("no majority was seen without this store for Region %s", *bound)
 			f.Regions = bound.Examples
 		}
 
@@ -248,7 +250,6 @@ func hangingStores(d *inquiry) {
 func ailingStores(d *inquiry) {
 	if len(d.Hosts) == 0 {
 		d.skip("PD receives heartbeats from every store")
-		return
 	}
 
 	// Where some Regions could not be judged, a dead store can have the last copy of them.
@@ -306,7 +307,7 @@ func silentStores(d *inquiry) {
 	}
 
 	untold := d.unnamed(d.all).that(func(s *cluster.Store) bool {
-		return d.silent(s) && d.cureOf(s) == ""
+		return d.silent(s) && d.Hosts[s.ID].State == ""
 	})
 
 	staying := untold.that(isUp).without(d.subjects)
@@ -370,37 +371,30 @@ func (d *inquiry) replacing(dead storeList) string {
 	return fmt.Sprintf("PD replaces its %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
 }
 
-// cureOf returns what the host of a silent store calls for, "" if it did not tell.
-func (d *inquiry) cureOf(s *cluster.Store) string {
-	for _, told := range Silent(map[cluster.StoreID]Process{s.ID: d.Hosts[s.ID]}, d.flags()) {
-		return told.Hint()
-	}
-
-	return ""
-}
-
-// revive returns the ways to bring silent stores back, the soonest first.
+// revive returns the ways to make the votes of some stores count again, the soonest first. Where
+// their conditions say why they do not, these have the cures.
 func (d *inquiry) revive(stores storeList) (ways []string) {
-	var untold storeList
+	for _, f := range d.found {
+		rest := stores.without(d.stores(f.Stores...))
 
-	for _, s := range stores {
-		if cure := d.cureOf(s); cure == "" {
-			untold = append(untold, s)
-		} else if len(ways) < cluster.MaxExamples {
-			ways = append(ways, fmt.Sprintf("store %d: %s", s.ID, cure))
+		if slices.Contains(silencing, f.Name) && len(rest) < len(stores) && f.Next != "" {
+			ways = append(ways, cluster.StoresText(f.Stores)+": "+f.Hint())
+			stores = rest
 		}
 	}
 
-	if d.having(cluster.Silent, untold) != nil {
-		ways = append(ways, "start "+untold.String())
-	} else if untold != nil {
-		ways = append(ways, "wait for the first heartbeat of "+untold.String())
-	}
+	ways = append(ways,
+		d.having(cluster.Silent, stores).in("start %s"),
+		d.having(cluster.Unheard, stores).in("wait for the first heartbeat of %s"),
+		d.able(cluster.Vote, stores).in("check the network between %s and the other TiKV stores"))
 
 	slices.SortStableFunc(ways, sooner)
 
 	return ways
 }
+
+// silencing are the conditions that take the vote from a store.
+var silencing = []string{"hanging-disk", "process-state", "cut-off-store"}
 
 // takeOut returns the command that takes stores out. PD refuses it where fewer stores than
 // replicas would be Up, and counts dead ones among these (ErrStoresNotEnough, 4.0 to master).
@@ -442,24 +436,21 @@ func fullStores(d *inquiry) {
 func busyStores(d *inquiry) {
 	placeless(d)
 
-	anyLeads := slices.ContainsFunc(d.staying, func(s *cluster.Store) bool {
-		return s.LeaderCount > 0
+	idle := d.staying.that(func(s *cluster.Store) bool {
+		return s.LeaderCount == 0
 	})
 
-	for _, s := range d.able(cluster.Lead, d.staying.of(cluster.TiKV)) {
-		switch {
-		case s.SlowScore <= 1 || s.LeaderCount > 0 || !anyLeads:
-		case s.WriteLatency != nil && *s.WriteLatency >= cluster.SlowLatency:
-			d.ofStores(warning, storeList{s}, d.load,
-				"PD gives %s no leaders because it is slow").
-				do("check disk and CPU of " + s.String())
+	spared := d.able(cluster.Lead, idle.of(cluster.TiKV)).that(func(s *cluster.Store) bool {
+		return s.SlowScore > 1 && len(idle) < len(d.staying)
+	})
 
-		default:
-			d.ofStores(note, storeList{s}, d.load,
-				"PD gives %s no leaders because it was slow").
-				do("wait until slow_score is 1, about 5 minutes after the last slow write")
-		}
-	}
+	slow := spared.that((*cluster.Store).Slow)
+
+	d.ofStores(warning, slow, d.load, "PD gives %s no leaders because {it is|they are} slow").
+		do(slow.in("check disk and CPU of %s"))
+
+	d.ofStores(note, spared.without(slow), d.load, "PD gives %s no leaders because {it was|they were} slow").
+		do("wait until slow_score is 1, about 5 minutes after the last slow write")
 
 	if d.subjects != nil {
 		d.ofStores(note, d.unnamed(d.having(cluster.Busy, d.staying)), d.load,
@@ -473,13 +464,13 @@ func cutOffStores(d *inquiry) {
 		d.skip("PD " + d.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
 	}
 
-	for _, s := range d.having(cluster.CutOff, d.all) {
-		d.ofStores(problem, storeList{s}, d.heartbeat,
-			"%s sends heartbeats to PD, but the other stores do not reach it: its replicas do not count").
-			why("stores: network_slow_score between it and most other stores is 100").
-			do("check the network between " + s.String() + " and the other TiKV stores").
-			risk("until then, another store that stops can take the majority from its Regions")
-	}
+	cut := d.having(cluster.CutOff, d.all)
+
+	d.ofStores(problem, cut, d.heartbeat,
+		"%s {sends|send} heartbeats to PD, but the other stores do not reach {it: its|them: their} replicas do not count").
+		why("network_slow_score between it and most other stores is 100").
+		do(cut.in("check the network between %s and the other TiKV stores")).
+		risk("until then, another store that stops can take the majority from its Regions")
 }
 
 // listed returns a store as the topology has it, or nil.

@@ -129,13 +129,13 @@ type Report struct {
 
 // Judged says whether one cause was found.
 type Judged struct {
-	ID     string         `json:"id"`
-	Name   string         `json:"name"`
-	Title  string         `json:"title"`
+	Cause
 	Result finding.Result `json:"result"`
 
 	// Reason says why it could not be looked for, or does not apply.
 	Reason string `json:"reason,omitempty"`
+
+	gate *gate
 }
 
 // Run judges the evidence.
@@ -159,24 +159,30 @@ func Run(ev *Evidence) *Report {
 		r.Movement = &d.movement
 	}
 
+	judged := map[string]*Judged{}
+
 	for _, g := range gates {
 		for _, c := range g.causes {
-			r.Rules = append(r.Rules, d.judge(g, c))
+			judged[c.ID] = d.judge(g, c)
 		}
 	}
-
-	slices.SortFunc(r.Rules, func(a, b Judged) int {
-		return cmp.Compare(a.ID, b.ID)
-	})
 
 	d.rank()
 
 	for _, f := range d.found {
 		r.Causes = append(r.Causes, f.Finding)
 
+		if heavier(f.Result, f.rule.Result) >= 0 {
+			f.rule.Result, f.rule.Reason = f.Result, ""
+		}
+
 		if f.Result != note {
 			r.objections = append(r.objections, f.objection())
 		}
+	}
+
+	for _, c := range Catalog() {
+		r.Rules = append(r.Rules, *judged[c.ID])
 	}
 
 	if len(r.Causes) > 0 && r.Causes[0].ID == standstillID {
@@ -198,26 +204,17 @@ func heavier(a, b finding.Result) int {
 
 // judge looks for one cause. What it finds stands. That it finds no problem counts only if all
 // that it needs was read.
-func (d *inquiry) judge(g *gate, c Cause) Judged {
-	d.gate, d.cause = g, c
-	d.judged = Judged{c.ID, c.Name, c.Title, finding.OK, ""}
-	first := len(d.found)
+func (d *inquiry) judge(g *gate, c Cause) *Judged {
+	d.rule = &Judged{c, finding.OK, "", g}
 
 	if g.open != "" && !g.refuses && len(d.subjects) == 0 {
 		d.skip("no store is leaving")
-		return d.judged
+	} else {
+		d.need(g.needs...)
+		c.find(d)
 	}
 
-	d.need(g.needs...)
-	c.find(d)
-
-	for _, f := range d.found[first:] {
-		if heavier(f.Result, d.judged.Result) >= 0 {
-			d.judged.Result, d.judged.Reason = f.Result, ""
-		}
-	}
-
-	return d.judged
+	return d.rule
 }
 
 // need reports whether some readings are there. If not, it notes what that means for the cause.
@@ -238,20 +235,20 @@ func (d *inquiry) need(fields ...cluster.Field) bool {
 
 // skip notes why the cause cannot exist here.
 func (d *inquiry) skip(reason string) {
-	d.judged.Result = finding.NotApplicable
-	d.judged.Reason = reason
+	d.rule.Result = finding.NotApplicable
+	d.rule.Reason = reason
 }
 
 // doubt notes why the cause cannot be ruled out. Before a scale-in, each reason is said once, at
 // the first gate that has it.
 func (d *inquiry) doubt(reason string) {
-	d.judged.Result = undecided
-	d.judged.Reason = reason
+	d.rule.Result = undecided
+	d.rule.Reason = reason
 
 	f := finding.Finding{
-		ID:       d.cause.ID,
-		Name:     d.cause.Name,
-		Summary:  "could not check that " + d.gate.open,
+		ID:       d.rule.ID,
+		Name:     d.rule.Name,
+		Summary:  "could not check that " + d.rule.gate.open,
 		Evidence: []string{reason},
 	}
 
@@ -261,9 +258,9 @@ func (d *inquiry) doubt(reason string) {
 	}):
 		return
 
-	case d.gate.refuses:
+	case d.rule.gate.refuses:
 		f.Next, f.Risk = askAgain, RiskStuckRegions
-	case d.gate.slows:
+	case d.rule.gate.slows:
 		f.Result = warning
 	default:
 		return
@@ -275,16 +272,19 @@ func (d *inquiry) doubt(reason string) {
 const askAgain = "run the command again when PD answers"
 
 // rank orders the findings: first what does most harm, then what holds most Regions, then by the
-// order of the gates. What was seen beats what was computed: where the stores stand still,
-// whatever holds most Regions is a problem. Behind it, the speed does not matter.
+// order of the gates. What passes by itself is a warning, until it holds most Regions of a scale-in.
+// What only slows that down is a problem once the stores were seen to stand still. Behind a problem,
+// the speed does not matter.
 func (d *inquiry) rank() {
 	closed := false
 
 	for _, f := range d.found {
+		felt := d.stands || d.begun && !f.rule.gate.slows
+
 		switch {
 		case closed && f.ID == standstillID:
 			f.Result = note
-		case d.stands && f.Result == warning && d.most(f.Blocked):
+		case felt && f.Result == warning && d.most(f.Blocked):
 			f.Result = problem
 		}
 
@@ -293,7 +293,7 @@ func (d *inquiry) rank() {
 
 	for _, f := range d.found {
 		unfelt := closed || !d.begun && !d.most(f.Blocked)
-		if f.Result == warning && f.gate.slows && unfelt {
+		if f.Result == warning && f.rule.gate.slows && unfelt {
 			f.Result = note
 		}
 	}
@@ -360,7 +360,7 @@ func Holds(c *finding.Finding) bool {
 // is Tombstone, so only a gate that would keep Regions there refuses it, or limits at which those
 // of a store that leaves already get nowhere.
 func (f draft) objection() finding.Finding {
-	closed := f.gate.refuses || f.gate.slows && f.Result == problem
+	closed := f.rule.gate.refuses || f.rule.gate.slows && f.Result == problem
 
 	if f.Result != warning && closed && (f.Blocked > 0 || f.Risk != "") {
 		f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
@@ -377,10 +377,7 @@ func (r *Report) Before() []finding.Finding {
 	list := slices.Clone(r.objections)
 
 	for _, j := range r.Rules {
-		listed := slices.ContainsFunc(r.objections, func(f finding.Finding) bool {
-			return f.ID == j.ID
-		})
-		if !listed && j.Result != undecided && j.Result != finding.NotApplicable {
+		if j.Result == finding.OK || j.Result == note {
 			list = append(list, j.alone())
 		}
 	}
@@ -453,10 +450,8 @@ type inquiry struct {
 	// it has been standing still.
 	begun, stands bool
 
-	// cause is being looked for at gate, and judged is the answer so far.
-	gate   *gate
-	cause  Cause
-	judged Judged
+	// rule is the cause that is being looked for.
+	rule *Judged
 
 	found  []*draft
 	doubts []finding.Finding
@@ -505,20 +500,11 @@ func (d *inquiry) most(regions int) bool {
 	return regions > 0 && 2*regions >= d.remaining
 }
 
-// passing returns the result for something that passes by itself, and holds Regions until then.
-func (d *inquiry) passing(regions int) finding.Result {
-	if d.begun && d.most(regions) {
-		return problem
-	}
-
-	return warning
-}
-
 // unnamed returns those of the stores that neither a problem nor this cause names yet: of all that
 // is wrong with a store, the worst is said.
 func (d *inquiry) unnamed(stores storeList) storeList {
 	for _, f := range d.found {
-		if f.Result == problem || f.ID == d.cause.ID {
+		if f.Result == problem || f.ID == d.rule.ID {
 			stores = stores.without(d.stores(f.Stores...))
 		}
 	}
@@ -529,7 +515,7 @@ func (d *inquiry) unnamed(stores storeList) storeList {
 // draft is a finding while it is being written.
 type draft struct {
 	finding.Finding
-	gate *gate
+	rule *Judged
 
 	// ways lead forward, and it takes so many of them as needed says.
 	ways   []string
@@ -538,10 +524,10 @@ type draft struct {
 
 // say begins a finding of the cause that is being looked for.
 func (d *inquiry) say(result finding.Result, format string, args ...any) *draft {
-	f := &draft{gate: d.gate}
-	f.ID = d.cause.ID
-	f.Name = d.cause.Name
-	f.Doc = d.cause.Doc()
+	f := &draft{rule: d.rule}
+	f.ID = d.rule.ID
+	f.Name = d.rule.Name
+	f.Doc = d.rule.Doc()
 	f.Result = result
 	f.Summary = fmt.Sprintf(format, args...)
 
@@ -575,7 +561,7 @@ func (d *inquiry) ofRegions(
 	f := d.say(result, agree(some.Count, format), append([]any{regions(some.Count)}, args...)...)
 	f.Blocked, f.Regions = some.Count, some.Examples
 
-	return f.why("regions: Region %s", some)
+	return f.why("Region %s", some)
 }
 
 // on names the stores that it is about, with a fact about each of the first.
@@ -587,7 +573,7 @@ func (f *draft) on(stores storeList, fact func(*cluster.Store) string) *draft {
 			return f.why("%d more stores like them", len(stores)-few)
 		}
 
-		f.why("stores: %s %s", s, fact(s))
+		f.why("%s %s", s, fact(s))
 	}
 
 	return f
@@ -602,7 +588,7 @@ func (f *draft) blocks(regions int) *draft {
 	return f
 }
 
-// why adds a fact, which begins with where it was read.
+// why adds a fact. One that was not read of a store or a Region begins with its source.
 func (f *draft) why(format string, args ...any) *draft {
 	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
 	return f
@@ -651,17 +637,13 @@ func (d *inquiry) flags() string {
 
 // pdctl returns a command of pd-ctl.
 func (d *inquiry) pdctl(format string, args ...any) string {
-	return "pd-ctl -u " + d.leaderURL() + d.Certificates + " " + fmt.Sprintf(format, args...)
+	return "pd-ctl -u " + cmp.Or(d.LeaderURL(), "PD") + d.Certificates + " " + fmt.Sprintf(format, args...)
 }
 
 // curl returns a call of PD's API, for what pd-ctl cannot do.
 func (d *inquiry) curl(method, path string) string {
 	return "curl" + d.Certificates + " -X " + method + " " +
-		cluster.ShellWord(d.leaderURL()+"/pd/api/v1/"+path)
-}
-
-func (d *inquiry) leaderURL() string {
-	return cmp.Or(d.LeaderURL(), "PD")
+		cluster.ShellWord(cmp.Or(d.LeaderURL(), "PD")+"/pd/api/v1/"+path)
 }
 
 // holdList is groups of Regions that wait, the largest first.
@@ -713,6 +695,15 @@ func (l storeList) of(engine cluster.Engine) storeList {
 
 func (l storeList) ids() []cluster.StoreID {
 	return cluster.StoreIDs(l)
+}
+
+// in puts the stores into a text. It is empty where there are none.
+func (l storeList) in(format string) string {
+	if l == nil {
+		return ""
+	}
+
+	return fmt.Sprintf(agree(len(l), format), l)
 }
 
 // String names one store with its address, and several by their ids.

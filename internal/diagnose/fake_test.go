@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,6 +33,9 @@ type fakePD struct {
 	// reread replaces Regions that are asked for one by one, and later the stores at a second look.
 	reread map[cluster.RegionID]cluster.Region
 	later  []cluster.Store
+
+	// lists has the stores whose Regions were asked for, with the peers that were counted before.
+	lists sync.Map
 
 	// asked are the stores of the question; nil asks about those that leave.
 	asked []id
@@ -150,7 +154,9 @@ func (f *fakePD) list(keep func(cluster.Region) bool) iter.Seq2[cluster.Region, 
 	}
 }
 
-func (f *fakePD) RegionsOfStore(_ context.Context, store id) iter.Seq2[cluster.Region, error] {
+func (f *fakePD) CountedRegionsOfStore(_ context.Context, store id, peers int) iter.Seq2[cluster.Region, error] {
+	f.lists.Store(store, peers)
+
 	if store == f.unlisted {
 		return func(yield func(cluster.Region, error) bool) { yield(cluster.Region{}, errors.New("broken")) }
 	}

@@ -313,7 +313,8 @@ func replicaLimit(d *inquiry) {
 			f.Result = note
 		}
 
-	case d.movement.State == Moving && d.saturated(): // where none leaves, more operators do not help
+	// More operators help only where those that run get on.
+	case d.movement.State == Moving && d.saturated() && d.futile() == nil:
 		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
 			cluster.Plural(limit, "operator"))
 
@@ -381,7 +382,7 @@ func scheduleDenied(d *inquiry) {
 // doubtHeld notes that PD did not show enough of some Regions to rule the cause out.
 func (d *inquiry) doubtHeld(reason placement.Reason) {
 	if some := d.holds.regions(reason); some.Count > 0 &&
-		d.judged.Result == finding.OK {
+		d.rule.Result == finding.OK {
 		d.doubt(fmt.Sprintf("PD does not show enough of %s, such as Region %s",
 			regions(some.Count), some))
 	}
@@ -424,12 +425,19 @@ func deadRegions(d *inquiry) {
 	both := minority.Plus(leaderless)
 	f.Regions, f.Blocked = both.Examples, blocked
 
-	if dead := d.having(cluster.Silent, d.all.of(cluster.TiKV)); dead != nil {
-		f.on(dead, d.heartbeat).
-			do(d.revive(dead)...).
-			do("if the data is lost for good: " + d.ebb("force-remove", dead...) + " --dry-run")
-	} else {
+	voteless := d.voteless()
+	failed := d.all.of(cluster.TiKV).that(func(s *cluster.Store) bool {
+		return slices.Contains(voteless, s) || slices.Contains(d.Down, s.ID) && !s.Gone()
+	})
+
+	f.on(failed, d.heartbeat).
+		do(d.revive(failed)...)
+
+	switch {
+	case failed == nil:
 		f.do(searchLogs(both))
+	case len(d.having(cluster.Silent, failed)) == len(failed): // a store that runs has its data
+		f.do("if the data is lost for good: " + d.ebb("force-remove", failed...) + " --dry-run")
 	}
 
 	if leaderless.Count > 0 {
@@ -445,7 +453,7 @@ func searchLogs(some cluster.RegionCount) string {
 // orphanPeers finds peers on stores that PD has no record of. With placement rules PD repairs
 // such Regions by itself; without, it skips them for ever (replica_checker.go, 4.0 to master).
 func orphanPeers(d *inquiry) {
-	if d.Absent[fieldStats] == "" {
+	if d.planned == nil { // before a scale-in, the Regions of its stores are enough
 		d.need(fieldStats)
 	}
 
@@ -464,7 +472,7 @@ func orphanPeers(d *inquiry) {
 	if peers > 0 {
 		f = d.say(problem, "%s on %s that PD has no record of",
 			cluster.Plural(peers, "peer"), cluster.Plural(len(strangers), "store")).
-			why("regions/store: peers on store %s", cluster.IDList(strangers))
+			why("stats/region: peers on store %s", cluster.IDList(strangers))
 	} else {
 		f = d.ofRegions(problem, d.Orphaned,
 			"%s {has|have} a peer on a store that PD has no record of")
@@ -498,14 +506,14 @@ func stuckChanges(d *inquiry) {
 
 	var f *draft
 
-	switch n := d.TimedOut.Count; {
+	switch {
 	case d.HalfDone.Count > 0:
 		f = d.ofRegions(problem, d.HalfDone,
 			"%s {is|are} stuck in the middle of a change of replicas").
 			do(searchLogs(d.HalfDone))
 
-	case n > 1:
-		f = d.ofRegions(d.passing(n), d.TimedOut, timedOut).
+	case d.TimedOut.Count > 1:
+		f = d.ofRegions(warning, d.TimedOut, timedOut).
 			do("check disk and network of the stores that take the Regions")
 	default: // that happens
 		f = d.ofRegions(note, d.TimedOut, timedOut).
@@ -599,17 +607,14 @@ var allStay = regexp.MustCompile(`^all (\d+ Regions) cannot`)
 // placeless finds the Regions that the cause keeps from all stores. Those of a table that was
 // dropped need none, which is said on its own.
 func placeless(d *inquiry) {
-	all := d.holds.because(placement.NoTarget, placement.TargetBusy)
+	own := lists.Where(d.holds.because(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
+		return d.blame(h) == d.rule.Name
+	})
 
-	for _, dropped := range []bool{true, false} {
-		holds := lists.Where(all, func(h placement.Hold) bool {
-			return d.blame(h) == d.cause.Name && d.Tables[tableOf(h)].Gone == dropped
-		})
-		if holds == nil {
-			continue
-		}
-
-		some := holds.regions()
+	for _, holds := range lists.Groups(own, func(h placement.Hold) string {
+		return fmt.Sprint(d.Tables[tableOf(h)].Gone)
+	}) {
+		some := holdList(holds).regions()
 
 		f := d.say(problem, "%s", d.share(holds)).
 			blocks(some.Count)
@@ -618,7 +623,7 @@ func placeless(d *inquiry) {
 		d.obstacle(f, holds, " cannot leave: ")
 
 		// To keep the only store that leaves makes up for one that is missing.
-		if !dropped && holds[0].Reason == placement.NoTarget && mostMissing(holds) == 1 {
+		if h := holds[0]; h.Reason == placement.NoTarget && mostMissing(holds) == 1 && !d.Tables[tableOf(h)].Gone {
 			f.do(d.keepSubject())
 		}
 
@@ -672,7 +677,10 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 
 	switch cause := d.blame(h); {
 	case d.Tables[tableOf(h)].Gone:
-		f.Summary += cannot + d.droppedTable(f, h)
+		f.Summary += cannot + "TiDB has dropped " + d.tableName(h) + ", and its rule is left"
+
+		f.do("wait for TiDB's GC", d.deleteRule(h)).
+			risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
 	case cause == "dead-store":
 		unwell("{sends|send} no heartbeats", d.heartbeat, d.revive(stores)...)
 		f.do(d.waitForOthers(h))
@@ -690,7 +698,7 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	}
 
 	if !slices.ContainsFunc(holds, d.lasts) {
-		f.Result = d.passing(f.Blocked)
+		f.Result = warning
 	}
 
 	if h.Reason == placement.NoTarget {
@@ -782,6 +790,11 @@ func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 		f.do(add, "change the placement policy or the rule").
 			risk("with another policy, data lies where it was not allowed before")
 
+		if id := tableOf(h); id != 0 && d.Tables[id].Name == "" {
+			f.do(fmt.Sprintf("if no TiDB knows /db-table/%d on its status port, it was dropped: %s",
+				id, d.deleteRule(h)))
+		}
+
 		return "no other store has the labels that rule " + d.ruleName(h) + " asks for"
 
 	case rule.Count == 1:
@@ -842,28 +855,28 @@ func NamedTables(ev *Evidence) (ids []int64) {
 	return ids
 }
 
-// ruleName returns the name of the rule, with that of its table.
+// ruleName returns the name of the rule, with its table.
 func (d *inquiry) ruleName(h placement.Hold) string {
-	if table := d.Tables[tableOf(h)].Name; table != "" {
-		return h.Rule + " (table " + table + ")"
+	if tableOf(h) != 0 {
+		return h.Rule + " (" + d.tableName(h) + ")"
 	}
 
 	return d.ruleFor(h).Name()
 }
 
-// droppedTable says that the rule of a table or partition has outlived it, and adds the cures.
-func (d *inquiry) droppedTable(f *draft, h placement.Hold) string {
-	path := "config/rule/" + h.Rule
-	group := fmt.Sprint("TiDB_DDL_", tableOf(h))
-	if d.ruleFor(h).GroupID == group { // it has no other rules
-		path = "config/placement-rule/" + group
+// tableName returns "table shop.orders", or the id where no TiDB has told the name.
+func (d *inquiry) tableName(h placement.Hold) string {
+	id := tableOf(h)
+	return "table " + cmp.Or(d.Tables[id].Name, fmt.Sprint("or partition ", id))
+}
+
+// deleteRule returns the command for a rule that has outlived its table or partition.
+func (d *inquiry) deleteRule(h placement.Hold) string {
+	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); d.ruleFor(h).GroupID == group { // it has no other rules
+		return d.curl("DELETE", "config/placement-rule/"+group)
 	}
 
-	f.do("wait for TiDB's GC", d.curl("DELETE", path)).
-		risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
-
-	return fmt.Sprintf("TiDB has dropped table %d, or the partition with this id, and its rule is left",
-		tableOf(h))
+	return d.curl("DELETE", "config/rule/"+h.Rule)
 }
 
 // alterTables says which tables have too many TiFlash replicas, and adds the SQL that makes them
@@ -873,14 +886,12 @@ func (d *inquiry) alterTables(f *draft, holds holdList) string {
 	replicas := d.ruleFor(h).Count
 	places := replicas - max(1, h.Missing)
 
-	var statements []string
+	var statements, rules []string
 
 	for _, h := range holds {
-		name := cmp.Or(d.Tables[tableOf(h)].Name, "...")
-		sql := fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
-			name, d.ruleFor(h).Count-max(1, h.Missing))
-
-		statements = lists.AppendNew(statements, sql)
+		rules = lists.AppendNew(rules, h.Rule)
+		statements = lists.AppendNew(statements, fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
+			cmp.Or(d.Tables[tableOf(h)].Name, "..."), d.ruleFor(h).Count-max(1, h.Missing)))
 	}
 
 	sql := strings.Join(statements[:min(len(statements), few)], "; ")
@@ -892,16 +903,12 @@ func (d *inquiry) alterTables(f *draft, holds holdList) string {
 	f.do(sql, d.another(h, 1, false)).
 		risk("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
 
-	if slices.ContainsFunc(holds, func(other placement.Hold) bool {
-		return other.Rule != h.Rule
-	}) {
+	if len(rules) > 1 {
 		return "several tables have more TiFlash replicas than stores would be left"
 	}
 
-	return fmt.Sprintf("table %s has %s, and %s would be left",
-		cmp.Or(d.Tables[tableOf(h)].Name, fmt.Sprint(tableOf(h))),
-		cluster.Plural(replicas, "TiFlash replica"),
-		cluster.Plural(places, "TiFlash store"))
+	return fmt.Sprintf("%s has %s, and %s would be left",
+		d.tableName(h), cluster.Plural(replicas, "TiFlash replica"), cluster.Plural(places, "TiFlash store"))
 }
 
 // defaultRule has max-replicas for its count.
@@ -1345,43 +1352,47 @@ func pdRestarted(d *inquiry) {
 // futileOperators finds operators that keep their Regions from any other until they time out, ten
 // minutes to half an hour later (pd#11143).
 func futileOperators(d *inquiry) {
-	list, inVain := d.futile(), 0
-	for _, futile := range list {
-		inVain += len(futile.Regions)
-	}
+	for _, group := range lists.Groups(d.futile(), func(f Futile) string {
+		return fmt.Sprint(f.Dead)
+	}) {
+		var (
+			awaited storeList
+			all     cluster.RegionCount
+			blocked int
+		)
 
-	for _, futile := range list {
-		awaited := d.stores(futile.Store)
-		state := "sends no heartbeats"
+		for _, futile := range group {
+			awaited = append(awaited, d.stores(futile.Store)...)
+
+			for _, id := range futile.Regions {
+				all.Add(id)
+
+				if d.keeps(id, futile.Store) {
+					blocked++
+				}
+			}
+		}
+
+		state := "{sends|send} no heartbeats"
 		next := "nothing: a scale-in cancels them"
 
 		switch {
-		case !futile.Dead:
-			state = "gets no data from the other stores"
+		case !group[0].Dead:
+			state = "{gets|get} no data from the other stores"
 			next = d.withoutIgnored(awaited)
 		case d.begun:
 			next = "cancel them: " + d.ebb("scale-in", d.subjects.without(d.planned)...)
 		}
 
-		var all cluster.RegionCount
-		for _, id := range futile.Regions {
-			all.Add(id)
-		}
-
-		blocked := len(lists.Where(futile.Regions, d.onSubject))
-		if d.Region == 0 && slices.Contains(d.Asked, futile.Store) {
-			blocked = all.Count
-		}
-
-		if d.saturated() && 2*inVain >= d.schedule.ReplicaScheduleLimit {
+		if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
 			state = state + "; PD starts no others meanwhile"
 			blocked = d.remaining
 		}
 
 		if blocked > 0 {
-			d.ofRegions(d.passing(blocked), all,
-				"%[2]d {operator waits|operators wait} for %[3]s, which %[4]s",
-				all.Count, awaited, state).
+			d.ofRegions(warning, all,
+				"%[2]d {operator waits|operators wait} for %[3]s",
+				all.Count, awaited.in("%s, which "+state)).
 				on(awaited, d.heartbeat).
 				blocks(blocked).
 				do(next)
@@ -1389,15 +1400,16 @@ func futileOperators(d *inquiry) {
 	}
 }
 
-// onSubject reports whether the Region of an operator is asked about.
-func (d *inquiry) onSubject(id cluster.RegionID) bool {
+// keeps reports whether an operator that waits for a store keeps a Region that is asked about.
+func (d *inquiry) keeps(id cluster.RegionID, awaited cluster.StoreID) bool {
 	if d.Region != 0 {
 		return id == d.Region
 	}
 
-	return slices.ContainsFunc(d.Running, func(op cluster.Operator) bool {
-		return op.RegionID == id && d.movesOff(op)
-	}) ||
+	return slices.Contains(d.Asked, awaited) ||
+		slices.ContainsFunc(d.Running, func(op cluster.Operator) bool {
+			return op.RegionID == id && d.movesOff(op)
+		}) ||
 		slices.ContainsFunc(d.Waits, func(w Wait) bool {
 			return w.Region == id && w.keeps(d.Asked)
 		})
@@ -1406,10 +1418,11 @@ func (d *inquiry) onSubject(id cluster.RegionID) bool {
 // withoutIgnored returns the way out where the others ignore a store: PD goes on choosing it until
 // it leaves, or the others have started anew.
 func (d *inquiry) withoutIgnored(ignored storeList) string {
-	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV))
-	for _, futile := range d.futile() {
-		others = others.without(d.stores(futile.Store))
+	if d.able(cluster.Vote, ignored) == nil { // it hangs or is cut off, and no other store is to blame
+		return finding.Choose(1, d.revive(ignored)...)
 	}
+
+	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV)).without(ignored)
 
 	if ignored.without(d.subjects) == nil || len(others) >= d.replication.MaxReplicas {
 		return fmt.Sprintf("cancel them, and take %s out as well: %s",
@@ -1437,7 +1450,7 @@ func standstill(d *inquiry) {
 	case d.starting(), !d.wasRead(FieldRegions):
 	case d.remaining == 0:
 		d.say(problem, "no Region is left, and PD does not set Tombstone").
-			why("stores: Offline, region_count 0").
+			why("PD shows Offline, and region_count 0").
 			do(searchPDLog)
 
 	default:
@@ -1450,16 +1463,13 @@ const searchPDLog = "look for errors in the log of PD's leader"
 // slowOperators speaks of the operators that wait for the same thing from the same store, where
 // most do.
 func (d *inquiry) slowOperators(all []Wait) {
-	var waits []Wait
+	groups := lists.Groups(all, func(w Wait) string {
+		return fmt.Sprint(w.Store, w.Data)
+	})
 
-	for _, w := range all {
-		alike := lists.Where(all, func(o Wait) bool {
-			return o.Store == w.Store && o.Data == w.Data
-		})
-		if len(alike) > len(waits) {
-			waits = alike
-		}
-	}
+	waits := slices.MaxFunc(groups, func(a, b []Wait) int {
+		return len(a) - len(b)
+	})
 
 	var some cluster.RegionCount
 	for _, w := range waits {

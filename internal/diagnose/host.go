@@ -62,7 +62,7 @@ type Process struct {
 	FullSize  uint64 `json:"full_size,omitempty"`
 }
 
-// ailment is why a process sends no heartbeats. In its texts, HOST, SYSTEMCTL, UNIT, UNITS, PID,
+// ailment is why a process sends no heartbeats. In its texts, HOST, SYSTEMCTL, UNIT, UNITS,
 // CLUSTER, IDS, SINCE and TRIES stand for what is true of the stores that have it.
 type ailment struct {
 	says string // follows the name of the store
@@ -245,12 +245,12 @@ func (h *Process) ailment() ailment {
 
 	case h.Stopped:
 		return ailment{
-			"{is|are} frozen: its process on HOST was stopped with SIGSTOP",
-			"on HOST: kill -CONT PID",
+			"{is|are} frozen: {its process on HOST was|their processes on HOST were} stopped with SIGSTOP",
+			"on HOST: kill -CONT " + strconv.Itoa(h.PID),
 		}
 
 	case h.DiskHangs:
-		return ailment{"{hangs|hang}: its disk on HOST does not answer", checkDisk}
+		return ailment{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not answer", checkDisk}
 	case h.Unmounted != "" && !h.Serves():
 		return ailment{
 			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
@@ -290,7 +290,7 @@ func (h *Process) ailment() ailment {
 	}
 
 	return ailment{
-		"{does|do} not start: its process on HOST exits, and its log names no reason",
+		"{does|do} not start: {its process on HOST exits, and its log names|their processes on HOST exit, and their logs name} no reason",
 		"on HOST: journalctl -u UNIT -n 50",
 	}
 }
@@ -299,31 +299,18 @@ func (h *Process) ailment() ailment {
 // same ailment, the soonest cure first. What their hosts did not tell is left out. flags name the
 // cluster on a command line.
 func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
-	var order []ailment
-	ill := map[ailment][]cluster.StoreID{}
-
-	for _, id := range slices.Sorted(maps.Keys(hosts)) {
+	alike := func(id cluster.StoreID) string {
 		h := hosts[id]
-		if h.Err != "" || h.State == "" {
-			continue
+		if h.State == "" {
+			return ""
 		}
 
-		// Two stores of one machine have a unit each, and each process has its own number.
-		own := strings.NewReplacer("UNITS", "UNITS", "UNIT", h.Unit, "PID", strconv.Itoa(h.PID))
-		a := h.ailment()
-		a = ailment{own.Replace(a.says), own.Replace(a.next)}
-
-		if ill[a] = append(ill[a], id); len(ill[a]) == 1 {
-			order = append(order, a)
-		}
+		return fmt.Sprint(h.ailment(), h.Unit) // two stores of one machine have a unit each
 	}
 
-	slices.SortStableFunc(order, func(a, b ailment) int {
-		return sooner(a.next, b.next)
-	})
-
-	for _, a := range order {
-		ids := ill[a]
+	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
+		first := hosts[ids[0]]
+		a := first.ailment()
 		filled := fill(flags, ids, hosts)
 
 		f := finding.Finding{
@@ -333,15 +320,20 @@ func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Fin
 			Next:    filled.Replace(a.next),
 		}
 
-		if line := hosts[ids[0]].LastError; line != "" {
-			f.Evidence = []string{"log: " + plain(line)}
-			if means := findError(line).means; means != "" {
-				f.Evidence = slices.Insert(f.Evidence, 0, means)
-			}
+		if means := findError(first.LastError).means; means != "" {
+			f.Evidence = []string{means}
+		}
+
+		if first.LastError != "" {
+			f.Evidence = append(f.Evidence, "log: "+plain(first.LastError))
 		}
 
 		list = append(list, f)
 	}
+
+	slices.SortStableFunc(list, func(a, b finding.Finding) int {
+		return sooner(a.Next, b.Next)
+	})
 
 	return list
 }
@@ -384,7 +376,7 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Process
 
 	return strings.NewReplacer(
 		"CLUSTER", flags, "IDS", cluster.Join(ids, ","), "HOST", strings.Join(names, ", "),
-		"SYSTEMCTL", ctl, "UNITS", units, "SINCE", at, "TRIES", tries)
+		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
 }
 
 // Unasked says in one line why hosts of silent stores could not be asked, "" when all were.

@@ -223,7 +223,8 @@ func (m Movement) String() string {
 	return text
 }
 
-// Headline is the first line on a scale-in: what moves, and what is in the way.
+// Headline is the first line on a scale-in: what moves, and what is in the way. What harms data or
+// clients comes before both.
 func Headline(m Movement, causes []finding.Finding) string {
 	if len(causes) == 0 || causes[0].Result != problem {
 		if m.State == Unmoved {
@@ -233,16 +234,16 @@ func Headline(m Movement, causes []finding.Finding) string {
 		return m.String()
 	}
 
-	joint := ": "
+	m.TimeLeft = 0 // some will stay
 
-	switch {
-	case m.State != Standing && m.State != Unmoved:
-		joint, m.TimeLeft = ", but ", 0 // some will stay
-	case !Holds(&causes[0]):
-		joint = ", and " // something else is more urgent
+	switch top := causes[0]; {
+	case !Holds(&top) || slices.Contains(harmful, top.Name):
+		return top.Summary + "; " + m.String()
+	case m.State == Standing || m.State == Unmoved:
+		return m.String() + ": " + top.Summary
+	default:
+		return m.String() + ", but " + top.Summary
 	}
-
-	return m.String() + joint + causes[0].Summary
 }
 
 // PerMinute writes how many that is in a minute: "45", or "2.9" for few.
@@ -457,6 +458,10 @@ func (ev *Evidence) futile() []Futile {
 		}
 	}
 
+	slices.SortFunc(list, func(a, b Futile) int {
+		return cmp.Compare(a.Store, b.Store)
+	})
+
 	return list
 }
 
@@ -470,6 +475,7 @@ const (
 // change which is half done takes moments, so it counts after a minute.
 func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 	last := map[cluster.RegionID]cluster.Operator{}
+	stores := cluster.IndexStores(ev.Stores)
 
 	for _, op := range ev.Records {
 		if op.Status == "TIMEOUT" && !strings.HasPrefix(op.Brief, transferLeader) {
@@ -478,7 +484,8 @@ func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 	}
 
 	for _, op := range ev.Running {
-		if op.Desc == leaveJointState && ev.age(op) >= time.Minute {
+		forDead := WaitForDead([]cluster.Operator{op}, stores, ev.ReadAt) != nil // that is the cause then
+		if op.Desc == leaveJointState && ev.age(op) >= time.Minute && !forDead {
 			last[op.RegionID] = op
 		}
 	}

@@ -37,7 +37,7 @@ func TestHeadline(t *testing.T) {
 		given("the first gate", `problem: .*: the rule checker is paused`, standing, paused("rule"), isolated("ababc")),
 		given("the gate that holds most", `problem: .*: 20 of 40 Regions could go only to`, standing, denied,
 			version("v6.5.2"), full(2, 3, 4)),
-		given("harm comes first", `problem: .*: 1 Region has no leader`, standing, halted, leaderless),
+		given("harm comes first", `problem: 1 Region has no leader.*; store 5 has been standing still`, standing, halted, leaderless),
 		given("leaders not reported yet", `problem: .*: the PD leader started`, restarted, moved(2*minute),
 			only(5, 1, 2), leaderless),
 		given("it is close", `unknown: cannot tell: space is tight: 3.8 GiB only just fit`, planned(5),

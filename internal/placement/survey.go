@@ -2,8 +2,6 @@ package placement
 
 import (
 	"cmp"
-	"context"
-	"iter"
 	"slices"
 	"time"
 
@@ -144,11 +142,6 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 
 // stays reports whether the store is Up, and not judged as leaving.
 func (s *store) stays() bool { return s.fails&(Removing|Removed) == 0 }
-
-// RegionReader streams the Regions with a peer on a store. An error ends it.
-type RegionReader interface {
-	RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error]
-}
 
 // arrival is a Region with a peer on a store.
 type arrival struct {

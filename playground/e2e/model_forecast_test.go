@@ -191,7 +191,11 @@ func (p worldPD) Operators(context.Context) (running []cluster.Operator, _ error
 	return running, nil
 }
 
-func (p worldPD) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
+func (worldPD) RegionStats(context.Context) (*cluster.RegionStats, error) {
+	return new(cluster.RegionStats), nil
+}
+
+func (p worldPD) CountedRegionsOfStore(_ context.Context, id cluster.StoreID, _ int) iter.Seq2[cluster.Region, error] {
 	return func(yield func(cluster.Region, error) bool) {
 		for _, r := range p.w.regions {
 			if r.PeerOn(id) != nil && !yield(r, nil) {
