@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"ebb/cmd/render"
@@ -13,29 +14,54 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/ui"
 	"ebb/topology"
 )
 
-// find gives the loop the stores of -N, or those that are chosen at a terminal. A night leaves out
-// those that an earlier run or a colleague has removed.
-func (o *scaleInOptions) find(ctx context.Context, l *loop) error {
-	if len(o.nodes) == 0 || !o.prune && !o.oneByOne {
-		return l.takeNamed(ctx)
+// notRemoved finds nodes, and leaves out those that an earlier run has removed already.
+func (t *target) notRemoved(
+	ctx context.Context, names []string,
+) ([]topology.Node, error) {
+	hosts, err := t.removedHosts(ctx)
+	if err != nil {
+		return nil, err
 	}
 
-	nodes, err := l.target.notRemoved(ctx, o.nodes)
+	match := t.match(t.snap)
+	match.TombstonesToo = true
 
-	switch {
-	case err != nil:
-	case !o.prune:
-		nodes, err = l.target.stores(namesOf(nodes))
-	case o.yes:
-		nodes, err = o.onlyAgreed(ctx, l.target, nodes)
+	agreed, err := record.ReadAgreements(ctx, t.record)
+	if err != nil {
+		return nil, err
 	}
 
-	l.take(nodes)
+	var present []string
+	for _, name := range names {
+		_, unknown := match.Select([]string{name})
+		h, removed := hosts.Removed(name)
 
-	return err
+		a, begun := agreed.Named(name)
+		switch {
+		case unknown == nil:
+			present = append(present, name)
+		case removed:
+			if _, err := strconv.ParseUint(name, 10, 64); err == nil {
+				name = "store " + name
+			}
+
+			t.say(kindNote, "%s was removed by %s %s ago", name, h.Actor, ui.Age(t.Now().Sub(h.Since)))
+		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool {
+			return n.Instance.ID == a.Node && n.Missing()
+		}):
+			present = append(present, a.Node)
+		case begun:
+			t.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
+		default:
+			present = append(present, name) // which is an error
+		}
+	}
+
+	return t.selected(match, present)
 }
 
 // command is how the stores were named. Their hosts can have other stores by now.

@@ -105,9 +105,8 @@ func (e *Env) ended(ctx context.Context, code ExitCode, err error) {
 // irreversible are the verbs before which PD's metadata is saved.
 var irreversible = []string{decommission.VerbForceRemove, decommission.VerbPrune, operators.VerbApply}
 
-// apply makes the change of a step while no other change is made in the cluster. One that edits the
-// topology begins only while the file holds what the plan was made from.
-func (l *loop) apply(ctx context.Context, s *step) error {
+// apply makes the steps of a proposal while no other change is made in the cluster.
+func (l *loop) apply(ctx context.Context, s *proposal) error {
 	t, p := l.target, s.plan
 	if p == nil || p.Changes() == 0 {
 		return nil
@@ -132,13 +131,8 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 		}
 	}
 
-	// The file is no reason to leave a store Offline.
-	if p.Topology != "" && p.Verb != decommission.VerbCancelOffline {
-		if err := t.file.Follow(); errors.Is(err, file.ErrChanged) {
-			return &hintedError{fmt.Errorf("%s: %w", p.Verb, t.unchanged(err)), "run the command again for a new plan"}
-		} else if err != nil {
-			return fmt.Errorf("%s: %w", p.Verb, t.unchanged(err))
-		}
+	if err := t.fileUnchanged(p); err != nil {
+		return err
 	}
 
 	if slices.Contains(irreversible, p.Verb) {
@@ -155,6 +149,22 @@ func (l *loop) apply(ctx context.Context, s *step) error {
 	}
 
 	return err
+}
+
+// fileUnchanged is an error if a plan edits the topology, and others have done so since it was made.
+func (t *target) fileUnchanged(p *change.Plan) error {
+	if p.Topology == "" || p.Verb == decommission.VerbCancelOffline { // the file is no reason to stay Offline
+		return nil
+	}
+
+	switch err := t.file.Follow(); {
+	case errors.Is(err, file.ErrChanged):
+		return &hintedError{fmt.Errorf("%s: %w", p.Verb, t.unchanged(err)), "run the command again for a new plan"}
+	case err != nil:
+		return fmt.Errorf("%s: %w", p.Verb, t.unchanged(err))
+	}
+
+	return nil
 }
 
 // changeLock keeps others from changing the cluster during the steps of a plan. It is not held

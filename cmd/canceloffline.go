@@ -46,8 +46,8 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` +
 	return c
 }
 
-// planCancel returns the step that sets the stores Up, and restores what their scale-in has changed.
-func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+// planCancel proposes the change that sets the stores Up, and restores what their scale-in has changed.
+func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	env, t, snap, nodes := l.env, l.target, l.target.snap, nodesOf(stores)
 
 	history, err := t.leaving(ctx)
@@ -80,7 +80,7 @@ func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*step, e
 
 	text := fmt.Sprintf("Set %s Up again?", cluster.StoresText(storeIDs(nodes)))
 
-	return &step{question: env.yesOrNo(plan, text), plan: plan, done: done}, nil
+	return &proposal{question: env.yesOrNo(plan, text), plan: plan, done: done}, nil
 }
 
 // sayWhoBegan says who has begun the scale-in of stores, and when: it can be the work of a colleague.

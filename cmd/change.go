@@ -19,7 +19,6 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/lists"
-	"ebb/internal/record"
 	"ebb/internal/ui"
 	"ebb/topology"
 	"ebb/topology/file"
@@ -151,52 +150,6 @@ func (l *loop) takeNamed(ctx context.Context) (err error) {
 	return err
 }
 
-// notRemoved finds nodes, and leaves out those that an earlier run has removed already.
-func (t *target) notRemoved(
-	ctx context.Context, names []string,
-) ([]topology.Node, error) {
-	hosts, err := t.removedHosts(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	match := t.match(t.snap)
-	match.TombstonesToo = true
-
-	agreed, err := record.ReadAgreements(ctx, t.record)
-	if err != nil {
-		return nil, err
-	}
-
-	var present []string
-	for _, name := range names {
-		_, unknown := match.Select([]string{name})
-		h, removed := hosts.Removed(name)
-
-		a, begun := agreed.Named(name)
-		switch {
-		case unknown == nil:
-			present = append(present, name)
-		case removed:
-			if _, err := strconv.ParseUint(name, 10, 64); err == nil {
-				name = "store " + name
-			}
-
-			t.say(kindNote, "%s was removed by %s %s ago", name, h.Actor, ui.Age(t.Now().Sub(h.Since)))
-		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool {
-			return n.Instance.ID == a.Node && n.Missing()
-		}):
-			present = append(present, a.Node)
-		case begun:
-			t.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
-		default:
-			present = append(present, name) // which is an error
-		}
-	}
-
-	return t.selected(match, present)
-}
-
 // For a second or two after a change of its leader PD calls members unhealthy
 // that are well (seen with 8.1), so a bad word on them is asked for again.
 const (
@@ -292,6 +245,17 @@ func (t *target) editable(nodes []topology.Node, removed bool) error {
 	}
 
 	return nil
+}
+
+// planOn returns a plan without steps that is about the whole cluster.
+func planOn(verb string, snap *cluster.Snapshot) *change.Plan {
+	return &change.Plan{
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          verb,
+		ClusterID:     snap.ClusterID(),
+		PDVersion:     snap.PDVersion,
+		ReadAt:        snap.ReadAt,
+	}
 }
 
 // question is a plan that a person has to agree to.

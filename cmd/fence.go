@@ -115,9 +115,9 @@ func (o *fenceOptions) run(
 	})
 }
 
-// plan looks at the machines of the stores, and returns the step that fences them. Those whose hosts
+// plan looks at the machines of the stores, and proposes the change that fences them. Those whose hosts
 // do not answer wait for the others.
-func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	f := o.fencing(ctx, l, stores)
 	f.Returned = l.target.returned(ctx)
 
@@ -141,7 +141,7 @@ func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 		return nil, cmp.Or(f.Run(ctx), errDryRun)
 	}
 
-	return &step{
+	return &proposal{
 		question: l.env.yesOrNo(plan, "Fence "+cluster.StoresText(plan.StoreIDs())+"?"),
 		plan:     plan,
 		announce: watching,

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
@@ -16,6 +19,17 @@ import (
 	"ebb/topology"
 	"ebb/topology/file"
 )
+
+// waitOptions are the flags of every verb that waits.
+type waitOptions struct {
+	timeout  time.Duration
+	interval time.Duration
+}
+
+func (w *waitOptions) register(c *cobra.Command) {
+	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop waiting after this time (0: never); the scale-in continues")
+	c.Flags().DurationVar(&w.interval, "interval", 2*time.Second, "time between two readings of PD")
+}
 
 // following is what a loop knows of the stores that PD empties.
 type following struct {
@@ -209,11 +223,11 @@ func blockedStores(l *loop) []*storeProgress {
 	return l.at(offline)
 }
 
-func planUnblocking(_ context.Context, l *loop, _ []*storeProgress) (*step, error) {
+func planUnblocking(_ context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
 	cure := l.cure
 	l.cure = nil // if it fails, the next diagnosis finds it again
 
-	return &step{plan: cure}, nil
+	return &proposal{plan: cure}, nil
 }
 
 // emptiedStores are those that were watched, once none of them is leaving any more.
@@ -225,7 +239,7 @@ func emptiedStores(l *loop) []*storeProgress {
 	return l.ready(l.at(offline))
 }
 
-func planReleasing(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+func planReleasing(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	snap, err := l.target.pd.Snapshot(ctx)
 	if err := cmp.Or(ctx.Err(), err); err != nil { // an interrupt leaves gaps in a snapshot
 		return nil, err
@@ -233,7 +247,7 @@ func planReleasing(ctx context.Context, l *loop, stores []*storeProgress) (*step
 
 	plan := decommission.PlanFinish(snap, idsOf(stores), l.target.pd)
 
-	return &step{plan: plan, done: l.advancing(stores, tombstone)}, nil
+	return &proposal{plan: plan, done: l.advancing(stores, tombstone)}, nil
 }
 
 // halt drops a store that has not left as it should, and those that have not begun to.
@@ -263,6 +277,16 @@ func (l *loop) halt(w *decommission.StoreWatch) {
 // store returns the progress of a store of the loop.
 func (l *loop) store(id cluster.StoreID) *storeProgress {
 	return l.stores[slices.Index(idsOf(l.stores), id)]
+}
+
+// watchCommand is the command that follows the stores of the loop.
+func (l *loop) watchCommand() string {
+	return fmt.Sprintf("ebb watch %s -N %s", l.target.flags, strings.Join(namesOf(nodesOf(l.stores)), ","))
+}
+
+// leavingNodes are those that are being scaled in.
+func (t *target) leavingNodes() []topology.Node {
+	return t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
 }
 
 // watchesOf returns what watches nodes that PD empties. Where ebb has begun their scale-in, the

@@ -114,11 +114,11 @@ func (t *target) knowsVoters(ctx context.Context) error {
 	return nil
 }
 
-// planWriteOff judges all Regions and the machines, and returns the step that fences the stores
+// planWriteOff judges all Regions and the machines, and proposes the change that fences the stores
 // and marks them as destroyed in PD.
 func (o *forceRemoveOptions) planWriteOff(
 	ctx context.Context, l *loop, stores []*storeProgress,
-) (*step, error) {
+) (*proposal, error) {
 	t := l.target
 
 	if err := cmp.Or(t.editable(nodesOf(stores), true), t.knowsVoters(ctx)); err != nil {
@@ -140,7 +140,7 @@ func (o *forceRemoveOptions) planWriteOff(
 
 	o.judged = plan
 
-	return &step{
+	return &proposal{
 		question: &question{plan: plan.Plan, document: plan, ask: l.typeAddresses},
 		plan:     &plan.WriteOff,
 		report:   l.noteAccepted(),
@@ -156,11 +156,11 @@ func (o *forceRemoveOptions) planWriteOff(
 	}, nil
 }
 
-// planForgetting returns the step that takes the nodes out of the topology.
+// planForgetting proposes the change that takes the nodes out of the topology.
 func (o *forceRemoveOptions) planForgetting(
 	_ context.Context, l *loop, stores []*storeProgress,
-) (*step, error) {
-	s := &step{plan: &o.judged.Forget, done: l.advancing(stores, removed)}
+) (*proposal, error) {
+	s := &proposal{plan: &o.judged.Forget, done: l.advancing(stores, removed)}
 
 	// While the loop is halted, the topology says where the data is that Regions still need.
 	if l.halted != nil || s.plan.Changes() == 0 {

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -43,7 +44,7 @@ type goal struct {
 	// destination is the point that the stores are to reach.
 	destination point
 
-	// first plans the step that is shown and asked about. The answer covers the later moves as
+	// first proposes the change that is shown and asked about. The answer covers the later moves as
 	// well, unless they have a question of their own. It is nil where the stores are leaving
 	// already, and nothing has to be asked.
 	first planner
@@ -61,6 +62,14 @@ type goal struct {
 	resume string
 }
 
+// once returns a goal that one change reaches. Stores that the change has left out, as their hosts did
+// not answer, are tried once more when the others are finished.
+func once(verb string, destination point, plan planner) goal {
+	again := move{due: (*loop).unfinished, plan: plan, afresh: true}
+
+	return goal{verb: verb, destination: destination, first: plan, later: []move{again}}
+}
+
 // move takes stores from one point to the next.
 type move struct {
 	// due returns the stores whose turn it is.
@@ -72,11 +81,11 @@ type move struct {
 	optional bool
 }
 
-// planner asks the guards of a move for some stores, and returns its step. It changes nothing.
-type planner func(context.Context, *loop, []*storeProgress) (*step, error)
+// planner asks the guards of a move for some stores, and proposes its change. It changes nothing.
+type planner func(context.Context, *loop, []*storeProgress) (*proposal, error)
 
-// step is a change that is due.
-type step struct {
+// proposal is a change that is due, with how to ask about it and how to report it.
+type proposal struct {
 	// question comes before the change; nil where an earlier answer covers it.
 	question *question
 	// plan is the change; nil if there is none to make.
@@ -84,8 +93,8 @@ type step struct {
 	// unlocked is set for a change that has to work at once, whatever else runs.
 	unlocked bool
 
-	// announce is said before the change, and report is told how each part of it ended. Without
-	// report, each part gets a line.
+	// announce is said before the change, and report is told how each step of it ended. Without
+	// report, each step gets a line.
 	announce string
 	report   func(change.Outcome)
 
@@ -187,6 +196,8 @@ func (l *loop) reach(ctx context.Context, g goal) error {
 
 // run is the loop. All that it changes in a cluster is changed by make.
 func (l *loop) run(ctx context.Context) (err error) {
+	defer l.makeLast(ctx)
+
 	for err == nil && !l.reached() {
 		l.read(ctx) // and show what has happened
 
@@ -194,15 +205,6 @@ func (l *loop) run(ctx context.Context) (err error) {
 			err = l.try(ctx, m)
 		} else if !l.reached() {
 			err = l.pause(ctx)
-		}
-	}
-
-	if l.last != nil {
-		ctx, end := lastly(ctx)
-		defer end()
-
-		if err := l.make(ctx, l.last); err != nil {
-			l.report.line("%s", because(err))
 		}
 	}
 
@@ -240,6 +242,20 @@ func (l *loop) make(ctx context.Context, m *move) error {
 	return s.done(ctx)
 }
 
+// makeLast makes the last move, if there is one. The command ends as it would without it.
+func (l *loop) makeLast(ctx context.Context) {
+	if l.last == nil {
+		return
+	}
+
+	ctx, end := lastly(ctx)
+	defer end()
+
+	if err := l.make(ctx, l.last); err != nil {
+		l.report.line("%s", because(err))
+	}
+}
+
 // try makes a move. It returns an error if its failure ends the loop. Otherwise the stores for which
 // it has failed wait for a while.
 func (l *loop) try(ctx context.Context, m *move) error {
@@ -271,14 +287,6 @@ func (l *loop) try(ctx context.Context, m *move) error {
 	return nil
 }
 
-// once returns a goal that one step reaches. Stores that the step has left out, as their hosts did
-// not answer, are tried once more when the others are finished.
-func once(verb string, destination point, plan planner) goal {
-	again := move{due: (*loop).unfinished, plan: plan, afresh: true}
-
-	return goal{verb: verb, destination: destination, first: plan, later: []move{again}}
-}
-
 // triesAgain reports whether a step that has failed is tried again. It is not while the person who has
 // just answered the question is still there to read the error.
 func (l *loop) triesAgain() bool {
@@ -304,8 +312,8 @@ func (l *loop) next() *move {
 	return nil
 }
 
-// agree returns nil if a step may be made: no guard refuses it, and it is agreed to.
-func (l *loop) agree(ctx context.Context, s *step) error {
+// agree returns nil if a change may be made: no guard refuses it, and it is agreed to.
+func (l *loop) agree(ctx context.Context, s *proposal) error {
 	var err error
 
 	switch {
@@ -395,7 +403,7 @@ func (l *loop) advance(stores []*storeProgress, to point) {
 	}
 }
 
-// advancing returns the done of a step that takes stores to a point.
+// advancing returns the done of a proposal that takes stores to a point.
 func (l *loop) advancing(stores []*storeProgress, to point) func(context.Context) error {
 	return func(context.Context) error {
 		l.advance(stores, to)
@@ -652,4 +660,39 @@ func (l *loop) sayRest() {
 	}
 
 	l.report.line("%s", l.target.toPrune(idsOf(l.stores)))
+}
+
+// toPrune says why Tombstone stores should not stay for long.
+func (t *target) toPrune(ids []cluster.StoreID) string {
+	command := ": ebb prune " + t.flags
+	if t.file == nil {
+		command = " on the machine that has its topology: ebb prune CLUSTER"
+	}
+
+	return "Before the cluster is restarted, run" + command + " -N " + cluster.Join(ids, ",")
+}
+
+// runAgain resumes what ebb watch would not: a prune, or a speed.
+const runAgain = "to go on, run " + sameCommand + " again"
+
+const sameCommand = "the same command"
+
+// again adds to an advice what was chosen at a terminal: the next list would not offer it.
+func (e *Env) again(advice string) string {
+	if e.chosen == "" {
+		return advice
+	}
+
+	return strings.Replace(advice, sameCommand, sameCommand+" with -N "+e.chosen, 1)
+}
+
+// sameCommand is the command line of this run, for the hint to run it again.
+func (e *Env) sameCommand() string {
+	words := append([]string{"ebb"}, lists.Map(e.Args, sshexec.Quote)...)
+
+	if e.chosen != "" {
+		words = append(words, "-N", e.chosen)
+	}
+
+	return strings.Join(words, " ")
 }

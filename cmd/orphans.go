@@ -330,8 +330,8 @@ func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
 		}
 	}
 
-	first := func(context.Context, *loop, []*storeProgress) (*step, error) {
-		return &step{question: q, plan: q.plan, report: count}, nil
+	first := func(context.Context, *loop, []*storeProgress) (*proposal, error) {
+		return &proposal{question: q, plan: q.plan, report: count}, nil
 	}
 
 	err := l.reach(ctx, goal{first: first})

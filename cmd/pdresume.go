@@ -59,8 +59,8 @@ Restart that store first: it then registers with PD again.` +
 	return c
 }
 
-// planWhenBack waits for PD and the stores, and returns the step that ends a restore.
-func (o *pdResumeOptions) planWhenBack(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+// planWhenBack waits for PD and the stores, and proposes the change that ends a restore.
+func (o *pdResumeOptions) planWhenBack(ctx context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
 	var plan *change.Plan
 
 	err := l.report.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
@@ -75,7 +75,7 @@ func (o *pdResumeOptions) planWhenBack(ctx context.Context, l *loop, _ []*storeP
 	if plan == nil {
 		l.report.line("PD is not held back by a restore: nothing to do")
 
-		return new(step), nil
+		return new(proposal), nil
 	}
 
 	done := func(context.Context) error {
@@ -83,7 +83,7 @@ func (o *pdResumeOptions) planWhenBack(ctx context.Context, l *loop, _ []*storeP
 		return nil
 	}
 
-	return &step{question: l.env.yesOrNo(plan, "Let PD schedule again?"), plan: plan, done: done}, nil
+	return &proposal{question: l.env.yesOrNo(plan, "Let PD schedule again?"), plan: plan, done: done}, nil
 }
 
 // await tries again and again until something is there, or the time is over. It returns the error of
@@ -268,15 +268,4 @@ func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) bool 
 	held, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
 
 	return held != nil
-}
-
-// planOn returns a plan without steps that is about the whole cluster.
-func planOn(verb string, snap *cluster.Snapshot) *change.Plan {
-	return &change.Plan{
-		SchemaVersion: cluster.SchemaVersion,
-		Verb:          verb,
-		ClusterID:     snap.ClusterID(),
-		PDVersion:     snap.PDVersion,
-		ReadAt:        snap.ReadAt,
-	}
 }

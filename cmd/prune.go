@@ -215,8 +215,8 @@ func (o *pruneOptions) prepare(
 	return p, cmp.Or(err, l.target.editable(nodesOf(stores), true))
 }
 
-// plan looks at the hosts of stores that have left, and returns the step that cleans up after them.
-func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+// plan looks at the hosts of stores that have left, and proposes the change that cleans up after them.
+func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	p, err := o.prepare(ctx, l, stores)
 	if err != nil {
 		return nil, err
@@ -226,7 +226,7 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 
 	if removable, stay := p.Records(); removedBefore || len(p.Cleanings) == 0 && !removable {
 		l.nothingToPrune(stay)
-		return &step{done: l.advancing(stores, removed)}, nil
+		return &proposal{done: l.advancing(stores, removed)}, nil
 	}
 
 	if hosts, _ := whereData(p.Cleanings); hosts != nil { // that can take long
@@ -258,7 +258,7 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 		stores = lists.Without(stores, func(other *storeProgress) bool { return other == s })
 	}
 
-	s := &step{plan: plan, report: l.report.cleaning()}
+	s := &proposal{plan: plan, report: l.report.cleaning()}
 
 	s.done = func(context.Context) error {
 		l.cleaned(stores, now)

@@ -1,11 +1,13 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"ebb/cmd/render"
@@ -14,6 +16,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
 
@@ -218,4 +221,126 @@ func (r *reporter) diagnosis(stalled *decommission.StoreWatch, report *diagnose.
 			screen.Hang(line[:len(line)-len(rest)], rest)
 		}
 	})
+}
+
+// slowPD remembers how slow PD was, which is the reason why a command takes long. PD that is
+// slow is not down: ebb waits for it, says so, and judges nothing by it.
+type slowPD struct {
+	mu      sync.Mutex
+	waiting bool // that was said
+	path    string
+	longest time.Duration
+}
+
+// note returns what the client of PD calls for a slow answer. It can be called on nil.
+func (s *slowPD) note(env *Env) func(path string, took time.Duration, answered bool) {
+	if s == nil {
+		return nil
+	}
+
+	return func(path string, took time.Duration, answered bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		if answered {
+			if took > s.longest {
+				s.path, s.longest = path, took
+			}
+
+			return
+		}
+
+		if !s.waiting {
+			s.waiting = true
+			env.say(kindNote, "PD has not answered for %s; ebb goes on waiting", took)
+		}
+	}
+}
+
+// tell says at the end of a command how long an answer took.
+func (s *slowPD) tell(env *Env) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.longest > 0 {
+		env.say(kindNote, "PD is slow: its answer to %s took %s", s.path, s.longest.Round(100*time.Millisecond))
+	}
+}
+
+// silenceLimit is how long a command may wait for hosts without a word.
+const silenceLimit = 2 * time.Second
+
+// waits says for which hosts a command waits, and what for, once that takes long: again and again,
+// in ever longer intervals.
+type waits struct {
+	say func(text string)
+
+	mu   sync.Mutex
+	open []*openWait
+	// runs is set while there is a timer, said is the time of the last line.
+	runs bool
+	said time.Time
+}
+
+type openWait struct {
+	host, doing string
+	since       time.Time
+}
+
+// begin notes that the command waits for a host to do something, until end is called.
+func (w *waits) begin(host, doing string) (end func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	one := &openWait{host, doing, time.Now()}
+	w.open = append(w.open, one)
+	if !w.runs {
+		w.runs = true
+		time.AfterFunc(silenceLimit, w.tick)
+	}
+
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.open = slices.DeleteFunc(w.open, func(o *openWait) bool { return o == one })
+	}
+}
+
+// tick says what is late, if that is due.
+func (w *waits) tick() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.runs = len(w.open) > 0; !w.runs {
+		w.said = time.Time{}
+		return
+	}
+
+	time.AfterFunc(silenceLimit/4, w.tick)
+	oldest := w.open[0]
+	age := time.Since(oldest.since)
+	if age < silenceLimit || time.Since(w.said) < min(max(age/2, 5*time.Second), 30*time.Second) {
+		return
+	}
+
+	w.said = time.Now()
+	w.say(w.text(oldest, age))
+}
+
+func (w *waits) text(oldest *openWait, age time.Duration) string {
+	var hosts []string
+	for _, o := range w.open {
+		if o.doing == oldest.doing {
+			hosts = lists.AppendNew(hosts, o.host)
+		}
+	}
+
+	names := strings.Join(hosts, ", ")
+	if len(hosts) > 3 {
+		names = fmt.Sprintf("%s and %d more hosts", strings.Join(hosts[:2], ", "), len(hosts)-2)
+	}
+
+	doing := cmp.Or(oldest.doing, "answer")
+
+	return fmt.Sprintf("waiting for %s to %s (%s)", names, doing, age.Round(time.Second))
 }

@@ -18,7 +18,6 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/report"
 	"ebb/internal/tune"
-	"ebb/topology"
 )
 
 type scaleInOptions struct {
@@ -136,6 +135,28 @@ func (o *scaleInOptions) checkTune() error {
 	return nil
 }
 
+// find gives the loop the stores of -N, or those that are chosen at a terminal. A night leaves out
+// those that an earlier run or a colleague has removed.
+func (o *scaleInOptions) find(ctx context.Context, l *loop) error {
+	if len(o.nodes) == 0 || !o.prune && !o.oneByOne {
+		return l.takeNamed(ctx)
+	}
+
+	nodes, err := l.target.notRemoved(ctx, o.nodes)
+
+	switch {
+	case err != nil:
+	case !o.prune:
+		nodes, err = l.target.stores(namesOf(nodes))
+	case o.yes:
+		nodes, err = o.onlyAgreed(ctx, l.target, nodes)
+	}
+
+	l.take(nodes)
+
+	return err
+}
+
 // scaleIn takes the stores to the goal, and says what is left to do then.
 func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
 	if len(l.stores) == 0 {
@@ -203,7 +224,7 @@ func (o *scaleInOptions) goal(l *loop) goal {
 
 // propose shows what will become of all stores, and asks the one question. Unless the stores
 // leave one by one, its step takes them offline.
-func (o *scaleInOptions) propose(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+func (o *scaleInOptions) propose(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	leaving := lists.Without(stores, (*storeProgress).hasLeft)
 
 	switch {
@@ -217,7 +238,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop, stores []*storePr
 			return nil, errDryRun
 		}
 
-		return new(step), nil
+		return new(proposal), nil
 	default:
 		leaving = stores // which the plan refuses
 	}
@@ -242,7 +263,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop, stores []*storePr
 	}
 
 	if o.oneByOne && len(leaving) > 1 {
-		s = new(step)
+		s = new(proposal)
 		plan.View.Then, plan.View.Turns = "One store leaves after the other.", len(leaving)
 		text += ", one by one"
 	}
@@ -273,8 +294,8 @@ func (o *scaleInOptions) nextToLeave(l *loop) []*storeProgress {
 	return nil
 }
 
-// planOffline judges stores together, and returns the step that takes them offline.
-func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*step, error) {
+// planOffline judges stores together, and proposes the change that takes them offline.
+func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	t, snap, nodes := l.target, l.target.snap, nodesOf(stores)
 
 	req := t.requestOf(nodes)
@@ -297,7 +318,7 @@ func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*sto
 	o.planSpeed(l, plan)
 	o.keepSafety(l, plan)
 
-	return &step{plan: plan, done: l.advancing(stores, offline)}, nil
+	return &proposal{plan: plan, done: l.advancing(stores, offline)}, nil
 }
 
 // keepSafety lets a store wait whose scale-in would cost a safety now, if the plan that was agreed to
@@ -344,17 +365,4 @@ func uncleanedStores(l *loop) []*storeProgress {
 // pruning returns the flags that --prune has in common with ebb prune.
 func (o *scaleInOptions) pruning() *pruneOptions {
 	return &pruneOptions{changeOptions: o.changeOptions, sshOptions: o.ssh}
-}
-
-// namesOf are names for -N. An id is never ambiguous.
-func namesOf(nodes []topology.Node) []string {
-	return lists.Map(nodes, nameOf)
-}
-
-func nameOf(n topology.Node) string {
-	if n.Store != nil {
-		return n.Store.ID.String()
-	}
-
-	return n.Name()
 }

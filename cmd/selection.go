@@ -418,6 +418,19 @@ func (t *target) nodesThat(
 	})
 }
 
+// namesOf are names for -N. An id is never ambiguous.
+func namesOf(nodes []topology.Node) []string {
+	return lists.Map(nodes, nameOf)
+}
+
+func nameOf(n topology.Node) string {
+	if n.Store != nil {
+		return n.Store.ID.String()
+	}
+
+	return n.Name()
+}
+
 func storeIDs(nodes []topology.Node) []cluster.StoreID {
 	return lists.Map(nodes, func(n topology.Node) cluster.StoreID { return n.Store.ID })
 }

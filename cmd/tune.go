@@ -119,8 +119,8 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 	return c
 }
 
-// planRestoring returns the step that ends the speed of whichever run has raised it.
-func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+// planRestoring proposes the change that ends the speed of whichever run has raised it.
+func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
 	t := l.target
 
 	raised, err := tune.ReadRaised(ctx, t.record, t.Now())
@@ -132,10 +132,10 @@ func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*step, err
 
 	if raised == nil {
 		l.report.line("nothing to restore: no run of ebb has raised the speed")
-		return new(step), nil
+		return new(proposal), nil
 	}
 
-	s := speedStep(t.snap, "tune restore", "return to PD's own speed", func(ctx context.Context) error {
+	s := speedChange(t.snap, "tune restore", "return to PD's own speed", func(ctx context.Context) error {
 		t.running.Note = fmt.Sprintf("was %s, set by %s", render.Times(raised.Speed), raised.Actor)
 
 		ctx, end := lastly(ctx)
@@ -159,8 +159,8 @@ func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*step, err
 	return s, nil
 }
 
-// speedStep returns a step that sets store limits. It takes no lock, and gets no line of its own.
-func speedStep(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *step {
+// speedChange proposes a change that sets store limits. It takes no lock, and gets no line of its own.
+func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *proposal {
 	plan := planOn(verb, snap)
 
 	plan.Add(change.Step{
@@ -171,7 +171,19 @@ func speedStep(snap *cluster.Snapshot, verb, text string, set func(context.Conte
 		Do:    func(ctx context.Context) (string, error) { return "", set(ctx) },
 	})
 
-	return &step{plan: plan, unlocked: true, report: func(change.Outcome) {}}
+	return &proposal{plan: plan, unlocked: true, report: func(change.Outcome) {}}
+}
+
+// raised are the limits that a run of ebb has raised, which PD does not show. What cannot be
+// read is not known.
+func (t *target) raised(ctx context.Context, snap *cluster.Snapshot) *tune.Raised {
+	if snap.Members == nil {
+		return nil
+	}
+
+	raised, _ := tune.ReadRaised(ctx, t.record, t.Now())
+
+	return raised
 }
 
 // speedText says in a plan what --tune is going to do. slow are the stores that limit the speed.
@@ -236,8 +248,8 @@ func (u *tuner) due(l *loop) []*storeProgress {
 	return l.at(offline)
 }
 
-// plan returns the step that sets the speed, if that has to change or would expire.
-func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+// plan proposes the change that sets the speed, if that has to change or would expire.
+func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
 	now := l.env.Now()
 	u.judged = now
 
@@ -249,7 +261,7 @@ func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*step, e
 
 	inForce := u.raised != nil && u.raised.Speed == speed && now.Sub(u.raised.Until) < tune.RenewEvery-tune.Life
 	if inForce && u.why == "" {
-		return new(step), nil
+		return new(proposal), nil
 	}
 
 	switch set, err := tune.ReadRaised(ctx, l.target.record, now); {
@@ -260,18 +272,18 @@ func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*step, e
 		l.report.once(set.Actor + " sets the speed already; this command takes over when that run ends")
 		u.raised, u.pace = nil, tune.NewPace(now)
 
-		return new(step), nil
+		return new(proposal), nil
 
 	case set == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
 		l.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
 		u.over = true
 
-		return new(step), nil
+		return new(proposal), nil
 	}
 
 	raise := func(ctx context.Context) error { return u.raise(ctx, l, speed) }
 
-	return speedStep(l.diagnosed, l.verb, render.Times(speed), raise), nil
+	return speedChange(l.diagnosed, l.verb, render.Times(speed), raise), nil
 }
 
 const notSet = "could not set the speed"
@@ -346,18 +358,18 @@ func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 	return nil
 }
 
-// planEnd returns the step that returns to PD's own speed.
-func (u *tuner) planEnd(ctx context.Context, l *loop, _ []*storeProgress) (*step, error) {
+// planEnd proposes the change that returns to PD's own speed.
+func (u *tuner) planEnd(ctx context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
 	if u.over || u.raised == nil {
-		return new(step), nil
+		return new(proposal), nil
 	}
 
 	keys := l.target.record
 	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
-		return new(step), nil // another run sets the speed since this one was suspended
+		return new(proposal), nil // another run sets the speed since this one was suspended
 	}
 
-	return speedStep(l.diagnosed, l.verb, render.Times(1), func(ctx context.Context) error {
+	return speedChange(l.diagnosed, l.verb, render.Times(1), func(ctx context.Context) error {
 		if err := u.raised.Replace(ctx, nil, keys, l.target.pd, l.diagnosed); err != nil {
 			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
 		}

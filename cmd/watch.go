@@ -4,15 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
-	"ebb/internal/lists"
-	"ebb/internal/tune"
-	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -82,11 +78,6 @@ func (opts *watchOptions) watch(ctx context.Context, l *loop) error {
 	return err
 }
 
-// watchCommand is the command that follows the stores of the loop.
-func (l *loop) watchCommand() string {
-	return fmt.Sprintf("ebb watch %s -N %s", l.target.flags, strings.Join(namesOf(nodesOf(l.stores)), ","))
-}
-
 // watched are the stores named by -N, else all that are leaving.
 func (opts *watchOptions) watched(
 	ctx context.Context, t *target,
@@ -121,67 +112,4 @@ func (opts *watchOptions) watched(
 	}
 
 	return leaving, nil
-}
-
-// leavingNodes are those that are being scaled in.
-func (t *target) leavingNodes() []topology.Node {
-	return t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
-}
-
-// waitOptions are the flags of every verb that waits.
-type waitOptions struct {
-	timeout  time.Duration
-	interval time.Duration
-}
-
-func (w *waitOptions) register(c *cobra.Command) {
-	c.Flags().DurationVar(&w.timeout, "timeout", 0, "stop waiting after this time (0: never); the scale-in continues")
-	c.Flags().DurationVar(&w.interval, "interval", 2*time.Second, "time between two readings of PD")
-}
-
-// runAgain resumes what ebb watch would not: a prune, or a speed.
-const runAgain = "to go on, run " + sameCommand + " again"
-
-const sameCommand = "the same command"
-
-// again adds to an advice what was chosen at a terminal: the next list would not offer it.
-func (e *Env) again(advice string) string {
-	if e.chosen == "" {
-		return advice
-	}
-
-	return strings.Replace(advice, sameCommand, sameCommand+" with -N "+e.chosen, 1)
-}
-
-// sameCommand is the command line of this run, for the hint to run it again.
-func (e *Env) sameCommand() string {
-	words := append([]string{"ebb"}, lists.Map(e.Args, sshexec.Quote)...)
-
-	if e.chosen != "" {
-		words = append(words, "-N", e.chosen)
-	}
-
-	return strings.Join(words, " ")
-}
-
-// toPrune says why Tombstone stores should not stay for long.
-func (t *target) toPrune(ids []cluster.StoreID) string {
-	command := ": ebb prune " + t.flags
-	if t.file == nil {
-		command = " on the machine that has its topology: ebb prune CLUSTER"
-	}
-
-	return "Before the cluster is restarted, run" + command + " -N " + cluster.Join(ids, ",")
-}
-
-// raised are the limits that a run of ebb has raised, which PD does not show. What cannot be
-// read is not known.
-func (t *target) raised(ctx context.Context, snap *cluster.Snapshot) *tune.Raised {
-	if snap.Members == nil {
-		return nil
-	}
-
-	raised, _ := tune.ReadRaised(ctx, t.record, t.Now())
-
-	return raised
 }

@@ -3,7 +3,6 @@ package decommission
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
@@ -183,24 +182,4 @@ func (p *planner) planStopEviction(s *change.PlannedStore, before UndoRecord, re
 			Text:    fmt.Sprintf("remove %s from the evict-leader scheduler", s.Name()),
 		})
 	}
-}
-
-// PlanFinish plans what is left to do for stores that have become Tombstone:
-// they need no evict-leader any more, and PD would keep it (4.0 to master).
-func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PDClient) *change.Plan {
-	req := Request{PD: pd}
-	for _, id := range ids {
-		s := snap.Store(id)
-		if s != nil && s.State == cluster.Tombstone && slices.Contains(snap.EvictLeader, id) {
-			req.Targets = append(req.Targets, Target{StoreID: id})
-		}
-	}
-
-	p := newPlanner(VerbWatch, snap, &req)
-	p.Unmoved = nil // a Tombstone store never needs the scheduler again
-	for i := range p.Stores {
-		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
-	}
-
-	return p.Plan
 }

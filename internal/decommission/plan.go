@@ -309,16 +309,19 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 		p.planCure(report)
 	}
 
-	// The findings need not advise this very command.
+	p.dropOwnAdvice(report)
+	p.planMark(true)
+
+	return p.Plan
+}
+
+// dropOwnAdvice takes from the findings the advice to run this very command for its cure.
+func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 	for i, f := range p.Findings {
 		if len(report.Futile)+len(report.Stuck) > 0 && strings.Contains(f.Next, ": ebb scale-in ") {
 			p.Findings[i].Next, p.Findings[i].Danger = "", ""
 		}
 	}
-
-	p.planMark(true)
-
-	return p.Plan
 }
 
 // planCure plans what makes PD go on where it would not by itself: to cancel operators that wait
@@ -411,6 +414,26 @@ func (p *planner) planCancel(futile []diagnose.Futile) {
 func PlanUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd PDClient) *change.Plan {
 	p := newPlanner(verb, snap, &Request{PD: pd})
 	p.planCure(report)
+
+	return p.Plan
+}
+
+// PlanFinish plans what is left to do for stores that have become Tombstone:
+// they need no evict-leader any more, and PD would keep it (4.0 to master).
+func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PDClient) *change.Plan {
+	req := Request{PD: pd}
+	for _, id := range ids {
+		s := snap.Store(id)
+		if s != nil && s.State == cluster.Tombstone && slices.Contains(snap.EvictLeader, id) {
+			req.Targets = append(req.Targets, Target{StoreID: id})
+		}
+	}
+
+	p := newPlanner(VerbWatch, snap, &req)
+	p.Unmoved = nil // a Tombstone store never needs the scheduler again
+	for i := range p.Stores {
+		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
+	}
 
 	return p.Plan
 }
