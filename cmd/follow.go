@@ -41,6 +41,10 @@ type following struct {
 	// away is why PD could not be read, nil while it answers. lost is when that first failed.
 	away error
 	lost time.Time
+	// leaders are those that PD had during a standstill, one after the other, and elected is when the
+	// last one came.
+	leaders []string
+	elected time.Time
 
 	// diagnosed is the reading of PD that watch.Report was made from, and nextDiagnosis when
 	// to find out again what the Regions wait for.
@@ -83,7 +87,7 @@ func (l *loop) read(ctx context.Context) {
 
 	var err error
 	if now.Stores, now.ReadAt, err = l.target.pd.Stores(ctx); err == nil {
-		err = l.observe(ctx, now)
+		err = cmp.Or(l.observe(ctx, now), l.steady(ctx))
 	}
 
 	if ctx.Err() == nil && (err == nil) != (l.away == nil) {
@@ -94,6 +98,32 @@ func (l *loop) read(ctx context.Context) {
 	if l.away = err; err == nil && !l.watch.Done() {
 		l.latest = now
 	}
+}
+
+// steady is an error while the stores stand still and PD's leader keeps changing. Each new leader
+// begins anew, and needs ten seconds even to make an empty store Tombstone.
+func (l *loop) steady(ctx context.Context) error {
+	stands := slices.ContainsFunc(l.watch.Leaving(), func(w decommission.StoreWatch) bool { return w.Stands() })
+
+	if !stands || l.env.Now().Sub(l.elected) > time.Minute {
+		l.leaders = nil
+	}
+
+	if !stands {
+		return nil
+	}
+
+	if m, err := l.target.pd.Members(ctx); err == nil {
+		if all := slices.Compact(append(l.leaders, m.Leader.Name)); len(all) > len(l.leaders) {
+			l.leaders, l.elected = all, l.env.Now()
+		}
+	}
+
+	if len(l.leaders) <= 3 {
+		return nil
+	}
+
+	return ExitUnreachable.error("its leader changes again and again", "find out why with: ebb pd health "+l.target.flags)
 }
 
 // follow begins to watch the stores that have become Offline.
@@ -169,15 +199,15 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 		l.nextDiagnosis = now.Add(max(diagnoseEvery, diagnosePause*now.Sub(begun)))
 	}()
 
+	if t.file != nil { // this command can have changed it since it was read
+		if now, err := file.Load(t.file.Path); err == nil {
+			t.topology, t.matched, t.again = now.Topology, 0, true
+		}
+	}
+
 	snap, err := t.snapshot(ctx)
 	if err != nil {
 		return
-	}
-
-	if t.file != nil { // this command can have changed it since it was read
-		if now, err := file.Load(t.file.Path); err == nil {
-			t.topology = now.Topology
-		}
 	}
 
 	report, err := t.diagnoseLeaving(ctx, snap, leaving)

@@ -219,7 +219,7 @@ func (o *pdResumeOptions) storesBack(
 
 		next := "start it; if it was removed after the backup, remove it again with ebb force-remove"
 		if !gap && stats.PeerCount[s.ID] == 0 {
-			next = "no Region has a peer there, so do not start it; remove it with ebb force-remove"
+			next = fmt.Sprintf("no Region has a peer there, so do not start it: ebb scale-in %s -N %d", t.flags, s.ID)
 		}
 
 		missing(fmt.Sprint("no heartbeats from store ", s.ID), next)

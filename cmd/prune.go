@@ -45,7 +45,8 @@ can be chosen from a list. Until then, the process of a Tombstone store can stil
 Before it deletes anything, ebb checks that PD says Tombstone, that no Region has a peer
 on the store, that the store itself reports no Region, and that the unit, processes,
 ports and directories belong to the store. The plan lists every directory with its size.
-A directory that another instance uses is not deleted.
+A directory that another instance uses is not deleted, nor is data that is newer than the
+last heartbeat of the store.
 
 If a host does not answer, the other stores go first, and ebb then tries it again.
 --skip-unreachable removes its node from the topology and leaves the host for a later run.
