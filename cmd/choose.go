@@ -40,21 +40,18 @@ var (
 		none: "nothing to cancel: no store is Offline",
 		code: ExitDone,
 	}
-	chooseFenced = &choice{
-		question: "Which stores do you want to fence?",
-		eligible: (*cluster.Store).Silent,
-		none:     "nothing to fence: every store sends heartbeats, or has never sent one",
-		hint:     "take running stores offline with ebb scale-in",
-		code:     ExitNo,
-	}
-	chooseDead = &choice{
-		question: "Which stores do you want to remove?",
-		eligible: (*cluster.Store).Silent,
-		none:     "nothing to remove: every store sends heartbeats, or has never sent one",
-		hint:     "take running stores offline with ebb scale-in",
-		code:     ExitNo,
-	}
 )
+
+// chooseSilent offers the stores that send no heartbeats, to a verb that only such are meant for.
+func chooseSilent(verb string) *choice {
+	return &choice{
+		question: "Which stores do you want to " + verb + "?",
+		eligible: (*cluster.Store).Silent,
+		none:     "nothing to " + verb + ": every store sends heartbeats, or has never sent one",
+		hint:     "take running stores offline with ebb scale-in",
+		code:     ExitNo,
+	}
+}
 
 // choose lets the operator choose among nodes, and reads the cluster once more: an operator
 // takes time, and the plan is to be made of what is so now.
@@ -97,30 +94,21 @@ func (c *choice) nothing(env *Env) error {
 	return c.code.error(c.none, c.hint)
 }
 
-// nodeOptions describes nodes that have a store on one line each, in columns.
+// nodeOptions describes nodes that have a store on one line each. Empty columns are left out.
 func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
-	var rows [][]string
+	cell := func(text string) ui.Cell { return ui.Text("", 0, text).Optional() }
 
-	for _, n := range nodes {
+	rows := lists.Map(nodes, func(n topology.Node) []ui.Cell {
 		s, silent := n.Store, ""
 		if age, _ := s.HeartbeatAge(snap.ReadAt); s.Silent(snap.ReadAt) {
 			silent = "silent for " + ui.Age(age)
 		}
 
-		rows = append(rows, []string{
+		return lists.Map([]string{
 			n.Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName,
 			ui.Counted(s.RegionCount, "Region"), cluster.FormatMiB(s.RegionSizeMiB), silent,
-		})
-	}
+		}, cell)
+	})
 
-	return alignColumns(rows)
-}
-
-// alignColumns joins cells to lines, so that each column begins at one place. Empty columns
-// are left out.
-func alignColumns(rows [][]string) []string {
-	cell := func(text string) ui.Cell { return ui.Text("", 0, text).Optional() }
-	row := func(texts []string) []ui.Cell { return lists.Map(texts, cell) }
-
-	return ui.TableLines(lists.Map(rows, row), 0, false)
+	return ui.TableLines(rows, 0, false)
 }

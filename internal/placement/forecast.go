@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -50,6 +51,7 @@ type flow struct {
 	amount
 }
 
+// flows are listed in the order in which they came, so that the same Regions give the same answer.
 type flows struct {
 	list  []*flow
 	index map[route]*flow
@@ -90,6 +92,7 @@ type deal struct {
 	piece float64
 	// Bottleneck are the stores that end fullest of those that the asked Regions depend on.
 	Bottleneck
+	full storeSet
 	// fullest is the largest share of its capacity that any store gets.
 	fullest float64
 }
@@ -101,23 +104,23 @@ const (
 	pieces = 1000
 )
 
-// deal gives out the flows. weigh returns the load of a flow, and capacity what a store takes.
-func (m *Model) deal(list []*flow, weigh func(*flow) float64, capacity func(*store) float64) *deal {
+// deal gives out the flows. capacity returns what a store takes, and weigh the load of a flow.
+func (m *Model) deal(list []*flow, capacity func(*store) float64, weigh func(*flow) float64) *deal {
 	d := &deal{
-		load:    make([]float64, len(m.stores)),
-		regions: make([]float64, len(m.stores)),
-	}
-	for _, s := range m.stores {
-		d.capacity = append(d.capacity, capacity(s))
+		capacity: lists.Map(m.stores, capacity),
+		load:     make([]float64, len(m.stores)),
+		regions:  make([]float64, len(m.stores)),
 	}
 
-	list = lists.Where(list, func(f *flow) bool { return f.to != "" && weigh(f) > 0 })
+	list = lists.Where(list, func(f *flow) bool {
+		return f.to != "" && weigh(f) > 0
+	})
 
 	given := make([]float64, len(list))
-	weights := make([]float64, len(list))
-	for i, f := range list {
-		weights[i] = weigh(f)
-		d.piece += weights[i] / pieces
+	weights := lists.Map(list, weigh)
+
+	for _, weight := range weights {
+		d.piece += weight / pieces
 	}
 
 	for round := 1.0; round <= rounds; round++ {
@@ -167,7 +170,9 @@ func (d *deal) fill(at rune) float64 {
 }
 
 // next returns how full a store would be with one more piece.
-func (d *deal) next(at rune) float64 { return (d.load[at] + d.piece) / d.capacity[at] }
+func (d *deal) next(at rune) float64 {
+	return (d.load[at] + d.piece) / d.capacity[at]
+}
 
 // findBottleneck finds the highest level to which an asked flow has filled all its stores, and
 // takes the stores at that level. Fuller ones are only the matter of other flows.
@@ -198,13 +203,14 @@ func (d *deal) findBottleneck(m *Model, list []*flow) {
 		d.fullest = max(d.fullest, fill)
 
 		if fill <= level*near && level <= d.next(s.at)*near {
-			d.Stores = append(d.Stores, s.ID)
+			d.full += storeSet(s.at)
 			d.Need += d.load[s.at]
 			d.Have += d.capacity[s.at]
 			regions += d.regions[s.at]
 		}
 	}
 
+	d.Stores = m.ids(d.full)
 	d.Need = math.Round(d.Need*1000) / 1000
 	d.Regions = int(math.Round(regions))
 }
@@ -216,29 +222,28 @@ const nearlyFull = 0.85
 // judgeRoom says whether the data fits. It goes to the stores at the best location until these
 // are low on space, and then next to another peer of its Region.
 func (s *Survey) judgeRoom(o *Outlook) {
-	worst := s.fill(s.best, false)
-	o.Zones = s.m.zones(worst)
+	best, crowded := s.fits(s.best)
+	o.Room, o.Full = best, crowded.Bottleneck
+	o.Zones = s.m.zones(crowded)
 
-	best, crowded := s.fits(s.best, worst)
-	o.Room, o.Full = best, crowded
-
-	needsOthers := func(f *flow) bool { return len([]rune(f.to)) < max(f.rivals, 1) }
-	if worst.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
+	needsOthers := func(f *flow) bool {
+		return len([]rune(f.to)) < max(f.rivals, 1)
+	}
+	if crowded.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
 		return
 	}
 
-	o.Room, o.Full = s.fits(s.anywhere, s.fill(s.anywhere, false))
-	if o.Room != cluster.Yes || best == cluster.Yes {
+	room, full := s.fits(s.anywhere)
+	o.Room, o.Full = room, full.Bottleneck
+
+	if room != cluster.Yes || best == cluster.Yes {
 		return
 	}
 
 	// Other Regions can fill the only stores that some have.
 	for _, f := range s.anywhere.list {
-		elsewhere := s.m.those(f.to, func(one *store) bool {
-			return !slices.Contains(crowded.Stores, one.ID)
-		})
-		if f.to != "" && elsewhere == "" {
-			o.Room, o.Full = cluster.CannotTell, crowded
+		if f.to != "" && f.to.within(crowded.full) {
+			o.Room, o.Full = cluster.CannotTell, crowded.Bottleneck
 		}
 	}
 
@@ -257,88 +262,80 @@ func (s *Survey) judgeRoom(o *Outlook) {
 	}
 }
 
-// fits says whether the flows fit on their stores; CannotTell where it is close. worst is their
-// deal by the least favourable figures.
-func (s *Survey) fits(f flows, worst *deal) (cluster.Answer, Bottleneck) {
-	if worst.Need <= worst.Have*nearlyFull {
-		return cluster.Yes, worst.Bottleneck
-	}
+// fits deals out the bytes of the flows until PD calls the stores low on space, and says whether
+// they fit; CannotTell where it is close.
+func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
+	tikv, tiflash := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
 
-	// The last Region of each store may exceed its room, and can be larger than others.
+	d := s.m.deal(all.list, s.room, func(f *flow) float64 {
+		bytes := max(f.mib*cluster.MiB, 1)
+		if f.from.Engine() == cluster.TiKV {
+			return bytes * tikv
+		}
+
+		return bytes * tiflash
+	})
+
+	// The last Region of each store may exceed its room, and can be larger than others. And the data
+	// can need less room than it does today.
 	last := 2 * s.total.mib / s.total.regions * cluster.MiB
-	if best := s.fill(f, true); best.Need > best.Have+last*float64(len(best.Stores)) {
-		return cluster.No, best.Bottleneck
+
+	switch {
+	case d.Need <= d.Have*nearlyFull:
+		return cluster.Yes, d
+	case d.Need/max(1, tikv, tiflash) > d.Have+last*float64(len(d.Stores)):
+		return cluster.No, d
 	}
 
-	return cluster.CannotTell, worst.Bottleneck
+	return cluster.CannotTell, d
 }
 
-// fill deals out the bytes of the flows until PD calls the stores low on space. PD rounds its
-// figures, so it goes by the most favourable ones if hopeful is set, and else by the least.
-func (s *Survey) fill(f flows, hopeful bool) *deal {
+// room returns the bytes that a store takes at the least, since PD rounds its figures. PD lets a store
+// pass that reported no capacity, and one with few Regions as long as there is some space.
+func (s *Survey) room(one *store) float64 {
+	conf := s.m.snap.Schedule
+	if one.DiskUsed(0) == 0 || conf == nil {
+		return math.MaxInt64
+	}
+
+	reserve := float64(one.Capacity.AtMost()) * (1 - conf.LowSpaceRatio)
+	if one.RegionCount+int(s.total.regions) < cluster.FewRegions {
+		reserve = min(reserve, cluster.FewRegionsSpace)
+	}
+
+	return max(0, float64(one.Available.AtLeast())-reserve)
+}
+
+// density returns the bytes on disk that the stores of an engine use for a byte of their Regions,
+// which PD adds up before compression. Offline stores count only for want of others: they keep files
+// of Regions that have left.
+func (m *Model) density(engine cluster.Engine) float64 {
 	const (
 		muchData   = 10 << 30 // from so many bytes on a store, its other files no longer matter
 		maxDensity = 1.3      // the most that real TiKV used for a byte of its Regions
 	)
 
-	density := make(map[cluster.Engine]float64)
-	for _, engine := range []cluster.Engine{cluster.TiKV, cluster.TiFlash} {
-		density[engine] = min(1, cmp.Or(s.m.density(engine, 0), 1))
-		if !hopeful {
-			density[engine] = max(density[engine], min(maxDensity, s.m.density(engine, muchData)))
-		}
-	}
-
-	bytes := func(f *flow) float64 {
-		return max(f.mib*cluster.MiB, 1) * density[f.from.Engine()]
-	}
-
-	// PD lets a store pass that reported no capacity, and one with few Regions as long as there
-	// is some space.
-	return s.m.deal(f.list, bytes, func(one *store) float64 {
-		conf := s.m.snap.Schedule
-		if one.DiskUsed(0) == 0 || conf == nil {
-			return math.MaxInt64
-		}
-
-		available := one.Available.AtLeast()
-		capacity := one.Capacity.AtMost()
-		regions := int(s.total.regions)
-		if hopeful {
-			available = one.Available.AtMost()
-			capacity = one.Capacity.AtLeast()
-			regions = 0
-		}
-
-		reserve := float64(capacity) * (1 - conf.LowSpaceRatio)
-		if one.RegionCount+regions < cluster.FewRegions {
-			reserve = min(reserve, cluster.FewRegionsSpace)
-		}
-
-		return max(0, float64(available)-reserve)
-	})
-}
-
-// density returns the bytes on disk that the stores of an engine use for a byte of their Regions,
-// which PD adds up before compression. It is 0 if they hold fewer bytes than enough in the mean.
-// Offline stores count only for want of others: they keep files of Regions that have left.
-func (m *Model) density(engine cluster.Engine, enough float64) float64 {
 	for _, without := range []string{cluster.StateOffline, cluster.StateTombstone} {
-		size, used, least := 0.0, 0.0, 0.0
+		var size, used, much float64
+
 		for _, s := range m.stores {
 			if s.Used.Known && !s.Gone() && s.StateName != without && s.Engine() == engine {
 				size += float64(s.RegionSizeMiB) * cluster.MiB
 				used += float64(s.Used.AtMost())
-				least += enough
+				much += muchData
 			}
 		}
 
-		if size > 0 && size >= least {
-			return used / size
+		switch {
+		case size == 0 || used == 0:
+		case size < much:
+			return min(used/size, 1)
+		default:
+			return min(used/size, maxDensity)
 		}
 	}
 
-	return 0
+	return 1
 }
 
 // Zone is the stores of one engine that share their widest location label. Only live ones count.
@@ -392,7 +389,7 @@ func (m *Model) zones(d *deal) (zones []Zone) {
 			i, zones = len(zones), append(zones, Zone{Name: name, Engine: s.Engine()})
 		}
 
-		if s.dead {
+		if m.dead.has(s) {
 			continue // its figures are old
 		}
 
@@ -434,24 +431,24 @@ func (s *Survey) judgeTime(o *Outlook) {
 	o.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))
 
 	// Regions that PD moves already look as if they needed yet another store.
-	queue := lists.Where(s.best.list, func(f *flow) bool { return !f.moving && f.to != "" })
-	o.Receivers = s.m.ids(s.m.those(s.m.all, func(one *store) bool {
+	queue := lists.Where(s.best.list, func(f *flow) bool {
+		return !f.moving && f.to != ""
+	})
+
+	receivers := s.m.those(s.m.all, func(one *store) bool {
 		return slices.ContainsFunc(s.best.list, func(f *flow) bool {
-			return f.to.has(one) && (!f.moving || len(queue) == 0)
+			return f.to.has(one) && (!f.moving || queue == nil)
 		})
-	}))
+	})
 
 	own := s.m.pace(queue, 0)
+
+	o.Receivers = s.m.ids(receivers)
 	o.AtLeast = own.time()
 	o.Slowest = own.Bottleneck
 	o.AtBest = s.m.pace(queue, o.Fastest).time()
 
-	o.Untimed = s.untimed(o)
-	if s.total != s.asked && own.fullest > max(o.AtLeast*5/4, o.AtLeast+10*time.Second).Minutes() {
-		o.Untimed = cmp.Or(o.Untimed, "stores that are leaving already need the same limits")
-	}
-
-	if o.Untimed != "" {
+	if o.Untimed = s.untimed(o, own); o.Untimed != "" {
 		o.AtLeast = 0
 	}
 }
@@ -463,27 +460,32 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 		return new(deal) // it limits snapshots by the load of the stores
 	}
 
-	d := m.deal(queue, func(f *flow) float64 { return f.cost }, func(s *store) float64 {
+	rate := func(s *store) float64 {
 		limit := m.snap.Limits.Of(s.Store).AddPeer
 
 		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // so PD takes 0
-	})
+	}
+
+	d := m.deal(queue, rate, func(f *flow) float64 { return f.cost })
 
 	// PD lifts the remove-peer limit when a store goes Offline, but setting the limits of all
 	// stores brings it back (tikv/pd#7091).
-	isOffline := func(s *store) bool { return s.StateName == cluster.StateOffline }
-	for _, from := range lists.Where(m.stores, isOffline) {
-		var off amount
-		for _, f := range lists.Where(queue, func(f *flow) bool { return f.from == from && f.asked }) {
-			off.add(f.amount)
-		}
+	off := make(map[*store]amount)
 
-		if rate := m.snap.Limits[from.ID].RemovePeer; rate > 0 && off.cost*d.Have > d.Need*rate {
+	for _, f := range queue {
+		sum := off[f.from]
+		sum.add(f.amount)
+		off[f.from] = sum
+
+		limit := m.snap.Limits[f.from.ID].RemovePeer
+		limited := f.asked && f.from.StateName == cluster.StateOffline && limit > 0
+
+		if limited && sum.cost*d.Have > d.Need*limit {
 			d.Bottleneck = Bottleneck{
-				Stores:  []cluster.StoreID{from.ID},
-				Need:    off.cost,
-				Have:    rate,
-				Regions: int(off.regions),
+				Stores:  []cluster.StoreID{f.from.ID},
+				Need:    sum.cost,
+				Have:    limit,
+				Regions: int(sum.regions),
 				Leaving: true,
 			}
 		}
@@ -498,7 +500,7 @@ func (d *deal) time() time.Duration {
 }
 
 // untimed returns why the store limits do not tell the time, "" where they do.
-func (s *Survey) untimed(o *Outlook) string {
+func (s *Survey) untimed(o *Outlook, pace *deal) string {
 	const maxElsewhere = 8 // so many Regions PD may move for other reasons until that is felt
 
 	many := int(s.total.regions) / 5
@@ -506,8 +508,16 @@ func (s *Survey) untimed(o *Outlook) string {
 	atOnce := cmp.Or(s.m.snap.Schedule, new(cluster.ScheduleConfig)).ReplicaScheduleLimit
 
 	isBusy := func(id cluster.StoreID) bool { return s.m.store(id).IsBusy }
-	isSilent := func(s *store) bool { return s.fails&(Disconnected|Down) == Disconnected }
+
+	isSilent := func(s *store) bool {
+		return s.fails&(Disconnected|Down) == Disconnected
+	}
+
 	awaitsPeer := func(h Hold) bool { return h.Reason == OtherPeer }
+
+	swaps := func(op *cluster.Operator) bool {
+		return strings.Contains(op.Desc, "swap-fit")
+	}
 
 	switch {
 	case s.total.regions == 0:
@@ -531,13 +541,37 @@ func (s *Survey) untimed(o *Outlook) string {
 			" at the same time (replica-schedule-limit)"
 	case elsewhere > maxElsewhere:
 		return "PD moves " + cluster.Plural(elsewhere, "other Region") + " elsewhere at the same time"
+	case slices.ContainsFunc(slices.Collect(maps.Values(s.m.running)), swaps):
+		return "PD moves replicas back and forth, because a placement rule lacks a store"
+	case s.total != s.asked && s.dependsOnOrder(pace):
+		return "stores that are leaving already need the same limits"
 	}
 
 	return ""
 }
 
+// dependsOnOrder reports whether it matters when PD takes the Regions that are not asked about:
+// these need longer, or only a few asked ones wait among them, and can be early or late.
+func (s *Survey) dependsOnOrder(pace *deal) bool {
+	const few = 10
+
+	waiting := 0.0
+
+	for _, f := range s.best.list {
+		if f.asked && f.to.within(pace.full) {
+			waiting += f.regions
+		}
+	}
+
+	longer := pace.fullest > max(pace.time()*5/4, pace.time()+10*time.Second).Minutes()
+
+	return longer || !pace.Leaving && waiting < min(few, float64(pace.Regions)*4/5)
+}
+
 // PerMinute is how many Regions a minute the store limits allow, by the size of these.
-func (b *Bottleneck) PerMinute() float64 { return float64(b.Regions) * b.Have / b.Need }
+func (b *Bottleneck) PerMinute() float64 {
+	return float64(b.Regions) * b.Have / b.Need
+}
 
 // Rate is PerMinute in words: "45 Regions".
 func (b *Bottleneck) Rate() string {

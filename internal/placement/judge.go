@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/bits"
 	"slices"
+	"unicode/utf8"
 
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
@@ -91,7 +92,7 @@ type layout struct {
 }
 
 type peer struct {
-	*cluster.Peer
+	cluster.Peer
 	on    *store
 	leads bool
 	// lag is 0 for a healthy peer, 1 for a pending one, and 2 for one that is down.
@@ -102,23 +103,23 @@ type peer struct {
 	goes bool
 }
 
+// absent stands for a peer that a rule asks for and the Region does not have.
+var absent = &peer{on: unrecorded, goes: true}
+
 // maxPeers bounds the search for a fit, which is exponential in the number of peers. No
 // Region that works has more than a handful.
 const maxPeers = 16
 
 func (m *Model) layoutOf(r *cluster.Region) *layout {
-	l := &layout{Model: m, peers: make([]*peer, len(r.Peers))}
+	l := &layout{Model: m, peers: make([]*peer, 0, len(r.Peers))}
 	if m.rules != nil && len(r.Peers) <= maxPeers {
 		l.applying = m.rules.At(r)
 	}
 
 	keepsDown := m.rulesOff && m.snap.Schedule != nil && !m.snap.Schedule.RemoveDownReplica
 
-	peers := make([]peer, len(r.Peers))
-	for i := range peers {
-		p := &peers[i]
-		p.Peer = &r.Peers[i]
-		p.on = m.store(r.Peers[i].StoreID)
+	for _, one := range r.Peers {
+		p := &peer{Peer: one, on: m.store(one.StoreID), leads: one.ID == r.Leader.ID}
 
 		if r.IsDown(p.ID) {
 			p.lag = 2
@@ -127,9 +128,8 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 			p.lag = 1
 		}
 
-		p.leads = p.ID == r.Leader.ID
-		p.goes = p.expired || p.on.fails&(Removing|Removed) != 0
-		l.peers[i] = p
+		p.goes = p.expired || !p.on.stays()
+		l.peers = append(l.peers, p)
 	}
 
 	return l
@@ -137,21 +137,35 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 
 // Judge says what becomes of the Region's peer on the store.
 func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
-	at := slices.IndexFunc(r.Peers, func(p cluster.Peer) bool { return p.StoreID == id })
+	l := m.layoutOf(r)
+
+	at := slices.IndexFunc(l.peers, func(p *peer) bool {
+		return p.StoreID == id
+	})
 	if at < 0 {
 		return Fate{Reason: NotHere}
 	}
 
-	if reason := m.unable(r); reason != "" {
-		return Fate{Reason: reason}
+	return l.judge(r, l.peers[at])
+}
+
+// judge says what becomes of a peer. For absent, that is the first one that the Region lacks.
+func (l *layout) judge(r *cluster.Region, p *peer) Fate {
+	switch quorum := cluster.JudgeLoss(r, l.records, nil, l.snap.ReadAt); {
+	case quorum.Reason == cluster.LossMalformed:
+		return Fate{Reason: MajorityUnknown}
+	case quorum.Answer == cluster.No:
+		return Fate{Reason: NoMajority}
+	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
+		return Fate{Reason: NoLeader}
+	case quorum.Answer == cluster.CannotTell:
+		return Fate{Reason: MajorityUnknown}
 	}
 
-	l := m.layoutOf(r)
-	p := l.peers[at]
 	f := l.successor(p)
 
-	switch op := m.running[r.ID]; {
-	case op != nil && (op.TakesOff(id) || f.Reason != NoTarget || l.hasEnoughStores(f.Rule)):
+	switch op := l.running[r.ID]; {
+	case op != nil && (f.Reason != NoTarget || p == absent || l.helps(op, p)):
 		f.Reason = Moving
 	case !p.goes:
 		f.Reason = Staying
@@ -159,119 +173,64 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 		f.Reason = JointState
 	}
 
-	if m.rulesOff {
+	if l.rulesOff {
 		f.Rule = nil
 	}
 
 	return f
 }
 
-// lacking says what becomes of the first peer that a rule asks for and the Region does not have.
-// ok is false where it has all, or where PD did not show enough to tell.
-func (m *Model) lacking(r *cluster.Region) (f Fate, ok bool) {
-	l := m.layoutOf(r)
+// helps reports whether an operator takes away a peer that finds no store, or frees a store for it.
+// Any other operator must not hide why the Region cannot leave.
+func (l *layout) helps(op *cluster.Operator, p *peer) bool {
+	l.peers = lists.Without(l.peers, func(other *peer) bool {
+		return op.TakesOff(other.StoreID)
+	})
 
-	fits, wanted := l.fit(), 0
-	for _, fit := range fits {
-		wanted += fit.rule.Count
-	}
-
-	if len(r.Peers) >= wanted {
-		return f, false // PD replaces a peer, if anything
-	}
-
-	f = l.outcome(new(peer), nil, l.needsOf(fits, peersOf(fits)))
-
-	switch reason := m.unable(r); {
-	case reason != "":
-		f.Reason = reason
-	case m.running[r.ID] != nil:
-		f.Reason = Moving
-	case r.InJointState():
-		f.Reason = JointState
-	case f.Reason == Undecided:
-		f.Reason = NoTarget
-	case f.Reason == Unknown:
-		f.Reason = Waiting
-	}
-
-	return f, true
+	return op.TakesOff(p.StoreID) || l.successor(p).Reason != NoTarget
 }
 
-// unable returns why the Region cannot change its peers, "" where it can.
-func (m *Model) unable(r *cluster.Region) Reason {
-	switch quorum := cluster.JudgeLoss(r, m.records, nil, m.snap.ReadAt); {
-	case quorum.Reason == cluster.LossMalformed:
-		return MajorityUnknown
-	case quorum.Answer == cluster.No:
-		return NoMajority
-	case !r.HasLeader() || quorum.Reason == cluster.LossLeaderGone:
-		return NoLeader
-	case quorum.Answer == cluster.CannotTell:
-		return MajorityUnknown
-	}
-
-	return ""
-}
-
-// hasEnoughStores reports whether a rule's stores suffice for its peers, wherever these are now.
-// If not, a Region that loses another peer to a running operator gains nothing by it.
-func (l *layout) hasEnoughStores(r *cluster.Rule) bool {
-	if l.rulesOff {
-		r = &l.applying[0]
-	}
-
-	used := search{scope: l.scopeOf(r)}
-	for _, at := range used.accepted {
-		if s := l.stores[at]; s.fails&gone == 0 && (used.apart == "" || !used.isolatesOut(s)) {
-			used.apart += storeSet(at)
-		}
-	}
-
-	return len([]rune(used.apart)) >= r.Count
-}
-
-// ruleFit is what one rule got of the peers of a Region: the healthy ones first, then by id.
+// ruleFit is what one rule got of the peers of a Region.
 type ruleFit struct {
-	rule       *cluster.Rule
+	rule *cluster.Rule
+	// lacks is how many peers it did not get.
+	lacks      int
 	peers      []*peer
 	wrongRoles int
 	isolation  float64 // more is better
 }
 
-// fit assigns the peers to the rules as PD does (placement.fitWorker, 4.0 to master). A peer
-// that no rule gets is an extra one.
-func (l *layout) fit() []ruleFit {
-	slices.SortFunc(l.peers, func(a, b *peer) int {
-		return cmp.Or(a.lag-b.lag, cmp.Compare(a.ID, b.ID))
-	})
-
-	return l.bestFit(l.applying, l.peers)
-}
-
-// bestFit tries every choice of peers for the first rule, and gives the rest to the later rules.
-// The earlier rule decides, and among equals what was found first.
+// bestFit assigns peers to rules as PD does (placement.fitWorker, 4.0 to master). It tries every
+// choice for the first rule, and gives the rest to the later rules. The earlier rule decides, and
+// among equals what was found first. A peer that no rule gets is an extra one.
 func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 	if len(rules) == 0 {
 		return nil
 	}
 
-	sc := l.scopeOf(&rules[0])
-	accepted := lists.Where(free, func(p *peer) bool { return sc.accepted.has(p.on) })
+	rule := &rules[0]
+	sc := l.scopeOf(rule)
+
+	accepted := lists.Where(free, func(p *peer) bool {
+		return sc.accepted.has(p.on)
+	})
+	lacks := max(rule.Count-len(accepted), 0)
 
 	for pick := range uint(1) << len(accepted) {
-		if bits.OnesCount(pick) != min(len(accepted), rules[0].Count) {
+		if bits.OnesCount(pick)+lacks != rule.Count {
 			continue
 		}
 
-		fit := ruleFit{rule: &rules[0], peers: make([]*peer, 0, len(accepted))}
+		fit := ruleFit{rule: rule, lacks: lacks, peers: make([]*peer, 0, len(accepted))}
 		for i, p := range accepted {
 			if pick>>i&1 == 1 {
 				fit.add(p, sc)
 			}
 		}
 
-		rest := lists.Where(free, func(p *peer) bool { return !slices.Contains(fit.peers, p) })
+		rest := lists.Without(free, func(p *peer) bool {
+			return slices.Contains(fit.peers, p)
+		})
 
 		fits := append([]ruleFit{fit}, l.bestFit(rules[1:], rest)...)
 		if slices.CompareFunc(fits, best, compareFits) > 0 {
@@ -301,19 +260,10 @@ func (fit *ruleFit) add(p *peer, sc scope) {
 // compareFits ranks more peers above fewer, then right roles above wrong ones, then better isolation.
 func compareFits(a, b ruleFit) int {
 	return cmp.Or(
-		len(a.peers)-len(b.peers),
+		b.lacks-a.lacks,
 		b.wrongRoles-a.wrongRoles,
 		cmp.Compare(a.isolation, b.isolation),
 	)
-}
-
-// peersOf returns the peers that a rule asks for.
-func peersOf(fits []ruleFit) (peers []*peer) {
-	for _, fit := range fits {
-		peers = append(peers, fit.peers...)
-	}
-
-	return peers
 }
 
 // successor looks for the store that takes the place of a peer.
@@ -323,22 +273,23 @@ func (l *layout) successor(p *peer) Fate {
 		return Fate{Reason: Unknown}
 	case len(l.applying) == 0:
 		return Fate{Reason: Split}
-	case l.rulesOff:
+	case l.rulesOff && p != absent:
 		return l.successorWithoutRules(p)
 	}
 
-	var rule *cluster.Rule // nil for an extra peer
+	slices.SortFunc(l.peers, func(a, b *peer) int {
+		return cmp.Or(a.lag-b.lag, cmp.Compare(a.ID, b.ID))
+	})
 
-	fits := l.fit()
+	fitted := make([]*peer, 0, maxPeers)
+
+	fits := l.bestFit(l.applying, l.peers)
 	for _, fit := range fits {
-		if slices.Contains(fit.peers, p) {
-			rule = fit.rule
-		}
+		fitted = append(fitted, fit.peers...)
 	}
 
-	fitted := peersOf(fits)
 	needs := l.needsOf(fits, fitted)
-	f := l.outcome(p, rule, needs)
+	f := l.outcome(p, needs)
 
 	// PD drops extra peers only once each rule has its peers, and all of them are well.
 	extras := len(l.peers) - len(fitted)
@@ -346,7 +297,7 @@ func (l *layout) successor(p *peer) Fate {
 		return p.lag > 0 || p.on.fails&Disconnected != 0
 	})
 	incomplete := slices.ContainsFunc(needs, func(n *need) bool {
-		return n.adds() && (!n.met() || n.place.unsure)
+		return n.old == absent && (!n.met || n.place.unsure)
 	})
 
 	if extras == 0 || !unwell && !incomplete {
@@ -354,17 +305,17 @@ func (l *layout) successor(p *peer) Fate {
 	}
 
 	// Until then, their stores are taken.
+	extra := !slices.Contains(fitted, p)
 	freed := f.Reason != NoTarget
-	needs = l.needsOf(fits, l.peers)
-	f = l.outcome(p, rule, needs)
+	f = l.outcome(p, l.needsOf(fits, l.peers))
 
 	switch {
-	case f.Reason == Waiting && rule == nil && unwell:
+	case f.Reason == Waiting && extra && unwell:
 		f.Reason = OtherPeer
 	case f.Reason != NoTarget:
-	case extras > 1 && (rule == nil || freed): // PD may drop one of several sooner
+	case extras > 1 && (extra || freed): // PD may drop one of several sooner
 		f.Reason = Undecided
-	case rule == nil && f.Needs < len(needs): // a rule that loses a peer may ask for this one
+	case extra && f.Needs < len(needs): // a rule that loses a peer may ask for this one
 		f.Reason = Undecided
 	case unwell && freed:
 		f.Reason = OtherPeer
@@ -373,13 +324,15 @@ func (l *layout) successor(p *peer) Fate {
 	return f
 }
 
-// successorWithoutRules is successor for clusters with placement rules off.
+// successorWithoutRules is successor for clusters with placement rules off. The replica checker
+// replaces peers before it adds missing ones.
 func (l *layout) successorWithoutRules(p *peer) Fate {
-	order := lists.Where(l.peers, func(p *peer) bool { return p.expired }) // PD looks at these first
+	// PD looks at expired peers first.
+	order := lists.Where(l.peers, func(p *peer) bool { return p.expired })
 	slices.Reverse(order)
-	order = append(order, lists.Where(l.peers, func(p *peer) bool { return !p.expired })...)
+	order = lists.AppendNew(order, l.peers...)
 
-	fit := ruleFit{rule: new(l.applying[0])}
+	fit := ruleFit{rule: &l.applying[0]}
 	extra := len(order) - fit.rule.Count
 
 	for i, other := range order {
@@ -396,162 +349,155 @@ func (l *layout) successorWithoutRules(p *peer) Fate {
 		}
 	}
 
-	fit.rule.Count = len(fit.peers) // the replica checker replaces peers before it adds missing ones
-
-	return l.outcome(p, fit.rule, l.needsOf([]ruleFit{fit}, fit.peers))
+	return l.outcome(p, l.needsOf([]ruleFit{fit}, fit.peers))
 }
 
 // need is one new peer of a Region.
 type need struct {
-	*ruleFit
-	// old is the peer that it replaces; nil if the rule lacks one.
+	rule *cluster.Rule
+	// old is the peer that it replaces, or absent.
 	old   *peer
 	place *Place
-	// to is a store that it can get, beside those of the needs before it; nil if PD finds none.
-	to *store
-	// short is set if there is no store, even if PD got that far.
-	short bool
+	// met is set if it gets a store, beside those of the needs before it. short is set if there is
+	// no store, even if PD got that far.
+	met, short bool
 }
 
-// noNeed is that of a peer that goes without a successor.
-var noNeed = &need{place: new(Place), to: unrecorded}
+// storesOf returns the stores of some peers, as far as PD has a record of them.
+func storesOf(peers []*peer) storeSet {
+	positions := make([]rune, 0, maxPeers)
 
-func (n *need) adds() bool    { return n.old == nil }
-func (n *need) met() bool     { return n.to != nil }
-func (n *need) expired() bool { return n.old != nil && n.old.expired }
-
-// needsOf returns the new peers of a Region, in the order in which PD looks for their stores.
-// kept are the peers that stay until they are replaced.
-func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
-	for i := range fits {
-		fit := &fits[i]
-		for range fit.rule.Count - len(fit.peers) {
-			needs = append(needs, &need{ruleFit: fit})
+	for _, p := range peers {
+		if p.on != unrecorded {
+			positions = append(positions, p.on.at)
 		}
+	}
 
-		for _, p := range fit.peers {
-			if p.goes {
-				needs = append(needs, &need{ruleFit: fit, old: p})
+	slices.Sort(positions)
+
+	return storeSet(positions)
+}
+
+// needsOf finds a store for one new peer of a Region after the other, in PD's order. kept are the
+// peers that stay until they are replaced.
+func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
+	now := search{taken: storesOf(kept)}
+	then := now // once PD has met the needs before
+
+	for _, fit := range fits {
+		var stuck *need
+
+		now.scope, now.apart = l.scopeOf(fit.rule), storesOf(fit.peers)
+		then.scope, then.apart = now.scope, now.apart
+
+		going := lists.Where(fit.peers, func(p *peer) bool {
+			return p.goes
+		})
+
+		for _, old := range append(slices.Repeat([]*peer{absent}, fit.lacks), going...) {
+			later := l.placeAfter(then, old)
+
+			n := &need{rule: fit.rule, old: old, place: later, short: later.passing == ""}
+			needs = append(needs, n)
+
+			switch {
+			case stuck != nil && (!l.rulesOff || stuck.old.expired == old.expired):
+				// PD goes on with the next rule; without rules, with the next kind of peer.
+				n.place = stuck.place
+
+			case n.short:
+				stuck = n
+
+			default:
+				n.met = true
+				to := l.leastWanted(later.passing)
+
+				// PD can also begin with this one, and then has more stores to choose from.
+				if first := l.placeAfter(now, old); to.within(first.passing) {
+					n.place = first
+				}
+
+				then.apart = then.apart.without(storeSet(old.on.at)) + to
+				then.taken += to
 			}
 		}
 	}
-
-	for _, n := range needs {
-		n.place = l.placeFor(n, kept, nil)
-	}
-
-	l.meet(needs, kept)
 
 	return needs
 }
 
-// meet finds a store for one need after the other.
-func (l *layout) meet(needs []*need, kept []*peer) {
-	var stuck *need
-
-	for i, n := range needs {
-		then := n.place
-		if i > 0 {
-			then = l.placeFor(n, kept, lists.Where(needs, (*need).met))
-		}
-
-		n.short = then.passing == ""
-
-		switch {
-		case stuck != nil && stuck.rule == n.rule && (!l.rulesOff || stuck.expired() == n.expired()):
-			n.place = stuck.place // PD goes on with the next rule; without rules, with the next kind of peer
-		case n.short:
-			n.place, stuck = then, n
-		default:
-			n.to = l.leastWanted(then.passing, needs[i+1:])
-			if !n.place.passing.has(n.to) {
-				n.place = then
-			}
-		}
+// placeAfter returns the place for the successor of a peer.
+func (l *layout) placeAfter(w search, old *peer) *Place {
+	if others := w.apart.without(storeSet(old.on.at)); others != "" || !l.singleApart {
+		w.apart = others
 	}
+
+	return l.place(w)
 }
 
-// placeFor returns the place for a need once PD has met others. Peers that leave as well count
-// until they have gone.
-func (l *layout) placeFor(n *need, kept []*peer, met []*need) *Place {
-	apart := make([]rune, 0, maxPeers)
-	taken := make([]rune, 0, maxPeers)
-	for _, other := range kept {
-		if other.on != unrecorded {
-			taken = append(taken, other.on.at)
-		}
+// leastWanted returns one store of a set. If it can, it leaves those that later rules accept.
+func (l *layout) leastWanted(set storeSet) storeSet {
+	for i := len(l.applying) - 1; i > 0; i-- {
+		set = cmp.Or(set.without(l.scopeOf(&l.applying[i]).accepted), set)
 	}
 
-	for _, other := range n.peers {
-		replaced := slices.ContainsFunc(met, func(done *need) bool { return done.old == other })
-		if !replaced && (other != n.old || len(n.peers) == 1 && l.singleApart) {
-			apart = append(apart, other.on.at)
-		}
-	}
+	first, _ := utf8.DecodeRuneInString(string(set))
 
-	for _, done := range met {
-		taken = append(taken, done.to.at)
-		if done.rule == n.rule {
-			apart = append(apart, done.to.at)
-		}
-	}
-
-	return l.place(search{l.scopeOf(n.rule), setOf(apart), setOf(taken)})
+	return storeSet(first)
 }
 
-// leastWanted returns the store of a set that the fewest later needs could take.
-func (l *layout) leastWanted(set storeSet, later []*need) (best *store) {
-	fewest := len(later) + 1
-	for _, at := range set {
-		s := l.stores[at]
-		wanted := len(lists.Where(later, func(n *need) bool { return n.place.passing.has(s) }))
+// outcome tells the fate of a peer from the needs of its Region. An extra peer has no successor: it
+// goes when no peer is missing.
+func (l *layout) outcome(p *peer, needs []*need) Fate {
+	f := Fate{Reason: l.handover(p, needs)}
 
-		if wanted < fewest {
-			best, fewest = s, wanted
-		}
-
-		if fewest == 0 {
-			break
-		}
-	}
-
-	return best
-}
-
-// outcome tells the fate of a peer from the needs of its Region. rule is nil for an extra peer,
-// which has no successor: it goes when no peer is missing.
-func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 	awaited := lists.Where(needs, func(n *need) bool {
-		return n.rule == rule || rule == nil && n.adds()
+		return n.old == absent
 	})
-	f := Fate{
-		Reason:  l.handover(p, needs),
-		Rule:    rule,
-		Needs:   len(awaited),
-		Missing: len(lists.Where(awaited, func(n *need) bool { return n.short })),
-	}
 
-	own, earlier := noNeed, awaited
+	at := max(0, slices.IndexFunc(awaited, func(n *need) bool {
+		return !n.met
+	}))
 
-	for i, n := range awaited {
-		if n.old == p || rule == nil && (i == 0 || own.met()) {
-			own, earlier, f.Place = n, awaited[:i], n.place
+	for _, own := range needs {
+		if own.old == p && p != absent {
+			f.Rule = own.rule
+
+			awaited = lists.Where(needs, func(n *need) bool {
+				return n.rule == own.rule
+			})
+
+			at = slices.Index(awaited, own)
 		}
 	}
+
+	if awaited == nil {
+		return f
+	}
+
+	own := awaited[at]
+
+	f.Place, f.Needs = own.place, len(awaited)
+
+	f.Missing = len(lists.Where(awaited, func(n *need) bool {
+		return n.short
+	}))
 
 	f.rivals = len(lists.Where(needs, func(n *need) bool {
-		return n.place.best == own.place.best || n.rule == rule && n.place.best.meets(own.place.best)
+		best := own.place.best
+
+		return n.place.best == best || n.rule == own.rule && n.place.best.meets(best)
 	}))
 
 	switch {
-	case !own.met():
+	case !own.met:
 		f.Rule, f.Reason = own.rule, l.withoutStore(own, needs, awaited)
 	case f.Reason == NoNewLeader || f.Reason == LeaderUndecided:
 	case own.place.busy:
 		f.Rule, f.Reason = own.rule, TargetBusy
 	case own.place.unsure:
 		f.Reason = Unknown
-	case rule != nil && slices.ContainsFunc(earlier, func(n *need) bool { return n.place.busy }):
+	case slices.ContainsFunc(awaited[:at], func(n *need) bool { return n.place.busy }):
 		f.Reason = OtherPeer
 	}
 
@@ -563,7 +509,7 @@ func (l *layout) outcome(p *peer, rule *cluster.Rule, needs []*need) Fate {
 func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
 	companyComes := len(needs) > 1 || l.rulesOff && l.applying[0].Count > 1
 	othersMove := slices.ContainsFunc(needs, func(n *need) bool {
-		return n.met() && !slices.Contains(awaited, n)
+		return n.met && !slices.Contains(awaited, n)
 	})
 
 	if own.place.cell != nil && (own.place.apart == "" && companyComes || othersMove) {
@@ -598,7 +544,7 @@ func (l *layout) handover(p *peer, needs []*need) Reason {
 	own := slices.IndexFunc(needs, func(n *need) bool { return n.old == p })
 	for i, n := range needs {
 		later := i > own && (l.rulesOff || own >= 0 && n.rule == needs[own].rule)
-		if later || !n.met() || n.rule.Role == cluster.RoleLearner || n.rule.IsWitness {
+		if later || !n.met || n.rule.Role == cluster.RoleLearner || n.rule.IsWitness {
 			continue
 		}
 

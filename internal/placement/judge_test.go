@@ -167,6 +167,8 @@ func TestJudge(t *testing.T) {
 	given("an operator", Moving, nil, operator(""))
 	given("one for the leader", Waiting, nil, operator("transfer leader: store 1 to 2", "leader"))
 	given("one off the store", Moving, nil, isolated, noZoneA, operator("mv peer: store [1] to [9]", "leader", "region"))
+	given("one that frees a store", Moving, nil, learner(4), pending, operator("mv peer: store [2] to [4]", "region"),
+		func(s *scene) { s.Stores = s.Stores[:4] })
 	given("one off another store", NoTarget, nil, isolated, noZoneA, operator("mv peer: store [2] to [5]", "region"))
 }
 

@@ -17,13 +17,14 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/bits"
 	"slices"
 	"strings"
-	"sync"
 	"unicode/utf8"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // Filter is one of the tests by which PD keeps a store from getting a peer. Each is one bit, so
@@ -61,10 +62,14 @@ var filterNames = []string{
 }
 
 // String returns the name of the filter.
-func (f Filter) String() string { return filterNames[bits.TrailingZeros(uint(f))] }
+func (f Filter) String() string {
+	return filterNames[bits.TrailingZeros(uint(f))]
+}
 
 // MarshalText writes the filter by name.
-func (f Filter) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
+func (f Filter) MarshalText() ([]byte, error) {
+	return []byte(f.String()), nil
+}
 
 // when returns the filter if it rejects a store, and else the empty set.
 func (f Filter) when(rejects bool) Filter {
@@ -90,9 +95,12 @@ type Model struct {
 	records cluster.Stores
 	running map[cluster.RegionID]*cluster.Operator
 
-	stores    []*store // sorted by id
-	byID      map[cluster.StoreID]*store
-	all, dead storeSet
+	stores []*store // sorted by id
+	byID   map[cluster.StoreID]*store
+	// all are their positions. barred ones fail a permanent filter, and waiting ones any. Of unsure
+	// ones PD does not show whether they are low on space. Dead ones neither vote nor receive Regions,
+	// even if PD waits for them.
+	all, barred, waiting, unsure, dead storeSet
 
 	// rules is nil where they could not be read.
 	rules *cluster.RuleIndex
@@ -103,8 +111,8 @@ type Model struct {
 	// store that it leaves. Before tikv/pd#7996 it had nothing to keep it apart from.
 	singleApart bool
 
-	// What was worked out once: scopes by the group and the id of a rule, locations by its labels.
-	scopes    map[[2]string]scope
+	// What was worked out once: scopes by rule, and locations by its labels.
+	scopes    map[*cluster.Rule]scope
 	locations map[string]*locations
 	places    map[search]*Place
 }
@@ -114,65 +122,84 @@ type store struct {
 	*cluster.Store
 	at    rune // position in the model
 	fails Filter
-	// unsure is set if PD does not show whether it is low on space.
-	unsure bool
-	// dead stores neither vote nor receive Regions, even if PD waits for them.
-	dead bool
 }
+
+// stays reports whether the store is Up, and not judged as leaving.
+func (s *store) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
 // unrecorded stands for a store that PD has no record of.
-var unrecorded = &store{Store: &cluster.Store{}, at: -1, fails: Removed, dead: true}
+var unrecorded = &store{Store: &cluster.Store{}, at: -1, fails: Removed}
 
-// storeSet has the position of each of its stores as one rune, in ascending order. As a string it
-// is small, and can be a map key.
+// storeSet has the position of each of its stores as one rune. As a string it is small, and can be
+// a map key. Sets that are compared are in ascending order.
 type storeSet string
 
-// setOf sorts the positions.
-func setOf(positions []rune) storeSet {
-	slices.Sort(positions)
-	return storeSet(positions)
+func (set storeSet) has(s *store) bool {
+	return strings.ContainsRune(string(set), s.at)
 }
-
-func (set storeSet) has(s *store) bool { return strings.ContainsRune(string(set), s.at) }
 
 func (set storeSet) meets(other storeSet) bool {
 	return strings.ContainsAny(string(set), string(other))
+}
+
+// within reports whether the other set has all stores of this one.
+func (set storeSet) within(other storeSet) bool {
+	return strings.Trim(string(set), string(other)) == ""
+}
+
+func (set storeSet) without(other storeSet) storeSet {
+	for _, at := range other {
+		before, after, _ := strings.Cut(string(set), string(at))
+		set = storeSet(before + after)
+	}
+
+	return set
 }
 
 // New prepares the answers of one reading of PD. The stores of leaving are judged as if they
 // were Offline. running are the operators that PD runs now; nil where that does not matter.
 func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Operator) *Model {
 	release := cluster.ParseRelease(snap.PDVersion)
+
 	m := &Model{
 		snap:        snap,
 		records:     cluster.IndexStores(snap.Stores),
 		running:     make(map[cluster.RegionID]*cluster.Operator),
 		byID:        make(map[cluster.StoreID]*store),
 		singleApart: !release.Known() || release.Since("6.5.10", "7.1.6", "7.5.2", "8.1.1", "8.2"),
-		scopes:      make(map[[2]string]scope),
+		scopes:      make(map[*cluster.Rule]scope),
 		locations:   make(map[string]*locations),
 		places:      make(map[search]*Place),
 	}
 
-	for i := range running {
-		if op := &running[i]; !op.MovesLeaderOnly() {
-			m.running[op.RegionID] = op
+	for _, op := range running {
+		if !op.MovesLeaderOnly() {
+			m.running[op.RegionID] = &op
 		}
 	}
 
-	for id, s := range m.records {
-		m.byID[id] = newStore(snap, s, slices.Contains(leaving, id))
-		m.stores = append(m.stores, m.byID[id])
-	}
-
-	slices.SortFunc(m.stores, func(a, b *store) int { return cmp.Compare(a.ID, b.ID) })
-
-	for at, s := range m.stores {
+	for at, id := range slices.Sorted(maps.Keys(m.records)) {
+		s := newStore(snap, m.records[id], slices.Contains(leaving, id))
 		s.at = rune(at)
+
+		m.byID[id] = s
+		m.stores = append(m.stores, s)
 		m.all += storeSet(s.at)
 	}
 
-	m.dead = m.those(m.all, func(s *store) bool { return s.dead })
+	m.barred = m.those(m.all, func(s *store) bool {
+		return s.fails&permanent != 0
+	})
+
+	m.waiting = m.those(m.all, func(s *store) bool { return s.fails != 0 })
+
+	m.dead = m.those(m.all, func(s *store) bool {
+		return !snap.Can(s.Store, cluster.Vote)
+	})
+
+	m.unsure = m.those(m.all, func(s *store) bool {
+		return s.LowSpace(snap.Schedule) == cluster.CannotTell
+	})
 
 	switch {
 	case snap.Replication == nil:
@@ -189,11 +216,10 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 // newStore applies the filters that are about the store alone, all but the add-peer limit:
 // nothing shows how much of it is used up, and it lets more pass every second.
 func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *store {
-	lowSpace := s.LowSpace(snap.Schedule)
 	fails := Removed.when(s.Gone()) |
 		Removing.when(leaving || s.Leaving()) |
 		SpecialUse.when(s.SpecialUse()) |
-		LowSpace.when(lowSpace == cluster.Yes) |
+		LowSpace.when(s.LowSpace(snap.Schedule) == cluster.Yes) |
 		Down.when(s.Unheard() || s.StateName == cluster.StateDown) |
 		Disconnected.when(s.Unheard() || s.Silent(snap.ReadAt)) |
 		Busy.when(s.IsBusy) |
@@ -205,16 +231,13 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *store {
 		fails |= Down.when(age > snap.Schedule.MaxStoreDownTime)
 	}
 
-	return &store{
-		Store:  s,
-		fails:  fails,
-		unsure: lowSpace == cluster.CannotTell,
-		dead:   !snap.Can(s, cluster.Vote),
-	}
+	return &store{Store: s, fails: fails}
 }
 
 // store returns the store with an id, or unrecorded.
-func (m *Model) store(id cluster.StoreID) *store { return cmp.Or(m.byID[id], unrecorded) }
+func (m *Model) store(id cluster.StoreID) *store {
+	return cmp.Or(m.byID[id], unrecorded)
+}
 
 // those returns the stores of a set for which keep is true.
 func (m *Model) those(set storeSet, keep func(*store) bool) storeSet {
@@ -228,17 +251,9 @@ func (m *Model) those(set storeSet, keep func(*store) bool) storeSet {
 	return storeSet(kept)
 }
 
-// live returns a set without its dead stores.
-func (m *Model) live(set storeSet) storeSet {
-	if !set.meets(m.dead) {
-		return set
-	}
-
-	return m.those(set, func(s *store) bool { return !s.dead })
-}
-
+// ids returns the stores of a set in ascending order, each once.
 func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
-	for _, at := range set {
+	for _, at := range m.those(m.all, set.has) {
 		ids = append(ids, m.stores[at].ID)
 	}
 
@@ -262,8 +277,7 @@ type locations struct {
 }
 
 func (m *Model) scopeOf(r *cluster.Rule) scope {
-	name := [2]string{r.GroupID, r.ID}
-	if sc, ok := m.scopes[name]; ok {
+	if sc, ok := m.scopes[r]; ok {
 		return sc
 	}
 
@@ -273,28 +287,25 @@ func (m *Model) scopeOf(r *cluster.Rule) scope {
 	}
 
 	// The replica checker knows no label constraints.
-	accepted := m.those(m.all, func(s *store) bool { return m.rulesOff || r.Accepts(s.Store) })
-	m.scopes[name] = scope{accepted, m.locations[labels]}
+	accepted := m.those(m.all, func(s *store) bool {
+		return m.rulesOff || r.Accepts(s.Store)
+	})
+	m.scopes[r] = scope{accepted, m.locations[labels]}
 
-	return m.scopes[name]
+	return m.scopes[r]
 }
 
 func (m *Model) locate(r *cluster.Rule) *locations {
-	values := make([][]string, len(m.stores))
-	for at, s := range m.stores {
-		for _, key := range r.LocationLabels {
-			values[at] = append(values[at], s.Label(key))
-		}
-	}
+	values := lists.Map(m.stores, func(s *store) []string {
+		return lists.Map(r.LocationLabels, s.Label)
+	})
 
 	l := new(locations)
-	for _, a := range values {
-		row := make([]float64, len(values))
-		for at, b := range values {
-			row[at] = distance(a, b)
-		}
 
-		l.distance = append(l.distance, row)
+	for _, a := range values {
+		l.distance = append(l.distance, lists.Map(values, func(b []string) float64 {
+			return distance(a, b)
+		}))
 
 		// An isolation level that is no location label isolates at the first one. Unlike the
 		// distance, it compares exactly (filter.NewIsolationFilter).
@@ -338,12 +349,14 @@ type Place struct {
 	passing, best storeSet
 	// busy: each of the best stores fails a temporary filter.
 	busy bool
-	// unsure: PD did not show enough to tell whether any of the best stores passes.
+	// unsure: PD did not show enough to tell whether any of the best stores takes the peer now.
 	unsure bool
 	// twice: see movesTwice.
 	twice bool
-	// obstacle is findObstacle, worked out once for all Regions.
-	obstacle func() (Filter, storeSet)
+
+	// obstacle and cure are the results of findObstacle, where the peer finds no store now.
+	obstacle Filter
+	cure     storeSet
 }
 
 // place looks for the stores as PD does, once for all Regions that lie alike. Where it is not
@@ -354,40 +367,33 @@ func (m *Model) place(wanted search) *Place {
 	}
 
 	p := &Place{m: m, search: wanted}
-	p.obstacle = sync.OnceValues(p.findObstacle)
 	m.places[wanted] = p
 
-	scores := p.scores()
-	for _, at := range p.taken {
-		scores[at] = -1
+	p.passing = p.accepted.without(m.barred + p.taken)
+	if p.cell != nil {
+		p.passing = m.those(p.passing, func(s *store) bool {
+			return !p.isolatesOut(s)
+		})
 	}
 
+	scores := p.scores()
 	top := -1.0 // the highest score of a store that surely passes
 
-	p.passing = m.those(p.accepted, func(s *store) bool {
-		passes := scores[s.at] >= 0 && s.fails&permanent == 0 && !p.isolatesOut(s)
-		if passes && !s.unsure && scores[s.at] > top {
-			top = scores[s.at]
-		}
-
-		return passes
-	})
-
-	p.best = m.those(p.passing, func(s *store) bool { return scores[s.at] >= top })
-
-	var ready, surelyReady, waits, mayBeBetter bool
-
-	for _, at := range p.best {
-		s := m.stores[at]
-		ready = ready || s.fails == 0
-		surelyReady = surelyReady || s.fails == 0 && !s.unsure
-		waits = waits || s.fails != 0
-		mayBeBetter = mayBeBetter || scores[at] > top
+	for _, at := range p.passing.without(m.unsure) {
+		top = max(top, scores[at])
 	}
 
-	p.busy = top >= 0 && !ready
-	p.unsure = top < 0 || ready && waits && (mayBeBetter || !surelyReady)
+	p.best = m.those(p.passing, func(s *store) bool {
+		return scores[s.at] >= top
+	})
+
+	p.busy = top >= 0 && p.best.within(m.waiting)
+	p.unsure = top < 0 || p.best.meets(m.waiting) && p.best.meets(m.unsure)
 	p.twice = p.movesTwice()
+
+	if p.busy || p.best == "" {
+		p.obstacle, p.cure = p.findObstacle()
+	}
 
 	return p
 }
@@ -395,6 +401,7 @@ func (m *Model) place(wanted search) *Place {
 // scores returns how far each store is from the rule's other peers, by position.
 func (p *Place) scores() []float64 {
 	scores := make([]float64, len(p.distance))
+
 	for _, other := range p.apart {
 		for at, d := range p.distance[other] {
 			scores[at] += d
@@ -407,7 +414,9 @@ func (p *Place) scores() []float64 {
 // isolatesOut reports whether the isolation level forbids a store. It forbids all if there is no
 // peer to be apart from (filter.isolationFilter).
 func (w *search) isolatesOut(s *store) bool {
-	sameCell := func(other rune) bool { return w.cell[other] == w.cell[s.at] }
+	sameCell := func(other rune) bool {
+		return w.cell[other] == w.cell[s.at]
+	}
 
 	return w.cell != nil && (w.apart == "" || strings.ContainsFunc(string(w.apart), sameCell))
 }
@@ -438,12 +447,14 @@ type Candidate struct {
 // Candidates judges every store but the Tombstone ones, by id.
 func (p *Place) Candidates() []Candidate {
 	list, scores := []Candidate{}, p.scores()
+
 	for _, s := range p.m.stores {
 		better := p.m.those(p.best, func(other *store) bool {
 			return scores[other.at] > scores[s.at]
 		})
+
 		fails := p.verdict(s)
-		unknown := LowSpace.when(s.unsure) | BestLocation.when(p.best.has(s) && better != "")
+		unknown := LowSpace.when(p.m.unsure.has(s)) | BestLocation.when(p.best.has(s) && better != "")
 
 		c := Candidate{s.ID, s.Address, cluster.Yes, fails.list(), unknown.list()}
 		if fails != 0 {
@@ -467,21 +478,24 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 	m := p.m
 	if p.busy {
 		first := m.stores[[]rune(p.best)[0]].fails.list()[0]
-		return first, m.those(p.best, func(s *store) bool { return s.fails&first != 0 })
+
+		return first, m.those(p.best, func(s *store) bool {
+			return s.fails&first != 0
+		})
 	}
 
-	// No change of labels makes a TiKV store of a TiFlash store, and a dead store cannot stay.
-	engines := make(map[cluster.Engine]bool)
-	for _, at := range p.accepted {
-		engines[m.stores[at].Engine()] = true
-	}
-
-	// First comes what a person can change most readily.
+	// First comes what a person can change most readily. No change of labels makes a TiKV store of
+	// a TiFlash store, and a dead store cannot stay.
 	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
 		curable := m.those(m.all, func(s *store) bool {
-			return p.verdict(s)&permanent == f && engines[s.Engine()] && (f != Removing || !s.dead)
+			alike := func(other *store) bool {
+				return other.Engine() == s.Engine()
+			}
+
+			return p.verdict(s)&permanent == f && (f != Removing || !m.dead.has(s)) &&
+				m.those(p.accepted, alike) != ""
 		})
-		if curable != "" && p.best == "" {
+		if curable != "" {
 			return f, curable
 		}
 	}
@@ -492,24 +506,14 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 // movesTwice reports whether PD can move the new peer once more: it keeps apart the peers of
 // each rule first, and then finds a better place with a view to those of all rules.
 func (p *Place) movesTwice() bool {
-	neighbours := []rune(p.apart + p.m.those(p.taken, func(s *store) bool {
-		return s.fails&gone == 0 && !p.apart.has(s) && p.accepted.has(s)
-	}))
-	if storeSet(neighbours) == p.apart || p.best == "" {
+	others := p.m.those(p.taken.without(p.apart), func(s *store) bool {
+		return s.fails&gone == 0 && p.accepted.has(s)
+	})
+	if others == "" {
 		return false
 	}
 
-	away := func(set storeSet) (list []float64) {
-		for _, at := range set {
-			row := p.distance[at]
-			nearest := slices.MinFunc(neighbours, func(a, b rune) int {
-				return cmp.Compare(row[a], row[b])
-			})
-			list = append(list, row[nearest])
-		}
+	better := p.m.place(search{p.scope, p.apart + others, p.taken}).best
 
-		return list
-	}
-
-	return slices.Min(away(p.best)) < slices.Max(away(p.passing))
+	return better != "" && !p.best.within(better)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/lists"
 )
 
 // Survey counts the Regions of the leaving stores by their fate. Its size grows with the ways in
@@ -97,7 +98,7 @@ type Exposure struct {
 	After cluster.RegionCount `json:"afterwards"`
 
 	// failures has the sets of stores that each store can fail with.
-	failures map[*store][]storeSet
+	failures map[cluster.StoreID][]storeSet
 }
 
 // NewSurvey returns an empty survey. It looks at the levels that tell at least two places apart.
@@ -127,21 +128,18 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 		}
 	}
 
-	failures := make(map[*store][]storeSet)
+	failures := make(map[cluster.StoreID][]storeSet)
 
-	for _, s := range m.stores {
-		for _, place := range level.With[s.ID] {
-			failures[s] = append(failures[s], members[place])
-		}
+	for id, places := range level.With {
+		sets := lists.Map(places, func(place string) storeSet {
+			return members[place]
+		})
 
-		failures[s] = slices.Compact(failures[s]) // a host can have several names
+		failures[id] = slices.Compact(sets) // a host can have several names
 	}
 
 	return Exposure{Of: level.Of, Places: len(staying), failures: failures}
 }
-
-// stays reports whether the store is Up, and not judged as leaving.
-func (s *store) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
 // arrival is a Region with a peer on a store.
 type arrival struct {
@@ -170,23 +168,26 @@ func (s *Survey) flush() {
 }
 
 func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
-	receivers := s.count(r, id, s.m.Judge(r, id), true)
+	var receivers storeSet
+
+	to := s.count(r, id, s.m.Judge(r, id), true)
 
 	today := make([]*store, 0, maxPeers)
 	after := make([]*store, 0, maxPeers)
+
 	for _, p := range r.Peers {
 		if p.Role == cluster.Learner {
 			continue
 		}
 
-		today = append(today, s.m.store(p.StoreID))
-		if p.StoreID != id || receivers == "" {
-			after = append(after, today[len(today)-1])
-		}
-	}
+		voter := s.m.store(p.StoreID)
+		today = append(today, voter)
 
-	if len(after) == len(today) {
-		receivers = "" // no voter comes if none goes
+		if p.StoreID == id && to != "" {
+			receivers = to
+		} else {
+			after = append(after, voter)
+		}
 	}
 
 	// A voter on a receiver is an extra one. PD can drop it, and then choose another store.
@@ -194,11 +195,11 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 	for i := range s.exposed {
 		e := &s.exposed[i]
-		if e.stops(today, "") {
+		if s.m.stops(e, today, "") {
 			e.Today.Add(r.ID)
 		}
 
-		if e.stops(after, receivers) {
+		if s.m.stops(e, after, receivers) {
 			e.After.Add(r.ID)
 		}
 	}
@@ -206,13 +207,13 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 // stops reports whether one failure takes the majority from the voters. If there are receivers,
 // one more voter is on the worst of them.
-func (e *Exposure) stops(voters []*store, receivers storeSet) bool {
+func (m *Model) stops(e *Exposure, voters []*store, receivers storeSet) bool {
 	comes := min(len(receivers), 1)
 	need := cluster.Majority(len(voters) + comes)
 
 	survivors := func(failed storeSet) (n int) {
 		for _, s := range voters {
-			if !s.dead && !failed.has(s) {
+			if s != unrecorded && !m.dead.has(s) && !failed.has(s) {
 				n++
 			}
 		}
@@ -221,7 +222,7 @@ func (e *Exposure) stops(voters []*store, receivers storeSet) bool {
 	}
 
 	for _, s := range voters {
-		for _, failed := range e.failures[s] {
+		for _, failed := range e.failures[s.ID] {
 			if n := survivors(failed); n+comes < need || n < need && receivers.meets(failed) {
 				return true
 			}
@@ -233,9 +234,25 @@ func (e *Exposure) stops(voters []*store, receivers storeSet) bool {
 
 // AddLacking counts a Region that has fewer peers than its rules ask for, on no store.
 func (s *Survey) AddLacking(r *cluster.Region) {
-	if f, ok := s.m.lacking(r); ok {
-		s.count(r, 0, f, true)
+	l, wanted := s.m.layoutOf(r), 0
+	for _, rule := range l.applying {
+		wanted += rule.Count
 	}
+
+	if len(r.Peers) >= wanted {
+		return // PD replaces a peer, if anything
+	}
+
+	f := l.judge(r, absent)
+
+	switch f.Reason {
+	case Undecided:
+		f.Reason = NoTarget
+	case Unknown, OtherPeer:
+		f.Reason = Waiting
+	}
+
+	s.count(r, 0, f, true)
 }
 
 // AddOther is Add for a store that PD empties anyway. Its Regions need the same room and the
@@ -286,23 +303,15 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 		s.twice++
 	}
 
-	way := route{
-		from:   s.m.store(id),
-		to:     s.m.live(p.passing),
-		rivals: f.rivals,
-		asked:  asked,
-		moving: f.Reason == Moving,
-	}
+	way := route{s.m.store(id), p.passing.without(s.m.dead), f.rivals, asked, f.Reason == Moving}
 	s.anywhere.add(way, size)
 
-	way.to = s.m.live(p.best)
+	way.to = p.best.without(s.m.dead)
 	s.best.add(way, size)
 
 	if way.to == "" && p.best != "" {
 		s.stranded++
-		s.awaited = s.m.those(s.m.all, func(one *store) bool {
-			return s.awaited.has(one) || p.best.has(one)
-		})
+		s.awaited += p.best.without(s.awaited)
 	}
 
 	return way.to
@@ -312,16 +321,11 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 	h := Hold{Store: id, Reason: f.Reason}
 
-	var targets storeSet
-
 	if f.Reason == NoTarget || f.Reason == TargetBusy {
-		var filter Filter
-
-		filter, targets = f.Place.obstacle()
-		h.Filter, h.Missing = filter.String(), f.Missing
+		h.Filter, h.Targets, h.Missing = f.Place.obstacle.String(), s.m.ids(f.Place.cure), f.Missing
 		h.Others = f.Reason == TargetBusy && f.Place.best != f.Place.passing
 
-		if f.Rule != nil && !s.m.rulesOff {
+		if f.Rule != nil {
 			h.Rule = f.Rule.Name()
 		}
 	}
@@ -338,9 +342,8 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 	same.Regions.Add(r.ID)
 	same.MiB += r.ApproximateSizeMiB
 
-	same.Targets = append(same.Targets, s.m.ids(targets)...)
+	same.Targets = lists.AppendNew(same.Targets, h.Targets...)
 	slices.Sort(same.Targets)
-	same.Targets = slices.Compact(same.Targets)
 }
 
 // Outlook sums up the survey.

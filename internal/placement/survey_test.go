@@ -104,6 +104,34 @@ func TestTime(t *testing.T) {
 	given("abca", "60 Regions wait for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
 }
 
+// The time is not known where it depends on what else PD does.
+func TestTimeBesideOtherWork(t *testing.T) {
+	given := func(asked, others int, want string, edits ...edit) {
+		s := newScene("abcaa", edits...)
+		s.Store(4).State = cluster.Offline
+
+		survey := New(s.Snapshot, ids{1}, s.running).NewSurvey()
+		for range asked {
+			survey.Add(s.region, 1)
+		}
+
+		on(4, 2, 3)(s)
+		for range others {
+			survey.AddOther(s.region, 4, New(s.Snapshot, nil, nil))
+		}
+
+		if got := survey.Outlook().Untimed; got != want {
+			t.Errorf("%d beside %d: %q, want %q", asked, others, got, want)
+		}
+	}
+
+	swaps := func(s *scene) { s.running = []cluster.Operator{{RegionID: 7, Desc: "replace-rule-swap-fit-peer"}} }
+
+	given(40, 40, "")
+	given(2, 40, "stores that are leaving already need the same limits")
+	given(40, 0, "PD moves replicas back and forth, because a placement rule lacks a store", swaps)
+}
+
 // The obstacle is the filter without which a store would take the Regions.
 func TestHolds(t *testing.T) {
 	given := func(want string, edits ...edit) {
@@ -148,6 +176,18 @@ func TestExposure(t *testing.T) {
 	given("they do already", newScene("abcb", on(1, 2, 4)), 10, 10)
 	given("a replica too many", newScene("abcd", on(1, 2, 3, 4)), 0, 0)
 	given("PD drops it, and then takes either store", newScene("abcdb", on(1, 2, 3, 4), unlabelled), 0, 10)
+}
+
+// The receivers of a Region are those of today, also while PD moves another of its peers.
+func TestExposureOfMovingRegion(t *testing.T) {
+	s := newScene("abcabc", operator("mv peer: store [2] to [5]", "region"))
+
+	survey := New(s.Snapshot, ids{1}, s.running).NewSurvey()
+	survey.Add(s.region, 1)
+
+	if e := survey.Outlook().Exposed[0]; e.After.Count != 0 {
+		t.Errorf("%+v", e)
+	}
 }
 
 // 30 GiB go to the two other disks of the zone. A dead store does not count.

@@ -83,6 +83,9 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	case stuck:
 		t.Fatalf("ebb calls it safe, and %d peers stay", pd.stay)
 	case report.Outlook.Untimed != "":
+		limits := report.Outlook.Slowest
+		t.Logf("the limits need %.0f s, PD takes %s: %s", 60*limits.Need/limits.Have, pd.took, report.Outlook.Untimed)
+
 		return "as foretold, time not known"
 	}
 

@@ -2,12 +2,10 @@ package e2e
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"os/exec"
+	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // BenchmarkPlans compares what ebb needs on a large cluster with the time that PD takes to
@@ -17,7 +15,7 @@ func BenchmarkPlans(b *testing.B) {
 	defer p.close()
 
 	p.line("play --stores 90 --zones 3 --regions 30000 --store-limit 15 --speed 1")
-	url, leaver := p.PD.Endpoints()[0], "90"
+	url := p.PD.Endpoints()[0]
 
 	for i := range 100 {
 		table := func(id int) string { return fmt.Sprintf("7480000000000000FF%02X00000000000000F8", id) }
@@ -27,54 +25,54 @@ func BenchmarkPlans(b *testing.B) {
 		}`, i, table(i), table(i+1))
 	}
 
-	for _, verb := range [][]string{{"scale-in", "--dry-run"}, {"check"}, {"diagnose"}} {
-		b.Run(verb[0], func(b *testing.B) {
-			var ours, reading time.Duration
+	// The reading of check without -N is what it would take to look at every Region.
+	ofLeaver, ofAll := "/regions/store/90", "/regions"
+
+	for _, tt := range []struct{ command, regions string }{
+		{"scale-in --dry-run -N 90", ofLeaver},
+		{"check -N 90", ofLeaver},
+		{"diagnose -N 90", ofLeaver},
+		{"check", ofAll},
+		{"check -v", ofAll},
+	} {
+		b.Run(tt.command, func(b *testing.B) {
+			var ours, reading cost
+
 			for b.Loop() {
-				begun := time.Now()
-				readAll(b, url, leaver)
-				reading += time.Since(begun)
-				c := exec.Command(program, append(verb, "-u", url, "-N", leaver)...)
-				begun = time.Now()
+				reading.add(b, nil, func() string {
+					readAll(b, url, tt.regions)
+					return ""
+				})
 
-				if out, err := c.CombinedOutput(); err != nil {
-					b.Fatalf("%v\n%s", err, out)
-				}
+				ours.add(b, nil, func() string {
+					c := exec.Command(program, append(strings.Fields(tt.command), "-u", url)...)
+					if out, err := c.CombinedOutput(); err != nil {
+						b.Fatalf("%v\n%s", err, out)
+					}
 
-				ours += time.Since(begun)
+					return ""
+				})
 			}
 
-			b.ReportMetric(ours.Seconds()/float64(b.N), "s")
-			b.ReportMetric(ours.Seconds()/reading.Seconds(), "x-of-reading")
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(ours.wall.Seconds()/float64(b.N), "s")
+			b.ReportMetric(ours.cpu.Seconds()/float64(b.N), "s-cpu")
+			b.ReportMetric(ours.wall.Seconds()/reading.wall.Seconds(), "x-of-reading")
 		})
 	}
 }
 
 // readAll reads what a plan rests on, in parallel as far as that helps, and throws it away.
-func readAll(b *testing.B, url, store string) {
-	b.Helper()
-	get := func(path string) {
-		resp, err := http.Get(url + "/pd/api/v1" + path)
-		if err != nil {
-			b.Error(err)
-			return
-		}
-		defer resp.Body.Close()
-
-		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
-			b.Error(err)
-		}
-	}
-
+func readAll(b *testing.B, url, regions string) {
 	var wg sync.WaitGroup
 	for _, path := range []string{
 		"/stores?state=0&state=1&state=2", "/stores/limit", "/config/schedule", "/config/replicate", "/config/rules",
 		"/config/placement-rule",
 		"/members", "/health", "/operators", "/stats/region?start_key=&end_key=FF",
 	} {
-		wg.Go(func() { get(path) })
+		wg.Go(func() { fetch(b, url, path) })
 	}
 
 	wg.Wait()
-	get("/regions/store/" + store)
+	fetch(b, url, regions)
 }

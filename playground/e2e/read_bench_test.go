@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"runtime"
@@ -21,6 +22,8 @@ import (
 	"github.com/tikv/pd/pkg/codec"
 	"github.com/tikv/pd/pkg/core"
 	"github.com/tikv/pd/server"
+
+	"ebb/internal/lists"
 )
 
 // The large cluster has no record of lostStore, on which one Region in a hundred has a peer.
@@ -46,6 +49,7 @@ func BenchmarkReading(b *testing.B) {
 	}
 
 	pd, want := startLargePD(b, regions)
+	address := pd.Endpoints()[0]
 
 	ebb := func(args ...string) func() string {
 		return func() string {
@@ -58,35 +62,56 @@ func BenchmarkReading(b *testing.B) {
 		}
 	}
 
-	var byHand, orphans, region cost
+	// What PD needs for the questions without which no answer is right, whoever asks them.
+	least := func() string {
+		last := url.QueryEscape(string(largeRegion(regions-1, regions).GetStartKey()))
+
+		lists.MapAtOnce([]string{"/stats/region?start_key=&end_key=" + last, "/regions/range-holes"},
+			func(path string) []byte { return fetch(b, address, path) })
+		fetch(b, address, fmt.Sprint("/regions/store/", lostStore))
+
+		return ""
+	}
+
+	var byHand, orphans, region, pdAlone cost
 	for b.Loop() {
-		byHand.add(b, want, func() string { return pipelineByHand(b, pd.Endpoints()[0]) })
+		byHand.add(b, want, func() string { return pipelineByHand(b, address) })
 		orphans.add(b, want, ebb("orphans", "--jq", ".orphans[].region_id"))
+		pdAlone.add(b, nil, least)
 		region.add(b, want, ebb("region", "--jq", byHandJQ))
 	}
 
-	b.Logf("%d Regions, %d runs: by hand %v, orphans %v, region --jq %v", regions, b.N, byHand, orphans, region)
+	b.Logf("%d Regions, %d runs: by hand %v, orphans %v, PD alone %v, region --jq %v",
+		regions, b.N, byHand, orphans, pdAlone, region)
 	b.ReportMetric(0, "ns/op")
 
-	for name, ours := range map[string]cost{"orphans": orphans, "region-jq": region} {
+	for name, ours := range map[string]cost{"orphans": orphans, "pd-alone": pdAlone, "region-jq": region} {
 		b.ReportMetric(byHand.wall.Seconds()/ours.wall.Seconds(), "x-"+name+"-wall")
 		b.ReportMetric(byHand.cpu.Seconds()/ours.cpu.Seconds(), "x-"+name+"-cpu")
 	}
 }
 
-// pipelineByHand returns the Regions for which the pipeline writes a command. It stands in for
-// pd-ctl, which reads the whole answer of PD and then gives it to jq.
-func pipelineByHand(b *testing.B, url string) string {
-	resp, err := http.Get(url + api + "/regions")
+// fetch returns an answer of PD.
+func fetch(b *testing.B, address, path string) []byte {
+	resp, err := http.Get(address + api + path)
 	if err != nil {
-		b.Fatal(err)
+		b.Error(err)
+		return nil
 	}
 	defer resp.Body.Close()
 
 	answer, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.Fatal(err)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		b.Errorf("GET %s: %s, %v", path, resp.Status, err)
 	}
+
+	return answer
+}
+
+// pipelineByHand returns the Regions for which the pipeline writes a command. It stands in for
+// pd-ctl, which reads the whole answer of PD and then gives it to jq.
+func pipelineByHand(b *testing.B, address string) string {
+	answer := fetch(b, address, "/regions")
 
 	pipeline := exec.Command("sh", "-c", `jq -c "$0" | awk "$1"`, byHandJQ, byHandAwk)
 	pipeline.Stdin, pipeline.Stderr = bytes.NewReader(answer), os.Stderr
