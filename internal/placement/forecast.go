@@ -51,6 +51,11 @@ type flow struct {
 	amount
 }
 
+// needs reports whether the flow has too few stores without some.
+func (f *flow) needs(some storeSet) bool {
+	return len([]rune(f.to.without(some))) < max(f.rivals, 1)
+}
+
 // flows are listed in the order in which they came, so that the same Regions give the same answer.
 type flows struct {
 	list  []*flow
@@ -226,9 +231,7 @@ func (s *Survey) judgeRoom(o *Outlook) {
 	o.Room, o.Full = best, crowded.Bottleneck
 	o.Zones = s.m.zones(crowded)
 
-	needsOthers := func(f *flow) bool {
-		return len([]rune(f.to)) < max(f.rivals, 1)
-	}
+	needsOthers := func(f *flow) bool { return f.needs("") }
 	if crowded.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
 		return
 	}
@@ -558,7 +561,7 @@ func (s *Survey) dependsOnOrder(pace *deal) bool {
 	waiting := 0.0
 
 	for _, f := range s.best.list {
-		if f.asked && f.to.within(pace.full) {
+		if f.asked && f.to != "" && f.needs(pace.full) {
 			waiting += f.regions
 		}
 	}
