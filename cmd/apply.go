@@ -144,8 +144,12 @@ func (l *loop) apply(ctx context.Context, s *proposal) error {
 	}
 
 	_, err := p.Run(ctx, lock.before, s.report)
-	if err == nil || is[*change.PartialError](err) {
+
+	switch moved, isMoved := errors.AsType[*change.MovedError](err); {
+	case err == nil, is[*change.PartialError](err):
 		t.running.changed = true
+	case isMoved && !t.changed():
+		return &hintedError{err, moved.Hint() + "; nothing was changed"}
 	}
 
 	return err

@@ -36,7 +36,7 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` +
 					return err
 				}
 
-				return l.reach(ctx, once(decommission.VerbCancelOffline, upAgain, planCancel))
+				return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, destination: upAgain, first: planCancel})
 			})
 		},
 	}

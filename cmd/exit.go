@@ -10,6 +10,7 @@ import (
 	"ebb/internal/record"
 	"ebb/internal/ui"
 	"ebb/pdclient"
+	"ebb/sshexec"
 	"ebb/topology"
 	"ebb/topology/file"
 
@@ -182,6 +183,31 @@ func hintsOf(err error) []string {
 	}
 
 	return nil
+}
+
+// runAgain resumes what ebb watch would not: a prune, or a speed.
+const runAgain = "to go on, run " + sameCommand + " again"
+
+const sameCommand = "the same command"
+
+// again adds to an advice what was chosen at a terminal: the next list would not offer it.
+func (e *Env) again(advice string) string {
+	if e.chosen == "" {
+		return advice
+	}
+
+	return strings.Replace(advice, sameCommand, sameCommand+" with -N "+e.chosen, 1)
+}
+
+// sameCommand is the command line of this run, for the hint to run it again.
+func (e *Env) sameCommand() string {
+	words := append([]string{"ebb"}, lists.Map(e.Args, sshexec.Quote)...)
+
+	if e.chosen != "" {
+		words = append(words, "-N", e.chosen)
+	}
+
+	return strings.Join(words, " ")
 }
 
 // printError prints the error that has ended a command, and its hints. All lines but the first are

@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
-	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -69,7 +69,7 @@ To undo it, unless the store was removed since, run on its host as root:
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				return l.reach(ctx, once(decommission.VerbFence, fenced, opts.plan))
+				return l.reach(ctx, answeringFirst(decommission.VerbFence, fenced, opts.plan))
 			})
 		},
 	}
@@ -124,13 +124,15 @@ func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 	plan, err := f.PlanFence(ctx)
 
 	if unanswered := f.Unanswered(); err == nil && len(unanswered) > 0 && len(unanswered) < len(stores) {
-		for _, s := range stores {
-			if why := unanswered[s.id]; why != nil {
-				l.postpone(s, why)
-			}
+		for _, r := range unanswered {
+			f.Fenced(r)
+
+			waiting := l.store(r.StoreID)
+			waiting.failed = change.Err(decommission.VerbFence, r.Checks)
+			stores = without(stores, waiting)
 		}
 
-		return o.plan(ctx, l, lists.Where(stores, func(s *storeProgress) bool { return unanswered[s.id] == nil }))
+		return o.plan(ctx, l, stores)
 	}
 
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.window)

@@ -13,7 +13,6 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
-	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -51,7 +50,7 @@ type goal struct {
 	// later are the moves that become due after that. Those that are due take turns.
 	later []move
 	// last is made however the loop ends, also after an interrupt. It can be nil.
-	last *move
+	last planner
 	// waiting says how often to read PD, and for how long.
 	waiting waitOptions
 
@@ -62,12 +61,18 @@ type goal struct {
 	resume string
 }
 
-// once returns a goal that one change reaches. Stores that the change has left out, as their hosts did
-// not answer, are tried once more when the others are finished.
-func once(verb string, destination point, plan planner) goal {
-	again := move{due: (*loop).unfinished, plan: plan, afresh: true}
+// onlyOne returns a goal that is reached when one change is made. No store has to come anywhere.
+func onlyOne(plan planner) goal {
+	return goal{destination: found, first: plan}
+}
 
-	return goal{verb: verb, destination: destination, first: plan, later: []move{again}}
+// answeringFirst returns the goal of a change on hosts. Its plan leaves out the stores whose hosts do
+// not answer, and they get a plan of their own afterwards. That ends, because a plan is refused if
+// none of its hosts answers.
+func answeringFirst(verb string, destination point, plan planner) goal {
+	rest := move{due: (*loop).unfinished, plan: plan, afresh: true}
+
+	return goal{verb: verb, destination: destination, first: plan, later: []move{rest}}
 }
 
 // move takes stores from one point to the next.
@@ -81,7 +86,8 @@ type move struct {
 	optional bool
 }
 
-// planner asks the guards of a move for some stores, and proposes its change. It changes nothing.
+// planner asks the guards of a move for some stores, and proposes its change. It changes nothing in
+// the cluster. A store that it leaves out has to wait, and says why in failed.
 type planner func(context.Context, *loop, []*storeProgress) (*proposal, error)
 
 // proposal is a change that is due, with how to ask about it and how to report it.
@@ -244,15 +250,17 @@ func (l *loop) make(ctx context.Context, m *move) error {
 
 // makeLast makes the last move, if there is one. The command ends as it would without it.
 func (l *loop) makeLast(ctx context.Context) {
-	if l.last == nil {
+	if l.last == nil || !l.agreed {
 		return
 	}
 
 	ctx, end := lastly(ctx)
 	defer end()
 
-	if err := l.make(ctx, l.last); err != nil {
-		l.report.line("%s", because(err))
+	all := func(l *loop) []*storeProgress { return l.stores }
+
+	if err := l.make(ctx, &move{due: all, plan: l.last}); err != nil {
+		l.env.say(kindWarning, "%s", because(err))
 	}
 }
 
@@ -264,14 +272,8 @@ func (l *loop) try(ctx context.Context, m *move) error {
 	switch err := l.make(ctx, m); {
 	case err == nil, m.optional && ctx.Err() != nil:
 	case m.optional:
-		l.report.once(because(err) + "; ebb tries again")
+		l.report.warnOnce(because(err) + "; ebb tries again")
 	case !l.triesAgain() || ctx.Err() != nil:
-		if l.agreed && ctx.Err() == nil { // it was a second try, and the reason can be another one
-			for _, s := range lists.Where(due, (*storeProgress).waits) {
-				s.failed = err
-			}
-		}
-
 		return err
 	default:
 		for _, s := range lists.Where(due, l.onItsWay) {
@@ -280,7 +282,7 @@ func (l *loop) try(ctx context.Context, m *move) error {
 	}
 
 	// Attempts can take so long that one is always due, and the loop never pauses.
-	if slices.ContainsFunc(lists.Where(due, l.onItsWay), (*storeProgress).waits) {
+	if m.optional || slices.ContainsFunc(lists.Where(due, l.onItsWay), (*storeProgress).waits) {
 		return l.overdue(ctx)
 	}
 
@@ -440,6 +442,10 @@ func (l *loop) ready(stores []*storeProgress) []*storeProgress {
 	return lists.Where(stores, func(s *storeProgress) bool { return !now.Before(s.again) })
 }
 
+func without(stores []*storeProgress, one *storeProgress) []*storeProgress {
+	return lists.Without(stores, func(s *storeProgress) bool { return s == one })
+}
+
 func nodesOf(stores []*storeProgress) []topology.Node {
 	return lists.Map(stores, func(s *storeProgress) topology.Node { return s.Node })
 }
@@ -504,6 +510,7 @@ func (l *loop) reread(ctx context.Context) error {
 		switch {
 		case i >= 0 && (l.destination == removed || nodes[i].Store != nil):
 			s.Node = nodes[i]
+		case l.destination == fenced: // what PD has forgotten can run all the same
 		case snap.Store(s.id) != nil: // another store is at its address
 			s.Node = topology.Node{Store: snap.Store(s.id)}
 		case s.Store != nil && s.hasLeft() && s.failed != nil: // its host could not be cleaned
@@ -541,11 +548,12 @@ func (l *loop) end(ctx context.Context, err error) error {
 		err = errors.Join(l.halted, l.counted(err))
 	}
 
-	uneven := len(l.finished()) > 0 && len(l.unfinished()) > 0
+	// Where steps have failed, each of them has said how it ended.
+	uneven := len(l.finished()) > 0 && len(l.unfinished()) > 0 && !is[*change.PartialError](err)
 
 	switch code := exitCodeOf(err); {
 	case (l.patient || uneven) && (l.env.changed() || code == ExitInProgress):
-		return l.summary(ctx, l.counted(err))
+		return l.summary(ctx, err)
 	case code == ExitInProgress:
 		return &hintedError{err, l.resume}
 	case !l.env.changed(), l.halted != nil, code == ExitUnreachable, code == ExitInterrupted:
@@ -579,9 +587,15 @@ func (l *loop) summary(ctx context.Context, err error) error {
 
 	stores, _, unread := l.target.pd.Stores(ctx)
 
-	lines := []error{err}
+	lines := []error{l.counted(err)}
+
+	refused, _ := errors.AsType[*change.RefusedError](err)
 
 	for _, s := range l.stores {
+		if !l.patient { // its last plan has judged it anew
+			s.failed = refused.About(s.id)
+		}
+
 		lines = append(lines, errors.New(s.name()+" "+l.howFar(s, cluster.IndexStores(stores), unread)))
 	}
 
@@ -645,54 +659,7 @@ func because(err error) string {
 		return because(partial.Err)
 	}
 
-	first, _, _ := strings.Cut(strings.TrimSuffix(err.Error(), "; nothing was changed"), "\n")
+	first, _, _ := strings.Cut(err.Error(), "\n")
 
 	return first
-}
-
-// worthReporting is how long a wait has to be for a report to tell more than its last line.
-const worthReporting = time.Minute
-
-// sayRest says what is left to do for stores that have become Tombstone.
-func (l *loop) sayRest() {
-	if l.env.Now().Sub(l.began) >= worthReporting {
-		l.report.line("details: ebb report %s --html report.html", l.target.flags)
-	}
-
-	l.report.line("%s", l.target.toPrune(idsOf(l.stores)))
-}
-
-// toPrune says why Tombstone stores should not stay for long.
-func (t *target) toPrune(ids []cluster.StoreID) string {
-	command := ": ebb prune " + t.flags
-	if t.file == nil {
-		command = " on the machine that has its topology: ebb prune CLUSTER"
-	}
-
-	return "Before the cluster is restarted, run" + command + " -N " + cluster.Join(ids, ",")
-}
-
-// runAgain resumes what ebb watch would not: a prune, or a speed.
-const runAgain = "to go on, run " + sameCommand + " again"
-
-const sameCommand = "the same command"
-
-// again adds to an advice what was chosen at a terminal: the next list would not offer it.
-func (e *Env) again(advice string) string {
-	if e.chosen == "" {
-		return advice
-	}
-
-	return strings.Replace(advice, sameCommand, sameCommand+" with -N "+e.chosen, 1)
-}
-
-// sameCommand is the command line of this run, for the hint to run it again.
-func (e *Env) sameCommand() string {
-	words := append([]string{"ebb"}, lists.Map(e.Args, sshexec.Quote)...)
-
-	if e.chosen != "" {
-		words = append(words, "-N", e.chosen)
-	}
-
-	return strings.Join(words, " ")
 }

@@ -334,7 +334,7 @@ func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
 		return &proposal{question: q, plan: q.plan, report: count}, nil
 	}
 
-	err := l.reach(ctx, goal{first: first})
+	err := l.reach(ctx, onlyOne(first))
 	if err != nil && !is[*change.PartialError](err) {
 		return err
 	}

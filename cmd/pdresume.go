@@ -45,7 +45,7 @@ Restart that store first: it then registers with PD again.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				return l.reach(ctx, goal{first: opts.planWhenBack})
+				return l.reach(ctx, onlyOne(opts.planWhenBack))
 			})
 		},
 	}
@@ -155,11 +155,14 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		Kind:   "resume",
 		Always: true,
 		Text:   "set the limits of scheduling as they were",
-		Do: func(ctx context.Context) (string, error) {
-			if err := t.pd.SetConfig(ctx, settings); err != nil {
-				return "", err
-			}
+		Do:     func(ctx context.Context) (string, error) { return "", t.pd.SetConfig(ctx, settings) },
+	})
 
+	// After a failure the note stays, so that the same command goes on.
+	plan.Add(change.Step{
+		Kind: "end-restore",
+		Text: "note that the restore is over",
+		Do: func(ctx context.Context) (string, error) {
 			return "", t.pd.Keys().Write(ctx, metadata.SchedulingKey, nil)
 		},
 	})

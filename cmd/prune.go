@@ -102,8 +102,8 @@ func (o *pruneOptions) prune(ctx context.Context, l *loop) error {
 
 	l.take(nodes)
 
-	err = l.reach(ctx, once(decommission.VerbPrune, removed, o.plan))
-	if err == nil && l.env.changed() {
+	err = l.reach(ctx, answeringFirst(decommission.VerbPrune, removed, o.plan))
+	if l.env.changed() && (err == nil || len(l.finished()) > 0) {
 		l.report.removed(l.target)
 	}
 
@@ -200,7 +200,7 @@ func (o *pruneOptions) prepare(
 		KeepData:        o.keepData,
 		SkipUnreachable: o.skipUnreachable,
 		Destroyed:       o.destroyed,
-		Postpone:        l.patient,
+		PostponeAll:     l.patient,
 		OnlyAgreed:      l.covers(),
 		Status:          l.target.status.storeFrom,
 	}
@@ -249,14 +249,15 @@ func (o *pruneOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 
 		later = append(later, c)
 
-		s := progressOf(c, stores)
-		if s.point = tombstone; !l.covers() {
-			s.failed = c.Postponed // which the plan says
+		waiting := progressOf(c, stores)
+		waiting.point = tombstone
+
+		if !l.covers() {
+			waiting.failed = c.Postponed // so that postpone does not repeat what the plan says
 		}
 
-		l.postpone(s, c.Postponed)
-
-		stores = lists.Without(stores, func(other *storeProgress) bool { return other == s })
+		l.postpone(waiting, c.Postponed)
+		stores = without(stores, waiting)
 	}
 
 	s := &proposal{plan: plan, report: l.report.cleaning()}

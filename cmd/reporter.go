@@ -91,6 +91,14 @@ func (r *reporter) once(text string) {
 	}
 }
 
+// warnOnce is once for a warning, which JSON readers get too.
+func (r *reporter) warnOnce(text string) {
+	if !slices.Contains(r.said, text) {
+		r.said = append(r.said, text)
+		r.env.say(kindWarning, "%s", text)
+	}
+}
+
 func (r *reporter) emit(e render.Event) {
 	e.SchemaVersion, e.Time = cluster.SchemaVersion, r.env.Now()
 	r.began = true
@@ -182,6 +190,12 @@ func (r *reporter) event(e render.Event, text string) {
 			o.Hang(r.env.Now().Format("15:04:05  "), text)
 		}
 	})
+}
+
+// speed says how many times faster than PD's own speed a scale-in goes from now on, and why.
+func (r *reporter) speed(times float64, why string) {
+	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}
+	r.event(e, render.Times(times)+": "+why)
 }
 
 // contact says that PD does not answer any more, or with nil that it does again.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -185,6 +186,28 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
 	}
 
 	return nil
+}
+
+// worthReporting is how long a wait has to be for a report to tell more than its last line.
+const worthReporting = time.Minute
+
+// sayRest says what is left to do for stores that have become Tombstone.
+func (l *loop) sayRest() {
+	if l.env.Now().Sub(l.began) >= worthReporting {
+		l.report.line("details: ebb report %s --html report.html", l.target.flags)
+	}
+
+	l.report.line("%s", l.target.toPrune(idsOf(l.stores)))
+}
+
+// toPrune says why Tombstone stores should not stay for long.
+func (t *target) toPrune(ids []cluster.StoreID) string {
+	command := ": ebb prune " + t.flags
+	if t.file == nil {
+		command = " on the machine that has its topology: ebb prune CLUSTER"
+	}
+
+	return "Before the cluster is restarted, run" + command + " -N " + cluster.Join(ids, ",")
 }
 
 // goal is the point that the flags ask for: Offline, with --wait Tombstone, with --prune removed.

@@ -108,7 +108,7 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
 				l.take(l.target.leavingNodes())
 
-				return l.reach(ctx, goal{first: planRestoring})
+				return l.reach(ctx, onlyOne(planRestoring))
 			})
 		},
 	}
@@ -141,19 +141,24 @@ func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*proposal,
 		ctx, end := lastly(ctx)
 		defer end()
 
-		return raised.Replace(ctx, nil, t.record, t.pd, t.snap)
+		now, _ := tune.ReadRaised(ctx, t.record, t.Now()) // more can have been raised during the question
+
+		return cmp.Or(now, raised).Replace(ctx, nil, t.record, t.pd, t.snap)
 	})
 
 	s.question = t.yesOrNo(s.plan, "Return to PD's own speed?")
 
 	s.question.text = func(o *ui.Output) {
-		o.Hang("", ui.Clean(fmt.Sprintf("%s has set the speed since %s: %s",
-			raised.Actor, raised.Since.Local().Format(time.TimeOnly), render.Times(raised.Speed))))
+		o.Hang("", fmt.Sprintf("%s has set the speed since %s: %s",
+			raised.Actor, raised.Since.Local().Format(time.TimeOnly), render.Times(raised.Speed)))
 	}
 
-	s.done = func(context.Context) error {
-		l.report.line("PD's own speed is back")
-		return nil
+	s.report = func(o change.Outcome) {
+		if l.options.json() {
+			l.report.step(o)
+		} else if o.Err == nil {
+			l.report.line("PD's own speed is back")
+		}
 	}
 
 	return s, nil
@@ -235,7 +240,7 @@ func newTuner(env *Env, unlimited bool) *tuner {
 // join adds the moves of the tuner to a goal.
 func (u *tuner) join(g *goal) {
 	g.later = append(g.later, move{due: u.due, plan: u.plan, optional: true})
-	g.last = &move{due: func(l *loop) []*storeProgress { return l.stores }, plan: u.planEnd}
+	g.last = u.planEnd
 	g.waiting.interval = min(g.waiting.interval, tune.ReadEvery)
 }
 
@@ -275,7 +280,7 @@ func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*proposa
 		return new(proposal), nil
 
 	case set == nil && u.raised != nil && u.raised.Until.Round(0).After(now): // by the clock on the wall
-		l.report.line("%s  PD's own speed from now on: it was restored by another command", now.Format(time.TimeOnly))
+		l.report.speed(1, "it was restored by another command")
 		u.over = true
 
 		return new(proposal), nil
@@ -350,8 +355,7 @@ func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 	}
 
 	if u.why != "" {
-		event := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: speed, Why: u.why}}
-		l.report.event(event, render.Times(speed)+": "+u.why)
+		l.report.speed(speed, u.why)
 		u.why = ""
 	}
 
@@ -372,6 +376,10 @@ func (u *tuner) planEnd(ctx context.Context, l *loop, _ []*storeProgress) (*prop
 	return speedChange(l.diagnosed, l.verb, render.Times(1), func(ctx context.Context) error {
 		if err := u.raised.Replace(ctx, nil, keys, l.target.pd, l.diagnosed); err != nil {
 			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
+		}
+
+		if u.raised.Faster() {
+			l.report.speed(1, "this command ends")
 		}
 
 		return nil

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -171,6 +172,18 @@ func (e *RefusedError) Why() string {
 	return f.Summary
 }
 
+// About returns the part of a refusal that is about one store, or about all of them; nil if there is
+// none. It can be called on nil.
+func (e *RefusedError) About(id cluster.StoreID) error {
+	if e == nil {
+		return nil
+	}
+
+	return Err(e.Verb, lists.Where(e.Findings, func(f finding.Finding) bool {
+		return f.Stores == nil || slices.Contains(f.Stores, id)
+	}))
+}
+
 // against are the findings that stop the verb.
 func (e *RefusedError) against() []finding.Finding {
 	verdict := finding.Verdict(e.Findings)
@@ -259,5 +272,5 @@ func (e *MovedError) Error() string {
 
 // Hint says what to do about it.
 func (e *MovedError) Hint() string {
-	return "run the command again for a new plan; nothing was changed"
+	return "run the command again for a new plan"
 }

@@ -207,22 +207,25 @@ func (f *Fencing) PlanFence(ctx context.Context) (*change.Plan, error) {
 	return f.plan.Plan, ctx.Err()
 }
 
-// Unanswered says for which stores the plan of PlanFence is refused because their hosts do not
-// answer. It is empty if a check has answered no: that is about all stores together.
-func (f *Fencing) Unanswered() map[cluster.StoreID]error {
-	why := make(map[cluster.StoreID]error)
+// Unanswered returns a report on each store for which the plan of PlanFence is refused because its host
+// does not answer the login. There are none if another check has answered no: that is a no for all.
+func (f *Fencing) Unanswered() (reports []*FenceReport) {
+	others := f.plan.Findings
 
-	for _, found := range f.plan.Findings {
-		switch {
-		case found.Blocks():
-			return nil
+	for _, one := range f.all {
+		its := func(found finding.Finding) bool { return found.Name == "fencing" && found.Stores[0] == one.id }
 
-		case found.Result == finding.Unknown && found.Name == "fencing":
-			why[found.Stores[0]] = change.Err(VerbFence, []finding.Finding{found})
+		if checks := lists.Where(others, its); one.silent && finding.Verdict(checks) != finding.OK {
+			reports = append(reports, &FenceReport{one.id, one.address, NotFenced, false, checks})
+			others = lists.Without(others, its)
 		}
 	}
 
-	return why
+	if finding.Verdict(others) == finding.Problem {
+		return nil
+	}
+
+	return reports
 }
 
 // StopsAlive reports whether the plan stops a store that sends heartbeats.
@@ -650,7 +653,9 @@ func (f *fence) identify(ctx context.Context) {
 		f.seen, err = f.askHost(ctx, h, whySilent)
 	}
 
-	if f.indirect = errors.Is(err, sshexec.ErrIndirect); err != nil {
+	f.silent, f.indirect = unanswered(err), errors.Is(err, sshexec.ErrIndirect)
+
+	if err != nil {
 		f.check(finding.Unknown, "host-identity",
 			"ebb could not ask "+f.login,
 			f.advice(err),

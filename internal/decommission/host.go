@@ -74,6 +74,8 @@ type deployment struct {
 	// dirs are the directories that only the processes of the store use.
 	dirs   []string
 	checks []finding.Finding
+	// silent is set if the host was asked, and did not answer.
+	silent bool
 	// finished is set once its node may leave the topology.
 	finished bool
 }

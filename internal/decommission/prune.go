@@ -46,9 +46,9 @@ type Prune struct {
 	// Destroyed is the word of a person that the machines do not exist any more. Where one answers
 	// all the same and has the store on it, it is cleaned.
 	Destroyed bool
-	// Postpone leaves out all stores that cannot be cleaned now, in place of refusing the others.
+	// PostponeAll leaves out all stores that cannot be cleaned now, in place of refusing the others.
 	// Without it, only those are left out whose hosts do not answer while another one does.
-	Postpone bool
+	PostponeAll bool
 
 	// Agreed limits what is deleted with the stores that it names. With OnlyAgreed, nothing is
 	// deleted with the others.
@@ -78,7 +78,7 @@ type Cleaning struct {
 
 	// Withheld are the directories and exporters that stay only because they were not agreed to.
 	Withheld []string
-	// Postponed says why the store cannot be cleaned now; see Prune.Postpone.
+	// Postponed says why the store cannot be cleaned now; see Prune.PostponeAll.
 	Postponed error
 
 	goes topology.DeletionPlan
@@ -87,7 +87,6 @@ type Cleaning struct {
 	successor  *cluster.Store
 
 	seen    *hostView // nil if the host could not be asked
-	silent  bool      // that is because it does not answer
 	begunOn string    // the machine on which a run has begun to delete
 	host    Host      // nil before the first step there
 }
@@ -301,14 +300,14 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	someAnswer := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.seen != nil })
 
 	// Where each store is refused before anything was agreed to, a person has to act: time cures nothing.
-	patient := p.Postpone && (p.OnlyAgreed || slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool {
+	anyWaits := p.PostponeAll && (p.OnlyAgreed || slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool {
 		return finding.Verdict(c.checks) != finding.Problem
 	}))
 
 	for _, c := range p.Cleanings {
 		c.guardShared()
 
-		if patient || someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown {
+		if anyWaits || someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown {
 			c.postpone()
 		}
 
@@ -324,7 +323,7 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 		}
 	}
 
-	if !p.Postpone { // they get a plan of their own
+	if !p.PostponeAll { // they get a plan of their own
 		plan.Stores = slices.DeleteFunc(plan.Stores, func(s change.PlannedStore) bool {
 			return slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.id == s.ID && c.Postponed != nil })
 		})

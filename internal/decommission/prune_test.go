@@ -65,7 +65,7 @@ func TestPruneWantsTheStoreDrained(t *testing.T) {
 		{"all is well", func(*pruning) {}, done, pruned, "after 0s"},
 		{"still Offline", func(p *pruning) { offline(p.store) }, refused, "", "ebb watch prod"},
 		{"a no is not waited out before the question", func(p *pruning) {
-			p.Postpone, p.status = true, &StoreStatus{Regions: 70}
+			p.PostponeAll, p.status = true, &StoreStatus{Regions: 70}
 		}, refused, "", "70 Regions"},
 		{"a Region names it", func(p *pruning) {
 			p.regions[0] = region(1, 1, 2, 4)
@@ -205,7 +205,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, "topology", "stays listed"},
 		{"down, and postponed", func(p *pruning) {
 			p.down()
-			p.Postpone = true
+			p.PostponeAll = true
 		}, done, "", "could not inspect"},
 		{"its disk hangs", func(p *pruning) {
 			p.hangs = true
@@ -349,7 +349,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 // A directory that two stores share goes with the last one, but not while the first has to wait.
 func TestPruneSparesPostponedNeighbour(t *testing.T) {
 	p := newPruning(newBench(t))
-	p.Postpone = true
+	p.PostponeAll = true
 	p.Inventory = p.parse(`tikv_servers:
   - {host: 10.0.0.4}
   - {host: 10.0.0.4, port: 20161, status_port: 20181, data_dir: ` + tikvRoot + `/other}`)
