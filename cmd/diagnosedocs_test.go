@@ -171,9 +171,9 @@ func TestCommandsOfCauses(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, m := range regexp.MustCompile(`d\.ebb\("(.*?)"`).FindAllSubmatch(source, -1) {
+		for _, m := range regexp.MustCompile(`d\.ebb\("(.*?)"(?:.*\) ?\+ ?"( --[\w-]+)")?`).FindAllSubmatch(source, -1) {
 			found++
-			checkCommandLine(t, filepath.Base(file), "ebb "+string(m[1]))
+			checkCommandLine(t, filepath.Base(file), "ebb "+string(m[1])+string(m[2]))
 		}
 	}
 

@@ -162,6 +162,7 @@ func newEvidence(snap *cluster.Snapshot) *Evidence {
 	ev := &Evidence{
 		Format:     evidenceFormat,
 		Snapshot:   snap,
+		Subjects:   Subjects{Outlook: new(placement.Outlook)},
 		Unread:     map[cluster.Field]string{},
 		Absent:     map[cluster.Field]string{},
 		Bound:      map[cluster.StoreID]*cluster.RegionCount{},

@@ -81,6 +81,10 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
 
+	if s.PhysicallyDestroyed {
+		text += "; it was deleted by force, which cannot be undone"
+	}
+
 	if slices.Contains(d.Down, s.ID) && !d.silent(s) {
 		text += ", but the leaders report its replicas as down"
 	}
@@ -123,7 +127,8 @@ func invalidAddresses(d *inquiry) {
 func returnedStores(d *inquiry) {
 	for _, s := range d.all {
 		if leaders, back := d.Returned[s.ID]; back {
-			d.say(problem, "%s", Returned(s, leaders)).on(storeList{s}, d.heartbeat).
+			d.say(problem, "%s", Returned(s, leaders)).
+				on(storeList{s}, d.heartbeat).
 				why("status port: it leads %s", regions(leaders)).
 				do(TakeOut(s, leaders, d.flags()))
 		}
@@ -185,31 +190,16 @@ func earlyTombstones(d *inquiry) {
 	}
 }
 
-// forcedStores finds stores that were deleted by force, which skips PD's checks.
+// forcedStores finds stores that were deleted by force, which skips PD's checks, and still run. Where
+// Regions need one that is dead, they have lost their majority.
 func forcedStores(d *inquiry) {
-	d.need(FieldRegions)
+	forced := d.subjects.that(func(s *cluster.Store) bool {
+		return s.PhysicallyDestroyed && !s.Gone() && !d.silent(s)
+	})
 
-	for _, s := range d.subjects {
-		needy := d.holds.on(s.ID).regions(placement.NoLeader, placement.NoMajority)
-
-		switch {
-		case !s.PhysicallyDestroyed || s.Gone():
-		case d.silent(s):
-			d.ofRegions(problem, needy,
-				"%[2]s was deleted by force, which cannot be undone, and %[1]s {needs|need} its data",
-				s).
-				on(storeList{s}, d.heartbeat).
-				do("start "+s.String(),
-					"if its data is lost for good: "+d.ebb("force-remove", s)+" --dry-run")
-
-		default:
-			d.ofStores(problem, storeList{s}, d.heartbeat,
-				"%s was deleted by force but still sends heartbeats").
-				blocks(needy.Count).
-				do("keep it running until its Regions have left: " + d.ebb("watch", s)).
-				risk("stopping it now turns its Regions into lost copies")
-		}
-	}
+	d.ofStores(problem, forced, d.heartbeat, "%s {was|were} deleted by force but still {sends|send} heartbeats").
+		do(forced.in("keep %s running until {its|their} Regions have left: ") + d.ebb("watch", forced...)).
+		risk("stopping it now turns its Regions into lost copies")
 }
 
 // hangingStores finds stores that keep their leaders and serve nothing: to hand over the lead
@@ -276,7 +266,7 @@ func ailingStores(d *inquiry) {
 		case d.UnsafeRecovery != "" || d.outage():
 		case up == nil:
 			f.Result = note
-			f.Summary += needNotStart
+			f.Summary += agree(len(stores), needNotStart)
 			f.Next = ""
 
 		case allSurvive && findError(d.Hosts[first].LastError).cause == damaged:
@@ -284,12 +274,12 @@ func ailingStores(d *inquiry) {
 				do(d.takeOut(stores) + " --prune")
 
 		default:
-			f.why("%s", d.replacing(up))
+			f.why("%s", agree(len(up), d.replacing(up)))
 		}
 	}
 }
 
-const needNotStart = "; PD copies its Regions from their other replicas, so it need not be started"
+const needNotStart = "; PD copies {its|their} Regions from their other replicas, so {it|they} need not be started"
 
 // outage reports whether some Regions cannot be used.
 func (d *inquiry) outage() bool {
@@ -314,8 +304,7 @@ func silentStores(d *inquiry) {
 
 	if dead := d.having(cluster.Silent, staying); dead != nil {
 		d.ofStores(warning, dead, d.heartbeat,
-			"%s {sends|send} no heartbeats; %s",
-			d.replacing(dead)).
+			"%s {sends|send} no heartbeats; "+d.replacing(dead)).
 			do("start "+dead.String(), "if the host is permanently lost: "+d.takeOut(dead[:1]))
 	}
 
@@ -340,7 +329,8 @@ func (d *inquiry) untilDown(dead storeList) (wait time.Duration) {
 	return wait
 }
 
-// replacing says whether PD can place the replicas of dead stores elsewhere, and when.
+// replacing says whether PD can place the replicas of dead stores elsewhere, and when. Its
+// forms are left to agree.
 func (d *inquiry) replacing(dead storeList) string {
 	holds := d.Dead.on(dead.ids()...)
 	all := holds.regions().Count
@@ -348,27 +338,27 @@ func (d *inquiry) replacing(dead storeList) string {
 	replicas := cluster.Plural(all, "replica")
 
 	wait := d.untilDown(dead)
-	uncounted := false // the Regions of a store that PD has never heard are not read
 
-	for _, s := range dead {
-		uncounted = uncounted || s.Unheard() || all == 0 && s.RegionCount > 0
-	}
+	// The Regions of a store that PD has never heard are not read.
+	uncounted := slices.ContainsFunc(dead, func(s *cluster.Store) bool {
+		return s.Unheard() || all == 0 && s.RegionCount > 0
+	})
 
 	switch stopped := d.Stopped(); {
 	case uncounted || !d.wasRead(targetNeeds...) || d.Region != 0:
-		return "its replicas are down"
+		return "{its|their} replicas are down"
 	case all == 0:
 		return "no Region has a replica there"
 	case stopped != "":
-		return "PD does not replace its " + replicas + ": " + stopped
+		return "PD does not replace {its|their} " + replicas + ": " + stopped
 	case stuck != nil:
-		return fmt.Sprintf("PD cannot replace %d of its %s: %s",
+		return fmt.Sprintf("PD cannot replace %d of {its|their} %s: %s",
 			stuck.regions().Count, replicas, d.missing(stuck))
 	case wait <= 0:
-		return "PD is replacing its " + replicas
+		return "PD is replacing {its|their} " + replicas
 	}
 
-	return fmt.Sprintf("PD replaces its %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
+	return fmt.Sprintf("PD replaces {its|their} %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
 }
 
 // revive returns the ways to make the votes of some stores count again, the soonest first. Where
@@ -378,7 +368,7 @@ func (d *inquiry) revive(stores storeList) (ways []string) {
 		rest := stores.without(d.stores(f.Stores...))
 
 		if slices.Contains(silencing, f.Name) && len(rest) < len(stores) && f.Next != "" {
-			ways = append(ways, cluster.StoresText(f.Stores)+": "+f.Hint())
+			ways = append(ways, f.Hint())
 			stores = rest
 		}
 	}
@@ -414,20 +404,19 @@ func fullStores(d *inquiry) {
 	d.room()
 
 	full := d.unnamed(d.having(cluster.Full, d.staying))
+	if full == nil {
+		return
+	}
 
-	used := 0.0
+	engine, used := full[0].Engine(), 0.0
 	for _, s := range full {
 		used = max(used, 100*s.DiskUsed(0))
 	}
 
-	if full != nil {
-		d.ofStores(warning, full, space,
-			"the {disk|disks} of %s {is|are up to} %.0f %% full: "+
-				"PD sends no Regions there, and %s stops when its disk is full",
-			used, full[0].Engine().Name()).
-			do("free space on "+full.String(),
-				addStores(1, full[0].Engine())+": PD then moves Regions there")
-	}
+	d.ofStores(warning, full, space,
+		"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
+		used, engine.Name()).
+		do("free space on "+full.String(), addStores(1, engine)+": PD then moves Regions there")
 }
 
 // busyStores finds the Regions that wait for a busy store, and stores that PD spares. It takes all

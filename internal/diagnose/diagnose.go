@@ -433,7 +433,6 @@ type inquiry struct {
 	// Where these were not read, they are PD's defaults, or empty: no cause is found in them.
 	schedule    *cluster.ScheduleConfig
 	replication *cluster.ReplicationConfig
-	outlook     *placement.Outlook
 	holds       holdList
 
 	// all are the stores by id, subjects those that are asked about, planned those of them that
@@ -472,12 +471,11 @@ func newInquiry(ev *Evidence) *inquiry {
 		release:     cluster.ParseRelease(ev.PDVersion),
 		schedule:    cmp.Or(ev.Schedule, &defaultSchedule),
 		replication: cmp.Or(ev.Replication, &cluster.ReplicationConfig{EnablePlacementRules: true}),
-		outlook:     cmp.Or(ev.Outlook, new(placement.Outlook)),
+		holds:       ev.Outlook.Holds,
 		all:         ev.stores(slices.Sorted(maps.Keys(cluster.IndexStores(ev.Stores)))...),
 		subjects:    ev.stores(ev.Asked...),
 	}
 
-	d.holds = d.outlook.Holds
 	d.planned = d.subjects.that(isUp)
 
 	d.staying = d.all.without(d.subjects).that(func(s *cluster.Store) bool {

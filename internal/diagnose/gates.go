@@ -555,7 +555,7 @@ func tooFewReplicas(d *inquiry) {
 		d.obstacle(f, holdList{h}, " find no store: ")
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
 		f.Summary += ", and no leader that could add them"
-		f.do("start the stores of Region " + h.Regions.String())
+		f.do(searchLogs(h.Regions))
 	case adds:
 		f.Result = note
 		f.Summary += "; PD is adding them"
@@ -1019,7 +1019,7 @@ func tooFewStores(d *inquiry) {
 
 // room says so if the data does not fit, or only next to another replica of its Region.
 func (d *inquiry) room() {
-	o := d.outlook
+	o := d.Outlook
 	if o.MiB == 0 || len(o.Holds) == 0 {
 		return
 	}
@@ -1185,8 +1185,8 @@ func (d *inquiry) limited() bool {
 // addPeerLimit looks at how many peers the stores may add that can take the Regions. Where these
 // leave far more slowly than that, or not at all, the limits are not the cause.
 func addPeerLimit(d *inquiry) {
-	least := d.outlook.AtLeast
-	slowest := d.outlook.Slowest
+	least := d.Outlook.AtLeast
+	slowest := d.Outlook.Slowest
 	stores := d.stores(slowest.Stores...)
 
 	crawls := least >= Standstill*time.Duration(d.remaining) // less than a Region a minute
@@ -1209,20 +1209,22 @@ func addPeerLimit(d *inquiry) {
 		f.Result, f.Blocked = problem, d.remaining
 	}
 
-	low := d.staying.of(first.Engine()).that(func(s *cluster.Store) bool {
-		return d.Limits[s.ID].AddPeer > 0 && d.Limits[s.ID].AddPeer < usual
-	})
+	raise := func(stores storeList, rate float64) string {
+		return d.setLimit(stores.that(func(s *cluster.Store) bool {
+			return d.Limits[s.ID].AddPeer > 0 && d.Limits[s.ID].AddPeer < rate
+		}), rate, cluster.AddPeer)
+	}
 
 	switch {
-	case crawls && low != nil:
-		f.do(d.setLimit(low, usual, cluster.AddPeer))
+	case crawls && limit < usual:
+		f.do(raise(d.staying.of(first.Engine()), usual))
 	case d.movement.State == Moving && d.movement.TimeLeft > 2*least:
 		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
 		f.do("look at disk, CPU and network of " + stores.String())
 	case d.Tuned:
 	case d.release.Reached(26, 3) != cluster.No ||
 		!d.TellsLatency(): // ebb tune leaves the limits alone then
-		f.do(d.setLimit(stores[:1], 2*limit, cluster.AddPeer)).
+		f.do(raise(stores, 2*limit)).
 			risk(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
 				moreLoad, limit))
 
@@ -1242,24 +1244,20 @@ func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitTyp
 		d.pdctl("store limit $id %.0f %s; done", rate, kind)
 }
 
+// removePeerLimit finds leaving stores whose own limit is lower than those of the receivers.
 func removePeerLimit(d *inquiry) {
-	low := d.subjects.that(func(s *cluster.Store) bool {
-		limit, ok := d.Limits[s.ID]
-		return s.Leaving() && ok && limit.RemovePeer < cluster.LimitUnlimited
-	})
-	if !d.limited() || low == nil {
+	slowest := d.Outlook.Slowest
+	if !d.limited() || !slowest.Leaving {
 		return
 	}
 
-	f := d.ofStores(note, low, d.heartbeat,
+	low := d.stores(slowest.Stores...)
+
+	d.ofStores(warning, low, d.heartbeat,
 		"the remove-peer limit of %s is %.0f; PD had removed this limit",
-		d.Limits[low[0].ID].RemovePeer).
+		d.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
 		why("stores/limit; setting the limit of all stores at once does that (pd#7091)").
 		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
-
-	if d.outlook.Slowest.Leaving { // and not the add-peer limits of the others
-		f.Result = warning
-	}
 }
 
 // oldLimits finds defaults that a cluster keeps if it was upgraded from before 5.3.
@@ -1493,7 +1491,7 @@ func (d *inquiry) slowOperators(all []Wait) {
 	case first.Data &&
 		strings.HasPrefix(first.Step, transferLeader): // PD chooses it again and again (pd#1649)
 		say("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
-			do("let PD choose other stores: " + d.ebb("scale-in", d.subjects...) + " --evict-leader")
+			do("let PD choose other stores: " + d.ebb("scale-in", d.subjects.without(d.planned)...) + " --evict-leader")
 
 	case first.Data:
 		say("{waits|wait} for data on %[2]s").

@@ -3,6 +3,7 @@ package diagnose
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -258,7 +259,7 @@ func PerMinute(perSecond float64) string {
 // follow reads from the evidence how the Regions leave each store that is being scaled in.
 func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
 	var limits time.Duration
-	if ev.Limits != nil && ev.Outlook != nil {
+	if ev.Limits != nil {
 		limits = ev.Outlook.AtLeast
 	}
 
@@ -410,23 +411,17 @@ type Futile struct {
 	Regions []cluster.RegionID `json:"regions"`
 }
 
-// addFutile adds an operator to those that wait for a store.
-func addFutile(list []Futile, store cluster.StoreID, dead bool, region cluster.RegionID) []Futile {
-	i := slices.IndexFunc(list, func(f Futile) bool {
-		return f.Store == store
+// byStore lists the operators that wait for each of some stores.
+func byStore(waiting map[cluster.StoreID][]cluster.RegionID, dead bool) []Futile {
+	return lists.Map(slices.Sorted(maps.Keys(waiting)), func(id cluster.StoreID) Futile {
+		return Futile{id, dead, waiting[id]}
 	})
-	if i < 0 {
-		i = len(list)
-		list = append(list, Futile{store, dead, nil})
-	}
-
-	list[i].Regions = append(list[i].Regions, region)
-
-	return list
 }
 
 // WaitForDead returns the operators that need a store which is dead or has left.
-func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Time) (list []Futile) {
+func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Time) []Futile {
+	waiting := map[cluster.StoreID][]cluster.RegionID{}
+
 	for _, op := range running {
 		// Where PD tells no steps, the brief has to do. It does not name a store that leads in between.
 		awaited := storesIn(onto, op.StepsAhead()...)
@@ -441,28 +436,24 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 
 		if dead != nil &&
 			!strings.HasPrefix(op.Brief, transferLeader) { // PD gives that up within a minute
-			list = addFutile(list, dead[0], true, op.RegionID)
+			waiting[dead[0]] = append(waiting[dead[0]], op.RegionID)
 		}
 	}
 
-	return list
+	return byStore(waiting, true)
 }
 
 // futile returns the operators that wait in vain, by store.
 func (ev *Evidence) futile() []Futile {
-	list := WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt)
+	ignored := map[cluster.StoreID][]cluster.RegionID{}
 
 	for _, w := range ev.Waits {
 		if w.Ignored {
-			list = addFutile(list, w.Store, false, w.Region)
+			ignored[w.Store] = append(ignored[w.Store], w.Region)
 		}
 	}
 
-	slices.SortFunc(list, func(a, b Futile) int {
-		return cmp.Compare(a.Store, b.Store)
-	})
-
-	return list
+	return append(WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt), byStore(ignored, false)...)
 }
 
 // Words of PD's operators (5.0 to master).
