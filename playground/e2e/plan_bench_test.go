@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // BenchmarkPlans compares what ebb needs on a large cluster with the time that PD takes to
@@ -36,28 +37,28 @@ func BenchmarkPlans(b *testing.B) {
 		{"check -v", ofAll},
 	} {
 		b.Run(tt.command, func(b *testing.B) {
-			var ours, reading cost
+			var ours, used, reading time.Duration
 
 			for b.Loop() {
-				reading.add(b, nil, func() string {
-					readAll(b, url, tt.regions)
-					return ""
-				})
+				begun := time.Now()
+				readAll(b, url, tt.regions)
+				reading += time.Since(begun)
 
-				ours.add(b, nil, func() string {
-					c := exec.Command(program, append(strings.Fields(tt.command), "-u", url)...)
-					if out, err := c.CombinedOutput(); err != nil {
-						b.Fatalf("%v\n%s", err, out)
-					}
+				c := exec.Command(program, append(strings.Fields(tt.command), "-u", url)...)
+				begun = time.Now()
 
-					return ""
-				})
+				if out, err := c.CombinedOutput(); err != nil {
+					b.Fatalf("%v\n%s", err, out)
+				}
+
+				ours += time.Since(begun)
+				used += c.ProcessState.UserTime() + c.ProcessState.SystemTime()
 			}
 
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(ours.wall.Seconds()/float64(b.N), "s")
-			b.ReportMetric(ours.cpu.Seconds()/float64(b.N), "s-cpu")
-			b.ReportMetric(ours.wall.Seconds()/reading.wall.Seconds(), "x-of-reading")
+			b.ReportMetric(ours.Seconds()/float64(b.N), "s")
+			b.ReportMetric(used.Seconds()/float64(b.N), "s-cpu")
+			b.ReportMetric(ours.Seconds()/reading.Seconds(), "x-of-reading")
 		})
 	}
 }
