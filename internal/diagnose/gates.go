@@ -1350,51 +1350,58 @@ func pdRestarted(d *inquiry) {
 // futileOperators finds operators that keep their Regions from any other until they time out, ten
 // minutes to half an hour later (pd#11143).
 func futileOperators(d *inquiry) {
-	for _, group := range lists.Groups(d.futile(), func(f Futile) string {
+	alike := func(f Futile) string {
 		return fmt.Sprint(f.Dead)
-	}) {
-		var (
-			awaited storeList
-			all     cluster.RegionCount
-			blocked int
-		)
+	}
 
-		for _, futile := range group {
-			awaited = append(awaited, d.stores(futile.Store)...)
+	for _, group := range lists.Groups(d.futile(), alike) {
+		d.waitInVain(group)
+	}
+}
 
-			for _, id := range futile.Regions {
-				all.Add(id)
+// waitInVain speaks of the operators for some stores, of which all are dead or none is.
+func (d *inquiry) waitInVain(group []Futile) {
+	var (
+		awaited storeList
+		all     cluster.RegionCount
+		blocked int
+	)
 
-				if d.keeps(id, futile.Store) {
-					blocked++
-				}
+	for _, futile := range group {
+		awaited = append(awaited, d.stores(futile.Store)...)
+
+		for _, id := range futile.Regions {
+			all.Add(id)
+
+			if d.keeps(id, futile.Store) {
+				blocked++
 			}
 		}
+	}
 
-		state := "{sends|send} no heartbeats"
-		next := "nothing: a scale-in cancels them"
+	state := "{sends|send} no heartbeats"
+	next := "nothing: a scale-in cancels them"
 
-		switch {
-		case !group[0].Dead:
-			state = "{gets|get} no data from the other stores"
-			next = d.withoutIgnored(awaited)
-		case d.begun:
-			next = "cancel them: " + d.ebb("scale-in", d.subjects.without(d.planned)...)
-		}
+	switch {
+	case !group[0].Dead:
+		state = "{gets|get} no data from the other stores"
+		next = d.withoutIgnored(awaited)
+	case d.begun:
+		next = "cancel them: " + d.ebb("scale-in", d.subjects.without(d.planned)...)
+	}
 
-		if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
-			state = state + "; PD starts no others meanwhile"
-			blocked = d.remaining
-		}
+	if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
+		state = state + "; PD starts no others meanwhile"
+		blocked = d.remaining
+	}
 
-		if blocked > 0 {
-			d.ofRegions(warning, all,
-				"%[2]d {operator waits|operators wait} for %[3]s",
-				all.Count, awaited.in("%s, which "+state)).
-				on(awaited, d.heartbeat).
-				blocks(blocked).
-				do(next)
-		}
+	if blocked > 0 {
+		d.ofRegions(warning, all,
+			"%[2]d {operator waits|operators wait} for %[3]s",
+			all.Count, awaited.in("%s, which "+state)).
+			on(awaited, d.heartbeat).
+			blocks(blocked).
+			do(next)
 	}
 }
 
