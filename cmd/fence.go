@@ -54,7 +54,7 @@ The result for each store is FENCED, FENCED-BY-HOOK, ALIVE (exit 3) or
 UNREACHABLE-NOT-FENCED (exit 5): a host that does not answer can still run the store.
 The other stores are fenced first, and ebb then tries that host again (else exit 8).
 Where a store cannot run anyway, the result is "nothing to stop" (in JSON: FENCED).
-With --dry-run nothing is changed; a store that could be fenced is FENCEABLE.
+With --dry-run nothing is changed; a store that can be fenced is FENCEABLE in JSON.
 Stores that send heartbeats are refused, except one that was removed and is back with its
 old data. Take the others offline with ebb scale-in. Without -N, a terminal offers the
 stores without heartbeats to choose from.

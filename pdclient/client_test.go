@@ -110,6 +110,7 @@ func TestTLS(t *testing.T) {
 	}{
 		{good, secure, "store 1 not found"},
 		{TLSConfig{pdtest.NewAuthority(t).File, cert, key}, secure, "unknown authority"},
+		{TLSConfig{pdtest.NewAuthority(t).File, cert, key}, secure, "with --cacert FILE"},
 		{TLSConfig{CACert: ca.File}, secure, "reach pd"},
 		{TLSConfig{}, secure, "enable_tls: true in the topology, or -u https://" + secure},
 		{good, plain, "enable_tls: false in the topology, or -u http://" + plain},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -175,6 +176,10 @@ func (e *UnreachableError) Hint() string {
 		case wrongScheme(t.Err):
 			return "if PD uses TLS, write enable_tls: true in the topology, or -u https://" + host +
 				" with the TLS files"
+		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
+			return "give the CA of the cluster with --cacert FILE; tiup has it in the cluster's tls/ca.crt"
+		case strings.Contains(t.Err.Error(), "remote error: tls:"):
+			return "PD takes only clients with a certificate of the cluster: give --cert FILE and --key FILE"
 		case errors.Is(t.Err, ErrNotSupported):
 			return host + " is not PD; PD's client port is usually 2379"
 		case answered && status.Hint() != "":

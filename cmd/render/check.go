@@ -19,7 +19,8 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 	name := planned(r.Stores)
 	possible := r.Leave.Answer == cluster.Yes
 
-	if printVerdict(o, "Can be scaled in: "+name, "scale in "+name, r.Stores, r.Leave.Findings, view) {
+	title := "Can be scaled in: " + name
+	if printVerdict(o, title, "scale in "+name, r.Stores, r.Leave.Findings, view) {
 		printOutlook(o, r.Stores, r.Leave.Outlook, view)
 	}
 
@@ -35,12 +36,14 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 		}
 
 		o.Line(ui.Yellow, warning)
+
 	case r.Loss.Answer == cluster.Yes && l.LastTiFlash.Count == 0:
 		o.Hang("", "If "+these+" died now, all data would stay available.")
 
 		if !cluster.ParseRelease(r.PDVersion).ReportsNetwork() {
 			o.Hang("", "This PD does not tell whether the stores reach each other; --lost checks that.")
 		}
+
 	default:
 		Loss(o, r)
 	}
@@ -57,14 +60,17 @@ func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
 // Loss prints what the loss of the stores at this moment would do.
 func Loss(o *ui.Output, r *decommission.CheckReport) {
 	head, style := "Cannot tell what the loss of %s does", ui.Red
+
 	switch r.Loss.Answer {
 	case cluster.Yes:
 		head, style = "The cluster survives the loss of %s", ui.Green
+
 	case cluster.No:
 		head = "The cluster does not survive the loss of %s"
 	}
 
 	findings := slices.SortedStableFunc(slices.Values(r.Loss.Findings), decommission.WorstFirst)
+
 	for i, f := range findings {
 		if i == 0 {
 			o.Line(style, fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)
@@ -154,6 +160,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
 		return s.Answer == cluster.Yes
 	})
+
 	if len(c.Stores) < c.Up {
 		all = ui.Counted(len(c.Stores), "judged store")
 	}
@@ -186,13 +193,17 @@ func load(l placement.Load) string {
 }
 
 func candidateRow(c decommission.RatedStore) []ui.Cell {
-	possible, style, took, receivers := "yes", ui.Green, "", ""
+	var took, receivers string
+
+	possible, style := "yes", ui.Green
 
 	switch {
 	case c.Answer == cluster.No:
 		possible, style = "no", ui.Red
+
 	case c.Answer == cluster.CannotTell:
 		possible, style = "cannot tell", ui.Yellow
+
 	case c.Objection != "":
 		possible, style = "yes, but", ui.Yellow
 	}

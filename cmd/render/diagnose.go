@@ -23,7 +23,10 @@ var (
 		finding.Unknown: ui.Yellow,
 	}
 
-	causeStyles = map[finding.Result]ui.Style{finding.Problem: ui.Red, finding.Warning: ui.Yellow}
+	causeStyles = map[finding.Result]ui.Style{
+		finding.Problem: ui.Red,
+		finding.Warning: ui.Yellow,
+	}
 )
 
 // mostListed is how many facts of a cause, or stores, a screen has room for.
@@ -54,9 +57,12 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 
 	printChecks(o, r.Rules, all)
 
-	footer := fmt.Sprintf("PD %s, %s. %s, %s", cmp.Or(r.PDVersion, "-"),
+	footer := fmt.Sprintf("PD %s, %s. %s, %s",
+		cmp.Or(r.PDVersion, "-"),
 		r.ReadAt.UTC().Format("15:04:05 UTC"),
-		cluster.Plural(len(r.Causes)-notes, "cause"), cluster.Plural(notes, "note"))
+		cluster.Plural(len(r.Causes)-notes, "cause"),
+		cluster.Plural(notes, "note"))
+
 	if !all {
 		footer += " (all: --rules)"
 	}
@@ -82,10 +88,12 @@ func withoutRepeats(c *finding.Finding, said string) string {
 func printRemaining(o *ui.Output, r *diagnose.Report) {
 	o.Blank()
 
-	regions, mib := 0, int64(0)
+	var regions int
+	var mib int64
 
 	for _, s := range r.Stores {
-		regions, mib = regions+s.Regions, mib+s.SizeMiB
+		regions += s.Regions
+		mib += s.SizeMiB
 
 		if s.Silent > 0 {
 			s.State += fmt.Sprintf(" (no heartbeat for %s)", s.Silent.Round(time.Second))
@@ -118,9 +126,11 @@ func printChecks(o *ui.Output, rules []diagnose.Judged, all bool) {
 			continue
 		}
 
-		if said[j.Reason] = true; len(said) == 2 {
+		if len(said) == 1 {
 			o.Title("Checks that could not run")
 		}
+
+		said[j.Reason] = true
 
 		o.Hang("  "+o.Paint(ui.Yellow, j.ID+" "+j.Name)+"  ", j.Reason)
 	}

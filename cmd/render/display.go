@@ -12,7 +12,6 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
-	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
@@ -48,11 +47,13 @@ type Display struct {
 	Type          string         `json:"type"` // "display"
 	Cluster       DisplayCluster `json:"cluster"`
 	Nodes         []DisplayNode  `json:"nodes"`
+
 	// Zones sum up the live stores; with what follows from the scale-ins that run, if forecast is set.
 	Zones    []placement.Zone `json:"zones,omitempty"`
 	forecast bool
 	// Notes are what the nodes together call for, one sentence each.
 	Notes []string `json:"notes"`
+
 	// Headline says what moves while stores are being scaled in.
 	Headline string `json:"headline,omitempty"`
 }
@@ -78,11 +79,14 @@ type DisplayNode struct {
 	DataDirs  []string `json:"data_dirs,omitempty"`
 	DeployDir string   `json:"deploy_dir,omitempty"`
 	Offline   bool     `json:"offline,omitempty"`
+
 	// InTopology and InPD are both true but where the two drift apart.
 	InTopology bool `json:"in_topology"`
 	InPD       bool `json:"in_pd"`
+
 	// Store is nil for components that are no stores, and where PD has no record.
 	Store *StoreInfo `json:"store,omitempty"`
+
 	// Candidates are the ids of all stores that PD has at its address, when there are several.
 	Candidates []cluster.StoreID `json:"candidates,omitempty"`
 }
@@ -103,6 +107,7 @@ type StoreInfo struct {
 	Labels         []cluster.Label `json:"labels,omitempty"`
 	Zone           string          `json:"zone,omitempty"` // by the location labels
 	HeartbeatAge   *float64        `json:"heartbeat_age_seconds"`
+
 	// Live is false for a store that cannot be counted on: no heartbeat for 20 s, or
 	// Tombstone. PD's own state does not tell for a store that is being scaled in.
 	Live    bool                `json:"live"`
@@ -124,11 +129,9 @@ func NewDisplay(inv *Inventory) *Display {
 	d := &Display{
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          "display",
+		Cluster:       DisplayCluster{Name: inv.Cluster},
+		Nodes:         lists.Map(inv.Match.Nodes, inv.node),
 	}
-
-	d.Cluster.Name = inv.Cluster
-
-	d.Nodes = lists.Map(inv.Match.Nodes, inv.node)
 
 	if t := inv.Topology; t != nil {
 		d.Cluster.Version = t.Version
@@ -170,7 +173,8 @@ func NewDisplay(inv *Inventory) *Display {
 		d.Notes = append(d.Notes, inv.progress())
 
 		if w.Report != nil && w.Report.Outlook != nil {
-			d.Zones, d.forecast = w.Report.Outlook.Zones, true
+			d.Zones = w.Report.Outlook.Zones
+			d.forecast = true
 		}
 	}
 
@@ -198,7 +202,8 @@ func (inv *Inventory) node(node topology.Node) DisplayNode {
 		n.Offline = in.Offline
 	} else if address, port, err := net.SplitHostPort(s.Address); err == nil {
 		number, _ := strconv.Atoi(port) // the address of a store is valid or empty
-		n.Host, n.Ports = address, []int{number}
+		n.Host = address
+		n.Ports = []int{number}
 	}
 
 	for _, candidate := range node.Candidates {
@@ -215,13 +220,17 @@ func (inv *Inventory) node(node topology.Node) DisplayNode {
 		if n.Offline && s.Leaving() {
 			n.Status = "Pending Offline"
 		}
+
 	case node.Ambiguous():
 		n.Status = "Ambiguous"
+
 	case in.Role == topology.RolePD:
 		n.Status = inv.memberStatus(in)
 		n.InPD = n.Status != "N/A"
+
 	case inv.Answers[n.ID]:
 		n.Status = "Up"
+
 	case !in.Role.IsStore():
 		n.Status = "Down"
 	}
@@ -236,10 +245,12 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	}
 
 	at := "//" + topology.JoinHostPort(in.Host, in.Port)
+
 	for _, m := range inv.Snapshot.Health {
 		serves := func(url string) bool {
 			return strings.HasSuffix(strings.TrimSuffix(url, "/"), at)
 		}
+
 		if m.Name != in.Name && !slices.ContainsFunc(m.ClientURLs, serves) {
 			continue
 		}
@@ -310,119 +321,6 @@ func orNull(figure float64) *float64 {
 	}
 
 	return &figure
-}
-
-// conditions says what keeps stores from doing their part.
-func (inv *Inventory) conditions() (notes []string) {
-	silent := lists.Where(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
-		return s.Engine() == cluster.TiKV && s.RegionCount > 0
-	})
-
-	if len(silent) > 1 {
-		notes = append(notes, ui.Count(len(silent))+" TiKV stores are silent: "+
-			"Regions with replicas on several of them can be unavailable")
-	}
-
-	findings := diagnose.Check(inv.Snapshot, inv.Flags,
-		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
-
-	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
-		if f.Result == finding.Warning || f.Result == finding.Problem {
-			notes = append(notes, f.Summary)
-		}
-	}
-
-	if notes != nil {
-		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
-	}
-
-	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
-		notes = append(notes, unasked)
-	}
-
-	for _, s := range inv.Snapshot.Stores {
-		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
-			notes = append(notes, early.Sentence(&s)+"; "+early.Advice())
-		}
-	}
-
-	return notes
-}
-
-// progress says how far the scale-ins have come.
-func (inv *Inventory) progress() string {
-	var stores []cluster.StoreID
-	for _, s := range inv.Leaving.Leaving() {
-		stores = append(stores, s.ID)
-	}
-
-	all, verb := sumOf(inv.Leaving), "watch"
-
-	// Of how many is known only where ebb saw the beginning.
-	how := ui.Counted(all.Regions, "Region") + " left"
-	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = ui.Count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
-	}
-
-	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
-		verb = "diagnose"
-	}
-
-	return fmt.Sprintf("scale-in of %s: %s. Details: ebb %s %s",
-		cluster.StoresText(stores), how, verb, inv.Flags)
-}
-
-// differences says each way in which the topology and PD differ once, with its nodes.
-func (inv *Inventory) differences() (notes []string) {
-	for _, nodes := range lists.Groups(inv.Match.All(), inv.differs) {
-		names := lists.Map(nodes, func(n topology.Node) string {
-			return n.Name()
-		})
-
-		note := strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1)
-		notes = append(notes, note)
-	}
-
-	return notes
-}
-
-// differs says where the topology and PD differ on a node, and what follows; "" where they agree.
-// NODES stands for the names of all nodes of which the same is said.
-func (inv *Inventory) differs(n topology.Node) string {
-	s, in := n.Store, n.Instance
-	marked := in != nil && in.Offline
-	byTiup := inv.Topology != nil && inv.Topology.Meta
-
-	switch {
-	case n.Ambiguous():
-		return "PD has several stores at one address: NODES. Name them by id"
-	case s == nil && marked && byTiup:
-		return "marked offline in the topology, but not in PD: NODES. This makes tiup cluster prune fail"
-	case s == nil:
-		return "in the topology, but not in PD: NODES"
-	}
-
-	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
-	case inv.EarlyTombstones[s.ID].Regions > 0: // a note of its own says what to do
-	case in == nil && uncleaned:
-		return "host not cleaned yet: NODES. If it comes back: ebb prune " + inv.Flags
-	case in != nil && s.Gone():
-		return "Tombstone: NODES. Delete data and services: ebb prune " + inv.Flags
-	case in != nil && s.Leaving() && !marked && byTiup:
-		return "Offline in PD, but not marked offline in the topology: NODES. ebb scale-in marks it"
-	case marked && !s.Leaving():
-		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
-			"Delete the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
-	case in != nil || inv.Topology == nil:
-	case !s.Gone():
-		return "in PD, but not in the topology: NODES"
-	case removed:
-		return "removed, and nothing is left to do: NODES. PD lists such stores as Tombstone for 30 days"
-	case topology.Successor(inv.Snapshot.Stores, s) == nil:
-		return "Tombstone in PD, but not in the topology: NODES. Clean its host: ebb prune " + inv.Flags
-	}
-
-	return ""
 }
 
 // Write prints the table. Where a terminal has no room for all nodes, the zones stand in for those
@@ -563,8 +461,10 @@ func statusStyle(status string) ui.Style {
 	switch {
 	case strings.HasPrefix(status, "Up|L"):
 		return ui.BrightGreen
+
 	case strings.HasPrefix(status, "Up"):
 		return ui.Green
+
 	case strings.HasPrefix(status, "Down"), status == "Ambiguous":
 		return ui.Red
 	}

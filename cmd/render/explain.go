@@ -24,8 +24,10 @@ type Explanation struct {
 
 	Region cluster.RegionID `json:"region_id"`
 	Peers  []ExplainedPeer  `json:"peers"`
+
 	// Stores are those that the Region is to leave.
 	Stores []ExplainedStore `json:"stores"`
+
 	// Operator is what PD does with the Region now, or did last within ten minutes.
 	Operator *cluster.Operator `json:"operator,omitempty"`
 
@@ -39,6 +41,7 @@ type ExplainedPeer struct {
 	Address string          `json:"address,omitempty"`
 	State   string          `json:"state"` // "unknown" for a store that PD has no record of
 	Role    string          `json:"role"`
+
 	// Health is "ok", "pending", "down", also where its store hangs or is cut off, "dead" when its
 	// store is, or "unknown" while PD's leader has received no heartbeat from its store.
 	Health string `json:"health"`
@@ -48,6 +51,7 @@ type ExplainedPeer struct {
 type ExplainedStore struct {
 	Store  cluster.StoreID  `json:"store_id"`
 	Reason placement.Reason `json:"reason"`
+
 	// Candidates are all stores but Tombstones, empty where PD looks for none.
 	Candidates []placement.Candidate `json:"candidates"`
 }
@@ -75,7 +79,8 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	answer := " can stay: none of its stores is being scaled in"
 
 	if !r.HasLeader() { // which a new leader of PD may not have heard yet
-		e.Result, answer = finding.Unknown, " has no leader that PD knows of"
+		e.Result = finding.Unknown
+		answer = " has no leader that PD knows of"
 	}
 
 	model := placement.New(ev.Snapshot, ev.Asked, ev.Running)
@@ -113,14 +118,19 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	}
 
 	e.Causes = slices.DeleteFunc(diagnose.Run(ev).Causes, func(c finding.Finding) bool {
-		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) &&
-			!slices.ContainsFunc(removed, func(id cluster.StoreID) bool { return slices.Contains(c.Stores, id) })
+		named := func(id cluster.StoreID) bool {
+			return slices.Contains(c.Stores, id)
+		}
+
+		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) && !slices.ContainsFunc(removed, named)
 	})
 
 	if removed != nil {
-		e.Result, answer = finding.Problem, " has a peer on "+cluster.StoresText(removed)+", which was removed"
+		e.Result = finding.Problem
+		answer = " has a peer on " + cluster.StoresText(removed) + ", which was removed"
 	} else if len(e.Causes) > 0 && e.Causes[0].Result == finding.Problem {
-		e.Result, answer = finding.Problem, ": "+e.Causes[0].Summary
+		e.Result = finding.Problem
+		answer = ": " + e.Causes[0].Summary
 		e.byCause = true
 	}
 
@@ -136,11 +146,17 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 }
 
 func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) ExplainedPeer {
-	e := ExplainedPeer{p.StoreID, "", "unknown", p.Role.String(), "ok"}
+	e := ExplainedPeer{
+		Store:  p.StoreID,
+		State:  "unknown",
+		Role:   p.Role.String(),
+		Health: "ok",
+	}
 
 	s := snap.Store(p.StoreID)
 	if s != nil {
-		e.Address, e.State = s.Address, s.StateName
+		e.Address = s.Address
+		e.State = s.StateName
 	}
 
 	if p.IsWitness {
@@ -152,10 +168,13 @@ func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) Expl
 	switch {
 	case snap.Has(s, cluster.Unheard) && !s.PhysicallyDestroyed:
 		e.Health = "unknown"
+
 	case !s.Live(snap.ReadAt):
 		e.Health = "dead"
+
 	case r.IsDown(p.ID) || !snap.Can(s, cluster.Vote):
 		e.Health = "down"
+
 	case r.IsPending(p.ID):
 		e.Health = "pending"
 	}

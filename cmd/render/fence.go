@@ -16,8 +16,11 @@ func Fence(o *ui.Output, r *decommission.FenceReport) {
 	})
 
 	verdict, style := string(r.Verdict), ui.Green
+
 	if r.Verdict == decommission.FencedByHost && !r.Changed {
 		verdict = "nothing to stop"
+	} else if r.Verdict == decommission.Fenceable {
+		verdict = "can be fenced"
 	}
 
 	if finding.Verdict(open) != finding.OK {

@@ -24,6 +24,7 @@ type Event struct {
 	Store *decommission.StoreWatch  `json:"store,omitempty"` // types of decommission.WatchEvent
 	Fence *decommission.FenceReport `json:"fence,omitempty"` // type "fence": how the fencing of one store ended
 	Speed *SpeedEvent               `json:"speed,omitempty"` // type "speed"
+
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
 	Diagnosis *Causes `json:"diagnosis,omitempty"`
 
@@ -50,6 +51,7 @@ func Times(speed float64) string {
 	switch speed {
 	case 0:
 		return "no limit"
+
 	case 1:
 		return "PD's own speed"
 	}

@@ -88,7 +88,7 @@ func Wrap(text string, width int) (lines []string) {
 // command is the end of a text that is to be copied: all behind the last colon, or all
 // of the text.
 var command = regexp.MustCompile(
-	`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|diff|loginctl|systemctl|ALTER TABLE) .*)$`)
+	`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) .*)$`)
 
 // leastWrap is the least number of columns that are worth wrapping into.
 const leastWrap = 20

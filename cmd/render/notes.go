@@ -1,0 +1,138 @@
+package render
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/cluster"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/lists"
+	"ebb/internal/ui"
+	"ebb/topology"
+)
+
+// conditions says what keeps stores from doing their part.
+func (inv *Inventory) conditions() (notes []string) {
+	silent := lists.Where(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiKV && s.RegionCount > 0
+	})
+
+	if len(silent) > 1 {
+		notes = append(notes, ui.Count(len(silent))+" TiKV stores are silent: "+
+			"Regions with replicas on several of them can be unavailable")
+	}
+
+	findings := diagnose.Check(inv.Snapshot, inv.Flags,
+		"hanging-disk", "cut-off-store", "low-space", "invalid-address")
+
+	for _, f := range slices.Concat(findings, diagnose.Silent(inv.Hosts, "")) {
+		if f.Result == finding.Warning || f.Result == finding.Problem {
+			notes = append(notes, f.Summary)
+		}
+	}
+
+	if notes != nil {
+		notes[len(notes)-1] += ". Details: ebb diagnose " + inv.Flags
+	}
+
+	if unasked := diagnose.Unasked(inv.Hosts); unasked != "" {
+		notes = append(notes, unasked)
+	}
+
+	for _, s := range inv.Snapshot.Stores {
+		if early := inv.EarlyTombstones[s.ID]; early.Regions > 0 {
+			notes = append(notes, early.Sentence(&s)+"; "+early.Advice())
+		}
+	}
+
+	return notes
+}
+
+// progress says how far the scale-ins have come.
+func (inv *Inventory) progress() string {
+	var stores []cluster.StoreID
+	for _, s := range inv.Leaving.Leaving() {
+		stores = append(stores, s.ID)
+	}
+
+	all := sumOf(inv.Leaving)
+
+	// Of how many is known only where ebb saw the beginning.
+	how := ui.Counted(all.Regions, "Region") + " left"
+	if moved := all.InitialRegions - all.Regions; moved > 0 {
+		how = ui.Count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
+	}
+
+	verb := "watch"
+	if r := inv.Leaving.Report; r != nil && len(r.Causes) > 0 && r.Causes[0].Result == finding.Problem {
+		verb = "diagnose"
+	}
+
+	return fmt.Sprintf("scale-in of %s: %s. Details: ebb %s %s",
+		cluster.StoresText(stores), how, verb, inv.Flags)
+}
+
+// differences says each way in which the topology and PD differ once, with its nodes.
+func (inv *Inventory) differences() (notes []string) {
+	for _, nodes := range lists.Groups(inv.Match.All(), inv.differs) {
+		names := lists.Map(nodes, func(n topology.Node) string {
+			return n.Name()
+		})
+
+		note := strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1)
+		notes = append(notes, note)
+	}
+
+	return notes
+}
+
+// differs says where the topology and PD differ on a node, and what follows; "" where they agree.
+// NODES stands for the names of all nodes of which the same is said.
+func (inv *Inventory) differs(n topology.Node) string {
+	s, in := n.Store, n.Instance
+	marked := in != nil && in.Offline
+	byTiup := inv.Topology != nil && inv.Topology.Meta
+
+	switch {
+	case n.Ambiguous():
+		return "PD has several stores at one address: NODES. Name them by id"
+
+	case s == nil && marked && byTiup:
+		return "marked offline in the topology, but not in PD: NODES. This makes tiup cluster prune fail"
+
+	case s == nil:
+		return "in the topology, but not in PD: NODES"
+	}
+
+	switch uncleaned, removed := inv.Uncleaned[s.ID]; {
+	case inv.EarlyTombstones[s.ID].Regions > 0: // a note of its own says what to do
+
+	case in == nil && uncleaned:
+		return "host not cleaned yet: NODES. If it comes back: ebb prune " + inv.Flags
+
+	case in != nil && s.Gone():
+		return "Tombstone: NODES. Delete data and services: ebb prune " + inv.Flags
+
+	case in != nil && s.Leaving() && !marked && byTiup:
+		return "Offline in PD, but not marked offline in the topology: NODES. ebb scale-in marks it"
+
+	case marked && !s.Leaving():
+		return "marked offline in the topology, but " + s.StateName + " in PD: NODES. " +
+			"Delete the mark: ebb cancel-offline " + inv.Flags + " -N " + n.Name()
+
+	case in != nil || inv.Topology == nil:
+
+	case !s.Gone():
+		return "in PD, but not in the topology: NODES"
+
+	case removed:
+		return "removed, and nothing is left to do: NODES. PD lists such stores as Tombstone for 30 days"
+
+	case topology.Successor(inv.Snapshot.Stores, s) == nil:
+		return "Tombstone in PD, but not in the topology: NODES. Clean its host: ebb prune " + inv.Flags
+	}
+
+	return ""
+}
