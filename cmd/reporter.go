@@ -229,12 +229,7 @@ func (r *reporter) waited(w *decommission.Watch, err error) {
 func (r *reporter) diagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
 	causes := render.Likeliest(report, likeliest)
 
-	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, func(screen *ui.Output) {
-		for _, line := range causes.Lines() {
-			rest := strings.TrimLeft(line, " ")
-			screen.Hang(line[:len(line)-len(rest)], rest)
-		}
-	})
+	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, causes.Write)
 }
 
 // slowPD remembers how slow PD was, which is the reason why a command takes long. PD that is

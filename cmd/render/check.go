@@ -30,7 +30,9 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 
 	switch l := r.Loss.Losses; {
 	case r.Loss.Answer == cluster.No && l.Err == nil:
-		warning := "Do not just switch " + these + " off: " + ui.Counted(l.Lost, "Region") + " would stop."
+		regions := ui.Counted(l.Lost, "Region")
+
+		warning := "Do not just switch " + these + " off: " + regions + " would stop."
 		if possible {
 			warning += " A scale-in moves the Regions first."
 		}
@@ -53,6 +55,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 	}
 }
 
+// printNext prints the command that scales in the stores.
 func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
 	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+idsOf(stores))
 }
@@ -188,10 +191,12 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 	return c.Common
 }
 
+// load says how full the receivers of a scale-in are afterwards.
 func load(l placement.Load) string {
 	return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region")
 }
 
+// candidateRow has the columns of check.
 func candidateRow(c decommission.RatedStore) []ui.Cell {
 	var took, receivers string
 
@@ -208,14 +213,16 @@ func candidateRow(c decommission.RatedStore) []ui.Cell {
 		possible, style = "yes, but", ui.Yellow
 	}
 
-	if c.Answer == cluster.Yes && c.Receivers.Stores > 0 {
-		receivers = load(c.Receivers)
-	}
+	if c.Answer == cluster.Yes {
+		if c.Receivers.Stores > 0 {
+			receivers = load(c.Receivers)
+		}
 
-	if c.Answer == cluster.Yes && c.Regions == 0 {
-		took = "at once"
-	} else if c.Answer == cluster.Yes && c.Estimate != nil {
-		took = estimate(c.Estimate.TimeLeft)
+		if c.Regions == 0 {
+			took = "at once"
+		} else if c.Estimate != nil {
+			took = estimate(c.Estimate.TimeLeft)
+		}
 	}
 
 	return []ui.Cell{

@@ -172,22 +172,19 @@ func Likeliest(r *diagnose.Report, n int) *Causes {
 	return &Causes{r.Result, r.Headline, holding[:min(len(holding), n)]}
 }
 
-// Lines are the causes for a person, each with the next command.
-func (c *Causes) Lines() (lines []string) {
+// Write prints the causes, each with the next command.
+func (c *Causes) Write(o *ui.Output) {
 	if len(c.Causes) == 0 {
-		return []string{"  no cause found: " + ui.Clean(c.Headline)}
+		o.Hang("  ", "no cause found: "+c.Headline)
 	}
 
 	for i, cause := range c.Causes {
-		lines = append(lines, fmt.Sprintf("  %d. %s %s: %s",
-			i+1, cause.ID, cause.Name, ui.Clean(cause.Summary)))
+		o.Hang("  ", fmt.Sprintf("%d. %s %s: %s", i+1, cause.ID, cause.Name, cause.Summary))
 
 		if cause.Next != "" {
-			lines = append(lines, "     next: "+ui.Clean(cause.Hint()))
+			o.Hang("     ", "next: "+cause.Hint())
 		}
 	}
-
-	return lines
 }
 
 // capital begins a sentence.

@@ -183,6 +183,7 @@ func NewDisplay(inv *Inventory) *Display {
 	return d
 }
 
+// node joins what the topology and PD say of a node, and finds its status.
 func (inv *Inventory) node(node topology.Node) DisplayNode {
 	in, s := node.Instance, node.Store
 	n := DisplayNode{
@@ -274,6 +275,7 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	return "N/A"
 }
 
+// store returns what PD says of a store, and how far its scale-in has come.
 func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 	snap := inv.Snapshot
 	info := &StoreInfo{

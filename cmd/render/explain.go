@@ -145,6 +145,7 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	return e
 }
 
+// explainPeer says what a peer does for its Region, and how healthy it is.
 func explainPeer(snap *cluster.Snapshot, r *cluster.Region, p cluster.Peer) ExplainedPeer {
 	e := ExplainedPeer{
 		Store:  p.StoreID,

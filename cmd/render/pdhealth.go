@@ -22,6 +22,7 @@ func PDHealth(o *ui.Output, h *pdhealth.Health) {
 	o.Table(lists.Map(h.Members, memberRow))
 }
 
+// memberRow has the columns of pd health.
 func memberRow(m pdhealth.Probe) []ui.Cell {
 	var write, size string
 

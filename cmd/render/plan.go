@@ -262,6 +262,7 @@ func Outcome(o *ui.Output, outcome change.Outcome) {
 	printResult(o, outcome.Result, text)
 }
 
+// printResult prints a line of progress, behind a column with the result.
 func printResult(o *ui.Output, result change.StepResult, text string) {
 	o.Hang(fmt.Sprintf("%-8s ", result), text)
 }

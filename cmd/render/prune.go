@@ -16,12 +16,18 @@ import (
 // removal sums up the steps of a prune.
 type removal struct {
 	// dirs are the steps that delete or rename a directory, on hosts.
-	dirs         []change.Step
-	hosts, units []string
-	bytes        uint64
-	renames      bool
+	dirs  []change.Step
+	hosts []string
+
+	// units are stopped and removed.
+	units []string
+
+	// bytes is the size of dirs, and renames is set if their data is kept.
+	bytes   uint64
+	renames bool
 }
 
+// removalOf sums up the steps that remove something from a host.
 func removalOf(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
@@ -43,6 +49,7 @@ func removalOf(steps []change.Step) (r removal) {
 	return r
 }
 
+// hostOf returns the host of a step without the port of SSH.
 func hostOf(s *change.Step) string {
 	return cmp.Or(cluster.HostOf(s.Host), s.Host)
 }
@@ -68,7 +75,8 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 		where := ""
 		if len(all.hosts) > 1 {
-			where = "on " + cluster.Word(len(d.hosts), d.hosts[0], ui.Counted(len(d.hosts), "host"))
+			n := len(d.hosts)
+			where = "on " + cluster.Word(n, d.hosts[0], ui.Counted(n, "host"))
 		}
 
 		rows = append(rows, []ui.Cell{
@@ -104,13 +112,8 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		}
 	}
 
-	label := "Will also be removed: "
-	if dirs == nil && all.units == nil {
-		label = "Will be removed: "
-	}
-
 	if records != nil {
-		o.Hang(label, strings.Join(records, ", "))
+		o.Hang("Will be removed: ", strings.Join(records, ", "))
 	}
 
 	if plan.View.Then != "" {

@@ -50,6 +50,7 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 	}
 }
 
+// reportClock writes a time in UTC, without the year.
 func reportClock(at time.Time) string {
 	return at.UTC().Format(time.Stamp)
 }
@@ -128,8 +129,12 @@ type chart struct {
 	Lines []string
 }
 
+// newChart draws one value of the scale-ins, from the beginning of the first one until to.
 func newChart(
-	title string, scaleIns []*report.ScaleIn, to time.Time, value func(report.Point) float64,
+	title string,
+	scaleIns []*report.ScaleIn,
+	to time.Time,
+	value func(report.Point) float64,
 ) chart {
 	c := chart{Title: title, Top: 1}
 	from := scaleIns[0].Began
@@ -150,7 +155,9 @@ func newChart(
 			}
 
 			x := p.Time.Sub(from).Seconds() / max(to.Sub(from).Seconds(), 1)
-			path = fmt.Appendf(path, stroke, 100*x, 100-100*value(p)/c.Top)
+			y := 1 - value(p)/c.Top
+
+			path = fmt.Appendf(path, stroke, 100*x, 100*y)
 		}
 
 		c.Lines = append(c.Lines, string(path))

@@ -36,6 +36,7 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 	return lines
 }
 
+// zoneRow has the columns of a zone, with an arrow for each figure that changes.
 func zoneRow(z placement.Zone) []ui.Cell {
 	stores := fromTo(z.Now.Stores, z.After.Stores, ui.Count)
 	regions := fromTo(z.Now.Regions, z.After.Regions, ui.Count)

@@ -83,6 +83,7 @@ func Watch(w *decommission.Watch, width int, color bool) []string {
 	return append(headline, table...)
 }
 
+// watchRow has the columns of watch, for a store or the sum of all.
 func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
 	var moved, speed string
 

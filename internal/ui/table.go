@@ -23,7 +23,7 @@ type Cell struct {
 	optional bool
 }
 
-// Wide, in place of the order in which columns give way, shows a column only with --wide.
+// Wide shows a column only with --wide. It stands in place of the order in which columns give way.
 const Wide = -1
 
 // Text returns a cell of the column with this name. On a narrow terminal the column with the highest
