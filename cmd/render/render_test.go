@@ -275,3 +275,13 @@ func TestCleaned(t *testing.T) {
 
 	golden.Check(t, "cleaned.txt", []byte(streams.ErrBuf.String()))
 }
+
+// A person reads words in place of the verdict of JSON.
+func TestFenceOfADryRun(t *testing.T) {
+	streams := ui.Test("")
+	Fence(streams.Out, &decommission.FenceReport{StoreID: 4, Verdict: decommission.Fenceable})
+
+	if screen := streams.OutBuf.String(); !strings.Contains(screen, "can be fenced") {
+		t.Error(screen)
+	}
+}
