@@ -124,7 +124,9 @@ func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.
 
 	silent, err := p.Preview(ctx, plan, o.ssh.timeout)
 	if err != nil {
-		return nil, &hintedError{err, "without --prune the store can be scaled in all the same"}
+		ways := append(hintsOf(err), "without --prune the store can be scaled in all the same")
+
+		return nil, &hintedError{err, strings.Join(ways, "; ")}
 	}
 
 	then := plan.View.Then + " Once Tombstone, the data will be deleted for good " + deletions(p.Cleanings)

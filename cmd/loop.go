@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/cmd/render"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
@@ -131,6 +132,8 @@ type loop struct {
 	agreed bool
 	// began is when that was, and advanced when a store was last on the move.
 	began, advanced time.Time
+	// saidWaiting is the time of the last line of sayWaiting.
+	saidWaiting time.Time
 	// halted says why no further store begins to leave: a colleague has cancelled one, or PD has
 	// lost count of its Regions. Those that have left are cleaned all the same.
 	halted error
@@ -353,6 +356,7 @@ func (l *loop) pause(ctx context.Context) error {
 	sleep := l.waiting.interval
 	if l.watch.Done() {
 		sleep = tryAgain
+		l.sayWaiting()
 	}
 
 	if l.env.Sleep(ctx, min(sleep, l.timeLeft())) != nil {
@@ -360,6 +364,24 @@ func (l *loop) pause(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+// sayWaiting says every few minutes that only stores are left whose step has failed, and for how long
+// ebb tries again.
+func (l *loop) sayWaiting() {
+	const every = 5 * time.Minute
+
+	waiting, now := lists.Where(l.unfinished(), (*storeProgress).waits), l.env.Now()
+	if len(waiting) == 0 || now.Sub(l.saidWaiting) < every {
+		return
+	}
+
+	l.saidWaiting = now
+
+	names := render.SomeOf(lists.Map(waiting, (*storeProgress).name))
+	until := l.advanced.Add(giveUp).Format("15:04")
+
+	l.env.say(kindNote, "ebb tries %s again until %s, and Ctrl-C is safe: %s", names, until, because(waiting[0].failed))
 }
 
 // overdue returns why the loop must not wait any longer, nil if it may.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,6 +41,13 @@ func (s *sshOptions) register(c *cobra.Command) {
 	f.StringSliceVar(
 		&s.knownHosts, "known-hosts", nil, "known_hosts `FILE`s, in place of those of ssh_config")
 	f.DurationVar(&s.timeout, "ssh-timeout", 10*time.Second, "longest wait for a connection to a host")
+}
+
+// flags repeats on a command line how to log in, each flag after a blank.
+func (s *sshOptions) flags() string {
+	return flagWith(" --ssh-user", s.user) +
+		flagWith(" -i", strings.Join(s.identities, ",")) +
+		flagWith(" --known-hosts", strings.Join(s.knownHosts, ","))
 }
 
 // sshDialer is a hostDialer over SSH.
@@ -94,6 +102,7 @@ func (l *loop) site(ctx context.Context, ssh *sshOptions) (s *decommission.Site,
 		Inventory: cmp.Or(t.topology, new(topology.Topology)),
 		Record:    t.record,
 		Actor:     e.Actor,
+		PruneWith: "ebb prune " + t.flags + ssh.flags(),
 		Now:       e.Now,
 		Sleep:     e.Sleep,
 		Say:       l.report.once,

@@ -187,14 +187,15 @@ func newBench(t *testing.T) *bench {
 	b.store.DeployPath = tikvRoot + "/bin"
 
 	b.site = &Site{
-		Request: Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
-		Snap:    snapshot(b.stores...),
-		Record:  b,
-		Removed: record.RemovedHosts{},
-		LogIn:   func(context.Context, string, bool) (Host, error) { return &b.fakeHost, b.login },
-		Now:     func() time.Time { return b.clock },
-		Sleep:   b.sleep,
-		Say:     func(string) {},
+		PruneWith: "ebb prune prod",
+		Request:   Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
+		Snap:      snapshot(b.stores...),
+		Record:    b,
+		Removed:   record.RemovedHosts{},
+		LogIn:     func(context.Context, string, bool) (Host, error) { return &b.fakeHost, b.login },
+		Now:       func() time.Time { return b.clock },
+		Sleep:     b.sleep,
+		Say:       func(string) {},
 	}
 
 	b.site.Inventory = b.parse("tikv_servers: [{host: 10.0.0.4, ignore_exporter: true}]")

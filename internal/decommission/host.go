@@ -56,6 +56,9 @@ type Site struct {
 
 	// LogIn connects to "host:port". It is nil without a topology, which says how.
 	LogIn func(ctx context.Context, address string, sudo bool) (Host, error)
+	// PruneWith begins a command that prunes this cluster with the same login, for advice.
+	PruneWith string
+
 	Now   func() time.Time
 	Sleep func(context.Context, time.Duration) error
 	Say   func(text string)

@@ -202,7 +202,7 @@ func (c *Cleaning) warnKept() {
 	for _, part := range c.Withheld {
 		c.check(finding.Warning, "paths",
 			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, c.Host),
-			fmt.Sprintf("to delete it as well: ebb prune %s -N %s", c.Cluster, c.name()))
+			fmt.Sprintf("to delete it as well: %s -N %s", c.PruneWith, c.name()))
 	}
 }
 
@@ -367,9 +367,9 @@ func (p *Prune) planRecords(late []*cluster.Store) {
 
 		if len(late) > 0 && !p.Destroyed && p.plan.Err() == nil { // a refusal has its own advice
 			f.Next = finding.Choose(1,
-				"if the host comes back: ebb prune "+p.Cluster,
-				fmt.Sprintf("if the machine was destroyed: ebb prune %s -N %s --destroyed",
-					p.Cluster, cluster.Join(cluster.StoreIDs(late), ",")))
+				"if the host comes back: "+p.PruneWith,
+				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed",
+					p.PruneWith, cluster.Join(cluster.StoreIDs(late), ",")))
 		}
 
 		p.plan.Findings = append(p.plan.Findings, f)

@@ -265,7 +265,7 @@ func (c *Cleaning) hasData() bool {
 // unseen says what becomes of a host that could not be asked.
 func (c *Cleaning) unseen(err error, loggedIn bool) {
 	result, summary := finding.Unknown, fmt.Sprintf("could not inspect host %s of %s", c.login, c.name())
-	prune := fmt.Sprintf("ebb prune %s -N %s", c.Cluster, c.name())
+	prune := c.PruneWith + " -N " + c.name()
 
 	next := finding.Choose(1,
 		"restore SSH access",
