@@ -375,7 +375,8 @@ func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Regi
 
 	if errors.Is(err, pdclient.ErrPanicked) {
 		for r, err = range t.pd.Regions(ctx, pdclient.RegionScan{}) {
-			if ok = r.ID == id; ok || err != nil {
+			ok = r.ID == id
+			if ok || err != nil {
 				break
 			}
 		}

@@ -68,7 +68,8 @@ var (
 // read reads and shows how far the stores are that PD empties, and once a minute what their Regions
 // wait for.
 func (l *loop) read(ctx context.Context) {
-	if l.latest = nil; !l.agreed || l.destination < offline {
+	l.latest = nil
+	if !l.agreed || l.destination < offline {
 		return
 	}
 
@@ -79,7 +80,8 @@ func (l *loop) read(ctx context.Context) {
 		l.advance(gone, offline)
 	}
 
-	if l.follow(ctx); len(l.watch.Stores) == 0 {
+	l.follow(ctx)
+	if len(l.watch.Stores) == 0 {
 		return
 	}
 
@@ -95,7 +97,8 @@ func (l *loop) read(ctx context.Context) {
 		l.report.contact(err)
 	}
 
-	if l.away = err; err == nil && !l.watch.Done() {
+	l.away = err
+	if err == nil && !l.watch.Done() {
 		l.latest = now
 	}
 }
@@ -219,7 +222,8 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 
 	// A stall that a cure is about to end is explained only if it lasts until the next diagnosis.
 	cure, tried := decommission.PlanUnblock(l.verb, snap, report, t.pd), l.cured
-	if l.cured = l.verb != "" && cure.Changes() > 0; l.cured {
+	l.cured = l.verb != "" && cure.Changes() > 0
+	if l.cured {
 		l.cure = cure
 	}
 

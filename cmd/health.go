@@ -55,7 +55,8 @@ func (t *target) snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 			t.matchAddresses(ctx, snap)
 			t.nameHosts(snap)
 
-			if readings++; readings <= 2 {
+			readings++
+			if readings <= 2 {
 				doubted = snap
 			}
 

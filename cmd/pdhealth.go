@@ -134,7 +134,8 @@ func (t *target) pdHealth(ctx context.Context, patience time.Duration) (*pdhealt
 		stop() // it is known by now whether the clock was saved
 	}
 
-	if h.Clock.Advances = <-advances; writes && !h.Clock.Advances {
+	h.Clock.Advances = <-advances
+	if writes && !h.Clock.Advances {
 		if clock, err := t.pd.Clock(ctx); err == nil {
 			saved := metadata.SavedClock(ctx, t.pd.Keys())
 			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
@@ -230,7 +231,8 @@ func clockAdvances(ctx context.Context, pd *pdclient.Client) bool {
 
 	for ctx.Err() == nil {
 		saved := metadata.SavedClock(ctx, pd.Keys()).UnixNano()
-		if first = cmp.Or(first, saved); saved > first {
+		first = cmp.Or(first, saved)
+		if saved > first {
 			return true
 		}
 

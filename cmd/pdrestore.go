@@ -122,7 +122,8 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 		hosts := x.env.Hosts(x.t, &x.sshOptions)
 		defer hosts.Close()
 
-		if x.noLogin = x.logIn(ctx, hosts); x.noLogin != nil {
+		x.noLogin = x.logIn(ctx, hosts)
+		if x.noLogin != nil {
 			x.warn("no-login", "ebb cannot do the steps on the hosts: "+x.noLogin.Error(),
 				"make the steps on the hosts by hand")
 		}
@@ -757,7 +758,8 @@ func (x *pdRestore) findData(ctx context.Context) (found pdData, err error) {
 		}
 
 		for line := range strings.Lines(said) {
-			switch line = strings.TrimSpace(line); line {
+			line = strings.TrimSpace(line)
+			switch line {
 			case "at the new port":
 				found.atNewPort = true
 

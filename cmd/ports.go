@@ -63,7 +63,8 @@ func (t *target) living(but ...cluster.StoreID) []string {
 			continue
 		}
 
-		if list = append(list, n.Store.Address); n.Instance != nil { // a firewall can admit SSH only
+		list = append(list, n.Store.Address)
+		if n.Instance != nil { // a firewall can admit SSH only
 			list = append(list, hostAddress(n.Instance))
 		}
 	}

@@ -235,7 +235,8 @@ func (q *query) printList(
 	n := 0
 
 	for text, err := range elements {
-		if n++; n > 1 {
+		n++
+		if n > 1 {
 			last = append(last, ',')
 		}
 

@@ -320,7 +320,8 @@ func (w *waits) tick() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.runs = len(w.open) > 0; !w.runs {
+	w.runs = len(w.open) > 0
+	if !w.runs {
 		w.said = time.Time{}
 		return
 	}

@@ -61,7 +61,8 @@ func (t *target) allRegions(ctx context.Context) iter.Seq2[cluster.Region, error
 		shown := t.Now()
 		// The largest pages take the least time.
 		for r, err := range t.pd.Regions(ctx, pdclient.RegionScan{PageSize: 10240}) {
-			if n++; n%1024 == 0 && t.Now().Sub(shown) >= time.Second {
+			n++
+			if n%1024 == 0 && t.Now().Sub(shown) >= time.Second {
 				shown = t.Now()
 				frame.Update(fmt.Sprintf("read %s Regions", ui.Count(int64(n))))
 			}

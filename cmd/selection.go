@@ -132,7 +132,8 @@ func (s clusterChoice) orUsual(env *Env, args ...string) clusterChoice {
 		return usual
 	}
 
-	if s.name = env.Streams.Getenv("EBB_CLUSTER"); s.name == "" {
+	s.name = env.Streams.Getenv("EBB_CLUSTER")
+	if s.name == "" {
 		if names, _ := file.ClusterNames(); len(names) == 1 { // open reports the error
 			s.name = names[0]
 		}
@@ -463,7 +464,8 @@ func (t *target) matchAddresses(ctx context.Context, snap *cluster.Snapshot) {
 		}
 
 		in := match.Nodes[i].Instance
-		if in.KnownAs = s.Address; t.again {
+		in.KnownAs = s.Address
+		if t.again {
 			continue
 		}
 

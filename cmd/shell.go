@@ -63,7 +63,8 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 
 			t.pd.Close()
 
-			if name = strings.Join(where.pd, ","); t.topology != nil {
+			name = strings.Join(where.pd, ",")
+			if t.topology != nil {
 				name = filepath.Base(t.name())
 			}
 		}

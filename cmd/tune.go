@@ -84,7 +84,8 @@ answer meanwhile. That is for a cluster that is not in use.` +
 
 // speedUp is scale-in --wait --tune for the stores that are leaving already.
 func (o *scaleInOptions) speedUp(ctx context.Context, l *loop) error {
-	if l.take(l.target.leavingNodes()); len(l.stores) == 0 {
+	l.take(l.target.leavingNodes())
+	if len(l.stores) == 0 {
 		return ExitNo.error(
 			"tune apply: no scale-in is running",
 			"start with: ebb scale-in "+l.target.flags+" --wait --tune",
@@ -299,7 +300,8 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 	// the very end either, or when the Regions could not be read.
 	outlook := cmp.Or(l.watch.Report.Outlook, new(placement.Outlook))
 	if u.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
-		if u.scope = tune.NewScope(l.diagnosed, outlook); l.watch.Report.Outlook == nil {
+		u.scope = tune.NewScope(l.diagnosed, outlook)
+		if l.watch.Report.Outlook == nil {
 			u.scope.Cannot = "the Regions could not be read"
 		}
 	}

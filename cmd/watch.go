@@ -58,7 +58,8 @@ func (opts *watchOptions) watch(ctx context.Context, l *loop) error {
 		r.line("no scale-in is running")
 
 		unpruned := t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-		if unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil }); len(unpruned) > 0 {
+		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
+		if len(unpruned) > 0 {
 			r.line("%s", t.toPrune(storeIDs(unpruned)))
 		}
 

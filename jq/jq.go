@@ -155,7 +155,8 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 	for text, err := range elements {
 		var value any
 
-		if size += len(text); size > wholeLimit && !p.streams {
+		size += len(text)
+		if size > wholeLimit && !p.streams {
 			err = ErrTooLarge
 		} else if err == nil {
 			value, err = d.decode(text, p.members)
@@ -166,7 +167,8 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 			break
 		}
 
-		if batch = append(batch, value); len(batch) == 128 {
+		batch = append(batch, value)
+		if len(batch) == 128 {
 			to <- batch
 			batch = nil
 		}
@@ -185,7 +187,8 @@ type arriving struct {
 
 func (a *arriving) Next() (any, bool) {
 	if len(a.values) == 0 {
-		if a.values = <-a.batches; len(a.values) == 0 { // only the last batch can be empty
+		a.values = <-a.batches
+		if len(a.values) == 0 { // only the last batch can be empty
 			return nil, false
 		}
 	}
@@ -318,7 +321,8 @@ func readMembers(d *decoder, members []string) (map[string]any, error) {
 		name, known := d.names[string(text)]
 		if !known {
 			plain, _ := jsontext.AppendUnquote(nil, text) // it replaces what is no UTF-8
-			if name = string(plain); len(d.names) < 1000 {
+			name = string(plain)
+			if len(d.names) < 1000 {
 				d.names[string(text)] = name
 			}
 		}

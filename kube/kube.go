@@ -117,7 +117,8 @@ func list[T any](ctx context.Context, k *kube, of kind, selector string) (all []
 
 		all = append(all, items...)
 
-		if options.Continue = page.GetContinue(); options.Continue == "" {
+		options.Continue = page.GetContinue()
+		if options.Continue == "" {
 			return all, nil
 		}
 	}

@@ -53,7 +53,8 @@ func (k *kube) reachPD(ctx context.Context, c *tidbCluster, t *tunnel) (err erro
 		}
 	}
 
-	if t.url = k.pd; t.url == "" {
+	t.url = k.pd
+	if t.url == "" {
 		address, err := k.forwardAny(ctx, c, t)
 		if err != nil {
 			return err

@@ -34,7 +34,8 @@ type s3Storage struct {
 // objects that its clean job deletes. It is "" for a whole bucket, or ends with a slash.
 func (s *s3Storage) place() (bucket, prefix string) {
 	bucket, prefix, _ = strings.Cut(strings.Trim(s.Bucket, "/")+"/"+strings.Trim(s.Prefix, "/"), "/")
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+	prefix = strings.Trim(prefix, "/")
+	if prefix != "" {
 		prefix += "/"
 	}
 

@@ -95,7 +95,8 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 		v.stores = append(v.stores, s)
 	}
 
-	if v.pdErr = k.reachPD(ctx, c, &v.pd); v.pdErr == nil {
+	v.pdErr = k.reachPD(ctx, c, &v.pd)
+	if v.pdErr == nil {
 		v.pdErr = v.join(ctx)
 	}
 

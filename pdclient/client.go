@@ -718,7 +718,8 @@ func (c *Client) checkCluster(base string, id uint64) error {
 		}
 	}
 
-	if c.clusterID = cmp.Or(c.clusterID, id); id != c.clusterID {
+	c.clusterID = cmp.Or(c.clusterID, id)
+	if id != c.clusterID {
 		return fmt.Errorf("use pd %s: %w: cluster id %d, expected %d", base, ErrOtherCluster, id, c.clusterID)
 	}
 

@@ -185,7 +185,8 @@ func (a *answer) readList(body io.Reader, counted func(int) error, read elements
 
 	n := 0
 	list.Regions = func(d *jsontext.Decoder) error {
-		if n++; n == 1 && counted != nil {
+		n++
+		if n == 1 && counted != nil {
 			if err := counted(list.Count); err != nil {
 				return err
 			}
@@ -220,7 +221,8 @@ func sequence[T any](part func(*listed) T, walk func(each func(*listed) error) e
 		stopped := false
 
 		err := walk(func(r *listed) error {
-			if stopped = !yield(part(r), nil); stopped {
+			stopped = !yield(part(r), nil)
+			if stopped {
 				return errStopped
 			}
 
@@ -248,7 +250,8 @@ func (c *Client) stream(
 	var r listed
 
 	return a.readList(a.stream, counted, func(d *jsontext.Decoder) (err error) {
-		if r = (listed{}); raw {
+		r = (listed{})
+		if raw {
 			r.text, err = d.ReadValue()
 			r.text = bytes.Clone(r.text)
 		} else if err = readRegion(d, &r.Region, false); err == nil && r.ID == 0 {
@@ -437,7 +440,8 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error
 		case i >= 0:
 			held, next = held[:i], held[i].StartKey
 		case problem != nil: // the next heartbeat can mend it
-			if waits++; waits == gapAttempts {
+			waits++
+			if waits == gapAttempts {
 				return cmp.Or(passOn(held, each), problem)
 			}
 
@@ -600,7 +604,8 @@ func (c *Client) region(ctx context.Context, id cluster.RegionID) (none listed, 
 		ApproximateSize int64
 	}](a)
 
-	switch w.ApproximateSizeMiB = w.ApproximateSize; w.ID {
+	w.ApproximateSizeMiB = w.ApproximateSize
+	switch w.ID {
 	case 0:
 		return none, err
 	case id:
@@ -718,7 +723,8 @@ func (c *Client) RegionGap(ctx context.Context) error {
 		var lasting error
 
 		for _, hole := range slices.Backward(holes) {
-			if seen[string(hole[0])]++; seen[string(hole[0])] >= attempt {
+			seen[string(hole[0])]++
+			if seen[string(hole[0])] >= attempt {
 				lasting = &RegionGapError{hole[0], hole[1]}
 			}
 		}

@@ -59,7 +59,8 @@ func stop(ctx context.Context, list ...instance) error {
 				signal = syscall.SIGKILL
 			}
 
-			if time.Sleep(50 * time.Millisecond); ctx.Err() != nil {
+			time.Sleep(50 * time.Millisecond)
+			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 		}

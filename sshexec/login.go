@@ -140,7 +140,8 @@ func (m *machine) routeBy(config string) *route {
 		r.agent = os.Getenv(r.agent)
 	}
 
-	if r.alias = r.address; settings["hostkeyalias"] != "" {
+	r.alias = r.address
+	if settings["hostkeyalias"] != "" {
 		r.alias = net.JoinHostPort(settings["hostkeyalias"], "22")
 	}
 

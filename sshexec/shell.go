@@ -246,7 +246,8 @@ func (s *shell) read(marker string) (a answer) {
 	stdout, status := readUpTo(s.stdout, marker)
 	a.stdout, a.stderr = stdout, <-stderr
 
-	if a.status, a.err = strconv.Atoi(status); a.err != nil {
+	a.status, a.err = strconv.Atoi(status)
+	if a.err != nil {
 		a.err = errors.New("connection lost")
 	}
 

@@ -240,7 +240,8 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 // hostKey returns one name for all names of this machine. Other addresses of 127.0.0.0/8 stay
 // different hosts: playgrounds use them.
 func hostKey(host string) string {
-	if host = normal(host); host == "::1" || strings.HasPrefix(host, "127.0.0.") {
+	host = normal(host)
+	if host == "::1" || strings.HasPrefix(host, "127.0.0.") {
 		return "localhost"
 	}
 

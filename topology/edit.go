@@ -171,7 +171,8 @@ func (in *Instance) extent(lines []string) (head, dash, end int) {
 	}
 
 	for head = dash; in.at.index > 0 && head > 0 && starts(head-1, "#") && indent(head-1) == indent(dash); {
-		if head--; disabledEntry.MatchString(lines[head]) {
+		head--
+		if disabledEntry.MatchString(lines[head]) {
 			return dash, dash, end
 		}
 	}

@@ -199,7 +199,8 @@ func (t *Topology) only(id string) (*Instance, error) {
 // store.
 func (m *Match) Select(specs []string) (selected []Node, failed error) {
 	for name := range strings.SplitSeq(strings.Join(specs, ","), ",") {
-		if name = strings.TrimSpace(name); name == "" {
+		name = strings.TrimSpace(name)
+		if name == "" {
 			continue
 		}
 

@@ -509,7 +509,8 @@ func (e *entry) resolve(g *Global, ports []port) (err error) {
 			err = fmt.Errorf("line %d: %s is not a number", e.Line, p.field)
 		}
 
-		if n = cmp.Or(n, p.usual); n != 0 {
+		n = cmp.Or(n, p.usual)
+		if n != 0 {
 			e.Ports = append(e.Ports, n)
 		}
 
@@ -591,7 +592,8 @@ func dirsIn(settings map[string]any, names ...string) (dirs []string) {
 
 		for _, item := range append(list, settings[name]) {
 			dir, _ := item.(string)
-			if dir = path.Clean(dir); path.IsAbs(dir) {
+			dir = path.Clean(dir)
+			if path.IsAbs(dir) {
 				dirs = lists.AppendNew(dirs, dir)
 			}
 		}

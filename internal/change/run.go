@@ -88,7 +88,8 @@ func (r *run) group(ctx context.Context, steps []*Step, failed bool) {
 		o, stopped := Outcome{Step: *s, Result: NotTried}, false
 
 		if !failed || s.Always {
-			if stopped = ctx.Err() != nil; !stopped {
+			stopped = ctx.Err() != nil
+			if !stopped {
 				o = r.make(ctx, s)
 			}
 

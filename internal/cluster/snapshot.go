@@ -277,7 +277,8 @@ func (r Release) Since(versions ...string) bool {
 	var first Release
 
 	for _, version := range versions {
-		if first = ParseRelease(version); r.Major == first.Major && r.Minor == first.Minor {
+		first = ParseRelease(version)
+		if r.Major == first.Major && r.Minor == first.Minor {
 			break
 		}
 	}

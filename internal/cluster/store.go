@@ -627,7 +627,8 @@ func (s *Snapshot) Misplaced() []Machine {
 func (s *Store) machineNames() []string {
 	names := slices.Clone(s.Hosts)
 	host, _, err := net.SplitHostPort(s.Address)
-	if host = strings.ToLower(host); err == nil && !slices.Contains(names, host) {
+	host = strings.ToLower(host)
+	if err == nil && !slices.Contains(names, host) {
 		names = append(names, host)
 	}
 

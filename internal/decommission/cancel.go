@@ -163,7 +163,8 @@ func (p *planner) commonLimit(s *change.PlannedStore) cluster.StoreLimit {
 			continue
 		}
 
-		if votes[limit]++; votes[limit] > votes[best] {
+		votes[limit]++
+		if votes[limit] > votes[best] {
 			best = limit
 		}
 	}

@@ -497,7 +497,8 @@ func (c *Choice) findCommon(options []*Scenario) {
 
 	for _, o := range options {
 		for _, f := range o.Findings {
-			if found[f.Summary]++; f.ID != "" && found[f.Summary] == len(options)/2+1 {
+			found[f.Summary]++
+			if f.ID != "" && found[f.Summary] == len(options)/2+1 {
 				f.Stores = change.IDsOf(o.Stores)
 				c.Common = append(c.Common, f)
 			}

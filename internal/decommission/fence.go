@@ -902,7 +902,8 @@ func (f *fence) verifyUnit(ctx context.Context) bool {
 		return false
 	}
 
-	if f.seen = now; f.replaced() { // the old disk can be back by now
+	f.seen = now
+	if f.replaced() { // the old disk can be back by now
 		f.proc = f.process(now, f.Now())
 	}
 

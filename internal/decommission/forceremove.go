@@ -85,7 +85,8 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 
 		p.Add(s)
 
-		if one.finished = one.node != "" && !one.replaced(); one.finished {
+		one.finished = one.node != "" && !one.replaced()
+		if one.finished {
 			forgotten = append(forgotten, &one.deployment)
 		}
 	}

@@ -327,7 +327,8 @@ func (v *hostView) readLog(p *diagnose.Process, now time.Time) {
 			p.Ready, p.Tries, p.LastError = at, 0, ""
 
 		case entry.Level == "FATAL":
-			if p.Tries++; p.Tries == 1 {
+			p.Tries++
+			if p.Tries == 1 {
 				p.FirstTry = at
 			}
 

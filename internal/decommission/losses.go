@@ -129,7 +129,8 @@ func ScanLosses(
 	l.Err = errors.New("PD knows no Region: its cache can be empty")
 
 	for r, err := range all {
-		if l.Err = err; err != nil {
+		l.Err = err
+		if err != nil {
 			break
 		}
 
@@ -152,7 +153,8 @@ func (l *Losses) Settle(
 	var heard map[cluster.RegionID]bool
 
 	if len(l.unsized) > 0 && l.Err == nil && l.Lost == 0 {
-		if heard, l.Err = reported(ctx, snap); heard == nil {
+		heard, l.Err = reported(ctx, snap)
+		if heard == nil {
 			l.untold = len(l.unsized)
 		}
 	}
@@ -208,7 +210,8 @@ func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
 }
 
 func (g *LossGroup) add(r *cluster.Region, v cluster.LossVerdict) {
-	if g.Count++; g.Count <= cluster.MaxExamples {
+	g.Count++
+	if g.Count <= cluster.MaxExamples {
 		table, _ := cluster.TableID(r.StartKey)
 		start, end := fmt.Sprintf("%X", r.StartKey), fmt.Sprintf("%X", r.EndKey)
 
@@ -336,7 +339,8 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 // sudden words the losses for stores that still run. dead are those to start first.
 func (l *Losses) sudden(tables map[int64]diagnose.TableInfo, dead []*cluster.Store) []finding.Finding {
 	next := "do not switch them off; a scale-in moves the Regions first: ebb scale-in"
-	if dead = l.needed(dead); len(dead) > 0 {
+	dead = l.needed(dead)
+	if len(dead) > 0 {
 		next = "start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store"
 	}
 

@@ -192,7 +192,8 @@ func (p *planner) readAgain(ctx context.Context) error {
 		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Verb, err)
 	}
 
-	if p.snap = snap; snap.Members == nil {
+	p.snap = snap
+	if snap.Members == nil {
 		unread := p.pd()
 		unread.Summary += ": " + unread.Evidence[0]
 

@@ -84,7 +84,8 @@ func (p *Prune) settle(ctx context.Context) error {
 
 		// With more than before, PD's leader has changed meanwhile.
 		before, n := p.leaderless, p.census.Regions-p.census.Leaders()
-		if p.leaderless = min(n, before); n == 0 || n >= before {
+		p.leaderless = min(n, before)
+		if n == 0 || n >= before {
 			break
 		}
 

@@ -492,7 +492,8 @@ func notInTopology(d *inquiry) {
 		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
 		do(d.takeOut(removed))
 
-	if extra = extra.without(removed); extra == nil {
+	extra = extra.without(removed)
+	if extra == nil {
 		return
 	}
 

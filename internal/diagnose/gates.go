@@ -230,7 +230,8 @@ func (d *inquiry) setting(f *draft, name string, value, better any) *draft {
 
 // unsafeRecovery finds a recovery that stops all schedulers and checkers (6.1 and later).
 func unsafeRecovery(d *inquiry) {
-	if d.need(cluster.FieldUnsafeRecovery); d.UnsafeRecovery == "" {
+	d.need(cluster.FieldUnsafeRecovery)
+	if d.UnsafeRecovery == "" {
 		return
 	}
 

@@ -350,7 +350,8 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Process
 		names = append(names, hosts[id].Name)
 	}
 
-	if names = slices.Compact(names); len(names) > few+1 {
+	names = slices.Compact(names)
+	if len(names) > few+1 {
 		names = append(names[:few], fmt.Sprint("and ", len(names)-few, " more"))
 	}
 

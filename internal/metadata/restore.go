@@ -338,7 +338,8 @@ func (r *Restore) parts() (parts [][]pdclient.KV) {
 
 	for i, put := range r.puts {
 		n := len(put.Key) + len(put.Value)
-		if size += n; size > mostBytes || i-first == most {
+		size += n
+		if size > mostBytes || i-first == most {
 			parts = append(parts, r.puts[first:i])
 			first, size = i, n
 		}

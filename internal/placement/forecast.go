@@ -451,7 +451,8 @@ func (s *Survey) judgeTime(o *Outlook) {
 	o.Slowest = own.Bottleneck
 	o.AtBest = s.m.pace(queue, o.Fastest).time()
 
-	if o.Untimed = s.untimed(o, own); o.Untimed != "" {
+	o.Untimed = s.untimed(o, own)
+	if o.Untimed != "" {
 		o.AtLeast = 0
 	}
 }
@@ -593,7 +594,8 @@ type Estimate struct {
 
 // EstimateOf words the time by the store limits; nil when they hold up nothing.
 func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
-	if d = d.Round(time.Second); d == 0 {
+	d = d.Round(time.Second)
+	if d == 0 {
 		return nil
 	}
 

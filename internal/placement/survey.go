@@ -154,7 +154,8 @@ type arrival struct {
 func (s *Survey) Add(r *cluster.Region, id cluster.StoreID) {
 	const batch = 256
 
-	if s.batch = append(s.batch, arrival{*r, id}); len(s.batch) == batch {
+	s.batch = append(s.batch, arrival{*r, id})
+	if len(s.batch) == batch {
 		s.flush()
 	}
 }

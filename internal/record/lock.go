@@ -223,7 +223,8 @@ func (f *FileKeys) change(key string, value []byte, only func(now []byte) bool) 
 		return false, err
 	}
 
-	if keys[key] = value; value == nil {
+	keys[key] = value
+	if value == nil {
 		delete(keys, key)
 	}
 

@@ -128,7 +128,8 @@ func (p *Pace) Speed() float64 { return p.speed }
 // Step judges a reading. why explains a new speed, and is empty if there is nothing to say.
 func (p Pace) Step(at time.Time, r Reading) (next Pace, why string) {
 	if r.Unknown != "" {
-		if p.blind++; p.blind == blindAfter {
+		p.blind++
+		if p.blind == blindAfter {
 			p.fall(at, harm{speed: max(p.speed, p.fell.speed)})
 			why = r.Unknown
 		}
@@ -162,7 +163,8 @@ func (p *Pace) measure(at time.Time, r Reading) (why string) {
 		return ""
 	}
 
-	if p.seen = append(slices.Clone(p.seen), r.Latency); len(p.seen) < usualOf && !p.recovered() {
+	p.seen = append(slices.Clone(p.seen), r.Latency)
+	if len(p.seen) < usualOf && !p.recovered() {
 		return ""
 	}
 
@@ -272,7 +274,8 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 
 		return why
 	case at.Sub(p.busy) > quietFor, at.Sub(p.measured) > usualFor:
-		if p.fall(at, harm{speed: p.speed}); p.fell.speed > 1 {
+		p.fall(at, harm{speed: p.speed})
+		if p.fell.speed > 1 {
 			why = "measuring the write latency of the stores again"
 		}
 
@@ -297,7 +300,8 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 
 // slowest finds the store that is most times slower than usual, and the least times of all.
 func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, least float64) {
-	if least = 1; at.Sub(p.since) >= settled {
+	least = 1
+	if at.Sub(p.since) >= settled {
 		p.reports++
 	}
 
@@ -314,7 +318,8 @@ func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, l
 		}
 
 		n := float64(recent[id]) / float64(usual)
-		if least = min(least, n); n > times || n == times && id < worst {
+		least = min(least, n)
+		if n > times || n == times && id < worst {
 			worst, times = id, n
 		}
 	}

@@ -174,7 +174,8 @@ func (k *keyboard) Read(p []byte) (int, error) {
 
 	for k.err == nil {
 		ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(unix.Stdin), Events: unix.POLLIN}}, milliseconds)
-		if k.err = k.ctx.Err(); k.err != nil || ready == 0 {
+		k.err = k.ctx.Err()
+		if k.err != nil || ready == 0 {
 			continue
 		}
 

@@ -172,7 +172,8 @@ func Start(p Profile, opts ...Option) *PD {
 		}))
 		server.Config.ErrorLog = log.New(io.Discard, "", 0)
 
-		if server.TLS = pd.tls; pd.tls != nil {
+		server.TLS = pd.tls
+		if pd.tls != nil {
 			server.StartTLS()
 		} else {
 			server.Start()
@@ -414,7 +415,8 @@ func (pd *PD) faultOf(c Call, member int) Fault {
 		here := at == member || passesOn && at == pd.leader && at >= 0
 
 		if here && c.matches(f.On) && (f.Times < 0 || f.hits < f.Skip+f.Times) {
-			if f.hits++; f.hits > f.Skip {
+			f.hits++
+			if f.hits > f.Skip {
 				return *f
 			}
 		}

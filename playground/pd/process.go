@@ -35,7 +35,8 @@ func startProcess(binary string, e endpoint, ended func(error)) (*process, error
 		defer close(exited)
 
 		err := cmd.Start()
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			_ = cmd.Wait() // how it ended is in its state
 			ended(fmt.Errorf("%s ended with %s: %.500s\nhint: read %s", binary, cmd.ProcessState, &output, e.logFile))
 		}

@@ -41,7 +41,8 @@ func (f *Fleet) OrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64,
 		var r *region
 
 		f.withSim(func(m *sim) {
-			if r = m.orphanable(o); r != nil {
+			r = m.orphanable(o)
+			if r != nil {
 				m.ghosts[o.Store] = o.Alive
 				m.addOrphan(r, o, peerID)
 			}

@@ -76,7 +76,8 @@ func (f *Fleet) StartStore(id uint64) error {
 // usable returns a store whose disk is there and answers.
 func (f *Fleet) usable(id uint64) (found *member, err error) {
 	missing := f.withStore(id, func(s *member) {
-		switch found = s; {
+		found = s
+		switch {
 		case s.replaced:
 			err = fmt.Errorf("use store %d: its disk was replaced", id)
 		case s.diskHangs && !s.running:

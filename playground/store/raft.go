@@ -65,7 +65,8 @@ func changePeers(peers []peer, changes []*pdpb.ChangePeer, leader uint64) ([]pee
 	}
 
 	for _, c := range changes {
-		if next = changeOne(next, c, len(changes) > 1); next == nil {
+		next = changeOne(next, c, len(changes) > 1)
+		if next == nil {
 			return nil, 0
 		}
 	}

@@ -30,7 +30,8 @@ func (p *process) heartbeat(ctx context.Context) error {
 		}
 		hangs := false
 		p.fleet.withSim(func(m *sim) {
-			if hangs = p.store.diskHangs; hangs {
+			hangs = p.store.diskHangs
+			if hangs {
 				return // the report waits for the disk
 			}
 			m.recoverPlan(p.store, plan)

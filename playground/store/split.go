@@ -22,7 +22,8 @@ func (m *sim) orderSplit(r *region, order *pdpb.SplitRegion) {
 	if order.GetPolicy() != pdpb.CheckPolicy_USEKEY {
 		keys = [][]byte{between(r.start, r.end)}
 	}
-	if keys = insideKeys(r, keys); len(keys) == 0 || m.askSplit == nil {
+	keys = insideKeys(r, keys)
+	if len(keys) == 0 || m.askSplit == nil {
 		return
 	}
 	r.proposing = true // until the ids are here
