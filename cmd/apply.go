@@ -19,8 +19,8 @@ import (
 	"ebb/topology/file"
 )
 
-// operation is what a command does in a cluster, from its first change on. ebb audit lists it.
-type operation struct {
+// recording is what a command does in a cluster, from its first change on. ebb audit lists it.
+type recording struct {
 	*record.Operation
 	keys record.Keys
 	end  func()
@@ -39,7 +39,7 @@ func (l *loop) begin(ctx context.Context, verb string) (err error) {
 	}
 
 	holder := e.holder(verb)
-	o := &operation{Operation: record.NewOperation(holder, stores), keys: l.target.record}
+	o := &recording{Operation: record.NewOperation(holder, stores), keys: l.target.record}
 
 	if verb == decommission.VerbScaleIn { // which has several goals
 		o.Goal = goalNames[l.destination]

@@ -15,7 +15,7 @@ import (
 )
 
 func newCancelOfflineCommand(env *Env) *cobra.Command {
-	opts := changeOptions{choice: chooseReturning, keepsTopology: true}
+	opts := changeOptions{offer: chooseReturning, keepsTopology: true}
 	c := &cobra.Command{
 		Use:        "cancel-offline [CLUSTER] -N NODE[,NODE]",
 		Short:      "Cancel a scale-in and set the stores Up again",

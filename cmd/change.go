@@ -31,8 +31,8 @@ type changeOptions struct {
 	yes     bool
 	dryRun  bool
 	verbose bool
-	// choice is what to offer when -N names nothing; nil: the verb does without it.
-	choice *choice
+	// offer is the list to choose from when -N names nothing; nil: the verb does without it.
+	offer *offer
 	// keepsTopology is set for a verb that can do without an edit of the topology, and
 	// needsTopology says why a verb cannot do without the topology itself.
 	keepsTopology bool
@@ -77,7 +77,7 @@ func (o *changeOptions) checkConfirmable(env *Env) error {
 func (o *changeOptions) run(
 	c *cobra.Command, env *Env, args []string, do func(context.Context, *loop) error,
 ) error {
-	if len(o.nodes) == 0 && o.choice != nil && !o.mayChoose(env) {
+	if len(o.nodes) == 0 && o.offer != nil && !o.mayChoose(env) {
 		return ExitUsage.error(
 			"no node given",
 			"name the nodes with -N, as ebb display has them; see "+c.CommandPath()+" --help",
@@ -131,15 +131,15 @@ func (l *loop) open(ctx context.Context) error {
 
 // takeNamed gives the loop the stores of -N, or those that are chosen at a terminal.
 func (l *loop) takeNamed(ctx context.Context) (err error) {
-	t, names, choice := l.target, l.options.nodes, l.options.choice
+	t, names, offered := l.target, l.options.nodes, l.options.offer
 
 	if len(names) == 0 { // run has seen that there is a terminal
-		eligible := t.nodesThat(choice.eligible)
+		eligible := t.nodesThat(offered.eligible)
 		if len(eligible) == 0 {
-			return choice.nothing(l.env)
+			return offered.nothing(l.env)
 		}
 
-		if names, err = t.choose(ctx, choice.question, eligible); err != nil {
+		if names, err = t.choose(ctx, offered.question, eligible); err != nil {
 			return err
 		}
 	}
@@ -203,11 +203,11 @@ func (t *target) nameHosts(snap *cluster.Snapshot) {
 func (t *target) requestOf(nodes []topology.Node) decommission.Request {
 	req := decommission.Request{PD: t.pd, Cluster: t.flags}
 	if t.file != nil {
-		req.Topology, req.Editor = t.file.Path, &topologyEditor{t.file, t.Now}
+		req.Topology, req.Editor = t.file.Path, &fileEditor{t.file, t.Now}
 	}
 
 	for i := range nodes {
-		n := decommission.Target{StoreID: nodes[i].Store.ID}
+		n := decommission.NamedStore{StoreID: nodes[i].Store.ID}
 		if instance := nodes[i].Instance; instance != nil {
 			n.Node, n.Marked = instance.ID, instance.Offline
 		}
@@ -326,21 +326,21 @@ func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) e
 	return q.keep(ctx)
 }
 
-// topologyEditor changes the entries of nodes in the topology file.
-type topologyEditor struct {
+// fileEditor changes the entries of nodes in the topology file.
+type fileEditor struct {
 	file *file.File
 	now  func() time.Time
 }
 
 // MarkOffline is part of decommission.TopologyEditor, as the next one.
-func (e *topologyEditor) MarkOffline(nodes []string, offline bool) (note string, err error) {
+func (e *fileEditor) MarkOffline(nodes []string, offline bool) (note string, err error) {
 	_, note, err = e.edit(func(path string, data []byte) ([]byte, []string, error) {
 		return topology.SetOffline(path, data, nodes, offline)
 	})
 	return note, err
 }
 
-func (e *topologyEditor) RemoveNodes(nodes []string) (note string, err error) {
+func (e *fileEditor) RemoveNodes(nodes []string) (note string, err error) {
 	removed, note, err := e.edit(func(path string, data []byte) ([]byte, []string, error) {
 		return topology.Remove(path, data, nodes)
 	})
@@ -352,7 +352,7 @@ func (e *topologyEditor) RemoveNodes(nodes []string) (note string, err error) {
 }
 
 // edit changes the file as it is now: others may have edited it since the plan was made.
-func (e *topologyEditor) edit(
+func (e *fileEditor) edit(
 	change func(path string, data []byte) ([]byte, []string, error),
 ) (changed []string, note string, _ error) {
 	if err := e.file.Follow(); err != nil {

@@ -13,8 +13,8 @@ import (
 	"ebb/topology"
 )
 
-// choice is what a verb offers at a terminal when -N names no node.
-type choice struct {
+// offer is what a verb offers at a terminal when -N names no node.
+type offer struct {
 	question string
 	// eligible reports whether the verb may be meant for a store; now is PD's clock.
 	eligible func(s *cluster.Store, now time.Time) bool
@@ -25,14 +25,14 @@ type choice struct {
 }
 
 var (
-	chooseLeaving = &choice{
+	chooseLeaving = &offer{
 		question: "Which stores do you want to scale in?",
 		eligible: func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Up },
 		none:     "no store is Up",
 		hint:     "see ebb display",
 		code:     ExitNo,
 	}
-	chooseReturning = &choice{
+	chooseReturning = &offer{
 		question: "Which stores do you want to set Up again?",
 		eligible: func(s *cluster.Store, _ time.Time) bool {
 			return s.State == cluster.Offline && !s.PhysicallyDestroyed
@@ -43,8 +43,8 @@ var (
 )
 
 // chooseSilent offers the stores that send no heartbeats, to a verb that only such are meant for.
-func chooseSilent(verb string) *choice {
-	return &choice{
+func chooseSilent(verb string) *offer {
+	return &offer{
 		question: "Which stores do you want to " + verb + "?",
 		eligible: (*cluster.Store).Silent,
 		none:     "nothing to " + verb + ": every store sends heartbeats, or has never sent one",
@@ -85,7 +85,7 @@ func (t *target) choose(
 }
 
 // nothing ends a verb that has no store to offer.
-func (c *choice) nothing(env *Env) error {
+func (c *offer) nothing(env *Env) error {
 	if c.code == ExitDone {
 		fmt.Fprintln(env.Streams.Err, c.none)
 		return ExitDone.error(c.none, "")

@@ -5,20 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
-	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/ui"
-	"ebb/pdclient"
-	"ebb/topology"
 )
 
 type diagnoseOptions struct {
@@ -171,66 +165,6 @@ func (s *selection) ask(
 	return t.evidenceOf(ctx, t.snap, question)
 }
 
-// evidenceOf returns what PD, the hosts, TiDB and the topology say about some stores.
-func (t *target) evidenceOf(
-	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
-) (*diagnose.Evidence, error) {
-	worked := *snap
-	raised := t.raised(ctx, snap)
-	worked.Limits = raised.In(snap.Limits)
-	opts.Sleep = t.Sleep
-
-	if begun := diagnose.Leaving(snap); len(begun) > 0 {
-		opts.Past = t.past(ctx, snap, begun)
-	}
-
-	hosts := make(chan map[cluster.StoreID]diagnose.Process, 1)
-	go func() { hosts <- t.askHosts(ctx, snap) }()
-
-	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)
-	if err != nil {
-		return nil, err
-	}
-
-	ev.Hosts = <-hosts
-	ev.Tuned = raised.Faster()
-	ev.Restored = t.awaitsResume(ctx, snap)
-	t.describe(ctx, ev)
-
-	return ev, nil
-}
-
-// describe adds to the evidence what the cluster, its stores and its tables are called.
-func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
-	ev.Tool = "ebb " + Version
-	ev.Cluster = t.flags
-	ev.Certificates = certificateFlags(t.tls)
-
-	if t.topology == nil {
-		return
-	}
-
-	ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
-	ev.Nodes = []diagnose.Listed{}
-
-	for _, n := range topology.MatchStores(t.topology, ev.Stores).Nodes {
-		listed := diagnose.Listed{Address: n.Instance.ID,
-			Offline: n.Instance.Offline, Restart: t.restartOf(&n)}
-		if n.Store != nil {
-			listed.StoreID = n.Store.ID
-		}
-
-		if n.Instance.Role.IsStore() {
-			ev.Nodes = append(ev.Nodes, listed)
-		}
-
-		for _, s := range n.Candidates {
-			listed.StoreID = s.ID
-			ev.Nodes = append(ev.Nodes, listed)
-		}
-	}
-}
-
 // writeBundle makes a new file, and never overwrites one.
 func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -289,107 +223,4 @@ func resultError(r finding.Result, text, hint string) error {
 	}
 
 	return code.error(text, hint)
-}
-
-// told keeps only the exit code of an answer that a person has read already.
-func (o *outputOptions) told(err error) error {
-	if err == nil || o.json() {
-		return err
-	}
-
-	return exitCodeOf(err).wrap(errTold, "")
-}
-
-type explainOptions struct {
-	selection
-	outputOptions
-}
-
-// explainDocument is printed by ebb explain.
-type explainDocument struct {
-	envelope
-	*render.Explanation
-}
-
-func newExplainCommand(env *Env) *cobra.Command {
-	var opts explainOptions
-
-	c := &cobra.Command{
-		Use:   "explain REGION [CLUSTER] [-N NODE]",
-		Short: "Explain why a Region is still on a store",
-		Long: `Show what keeps one Region on the store that it should leave: its peers and their
-stores, what PD does with it now, and which stores PD could move it to, with the
-reason against each of the others.
-
--N asks about another store. One that is Up is judged as if it were scaled in now.` +
-			readingStatus(ExitNo, ExitCannotTell),
-		Example: `  ebb explain 4711 prod
-  ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
-		Args: cobra.ArbitraryArgs,
-		RunE: env.runE(opts.run),
-	}
-
-	opts.selection.register(c)
-	opts.outputOptions.register(c)
-
-	return c
-}
-
-func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error {
-	// The cluster may come first, as with the other commands.
-	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
-	if at < 0 || len(args) > 2 {
-		return ExitUsage.error("want the id of one Region", "ebb explain REGION [CLUSTER]")
-	}
-
-	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
-
-	t, err := o.read(ctx, env, slices.Delete(args, at, at+1))
-	if err != nil {
-		return err
-	}
-
-	r, err := t.region(ctx, cluster.RegionID(id))
-	if err != nil {
-		return fmt.Errorf("explain Region %d: %w", id, err)
-	}
-
-	leaving := slices.DeleteFunc(diagnose.Leaving(t.snap), func(id cluster.StoreID) bool {
-		return r.PeerOn(id) == nil
-	})
-
-	ev, err := o.ask(ctx, t, diagnose.CollectOptions{Stores: leaving, Region: r})
-	if err != nil {
-		return err
-	}
-
-	e := render.Explain(ev, r)
-	err = o.show(ctx, env, explainDocument{head("explain"), e}, e.Write)
-
-	return errors.Join(err, o.answered(e.Result, "explain: "+e.Headline, e.Causes))
-}
-
-// region reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
-func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
-	r, ok, err := t.pd.Region(ctx, id)
-
-	if errors.Is(err, pdclient.ErrPanicked) {
-		for r, err = range t.pd.Regions(ctx, pdclient.RegionScan{}) {
-			ok = r.ID == id
-			if ok || err != nil {
-				break
-			}
-		}
-	}
-
-	switch {
-	case err != nil || ok:
-	case t.snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
-		err = ExitUsage.error("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", t.flags, id))
-	default:
-		err = ExitCannotTell.error("PD does not know it",
-			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
-	}
-
-	return &r, err
 }

@@ -34,7 +34,7 @@ type fenceOptions struct {
 
 func newFenceCommand(env *Env) *cobra.Command {
 	opts := fenceOptions{
-		changeOptions: changeOptions{choice: chooseSilent("fence"), keepsTopology: true},
+		changeOptions: changeOptions{offer: chooseSilent("fence"), keepsTopology: true},
 	}
 	c := &cobra.Command{
 		Use:        "fence [CLUSTER] -N NODE[,NODE]",

@@ -23,7 +23,7 @@ type forceRemoveOptions struct {
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
 	var opts forceRemoveOptions
-	opts.choice = chooseSilent("remove")
+	opts.offer = chooseSilent("remove")
 
 	c := &cobra.Command{
 		Use:        "force-remove [CLUSTER] -N NODE[,NODE]",

@@ -223,7 +223,7 @@ type Env struct {
 	// asked is the cluster that the command is about.
 	asked *target
 	// running is what the command does, from its first change on.
-	running *operation
+	running *recording
 	// slowPD is how long PD has kept this command waiting.
 	slowPD *slowPD
 	// Printed, if set, is shown every JSON document, as it is before a jq program.

@@ -22,7 +22,6 @@ import (
 	"ebb/internal/ui"
 	"ebb/operators"
 	"ebb/pdclient"
-	"ebb/topology"
 )
 
 // orphanSurvey is one run of a verb about orphans. It is the operators.Remover of their removal.
@@ -560,12 +559,4 @@ func (s *orphanSurvey) Latest(ctx context.Context) (operators.Judge, error) {
 // Sleep is part of operators.Remover.
 func (s *orphanSurvey) Sleep(ctx context.Context, d time.Duration) error {
 	return s.env.Sleep(ctx, d)
-}
-
-// awaitedNodes are the stores that the topology has and PD does not know, but for those that
-// are on their way out.
-func (t *target) awaitedNodes(snap *cluster.Snapshot) []topology.Node {
-	return slices.DeleteFunc(t.match(snap).Nodes, func(n topology.Node) bool {
-		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
-	})
 }

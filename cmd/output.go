@@ -104,6 +104,15 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 	return cmp.Or(out.results(o.program.Run(ctx, data)), out.flush())
 }
 
+// told keeps only the exit code of an answer that a person has read already.
+func (o *outputOptions) told(err error) error {
+	if err == nil || o.json() {
+		return err
+	}
+
+	return exitCodeOf(err).wrap(errTold, "")
+}
+
 // envelope is the head of every JSON document.
 type envelope struct {
 	// SchemaVersion is the version of all documents. Within one, fields are only added.

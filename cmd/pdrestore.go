@@ -661,11 +661,6 @@ func (x *pdRestore) shell(ctx context.Context, pd *topology.Instance, command st
 
 func (t *target) userUnits() bool { return t.topology.Global.SystemdMode == topology.UserUnits }
 
-// restartOf says how to let a store register with PD again.
-func (t *target) restartOf(n *topology.Node) string {
-	return "on " + n.Instance.ManageHost + " run " + t.systemctl("restart", n.Instance)
-}
-
 func (t *target) systemctl(verb string, in *topology.Instance) string {
 	if t.userUnits() {
 		return "XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user " + verb + " " + in.Unit

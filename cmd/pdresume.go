@@ -260,15 +260,3 @@ func (o *pdResumeOptions) storesBack(
 
 	return found, nil
 }
-
-// awaitsResume reports whether PD schedules nothing because it was restored.
-func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) bool {
-	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
-		return false
-	}
-
-	// Without an answer the advice is the usual one.
-	held, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
-
-	return held != nil
-}

@@ -59,14 +59,14 @@ func (s *sampler) event(e decommission.WatchEvent) {
 	}
 
 	sample := report.Sample{
-		Point:   report.Point{Time: e.At, Regions: w.Regions, Latency: s.latency},
-		StoreID: w.ID,
-		Address: w.Address,
-		Node:    w.Node,
-		Phase:   string(w.Phase),
-		Stalled: w.Stands(),
-		Causes:  s.causes[w.ID],
-		Every:   max(pause, s.interval).Seconds(),
+		Measurement: report.Measurement{Time: e.At, Regions: w.Regions, Latency: s.latency},
+		StoreID:     w.ID,
+		Address:     w.Address,
+		Node:        w.Node,
+		Phase:       string(w.Phase),
+		Stalled:     w.Stands(),
+		Causes:      s.causes[w.ID],
+		Every:       max(pause, s.interval).Seconds(),
 	}
 
 	s.last[w.ID], s.causes[w.ID] = e.At, nil
@@ -140,10 +140,10 @@ func (e *Env) remember(snap *cluster.Snapshot) {
 func (e *Env) rememberAs(phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
 	for _, s := range snap.Stores {
 		sample := report.Sample{
-			Point:   report.Point{Time: e.Now(), Regions: s.RegionCount},
-			StoreID: s.ID,
-			Address: s.Address,
-			Phase:   phase,
+			Measurement: report.Measurement{Time: e.Now(), Regions: s.RegionCount},
+			StoreID:     s.ID,
+			Address:     s.Address,
+			Phase:       phase,
 		}
 
 		// After a failure the next command looks for some seconds.

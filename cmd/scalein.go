@@ -38,7 +38,7 @@ type scaleInOptions struct {
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
-	opts := scaleInOptions{changeOptions: changeOptions{choice: chooseLeaving}}
+	opts := scaleInOptions{changeOptions: changeOptions{offer: chooseLeaving}}
 	c := &cobra.Command{
 		Use:        "scale-in [CLUSTER] -N NODE[,NODE]",
 		Short:      "Take TiKV and TiFlash stores offline",

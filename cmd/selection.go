@@ -419,6 +419,14 @@ func (t *target) nodesThat(
 	})
 }
 
+// awaitedNodes are the stores that the topology has and PD does not know, but for those that
+// are on their way out.
+func (t *target) awaitedNodes(snap *cluster.Snapshot) []topology.Node {
+	return slices.DeleteFunc(t.match(snap).Nodes, func(n topology.Node) bool {
+		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
+	})
+}
+
 // namesOf are names for -N. An id is never ambiguous.
 func namesOf(nodes []topology.Node) []string {
 	return lists.Map(nodes, nameOf)

@@ -91,6 +91,11 @@ func hostAddress(instance *topology.Instance) string {
 	return topology.JoinHostPort(instance.ManageHost, instance.SSHPort)
 }
 
+// restartOf says how to let a store register with PD again.
+func (t *target) restartOf(n *topology.Node) string {
+	return "on " + n.Instance.ManageHost + " run " + t.systemctl("restart", n.Instance)
+}
+
 // site joins what the verbs that work on hosts have in common. It makes no connection before the
 // first host is asked for. The error says that the record of removed stores is not complete.
 func (l *loop) site(ctx context.Context, ssh *sshOptions) (s *decommission.Site, err error) {

@@ -229,8 +229,8 @@ func (c *Client) usable(urls []string) (bases []string) {
 	return bases
 }
 
-// request is an HTTP request without the server.
-type request struct {
+// apiRequest is an HTTP request without the server.
+type apiRequest struct {
 	method string // GET if empty
 	path   string // with the query; below /pd/api/v1 unless it begins with /pd/ or /v3/
 	body   string
@@ -248,8 +248,8 @@ type request struct {
 // up to 14 s before it sends the first byte, and a second attempt would only repeat the work.
 var walks = regexp.MustCompile(`^/(stats/|regions/(store|check|range-holes))`)
 
-// answer is what one server has answered with status 2xx.
-type answer struct {
+// response is what one server has answered with status 2xx.
+type response struct {
 	base   string
 	name   string // method and URL, for errors
 	body   []byte
@@ -272,13 +272,13 @@ const (
 
 // ask sends a request to one server. wait is the longest time until the answer begins. Any
 // status but 2xx is a *StatusError; so is a redirect, which would send a write twice.
-func (c *Client) ask(ctx context.Context, base string, r request, wait time.Duration) (*answer, error) {
+func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
 	address := base + "/pd/api/v1" + r.path
 	if strings.HasPrefix(r.path, "/pd/") || strings.HasPrefix(r.path, "/v3/") {
 		address = base + r.path
 	}
 
-	a := &answer{base: base}
+	a := &response{base: base}
 	a.name, _, _ = strings.Cut(cmp.Or(r.method, "GET")+" "+address, "?")
 	began := time.Now()
 
@@ -316,7 +316,7 @@ func (c *Client) ask(ctx context.Context, base string, r request, wait time.Dura
 // exchange sends a request, and learns from the time of the answer how slow PD is. sent is false
 // if the request certainly did not leave this machine.
 func (c *Client) exchange(
-	ctx context.Context, address string, r request, wait time.Duration,
+	ctx context.Context, address string, r apiRequest, wait time.Duration,
 ) (resp *http.Response, sent bool, err error) {
 	var connected atomic.Bool
 
@@ -413,7 +413,7 @@ func (c *Client) patience(round int) time.Duration {
 
 // do sends a request to the leader, and to the next one if that fails, until it has an answer
 // that is final or the timeout ends. A request without a path only finds the leader.
-func (c *Client) do(ctx context.Context, r request) (a *answer, err error) {
+func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) {
 	longest := c.config.Timeout
 	if walks.MatchString(r.path) {
 		longest *= 4
@@ -465,7 +465,7 @@ func (c *Client) do(ctx context.Context, r request) (a *answer, err error) {
 
 // attempt is one round of do; after an *UnreachableError there can be another. bounded limits the time
 // until the answer begins, and ctx all of it.
-func (c *Client) attempt(ctx, bounded context.Context, r request, round int) (*answer, error) {
+func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) (*response, error) {
 	base, err := c.locate(bounded, round, r.once)
 	if err != nil || r.path == "" {
 		return nil, err
@@ -488,7 +488,7 @@ func (c *Client) attempt(ctx, bounded context.Context, r request, round int) (*a
 
 // mayRepeat reports whether a request that has failed is sent again. If the server is at fault,
 // the next request looks for the leader anew.
-func (c *Client) mayRepeat(base string, r request, err error) bool {
+func (c *Client) mayRepeat(base string, r apiRequest, err error) bool {
 	status, answered := errors.AsType[*StatusError](err)
 	if answered && status.rounds() == 0 {
 		return false
@@ -520,7 +520,7 @@ func (c *Client) avoid(base string, err error) {
 // write sends a change to the leader, once. If the answer is lost, done reads whether the change was
 // made; it can be nil. Only a yes is final: a request that is on its way can take effect later.
 func (c *Client) write(ctx context.Context, method, path, body string, done func() (bool, error)) error {
-	a, err := c.do(ctx, request{method: method, path: path, body: body, changes: true, once: true, stream: true})
+	a, err := c.do(ctx, apiRequest{method: method, path: path, body: body, changes: true, once: true, stream: true})
 	if err == nil {
 		a.stream.Close()
 	}
@@ -574,7 +574,7 @@ func (c *Client) discover(ctx context.Context, wait time.Duration) (string, erro
 	failed := new(UnreachableError)
 
 	for _, base := range c.candidates() {
-		a, err := c.ask(ctx, base, request{path: "/members"}, wait)
+		a, err := c.ask(ctx, base, apiRequest{path: "/members"}, wait)
 		if err == nil {
 			_, err = c.adopt(ctx, a)
 		}
@@ -619,7 +619,7 @@ func (c *Client) learn(bases ...string) {
 
 // Members returns the members and the leader of PD.
 func (c *Client) Members(ctx context.Context) (*cluster.Members, error) {
-	a, err := c.do(ctx, request{path: "/members"})
+	a, err := c.do(ctx, apiRequest{path: "/members"})
 	if err != nil {
 		return nil, err
 	}
@@ -640,7 +640,7 @@ type wireMembers struct {
 
 // adopt reads the members from an answer and checks the cluster. It then sets a.base, and the
 // target of further requests, to the leader if that can be reached.
-func (c *Client) adopt(ctx context.Context, a *answer) (*cluster.Members, error) {
+func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, error) {
 	wire, err := decode[wireMembers](a)
 	if err != nil {
 		return nil, err
@@ -696,7 +696,7 @@ func (c *Client) serves(ctx context.Context, base string, clusterID uint64) bool
 		return false
 	}
 
-	a, err := c.ask(ctx, base, request{path: "/members"}, c.patience(0))
+	a, err := c.ask(ctx, base, apiRequest{path: "/members"}, c.patience(0))
 	if err != nil {
 		c.avoid(base, err)
 		return false

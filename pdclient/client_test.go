@@ -180,7 +180,7 @@ func TestStatusErrors(t *testing.T) {
 		{429, `{"code":8,"message":"etcdserver: mvcc: database space exceeded"}`, ErrNoSpace, true, false},
 		{503, `{"code":14,"message":"etcdserver: request timed out"}`, nil, true, true},
 	} {
-		e := newStatusError(&answer{body: []byte(tt.body)}, &http.Response{StatusCode: tt.status})
+		e := newStatusError(&response{body: []byte(tt.body)}, &http.Response{StatusCode: tt.status})
 		if !errors.Is(e.kind, tt.kind) || e.rounds() > 0 != tt.repeated || e.ambiguous() != tt.ambiguous ||
 			strings.Contains(e.Error(), "\n") {
 			t.Errorf("%v: is %v, %d rounds, ambiguous: %v", e, e.kind, e.rounds(), e.ambiguous())

@@ -199,7 +199,7 @@ type StatusError struct {
 	// Message is the text of PD without the code.
 	Message string
 
-	base, name string // as in answer
+	base, name string // as in response
 	kind       error  // the sentinel that it matches, if any
 	// handled is set if a handler of PD has answered, and not its proxy, its router, etcd, or a
 	// server in between.
@@ -214,7 +214,7 @@ var (
 
 // newStatusError reads an error in any of its forms (server/api and pkg/utils/apiutil): a JSON
 // string, null or {code, msg} from a handler, {code, message} from etcd's gateway, or plain text.
-func newStatusError(a *answer, resp *http.Response) *StatusError {
+func newStatusError(a *response, resp *http.Response) *StatusError {
 	e := &StatusError{Status: resp.StatusCode, base: a.base, name: a.name}
 
 	var object struct{ Msg, Message string }

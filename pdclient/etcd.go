@@ -69,9 +69,9 @@ type etcdAnswer struct {
 
 func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer, err error) {
 	body, _ := json.Marshal(in) // has only strings, bytes and switches
-	r := request{method: "POST", path: "/v3/" + path, body: string(body), changes: path == "kv/txn"}
+	r := apiRequest{method: "POST", path: "/v3/" + path, body: string(body), changes: path == "kv/txn"}
 
-	var a *answer
+	var a *response
 
 	switch {
 	case e.err != nil:

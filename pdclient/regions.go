@@ -25,8 +25,8 @@ import (
 	"ebb/internal/cluster"
 )
 
-// listed is a Region with its JSON, of which a reader needs only one.
-type listed struct {
+// rawRegion is a Region with its JSON, of which a reader needs only one.
+type rawRegion struct {
 	cluster.Region
 	text []byte
 }
@@ -177,7 +177,7 @@ func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 // readList reads {"count":N,"regions":[...]}. counted gets N before the first Region is read, and can
 // be nil. A follower that passes an answer on can break off in the middle of a 200, and even append
 // more. So the list must have as many Regions as it says, and nothing may follow.
-func (a *answer) readList(body io.Reader, counted func(int) error, read elements) error {
+func (a *response) readList(body io.Reader, counted func(int) error, read elements) error {
 	list := struct {
 		Count   int      `json:"count"`
 		Regions elements `json:"regions"`
@@ -216,11 +216,11 @@ var (
 )
 
 // sequence returns a part of each Region that walk passes on. An error ends the sequence.
-func sequence[T any](part func(*listed) T, walk func(each func(*listed) error) error) iter.Seq2[T, error] {
+func sequence[T any](part func(*rawRegion) T, walk func(each func(*rawRegion) error) error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		stopped := false
 
-		err := walk(func(r *listed) error {
+		err := walk(func(r *rawRegion) error {
 			stopped = !yield(part(r), nil)
 			if stopped {
 				return errStopped
@@ -234,23 +234,23 @@ func sequence[T any](part func(*listed) T, walk func(each func(*listed) error) e
 	}
 }
 
-func regionOf(r *listed) cluster.Region { return r.Region }
-func textOf(r *listed) []byte           { return r.text }
+func regionOf(r *rawRegion) cluster.Region { return r.Region }
+func textOf(r *rawRegion) []byte           { return r.text }
 
 // stream reads a list of any length while it arrives. With raw, Regions have their text only.
 func (c *Client) stream(
-	ctx context.Context, path string, raw bool, counted func(int) error, each func(*listed) error,
+	ctx context.Context, path string, raw bool, counted func(int) error, each func(*rawRegion) error,
 ) error {
-	a, err := c.do(ctx, request{path: path, stream: true})
+	a, err := c.do(ctx, apiRequest{path: path, stream: true})
 	if err != nil {
 		return err
 	}
 	defer a.stream.Close()
 
-	var r listed
+	var r rawRegion
 
 	return a.readList(a.stream, counted, func(d *jsontext.Decoder) (err error) {
-		r = (listed{})
+		r = (rawRegion{})
 		if raw {
 			r.text, err = d.ReadValue()
 			r.text = bytes.Clone(r.text)
@@ -269,7 +269,7 @@ func (c *Client) stream(
 // LackingPeers returns the Regions that have fewer peers than their placement rules ask for. PD
 // keeps this list by the heartbeats of their leaders, so it can be a minute old.
 func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, error] {
-	return sequence(regionOf, func(each func(*listed) error) error {
+	return sequence(regionOf, func(each func(*rawRegion) error) error {
 		return c.stream(ctx, "/regions/check/miss-peer", false, nil, each)
 	})
 }
@@ -286,7 +286,7 @@ func (c *Client) ReportedEmpty(
 
 	reported := make(map[cluster.RegionID]bool)
 
-	err := c.stream(ctx, "/regions/check/empty-region", false, nil, func(r *listed) error {
+	err := c.stream(ctx, "/regions/check/empty-region", false, nil, func(r *rawRegion) error {
 		reported[r.ID] = true
 		return nil
 	})
@@ -308,7 +308,7 @@ func (c *Client) RegionsOfStore(ctx context.Context, id cluster.StoreID) iter.Se
 func (c *Client) CountedRegionsOfStore(
 	ctx context.Context, id cluster.StoreID, peers int,
 ) iter.Seq2[cluster.Region, error] {
-	return sequence(regionOf, func(each func(*listed) error) error {
+	return sequence(regionOf, func(each func(*rawRegion) error) error {
 		return c.ofStore(ctx, id, peers, false, each)
 	})
 }
@@ -316,7 +316,7 @@ func (c *Client) CountedRegionsOfStore(
 // RawRegions returns Regions as PD printed them: those of a store, or with 0 all. The caller can keep
 // the texts.
 func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq2[[]byte, error] {
-	return sequence(textOf, func(each func(*listed) error) error {
+	return sequence(textOf, func(each func(*rawRegion) error) error {
 		if store != 0 {
 			return c.ofStore(ctx, store, uncounted, true, each)
 		}
@@ -331,7 +331,7 @@ const uncounted = -1
 // ofStore reads PD's list of a store. After an unsafe recovery, that list can lack Regions for
 // minutes (8.5.7). So it must be as long as PD counts over all Regions. If not, all Regions are read.
 func (c *Client) ofStore(
-	ctx context.Context, id cluster.StoreID, before int, raw bool, each func(*listed) error,
+	ctx context.Context, id cluster.StoreID, before int, raw bool, each func(*rawRegion) error,
 ) error {
 	count := func() int {
 		stats, err := c.RegionStats(ctx)
@@ -367,7 +367,7 @@ func (c *Client) ofStore(
 		return err
 	}
 
-	return c.scan(ctx, pager{size: defaultPage}, func(r *listed) error {
+	return c.scan(ctx, pager{size: defaultPage}, func(r *rawRegion) error {
 		if r.PeerOn(id) == nil {
 			return nil
 		}
@@ -411,18 +411,18 @@ func (e *RegionGapError) Hint() string {
 // splits or merges between two pages, it is returned once, in its latest form. An error ends the
 // sequence; a gap is a *RegionGapError.
 func (c *Client) Regions(ctx context.Context, scan RegionScan) iter.Seq2[cluster.Region, error] {
-	return sequence(regionOf, func(each func(*listed) error) error {
+	return sequence(regionOf, func(each func(*rawRegion) error) error {
 		return c.scan(ctx, pager{size: cmp.Or(scan.PageSize, defaultPage)}, each)
 	})
 }
 
 // scan holds each page back until the next one has arrived, which can replace some of it.
-func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error) error {
+func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	var (
-		held  []listed
+		held  []rawRegion
 		next  []byte // the key at which the next Region begins
 		waits int
 	)
@@ -459,7 +459,7 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*listed) error
 	}
 }
 
-func passOn(page []listed, each func(*listed) error) error {
+func passOn(page []rawRegion, each func(*rawRegion) error) error {
 	for i := range page {
 		if err := each(&page[i]); err != nil {
 			return err
@@ -471,7 +471,7 @@ func passOn(page []listed, each func(*listed) error) error {
 
 // replaced returns the first of the held Regions that has changed, as the next page shows: an older
 // form of its first Region, or one that was merged into that. It is -1 for none.
-func replaced(held, page []listed) (int, error) {
+func replaced(held, page []rawRegion) (int, error) {
 	if len(page) == 0 {
 		return -1, nil
 	}
@@ -485,13 +485,13 @@ func replaced(held, page []listed) (int, error) {
 		}
 	}
 
-	return slices.IndexFunc(held, func(r listed) bool {
+	return slices.IndexFunc(held, func(r rawRegion) bool {
 		return r.ID == first.ID || bytes.Compare(r.EndKey, first.StartKey) > 0
 	}), nil
 }
 
 // contiguous returns the Regions of a page that follow a key and each other, or else the gap.
-func contiguous(page []listed, key []byte) ([]listed, error) {
+func contiguous(page []rawRegion, key []byte) ([]rawRegion, error) {
 	if len(page) == 0 {
 		return nil, &RegionGapError{Start: key}
 	}
@@ -515,7 +515,7 @@ type pager struct {
 	raw  bool // see readRegion
 
 	key    []byte // of the page that was requested
-	arrive func() (*answer, error)
+	arrive func() (*response, error)
 }
 
 // lastEndKey matches the end of a page from its last end key on. That is a guess: a later PD can
@@ -525,14 +525,14 @@ var lastEndKey = regexp.MustCompile(`^"end_key": ?"(\w+)"`)
 // request asks for a page of about so many bytes; 0 if that is not known.
 func (p *pager) request(ctx context.Context, c *Client, key []byte, size int) {
 	path := fmt.Sprintf("/regions/key?key=%s&limit=%d", url.QueryEscape(string(key)), p.size)
-	arrive := sync.OnceValues(func() (*answer, error) { return c.do(ctx, request{path: path, size: size}) })
+	arrive := sync.OnceValues(func() (*response, error) { return c.do(ctx, apiRequest{path: path, size: size}) })
 	p.key, p.arrive = key, arrive
 
 	go arrive() //nolint:errcheck // read gets the result
 }
 
 // read returns the Regions from the one with a key on.
-func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]listed, error) {
+func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]rawRegion, error) {
 	if p.arrive == nil || !bytes.Equal(p.key, key) {
 		p.request(ctx, c, key, 0)
 	}
@@ -553,11 +553,11 @@ func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]listed, erro
 		p.request(ctx, c, guess, len(a.body)*17/16)
 	}
 
-	page := make([]listed, 0, p.size)
+	page := make([]rawRegion, 0, p.size)
 
 	err = a.readList(bytes.NewBuffer(a.body), nil, func(d *jsontext.Decoder) error {
 		start := d.InputOffset()
-		page = append(page, listed{})
+		page = append(page, rawRegion{})
 		r := &page[len(page)-1]
 
 		switch err := readRegion(d, &r.Region, p.raw); {
@@ -591,8 +591,8 @@ func (c *Client) RawRegion(ctx context.Context, id cluster.RegionID) ([]byte, er
 
 // region returns nothing for an unknown Region. The versions say so in different ways: null (before
 // 6.5.8, 7.1.4, 7.5.1), an object with id 0 (from there to 8.5), 404 (later).
-func (c *Client) region(ctx context.Context, id cluster.RegionID) (none listed, _ error) {
-	a, err := c.do(ctx, request{path: "/region/id/" + id.String()})
+func (c *Client) region(ctx context.Context, id cluster.RegionID) (none rawRegion, _ error) {
+	a, err := c.do(ctx, apiRequest{path: "/region/id/" + id.String()})
 	if hasStatus(err, http.StatusNotFound) {
 		return none, nil
 	} else if err != nil {
@@ -609,7 +609,7 @@ func (c *Client) region(ctx context.Context, id cluster.RegionID) (none listed, 
 	case 0:
 		return none, err
 	case id:
-		return listed{w.Region, bytes.TrimSpace(a.body)}, nil
+		return rawRegion{w.Region, bytes.TrimSpace(a.body)}, nil
 	}
 
 	return none, a.invalid("asked for Region %d, got Region %d", id, w.ID)

@@ -250,7 +250,7 @@ func BenchmarkPage(b *testing.B) {
 	body := fmt.Appendf(nil, `{"count":1000,"regions":[%s%s]}`, strings.Repeat(printedRegion+",", 999), printedRegion)
 
 	for b.Loop() {
-		pages := pager{size: 1000, arrive: func() (*answer, error) { return &answer{body: body}, nil }}
+		pages := pager{size: 1000, arrive: func() (*response, error) { return &response{body: body}, nil }}
 		if _, err := pages.read(b.Context(), nil, nil); err != nil {
 			b.Fatal(err)
 		}

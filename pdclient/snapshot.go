@@ -60,7 +60,7 @@ func fromString[T any](parse func(string) (T, error)) *json.Unmarshalers {
 
 // decode returns the value of an answer. required are names that every version of PD sends: a
 // missing value would look like 0, "" or false.
-func decode[T any](a *answer, required ...string) (T, error) {
+func decode[T any](a *response, required ...string) (T, error) {
 	var value, none T
 
 	var members map[string]jsontext.Value
@@ -84,7 +84,7 @@ func decode[T any](a *answer, required ...string) (T, error) {
 }
 
 // invalid returns the error for an answer that does not match the API of PD.
-func (a *answer) invalid(format string, args ...any) error {
+func (a *response) invalid(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("truncated JSON")
@@ -95,7 +95,7 @@ func (a *answer) invalid(format string, args ...any) error {
 
 // get reads a value; see decode.
 func get[T any](ctx context.Context, c *Client, path string, required ...string) (none T, _ error) {
-	a, err := c.do(ctx, request{path: path})
+	a, err := c.do(ctx, apiRequest{path: path})
 	if err != nil {
 		return none, err
 	}
@@ -121,7 +121,7 @@ func getSome[T any](ctx context.Context, c *Client, path string) ([]T, error) {
 // cannot be read. Other parts that could not be read are in Unread.
 func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	// Look up the leader once, not in each request below.
-	if _, err := c.do(ctx, request{}); err != nil {
+	if _, err := c.do(ctx, apiRequest{}); err != nil {
 		return nil, fmt.Errorf("read stores: %w", err)
 	}
 
@@ -315,7 +315,7 @@ func (c *Client) RegionLabelRules(ctx context.Context) ([]cluster.RegionLabelRul
 	for i, w := range wire {
 		rules[i] = w.RegionLabelRule
 		if w.RuleType == "key-range" { // the form of the data belongs to the type
-			rules[i].Ranges, _ = decode[[]cluster.KeyRange](&answer{body: w.Data})
+			rules[i].Ranges, _ = decode[[]cluster.KeyRange](&response{body: w.Data})
 		}
 	}
 
@@ -338,7 +338,7 @@ func (c *Client) Status(ctx context.Context) (cluster.PDStatus, error) {
 
 // Clock is the time by the clock of PD, to the second. A PD without a cluster has it, too.
 func (c *Client) Clock(ctx context.Context) (time.Time, error) {
-	a, err := c.do(ctx, request{path: "/members"})
+	a, err := c.do(ctx, apiRequest{path: "/members"})
 	if err != nil {
 		return time.Time{}, err
 	}

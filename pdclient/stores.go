@@ -28,7 +28,7 @@ const allStores = "/stores?state=0&state=1&state=2"
 // Stores returns all stores, including Tombstone ones, and the time of PD. Ages of
 // heartbeats are relative to that time.
 func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt time.Time, err error) {
-	a, err := c.do(ctx, request{path: allStores})
+	a, err := c.do(ctx, apiRequest{path: allStores})
 	if err == nil {
 		stores, err = decodeStores(a)
 	}
@@ -102,7 +102,7 @@ func (c *Client) checkStores(ctx context.Context, base string) error {
 		return nil
 	}
 
-	a, err := c.ask(ctx, base, request{path: allStores}, c.config.Timeout)
+	a, err := c.ask(ctx, base, apiRequest{path: allStores}, c.config.Timeout)
 	if err != nil {
 		c.avoid(base, err)
 		return &UnreachableError{[]Try{{base, err}}}
@@ -125,7 +125,7 @@ func (c *Client) checkStores(ctx context.Context, base string) error {
 }
 
 // storeTexts returns the JSON of each store in a list.
-func storeTexts(a *answer) ([]jsontext.Value, error) {
+func storeTexts(a *response) ([]jsontext.Value, error) {
 	list, err := decode[struct {
 		Count  int
 		Stores []jsontext.Value
@@ -137,7 +137,7 @@ func storeTexts(a *answer) ([]jsontext.Value, error) {
 	return list.Stores, err
 }
 
-func decodeStores(a *answer) ([]cluster.Store, error) {
+func decodeStores(a *response) ([]cluster.Store, error) {
 	texts, err := storeTexts(a)
 	if err != nil {
 		return nil, err
@@ -246,7 +246,7 @@ func (c *Client) RawStores(ctx context.Context) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		var texts []jsontext.Value
 
-		a, err := c.do(ctx, request{path: allStores})
+		a, err := c.do(ctx, apiRequest{path: allStores})
 		if err == nil {
 			texts, err = storeTexts(a)
 		}
@@ -270,7 +270,7 @@ func (c *Client) RawStore(ctx context.Context, id cluster.StoreID) ([]byte, erro
 }
 
 func (c *Client) store(ctx context.Context, id cluster.StoreID) (s cluster.Store, text []byte, err error) {
-	a, err := c.do(ctx, request{path: "/store/" + id.String()})
+	a, err := c.do(ctx, apiRequest{path: "/store/" + id.String()})
 	if err != nil {
 		return s, nil, err
 	}

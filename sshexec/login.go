@@ -25,7 +25,7 @@ import (
 
 // route is how to reach a host, with what ssh_config says.
 type route struct {
-	*machine
+	*pooledHost
 	// address is the one to connect to, and alias that of the host in known_hosts.
 	address, alias string
 	keyFiles       []string
@@ -41,7 +41,7 @@ var errHungUp = errors.New("it hung up")
 
 // logIn tries again if the host hangs up at once: sshd does so at random if many log in at the same
 // time (MaxStartups).
-func (m *machine) logIn(ctx context.Context) (*ssh.Client, error) {
+func (m *pooledHost) logIn(ctx context.Context) (*ssh.Client, error) {
 	r, err := m.readConfig(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read ssh_config for %s: %w; %w", m.host, err, ErrIndirect)
@@ -68,7 +68,7 @@ identityfile ~/.ssh/id_rsa
 userknownhostsfile ~/.ssh/known_hosts`
 
 // readConfig asks ssh for its configuration of the host, because only ssh can evaluate some rules.
-func (m *machine) readConfig(ctx context.Context) (*route, error) {
+func (m *pooledHost) readConfig(ctx context.Context) (*route, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(m.ConnectTimeout, 10*time.Second))
 	defer cancel()
 
@@ -87,7 +87,7 @@ func (m *machine) readConfig(ctx context.Context) (*route, error) {
 	return m.routeBy(string(out)), err
 }
 
-func (m *machine) routeBy(config string) *route {
+func (m *pooledHost) routeBy(config string) *route {
 	var identities []string
 
 	settings := map[string]string{"hostname": m.host, "identityagent": "SSH_AUTH_SOCK"}
@@ -127,13 +127,13 @@ func (m *machine) routeBy(config string) *route {
 	}
 
 	r := &route{
-		machine:   m,
-		address:   net.JoinHostPort(host, m.port),
-		keyFiles:  slices.Concat(m.Identities, []string{m.ClusterKey}, expand(identities...)),
-		hostFiles: m.KnownHosts,
-		agent:     expand(settings["identityagent"])[0],
-		strict:    settings["stricthostkeychecking"] == "true",
-		proxy:     tokens.Replace(settings["proxycommand"]),
+		pooledHost: m,
+		address:    net.JoinHostPort(host, m.port),
+		keyFiles:   slices.Concat(m.Identities, []string{m.ClusterKey}, expand(identities...)),
+		hostFiles:  m.KnownHosts,
+		agent:      expand(settings["identityagent"])[0],
+		strict:     settings["stricthostkeychecking"] == "true",
+		proxy:      tokens.Replace(settings["proxycommand"]),
 	}
 
 	if r.agent == "SSH_AUTH_SOCK" {

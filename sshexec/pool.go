@@ -91,7 +91,7 @@ type Pool struct {
 	end  context.CancelFunc
 
 	mu       sync.Mutex
-	machines map[string]*machine
+	machines map[string]*pooledHost
 	// accepted are the keys of hosts that known_hosts did not have. saved counts those that it has now.
 	accepted map[string]ssh.PublicKey
 	saved    int
@@ -102,7 +102,7 @@ type Pool struct {
 func NewPool(options PoolOptions) *Pool {
 	p := &Pool{
 		PoolOptions: options,
-		machines:    map[string]*machine{},
+		machines:    map[string]*pooledHost{},
 		accepted:    map[string]ssh.PublicKey{},
 	}
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
@@ -137,8 +137,8 @@ func (p *Pool) Close() (notes []string) {
 	return notes
 }
 
-// machine is a host and the connection to it.
-type machine struct {
+// pooledHost is a host and the connection to it.
+type pooledHost struct {
 	*Pool
 	host, port string
 
@@ -154,15 +154,15 @@ type machine struct {
 	shell *shell // nil until the first command
 }
 
-func (m *machine) String() string { return m.User + "@" + net.JoinHostPort(m.host, m.port) }
+func (m *pooledHost) String() string { return m.User + "@" + net.JoinHostPort(m.host, m.port) }
 
-func (m *machine) unreachable(err error) error {
+func (m *pooledHost) unreachable(err error) error {
 	return &failure{fmt.Errorf("connect to %s: %w", m, err), ErrUnreachable, ""}
 }
 
 // Login runs commands on one host.
 type Login struct {
-	*machine
+	*pooledHost
 	sudo bool
 }
 
@@ -171,7 +171,7 @@ type Login struct {
 func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, error) {
 	p.mu.Lock()
 
-	m := cmp.Or(p.machines[address], &machine{Pool: p, turn: make(chan struct{}, 1)})
+	m := cmp.Or(p.machines[address], &pooledHost{Pool: p, turn: make(chan struct{}, 1)})
 	if p.machines[address] == nil {
 		m.host, m.port, _ = net.SplitHostPort(address) // ssh refuses an empty host
 		p.machines[address] = m
@@ -227,7 +227,7 @@ type connection struct {
 }
 
 // connect returns the connection. Whoever waits for the login of another gets the same answer.
-func (m *machine) connect(ctx context.Context) (*connection, error) {
+func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
 	asked := time.Now()
 
 	m.connecting.Lock()
@@ -276,7 +276,7 @@ func (c *connection) keepAlive() {
 }
 
 // open opens a session. A connection that has ended since the last command is made anew, once.
-func (m *machine) open(ctx context.Context) (*ssh.Session, error) {
+func (m *pooledHost) open(ctx context.Context) (*ssh.Session, error) {
 	for range 2 {
 		c, err := m.connect(ctx)
 		if err != nil {

@@ -191,15 +191,15 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	}
 }
 
-// answer is what a shell prints for a call.
-type answer struct {
+// callOutput is what a shell prints for a call.
+type callOutput struct {
 	stdout, stderr string
 	status         int
 	err            error
 }
 
 // call calls a function of the prologue, with arguments that are quoted. An error closes the shell.
-func (s *shell) call(ctx context.Context, limit time.Duration, function, args string) answer {
+func (s *shell) call(ctx context.Context, limit time.Duration, function, args string) callOutput {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer in time (%s)", limit))
 	defer cancel()
 
@@ -207,7 +207,7 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function, args st
 	marker := "ebb-" + rand.Text() + "-end"
 	fmt.Fprintf(s.input, "{ %s %s %s; }\n", function, marker, args)
 
-	answered := make(chan answer, 1)
+	answered := make(chan callOutput, 1)
 	go func() { answered <- s.read(marker) }()
 
 	select {
@@ -231,11 +231,11 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function, args st
 
 	s.close()
 
-	return answer{err: context.Cause(ctx)}
+	return callOutput{err: context.Cause(ctx)}
 }
 
 // read reads both outputs up to the marker.
-func (s *shell) read(marker string) (a answer) {
+func (s *shell) read(marker string) (a callOutput) {
 	stderr := make(chan string)
 
 	go func() {

@@ -66,7 +66,7 @@ func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, chan
 // the old one means after the same change.
 func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, error) {
 	refuse := func(why, advice string) error {
-		return &HintedError{fmt.Errorf("%s:%d: %s %s", t.File, in.Line, in.ID, why), advice}
+		return &FixableError{fmt.Errorf("%s:%d: %s %s", t.File, in.Line, in.ID, why), advice}
 	}
 
 	if in.at.inBrackets {

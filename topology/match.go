@@ -166,7 +166,7 @@ var ErrNode = errors.New("find node")
 const noSuchNode = "no such tiup id, store address or store id"
 
 func nodeError(name, why, advice string) error {
-	return &HintedError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
+	return &FixableError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
 }
 
 // only returns the instance with an id. It is an error if another one has the same id or store

@@ -131,17 +131,17 @@ type position struct {
 	inBrackets bool
 }
 
-// HintedError is an error with advice on what to do.
-type HintedError struct {
+// FixableError is an error with advice on what to do.
+type FixableError struct {
 	Err    error
 	Advice string
 }
 
-func (e *HintedError) Error() string { return e.Err.Error() }
-func (e *HintedError) Unwrap() error { return e.Err }
+func (e *FixableError) Error() string { return e.Err.Error() }
+func (e *FixableError) Unwrap() error { return e.Err }
 
 // Hint returns the advice.
-func (e *HintedError) Hint() string { return e.Advice }
+func (e *FixableError) Hint() string { return e.Advice }
 
 // Addresses returns "host:port" for all ports of the instance.
 func (in *Instance) Addresses() []string {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
@@ -185,12 +183,6 @@ func (c *Causes) Write(o *ui.Output) {
 			o.Hang("     ", "next: "+cause.Hint())
 		}
 	}
-}
-
-// capital begins a sentence.
-func capital(text string) string {
-	first, size := utf8.DecodeRuneInString(text)
-	return string(unicode.ToUpper(first)) + text[size:]
 }
 
 // printCause prints a finding. The summary of the one in the headline is not repeated.

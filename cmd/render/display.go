@@ -457,19 +457,3 @@ func nodeRow(n DisplayNode) []ui.Cell {
 		ui.Text("Deploy Dir", ui.Wide, n.DeployDir),
 	})
 }
-
-// statusStyle gives a status the colour that tiup gives it.
-func statusStyle(status string) ui.Style {
-	switch {
-	case strings.HasPrefix(status, "Up|L"):
-		return ui.BrightGreen
-
-	case strings.HasPrefix(status, "Up"):
-		return ui.Green
-
-	case strings.HasPrefix(status, "Down"), status == "Ambiguous":
-		return ui.Red
-	}
-
-	return ui.Yellow
-}

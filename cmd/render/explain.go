@@ -117,13 +117,7 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 		}
 	}
 
-	e.Causes = slices.DeleteFunc(diagnose.Run(ev).Causes, func(c finding.Finding) bool {
-		named := func(id cluster.StoreID) bool {
-			return slices.Contains(c.Stores, id)
-		}
-
-		return c.Blocked == 0 && !slices.Contains(c.Regions, r.ID) && !slices.ContainsFunc(removed, named)
-	})
+	e.Causes = causesOf(ev, r, removed)
 
 	if removed != nil {
 		e.Result = finding.Problem
@@ -143,6 +137,17 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 	}
 
 	return e
+}
+
+// causesOf returns the causes that hold up a Region, or are about the removed stores that it has peers on.
+func causesOf(ev *diagnose.Evidence, r *cluster.Region, removed []cluster.StoreID) []finding.Finding {
+	return lists.Where(diagnose.Run(ev).Causes, func(c finding.Finding) bool {
+		named := func(id cluster.StoreID) bool {
+			return slices.Contains(c.Stores, id)
+		}
+
+		return c.Blocked > 0 || slices.Contains(c.Regions, r.ID) || slices.ContainsFunc(removed, named)
+	})
 }
 
 // explainPeer says what a peer does for its Region, and how healthy it is.

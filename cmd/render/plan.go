@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"ebb/internal/change"
 	"ebb/internal/cluster"
@@ -230,6 +232,11 @@ func printSteps(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		}
 	}
 
+	printUndo(o, plan, undo)
+}
+
+// printUndo says how the steps of a plan are taken back.
+func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
 	if slices.Contains(undo, change.NoUndo) { // a plan with a final step is final
 		o.Printf("This cannot be undone.\n")
 		return
@@ -265,4 +272,10 @@ func Outcome(o *ui.Output, outcome change.Outcome) {
 // printResult prints a line of progress, behind a column with the result.
 func printResult(o *ui.Output, result change.StepResult, text string) {
 	o.Hang(fmt.Sprintf("%-8s ", result), text)
+}
+
+// capital begins a sentence.
+func capital(text string) string {
+	first, size := utf8.DecodeRuneInString(text)
+	return string(unicode.ToUpper(first)) + text[size:]
 }

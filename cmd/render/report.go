@@ -97,11 +97,11 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 		return a.LastSeen.Compare(b.LastSeen)
 	}).LastSeen
 
-	regions := func(p report.Point) float64 {
+	regions := func(p report.Measurement) float64 {
 		return float64(p.Regions)
 	}
 
-	latency := func(p report.Point) float64 {
+	latency := func(p report.Measurement) float64 {
 		return float64(p.Latency.Microseconds()) / 1000
 	}
 
@@ -134,7 +134,7 @@ func newChart(
 	title string,
 	scaleIns []*report.ScaleIn,
 	to time.Time,
-	value func(report.Point) float64,
+	value func(report.Measurement) float64,
 ) chart {
 	c := chart{Title: title, Top: 1}
 	from := scaleIns[0].Began

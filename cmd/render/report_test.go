@@ -18,11 +18,11 @@ func TestPageStandsAlone(t *testing.T) {
 
 	for i, second := range []int64{0, 10, 20, 100} {
 		samples = append(samples, report.Sample{
-			Point:   report.Point{Time: time.Unix(second, 0), Regions: 10 >> min(i, 1), Latency: time.Duration(i) * time.Millisecond},
-			Address: evil,
-			Phase:   report.ScalingIn,
-			Stalled: i == 2,
-			Causes:  []report.StallCause{{ID: "D03", Sentence: evil}},
+			Measurement: report.Measurement{Time: time.Unix(second, 0), Regions: 10 >> min(i, 1), Latency: time.Duration(i) * time.Millisecond},
+			Address:     evil,
+			Phase:       report.ScalingIn,
+			Stalled:     i == 2,
+			Causes:      []report.StallCause{{ID: "D03", Sentence: evil}},
 		})
 	}
 

@@ -84,3 +84,19 @@ func SomeOf(names []string) string {
 
 	return fmt.Sprintf("%s and %d more", SomeOf(first), len(names)-len(first))
 }
+
+// statusStyle gives a status the colour that tiup gives it.
+func statusStyle(status string) ui.Style {
+	switch {
+	case strings.HasPrefix(status, "Up|L"):
+		return ui.BrightGreen
+
+	case strings.HasPrefix(status, "Up"):
+		return ui.Green
+
+	case strings.HasPrefix(status, "Down"), status == "Ambiguous":
+		return ui.Red
+	}
+
+	return ui.Yellow
+}

@@ -622,6 +622,23 @@ func (s *Snapshot) Misplaced() []Machine {
 	})
 }
 
+// MachineOfAll returns the machine on which all these stores run; "" if there are several, or no stores.
+func MachineOfAll(stores []*Store) string {
+	if len(stores) == 0 {
+		return ""
+	}
+
+	for _, name := range stores[0].machineNames() {
+		elsewhere := func(s *Store) bool { return !slices.Contains(s.machineNames(), name) }
+
+		if !slices.ContainsFunc(stores, elsewhere) {
+			return name
+		}
+	}
+
+	return ""
+}
+
 // machineNames are the names of the machine that the store runs on: those in the topology, and
 // the host in its address.
 func (s *Store) machineNames() []string {

@@ -20,7 +20,7 @@ type UndoRecords map[cluster.StoreID]UndoRecord
 func PlanCancel(
 	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req Request, history UndoRecords,
 ) *change.Plan {
-	p := newPlanner(VerbCancelOffline, snap, &req)
+	p := newPlanBuilder(VerbCancelOffline, snap, &req)
 	pd := p.pd()
 	if pd.Result == finding.Problem && hasLeader(snap) { // PD takes the change or it does not
 		pd.Result = finding.Warning
@@ -95,7 +95,7 @@ func cancelState(s *cluster.Store, early cluster.EarlyTombstone, read bool) find
 // of the leader that took the delete, and before 6.1 not at all, so a value of
 // our own record comes first; without one the limits of the other stores are
 // the best guess, and they are only used where PD left the store unlimited.
-func (p *planner) planLimit(s *change.PlannedStore, before UndoRecord, recorded bool) {
+func (p *planBuilder) planLimit(s *change.PlannedStore, before UndoRecord, recorded bool) {
 	step := change.Step{Kind: StepRestoreLimit, StoreID: s.ID}
 	switch {
 	case recorded && before.Limit != nil:
@@ -152,7 +152,7 @@ func restoreLimit(ctx context.Context, pd PDClient, step *change.Step) error {
 
 // commonLimit is the limit that most other Up stores of the engine have, the
 // default of PD when there is none.
-func (p *planner) commonLimit(s *change.PlannedStore) cluster.StoreLimit {
+func (p *planBuilder) commonLimit(s *change.PlannedStore) cluster.StoreLimit {
 	votes := make(map[cluster.StoreLimit]int)
 	best := cluster.DefaultStoreLimit(s.Engine)
 	for i := range p.snap.Stores {
@@ -174,7 +174,7 @@ func (p *planner) commonLimit(s *change.PlannedStore) cluster.StoreLimit {
 
 // planStopEviction removes evict-leader unless the store had it before. On a store that is Up and
 // of which nothing is recorded, it is of another tool.
-func (p *planner) planStopEviction(s *change.PlannedStore, before UndoRecord, recorded bool) {
+func (p *planBuilder) planStopEviction(s *change.PlannedStore, before UndoRecord, recorded bool) {
 	if s.EvictLeader && !(recorded && before.EvictLeader) && (recorded || s.State != cluster.Up) {
 		p.Add(change.Step{
 			Kind:    StepStopEviction,

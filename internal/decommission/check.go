@@ -62,7 +62,7 @@ func NewCheckReport(
 	tables map[int64]diagnose.TableInfo,
 	req Request,
 ) *CheckReport {
-	p := newPlanner(VerbCheck, snap, &req)
+	p := newPlanBuilder(VerbCheck, snap, &req)
 
 	loss := losses.sudden(tables, cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
@@ -71,7 +71,7 @@ func NewCheckReport(
 	return &CheckReport{p.head("check"), p.Stores, p.leave(report), LossReport{answerOf(loss), loss, losses}}
 }
 
-func (p *planner) head(kind string) CheckHead {
+func (p *planBuilder) head(kind string) CheckHead {
 	return CheckHead{cluster.SchemaVersion, kind, p.ClusterID, p.PDVersion, p.PDLeader, p.ReadAt}
 }
 
@@ -88,7 +88,7 @@ func answerOf(findings []finding.Finding) cluster.Answer {
 
 // leave is all that is checked before stores leave. The stores get the numbers that were counted,
 // in place of those of PD's list.
-func (p *planner) leave(report *diagnose.Report) LeaveReport {
+func (p *planBuilder) leave(report *diagnose.Report) LeaveReport {
 	r := LeaveReport{Findings: []finding.Finding{p.pd()}, Outlook: report.Outlook}
 
 	for i, s := range p.targets {
@@ -235,16 +235,30 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		}
 	}
 
-	if now, after := o.TiFlash(); now < 2 || after != 1 {
-		return []finding.Finding{f}
+	return append([]finding.Finding{f}, c.toleranceOfTiFlash(o)...)
+}
+
+// toleranceOfTiFlash warns where one store, or one machine, will have all that TiFlash holds.
+func (c *checker) toleranceOfTiFlash(o *placement.Outlook) []finding.Finding {
+	all := cluster.StoresThat(c.snap.Stores, func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiFlash && !s.Gone() && !c.snap.Has(s, cluster.Silent)
+	})
+
+	staying := lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up && !c.leaving[s.ID] })
+	machine := cluster.MachineOfAll(staying)
+
+	f := finding.Finding{Name: LostSafety, Result: finding.Warning, Next: "add a TiFlash store"}
+
+	switch now, after := o.TiFlash(); {
+	case now > 1 && after == 1:
+		f.Summary = "afterwards, one TiFlash store remains: if it fails, queries on TiFlash stop"
+	case after > 1 && machine != "" && cluster.MachineOfAll(all) == "":
+		f.Summary = "afterwards, all TiFlash stores are on " + machine + ": if it fails, queries on TiFlash stop"
+	default:
+		return nil
 	}
 
-	return []finding.Finding{f, {
-		Name:    f.Name,
-		Result:  finding.Warning,
-		Summary: "afterwards, one TiFlash store remains: if it fails, queries on TiFlash stop",
-		Next:    "add a TiFlash store",
-	}}
+	return []finding.Finding{f}
 }
 
 // adviseOnZones names why the Regions cannot stay in the zone of their store: the stores that
@@ -319,8 +333,8 @@ type RatedStore struct {
 	Scenario
 }
 
-// Judge returns a report for each set of stores: what if these left together?
-type Judge func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
+// WhatIf returns a report for each set of stores: what if these left together?
+type WhatIf func(sets [][]cluster.StoreID) ([]*diagnose.Report, error)
 
 // FewStores is the number of stores that a person takes in at a glance.
 const FewStores = 12
@@ -330,8 +344,8 @@ const FewStores = 12
 //
 // To judge a store means to read all its Regions. So of many stores, only one of each kind is judged,
 // unless each is set or none of these can leave.
-func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge Judge) (*Choice, error) {
-	p := newPlanner(VerbCheck, snap, &req)
+func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge WhatIf) (*Choice, error) {
+	p := newPlanBuilder(VerbCheck, snap, &req)
 	c := &Choice{CheckHead: p.head("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
 	c.Up = len(p.targets)
 
@@ -364,7 +378,7 @@ func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge Judg
 
 // kinds groups the stores that are alike in zone, engine, disk and health, each group with its
 // smallest store first. With each, no two are alike.
-func (p *planner) kinds(each bool) [][]cluster.StoreID {
+func (p *planBuilder) kinds(each bool) [][]cluster.StoreID {
 	groups := lists.Groups(p.targets, func(s *cluster.Store) string {
 		if each {
 			return s.String()
@@ -388,14 +402,14 @@ func (p *planner) kinds(each bool) [][]cluster.StoreID {
 func widest(zone string) string { return strings.Split(zone, "/")[0] }
 
 // scenario says what follows from the report on some stores of the request.
-func (p *planner) scenario(report *diagnose.Report) *Scenario {
-	targets := lists.Where(p.req.Targets, func(t Target) bool {
+func (p *planBuilder) scenario(report *diagnose.Report) *Scenario {
+	targets := lists.Where(p.req.Targets, func(t NamedStore) bool {
 		return slices.ContainsFunc(report.Stores, func(s diagnose.StoreSummary) bool {
 			return s.ID == t.StoreID
 		})
 	})
 
-	p = newPlanner(VerbCheck, p.snap, &Request{Targets: targets})
+	p = newPlanBuilder(VerbCheck, p.snap, &Request{Targets: targets})
 	o := &Scenario{Stores: p.Stores, LeaveReport: p.leave(report), live: len(targets)}
 
 	o.Findings = slices.DeleteFunc(o.Findings, func(f finding.Finding) bool {

@@ -102,7 +102,7 @@ type Fencing struct {
 	// Fenced is told how it ended for each store.
 	Fenced func(*FenceReport)
 
-	plan *planner
+	plan *planBuilder
 	// all has a fence for each node, and open those that PD has not written off yet.
 	all, open []*fence
 	// act is set once the plan is agreed to. Before, nothing is changed.
@@ -164,10 +164,10 @@ func (f *Fencing) begin(ctx context.Context, verb string) {
 		}
 
 		f.all = append(f.all, one)
-		f.Targets = append(f.Targets, Target{StoreID: one.id, Node: one.node})
+		f.Targets = append(f.Targets, NamedStore{StoreID: one.id, Node: one.node})
 	}
 
-	f.plan = newPlanner(verb, f.Snap, &f.Request)
+	f.plan = newPlanBuilder(verb, f.Snap, &f.Request)
 	f.report(f.plan.pd())
 	f.report(diagnose.Check(f.Snap, f.Cluster, "invalid-address")...)
 
@@ -782,7 +782,7 @@ func (f *fence) switchOff(ctx context.Context) {
 }
 
 // silentIn reports whether PD has clearly received no heartbeat from the store for a while.
-func (f *fence) silentIn(now storeList) bool {
+func (f *fence) silentIn(now storeReading) bool {
 	s := now.stores[f.id]
 	if s == nil {
 		f.check(finding.Unknown, "heartbeat",
@@ -846,7 +846,7 @@ func (f *Fencing) watch(ctx context.Context, fences []*fence) {
 
 // since returns how much later the last heartbeat of a store is than in an earlier reading; 0 if
 // one of them does not have the store.
-func (l storeList) since(earlier storeList, id cluster.StoreID) time.Duration {
+func (l storeReading) since(earlier storeReading, id cluster.StoreID) time.Duration {
 	if l.stores[id] == nil || earlier.stores[id] == nil {
 		return 0
 	}

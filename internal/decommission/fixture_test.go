@@ -94,7 +94,7 @@ func passed() *diagnose.Report {
 func request(ids ...cluster.StoreID) Request {
 	req := Request{PD: new(fakePD)}
 	for _, id := range ids {
-		req.Targets = append(req.Targets, Target{StoreID: id})
+		req.Targets = append(req.Targets, NamedStore{StoreID: id})
 	}
 
 	return req

@@ -270,20 +270,20 @@ func (d *deployment) note(ctx context.Context, h record.RemovedHost) error {
 	return h.Write(ctx, d.Record)
 }
 
-// storeList is one reading of PD's stores.
-type storeList struct {
+// storeReading is one reading of PD's stores.
+type storeReading struct {
 	stores cluster.Stores
 	readAt time.Time // PD's clock
 	err    error
 }
 
-func (s *Site) readStores(ctx context.Context) storeList {
+func (s *Site) readStores(ctx context.Context) storeReading {
 	stores, readAt, err := s.PD.Stores(ctx)
 	if err != nil {
-		return storeList{err: err}
+		return storeReading{err: err}
 	}
 
-	return storeList{cluster.IndexStores(stores), readAt, nil}
+	return storeReading{cluster.IndexStores(stores), readAt, nil}
 }
 
 // taken is an error if another store has the address of this one, or the address that is started
@@ -306,7 +306,7 @@ const StepRemoveFromTopology change.Kind = "remove-from-topology"
 
 // planForgetting plans to take nodes out of the topology: those that are finished by then, unless
 // another store is there.
-func (s *Site) planForgetting(p *planner, when string, list []*deployment) {
+func (s *Site) planForgetting(p *planBuilder, when string, list []*deployment) {
 	step := change.Step{
 		Kind:   StepRemoveFromTopology,
 		Undo:   "from the backup that is made beside it",

@@ -47,11 +47,11 @@ type Losses struct {
 	voters map[cluster.StoreID]bool
 	// unsized are Regions that would survive, and have the size 0 in PD. untold is their number
 	// if PD does not tell which of them it has heard of.
-	unsized []judged
+	unsized []judgedRegion
 	untold  int
 }
 
-type judged struct {
+type judgedRegion struct {
 	cluster.Region
 	cluster.LossVerdict
 }
@@ -102,7 +102,7 @@ func NewLosses(
 		defer mu.Unlock()
 
 		if verdict.Answer == cluster.Yes && r.ApproximateSizeMiB == 0 {
-			l.unsized = append(l.unsized, judged{*r, verdict})
+			l.unsized = append(l.unsized, judgedRegion{*r, verdict})
 		} else {
 			l.add(r, verdict)
 		}

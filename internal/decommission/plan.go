@@ -59,8 +59,8 @@ type TopologyEditor interface {
 	RemoveNodes(nodes []string) (note string, err error)
 }
 
-// Target is a store that the user named.
-type Target struct {
+// NamedStore is a store that the user named.
+type NamedStore struct {
 	StoreID cluster.StoreID
 	// Node is the tiup ID (host:port) of the node in the topology, "" when the
 	// store is in PD only.
@@ -72,7 +72,7 @@ type Target struct {
 // Request is what the user asks for, and what it is done with.
 type Request struct {
 	PD      PDClient
-	Targets []Target
+	Targets []NamedStore
 	// Cluster names the cluster on a command line, for advice.
 	Cluster string
 	// EvictLeader also puts the stores under PD's evict-leader scheduler.
@@ -126,15 +126,15 @@ type checker struct {
 	cluster string
 }
 
-// planner makes a plan, with the checks before it.
-type planner struct {
+// planBuilder makes a plan, with the checks before it.
+type planBuilder struct {
 	*change.Plan
 	checker
 	req *Request
 }
 
-func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
-	p := &planner{&change.Plan{
+func newPlanBuilder(verb string, snap *cluster.Snapshot, req *Request) *planBuilder {
+	p := &planBuilder{&change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
 		Verb:          verb,
 		PDVersion:     snap.PDVersion,
@@ -186,7 +186,7 @@ func newPlanner(verb string, snap *cluster.Snapshot, req *Request) *planner {
 // readAgain reads the cluster before a change, and refuses when it is no longer that of the
 // plan. Region counts and the PD leader move all the time and do not matter; another cluster,
 // another state or another process behind the same id do.
-func (p *planner) readAgain(ctx context.Context) error {
+func (p *planBuilder) readAgain(ctx context.Context) error {
 	snap, err := p.req.PD.Snapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Verb, err)
@@ -261,7 +261,7 @@ type UndoRecord struct {
 // PlanScaleIn plans the leaving of the targets. report is that of ebb diagnose for them.
 // The plan is returned with all findings also when they refuse it.
 func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *change.Plan {
-	p := newPlanner(VerbScaleIn, snap, &req)
+	p := newPlanBuilder(VerbScaleIn, snap, &req)
 	leave := p.leave(report)
 	p.Findings, p.Outlook, p.Estimate = leave.Findings, leave.Outlook, leave.Estimate
 
@@ -317,7 +317,7 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 }
 
 // dropOwnAdvice takes from the findings the advice to run this very command for its cure.
-func (p *planner) dropOwnAdvice(report *diagnose.Report) {
+func (p *planBuilder) dropOwnAdvice(report *diagnose.Report) {
 	for i, f := range p.Findings {
 		if len(report.Futile)+len(report.Stuck) > 0 && strings.Contains(f.Next, ": ebb scale-in ") {
 			p.Findings[i].Next, p.Findings[i].Danger = "", ""
@@ -327,7 +327,7 @@ func (p *planner) dropOwnAdvice(report *diagnose.Report) {
 
 // planCure plans what makes PD go on where it would not by itself: to cancel operators that wait
 // in vain, and to move some Regions by hand.
-func (p *planner) planCure(report *diagnose.Report) {
+func (p *planBuilder) planCure(report *diagnose.Report) {
 	p.planCancel(report.Futile)
 
 	for _, m := range report.Stuck {
@@ -369,7 +369,7 @@ func accept(findings []finding.Finding, risks []string) (unused []finding.Findin
 	return unused
 }
 
-func (p *planner) planEviction(s *change.PlannedStore) {
+func (p *planBuilder) planEviction(s *change.PlannedStore) {
 	p.Add(change.Step{
 		Kind:    StepEvictLeader,
 		StoreID: s.ID,
@@ -389,7 +389,7 @@ func (p *planner) planEviction(s *change.PlannedStore) {
 
 // planCancel plans to cancel the operators that wait for a store which cannot do its part. PD
 // cancels them itself, after ten minutes or more.
-func (p *planner) planCancel(futile []diagnose.Futile) {
+func (p *planBuilder) planCancel(futile []diagnose.Futile) {
 	for _, f := range futile {
 		p.Add(change.Step{
 			Kind:    StepCancelWaiting,
@@ -413,7 +413,7 @@ func (p *planner) planCancel(futile []diagnose.Futile) {
 
 // PlanUnblock plans what a wait can do itself for stores that are being removed.
 func PlanUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd PDClient) *change.Plan {
-	p := newPlanner(verb, snap, &Request{PD: pd})
+	p := newPlanBuilder(verb, snap, &Request{PD: pd})
 	p.planCure(report)
 
 	return p.Plan
@@ -426,11 +426,11 @@ func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PDClient) *cha
 	for _, id := range ids {
 		s := snap.Store(id)
 		if s != nil && s.State == cluster.Tombstone && slices.Contains(snap.EvictLeader, id) {
-			req.Targets = append(req.Targets, Target{StoreID: id})
+			req.Targets = append(req.Targets, NamedStore{StoreID: id})
 		}
 	}
 
-	p := newPlanner(VerbWatch, snap, &req)
+	p := newPlanBuilder(VerbWatch, snap, &req)
 	p.Unmoved = nil // a Tombstone store never needs the scheduler again
 	for i := range p.Stores {
 		p.planStopEviction(&p.Stores[i], UndoRecord{}, false)
@@ -440,7 +440,7 @@ func PlanFinish(snap *cluster.Snapshot, ids []cluster.StoreID, pd PDClient) *cha
 }
 
 // planMark keeps tiup's offline flag in step with PD.
-func (p *planner) planMark(offline bool) {
+func (p *planBuilder) planMark(offline bool) {
 	var nodes []string
 	done := true
 	for _, t := range p.req.Targets {

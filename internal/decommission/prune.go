@@ -58,7 +58,7 @@ type Prune struct {
 	// Status asks the process of a store what it holds; nil if it does not answer.
 	Status func(ctx context.Context, h Host, address string) *StoreStatus
 
-	plan   *planner
+	plan   *planBuilder
 	census *census
 	// leaderless is how many Regions have no leader, however long PD waits.
 	leaderless int
@@ -123,7 +123,7 @@ func (p *Prune) Select(nodes []topology.Node) {
 		}
 
 		p.Cleanings = append(p.Cleanings, c)
-		p.Targets = append(p.Targets, Target{StoreID: c.id, Node: c.node})
+		p.Targets = append(p.Targets, NamedStore{StoreID: c.id, Node: c.node})
 	}
 }
 
@@ -281,7 +281,7 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 		return nil, err
 	}
 
-	plan := newPlanner(VerbPrune, p.Snap, &p.Request)
+	plan := newPlanBuilder(VerbPrune, p.Snap, &p.Request)
 	plan.SideBySide, plan.Findings = HostsAtOnce, []finding.Finding{plan.pd()}
 	p.plan = plan
 

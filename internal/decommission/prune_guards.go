@@ -35,12 +35,12 @@ const (
 // size in 9.0-beta.2 and master), and a PD leader that was just elected knows its Regions only
 // from storage.
 type census struct {
-	storeList // its err is also why the count is not complete
+	storeReading // its err is also why the count is not complete
 	cluster.RegionStats
 }
 
-func (p *Prune) count(ctx context.Context, stores storeList) *census {
-	c := &census{storeList: stores}
+func (p *Prune) count(ctx context.Context, stores storeReading) *census {
+	c := &census{storeReading: stores}
 	if c.err != nil { // every peer would seem to be on a store that PD does not know
 		return c
 	}
@@ -70,7 +70,7 @@ func (p *Prune) settle(ctx context.Context) error {
 		}
 	}
 
-	stores := storeList{
+	stores := storeReading{
 		stores: cluster.IndexStores(p.Snap.Stores),
 		readAt: p.Snap.ReadAt,
 	}

@@ -43,7 +43,7 @@ type Evidence struct {
 	Waits []Wait `json:"waits,omitempty"`
 
 	// Free are moves that nothing keeps PD from, though it runs no operator for these stores.
-	Free []Move `json:"free_moves,omitempty"`
+	Free []Transfer `json:"free_moves,omitempty"`
 
 	// DenyRules are the ids of the rules with the label schedule=deny.
 	DenyRules []string            `json:"deny_rules,omitempty"`
@@ -839,7 +839,7 @@ func (c *collector) readFree(ctx context.Context) {
 			if to := lists.Where(fate.Place.Stores(), func(id cluster.StoreID) bool {
 				return !taken[id]
 			}); to != nil {
-				c.Free = append(c.Free, Move{id, h.Store, to[0]})
+				c.Free = append(c.Free, Transfer{id, h.Store, to[0]})
 				taken[to[0]] = true
 			}
 		}

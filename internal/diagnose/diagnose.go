@@ -114,7 +114,7 @@ type Report struct {
 	Futile []Futile `json:"futile_operators,omitempty"`
 
 	// Stuck are moves that make PD go on where it has stopped for no reason.
-	Stuck []Move `json:"stuck_moves,omitempty"`
+	Stuck []Transfer `json:"stuck_moves,omitempty"`
 
 	// Rules say of every cause whether it was found, in the order of their ids.
 	Rules []Judged `json:"rules"`

@@ -1574,7 +1574,7 @@ func (d *inquiry) movedByHand(op cluster.Operator) bool {
 // stuck returns the moves that make PD begin again. Before 8.5.6 it goes on with an old store
 // limit until an operator for that store has ended (pd#10108). From 6.4 to 7.0 that does not
 // help, and where it has not helped once, it will not either.
-func (d *inquiry) stuck() []Move {
+func (d *inquiry) stuck() []Transfer {
 	tried := slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
 		return d.movedByHand(op) && op.Status == "SUCCESS"
 	})

@@ -336,8 +336,8 @@ func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
 	return t.read(ev.ReadAt, regions)
 }
 
-// Move is that of a Region to another store.
-type Move struct {
+// Transfer is the move of a Region to another store.
+type Transfer struct {
 	Region cluster.RegionID `json:"region_id"`
 	From   cluster.StoreID  `json:"from_store_id"`
 	To     cluster.StoreID  `json:"to_store_id"`

@@ -34,9 +34,9 @@ func (a *amount) add(more amount) {
 	a.cost += more.cost
 }
 
-// route is what the Regions of a flow have in common.
-type route struct {
-	from *store
+// flowKey is what the Regions of a flow have in common.
+type flowKey struct {
+	from *filteredStore
 	to   storeSet
 	// rivals is how many new peers each Region needs at once from these stores.
 	rivals int
@@ -47,7 +47,7 @@ type route struct {
 
 // flow is the Regions that leave one store, and can go to the same stores.
 type flow struct {
-	route
+	flowKey
 	amount
 }
 
@@ -59,17 +59,17 @@ func (f *flow) needs(some storeSet) bool {
 // flows are listed in the order in which they came, so that the same Regions give the same answer.
 type flows struct {
 	list  []*flow
-	index map[route]*flow
+	index map[flowKey]*flow
 }
 
-func (f *flows) add(way route, a amount) {
+func (f *flows) add(way flowKey, a amount) {
 	if f.index == nil {
-		f.index = make(map[route]*flow)
+		f.index = make(map[flowKey]*flow)
 	}
 
 	same := f.index[way]
 	if same == nil {
-		same = &flow{route: way}
+		same = &flow{flowKey: way}
 		f.index[way], f.list = same, append(f.list, same)
 	}
 
@@ -110,7 +110,7 @@ const (
 )
 
 // deal gives out the flows. capacity returns what a store takes, and weigh the load of a flow.
-func (m *Model) deal(list []*flow, capacity func(*store) float64, weigh func(*flow) float64) *deal {
+func (m *Model) deal(list []*flow, capacity func(*filteredStore) float64, weigh func(*flow) float64) *deal {
 	d := &deal{
 		capacity: lists.Map(m.stores, capacity),
 		load:     make([]float64, len(m.stores)),
@@ -295,7 +295,7 @@ func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
 
 // room returns the bytes that a store takes at the least, since PD rounds its figures. PD lets a store
 // pass that reported no capacity, and one with few Regions as long as there is some space.
-func (s *Survey) room(one *store) float64 {
+func (s *Survey) room(one *filteredStore) float64 {
 	conf := s.m.snap.Schedule
 	if one.DiskUsed(0) == 0 || conf == nil {
 		return math.MaxInt64
@@ -366,7 +366,7 @@ type Load struct {
 }
 
 // add counts a store that gets so many more Regions and bytes.
-func (l *Load) add(s *store, regions, bytes float64) {
+func (l *Load) add(s *filteredStore, regions, bytes float64) {
 	l.Stores++
 	l.regions += float64(s.RegionCount) + regions
 	l.Regions = int(math.Round(l.regions / float64(l.Stores)))
@@ -382,7 +382,7 @@ func Zones(snap *cluster.Snapshot) []Zone {
 }
 
 func (m *Model) zones(d *deal) (zones []Zone) {
-	for _, s := range lists.Where(m.stores, func(s *store) bool { return !s.Gone() }) {
+	for _, s := range lists.Where(m.stores, func(s *filteredStore) bool { return !s.Gone() }) {
 		name, _, _ := strings.Cut(m.snap.Zone(s.Store), "/")
 
 		i := slices.IndexFunc(zones, func(z Zone) bool {
@@ -438,7 +438,7 @@ func (s *Survey) judgeTime(o *Outlook) {
 		return !f.moving && f.to != ""
 	})
 
-	receivers := s.m.those(s.m.all, func(one *store) bool {
+	receivers := s.m.those(s.m.all, func(one *filteredStore) bool {
 		return slices.ContainsFunc(s.best.list, func(f *flow) bool {
 			return f.to.has(one) && (!f.moving || queue == nil)
 		})
@@ -464,7 +464,7 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 		return new(deal) // it limits snapshots by the load of the stores
 	}
 
-	rate := func(s *store) float64 {
+	rate := func(s *filteredStore) float64 {
 		limit := m.snap.Limits.Of(s.Store).AddPeer
 
 		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // so PD takes 0
@@ -474,7 +474,7 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 
 	// PD lifts the remove-peer limit when a store goes Offline, but setting the limits of all
 	// stores brings it back (tikv/pd#7091).
-	off := make(map[*store]amount)
+	off := make(map[*filteredStore]amount)
 
 	for _, f := range queue {
 		sum := off[f.from]
@@ -513,7 +513,7 @@ func (s *Survey) untimed(o *Outlook, pace *deal) string {
 
 	isBusy := func(id cluster.StoreID) bool { return s.m.store(id).IsBusy }
 
-	isSilent := func(s *store) bool {
+	isSilent := func(s *filteredStore) bool {
 		return s.fails&(Disconnected|Down) == Disconnected
 	}
 

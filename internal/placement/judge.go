@@ -86,14 +86,14 @@ type Fate struct {
 // layout is one Region as PD's checkers see it.
 type layout struct {
 	*Model
-	peers []*peer
+	peers []*placedPeer
 	// applying are its placement rules; nil if they are not known, or it crosses a rule boundary.
 	applying []cluster.Rule
 }
 
-type peer struct {
+type placedPeer struct {
 	cluster.Peer
-	on    *store
+	on    *filteredStore
 	leads bool
 	// lag is 0 for a healthy peer, 1 for a pending one, and 2 for one that is down.
 	lag int
@@ -104,14 +104,14 @@ type peer struct {
 }
 
 // absent stands for a peer that a rule asks for and the Region does not have.
-var absent = &peer{on: unrecorded, goes: true}
+var absent = &placedPeer{on: unrecorded, goes: true}
 
 // maxPeers bounds the search for a fit, which is exponential in the number of peers. No
 // Region that works has more than a handful.
 const maxPeers = 16
 
 func (m *Model) layoutOf(r *cluster.Region) *layout {
-	l := &layout{Model: m, peers: make([]*peer, 0, len(r.Peers))}
+	l := &layout{Model: m, peers: make([]*placedPeer, 0, len(r.Peers))}
 	if m.rules != nil && len(r.Peers) <= maxPeers {
 		l.applying = m.rules.At(r)
 	}
@@ -119,7 +119,7 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 	keepsDown := m.rulesOff && m.snap.Schedule != nil && !m.snap.Schedule.RemoveDownReplica
 
 	for _, one := range r.Peers {
-		p := &peer{Peer: one, on: m.store(one.StoreID), leads: one.ID == r.Leader.ID}
+		p := &placedPeer{Peer: one, on: m.store(one.StoreID), leads: one.ID == r.Leader.ID}
 
 		if r.IsDown(p.ID) {
 			p.lag = 2
@@ -139,7 +139,7 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 	l := m.layoutOf(r)
 
-	at := slices.IndexFunc(l.peers, func(p *peer) bool {
+	at := slices.IndexFunc(l.peers, func(p *placedPeer) bool {
 		return p.StoreID == id
 	})
 	if at < 0 {
@@ -150,7 +150,7 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 }
 
 // judge says what becomes of a peer. For absent, that is the first one that the Region lacks.
-func (l *layout) judge(r *cluster.Region, p *peer) Fate {
+func (l *layout) judge(r *cluster.Region, p *placedPeer) Fate {
 	switch quorum := cluster.JudgeLoss(r, l.records, nil, l.snap.ReadAt); {
 	case quorum.Reason == cluster.LossMalformed:
 		return Fate{Reason: MajorityUnknown}
@@ -182,8 +182,8 @@ func (l *layout) judge(r *cluster.Region, p *peer) Fate {
 
 // helps reports whether an operator takes away a peer that finds no store, or frees a store for it.
 // Any other operator must not hide why the Region cannot leave.
-func (l *layout) helps(op *cluster.Operator, p *peer) bool {
-	l.peers = lists.Without(l.peers, func(other *peer) bool {
+func (l *layout) helps(op *cluster.Operator, p *placedPeer) bool {
+	l.peers = lists.Without(l.peers, func(other *placedPeer) bool {
 		return op.TakesOff(other.StoreID)
 	})
 
@@ -195,7 +195,7 @@ type ruleFit struct {
 	rule *cluster.Rule
 	// lacks is how many peers it did not get.
 	lacks      int
-	peers      []*peer
+	peers      []*placedPeer
 	wrongRoles int
 	isolation  float64 // more is better
 }
@@ -203,7 +203,7 @@ type ruleFit struct {
 // bestFit assigns peers to rules as PD does (placement.fitWorker, 4.0 to master). It tries every
 // choice for the first rule, and gives the rest to the later rules. The earlier rule decides, and
 // among equals what was found first. A peer that no rule gets is an extra one.
-func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
+func (l *layout) bestFit(rules []cluster.Rule, free []*placedPeer) (best []ruleFit) {
 	if len(rules) == 0 {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 	rule := &rules[0]
 	sc := l.scopeOf(rule)
 
-	accepted := lists.Where(free, func(p *peer) bool {
+	accepted := lists.Where(free, func(p *placedPeer) bool {
 		return sc.accepted.has(p.on)
 	})
 	lacks := max(rule.Count-len(accepted), 0)
@@ -221,14 +221,14 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 			continue
 		}
 
-		fit := ruleFit{rule: rule, lacks: lacks, peers: make([]*peer, 0, len(accepted))}
+		fit := ruleFit{rule: rule, lacks: lacks, peers: make([]*placedPeer, 0, len(accepted))}
 		for i, p := range accepted {
 			if pick>>i&1 == 1 {
 				fit.add(p, sc)
 			}
 		}
 
-		rest := lists.Without(free, func(p *peer) bool {
+		rest := lists.Without(free, func(p *placedPeer) bool {
 			return slices.Contains(fit.peers, p)
 		})
 
@@ -241,7 +241,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*peer) (best []ruleFit) {
 	return best
 }
 
-func (fit *ruleFit) add(p *peer, sc scope) {
+func (fit *ruleFit) add(p *placedPeer, sc ruleScope) {
 	for _, other := range fit.peers {
 		fit.isolation += sc.distance[other.on.at][p.on.at]
 	}
@@ -267,7 +267,7 @@ func compareFits(a, b ruleFit) int {
 }
 
 // successor looks for the store that takes the place of a peer.
-func (l *layout) successor(p *peer) Fate {
+func (l *layout) successor(p *placedPeer) Fate {
 	switch {
 	case l.rules == nil || len(l.peers) > maxPeers:
 		return Fate{Reason: Unknown}
@@ -277,11 +277,11 @@ func (l *layout) successor(p *peer) Fate {
 		return l.successorWithoutRules(p)
 	}
 
-	slices.SortFunc(l.peers, func(a, b *peer) int {
+	slices.SortFunc(l.peers, func(a, b *placedPeer) int {
 		return cmp.Or(a.lag-b.lag, cmp.Compare(a.ID, b.ID))
 	})
 
-	fitted := make([]*peer, 0, maxPeers)
+	fitted := make([]*placedPeer, 0, maxPeers)
 
 	fits := l.bestFit(l.applying, l.peers)
 	for _, fit := range fits {
@@ -293,7 +293,7 @@ func (l *layout) successor(p *peer) Fate {
 
 	// PD drops extra peers only once each rule has its peers, and all of them are well.
 	extras := len(l.peers) - len(fitted)
-	unwell := slices.ContainsFunc(fitted, func(p *peer) bool {
+	unwell := slices.ContainsFunc(fitted, func(p *placedPeer) bool {
 		return p.lag > 0 || p.on.fails&Disconnected != 0
 	})
 	incomplete := slices.ContainsFunc(needs, func(n *need) bool {
@@ -326,9 +326,9 @@ func (l *layout) successor(p *peer) Fate {
 
 // successorWithoutRules is successor for clusters with placement rules off. The replica checker
 // replaces peers before it adds missing ones.
-func (l *layout) successorWithoutRules(p *peer) Fate {
+func (l *layout) successorWithoutRules(p *placedPeer) Fate {
 	// PD looks at expired peers first.
-	order := lists.Where(l.peers, func(p *peer) bool { return p.expired })
+	order := lists.Where(l.peers, func(p *placedPeer) bool { return p.expired })
 	slices.Reverse(order)
 	order = lists.AppendNew(order, l.peers...)
 
@@ -356,7 +356,7 @@ func (l *layout) successorWithoutRules(p *peer) Fate {
 type need struct {
 	rule *cluster.Rule
 	// old is the peer that it replaces, or absent.
-	old   *peer
+	old   *placedPeer
 	place *Place
 	// met is set if it gets a store, beside those of the needs before it. short is set if there is
 	// no store, even if PD got that far.
@@ -364,7 +364,7 @@ type need struct {
 }
 
 // storesOf returns the stores of some peers, as far as PD has a record of them.
-func storesOf(peers []*peer) storeSet {
+func storesOf(peers []*placedPeer) storeSet {
 	positions := make([]rune, 0, maxPeers)
 
 	for _, p := range peers {
@@ -380,21 +380,21 @@ func storesOf(peers []*peer) storeSet {
 
 // needsOf finds a store for one new peer of a Region after the other, in PD's order. kept are the
 // peers that stay until they are replaced.
-func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
+func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 	now := search{taken: storesOf(kept)}
 	then := now // once PD has met the needs before
 
 	for _, fit := range fits {
 		var stuck *need
 
-		now.scope, now.apart = l.scopeOf(fit.rule), storesOf(fit.peers)
-		then.scope, then.apart = now.scope, now.apart
+		now.ruleScope, now.apart = l.scopeOf(fit.rule), storesOf(fit.peers)
+		then.ruleScope, then.apart = now.ruleScope, now.apart
 
-		going := lists.Where(fit.peers, func(p *peer) bool {
+		going := lists.Where(fit.peers, func(p *placedPeer) bool {
 			return p.goes
 		})
 
-		for _, old := range append(slices.Repeat([]*peer{absent}, fit.lacks), going...) {
+		for _, old := range append(slices.Repeat([]*placedPeer{absent}, fit.lacks), going...) {
 			later := l.placeAfter(then, old)
 
 			n := &need{rule: fit.rule, old: old, place: later, short: later.passing == ""}
@@ -427,7 +427,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*peer) (needs []*need) {
 }
 
 // placeAfter returns the place for the successor of a peer.
-func (l *layout) placeAfter(w search, old *peer) *Place {
+func (l *layout) placeAfter(w search, old *placedPeer) *Place {
 	if others := w.apart.without(storeSet(old.on.at)); others != "" || !l.singleApart {
 		w.apart = others
 	}
@@ -448,7 +448,7 @@ func (l *layout) leastWanted(set storeSet) storeSet {
 
 // outcome tells the fate of a peer from the needs of its Region. An extra peer has no successor: it
 // goes when no peer is missing.
-func (l *layout) outcome(p *peer, needs []*need) Fate {
+func (l *layout) outcome(p *placedPeer, needs []*need) Fate {
 	f := Fate{Reason: l.handover(p, needs)}
 
 	awaited := lists.Where(needs, func(n *need) bool {
@@ -521,7 +521,7 @@ func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
 
 // handover says whether another peer can lead once this one has gone: Waiting if it can, or
 // need not.
-func (l *layout) handover(p *peer, needs []*need) Reason {
+func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 	if !p.leads {
 		return Waiting
 	}
@@ -568,7 +568,7 @@ func (l *layout) handover(p *peer, needs []*need) Reason {
 
 // mayLead goes by what lasts: whether PD lets the store lead at all, and a rule for
 // leaders or voters accepts it (RuleChecker.allowLeader, PD 5.0 to master).
-func (l *layout) mayLead(s *store) bool {
+func (l *layout) mayLead(s *filteredStore) bool {
 	if s.fails&gone != 0 || l.snap.Has(s.Store, cluster.Evicted) {
 		return false
 	}

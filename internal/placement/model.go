@@ -95,8 +95,8 @@ type Model struct {
 	records cluster.Stores
 	running map[cluster.RegionID]*cluster.Operator
 
-	stores []*store // sorted by id
-	byID   map[cluster.StoreID]*store
+	stores []*filteredStore // sorted by id
+	byID   map[cluster.StoreID]*filteredStore
 	// all are their positions. barred ones fail a permanent filter, and waiting ones any. Of unsure
 	// ones PD does not show whether they are low on space. Dead ones neither vote nor receive Regions,
 	// even if PD waits for them.
@@ -112,29 +112,29 @@ type Model struct {
 	singleApart bool
 
 	// What was worked out once: scopes by rule, and locations by its labels.
-	scopes    map[*cluster.Rule]scope
+	scopes    map[*cluster.Rule]ruleScope
 	locations map[string]*locations
 	places    map[search]*Place
 }
 
-// store is a store with what PD's filters say of it, whatever the Region.
-type store struct {
+// filteredStore is a store with what PD's filters say of it, whatever the Region.
+type filteredStore struct {
 	*cluster.Store
 	at    rune // position in the model
 	fails Filter
 }
 
 // stays reports whether the store is Up, and not judged as leaving.
-func (s *store) stays() bool { return s.fails&(Removing|Removed) == 0 }
+func (s *filteredStore) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
 // unrecorded stands for a store that PD has no record of.
-var unrecorded = &store{Store: &cluster.Store{}, at: -1, fails: Removed}
+var unrecorded = &filteredStore{Store: &cluster.Store{}, at: -1, fails: Removed}
 
 // storeSet has the position of each of its stores as one rune. As a string it is small, and can be
 // a map key. Sets that are compared are in ascending order.
 type storeSet string
 
-func (set storeSet) has(s *store) bool {
+func (set storeSet) has(s *filteredStore) bool {
 	return strings.ContainsRune(string(set), s.at)
 }
 
@@ -165,9 +165,9 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		snap:        snap,
 		records:     cluster.IndexStores(snap.Stores),
 		running:     make(map[cluster.RegionID]*cluster.Operator),
-		byID:        make(map[cluster.StoreID]*store),
+		byID:        make(map[cluster.StoreID]*filteredStore),
 		singleApart: !release.Known() || release.Since("6.5.10", "7.1.6", "7.5.2", "8.1.1", "8.2"),
-		scopes:      make(map[*cluster.Rule]scope),
+		scopes:      make(map[*cluster.Rule]ruleScope),
 		locations:   make(map[string]*locations),
 		places:      make(map[search]*Place),
 	}
@@ -187,17 +187,17 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		m.all += storeSet(s.at)
 	}
 
-	m.barred = m.those(m.all, func(s *store) bool {
+	m.barred = m.those(m.all, func(s *filteredStore) bool {
 		return s.fails&permanent != 0
 	})
 
-	m.waiting = m.those(m.all, func(s *store) bool { return s.fails != 0 })
+	m.waiting = m.those(m.all, func(s *filteredStore) bool { return s.fails != 0 })
 
-	m.dead = m.those(m.all, func(s *store) bool {
+	m.dead = m.those(m.all, func(s *filteredStore) bool {
 		return !snap.Can(s.Store, cluster.Vote)
 	})
 
-	m.unsure = m.those(m.all, func(s *store) bool {
+	m.unsure = m.those(m.all, func(s *filteredStore) bool {
 		return s.LowSpace(snap.Schedule) == cluster.CannotTell
 	})
 
@@ -215,7 +215,7 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 
 // newStore applies the filters that are about the store alone, all but the add-peer limit:
 // nothing shows how much of it is used up, and it lets more pass every second.
-func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *store {
+func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredStore {
 	fails := Removed.when(s.Gone()) |
 		Removing.when(leaving || s.Leaving()) |
 		SpecialUse.when(s.SpecialUse()) |
@@ -231,16 +231,16 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *store {
 		fails |= Down.when(age > snap.Schedule.MaxStoreDownTime)
 	}
 
-	return &store{Store: s, fails: fails}
+	return &filteredStore{Store: s, fails: fails}
 }
 
 // store returns the store with an id, or unrecorded.
-func (m *Model) store(id cluster.StoreID) *store {
+func (m *Model) store(id cluster.StoreID) *filteredStore {
 	return cmp.Or(m.byID[id], unrecorded)
 }
 
 // those returns the stores of a set for which keep is true.
-func (m *Model) those(set storeSet, keep func(*store) bool) storeSet {
+func (m *Model) those(set storeSet, keep func(*filteredStore) bool) storeSet {
 	kept := make([]byte, 0, 128)
 	for _, at := range set {
 		if keep(m.stores[at]) {
@@ -260,9 +260,9 @@ func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
 	return ids
 }
 
-// scope is what a placement rule says of the stores, whatever the Region. Rules that say the same
+// ruleScope is what a placement rule says of the stores, whatever the Region. Rules that say the same
 // have equal scopes.
-type scope struct {
+type ruleScope struct {
 	// accepted have the labels that the rule asks for.
 	accepted storeSet
 	*locations
@@ -276,7 +276,7 @@ type locations struct {
 	cell []string
 }
 
-func (m *Model) scopeOf(r *cluster.Rule) scope {
+func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
 	if sc, ok := m.scopes[r]; ok {
 		return sc
 	}
@@ -287,16 +287,16 @@ func (m *Model) scopeOf(r *cluster.Rule) scope {
 	}
 
 	// The replica checker knows no label constraints.
-	accepted := m.those(m.all, func(s *store) bool {
+	accepted := m.those(m.all, func(s *filteredStore) bool {
 		return m.rulesOff || r.Accepts(s.Store)
 	})
-	m.scopes[r] = scope{accepted, m.locations[labels]}
+	m.scopes[r] = ruleScope{accepted, m.locations[labels]}
 
 	return m.scopes[r]
 }
 
 func (m *Model) locate(r *cluster.Rule) *locations {
-	values := lists.Map(m.stores, func(s *store) []string {
+	values := lists.Map(m.stores, func(s *filteredStore) []string {
 		return lists.Map(r.LocationLabels, s.Label)
 	})
 
@@ -334,7 +334,7 @@ func distance(a, b []string) (score float64) {
 
 // search is what PD knows when it looks for the store of a new peer.
 type search struct {
-	scope
+	ruleScope
 	// apart are the stores of the rule's other peers, and taken those of all peers that stay.
 	apart, taken storeSet
 }
@@ -371,7 +371,7 @@ func (m *Model) place(wanted search) *Place {
 
 	p.passing = p.accepted.without(m.barred + p.taken)
 	if p.cell != nil {
-		p.passing = m.those(p.passing, func(s *store) bool {
+		p.passing = m.those(p.passing, func(s *filteredStore) bool {
 			return !p.isolatesOut(s)
 		})
 	}
@@ -383,7 +383,7 @@ func (m *Model) place(wanted search) *Place {
 		top = max(top, scores[at])
 	}
 
-	p.best = m.those(p.passing, func(s *store) bool {
+	p.best = m.those(p.passing, func(s *filteredStore) bool {
 		return scores[s.at] >= top
 	})
 
@@ -413,7 +413,7 @@ func (p *Place) scores() []float64 {
 
 // isolatesOut reports whether the isolation level forbids a store. It forbids all if there is no
 // peer to be apart from (filter.isolationFilter).
-func (w *search) isolatesOut(s *store) bool {
+func (w *search) isolatesOut(s *filteredStore) bool {
 	sameCell := func(other rune) bool {
 		return w.cell[other] == w.cell[s.at]
 	}
@@ -422,7 +422,7 @@ func (w *search) isolatesOut(s *store) bool {
 }
 
 // verdict returns all filters that reject a store.
-func (p *Place) verdict(s *store) Filter {
+func (p *Place) verdict(s *filteredStore) Filter {
 	return s.fails |
 		HasPeer.when(p.taken.has(s)) |
 		Isolation.when(p.isolatesOut(s)) |
@@ -449,7 +449,7 @@ func (p *Place) Candidates() []Candidate {
 	list, scores := []Candidate{}, p.scores()
 
 	for _, s := range p.m.stores {
-		better := p.m.those(p.best, func(other *store) bool {
+		better := p.m.those(p.best, func(other *filteredStore) bool {
 			return scores[other.at] > scores[s.at]
 		})
 
@@ -479,7 +479,7 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 	if p.busy {
 		first := m.stores[[]rune(p.best)[0]].fails.list()[0]
 
-		return first, m.those(p.best, func(s *store) bool {
+		return first, m.those(p.best, func(s *filteredStore) bool {
 			return s.fails&first != 0
 		})
 	}
@@ -487,8 +487,8 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 	// First comes what a person can change most readily. No change of labels makes a TiKV store of
 	// a TiFlash store, and a dead store cannot stay.
 	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
-		curable := m.those(m.all, func(s *store) bool {
-			alike := func(other *store) bool {
+		curable := m.those(m.all, func(s *filteredStore) bool {
+			alike := func(other *filteredStore) bool {
 				return other.Engine() == s.Engine()
 			}
 
@@ -506,14 +506,14 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 // movesTwice reports whether PD can move the new peer once more: it keeps apart the peers of
 // each rule first, and then finds a better place with a view to those of all rules.
 func (p *Place) movesTwice() bool {
-	others := p.m.those(p.taken.without(p.apart), func(s *store) bool {
+	others := p.m.those(p.taken.without(p.apart), func(s *filteredStore) bool {
 		return s.fails&gone == 0 && p.accepted.has(s)
 	})
 	if others == "" {
 		return false
 	}
 
-	better := p.m.place(search{p.scope, p.apart + others, p.taken}).best
+	better := p.m.place(search{p.ruleScope, p.apart + others, p.taken}).best
 
 	return better != "" && !p.best.within(better)
 }

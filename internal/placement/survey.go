@@ -173,8 +173,8 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 	to := s.count(r, id, s.m.Judge(r, id), true)
 
-	today := make([]*store, 0, maxPeers)
-	after := make([]*store, 0, maxPeers)
+	today := make([]*filteredStore, 0, maxPeers)
+	after := make([]*filteredStore, 0, maxPeers)
 
 	for _, p := range r.Peers {
 		if p.Role == cluster.Learner {
@@ -208,7 +208,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 // stops reports whether one failure takes the majority from the voters. If there are receivers,
 // one more voter is on the worst of them.
-func (m *Model) stops(e *Exposure, voters []*store, receivers storeSet) bool {
+func (m *Model) stops(e *Exposure, voters []*filteredStore, receivers storeSet) bool {
 	comes := min(len(receivers), 1)
 	need := cluster.Majority(len(voters) + comes)
 
@@ -304,7 +304,7 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 		s.twice++
 	}
 
-	way := route{s.m.store(id), p.passing.without(s.m.dead), f.rivals, asked, f.Reason == Moving}
+	way := flowKey{s.m.store(id), p.passing.without(s.m.dead), f.rivals, asked, f.Reason == Moving}
 	s.anywhere.add(way, size)
 
 	way.to = p.best.without(s.m.dead)

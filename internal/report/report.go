@@ -14,8 +14,8 @@ import (
 	"ebb/internal/cluster"
 )
 
-// Point is a store at one time.
-type Point struct {
+// Measurement is a store at one time.
+type Measurement struct {
 	Time    time.Time `json:"time"`
 	Regions int       `json:"regions"`
 	// Latency is how long a write takes on the slowest TiKV store.
@@ -26,7 +26,7 @@ type Point struct {
 
 // Sample is a reading of one store.
 type Sample struct {
-	Point
+	Measurement
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address,omitempty"`
 	Node    string          `json:"node,omitempty"`
@@ -119,9 +119,9 @@ type ScaleIn struct {
 	Outcome string    `json:"outcome"`
 	Began   time.Time `json:"began"`
 	// LastSeen is the end, or the last sample.
-	LastSeen time.Time `json:"last_seen"`
-	Stalls   []*Stall  `json:"stalls"`
-	Points   []Point   `json:"points"`
+	LastSeen time.Time     `json:"last_seen"`
+	Stalls   []*Stall      `json:"stalls"`
+	Points   []Measurement `json:"points"`
 
 	due, moved time.Time // when the next sample has to be there; when a Region moved last
 	regions    int       // at the last sample
@@ -185,7 +185,7 @@ func (s *ScaleIn) add(sample Sample) {
 	}
 
 	sample.Gap = unwatched && s.Points != nil
-	s.Points = append(s.Points, sample.Point)
+	s.Points = append(s.Points, sample.Measurement)
 	s.Outcome, s.LastSeen, s.regions = sample.Phase, sample.Time, sample.Regions
 	s.Node = cmp.Or(sample.Node, s.Node)
 

@@ -66,7 +66,7 @@ func TestAppend(t *testing.T) {
 		_ = os.WriteFile(fileOf(dir, began.AddDate(0, 0, -days)), []byte(`{"ti`), 0o600)
 	}
 
-	err := (&Sample{Point: Point{Time: began}}).Append(dir)
+	err := (&Sample{Measurement: Measurement{Time: began}}).Append(dir)
 	if samples, _ := Samples(dir, began); err != nil || len(samples) != 1 || len(files(dir)) != 2 {
 		t.Errorf("%v in %v, %v", samples, files(dir), err)
 	}

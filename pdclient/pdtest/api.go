@@ -14,8 +14,8 @@ import (
 	"ebb/internal/cluster"
 )
 
-// request is a call of PD's API with its parameters.
-type request struct {
+// parsedCall is a call of PD's API with its parameters.
+type parsedCall struct {
 	Call
 	id cluster.StoreID // the number in the path, also that of a Region
 	in struct {        // the fields of all bodies
@@ -27,7 +27,7 @@ type request struct {
 }
 
 // routes has the calls of the API that change something or can fail. N is a number.
-var routes = map[string]func(*PD, *request) any{
+var routes = map[string]func(*PD, *parsedCall) any{
 	"GET /stores":                     (*PD).getStores,
 	"GET /store/N":                    (*PD).onStore,
 	"DELETE /store/N":                 (*PD).onStore,
@@ -104,7 +104,7 @@ func (pd *PD) route(call Call) any {
 	}
 
 	id, _ := strconv.ParseUint(number.FindString(name), 10, 64)
-	r := &request{Call: call, id: cluster.StoreID(id)}
+	r := &parsedCall{Call: call, id: cluster.StoreID(id)}
 	_ = json.Unmarshal([]byte(call.Body), &r.in, json.MatchCaseInsensitiveNames(true)) // handlers check
 
 	return handle(pd, r)
@@ -182,7 +182,7 @@ func (pd *PD) section(prefix string) object {
 	return out
 }
 
-func (pd *PD) setConfig(r *request) any {
+func (pd *PD) setConfig(r *parsedCall) any {
 	var items object
 
 	_ = json.Unmarshal([]byte(r.Body), &items)
@@ -207,7 +207,7 @@ func (pd *PD) SetRules(rules ...cluster.Rule) {
 	pd.rules, pd.config["replication.enable-placement-rules"] = rules, fmt.Sprint(len(rules) > 0)
 }
 
-func (pd *PD) getRules(r *request) any {
+func (pd *PD) getRules(r *parsedCall) any {
 	switch {
 	case pd.config["replication.enable-placement-rules"] != "true":
 		return refuse(412, "placement rules feature is disabled")
@@ -226,7 +226,7 @@ func (pd *PD) getRules(r *request) any {
 	return groups
 }
 
-func (pd *PD) getLabelRules(*request) any {
+func (pd *PD) getLabelRules(*parsedCall) any {
 	var list []object
 	for _, l := range pd.Labels {
 		list = append(list, object{"id": l.ID, "labels": l.Labels, "rule_type": "key-range", "data": l.Ranges})
@@ -235,7 +235,7 @@ func (pd *PD) getLabelRules(*request) any {
 	return list
 }
 
-func (pd *PD) getRecovery(*request) any {
+func (pd *PD) getRecovery(*parsedCall) any {
 	var list []object
 
 	for _, stage := range pd.Recovery {
@@ -256,7 +256,7 @@ func (pd *PD) EvictLeaders() []cluster.StoreID {
 	return slices.Sorted(slices.Values(pd.Evicting))
 }
 
-func (pd *PD) onEvictLeader(r *request) any {
+func (pd *PD) onEvictLeader(r *parsedCall) any {
 	id := cmp.Or(r.id, r.in.StoreID)
 	others := slices.DeleteFunc(slices.Clone(pd.Evicting), func(s cluster.StoreID) bool { return s == id })
 

@@ -30,14 +30,14 @@ type etcdKV struct {
 	Lease int64  `json:"lease,omitempty,string"`
 }
 
-// keyRange are the keys from one up to but without End, or only Key.
-type keyRange struct {
+// etcdRange are the keys from one up to but without End, or only Key.
+type etcdRange struct {
 	Key []byte
 	End []byte `json:"range_end"`
 }
 
 // at returns the keys of a range as of a revision, in their order.
-func (e *FakeEtcd) at(revision int64, keys keyRange) (found []etcdKV) {
+func (e *FakeEtcd) at(revision int64, keys etcdRange) (found []etcdKV) {
 	first, end := string(keys.Key), string(keys.End)
 
 	for key, versions := range e.versions {
@@ -62,7 +62,7 @@ func (e *FakeEtcd) revoke(lease int64) {
 	e.leases[lease] = false
 	e.revision++
 
-	for _, kv := range e.at(e.revision, keyRange{End: []byte{0}}) {
+	for _, kv := range e.at(e.revision, etcdRange{End: []byte{0}}) {
 		if kv.Lease == lease {
 			e.set(kv.Key, etcdKV{})
 		}
@@ -81,7 +81,7 @@ func (pd *PD) Put(key string, value []byte) {
 func (pd *PD) Value(key string) []byte {
 	defer pd.lock()()
 
-	for _, kv := range pd.Etcd.at(pd.Etcd.revision, keyRange{Key: []byte(key)}) {
+	for _, kv := range pd.Etcd.at(pd.Etcd.revision, etcdRange{Key: []byte(key)}) {
 		return kv.Value
 	}
 
@@ -99,7 +99,7 @@ func (pd *PD) ExpireLeases() {
 
 // etcdRequest has the fields of all calls.
 type etcdRequest struct {
-	keyRange
+	etcdRange
 	Limit, Revision, ID int64 `json:",string"`
 	Serializable        bool
 	Compare             []struct {
@@ -107,8 +107,8 @@ type etcdRequest struct {
 		Key, Value []byte
 	}
 	Success []struct {
-		Put    *etcdKV  `json:"request_put"`
-		Delete keyRange `json:"request_delete_range"`
+		Put    *etcdKV   `json:"request_put"`
+		Delete etcdRange `json:"request_delete_range"`
 	}
 }
 
@@ -177,7 +177,7 @@ func (pd *PD) readRange(in *etcdRequest) object {
 		e.set(in.Key, etcdKV{Key: in.Key, Value: clock})
 	}
 
-	found := e.at(cmp.Or(in.Revision, e.revision), in.keyRange)
+	found := e.at(cmp.Or(in.Revision, e.revision), in.etcdRange)
 	if in.Limit > 0 && len(found) > int(in.Limit) {
 		return object{"kvs": found[:in.Limit], "more": true}
 	}
@@ -188,7 +188,7 @@ func (pd *PD) readRange(in *etcdRequest) object {
 // commit carries out a transaction if its conditions hold.
 func (e *FakeEtcd) commit(in *etcdRequest) bool {
 	for _, c := range in.Compare {
-		found := e.at(e.revision, keyRange{Key: c.Key})
+		found := e.at(e.revision, etcdRange{Key: c.Key})
 		absent := found == nil
 
 		if absent != (c.Target == "CREATE") || !absent && !bytes.Equal(found[0].Value, c.Value) {

@@ -130,7 +130,7 @@ type wireRegion struct {
 
 // getRegion is where the versions differ most: an unknown Region is null, an
 // object of zeros, or a 404; a Region without leader makes some panic.
-func (pd *PD) getRegion(r *request) any {
+func (pd *PD) getRegion(r *parsedCall) any {
 	region := pd.region(cluster.RegionID(r.id))
 
 	switch {
@@ -155,7 +155,7 @@ func toWire(r *cluster.Region) wireRegion {
 }
 
 // listRegions answers with a page of Regions, those of a store, or those of a check.
-func (pd *PD) listRegions(r *request) any {
+func (pd *PD) listRegions(r *parsedCall) any {
 	limit, _ := strconv.Atoi(r.Query.Get("limit"))
 	rules := cluster.NewRuleIndex(pd.rules, pd.RuleGroups)
 
@@ -189,7 +189,7 @@ func (pd *PD) listRegions(r *request) any {
 
 // getHoles returns the gaps that DropRegion has left and that AddRegion has not closed.
 // Regions of tests have others.
-func (pd *PD) getHoles(*request) any {
+func (pd *PD) getHoles(*parsedCall) any {
 	return slices.DeleteFunc(slices.Clone(pd.holes), func(hole [2][]byte) bool {
 		return slices.ContainsFunc(pd.regions, func(r *cluster.Region) bool {
 			return bytes.Equal(r.StartKey, hole[0])
@@ -199,7 +199,7 @@ func (pd *PD) getHoles(*request) any {
 
 // getStats must not be asked up to the end of the key space: that can make a real PD spin until
 // it is restarted.
-func (pd *PD) getStats(r *request) any {
+func (pd *PD) getStats(r *parsedCall) any {
 	end := r.Query.Get("end_key")
 	if end == "" {
 		pd.violations = append(pd.violations, "GET /stats/region: without end_key, which can hang PD")
@@ -250,7 +250,7 @@ func (pd *PD) putOperator(r *cluster.Region, desc, brief, kind, status string) {
 var noOperator = refuse(500, "[PD:operator:ErrOperatorNotFound]operator not found")
 
 // getOperators lists the operators that run, or the records of those that have ended.
-func (pd *PD) getOperators(r *request) any {
+func (pd *PD) getOperators(r *parsedCall) any {
 	from, _ := strconv.ParseInt(r.Query.Get("from"), 10, 64)
 	records := r.Query.Has("from")
 
@@ -271,7 +271,7 @@ func (pd *PD) getOperators(r *request) any {
 	return list
 }
 
-func (pd *PD) getOperator(r *request) any {
+func (pd *PD) getOperator(r *parsedCall) any {
 	if op := pd.operators[cluster.RegionID(r.id)]; op != nil {
 		return "status: " + op.Status + ", operator: " + op.Text
 	}
@@ -280,7 +280,7 @@ func (pd *PD) getOperator(r *request) any {
 }
 
 // addOperator removes or moves a peer. It has the checks of PD, which do not include the majority.
-func (pd *PD) addOperator(r *request) any {
+func (pd *PD) addOperator(r *parsedCall) any {
 	region, running := pd.region(r.in.RegionID), pd.operators[r.in.RegionID]
 	from, to := cmp.Or(r.in.StoreID, r.in.FromStoreID), r.in.ToStoreID
 

@@ -167,7 +167,7 @@ func humanSize(s cluster.Size) string {
 	return fmt.Sprintf("%.4g%s", value, units[0])
 }
 
-func (pd *PD) getStores(r *request) any {
+func (pd *PD) getStores(r *parsedCall) any {
 	var list []object
 
 	for _, id := range pd.storeIDs() {
@@ -182,7 +182,7 @@ func (pd *PD) getStores(r *request) any {
 const storeNotFound = "[PD:core:ErrStoreNotFound]store %d not found"
 
 // onStore returns a store, or sets it Up or Offline.
-func (pd *PD) onStore(r *request) any {
+func (pd *PD) onStore(r *parsedCall) any {
 	s, limit := pd.stores[r.id], pd.Limits[r.id]
 	force := r.Query.Has("force") // also with force=false
 
@@ -239,7 +239,7 @@ func (pd *PD) refuseOffline(leaving *cluster.Store) string {
 	return ""
 }
 
-func (pd *PD) removeTombstones(*request) any {
+func (pd *PD) removeTombstones(*parsedCall) any {
 	var kept []string
 
 	for _, id := range pd.storeIDs() {
@@ -337,7 +337,7 @@ func rates(l *cluster.StoreLimit) map[string]*float64 {
 	return map[string]*float64{"add-peer": &l.AddPeer, "remove-peer": &l.RemovePeer}
 }
 
-func (pd *PD) getLimits(*request) any {
+func (pd *PD) getLimits(*parsedCall) any {
 	if pd.config["schedule.store-limit-version"] == "v2" {
 		return refuse(400, "store limit v2 not support get limit")
 	}
@@ -348,7 +348,7 @@ func (pd *PD) getLimits(*request) any {
 	return limits
 }
 
-func (pd *PD) setLimit(r *request) any {
+func (pd *PD) setLimit(r *parsedCall) any {
 	limit := pd.Limits[r.id]
 	rate := rates(&limit)[r.in.Type]
 	ttl, noTTL := time.ParseDuration(r.Query.Get("ttlSecond") + "s")

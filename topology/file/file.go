@@ -101,7 +101,7 @@ func LoadCluster(name string) (*File, error) {
 
 		err = cmp.Or(err, errors.New("there is no such file, and tiup has no cluster of that name"))
 
-		return nil, &topology.HintedError{Err: fmt.Errorf("find cluster %q: %w", name, err), Advice: advice}
+		return nil, &topology.FixableError{Err: fmt.Errorf("find cluster %q: %w", name, err), Advice: advice}
 	}
 
 	dir := filepath.Join(clustersDir("cluster"), name)
@@ -187,7 +187,7 @@ func (f *File) CheckScaleOut() error {
 		return fmt.Errorf("look for tiup's lock: %w", err)
 	}
 
-	return &topology.HintedError{
+	return &topology.FixableError{
 		Err: fmt.Errorf("cluster %s: %w", name, ErrScaleOut),
 		Advice: fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; until then there is %s",
 			cluster.ShellWord(name), lock),

@@ -34,8 +34,8 @@ func Choose(contains string, parts ...string) Reply { return Reply{asked: contai
 // Fails expects a question of any kind that ends with err.
 func Fails(contains string, err error) Reply { return Reply{asked: contains, err: err} }
 
-// prompter answers from a script, in order.
-type prompter struct {
+// scripted answers from a script, in order.
+type scripted struct {
 	t      testing.TB
 	script []Reply
 }
@@ -43,7 +43,7 @@ type prompter struct {
 // NewPrompter returns a prompter with a script. A question that is not the next one of the script
 // fails the test and is answered with no. An answer that was not asked for fails the test, too.
 func NewPrompter(t testing.TB, script ...Reply) ui.Prompter {
-	p := &prompter{t, script}
+	p := &scripted{t, script}
 
 	t.Cleanup(func() {
 		if len(p.script) > 0 {
@@ -54,12 +54,12 @@ func NewPrompter(t testing.TB, script ...Reply) ui.Prompter {
 	return p
 }
 
-func (p *prompter) Confirm(_ context.Context, question string) (bool, error) {
+func (p *scripted) Confirm(_ context.Context, question string) (bool, error) {
 	a := p.next(question)
 	return a.yes, a.err
 }
 
-func (p *prompter) TypedConfirm(_ context.Context, what, expected string) (bool, error) {
+func (p *scripted) TypedConfirm(_ context.Context, what, expected string) (bool, error) {
 	a := p.next(what)
 	if a.err == nil && !slices.Contains(a.choice, expected) {
 		p.t.Errorf("asked to type %q, want %q", expected, a.choice)
@@ -68,7 +68,7 @@ func (p *prompter) TypedConfirm(_ context.Context, what, expected string) (bool,
 	return a.yes, a.err
 }
 
-func (p *prompter) Choose(_ context.Context, question string, options []string) (chosen []int, _ error) {
+func (p *scripted) Choose(_ context.Context, question string, options []string) (chosen []int, _ error) {
 	a := p.next(question)
 
 	for i, option := range options {
@@ -82,7 +82,7 @@ func (p *prompter) Choose(_ context.Context, question string, options []string) 
 	return chosen, a.err
 }
 
-func (p *prompter) next(question string) (a Reply) {
+func (p *scripted) next(question string) (a Reply) {
 	if len(p.script) > 0 && strings.Contains(question, p.script[0].asked) {
 		a, p.script = p.script[0], p.script[1:]
 	} else {

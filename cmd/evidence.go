@@ -17,8 +17,8 @@ import (
 	"ebb/topology"
 )
 
-// What PD shows of a store's health can be true or not. This file has the looks that tell; a
-// cluster that is well needs none of them.
+// This file collects the evidence from which stores are judged. What PD shows of a store's health can
+// be true or not, so the stores and their hosts are asked as well; in a cluster that is well, none is.
 
 const (
 	healthPause = time.Second
@@ -239,4 +239,76 @@ func stopperOf(id cluster.StoreID, at time.Time, history []record.Operation) (wh
 	}
 
 	return who
+}
+
+// evidenceOf returns what PD, the hosts, TiDB and the topology say about some stores.
+func (t *target) evidenceOf(
+	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
+	worked := *snap
+	raised := t.raised(ctx, snap)
+	worked.Limits = raised.In(snap.Limits)
+	opts.Sleep = t.Sleep
+
+	if begun := diagnose.Leaving(snap); len(begun) > 0 {
+		opts.Past = t.past(ctx, snap, begun)
+	}
+
+	hosts := make(chan map[cluster.StoreID]diagnose.Process, 1)
+	go func() { hosts <- t.askHosts(ctx, snap) }()
+
+	ev, err := diagnose.Collect(ctx, t.pd, &worked, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	ev.Hosts = <-hosts
+	ev.Tuned = raised.Faster()
+	ev.Restored = t.awaitsResume(ctx, snap)
+	t.describe(ctx, ev)
+
+	return ev, nil
+}
+
+// describe adds to the evidence what the cluster, its stores and its tables are called.
+func (t *target) describe(ctx context.Context, ev *diagnose.Evidence) {
+	ev.Tool = "ebb " + Version
+	ev.Cluster = t.flags
+	ev.Certificates = certificateFlags(t.tls)
+
+	if t.topology == nil {
+		return
+	}
+
+	ev.Tables = t.tables(ctx, diagnose.NamedTables(ev))
+	ev.Nodes = []diagnose.Listed{}
+
+	for _, n := range topology.MatchStores(t.topology, ev.Stores).Nodes {
+		listed := diagnose.Listed{Address: n.Instance.ID,
+			Offline: n.Instance.Offline, Restart: t.restartOf(&n)}
+		if n.Store != nil {
+			listed.StoreID = n.Store.ID
+		}
+
+		if n.Instance.Role.IsStore() {
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+
+		for _, s := range n.Candidates {
+			listed.StoreID = s.ID
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+	}
+}
+
+// awaitsResume reports whether PD schedules nothing because it was restored.
+func (t *target) awaitsResume(ctx context.Context, snap *cluster.Snapshot) bool {
+	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
+		return false
+	}
+
+	// Without an answer the advice is the usual one.
+	held, _ := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
+
+	return held != nil
 }

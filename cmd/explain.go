@@ -1,0 +1,111 @@
+package cmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"ebb/cmd/render"
+	"ebb/internal/cluster"
+	"ebb/internal/diagnose"
+	"ebb/pdclient"
+)
+
+type explainOptions struct {
+	selection
+	outputOptions
+}
+
+// explainDocument is printed by ebb explain.
+type explainDocument struct {
+	envelope
+	*render.Explanation
+}
+
+func newExplainCommand(env *Env) *cobra.Command {
+	var opts explainOptions
+
+	c := &cobra.Command{
+		Use:   "explain REGION [CLUSTER] [-N NODE]",
+		Short: "Explain why a Region is still on a store",
+		Long: `Show what keeps one Region on the store that it should leave: its peers and their
+stores, what PD does with it now, and which stores PD could move it to, with the
+reason against each of the others.
+
+-N asks about another store. One that is Up is judged as if it were scaled in now.` +
+			readingStatus(ExitNo, ExitCannotTell),
+		Example: `  ebb explain 4711 prod
+  ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
+		Args: cobra.ArbitraryArgs,
+		RunE: env.runE(opts.run),
+	}
+
+	opts.selection.register(c)
+	opts.outputOptions.register(c)
+
+	return c
+}
+
+func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error {
+	// The cluster may come first, as with the other commands.
+	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
+	if at < 0 || len(args) > 2 {
+		return ExitUsage.error("want the id of one Region", "ebb explain REGION [CLUSTER]")
+	}
+
+	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
+
+	t, err := o.read(ctx, env, slices.Delete(args, at, at+1))
+	if err != nil {
+		return err
+	}
+
+	r, err := t.region(ctx, cluster.RegionID(id))
+	if err != nil {
+		return fmt.Errorf("explain Region %d: %w", id, err)
+	}
+
+	leaving := slices.DeleteFunc(diagnose.Leaving(t.snap), func(id cluster.StoreID) bool {
+		return r.PeerOn(id) == nil
+	})
+
+	ev, err := o.ask(ctx, t, diagnose.CollectOptions{Stores: leaving, Region: r})
+	if err != nil {
+		return err
+	}
+
+	e := render.Explain(ev, r)
+	err = o.show(ctx, env, explainDocument{head("explain"), e}, e.Write)
+
+	return errors.Join(err, o.answered(e.Result, "explain: "+e.Headline, e.Causes))
+}
+
+// region reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
+func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
+	r, ok, err := t.pd.Region(ctx, id)
+
+	if errors.Is(err, pdclient.ErrPanicked) {
+		for r, err = range t.pd.Regions(ctx, pdclient.RegionScan{}) {
+			ok = r.ID == id
+			if ok || err != nil {
+				break
+			}
+		}
+	}
+
+	switch {
+	case err != nil || ok:
+	case t.snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
+		err = ExitUsage.error("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", t.flags, id))
+	default:
+		err = ExitCannotTell.error("PD does not know it",
+			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
+	}
+
+	return &r, err
+}
