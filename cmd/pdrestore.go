@@ -143,7 +143,7 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 		x.showCommands(first)
 	}
 
-	return err
+	return cmp.Or(x.env.Streams.Out.Failure(), err)
 }
 
 // warn adds to the plan what a person has to do when PD is back.
@@ -194,7 +194,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 	x.env.say(kindHint, "when the stores are back, let PD schedule again: ebb pd resume %s", x.t.flags)
 	x.env.say(kindHint, "then restart the TiDB servers one by one: they notice schema changes late")
 
-	return nil
+	return x.env.Streams.Out.Failure()
 }
 
 // load reads the backup. It refuses one of another cluster: a TiKV panics when it meets a PD with the

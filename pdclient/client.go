@@ -65,7 +65,8 @@ type Config struct {
 // Client talks to one PD cluster. It is safe for concurrent use.
 type Client struct {
 	config        Config
-	secure        bool // no request is sent unencrypted
+	given         []string // the endpoints, as base URLs
+	secure        bool     // no request is sent unencrypted
 	reads, writes *http.Transport
 	// firstWait is the wait for one server in the first round. It doubles with every round.
 	firstWait time.Duration
@@ -130,6 +131,7 @@ func New(config Config) (*Client, error) {
 		c.learn(base)
 	}
 
+	c.given = slices.Clone(c.servers)
 	c.secure = strings.HasPrefix(c.servers[0], "https:")
 
 	if config.UseProxy {
@@ -259,8 +261,7 @@ type response struct {
 }
 
 const (
-	// electionTime is how long PD is asked on while most of its servers cannot be reached. They can
-	// still have a majority: their addresses can be wrong from here.
+	// electionTime is how long PD is asked on while most of its servers cannot be reached.
 	electionTime = 5 * time.Second
 
 	silentAfter = 5 * time.Second
@@ -443,7 +444,7 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 		rounds[worth]++
 
 		pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
-		hopeless := now.lacksMajority() && time.Since(began) >= electionTime
+		hopeless := now.lacksMajority(c.given) && time.Since(began) >= electionTime
 
 		if hopeless || rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
 			err = cmp.Or(context.Cause(ctx), error(failed))

@@ -97,10 +97,13 @@ func (e *UnreachableError) add(round []Try) (worth int) {
 }
 
 // lacksMajority reports whether most of several servers took no connection. No election ends then.
-func (e *UnreachableError) lacksMajority() bool {
-	down := lists.Without(e.Tries, func(t Try) bool {
+// Only those count as down that were given: an address that PD advertises can be wrong from here.
+func (e *UnreachableError) lacksMajority(given []string) bool {
+	down := lists.Where(e.Tries, func(t Try) bool {
 		_, answered := errors.AsType[*StatusError](t.Err)
-		return answered || errors.Is(t.Err, ErrNoAnswer) || errors.Is(t.Err, ErrNoLeader)
+		runs := answered || errors.Is(t.Err, ErrNoAnswer) || errors.Is(t.Err, ErrNoLeader)
+
+		return !runs && slices.Contains(given, t.Endpoint)
 	})
 
 	return len(down) > 1 && 2*len(down) > len(e.Tries)

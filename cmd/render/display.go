@@ -390,7 +390,7 @@ func (d *Display) writeBriefly(o *ui.Output, room int) {
 		}
 
 		are := cluster.Agree(len(nodes), "node", "is", "are")
-		o.Printf("%s %s %s (--wide lists them)\n", first, are, status(nodes[0]))
+		o.Printf("%s %s %s (--wide lists them)\n", first, are, ui.Clean(status(nodes[0])))
 	}
 }
 

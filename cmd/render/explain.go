@@ -130,13 +130,20 @@ func Explain(ev *diagnose.Evidence, r *cluster.Region) *Explanation {
 
 	e.Headline = oneRegion.ReplaceAllString("Region "+r.ID.String()+answer, "$1 ")
 
+	e.Operator = operatorOf(ev, r.ID)
+
+	return e
+}
+
+// operatorOf returns the latest operator of a Region, nil if there is none.
+func operatorOf(ev *diagnose.Evidence, id cluster.RegionID) (latest *cluster.Operator) {
 	for _, op := range slices.Concat(ev.Records, ev.Running) {
-		if op.RegionID == r.ID {
-			e.Operator = &op
+		if op.RegionID == id {
+			latest = &op
 		}
 	}
 
-	return e
+	return latest
 }
 
 // causesOf returns the causes that hold up a Region, or are about the removed stores that it has peers on.

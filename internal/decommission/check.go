@@ -235,6 +235,10 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		}
 	}
 
+	if !slices.ContainsFunc(c.targets, func(s *cluster.Store) bool { return s.Engine() == cluster.TiFlash }) {
+		return []finding.Finding{f}
+	}
+
 	return append([]finding.Finding{f}, c.toleranceOfTiFlash(o)...)
 }
 
@@ -343,7 +347,7 @@ const FewStores = 12
 // set, until that has size stores or no more can leave.
 //
 // To judge a store means to read all its Regions. So of many stores, only one of each kind is judged,
-// unless each is set or none of these can leave.
+// unless each is set or one of these cannot leave.
 func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge WhatIf) (*Choice, error) {
 	p := newPlanBuilder(VerbCheck, snap, &req)
 	c := &Choice{CheckHead: p.head("check-stores"), Best: []Scenario{}, Zones: placement.Zones(snap)}
@@ -359,6 +363,12 @@ func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge What
 		}
 
 		options := lists.Map(reports, p.scenario)
+		refused := slices.ContainsFunc(options, func(o *Scenario) bool { return o.Answer != cluster.Yes })
+
+		if refused && len(c.Best) == 0 && len(kinds) < c.Up { // the others of its kind can differ after all
+			return Choose(snap, req, size, true, judge)
+		}
+
 		c.rank(options)
 
 		if options[0].Answer != cluster.Yes {
@@ -367,10 +377,6 @@ func Choose(snap *cluster.Snapshot, req Request, size int, each bool, judge What
 
 		c.Best = append(c.Best, *options[0])
 		sets = c.larger(options[0].Stores, kinds)
-	}
-
-	if len(c.Best) == 0 && len(kinds) < c.Up {
-		return Choose(snap, req, size, true, judge)
 	}
 
 	return c, nil
@@ -385,8 +391,9 @@ func (p *planBuilder) kinds(each bool) [][]cluster.StoreID {
 		}
 
 		well := p.snap.Can(s, cluster.Vote|cluster.Receive|cluster.Lead)
+		dead := p.snap.Has(s, cluster.Silent)
 
-		return fmt.Sprintln(widest(p.snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), well)
+		return fmt.Sprintln(widest(p.snap.Zone(s)), s.Engine(), s.Capacity, int(s.DiskUsed(0)*10), well, dead)
 	})
 
 	for _, group := range groups {

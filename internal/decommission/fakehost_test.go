@@ -42,7 +42,7 @@ type fakeHost struct {
 	// started and pds are what the deploy directory starts, more are further lines of look.sh.
 	started, pds string
 	more         []string
-	// made is when the data was, by the clock of the host; "" for a day ago.
+	// made is how long ago the data was made; "" for a day.
 	made string
 
 	// did are the changes, in order. Those in fail are refused, and after is what happens behind one.
@@ -111,7 +111,7 @@ func (h *fakeHost) look(args []string) string {
 		}
 
 		if dir == tikvData && h.dirs[dir] > 0 {
-			data = "data " + cmp.Or(h.made, "2026-12-21 01:55:00") + ".123456789 +0800"
+			data = "data " + cmp.Or(h.made, "86400s")
 		}
 
 		lines = append(lines,

@@ -66,10 +66,10 @@ type seenDir struct {
 	resolved string // with all symbolic links followed
 	exists   bool
 	bytes    uint64 // on this file system only, as du counts
-	// data is set if a store has its data right there; since is when RocksDB made it, by the clock
-	// of the host; it can be missing.
-	data  bool
-	since string
+	// data is set if a store has its data right there; age is how long ago RocksDB made it, as in
+	// "86400s"; it can be missing.
+	data bool
+	age  string
 }
 
 var errDiskHangs = fmt.Errorf("its disk %w", sshexec.ErrNoAnswer)
@@ -127,13 +127,13 @@ func readView(out string) *hostView {
 			v.units[value] = current
 
 		case key == "dir" && len(fields) == 5 && v.lacks(fields[0]): // the first one has the size
-			since, data := strings.CutPrefix(fields[4], "data")
+			age, data := strings.CutPrefix(fields[4], "data")
 			v.dirs[fields[0]] = seenDir{
 				resolved: fields[1],
 				exists:   fields[2] != "",
 				bytes:    kibibytes(fields[3]),
 				data:     data,
-				since:    since,
+				age:      strings.TrimSpace(age),
 			}
 
 		case key == "mount":

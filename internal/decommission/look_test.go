@@ -201,7 +201,7 @@ func TestRealDirectories(t *testing.T) {
 	}
 
 	dirs := h.look(deployedIn(odd, link), whatGoes, "="+odd, "="+root+"/none").dirs
-	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data || d.since == "" {
+	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data || !strings.HasSuffix(d.age, "s") {
 		t.Errorf("directory: %+v", d)
 	}
 

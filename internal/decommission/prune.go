@@ -305,9 +305,10 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	}))
 
 	for _, c := range p.Cleanings {
+		waitsForHost := someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown
 		c.guardShared()
 
-		if anyWaits || someAnswer && c.silent && finding.Verdict(c.checks) == finding.Unknown {
+		if anyWaits || waitsForHost {
 			c.postpone()
 		}
 

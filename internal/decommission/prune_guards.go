@@ -429,8 +429,8 @@ func (c *Cleaning) guardData() {
 		seen := c.seen.dirs[dir]
 		missing = missing || !seen.exists && slices.Contains(c.dirs, dir)
 
-		if since := c.seen.time(seen.since, c.Snap.ReadAt); !since.IsZero() {
-			c.guardAge(since)
+		if age, err := time.ParseDuration(seen.age); err == nil {
+			c.guardAge(cmp.Or(c.prune.census.readAt, c.Snap.ReadAt).Add(-age))
 		}
 	}
 
@@ -473,7 +473,7 @@ func (c *Cleaning) guardAge(since time.Time) {
 				"add --keep-data, or move the data away")
 	}
 
-	if s := c.Snap.Store(c.id); s != nil && !s.LastHeartbeat.IsZero() && since.Sub(s.LastHeartbeat) > clockSlack {
+	if s := c.Snap.Store(c.id); s != nil && !s.LastHeartbeat.IsZero() && since.Sub(s.LastHeartbeat) > heartbeatsEnd {
 		c.refuse("identity",
 			fmt.Sprintf("its data is newer than the last heartbeat of store %d: it is another store's", c.id),
 			finding.Choose(1,

@@ -172,10 +172,10 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.Snap.Members.ClusterID = uint64(now.Unix()) << 32
 		}, refused, "", "another cluster's"},
 		{"its data is newer than its last heartbeat", func(p *pruning) {
-			p.made = "2026-12-22 00:56:00"
+			p.made = "3540s"
 		}, refused, "", "another store's"},
 		{"it has lived for a second only", func(p *pruning) {
-			p.made = "2026-12-22 00:55:01"
+			p.made = "3599s"
 		}, done, pruned, ""},
 
 		{"its disk is not mounted", func(p *pruning) {

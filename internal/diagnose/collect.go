@@ -316,7 +316,7 @@ func Collect(
 		c.readLacking(one)
 	} else {
 		c.wg.Go(func() { c.readLacking(pd.LackingPeers(ctx)) })
-		c.readRegions(ctx, nil, 10_000) // more take longer than all else that is read
+		c.readRegions(ctx, nil, fewReplicas)
 		c.wg.Wait()
 	}
 
@@ -327,6 +327,10 @@ func Collect(
 
 	return c.Evidence, ctx.Err()
 }
+
+// fewReplicas is how many replicas are read of stores that share a machine. More would take longer
+// than all else that is read.
+const fewReplicas = 10_000
 
 // CollectEach reads the evidence for one question about each set of stores, in their order: what if
 // these left together? all are the Regions that PD has, or nil for the lists of the stores. They are
@@ -343,7 +347,11 @@ func CollectEach(
 		c.survey(&questions[i], sets[i])
 	}
 
-	c.readRegions(ctx, all, math.MaxInt)
+	if all != nil { // which are read anyway
+		c.readRegions(ctx, all, math.MaxInt)
+	} else {
+		c.readRegions(ctx, nil, fewReplicas)
+	}
 
 	for i := range questions {
 		c.conclude(ctx, &questions[i])
@@ -499,12 +507,14 @@ func (c *collector) readStats(ctx context.Context) {
 		c.Stats = *stats
 	}
 
-	for id, s := range c.byID {
+	stores := cluster.IndexStores(c.Stores) // as they are, whatever is supposed of those that leave
+
+	for id, s := range stores {
 		if !s.Gone() {
 			continue
 		}
 
-		if early, err := cluster.JudgeTombstone(c.regionsOn(ctx, id), id, c.byID, c.ReadAt); err == nil {
+		if early, err := cluster.JudgeTombstone(c.regionsOn(ctx, id), id, stores, c.ReadAt); err == nil {
 			early.Recovered = slices.Contains(c.Recovered, id)
 			c.EarlyTombstones[id] = early
 		}

@@ -318,6 +318,8 @@ func (m *Model) density(engine cluster.Engine) float64 {
 		maxDensity = 1.3      // the most that real TiKV used for a byte of its Regions
 	)
 
+	most := 0.0
+
 	for _, without := range []string{cluster.StateOffline, cluster.StateTombstone} {
 		var size, used, much float64
 
@@ -332,13 +334,13 @@ func (m *Model) density(engine cluster.Engine) float64 {
 		switch {
 		case size == 0 || used == 0:
 		case size < much:
-			return min(used/size, 1)
+			most = cmp.Or(most, min(used/size, 1))
 		default:
-			return min(used/size, maxDensity)
+			return max(most, min(used/size, maxDensity))
 		}
 	}
 
-	return 1
+	return cmp.Or(most, 1)
 }
 
 // Zone is the stores of one engine that share their widest location label. Only live ones count.

@@ -32,11 +32,18 @@ func TestRoom(t *testing.T) {
 		s.Stores[0].RegionSizeMiB, s.Stores[0].Used = 48000, cluster.Size{Bytes: 24000 * cluster.MiB, Known: true}
 	}
 
+	bloated := func(s *scene) {
+		s.Stores[0].StateName = cluster.StateOffline
+		s.Stores[0].RegionSizeMiB, s.Stores[0].Used = 48000, cluster.Size{Bytes: 62000 * cluster.MiB, Known: true}
+		s.Stores[1].RegionSizeMiB, s.Stores[1].Used = 100, cluster.Size{Bytes: 100 * cluster.MiB, Known: true}
+	}
+
 	large := func(s *scene) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
 
 	given("too much", newScene("abca").outlook(500, 1), cluster.No, 0)
 	given("close", newScene("abca").outlook(400, 1), cluster.CannotTell, 0)
 	given("compressed", newScene("abca", compressed).outlook(500, 1), cluster.Yes, 0)
+	given("not compressed, as only the store that leaves shows", newScene("abca", bloated).outlook(330, 1), cluster.CannotTell, 0)
 	given("the rest goes to another zone", newScene("abcab").outlook(500, 1), cluster.Yes, 6)
 
 	// Each of three new stores gets a replica of everything.

@@ -89,9 +89,9 @@ const serverText = `#!` + shell + `
 exec 3<>/dev/tcp/%s || exit 1
 data="%s/db" empty=
 [ -e "$data" ] || empty=" empty"
-echo "%s$empty" >&3
 mkdir -p log "$data"
 [ -e "$data/IDENTITY" ] || : >"$data/IDENTITY"
+echo "%s$empty" >&3
 while IFS= read -r line; do printf '%%s\n' "$line"; done <&3 >>log/%s.log
 while [ -e "$EBB_HOST/run/%s.hangs" ]; do sleep 0.1; done # no process ends while its disk hangs
 exit 1
