@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -94,7 +93,7 @@ func answers(on, name string) bool {
 func TestDecisionsWithoutEvidence(t *testing.T) {
 	t.Parallel()
 
-	slots := make(chan struct{}, 2*runtime.GOMAXPROCS(0))
+	slots := make(chan struct{}, 24) // where PD is away, ebb watches its clock for some seconds
 	for verb, args := range decisions {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
