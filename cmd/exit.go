@@ -7,15 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/change"
+	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/sshexec"
 	"ebb/topology"
 	"ebb/topology/file"
-
-	"ebb/internal/change"
-	"ebb/internal/lists"
 )
 
 // ExitCode is the status that the program ends with. It is the same in every

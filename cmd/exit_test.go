@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"testing"
 
+	"ebb/internal/change"
 	"ebb/internal/finding"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/topology"
 	"ebb/topology/file"
-
-	"ebb/internal/change"
 )
 
 func TestExitCodeOf(t *testing.T) {

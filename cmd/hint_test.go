@@ -6,9 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"ebb/internal/finding"
-
 	"ebb/internal/change"
+	"ebb/internal/finding"
 )
 
 func TestHints(t *testing.T) {

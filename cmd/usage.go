@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/lists"
-
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"ebb/internal/lists"
 )
 
 // noArgs refuses arguments.

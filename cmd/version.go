@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"runtime"
 
-	"ebb/internal/ui"
-
 	"github.com/spf13/cobra"
+
+	"ebb/internal/ui"
 )
 
 // Version, Commit and Date (of the commit, RFC 3339) are set by the linker.

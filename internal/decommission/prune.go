@@ -366,7 +366,10 @@ func (p *Prune) planRecords(late []*cluster.Store) {
 			f.Summary += "; PD lists the clean stores for 30 days, too, as it can only drop all at once"
 		}
 
-		if len(late) > 0 && !p.Destroyed && p.plan.Err() == nil { // a refusal has its own advice
+		// A refusal has its own advice, and so has a store that waits.
+		waits := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.Postponed != nil })
+
+		if len(late) > 0 && !p.Destroyed && p.plan.Err() == nil && !waits {
 			f.Next = finding.Choose(1,
 				"if the host comes back: "+p.PruneWith,
 				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed",

@@ -7,9 +7,8 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/tikv/pd/pkg/codec"
-
 	"github.com/pingcap/kvproto/pkg/metapb"
+	"github.com/tikv/pd/pkg/codec"
 )
 
 // span is one region to be: a key range and whether TiFlash replicates it.
