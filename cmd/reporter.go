@@ -85,18 +85,27 @@ func (r *reporter) line(format string, args ...any) {
 
 // once is line for what need not be said twice in one run.
 func (r *reporter) once(text string) {
-	if !slices.Contains(r.said, text) {
-		r.said = append(r.said, text)
+	if r.firstTime(text) {
 		r.line("%s", text)
 	}
 }
 
 // warnOnce is once for a warning, which JSON readers get too.
 func (r *reporter) warnOnce(text string) {
-	if !slices.Contains(r.said, text) {
-		r.said = append(r.said, text)
+	if r.firstTime(text) {
 		r.env.say(kindWarning, "%s", text)
 	}
+}
+
+// firstTime reports whether a text was not said in this run yet, and notes it as said.
+func (r *reporter) firstTime(text string) bool {
+	if slices.Contains(r.said, text) {
+		return false
+	}
+
+	r.said = append(r.said, text)
+
+	return true
 }
 
 func (r *reporter) emit(e render.Event) {

@@ -382,7 +382,6 @@ func (p *Prune) planRecords(late []*cluster.Store) {
 	}
 
 	ids := cluster.StoreIDs(cluster.StoresThat(p.Snap.Stores, (*cluster.Store).Gone))
-	slices.Sort(ids)
 
 	p.plan.Add(change.Step{
 		Kind: StepRemoveTombstone,
@@ -446,9 +445,7 @@ func (p *Prune) stayListed(stores []*cluster.Store) string {
 		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
 		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
 
-	ids := slices.Sorted(slices.Values(cluster.StoreIDs(stores)))
-
-	return fmt.Sprintf(text, cluster.StoresText(ids), until)
+	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
 }
 
 // errNoDeployDir is the error for a store that was not deployed as tiup does it.
