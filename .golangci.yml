@@ -102,7 +102,7 @@ linters:
         topology:
           list-mode: lax
           files: ["**/topology/*.go", "!$test"]
-          allow: [ebb/internal/cluster, ebb/internal/lists]
+          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: an inventory is parsed, edited as bytes and matched to stores; it decides nothing
@@ -121,7 +121,7 @@ linters:
         domain:
           list-mode: lax
           files: ["**/operators/*.go", "**/internal/diagnose/*.go", "**/internal/placement/*.go", "**/internal/change/*.go", "!$test"]
-          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists]
+          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: these packages decide from values; cmd joins them with the outside
@@ -140,7 +140,7 @@ linters:
         decommission:
           list-mode: lax
           files: ["**/internal/decommission/*.go", "**/internal/tune/*.go", "!$test"]
-          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists]
+          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: plans act through interfaces that cmd supplies
@@ -159,7 +159,7 @@ linters:
         pdclient:
           list-mode: lax
           files: ["**/pdclient/*.go", "!$test"]
-          allow: [ebb/internal/cluster, ebb/internal/lists]
+          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: the wire shapes of PD come out as cluster values
