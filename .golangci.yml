@@ -77,6 +77,8 @@ linters:
           msg: only main and ui reach for the process itself
         - pattern: ^log\.(Fatal|Panic|Print).*$
           msg: return an error; main prints it
+        - pattern: ^shellquote\.Join$
+          msg: use shellword, the one quoting function; this package only splits the lines of ebb shell
     depguard:
       # Values and arithmetic at the bottom, domain packages that know neither the
       # terminal nor the network, cmd on top. Tests may join what the code keeps apart.
@@ -102,7 +104,7 @@ linters:
         topology:
           list-mode: lax
           files: ["**/topology/*.go", "!$test"]
-          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/validate]
+          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: an inventory is parsed, edited as bytes and matched to stores; it decides nothing
@@ -121,7 +123,7 @@ linters:
         domain:
           list-mode: lax
           files: ["**/operators/*.go", "**/internal/diagnose/*.go", "**/internal/placement/*.go", "**/internal/change/*.go", "!$test"]
-          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists, ebb/internal/validate]
+          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: these packages decide from values; cmd joins them with the outside
@@ -140,7 +142,7 @@ linters:
         decommission:
           list-mode: lax
           files: ["**/internal/decommission/*.go", "**/internal/tune/*.go", "!$test"]
-          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/validate]
+          allow: [ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: plans act through interfaces that cmd supplies
@@ -159,7 +161,7 @@ linters:
         pdclient:
           list-mode: lax
           files: ["**/pdclient/*.go", "!$test"]
-          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/validate]
+          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: the wire shapes of PD come out as cluster values
@@ -172,6 +174,7 @@ linters:
         foundations:
           list-mode: lax
           files: ["**/sshexec/*.go", "**/jq/*.go", "!$test"]
+          allow: [ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: commands on hosts, JSON programs and the journal know nothing of stores

@@ -10,9 +10,9 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient"
-	"ebb/sshexec"
 	"ebb/topology"
 	"ebb/topology/file"
 )
@@ -200,7 +200,7 @@ func (e *Env) again(advice string) string {
 
 // sameCommand is the command line of this run, for the hint to run it again.
 func (e *Env) sameCommand() string {
-	words := append([]string{"ebb"}, lists.Map(e.Args, sshexec.Quote)...)
+	words := append([]string{"ebb"}, lists.Map(e.Args, shellword.Quote)...)
 
 	if e.chosen != "" {
 		words = append(words, "-N", e.chosen)

@@ -18,6 +18,7 @@ import (
 	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/pdhealth"
+	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 )
@@ -209,7 +210,7 @@ func (t *target) probeMember(ctx context.Context, m cluster.Member) pdhealth.Pro
 		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
 
 		if t.topology != nil && t.topology.ClusterName != "" {
-			p.Fix = "tiup cluster start " + cluster.ShellWord(t.topology.ClusterName) + " -N " + p.Address
+			p.Fix = "tiup cluster start " + shellword.Quote(t.topology.ClusterName) + " -N " + p.Address
 		}
 
 	case port != decommission.PortOpen:

@@ -20,6 +20,7 @@ import (
 	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
+	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/sshexec"
@@ -224,7 +225,7 @@ func (x *pdRestore) load(ctx context.Context) (err error) {
 	if err != nil {
 		hint := "choose another one with --backup"
 		if len(files) > 1 {
-			hint = "to take the one before it: --backup " + sshexec.Quote(files[1])
+			hint = "to take the one before it: --backup " + shellword.Quote(files[1])
 		}
 
 		return refused(fmt.Errorf("%s cannot be used: %w", x.file, err), hint)
@@ -669,7 +670,7 @@ func (t *target) systemctl(verb string, in *topology.Instance) string {
 	return "systemctl " + verb + " " + in.Unit
 }
 
-func quotedPath(dir, name string) string { return sshexec.Quote(path.Join(dir, name)) }
+func quotedPath(dir, name string) string { return shellword.Quote(path.Join(dir, name)) }
 
 const pdRunScript = "scripts/run_pd.sh"
 
@@ -691,11 +692,11 @@ func (x *pdRestore) startEmpty(pd *topology.Instance) []string {
 		members = append(members, other.Name+"="+other.PeerURL)
 	}
 
-	data := sshexec.Quote(pd.DataDirs[0])
+	data := shellword.Quote(pd.DataDirs[0])
 
 	return []string{
 		// The disk may be new.
-		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, sshexec.Quote(pd.DeployDir)),
+		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, shellword.Quote(pd.DeployDir)),
 
 		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && ` +
 			`find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
@@ -746,7 +747,7 @@ func (x *pdRestore) findData(ctx context.Context) (found pdData, err error) {
 	for _, pd := range x.pds {
 		database := quotedPath(pd.DataDirs[0], "member/snap/db")
 
-		said, err := x.shell(ctx, pd, fmt.Sprintf(findDataScript, database, sshexec.Quote(x.restore.Mark),
+		said, err := x.shell(ctx, pd, fmt.Sprintf(findDataScript, database, shellword.Quote(x.restore.Mark),
 			metadata.RaftKey(x.restore.ClusterID), x.newPort(pd), quotedPath(pd.DeployDir, pdRunScript)))
 		if err != nil {
 			return found, fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err)

@@ -19,8 +19,8 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/shellword"
 	"ebb/pdclient"
-	"ebb/sshexec"
 	"ebb/topology"
 	"ebb/topology/file"
 )
@@ -223,7 +223,7 @@ func damagedTopology(err error, path, hint string) error {
 		return ExitUsage.wrap(err, hint)
 	}
 
-	pd := "-u " + sshexec.Quote(backup.Topology.PDEndpoints()[0])
+	pd := "-u " + shellword.Quote(backup.Topology.PDEndpoints()[0])
 	if backup.Topology.Global.EnableTLS {
 		pd += " --cacert FILE --cert FILE --key FILE"
 	}
@@ -233,7 +233,7 @@ func damagedTopology(err error, path, hint string) error {
 		ExitUsage.wrap(
 			fmt.Errorf("its latest backup is from %s, and lacks the changes since then",
 				written.Format("2006-01-02 15:04")),
-			fmt.Sprintf("to restore it: cp %s %s", sshexec.Quote(backup.Path), sshexec.Quote(path)),
+			fmt.Sprintf("to restore it: cp %s %s", shellword.Quote(backup.Path), shellword.Quote(path)),
 		),
 	)
 }
@@ -364,7 +364,7 @@ func flagWith(flag, value string) string {
 		return ""
 	}
 
-	return flag + " " + sshexec.Quote(value)
+	return flag + " " + shellword.Quote(value)
 }
 
 // certificateFlags are those of ebb, pd-ctl and curl, each after a blank.

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"ebb/internal/cluster"
+	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 )
@@ -167,7 +168,7 @@ func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.
 func given(c *cobra.Command, names ...string) (line string) {
 	for _, name := range names {
 		if flag := c.Flag(name); flag.Changed {
-			line += " --" + name + "=" + cluster.ShellWord(flag.Value.String())
+			line += " --" + name + "=" + shellword.Quote(flag.Value.String())
 		}
 	}
 

@@ -19,6 +19,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"ebb/internal/cluster"
+	"ebb/internal/shellword"
 )
 
 // lenient accepts what encoding/json accepts, because PD writes with that.
@@ -362,9 +363,8 @@ func (e *MaintenanceBusyError) Error() string {
 
 // Hint says what to do if the task is running, and if it is not.
 func (e *MaintenanceBusyError) Hint() string {
-	// The path is escaped, so it has no single quote.
-	return fmt.Sprintf("wait until it has ended; if it was cut off, release its lock: curl -X DELETE '%s%s'",
-		e.base, taskPath(e.Task.Type, e.Task.ID))
+	return "wait until it has ended; if it was cut off, release its lock: " +
+		shellword.Join("curl", "-X", "DELETE", e.base+taskPath(e.Task.Type, e.Task.ID))
 }
 
 func taskPath(kind, id string) string {

@@ -21,6 +21,8 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
 	xknownhosts "golang.org/x/crypto/ssh/knownhosts"
+
+	"ebb/internal/shellword"
 )
 
 // route is how to reach a host, with what ssh_config says.
@@ -358,7 +360,7 @@ func (r *route) verify(listed *knownhosts.HostKeyDB, key ssh.PublicKey) error {
 
 		return hinted(
 			hint+"; if it was reinstalled: "+
-				"ssh-keygen -R "+Quote(knownhosts.Normalize(r.alias))+" -f "+Quote(line.Filename),
+				"ssh-keygen -R "+shellword.Quote(knownhosts.Normalize(r.alias))+" -f "+shellword.Quote(line.Filename),
 			"verify host key of %s: it has changed: the host shows %s, but %s:%d has another key",
 			r, shown, line.Filename, line.Line)
 
@@ -502,7 +504,7 @@ func readKey(file string, inAgent []ssh.Signer) (ssh.Signer, error) {
 
 	if locked, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
 		public = cmp.Or(locked.PublicKey, public)
-		err = errors.New("it has a passphrase; add it to the ssh agent: ssh-add " + Quote(file))
+		err = errors.New("it has a passphrase; add it to the ssh agent: ssh-add " + shellword.Quote(file))
 	}
 
 	if held := withKey(inAgent, public); err != nil && held != nil {

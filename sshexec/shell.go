@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/ssh"
+
+	"ebb/internal/shellword"
 )
 
 // Cmd is a command. No shell expands anything in it.
@@ -27,24 +29,7 @@ type Cmd struct {
 	ReadOnly bool
 }
 
-func (c Cmd) String() string {
-	var words []string
-	for _, arg := range c.Argv {
-		words = append(words, Quote(arg))
-	}
-
-	return strings.Join(words, " ")
-}
-
-// Quote quotes an argument so that a shell reads exactly the same bytes.
-func Quote(arg string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+,"
-	if arg != "" && strings.Trim(arg, plain) == "" {
-		return arg
-	}
-
-	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-}
+func (c Cmd) String() string { return shellword.Join(c.Argv...) }
 
 // shell is a /bin/sh on a host, which reads one command after the other. So sudo, which can take
 // ten seconds, is called once, and the login shell can be of any kind.

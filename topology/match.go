@@ -11,6 +11,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/internal/shellword"
 )
 
 // Node is a store as tiup and PD see it: the instance in the topology and the record in
@@ -235,7 +236,7 @@ func (n *Node) same(other Node) bool {
 func (m *Match) named(name string) ([]Node, error) {
 	if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
 		advice := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
-			cluster.ShellWord(cmp.Or(m.topology.ClusterName, "<cluster-name>")), cluster.ShellWord(in.ID))
+			shellword.Quote(cmp.Or(m.topology.ClusterName, "<cluster-name>")), shellword.Quote(in.ID))
 
 		return nil, nodeError(in.ID, fmt.Sprintf("it is a %s, not a TiKV or TiFlash store", in.Role), advice)
 	}

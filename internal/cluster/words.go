@@ -71,16 +71,6 @@ func StoresText(ids []StoreID) string {
 	return Plural(len(ids), "store")
 }
 
-// ShellWord quotes a text for a command that people copy or a script runs.
-func ShellWord(text string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:,%"
-	if text != "" && strings.Trim(text, plain) == "" {
-		return text
-	}
-
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
 // HostOf returns the host of "host:port", and "" for any other text.
 func HostOf(address string) string {
 	host, _, _ := net.SplitHostPort(address)

@@ -8,19 +8,15 @@ import (
 
 func TestWords(t *testing.T) {
 	for want, got := range map[string]string{
-		"2 entries":               Plural(2, "entry"),
-		"1 store is":              Agree(1, "store", "is", "are"),
-		"stores 2, 3 and 7":       StoresText([]StoreID{7, 2, 3}),
-		"http://10.0.1.2:2379/pd": ShellWord("http://10.0.1.2:2379/pd"),
-		"'a&reboot'":              ShellWord("a&reboot"),
-		`'it'\''s'`:               ShellWord("it's"),
-		"''":                      ShellWord(""),
-		"953.4 GiB":               FormatBytes(1023719768064),
-		"1 TiB":                   FormatBytes(1<<40 - 1),
-		"16 EiB":                  FormatBytes(math.MaxUint64),
-		"1h00m":                   FormatDuration(time.Hour - time.Second/3),
-		"3d4h":                    FormatDuration(76 * time.Hour),
-		"-1m30s":                  FormatDuration(-90 * time.Second),
+		"2 entries":         Plural(2, "entry"),
+		"1 store is":        Agree(1, "store", "is", "are"),
+		"stores 2, 3 and 7": StoresText([]StoreID{7, 2, 3}),
+		"953.4 GiB":         FormatBytes(1023719768064),
+		"1 TiB":             FormatBytes(1<<40 - 1),
+		"16 EiB":            FormatBytes(math.MaxUint64),
+		"1h00m":             FormatDuration(time.Hour - time.Second/3),
+		"3d4h":              FormatDuration(76 * time.Hour),
+		"-1m30s":            FormatDuration(-90 * time.Second),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)

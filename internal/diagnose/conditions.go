@@ -11,6 +11,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/internal/shellword"
 )
 
 // conditions are what can be wrong with a store, whether or not Regions wait for it. Those for
@@ -637,7 +638,7 @@ func (d *inquiry) labelsOf(s *cluster.Store) string {
 
 	var pairs []string
 	for _, key := range d.LocationLabels() {
-		pairs = append(pairs, cluster.ShellWord(key)+equals+cluster.ShellWord(s.Label(key)))
+		pairs = append(pairs, shellword.Quote(key)+equals+shellword.Quote(s.Label(key)))
 	}
 
 	return strings.Join(pairs, " ")

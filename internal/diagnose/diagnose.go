@@ -17,6 +17,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/internal/shellword"
 )
 
 // The risks of a scale-in that a person can take, as --accept-risk names them.
@@ -641,7 +642,7 @@ func (d *inquiry) pdctl(format string, args ...any) string {
 // curl returns a call of PD's API, for what pd-ctl cannot do.
 func (d *inquiry) curl(method, path string) string {
 	return "curl" + d.Certificates + " -X " + method + " " +
-		cluster.ShellWord(cmp.Or(d.LeaderURL(), "PD")+"/pd/api/v1/"+path)
+		shellword.Quote(cmp.Or(d.LeaderURL(), "PD")+"/pd/api/v1/"+path)
 }
 
 // holdList is groups of Regions that wait, the largest first.

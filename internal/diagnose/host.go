@@ -13,6 +13,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/shellword"
 )
 
 // Process is what the host of a store says of its process.
@@ -254,7 +255,7 @@ func (h *Process) ailment() ailment {
 	case h.Unmounted != "" && !h.Serves():
 		return ailment{
 			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
-			"on HOST: mount " + cluster.ShellWord(h.Unmounted) + " && SYSTEMCTL restart UNIT",
+			"on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT",
 		}
 
 	case h.Full != "" && e.passes:
@@ -264,7 +265,7 @@ func (h *Process) ailment() ailment {
 			fmt.Sprintf(
 				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
 					"To see what uses the space: du -xhd2 %[1]s | sort -h | tail",
-				cluster.ShellWord(h.Full)),
+				shellword.Quote(h.Full)),
 		}
 
 	case h.LastError != "":

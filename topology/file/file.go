@@ -17,7 +17,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
-	"ebb/internal/cluster"
+	"ebb/internal/shellword"
 	"ebb/topology"
 )
 
@@ -190,7 +190,7 @@ func (f *File) CheckScaleOut() error {
 	return &topology.FixableError{
 		Err: fmt.Errorf("cluster %s: %w", name, ErrScaleOut),
 		Advice: fmt.Sprintf("finish it first: tiup cluster scale-out %s --stage2; until then there is %s",
-			cluster.ShellWord(name), lock),
+			shellword.Quote(name), lock),
 	}
 }
 
