@@ -87,7 +87,7 @@ func (h *fakeHost) look(args []string) string {
 	lines = append(lines, "started "+h.started, "pds "+h.pds)
 
 	if h.listens {
-		lines = append(lines, "listener 0400000A:4EC0") // 20160
+		lines = append(lines, "listener 0400000A:4EC0 7001") // 20160
 	}
 
 	for _, arg := range args {

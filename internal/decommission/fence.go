@@ -682,7 +682,8 @@ func (f *fence) identify(ctx context.Context) {
 // the unit has to do.
 func (f *fence) notItsUnit() string {
 	deployed, program, started := f.store.DeployPath, f.seen.unit.program(), f.seen.value("started")
-	resolved := cmp.Or(f.seen.dirs[f.DeployDir].resolved, f.DeployDir) // TiKV names its path without links
+	// TiKV reports its path without symbolic links.
+	resolved := cmp.Or(f.seen.value("deploy"), f.seen.dirs[f.DeployDir].resolved, f.DeployDir)
 
 	switch {
 	case deployed != "" && !within(deployed, f.DeployDir) && !within(deployed, resolved):
@@ -866,7 +867,9 @@ func (f *fence) verify(ctx context.Context) {
 	f.askMachine(ctx)
 
 	switch {
-	case f.replaced(), killed: // Linux answers for it
+	case f.replaced():
+
+	case killed && f.seen.ports != nil: // Linux accepts connections for the killed process
 
 	case f.served != nil:
 		f.check(finding.Problem, "ports-from-here",

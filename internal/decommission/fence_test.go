@@ -155,6 +155,12 @@ func TestFenceAsksTheHost(t *testing.T) {
 		return func(f *fencing) { f.after["mask"] = func() { f.unit[key] = value } }
 	}
 
+	const killed = "process 42 killed tikv-server"
+
+	listening := func(lines ...string) func(*fencing) {
+		return func(f *fencing) { f.more, f.listens, f.ports[tikvAddress] = lines, true, PortOpen }
+	}
+
 	try(t, newFencing, (*fencing).fence, []trial[*fencing]{
 		{"no login", func(f *fencing) {
 			f.login = errors.New("its key has changed")
@@ -203,11 +209,17 @@ func TestFenceAsksTheHost(t *testing.T) {
 		{"the host says no more", afterMask("LoadState", ""), unfenced, "mask", "not complete"},
 		{"a process is left", func(f *fencing) { f.process = tikvData }, "ALIVE", "mask", "process 42"},
 		{"a listener is left", func(f *fencing) { f.listens = true }, "ALIVE", "mask", "listener on ports"},
-		{"a killed process waits for its disk", func(f *fencing) {
-			f.more, f.listens, f.ports[tikvAddress] = []string{
-				"process 42 killed tikv-server",
-			}, true, PortOpen
-		}, "FENCED", "mask", "its process was killed"},
+		{"a killed process waits for its disk", listening(killed, "owner 7001 killed 42"),
+			"FENCED", "mask", "its process was killed"},
+		{"it is closing its files", listening(killed, "owner 7001 none"),
+			"FENCED", "mask", "its process was killed"},
+		{"another process has its port", listening(killed, "owner 7001 runs 43"),
+			"ALIVE", "mask", "listener on ports"},
+		{"the owner of its port is unknown", listening(killed), "ALIVE", "mask", "listener on ports"},
+		{"nothing explains its open port", listening("owner 7001 none"), "ALIVE", "mask", "listener on ports"},
+		{"it is killed, and its address answers elsewhere", func(f *fencing) {
+			f.more, f.ports[tikvAddress] = []string{killed}, PortOpen
+		}, "ALIVE", "mask", "answers on its ports"},
 		{"a firewall", func(f *fencing) { f.answer(PortSilent) }, "FENCED", "mask", ""},
 		{"its port answers from here", func(f *fencing) {
 			f.ports[tikvAddress] = PortOpen

@@ -37,6 +37,8 @@ type hostView struct {
 	dirs  map[string]seenDir
 	// ports are those of the store on which something listens.
 	ports []int
+	// sockets are the inodes of the sockets that listen on ports, in the same order.
+	sockets []string
 }
 
 // unit has the properties of a systemd unit.
@@ -198,14 +200,15 @@ func (v *hostView) unmounted(dirs []string) string {
 
 // readListeners finds the open ports of a store, and reports whether all lines could be read.
 //
-// They have the form "0100007F:1F90": the address as 32-bit words in the byte order of the machine
-// (little endian wherever TiKV runs), and the port.
+// They have the form "0100007F:1F90 18426": the address as 32-bit words in the byte order of the
+// machine (little endian wherever TiKV runs), the port, and the inode of the socket.
 func (v *hostView) readListeners(in *topology.Instance) bool {
 	for _, text := range v.said["listener"] {
 		var raw []byte
 		var port int
 
-		_, err := fmt.Sscanf(text, "%x:%x", &raw, &port)
+		address, inode, _ := strings.Cut(text, " ")
+		_, err := fmt.Sscanf(address, "%x:%x", &raw, &port)
 
 		for word := range slices.Chunk(raw, 4) {
 			slices.Reverse(word)
@@ -222,7 +225,7 @@ func (v *hostView) readListeners(in *topology.Instance) bool {
 		}
 
 		if slices.Contains(in.Ports, port) && (here(in.Host) || here(in.ListenHost)) {
-			v.ports = append(v.ports, port)
+			v.ports, v.sockets = append(v.ports, port), append(v.sockets, inode)
 		}
 	}
 
@@ -246,11 +249,35 @@ func (v *hostView) running() (what string, killed bool) {
 		killed = true
 	}
 
-	if v.ports != nil && !killed {
-		return fmt.Sprintf("listener on ports %v", v.ports), false
+	for _, inode := range v.sockets {
+		if !v.isSocketAbandoned(inode, killed) {
+			return fmt.Sprintf("listener on ports %v", v.ports), false
+		}
 	}
 
-	return "", killed || stopping
+	return "", killed || stopping || v.sockets != nil
+}
+
+// isSocketAbandoned reports whether no code can serve a listening socket any more: only killed
+// processes hold it, or no process does and one of the store was killed. It returns false if the host
+// did not report the owners of the socket.
+func (v *hostView) isSocketAbandoned(inode string, storeKilled bool) bool {
+	abandoned := false
+
+	for _, line := range v.said["owner"] {
+		socket, rest, _ := strings.Cut(line, " ")
+		state, _, _ := strings.Cut(rest, " ")
+
+		switch {
+		case socket != inode:
+		case state == "killed", state == "none" && storeKilled:
+			abandoned = true
+		default:
+			return false
+		}
+	}
+
+	return abandoned
 }
 
 // foreign reports whether the store is started with PDs that this cluster does not have: neither
@@ -296,6 +323,12 @@ func (d *deployment) process(v *hostView, now time.Time) diagnose.Process {
 	}
 
 	p.Running = p.PID != 0
+
+	// systemd can report a killed process as the main one, and none for a process that has survived.
+	if v.unit.masked() {
+		what, _ := v.running()
+		p.Running = what != ""
+	}
 
 	if p.State == "loaded" {
 		p.State = v.unit["ActiveState"]

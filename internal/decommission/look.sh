@@ -16,29 +16,55 @@ echo "machine $(cat /etc/machine-id /sys/class/dmi/id/product_uuid 2>/dev/null |
 awk '{ print "mount " $5 }' /proc/self/mountinfo || exit
 
 # A host can have a hundred thousand connections, and no IPv6.
-listeners='$2 == "local_address" { ok = 1 } $4 == "0A" { print "listener " $2 } END { exit !ok }'
+listeners='$2 == "local_address" { ok = 1 } $4 == "0A" { print "listener " $2 " " $10 } END { exit !ok }'
 awk "$listeners" /proc/net/tcp || exit
 [ ! -e /proc/net/tcp6 ] || awk "$listeners" /proc/net/tcp6 || exit
 
-main=
+main= main_unit=
 for unit; do
   case $unit in /* | [+=]*) continue ;; esac
   echo "unit $unit"
   said=$(ctl show --property=LoadState,ActiveState,UnitFileState,FragmentPath,ExecStart,MainPID,StateChangeTimestamp,NRestarts,Result -- "$unit") || exit
   say "$said"
   say "$(sed -n 's/^ExecStart=/Fenced=/p' "$units/$unit.ebb-fenced" 2>/dev/null)"
-  [ -n "$main" ] || main=$(say "$said" | sed -n 's/^MainPID=//p')
+  [ -n "$main" ] || main_unit=$unit main=$(say "$said" | sed -n 's/^MainPID=//p')
 done
 
-# Processes of which an argument is, or lies in, a directory of the store. "killed" is one for which
-# SIGKILL is pending, or which is at its end (PF_EXITING): Linux then runs no more of the program.
-for dir; do
-  case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
-done | sort -u | while read -r file; do
-  args=$(tr '\000' '\n' 2>/dev/null <"$file")
+# An awk rule for lines of proc_pid_stat(5). A thread is killed, and runs no more code of its program,
+# if SIGKILL is pending or it has the flag PF_EXITING (4) or PF_SIGNALED (1024).
+thread_stat='{
+  pid = $1; sub(/.*\) /, ""); state = $1; threads = $18
+  killed = int($29 / 256) % 2 || int($7 / 4) % 2 || int($7 / 1024) % 2
+}'
+
+# Prints "killed" if every thread of the process $1 is killed, else "runs"; nothing if it is gone.
+process_state() {
+  cat "/proc/$1"/task/*/stat 2>/dev/null |
+    awk "$thread_stat"' !killed { runs = 1 } END { if (NR) print (runs ? "runs" : "killed") }'
+}
+
+# Processes whose main thread is killed or has ended, except for plain zombies. A thread that waits for
+# a frozen disk keeps such a process and its sockets, but /proc/PID/cmdline and /proc/PID/fd belong to
+# the main thread and are empty. Only /proc/PID/task has the facts.
+exiting=$(cat /proc/[0-9]*/stat 2>/dev/null | awk "$thread_stat"' killed && (state != "Z" || threads > 1) { print pid }')
+
+# The processes of the store: the main process of its unit, and those of which an argument is, or lies
+# in, a directory of the store.
+{
+  for dir; do
+    case $dir in /*) grep -lsF -e "$dir" /proc/[0-9]*/cmdline ;; esac
+  done | cut -d / -f 3
+  printf '%s\n' $exiting "${main:-0}"
+} | sort -u | while read -r pid; do
+  args=
+  for thread in "/proc/$pid" "/proc/$pid"/task/*; do
+    args=$(tr '\000' '\n' 2>/dev/null <"$thread/cmdline")
+    [ -z "$args" ] || break
+  done
   # This script does not count, nor what it has started, nor the readers of an earlier one whose disk hangs.
-  ! grep -qsF $EBB_SCRIPT "$file" "${file%cmdline}environ" || continue
+  ! grep -qsF $EBB_SCRIPT "$thread/cmdline" "$thread/environ" || continue
   hit=
+  [ "$pid" != "$main" ] || hit=1
   while IFS= read -r arg; do
     for dir; do
       case $dir in /*) ;; *) continue ;; esac
@@ -47,15 +73,46 @@ done | sort -u | while read -r file; do
   done <<ARGS
 $args
 ARGS
+  # A process that has released its memory has no arguments. With cgroup v1 it has no cgroup either.
+  if [ -z "$args" ]; then
+    args=$(cat "/proc/$pid/comm" 2>/dev/null)
+    case $args in tikv-server | TiFlashMain) hit=1 ;; esac
+    ! grep -qsF -e "/$main_unit" "/proc/$pid"/task/*/cgroup || hit=1
+  fi
   [ -n "$hit" ] || continue
-  pid=${file#/proc/} pid=${pid%/cmdline} state=killed
-  for thread in "/proc/$pid"/task/*; do
-    pending=$(sed -n 's/^SigPnd:.*\(...\)$/\1/p' "$thread/status" 2>/dev/null)
-    flags=$(sed 's/.*) //' "$thread/stat" 2>/dev/null | cut -d ' ' -f 7)
-    [ $((0x${pending:-100} & 0x100 | ${flags:-4} & 4)) -ne 0 ] || state=runs
-  done
-  say "process $pid $state $(say "$args" | tr '\n' ' ' | cut -c 1-200)"
+  state=$(process_state "$pid")
+  [ -z "$state" ] || say "process $pid $state $(say "$args" | tr '\n' ' ' | cut -c 1-200)"
 done
+
+# Prints "DIRECTORY TARGET" for the open files of all processes. It reads links, and follows none.
+open_files() {
+  find /proc/[0-9]*/fd -maxdepth 1 -type l -printf '%h %l\n'
+  for pid in $exiting; do
+    for thread in "/proc/$pid"/task/*; do # they share their files, so one is enough
+      ! find "$thread/fd" -maxdepth 1 -type l -printf '%h %l\n' | grep . || break
+    done
+  done
+}
+
+# Who holds each listening socket: "owner INODE runs|killed PID". "owner INODE none" is a socket that no
+# process has open: one that is blocked while it closes its files has given up all descriptors. Only
+# root can tell that of another user's socket.
+if [ -n "$exiting" ]; then
+  { cat /proc/net/tcp /proc/net/tcp6; open_files; } 2>/dev/null | awk -v me="$(id -u)" '
+    $1 ~ /^[0-9]+:$/ && $4 == "0A" && $10 != 0 { uid[$10] = $8 }
+    $1 ~ /^\/proc\// { searched = 1 }
+    $1 ~ /^\/proc\// && $2 ~ /^socket:/ {
+      gsub(/[^0-9]/, "", $2); split($1, path, "/")
+      if ($2 in uid) { held[$2] = 1; print $2, path[3] }
+    }
+    END { for (inode in uid) if (searched && !(inode in held) && (me == 0 || me == uid[inode])) print inode }
+  ' | sort -u | while read -r inode pid; do
+    if [ -z "$pid" ]; then say "owner $inode none"; else say "owner $inode $(process_state "$pid") $pid"; fi
+  done
+fi
+
+# Where the deploy directory is without symbolic links. disks() reports that too late if the data disk hangs.
+[ "$what" != why ] || (exec 2>/dev/null; readlink -m -- "$deploy" &) | timeout 2 sed 's/^/deploy /; q'
 
 # In which state threads of the process and its children are for a second without any progress: T is
 # stopped, D waits for a disk. tiup's script has a child until it becomes TiKV.

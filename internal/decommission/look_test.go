@@ -333,7 +333,8 @@ func TestLookAtADiskThatHangs(t *testing.T) {
 	h.write(d.DeployDir+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
 	h.write(filepath.Join(h.bin, "df"), "#!/bin/sh\nread -r _ <"+hangs)
 
-	if seen := h.look(d, whySilent); !seen.diskHangs() || seen.value("started") != "10.0.0.9:20160" {
+	if seen := h.look(d, whySilent); !seen.diskHangs() || seen.value("started") != "10.0.0.9:20160" ||
+		seen.value("deploy") == "" {
 		t.Errorf("it says %q", seen.said)
 	}
 

@@ -238,6 +238,12 @@ func (h *Process) ailment() ailment {
 	switch e := findError(h.LastError); {
 	case h.State == "not-found": // the host was reinstalled, or the store was deleted there
 		return ailment{"cannot start: HOST has no UNIT", writeOff}
+	case h.State == "masked" && h.Running:
+		return ailment{
+			"{is|are} not fenced: UNIT is masked on HOST, but a process still runs there",
+			"end the process on HOST; this command shows it: ebb fence CLUSTER -N IDS --dry-run",
+		}
+
 	case h.State == "masked":
 		return ailment{
 			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
