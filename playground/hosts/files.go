@@ -2,7 +2,6 @@ package hosts
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -79,43 +78,6 @@ func (h *Host) writeService(unit, component, deployDir, run string) error {
 		return err
 	}
 	return os.Symlink(filepath.Join(h.units(), unit), filepath.Join(wants, unit))
-}
-
-// serverText stands in for a server of TiDB: address to report to, data directory, address
-// of the store, name of the log, unit.
-const serverText = `#!` + shell + `
-# The playground does the work of this store, and has its ports open, for as long as
-# this process runs. It also says what to log.
-exec 3<>/dev/tcp/%s || exit 1
-data="%s/db" empty=
-[ -e "$data" ] || empty=" empty"
-mkdir -p log "$data"
-[ -e "$data/IDENTITY" ] || : >"$data/IDENTITY"
-echo "%s$empty" >&3
-while IFS= read -r line; do printf '%%s\n' "$line"; done <&3 >>log/%s.log
-while [ -e "$EBB_HOST/run/%s.hangs" ]; do sleep 0.1; done # no process ends while its disk hangs
-exit 1
-`
-
-func (h *Host) writeStore(spec store.Spec) error {
-	program, log, address := "bin/tikv-server", "tikv", joinPort(spec.Host, spec.Port)
-	args := fmt.Sprintf(`--addr "%s" --advertise-addr "%[1]s" --status-addr "%s" --data-dir "%s"`, address, joinPort(spec.Host, spec.StatusPort), spec.DataDir)
-	if spec.Engine == store.TiFlash {
-		program, log, args = "bin/tiflash/tiflash", "tiflash_tikv", "server --config-file conf/tiflash.toml"
-	}
-	report := strings.Replace(h.set.Processes.Addr().String(), ":", "/", 1)
-	dirs := strings.Split(spec.DataDir, ",")
-	if err := writeFile(h.onDisk(filepath.Join(spec.DeployDir, program)), fmt.Sprintf(serverText, report, dirs[0], address, log, unitOf(spec)), 0o755); err != nil {
-		return err
-	}
-	for _, dir := range dirs {
-		data := make([]byte, 1<<20)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
-		if err := writeFile(h.onDisk(filepath.Join(dir, "db", "000021.sst")), string(data), 0o644); err != nil {
-			return err
-		}
-	}
-	return h.writeService(unitOf(spec), spec.Engine, spec.DeployDir, "exec "+program+" "+args+"\n")
 }
 
 // pdText stands in for pd-server: the playground runs the member with these arguments for

@@ -35,6 +35,8 @@ type Config struct {
 	Dir        string // of the playground
 	Namespaces uintptr
 	Machines   []Machine
+	// PD contains the client URLs of the PD members that the stores are configured with.
+	PD []string
 	// MonitoredDir is the directory of the exporters, on every host.
 	MonitoredDir string
 	// RestartAfter is the RestartSec of the units.

@@ -139,6 +139,7 @@ func (p *Playground) start(ctx context.Context) (err error) {
 			Dir:          p.cfg.Dir,
 			Namespaces:   namespaces,
 			Machines:     p.machines(),
+			PD:           p.PD.Endpoints(),
 			MonitoredDir: p.layout.MonitoredDir,
 			RestartAfter: store.TimingAt(p.cfg.Speed).RestartAfter,
 			Log:          p.cfg.Log,

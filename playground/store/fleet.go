@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,7 +109,7 @@ func (f *Fleet) withStore(id uint64, fn func(s *member)) error {
 
 // launch starts a new process of a store, in place of one that may still run. link leads to
 // the process on the host of a hosted store.
-func (f *Fleet) launch(s *member, link net.Conn) *process {
+func (f *Fleet) launch(s *member, link *hostProcess) *process {
 	f.life.Lock()
 	defer f.life.Unlock()
 

@@ -44,15 +44,23 @@ func (f *Fleet) welcome() {
 	}
 }
 
-// hear serves the process of a hosted store. It says the address of its store on one
-// line, and behind that "empty" if it finds no data on its disk; all that it reads is for
-// its log. It lives for as long as the connection lasts.
+// hostProcess is the connection to the process of a hosted store. The process appends
+// everything that it receives to its log, and exits when the connection closes.
+type hostProcess struct {
+	net.Conn
+
+	config string // the configuration that the process was started with, as JSON
+}
+
+// hear serves the process of a hosted store. The process sends two lines: the address of
+// its store, followed by " empty" if its disk has no data, and its configuration.
 func (f *Fleet) hear(conn net.Conn) {
 	defer conn.Close()
 
 	reader := bufio.NewReader(conn)
 	line, _ := reader.ReadString('\n') // half a line names no store
 	address, empty := strings.CutSuffix(strings.TrimSpace(line), " empty")
+	config, _ := reader.ReadString('\n') // if the process was killed, the copy below ends at once
 
 	s := f.storeAt(address)
 	if s != nil && empty {
@@ -63,7 +71,7 @@ func (f *Fleet) hear(conn net.Conn) {
 		return
 	}
 
-	p := f.launch(s, conn)
+	p := f.launch(s, &hostProcess{Conn: conn, config: strings.TrimSpace(config)})
 	_, _ = io.Copy(io.Discard, reader) // it says nothing more until it ends
 
 	f.life.Lock()

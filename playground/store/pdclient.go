@@ -138,6 +138,14 @@ func (c *pdClient) target() (target, error) {
 	return c.leader, nil
 }
 
+// clusterID returns the ID of the cluster, or 0 before the first response from PD.
+func (c *pdClient) clusterID() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	return c.leader.header.GetClusterId()
+}
+
 // answer is what all of PD's answers have.
 type answer interface{ GetHeader() *pdpb.ResponseHeader }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -22,7 +21,7 @@ type process struct {
 	fleet  *Fleet
 	store  *member
 	meta   *metapb.Store
-	link   net.Conn // to the process on the host of a hosted store, nil for others
+	link   *hostProcess // nil for a store without a host
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	joined atomic.Bool // PD has taken a heartbeat
@@ -73,12 +72,20 @@ func (p *process) start(ctx context.Context) error {
 	f.withSim(func(*sim) { failure = s.failure })
 	p.meta = f.storeMeta(s)
 
+	p.logConfig()
+
 	err := errors.New(failure)
-	if failure == "" {
+
+	switch {
+	case failure == "":
+		p.say(putStoreLines(engine, p.meta))
 		err = f.pd.putStore(ctx, p.meta)
+	case isRaftstoreFailure(failure):
+		p.say(putStoreLines(engine, p.meta) + raftstoreLines(s.id))
 	}
 
 	if err == nil {
+		p.say(raftstoreLines(s.id))
 		err = p.listen(ctx)
 	}
 
@@ -96,6 +103,7 @@ func (p *process) start(ctx context.Context) error {
 	}
 
 	p.say(readyLine(engine))
+	p.logOtherStores()
 	f.withSim(func(m *sim) {
 		s.refused = 0
 		m.start(s)

@@ -3,17 +3,23 @@ package store
 import (
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
+	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// startLog is what TiKV 8.5.7, and the proxy in TiFlash 8.5, log at the end of a start:
-// where in their source, and in which words.
-var startLog = map[string]struct{ ready, refused, failure string }{
-	TiKV:    {"server.rs:422", "server.rs:1106", "failed to start raft_server"},
-	TiFlash: {"server.rs:390", "run.rs:1386", "failed to start node"},
+// startLog contains the messages and source positions in which the start of TiKV 8.5.7
+// differs from the start of the proxy in TiFlash 8.5.
+var startLog = map[string]struct{ welcome, ready, refused, failure string }{
+	TiKV:    {"Welcome to TiKV", "server.rs:422", "server.rs:1106", "failed to start raft_server"},
+	TiFlash: {"Welcome To RaftStore Proxy", "server.rs:390", "run.rs:1386", "failed to start node"},
 }
+
+// loggedStores is the number of other stores that a store mentions in its log after a start.
+const loggedStores = 3
 
 // What TiKV 8.5 logs at each start when its disk is full, and when the newest file of its Raft log is
 // gone.
@@ -25,10 +31,82 @@ const (
 		`apply state applied_index: 1052 commit_index: 1052 commit_term: 7 truncated_state { index: 820 term: 6 }\\\")\""))`
 )
 
-// logLine is a line in the format of their logs. These messages have spaces, for which
-// the format wants them quoted.
-func logLine(level, site, message string) string {
-	return fmt.Sprintf("[%s] [%s] [%s] [%q] [thread_id=1]\n", time.Now().Format("2006/01/02 15:04:05.000 -07:00"), level, site, message)
+// isRaftstoreFailure reports whether TiKV fails with message only after PD has accepted the
+// store. The other injected failures occur before TiKV logs its store ID.
+func isRaftstoreFailure(message string) bool {
+	return message == fullDiskMessage || message == damagedLogMessage
+}
+
+// logLine returns a line in TiKV's text log format. Each field is a result of logField.
+func logLine(level, site, message string, fields ...string) string {
+	return fmt.Sprintf("[%s] [%s] [%s] [%s] %s[thread_id=1]\n",
+		time.Now().Format("2006/01/02 15:04:05.000 -07:00"), level, site, quoteLogValue(message), strings.Join(fields, ""))
+}
+
+func logField(key string, value any) string {
+	return fmt.Sprintf("[%s=%s] ", key, quoteLogValue(fmt.Sprint(value)))
+}
+
+// quoteLogValue quotes text if TiKV does (8.5, components/tikv_util/src/logger/formatter.rs).
+func quoteLogValue(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || strings.ContainsRune(`"=[]`, r) }) {
+		return strconv.Quote(text)
+	}
+
+	return text
+}
+
+// logConfig logs the lines that TiKV writes before it opens its data directory
+// (8.5, components/server/src/common.rs). The cluster ID in them is PD's, not the disk's.
+func (p *process) logConfig() {
+	if p.link == nil {
+		return
+	}
+
+	p.say(logLine("INFO", "lib.rs:86", startLog[p.store.spec.Engine].welcome) +
+		logLine("INFO", "lib.rs:91", "Release Version:   "+p.meta.GetVersion()) +
+		logLine("INFO", "common.rs:326", "connect to PD cluster", logField("cluster_id", p.fleet.pd.clusterID())) +
+		logLine("INFO", "common.rs:122", "using config", logField("config", p.link.config)))
+}
+
+// putStoreLines returns the lines that a store logs after it has read its ID from the disk
+// and before it registers with PD (TiKV 8.5, src/server/raft_server.rs).
+func putStoreLines(engine string, meta *metapb.Store) string {
+	store := fmt.Sprintf("id: %d address: %q version: %q peer_address: %q status_address: %q git_hash: %q start_timestamp: %d deploy_path: %q",
+		meta.GetId(), meta.GetAddress(), meta.GetVersion(), meta.GetPeerAddress(), meta.GetStatusAddress(),
+		meta.GetGitHash(), meta.GetStartTimestamp(), meta.GetDeployPath())
+	line := logLine("INFO", "raft_server.rs:197", "put store to PD", logField("store", store))
+
+	if engine == TiFlash {
+		return logLine("INFO", "run.rs:1252", fmt.Sprintf("set store %d to engine-store", meta.GetId())) + line
+	}
+
+	return line
+}
+
+// raftstoreLines returns the lines that a store logs after PD has accepted it.
+func raftstoreLines(id uint64) string {
+	return logLine("INFO", "raft_server.rs:338", "initializing replication mode", logField("store_id", id), logField("status", "None")) +
+		logLine("INFO", "raft_server.rs:476", "start raft store thread", logField("store_id", id))
+}
+
+// logOtherStores logs connections to other stores. As in TiKV, these lines have a store_id
+// field that is not the ID of this store.
+func (p *process) logOtherStores() {
+	if p.link == nil {
+		return
+	}
+
+	logged := 0
+
+	for _, other := range p.fleet.Stores() {
+		if other.ID != p.store.id && logged < loggedStores {
+			p.say(logLine("INFO", "raft_client.rs:847", "resolve store address ok",
+				logField("addr", other.peerAddress()), logField("store_id", other.ID)))
+
+			logged++
+		}
+	}
 }
 
 func readyLine(engine string) string {

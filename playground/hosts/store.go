@@ -1,0 +1,200 @@
+package hosts
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+
+	"ebb/playground/store"
+)
+
+// storeProgram stands in for tikv-server and tiflash. writeStore puts the variables report,
+// listen, unit and log before it, and for TiFlash also the settings that TiKV takes as flags.
+//
+// The program leaves the files that identify a real store. Like TiKV 8.5 (src/config/mod.rs),
+// it resolves symbolic links in the data directory, writes last_tikv.toml even if the start
+// fails later, and leaves the file alone if its content is the same.
+const storeProgram = `
+# The playground does the work of this store, and has its ports open, for as long as
+# this process runs. It also sends the lines to log.
+while [ $# -gt 0 ]; do
+	case $1 in
+	--addr) addr=$2 ;;
+	--advertise-addr) advertise=$2 ;;
+	--status-addr) status=$2 ;;
+	--pd) pd=$2 ;;
+	--data-dir) data=$2 ;;
+	esac
+	shift
+done
+exec 3<>"/dev/tcp/$report" || exit 1
+
+empty=
+[ -e "$data/db" ] || empty=" empty"
+mkdir -p log "$data"/{db,import,raft-engine,snap} "${directories[@]}" || exit 1
+data=$(cd "$data" && pwd -P) || exit 1
+for file in LOCK rocksdb.info raftdb.info space_placeholder_file; do : >>"$data/$file"; done
+[ -e "$data/db/IDENTITY" ] || printf %s "$(</proc/sys/kernel/random/uuid)" >"$data/db/IDENTITY"
+
+config="slow-log-file = \"\"
+abort-on-panic = false
+
+[log]
+level = \"info\"
+format = \"text\"
+
+[log.file]
+filename = \"$PWD/log/$log\"
+max-size = 300
+
+[server]
+addr = \"$addr\"
+advertise-addr = \"$advertise\"
+status-addr = \"$status\"
+advertise-status-addr = \"$status\"
+
+[server.labels]
+
+[storage]
+data-dir = \"$data\"
+engine = \"raft-kv\"
+
+[pd]
+endpoints = [\"${pd//,/\", \"}\"]
+retry-interval = \"300ms\"
+
+[raftstore]
+raftdb-path = \"$data/raft\"
+
+[rocksdb]
+wal-dir = \"\"
+info-log-dir = \"\"
+
+[rocksdb.defaultcf]
+compression-per-level = [\"no\", \"no\", \"lz4\", \"lz4\", \"lz4\", \"zstd\", \"zstd\"]
+
+[rocksdb.titan]
+dirname = \"\"
+
+[raftdb]
+wal-dir = \"\"
+info-log-dir = \"\"
+
+[raft-engine]
+enable = true
+dir = \"$data/raft-engine\"
+
+[log-backup]
+temp-path = \"$data/log-backup-temp\"
+
+[resource-metering]
+receiver-address = \"\""
+if [ ! -f "$data/last_tikv.toml" ] || [ "$(<"$data/last_tikv.toml")" != "$config" ]; then
+	printf '%s\n' "$config" >"$data/tmp_tikv.toml" && mv "$data/tmp_tikv.toml" "$data/last_tikv.toml"
+fi
+
+{
+	echo "$listen$empty"
+	printf '{"log":{"level":"info","format":"text","file":{"filename":"%s"}},' "$PWD/log/$log"
+	printf '"server":{"addr":"%s","advertise-addr":"%s","status-addr":"%s","advertise-status-addr":"%s"},' "$addr" "$advertise" "$status" "$status"
+	printf '"storage":{"data-dir":"%s","engine":"raft-kv"},"pd":{"endpoints":["%s"]},' "$data" "${pd//,/\",\"}"
+	printf '"raftstore":{"raftdb-path":"%s/raft"},"rocksdb":{"wal-dir":""},"raft-engine":{"enable":true,"dir":"%s/raft-engine"}}\n' "$data" "$data"
+} >&3
+while IFS= read -r line; do printf '%s\n' "$line"; done <&3 >>"log/$log"
+while [ -e "$EBB_HOST/run/$unit.hangs" ]; do sleep 0.1; done # no process ends while its disk hangs
+exit 1
+`
+
+// tiflashConfig is an excerpt of the conf/tiflash.toml that tiup writes. Its arguments are the
+// service address, the PD addresses and the data directories.
+const tiflashConfig = `[flash]
+service_addr = "%s"
+
+[raft]
+pd_addr = "%s"
+
+[storage]
+[storage.main]
+dir = ["%s"]
+`
+
+// writeStore writes the program, the unit and the initial data of a store.
+func (h *Host) writeStore(spec store.Spec) error {
+	if spec.Engine == store.TiFlash {
+		return h.writeTiFlash(spec)
+	}
+
+	if err := h.writeStoreProgram(spec, "bin/tikv-server", "log=tikv.log"); err != nil {
+		return err
+	}
+
+	if err := h.writeDataFile(spec.DataDir, "db/000021.sst"); err != nil {
+		return err
+	}
+
+	run := fmt.Sprintf("exec bin/tikv-server --addr %q --advertise-addr %[1]q --status-addr %q --pd %q --data-dir %q\n",
+		joinPort(spec.Host, spec.Port), joinPort(spec.Host, spec.StatusPort), h.set.pdAddresses(), spec.DataDir)
+
+	return h.writeService(unitOf(spec), spec.Engine, spec.DeployDir, run)
+}
+
+// writeTiFlash is writeStore for TiFlash. Its proxy keeps the files of a TiKV in flash/ of the
+// first data directory. Nothing in the other data directories identifies the store
+// (TiFlash 8.5, dbms/src/Storages/PathPool.cpp).
+func (h *Host) writeTiFlash(spec store.Spec) error {
+	dirs, pd := strings.Split(spec.DataDir, ","), h.set.pdAddresses()
+	settings := fmt.Sprintf("log=tiflash_tikv.log addr=%q advertise=%[1]q status=%q pd=%q data=%q\n",
+		joinPort(spec.Host, spec.PeerPort), joinPort(spec.Host, spec.StatusPort), pd, filepath.Join(dirs[0], "flash"))
+	settings += fmt.Sprintf("directories=(%q/{flags,format_schemas,kvstore,metadata,tmp,user_files})", dirs[0])
+
+	for _, dir := range dirs {
+		settings += fmt.Sprintf("\ndirectories+=(%q/{data/system,page})", dir)
+
+		if err := h.writeDataFile(dir, "data/t_100/stable/dmf_1/1.dat"); err != nil {
+			return err
+		}
+	}
+
+	if err := h.writeDataFile(dirs[0], "flash/db/000021.sst"); err != nil {
+		return err
+	}
+
+	if err := h.writeStoreProgram(spec, "bin/tiflash/tiflash", settings); err != nil {
+		return err
+	}
+
+	config := fmt.Sprintf(tiflashConfig, joinPort(spec.Host, spec.Port), pd, strings.Join(dirs, `", "`))
+	if err := writeFile(h.onDisk(filepath.Join(spec.DeployDir, "conf", "tiflash.toml")), config, 0o644); err != nil {
+		return err
+	}
+
+	return h.writeService(unitOf(spec), spec.Engine, spec.DeployDir, "exec bin/tiflash/tiflash server --config-file conf/tiflash.toml\n")
+}
+
+// writeStoreProgram writes storeProgram to path in the deploy directory. The settings are shell
+// assignments that depend on the engine.
+func (h *Host) writeStoreProgram(spec store.Spec, path, settings string) error {
+	report := strings.Replace(h.set.Processes.Addr().String(), ":", "/", 1)
+	header := fmt.Sprintf("#!%s\nreport=%q listen=%q unit=%q\n%s\n", shell, report, joinPort(spec.Host, spec.Port), unitOf(spec), settings)
+
+	return writeFile(h.onDisk(filepath.Join(spec.DeployDir, path)), header+storeProgram, 0o755)
+}
+
+// writeDataFile writes 1 MiB that cannot be compressed to path in the data directory dir.
+func (h *Host) writeDataFile(dir, path string) error {
+	data := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
+
+	return writeFile(h.onDisk(filepath.Join(dir, path)), string(data), 0o644)
+}
+
+// pdAddresses returns the PD members as tiup passes them to a store: HOST:PORT, separated by commas.
+func (s *Set) pdAddresses() string {
+	addresses := make([]string, len(s.cfg.PD))
+	for i, url := range s.cfg.PD {
+		_, addresses[i], _ = strings.Cut(url, "://")
+	}
+
+	return strings.Join(addresses, ",")
+}
