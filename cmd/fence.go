@@ -46,9 +46,12 @@ host is the store's (unit, directories), and stops, disables and masks the
 unit. Then no process may use the store's directories, nothing may listen on its
 ports, and PD must receive no heartbeat for a while.
 
+A store that can still be running is stopped only if every Region keeps its majority.
+
 --fence-hook is for hosts that do not answer. ebb does not call it if another store or a
-PD runs on the host, or a store can be restarting there. Afterwards, the host must not
-answer.
+PD runs on the host, a store can be restarting there, or a Region needs any store on the
+host. If the topology does not have the store, -N must name its address. Afterwards, the
+host must not answer.
 
 The result for each store is FENCED, FENCED-BY-HOOK, ALIVE (exit 3) or
 UNREACHABLE-NOT-FENCED (exit 5): a host that does not answer can still run the store.
@@ -162,13 +165,16 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop, stores []*storeProg
 		Dial:   e.portState,
 		Living: t.living(idsOf(l.stores)...),
 		Hook:   o.hook,
+		Named:  strings.FieldsFunc(strings.Join(o.nodes, ","), func(r rune) bool { return r == ',' || r == ' ' }),
 		Window: o.window,
 
 		SwitchOff: func(ctx context.Context, machine string, s *cluster.Store) error {
 			return o.switchOff(ctx, e, machine, s)
 		},
-		Neighbours: func(ctx context.Context, n *topology.Node) []string {
-			return l.neighbours(ctx, site, namesOfMachine(n))
+		Occupants: func(
+			ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID,
+		) decommission.Occupants {
+			return t.occupants(ctx, site, snap, namesOfMachine(n), fenced)
 		},
 		Losses: func(
 			ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge decommission.LossJudge,
@@ -202,32 +208,40 @@ func namesOfMachine(n *topology.Node) []string {
 	return []string{n.Instance.ManageHost, n.Instance.Host, host}
 }
 
-// neighbours are the stores and PDs that would not survive that a machine is switched off. One that
-// has been silent for long is none, and neither are those to be fenced.
-func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine []string) (list []string) {
+// occupants returns what is on a machine. Stores and PD members there are obstacles to switching it
+// off, except the stores in fenced and those that have been silent for longer than a restart takes.
+func (t *target) occupants(
+	ctx context.Context, site *decommission.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,
+) (found decommission.Occupants) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 
 	if site.TenantsErr != nil {
-		list = append(list, site.TenantsErr.Error())
+		found.Obstacles = append(found.Obstacles, site.TenantsErr.Error())
 	}
 
-	same := topology.SameHost(
-		append(slices.Clone(site.Tenants), site.Inventory), l.env.withAddresses(ctx, machine)...)
+	same := topology.SameHost(append(slices.Clone(site.Tenants), site.Inventory), t.withAddresses(ctx, machine)...)
+	isThere := func(hosts ...string) bool { return slices.ContainsFunc(t.withAddresses(ctx, hosts), same) }
 
 	add := func(name string, hosts ...string) {
-		if slices.ContainsFunc(l.env.withAddresses(ctx, hosts), same) {
-			list = append(list, name+" is on "+machine[0]+", too")
+		if isThere(hosts...) {
+			found.Obstacles = append(found.Obstacles, name+" is on "+machine[0]+", too")
 		}
 	}
 
-	for _, n := range l.target.nodesThat((*cluster.Store).MayReturn) {
-		if !slices.Contains(idsOf(l.stores), n.Store.ID) {
-			add(n.Store.String(), namesOfMachine(&n)...)
+	for _, n := range t.match(snap).All() {
+		switch names := namesOfMachine(&n); {
+		case n.Missing() && n.Instance.Offline: // tiup has scaled it in
+		case n.Store == nil: // it can vote although PD has no record of it, as after a restore
+			add(n.Name(), names...)
+		case n.Store.MayReturn(snap.ReadAt) && !slices.Contains(fenced, n.Store.ID):
+			add(n.Store.String(), names...)
+		case isThere(names...):
+			found.Stores = append(found.Stores, n.Store.ID)
 		}
 	}
 
-	for _, m := range l.target.snap.Health { // where that is not known, the plan is refused
+	for _, m := range snap.Health { // where that is not known, the plan is refused
 		for _, host := range healthyHosts(m) {
 			add("PD "+m.Name, host)
 		}
@@ -239,7 +253,13 @@ func (l *loop) neighbours(ctx context.Context, site *decommission.Site, machine 
 		}
 	}
 
-	return list
+	for i, in := range site.Inventory.Instances {
+		if !in.Role.IsStore() && isThere(in.Host, in.ManageHost) {
+			found.Services = append(found.Services, &site.Inventory.Instances[i])
+		}
+	}
+
+	return found
 }
 
 // healthyHosts returns the hosts of the client URLs of a PD; none if it is not healthy.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -89,11 +90,14 @@ type Fencing struct {
 	Dial   func(ctx context.Context, address string) PortState
 	Living []string
 
-	// Hook names the program for machines that do not answer, "" if there is none. SwitchOff runs
-	// it, and Neighbours are the stores and PDs that it would take along.
-	Hook       string
-	SwitchOff  func(ctx context.Context, machine string, s *cluster.Store) error
-	Neighbours func(context.Context, *topology.Node) []string
+	// Hook names the program for machines that do not answer, "" if there is none. SwitchOff runs it.
+	Hook      string
+	SwitchOff func(ctx context.Context, machine string, s *cluster.Store) error
+	// Occupants returns what else is on the machine of a node, given a snapshot of PD. The stores
+	// in fenced are stopped together with the node, and so are no obstacle.
+	Occupants func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) Occupants
+	// Named are the nodes as the operator wrote them on the command line.
+	Named []string
 
 	// Window is how long heartbeats are watched: MinFenceWindow or longer.
 	Window time.Duration
@@ -111,6 +115,17 @@ type Fencing struct {
 	unfenced []cluster.StoreID
 }
 
+// Occupants is what a fence hook would switch off together with a store.
+type Occupants struct {
+	// Obstacles describe the stores and PD members that forbid switching the machine off.
+	Obstacles []string
+	// Stores are the other stores there that are no obstacle. A store without heartbeats can still
+	// vote, so the majority check counts them as lost.
+	Stores []cluster.StoreID
+	// Services are the other instances of the topology there, such as TiDB servers.
+	Services []*topology.Instance
+}
+
 // fence is the fencing of one store.
 type fence struct {
 	deployment
@@ -121,7 +136,12 @@ type fence struct {
 	stopsAlive bool
 	// reachable is set if a topology says how to log in, and indirect if that takes a jump host.
 	reachable, indirect bool
-	neighbours          []string
+	// inTopology is set if the topology has the address that PD reports. Otherwise the host, the
+	// unit and the directories come from PD, to which anyone on its network can write.
+	inTopology bool
+	// source is the node of the store, and occupants is what else its machine has.
+	source    topology.Node
+	occupants Occupants
 
 	// host, seen and proc are set once the machine is proven to be that of the store.
 	host Host
@@ -135,6 +155,8 @@ type fence struct {
 
 	// soFar says what was changed, for a fence that is cut off; "" for nothing.
 	soFar string
+	// needsHook is set if the hook is to switch the machine off.
+	needsHook bool
 	// off is set when the hook says that it has switched the machine off.
 	off bool
 	// lastBeat is the heartbeat that did not change while it was watched; zero if that is not proven.
@@ -146,16 +168,7 @@ type fence struct {
 // be fenced is left to the verb.
 func (f *Fencing) begin(ctx context.Context, verb string) {
 	for _, n := range f.Nodes {
-		one := &fence{deployment: f.deploymentOf(&n), fencing: f, store: n.Store}
-		_, returned := f.Returned[one.id]
-
-		one.stopsAlive = returned || verb == VerbFence && n.Store.Hangs
-		one.reachable = n.Instance != nil || returned && f.LogIn != nil
-		one.Unit = cmp.Or(one.Unit, one.usualUnit())
-
-		if f.Hook != "" {
-			one.neighbours = f.Neighbours(ctx, &n)
-		}
+		one := f.newFence(verb, n)
 
 		// That PD has written a store off cannot be taken back (PD 5.0 to master), so a run of
 		// force-remove that was cut short goes on from there.
@@ -171,11 +184,36 @@ func (f *Fencing) begin(ctx context.Context, verb string) {
 	f.report(f.plan.pd())
 	f.report(diagnose.Check(f.Snap, f.Cluster, "invalid-address")...)
 
+	f.findOccupants(ctx, f.Snap, f.open)
 	eachHost(ctx, f.open, (*fence).preview)
 
 	for _, one := range f.all {
 		f.plan.Add(one.step())
 	}
+}
+
+func (f *Fencing) newFence(verb string, n topology.Node) *fence {
+	_, returned := f.Returned[n.Store.ID]
+
+	// The record of a removed host only says where to log in, which ebb does for a returned store.
+	site := *f.Site
+	if !returned {
+		site.Removed = nil
+	}
+
+	one := &fence{
+		deployment: site.deploymentOf(&n),
+		fencing:    f,
+		store:      n.Store,
+		source:     n,
+		stopsAlive: returned || verb == VerbFence && n.Store.Hangs,
+		reachable:  n.Instance != nil || returned && f.LogIn != nil,
+		inTopology: n.Instance != nil && topology.SameAddress(n.Instance.StoreAddress, n.Store.Address),
+	}
+	one.Site = f.Site
+	one.Unit = cmp.Or(one.Unit, one.usualUnit())
+
+	return one
 }
 
 func (f *Fencing) report(findings ...finding.Finding) {
@@ -191,7 +229,7 @@ func (f *Fencing) PlanFence(ctx context.Context) (*change.Plan, error) {
 		f.report(one.mayRun(one.store, f.Snap.ReadAt)...)
 	}
 
-	f.guardMajority(ctx)
+	f.report(f.checkMajority(ctx, f.Snap, f.all)...)
 
 	for _, one := range f.all {
 		for _, found := range one.checks {
@@ -231,45 +269,6 @@ func (f *Fencing) Unanswered() (reports []*FenceReport) {
 // StopsAlive reports whether the plan stops a store that sends heartbeats.
 func (f *Fencing) StopsAlive() bool {
 	return slices.ContainsFunc(f.all, func(one *fence) bool { return one.stopsAlive })
-}
-
-// guardMajority: no Region may lose its majority with the stores that still run.
-func (f *Fencing) guardMajority(ctx context.Context) {
-	var running, back []cluster.StoreID
-	var next string
-
-	for _, one := range f.all {
-		switch _, returned := f.Returned[one.id]; {
-		case returned: // PD's count of its Regions can be 0 for minutes after a change of its leader
-			back = append(back, one.id)
-
-		case one.stopsAlive:
-			next = fmt.Sprintf("check the disk of store %d: these Regions need it", one.id)
-
-		case one.proc.Serves():
-			next = one.reconnect()
-
-		default:
-			continue
-		}
-
-		running = append(running, one.id)
-	}
-
-	if running == nil {
-		return
-	}
-
-	next = cmp.Or(next, fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s",
-		f.Cluster, cluster.Join(back, ",")))
-
-	for _, found := range f.Losses(ctx, f.Snap, running, cluster.JudgeSuddenLoss).findings(next) {
-		if found.Result == finding.Unknown && back == nil { // fencing can be undone
-			found.Result = finding.Warning
-		}
-
-		f.report(found)
-	}
 }
 
 // reconnect is the advice for a store that runs, and sends no heartbeats.
@@ -369,7 +368,7 @@ func (f *fence) previewStop() {
 // previewHook says what is left to try for a store that cannot be stopped on its machine.
 func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 	obstacle, next := f.hookObstacle(ctx)
-	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.why, f.neighbours)
+	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.why, f.occupants.Obstacles)
 	replace := "PD can replace it: " + f.command(VerbScaleIn)
 
 	switch {
@@ -382,6 +381,11 @@ func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 		return
 
 	case obstacle == "":
+		for _, in := range f.occupants.Services {
+			evidence = append(evidence, fmt.Sprintf("%s %s will be switched off, too", in.Role, in.ID))
+		}
+
+		f.needsHook = true
 		f.check(finding.Warning, "fencing",
 			f.ManageHost+" does not answer; "+f.fencing.Hook+" will switch it off", "", evidence...)
 
@@ -421,8 +425,19 @@ func (f *fence) hookObstacle(ctx context.Context) (obstacle, next string) {
 		obstacle = "cannot reach %s to stop %s; it can still be running"
 		next = "name a program that switches the host off (IPMI, cloud) with --fence-hook"
 
-	case f.neighbours != nil:
+	case f.occupants.Obstacles != nil:
 		obstacle = "cannot reach %s to stop %s, and the fence hook would switch off others there"
+
+	case f.rival() != nil:
+		obstacle = "cannot reach %s to stop %s, and PD has another store at its address"
+
+	case !f.inTopology && f.stopsAlive:
+		obstacle = "cannot reach %s to stop %s, and the topology does not confirm that this is its host"
+		next = "switch the host of the store off by hand"
+
+	case !f.inTopology && !f.isHostNamed():
+		obstacle = "cannot reach %s to stop %s, and only PD says that this is its host"
+		next = "if the fence hook may switch off " + f.ManageHost + ", name the store by its address: -N " + f.ID
 
 	default:
 		return "", ""
@@ -431,9 +446,31 @@ func (f *fence) hookObstacle(ctx context.Context) (obstacle, next string) {
 	return fmt.Sprintf(obstacle, f.ManageHost, f), next
 }
 
-// askMachine dials the SSH port and the ports of the store. One answer is a yes, and a refused
-// connection is an answer. It is a no only when every address was asked and none has answered,
-// while a store that lives does.
+// isHostNamed reports whether the operator has named the store by its host or address, and not
+// only by its ID.
+func (f *fence) isHostNamed() bool {
+	return slices.ContainsFunc(f.fencing.Named, func(name string) bool {
+		return topology.SameAddress(name, f.ID) || topology.SameAddress(name, f.Host) ||
+			topology.SameAddress(name, f.ManageHost)
+	})
+}
+
+// rival returns another store that PD lists at the address of this one; nil if there is none. PD
+// itself registers no such store, so one of the two records is not genuine.
+func (f *fence) rival() *cluster.Store {
+	for i := range f.Snap.Stores {
+		s := &f.Snap.Stores[i]
+		if s.ID != f.id && !s.Gone() && !s.PhysicallyDestroyed && topology.SameAddress(s.Address, f.address) {
+			return s
+		}
+	}
+
+	return nil
+}
+
+// askMachine dials the SSH port, and the ports of the store and of the services beside it. One answer
+// is a yes, and a refused connection is an answer. It is a no only when every address was asked and
+// none has answered, while a store that lives does.
 func (f *fence) askMachine(ctx context.Context) {
 	addresses := []string{f.login}
 	byPD := []string{f.address, f.store.PeerAddress, f.store.StatusAddress}
@@ -446,6 +483,12 @@ func (f *fence) askMachine(ctx context.Context) {
 		}
 	}
 
+	own := len(addresses)
+
+	for _, in := range f.occupants.Services { // a firewall can admit their clients only
+		addresses = append(addresses, topology.JoinHostPort(in.Host, in.Port))
+	}
+
 	states := f.fencing.dialAll(ctx, addresses)
 	f.answers, f.why, f.served = cluster.CannotTell, nil, nil
 
@@ -454,7 +497,7 @@ func (f *fence) askMachine(ctx context.Context) {
 			f.why = append(f.why, address+portTexts[states[i]])
 		}
 
-		if states[i] == PortOpen && i > 0 {
+		if states[i] == PortOpen && i > 0 && i < own {
 			f.served = append(f.served, address)
 		}
 	}
@@ -581,20 +624,11 @@ func (f *fence) cleared() bool {
 func (f *Fencing) Run(ctx context.Context) error {
 	eachHost(ctx, f.open, (*fence).identify)
 
-	// Nothing is done to a store that sends heartbeats.
-	now := f.readStores(ctx)
-	silent := lists.Without(f.open, func(one *fence) bool {
-		return !one.silentIn(now)
-	})
+	silent := f.keepSilent(ctx, f.open)
 
 	if f.act {
-		eachHost(ctx, silent, (*fence).mask)
-
-		for _, one := range silent {
-			if f.Hook != "" && finding.Verdict(one.checks) != finding.OK && ctx.Err() == nil {
-				one.switchOff(ctx)
-			}
-		}
+		silent = f.maskUnits(ctx, silent)
+		f.switchOffHosts(ctx, silent)
 	}
 
 	f.watch(ctx, silent)
@@ -614,6 +648,61 @@ func (f *Fencing) Run(ctx context.Context) error {
 	}
 
 	return change.Err(VerbFence, checks)
+}
+
+// keepSilent returns those of the stores that send no heartbeats now. Nothing is done to the others.
+func (f *Fencing) keepSilent(ctx context.Context, fences []*fence) []*fence {
+	now := f.readStores(ctx)
+
+	return lists.Where(fences, func(one *fence) bool { return one.silentIn(now) })
+}
+
+// maskUnits stops and masks the stores on their hosts, except those that Regions have come to need
+// since the plan. It returns the stores with which fencing continues.
+func (f *Fencing) maskUnits(ctx context.Context, fences []*fence) []*fence {
+	if slices.ContainsFunc(fences, (*fence).mayVote) {
+		refusals := f.recheckMajority(ctx, fences, nil)
+
+		for _, one := range lists.Where(fences, (*fence).mayVote) {
+			one.checks = append(one.checks, refusals...)
+		}
+
+		if refusals != nil {
+			fences = lists.Without(fences, (*fence).mayVote)
+		}
+
+		fences = f.keepSilent(ctx, fences) // reading all Regions can take minutes
+	}
+
+	eachHost(ctx, fences, (*fence).mask)
+
+	return fences
+}
+
+// switchOffHosts calls the hook for those of the stores that could not be stopped on their hosts. The
+// plan need not have expected that, so all checks run again.
+func (f *Fencing) switchOffHosts(ctx context.Context, fences []*fence) {
+	for _, one := range fences {
+		one.needsHook = f.Hook != "" && finding.Verdict(one.checks) != finding.OK
+	}
+
+	hooked := lists.Where(fences, func(one *fence) bool { return one.needsHook })
+	if len(hooked) == 0 {
+		return
+	}
+
+	refusals := f.recheckMajority(ctx, fences, hooked)
+
+	for _, one := range hooked {
+		for _, found := range refusals { // inconclusive: it is still unknown whether the store runs
+			one.check(finding.Unknown, found.Name, f.Hook+" was not called: "+found.Summary,
+				found.Next, found.Evidence...)
+		}
+
+		if refusals == nil && ctx.Err() == nil && one.silentIn(f.readStores(ctx)) {
+			one.switchOff(ctx)
+		}
+	}
 }
 
 func (f *fence) conclude() {
@@ -638,7 +727,7 @@ func (f *fence) conclude() {
 // identify logs in and proves that the machine is the store's. The SSH layer has refused a changed
 // host key, but accepts one that it has never seen, so unit and program are compared as well.
 func (f *fence) identify(ctx context.Context) {
-	f.checks, f.host, f.proc = nil, nil, diagnose.Process{}
+	f.checks, f.host, f.proc, f.needsHook = nil, nil, diagnose.Process{}, false
 
 	if !f.reachable {
 		f.check(finding.Unknown, "host-identity",
@@ -686,6 +775,9 @@ func (f *fence) notItsUnit() string {
 	resolved := cmp.Or(f.seen.value("deploy"), f.seen.dirs[f.DeployDir].resolved, f.DeployDir)
 
 	switch {
+	case f.rival() != nil:
+		return "can be another store: PD has " + f.rival().String() + " at the same address"
+
 	case deployed != "" && !within(deployed, f.DeployDir) && !within(deployed, resolved):
 		return "is in " + f.DeployDir + ", but the store that PD knows was deployed elsewhere: " + deployed
 
@@ -701,9 +793,22 @@ func (f *fence) notItsUnit() string {
 	case f.foreign(f.seen):
 		return "is started with a PD that this cluster does not have: " + f.seen.value("pds") +
 			"; if it is of this cluster, stop and mask it by hand"
+
+	// Without the topology, only the host can prove that the unit starts this store of this cluster.
+	case !f.inTopology && (started == "" || f.seen.value("pds") == "" || !f.isRunScript(program)):
+		return "is not proven to be this store: the topology does not have " + f.address +
+			", and no start script of the unit has that address; if it is the store, stop and mask it by hand"
 	}
 
 	return ""
+}
+
+// isRunScript reports whether the command of a unit runs tiup's start script of the store.
+func (f *fence) isRunScript(program string) bool {
+	script := path.Join(f.DeployDir, "scripts", "run_"+string(f.Role)+".sh")
+	words := strings.FieldsFunc(program, func(r rune) bool { return strings.ContainsRune(` ='"`, r) })
+
+	return slices.Contains(words, script)
 }
 
 // maskUnit stops, disables and masks the unit $1. systemd masks by a link at the place where tiup
@@ -758,7 +863,7 @@ func (f *fence) switchOff(ctx context.Context) {
 		f.check(finding.Unknown, "hook",
 			hook+" was not called: "+obstacle,
 			next,
-			append(f.why, f.neighbours...)...)
+			append(f.why, f.occupants.Obstacles...)...)
 
 		return
 	}

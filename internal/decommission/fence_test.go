@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/record"
 	"ebb/sshexec"
 	"ebb/topology"
 )
@@ -17,10 +18,10 @@ type fencing struct {
 	*bench
 	Fencing
 
-	ids        []cluster.StoreID
-	ctx        context.Context
-	dryRun     bool
-	neighbours []string
+	ids       []cluster.StoreID
+	ctx       context.Context
+	dryRun    bool
+	occupants Occupants
 	// unreported is a Region of which PD's leader has had no heartbeat.
 	unreported cluster.RegionID
 	// verdicts and reports are what was told of the stores.
@@ -31,12 +32,14 @@ func newFencing(b *bench) *fencing {
 	f := &fencing{bench: b, ids: []cluster.StoreID{4}, ctx: b.Context()}
 
 	f.Fencing = Fencing{
-		Site:       b.site,
-		Window:     DefaultFenceWindow,
-		Dial:       func(_ context.Context, address string) PortState { return b.ports[address] },
-		Neighbours: func(context.Context, *topology.Node) []string { return f.neighbours },
-		Losses:     f.losses,
+		Site:   b.site,
+		Window: DefaultFenceWindow,
+		Dial:   func(_ context.Context, address string) PortState { return b.ports[address] },
+		Losses: f.losses,
 
+		Occupants: func(context.Context, *cluster.Snapshot, *topology.Node, []cluster.StoreID) Occupants {
+			return f.occupants
+		},
 		SwitchOff: func(_ context.Context, machine string, _ *cluster.Store) error {
 			defer f.happen("hook")
 			return b.change("off", machine)
@@ -254,7 +257,9 @@ func TestFenceByHook(t *testing.T) {
 
 	try(t, hooked, (*fencing).fence, []trial[*fencing]{
 		{"all is well", func(*fencing) {}, "FENCED-BY-HOOK", off, ""},
-		{"not in the topology", func(f *fencing) { f.Inventory.Instances = nil }, "FENCED-BY-HOOK", off, ""},
+		{"not in the topology", func(f *fencing) {
+			f.Inventory.Instances, f.Named = nil, []string{tikvAddress}
+		}, "FENCED-BY-HOOK", off, ""},
 		{"there is none", func(f *fencing) { f.Hook = "" }, cannotTell, "", "--fence-hook"},
 		{"it fails", func(f *fencing) { f.fail[off] = errHost }, unfenced, off, "exit status 1"},
 		{"the machine answers afterwards", afterHook(PortClosed), "ALIVE", off, "although hook says"},
@@ -282,8 +287,15 @@ func TestFenceByHook(t *testing.T) {
 			f.Living = []string{"10.0.0.1:22"}
 		}, cannotTell, "", "not reach the cluster"},
 		{"a neighbour", func(f *fencing) {
-			f.neighbours = []string{"store 5 is on"}
+			f.occupants.Obstacles = []string{"store 5 is on"}
 		}, cannotTell, "", "store 5 is on"},
+		{"a neighbour starts after the plan", func(f *fencing) {
+			f.between = func() { f.occupants.Obstacles = []string{"store 5 is on"} }
+		}, unfenced, "", "store 5 is on"},
+		{"a TiDB server there answers", func(f *fencing) {
+			f.occupants.Services = []*topology.Instance{{Host: "10.0.0.4", Port: 4000}}
+			f.ports["10.0.0.4:4000"] = PortOpen
+		}, refused, "", "10.0.0.4:4000 accepts connections"},
 	})
 }
 
@@ -299,6 +311,25 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 	try(t, needed, (*fencing).fence, []trial[*fencing]{
 		{"it does not run", func(*fencing) {}, "FENCED", "mask", ""},
 		{"it has only lost its way to PD", func(f *fencing) { f.unit["MainPID"] = "7" }, refused, "", lost},
+		{"it listens, and its log has an error", func(f *fencing) {
+			f.unit["MainPID"], f.listens, f.more = "7", true, []string{"stderr warning"}
+		}, refused, "", lost},
+		{"a thread of it waits for the disk", func(f *fencing) {
+			f.unit["MainPID"], f.more = "7", []string{"stuck D"}
+		}, refused, "", lost},
+		{"it ends at every start", func(f *fencing) {
+			f.unit["MainPID"], f.more = "7", []string{"stderr Corruption"}
+		}, "FENCED", "mask", ""},
+		{"it starts after the plan", func(f *fencing) {
+			f.between = func() { f.unit["MainPID"] = "7" }
+		}, "ALIVE", "", lost},
+		{"the hook would switch it off", (*fencing).hooked, refused, "", lost},
+		{"its host stops answering after the plan", func(f *fencing) {
+			f.Hook, f.between = "hook", f.down
+		}, unfenced, "", lost},
+		{"its host stops answering during the stop", func(f *fencing) {
+			f.Hook, f.fail["mask"], f.after["mask"] = "hook", errLost, f.down
+		}, "ALIVE", "mask", lost},
 		{"its disk hangs", func(f *fencing) {
 			*f.store = tikv(4)
 			f.store.Hangs = true
@@ -310,5 +341,63 @@ func TestFenceKeepsTheMajority(t *testing.T) {
 		{"it was removed, and is back", func(f *fencing) {
 			*f.store, f.Returned = tikv(4), map[cluster.StoreID]int{4: 0}
 		}, refused, "", "ebb scale-in prod -N 4"},
+	})
+}
+
+// Anyone who reaches PD can write a store record or the record of a removed host. Neither makes fence
+// stop or switch off something that is not the store.
+func TestFenceDistrustsPD(t *testing.T) {
+	const unproven = "is not proven to be this store"
+
+	// removed takes store 4 out of the topology, and leaves a record of its host.
+	removed := func(f *fencing) *topology.Instance {
+		in := f.Inventory.Instances[0]
+		f.Inventory.Instances = nil
+		f.Removed["4"] = record.RemovedHost{ID: 4, Instance: &in}
+
+		return &in
+	}
+
+	returned := func(f *fencing) *topology.Instance {
+		f.Returned = map[cluster.StoreID]int{4: 0}
+		return removed(f)
+	}
+
+	try(t, newFencing, (*fencing).fence, []trial[*fencing]{
+		{"a genuine record", func(f *fencing) { returned(f) }, "FENCED", "mask", ""},
+		{"the record names another service", func(f *fencing) {
+			in := returned(f)
+			in.Unit, in.DeployDir, f.store.DeployPath = "ssh.service", "/usr", ""
+			f.unit["ExecStart"], f.started, f.pds = "/usr/sbin/sshd -D", "", ""
+		}, refused, "", unproven},
+		{"it names the parent directory of another store", func(f *fencing) {
+			returned(f).DeployDir, f.started, f.pds = "/deploy", "", ""
+		}, refused, "", unproven},
+		{"it names another unit in the deploy directory", func(f *fencing) {
+			returned(f).Unit = "node_exporter-9100.service"
+			f.unit["ExecStart"] = tikvRoot + "/scripts/run_node_exporter.sh"
+		}, refused, "", unproven},
+		{"the host does not tell its cluster", func(f *fencing) { returned(f); f.pds = "" }, refused, "", unproven},
+		{"PD's deploy path is a parent directory", func(f *fencing) {
+			returned(f)
+			f.Removed, f.store.DeployPath, f.started, f.pds = nil, "/deploy/bin", "", ""
+		}, refused, "", unproven},
+		{"PD has another store at the address", func(f *fencing) {
+			f.stores[4].Address = tikvAddress
+		}, refused, "", "can be another store"},
+
+		{"the record names another machine for the hook", func(f *fencing) {
+			removed(f).ManageHost, f.Named = "10.0.0.9", []string{tikvAddress}
+			f.hooked()
+		}, "FENCED-BY-HOOK", "off 10.0.0.4", ""},
+		{"it does so for a returned store", func(f *fencing) {
+			returned(f).ManageHost, f.Named = "10.0.0.9", []string{tikvAddress}
+			f.hooked()
+			f.ports["10.0.0.9:22"] = PortSilent
+		}, cannotTell, "", "does not confirm"},
+		{"only PD names the machine for the hook", func(f *fencing) {
+			f.Inventory.Instances, f.Named = nil, []string{"4"}
+			f.hooked()
+		}, cannotTell, "", "-N " + tikvAddress},
 	})
 }

@@ -56,6 +56,7 @@ func (f *Fencing) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemo
 	}
 
 	f.guardLosses(p, pdctl)
+	f.checkBystanders(ctx)
 	f.takeRisks()
 	f.warnUnreplaced()
 	f.report(diagnose.Check(f.Snap, f.Cluster, "unsafe-recovery")...)
@@ -143,6 +144,17 @@ func (f *Fencing) guardLosses(p *ForceRemovePlan, pdctl string) {
 		}
 
 		f.report(found)
+	}
+}
+
+// checkBystanders checks the majorities again if the hook would switch off stores that are not removed.
+func (f *Fencing) checkBystanders(ctx context.Context) {
+	isBystander := func(id cluster.StoreID) bool { return !f.plan.leaving[id] }
+
+	if slices.ContainsFunc(f.open, func(one *fence) bool {
+		return one.needsHook && slices.ContainsFunc(one.occupants.Stores, isBystander)
+	}) {
+		f.report(f.checkMajority(ctx, f.Snap, f.open)...)
 	}
 }
 
