@@ -283,6 +283,13 @@ func (x *pdRestore) matchTopology(ctx context.Context, saved *cluster.Snapshot) 
 			"when PD is back, "+x.t.restartOf(&n))
 	}
 
+	for _, s := range x.t.droppedStores(saved) {
+		x.warn(riskDroppedStores,
+			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
+			fmt.Sprintf("if store %d was removed after the backup, do not start it, "+
+				"and add --offline %[1]d to ebb pd resume", s.ID))
+	}
+
 	return shared
 }
 

@@ -23,6 +23,8 @@ type pdResumeOptions struct {
 	changeOptions
 	wait  time.Duration
 	risks []string
+	// offline are the IDs of dropped stores to set Offline.
+	offline []uint
 }
 
 const riskMissingStores = "missing-stores"
@@ -38,7 +40,11 @@ stores send heartbeats and PD knows all Regions, and then sets the limits of sch
 they were. Stores that were being scaled in are Up until then, and set Offline again.
 
 PD does not know a store that joined after the backup, and would replace its peers.
-Restart that store first: it then registers with PD again.` +
+Restart that store first: it then registers with PD again.
+
+PD has a store again that was removed after the backup, and would move Regions onto it.
+The command refuses while PD has a store that the topology has dropped. Set such stores
+Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
 			changingStatus(),
 		Example: `  ebb pd resume prod
   ebb pd resume -t topology.yaml --yes`,
@@ -55,6 +61,8 @@ Restart that store first: it then registers with PD again.` +
 	registerRisks(c, &opts.risks)
 	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
 	c.Flags().DurationVar(&opts.wait, "wait-stores", 3*time.Minute, "longest wait for the stores")
+	c.Flags().UintSliceVar(&opts.offline, "offline", nil,
+		"set the stores with these `IDS` Offline first; only for stores that the topology has dropped")
 
 	return c
 }
@@ -94,7 +102,8 @@ func (r *reporter) await(
 	for end := r.env.Now().Add(limit); ; {
 		there, err := try()
 
-		lasting := errors.Is(err, pdclient.ErrOtherCluster) || is[*pdclient.GatewayOffError](err)
+		lasting := errors.Is(err, pdclient.ErrOtherCluster) || is[*pdclient.GatewayOffError](err) ||
+			errors.Is(err, errNotDropped)
 		if there && err == nil || lasting || r.env.Now().After(end) {
 			return err
 		}
@@ -125,13 +134,34 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 
 	t.matchAddresses(ctx, snap)
 
-	settings, leaving, heldErr := metadata.ReadHeld(held, snap.Schedule.HaltScheduling)
+	if err := o.checkOffline(t, snap); err != nil {
+		return nil, err
+	}
+
+	settings, leaving, err := metadata.ReadHeld(held, snap.Schedule.HaltScheduling)
+	if err != nil {
+		return nil, err
+	}
+
+	dropped := slices.DeleteFunc(t.droppedStores(snap), (*cluster.Store).Leaving)
+
+	findings, regionsBack, err := o.storesBack(ctx, t, snap, dropped)
+	if err != nil {
+		return nil, err
+	}
+
 	plan := planOn("pd resume", snap)
 	plan.View.Title = "let PD schedule again"
-	plan.Findings, err = o.storesBack(ctx, t, snap)
+	plan.Findings = findings
 	plan.Unmoved = func(ctx context.Context) error { return o.nothingNew(ctx, t, plan) }
 
+	mustLeave := o.planDropped(plan, t, dropped, leaving, regionsBack)
+
 	for _, id := range leaving {
+		if slices.Contains(mustLeave, id) {
+			continue
+		}
+
 		plan.Add(change.Step{
 			Kind:    decommission.StepDeleteStore,
 			StoreID: id,
@@ -153,7 +183,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 
 	plan.Add(change.Step{
 		Kind:   "resume",
-		Always: true,
+		Always: len(mustLeave) == 0, // else PD would move Regions onto a store that is still Up
 		Text:   "set the limits of scheduling as they were",
 		Do:     func(ctx context.Context) (string, error) { return "", t.pd.SetConfig(ctx, settings) },
 	})
@@ -167,7 +197,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		},
 	})
 
-	return plan, cmp.Or(heldErr, err)
+	return plan, nil
 }
 
 // nothingNew is an error if something is missing now that the plan has not shown.
@@ -192,9 +222,11 @@ func (o *pdResumeOptions) nothingNew(ctx context.Context, t *target, shown *chan
 }
 
 // storesBack finds what PD does not know or receives no heartbeats from, or else that all is there.
+// A dropped store is not waited for unless the operator keeps it. regionsBack reports whether PD knows
+// all Regions and their leaders.
 func (o *pdResumeOptions) storesBack(
-	ctx context.Context, t *target, snap *cluster.Snapshot,
-) (found []finding.Finding, err error) {
+	ctx context.Context, t *target, snap *cluster.Snapshot, dropped []*cluster.Store,
+) (found []finding.Finding, regionsBack bool, err error) {
 	missing := func(summary, next string) {
 		found = append(found, finding.Finding{
 			Name:     riskMissingStores,
@@ -209,7 +241,7 @@ func (o *pdResumeOptions) storesBack(
 
 	stats, err := t.pd.RegionStats(ctx)
 	if err = cmp.Or(err, t.pd.RegionGap(ctx)); err != nil && !is[*pdclient.RegionGapError](err) {
-		return nil, err
+		return nil, false, err
 	}
 
 	stats = cmp.Or(stats, new(cluster.RegionStats))
@@ -217,6 +249,11 @@ func (o *pdResumeOptions) storesBack(
 
 	for _, s := range snap.Stores {
 		if joins := s.Unheard() && s.RegionCount == 0; joins || s.Gone() || s.Live(snap.ReadAt) {
+			continue
+		}
+
+		kept := slices.Contains(o.risks, riskDroppedStores) && !slices.Contains(o.offlineIDs(), s.ID)
+		if !kept && slices.Contains(cluster.StoreIDs(dropped), s.ID) {
 			continue
 		}
 
@@ -258,5 +295,5 @@ func (o *pdResumeOptions) storesBack(
 		})
 	}
 
-	return found, nil
+	return found, !gap && stats.Leaders() >= stats.Regions, nil
 }
