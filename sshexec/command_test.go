@@ -17,8 +17,12 @@ import (
 func TestCommands(t *testing.T) {
 	t.Parallel()
 
+	forEachTransport(t, testCommands)
+}
+
+func testCommands(t *testing.T, transport sshexec.Transport) {
 	s := start(t)
-	login := s.pool(t).login(s.address, false)
+	login := s.poolWith(t, transport).login(s.address, false)
 	nasty := []string{"", "a b", "it's", "$HOME `id` $(id)", "\n", `\`, "*", "~", "\x80\xff", "é", "!", "-n"}
 	out, err := login.Run(t.Context(), sshexec.Cmd{Argv: append([]string{"printf", `%s\0`}, nasty...)})
 	if err != nil || out != strings.Join(nasty, "\x00")+"\x00" {
@@ -82,8 +86,12 @@ func TestSudo(t *testing.T) {
 func TestCommandsAtOnce(t *testing.T) {
 	t.Parallel()
 
+	forEachSSHTransport(t, testCommandsAtOnce)
+}
+
+func testCommandsAtOnce(t *testing.T, transport sshexec.Transport) {
 	s := start(t, "MaxSessions 1")
-	login := s.pool(t).login(s.address, false)
+	login := s.poolWith(t, transport).login(s.address, false)
 
 	var group sync.WaitGroup
 	for _, word := range []string{"a", "b", "c", "d"} {
@@ -108,10 +116,14 @@ func TestCommandsAtOnce(t *testing.T) {
 func TestQuestionWithoutAnswer(t *testing.T) {
 	t.Parallel()
 
+	forEachTransport(t, testQuestionWithoutAnswer)
+}
+
+func testQuestionWithoutAnswer(t *testing.T, transport sshexec.Transport) {
 	s := start(t)
 	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
 
-	_, err := s.pool(t).login(s.address, false).Run(t.Context(), question)
+	_, err := s.poolWith(t, transport).login(s.address, false).Run(t.Context(), question)
 	if !errors.Is(err, sshexec.ErrNoAnswer) || errors.Is(err, sshexec.ErrOutcomeUnknown) {
 		t.Error(err)
 	}
@@ -121,6 +133,10 @@ func TestQuestionWithoutAnswer(t *testing.T) {
 func TestCommandsThatDoNotEnd(t *testing.T) {
 	t.Parallel()
 
+	forEachTransport(t, testCommandsThatDoNotEnd)
+}
+
+func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {
 	for name, tt := range map[string]struct {
 		sleeps  string
 		timeout time.Duration
@@ -130,9 +146,13 @@ func TestCommandsThatDoNotEnd(t *testing.T) {
 		"interrupt":       {"98702", 0, func(_ *sshd, cancel func()) { cancel() }},
 		"lost connection": {"98703", 0, func(s *sshd, _ func()) { s.cut(t) }},
 	} {
+		if name == "lost connection" && transport == sshexec.Local {
+			continue
+		}
+
 		t.Run(name, func(t *testing.T) {
 			s := start(t)
-			login := s.pool(t).login(s.address, false)
+			login := s.poolWith(t, transport).login(s.address, false)
 			runs := func() bool { return exec.Command("pgrep", "-f", "^sleep "+tt.sleeps).Run() == nil }
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()

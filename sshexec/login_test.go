@@ -10,9 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/crypto/ssh"
-	"golang.org/x/crypto/ssh/agent"
-
 	"ebb/sshexec"
 )
 
@@ -30,7 +27,7 @@ func TestHostKeys(t *testing.T) {
 			s.known("ecdsa") + "\n@revoked * " + strings.SplitN(s.known("ecdsa"), " ", 2)[1], "revoked",
 		},
 		"an authority":  {"@cert-authority " + stranger, ""},
-		"a broken line": {"garbage", "known_hosts:1"},
+		"a broken line": {"garbage\n" + s.known("ecdsa"), ""},
 	} {
 		pool := s.pool(t, tt.known)
 		pool.try(name, s.address, tt.want)
@@ -47,14 +44,18 @@ func TestHostKeys(t *testing.T) {
 
 // What was seen on one machine is not done on another, also where no host keys are saved.
 func TestHostKeyChangesBetweenLogins(t *testing.T) {
+	forEachSSHTransport(t, testHostKeyChangesBetweenLogins)
+}
+
+func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) {
 	s, other := start(t), start(t)
 	run(t, "cp", s.file("key.pub"), other.file("key.pub"))
 
-	pool := newPool(t, sshexec.PoolOptions{Identities: []string{s.file("key")}})
+	pool := newPool(t, sshexec.PoolOptions{Transport: transport, Identities: []string{s.file("key")}})
 	for _, step := range []struct {
 		machine *sshd
 		want    string
-	}{{s, ""}, {s, ""}, {other, "it has changed"}} {
+	}{{s, ""}, {s, ""}, {other, "has changed"}} {
 		forward := fmt.Sprintf(
 			"ProxyCommand ssh -F /dev/null -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -i "+
 				"%s -p %s -W %s 127.0.0.1",
@@ -105,33 +106,7 @@ func TestKeys(t *testing.T) {
 	try("wrong", sshexec.PoolOptions{Identities: []string{stranger}}, "tried SHA256:")
 	try("locked", sshexec.PoolOptions{Identities: []string{locked}}, "ssh-add "+locked)
 
-	listener, err := net.Listen("unix", s.file("agent"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-
-	text, _ := os.ReadFile(s.file("key"))
-	key, err := ssh.ParseRawPrivateKey(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	ring := agent.NewKeyring()
-	if err := ring.Add(agent.AddedKey{PrivateKey: key}); err != nil {
-		t.Fatal(err)
-	}
-
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-
-			go func() { _ = agent.ServeAgent(ring, conn) }()
-		}
-	}()
+	serveAgent(t, s.file("agent"), s.file("key"))
 
 	t.Run("agent of ssh_config", func(t *testing.T) {
 		configure(t, "IdentityAgent "+s.file("agent"))
@@ -171,17 +146,21 @@ func TestUserCertificate(t *testing.T) {
 // A jump host gets the keys that were named. If it refuses them, the host behind it is not down, and
 // the silence of that host proves nothing.
 func TestJumpHost(t *testing.T) {
+	forEachSSHTransport(t, testJumpHost)
+}
+
+func testJumpHost(t *testing.T, transport sshexec.Transport) {
 	s, jump := start(t), start(t)
 	configure(t, "Host far", "  HostName 127.0.0.1", "  ProxyJump "+jump.address)
 
-	if err := s.pool(t).try("another key", "far:"+s.port, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
+	if err := s.poolWith(t, transport).try("another key", "far:"+s.port, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
 		t.Errorf("unreachable: %v", err)
 	}
 
 	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
-	s.pool(t).try("the same key", "far:"+s.port, "")
+	s.poolWith(t, transport).try("the same key", "far:"+s.port, "")
 
-	err := s.pool(t).try("nothing behind it", "far:1", "hung up")
+	err := s.poolWith(t, transport).try("nothing behind it", "far:1", "hung up")
 	if !errors.Is(err, sshexec.ErrUnreachable) || !errors.Is(err, sshexec.ErrIndirect) {
 		t.Error(err)
 	}
@@ -191,6 +170,10 @@ func TestJumpHost(t *testing.T) {
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 
+	forEachSSHTransport(t, testUnreachable)
+}
+
+func testUnreachable(t *testing.T, transport sshexec.Transport) {
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -199,7 +182,7 @@ func TestUnreachable(t *testing.T) {
 
 	for says, address := range map[string]string{"refused": "127.0.0.1:1", "no answer in time": mute.Addr().String()} {
 		pool := newPool(t,
-			sshexec.PoolOptions{ConnectTimeout: 100 * time.Millisecond, KnownHosts: []string{os.DevNull}})
+			sshexec.PoolOptions{Transport: transport, ConnectTimeout: time.Second, KnownHosts: []string{os.DevNull}})
 
 		if err := pool.try(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
 			t.Error(err)

@@ -2,6 +2,7 @@
 //
 // A [Pool] has one connection to each host, and one shell there. It logs in with the keys that were
 // named, with tiup's key of the cluster, with those of ssh_config, and with those of the SSH agent.
+// Its [Transport] is x/crypto/ssh, the ssh program, or a local shell.
 //
 // A command that exits with a status other than 0 returns an [ExitError]. After any other failure
 // nothing was changed, unless the error matches [ErrOutcomeUnknown].
@@ -13,11 +14,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/crypto/ssh"
+
+	"ebb/internal/validate"
 )
 
 // Kinds of failure, for errors.Is.
@@ -66,9 +70,24 @@ func lastLine(output string) string {
 	return output[strings.LastIndex(output, "\n")+1:]
 }
 
+// Transport selects how commands reach a host. The values are those of ssh_type in tiup 1.16
+// (pkg/cluster/executor/executor.go). The zero value means Builtin.
+type Transport string
+
+const (
+	// Builtin logs in with x/crypto/ssh, and applies the user's ssh_config.
+	Builtin Transport = "builtin"
+	// System logs in with the ssh program, OpenSSH 7.6 or later. It never prompts. Unlike tiup, it
+	// checks host keys.
+	System Transport = "system"
+	// Local runs commands on this machine, and refuses a host that is not a local address.
+	Local Transport = "none"
+)
+
 // PoolOptions say how a pool logs in. What they leave open, ssh_config says.
 type PoolOptions struct {
-	User string
+	Transport Transport
+	User      string
 	// Identities are private key files that were named. One that cannot be used is an error.
 	Identities []string
 	// ClusterKey is the key that tiup made for the cluster. It is used if the file exists.
@@ -81,6 +100,11 @@ type PoolOptions struct {
 	ConnectTimeout time.Duration
 	// Waits is told that the pool waits for a host to do something, until end is called.
 	Waits func(host, doing string) (end func())
+	// Passphrase prompts for the passphrase of a key file; isRetry is true after a wrong one. Calls
+	// do not overlap. If it is nil, an encrypted key can be used only through the agent or Keyring.
+	Passphrase func(ctx context.Context, file string, isRetry bool) (string, error)
+	// Keyring keeps the keys that were decrypted. If it is nil, the pool has its own.
+	Keyring *Keyring
 }
 
 // Pool has one connection to each host. It is safe for concurrent use.
@@ -96,15 +120,21 @@ type Pool struct {
 	accepted map[string]ssh.PublicKey
 	saved    int
 	slowSudo []string
+	// promptFailures records, by file, why a key could not be decrypted.
+	promptFailures map[string]error
+	// tempDir is deleted by Close; "" until it is needed.
+	tempDir string
 }
 
 // NewPool returns a pool without connections.
 func NewPool(options PoolOptions) *Pool {
 	p := &Pool{
-		PoolOptions: options,
-		machines:    map[string]*pooledHost{},
-		accepted:    map[string]ssh.PublicKey{},
+		PoolOptions:    options,
+		machines:       map[string]*pooledHost{},
+		accepted:       map[string]ssh.PublicKey{},
+		promptFailures: map[string]error{},
 	}
+	p.Keyring = cmp.Or(p.Keyring, new(Keyring))
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())
 
@@ -118,6 +148,10 @@ func (p *Pool) Close() (notes []string) {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	if p.tempDir != "" {
+		_ = os.RemoveAll(p.tempDir) // it contains only public keys
+	}
 
 	if p.saved > 0 {
 		hosts := "hosts"
@@ -168,12 +202,23 @@ type Login struct {
 
 // Connect logs in to "host:port", if there is no connection yet. With sudo, commands run as root;
 // that must not need a password.
+//
+// A host or user name that a shell or ssh could interpret is an error, because ssh_config can pass
+// both to a shell (CVE-2023-51385).
 func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, error) {
+	if err := validate.Address(address); err != nil {
+		return Login{}, hinted("correct the host in the topology", "log in: %w", err)
+	}
+
+	if err := validate.User(p.User); err != nil {
+		return Login{}, hinted("correct --ssh-user, or the user in the topology", "log in to %s: %w", address, err)
+	}
+
 	p.mu.Lock()
 
 	m := cmp.Or(p.machines[address], &pooledHost{Pool: p, turn: make(chan struct{}, 1)})
 	if p.machines[address] == nil {
-		m.host, m.port, _ = net.SplitHostPort(address) // ssh refuses an empty host
+		m.host, m.port, _ = net.SplitHostPort(address) // it was validated
 		p.machines[address] = m
 	}
 
@@ -181,13 +226,26 @@ func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, e
 
 	defer p.Waits(m.host, "")()
 
+	login := Login{m, sudo && p.User != "root"}
+	if p.Transport == Local {
+		return login, m.checkLocal(ctx)
+	}
+
 	_, err := m.connect(ctx)
 
-	return Login{m, sudo && p.User != "root"}, err
+	return login, err
 }
 
 // Dial connects to an address as seen from the host. The host can forbid it.
 func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if l.Transport == Local {
+		if err := l.checkLocal(ctx); err != nil {
+			return nil, err
+		}
+
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+
 	c, err := l.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -253,7 +311,10 @@ func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
 
 	context.AfterFunc(c.life, func() { _ = c.Close() })
 
-	go c.keepAlive()
+	if m.Transport != System { // ssh sends its own keepalives, and a control master rejects ours
+		go c.keepAlive()
+	}
+
 	go func() {
 		_ = c.Wait() // commands say what it means to them
 		c.end()
@@ -273,6 +334,32 @@ func (c *connection) keepAlive() {
 		_, _, _ = c.SendRequest("keepalive@openssh.com", true, nil) // a refusal is an answer
 		late.Stop()
 	}
+}
+
+// startRemoteShell starts /bin/sh in a new session.
+func (m *pooledHost) startRemoteShell(ctx context.Context, asRoot bool) (*shellProcess, error) {
+	session, err := m.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	// These fail only after Start.
+	stdin, _ := session.StdinPipe()
+	stdout, _ := session.StdoutPipe()
+	stderr, _ := session.StderrPipe()
+	closeSession := func() { _ = session.Close() } // the host may have closed it
+
+	program := "exec /bin/sh"
+	if asRoot {
+		program = "exec env LC_ALL=C sudo -n -- /bin/sh"
+	}
+
+	if err := session.Start(program); err != nil {
+		closeSession()
+		return nil, m.unreachable(err)
+	}
+
+	return &shellProcess{stdin, stdout, stderr, closeSession}, nil
 }
 
 // open opens a session. A connection that has ended since the last command is made anew, once.
@@ -299,6 +386,9 @@ func (m *pooledHost) open(ctx context.Context) (*ssh.Session, error) {
 			return session, nil
 
 		case <-c.life.Done():
+
+		case <-time.After(grace): // the user's own control master may send no keepalives
+			c.end()
 
 		case <-ctx.Done():
 			c.end()

@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/crypto/ssh"
-
 	"ebb/internal/shellword"
 )
 
@@ -35,10 +33,18 @@ func (c Cmd) String() string { return shellword.Join(c.Argv...) }
 // ten seconds, is called once, and the login shell can be of any kind.
 type shell struct {
 	Login
-	session        *ssh.Session
+	closeProcess   func()
 	input          io.WriteCloser
 	stdout, stderr *bufio.Reader
 	closed         bool
+}
+
+// shellProcess is a /bin/sh that a transport has started.
+type shellProcess struct {
+	stdin          io.WriteCloser
+	stdout, stderr io.Reader
+	// close closes all three streams. It may be called more than once.
+	close func()
 }
 
 // prologue defines run, which gets a marker, a number of seconds, and the command.
@@ -80,29 +86,20 @@ const noStatus = "-1"
 
 // startShell starts a shell, and waits until it is ready. What the login shell prints is dropped.
 func (l Login) startShell(ctx context.Context) (*shell, error) {
-	session, err := l.open(ctx)
+	start := l.startRemoteShell
+	if l.Transport == Local {
+		start = l.startLocalShell
+	}
+
+	process, err := start(ctx, l.sudo)
 	if err != nil {
 		return nil, err
 	}
 
-	// A session that has not begun has all three.
-	input, _ := session.StdinPipe()
-	stdout, _ := session.StdoutPipe()
-	stderr, _ := session.StderrPipe()
+	began := time.Now()
+	s := &shell{l, process.close, process.stdin, bufio.NewReader(process.stdout), bufio.NewReader(process.stderr), false}
 
-	s := &shell{l, session, input, bufio.NewReader(stdout), bufio.NewReader(stderr), false}
-
-	program, began := "exec /bin/sh", time.Now()
-	if l.sudo {
-		program = "exec env LC_ALL=C sudo -n -- /bin/sh"
-	}
-
-	if err := session.Start(program); err != nil {
-		s.close()
-		return nil, l.unreachable(err)
-	}
-
-	_, _ = io.WriteString(input, prologue) // the next call fails, too
+	_, _ = io.WriteString(s.input, prologue) // the next call fails, too
 
 	a := s.call(ctx, startLimit, "ended", noStatus)
 
@@ -260,5 +257,5 @@ func readUpTo(r *bufio.Reader, marker string) (before, rest string) {
 
 func (s *shell) close() {
 	s.closed = true
-	_ = s.session.Close() // the host can have closed it
+	s.closeProcess()
 }

@@ -57,7 +57,7 @@ func start(t *testing.T, lines ...string) *sshd {
 	}
 
 	// The first line counts. The files of the real home can be slow.
-	write(t, s.file("config"), slices.Concat(config, lines, []string{"SetEnv HOME=" + s.dir})...)
+	write(t, s.file("config"), slices.Concat(lines, config, []string{"SetEnv HOME=" + s.dir})...)
 	_ = os.MkdirAll("/run/sshd", 0o755) // root's sshd wants it
 
 	daemon := exec.Command(program, "-D", "-f", s.file("config"))
@@ -150,9 +150,11 @@ func (p pool) try(name, address, want string) error {
 
 func command(argv ...string) sshexec.Cmd { return sshexec.Cmd{Argv: argv} }
 
+func (s *sshd) pid() string { return fmt.Sprint(s.process.Pid) }
+
 // cut ends all connections, and leaves their commands running.
 func (s *sshd) cut(t *testing.T) {
-	for pid := range strings.FieldsSeq(run(t, "pgrep", "-P", fmt.Sprint(s.process.Pid))) {
+	for pid := range strings.FieldsSeq(run(t, "pgrep", "-P", s.pid())) {
 		_ = exec.Command("kill", "-KILL", pid).Run() // it can have ended
 	}
 }
