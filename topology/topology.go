@@ -48,13 +48,14 @@ type Topology struct {
 type Global struct {
 	User        string
 	OS, Arch    string
-	SSHPort     int    `yaml:"ssh_port"`
-	EnableTLS   bool   `yaml:"enable_tls"`
-	ListenHost  string `yaml:"listen_host"`
-	DeployDir   string `yaml:"deploy_dir"`
-	DataDir     string `yaml:"data_dir"`
-	LogDir      string `yaml:"log_dir"`
-	SystemdMode string `yaml:"systemd_mode"`
+	SSHPort     int     `yaml:"ssh_port"`
+	EnableTLS   bool    `yaml:"enable_tls"`
+	ListenHost  string  `yaml:"listen_host"`
+	DeployDir   string  `yaml:"deploy_dir"`
+	DataDir     string  `yaml:"data_dir"`
+	LogDir      string  `yaml:"log_dir"`
+	SystemdMode string  `yaml:"systemd_mode"`
+	SSHType     SSHType `yaml:"ssh_type"`
 }
 
 // UserUnits is the SystemdMode for "systemctl --user".
