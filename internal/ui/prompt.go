@@ -131,6 +131,40 @@ func (p terminalPrompter) line(ctx context.Context, prompt string) (string, erro
 	return answer, err
 }
 
+// ReadPassphrase prompts for a line that the terminal does not echo. A live [Frame] is hidden
+// meanwhile. It returns [ErrInterrupted] for Ctrl-D.
+func (s *Streams) ReadPassphrase(ctx context.Context, prompt string) (string, error) {
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
+
+	if !s.CanPrompt() || s.In != os.Stdin {
+		return "", errors.New("stdin and stderr must be terminals")
+	}
+
+	if err := s.echo(false, setTermiosFlush); err != nil {
+		return "", err
+	}
+
+	if frame := s.frame.Load(); frame != nil { // it needs echo off too, and restores it in Close
+		frame.setHidden(true)
+		defer frame.setHidden(false)
+	} else {
+		defer s.Restore()
+	}
+
+	passphrase, err := s.plainLine(ctx, prompt)
+	if errors.Is(err, io.EOF) {
+		return "", ErrInterrupted
+	}
+
+	if err == nil {
+		fmt.Fprintln(s.Err) // Enter was not echoed
+	}
+
+	return passphrase, err
+}
+
 // begin prepares the terminal for a question. What was typed before is no answer, and is thrown away.
 func (p terminalPrompter) begin() error {
 	if !p.CanPrompt() || p.In != os.Stdin {

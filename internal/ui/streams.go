@@ -257,9 +257,10 @@ func (s Style) paint(text string, color bool) string {
 type Frame struct {
 	streams *Streams
 
-	mu    sync.Mutex
-	lines []string
-	drawn []int // the width of each line that is on the screen now
+	mu     sync.Mutex
+	lines  []string
+	drawn  []int // the width of each line that is on the screen now
+	hidden bool  // during a prompt
 }
 
 // NewFrame returns a frame on stderr.
@@ -302,10 +303,20 @@ func (f *Frame) Close() {
 	}
 }
 
+// setHidden erases the frame and suspends drawing, or draws the frame again.
+func (f *Frame) setHidden(hidden bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	f.draw(nil)
+	f.hidden = hidden
+	f.draw(f.lines)
+}
+
 // draw writes lines over those that are on the screen. Each line is erased only
 // behind its end, so that the terminal does not flicker.
 func (f *Frame) draw(lines []string) {
-	if !f.Live() {
+	if !f.Live() || f.hidden {
 		return
 	}
 
