@@ -24,6 +24,7 @@ import (
 
 	"ebb/internal/ui"
 	"ebb/pdclient"
+	"ebb/sshexec"
 )
 
 // Main runs the program and returns its exit code.
@@ -232,6 +233,8 @@ type Env struct {
 	inShell, wide bool
 	// cluster is that of the shell.
 	cluster clusterChoice
+	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
+	keyring *sshexec.Keyring
 	// command is the one that runs.
 	command *cobra.Command
 }
@@ -249,6 +252,7 @@ func systemEnv(streams *ui.Streams) *Env {
 		Lookup:   net.DefaultResolver.LookupHost,
 		Actor:    currentUser().Username + "@" + host,
 		PID:      os.Getpid(),
+		keyring:  new(sshexec.Keyring),
 	}
 
 	env.Hosts, env.Run = env.sshHosts, env.runChild

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,16 +27,36 @@ type hostDialer interface {
 
 // sshOptions are the flags of every verb that works on machines.
 type sshOptions struct {
+	sshType    sshTypeFlag
 	user       string
 	identities []string
 	knownHosts []string
 	timeout    time.Duration
 	// silent says nothing while it waits for a host.
 	silent bool
+	// mayPrompt allows a passphrase prompt. It is false for commands without SSH flags, such as
+	// display, which inspect hosts only to add details.
+	mayPrompt bool
+}
+
+// sshTypeFlag is the value of --ssh.
+type sshTypeFlag topology.SSHType
+
+func (f *sshTypeFlag) String() string { return string(*f) }
+func (f *sshTypeFlag) Type() string   { return "string" }
+
+func (f *sshTypeFlag) Set(value string) error {
+	*f = sshTypeFlag(value)
+	return topology.SSHType(value).Validate()
 }
 
 func (s *sshOptions) register(c *cobra.Command) {
+	s.mayPrompt = true
+
 	f := c.Flags()
+	f.Var(&s.sshType, "ssh", "SSH `TYPE`: builtin, system or none (default: the topology's ssh_type)")
+	_ = c.RegisterFlagCompletionFunc("ssh", // fails only for an unknown flag
+		cobra.FixedCompletions([]string{"builtin", "system", "none"}, cobra.ShellCompDirectiveNoFileComp))
 	f.StringVar(&s.user, "ssh-user", "", "log in as this `USER` (default: the topology's user)")
 	f.StringSliceVarP(&s.identities, "identity-file", "i", nil, "private key `FILE`s to log in with")
 	f.StringSliceVar(
@@ -45,9 +66,23 @@ func (s *sshOptions) register(c *cobra.Command) {
 
 // flags repeats on a command line how to log in, each flag after a blank.
 func (s *sshOptions) flags() string {
-	return flagWith(" --ssh-user", s.user) +
+	return flagWith(" --ssh", s.sshType.String()) +
+		flagWith(" --ssh-user", s.user) +
 		flagWith(" -i", strings.Join(s.identities, ",")) +
 		flagWith(" --known-hosts", strings.Join(s.knownHosts, ","))
+}
+
+// transport returns the transport from --ssh, TIUP_NATIVE_SSH or the topology, in that order. The
+// values of the variable are those of tiup 1.16 (components/cluster/command/root.go).
+func (s *sshOptions) transport(getenv func(string) string, global topology.Global) sshexec.Transport {
+	switch native := strings.ToLower(getenv("TIUP_NATIVE_SSH")); {
+	case s.sshType != "":
+		return sshexec.Transport(s.sshType)
+	case native == "true", native == "1", native == "enable":
+		return sshexec.System
+	}
+
+	return sshexec.Transport(global.SSHType)
 }
 
 // sshDialer is a hostDialer over SSH.
@@ -59,13 +94,16 @@ type sshDialer struct {
 // sshHosts logs in as tiup does: as the topology's user, with the key that tiup made for the
 // cluster, and then with the user's own.
 func (e *Env) sshHosts(t *target, opts *sshOptions) hostDialer {
+	var prompting atomic.Bool
+
 	w := &waits{say: func(text string) {
-		if !opts.silent {
+		if !opts.silent && !prompting.Load() {
 			e.say(kindNote, "%s", text)
 		}
 	}}
 
-	return sshDialer{sshexec.NewPool(sshexec.PoolOptions{
+	options := sshexec.PoolOptions{
+		Transport:      opts.transport(e.Streams.Getenv, t.topology.Global),
 		User:           cmp.Or(opts.user, t.topology.User),
 		Identities:     opts.identities,
 		KnownHosts:     opts.knownHosts,
@@ -73,7 +111,23 @@ func (e *Env) sshHosts(t *target, opts *sshOptions) hostDialer {
 		Home:           e.home(),
 		ConnectTimeout: opts.timeout,
 		Waits:          w.begin,
-	}), e}
+		Keyring:        e.keyring,
+	}
+
+	if opts.mayPrompt && e.Streams.CanPrompt() {
+		options.Passphrase = func(ctx context.Context, file string, isRetry bool) (string, error) {
+			prompting.Store(true)
+			defer prompting.Store(false)
+
+			if isRetry {
+				e.Streams.Err.Printf("Wrong passphrase.\n")
+			}
+
+			return e.Streams.ReadPassphrase(ctx, "Enter passphrase for key "+file+": ")
+		}
+	}
+
+	return sshDialer{sshexec.NewPool(options), e}
 }
 
 func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (decommission.Host, error) {
