@@ -319,7 +319,7 @@ func hintOf(err error) string {
 	return ""
 }
 
-// ssh would log in here, but no option makes a transport accept a changed key, on any hop.
+// No option makes a transport accept a changed key, or report it as an unreachable host, on any hop.
 func TestChangedKeyIsAlwaysRefused(t *testing.T) {
 	const hosts = `Host first
 			HostKeyAlias first
