@@ -347,19 +347,20 @@ type entry struct {
 	Others   map[string]any `yaml:",inline"` // the ports are among them
 }
 
-// Parse reads a topology.yaml or meta.yaml. name is used in messages. Parse does not
-// repeat the checks that tiup makes at deployment.
+// Parse reads a topology.yaml or meta.yaml. name is used in messages. An invalid host, port, user,
+// directory or PD member name is an error with its line; see [Instance.Validate]. Parse does not
+// repeat the other checks that tiup makes at deployment.
 func Parse(name string, data []byte) (*Topology, error) {
 	if len(bytes.Trim(data, " \t\r\n\x00")) == 0 { // a crash can leave zeros
 		return nil, fmt.Errorf("%s: the file is empty", name)
 	}
 
-	var top document
-	if err := yaml.Unmarshal(data, &top); err != nil {
+	top, err := decodeDocument(data)
+	if err != nil {
 		return nil, located(name, data, err)
 	}
 
-	doc := cmp.Or(top.Topology, &top)
+	doc := cmp.Or(top.Topology, top)
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(doc.Sections)), sectionName.MatchString) {
 		return nil, fmt.Errorf("%s: this is not a tiup topology: it has no section such as tikv_servers", name)
 	}
@@ -390,14 +391,39 @@ func Parse(name string, data []byte) (*Topology, error) {
 		}
 
 		// A mistake in a component that is newer than ebb must not block work on the others.
+		// Its hosts and directories are used, so they must be valid.
 		if parts := sectionName.FindStringSubmatch(section); parts != nil {
 			role := Role(strings.ReplaceAll(parts[1], "_", "-"))
-			instances, _ := doc.takeSection(component{section, role, []port{{"port", 0}}})
+
+			instances, err := doc.takeSection(component{section, role, []port{{"port", 0}}})
+			if _, invalid := errors.AsType[*fieldError](err); invalid {
+				return nil, located(name, data, err)
+			}
+
 			t.Unknown = append(t.Unknown, instances...)
 		}
 	}
 
 	return t, nil
+}
+
+// decodeDocument decodes a file, and validates the settings outside the lists of instances.
+func decodeDocument(data []byte) (*document, error) {
+	var root yaml.Node
+	if err := yaml.Unmarshal(data, &root); err != nil {
+		return nil, err
+	}
+
+	var top document
+	if err := root.Decode(&top); err != nil {
+		return nil, err
+	}
+
+	if top.Topology != nil {
+		top.Topology.Topology = nil // only a meta.yaml has a topology inside
+	}
+
+	return &top, top.validateSettings(&root)
 }
 
 // yamlLine matches the line number in a message of yaml.v3.
@@ -435,8 +461,8 @@ func located(name string, data []byte, err error) error {
 	return fmt.Errorf("%s:%s: %s", name, place[1], plainWords.Replace(text))
 }
 
-// takeSection removes a section from the document. It returns the instances that have a host,
-// also with an error.
+// takeSection removes a section from the document. After an invalid value it returns only an error
+// that wraps a *fieldError. With any other error it also returns the instances that have a host.
 func (d *document) takeSection(c component) (found []Instance, err error) {
 	list := d.Sections[c.section]
 	delete(d.Sections, c.section)
@@ -456,8 +482,16 @@ func (d *document) takeSection(c component) (found []Instance, err error) {
 		e.Role, e.Line = c.role, item.Line
 		e.at = position{c.section, i, list.Style == yaml.FlowStyle}
 
+		if err := e.validateWritten(c.ports, d.Configs[c.role]); err != nil {
+			return nil, atField(&item, err)
+		}
+
 		err = errors.Join(err, e.resolve(&d.Global, c.ports))
 		e.resolveDirs(&d.Global, d.Configs[c.role])
+
+		if err := e.validateResolved(); err != nil {
+			return nil, atField(&item, err)
+		}
 
 		found = append(found, e.Instance)
 	}
@@ -588,19 +622,28 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 
 // dirsIn returns the absolute directories in some settings, each once. A setting has one, or a list.
 func dirsIn(settings map[string]any, names ...string) (dirs []string) {
-	for _, name := range names {
-		list, _ := settings[name].([]any)
-
-		for _, item := range append(list, settings[name]) {
-			dir, _ := item.(string)
-			dir = path.Clean(dir)
-			if path.IsAbs(dir) {
-				dirs = lists.AppendNew(dirs, dir)
-			}
+	for _, dir := range textsIn(settings, names...) {
+		if path.IsAbs(dir) {
+			dirs = lists.AppendNew(dirs, path.Clean(dir))
 		}
 	}
 
 	return dirs
+}
+
+// textsIn returns the strings in some settings. A setting has one, or a list.
+func textsIn(settings map[string]any, names ...string) (texts []string) {
+	for _, name := range names {
+		list, _ := settings[name].([]any)
+
+		for _, item := range append(list, settings[name]) {
+			if text, ok := item.(string); ok {
+				texts = append(texts, text)
+			}
+		}
+	}
+
+	return texts
 }
 
 // inHome resolves a directory relative to /home/<user>, as tiup does wherever the user's home is.

@@ -1,0 +1,111 @@
+package topology
+
+import (
+	"strings"
+	"testing"
+
+	"ebb/internal/validate"
+)
+
+const oneTiKV = "tikv_servers:\n  - host: a\n"
+
+// invalidTopologies maps a file to the beginning of its error, after the name of the file.
+var invalidTopologies = map[string]string{
+	"tikv_servers:\n  - host: $(id)\n":                     `2: host: invalid host "$(id)"`,
+	"grafana_servers:\n  - host: a b\n":                    "2: host: invalid host",
+	"future_servers:\n  - host: a;b\n":                     "2: host: invalid host",
+	oneTiKV + "    manage_host: -oProxyCommand=id\n":       "3: manage_host: invalid host",
+	oneTiKV + "    listen_host: '*'\n":                     "3: listen_host: invalid host",
+	oneTiKV + "    port: -1\n":                             "3: port: invalid port -1",
+	oneTiKV + "    status_port: 65536\n":                   "3: status_port: invalid port",
+	oneTiKV + "    ssh_port: -22\n":                        "3: ssh_port: invalid port",
+	oneTiKV + "    advertise_addr: a\n":                    "3: advertise_addr: invalid address",
+	oneTiKV + "    advertise_status_addr: a/b:1\n":         "3: advertise_status_addr: invalid address",
+	oneTiKV + "    deploy_dir: /data/../etc\n":             "3: deploy_dir: invalid path",
+	oneTiKV + "    data_dir: /data/a, /data/../b\n":        "3: data_dir: invalid path",
+	oneTiKV + `    log_dir: "log\n/etc"`:                   "3: log_dir: invalid path",
+	oneTiKV + "    config: {raft-engine.dir: /a/../b}\n":   "3: config: invalid path",
+	oneTiKV + `    os: "\e[2J"`:                            "3: os: invalid text",
+	"tiflash_servers:\n  - {host: a, tmp_path: /a/../b}\n": "2: tmp_path: invalid path",
+
+	oneTiKV + `server_configs: {tikv: {rocksdb: {wal-dir: "/a\e"}}}`: "2: config: invalid path",
+	"pd_servers:\n  - host: a\n    name: a,b=c\n":                    "3: name: invalid PD member name",
+	"pd_servers:\n  - host: a\n    advertise_peer_addr: http://a#\n": "3: advertise_peer_addr: invalid URL",
+
+	oneTiKV + "global:\n  user: ../etc\n":                    "4: user: invalid user",
+	oneTiKV + "global:\n  ssh_port: 70000\n":                 "4: ssh_port: invalid port",
+	oneTiKV + "global:\n  data_dir: /a/..\n":                 "4: data_dir: invalid path",
+	oneTiKV + "monitored:\n  log_dir: \"/a\\u202e\"\n":       "4: log_dir: invalid path",
+	oneTiKV + "monitored:\n  node_exporter_port: -1\n":       "4: node_exporter_port: invalid port",
+	"user: -x\ntopology:\n  tikv_servers:\n":                 "1: user: invalid user",
+	"topology:\n  tikv_servers:\n  global:\n    user: a b\n": "4: user: invalid user",
+}
+
+func TestParseRejectsInvalidValues(t *testing.T) {
+	for text, want := range invalidTopologies {
+		topo, err := Parse("t.yaml", []byte(text))
+		if topo != nil || err == nil || !strings.HasPrefix(err.Error(), "t.yaml:"+want) {
+			t.Errorf("%s\ngot error %v, want t.yaml:%s", text, err, want)
+		}
+	}
+}
+
+// tiup accepts these directories, and they are harmless once quoted.
+func TestParseAcceptsUnusualDirectories(t *testing.T) {
+	for written, want := range map[string]string{
+		"/my disk/数据":   "/my disk/数据",
+		"/data/it's $a": "/data/it's $a",
+		"/data//kv/":    "/data/kv",
+		"../data":       "/home/tidb/deploy/data",
+		"-rf":           "/home/tidb/deploy/tikv-20160/-rf",
+	} {
+		topo := mustParse(t, "t.yaml", oneTiKV+`    data_dir: "`+written+`"`)
+		if got := topo.Instances[0].DataDirs[0]; got != want {
+			t.Errorf("data_dir %q is %q, want %q", written, got, want)
+		}
+	}
+}
+
+// Whatever a file contains, Parse returns an error or only valid names.
+func FuzzParse(f *testing.F) {
+	for _, data := range corpus(f, "corpus") {
+		f.Add(data)
+	}
+
+	for text := range invalidTopologies {
+		f.Add([]byte(text))
+	}
+
+	f.Fuzz(func(t *testing.T, data []byte) {
+		topo, err := Parse("t.yaml", data)
+		if err != nil {
+			return
+		}
+
+		results := []error{validate.User(topo.User)}
+		dirs := topo.Monitored.directories()
+
+		for _, in := range topo.tenants() {
+			results = append(results, validate.Host(in.Host), validate.Host(in.ManageHost), validate.Port(in.SSHPort))
+			dirs = append(dirs, in.directories()...)
+		}
+
+		for _, in := range topo.Instances {
+			results = append(results, validate.Address(in.ID), validate.Unit(in.Unit))
+		}
+
+		for _, pd := range topo.WithRole(RolePD) {
+			results = append(results, validate.MemberName(pd.Name), validate.URL(pd.PeerURL))
+		}
+
+		for _, dir := range dirs {
+			results = append(results, validate.Path(dir.Path))
+		}
+
+		for _, err := range results {
+			if err != nil {
+				t.Errorf("Parse accepts an %v", err)
+			}
+		}
+	})
+}
