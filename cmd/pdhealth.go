@@ -210,7 +210,7 @@ func (t *target) probeMember(ctx context.Context, m cluster.Member) pdhealth.Pro
 		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
 
 		if t.topology != nil && t.topology.ClusterName != "" {
-			p.Fix = "tiup cluster start " + shellword.Quote(t.topology.ClusterName) + " -N " + p.Address
+			p.Fix = shellword.Join("tiup", "cluster", "start", t.topology.ClusterName, "-N", p.Address)
 		}
 
 	case port != decommission.PortOpen:

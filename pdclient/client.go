@@ -649,6 +649,7 @@ func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, erro
 
 	m := &wire.Members
 	m.ClusterID = wire.Header.ClusterID
+	sanitizeMembers(m)
 
 	var advertised []string
 	for _, member := range m.Members {

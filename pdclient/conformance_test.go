@@ -254,7 +254,7 @@ func (c conformance) maintenance(t *testing.T) {
 
 		err := c.StartMaintenance(ctx, other)
 		wantError(t, err, `("a \"restore\"") holds it`)
-		wantError(t, err, "/pd/api/v2/maintenance/br/1'")
+		wantError(t, err, "/pd/api/v2/maintenance/br/1")
 	}
 
 	must(t, c.EndMaintenance(ctx, "br", "1"))

@@ -35,6 +35,15 @@ func (c *Client) Etcd(endpoint string) *Etcd {
 // transaction is then tried again, so it must do no harm when it is carried out twice.
 func (c *Client) Keys() *Etcd { return &Etcd{client: c} }
 
+// URL returns the client URL to which a request would go first, for use in advice.
+func (e *Etcd) URL() string {
+	if e.base != "" {
+		return e.base
+	}
+
+	return e.client.candidates()[0] // New requires an endpoint
+}
+
 // KV is a key with its value. ModRevision is etcd's own.
 type KV struct {
 	Key         []byte `json:"key"`
@@ -377,6 +386,8 @@ func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.
 	out, err = c.Etcd(base).call(ctx, "cluster/member/list", object{})
 	for _, m := range out.Members {
 		member := cluster.Member{Name: m.Name, ID: m.ID, ClientURLs: c.usable(m.ClientURLs)}
+		sanitizeMember(&member)
+
 		at := len(members)
 
 		if m.ID == out.Header.MemberID { // the others may be silent

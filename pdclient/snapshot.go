@@ -20,6 +20,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/shellword"
+	"ebb/internal/validate"
 )
 
 // lenient accepts what encoding/json accepts, because PD writes with that.
@@ -165,6 +166,8 @@ func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.
 		},
 		cluster.FieldHealth: func() (err error) {
 			s.Health, err = getSome[cluster.MemberHealth](ctx, c, "/health")
+			sanitizeHealth(s.Health)
+
 			return err
 		},
 		cluster.FieldPDVersion: func() error {
@@ -177,7 +180,7 @@ func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.
 			wire, err := get[struct {
 				PDServer struct{ DashboardAddress string }
 			}](ctx, c, "/config")
-			if address := wire.PDServer.DashboardAddress; strings.Contains(address, "://") { // or "auto", "none"
+			if address := wire.PDServer.DashboardAddress; validate.URL(address) == nil { // or "auto", "none"
 				s.DashboardURL = address
 			}
 

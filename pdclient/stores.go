@@ -2,7 +2,6 @@ package pdclient
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,12 +171,6 @@ type wireStore struct {
 // least half of it.
 const mixedLatency = 500_000
 
-// addressShape matches a name, an IPv4 address or an IPv6 address in brackets, with a
-// port; PD accepts any text from a store. None of its characters is special in a shell or in
-// a list, and no name begins like an option.
-var addressShape = regexp.MustCompile(
-	`^(?:[\pL\pN_][\pL\pN\pM_.-]*|\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]):\d{1,5}$`)
-
 // decodeStore reads a store. PD prints its record and what it has reported as two objects.
 func decodeStore(text []byte) (cluster.Store, error) {
 	var w wireStore
@@ -190,12 +183,7 @@ func decodeStore(text []byte) (cluster.Store, error) {
 	s := w.Store
 	s.Used, s.LeaderSizeMiB, s.RegionSizeMiB = w.UsedSize, w.LeaderSize, w.RegionSize
 
-	for _, address := range []*string{&s.Address, &s.PeerAddress, &s.StatusAddress} {
-		if *address != "" && !addressShape.MatchString(*address) {
-			s.InvalidAddress = cmp.Or(s.InvalidAddress, fmt.Sprintf("%+.200q", *address))
-			*address = ""
-		}
-	}
+	sanitizeStore(&s)
 
 	if latency := 2*w.SlowTrend.CauseValue - mixedLatency; latency >= 0 {
 		s.WriteLatency = new(time.Duration(latency * float64(time.Microsecond)))

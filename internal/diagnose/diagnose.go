@@ -636,7 +636,8 @@ func (d *inquiry) flags() string {
 
 // pdctl returns a command of pd-ctl.
 func (d *inquiry) pdctl(format string, args ...any) string {
-	return "pd-ctl -u " + cmp.Or(d.LeaderURL(), "PD") + d.Certificates + " " + fmt.Sprintf(format, args...)
+	return shellword.Join("pd-ctl", "-u", cmp.Or(d.LeaderURL(), "PD")) + d.Certificates + " " +
+		fmt.Sprintf(format, args...)
 }
 
 // curl returns a call of PD's API, for what pd-ctl cannot do.
