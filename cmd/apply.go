@@ -299,9 +299,9 @@ func (e *Env) keepUndo(ctx context.Context, undo decommission.UndoRecord) error 
 	undo.Actor, undo.Since = e.Actor, e.Now().UTC().Truncate(time.Second)
 
 	// A scale-in that was cancelled without ebb still owes what it changed.
-	_ = record.Read(ctx, keys, key, func(_ string, owed decommission.UndoRecord) {
+	_ = record.Read(ctx, keys, takenOffline, func(_ string, owed decommission.UndoRecord) {
 		if owed.StoreID != undo.StoreID {
-			return // its id only begins like this one
+			return
 		}
 
 		undo.EvictLeader = undo.EvictLeader && owed.EvictLeader

@@ -3,6 +3,7 @@ package cmd
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"maps"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/shellword"
 	"ebb/pdclient"
 	"ebb/topology"
 )
@@ -128,6 +130,29 @@ type recordKeys struct {
 	// off says why the file serves, and told is set when that was said.
 	off  error
 	told bool
+
+	// tls is for the commands in hints.
+	tls pdclient.TLSConfig
+	// reported has the invalid keys that the user was warned of.
+	reported sync.Map
+}
+
+// ReportInvalidKey implements record.InvalidKeyReporter. It warns once for each key.
+func (k *recordKeys) ReportInvalidKey(err *record.InvalidKeyError) {
+	if _, again := k.reported.LoadOrStore(err.Key, true); again {
+		return
+	}
+
+	k.say(kindWarning, "ebb ignores an invalid value in its state storage: %v", err)
+
+	if k.off != nil {
+		k.say(kindHint, "unless a newer ebb wrote the key, delete it from %s", k.file.Path)
+		return
+	}
+
+	request := `{"key":"` + base64.StdEncoding.EncodeToString([]byte(err.Key)) + `"}`
+	k.say(kindHint, "unless a newer ebb wrote the key, delete it: curl%s %s",
+		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
 }
 
 // here reports whether the file serves.

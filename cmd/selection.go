@@ -179,7 +179,7 @@ func (s *clusterChoice) open(env *Env, args []string) (*target, error) {
 		return nil, ExitUsage.wrap(err, "")
 	}
 
-	t.record = &recordKeys{pd: t.pd.Keys(), say: env.say}
+	t.record = &recordKeys{pd: t.pd.Keys(), say: env.say, tls: t.tls}
 	t.status.tls, err = t.tls.Load()
 	env.asked = t
 
@@ -373,7 +373,9 @@ func certificateFlags(tls pdclient.TLSConfig) string {
 }
 
 // pdctl begins a command for pd-ctl.
-func (t *target) pdctl(url string) string { return "pd-ctl -u " + url + certificateFlags(t.tls) }
+func (t *target) pdctl(url string) string {
+	return shellword.Join("pd-ctl", "-u", url) + certificateFlags(t.tls)
+}
 
 // match joins the stores of the topology with those of a reading of PD.
 func (t *target) match(snap *cluster.Snapshot) *topology.Match {

@@ -7,10 +7,29 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/record"
+	"ebb/internal/validate"
 )
 
 // UndoRecords has what stores were like before ebb took them offline.
 type UndoRecords map[cluster.StoreID]UndoRecord
+
+// Validate implements [record.Value].
+func (u *UndoRecord) Validate(id string) error {
+	if id != u.StoreID.String() {
+		return record.ErrKeyMismatch
+	}
+
+	if u.Limit != nil && (u.Limit.AddPeer < 0 || u.Limit.RemovePeer < 0) {
+		return fmt.Errorf("invalid store limits %v", *u.Limit)
+	}
+
+	if u.Address == "" { // the address in PD was invalid
+		return nil
+	}
+
+	return validate.Address(u.Address)
+}
 
 // PlanCancel plans the way back of stores that are leaving: Up in PD, and then
 // everything around it that scale-in or PD itself had changed. It is planned

@@ -69,17 +69,23 @@ func machine() string {
 
 // LockedError says that another operation holds a lock.
 type LockedError struct {
-	Holder Holder
+	Key    string
+	Holder Holder // the zero Holder if the value of the key is invalid
 }
 
 func (e *LockedError) Error() string {
+	if e.Holder.PID == 0 {
+		return fmt.Sprintf("wait for the lock: key %s does not name a process of ebb", e.Key)
+	}
+
 	return fmt.Sprintf("wait for the lock: %s of %s (pid %d) has been running since %s",
 		e.Holder.Verb, e.Holder.Actor, e.Holder.PID, e.Holder.Since.Local().Format(time.DateTime))
 }
 
 // Hint says what to do.
 func (e *LockedError) Hint() string {
-	return "wait for it to end; the lock of a process that was killed ends by itself within a minute"
+	return "wait for it to end; the lock of a process that was killed ends by itself within a minute. " +
+		"If no ebb is running, delete the key " + e.Key + " from PD's etcd"
 }
 
 // Lock takes a lock, and waits for it a little longer than that of a killed process lasts. waiting is
@@ -105,12 +111,10 @@ func Lock(
 
 		var now []byte
 		if err == nil {
-			err = keys.List(ctx, key, func(_ string, value []byte) { now = value })
+			now, err = get(ctx, keys, key)
 		}
 
-		var other Holder
-
-		_ = json.Unmarshal(now, &other) // of a later version: then it has no names
+		other := parseHolder(now)
 
 		switch {
 		case err != nil:
@@ -119,7 +123,7 @@ func Lock(
 			was = now
 			continue
 		case seconds == 65:
-			return nil, nil, &LockedError{other}
+			return nil, nil, &LockedError{key, other}
 		case seconds == 0:
 			waiting(&other)
 		}
@@ -131,6 +135,28 @@ func Lock(
 		was = nil
 		seconds++
 	}
+}
+
+// get returns the value of a key, or nil if the key does not exist.
+func get(ctx context.Context, keys Keys, key string) (value []byte, err error) {
+	err = keys.List(ctx, key, func(found string, text []byte) {
+		if found == key {
+			value = append([]byte{}, text...) // not nil, even if it is empty
+		}
+	})
+
+	return value, err
+}
+
+// parseHolder returns the zero Holder for an invalid value. Such a lock is not taken over, because
+// a later version of ebb can hold it.
+func parseHolder(text []byte) Holder {
+	var h Holder
+	if json.Unmarshal(text, &h) != nil || h.Validate("") != nil {
+		return Holder{}
+	}
+
+	return h
 }
 
 // FileKeys keeps a record in a file on this machine: for a PD whose etcd cannot be reached.

@@ -9,7 +9,6 @@
 package record
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -48,22 +47,48 @@ type Keys interface {
 	) (held context.Context, release func(), ok bool, err error)
 }
 
-// Read calls each for the values below a prefix, with what follows the prefix in their
-// keys. A later version may have written what this one cannot read: that is an error, after
-// all the others were read.
-func Read[T any](ctx context.Context, keys Keys, prefix string, each func(id string, value T)) error {
-	var unreadable error
+// Read calls each for the valid values below a prefix, with what follows the prefix in their keys.
+//
+// A value that cannot be decoded or is not valid is skipped. If keys is an [InvalidKeyReporter], it
+// is told. Otherwise Read returns an [*InvalidKeyError], after it has read all other values.
+func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each func(id string, value T)) error {
+	return read[T, P](ctx, keys, prefix, each, func(string) {})
+}
+
+// read is Read, and calls skipped for each invalid value.
+func read[T any, P Value[T]](
+	ctx context.Context, keys Keys, prefix string, each func(id string, value T), skipped func(id string),
+) error {
+	var unreported error
+
 	err := keys.List(ctx, prefix, func(key string, text []byte) {
 		var value T
-		if err := json.Unmarshal(text, &value); err != nil {
-			unreadable = fmt.Errorf("%s: %w", key, err)
+
+		id := strings.TrimPrefix(key, prefix)
+
+		err := json.Unmarshal(text, &value)
+		if err == nil {
+			err = P(&value).Validate(id)
+		}
+
+		if err == nil {
+			each(id, value)
 			return
 		}
 
-		each(strings.TrimPrefix(key, prefix), value)
-	})
+		skipped(id)
 
-	if err = cmp.Or(err, unreadable); err != nil {
+		if reporter, ok := keys.(InvalidKeyReporter); ok {
+			reporter.ReportInvalidKey(&InvalidKeyError{key, err})
+		} else {
+			unreported = &InvalidKeyError{key, err}
+		}
+	})
+	if err == nil {
+		err = unreported
+	}
+
+	if err != nil {
 		return fmt.Errorf("read the record of ebb: %w", err)
 	}
 
@@ -212,10 +237,14 @@ func (a Agreements) Named(name string) (Agreement, bool) {
 	return Agreement{}, false
 }
 
-// ReadAgreements reads what was agreed to, and is not done yet.
+// ReadAgreements reads what was agreed to, and is not done yet. An invalid approval is returned as
+// one that permits nothing: without an approval, --yes would permit everything.
 func ReadAgreements(ctx context.Context, keys Keys) (Agreements, error) {
 	all := make(Agreements)
-	err := Read(ctx, keys, agreements, func(store string, a Agreement) { all[store] = a })
+	err := read(ctx, keys, agreements,
+		func(store string, a Agreement) { all[store] = a },
+		func(store string) { all[store] = Agreement{Store: store} })
+
 	return all, err
 }
 

@@ -44,10 +44,11 @@ func TestRecordIsShared(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
-			host := record.RemovedHost{Address: "[::1]:20160", ID: 4, Instance: &topology.Instance{Unit: "x"}}
+			in := topology.Instance{Role: topology.RoleTiKV, Unit: "tikv-1.service", Host: "::1", ManageHost: "::1", SSHPort: 22}
+			host := record.RemovedHost{Address: "[::1]:20160", ID: 4, Instance: &in}
 			must(t, host.Write(t.Context(), ann))
 
-			if seen := read(t, bob).Of(4); seen.Instance == nil || seen.Instance.Unit != "x" || seen.Clean {
+			if seen := read(t, bob).Of(4); seen.Instance == nil || seen.Instance.Unit != in.Unit || seen.Clean {
 				t.Errorf("bob sees %+v", seen)
 			}
 

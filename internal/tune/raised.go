@@ -36,6 +36,25 @@ type Raised struct {
 	AddPeer map[cluster.StoreID]float64 `json:"add_peer,omitempty"`
 }
 
+// Validate implements [record.Value].
+func (r *Raised) Validate(id string) error {
+	if id != "" {
+		return record.ErrKeyMismatch
+	}
+
+	if r.Speed < 0 {
+		return fmt.Errorf("invalid speed %v", r.Speed)
+	}
+
+	for store, rate := range r.AddPeer {
+		if rate < 0 {
+			return fmt.Errorf("invalid limit %v for store %d", rate, store)
+		}
+	}
+
+	return nil
+}
+
 // ReadRaised returns the limits that are raised at the moment, or nil.
 func ReadRaised(ctx context.Context, keys record.Keys, now time.Time) (raised *Raised, err error) {
 	err = record.Read(ctx, keys, key, func(_ string, r Raised) {

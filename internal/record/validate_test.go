@@ -1,0 +1,159 @@
+package record_test
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/decommission"
+	"ebb/internal/record"
+	"ebb/internal/tune"
+	"ebb/internal/validate"
+)
+
+// oneKey is a state storage with a single key, which can have any value.
+type oneKey struct {
+	record.Keys
+	key, value string
+}
+
+func (k oneKey) List(_ context.Context, prefix string, each func(string, []byte)) error {
+	if strings.HasPrefix(k.key, prefix) {
+		each(k.key, []byte(k.value))
+	}
+
+	return nil
+}
+
+// stored has the values of all types in a state storage.
+type stored struct {
+	hosts      record.RemovedHosts
+	approvals  record.Agreements
+	operations []record.Operation
+	undo       []decommission.UndoRecord
+	raised     *tune.Raised
+}
+
+func readAll(ctx context.Context, keys record.Keys) (s stored, err error) {
+	var errs [5]error
+
+	s.hosts, errs[0] = record.ReadHosts(ctx, keys)
+	s.approvals, errs[1] = record.ReadAgreements(ctx, keys)
+	s.operations, errs[2] = record.Operations(ctx, keys)
+	s.raised, errs[3] = tune.ReadRaised(ctx, keys, time.Time{})
+	errs[4] = record.Read(ctx, keys, "/ebb/store/", func(_ string, u decommission.UndoRecord) {
+		s.undo = append(s.undo, u)
+	})
+
+	return s, errors.Join(errs[:]...)
+}
+
+// hostWith returns a valid record of store 4, with one field of its instance replaced.
+func hostWith(field string) string {
+	return `{"store_id":4,"instance":{"Role":"tikv","Host":"a","ManageHost":"a","SSHPort":22,` + field + `}}`
+}
+
+var invalidKeys = []struct{ key, value, reason string }{
+	{"/ebb/host/4", `{`, "JSON"},
+	{"/ebb/host/4", `{"store_id":5}`, "another key"},
+	{"/ebb/host/4", `{"store_id":4,"address":"$(id):1"}`, "invalid address"},
+	{"/ebb/host/4", `{"store_id":4,"addresses":["a"]}`, "invalid address"},
+	{"/ebb/host/4", hostWith(`"ManageHost":"$(id)"`), "invalid host"},
+	{"/ebb/host/4", hostWith(`"ManageHost":""`), "invalid host"},
+	{"/ebb/host/4", hostWith(`"Unit":"tikv-*.service"`), "invalid unit"},
+	{"/ebb/host/4", hostWith(`"DataDirs":["/data/../etc"]`), "invalid path"},
+	{"/ebb/host/4", hostWith(`"OtherDirs":[""]`), "invalid path"},
+	{"/ebb/host/4", hostWith(`"Role":"pd"`), "not a store"},
+	{"/ebb/agreed/4", `{"store":"5","parts":["/data"]}`, "another key"},
+	{"/ebb/agreed/4", `{"store":"4","parts":["/data",""]}`, "invalid unit"},
+	{"/ebb/agreed/4", `{"store":"4","parts":["/data/.."]}`, "invalid path"},
+	{"/ebb/operation/a", `{"id":"a","stores":[{"address":"a\n:1"}]}`, "invalid address"},
+	{"/ebb/running/a", `{"pid":-1}`, "invalid pid"},
+	{"/ebb/store/4", `{"store_id":5}`, "another key"},
+	{"/ebb/store/4", `{"store_id":4,"limit":{"remove-peer":-1}}`, "invalid store limits"},
+	{"/ebb/speed2", `{"until":"2100-01-01T00:00:00Z"}`, "another key"},
+	{"/ebb/speed", `{"until":"2100-01-01T00:00:00Z","add_peer":{"1":-1}}`, "invalid limit"},
+}
+
+func TestInvalidKeyIsNeverUsed(t *testing.T) {
+	for _, tc := range invalidKeys {
+		s, err := readAll(t.Context(), oneKey{key: tc.key, value: tc.value})
+
+		invalid, ok := errors.AsType[*record.InvalidKeyError](err)
+		if !ok || invalid.Key != tc.key || !strings.Contains(err.Error(), tc.reason) {
+			t.Errorf("%s = %s: got error %v, want %q", tc.key, tc.value, err, tc.reason)
+		}
+
+		if len(s.hosts)+len(s.approvals["4"].Parts)+len(s.operations)+len(s.undo) > 0 || s.raised != nil {
+			t.Errorf("%s = %s was read as %+v", tc.key, tc.value, s)
+		}
+	}
+}
+
+// Without an approval, prune --yes deletes all that it finds. A damaged one must not have that effect.
+func TestInvalidApprovalPermitsNothing(t *testing.T) {
+	all, _ := record.ReadAgreements(t.Context(), oneKey{key: "/ebb/agreed/4", value: "damaged"})
+
+	if approval, ok := all.Of("4", "a:1"); !ok || len(approval.Parts) > 0 {
+		t.Errorf("got %+v, %v; want an empty approval", approval, ok)
+	}
+}
+
+// A lock that was written without a lease never expires, so the error has to name it.
+func TestInvalidLockIsNamed(t *testing.T) {
+	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	must(t, keys.Write(t.Context(), record.ClusterLock, []byte(`"damaged"`)))
+
+	_, _, err := record.Lock(t.Context(), keys, record.ClusterLock, record.NewHolder("prune", "a@b", 1, time.Now()),
+		func(context.Context, time.Duration) error { return nil }, func(*record.Holder) {})
+
+	locked, ok := errors.AsType[*record.LockedError](err)
+	if !ok || !strings.Contains(locked.Hint(), "delete the key "+record.ClusterLock) {
+		t.Errorf("got error %v, want a LockedError whose hint names the key", err)
+	}
+}
+
+// Whatever a key contains, the names that are read from it are valid.
+func FuzzRead(f *testing.F) {
+	f.Add("/ebb/host/4", hostWith(`"Unit":"tikv-1.service","DataDirs":["/data/a b"]`))
+	f.Add("/ebb/agreed/4", `{"store":"4","host":"a:22","parts":["/data","node_exporter-9100.service"]}`)
+
+	for _, tc := range invalidKeys {
+		f.Add(tc.key, tc.value)
+	}
+
+	f.Fuzz(func(t *testing.T, key, value string) {
+		s, _ := readAll(t.Context(), oneKey{key: key, value: value})
+
+		check := func(valid func(string) error, values ...string) {
+			for _, v := range values {
+				if err := valid(v); v != "" && err != nil {
+					t.Errorf("Read accepts an %v", err)
+				}
+			}
+		}
+
+		for _, h := range s.hosts {
+			check(validate.Address, h.Address, h.Node)
+
+			if in := h.Instance; in != nil {
+				check(validate.Host, in.Host, in.ManageHost)
+				check(validate.Unit, in.Unit)
+				check(validate.Path, append(in.DataDirs, in.DeployDir, in.LogDir)...)
+				check(validate.Path, in.OtherDirs...)
+			}
+		}
+
+		for _, a := range s.approvals {
+			check(validate.Address, a.Host, a.Node)
+			check(validate.Text, a.Parts...)
+		}
+
+		for _, u := range s.undo {
+			check(validate.Address, u.Address)
+		}
+	})
+}
