@@ -23,6 +23,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"ebb/internal/cluster"
+	"ebb/internal/validate"
 	"ebb/pdclient"
 )
 
@@ -120,6 +121,11 @@ func Read(path string) (*Backup, error) {
 		return nil, err
 	}
 
+	return decode(text)
+}
+
+// decode parses the contents of a backup file.
+func decode(text []byte) (*Backup, error) {
 	z, err := gzip.NewReader(bytes.NewReader(text))
 	if err != nil {
 		return nil, err
@@ -262,10 +268,17 @@ func parseStore(record []byte) cluster.Store {
 		}
 	}
 
-	return cluster.Store{
+	s := cluster.Store{
 		ID:                  cluster.StoreID(numbers[storeID]),
 		Address:             texts[storeAddress],
 		State:               cluster.StoreState(numbers[storeState]),
 		PhysicallyDestroyed: numbers[storeDestroyed] != 0,
 	}
+
+	// PD accepts any text as an address. One such store must not make the backup unusable.
+	if s.Address != "" && validate.Address(s.Address) != nil {
+		s.Address, s.InvalidAddress = "", fmt.Sprintf("%+.200q", s.Address)
+	}
+
+	return s
 }

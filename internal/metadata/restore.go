@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -155,6 +156,11 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	case len(r.last) < 2, len(b.Stores()) == 0:
 		return nil, errors.New("it has no stores")
 
+	// The caller has compared ClusterID with its cluster, but PD will use the key.
+	case number(b.value(ClusterIDKey)) != b.ClusterID:
+		return nil, fmt.Errorf("it is labeled as cluster %d, but contains cluster %d",
+			b.ClusterID, number(b.value(ClusterIDKey)))
+
 	case !hasID, !hasClock:
 		return nil, errors.New("it lacks the last id (alloc_id) or the last timestamp that PD has given out")
 	}
@@ -212,7 +218,8 @@ func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 	var config, schedule map[string]json.RawMessage
 
 	key := root(b.ClusterID) + "config"
-	if cmp.Or(json.Unmarshal(b.value(key), &config), json.Unmarshal(config["schedule"], &schedule)) != nil {
+	if json.Unmarshal(b.value(key), &config) != nil || json.Unmarshal(config["schedule"], &schedule) != nil ||
+		schedule == nil {
 		return errors.New("it has no configuration of PD")
 	}
 
@@ -246,20 +253,40 @@ func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 
 // ReadHeld reads the value of SchedulingKey: the settings as PD's API takes them, and the stores
 // that were Offline. A PD that does not know halt-scheduling would refuse it.
+//
+// It is an error if the value has a setting that a restore does not change.
 func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
 	var held struct{ Leaving []cluster.StoreID }
 
 	if err := cmp.Or(json.Unmarshal(value, &settings), json.Unmarshal(value, &held)); err != nil {
-		return nil, nil, fmt.Errorf("read %s: %w", SchedulingKey, err)
+		return nil, nil, &invalidHeldError{err}
 	}
 
 	delete(settings, "leaving")
+
+	for name := range settings {
+		if short, ok := strings.CutPrefix(name, "schedule."); !ok || heldSettings[short] == "" {
+			return nil, nil, &invalidHeldError{fmt.Errorf("unexpected setting %.200q", name)}
+		}
+	}
 
 	if !knowsHalt {
 		delete(settings, haltSetting)
 	}
 
 	return settings, held.Leaving, nil
+}
+
+// invalidHeldError reports an invalid value of SchedulingKey.
+type invalidHeldError struct{ err error }
+
+func (e *invalidHeldError) Error() string { return fmt.Sprintf("read %s: %v", SchedulingKey, e.err) }
+
+// Hint returns how to resume scheduling without the key.
+func (e *invalidHeldError) Hint() string {
+	return "when all stores are back, set these with pd-ctl config set: " +
+		strings.Join(slices.Sorted(maps.Keys(heldSettings)), ", ") +
+		"; then delete the key " + SchedulingKey + " from PD's etcd"
 }
 
 // Tenant is the cluster that the etcd of some PDs holds.

@@ -1,0 +1,90 @@
+package metadata
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/validate"
+)
+
+// backupWith returns a minimal backup of cluster 7, in which one key has another value.
+func backupWith(key, value string) *Backup {
+	keys := map[string]string{
+		ClusterIDKey:      string(bytesOf(7)),
+		"/pd/7/raft":      "1",
+		"/pd/7/raft/s/1":  "\x08\x01\x12\x03a:1",
+		"/pd/7/alloc_id":  string(bytesOf(1000)),
+		"/pd/7/timestamp": string(bytesOf(1)),
+		"/pd/7/config":    `{"schedule":{}}`,
+	}
+	keys[key] = value
+
+	b := &Backup{Format: format, ClusterID: 7, Time: time.Unix(1e9, 0)}
+	for key, value := range keys {
+		b.Keys = append(b.Keys, Key{Key: []byte(key), Value: []byte(value)})
+	}
+
+	return b
+}
+
+func TestNewRestoreRejectsInconsistentBackup(t *testing.T) {
+	for want, b := range map[string]*Backup{
+		"contains cluster 8": backupWith(ClusterIDKey, string(bytesOf(8))),
+		"no configuration":   backupWith("/pd/7/config", `{"schedule":null}`),
+	} {
+		if _, err := NewRestore(b, time.Now()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %v, want %q", err, want)
+		}
+	}
+}
+
+// pd resume sends these settings to PD.
+func TestReadHeldRejectsOtherSettings(t *testing.T) {
+	_, _, err := ReadHeld([]byte(`{"schedule.leader-schedule-limit":4,"replication.max-replicas":1}`), true)
+	if err == nil || !strings.Contains(err.Error(), "max-replicas") {
+		t.Errorf("got error %v, want one that names the setting", err)
+	}
+}
+
+// No file causes a panic, and what reaches a host or a message is valid. The input is compressed
+// here, because the checksum would stop nearly every mutation.
+func FuzzBackup(f *testing.F) {
+	for _, b := range []*Backup{
+		backupWith("/other", ""),
+		backupWith("/pd/7/raft/s/1", "\x08\x01\x12\x07$(id):1"),
+		backupWith("/pd/7/raft/s/1", "\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"),
+		backupWith("/pd/7/config", `{"schedule":null}`),
+	} {
+		text, _ := json.Marshal(b)
+		f.Add(text)
+	}
+
+	f.Fuzz(func(t *testing.T, text []byte) {
+		var file bytes.Buffer
+
+		z, _ := gzip.NewWriterLevel(&file, gzip.NoCompression)
+		z.Write(text)
+		z.Close()
+
+		b, err := decode(file.Bytes())
+		if err != nil {
+			return
+		}
+
+		for _, s := range b.Stores() {
+			if err := validate.Address(s.Address); s.Address != "" && err != nil {
+				t.Error(err)
+			}
+		}
+
+		if r, err := NewRestore(b, time.Unix(2e9, 0)); err == nil {
+			if err := validate.Text(r.Mark); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
