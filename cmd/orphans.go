@@ -219,8 +219,9 @@ func (s *orphanSurvey) script(ctx context.Context) error {
 
 		switch {
 		case o.Verdict != operators.Safe:
+			// The texts can quote PD. A line break in them would end the comment.
 			text = fmt.Appendf(text, "# %s: %s: %s; %s\n",
-				strings.ToUpper(o.Verdict), peer, o.Text, o.Instead)
+				strings.ToUpper(o.Verdict), peer, ui.Clean(o.Text), ui.Clean(o.Instead))
 
 		case o.RegionID == changed:
 			text = fmt.Appendf(text,

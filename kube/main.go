@@ -176,11 +176,13 @@ func given(c *cobra.Command, names ...string) (line string) {
 }
 
 // again returns a command of this program for the same namespace.
-func (k *kube) again(verb string) string { return k.self + " " + verb + " -n " + k.namespace }
+func (k *kube) again(verb string) string {
+	return k.self + " " + verb + " -n " + shellword.Quote(k.namespace)
+}
 
 // ctl returns a command of kubectl for the same namespace.
 func (k *kube) ctl(format string, args ...any) string {
-	return k.kubectl + " -n " + k.namespace + " " + fmt.Sprintf(format, args...)
+	return k.kubectl + " -n " + shellword.Quote(k.namespace) + " " + fmt.Sprintf(format, args...)
 }
 
 // Exit codes. They mean what they mean in ebb.
