@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -116,6 +115,10 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 	x.t.quiet = true // new PDs have another cluster id
 
 	if err := x.load(ctx); err != nil {
+		return err
+	}
+
+	if err := x.checkNewPorts(); err != nil {
 		return err
 	}
 
@@ -339,7 +342,7 @@ const (
 var restoreSteps = []struct {
 	kind     change.Kind
 	text     string
-	commands func(*pdRestore, *topology.Instance) []string
+	commands func(*pdRestore, *topology.Instance) []argv
 }{
 	{"stop-pd", "stop PD on all hosts", (*pdRestore).stop},
 	{
@@ -359,12 +362,12 @@ func (x *pdRestore) showCommands(first int) {
 	}
 
 	out := x.env.Streams.Out
-	show := func(text string, commands func(*pdRestore, *topology.Instance) []string) {
+	show := func(text string, commands func(*pdRestore, *topology.Instance) []argv) {
 		out.Blank()
 		out.Printf("# %s\n", text)
 
 		script := func(pd *topology.Instance) string {
-			return strings.Join(commands(x, pd), " &&\n") // a PD must not start if its port was not changed
+			return cluster.Join(commands(x, pd), " &&\n") // a PD must not start if its port was not changed
 		}
 
 		for _, alike := range lists.Groups(x.pds, script) {
@@ -635,149 +638,4 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 	operation := record.NewOperation(x.env.holder(verbPDRestore), nil)
 
 	return "", operation.End(ctx, pd.Keys(), x.env.Now(), ExitDone.String(), nil)
-}
-
-// onHosts returns a step that runs commands on each host of PD.
-func (x *pdRestore) onHosts(
-	commands func(*pdRestore, *topology.Instance) []string,
-) func(context.Context) (string, error) {
-	return func(ctx context.Context) (string, error) {
-		for _, pd := range x.pds {
-			for _, command := range commands(x, pd) {
-				if _, err := x.shell(ctx, pd, command); err != nil {
-					return "", &change.HalfError{Err: fmt.Errorf("%s: %w", pd.ManageHost, err)}
-				}
-			}
-		}
-
-		return "", nil
-	}
-}
-
-// shell runs a command on the host of a PD. PD's database can have 8 GiB, and is searched.
-func (x *pdRestore) shell(ctx context.Context, pd *topology.Instance, command string) (string, error) {
-	host, err := x.hosts.Host(ctx, hostAddress(pd), !x.t.userUnits())
-	if err != nil {
-		return "", err
-	}
-
-	return host.Run(ctx, decommission.Command{
-		Argv:    []string{"sh", "-c", command},
-		Timeout: 5 * time.Minute,
-	})
-}
-
-func (t *target) userUnits() bool { return t.topology.Global.SystemdMode == topology.UserUnits }
-
-func (t *target) systemctl(verb string, in *topology.Instance) string {
-	if t.userUnits() {
-		return "XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user " + verb + " " + in.Unit
-	}
-
-	return "systemctl " + verb + " " + in.Unit
-}
-
-func quotedPath(dir, name string) string { return shellword.Quote(path.Join(dir, name)) }
-
-const pdRunScript = "scripts/run_pd.sh"
-
-// countData is findData for a person: it counts the records of stores in PD's database.
-func (*pdRestore) countData(pd *topology.Instance) []string {
-	return []string{"grep -ac /raft/s/ " + quotedPath(pd.DataDirs[0], "member/snap/db")}
-}
-
-func (x *pdRestore) stop(pd *topology.Instance) []string {
-	return []string{x.t.systemctl("stop", pd)}
-}
-
-// startEmpty starts a new PD, and deletes nothing: the old data is moved to lost-* in the same
-// directory. The token makes the PD a stranger to all that were there before: an old one that comes
-// back with its data would take part otherwise, and replace what is new.
-func (x *pdRestore) startEmpty(pd *topology.Instance) []string {
-	var members []string
-	for _, other := range x.pds {
-		members = append(members, other.Name+"="+other.PeerURL)
-	}
-
-	data := shellword.Quote(pd.DataDirs[0])
-
-	return []string{
-		// The disk may be new.
-		fmt.Sprintf("mkdir -p %s && chown --reference=%s %[1]s", data, shellword.Quote(pd.DeployDir)),
-
-		"cd " + data + ` && old=$(mktemp -d lost-XXXX) && ` +
-			`find . -mindepth 1 -maxdepth 1 ! -name 'lost-*' -exec mv -t "$old" {} +`,
-
-		// A PD that was added later wants to join the others, which are not there.
-		fmt.Sprintf(`sed -i -E -e '/client-urls/s/:%d\b/:%d/g' `+
-			`-e 's#--(join|initial-cluster)="?[^" ]*"?#--initial-cluster="%s"#' %s`,
-			pd.Port, x.newPort(pd), strings.Join(members, ","), quotedPath(pd.DeployDir, pdRunScript)),
-
-		// The token is inserted first: after d, sed does nothing more with a line.
-		fmt.Sprintf(`sed -i -e '1i initial-cluster-token = "%s"' -e '/^initial-cluster-token/d' %s`,
-			x.token, quotedPath(pd.DeployDir, "conf/pd.toml")),
-
-		x.t.systemctl("start", pd),
-	}
-}
-
-// startReal starts a restored PD at its own port.
-func (x *pdRestore) startReal(pd *topology.Instance) []string {
-	return []string{
-		fmt.Sprintf(`sed -i '/client-urls/s/:%d\b/:%d/g' %s`,
-			x.newPort(pd), pd.Port, quotedPath(pd.DeployDir, pdRunScript)),
-		x.t.systemctl("start", pd),
-	}
-}
-
-// findDataScript prints a line for each thing that findData asks. The key that it looks for is that
-// of a cluster with a store; the byte after it begins the next field in etcd's record. A PD that has
-// started without its disk has made a database too.
-const findDataScript = `grep -qs ':%[4]d\b' %[5]s && echo 'at the new port'
-if [ -e %[1]s ]; then
-  if grep -aqF "$(printf '%[3]s\020')" %[1]s; then echo data; grep -aqF %[2]s %[1]s && echo restored; exit 0
-  elif [ $? -gt 1 ]; then exit 1; fi
-fi
-awk '$1 !~ /^#/ && $2 ~ "^/." {print $2}' /etc/fstab | while read -r disk; do
-  case %[1]s in "$disk"/*) mountpoint -q "$disk" || echo "$disk" ;; esac
-done`
-
-// pdData is what the hosts have of PD's data.
-type pdData struct {
-	copies    []string // a sentence for each host that has the cluster
-	restored  int      // copies that were written from this backup
-	unmounted error    // disks that can have a copy
-	atNewPort bool     // a PD is still to be started at its new port
-}
-
-func (x *pdRestore) findData(ctx context.Context) (found pdData, err error) {
-	for _, pd := range x.pds {
-		database := quotedPath(pd.DataDirs[0], "member/snap/db")
-
-		said, err := x.shell(ctx, pd, fmt.Sprintf(findDataScript, database, shellword.Quote(x.restore.Mark),
-			metadata.RaftKey(x.restore.ClusterID), x.newPort(pd), quotedPath(pd.DeployDir, pdRunScript)))
-		if err != nil {
-			return found, fmt.Errorf("look for PD's data on %s: %w", pd.ManageHost, err)
-		}
-
-		for line := range strings.Lines(said) {
-			line = strings.TrimSpace(line)
-			switch line {
-			case "at the new port":
-				found.atNewPort = true
-
-			case "data":
-				found.copies = append(found.copies, pd.ManageHost+": PD's data is in "+database)
-
-			case "restored":
-				found.restored++
-
-			default:
-				found.unmounted = errors.Join(found.unmounted,
-					fmt.Errorf("%s: %s is not mounted, and PD's data can be there", pd.ManageHost, line))
-			}
-		}
-	}
-
-	return found, nil
 }

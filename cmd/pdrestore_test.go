@@ -54,7 +54,7 @@ var lostNets atomic.Int32
 func newLostPDs(t *testing.T) *lostPDs {
 	c := &lostPDs{T: t, dir: t.TempDir(), net: fmt.Sprintf("127.7.%d.", lostNets.Add(1)%256), id: lostID}
 	c.topology("{host: 10.0.1.11}")
-	c.write("bin/systemctl", "")
+	c.write("bin/systemctl", "#!/bin/sh\n")
 	c.backup(lostBackups, time.Minute)
 
 	return c
@@ -159,7 +159,7 @@ func (c *lostPDs) Host(_ context.Context, address string, _ bool) (decommission.
 }
 
 func (c *lostPDs) Run(ctx context.Context, command decommission.Command) (string, error) {
-	cmd := exec.CommandContext(ctx, command.Argv[0], command.Argv[1:]...)
+	cmd := exec.CommandContext(ctx, "env", command.Argv...) // env searches the PATH below
 	cmd.Env = []string{"PATH=" + c.dir + "/bin:" + os.Getenv("PATH")}
 	out, err := cmd.Output()
 

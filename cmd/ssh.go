@@ -147,7 +147,7 @@ func hostAddress(instance *topology.Instance) string {
 
 // restartOf says how to let a store register with PD again.
 func (t *target) restartOf(n *topology.Node) string {
-	return "on " + n.Instance.ManageHost + " run " + t.systemctl("restart", n.Instance)
+	return "on " + n.Instance.ManageHost + " run " + t.systemctl("restart", n.Instance).String()
 }
 
 // site joins what the verbs that work on hosts have in common. It makes no connection before the
