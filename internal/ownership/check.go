@@ -1,0 +1,290 @@
+package ownership
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/topology"
+)
+
+// Claim is the store that directories are to be attributed to. No field of a claim is evidence.
+type Claim struct {
+	ClusterID uint64
+	// StoreID is 0 for a node of the topology that PD has no record of. Such a node can be any store of
+	// the cluster that PD does not list as Up or Offline.
+	StoreID cluster.StoreID
+	TiFlash bool
+	// Addresses are those that the store can have advertised, as "host:port".
+	Addresses []string
+
+	// Stores are PD's records, and ReadAt is PD's clock shortly before the host was inspected.
+	Stores cluster.Stores
+	ReadAt time.Time
+	// PDs are the endpoints of the cluster's PD members, as "host:port".
+	PDs []string
+
+	// DeployDir is where tiup has deployed the store.
+	DeployDir string
+	// ExporterDir is where tiup has deployed the exporters of the host.
+	ExporterDir string
+	// TopologyDirs are the data directories that the topology names. Those that only stored state names
+	// do not belong here: the host has to name them, too.
+	TopologyDirs []string
+
+	// Recorded are the results of [Report.Fingerprints] for the store, from earlier inspections.
+	Recorded Fingerprints
+	// Confirmed are the directories that a person has confirmed by host and path.
+	Confirmed []string
+}
+
+// Fingerprints identify the databases of one store. They can be kept in untrusted storage: each digest
+// covers the cluster ID, the store ID and db/IDENTITY, a random value that only the host has. Nobody
+// without access to the disk can compute one, or reuse it for another store.
+type Fingerprints struct {
+	StoreID cluster.StoreID
+	Digests []string
+}
+
+func digest(clusterID uint64, id cluster.StoreID, identity string) string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "ebb %d %d %s", clusterID, id, identity)))
+}
+
+const (
+	// heartbeatInterval is how long after the creation of its data a store has sent its first
+	// heartbeat (TiKV pd-store-heartbeat-tick-interval, 10 s), with slack for whole seconds.
+	heartbeatInterval = 12 * time.Second
+	// clockSkew is how much the clocks of two PD members may differ.
+	clockSkew = 10 * time.Minute
+	// startSlack is how long after the log line or file that dates a start the data may have been created.
+	startSlack = 2 * time.Second
+)
+
+// Report is the result of comparing evidence with a claim.
+type Report struct {
+	evidence *Evidence
+	claim    Claim
+	// deployed is the configuration in the deploy directory.
+	deployed  config
+	databases map[string]verdict
+}
+
+// verdict is the result for one database directory. Exactly one of its three texts is set.
+type verdict struct {
+	proof, conflict, missing string
+	// storeID is the store that the proof is for.
+	storeID cluster.StoreID
+}
+
+// Check compares the evidence with a claim.
+func (e *Evidence) Check(c Claim) *Report {
+	r := &Report{
+		evidence:  e,
+		claim:     c,
+		deployed:  e.deployedConfig(c.DeployDir, c.TiFlash),
+		databases: map[string]verdict{},
+	}
+
+	for _, dir := range e.databases() {
+		r.databases[dir] = r.checkDatabase(dir)
+	}
+
+	return r
+}
+
+// database is the evidence about one database directory.
+type database struct {
+	dir string
+	// identity is the content of db/IDENTITY, and created the time of that file by the clock of the host.
+	// The engine partitioned-raft-kv has no such file: identity is then "", and created is the time of
+	// last_tikv.toml, which is not earlier than the creation of the data.
+	identity string
+	created  time.Time
+	config   config
+	// start is the last start on the directory; nil if the logs have none.
+	start *start
+}
+
+func (r *Report) loadDatabase(dir string) *database {
+	e := r.evidence
+	db := &database{dir: dir, config: e.lastConfig(dir), created: e.files[path.Join(dir, lastConfigFile)].modified}
+
+	if f, ok := e.files[path.Join(dir, identityFile)]; ok {
+		db.identity, db.created = strings.TrimSpace(f.content), f.modified
+	}
+
+	for i, s := range e.starts {
+		if r.databaseOf(&s) == dir {
+			db.start = &e.starts[i]
+		}
+	}
+
+	return db
+}
+
+// databaseOf returns the directory that a start has opened. If the log does not name it, it is that of
+// the deployment that writes the log.
+func (r *Report) databaseOf(s *start) string {
+	if s.database == "" && (slices.Contains(r.deployed.logDirs, s.logDir) || within(s.logDir, r.claim.DeployDir)) {
+		return r.deployed.database
+	}
+
+	return s.database
+}
+
+// checkDatabase applies the three proofs. Each is sufficient, unless other evidence conflicts.
+func (r *Report) checkDatabase(dir string) verdict {
+	db, c := r.loadDatabase(dir), &r.claim
+
+	if conflict := cmp.Or(r.logConflict(db), r.configConflict(db), r.identityConflict(db)); conflict != "" {
+		return verdict{conflict: conflict}
+	}
+
+	named := db.start != nil || db.config.database == dir || r.deployed.database == dir ||
+		slices.Contains(c.TopologyDirs, r.dataDir(dir))
+	if !named {
+		return verdict{missing: "no store was started on it, so it can be a copy that somebody keeps"}
+	}
+
+	if s := db.start; s != nil && !db.created.After(s.at.Add(startSlack)) {
+		proof := fmt.Sprintf("the log shows its last start as store %d of cluster %d", s.storeID, s.clusterID)
+		return verdict{proof: proof, storeID: s.storeID}
+	}
+
+	if id := c.Recorded.StoreID; r.isRecorded(db) && r.canBe(id) {
+		return verdict{proof: fmt.Sprintf("db/IDENTITY is the one that was recorded for store %d", id), storeID: id}
+	}
+
+	if why := r.whyConfigIsNoProof(db); why != "" {
+		return verdict{missing: "no log shows which store was started on it, and " + why}
+	}
+
+	proof := "last_tikv.toml has its address and this cluster's PD, and the data is not newer than PD's record"
+
+	return verdict{proof: proof, storeID: c.StoreID}
+}
+
+// canBe reports whether data with a store ID can be that of the claimed store.
+func (r *Report) canBe(id cluster.StoreID) bool {
+	if r.claim.StoreID != 0 {
+		return id == r.claim.StoreID
+	}
+
+	return r.claim.Stores[id].Gone()
+}
+
+func (r *Report) logConflict(db *database) string {
+	switch s := db.start; {
+	case s == nil:
+		return ""
+	case s.dataClusterID != 0:
+		return fmt.Sprintf("its last start failed with a cluster ID mismatch: the data is of cluster %d", s.dataClusterID)
+	case s.clusterID != r.claim.ClusterID:
+		return fmt.Sprintf("the log shows its last start in cluster %d, not in %d", s.clusterID, r.claim.ClusterID)
+	case !r.canBe(s.storeID):
+		return fmt.Sprintf("the log shows its last start as store %d", s.storeID)
+	}
+
+	return ""
+}
+
+func (r *Report) configConflict(db *database) string {
+	c := db.config
+
+	for _, s := range r.claim.Stores {
+		if s.ID != r.claim.StoreID && !s.Gone() && hasAddress(c.address, s.Address, s.PeerAddress) {
+			return fmt.Sprintf("last_tikv.toml has the address of store %d, which is %s", s.ID, s.StateName)
+		}
+	}
+
+	if c.address != "" && !hasAddress(c.address, r.claim.Addresses...) {
+		return "last_tikv.toml has another address: " + c.address
+	}
+
+	// All PD members can have been replaced since the store was started. Then the log has the same old
+	// endpoints, or tiup has written the new ones into the deploy directory.
+	replaced := db.start != nil && overlap(c.pds, db.start.pds) ||
+		r.deployed.database == db.dir && overlap(r.deployed.pds, r.claim.PDs) && db.start == nil
+
+	if len(c.pds) > 0 && !overlap(c.pds, r.claim.PDs) && !replaced {
+		return "last_tikv.toml has the PD of another cluster: " + strings.Join(c.pds, ",")
+	}
+
+	return ""
+}
+
+// identityConflict checks db/IDENTITY. RocksDB writes it once, when it creates the database: after the
+// cluster was bootstrapped, and before the first heartbeat of the store.
+func (r *Report) identityConflict(db *database) string {
+	if db.identity == "" {
+		return ""
+	}
+
+	c, created := &r.claim, r.pdTime(db.created)
+
+	// The high 32 bits of a cluster ID are the Unix time of its creation (PD 2.0 to 8.5, InitOrGetClusterID).
+	// The clock of the host can have been wrong then, so the log and a fingerprint take precedence.
+	bootstrapped := time.Unix(int64(c.ClusterID>>32), 0)
+
+	switch s := c.Stores[c.StoreID]; {
+	case c.StoreID != 0 && c.Recorded.StoreID == c.StoreID && len(c.Recorded.Digests) > 0 && !r.isRecorded(db):
+		return fmt.Sprintf("db/IDENTITY is not the one that was recorded for store %d", c.StoreID)
+
+	case s != nil && !s.LastHeartbeat.IsZero() && created.Sub(s.LastHeartbeat) > heartbeatInterval:
+		return fmt.Sprintf("the data is newer than the last heartbeat of store %d, so it is another store's", s.ID)
+
+	case bootstrapped.Sub(created) >= clockSkew && db.start == nil && !r.isRecorded(db):
+		return fmt.Sprintf("the data is from %s and this cluster from %s, so it is another cluster's",
+			created.UTC().Format(time.DateOnly), bootstrapped.UTC().Format(time.DateOnly))
+	}
+
+	return ""
+}
+
+func (r *Report) isRecorded(db *database) bool {
+	c := &r.claim
+	return db.identity != "" && slices.Contains(c.Recorded.Digests, digest(c.ClusterID, c.Recorded.StoreID, db.identity))
+}
+
+// whyConfigIsNoProof returns "" if last_tikv.toml and PD's record together prove the claim.
+func (r *Report) whyConfigIsNoProof(db *database) string {
+	switch s := r.claim.Stores[r.claim.StoreID]; {
+	case db.config.address == "":
+		return "it has no readable last_tikv.toml"
+	case s == nil:
+		return "PD has no record of the store any more"
+	case !hasAddress(db.config.address, s.Address, s.PeerAddress):
+		return "last_tikv.toml has another address than PD's record: " + db.config.address
+	case !overlap(db.config.pds, r.claim.PDs):
+		return "last_tikv.toml has none of this cluster's PD members"
+	case s.LastHeartbeat.IsZero() || r.pdTime(db.created).Sub(s.LastHeartbeat) > heartbeatInterval:
+		return "the data can be newer than the last heartbeat of the store"
+	}
+
+	return ""
+}
+
+// pdTime converts a time of the host's clock to PD's clock.
+func (r *Report) pdTime(t time.Time) time.Time { return r.claim.ReadAt.Add(t.Sub(r.evidence.now)) }
+
+// dataDir returns the data directory of the claimed store that a database directory is part of.
+func (r *Report) dataDir(database string) string {
+	if r.claim.TiFlash {
+		return dataDirOf(database)
+	}
+
+	return database
+}
+
+func hasAddress(address string, candidates ...string) bool {
+	return address != "" && slices.ContainsFunc(candidates, func(c string) bool { return topology.SameAddress(c, address) })
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(address string) bool { return hasAddress(address, b...) })
+}

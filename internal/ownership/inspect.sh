@@ -1,0 +1,82 @@
+: ebb-collects-evidence
+# Prints the evidence in the directories that are given as arguments. It changes nothing.
+# Paths and contents are in base64, so that no file can forge a line.
+#
+#   now  SECONDS
+#   dir  PATH missing|empty|used STAMP
+#   file PATH MTIME CONTENT
+#   log  DIRECTORY LINES
+#   end
+
+# The search for processes of a store skips those that have this variable.
+export EBB_SCRIPT=ebb-looks-at-a-store
+
+encode() { printf %s "$1" | base64 -w 0; }
+
+print_file='for file; do
+  [ -f "$file" ] && mtime=$(stat -c %Y -- "$file") || continue
+  echo "file $(printf %s "$file" | base64 -w 0) $mtime $(head -c 262144 -- "$file" | base64 -w 0)"
+done'
+
+# For each data directory, keeps the last start that reached a store ID, and a later start that failed
+# with a cluster ID mismatch. The line "using config" has 30 KB, of which two settings are kept.
+last_starts='
+function flush() {
+  if (has_id) { accepted[dir] = lines; rejected[dir] = "" } else if (mismatch) rejected[dir] = lines
+  lines = dir = ""; has_id = mismatch = 0
+}
+/"connect to PD cluster"/ { flush() }
+/"using config"/ {
+  if (match($0, /data-dir\\":\\"[^"]*"/)) dir = substr($0, RSTART, RLENGTH)
+  lines = lines "config " dir
+  if (match($0, /"pd\\":[{]\\"endpoints\\":[^]]*]/)) lines = lines " " substr($0, RSTART, RLENGTH)
+  lines = lines "\n"
+  next
+}
+/cluster ID mismatch/ { if (/FATAL/) { mismatch = 1; lines = lines substr($0, 1, 2000) "\n"; flush() } next }
+/"put store to PD"|"start raft store thread"/ { has_id = 1 }
+{ lines = lines substr($0, 1, 2000) "\n" }
+END {
+  flush()
+  for (dir in accepted) printf "start\n%s", accepted[dir]
+  for (dir in rejected) printf "start\n%s", rejected[dir]
+}'
+
+# A log has up to 300 MB, so only the three newest rotated logs are read. A partial result is dropped:
+# a later start can contradict it.
+print_log() {
+  dir=$1 name=$2
+  set -- "$dir/$name"-2*.log
+  [ $# -le 3 ] || shift $(($# - 3))
+  [ -f "$1" ] || shift
+  [ ! -f "$dir/$name.log" ] || set -- "$@" "$dir/$name.log"
+  [ $# -gt 0 ] || return 0
+
+  lines=$({
+    timeout 40 grep -ahF -e '"connect to PD cluster"' -e '"using config"' -e '"put store to PD"' \
+      -e '"start raft store thread"' -e 'cluster ID mismatch' -- "$@"
+    [ $? -le 1 ] || echo '"using config" incomplete'
+  } | awk '$0 == "\"using config\" incomplete" { failed = 1; exit 1 } END { if (failed) exit 1 }'"$last_starts") &&
+    echo "log $(encode "$dir") $(encode "$lines")"
+}
+
+inspect() {
+  echo "now $(date +%s)"
+  for dir; do
+    if [ ! -e "$dir" ] && [ ! -L "$dir" ]; then
+      echo "dir $(encode "$dir") missing -"
+      continue
+    fi
+    echo "dir $(encode "$dir") $(state "$dir") $(stamp "$dir")"
+    find -H "$dir" -xdev -maxdepth 4 \( -name last_tikv.toml -o -path '*/db/IDENTITY' \) \
+      -exec sh -c "$print_file" sh {} +
+    sh -c "$print_file" sh "$dir"/scripts/run_*.sh "$dir/conf/tikv.toml" "$dir/conf/tiflash.toml"
+    print_log "$dir" tikv
+    print_log "$dir" tiflash_tikv
+  done
+  echo end
+}
+
+# A process that reads from a hung disk cannot be killed, so the script does not wait for it.
+(exec 2>/dev/null; inspect "$@" &) | timeout "$limit" sed -u '/^end$/q'
+:

@@ -1,0 +1,96 @@
+package ownership
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/cluster"
+)
+
+// start is what the log of TiKV, or of the proxy of TiFlash, has about one start of the process.
+type start struct {
+	logDir string
+	// at is the time of the last line, by the clock of the host.
+	at time.Time
+	// database is the directory that was opened; "" if the log does not name it.
+	database string
+	pds      []string
+	// clusterID is that of the PD. TiKV compares it with the data before it logs storeID.
+	clusterID uint64
+	// storeID is that of the data; 0 if the start failed before it was logged.
+	storeID cluster.StoreID
+	// dataClusterID is set if the start failed because the data belongs to that other cluster.
+	dataClusterID uint64
+}
+
+// Each pattern matches the text format and the JSON format of the log.
+var (
+	logTime      = regexp.MustCompile(`\d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d+ [+-]\d\d:\d\d`)
+	logClusterID = regexp.MustCompile(`[\["]cluster_id(?:=|":)(\d+)`)
+	logStoreID   = regexp.MustCompile(`[\["]store_id(?:=|":)(\d+)`)
+	logStore     = regexp.MustCompile(`[\["]store(?:=|":)"id: (\d+) `)
+	logMismatch  = regexp.MustCompile(`cluster ID mismatch, local (\d+) != remote (\d+)`)
+	logDataDir   = regexp.MustCompile(`data-dir\\":\\"([^"]*)\\"`)
+	logEndpoints = regexp.MustCompile(`endpoints\\":\[([^\]]*)\]`)
+)
+
+const logTimeLayout = "2006/01/02 15:04:05.000 -07:00"
+
+// parseStarts parses the lines that inspect.sh keeps of the logs in a directory.
+func parseStarts(logDir, lines string) []start {
+	var starts []start
+
+	for block := range strings.SplitSeq("\n"+lines, "\nstart\n") {
+		s := start{logDir: logDir}
+		for line := range strings.Lines(block) {
+			s.parseLine(line)
+		}
+
+		if s.storeID != 0 && s.clusterID != 0 || s.dataClusterID != 0 {
+			starts = append(starts, s)
+		}
+	}
+
+	return starts
+}
+
+func (s *start) parseLine(line string) {
+	if at, err := time.Parse(logTimeLayout, logTime.FindString(line)); err == nil {
+		s.at = at
+	}
+
+	switch {
+	case strings.HasPrefix(line, "config "):
+		s.database = first(paths([]string{submatch(logDataDir, line)}))
+		s.pds = endpoints([]string{strings.ReplaceAll(submatch(logEndpoints, line), `\"`, "")})
+	case strings.Contains(line, `"connect to PD cluster"`):
+		s.clusterID = number(logClusterID, line)
+	case strings.Contains(line, `"put store to PD"`):
+		s.storeID = cluster.StoreID(number(logStore, line))
+	case strings.Contains(line, `"start raft store thread"`):
+		s.storeID = cluster.StoreID(number(logStoreID, line))
+	case logMismatch.MatchString(line):
+		s.dataClusterID = number(logMismatch, line)
+	}
+}
+
+// submatch returns the first group of the first match, or "".
+func submatch(pattern *regexp.Regexp, line string) string {
+	if match := pattern.FindStringSubmatch(line); match != nil {
+		return match[1]
+	}
+
+	return ""
+}
+
+// number returns the first group of the first match as a number, or 0.
+func number(pattern *regexp.Regexp, line string) uint64 {
+	n, err := strconv.ParseUint(submatch(pattern, line), 10, 64)
+	if err != nil {
+		return 0
+	}
+
+	return n
+}

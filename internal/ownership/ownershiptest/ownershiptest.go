@@ -1,0 +1,264 @@
+// Package ownershiptest provides the files that tiup, TiKV and TiFlash leave on a host, for tests.
+package ownershiptest
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/sshexec"
+)
+
+// Store describes a store that was deployed and started.
+type Store struct {
+	ClusterID, ID uint64
+	// Address is the address in PD. For TiFlash, ProxyAddress is PD's peer_address; for TiKV it is "".
+	Address, ProxyAddress string
+	// PD is the endpoint that the store is configured with, as "host:port".
+	PD                         string
+	DeployDir, DataDir, LogDir string
+	// Created is the time of the first start.
+	Created time.Time
+}
+
+// File is a regular file.
+type File struct {
+	Content  string
+	Modified time.Time
+}
+
+// Files are the files of a host, by absolute path. A key that ends with a slash is an empty directory.
+type Files map[string]File
+
+// Files returns what the store has left on its host after one start.
+func (s Store) Files() Files {
+	database, address := s.database(), s.Address
+	files := map[string]string{
+		s.DeployDir + "/scripts/run_tikv.sh": fmt.Sprintf(tikvScript, s.Address, s.PD, s.DataDir, s.LogDir),
+	}
+
+	if s.ProxyAddress != "" {
+		address = s.ProxyAddress
+		files = map[string]string{
+			s.DeployDir + "/scripts/run_tiflash.sh": "exec bin/tiflash/tiflash server --config-file conf/tiflash.toml\n",
+			s.DeployDir + "/conf/tiflash.toml":      fmt.Sprintf(tiflashConfig, s.Address, s.LogDir, s.PD, s.DataDir),
+		}
+	}
+
+	files[database+"/db/IDENTITY"] = fmt.Sprintf("%08x-0000-4000-8000-%012x", uint32(s.ClusterID), s.ID)
+	files[database+"/db/CURRENT"] = "MANIFEST-000005\n"
+	files[database+"/last_tikv.toml"] = fmt.Sprintf(lastConfig, s.LogFile(), address, database, s.PD)
+	files[s.LogFile()] = s.Start(s.Created)
+
+	result := Files{}
+	for name, content := range files {
+		result[name] = File{content, s.Created}
+	}
+
+	return result
+}
+
+func (s Store) database() string {
+	if s.ProxyAddress != "" {
+		return s.DataDir + "/flash"
+	}
+
+	return s.DataDir
+}
+
+// LogFile returns the path of the log that has the starts of the store.
+func (s Store) LogFile() string {
+	if s.ProxyAddress != "" {
+		return s.LogDir + "/tiflash_tikv.log"
+	}
+
+	return s.LogDir + "/tikv.log"
+}
+
+// Start returns the log lines of a successful start.
+func (s Store) Start(at time.Time) string {
+	return s.connect(at) +
+		logLine(at, "INFO", "put store to PD", fmt.Sprintf(`[store="id: %d address: \"%s\""]`, s.ID, s.Address)) +
+		logLine(at, "INFO", "start raft store thread", fmt.Sprintf("[store_id=%d]", s.ID)) +
+		logLine(at, "INFO", "resolve store address ok", "[addr=10.0.0.99:20160] [store_id=99]") +
+		logLine(at, "INFO", "TiKV is ready to serve", "[thread_id=1]")
+}
+
+// Mismatch returns the log lines of a start that fails because the data belongs to another cluster.
+func (s Store) Mismatch(at time.Time, dataClusterID uint64) string {
+	message := fmt.Sprintf(`failed to bootstrap raft_server id: "cluster ID mismatch, local %d != remote %d"`,
+		dataClusterID, s.ClusterID)
+
+	return s.connect(at) + logLine(at, "FATAL", message, "[thread_id=1]")
+}
+
+func (s Store) connect(at time.Time) string {
+	config := fmt.Sprintf(`{"log-level":"info","storage":{"data-dir":%q},"pd":{"endpoints":[%q]}}`, s.database(), s.PD)
+
+	return logLine(at, "INFO", "Welcome to TiKV", "[thread_id=1]") +
+		logLine(at, "INFO", "connect to PD cluster", fmt.Sprintf("[cluster_id=%d] [thread_id=1]", s.ClusterID)) +
+		logLine(at, "INFO", "using config", fmt.Sprintf("[config=%q]", config))
+}
+
+func logLine(at time.Time, level, message, fields string) string {
+	return fmt.Sprintf("[%s] [%s] [server.rs:1] [%q] %s\n",
+		at.Format("2006/01/02 15:04:05.000 -07:00"), level, message, fields)
+}
+
+const tikvScript = `#!/bin/bash
+exec bin/tikv-server \
+    --addr "0.0.0.0:20160" \
+    --advertise-addr "%s" \
+    --pd "%s" \
+    --data-dir "%s" \
+    --config conf/tikv.toml \
+    --log-file "%[4]s/tikv.log" 2>> "%[4]s/tikv_stderr.log"
+`
+
+const tiflashConfig = `[flash]
+service_addr = %q
+[logger]
+log = "%s/tiflash.log"
+[raft]
+pd_addr = %q
+[storage.main]
+dir = [%q]
+`
+
+const lastConfig = `log-level = "info"
+[log.file]
+filename = %q
+[server]
+addr = "0.0.0.0:20160"
+advertise-addr = %q
+[storage]
+data-dir = %q
+[pd]
+endpoints = [%q]
+`
+
+// Exporters returns the files of the exporters of a host.
+func Exporters(deployDir string) Files {
+	return Files{deployDir + "/scripts/run_node_exporter.sh": {Content: "exec bin/node_exporter/node_exporter\n"}}
+}
+
+// Has reports whether there is a file or directory at or below a path.
+func (f Files) Has(dir string) bool { return len(f.Below(dir)) > 0 }
+
+// Below returns the keys at or below a path, in sorted order.
+func (f Files) Below(dir string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(name string) bool {
+		return !strings.HasPrefix(name+"/", dir+"/")
+	})
+}
+
+// Remove removes everything at or below a path.
+func (f Files) Remove(dir string) {
+	for _, name := range f.Below(dir) {
+		delete(f, name)
+	}
+}
+
+// Write creates the files in the real file system.
+func (f Files) Write() error {
+	for name, file := range f {
+		if err := os.MkdirAll(filepath.Dir(name), 0o750); err != nil {
+			return err
+		}
+
+		if strings.HasSuffix(name, "/") {
+			continue
+		}
+
+		err := os.WriteFile(name, []byte(file.Content), 0o600)
+		if err := errors.Join(err, os.Chtimes(name, file.Modified, file.Modified)); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// IsInspection reports whether a command is the one that ownership.Inspect runs.
+func IsInspection(c sshexec.Cmd) bool {
+	return len(c.Argv) > 4 && strings.Contains(c.Argv[2], "ebb-collects-evidence")
+}
+
+var evidenceFile = regexp.MustCompile(`/(last_tikv\.toml|db/IDENTITY|scripts/run_\w+\.sh|conf/\w+\.toml)$`)
+
+// Inspect returns the output of an inspection on a host with these files, whose clock shows now.
+// It is for tests that are too many to start a shell.
+func (f Files) Inspect(c sshexec.Cmd, now time.Time) string {
+	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+
+	var out strings.Builder
+
+	fmt.Fprintln(&out, "now", now.Unix())
+
+	for _, dir := range c.Argv[5:] {
+		fmt.Fprintln(&out, "dir", encode(dir), f.state(dir), f.Stamp(dir))
+
+		for _, name := range f.Below(dir) {
+			switch file := f[name]; {
+			case evidenceFile.MatchString(name):
+				fmt.Fprintln(&out, "file", encode(name), file.Modified.Unix(), encode(file.Content))
+			case path.Dir(name) == dir && strings.HasSuffix(name, "tikv.log"):
+				fmt.Fprintln(&out, "log", encode(dir), encode(splitStarts(file.Content)))
+			}
+		}
+	}
+
+	return out.String() + "end\n"
+}
+
+func (f Files) state(dir string) string {
+	names := f.Below(dir)
+
+	switch {
+	case len(names) == 0:
+		return "missing"
+	case slices.ContainsFunc(names, func(name string) bool { return !strings.HasSuffix(name, "/") }):
+		return "used"
+	}
+
+	return "empty"
+}
+
+// Stamp returns the stamp that Inspect reports for a directory.
+func (f Files) Stamp(dir string) string {
+	stamp := f.state(dir)
+
+	for _, name := range f.Below(dir) {
+		if strings.HasSuffix(name, "/db/IDENTITY") {
+			stamp += ":" + f[name].Content
+		}
+	}
+
+	return stamp
+}
+
+// splitStarts marks the starts and the configuration lines in a log, as the real script does.
+func splitStarts(log string) string {
+	var out strings.Builder
+
+	for line := range strings.Lines(log) {
+		switch {
+		case strings.Contains(line, `"connect to PD cluster"`):
+			out.WriteString("start\n")
+		case strings.Contains(line, `"using config"`):
+			out.WriteString("config ")
+		}
+
+		out.WriteString(line)
+	}
+
+	return out.String()
+}

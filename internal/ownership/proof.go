@@ -1,0 +1,271 @@
+package ownership
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Proof permits the removal of one directory. The zero value permits nothing: its path is empty.
+type Proof struct {
+	dir, stamp string
+	evidence   string
+	basis      Basis
+}
+
+// Basis is the kind of evidence behind a proof.
+type Basis int
+
+// The kinds of evidence, from the least to the most significant for a reader of the plan.
+const (
+	// Empty is for a directory that is missing or has no files.
+	Empty Basis = iota
+	// Deployment is for a directory that the store's scripts or configuration identify or name.
+	Deployment
+	// Database is for a directory with a database that is proven to be the store's.
+	Database
+	// Confirmation is for a directory that a person has confirmed, because evidence is missing.
+	Confirmation
+)
+
+// Dir returns the path of the directory.
+func (p Proof) Dir() string { return p.dir }
+
+// Stamp returns the output of the shell function "stamp" at the time of the inspection.
+// See [ShellFunctions].
+func (p Proof) Stamp() string { return p.stamp }
+
+// Basis returns the kind of evidence.
+func (p Proof) Basis() Basis { return p.basis }
+
+// String describes the evidence in one line. For a [Confirmation] it says which evidence is missing.
+func (p Proof) String() string { return p.evidence }
+
+// ConflictError reports evidence that a directory belongs to another store or cluster.
+// A confirmation does not override it.
+type ConflictError struct {
+	Dir    string
+	Reason string
+}
+
+func (e *ConflictError) Error() string { return e.Dir + " is not this store's: " + e.Reason }
+
+// UnprovenError reports that nothing on the host shows who owns a directory.
+// A person can confirm the directory; see [Claim.Confirmed].
+type UnprovenError struct {
+	Dir    string
+	Reason string
+}
+
+func (e *UnprovenError) Error() string {
+	return "nothing proves that " + e.Dir + " is this store's: " + e.Reason
+}
+
+// Prove returns the proof that a directory and everything in it belongs to the claimed store.
+// The error is a [*ConflictError] or an [*UnprovenError].
+func (r *Report) Prove(dir string) (Proof, error) {
+	found, inspected := r.evidence.dirs[dir]
+	if !inspected {
+		return Proof{}, &UnprovenError{dir, "it was not inspected"}
+	}
+
+	if found.state != dirUsed {
+		return Proof{dir, found.stamp, "it is " + string(found.state), Empty}, nil
+	}
+
+	if err := r.Conflict(dir); err != nil {
+		return Proof{}, err
+	}
+
+	evidence, basis, missing := r.attribute(dir)
+
+	switch {
+	case missing == "":
+		return Proof{dir, found.stamp, evidence, basis}, nil
+	case slices.Contains(r.claim.Confirmed, dir):
+		return Proof{dir, found.stamp, missing, Confirmation}, nil
+	}
+
+	return Proof{}, &UnprovenError{dir, missing}
+}
+
+// Conflict returns a [*ConflictError] if there is evidence that dir, or something in it, belongs to
+// another store or cluster. Otherwise it returns nil.
+func (r *Report) Conflict(dir string) error {
+	for _, database := range r.databasesIn(dir) {
+		if reason := r.databases[database].conflict; reason != "" {
+			return &ConflictError{r.dataDir(database), reason}
+		}
+	}
+
+	if reason := r.deploymentConflict(); dir == r.claim.DeployDir && reason != "" {
+		return &ConflictError{dir, reason}
+	}
+
+	return nil
+}
+
+func (r *Report) databasesIn(dir string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.databases)), func(database string) bool {
+		return !within(database, dir)
+	})
+}
+
+// attribute returns the evidence for a directory that has files, or else what is missing.
+// Every database in the directory needs a proof, and so does the directory itself: containing the
+// store's database does not make it the store's.
+func (r *Report) attribute(dir string) (evidence string, basis Basis, missing string) {
+	isDataDir := false
+
+	for _, database := range r.databasesIn(dir) {
+		v := r.databases[database]
+
+		switch {
+		case v.proof != "":
+			evidence, basis = v.proof, Database
+			isDataDir = isDataDir || r.dataDir(database) == dir
+		case r.dataDir(database) == dir:
+			return "", 0, v.missing
+		default:
+			return "", 0, fmt.Sprintf("it contains the data directory %s; %s", r.dataDir(database), v.missing)
+		}
+	}
+
+	if isDataDir {
+		return evidence, basis, ""
+	}
+
+	switch named := r.namedBy(dir); {
+	case named == "":
+		return "", 0, "it has no database, and no file of the store names it"
+	case basis == Database:
+		return evidence, basis, ""
+	default:
+		return named, Deployment, ""
+	}
+}
+
+// namedBy returns the evidence for a directory that is not the data directory of a database, or "".
+func (r *Report) namedBy(dir string) string {
+	e, c := r.evidence, &r.claim
+
+	for _, database := range r.provenDatabases() {
+		if last := e.lastConfig(database); slices.Contains(last.extraDirs, dir) || slices.Contains(last.logDirs, dir) {
+			return "last_tikv.toml of its database names the directory"
+		}
+	}
+
+	if r.isDeployed() {
+		if dir == c.DeployDir || slices.Contains(r.deployed.logDirs, dir) {
+			return "its deploy directory is configured with its address and for this cluster"
+		}
+
+		// Without a database, only PD's record ties the address in the configuration to the store.
+		if slices.Contains(r.deployed.extraDirs, dir) && (len(r.provenDatabases()) > 0 || c.Stores[c.StoreID] != nil) {
+			return "the configuration in its deploy directory names the directory"
+		}
+	}
+
+	if s := r.lastStartIn(dir); s != nil && s.clusterID == c.ClusterID && s.storeID != 0 && r.canBe(s.storeID) {
+		return fmt.Sprintf("its log shows a start as store %d of cluster %d", s.storeID, s.clusterID)
+	}
+
+	for _, exporter := range []string{"node_exporter", "blackbox_exporter"} {
+		if e.script(c.ExporterDir, exporter) == "" {
+			continue
+		}
+
+		if dir == c.ExporterDir || slices.Contains(e.scriptLogDirs(c.ExporterDir, exporter), dir) {
+			return "the start script of " + exporter + " names the directory"
+		}
+	}
+
+	return ""
+}
+
+func (r *Report) lastStartIn(logDir string) *start {
+	for i, s := range slices.Backward(r.evidence.starts) {
+		if s.logDir == logDir {
+			return &r.evidence.starts[i]
+		}
+	}
+
+	return nil
+}
+
+func (r *Report) provenDatabases() []string {
+	return slices.DeleteFunc(r.databasesIn("/"), func(database string) bool { return r.databases[database].proof == "" })
+}
+
+// isDeployed reports whether the deploy directory is proven to be that of the store.
+func (r *Report) isDeployed() bool {
+	ours := overlap(r.deployed.pds, r.claim.PDs) || r.databases[r.deployed.database].proof != ""
+	return ours && r.deployed.address != "" && r.deploymentConflict() == ""
+}
+
+func (r *Report) deploymentConflict() string {
+	d, c := r.deployed, &r.claim
+
+	if d.address != "" && !hasAddress(d.address, c.Addresses...) {
+		return "it starts a store with another address: " + d.address
+	}
+
+	if reason := r.databases[d.database].conflict; reason != "" {
+		return "it starts a store on " + r.dataDir(d.database) + ", and " + reason
+	}
+
+	for _, logDir := range d.logDirs {
+		if s := r.lastStartIn(logDir); s != nil && s.clusterID != 0 && s.clusterID != c.ClusterID {
+			return fmt.Sprintf("its log shows the last start in cluster %d, not in %d", s.clusterID, c.ClusterID)
+		}
+	}
+
+	if len(d.pds) > 0 && !overlap(d.pds, c.PDs) && r.databases[d.database].proof == "" {
+		return "it starts a store with the PD of another cluster: " + strings.Join(d.pds, ",")
+	}
+
+	return ""
+}
+
+// Found reports whether the host is proven to have the database or the deploy directory of the store.
+func (r *Report) Found() bool { return len(r.provenDatabases()) > 0 || r.isDeployed() }
+
+// DataDirs returns the data directories that have a database of the store, or can have one: all that
+// were inspected, except those with conflicting evidence. A host is not clean while one of them remains.
+func (r *Report) DataDirs() []string {
+	var dirs []string
+
+	for _, database := range r.databasesIn("/") {
+		if r.databases[database].conflict == "" {
+			dirs = append(dirs, r.dataDir(database))
+		}
+	}
+
+	return dirs
+}
+
+// Fingerprints returns the fingerprints of the proven databases, together with those of the claim.
+// With them a later inspection needs neither the logs nor PD's record.
+func (r *Report) Fingerprints() Fingerprints {
+	f := Fingerprints{StoreID: r.claim.StoreID}
+
+	for _, database := range r.provenDatabases() {
+		id := r.databases[database].storeID
+		if f.StoreID == 0 {
+			f.StoreID = id
+		}
+
+		if identity := r.loadDatabase(database).identity; identity != "" && id == f.StoreID {
+			f.Digests = append(f.Digests, digest(r.claim.ClusterID, id, identity))
+		}
+	}
+
+	if r.claim.Recorded.StoreID == f.StoreID {
+		f.Digests = append(f.Digests, r.claim.Recorded.Digests...)
+	}
+
+	f.Digests = slices.Compact(slices.Sorted(slices.Values(f.Digests)))
+
+	return f
+}
