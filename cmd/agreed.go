@@ -174,7 +174,7 @@ func (l *loop) keeping(p *decommission.Prune) func(context.Context) error {
 			}
 		}
 
-		return nil
+		return p.SaveDisks(ctx)
 	}
 }
 

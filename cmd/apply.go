@@ -324,6 +324,7 @@ func (e *Env) forget(ctx context.Context, ids []cluster.StoreID) (err error) {
 			err,
 			record.Delete(ctx, e.running.keys, takenOffline+id.String()),
 			record.EndAgreement(ctx, e.running.keys, id.String()),
+			record.DeleteDisk(ctx, e.running.keys, id),
 		)
 	}
 

@@ -6,10 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"ebb/internal/decommission"
+	"ebb/internal/ownership/ownershiptest"
 	"ebb/sshexec"
 )
+
+// exporterDir is where tiup deploys the exporters for the user root.
+const exporterDir = "/home/root/deploy/monitor-9100"
 
 // recordingHost is a host on which exporters run until they are stopped, and the store, too, if it
 // runs. It notes each command.
@@ -20,6 +25,9 @@ type recordingHost struct {
 	empty   bool   // nothing of the store is there
 	machine string // tells it from another one at its address
 	fails   error  // every command does
+
+	// files returns the evidence on the host; without it, the host has none.
+	files func() ownershiptest.Files
 
 	mu       sync.Mutex
 	stopped  string // the LoadState of units from then on
@@ -38,6 +46,10 @@ func (h *recordingHost) Run(_ context.Context, c decommission.Command) (out stri
 	switch {
 	case h.fails != nil:
 		return "", h.fails
+	case ownershiptest.IsInspection(c) && (h.files == nil || h.empty || h.byHand):
+		return ownershiptest.Files{}.Inspect(c, time.Now()), nil
+	case ownershiptest.IsInspection(c):
+		return h.files().Inspect(c, time.Now()), nil
 	case strings.Contains(line, "ebb-looks"):
 		out = h.look(c.Argv[6:])
 	case strings.Contains(line, "ctl mask"):
@@ -87,10 +99,14 @@ func (h *recordingHost) look(args []string) string {
 			active = "active"
 		}
 
+		program := "/home/root/deploy/tikv-20160/scripts/run_tikv.sh"
+		if strings.Contains(arg, "_exporter-") {
+			program = exporterDir + "/scripts/run_node_exporter.sh"
+		}
+
 		out += "unit " + arg + "\nLoadState=" + load + "\nActiveState=" + active + `
 FragmentPath=/etc/systemd/system/tikv-20160.service
-ExecStart=/home/root/deploy/tikv-20160/scripts/run_tikv.sh
-`
+ExecStart=` + program + "\n"
 	}
 
 	return out

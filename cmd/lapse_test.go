@@ -1,8 +1,10 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -16,7 +18,9 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/ui"
+	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 )
 
@@ -38,6 +42,10 @@ import (
 //	host N runs|strays  lets the store run, or leaves a process of it after its unit
 //	host N by-hand      has a store that tiup has not deployed
 //	host N empty [ID]   has nothing of the store; with an id it is another machine
+//	host N rotated      has no log of the last start of its store
+//	host N foreign      has a store of another cluster with the same address, PD and directories
+//	host N data DIR     has a store that was started on this data directory
+//	host N copy DIR     also has a copy of the data there
 //	host N cuts         breaks the connection at the next deletion
 //	host N fails TEXT   lets each command fail
 //	[!] deleted N [DIR] wants something to be deleted on a host
@@ -91,6 +99,46 @@ type lapseHost struct {
 	down, cuts bool
 	hangs      time.Duration
 	misses     int
+
+	// store is the latest one that has registered from the host.
+	store   ownershiptest.Store
+	rotated bool
+	copyDir string
+}
+
+// newHost returns the host 127.9.9.id as tiup has deployed store id there.
+func (s *script) newHost(id cluster.StoreID) *lapseHost {
+	const deployDir = "/home/root/deploy/tikv-20160"
+
+	h := &lapseHost{store: ownershiptest.Store{
+		ID: uint64(id), Address: fmt.Sprintf("127.9.9.%d:20160", id), PD: strings.TrimPrefix(s.pd.URLs()[0], "http://"),
+		DeployDir: deployDir, DataDir: deployDir + "/data", LogDir: deployDir + "/log",
+		Created: time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC),
+	}}
+	s.pd.Edit(func(state *pdtest.State) { h.store.ClusterID = state.ClusterID })
+
+	h.files = func() ownershiptest.Files {
+		for other := id; other < 20; other++ {
+			if store, ok := s.pd.Store(other); ok && store.Address == h.store.Address {
+				h.store.ID = max(h.store.ID, uint64(other))
+			}
+		}
+
+		files := h.store.Files()
+		maps.Copy(files, ownershiptest.Exporters(exporterDir))
+
+		if h.rotated {
+			files[h.store.LogFile()] = ownershiptest.File{}
+		}
+
+		for _, name := range files.Below(h.store.DataDir) {
+			files[strings.Replace(name, h.store.DataDir, cmp.Or(h.copyDir, h.store.DataDir), 1)] = files[name]
+		}
+
+		return files
+	}
+
+	return h
 }
 
 func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, error) {
@@ -252,7 +300,7 @@ func runHosts(ts *testscript.TestScript, _ bool, args []string) {
 
 	for i := range storeOf(ts, args[0]) {
 		name := fmt.Sprint("127.9.9.", i+1)
-		s.hosts[name] = new(lapseHost)
+		s.hosts[name] = s.newHost(i + 1)
 		text += "  - host: " + name + "\n"
 
 		s.pd.AddStores(i + 1)
@@ -276,7 +324,7 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	case "up":
 		h.down = false
 	case "new":
-		scriptOf(ts).hosts[name] = new(lapseHost)
+		scriptOf(ts).hosts[name] = scriptOf(ts).newHost(storeOf(ts, args[0]))
 	case "runs":
 		h.runs = true
 	case "strays":
@@ -285,6 +333,14 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 		h.byHand = true
 	case "empty":
 		h.empty, h.machine = true, strings.Join(args[2:], "")
+	case "rotated":
+		h.rotated = true
+	case "foreign":
+		h.store.ClusterID++
+	case "data":
+		h.store.DataDir = args[2]
+	case "copy":
+		h.copyDir = args[2]
 	case "cuts":
 		h.cuts = true
 	case "fails":

@@ -22,6 +22,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
@@ -402,12 +403,17 @@ func (n *randomNight) replace(id cluster.StoreID, joins bool) {
 func (m *machine) deploy(id cluster.StoreID) {
 	host := hostOf(m.store)
 	m.register(id)
-	m.write("data/db/CURRENT", "MANIFEST")
 
-	m.write("deploy/scripts/run_tikv.sh",
-		fmt.Sprintf("exec tikv-server --advertise-addr \"%s:20160\" --pd \"%s:2379\"\n", host, hostOf(4)))
+	store := ownershiptest.Store{
+		ID: uint64(id), Address: host + ":20160", PD: hostOf(4) + ":2379", Created: time.Now().Add(-24 * time.Hour),
+		DeployDir: m.home + "/deploy", DataDir: m.home + "/data", LogDir: m.home + "/shared",
+	}
+	m.night.pd.Edit(func(state *pdtest.State) { store.ClusterID = state.ClusterID })
 
-	m.write("shared/tikv.log", "")
+	if err := store.Files().Write(); err != nil {
+		m.night.Error(err)
+	}
+
 	m.write(".config/systemd/user/tikv-20160.service", "[Service]\nExecStart="+m.home+"/deploy/scripts/run_tikv.sh\n")
 	m.write("active/tikv-20160.service", "")
 }

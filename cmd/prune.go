@@ -26,6 +26,7 @@ type pruneOptions struct {
 	keepData        bool
 	skipUnreachable bool
 	destroyed       bool
+	confirmedDirs   []string
 }
 
 const needsDirectories = "prune needs the topology: PD does not know where a store keeps its data"
@@ -45,8 +46,13 @@ can be chosen from a list. Until then, the process of a Tombstone store can stil
 Before it deletes anything, ebb checks that PD says Tombstone, that no Region has a peer
 on the store, that the store itself reports no Region, and that the unit, processes,
 ports and directories belong to the store. The plan lists every directory with its size.
-A directory that another instance uses is not deleted, nor is data that is newer than the
-last heartbeat of the store.
+A directory that another instance uses is not deleted.
+
+Each directory needs proof from the host that it belongs to this store of this cluster:
+the IDs in the store's log, the db/IDENTITY that ebb recorded earlier, or last_tikv.toml
+together with PD's Tombstone record. The plan names the proof. If there is none, ebb
+refuses, also with --yes. Verify the directory yourself, and name it with --confirm-dir.
+Evidence that a directory belongs to another store or cluster cannot be overridden.
 
 If a host does not answer, the other stores go first, and ebb then tries it again.
 --skip-unreachable removes its node from the topology and leaves the host for a later run.
@@ -67,6 +73,10 @@ with its old data. PD drops a record by itself after 30 days.` +
 				)
 			}
 
+			if _, err := opts.confirmed(); err != nil {
+				return err
+			}
+
 			return opts.run(c, env, args, opts.prune)
 		},
 	}
@@ -81,6 +91,9 @@ with its old data. PD drops a record by itself after 30 days.` +
 	c.Flags().BoolVar(&opts.destroyed, "destroyed", false,
 		"the machines of -N were destroyed: remove the nodes, and ask no more about their hosts")
 
+	c.Flags().StringArrayVar(&opts.confirmedDirs, "confirm-dir", nil,
+		"remove the directory `HOST:PATH` although nothing proves that it is the store's (repeatable)")
+
 	// Scripts still have the former name of --destroyed.
 	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "host-gone" {
@@ -91,6 +104,22 @@ with its old data. PD drops a record by itself after 30 days.` +
 	})
 
 	return c
+}
+
+// confirmed parses the values of --confirm-dir.
+func (o *pruneOptions) confirmed() ([]decommission.HostDir, error) {
+	var dirs []decommission.HostDir
+
+	for _, value := range o.confirmedDirs {
+		dir, err := decommission.ParseHostDir(value)
+		if err != nil {
+			return nil, ExitUsage.wrap(fmt.Errorf("--confirm-dir: %w", err), "write it as in 10.0.1.7:/data/tikv-20160")
+		}
+
+		dirs = append(dirs, dir)
+	}
+
+	return dirs, nil
 }
 
 // prune takes the stores that have left to their end.
@@ -194,6 +223,16 @@ func (o *pruneOptions) prepare(
 	}
 
 	site, err := l.site(ctx, &o.sshOptions)
+	if err != nil {
+		return nil, err
+	}
+
+	disks, err := record.ReadDisks(ctx, site.Record)
+	if err != nil {
+		return nil, err
+	}
+
+	confirmed, err := o.confirmed()
 
 	p := &decommission.Prune{
 		Site:            site,
@@ -202,6 +241,8 @@ func (o *pruneOptions) prepare(
 		Destroyed:       o.destroyed,
 		PostponeAll:     l.patient,
 		OnlyAgreed:      l.covers(),
+		Disks:           disks,
+		Confirmed:       confirmed,
 		Status:          l.target.status.storeFrom,
 	}
 

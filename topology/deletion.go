@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"ebb/internal/cluster"
 	"ebb/internal/lists"
 )
 
@@ -79,7 +80,7 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 	var p DeletionPlan
 
 	others = lists.Without(others, func(o *Topology) bool { return o == t })
-	sameHost := SameHost(append(others, t), leaving.Host, leaving.ManageHost)
+	sameHost := SameHost(append(others, t), leaving.Host, leaving.ManageHost, cluster.HostOf(leaving.StoreAddress))
 	exporters := t.Monitored
 	exportersStay := leaving.IgnoreExporter // they are not of this cluster
 

@@ -9,6 +9,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
@@ -95,6 +96,8 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		o.Hang("  ", "--keep-data renames the directories instead.")
 	}
 
+	printProofs(o, plan)
+
 	if all.units != nil {
 		o.Hang("Will be stopped and removed: ", SomeOf(all.units))
 	}
@@ -118,6 +121,23 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	if plan.View.Then != "" {
 		o.Hang("", plan.View.Then)
+	}
+}
+
+// printProofs prints the evidence for the directories of each store, one line for each.
+func printProofs(o *ui.Output, plan *change.Plan) {
+	const most = 5
+
+	proofs := lists.Where(plan.Findings, func(f finding.Finding) bool {
+		return f.Name == decommission.CheckOwnership && f.Result == finding.OK
+	})
+
+	for _, f := range proofs[:min(len(proofs), most)] {
+		o.Hang("Proof for ", f.Summary)
+	}
+
+	if len(proofs) > most {
+		o.Hang("Proof for ", ui.Counted(len(proofs)-most, "more store")+": -v lists it")
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/record"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -42,8 +43,14 @@ type fakeHost struct {
 	// started and pds are what the deploy directory starts, more are further lines of look.sh.
 	started, pds string
 	more         []string
-	// made is how long ago the data was made; "" for a day.
-	made string
+	// age is how long ago the data was created; 0 for a day.
+	age time.Duration
+	// owner is the store that the files of the host identify.
+	owner ownershiptest.Store
+	// rotated is set if no log has the last start.
+	rotated bool
+	// exporterDir is where the exporters run from; "" for the directory in the topology.
+	exporterDir string
 
 	// did are the changes, in order. Those in fail are refused, and after is what happens behind one.
 	did   []string
@@ -58,6 +65,8 @@ func (h *fakeHost) Run(_ context.Context, c Command) (string, error) {
 	what, change := "delete "+args[0], func() { delete(h.dirs, args[0]) }
 
 	switch {
+	case ownershiptest.IsInspection(c):
+		return h.files().Inspect(c, now), nil
 	case strings.Contains(script, "ebb-looks"):
 		return h.look(args[2:]), h.fail["look"]
 	case strings.Contains(script, "ctl mask"):
@@ -81,6 +90,25 @@ func (h *fakeHost) Run(_ context.Context, c Command) (string, error) {
 	return "", h.fail[what]
 }
 
+// files returns the evidence in the directories that exist and are not empty.
+func (h *fakeHost) files() ownershiptest.Files {
+	owner := h.owner
+	owner.Created = now.Add(-cmp.Or(h.age, 24*time.Hour))
+
+	files := owner.Files()
+	if h.rotated {
+		files.Remove(owner.LogDir)
+	}
+
+	for _, dir := range []string{tikvData, tikvRoot} {
+		if h.dirs[dir] == 0 {
+			files.Remove(dir)
+		}
+	}
+
+	return files
+}
+
 // look answers as look.sh does.
 func (h *fakeHost) look(args []string) string {
 	lines := []string{"now 2026-12-22 01:55:00", "units /etc/systemd/system", "machine 7f3a", "mount /"}
@@ -95,6 +123,10 @@ func (h *fakeHost) look(args []string) string {
 		if !path.IsAbs(dir) {
 			lines = append(lines, "unit "+arg)
 			for key, value := range h.unit {
+				if key == "ExecStart" && strings.Contains(arg, "_exporter-") && arg != args[0] {
+					value = cmp.Or(h.exporterDir, "/deploy/monitor-9100") + "/scripts/run_node_exporter.sh"
+				}
+
 				lines = append(lines, key+"="+value)
 			}
 
@@ -111,7 +143,7 @@ func (h *fakeHost) look(args []string) string {
 		}
 
 		if dir == tikvData && h.dirs[dir] > 0 {
-			data = "data " + cmp.Or(h.made, "86400s")
+			data = "data"
 		}
 
 		lines = append(lines,
@@ -196,6 +228,11 @@ func newBench(t *testing.T) *bench {
 		Now:       func() time.Time { return b.clock },
 		Sleep:     b.sleep,
 		Say:       func(string) {},
+	}
+
+	b.owner = ownershiptest.Store{
+		ClusterID: b.site.Snap.ClusterID(), ID: 4, Address: tikvAddress, PD: "10.0.0.1:2379",
+		DeployDir: tikvRoot, DataDir: tikvData, LogDir: tikvRoot + "/log",
 	}
 
 	b.site.Inventory = b.parse("tikv_servers: [{host: 10.0.0.4, ignore_exporter: true}]")

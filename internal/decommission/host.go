@@ -17,6 +17,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/ownership"
 	"ebb/internal/record"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -94,7 +95,7 @@ func (s *Site) deploymentOf(n *topology.Node) deployment {
 	if n.Instance != nil {
 		d.node = d.ID
 	} else {
-		d.Instance = cmp.Or(s.Removed.Of(d.id).Instance, s.instanceOf(n.Store))
+		d.Instance = s.storedInstance(n.Store)
 	}
 
 	d.login = topology.JoinHostPort(d.ManageHost, d.SSHPort)
@@ -105,6 +106,21 @@ func (s *Site) deploymentOf(n *topology.Node) deployment {
 	d.dirs = slices.DeleteFunc(d.dirs, func(dir string) bool { return dir == "" })
 
 	return d
+}
+
+// storedInstance returns the instance of a store that the topology does not have, from ebb's keys if they
+// have one. They can add addresses and ports to those that PD knows, but cannot hide any from the checks.
+func (s *Site) storedInstance(store *cluster.Store) *topology.Instance {
+	known, stored := s.instanceOf(store), s.Removed.Of(store.ID).Instance
+	if stored == nil {
+		return known
+	}
+
+	in := *stored
+	in.StoreAddress, in.StatusAddress = store.Address, cmp.Or(store.StatusAddress, in.StatusAddress)
+	in.Ports = lists.AppendNew(slices.Clone(in.Ports), known.Ports...)
+
+	return &in
 }
 
 // instanceOf returns a store as the topology would have it, as far as PD knows.
@@ -187,7 +203,7 @@ func (d *deployment) advice(err error) string {
 			"loginctl enable-linger"
 	}
 
-	if errors.Is(err, errDiskHangs) {
+	if errors.Is(err, ownership.ErrDiskHung) {
 		return "check the disk, on " + d.ManageHost + ": dmesg | tail"
 	}
 

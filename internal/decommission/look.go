@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"ebb/internal/diagnose"
-	"ebb/sshexec"
+	"ebb/internal/ownership"
 	"ebb/topology"
 )
 
@@ -68,13 +68,9 @@ type seenDir struct {
 	resolved string // with all symbolic links followed
 	exists   bool
 	bytes    uint64 // on this file system only, as du counts
-	// data is set if a store has its data right there; age is how long ago RocksDB made it, as in
-	// "86400s"; it can be missing.
+	// data is set if a store has its data right there.
 	data bool
-	age  string
 }
-
-var errDiskHangs = fmt.Errorf("its disk %w", sshexec.ErrNoAnswer)
 
 // askHost asks a host about the store, with one command. more are further arguments of look.sh.
 func (d *deployment) askHost(ctx context.Context, h Host, aim string, more ...string) (*hostView, error) {
@@ -98,7 +94,7 @@ func (d *deployment) askHost(ctx context.Context, h Host, aim string, more ...st
 		err = fmt.Errorf("the answer is not complete: %q", out)
 
 	case aim == whatGoes && (v.diskHangs() || slices.ContainsFunc(asked, v.lacks)):
-		err = errDiskHangs
+		err = ownership.ErrDiskHung
 
 	default:
 		return v, nil
@@ -129,13 +125,11 @@ func readView(out string) *hostView {
 			v.units[value] = current
 
 		case key == "dir" && len(fields) == 5 && v.lacks(fields[0]): // the first one has the size
-			age, data := strings.CutPrefix(fields[4], "data")
 			v.dirs[fields[0]] = seenDir{
 				resolved: fields[1],
 				exists:   fields[2] != "",
 				bytes:    kibibytes(fields[3]),
-				data:     data,
-				age:      strings.TrimSpace(age),
+				data:     strings.HasPrefix(fields[4], "data"),
 			}
 
 		case key == "mount":

@@ -8,7 +8,6 @@ shift 2
 say() { printf '%s\n' "$*"; }
 
 echo "now $(date '+%F %T')"
-began=$(date +%s)
 echo "units $units"
 # This stays with a machine, also when it gets another name or address. Copies of a virtual machine can
 # share the first id, and only root can read the second one.
@@ -160,10 +159,7 @@ disks() {
       exists=exists
       [ -z "$own" ] || [ "$what" != size ] || size=$(du -skx -- "$dir" | cut -f 1)
     fi
-    if [ -e "$dir/db" ] || [ -e "$dir/raft-engine" ] || [ -e "$dir/flash" ]; then
-      made=$(stat -c %Y -- "$dir/db/IDENTITY" "$dir/flash/db/IDENTITY" | head -n 1)
-      data="data ${made:+$((began - ${made:-0}))s}"
-    fi
+    if [ -e "$dir/db" ] || [ -e "$dir/raft-engine" ] || [ -e "$dir/flash" ]; then data=data; fi
     printf 'dir %s\t%s\t%s\t%s\t%s\n' "$dir" "$(readlink -m -- "$dir")" "$exists" "$size" "$data"
     if [ "$what" = why ] && [ -n "$own" ]; then
       # A TiKV needs some space to start.

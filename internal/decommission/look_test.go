@@ -16,6 +16,7 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/diagnose"
+	"ebb/internal/ownership"
 	"ebb/topology"
 )
 
@@ -24,10 +25,12 @@ import (
 type localHost struct {
 	t   *testing.T
 	bin string
+	// prefix is a command that runs the commands.
+	prefix []string
 }
 
 func newLocalHost(t *testing.T, systemctl string) localHost {
-	h := localHost{t, t.TempDir()}
+	h := localHost{t: t, bin: t.TempDir()}
 	h.write(filepath.Join(h.bin, "systemctl"), "#!/bin/sh\n"+systemctl)
 
 	return h
@@ -42,12 +45,30 @@ func (h localHost) write(file, text string) {
 }
 
 func (h localHost) Run(ctx context.Context, c Command) (string, error) {
-	cmd := exec.CommandContext(ctx, c.Argv[0], c.Argv[1:]...)
+	argv := slices.Concat(h.prefix, c.Argv)
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), "PATH="+h.bin+":"+os.Getenv("PATH"), "HOME="+h.bin)
 
 	out, err := cmd.Output()
 
 	return string(out), err
+}
+
+// confirm returns the proof for a directory that a person has confirmed.
+func (h localHost) confirm(dir string) ownership.Proof {
+	h.t.Helper()
+
+	evidence, err := ownership.Inspect(h.t.Context(), h, []string{dir})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+
+	proof, err := evidence.Check(ownership.Claim{Confirmed: []string{dir}, ReadAt: time.Now()}).Prove(dir)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+
+	return proof
 }
 
 // deployedIn is a store with these directories, and a unit of its user.
@@ -201,7 +222,7 @@ func TestRealDirectories(t *testing.T) {
 	}
 
 	dirs := h.look(deployedIn(odd, link), whatGoes, "="+odd, "="+root+"/none").dirs
-	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data || !strings.HasSuffix(d.age, "s") {
+	if d := dirs[odd]; !d.exists || d.resolved != odd || d.bytes < 1<<20 || !d.data {
 		t.Errorf("directory: %+v", d)
 	}
 
@@ -210,7 +231,7 @@ func TestRealDirectories(t *testing.T) {
 	}
 
 	do := func(kind change.Kind, dir, to string) error {
-		_, err := h.Run(t.Context(), removal(kind, dir, to))
+		_, err := h.Run(t.Context(), removal(kind, h.confirm(dir), to))
 		return err
 	}
 	if do(StepDelete, link, "") == nil || do(StepRename, odd, outside) == nil {
@@ -234,8 +255,63 @@ func TestRealDirectories(t *testing.T) {
 		t.Error(err)
 	}
 
-	if do(StepDelete, "/proc", "") == nil {
-		t.Error("deleted what is mounted")
+}
+
+// The removal script verifies on the host that the directory is still the one that was inspected.
+func TestRemovalVerifiesTheProof(t *testing.T) {
+	for name, change := range map[string]func(h localHost, dir string){
+		"another database":   func(h localHost, dir string) { h.write(dir+"/db/IDENTITY", "other") },
+		"a further database": func(h localHost, dir string) { h.write(dir+"/x/db/IDENTITY", "other") },
+		"another directory": func(h localHost, dir string) {
+			_ = os.Rename(dir, dir+".old")
+			h.write(dir+"/db/IDENTITY", "own")
+		},
+	} {
+		h := newLocalHost(t, "")
+		root, _ := filepath.EvalSymlinks(t.TempDir())
+		dir := root + "/data"
+
+		h.write(dir+"/db/IDENTITY", "own")
+		proof := h.confirm(dir)
+		change(h, dir)
+
+		_, err := h.Run(t.Context(), removal(StepDelete, proof, ""))
+		if _, gone := os.Stat(dir + "/db/IDENTITY"); err == nil || gone != nil {
+			t.Errorf("%s: removal returned %v; the data: %v", name, err, gone)
+		}
+	}
+
+	if _, err := newLocalHost(t, "").Run(t.Context(), removal(StepDelete, ownership.Proof{}, "")); err == nil {
+		t.Error("removal ran without a proof")
+	}
+}
+
+// A deletion that fails leaves the evidence, so the next run can prove the directory again.
+func TestRemovalDeletesEvidenceLast(t *testing.T) {
+	h := newLocalHost(t, "")
+	root, _ := filepath.EvalSymlinks(t.TempDir())
+	dir := root + "/deploy"
+
+	evidence := []string{"data/db/IDENTITY", "data/last_tikv.toml", "log/tikv.log", "scripts/run_tikv.sh", "conf/tiflash.toml"}
+	for _, name := range append(evidence, "data/db/000021.sst") {
+		h.write(dir+"/"+name, "x")
+	}
+
+	proof := h.confirm(dir)
+	h.write(h.bin+"/find", "#!/bin/sh\nPATH=${PATH#*:} find \"$@\"\ncase $* in *-delete) exit 1 ;; esac")
+
+	if _, err := h.Run(t.Context(), removal(StepDelete, proof, "")); err == nil {
+		t.Fatal("removal ignored a failure")
+	}
+
+	if _, err := os.Stat(dir + "/data/db/000021.sst"); err == nil {
+		t.Error("the first pass deleted no data")
+	}
+
+	for _, name := range evidence {
+		if _, err := os.Stat(dir + "/" + name); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
@@ -256,11 +332,11 @@ func TestRealMounts(t *testing.T) {
 		h, disk := newLocalHost(t, ""), t.TempDir()
 		h.write(disk+"/IDENTITY", "")
 		dir := filepath.Join(t.TempDir(), "tikv 1")
-		c := removal(tt.kind, dir, "")
-		const mount = `mkdir -p "$2" && mount --bind "$1" "$2" && shift 2 && exec "$@"`
-		c.Argv = append([]string{"unshare", "-rm", "sh", "-c", mount, "sh", disk, dir + tt.at}, c.Argv...)
 
-		_, err := h.Run(t.Context(), c)
+		const mount = `mkdir -p "$2" && mount --bind "$1" "$2" && shift 2 && exec "$@"`
+		h.prefix = []string{"unshare", "-rm", "sh", "-c", mount, "sh", disk, dir + tt.at}
+
+		_, err := h.Run(t.Context(), removal(tt.kind, h.confirm(dir), ""))
 		if files, _ := os.ReadDir(disk); (err == nil) != tt.emptied || (len(files) == 0) != tt.emptied {
 			t.Errorf("%+v: %v; on the disk: %v", tt, err, files)
 		}
@@ -348,12 +424,12 @@ func TestFindInstance(t *testing.T) {
 	h, deploy := newLocalHost(t, ""), t.TempDir()
 	h.write(deploy+"/scripts/run_tikv.sh", "exec bin/tikv-server --data-dir \"/data/kv\"\n")
 	h.write(deploy+"/conf/tiflash.toml", "[storage.main]\ndir = [\"/data/a\", \"/data/b\"]\n")
-	h.write(h.bin+"/.config/systemd/user/kv.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
+	h.write(h.bin+"/.config/systemd/user/kv-1.service", "ExecStart="+deploy+"/scripts/run_tikv.sh")
 
 	c := Cleaning{deployment: *deployedIn(), prune: new(Prune)}
 	c.DeployDir = deploy
 
-	if err := c.findInstance(t.Context(), h); fmt.Sprint(c.Unit, c.DataDirs) != "kv.service[/data/kv /data/a /data/b]" {
+	if err := c.findInstance(t.Context(), h); fmt.Sprint(c.Unit, c.DataDirs) != "kv-1.service[/data/kv /data/a /data/b]" {
 		t.Errorf("%s, %q, %v", c.Unit, c.DataDirs, err)
 	}
 }
@@ -364,10 +440,11 @@ func TestRemovalOnAFrozenDisk(t *testing.T) {
 	dir, _ := filepath.EvalSymlinks(t.TempDir())
 
 	h.write(dir+"/data/db", "")
+	proof := h.confirm(dir + "/data")
 	h.write(h.bin+"/touch", "#!/bin/sh\nwhile [ -e $0 ]; do sleep 0.05; done")
 	h.write(h.bin+"/timeout", "#!/bin/sh\nshift; PATH=${PATH#*:} exec timeout 0.01 \"$@\"")
 
-	_, err := h.Run(t.Context(), removal(StepDelete, dir+"/data", ""))
+	_, err := h.Run(t.Context(), removal(StepDelete, proof, ""))
 
 	if _, gone := os.Stat(dir + "/data/db"); err == nil || gone != nil {
 		t.Errorf("%v; the data: %v", err, gone)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -15,7 +16,9 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/ownership"
 	"ebb/internal/record"
+	"ebb/internal/validate"
 	"ebb/sshexec"
 	"ebb/topology"
 )
@@ -55,6 +58,11 @@ type Prune struct {
 	Agreed     record.Agreements
 	OnlyAgreed bool
 
+	// Disks are the data directories that earlier runs have seen.
+	Disks record.Disks
+	// Confirmed are the directories that are removed although evidence is missing.
+	Confirmed []HostDir
+
 	// Status asks the process of a store what it holds; nil if it does not answer.
 	Status func(ctx context.Context, h Host, address string) *StoreStatus
 
@@ -82,9 +90,15 @@ type Cleaning struct {
 	Postponed error
 
 	goes topology.DeletionPlan
+	// removedFirst are the instances that do not remain on the host: this one, and those cleaned before it.
+	removedFirst map[*topology.Instance]bool
 	// candidates are other records of PD at its address, and successor is the store that has it now.
 	candidates []cluster.Store
 	successor  *cluster.Store
+
+	// ownership is nil if the host could not be inspected. proofs has the directories of goes, by path.
+	ownership *ownership.Report
+	proofs    map[string]ownership.Proof
 
 	seen    *hostView // nil if the host could not be asked
 	begunOn string    // the machine on which a run has begun to delete
@@ -106,7 +120,8 @@ func (p *Prune) Select(nodes []topology.Node) {
 
 		if n.Instance != nil {
 			gone[n.Instance] = true
-			c.divide(gone)
+			c.removedFirst = maps.Clone(gone)
+			c.divide()
 		} else {
 			// The host of a store with a successor is not asked, but can be called destroyed.
 			c.successor = topology.Successor(p.Snap.Stores, n.Store)
@@ -119,7 +134,7 @@ func (p *Prune) Select(nodes []topology.Node) {
 				continue
 			}
 
-			c.divide(nil)
+			c.divide()
 		}
 
 		p.Cleanings = append(p.Cleanings, c)
@@ -144,8 +159,8 @@ func (c *Cleaning) name() string { return cmp.Or(c.node, c.address) }
 
 // divide decides what goes with the store: what no instance needs but those that are gone, as far
 // as that was agreed to.
-func (c *Cleaning) divide(gone map[*topology.Instance]bool) {
-	c.goes = topology.PlanDeletion(c.Inventory, c.Instance, gone, c.Tenants)
+func (c *Cleaning) divide() {
+	c.goes = topology.PlanDeletion(c.Inventory, c.Instance, c.removedFirst, c.Tenants)
 	c.dirs, c.Withheld = nil, nil
 
 	if agreed, ok := c.prune.Agreed.Of(c.Key(), c.ID); ok && agreed.Host == c.login {
@@ -237,6 +252,8 @@ func (p *Prune) Agreements(command string) (list []record.Agreement) {
 // Preview adds to the plan of a scale-in what will stay on the hosts, and logs in to each: a login
 // that is refused is found out now, and not hours later. It returns the hosts that do not answer,
 // which can do so by then.
+//
+// It also collects the evidence while the stores run; see [Prune.SaveDisks].
 func (p *Prune) Preview(
 	ctx context.Context, plan *change.Plan, timeout time.Duration,
 ) (silent []string, err error) {
@@ -247,6 +264,9 @@ func (p *Prune) Preview(
 		}
 
 		c.Postponed = err
+		if err == nil && c.inspectOwnership(ctx, h, p.snapshotStores()) == nil { // prune inspects the host again
+			c.previewOwnership()
+		}
 	})
 
 	for _, c := range p.Cleanings {
@@ -263,6 +283,15 @@ func (p *Prune) Preview(
 	}
 
 	return slices.Compact(silent), nil
+}
+
+// previewOwnership warns now if the directories could not be removed later.
+func (c *Cleaning) previewOwnership() {
+	for _, err := range c.proveDeletions() {
+		c.check(finding.Warning, CheckOwnership,
+			fmt.Sprintf("%s will not be pruned without your help: on %s, %v", c.name(), c.ManageHost, err),
+			"check the directories of the node in the topology")
+	}
 }
 
 // unanswered reports whether an error says that a host is down or hangs, which can pass.
@@ -468,6 +497,15 @@ func (c *Cleaning) inspect(ctx context.Context) (Host, error) {
 		}
 	}
 
+	now := c.prune.census.storeReading
+	if now.stores == nil { // the check of the census is inconclusive then
+		now = c.snapshotStores()
+	}
+
+	if err := c.inspectOwnership(ctx, h, now); err != nil {
+		return h, err
+	}
+
 	more := slices.Clone(c.goes.ExporterUnits)
 
 	for _, dir := range c.goes.Deletions {
@@ -518,7 +556,9 @@ func (c *Cleaning) findInstance(ctx context.Context, h Host) error {
 	for line := range strings.Lines(out) {
 		switch kind, value, _ := strings.Cut(strings.TrimSpace(line), "\t"); kind {
 		case "unit":
-			c.Unit = value
+			if validate.Unit(value) == nil {
+				c.Unit = value
+			}
 
 		case "unknown":
 			c.refuse("paths",
@@ -526,14 +566,14 @@ func (c *Cleaning) findInstance(ctx context.Context, h Host) error {
 
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {
-				if path.IsAbs(dir) {
-					c.DataDirs = append(c.DataDirs, path.Clean(dir))
+				if dir = path.Clean(dir); validate.Path(dir) == nil {
+					c.DataDirs = append(c.DataDirs, dir)
 				}
 			}
 		}
 	}
 
-	c.divide(nil)
+	c.divide()
 
 	return nil
 }
@@ -547,13 +587,13 @@ func (c *Cleaning) planSteps() bool {
 			c.planUnit(name)
 		}
 
-		for _, dir := range c.goes.Deletions {
+		for _, dir := range c.deletionOrder() {
 			c.planDir(dir)
 		}
 	}
 
 	// An old TiKV could start with data that stays.
-	endsClean := found && c.Withheld == nil
+	endsClean := found && c.Withheld == nil && len(c.remainingDataDirs()) == 0
 	endsClean = endsClean && !slices.ContainsFunc(c.goes.Refused, func(kept topology.Refusal) bool {
 		return kept.Why == topology.DataDir && c.seen.dirs[kept.Path].data
 	})
@@ -576,7 +616,9 @@ func (c *Cleaning) planSteps() bool {
 	c.add(s, func(ctx context.Context) error {
 		err := c.note(ctx, record.RemovedHost{Clean: endsClean, Destroyed: destroyed, BegunOn: c.begunOn})
 		if err == nil && endsClean {
-			err = record.EndAgreement(ctx, c.Record, c.Key())
+			err = errors.Join(
+				record.EndAgreement(ctx, c.Record, c.Key()),
+				record.DeleteDisk(ctx, c.Record, c.ownership.Fingerprints().StoreID))
 		}
 
 		c.finished = err == nil // no step of a host is made after one that has failed
@@ -624,6 +666,10 @@ func (c *Cleaning) begin(ctx context.Context) error {
 		change.Err(VerbPrune, []finding.Finding{c.drained(ctx, now)}),
 		c.taken(now.stores, c.seen.value("started")))
 	if err != nil {
+		return err
+	}
+
+	if err := c.saveDisk(ctx); err != nil {
 		return err
 	}
 
@@ -720,10 +766,14 @@ func (c *Cleaning) planDir(dir topology.Directory) {
 		s.Kind, s.Text = StepEmpty, "delete everything in "+at+", which is a mount point"
 	}
 
-	c.addCommand(s, removal(s.Kind, s.Path, s.To))
+	c.addCommand(s, removal(s.Kind, c.proofs[dir.Path], s.To))
 }
 
-// removal deletes a directory, or what is in it, or renames it. The command stays on one file system and
+// removal deletes the directory of a proof, or what is in it, or renames it. It is the only command of ebb
+// that removes data of a store, and it fails if the directory is no longer the one that was inspected.
+// The evidence is deleted last, so that a deletion that is interrupted or fails can be resumed.
+//
+// The command stays on one file system and
 // follows no symbolic link: whoever owns a directory above could put one there at any moment, and root
 // must not follow it. So it changes into the directory, and compares where that leads: the kernel names
 // the working directory without symbolic links. What follows acts on names in there. A bind mount of the
@@ -732,8 +782,9 @@ func (c *Cleaning) planDir(dir topology.Directory) {
 //
 // Nothing can end a deletion on a disk that hangs, and it has hours. So a small write comes first, for
 // which no one waits longer than 20 s.
-func removal(kind change.Kind, dir, to string) Command {
-	const enter = `mounted=$(while read -r _ _ _ _ at _; do
+func removal(kind change.Kind, proof ownership.Proof, to string) Command {
+	const enter = `[ -n "$1" ] || { echo "no proof of ownership" >&2; exit 1; }
+mounted=$(while read -r _ _ _ _ at _; do
   case $at in "$6" | "$6"/*) printf '%s\n' "$at" ;; esac
 done </proc/self/mountinfo) || exit
 [ "$(printf %s "$mounted" | uniq)" = "$4" ] || { echo "the mounts at $1 have changed" >&2; exit 1; }
@@ -742,13 +793,23 @@ cd -P -- "$2" || exit
 [ ! -L "./$3" ] || { echo "$1 is a symbolic link now" >&2; exit 1; }
 (exec 2>/dev/null; { touch -ch -- "./$3"; echo; } &) | timeout 20 head -n 1 >/dev/null ||
   { echo "the disk of $1 does not answer" >&2; exit 1; }
+[ "$(stamp "./$3")" = "$7" ] || { echo "$1 has changed since it was inspected" >&2; exit 1; }
 `
 
+	const deleteFiles = `target=./$3
+delete() { find "$target" -xdev ! -type d "$@" -delete; }
+delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' ! -name 'run_*.sh' ! -name 'ti*.toml' &&
+  delete \( -name IDENTITY -o -name last_tikv.toml \) &&
+  delete -name '*tikv*.log' &&
+  `
+
 	script := map[change.Kind]string{
-		StepDelete: `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
-		StepEmpty:  `find . -xdev -mindepth 1 -delete`,
+		StepDelete: deleteFiles + `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
+		StepEmpty:  deleteFiles + `find . -xdev -mindepth 1 -delete`,
 		StepRename: `[ ! -e "./$5" ] && [ ! -L "./$5" ] && mv -T -- "./$3" "./$5"`,
 	}[kind]
+
+	dir := proof.Dir()
 
 	parent, name, mount := path.Dir(dir), path.Base(dir), ""
 	if kind == StepEmpty {
@@ -757,8 +818,8 @@ cd -P -- "$2" || exit
 
 	return Command{
 		Argv: []string{
-			"sh", "-c", enter + script, "sh",
-			dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir),
+			"sh", "-c", ownership.ShellFunctions + enter + script, "sh",
+			dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir), proof.Stamp(),
 		},
 		Timeout: 6 * time.Hour, // terabytes on a slow disk
 		Doing:   fmt.Sprintf("%s %s", kind, dir),

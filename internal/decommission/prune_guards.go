@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"path"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/ownership"
 	"ebb/sshexec"
 	"ebb/topology"
 )
@@ -26,8 +28,6 @@ const (
 	// regionReports is how long a Region may take to report its leader to a PD leader that is new
 	// (TiKV pd-heartbeat-tick-interval, 60 s).
 	regionReports = 65 * time.Second
-	// clockSkew is how much the clocks of two hosts may differ.
-	clockSkew = 10 * time.Minute
 )
 
 // census is PD's count of the peers on all stores: the second opinion before a byte is deleted.
@@ -70,10 +70,7 @@ func (p *Prune) settle(ctx context.Context) error {
 		}
 	}
 
-	stores := storeReading{
-		stores: cluster.IndexStores(p.Snap.Stores),
-		readAt: p.Snap.ReadAt,
-	}
+	stores := p.snapshotStores()
 
 	for p.leaderless = math.MaxInt; wait == 0 || p.Sleep(ctx, wait) == nil; wait = regionReports {
 		if wait > 0 {
@@ -205,11 +202,25 @@ func (c *Cleaning) judge(ctx context.Context) {
 		return
 	}
 
+	failures := c.proveDeletions()
+
+	if failures != nil && c.prune.Destroyed { // another machine, or another disk, has taken its place
+		c.seen = nil
+		c.check(finding.Warning, "host",
+			fmt.Sprintf("nothing on %s is stopped or deleted: %v", c.login, failures[0]), "")
+
+		return
+	}
+
+	c.reportOwnership(failures)
+	c.keepUnprovenExporters()
+
 	if c.Snap.Store(c.id).Gone() { // of a store in use it was said that it holds Regions
 		c.guardProcess(ctx, host)
 	}
 
 	c.warnKept()
+	c.warnRemaining()
 	c.guardOwner()
 	c.guardUnit()
 	c.guardData()
@@ -219,6 +230,8 @@ func (c *Cleaning) judge(ctx context.Context) {
 	}
 
 	switch {
+	case failures != nil:
+
 	case !c.found():
 		c.check(finding.Warning, "host",
 			fmt.Sprintf("nothing of store %d is on %s: it is another machine, or its disk was emptied",
@@ -244,14 +257,23 @@ func (c *Cleaning) found() bool {
 	case c.seen == nil:
 		return false
 
-	case c.id == 0, c.resumes():
+	case c.ownership.Found(), c.hasConfirmedDir():
 		return true
 
-	case c.seen.value("started") != "":
-		return topology.SameAddress(c.seen.value("started"), c.address)
+	case !c.isInTopology(): // stored state alone must not make ebb stop or remove a unit
+		return c.resumes() && !c.hasUnits()
 	}
 
-	return c.hasData() || c.seen.unit.exists()
+	return c.id == 0 || c.resumes() || c.seen.unit.exists()
+}
+
+func (c *Cleaning) hasConfirmedDir() bool {
+	return slices.ContainsFunc(c.Dirs(), func(dir string) bool { return c.proofs[dir].Basis() == ownership.Confirmation })
+}
+
+// hasUnits reports whether the unit of the store, or of an exporter that goes with it, exists.
+func (c *Cleaning) hasUnits() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(c.seen.units)), unit.exists)
 }
 
 // resumes reports whether an earlier run has begun to delete on this very machine.
@@ -303,11 +325,11 @@ func (c *Cleaning) unseen(err error, loggedIn bool) {
 // guardProcess: the store itself must agree that it has left. PD may have called it Tombstone too
 // early, and whoever is between here and PD may say anything.
 func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
-	if c.StatusAddress == "" {
-		return
+	var s *StoreStatus
+	if c.StatusAddress != "" {
+		s = c.prune.Status(ctx, host, c.StatusAddress)
 	}
 
-	s := c.prune.Status(ctx, host, c.StatusAddress)
 	if s == nil {
 		// A TiKV that PD calls Tombstone ends right after each start, and serves nothing.
 		if c.seen.unit["ActiveState"] == "active" && c.seen.ports != nil {
@@ -317,7 +339,7 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 				fmt.Sprintf(
 					"let this machine reach %s; or stop the process with systemctl stop %s, "+
 						"and run the command again",
-					c.StatusAddress, c.Unit))
+					cmp.Or(c.StatusAddress, "its status port"), c.Unit))
 		}
 
 		return
@@ -372,7 +394,10 @@ func (c *Cleaning) guardOwner() {
 
 	for _, t := range all {
 		for _, other := range t.Instances {
-			if c.node == "" && here(other.Host) && other.Unit == c.Unit {
+			sameStore := here(other.Host) && other.Unit == c.Unit ||
+				other.Role.IsStore() && topology.SameAddress(other.StoreAddress, c.seen.value("started"))
+
+			if !c.isInTopology() && sameStore {
 				c.refuse("paths",
 					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, t.File), byHand)
 			}
@@ -404,8 +429,8 @@ func (c *Cleaning) guardUnit() {
 	}
 
 	u := c.seen.unit
-	if u.exists() && !u.masked() && !strings.Contains(u.program(), c.DeployDir+"/") {
-		c.refuse("identity", fmt.Sprintf("unit %s does not run anything below %s", c.Unit, c.DeployDir),
+	if u.exists() && !c.isStoreUnit(u) {
+		c.refuse("identity", fmt.Sprintf("unit %s does not run the store in %s", c.Unit, c.DeployDir),
 			whose, u.program())
 	}
 
@@ -421,64 +446,34 @@ func (c *Cleaning) guardUnit() {
 	}
 }
 
-// guardData: the data has to be there, on a disk that is mounted.
-func (c *Cleaning) guardData() {
-	missing := !c.hasData()
-
-	for _, dir := range c.DataDirs {
-		seen := c.seen.dirs[dir]
-		missing = missing || !seen.exists && slices.Contains(c.dirs, dir)
-
-		if age, err := time.ParseDuration(seen.age); err == nil {
-			c.guardAge(cmp.Or(c.prune.census.readAt, c.Snap.ReadAt).Add(-age))
-		}
+// isStoreUnit reports whether an existing unit starts the store. If the topology does not name the unit, it
+// must run the start script of a store: other components can have the same deploy directory.
+func (c *Cleaning) isStoreUnit(u unit) bool {
+	if c.isInTopology() {
+		return u.masked() || strings.Contains(u.program(), c.DeployDir+"/")
 	}
+
+	script := fmt.Sprintf("%s/scripts/run_%s.sh", c.DeployDir, c.Role)
+
+	return strings.Contains(u.program(), script) || u.masked() && u["Fenced"] == "" && c.Unit == c.usualUnit()
+}
+
+// guardData refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing
+// data means that the disk was wiped.
+func (c *Cleaning) guardData() {
+	isMissing := func(dir string) bool { return !c.seen.dirs[dir].exists && slices.Contains(c.dirs, dir) }
 
 	disk := c.seen.unmounted(c.DataDirs)
 	if !c.resumes() { // a new operating system does not know which disk has the data
 		disk = cmp.Or(disk, c.seen.value("disk"))
 	}
 
-	switch {
-	case c.id == 0:
+	// prune removes the unit first, so it was not ebb that deleted a directory while the unit is there.
+	partial := c.seen.unit["FragmentPath"] != "" && slices.ContainsFunc(c.DataDirs, isMissing)
 
-	// prune removes the unit first, so it was not ebb that deleted the data.
-	case missing && c.seen.unit["FragmentPath"] != "":
-		c.refuse("paths", "unit "+c.Unit+" is there, but not all data: a disk may not be mounted",
-			fmt.Sprintf(
-				"mount the disk; if the data was deleted by hand, delete %s/%s too, "+
-					"and run the command again",
-				c.seen.value("units"), c.Unit), c.dirs...)
-
-	case !c.hasData() && disk != "":
-		c.refuse("paths", fmt.Sprintf("no data is left, but a disk of %s is not mounted: %s", c.login, disk),
+	if c.id != 0 && disk != "" && (partial || !c.hasData()) {
+		c.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", c.login, disk),
 			"mount the disk to see what it holds, and run the command again", c.dirs...)
-	}
-}
-
-// guardAge: a store makes its data after its cluster has begun, and before its first heartbeat. An
-// address does not tell whose data is there: a new TiKV can have it, of which PD knows nothing yet, or
-// nothing any more after a restore.
-func (c *Cleaning) guardAge(since time.Time) {
-	// PD makes the id of a cluster from the time at which it begins, in Unix seconds
-	// (InitOrGetClusterID, PD 2.0 to master).
-	began := time.Unix(int64(c.Snap.Members.ClusterID>>32), 0)
-
-	if c.id == 0 && !c.prune.KeepData && began.Sub(since) >= clockSkew {
-		c.refuse("identity",
-			fmt.Sprintf("its data is from %s, and this cluster only from %s: it is another cluster's",
-				day(since), day(began)),
-			"keep it: if the PDs of that cluster are lost, "+
-				"it can be brought back with ebb pd restore. To remove the node all the same, "+
-				"add --keep-data, or move the data away")
-	}
-
-	if s := c.Snap.Store(c.id); s != nil && !s.LastHeartbeat.IsZero() && since.Sub(s.LastHeartbeat) > heartbeatsEnd {
-		c.refuse("identity",
-			fmt.Sprintf("its data is newer than the last heartbeat of store %d: it is another store's", c.id),
-			finding.Choose(1,
-				"restart "+c.Unit+", so that it registers with PD",
-				"if it never held data, delete its unit and its directories by hand, and run the command again"))
 	}
 }
 

@@ -36,10 +36,12 @@ func TestRemovalIgnoresSwappedParents(t *testing.T) {
 					t.Fatal(err)
 				}
 
+				h, dir := newLocalHost(t, ""), filepath.Join(own, "tikv")
+				proof := h.confirm(dir)
+
 				stop := swapForever(t, own, link)
-				dir := filepath.Join(own, "tikv")
 				// An error is right as well: the directory may be away at that moment.
-				_, _ = newLocalHost(t, "").Run(t.Context(), removal(kind, dir, dir+".kept"))
+				_, _ = h.Run(t.Context(), removal(kind, proof, dir+".kept"))
 				stop()
 
 				if _, err := os.Stat(precious); err != nil {

@@ -169,18 +169,19 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		}, refused, "", "a PD that"},
 		{"its data is older than the cluster", func(p *pruning) {
 			p.unrecorded()
-			p.Snap.Members.ClusterID = uint64(now.Unix()) << 32
+			p.Snap.Members.ClusterID, p.rotated = uint64(now.Unix())<<32, true
 		}, refused, "", "another cluster's"},
 		{"its data is newer than its last heartbeat", func(p *pruning) {
-			p.made = "3540s"
+			p.age = 3540 * time.Second
 		}, refused, "", "another store's"},
 		{"it has lived for a second only", func(p *pruning) {
-			p.made = "3599s"
+			p.age = 3599 * time.Second
 		}, done, pruned, ""},
 
 		{"its disk is not mounted", func(p *pruning) {
-			p.dirs[tikvData] = 0
+			p.dirs[tikvData], p.more = 0, []string{"unmounted /data"}
 		}, refused, "", "mount the disk"},
+		{"its disk was wiped", func(p *pruning) { p.dirs[tikvData] = 0 }, done, pruned, ""},
 		{"the same after a new installation", func(p *pruning) {
 			p.unit, p.dirs, p.more = noUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
@@ -188,6 +189,74 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.Removed["4"] = record.RemovedHost{ID: 4, BegunOn: "7f3a"}
 			p.unit, p.dirs, p.more = noUnit(), nil, []string{"unmounted /data"}
 		}, refused, "", "not mounted: /data"},
+	})
+}
+
+// forge makes store 4 one that only a key in PD locates, with the instance of the topology as the template.
+func (p *pruning) forge(change func(*topology.Instance)) {
+	in := *p.Inventory.Instance(tikvAddress)
+	change(&in)
+
+	p.Removed["4"] = record.RemovedHost{ID: 4, Address: tikvAddress, Instance: &in, BegunOn: "7f3a"}
+	p.Inventory = p.parse("tikv_servers: [{host: 10.0.0.1}]")
+}
+
+// No directory is removed without proof from the host, and stored state never widens what is removed.
+func TestPruneWantsProof(t *testing.T) {
+	noProof := func(p *pruning) {
+		p.unrecorded()
+		p.rotated = true
+	}
+
+	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
+		{"the log is the proof", func(*pruning) {}, done, pruned, "the log shows its last start as store 4"},
+		{"the logs were rotated", func(p *pruning) { p.rotated = true }, done, pruned, "last_tikv.toml"},
+		{"no proof", noProof, cannotTell, "", "--confirm-dir 10.0.0.4:" + tikvData},
+		{"no proof for a rename", func(p *pruning) {
+			noProof(p)
+			p.KeepData = true
+		}, cannotTell, "", "--keep-data --confirm-dir"},
+		{"a person confirms the directory", func(p *pruning) {
+			noProof(p)
+			p.Confirmed = []HostDir{{"10.0.0.4", tikvData}}
+		}, done, onHost + ", topology", "without proof"},
+		{"a person confirms it on another host", func(p *pruning) {
+			noProof(p)
+			p.Confirmed = []HostDir{{"10.0.0.5", tikvData}}
+		}, cannotTell, "", "--confirm-dir"},
+		{"the data is of another cluster", func(p *pruning) {
+			p.owner.ClusterID++
+			p.Confirmed = []HostDir{{"10.0.0.4", tikvData}}
+		}, refused, "", "--destroyed"},
+		{"the same, and the machine of the store was destroyed", func(p *pruning) {
+			p.owner.ClusterID++
+			p.Destroyed = true
+		}, done, "topology", "stays listed"},
+
+		{"a key locates the store", func(p *pruning) { p.forge(func(*topology.Instance) {}) }, done, onHost + ", records", ""},
+		{"a key locates a live store", func(p *pruning) {
+			p.forge(func(*topology.Instance) {})
+			p.owner.ID = 1
+		}, refused, "", "as store 1"},
+		{"a key names the unit of a neighbour in the same directory", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
+			p.unit["ExecStart"] = tikvRoot + "/scripts/run_pd.sh"
+		}, refused, "", "whose unit"},
+		{"a key names a unit, and nothing identifies the store", func(p *pruning) {
+			p.forge(func(*topology.Instance) {})
+			p.dirs = nil
+		}, done, "", "nothing of store 4"},
+		{"a key hides the neighbours behind another name of the host", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.Host, in.ManageHost, in.IgnoreExporter = "alias", "alias", false })
+			p.Inventory = p.parse("pd_servers: [{host: 10.0.0.4, data_dir: " + tikvRoot + "/pd}, {host: 10.0.0.1}]")
+		}, done, stopping + "delete " + tikvData + ", records", "keep the deploy directory"},
+		{"a key hides the status port", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.StatusAddress, in.Ports = "", nil })
+			p.listens = true
+		}, cannotTell, "", "still runs"},
+		{"the exporters are another cluster's", func(p *pruning) {
+			p.Inventory, p.exporterDir = p.parse("tikv_servers: [{host: 10.0.0.4}]"), "/other"
+		}, done, pruned, "the exporters stay"},
 	})
 }
 

@@ -1,0 +1,347 @@
+package decommission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"ebb/internal/cluster"
+	"ebb/internal/finding"
+	"ebb/internal/lists"
+	"ebb/internal/ownership"
+	"ebb/internal/record"
+	"ebb/internal/shellword"
+	"ebb/internal/validate"
+	"ebb/topology"
+)
+
+// CheckOwnership is the name of the check that proves who owns the directories of a store.
+// If it passes, its summary is the evidence.
+const CheckOwnership = "ownership"
+
+// HostDir is a directory on a host, which a person confirms where ebb finds no proof.
+type HostDir struct {
+	// Host is a name or an address without brackets, and Path is absolute and clean.
+	Host, Path string
+}
+
+// ParseHostDir parses "HOST:PATH". An IPv6 address is written in brackets.
+func ParseHostDir(s string) (HostDir, error) {
+	host, dir, ok := strings.Cut(s, ":/")
+	if !ok {
+		return HostDir{}, fmt.Errorf("invalid directory %q: want HOST:/PATH", s)
+	}
+
+	d := HostDir{strings.Trim(host, "[]"), "/" + strings.TrimSuffix(dir, "/")}
+
+	return d, errors.Join(validate.Host(d.Host), validate.Path(d.Path))
+}
+
+// String returns the form that ParseHostDir accepts.
+func (d HostDir) String() string { return net.JoinHostPort(d.Host, d.Path) }
+
+// isInTopology reports whether the topology describes the store. Otherwise its instance comes from PD or
+// from ebb's keys in PD, and is only a hint where to look.
+func (c *Cleaning) isInTopology() bool { return c.node != "" }
+
+func (c *Cleaning) diskRecord() record.Disk { return c.prune.Disks.Of(c.id, c.address) }
+
+// inspectOwnership collects the evidence in every directory that the store is known to have had.
+// now is a reading of PD's stores from just before.
+func (c *Cleaning) inspectOwnership(ctx context.Context, h Host, now storeReading) error {
+	m := c.Inventory.Monitored
+	dirs := slices.Concat(
+		[]string{c.DeployDir, c.LogDir, m.DeployDir, m.DataDir, m.LogDir},
+		c.DataDirs, c.OtherDirs, c.diskRecord().DataDirs, c.approvedDirs())
+
+	evidence, err := ownership.Inspect(ctx, h, dirs)
+	if err != nil {
+		return fmt.Errorf("inspect %s on its host: %w", c.ID, err)
+	}
+
+	c.ownership = evidence.Check(c.claim(now))
+
+	// The store can have data where the topology no longer points, after an edit of data_dir.
+	in := *c.Instance
+	for _, dir := range c.ownership.DataDirs() {
+		if _, err := c.ownership.Prove(dir); err == nil && !slices.Contains(in.DataDirs, dir) {
+			in.DataDirs = append(slices.Clone(in.DataDirs), dir)
+		}
+	}
+
+	c.Instance = &in
+	c.divide()
+
+	return nil
+}
+
+// approvedDirs returns the paths in the approval of the store. They include those of other stores on the
+// same host that were approved with it.
+func (c *Cleaning) approvedDirs() []string {
+	approval, _ := c.prune.Agreed.Of(c.Key(), c.ID)
+	return approval.Parts
+}
+
+func (c *Cleaning) claim(now storeReading) ownership.Claim {
+	disk := c.diskRecord()
+	claim := ownership.Claim{
+		ClusterID:   c.Snap.ClusterID(),
+		StoreID:     c.id,
+		TiFlash:     c.Role == topology.RoleTiFlash,
+		Addresses:   append(c.Addresses(), c.address, c.StoreAddress),
+		Stores:      now.stores,
+		ReadAt:      now.readAt,
+		PDs:         c.pdEndpoints(),
+		DeployDir:   c.DeployDir,
+		ExporterDir: c.Inventory.Monitored.DeployDir,
+		Recorded:    ownership.Fingerprints{StoreID: disk.StoreID, Digests: disk.Fingerprints},
+	}
+
+	if s := now.stores[c.id]; s != nil {
+		claim.Addresses = append(claim.Addresses, s.PeerAddress)
+	}
+
+	if c.isInTopology() {
+		claim.TopologyDirs = c.DataDirs
+	}
+
+	for _, dir := range c.prune.Confirmed {
+		if topology.SameAddress(dir.Host, c.ManageHost) || c.isInTopology() && topology.SameAddress(dir.Host, c.Host) {
+			claim.Confirmed = append(claim.Confirmed, dir.Path)
+		}
+	}
+
+	return claim
+}
+
+// pdEndpoints returns the addresses by which a store of this cluster knows PD. PD's own member list counts
+// only if the topology names none of the members: a client of PD can add a member with any URL.
+func (s *Site) pdEndpoints() []string {
+	var endpoints []string
+	for _, pd := range s.Inventory.WithRole(topology.RolePD) {
+		endpoints = append(endpoints, pd.ID)
+	}
+
+	if s.Snap.Members == nil || s.Snap.Members.Has(endpoints) {
+		return endpoints
+	}
+
+	for _, m := range s.Snap.Members.Members {
+		for _, url := range m.ClientURLs {
+			_, address, _ := strings.Cut(url, "://")
+			endpoints = append(endpoints, address)
+		}
+	}
+
+	return endpoints
+}
+
+// proveDeletions obtains the proof for each directory that is to be removed. It returns the errors of
+// those without one, and of data directories that stay but belong to another store.
+func (c *Cleaning) proveDeletions() []error {
+	var failures []error
+
+	c.proofs = make(map[string]ownership.Proof)
+
+	for _, dir := range c.goes.Deletions {
+		proof, err := c.ownership.Prove(dir.Path)
+
+		switch {
+		case err == nil:
+			c.proofs[dir.Path] = proof
+		case dir.Why != topology.ExporterDir: // see keepUnprovenExporters
+			failures = append(failures, err)
+		}
+	}
+
+	for _, dir := range append(slices.Clone(c.DataDirs), c.DeployDir) {
+		isDeleted := slices.ContainsFunc(c.Dirs(), func(deleted string) bool { return within(dir, deleted) })
+		isShared := slices.ContainsFunc(c.goes.Others, func(other string) bool { return within(other, dir) })
+
+		if err := c.ownership.Conflict(dir); err != nil && !isDeleted && !isShared {
+			failures = append(failures, err)
+		}
+	}
+
+	return failures
+}
+
+// reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
+// and missing evidence makes it inconclusive.
+func (c *Cleaning) reportOwnership(failures []error) {
+	prune := c.PruneWith + " -N " + cmp.Or(c.node, c.Key())
+	destroyed := "if the disk of the store is gone, leave this host as it is: " + prune + " --destroyed"
+
+	for _, err := range failures {
+		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
+			c.refuse(CheckOwnership,
+				fmt.Sprintf("%s on %s is not this store's: %s", conflict.Dir, c.ManageHost, conflict.Reason),
+				finding.Choose(1, destroyed, "if you know that the data is not needed, delete it by hand first"))
+
+			return
+		}
+	}
+
+	var unproven, reasons []string
+
+	for _, err := range failures {
+		if missing, ok := errors.AsType[*ownership.UnprovenError](err); ok {
+			unproven, reasons = append(unproven, missing.Dir), append(reasons, missing.Dir+": "+missing.Reason)
+		}
+	}
+
+	if unproven == nil {
+		c.reportProofs()
+		return
+	}
+
+	c.check(finding.Unknown, CheckOwnership,
+		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", c.name(), c.ManageHost, strings.Join(unproven, ", ")),
+		finding.Choose(1, "if you have verified that it does: "+prune+c.confirmFlags(unproven), destroyed),
+		reasons...)
+}
+
+// confirmFlags returns the flags that confirm directories, and that keep the other choices of this run.
+func (c *Cleaning) confirmFlags(dirs []string) string {
+	var flags string
+	if c.prune.KeepData {
+		flags = " --keep-data"
+	}
+
+	for _, dir := range c.Dirs() {
+		if c.proofs[dir].Basis() == ownership.Confirmation {
+			dirs = append(dirs, dir)
+		}
+	}
+
+	for _, dir := range dirs {
+		flags += " --confirm-dir " + shellword.Quote(HostDir{c.ManageHost, dir}.String())
+	}
+
+	return flags
+}
+
+// reportProofs names the most significant evidence, and each directory that a person has confirmed.
+func (c *Cleaning) reportProofs() {
+	var best ownership.Proof
+
+	for _, dir := range c.Dirs() {
+		switch proof := c.proofs[dir]; {
+		case proof.Basis() == ownership.Confirmation:
+			c.check(finding.Warning, CheckOwnership,
+				fmt.Sprintf("%s on %s is removed without proof, as --confirm-dir names it", dir, c.ManageHost),
+				"", proof.String())
+		case proof.Basis() > best.Basis():
+			best = proof
+		}
+	}
+
+	if best.Basis() != ownership.Empty {
+		c.check(finding.OK, CheckOwnership, c.name()+": "+best.String(), "")
+	}
+}
+
+// keepUnprovenExporters leaves the exporters on the host unless they are deployed as the topology says.
+// They hold no data, so that is no reason to refuse.
+func (c *Cleaning) keepUnprovenExporters() {
+	dir := c.Inventory.Monitored.DeployDir
+
+	isForeign := func(name string) bool {
+		u := c.seen.units[name]
+		return u.exists() && !u.masked() && !strings.Contains(u.program(), dir+"/")
+	}
+	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
+	isUnproven := func(d topology.Directory) bool { return isExporter(d) && c.proofs[d.Path].Dir() == "" }
+
+	if slices.ContainsFunc(c.goes.ExporterUnits, isForeign) || slices.ContainsFunc(c.goes.Deletions, isUnproven) {
+		c.check(finding.Warning, "paths",
+			fmt.Sprintf("the exporters stay on %s: they are not deployed in %s as the topology says", c.ManageHost, dir),
+			"if no other cluster uses them, remove them by hand")
+
+		c.goes.ExporterUnits, c.goes.Deletions = nil, lists.Without(c.goes.Deletions, isExporter)
+	}
+}
+
+// remainingDataDirs returns the data directories that can hold data of the store after the prune.
+func (c *Cleaning) remainingDataDirs() []string {
+	return lists.Without(c.ownership.DataDirs(), func(dir string) bool {
+		return slices.ContainsFunc(c.Dirs(), func(deleted string) bool { return within(dir, deleted) })
+	})
+}
+
+// warnRemaining names the data directories that stay and that no other warning names.
+func (c *Cleaning) warnRemaining() {
+	for _, dir := range c.remainingDataDirs() {
+		isKept := func(kept topology.Refusal) bool { return within(dir, kept.Path) }
+		isWithheld := func(part string) bool { return within(dir, part) }
+
+		if !slices.ContainsFunc(c.goes.Refused, isKept) && !slices.ContainsFunc(c.Withheld, isWithheld) {
+			c.check(finding.Warning, "paths",
+				fmt.Sprintf("%s stays on %s: it can hold data of %s, but nothing proves that", dir, c.ManageHost, c.name()),
+				"if you have verified that it does: "+c.PruneWith+" -N "+c.Key()+c.confirmFlags([]string{dir}))
+		}
+	}
+}
+
+// deletionOrder returns the directories in the order of their removal. Each is removed before the
+// directory that has the evidence for it, so that an interrupted prune can be resumed.
+func (c *Cleaning) deletionOrder() []topology.Directory {
+	rank := func(dir topology.Directory) int {
+		switch {
+		case dir.Why == topology.ExporterDir:
+			return 0
+		case dir.Why == topology.DeployDir:
+			return 4
+		case dir.Why == topology.LogDir:
+			return 3
+		case c.proofs[dir.Path].Basis() == ownership.Database:
+			return 2
+		}
+
+		return 1
+	}
+
+	return slices.SortedStableFunc(slices.Values(c.goes.Deletions), func(a, b topology.Directory) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
+}
+
+// saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
+func (c *Cleaning) saveDisk(ctx context.Context) error {
+	disk := c.diskRecord()
+	disk.StoreID, disk.Address = cmp.Or(c.id, disk.StoreID), c.address
+
+	if c.ownership == nil {
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, c.DataDirs...)
+	} else {
+		f := c.ownership.Fingerprints()
+		disk.StoreID, disk.Fingerprints = f.StoreID, f.Digests
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, c.ownership.DataDirs()...)
+	}
+
+	if disk.StoreID == 0 {
+		return nil
+	}
+
+	return disk.Write(ctx, c.Record)
+}
+
+// SaveDisks records the data directories that [Prune.Preview] has found, with their fingerprints.
+func (p *Prune) SaveDisks(ctx context.Context) error {
+	for _, c := range p.Cleanings {
+		if err := c.saveDisk(ctx); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// snapshotStores returns the stores of the snapshot that the plan is made from.
+func (s *Site) snapshotStores() storeReading {
+	return storeReading{stores: cluster.IndexStores(s.Snap.Stores), readAt: s.Snap.ReadAt}
+}
