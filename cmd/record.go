@@ -172,7 +172,7 @@ func (k *recordKeys) tell() {
 	}
 }
 
-// List is part of record.Keys, as the next two.
+// List is part of record.Keys, as the next three.
 func (k *recordKeys) List(ctx context.Context, prefix string, each func(key string, value []byte)) error {
 	if k.off == nil {
 		if err := k.pd.List(ctx, prefix, each); !k.here(err) {
@@ -193,6 +193,18 @@ func (k *recordKeys) Write(ctx context.Context, key string, value []byte) error 
 	k.tell()
 
 	return k.file.Write(ctx, key, value)
+}
+
+func (k *recordKeys) Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error) {
+	if k.off == nil {
+		if ok, err = k.pd.Swap(ctx, key, old, value); !k.here(err) {
+			return ok, err
+		}
+	}
+
+	k.tell()
+
+	return k.file.Swap(ctx, key, old, value)
 }
 
 func (k *recordKeys) Hold(

@@ -258,6 +258,8 @@ type response struct {
 	stream io.ReadCloser // in place of body
 	date   time.Time     // by PD's clock; zero if the header is absent
 	took   time.Duration
+	// repeated is set if an earlier attempt of the request may have taken effect.
+	repeated bool
 }
 
 const (
@@ -432,8 +434,12 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 	began, failed := time.Now(), new(UnreachableError)
 	rounds := make(map[int]int) // so far, by how many the answers were worth
 
-	for round := 0; ; round++ {
-		a, err = c.attempt(ctx, bounded, r, round)
+	for round, repeated := 0, false; ; round++ {
+		if a, err = c.attempt(ctx, bounded, r, round); a != nil {
+			a.repeated = repeated
+		}
+
+		repeated = repeated || errors.Is(err, ErrOutcomeUnknown)
 
 		now, again := errors.AsType[*UnreachableError](err)
 		if !again || r.once && errors.Is(err, ErrOutcomeUnknown) {

@@ -74,6 +74,8 @@ type etcdAnswer struct {
 		Name       string
 		ClientURLs []string
 	}
+
+	repeated bool // see response.repeated
 }
 
 func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer, err error) {
@@ -100,6 +102,8 @@ func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer
 	case err != nil:
 		return out, err
 	}
+
+	out.repeated = a.repeated
 
 	// A renewal can send more than one value.
 	if err = json.NewDecoder(bytes.NewReader(a.body)).Decode(&out); err != nil && r.changes {
@@ -193,6 +197,11 @@ type Compare struct {
 // reports whether they did. When the answer is lost, the error matches ErrOutcomeUnknown. etcd
 // takes 128 operations, and in old versions 1.5 MiB.
 func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (bool, error) {
+	out, err := e.txn(ctx, compares, puts, deletes)
+	return out.Succeeded, err
+}
+
+func (e *Etcd) txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (etcdAnswer, error) {
 	conditions, steps := []object{}, []object{}
 
 	for _, c := range compares {
@@ -214,9 +223,38 @@ func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [
 		steps = append(steps, object{"request_delete_range": keys})
 	}
 
-	out, err := e.call(ctx, "kv/txn", object{"compare": conditions, "success": steps})
+	return e.call(ctx, "kv/txn", object{"compare": conditions, "success": steps})
+}
 
-	return out.Succeeded, err
+// Swap sets key to value if it has the value old, and reports whether it did. A nil old requires
+// that the key is absent, and a nil value deletes the key.
+//
+// If a response is lost, Swap reads the key and reports success if it has the new value. Therefore
+// false always means that another writer changed the key, possibly just after this write. After an
+// error, the key may have either value.
+func (e *Etcd) Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error) {
+	puts, deletes := []KV{{Key: []byte(key), Value: value}}, [][2]string(nil)
+	if value == nil {
+		puts, deletes = nil, [][2]string{{key}}
+	}
+
+	out, txnErr := e.txn(ctx, []Compare{{key, old == nil, old}}, puts, deletes)
+	switch {
+	case txnErr == nil && (out.Succeeded || !out.repeated):
+		return out.Succeeded, nil
+	case txnErr != nil && !errors.Is(txnErr, ErrOutcomeUnknown):
+		return false, txnErr
+	}
+
+	found, _, err := e.Range(ctx, key, "", 0)
+	switch {
+	case err != nil:
+		return false, fmt.Errorf("write key %s: %w; read again: %w", key, ErrOutcomeUnknown, err)
+	case value == nil && len(found) == 0, value != nil && len(found) == 1 && bytes.Equal(found[0].Value, value):
+		return true, nil
+	}
+
+	return false, txnErr
 }
 
 // Write puts a key; nil deletes it.

@@ -111,7 +111,7 @@ func Lock(
 
 		var now []byte
 		if err == nil {
-			now, err = get(ctx, keys, key)
+			now, err = Get(ctx, keys, key)
 		}
 
 		other := parseHolder(now)
@@ -137,8 +137,9 @@ func Lock(
 	}
 }
 
-// get returns the value of a key, or nil if the key does not exist.
-func get(ctx context.Context, keys Keys, key string) (value []byte, err error) {
+// Get returns the value of a key without validating it, or nil if the key does not exist. The result
+// can be passed to [Keys.Swap] as the old value.
+func Get(ctx context.Context, keys Keys, key string) (value []byte, err error) {
 	err = keys.List(ctx, key, func(found string, text []byte) {
 		if found == key {
 			value = append([]byte{}, text...) // not nil, even if it is empty
@@ -207,6 +208,20 @@ func (f *FileKeys) read() (map[string]json.RawMessage, error) {
 func (f *FileKeys) Write(_ context.Context, key string, value []byte) error {
 	_, err := f.change(key, value, nil)
 	return err
+}
+
+// Swap implements Keys.
+func (f *FileKeys) Swap(_ context.Context, key string, old, value []byte) (ok bool, err error) {
+	return f.change(key, value, func(now []byte) bool {
+		if old == nil || now == nil {
+			return old == nil && now == nil
+		}
+
+		// The file has values in compact form, which can differ from what the caller wrote.
+		compact, err := json.Marshal(json.RawMessage(old))
+
+		return bytes.Equal(now, old) || err == nil && bytes.Equal(now, compact)
+	})
 }
 
 // Hold implements Keys. A process that is killed leaves the key; see Holder.dead.

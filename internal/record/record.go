@@ -39,6 +39,11 @@ type Keys interface {
 	List(ctx context.Context, prefix string, each func(key string, value []byte)) error
 	// Write puts a key; nil deletes it.
 	Write(ctx context.Context, key string, value []byte) error
+	// Swap sets key to value if it has the value old, and reports whether it did. A nil old requires
+	// that the key is absent, and a nil value deletes the key. False means that another writer has
+	// changed the key: a lost response is resolved by reading. After an error, the key may have
+	// either value. Values must be JSON.
+	Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error)
 	// Hold puts a key that ends with this process, at the latest after some seconds. If
 	// the key exists with another value than was, nothing is changed and ok is false; was
 	// is nil for a key that must not exist. held ends at release, or when the key was lost.

@@ -316,3 +316,70 @@ func TestClusterOf(t *testing.T) {
 		}
 	}
 }
+
+func TestSwap(t *testing.T) {
+	const key = "/ebb/x"
+
+	one, two := []byte(`{"n": 1}`), []byte(`2`)
+
+	for name, place := range places {
+		t.Run(name, func(t *testing.T) {
+			keys := place(t)()
+
+			for _, step := range []struct {
+				name       string
+				old, value []byte
+				want       bool
+			}{
+				{"update an absent key", one, two, false},
+				{"create", nil, one, true},
+				{"create again", nil, one, false},
+				{"update from a stale value", two, two, false},
+				{"update", one, two, true},
+				{"delete a stale value", one, nil, false},
+				{"delete", two, nil, true},
+				{"delete again", two, nil, false},
+			} {
+				if ok, err := keys.Swap(t.Context(), key, step.old, step.value); ok != step.want || err != nil {
+					t.Fatalf("%s: Swap = %v, %v; want %v", step.name, ok, err, step.want)
+				}
+			}
+
+			if value, err := record.Get(t.Context(), keys, key); value != nil || err != nil {
+				t.Errorf("Get after the deletion = %q, %v", value, err)
+			}
+		})
+	}
+}
+
+func TestSwapResolvesLostResponse(t *testing.T) {
+	const key = "/ebb/x"
+
+	overwrite := func(pd *pdtest.PD) { pd.Put(key, []byte("3")) }
+
+	for name, tt := range map[string]struct {
+		fault pdtest.Fault
+		value []byte
+		want  bool
+	}{
+		"update":                    {pdtest.Fault{LoseReply: true}, []byte("2"), true},
+		"deletion":                  {pdtest.Fault{LoseReply: true}, nil, true},
+		"every response is lost":    {pdtest.Fault{LoseReply: true, Times: -1}, []byte("2"), true},
+		"truncated response":        {pdtest.Fault{Truncate: 3}, []byte("2"), true},
+		"another writer came first": {pdtest.Fault{Status: 503, Then: overwrite}, []byte("2"), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pd := pdtest.New(t, pdtest.V8_5)
+			pd.Put(key, []byte("1"))
+			tt.fault.On = "POST /v3/kv/txn"
+			pd.Inject(tt.fault)
+
+			client, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs(), Timeout: 2 * time.Second})
+			must(t, err)
+
+			if ok, err := client.Keys().Swap(t.Context(), key, []byte("1"), tt.value); ok != tt.want || err != nil {
+				t.Errorf("Swap = %v, %v; want %v", ok, err, tt.want)
+			}
+		})
+	}
+}
