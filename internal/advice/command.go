@@ -1,0 +1,167 @@
+package advice
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"ebb/internal/cluster"
+	"ebb/internal/shellword"
+)
+
+// Action is a command of ebb. Its value is the words that follow "ebb" on a command line.
+type Action string
+
+// The actions that advice can recommend.
+const (
+	Audit         Action = "audit"
+	CancelOffline Action = "cancel-offline"
+	Check         Action = "check"
+	Diagnose      Action = "diagnose"
+	Display       Action = "display"
+	Explain       Action = "explain"
+	Fence         Action = "fence"
+	ForceRemove   Action = "force-remove"
+	Jobs          Action = "jobs"
+	Orphans       Action = "orphans"
+	OrphansApply  Action = "orphans apply"
+	PDBackup      Action = "pd backup"
+	PDHealth      Action = "pd health"
+	PDRestore     Action = "pd restore"
+	PDResume      Action = "pd resume"
+	Prune         Action = "prune"
+	Region        Action = "region"
+	Report        Action = "report"
+	Resume        Action = "resume"
+	ScaleIn       Action = "scale-in"
+	TuneApply     Action = "tune apply"
+	TuneRestore   Action = "tune restore"
+	Watch         Action = "watch"
+)
+
+// On returns the command that runs the action on a cluster and, optionally, on some of its stores.
+// See [Command.Cluster] for the form of clusterArgs.
+func (a Action) On(clusterArgs string, stores ...cluster.StoreID) Command {
+	return Command{Action: a, Cluster: clusterArgs, Stores: stores}
+}
+
+// Command is a command line of ebb.
+type Command struct {
+	Action Action
+
+	// Cluster holds the arguments with which this run selected the cluster and logged in to its
+	// hosts, such as "prod --ssh system". They are opaque, and already quoted for a shell.
+	Cluster string
+
+	// Args are positional arguments other than the cluster, such as the ID of a Region.
+	Args []string
+
+	// Stores and Nodes select what the command acts on. Nodes are names of the form host:port.
+	Stores []cluster.StoreID
+	Nodes  []string
+
+	Options []Option
+}
+
+// With returns a copy of the command with more options.
+func (c Command) With(options ...Option) Command {
+	c.Options = slices.Concat(c.Options, options)
+	return c
+}
+
+// WithNodes returns a copy of the command that also selects the named nodes.
+func (c Command) WithNodes(nodes ...string) Command {
+	c.Nodes = slices.Concat(c.Nodes, nodes)
+	return c
+}
+
+// WithArgs returns a copy of the command with more positional arguments.
+func (c Command) WithArgs(args ...string) Command {
+	c.Args = slices.Concat(c.Args, args)
+	return c
+}
+
+// Has reports whether the command has an option.
+func (c Command) Has(option Option) bool { return slices.Contains(c.Options, option) }
+
+// Advice returns advice that consists of the command alone.
+func (c Command) Advice() Advice { return New("%v", c) }
+
+// String returns the command line, quoted for a POSIX shell.
+func (c Command) String() string {
+	words := []string{"ebb", string(c.Action)}
+
+	// The usage of explain is "REGION [CLUSTER]". All other commands take the cluster first.
+	if c.Action == Explain {
+		words = append(words, shellword.Join(c.Args...), c.Cluster)
+	} else {
+		words = append(words, c.Cluster, shellword.Join(c.Args...))
+	}
+
+	var selected []string
+	for _, id := range c.Stores {
+		selected = append(selected, id.String())
+	}
+
+	selected = append(selected, c.Nodes...)
+	if len(selected) > 0 {
+		words = append(words, "-N", shellword.Quote(strings.Join(selected, ",")))
+	}
+
+	for _, option := range c.Options {
+		words = append(words, option.String())
+	}
+
+	return strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
+}
+
+// Option is a flag of a command, with its value. The zero Option adds nothing to a command line.
+type Option struct {
+	// prefix is the flag. If the flag takes a value, prefix ends with the separator.
+	prefix   string
+	value    string
+	hasValue bool
+}
+
+// The options that take no value.
+var (
+	Destroyed       = Option{prefix: "--destroyed"}
+	DryRun          = Option{prefix: "--dry-run"}
+	EvictLeader     = Option{prefix: "--evict-leader"}
+	IncludeWait     = Option{prefix: "--include-wait"}
+	KeepData        = Option{prefix: "--keep-data"}
+	OneByOne        = Option{prefix: "--one-by-one"}
+	SkipUnreachable = Option{prefix: "--skip-unreachable"}
+	ThenPrune       = Option{prefix: "--prune"}
+	Tune            = Option{prefix: "--tune"}
+	Wait            = Option{prefix: "--wait"}
+	Yes             = Option{prefix: "--yes"}
+)
+
+// AcceptRisk returns the option that overrides the checks with the named risks.
+func AcceptRisk(risks ...string) Option {
+	return Option{"--accept-risk=", strings.Join(risks, ","), true}
+}
+
+// ConfirmDir returns the option that confirms a directory, given as HOST:/PATH, for deletion.
+func ConfirmDir(hostDir string) Option { return Option{"--confirm-dir ", hostDir, true} }
+
+// ClusterID returns the option that confirms the ID of the cluster.
+func ClusterID(id uint64) Option { return Option{"--cluster-id ", strconv.FormatUint(id, 10), true} }
+
+// HTML returns the option that writes a report to a file.
+func HTML(file string) Option { return Option{"--html ", file, true} }
+
+// Offline returns the option with which pd resume takes stores offline again.
+func Offline(stores ...cluster.StoreID) Option {
+	return Option{"--offline ", cluster.Join(stores, ","), true}
+}
+
+// String returns the flag and its value, quoted for a POSIX shell.
+func (o Option) String() string {
+	if !o.hasValue {
+		return o.prefix
+	}
+
+	return o.prefix + shellword.Quote(o.value)
+}
