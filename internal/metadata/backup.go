@@ -121,17 +121,17 @@ func Read(path string) (*Backup, error) {
 		return nil, err
 	}
 
-	return decode(text)
+	return decode(text, maxBackupBytes)
 }
 
-// decode parses the contents of a backup file.
-func decode(text []byte) (*Backup, error) {
-	z, err := gzip.NewReader(bytes.NewReader(text))
-	if err != nil {
-		return nil, err
-	}
+// maxBackupBytes limits the decompressed size of a backup. Regions are not saved, so the backup of a large
+// cluster has some megabytes.
+const maxBackupBytes = 1 << 30
 
-	if text, err = io.ReadAll(z); err != nil {
+// decode parses the contents of a backup file that has at most limit bytes when it is decompressed.
+func decode(file []byte, limit int64) (*Backup, error) {
+	text, err := decompress(file, limit)
+	if err != nil {
 		return nil, err
 	}
 
@@ -161,6 +161,30 @@ func decode(text []byte) (*Backup, error) {
 	}
 
 	return b, nil
+}
+
+// decompress measures the contents first, so that a file that is too large takes no memory.
+func decompress(file []byte, limit int64) ([]byte, error) {
+	z, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+
+	size, err := io.Copy(io.Discard, io.LimitReader(z, limit+1))
+	if err != nil {
+		return nil, err
+	}
+
+	if size > limit {
+		return nil, fmt.Errorf("it is no backup of PD's metadata: it decompresses to more than %s",
+			cluster.FormatBytes(uint64(limit)))
+	}
+
+	if err := z.Reset(bytes.NewReader(file)); err != nil {
+		return nil, err
+	}
+
+	return io.ReadAll(z)
 }
 
 // List returns the backups of a cluster in a directory, the oldest first; with the id 0, those of

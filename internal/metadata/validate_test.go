@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -70,7 +71,7 @@ func FuzzBackup(f *testing.F) {
 		z.Write(text)
 		z.Close()
 
-		b, err := decode(file.Bytes())
+		b, err := decode(file.Bytes(), maxBackupBytes)
 		if err != nil {
 			return
 		}
@@ -87,4 +88,25 @@ func FuzzBackup(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A small file can decompress to more than the memory of the control machine.
+func TestDecodeLimitsDecompressedSize(t *testing.T) {
+	path, err := backupWith("/padding", strings.Repeat("x", 1<<20)).Write(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	file, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := decode(file, 2<<20); err != nil {
+		t.Errorf("within the limit: %v", err)
+	}
+
+	if _, err := decode(file, 1<<20); err == nil || !strings.Contains(err.Error(), "decompresses to more than") {
+		t.Errorf("above the limit: %v", err)
+	}
 }
