@@ -293,7 +293,7 @@ func TestRemovalDeletesEvidenceLast(t *testing.T) {
 	dir := root + "/deploy"
 
 	evidence := []string{"data/db/IDENTITY", "data/last_tikv.toml", "log/tikv.log", "scripts/run_tikv.sh", "conf/tiflash.toml"}
-	for _, name := range append(evidence, "data/db/000021.sst") {
+	for _, name := range append(evidence, "data/db/000021.sst", "conf/tikv.toml", "scripts/run_tiflash.sh") {
 		h.write(dir+"/"+name, "x")
 	}
 
@@ -304,8 +304,11 @@ func TestRemovalDeletesEvidenceLast(t *testing.T) {
 		t.Fatal("removal ignored a failure")
 	}
 
-	if _, err := os.Stat(dir + "/data/db/000021.sst"); err == nil {
-		t.Error("the first pass deleted no data")
+	// A directory in which only one of these remained would have no proof.
+	for _, name := range []string{"data/db/000021.sst", "conf/tikv.toml", "scripts/run_tiflash.sh"} {
+		if _, err := os.Stat(dir + "/" + name); err == nil {
+			t.Errorf("the first pass left %s", name)
+		}
 	}
 
 	for _, name := range evidence {

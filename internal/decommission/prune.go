@@ -798,7 +798,8 @@ cd -P -- "$2" || exit
 
 	const deleteFiles = `target=./$3
 delete() { find "$target" -xdev ! -type d "$@" -delete; }
-delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' ! -name 'run_*.sh' ! -name 'ti*.toml' &&
+delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
+  ! -name run_tikv.sh ! -name tiflash.toml ! -name 'run_*_exporter.sh' &&
   delete \( -name IDENTITY -o -name last_tikv.toml \) &&
   delete -name '*tikv*.log' &&
   `

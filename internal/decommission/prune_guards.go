@@ -404,7 +404,7 @@ func (c *Cleaning) guardOwner() {
 		}
 	}
 
-	if c.foreign(c.seen) {
+	if c.foreign(c.seen) && !c.ownership.HasOwnPD(strings.Split(c.seen.value("pds"), ",")) {
 		c.refuse("identity", "it is started with a PD that this cluster does not have: "+c.seen.value("pds"),
 			"find out whose it is; if it is of this cluster, delete it by hand")
 	}

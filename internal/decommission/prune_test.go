@@ -211,6 +211,9 @@ func TestPruneWantsProof(t *testing.T) {
 	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
 		{"the log is the proof", func(*pruning) {}, done, pruned, "the log shows its last start as store 4"},
 		{"the logs were rotated", func(p *pruning) { p.rotated = true }, done, pruned, "last_tikv.toml"},
+		{"all PD members were replaced while the store was down", func(p *pruning) {
+			p.owner.PD, p.pds = "10.0.0.9:2379", "10.0.0.9:2379"
+		}, done, pruned, "the log shows"},
 		{"no proof", noProof, cannotTell, "", "--confirm-dir 10.0.0.4:" + tikvData},
 		{"no proof for a rename", func(p *pruning) {
 			noProof(p)

@@ -141,6 +141,11 @@ func (r *Report) databaseOf(s *start) string {
 func (r *Report) checkDatabase(dir string) verdict {
 	db, c := r.loadDatabase(dir), &r.claim
 
+	if r.isRejectedReplacement(db) && r.configConflict(db) == "" {
+		proof := fmt.Sprintf("the log shows that PD rejected it as a duplicate of store %d, so the disk was wiped", c.StoreID)
+		return verdict{proof: proof, storeID: db.start.storeID}
+	}
+
 	if conflict := cmp.Or(r.logConflict(db), r.configConflict(db), r.identityConflict(db)); conflict != "" {
 		return verdict{conflict: conflict}
 	}
@@ -167,6 +172,43 @@ func (r *Report) checkDatabase(dir string) verdict {
 	proof := "last_tikv.toml has its address and this cluster's PD, and the data is not newer than PD's record"
 
 	return verdict{proof: proof, storeID: c.StoreID}
+}
+
+// isRejectedReplacement reports whether the unit of the claimed store has created the database on a wiped
+// disk. The data then has a new store ID, but no Regions: PD has rejected every start since its creation.
+// The last start alone proves nothing: a PD that was restored from an old backup also rejects a store
+// that has served.
+func (r *Report) isRejectedReplacement(db *database) bool {
+	s, c := db.start, &r.claim
+	if s == nil || c.StoreID == 0 || s.addressHolder != c.StoreID {
+		return false
+	}
+
+	firstRejection := s.began
+
+	for _, earlier := range slices.Backward(r.evidence.starts) {
+		if r.databaseOf(&earlier) != db.dir {
+			continue
+		}
+
+		if earlier.addressHolder != c.StoreID {
+			break
+		}
+
+		firstRejection = earlier.began
+	}
+
+	neverJoined := db.identity != "" && !firstRejection.After(db.created.Add(startSlack))
+
+	return neverJoined && s.clusterID == c.ClusterID && c.Stores[s.storeID] == nil && !db.created.After(s.at.Add(startSlack))
+}
+
+// HasOwnPD reports whether one of the endpoints, as "host:port", is a PD of the claimed cluster, or was one
+// at a start that the host has logged. All PD members can have been replaced while the store was down.
+func (r *Report) HasOwnPD(endpoints []string) bool {
+	return overlap(endpoints, r.claim.PDs) || slices.ContainsFunc(r.evidence.starts, func(s start) bool {
+		return s.clusterID == r.claim.ClusterID && overlap(endpoints, s.pds)
+	})
 }
 
 // canBe reports whether data with a store ID can be that of the claimed store.

@@ -39,7 +39,8 @@ var ErrDiskHung = fmt.Errorf("its disk %w", sshexec.ErrNoAnswer)
 // of whether it is empty, and of the databases in it. A script that removes a directory compares the
 // result with [Proof.Stamp], so that it never removes another directory than the one that was inspected.
 const ShellFunctions = `state() {
-  if [ -n "$(find -H "$1" -xdev ! -type d -print -quit 2>/dev/null)" ]; then echo used; else echo empty; fi
+  if [ -n "$(find -H "$1" -xdev -name lost+found ! -readable -prune -o ! -type d -print -quit 2>/dev/null ||
+    echo unreadable)" ]; then echo used; else echo empty; fi
 }
 stamp() {
   {
@@ -74,7 +75,8 @@ type dirState string
 const (
 	dirMissing dirState = "missing"
 	dirEmpty   dirState = "empty"
-	dirUsed    dirState = "used"
+	dirUsed    dirState = "used" // or it could not be read
+	dirLogs    dirState = "logs" // it has only log files
 )
 
 type directory struct {
@@ -173,7 +175,7 @@ func (e *Evidence) parseLine(fields []string) error {
 	switch kind := fields[0]; {
 	case kind == "dir" && len(fields) == 4:
 		state := dirState(fields[2])
-		if !slices.Contains([]dirState{dirMissing, dirEmpty, dirUsed}, state) {
+		if !slices.Contains([]dirState{dirMissing, dirEmpty, dirUsed, dirLogs}, state) {
 			return errMalformed
 		}
 

@@ -3,7 +3,7 @@
 # Paths and contents are in base64, so that no file can forge a line.
 #
 #   now  SECONDS
-#   dir  PATH missing|empty|used STAMP
+#   dir  PATH missing|empty|logs|used STAMP
 #   file PATH MTIME CONTENT
 #   log  DIRECTORY LINES
 #   end
@@ -19,11 +19,13 @@ print_file='for file; do
 done'
 
 # For each data directory, keeps the last start that reached a store ID, and a later start that failed
-# with a cluster ID mismatch. The line "using config" has 30 KB, of which two settings are kept.
+# with a cluster ID mismatch. If PD has rejected all recent starts as duplicates, the first one is kept, too.
+# The line "using config" has 30 KB, of which two settings are kept.
 last_starts='
 function flush() {
   if (has_id) { accepted[dir] = lines; rejected[dir] = "" } else if (mismatch) rejected[dir] = lines
-  lines = dir = ""; has_id = mismatch = 0
+  if (joined) first_duplicate[dir] = ""; else if (duplicate && first_duplicate[dir] == "") first_duplicate[dir] = lines
+  lines = dir = ""; has_id = mismatch = joined = duplicate = 0
 }
 /"connect to PD cluster"/ { flush() }
 /"using config"/ {
@@ -35,9 +37,12 @@ function flush() {
 }
 /cluster ID mismatch/ { if (/FATAL/) { mismatch = 1; lines = lines substr($0, 1, 2000) "\n"; flush() } next }
 /"put store to PD"|"start raft store thread"/ { has_id = 1 }
+/"start raft store thread"/ { joined = 1 }
+/duplicated store address/ { if (!/FATAL/) next; duplicate = 1 }
 { lines = lines substr($0, 1, 2000) "\n" }
 END {
   flush()
+  for (dir in first_duplicate) printf "start\n%s", first_duplicate[dir]
   for (dir in accepted) printf "start\n%s", accepted[dir]
   for (dir in rejected) printf "start\n%s", rejected[dir]
 }'
@@ -54,7 +59,7 @@ print_log() {
 
   lines=$({
     timeout 40 grep -ahF -e '"connect to PD cluster"' -e '"using config"' -e '"put store to PD"' \
-      -e '"start raft store thread"' -e 'cluster ID mismatch' -- "$@"
+      -e '"start raft store thread"' -e 'cluster ID mismatch' -e 'duplicated store address' -- "$@"
     [ $? -le 1 ] || echo '"using config" incomplete'
   } | awk '$0 == "\"using config\" incomplete" { failed = 1; exit 1 } END { if (failed) exit 1 }'"$last_starts") &&
     echo "log $(encode "$dir") $(encode "$lines")"
@@ -67,8 +72,13 @@ inspect() {
       echo "dir $(encode "$dir") missing -"
       continue
     fi
-    echo "dir $(encode "$dir") $(state "$dir") $(stamp "$dir")"
-    find -H "$dir" -xdev -maxdepth 4 \( -name last_tikv.toml -o -path '*/db/IDENTITY' \) \
+    state=$(state "$dir")
+    if [ "$state" = used ] &&
+      other=$(find -H "$dir" -xdev ! -type d ! -name '*.log' ! -name '*.log.*' -print -quit) && [ -z "$other" ]; then
+      state=logs
+    fi
+    echo "dir $(encode "$dir") $state $(stamp "$dir")"
+    find -H "$dir" -xdev -maxdepth 4 \( -name last_tikv.toml -o -path '*/db/IDENTITY' -o -path '*/scripts/run_*.sh' \) \
       -exec sh -c "$print_file" sh {} +
     sh -c "$print_file" sh "$dir"/scripts/run_*.sh "$dir/conf/tikv.toml" "$dir/conf/tiflash.toml"
     print_log "$dir" tikv

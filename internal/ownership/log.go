@@ -12,8 +12,8 @@ import (
 // start is what the log of TiKV, or of the proxy of TiFlash, has about one start of the process.
 type start struct {
 	logDir string
-	// at is the time of the last line, by the clock of the host.
-	at time.Time
+	// began and at are the times of the first and the last line, by the clock of the host.
+	began, at time.Time
 	// database is the directory that was opened; "" if the log does not name it.
 	database string
 	pds      []string
@@ -23,6 +23,8 @@ type start struct {
 	storeID cluster.StoreID
 	// dataClusterID is set if the start failed because the data belongs to that other cluster.
 	dataClusterID uint64
+	// addressHolder is set if PD rejected the start because that other store had the address.
+	addressHolder cluster.StoreID
 }
 
 // Each pattern matches the text format and the JSON format of the log.
@@ -32,6 +34,7 @@ var (
 	logStoreID   = regexp.MustCompile(`[\["]store_id(?:=|":)(\d+)`)
 	logStore     = regexp.MustCompile(`[\["]store(?:=|":)"id: (\d+) `)
 	logMismatch  = regexp.MustCompile(`cluster ID mismatch, local (\d+) != remote (\d+)`)
+	logDuplicate = regexp.MustCompile(`duplicated store address: .*already registered by id:(\d+)`)
 	logDataDir   = regexp.MustCompile(`data-dir\\":\\"([^"]*)\\"`)
 	logEndpoints = regexp.MustCompile(`endpoints\\":\[([^\]]*)\]`)
 )
@@ -66,13 +69,15 @@ func (s *start) parseLine(line string) {
 		s.database = first(paths([]string{submatch(logDataDir, line)}))
 		s.pds = endpoints([]string{strings.ReplaceAll(submatch(logEndpoints, line), `\"`, "")})
 	case strings.Contains(line, `"connect to PD cluster"`):
-		s.clusterID = number(logClusterID, line)
+		s.clusterID, s.began = number(logClusterID, line), s.at
 	case strings.Contains(line, `"put store to PD"`):
 		s.storeID = cluster.StoreID(number(logStore, line))
 	case strings.Contains(line, `"start raft store thread"`):
 		s.storeID = cluster.StoreID(number(logStoreID, line))
 	case logMismatch.MatchString(line):
 		s.dataClusterID = number(logMismatch, line)
+	case logDuplicate.MatchString(line):
+		s.addressHolder = cluster.StoreID(number(logDuplicate, line))
 	}
 }
 

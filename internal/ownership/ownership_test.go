@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -157,6 +158,21 @@ func tiflash(_ *testing.T, f *fixture) {
 
 func otherCluster(s *ownershiptest.Store) { s.ClusterID++ }
 
+// restartedOnWipedDisk lets systemd start the store on an empty disk. The process creates the data of
+// store id, which PD rejects because store 4 has the address.
+func restartedOnWipedDisk(id uint64) edit {
+	return func(t *testing.T, f *fixture) {
+		newStore := func(s *ownershiptest.Store) { s.ID, s.Created = id, f.now.Add(-time.Minute) }
+		otherStore("/data", newStore)(t, f)
+
+		s := f.store
+		newStore(&s)
+		appendTo("/log/tikv.log", func(*fixture) string { return s.Duplicate(s.Created, 4) + s.Duplicate(f.now, 4) })(t, f)
+	}
+}
+
+func oldPD(s *ownershiptest.Store) { s.PD = "10.0.0.9:2379" }
+
 const jsonLog = `{"level":"INFO","message":"connect to PD cluster","time":"%[1]s","cluster_id":7034215976384921731}
 {"level":"INFO","message":"start raft store thread","time":"%[1]s","store_id":4}
 `
@@ -187,10 +203,28 @@ func TestProve(t *testing.T) {
 		{"partitioned-raft-kv has no IDENTITY", []edit{logsRotatedAway, remove("/data/db")}, byConfig},
 		{"a missing directory", []edit{remove("/data"), recordDropped}, "proof: it is missing"},
 		{"a wiped disk", []edit{remove("/data"), write("/data/lost+found/", "")}, "proof: it is empty"},
-		{"all PD members were replaced since the start", []edit{
-			otherStore("/data", func(s *ownershiptest.Store) { s.PD = "10.0.0.9:2379" }),
-			otherStore("/log", func(s *ownershiptest.Store) { s.PD = "10.0.0.9:2379" }),
-		}, byLog},
+		{"a wiped disk on which the unit was restarted", []edit{identityRecorded, restartedOnWipedDisk(9)},
+			"proof: the log shows that PD rejected it"},
+		{"the same, and PD has accepted the new store since", []edit{
+			restartedOnWipedDisk(9), func(_ *testing.T, f *fixture) { f.claim.Stores[9] = &cluster.Store{ID: 9} },
+		}, "conflict: the log shows its last start as store 9"},
+		{"a store that has served, and that a PD restored from an old backup rejects", []edit{
+			restartedOnWipedDisk(9), write("/data/db/IDENTITY", "old"),
+		}, "conflict: the log shows its last start as store 9"},
+		{"the same, and it served between two rejections", []edit{
+			restartedOnWipedDisk(9), appendTo("/log/tikv.log", func(f *fixture) string {
+				s := f.store
+				s.ID = 9
+
+				return s.Start(f.now.Add(time.Second)) + s.Duplicate(f.now.Add(2*time.Second), 4)
+			}),
+		}, "conflict: the log shows its last start as store 9"},
+		{"a duplicate of another store than the claimed one", []edit{
+			restartedOnWipedDisk(9), func(_ *testing.T, f *fixture) { f.claim.StoreID = 5 },
+		}, "conflict: the log shows its last start as store 9"},
+		{"all PD members were replaced since the start", []edit{otherStore("/data", oldPD), otherStore("/log", oldPD)}, byLog},
+		{"the same, and the data is deleted", []edit{otherStore("", oldPD), remove("/data"), prove("/deploy")},
+			"proof: its deploy directory is configured"},
 		{"a mismatch before the last start", []edit{appendTo("/log/tikv.log", func(f *fixture) string {
 			return f.store.Mismatch(f.now.Add(-3*time.Hour), 9) + f.store.Start(f.now.Add(-2*time.Hour))
 		})}, byLog},
@@ -247,9 +281,30 @@ func TestProve(t *testing.T) {
 		{"a deploy directory without scripts", []edit{remove("/deploy"), write("/deploy/notes", ""), prove("/deploy")},
 			"unproven: it has no database"},
 		{"the deploy directory of another cluster", []edit{
-			otherStore("", func(s *ownershiptest.Store) { s.PD = "10.9.0.1:2379" }), remove("/data"), prove("/deploy"),
+			otherStore("", func(s *ownershiptest.Store) { s.PD = "10.9.0.1:2379" }), remove("/data"), logsRotatedAway,
+			prove("/deploy"),
 		}, "conflict: it starts a store with the PD of another cluster"},
 		{"the log directory", []edit{logsRotatedAway, remove("/data"), prove("/log")}, "proof: its deploy directory is configured"},
+		{"the log directory after the rest was wiped", []edit{remove("/data"), remove("/deploy"), prove("/log")},
+			"proof: its log shows a start"},
+		{"a home directory with a copy of the log", []edit{
+			appendTo("/home/tikv.log", func(f *fixture) string { return f.store.Start(f.store.Created) }),
+			write("/home/dump.sql", ""), prove("/home"),
+		}, "unproven: it has no database"},
+		{"a deploy directory that a PD shares", []edit{write("/deploy/scripts/run_pd.sh", "exec"), prove("/deploy")},
+			"unproven: it contains the start script"},
+		{"another deployment in the data directory", []edit{write("/data/pd-2379/scripts/run_pd.sh", "exec")},
+			"unproven: it contains the start script"},
+		{"a directory of exporters that a PD shares", []edit{
+			write("/shared/scripts/run_node_exporter.sh", "exec"), write("/shared/scripts/run_pd.sh", "exec"), prove("/shared"),
+			func(_ *testing.T, f *fixture) { f.claim.ExporterDir = f.dir },
+		}, "unproven: it contains the start script"},
+		{"the parent of a TiKV in a directory named flash, claimed as TiFlash", []edit{
+			func(_ *testing.T, f *fixture) {
+				f.store.DataDir = f.root + "/mnt/flash"
+				f.files, f.claim.TiFlash, f.claim.TopologyDirs = f.store.Files(), true, nil
+			}, prove("/mnt"),
+		}, "unproven: it has no database"},
 		{"a Raft directory that the configuration names", []edit{
 			appendTo("/data/last_tikv.toml", func(f *fixture) string { return fmt.Sprintf("[raft-engine]\ndir = %q\n", f.root+"/raft") }),
 			write("/raft/1.raftlog", ""), prove("/raft"),
@@ -317,6 +372,20 @@ func TestInspectReadsRotatedLogs(t *testing.T) {
 	}
 
 	if got := describe(f.check(t, localHost).Prove(f.dir)); !strings.HasPrefix(got, "proof: the log") {
+		t.Error(got)
+	}
+}
+
+// A directory that cannot be read, because of its permissions or a failing disk, is not empty.
+func TestUnreadableDirectoryIsNotEmpty(t *testing.T) {
+	f, bin := newFixture(t), t.TempDir()
+	if err := errors.Join(f.files.Write(), os.Symlink("/bin/false", bin+"/find")); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+
+	if got := describe(f.check(t, localHost).Prove(f.dir)); !strings.HasPrefix(got, "unproven") {
 		t.Error(got)
 	}
 }

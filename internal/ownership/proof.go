@@ -70,7 +70,7 @@ func (r *Report) Prove(dir string) (Proof, error) {
 		return Proof{}, &UnprovenError{dir, "it was not inspected"}
 	}
 
-	if found.state != dirUsed {
+	if found.state == dirMissing || found.state == dirEmpty {
 		return Proof{dir, found.stamp, "it is " + string(found.state), Empty}, nil
 	}
 
@@ -116,6 +116,10 @@ func (r *Report) databasesIn(dir string) []string {
 // Every database in the directory needs a proof, and so does the directory itself: containing the
 // store's database does not make it the store's.
 func (r *Report) attribute(dir string) (evidence string, basis Basis, missing string) {
+	if script := r.foreignScript(dir); script != "" {
+		return "", 0, "it contains the start script of another instance: " + script
+	}
+
 	isDataDir := false
 
 	for _, database := range r.databasesIn(dir) {
@@ -124,7 +128,7 @@ func (r *Report) attribute(dir string) (evidence string, basis Basis, missing st
 		switch {
 		case v.proof != "":
 			evidence, basis = v.proof, Database
-			isDataDir = isDataDir || r.dataDir(database) == dir
+			isDataDir = isDataDir || r.isDataDirOf(dir, database)
 		case r.dataDir(database) == dir:
 			return "", 0, v.missing
 		default:
@@ -144,6 +148,34 @@ func (r *Report) attribute(dir string) (evidence string, basis Basis, missing st
 	default:
 		return named, Deployment, ""
 	}
+}
+
+// isDataDirOf reports whether dir is the data directory of a proven database. The role in a claim is not
+// evidence, so the parent of a directory named "flash" must be named as that of TiFlash, too.
+func (r *Report) isDataDirOf(dir, database string) bool {
+	if r.dataDir(database) != dir {
+		return false
+	}
+
+	return database == dir || database == r.deployed.database || slices.Contains(r.claim.TopologyDirs, dir)
+}
+
+// foreignScript returns a start script in dir that is not that of the claimed store or of an exporter,
+// or "" if there is none. Clusters that were imported from TiDB Ansible share deploy directories.
+func (r *Report) foreignScript(dir string) string {
+	own := r.claim.DeployDir + "/scripts/run_tikv.sh"
+	if r.claim.TiFlash {
+		own = r.claim.DeployDir + "/scripts/run_tiflash.sh"
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(r.evidence.files)) {
+		isScript := strings.HasSuffix(name, ".sh") && !strings.HasSuffix(name, "_exporter.sh")
+		if isScript && name != own && within(name, dir) {
+			return name
+		}
+	}
+
+	return ""
 }
 
 // namedBy returns the evidence for a directory that is not the data directory of a database, or "".
@@ -167,7 +199,9 @@ func (r *Report) namedBy(dir string) string {
 		}
 	}
 
-	if s := r.lastStartIn(dir); s != nil && s.clusterID == c.ClusterID && s.storeID != 0 && r.canBe(s.storeID) {
+	// Someone can have copied a log to any directory, so it proves nothing about other files there.
+	s := r.lastStartIn(dir)
+	if e.dirs[dir].state == dirLogs && s != nil && s.clusterID == c.ClusterID && s.storeID != 0 && r.canBe(s.storeID) {
 		return fmt.Sprintf("its log shows a start as store %d of cluster %d", s.storeID, s.clusterID)
 	}
 
@@ -200,7 +234,7 @@ func (r *Report) provenDatabases() []string {
 
 // isDeployed reports whether the deploy directory is proven to be that of the store.
 func (r *Report) isDeployed() bool {
-	ours := overlap(r.deployed.pds, r.claim.PDs) || r.databases[r.deployed.database].proof != ""
+	ours := r.HasOwnPD(r.deployed.pds) || r.databases[r.deployed.database].proof != ""
 	return ours && r.deployed.address != "" && r.deploymentConflict() == ""
 }
 
@@ -221,7 +255,7 @@ func (r *Report) deploymentConflict() string {
 		}
 	}
 
-	if len(d.pds) > 0 && !overlap(d.pds, c.PDs) && r.databases[d.database].proof == "" {
+	if len(d.pds) > 0 && !r.HasOwnPD(d.pds) && r.databases[d.database].proof == "" {
 		return "it starts a store with the PD of another cluster: " + strings.Join(d.pds, ",")
 	}
 

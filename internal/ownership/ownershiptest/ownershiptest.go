@@ -85,8 +85,7 @@ func (s Store) LogFile() string {
 
 // Start returns the log lines of a successful start.
 func (s Store) Start(at time.Time) string {
-	return s.connect(at) +
-		logLine(at, "INFO", "put store to PD", fmt.Sprintf(`[store="id: %d address: \"%s\""]`, s.ID, s.Address)) +
+	return s.connect(at) + s.putStore(at) +
 		logLine(at, "INFO", "start raft store thread", fmt.Sprintf("[store_id=%d]", s.ID)) +
 		logLine(at, "INFO", "resolve store address ok", "[addr=10.0.0.99:20160] [store_id=99]") +
 		logLine(at, "INFO", "TiKV is ready to serve", "[thread_id=1]")
@@ -98,6 +97,18 @@ func (s Store) Mismatch(at time.Time, dataClusterID uint64) string {
 		dataClusterID, s.ClusterID)
 
 	return s.connect(at) + logLine(at, "FATAL", message, "[thread_id=1]")
+}
+
+// Duplicate returns the log lines of a start that PD rejects because the store holder has the address.
+func (s Store) Duplicate(at time.Time, holder uint64) string {
+	message := fmt.Sprintf(`failed to start raft_server: duplicated store address: id:%d address:%q , `+
+		`already registered by id:%d address:%[2]q`, s.ID, s.Address, holder)
+
+	return s.connect(at) + s.putStore(at) + logLine(at, "FATAL", message, "[thread_id=1]")
+}
+
+func (s Store) putStore(at time.Time) string {
+	return logLine(at, "INFO", "put store to PD", fmt.Sprintf(`[store="id: %d address: \"%s\""]`, s.ID, s.Address))
 }
 
 func (s Store) connect(at time.Time) string {
@@ -204,7 +215,12 @@ func (f Files) Inspect(c sshexec.Cmd, now time.Time) string {
 	fmt.Fprintln(&out, "now", now.Unix())
 
 	for _, dir := range c.Argv[5:] {
-		fmt.Fprintln(&out, "dir", encode(dir), f.state(dir), f.Stamp(dir))
+		state := f.state(dir)
+		if state == "used" && !slices.ContainsFunc(f.Below(dir), func(name string) bool { return path.Ext(name) != ".log" }) {
+			state = "logs"
+		}
+
+		fmt.Fprintln(&out, "dir", encode(dir), state, f.Stamp(dir))
 
 		for _, name := range f.Below(dir) {
 			switch file := f[name]; {
