@@ -133,7 +133,10 @@ func testQuestionWithoutAnswer(t *testing.T, transport sshexec.Transport) {
 func TestCommandsThatDoNotEnd(t *testing.T) {
 	t.Parallel()
 
-	forEachTransport(t, testCommandsThatDoNotEnd)
+	// The test finds a command by its arguments, so the transports must not run concurrently.
+	for _, transport := range []sshexec.Transport{sshexec.Builtin, sshexec.System, sshexec.Local} {
+		t.Run(string(transport), func(t *testing.T) { testCommandsThatDoNotEnd(t, transport) })
+	}
 }
 
 func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {

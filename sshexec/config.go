@@ -36,12 +36,21 @@ userknownhostsfile ~/.ssh/known_hosts
 globalknownhostsfile /etc/ssh/ssh_known_hosts
 `
 
+// configFlags returns the flags that make ssh read the configuration of the pool.
+func (p *Pool) configFlags() []string {
+	if p.ConfigFile == "" {
+		return nil
+	}
+
+	return []string{"-F", p.ConfigFile}
+}
+
 // readConfig runs "ssh -G", because only ssh can evaluate rules such as Match and Include.
 func (p *Pool) readConfig(ctx context.Context, destination string, flags ...string) (*hostConfig, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(p.ConnectTimeout, 10*time.Second))
 	defer cancel()
 
-	command := exec.CommandContext(ctx, "ssh", slices.Concat([]string{"-G"}, flags, []string{"--", destination})...)
+	command := exec.CommandContext(ctx, "ssh", slices.Concat([]string{"-G"}, p.configFlags(), flags, []string{"--", destination})...)
 	command.WaitDelay = time.Second // for the programs that "Match exec" starts
 
 	out, err := command.Output()

@@ -14,6 +14,8 @@ import (
 )
 
 func TestHostKeys(t *testing.T) {
+	t.Parallel()
+
 	s := start(t)
 	other := start(t)
 	stranger := strings.Replace(other.known("ed25519"), other.port, s.port, 1)
@@ -38,12 +40,14 @@ func TestHostKeys(t *testing.T) {
 		}
 	}
 
-	configure(t, "StrictHostKeyChecking yes")
+	s.configure(t, "StrictHostKeyChecking yes")
 	s.pool(t).try("never seen, and strict", s.address, "unknown host")
 }
 
 // What was seen on one machine is not done on another, also where no host keys are saved.
 func TestHostKeyChangesBetweenLogins(t *testing.T) {
+	t.Parallel()
+
 	forEachSSHTransport(t, testHostKeyChangesBetweenLogins)
 }
 
@@ -51,7 +55,9 @@ func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) 
 	s, other := start(t), start(t)
 	run(t, "cp", s.file("key.pub"), other.file("key.pub"))
 
-	pool := newPool(t, sshexec.PoolOptions{Transport: transport, Identities: []string{s.file("key")}})
+	pool := newPool(t, sshexec.PoolOptions{
+		ConfigFile: s.configure(t), Transport: transport, Identities: []string{s.file("key")},
+	})
 	for _, step := range []struct {
 		machine *sshd
 		want    string
@@ -61,7 +67,7 @@ func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) 
 				"%s -p %s -W %s 127.0.0.1",
 			s.file("key"), s.port, step.machine.address)
 
-		configure(t, "UserKnownHostsFile /dev/null", forward)
+		s.configure(t, "UserKnownHostsFile /dev/null", forward)
 
 		if pool.try("login", s.address, step.want) == nil {
 			s.cut(t)
@@ -75,12 +81,14 @@ func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) 
 
 // A host can prove itself with a certificate.
 func TestHostCertificate(t *testing.T) {
+	t.Parallel()
+
 	ca := filepath.Join(t.TempDir(), "ca")
 	newKey(t, "ed25519", ca)
 	newKey(t, "rsa", ca+"-host", "-b", "2048")
 	run(t, "ssh-keygen", "-q", "-s", ca, "-I", "host", "-h", "-n", "127.0.0.1", ca+"-host.pub")
 	s := start(t, "HostKey "+ca+"-host", "HostCertificate "+ca+"-host-cert.pub")
-	configure(t, "StrictHostKeyChecking yes")
+	s.configure(t, "StrictHostKeyChecking yes")
 	authority, _ := os.ReadFile(ca + ".pub")
 	line := fmt.Sprintf("@cert-authority [127.0.0.1]:%s %s", s.port, strings.TrimSpace(string(authority)))
 	s.pool(t, line).try("of a known authority", s.address, "")
@@ -109,8 +117,7 @@ func TestKeys(t *testing.T) {
 	serveAgent(t, s.file("agent"), s.file("key"))
 
 	t.Run("agent of ssh_config", func(t *testing.T) {
-		configure(t, "IdentityAgent "+s.file("agent"))
-		try("", sshexec.PoolOptions{}, "")
+		try("", sshexec.PoolOptions{ConfigFile: s.configure(t, "IdentityAgent "+s.file("agent"))}, "")
 	})
 
 	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
@@ -121,6 +128,8 @@ func TestKeys(t *testing.T) {
 
 // The agent of a login that is lost takes connections, and says nothing.
 func TestSilentAgent(t *testing.T) {
+	t.Parallel()
+
 	s := start(t)
 	listener, err := net.Listen("unix", s.file("agent"))
 	if err != nil {
@@ -128,7 +137,7 @@ func TestSilentAgent(t *testing.T) {
 	}
 	defer listener.Close()
 
-	t.Setenv("SSH_AUTH_SOCK", s.file("agent"))
+	s.configure(t, "IdentityAgent "+s.file("agent"))
 	s.pool(t).try("with a key in a file", s.address, "")
 }
 
@@ -146,12 +155,14 @@ func TestUserCertificate(t *testing.T) {
 // A jump host gets the keys that were named. If it refuses them, the host behind it is not down, and
 // the silence of that host proves nothing.
 func TestJumpHost(t *testing.T) {
+	t.Parallel()
+
 	forEachSSHTransport(t, testJumpHost)
 }
 
 func testJumpHost(t *testing.T, transport sshexec.Transport) {
 	s, jump := start(t), start(t)
-	configure(t, "Host far", "  HostName 127.0.0.1", "  ProxyJump "+jump.address)
+	s.configure(t, "Host far", "  HostName 127.0.0.1", "  ProxyJump "+jump.address)
 
 	if err := s.poolWith(t, transport).try("another key", "far:"+s.port, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
 		t.Errorf("unreachable: %v", err)

@@ -1,6 +1,9 @@
 package sshexec_test
 
 import (
+	"crypto/rand"
+	"crypto/rsa"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -9,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/crypto/ssh"
@@ -26,15 +30,23 @@ type fixture struct {
 
 func newFixture(t *testing.T) fixture {
 	dir := t.TempDir()
-	t.Chdir(dir)
+	in := func(name string) string { return filepath.Join(dir, name) }
+	keygen := func(args string) {
+		command := exec.Command("ssh-keygen", strings.Fields("-q "+args)...)
+		command.Dir = dir
 
-	for _, name := range []string{"ca", "stranger", "certified", "adjacent", "host"} {
-		newKey(t, "ed25519", name)
+		if out, err := command.CombinedOutput(); err != nil {
+			t.Fatalf("ssh-keygen %s: %v: %s", args, err, out)
+		}
 	}
 
-	newKey(t, "ecdsa", "host-ecdsa")
-	newKey(t, "rsa", "host-rsa", "-b", "2048")
-	newKey(t, "rsa", "user-rsa", "-b", "2048")
+	for _, name := range []string{"ca", "stranger", "certified", "adjacent", "host"} {
+		newKey(t, "ed25519", in(name))
+	}
+
+	newKey(t, "ecdsa", in("host-ecdsa"))
+	writeRSAKey(t, in("host-rsa"))
+	writeRSAKey(t, in("user-rsa"))
 
 	user := strings.TrimSpace(run(t, "id", "-un"))
 
@@ -45,19 +57,18 @@ func newFixture(t *testing.T) fixture {
 		"-n " + user + " certified.pub",
 		"-n " + user + " adjacent.pub",
 	} {
-		run(t, "ssh-keygen", strings.Fields("-q -s ca -I test "+args)...)
+		keygen("-s ca -I test " + args)
 	}
 
-	run(t, "mv", "certified-cert.pub", "certificate")
-	write(t, "serial", "serial: 7")
-	run(t, "ssh-keygen", "-k", "-f", "serial.krl", "-s", "ca.pub", "serial")
-	run(t, "ssh-keygen", "-k", "-f", "host.krl", "host.pub")
-	run(t, "ssh-keygen", "-k", "-f", "stranger.krl", "stranger.pub")
-	write(t, "damaged.krl", "SSHKRL\n\x00damaged")
-	write(t, "garbage", "not a key")
+	run(t, "mv", in("certified-cert.pub"), in("certificate"))
+	write(t, in("serial"), "serial: 7")
+	keygen("-k -f serial.krl -s ca.pub serial")
+	keygen("-k -f host.krl host.pub")
+	keygen("-k -f stranger.krl stranger.pub")
+	write(t, in("damaged.krl"), "SSHKRL\n\x00damaged")
+	write(t, in("garbage"), "not a key")
 
-	config := []string{"TrustedUserCAKeys " + dir + "/ca.pub", "Ciphers aes128-ctr,aes256-ctr", "MACs hmac-sha2-256",
-		"KexAlgorithms curve25519-sha256"}
+	config := []string{"TrustedUserCAKeys " + dir + "/ca.pub", "Ciphers aes128-ctr,aes256-ctr", "MACs hmac-sha2-256"}
 	for _, name := range []string{"host", "host-ecdsa", "host-rsa"} {
 		config = append(config, "HostKey "+dir+"/"+name, "HostCertificate "+dir+"/"+name+"-cert.pub")
 	}
@@ -89,17 +100,44 @@ func (f fixture) expand(text string) string {
 	})
 }
 
-// configure writes an ssh_config that starts with config, and returns the path of its known_hosts.
-func (f fixture) configure(t *testing.T, config string) string {
-	knownHosts := filepath.Join(t.TempDir(), "known hosts")
+// client is an ssh_config, and the known_hosts that it names.
+type client struct{ configFile, knownHosts string }
+
+// newClient writes an ssh_config that starts with config.
+func (f fixture) newClient(t *testing.T, config string) client {
+	dir := t.TempDir()
+	c := client{filepath.Join(dir, "config"), filepath.Join(dir, "known hosts")}
+
 	if !strings.Contains(config, "Identit") {
 		config = "IdentityFile $DIR/key\n" + config
 	}
 
-	configure(t, f.expand(config), "Host *", `UserKnownHostsFile "`+knownHosts+`"`, "GlobalKnownHostsFile /dev/null",
+	write(t, c.configFile, f.expand(config), "Host *", `UserKnownHostsFile "`+c.knownHosts+`"`, "GlobalKnownHostsFile /dev/null",
 		"StrictHostKeyChecking accept-new", "UpdateHostKeys no", "IdentityAgent none", "IdentityFile /nonexistent")
 
-	return knownHosts
+	return c
+}
+
+func (c client) pool(t *testing.T, transport sshexec.Transport) pool {
+	return newPool(t, sshexec.PoolOptions{ConfigFile: c.configFile, Transport: transport})
+}
+
+// rsaKey is generated once, because that is slow.
+var rsaKey = sync.OnceValues(func() (*rsa.PrivateKey, error) { return rsa.GenerateKey(rand.Reader, 2048) })
+
+func writeRSAKey(t *testing.T, file string) {
+	key, err := rsaKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	block, err := ssh.MarshalPrivateKey(key, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	write(t, file, string(pem.EncodeToMemory(block)))
+	write(t, file+".pub", strings.TrimSpace(run(t, "ssh-keygen", "-y", "-f", file)))
 }
 
 // serveAgent runs an agent that holds one key.
@@ -148,6 +186,8 @@ func (p pool) echo(address string) error {
 // With the same ssh_config and known_hosts, the ssh program and both transports reach the same
 // verdict, and save a host key in the same cases and in the same form.
 func TestSameVerdictAsOpenSSH(t *testing.T) {
+	t.Parallel()
+
 	const (
 		strict    = "StrictHostKeyChecking yes\n"
 		authority = "@cert-authority $NAME $ca"
@@ -157,7 +197,8 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 		denied    = "log in to"
 	)
 
-	f := newFixture(t)
+	f, cases := newFixture(t), newSubtests(t)
+	defer cases.wait()
 
 	// refusal is a part of the error of the builtin transport; "" if the login succeeds.
 	for _, tt := range []struct{ name, config, known, refusal string }{
@@ -233,8 +274,9 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 		{"BindAddress", "BindAddress 127.0.0.1", "", ""},
 		{"BindAddress of another machine", "BindAddress 192.0.2.1", "", "bind"},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			knownHosts, before := f.configure(t, tt.config), f.expand(tt.known)
+		cases.run(tt.name, func(t *testing.T) {
+			c := f.newClient(t, tt.config)
+			knownHosts, before := c.knownHosts, f.expand(tt.known)
 
 			// outcome returns the verdict of a client, and what it has added to known_hosts.
 			outcome := func(logIn func() error) (string, error) {
@@ -249,7 +291,8 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 			var messages []byte
 
 			want, _ := outcome(func() (err error) {
-				messages, err = exec.Command("ssh", "-o", "BatchMode=yes", "-p", f.port, "127.0.0.1", "true").CombinedOutput()
+				messages, err = exec.Command("ssh",
+					"-F", c.configFile, "-o", "BatchMode=yes", "-p", f.port, "127.0.0.1", "true").CombinedOutput()
 				return err
 			})
 			if strings.Contains(string(messages), "Bad configuration option") {
@@ -258,7 +301,7 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 
 			for _, transport := range []sshexec.Transport{sshexec.Builtin, sshexec.System} {
 				got, err := outcome(func() error {
-					return newPool(t, sshexec.PoolOptions{Transport: transport}).echo(f.address)
+					return c.pool(t, transport).echo(f.address)
 				})
 
 				if got != want || (err == nil) != (tt.refusal == "") {
@@ -282,23 +325,24 @@ func TestSameVerdictAsOpenSSH(t *testing.T) {
 
 // A restriction that x/crypto/ssh cannot enforce is an error, and its hint is a way to log in.
 func TestUnsupportedRestrictions(t *testing.T) {
+	t.Parallel()
+
 	f := newFixture(t)
 
 	for _, config := range []string{"RekeyLimit 1G 1h", "BindInterface " + loopbackInterface(t)} {
-		f.configure(t, config)
+		c := f.newClient(t, config)
 
 		option := strings.Fields(config)[0]
-		err := newPool(t, sshexec.PoolOptions{}).try(option, f.address, option)
+		err := c.pool(t, sshexec.Builtin).try(option, f.address, option)
 
 		if !strings.Contains(hintOf(err), "--ssh system") || errors.Is(err, sshexec.ErrUnreachable) {
 			t.Errorf("%s: %v; hint %q", option, err, hintOf(err))
 		}
 
-		newPool(t, sshexec.PoolOptions{Transport: sshexec.System}).try(option, f.address, "")
+		c.pool(t, sshexec.System).try(option, f.address, "")
 	}
 
-	f.configure(t, "MACs umac-128@openssh.com")
-	newPool(t, sshexec.PoolOptions{}).try("no supported algorithm", f.address, "none of the MACs")
+	f.newClient(t, "MACs umac-128@openssh.com").pool(t, sshexec.Builtin).try("no supported algorithm", f.address, "none of the MACs")
 }
 
 func loopbackInterface(t *testing.T) string {
@@ -321,6 +365,8 @@ func hintOf(err error) string {
 
 // No option makes a transport accept a changed key, or report it as an unreachable host, on any hop.
 func TestChangedKeyIsAlwaysRefused(t *testing.T) {
+	t.Parallel()
+
 	const hosts = `Host first
 			HostKeyAlias first
 		Host second
@@ -340,9 +386,10 @@ func TestChangedKeyIsAlwaysRefused(t *testing.T) {
 			LogLevel QUIET`
 
 	f := newFixture(t)
-	knownHosts := f.configure(t, hosts)
 
 	forEachSSHTransport(t, func(t *testing.T, transport sshexec.Transport) {
+		c := f.newClient(t, hosts)
+
 		for _, tt := range []struct{ host, changed string }{
 			{"direct", "$NAME"},
 			{"chain", "$NAME"},
@@ -352,14 +399,14 @@ func TestChangedKeyIsAlwaysRefused(t *testing.T) {
 			{"chain", "unrelated"},
 			{"behind-nested", "unrelated"},
 		} {
-			write(t, knownHosts, f.expand(tt.changed+" $stranger"))
+			write(t, c.knownHosts, f.expand(tt.changed+" $stranger"))
 
 			want := "has changed"
 			if tt.changed == "unrelated" {
 				want = ""
 			}
 
-			err := newPool(t, sshexec.PoolOptions{Transport: transport}).try(fmt.Sprint(tt), tt.host+":"+f.port, want)
+			err := c.pool(t, transport).try(fmt.Sprint(tt), tt.host+":"+f.port, want)
 			if errors.Is(err, sshexec.ErrUnreachable) {
 				t.Errorf("%v: the host counts as unreachable: %v", tt, err)
 			}
@@ -369,32 +416,37 @@ func TestChangedKeyIsAlwaysRefused(t *testing.T) {
 
 // StrictHostKeyChecking for a jump host applies, whatever is set for the host behind it.
 func TestStrictJumpHost(t *testing.T) {
+	t.Parallel()
+
 	f := newFixture(t)
-	f.configure(t, "Host jump\nStrictHostKeyChecking yes\nHost far\nProxyJump jump:$PORT\nHost *\nHostName 127.0.0.1")
+	c := f.newClient(t, "Host jump\nStrictHostKeyChecking yes\nHost far\nProxyJump jump:$PORT\nHost *\nHostName 127.0.0.1")
 
 	forEachSSHTransport(t, func(t *testing.T, transport sshexec.Transport) {
-		newPool(t, sshexec.PoolOptions{Transport: transport}).try("", "far:"+f.port, "Host key verification failed")
+		c.pool(t, transport).try("", "far:"+f.port, "Host key verification failed")
 	})
 }
 
 // ssh skips CheckHostIP on loopback, so it cannot be the reference here.
 func TestCheckHostIP(t *testing.T) {
+	t.Parallel()
+
 	f := newFixture(t)
 
 	for setting, want := range map[string]string{"yes": "it has changed", "no": ""} {
-		write(t, f.configure(t, "CheckHostIP "+setting), f.expand("[localhost]:$PORT $host\n$NAME $stranger"))
-		newPool(t, sshexec.PoolOptions{}).try(setting, "localhost:"+f.port, want)
+		c := f.newClient(t, "CheckHostIP "+setting)
+		write(t, c.knownHosts, f.expand("[localhost]:$PORT $host\n$NAME $stranger"))
+		c.pool(t, sshexec.Builtin).try(setting, "localhost:"+f.port, want)
 	}
 }
 
 // ssh_config passes the host and the user to a shell.
 func TestNamesCannotInjectCommands(t *testing.T) {
 	t.Chdir(t.TempDir())
-	configure(t, "ProxyCommand touch ran; echo %h %r")
+	write(t, "config", "ProxyCommand touch ran; echo %h %r")
 
 	for _, transport := range []sshexec.Transport{sshexec.Builtin, sshexec.System, sshexec.Local} {
 		for _, name := range []string{"a;id", "`id`", "$(id)", "a|id", "a b", "a\nid", "a'b", "-oProxyCommand=id", ""} {
-			p := newPool(t, sshexec.PoolOptions{Transport: transport})
+			p := newPool(t, sshexec.PoolOptions{ConfigFile: "config", Transport: transport})
 			p.try(name, name+":22", "invalid address")
 			p.try(name, "127.0.0.1:"+name, "invalid address")
 

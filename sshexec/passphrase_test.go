@@ -23,9 +23,14 @@ func encryptedCopy(t *testing.T, key string, flags ...string) string {
 }
 
 func TestPassphrase(t *testing.T) {
+	t.Parallel()
+
 	f := newFixture(t)
-	accepted, rejected := encryptedCopy(t, "key"), encryptedCopy(t, "stranger")
-	rsa, pem := encryptedCopy(t, "user-rsa"), encryptedCopy(t, "user-rsa", "-m", "PEM")
+	accepted, rejected := encryptedCopy(t, f.keys+"/key"), encryptedCopy(t, f.keys+"/stranger")
+	rsa, pem := encryptedCopy(t, f.keys+"/user-rsa"), encryptedCopy(t, f.keys+"/user-rsa", "-m", "PEM")
+
+	cases := newSubtests(t)
+	defer cases.wait()
 
 	// typed has one entry for each prompt that is expected.
 	for _, tt := range []struct {
@@ -44,11 +49,10 @@ func TestPassphrase(t *testing.T) {
 		{"the host rejects the key", rejected, "", nil, "tried SHA256:"},
 		{"the agent has another key", rsa, "IdentityAgent $AGENT", nil, ""},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			f.configure(t, "IdentityFile "+tt.key+"\n"+tt.config)
-
+		cases.run(tt.name, func(t *testing.T) {
 			prompts := 0
 			p := newPool(t, sshexec.PoolOptions{
+				ConfigFile: f.newClient(t, "IdentityFile "+tt.key+"\n"+tt.config).configFile,
 				Passphrase: func(_ context.Context, file string, isRetry bool) (string, error) {
 					if prompts++; prompts > len(tt.typed) || file != tt.key || isRetry != (prompts > 1) {
 						t.Fatalf("unexpected prompt %d for %s", prompts, file)

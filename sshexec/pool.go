@@ -86,6 +86,10 @@ const (
 
 // PoolOptions say how a pool logs in. What they leave open, ssh_config says.
 type PoolOptions struct {
+	// ConfigFile is the only ssh_config that is read, as with "ssh -F". If it is "", those of the user
+	// and of the system are.
+	ConfigFile string
+
 	Transport Transport
 	User      string
 	// Identities are private key files that were named. One that cannot be used is an error.

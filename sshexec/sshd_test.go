@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -46,7 +47,8 @@ func start(t *testing.T, lines ...string) *sshd {
 	config := []string{
 		"ListenAddress " + s.address, "PidFile none", "AuthorizedKeysFile " + s.file("key.pub"),
 		"StrictModes no", "UsePAM no",
-		"PermitRootLogin yes",
+		"PermitRootLogin yes", "MaxStartups 100",
+		"KexAlgorithms curve25519-sha256", // the default, sntrup761, is many times slower
 	}
 
 	newKey(t, "ed25519", s.file("key"))
@@ -58,6 +60,7 @@ func start(t *testing.T, lines ...string) *sshd {
 
 	// The first line counts. The files of the real home can be slow.
 	write(t, s.file("config"), slices.Concat(lines, config, []string{"SetEnv HOME=" + s.dir})...)
+	write(t, s.file("ssh_config"))
 	_ = os.MkdirAll("/run/sshd", 0o755) // root's sshd wants it
 
 	daemon := exec.Command(program, "-D", "-f", s.file("config"))
@@ -100,8 +103,15 @@ func (s *sshd) known(kind string) string {
 func (s *sshd) pool(t *testing.T, known ...string) pool {
 	write(t, s.file("known_hosts"), known...)
 
-	return newPool(t,
-		sshexec.PoolOptions{Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")}})
+	return newPool(t, sshexec.PoolOptions{
+		ConfigFile: s.file("ssh_config"), Identities: []string{s.file("key")}, KnownHosts: []string{s.file("known_hosts")},
+	})
+}
+
+// configure replaces the ssh_config of the pools for this server, and returns its path.
+func (s *sshd) configure(t *testing.T, lines ...string) string {
+	write(t, s.file("ssh_config"), lines...)
+	return s.file("ssh_config")
 }
 
 // pool logs in as the user who runs the test.
@@ -178,17 +188,24 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// configure gives ssh a configuration. It does not look at $HOME for one.
-func configure(t *testing.T, lines ...string) {
-	t.Helper()
-	dir := t.TempDir()
-	write(t, filepath.Join(dir, "config"), lines...)
-	program := filepath.Join(dir, "ssh")
-	write(t, program, "#!/bin/sh", "exec /usr/bin/ssh -F "+dir+`/config "$@"`)
-
-	if err := os.Chmod(program, 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+// subtests runs up to eight subtests at a time. A login mostly waits, and t.Parallel would run only as many
+// as there are CPUs. The parent test must call wait before it returns.
+type subtests struct {
+	t     *testing.T
+	slots chan struct{}
+	group sync.WaitGroup
 }
+
+func newSubtests(t *testing.T) *subtests { return &subtests{t: t, slots: make(chan struct{}, 8)} }
+
+func (s *subtests) run(name string, test func(*testing.T)) {
+	s.slots <- struct{}{}
+
+	s.group.Go(func() {
+		defer func() { <-s.slots }()
+
+		s.t.Run(name, test)
+	})
+}
+
+func (s *subtests) wait() { s.group.Wait() }

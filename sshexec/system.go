@@ -92,7 +92,7 @@ func (p *Pool) loginFlags(config *hostConfig, knownHosts []string) []string {
 	}
 
 	// The configured keys are repeated, because one key on the command line disables the defaults.
-	return append(flags, identityFlags(existingFiles(p.keyFiles(config)))...)
+	return slices.Concat(p.configFlags(), flags, identityFlags(existingFiles(p.keyFiles(config))))
 }
 
 // masterFlags returns the arguments for a control master that listens on socket.

@@ -13,8 +13,11 @@ import (
 )
 
 func forEachSSHTransport(t *testing.T, test func(*testing.T, sshexec.Transport)) {
+	cases := newSubtests(t)
+	defer cases.wait()
+
 	for _, transport := range []sshexec.Transport{sshexec.Builtin, sshexec.System} {
-		t.Run(string(transport), func(t *testing.T) { test(t, transport) })
+		cases.run(string(transport), func(t *testing.T) { test(t, transport) })
 	}
 }
 
@@ -35,9 +38,8 @@ func (s *sshd) poolWith(t *testing.T, transport sshexec.Transport) pool {
 func TestDial(t *testing.T) {
 	t.Parallel()
 
-	s := start(t)
-
 	forEachTransport(t, func(t *testing.T, transport sshexec.Transport) {
+		s := start(t)
 		login := s.poolWith(t, transport).login(s.address, false)
 
 		if _, err := login.Dial(t.Context(), "tcp", "127.0.0.1:1"); err == nil {
@@ -100,18 +102,21 @@ func TestSystemLeavesNoProcess(t *testing.T) {
 
 // After an interactive login, the user's control master is the only way to the host.
 func TestSystemUsesControlMaster(t *testing.T) {
-	s := start(t)
-	configure(t, "ControlPath "+s.file("m"), "UserKnownHostsFile /dev/null", "StrictHostKeyChecking accept-new")
+	t.Parallel()
 
-	if err := exec.Command("ssh", "-fNM", "-i", s.file("key"), "-p", s.port, "127.0.0.1").Run(); err != nil {
+	s := start(t)
+	config := s.configure(t, "ControlPath "+s.file("m"), "UserKnownHostsFile /dev/null", "StrictHostKeyChecking accept-new")
+	options := sshexec.PoolOptions{ConfigFile: config, Transport: sshexec.System}
+
+	if err := exec.Command("ssh", "-F", config, "-fNM", "-i", s.file("key"), "-p", s.port, "127.0.0.1").Run(); err != nil {
 		t.Fatal(err)
 	}
-	defer exec.Command("ssh", "-O", "exit", "127.0.0.1").Run()
+	defer exec.Command("ssh", "-F", config, "-O", "exit", "127.0.0.1").Run()
 
-	newPool(t, sshexec.PoolOptions{Transport: sshexec.System}).try("without a key", s.address, "")
+	newPool(t, options).try("without a key", s.address, "")
 
-	configure(t, "ControlPath "+s.file("m"), "UserKnownHostsFile /dev/null", "StrictHostKeyChecking no")
-	newPool(t, sshexec.PoolOptions{Transport: sshexec.System}).try("unchecked master", s.address, "Permission denied")
+	s.configure(t, "ControlPath "+s.file("m"), "UserKnownHostsFile /dev/null", "StrictHostKeyChecking no")
+	newPool(t, options).try("unchecked master", s.address, "Permission denied")
 }
 
 // Without SSH, a command that is meant for another host must not run on this one.
@@ -152,10 +157,12 @@ func TestLocalSwitchesUser(t *testing.T) {
 
 // Output that exceeds the SSH window and RekeyLimit arrives complete.
 func TestLargeOutput(t *testing.T) {
-	s := start(t)
-	configure(t, "RekeyLimit 1M", "KnownHostsCommand /bin/true")
+	t.Parallel()
 
 	forEachTransport(t, func(t *testing.T, transport sshexec.Transport) {
+		s := start(t)
+		s.configure(t, "RekeyLimit 1M", "KnownHostsCommand /bin/true")
+
 		login := s.poolWith(t, transport).login(s.address, false)
 
 		if out, err := login.Run(t.Context(), command("head", "-c", "5000000", "/dev/zero")); len(out) != 5000000 {
