@@ -202,6 +202,28 @@ linters:
               desc: rendering turns values into text and fetches nothing
             - pkg: github.com/spf13
               desc: rendering is the same for a command and a test
+        engine:
+          list-mode: lax
+          files:
+            - "**/internal/session/*.go"
+            - "**/internal/statusapi/*.go"
+            - "**/internal/failure/*.go"
+            - "**/internal/job/*.go"
+            - "**/internal/reconcile/*.go"
+            - "**/internal/scalein/*.go"
+            - "**/internal/prune/*.go"
+            - "**/internal/fence/*.go"
+            - "**/internal/tune/*.go"
+            - "**/internal/orphans/*.go"
+            - "**/internal/pdrecover/*.go"
+            - "!$test"
+          deny:
+            - pkg: ebb/cmd
+              desc: the command line depends on the engine, not the reverse
+            - pkg: ebb/internal/ui
+              desc: the engine reports through interfaces and does not use the terminal
+            - pkg: github.com/spf13
+              desc: flags are parsed in cmd
         fakes:
           list-mode: lax
           files: ["**/cmd/**/*.go", "!$test", "!**/playground/**"]

@@ -12,25 +12,27 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
 
 // notRemoved finds nodes, and leaves out those that an earlier run has removed already.
-func (t *target) notRemoved(
-	ctx context.Context, names []string,
+func notRemoved(
+	ctx context.Context, t *session.Session, names []string,
 ) ([]topology.Node, error) {
-	hosts, err := t.removedHosts(ctx)
+	hosts, err := t.RemovedHosts(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	match := t.match(t.snap)
+	match := t.Match(t.Snap)
 	match.TombstonesToo = true
 
-	agreed, err := record.ReadAgreements(ctx, t.record)
+	agreed, err := record.ReadAgreements(ctx, t.State)
 	if err != nil {
 		return nil, err
 	}
@@ -49,19 +51,19 @@ func (t *target) notRemoved(
 				name = "store " + name
 			}
 
-			t.say(kindNote, "%s was removed by %s %s ago", name, h.Actor, ui.Age(t.Now().Sub(h.Since)))
+			t.Env.Notef("%s was removed by %s %s ago", name, h.Actor, ui.Age(t.Env.Now().Sub(h.Since)))
 		case begun && slices.ContainsFunc(match.Nodes, func(n topology.Node) bool {
 			return n.Instance.ID == a.Node && n.Missing()
 		}):
 			present = append(present, a.Node)
 		case begun:
-			t.say(kindNote, "%s was removed, but not by ebb: neither PD nor the topology has it", name)
+			t.Env.Notef("%s was removed, but not by ebb: neither PD nor the topology has it", name)
 		default:
 			present = append(present, name) // which is an error
 		}
 	}
 
-	return t.selected(match, present)
+	return t.SelectNodes(match, present)
 }
 
 // command is how the stores were named. Their hosts can have other stores by now.
@@ -72,9 +74,9 @@ func (s *selection) command() string {
 // onlyAgreed leaves out stores that have come since the same command began: --yes answers for
 // what was shown then.
 func (s *selection) onlyAgreed(
-	ctx context.Context, t *target, nodes []topology.Node,
+	ctx context.Context, t *session.Session, nodes []topology.Node,
 ) ([]topology.Node, error) {
-	agreed, err := record.ReadAgreements(ctx, t.record)
+	agreed, err := record.ReadAgreements(ctx, t.State)
 
 	var actor string
 
@@ -85,13 +87,13 @@ func (s *selection) onlyAgreed(
 	}
 
 	return slices.DeleteFunc(nodes, func(n topology.Node) bool {
-		_, listed := agreed[nameOf(n)]
+		_, listed := agreed[session.NodeName(n)]
 		if actor == "" || listed || n.Store == nil || n.Store.State != cluster.Up {
 			return false
 		}
 
-		t.say(kindWarning, "%s stays: it was not on the list that %s agreed to", n.Store, actor)
-		t.say(kindHint, "to remove it as well: ebb scale-in %s -N %d --prune", t.flags, n.Store.ID)
+		t.Env.Warnf("%s stays: it was not on the list that %s agreed to", n.Store, actor)
+		t.Env.Hintf("to remove it as well: ebb scale-in %s -N %d --prune", t.Flags, n.Store.ID)
 
 		return true
 	}), err
@@ -109,7 +111,7 @@ type deletingPlan struct {
 func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.Plan) (*question, error) {
 	for _, s := range l.stores {
 		if s.Instance == nil && !s.Store.Gone() {
-			return nil, ExitUsage.wrap(
+			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete",
 					s.Name()),
 				"scale it in without --prune; ebb prune then shows what it finds",
@@ -122,11 +124,11 @@ func (o *scaleInOptions) askToDelete(ctx context.Context, l *loop, plan *change.
 		return nil, err
 	}
 
-	silent, err := p.Preview(ctx, plan, o.ssh.timeout)
+	silent, err := p.Preview(ctx, plan, o.ssh.ConnectTimeout)
 	if err != nil {
-		ways := append(hintsOf(err), "without --prune the store can be scaled in all the same")
+		ways := append(failure.Hints(err), "without --prune the store can be scaled in all the same")
 
-		return nil, &hintedError{err, strings.Join(ways, "; ")}
+		return nil, failure.WithHint(err, strings.Join(ways, "; "))
 	}
 
 	then := plan.View.Then + " Once Tombstone, the data will be deleted for good " + deletions(p.Cleanings)
@@ -186,12 +188,12 @@ func (o *scaleInOptions) askRest(ctx context.Context, l *loop) error {
 	}
 
 	rest := o.pruning()
-	rest.nodes = namesOf(nodesOf(withheld))
+	rest.nodes = session.NodeNames(nodesOf(withheld))
 
 	err := rest.loop(ctx, l.report, l.args, rest.prune)
-	if err == nil || errors.Is(err, errDeclined) {
+	if err == nil || errors.Is(err, failure.ErrDeclined) {
 		return nil
 	}
 
-	return ExitPartly.wrap(err, "")
+	return failure.Partial.Wrap(err, "")
 }

@@ -12,11 +12,12 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/session"
 	"ebb/operators"
 	"ebb/pdclient"
-	"ebb/topology/file"
 )
 
 // recording is what a command does in a cluster, from its first change on. ebb audit lists it.
@@ -39,7 +40,7 @@ func (l *loop) begin(ctx context.Context, verb string) (err error) {
 	}
 
 	holder := e.holder(verb)
-	o := &recording{Operation: record.NewOperation(holder, stores), keys: l.target.record}
+	o := &recording{Operation: record.NewOperation(holder, stores), keys: l.target.State}
 
 	if verb == decommission.VerbScaleIn { // which has several goals
 		o.Goal = goalNames[l.destination]
@@ -68,19 +69,23 @@ func (s *storeProgress) recorded() record.StoreRef {
 func (e *Env) changed() bool { return e.running != nil && e.running.changed }
 
 // unchanged adds to an error that nothing was changed, if that is true of the whole command.
+// It returns nil for nil.
 func (e *Env) unchanged(err error) error {
-	if e.changed() {
+	if err == nil || e.changed() {
 		return err
 	}
 
 	return fmt.Errorf("nothing was changed: %w", err)
 }
 
+// cleanupTimeout bounds the cleanup at the end of a command.
+const cleanupTimeout = 30 * time.Second
+
 // lastly returns a context for what a command still owes when it ends, or is interrupted. Then a
 // person waits for it, and a moment has to do.
 func lastly(ctx context.Context) (through context.Context, end func()) {
 	through, let := change.SeeThrough(ctx)
-	through, cancel := context.WithTimeout(through, saveTimeout)
+	through, cancel := context.WithTimeout(through, cleanupTimeout)
 	return through, func() { cancel(); let() }
 }
 
@@ -112,7 +117,7 @@ func (l *loop) apply(ctx context.Context, s *proposal) error {
 		return nil
 	}
 
-	defer t.Streams.Outlive()() // also for the end of ebb watch
+	defer l.env.Streams.Outlive()() // also for the end of ebb watch
 
 	if err := l.begin(ctx, cmp.Or(l.verb, p.Verb)); err != nil {
 		return err
@@ -122,7 +127,7 @@ func (l *loop) apply(ctx context.Context, s *proposal) error {
 		l.report.line("%s", s.announce)
 	}
 
-	lock := &changeLock{reporter: l.report, pd: t.pd, ctx: ctx, verb: p.Verb}
+	lock := &changeLock{reporter: l.report, pd: t.PD, ctx: ctx, verb: p.Verb}
 	defer lock.release()
 
 	if !s.unlocked {
@@ -131,12 +136,12 @@ func (l *loop) apply(ctx context.Context, s *proposal) error {
 		}
 	}
 
-	if err := t.fileUnchanged(p); err != nil {
-		return err
+	if err := t.CheckTopologyUnchanged(p); err != nil {
+		return fmt.Errorf("%s: %w", p.Verb, l.env.unchanged(err))
 	}
 
 	if slices.Contains(irreversible, p.Verb) {
-		t.saveBefore(ctx)
+		t.BackUpBeforeChange(ctx)
 	}
 
 	if s.report == nil {
@@ -147,28 +152,12 @@ func (l *loop) apply(ctx context.Context, s *proposal) error {
 
 	switch moved, isMoved := errors.AsType[*change.MovedError](err); {
 	case err == nil, is[*change.PartialError](err):
-		t.running.changed = true
-	case isMoved && !t.changed():
-		return &hintedError{err, moved.Hint() + "; nothing was changed"}
+		l.env.running.changed = true
+	case isMoved && !l.env.changed():
+		return failure.WithHint(err, moved.Hint()+"; nothing was changed")
 	}
 
 	return err
-}
-
-// fileUnchanged is an error if a plan edits the topology, and others have done so since it was made.
-func (t *target) fileUnchanged(p *change.Plan) error {
-	if p.Topology == "" || p.Verb == decommission.VerbCancelOffline { // the file is no reason to stay Offline
-		return nil
-	}
-
-	switch err := t.file.Follow(); {
-	case errors.Is(err, file.ErrChanged):
-		return &hintedError{fmt.Errorf("%s: %w", p.Verb, t.unchanged(err)), "run the command again for a new plan"}
-	case err != nil:
-		return fmt.Errorf("%s: %w", p.Verb, t.unchanged(err))
-	}
-
-	return nil
 }
 
 // changeLock keeps others from changing the cluster during the steps of a plan. It is not held
@@ -287,19 +276,16 @@ func (c *changeLock) release() {
 	c.held, c.maintains = nil, false
 }
 
-// takenOffline has the stores that ebb has taken offline. The id follows.
-const takenOffline = record.Prefix + "store/"
-
 // keepUndo records what a store is like before its scale-in, and who begins that.
 func (e *Env) keepUndo(ctx context.Context, undo decommission.UndoRecord) error {
 	ctx, end := lastly(ctx)
 	defer end()
 
-	keys, key := e.running.keys, takenOffline+undo.StoreID.String()
+	keys, key := e.running.keys, session.UndoPrefix+undo.StoreID.String()
 	undo.Actor, undo.Since = e.Actor, e.Now().UTC().Truncate(time.Second)
 
 	// A scale-in that was cancelled without ebb still owes what it changed.
-	_ = record.Read(ctx, keys, takenOffline, func(_ string, owed decommission.UndoRecord) {
+	_ = record.Read(ctx, keys, session.UndoPrefix, func(_ string, owed decommission.UndoRecord) {
 		if owed.StoreID != undo.StoreID {
 			return
 		}
@@ -322,22 +308,11 @@ func (e *Env) forget(ctx context.Context, ids []cluster.StoreID) (err error) {
 	for _, id := range ids {
 		err = cmp.Or(
 			err,
-			record.Delete(ctx, e.running.keys, takenOffline+id.String()),
+			record.Delete(ctx, e.running.keys, session.UndoPrefix+id.String()),
 			record.EndAgreement(ctx, e.running.keys, id.String()),
 			record.DeleteDisk(ctx, e.running.keys, id),
 		)
 	}
 
 	return err
-}
-
-// leaving returns the stores that ebb has taken offline, from whatever machine, as they were before.
-// They are listed until cancel-offline is done.
-func (t *target) leaving(ctx context.Context) (decommission.UndoRecords, error) {
-	history := make(decommission.UndoRecords)
-	err := record.Read(ctx, t.record, takenOffline, func(_ string, s decommission.UndoRecord) {
-		history[s.StoreID] = s
-	})
-
-	return history, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/tune"
@@ -101,20 +102,20 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 
-	keys := t.record
+	keys := t.State
 	operations, operationsErr := record.Operations(ctx, keys)
-	begun, begunErr := t.leaving(ctx)
+	begun, begunErr := t.UndoRecords(ctx)
 	raised, raisedErr := tune.ReadRaised(ctx, keys, env.Now())
 	hosts, hostsErr := record.ReadHosts(ctx, keys)
-	keys.tell()
+	keys.WarnIfLocal()
 
 	if err := cmp.Or(operationsErr, begunErr, raisedErr, hostsErr); err != nil {
-		return ExitCannotTell.wrap(err, "")
+		return failure.Inconclusive.Wrap(err, "")
 	}
 
 	doc := auditDocument{envelope: head("audit"), Raised: raised}
 
-	for _, s := range storeHistories(t.snap, operations, begun, hosts) {
+	for _, s := range storeHistories(t.Snap, operations, begun, hosts) {
 		if unfinishedStates[s.State] != "" || !s.Begun.Before(since) || !s.Ended.Before(since) {
 			doc.Stores = append(doc.Stores, s)
 		}
@@ -134,7 +135,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
 	})
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.flags, since) })
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.Flags, since) })
 }
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -48,37 +49,37 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` +
 
 // planCancel proposes the change that sets the stores Up, and restores what their scale-in has changed.
 func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
-	env, t, snap, nodes := l.env, l.target, l.target.snap, nodesOf(stores)
+	env, t, snap, nodes := l.env, l.target, l.target.Snap, nodesOf(stores)
 
-	history, err := t.leaving(ctx)
+	history, err := t.UndoRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	env.sayWhoBegan(history, lists.Where(storeIDs(nodes), func(id cluster.StoreID) bool {
+	env.sayWhoBegan(history, lists.Where(session.StoreIDs(nodes), func(id cluster.StoreID) bool {
 		return snap.Store(id).Leaving()
 	}))
 
-	req := t.requestOf(nodes)
-	if err := t.markStays(&req); err != nil {
+	req := t.NewRequest(nodes)
+	if err := markStays(t, &req); err != nil {
 		env.say(kindWarning, "%v: the offline mark stays in the topology; run the same command again to remove it", err)
 		req.Topology = ""
 	}
 
-	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.pd, snap), req, history)
+	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.PD, snap), req, history)
 
 	done := func(ctx context.Context) error {
 		l.advance(stores, upAgain)
-		env.rememberAs(string(decommission.PhaseCameBack), snap, storeIDs(nodes))
+		env.SampleStores(string(decommission.PhaseCameBack), snap, session.StoreIDs(nodes))
 
 		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
 			return nil //nolint:nilerr // the same command can still need the record
 		}
 
-		return env.forget(ctx, storeIDs(nodes))
+		return env.forget(ctx, session.StoreIDs(nodes))
 	}
 
-	text := fmt.Sprintf("Set %s Up again?", cluster.StoresText(storeIDs(nodes)))
+	text := fmt.Sprintf("Set %s Up again?", cluster.StoresText(session.StoreIDs(nodes)))
 
 	return &proposal{question: env.yesOrNo(plan, text), plan: plan, done: done}, nil
 }
@@ -104,7 +105,7 @@ func (e *Env) sayWhoBegan(history decommission.UndoRecords, ids []cluster.StoreI
 
 // markStays says why the topology cannot be edited now, if a node has tiup's offline
 // mark. That is no reason to leave a store Offline.
-func (t *target) markStays(req *decommission.Request) error {
+func markStays(t *session.Session, req *decommission.Request) error {
 	var marked []string
 	for _, t := range req.Targets {
 		if t.Marked {
@@ -116,11 +117,11 @@ func (t *target) markStays(req *decommission.Request) error {
 		return nil
 	}
 
-	if err := t.file.CheckScaleOut(); err != nil {
+	if err := t.File.CheckScaleOut(); err != nil {
 		return err
 	}
 
-	_, _, err := topology.SetOffline(t.file.Path, t.file.Data, marked, false)
+	_, _, err := topology.SetOffline(t.File.Path, t.File.Data, marked, false)
 
 	return err
 }

@@ -5,23 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
-	"ebb/internal/decommission"
-	"ebb/internal/lists"
+	"ebb/internal/failure"
 	"ebb/internal/ui"
-	"ebb/topology"
-	"ebb/topology/file"
 )
 
 // changeOptions are the flags of every verb that changes something.
@@ -49,7 +40,7 @@ func (o *changeOptions) register(c *cobra.Command) {
 
 // registerConfirm is register for verbs that do not take their nodes from -N.
 func (o *changeOptions) registerConfirm(c *cobra.Command) {
-	o.changes = true
+	o.Mutating = true
 	o.outputOptions.register(c)
 	c.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the plan and stop")
@@ -64,7 +55,7 @@ func (o *changeOptions) mayChoose(env *Env) bool {
 // checkConfirmable refuses to begin what could not be confirmed.
 func (o *changeOptions) checkConfirmable(env *Env) error {
 	if !o.yes && !o.dryRun && !env.Streams.CanPrompt() {
-		return ExitUsage.error(
+		return failure.InvalidInput.New(
 			"cannot ask for confirmation: this is no terminal",
 			"confirm with --yes, or look first with --dry-run",
 		)
@@ -78,7 +69,7 @@ func (o *changeOptions) run(
 	c *cobra.Command, env *Env, args []string, do func(context.Context, *loop) error,
 ) error {
 	if len(o.nodes) == 0 && o.offer != nil && !o.mayChoose(env) {
-		return ExitUsage.error(
+		return failure.InvalidInput.New(
 			"no node given",
 			"name the nodes with -N, as ebb display has them; see "+c.CommandPath()+" --help",
 		)
@@ -111,15 +102,15 @@ func (l *loop) open(ctx context.Context) error {
 
 	switch {
 	case err != nil:
-	case t.file == nil && l.options.needsTopology != "":
-		err = ExitUsage.error(l.options.needsTopology, "name a tiup cluster, or use -t topology.yaml")
-	case t.file != nil && !l.options.keepsTopology:
-		err = t.file.CheckScaleOut() // tiup itself refuses most things in the middle of a scale-out
+	case t.File == nil && l.options.needsTopology != "":
+		err = failure.InvalidInput.New(l.options.needsTopology, "name a tiup cluster, or use -t topology.yaml")
+	case t.File != nil && !l.options.keepsTopology:
+		err = t.File.CheckScaleOut() // tiup itself refuses most things in the middle of a scale-out
 	}
 
 	if err == nil && !l.options.readsItself {
-		t.again = l.target != nil
-		err = t.read(ctx)
+		t.Reopened = l.target != nil
+		err = t.Read(ctx)
 	}
 
 	if err == nil {
@@ -134,117 +125,20 @@ func (l *loop) takeNamed(ctx context.Context) (err error) {
 	t, names, offered := l.target, l.options.nodes, l.options.offer
 
 	if len(names) == 0 { // run has seen that there is a terminal
-		eligible := t.nodesThat(offered.eligible)
+		eligible := t.FilterNodes(offered.eligible)
 		if len(eligible) == 0 {
 			return offered.nothing(l.env)
 		}
 
-		if names, err = t.choose(ctx, offered.question, eligible); err != nil {
+		if names, err = choose(ctx, l.env, t, offered.question, eligible); err != nil {
 			return err
 		}
 	}
 
-	nodes, err := t.stores(names)
+	nodes, err := t.FindStores(names)
 	l.take(nodes)
 
 	return err
-}
-
-// For a second or two after a change of its leader PD calls members unhealthy
-// that are well (seen with 8.1), so a bad word on them is asked for again.
-const (
-	settleAttempts = 4
-	settlePause    = time.Second
-)
-
-// settle reads PD into snap.
-func (t *target) settle(ctx context.Context) (err error) {
-	for attempt := 1; ; attempt++ {
-		if t.snap, err = t.snapshot(ctx); err != nil {
-			return err
-		}
-
-		unwell := slices.ContainsFunc(t.snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
-		if !unwell || attempt >= settleAttempts {
-			return nil
-		}
-
-		if err := t.Sleep(ctx, settlePause); err != nil {
-			return err
-		}
-	}
-}
-
-// nameHosts adds to the stores what only the topology says of their machines: two of them can be
-// one machine with two addresses.
-func (t *target) nameHosts(snap *cluster.Snapshot) {
-	for _, n := range t.match(snap).Nodes {
-		if n.Store == nil {
-			continue
-		}
-
-		address := cluster.HostOf(n.Store.Address)
-		store := snap.Store(n.Store.ID)
-
-		login := n.Instance.ManageHost
-		if login != n.Instance.Host && n.Instance.SSHPort != 22 { // one gateway can lead to several machines
-			login = net.JoinHostPort(login, strconv.Itoa(n.Instance.SSHPort))
-		}
-
-		for _, host := range []string{login, n.Instance.Host} {
-			if host != address {
-				store.Hosts = lists.AppendNew(store.Hosts, host)
-			}
-		}
-	}
-}
-
-// requestOf describes the selected nodes to a plan.
-func (t *target) requestOf(nodes []topology.Node) decommission.Request {
-	req := decommission.Request{PD: t.pd, Cluster: t.flags}
-	if t.file != nil {
-		req.Topology, req.Editor = t.file.Path, &fileEditor{t.file, t.Now}
-	}
-
-	for i := range nodes {
-		n := decommission.NamedStore{StoreID: nodes[i].Store.ID}
-		if instance := nodes[i].Instance; instance != nil {
-			n.Node, n.Marked = instance.ID, instance.Offline
-		}
-
-		req.Targets = append(req.Targets, n)
-	}
-
-	return req
-}
-
-// editable refuses nodes whose entries in the topology cannot be marked offline,
-// or removed: that has to be known before they are changed.
-func (t *target) editable(nodes []topology.Node, removed bool) error {
-	if t.file == nil {
-		return nil
-	}
-
-	var ids []string
-	for i := range nodes {
-		if nodes[i].Instance != nil {
-			ids = append(ids, nodes[i].Instance.ID)
-		}
-	}
-
-	var err error
-
-	if removed {
-		_, _, err = topology.Remove(t.file.Path, t.file.Data, ids)
-	} else {
-		_, _, err = topology.SetOffline(t.file.Path, t.file.Data, ids, true)
-	}
-
-	if err != nil {
-		return ExitUsage.wrap(t.unchanged(err), "")
-	}
-
-	return nil
 }
 
 // planOn returns a plan without steps that is about the whole cluster.
@@ -315,7 +209,7 @@ func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) e
 		case err != nil:
 			return fmt.Errorf("ask for confirmation: %w", err)
 		case !yes:
-			return errDeclined
+			return failure.ErrDeclined
 		}
 	}
 
@@ -324,52 +218,4 @@ func (o *changeOptions) confirm(ctx context.Context, r *reporter, q *question) e
 	}
 
 	return q.keep(ctx)
-}
-
-// fileEditor changes the entries of nodes in the topology file.
-type fileEditor struct {
-	file *file.File
-	now  func() time.Time
-}
-
-// MarkOffline is part of decommission.TopologyEditor, as the next one.
-func (e *fileEditor) MarkOffline(nodes []string, offline bool) (note string, err error) {
-	_, note, err = e.edit(func(path string, data []byte) ([]byte, []string, error) {
-		return topology.SetOffline(path, data, nodes, offline)
-	})
-	return note, err
-}
-
-func (e *fileEditor) RemoveNodes(nodes []string) (note string, err error) {
-	removed, note, err := e.edit(func(path string, data []byte) ([]byte, []string, error) {
-		return topology.Remove(path, data, nodes)
-	})
-	if note != "" {
-		note = strings.Join(removed, ", ") + "; " + note
-	}
-
-	return note, err
-}
-
-// edit changes the file as it is now: others may have edited it since the plan was made.
-func (e *fileEditor) edit(
-	change func(path string, data []byte) ([]byte, []string, error),
-) (changed []string, note string, _ error) {
-	if err := e.file.Follow(); err != nil {
-		return nil, "", err
-	}
-
-	edited, changed, err := change(e.file.Path, e.file.Data)
-	if err != nil || len(changed) == 0 {
-		return nil, "", err
-	}
-
-	backup, err := e.file.Write(edited, e.now())
-	if err != nil {
-		return nil, "", err
-	}
-
-	backup = strings.TrimPrefix(backup, filepath.Dir(e.file.Path)+"/") // the step has named the file
-
-	return changed, "backup: " + backup, nil
 }

@@ -15,7 +15,9 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -66,12 +68,12 @@ answered, and the exit code is that answer.` +
 
 			switch {
 			case opts.pick < 1 || named && c.Flags().Changed("pick"):
-				return ExitUsage.error(
+				return failure.InvalidInput.New(
 					"--pick needs a number from 1 on, and no named stores",
 					"for instance ebb check prod --pick 3",
 				)
 			case opts.lost && !named:
-				return ExitUsage.error("--lost is for stores that are named", "name them with -N or --zone")
+				return failure.InvalidInput.New("--lost is for stores that are named", "name them with -N or --zone")
 			}
 
 			t, err := opts.read(c.Context(), env, args)
@@ -80,10 +82,10 @@ answered, and the exit code is that answer.` +
 			}
 
 			if named {
-				return opts.checkNamed(c.Context(), t)
+				return opts.checkNamed(c.Context(), env, t)
 			}
 
-			return opts.nameBest(c.Context(), t)
+			return opts.nameBest(c.Context(), env, t)
 		},
 	}
 
@@ -98,16 +100,16 @@ answered, and the exit code is that answer.` +
 }
 
 // checkNamed answers both questions about the named stores, from one reading of their Regions.
-func (o *checkOptions) checkNamed(ctx context.Context, t *target) error {
+func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *session.Session) error {
 	nodes, err := o.named(t)
 	if err != nil {
 		return err
 	}
 
-	ids := storeIDs(nodes)
-	losses, add := decommission.NewLosses(t.snap, ids, cluster.JudgeSuddenLoss)
+	ids := session.StoreIDs(nodes)
+	losses, add := decommission.NewLosses(t.Snap, ids, cluster.JudgeSuddenLoss)
 
-	ev, err := t.evidenceOf(ctx, t.snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
+	ev, err := t.CollectEvidence(ctx, t.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
 	if err != nil {
 		return err
 	}
@@ -115,20 +117,20 @@ func (o *checkOptions) checkNamed(ctx context.Context, t *target) error {
 	if text, failed := ev.Unread[diagnose.FieldRegions]; failed {
 		losses.Err = errors.New(text)
 	} else if text, failed := ev.Unread[diagnose.FieldRegionGaps]; failed && losses.Lost == 0 {
-		losses.Err = &hintedError{
+		losses.Err = failure.WithHint(
 			errors.New(text),
 			"run the command again in a minute: stores report their Regions to a new PD leader",
-		}
+		)
 	}
 
-	losses.Settle(ctx, t.snap, t.pd.ReportedEmpty)
+	losses.Settle(ctx, t.Snap, t.PD.ReportedEmpty)
 
 	if o.lost {
-		losses.Unreached = t.unreached(ctx, t.snap, losses.CountsOn())
+		losses.Unreached = t.PartitionedStores(ctx, t.Snap, losses.CountsOn())
 	}
 
-	tables := t.tables(ctx, losses.Tables())
-	report := decommission.NewCheckReport(t.snap, diagnose.Run(ev), losses, tables, t.requestOf(nodes))
+	tables := t.TableNames(ctx, losses.Tables())
+	report := decommission.NewCheckReport(t.Snap, diagnose.Run(ev), losses, tables, t.NewRequest(nodes))
 
 	findings := report.Leave.Findings
 	text := func(out *ui.Output) { render.Check(out, report, o.view(t)) }
@@ -138,29 +140,29 @@ func (o *checkOptions) checkNamed(ctx context.Context, t *target) error {
 	}
 
 	refused := change.Err(decommission.VerbCheck, findings)
-	if t.Streams.Out.IsTerminal() {
+	if env.Streams.Out.IsTerminal() {
 		refused = o.told(refused)
 	}
 
-	return cmp.Or(o.show(ctx, t.Env, report, text), refused)
+	return cmp.Or(o.show(ctx, env, report, text), refused)
 }
 
-func (o *checkOptions) view(t *target) change.View {
-	return change.View{Cluster: t.flags, Verbose: o.verbose}
+func (o *checkOptions) view(t *session.Session) change.View {
+	return change.View{Cluster: t.Flags, Verbose: o.verbose}
 }
 
 // named returns the nodes of -N and those of --zone, each once.
-func (o *checkOptions) named(t *target) ([]topology.Node, error) {
+func (o *checkOptions) named(t *session.Session) ([]topology.Node, error) {
 	names := o.nodes
 
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
 
-		inZone := cluster.StoresThat(t.snap.Stores, func(s *cluster.Store) bool {
+		inZone := cluster.StoresThat(t.Snap.Stores, func(s *cluster.Store) bool {
 			return !s.Gone() && s.Label(key) == value
 		})
 		if value == "" || len(inZone) == 0 {
-			return nil, ExitUsage.wrap(
+			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("no store has the label %s", zone),
 				"give LABEL=VALUE, for instance --zone zone=eu-1; see ebb display --wide",
 			)
@@ -169,43 +171,43 @@ func (o *checkOptions) named(t *target) ([]topology.Node, error) {
 		names = append(names, cluster.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))
 	}
 
-	return t.stores(names)
+	return t.FindStores(names)
 }
 
 // nameBest judges the stores that are Up alone, and then sets of them.
-func (o *checkOptions) nameBest(ctx context.Context, t *target) error {
-	nodes := t.nodesThat(chooseLeaving.eligible)
+func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *session.Session) error {
+	nodes := t.FilterNodes(chooseLeaving.eligible)
 	if len(nodes) == 0 {
-		return chooseLeaving.nothing(t.Env)
+		return chooseLeaving.nothing(env)
 	}
 
-	worked := *t.snap
-	worked.Limits = t.raised(ctx, t.snap).In(t.snap.Limits)
-	restored := t.awaitsResume(ctx, t.snap)
+	worked := *t.Snap
+	worked.Limits = t.RaisedLimits(ctx, t.Snap).In(t.Snap.Limits)
+	restored := t.IsAwaitingResume(ctx, t.Snap)
 
 	judge := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {
 		// A Region is in the lists of three stores, so those of a third are as long as that of all.
-		all := t.allRegions(ctx)
+		all := t.AllRegions(ctx)
 		if 3*len(sets) < len(nodes) {
 			all = nil
 		}
 
-		each, err := diagnose.CollectEach(ctx, t.pd, all, &worked, sets)
+		each, err := diagnose.CollectEach(ctx, t.PD, all, &worked, sets)
 
 		return lists.Map(each, func(ev *diagnose.Evidence) *diagnose.Report {
 			ev.Restored = restored
-			t.describe(ctx, ev)
+			t.Describe(ctx, ev)
 
 			return diagnose.Run(ev)
 		}), err
 	}
 
-	choice, err := decommission.Choose(t.snap, t.requestOf(nodes), o.pick, o.verbose || o.json(), judge)
+	choice, err := decommission.Choose(t.Snap, t.NewRequest(nodes), o.pick, o.verbose || o.json(), judge)
 	if err != nil {
 		return err
 	}
 
-	err = o.show(ctx, t.Env, choice, func(out *ui.Output) {
+	err = o.show(ctx, env, choice, func(out *ui.Output) {
 		render.Choice(out, choice, o.pick, o.view(t))
 	})
 

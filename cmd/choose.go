@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -18,10 +20,10 @@ type offer struct {
 	question string
 	// eligible reports whether the verb may be meant for a store; now is PD's clock.
 	eligible func(s *cluster.Store, now time.Time) bool
-	// none says that no store is eligible, and ends the verb with code.
+	// none says that no store is eligible, and ends the verb with kind.
 	none string
 	hint string
-	code ExitCode
+	kind failure.Kind
 }
 
 var (
@@ -30,7 +32,7 @@ var (
 		eligible: func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Up },
 		none:     "no store is Up",
 		hint:     "see ebb display",
-		code:     ExitNo,
+		kind:     failure.Refused,
 	}
 	chooseReturning = &offer{
 		question: "Which stores do you want to set Up again?",
@@ -38,7 +40,7 @@ var (
 			return s.State == cluster.Offline && !s.PhysicallyDestroyed
 		},
 		none: "nothing to cancel: no store is Offline",
-		code: ExitDone,
+		kind: failure.None,
 	}
 )
 
@@ -49,18 +51,18 @@ func chooseSilent(verb string) *offer {
 		eligible: (*cluster.Store).Silent,
 		none:     "nothing to " + verb + ": every store sends heartbeats, or has never sent one",
 		hint:     "take running stores offline with ebb scale-in",
-		code:     ExitNo,
+		kind:     failure.Refused,
 	}
 }
 
 // choose lets the operator choose among nodes, and reads the cluster once more: an operator
 // takes time, and the plan is to be made of what is so now.
-func (t *target) choose(
-	ctx context.Context, question string, nodes []topology.Node,
+func choose(
+	ctx context.Context, env *Env, t *session.Session, question string, nodes []topology.Node,
 ) (names []string, err error) {
 	chosen := []int{0}
 	if len(nodes) > 1 {
-		chosen, err = t.Prompter.Choose(ctx, question, nodeOptions(nodes, t.snap))
+		chosen, err = env.Prompter.Choose(ctx, question, nodeOptions(nodes, t.Snap))
 	}
 
 	switch {
@@ -69,7 +71,7 @@ func (t *target) choose(
 	case err != nil:
 		return nil, fmt.Errorf("ask which nodes are meant: %w", err)
 	case len(chosen) == 0:
-		return nil, &hintedError{errDeclined, "no line was marked: the space bar marks one"}
+		return nil, failure.WithHint(failure.ErrDeclined, "no line was marked: the space bar marks one")
 	}
 
 	var shown []string
@@ -78,20 +80,20 @@ func (t *target) choose(
 		shown = append(shown, nodes[i].Name())
 	}
 
-	t.chosen = strings.Join(names, ",") // what has an address can change
-	fmt.Fprintf(t.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
+	env.chosen = strings.Join(names, ",") // what has an address can change
+	fmt.Fprintf(env.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 
-	return names, t.settle(ctx)
+	return names, t.Refresh(ctx)
 }
 
 // nothing ends a verb that has no store to offer.
 func (c *offer) nothing(env *Env) error {
-	if c.code == ExitDone {
+	if c.kind == failure.None {
 		fmt.Fprintln(env.Streams.Err, c.none)
-		return ExitDone.error(c.none, "")
+		return failure.None.New(c.none, "")
 	}
 
-	return c.code.error(c.none, c.hint)
+	return c.kind.New(c.none, c.hint)
 }
 
 // nodeOptions describes nodes that have a store on one line each. Empty columns are left out.

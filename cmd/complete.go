@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/topology"
 	"ebb/topology/file"
 )
@@ -62,23 +64,23 @@ const completionPatience = 900 * time.Millisecond
 // completeNodes completes the last of several nodes with commas between them. If PD does not answer,
 // it offers the names in the topology.
 func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-	where := clusterChoice{pdTimeout: completionPatience}
-	where.topologyPath, _ = c.Flags().GetString("topology")
-	where.pd, _ = c.Flags().GetStringSlice("pd")
+	where := clusterChoice{session.Options{PDTimeout: completionPatience}}
+	where.TopologyPath, _ = c.Flags().GetString("topology")
+	where.PDEndpoints, _ = c.Flags().GetStringSlice("pd")
 
 	t, err := where.open(e, args)
 	if err != nil {
 		return nil, noFiles
 	}
 
-	t.quiet = true
-	defer t.pd.Close()
+	t.SkipClusterCheck = true
+	defer t.PD.Close()
 
 	ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
 	defer cancel()
 
-	stores, _, _ := t.pd.Stores(ctx)
-	match := topology.MatchStores(t.topology, stores)
+	stores, _, _ := t.PD.Stores(ctx)
+	match := topology.MatchStores(t.Topology, stores)
 
 	var offers []string
 
@@ -147,7 +149,7 @@ The first three examples load the script into the running shell, the others inst
 				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			return ExitUsage.error("which shell?", oneOf(shells))
+			return failure.InvalidInput.New("which shell?", oneOf(shells))
 		},
 	}
 }

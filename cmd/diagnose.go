@@ -11,14 +11,16 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 )
 
 type diagnoseOptions struct {
 	selection
 	outputOptions
-	sshOptions
+	session.SSHOptions
 	between      time.Duration
 	bundle, from string
 	list, rules  bool
@@ -63,7 +65,7 @@ values. --from diagnoses such a file on any machine.
 
 	opts.selection.register(c)
 	opts.outputOptions.register(c)
-	opts.sshOptions.register(c)
+	registerSSHFlags(c, &opts.SSHOptions)
 	f := c.Flags()
 	f.DurationVar(&opts.between, "for", 0,
 		"read the stores again after this time, to measure their rate (0: do not)")
@@ -110,8 +112,8 @@ func (o *diagnoseOptions) evidence(
 	ctx context.Context, env *Env, args []string,
 ) (*diagnose.Evidence, error) {
 	if o.from != "" {
-		if len(args)+len(o.nodes) > 0 || o.named() || o.bundle != "" || o.between != 0 {
-			return nil, ExitUsage.error(
+		if len(args)+len(o.nodes) > 0 || o.IsNamed() || o.bundle != "" || o.between != 0 {
+			return nil, failure.InvalidInput.New(
 				"--from reads a file",
 				"leave out the cluster, -N, --bundle and --for",
 			)
@@ -125,25 +127,25 @@ func (o *diagnoseOptions) evidence(
 		return nil, err
 	}
 
-	t.warn()
-	t.ssh = o.sshOptions
+	t.WarnScaleOut()
+	t.SSH = o.SSHOptions
 
-	if err := t.settle(ctx); err != nil {
+	if err := t.Refresh(ctx); err != nil {
 		return nil, err
 	}
 
-	for _, m := range t.snap.Health {
+	for _, m := range t.Snap.Health {
 		if !m.Healthy {
-			env.say(kindNote, "PD member %s is not healthy. Details: ebb pd health %s", m.Name, t.flags)
+			env.say(kindNote, "PD member %s is not healthy. Details: ebb pd health %s", m.Name, t.Flags)
 		}
 	}
 
-	question := diagnose.CollectOptions{Stores: diagnose.Leaving(t.snap), For: o.between}
+	question := diagnose.CollectOptions{Stores: diagnose.Leaving(t.Snap), For: o.between}
 
 	ev, err := o.ask(ctx, t, question)
 	if err == nil {
-		t.remember(t.snap)
-		ev.Returned = t.returned(ctx)
+		t.Env.SampleLeavingStores(t.Snap)
+		ev.Returned = t.ReturnedStores(ctx)
 	}
 
 	return ev, err
@@ -151,27 +153,27 @@ func (o *diagnoseOptions) evidence(
 
 // ask reads the evidence on the stores of -N, or else on those of the question.
 func (s *selection) ask(
-	ctx context.Context, t *target, question diagnose.CollectOptions,
+	ctx context.Context, t *session.Session, question diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
 	if len(s.nodes) > 0 {
-		nodes, err := t.stores(s.nodes)
+		nodes, err := t.FindStores(s.nodes)
 		if err != nil {
 			return nil, err
 		}
 
-		question.Stores = storeIDs(nodes)
+		question.Stores = session.StoreIDs(nodes)
 	}
 
-	return t.evidenceOf(ctx, t.snap, question)
+	return t.CollectEvidence(ctx, t.Snap, question)
 }
 
 // writeBundle makes a new file, and never overwrites one.
 func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return ExitUsage.wrap(err, "name a file that does not exist yet")
+		return failure.InvalidInput.Wrap(err, "name a file that does not exist yet")
 	} else if err != nil {
-		return ExitUsage.wrap(err, "name a file in a directory that you can write to")
+		return failure.InvalidInput.Wrap(err, "name a file in a directory that you can write to")
 	}
 
 	if err := errors.Join(diagnose.Export(f, ev), f.Close()); err != nil {
@@ -192,7 +194,7 @@ func readBundle(path string) (ev *diagnose.Evidence, err error) {
 	}
 
 	if err != nil {
-		return nil, ExitUsage.wrap(
+		return nil, failure.InvalidInput.Wrap(
 			fmt.Errorf("read bundle %s: %w", path, err),
 			"write one with ebb diagnose --bundle FILE",
 		)
@@ -211,16 +213,16 @@ func (o *outputOptions) answered(r finding.Result, text string, causes []finding
 	return o.told(resultError(r, text, hint))
 }
 
-// resultError gives a result its exit code.
+// resultError converts a result to an error of the matching kind.
 func resultError(r finding.Result, text, hint string) error {
-	code := ExitNo
+	kind := failure.Refused
 
 	switch r {
 	case finding.OK:
 		return nil
 	case finding.Unknown:
-		code = ExitCannotTell
+		kind = failure.Inconclusive
 	}
 
-	return code.error(text, hint)
+	return kind.New(text, hint)
 }

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/placement"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 )
@@ -163,7 +164,7 @@ func TestSilentStoreIsAsked(t *testing.T) {
 			streams.Setenv("HOME", t.TempDir())
 			env := systemEnv(streams.Streams)
 			watchJSON(t, env)
-			env.Hosts = func(*target, *sshOptions) hostDialer { return c.hosts }
+			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return c.hosts }
 			run(t.Context(), env, []string{"diagnose", "-u", pd.URLs()[0], "-t", diagnoseTopology(t)})
 
 			if text := streams.OutBuf.String(); !strings.Contains(text, c.want) {

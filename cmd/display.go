@@ -12,6 +12,8 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -53,7 +55,7 @@ scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error {
 	for _, role := range o.roles {
 		if roles := topology.Roles(); !slices.Contains(roles, topology.Role(role)) {
-			return ExitUsage.wrap(fmt.Errorf("unknown role %q", role), oneOf(roles))
+			return failure.InvalidInput.Wrap(fmt.Errorf("unknown role %q", role), oneOf(roles))
 		}
 	}
 
@@ -62,16 +64,16 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	t.warn()
+	t.WarnScaleOut()
 
-	inv, unread := t.readInventory(ctx)
-	if unread != nil && t.topology == nil {
+	inv, unread := readInventory(ctx, t)
+	if unread != nil && t.Topology == nil {
 		return unread
 	}
 
 	if inv.Snapshot != nil {
-		t.warnReturned(ctx)
-		t.warnCutOff()
+		t.WarnReturnedStores(ctx)
+		t.WarnTruncatedTopology()
 	}
 
 	doc := render.NewDisplay(inv)
@@ -122,8 +124,8 @@ func (o *displayOptions) narrow(doc *render.Display, match *topology.Match) (unk
 
 // readInventory asks PD and the other components in parallel. A PD that does
 // not answer is an error, and the inventory is then what the topology says.
-func (t *target) readInventory(ctx context.Context) (*render.Inventory, error) {
-	inv := &render.Inventory{Cluster: t.name(), Flags: t.flags, Topology: t.topology}
+func readInventory(ctx context.Context, t *session.Session) (*render.Inventory, error) {
+	inv := &render.Inventory{Cluster: t.Name(), Flags: t.Flags, Topology: t.Topology}
 	inv.Answers = make(map[string]bool)
 
 	var (
@@ -134,13 +136,13 @@ func (t *target) readInventory(ctx context.Context) (*render.Inventory, error) {
 	defer wg.Wait()
 
 	// PD reports on itself and on the stores. Of the others, only the port tells.
-	for _, in := range cmp.Or(t.topology, new(topology.Topology)).Instances {
+	for _, in := range cmp.Or(t.Topology, new(topology.Topology)).Instances {
 		if in.Role.IsStore() || in.Role == topology.RolePD {
 			continue
 		}
 
 		wg.Go(func() {
-			state := t.portState(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
+			state := t.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -149,19 +151,19 @@ func (t *target) readInventory(ctx context.Context) (*render.Inventory, error) {
 		})
 	}
 
-	snap, err := t.snapshot(ctx)
+	snap, err := t.Snapshot(ctx)
 	if err != nil {
-		inv.Match = topology.MatchStores(t.topology, nil)
+		inv.Match = topology.MatchStores(t.Topology, nil)
 		return inv, err
 	}
 
-	t.snap = snap
-	wg.Go(func() { inv.Hosts = t.askHosts(ctx, snap) })
+	t.Snap = snap
+	wg.Go(func() { inv.Hosts = t.InspectSilentStores(ctx, snap) })
 
-	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.topology, snap.Stores)
-	inv.Leaving = t.follow(ctx)
-	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.pd, snap)
-	inv.Uncleaned = t.uncleaned(ctx)
+	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.Topology, snap.Stores)
+	inv.Leaving = t.ScaleInProgress(ctx)
+	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.PD, snap)
+	inv.Uncleaned = findUncleaned(ctx, t)
 
 	return inv, nil
 }

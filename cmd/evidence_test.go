@@ -19,6 +19,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -179,7 +180,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 	env := systemEnv(streams.Streams)
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-	env.Hosts = func(*target, *sshOptions) hostDialer { return silentHosts{} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return silentHosts{} }
 
 	if args[0] == "fence" { // a hook is for machines that do not answer at all
 		now := time.Now()

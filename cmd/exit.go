@@ -1,20 +1,15 @@
 package cmd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"ebb/internal/change"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
-	"ebb/internal/record"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
-	"ebb/pdclient"
-	"ebb/topology"
-	"ebb/topology/file"
 )
 
 // ExitCode is the status that the program ends with. It is the same in every
@@ -78,65 +73,38 @@ func changingStatus(more ...ExitCode) string {
 	return readingStatus(append(more, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)...)
 }
 
-// errDeclined is returned when the answer at a prompt is not yes.
-var errDeclined = errors.New("declined; nothing was changed")
-
 // errTold stands for what another program has said on stderr itself.
 var errTold = errors.New("failed; why was said already")
 
-// codedError is an error that knows its exit code.
-type codedError struct {
-	hintedError
-	code ExitCode
+// exitCodeByKind maps each kind of error to its exit code.
+var exitCodeByKind = map[failure.Kind]ExitCode{
+	failure.None:         ExitDone,
+	failure.Failed:       ExitFailed,
+	failure.Refused:      ExitNo,
+	failure.InvalidInput: ExitUsage,
+	failure.Inconclusive: ExitCannotTell,
+	failure.Declined:     ExitDeclined,
+	failure.InProgress:   ExitInProgress,
+	failure.Partial:      ExitPartly,
+	failure.Unreachable:  ExitUnreachable,
+	failure.Locked:       ExitLocked,
+	failure.Cancelled:    ExitCancelled,
+	failure.Interrupted:  ExitInterrupted,
 }
 
-// wrap returns an error that ends a command with this code. The hint says what to do; with "" that of
-// err does.
-func (c ExitCode) wrap(err error, hint string) error {
-	return &codedError{hintedError{err, hint}, c}
-}
+// childExitError passes on the exit code of a child process that has printed its own error.
+type childExitError struct{ code ExitCode }
 
-// error is wrap for an error without a cause.
-func (c ExitCode) error(text, hint string) error {
-	return c.wrap(errors.New(text), hint)
-}
+func (e *childExitError) Error() string { return errTold.Error() }
+func (e *childExitError) Unwrap() error { return errTold }
 
 // exitCodeOf is the one place where errors become exit codes.
 func exitCodeOf(err error) ExitCode {
-	coded, isCoded := errors.AsType[*codedError](err)
-	refused, isRefused := errors.AsType[*change.RefusedError](err)
-	partial, isPartial := errors.AsType[*change.PartialError](err)
-
-	switch {
-	case err == nil:
-		return ExitDone
-	case isPartial && is[*codedError](partial.Err): // the code of one step says nothing of those before it
-		return ExitPartly
-	case isCoded:
-		return coded.code
-	case isAny(err, topology.ErrNode, pdclient.ErrTLSFile):
-		return ExitUsage
-	case isPartial:
-		return ExitPartly
-	case isRefused && !refused.CannotTell(), is[*change.MovedError](err), errors.Is(err, file.ErrChanged):
-		return ExitNo
-	case isRefused, is[*pdclient.RegionGapError](err):
-		return ExitCannotTell
-	case errors.Is(err, errDeclined):
-		return ExitDeclined
-	case isAny(err, ui.ErrInterrupted, context.Canceled):
-		return ExitInterrupted
-	case errors.Is(err, pdclient.ErrOutcomeUnknown):
-		return ExitPartly
-	case isAny(err, file.ErrLocked, file.ErrScaleOut),
-		is[*record.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
-		return ExitLocked
-	case isAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, context.DeadlineExceeded),
-		is[*pdclient.GatewayOffError](err):
-		return ExitUnreachable
+	if child, ok := errors.AsType[*childExitError](err); ok {
+		return child.code
 	}
 
-	return ExitFailed
+	return exitCodeByKind[failure.KindOf(err)]
 }
 
 // isAny reports whether one of some errors is in err.
@@ -148,40 +116,6 @@ func isAny(err error, targets ...error) bool {
 func is[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
-}
-
-// hintedError adds advice to an error.
-type hintedError struct {
-	error
-	hint string
-}
-
-func (e *hintedError) Hint() string  { return e.hint }
-func (e *hintedError) Unwrap() error { return e.error }
-
-// hintsOf collects the outermost hint of each error that is joined in err, each
-// once. An error that could hint but has nothing to say does not hide the hint
-// of its cause.
-func hintsOf(err error) []string {
-	// Every level is looked at by itself: errors.As would stop at the first
-	// error that could hint, of all that are joined.
-	if hinted, ok := err.(interface{ Hint() string }); ok && hinted.Hint() != "" {
-		return []string{hinted.Hint()}
-	}
-
-	switch wrapper := err.(type) { //nolint:errorlint // see above
-	case interface{ Unwrap() error }:
-		return hintsOf(wrapper.Unwrap())
-	case interface{ Unwrap() []error }:
-		var hints []string
-		for _, e := range wrapper.Unwrap() {
-			hints = lists.AppendNew(hints, hintsOf(e)...)
-		}
-
-		return hints
-	}
-
-	return nil
 }
 
 // runAgain resumes what ebb watch would not: a prune, or a speed.
@@ -212,7 +146,7 @@ func (e *Env) sameCommand() string {
 // printError prints the error that has ended a command, and its hints. All lines but the first are
 // indented, so that a line break in a text that another machine sent begins no line of ebb.
 func (e *Env) printError(err error, code ExitCode, asJSON bool) {
-	hints := hintsOf(err)
+	hints := failure.Hints(err)
 	for i := range hints {
 		hints[i] = e.again(hints[i])
 	}

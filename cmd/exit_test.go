@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ebb/internal/change"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/ui"
 	"ebb/pdclient"
@@ -29,10 +30,10 @@ func TestExitCodeOf(t *testing.T) {
 	}{
 		{"nil", nil, ExitDone},
 		{"plain", plain, ExitFailed},
-		{"usage", ExitUsage.wrap(plain, ""), ExitUsage},
-		{"coded", ExitLocked.wrap(plain, ""), ExitLocked},
-		{"coded over all else", ExitNo.wrap(ExitUsage.wrap(plain, ""), ""), ExitNo},
-		{"declined", errDeclined, ExitDeclined},
+		{"usage", failure.InvalidInput.Wrap(plain, ""), ExitUsage},
+		{"coded", failure.Locked.Wrap(plain, ""), ExitLocked},
+		{"coded over all else", failure.Refused.Wrap(failure.InvalidInput.Wrap(plain, ""), ""), ExitNo},
+		{"declined", failure.ErrDeclined, ExitDeclined},
 		{"unknown node", topology.ErrNode, ExitUsage},
 		{"tls file", pdclient.ErrTLSFile, ExitUsage},
 		{"joined nodes", errors.Join(topology.ErrNode, topology.ErrNode), ExitUsage},
@@ -46,7 +47,7 @@ func TestExitCodeOf(t *testing.T) {
 		{"deadline", context.DeadlineExceeded, ExitUnreachable},
 		{"outcome unknown", unknownOutcome, ExitPartly},
 		{"partly", &change.PartialError{Err: plain}, ExitPartly},
-		{"partly, then refused", &change.PartialError{Err: ExitCannotTell.wrap(plain, "")}, ExitPartly},
+		{"partly, then refused", &change.PartialError{Err: failure.Inconclusive.Wrap(plain, "")}, ExitPartly},
 		{"partly, then interrupted", &change.PartialError{Err: context.Canceled}, ExitPartly},
 		{"partly, then unreachable", &change.PartialError{Err: unreachable}, ExitPartly},
 		{"file locked", file.ErrLocked, ExitLocked},
@@ -67,7 +68,7 @@ func TestExitCodeOf(t *testing.T) {
 			}
 
 			for _, wrapped := range []error{
-				fmt.Errorf("x: %w", tt.err), &hintedError{tt.err, "y"}, errors.Join(plain, tt.err),
+				fmt.Errorf("x: %w", tt.err), failure.WithHint(tt.err, "y"), errors.Join(plain, tt.err),
 			} {
 				if got := exitCodeOf(wrapped); got != tt.want {
 					t.Errorf("wrapped in %T: exit code %d, want %d", wrapped, got, tt.want)

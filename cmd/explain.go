@@ -13,6 +13,8 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/pdclient"
 )
 
@@ -55,7 +57,7 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 	// The cluster may come first, as with the other commands.
 	at := slices.IndexFunc(args, regexp.MustCompile(`^[1-9]\d{0,18}$`).MatchString)
 	if at < 0 || len(args) > 2 {
-		return ExitUsage.error("want the id of one Region", "ebb explain REGION [CLUSTER]")
+		return failure.InvalidInput.New("want the id of one Region", "ebb explain REGION [CLUSTER]")
 	}
 
 	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
@@ -65,12 +67,12 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	r, err := t.region(ctx, cluster.RegionID(id))
+	r, err := readRegion(ctx, t, cluster.RegionID(id))
 	if err != nil {
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}
 
-	leaving := slices.DeleteFunc(diagnose.Leaving(t.snap), func(id cluster.StoreID) bool {
+	leaving := slices.DeleteFunc(diagnose.Leaving(t.Snap), func(id cluster.StoreID) bool {
 		return r.PeerOn(id) == nil
 	})
 
@@ -85,12 +87,12 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 	return errors.Join(err, o.answered(e.Result, "explain: "+e.Headline, e.Causes))
 }
 
-// region reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
-func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Region, error) {
-	r, ok, err := t.pd.Region(ctx, id)
+// readRegion reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
+func readRegion(ctx context.Context, t *session.Session, id cluster.RegionID) (*cluster.Region, error) {
+	r, ok, err := t.PD.Region(ctx, id)
 
 	if errors.Is(err, pdclient.ErrPanicked) {
-		for r, err = range t.pd.Regions(ctx, pdclient.RegionScan{}) {
+		for r, err = range t.PD.Regions(ctx, pdclient.RegionScan{}) {
 			ok = r.ID == id
 			if ok || err != nil {
 				break
@@ -100,10 +102,10 @@ func (t *target) region(ctx context.Context, id cluster.RegionID) (*cluster.Regi
 
 	switch {
 	case err != nil || ok:
-	case t.snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
-		err = ExitUsage.error("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", t.flags, id))
+	case t.Snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
+		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", t.Flags, id))
 	default:
-		err = ExitCannotTell.error("PD does not know it",
+		err = failure.Inconclusive.New("PD does not know it",
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute")
 	}
 

@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/url"
 	"os/exec"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -19,6 +16,8 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -26,7 +25,7 @@ import (
 // fenceOptions are the flags of the verbs that fence.
 type fenceOptions struct {
 	changeOptions
-	sshOptions
+	session.SSHOptions
 	hook        string
 	hookTimeout time.Duration
 	window      time.Duration
@@ -84,7 +83,7 @@ To undo it, unless the store was removed since, run on its host as root:
 
 func (o *fenceOptions) register(c *cobra.Command) {
 	o.changeOptions.register(c)
-	o.sshOptions.register(c)
+	registerSSHFlags(c, &o.SSHOptions)
 
 	f := c.Flags()
 	f.StringVar(&o.hook, "fence-hook", "",
@@ -99,14 +98,14 @@ func (o *fenceOptions) run(
 	c *cobra.Command, env *Env, args []string, reach func(context.Context, *loop) error,
 ) error {
 	if o.window < decommission.MinFenceWindow {
-		return ExitUsage.wrap(
+		return failure.InvalidInput.Wrap(
 			fmt.Errorf("--observe %s is too short to prove anything", o.window),
 			"an election alone can take 20s",
 		)
 	}
 
 	if _, err := exec.LookPath(o.hook); err != nil && o.hook != "" { // now, and not half way
-		return ExitUsage.wrap(fmt.Errorf("fence hook: %w", err), "name an executable program")
+		return failure.InvalidInput.Wrap(fmt.Errorf("fence hook: %w", err), "name an executable program")
 	}
 
 	return o.changeOptions.run(c, env, args, func(ctx context.Context, l *loop) error {
@@ -122,7 +121,7 @@ func (o *fenceOptions) run(
 // do not answer wait for the others.
 func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
 	f := o.fencing(ctx, l, stores)
-	f.Returned = l.target.returned(ctx)
+	f.Returned = l.target.ReturnedStores(ctx)
 
 	plan, err := f.PlanFence(ctx)
 
@@ -157,13 +156,13 @@ func (o *fenceOptions) plan(ctx context.Context, l *loop, stores []*storeProgres
 // fencing joins what fencing works with.
 func (o *fenceOptions) fencing(ctx context.Context, l *loop, stores []*storeProgress) *decommission.Fencing {
 	e, t := l.env, l.target
-	site, _ := l.site(ctx, &o.sshOptions) // without the record, PD says where a removed store is
+	site, _ := l.site(ctx, &o.SSHOptions) // without the record, PD says where a removed store is
 
 	return &decommission.Fencing{
 		Site:   site,
 		Nodes:  nodesOf(stores),
-		Dial:   e.portState,
-		Living: t.living(idsOf(l.stores)...),
+		Dial:   e.ProbePort,
+		Living: t.LiveAddresses(idsOf(l.stores)...),
 		Hook:   o.hook,
 		Named:  strings.FieldsFunc(strings.Join(o.nodes, ","), func(r rune) bool { return r == ',' || r == ' ' }),
 		Window: o.window,
@@ -174,14 +173,14 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop, stores []*storeProg
 		Occupants: func(
 			ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID,
 		) decommission.Occupants {
-			return t.occupants(ctx, site, snap, namesOfMachine(n), fenced)
+			return t.Occupants(ctx, site, snap, session.MachineNames(n), fenced)
 		},
 		Losses: func(
 			ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge decommission.LossJudge,
 		) *decommission.Losses {
-			losses := decommission.ScanLosses(snap, ids, judge, t.allRegions(ctx))
-			losses.Settle(ctx, snap, t.pd.ReportedEmpty)
-			losses.Unreached = t.unreached(ctx, snap, losses.CountsOn())
+			losses := decommission.ScanLosses(snap, ids, judge, t.AllRegions(ctx))
+			losses.Settle(ctx, snap, t.PD.ReportedEmpty)
+			losses.Unreached = t.PartitionedStores(ctx, snap, losses.CountsOn())
 
 			return losses
 		},
@@ -191,100 +190,6 @@ func (o *fenceOptions) fencing(ctx context.Context, l *loop, stores []*storeProg
 				func(o *ui.Output) { render.Fence(o, r) })
 		},
 	}
-}
-
-// namesOfMachine are the names of a store's machine, first the one by which people and
-// fence agents know it.
-func namesOfMachine(n *topology.Node) []string {
-	host, _, err := net.SplitHostPort(n.Address())
-	if err != nil {
-		host = n.Address()
-	}
-
-	if n.Instance == nil {
-		return []string{host}
-	}
-
-	return []string{n.Instance.ManageHost, n.Instance.Host, host}
-}
-
-// occupants returns what is on a machine. Stores and PD members there are obstacles to switching it
-// off, except the stores in fenced and those that have been silent for longer than a restart takes.
-func (t *target) occupants(
-	ctx context.Context, site *decommission.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,
-) (found decommission.Occupants) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-
-	if site.TenantsErr != nil {
-		found.Obstacles = append(found.Obstacles, site.TenantsErr.Error())
-	}
-
-	same := topology.SameHost(append(slices.Clone(site.Tenants), site.Inventory), t.withAddresses(ctx, machine)...)
-	isThere := func(hosts ...string) bool { return slices.ContainsFunc(t.withAddresses(ctx, hosts), same) }
-
-	add := func(name string, hosts ...string) {
-		if isThere(hosts...) {
-			found.Obstacles = append(found.Obstacles, name+" is on "+machine[0]+", too")
-		}
-	}
-
-	for _, n := range t.match(snap).All() {
-		switch names := namesOfMachine(&n); {
-		case n.Missing() && n.Instance.Offline: // tiup has scaled it in
-		case n.Store == nil: // it can vote although PD has no record of it, as after a restore
-			add(n.Name(), names...)
-		case n.Store.MayReturn(snap.ReadAt) && !slices.Contains(fenced, n.Store.ID):
-			add(n.Store.String(), names...)
-		case isThere(names...):
-			found.Stores = append(found.Stores, n.Store.ID)
-		}
-	}
-
-	for _, m := range snap.Health { // where that is not known, the plan is refused
-		for _, host := range healthyHosts(m) {
-			add("PD "+m.Name, host)
-		}
-	}
-
-	for _, other := range site.Tenants {
-		for _, in := range other.WithRole(topology.RoleTiKV, topology.RoleTiFlash, topology.RolePD) {
-			add(in.ID+" of cluster "+other.ClusterName, in.Host, in.ManageHost)
-		}
-	}
-
-	for i, in := range site.Inventory.Instances {
-		if !in.Role.IsStore() && isThere(in.Host, in.ManageHost) {
-			found.Services = append(found.Services, &site.Inventory.Instances[i])
-		}
-	}
-
-	return found
-}
-
-// healthyHosts returns the hosts of the client URLs of a PD; none if it is not healthy.
-func healthyHosts(m cluster.MemberHealth) (hosts []string) {
-	for _, text := range m.ClientURLs {
-		if u, err := url.Parse(text); m.Healthy && err == nil {
-			hosts = append(hosts, u.Hostname())
-		}
-	}
-
-	return hosts
-}
-
-// lookupTimeout bounds the search for the addresses of all machines together.
-const lookupTimeout = 5 * time.Second
-
-// withAddresses adds the addresses of names. A name that leads nowhere is compared as it is.
-func (e *Env) withAddresses(ctx context.Context, names []string) []string {
-	all := slices.Clone(names)
-	for _, name := range names {
-		addresses, _ := e.Lookup(ctx, name)
-		all = append(all, addresses...)
-	}
-
-	return all
 }
 
 // switchOff runs the hook by the protocol of pacemaker's fence agents (FenceAgentAPI): key=value

@@ -15,9 +15,9 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
-	"ebb/topology"
-	"ebb/topology/file"
+	"ebb/internal/session"
 )
 
 // waitOptions are the flags of every verb that waits.
@@ -34,7 +34,7 @@ func (w *waitOptions) register(c *cobra.Command) {
 // following is what a loop knows of the stores that PD empties.
 type following struct {
 	watch   decommission.Watch
-	sampler *sampler
+	sampler *session.Sampler
 
 	// latest has the stores as they were just read; nil if none is leaving, or PD does not answer.
 	latest *cluster.Snapshot
@@ -88,7 +88,7 @@ func (l *loop) read(ctx context.Context) {
 	now := new(cluster.Snapshot)
 
 	var err error
-	if now.Stores, now.ReadAt, err = l.target.pd.Stores(ctx); err == nil {
+	if now.Stores, now.ReadAt, err = l.target.PD.Stores(ctx); err == nil {
 		err = cmp.Or(l.observe(ctx, now), l.steady(ctx))
 	}
 
@@ -116,7 +116,7 @@ func (l *loop) steady(ctx context.Context) error {
 		return nil
 	}
 
-	if m, err := l.target.pd.Members(ctx); err == nil {
+	if m, err := l.target.PD.Members(ctx); err == nil {
 		if all := slices.Compact(append(l.leaders, m.Leader.Name)); len(all) > len(l.leaders) {
 			l.leaders, l.elected = all, l.env.Now()
 		}
@@ -126,7 +126,7 @@ func (l *loop) steady(ctx context.Context) error {
 		return nil
 	}
 
-	return ExitUnreachable.error("its leader changes again and again", "find out why with: ebb pd health "+l.target.flags)
+	return failure.Unreachable.New("its leader changes again and again", "find out why with: ebb pd health "+l.target.Flags)
 }
 
 // follow begins to watch the stores that have become Offline.
@@ -137,10 +137,10 @@ func (l *loop) follow(ctx context.Context) {
 	}
 
 	if l.sampler == nil {
-		l.sampler = newSampler(l.env, l.target.snap, l.waiting.interval)
+		l.sampler = session.NewSampler(&l.target.Env, l.target.Snap, l.waiting.interval)
 	}
 
-	l.watch.Stores = append(l.watch.Stores, l.target.watchesOf(ctx, nodesOf(begun))...)
+	l.watch.Stores = append(l.watch.Stores, l.target.StoreWatches(ctx, nodesOf(begun))...)
 }
 
 // observe takes a reading of the stores, and shows what has happened since the last one.
@@ -159,13 +159,13 @@ func (l *loop) observe(ctx context.Context, now *cluster.Snapshot) error {
 	}
 
 	l.diagnose(ctx, now)
-	l.sampler.read(now.Stores, now.ReadAt)
+	l.sampler.ObserveLatency(now.Stores, now.ReadAt)
 
-	events, err := l.watch.Update(ctx, l.target.pd, now, l.env.Now())
+	events, err := l.watch.Update(ctx, l.target.PD, now, l.env.Now())
 	l.report.progress(&l.watch, events, l.awaited())
 
 	for _, e := range events {
-		l.sampler.event(e)
+		l.sampler.RecordEvent(e)
 		l.halt(e.Store)
 
 		if e.Type == decommission.EventStalled || e.Type == decommission.EventMoving { // the reason is another one now
@@ -183,8 +183,6 @@ const (
 	// diagnosePause: the pause is 20 times as long as the last diagnosis took, as PD writes all
 	// Regions of the stores for it.
 	diagnosePause = 20
-	// likeliest is how many causes are shown when a store stalls. ebb diagnose has all.
-	likeliest = 3
 )
 
 // diagnose finds out what the leaving stores wait for, if that is due. What cannot be read is left
@@ -202,18 +200,14 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 		l.nextDiagnosis = now.Add(max(diagnoseEvery, diagnosePause*now.Sub(begun)))
 	}()
 
-	if t.file != nil { // this command can have changed it since it was read
-		if now, err := file.Load(t.file.Path); err == nil {
-			t.topology, t.matched, t.again = now.Topology, 0, true
-		}
-	}
+	t.ReloadTopology() // this command can have changed the file
 
-	snap, err := t.snapshot(ctx)
+	snap, err := t.Snapshot(ctx)
 	if err != nil {
 		return
 	}
 
-	report, err := t.diagnoseLeaving(ctx, snap, leaving)
+	report, err := t.DiagnoseLeaving(ctx, snap, leaving)
 	if err != nil {
 		return
 	}
@@ -221,7 +215,7 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 	l.watch.Report, l.diagnosed = report, snap
 
 	// A stall that a cure is about to end is explained only if it lasts until the next diagnosis.
-	cure, tried := decommission.PlanUnblock(l.verb, snap, report, t.pd), l.cured
+	cure, tried := decommission.PlanUnblock(l.verb, snap, report, t.PD), l.cured
 	l.cured = l.verb != "" && cure.Changes() > 0
 	if l.cured {
 		l.cure = cure
@@ -230,7 +224,7 @@ func (l *loop) diagnose(ctx context.Context, now *cluster.Snapshot) {
 	for _, w := range l.watch.Leaving() {
 		if s := l.store(w.ID); s.unexplained && (tried || !l.cured) {
 			s.unexplained = false
-			l.sampler.diagnosed(w.ID, report)
+			l.sampler.ObserveDiagnosis(w.ID, report)
 			l.report.diagnosis(&w, report)
 		}
 	}
@@ -274,12 +268,12 @@ func emptiedStores(l *loop) []*storeProgress {
 }
 
 func planReleasing(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
-	snap, err := l.target.pd.Snapshot(ctx)
+	snap, err := l.target.PD.Snapshot(ctx)
 	if err := cmp.Or(ctx.Err(), err); err != nil { // an interrupt leaves gaps in a snapshot
 		return nil, err
 	}
 
-	plan := decommission.PlanFinish(snap, idsOf(stores), l.target.pd)
+	plan := decommission.PlanFinish(snap, idsOf(stores), l.target.PD)
 
 	return &proposal{plan: plan, done: l.advancing(stores, tombstone)}, nil
 }
@@ -291,16 +285,16 @@ func (l *loop) halt(w *decommission.StoreWatch) {
 	switch {
 	case w.Phase == decommission.PhaseCameBack:
 		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", name, w.State)
-		l.halted = cmp.Or[error](l.halted, ExitCancelled.wrap(err, "ebb audit says who cancelled it"))
+		l.halted = cmp.Or[error](l.halted, failure.Cancelled.Wrap(err, "ebb audit says who cancelled it"))
 	case w.Phase != decommission.PhaseEarlyTombstone:
 		return
 	case w.State == "":
 		regions := cluster.Agree(w.Regions, "Region", "still has", "still have")
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
-		l.halted = ExitNo.wrap(err, "keep its data; ebb orphans says what to do with each peer")
+		l.halted = failure.Refused.Wrap(err, "keep its data; ebb orphans says what to do with each peer")
 	default:
 		err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
-		l.halted = ExitNo.wrap(err, w.Remaining.Advice())
+		l.halted = failure.Refused.Wrap(err, w.Remaining.Advice())
 	}
 
 	for _, s := range l.stores {
@@ -315,61 +309,5 @@ func (l *loop) store(id cluster.StoreID) *storeProgress {
 
 // watchCommand is the command that follows the stores of the loop.
 func (l *loop) watchCommand() string {
-	return fmt.Sprintf("ebb watch %s -N %s", l.target.flags, strings.Join(namesOf(nodesOf(l.stores)), ","))
-}
-
-// leavingNodes are those that are being scaled in.
-func (t *target) leavingNodes() []topology.Node {
-	return t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
-}
-
-// watchesOf returns what watches nodes that PD empties. Where ebb has begun their scale-in, the
-// record has how many Regions there were.
-func (t *target) watchesOf(
-	ctx context.Context, nodes []topology.Node,
-) (watches []decommission.StoreWatch) {
-	before, _ := t.leaving(ctx) // whoever needs the record says why it cannot be read
-
-	for _, n := range nodes {
-		w := decommission.StoreWatch{
-			ID:             n.Store.ID,
-			Phase:          decommission.PhaseLeaving,
-			InitialRegions: before[n.Store.ID].Regions,
-		}
-
-		if n.Instance != nil {
-			w.Node = n.Instance.ID
-		}
-
-		watches = append(watches, w)
-	}
-
-	return watches
-}
-
-// follow returns how far the stores have come that are being scaled in, by one reading.
-func (t *target) follow(ctx context.Context) *decommission.Watch {
-	w := new(decommission.Watch)
-
-	if nodes := t.leavingNodes(); len(nodes) > 0 {
-		w.Stores = t.watchesOf(ctx, nodes)
-		w.Report, _ = t.diagnoseLeaving(ctx, t.snap, storeIDs(nodes)) // nil if it cannot be read
-		_, _ = w.Update(ctx, t.pd, t.snap, t.Now())                   // fails only for a store that has left
-	}
-
-	t.remember(t.snap)
-
-	return w
-}
-
-// diagnoseLeaving says what stores that are being scaled in wait for, without logging in to their hosts.
-func (t *target) diagnoseLeaving(
-	ctx context.Context, snap *cluster.Snapshot, leaving []cluster.StoreID,
-) (*diagnose.Report, error) {
-	ev, err := t.evidenceOf(ctx, snap, diagnose.CollectOptions{Stores: leaving})
-	if err != nil {
-		return nil, err
-	}
-
-	return diagnose.Run(ev), nil
+	return fmt.Sprintf("ebb watch %s -N %s", l.target.Flags, strings.Join(session.NodeNames(nodesOf(l.stores)), ","))
 }

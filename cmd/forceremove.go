@@ -11,6 +11,8 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/session"
 )
 
 type forceRemoveOptions struct {
@@ -50,8 +52,8 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			// --yes alone must not remove a store of whatever cluster a script happens to point at.
-			if opts.yes && !opts.dryRun && opts.clusterID == 0 && opts.nodes != nil {
-				return ExitUsage.error(
+			if opts.yes && !opts.dryRun && opts.ClusterID == 0 && opts.nodes != nil {
+				return failure.InvalidInput.New(
 					"--yes is not enough to remove stores by force",
 					"also name the cluster with --cluster-id; the first line of --dry-run has the id",
 				)
@@ -76,7 +78,7 @@ func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
 		first:       o.planWriteOff,
 		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: o.planForgetting}},
 		resume: fmt.Sprintf("to go on: ebb force-remove %s -N %s",
-			l.target.flags, cluster.Join(idsOf(l.stores), ",")),
+			l.target.Flags, cluster.Join(idsOf(l.stores), ",")),
 	})
 
 	if !l.agreed && o.judged != nil && !o.json() { // in JSON the plan has them
@@ -88,8 +90,8 @@ func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
 
 // knowsVoters refuses while PD lacks a store that the topology has and Regions need, as after a
 // restore from an old backup: its replicas look lost, and can be the newest ones.
-func (t *target) knowsVoters(ctx context.Context) error {
-	awaited := t.awaitedNodes(t.snap)
+func knowsVoters(ctx context.Context, t *session.Session) error {
+	awaited := t.UnregisteredNodes(t.Snap)
 	if len(awaited) == 0 {
 		return nil
 	}
@@ -98,15 +100,15 @@ func (t *target) knowsVoters(ctx context.Context) error {
 	lacks := "force-remove: PD does not know " + node.Name()
 	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
 		"if it is lost: tiup cluster scale-in %s -N %s --force",
-		t.restartOf(node), cmp.Or(t.topology.ClusterName, "<cluster-name>"), node.Name())
+		t.RestartAdvice(node), cmp.Or(t.Topology.ClusterName, "<cluster-name>"), node.Name())
 
-	stats, err := t.pd.RegionStats(ctx)
+	stats, err := t.PD.RegionStats(ctx)
 	if err != nil {
 		return cannotTell(fmt.Errorf("%s, and cannot count the peers of its Regions: %w", lacks, err), hint)
 	}
 
 	for id, peers := range stats.PeerCount {
-		if peers > 0 && t.snap.Store(id) == nil {
+		if peers > 0 && t.Snap.Store(id) == nil {
 			return refused(fmt.Errorf("%s, and Regions have peers on a store that PD does not know", lacks), hint)
 		}
 	}
@@ -121,13 +123,13 @@ func (o *forceRemoveOptions) planWriteOff(
 ) (*proposal, error) {
 	t := l.target
 
-	if err := cmp.Or(t.editable(nodesOf(stores), true), t.knowsVoters(ctx)); err != nil {
+	if err := cmp.Or(l.env.unchanged(t.CheckEditable(nodesOf(stores), true)), knowsVoters(ctx, t)); err != nil {
 		return nil, err
 	}
 
 	pdctl := "pd-ctl"
-	if url := t.snap.LeaderURL(); url != "" {
-		pdctl = t.pdctl(url)
+	if url := t.Snap.LeaderURL(); url != "" {
+		pdctl = t.PDCtlCommand(url)
 	}
 
 	f := o.fencing(ctx, l, stores)
@@ -167,7 +169,7 @@ func (o *forceRemoveOptions) planForgetting(
 		return s, l.halted
 	}
 
-	return s, l.target.file.Reload() // on a small cluster, PD has waited for a new node
+	return s, l.target.File.Reload() // on a small cluster, PD has waited for a new node
 }
 
 // noteAccepted reports steps, and keeps in the record of this command which stores were removed

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -109,7 +110,7 @@ func newForceCommand(t *testing.T) *forceCommand {
 		return nil, syscall.ETIMEDOUT
 	}
 
-	f.env.Hosts = func(*target, *sshOptions) hostDialer { return new(script) } // which has no hosts
+	f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(script) } // which has no hosts
 
 	return f
 }
@@ -201,7 +202,7 @@ func TestPruneMindsTheTenants(t *testing.T) {
 		{"dm/clusters/sync/meta.yaml", "topology: [", ExitNo, "the topology of cluster sync cannot be read"},
 	} {
 		f := newForceCommand(t)
-		f.env.Hosts = func(*target, *sshOptions) hostDialer { return new(recordingHost) }
+		f.env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
 		f.topology = tiup(t, map[string]string{
 			"own.yaml": "global: {user: root}\ntikv_servers:\n- host: 10.0.1.1\n- host: 10.0.1.4\n",
 			tt.file:    tt.text,

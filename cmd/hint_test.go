@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"ebb/internal/change"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/session"
 )
 
 func TestHints(t *testing.T) {
 	plain := errors.New("plain")
-	one := &hintedError{plain, "one"}
-	two := &hintedError{plain, "two"}
+	one := failure.WithHint(plain, "one")
+	two := failure.WithHint(plain, "two")
 
 	tests := []struct {
 		name string
@@ -23,9 +25,9 @@ func TestHints(t *testing.T) {
 		{"none", plain, nil},
 		{"direct", one, []string{"one"}},
 		{"wrapped", fmt.Errorf("x: %w", one), []string{"one"}},
-		{"the outermost wins", &hintedError{one, "outer"}, []string{"outer"}},
-		{"an empty one hides nothing", ExitUsage.wrap(one, ""), []string{"one"}},
-		{"an exit code hides nothing", ExitNo.wrap(one, ""), []string{"one"}},
+		{"the outermost wins", failure.WithHint(one, "outer"), []string{"outer"}},
+		{"an empty one hides nothing", failure.InvalidInput.Wrap(one, ""), []string{"one"}},
+		{"an exit code hides nothing", failure.Refused.Wrap(one, ""), []string{"one"}},
 		{"joined", errors.Join(plain, one, two), []string{"one", "two"}},
 		{"joined twice", errors.Join(one, errors.Join(one, two)), []string{"one", "two"}},
 		{"two %w", fmt.Errorf("%w and %w", two, one), []string{"two", "one"}},
@@ -37,7 +39,7 @@ func TestHints(t *testing.T) {
 
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := hintsOf(tt.err); !slices.Equal(got, tt.want) {
+			if got := failure.Hints(tt.err); !slices.Equal(got, tt.want) {
 				t.Errorf("hints %q, want %q", got, tt.want)
 			}
 		})
@@ -46,8 +48,8 @@ func TestHints(t *testing.T) {
 
 // A hint that repeats how the cluster was named can be copied as it is.
 func TestReopenFlagsAreQuoted(t *testing.T) {
-	s := clusterChoice{name: "prod;reboot", pd: []string{"http://a:1/&reboot"}}
-	if got, want := s.flags(), "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {
+	s := session.Options{Cluster: "prod;reboot", PDEndpoints: []string{"http://a:1/&reboot"}}
+	if got, want := s.Flags(), "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

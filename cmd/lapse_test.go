@@ -19,6 +19,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
@@ -221,7 +222,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 
 	env := systemEnv(streams.Streams)
 	env.Prompter = typist{script: s}
-	env.Hosts = func(*target, *sshOptions) hostDialer { return s }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
 	env.Dial = s.dial
 	env.Now = func() time.Time { return start.Add(s.pass(0)) }
 	env.Printed = func(document []byte) { ts.Check(checkJSON(env.Args, document)) }

@@ -12,7 +12,9 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/topology"
 )
@@ -121,9 +123,9 @@ type loop struct {
 	options *changeOptions
 	args    []string
 	// target has the last complete reading.
-	target *target
+	target *session.Session
 	// hosts is nil while the loop is not logged in to any.
-	hosts hostDialer
+	hosts session.Dialer
 
 	stores []*storeProgress
 	// turn is the index of the later move that is asked first whether it is due.
@@ -395,7 +397,7 @@ func (l *loop) overdue(ctx context.Context) error {
 	case l.timeLeft() <= 0:
 		return l.stopped(errors.New("--timeout has expired"), "not finished in time")
 	case l.away != nil && (away >= giveUp || away >= contactTimeout && !l.patient):
-		return ExitUnreachable.wrap(fmt.Errorf("watch: PD has not answered for %s: %w", away, l.away), "")
+		return failure.Unreachable.Wrap(fmt.Errorf("watch: PD has not answered for %s: %w", away, l.away), "")
 	case l.watch.Done() && now.Sub(l.advanced) >= giveUp:
 		return errGivenUp
 	}
@@ -416,7 +418,7 @@ func (l *loop) stopped(err error, why string) error {
 		return err
 	}
 
-	return ExitInProgress.error(why+"; the scale-in continues", "")
+	return failure.InProgress.New(why+"; the scale-in continues", "")
 }
 
 // advance notes that stores have come to a point.
@@ -498,7 +500,7 @@ func (s *storeProgress) name() string {
 }
 
 // dialer returns the way to the hosts. The logins last until the end of the step.
-func (l *loop) dialer(ssh *sshOptions) hostDialer {
+func (l *loop) dialer(ssh *session.SSHOptions) session.Dialer {
 	if l.hosts == nil {
 		l.hosts = l.env.Hosts(l.target, ssh)
 	}
@@ -521,10 +523,10 @@ func (l *loop) reread(ctx context.Context) error {
 		return err
 	}
 
-	before.pd.Close() // a night reads anew every minute
+	before.PD.Close() // a night reads anew every minute
 
-	t, snap := l.target, l.target.snap
-	nodes := t.match(snap).All()
+	t, snap := l.target, l.target.Snap
+	nodes := t.Match(snap).All()
 
 	for _, s := range l.unfinished() {
 		i := slices.IndexFunc(nodes, s.is)
@@ -573,24 +575,24 @@ func (l *loop) end(ctx context.Context, err error) error {
 	// Where steps have failed, each of them has said how it ended.
 	uneven := len(l.finished()) > 0 && len(l.unfinished()) > 0 && !is[*change.PartialError](err)
 
-	switch code := exitCodeOf(err); {
-	case (l.patient || uneven) && (l.env.changed() || code == ExitInProgress):
+	switch kind := failure.KindOf(err); {
+	case (l.patient || uneven) && (l.env.changed() || kind == failure.InProgress):
 		return l.summary(ctx, err)
-	case code == ExitInProgress:
-		return &hintedError{err, l.resume}
-	case !l.env.changed(), l.halted != nil, code == ExitUnreachable, code == ExitInterrupted:
+	case kind == failure.InProgress:
+		return failure.WithHint(err, l.resume)
+	case !l.env.changed(), l.halted != nil, kind == failure.Unreachable, kind == failure.Interrupted:
 		return err
-	case len(hintsOf(err)) == 0:
-		return ExitPartly.wrap(err, l.resume)
+	case len(failure.Hints(err)) == 0:
+		return failure.Partial.Wrap(err, l.resume)
 	}
 
-	return ExitPartly.wrap(err, "")
+	return failure.Partial.Wrap(err, "")
 }
 
 // counted replaces an error that only says that the loop has stopped with how many stores are finished.
 func (l *loop) counted(err error) error {
 	refused := is[*change.RefusedError](err) && !is[*change.PartialError](err) // as its plan has shown
-	if !refused && !isAny(err, errGivenUp, errDeclined, ui.ErrInterrupted, context.Canceled) {
+	if !refused && !isAny(err, errGivenUp, failure.ErrDeclined, ui.ErrInterrupted, context.Canceled) {
 		return err
 	}
 
@@ -599,15 +601,15 @@ func (l *loop) counted(err error) error {
 
 // summary adds to an error how far each store came, and how to go on.
 func (l *loop) summary(ctx context.Context, err error) error {
-	code := exitCodeOf(err)
-	if code != ExitInProgress && code != ExitCancelled {
-		code = ExitPartly
+	kind := failure.KindOf(err)
+	if kind != failure.InProgress && kind != failure.Cancelled {
+		kind = failure.Partial
 	}
 
 	ctx, end := lastly(ctx)
 	defer end()
 
-	stores, _, unread := l.target.pd.Stores(ctx)
+	stores, _, unread := l.target.PD.Stores(ctx)
 
 	lines := []error{l.counted(err)}
 
@@ -622,17 +624,17 @@ func (l *loop) summary(ctx context.Context, err error) error {
 	}
 
 	if l.halted == nil {
-		return code.wrap(errors.Join(lines...), "to go on: "+l.env.sameCommand())
+		return kind.Wrap(errors.Join(lines...), "to go on: "+l.env.sameCommand())
 	}
 
 	// The same command would undo what a colleague did.
-	if rest := namesOf(nodesOf(l.unfinished())); len(rest) > 0 {
+	if rest := session.NodeNames(nodesOf(l.unfinished())); len(rest) > 0 {
 		last := len(lines) - 1
-		hint := fmt.Sprintf("to clean up: ebb prune %s -N %s", l.target.flags, strings.Join(rest, ","))
-		lines[last] = &hintedError{lines[last], hint}
+		hint := fmt.Sprintf("to clean up: ebb prune %s -N %s", l.target.Flags, strings.Join(rest, ","))
+		lines[last] = failure.WithHint(lines[last], hint)
 	}
 
-	return code.wrap(errors.Join(lines...), "")
+	return kind.Wrap(errors.Join(lines...), "")
 }
 
 // howFar says how far a store came, and why not further. unread is why stores could not be read.

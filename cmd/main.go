@@ -17,11 +17,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/sshexec"
@@ -55,7 +58,8 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 
 	defer env.Streams.Restore()
 
-	env.Args, env.slowPD = args, new(slowPD)
+	env.Args = args
+	env.resetForCommand()
 
 	root := newRoot(env)
 	root.SetArgs(joinArgs(args))
@@ -78,7 +82,7 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 		err = orPDCtl(args, err)
 	case code == ExitUnreachable:
 		err = env.whyAway(ctx, err)
-	case code == ExitInterrupted && !is[*codedError](err):
+	case code == ExitInterrupted && !failure.HasKind(err):
 		err = errors.New("interrupted; nothing was changed")
 	}
 
@@ -199,30 +203,19 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 
 // Env is all that commands take from the outside. Tests replace parts of it.
 type Env struct {
+	session.Env
+
 	Streams  *ui.Streams
 	Prompter ui.Prompter
-	Now      func() time.Time
-	// Sleep returns the context's error when it ends first.
-	Sleep func(ctx context.Context, d time.Duration) error
-	// NewPD makes a client; it sends nothing.
-	NewPD func(pdclient.Config) (*pdclient.Client, error)
-	// Dial tries a TCP connection, to see whether a port answers.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Lookup finds the addresses of a host.
-	Lookup func(ctx context.Context, host string) ([]string, error)
-	// Hosts makes a dialer for the machines of a cluster; it makes no connection yet.
-	Hosts func(t *target, opts *sshOptions) hostDialer
 	// Run runs another program on the terminal of this one. With replace it takes the place of
 	// this one, and gets all signals.
 	Run func(ctx context.Context, path string, args []string, replace bool) error
-	// Actor names who runs the program, and PID the process, for the record.
-	Actor string
-	PID   int
-	Args  []string
+	// Args is the command line without the program name.
+	Args []string
 	// chosen names, for -N, what was chosen at a terminal.
 	chosen string
-	// asked is the cluster that the command is about.
-	asked *target
+	// lastSession is the session that the command opened last.
+	lastSession *atomic.Pointer[session.Session]
 	// running is what the command does, from its first change on.
 	running *recording
 	// slowPD is how long PD has kept this command waiting.
@@ -232,7 +225,7 @@ type Env struct {
 	// inShell is set for the lines of a shell, and wide if that was started with --wide.
 	inShell, wide bool
 	// cluster is that of the shell.
-	cluster clusterChoice
+	cluster session.Options
 	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
 	keyring *sshexec.Keyring
 	// command is the one that runs.
@@ -245,19 +238,33 @@ func systemEnv(streams *ui.Streams) *Env {
 	env := &Env{
 		Streams:  streams,
 		Prompter: ui.NewPrompter(streams),
-		Now:      time.Now,
-		Sleep:    pdclient.Sleep,
-		NewPD:    pdclient.New,
-		Dial:     new(net.Dialer).DialContext,
-		Lookup:   net.DefaultResolver.LookupHost,
-		Actor:    currentUser().Username + "@" + host,
-		PID:      os.Getpid(),
-		keyring:  new(sshexec.Keyring),
+		Env: session.Env{
+			Now:     time.Now,
+			Sleep:   pdclient.Sleep,
+			NewPD:   pdclient.New,
+			Dial:    new(net.Dialer).DialContext,
+			Lookup:  net.DefaultResolver.LookupHost,
+			Actor:   currentUser().Username + "@" + host,
+			PID:     os.Getpid(),
+			Version: Version,
+		},
+		keyring: new(sshexec.Keyring),
 	}
 
 	env.Hosts, env.Run = env.sshHosts, env.runChild
+	env.resetForCommand()
 
 	return env
+}
+
+// resetForCommand creates the state of one command and binds it to e. The shell runs each line on a
+// copy of its Env, which must not report through the original.
+func (e *Env) resetForCommand() {
+	e.slowPD = new(slowPD)
+	e.lastSession = new(atomic.Pointer[session.Session])
+	e.OnSlowPD = e.slowPD.note(e)
+	e.Notifier = &notifier{env: e}
+	e.StateDir = e.stateDir()
 }
 
 func currentUser() *user.User {

@@ -23,6 +23,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
@@ -634,7 +635,7 @@ func (n *randomNight) env(p *process, streams *ui.TestStreams) *Env {
 		return ctx.Err()
 	}
 
-	env.Hosts = func(*target, *sshOptions) hostDialer { return &nightDialer{n, p} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return &nightDialer{n, p} }
 
 	env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)

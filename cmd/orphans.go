@@ -18,7 +18,9 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/operators"
 	"ebb/pdclient"
@@ -34,7 +36,7 @@ type orphanSurvey struct {
 
 	*pdclient.Client
 	env   *Env
-	t     *target
+	t     *session.Session
 	snap  *cluster.Snapshot
 	flags string // of the next command
 	found orphansDocument
@@ -121,7 +123,7 @@ Exit status 3 means that there are orphans, but none that is safe to remove.` +
   ebb orphans script prod --store 97 > remove.sh`,
 	}
 
-	newOrphanSurvey(env, script, (*orphanSurvey).script).changes = true // when it is run
+	newOrphanSurvey(env, script, (*orphanSurvey).script).Mutating = true // when it is run
 
 	apply := &cobra.Command{
 		Use:   "apply [CLUSTER]",
@@ -188,14 +190,14 @@ func (s *orphanSurvey) remain(text string) error {
 		hint = most.Text + ": " + most.Instead
 	}
 
-	return ExitNo.error(text, hint)
+	return failure.Refused.New(text, hint)
 }
 
 const noneSafe = "no orphan is safe to remove now"
 
 // tellLacking says what keeps PD from adding the replicas that Regions lack, as after a removal.
 func (s *orphanSurvey) tellLacking(ctx context.Context) {
-	if f := diagnose.Lacking(ctx, s.t.pd, s.snap, s.t.flags); f != nil {
+	if f := diagnose.Lacking(ctx, s.t.PD, s.snap, s.t.Flags); f != nil {
 		s.env.say(kindWarning, "%s", f.Summary)
 		s.env.say(kindHint, "%s", f.Hint())
 	}
@@ -231,7 +233,7 @@ func (s *orphanSurvey) script(ctx context.Context) error {
 			// pd-ctl prefers the PD of its environment, and takes its input for more arguments.
 			text = fmt.Appendf(text,
 				"PD_ADDR= %s operator add remove-peer %d %d </dev/null  # %d of %d voters are live\n",
-				s.t.pdctl(leader), o.RegionID, o.StoreID, o.Votes.Live, o.Votes.Voters)
+				s.t.PDCtlCommand(leader), o.RegionID, o.StoreID, o.Votes.Live, o.Votes.Voters)
 			changed = o.RegionID
 		}
 	}
@@ -245,7 +247,7 @@ func (s *orphanSurvey) script(ctx context.Context) error {
 
 func (s *orphanSurvey) apply(c *cobra.Command, args []string) error {
 	if slices.ContainsFunc(s.risks, func(risk string) bool { return risk != decommission.RiskNetwork }) {
-		return ExitUsage.error("unknown --accept-risk", "the only risk that can be accepted is network")
+		return failure.InvalidInput.New("unknown --accept-risk", "the only risk that can be accepted is network")
 	}
 
 	return s.run(c, s.env, args, s.remove)
@@ -351,18 +353,18 @@ func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
 	err = fmt.Errorf("%s: %s removed, %d remain",
 		q.plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
 
-	return ExitPartly.wrap(err, "run the same command again: it checks the remaining peers, and continues")
+	return failure.Partial.Wrap(err, "run the same command again: it checks the remaining peers, and continues")
 }
 
 // survey finds and judges the orphans. PD's count of the peers on each store says whether there
 // are any, so only their Regions are read.
-func (s *orphanSurvey) survey(ctx context.Context, t *target) (err error) {
-	s.t, s.Client, s.flags = t, t.pd, t.flags
-	s.t.warn()
+func (s *orphanSurvey) survey(ctx context.Context, t *session.Session) (err error) {
+	s.t, s.Client, s.flags = t, t.PD, t.Flags
+	s.t.WarnScaleOut()
 
 	var stats *cluster.RegionStats
 
-	err = s.t.readKnown(ctx, func() (err error) {
+	err = s.t.RetryOnRegionGap(ctx, func() (err error) {
 		stats, err = s.RegionStats(ctx)
 
 		return err
@@ -379,7 +381,7 @@ func (s *orphanSurvey) survey(ctx context.Context, t *target) (err error) {
 	}
 
 	// Read the stores last: one that has joined meanwhile has no orphans.
-	if s.snap, err = s.t.snapshot(ctx); err != nil {
+	if s.snap, err = s.t.Snapshot(ctx); err != nil {
 		return err
 	}
 
@@ -390,7 +392,7 @@ func (s *orphanSurvey) survey(ctx context.Context, t *target) (err error) {
 
 	s.judge.Operators, err = s.Operators(ctx)
 	if err = cmp.Or(err, s.judge.Read(s.snap)); err != nil {
-		return ExitCannotTell.wrap(err, "")
+		return failure.Inconclusive.Wrap(err, "")
 	}
 
 	if stats.Leaders() < stats.Regions {
@@ -412,8 +414,8 @@ func (s *orphanSurvey) survey(ctx context.Context, t *target) (err error) {
 		o := &orphans[i]
 		o.Instead = strings.NewReplacer(
 			"ebb orphans apply", "ebb orphans apply "+s.flags,
-			"REGION", fmt.Sprint(s.t.flags, " ", o.RegionID),
-			"ebb scale-in", fmt.Sprint("ebb scale-in ", s.t.flags, " -N ", o.StoreID),
+			"REGION", fmt.Sprint(s.t.Flags, " ", o.RegionID),
+			"ebb scale-in", fmt.Sprint("ebb scale-in ", s.t.Flags, " -N ", o.StoreID),
 		).Replace(o.Instead)
 		summary[o.Verdict]++
 	}
@@ -437,10 +439,10 @@ func (s *orphanSurvey) readRegions(
 ) (all [][]cluster.Region, _ error) {
 	for _, id := range s.only {
 		if store := s.snap.Store(cluster.StoreID(id)); !store.Gone() {
-			return nil, ExitUsage.wrap(
+			return nil, failure.InvalidInput.Wrap(
 				fmt.Errorf("--store %d: the store is %s in PD, so its peers are no orphans",
 					id, store.StateName),
-				fmt.Sprintf("take it out with: ebb scale-in %s -N %d", s.t.flags, id),
+				fmt.Sprintf("take it out with: ebb scale-in %s -N %d", s.t.Flags, id),
 			)
 		}
 
@@ -486,14 +488,14 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 		return
 	}
 
-	remembered, err := s.t.leaving(ctx)
+	remembered, err := s.t.UndoRecords(ctx)
 	if err != nil {
 		s.env.say(kindWarning, "addresses of stores that left are not known: %v", err)
 	}
 
 	var unknown []string
 
-	for _, n := range s.t.match(s.snap).Nodes {
+	for _, n := range s.t.Match(s.snap).Nodes {
 		if n.Missing() {
 			unknown = append(unknown, n.Address())
 		}
@@ -503,7 +505,7 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 		reused := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
 
 		return !slices.ContainsFunc(s.snap.Stores, reused) &&
-			s.env.portState(ctx, address) == decommission.PortOpen
+			s.env.ProbePort(ctx, address) == decommission.PortOpen
 	}
 
 	s.judge.Gone = slices.Clone(s.judge.Gone) // an earlier judge can be at work
@@ -516,7 +518,7 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 
 		addresses := []string{g.Address}
 		if g.Address == "" {
-			addresses, g.Awaited = unknown, len(s.t.awaitedNodes(s.snap)) > 0
+			addresses, g.Awaited = unknown, len(s.t.UnregisteredNodes(s.snap)) > 0
 		}
 
 		wg.Go(func() { g.Runs = g.Runs || slices.ContainsFunc(addresses, runs) })
@@ -524,7 +526,7 @@ func (s *orphanSurvey) askStores(ctx context.Context) {
 
 	wg.Wait()
 
-	s.judge.Unreached = s.t.unreached(ctx, s.snap, s.voters)
+	s.judge.Unreached = s.t.PartitionedStores(ctx, s.snap, s.voters)
 }
 
 // Latest reads again what is too old: a person can take hours to answer, and thousands of removals
@@ -545,7 +547,7 @@ func (s *orphanSurvey) Latest(ctx context.Context) (operators.Judge, error) {
 
 	began := s.env.Now()
 
-	snap, err := s.t.snapshot(ctx)
+	snap, err := s.t.Snapshot(ctx)
 	if err == nil {
 		err = s.judge.Read(snap)
 	}

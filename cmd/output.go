@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"sync"
 
 	jsonv2 "github.com/go-json-experiment/json"
 	jsonv1 "github.com/go-json-experiment/json/v1"
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
+	"ebb/internal/failure"
 	"ebb/internal/ui"
 	"ebb/jq"
 )
@@ -52,9 +54,9 @@ var outputFormats = []string{outputText, outputJSON}
 func (o *outputOptions) validate(options jq.Options) (err error) {
 	switch {
 	case !slices.Contains(outputFormats, o.format):
-		return ExitUsage.wrap(fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats))
+		return failure.InvalidInput.Wrap(fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats))
 	case o.filter == "" && o.raw:
-		return ExitUsage.error(
+		return failure.InvalidInput.New(
 			"--raw-output without --jq",
 			"JSON is printed as it is without a jq program: give one with --jq",
 		)
@@ -64,7 +66,7 @@ func (o *outputOptions) validate(options jq.Options) (err error) {
 
 	options.Raw = o.raw
 	if o.program, err = jq.Compile(o.filter, options); err != nil {
-		return ExitUsage.wrap(err, "")
+		return failure.InvalidInput.Wrap(err, "")
 	}
 
 	return nil
@@ -110,7 +112,7 @@ func (o *outputOptions) told(err error) error {
 		return err
 	}
 
-	return exitCodeOf(err).wrap(errTold, "")
+	return failure.KindOf(err).Wrap(errTold, "")
 }
 
 // envelope is the head of every JSON document.
@@ -165,6 +167,35 @@ func (e *Env) say(kind messageKind, format string, args ...any) {
 		label := screen.Paint(ui.Yellow, string(kind)+":")
 		screen.Hang(label+" ", text)
 	}
+}
+
+// notifier implements session.Notifier on stderr.
+type notifier struct {
+	mu  sync.Mutex
+	env *Env
+}
+
+func (n *notifier) Note(text string) { n.say(kindNote, text) }
+func (n *notifier) Warn(text string) { n.say(kindWarning, text) }
+func (n *notifier) Hint(text string) { n.say(kindHint, text) }
+
+func (n *notifier) say(kind messageKind, text string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	n.env.say(kind, "%s", text)
+}
+
+func (n *notifier) StartRegionScan() (update func(regions int), done func()) {
+	frame := n.env.Streams.NewFrame()
+
+	update = func(regions int) { frame.Update(fmt.Sprintf("read %s Regions", ui.Count(regions))) }
+	done = func() {
+		frame.Update()
+		frame.Close()
+	}
+
+	return update, done
 }
 
 func (e *Env) printJSONMessage(document any) {

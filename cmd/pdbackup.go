@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/failure"
 	"ebb/internal/metadata"
 	"ebb/internal/ui"
 )
@@ -91,7 +92,7 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 	if err != nil {
 		return err
 	}
-	defer t.pd.Close()
+	defer t.PD.Close()
 
 	if o.dir != "" {
 		if err := env.linkBackups(o.dir); err != nil && !errors.Is(err, os.ErrExist) {
@@ -99,7 +100,7 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 		}
 	}
 
-	saved, err := t.saveMetadata(ctx, cmp.Or(o.dir, env.metadataDir()), o.keep)
+	saved, err := t.BackUpMetadata(ctx, cmp.Or(o.dir, env.MetadataDir()), o.keep)
 	if err != nil {
 		return err
 	}
@@ -109,46 +110,12 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 	})
 }
 
-// saveMetadata saves the keys of PD's etcd. It deletes the old backups first, for the disk can be full.
-func (t *target) saveMetadata(
-	ctx context.Context, dir string, keep time.Duration,
-) (saved metadata.Contents, err error) {
-	b, err := metadata.Take(ctx, t.pd, t.Now)
-	if err != nil {
-		return saved, err
-	}
-
-	if err := metadata.Expire(dir, b.ClusterID, b.Time.Add(-keep)); err != nil {
-		t.say(kindWarning, "delete old backups: %v", err)
-	}
-
-	path, err := b.Write(dir)
-
-	return b.Contents(path), err
-}
-
-const saveTimeout = 30 * time.Second
-
-// saveBefore saves the metadata before steps that cannot be undone. Without a backup the change
-// goes on: it was decided on other grounds.
-func (t *target) saveBefore(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
-	defer cancel()
-
-	if _, err := t.saveMetadata(ctx, t.metadataDir(), 90*24*time.Hour); err != nil {
-		t.say(kindWarning, "PD's metadata was not saved before this change: %v", err)
-	}
-}
-
-// metadataDir is where backups are unless --dir says otherwise.
-func (e *Env) metadataDir() string { return filepath.Join(e.stateDir(), "metadata") }
-
 // linkBackups leaves a link to a directory with backups, so that a restore finds it.
 func (e *Env) linkBackups(dir string) error {
 	dir, err := filepath.Abs(dir)
-	link := filepath.Join(e.metadataDir(), strings.ReplaceAll(dir, "/", "_"))
+	link := filepath.Join(e.MetadataDir(), strings.ReplaceAll(dir, "/", "_"))
 
-	return cmp.Or(err, os.MkdirAll(e.metadataDir(), 0o700), os.Symlink(dir, link))
+	return cmp.Or(err, os.MkdirAll(e.MetadataDir(), 0o700), os.Symlink(dir, link))
 }
 
 // findBackups returns the backups in a directory and behind the links of linkBackups, the newest
@@ -178,10 +145,10 @@ func findBackups(dir string, clusterID uint64) ([]string, error) {
 		return nil, cannotTell(err, "is it mounted? Otherwise "+choose)
 
 	case len(paths) == 0:
-		return nil, ExitUsage.error("no backup of this cluster in "+dir, choose)
+		return nil, failure.InvalidInput.New("no backup of this cluster in "+dir, choose)
 
 	case metadata.ClusterOf(paths[0]) != metadata.ClusterOf(paths[len(paths)-1]):
-		return nil, ExitUsage.error(
+		return nil, failure.InvalidInput.New(
 			"there are backups of several clusters",
 			"choose one with --backup or --cluster-id",
 		)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"ebb/internal/failure"
 )
 
 // pdctlCommands match the beginnings of commands of pd-ctl, and say what does their work here. People
@@ -39,7 +41,7 @@ func orPDCtl(args []string, err error) error {
 		if found := pattern.FindStringSubmatch(strings.Join(args, " ") + " "); found != nil {
 			id := cmp.Or(found[len(found)-1], "ID")
 
-			return ExitUsage.wrap(
+			return failure.InvalidInput.Wrap(
 				fmt.Errorf("%q is a command of pd-ctl, not of ebb", found[1]),
 				strings.Replace(c.hint, "ID", id, 1),
 			)

@@ -15,10 +15,12 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
+	"ebb/internal/session"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient"
@@ -29,14 +31,14 @@ import (
 // pdRestore is one run of ebb pd restore.
 type pdRestore struct {
 	changeOptions
-	sshOptions
+	session.SSHOptions
 	dir, file  string
 	portOffset int
 	risks      []string
 
 	env     *Env
 	r       *reporter
-	t       *target
+	t       *session.Session
 	restore *metadata.Restore
 	plan    *change.Plan
 	token   string // of the new PDs
@@ -44,7 +46,7 @@ type pdRestore struct {
 	// pds are those of the topology, without the lost machines.
 	pds []*topology.Instance
 	// hosts is nil without a login, and noLogin says why. A person then makes the steps on the hosts.
-	hosts   hostDialer
+	hosts   session.Dialer
 	noLogin error
 }
 
@@ -82,7 +84,7 @@ An interrupted restore can be started again with the same command.` +
 
 	x.registerCluster(c)
 	x.registerConfirm(c)
-	x.sshOptions.register(c)
+	registerSSHFlags(c, &x.SSHOptions)
 	registerDir(c, &x.dir)
 	registerRisks(c, &x.risks)
 	c.Flags().BoolVarP(&x.verbose, "verbose", "v", false, "also list the checks that passed")
@@ -99,11 +101,11 @@ func registerRisks(c *cobra.Command, risks *[]string) {
 }
 
 // refused ends a command because something says no, cannotTell because nothing says yes.
-func refused(err error, hint string) error    { return unchanged(err, hint, ExitNo) }
-func cannotTell(err error, hint string) error { return unchanged(err, hint, ExitCannotTell) }
+func refused(err error, hint string) error    { return unchanged(err, hint, failure.Refused) }
+func cannotTell(err error, hint string) error { return unchanged(err, hint, failure.Inconclusive) }
 
-func unchanged(err error, hint string, code ExitCode) error {
-	return code.wrap(fmt.Errorf("%w; nothing was changed", err), hint)
+func unchanged(err error, hint string, kind failure.Kind) error {
+	return kind.Wrap(fmt.Errorf("%w; nothing was changed", err), hint)
 }
 
 func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
@@ -112,7 +114,7 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 
-	x.t.quiet = true // new PDs have another cluster id
+	x.t.SkipClusterCheck = true // new PDs have another cluster id
 
 	if err := x.load(ctx); err != nil {
 		return err
@@ -122,8 +124,8 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 
-	if len(x.pds) > 0 && len(x.pd) == 0 {
-		hosts := x.env.Hosts(x.t, &x.sshOptions)
+	if len(x.pds) > 0 && len(x.PDEndpoints) == 0 {
+		hosts := x.env.Hosts(x.t, &x.SSHOptions)
 		defer hosts.Close()
 
 		x.noLogin = x.logIn(ctx, hosts)
@@ -143,7 +145,7 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 	case err == nil:
 		return x.apply(ctx)
 
-	case x.dryRun && len(x.pd) == 0 && (errors.Is(err, errDryRun) || errors.Is(err, x.noLogin)):
+	case x.dryRun && len(x.PDEndpoints) == 0 && (errors.Is(err, errDryRun) || errors.Is(err, x.noLogin)):
 		x.showCommands(first)
 	}
 
@@ -159,7 +161,7 @@ func (x *pdRestore) warn(name, summary, next string) {
 // apply makes the steps. There is no PD yet that could keep out others, so it is this machine that does.
 func (x *pdRestore) apply(ctx context.Context) error {
 	keys := &record.FileKeys{
-		Path: filepath.Join(x.env.stateDir(), "record", fmt.Sprint(x.restore.ClusterID)),
+		Path: filepath.Join(x.env.StateDir, "record", fmt.Sprint(x.restore.ClusterID)),
 	}
 	waiting := func(other *record.Holder) { x.r.line("waiting for %s of %s", other.Verb, other.Actor) }
 
@@ -187,7 +189,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 		x.showCommands(stepStopAgain)
 	}
 
-	if len(x.pd) > 0 {
+	if len(x.PDEndpoints) > 0 {
 		x.env.say(kindHint, "restart all PDs, and let the stores reach them")
 	}
 
@@ -195,7 +197,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 		x.env.say(kindHint, "%s", f.Next)
 	}
 
-	x.env.say(kindHint, "when the stores are back, let PD schedule again: ebb pd resume %s", x.t.flags)
+	x.env.say(kindHint, "when the stores are back, let PD schedule again: ebb pd resume %s", x.t.Flags)
 	x.env.say(kindHint, "then restart the TiDB servers one by one: they notice schema changes late")
 
 	return x.env.Streams.Out.Failure()
@@ -204,16 +206,16 @@ func (x *pdRestore) apply(ctx context.Context) error {
 // load reads the backup. It refuses one of another cluster: a TiKV panics when it meets a PD with the
 // id of one. Where nothing tells, a person has to.
 func (x *pdRestore) load(ctx context.Context) (err error) {
-	id := x.clusterID // 0 if this machine does not know the cluster
-	if id == 0 && x.t.file != nil {
-		if id, err = record.ClusterOf(x.env.stateDir(), x.t.file.Path); err != nil {
+	id := x.ClusterID // 0 if this machine does not know the cluster
+	if id == 0 && x.t.File != nil {
+		if id, err = record.ClusterOf(x.env.StateDir, x.t.File.Path); err != nil {
 			return err
 		}
 	}
 
 	files := []string{x.file}
 	if x.file == "" {
-		if files, err = findBackups(cmp.Or(x.dir, x.env.metadataDir()), id); err != nil {
+		if files, err = findBackups(cmp.Or(x.dir, x.env.MetadataDir()), id); err != nil {
 			return err
 		}
 	}
@@ -246,7 +248,7 @@ func (x *pdRestore) load(ctx context.Context) (err error) {
 		},
 	}
 
-	shared := x.t.topology != nil && x.matchTopology(ctx, &cluster.Snapshot{Stores: b.Stores()})
+	shared := x.t.Topology != nil && x.matchTopology(ctx, &cluster.Snapshot{Stores: b.Stores()})
 	hint := fmt.Sprint("if it is the right one, add --cluster-id ", b.ClusterID)
 
 	switch {
@@ -256,7 +258,7 @@ func (x *pdRestore) load(ctx context.Context) (err error) {
 	case id != 0:
 		return refused(fmt.Errorf("%s is of cluster %d, not %d", x.file, b.ClusterID, id), hint)
 
-	case x.t.topology == nil:
+	case x.t.Topology == nil:
 		return cannotTell(
 			fmt.Errorf("%s can be of any cluster: there is no topology to compare", x.file),
 			hint,
@@ -264,7 +266,7 @@ func (x *pdRestore) load(ctx context.Context) (err error) {
 	}
 
 	return refused(
-		fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.file.Path),
+		fmt.Errorf("%s is of another cluster: none of its stores is in %s", x.file, x.t.File.Path),
 		hint,
 	)
 }
@@ -272,10 +274,10 @@ func (x *pdRestore) load(ctx context.Context) (err error) {
 // matchTopology takes the PDs from the topology, and reports whether it shares a store with the
 // backup. Its other stores have to register again, but for those that were scaled in.
 func (x *pdRestore) matchTopology(ctx context.Context, saved *cluster.Snapshot) (shared bool) {
-	x.pds = x.t.topology.WithRole(topology.RolePD)
-	x.t.matchAddresses(ctx, saved)
+	x.pds = x.t.Topology.WithRole(topology.RolePD)
+	x.t.MatchAddresses(ctx, saved)
 
-	for _, n := range x.t.match(saved).Nodes {
+	for _, n := range x.t.Match(saved).Nodes {
 		if !n.Store.Gone() || !n.Missing() && n.Instance.Offline {
 			shared = true
 			continue
@@ -283,10 +285,10 @@ func (x *pdRestore) matchTopology(ctx context.Context, saved *cluster.Snapshot) 
 
 		x.warn("newer-store",
 			"the backup lacks "+n.Name()+", and queries on its Regions fail until it is restarted",
-			"when PD is back, "+x.t.restartOf(&n))
+			"when PD is back, "+x.t.RestartAdvice(&n))
 	}
 
-	for _, s := range x.t.droppedStores(saved) {
+	for _, s := range droppedStores(x.t, saved) {
 		x.warn(riskDroppedStores,
 			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
 			fmt.Sprintf("if store %d was removed after the backup, do not start it, "+
@@ -298,11 +300,11 @@ func (x *pdRestore) matchTopology(ctx context.Context, saved *cluster.Snapshot) 
 
 // logIn logs in to all hosts of PD. If that risk is accepted, it does without machines on which
 // neither SSH nor PD answers.
-func (x *pdRestore) logIn(ctx context.Context, hosts hostDialer) error {
+func (x *pdRestore) logIn(ctx context.Context, hosts session.Dialer) error {
 	var reached []*topology.Instance
 
 	for i, pd := range x.pds {
-		_, err := hosts.Host(ctx, hostAddress(pd), !x.t.userUnits())
+		_, err := hosts.Host(ctx, session.SSHAddress(pd), !x.t.HasUserUnits())
 
 		switch {
 		case err == nil:
@@ -311,12 +313,12 @@ func (x *pdRestore) logIn(ctx context.Context, hosts hostDialer) error {
 		case !errors.Is(err, sshexec.ErrUnreachable):
 			return err
 
-		case x.env.portState(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
-			return &hintedError{err, "PD runs there, and can have its data: repair the login"}
+		case x.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
+			return failure.WithHint(err, "PD runs there, and can have its data: repair the login")
 
 		case !slices.Contains(x.risks, riskMissingPDs), i+1 == len(x.pds) && reached == nil:
-			return &hintedError{err, "PD can still run there. " +
-				"If the machine is lost, and another one is not: --accept-risk " + riskMissingPDs}
+			return failure.WithHint(err, "PD can still run there. "+
+				"If the machine is lost, and another one is not: --accept-risk "+riskMissingPDs)
 
 		default:
 			x.warn("lost-pd", pd.ID+" does not answer, and is left out",
@@ -377,8 +379,8 @@ func (x *pdRestore) showCommands(first int) {
 	}
 
 	user := "root"
-	if x.t.userUnits() {
-		user = x.t.topology.User
+	if x.t.HasUserUnits() {
+		user = x.t.Topology.User
 	}
 
 	out.Title("By hand, as " + user + ". Finish each step on all hosts before the next one.")
@@ -439,9 +441,9 @@ func (x *pdRestore) addSteps(first int) {
 func (x *pdRestore) ask(ctx context.Context, endpoints []string) (*pdclient.Client, metadata.Tenant, error) {
 	pd, err := x.env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
-		TLS:       x.t.tls,
-		Timeout:   max(x.pdTimeout, usualPDTimeout), // a slow PD must not be taken for lost
-		UseProxy:  x.useProxy,
+		TLS:       x.t.TLS,
+		Timeout:   max(x.PDTimeout, session.DefaultPDTimeout), // a slow PD must not be taken for lost
+		UseProxy:  x.UseProxy,
 	})
 	if err != nil {
 		return nil, metadata.Tenant{}, err
@@ -454,8 +456,8 @@ func (x *pdRestore) ask(ctx context.Context, endpoints []string) (*pdclient.Clie
 
 // newEndpoints are those of -u, or else the PDs of the topology at their new ports.
 func (x *pdRestore) newEndpoints() (endpoints []string) {
-	if len(x.pd) > 0 {
-		return x.pd
+	if len(x.PDEndpoints) > 0 {
+		return x.PDEndpoints
 	}
 
 	for _, pd := range x.pds {
@@ -476,11 +478,11 @@ func (x *pdRestore) next(ctx context.Context) (int, error) {
 		return x.nextForNew(ctx, pd, tenant)
 	}
 
-	if len(x.pd) > 0 || len(x.pds) == 0 || is[*pdclient.GatewayOffError](err) {
+	if len(x.PDEndpoints) > 0 || len(x.pds) == 0 || is[*pdclient.GatewayOffError](err) {
 		return 0, err
 	}
 
-	_, tenant, err = x.ask(ctx, x.t.topology.PDEndpoints())
+	_, tenant, err = x.ask(ctx, x.t.Topology.PDEndpoints())
 
 	switch {
 	case ctx.Err() != nil, is[*pdclient.GatewayOffError](err):
@@ -506,7 +508,7 @@ func (x *pdRestore) nextForNew(
 ) (int, error) {
 	if tenant.ID == x.restore.ClusterID {
 		// Until they are restarted, restored PDs have another id in memory.
-		if m, err := pd.Members(ctx); len(x.pd) > 0 && err == nil && m.ClusterID == tenant.ID {
+		if m, err := pd.Members(ctx); len(x.PDEndpoints) > 0 && err == nil && m.ClusterID == tenant.ID {
 			return x.nextForServing(ctx)
 		}
 
@@ -526,7 +528,7 @@ func (x *pdRestore) nextForNew(
 	}
 
 	members, err := pd.EtcdMembers(ctx)
-	started, all := 0, max(len(x.pds), len(x.pd))
+	started, all := 0, max(len(x.pds), len(x.PDEndpoints))
 
 	for _, m := range members {
 		started += min(len(m.ClientURLs), 1)
@@ -563,14 +565,14 @@ func (x *pdRestore) nextForServing(ctx context.Context) (int, error) {
 	}
 
 	return 0, refused(errors.New("PD has this cluster: there is nothing to restore"),
-		"if it was restored just now, switch scheduling on: ebb pd resume "+x.t.flags)
+		"if it was restored just now, switch scheduling on: ebb pd resume "+x.t.Flags)
 }
 
 // nextForLost is the first step, unless a host can have PD's data. Only a restore of this backup that
 // was cut off after its last write goes on with such data.
 func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
 	if x.hosts == nil {
-		ways := append(hintsOf(x.noLogin), "or make the steps by hand: --dry-run shows their commands")
+		ways := append(failure.Hints(x.noLogin), "or make the steps by hand: --dry-run shows their commands")
 
 		return 0, cannotTell(x.noLogin, strings.Join(ways, "; "))
 	}
@@ -599,7 +601,7 @@ func (x *pdRestore) nextForLost(ctx context.Context) (int, error) {
 	return stepStop, nil
 }
 
-var errOvertaken = ExitNo.error(
+var errOvertaken = failure.Refused.New(
 	"another restore writes into the new PDs, or a TiKV has found them; "+
 		"this backup is not in PD",
 	"run the same command again to see what is left to do",
@@ -627,7 +629,7 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps "+
 			"depend on them: correct the one that is wrong", ui.Age(behind))
 
-		return "", ExitCannotTell.wrap(err, "")
+		return "", failure.Inconclusive.Wrap(err, "")
 	}
 
 	if done, err := x.restore.Write(ctx, pd.Keys()); !done || err != nil {

@@ -21,6 +21,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -37,7 +38,7 @@ type lostPDs struct {
 	path     string // of the last backup
 	down     string // a host that does not answer
 	args     []string
-	shell    clusterChoice // what ebb shell was started with
+	shell    session.Options // what ebb shell was started with
 	// meanwhile happens while the question is on the screen.
 	meanwhile func()
 	client    pdclient.Config // the last one
@@ -182,7 +183,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 
 	env, slept := systemEnv(streams.Streams), time.Duration(0)
 	env.Prompter, env.cluster = c, c.shell
-	env.Hosts = func(*target, *sshOptions) hostDialer { return c }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return c }
 	env.Lookup = func(_ context.Context, host string) ([]string, error) {
 		return []string{strings.Replace(host, "kv", "10.0.1.", 1)}, nil
 	}
@@ -376,7 +377,7 @@ func TestPDRestoreInShell(t *testing.T) {
 
 	c := newLostPDs(t)
 	pd := c.pd("22379", emptyPD, 1)
-	c.shell = clusterChoice{pd: pd.URLs(), useProxy: true, clusterID: lostID}
+	c.shell = session.Options{PDEndpoints: pd.URLs(), UseProxy: true, ClusterID: lostID}
 
 	code, said := c.ebb("pd", "restore", "--yes")
 	if code != ExitDone || pd.Value(lostRoot+"raft/s/1") == nil || !c.client.UseProxy {

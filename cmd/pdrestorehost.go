@@ -11,7 +11,9 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/metadata"
+	"ebb/internal/session"
 	"ebb/internal/shellword"
 	"ebb/internal/validate"
 	"ebb/topology"
@@ -29,9 +31,6 @@ const (
 	pdConfig    = "conf/pd.toml"      // in deploy_dir
 	pdDatabase  = "member/snap/db"    // in data_dir
 )
-
-// userSystemctlScript runs systemctl for the units of the login user.
-const userSystemctlScript = `XDG_RUNTIME_DIR=/run/user/$(id -u) systemctl --user "$@"`
 
 // setAsideScript moves the contents of PD's data directory $1 into a new subdirectory lost-*, and
 // deletes nothing. It refuses a directory that has other contents and none of PD's. The disk can be
@@ -102,16 +101,6 @@ func scriptArgv(script string, args ...string) argv {
 	return append(argv{"sh", "-c", script, "sh"}, args...)
 }
 
-func (t *target) userUnits() bool { return t.topology.Global.SystemdMode == topology.UserUnits }
-
-func (t *target) systemctl(verb string, in *topology.Instance) argv {
-	if t.userUnits() {
-		return scriptArgv(userSystemctlScript, verb, in.Unit)
-	}
-
-	return argv{"systemctl", verb, in.Unit}
-}
-
 // onHosts returns a step that runs commands on each host of PD.
 func (x *pdRestore) onHosts(
 	commands func(*pdRestore, *topology.Instance) []argv,
@@ -131,7 +120,7 @@ func (x *pdRestore) onHosts(
 
 // runOn runs a command on the host of a PD. The timeout allows for a search of an 8 GiB database.
 func (x *pdRestore) runOn(ctx context.Context, pd *topology.Instance, command argv) (string, error) {
-	host, err := x.hosts.Host(ctx, hostAddress(pd), !x.t.userUnits())
+	host, err := x.hosts.Host(ctx, session.SSHAddress(pd), !x.t.HasUserUnits())
 	if err != nil {
 		return "", err
 	}
@@ -145,7 +134,7 @@ func (*pdRestore) countData(pd *topology.Instance) []argv {
 }
 
 func (x *pdRestore) stop(pd *topology.Instance) []argv {
-	return []argv{x.t.systemctl("stop", pd)}
+	return []argv{x.t.SystemctlCommand("stop", pd)}
 }
 
 // startEmpty starts a new PD on the new port. The token keeps the old PDs out of the new cluster: one
@@ -164,13 +153,13 @@ func (x *pdRestore) startEmpty(pd *topology.Instance) []argv {
 		scriptArgv(setAsideScript, pd.DataDirs[0], pd.DeployDir),
 		editRunScript(pd, pd.Port, x.newPort(pd), flag),
 		scriptArgv(editScript, setTokenProgram, path.Join(pd.DeployDir, pdConfig), x.token),
-		x.t.systemctl("start", pd),
+		x.t.SystemctlCommand("start", pd),
 	}
 }
 
 // startReal starts a restored PD on its own port.
 func (x *pdRestore) startReal(pd *topology.Instance) []argv {
-	return []argv{editRunScript(pd, x.newPort(pd), pd.Port, ""), x.t.systemctl("start", pd)}
+	return []argv{editRunScript(pd, x.newPort(pd), pd.Port, ""), x.t.SystemctlCommand("start", pd)}
 }
 
 // editRunScript returns the command that runs editRunScriptProgram.
@@ -183,7 +172,7 @@ func editRunScript(pd *topology.Instance, fromPort, toPort int, flag string) arg
 func (x *pdRestore) checkNewPorts() error {
 	for _, pd := range x.pds {
 		if port := x.newPort(pd); validate.Port(port) != nil || port == pd.Port {
-			return ExitUsage.error(
+			return failure.InvalidInput.New(
 				fmt.Sprintf("--port-offset %d: the new PD for %s cannot use port %d", x.portOffset, pd.ID, port),
 				"choose an offset that gives a free port up to 65535, other than PD's own")
 		}

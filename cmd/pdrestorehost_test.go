@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"ebb/internal/session"
 	"ebb/topology"
 )
 
@@ -31,7 +32,7 @@ func newPDHost(t *testing.T) *pdHost {
 		t.Fatal(err)
 	}
 
-	x := &pdRestore{t: &target{topology: topo}, pds: topo.WithRole(topology.RolePD), portOffset: 10000, token: "ebb-1"}
+	x := &pdRestore{t: &session.Session{Topology: topo}, pds: topo.WithRole(topology.RolePD), portOffset: 10000, token: "ebb-1"}
 	h := &pdHost{x, t, root, x.pds[0]}
 
 	h.write("bin/systemctl", `echo "$1" >>"${0%/*}/../calls"`)

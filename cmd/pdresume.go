@@ -15,6 +15,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/metadata"
+	"ebb/internal/session"
 	"ebb/operators"
 	"ebb/pdclient"
 )
@@ -117,13 +118,13 @@ func (r *reporter) await(
 }
 
 // plan returns the steps that end a restore; nil if no restore holds PD back.
-func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, error) {
-	held, err := t.pd.Keys().Value(ctx, metadata.SchedulingKey)
+func (o *pdResumeOptions) plan(ctx context.Context, t *session.Session) (*change.Plan, error) {
+	held, err := t.PD.Keys().Value(ctx, metadata.SchedulingKey)
 	if held == nil {
 		return nil, err
 	}
 
-	snap, err := t.pd.Snapshot(ctx)
+	snap, err := t.PD.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +133,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		return nil, err
 	}
 
-	t.matchAddresses(ctx, snap)
+	t.MatchAddresses(ctx, snap)
 
 	if err := o.checkOffline(t, snap); err != nil {
 		return nil, err
@@ -143,7 +144,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		return nil, err
 	}
 
-	dropped := slices.DeleteFunc(t.droppedStores(snap), (*cluster.Store).Leaving)
+	dropped := slices.DeleteFunc(droppedStores(t, snap), (*cluster.Store).Leaving)
 
 	findings, regionsBack, err := o.storesBack(ctx, t, snap, dropped)
 	if err != nil {
@@ -171,12 +172,12 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 				// PD would make it Tombstone with the Regions that it does not know.
 				if plan.Findings[0].Result != finding.OK {
 					why := fmt.Sprintf("not all Regions are back; later: ebb scale-in %s -N %d",
-						t.flags, id)
+						t.Flags, id)
 
 					return "", &change.SkipError{Why: why}
 				}
 
-				return "", t.pd.DeleteStore(ctx, id)
+				return "", t.PD.DeleteStore(ctx, id)
 			},
 		})
 	}
@@ -185,7 +186,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		Kind:   "resume",
 		Always: len(mustLeave) == 0, // else PD would move Regions onto a store that is still Up
 		Text:   "set the limits of scheduling as they were",
-		Do:     func(ctx context.Context) (string, error) { return "", t.pd.SetConfig(ctx, settings) },
+		Do:     func(ctx context.Context) (string, error) { return "", t.PD.SetConfig(ctx, settings) },
 	})
 
 	// After a failure the note stays, so that the same command goes on.
@@ -193,7 +194,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 		Kind: "end-restore",
 		Text: "note that the restore is over",
 		Do: func(ctx context.Context) (string, error) {
-			return "", t.pd.Keys().Write(ctx, metadata.SchedulingKey, nil)
+			return "", t.PD.Keys().Write(ctx, metadata.SchedulingKey, nil)
 		},
 	})
 
@@ -201,7 +202,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *target) (*change.Plan, er
 }
 
 // nothingNew is an error if something is missing now that the plan has not shown.
-func (o *pdResumeOptions) nothingNew(ctx context.Context, t *target, shown *change.Plan) error {
+func (o *pdResumeOptions) nothingNew(ctx context.Context, t *session.Session, shown *change.Plan) error {
 	now, err := o.plan(ctx, t)
 	if err != nil || now == nil {
 		return cmp.Or[error](
@@ -225,7 +226,7 @@ func (o *pdResumeOptions) nothingNew(ctx context.Context, t *target, shown *chan
 // A dropped store is not waited for unless the operator keeps it. regionsBack reports whether PD knows
 // all Regions and their leaders.
 func (o *pdResumeOptions) storesBack(
-	ctx context.Context, t *target, snap *cluster.Snapshot, dropped []*cluster.Store,
+	ctx context.Context, t *session.Session, snap *cluster.Snapshot, dropped []*cluster.Store,
 ) (found []finding.Finding, regionsBack bool, err error) {
 	missing := func(summary, next string) {
 		found = append(found, finding.Finding{
@@ -239,8 +240,8 @@ func (o *pdResumeOptions) storesBack(
 		})
 	}
 
-	stats, err := t.pd.RegionStats(ctx)
-	if err = cmp.Or(err, t.pd.RegionGap(ctx)); err != nil && !is[*pdclient.RegionGapError](err) {
+	stats, err := t.PD.RegionStats(ctx)
+	if err = cmp.Or(err, t.PD.RegionGap(ctx)); err != nil && !is[*pdclient.RegionGapError](err) {
 		return nil, false, err
 	}
 
@@ -259,14 +260,14 @@ func (o *pdResumeOptions) storesBack(
 
 		next := "start it; if it was removed after the backup, remove it again with ebb force-remove"
 		if !gap && stats.PeerCount[s.ID] == 0 {
-			next = fmt.Sprintf("no Region has a peer there, so do not start it: ebb scale-in %s -N %d", t.flags, s.ID)
+			next = fmt.Sprintf("no Region has a peer there, so do not start it: ebb scale-in %s -N %d", t.Flags, s.ID)
 		}
 
 		missing(fmt.Sprint("no heartbeats from store ", s.ID), next)
 	}
 
-	for _, n := range t.awaitedNodes(snap) {
-		missing(n.Name()+" is not known to PD", t.restartOf(&n))
+	for _, n := range t.UnregisteredNodes(snap) {
+		missing(n.Name()+" is not known to PD", t.RestartAdvice(&n))
 	}
 
 	for _, g := range operators.GoneStores(stats, snap.Stores) {

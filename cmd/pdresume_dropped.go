@@ -9,7 +9,9 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/session"
 )
 
 const riskDroppedStores = "dropped-stores"
@@ -18,12 +20,12 @@ var errNotDropped = errors.New("not a store that PD has and the topology has dro
 
 // droppedStores returns the stores that PD can move Regions onto after a restore, although the
 // topology no longer has them or tiup has marked them as scaled in. It returns nil without a topology.
-func (t *target) droppedStores(snap *cluster.Snapshot) (dropped []*cluster.Store) {
-	if t.topology == nil {
+func droppedStores(t *session.Session, snap *cluster.Snapshot) (dropped []*cluster.Store) {
+	if t.Topology == nil {
 		return nil
 	}
 
-	for _, n := range t.match(snap).All() {
+	for _, n := range t.Match(snap).All() {
 		if !n.Store.Gone() && !n.Store.PhysicallyDestroyed && (n.Instance == nil || n.Instance.Offline) {
 			dropped = append(dropped, n.Store)
 		}
@@ -43,13 +45,13 @@ func (o *pdResumeOptions) offlineIDs() (ids []cluster.StoreID) {
 
 // checkOffline rejects a store in --offline that the topology has not dropped: it would leave without
 // the preflight checks of a scale-in. A store that an earlier run has set Offline is accepted.
-func (o *pdResumeOptions) checkOffline(t *target, snap *cluster.Snapshot) error {
-	dropped := cluster.StoreIDs(t.droppedStores(snap))
+func (o *pdResumeOptions) checkOffline(t *session.Session, snap *cluster.Snapshot) error {
+	dropped := cluster.StoreIDs(droppedStores(t, snap))
 
 	for _, id := range o.offlineIDs() {
 		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {
-			return ExitUsage.wrap(fmt.Errorf("--offline: store %d: %w", id, errNotDropped),
-				"name the cluster or its topology, and list these stores: ebb pd resume "+t.flags+" --dry-run")
+			return failure.InvalidInput.Wrap(fmt.Errorf("--offline: store %d: %w", id, errNotDropped),
+				"name the cluster or its topology, and list these stores: ebb pd resume "+t.Flags+" --dry-run")
 		}
 	}
 
@@ -60,14 +62,14 @@ func (o *pdResumeOptions) checkOffline(t *target, snap *cluster.Snapshot) error 
 // returns the stores of these steps. leaving are the stores that were Offline in the backup, and
 // regionsBack reports whether PD knows all Regions and their leaders.
 func (o *pdResumeOptions) planDropped(
-	plan *change.Plan, t *target, dropped []*cluster.Store, leaving []cluster.StoreID, regionsBack bool,
+	plan *change.Plan, t *session.Session, dropped []*cluster.Store, leaving []cluster.StoreID, regionsBack bool,
 ) (planned []cluster.StoreID) {
-	if t.topology == nil {
+	if t.Topology == nil {
 		plan.Findings = append(plan.Findings, finding.Finding{
 			Name:    riskDroppedStores,
 			Result:  finding.Warning,
 			Summary: "without a topology, ebb cannot tell whether a store was removed after the backup",
-			Next:    "check that every store still belongs to the cluster: ebb display " + t.flags,
+			Next:    "check that every store still belongs to the cluster: ebb display " + t.Flags,
 		})
 	}
 
@@ -92,7 +94,7 @@ func (o *pdResumeOptions) planDropped(
 				Kind:    decommission.StepDeleteStore,
 				StoreID: s.ID,
 				Text:    fmt.Sprintf("set %s Offline", s),
-				Do:      func(ctx context.Context) (string, error) { return "", t.pd.DeleteStore(ctx, s.ID) },
+				Do:      func(ctx context.Context) (string, error) { return "", t.PD.DeleteStore(ctx, s.ID) },
 			})
 
 		case decided: // PD would make it Tombstone with the Regions that it does not know
@@ -102,7 +104,7 @@ func (o *pdResumeOptions) planDropped(
 		default:
 			o.refuseDropped(&found, finding.Choose(1,
 				fmt.Sprintf("if it was removed after the backup: ebb pd resume %s --offline %s",
-					t.flags, cluster.Join(cluster.StoreIDs(dropped), ",")),
+					t.Flags, cluster.Join(cluster.StoreIDs(dropped), ",")),
 				"if it belongs to the cluster, add it to the topology"))
 		}
 

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"ebb/internal/failure"
 )
 
 // newPlaygroundCommand runs a program of its own, because that contains a whole PD.
@@ -59,12 +61,12 @@ func (e *Env) runProgram(c *cobra.Command, args []string) error {
 	}
 
 	if err != nil {
-		return &hintedError{err, "build it with: make " + c.Name()}
+		return failure.WithHint(err, "build it with: make "+c.Name())
 	}
 
 	err = e.Run(c.Context(), path, args, !e.inShell)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		return ExitCode(exit.ExitCode()).wrap(errTold, "")
+		return &childExitError{ExitCode(exit.ExitCode())}
 	}
 
 	return err

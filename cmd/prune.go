@@ -15,14 +15,16 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/internal/session"
 	"ebb/topology"
 )
 
 type pruneOptions struct {
 	changeOptions
-	sshOptions
+	session.SSHOptions
 	keepData        bool
 	skipUnreachable bool
 	destroyed       bool
@@ -67,7 +69,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			if opts.destroyed && len(opts.nodes) == 0 {
-				return ExitUsage.error(
+				return failure.InvalidInput.New(
 					"--destroyed needs the nodes whose machines were destroyed",
 					"name them with -N",
 				)
@@ -82,7 +84,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 	}
 
 	opts.changeOptions.register(c)
-	opts.sshOptions.register(c)
+	registerSSHFlags(c, &opts.SSHOptions)
 	c.Flags().BoolVar(&opts.keepData, "keep-data", false, "rename the directories instead of deleting them")
 
 	c.Flags().BoolVar(&opts.skipUnreachable, "skip-unreachable", false,
@@ -113,7 +115,7 @@ func (o *pruneOptions) confirmed() ([]decommission.HostDir, error) {
 	for _, value := range o.confirmedDirs {
 		dir, err := decommission.ParseHostDir(value)
 		if err != nil {
-			return nil, ExitUsage.wrap(fmt.Errorf("--confirm-dir: %w", err), "write it as in 10.0.1.7:/data/tikv-20160")
+			return nil, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "write it as in 10.0.1.7:/data/tikv-20160")
 		}
 
 		dirs = append(dirs, dir)
@@ -124,7 +126,7 @@ func (o *pruneOptions) confirmed() ([]decommission.HostDir, error) {
 
 // prune takes the stores that have left to their end.
 func (o *pruneOptions) prune(ctx context.Context, l *loop) error {
-	nodes, err := o.find(ctx, l.target)
+	nodes, err := o.find(ctx, l.env, l.target)
 	if err != nil {
 		return err
 	}
@@ -142,24 +144,24 @@ func (o *pruneOptions) prune(ctx context.Context, l *loop) error {
 // find returns the nodes that still have to be cleaned: those that are named, or all that are
 // Tombstone, of which the operator can choose some at a terminal.
 func (o *pruneOptions) find(
-	ctx context.Context, t *target,
+	ctx context.Context, env *Env, t *session.Session,
 ) ([]topology.Node, error) {
-	hosts, err := t.removedHosts(ctx)
+	hosts, err := t.RemovedHosts(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	if len(o.nodes) > 0 {
 		// A store that only the record of ebb still has is named by its id.
-		recorded := slices.DeleteFunc(forgotten(t.snap, hosts), func(n topology.Node) bool {
-			return !slices.Contains(o.nodes, nameOf(n))
+		recorded := slices.DeleteFunc(forgotten(t.Snap, hosts), func(n topology.Node) bool {
+			return !slices.Contains(o.nodes, session.NodeName(n))
 		})
 
 		others := lists.Without(o.nodes, func(name string) bool {
-			return slices.Contains(namesOf(recorded), name)
+			return slices.Contains(session.NodeNames(recorded), name)
 		})
 
-		nodes, err := t.notRemoved(ctx, others)
+		nodes, err := notRemoved(ctx, t, others)
 
 		return append(nodes, recorded...), err
 	}
@@ -167,22 +169,22 @@ func (o *pruneOptions) find(
 	// Outside the topology there can be nothing to look for, or a person has ended the search.
 	settled := func(n topology.Node) bool {
 		return n.Store == nil || !n.Store.Gone() ||
-			n.Instance == nil && (!searchable(t.snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
+			n.Instance == nil && (!searchable(t.Snap, hosts, n.Store) || hosts.Of(n.Store.ID).Destroyed)
 	}
 
-	nodes := slices.DeleteFunc(t.match(t.snap).All(), settled)
+	nodes := slices.DeleteFunc(t.Match(t.Snap).All(), settled)
 
 	switch {
 	case len(nodes) == 0:
-		return slices.DeleteFunc(forgotten(t.snap, hosts), settled), nil
+		return slices.DeleteFunc(forgotten(t.Snap, hosts), settled), nil
 
-	case o.dryRun || !o.mayChoose(t.Env):
+	case o.dryRun || !o.mayChoose(env):
 		return nodes, nil
 	}
 
-	names, err := t.choose(ctx, "Which nodes do you want to prune?", nodes)
+	names, err := choose(ctx, env, t, "Which nodes do you want to prune?", nodes)
 	if err == nil {
-		nodes, err = t.nodes(names)
+		nodes, err = t.FindNodes(names)
 	}
 
 	return nodes, err
@@ -218,11 +220,11 @@ func searchable(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.St
 func (o *pruneOptions) prepare(
 	ctx context.Context, l *loop, stores []*storeProgress,
 ) (*decommission.Prune, error) {
-	if l.target.snap.Members == nil {
-		return nil, fmt.Errorf("read the PD members: %w", l.target.snap.Unread[cluster.FieldMembers])
+	if l.target.Snap.Members == nil {
+		return nil, fmt.Errorf("read the PD members: %w", l.target.Snap.Unread[cluster.FieldMembers])
 	}
 
-	site, err := l.site(ctx, &o.sshOptions)
+	site, err := l.site(ctx, &o.SSHOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +245,7 @@ func (o *pruneOptions) prepare(
 		OnlyAgreed:      l.covers(),
 		Disks:           disks,
 		Confirmed:       confirmed,
-		Status:          l.target.status.storeFrom,
+		Status:          l.target.Status.StoreStatusVia,
 	}
 
 	// An earlier list holds, unless a person sees the new one, or has named the store to ebb prune.
@@ -254,7 +256,7 @@ func (o *pruneOptions) prepare(
 
 	p.Select(nodesOf(stores))
 
-	return p, cmp.Or(err, l.target.editable(nodesOf(stores), true))
+	return p, cmp.Or(err, l.env.unchanged(l.target.CheckEditable(nodesOf(stores), true)))
 }
 
 // plan looks at the hosts of stores that have left, and proposes the change that cleans up after them.
@@ -329,7 +331,7 @@ func (l *loop) covers() bool { return l.patient && l.agreed }
 
 // progressOf returns the store that a cleaning is for.
 func progressOf(c *decommission.Cleaning, stores []*storeProgress) *storeProgress {
-	return stores[slices.Index(namesOf(nodesOf(stores)), c.Key())]
+	return stores[slices.Index(session.NodeNames(nodesOf(stores)), c.Key())]
 }
 
 // question asks about some stores for a yes, or for the name of what is deleted. later are those of
@@ -396,7 +398,7 @@ func (l *loop) cleaned(stores []*storeProgress, cleanings []*decommission.Cleani
 
 		l.env.say(kindWarning, "not deleted on %s, as it was not on the list that was agreed to: %s",
 			c.Host, strings.Join(c.Withheld, ", "))
-		l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.flags, c.Key())
+		l.env.say(kindHint, "to delete that as well: ebb prune %s -N %s", l.target.Flags, c.Key())
 	}
 }
 
@@ -409,19 +411,19 @@ func (l *loop) nothingToPrune(stay string) {
 		l.report.line("%s", stay)
 	}
 
-	for _, n := range l.target.match(l.target.snap).Nodes {
+	for _, n := range l.target.Match(l.target.Snap).Nodes {
 		if n.Missing() && n.Instance.Offline {
 			l.report.line(
 				"%s was scaled in, and PD has no record of it any more; to prune it: ebb prune %s -N %[1]s",
-				n.Instance.ID, l.target.flags)
+				n.Instance.ID, l.target.Flags)
 		}
 	}
 }
 
 // removed says what is left to do for tiup when nodes have gone.
-func (r *reporter) removed(t *target) {
-	if len(t.topology.WithRole("prometheus")) > 0 {
-		name := cmp.Or(t.topology.ClusterName, "<cluster-name>")
+func (r *reporter) removed(t *session.Session) {
+	if len(t.Topology.WithRole("prometheus")) > 0 {
+		name := cmp.Or(t.Topology.ClusterName, "<cluster-name>")
 		r.once("Prometheus still asks the removed nodes. Last step: " +
 			"tiup cluster reload " + name + " -R prometheus")
 	}
@@ -451,15 +453,15 @@ func (r *reporter) cleaning() func(change.Outcome) {
 	}
 }
 
-// uncleaned says of removed stores whether their hosts are still to be cleaned.
-func (t *target) uncleaned(ctx context.Context) map[cluster.StoreID]bool {
-	if t.snap.Members == nil {
+// findUncleaned says of removed stores whether their hosts are still to be cleaned.
+func findUncleaned(ctx context.Context, t *session.Session) map[cluster.StoreID]bool {
+	if t.Snap.Members == nil {
 		return nil
 	}
 
-	hosts, err := t.removedHosts(ctx)
+	hosts, err := t.RemovedHosts(ctx)
 	if err != nil {
-		t.say(kindWarning, "%v", err)
+		t.Env.Warnf("%v", err)
 		return nil
 	}
 

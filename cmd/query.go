@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/jq"
 	"ebb/pdclient"
@@ -96,7 +98,7 @@ func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 	// A number is an id, any other word the name of a cluster.
 	if last := len(args) - 1; last == 1 || last == 0 && strings.Trim(args[0], "0123456789") == "" {
 		if id, err = strconv.ParseUint(args[last], 10, 64); id == 0 || err != nil {
-			return ExitUsage.wrap(
+			return failure.InvalidInput.Wrap(
 				fmt.Errorf("%q is no id of a %s", args[last], q.noun),
 				"an id is a number above 0, behind the name of the cluster; ebb display -N takes addresses",
 			)
@@ -106,7 +108,7 @@ func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 	}
 
 	if id != 0 && q.store != 0 {
-		return ExitUsage.error(
+		return failure.InvalidInput.New(
 			"an ID and --store cannot be given together",
 			"take one of them, and select the rest with --jq",
 		)
@@ -128,9 +130,9 @@ func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 	case id != 0:
 		err = q.printOne(ctx, out, t, id)
 	case q.noun == "store":
-		err = q.printList(ctx, out, array, t.pd.RawStores(ctx))
+		err = q.printList(ctx, out, array, t.PD.RawStores(ctx))
 	default:
-		err = q.printList(ctx, out, array, t.pd.RawRegions(ctx, cluster.StoreID(q.store)))
+		err = q.printList(ctx, out, array, t.PD.RawRegions(ctx, cluster.StoreID(q.store)))
 	}
 
 	if err = cmp.Or(err, out.flush()); err != nil && out.began {
@@ -147,7 +149,7 @@ func (q *query) compile(array string) error {
 	for _, pair := range q.args {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || name == "" {
-			return ExitUsage.wrap(
+			return failure.InvalidInput.Wrap(
 				fmt.Errorf("--arg %s: no value", pair),
 				"give a name and a value: --arg store 4",
 			)
@@ -157,7 +159,7 @@ func (q *query) compile(array string) error {
 	}
 
 	if q.filter == "" && len(args) > 0 {
-		return ExitUsage.error("--arg without --jq", "an argument is for a jq program: give one with --jq")
+		return failure.InvalidInput.New("--arg without --jq", "an argument is for a jq program: give one with --jq")
 	}
 
 	return q.validate(jq.Options{Args: args, Array: array})
@@ -178,33 +180,33 @@ func joinArgs(words []string) []string {
 }
 
 // printOne prints one store or Region, or what the jq program makes of it.
-func (q *query) printOne(ctx context.Context, out *lineWriter, t *target, id uint64) (err error) {
+func (q *query) printOne(ctx context.Context, out *lineWriter, t *session.Session, id uint64) (err error) {
 	var text []byte
 
 	if q.noun == "store" {
-		text, err = t.pd.RawStore(ctx, cluster.StoreID(id))
+		text, err = t.PD.RawStore(ctx, cluster.StoreID(id))
 	} else {
-		text, err = t.pd.RawRegion(ctx, cluster.RegionID(id))
+		text, err = t.PD.RawRegion(ctx, cluster.RegionID(id))
 	}
 
 	switch {
 	case errors.Is(err, pdclient.ErrNotFound):
-		return &hintedError{
+		return failure.WithHint(
 			fmt.Errorf("store %d: PD does not know it: %w", id, err),
-			"PD can have removed a Tombstone store; list the ids with: ebb display " + t.flags,
-		}
+			"PD can have removed a Tombstone store; list the ids with: ebb display "+t.Flags,
+		)
 	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
-		return &hintedError{
+		return failure.WithHint(
 			fmt.Errorf("read Region %d: this version of PD panics over a Region without leader", id),
-			fmt.Sprintf("look through all of them: ebb region %s --jq '.regions[] | select(.id == %d)'", t.flags, id),
-		}
+			fmt.Sprintf("look through all of them: ebb region %s --jq '.regions[] | select(.id == %d)'", t.Flags, id),
+		)
 	case err != nil:
 		return err
 	case text == nil:
-		return &hintedError{
+		return failure.WithHint(
 			fmt.Errorf("read Region %d: PD does not know it", id),
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute",
-		}
+		)
 	case q.program != nil:
 		return out.results(q.program.Run(ctx, text))
 	}
@@ -221,7 +223,7 @@ func (q *query) printList(
 	if q.program != nil {
 		err := out.results(q.program.RunElements(ctx, elements))
 		if errors.Is(err, jq.ErrTooLarge) {
-			return ExitUsage.wrap(
+			return failure.InvalidInput.Wrap(
 				err,
 				"begin the program with ."+array+"[] and read nothing beside it, "+
 					"or leave out --jq and pipe the output into jq",

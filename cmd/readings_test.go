@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 )
@@ -38,7 +39,7 @@ func TestOneReading(t *testing.T) {
 			streams.Setenv("HOME", t.TempDir())
 			env := systemEnv(streams.Streams)
 			env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
-			env.Hosts = func(*target, *sshOptions) hostDialer { return new(recordingHost) }
+			env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
 
 			topology := filepath.Join(t.TempDir(), "topology.yaml")
 			if err := os.WriteFile(topology, []byte(forceTopology), 0o600); err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -198,7 +199,7 @@ func (r *reader) runOne(t *testing.T, command string) {
 	}
 
 	watchJSON(t, env)
-	env.Hosts = func(*target, *sshOptions) hostDialer { return new(recordingHost) }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return new(recordingHost) }
 
 	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
 		config.Endpoints = r.pd.URLs()

@@ -16,6 +16,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/cluster"
+	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/report"
@@ -69,7 +70,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		return err
 	}
 
-	samples, err := report.Samples(env.samplesDir(id), time.Time{})
+	samples, err := report.Samples(env.SamplesDir(id), time.Time{})
 	if err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 	})
 
 	if len(scaleIns) == 0 {
-		return ExitCannotTell.error(
+		return failure.Inconclusive.New(
 			"no such scale-in was recorded on this machine",
 			"ebb records the scale-ins that it begins or watches; --since 30d shows all",
 		)
@@ -119,12 +120,12 @@ func named(all []*report.ScaleIn, names []string) []*report.ScaleIn {
 // recordedCluster is the id of the cluster that is meant; 0 if nothing was recorded. PD is asked only
 // if this machine does not know it.
 func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []string) (uint64, error) {
-	recorded, _ := os.ReadDir(filepath.Dir(env.samplesDir(0)))
+	recorded, _ := os.ReadDir(filepath.Dir(env.SamplesDir(0)))
 	if len(recorded) == 0 {
 		return 0, nil
 	}
 
-	if meant := o.orUsual(env); len(recorded) == 1 && len(args) == 0 && !meant.named() {
+	if meant := withDefaultCluster(env, o.Options); len(recorded) == 1 && len(args) == 0 && !meant.IsNamed() {
 		return strconv.ParseUint(recorded[0].Name(), 10, 64)
 	}
 
@@ -133,13 +134,13 @@ func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []s
 		return 0, err
 	}
 
-	if t.file != nil && len(o.pd) == 0 {
-		if id, err := record.ClusterOf(env.stateDir(), t.file.Path); err != nil || id != 0 {
+	if t.File != nil && len(o.PDEndpoints) == 0 {
+		if id, err := record.ClusterOf(env.StateDir, t.File.Path); err != nil || id != 0 {
 			return id, err
 		}
 	}
 
-	members, err := t.pd.Members(ctx)
+	members, err := t.PD.Members(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -150,7 +151,7 @@ func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []s
 // writePage writes a report as HTML. It overwrites a file only if that is a report.
 func writePage(path, name string, scaleIns []*report.ScaleIn) error {
 	if old, _ := os.ReadFile(path); len(old) > 0 && !bytes.Contains(old, []byte(render.PageMark)) {
-		return ExitUsage.error(
+		return failure.InvalidInput.New(
 			path+" exists, and is not a report of ebb",
 			"name another file, or delete this one first",
 		)
@@ -181,7 +182,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 	}
 
-	return now, ExitUsage.wrap(
+	return now, failure.InvalidInput.Wrap(
 		fmt.Errorf("%q is no time", text),
 		"write it as 2026-12-21 or '2026-12-21 02:10', or as an age such as 90m or 7d",
 	)

@@ -15,6 +15,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
@@ -47,7 +48,7 @@ func (r *reporter) end(err error) error {
 	}
 
 	if exitCodeOf(err) == ExitInterrupted && r.env.changed() {
-		err = ExitPartly.error("interrupted", "to go on: "+r.env.sameCommand())
+		err = failure.Partial.New("interrupted", "to go on: "+r.env.sameCommand())
 	}
 
 	if r.out.json() && (r.began || err == nil) {
@@ -236,7 +237,7 @@ func (r *reporter) waited(w *decommission.Watch, err error) {
 
 // diagnosis shows what a store that has stalled most likely waits for.
 func (r *reporter) diagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
-	causes := render.Likeliest(report, likeliest)
+	causes := render.Likeliest(report)
 
 	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, causes.Write)
 }
@@ -250,12 +251,8 @@ type slowPD struct {
 	longest time.Duration
 }
 
-// note returns what the client of PD calls for a slow answer. It can be called on nil.
+// note returns what the client of PD calls for a slow answer.
 func (s *slowPD) note(env *Env) func(path string, took time.Duration, answered bool) {
-	if s == nil {
-		return nil
-	}
-
 	return func(path string, took time.Duration, answered bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()

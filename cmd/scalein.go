@@ -14,17 +14,19 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/report"
+	"ebb/internal/session"
 	"ebb/internal/tune"
 )
 
 type scaleInOptions struct {
 	changeOptions
 	waitOptions
-	ssh         sshOptions
+	ssh         session.SSHOptions
 	prune       bool
 	oneByOne    bool
 	evictLeader bool
@@ -70,7 +72,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
   ebb scale-in -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --evict-leader --dry-run`,
 		Args: func(c *cobra.Command, args []string) error {
 			if opts.tune != "" && slices.Contains(args, tuneMax) { // cobra takes the value only with "="
-				return ExitUsage.wrap(
+				return failure.InvalidInput.Wrap(
 					fmt.Errorf("--tune %s: the value needs an equals sign", tuneMax),
 					"write --tune="+tuneMax,
 				)
@@ -108,7 +110,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
 	c.Flags().BoolVar(&opts.prune, "prune", false, "wait, and then delete the services and the data of the stores")
 	c.Flags().BoolVar(&opts.oneByOne, "one-by-one", false, "wait for each store before the next one begins")
 	registerRisks(c, &opts.risks)
-	opts.ssh.register(c)
+	registerSSHFlags(c, &opts.ssh)
 
 	return c
 }
@@ -122,12 +124,12 @@ const (
 func (o *scaleInOptions) checkTune() error {
 	switch {
 	case o.tune != "" && o.tune != tuneAuto && o.tune != tuneMax:
-		return ExitUsage.wrap(
+		return failure.InvalidInput.Wrap(
 			fmt.Errorf("unknown speed --tune=%s", o.tune),
 			"--tune goes as fast as queries allow, --tune=max as fast as disks allow",
 		)
 	case o.tune != "" && !o.wait && !o.dryRun:
-		return ExitUsage.error(
+		return failure.InvalidInput.New(
 			"--tune needs --wait: the speed has to be watched",
 			"add --wait, or run ebb tune apply after ebb scale-in",
 		)
@@ -143,12 +145,12 @@ func (o *scaleInOptions) find(ctx context.Context, l *loop) error {
 		return l.takeNamed(ctx)
 	}
 
-	nodes, err := l.target.notRemoved(ctx, o.nodes)
+	nodes, err := notRemoved(ctx, l.target, o.nodes)
 
 	switch {
 	case err != nil:
 	case !o.prune:
-		nodes, err = l.target.stores(namesOf(nodes))
+		nodes, err = l.target.FindStores(session.NodeNames(nodes))
 	case o.yes:
 		nodes, err = o.onlyAgreed(ctx, l.target, nodes)
 	}
@@ -176,7 +178,7 @@ func (o *scaleInOptions) scaleIn(ctx context.Context, l *loop) error {
 			state = "has begun"
 		}
 
-		l.env.rememberAs(report.ScalingIn, l.target.snap, storeIDs(nodesOf(l.stores)))
+		l.env.SampleStores(report.ScalingIn, l.target.Snap, session.StoreIDs(nodesOf(l.stores)))
 		l.report.line("the scale-in %s; follow it with: %s", state, l.watchCommand())
 	case tombstone:
 		l.sayRest()
@@ -194,16 +196,16 @@ const worthReporting = time.Minute
 // sayRest says what is left to do for stores that have become Tombstone.
 func (l *loop) sayRest() {
 	if l.env.Now().Sub(l.began) >= worthReporting {
-		l.report.line("details: ebb report %s --html report.html", l.target.flags)
+		l.report.line("details: ebb report %s --html report.html", l.target.Flags)
 	}
 
-	l.report.line("%s", l.target.toPrune(idsOf(l.stores)))
+	l.report.line("%s", toPrune(l.target, idsOf(l.stores)))
 }
 
 // toPrune says why Tombstone stores should not stay for long.
-func (t *target) toPrune(ids []cluster.StoreID) string {
-	command := ": ebb prune " + t.flags
-	if t.file == nil {
+func toPrune(t *session.Session, ids []cluster.StoreID) string {
+	command := ": ebb prune " + t.Flags
+	if t.File == nil {
 		command = " on the machine that has its topology: ebb prune CLUSTER"
 	}
 
@@ -273,7 +275,7 @@ func (o *scaleInOptions) propose(ctx context.Context, l *loop, stores []*storePr
 
 	plan := s.plan
 
-	text := "Take " + cluster.StoresText(storeIDs(nodesOf(leaving))) + " offline"
+	text := "Take " + cluster.StoresText(session.StoreIDs(nodesOf(leaving))) + " offline"
 
 	if !slices.ContainsFunc(leaving, (*storeProgress).isUp) {
 		text = "Go on with the scale-in"
@@ -319,20 +321,20 @@ func (o *scaleInOptions) nextToLeave(l *loop) []*storeProgress {
 
 // planOffline judges stores together, and proposes the change that takes them offline.
 func (o *scaleInOptions) planOffline(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
-	t, snap, nodes := l.target, l.target.snap, nodesOf(stores)
+	t, snap, nodes := l.target, l.target.Snap, nodesOf(stores)
 
-	req := t.requestOf(nodes)
+	req := t.NewRequest(nodes)
 
 	if o.keepsTopology {
 		req.Topology = ""
-	} else if err := t.editable(nodes, false); err != nil {
+	} else if err := l.env.unchanged(t.CheckEditable(nodes, false)); err != nil {
 		return nil, err
 	}
 
 	req.EvictLeader, req.Risks, req.Watched = o.evictLeader, o.risks, o.wait
 	req.Begun = l.agreed || len(stores) < max(len(l.stores), len(o.nodes))
 
-	ev, err := t.evidenceOf(ctx, snap, diagnose.CollectOptions{Stores: storeIDs(nodes), Before: true})
+	ev, err := t.CollectEvidence(ctx, snap, diagnose.CollectOptions{Stores: session.StoreIDs(nodes), Before: true})
 	if err != nil {
 		return nil, err
 	}
@@ -364,7 +366,7 @@ func (o *scaleInOptions) keepSafety(l *loop, plan *change.Plan) {
 func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
 	outlook, unlimited := cmp.Or(plan.Outlook, new(placement.Outlook)), o.tune == tuneMax
 
-	if tune.OwnOnly(l.target.snap, unlimited) != "" {
+	if tune.OwnOnly(l.target.Snap, unlimited) != "" {
 		outlook.AtBest = outlook.AtLeast
 	}
 
@@ -372,7 +374,7 @@ func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
 		return
 	}
 
-	plan.View.Speed = l.target.speedText(unlimited, outlook.Slowest.Stores)
+	plan.View.Speed = speedText(l.target, unlimited, outlook.Slowest.Stores)
 
 	// A warning needs no one's attention if this very command cures it.
 	plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
@@ -387,5 +389,5 @@ func uncleanedStores(l *loop) []*storeProgress {
 
 // pruning returns the flags that --prune has in common with ebb prune.
 func (o *scaleInOptions) pruning() *pruneOptions {
-	return &pruneOptions{changeOptions: o.changeOptions, sshOptions: o.ssh}
+	return &pruneOptions{changeOptions: o.changeOptions, SSHOptions: o.ssh}
 }

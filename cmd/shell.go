@@ -14,6 +14,7 @@ import (
 	"github.com/kballard/go-shellquote"
 	"github.com/spf13/cobra"
 
+	"ebb/internal/failure"
 	"ebb/internal/ui"
 )
 
@@ -43,29 +44,29 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case env.inShell:
-			return ExitUsage.error("this is already a shell", "leave it with exit")
+			return failure.InvalidInput.New("this is already a shell", "leave it with exit")
 		case !env.Streams.CanPrompt():
-			return ExitUsage.error(
+			return failure.InvalidInput.New(
 				"cannot show a prompt: stdin and stderr must be terminals",
 				"in a script, write ebb before each command",
 			)
 		}
 
-		env.inShell, env.cluster = true, where.orUsual(env, args...)
+		env.inShell, env.cluster = true, withDefaultCluster(env, where.Options, args...)
 		env.wide = env.Streams.Out.Wide()
 		name := "ebb"
 
-		if env.cluster.named() { // an error in the topology is found before the first line
+		if env.cluster.IsNamed() { // an error in the topology is found before the first line
 			t, err := where.open(env, args)
 			if err != nil {
 				return err
 			}
 
-			t.pd.Close()
+			t.PD.Close()
 
-			name = strings.Join(where.pd, ",")
-			if t.topology != nil {
-				name = filepath.Base(t.name())
+			name = strings.Join(where.PDEndpoints, ",")
+			if t.Topology != nil {
+				name = filepath.Base(t.Name())
 			}
 		}
 
@@ -85,7 +86,7 @@ func (e *Env) interact(ctx context.Context, prompt string) error {
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), append(hangUp(), syscall.SIGTERM)...)
 	defer stop()
 
-	history, err := ui.OpenHistory(filepath.Join(e.stateDir(), "history"))
+	history, err := ui.OpenHistory(filepath.Join(e.StateDir, "history"))
 	if err != nil {
 		e.say(kindWarning, "lines are remembered only until you leave: %v", err)
 	}
@@ -105,7 +106,7 @@ func (e *Env) interact(ctx context.Context, prompt string) error {
 
 		switch command := strings.Join(words, " "); {
 		case ctx.Err() != nil:
-			return ExitInterrupted.error("terminated", "")
+			return failure.Interrupted.New("terminated", "")
 		case errors.Is(err, io.EOF), command == "exit", command == "quit":
 			return nil
 		case exitCodeOf(err) == ExitInterrupted:
@@ -154,7 +155,7 @@ var foreignSyntax = []struct{ pattern, why, hint string }{
 // lack the very flag that keeps data.
 func splitLine(line string) ([]string, error) {
 	notRun := func(why, hint string) ([]string, error) {
-		return nil, ExitUsage.error("not run: "+why, hint)
+		return nil, failure.InvalidInput.New("not run: "+why, hint)
 	}
 
 	words, err := shellquote.Split(quoting.ReplaceAllString(line, "$1$2"))

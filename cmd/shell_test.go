@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"testing"
 
+	"ebb/internal/session"
 	"ebb/internal/ui"
 )
 
 // A line that names a part of a cluster names all of it.
 func TestUsualCluster(t *testing.T) {
-	in := func(variable string, cluster clusterChoice) *Env {
+	in := func(variable string, cluster session.Options) *Env {
 		streams := ui.Test("")
 		streams.Setenv("EBB_CLUSTER", variable)
 		env := systemEnv(streams.Streams)
@@ -18,24 +19,24 @@ func TestUsualCluster(t *testing.T) {
 		return env
 	}
 
-	shell := in("other", clusterChoice{name: "prod", pd: []string{"http://a", "http://b"}, clusterID: 7})
+	shell := in("other", session.Options{Cluster: "prod", PDEndpoints: []string{"http://a", "http://b"}, ClusterID: 7})
 	for _, tt := range []struct {
 		env  *Env
-		line clusterChoice
+		line session.Options
 		want string
 		id   uint64
 	}{
-		{shell, clusterChoice{}, "prod -u http://a,http://b", 7},
-		{shell, clusterChoice{clusterID: 8}, "prod -u http://a,http://b", 8},
-		{shell, clusterChoice{name: "other"}, "other", 0},
-		{shell, clusterChoice{topologyPath: "x.yaml"}, "-t x.yaml", 0},
-		{shell, clusterChoice{pd: []string{"http://c"}}, "-u http://c", 0},
-		{in("", clusterChoice{}), clusterChoice{}, "", 0},
-		{in("prod", clusterChoice{}), clusterChoice{}, "prod", 0},
-		{in("prod", clusterChoice{}), clusterChoice{name: "other"}, "other", 0},
+		{shell, session.Options{}, "prod -u http://a,http://b", 7},
+		{shell, session.Options{ClusterID: 8}, "prod -u http://a,http://b", 8},
+		{shell, session.Options{Cluster: "other"}, "other", 0},
+		{shell, session.Options{TopologyPath: "x.yaml"}, "-t x.yaml", 0},
+		{shell, session.Options{PDEndpoints: []string{"http://c"}}, "-u http://c", 0},
+		{in("", session.Options{}), session.Options{}, "", 0},
+		{in("prod", session.Options{}), session.Options{}, "prod", 0},
+		{in("prod", session.Options{}), session.Options{Cluster: "other"}, "other", 0},
 	} {
-		if got := tt.line.orUsual(tt.env); got.flags() != tt.want || got.clusterID != tt.id {
-			t.Errorf("%+v becomes %q, %d, want %q, %d", tt.line, got.flags(), got.clusterID, tt.want, tt.id)
+		if got := withDefaultCluster(tt.env, tt.line); got.Flags() != tt.want || got.ClusterID != tt.id {
+			t.Errorf("%+v becomes %q, %d, want %q, %d", tt.line, got.Flags(), got.ClusterID, tt.want, tt.id)
 		}
 	}
 }

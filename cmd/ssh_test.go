@@ -16,6 +16,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"ebb/internal/cluster"
+	"ebb/internal/session"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -23,7 +24,7 @@ import (
 
 func TestSSHTypePrecedence(t *testing.T) {
 	for _, tt := range []struct {
-		flag     sshTypeFlag
+		flag     topology.SSHType
 		variable string
 		topology topology.SSHType
 		want     sshexec.Transport
@@ -33,9 +34,9 @@ func TestSSHTypePrecedence(t *testing.T) {
 		{"", "True", "none", sshexec.System},
 		{"builtin", "1", "system", sshexec.Builtin},
 	} {
-		options := sshOptions{sshType: tt.flag}
+		options := session.SSHOptions{Type: tt.flag}
 
-		got := options.transport(func(string) string { return tt.variable }, topology.Global{SSHType: tt.topology})
+		got := options.Transport(func(string) string { return tt.variable }, topology.Global{SSHType: tt.topology})
 		if got != tt.want {
 			t.Errorf("%+v: got %q", tt, got)
 		}

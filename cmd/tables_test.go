@@ -13,6 +13,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/golden"
+	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/pdtest"
 )
@@ -85,7 +86,7 @@ func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStream
 		return nil, syscall.ECONNREFUSED
 	}
 
-	env.Hosts = func(*target, *sshOptions) hostDialer { return silentHosts{} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return silentHosts{} }
 
 	return env, streams
 }

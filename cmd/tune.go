@@ -14,7 +14,9 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
+	"ebb/internal/failure"
 	"ebb/internal/placement"
+	"ebb/internal/session"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
 )
@@ -84,11 +86,11 @@ answer meanwhile. That is for a cluster that is not in use.` +
 
 // speedUp is scale-in --wait --tune for the stores that are leaving already.
 func (o *scaleInOptions) speedUp(ctx context.Context, l *loop) error {
-	l.take(l.target.leavingNodes())
+	l.take(l.target.LeavingNodes())
 	if len(l.stores) == 0 {
-		return ExitNo.error(
+		return failure.Refused.New(
 			"tune apply: no scale-in is running",
-			"start with: ebb scale-in "+l.target.flags+" --wait --tune",
+			"start with: ebb scale-in "+l.target.Flags+" --wait --tune",
 		)
 	}
 
@@ -107,7 +109,7 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 		Args:    clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				l.take(l.target.leavingNodes())
+				l.take(l.target.LeavingNodes())
 
 				return l.reach(ctx, onlyOne(planRestoring))
 			})
@@ -124,11 +126,11 @@ machine. The command that raised it goes on waiting and leaves the speed alone.`
 func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
 	t := l.target
 
-	raised, err := tune.ReadRaised(ctx, t.record, t.Now())
-	t.record.tell()
+	raised, err := tune.ReadRaised(ctx, t.State, t.Env.Now())
+	t.State.WarnIfLocal()
 
 	if err != nil {
-		return nil, ExitCannotTell.wrap(err, "")
+		return nil, failure.Inconclusive.Wrap(err, "")
 	}
 
 	if raised == nil {
@@ -136,18 +138,18 @@ func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*proposal,
 		return new(proposal), nil
 	}
 
-	s := speedChange(t.snap, "tune restore", "return to PD's own speed", func(ctx context.Context) error {
-		t.running.Note = fmt.Sprintf("was %s, set by %s", render.Times(raised.Speed), raised.Actor)
+	s := speedChange(t.Snap, "tune restore", "return to PD's own speed", func(ctx context.Context) error {
+		l.env.running.Note = fmt.Sprintf("was %s, set by %s", render.Times(raised.Speed), raised.Actor)
 
 		ctx, end := lastly(ctx)
 		defer end()
 
-		now, _ := tune.ReadRaised(ctx, t.record, t.Now()) // more can have been raised during the question
+		now, _ := tune.ReadRaised(ctx, t.State, t.Env.Now()) // more can have been raised during the question
 
-		return cmp.Or(now, raised).Replace(ctx, nil, t.record, t.pd, t.snap)
+		return cmp.Or(now, raised).Replace(ctx, nil, t.State, t.PD, t.Snap)
 	})
 
-	s.question = t.yesOrNo(s.plan, "Return to PD's own speed?")
+	s.question = l.env.yesOrNo(s.plan, "Return to PD's own speed?")
 
 	s.question.text = func(o *ui.Output) {
 		o.Hang("", fmt.Sprintf("%s has set the speed since %s: %s",
@@ -180,27 +182,15 @@ func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Con
 	return &proposal{plan: plan, unlocked: true, report: func(change.Outcome) {}}
 }
 
-// raised are the limits that a run of ebb has raised, which PD does not show. What cannot be
-// read is not known.
-func (t *target) raised(ctx context.Context, snap *cluster.Snapshot) *tune.Raised {
-	if snap.Members == nil {
-		return nil
-	}
-
-	raised, _ := tune.ReadRaised(ctx, t.record, t.Now())
-
-	return raised
-}
-
 // speedText says in a plan what --tune is going to do. slow are the stores that limit the speed.
-func (t *target) speedText(unlimited bool, slow []cluster.StoreID) string {
-	why := tune.OwnOnly(t.snap, unlimited)
-	byHand := tune.Cannot(t.snap) != "" || !t.snap.TellsLatency()
+func speedText(t *session.Session, unlimited bool, slow []cluster.StoreID) string {
+	why := tune.OwnOnly(t.Snap, unlimited)
+	byHand := tune.Cannot(t.Snap) != "" || !t.Snap.TellsLatency()
 	switch {
-	case why != "" && byHand && len(slow) > 0 && t.snap.LeaderURL() != "":
-		own := tune.OwnLimit(t.snap, slow[0]).AddPeer
+	case why != "" && byHand && len(slow) > 0 && t.Snap.LeaderURL() != "":
+		own := tune.OwnLimit(t.Snap, slow[0]).AddPeer
 		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
-			why, own, t.pdctl(t.snap.LeaderURL()), slow[0], 2*own)
+			why, own, t.PDCtlCommand(t.Snap.LeaderURL()), slow[0], 2*own)
 	case why != "":
 		return "not raised: " + why
 	case unlimited:
@@ -270,7 +260,7 @@ func (u *tuner) plan(ctx context.Context, l *loop, _ []*storeProgress) (*proposa
 		return new(proposal), nil
 	}
 
-	switch set, err := tune.ReadRaised(ctx, l.target.record, now); {
+	switch set, err := tune.ReadRaised(ctx, l.target.State, now); {
 	case err != nil:
 		return nil, fmt.Errorf(notSet+": %w", err)
 
@@ -308,7 +298,7 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 	if u.since == nil {
 		var movedUntil time.Time // a speed of before can still be felt
-		if len(diagnose.Leaving(l.target.snap)) > 0 {
+		if len(diagnose.Leaving(l.target.Snap)) > 0 {
 			movedUntil = u.judged
 		}
 
@@ -336,7 +326,7 @@ func (u *tuner) decide(l *loop, stores *cluster.Snapshot) float64 {
 
 // raise sets the store limits of a speed, and says why.
 func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
-	now, keys := u.judged, l.target.record
+	now, keys := u.judged, l.target.State
 
 	before := cmp.Or(u.raised, &tune.Raised{Since: now})
 	u.raised = &tune.Raised{
@@ -348,7 +338,7 @@ func (u *tuner) raise(ctx context.Context, l *loop, speed float64) error {
 		AddPeer: u.scope.Limits(speed),
 	}
 
-	if err := before.Replace(ctx, u.raised, keys, l.target.pd, l.diagnosed); err != nil {
+	if err := before.Replace(ctx, u.raised, keys, l.target.PD, l.diagnosed); err != nil {
 		// The old limits can be in force still, and the next reading tries again.
 		maps.Copy(u.raised.AddPeer, before.AddPeer)
 		u.raised.Until = now
@@ -370,13 +360,13 @@ func (u *tuner) planEnd(ctx context.Context, l *loop, _ []*storeProgress) (*prop
 		return new(proposal), nil
 	}
 
-	keys := l.target.record
+	keys := l.target.State
 	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
 		return new(proposal), nil // another run sets the speed since this one was suspended
 	}
 
 	return speedChange(l.diagnosed, l.verb, render.Times(1), func(ctx context.Context) error {
-		if err := u.raised.Replace(ctx, nil, keys, l.target.pd, l.diagnosed); err != nil {
+		if err := u.raised.Replace(ctx, nil, keys, l.target.PD, l.diagnosed); err != nil {
 			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
 		}
 

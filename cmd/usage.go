@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ebb/internal/failure"
 	"ebb/internal/lists"
 )
 
@@ -59,7 +60,7 @@ func wrongWords(c *cobra.Command, args []string, format string, values ...any) e
 		hint = oneOf(lists.Map(c.Commands(), (*cobra.Command).Name))
 	}
 
-	return ExitUsage.wrap(fmt.Errorf(format, values...), hint)
+	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), hint)
 }
 
 // flagError says what is wrong with a flag.
@@ -80,7 +81,7 @@ func flagError(c *cobra.Command, err error) error {
 		hint = "a time is a number with a unit, as in 90s, 10m or 1h30m"
 	}
 
-	return ExitUsage.wrap(err, hint)
+	return failure.InvalidInput.Wrap(err, hint)
 }
 
 // leastInterval is the shortest time between two readings of PD, as with watch(1).
@@ -100,7 +101,7 @@ func checkValues(c *cobra.Command, args []string) error {
 	case c.DisableFlagParsing:
 		return err
 	case slices.ContainsFunc(c.Flags().Args(), isBlank):
-		return ExitUsage.error("an argument is empty", emptyHint)
+		return failure.InvalidInput.New("an argument is empty", emptyHint)
 	}
 
 	return c.Flags().ParseAll(words, checkValue)
@@ -110,7 +111,7 @@ func checkValues(c *cobra.Command, args []string) error {
 // without a sign are ids, and none of those is 0.
 func checkValue(f *pflag.Flag, value string) error {
 	refuse := func(why, hint string) error {
-		return ExitUsage.wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), hint)
+		return failure.InvalidInput.Wrap(fmt.Errorf("--%s %s: %s", f.Name, value, why), hint)
 	}
 
 	kind := f.Value.Type()

@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/internal/cluster"
+	"ebb/internal/failure"
+	"ebb/internal/session"
 	"ebb/topology"
 )
 
@@ -57,10 +59,10 @@ func (opts *watchOptions) watch(ctx context.Context, l *loop) error {
 	if len(nodes) == 0 {
 		r.line("no scale-in is running")
 
-		unpruned := t.nodesThat(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
+		unpruned := t.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
 		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
 		if len(unpruned) > 0 {
-			r.line("%s", t.toPrune(storeIDs(unpruned)))
+			r.line("%s", toPrune(t, session.StoreIDs(unpruned)))
 		}
 
 		return nil
@@ -81,15 +83,15 @@ func (opts *watchOptions) watch(ctx context.Context, l *loop) error {
 
 // watched are the stores named by -N, else all that are leaving.
 func (opts *watchOptions) watched(
-	ctx context.Context, t *target,
+	ctx context.Context, t *session.Session,
 ) ([]topology.Node, error) {
 	if len(opts.nodes) == 0 {
-		return t.leavingNodes(), nil
+		return t.LeavingNodes(), nil
 	}
 
-	nodes, err := t.notRemoved(ctx, opts.nodes)
+	nodes, err := notRemoved(ctx, t, opts.nodes)
 	if err == nil {
-		nodes, err = t.stores(namesOf(nodes))
+		nodes, err = t.FindStores(session.NodeNames(nodes))
 	}
 
 	if err != nil {
@@ -101,14 +103,14 @@ func (opts *watchOptions) watched(
 		if s := nodes[i].Store; s.State != cluster.Up {
 			leaving = append(leaving, nodes[i])
 		} else if err = fmt.Errorf("%s is %s, not being scaled in", s, s.StateName); len(nodes) > 1 {
-			t.say(kindNote, "%v", err)
+			t.Env.Notef("%v", err)
 		}
 	}
 
 	if len(leaving) == 0 && err != nil {
-		return nil, ExitNo.wrap(
+		return nil, failure.Refused.Wrap(
 			fmt.Errorf("watch: %w", err),
-			fmt.Sprintf("start with: ebb scale-in %s -N %s", t.flags, cluster.Join(storeIDs(nodes), ",")),
+			fmt.Sprintf("start with: ebb scale-in %s -N %s", t.Flags, cluster.Join(session.StoreIDs(nodes), ",")),
 		)
 	}
 

@@ -161,13 +161,9 @@ type Causes struct {
 	Causes   []finding.Finding `json:"causes"`
 }
 
-// Likeliest takes the first n causes that hold Regions.
-func Likeliest(r *diagnose.Report, n int) *Causes {
-	holding := lists.Without(r.Causes, func(c finding.Finding) bool {
-		return !diagnose.Holds(&c)
-	})
-
-	return &Causes{r.Result, r.Headline, holding[:min(len(holding), n)]}
+// Likeliest returns the causes to show when a store stalls.
+func Likeliest(r *diagnose.Report) *Causes {
+	return &Causes{r.Result, r.Headline, diagnose.Likeliest(r)}
 }
 
 // Write prints the causes, each with the next command.

@@ -35,8 +35,13 @@ type Prompter interface {
 }
 
 // ErrInterrupted is returned for Ctrl-D at a question, and for Ctrl-C where the terminal sends no
-// SIGINT for it. Elsewhere the context ends.
-var ErrInterrupted = errors.New("interrupted")
+// SIGINT for it. Elsewhere the context ends. It matches context.Canceled in errors.Is.
+var ErrInterrupted error = interruptedError{}
+
+type interruptedError struct{}
+
+func (interruptedError) Error() string        { return "interrupted" }
+func (interruptedError) Is(target error) bool { return target == context.Canceled }
 
 // NewPrompter returns the prompter for the terminal behind s. It reads from
 // stdin and writes to stderr, and never asks when [Streams.CanPrompt] is false.

@@ -1,4 +1,4 @@
-package cmd
+package session
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"ebb/cmd/render"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
@@ -16,14 +15,14 @@ import (
 	"ebb/internal/tune"
 )
 
-// samplesDir holds the samples of a cluster.
-func (e *Env) samplesDir(clusterID uint64) string {
-	return filepath.Join(e.stateDir(), "samples", fmt.Sprint(clusterID))
+// SamplesDir returns the directory that holds the progress samples of a cluster.
+func (e *Env) SamplesDir(clusterID uint64) string {
+	return filepath.Join(e.StateDir, "samples", fmt.Sprint(clusterID))
 }
 
-// sampler records what a wait sees, for ebb report. It never disturbs the wait: after
-// a failure it says so once and stops.
-type sampler struct {
+// A Sampler records the progress of scale-ins for ebb report. After a write error it notifies the user
+// once and stops recording. It is not safe for concurrent use.
+type Sampler struct {
 	env       *Env
 	clusterID uint64 // 0 if PD did not tell it, and after a failure
 	began     time.Time
@@ -34,8 +33,9 @@ type sampler struct {
 	causes map[cluster.StoreID][]report.StallCause
 }
 
-func newSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *sampler {
-	return &sampler{
+// NewSampler returns a Sampler for the cluster of snap, which the caller polls at the given interval.
+func NewSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *Sampler {
+	return &Sampler{
 		env:       env,
 		clusterID: snap.ClusterID(),
 		began:     env.Now(),
@@ -45,9 +45,9 @@ func newSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *sampl
 	}
 }
 
-// event records the end of a scale-in, and its progress: every two seconds at first, later once in every
-// 600th part of the time so far.
-func (s *sampler) event(e decommission.WatchEvent) {
+// RecordEvent records the end of a scale-in, or its progress if a sample is due. Samples are two
+// seconds apart at first, and later 1/600 of the elapsed time.
+func (s *Sampler) RecordEvent(e decommission.WatchEvent) {
 	w, pause := e.Store, max(2*time.Second, e.At.Sub(s.began)/600)
 	if s.clusterID == 0 || w == nil {
 		return
@@ -71,34 +71,34 @@ func (s *sampler) event(e decommission.WatchEvent) {
 
 	s.last[w.ID], s.causes[w.ID] = e.At, nil
 
-	if err := sample.Append(s.env.samplesDir(s.clusterID)); err != nil {
+	if err := sample.Append(s.env.SamplesDir(s.clusterID)); err != nil {
 		s.clusterID = 0
-		s.env.say(kindNote, "ebb report will not show this: record samples: %v", err)
+		s.env.Notef("ebb report will not show this: record samples: %v", err)
 	}
 }
 
-// read notes how long the slowest store takes to write.
-func (s *sampler) read(stores []cluster.Store, at time.Time) {
+// ObserveLatency keeps the write latency of the slowest store for the next samples.
+func (s *Sampler) ObserveLatency(stores []cluster.Store, at time.Time) {
 	if latencies, _ := tune.Latencies(stores, at); len(latencies) > 0 {
 		s.latency = slices.Max(slices.Collect(maps.Values(latencies)))
 	}
 }
 
-// diagnosed keeps the causes of a stall for the next sample.
-func (s *sampler) diagnosed(id cluster.StoreID, found *diagnose.Report) {
-	for _, c := range render.Likeliest(found, likeliest).Causes {
+// ObserveDiagnosis keeps the likeliest causes of a stall for the store's next sample.
+func (s *Sampler) ObserveDiagnosis(id cluster.StoreID, found *diagnose.Report) {
+	for _, c := range diagnose.Likeliest(found) {
 		s.causes[id] = append(s.causes[id], report.StallCause{ID: c.ID, Sentence: c.Summary})
 	}
 }
 
-// past is what is known of scale-ins that are running, by PD's clock: when ebb began them, and
-// what this machine has read since. What cannot be read is not known.
-func (t *target) past(
+// scaleInHistory returns the start times and the local samples of running scale-ins, converted to PD's
+// clock. Read errors are ignored.
+func (sess *Session) scaleInHistory(
 	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
 ) map[cluster.StoreID]diagnose.Past {
 	past := make(map[cluster.StoreID]diagnose.Past)
-	shift := snap.ReadAt.Sub(t.Now())
-	begun, _ := t.leaving(ctx)
+	shift := snap.ReadAt.Sub(sess.Env.Now())
+	begun, _ := sess.UndoRecords(ctx)
 
 	for _, id := range ids {
 		if undo, ok := begun[id]; ok {
@@ -111,7 +111,7 @@ func (t *target) past(
 	}
 
 	// A scale-in can take days, but a standstill of more than one is no news.
-	samples, _ := report.Samples(t.samplesDir(snap.ClusterID()), t.Now().AddDate(0, 0, -1))
+	samples, _ := report.Samples(sess.Env.SamplesDir(snap.ClusterID()), sess.Env.Now().AddDate(0, 0, -1))
 
 	for _, s := range samples {
 		p := past[s.StoreID]
@@ -130,14 +130,14 @@ func (t *target) past(
 	return past
 }
 
-// remember keeps a reading of the stores that are being scaled in, for the next command.
-func (e *Env) remember(snap *cluster.Snapshot) {
+// SampleLeavingStores records a sample of each store that is being scaled in, for later commands.
+func (e *Env) SampleLeavingStores(snap *cluster.Snapshot) {
 	leaving := cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving)
-	e.rememberAs(report.ScalingIn, snap, cluster.StoreIDs(leaving))
+	e.SampleStores(report.ScalingIn, snap, cluster.StoreIDs(leaving))
 }
 
-// rememberAs keeps a reading of some stores, with the phase that they have come to since.
-func (e *Env) rememberAs(phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
+// SampleStores records a sample of the given stores with the given phase. Write errors are ignored.
+func (e *Env) SampleStores(phase string, snap *cluster.Snapshot, ids []cluster.StoreID) {
 	for _, s := range snap.Stores {
 		sample := report.Sample{
 			Measurement: report.Measurement{Time: e.Now(), Regions: s.RegionCount},
@@ -148,7 +148,7 @@ func (e *Env) rememberAs(phase string, snap *cluster.Snapshot, ids []cluster.Sto
 
 		// After a failure the next command looks for some seconds.
 		if slices.Contains(ids, s.ID) && snap.Members != nil {
-			_ = sample.Append(e.samplesDir(snap.ClusterID()))
+			_ = sample.Append(e.SamplesDir(snap.ClusterID()))
 		}
 	}
 }

@@ -1,0 +1,16 @@
+package diagnose
+
+import (
+	"ebb/internal/finding"
+	"ebb/internal/lists"
+)
+
+// maxLikeliest is the number of causes that are shown and recorded when a store stalls.
+const maxLikeliest = 3
+
+// Likeliest returns the first three causes of a report that block Regions.
+func Likeliest(r *Report) []finding.Finding {
+	blocking := lists.Without(r.Causes, func(c finding.Finding) bool { return !Holds(&c) })
+
+	return blocking[:min(len(blocking), maxLikeliest)]
+}

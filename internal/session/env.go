@@ -1,0 +1,61 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"ebb/pdclient"
+)
+
+// Env holds the dependencies of a session. Tests replace parts of it. All functions must be set,
+// except OnSlowPD, and must be safe for concurrent use.
+type Env struct {
+	// Now returns the local time.
+	Now func() time.Time
+	// Sleep waits for d. It returns the context's error if the context ends first.
+	Sleep func(ctx context.Context, d time.Duration) error
+	// NewPD returns a PD client without sending a request.
+	NewPD func(pdclient.Config) (*pdclient.Client, error)
+	// OnSlowPD is passed to the PD client as pdclient.Config.Slow.
+	OnSlowPD func(path string, took time.Duration, answered bool)
+	// Dial opens a TCP connection. It is used to probe ports.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Lookup returns the IP addresses of a host.
+	Lookup func(ctx context.Context, host string) ([]string, error)
+	// Hosts returns a Dialer for the hosts of a session that has a topology. It does not connect yet.
+	Hosts func(sess *Session, opts *SSHOptions) Dialer
+	// Notifier receives the messages for the user.
+	Notifier Notifier
+
+	// Actor ("user@host") and PID identify this process in locks and in the audit log.
+	Actor string
+	PID   int
+	// StateDir is the directory for state that is local to this machine.
+	StateDir string
+	// Version is the version of ebb.
+	Version string
+}
+
+// A Notifier shows messages to the user. It must be safe for concurrent use.
+type Notifier interface {
+	// Note shows information.
+	Note(text string)
+	// Warn shows a problem that does not stop the command.
+	Warn(text string)
+	// Hint shows what the user can do about the preceding message.
+	Hint(text string)
+	// StartRegionScan starts a progress display. The caller passes the number of Regions read so far
+	// to update, and calls done to remove the display.
+	StartRegionScan() (update func(regions int), done func())
+}
+
+// Notef formats a note and sends it to the Notifier.
+func (e *Env) Notef(format string, args ...any) { e.Notifier.Note(fmt.Sprintf(format, args...)) }
+
+// Warnf formats a warning and sends it to the Notifier.
+func (e *Env) Warnf(format string, args ...any) { e.Notifier.Warn(fmt.Sprintf(format, args...)) }
+
+// Hintf formats a hint and sends it to the Notifier.
+func (e *Env) Hintf(format string, args ...any) { e.Notifier.Hint(fmt.Sprintf(format, args...)) }

@@ -1,0 +1,265 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
+	"ebb/internal/lists"
+	"ebb/internal/metadata"
+	"ebb/internal/record"
+	"ebb/internal/tune"
+	"ebb/topology"
+)
+
+const (
+	// inspectTimeout bounds the connection to the host of a silent store.
+	inspectTimeout = 3 * time.Second
+	// inspectCacheTTL is how long a polling command reuses the result of an inspection.
+	inspectCacheTTL = 30 * time.Second
+	// maxStopDuration is the longest time between the start of a command and the stop of a unit by it.
+	maxStopDuration = 5 * time.Minute
+)
+
+// InspectSilentStores inspects the hosts of stores that send no heartbeats. The result for a host that
+// cannot be reached has Err set. Results are cached for 30 seconds.
+func (sess *Session) InspectSilentStores(
+	ctx context.Context, snap *cluster.Snapshot,
+) map[cluster.StoreID]diagnose.Process {
+	nodes := slices.DeleteFunc(sess.Match(snap).All(), func(n topology.Node) bool {
+		s := n.Store
+
+		overdue := snap.Has(s, cluster.Unheard) && snap.ReadAt.Sub(s.StartTime) > cluster.DisconnectedAfter
+
+		return !snap.Has(s, cluster.Silent) && !overdue || s.PhysicallyDestroyed
+	})
+	if len(nodes) == 0 {
+		return nil
+	}
+
+	sess.inspected.Lock() // two questions at once would log in twice
+	defer sess.inspected.Unlock()
+
+	ids := StoreIDs(nodes)
+	if slices.Equal(ids, sess.inspected.of) && sess.Env.Now().Sub(sess.inspected.at) <= inspectCacheTTL {
+		return sess.inspected.hosts
+	}
+
+	opts := sess.SSH
+	opts.ConnectTimeout = min(cmp.Or(opts.ConnectTimeout, inspectTimeout), inspectTimeout)
+	opts.Quiet = true
+
+	var dialer Dialer
+	if sess.Topology != nil {
+		dialer = sess.Env.Hosts(sess, &opts)
+		defer dialer.Close()
+	}
+
+	answers := lists.MapAtOnce(nodes, func(n topology.Node) diagnose.Process {
+		return inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
+	})
+
+	sess.inspected.of = ids
+	sess.inspected.at = sess.Env.Now()
+	sess.inspected.hosts = map[cluster.StoreID]diagnose.Process{}
+
+	history := sync.OnceValues(func() ([]record.Operation, error) {
+		return record.Operations(ctx, sess.State)
+	})
+
+	for i, h := range answers {
+		if h.Down() {
+			operations, _ := history() // without it the name is missing
+			h.StoppedBy = findStopper(ids[i], h.Since, operations)
+		}
+
+		sess.inspected.hosts[ids[i]] = h
+	}
+
+	return sess.inspected.hosts
+}
+
+// inspectProcess returns the state of an instance's process on its host. The instance can be nil.
+func inspectProcess(
+	ctx context.Context, dialer Dialer, sess *Session, in *topology.Instance, now time.Time,
+) diagnose.Process {
+	if in == nil {
+		return diagnose.Process{
+			Err: "its host was not asked: only a topology that has it says how to log in (-t)",
+		}
+	}
+
+	var answer diagnose.Process
+
+	host, err := dialer.Host(ctx, SSHAddress(in), false)
+	if err == nil {
+		answer, err = decommission.AskProcess(ctx, host, sess.Topology, in, now)
+	}
+
+	if err != nil {
+		return diagnose.Process{Name: in.ManageHost, Unit: in.Unit, Err: err.Error()}
+	}
+
+	return answer
+}
+
+// findStopper returns who stopped a store's unit with ebb at the given time, or "" if the audit log
+// has no such operation.
+func findStopper(id cluster.StoreID, at time.Time, history []record.Operation) (who string) {
+	for _, o := range history {
+		stops := o.Verb == decommission.VerbFence ||
+			o.Verb == decommission.VerbForceRemove
+
+		after := at.Sub(o.Began)
+
+		for _, s := range o.Stores {
+			if stops && s.ID == id && after > -time.Second && after < maxStopDuration {
+				who = fmt.Sprintf("%s (ebb %s)", o.Actor, o.Verb)
+			}
+		}
+	}
+
+	return who
+}
+
+// CollectEvidence gathers the input of a diagnosis from PD, the hosts, TiDB and the topology.
+func (sess *Session) CollectEvidence(
+	ctx context.Context, snap *cluster.Snapshot, opts diagnose.CollectOptions,
+) (*diagnose.Evidence, error) {
+	worked := *snap
+	raised := sess.RaisedLimits(ctx, snap)
+	worked.Limits = raised.In(snap.Limits)
+	opts.Sleep = sess.Env.Sleep
+
+	if begun := diagnose.Leaving(snap); len(begun) > 0 {
+		opts.Past = sess.scaleInHistory(ctx, snap, begun)
+	}
+
+	hosts := make(chan map[cluster.StoreID]diagnose.Process, 1)
+	go func() { hosts <- sess.InspectSilentStores(ctx, snap) }()
+
+	ev, err := diagnose.Collect(ctx, sess.PD, &worked, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	ev.Hosts = <-hosts
+	ev.Tuned = raised.Faster()
+	ev.Restored = sess.IsAwaitingResume(ctx, snap)
+	sess.Describe(ctx, ev)
+
+	return ev, nil
+}
+
+// Describe adds the names of the cluster, its nodes and its tables to the evidence.
+func (sess *Session) Describe(ctx context.Context, ev *diagnose.Evidence) {
+	ev.Tool = "ebb " + sess.Env.Version
+	ev.Cluster = sess.Flags
+	ev.Certificates = certificateFlags(sess.TLS)
+
+	if sess.Topology == nil {
+		return
+	}
+
+	ev.Tables = sess.TableNames(ctx, diagnose.NamedTables(ev))
+	ev.Nodes = []diagnose.Listed{}
+
+	for _, n := range topology.MatchStores(sess.Topology, ev.Stores).Nodes {
+		listed := diagnose.Listed{Address: n.Instance.ID,
+			Offline: n.Instance.Offline, Restart: sess.RestartAdvice(&n)}
+		if n.Store != nil {
+			listed.StoreID = n.Store.ID
+		}
+
+		if n.Instance.Role.IsStore() {
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+
+		for _, s := range n.Candidates {
+			listed.StoreID = s.ID
+			ev.Nodes = append(ev.Nodes, listed)
+		}
+	}
+}
+
+// IsAwaitingResume reports whether scheduling is paused because PD was restored from a backup.
+func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapshot) bool {
+	if conf := snap.Schedule; conf == nil || !conf.HaltScheduling && conf.ReplicaScheduleLimit > 0 {
+		return false
+	}
+
+	// Without an answer the advice is the usual one.
+	held, _ := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
+
+	return held != nil
+}
+
+// DiagnoseLeaving reports what the Regions of the given leaving stores are waiting for.
+func (sess *Session) DiagnoseLeaving(
+	ctx context.Context, snap *cluster.Snapshot, leaving []cluster.StoreID,
+) (*diagnose.Report, error) {
+	ev, err := sess.CollectEvidence(ctx, snap, diagnose.CollectOptions{Stores: leaving})
+	if err != nil {
+		return nil, err
+	}
+
+	return diagnose.Run(ev), nil
+}
+
+// RaisedLimits returns the store limits that ebb has raised, which PD does not show. Read errors are
+// ignored, so the result can be nil.
+func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *tune.Raised {
+	if snap.Members == nil {
+		return nil
+	}
+
+	raised, _ := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
+
+	return raised
+}
+
+// StoreWatches returns a watch for each leaving node. If ebb started the scale-in, the initial Region
+// count comes from the undo record.
+func (sess *Session) StoreWatches(
+	ctx context.Context, nodes []topology.Node,
+) (watches []decommission.StoreWatch) {
+	before, _ := sess.UndoRecords(ctx) // whoever needs the record says why it cannot be read
+
+	for _, n := range nodes {
+		w := decommission.StoreWatch{
+			ID:             n.Store.ID,
+			Phase:          decommission.PhaseLeaving,
+			InitialRegions: before[n.Store.ID].Regions,
+		}
+
+		if n.Instance != nil {
+			w.Node = n.Instance.ID
+		}
+
+		watches = append(watches, w)
+	}
+
+	return watches
+}
+
+// ScaleInProgress returns the progress of all running scale-ins according to Snap, and records a
+// sample of each.
+func (sess *Session) ScaleInProgress(ctx context.Context) *decommission.Watch {
+	w := new(decommission.Watch)
+
+	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
+		w.Stores = sess.StoreWatches(ctx, nodes)
+		w.Report, _ = sess.DiagnoseLeaving(ctx, sess.Snap, StoreIDs(nodes)) // nil if it cannot be read
+		_, _ = w.Update(ctx, sess.PD, sess.Snap, sess.Env.Now())            // fails only for a store that has left
+	}
+
+	sess.Env.SampleLeavingStores(sess.Snap)
+
+	return w
+}

@@ -1,0 +1,304 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/lists"
+	"ebb/topology"
+)
+
+// Match joins the instances of the topology with the stores of a snapshot.
+func (sess *Session) Match(snap *cluster.Snapshot) *topology.Match {
+	return new(topology.MatchStores(sess.Topology, snap.Stores))
+}
+
+// FindNodes resolves the values of -N against the topology and Snap.
+func (sess *Session) FindNodes(names []string) ([]topology.Node, error) {
+	return sess.SelectNodes(sess.Match(sess.Snap), names)
+}
+
+// SelectNodes resolves the values of -N against match. Its error always carries a hint.
+func (sess *Session) SelectNodes(match *topology.Match, names []string) ([]topology.Node, error) {
+	nodes, err := match.Select(names)
+	if err != nil && len(failure.Hints(err)) == 0 {
+		err = failure.WithHint(err, fmt.Sprintf("list the nodes and their store ids with: ebb display %s", sess.Flags))
+	}
+
+	return nodes, err
+}
+
+// FindStores is like FindNodes, but returns an InvalidInput error for a node that has no store in PD.
+func (sess *Session) FindStores(names []string) ([]topology.Node, error) {
+	nodes, err := sess.FindNodes(names)
+	for i := range nodes {
+		if nodes[i].Store == nil {
+			return nil, failure.InvalidInput.Wrap(
+				fmt.Errorf("node %s: PD has no store at %s", nodes[i].Name(), nodes[i].Address()),
+				fmt.Sprintf("restart it if it is to join; to remove it: ebb prune %s -N %s",
+					sess.Flags, nodes[i].Name()),
+			)
+		}
+	}
+
+	return nodes, err
+}
+
+// FilterNodes returns the nodes whose store in Snap satisfies wanted. The time passed to wanted is
+// PD's.
+func (sess *Session) FilterNodes(
+	wanted func(s *cluster.Store, now time.Time) bool,
+) []topology.Node {
+	return slices.DeleteFunc(sess.Match(sess.Snap).All(), func(n topology.Node) bool {
+		return n.Store == nil || !wanted(n.Store, sess.Snap.ReadAt)
+	})
+}
+
+// LeavingNodes returns the nodes that are being scaled in.
+func (sess *Session) LeavingNodes() []topology.Node {
+	return sess.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.Leaving() })
+}
+
+// UnregisteredNodes returns the stores of the topology that PD does not know, except those marked
+// offline.
+func (sess *Session) UnregisteredNodes(snap *cluster.Snapshot) []topology.Node {
+	return slices.DeleteFunc(sess.Match(snap).Nodes, func(n topology.Node) bool {
+		return !n.Missing() || !n.Instance.Role.IsStore() || n.Instance.Offline
+	})
+}
+
+// NodeNames returns the NodeName of each node.
+func NodeNames(nodes []topology.Node) []string {
+	return lists.Map(nodes, NodeName)
+}
+
+// NodeName returns an unambiguous value for -N: the store ID, or the node's name if it has no store.
+func NodeName(n topology.Node) string {
+	if n.Store != nil {
+		return n.Store.ID.String()
+	}
+
+	return n.Name()
+}
+
+// StoreIDs returns the store ID of each node. Every node must have a store.
+func StoreIDs(nodes []topology.Node) []cluster.StoreID {
+	return lists.Map(nodes, func(n topology.Node) cluster.StoreID { return n.Store.ID })
+}
+
+// MatchAddresses links instances to stores that PD lists under another address than the topology does.
+// That happens if the topology uses a host name, the host has a new IP address, or the file is
+// outdated.
+func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot) {
+	if sess.matchedStores == len(snap.Stores) {
+		return
+	}
+
+	sess.matchedStores = len(snap.Stores)
+	match := sess.Match(snap)
+
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+
+	found := lists.MapAtOnce(match.Nodes, func(n topology.Node) *cluster.Store {
+		if !n.Missing() {
+			return nil
+		}
+
+		return sess.findByOtherAddress(ctx, n.Instance, match.PDOnly)
+	})
+
+	for i, s := range found {
+		if s == nil || slices.Index(found, s) != i || slices.Contains(found[i+1:], s) {
+			continue // two nodes cannot be one store
+		}
+
+		in := match.Nodes[i].Instance
+		in.KnownAs = s.Address
+		if sess.Reopened {
+			continue
+		}
+
+		sess.Env.Notef("%s of the topology is %s: one node with two addresses", in.ID, s)
+		sess.Env.Hintf(`write "host: %s" for it on line %d of %s, so that tiup finds the store, too`,
+			cluster.HostOf(s.Address), in.Line, sess.File.Path)
+	}
+}
+
+// findByOtherAddress returns the only store among others that can be the instance. It returns nil if
+// there is none or more than one.
+func (sess *Session) findByOtherAddress(
+	ctx context.Context, in *topology.Instance, others []topology.Node,
+) *cluster.Store {
+	_, port, _ := net.SplitHostPort(in.StoreAddress)
+	names := sync.OnceValue(func() []string { return sess.Env.resolveHosts(ctx, []string{in.Host, in.ManageHost}) })
+
+	// The process at the address of the topology knows best under which one it has registered.
+	advertised := sync.OnceValue(func() string {
+		config, _ := sess.Status.Config(ctx, in.StatusAddress)
+		return config.Server.Address
+	})
+
+	stores := lists.Map(others, func(n topology.Node) cluster.Store { return *n.Store })
+
+	var onMachine, elsewhere []*cluster.Store
+
+	for _, n := range others {
+		s := n.Store
+		host, other, _ := net.SplitHostPort(s.Address)
+		isOurs := func(name string) bool { return slices.Contains(names(), name) }
+
+		switch {
+		case other != port, topology.Successor(stores, s) != nil:
+		case slices.ContainsFunc(sess.Env.resolveHosts(ctx, []string{host}), isOurs):
+			onMachine = append(onMachine, s)
+		default:
+			elsewhere = append(elsewhere, s)
+		}
+	}
+
+	if onMachine == nil {
+		onMachine = slices.DeleteFunc(elsewhere, func(s *cluster.Store) bool {
+			if own := advertised(); own != "" {
+				return s.Address != own && s.PeerAddress != own
+			}
+
+			return s.Gone() || in.HostLabel == "" || s.Label("host") != in.HostLabel ||
+				!strings.HasPrefix(s.DeployPath, in.DeployDir+"/")
+		})
+	}
+
+	if len(onMachine) != 1 {
+		return nil
+	}
+
+	return onMachine[0]
+}
+
+// addHostAliases adds the host names of the topology to the stores, because two addresses can belong
+// to one machine.
+func (sess *Session) addHostAliases(snap *cluster.Snapshot) {
+	for _, n := range sess.Match(snap).Nodes {
+		if n.Store == nil {
+			continue
+		}
+
+		address := cluster.HostOf(n.Store.Address)
+		store := snap.Store(n.Store.ID)
+
+		login := n.Instance.ManageHost
+		if login != n.Instance.Host && n.Instance.SSHPort != 22 { // one gateway can lead to several machines
+			login = net.JoinHostPort(login, strconv.Itoa(n.Instance.SSHPort))
+		}
+
+		for _, host := range []string{login, n.Instance.Host} {
+			if host != address {
+				store.Hosts = lists.AppendNew(store.Hosts, host)
+			}
+		}
+	}
+}
+
+// lookupTimeout bounds all DNS lookups of one operation together.
+const lookupTimeout = 5 * time.Second
+
+// resolveHosts returns the names followed by their IP addresses. Lookup errors are ignored.
+func (e *Env) resolveHosts(ctx context.Context, names []string) []string {
+	all := slices.Clone(names)
+	for _, name := range names {
+		addresses, _ := e.Lookup(ctx, name)
+		all = append(all, addresses...)
+	}
+
+	return all
+}
+
+// MachineNames returns the names of a node's machine. The first is the one that operators and fence
+// agents use.
+func MachineNames(n *topology.Node) []string {
+	host, _, err := net.SplitHostPort(n.Address())
+	if err != nil {
+		host = n.Address()
+	}
+
+	if n.Instance == nil {
+		return []string{host}
+	}
+
+	return []string{n.Instance.ManageHost, n.Instance.Host, host}
+}
+
+// Occupants returns what runs on a machine. Stores and PD members are obstacles to powering it off,
+// except the stores in fenced and those that have been silent for longer than a restart takes.
+func (sess *Session) Occupants(
+	ctx context.Context, site *decommission.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,
+) (found decommission.Occupants) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+
+	if site.TenantsErr != nil {
+		found.Obstacles = append(found.Obstacles, site.TenantsErr.Error())
+	}
+
+	same := topology.SameHost(append(slices.Clone(site.Tenants), site.Inventory), sess.Env.resolveHosts(ctx, machine)...)
+	isThere := func(hosts ...string) bool { return slices.ContainsFunc(sess.Env.resolveHosts(ctx, hosts), same) }
+
+	add := func(name string, hosts ...string) {
+		if isThere(hosts...) {
+			found.Obstacles = append(found.Obstacles, name+" is on "+machine[0]+", too")
+		}
+	}
+
+	for _, n := range sess.Match(snap).All() {
+		switch names := MachineNames(&n); {
+		case n.Missing() && n.Instance.Offline: // tiup has scaled it in
+		case n.Store == nil: // it can vote although PD has no record of it, as after a restore
+			add(n.Name(), names...)
+		case n.Store.MayReturn(snap.ReadAt) && !slices.Contains(fenced, n.Store.ID):
+			add(n.Store.String(), names...)
+		case isThere(names...):
+			found.Stores = append(found.Stores, n.Store.ID)
+		}
+	}
+
+	for _, m := range snap.Health { // where that is not known, the plan is refused
+		for _, host := range healthyHosts(m) {
+			add("PD "+m.Name, host)
+		}
+	}
+
+	for _, other := range site.Tenants {
+		for _, in := range other.WithRole(topology.RoleTiKV, topology.RoleTiFlash, topology.RolePD) {
+			add(in.ID+" of cluster "+other.ClusterName, in.Host, in.ManageHost)
+		}
+	}
+
+	for i, in := range site.Inventory.Instances {
+		if !in.Role.IsStore() && isThere(in.Host, in.ManageHost) {
+			found.Services = append(found.Services, &site.Inventory.Instances[i])
+		}
+	}
+
+	return found
+}
+
+// healthyHosts returns the hosts of a PD member's client URLs, or nil if the member is unhealthy.
+func healthyHosts(m cluster.MemberHealth) (hosts []string) {
+	for _, text := range m.ClientURLs {
+		if u, err := url.Parse(text); m.Healthy && err == nil {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+
+	return hosts
+}

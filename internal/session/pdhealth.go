@@ -1,0 +1,157 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/lists"
+	"ebb/internal/metadata"
+	"ebb/internal/pdhealth"
+	"ebb/internal/shellword"
+	"ebb/pdclient"
+)
+
+// CheckPDHealth probes all PD members and PD's clock concurrently. The timeout applies to each
+// request.
+func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (*pdhealth.Health, error) {
+	members, unknown := listMembers(ctx, sess.PD)
+	if len(members) == 0 {
+		return nil, cmp.Or(unknown, errors.New("PD names no members"))
+	}
+
+	// Each member is asked twice. PD saves its clock every 3 s, and every 5 s in 7.5.7, 8.5.2 and later.
+	testing, stop := context.WithTimeout(ctx, 2*timeout+time.Second)
+	defer stop()
+
+	advances := make(chan bool, 1)
+	go func() { advances <- awaitClockAdvance(testing, sess.PD) }()
+
+	h := new(pdhealth.Health)
+	h.Members = lists.MapAtOnce(members, func(m cluster.Member) pdhealth.Probe {
+		return sess.probeMember(testing, m)
+	})
+	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
+
+	writes := len(h.In(pdhealth.Up)) > 0
+	if !writes {
+		stop() // it is known by now whether the clock was saved
+	}
+
+	h.Clock.Advances = <-advances
+	if writes && !h.Clock.Advances {
+		if clock, err := sess.PD.Clock(ctx); err == nil {
+			saved := metadata.SavedClock(ctx, sess.PD.Keys())
+			h.Clock.Behind = max(0, saved.Sub(clock).Truncate(time.Second))
+		}
+	}
+
+	// What answers nowhere, or not like PD, may be something else.
+	if unknown != nil && len(h.In(pdhealth.Down, pdhealth.Silent)) == 0 {
+		return nil, cmp.Or(ctx.Err(), unknown)
+	}
+
+	h.Judge()
+
+	return h, ctx.Err()
+}
+
+// listMembers returns PD's members. If no member responds, it returns the endpoints that were tried,
+// together with the error.
+func listMembers(ctx context.Context, pd *pdclient.Client) ([]cluster.Member, error) {
+	members, err := pd.EtcdMembers(ctx)
+
+	silent, ok := errors.AsType[*pdclient.UnreachableError](err)
+
+	// To restart a PD would not help that speaks another scheme, or does not serve its keys.
+	if !ok || silent.WrongScheme() || hasError[*pdclient.GatewayOffError](err) {
+		return members, err
+	}
+
+	for _, try := range silent.Tries {
+		_, address, _ := strings.Cut(try.Endpoint, "://")
+		members = append(members, cluster.Member{Name: address, ClientURLs: []string{try.Endpoint}})
+	}
+
+	return members, err
+}
+
+// probeMember checks that a member responds and can write. The write is a lease, which leaves no key
+// behind.
+func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth.Probe {
+	p := pdhealth.Probe{Name: cmp.Or(m.Name, fmt.Sprint("member ", m.ID)), State: pdhealth.Unreachable}
+
+	if len(m.ClientURLs) == 0 {
+		p.Error = "it has no address that can be used"
+		p.Fix = fmt.Sprint("if it never started, remove it: pd-ctl member delete id ", m.ID)
+
+		return p
+	}
+
+	p.Endpoint = m.ClientURLs[0]
+	_, p.Address, _ = strings.Cut(p.Endpoint, "://")
+	p.Fix = "check the disk and the PD process of " + p.Address + ", then restart PD there"
+
+	etcd := sess.PD.Etcd(p.Endpoint)
+
+	status, err := etcd.Status(ctx)
+	if err == nil {
+		began := time.Now()
+		_, err = etcd.GrantLease(ctx, 5*time.Second)
+		p.Leader, p.Size, p.NoSpace = status.Leads, status.Size, errors.Is(err, pdclient.ErrNoSpace)
+
+		if err != nil {
+			p.State, p.Error = pdhealth.ReadOnly, "PD answers, but stores no write: "+err.Error()
+		} else {
+			p.State, p.Write = pdhealth.Up, time.Since(began)
+		}
+
+		return p
+	}
+
+	switch port := sess.Env.ProbePort(context.WithoutCancel(ctx), p.Address); {
+	case port == decommission.PortClosed:
+		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
+
+		if sess.Topology != nil && sess.Topology.ClusterName != "" {
+			p.Fix = shellword.Join("tiup", "cluster", "start", sess.Topology.ClusterName, "-N", p.Address)
+		}
+
+	case port != decommission.PortOpen:
+		p.Error, p.Fix = "its host does not answer", "check the host of "+p.Address+", and the network to it"
+
+	case errors.Is(err, pdclient.ErrNoAnswer), errors.Is(err, context.DeadlineExceeded):
+		p.State, p.Error = pdhealth.Silent, "its port is open, but PD does not answer"
+
+	default:
+		p.State, p.Error, p.Fix = pdhealth.Untested, err.Error(), strings.Join(failure.Hints(err), "; ")
+	}
+
+	return p
+}
+
+// awaitClockAdvance reports whether PD saves a newer timestamp before ctx ends.
+func awaitClockAdvance(ctx context.Context, pd *pdclient.Client) bool {
+	var first int64 // 0 until PD has answered
+
+	for ctx.Err() == nil {
+		saved := metadata.SavedClock(ctx, pd.Keys()).UnixNano()
+		first = cmp.Or(first, saved)
+		if saved > first {
+			return true
+		}
+
+		_ = pdclient.Sleep(ctx, 300*time.Millisecond) // the loop asks the context
+	}
+
+	return false
+}

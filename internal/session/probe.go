@@ -1,0 +1,140 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
+	"ebb/internal/lists"
+	"ebb/internal/statusapi"
+	"ebb/topology"
+)
+
+// raftMessageTimeout bounds the wait for a store to receive a Raft message. Leaders send one every two
+// seconds, unless all of their Regions hibernate.
+const raftMessageTimeout, raftMessageInterval = 10 * time.Second, 500 * time.Millisecond
+
+// dialTimeout bounds one dial. A running machine refuses a connection immediately, and a lost packet
+// is retransmitted after a second.
+const dialTimeout = 2 * time.Second
+
+// ProbePort tries to connect to a TCP address. Only a refusal counts as closed, because a timeout can
+// be caused by a firewall.
+func (e *Env) ProbePort(ctx context.Context, address string) decommission.PortState {
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+
+	conn, err := e.Dial(dialing, "tcp", address)
+	switch {
+	case err == nil:
+		_ = conn.Close() // nothing was sent, nothing can be lost
+		return decommission.PortOpen
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return decommission.PortClosed
+	case ctx.Err() != nil, hasError[*net.DNSError](err): // it was not asked
+		return decommission.PortUnknown
+	case errors.Is(err, syscall.EHOSTUNREACH), os.IsTimeout(err), dialing.Err() != nil:
+		return decommission.PortSilent
+	}
+
+	return decommission.PortUnknown
+}
+
+// LiveAddresses returns the store and SSH addresses of a few live stores other than those in but.
+// Callers probe them to check that this machine reaches the cluster at all.
+func (sess *Session) LiveAddresses(but ...cluster.StoreID) []string {
+	const enough = 3
+	var list []string
+
+	for _, n := range sess.Match(sess.Snap).All() {
+		if s := n.Store; !s.Live(sess.Snap.ReadAt) ||
+			slices.Contains(but, s.ID) ||
+			len(list) >= 2*enough {
+			continue
+		}
+
+		list = append(list, n.Store.Address)
+		if n.Instance != nil { // a firewall can admit SSH only
+			list = append(list, SSHAddress(n.Instance))
+		}
+	}
+
+	return list
+}
+
+// PartitionedStores returns those of the given stores that may be cut off from the other stores. PD
+// considers a store healthy as long as it sends heartbeats. Since 8.5.5, stores report whether they
+// reach each other, unless server.inspect-network-interval disables that. Otherwise a store counts as
+// reachable once it receives a Raft message.
+func (sess *Session) PartitionedStores(
+	ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID,
+) []cluster.StoreID {
+	told := cluster.ParseRelease(snap.PDVersion).ReportsNetwork()
+
+	var unseen []*cluster.Store
+
+	for _, s := range cluster.IndexStores(snap.Stores) {
+		if s.Engine() == cluster.TiKV && s.Live(snap.ReadAt) {
+			told = told && cluster.ParseRelease(s.Version).ReportsNetwork()
+
+			if slices.Contains(ids, s.ID) {
+				unseen = append(unseen, s)
+			}
+		}
+	}
+
+	if told {
+		off := lists.MapAtOnce(unseen, func(s *cluster.Store) bool {
+			config, _ := sess.Status.Config(ctx, s.StatusAddress) // it is on by default
+			every, err := time.ParseDuration(config.Server.NetworkInterval)
+
+			return err == nil && every == 0
+		})
+
+		if !slices.Contains(off, true) {
+			return nil
+		}
+	}
+
+	// It does not wait for a store whose status port does not answer.
+	awaited := sess.Status.Counters(ctx, unseen, statusapi.RaftMessagesReceived)
+
+	for end := sess.Env.Now().Add(raftMessageTimeout); len(awaited) > 0 && sess.Env.Now().Before(end) &&
+		sess.Env.Sleep(ctx, raftMessageInterval) == nil; {
+		now := sess.Status.Counters(ctx, unseen, statusapi.RaftMessagesReceived)
+
+		unseen = slices.DeleteFunc(unseen, func(s *cluster.Store) bool {
+			first, ok := awaited[s.ID]
+
+			receives := ok && now[s.ID] > first
+			if receives {
+				delete(awaited, s.ID)
+			}
+
+			return receives
+		})
+	}
+
+	return slices.Sorted(slices.Values(cluster.StoreIDs(unseen)))
+}
+
+// TableNames resolves table IDs through the TiDB servers of the topology. It returns nil without a
+// topology, and omits tables that no server resolves in time.
+func (sess *Session) TableNames(ctx context.Context, ids []int64) map[int64]diagnose.TableInfo {
+	if sess.Topology == nil {
+		return nil
+	}
+
+	servers := lists.Map(sess.Topology.WithRole(topology.RoleTiDB), func(in *topology.Instance) string {
+		return in.StatusAddress
+	})
+
+	return sess.Status.TableNames(ctx, servers, ids)
+}

@@ -1,0 +1,121 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
+	"ebb/internal/lists"
+	"ebb/internal/record"
+	"ebb/topology"
+)
+
+// RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
+// is cached.
+func (sess *Session) RemovedHosts(ctx context.Context) (record.RemovedHosts, error) {
+	if sess.removedHosts != nil {
+		return sess.removedHosts, nil
+	}
+
+	hosts, err := record.ReadHosts(ctx, sess.State)
+	if err == nil {
+		sess.removedHosts = hosts
+	}
+
+	return hosts, err
+}
+
+// ReturnedStores finds removed stores that are running again with their old data: those whose hosts
+// were never cleaned, and those that claim to lead Regions for which PD has other leaders. The map
+// values count these Regions. Read errors are ignored, and the result is cached.
+func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int {
+	if sess.returnedStores != nil || sess.Snap.Members == nil {
+		return sess.returnedStores
+	}
+
+	hosts, _ := sess.RemovedHosts(ctx)
+	sess.returnedStores = make(map[cluster.StoreID]int)
+	stats := sync.OnceValues(func() (*cluster.RegionStats, error) { return sess.PD.RegionStats(ctx) })
+
+	suspects := cluster.StoresThat(sess.Snap.Stores, func(s *cluster.Store) bool {
+		return mayHaveReturned(sess.Snap, hosts, s) && topology.Successor(sess.Snap.Stores, s) == nil // which would answer for it
+	})
+	for i, claim := range sess.readClaims(ctx, suspects) {
+		s := suspects[i]
+		recorded := hosts.Of(s.ID).ID != 0 || slices.Contains(sess.Snap.Recovered, s.ID)
+		switch {
+		case isSeenAfterRemoval(sess.Snap, hosts, s) && !s.Gone(), claim.leaders > 0 && recorded:
+			sess.returnedStores[s.ID] = claim.leaders
+		case claim.leaders > 0:
+			if counts, err := stats(); err == nil && claim.contradicts(counts, s.ID) {
+				sess.returnedStores[s.ID] = claim.leaders
+			}
+		}
+	}
+
+	return sess.returnedStores
+}
+
+// isSeenAfterRemoval reports whether a store has sent a heartbeat since ebb removed it, or is still
+// listed after an unsafe recovery removed it.
+func isSeenAfterRemoval(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
+	h := hosts.Of(s.ID)
+	return h.ID != 0 && s.LastHeartbeat.After(h.Since) || slices.Contains(snap.Recovered, s.ID)
+}
+
+// mayHaveReturned reports whether a store is suspect enough to query its status port.
+func mayHaveReturned(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
+	switch {
+	case s.Gone(): // PD ignores its heartbeats
+		return isSeenAfterRemoval(snap, hosts, s)
+	case !s.Live(snap.ReadAt):
+		return false
+	case isSeenAfterRemoval(snap, hosts, s):
+		return true
+	}
+
+	// A store that loses its leaders can still lead some by its own word.
+	drains := s.RegionCount > 0 && (s.State != cluster.Up || slices.Contains(snap.EvictLeader, s.ID))
+
+	return s.Engine() == cluster.TiKV && s.LeaderCount == 0 && !drains
+}
+
+// regionClaim holds the replica and leader counts that a store reports about itself.
+type regionClaim struct{ replicas, leaders int }
+
+// readClaims queries the status ports of the stores. The claim of a store that does not respond is
+// zero.
+func (sess *Session) readClaims(ctx context.Context, stores []*cluster.Store) []regionClaim {
+	return lists.MapAtOnce(stores, func(s *cluster.Store) regionClaim {
+		status := cmp.Or(sess.Status.StoreStatus(ctx, s.StatusAddress), new(decommission.StoreStatus))
+
+		return regionClaim{replicas: status.Regions, leaders: status.Leaders}
+	})
+}
+
+// contradicts reports whether a store leads Regions in addition to the leaders that PD knows. PD's
+// per-store counts can be wrong for minutes. Its Region statistics are correct, except for Regions
+// whose leader a new PD leader does not know yet.
+func (c regionClaim) contradicts(stats *cluster.RegionStats, id cluster.StoreID) bool {
+	if stats.LeaderCount[id] > 0 || stats.Regions-stats.Leaders() >= c.leaders {
+		return false
+	}
+
+	// A store that was removed has replicas that PD does not list there. Without any, these are
+	// leaders that have not noticed that others were elected: for 40 s, if the network is broken.
+	return c.replicas-stats.PeerCount[id] >= c.leaders
+}
+
+// WarnReturnedStores warns of each removed store that is running again.
+func (sess *Session) WarnReturnedStores(ctx context.Context) {
+	back := sess.ReturnedStores(ctx)
+	for _, id := range slices.Sorted(maps.Keys(back)) {
+		sess.Env.Warnf("%s", diagnose.Returned(sess.Snap.Store(id), back[id]))
+		sess.Env.Hintf("take it out again: %s", diagnose.TakeOut(sess.Snap.Store(id), back[id], sess.Flags))
+	}
+}

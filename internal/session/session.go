@@ -1,0 +1,334 @@
+// Package session provides access to one cluster: its topology file, its PD, its hosts, and the
+// state that ebb stores in it. It does not depend on a terminal or on command-line flags.
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/lists"
+	"ebb/internal/record"
+	"ebb/internal/shellword"
+	"ebb/internal/statusapi"
+	"ebb/pdclient"
+	"ebb/topology"
+	"ebb/topology/file"
+)
+
+// DefaultPDTimeout is the default of the --pd-timeout flag.
+const DefaultPDTimeout = 30 * time.Second
+
+// Options select a cluster. Cluster and TopologyPath exclude each other. One of them or PDEndpoints
+// is required.
+type Options struct {
+	// Cluster is the name of a tiup cluster, or the path of a topology file.
+	Cluster string
+	// TopologyPath is the path of a topology file.
+	TopologyPath string
+	// PDEndpoints and TLS override the values of the topology if they are set.
+	PDEndpoints []string
+	TLS         pdclient.TLSConfig
+	// PDTimeout bounds each request to PD.
+	PDTimeout time.Duration
+	// UseProxy sends requests to PD through HTTP_PROXY or HTTPS_PROXY.
+	UseProxy bool
+	// ClusterID, if not 0, is the ID that the cluster must have. The topology file is bound to it.
+	ClusterID uint64
+	// Mutating turns the warning that the topology belongs to another cluster into a refusal.
+	Mutating bool
+}
+
+// A Session is an opened cluster. It is not safe for concurrent use, but sessions share no mutable
+// state, so each goroutine can use its own.
+type Session struct {
+	// Env is a copy of the environment that the session was opened with.
+	Env Env
+
+	// Snap is the snapshot that plans are made from. It is nil until Read or Refresh is called.
+	Snap *cluster.Snapshot
+	// Topology and File are nil if only PD was named.
+	Topology *topology.Topology
+	File     *file.File
+	// PD is the client for the cluster's PD.
+	PD *pdclient.Client
+	// Status is the client for the status ports.
+	Status statusapi.Client
+	// State stores locks, undo records, approvals and the audit log.
+	State *StateStorage
+	// TLS names the certificate files for PD and the status ports.
+	TLS pdclient.TLSConfig
+	// Flags are the arguments that name this cluster in hints; see [Options.Flags].
+	Flags string
+
+	// SSH is the login for InspectSilentStores.
+	SSH SSHOptions
+	// SkipClusterCheck accepts a cluster that the topology file is not bound to. Set it before the
+	// first request.
+	SkipClusterCheck bool
+	// Reopened suppresses the messages about the topology that an earlier session has already shown.
+	Reopened bool
+
+	// matchedStores is the number of stores when MatchAddresses last ran.
+	matchedStores int
+	// inspected caches the result of InspectSilentStores.
+	inspected struct {
+		sync.Mutex
+		of    []cluster.StoreID
+		at    time.Time
+		hosts map[cluster.StoreID]diagnose.Process
+	}
+	// removedHosts and returnedStores cache the results of the methods of the same names.
+	removedHosts   record.RemovedHosts
+	returnedStores map[cluster.StoreID]int
+}
+
+// Open reads the topology and creates the clients. It sends no request. Invalid options and files
+// are reported as failure.InvalidInput.
+func Open(env Env, opts Options) (*Session, error) {
+	f, err := opts.loadTopology()
+	if err != nil {
+		return nil, err
+	}
+
+	sess := &Session{Env: env, File: f, TLS: opts.TLS, Flags: opts.Flags()}
+	if f != nil {
+		sess.Topology = f.Topology
+		sess.TLS = cmp.Or(sess.TLS, pdclient.TLSConfig{CACert: f.TLS.CA, Cert: f.TLS.Cert, Key: f.TLS.Key})
+	}
+
+	endpoints := opts.PDEndpoints
+	if len(endpoints) == 0 {
+		endpoints = sess.Topology.PDEndpoints()
+	}
+
+	if len(endpoints) == 0 {
+		return nil, damagedTopologyError(fmt.Errorf("%s: no pd_servers", f.Path), f.Path, "give PD's URL with -u")
+	}
+
+	sess.PD, err = env.NewPD(pdclient.Config{
+		Endpoints: endpoints,
+		TLS:       sess.TLS,
+		Timeout:   opts.PDTimeout,
+		UseProxy:  opts.UseProxy,
+		Accept:    func(id uint64) error { return opts.verifyClusterID(sess, id) },
+		Slow:      env.OnSlowPD,
+	})
+	if err != nil {
+		return nil, failure.InvalidInput.Wrap(err, "")
+	}
+
+	sess.State = &StateStorage{pd: sess.PD.Keys(), env: &sess.Env, tls: sess.TLS}
+
+	sess.Status.TLS, err = sess.TLS.Load()
+	if err != nil {
+		return nil, err
+	}
+
+	return sess, nil
+}
+
+// IsNamed reports whether the options name a cluster, a topology file or a PD. Such options must not
+// be merged with defaults, which could join the topology of one cluster with the PD of another.
+func (o *Options) IsNamed() bool {
+	return o.Cluster != "" || o.TopologyPath != "" || len(o.PDEndpoints) > 0
+}
+
+// Flags returns the shell-quoted arguments that name the same cluster, for use in hints.
+func (o *Options) Flags() string {
+	flags := formatFlag("", o.Cluster) + formatFlag(" -t", o.TopologyPath) + formatFlag(" -u", strings.Join(o.PDEndpoints, ","))
+	if o.UseProxy {
+		flags += " --pd-proxy"
+	}
+
+	return strings.TrimSpace(flags + certificateFlags(o.TLS))
+}
+
+// loadTopology reads the topology file. It returns nil if the options name only PD.
+func (o *Options) loadTopology() (f *file.File, err error) {
+	switch {
+	case o.Cluster != "" && o.TopologyPath != "":
+		return nil, failure.InvalidInput.New("both a cluster name and --topology were given", "give one of them")
+	case o.Cluster != "":
+		f, err = file.LoadCluster(o.Cluster)
+	case o.TopologyPath != "":
+		f, err = file.Load(o.TopologyPath)
+	case len(o.PDEndpoints) == 0:
+		return nil, failure.InvalidInput.New(
+			"no cluster given",
+			"name a tiup cluster, a topology file, or PD with -u http://HOST:2379; EBB_CLUSTER names the usual one",
+		)
+	}
+
+	switch invalid, isInvalid := errors.AsType[*file.InvalidError](err); {
+	case isInvalid:
+		return nil, damagedTopologyError(err, invalid.Path,
+			"correct the file; to see the cluster without it: ebb display -u http://HOST:2379")
+	case o.TopologyPath != "" && errors.Is(err, fs.ErrNotExist):
+		return nil, failure.InvalidInput.Wrap(err, "-t is for files; a tiup cluster is named without it")
+	case err != nil:
+		return nil, failure.InvalidInput.Wrap(err, "")
+	}
+
+	return f, nil
+}
+
+// damagedTopologyError adds two remedies to the error of a topology file: the PD that its latest
+// backup names, and the backup itself. If there is no backup, it adds hint instead.
+func damagedTopologyError(err error, path, hint string) error {
+	backup, written := file.LatestBackup(path)
+	if backup == nil {
+		return failure.InvalidInput.Wrap(err, hint)
+	}
+
+	pd := "-u " + shellword.Quote(backup.Topology.PDEndpoints()[0])
+	if backup.Topology.Global.EnableTLS {
+		pd += " --cacert FILE --cert FILE --key FILE"
+	}
+
+	return errors.Join(
+		failure.InvalidInput.Wrap(err, "to see the cluster without the file: ebb display "+pd),
+		failure.InvalidInput.Wrap(
+			fmt.Errorf("its latest backup is from %s, and lacks the changes since then",
+				written.Format("2006-01-02 15:04")),
+			fmt.Sprintf("to restore it: cp %s %s", shellword.Quote(backup.Path), shellword.Quote(path)),
+		),
+	)
+}
+
+// Read refreshes Snap and warns of a running scale-out, of removed stores that are running again, and
+// of a truncated topology file.
+func (sess *Session) Read(ctx context.Context) error {
+	sess.WarnScaleOut()
+
+	err := sess.Refresh(ctx)
+	if err == nil {
+		sess.WarnReturnedStores(ctx)
+		sess.WarnTruncatedTopology()
+	}
+
+	return err
+}
+
+// verifyClusterID checks the ID of the cluster that responds at PD's addresses. Another cluster can
+// have taken over the addresses, so each topology file is bound to the first cluster that it was used
+// with.
+func (o *Options) verifyClusterID(sess *Session, id uint64) error {
+	sess.State.file.Path = filepath.Join(sess.Env.StateDir, "record", fmt.Sprint(id))
+
+	if o.ClusterID != 0 && id != o.ClusterID {
+		return failure.InvalidInput.Wrap(
+			fmt.Errorf("its id is %d, not %d as --cluster-id says", id, o.ClusterID),
+			"check the addresses of PD",
+		)
+	}
+
+	if sess.File == nil || sess.SkipClusterCheck {
+		return nil
+	}
+
+	remembered, err := record.ClusterOf(sess.Env.StateDir, sess.File.Path)
+	switch {
+	case err != nil:
+		sess.Env.Warnf("%v", err)
+	case remembered == 0 || id == o.ClusterID:
+		// Where nothing can be written, the next command remembers it.
+		if err := record.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {
+			sess.Env.Warnf("%v", err)
+		}
+	case remembered != id:
+		other := fmt.Errorf("its id is %d, but %s belongs to cluster %d", id, sess.File.Path, remembered)
+		hint := fmt.Sprintf("check the addresses of PD; if the topology now describes cluster %d, "+
+			"say so once: ebb display %s --cluster-id %d", id, sess.Flags, id)
+
+		if o.Mutating {
+			return failure.Refused.Wrap(other, hint)
+		}
+
+		sess.Env.Warnf("another cluster answers: %v", other)
+		sess.Env.Hintf("%s", hint)
+	}
+
+	return nil
+}
+
+// WarnScaleOut warns if tiup is in the middle of a scale-out.
+func (sess *Session) WarnScaleOut() {
+	if sess.File == nil {
+		return
+	}
+
+	if err := sess.File.CheckScaleOut(); err != nil {
+		sess.Env.Warnf("%v; the topology is not edited meanwhile", err)
+	}
+}
+
+// WarnTruncatedTopology warns if the topology lacks Up stores that its latest backup contains. A file
+// that was truncated between two lines is still valid YAML.
+func (sess *Session) WarnTruncatedTopology() {
+	lacking := lists.Where(sess.Match(sess.Snap).PDOnly, func(n topology.Node) bool {
+		return n.Store.State == cluster.Up
+	})
+	if sess.File == nil || sess.Reopened || lacking == nil {
+		return
+	}
+
+	backup, _ := file.LatestBackup(sess.File.Path)
+	if backup == nil {
+		return
+	}
+
+	for _, n := range topology.MatchStores(backup.Topology, sess.Snap.Stores).Nodes {
+		if n.Store != nil && slices.Contains(StoreIDs(lacking), n.Store.ID) {
+			sess.Env.Warnf("%s can be cut off: it lacks %s, which its latest backup has", sess.File.Path, n.Name())
+			sess.Env.Hintf("compare them: diff%s%s", formatFlag("", backup.Path), formatFlag("", sess.File.Path))
+
+			return
+		}
+	}
+}
+
+// Name returns the cluster name, or else the path of the topology file. It is empty without a
+// topology.
+func (sess *Session) Name() string {
+	if sess.Topology == nil {
+		return ""
+	}
+
+	return cmp.Or(sess.Topology.ClusterName, sess.File.Path)
+}
+
+// formatFlag returns a flag with its shell-quoted value, or "" if the value is empty.
+func formatFlag(flag, value string) string {
+	if value == "" {
+		return ""
+	}
+
+	return flag + " " + shellword.Quote(value)
+}
+
+// certificateFlags returns the TLS flags that ebb, pd-ctl and curl share, each preceded by a space.
+func certificateFlags(tls pdclient.TLSConfig) string {
+	return formatFlag(" --cacert", tls.CACert) + formatFlag(" --cert", tls.Cert) + formatFlag(" --key", tls.Key)
+}
+
+// PDCtlCommand returns the start of a pd-ctl command line for the PD at url.
+func (sess *Session) PDCtlCommand(url string) string {
+	return shellword.Join("pd-ctl", "-u", url) + certificateFlags(sess.TLS)
+}
+
+// hasError reports whether err contains an error of type E.
+func hasError[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}

@@ -1,0 +1,217 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"ebb/internal/cluster"
+	"ebb/internal/failure"
+	"ebb/internal/metadata"
+	"ebb/internal/statusapi"
+	"ebb/pdclient"
+)
+
+const (
+	// probeInterval is the time between two snapshots, or two reads of a counter, of a suspect store.
+	probeInterval = time.Second
+	// maxHealthSnapshots bounds the wait for a heartbeat of a store that may hang. PD reports the store
+	// as disconnected after 20 seconds.
+	maxHealthSnapshots = 20
+
+	// A new PD leader has only the persisted heartbeats until each store sends its next one. A stable
+	// leader receives them long before heartbeatTimeout.
+	heartbeatInterval, heartbeatTimeout = 10 * time.Second, time.Minute
+
+	// For a second or two after a leader change, PD reports healthy members as unhealthy (seen with
+	// 8.1), so Refresh retries.
+	refreshAttempts, refreshInterval = 4, time.Second
+)
+
+// Refresh replaces Snap with a new snapshot. It retries a few times while PD reports an unhealthy
+// member.
+func (sess *Session) Refresh(ctx context.Context) (err error) {
+	for attempt := 1; ; attempt++ {
+		if sess.Snap, err = sess.Snapshot(ctx); err != nil {
+			return err
+		}
+
+		unwell := slices.ContainsFunc(sess.Snap.Health, func(m cluster.MemberHealth) bool { return !m.Healthy })
+		if !unwell || attempt >= refreshAttempts {
+			return nil
+		}
+
+		if err := sess.Env.Sleep(ctx, refreshInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// Snapshot reads the cluster from PD without changing Snap. It waits until a new PD leader has
+// received the heartbeats of the stores, and probes stores that may hang. Every command that evaluates
+// stores uses it, so that all report the same health for a store.
+func (sess *Session) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
+	var doubted *cluster.Snapshot // the first reading after a store gave rise to doubts
+
+	began, readings := sess.Env.Now(), 0
+
+	for first := true; ; first = false {
+		snap, err := sess.PD.Snapshot(ctx)
+
+		switch {
+		case err != nil:
+			return nil, err
+
+		case !sess.isAwaitingHeartbeats(ctx, snap):
+			sess.MatchAddresses(ctx, snap)
+			sess.addHostAliases(snap)
+
+			readings++
+			if readings <= 2 {
+				doubted = snap
+			}
+
+			if sess.probeSuspectStores(ctx, snap, doubted) || readings == maxHealthSnapshots {
+				return snap, ctx.Err()
+			}
+
+		case sess.Env.Now().Sub(began) >= heartbeatTimeout:
+			err := fmt.Errorf(
+				"PD's leader has changed again and again for %s, and lacks heartbeats of stores",
+				heartbeatTimeout)
+
+			return nil, failure.Unreachable.Wrap(err, "find out why with: ebb pd health "+sess.Flags)
+
+		case first:
+			sess.Env.Notef(
+				"PD's leader is new: waiting for the heartbeats of the stores, %s at most",
+				heartbeatTimeout)
+		}
+
+		if err := sess.Env.Sleep(ctx, probeInterval); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// isAwaitingHeartbeats reports whether stores may appear silent only because PD's leader is new.
+func (sess *Session) isAwaitingHeartbeats(ctx context.Context, snap *cluster.Snapshot) bool {
+	if snap.With(cluster.Silent) == nil && snap.With(cluster.Unheard) == nil {
+		return false
+	}
+
+	etcd, id := sess.PD.Keys(), snap.ClusterID()
+
+	leader, _, _ := etcd.Range(ctx, fmt.Sprintf("/pd/%d/leader", id), "", 0)
+	if len(leader) == 0 {
+		return false
+	}
+
+	// PD saves its time every few seconds, so that of the leader's election is in etcd.
+	clock, _, _ := etcd.Range(ctx, metadata.TimestampKey(id), "", leader[0].ModRevision)
+	if len(clock) > 0 && snap.ReadAt.Sub(metadata.Timestamp(clock[0].Value)).Abs() < heartbeatInterval+2*time.Second {
+		return true
+	}
+
+	// After all members were down, that time is an old one, and the stores have to connect first.
+	status, _ := sess.PD.Status(ctx)
+
+	return snap.ReadAt.Sub(status.StartTime).Abs() < cluster.DisconnectedAfter
+}
+
+// probeSuspectStores checks on their status ports whether suspect stores still write, and sets Hangs.
+// It reports whether the result is final. A store that does not respond may have exited just now, so
+// PD's view of it is trusted only after it has sent a newer heartbeat than the one in doubted.
+func (sess *Session) probeSuspectStores(ctx context.Context, snap, doubted *cluster.Snapshot) bool {
+	suspects := cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+		return s.CanHang(snap.ReadAt) || snap.Has(s, cluster.CutOff)
+	})
+
+	var after map[cluster.StoreID]float64
+
+	before := sess.Status.Counters(ctx, suspects, statusapi.RaftLogWrites)
+	if len(before) > 0 && sess.Env.Sleep(ctx, probeInterval) == nil {
+		after = sess.Status.Counters(ctx, suspects, statusapi.RaftLogWrites)
+	}
+
+	settled := true
+
+	for _, s := range suspects {
+		was, answered := before[s.ID]
+		is, answers := after[s.ID]
+		s.Hangs = s.CanHang(snap.ReadAt) && is <= was
+
+		untold := !answered || !answers || is < was // another process counts anew
+		if old := doubted.Store(s.ID); untold && old != nil &&
+			old.LastHeartbeat.Equal(s.LastHeartbeat) {
+			s.Hangs, settled = false, false
+		}
+	}
+
+	return settled
+}
+
+// RetryOnRegionGap calls read until PD knows all Regions, for at most 90 seconds. PD lacks Regions for
+// about a minute after an unsafe recovery or a restore. On timeout it returns a
+// *pdclient.RegionGapError.
+func (sess *Session) RetryOnRegionGap(ctx context.Context, read func() error) error {
+	for start, told := sess.Env.Now(), false; ; told = true {
+		var gap error
+		var wg sync.WaitGroup
+		wg.Go(func() { gap = sess.PD.RegionGap(ctx) })
+		err := read()
+		wg.Wait()
+
+		err = cmp.Or(gap, err)
+		if !hasError[*pdclient.RegionGapError](err) || sess.Env.Now().Sub(start) >= regionGapTimeout {
+			return err
+		}
+
+		if !told {
+			sess.Env.Notef(
+				"PD does not know all Regions yet, as after an unsafe recovery or a restore: waiting up to %s",
+				regionGapTimeout)
+		}
+
+		if err := sess.Env.Sleep(ctx, 5*time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// regionGapTimeout bounds the wait for PD to know all Regions. Leaders report their Regions once a
+// minute.
+const regionGapTimeout = 90 * time.Second
+
+// AllRegions iterates over all Regions once PD knows them, and reports its progress to the Notifier.
+func (sess *Session) AllRegions(ctx context.Context) iter.Seq2[cluster.Region, error] {
+	return func(yield func(cluster.Region, error) bool) {
+		if err := sess.RetryOnRegionGap(ctx, func() error { return nil }); err != nil {
+			yield(cluster.Region{}, err)
+			return
+		}
+
+		update, done := sess.Env.Notifier.StartRegionScan()
+		defer done()
+
+		n := 0
+
+		shown := sess.Env.Now()
+		// The largest pages take the least time.
+		for r, err := range sess.PD.Regions(ctx, pdclient.RegionScan{PageSize: 10240}) {
+			n++
+			if n%1024 == 0 && sess.Env.Now().Sub(shown) >= time.Second {
+				shown = sess.Env.Now()
+				update(n)
+			}
+
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package session
+
+import (
+	"context"
+	"encoding/base64"
+	"sync"
+
+	"ebb/internal/decommission"
+	"ebb/internal/record"
+	"ebb/internal/shellword"
+	"ebb/pdclient"
+)
+
+// StateStorage implements record.Keys on PD's etcd. It falls back to a local file if PD does not serve
+// its keys.
+type StateStorage struct {
+	pd   *pdclient.Etcd
+	file record.FileKeys
+	env  *Env
+	// gatewayErr is the reason for the fallback, or nil. warned is set once the user was told.
+	gatewayErr error
+	warned     bool
+
+	// tls is used for the commands in hints.
+	tls pdclient.TLSConfig
+	// reported contains the invalid keys that the user was warned of.
+	reported sync.Map
+}
+
+// UndoPrefix is the key prefix of undo records in the state storage. The store ID follows it.
+const UndoPrefix = record.Prefix + "store/"
+
+// UndoRecords returns the earlier settings of the stores that ebb has taken offline, from any machine.
+// A record exists until cancel-offline has completed.
+func (sess *Session) UndoRecords(ctx context.Context) (decommission.UndoRecords, error) {
+	history := make(decommission.UndoRecords)
+	err := record.Read(ctx, sess.State, UndoPrefix, func(_ string, s decommission.UndoRecord) {
+		history[s.StoreID] = s
+	})
+
+	return history, err
+}
+
+// ReportInvalidKey implements record.InvalidKeyReporter. It warns once for each key.
+func (k *StateStorage) ReportInvalidKey(err *record.InvalidKeyError) {
+	if _, again := k.reported.LoadOrStore(err.Key, true); again {
+		return
+	}
+
+	k.env.Warnf("ebb ignores an invalid value in its state storage: %v", err)
+
+	if k.gatewayErr != nil {
+		k.env.Hintf("unless a newer ebb wrote the key, delete it from %s", k.file.Path)
+		return
+	}
+
+	request := `{"key":"` + base64.StdEncoding.EncodeToString([]byte(err.Key)) + `"}`
+	k.env.Hintf("unless a newer ebb wrote the key, delete it: curl%s %s",
+		certificateFlags(k.tls), shellword.Join(k.pd.URL()+"/v3/kv/deleterange", "-d", request))
+}
+
+// fallBack switches to the local file if err says that PD does not serve its keys. It reports whether
+// the file is in use.
+func (k *StateStorage) fallBack(err error) bool {
+	if hasError[*pdclient.GatewayOffError](err) {
+		k.gatewayErr = err
+	}
+
+	return k.gatewayErr != nil
+}
+
+// WarnIfLocal warns, once, if the state is kept in a local file. Read-only commands need not call it.
+func (k *StateStorage) WarnIfLocal() {
+	if k.gatewayErr != nil && !k.warned {
+		k.warned = true
+		k.env.Warnf("%v: ebb keeps its record on this machine, and other machines do not see it", k.gatewayErr)
+	}
+}
+
+// List implements record.Keys.
+func (k *StateStorage) List(ctx context.Context, prefix string, each func(key string, value []byte)) error {
+	if k.gatewayErr == nil {
+		if err := k.pd.List(ctx, prefix, each); !k.fallBack(err) {
+			return err
+		}
+	}
+
+	return k.file.List(ctx, prefix, each)
+}
+
+// Write implements record.Keys.
+func (k *StateStorage) Write(ctx context.Context, key string, value []byte) error {
+	if k.gatewayErr == nil {
+		if err := k.pd.Write(ctx, key, value); !k.fallBack(err) {
+			return err
+		}
+	}
+
+	k.WarnIfLocal()
+
+	return k.file.Write(ctx, key, value)
+}
+
+// Hold implements record.Keys.
+func (k *StateStorage) Hold(
+	ctx context.Context, key string, value, was []byte,
+) (held context.Context, release func(), ok bool, err error) {
+	if k.gatewayErr == nil {
+		if held, release, ok, err = k.pd.Hold(ctx, key, value, was); !k.fallBack(err) {
+			return held, release, ok, err
+		}
+	}
+
+	return k.file.Hold(ctx, key, value, was)
+}
+
+// Swap implements record.Keys.
+func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error) {
+	if k.gatewayErr == nil {
+		if ok, err = k.pd.Swap(ctx, key, old, value); !k.fallBack(err) {
+			return ok, err
+		}
+	}
+
+	k.WarnIfLocal()
+
+	return k.file.Swap(ctx, key, old, value)
+}

@@ -1,0 +1,139 @@
+package session
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/topology"
+	"ebb/topology/file"
+)
+
+// ReloadTopology replaces Topology with the current contents of the file. It does nothing if there is
+// no file or the file cannot be loaded.
+func (sess *Session) ReloadTopology() {
+	if sess.File == nil {
+		return
+	}
+
+	if current, err := file.Load(sess.File.Path); err == nil {
+		sess.Topology, sess.matchedStores, sess.Reopened = current.Topology, 0, true
+	}
+}
+
+// NewRequest returns the input of a plan for the given nodes. Every node must have a store.
+func (sess *Session) NewRequest(nodes []topology.Node) decommission.Request {
+	req := decommission.Request{PD: sess.PD, Cluster: sess.Flags}
+	if sess.File != nil {
+		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now}
+	}
+
+	for i := range nodes {
+		n := decommission.NamedStore{StoreID: nodes[i].Store.ID}
+		if instance := nodes[i].Instance; instance != nil {
+			n.Node, n.Marked = instance.ID, instance.Offline
+		}
+
+		req.Targets = append(req.Targets, n)
+	}
+
+	return req
+}
+
+// CheckEditable returns an InvalidInput error if the topology entries of the nodes cannot be marked
+// offline or, if removed is set, deleted. Call it before changing the stores.
+func (sess *Session) CheckEditable(nodes []topology.Node, removed bool) error {
+	if sess.File == nil {
+		return nil
+	}
+
+	var ids []string
+	for i := range nodes {
+		if nodes[i].Instance != nil {
+			ids = append(ids, nodes[i].Instance.ID)
+		}
+	}
+
+	var err error
+
+	if removed {
+		_, _, err = topology.Remove(sess.File.Path, sess.File.Data, ids)
+	} else {
+		_, _, err = topology.SetOffline(sess.File.Path, sess.File.Data, ids, true)
+	}
+
+	if err != nil {
+		return failure.InvalidInput.Wrap(err, "")
+	}
+
+	return nil
+}
+
+// CheckTopologyUnchanged returns an error if the plan edits the topology file and the file has changed
+// since the plan was made.
+func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
+	if p.Topology == "" || p.Verb == decommission.VerbCancelOffline { // the file is no reason to stay Offline
+		return nil
+	}
+
+	err := sess.File.Follow()
+	if errors.Is(err, file.ErrChanged) {
+		return failure.WithHint(err, "run the command again for a new plan")
+	}
+
+	return err
+}
+
+// fileEditor implements decommission.TopologyEditor for a topology file.
+type fileEditor struct {
+	file *file.File
+	now  func() time.Time
+}
+
+// MarkOffline sets or clears the offline mark of the nodes.
+func (e *fileEditor) MarkOffline(nodes []string, offline bool) (note string, err error) {
+	_, note, err = e.edit(func(path string, data []byte) ([]byte, []string, error) {
+		return topology.SetOffline(path, data, nodes, offline)
+	})
+	return note, err
+}
+
+// RemoveNodes deletes the entries of the nodes.
+func (e *fileEditor) RemoveNodes(nodes []string) (note string, err error) {
+	removed, note, err := e.edit(func(path string, data []byte) ([]byte, []string, error) {
+		return topology.Remove(path, data, nodes)
+	})
+	if note != "" {
+		note = strings.Join(removed, ", ") + "; " + note
+	}
+
+	return note, err
+}
+
+// edit applies change to the current contents of the file, which may have been edited since the plan
+// was made.
+func (e *fileEditor) edit(
+	change func(path string, data []byte) ([]byte, []string, error),
+) (changed []string, note string, _ error) {
+	if err := e.file.Follow(); err != nil {
+		return nil, "", err
+	}
+
+	edited, changed, err := change(e.file.Path, e.file.Data)
+	if err != nil || len(changed) == 0 {
+		return nil, "", err
+	}
+
+	backup, err := e.file.Write(edited, e.now())
+	if err != nil {
+		return nil, "", err
+	}
+
+	backup = strings.TrimPrefix(backup, filepath.Dir(e.file.Path)+"/") // the step has named the file
+
+	return changed, "backup: " + backup, nil
+}

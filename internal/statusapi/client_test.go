@@ -1,0 +1,70 @@
+package statusapi
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"ebb/internal/decommission"
+)
+
+// PD, or a proxy in front of it, can be wrong about a store. The store itself reports what it holds.
+func TestStoreStatus(t *testing.T) {
+	const config = `{"storage": {"data-dir": "/data/tikv/"}}`
+	for _, tt := range []struct {
+		name, config, metrics string
+		want                  *decommission.StoreStatus
+	}{
+		{"TiKV", config,
+			"# TYPE tikv_raftstore_region_count gauge\ntikv_raftstore_region_count{type=\"leader\"} 23\ntikv_raftstore_region_count{type=\"region\"} 70\n",
+			&decommission.StoreStatus{DataDir: "/data/tikv", Regions: 70, Leaders: 23}},
+		{
+			"TiFlash",
+			config,
+			"tiflash_proxy_tikv_raftstore_region_count{type=\"region\"} 7\n",
+			&decommission.StoreStatus{DataDir: "/data/tikv", Regions: 7},
+		},
+		{"no metrics", config, "", nil},
+		{"no store", "<html>", "", nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.WriteString(w, map[string]string{"/config": tt.config, "/metrics": tt.metrics}[r.URL.Path])
+			}))
+			defer server.Close()
+
+			got := Client{}.StoreStatus(t.Context(), strings.TrimPrefix(server.URL, "http://"))
+			if (got == nil) != (tt.want == nil) || got != nil && *got != *tt.want {
+				t.Errorf("%+v, want %+v", got, tt.want)
+			}
+		})
+	}
+}
+
+// forwarding is a host that connects to one server, whatever address is dialed.
+type forwarding struct {
+	decommission.Host
+	to string
+}
+
+func (f forwarding) Dial(ctx context.Context, network, _ string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, network, f.to)
+}
+
+// A firewall can block the status port for this machine, but not for the store's host.
+func TestStatusFromTheHost(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "{}\ntikv_raftstore_region_count{type=\"region\"} 7\n")
+	}))
+	defer server.Close()
+
+	host := forwarding{to: strings.TrimPrefix(server.URL, "http://")}
+	if got := (Client{}).StoreStatusVia(t.Context(), host, "firewalled.invalid:20180"); got == nil ||
+		got.Regions != 7 {
+		t.Errorf("%+v", got)
+	}
+}
