@@ -318,6 +318,31 @@ func TestRemovalDeletesEvidenceLast(t *testing.T) {
 	}
 }
 
+// db/IDENTITY is recorded before the removal. last_tikv.toml alone would be no proof without PD's record.
+func TestRemovalDeletesIdentityAfterConfig(t *testing.T) {
+	h := newLocalHost(t, "")
+	root, _ := filepath.EvalSymlinks(t.TempDir())
+	dir := root + "/data"
+
+	h.write(dir+"/db/IDENTITY", "x")
+	h.write(dir+"/last_tikv.toml", "x")
+
+	proof := h.confirm(dir)
+	h.write(h.bin+"/find", "#!/bin/sh\nPATH=${PATH#*:} find \"$@\" && [ -e data/last_tikv.toml ]")
+
+	if _, err := h.Run(t.Context(), removal(StepDelete, proof, "")); err == nil {
+		t.Fatal("removal ignored a failure")
+	}
+
+	if _, err := os.Stat(dir + "/last_tikv.toml"); err == nil {
+		t.Error("the removal ended before it reached the evidence")
+	}
+
+	if _, err := os.Stat(dir + "/db/IDENTITY"); err != nil {
+		t.Error(err)
+	}
+}
+
 // A disk that is mounted at a directory is emptied. One that is mounted below it keeps all from going.
 func TestRealMounts(t *testing.T) {
 	if out, err := exec.Command("unshare", "-rm", "true").CombinedOutput(); err != nil {

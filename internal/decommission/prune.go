@@ -800,7 +800,8 @@ cd -P -- "$2" || exit
 delete() { find "$target" -xdev ! -type d "$@" -delete; }
 delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
   ! -name run_tikv.sh ! -name tiflash.toml ! -name 'run_*_exporter.sh' &&
-  delete \( -name IDENTITY -o -name last_tikv.toml \) &&
+  delete -name last_tikv.toml &&
+  delete -name IDENTITY &&
   delete -name '*tikv*.log' &&
   `
 
