@@ -63,6 +63,16 @@ func (u unit) program() string {
 	return u["ExecStart"]
 }
 
+// runsPath reports whether the command of the unit has a path that starts with prefix. A substring would
+// not do: "/tikv/scripts/" also occurs in the unit of a store in "/deploy/tikv".
+func (u unit) runsPath(prefix string) bool {
+	command := " " + u.program()
+
+	return slices.ContainsFunc([]string{" ", "=", "'", `"`}, func(separator string) bool {
+		return strings.Contains(command, separator+prefix)
+	})
+}
+
 // seenDir is a directory on a host.
 type seenDir struct {
 	resolved string // with all symbolic links followed

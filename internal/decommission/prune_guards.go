@@ -450,12 +450,12 @@ func (c *Cleaning) guardUnit() {
 // must run the start script of a store: other components can have the same deploy directory.
 func (c *Cleaning) isStoreUnit(u unit) bool {
 	if c.isInTopology() {
-		return u.masked() || strings.Contains(u.program(), c.DeployDir+"/")
+		return u.masked() || u.runsPath(c.DeployDir+"/scripts/")
 	}
 
 	script := fmt.Sprintf("%s/scripts/run_%s.sh", c.DeployDir, c.Role)
 
-	return strings.Contains(u.program(), script) || u.masked() && u["Fenced"] == "" && c.Unit == c.usualUnit()
+	return u.runsPath(script) || u.masked() && u["Fenced"] == "" && c.Unit == c.usualUnit()
 }
 
 // guardData refuses if the data is missing and can be on a disk that is not mounted. Otherwise missing

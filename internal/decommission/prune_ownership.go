@@ -252,7 +252,7 @@ func (c *Cleaning) keepUnprovenExporters() {
 
 	isForeign := func(name string) bool {
 		u := c.seen.units[name]
-		return u.exists() && !u.masked() && !strings.Contains(u.program(), dir+"/")
+		return u.exists() && !u.masked() && !u.runsPath(dir+"/scripts/")
 	}
 	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
 	isUnproven := func(d topology.Directory) bool { return isExporter(d) && c.proofs[d.Path].Dir() == "" }

@@ -124,6 +124,12 @@ func TestPruneWantsItsOwn(t *testing.T) {
 		{"the unit runs something else", func(p *pruning) {
 			p.unit["ExecStart"] = "/other"
 		}, refused, "", "whose unit"},
+		{"the unit runs a store in a directory with the same suffix", func(p *pruning) {
+			p.unit["ExecStart"] = "/other" + tikvRoot + "/scripts/run_tikv.sh"
+		}, refused, "", "whose unit"},
+		{"the unit runs a store in a subdirectory", func(p *pruning) {
+			p.unit["ExecStart"] = tikvRoot + "/other/scripts/run_tikv.sh"
+		}, refused, "", "whose unit"},
 		{"the unit file is elsewhere", func(p *pruning) {
 			p.unit["FragmentPath"] = "/lib/x"
 		}, refused, "", "whose unit"},
@@ -244,6 +250,10 @@ func TestPruneWantsProof(t *testing.T) {
 		{"a key names the unit of a neighbour in the same directory", func(p *pruning) {
 			p.forge(func(in *topology.Instance) { in.Unit = "pd-2379.service" })
 			p.unit["ExecStart"] = tikvRoot + "/scripts/run_pd.sh"
+		}, refused, "", "whose unit"},
+		{"a key names the unit of a live store, and the end of the path of its deploy directory", func(p *pruning) {
+			p.forge(func(in *topology.Instance) { in.Unit = "tikv-20161.service" })
+			p.unit["ExecStart"] = "/live" + tikvRoot + "/scripts/run_tikv.sh"
 		}, refused, "", "whose unit"},
 		{"a key names a unit, and nothing identifies the store", func(p *pruning) {
 			p.forge(func(*topology.Instance) {})
