@@ -639,5 +639,5 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 	// The record itself was restored just now.
 	operation := record.NewOperation(x.env.holder(verbPDRestore), nil)
 
-	return "", operation.End(ctx, pd.Keys(), x.env.Now(), ExitDone.String(), nil)
+	return "", operation.End(ctx, pd.KeysOf(x.restore.ClusterID), x.env.Now(), ExitDone.String(), nil)
 }

@@ -6,6 +6,10 @@
 //   - A write is sent to the leader once. If the connection breaks after that, the error
 //     matches ErrOutcomeUnknown: PD may or may not have done it. Methods that can find out
 //     by reading do so. None sends a write again.
+//   - A client is pinned to one cluster. It verifies the cluster ID of a server immediately
+//     before each write, and after each read of stores, of a store's Regions or of a key
+//     prefix. An etcd transaction also compares the ID atomically; PD's own API has no
+//     such condition. The error for any other cluster matches ErrOtherCluster.
 //
 // Only the status code decides whether a write has succeeded, because its body differs
 // between versions. Where versions differ, the client goes by the answers of the server and
@@ -21,6 +25,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -54,12 +59,18 @@ type Config struct {
 	// UseProxy uses HTTP_PROXY and HTTPS_PROXY. They are ignored by default, because PD is
 	// an internal service.
 	UseProxy bool
+	// ClusterID is the only cluster that the client uses. With 0, it is the first one that responds.
+	ClusterID uint64
 	// Accept checks the id of the cluster that answers, before any other request. If it
 	// returns an error, the client sends nothing to that cluster. It must not use the
 	// client. nil accepts any cluster.
 	Accept func(clusterID uint64) error
 	// Sleep replaces the pause between attempts.
 	Sleep func(context.Context, time.Duration) error
+	// Logger receives a record for each request; nil discards them. A request that changes the cluster
+	// has level Info and the attribute change=true, and any other has level Debug. No record contains
+	// a response, an etcd value or a Region key.
+	Logger *slog.Logger
 }
 
 // Client talks to one PD cluster. It is safe for concurrent use.
@@ -80,7 +91,8 @@ type Client struct {
 	failedAt  map[string]time.Time // when a server last gave no answer
 	target    string               // the server for the next request, "" when it must be found
 	foundAt   time.Time
-	clusterID uint64
+	clusterID uint64          // 0 until it is pinned
+	accepted  bool            // whether Config.Accept has accepted clusterID
 	stores    []cluster.Store // the last list that was read
 	storesAt  string          // the server that it came from
 }
@@ -108,8 +120,13 @@ func New(config Config) (*Client, error) {
 		config.Slow = func(string, time.Duration, bool) {}
 	}
 
+	if config.Logger == nil {
+		config.Logger = slog.New(slog.DiscardHandler)
+	}
+
 	c := &Client{
 		config:    config,
+		clusterID: config.ClusterID,
 		firstWait: 2 * time.Second,
 		finding:   make(chan struct{}, 1),
 		failedAt:  make(map[string]time.Time),
@@ -244,6 +261,10 @@ type apiRequest struct {
 	stream bool
 	// size is the room to make for the answer, which is copied if it needs more.
 	size int
+	// verifyBefore and verifyAfter, if set, check the cluster ID of the server around each attempt.
+	verifyBefore, verifyAfter func(ctx context.Context, base string, wait time.Duration) error
+	// logKey is the etcd key that the log shows for the request, or "".
+	logKey string
 }
 
 // walks matches the paths that make PD walk over its Regions. With a million of them it needs
@@ -286,6 +307,8 @@ func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.D
 	began := time.Now()
 
 	resp, sent, err := c.exchange(ctx, address, r, wait)
+	defer func() { c.logRequest(ctx, base, r, resp, time.Since(began), err) }()
+
 	if err == nil {
 		a.date, _ = http.ParseTime(resp.Header.Get("Date"))
 
@@ -314,6 +337,66 @@ func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.D
 	}
 
 	return nil, err
+}
+
+// askVerified is ask with the request's checks of the cluster ID.
+func (c *Client) askVerified(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
+	if r.verifyBefore != nil {
+		if err := r.verifyBefore(ctx, base, wait); err != nil {
+			return nil, err
+		}
+	}
+
+	a, err := c.ask(ctx, base, r, wait)
+	if r.verifyAfter == nil || err != nil && !errors.Is(err, ErrNotFound) { // "not found" is a result too
+		return a, err
+	}
+
+	if err := r.verifyAfter(ctx, base, wait); err != nil {
+		if a != nil && a.stream != nil {
+			a.stream.Close()
+		}
+
+		return nil, err
+	}
+
+	return a, err
+}
+
+// logRequest logs one attempt. resp is nil if there was no response. For a stream, took ends when the
+// response begins.
+func (c *Client) logRequest(
+	ctx context.Context, base string, r apiRequest, resp *http.Response, took time.Duration, err error,
+) {
+	path, level, status := r.path, slog.LevelDebug, 0
+	if r.changes {
+		level = slog.LevelInfo
+	} else {
+		path, _, _ = strings.Cut(path, "?") // Region keys contain user data
+	}
+
+	if resp != nil {
+		status = resp.StatusCode
+	}
+
+	attrs := []any{"method", cmp.Or(r.method, "GET"), "path", path, "status", status, "duration", took, "server", base}
+
+	switch {
+	case r.logKey != "":
+		attrs = append(attrs, "key", r.logKey)
+	case r.body != "" && !strings.HasPrefix(path, "/v3/"):
+		attrs = append(attrs, "body", r.body)
+	}
+
+	if r.changes {
+		attrs = append(attrs, "change", true)
+	}
+
+	if err != nil {
+		attrs = append(attrs, "error", err)
+	}
+
+	c.config.Logger.Log(ctx, level, "pd request", attrs...)
 }
 
 // exchange sends a request, and learns from the time of the answer how slow PD is. sent is false
@@ -485,8 +568,13 @@ func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) 
 		wait = min(wait, c.patience(round))
 	}
 
-	a, err := c.ask(ctx, base, r, wait)
-	if err != nil && c.mayRepeat(base, r, err) {
+	a, err := c.askVerified(ctx, base, r, wait)
+
+	switch {
+	case err == nil, errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrOutcomeUnknown): // from verifyServer
+	case errors.Is(err, ErrOtherCluster):
+		c.avoid(base, err)
+	case c.mayRepeat(base, r, err):
 		err = &UnreachableError{[]Try{{base, err}}}
 	}
 
@@ -527,7 +615,9 @@ func (c *Client) avoid(base string, err error) {
 // write sends a change to the leader, once. If the answer is lost, done reads whether the change was
 // made; it can be nil. Only a yes is final: a request that is on its way can take effect later.
 func (c *Client) write(ctx context.Context, method, path, body string, done func() (bool, error)) error {
-	a, err := c.do(ctx, apiRequest{method: method, path: path, body: body, changes: true, once: true, stream: true})
+	a, err := c.do(ctx, apiRequest{
+		method: method, path: path, body: body, changes: true, once: true, stream: true, verifyBefore: c.verifyServer,
+	})
 	if err == nil {
 		a.stream.Close()
 	}
@@ -713,23 +803,4 @@ func (c *Client) serves(ctx context.Context, base string, clusterID uint64) bool
 	wire, err := decode[wireMembers](a)
 
 	return err == nil && wire.Header.ClusterID == clusterID
-}
-
-// checkCluster refuses a server of another cluster than the first one that was accepted.
-func (c *Client) checkCluster(base string, id uint64) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if c.clusterID == 0 && c.config.Accept != nil {
-		if err := c.config.Accept(id); err != nil {
-			return fmt.Errorf("use pd %s: %w: %w", base, ErrOtherCluster, err)
-		}
-	}
-
-	c.clusterID = cmp.Or(c.clusterID, id)
-	if id != c.clusterID {
-		return fmt.Errorf("use pd %s: %w: cluster id %d, expected %d", base, ErrOtherCluster, id, c.clusterID)
-	}
-
-	return nil
 }

@@ -40,8 +40,8 @@ var (
 	ErrNoSpace = errors.New("etcd's space quota is used up")
 	// ErrTLSFile: a TLS file cannot be used.
 	ErrTLSFile = errors.New("load tls file")
-	// ErrOtherCluster: a PD server belongs to another cluster than the first one that
-	// answered.
+	// ErrOtherCluster: a PD server belongs to another cluster than the one to which the client
+	// is pinned.
 	ErrOtherCluster = errors.New("another cluster")
 
 	errTooOld = errors.New("pd is too old")

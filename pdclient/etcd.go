@@ -23,12 +23,14 @@ type Etcd struct {
 	client *Client
 	base   string // "" for any member
 	err    error  // of the endpoint
+	// clusterID replaces the pinned ID of the client, unless it is 0.
+	clusterID uint64
 }
 
 // Etcd returns the etcd of the member with this client URL. It sends nothing.
 func (c *Client) Etcd(endpoint string) *Etcd {
 	base, err := parseEndpoint(endpoint, c.secure)
-	return &Etcd{c, base, err}
+	return &Etcd{client: c, base: base, err: err}
 }
 
 // Keys returns the etcd of whichever member answers. Unlike a write to PD's own API, a
@@ -78,17 +80,50 @@ type etcdAnswer struct {
 	repeated bool // see response.repeated
 }
 
-func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer, err error) {
+func newEtcdRequest(path string, in object) apiRequest {
 	body, _ := json.Marshal(in) // has only strings, bytes and switches
-	r := apiRequest{method: "POST", path: "/v3/" + path, body: string(body), changes: path == "kv/txn"}
+	key, _ := in["key"].([]byte)
 
+	return apiRequest{
+		method: "POST", path: "/v3/" + path, body: string(body), changes: path == "kv/txn", logKey: loggableKey(string(key)),
+	}
+}
+
+// loggableKey returns "" for the keys of other programs, which can contain secrets.
+func loggableKey(key string) string {
+	if key == clusterIDKey || strings.HasPrefix(key, "/ebb/") {
+		return key
+	}
+
+	return ""
+}
+
+// decodeEtcd decodes the first value of a response: a renewal can send more than one.
+func decodeEtcd(a *response) (out etcdAnswer, err error) {
+	err = json.NewDecoder(bytes.NewReader(a.body)).Decode(&out)
+	out.repeated = a.repeated
+
+	return out, err
+}
+
+// call sends any request but a transaction.
+func (e *Etcd) call(ctx context.Context, path string, in object) (etcdAnswer, error) {
+	r := newEtcdRequest(path, in)
+	if strings.HasPrefix(path, "lease/") {
+		r.verifyBefore = e.verify
+	}
+
+	return e.send(ctx, r)
+}
+
+func (e *Etcd) send(ctx context.Context, r apiRequest) (out etcdAnswer, err error) {
 	var a *response
 
 	switch {
 	case e.err != nil:
 		return out, e.err
 	case e.base != "":
-		a, err = e.client.ask(ctx, e.base, r, e.client.config.Timeout)
+		a, err = e.client.askVerified(ctx, e.base, r, e.client.config.Timeout)
 	default:
 		a, err = e.client.do(ctx, r)
 	}
@@ -103,10 +138,7 @@ func (e *Etcd) call(ctx context.Context, path string, in object) (out etcdAnswer
 		return out, err
 	}
 
-	out.repeated = a.repeated
-
-	// A renewal can send more than one value.
-	if err = json.NewDecoder(bytes.NewReader(a.body)).Decode(&out); err != nil && r.changes {
+	if out, err = decodeEtcd(a); err != nil && r.changes {
 		return out, a.invalid("%w: %s", ErrOutcomeUnknown, err.Error())
 	} else if err != nil {
 		return out, a.invalid("%w", err)
@@ -136,13 +168,25 @@ func (e *GatewayOffError) Hint() string {
 // first key when end is empty, and all that follow when end is a zero byte. Revision 0 is the
 // newest one; that of the answer is returned.
 func (e *Etcd) Range(ctx context.Context, key, end string, revision int64) (all []KV, _ int64, _ error) {
+	return e.readRange(ctx, key, end, revision, false)
+}
+
+// readRange is Range. If verified is set, it checks the cluster ID after each page.
+func (e *Etcd) readRange(
+	ctx context.Context, key, end string, revision int64, verified bool,
+) (all []KV, _ int64, _ error) {
 	for limit := 1000; ; {
-		page, err := e.call(ctx, "kv/range", object{
+		request := newEtcdRequest("kv/range", object{
 			"key":       []byte(key),
 			"range_end": []byte(end),
 			"limit":     fmt.Sprint(limit),
 			"revision":  fmt.Sprint(revision),
 		})
+		if verified {
+			request.verifyAfter = e.verify
+		}
+
+		page, err := e.send(ctx, request)
 
 		// etcd 3.4.3 (PD 6.1) refuses answers above 4 MiB.
 		if err != nil && limit > 1 && strings.Contains(err.Error(), "larger than max") {
@@ -178,7 +222,7 @@ func (e *Etcd) List(ctx context.Context, prefix string, each func(key string, va
 	end := []byte(prefix)
 	end[len(end)-1]++
 
-	found, _, err := e.Range(ctx, prefix, string(end), 0)
+	found, _, err := e.readRange(ctx, prefix, string(end), 0, true)
 	for _, kv := range found {
 		each(string(kv.Key), kv.Value)
 	}
@@ -196,12 +240,40 @@ type Compare struct {
 // Txn writes keys and deletes ranges of them, as Range has them, if all conditions hold, and
 // reports whether they did. When the answer is lost, the error matches ErrOutcomeUnknown. etcd
 // takes 128 operations, and in old versions 1.5 MiB.
+//
+// The transaction takes effect only in the pinned cluster. A condition on /pd/cluster_id replaces that
+// check, so that a restore can change the key.
 func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (bool, error) {
 	out, err := e.txn(ctx, compares, puts, deletes)
 	return out.Succeeded, err
 }
 
 func (e *Etcd) txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (etcdAnswer, error) {
+	if slices.ContainsFunc(compares, func(c Compare) bool { return c.Key == clusterIDKey }) {
+		return e.send(ctx, newTxnRequest(compares, puts, deletes))
+	}
+
+	pinned, err := e.pinnedCompare(ctx)
+	if err != nil {
+		return etcdAnswer{}, err
+	}
+
+	request := newTxnRequest(append([]Compare{pinned}, compares...), puts, deletes)
+	request.verifyBefore = e.verify
+
+	out, err := e.send(ctx, request)
+
+	switch {
+	case err != nil, out.Succeeded:
+		return out, err
+	case len(compares) == 0:
+		return out, fmt.Errorf("write to pd %s: %w: its cluster id has changed", e.URL(), ErrOtherCluster)
+	}
+
+	return out, e.verifyNow(ctx) // etcd does not report which condition failed
+}
+
+func newTxnRequest(compares []Compare, puts []KV, deletes [][2]string) apiRequest {
 	conditions, steps := []object{}, []object{}
 
 	for _, c := range compares {
@@ -223,7 +295,14 @@ func (e *Etcd) txn(ctx context.Context, compares []Compare, puts []KV, deletes [
 		steps = append(steps, object{"request_delete_range": keys})
 	}
 
-	return e.call(ctx, "kv/txn", object{"compare": conditions, "success": steps})
+	request := newEtcdRequest("kv/txn", object{"compare": conditions, "success": steps})
+	if len(puts) > 0 {
+		request.logKey = loggableKey(string(puts[0].Key))
+	} else if len(deletes) > 0 {
+		request.logKey = loggableKey(deletes[0][0])
+	}
+
+	return request
 }
 
 // Swap sets key to value if it has the value old, and reports whether it did. A nil old requires
@@ -246,7 +325,7 @@ func (e *Etcd) Swap(ctx context.Context, key string, old, value []byte) (ok bool
 		return false, txnErr
 	}
 
-	found, _, err := e.Range(ctx, key, "", 0)
+	found, _, err := e.readRange(ctx, key, "", 0, true)
 	switch {
 	case err != nil:
 		return false, fmt.Errorf("write key %s: %w; read again: %w", key, ErrOutcomeUnknown, err)
@@ -410,7 +489,7 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.Member, _ error) {
 	// Without "serializable" it would need a leader.
 	out, err := c.Etcd(base).call(ctx, "kv/range", object{
-		"key":          []byte("/pd/cluster_id"),
+		"key":          []byte(clusterIDKey),
 		"serializable": true,
 	})
 	if len(out.KVs) == 1 && len(out.KVs[0].Value) == 8 {

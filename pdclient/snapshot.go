@@ -152,6 +152,10 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 		return nil, fmt.Errorf("read stores: %w", err)
 	}
 
+	if err := s.Unread[cluster.FieldMembers]; errors.Is(err, ErrOtherCluster) {
+		return nil, fmt.Errorf("read stores: %w", err) // any other part can be of that cluster too
+	}
+
 	s.Stores, s.ReadAt = stores, readAt
 
 	return s, nil

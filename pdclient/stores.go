@@ -27,7 +27,7 @@ const allStores = "/stores?state=0&state=1&state=2"
 // Stores returns all stores, including Tombstone ones, and the time of PD. Ages of
 // heartbeats are relative to that time.
 func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt time.Time, err error) {
-	a, err := c.do(ctx, apiRequest{path: allStores})
+	a, err := c.do(ctx, apiRequest{path: allStores, verifyAfter: c.verifyServer})
 	if err == nil {
 		stores, err = decodeStores(a)
 	}
@@ -234,7 +234,7 @@ func (c *Client) RawStores(ctx context.Context) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		var texts []jsontext.Value
 
-		a, err := c.do(ctx, apiRequest{path: allStores})
+		a, err := c.do(ctx, apiRequest{path: allStores, verifyAfter: c.verifyServer})
 		if err == nil {
 			texts, err = storeTexts(a)
 		}
@@ -258,7 +258,7 @@ func (c *Client) RawStore(ctx context.Context, id cluster.StoreID) ([]byte, erro
 }
 
 func (c *Client) store(ctx context.Context, id cluster.StoreID) (s cluster.Store, text []byte, err error) {
-	a, err := c.do(ctx, apiRequest{path: "/store/" + id.String()})
+	a, err := c.do(ctx, apiRequest{path: "/store/" + id.String(), verifyAfter: c.verifyServer})
 	if err != nil {
 		return s, nil, err
 	}

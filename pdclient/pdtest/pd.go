@@ -197,10 +197,17 @@ func (pd *PD) lock() (unlock func()) {
 	return pd.mu.Unlock
 }
 
-// Edit changes the state without a request.
+// Edit changes the state without a request. A new ClusterID is also written to etcd.
 func (pd *PD) Edit(edit func(*State)) {
 	defer pd.lock()()
+
+	before := pd.ClusterID
 	edit(&pd.State)
+
+	if key := []byte("/pd/cluster_id"); pd.ClusterID != before {
+		pd.Etcd.revision++
+		pd.Etcd.set(key, etcdKV{Key: key, Value: binary.BigEndian.AppendUint64(nil, pd.ClusterID)})
+	}
 }
 
 // URLs are the client URLs of all members, the first leader first.
