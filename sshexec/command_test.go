@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
+	"os/user"
 	"strings"
 	"sync"
 	"testing"
@@ -182,4 +184,47 @@ func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {
 			}
 		})
 	}
+}
+
+func TestLogOmitsScriptAndOutput(t *testing.T) {
+	t.Parallel()
+
+	var log strings.Builder
+
+	pool := sshexec.NewPool(sshexec.PoolOptions{
+		Transport: sshexec.Local,
+		User:      currentUserName(t),
+		Waits:     func(string, string) func() { return func() {} },
+		Logger:    slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	defer pool.Close()
+
+	login, err := pool.Connect(t.Context(), "127.0.0.1:22", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	argv := []string{"sh", "-c", "echo hunter2; echo hunter2 >&2; exit 3", "sh", "tikv.service"}
+	if _, err := login.Run(t.Context(), sshexec.Cmd{Name: "stop-unit", Argv: argv}); err == nil {
+		t.Fatal("the command succeeded")
+	}
+
+	for _, want := range []string{"@127.0.0.1:22 name=stop-unit args=tikv.service", "duration=", "status=3"} {
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("the log lacks %q:\n%s", want, &log)
+		}
+	}
+
+	if strings.Contains(log.String(), "hunter2") {
+		t.Errorf("the log contains the script or its output:\n%s", &log)
+	}
+}
+
+func currentUserName(t *testing.T) string {
+	u, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	return u.Username
 }

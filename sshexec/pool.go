@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -109,6 +110,10 @@ type PoolOptions struct {
 	Passphrase func(ctx context.Context, file string, isRetry bool) (string, error)
 	// Keyring keeps the keys that were decrypted. If it is nil, the pool has its own.
 	Keyring *Keyring
+	// Logger receives a record for each command and each failed login; nil discards them. A command
+	// that is not ReadOnly is also logged when it starts, with the attribute change=true. No record
+	// contains the text of a script, its output, a key or a passphrase.
+	Logger *slog.Logger
 }
 
 // Pool has one connection to each host. It is safe for concurrent use.
@@ -139,6 +144,7 @@ func NewPool(options PoolOptions) *Pool {
 		promptFailures: map[string]error{},
 	}
 	p.Keyring = cmp.Or(p.Keyring, new(Keyring))
+	p.Logger = cmp.Or(p.Logger, slog.New(slog.DiscardHandler))
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())
 
@@ -262,6 +268,7 @@ func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, err
 // one after the other.
 func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 	defer l.Waits(l.host, cmd.Doing)()
+	defer func(began time.Time) { l.logCommand(ctx, cmd, time.Since(began), err) }(time.Now())
 
 	select {
 	case l.turn <- struct{}{}:
@@ -277,7 +284,34 @@ func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 		}
 	}
 
+	if !cmd.ReadOnly { // the process can be killed before the command ends
+		name, args := cmd.summary()
+		l.Logger.InfoContext(ctx, "remote command started", "host", l.String(), "name", name, "args", args, "change", true)
+	}
+
 	return l.shell.run(ctx, cmd)
+}
+
+// logCommand logs the result of a command. The status is -1 if it is unknown.
+func (l Login) logCommand(ctx context.Context, cmd Cmd, took time.Duration, err error) {
+	name, args := cmd.summary()
+	attrs := []any{"host", l.String(), "name", name, "args", args, "sudo", l.sudo, "duration", took}
+
+	switch exit, exited := errors.AsType[*ExitError](err); {
+	case err == nil:
+		attrs = append(attrs, "status", 0)
+	case exited:
+		attrs = append(attrs, "status", exit.Status)
+	default:
+		attrs = append(attrs, "status", -1, "error", err)
+	}
+
+	level := slog.LevelInfo
+	if cmd.ReadOnly {
+		level = slog.LevelDebug
+	}
+
+	l.Logger.Log(ctx, level, "remote command", attrs...)
 }
 
 // connection is a login on a host.
@@ -305,7 +339,9 @@ func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
 
 	client, err := m.logIn(ctx)
 	if err != nil {
+		m.Logger.WarnContext(ctx, "ssh login failed", "host", m.String(), "duration", time.Since(asked), "error", err)
 		m.failed, m.failedAt = err, time.Now()
+
 		return nil, err
 	}
 

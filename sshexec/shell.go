@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +19,8 @@ import (
 // Cmd is a command. No shell expands anything in it.
 type Cmd struct {
 	Argv []string
+	// Name is a short name for the log, such as "stop-unit". The default is Argv[0].
+	Name string
 	// Timeout is the time after which the host ends the command; 0 means a minute.
 	Timeout time.Duration
 	// Doing is what the host does, for those who wait for it: "stop tikv-20160.service". "" is for
@@ -28,6 +31,27 @@ type Cmd struct {
 }
 
 func (c Cmd) String() string { return shellword.Join(c.Argv...) }
+
+// summary returns the name and the arguments for the log. It omits the script of "sh -c SCRIPT sh ARGS",
+// and replaces arguments of several lines, which are programs.
+func (c Cmd) summary() (name, args string) {
+	if len(c.Argv) == 0 {
+		return c.Name, ""
+	}
+
+	words := slices.Clone(c.Argv[1:])
+	if c.Argv[0] == "sh" && len(words) >= 2 && words[0] == "-c" {
+		words = words[min(3, len(words)):]
+	}
+
+	for i, word := range words {
+		if strings.Contains(word, "\n") {
+			words[i] = "PROGRAM"
+		}
+	}
+
+	return cmp.Or(c.Name, c.Argv[0]), shellword.Join(words...)
+}
 
 // shell is a /bin/sh on a host, which reads one command after the other. So sudo, which can take
 // ten seconds, is called once, and the login shell can be of any kind.

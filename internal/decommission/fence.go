@@ -841,7 +841,7 @@ func (f *fence) mask(ctx context.Context) {
 
 	f.soFar = "the unit was told to stop, and is not masked: it can start again"
 
-	if _, err := f.host.Run(ctx, f.script("stop "+f.Unit, maskUnit, f.Unit, seconds)); err != nil {
+	if _, err := f.host.Run(ctx, f.script("mask-unit", "stop "+f.Unit, maskUnit, f.Unit, seconds)); err != nil {
 		f.check(finding.Unknown, "unit",
 			"could not stop, disable and mask "+f.Unit+" on "+f.login,
 			maskByHand,

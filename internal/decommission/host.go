@@ -256,8 +256,8 @@ stop "$1" "$2" || exit
 // stopSeconds is how long a process has to end in order.
 const stopSeconds = "20"
 
-// script is a command that runs a shell script. doing says what the host is waited for.
-func (d *deployment) script(doing, text string, args ...string) Command {
+// script is a command that runs a shell script. name is for the log, and doing says what the host is waited for.
+func (d *deployment) script(name, doing, text string, args ...string) Command {
 	head := systemUnits
 	if d.userUnits() {
 		head = userUnits
@@ -265,6 +265,7 @@ func (d *deployment) script(doing, text string, args ...string) Command {
 
 	return Command{
 		Argv:  append([]string{"sh", "-c", head + text, "sh"}, args...),
+		Name:  name,
 		Doing: doing,
 	}
 }

@@ -86,7 +86,7 @@ type seenDir struct {
 func (d *deployment) askHost(ctx context.Context, h Host, aim string, more ...string) (*hostView, error) {
 	asked := slices.Concat([]string{d.Unit}, d.dirs, more)
 
-	c := d.script("", lookScript, append([]string{aim, d.DeployDir}, asked...)...)
+	c := d.script("inspect-process", "", lookScript, append([]string{aim, d.DeployDir}, asked...)...)
 	c.ReadOnly = true
 
 	if aim == whatGoes {

@@ -384,7 +384,7 @@ esac`), deployedIn()
 	h.write(file, "ExecStart=x")
 
 	for _, when := range []string{"first", "again, with the mask in place", "with neither file nor mask"} {
-		_, err := h.Run(t.Context(), d.script("", maskUnit, tikvUnit, stopSeconds))
+		_, err := h.Run(t.Context(), d.script("mask-unit", "", maskUnit, tikvUnit, stopSeconds))
 		target, _ := os.Readlink(file)
 
 		if ran := h.look(d, whatRuns).unit.program(); err != nil || ran != "x" || target != "/dev/null" {

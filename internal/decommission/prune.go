@@ -543,7 +543,7 @@ func (c *Cleaning) findInstance(ctx context.Context, h Host) error {
 		return errNoDeployDir
 	}
 
-	find := c.script("", findScript, c.DeployDir)
+	find := c.script("find-files", "", findScript, c.DeployDir)
 	find.ReadOnly = true
 
 	out, err := h.Run(ctx, find)
@@ -700,7 +700,7 @@ func (c *Cleaning) planUnit(name string) {
 		Unit: name,
 		Done: !u.active(),
 		Text: "stop " + name + " on " + c.login,
-	}, c.script("stop "+name, stopUnit, name, stopSeconds))
+	}, c.script("stop-unit", "stop "+name, stopUnit, name, stopSeconds))
 
 	if name == c.Unit {
 		c.add(change.Step{
@@ -717,7 +717,7 @@ func (c *Cleaning) planUnit(name string) {
 		Path: file,
 		Done: !u.exists() || u["FragmentPath"] == "",
 		Text: "disable it, and remove its unit file " + file,
-	}, c.script("", removeUnit, name))
+	}, c.script("remove-unit", "", removeUnit, name))
 }
 
 // verifyStopped waits half a minute for the processes and ports of the store to go.
@@ -823,6 +823,7 @@ delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
 			"sh", "-c", ownership.ShellFunctions + enter + script, "sh",
 			dir, parent, name, mount, path.Base(to), escapeMount.Replace(dir), proof.Stamp(),
 		},
+		Name:    string(kind),
 		Timeout: 6 * time.Hour, // terabytes on a slow disk
 		Doing:   fmt.Sprintf("%s %s", kind, dir),
 	}

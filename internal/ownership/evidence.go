@@ -108,6 +108,7 @@ func Inspect(ctx context.Context, h Host, dirs []string) (*Evidence, error) {
 
 		out, err := h.Run(ctx, sshexec.Cmd{
 			Argv:     append([]string{"sh", "-c", script, "sh", seconds}, dirs...),
+			Name:     "inspect-ownership",
 			Timeout:  diskTimeout + 10*time.Second,
 			ReadOnly: true,
 		})
