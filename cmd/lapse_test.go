@@ -236,6 +236,10 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 		s.moveRegions(ts, d)
 		s.pass(d)
 
+		if d >= time.Minute { // an event within a long sleep must precede what ebb does after it
+			s.happen(ts, s.pass(0)-began-1)
+		}
+
 		return ctx.Err()
 	}
 

@@ -262,6 +262,7 @@ func systemEnv(streams *ui.Streams) *Env {
 func (e *Env) resetForCommand() {
 	e.slowPD = new(slowPD)
 	e.lastSession = new(atomic.Pointer[session.Session])
+	e.PinnedClusterID = new(atomic.Uint64)
 	e.OnSlowPD = e.slowPD.note(e)
 	e.Notifier = &notifier{env: e}
 	e.StateDir = e.stateDir()

@@ -196,7 +196,10 @@ func (e *Env) completeLine(line string) (offers []string) {
 
 	var out strings.Builder
 
-	root := newRoot(new(*e))
+	env := new(*e)
+	env.resetForCommand() // each line can name another cluster
+
+	root := newRoot(env)
 	root.SetOut(&out)
 	root.SetErr(io.Discard)
 	root.SetArgs(slices.Concat([]string{cobra.ShellCompRequestCmd}, words, []string{line[at:]}))

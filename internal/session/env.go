@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"ebb/pdclient"
@@ -28,6 +29,9 @@ type Env struct {
 	Hosts func(sess *Session, opts *SSHOptions) Dialer
 	// Notifier receives the messages for the user.
 	Notifier Notifier
+	// PinnedClusterID is shared by all sessions of one command, and must not be nil. The first session
+	// that reaches PD stores the cluster ID in it, and later sessions refuse any other cluster.
+	PinnedClusterID *atomic.Uint64
 
 	// Actor ("user@host") and PID identify this process in locks and in the audit log.
 	Actor string
@@ -59,3 +63,14 @@ func (e *Env) Warnf(format string, args ...any) { e.Notifier.Warn(fmt.Sprintf(fo
 
 // Hintf formats a hint and sends it to the Notifier.
 func (e *Env) Hintf(format string, args ...any) { e.Notifier.Hint(fmt.Sprintf(format, args...)) }
+
+// pinCluster pins the command to a cluster. It fails if a concurrent session has pinned another one.
+func (e *Env) pinCluster(id uint64) error {
+	e.PinnedClusterID.CompareAndSwap(0, id)
+
+	if pinned := e.PinnedClusterID.Load(); pinned != id {
+		return fmt.Errorf("cluster id %d, expected %d", id, pinned)
+	}
+
+	return nil
+}

@@ -121,8 +121,15 @@ func Open(env Env, opts Options) (*Session, error) {
 		TLS:       sess.TLS,
 		Timeout:   opts.PDTimeout,
 		UseProxy:  opts.UseProxy,
-		Accept:    func(id uint64) error { return opts.verifyClusterID(sess, id) },
-		Slow:      env.OnSlowPD,
+		ClusterID: env.PinnedClusterID.Load(),
+		Accept: func(id uint64) error {
+			if err := opts.verifyClusterID(sess, id); err != nil {
+				return err
+			}
+
+			return env.pinCluster(id)
+		},
+		Slow: env.OnSlowPD,
 	})
 	if err != nil {
 		return nil, failure.InvalidInput.Wrap(err, "")
