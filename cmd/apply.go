@@ -210,7 +210,7 @@ func (c *changeLock) take() (err error) {
 
 	holder := env.holder(c.verb)
 
-	c.held, c.unlock, err = record.Lock(c.ctx, env.running.keys, key, holder, env.Sleep, func(h *record.Holder) {
+	c.held, c.unlock, err = record.Lock(c.ctx, env.running.keys, key, holder, env.Now, env.Sleep, func(h *record.Holder) {
 		c.once(fmt.Sprintf("waiting for %s of %s", h.Verb, h.Actor))
 	})
 	if err != nil {
@@ -244,7 +244,10 @@ func (c *changeLock) maintain() error {
 	err := c.pd.StartMaintenance(c.ctx, task)
 
 	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && busy.Task.Type == maintenanceType {
-		list, _ := record.Operations(c.ctx, running.keys)
+		list, readErr := record.Operations(c.ctx, running.keys)
+		if readErr != nil {
+			return readErr
+		}
 
 		if slices.ContainsFunc(list, func(o record.Operation) bool { return o.ID == busy.Task.ID }) {
 			if err = c.pd.EndMaintenance(c.ctx, maintenanceType, busy.Task.ID); err == nil {
@@ -281,22 +284,9 @@ func (e *Env) keepUndo(ctx context.Context, undo decommission.UndoRecord) error 
 	ctx, end := lastly(ctx)
 	defer end()
 
-	keys, key := e.running.keys, session.UndoPrefix+undo.StoreID.String()
 	undo.Actor, undo.Since = e.Actor, e.Now().UTC().Truncate(time.Second)
 
-	// A scale-in that was cancelled without ebb still owes what it changed.
-	_ = record.Read(ctx, keys, session.UndoPrefix, func(_ string, owed decommission.UndoRecord) {
-		if owed.StoreID != undo.StoreID {
-			return
-		}
-
-		undo.EvictLeader = undo.EvictLeader && owed.EvictLeader
-		if undo.Limit == nil || undo.Limit.RemovePeer >= cluster.LimitUnlimited {
-			undo.Limit = owed.Limit
-		}
-	})
-
-	return record.Write(ctx, keys, key, undo)
+	return undo.Write(ctx, e.running.keys)
 }
 
 // forget drops what stores were like before: they are so again. Nothing of them may be deleted any

@@ -170,6 +170,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 		keys,
 		record.ClusterLock,
 		x.env.holder(verbPDRestore),
+		x.env.Now,
 		x.env.Sleep,
 		waiting,
 	)

@@ -144,7 +144,10 @@ func planRestoring(ctx context.Context, l *loop, _ []*storeProgress) (*proposal,
 		ctx, end := lastly(ctx)
 		defer end()
 
-		now, _ := tune.ReadRaised(ctx, t.State, t.Env.Now()) // more can have been raised during the question
+		now, err := tune.ReadRaised(ctx, t.State, t.Env.Now()) // more can have been raised during the question
+		if err != nil {
+			return err
+		}
 
 		return cmp.Or(now, raised).Replace(ctx, nil, t.State, t.PD, t.Snap)
 	})
@@ -361,7 +364,11 @@ func (u *tuner) planEnd(ctx context.Context, l *loop, _ []*storeProgress) (*prop
 	}
 
 	keys := l.target.State
-	if now, _ := tune.ReadRaised(ctx, keys, l.env.Now()); now != nil && now.ID != u.id {
+
+	switch now, err := tune.ReadRaised(ctx, keys, l.env.Now()); {
+	case err != nil:
+		return nil, fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
+	case now != nil && now.ID != u.id:
 		return new(proposal), nil // another run sets the speed since this one was suspended
 	}
 

@@ -117,7 +117,7 @@ func cancelState(s *cluster.Store, early cluster.EarlyTombstone, read bool) find
 func (p *planBuilder) planLimit(s *change.PlannedStore, before UndoRecord, recorded bool) {
 	step := change.Step{Kind: StepRestoreLimit, StoreID: s.ID}
 	switch {
-	case recorded && before.Limit != nil:
+	case recorded && before.hasOriginalLimit():
 		step.Limit = before.Limit
 		step.Done = s.State == cluster.Up && s.Limit != nil && *s.Limit == *before.Limit
 		step.Text = fmt.Sprintf("set the limits of store %d back to add-peer %g, remove-peer %g", s.ID,

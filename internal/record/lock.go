@@ -88,9 +88,12 @@ func (e *LockedError) Hint() string {
 		"If no ebb is running, delete the key " + e.Key + " from PD's etcd"
 }
 
-// Lock takes a lock, and waits for it a little longer than that of a killed process lasts. waiting is
-// called once when it has to. The context that is returned ends when the lock is released or lost: no
-// step may begin after that.
+// LockWait is how long Lock waits. It exceeds the minute for which a killed process keeps a lock.
+const LockWait = 65 * time.Second
+
+// Lock takes a lock. It gives up after the first attempt that ends LockWait after the start, by the
+// clock now. waiting is called once, before the first sleep. The context that is returned ends when
+// the lock is released or lost: no step may begin after that.
 //
 // Errors: *LockedError.
 func Lock(
@@ -98,43 +101,59 @@ func Lock(
 	keys Keys,
 	key string,
 	h Holder,
+	now func() time.Time,
 	sleep func(context.Context, time.Duration) error,
 	waiting func(*Holder),
 ) (held context.Context, release func(), err error) {
-	var was []byte // what is taken over
+	deadline := now().Add(LockWait)
 
-	for seconds := 0; ; {
-		held, release, ok, err := keys.Hold(ctx, key, h.text(), was)
-		if ok {
-			return held, release, nil
-		}
-
-		var now []byte
-		if err == nil {
-			now, err = Get(ctx, keys, key)
-		}
-
-		other := parseHolder(now)
+	for first := true; ; first = false {
+		held, release, other, err := tryLock(ctx, keys, key, h)
 
 		switch {
 		case err != nil:
 			return nil, nil, fmt.Errorf("take the lock of ebb: %w", err)
-		case now == nil, other.dead() && !bytes.Equal(now, was): // it has ended
-			was = now
-			continue
-		case seconds == 65:
+		case held != nil:
+			return held, release, nil
+		case !now().Before(deadline):
 			return nil, nil, &LockedError{key, other}
-		case seconds == 0:
+		case first:
 			waiting(&other)
 		}
 
 		if err := sleep(ctx, time.Second); err != nil {
 			return nil, nil, err
 		}
-
-		was = nil
-		seconds++
 	}
+}
+
+// tryLock takes a lock that is free or whose holder has ended. Otherwise held is nil, and other is the
+// last holder that was seen.
+func tryLock(
+	ctx context.Context, keys Keys, key string, h Holder,
+) (held context.Context, release func(), other Holder, err error) {
+	var value []byte // that is replaced
+
+	// The holder can end between the write and the read. The attempts are limited, because another
+	// writer can make that happen every time.
+	for range 3 {
+		held, release, ok, err := keys.Hold(ctx, key, h.text(), value)
+		if ok || err != nil {
+			return held, release, Holder{}, err
+		}
+
+		if value, err = Get(ctx, keys, key); err != nil {
+			return nil, nil, Holder{}, err
+		}
+
+		if value != nil {
+			if other = parseHolder(value); !other.dead() {
+				break
+			}
+		}
+	}
+
+	return nil, nil, other, nil
 }
 
 // Get returns the value of a key without validating it, or nil if the key does not exist. The result

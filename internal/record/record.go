@@ -328,8 +328,13 @@ func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(),
 		err = o.Write(ctx, keys)
 	}
 
-	if err == nil {
-		_, end, _, err = keys.Hold(ctx, running+o.ID, h.text(), nil)
+	if err != nil {
+		return nil, err
+	}
+
+	_, end, ok, err := keys.Hold(ctx, running+o.ID, h.text(), nil)
+	if err == nil && !ok { // the key is only shown in the audit log, so it does not stop the operation
+		return func() {}, nil
 	}
 
 	return end, err

@@ -213,12 +213,13 @@ func lock(
 	t *testing.T, keys record.Keys, actor string, pid int, pass func(),
 ) (held context.Context, release func(), waited []string, err error) {
 	t.Helper()
+
+	now := time.Now()
 	held, release, err = record.Lock(t.Context(), keys, record.ClusterLock,
-		record.NewHolder("prune", actor, pid, time.Now()),
-		func(context.Context, time.Duration) error { pass(); return nil }, func(h *record.Holder) {
-			waited = append(waited,
-				h.Actor)
-		})
+		record.NewHolder("prune", actor, pid, now),
+		func() time.Time { return now },
+		func(_ context.Context, d time.Duration) error { now = now.Add(d); pass(); return nil },
+		func(h *record.Holder) { waited = append(waited, h.Actor) })
 
 	return held, release, waited, err
 }
@@ -381,5 +382,40 @@ func TestSwapResolvesLostResponse(t *testing.T) {
 				t.Errorf("Swap = %v, %v; want %v", ok, err, tt.want)
 			}
 		})
+	}
+}
+
+// contendedKeys is a storage in which a lock can never be taken, although it reads as free.
+type contendedKeys struct {
+	record.Keys
+	onHold func()
+}
+
+func (k contendedKeys) Hold(context.Context, string, []byte, []byte) (context.Context, func(), bool, error) {
+	k.onHold()
+	return nil, nil, false, nil
+}
+
+func TestLockWaitIsBoundedByTheClock(t *testing.T) {
+	for _, latency := range []time.Duration{0, 5 * time.Second} {
+		start := time.Now()
+		now, attempts := start, 0
+
+		keys := contendedKeys{&record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}, func() {
+			now = now.Add(latency)
+			if attempts++; attempts > 1000 {
+				t.Fatal("Lock spins")
+			}
+		}}
+
+		_, _, err := record.Lock(t.Context(), keys, record.ClusterLock, record.NewHolder("prune", "a@b", 1, now),
+			func() time.Time { return now },
+			func(_ context.Context, d time.Duration) error { now = now.Add(d); return nil },
+			func(*record.Holder) {})
+
+		took := now.Sub(start)
+		if !errors.As(err, new(*record.LockedError)) || took < record.LockWait || took > record.LockWait+4*latency {
+			t.Errorf("with a latency of %s: %v after %s", latency, err, took)
+		}
 	}
 }

@@ -107,8 +107,7 @@ func TestInvalidLockIsNamed(t *testing.T) {
 	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t, keys.Write(t.Context(), record.ClusterLock, []byte(`"damaged"`)))
 
-	_, _, err := record.Lock(t.Context(), keys, record.ClusterLock, record.NewHolder("prune", "a@b", 1, time.Now()),
-		func(context.Context, time.Duration) error { return nil }, func(*record.Holder) {})
+	_, _, _, err := lock(t, keys, "a@b", 1, func() {})
 
 	locked, ok := errors.AsType[*record.LockedError](err)
 	if !ok || !strings.Contains(locked.Hint(), "delete the key "+record.ClusterLock) {

@@ -28,7 +28,7 @@ type StateStorage struct {
 }
 
 // UndoPrefix is the key prefix of undo records in the state storage. The store ID follows it.
-const UndoPrefix = record.Prefix + "store/"
+const UndoPrefix = decommission.UndoPrefix
 
 // UndoRecords returns the earlier settings of the stores that ebb has taken offline, from any machine.
 // A record exists until cancel-offline has completed.
