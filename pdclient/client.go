@@ -7,9 +7,9 @@
 //     matches ErrOutcomeUnknown: PD may or may not have done it. Methods that can find out
 //     by reading do so. None sends a write again.
 //   - A client is pinned to one cluster. It verifies the cluster ID of a server immediately
-//     before each write, and after each read of stores or of a key prefix. An etcd
-//     transaction also compares the ID atomically; PD's own API has no such condition. The
-//     error for any other cluster matches ErrOtherCluster.
+//     before each write, and after each read of stores, of a store's Regions or of a key
+//     prefix. An etcd transaction also compares the ID atomically; PD's own API has no
+//     such condition. The error for any other cluster matches ErrOtherCluster.
 //
 // Only the status code decides whether a write has succeeded, because its body differs
 // between versions. Where versions differ, the client goes by the answers of the server and
@@ -262,7 +262,6 @@ type apiRequest struct {
 	// size is the room to make for the answer, which is copied if it needs more.
 	size int
 	// verifyBefore and verifyAfter, if set, check the cluster ID of the server around each attempt.
-	// verifyAfter must not be combined with stream.
 	verifyBefore, verifyAfter func(ctx context.Context, base string, wait time.Duration) error
 	// logKey is the etcd key that the log shows for the request, or "".
 	logKey string
@@ -354,6 +353,10 @@ func (c *Client) askVerified(ctx context.Context, base string, r apiRequest, wai
 	}
 
 	if err := r.verifyAfter(ctx, base, wait); err != nil {
+		if a != nil && a.stream != nil {
+			a.stream.Close()
+		}
+
 		return nil, err
 	}
 

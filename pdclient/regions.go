@@ -241,7 +241,7 @@ func textOf(r *rawRegion) []byte           { return r.text }
 func (c *Client) stream(
 	ctx context.Context, path string, raw bool, counted func(int) error, each func(*rawRegion) error,
 ) error {
-	a, err := c.do(ctx, apiRequest{path: path, stream: true})
+	a, err := c.do(ctx, apiRequest{path: path, stream: true, verifyAfter: c.verifyServer})
 	if err != nil {
 		return err
 	}
