@@ -33,7 +33,8 @@ func (u *UndoRecord) Write(ctx context.Context, keys record.Keys) error {
 }
 
 // hasOriginalLimit reports whether the record has limits that can be restored. PD makes remove-peer
-// unlimited when a store goes Offline, so that value is not taken for an original one.
+// unlimited when a store goes Offline, so that value is not taken for an original one. PD
+// refuses a rate of 0.
 func (u *UndoRecord) hasOriginalLimit() bool {
-	return u.Limit != nil && u.Limit.RemovePeer < cluster.LimitUnlimited
+	return u.Limit != nil && u.Limit.AddPeer > 0 && u.Limit.RemovePeer > 0 && u.Limit.RemovePeer < cluster.LimitUnlimited
 }
