@@ -152,8 +152,12 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	}
 
 	if asJSON {
-		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, code.String(), code})
+		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, e.logPath, code.String(), code})
 		return
+	}
+
+	if code != ExitInProgress {
+		e.printLogPath()
 	}
 
 	label, indent := e.Streams.Err.Paint(ui.Red, "ebb: "), "     "

@@ -221,7 +221,7 @@ func (o *fenceOptions) switchOff(ctx context.Context, env *Env, machine string, 
 	// The output is in no error: errors go into the record, and a hook may print its passwords.
 	const most = 400
 	if text := strings.TrimSpace(string(out)); text != "" {
-		env.say(kindNote, "%s printed:\n%s", o.hook, text[max(len(text)-most, 0):])
+		env.noteUnlogged(o.hook + " printed:\n" + text[max(len(text)-most, 0):])
 	}
 
 	return fmt.Errorf("run %s: %w", o.hook, cmp.Or(context.Cause(ctx), err))

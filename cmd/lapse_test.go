@@ -237,7 +237,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 		s.pass(d)
 
 		if d >= time.Minute { // an event within a long sleep must precede what ebb does after it
-			s.happen(ts, s.pass(0)-began-1)
+			s.happen(ts, s.pass(0)-began)
 		}
 
 		return ctx.Err()

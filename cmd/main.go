@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"os/signal"
@@ -74,9 +75,13 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 
 	env.ended(ctx, code, err)
 	env.slowPD.tell(env)
+	env.logPath = env.endLog(code, err)
 
 	switch {
-	case code == ExitDone, errors.Is(err, errTold):
+	case code == ExitDone:
+		return code
+	case errors.Is(err, errTold):
+		env.printLogPath()
 		return code
 	case code == ExitUsage:
 		err = orPDCtl(args, err)
@@ -131,6 +136,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
 			wide, _ := c.Flags().GetBool("wide")
 			env.Streams.SetWide(wide || env.wide)
+			env.startLog(c)
 
 			return checkValues(c, env.Args)
 		},
@@ -150,6 +156,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	})
 
 	root.Flags().Bool("version", false, "print the version")
+	root.PersistentFlags().Bool("debug", false, "print each PD request, remote command and decision on stderr")
 	root.PersistentFlags().Bool("wide", false, "show all columns of a table, even if lines wrap")
 
 	addGroup(root, groupRead, "Inspect:",
@@ -224,6 +231,12 @@ type Env struct {
 	Printed func(document []byte)
 	// inShell is set for the lines of a shell, and wide if that was started with --wide.
 	inShell, wide bool
+	// debug is set by --debug. The lines of a shell inherit it.
+	debug bool
+	// commandLog is nil until the flags have been parsed.
+	commandLog *commandLog
+	// logPath is the log file of the command, or "". It is set when the command has ended.
+	logPath string
 	// cluster is that of the shell.
 	cluster session.Options
 	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
@@ -262,6 +275,7 @@ func systemEnv(streams *ui.Streams) *Env {
 func (e *Env) resetForCommand() {
 	e.slowPD = new(slowPD)
 	e.lastSession = new(atomic.Pointer[session.Session])
+	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
 	e.PinnedClusterID = new(atomic.Uint64)
 	e.OnSlowPD = e.slowPD.note(e)
 	e.Notifier = &notifier{env: e}

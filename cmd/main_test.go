@@ -293,7 +293,11 @@ func runTidy(ts *testscript.TestScript, neg bool, args []string) {
 	fmt.Fprint(ts.Stderr(), err)
 }
 
+// logPath matches the name of the log file in text and in JSON. log.txtar tests both.
+var logPath = regexp.MustCompile(`(?m)^log: .*\n|,\s*"log": ?"[^"]*"`)
+
 func tidied(ts *testscript.TestScript, text string) string {
+	text = logPath.ReplaceAllString(text, "")
 	for _, v := range volatile {
 		text = v.re.ReplaceAllString(text, v.by)
 	}

@@ -12,6 +12,7 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 	"github.com/spf13/cobra"
 
+	"ebb/cmd/render"
 	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/ui"
@@ -95,6 +96,10 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 
 	env.printed(data)
 
+	if _, isEvent := document.(render.Event); isEvent { // these replace the messages of the text format
+		env.Log.Info("event", "json", string(data))
+	}
+
 	w := env.Streams.Out
 	if o.program == nil {
 		_, err = fmt.Fprintf(w, "%s\n", data)
@@ -133,6 +138,8 @@ type errorDocument struct {
 	Message string `json:"message"`
 	// Hints say what to do, mostly with the next command.
 	Hints []string `json:"hints,omitempty"`
+	// Log is the path of the log file of the run, if it has one.
+	Log string `json:"log,omitempty"`
 	// Code is the name of the exit code.
 	Code string `json:"code"`
 	// ExitCode is the status that the program ends with; see ebb help exit-codes.
@@ -160,6 +167,7 @@ const (
 func (e *Env) say(kind messageKind, format string, args ...any) {
 	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
 	case e.wantsJSON():
+		e.Log.Info("message", "text", string(kind)+": "+text)
 		e.printJSONMessage(messageDocument{head(string(kind)), text})
 	case kind == kindHint:
 		e.Streams.Hint("%s", text)
@@ -167,6 +175,16 @@ func (e *Env) say(kind messageKind, format string, args ...any) {
 		label := screen.Paint(ui.Yellow, string(kind)+":")
 		screen.Hang(label+" ", text)
 	}
+}
+
+// noteUnlogged shows a note that can contain secrets, and keeps it out of the log.
+func (e *Env) noteUnlogged(text string) {
+	if e.wantsJSON() {
+		e.printJSONMessage(messageDocument{head(string(kindNote)), text})
+		return
+	}
+
+	e.Streams.Err.HangUnobserved(e.Streams.Err.Paint(ui.Yellow, string(kindNote)+":")+" ", text)
 }
 
 // notifier implements session.Notifier on stderr.

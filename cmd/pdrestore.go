@@ -442,6 +442,7 @@ func (x *pdRestore) addSteps(first int) {
 func (x *pdRestore) ask(ctx context.Context, endpoints []string) (*pdclient.Client, metadata.Tenant, error) {
 	pd, err := x.env.NewPD(pdclient.Config{
 		Endpoints: endpoints,
+		Logger:    x.env.Log,
 		TLS:       x.t.TLS,
 		Timeout:   max(x.PDTimeout, session.DefaultPDTimeout), // a slow PD must not be taken for lost
 		UseProxy:  x.UseProxy,

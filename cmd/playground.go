@@ -64,6 +64,9 @@ func (e *Env) runProgram(c *cobra.Command, args []string) error {
 		return failure.WithHint(err, "build it with: make "+c.Name())
 	}
 
+	args, _ = cutDebugFlag(args)
+	e.Log.Info("run program", "path", path)
+
 	err = e.Run(c.Context(), path, args, !e.inShell)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
 		return &childExitError{ExitCode(exit.ExitCode())}

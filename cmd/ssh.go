@@ -67,6 +67,7 @@ func (e *Env) sshHosts(t *session.Session, opts *session.SSHOptions) session.Dia
 		ConnectTimeout: opts.ConnectTimeout,
 		Waits:          w.begin,
 		Keyring:        e.keyring,
+		Logger:         t.Env.Log,
 	}
 
 	if opts.MayPrompt && e.Streams.CanPrompt() {

@@ -346,3 +346,11 @@ func TestCompletionInShells(t *testing.T) {
 		})
 	}
 }
+
+func TestShellPassesDebugToItsLines(t *testing.T) {
+	t.Parallel()
+
+	m := onTerminal(t, nil, "shell", "--debug")
+	m.talk("ebb> ", "version\r", "args=version", "", "ebb> ", "exit\r")
+	m.end(ExitDone, untouched(t))
+}

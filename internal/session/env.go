@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,9 @@ type Env struct {
 	Hosts func(sess *Session, opts *SSHOptions) Dialer
 	// Notifier receives the messages for the user.
 	Notifier Notifier
+	// Log is the log of the run, and must not be nil. A record with the attribute change=true makes the
+	// run write its log file; see package runlog. Records must not contain secrets.
+	Log *slog.Logger
 	// PinnedClusterID is shared by all sessions of one command, and must not be nil. The first session
 	// that reaches PD stores the cluster ID in it, and later sessions refuse any other cluster.
 	PinnedClusterID *atomic.Uint64

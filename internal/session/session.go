@@ -121,6 +121,7 @@ func Open(env Env, opts Options) (*Session, error) {
 		TLS:       sess.TLS,
 		Timeout:   opts.PDTimeout,
 		UseProxy:  opts.UseProxy,
+		Logger:    env.Log,
 		ClusterID: env.PinnedClusterID.Load(),
 		Accept: func(id uint64) error {
 			if err := opts.verifyClusterID(sess, id); err != nil {

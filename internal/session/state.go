@@ -97,6 +97,7 @@ func (k *StateStorage) Write(ctx context.Context, key string, value []byte) erro
 	}
 
 	k.WarnIfLocal()
+	k.env.Log.InfoContext(ctx, "local state write", "key", key, "change", true)
 
 	return k.file.Write(ctx, key, value)
 }
@@ -123,6 +124,7 @@ func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) 
 	}
 
 	k.WarnIfLocal()
+	k.env.Log.InfoContext(ctx, "local state write", "key", key, "change", true)
 
 	return k.file.Swap(ctx, key, old, value)
 }

@@ -37,11 +37,12 @@ type Streams struct {
 	Out, Err *Output
 	Getenv   func(string) string
 
-	inTTY   bool
-	wide    bool
-	outlive atomic.Int32
-	frame   atomic.Pointer[Frame]      // the one that is live
-	mode    atomic.Pointer[term.State] // of the terminal, while it is changed
+	inTTY    bool
+	wide     bool
+	outlive  atomic.Int32
+	frame    atomic.Pointer[Frame]      // the one that is live
+	mode     atomic.Pointer[term.State] // of the terminal, while it is changed
+	observer atomic.Pointer[func(text string)]
 }
 
 // System returns the streams of the process.
@@ -59,6 +60,19 @@ func (s *Streams) CanPrompt() bool { return s.inTTY && s.Err.tty }
 
 // SetWide makes tables show all columns and cut nothing, also where lines then wrap.
 func (s *Streams) SetWide(wide bool) { s.wide = wide }
+
+// Observe calls f with each message that [Output.Hang] or [Output.Line] prints, unwrapped and without
+// colours, until stop is called. It replaces an earlier observer for that time.
+func (s *Streams) Observe(f func(text string)) (stop func()) {
+	earlier := s.observer.Swap(&f)
+	return func() { s.observer.Store(earlier) }
+}
+
+func (s *Streams) notifyObserver(text string) {
+	if f := s.observer.Load(); f != nil && text != "" {
+		(*f)(colorCode.ReplaceAllString(text, ""))
+	}
+}
 
 // Hint prints advice on stderr. An error says what is wrong, a hint says what to do about it.
 func (s *Streams) Hint(format string, args ...any) {
@@ -171,6 +185,12 @@ func (o *Output) Blank() { fmt.Fprintln(o) }
 
 // Hang cleans text and prints it wrapped to the width of the output: see [HangLines].
 func (o *Output) Hang(head, text string) {
+	o.streams.notifyObserver(head + text)
+	o.HangUnobserved(head, text)
+}
+
+// HangUnobserved is Hang for text that can contain secrets. It bypasses [Streams.Observe].
+func (o *Output) HangUnobserved(head, text string) {
 	for _, line := range HangLines(head, Clean(text), o.Width()) {
 		fmt.Fprintln(o, line)
 	}
@@ -178,6 +198,8 @@ func (o *Output) Hang(head, text string) {
 
 // Line is Hang for a sentence in a style.
 func (o *Output) Line(style Style, text string) {
+	o.streams.notifyObserver(text)
+
 	for _, line := range HangLines("", Clean(text), o.Width()) {
 		fmt.Fprintln(o, o.Paint(style, line))
 	}
