@@ -164,6 +164,18 @@ func TestCommandsOfCauses(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	declarations, err := os.ReadFile("../internal/advice/command.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	spelling := make(map[string]string) // of each action and option, by its name in Go
+	for _, m := range regexp.MustCompile(`(\w+) +(?:Action = |= Option\{prefix: )"(.*?)"`).FindAllSubmatch(declarations, -1) {
+		spelling[string(m[1])] = string(m[2])
+	}
+
+	used := regexp.MustCompile(`d\.command\(advice\.(\w+)(?:.*\.With\(advice\.(\w+)\))?`)
+
 	found := 0
 	for _, file := range files {
 		source, err := os.ReadFile(file)
@@ -171,9 +183,9 @@ func TestCommandsOfCauses(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, m := range regexp.MustCompile(`d\.ebb\("(.*?)"(?:.*\) ?\+ ?"( --[\w-]+)")?`).FindAllSubmatch(source, -1) {
+		for _, m := range used.FindAllSubmatch(source, -1) {
 			found++
-			checkCommandLine(t, filepath.Base(file), "ebb "+string(m[1])+string(m[2]))
+			checkCommandLine(t, filepath.Base(file), "ebb "+spelling[string(m[1])]+" "+spelling[string(m[2])])
 		}
 	}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
@@ -32,7 +33,7 @@ func TestHints(t *testing.T) {
 		{"joined twice", errors.Join(one, errors.Join(one, two)), []string{"one", "two"}},
 		{"two %w", fmt.Errorf("%w and %w", two, one), []string{"two", "one"}},
 		{"refused", &change.RefusedError{Findings: []finding.Finding{
-			{Result: finding.Unknown, Next: "look"}, {Result: finding.Problem, Next: "fix it"},
+			{Result: finding.Unknown, Next: advice.Text("look")}, {Result: finding.Problem, Next: advice.Text("fix it")},
 		}}, []string{"fix it"}},
 		{"partly", &change.PartialError{Err: one}, []string{(&change.PartialError{}).Hint()}},
 	}

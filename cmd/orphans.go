@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -38,7 +39,6 @@ type orphanSurvey struct {
 	env   *Env
 	t     *session.Session
 	snap  *cluster.Snapshot
-	flags string // of the next command
 	found orphansDocument
 	// voters are the stores that have to reach each other; none if that risk was accepted.
 	voters []cluster.StoreID
@@ -185,9 +185,9 @@ func (s *orphanSurvey) remain(text string) error {
 		return nil
 	}
 
-	hint := "remove the safe ones with: ebb orphans apply " + s.flags
+	hint := "remove the safe ones with: " + s.judge.Apply.String()
 	if most := operators.Tallies(s.found.Orphans)[0]; most.Verdict != operators.Safe {
-		hint = most.Text + ": " + most.Instead
+		hint = most.Text + ": " + most.Instead.Line()
 	}
 
 	return failure.Refused.New(text, hint)
@@ -223,7 +223,7 @@ func (s *orphanSurvey) script(ctx context.Context) error {
 		case o.Verdict != operators.Safe:
 			// The texts can quote PD. A line break in them would end the comment.
 			text = fmt.Appendf(text, "# %s: %s: %s; %s\n",
-				strings.ToUpper(o.Verdict), peer, ui.Clean(o.Text), ui.Clean(o.Instead))
+				strings.ToUpper(o.Verdict), peer, ui.Clean(o.Text), ui.Clean(o.Instead.Line()))
 
 		case o.RegionID == changed:
 			text = fmt.Appendf(text,
@@ -359,7 +359,7 @@ func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
 // survey finds and judges the orphans. PD's count of the peers on each store says whether there
 // are any, so only their Regions are read.
 func (s *orphanSurvey) survey(ctx context.Context, t *session.Session) (err error) {
-	s.t, s.Client, s.flags = t, t.PD, t.Flags
+	s.t, s.Client, s.judge.Apply = t, t.PD, advice.OrphansApply.On(t.Flags)
 	s.t.WarnScaleOut()
 
 	var stats *cluster.RegionStats
@@ -410,13 +410,7 @@ func (s *orphanSurvey) survey(ctx context.Context, t *session.Session) (err erro
 		operators.Refuse: 0,
 	}
 
-	for i := range orphans {
-		o := &orphans[i]
-		o.Instead = strings.NewReplacer(
-			"ebb orphans apply", "ebb orphans apply "+s.flags,
-			"REGION", fmt.Sprint(s.t.Flags, " ", o.RegionID),
-			"ebb scale-in", fmt.Sprint("ebb scale-in ", s.t.Flags, " -N ", o.StoreID),
-		).Replace(o.Instead)
+	for _, o := range orphans {
 		summary[o.Verdict]++
 	}
 
@@ -446,7 +440,7 @@ func (s *orphanSurvey) readRegions(
 			)
 		}
 
-		s.flags += fmt.Sprint(" --store ", id)
+		s.judge.Apply = s.judge.Apply.With(advice.OnlyStore(cluster.StoreID(id)))
 	}
 
 	for _, g := range operators.GoneStores(stats, s.snap.Stores) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -131,7 +132,7 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 		x.noLogin = x.logIn(ctx, hosts)
 		if x.noLogin != nil {
 			x.warn("no-login", "ebb cannot do the steps on the hosts: "+x.noLogin.Error(),
-				"make the steps on the hosts by hand")
+				advice.Text("make the steps on the hosts by hand"))
 		}
 	}
 
@@ -153,7 +154,7 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 }
 
 // warn adds to the plan what a person has to do when PD is back.
-func (x *pdRestore) warn(name, summary, next string) {
+func (x *pdRestore) warn(name, summary string, next advice.Advice) {
 	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Next: next}
 	x.plan.Findings = append(x.plan.Findings, f)
 }
@@ -286,14 +287,14 @@ func (x *pdRestore) matchTopology(ctx context.Context, saved *cluster.Snapshot) 
 
 		x.warn("newer-store",
 			"the backup lacks "+n.Name()+", and queries on its Regions fail until it is restarted",
-			"when PD is back, "+x.t.RestartAdvice(&n))
+			advice.Text("when PD is back, "+x.t.RestartAdvice(&n)))
 	}
 
 	for _, s := range droppedStores(x.t, saved) {
 		x.warn(riskDroppedStores,
 			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
-			fmt.Sprintf("if store %d was removed after the backup, do not start it, "+
-				"and add --offline %[1]d to ebb pd resume", s.ID))
+			advice.New("if store %d was removed after the backup, do not start it, "+
+				"and resume with: %v", s.ID, advice.PDResume.On(x.t.Flags).With(advice.Offline(s.ID))))
 	}
 
 	return shared
@@ -323,7 +324,7 @@ func (x *pdRestore) logIn(ctx context.Context, hosts session.Dialer) error {
 
 		default:
 			x.warn("lost-pd", pd.ID+" does not answer, and is left out",
-				"replace "+pd.ID+": tiup cluster scale-in --force, then scale-out")
+				advice.Text("replace "+pd.ID+": tiup cluster scale-in --force, then scale-out"))
 		}
 	}
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -212,7 +213,7 @@ func (o *pdResumeOptions) nothingNew(ctx context.Context, t *session.Session, sh
 	}
 
 	for _, f := range now.Findings {
-		same := func(was finding.Finding) bool { return was.Summary == f.Summary }
+		same := func(was finding.Finding) bool { return was.Key().Covers(f.Key()) }
 
 		if f.Result != finding.OK && !slices.ContainsFunc(shown.Findings, same) {
 			return &change.MovedError{Verb: shown.Verb, Changes: []string{f.Summary}}
@@ -228,13 +229,15 @@ func (o *pdResumeOptions) nothingNew(ctx context.Context, t *session.Session, sh
 func (o *pdResumeOptions) storesBack(
 	ctx context.Context, t *session.Session, snap *cluster.Snapshot, dropped []*cluster.Store,
 ) (found []finding.Finding, regionsBack bool, err error) {
-	missing := func(summary, next string) {
+	missing := func(variant, summary string, next advice.Advice, stores ...cluster.StoreID) {
 		found = append(found, finding.Finding{
 			Name:     riskMissingStores,
 			Result:   finding.Problem,
 			Summary:  summary,
 			Evidence: []string{"PD would replace the replicas that it misses"},
 			Next:     next,
+			Variant:  variant,
+			Concerns: stores,
 			Risk:     riskMissingStores,
 			Accepted: slices.Contains(o.risks, riskMissingStores),
 		})
@@ -258,23 +261,25 @@ func (o *pdResumeOptions) storesBack(
 			continue
 		}
 
-		next := "start it; if it was removed after the backup, remove it again with ebb force-remove"
+		next := advice.New("start it; if it was removed after the backup, remove it again with %v",
+			advice.ForceRemove.On(t.Flags, s.ID))
 		if !gap && stats.PeerCount[s.ID] == 0 {
-			next = fmt.Sprintf("no Region has a peer there, so do not start it: ebb scale-in %s -N %d", t.Flags, s.ID)
+			next = advice.New("no Region has a peer there, so do not start it: %v", advice.ScaleIn.On(t.Flags, s.ID))
 		}
 
-		missing(fmt.Sprint("no heartbeats from store ", s.ID), next)
+		missing("silent", fmt.Sprint("no heartbeats from store ", s.ID), next, s.ID)
 	}
 
 	for _, n := range t.UnregisteredNodes(snap) {
-		missing(n.Name()+" is not known to PD", t.RestartAdvice(&n))
+		missing("unknown-node:"+n.Name(), n.Name()+" is not known to PD", advice.Text(t.RestartAdvice(&n)))
 	}
 
 	for _, g := range operators.GoneStores(stats, snap.Stores) {
 		if g.State == operators.StateUnknown {
-			missing(fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
-				`restart it, one store at a time. If it ends with "duplicated store address", `+
-					"PD has an older store at its address: remove that one with ebb force-remove")
+			missing("unknown-store", fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
+				advice.New(`restart it, one store at a time. If it ends with "duplicated store address", `+
+					"PD has an older store at its address: remove that one with %v",
+					advice.ForceRemove.On(t.Flags).WithNodes("ID")), g.ID)
 		}
 	}
 
@@ -282,10 +287,10 @@ func (o *pdResumeOptions) storesBack(
 
 	switch {
 	case gap:
-		missing("PD has not received heartbeats of all Regions yet", again)
+		missing("unreported-regions", "PD has not received heartbeats of all Regions yet", advice.Text(again))
 
 	case stats.Leaders() < stats.Regions:
-		missing("some Regions have no leader", again)
+		missing("no-leader", "some Regions have no leader", advice.Text(again))
 
 	case len(found) == 0:
 		summary := fmt.Sprintf("all stores are back, and PD knows all %d Regions", stats.Regions)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -69,7 +70,8 @@ func (o *pdResumeOptions) planDropped(
 			Name:    riskDroppedStores,
 			Result:  finding.Warning,
 			Summary: "without a topology, ebb cannot tell whether a store was removed after the backup",
-			Next:    "check that every store still belongs to the cluster: ebb display " + t.Flags,
+			Next:    advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(t.Flags)),
+			Variant: "no-topology",
 		})
 	}
 
@@ -88,6 +90,7 @@ func (o *pdResumeOptions) planDropped(
 		switch {
 		case decided && regionsBack:
 			found.Summary += "; it will be set Offline"
+			found.Variant = "set-offline"
 			planned = append(planned, s.ID)
 
 			plan.Add(change.Step{
@@ -98,14 +101,14 @@ func (o *pdResumeOptions) planDropped(
 			})
 
 		case decided: // PD would make it Tombstone with the Regions that it does not know
-			o.refuseDropped(&found, "start the missing stores, and run the same command again")
+			o.refuseDropped(&found, advice.Text("start the missing stores, and run the same command again"))
 			found.Evidence = append(found.Evidence, "it cannot be set Offline before PD knows all Regions")
 
 		default:
-			o.refuseDropped(&found, finding.Choose(1,
-				fmt.Sprintf("if it was removed after the backup: ebb pd resume %s --offline %s",
-					t.Flags, cluster.Join(cluster.StoreIDs(dropped), ",")),
-				"if it belongs to the cluster, add it to the topology"))
+			o.refuseDropped(&found, advice.OneOf(
+				advice.New("if it was removed after the backup: %v",
+					advice.PDResume.On(t.Flags).With(advice.Offline(cluster.StoreIDs(dropped)...))),
+				advice.Text("if it belongs to the cluster, add it to the topology")))
 		}
 
 		plan.Findings = append(plan.Findings, found)
@@ -115,7 +118,7 @@ func (o *pdResumeOptions) planDropped(
 }
 
 // refuseDropped turns the finding about a dropped store into a refusal that --accept-risk overrides.
-func (o *pdResumeOptions) refuseDropped(found *finding.Finding, next string) {
+func (o *pdResumeOptions) refuseDropped(found *finding.Finding, next advice.Advice) {
 	found.Result, found.Next = finding.Problem, next
 	found.Evidence = []string{"PD would move Regions onto the store whenever its process runs"}
 	found.Risk, found.Accepted = riskDroppedStores, slices.Contains(o.risks, riskDroppedStores)

@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -378,7 +378,7 @@ func (o *scaleInOptions) planSpeed(l *loop, plan *change.Plan) {
 
 	// A warning needs no one's attention if this very command cures it.
 	plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
-		return f.Result == finding.Warning && strings.HasPrefix(f.Next, "ebb tune apply")
+		return f.Result == finding.Warning && f.Next.Recommends(advice.TuneApply)
 	})
 }
 

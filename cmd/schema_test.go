@@ -20,6 +20,7 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 
 	"ebb/cmd/render"
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -61,6 +62,7 @@ var jsonTypes = map[string]reflect.Type{
 
 // schemaOptions name the types that are printed as text and are none in Go.
 var schemaOptions = &jsonschema.ForOptions{TypeSchemas: map[reflect.Type]*jsonschema.Schema{
+	reflect.TypeFor[advice.Advice]():   {Type: "string"},
 	reflect.TypeFor[finding.Result]():  {Type: "string"},
 	reflect.TypeFor[json.RawMessage](): {},
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -304,8 +303,8 @@ func (k *kube) whyRegionsStay(ctx context.Context, v *view) (*finding, error) {
 	answers := map[result.Result]string{result.Problem: stuck, result.Unknown: cannotTell}
 	f := about(v.cluster).say(cmp.Or(answers[report.Result], waiting), "%s: %s", name, report.Headline)
 
-	for _, cause := range report.Causes {
-		if cause.Result >= result.Warning && !strings.Contains(report.Headline, cause.Summary) {
+	for i, cause := range report.Causes {
+		if cause.Result >= result.Warning && (i > 0 || !report.TopInHeadline) {
 			f.note("%s", cause.Summary)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/placement"
 )
@@ -31,7 +32,8 @@ type Ruling struct {
 	Verdict string `json:"verdict"`
 	Reason  string `json:"reason"`
 	// Text explains the reason, and Instead says what to do in place of the removal.
-	Text, Instead string `json:"-"`
+	Text    string        `json:"-"`
+	Instead advice.Advice `json:"-"`
 }
 
 // The verdicts.
@@ -48,47 +50,48 @@ const (
 )
 
 // byVotes are the rulings that follow from the majority rule. Their reasons are the keys.
+// Advice that contains a command is added by [Judge.advise], here and below.
 var byVotes = map[cluster.RemovalReason]Ruling{
-	cluster.RemovalKeepsMajority: {Safe, "", "the other voters are a live majority", ""},
+	cluster.RemovalKeepsMajority: {Safe, "", "the other voters are a live majority", advice.Advice{}},
 
 	cluster.RemovalNotHeard: {
 		Hold, "",
 		"it depends on stores that have not sent a heartbeat to PD's leader yet",
-		"look again in ten seconds",
+		advice.Text("look again in ten seconds"),
 	},
 
 	cluster.RemovalMalformed: {
 		Hold, "",
 		"PD's record of the Region contradicts itself",
-		"look at it with ebb region REGION",
+		advice.Advice{},
 	},
 
 	cluster.RemovalStoreKnown: {
 		Refuse, "",
 		"PD has a record of the store",
-		"take the store out with ebb scale-in",
+		advice.Advice{},
 	},
 
 	cluster.RemovalJoint: {
 		Refuse, "",
 		"a change of its peers is half done",
-		"wait a minute; ebb explain REGION says what keeps PD from finishing it",
+		advice.Advice{},
 	},
 
 	cluster.RemovalIsLeader: {
 		Refuse, "",
 		"PD names it as the leader",
-		restart + "if the store is lost, start the stores of the other peers",
+		advice.Text(restart + "if the store is lost, start the stores of the other peers"),
 	},
 
 	cluster.RemovalLeaderDead: {
 		Refuse, "",
 		"the leader that PD names is not live",
-		"start the leader's store, or wait for an election",
+		advice.Text("start the leader's store, or wait for an election"),
 	},
 
-	cluster.RemovalNoLeader:   {Refuse, "", "the Region has no leader", startOthers},
-	cluster.RemovalNoMajority: {Refuse, "", "too few live voters to commit the removal", startOthers},
+	cluster.RemovalNoLeader:   {Refuse, "", "the Region has no leader", advice.Text(startOthers)},
+	cluster.RemovalNoMajority: {Refuse, "", "too few live voters to commit the removal", advice.Text(startOthers)},
 }
 
 // The rulings that are not about votes.
@@ -96,47 +99,45 @@ var (
 	pdRepairs = Ruling{
 		Wait, "pd-repairs-it",
 		"PD repairs such a Region by itself within a minute",
-		"look again then; ebb orphans apply --include-wait removes it now, " +
-			"at the cost of one copy until PD adds another",
+		advice.Advice{},
 	}
 
 	recovering = Ruling{
 		Hold,
 		"unsafe-recovery-runs",
 		"an unsafe recovery is running",
-		"wait until it has ended",
+		advice.Text("wait until it has ended"),
 	}
 
 	starting = Ruling{
 		Hold, "pd-leader-fresh",
 		"PD's leader has just started and does not know all leaders yet",
-		"look again in five minutes",
+		advice.Text("look again in five minutes"),
 	}
 
 	operatorRuns = Ruling{
 		Hold,
 		"operator-runs",
 		"PD is changing the Region",
-		"look again when the operator has ended",
+		advice.Text("look again when the operator has ended"),
 	}
 
 	peersUnwell = Ruling{
 		Hold, "other-peers-down-or-pending",
 		"another peer is down or waits for data",
-		"wait until that peer is healthy, or PD has replaced it",
+		advice.Text("wait until that peer is healthy, or PD has replaced it"),
 	}
 
 	unreached = Ruling{
 		Hold, "network",
 		"this PD does not tell whether the stores of the other peers reach each other",
-		"make their status ports reachable from here, so that ebb can see it; " +
-			"ebb orphans apply --accept-risk=network removes it all the same",
+		advice.Advice{},
 	}
 
 	processAnswers = Ruling{
 		Refuse, "process-answers",
 		"its process answers; it can hold the newest data",
-		restart + "take the store out with ebb scale-in",
+		advice.Advice{},
 	}
 
 	// An unsafe recovery leaves such peers, and what the process still leads then exists twice.
@@ -144,32 +145,32 @@ var (
 		Refuse, "learner-answers",
 		"its process answers, and the peer has no vote: " +
 			"TiFlash, or a TiKV that an unsafe recovery has removed",
-		"for TiFlash, " + restart + "for TiKV, stop it and keep its data",
+		advice.Text("for TiFlash, " + restart + "for TiKV, stop it and keep its data"),
 	}
 
 	inTopology = Ruling{
 		Refuse, "store-in-topology",
 		"the topology has a store that PD does not know, and it can be this one",
-		restart + "if its machine is lost, take the node out of the topology first: " +
-			"tiup cluster scale-in --force",
+		advice.Text(restart + "if its machine is lost, take the node out of the topology first: " +
+			"tiup cluster scale-in --force"),
 	}
 
 	tombstoneEarly = Ruling{
 		Refuse, "tombstone-too-early",
 		"its store became Tombstone too early, and its process can still lead the Region",
-		cluster.StopProcess,
+		advice.Text(cluster.StopProcess),
 	}
 
 	tombstoneNeeded = Ruling{
 		Refuse, "tombstone-needed",
 		"its store became Tombstone too early, and Regions need its process",
-		cluster.KeepProcess,
+		advice.Text(cluster.KeepProcess),
 	}
 
 	recovered = Ruling{
 		Refuse, "removed-by-unsafe-recovery",
 		"an unsafe recovery has removed its store, and its process can still lead the Region",
-		cluster.KeepOff,
+		advice.Text(cluster.KeepOff),
 	}
 )
 
@@ -213,6 +214,9 @@ func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []Gone
 
 // Judge judges orphans by what was read of the cluster. It needs a snapshot first: see Read.
 type Judge struct {
+	// Apply is the command that removes the safe orphans of this survey. Advice is derived from it.
+	Apply advice.Command
+
 	Gone []GoneStore
 	// Operators are those that PD runs.
 	Operators []cluster.Operator
@@ -259,7 +263,9 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 
 		for k := range regions[i] {
 			if r := &regions[i][k]; r.PeerOn(g.ID) != nil {
-				orphans = append(orphans, j.judge(r, g))
+				o := j.judge(r, g)
+				o.Instead = j.advise(&o)
+				orphans = append(orphans, o)
 			}
 		}
 	}
@@ -269,6 +275,33 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 	})
 
 	return orphans
+}
+
+// advise returns what to do instead of removing an orphan.
+func (j *Judge) advise(o *Orphan) advice.Advice {
+	flags, region := j.Apply.Cluster, o.RegionID.String()
+	apply := advice.OrphansApply.On(flags).With(j.Apply.Options...)
+	takeOut := advice.New("take the store out with %v", advice.ScaleIn.On(flags, o.StoreID))
+
+	switch o.Reason {
+	case string(cluster.RemovalMalformed):
+		return advice.New("look at it with %v", advice.Region.On(flags).WithArgs(region))
+	case string(cluster.RemovalStoreKnown):
+		return takeOut
+	case string(cluster.RemovalJoint):
+		return advice.New("wait a minute; %v says what keeps PD from finishing it",
+			advice.Explain.On(flags).WithArgs(region))
+	case pdRepairs.Reason:
+		return advice.New("look again then; %v removes it now, at the cost of one copy until PD adds another",
+			apply.With(advice.IncludeWait))
+	case unreached.Reason:
+		return advice.New("make their status ports reachable from here, so that ebb can see it; "+
+			"%v removes it all the same", apply.With(advice.AcceptRisk("network")))
+	case processAnswers.Reason:
+		return advice.New(restart+"%v", takeOut)
+	}
+
+	return o.Instead
 }
 
 // judge judges the peer that a Region has on a store.
@@ -287,7 +320,9 @@ func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
 		ruling = starting
 
 	case removal.Answer == cluster.Yes:
-		ruling = cmp.Or(j.delay(r, g.ID), ruling)
+		if delay := j.delay(r, g.ID); delay.Verdict != "" {
+			ruling = delay
+		}
 	}
 
 	return Orphan{r.ID, g.ID, ruling, removal.Votes}

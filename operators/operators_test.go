@@ -102,7 +102,7 @@ func TestRulings(t *testing.T) {
 			tt.edit(s)
 		}
 
-		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || (o.Instead == "") != (o.Verdict == Safe) {
+		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || o.Instead.IsZero() != (o.Verdict == Safe) {
 			t.Errorf("on %v: %+v, want %s", tt.stores, o.Ruling, tt.want)
 		}
 	}

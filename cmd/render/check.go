@@ -83,8 +83,8 @@ func Loss(o *ui.Output, r *decommission.CheckReport) {
 
 		printEvidence(o, "    ", f.Evidence)
 
-		if f.Next != "" && f.Result != finding.OK {
-			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", f.Next)
+		if !f.Next.IsZero() && f.Result != finding.OK {
+			o.Hang("    "+o.Paint(ui.Cyan, "do")+"  ", f.Next.String())
 		}
 	}
 }

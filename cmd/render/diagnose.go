@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
@@ -36,7 +37,7 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	o.Line(headlineStyles[r.Result], capital(r.Headline))
 
 	notes := 0
-	said := ""
+	printed := make(map[string]bool)
 
 	for i, c := range r.Causes {
 		if c.Result == finding.Note {
@@ -44,8 +45,8 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 		}
 
 		if c.Result != finding.Note || all || i == 0 && r.Result != finding.Problem {
-			said += withoutRepeats(&c, said)
-			printCause(o, &c, i == 0 && strings.Contains(r.Headline, c.Summary))
+			dropRepeats(&c, printed)
+			printCause(o, &c, i == 0 && r.TopInHeadline)
 		}
 	}
 
@@ -69,17 +70,22 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	o.Line(ui.Faint, footer)
 }
 
-// withoutRepeats takes the facts and the advice from a cause that were said before, and returns the rest.
-func withoutRepeats(c *finding.Finding, said string) string {
-	c.Evidence = lists.Without(c.Evidence, func(fact string) bool {
-		return strings.Contains(said, fact+"\n")
-	})
+// dropRepeats removes the facts and the advice that were printed before, and adds the others to printed.
+func dropRepeats(c *finding.Finding, printed map[string]bool) {
+	c.Evidence = lists.Without(c.Evidence, func(fact string) bool { return printed[fact] })
 
-	if strings.Contains(said, c.Next+"\n") {
-		c.Next = ""
+	if printed[c.Next.String()] {
+		c.Next = advice.Advice{}
 	}
 
-	return strings.Join(append(c.Evidence, c.Next, ""), "\n")
+	for _, fact := range c.Evidence {
+		printed[fact] = true
+	}
+
+	printed[c.Next.String()] = true
+	for _, alternative := range c.Next.Alternatives() {
+		printed[alternative.String()] = true
+	}
 }
 
 // printRemaining says what is still on the stores: one line, or one for each of a few stores.
@@ -175,7 +181,7 @@ func (c *Causes) Write(o *ui.Output) {
 	for i, cause := range c.Causes {
 		o.Hang("  ", fmt.Sprintf("%d. %s %s: %s", i+1, cause.ID, cause.Name, cause.Summary))
 
-		if cause.Next != "" {
+		if !cause.Next.IsZero() {
 			o.Hang("     ", "next: "+cause.Hint())
 		}
 	}
@@ -199,12 +205,12 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 
 	head := "    " + o.Paint(ui.Cyan, "do") + "    "
 
-	for line := range strings.Lines(c.Next) {
+	for line := range strings.Lines(c.Next.String()) {
 		o.Hang(head, strings.TrimSuffix(line, "\n"))
 		head = "          "
 	}
 
-	if c.Danger != "" && c.Next != "" {
+	if c.Danger != "" && !c.Next.IsZero() {
 		o.Hang("    "+o.Paint(ui.Cyan, "risk")+"  ", c.Danger)
 	}
 }

@@ -42,7 +42,7 @@ func Alternatives(o *ui.Output, list []decommission.Alternative) {
 	}
 
 	for i, a := range list {
-		o.Hang(fmt.Sprintf("  %d. ", i+1), a.Title+": "+a.How)
+		o.Hang(fmt.Sprintf("  %d. ", i+1), a.Title+": "+a.How.String())
 
 		if a.Command != "" {
 			o.Printf("     %s\n", ui.Clean(a.Command))

@@ -29,8 +29,8 @@ func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 		o.Hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
 			fmt.Sprintf("%s: %s (Region %s)", ui.Counted(t.Count, "peer"), t.Text, t.RegionCount))
 
-		if t.Instead != "" {
-			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead)
+		if !t.Instead.IsZero() {
+			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead.String())
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -124,7 +125,7 @@ func printVerdict(
 		switch {
 		case f.Accepted:
 			f.Summary += " (risk accepted)"
-			f.Evidence, f.Next = nil, ""
+			f.Evidence, f.Next = nil, advice.Advice{}
 
 			fallthrough
 

@@ -111,7 +111,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 				change.TopologyName(plan.Topology)+" (a backup is kept)")
 
 		case decommission.StepRemoveTombstone, decommission.StepStopEviction:
-			records = append(records, strings.TrimPrefix(s.Text, "remove "))
+			records = append(records, s.Object)
 		}
 	}
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
@@ -173,7 +174,7 @@ func TestPlan(t *testing.T) {
 		Name:    "regions",
 		Result:  finding.Problem,
 		Summary: "7 Regions have no leader",
-		Next:    "start the stores that hold their other peers",
+		Next:    advice.Text("start the stores that hold their other peers"),
 		Risk:    "stuck-regions",
 	}
 
@@ -237,7 +238,7 @@ func pruning(n int) *change.Plan {
 	}
 
 	p.Steps = append(p.Steps, change.Step{Kind: decommission.StepRemoveFromTopology, Nodes: make([]string, n)},
-		change.Step{Kind: decommission.StepRemoveTombstone, Text: "remove " + cluster.Plural(n, "store") + " from PD"})
+		change.Step{Kind: decommission.StepRemoveTombstone, Object: cluster.Plural(n, "store") + " from PD"})
 
 	return p
 }

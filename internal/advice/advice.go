@@ -107,6 +107,9 @@ func (a Advice) Or(fallback Advice) Advice {
 // Commands returns the commands that the advice recommends, including those of all alternatives.
 func (a Advice) Commands() []Command { return slices.Clone(a.commands) }
 
+// Alternatives returns the entries of a list that [OneOf] made, and nil for other advice.
+func (a Advice) Alternatives() []Advice { return slices.Clone(a.alternatives) }
+
 // Recommends reports whether one of the commands has the action.
 func (a Advice) Recommends(action Action) bool {
 	return slices.ContainsFunc(a.commands, func(c Command) bool { return c.Action == action })
@@ -117,6 +120,9 @@ func (a Advice) String() string { return a.text }
 
 // Line returns the text with all alternatives on one line, as the hint of an error needs it.
 func (a Advice) Line() string { return a.line }
+
+// Inline returns the advice as a single alternative whose text is the result of Line.
+func (a Advice) Inline() Advice { return Advice{text: a.line, line: a.line, commands: a.commands} }
 
 // MarshalText returns the result of String, so that advice is a string in JSON.
 func (a Advice) MarshalText() ([]byte, error) { return []byte(a.text), nil }

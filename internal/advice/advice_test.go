@@ -14,7 +14,6 @@ func TestCommandLine(t *testing.T) {
 		"ebb pd health":                         advice.PDHealth.On(""),
 		"ebb scale-in prod -N 4,5 --prune":      advice.ScaleIn.On("prod", 4, 5).With(advice.ThenPrune),
 		"ebb watch -u pd -N '4,[::1]:20160'":    advice.Watch.On("-u pd", 4).WithNodes("[::1]:20160"),
-		"ebb explain 7 prod":                    advice.Explain.On("prod").WithArgs("7"),
 		"ebb region prod 7":                     advice.Region.On("prod").WithArgs("7"),
 		"ebb prune prod --confirm-dir 'h:/a b'": advice.Prune.On("prod").With(advice.ConfirmDir("h:/a b")),
 		"ebb fence prod --accept-risk=a,b":      advice.Fence.On("prod").With(advice.AcceptRisk("a", "b")),

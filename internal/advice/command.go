@@ -69,6 +69,12 @@ func (c Command) With(options ...Option) Command {
 	return c
 }
 
+// WithStores returns a copy of the command that also selects the stores.
+func (c Command) WithStores(stores ...cluster.StoreID) Command {
+	c.Stores = slices.Concat(c.Stores, stores)
+	return c
+}
+
 // WithNodes returns a copy of the command that also selects the named nodes.
 func (c Command) WithNodes(nodes ...string) Command {
 	c.Nodes = slices.Concat(c.Nodes, nodes)
@@ -89,14 +95,7 @@ func (c Command) Advice() Advice { return New("%v", c) }
 
 // String returns the command line, quoted for a POSIX shell.
 func (c Command) String() string {
-	words := []string{"ebb", string(c.Action)}
-
-	// The usage of explain is "REGION [CLUSTER]". All other commands take the cluster first.
-	if c.Action == Explain {
-		words = append(words, shellword.Join(c.Args...), c.Cluster)
-	} else {
-		words = append(words, c.Cluster, shellword.Join(c.Args...))
-	}
+	words := []string{"ebb", string(c.Action), c.Cluster, shellword.Join(c.Args...)}
 
 	var selected []string
 	for _, id := range c.Stores {
@@ -156,6 +155,9 @@ func HTML(file string) Option { return Option{"--html ", file, true} }
 func Offline(stores ...cluster.StoreID) Option {
 	return Option{"--offline ", cluster.Join(stores, ","), true}
 }
+
+// OnlyStore returns the option that limits orphans to the peers on one store.
+func OnlyStore(id cluster.StoreID) Option { return Option{"--store ", id.String(), true} }
 
 // String returns the flag and its value, quoted for a POSIX shell.
 func (o Option) String() string {

@@ -19,6 +19,8 @@ type Step struct {
 	Nodes   []string        `json:"nodes,omitempty"`    // of steps about the topology
 	// Text says what the step does, without full stop.
 	Text string `json:"text"`
+	// Object is what the step removes, for a list of such steps: "store 4 from PD". It can be empty.
+	Object string `json:"-"`
 	// Undo says how and until when the step can be taken back.
 	Undo string `json:"undo,omitempty"`
 	// Done is set when there is nothing left to do for the step.

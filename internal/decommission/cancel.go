@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
@@ -48,7 +49,7 @@ func PlanCancel(
 	p.Findings = append(p.Findings, pd)
 	for _, s := range p.targets {
 		early, read := tombstones[s.ID]
-		p.Findings = append(p.Findings, cancelState(s, early, read))
+		p.Findings = append(p.Findings, p.cancelState(s, early, read))
 	}
 
 	if snap.Unread[cluster.FieldEvictLeader] != nil {
@@ -85,21 +86,22 @@ func PlanCancel(
 }
 
 // cancelState says for one store whether there is a way back.
-func cancelState(s *cluster.Store, early cluster.EarlyTombstone, read bool) finding.Finding {
+func (c *checker) cancelState(s *cluster.Store, early cluster.EarlyTombstone, read bool) finding.Finding {
 	f := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{s.ID}}
 	switch {
 	case s.State == cluster.Tombstone && early.Regions > 0:
 		f.Summary = early.Sentence(s) + "; a Tombstone store cannot be set Up again"
-		f.Next = early.Advice()
+		f.Next = advice.Text(early.Advice())
 	case s.State == cluster.Tombstone:
 		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
-		f.Next = "to use the host again: ebb prune, then tiup cluster scale-out"
+		f.Next = advice.New("to use the host again: %v, then tiup cluster scale-out", advice.Prune.On(c.cluster, s.ID))
 		if !read {
-			f.Next = "keep its data; ebb diagnose says whether Regions still have a peer on it"
+			f.Next = advice.New("keep its data; %v says whether Regions still have a peer on it",
+				advice.Diagnose.On(c.cluster))
 		}
 	case s.PhysicallyDestroyed:
 		f.Summary = s.String() + " was removed by force, which cannot be cancelled"
-		f.Next = "let it become Tombstone, then start the host as a new store with an empty data directory"
+		f.Next = advice.Text("let it become Tombstone, then start the host as a new store with an empty data directory")
 	case s.State == cluster.Up:
 		f.Result, f.Summary = finding.OK, s.String()+" is "+s.StateName+" already"
 	default:
@@ -200,6 +202,7 @@ func (p *planBuilder) planStopEviction(s *change.PlannedStore, before UndoRecord
 			StoreID: s.ID,
 			Do:      call(p.req.PD.RemoveEvictLeader, s.ID),
 			Text:    fmt.Sprintf("remove %s from the evict-leader scheduler", s.Name()),
+			Object:  s.Name() + " from the evict-leader scheduler",
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
@@ -64,7 +65,7 @@ func NewCheckReport(
 ) *CheckReport {
 	p := newPlanBuilder(VerbCheck, snap, &req)
 
-	loss := losses.sudden(tables, cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+	loss := losses.sudden(req.Cluster, tables, cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && !s.PhysicallyDestroyed && s.Silent(snap.ReadAt)
 	}))
 
@@ -117,10 +118,11 @@ func (p *planBuilder) leave(report *diagnose.Report) LeaveReport {
 func (c *checker) unread(check string, field cluster.Field, what string) finding.Finding {
 	return finding.Finding{
 		Name:     check,
+		Variant:  finding.Inconclusive,
 		Result:   finding.Unknown,
 		Summary:  "could not read " + what,
 		Evidence: []string{fmt.Sprint(c.snap.Unread[field])},
-		Next:     "run the command again when PD answers",
+		Next:     advice.Text("run the command again when PD answers"),
 	}
 }
 
@@ -133,15 +135,18 @@ func (c *checker) pd() finding.Finding {
 	case c.snap.Members == nil:
 		return c.unread(f.Name, cluster.FieldMembers, "the PD members")
 	case !hasLeader(c.snap):
-		f.Summary, f.Next = "PD has no leader", "wait for an election; look at the PD members that are down"
+		f.Summary, f.Next = "PD has no leader", advice.Text("wait for an election; look at the PD members that are down")
 		return f
 	case c.snap.Unread[cluster.FieldHealth] != nil:
 		return c.unread(f.Name, cluster.FieldHealth, "the health of the PD members")
 	}
 
+	var unhealthy []string
+
 	for _, m := range c.snap.Health {
 		if !m.Healthy {
 			f.Evidence = append(f.Evidence, "not healthy: "+m.Name)
+			unhealthy = append(unhealthy, m.Name)
 		}
 	}
 
@@ -152,9 +157,10 @@ func (c *checker) pd() finding.Finding {
 
 	switch {
 	case healthy < cluster.Majority(total):
-		f.Next = "start the PD members first"
+		f.Next = advice.Text("start the PD members first")
 	case healthy < total:
-		f.Result = finding.Warning
+		slices.Sort(unhealthy)
+		f.Result, f.Variant = finding.Warning, "unhealthy:"+strings.Join(unhealthy, ",")
 	default:
 		f.Result = finding.OK
 	}
@@ -177,16 +183,20 @@ func (c *checker) stateOf(s *cluster.Store) finding.Finding {
 	switch {
 	case s.Gone():
 		f.Result, f.Summary = finding.Problem, "is Tombstone already"
-		f.Next = fmt.Sprintf("if its host is not clean yet: ebb prune %s -N %d", c.cluster, s.ID)
+		f.Variant = "tombstone"
+		f.Next = advice.New("if its host is not clean yet: %v", advice.Prune.On(c.cluster, s.ID))
 	case s.Leaving() && s.PhysicallyDestroyed:
+		f.Variant = "destroyed"
 		f.Summary = "is being scaled in and was removed by force, which cannot be cancelled"
 	case s.Leaving():
 		f.Result, f.Summary = finding.OK, "is being scaled in already"
 	case !heard:
+		f.Variant = "no-heartbeat-yet"
 		f.Summary = "has sent no heartbeat to this PD leader" + copies
 	case !s.Live(c.now):
+		f.Variant = "silent"
 		f.Summary = fmt.Sprintf("is %s, silent for %s"+copies, s.StateName, age)
-		f.Next = "if it can be started again, start it first"
+		f.Next = advice.Text("if it can be started again, start it first")
 	default:
 		f.Result, f.Summary = finding.OK, fmt.Sprintf("is %s, heartbeat %s ago", s.StateName, age)
 	}
@@ -221,6 +231,7 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		}
 
 		f.Result, f.Regions = finding.Warning, e.After.Examples
+		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(c.targets)
 		f.Summary = fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, more,
 			cluster.Word(more, "Region stops", "Regions stop"))
 
@@ -228,10 +239,10 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		case e.Of != "host":
 			c.adviseOnZones(&f, e.Of)
 		case mislabelled < 0:
-			f.Next = "add a store on another host"
+			f.Next = advice.Text("add a store on another host")
 		default:
 			f.ID, f.Doc = report.Causes[mislabelled].ID, report.Causes[mislabelled].Doc
-			f.Next = "correct the labels first: PD then keeps the replicas apart"
+			f.Next = advice.Text("correct the labels first: PD then keeps the replicas apart")
 		}
 	}
 
@@ -251,12 +262,16 @@ func (c *checker) toleranceOfTiFlash(o *placement.Outlook) []finding.Finding {
 	staying := lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up && !c.leaving[s.ID] })
 	machine := cluster.MachineOfAll(staying)
 
-	f := finding.Finding{Name: LostSafety, Result: finding.Warning, Next: "add a TiFlash store"}
+	f := finding.Finding{Name: LostSafety, Result: finding.Warning, Next: advice.Text("add a TiFlash store")}
+
+	f.Concerns = cluster.StoreIDs(lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up }))
 
 	switch now, after := o.TiFlash(); {
 	case now > 1 && after == 1:
+		f.Variant = "one-tiflash-store"
 		f.Summary = "afterwards, one TiFlash store remains: if it fails, queries on TiFlash stop"
 	case after > 1 && machine != "" && cluster.MachineOfAll(all) == "":
+		f.Variant = "one-tiflash-machine"
 		f.Summary = "afterwards, all TiFlash stores are on " + machine + ": if it fails, queries on TiFlash stop"
 	default:
 		return nil
@@ -268,7 +283,10 @@ func (c *checker) toleranceOfTiFlash(o *placement.Outlook) []finding.Finding {
 // adviseOnZones names why the Regions cannot stay in the zone of their store: the stores that
 // remain there are full or dead, or there is none. label is the zone's location label.
 func (c *checker) adviseOnZones(f *finding.Finding, label string) {
-	f.Next = "add a store in another " + label
+	f.Next = advice.Text("add a store in another " + label)
+
+	// The leaving stores whose zones cannot take their Regions, and the stores that remain there.
+	var stranded []cluster.StoreID
 
 	for _, leaving := range c.targets {
 		zone := leaving.Label(label)
@@ -284,20 +302,23 @@ func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 			continue
 		}
 
-		add := fmt.Sprintf("add a %s store with %s=%s", leaving.Engine().Name(), label, zone)
+		isFirst := stranded == nil
+		stranded = append(append(stranded, leaving.ID), cluster.StoreIDs(rest)...)
+		f.Variant, f.Concerns = label+"-without-target", stranded
+
+		add := advice.New("add a %s store with %s=%s", leaving.Engine().Name(), label, zone)
 		switch {
+		case !isFirst: // the summary names one zone
 		case len(rest) == 0:
 			f.Next = add
 		case c.snap.Has(rest[0], cluster.Full):
 			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
 				cluster.Percent(rest[0].DiskUsed(0)))
-			f.Next = finding.Choose(1, "free space on "+rest[0].String(), add)
+			f.Next = advice.OneOf(advice.Text("free space on "+rest[0].String()), add)
 		default:
 			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)
-			f.Next = finding.Choose(1, "start "+rest[0].String(), add)
+			f.Next = advice.OneOf(advice.Text("start "+rest[0].String()), add)
 		}
-
-		return
 	}
 }
 

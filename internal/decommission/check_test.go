@@ -7,6 +7,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/placement"
 )
 
 // What is checked beside the findings of diagnose: PD itself, and the state of the stores.
@@ -39,4 +40,46 @@ func TestScaleInChecks(t *testing.T) {
 		offline(s.Store(4))
 		s.Store(4).PhysicallyDestroyed = true
 	})
+}
+
+// An accepted warning about one zone covers each store of that zone, but not another zone.
+func TestZoneWarningKeys(t *testing.T) {
+	warning := func(of string, gone cluster.StoreID, leaving ...cluster.StoreID) finding.Key {
+		snap := snapshot(tikv(1), tikv(2), tikv(3), tikv(4), tikv(5))
+		for id, zone := range map[cluster.StoreID]string{1: "a", 2: "a", 3: "b", 4: "c", 5: "c"} {
+			snap.Store(id).Labels = []cluster.Label{{Key: "zone", Value: zone}}
+		}
+
+		if gone != 0 {
+			tombstone(snap.Store(gone))
+		}
+
+		report := passed()
+		report.Outlook = &placement.Outlook{Exposed: []placement.Exposure{{Of: of}}}
+		report.Outlook.Exposed[0].After.Count = 1
+
+		for _, f := range PlanScaleIn(snap, report, request(leaving...)).Findings {
+			if f.Name == LostSafety {
+				return f.Key()
+			}
+		}
+
+		t.Fatalf("no finding %s for stores %v", LostSafety, leaving)
+
+		return finding.Key{}
+	}
+
+	accepted := warning("zone", 0, 2, 4, 5) // zone c loses both stores
+
+	if later := warning("zone", 4, 5); !accepted.Covers(later) {
+		t.Errorf("%v does not cover the last store of the same zone: %v", accepted, later)
+	}
+
+	if later := warning("zone", 1, 2); accepted.Covers(later) {
+		t.Errorf("%v covers the last store of another zone: %v", accepted, later)
+	}
+
+	if later := warning("host", 4, 5); accepted.Covers(later) {
+		t.Errorf("%v covers a warning about hosts: %v", accepted, later)
+	}
 }

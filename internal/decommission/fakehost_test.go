@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
@@ -219,7 +220,7 @@ func newBench(t *testing.T) *bench {
 	b.store.DeployPath = tikvRoot + "/bin"
 
 	b.site = &Site{
-		PruneWith: "ebb prune prod",
+		PruneWith: advice.Prune.On("prod"),
 		Request:   Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
 		Snap:      snapshot(b.stores...),
 		Record:    b,
@@ -395,7 +396,7 @@ func (b *bench) words(findings []finding.Finding) (said string) {
 	for _, f := range findings {
 		said += fmt.Sprintln(f.Name, f.Summary, f.Evidence, f.Next)
 
-		if f.Next == "" && (f.Result == finding.Problem || f.Result == finding.Unknown) {
+		if f.Next.IsZero() && (f.Result == finding.Problem || f.Result == finding.Unknown) {
 			b.Errorf("no way forward: %s", f.Summary)
 		}
 	}

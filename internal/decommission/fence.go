@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
@@ -272,9 +273,9 @@ func (f *Fencing) StopsAlive() bool {
 }
 
 // reconnect is the advice for a store that runs, and sends no heartbeats.
-func (f *fence) reconnect() string {
-	return "repair the connection between PD and store " + f.id.String() + ", whose process runs. " +
-		"If it is still starting, wait; if it hangs, stop it on its host"
+func (f *fence) reconnect() advice.Advice {
+	return advice.Text("repair the connection between PD and store " + f.id.String() + ", whose process runs. " +
+		"If it is still starting, wait; if it hangs, stop it on its host")
 }
 
 // mayRun refuses a store that has sent a heartbeat lately, or may have. A store that runs has a
@@ -291,28 +292,28 @@ func (f *fence) mayRun(s *cluster.Store, at time.Time) []finding.Finding {
 	switch {
 	case s.Address == "" && !s.PhysicallyDestroyed:
 		found.Summary = s.String() + " cannot be fenced: PD has no valid address of it"
-		found.Next = "let PD replace its peers, which takes no address: " + f.command(VerbScaleIn)
+		found.Next = advice.New("let PD replace its peers, which takes no address: %v", f.command(advice.ScaleIn))
 
 	case !heard:
 		found.Result = finding.Unknown
 		found.Summary = s.String() + ": PD has received no heartbeat yet, " +
 			"so it is unknown how long the store has been down"
-		found.Next = "wait a minute and run the command again; " +
-			"if the store never starts, take it offline: " + f.command(VerbScaleIn)
+		found.Next = advice.New("wait a minute and run the command again; "+
+			"if the store never starts, take it offline: %v", f.command(advice.ScaleIn))
 
 	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
 		return nil
 
 	default:
-		instead := "take it offline without loss: " + f.command(VerbScaleIn)
+		instead := advice.New("take it offline without loss: %v", f.command(advice.ScaleIn))
 		if s.Leaving() {
-			instead = "follow its scale-in, which loses nothing: ebb watch " + f.Cluster
+			instead = advice.New("follow its scale-in, which loses nothing: %v", advice.Watch.On(f.Cluster))
 		}
 
 		retry := (cluster.DisconnectedAfter - age + clockSlack).Truncate(time.Second)
 		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running",
 			s, age.Round(time.Second))
-		found.Next = fmt.Sprintf(
+		found.Next = advice.New(
 			"if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s",
 			retry, cluster.DisconnectedAfter, instead)
 	}
@@ -344,24 +345,24 @@ func (f *fence) previewStop() {
 	switch running, _ := f.seen.running(); {
 	case f.replaced():
 		f.check(finding.OK, "fencing",
-			fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.login), "")
+			fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.login), advice.Advice{})
 
 	case f.proc.Unmounted != "":
-		f.check(finding.Warning, "fencing",
+		f.warn("fencing", "unmounted",
 			fmt.Sprintf("%s is not mounted on %s: the data of %s may be there",
 				f.proc.Unmounted, f.login, f),
-			"mount it and start the store: if that works, nothing has to be removed")
+			advice.Text("mount it and start the store: if that works, nothing has to be removed"))
 
 	case running != "" && !f.stopsAlive:
-		f.check(finding.Warning, "fencing",
+		f.warn("fencing", "still-running",
 			fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped",
 				f, f.login),
-			"find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed",
+			advice.Text("find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed"),
 			running)
 
 	default:
 		f.check(finding.OK, "fencing",
-			fmt.Sprintf("%s can be stopped and masked on %s", f, f.login), "")
+			fmt.Sprintf("%s can be stopped and masked on %s", f, f.login), advice.Advice{})
 	}
 }
 
@@ -369,13 +370,13 @@ func (f *fence) previewStop() {
 func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 	obstacle, next := f.hookObstacle(ctx)
 	evidence := slices.Concat([]string{identity.Summary}, identity.Evidence, f.why, f.occupants.Obstacles)
-	replace := "PD can replace it: " + f.command(VerbScaleIn)
+	replace := advice.New("PD can replace it: %v", f.command(advice.ScaleIn))
 
 	switch {
 	case f.served != nil: // no risk covers that
 		f.check(finding.Problem, "fencing", f.String()+" may be running: something answers on its ports",
-			finding.Choose(1,
-				"if it is the store, repair its connection to PD", "if it is something else, "+replace),
+			advice.OneOf(
+				advice.Text("if it is the store, repair its connection to PD"), advice.New("if it is something else, %v", replace)),
 			evidence...)
 
 		return
@@ -386,8 +387,8 @@ func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 		}
 
 		f.needsHook = true
-		f.check(finding.Warning, "fencing",
-			f.ManageHost+" does not answer; "+f.fencing.Hook+" will switch it off", "", evidence...)
+		f.warn("fencing", "switch-off",
+			f.ManageHost+" does not answer; "+f.fencing.Hook+" will switch it off", advice.Advice{}, evidence...)
 
 		if !slices.Contains(f.Risks, RiskUnfenced) { // else it is taken, in case the hook fails
 			return
@@ -395,17 +396,20 @@ func (f *fence) previewHook(ctx context.Context, identity finding.Finding) {
 
 	case f.answers == cluster.Yes:
 		f.check(finding.Problem, "fencing", obstacle,
-			finding.Choose(1, identity.Next, "if the store is gone from this machine, "+replace),
+			advice.OneOf(identity.Next, advice.New("if the store is gone from this machine, %v", replace)),
 			evidence...)
 
 	default:
 		f.check(finding.Problem, "fencing",
 			obstacle,
-			cmp.Or(next, identity.Next),
+			advice.Text(next).Or(identity.Next),
 			evidence...)
 	}
 
 	f.checks[0].Risk = RiskUnfenced
+	if obstacle != "" {
+		f.checks[0].Variant = "host-answers:" + f.answers.String()
+	}
 }
 
 // hookObstacle says why no hook may switch the machine off, "" if it may. A machine that answers
@@ -732,7 +736,7 @@ func (f *fence) identify(ctx context.Context) {
 	if !f.reachable {
 		f.check(finding.Unknown, "host-identity",
 			"the topology does not have "+f.String()+", so ebb cannot log in to its host",
-			"name a topology that has it, with -t FILE")
+			advice.Text("name a topology that has it, with -t FILE"))
 
 		return
 	}
@@ -747,7 +751,7 @@ func (f *fence) identify(ctx context.Context) {
 	if err != nil {
 		f.check(finding.Unknown, "host-identity",
 			"ebb could not ask "+f.login,
-			f.advice(err),
+			f.adviseOnLogin(err),
 			err.Error())
 
 		return
@@ -756,13 +760,13 @@ func (f *fence) identify(ctx context.Context) {
 	if why := f.notItsUnit(); why != "" {
 		f.check(finding.Unknown, "store-identity",
 			f.Unit+" on "+f.login+" "+why,
-			"find out what this machine is used for")
+			advice.Text("find out what this machine is used for"))
 
 		return
 	}
 
 	f.check(finding.OK, "store-identity",
-		fmt.Sprintf("%s on %s runs the store in %s", f.Unit, f.login, f.DeployDir), "")
+		fmt.Sprintf("%s on %s runs the store in %s", f.Unit, f.login, f.DeployDir), advice.Advice{})
 	f.host, f.proc = h, f.process(f.seen, f.Now())
 }
 
@@ -844,7 +848,7 @@ func (f *fence) mask(ctx context.Context) {
 	if _, err := f.host.Run(ctx, f.script("mask-unit", "stop "+f.Unit, maskUnit, f.Unit, seconds)); err != nil {
 		f.check(finding.Unknown, "unit",
 			"could not stop, disable and mask "+f.Unit+" on "+f.login,
-			maskByHand,
+			advice.Text(maskByHand),
 			err.Error())
 
 		return
@@ -855,7 +859,8 @@ func (f *fence) mask(ctx context.Context) {
 
 // switchOff calls the hook for a store that could not be stopped on its machine.
 func (f *fence) switchOff(ctx context.Context) {
-	const next = "switch the machine off by hand; ebb force-remove then takes --accept-risk=unfenced"
+	next := advice.New("switch the machine off by hand, then: %v",
+		f.command(advice.ForceRemove).With(advice.AcceptRisk(RiskUnfenced)))
 
 	hook := f.fencing.Hook
 
@@ -884,7 +889,7 @@ func (f *fence) switchOff(ctx context.Context) {
 
 	// What could not be asked on the machine does not matter any more.
 	f.off, f.host, f.checks = true, nil, nil
-	f.check(finding.OK, "hook", hook+" says that "+f.ManageHost+" is off", "")
+	f.check(finding.OK, "hook", hook+" says that "+f.ManageHost+" is off", advice.Advice{})
 }
 
 // silentIn reports whether PD has clearly received no heartbeat from the store for a while.
@@ -893,7 +898,7 @@ func (f *fence) silentIn(now storeReading) bool {
 	if s == nil {
 		f.check(finding.Unknown, "heartbeat",
 			"cannot read the heartbeats of "+f.String()+" from PD",
-			"run the command again",
+			advice.Text("run the command again"),
 			fmt.Sprint(cmp.Or(now.err, errors.New("PD has no record of it"))))
 
 		return false
@@ -933,19 +938,20 @@ func (f *Fencing) watch(ctx context.Context, fences []*fence) {
 
 		case last.since(first, one.id) != 0:
 			one.check(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched",
-				"run the command again; if the store runs, take it offline with ebb scale-in")
+				advice.New("run the command again; if the store runs, take it offline with %v",
+					one.command(advice.ScaleIn)))
 
 		case !others:
 			one.check(finding.Unknown, "heartbeat",
 				"PD has received no heartbeat from any store meanwhile, "+
 					"so the silence of "+one.String()+" proves nothing",
-				"check that PD works, and run the command again: ebb pd health")
+				advice.New("check that PD works, and run the command again: %v", advice.PDHealth.On(f.Cluster)))
 
 		default:
 			one.lastBeat = last.stores[one.id].LastHeartbeat
 			one.check(finding.OK, "heartbeat",
 				fmt.Sprintf("PD has received no heartbeat from %s while it was watched for %s",
-					one, f.Window), "")
+					one, f.Window), advice.Advice{})
 		}
 	}
 }
@@ -979,21 +985,21 @@ func (f *fence) verify(ctx context.Context) {
 	case f.served != nil:
 		f.check(finding.Problem, "ports-from-here",
 			"something answers on its ports",
-			next,
+			advice.Text(next),
 			f.served...)
 
 	case f.off && f.answers == cluster.Yes:
 		f.check(finding.Problem, "ports-from-here",
-			f.ManageHost+" answers, although "+f.fencing.Hook+" says that it is off", next, f.why...)
+			f.ManageHost+" answers, although "+f.fencing.Hook+" says that it is off", advice.Text(next), f.why...)
 
 	case f.off && f.answers == cluster.CannotTell:
 		f.check(finding.Unknown, "ports-from-here",
 			"cannot tell whether "+f.ManageHost+" answers",
-			next,
+			advice.Text(next),
 			f.why...)
 
 	default:
-		f.check(finding.OK, "ports-from-here", "nothing answers on its ports", "")
+		f.check(finding.OK, "ports-from-here", "nothing answers on its ports", advice.Advice{})
 	}
 }
 
@@ -1004,7 +1010,7 @@ func (f *fence) verifyUnit(ctx context.Context) bool {
 	if err != nil {
 		f.check(finding.Unknown, "unit",
 			"could not ask "+f.login+" what runs there",
-			maskByHand,
+			advice.Text(maskByHand),
 			err.Error())
 
 		return false
@@ -1020,30 +1026,30 @@ func (f *fence) verifyUnit(ctx context.Context) bool {
 
 	switch {
 	case f.replaced():
-		f.check(finding.OK, "unit", at+" is another store, with an empty disk", "")
+		f.check(finding.OK, "unit", at+" is another store, with an empty disk", advice.Advice{})
 
 	case running != "":
 		f.check(finding.Problem, "unit",
 			f.String()+" still runs on "+f.login,
-			maskByHand,
+			advice.Text(maskByHand),
 			running)
 
 	case now.unit.masked() && killed:
 		f.check(finding.OK, "unit",
-			at+" is masked; its process was killed, and is gone once its disk answers", "")
+			at+" is masked; its process was killed, and is gone once its disk answers", advice.Advice{})
 
 	case now.unit.masked():
 		f.check(finding.OK, "unit",
-			at+" is stopped and masked: a reboot or tiup cannot start it", "")
+			at+" is stopped and masked: a reboot or tiup cannot start it", advice.Advice{})
 
 	case f.fencing.act:
 		f.check(finding.Unknown, "unit",
 			at+" is stopped, but not masked: it can start again",
-			maskByHand)
+			advice.Text(maskByHand))
 
 	default:
 		f.check(finding.Warning, "unit",
-			at+" is stopped, but not masked: it can start again", "")
+			at+" is stopped, but not masked: it can start again", advice.Advice{})
 	}
 
 	return killed

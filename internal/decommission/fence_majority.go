@@ -1,11 +1,10 @@
 package decommission
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
@@ -53,7 +52,7 @@ func (f *Fencing) findOccupants(ctx context.Context, snap *cluster.Snapshot, fen
 // inconclusive result is a warning. It returns nil if fencing stops nothing that may vote.
 func (f *Fencing) checkMajority(ctx context.Context, snap *cluster.Snapshot, fences []*fence) []finding.Finding {
 	var stopped, back []cluster.StoreID
-	var next string
+	var next advice.Advice
 
 	for _, one := range fences {
 		switch _, returned := f.Returned[one.id]; {
@@ -62,15 +61,15 @@ func (f *Fencing) checkMajority(ctx context.Context, snap *cluster.Snapshot, fen
 
 		case one.needsHook:
 			stopped = append(stopped, one.occupants.Stores...)
-			next = fmt.Sprintf("%s can still vote in these Regions: start the stores of their other replicas, "+
+			next = advice.New("%s can still vote in these Regions: start the stores of their other replicas, "+
 				"or repair the network of %[1]s. If you know that it is down, switch it off by hand; "+
-				"to see how to recover: %s --dry-run", one.ManageHost, one.command(VerbForceRemove))
+				"to see how to recover: %v", one.ManageHost, one.command(advice.ForceRemove).With(advice.DryRun))
 
 		case !one.mayVote():
 			continue
 
 		case one.stopsAlive, one.proc.DiskHangs:
-			next = fmt.Sprintf("check the disk of store %d: these Regions need it", one.id)
+			next = advice.New("check the disk of store %d: these Regions need it", one.id)
 
 		default:
 			next = one.reconnect()
@@ -83,8 +82,7 @@ func (f *Fencing) checkMajority(ctx context.Context, snap *cluster.Snapshot, fen
 		return nil
 	}
 
-	next = cmp.Or(next, fmt.Sprintf("let PD move these Regions away first: ebb scale-in %s -N %s",
-		f.Cluster, cluster.Join(back, ",")))
+	next = next.Or(advice.New("let PD move these Regions away first: %v", advice.ScaleIn.On(f.Cluster, back...)))
 
 	slices.Sort(stopped)
 	findings := f.Losses(ctx, snap, slices.Compact(stopped), cluster.JudgeSuddenLoss).findings(next)
@@ -112,7 +110,7 @@ func (f *Fencing) recheckMajority(ctx context.Context, fences, hooked []*fence) 
 			Result:   finding.Unknown,
 			Summary:  "could not read the cluster from PD before the change",
 			Evidence: []string{err.Error()},
-			Next:     "run the command again when PD responds",
+			Next:     advice.Text("run the command again when PD responds"),
 		}}
 	}
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
@@ -35,10 +36,10 @@ type ForceRemovePlan struct {
 
 // Alternative is what a person can do where force-remove refuses. None of it is done here.
 type Alternative struct {
-	Title   string `json:"title"`
-	How     string `json:"how"`
-	Costs   string `json:"costs"`
-	Command string `json:"command,omitempty"`
+	Title   string        `json:"title"`
+	How     advice.Advice `json:"how"`
+	Costs   string        `json:"costs"`
+	Command string        `json:"command,omitempty"`
 }
 
 // PlanForceRemove looks at the machines of dead stores and at all Regions, and plans to write the
@@ -113,7 +114,7 @@ func (f *fence) guardState() finding.Finding {
 	switch {
 	case s.Gone() && !s.PhysicallyDestroyed:
 		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is finished"
-		found.Next = "clean up after it: " + f.command(VerbPrune)
+		found.Next = advice.New("clean up after it: %v", f.command(advice.Prune))
 
 	case s.PhysicallyDestroyed && (s.Gone() || finding.Verdict(running) != finding.Problem):
 		found.Summary = s.String() + " is removed by force already"
@@ -130,10 +131,10 @@ func (f *fence) guardState() finding.Finding {
 
 // guardLosses: every Region has to survive without the stores.
 func (f *Fencing) guardLosses(p *ForceRemovePlan, pdctl string) {
-	next := f.cure()
+	next, isDead := f.cure()
 
 	// Where a store is only cut off, the data is there.
-	if next == startOne && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
+	if isDead && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
 		p.Instead = f.alternatives(p.Losses, pdctl)
 	}
 
@@ -158,22 +159,20 @@ func (f *Fencing) checkBystanders(ctx context.Context) {
 	}
 }
 
-const startOne = "start one of the dead stores, or see the other ways below"
-
 // cure is what keeps Regions from being lost. To recover without a store that runs would lose what
-// it commits.
-func (f *Fencing) cure() string {
+// it commits, so isDead reports whether none of the stores runs.
+func (f *Fencing) cure() (next advice.Advice, isDead bool) {
 	for _, one := range f.all {
 		switch {
 		case one.store.Live(f.Snap.ReadAt):
-			return "leave the store running"
+			return advice.Text("leave the store running"), false
 
 		case one.proc.Serves():
-			return one.reconnect()
+			return one.reconnect(), false
 		}
 	}
 
-	return startOne
+	return advice.Text("start one of the dead stores, or see the other ways below"), true
 }
 
 // takeRisks says whether each store can be fenced, and lets through what --accept-risk names.
@@ -210,13 +209,17 @@ func (f *Fencing) warnUnreplaced() {
 		}
 	}
 
-	for _, why := range []string{f.Snap.Stopped(), short} {
-		if why != "" {
+	for _, why := range []struct{ variant, text string }{
+		{"scheduling-stopped", f.Snap.Stopped()},
+		{"too-few-stores", short},
+	} {
+		if why.text != "" {
 			f.report(finding.Finding{
 				Name:    "replacement",
 				Result:  finding.Warning,
-				Summary: "PD will not replace the lost replicas: " + why,
-				Next:    "ebb diagnose " + f.Cluster,
+				Summary: "PD will not replace the lost replicas: " + why.text,
+				Variant: why.variant,
+				Next:    advice.Diagnose.On(f.Cluster).Advice(),
 			})
 		}
 	}
@@ -230,7 +233,7 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 	}
 
 	losses := f.Losses(ctx, f.plan.snap, f.plan.StoreIDs(), cluster.JudgeLoss)
-	findings := losses.findings("start one of the dead stores")
+	findings := losses.findings(advice.Text("start one of the dead stores"))
 	accept(findings, f.Risks)
 
 	now := f.readStores(ctx) // last: reading all Regions can take minutes
@@ -287,11 +290,11 @@ func (f *Fencing) alternatives(l *Losses, pdctl string) []Alternative {
 	}
 
 	return []Alternative{
-		{Title: "Start one of the dead stores again", How: start, Costs: "nothing is lost"},
+		{Title: "Start one of the dead stores again", How: advice.Text(start), Costs: "nothing is lost"},
 		{
 			Title: "Move the data directory to another host",
-			How: "stop the store, move its disk or a complete copy, " +
-				"and start it there with the same address or a new advertise-addr. Never start two copies",
+			How: advice.Text("stop the store, move its disk or a complete copy, " +
+				"and start it there with the same address or a new advertise-addr. Never start two copies"),
 			Costs: "nothing is lost if the copy is complete and the process was stopped",
 		},
 		f.unsafeRecovery(slices.Concat(f.plan.targets, others), pdctl),
@@ -304,11 +307,11 @@ func (f *Fencing) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternativ
 
 	a := Alternative{
 		Title: "Online unsafe recovery",
-		How: fmt.Sprintf(
+		How: advice.New(
 			"name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, "+
-				"and never start them again: ebb fence %s -N %s. Follow the recovery with: "+
+				"and never start them again: %v. Follow the recovery with: "+
 				"%s unsafe remove-failed-stores show",
-			f.Cluster, ids, pdctl),
+			advice.Fence.On(f.Cluster, cluster.StoreIDs(dead)...), pdctl),
 		Costs: "recent writes to these Regions can be lost, a Region without any copy becomes empty, " +
 			"and indexes can differ from rows. Run ADMIN CHECK TABLE afterwards, " +
 			"or restore the tables from a backup. This cannot be undone",
@@ -318,7 +321,7 @@ func (f *Fencing) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternativ
 	back := slices.DeleteFunc(dead, func(s *cluster.Store) bool { return !s.MayReturn(f.Snap.ReadAt) })
 	if len(back) > 0 {
 		a.Command = ""
-		a.How = fmt.Sprintf(
+		a.How = advice.New(
 			"not yet: %s can still come back, after less than %.0f minutes of silence. "+
 				"Wait, and run the command again",
 			cluster.StoresText(cluster.StoreIDs(back)), cluster.RestartTime.Minutes())

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
@@ -57,8 +58,8 @@ type Site struct {
 
 	// LogIn connects to "host:port". It is nil without a topology, which says how.
 	LogIn func(ctx context.Context, address string, sudo bool) (Host, error)
-	// PruneWith begins a command that prunes this cluster with the same login, for advice.
-	PruneWith string
+	// PruneWith is the command that prunes this cluster with the same login, for advice.
+	PruneWith advice.Command
 
 	Now   func() time.Time
 	Sleep func(context.Context, time.Duration) error
@@ -170,7 +171,7 @@ func (d *deployment) usualUnit() string {
 }
 
 // check notes what a guard has found.
-func (d *deployment) check(result finding.Result, name, summary, next string, evidence ...string) {
+func (d *deployment) check(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
 	d.checks = append(d.checks, finding.Finding{
 		Name:     name,
 		Result:   result,
@@ -181,9 +182,15 @@ func (d *deployment) check(result finding.Result, name, summary, next string, ev
 	})
 }
 
-// command is that of a verb of ebb for the store, as advice.
-func (d *deployment) command(verb string) string {
-	return fmt.Sprintf("ebb %s %s -N %d", verb, d.Cluster, d.id)
+// warn adds a warning of a check that can report several dangers; see [finding.Finding.Variant].
+func (d *deployment) warn(name, variant, summary string, next advice.Advice, evidence ...string) {
+	d.check(finding.Warning, name, summary, next, evidence...)
+	d.checks[len(d.checks)-1].Variant = variant
+}
+
+// command returns the command that runs an action on the store.
+func (d *deployment) command(action advice.Action) advice.Command {
+	return action.On(d.Cluster, d.id)
 }
 
 func (d *deployment) userUnits() bool { return d.Inventory.Global.SystemdMode == topology.UserUnits }
@@ -196,18 +203,18 @@ func (d *deployment) connect(ctx context.Context) (Host, error) {
 // noBus matches what the versions of systemctl say where the systemd of the user does not run.
 var noBus = regexp.MustCompile(`Failed to (connect to (user scope )?bus|get D-Bus connection)`)
 
-// advice is what to do about a host that could not be asked.
-func (d *deployment) advice(err error) string {
+// adviseOnLogin returns what to do about a host that could not be asked.
+func (d *deployment) adviseOnLogin(err error) advice.Advice {
 	if d.userUnits() && noBus.MatchString(err.Error()) {
-		return "the deploy user has no systemd on " + d.login + "; run there, as that user: " +
-			"loginctl enable-linger"
+		return advice.Text("the deploy user has no systemd on " + d.login + "; run there, as that user: " +
+			"loginctl enable-linger")
 	}
 
 	if errors.Is(err, ownership.ErrDiskHung) {
-		return "check the disk, on " + d.ManageHost + ": dmesg | tail"
+		return advice.Text("check the disk, on " + d.ManageHost + ": dmesg | tail")
 	}
 
-	return hintOr(err, "name a key with -i FILE, or repair the login, and run the command again")
+	return hintOr(err, advice.Text("name a key with -i FILE, or repair the login, and run the command again"))
 }
 
 type hinted interface {
@@ -216,9 +223,9 @@ type hinted interface {
 }
 
 // hintOr is what an error advises, or else another advice.
-func hintOr(err error, otherwise string) string {
+func hintOr(err error, otherwise advice.Advice) advice.Advice {
 	if h, ok := errors.AsType[hinted](err); ok {
-		return cmp.Or(h.Hint(), otherwise)
+		return advice.Text(h.Hint()).Or(otherwise)
 	}
 
 	return otherwise

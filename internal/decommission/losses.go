@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
@@ -267,8 +268,8 @@ var lossCures = map[cluster.LossReason]string{
 }
 
 // findings say whether the Regions survive. cure is what to do for those that would not.
-func (l *Losses) findings(cure string) (list []finding.Finding) {
-	add := func(result finding.Result, name, summary, next string, evidence ...string) *finding.Finding {
+func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
+	add := func(result finding.Result, name, summary string, next advice.Advice, evidence ...string) *finding.Finding {
 		list = append(list, finding.Finding{
 			Name: name, Result: result, Stores: l.Stores, Summary: summary, Next: next, Evidence: evidence,
 		})
@@ -278,7 +279,7 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 
 	if l.Err != nil {
 		add(finding.Unknown, "majority", "could not read all Regions",
-			hintOr(l.Err, "run the command again when PD answers"), l.Err.Error())
+			hintOr(l.Err, advice.Text("run the command again when PD answers")), l.Err.Error()).Variant = finding.Inconclusive
 
 		return list
 	}
@@ -288,24 +289,30 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 	for _, g := range l.Groups {
 		summary := fmt.Sprintf("%d of %s %s", g.Count, regions, lossTexts[g.Reason])
 
+		refuse := func(result finding.Result, next advice.Advice, evidence ...string) {
+			f := add(result, "majority", summary, next, evidence...)
+			f.Variant = string(g.Reason)
+			g.illustrate(f)
+		}
+
 		switch cutOff := cluster.StoresText(l.CutOff); {
 		case g.Reason == cluster.LossElects:
 			elect = fmt.Sprintf("; %d elect another leader", g.Count)
 
 		case g.Answer == cluster.CannotTell:
-			g.illustrate(add(finding.Unknown, "majority", summary, lossCures[g.Reason]))
+			refuse(finding.Unknown, advice.Text(lossCures[g.Reason]))
 
 		case g.Answer == cluster.No && len(l.CutOff) == 0:
-			g.illustrate(add(finding.Problem, "majority", summary, cure))
+			refuse(finding.Problem, cure)
 
 		case g.Answer == cluster.No:
-			g.illustrate(add(finding.Problem, "majority", summary, "repair the network of "+cutOff,
-				"not counted: "+cutOff+", which the other stores do not reach"))
+			refuse(finding.Problem, advice.Text("repair the network of "+cutOff),
+				"not counted: "+cutOff+", which the other stores do not reach")
 		}
 	}
 
 	if list == nil {
-		add(finding.OK, "majority", "none of "+regions+" loses its majority"+elect, "")
+		add(finding.OK, "majority", "none of "+regions+" loses its majority"+elect, advice.Advice{})
 	}
 
 	if l.untold > 0 {
@@ -313,15 +320,15 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 			"this PD does not tell whether its leader has had a heartbeat of "+
 				cluster.Plural(l.untold, "Region")+" without a size: "+
 				"if not, a damaged replica elsewhere was not seen",
-			"if PD's leader has just changed, wait a few minutes")
+			advice.Text("if PD's leader has just changed, wait a few minutes")).Variant = "unreported-regions"
 	}
 
 	if len(l.Unreached) > 0 {
 		f := add(finding.Unknown, "network",
 			"cannot tell whether the other stores reach "+cluster.StoresText(l.Unreached)+
 				": PD tells only since 8.5.5, if TiKV checks its network",
-			"check the network between the TiKV stores, "+
-				"and that their status ports can be reached from here",
+			advice.Text("check the network between the TiKV stores, "+
+				"and that their status ports can be reached from here"),
 			"their status ports do not show that they receive Raft messages")
 		f.Stores, f.Risk = l.Unreached, RiskNetwork
 	}
@@ -330,18 +337,21 @@ func (l *Losses) findings(cure string) (list []finding.Finding) {
 		g.illustrate(add(finding.Warning, "tiflash",
 			cluster.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, "+
 				"but queries that need TiFlash fail until PD has made another",
-			""))
+			advice.Advice{}))
 	}
 
 	return list
 }
 
 // sudden words the losses for stores that still run. dead are those to start first.
-func (l *Losses) sudden(tables map[int64]diagnose.TableInfo, dead []*cluster.Store) []finding.Finding {
-	next := "do not switch them off; a scale-in moves the Regions first: ebb scale-in"
+func (l *Losses) sudden(
+	clusterArgs string, tables map[int64]diagnose.TableInfo, dead []*cluster.Store,
+) []finding.Finding {
+	next := advice.New("do not switch them off; a scale-in moves the Regions first: %v",
+		advice.ScaleIn.On(clusterArgs, l.Stores...))
 	dead = l.needed(dead)
 	if len(dead) > 0 {
-		next = "start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store"
+		next = advice.Text("start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store")
 	}
 
 	findings := l.findings(next)

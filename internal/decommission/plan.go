@@ -11,9 +11,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
@@ -318,9 +318,19 @@ func PlanScaleIn(snap *cluster.Snapshot, report *diagnose.Report, req Request) *
 
 // dropOwnAdvice takes from the findings the advice to run this very command for its cure.
 func (p *planBuilder) dropOwnAdvice(report *diagnose.Report) {
+	if len(report.Futile)+len(report.Stuck) == 0 {
+		return
+	}
+
+	isOther := func(id cluster.StoreID) bool { return !p.leaving[id] }
+	isOwn := func(c advice.Command) bool {
+		return c.Action == advice.ScaleIn && !slices.ContainsFunc(c.Stores, isOther) &&
+			(p.req.EvictLeader || !c.Has(advice.EvictLeader))
+	}
+
 	for i, f := range p.Findings {
-		if len(report.Futile)+len(report.Stuck) > 0 && strings.Contains(f.Next, ": ebb scale-in ") {
-			p.Findings[i].Next, p.Findings[i].Danger = "", ""
+		if slices.ContainsFunc(f.Next.Commands(), isOwn) {
+			p.Findings[i].Next, p.Findings[i].Danger = advice.Advice{}, ""
 		}
 	}
 }
@@ -360,7 +370,7 @@ func accept(findings []finding.Finding, risks []string) (unused []finding.Findin
 			unused = append(unused, finding.Finding{
 				Name:    "accept-risk",
 				Result:  finding.Problem,
-				Next:    "leave it out",
+				Next:    advice.Text("leave it out"),
 				Summary: fmt.Sprintf("--accept-risk=%s was given, but no check names that risk", risk),
 			})
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
@@ -211,13 +212,13 @@ func (c *Cleaning) warnKept() {
 	for _, kept := range c.goes.Refused {
 		c.check(finding.Warning, "paths",
 			kept.Reason,
-			"delete by hand what is left of this store there")
+			advice.Text("delete by hand what is left of this store there"))
 	}
 
 	for _, part := range c.Withheld {
 		c.check(finding.Warning, "paths",
 			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, c.Host),
-			fmt.Sprintf("to delete it as well: %s -N %s", c.PruneWith, c.name()))
+			advice.New("to delete it as well: %v", c.PruneWith.WithNodes(c.name())))
 	}
 }
 
@@ -290,7 +291,7 @@ func (c *Cleaning) previewOwnership() {
 	for _, err := range c.proveDeletions() {
 		c.check(finding.Warning, CheckOwnership,
 			fmt.Sprintf("%s will not be pruned without your help: on %s, %v", c.name(), c.ManageHost, err),
-			"check the directories of the node in the topology")
+			advice.Text("check the directories of the node in the topology"))
 	}
 }
 
@@ -399,10 +400,10 @@ func (p *Prune) planRecords(late []*cluster.Store) {
 		waits := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.Postponed != nil })
 
 		if len(late) > 0 && !p.Destroyed && p.plan.Err() == nil && !waits {
-			f.Next = finding.Choose(1,
-				"if the host comes back: "+p.PruneWith,
-				fmt.Sprintf("if the machine was destroyed: %s -N %s --destroyed",
-					p.PruneWith, cluster.Join(cluster.StoreIDs(late), ",")))
+			f.Next = advice.OneOf(
+				advice.New("if the host comes back: %v", p.PruneWith),
+				advice.New("if the machine was destroyed: %v",
+					p.PruneWith.WithStores(cluster.StoreIDs(late)...).With(advice.Destroyed)))
 		}
 
 		p.plan.Findings = append(p.plan.Findings, f)
@@ -411,12 +412,14 @@ func (p *Prune) planRecords(late []*cluster.Store) {
 	}
 
 	ids := cluster.StoreIDs(cluster.StoresThat(p.Snap.Stores, (*cluster.Store).Gone))
+	object := cluster.StoresText(ids) + " from PD"
 
 	p.plan.Add(change.Step{
-		Kind: StepRemoveTombstone,
-		Done: len(ids) == 0,
-		Text: "remove " + cluster.StoresText(ids) + " from PD",
-		Do:   p.removeRecords,
+		Kind:   StepRemoveTombstone,
+		Done:   len(ids) == 0,
+		Text:   "remove " + object,
+		Object: object,
+		Do:     p.removeRecords,
 	})
 }
 
@@ -562,7 +565,7 @@ func (c *Cleaning) findInstance(ctx context.Context, h Host) error {
 
 		case "unknown":
 			c.refuse("paths",
-				c.DeployDir+" has no scripts of tiup, so its data cannot be found", byHand)
+				c.DeployDir+" has no scripts of tiup, so its data cannot be found", advice.Text(byHand))
 
 		case "data":
 			for dir := range strings.SplitSeq(value, ",") {

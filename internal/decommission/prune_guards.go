@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/ownership"
@@ -102,7 +103,7 @@ func (c *Cleaning) drained(ctx context.Context, now *census) finding.Finding {
 		Result: finding.Unknown,
 		Stores: []cluster.StoreID{c.id},
 	}
-	f.Next = "run the command again in a minute, when the Regions have reported"
+	f.Next = advice.Text("run the command again in a minute, when the Regions have reported")
 
 	switch leaderless := now.Regions - now.Leaders(); {
 	case summary != "":
@@ -120,12 +121,12 @@ func (c *Cleaning) drained(ctx context.Context, now *census) finding.Finding {
 			leaderless, now.Regions)
 
 	default:
-		f.Result, f.Next = finding.OK, ""
+		f.Result, f.Next = finding.OK, advice.Advice{}
 		f.Summary = fmt.Sprintf("%s has left, and no Region of %d names it", c.name(), now.Regions)
 	}
 
 	if f.Result != finding.OK && slices.Contains(c.Snap.Recovered, c.id) {
-		f.Next = cluster.KeepOff + "; then run the command again"
+		f.Next = advice.Text(cluster.KeepOff + "; then run the command again")
 	}
 
 	return f
@@ -137,15 +138,15 @@ func (c *Cleaning) drained(ctx context.Context, now *census) finding.Finding {
 // The counts in PD's record of the store prove nothing: they are copies of those over all Regions,
 // taken under another lock, so that an old copy can replace a new one and then stays (PD 8.1,
 // BasicCluster.UpdateStoreStatus).
-func (c *Cleaning) inUse(ctx context.Context, now *census) (summary, next string, err error) {
-	const keep = "keep its data, and restart its process: it registers with PD again; " +
-		"ebb orphans judges each peer"
+func (c *Cleaning) inUse(ctx context.Context, now *census) (summary string, next advice.Advice, err error) {
+	keep := advice.New("keep its data, and restart its process: it registers with PD again; "+
+		"%v judges each peer", advice.Orphans.On(c.Cluster))
 
 	s := now.stores[c.id]
 	if !s.Gone() {
-		next = "take it offline first: " + c.command(VerbScaleIn)
+		next = advice.New("take it offline first: %v", c.command(advice.ScaleIn))
 		if s.Leaving() {
-			next = "wait until PD has moved its Regions: ebb watch " + c.Cluster
+			next = advice.New("wait until PD has moved its Regions: %v", advice.Watch.On(c.Cluster))
 		}
 
 		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
@@ -161,14 +162,14 @@ func (c *Cleaning) inUse(ctx context.Context, now *census) (summary, next string
 			}
 		}
 
-		return "", "", now.err
+		return "", advice.Advice{}, now.err
 	}
 
 	early, err := cluster.JudgeTombstone(c.PD.RegionsOfStore(ctx, c.id), c.id, now.stores, now.readAt)
 
 	switch {
 	case early.Regions > 0 && s != nil:
-		return early.Sentence(s), early.Advice(), nil
+		return early.Sentence(s), advice.Text(early.Advice()), nil
 
 	case early.Regions > 0:
 		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
@@ -176,14 +177,14 @@ func (c *Cleaning) inUse(ctx context.Context, now *census) (summary, next string
 
 	case now.PeerCount[c.id] > 0:
 		summary = "a Region has got a peer on " + c.String() + " during this check"
-		next = "run the command again"
+		next = advice.Text("run the command again")
 
 	case s != nil:
 		if age, heard := s.HeartbeatAge(now.readAt); heard && age < heartbeatsEnd {
 			summary = fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago",
 				s, age.Round(time.Second))
-			next = "keep its data, and check that this is the right PD; " +
-				"a Tombstone store sends no heartbeats"
+			next = advice.Text("keep its data, and check that this is the right PD; " +
+				"a Tombstone store sends no heartbeats")
 		}
 	}
 
@@ -207,7 +208,7 @@ func (c *Cleaning) judge(ctx context.Context) {
 	if failures != nil && c.prune.Destroyed { // another machine, or another disk, has taken its place
 		c.seen = nil
 		c.check(finding.Warning, "host",
-			fmt.Sprintf("nothing on %s is stopped or deleted: %v", c.login, failures[0]), "")
+			fmt.Sprintf("nothing on %s is stopped or deleted: %v", c.login, failures[0]), advice.Advice{})
 
 		return
 	}
@@ -236,17 +237,17 @@ func (c *Cleaning) judge(ctx context.Context) {
 		c.check(finding.Warning, "host",
 			fmt.Sprintf("nothing of store %d is on %s: it is another machine, or its disk was emptied",
 				c.id, c.login),
-			"if its old disk still exists, "+
-				"delete the data there before that machine joins the network again")
+			advice.Text("if its old disk still exists, "+
+				"delete the data there before that machine joins the network again"))
 
 	case finding.Verdict(c.checks) == finding.OK:
 		c.check(finding.OK, "host",
 			fmt.Sprintf("all files and processes to be removed on %s belong to %s only", c.login, c.name()),
-			"")
+			advice.Advice{})
 	}
 }
 
-func (c *Cleaning) refuse(name, summary, next string, evidence ...string) {
+func (c *Cleaning) refuse(name, summary string, next advice.Advice, evidence ...string) {
 	c.check(finding.Problem, name, c.name()+": "+summary, next, evidence...)
 }
 
@@ -288,34 +289,34 @@ func (c *Cleaning) hasData() bool {
 // unseen says what becomes of a host that could not be asked.
 func (c *Cleaning) unseen(err error, loggedIn bool) {
 	result, summary := finding.Unknown, fmt.Sprintf("could not inspect host %s of %s", c.login, c.name())
-	prune := c.PruneWith + " -N " + c.name()
+	prune := c.PruneWith.WithNodes(c.name())
 
-	next := finding.Choose(1,
-		"restore SSH access",
-		"to clean it later: "+prune+" --skip-unreachable",
-		"if the machine was destroyed: "+prune+" --destroyed")
+	next := advice.OneOf(
+		advice.Text("restore SSH access"),
+		advice.New("to clean it later: %v", prune.With(advice.SkipUnreachable)),
+		advice.New("if the machine was destroyed: %v", prune.With(advice.Destroyed)))
 
 	switch unknown := errors.Is(err, errNoDeployDir); {
 	// Another machine, with another key, can have its address.
 	case c.prune.Destroyed && (!loggedIn || unknown):
-		result, next = finding.Warning, ""
+		result, next = finding.Warning, advice.Advice{}
 		summary = "nothing of " + c.name() + " is deleted, because ebb cannot inspect its host"
 
 	case unknown:
 		result = finding.Warning
 		summary = fmt.Sprintf("%s is still to be cleaned by hand on %s: %v", c.name(), c.login, err)
-		next = "delete its service and its data there. When the hosts of all Tombstone stores are clean, " +
-			"pd-ctl store remove-tombstone removes their records"
+		next = advice.Text("delete its service and its data there. When the hosts of all Tombstone stores are clean, " +
+			"pd-ctl store remove-tombstone removes their records")
 
 	case !errors.Is(err, sshexec.ErrUnreachable): // a host that answers wrongly is not down
-		next = c.advice(err)
+		next = c.adviseOnLogin(err)
 
 	case c.prune.SkipUnreachable, c.node == "": // without a node: an earlier run has left it for later
-		result, next = finding.Warning, ""
+		result, next = finding.Warning, advice.Advice{}
 		summary = fmt.Sprintf("%s is still to be cleaned: its host %s cannot be reached", c.name(), c.login)
 
 		if c.id != 0 && c.Snap.Store(c.id) == nil { // else the finding on PD's records says it
-			next = "if the machine was destroyed: " + c.command(VerbPrune) + " --destroyed"
+			next = advice.New("if the machine was destroyed: %v", c.command(advice.Prune).With(advice.Destroyed))
 		}
 	}
 
@@ -336,7 +337,7 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 			c.check(finding.Unknown, "drained",
 				c.name()+" still runs, and could not be asked whether it leads Regions: "+
 					"its status port does not answer",
-				fmt.Sprintf(
+				advice.New(
 					"let this machine reach %s; or stop the process with systemctl stop %s, "+
 						"and run the command again",
 					cmp.Or(c.StatusAddress, "its status port"), c.Unit))
@@ -354,7 +355,7 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 	if s.DataDir != "" && !its {
 		c.refuse("identity",
 			"the process at its status port uses "+s.DataDir+", which is none of its directories",
-			"another store can run at this address: find out which")
+			advice.Text("another store can run at this address: find out which"))
 	}
 
 	holds := cluster.Plural(s.Regions, "Region") + " and " + cluster.Plural(s.Leaders, "leader")
@@ -364,12 +365,12 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 
 	case c.id == 0: // it can be a store that PD knows under another address
 		c.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
-			"let it run, and find its store with ebb display "+c.Cluster)
+			advice.New("let it run, and find its store with %v", advice.Display.On(c.Cluster)))
 
 	default:
 		c.refuse("drained", "PD says Tombstone, but its process still holds "+holds,
-			"check that this is the right PD; if it is, stop the process, keep its data, "+
-				"and run the command again in two minutes")
+			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
+				"and run the command again in two minutes"))
 	}
 }
 
@@ -382,11 +383,11 @@ func (c *Cleaning) guardOwner() {
 		c.refuse("paths",
 			fmt.Sprintf("PD also has store %d at its address, so the data can be that of either store",
 				other.ID),
-			byHand)
+			advice.Text(byHand))
 	}
 
 	if c.TenantsErr != nil {
-		c.refuse("paths", c.TenantsErr.Error(), byHand)
+		c.refuse("paths", c.TenantsErr.Error(), advice.Text(byHand))
 	}
 
 	all := append(slices.Clone(c.Tenants), c.Inventory)
@@ -399,19 +400,19 @@ func (c *Cleaning) guardOwner() {
 
 			if !c.isInTopology() && sameStore {
 				c.refuse("paths",
-					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, t.File), byHand)
+					fmt.Sprintf("%s has taken its place in %s, and does not run", other.ID, t.File), advice.Text(byHand))
 			}
 		}
 	}
 
 	if c.foreign(c.seen) && !c.ownership.HasOwnPD(strings.Split(c.seen.value("pds"), ",")) {
 		c.refuse("identity", "it is started with a PD that this cluster does not have: "+c.seen.value("pds"),
-			"find out whose it is; if it is of this cluster, delete it by hand")
+			advice.Text("find out whose it is; if it is of this cluster, delete it by hand"))
 	}
 
 	if err := c.taken(c.prune.census.stores, c.seen.value("started")); err != nil {
 		c.refuse("identity",
-			err.Error(), "leave the old record in PD until that store has left too")
+			err.Error(), advice.Text("leave the old record in PD until that store has left too"))
 	}
 }
 
@@ -424,25 +425,25 @@ func (c *Cleaning) guardUnit() {
 		file, usual := u["FragmentPath"], c.seen.value("units")
 		if !u.masked() && file != "" && path.Dir(file) != usual {
 			c.refuse("identity",
-				fmt.Sprintf("unit %s comes from %s, not from %s", name, file, usual), whose)
+				fmt.Sprintf("unit %s comes from %s, not from %s", name, file, usual), advice.Text(whose))
 		}
 	}
 
 	u := c.seen.unit
 	if u.exists() && !c.isStoreUnit(u) {
 		c.refuse("identity", fmt.Sprintf("unit %s does not run the store in %s", c.Unit, c.DeployDir),
-			whose, u.program())
+			advice.Text(whose), u.program())
 	}
 
 	if processes := c.seen.said["process"]; !u.active() && processes != nil {
 		c.refuse("identity", "unit "+c.Unit+" does not run, but a process uses its directories",
-			"find out what that process is, and stop it", processes...)
+			advice.Text("find out what that process is, and stop it"), processes...)
 	}
 
 	if !u.active() && c.seen.ports != nil {
 		c.refuse("identity",
 			fmt.Sprintf("unit %s does not run, but something listens on its ports %v", c.Unit, c.seen.ports),
-			"find out what listens there, and stop it")
+			advice.Text("find out what listens there, and stop it"))
 	}
 }
 
@@ -473,7 +474,7 @@ func (c *Cleaning) guardData() {
 
 	if c.id != 0 && disk != "" && (partial || !c.hasData()) {
 		c.refuse("paths", fmt.Sprintf("data is missing, and a disk of %s is not mounted: %s", c.login, disk),
-			"mount the disk to see what it holds, and run the command again", c.dirs...)
+			advice.Text("mount the disk to see what it holds, and run the command again"), c.dirs...)
 	}
 }
 
@@ -488,25 +489,25 @@ func (c *Cleaning) guardDir(dir topology.Directory) {
 
 	if seen.resolved != dir.Path {
 		c.refuse("paths", at+" is, or lies behind, a symbolic link to "+seen.resolved,
-			"remove it by hand, when nothing else uses its target")
+			advice.Text("remove it by hand, when nothing else uses its target"))
 	}
 
 	for _, mount := range c.seen.said["mount"] {
 		switch {
 		case mount == dir.Path && c.prune.KeepData:
 			c.refuse("paths", at+" is a mount point and cannot be renamed",
-				"leave --keep-data out to delete its contents, or move them by hand")
+				advice.Text("leave --keep-data out to delete its contents, or move them by hand"))
 
 		case mount != dir.Path && within(mount, dir.Path):
 			c.refuse("paths",
-				"something is mounted below "+at+": "+mount, "unmount it first")
+				"something is mounted below "+at+": "+mount, advice.Text("unmount it first"))
 		}
 	}
 
 	for _, other := range c.goes.Others {
 		if target := c.seen.dirs[other].resolved; within(target, seen.resolved) {
 			c.refuse("paths", at+" holds "+target+", which an instance that remains uses",
-				"clean this node by hand, then run the command again")
+				advice.Text("clean this node by hand, then run the command again"))
 		}
 	}
 }
@@ -523,7 +524,7 @@ func (c *Cleaning) guardShared() {
 
 			if slices.ContainsFunc(c.Dirs(), overlaps) {
 				c.refuse("paths", "it shares "+kept.Path+" with "+other.name()+", which has to wait",
-					"prune that node first")
+					advice.Text("prune that node first"))
 			}
 		}
 	}

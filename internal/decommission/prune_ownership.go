@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
 	"ebb/internal/record"
-	"ebb/internal/shellword"
 	"ebb/internal/validate"
 	"ebb/topology"
 )
@@ -173,14 +173,15 @@ func (c *Cleaning) proveDeletions() []error {
 // reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
 // and missing evidence makes it inconclusive.
 func (c *Cleaning) reportOwnership(failures []error) {
-	prune := c.PruneWith + " -N " + cmp.Or(c.node, c.Key())
-	destroyed := "if the disk of the store is gone, leave this host as it is: " + prune + " --destroyed"
+	prune := c.PruneWith.WithNodes(cmp.Or(c.node, c.Key()))
+	destroyed := advice.New("if the disk of the store is gone, leave this host as it is: %v",
+		prune.With(advice.Destroyed))
 
 	for _, err := range failures {
 		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
 			c.refuse(CheckOwnership,
 				fmt.Sprintf("%s on %s is not this store's: %s", conflict.Dir, c.ManageHost, conflict.Reason),
-				finding.Choose(1, destroyed, "if you know that the data is not needed, delete it by hand first"))
+				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it by hand first")))
 
 			return
 		}
@@ -201,15 +202,14 @@ func (c *Cleaning) reportOwnership(failures []error) {
 
 	c.check(finding.Unknown, CheckOwnership,
 		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", c.name(), c.ManageHost, strings.Join(unproven, ", ")),
-		finding.Choose(1, "if you have verified that it does: "+prune+c.confirmFlags(unproven), destroyed),
+		advice.OneOf(c.adviseConfirming(prune, unproven), destroyed),
 		reasons...)
 }
 
-// confirmFlags returns the flags that confirm directories, and that keep the other choices of this run.
-func (c *Cleaning) confirmFlags(dirs []string) string {
-	var flags string
+// adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
+func (c *Cleaning) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
 	if c.prune.KeepData {
-		flags = " --keep-data"
+		prune = prune.With(advice.KeepData)
 	}
 
 	for _, dir := range c.Dirs() {
@@ -219,10 +219,10 @@ func (c *Cleaning) confirmFlags(dirs []string) string {
 	}
 
 	for _, dir := range dirs {
-		flags += " --confirm-dir " + shellword.Quote(HostDir{c.ManageHost, dir}.String())
+		prune = prune.With(advice.ConfirmDir(HostDir{c.ManageHost, dir}.String()))
 	}
 
-	return flags
+	return advice.New("if you have verified that it does: %v", prune)
 }
 
 // reportProofs names the most significant evidence, and each directory that a person has confirmed.
@@ -234,14 +234,14 @@ func (c *Cleaning) reportProofs() {
 		case proof.Basis() == ownership.Confirmation:
 			c.check(finding.Warning, CheckOwnership,
 				fmt.Sprintf("%s on %s is removed without proof, as --confirm-dir names it", dir, c.ManageHost),
-				"", proof.String())
+				advice.Advice{}, proof.String())
 		case proof.Basis() > best.Basis():
 			best = proof
 		}
 	}
 
 	if best.Basis() != ownership.Empty {
-		c.check(finding.OK, CheckOwnership, c.name()+": "+best.String(), "")
+		c.check(finding.OK, CheckOwnership, c.name()+": "+best.String(), advice.Advice{})
 	}
 }
 
@@ -260,7 +260,7 @@ func (c *Cleaning) keepUnprovenExporters() {
 	if slices.ContainsFunc(c.goes.ExporterUnits, isForeign) || slices.ContainsFunc(c.goes.Deletions, isUnproven) {
 		c.check(finding.Warning, "paths",
 			fmt.Sprintf("the exporters stay on %s: they are not deployed in %s as the topology says", c.ManageHost, dir),
-			"if no other cluster uses them, remove them by hand")
+			advice.Text("if no other cluster uses them, remove them by hand"))
 
 		c.goes.ExporterUnits, c.goes.Deletions = nil, lists.Without(c.goes.Deletions, isExporter)
 	}
@@ -282,7 +282,7 @@ func (c *Cleaning) warnRemaining() {
 		if !slices.ContainsFunc(c.goes.Refused, isKept) && !slices.ContainsFunc(c.Withheld, isWithheld) {
 			c.check(finding.Warning, "paths",
 				fmt.Sprintf("%s stays on %s: it can hold data of %s, but nothing proves that", dir, c.ManageHost, c.name()),
-				"if you have verified that it does: "+c.PruneWith+" -N "+c.Key()+c.confirmFlags([]string{dir}))
+				c.adviseConfirming(c.PruneWith.WithNodes(c.Key()), []string{dir}))
 		}
 	}
 }

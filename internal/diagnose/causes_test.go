@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
@@ -308,7 +309,7 @@ func TestCauses(t *testing.T) {
 			}
 
 			for _, f := range r.Causes {
-				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next == "" ||
+				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next.IsZero() ||
 					strings.Contains(fmt.Sprint(f), "%!") || twoForms.MatchString(f.Summary) {
 					t.Errorf("it lacks evidence, a cure or a word: %+v", f)
 				}
@@ -321,7 +322,7 @@ func TestCauses(t *testing.T) {
 func TestAdviceHasNoCircles(t *testing.T) {
 	for _, e := range examples {
 		for _, f := range Run(healthy(5, 40).collect(t, e.edits...)).Causes {
-			if strings.Contains(f.Next, "ebb explain") || strings.Contains(f.Next, "ebb diagnose") {
+			if f.Next.Recommends(advice.Explain) || f.Next.Recommends(advice.Diagnose) {
 				t.Errorf("%s: %s", e.name, f.Next)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
@@ -120,7 +121,8 @@ func invalidAddresses(d *inquiry) {
 
 	d.ofStores(problem, invalid, address,
 		"PD has an address of %s that is not host:port; ebb does not use it").
-		do("find out which process registered the store, and who can reach PD: " + d.ebb("display"))
+		advise(advice.New("find out which process registered the store, and who can reach PD: %v",
+			d.command(advice.Display)))
 }
 
 // returnedStores finds old TiKVs that have joined again, after PD dropped their Tombstone record.
@@ -131,7 +133,7 @@ func returnedStores(d *inquiry) {
 			d.say(problem, "%s", Returned(s, leaders)).
 				on(storeList{s}, d.heartbeat).
 				why("status port: it leads %s", regions(leaders)).
-				do(TakeOut(s, leaders, d.flags()))
+				advise(TakeOut(s, leaders, d.flags()).Advice())
 		}
 	}
 }
@@ -149,13 +151,12 @@ func Returned(s *cluster.Store, leaders int) string {
 
 // TakeOut returns the command for a removed store that is back. One that leads Regions beside the
 // real leaders has to stop at once. From another one PD moves the Regions that it placed there.
-func TakeOut(s *cluster.Store, leaders int, flags string) string {
-	verb := "fence"
+func TakeOut(s *cluster.Store, leaders int, flags string) advice.Command {
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
-		verb = "scale-in"
+		return advice.ScaleIn.On(flags, s.ID)
 	}
 
-	return fmt.Sprintf("ebb %s %s -N %d", verb, flags, s.ID)
+	return advice.Fence.On(flags, s.ID)
 }
 
 // earlyTombstones finds Tombstone stores with peers. PD 9.0 and later decide by size, which is 0
@@ -172,14 +173,14 @@ func earlyTombstones(d *inquiry) {
 			continue
 		}
 
-		advice := early.Advice()
+		next := early.Advice()
 		if !read && !early.Recovered { // any of its Regions can need the store
-			advice = cluster.KeepProcess
+			next = cluster.KeepProcess
 		}
 
 		f := d.say(problem, "%s", early.Sentence(s)).
 			why("stats/region: store_peer_count of store %d is %d", s.ID, early.Regions).
-			do(advice).
+			do(next).
 			risk("PD refuses a Tombstone store that starts again; its data can be the last copy")
 
 		f.Stores = []cluster.StoreID{s.ID}
@@ -199,7 +200,8 @@ func forcedStores(d *inquiry) {
 	})
 
 	d.ofStores(problem, forced, d.heartbeat, "%s {was|were} deleted by force but still {sends|send} heartbeats").
-		do(forced.in("keep %s running until {its|their} Regions have left: ") + d.ebb("watch", forced...)).
+		advise(advice.New("%s: %v",
+			forced.in("keep %s running until {its|their} Regions have left"), d.command(advice.Watch, forced...))).
 		risk("stopping it now turns its Regions into lost copies")
 }
 
@@ -230,7 +232,7 @@ func hangingStores(d *inquiry) {
 		f.why("all of its Regions have a majority without this store, and elect leaders once it has ended")
 
 		if d.listed(s) != nil {
-			f.do(d.ebb("fence", s))
+			f.advise(d.command(advice.Fence, s).Advice())
 		} else { // ebb cannot log in
 			f.do("on " + cluster.HostOf(s.Address) + ": end the process of the store with kill -9")
 		}
@@ -263,16 +265,16 @@ func ailingStores(d *inquiry) {
 		switch up := stores.that(isUp); {
 		case d.UnsafeRecovery != "" &&
 			(len(d.Recovered) == 0 || slices.Contains(d.Recovered, first)):
-			f.Next = "keep it off: an unsafe recovery is removing dead stores"
+			f.Next = advice.Text("keep it off: an unsafe recovery is removing dead stores")
 		case d.UnsafeRecovery != "" || d.outage():
 		case up == nil:
 			f.Result = note
 			f.Summary += agree(len(stores), needNotStart)
-			f.Next = ""
+			f.Next = advice.Advice{}
 
 		case allSurvive && findError(d.Hosts[first].LastError).cause == damaged:
 			f.why("every Region has a live majority without it, so its data is not needed").
-				do(d.takeOut(stores) + " --prune")
+				advise(d.takeOut(stores, advice.ThenPrune))
 
 		default:
 			f.why("%s", agree(len(up), d.replacing(up)))
@@ -306,11 +308,14 @@ func silentStores(d *inquiry) {
 	if dead := d.having(cluster.Silent, staying); dead != nil {
 		d.ofStores(warning, dead, d.heartbeat,
 			"%s {sends|send} no heartbeats; "+d.replacing(dead)).
-			do("start "+dead.String(), "if the host is permanently lost: "+d.takeOut(dead[:1]))
+			variant("silent").
+			do("start " + dead.String()).
+			advise(advice.New("if the host is permanently lost: %v", d.takeOut(dead[:1])))
 	}
 
 	d.ofStores(warning, d.having(cluster.Unheard, staying), d.heartbeat,
 		"this PD leader has received no heartbeat yet from %s").
+		variant("no-heartbeat-yet").
 		do("look again in half a minute; if that lasts, look at the log of the store")
 
 	leaving := untold.that(func(s *cluster.Store) bool {
@@ -364,20 +369,20 @@ func (d *inquiry) replacing(dead storeList) string {
 
 // revive returns the ways to make the votes of some stores count again, the soonest first. Where
 // their conditions say why they do not, these have the cures.
-func (d *inquiry) revive(stores storeList) (ways []string) {
+func (d *inquiry) revive(stores storeList) (ways []advice.Advice) {
 	for _, f := range d.found {
 		rest := stores.without(d.stores(f.Stores...))
 
-		if slices.Contains(silencing, f.Name) && len(rest) < len(stores) && f.Next != "" {
-			ways = append(ways, f.Hint())
+		if slices.Contains(silencing, f.Name) && len(rest) < len(stores) && !f.Next.IsZero() {
+			ways = append(ways, f.Next.Inline())
 			stores = rest
 		}
 	}
 
 	ways = append(ways,
-		d.having(cluster.Silent, stores).in("start %s"),
-		d.having(cluster.Unheard, stores).in("wait for the first heartbeat of %s"),
-		d.able(cluster.Vote, stores).in("check the network between %s and the other TiKV stores"))
+		advice.Text(d.having(cluster.Silent, stores).in("start %s")),
+		advice.Text(d.having(cluster.Unheard, stores).in("wait for the first heartbeat of %s")),
+		advice.Text(d.able(cluster.Vote, stores).in("check the network between %s and the other TiKV stores")))
 
 	slices.SortStableFunc(ways, sooner)
 
@@ -389,13 +394,13 @@ var silencing = []string{"hanging-disk", "process-state", "cut-off-store"}
 
 // takeOut returns the command that takes stores out. PD refuses it where fewer stores than
 // replicas would be Up, and counts dead ones among these (ErrStoresNotEnough, 4.0 to master).
-func (d *inquiry) takeOut(stores storeList) string {
-	command := d.ebb("scale-in", stores...)
+func (d *inquiry) takeOut(stores storeList, options ...advice.Option) advice.Advice {
+	command := d.command(advice.ScaleIn, stores...).With(options...)
 	if len(d.staying.of(cluster.TiKV).without(stores)) < d.replication.MaxReplicas {
-		return "add a TiKV store, then: " + command
+		return advice.New("add a TiKV store, then: %v", command)
 	}
 
-	return command
+	return command.Advice()
 }
 
 // fullStores finds the Regions that wait for a full store, data that does not fit, and stores that
@@ -417,6 +422,7 @@ func fullStores(d *inquiry) {
 	d.ofStores(warning, full, space,
 		"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
 		used, engine.Name()).
+		variant("disk-full").
 		do("free space on "+full.String(), addStores(1, engine)+": PD then moves Regions there")
 }
 
@@ -437,6 +443,7 @@ func busyStores(d *inquiry) {
 	slow := spared.that((*cluster.Store).Slow)
 
 	d.ofStores(warning, slow, d.load, "PD gives %s no leaders because {it is|they are} slow").
+		variant("slow").
 		do(slow.in("check disk and CPU of %s"))
 
 	d.ofStores(note, spared.without(slow), d.load, "PD gives %s no leaders because {it was|they were} slow").
@@ -491,24 +498,24 @@ func notInTopology(d *inquiry) {
 
 	d.ofStores(problem, removed, d.heartbeat,
 		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
-		do(d.takeOut(removed))
+		advise(d.takeOut(removed))
 
 	extra = extra.without(removed)
 	if extra == nil {
 		return
 	}
 
-	way := d.ebb("scale-in", extra...)
+	way := d.command(advice.ScaleIn, extra...).Advice()
 
 	// An older file, or a machine with a new address: the store is in use.
 	if n := d.listed(new(cluster.Store)); n != nil {
-		way = fmt.Sprintf(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
+		way = advice.New(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
 			n.Address, cluster.HostOf(extra[0].Address))
 	}
 
 	d.ofStores(note, extra, d.heartbeat, "%s {is|are} not in the topology").
-		do(way,
-			"to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
+		advise(way).
+		do("to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
 }
 
 // notPruned compares PD with the marks of tiup, which cleans up only what it has marked itself.
@@ -533,15 +540,18 @@ func notPruned(d *inquiry) {
 	}
 
 	d.ofStores(note, tombstones, d.heartbeat, "%s {is|are} Tombstone and can be pruned").
-		do(d.ebb("prune", tombstones...))
+		advise(d.command(advice.Prune, tombstones...).Advice())
 
 	d.ofStores(warning, back, d.heartbeat,
 		"%s {is|are} Up again, though the topology says that a scale-in has begun").
-		do("take it out again: "+d.ebb("scale-in", back...), "keep it: "+d.ebb("cancel-offline", back...))
+		variant("up-again").
+		advise(advice.New("take it out again: %v", d.command(advice.ScaleIn, back...)),
+			advice.New("keep it: %v", d.command(advice.CancelOffline, back...)))
 
 	d.ofStores(note, unmarked, d.heartbeat,
 		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
-		do("when Tombstone: " + d.ebb("prune", unmarked...))
+		advise(advice.New("when Tombstone: %v",
+			d.command(advice.Prune, unmarked...)))
 }
 
 // leadersOnLeaving finds stores that have to send much data: the leader makes the snapshots.
@@ -556,7 +566,8 @@ func leadersOnLeaving(d *inquiry) {
 		if busy := d.having(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
 			d.ofStores(warning, busy, d.load,
 				"%s is overloaded, and moving its Regions adds to that").
-				do("move its leaders away at once: " + d.ebb("scale-in", busy...) + " --evict-leader").
+				advise(advice.New("move its leaders away at once: %v",
+					d.command(advice.ScaleIn, busy...).With(advice.EvictLeader))).
 				risk("its leaders move to the other stores at once")
 		} else if sum.Leaders >= many {
 			d.ofStores(note, stores.without(d.planned), d.heartbeat,
@@ -577,6 +588,7 @@ func oneMachine(d *inquiry) {
 		worst    cluster.Machine
 		stops    cluster.RegionCount
 		commands []string
+		affected []cluster.StoreID
 	)
 
 	for _, m := range d.Misplaced() {
@@ -603,6 +615,7 @@ func oneMachine(d *inquiry) {
 		}
 
 		commands = append(commands, d.relabel(m.Stores, labelled))
+		affected = append(affected, cluster.StoreIDs(m.Stores)...)
 	}
 
 	harm := "PD can put two replicas of a Region on " + worst.Host
@@ -621,7 +634,7 @@ func oneMachine(d *inquiry) {
 		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, " +
 			"so change server.labels in the topology too")
 
-	f.Regions = stops.Examples
+	f.Regions, f.Concerns = stops.Examples, affected
 
 	if more := len(commands) - 1; more > 0 {
 		f.Summary += "; " + cluster.Agree(more, "more machine", "is", "are") + " like it"

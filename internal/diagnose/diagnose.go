@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
@@ -100,6 +101,9 @@ type Report struct {
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`
+
+	// TopInHeadline is set if Headline includes the summary of the first cause.
+	TopInHeadline bool `json:"-"`
 
 	// Causes are those that hold now, the worst first.
 	Causes []finding.Finding `json:"causes"`
@@ -251,6 +255,7 @@ func (d *inquiry) doubt(reason string) {
 		Name:     d.rule.Name,
 		Summary:  "could not check that " + d.rule.gate.open,
 		Evidence: []string{reason},
+		Variant:  finding.Inconclusive,
 	}
 
 	switch {
@@ -262,7 +267,7 @@ func (d *inquiry) doubt(reason string) {
 	case d.rule.gate.refuses:
 		f.Next, f.Risk = askAgain, RiskStuckRegions
 	case d.rule.gate.slows:
-		f.Result = warning
+		f.Result, f.SpeedOnly = warning, true
 	default:
 		return
 	}
@@ -270,7 +275,7 @@ func (d *inquiry) doubt(reason string) {
 	d.doubts = append(d.doubts, f)
 }
 
-const askAgain = "run the command again when PD answers"
+var askAgain = advice.Text("run the command again when PD answers")
 
 // rank orders the findings: first what does most harm, then what holds most Regions, then by the
 // order of the gates. What passes by itself is a warning, until it holds most Regions of a scale-in.
@@ -308,7 +313,8 @@ func (d *inquiry) rank() {
 	})
 }
 
-// answer returns the result and the headline: what moves, and if nothing does, why not?
+// answer returns the result and the headline: what moves, and if nothing does, why not? It sets
+// r.TopInHeadline.
 func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	top := finding.Finding{Result: finding.OK}
 	if len(r.Causes) > 0 {
@@ -329,12 +335,15 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 			agree(len(d.Asked), " {is|are} Tombstone, and no Region has a peer on {it|them}")
 	}
 
+	r.TopInHeadline = top.Result == problem
+
 	switch {
 	case d.stands, d.begun && top.Result == problem:
 		return problem, Headline(d.movement, r.Causes)
 	case top.Result == problem:
 		return problem, top.Summary
 	case top.Result == undecided:
+		r.TopInHeadline = true
 		return undecided, "cannot tell: " + top.Summary
 	case blind > 0 && d.begun:
 		return undecided, d.movement.String() + "; " + couldNot
@@ -343,6 +352,7 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	case d.begun:
 		return finding.OK, Headline(d.movement, r.Causes)
 	case top.Result == warning:
+		r.TopInHeadline = true
 		return finding.OK, atRest + ", but " + top.Summary
 	case len(d.subjects)+len(r.Causes) == 0:
 		return finding.OK, "no problem found"
@@ -390,7 +400,7 @@ func (r *Report) Before() []finding.Finding {
 func (j *Judged) alone() finding.Finding {
 	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
-		f.Result = undecided
+		f.Result, f.Variant = undecided, finding.Inconclusive
 		f.Summary = "could not check " + j.Name
 		f.Evidence = []string{j.Reason}
 		f.Next = askAgain
@@ -456,8 +466,9 @@ type inquiry struct {
 	found  []*draft
 	doubts []finding.Finding
 
-	// stopped says why PD moves no Region at all.
-	stopped *draft
+	// stopped is the first finding that keeps PD from moving any Region, and stopReason its cause.
+	stopped    *draft
+	stopReason string
 }
 
 var defaultSchedule = cluster.ScheduleConfig{
@@ -517,7 +528,7 @@ type draft struct {
 	rule *Judged
 
 	// ways lead forward, and it takes so many of them as needed says.
-	ways   []string
+	ways   []advice.Advice
 	needed int
 }
 
@@ -593,11 +604,28 @@ func (f *draft) why(format string, args ...any) *draft {
 	return f
 }
 
-// do adds ways forward, the soonest cure first. An empty one is left out.
-func (f *draft) do(ways ...string) *draft {
+// advise adds alternatives to the advice, the fastest first. It skips zero values.
+func (f *draft) advise(ways ...advice.Advice) *draft {
 	f.ways = append(f.ways, ways...)
-	f.Next = finding.Choose(f.needed, f.ways...)
+	f.Next = advice.Choose(f.needed, f.ways...)
 
+	return f
+}
+
+// do is advise for alternatives that contain no command of ebb.
+func (f *draft) do(ways ...string) *draft {
+	return f.advise(lists.Map(ways, advice.Text)...)
+}
+
+// variant names the danger, for a cause that can report several.
+func (f *draft) variant(name string) *draft {
+	f.Variant = name
+	return f
+}
+
+// speedOnly marks a finding that reports no danger.
+func (f *draft) speedOnly() *draft {
+	f.SpeedOnly = true
 	return f
 }
 
@@ -619,14 +647,9 @@ func regions(n int) string {
 	return cluster.Plural(n, "Region")
 }
 
-// ebb returns a command for this cluster and some stores.
-func (d *inquiry) ebb(verb string, stores ...*cluster.Store) string {
-	command := "ebb " + verb + " " + d.flags()
-	if len(stores) > 0 {
-		command += " -N " + cluster.Join(cluster.StoreIDs(stores), ",")
-	}
-
-	return command
+// command returns a command for this cluster and some stores.
+func (d *inquiry) command(action advice.Action, stores ...*cluster.Store) advice.Command {
+	return action.On(d.flags(), cluster.StoreIDs(stores)...)
 }
 
 // flags name the cluster on a command line.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
@@ -212,12 +213,19 @@ const standstillID = "P20"
 
 // The first gate: scheduling runs.
 
-// stop begins a finding on something that keeps PD from moving or adding any replica.
-func (d *inquiry) stop(summary string) *draft {
-	f := d.say(problem, "%s", summary).
+// stop begins a finding on something that keeps PD from moving or adding any replica. effect
+// follows the reason in the summary; it is empty if the reason is enough.
+func (d *inquiry) stop(reason, effect string) *draft {
+	f := d.say(problem, "%s", reason).
 		blocks(d.remaining)
 
-	d.stopped = cmp.Or(d.stopped, f)
+	if effect != "" {
+		f.Summary += ": " + effect
+	}
+
+	if d.stopped == nil {
+		d.stopped, d.stopReason = f, reason
+	}
 
 	return f
 }
@@ -245,7 +253,7 @@ func unsafeRecovery(d *inquiry) {
 		}
 	}
 
-	f := d.stop("an unsafe recovery is running: " + d.UnsafeRecovery).
+	f := d.stop("an unsafe recovery is running: "+d.UnsafeRecovery, "").
 		why("admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
 		do(next).
 		risk("a removed store that starts again can lead its Regions a second time")
@@ -260,12 +268,13 @@ func schedulingHalted(d *inquiry) {
 		// An unsafe recovery halts it too, and ends that itself (7.2 and later).
 	case d.Restored && (halted || d.schedule.ReplicaScheduleLimit == 0):
 		// Whoever takes the setting back by hand lets PD replace what it does not know yet.
-		d.stop("PD was restored, and moves no Region until ebb pd resume").
+		d.stop("PD was restored, and moves no Region until ebb pd resume", "").
+			variant("restored").
 			why("config/schedule: ebb pd restore has stopped scheduling").
-			do(d.ebb("pd resume"))
+			advise(d.command(advice.PDResume).Advice())
 
 	case halted:
-		f := d.stop("scheduling is halted: PD moves no Region")
+		f := d.stop("scheduling is halted", "PD moves no Region")
 
 		d.setting(f, "halt-scheduling", true, false).
 			risk("all of PD's scheduling starts again, balancing included; ask who stopped it first")
@@ -283,7 +292,7 @@ func pausedCheckers(d *inquiry) {
 
 		switch rules := d.replication.EnablePlacementRules; {
 		case name == "rule" && rules, name == "replica" && !rules:
-			f = d.stop("the " + name + " checker is paused: PD moves no Region off an offline store")
+			f = d.stop("the "+name+" checker is paused", "PD moves no Region off an offline store")
 		case name == "joint-state":
 			f = d.say(problem,
 				"the joint-state checker is paused: PD does not finish changes of replicas").
@@ -293,7 +302,8 @@ func pausedCheckers(d *inquiry) {
 			continue
 		}
 
-		f.why("checker/%s: paused is true", name).
+		f.variant(name).
+			why("checker/%s: paused is true", name).
 			do(d.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
 			risk("PD starts to repair Regions again; ask who paused it first")
 	}
@@ -305,7 +315,7 @@ func replicaLimit(d *inquiry) {
 	switch limit := d.schedule.ReplicaScheduleLimit; {
 	case !d.need(cluster.FieldSchedule) || d.Restored:
 	case limit == 0:
-		f := d.stop("replica-schedule-limit is 0: PD moves no Region off an offline store")
+		f := d.stop("replica-schedule-limit is 0", "PD moves no Region off an offline store")
 
 		d.setting(f, "replica-schedule-limit", 0, 64).
 			risk("Regions start to move; BR or an unsafe recovery can have set it: ask first")
@@ -317,7 +327,9 @@ func replicaLimit(d *inquiry) {
 	// More operators help only where those that run get on.
 	case d.movement.State == Moving && d.saturated() && d.futile() == nil:
 		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
-			cluster.Plural(limit, "operator"))
+			cluster.Plural(limit, "operator")).
+			variant("saturated").
+			speedOnly()
 
 		d.setting(f, "replica-schedule-limit", limit, 2*limit).
 			risk(moreLoad + "; PD keeps the limit until you set it back")
@@ -413,14 +425,17 @@ func deadRegions(d *inquiry) {
 	switch {
 	case minority.Count == 0:
 		f = d.ofRegions(problem, leaderless,
-			"%s {has|have} no leader, and PD cannot move a Region without one")
+			"%s {has|have} no leader, and PD cannot move a Region without one").
+			variant("no-leader")
 	case leaderless.Count == 0:
 		f = d.ofRegions(problem, minority,
-			"%s {has|have} lost the majority of replicas and cannot be read or written")
+			"%s {has|have} lost the majority of replicas and cannot be read or written").
+			variant("no-majority")
 	default:
 		f = d.ofRegions(problem, minority,
 			"%s {has|have} lost the majority of replicas, and %d more have no leader",
-			leaderless.Count)
+			leaderless.Count).
+			variant("no-majority")
 	}
 
 	both := minority.Plus(leaderless)
@@ -432,13 +447,14 @@ func deadRegions(d *inquiry) {
 	})
 
 	f.on(failed, d.heartbeat).
-		do(d.revive(failed)...)
+		advise(d.revive(failed)...)
 
 	switch {
 	case failed == nil:
 		f.do(searchLogs(both))
 	case len(d.having(cluster.Silent, failed)) == len(failed): // a store that runs has its data
-		f.do("if the data is lost for good: " + d.ebb("force-remove", failed...) + " --dry-run")
+		f.advise(advice.New("if the data is lost for good: %v",
+			d.command(advice.ForceRemove, failed...).With(advice.DryRun)))
 	}
 
 	if leaderless.Count > 0 {
@@ -482,7 +498,7 @@ func orphanPeers(d *inquiry) {
 	f.Stores = strangers
 	f.Regions = d.Orphaned.Examples
 	f.Blocked = d.holds.regions(placement.UnknownStore).Count
-	f.Next = d.ebb("orphans")
+	f.Next = d.command(advice.Orphans).Advice()
 
 	// After a restore from a backup that is older than a store.
 	if forgotten := lists.Where(d.Nodes, func(n Listed) bool {
@@ -511,10 +527,12 @@ func stuckChanges(d *inquiry) {
 	case d.HalfDone.Count > 0:
 		f = d.ofRegions(problem, d.HalfDone,
 			"%s {is|are} stuck in the middle of a change of replicas").
+			variant("half-done").
 			do(searchLogs(d.HalfDone))
 
 	case d.TimedOut.Count > 1:
 		f = d.ofRegions(warning, d.TimedOut, timedOut).
+			variant("timed-out").
 			do("check disk and network of the stores that take the Regions")
 	default: // that happens
 		f = d.ofRegions(note, d.TimedOut, timedOut).
@@ -546,14 +564,13 @@ func tooFewReplicas(d *inquiry) {
 
 	switch h := append(d.Lacking.because(placement.NoTarget), d.Lacking...)[0]; { // what lasts comes first
 	case d.stopped != nil:
-		reason, _, _ := strings.Cut(d.stopped.Summary, ": PD ")
-		f.Summary += ", and PD adds none: " + reason
+		f.Summary += ", and PD adds none: " + d.stopReason
 		f.Next = d.stopped.Next
 		f.Danger = d.stopped.Danger
 
 	case h.Reason == placement.NoTarget, h.Reason == placement.TargetBusy:
 		f.Summary += ", and new ones"
-		d.obstacle(f, holdList{h}, " find no store: ")
+		d.obstacle(f, holdList{h}, f.Summary+" find no store: ")
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
 		f.Summary += ", and no leader that could add them"
 		f.do(searchLogs(h.Regions))
@@ -563,7 +580,7 @@ func tooFewReplicas(d *inquiry) {
 	default:
 		f.Result = warning
 		d.lastResort(f, d.Lacking)
-		f.Next = "look again in a minute. If PD has not begun to add them, " + f.Next
+		f.Next = advice.New("look again in a minute. If PD has not begun to add them, %v", f.Next)
 	}
 }
 
@@ -603,8 +620,6 @@ func (d *inquiry) blame(h placement.Hold) string {
 	return "not-enough-stores"
 }
 
-var allStay = regexp.MustCompile(`^all (\d+ Regions) cannot`)
-
 // placeless finds the Regions that the cause keeps from all stores. Those of a table that was
 // dropped need none, which is said on its own.
 func placeless(d *inquiry) {
@@ -620,42 +635,54 @@ func placeless(d *inquiry) {
 		f := d.say(problem, "%s", d.share(holds)).
 			blocks(some.Count)
 
+		cannot := f.Summary + " cannot leave: "
+		if some.Count > 1 && d.isEveryRegion(holds) {
+			cannot = "none of the " + regions(some.Count) + " can leave: "
+		}
+
 		f.Regions = some.Examples
-		d.obstacle(f, holds, " cannot leave: ")
+		for _, h := range holds {
+			f.Concerns = append(f.Concerns, h.Store)
+		}
+
+		d.obstacle(f, holds, cannot)
 
 		// To keep the only store that leaves makes up for one that is missing.
 		if h := holds[0]; h.Reason == placement.NoTarget && mostMissing(holds) == 1 && !d.Tables[tableOf(h)].Gone {
-			f.do(d.keepSubject())
+			f.advise(d.keepSubject())
 		}
-
-		f.Summary = allStay.ReplaceAllString(f.Summary, "none of the $1 can")
 	}
 }
 
 // keepSubject returns the command that cancels the scale-in, if it is that of one live store.
-func (d *inquiry) keepSubject() string {
+func (d *inquiry) keepSubject() advice.Advice {
 	able := d.able(cluster.Vote, d.subjects.without(d.planned))
 	if len(d.subjects) != 1 || able == nil {
-		return ""
+		return advice.Advice{}
 	}
 
-	return fmt.Sprintf("keep store %d: %s", able[0].ID, d.ebb("cancel-offline", able...))
+	return advice.New("keep store %d: %s", able[0].ID, d.command(advice.CancelOffline, able...))
 }
 
 // share returns "all 77 Regions", or "12 of 77 Regions".
 func (d *inquiry) share(holds holdList) string {
 	switch n := holds.regions().Count; {
+	case d.isEveryRegion(holds):
+		return cluster.Word(n, "the only Region", "all "+regions(n))
 	case len(holds.on(d.Asked...)) < len(holds): // also on stores that are leaving already
 		return regions(n)
-	case n < d.remaining:
-		return fmt.Sprintf("%d of %s", n, regions(d.remaining))
 	default:
-		return cluster.Word(n, "the only Region", "all "+regions(n))
+		return fmt.Sprintf("%d of %s", n, regions(d.remaining))
 	}
 }
 
+// isEveryRegion reports whether holds consists of all Regions on the stores that were asked about.
+func (d *inquiry) isEveryRegion(holds holdList) bool {
+	return len(holds.on(d.Asked...)) == len(holds) && holds.regions().Count >= d.remaining
+}
+
 // obstacle completes a finding on replicas that no store takes: what is in the way, and its cures.
-// cannot follows their subject, unless there are stores for them that are only unwell.
+// cannot replaces the summary so far, unless there are stores for them that are only unwell.
 func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	var targets []cluster.StoreID
 	for _, h := range holds {
@@ -668,17 +695,17 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	stores := d.stores(slices.Compact(targets)...)
 	rule := d.ruleFor(h)
 
-	unwell := func(state string, fact func(*cluster.Store) string, cures ...string) {
+	unwell := func(state string, fact func(*cluster.Store) string, cures ...advice.Advice) {
 		f.Summary += " could go only to " + stores.String() + ", which " + agree(len(stores), state)
 
 		f.on(stores, fact).
-			do(cures...).
+			advise(cures...).
 			do(d.another(h, 1, h.Reason == placement.TargetBusy))
 	}
 
 	switch cause := d.blame(h); {
 	case d.Tables[tableOf(h)].Gone:
-		f.Summary += cannot + "TiDB has dropped " + d.tableName(h) + ", and its rule is left"
+		f.Summary = cannot + "TiDB has dropped " + d.tableName(h) + ", and its rule is left"
 
 		f.do("wait for TiDB's GC", d.deleteRule(h)).
 			risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
@@ -686,20 +713,21 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 		unwell("{sends|send} no heartbeats", d.heartbeat, d.revive(stores)...)
 		f.do(d.waitForOthers(h))
 	case cause == "low-space":
-		unwell("{is|are} low on space", space, "free space on "+stores.String())
+		unwell("{is|are} low on space", space, advice.Text("free space on "+stores.String()))
 		f.Risk = RiskLowSpace
 	case cause == "busy-targets":
-		unwell("{is|are} busy", d.load, "check disk and CPU of "+stores.String())
+		unwell("{is|are} busy", d.load, advice.Text("check disk and CPU of "+stores.String()))
 	case cause == "labels-or-isolation":
-		f.Summary += cannot + d.wrongLabels(f, holds)
+		f.Summary = cannot + d.wrongLabels(f, holds)
 	case cause == "tiflash-replicas":
-		f.Summary += cannot + d.alterTables(f, holds)
+		f.Summary = cannot + d.alterTables(f, holds)
 	default:
-		f.Summary += cannot + d.shortage(f, holds)
+		f.Summary = cannot + d.shortage(f, holds)
 	}
 
+	f.Variant = "no-target"
 	if !slices.ContainsFunc(holds, d.lasts) {
-		f.Result = warning
+		f.Result, f.Variant = warning, "waits-for-target"
 	}
 
 	if h.Reason == placement.NoTarget {
@@ -735,8 +763,8 @@ func (d *inquiry) shortage(f *draft, holds holdList) string {
 	engine, n := d.engineFor(h), mostMissing(holds)
 
 	f.needed = n
-	f.do(d.revive(d.staying.of(engine).that(d.silent))...).
-		do(d.staysInstead(h, n)...)
+	f.advise(d.revive(d.staying.of(engine).that(d.silent))...).
+		advise(d.staysInstead(h, n)...)
 
 	f.do(d.another(h, 1, false) + cluster.Word(n, "", " (each one counts)"))
 
@@ -889,14 +917,17 @@ func (d *inquiry) alterTables(f *draft, holds holdList) string {
 
 	var statements, rules []string
 
+	hasUnnamed := false
+
 	for _, h := range holds {
+		hasUnnamed = hasUnnamed || d.Tables[tableOf(h)].Name == ""
 		rules = lists.AppendNew(rules, h.Rule)
 		statements = lists.AppendNew(statements, fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
 			cmp.Or(d.Tables[tableOf(h)].Name, "..."), d.ruleFor(h).Count-max(1, h.Missing)))
 	}
 
 	sql := strings.Join(statements[:min(len(statements), few)], "; ")
-	if len(statements) > few || strings.Contains(sql, "...") {
+	if len(statements) > few || hasUnnamed {
 		sql += fmt.Sprint(". Their names: SELECT table_schema, table_name ",
 			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
 	}
@@ -990,16 +1021,16 @@ func (d *inquiry) fewerReplicas(missing int) string {
 
 // staysInstead returns the ways to keep a leaving store, so that it takes the Regions of the
 // others: the last ones of the subjects, as many as are missing, or any other.
-func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []string) {
+func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []advice.Advice) {
 	asked := d.subjects.of(d.engineFor(h))
 	spare := asked[min(len(asked), max(1, len(asked)-max(1, missing))):]
 	others := d.all.of(d.engineFor(h)).that((*cluster.Store).Leaving).without(asked)
 
 	for _, s := range d.able(cluster.Vote, slices.Concat(spare, others)) {
 		if s.Leaving() {
-			ways = append(ways, d.ebb("cancel-offline", s))
+			ways = append(ways, d.command(advice.CancelOffline, s).Advice())
 		} else {
-			ways = append(ways, fmt.Sprintf("take out store %d later", s.ID))
+			ways = append(ways, advice.New("take out store %d later", s.ID))
 		}
 	}
 
@@ -1014,6 +1045,7 @@ func tooFewStores(d *inquiry) {
 	if some := d.holds.because(placement.Undecided); some != nil && d.planned != nil {
 		d.ofRegions(undecided, some.regions(),
 			"%s could get stuck, depending on which replicas PD moves first").
+			variant("may-get-stuck").
 			do(d.another(some[0], 1, true))
 	}
 }
@@ -1035,12 +1067,14 @@ func (d *inquiry) room() {
 	case o.Room == cluster.No && stores != nil:
 		f = d.ofStores(problem, stores, space,
 			"not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
-			need, cluster.FormatBytes(uint64(max(0, o.Full.Have))))
+			need, cluster.FormatBytes(uint64(max(0, o.Full.Have)))).
+			variant("does-not-fit")
 
 	case o.Room == cluster.CannotTell && stores != nil:
 		f = d.ofStores(warning, stores, space,
 			"space is tight: %[2]s only just fit on %[1]s, if at all",
-			need)
+			need).
+			variant("tight")
 		if d.planned != nil {
 			f.Result = undecided
 		}
@@ -1051,7 +1085,8 @@ func (d *inquiry) room() {
 		f = d.ofStores(warning, stores, space,
 			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, "+
 				"and its loss can then lose data",
-			cluster.FormatBytes(uint64(o.Misplaced)))
+			cluster.FormatBytes(uint64(o.Misplaced))).
+			variant("replicas-share-location")
 
 	default:
 		return
@@ -1065,7 +1100,8 @@ func (d *inquiry) room() {
 	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
 
 	f.Risk = RiskLowSpace
-	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String(), d.keepSubject())
+	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String()).
+		advise(d.keepSubject())
 }
 
 // evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
@@ -1106,14 +1142,15 @@ func evictedTargets(d *inquiry) {
 	case stuck.Count > 0:
 		f = d.ofRegions(problem, stuck,
 			"%s cannot leave: no other store may lead {it|them}, %s",
-			with)
+			with).
+			variant("no-new-leader")
 
 	case some.Count > 0 && d.planned != nil:
-		f = d.ofRegions(undecided, some, unsure, with)
+		f = d.ofRegions(undecided, some, unsure, with).variant("may-get-stuck")
 	case len(evicted) == 0:
 		return
 	case d.stands && d.most(some.Count):
-		f = d.ofRegions(problem, some, unsure, with)
+		f = d.ofRegions(problem, some, unsure, with).variant("may-get-stuck")
 	default:
 		f = d.say(note, "evict-leader keeps leaders off %s", cluster.StoresText(evicted))
 		cure = "if no store is being restarted: " + cure
@@ -1204,10 +1241,11 @@ func addPeerLimit(d *inquiry) {
 		"store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
 		why("stores/limit: add-peer of store %d is %g", first.ID, limit)
 
-	f.Stores = slowest.Stores
+	f.Stores, f.SpeedOnly = slowest.Stores, true
 
 	if crawls && d.begun {
 		f.Result, f.Blocked = problem, d.remaining
+		f.Variant, f.SpeedOnly = "near-zero", false
 	}
 
 	raise := func(stores storeList, rate float64) string {
@@ -1230,7 +1268,7 @@ func addPeerLimit(d *inquiry) {
 				moreLoad, limit))
 
 	default:
-		f.do(d.ebb("tune apply")).
+		f.advise(d.command(advice.TuneApply).Advice()).
 			risk(moreLoad + "; it slows down when they answer slower")
 	}
 }
@@ -1257,6 +1295,7 @@ func removePeerLimit(d *inquiry) {
 	d.ofStores(warning, low, d.heartbeat,
 		"the remove-peer limit of %s is %.0f; PD had removed this limit",
 		d.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
+		speedOnly().
 		why("stores/limit; setting the limit of all stores at once does that (pd#7091)").
 		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
 }
@@ -1284,6 +1323,7 @@ func oldLimits(d *inquiry) {
 
 	if facts != nil && d.remaining > 0 {
 		f := d.say(warning, "settings from before PD 5.3 slow down the scale-in").
+			speedOnly().
 			do(strings.Join(commands, "; ")).
 			risk(moreLoad)
 
@@ -1295,6 +1335,7 @@ func oldLimits(d *inquiry) {
 // seconds for each MiB (6.1.4 and later).
 func bigRegions(d *inquiry) {
 	d.ofRegions(warning, d.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
+		speedOnly().
 		do("split it first: " + d.pdctl("operator add split-region %d --policy=scan",
 			cmp.Or(d.Big.Examples...))).
 		risk("reads the whole Region once to find the middle")
@@ -1338,6 +1379,7 @@ func pdRestarted(d *inquiry) {
 	f := d.say(warning,
 		"the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
 		cluster.FormatDuration(max(d.ReadAt.Sub(d.PDStarted), 0))).
+		speedOnly().
 		why("status: start_timestamp %s", d.PDStarted.UTC().Format("15:04:05Z")).
 		do("wait, and look again")
 
@@ -1381,14 +1423,14 @@ func (d *inquiry) waitInVain(group []Futile) {
 	}
 
 	state := "{sends|send} no heartbeats"
-	next := "nothing: a scale-in cancels them"
+	next := advice.Text("nothing: a scale-in cancels them")
 
 	switch {
 	case !group[0].Dead:
 		state = "{gets|get} no data from the other stores"
 		next = d.withoutIgnored(awaited)
 	case d.begun:
-		next = "cancel them: " + d.ebb("scale-in", d.subjects.without(d.planned)...)
+		next = advice.New("cancel them: %v", d.command(advice.ScaleIn, d.subjects.without(d.planned)...))
 	}
 
 	if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
@@ -1402,7 +1444,7 @@ func (d *inquiry) waitInVain(group []Futile) {
 			all.Count, awaited.in("%s, which "+state)).
 			on(awaited, d.heartbeat).
 			blocks(blocked).
-			do(next)
+			advise(next)
 	}
 }
 
@@ -1423,19 +1465,19 @@ func (d *inquiry) keeps(id cluster.RegionID, awaited cluster.StoreID) bool {
 
 // withoutIgnored returns the way out where the others ignore a store: PD goes on choosing it until
 // it leaves, or the others have started anew.
-func (d *inquiry) withoutIgnored(ignored storeList) string {
+func (d *inquiry) withoutIgnored(ignored storeList) advice.Advice {
 	if d.able(cluster.Vote, ignored) == nil { // it hangs or is cut off, and no other store is to blame
-		return finding.Choose(1, d.revive(ignored)...)
+		return advice.OneOf(d.revive(ignored)...)
 	}
 
 	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV)).without(ignored)
 
 	if ignored.without(d.subjects) == nil || len(others) >= d.replication.MaxReplicas {
-		return fmt.Sprintf("cancel them, and take %s out as well: %s",
-			ignored, d.ebb("scale-in", ignored...))
+		return advice.New("cancel them, and take %s out as well: %s",
+			ignored, d.command(advice.ScaleIn, ignored...))
 	}
 
-	return fmt.Sprintf("restart the other TiKV stores, one after the other; they ignore %s until then",
+	return advice.New("restart the other TiKV stores, one after the other; they ignore %s until then",
 		ignored)
 }
 
@@ -1499,7 +1541,8 @@ func (d *inquiry) slowOperators(all []Wait) {
 	case first.Data &&
 		strings.HasPrefix(first.Step, transferLeader): // PD chooses it again and again (pd#1649)
 		say("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
-			do("let PD choose other stores: " + d.ebb("scale-in", d.subjects.without(d.planned)...) + " --evict-leader")
+			advise(advice.New("let PD choose other stores: %v",
+				d.command(advice.ScaleIn, d.subjects.without(d.planned)...).With(advice.EvictLeader)))
 
 	case first.Data:
 		say("{waits|wait} for data on %[2]s").
@@ -1539,8 +1582,8 @@ func (d *inquiry) noOperator() {
 			", though other stores can take {it|them}")
 
 		f.why("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
-			do("move one by hand, after which PD goes on: " +
-				d.ebb("scale-in", d.stores(d.movement.Stores...)...))
+			advise(advice.New("move one by hand, after which PD goes on: %v",
+				d.command(advice.ScaleIn, d.stores(d.movement.Stores...)...)))
 
 	default:
 		d.lastResort(f, d.holds)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
@@ -64,10 +65,34 @@ type Process struct {
 }
 
 // ailment is why a process sends no heartbeats. In its texts, HOST, SYSTEMCTL, UNIT, UNITS,
-// CLUSTER, IDS, SINCE and TRIES stand for what is true of the stores that have it.
+// SINCE and TRIES stand for what is true of the stores that have it.
 type ailment struct {
-	says string // follows the name of the store
-	next string
+	says string   // follows the name of the store
+	next []remedy // alternatives
+}
+
+// remedy is a template of advice: a text, optionally followed by a command and more text.
+type remedy struct {
+	text    string
+	command advice.Command // without cluster and stores
+	after   string
+}
+
+// manual returns a remedy that needs no command of ebb.
+func manual(text string) []remedy { return []remedy{{text: text}} }
+
+// complete returns the advice for some stores.
+func (r remedy) complete(filled *strings.Replacer, flags string, ids []cluster.StoreID) advice.Advice {
+	if r.command.Action == "" {
+		return advice.Text(filled.Replace(r.text))
+	}
+
+	r.command.Cluster = flags
+	if r.command.Action != advice.PDHealth { // which takes no stores
+		r.command.Stores = ids
+	}
+
+	return advice.New("%s%v%s", filled.Replace(r.text), r.command, r.after)
 }
 
 // startError is a way in which a TiKV does not start.
@@ -77,23 +102,30 @@ type startError struct {
 
 	// cause is for the first line, and means says more about it.
 	cause, means string
-	next         string
+	next         []remedy
 
 	// passes is set if it can be over by the next start, of itself.
 	passes bool
 }
 
 const (
-	damaged   = "its data is damaged"
-	writeOff  = "ebb force-remove CLUSTER -N IDS"
-	checkDisk = "check the disk, on HOST: dmesg | tail"
-	keepDisk  = "keep its disk: it can have the last copy of some data. What would be lost with it: " +
-		writeOff + " --dry-run"
-	moreFiles = "on HOST: set LimitNOFILE=1000000 in UNIT, " +
-		"then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT"
+	damaged = "its data is damaged"
 	reload  = " with tiup cluster edit-config, then tiup cluster reload"
 	unfence = "on HOST: SYSTEMCTL unmask UNIT && mv UNITS/UNIT.ebb-fenced UNITS/UNIT && " +
 		"SYSTEMCTL daemon-reload && SYSTEMCTL enable --now UNIT"
+)
+
+var (
+	forceRemove = advice.Command{Action: advice.ForceRemove}
+
+	writeOff  = []remedy{{command: forceRemove}}
+	checkDisk = manual("check the disk, on HOST: dmesg | tail")
+	keepDisk  = []remedy{{
+		text:    "keep its disk: it can have the last copy of some data. What would be lost with it: ",
+		command: forceRemove.With(advice.DryRun),
+	}}
+	moreFiles = manual("on HOST: set LimitNOFILE=1000000 in UNIT, " +
+		"then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT")
 )
 
 // startErrors go by the words of TiKV (5.0 to master) and of PD's answer to it. Those that are
@@ -117,7 +149,7 @@ var startErrors = []startError{
 	{"Too many open files", "too many open files", "", moreFiles, false},
 	{
 		"o space left on device", "no space left on device", "",
-		"free space on HOST; systemd then starts the store", true,
+		manual("free space on HOST; systemd then starts the store"), true,
 	},
 	{
 		"disk probe timed out", "disk probe timed out",
@@ -133,7 +165,10 @@ var startErrors = []startError{
 	{
 		"cluster ID mismatch", "cluster ID mismatch",
 		"its data is that of another cluster, or it was started with the PD of another cluster",
-		"on HOST: compare --pd in scripts/run_tikv.sh with ebb pd health CLUSTER, and check the mounts",
+		[]remedy{{
+			"on HOST: compare --pd in scripts/run_tikv.sh with ",
+			advice.Command{Action: advice.PDHealth}, ", and check the mounts",
+		}},
 		false,
 	},
 	{
@@ -153,25 +188,25 @@ var startErrors = []startError{
 	},
 	{
 		"another instance|ddress already in use", "another process uses its port or its directory", "",
-		"on HOST: find the other process with ss -tlnp, and stop it", true,
+		manual("on HOST: find the other process with ss -tlnp, and stop it"), true,
 	},
 	{
 		"ermission denied", "permission denied", "",
-		"on HOST: give the directories of the store to the user of UNIT", false,
+		manual("on HOST: give the directories of the store to the user of UNIT"), false,
 	},
 	{
 		"should compatible with version", "its version is older than the cluster's", "",
-		"upgrade TiKV on HOST to the version of the others", false,
+		manual("upgrade TiKV on HOST to the version of the others"), false,
 	},
 	{
 		"label configuration is incorrect|key matching the label was not found",
 		"its labels do not match PD's location-labels", "",
-		"set server.labels of the store" + reload, false,
+		manual("set server.labels of the store" + reload), false,
 	},
 	{
 		"have been changed, former", "its directories were changed",
 		"",
-		"set the directories back" + reload, false,
+		manual("set the directories back" + reload), false,
 	},
 }
 
@@ -185,7 +220,7 @@ func findError(line string) startError {
 
 	return startError{
 		"", strconv.Quote(plain(line)), "",
-		"look at the end of log/tikv.log in its deploy directory on HOST", true,
+		manual("look at the end of log/tikv.log in its deploy directory on HOST"), true,
 	}
 }
 
@@ -241,19 +276,22 @@ func (h *Process) ailment() ailment {
 	case h.State == "masked" && h.Running:
 		return ailment{
 			"{is|are} not fenced: UNIT is masked on HOST, but a process still runs there",
-			"end the process on HOST; this command shows it: ebb fence CLUSTER -N IDS --dry-run",
+			[]remedy{{
+				text:    "end the process on HOST; this command shows it: ",
+				command: advice.Command{Action: advice.Fence}.With(advice.DryRun),
+			}},
 		}
 
 	case h.State == "masked":
 		return ailment{
 			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
-			finding.Choose(1, unfence, "if its data is of no use: "+writeOff),
+			[]remedy{{text: unfence}, {text: "if its data is of no use: ", command: forceRemove}},
 		}
 
 	case h.Stopped:
 		return ailment{
 			"{is|are} frozen: {its process on HOST was|their processes on HOST were} stopped with SIGSTOP",
-			"on HOST: kill -CONT " + strconv.Itoa(h.PID),
+			manual("on HOST: kill -CONT " + strconv.Itoa(h.PID)),
 		}
 
 	case h.DiskHangs:
@@ -261,17 +299,17 @@ func (h *Process) ailment() ailment {
 	case h.Unmounted != "" && !h.Serves():
 		return ailment{
 			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
-			"on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT",
+			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
 		}
 
 	case h.Full != "" && e.passes:
 		return ailment{
 			fmt.Sprintf("{does|do} not start: %s on HOST is full, %s of %s free",
 				h.Full, cluster.FormatBytes(h.FullFree), cluster.FormatBytes(h.FullSize)),
-			fmt.Sprintf(
+			manual(fmt.Sprintf(
 				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
 					"To see what uses the space: du -xhd2 %[1]s | sort -h | tail",
-				shellword.Quote(h.Full)),
+				shellword.Quote(h.Full))),
 		}
 
 	case h.LastError != "":
@@ -279,26 +317,26 @@ func (h *Process) ailment() ailment {
 	case h.Running && h.Ready.Before(h.Since):
 		return ailment{
 			"{is|are} starting since SINCE on HOST",
-			"wait, and look at log/tikv.log in its deploy directory on HOST",
+			manual("wait, and look at log/tikv.log in its deploy directory on HOST"),
 		}
 
 	case h.Running:
 		return ailment{"{runs|run} on HOST, but PD receives no heartbeats",
-			"check the network between HOST and PD"}
+			manual("check the network between HOST and PD")}
 	case h.Result == "oom-kill":
 		return ailment{
 			"{does|do} not stay up: HOST is out of memory",
-			"free memory on HOST, or lower storage.block-cache.capacity",
+			manual("free memory on HOST, or lower storage.block-cache.capacity"),
 		}
 
 	case h.Down():
 		return ailment{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
-			"on HOST: SYSTEMCTL start UNIT"}
+			manual("on HOST: SYSTEMCTL start UNIT")}
 	}
 
 	return ailment{
 		"{does|do} not start: {its process on HOST exits, and its log names|their processes on HOST exit, and their logs name} no reason",
-		"on HOST: journalctl -u UNIT -n 50",
+		manual("on HOST: journalctl -u UNIT -n 50"),
 	}
 }
 
@@ -318,13 +356,14 @@ func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Fin
 	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
 		first := hosts[ids[0]]
 		a := first.ailment()
-		filled := fill(flags, ids, hosts)
+		filled := fill(ids, hosts)
+		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.complete(filled, flags, ids) })
 
 		f := finding.Finding{
 			Result:  problem,
 			Stores:  ids,
 			Summary: cluster.StoresText(ids) + " " + filled.Replace(agree(len(ids), a.says)),
-			Next:    filled.Replace(a.next),
+			Next:    advice.OneOf(ways...),
 		}
 
 		if means := findError(first.LastError).means; means != "" {
@@ -346,12 +385,19 @@ func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Fin
 }
 
 // sooner orders two cures. To write a store off takes longest, and can lose data.
-func sooner(a, b string) int {
-	return strings.Count(a, "ebb force-remove") - strings.Count(b, "ebb force-remove")
+func sooner(a, b advice.Advice) int {
+	switch slowA, slowB := a.Recommends(advice.ForceRemove), b.Recommends(advice.ForceRemove); {
+	case slowA == slowB:
+		return 0
+	case slowA:
+		return 1
+	default:
+		return -1
+	}
 }
 
 // fill completes the texts of an ailment for the stores that have it.
-func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
+func fill(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
 	var names []string
 	for _, id := range ids {
 		names = append(names, hosts[id].Name)
@@ -383,7 +429,7 @@ func fill(flags string, ids []cluster.StoreID, hosts map[cluster.StoreID]Process
 	}
 
 	return strings.NewReplacer(
-		"CLUSTER", flags, "IDS", cluster.Join(ids, ","), "HOST", strings.Join(names, ", "),
+		"HOST", strings.Join(names, ", "),
 		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
 }
 

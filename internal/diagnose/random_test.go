@@ -45,7 +45,7 @@ func TestNeverWellWhileRegionsStay(t *testing.T) {
 
 		stay := r.Outlook.Stay(0)
 		for _, f := range r.Causes {
-			if f.Result == finding.Problem && f.Next != "" {
+			if f.Result == finding.Problem && !f.Next.IsZero() {
 				stay -= f.Blocked
 				seen[f.ID]++
 			}

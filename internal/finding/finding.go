@@ -4,12 +4,10 @@
 package finding
 
 import (
-	"cmp"
-	"fmt"
-	"strings"
+	"slices"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
-	"ebb/internal/lists"
 )
 
 // Result is what a check says. The zero value is Unknown, so that a check that forgets
@@ -33,6 +31,9 @@ func (r Result) String() string { return resultNames[r] }
 // MarshalText writes the result by name.
 func (r Result) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
+// Inconclusive is the Variant of a finding whose check could not read its input.
+const Inconclusive = "inconclusive"
+
 // Finding is what one check found.
 type Finding struct {
 	// ID is the number of the check's page, such as "D10"; "" for the checks of verbs that
@@ -50,10 +51,10 @@ type Finding struct {
 	Evidence []string           `json:"evidence,omitempty"`
 	Stores   []cluster.StoreID  `json:"stores,omitempty"`
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
-	// Next is what to type or do next, "" when there is nothing to do; see Choose for
-	// several ways. Danger is what that could harm, "" for nothing.
-	Next   string `json:"next,omitempty"`
-	Danger string `json:"danger,omitempty"`
+	// Next is what to type or do next, absent when there is nothing to do. Danger is what that could
+	// harm, "" for nothing.
+	Next   advice.Advice `json:"next,omitzero"`
+	Danger string        `json:"danger,omitempty"`
 	// Risk names the risk that --accept-risk takes to go on in spite of a Problem or of a
 	// check that could not look; "" when nothing can override it.
 	Risk string `json:"risk,omitempty"`
@@ -61,34 +62,47 @@ type Finding struct {
 	Accepted bool `json:"accepted,omitempty"`
 	// Doc is the page about it, "" when there is none.
 	Doc string `json:"doc,omitempty"`
+
+	// Variant tells apart the dangers that one check can report. It is part of the Key, which is
+	// stored with an approval, so it must stay stable.
+	Variant string `json:"-"`
+	// Concerns are the stores that belong to the Key in addition to Stores.
+	Concerns []cluster.StoreID `json:"-"`
+	// SpeedOnly is set if the finding reports no danger, only that Regions will move slowly.
+	SpeedOnly bool `json:"-"`
 }
 
-const oneOf = "one of these:"
+// Hint returns Next on one line.
+func (f *Finding) Hint() string { return f.Next.Line() }
 
-// Choose lists ways forward, of which n are needed, one in a line. A way can be such a list itself.
-// An empty one is left out.
-func Choose(n int, ways ...string) string {
-	ways = lists.Without(ways, func(way string) bool { return way == "" })
-	if len(ways) < 2 {
-		return cmp.Or(ways...)
-	}
-
-	text := oneOf
-	if n > 1 {
-		text = fmt.Sprintf("%d of these:", n)
-	}
-
-	for _, way := range ways {
-		text += "\n- " + strings.TrimPrefix(way, oneOf+"\n- ")
-	}
-
-	return text
+// Key identifies the danger that a finding reports, independently of its wording and its numbers.
+type Key struct {
+	// Kind is the name of the check, followed by "/" and a variant if the check has several.
+	Kind string `json:"kind"`
+	// Stores are the stores that the danger concerns, in ascending order; none for the whole cluster.
+	Stores []cluster.StoreID `json:"stores,omitempty"`
 }
 
-// Hint is Next on one line.
-func (f *Finding) Hint() string {
-	text := strings.TrimPrefix(f.Next, oneOf+"\n- ")
-	return strings.ReplaceAll(strings.Replace(text, ":\n- ", ": ", 1), "\n- ", "; or ")
+// Key returns the key of the finding.
+func (f *Finding) Key() Key {
+	key := Key{Kind: f.Name}
+	if f.Variant != "" {
+		key.Kind += "/" + f.Variant
+	}
+
+	key.Stores = slices.Concat(f.Stores, f.Concerns)
+	slices.Sort(key.Stores)
+	key.Stores = slices.Compact(key.Stores)
+
+	return key
+}
+
+// Covers reports whether an operator who accepted k has also accepted other: both are of the same
+// kind, and other concerns no further store.
+func (k Key) Covers(other Key) bool {
+	isNew := func(id cluster.StoreID) bool { return !slices.Contains(k.Stores, id) }
+
+	return k.Kind == other.Kind && !slices.ContainsFunc(other.Stores, isNew)
 }
 
 // Blocks reports whether the finding stops a change.

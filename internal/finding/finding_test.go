@@ -3,15 +3,32 @@ package finding_test
 import (
 	"testing"
 
+	"ebb/internal/cluster"
 	"ebb/internal/finding"
 )
 
-// A fenced store that Regions need has two ways back, beside the one without its data.
-func TestChoicesInOneList(t *testing.T) {
+func TestKeyCovers(t *testing.T) {
 	t.Parallel()
 
-	got := finding.Choose(1, finding.Choose(1, "unmask its unit", "remove it"), "go on without its data")
-	if want := "one of these:\n- unmask its unit\n- remove it\n- go on without its data"; got != want {
-		t.Errorf("says\n%s\nwant\n%s", got, want)
+	key := func(variant string, stores ...cluster.StoreID) finding.Key {
+		f := finding.Finding{Name: "fault-tolerance", Variant: variant, Concerns: stores}
+		return f.Key()
+	}
+
+	accepted := key("zone", 6, 4, 5)
+
+	for _, tt := range []struct {
+		name  string
+		later finding.Key
+		want  bool
+	}{
+		{"same stores", key("zone", 4, 5, 6), true},
+		{"one of the stores", key("zone", 5), true},
+		{"a further store", key("zone", 5, 7), false},
+		{"another variant", key("host", 5), false},
+	} {
+		if got := accepted.Covers(tt.later); got != tt.want {
+			t.Errorf("%s: %v covers %v = %t, want %t", tt.name, accepted, tt.later, got, tt.want)
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/pdclient"
@@ -177,7 +178,7 @@ func findingsOf(b *Backup) []finding.Finding {
 				Name:    "backup",
 				Result:  finding.Warning,
 				Summary: w.summary,
-				Next:    w.next,
+				Next:    advice.Text(w.next),
 			})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 )
@@ -69,7 +70,7 @@ func (h *Health) Judge() {
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
 		h.outage("no-space", "PD cannot write: its database has reached the quota",
-			"shrink the database and end the alarm: docs/metadata.md has the commands")
+			advice.Text("shrink the database and end the alarm: docs/metadata.md has the commands"))
 
 	case len(h.In(Up)) == 0:
 		h.withoutWrites()
@@ -98,27 +99,27 @@ func (h *Health) withoutWrites() {
 	switch {
 	case h.Clock.Advances && len(h.In(Silent, ReadOnly)) > 0:
 		h.found(finding.Warning, "slow",
-			"PD works, but slowly: it saves its timestamps, but answers no write in time", checkLoad)
+			"PD works, but slowly: it saves its timestamps, but answers no write in time", advice.Text(checkLoad))
 
 	case len(silent) == total:
-		h.outage("no-quorum", "PD does not answer", finding.Choose(needed, fixes...))
+		h.outage("no-quorum", "PD does not answer", advice.Choose(needed, fixes...))
 
 	case needed > 0:
 		h.outage("no-quorum",
 			fmt.Sprintf("PD cannot write: %d of its %d members do not answer", len(silent), total),
-			finding.Choose(needed, fixes...))
+			advice.Choose(needed, fixes...))
 
 	case len(h.In(ReadOnly)) == 0:
-		h.found(finding.Unknown, "untested", "Cannot tell whether PD can write", untested[0].Fix)
+		h.found(finding.Unknown, "untested", "Cannot tell whether PD can write", advice.Text(untested[0].Fix))
 
 	case leader < 0:
 		h.outage("no-leader", "PD cannot write: its members answer, but they have no leader",
-			"check the disks of the members, and the network between their peer ports (usually 2380)")
+			advice.Text("check the disks of the members, and the network between their peer ports (usually 2380)"))
 
 	default:
 		m := h.Members[leader]
 		h.outage("write-hangs", "PD cannot write: its leader "+m.Name+" answers, but stores nothing",
-			"check the disk of "+m.Address+": is it full, or does it hang?")
+			advice.Text("check the disk of "+m.Address+": is it full, or does it hang?"))
 	}
 }
 
@@ -136,21 +137,21 @@ func (h *Health) withWrites() {
 	case h.Clock.Behind > 5*time.Second:
 		h.found(finding.Warning, "clock-behind",
 			fmt.Sprintf("PD works, but its clock is %s behind its timestamps", h.Clock.Behind),
-			"check the time on the hosts of PD (NTP)",
+			advice.Text("check the time on the hosts of PD (NTP)"),
 			"locks of transactions that were cut off stay until the clock has caught up")
 
 	case !h.Clock.Advances:
 		h.outage("clock", "PD can write, but its clock stands still",
-			"read the log of PD's leader, or of the TSO servers if there are any; "+
-				"another member of PD takes over with: pd-ctl member leader resign")
+			advice.Text("read the log of PD's leader, or of the TSO servers if there are any; "+
+				"another member of PD takes over with: pd-ctl member leader resign"))
 
 	case len(h.In(Up, ReadOnly, Untested)) < quorum:
 		h.found(finding.Unknown, "unreached", "PD works, but "+names+" cannot be reached from here",
-			"run this on a host that reaches all members")
+			advice.Text("run this on a host that reaches all members"))
 
 	case len(failed) > 0:
 		h.found(finding.Problem, "member-failed", "PD works, but without "+names,
-			finding.Choose(len(failed), fixes...),
+			advice.Choose(len(failed), fixes...),
 			fmt.Sprintf("%d members work, and PD needs %d", len(h.Members)-len(failed), quorum))
 
 	case len(untested) > 0:
@@ -158,26 +159,26 @@ func (h *Health) withWrites() {
 			finding.Unknown,
 			"untested",
 			"PD works, but not all members can be tested",
-			untested[0].Fix,
+			advice.Text(untested[0].Fix),
 		)
 
 	case slowest.Write >= time.Second: // a healthy PD needs some milliseconds
 		h.found(finding.Warning, "slow",
 			fmt.Sprintf("PD works, but slowly: a write through %s took %.1fs",
 				slowest.Name, slowest.Write.Seconds()),
-			checkLoad)
+			advice.Text(checkLoad))
 
 	default:
 		h.found(
 			finding.OK,
 			"healthy",
 			"PD is healthy: all members accept writes, and the TSO advances",
-			"",
+			advice.Advice{},
 		)
 	}
 }
 
-func (h *Health) found(result finding.Result, name, summary, next string, evidence ...string) {
+func (h *Health) found(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
 	h.Finding = finding.Finding{
 		Name:     name,
 		Result:   result,
@@ -187,7 +188,7 @@ func (h *Health) found(result finding.Result, name, summary, next string, eviden
 	}
 }
 
-func (h *Health) outage(name, summary, next string) {
+func (h *Health) outage(name, summary string, next advice.Advice) {
 	h.found(
 		finding.Problem,
 		name,
@@ -198,10 +199,10 @@ func (h *Health) outage(name, summary, next string) {
 }
 
 // describe returns the names of some members, and what brings each one back.
-func describe(members []Probe) (names string, fixes []string) {
+func describe(members []Probe) (names string, fixes []advice.Advice) {
 	var each []string
 	for _, m := range members {
-		each, fixes = append(each, m.Name), append(fixes, m.Fix)
+		each, fixes = append(each, m.Name), append(fixes, advice.Text(m.Fix))
 	}
 
 	return strings.Join(each, " and "), fixes

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/decommission"
 	"ebb/internal/shellword"
 	"ebb/sshexec"
@@ -52,7 +53,7 @@ func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (
 		Inventory: cmp.Or(sess.Topology, new(topology.Topology)),
 		Record:    sess.State,
 		Actor:     sess.Env.Actor,
-		PruneWith: "ebb prune " + sess.Flags + ssh.Flags(),
+		PruneWith: advice.Prune.On(sess.Flags + ssh.Flags()),
 		Now:       sess.Env.Now,
 		Sleep:     sess.Env.Sleep,
 		Say:       sess.Env.Notifier.Note,
