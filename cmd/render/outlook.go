@@ -128,8 +128,8 @@ func duration(o *placement.Outlook, tuned bool) []string {
 		return []string{most, own.Basis}
 	}
 
-	if strings.HasSuffix(most, " min") {
-		least = strings.TrimSuffix(least, " min")
+	if _, unit := cluster.RoundEstimate(own.TimeLeft); unit != "" { // both are in minutes
+		least, _ = cluster.RoundEstimate(best)
 	}
 
 	between := "between " + least + " and " + most
@@ -142,9 +142,9 @@ func duration(o *placement.Outlook, tuned bool) []string {
 
 // estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
 func estimate(d time.Duration) string {
-	text := strings.TrimPrefix(cluster.FormatEstimate(d), "about ")
+	amount, unit := cluster.RoundEstimate(d)
 
-	return strings.Replace(text, "a minute", "1 min", 1)
+	return amount + unit
 }
 
 // afterwards says what one more failure would do to the Regions that move. What is worse than

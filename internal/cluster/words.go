@@ -91,20 +91,30 @@ func StoreName(id StoreID, address string) string {
 // "about 1h23m". No estimate is good to the second, and what the store limits allow in
 // seconds takes PD a minute.
 func FormatEstimate(d time.Duration) string {
+	if d.Round(30*time.Second) <= time.Minute {
+		return "about a minute"
+	}
+
+	amount, unit := RoundEstimate(d)
+
+	return "about " + amount + unit
+}
+
+// RoundEstimate returns an estimate in two parts: "2.5" and " min", or "1h23m" and no unit. The
+// least that it returns is one minute.
+func RoundEstimate(d time.Duration) (amount, unit string) {
 	half := d.Round(30 * time.Second).Minutes()
 	minutes := int(d.Round(time.Minute).Minutes())
 	switch {
-	case half <= 1:
-		return "about a minute"
 	case half < 4:
-		return fmt.Sprintf("about %g min", half)
+		return fmt.Sprintf("%g", max(half, 1)), " min"
 	case minutes < 60:
-		return fmt.Sprintf("about %d min", minutes)
+		return strconv.Itoa(minutes), " min"
 	case minutes < 24*60:
-		return fmt.Sprintf("about %dh%02dm", minutes/60, minutes%60)
+		return fmt.Sprintf("%dh%02dm", minutes/60, minutes%60), ""
 	}
 
-	return fmt.Sprintf("about %dd%dh", minutes/60/24, minutes/60%24)
+	return fmt.Sprintf("%dd%dh", minutes/60/24, minutes/60%24), ""
 }
 
 // FormatDuration writes a time span in two units at most: "40s", "4m40s", "2h13m",
