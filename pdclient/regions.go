@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -525,10 +524,24 @@ var lastEndKey = regexp.MustCompile(`^"end_key": ?"(\w+)"`)
 // request asks for a page of about so many bytes; 0 if that is not known.
 func (p *pager) request(ctx context.Context, c *Client, key []byte, size int) {
 	path := fmt.Sprintf("/regions/key?key=%s&limit=%d", url.QueryEscape(string(key)), p.size)
-	arrive := sync.OnceValues(func() (*response, error) { return c.do(ctx, apiRequest{path: path, size: size}) })
-	p.key, p.arrive = key, arrive
+	done := make(chan struct{})
 
-	go arrive() //nolint:errcheck // read gets the result
+	var (
+		page *response
+		err  error
+	)
+
+	go func() {
+		defer close(done)
+
+		page, err = c.do(ctx, apiRequest{path: path, size: size})
+	}()
+
+	p.key = key
+	p.arrive = func() (*response, error) {
+		<-done
+		return page, err
+	}
 }
 
 // read returns the Regions from the one with a key on.
