@@ -71,6 +71,10 @@ type Config struct {
 	// has level Info and the attribute change=true, and any other has level Debug. No record contains
 	// a response, an etcd value or a Region key.
 	Logger *slog.Logger
+	// Transport, if set, sends all requests instead of the client's own connections; TLS and UseProxy
+	// do not apply to it. It must call the GotConn hook of [httptrace.ClientTrace] before it sends a
+	// request, because a write that failed before that call is sent again.
+	Transport http.RoundTripper
 }
 
 // Client talks to one PD cluster. It is safe for concurrent use.
@@ -423,11 +427,6 @@ func (c *Client) exchange(
 		"Content-Type": {"application/json"},
 	}
 
-	transport := c.reads
-	if r.changes {
-		transport = c.writes
-	}
-
 	path, _, _ := strings.Cut(r.path, "?")
 	silent := time.AfterFunc(silentAfter, func() { c.config.Slow(path, silentAfter, false) })
 	late := time.AfterFunc(wait, func() {
@@ -441,7 +440,7 @@ func (c *Client) exchange(
 	})
 
 	began := time.Now()
-	resp, err = transport.RoundTrip(req)
+	resp, err = c.transportFor(r).RoundTrip(req)
 	took := time.Since(began)
 
 	silent.Stop()
@@ -464,6 +463,18 @@ func (c *Client) exchange(
 	resp.Body = &patientBody{resp.Body, cancel, c.config.Timeout, c.config.Timeout}
 
 	return resp, true, nil
+}
+
+// transportFor returns the transport that sends r.
+func (c *Client) transportFor(r apiRequest) http.RoundTripper {
+	switch {
+	case c.config.Transport != nil:
+		return c.config.Transport
+	case r.changes:
+		return c.writes
+	}
+
+	return c.reads
 }
 
 // patientBody is the body of an answer of any size. It fails if data arrives too slowly: every

@@ -19,8 +19,13 @@ type FakeEtcd struct {
 	GatewayOff bool
 
 	revision int64
-	versions map[string][]etcdKV // of each key, oldest first; a deleted one has no Key
-	leases   map[int64]bool      // false when they have ended
+	versions map[string][]etcdKV  // of each key, oldest first; a deleted one has no Key
+	leases   map[int64]*etcdLease // nil when they have ended
+}
+
+type etcdLease struct {
+	ttl     time.Duration
+	renewed time.Time
 }
 
 type etcdKV struct {
@@ -59,7 +64,7 @@ func (e *FakeEtcd) set(key []byte, kv etcdKV) {
 }
 
 func (e *FakeEtcd) revoke(lease int64) {
-	e.leases[lease] = false
+	e.leases[lease] = nil
 	e.revision++
 
 	for _, kv := range e.at(e.revision, etcdRange{End: []byte{0}}) {
@@ -97,12 +102,46 @@ func (pd *PD) ExpireLeases() {
 	}
 }
 
+// ExpireStaleLeases ends the leases that were not renewed within their TTL, and deletes their keys.
+func (pd *PD) ExpireStaleLeases() {
+	defer pd.lock()()
+
+	for id, lease := range pd.Etcd.leases {
+		if lease != nil && pd.now().Sub(lease.renewed) > lease.ttl {
+			pd.Etcd.revoke(id)
+		}
+	}
+}
+
+// Delete deletes a key as another program would.
+func (pd *PD) Delete(key string) {
+	defer pd.lock()()
+
+	pd.Etcd.revision++
+	pd.Etcd.set([]byte(key), etcdKV{})
+}
+
+// DurableValues returns the keys below a prefix that have no lease, with their values.
+func (pd *PD) DurableValues(prefix string) map[string]string {
+	defer pd.lock()()
+
+	values := map[string]string{}
+
+	for _, kv := range pd.Etcd.at(pd.Etcd.revision, etcdRange{[]byte(prefix), []byte(prefix + "\xff")}) {
+		if kv.Lease == 0 {
+			values[string(kv.Key)] = string(kv.Value)
+		}
+	}
+
+	return values
+}
+
 // etcdRequest has the fields of all calls.
 type etcdRequest struct {
 	etcdRange
-	Limit, Revision, ID int64 `json:",string"`
-	Serializable        bool
-	Compare             []struct {
+	Limit, Revision, ID, TTL int64 `json:",string"`
+	Serializable             bool
+	Compare                  []struct {
 		Target     string
 		Key, Value []byte
 	}
@@ -140,9 +179,10 @@ func (pd *PD) answerEtcd(call Call, member int) any {
 		out["succeeded"] = e.commit(&in)
 	case "/v3/lease/grant":
 		id := 7587862094893057 + int64(len(e.leases))
-		e.leases[id], out["ID"] = true, fmt.Sprint(id)
+		e.leases[id], out["ID"] = &etcdLease{time.Duration(in.TTL) * time.Second, pd.now()}, fmt.Sprint(id)
 	case "/v3/lease/keepalive":
-		if e.leases[in.ID] {
+		if lease := e.leases[in.ID]; lease != nil {
+			lease.renewed = pd.now()
 			out["result"] = object{"TTL": "15"}
 		}
 	case "/v3/lease/revoke":

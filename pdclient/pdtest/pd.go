@@ -81,6 +81,7 @@ type PD struct {
 	profile Profile
 	tls     *tls.Config
 	servers []*httptest.Server
+	urls    []string // of the members
 
 	mu         sync.Mutex
 	members    []cluster.Member // as they announce themselves
@@ -150,7 +151,7 @@ func Start(p Profile, opts ...Option) *PD {
 	pd.State = State{
 		ClusterID: 7034215976384921731,
 		Limits:    cluster.StoreLimits{},
-		Etcd:      FakeEtcd{revision: 1, versions: map[string][]etcdKV{}, leases: map[int64]bool{}},
+		Etcd:      FakeEtcd{revision: 1, versions: map[string][]etcdKV{}, leases: map[int64]*etcdLease{}},
 		stores:    map[cluster.StoreID]*cluster.Store{},
 		rules:     []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}},
 		config:    defaultConfig(p),
@@ -180,10 +181,14 @@ func Start(p Profile, opts ...Option) *PD {
 		}
 
 		pd.servers[i] = server
+		pd.urls = append(pd.urls, server.URL)
+	}
+
+	for i, address := range pd.urls {
 		pd.members = append(pd.members, cluster.Member{
 			Name:       fmt.Sprint("pd-", i+1),
 			ID:         uint64(i + 1),
-			ClientURLs: []string{server.URL},
+			ClientURLs: []string{address},
 			Version:    pdVersions[p],
 		})
 	}
@@ -211,13 +216,7 @@ func (pd *PD) Edit(edit func(*State)) {
 }
 
 // URLs are the client URLs of all members, the first leader first.
-func (pd *PD) URLs() (urls []string) {
-	for _, server := range pd.servers {
-		urls = append(urls, server.URL)
-	}
-
-	return urls
-}
+func (pd *PD) URLs() []string { return slices.Clone(pd.urls) }
 
 // Close stops the servers and ends requests that hang.
 func (pd *PD) Close() {
