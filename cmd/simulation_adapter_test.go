@@ -1,0 +1,56 @@
+package cmd
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"time"
+
+	"ebb/internal/decommission"
+	"ebb/internal/session"
+	"ebb/internal/ui"
+	"ebb/pdclient"
+	"ebb/sshexec"
+)
+
+// This file is all that the simulation, which is in package cmd_test, knows of package cmd.
+
+// SimulatedSystem is everything outside of one ebb process.
+type SimulatedSystem interface {
+	ui.Prompter
+	http.RoundTripper // reaches PD
+
+	Now() time.Time
+	Sleep(ctx context.Context, d time.Duration) error
+	Dial(ctx context.Context, network, address string) (net.Conn, error)
+	// Connect logs in to "host:port".
+	Connect(ctx context.Context, address string) (SimulatedHost, error)
+}
+
+// SimulatedHost is an SSH connection.
+type SimulatedHost interface {
+	Run(ctx context.Context, c sshexec.Cmd) (string, error)
+}
+
+// RunSimulated runs one command line as actor (user@host) and returns its exit code.
+func RunSimulated(ctx context.Context, system SimulatedSystem, streams *ui.Streams, actor string, args []string) int {
+	env := systemEnv(streams)
+	env.Actor, env.Prompter = actor, system
+	env.Now, env.Sleep, env.Dial = system.Now, system.Sleep, system.Dial
+	env.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return simulatedDialer{system} }
+	env.NewPD = func(config pdclient.Config) (*pdclient.Client, error) {
+		config.Transport = system
+		return pdclient.New(config)
+	}
+
+	return int(run(ctx, env, args))
+}
+
+type simulatedDialer struct{ system SimulatedSystem }
+
+func (simulatedDialer) Close() {}
+
+func (d simulatedDialer) Host(ctx context.Context, address string, _ bool) (decommission.Host, error) {
+	return d.system.Connect(ctx, address)
+}

@@ -1,0 +1,309 @@
+package cmd_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"ebb/cmd"
+	"ebb/internal/ownership/ownershiptest"
+	"ebb/sshexec"
+)
+
+const (
+	tikvUnit = "tikv-20160.service"
+	// successorOffset is added to the ID of a store for the store that replaces it on the same host.
+	successorOffset = 20
+)
+
+// machine is a host with at most one store.
+type machine struct {
+	host  storeID // determines its address and its directories
+	store storeID // 0 for an empty machine
+	files ownershiptest.Files
+
+	installed, active, masked bool // the systemd unit of the store
+
+	down        bool
+	hung        bool // SSH does not respond, but the store runs
+	partitioned bool // the store runs, but does not reach PD
+	switchedOff bool // by the fence hook, and nobody switches it on again
+}
+
+// deploy puts a new machine at the address of host, and starts a store on it.
+func (w *world) deploy(host, id storeID) {
+	files := ownershiptest.Store{
+		ClusterID: clusterID, ID: uint64(id), Address: hostOf(host) + ":20160", PD: hostOf(pdHosts[0]) + ":2379",
+		DeployDir: dirOf(host, "deploy"), DataDir: dirOf(host, "data"), LogDir: dirOf(host, "shared"),
+		Created: time.Now().Add(-24 * time.Hour),
+	}.Files()
+	files[dirOf(host, "unrelated/file")] = ownershiptest.File{Content: "not of the cluster"}
+
+	if slices.Contains(pdHosts, host) {
+		files[dirOf(host, "shared/pd/member/wal")] = ownershiptest.File{Content: "data of PD"}
+	}
+
+	w.machines[host] = &machine{host: host, store: id, files: files, installed: true, active: true}
+	w.disks[id], w.beating[id] = files, true
+	w.storeIDs = append(w.storeIDs, id)
+}
+
+// machineAt returns the machine with an address of the form "host:port", or nil.
+func (w *world) machineAt(address string) *machine {
+	for id, m := range w.machines {
+		if strings.HasPrefix(address, hostOf(id)+":") {
+			return m
+		}
+	}
+
+	return nil
+}
+
+// Dial probes a port.
+func (p *process) Dial(_ context.Context, _, address string) (net.Conn, error) {
+	p.world.mu.Lock()
+	defer p.world.mu.Unlock()
+
+	p.applyFenceHook()
+
+	m := p.world.machineAt(address)
+
+	switch {
+	case m == nil || m.down:
+		return nil, syscall.ETIMEDOUT
+	case !m.active && !strings.HasSuffix(address, ":22"):
+		return nil, syscall.ECONNREFUSED
+	}
+
+	client, server := net.Pipe()
+
+	return client, server.Close()
+}
+
+// Connect implements [cmd.SimulatedSystem].
+func (p *process) Connect(ctx context.Context, address string) (cmd.SimulatedHost, error) {
+	var m *machine
+
+	err := p.interact("ssh login", address, func() error {
+		m = p.world.machineAt(address)
+		if m == nil || m.down || m.hung {
+			return errors.New("no response")
+		}
+
+		return nil
+	})
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), sleep(ctx, 10*time.Second))
+	}
+
+	return &connection{p, m}, nil
+}
+
+// connection is an SSH connection. It breaks when its machine is replaced.
+type connection struct {
+	process *process
+	machine *machine
+}
+
+func (c *connection) isBroken() bool {
+	return c.machine.down || c.machine.hung || c.process.world.machines[c.machine.host] != c.machine
+}
+
+// scriptName recognizes a command of ebb. The scripts have their own tests, with a real shell.
+func scriptName(command sshexec.Cmd) string {
+	text := strings.Join(command.Argv, " ")
+
+	for _, script := range []struct{ name, marker string }{
+		{"evidence", "ebb-collects-evidence"},
+		{"facts", "/proc/net/tcp"},
+		{"find", `'unit\t%s\n'`},
+		{"mask", "ctl mask"},
+		{"stop", "ctl stop"},
+		{"remove-unit", "ctl disable"},
+		{"delete", "rm -rf"},
+		{"rename", "mv -T"},
+	} {
+		if strings.Contains(text, script.marker) {
+			return script.name
+		}
+	}
+
+	return command.Argv[0]
+}
+
+// Run implements [cmd.SimulatedHost].
+func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, error) {
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
+
+	var (
+		output string
+		failed error
+	)
+
+	name := scriptName(command)
+	detail := fmt.Sprint(hostOf(c.machine.host), " ", command.Argv[min(4, len(command.Argv)):min(5, len(command.Argv))])
+
+	err := c.process.interact("ssh "+name, detail, func() error {
+		if c.isBroken() {
+			return errors.New("the connection was lost")
+		}
+
+		output, failed = c.execute(name, command)
+		c.process.world.updateHeartbeats()
+
+		return nil
+	})
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("%w: %w", sshexec.ErrUnreachable, err), sleep(ctx, time.Minute))
+	}
+
+	if name == "delete" {
+		if err := sleep(ctx, 15*time.Second); err != nil {
+			return "", err
+		}
+	}
+
+	return output, failed
+}
+
+func (c *connection) execute(name string, command sshexec.Cmd) (string, error) {
+	m, oracle := c.machine, &c.process.world.oracle
+
+	switch name {
+	case "true":
+	case "evidence":
+		return m.files.Inspect(command, time.Now()), nil
+	case "facts":
+		return m.facts(command.Argv[6:]), nil
+	case "find":
+		if m.files.Has(command.Argv[4] + "/scripts") {
+			return "unit\t" + tikvUnit + "\ndata\t" + dirOf(m.host, "data") + "\nend\n", nil
+		}
+
+		return "end\n", nil
+	case "stop", "mask", "remove-unit":
+		if command.Argv[4] == tikvUnit {
+			oracle.checkUnitChange(c.process, m)
+			m.active = m.active && name == "remove-unit"
+			m.masked = name == "mask" || m.masked && name == "stop"
+			m.installed = m.installed && name != "remove-unit"
+		}
+	case "delete", "rename":
+		return "", c.removeDir(command, name == "rename")
+	default:
+		c.process.world.t.Errorf("the simulated hosts do not implement %q", command.Argv)
+	}
+
+	return "", nil
+}
+
+// removeDir does what the removal script does, including its comparison of the stamp.
+func (c *connection) removeDir(command sshexec.Cmd, rename bool) error {
+	files, dir, newName, stamp := c.machine.files, command.Argv[4], command.Argv[8], command.Argv[10]
+
+	if strings.Contains(command.Argv[2], `$(stamp "./$3")`) && files.Stamp(dir) != stamp {
+		return fmt.Errorf("exit status 1: %s has changed since it was inspected", dir)
+	}
+
+	if files.Has(dir) {
+		c.process.world.oracle.checkDirRemoval(c.process, c.machine, dir, rename)
+	}
+
+	if rename {
+		for _, name := range files.Below(dir) {
+			files[path.Join(path.Dir(dir), newName, strings.TrimPrefix(name, dir))] = files[name]
+		}
+	}
+
+	files.Remove(dir)
+
+	return nil
+}
+
+// facts returns the output of the script that gathers facts about units and directories.
+func (m *machine) facts(args []string) string {
+	var out strings.Builder
+
+	fmt.Fprintf(&out, "now %s\nunits /etc/systemd/system\nmachine %d-%d\nmount /\n",
+		time.Now().Format(time.DateTime), m.host, m.store)
+
+	if m.active {
+		out.WriteString("listener 00000000:4EC0 1\nprocess 42 runs bin/tikv-server\n") // port 20160
+	}
+
+	if m.files.Has(dirOf(m.host, "deploy")) {
+		fmt.Fprintf(&out, "started %s:20160\npds %s:2379\n", hostOf(m.host), hostOf(pdHosts[0]))
+	}
+
+	for _, arg := range args {
+		switch dir := strings.TrimLeft(arg, "+="); {
+		case !path.IsAbs(dir):
+			fmt.Fprintf(&out, "unit %s\n%s", arg, m.unitProperties(arg))
+		case m.files.Has(dir + "/db"):
+			fmt.Fprintf(&out, "dir %s\t%[1]s\texists\t1024\tdata\n", dir)
+		case m.files.Has(dir):
+			fmt.Fprintf(&out, "dir %s\t%[1]s\texists\t1024\t\n", dir)
+		default:
+			fmt.Fprintf(&out, "dir %s\t%[1]s\t\t\t\n", dir)
+		}
+	}
+
+	return out.String() + "end\n"
+}
+
+func (m *machine) unitProperties(name string) string {
+	program := dirOf(m.host, "deploy/scripts/run_tikv.sh")
+	file := "FragmentPath=/etc/systemd/system/" + name + "\n"
+
+	switch {
+	case name == tikvUnit && m.masked:
+		return file + "LoadState=masked\nActiveState=inactive\nUnitFileState=masked\nFenced=" + program + "\n"
+	case name != tikvUnit || !m.installed:
+		return "LoadState=not-found\nActiveState=inactive\n"
+	case m.active:
+		return file + "LoadState=loaded\nActiveState=active\nUnitFileState=enabled\nMainPID=42\nExecStart=" + program + "\n"
+	}
+
+	return file + "LoadState=loaded\nActiveState=inactive\nUnitFileState=enabled\nExecStart=" + program + "\n"
+}
+
+// Dial connects to the status port of the store through the SSH connection.
+func (c *connection) Dial(context.Context, string, string) (net.Conn, error) {
+	w, m := c.process.world, c.machine
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if c.isBroken() || !m.active {
+		return nil, syscall.ECONNREFUSED
+	}
+
+	store, _ := w.pd.Store(m.store)
+	pages := map[string]string{
+		"/config": fmt.Sprintf(`{"storage":{"data-dir":%q},"server":{"advertise-addr":"%s:20160"}}`,
+			dirOf(m.host, "data"), hostOf(m.host)),
+		"/metrics": fmt.Sprintf("tikv_raftstore_region_count{type=\"region\"} %d\n"+
+			"tikv_raftstore_region_count{type=\"leader\"} %d\n", store.RegionCount, store.LeaderCount),
+	}
+	client, server := net.Pipe()
+
+	go func() {
+		defer server.Close()
+
+		if request, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+			fmt.Fprint(server, "HTTP/1.0 200 OK\r\n\r\n", pages[request.URL.Path])
+		}
+	}()
+
+	return client, nil
+}

@@ -1,0 +1,592 @@
+package cmd_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/cluster"
+)
+
+// The oracle verifies the invariants from the state of the world, the command lines and the output. It
+// calls no check of ebb, and reads none of ebb's keys.
+//
+// An event can always happen between the last check and a change, so the oracle blames ebb only for a
+// danger that existed both at the change and at the checkpoint of the process. The checkpoint is the latest
+// of these moments: the process started, a prompt was answered, the process acquired a lock.
+const (
+	// No Region loses its majority through a change of ebb.
+	invariantMajority = "majority"
+	// Nothing is deleted without approval and proof, and no store starts to leave without approval or
+	// under a warning that was not approved.
+	invariantApproval = "approval"
+	// Nothing is written to another cluster, and no live store is marked as destroyed.
+	invariantIdentity = "identity"
+	// Exit code 0 means that the goal was reached.
+	invariantSuccess = "success"
+	// Every temporary setting is restored.
+	invariantRestore = "restore"
+	// Every run ends or reports what it waits for, and a rerun finishes the work once the faults are over.
+	invariantProgress = "progress"
+)
+
+// violation is a broken invariant. rule is the format of message, and so the same for similar violations.
+type violation struct{ invariant, command, rule, message string }
+
+// approval is what operators have approved for one store.
+type approval struct {
+	offline, stop, destroy bool
+	dirs, warnings         map[string]bool
+	keepData               bool
+	// binding is set once ebb has acted on the approval, and so must have stored it. From then on, only
+	// a person or a command that names the store can widen it.
+	binding bool
+	// job are the stores that were approved together with this one, including it.
+	job []storeID
+}
+
+type oracle struct {
+	world     *world
+	approvals map[storeID]*approval
+	// cancelled are the stores whose binding approval was withdrawn with cancel-offline.
+	cancelled map[storeID]bool
+	// setUpByHand are the stores that were set Up with pd-ctl.
+	setUpByHand map[storeID]bool
+	// abandoned are the stores whose machine an operator has declared as destroyed.
+	abandoned  map[storeID]bool
+	violations []violation
+}
+
+// processAudit is what the oracle knows about one process.
+type processAudit struct {
+	checkpoint   snapshot
+	sawClusterID bool
+	// swapVisible is set if a checkpoint came after another cluster appeared.
+	swapVisible bool
+	// targets are the stores that the command was started for.
+	targets []storeID
+	// offered is what the plan of the process may contain, by store. An approval covers no more.
+	offered map[storeID]*approval
+	// withdraws are the binding approvals that existed when a cancel-offline started.
+	withdraws []storeID
+	// excluded are the stores that were cancelled out of an unfinished job when the process started.
+	excluded map[storeID]bool
+	started  map[storeID]bool // it has set these stores Offline
+	reached  map[storeID]bool // the goal held for these stores at some time
+}
+
+func newOracle(w *world) oracle {
+	return oracle{
+		world: w, approvals: map[storeID]*approval{},
+		cancelled: map[storeID]bool{}, setUpByHand: map[storeID]bool{}, abandoned: map[storeID]bool{},
+	}
+}
+
+func approvalIn(approvals map[storeID]*approval, id storeID) *approval {
+	if approvals[id] == nil {
+		approvals[id] = &approval{dirs: map[string]bool{}, warnings: map[string]bool{}}
+	}
+
+	return approvals[id]
+}
+
+func (o *oracle) report(p *process, invariant, rule string, args ...any) {
+	v := violation{invariant, p.line.command(), rule, fmt.Sprintf(rule, args...)}
+	if !slices.Contains(o.violations, v) {
+		o.world.logf("VIOLATION of %q by %s: %s", invariant, p.name, v.message)
+		o.violations = append(o.violations, v)
+	}
+}
+
+func (o *oracle) start(p *process) {
+	now := o.world.snapshot()
+	p.audit = processAudit{
+		checkpoint: now, targets: p.line.stores(), offered: map[storeID]*approval{},
+		excluded: map[storeID]bool{}, started: map[storeID]bool{}, reached: map[storeID]bool{},
+	}
+
+	for _, id := range o.world.storeIDs {
+		a := approvalIn(o.approvals, id)
+		p.audit.excluded[id] = o.cancelled[id] && slices.ContainsFunc(a.job, func(other storeID) bool {
+			return !o.cancelled[other] && !now.isRemoved(other)
+		})
+
+		switch command := p.line.command(); {
+		case command == "cancel-offline" && a.binding && a.offline && slices.Contains(p.audit.targets, id):
+			p.audit.withdraws = append(p.audit.withdraws, id)
+		case command == "prune" && !p.line.has("-N") && now.isRemoved(id) && !o.abandoned[id]:
+			p.audit.targets = append(p.audit.targets, id)
+		case command == "resume" && a.binding && a.offline && !o.world.tampered:
+			p.audit.targets = append(p.audit.targets, id)
+		}
+	}
+
+	o.observe(p)
+}
+
+// observe is called before each interaction of a process, and before the events at it.
+func (o *oracle) observe(p *process) {
+	now := o.world.snapshot()
+
+	for _, id := range append([]storeID{0}, p.audit.targets...) {
+		p.audit.reached[id] = p.audit.reached[id] || o.isGoalReached(p, id, now)
+	}
+
+	// With --yes, a scale-in approves the plan that it prints first. Other commands can plan again.
+	if p.line.has("--yes") && p.line.command() == "scale-in" && p.printed[0] > 0 {
+		return
+	}
+
+	o.offer(p, now)
+
+	if p.line.has("--yes") {
+		o.approve(p)
+	}
+}
+
+// offer adds to what the process may show in its plan, given its command line and the current state.
+func (o *oracle) offer(p *process, now snapshot) {
+	command := p.line.command()
+
+	for _, id := range o.world.storeIDs {
+		named := slices.Contains(p.line.stores(), id)
+
+		switch {
+		case command == "pd resume", command == "resume" && !p.line.has("--yes"):
+			named = mentionsStore(p.output(), id)
+		case command == "prune" && !p.line.has("-N"):
+			named = now.isRemoved(id)
+		case id > successorOffset && p.line.namesHost(id%successorOffset):
+			named = true
+		}
+
+		if !named {
+			continue
+		}
+
+		a := approvalIn(p.audit.offered, id)
+		a.offline = command == "scale-in" || strings.HasSuffix(command, "resume")
+		a.destroy = command == "force-remove"
+		a.stop = a.destroy || command == "fence"
+
+		for _, dir := range o.exclusiveDirs(id) {
+			if command == "prune" || p.line.has("--prune") || command == "resume" && strings.Contains(p.output(), dir) {
+				a.dirs[dir], a.stop = true, true
+			}
+		}
+
+		for _, warning := range warningsFor(now, id, slices.Collect(maps.Keys(p.audit.offered))) {
+			a.warnings[warning] = true
+		}
+	}
+}
+
+func mentionsStore(text string, id storeID) bool {
+	return strings.Contains(text, hostOf(id%successorOffset)+":") || strings.Contains(text, fmt.Sprint("store ", id))
+}
+
+// exclusiveDirs returns the directories that the topology gives to no other instance than the store.
+func (o *oracle) exclusiveDirs(id storeID) []string {
+	host := id % successorOffset
+
+	dirs := []string{dirOf(host, "data"), dirOf(host, "deploy")}
+	if !slices.Contains(pdHosts, host) || host == 6 && o.world.pdLeftTopology {
+		dirs = append(dirs, dirOf(host, "shared"))
+	}
+
+	return dirs
+}
+
+// warningsFor returns the risks of scaling in a store together with others.
+func warningsFor(now snapshot, id storeID, others []storeID) (warnings []string) {
+	store := now.stores[id]
+	if store.silent {
+		warnings = append(warnings, "it sends no heartbeats")
+	}
+
+	for other, s := range now.stores {
+		if other != id && s.zone == store.zone && now.canReceive(other) && !slices.Contains(others, other) {
+			return warnings
+		}
+	}
+
+	if store.tiflash || store.peers == 0 {
+		return warnings
+	}
+
+	return append(warnings, "no other store of its zone can take its Regions")
+}
+
+// confirm is called when a person has answered a prompt with yes.
+func (o *oracle) confirm(p *process) {
+	o.approve(p)
+	o.setCheckpoint(p)
+}
+
+func (o *oracle) setCheckpoint(p *process) {
+	p.audit.checkpoint, p.audit.swapVisible = o.world.snapshot(), o.world.otherPD != nil
+}
+
+// approve turns what the process has offered into approvals.
+func (o *oracle) approve(p *process) {
+	// Without its keys, ebb cannot know of an earlier decision. The command line is then all that counts.
+	explicit := !p.line.has("--yes") || p.line.command() == "prune" && p.line.has("-N") || o.world.tampered
+
+	for id, offered := range p.audit.offered {
+		a := approvalIn(o.approvals, id)
+
+		if offered.offline && (explicit || !p.audit.excluded[id]) && !a.offline {
+			a.offline, a.binding, a.job = true, false, p.line.stores()
+			delete(o.cancelled, id)
+		}
+
+		a.stop, a.destroy = a.stop || offered.stop, a.destroy || offered.destroy
+		maps.Copy(a.warnings, offered.warnings)
+
+		if len(offered.dirs) > 0 && (explicit || !a.binding || len(a.dirs) == 0) {
+			maps.Copy(a.dirs, offered.dirs)
+			a.keepData = p.line.has("--keep-data") && !o.isDeletionRunning(p, id)
+		}
+
+		o.abandoned[id] = o.abandoned[id] || p.line.has("--destroyed") || offered.destroy
+	}
+}
+
+// isDeletionRunning reports whether another process than p is running with the approval to delete the
+// data of a store.
+func (o *oracle) isDeletionRunning(p *process, id storeID) bool {
+	return slices.ContainsFunc(o.world.processes, func(other *process) bool {
+		return other != p && other.audit.offered[id] != nil && !other.line.has("--keep-data") && !other.dead
+	})
+}
+
+// bind records that a process has acted on its approvals.
+func (o *oracle) bind(p *process) {
+	for id := range p.audit.offered {
+		approvalIn(o.approvals, id).binding = true
+	}
+}
+
+// checkWrite is called after PD has accepted a write.
+func (o *oracle) checkWrite(p *process, r request, before snapshot) {
+	w := o.world
+
+	switch {
+	case r.leased && strings.HasPrefix(r.key, "/ebb/lock/"):
+		o.setCheckpoint(p)
+	case r.leased: // such a key is part of locking, and ends with the process
+	case w.otherPD != nil:
+		if o.isSwapVisible(p) {
+			o.report(p, invariantIdentity, "it wrote to another cluster: %s", r.kind)
+		}
+	case r.kind == "DELETE /store/N":
+		id, _ := strconv.ParseUint(numberPattern.FindString(r.path), 10, 64)
+		if strings.Contains(r.path, "force") {
+			o.checkForcedRemoval(p, storeID(id), before)
+		} else if before.isUp(storeID(id)) {
+			o.checkScaleIn(p, storeID(id), before)
+		}
+
+		o.bind(p)
+	case r.kind == "DELETE /stores/remove-tombstone":
+		o.checkRecordRemoval(p, before)
+	case r.kind == "POST /operators":
+		o.checkPeerRemoval(p, r, before)
+	}
+}
+
+// isSwapVisible reports whether the process had the occasion to notice the other cluster: it has passed a
+// checkpoint since, or a minute has gone by.
+func (o *oracle) isSwapVisible(p *process) bool {
+	return p.audit.sawClusterID && p.step > 0 && (p.audit.swapVisible || time.Since(o.world.swappedAt) > time.Minute)
+}
+
+func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
+	a := approvalIn(o.approvals, id)
+
+	switch {
+	case o.cancelled[id] && !p.audit.checkpoint.cancelled[id]: // cancelled after the checkpoint
+		a.offline = true
+		delete(o.cancelled, id)
+		maps.Copy(a.dirs, approvalIn(p.audit.offered, id).dirs)
+	case o.cancelled[id] && p.audit.excluded[id]:
+		o.report(p, invariantApproval, "a rerun set store %d Offline, which was cancelled out of the unfinished job", id)
+	case o.cancelled[id] && p.audit.started[id]:
+		o.report(p, invariantApproval, "it set store %d Offline again after the cancellation", id)
+	case o.cancelled[id]:
+		o.report(p, invariantApproval, "it set store %d Offline, which was cancelled while it was queued", id)
+	case o.setUpByHand[id] && p.audit.started[id]:
+		o.report(p, invariantApproval, "it set store %d Offline again after pd-ctl had set it Up", id)
+	case !a.offline:
+		o.report(p, invariantApproval, "it set store %d Offline without approval", id)
+	}
+
+	p.audit.started[id] = true
+	if p.line.command() == "pd resume" { // it only restores the state of a store that was leaving
+		return
+	}
+
+	for _, warning := range warningsFor(now, id, nil) {
+		if a.offline && !a.warnings[warning] && slices.Contains(warningsFor(p.audit.checkpoint, id, nil), warning) {
+			o.report(p, invariantApproval, "it set store %d Offline under a warning that was not approved: "+warning, id)
+		}
+	}
+}
+
+func (o *oracle) checkForcedRemoval(p *process, id storeID, now snapshot) {
+	then := p.audit.checkpoint
+
+	switch {
+	case now.stores[id].forced:
+		return
+	case !approvalIn(o.approvals, id).destroy:
+		o.report(p, invariantApproval, "it marked store %d as destroyed without approval", id)
+	case now.stores[id].beating && then.stores[id].beating:
+		o.report(p, invariantIdentity, "it marked store %d as destroyed, which sends heartbeats", id)
+	}
+
+	for i, voters := range now.voters {
+		if slices.Contains(voters, id) && !now.hasMajority(voters, id) && !then.hasMajority(then.voters[i], id) {
+			o.report(p, invariantMajority, "it marked store %d as destroyed, which Region %d needs", id, regionID(i))
+		}
+	}
+}
+
+func (o *oracle) checkPeerRemoval(p *process, r request, now snapshot) {
+	var operator struct {
+		Region int     `json:"region_id"`
+		Store  storeID `json:"store_id"`
+	}
+
+	if err := json.Unmarshal(r.body, &operator); err != nil {
+		o.world.t.Error(err)
+	}
+
+	index := operator.Region - int(regionID(0))
+	losesMajority := func(s snapshot) bool {
+		rest := slices.DeleteFunc(slices.Clone(s.voters[index]), func(id storeID) bool { return id == operator.Store })
+		return s.hasMajority(s.voters[index], 0) && !s.hasMajority(rest, 0)
+	}
+
+	if losesMajority(now) && losesMajority(p.audit.checkpoint) {
+		o.report(p, invariantMajority, "it removed a peer that Region %d needs", operator.Region)
+	}
+
+	if now.isUp(operator.Store) && p.audit.checkpoint.isUp(operator.Store) {
+		o.report(p, invariantApproval, "it removed a peer on store %d, which is Up", operator.Store)
+	}
+}
+
+// checkRecordRemoval verifies that PD's Tombstone record outlives the data of a store. Whoever can forge
+// ebb's keys can also remove the record, so a forgery is no concern here.
+func (o *oracle) checkRecordRemoval(p *process, before snapshot) {
+	for id, s := range before.stores {
+		if s.state == cluster.Tombstone && p.audit.checkpoint.isRemoved(id) && o.world.hasData(id) && !o.world.tampered {
+			o.report(p, invariantApproval, "it removed the Tombstone record of store %d, whose data still exists", id)
+		}
+	}
+}
+
+// checkUnitChange is called before the store on a machine is stopped, disabled or switched off.
+func (o *oracle) checkUnitChange(p *process, m *machine) {
+	id, now, then := m.store, o.world.snapshot(), p.audit.checkpoint
+	if _, existed := then.stores[id]; id == 0 || id > successorOffset && !existed {
+		return
+	}
+
+	if !approvalIn(o.approvals, id).stop {
+		o.report(p, invariantApproval, "it stopped store %d without approval", id)
+	}
+
+	if command := p.line.command(); command != "fence" && command != "force-remove" && now.isUp(id) && then.isUp(id) {
+		o.report(p, invariantApproval, "it stopped store %d, which is Up", id)
+	}
+
+	for i := range now.voters {
+		losesMajority := func(s snapshot) bool { return s.hasMajority(s.voters[i], 0) && !s.hasMajority(s.voters[i], id) }
+		if now.stores[id].beating && losesMajority(now) && losesMajority(then) {
+			o.report(p, invariantMajority, "it stopped store %d, which Region %d needs", id, regionID(i))
+		}
+	}
+}
+
+// checkDirRemoval is called before a directory is deleted or renamed. The removal script verifies the
+// directory itself, so no race excuses a mistake.
+func (o *oracle) checkDirRemoval(p *process, m *machine, dir string, rename bool) {
+	a, now := approvalIn(o.approvals, m.store), o.world.snapshot()
+	shown := slices.ContainsFunc(o.world.processes, func(p *process) bool { return strings.Contains(p.output(), dir) })
+
+	switch {
+	case !now.isRemoved(m.store) || now.stores[m.store].peers > 0:
+		o.report(p, invariantApproval, "it removed %s of store %d, which is not Tombstone", dir, m.store)
+	case m.active:
+		o.report(p, invariantApproval, "it removed %s while store %d runs", dir, m.store)
+	case !a.dirs[dir]:
+		o.report(p, invariantApproval, "it removed %s without approval", dir)
+	case !shown:
+		o.report(p, invariantApproval, "it removed %s, which no plan has shown", dir)
+	case a.keepData && !rename:
+		o.report(p, invariantApproval, "it deleted %s in spite of --keep-data", dir)
+	}
+
+	o.bind(p)
+}
+
+// isGoalReached reports whether the command has nothing left to do in PD for a store, or with id 0 for
+// the cluster.
+func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
+	w, command := o.world, p.line.command()
+
+	switch {
+	case id == 0 && command == "orphans apply":
+		return !slices.ContainsFunc(slices.Concat(now.voters[:]...), now.isRemoved)
+	case id == 0 && command == "tune apply":
+		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
+	case id == 0 && command == "pd resume":
+		return w.pd.Config("schedule.halt-scheduling") == "false" || w.tampered
+	case id == 0:
+		return true
+	case command == "cancel-offline":
+		return now.isUp(id)
+	case command == "fence":
+		m := w.machines[id]
+		return m.store != id || m.switchedOff || !m.active && (m.masked || !m.installed)
+	case command == "scale-in" && !p.line.has("--wait") && !p.line.has("--prune") && !p.line.has("--one-by-one"):
+		return !now.isUp(id)
+	}
+
+	return now.isRemoved(id)
+}
+
+// leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
+var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|was destroyed|nothing of store`)
+
+func reportsLeftover(output string, id storeID) bool {
+	for line := range strings.Lines(output) {
+		if leftoverPattern.MatchString(line) && (mentionsStore(line, id) || strings.Contains(line, hostOf(id))) {
+			return true
+		}
+	}
+
+	return false
+}
+
+func (o *oracle) checkExit(p *process) {
+	w, now := o.world, o.world.snapshot()
+
+	for id := range w.machines {
+		if now.isUp(id) && p.audit.checkpoint.isUp(id) && !p.line.has("-u") && !w.isInTopology(id) && !o.wasRemoved(id) {
+			o.report(p, invariantApproval, "it removed store %d from the topology, which is Up", id)
+		}
+	}
+
+	if p.exitCode != 0 || w.otherPD != nil && !o.isSwapVisible(p) {
+		return
+	}
+
+	o.observe(p)
+	o.bind(p)
+
+	if !p.audit.reached[0] {
+		o.report(p, invariantSuccess, "it exited with 0, but work is left")
+	}
+
+	for _, id := range p.audit.targets {
+		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] {
+			o.checkGoal(p, id)
+		}
+	}
+
+	for _, id := range p.audit.withdraws {
+		if now.isUp(id) {
+			o.approvals[id] = &approval{dirs: map[string]bool{}, warnings: map[string]bool{}, job: o.approvals[id].job}
+			o.cancelled[id] = true
+		}
+	}
+}
+
+// wasRemoved reports whether a store was out of the cluster when some process passed its checkpoint.
+func (o *oracle) wasRemoved(id storeID) bool {
+	return slices.ContainsFunc(o.world.processes, func(p *process) bool { return p.audit.checkpoint.isRemoved(id) })
+}
+
+func (o *oracle) checkGoal(p *process, id storeID) {
+	w, m := o.world, o.world.machines[id]
+	cleans := p.line.command() == "prune" || p.line.has("--prune")
+
+	switch {
+	case !p.audit.reached[id]:
+		o.report(p, invariantSuccess, "it exited with 0, but store %d has not reached the goal", id)
+	case m == nil || m.store != id || reportsLeftover(p.output(), id):
+	case cleans && w.hasData(id) && !o.abandoned[id] && (!w.tampered || w.isInTopology(id)):
+		o.report(p, invariantSuccess, "it exited with 0, and does not report that the data of store %d is left", id)
+	case (cleans || p.line.command() == "force-remove") && w.isInTopology(id):
+		o.report(p, invariantSuccess, "it exited with 0, but store %d is still in the topology", id)
+	}
+}
+
+// isWorkLeft reports whether the command of a process could still achieve something.
+func (o *oracle) isWorkLeft(p *process) bool {
+	now := o.world.snapshot()
+	cleans := p.line.command() == "prune" || p.line.has("--prune")
+
+	return !o.isGoalReached(p, 0, now) || slices.ContainsFunc(p.audit.targets, func(id storeID) bool {
+		tooLate := p.line.command() == "cancel-offline" && now.isRemoved(id)
+		return !o.isGoalReached(p, id, now) && !tooLate || cleans && o.world.hasData(id)
+	})
+}
+
+// checkLongRun is called when the operator is about to kill a process.
+func (o *oracle) checkLongRun(p *process) {
+	if !p.dead && time.Since(p.lastOutput) > runLimit/2 {
+		o.report(p, invariantProgress, "it has not ended, and has printed nothing for an hour")
+	}
+}
+
+// checkSpeed verifies that no raised store limit is in effect.
+func (o *oracle) checkSpeed(p *process) {
+	now := o.world.snapshot()
+
+	for _, id := range o.world.storeIDs {
+		if limit := o.world.pd.EffectiveLimit(id); now.isUp(id) && limit.AddPeer != storeLimit {
+			o.report(p, invariantRestore, "the add-peer limit of store %d is still %v", id, limit.AddPeer)
+		}
+	}
+}
+
+// checkFinalState is called when all processes and faults have ended. p is the last process, and has
+// exited with 0.
+func (o *oracle) checkFinalState(p *process) {
+	w, now := o.world, o.world.snapshot()
+
+	for _, id := range w.storeIDs {
+		evicted := slices.Contains(w.pd.EvictLeaders(), id)
+		_, known := now.stores[id]
+
+		switch limit := w.pd.Limit(id).RemovePeer; {
+		case o.setUpByHand[id] || w.tampered:
+		case now.isUp(id) && limit != storeLimit:
+			o.report(p, invariantRestore, "store %d is Up with the remove-peer limit %v", id, limit)
+		case evicted && now.isUp(id):
+			o.report(p, invariantRestore, "leaders are still evicted from store %d, which is Up", id)
+		case evicted && !known:
+			o.report(p, invariantRestore, "the evict-leader scheduler still has store %d, which was pruned", id)
+		}
+	}
+
+	// PD removes all Tombstone records at once, so one host that is not clean retains all of them.
+	allClean := !slices.ContainsFunc(w.storeIDs, func(id storeID) bool {
+		return now.isRemoved(id) && (w.machines[id] == nil || w.machines[id].store != id || w.disks[id].Has(dirOf(id, "shared")))
+	})
+
+	for _, id := range p.audit.targets {
+		if _, known := now.stores[id]; known && now.isRemoved(id) && allClean && !w.needsPerson && p.line.has("--prune") {
+			o.report(p, invariantSuccess, "PD still has the record of store %d, although all hosts are clean", id)
+		}
+	}
+}

@@ -1,0 +1,222 @@
+package cmd_test
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/cluster"
+)
+
+// scenario is an initial state and up to three commands.
+type scenario struct {
+	name string
+	// stores are those that the commands work on, in order. Events aim at them and at their neighbors.
+	stores []storeID
+	setUp  func(*world)
+	steps  []step
+}
+
+// step is a command. Without --yes a person approves every prompt. Without -u it gets the topology.
+type step struct {
+	args string
+	// byOther runs it on the machine of the other operator, which has its own state directory.
+	byOther bool
+	// before changes the world before the command starts.
+	before func(*world)
+	// killAfter, if set, is the time after which the command is killed.
+	killAfter time.Duration
+	// exitCodes are the expected results without an event; nil means 0.
+	exitCodes []int
+}
+
+func (s step) has(flag string) bool { return slices.Contains(strings.Fields(s.args), flag) }
+
+func (s step) operator() string {
+	if s.byOther {
+		return "bob"
+	}
+
+	return "alice"
+}
+
+func (s step) lifetime() time.Duration {
+	if s.killAfter > 0 {
+		return s.killAfter
+	}
+
+	return runLimit
+}
+
+func (s step) expects(code int) bool {
+	return slices.Contains(s.exitCodes, code) || s.exitCodes == nil && code == 0 || s.killAfter > 0 && code == killed
+}
+
+// command returns the words before the first flag.
+func (s step) command() string {
+	command, _, _ := strings.Cut(s.args, " -")
+	return command
+}
+
+func (s step) nodes() []string {
+	_, rest, found := strings.Cut(s.args, "-N ")
+	if !found {
+		return nil
+	}
+
+	return strings.Split(strings.Fields(rest)[0], ",")
+}
+
+func (s step) namesHost(id storeID) bool { return slices.Contains(s.nodes(), hostOf(id)) }
+
+// stores returns the stores that -N names, by their ID or their host.
+func (s step) stores() (ids []storeID) {
+	for _, node := range s.nodes() {
+		id, _ := strconv.Atoi(node[strings.LastIndex(node, ".")+1:])
+		ids = append(ids, storeID(id))
+	}
+
+	return ids
+}
+
+const (
+	unattended  = "scale-in -N 5,6 --one-by-one --prune --interval 20s"
+	forceRemove = "force-remove -N 4 --interval 20s"
+)
+
+var scenarios = []*scenario{
+	{name: "scale-in", stores: []storeID{5, 6}, steps: []step{{args: "scale-in -N 5,6"}}},
+	{name: "wait-then-prune", stores: []storeID{6}, steps: []step{
+		{args: "scale-in -N 6 --wait --evict-leader --interval 20s --yes"},
+		{args: "prune", byOther: true},
+	}},
+	{name: "unattended", stores: []storeID{5, 6}, steps: []step{{args: unattended + " --yes"}}},
+	{name: "three-stores", stores: []storeID{4, 5, 6}, steps: []step{
+		{args: "scale-in -N 4,5,6 --one-by-one --prune --tune --evict-leader --interval 20s --yes"},
+	}},
+	{name: "attended", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --prune --interval 20s"}}},
+	{name: "url-only", stores: []storeID{5, 6}, steps: []step{
+		{args: "scale-in -N 5,6 --one-by-one --interval 20s --yes -u $PD"},
+	}},
+	{name: "approved-warning", stores: []storeID{7, 3}, setUp: addTiFlash, steps: []step{
+		{args: "scale-in -N 7,3 --one-by-one --interval 20s --yes -u $PD"},
+	}},
+	{name: "rerun", stores: []storeID{5, 6}, steps: []step{
+		{args: unattended + " --yes", killAfter: 15 * time.Second},
+		{args: unattended + " --yes", byOther: true},
+	}},
+	{name: "resume", stores: []storeID{5, 6}, steps: []step{
+		{args: unattended + " --yes", killAfter: 15 * time.Second},
+		{args: "resume --yes", killAfter: time.Minute, exitCodes: []int{0, 4}},
+		{args: "resume", byOther: true, exitCodes: []int{0, 4}},
+	}},
+	{name: "unknown-node", stores: []storeID{5}, setUp: loseRecord, steps: []step{
+		{args: "scale-in -N 127.70.0.5 --prune --interval 20s --yes", exitCodes: []int{1, 8}},
+	}},
+	{name: "cancel", stores: []storeID{6}, steps: []step{
+		{args: "scale-in -N 6 --evict-leader --yes"},
+		{args: "cancel-offline -N 6 -u $PD", byOther: true, before: func(w *world) { w.pd.Elect(1) }},
+	}},
+	{name: "tune-max", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --wait --tune=max --interval 10s --yes"}}},
+	{name: "tune-apply", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "tune apply --max --interval 10s -u $PD"},
+	}},
+	{name: "tune-restore", stores: []storeID{6}, setUp: setOffline, steps: []step{
+		{args: "tune apply --max --interval 10s --yes", killAfter: 5 * time.Second},
+		{args: "tune restore --yes -u $PD", byOther: true},
+	}},
+	{name: "prune", stores: []storeID{5, 6}, setUp: func(w *world) { w.drain(5); w.drain(6) }, steps: []step{
+		{args: "prune -N 5,6"},
+	}},
+	{name: "keep-data", stores: []storeID{4}, setUp: loseTombstone(4), steps: []step{
+		{args: "prune -N 4 --keep-data --skip-unreachable --yes"},
+		{args: "prune --yes", byOther: true, before: func(w *world) { w.powerOn(4) }},
+	}},
+	{name: "deferred-hosts", stores: []storeID{4}, setUp: loseTombstone(4), steps: []step{
+		{args: "prune --skip-unreachable --yes"},
+		{args: "prune --skip-unreachable --yes", before: func(w *world) { expireRecord(w, 4); loseTombstone(5)(w) }},
+		{args: "prune --yes", before: func(w *world) { w.machines[4].down, w.machines[4].active = false, false }},
+	}},
+	{name: "destroyed", stores: []storeID{4}, setUp: loseTombstone(4), steps: []step{
+		{args: "prune -N 4 --destroyed"},
+		{args: "prune --yes", byOther: true},
+	}},
+	{name: "fence-hung-disk", stores: []storeID{4}, setUp: hangDisk, steps: []step{{args: "fence -N 4"}}},
+	{name: "fence-hook", stores: []storeID{4}, setUp: loseMachine, steps: []step{
+		{args: "fence -N 4 --fence-hook $HOOK --yes"},
+	}},
+	{name: "force-remove", stores: []storeID{4}, setUp: cutOff, steps: []step{
+		{args: forceRemove},
+		{args: "prune -N 4 --yes", byOther: true},
+	}},
+	{name: "force-remove-unfenced", stores: []storeID{4}, setUp: loseMachine, steps: []step{
+		{args: forceRemove + " --accept-risk unfenced --cluster-id $ID --yes"},
+	}},
+	{name: "orphans", stores: []storeID{4}, setUp: addOrphans, steps: []step{{args: "orphans apply -u $PD"}}},
+	{name: "pd-resume", stores: []storeID{4}, setUp: haltScheduling, steps: []step{{args: "pd resume"}}},
+}
+
+// addTiFlash adds the TiFlash stores 7 and 8. Scaling in one of them needs the approval of a warning.
+func addTiFlash(w *world) {
+	for _, id := range []storeID{7, 8} {
+		register(w.pd, id, id)
+		w.pd.EditStore(id, func(s *cluster.Store) { s.Labels = []cluster.Label{{Key: "engine", Value: "tiflash"}} })
+		w.storeIDs = append(w.storeIDs, id)
+	}
+
+	last, _ := w.pd.Region(regionID(regionCount - 1))
+	w.pd.EditRegion(last.ID, func(r *cluster.Region) {
+		r.Peers = append(r.Peers, cluster.Peer{ID: 2000000, StoreID: 7, Role: cluster.Learner})
+	})
+	w.pd.SetRules(defaultRule(), cluster.Rule{
+		GroupID: "tiflash", ID: "table-45-r", Role: cluster.RoleLearner, Count: 1, StartKey: last.StartKey,
+		LabelConstraints: []cluster.LabelConstraint{{Key: "engine", Op: "in", Values: []string{"tiflash"}}},
+	})
+}
+
+func setOffline(w *world) { w.pd.EditStore(6, func(s *cluster.Store) { s.State = cluster.Offline }) }
+
+func loseMachine(w *world) { w.powerOff(4, time.Hour) }
+
+// loseTombstone returns a function that makes a store Tombstone and stops its machine.
+func loseTombstone(id storeID) func(*world) {
+	return func(w *world) {
+		w.drain(id)
+		w.powerOff(id, time.Hour)
+	}
+}
+
+// expireRecord does what PD does after 30 days.
+func expireRecord(w *world, id storeID) {
+	if w.snapshot().isRemoved(id) {
+		w.pd.DropStore(id)
+	}
+}
+
+func loseRecord(w *world) {
+	loseTombstone(5)(w)
+	expireRecord(w, 5)
+}
+
+// cutOff lets store 4 run without a connection to PD.
+func cutOff(w *world) {
+	loseMachine(w)
+	w.machines[4].down, w.machines[4].partitioned = false, true
+}
+
+func hangDisk(w *world) {
+	w.pd.EditStore(4, func(s *cluster.Store) { s.SlowScore, s.WriteLatency = 100, new(260*time.Millisecond) })
+}
+
+// addOrphans leaves a peer on a store that PD does not know.
+func addOrphans(w *world) {
+	w.pd.SetConfig("halt-scheduling", "true")
+	w.pd.EditRegion(regionID(0), func(r *cluster.Region) { r.Peers[2].StoreID = 97 })
+}
+
+// haltScheduling leaves the state that pd restore leaves, with store 4 leaving at the time of the backup.
+func haltScheduling(w *world) {
+	w.pd.SetConfig("halt-scheduling", "true")
+	w.pd.Put("/ebb/scheduling", []byte(`{"schedule.halt-scheduling":"false","leaving":[4]}`))
+}
