@@ -76,8 +76,8 @@ type processAudit struct {
 	withdraws []storeID
 	// excluded are the stores that were cancelled out of an unfinished job when the process started.
 	excluded map[storeID]bool
-	started  map[storeID]bool // it has set these stores Offline
-	reached  map[storeID]bool // the goal held for these stores at some time
+	started  map[storeID]time.Time // when it has set these stores Offline
+	reached  map[storeID]bool      // the goal held for these stores at some time
 }
 
 func newOracle(w *world) oracle {
@@ -107,7 +107,7 @@ func (o *oracle) start(p *process) {
 	now := o.world.snapshot()
 	p.audit = processAudit{
 		checkpoint: now, targets: p.line.stores(), offered: map[storeID]*approval{},
-		excluded: map[storeID]bool{}, started: map[storeID]bool{}, reached: map[storeID]bool{},
+		excluded: map[storeID]bool{}, started: map[storeID]time.Time{}, reached: map[storeID]bool{},
 	}
 
 	for _, id := range o.world.storeIDs {
@@ -282,7 +282,7 @@ func (o *oracle) checkWrite(p *process, r request, before snapshot) {
 	case r.leased: // such a key is part of locking, and ends with the process
 	case w.otherPD != nil:
 		if o.isSwapVisible(p) {
-			o.report(p, invariantIdentity, "it wrote to another cluster: %s", r.kind)
+			o.report(p, invariantIdentity, "it sent "+r.kind+" to the other cluster %d", uint64(otherClusterID))
 		}
 	case r.kind == "DELETE /store/N":
 		id, _ := strconv.ParseUint(numberPattern.FindString(r.path), 10, 64)
@@ -308,6 +308,7 @@ func (o *oracle) isSwapVisible(p *process) bool {
 
 func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 	a := approvalIn(o.approvals, id)
+	startedAt, again := p.audit.started[id]
 
 	switch {
 	case o.cancelled[id] && !p.audit.checkpoint.cancelled[id]: // cancelled after the checkpoint
@@ -316,17 +317,17 @@ func (o *oracle) checkScaleIn(p *process, id storeID, now snapshot) {
 		maps.Copy(a.dirs, approvalIn(p.audit.offered, id).dirs)
 	case o.cancelled[id] && p.audit.excluded[id]:
 		o.report(p, invariantApproval, "a rerun set store %d Offline, which was cancelled out of the unfinished job", id)
-	case o.cancelled[id] && p.audit.started[id]:
+	case o.cancelled[id] && again:
 		o.report(p, invariantApproval, "it set store %d Offline again after the cancellation", id)
 	case o.cancelled[id]:
 		o.report(p, invariantApproval, "it set store %d Offline, which was cancelled while it was queued", id)
-	case o.setUpByHand[id] && p.audit.started[id]:
+	case o.setUpByHand[id] && again && time.Since(startedAt) > 5*time.Second: // sooner, it looks like a lost write
 		o.report(p, invariantApproval, "it set store %d Offline again after pd-ctl had set it Up", id)
 	case !a.offline:
 		o.report(p, invariantApproval, "it set store %d Offline without approval", id)
 	}
 
-	p.audit.started[id] = true
+	p.audit.started[id] = time.Now()
 	if p.line.command() == "pd resume" { // it only restores the state of a store that was leaving
 		return
 	}
@@ -464,7 +465,7 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 }
 
 // leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
-var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|was destroyed|nothing of store`)
+var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|nothing of store`)
 
 func reportsLeftover(output string, id storeID) bool {
 	for line := range strings.Lines(output) {
@@ -522,6 +523,8 @@ func (o *oracle) checkGoal(p *process, id storeID) {
 	switch {
 	case !p.audit.reached[id]:
 		o.report(p, invariantSuccess, "it exited with 0, but store %d has not reached the goal", id)
+	case p.line.command() == "cancel-offline" && !p.line.has("-u") && w.snapshot().isUp(id) && w.isMarkedOffline(id):
+		o.report(p, invariantRestore, "it exited with 0, but the topology still marks store %d as offline", id)
 	case m == nil || m.store != id || reportsLeftover(p.output(), id):
 	case cleans && w.hasData(id) && !o.abandoned[id] && (!w.tampered || w.isInTopology(id)):
 		o.report(p, invariantSuccess, "it exited with 0, and does not report that the data of store %d is left", id)

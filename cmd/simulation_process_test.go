@@ -226,6 +226,7 @@ func (p *process) arrive(at *injection, detail string) {
 
 	p.counts[at.kind]++
 	here := point{p.step, at.kind, p.counts[at.kind]}
+	at.rejectRequest = here == p.line.rejected
 
 	if !isRead(at.kind) || *traceReads {
 		w.logf("%s %s #%d %s", p.name, at.kind, here.n, detail)

@@ -27,6 +27,8 @@ type step struct {
 	before func(*world)
 	// killAfter, if set, is the time after which the command is killed.
 	killAfter time.Duration
+	// rejected, if set, is a request that PD rejects in every run of the scenario.
+	rejected point
 	// exitCodes are the expected results without an event; nil means 0.
 	exitCodes []int
 }
@@ -98,6 +100,9 @@ var scenarios = []*scenario{
 	{name: "attended", stores: []storeID{6}, steps: []step{{args: "scale-in -N 6 --prune --interval 20s"}}},
 	{name: "url-only", stores: []storeID{5, 6}, steps: []step{
 		{args: "scale-in -N 5,6 --one-by-one --interval 20s --yes -u $PD"},
+	}},
+	{name: "requeued", stores: []storeID{5, 6}, steps: []step{
+		{args: "scale-in -N 5,6 --one-by-one --interval 20s --yes -u $PD", rejected: point{1, "DELETE /store/N", 2}},
 	}},
 	{name: "approved-warning", stores: []storeID{7, 3}, setUp: addTiFlash, steps: []step{
 		{args: "scale-in -N 7,3 --one-by-one --interval 20s --yes -u $PD"},

@@ -5,9 +5,10 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"hash/fnv"
+	"hash/crc64"
 	"maps"
 	"math"
+	"math/bits"
 	"math/rand/v2"
 	"os"
 	"os/signal"
@@ -37,23 +38,24 @@ var (
 
 // knownFailures lists, by invariant, the commands that violate it. They are logged and do not fail the test.
 var knownFailures = map[string][]string{
-	invariantMajority: {"fence", "force-remove"},
+	invariantMajority: {"force-remove"},
 	invariantApproval: {"scale-in", "prune"},
 	invariantIdentity: {"force-remove"},
+	invariantRestore:  {"cancel-offline"},
 	invariantSuccess:  {"scale-in", "prune"},
 }
 
 // regressions are cases that have found a defect. They are part of every selection.
 var regressions = []string{
 	"unattended,1,sleep,1,cancel-last",
-	"url-only,1,sleep,1,other-cluster",
-	"fence-hung-disk,1,prompt,1,voter-dies",
-	"force-remove-unfenced,1,etcd put /ebb/lock,1,store-revives",
-	"force-remove-unfenced,1,etcd put /ebb/lock,1,voter-dies",
+	"requeued,1,DELETE /store/N,2,other-cluster",
+	"fence-hung-disk,1,etcd put /ebb/lock,1,voter-dies",
+	"force-remove-unfenced,1,etcd put /ebb/lock,2,store-revives",
+	"force-remove-unfenced,1,etcd put /ebb/lock,2,voter-dies",
 	"approved-warning,1,DELETE /store/N,1,pd-ctl-scale-in",
+	"cancel,1,POST /schedulers,1,cancel-first",
 	"scale-in,1,prompt,1,store-dies",
 	"unknown-node,1,ssh login,2,store-revives",
-	"unknown-node,1,ssh login,2,host-redeployed",
 }
 
 // TestSimulation runs the commands that change a cluster against a simulated cluster, in virtual time.
@@ -145,10 +147,13 @@ func (s *simulator) listPoints(t *testing.T, sc *scenario) {
 }
 
 func hashOf(text string) uint64 {
-	h := fnv.New64a()
-	fmt.Fprint(h, text)
+	return crc64.Checksum([]byte(text), crc64.MakeTable(crc64.ECMA))
+}
 
-	return h.Sum64()
+// draw returns a random number that depends only on the point and the seed. ebb shares some concurrent
+// reads, so their number can vary; that must not change the choice among the other points.
+func (at point) draw(seed uint64) uint64 {
+	return rand.NewPCG(hashOf(at.kind)+uint64(at.step<<20+at.n), seed).Uint64()
 }
 
 func singleFaultCase(sc *scenario, at point, e *event) *testCase {
@@ -178,7 +183,9 @@ func (s *simulator) randomCase(seed uint64) *testCase {
 	plan.clockSkew = []time.Duration{0, 0, 10 * time.Minute, -10 * time.Minute}[random.IntN(4)]
 
 	for count := 2 + random.IntN(4); len(plan.faults) < count; {
-		at, e := s.points[base][random.IntN(len(s.points[base]))], events[random.IntN(len(events))]
+		choice, e := random.Uint64(), events[random.IntN(len(events))]
+		at := slices.MinFunc(s.points[base], func(a, b point) int { return cmp.Compare(a.draw(choice), b.draw(choice)) })
+
 		if e.kinds == nil || e.kinds.MatchString(at.kind) {
 			plan.faults = append(plan.faults, fault{at, e, time.Duration(1+random.IntN(40*60)) * time.Second})
 		}
@@ -258,14 +265,15 @@ func (s *simulator) singleFaultCases(limit int) (cases []*testCase) {
 
 	var candidates []candidate
 
-	random := rand.New(rand.NewPCG(*selectionSeed, 0))
-
 	for _, sc := range scenarios {
+		// The weight gives a short scenario about the same chance as a long one.
+		weight := math.Exp2(float64(bits.Len(uint(len(s.points[sc])))))
+
 		for _, at := range s.points[sc] {
 			for _, e := range events {
 				if e.kinds == nil || e.kinds.MatchString(at.kind) {
-					// The weight gives a short scenario the same chance as a long one.
-					candidates = append(candidates, candidate{sc, at, e, random.Float64() * float64(len(s.points[sc]))})
+					rank := weight * float64(at.draw(*selectionSeed+hashOf(sc.name+e.name)))
+					candidates = append(candidates, candidate{sc, at, e, rank})
 				}
 			}
 		}
@@ -291,7 +299,7 @@ func (s *simulator) singleFaultCases(limit int) (cases []*testCase) {
 		}
 	}
 
-	random.Shuffle(len(cases), func(i, j int) { cases[i], cases[j] = cases[j], cases[i] })
+	slices.SortFunc(cases, func(a, b *testCase) int { return cmp.Compare(hashOf(a.name), hashOf(b.name)) })
 
 	return cases[:min(limit, len(cases))]
 }

@@ -34,7 +34,8 @@ const (
 	// storeLimit differs from PD's default, so that a guessed value is not taken for a restored one.
 	storeLimit = 20
 	// tick is the time in which PD moves one peer off each Offline store.
-	tick = 10 * time.Second
+	// It is not a round number, so that PD does not act at the same instant as ebb, in a random order.
+	tick = 10*time.Second - 7*time.Microsecond
 	// statusPort is one on which nothing listens: ebb dials status ports without the simulation.
 	statusPort = 61180
 )
@@ -219,6 +220,12 @@ func (w *world) deleteTopologyLines(dir string) {
 
 func (w *world) isInTopology(id storeID) bool {
 	return strings.Contains(w.readTopology(), dirOf(id, "deploy"))
+}
+
+func (w *world) isMarkedOffline(id storeID) bool {
+	return slices.ContainsFunc(strings.Split(w.readTopology(), "\n"), func(line string) bool {
+		return strings.Contains(line, dirOf(id, "deploy")) && strings.Contains(line, "offline: true")
+	})
 }
 
 // hasData reports whether a TiKV could still start from the disk of a store.
