@@ -1,0 +1,125 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+
+	"ebb/internal/cluster"
+	"ebb/internal/record"
+	"ebb/topology"
+)
+
+// Phase is how far a store has come. Each operation takes stores along one of these paths, on which a
+// later phase is a greater one:
+//
+//	Pending ──▶ Offline ──▶ Tombstone ──▶ Removed     scale-in, watch, prune, force-remove
+//	Pending ──▶ Up                                    cancel-offline
+//	Pending ──▶ Fenced                                fence
+type Phase int
+
+// The phases.
+const (
+	Pending   Phase = iota // the operation has not changed the store
+	Up                     // its scale-in is cancelled
+	Fenced                 // its process is stopped and cannot start
+	Offline                // PD migrates its Regions
+	Tombstone              // no Region has a peer on it
+	Removed                // the topology does not have it
+)
+
+var phaseNames = []string{"Pending", "Up", "Fenced", "Offline", "Tombstone", "Removed"}
+
+func (p Phase) String() string { return phaseNames[p] }
+
+// MarshalText returns the name of the phase.
+func (p Phase) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
+
+// UnmarshalText parses the name of a phase.
+func (p *Phase) UnmarshalText(text []byte) error {
+	i := slices.Index(phaseNames, string(text))
+	if i < 0 {
+		return fmt.Errorf("invalid phase %.40q", text)
+	}
+
+	*p = Phase(i)
+
+	return nil
+}
+
+// Observation is the state of a cluster from which the progress of its jobs follows. No process has to
+// run for a store to become Tombstone, and other tools can prune or cancel it.
+type Observation struct {
+	Stores cluster.Stores
+	Hosts  record.RemovedHosts
+	// Topology is nil if it is not known.
+	Topology *topology.Topology
+}
+
+// Phase returns the phase of a store of a job.
+func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
+	if verified := j.Status.Stores[s.Key()].Phase; verified >= s.Target {
+		return verified
+	}
+
+	switch store := o.Stores[s.ID]; {
+	case o.isRemoved(s):
+		return Removed
+	case store.Gone():
+		return Tombstone
+	case store.Leaving():
+		return Offline
+	}
+
+	return Pending
+}
+
+// isRemoved reports whether nothing is left to do for a store, whoever has removed it.
+func (o *Observation) isRemoved(s *StoreSpec) bool {
+	store := o.Stores[s.ID]
+	if !store.Gone() {
+		return false
+	}
+
+	host, recorded := o.Hosts[s.Key()]
+	listed := o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.hasSuccessor(s)
+
+	if recorded {
+		return !listed && (host.Clean || host.Destroyed)
+	}
+
+	return o.Topology != nil && !listed && store == nil
+}
+
+func (o *Observation) hasSuccessor(s *StoreSpec) bool {
+	for _, other := range o.Stores {
+		if other.ID != s.ID && !other.Gone() && topology.SameAddress(other.Address, s.Address) {
+			return true
+		}
+	}
+
+	return false
+}
+
+// Cancellation returns how a store was taken out of a job, or nil. A store that had started to leave
+// and is Up again was cancelled by another tool.
+func (o *Observation) Cancellation(j *Job, s *StoreSpec) *Cancellation {
+	if status := j.Status.Stores[s.Key()]; s.Cancelled == nil && status.Phase >= Offline && o.Phase(j, s) == Pending {
+		return &Cancellation{Time: status.Since, StopsQueue: true}
+	}
+
+	return s.Cancelled
+}
+
+// Remaining returns the stores of a job that have not reached their target phase and are not cancelled.
+// The job is finished if there are none.
+func (o *Observation) Remaining(j *Job) []StoreSpec {
+	var remaining []StoreSpec
+
+	for _, s := range j.Spec.Stores {
+		if o.Cancellation(j, &s) == nil && o.Phase(j, &s) < s.Target {
+			remaining = append(remaining, s)
+		}
+	}
+
+	return remaining
+}
