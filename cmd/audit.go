@@ -13,6 +13,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/tune"
@@ -266,7 +267,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	}
 
 	if r := doc.Raised; r.Faster() {
-		env.say(kindNote, "%s has sped up the scale-in for %s", r.Actor, ui.Age(now.Sub(r.Since)))
+		env.say(kindNote, "%s has sped up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
 		env.say(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
 	}
 

@@ -2,17 +2,11 @@ package cmd
 
 import (
 	"context"
-	"fmt"
+
+	"ebb/internal/reconcile"
+	"ebb/internal/scalein"
 
 	"github.com/spf13/cobra"
-
-	"ebb/internal/cluster"
-	"ebb/internal/decommission"
-	"ebb/internal/diagnose"
-	"ebb/internal/lists"
-	"ebb/internal/session"
-	"ebb/internal/ui"
-	"ebb/topology"
 )
 
 func newCancelOfflineCommand(env *Env) *cobra.Command {
@@ -26,18 +20,24 @@ also restores what the scale-in changed: the store limits, which PD forgets when
 leader changes, the evict-leader scheduler, and the offline mark in the topology. Without
 -N, a terminal offers the Offline stores to choose from.
 
-A store that is Tombstone, or was removed by force, cannot be set Up again.` +
+The stores are also taken out of their jobs (see ebb jobs), whether or not a process is
+running them. Cancelling a queued store affects only that store. Cancelling a store that
+has started also stops the queue of its job.
+
+A store that is Tombstone, or was removed by force, cannot be set Up again. If a job is
+still to delete its data, ebb cancels that deletion and exits with 8.` +
 			changingStatus(),
 		Example: `  ebb cancel-offline prod -N 10.0.1.7:20160
   ebb cancel-offline -t topology.yaml -N 4 --dry-run -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				if err := l.takeNamed(ctx); err != nil {
+			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+				names, err := opts.names(ctx, env, r.Session())
+				if err != nil {
 					return err
 				}
 
-				return l.reach(ctx, goal{verb: decommission.VerbCancelOffline, destination: upAgain, first: planCancel})
+				return scalein.Cancel(ctx, r, names)
 			})
 		},
 	}
@@ -45,83 +45,4 @@ A store that is Tombstone, or was removed by force, cannot be set Up again.` +
 	opts.register(c)
 
 	return c
-}
-
-// planCancel proposes the change that sets the stores Up, and restores what their scale-in has changed.
-func planCancel(ctx context.Context, l *loop, stores []*storeProgress) (*proposal, error) {
-	env, t, snap, nodes := l.env, l.target, l.target.Snap, nodesOf(stores)
-
-	history, err := t.UndoRecords(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	env.sayWhoBegan(history, lists.Where(session.StoreIDs(nodes), func(id cluster.StoreID) bool {
-		return snap.Store(id).Leaving()
-	}))
-
-	req := t.NewRequest(nodes)
-	if err := markStays(t, &req); err != nil {
-		env.say(kindWarning, "%v: the offline mark stays in the topology; run the same command again to remove it", err)
-		req.Topology = ""
-	}
-
-	plan := decommission.PlanCancel(snap, diagnose.EarlyTombstones(ctx, t.PD, snap), req, history)
-
-	done := func(ctx context.Context) error {
-		l.advance(stores, upAgain)
-		env.SampleStores(string(decommission.PhaseCameBack), snap, session.StoreIDs(nodes))
-
-		if plan.Changes() == 0 || snap.Unread[cluster.FieldEvictLeader] != nil {
-			return nil //nolint:nilerr // the same command can still need the record
-		}
-
-		return env.forget(ctx, session.StoreIDs(nodes))
-	}
-
-	text := fmt.Sprintf("Set %s Up again?", cluster.StoresText(session.StoreIDs(nodes)))
-
-	return &proposal{question: env.yesOrNo(plan, text), plan: plan, done: done}, nil
-}
-
-// sayWhoBegan says who has begun the scale-in of stores, and when: it can be the work of a colleague.
-// The stores of one person and one minute have one line.
-func (e *Env) sayWhoBegan(history decommission.UndoRecords, ids []cluster.StoreID) {
-	occasion := func(id cluster.StoreID) string {
-		return history[id].Actor + " " + e.date(history[id].Since)
-	}
-
-	for _, ids := range lists.Groups(ids, occasion) {
-		stores := cluster.StoresText(ids)
-
-		if begun, byEbb := history[ids[0]]; byEbb {
-			e.say(kindNote, "%s began the scale-in of %s %s ago (%s)",
-				begun.Actor, stores, ui.Age(e.Now().Sub(begun.Since)), e.date(begun.Since))
-		} else {
-			e.say(kindNote, "the scale-in of %s was begun without ebb", stores)
-		}
-	}
-}
-
-// markStays says why the topology cannot be edited now, if a node has tiup's offline
-// mark. That is no reason to leave a store Offline.
-func markStays(t *session.Session, req *decommission.Request) error {
-	var marked []string
-	for _, t := range req.Targets {
-		if t.Marked {
-			marked = append(marked, t.Node)
-		}
-	}
-
-	if len(marked) == 0 {
-		return nil
-	}
-
-	if err := t.File.CheckScaleOut(); err != nil {
-		return err
-	}
-
-	_, _, err := topology.SetOffline(t.File.Path, t.File.Data, marked, false)
-
-	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/internal/ui"
@@ -103,12 +104,12 @@ func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 	rows := lists.Map(nodes, func(n topology.Node) []ui.Cell {
 		s, silent := n.Store, ""
 		if age, _ := s.HeartbeatAge(snap.ReadAt); s.Silent(snap.ReadAt) {
-			silent = "silent for " + ui.Age(age)
+			silent = "silent for " + humanize.Age(age)
 		}
 
 		return lists.Map([]string{
 			n.Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName,
-			ui.Counted(s.RegionCount, "Region"), cluster.FormatMiB(s.RegionSizeMiB), silent,
+			humanize.Counted(s.RegionCount, "Region"), cluster.FormatMiB(s.RegionSizeMiB), silent,
 		}, cell)
 	})
 

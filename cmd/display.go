@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
+	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
@@ -74,6 +75,7 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 	if inv.Snapshot != nil {
 		t.WarnReturnedStores(ctx)
 		t.WarnTruncatedTopology()
+		defer noteUnfinishedJobs(ctx, t)
 	}
 
 	doc := render.NewDisplay(inv)
@@ -166,4 +168,24 @@ func readInventory(ctx context.Context, t *session.Session) (*render.Inventory, 
 	inv.Uncleaned = findUncleaned(ctx, t)
 
 	return inv, nil
+}
+
+// findUncleaned reports for each removed store whether its host is still to be cleaned.
+func findUncleaned(ctx context.Context, t *session.Session) map[cluster.StoreID]bool {
+	if t.Snap.Members == nil {
+		return nil
+	}
+
+	hosts, err := t.RemovedHosts(ctx)
+	if err != nil {
+		t.Env.Warnf("%v", err)
+		return nil
+	}
+
+	list := make(map[cluster.StoreID]bool)
+	for _, h := range hosts {
+		list[h.ID] = !h.Clean && !h.Destroyed
+	}
+
+	return list
 }

@@ -63,7 +63,7 @@ var readings = map[string]string{
 	"GET /regions/range-holes": "check force-remove orphans prune",
 	"GET /regions/count":       "",
 	"GET /stats/region":        "orphans prune",
-	"POST /v3/kv/range":        "fence prune", // which hosts are clean
+	"POST /v3/kv/range":        "fence prune force-remove", // which hosts are clean, and which stores were cancelled
 }
 
 // spoilt are answers that say nothing, or nothing new.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ebb/internal/advice"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/shellword"
@@ -118,18 +119,16 @@ func is[E error](err error) bool {
 	return ok
 }
 
-// runAgain resumes what ebb watch would not: a prune, or a speed.
-const runAgain = "to go on, run " + sameCommand + " again"
-
-const sameCommand = "the same command"
-
-// again adds to an advice what was chosen at a terminal: the next list would not offer it.
-func (e *Env) again(advice string) string {
-	if e.chosen == "" {
-		return advice
+// resumeHint says how to continue an operation. resume is the zero value if the same command does that.
+func (e *Env) resumeHint(resume advice.Advice) string {
+	switch {
+	case !resume.IsZero():
+		return resume.Line()
+	case e.chosen != "": // the next list would not offer these stores
+		return "to go on, run the same command with -N " + e.chosen + " again"
 	}
 
-	return strings.Replace(advice, sameCommand, sameCommand+" with -N "+e.chosen, 1)
+	return "to go on, run the same command again"
 }
 
 // sameCommand is the command line of this run, for the hint to run it again.
@@ -147,9 +146,6 @@ func (e *Env) sameCommand() string {
 // indented, so that a line break in a text that another machine sent begins no line of ebb.
 func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	hints := failure.Hints(err)
-	for i := range hints {
-		hints[i] = e.again(hints[i])
-	}
 
 	if asJSON {
 		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, e.logPath, code.String(), code})

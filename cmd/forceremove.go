@@ -1,26 +1,19 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
-	"ebb/cmd/render"
-	"ebb/internal/change"
-	"ebb/internal/cluster"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
-	"ebb/internal/session"
+	"ebb/internal/fence"
+	"ebb/internal/reconcile"
 )
 
 type forceRemoveOptions struct {
 	fenceOptions
 	waitOptions
 	risks []string
-	// judged is nil before the stores were judged.
-	judged *decommission.ForceRemovePlan
 }
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
@@ -59,7 +52,11 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 				)
 			}
 
-			return opts.run(c, env, args, opts.reach)
+			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler, f fence.Options) error {
+				return fence.ForceRemove(ctx, r, fence.RemoveOptions{
+					Fence: f, Risks: opts.risks, Timeout: opts.timeout, Interval: opts.interval,
+				})
+			})
 		},
 	}
 
@@ -68,136 +65,4 @@ While PD replaces peers, Ctrl-C only stops the waiting. The same command continu
 	registerRisks(c, &opts.risks)
 
 	return c
-}
-
-func (o *forceRemoveOptions) reach(ctx context.Context, l *loop) error {
-	err := l.reach(ctx, goal{
-		verb:        decommission.VerbForceRemove,
-		destination: removed,
-		waiting:     o.waitOptions,
-		first:       o.planWriteOff,
-		later:       []move{unblocking, releasing, {due: uncleanedStores, plan: o.planForgetting}},
-		resume: fmt.Sprintf("to go on: ebb force-remove %s -N %s",
-			l.target.Flags, cluster.Join(idsOf(l.stores), ",")),
-	})
-
-	if !l.agreed && o.judged != nil && !o.json() { // in JSON the plan has them
-		render.Alternatives(l.env.Streams.Out, o.judged.Instead)
-	}
-
-	return err
-}
-
-// knowsVoters refuses while PD lacks a store that the topology has and Regions need, as after a
-// restore from an old backup: its replicas look lost, and can be the newest ones.
-func knowsVoters(ctx context.Context, t *session.Session) error {
-	awaited := t.UnregisteredNodes(t.Snap)
-	if len(awaited) == 0 {
-		return nil
-	}
-
-	node := &awaited[0]
-	lacks := "force-remove: PD does not know " + node.Name()
-	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
-		"if it is lost: tiup cluster scale-in %s -N %s --force",
-		t.RestartAdvice(node), cmp.Or(t.Topology.ClusterName, "<cluster-name>"), node.Name())
-
-	stats, err := t.PD.RegionStats(ctx)
-	if err != nil {
-		return cannotTell(fmt.Errorf("%s, and cannot count the peers of its Regions: %w", lacks, err), hint)
-	}
-
-	for id, peers := range stats.PeerCount {
-		if peers > 0 && t.Snap.Store(id) == nil {
-			return refused(fmt.Errorf("%s, and Regions have peers on a store that PD does not know", lacks), hint)
-		}
-	}
-
-	return nil
-}
-
-// planWriteOff judges all Regions and the machines, and proposes the change that fences the stores
-// and marks them as destroyed in PD.
-func (o *forceRemoveOptions) planWriteOff(
-	ctx context.Context, l *loop, stores []*storeProgress,
-) (*proposal, error) {
-	t := l.target
-
-	if err := cmp.Or(l.env.unchanged(t.CheckEditable(nodesOf(stores), true)), knowsVoters(ctx, t)); err != nil {
-		return nil, err
-	}
-
-	pdctl := "pd-ctl"
-	if url := t.Snap.LeaderURL(); url != "" {
-		pdctl = t.PDCtlCommand(url)
-	}
-
-	f := o.fencing(ctx, l, stores)
-	f.Risks = o.risks
-
-	plan, err := f.PlanForceRemove(ctx, pdctl)
-	if err != nil {
-		return nil, err
-	}
-
-	o.judged = plan
-
-	return &proposal{
-		question: &question{plan: plan.Plan, document: plan, ask: l.typeAddresses},
-		plan:     &plan.WriteOff,
-		report:   l.noteAccepted(),
-
-		done: func(ctx context.Context) error {
-			ctx, end := lastly(ctx)
-			defer end()
-
-			l.advance(stores, offline)
-
-			return f.NoteHosts(ctx)
-		},
-	}, nil
-}
-
-// planForgetting proposes the change that takes the nodes out of the topology.
-func (o *forceRemoveOptions) planForgetting(
-	_ context.Context, l *loop, stores []*storeProgress,
-) (*proposal, error) {
-	s := &proposal{plan: &o.judged.Forget, done: l.advancing(stores, removed)}
-
-	// While the loop is halted, the topology says where the data is that Regions still need.
-	if l.halted != nil || s.plan.Changes() == 0 {
-		return s, l.halted
-	}
-
-	return s, l.target.File.Reload() // on a small cluster, PD has waited for a new node
-}
-
-// noteAccepted reports steps, and keeps in the record of this command which stores were removed
-// although they were not fenced.
-func (l *loop) noteAccepted() func(change.Outcome) {
-	var accepted []cluster.StoreID
-
-	return func(o change.Outcome) {
-		if o.Result == change.Skipped {
-			accepted = append(accepted, o.Step.StoreID)
-			l.env.running.Note = "accepted that store " + cluster.IDList(accepted) + " can still run"
-		}
-
-		l.report.step(o)
-	}
-}
-
-// typeAddresses asks for the address of every store, one after the other.
-func (l *loop) typeAddresses(ctx context.Context) (bool, error) {
-	for _, s := range l.stores {
-		// A store that is destroyed already may have no valid address.
-		word := cmp.Or(s.Address(), s.id.String())
-
-		ok, err := l.env.Prompter.TypedConfirm(ctx, "remove store "+s.id.String()+" for good", word)
-		if !ok || err != nil {
-			return false, err
-		}
-	}
-
-	return true, nil
 }

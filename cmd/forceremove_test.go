@@ -280,15 +280,3 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 		})
 	}
 }
-
-// Whatever the values come from, none adds a line to what the hook reads.
-func TestHookInput(t *testing.T) {
-	opts := fenceOptions{hook: "/bin/true", hookTimeout: time.Minute}
-
-	for _, name := range []string{"10.0.1.4\nport=10.0.1.1", "a\rb", "a\x00b", "a\u2028b", "a\x1b[2J", ""} {
-		if opts.switchOff(t.Context(), nil, name, &cluster.Store{Address: "a:1"}) == nil ||
-			opts.switchOff(t.Context(), nil, "a", &cluster.Store{Address: name}) == nil {
-			t.Errorf("the hook was run with %q", name)
-		}
-	}
-}

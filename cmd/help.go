@@ -92,8 +92,23 @@ Examples: help COMMAND. All commands and topics: --help
 `
 	}
 
-	return fmt.Sprintf(frame, commandList(root, groupRead), commandList(root, groupChange))
+	var inspect, also []string
+
+	for line := range strings.Lines(commandList(root, groupRead)) {
+		if name := strings.Fields(line)[0]; slices.Contains(namedOnly, name) {
+			also = append(also, name)
+		} else {
+			inspect = append(inspect, line)
+		}
+	}
+
+	inspect = append(inspect, "  also: "+strings.Join(also, ", ")+"\n")
+
+	return fmt.Sprintf(frame, strings.Join(inspect, ""), commandList(root, groupChange))
 }
+
+// namedOnly are the commands that the short help has no room to describe.
+var namedOnly = []string{"explain", "region", "report", "store"}
 
 // helpWidth is the widest that help gets.
 const helpWidth = 100

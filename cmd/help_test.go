@@ -91,7 +91,7 @@ func TestCommandsAreDocumented(t *testing.T) {
 			// A verb with verbs of its own leaves the changing to its apply.
 			if c.GroupID == groupChange && !c.HasSubCommands() || c.Name() == "apply" {
 				flags := []string{"dry-run", "yes", "output", "jq"}
-				if c.GroupID == groupChange {
+				if c.GroupID == groupChange && c.Name() != "resume" { // its job has the nodes
 					flags = append(flags, "node")
 				}
 

@@ -224,6 +224,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	env.Prompter = typist{script: s}
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
 	env.Dial = s.dial
+	env.DetachAfter = 0 // the clock of a lapse serves one goroutine
 	env.Now = func() time.Time { return start.Add(s.pass(0)) }
 	env.Printed = func(document []byte) { ts.Check(checkJSON(env.Args, document)) }
 

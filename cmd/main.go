@@ -1,8 +1,5 @@
-// Package cmd is the command line: one file per verb, which collects, plans,
-// shows, confirms, applies and shows again. The rules are in the packages that
-// it joins; only this package knows all of them. To read it, follow a scale-in: scalein.go
-// shows the plan and asks, loop.go takes the stores from Up to clean, and apply.go has how
-// each step is recorded and made.
+// Package cmd is the command line: flags, help, prompts, output and exit codes. A command parses its
+// flags, calls one function of an operation's package, and renders the events of the reconciler.
 package cmd
 
 import (
@@ -73,7 +70,6 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	err := root.ExecuteContext(ctx)
 	code := exitCodeOf(err)
 
-	env.ended(ctx, code, err)
 	env.slowPD.tell(env)
 	env.logPath = env.endLog(code, err)
 
@@ -166,6 +162,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 		newDiagnoseCommand(env),
 		newExplainCommand(env),
 		newReportCommand(env),
+		newJobsCommand(env),
 		newAuditCommand(env),
 		newRegionCommand(env),
 		newStoreCommand(env),
@@ -173,6 +170,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 
 	addGroup(root, groupChange, "Change:",
 		newScaleInCommand(env),
+		newResumeCommand(env),
 		newCancelOfflineCommand(env),
 		newPruneCommand(env),
 		newTuneCommand(env),
@@ -223,8 +221,8 @@ type Env struct {
 	chosen string
 	// lastSession is the session that the command opened last.
 	lastSession *atomic.Pointer[session.Session]
-	// running is what the command does, from its first change on.
-	running *recording
+	// DetachAfter is passed to the reconciler.
+	DetachAfter time.Duration
 	// slowPD is how long PD has kept this command waiting.
 	slowPD *slowPD
 	// Printed, if set, is shown every JSON document, as it is before a jq program.
@@ -261,7 +259,8 @@ func systemEnv(streams *ui.Streams) *Env {
 			PID:     os.Getpid(),
 			Version: Version,
 		},
-		keyring: new(sshexec.Keyring),
+		DetachAfter: time.Second,
+		keyring:     new(sshexec.Keyring),
 	}
 
 	env.Hosts, env.Run = env.sshHosts, env.runChild

@@ -92,8 +92,8 @@ type script struct {
 	timeLapse
 	verbs map[string]func(*testscript.TestScript, bool, []string)
 	pd    *scriptPD
-	vars  []string            // names of the environment
-	job   atomic.Pointer[job] // also read by faults, which happen in PD's goroutines
+	vars  []string                // names of the environment
+	job   atomic.Pointer[process] // also read by faults, which happen in PD's goroutines
 }
 
 type scriptKey struct{}
@@ -168,8 +168,8 @@ func checkCode(ts *testscript.TestScript, command []string, want int, err error)
 	}
 }
 
-// job is a command that runs in the background.
-type job struct {
+// process is a command that runs in the background.
+type process struct {
 	args     []string
 	cmd      *exec.Cmd
 	out, err ui.Buffer
@@ -184,7 +184,7 @@ func runStart(ts *testscript.TestScript, neg bool, args []string) {
 
 	path, err := exec.LookPath(args[0]) // the test process has the same PATH
 	ts.Check(err)
-	j := &job{args: args, cmd: exec.Command(path, args[1:]...), done: make(chan error, 1)}
+	j := &process{args: args, cmd: exec.Command(path, args[1:]...), done: make(chan error, 1)}
 	j.cmd.Dir, j.cmd.Stdout, j.cmd.Stderr = ts.MkAbs("."), &j.out, &j.err
 	for _, name := range s.vars {
 		j.cmd.Env = append(j.cmd.Env, name+"="+ts.Getenv(name))

@@ -20,7 +20,10 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/reconcile"
+	"ebb/internal/record"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/operators"
@@ -43,7 +46,7 @@ type orphanSurvey struct {
 	// voters are the stores that have to reach each other; none if that risk was accepted.
 	voters []cluster.StoreID
 
-	mu    sync.Mutex
+	mu    reconcile.Mutex
 	judge operators.Judge
 	// readAt is when PD was read for the judge, and askedAt when the stores were asked, by our own clock.
 	readAt, askedAt time.Time
@@ -64,7 +67,7 @@ type orphansDocument struct {
 
 // newOrphanSurvey gives a command the common flags, and lets it run a verb that changes nothing.
 func newOrphanSurvey(env *Env, c *cobra.Command, verb func(*orphanSurvey, context.Context) error) *orphanSurvey {
-	s := &orphanSurvey{changeOptions: changeOptions{keepsTopology: true, readsItself: true}, env: env}
+	s := &orphanSurvey{changeOptions: changeOptions{keepsTopology: true, readsItself: true}, env: env, mu: reconcile.NewMutex()}
 	s.registerCluster(c)
 	c.Flags().UintSliceVar(&s.only, "store", nil, "only the peers on these store `ID`s")
 
@@ -154,14 +157,14 @@ orphans remain, 3 that none was safe.` +
 
 func (s *orphanSurvey) list(ctx context.Context) error {
 	orphans, n := s.found.Orphans, s.found.Summary
-	peers := ui.Counted(len(orphans), "orphan peer")
+	peers := humanize.Counted(len(orphans), "orphan peer")
 
 	summary := fmt.Sprintf("%s: %d safe to remove, %d wait, %d hold, %d refuse",
 		peers, n[operators.Safe], n[operators.Wait], n[operators.Hold], n[operators.Refuse])
 
 	err := s.show(ctx, s.env, s.found, func(o *ui.Output) {
 		if len(orphans) == 0 {
-			all := ui.Counted(s.found.Regions, "Region")
+			all := humanize.Counted(s.found.Regions, "Region")
 			text := "No orphan peers: none of " + all + " has a peer on a removed store."
 
 			o.Line(ui.Green, text)
@@ -253,9 +256,26 @@ func (s *orphanSurvey) apply(c *cobra.Command, args []string) error {
 	return s.run(c, s.env, args, s.remove)
 }
 
-// question plans the removals. Only their very number is a yes.
-func (s *orphanSurvey) question() *question {
-	plan := planOn(operators.VerbApply, s.snap)
+// orphansPlan is the plan of ebb orphans apply.
+type orphansPlan struct {
+	*change.Plan
+	removed, kept []operators.Orphan
+	consequences  string
+}
+
+func (p orphansPlan) write(o *ui.Output) {
+	render.Orphans(o, fmt.Sprintf("Remove %s from cluster %d", humanize.Counted(len(p.removed), "orphan peer"), p.ClusterID), p.removed)
+
+	if len(p.removed) > 0 {
+		fmt.Fprintf(o, "\n%s\n\n", strings.Join(ui.Wrap(p.consequences, o.Width()), "\n"))
+	}
+
+	render.Orphans(o, humanize.Counted(len(p.kept), "peer")+" not removed", p.kept)
+}
+
+// plan plans the removals.
+func (s *orphanSurvey) plan() orphansPlan {
+	plan := change.NewPlan(operators.VerbApply, s.snap)
 	plan.SideBySide = 8 // no removal moves data
 
 	var removed, kept []operators.Orphan
@@ -269,25 +289,7 @@ func (s *orphanSurvey) question() *question {
 		}
 	}
 
-	ask := func(ctx context.Context) (bool, error) {
-		what := "remove " + ui.Counted(len(removed), "peer")
-
-		return s.env.Prompter.TypedConfirm(ctx, what, strconv.Itoa(len(removed)))
-	}
-
-	text := func(o *ui.Output) {
-		title := fmt.Sprintf("Remove %s from cluster %d",
-			ui.Counted(len(removed), "orphan peer"), plan.ClusterID)
-		render.Orphans(o, title, removed)
-
-		if len(removed) > 0 {
-			fmt.Fprintf(o, "\n%s\n\n", strings.Join(ui.Wrap(s.consequences(), o.Width()), "\n"))
-		}
-
-		render.Orphans(o, ui.Counted(len(kept), "peer")+" not removed", kept)
-	}
-
-	return &question{plan: plan, document: plan, text: text, ask: ask}
+	return orphansPlan{plan, removed, kept, s.consequences()}
 }
 
 func (s *orphanSurvey) consequences() string {
@@ -306,42 +308,41 @@ func (s *orphanSurvey) consequences() string {
 }
 
 // remove makes the removals, and says how many orphans remain.
-func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
-	if err := s.survey(ctx, l.target); err != nil {
+func (s *orphanSurvey) remove(ctx context.Context, r *reconcile.Reconciler) error {
+	if err := s.survey(ctx, r.Session()); err != nil {
 		return err
 	}
 
-	q := s.question()
-	if len(q.plan.Steps) == 0 {
+	plan := s.plan()
+	if len(plan.Steps) == 0 {
 		if len(s.found.Orphans) == 0 {
-			l.report.line("no Region has a peer on a removed store")
+			r.Sayf("no Region has a peer on a removed store")
 		}
 
-		return cmp.Or(l.report.plan(q.plan, q.text), s.remain(noneSafe))
+		return cmp.Or(s.reporter.plan(plan, plan.write), s.remain(noneSafe))
 	}
 
 	gone := 0
 
-	count := func(o change.Outcome) {
-		if o.Result == change.Done {
-			gone++
-		}
-
-		if o.Result != change.NotTried { // thousands can come at once; the end counts them
-			l.report.step(o)
-		}
+	phrase := reconcile.Phrase{Action: "remove " + humanize.Counted(len(plan.removed), "peer"), Text: strconv.Itoa(len(plan.removed))}
+	c := &reconcile.Change{
+		Plan:         plan.Plan,
+		Confirmation: &reconcile.Confirmation{Plan: plan.Plan, Document: plan, Phrases: []reconcile.Phrase{phrase}},
+		Irreversible: true,
+		LockKey:      record.OrphansLock,
+		OnStep: func(o change.Outcome) {
+			if o.Result == change.Done {
+				gone++
+			}
+		},
 	}
 
-	first := func(context.Context, *loop, []*storeProgress) (*proposal, error) {
-		return &proposal{question: q, plan: q.plan, report: count}, nil
-	}
-
-	err := l.reach(ctx, onlyOne(first))
+	err := r.Run(ctx, reconcile.Operation{Propose: func(ctx context.Context, p *reconcile.Pass) error { return p.Apply(ctx, c) }}, nil)
 	if err != nil && !is[*change.PartialError](err) {
 		return err
 	}
 
-	through, end := lastly(ctx)
+	through, end := reconcile.CleanupContext(ctx)
 	defer end()
 
 	s.tellLacking(through)
@@ -351,7 +352,7 @@ func (s *orphanSurvey) remove(ctx context.Context, l *loop) error {
 	}
 
 	err = fmt.Errorf("%s: %s removed, %d remain",
-		q.plan.Verb, ui.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
+		plan.Verb, humanize.Counted(gone, "orphan peer"), len(s.found.Orphans)-gone)
 
 	return failure.Partial.Wrap(err, "run the same command again: it checks the remaining peers, and continues")
 }

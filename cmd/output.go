@@ -15,6 +15,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/cluster"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/ui"
 	"ebb/jq"
 )
@@ -207,7 +208,7 @@ func (n *notifier) say(kind messageKind, text string) {
 func (n *notifier) StartRegionScan() (update func(regions int), done func()) {
 	frame := n.env.Streams.NewFrame()
 
-	update = func(regions int) { frame.Update(fmt.Sprintf("read %s Regions", ui.Count(regions))) }
+	update = func(regions int) { frame.Update(fmt.Sprintf("read %s Regions", humanize.Count(regions))) }
 	done = func() {
 		frame.Update()
 		frame.Close()

@@ -18,12 +18,13 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/metadata"
+	"ebb/internal/reconcile"
 	"ebb/internal/record"
 	"ebb/internal/session"
 	"ebb/internal/shellword"
-	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -59,7 +60,7 @@ const (
 
 func newPDRestoreCommand(env *Env) *cobra.Command {
 	x := &pdRestore{env: env}
-	x.r = newReporter(env, &x.outputOptions)
+	x.r = newReporter(env, &x.changeOptions)
 
 	c := &cobra.Command{
 		Use:   "restore [CLUSTER]",
@@ -79,7 +80,7 @@ An interrupted restore can be started again with the same command.` +
   ebb pd restore prod --dir /var/lib/ebb`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			return x.r.end(x.run(c.Context(), args))
+			return x.r.end(x.run(c.Context(), args), false)
 		},
 	}
 
@@ -139,14 +140,14 @@ func (x *pdRestore) run(ctx context.Context, args []string) (err error) {
 	first, err := x.next(ctx)
 	if err == nil {
 		x.addSteps(first)
-		err = x.confirm(ctx, x.r, x.env.yesOrNo(x.plan, "Restore this backup?"))
+		err = x.r.Confirm(ctx, &reconcile.Confirmation{Plan: x.plan, Question: "Restore this backup?"})
 	}
 
 	switch {
 	case err == nil:
 		return x.apply(ctx)
 
-	case x.dryRun && len(x.PDEndpoints) == 0 && (errors.Is(err, errDryRun) || errors.Is(err, x.noLogin)):
+	case x.dryRun && len(x.PDEndpoints) == 0 && (errors.Is(err, reconcile.ErrDryRun) || errors.Is(err, x.noLogin)):
 		x.showCommands(first)
 	}
 
@@ -170,7 +171,7 @@ func (x *pdRestore) apply(ctx context.Context) error {
 		ctx,
 		keys,
 		record.ClusterLock,
-		x.env.holder(verbPDRestore),
+		record.NewHolder(verbPDRestore, x.env.Actor, x.env.PID, x.env.Now()),
 		x.env.Now,
 		x.env.Sleep,
 		waiting,
@@ -238,7 +239,7 @@ func (x *pdRestore) load(ctx context.Context) (err error) {
 		return refused(fmt.Errorf("%s cannot be used: %w", x.file, err), hint)
 	}
 
-	age := ui.Age(x.env.Now().Sub(b.Time))
+	age := humanize.Age(x.env.Now().Sub(b.Time))
 	x.token = b.Time.UTC().Format("ebb-20060102T150405")
 	x.plan = &change.Plan{
 		SchemaVersion: cluster.SchemaVersion,
@@ -630,7 +631,7 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 	// caught up, and nothing sets them back.
 	if behind := x.env.Now().Sub(clock); behind > 10*time.Second {
 		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps "+
-			"depend on them: correct the one that is wrong", ui.Age(behind))
+			"depend on them: correct the one that is wrong", humanize.Age(behind))
 
 		return "", failure.Inconclusive.Wrap(err, "")
 	}
@@ -640,7 +641,7 @@ func (x *pdRestore) write(ctx context.Context) (note string, err error) {
 	}
 
 	// The record itself was restored just now.
-	operation := record.NewOperation(x.env.holder(verbPDRestore), nil)
+	operation := record.NewOperation(record.NewHolder(verbPDRestore, x.env.Actor, x.env.PID, x.env.Now()), nil)
 
 	return "", operation.End(ctx, pd.KeysOf(x.restore.ClusterID), x.env.Now(), ExitDone.String(), nil)
 }

@@ -16,6 +16,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/metadata"
+	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/operators"
 	"ebb/pdclient"
@@ -52,8 +53,8 @@ Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c, env, args, func(ctx context.Context, l *loop) error {
-				return l.reach(ctx, onlyOne(opts.planWhenBack))
+			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+				return r.Run(ctx, reconcile.Operation{Propose: opts.resume}, nil)
 			})
 		},
 	}
@@ -69,31 +70,32 @@ Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
 	return c
 }
 
-// planWhenBack waits for PD and the stores, and proposes the change that ends a restore.
-func (o *pdResumeOptions) planWhenBack(ctx context.Context, l *loop, _ []*storeProgress) (*proposal, error) {
+// resume waits for PD and the stores, and makes the change that ends a restore.
+func (o *pdResumeOptions) resume(ctx context.Context, p *reconcile.Pass) error {
 	var plan *change.Plan
 
-	err := l.report.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
-		plan, err = o.plan(ctx, l.target)
+	err := o.reporter.await(ctx, "PD and the stores", o.wait, func() (back bool, err error) {
+		plan, err = o.plan(ctx, p.Session)
 
 		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	if plan == nil {
-		l.report.line("PD is not held back by a restore: nothing to do")
-
-		return new(proposal), nil
-	}
-
-	done := func(context.Context) error {
-		l.report.line("PD schedules again.")
+		p.Sayf("PD is not held back by a restore: nothing to do")
 		return nil
 	}
 
-	return &proposal{question: l.env.yesOrNo(plan, "Let PD schedule again?"), plan: plan, done: done}, nil
+	confirmation := &reconcile.Confirmation{Plan: plan, Question: "Let PD schedule again?"}
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation}); err != nil {
+		return err
+	}
+
+	p.Sayf("PD schedules again.")
+
+	return nil
 }
 
 // await tries again and again until something is there, or the time is over. It returns the error of
@@ -152,7 +154,7 @@ func (o *pdResumeOptions) plan(ctx context.Context, t *session.Session) (*change
 		return nil, err
 	}
 
-	plan := planOn("pd resume", snap)
+	plan := change.NewPlan("pd resume", snap)
 	plan.View.Title = "let PD schedule again"
 	plan.Findings = findings
 	plan.Unmoved = func(ctx context.Context) error { return o.nothingNew(ctx, t, plan) }

@@ -16,8 +16,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// A command reads the cluster once for its plan, and looks at the stores once more before
-// the first change.
+// A command reads the cluster once for its plan, and once more with the lock held, after a check that
+// the stores have not changed.
 func TestOneReading(t *testing.T) {
 	t.Parallel()
 
@@ -79,8 +79,12 @@ func TestOneReading(t *testing.T) {
 
 			for call, n := range made {
 				most := 1
+				if changes {
+					most++
+				}
+
 				if changes && strings.HasPrefix(call, "GET /stores") {
-					most = 2
+					most++
 				}
 
 				if n > most {

@@ -15,47 +15,117 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/drain"
 	"ebb/internal/failure"
+	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/reconcile"
+	"ebb/internal/scalein"
+	"ebb/internal/tune"
 	"ebb/internal/ui"
+	"ebb/operators"
 )
 
-// reporter shows what a long verb does: events as JSON lines on stdout, or a
-// live frame and lines on stderr. Lines of text are not part of the result, so
-// stdout stays empty but for the plan.
+// reporter is the frontend of the reconciler. It prints events as JSON lines on stdout, or as a live
+// frame and lines on stderr. Lines of text are not part of the result, so stdout has only the plan.
 type reporter struct {
 	env *Env
-	out *outputOptions
+	out *changeOptions
+
+	// mu serializes Report.
+	mu sync.Mutex
 	// frame is nil until there is progress to show: it hides the cursor, which
 	// plans and prompts need.
 	frame    *ui.Frame
 	lastLine map[cluster.StoreID]time.Time
 	said     []string
-	began    bool                      // an event was printed
-	stores   []decommission.StoreWatch // for which the verb has waited
-	failed   error                     // the first failure to print
+	began    bool                // an event was printed
+	watch    *decommission.Watch // of the stores that the command has waited for
+	failed   error               // the first failure to print
+	// endChange has, for each running plan, the function that lets a closed pipe end the program again.
+	endChange map[*change.Plan]func()
+	// hostSteps collects the steps of a prune on each host, which are summed up in one line.
+	hostSteps map[string][]change.Outcome
 }
 
-func newReporter(env *Env, out *outputOptions) *reporter {
-	return &reporter{env: env, out: out, lastLine: make(map[cluster.StoreID]time.Time)}
-}
-
-// end closes the events of a verb that has printed one, and passes its error on.
-func (r *reporter) end(err error) error {
-	if errors.Is(err, errDryRun) {
-		err = nil
+func newReporter(env *Env, out *changeOptions) *reporter {
+	return &reporter{
+		env:       env,
+		out:       out,
+		lastLine:  make(map[cluster.StoreID]time.Time),
+		watch:     new(decommission.Watch),
+		endChange: make(map[*change.Plan]func()),
+		hostSteps: make(map[string][]change.Outcome),
 	}
+}
 
-	if exitCodeOf(err) == ExitInterrupted && r.env.changed() {
+// Report implements reconcile.Frontend.
+func (r *reporter) Report(event any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	switch e := event.(type) {
+	case reconcile.Message:
+		if !e.Once || r.firstTime(e.Text) {
+			r.line("%s", e.Text)
+		}
+	case reconcile.ChangeStarted:
+		r.endChange[e.Plan] = r.env.Streams.Outlive()
+	case reconcile.ChangeFinished:
+		r.endChange[e.Plan]()
+		delete(r.endChange, e.Plan)
+	case reconcile.StepFinished:
+		r.stepOf(e.Plan, e.Outcome)
+	case reconcile.Resuming:
+		if !r.out.json() {
+			r.line("Resuming job %s: %s", e.Job.ID, e.Job.Operation)
+			render.JobApproval(r.env.Streams.Err, e.Job, r.env.Now())
+		}
+	case reconcile.CleanupFailed:
+		r.env.printError(e.Err, ExitFailed, r.out.json())
+	case reconcile.ContactChanged:
+		r.contact(e.Err)
+	case reconcile.Finished:
+		r.closeFrame(e.Err)
+	case drain.Progress:
+		r.progress(e)
+	case drain.Stalled:
+		r.diagnosis(e.Store, e.Report)
+	case scalein.SpeedChanged:
+		r.speed(e.Times, e.Why)
+	case fence.Fenced:
+		r.show(render.Event{Type: "fence", Fence: e.Report}, func(o *ui.Output) { render.Fence(o, e.Report) })
+	case fence.HookFailed:
+		r.env.noteUnlogged(e.Program + " printed:\n" + e.Output)
+	case fence.Alternatives:
+		if !r.out.json() { // in JSON the plan has them
+			render.Alternatives(r.env.Streams.Out, e.List)
+		}
+	}
+}
+
+// end closes the events of a command that has printed one, and returns its final error. changed says
+// whether the command has changed something.
+func (r *reporter) end(err error, changed bool) error {
+	resumable, isResumable := errors.AsType[*reconcile.ResumableError](err)
+
+	switch {
+	case errors.Is(err, reconcile.ErrDryRun):
+		err = nil
+	case exitCodeOf(err) == ExitInterrupted && changed:
 		err = failure.Partial.New("interrupted", "to go on: "+r.env.sameCommand())
+	case isResumable && !resumable.HasSummary:
+		err = failure.WithHint(err, r.env.resumeHint(resumable.Resume))
+	case isResumable, exitCodeOf(err) == ExitPartly && r.env.chosen != "":
+		err = failure.WithHint(err, "to go on: "+r.env.sameCommand())
 	}
 
 	if r.out.json() && (r.began || err == nil) {
 		code := exitCodeOf(err)
 		e := render.Event{
 			Type:    "summary",
-			Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Stores: r.stores},
+			Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Stores: r.watch.Stores},
 			Error:   textOf(err),
 		}
 
@@ -88,13 +158,6 @@ func (r *reporter) line(format string, args ...any) {
 func (r *reporter) once(text string) {
 	if r.firstTime(text) {
 		r.line("%s", text)
-	}
-}
-
-// warnOnce is once for a warning, which JSON readers get too.
-func (r *reporter) warnOnce(text string) {
-	if r.firstTime(text) {
-		r.env.say(kindWarning, "%s", text)
 	}
 }
 
@@ -150,6 +213,36 @@ func (r *reporter) warn(p *change.Plan) {
 	}
 }
 
+// stepOf prints the outcome of a step, in the detail that suits its plan.
+func (r *reporter) stepOf(plan *change.Plan, o change.Outcome) {
+	host := o.Step.Host
+
+	switch {
+	case o.Step.Kind == scalein.StepSetSpeed && (plan.Verb != scalein.VerbTuneRestore || !r.out.json()):
+		return // the speed has an event of its own
+
+	case plan.Verb == operators.VerbApply && o.Result == change.NotTried:
+		return // thousands can come at once, and the end counts them
+
+	case plan.Verb != decommission.VerbPrune || r.out.json():
+
+	case o.Step.Unit != "" || o.Step.Path != "":
+		if r.hostSteps[host] = append(r.hostSteps[host], o); o.Err == nil {
+			return
+		}
+
+	case r.hostSteps[host] != nil: // the note on the host is its last step
+		render.Cleaned(r.env.Streams.Err, r.hostSteps[host])
+		delete(r.hostSteps, host)
+
+		if o.Step.Kind == decommission.StepCleaned && o.Err == nil {
+			return
+		}
+	}
+
+	r.step(o)
+}
+
 func (r *reporter) step(o change.Outcome) {
 	r.show(render.Event{Type: "step", Step: &o, Error: textOf(o.Err)}, func(w *ui.Output) {
 		render.Outcome(w, o)
@@ -159,20 +252,26 @@ func (r *reporter) step(o change.Outcome) {
 // pipeInterval is the time between two progress lines of one store where the screen cannot be redrawn.
 const pipeInterval = 30 * time.Second
 
-// progress shows the events of one reading. aside is said below the first line.
-func (r *reporter) progress(w *decommission.Watch, events []decommission.WatchEvent, aside string) {
-	screen := r.env.Streams.Err
+// progress shows the events of one reading.
+func (r *reporter) progress(p drain.Progress) {
+	screen, w := r.env.Streams.Err, p.Watch
+	r.watch = w
 
 	if r.frame == nil && !r.out.json() && !w.Done() {
 		if !screen.IsTerminal() { // else the table begins with it
 			r.line("%s", render.Headline(w))
 		}
 
-		r.line("%s", aside)
+		waiting := "waiting until " + cluster.Agree(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
+		if p.Changes {
+			waiting += "; " + r.env.resumeHint(p.Resume)
+		}
+
+		r.line("%s", waiting)
 		r.frame = r.env.Streams.NewFrame()
 	}
 
-	for _, e := range events {
+	for _, e := range p.Events {
 		var text string
 
 		switch s := e.Store; {
@@ -187,7 +286,7 @@ func (r *reporter) progress(w *decommission.Watch, events []decommission.WatchEv
 
 	switch {
 	case w.Done():
-		r.waited(w, nil)
+		r.closeFrame(nil)
 	case r.frame != nil:
 		r.frame.Update(render.Watch(w, screen.Width()-1, screen.Color())...)
 	}
@@ -205,7 +304,7 @@ func (r *reporter) event(e render.Event, text string) {
 // speed says how many times faster than PD's own speed a scale-in goes from now on, and why.
 func (r *reporter) speed(times float64, why string) {
 	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}
-	r.event(e, render.Times(times)+": "+why)
+	r.event(e, tune.DescribeSpeed(times)+": "+why)
 }
 
 // contact says that PD does not answer any more, or with nil that it does again.
@@ -219,10 +318,8 @@ func (r *reporter) contact(err error) {
 	r.event(render.Event{Type: "contact-lost", Error: err.Error()}, text)
 }
 
-// waited ends the progress. When the scale-in goes on, the last counts stay on the screen.
-func (r *reporter) waited(w *decommission.Watch, err error) {
-	r.stores = w.Stores
-
+// closeFrame ends the progress. If the scale-in continues, the last counts stay on the screen.
+func (r *reporter) closeFrame(err error) {
 	if r.frame == nil {
 		return
 	}

@@ -26,7 +26,9 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
+	"ebb/internal/job"
 	"ebb/internal/placement"
+	"ebb/internal/scalein"
 	"ebb/internal/ui"
 )
 
@@ -42,6 +44,7 @@ var jsonTypes = map[string]reflect.Type{
 	"orphans":        reflect.TypeFor[orphansDocument](),
 	"pd-health":      reflect.TypeFor[pdHealthDocument](),
 	"audit":          reflect.TypeFor[auditDocument](),
+	"jobs":           reflect.TypeFor[jobsDocument](),
 	"report":         reflect.TypeFor[reportDocument](),
 	"pd-backup":      reflect.TypeFor[pdBackupDocument](),
 	"version":        reflect.TypeFor[versionDocument](),
@@ -49,7 +52,7 @@ var jsonTypes = map[string]reflect.Type{
 	"message":        reflect.TypeFor[messageDocument](),
 	"event":          reflect.TypeFor[render.Event](),
 
-	"plan of scale-in":       reflect.TypeFor[deletingPlan](),
+	"plan of scale-in":       reflect.TypeFor[scalein.PruningPlan](),
 	"plan of cancel-offline": reflect.TypeFor[change.Plan](),
 	"plan of fence":          reflect.TypeFor[change.Plan](),
 	"plan of prune":          reflect.TypeFor[change.Plan](),
@@ -63,6 +66,7 @@ var jsonTypes = map[string]reflect.Type{
 // schemaOptions name the types that are printed as text and are none in Go.
 var schemaOptions = &jsonschema.ForOptions{TypeSchemas: map[reflect.Type]*jsonschema.Schema{
 	reflect.TypeFor[advice.Advice]():   {Type: "string"},
+	reflect.TypeFor[job.Phase]():       {Type: "string"},
 	reflect.TypeFor[finding.Result]():  {Type: "string"},
 	reflect.TypeFor[json.RawMessage](): {},
 

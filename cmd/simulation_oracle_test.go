@@ -51,8 +51,11 @@ type approval struct {
 }
 
 type oracle struct {
-	world     *world
-	approvals map[storeID]*approval
+	// maybeCancelled are the stores of a successful cancel-offline. It can have withdrawn an approval that
+	// was stored, but was not binding yet.
+	maybeCancelled map[storeID]bool
+	world          *world
+	approvals      map[storeID]*approval
 	// cancelled are the stores whose binding approval was withdrawn with cancel-offline.
 	cancelled map[storeID]bool
 	// setUpByHand are the stores that were set Up with pd-ctl.
@@ -84,6 +87,7 @@ func newOracle(w *world) oracle {
 	return oracle{
 		world: w, approvals: map[storeID]*approval{},
 		cancelled: map[storeID]bool{}, setUpByHand: map[storeID]bool{}, abandoned: map[storeID]bool{},
+		maybeCancelled: map[storeID]bool{},
 	}
 }
 
@@ -465,11 +469,21 @@ func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
 }
 
 // leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
-var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|nothing of store`)
+var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|nothing of store|to prune it`)
 
 func reportsLeftover(output string, id storeID) bool {
 	for line := range strings.Lines(output) {
 		if leftoverPattern.MatchString(line) && (mentionsStore(line, id) || strings.Contains(line, hostOf(id))) {
+			return true
+		}
+	}
+
+	return false
+}
+
+func reportsCancellation(output string, id storeID) bool {
+	for line := range strings.Lines(output) {
+		if strings.Contains(line, "has cancelled") && mentionsStore(line, id) {
 			return true
 		}
 	}
@@ -498,7 +512,11 @@ func (o *oracle) checkExit(p *process) {
 	}
 
 	for _, id := range p.audit.targets {
-		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] {
+		if p.line.command() == "cancel-offline" {
+			o.maybeCancelled[id] = true
+		}
+
+		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] && !(o.maybeCancelled[id] && reportsCancellation(p.output(), id)) {
 			o.checkGoal(p, id)
 		}
 	}

@@ -113,7 +113,7 @@ var scenarios = []*scenario{
 	}},
 	{name: "resume", stores: []storeID{5, 6}, steps: []step{
 		{args: unattended + " --yes", killAfter: 15 * time.Second},
-		{args: "resume --yes", killAfter: time.Minute, exitCodes: []int{0, 4}},
+		{args: "resume --yes", killAfter: time.Minute},
 		{args: "resume", byOther: true, exitCodes: []int{0, 4}},
 	}},
 	{name: "unknown-node", stores: []storeID{5}, setUp: loseRecord, steps: []step{

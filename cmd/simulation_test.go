@@ -36,15 +36,6 @@ var (
 	traceReads    = flag.Bool("sim.reads", false, "include read requests in traces")
 )
 
-// knownFailures lists, by invariant, the commands that violate it. They are logged and do not fail the test.
-var knownFailures = map[string][]string{
-	invariantMajority: {"force-remove"},
-	invariantApproval: {"scale-in", "prune"},
-	invariantIdentity: {"force-remove"},
-	invariantRestore:  {"cancel-offline"},
-	invariantSuccess:  {"scale-in", "prune"},
-}
-
 // regressions are cases that have found a defect. They are part of every selection.
 var regressions = []string{
 	"unattended,1,sleep,1,cancel-last",
@@ -504,10 +495,6 @@ func (s *simulator) report(t *testing.T) {
 		summary := fmt.Sprintf("%s violates %q (%d times): %s\n\tgo test ./cmd -run TestSimulation -v -sim.case '%s'",
 			f.example.command, f.example.invariant, f.count, f.example.message, f.name)
 
-		if slices.Contains(knownFailures[f.example.invariant], f.example.command) {
-			t.Log("known failure: " + summary)
-		} else {
-			t.Errorf("%s\n%s", summary, strings.Join(f.trace, "\n"))
-		}
+		t.Errorf("%s\n%s", summary, strings.Join(f.trace, "\n"))
 	}
 }

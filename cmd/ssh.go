@@ -95,16 +95,3 @@ func (d sshDialer) Close() {
 		d.env.say(kindNote, "%s", note)
 	}
 }
-
-// site returns the session's Site with the dialer and the reporter of the loop.
-func (l *loop) site(ctx context.Context, ssh *session.SSHOptions) (*decommission.Site, error) {
-	var dialer session.Dialer
-	if l.target.Topology != nil {
-		dialer = l.dialer(ssh)
-	}
-
-	site, err := l.target.Site(ctx, dialer, ssh)
-	site.Say = l.report.once
-
-	return site, err
-}

@@ -2,16 +2,11 @@ package cmd
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"time"
+
+	"ebb/internal/reconcile"
+	"ebb/internal/scalein"
 
 	"github.com/spf13/cobra"
-
-	"ebb/internal/cluster"
-	"ebb/internal/failure"
-	"ebb/internal/session"
-	"ebb/topology"
 )
 
 type watchOptions struct {
@@ -35,7 +30,9 @@ Ctrl-C is safe: the scale-in continues.` +
   ebb watch -t topology.yaml -N 10.0.1.7:20160 --timeout 2h -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			return opts.run(c, env, args, opts.watch)
+			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
+				return scalein.Watch(ctx, r, opts.nodes, opts.runtime(nil))
+			})
 		},
 	}
 
@@ -44,75 +41,4 @@ Ctrl-C is safe: the scale-in continues.` +
 	opts.outputOptions.register(c)
 
 	return c
-}
-
-func (opts *watchOptions) watch(ctx context.Context, l *loop) error {
-	t, r := l.target, l.report
-
-	nodes, err := opts.watched(ctx, t)
-	if err != nil {
-		return err
-	}
-
-	l.take(nodes)
-
-	if len(nodes) == 0 {
-		r.line("no scale-in is running")
-
-		unpruned := t.FilterNodes(func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Tombstone })
-		unpruned = slices.DeleteFunc(unpruned, func(n topology.Node) bool { return n.Instance == nil })
-		if len(unpruned) > 0 {
-			r.line("%s", toPrune(t, session.StoreIDs(unpruned)))
-		}
-
-		return nil
-	}
-
-	err = l.reach(ctx, goal{
-		destination: tombstone,
-		later:       []move{releasing},
-		waiting:     opts.waitOptions,
-		resume:      "resume with: " + l.watchCommand(),
-	})
-	if err == nil {
-		l.sayRest()
-	}
-
-	return err
-}
-
-// watched are the stores named by -N, else all that are leaving.
-func (opts *watchOptions) watched(
-	ctx context.Context, t *session.Session,
-) ([]topology.Node, error) {
-	if len(opts.nodes) == 0 {
-		return t.LeavingNodes(), nil
-	}
-
-	nodes, err := notRemoved(ctx, t, opts.nodes)
-	if err == nil {
-		nodes, err = t.FindStores(session.NodeNames(nodes))
-	}
-
-	if err != nil {
-		return nil, err
-	}
-
-	var leaving []topology.Node
-	for i := range nodes {
-		if s := nodes[i].Store; s.State != cluster.Up {
-			leaving = append(leaving, nodes[i])
-		} else if err = fmt.Errorf("%s is %s, not being scaled in", s, s.StateName); len(nodes) > 1 {
-			t.Env.Notef("%v", err)
-		}
-	}
-
-	if len(leaving) == 0 && err != nil {
-		return nil, failure.Refused.Wrap(
-			fmt.Errorf("watch: %w", err),
-			fmt.Sprintf("start with: ebb scale-in %s -N %s", t.Flags, cluster.Join(session.StoreIDs(nodes), ",")),
-		)
-	}
-
-	return leaving, nil
 }

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/humanize"
+
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"ebb/internal/ui"
 )
 
 // condition has what conditions of all kinds have.
@@ -411,7 +411,7 @@ func (b *backup) whyNotDeleted() *finding {
 	case busy != nil:
 		f.say(waiting, "%s is being deleted, and waits for %s.", b, busy)
 		if busy.Status.Failed > 0 {
-			f.Summary += " It has failed " + ui.Counted(busy.Status.Failed, "time") + " so far."
+			f.Summary += " It has failed " + humanize.Counted(busy.Status.Failed, "time") + " so far."
 		}
 
 	case b.namespaceEnds:

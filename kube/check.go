@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/humanize"
+
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
-
-	"ebb/internal/ui"
 )
 
 func (k *kube) checkCommand() *cobra.Command {
@@ -81,7 +81,7 @@ func (s *store) processEnded() *finding {
 
 	switch {
 	case s.alive:
-		f.say(no, "No: the process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, ui.Age(s.age))
+		f.say(no, "No: the process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
 		if !s.kubeletWorks() && node != "" {
 			f.Summary += " Only the kubelet of " + node + " is silent."
 		}
@@ -182,7 +182,7 @@ func (v *view) noteFacts(f *finding, s *store) {
 	case s.pd.LastHeartbeat.IsZero():
 		f.note("PD: store %d is %s and has sent no heartbeat", s.pd.ID, s.pd.StateName)
 	default:
-		f.note("PD: store %d is %s, last heartbeat %s ago", s.pd.ID, s.pd.StateName, ui.Age(s.age))
+		f.note("PD: store %d is %s, last heartbeat %s ago", s.pd.ID, s.pd.StateName, humanize.Age(s.age))
 	}
 
 	for _, volume := range s.volumes {

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/ui"
 )
 
@@ -119,10 +120,10 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 
 	if s.pd != nil {
 		row.StoreID, row.State, row.Regions = s.pd.ID, s.pd.StateName, s.pd.RegionCount
-		id, regions, heartbeat = s.pd.ID.String(), ui.Count(row.Regions), "none yet"
+		id, regions, heartbeat = s.pd.ID.String(), humanize.Count(row.Regions), "none yet"
 
 		if !s.pd.LastHeartbeat.IsZero() {
-			row.HeartbeatAge, heartbeat = new(s.age.Seconds()), ui.Age(s.age)
+			row.HeartbeatAge, heartbeat = new(s.age.Seconds()), humanize.Age(s.age)
 		}
 	}
 
@@ -160,11 +161,11 @@ func (v *view) problem(s *store) string {
 		return "the operator has to remove the pod"
 
 	case !s.alive:
-		return "no heartbeat for " + ui.Age(s.age)
+		return "no heartbeat for " + humanize.Age(s.age)
 	case s.nodeState() == silent:
 		return "only the kubelet is silent, the store is alive"
 	case s.pd.Leaving():
-		return "is being scaled in: " + ui.Counted(s.pd.RegionCount, "Region") + " left"
+		return "is being scaled in: " + humanize.Counted(s.pd.RegionCount, "Region") + " left"
 	}
 
 	return ""

@@ -14,7 +14,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"ebb/internal/cluster"
-	"ebb/internal/ui"
+	"ebb/internal/humanize"
 )
 
 // s3Storage is spec.s3 of a Backup.
@@ -70,13 +70,13 @@ func (c *contents) String() string {
 		return "no objects and no unfinished uploads"
 	}
 
-	text := ui.Counted(c.objects, "object") + ", " + cluster.FormatBytes(c.bytes)
+	text := humanize.Counted(c.objects, "object") + ", " + cluster.FormatBytes(c.bytes)
 	if c.more {
 		text = "more than " + text
 	}
 
 	if c.uploads > 0 {
-		text += ", " + ui.Counted(c.uploads, "unfinished upload")
+		text += ", " + humanize.Counted(c.uploads, "unfinished upload")
 	}
 
 	if c.meta {

@@ -9,6 +9,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
@@ -30,7 +31,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 
 	switch l := r.Loss.Losses; {
 	case r.Loss.Answer == cluster.No && l.Err == nil:
-		regions := ui.Counted(l.Lost, "Region")
+		regions := humanize.Counted(l.Lost, "Region")
 
 		warning := "Do not just switch " + these + " off: " + regions + " would stop."
 		if possible {
@@ -107,7 +108,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 	o.Table(lists.Map(shown, candidateRow))
 
 	if rest := c.Up - len(shown); rest > 0 {
-		o.Printf("and %s (-v judges and shows all)\n", ui.Counted(rest, "more store"))
+		o.Printf("and %s (-v judges and shows all)\n", humanize.Counted(rest, "more store"))
 	}
 
 	objection := func(s decommission.RatedStore) string {
@@ -141,7 +142,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 // printBest prints the best store, the best two, and so on, or why none can leave. It returns the
 // common findings that are still to be said.
 func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding {
-	all := ui.Counted(len(c.Stores), "store")
+	all := humanize.Counted(len(c.Stores), "store")
 
 	if len(c.Best) == 0 {
 		head := "None of the " + all + " can be scaled in now"
@@ -165,7 +166,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 	})
 
 	if len(c.Stores) < c.Up {
-		all = ui.Counted(len(c.Stores), "judged store")
+		all = humanize.Counted(len(c.Stores), "judged store")
 	}
 
 	o.Line(ui.Bold, fmt.Sprintf("%d of %s can be scaled in, if only one leaves.", len(possible), all))
@@ -177,7 +178,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 		}
 
 		stores := cluster.StoresText(change.IDsOf(best.Stores))
-		printFact(o, "Best "+ui.Count(i+1), stores+": "+outcome)
+		printFact(o, "Best "+humanize.Count(i+1), stores+": "+outcome)
 
 		if best.Objection != "" && i > 0 {
 			printFact(o, "", "but "+best.Objection)
@@ -185,7 +186,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 	}
 
 	if len(c.Best) < size {
-		printFact(o, "Best "+ui.Count(len(c.Best)+1), "none found that can leave together")
+		printFact(o, "Best "+humanize.Count(len(c.Best)+1), "none found that can leave together")
 	}
 
 	return c.Common
@@ -193,7 +194,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 
 // load says how full the receivers of a scale-in are afterwards.
 func load(l placement.Load) string {
-	return percent(l.Disk) + ", " + ui.Counted(l.Regions, "Region")
+	return percent(l.Disk) + ", " + humanize.Counted(l.Regions, "Region")
 }
 
 // candidateRow has the columns of check.
@@ -230,7 +231,7 @@ func candidateRow(c decommission.RatedStore) []ui.Cell {
 		ui.Figure("Store", 0, c.ID.String()),
 		ui.Text("Role", ui.Wide, string(c.Engine)),
 		ui.Text("Zone", 0, c.Zone).Optional(),
-		ui.Figure("Regions", ui.Wide, ui.Count(c.Regions)),
+		ui.Figure("Regions", ui.Wide, humanize.Count(c.Regions)),
 		ui.Figure("Disk", 0, percent(c.DiskUsed)),
 		ui.Text("Possible", 0, possible).In(style),
 		ui.Text("Time", 0, took),

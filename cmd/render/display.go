@@ -12,6 +12,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
@@ -401,7 +402,7 @@ func nodeRow(n DisplayNode) []ui.Cell {
 	heartbeat := ui.Figure("Heartbeat", 4, "none yet")
 
 	if s.HeartbeatAge != nil {
-		heartbeat.Text = ui.Age(time.Duration(*s.HeartbeatAge) * time.Second)
+		heartbeat.Text = humanize.Age(time.Duration(*s.HeartbeatAge) * time.Second)
 	}
 
 	switch {
@@ -428,8 +429,8 @@ func nodeRow(n DisplayNode) []ui.Cell {
 
 	ofStore := []ui.Cell{
 		ui.Figure("Store", 0, s.ID.String()),
-		ui.Figure("Leaders", 6, ui.Count(s.Leaders)),
-		ui.Figure("Regions", 2, ui.Count(s.Regions)),
+		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
+		ui.Figure("Regions", 2, humanize.Count(s.Regions)),
 		ui.Figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
 		ui.Figure("Disk", 1, percent(s.DiskUsed)),
 		heartbeat,

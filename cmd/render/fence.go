@@ -5,6 +5,7 @@ import (
 
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
@@ -27,7 +28,7 @@ func Fence(o *ui.Output, r *decommission.FenceReport) {
 		style = ui.Red
 	}
 
-	passed := ui.Counted(len(r.Checks)-len(open), "check")
+	passed := humanize.Counted(len(r.Checks)-len(open), "check")
 	o.Line(style, fmt.Sprintf("store %d (%s): %s, %s passed", r.StoreID, r.Address, verdict, passed))
 
 	for _, f := range open {

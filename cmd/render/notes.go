@@ -8,8 +8,8 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
-	"ebb/internal/ui"
 	"ebb/topology"
 )
 
@@ -20,7 +20,7 @@ func (inv *Inventory) conditions() (notes []string) {
 	})
 
 	if len(silent) > 1 {
-		notes = append(notes, ui.Count(len(silent))+" TiKV stores are silent: "+
+		notes = append(notes, humanize.Count(len(silent))+" TiKV stores are silent: "+
 			"Regions with replicas on several of them can be unavailable")
 	}
 
@@ -60,9 +60,9 @@ func (inv *Inventory) progress() string {
 	all := sumOf(inv.Leaving)
 
 	// Of how many is known only where ebb saw the beginning.
-	how := ui.Counted(all.Regions, "Region") + " left"
+	how := humanize.Counted(all.Regions, "Region") + " left"
 	if moved := all.InitialRegions - all.Regions; moved > 0 {
-		how = ui.Count(moved) + " of " + ui.Counted(all.InitialRegions, "Region") + " moved"
+		how = humanize.Count(moved) + " of " + humanize.Counted(all.InitialRegions, "Region") + " moved"
 	}
 
 	verb := "watch"
@@ -81,7 +81,7 @@ func (inv *Inventory) differences() (notes []string) {
 			return n.Name()
 		})
 
-		note := strings.Replace(inv.differs(nodes[0]), "NODES", SomeOf(names), 1)
+		note := strings.Replace(inv.differs(nodes[0]), "NODES", humanize.SomeOf(names), 1)
 		notes = append(notes, note)
 	}
 

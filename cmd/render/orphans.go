@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ebb/internal/humanize"
 	"ebb/internal/ui"
 	"ebb/operators"
 )
@@ -27,7 +28,7 @@ func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 
 		o.Blank()
 		o.Hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
-			fmt.Sprintf("%s: %s (Region %s)", ui.Counted(t.Count, "peer"), t.Text, t.RegionCount))
+			fmt.Sprintf("%s: %s (Region %s)", humanize.Counted(t.Count, "peer"), t.Text, t.RegionCount))
 
 		if !t.Instead.IsZero() {
 			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead.String())

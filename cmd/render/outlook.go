@@ -10,6 +10,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/tune"
@@ -35,7 +36,7 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 			text += fmt.Sprintf(" Leaders leave store %d first (evict-leader).", s.StoreID)
 
 		case decommission.StepMarkOffline:
-			text += " The topology marks " + ui.Counted(len(s.Nodes), "node") + " as offline."
+			text += " The topology marks " + humanize.Counted(len(s.Nodes), "node") + " as offline."
 		}
 	}
 
@@ -62,7 +63,7 @@ func printOutlook(
 	if ahead == nil {
 		ahead = new(placement.Outlook)
 	} else {
-		regions := ui.Counted(ahead.Regions, "Region")
+		regions := humanize.Counted(ahead.Regions, "Region")
 
 		printFact(o, "Data", regions+", "+cluster.FormatMiB(ahead.MiB))
 		printFact(o, "Duration", duration(ahead, view.Speed != "")...)

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
@@ -140,7 +141,7 @@ func printVerdict(
 		}
 	}
 
-	checks := ui.Counted(len(passed), "check") + " passed"
+	checks := humanize.Counted(len(passed), "check") + " passed"
 
 	switch {
 	case against != nil:
@@ -148,7 +149,7 @@ func printVerdict(
 
 	case warnings != nil:
 		o.Line(ui.Bold, title)
-		o.Line(ui.Yellow, "Possible, with "+ui.Counted(len(warnings), "warning")+"; "+checks+".")
+		o.Line(ui.Yellow, "Possible, with "+humanize.Counted(len(warnings), "warning")+"; "+checks+".")
 
 	case !view.Verbose:
 		checks += " (-v lists them)"

@@ -10,6 +10,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
@@ -77,7 +78,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		where := ""
 		if len(all.hosts) > 1 {
 			n := len(d.hosts)
-			where = "on " + cluster.Word(n, d.hosts[0], ui.Counted(n, "host"))
+			where = "on " + cluster.Word(n, d.hosts[0], humanize.Counted(n, "host"))
 		}
 
 		rows = append(rows, []ui.Cell{
@@ -88,10 +89,10 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	}
 
 	if all.renames {
-		o.Hang("", "Will be renamed on "+SomeOf(all.hosts)+":")
+		o.Hang("", "Will be renamed on "+humanize.SomeOf(all.hosts)+":")
 		o.Table(rows)
 	} else if dirs != nil {
-		o.Hang("", "Will be deleted for good on "+SomeOf(all.hosts)+":")
+		o.Hang("", "Will be deleted for good on "+humanize.SomeOf(all.hosts)+":")
 		o.Table(rows)
 		o.Hang("  ", "--keep-data renames the directories instead.")
 	}
@@ -99,7 +100,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	printProofs(o, plan)
 
 	if all.units != nil {
-		o.Hang("Will be stopped and removed: ", SomeOf(all.units))
+		o.Hang("Will be stopped and removed: ", humanize.SomeOf(all.units))
 	}
 
 	var records []string
@@ -107,7 +108,7 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 	for _, s := range pending {
 		switch s.Kind {
 		case decommission.StepRemoveFromTopology:
-			records = append(records, ui.Counted(len(s.Nodes), "node")+" from "+
+			records = append(records, humanize.Counted(len(s.Nodes), "node")+" from "+
 				change.TopologyName(plan.Topology)+" (a backup is kept)")
 
 		case decommission.StepRemoveTombstone, decommission.StepStopEviction:
@@ -137,7 +138,7 @@ func printProofs(o *ui.Output, plan *change.Plan) {
 	}
 
 	if len(proofs) > most {
-		o.Hang("Proof for ", ui.Counted(len(proofs)-most, "more store")+": -v lists it")
+		o.Hang("Proof for ", humanize.Counted(len(proofs)-most, "more store")+": -v lists it")
 	}
 }
 
@@ -160,7 +161,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	r := removalOf(made)
 
 	if r.units != nil {
-		parts = append(parts, ui.Counted(len(r.units), "service")+" removed")
+		parts = append(parts, humanize.Counted(len(r.units), "service")+" removed")
 	}
 
 	if dirs := cluster.Plural(len(r.dirs), "directory"); r.renames {
@@ -172,7 +173,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 	result := change.Done
 	if undone > 0 {
 		result = change.NotTried
-		parts = append(parts, ui.Count(undone)+" of "+ui.Counted(len(outcomes), "step")+" left")
+		parts = append(parts, humanize.Count(undone)+" of "+humanize.Counted(len(outcomes), "step")+" left")
 	}
 
 	first := &outcomes[0].Step

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/report"
 	"ebb/internal/ui"
@@ -45,7 +46,7 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 		ui.Text("Outcome", 0, outcomeWords[s.Outcome]),
 		ui.Text("Began (UTC)", 1, reportClock(s.Began)),
 		ui.Figure("Took", 0, cluster.FormatDuration(s.LastSeen.Sub(s.Began))),
-		ui.Figure("Moved", 0, ui.Count(s.Moved())),
+		ui.Figure("Moved", 0, humanize.Count(s.Moved())),
 		ui.Figure("Writes took", 2, writes),
 	}
 }
@@ -61,7 +62,7 @@ func stalls(s *report.ScaleIn) (lines []string) {
 		text := fmt.Sprintf("%s  store %d: %s did not move for %s",
 			reportClock(stall.From),
 			s.StoreID,
-			ui.Counted(stall.Regions, "Region"),
+			humanize.Counted(stall.Regions, "Region"),
 			cluster.FormatDuration(stall.To.Sub(stall.From)))
 
 		for _, c := range stall.Causes {

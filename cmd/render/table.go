@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
 )
@@ -38,8 +39,8 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 
 // zoneRow has the columns of a zone, with an arrow for each figure that changes.
 func zoneRow(z placement.Zone) []ui.Cell {
-	stores := fromTo(z.Now.Stores, z.After.Stores, ui.Count)
-	regions := fromTo(z.Now.Regions, z.After.Regions, ui.Count)
+	stores := fromTo(z.Now.Stores, z.After.Stores, humanize.Count)
+	regions := fromTo(z.Now.Regions, z.After.Regions, humanize.Count)
 
 	disk := fromTo(z.Now.Disk, z.After.Disk, percent)
 	if z.After.Fullest != 0 {
@@ -70,19 +71,6 @@ func percent(share float64) string {
 	}
 
 	return cluster.Percent(share)
-}
-
-// SomeOf lists names, and counts those behind the first ones.
-func SomeOf(names []string) string {
-	const most = 6
-
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-
-	first := names[:most-1]
-
-	return fmt.Sprintf("%s and %d more", SomeOf(first), len(names)-len(first))
 }
 
 // statusStyle gives a status the colour that tiup gives it.

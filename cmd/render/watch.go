@@ -9,6 +9,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/humanize"
 	"ebb/internal/ui"
 )
 
@@ -44,19 +45,6 @@ type SpeedEvent struct {
 	// Times is how many times faster than PD's own speed it is; 0 is unlimited.
 	Times float64 `json:"times"`
 	Why   string  `json:"why"`
-}
-
-// Times says how fast a scale-in is.
-func Times(speed float64) string {
-	switch speed {
-	case 0:
-		return "no limit"
-
-	case 1:
-		return "PD's own speed"
-	}
-
-	return fmt.Sprintf("%.1f times PD's own speed", speed)
 }
 
 // Watch is the live picture of stores that are being scaled in, for a screen with so many
@@ -101,8 +89,8 @@ func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
 		ui.Figure("Store", 0, name),
 		ui.Text("Address", 3, s.Address),
 		ui.Text("State", 4, s.State).In(statusStyle(s.State)),
-		ui.Figure("Regions", 0, ui.Count(s.Regions)),
-		ui.Figure("Leaders", 6, ui.Count(s.Leaders)),
+		ui.Figure("Regions", 0, humanize.Count(s.Regions)),
+		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
 		ui.Figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
 		ui.Figure("Moved", 0, moved),
 		ui.Figure("Rate", 2, speed),
@@ -144,7 +132,7 @@ func watchNote(s *decommission.StoreWatch) (string, ui.Style) {
 		return "no heartbeat", ui.Red
 
 	case s.Stands() && s.Stuck != nil && *s.Stuck > 0:
-		return ui.Count(*s.Stuck) + " stuck", ui.Yellow
+		return humanize.Count(*s.Stuck) + " stuck", ui.Yellow
 
 	case s.Stands():
 		return "standing still", ui.Yellow
@@ -160,8 +148,8 @@ func watchNote(s *decommission.StoreWatch) (string, ui.Style) {
 func StoreLine(s *decommission.StoreWatch) string {
 	line := fmt.Sprintf("store %d (%s) %s: %s, %s, %s left",
 		s.ID, s.Address, s.State,
-		ui.Counted(s.Regions, "Region"),
-		ui.Counted(s.Leaders, "leader"),
+		humanize.Counted(s.Regions, "Region"),
+		humanize.Counted(s.Leaders, "leader"),
 		cluster.FormatMiB(s.RegionSizeMiB))
 
 	if done := doneShare(s); done > 0 {

@@ -148,6 +148,12 @@ func ConfirmDir(hostDir string) Option { return Option{"--confirm-dir ", hostDir
 // ClusterID returns the option that confirms the ID of the cluster.
 func ClusterID(id uint64) Option { return Option{"--cluster-id ", strconv.FormatUint(id, 10), true} }
 
+// Job returns the option that selects a job.
+func Job(id string) Option { return Option{"--job ", id, true} }
+
+// Digest returns the option that proves the approval of a job.
+func Digest(digest string) Option { return Option{"--digest ", digest, true} }
+
 // HTML returns the option that writes a report to a file.
 func HTML(file string) Option { return Option{"--html ", file, true} }
 

@@ -42,6 +42,8 @@ type Plan struct {
 	// Unmoved reads the cluster again before the first step. It returns an error if the
 	// cluster is no longer the one that the plan was made from.
 	Unmoved func(context.Context) error `json:"-"`
+	// BeforeGuard, if set, is called before the guard of a step. Its error ends the run.
+	BeforeGuard func(*Step) error `json:"-"`
 	// SideBySide is how many groups of steps are made at once.
 	SideBySide int `json:"-"`
 }
@@ -103,6 +105,17 @@ func TopologyName(path string) string {
 	}
 
 	return path
+}
+
+// NewPlan returns a plan without steps that is about the whole cluster.
+func NewPlan(verb string, snap *cluster.Snapshot) *Plan {
+	return &Plan{
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          verb,
+		ClusterID:     snap.ClusterID(),
+		PDVersion:     snap.PDVersion,
+		ReadAt:        snap.ReadAt,
+	}
 }
 
 // Add adds a step.

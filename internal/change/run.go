@@ -14,8 +14,8 @@ import (
 // Run makes the steps of a plan in their order, but for those that are done already, once
 // Unmoved finds nothing against it. It stops at the first step that fails, and between two
 // when the context ends: with that error when nothing was changed, else with a
-// *PartialError. begin writes down what a step owes before it is made, for several groups at
-// once: without that the step is not made. notify is told of every outcome, one at a time; it
+// *PartialError. begin is called before the Guard of a step and before the step itself, concurrently
+// for several groups; after an error the step is not made. notify is told of every outcome, one at a time; it
 // may be nil.
 //
 // Steps with a Group that stand together are made side by side, SideBySide groups at once. A
@@ -30,7 +30,7 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
-	r := &run{begin: begin, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
+	r := &run{begin: begin, beforeGuard: p.BeforeGuard, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
 	for rest := p.Steps; len(rest) > 0; {
 		n := 1
 		for rest[0].Group != "" && n < len(rest) && rest[n].Group != "" {
@@ -55,9 +55,9 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 
 // run is the state of one Run.
 type run struct {
-	begin  func(*Step) error
-	notify func(Outcome)
-	stop   context.CancelCauseFunc
+	begin, beforeGuard func(*Step) error
+	notify             func(Outcome)
+	stop               context.CancelCauseFunc
 
 	mu       sync.Mutex
 	outcomes []Outcome
@@ -108,7 +108,12 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		return o
 	}
 
+	// The guard can take minutes, in which the lock can be lost, so begin comes after it.
 	if s.Guard != nil {
+		if r.beforeGuard != nil && !mayStart(ctx, r.beforeGuard, s, &o) {
+			return o
+		}
+
 		o.ended("", s.Guard(ctx))
 
 		if ctx.Err() != nil {
@@ -120,12 +125,7 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		}
 	}
 
-	if err := r.begin(s); err != nil {
-		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not begun: %w", s.Text, err)}
-		if ctx.Err() != nil {
-			o.Result, o.Err = NotTried, ctx.Err()
-		}
-
+	if !mayStart(ctx, r.begin, s, &o) {
 		return o
 	}
 
@@ -138,6 +138,21 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 	o.ended(s.Do(ctx))
 
 	return o
+}
+
+// mayStart calls begin, and reports whether the step may be made. If not, it sets the outcome.
+func mayStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome) bool {
+	err := begin(s)
+
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		o.Result, o.Err = NotTried, ctx.Err()
+	default:
+		o.Result, o.Err = Failed, &StopError{fmt.Errorf("%s: not begun: %w", s.Text, err)}
+	}
+
+	return err == nil
 }
 
 // afterInterrupt is how long a change that has begun may go on after an interrupt. A person waits

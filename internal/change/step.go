@@ -43,8 +43,7 @@ type Step struct {
 
 	// Before is what has to be known to take the step back later.
 	Before any `json:"-"`
-	// Guard, if set, checks once more whether the step can be made. On an error nothing is
-	// done or recorded.
+	// Guard, if set, checks once more whether the step can be made. On an error it is not.
 	Guard func(context.Context) error `json:"-"`
 	// Do makes the step. What has begun is seen through if that takes only a moment after an
 	// interrupt; see SeeThrough. A step that Waits ends at once. note is what else is worth knowing.

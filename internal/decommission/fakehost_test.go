@@ -3,6 +3,7 @@ package decommission
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -341,6 +342,14 @@ func (b *bench) RemoveEvictLeader(context.Context, cluster.StoreID) error { retu
 func (b *bench) RemoveTombstones(context.Context) error                   { return b.change("records") }
 func (b *bench) ForceDeleteStore(_ context.Context, id cluster.StoreID) error {
 	return b.change("force", id)
+}
+func (b *bench) List(_ context.Context, prefix string, yield func(string, []byte)) error {
+	for key, host := range b.site.Removed {
+		value, _ := json.Marshal(host)
+		yield(prefix+key, value)
+	}
+
+	return nil
 }
 func (b *bench) Write(context.Context, string, []byte) error { return b.fail["note"] }
 

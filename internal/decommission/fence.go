@@ -104,6 +104,11 @@ type Fencing struct {
 	Window time.Duration
 	// Losses judges every Region that has a peer on one of the stores.
 	Losses func(context.Context, *cluster.Snapshot, []cluster.StoreID, LossJudge) *Losses
+	// WithLock calls a function with the lock of the cluster held. The lock is not held while the
+	// heartbeats are watched.
+	WithLock func(context.Context, func(context.Context)) error
+	// RejectNewWarnings turns the warnings that were not approved into problems.
+	RejectNewWarnings func([]finding.Finding) []finding.Finding
 	// Fenced is told how it ended for each store.
 	Fenced func(*FenceReport)
 
@@ -112,6 +117,8 @@ type Fencing struct {
 	all, open []*fence
 	// act is set once the plan is agreed to. Before, nothing is changed.
 	act bool
+	// lockErr is why Run could not take the lock, and has changed nothing.
+	lockErr error
 	// unfenced are the stores for which a person takes the risk that they still run.
 	unfenced []cluster.StoreID
 }
@@ -592,6 +599,9 @@ func (f *fence) do(ctx context.Context) (note string, err error) {
 	case ctx.Err() != nil: // what was cut off is no verdict
 		note, err = f.soFar, ctx.Err()
 
+	case all.lockErr != nil:
+		return "", &change.StopError{Err: all.lockErr}
+
 	case err == nil && f.soFar == "":
 		return "nothing to stop", nil
 
@@ -628,11 +638,18 @@ func (f *fence) cleared() bool {
 func (f *Fencing) Run(ctx context.Context) error {
 	eachHost(ctx, f.open, (*fence).identify)
 
-	silent := f.keepSilent(ctx, f.open)
+	var silent []*fence
 
 	if f.act {
-		silent = f.maskUnits(ctx, silent)
-		f.switchOffHosts(ctx, silent)
+		f.lockErr = f.WithLock(ctx, func(ctx context.Context) {
+			silent = f.maskUnits(ctx, f.keepSilent(ctx, f.open))
+			f.switchOffHosts(ctx, silent)
+		})
+		if f.lockErr != nil {
+			return f.lockErr
+		}
+	} else {
+		silent = f.keepSilent(ctx, f.open)
 	}
 
 	f.watch(ctx, silent)
@@ -788,7 +805,7 @@ func (f *fence) notItsUnit() string {
 	case program == "":
 		return "is " + f.seen.unit["LoadState"] + ", and no unit file says whether it was this store's"
 
-	case !strings.Contains(program, f.DeployDir+"/"):
+	case !f.seen.unit.runsPath(f.DeployDir + "/"):
 		return "runs something else than this store: " + program
 
 	case started != "" && !topology.SameAddress(started, f.address):

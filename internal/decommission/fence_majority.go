@@ -116,7 +116,7 @@ func (f *Fencing) recheckMajority(ctx context.Context, fences, hooked []*fence) 
 
 	f.findOccupants(ctx, snap, hooked)
 
-	return lists.Where(f.checkMajority(ctx, snap, fences), func(found finding.Finding) bool {
+	return lists.Where(f.RejectNewWarnings(f.checkMajority(ctx, snap, fences)), func(found finding.Finding) bool {
 		return found.Result == finding.Problem || found.Result == finding.Unknown
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/finding"
 	"ebb/internal/record"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -36,6 +37,12 @@ func newFencing(b *bench) *fencing {
 		Window: DefaultFenceWindow,
 		Dial:   func(_ context.Context, address string) PortState { return b.ports[address] },
 		Losses: f.losses,
+
+		RejectNewWarnings: func(findings []finding.Finding) []finding.Finding { return findings },
+		WithLock: func(ctx context.Context, do func(context.Context)) error {
+			do(ctx)
+			return nil
+		},
 
 		Occupants: func(context.Context, *cluster.Snapshot, *topology.Node, []cluster.StoreID) Occupants {
 			return f.occupants

@@ -258,7 +258,7 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 		}
 	}
 
-	return change.Err(VerbForceRemove, findings)
+	return change.Err(VerbForceRemove, f.RejectNewWarnings(findings))
 }
 
 // NoteHosts records where the data of the stores is, so that prune finds it when the hosts are

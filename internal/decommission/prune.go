@@ -42,8 +42,6 @@ type Prune struct {
 	*Site
 	Cleanings []*Cleaning
 
-	// KeepData renames directories instead of deleting them.
-	KeepData bool
 	// SkipUnreachable takes nodes whose host cannot be reached out of the topology, and leaves
 	// their cleaning for later.
 	SkipUnreachable bool
@@ -54,10 +52,12 @@ type Prune struct {
 	// Without it, only those are left out whose hosts do not answer while another one does.
 	PostponeAll bool
 
-	// Agreed limits what is deleted with the stores that it names. With OnlyAgreed, nothing is
-	// deleted with the others.
-	Agreed     record.Agreements
-	OnlyAgreed bool
+	// Scopes say what may be removed with each store, by [Cleaning.Key].
+	Scopes map[string]Scope
+	// Approved is set if nobody will see the plan, because an earlier approval covers it.
+	Approved bool
+	// Concurrent are stores that this process is cleaning with other plans.
+	Concurrent []cluster.StoreID
 
 	// Disks are the data directories that earlier runs have seen.
 	Disks record.Disks
@@ -71,6 +71,17 @@ type Prune struct {
 	census *census
 	// leaderless is how many Regions have no leader, however long PD waits.
 	leaderless int
+}
+
+// Scope limits what is removed with a store. The zero value deletes all that belongs to it.
+type Scope struct {
+	// KeepData renames directories instead of deleting them.
+	KeepData bool
+	// Limited withholds all but Deletions, which are directories and the units of exporters on the host
+	// with the SSH address Host.
+	Limited   bool
+	Host      string
+	Deletions []string
 }
 
 // StoreStatus is what the process behind a store's status port says.
@@ -101,9 +112,11 @@ type Cleaning struct {
 	ownership *ownership.Report
 	proofs    map[string]ownership.Proof
 
-	seen    *hostView // nil if the host could not be asked
-	begunOn string    // the machine on which a run has begun to delete
-	host    Host      // nil before the first step there
+	seen *hostView // nil if the host could not be asked
+	// leftover says why the host is not clean after the plan; "" if it is.
+	leftover string
+	begunOn  string // the machine on which a run has begun to delete
+	host     Host   // nil before the first step there
 }
 
 // Select adds the nodes of which something can be on a host. They are cleaned in this order: a
@@ -164,9 +177,9 @@ func (c *Cleaning) divide() {
 	c.goes = topology.PlanDeletion(c.Inventory, c.Instance, c.removedFirst, c.Tenants)
 	c.dirs, c.Withheld = nil, nil
 
-	if agreed, ok := c.prune.Agreed.Of(c.Key(), c.ID); ok && agreed.Host == c.login {
-		c.keepTo(agreed.Parts)
-	} else if ok || c.prune.OnlyAgreed {
+	if scope := c.scope(); scope.Limited && scope.Host == c.login {
+		c.keepTo(scope.Deletions)
+	} else if scope.Limited {
 		c.keepTo(nil)
 	}
 
@@ -227,27 +240,45 @@ func (c *Cleaning) Dirs() []string {
 	return lists.Map(c.goes.Deletions, func(dir topology.Directory) string { return dir.Path })
 }
 
-// Agreements lists what may be deleted with each store. A directory that two of them share goes
-// with the last one, whichever that is.
-func (p *Prune) Agreements(command string) (list []record.Agreement) {
-	parts := make(map[string][]string)
-	for _, c := range p.Cleanings {
-		parts[c.login] = slices.Concat(parts[c.login], c.Dirs(), c.goes.ExporterUnits)
+func (c *Cleaning) scope() Scope { return c.prune.Scopes[c.Key()] }
+
+// KeepsData reports whether the directories are renamed instead of deleted.
+func (c *Cleaning) KeepsData() bool { return c.scope().KeepData }
+
+// IsInspected reports whether the plan has steps for the files on the host.
+func (c *Cleaning) IsInspected() bool { return c.seen != nil }
+
+// IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
+func (c *Cleaning) IsDeferred() bool { return c.seen == nil && c.isInTopology() && !c.prune.Destroyed }
+
+// ShownScope returns the scope that approves what a plan with the cleanings in shown lists for the host.
+// A directory that two stores share is removed with the last one, whichever that is.
+func (c *Cleaning) ShownScope(shown []*Cleaning) Scope {
+	scope := Scope{KeepData: c.KeepsData(), Limited: true, Host: c.login}
+
+	for _, other := range shown {
+		if other.login == c.login {
+			scope.Deletions = slices.Concat(scope.Deletions, other.Dirs(), other.goes.ExporterUnits)
+		}
 	}
 
+	return scope
+}
+
+// Leftover says why the host of a selected node is not clean after all steps of the plan. It returns "" if
+// the host is clean, or was declared destroyed.
+func (p *Prune) Leftover(n topology.Node) string {
 	for _, c := range p.Cleanings {
-		list = append(list, record.Agreement{
-			Store:   c.Key(),
-			Node:    c.ID,
-			Command: command,
-			Host:    c.login,
-			Parts:   parts[c.login],
-			Actor:   p.Actor,
-			Since:   p.Now().UTC().Truncate(time.Second),
-		})
+		if n.Store != nil && c.id == n.Store.ID || n.Store == nil && c.node == n.Instance.ID {
+			return c.leftover
+		}
 	}
 
-	return list
+	if p.Removed.CleanOf(n.Store) {
+		return ""
+	}
+
+	return "another store has its address, so ebb cannot find its disk"
 }
 
 // Preview adds to the plan of a scale-in what will stay on the hosts, and logs in to each: a login
@@ -330,7 +361,7 @@ func (p *Prune) Plan(ctx context.Context) (*change.Plan, error) {
 	someAnswer := slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool { return c.seen != nil })
 
 	// Where each store is refused before anything was agreed to, a person has to act: time cures nothing.
-	anyWaits := p.PostponeAll && (p.OnlyAgreed || slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool {
+	anyWaits := p.PostponeAll && (p.Approved || slices.ContainsFunc(p.Cleanings, func(c *Cleaning) bool {
 		return finding.Verdict(c.checks) != finding.Problem
 	}))
 
@@ -384,7 +415,10 @@ func (c *Cleaning) postpone() {
 // planRecords plans to remove PD's records, or says why they stay. late are the stores of this run
 // whose hosts will not be clean.
 func (p *Prune) planRecords(late []*cluster.Store) {
-	if unclean := append(p.unclean(p.Snap.Stores), late...); len(unclean) > 0 {
+	// Whichever concurrent plan finishes last removes the records.
+	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
+
+	if unclean := append(slices.DeleteFunc(p.unclean(p.Snap.Stores), isConcurrent), late...); len(unclean) > 0 {
 		f := finding.Finding{
 			Name:    "records",
 			Result:  finding.Warning,
@@ -429,6 +463,10 @@ func (p *Prune) removeRecords(ctx context.Context) (string, error) {
 	stores, _, err := p.PD.Stores(ctx)
 	if err != nil {
 		return "", fmt.Errorf("read the stores before their records go: %w", err)
+	}
+
+	if p.Removed, err = record.ReadHosts(ctx, p.Record); err != nil {
+		return "", err
 	}
 
 	if others := p.unclean(stores); len(others) > 0 {
@@ -614,14 +652,13 @@ func (c *Cleaning) planSteps() bool {
 	default:
 		s.Text = fmt.Sprintf("note that %s on %s is still to be cleaned", c.name(), c.login)
 		s.Done = !found && c.node == "" && c.Removed.Of(c.id).ID != 0
+		c.leftover = c.describeLeftover(found)
 	}
 
 	c.add(s, func(ctx context.Context) error {
 		err := c.note(ctx, record.RemovedHost{Clean: endsClean, Destroyed: destroyed, BegunOn: c.begunOn})
 		if err == nil && endsClean {
-			err = errors.Join(
-				record.EndAgreement(ctx, c.Record, c.Key()),
-				record.DeleteDisk(ctx, c.Record, c.ownership.Fingerprints().StoreID))
+			err = record.DeleteDisk(ctx, c.Record, c.ownership.Fingerprints().StoreID)
 		}
 
 		c.finished = err == nil // no step of a host is made after one that has failed
@@ -630,6 +667,17 @@ func (c *Cleaning) planSteps() bool {
 	})
 
 	return endsClean
+}
+
+func (c *Cleaning) describeLeftover(found bool) string {
+	switch {
+	case c.seen == nil:
+		return "its host " + c.login + " could not be inspected"
+	case !found:
+		return "its disk was not found on " + c.login
+	}
+
+	return "some of its files remain on " + c.login
 }
 
 // add plans a step for the host. The steps of one machine are made one after the other.
@@ -672,22 +720,29 @@ func (c *Cleaning) begin(ctx context.Context) error {
 		return err
 	}
 
+	h, err := c.connect(ctx)
+	if err != nil {
+		return err
+	}
+
+	if err := c.verifyHostUnchanged(ctx, h, now.storeReading); err != nil {
+		return err
+	}
+
 	if err := c.saveDisk(ctx); err != nil {
 		return err
 	}
 
-	h, err := c.connect(ctx)
-
-	if machine := c.seen.value("machine"); err == nil && c.id != 0 && c.begunOn != machine {
+	if machine := c.seen.value("machine"); c.id != 0 && c.begunOn != machine {
 		c.begunOn = machine
-		err = c.note(ctx, record.RemovedHost{BegunOn: machine})
+		if err := c.note(ctx, record.RemovedHost{BegunOn: machine}); err != nil {
+			return err
+		}
 	}
 
-	if err == nil {
-		c.host = h
-	}
+	c.host = h
 
-	return err
+	return nil
 }
 
 // removeUnit disables the unit $1, and removes its file. Only root, or the login user itself, can
@@ -761,7 +816,7 @@ func (c *Cleaning) planDir(dir topology.Directory) {
 	switch {
 	case s.Done:
 
-	case c.prune.KeepData:
+	case c.KeepsData():
 		s.Kind, s.To = StepRename, dir.Path+".ebb-"+c.Snap.ReadAt.UTC().Format("20060102T150405")
 		s.Text = "rename " + at + " to " + s.To
 

@@ -494,7 +494,7 @@ func (c *Cleaning) guardDir(dir topology.Directory) {
 
 	for _, mount := range c.seen.said["mount"] {
 		switch {
-		case mount == dir.Path && c.prune.KeepData:
+		case mount == dir.Path && c.KeepsData():
 			c.refuse("paths", at+" is a mount point and cannot be renamed",
 				advice.Text("leave --keep-data out to delete its contents, or move them by hand"))
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"ebb/internal/advice"
+	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
@@ -53,12 +54,7 @@ func (c *Cleaning) diskRecord() record.Disk { return c.prune.Disks.Of(c.id, c.ad
 // inspectOwnership collects the evidence in every directory that the store is known to have had.
 // now is a reading of PD's stores from just before.
 func (c *Cleaning) inspectOwnership(ctx context.Context, h Host, now storeReading) error {
-	m := c.Inventory.Monitored
-	dirs := slices.Concat(
-		[]string{c.DeployDir, c.LogDir, m.DeployDir, m.DataDir, m.LogDir},
-		c.DataDirs, c.OtherDirs, c.diskRecord().DataDirs, c.approvedDirs())
-
-	evidence, err := ownership.Inspect(ctx, h, dirs)
+	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
 	if err != nil {
 		return fmt.Errorf("inspect %s on its host: %w", c.ID, err)
 	}
@@ -79,11 +75,44 @@ func (c *Cleaning) inspectOwnership(ctx context.Context, h Host, now storeReadin
 	return nil
 }
 
-// approvedDirs returns the paths in the approval of the store. They include those of other stores on the
-// same host that were approved with it.
-func (c *Cleaning) approvedDirs() []string {
-	approval, _ := c.prune.Agreed.Of(c.Key(), c.ID)
-	return approval.Parts
+// verifyHostUnchanged returns an error if the machine, the unit or a directory is no longer the one that
+// the plan was made for. A confirmation and a wait for the lock can have taken hours.
+func (c *Cleaning) verifyHostUnchanged(ctx context.Context, h Host, now storeReading) error {
+	changed := func(what string) error {
+		return &change.MovedError{Verb: VerbPrune, Changes: []string{what + " on " + c.login + " has changed"}}
+	}
+
+	view, err := c.askHost(ctx, h, whatRuns)
+	if err != nil {
+		return err
+	}
+
+	if view.value("machine") != c.seen.value("machine") || view.value("started") != c.seen.value("started") {
+		return changed("the machine or its deployment")
+	}
+
+	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
+	if err != nil {
+		return fmt.Errorf("inspect %s on its host: %w", c.ID, err)
+	}
+
+	report := evidence.Check(c.claim(now))
+
+	for _, dir := range c.Dirs() {
+		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != c.proofs[dir].Stamp() {
+			return changed(dir)
+		}
+	}
+
+	return nil
+}
+
+// knownDirs returns every directory that the store is known to have had.
+func (c *Cleaning) knownDirs() []string {
+	m := c.Inventory.Monitored
+
+	return slices.Concat([]string{c.DeployDir, c.LogDir, m.DeployDir, m.DataDir, m.LogDir},
+		c.DataDirs, c.OtherDirs, c.diskRecord().DataDirs, c.scope().Deletions)
 }
 
 func (c *Cleaning) claim(now storeReading) ownership.Claim {
@@ -208,7 +237,7 @@ func (c *Cleaning) reportOwnership(failures []error) {
 
 // adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
 func (c *Cleaning) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
-	if c.prune.KeepData {
+	if c.KeepsData() {
 		prune = prune.With(advice.KeepData)
 	}
 

@@ -47,6 +47,8 @@ func (p *pruning) prune() (ended, said string) {
 	return ended, fmt.Sprintln(said, "after", p.clock.Sub(now))
 }
 
+var keepData = map[string]Scope{"4": {KeepData: true}, tikvAddress: {KeepData: true}}
+
 // successor gives the address of store 4 to another one.
 func (p *pruning) successor() { p.stores[6].Address = tikvAddress }
 
@@ -151,7 +153,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.more = []string{"mount " + tikvData + "/raft"}
 		}, refused, "", "unmount"},
 		{"a mount point cannot be renamed", func(p *pruning) {
-			p.KeepData, p.more = true, []string{"mount " + tikvData}
+			p.Scopes, p.more = keepData, []string{"mount " + tikvData}
 		}, refused, "", "cannot be renamed"},
 		{"the link of a neighbour leads into it", func(p *pruning) {
 			p.Tenants = []*topology.Topology{p.parse("pd_servers: [{host: 10.0.0.4}]")}
@@ -223,7 +225,7 @@ func TestPruneWantsProof(t *testing.T) {
 		{"no proof", noProof, cannotTell, "", "--confirm-dir 10.0.0.4:" + tikvData},
 		{"no proof for a rename", func(p *pruning) {
 			noProof(p)
-			p.KeepData = true
+			p.Scopes = keepData
 		}, cannotTell, "", "--keep-data --confirm-dir"},
 		{"a person confirms the directory", func(p *pruning) {
 			noProof(p)
@@ -317,13 +319,13 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 			}
 		}, done, stopping + "delete " + tikvRoot + ", topology", "stays listed"},
 		{"a directory was not agreed to", func(p *pruning) {
-			p.Agreed = record.Agreements{"4": {Host: "10.0.0.4:22", Parts: []string{tikvData}}}
+			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.4:22", Deletions: []string{tikvData}}}
 		}, done, stopping + "delete " + tikvData + ", topology", "not on the list"},
 		{"the list is of another host", func(p *pruning) {
-			p.Agreed = record.Agreements{"4": {Host: "10.0.0.9:22", Parts: []string{tikvData}}}
+			p.Scopes = map[string]Scope{"4": {Limited: true, Host: "10.0.0.9:22", Deletions: []string{tikvData}}}
 		}, done, stopping + "topology", "not on the list"},
 		{"there is no list", func(p *pruning) {
-			p.OnlyAgreed = true
+			p.Scopes = map[string]Scope{"4": {Limited: true}}
 		}, done, stopping + "topology", "not on the list"},
 	})
 }
@@ -331,7 +333,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 func TestPruneTidiesUp(t *testing.T) {
 	try(t, newPruning, (*pruning).prune, []trial[*pruning]{
 		{"--keep-data", func(p *pruning) {
-			p.KeepData = true
+			p.Scopes = keepData
 		}, done, stopping + "rename " + tikvData + ", rename " + tikvRoot + ", topology, records", ""},
 		{"PD would keep evict-leader", func(p *pruning) {
 			p.Snap.EvictLeader = []cluster.StoreID{4}

@@ -28,7 +28,6 @@ const Prefix = "/ebb/"
 // The name of a store, or the id of an operation, follows each of these.
 const (
 	hosts      = Prefix + "host/"
-	agreements = Prefix + "agreed/"
 	operations = Prefix + "operation/"
 	running    = Prefix + "running/" // the operations whose processes live
 )
@@ -57,13 +56,6 @@ type Keys interface {
 // A value that cannot be decoded or is not valid is skipped. If keys is an [InvalidKeyReporter], it
 // is told. Otherwise Read returns an [*InvalidKeyError], after it has read all other values.
 func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each func(id string, value T)) error {
-	return read[T, P](ctx, keys, prefix, each, func(string) {})
-}
-
-// read is Read, and calls skipped for each invalid value.
-func read[T any, P Value[T]](
-	ctx context.Context, keys Keys, prefix string, each func(id string, value T), skipped func(id string),
-) error {
 	var unreported error
 
 	err := keys.List(ctx, prefix, func(key string, text []byte) {
@@ -80,8 +72,6 @@ func read[T any, P Value[T]](
 			each(id, value)
 			return
 		}
-
-		skipped(id)
 
 		if reporter, ok := keys.(InvalidKeyReporter); ok {
 			reporter.ReportInvalidKey(&InvalidKeyError{key, err})
@@ -198,78 +188,15 @@ func (h *RemovedHost) Write(ctx context.Context, keys Keys) error {
 	return Write(ctx, keys, hosts+h.key(), h)
 }
 
-// Agreement is what may be deleted with a store once it is Tombstone. It was shown, and agreed
-// to, before the scale-in began. By the end of it, hours later, more could be deleted: an
-// instance that shared a directory can have gone.
-type Agreement struct {
-	// Store is the id of the store, or its node in tiup where PD has no record of it.
-	Store string `json:"store"`
-	Node  string `json:"node"`
-	// Command is the value of -N: the same command again means the same stores.
-	Command string `json:"command"`
-	Host    string `json:"host"`
-	// Parts are the directories and exporters that may go from the host.
-	Parts []string  `json:"parts"`
-	Actor string    `json:"actor"` // user@host
-	Since time.Time `json:"since"`
-}
-
-// Agreements are those of all stores, by their names.
-type Agreements map[string]Agreement
-
-// Of finds the agreement about a store; by its node if PD has lost the record of the store since.
-func (a Agreements) Of(store, node string) (Agreement, bool) {
-	found, ok := a[store]
-	if !ok && store == node {
-		for _, other := range a {
-			if other.Node == node {
-				return other, true
-			}
-		}
-	}
-
-	return found, ok
-}
-
-// Named finds the agreement about a store by its id, its node or its host.
-func (a Agreements) Named(name string) (Agreement, bool) {
-	for _, found := range a {
-		if found.Store == name || found.Node == name || cluster.HostOf(found.Node) == name {
-			return found, true
-		}
-	}
-
-	return Agreement{}, false
-}
-
-// ReadAgreements reads what was agreed to, and is not done yet. An invalid approval is returned as
-// one that permits nothing: without an approval, --yes would permit everything.
-func ReadAgreements(ctx context.Context, keys Keys) (Agreements, error) {
-	all := make(Agreements)
-	err := read(ctx, keys, agreements,
-		func(store string, a Agreement) { all[store] = a },
-		func(store string) { all[store] = Agreement{Store: store} })
-
-	return all, err
-}
-
-// Write records an agreement in place of an earlier one.
-func (a *Agreement) Write(ctx context.Context, keys Keys) error {
-	return Write(ctx, keys, agreements+a.Store, a)
-}
-
-// EndAgreement drops the agreement about a store: everything is done, or the scale-in was
-// cancelled.
-func EndAgreement(ctx context.Context, keys Keys, store string) error {
-	return Delete(ctx, keys, agreements+store)
-}
-
 // Operation is one run of a command that changed something, or tried to.
 type Operation struct {
 	ID     string     `json:"id"` // begins with the time
 	Verb   string     `json:"verb"`
 	Actor  string     `json:"actor"` // user@host
 	Stores []StoreRef `json:"stores,omitempty"`
+	// Job is the ID of the job that the command has run, and Reason the value of --reason.
+	Job    string `json:"job,omitempty"`
+	Reason string `json:"reason,omitempty"`
 	// Ended is zero for an operation that runs, or was cut off.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`

@@ -3,7 +3,6 @@ package record
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"ebb/internal/validate"
 )
@@ -72,30 +71,6 @@ func (h *RemovedHost) Validate(id string) error {
 
 	if err := h.Instance.Validate(); err != nil {
 		return fmt.Errorf("instance: %w", err)
-	}
-
-	return nil
-}
-
-// Validate implements [Value].
-func (a *Agreement) Validate(id string) error {
-	if id != a.Store {
-		return ErrKeyMismatch
-	}
-
-	if err := validateAddresses(a.Node, a.Host); err != nil {
-		return err
-	}
-
-	for _, part := range a.Parts {
-		check := validate.Path
-		if !strings.HasPrefix(part, "/") {
-			check = validate.Unit
-		}
-
-		if err := check(part); err != nil {
-			return err
-		}
 	}
 
 	return nil

@@ -31,7 +31,6 @@ func (k oneKey) List(_ context.Context, prefix string, each func(string, []byte)
 // stored has the values of all types in a state storage.
 type stored struct {
 	hosts      record.RemovedHosts
-	approvals  record.Agreements
 	operations []record.Operation
 	undo       []decommission.UndoRecord
 	raised     *tune.Raised
@@ -41,7 +40,7 @@ func readAll(ctx context.Context, keys record.Keys) (s stored, err error) {
 	var errs [5]error
 
 	s.hosts, errs[0] = record.ReadHosts(ctx, keys)
-	s.approvals, errs[1] = record.ReadAgreements(ctx, keys)
+	_, errs[1] = record.ReadDisks(ctx, keys)
 	s.operations, errs[2] = record.Operations(ctx, keys)
 	s.raised, errs[3] = tune.ReadRaised(ctx, keys, time.Time{})
 	errs[4] = record.Read(ctx, keys, "/ebb/store/", func(_ string, u decommission.UndoRecord) {
@@ -67,9 +66,6 @@ var invalidKeys = []struct{ key, value, reason string }{
 	{"/ebb/host/4", hostWith(`"DataDirs":["/data/../etc"]`), "invalid path"},
 	{"/ebb/host/4", hostWith(`"OtherDirs":[""]`), "invalid path"},
 	{"/ebb/host/4", hostWith(`"Role":"pd"`), "not a store"},
-	{"/ebb/agreed/4", `{"store":"5","parts":["/data"]}`, "another key"},
-	{"/ebb/agreed/4", `{"store":"4","parts":["/data",""]}`, "invalid unit"},
-	{"/ebb/agreed/4", `{"store":"4","parts":["/data/.."]}`, "invalid path"},
 	{"/ebb/operation/a", `{"id":"a","stores":[{"address":"a\n:1"}]}`, "invalid address"},
 	{"/ebb/running/a", `{"pid":-1}`, "invalid pid"},
 	{"/ebb/store/4", `{"store_id":5}`, "another key"},
@@ -87,18 +83,9 @@ func TestInvalidKeyIsNeverUsed(t *testing.T) {
 			t.Errorf("%s = %s: got error %v, want %q", tc.key, tc.value, err, tc.reason)
 		}
 
-		if len(s.hosts)+len(s.approvals["4"].Parts)+len(s.operations)+len(s.undo) > 0 || s.raised != nil {
+		if len(s.hosts)+len(s.operations)+len(s.undo) > 0 || s.raised != nil {
 			t.Errorf("%s = %s was read as %+v", tc.key, tc.value, s)
 		}
-	}
-}
-
-// Without an approval, prune --yes deletes all that it finds. A damaged one must not have that effect.
-func TestInvalidApprovalPermitsNothing(t *testing.T) {
-	all, _ := record.ReadAgreements(t.Context(), oneKey{key: "/ebb/agreed/4", value: "damaged"})
-
-	if approval, ok := all.Of("4", "a:1"); !ok || len(approval.Parts) > 0 {
-		t.Errorf("got %+v, %v; want an empty approval", approval, ok)
 	}
 }
 
@@ -118,7 +105,6 @@ func TestInvalidLockIsNamed(t *testing.T) {
 // Whatever a key contains, the names that are read from it are valid.
 func FuzzRead(f *testing.F) {
 	f.Add("/ebb/host/4", hostWith(`"Unit":"tikv-1.service","DataDirs":["/data/a b"]`))
-	f.Add("/ebb/agreed/4", `{"store":"4","host":"a:22","parts":["/data","node_exporter-9100.service"]}`)
 
 	for _, tc := range invalidKeys {
 		f.Add(tc.key, tc.value)
@@ -144,11 +130,6 @@ func FuzzRead(f *testing.F) {
 				check(validate.Path, append(in.DataDirs, in.DeployDir, in.LogDir)...)
 				check(validate.Path, in.OtherDirs...)
 			}
-		}
-
-		for _, a := range s.approvals {
-			check(validate.Address, a.Host, a.Node)
-			check(validate.Text, a.Parts...)
 		}
 
 		for _, u := range s.undo {

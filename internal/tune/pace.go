@@ -328,3 +328,16 @@ func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, l
 
 	return worst, times, least
 }
+
+// DescribeSpeed describes a multiple of PD's own speed, or Unlimited.
+func DescribeSpeed(speed float64) string {
+	switch speed {
+	case 0:
+		return "no limit"
+
+	case 1:
+		return "PD's own speed"
+	}
+
+	return fmt.Sprintf("%.1f times PD's own speed", speed)
+}

@@ -3,6 +3,8 @@ package tune
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,6 +36,8 @@ type Raised struct {
 	Speed float64 `json:"speed"`
 	// AddPeer are the limits by store.
 	AddPeer map[cluster.StoreID]float64 `json:"add_peer,omitempty"`
+	// Restoring is set while another command restores PD's own limits.
+	Restoring bool `json:"restoring,omitempty"`
 }
 
 // Validate implements [record.Value].
@@ -99,35 +103,153 @@ const shortest = time.Second
 // storesAtOnce is the number of stores whose limits are set at the same time.
 const storesAtOnce = 8
 
-// Replace puts the limits of next in the place of those of r, in the record and in PD. next is
-// nil for PD's own limits, which are in the snapshot. An error for one store does not stop the others.
-func (r *Raised) Replace(
-	ctx context.Context, next *Raised, keys record.Keys, pd Limiter, snap *cluster.Snapshot,
-) error {
-	rates := make(map[cluster.StoreID]float64)
+// Errors of [Raised.Replace] and [Raised.Release]. After either, the limits of the caller are not in force.
+var (
+	// ErrRestored reports that another command has restored PD's own limits.
+	ErrRestored = errors.New("the speed was restored by another command")
+	// ErrTaken reports that another run sets the speed.
+	ErrTaken = errors.New("another run sets the speed")
+)
 
+// maxConflicts is how often a write is retried while other processes change the stored limits.
+const maxConflicts = 5
+
+// update replaces the stored limits with compare-and-swap. edit gets those that are in force, or nil, and
+// returns nil to delete them.
+func update(ctx context.Context, keys record.Keys, now time.Time, edit func(*Raised) (*Raised, error)) error {
+	for range maxConflicts {
+		old, err := record.Get(ctx, keys, key)
+		if err != nil {
+			return err
+		}
+
+		stored := new(Raised)
+		if json.Unmarshal(old, stored) != nil || stored.Validate("") != nil || !stored.Until.After(now) {
+			stored = nil
+		}
+
+		next, err := edit(stored)
+		if err != nil {
+			return err
+		}
+
+		var value []byte
+		if next != nil {
+			if value, err = json.Marshal(next); err != nil {
+				return err
+			}
+		}
+
+		if swapped, err := keys.Swap(ctx, key, old, value); swapped || err != nil {
+			return err
+		}
+	}
+
+	return fmt.Errorf("store the speed: other processes changed it %d times in a row", maxConflicts)
+}
+
+// Replace puts the limits of next in the place of those of r, in the state storage and in PD. isOwner says
+// that the stored limits were those of r a moment ago. snap has PD's own limits.
+func (r *Raised) Replace(
+	ctx context.Context, next *Raised, isOwner bool, keys record.Keys, pd Limiter, snap *cluster.Snapshot,
+) error {
+	now := next.Until.Add(-Life)
+
+	err := update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
+		switch {
+		case isOwner && (stored == nil || stored.Restoring):
+			return nil, ErrRestored
+		case stored != nil && (stored.ID != next.ID || stored.Restoring):
+			return nil, ErrTaken
+		}
+
+		return next, nil
+	})
+	if err != nil {
+		return err
+	}
+
+	rates := r.ownRates()
+	maps.Copy(rates, next.AddPeer)
+
+	setErr := setAllLimits(ctx, pd, snap, rates)
+
+	// PD has no compare-and-swap for limits, so a restore that began meanwhile can have been overwritten.
+	stored, err := ReadRaised(ctx, keys, now)
+	if err != nil || stored != nil && !stored.Restoring {
+		return errors.Join(setErr, err)
+	}
+
+	if err := setAllLimits(ctx, pd, snap, next.ownRates()); err != nil {
+		return err
+	}
+
+	return ErrRestored
+}
+
+// Release restores PD's own limits at the end of the run that has raised r.
+func (r *Raised) Release(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+	stored, err := ReadRaised(ctx, keys, now)
+	if err != nil {
+		return err
+	}
+
+	if stored != nil && stored.ID != r.ID {
+		return ErrTaken
+	}
+
+	return r.release(ctx, keys, pd, snap, now)
+}
+
+// release restores PD's own limits, and deletes the stored ones unless another run has replaced them.
+func (r *Raised) release(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+	setErr := setAllLimits(ctx, pd, snap, r.ownRates())
+
+	return errors.Join(setErr, update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
+		if stored != nil && stored.ID != r.ID {
+			return stored, nil
+		}
+
+		return nil, nil
+	}))
+}
+
+// Restore restores PD's own limits, whichever run has raised them. That run then leaves the speed alone.
+func Restore(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+	var raised *Raised
+
+	err := update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
+		if raised = stored; stored != nil {
+			stored.Restoring = true
+		}
+
+		return stored, nil
+	})
+	if err != nil || raised == nil {
+		return err
+	}
+
+	return raised.release(ctx, keys, pd, snap, now)
+}
+
+// ownRates returns the rates that restore PD's own limits on the stores of r.
+func (r *Raised) ownRates() map[cluster.StoreID]float64 {
+	rates := make(map[cluster.StoreID]float64)
 	for id := range r.AddPeer {
 		rates[id] = 0
 	}
 
-	if next != nil {
-		if err := record.Write(ctx, keys, key, next); err != nil {
-			return err
-		}
+	return rates
+}
 
-		maps.Copy(rates, next.AddPeer)
-	}
-
+// setAllLimits calls setLimits for each store. An error for one store does not stop the others.
+func setAllLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates map[cluster.StoreID]float64) error {
 	ids := slices.Collect(maps.Keys(rates))
 	failed := make([]error, len(ids))
 
 	lists.SideBySide(storesAtOnce, len(ids), func(i int) {
 		failed[i] = setLimits(ctx, pd, snap, ids[i], rates[ids[i]])
 	})
-
-	if next == nil {
-		failed = append(failed, record.Delete(ctx, keys, key))
-	}
 
 	return cmp.Or(failed...)
 }

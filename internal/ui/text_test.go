@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ebb/internal/humanize"
 )
 
 func TestClean(t *testing.T) {
@@ -73,11 +75,11 @@ func TestHangLines(t *testing.T) {
 
 func TestNumbers(t *testing.T) {
 	for got, want := range map[string]string{
-		Count(999): "999", Count(1234567): "1,234,567", Count(-1000): "-1,000", Count(-12): "-12",
-		Counted(1, "Region"): "1 Region", Counted(1200, "Region"): "1,200 Regions",
-		Age(3900 * time.Millisecond): "3s", Age(4 * time.Minute): "4m", Age(5 * time.Hour): "5h",
-		Age(80 * time.Hour): "3d",
-		Share(0.99999):      "99.9%", Share(0.29): "29.0%", Share(1): "100.0%",
+		humanize.Count(999): "999", humanize.Count(1234567): "1,234,567", humanize.Count(-1000): "-1,000", humanize.Count(-12): "-12",
+		humanize.Counted(1, "Region"): "1 Region", humanize.Counted(1200, "Region"): "1,200 Regions",
+		humanize.Age(3900 * time.Millisecond): "3s", humanize.Age(4 * time.Minute): "4m", humanize.Age(5 * time.Hour): "5h",
+		humanize.Age(80 * time.Hour): "3d",
+		Share(0.99999):               "99.9%", Share(0.29): "29.0%", Share(1): "100.0%",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

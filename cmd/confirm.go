@@ -1,0 +1,88 @@
+package cmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"ebb/cmd/render"
+	"ebb/internal/failure"
+	"ebb/internal/reconcile"
+	"ebb/internal/scalein"
+	"ebb/internal/tune"
+	"ebb/internal/ui"
+)
+
+// Confirm implements reconcile.Frontend.
+func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error {
+	plan, onTerminal := c.Plan, r.env.Streams.Out.IsTerminal()
+	plan.View.Verbose = r.out.verbose
+
+	var document any = plan
+	if c.Document != nil {
+		document = c.Document
+	}
+
+	if err := r.plan(document, func(o *ui.Output) { printPlan(o, c) }); err != nil {
+		return err
+	}
+
+	if !onTerminal { // scripts may keep nothing but stderr
+		r.warn(plan)
+	}
+
+	switch refused := plan.Err(); {
+	case refused != nil && onTerminal && !plan.View.Late:
+		return r.out.told(refused)
+	case refused != nil:
+		return refused
+	case r.out.dryRun:
+		r.line("dry run: nothing was changed")
+		return reconcile.ErrDryRun
+	case plan.Changes() == 0 && plan.View.Then == "":
+		r.line("nothing to change now")
+		return nil
+	case r.out.yes:
+		return nil
+	}
+
+	switch yes, err := r.ask(ctx, c); {
+	case errors.Is(err, ui.ErrInterrupted):
+		return err
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		return fmt.Errorf("ask for confirmation: %w", err)
+	case !yes:
+		return failure.ErrDeclined
+	}
+
+	return nil
+}
+
+func printPlan(o *ui.Output, c *reconcile.Confirmation) {
+	switch d := c.Document.(type) {
+	case scalein.RestorePlan:
+		o.Hang("", fmt.Sprintf("%s has set the speed since %s: %s",
+			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
+	case orphansPlan:
+		d.write(o)
+	default:
+		render.Plan(o, c.Plan)
+	}
+}
+
+func (r *reporter) ask(ctx context.Context, c *reconcile.Confirmation) (bool, error) {
+	if len(c.Phrases) == 0 {
+		return r.env.Prompter.Confirm(ctx, c.Question)
+	}
+
+	for _, phrase := range c.Phrases {
+		if ok, err := r.env.Prompter.TypedConfirm(ctx, phrase.Action, phrase.Text); !ok || err != nil {
+			return false, err
+		}
+	}
+
+	return true, nil
+}

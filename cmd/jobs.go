@@ -1,0 +1,95 @@
+package cmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"ebb/cmd/render"
+	"ebb/internal/advice"
+	"ebb/internal/failure"
+	"ebb/internal/reconcile"
+	"ebb/internal/record"
+	"ebb/internal/session"
+	"ebb/internal/ui"
+)
+
+type jobsOptions struct {
+	clusterChoice
+	outputOptions
+	all bool
+}
+
+// jobsDocument is printed by ebb jobs.
+type jobsDocument struct {
+	envelope
+	// Jobs are the jobs, the oldest first.
+	Jobs []reconcile.JobView `json:"jobs"`
+}
+
+func newJobsCommand(env *Env) *cobra.Command {
+	var opts jobsOptions
+
+	c := &cobra.Command{
+		Use:        "jobs [CLUSTER]",
+		Short:      "List unfinished jobs, and what each store waits for",
+		SuggestFor: []string{"job", "queue"},
+		Long: `scale-in, prune and force-remove store what was approved as a job in PD. This command
+shows each unfinished job from any machine: who approved it, when and why, whether a
+process is running it, the phase of each store, and what the store waits for.
+
+Continue a job with ebb resume. Take a store out of it with ebb cancel-offline.` +
+			readingStatus(ExitCannotTell),
+		Example: `  ebb jobs prod
+  ebb jobs prod --all --jq '.jobs[] | {id, state, reason}'`,
+		Args: clusterArg,
+		RunE: env.runE(opts.run),
+	}
+
+	opts.registerCluster(c)
+	opts.outputOptions.register(c)
+	c.Flags().BoolVar(&opts.all, "all", false, "also list the latest finished jobs")
+
+	return c
+}
+
+func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
+	sess, err := o.read(ctx, env, args)
+	if err != nil {
+		return err
+	}
+
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return failure.Inconclusive.Wrap(err, "")
+	}
+
+	commands, err := record.Operations(ctx, sess.State)
+	if err != nil {
+		return failure.Inconclusive.Wrap(err, "")
+	}
+
+	sess.State.WarnIfLocal()
+
+	doc := jobsDocument{envelope: head("jobs")}
+
+	for _, j := range jobs.All {
+		if view := jobs.View(j, commands); o.all || view.State != reconcile.JobFinished {
+			doc.Jobs = append(doc.Jobs, view)
+		}
+	}
+
+	return o.show(ctx, env, doc, func(out *ui.Output) { render.Jobs(out, doc.Jobs, sess.Flags, env.Now()) })
+}
+
+// noteUnfinishedJobs points to ebb jobs if there is an unfinished one. An error is left to that command.
+func noteUnfinishedJobs(ctx context.Context, sess *session.Session) {
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return
+	}
+
+	for _, j := range jobs.Unfinished() {
+		sess.Env.Notef("the %s of %s is unfinished: %v", j.Operation, j.Actor, advice.Jobs.On(sess.Flags))
+	}
+}

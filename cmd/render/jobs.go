@@ -1,0 +1,96 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/humanize"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/reconcile"
+	"ebb/internal/ui"
+)
+
+// Jobs prints each job with a table of its stores. flags name the cluster in advice.
+func Jobs(o *ui.Output, jobs []reconcile.JobView, flags string, now time.Time) {
+	if len(jobs) == 0 {
+		o.Line(ui.Green, "No job is unfinished.")
+	}
+
+	for i, j := range jobs {
+		if i > 0 {
+			o.Blank()
+		}
+
+		state := j.State
+		if j.RunBy != "" {
+			state += " (" + j.RunBy + ")"
+		}
+
+		o.Line(ui.Bold, fmt.Sprintf("Job %s: %s, %s", j.ID, j.Operation, state))
+		JobApproval(o, j.Job, now)
+		o.Table(lists.Map(j.Stores, jobRow))
+
+		if j.State == reconcile.JobInterrupted || j.State == reconcile.JobStopped {
+			o.Hang("", advice.New("To continue: %v", advice.Resume.On(flags).With(advice.Job(j.ID))).Line())
+		}
+	}
+}
+
+// JobApproval prints who approved a job, when, why, and with which options.
+func JobApproval(o *ui.Output, j *job.Job, now time.Time) {
+	o.Hang("  Approved  ", fmt.Sprintf("by %s, %s ago (%s)",
+		j.Actor, humanize.Age(max(now.Sub(j.Created), 0)), j.Created.In(now.Location()).Format("2006-01-02 15:04")))
+
+	if j.Reason != "" {
+		o.Hang("  Reason    ", j.Reason)
+	}
+
+	if options := jobOptions(&j.Spec); options != nil {
+		o.Hang("  Options   ", strings.Join(options, " "))
+	}
+}
+
+// jobOptions returns the flags that a spec stands for.
+func jobOptions(spec *job.Spec) []string {
+	var options []string
+
+	for _, option := range []struct {
+		isSet bool
+		flag  string
+	}{
+		{spec.OneByOne, "--one-by-one"},
+		{spec.EvictLeader, "--evict-leader"},
+		{spec.Speed != job.DefaultSpeed, "--tune=" + string(spec.Speed)},
+		{spec.SkipUnreachable, "--skip-unreachable"},
+		{spec.Destroyed, "--destroyed"},
+		{spec.AcceptedRisks != nil, "--accept-risk=" + strings.Join(spec.AcceptedRisks, ",")},
+	} {
+		if option.isSet {
+			options = append(options, option.flag)
+		}
+	}
+
+	return options
+}
+
+func jobRow(s reconcile.StoreView) []ui.Cell {
+	target, note := s.Target.String(), s.WaitingFor
+	if s.KeepData {
+		target += ", data kept"
+	}
+
+	if s.Cancelled != nil {
+		target, note = "cancelled", "nothing: cancelled by "+cmp.Or(s.Cancelled.Actor, "another tool")
+	}
+
+	return []ui.Cell{
+		ui.Text("Store", 0, strings.TrimPrefix(s.String(), "store ")),
+		ui.Text("Phase", 0, s.Phase.String()),
+		ui.Text("Target", 0, target),
+		ui.Text("Waits for", 0, note).Optional().Shrinks(24),
+	}
+}

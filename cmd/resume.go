@@ -1,0 +1,90 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/fence"
+	"ebb/internal/job"
+	"ebb/internal/prune"
+	"ebb/internal/reconcile"
+	"ebb/internal/scalein"
+)
+
+type resumeOptions struct {
+	fenceOptions
+	waitOptions
+	jobID, digest string
+}
+
+func newResumeCommand(env *Env) *cobra.Command {
+	var opts resumeOptions
+
+	c := &cobra.Command{
+		Use:        "resume [CLUSTER]",
+		Short:      "Continue an unfinished job",
+		SuggestFor: []string{"continue", "retry"},
+		Long: `Continue a job of scale-in, prune or force-remove, from any machine and without its flags.
+ebb jobs lists the jobs. If there are several unfinished ones, select one with --job.
+
+Anyone who can write to PD can forge a job, so resume shows the plan and asks again.
+--yes is enough only on the machine where the job was approved, or together with the
+--digest that --dry-run prints. With --yes, a new warning makes a store wait, and a
+stopped queue stays stopped. resume never adds a cancelled store back.
+
+A job contains no programs, SSH options or --confirm-dir. Pass these again if needed.` +
+			changingStatus(ExitInProgress, ExitCancelled),
+		Example: `  ebb resume prod
+  ebb resume prod --job 20261226-073800-k3qa --dry-run`,
+		Args: clusterArg,
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := opts.check(); err != nil {
+				return err
+			}
+
+			return opts.changeOptions.run(c, env, args, opts.resume)
+		},
+	}
+
+	opts.registerCluster(c)
+	opts.registerConfirm(c)
+	opts.registerReason(c)
+	opts.waitOptions.register(c)
+	registerSSHFlags(c, &opts.SSHOptions)
+	opts.registerHook(c)
+	c.Flags().BoolVarP(&opts.verbose, "verbose", "v", false, "also list the checks that passed")
+	c.Flags().StringVar(&opts.jobID, "job", "", "resume the job with this `ID` (default: the only unfinished one)")
+	c.Flags().StringVar(&opts.digest, "digest", "", "with --yes: approve the job only if it has this `DIGEST`")
+
+	return c
+}
+
+func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) error {
+	request, nodes, err := r.PrepareResume(ctx, o.jobID, o.digest)
+	if err != nil || request == nil {
+		return err
+	}
+
+	switch j := request.Previous; {
+	case j.Operation == decommission.VerbForceRemove:
+		opts := fence.RemoveOptions{Fence: o.options(nil), Timeout: o.timeout, Interval: o.interval}
+		return fence.ResumeRemoval(ctx, r, request, opts, nodes)
+
+	case r.Session().File == nil && j.Spec.Target() == job.Removed:
+		return failure.InvalidInput.New(needsDirectories, "name a tiup cluster, or use -t topology.yaml")
+
+	case j.Operation == decommission.VerbPrune:
+		return prune.Resume(ctx, r, request, &o.SSHOptions, nodes)
+
+	case j.Operation == decommission.VerbScaleIn:
+		return scalein.Resume(ctx, r, request, o.runtime(&o.SSHOptions), nodes)
+
+	default:
+		return failure.Refused.Wrap(fmt.Errorf("resume job %s: unknown operation %s", j.ID, j.Operation),
+			"use the version of ebb that has created the job")
+	}
+}

@@ -1,0 +1,344 @@
+// Package drain has the tasks of every operation that waits while PD migrates the Regions of stores.
+package drain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/job"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+)
+
+// Monitor follows the stores of one operation until they are Tombstone. Its tasks share its state.
+type Monitor struct {
+	// Operation is the command that may step in where PD is stuck; "" for one that only watches.
+	Operation string
+	// Interval is the time between two readings of PD.
+	Interval time.Duration
+	// Resume says how to continue after an interrupt; see [reconcile.Operation].
+	Resume advice.Advice
+
+	watch   decommission.Watch
+	sampler *session.Sampler
+	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
+	latest *cluster.Snapshot
+
+	// leaders are those that PD has had during a standstill, in order. The last one came at electedAt.
+	leaders   []string
+	electedAt time.Time
+
+	// diagnosed is the snapshot that watch.Report was made from.
+	diagnosed     *cluster.Snapshot
+	nextDiagnosis time.Time
+	// unexplained are the stores that have stalled, until the causes were reported.
+	unexplained map[cluster.StoreID]bool
+	// remediation makes PD continue where it would not by itself for a long time; nil if none is due.
+	// remediable is set if the latest diagnosis has found one.
+	remediation *change.Plan
+	remediable  bool
+}
+
+// The events of a monitor.
+type (
+	// Progress is one reading of the stores.
+	Progress struct {
+		Watch  *decommission.Watch
+		Events []decommission.WatchEvent
+		// Changes is set if the operation does more than watch. Resume is then that of the monitor.
+		Changes bool
+		Resume  advice.Advice
+	}
+
+	// Stalled reports the likely causes for a store from which no Region leaves.
+	Stalled struct {
+		Store  *decommission.StoreWatch
+		Report *diagnose.Report
+	}
+)
+
+// Latest returns the stores as they were read in this pass; nil if none is leaving.
+func (m *Monitor) Latest() *cluster.Snapshot { return m.latest }
+
+// Diagnosis returns the latest diagnosis, and the snapshot that it was made from. Both are nil before the first.
+func (m *Monitor) Diagnosis() (*diagnose.Report, *cluster.Snapshot) {
+	return m.watch.Report, m.diagnosed
+}
+
+// WaitForTombstone returns the task that reads and reports the progress of the Offline stores.
+// It halts the operation if a store is Up again, or is Tombstone while Regions still have a peer on it.
+func (m *Monitor) WaitForTombstone(target job.Phase) reconcile.Task {
+	return reconcile.Task{
+		Name: "wait-for-tombstone",
+		Mode: reconcile.Monitor,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			return stores.Where(func(s reconcile.Store) bool {
+				return s.Phase == job.Offline || s.Phase == job.Pending && s.HasLeft()
+			})
+		},
+		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+			// Others have taken these stores out. The watch verifies that, or the checks of the teardown do.
+			if gone := p.Stores.In(job.Pending); target == job.Removed {
+				p.Advance(job.Tombstone, gone)
+			} else {
+				p.Advance(job.Offline, gone)
+			}
+
+			return m.poll(ctx, p)
+		},
+	}
+}
+
+func (m *Monitor) poll(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	m.latest = nil
+
+	if m.addWatches(ctx, p); m.watch.Done() {
+		return reconcile.Done()
+	}
+
+	stores, readAt, err := p.Session.PD.Stores(ctx)
+	if err != nil {
+		return reconcile.Retry(err).After(m.Interval)
+	}
+
+	now := &cluster.Snapshot{Stores: stores, ReadAt: readAt}
+
+	if err := m.observe(ctx, p, now); err != nil {
+		return reconcile.Retry(err).After(m.Interval)
+	}
+
+	if err := m.checkLeaderIsStable(ctx, p.Session); err != nil {
+		return reconcile.Retry(err).After(m.Interval)
+	}
+
+	if m.watch.Done() {
+		return reconcile.Done()
+	}
+
+	m.latest = now
+
+	return reconcile.Wait(m.Interval)
+}
+
+// addWatches starts to watch the stores that have become Offline.
+func (m *Monitor) addWatches(ctx context.Context, p *reconcile.Pass) {
+	started := p.Unfinished().In(job.Offline).Except(func(s reconcile.Store) bool { return m.watch.Has(s.ID) })
+	if len(started) == 0 {
+		return
+	}
+
+	if m.sampler == nil {
+		m.sampler = session.NewSampler(&p.Session.Env, p.Session.Snap, m.Interval)
+		m.unexplained = make(map[cluster.StoreID]bool)
+	}
+
+	m.watch.Stores = append(m.watch.Stores, p.Session.StoreWatches(ctx, started.Nodes())...)
+}
+
+// observe reports what has happened between the last reading of the stores and this one.
+func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) error {
+	// A queued store that someone else has taken offline is watched too, so that a cancellation is seen.
+	p.Advance(job.Offline, p.Unfinished().In(job.Pending).Where(func(s reconcile.Store) bool {
+		return s.IsUp() && now.Store(s.ID) != nil && now.Store(s.ID).Leaving()
+	}))
+
+	m.addWatches(ctx, p)
+	m.diagnose(ctx, p, now)
+	m.sampler.ObserveLatency(now.Stores, now.ReadAt)
+
+	events, err := m.watch.Update(ctx, p.Session.PD, now, p.Session.Env.Now())
+	p.Report(Progress{Watch: &m.watch, Events: events, Changes: m.Operation != "", Resume: m.Resume})
+
+	for _, e := range events {
+		m.sampler.RecordEvent(e)
+
+		if err := haltReason(e.Store); err != nil {
+			p.Halt(err, p.AllStores().WithID(e.Store.ID))
+		}
+
+		if e.Type == decommission.EventStalled || e.Type == decommission.EventMoving { // the causes have changed
+			m.nextDiagnosis, m.unexplained[e.Store.ID] = time.Time{}, e.Store.Stands()
+		}
+	}
+
+	return err
+}
+
+// haltReason returns an error for a store that has not left as it should, and nil for any other.
+func haltReason(w *decommission.StoreWatch) error {
+	switch {
+	case w.Phase == decommission.PhaseCameBack:
+		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", cluster.StoreName(w.ID, w.Address), w.State)
+		return failure.Cancelled.Wrap(err, advice.New("%v says who cancelled it", advice.Audit.On("")).Line())
+
+	case w.Phase != decommission.PhaseEarlyTombstone:
+		return nil
+
+	case w.State == "":
+		regions := cluster.Agree(w.Regions, "Region", "still has", "still have")
+		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
+
+		return failure.Refused.Wrap(err,
+			advice.New("keep its data; %v says what to do with each peer", advice.Orphans.On("")).Line())
+	}
+
+	err := errors.New(w.Remaining.Sentence(&cluster.Store{ID: w.ID, Address: w.Address}))
+
+	return failure.Refused.Wrap(err, w.Remaining.Advice())
+}
+
+// maxElections is how many leaders PD may have in a row while the stores stand still.
+const maxElections = 3
+
+// checkLeaderIsStable returns an error while the stores stand still and PD's leader keeps changing.
+// Each new leader starts over, and needs ten seconds even to make an empty store Tombstone.
+func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session) error {
+	stalled := slices.ContainsFunc(m.watch.Leaving(), func(w decommission.StoreWatch) bool { return w.Stands() })
+
+	if !stalled || sess.Env.Now().Sub(m.electedAt) > time.Minute {
+		m.leaders = nil
+	}
+
+	if !stalled {
+		return nil
+	}
+
+	if members, err := sess.PD.Members(ctx); err == nil {
+		if all := slices.Compact(append(m.leaders, members.Leader.Name)); len(all) > len(m.leaders) {
+			m.leaders, m.electedAt = all, sess.Env.Now()
+		}
+	}
+
+	if len(m.leaders) <= maxElections {
+		return nil
+	}
+
+	return failure.Unreachable.New("its leader changes again and again",
+		advice.New("find out why with: %v", advice.PDHealth.On(sess.Flags)).Line())
+}
+
+const (
+	// minDiagnosisInterval is the least time between two diagnoses.
+	minDiagnosisInterval = time.Minute
+	// diagnosisPauseFactor makes the pause 20 times as long as the last diagnosis took, because PD has
+	// to serialize all Regions of the stores for it.
+	diagnosisPauseFactor = 20
+)
+
+// diagnose finds out what the leaving stores wait for, if that is due. After an error the next
+// diagnosis tries again.
+func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.Snapshot) {
+	sess := p.Session
+	leaving := slices.DeleteFunc(diagnose.Leaving(now), func(id cluster.StoreID) bool { return !m.watch.Has(id) })
+
+	started := sess.Env.Now()
+	if len(leaving) == 0 || started.Before(m.nextDiagnosis) {
+		return
+	}
+
+	defer func() {
+		now := sess.Env.Now()
+		m.nextDiagnosis = now.Add(max(minDiagnosisInterval, diagnosisPauseFactor*now.Sub(started)))
+	}()
+
+	sess.ReloadTopology() // this command can have edited it
+
+	snap, err := sess.Snapshot(ctx)
+	if err != nil {
+		return
+	}
+
+	report, err := sess.DiagnoseLeaving(ctx, snap, leaving)
+	if err != nil {
+		return
+	}
+
+	m.watch.Report, m.diagnosed = report, snap
+
+	// A stall that a remediation is about to end is explained only if it lasts until the next diagnosis.
+	plan, attempted := decommission.PlanUnblock(m.Operation, snap, report, sess.PD), m.remediable
+
+	m.remediable = m.Operation != "" && plan.Changes() > 0
+	if m.remediable {
+		m.remediation = plan
+	}
+
+	for _, w := range m.watch.Leaving() {
+		if m.unexplained[w.ID] && (attempted || !m.remediable) {
+			delete(m.unexplained, w.ID)
+			m.sampler.ObserveDiagnosis(w.ID, report)
+			p.Report(Stalled{&w, report})
+		}
+	}
+}
+
+// Unblock returns the task that cancels operators which cannot finish, and moves a Region where PD has
+// stopped without a reason.
+func (m *Monitor) Unblock() reconcile.Task {
+	return reconcile.Task{
+		Name: "unblock",
+		Mode: reconcile.Optional,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if m.remediation == nil {
+				return nil
+			}
+
+			return stores.In(job.Offline)
+		},
+		Run: func(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+			plan := m.remediation
+			m.remediation = nil // if it fails, the next diagnosis finds it again
+
+			if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Housekeeping: true}); err != nil {
+				return reconcile.Retry(err)
+			}
+
+			return reconcile.Done()
+		},
+	}
+}
+
+// RemoveEvictLeader returns the task that finishes the drain, once no watched store is leaving. It
+// removes the evict-leader schedulers of the stores, which PD would keep forever.
+func (m *Monitor) RemoveEvictLeader() reconcile.Task {
+	return reconcile.Task{
+		Name: "remove-evict-leader",
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if !m.watch.Done() {
+				return nil
+			}
+
+			return stores.In(job.Offline).Where(func(s reconcile.Store) bool { return m.watch.Has(s.ID) })
+		},
+		Run: removeEvictLeader,
+	}
+}
+
+func removeEvictLeader(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	snap, err := p.Session.PD.Snapshot(ctx)
+	if ctx.Err() != nil { // an interrupt leaves gaps in a snapshot
+		return reconcile.Retry(ctx.Err())
+	}
+
+	if err != nil {
+		return reconcile.Retry(err)
+	}
+
+	plan := decommission.PlanFinish(snap, p.Stores.IDs(), p.Session.PD)
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Housekeeping: true}); err != nil {
+		return reconcile.Retry(err)
+	}
+
+	p.Advance(job.Tombstone, p.Stores)
+
+	return reconcile.Done()
+}

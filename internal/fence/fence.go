@@ -1,0 +1,132 @@
+// Package fence has the operations for stores that have failed: to keep them from running, and to remove
+// them by force.
+package fence
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/job"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/topology"
+)
+
+// Options say how stores are fenced. None of them is stored in a job.
+type Options struct {
+	// Names are the names that selected the stores. A hook powers off a host outside the topology only
+	// if they name it.
+	Names []string
+	Hook  Hook
+	// Window is how long to watch that PD receives no heartbeat; at least decommission.MinFenceWindow.
+	Window time.Duration
+	SSH    *session.SSHOptions
+}
+
+// Fenced is the event with the result for one store.
+type Fenced struct{ Report *decommission.FenceReport }
+
+// Run fences the named stores.
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	nodes, err := r.Session().FindStores(opts.Names)
+	if err != nil {
+		return err
+	}
+
+	return r.Run(ctx, reconcile.Operation{
+		Name:    decommission.VerbFence,
+		Target:  job.Fenced,
+		Propose: opts.fence,
+
+		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
+		// their own. That terminates, because a plan is refused if none of its hosts responds.
+		Tasks: []reconcile.Task{
+			{Name: "fence", Due: reconcile.InPhase(job.Pending), Run: reconcile.Retrying(opts.fence), Refresh: true},
+		},
+	}, nodes)
+}
+
+// fence inspects the hosts, asks for confirmation, and fences the stores whose hosts respond.
+func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
+	f := o.newFencing(ctx, p, decommission.VerbFence)
+	f.Returned = p.Session.ReturnedStores(ctx)
+
+	plan, err := f.PlanFence(ctx)
+	if err != nil {
+		return err
+	}
+
+	if unanswered := f.Unanswered(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
+		for _, report := range unanswered {
+			f.Fenced(report)
+			p.LeaveOut(change.Err(decommission.VerbFence, report.Checks), p.Stores.WithID(report.StoreID))
+		}
+
+		return o.fence(ctx, p)
+	}
+
+	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.Window)
+
+	// For a store that is known to run, a watch would only show that it does.
+	if p.IsDryRun() && plan.Err() == nil && !f.StopsAlive() {
+		f.Say(watching)
+
+		if err := f.Run(ctx); err != nil {
+			return err
+		}
+
+		return reconcile.ErrDryRun
+	}
+
+	err = p.Apply(ctx, &reconcile.Change{
+		Plan:         plan,
+		Confirmation: &reconcile.Confirmation{Plan: plan, Question: "Fence " + cluster.StoresText(plan.StoreIDs()) + "?"},
+		Announce:     watching,
+	})
+	if err != nil {
+		return err
+	}
+
+	p.Advance(job.Fenced, p.Stores)
+
+	return nil
+}
+
+// newFencing connects the fencing of the stores of a pass with the session.
+func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation string) *decommission.Fencing {
+	sess := p.Session
+	site, _ := p.Site(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
+
+	return &decommission.Fencing{
+		Site:   site,
+		Nodes:  p.Stores.Nodes(),
+		Dial:   sess.Env.ProbePort,
+		Living: sess.LiveAddresses(p.AllStores().IDs()...),
+		Hook:   o.Hook.Program,
+		Named:  strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),
+		Window: o.Window,
+
+		WithLock:          func(ctx context.Context, do func(context.Context)) error { return p.WithLock(ctx, operation, do) },
+		RejectNewWarnings: p.RejectNewWarnings,
+		Fenced:            func(r *decommission.FenceReport) { p.Report(Fenced{r}) },
+
+		SwitchOff: func(ctx context.Context, machine string, s *cluster.Store) error {
+			return o.Hook.powerOff(ctx, machine, s, p.Report)
+		},
+		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) decommission.Occupants {
+			return sess.Occupants(ctx, site, snap, session.MachineNames(n), fenced)
+		},
+		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge decommission.LossJudge) *decommission.Losses {
+			losses := decommission.ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
+			losses.Settle(ctx, snap, sess.PD.ReportedEmpty)
+			losses.Unreached = sess.PartitionedStores(ctx, snap, losses.CountsOn())
+
+			return losses
+		},
+	}
+}

@@ -1,0 +1,226 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/drain"
+	"ebb/internal/failure"
+	"ebb/internal/job"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/topology"
+)
+
+// RemoveOptions say how stores are removed by force.
+type RemoveOptions struct {
+	Fence Options
+	// Risks name the refusals to override.
+	Risks []string
+	// Timeout ends the wait for PD; 0 means never. Interval is the time between two readings of PD.
+	Timeout, Interval time.Duration
+}
+
+// Alternatives is the event with what an operator can do instead of a removal that was not approved.
+type Alternatives struct{ List []decommission.Alternative }
+
+// removal is one run of force-remove.
+type removal struct {
+	RemoveOptions
+	// plan is nil before the stores were checked.
+	plan *decommission.ForceRemovePlan
+}
+
+// ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
+// peers, and removes them from the topology.
+func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) error {
+	nodes, err := r.Session().FindStores(opts.Fence.Names)
+	if err != nil {
+		return err
+	}
+
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil {
+		return err
+	}
+
+	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Fence.Names)}
+	request.Previous = jobs.Previous(decommission.VerbForceRemove, request.Selector, nodes)
+
+	if !r.IsInteractive() {
+		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
+	}
+
+	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
+}
+
+// ResumeRemoval continues a job of force-remove with the stores of nodes. The risks are those of the job.
+func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, opts RemoveOptions, nodes []topology.Node) error {
+	if _, err := r.Session().FindStores(session.NodeNames(nodes)); err != nil {
+		return err
+	}
+
+	opts.Risks = request.Previous.Spec.AcceptedRisks
+
+	return (&removal{RemoveOptions: opts}).run(ctx, r, request, nodes)
+}
+
+func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, nodes []topology.Node) error {
+	resume := advice.New("to go on: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
+	monitor := &drain.Monitor{Operation: decommission.VerbForceRemove, Interval: o.Interval, Resume: resume}
+
+	return r.Run(ctx, reconcile.Operation{
+		Name:    decommission.VerbForceRemove,
+		Target:  job.Removed,
+		Job:     request,
+		Propose: o.markDestroyed,
+		Tasks: []reconcile.Task{
+			monitor.WaitForTombstone(job.Removed),
+			monitor.Unblock(),
+			monitor.RemoveEvictLeader(),
+			{Name: "remove-from-topology", Due: reconcile.InPhase(job.Tombstone), Run: o.removeFromTopology},
+		},
+		Timeout: o.Timeout,
+		Resume:  resume,
+	}, nodes)
+}
+
+// markDestroyed checks all Regions and the hosts, asks for confirmation, fences the stores, and marks them
+// as destroyed in PD.
+func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
+	sess := p.Session
+
+	if err := p.CheckEditable(p.Stores, true); err != nil {
+		return err
+	}
+
+	if err := checkVotersKnown(ctx, sess); err != nil {
+		return err
+	}
+
+	pdctl := "pd-ctl"
+	if url := sess.Snap.LeaderURL(); url != "" {
+		pdctl = sess.PDCtlCommand(url)
+	}
+
+	f := o.Fence.newFencing(ctx, p, decommission.VerbForceRemove)
+	f.Risks = o.Risks
+
+	var err error
+	if o.plan, err = f.PlanForceRemove(ctx, pdctl); err != nil {
+		return err
+	}
+
+	confirmation, approved := o.confirmation(p.Stores), false
+	confirmation.OnApproved = func(context.Context) error {
+		approved = true
+		return nil
+	}
+
+	err = p.Apply(ctx, &reconcile.Change{
+		Plan:         &o.plan.WriteOff,
+		Confirmation: confirmation,
+		Irreversible: true,
+		OnStep:       noteUnfenced(p),
+	})
+	if !approved {
+		p.Report(Alternatives{o.plan.Instead})
+	}
+
+	if err != nil {
+		return err
+	}
+
+	p.Advance(job.Offline, p.Stores)
+
+	ctx, end := reconcile.CleanupContext(ctx)
+	defer end()
+
+	return f.NoteHosts(ctx)
+}
+
+// confirmation asks for the address of every store.
+func (o *removal) confirmation(stores reconcile.Stores) *reconcile.Confirmation {
+	c := &reconcile.Confirmation{
+		Plan:     o.plan.Plan,
+		Document: o.plan,
+		Spec:     job.Spec{Stores: stores.Specs(job.Removed), AcceptedRisks: o.Risks},
+	}
+
+	for _, s := range stores {
+		c.Phrases = append(c.Phrases, reconcile.Phrase{
+			Action: fmt.Sprintf("remove store %d for good", s.ID),
+			Text:   cmp.Or(s.Node.Address(), s.ID.String()), // a destroyed store may have no valid address
+		})
+	}
+
+	return c
+}
+
+// noteUnfenced returns a callback that records in the audit log which stores were removed without a fence.
+func noteUnfenced(p *reconcile.Pass) func(change.Outcome) {
+	var unfenced []cluster.StoreID
+
+	return func(o change.Outcome) {
+		if o.Result == change.Skipped {
+			unfenced = append(unfenced, o.Step.StoreID)
+			p.Note("accepted that store " + cluster.IDList(unfenced) + " can still run")
+		}
+	}
+}
+
+// checkVotersKnown refuses while PD lacks a store that the topology has and Regions need, as after a
+// restore from an old backup: its replicas look lost, and can be the newest ones.
+func checkVotersKnown(ctx context.Context, sess *session.Session) error {
+	unregistered := sess.UnregisteredNodes(sess.Snap)
+	if len(unregistered) == 0 {
+		return nil
+	}
+
+	node := &unregistered[0]
+	unknown := "force-remove: PD does not know " + node.Name()
+	hint := fmt.Sprintf("restart it first, so that it registers with PD again: %s; "+
+		"if it is lost: tiup cluster scale-in %s -N %s --force",
+		sess.RestartAdvice(node), cmp.Or(sess.Topology.ClusterName, "<cluster-name>"), node.Name())
+
+	stats, err := sess.PD.RegionStats(ctx)
+	if err != nil {
+		return failure.Inconclusive.Wrap(
+			fmt.Errorf("%s, and cannot count the peers of its Regions: %w; nothing was changed", unknown, err), hint)
+	}
+
+	for id, peers := range stats.PeerCount {
+		if peers > 0 && sess.Snap.Store(id) == nil {
+			return failure.Refused.New(unknown+", and Regions have peers on a store that PD does not know; nothing was changed", hint)
+		}
+	}
+
+	return nil
+}
+
+// removeFromTopology removes the nodes once PD has replaced all peers.
+func (o *removal) removeFromTopology(ctx context.Context, p *reconcile.Pass) reconcile.Result {
+	if err := p.Halted(); err != nil { // the topology says where the data is that Regions still need
+		return reconcile.Fail(err)
+	}
+
+	if o.plan.Forget.Changes() > 0 {
+		if err := p.Session.File.Reload(); err != nil { // on a small cluster, PD has waited for a new node
+			return reconcile.Retry(err)
+		}
+	}
+
+	if err := p.Apply(ctx, &reconcile.Change{Plan: &o.plan.Forget, Irreversible: true}); err != nil {
+		return reconcile.Retry(err)
+	}
+
+	p.Advance(job.Removed, p.Stores)
+
+	return reconcile.Done()
+}

@@ -1,0 +1,54 @@
+// Package humanize formats numbers, durations and lists for people.
+package humanize
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Count prints a number with its thousands set apart: "1,234,567".
+func Count[N int | int64](n N) string {
+	text := fmt.Sprint(n)
+	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+
+	return text
+}
+
+// Counted writes a Count with its noun: "1 Region", "1,200 Regions".
+func Counted(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+
+	return Count(n) + " " + noun
+}
+
+// Age prints how long ago something was in one unit: "12s", "4m", "2h", "3d".
+func Age(d time.Duration) string {
+	switch {
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%ds", d/time.Second)
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%dm", d/time.Minute)
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh", d/time.Hour)
+	}
+
+	return fmt.Sprintf("%dd", d/time.Hour/24)
+}
+
+// SomeOf lists names, and counts those behind the first ones.
+func SomeOf(names []string) string {
+	const most = 6
+
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+
+	first := names[:most-1]
+
+	return fmt.Sprintf("%s and %d more", SomeOf(first), len(names)-len(first))
+}

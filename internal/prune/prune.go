@@ -1,0 +1,162 @@
+// Package prune is the operation that cleans up after Tombstone stores: it tears down their services and
+// data on the hosts, and removes them from the topology and from PD.
+package prune
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"ebb/internal/advice"
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/humanize"
+	"ebb/internal/job"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/topology"
+)
+
+// Options are the choices of the operator.
+type Options struct {
+	// Names are the names that selected the stores; nil for all Tombstone stores.
+	Names []string
+	// KeepData renames the directories instead of deleting them.
+	KeepData bool
+	// SkipUnreachable removes the nodes of unreachable hosts from the topology, and defers their teardown.
+	SkipUnreachable bool
+	// Destroyed states that the machines no longer exist.
+	Destroyed bool
+	// Confirmed are the directories to remove although there is no proof. They are never stored in a job.
+	Confirmed []decommission.HostDir
+	SSH       *session.SSHOptions
+}
+
+// Run prunes the named stores, or all [Candidates].
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil {
+		return err
+	}
+
+	nodes, err := find(ctx, r.Session(), jobs, opts.Names)
+	if err != nil {
+		return err
+	}
+
+	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
+	request.Previous = jobs.Previous(decommission.VerbPrune, request.Selector, nodes)
+
+	if !r.IsInteractive() {
+		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
+	}
+
+	// A person sees the plan, and whoever names a store means all of its directories.
+	t := &Teardown{Options: opts, Request: request, MayWiden: r.IsInteractive() || len(opts.Names) > 0}
+
+	err = t.run(ctx, r, nodes)
+	if err == nil && len(opts.Names) == 0 {
+		reportUnknownNodes(r, nodes)
+	}
+
+	return err
+}
+
+// Resume continues a job of prune with the stores of nodes.
+func Resume(
+	ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, ssh *session.SSHOptions, nodes []topology.Node,
+) error {
+	spec := &request.Previous.Spec
+	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
+	t := &Teardown{Options: opts, Request: request, MayWiden: r.IsInteractive()}
+
+	return t.run(ctx, r, nodes)
+}
+
+func (t *Teardown) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+	err := r.Run(ctx, reconcile.Operation{
+		Name:    decommission.VerbPrune,
+		Target:  job.Removed,
+		Job:     t.Request,
+		Propose: t.Propose,
+
+		// The first plan leaves out the hosts that do not respond. They get a plan and a confirmation of
+		// their own. That terminates, because a plan is refused if none of its hosts responds.
+		Tasks: []reconcile.Task{
+			{Name: "teardown", Due: reconcile.InPhase(job.Pending), Run: reconcile.Retrying(t.Propose), Refresh: true},
+		},
+	}, nodes)
+
+	if r.HasChanged() && (err == nil || len(r.Stores().In(job.Removed)) > 0) {
+		RemindOfMonitoring(r)
+	}
+
+	return err
+}
+
+// OfferWithheld asks a person about the files that the latest operation has left because they were not
+// approved at its start. It does nothing if no person answers the confirmations.
+func OfferWithheld(ctx context.Context, r *reconcile.Reconciler, ssh *session.SSHOptions) error {
+	withheld := r.Stores().Where(func(s reconcile.Store) bool { return s.Withheld })
+	if len(withheld) == 0 || !r.IsInteractive() {
+		return nil
+	}
+
+	err := r.Reopen(ctx)
+	if err == nil {
+		err = Run(ctx, r, Options{Names: session.NodeNames(withheld.Nodes()), SSH: ssh})
+	}
+
+	if err == nil || errors.Is(err, failure.ErrDeclined) {
+		return nil
+	}
+
+	return failure.Partial.Wrap(err, "")
+}
+
+// RemindOfMonitoring says what is left to do for tiup after nodes were removed.
+func RemindOfMonitoring(r *reconcile.Reconciler) {
+	t := r.Session().Topology
+	if len(t.WithRole("prometheus")) == 0 {
+		return
+	}
+
+	name := t.ClusterName
+	if name == "" {
+		name = "<cluster-name>"
+	}
+
+	r.SayOnce("Prometheus still asks the removed nodes. Last step: tiup cluster reload " + name + " -R prometheus")
+}
+
+// reportNothingToPrune says why PD still lists Tombstone stores, and what else can be left of a scale-in.
+func reportNothingToPrune(p *reconcile.Pass, whyListed string) {
+	p.Sayf("nothing to prune: no node of the topology is Tombstone")
+
+	if whyListed != "" {
+		p.Sayf("%s", whyListed)
+	}
+}
+
+// reportUnknownNodes names the nodes that a prune of all Tombstone stores has left out, because PD has no
+// record of them.
+func reportUnknownNodes(r *reconcile.Reconciler, pruned []topology.Node) {
+	sess := r.Session()
+
+	var unmarked []string
+
+	for _, n := range sess.Match(sess.Snap).Nodes {
+		switch {
+		case !n.Missing() || slices.ContainsFunc(pruned, func(p topology.Node) bool { return p.Name() == n.Name() }):
+		case n.Instance.Offline:
+			r.Sayf("%s was scaled in, and PD has no record of it any more; to prune it: %v",
+				n.Instance.ID, advice.Prune.On(sess.Flags).WithNodes(n.Instance.ID))
+		default:
+			unmarked = append(unmarked, n.Instance.ID)
+		}
+	}
+
+	if len(unmarked) > 0 {
+		r.Sayf("in the topology but not in PD, and not deleted unless -N names it: %s", humanize.SomeOf(unmarked))
+	}
+}

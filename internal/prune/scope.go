@@ -1,0 +1,77 @@
+package prune
+
+import (
+	"fmt"
+	"slices"
+
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/job"
+	"ebb/internal/reconcile"
+)
+
+// This file decides what may be deleted with a store. The proof that a directory is the store's is a
+// separate matter: see package ownership.
+
+// approvedScope returns the scope of a teardown for which nobody is asked: exactly what the spec lists.
+func approvedScope(spec *job.Spec, s reconcile.Store) decommission.Scope {
+	entry := s.In(spec)
+	if entry == nil {
+		return decommission.Scope{Limited: true}
+	}
+
+	return decommission.Scope{Limited: true, Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData}
+}
+
+// proposedScope returns the scope of a plan that is still to be confirmed. Earlier jobs narrow it: the
+// choice to keep the data always holds, and their lists hold unless the command may widen them.
+func (t *Teardown) proposedScope(s reconcile.Store) (decommission.Scope, error) {
+	if t.Request.Preapproved {
+		return approvedScope(&t.Request.Previous.Spec, s), nil
+	}
+
+	jobs, scope := t.Request.Jobs, decommission.Scope{KeepData: t.Options.KeepData}
+
+	for _, j := range jobs.All {
+		if entry := s.In(&j.Spec); entry != nil && entry.KeepData {
+			scope.KeepData = true
+		}
+	}
+
+	if t.MayWiden {
+		return scope, nil
+	}
+
+	entry := s.Spec(job.Removed)
+	if i := slices.IndexFunc(jobs.Invalid, entry.CanBeIn); i >= 0 {
+		return scope, failure.Inconclusive.Wrap(
+			fmt.Errorf("the invalid key %s can limit what may be deleted with %s", jobs.Invalid[i], s),
+			"confirm the plan at a terminal, or delete the key")
+	}
+
+	for _, j := range jobs.Containing(s.Node) {
+		if entry := reconcile.EntryOf(&j.Spec, s.Node); entry.Host != "" {
+			scope.Limited, scope.Host, scope.Deletions = true, entry.Host, entry.Deletions
+		}
+	}
+
+	return scope, nil
+}
+
+// entries returns the entries of a job that approve the plan of a prune. shown are the stores whose
+// directories the plan lists; the others keep the scope that they had.
+func entries(stores reconcile.Stores, p *decommission.Prune, shown []*decommission.Cleaning) []job.StoreSpec {
+	specs := stores.Specs(job.Removed)
+
+	for i, s := range stores {
+		scope := p.Scopes[keyOf(s)]
+
+		if at := slices.IndexFunc(shown, func(c *decommission.Cleaning) bool { return c.Key() == keyOf(s) }); at >= 0 {
+			scope = shown[at].ShownScope(shown)
+		}
+
+		specs[i].Host, specs[i].Deletions, specs[i].KeepData = scope.Host, scope.Deletions, scope.KeepData
+	}
+
+	return specs
+}

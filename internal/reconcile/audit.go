@@ -1,0 +1,123 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/record"
+	"ebb/internal/session"
+)
+
+// auditEntry is the entry of one command in the audit log. It is written before the first change, and
+// again when the command ends. It is safe for concurrent use.
+type auditEntry struct {
+	env    session.Env
+	keys   record.Keys
+	reason string
+
+	mu Mutex
+	// operation is nil before the first change. release ends the key that marks it as running.
+	operation *record.Operation
+	release   func()
+	changed   bool
+}
+
+// goals name the target phases of a scale-in in the audit log.
+var goals = map[job.Phase]string{job.Offline: "begun", job.Tombstone: cluster.StateTombstone, job.Removed: "removed"}
+
+// begin writes the entry, unless it exists. Stores that are added later are written at the end.
+func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, stores Stores, jobID string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	refs := lists.Map(stores, func(s Store) record.StoreRef { return record.StoreRef{ID: s.ID, Address: s.Node.Address()} })
+
+	if a.operation != nil {
+		a.operation.AddStores(refs)
+		return nil
+	}
+
+	holder := record.NewHolder(name, a.env.Actor, a.env.PID, a.env.Now())
+	operation := record.NewOperation(holder, refs)
+	operation.Job, operation.Reason = jobID, a.reason
+
+	if name == decommission.VerbScaleIn {
+		operation.Goal = goals[target]
+	}
+
+	release, err := operation.Begin(ctx, a.keys, holder)
+	if err != nil {
+		return fmt.Errorf("%s: nothing was changed: %w", name, err)
+	}
+
+	a.operation, a.release = operation, release
+
+	return nil
+}
+
+// id returns the ID of the entry, which must have been written.
+func (a *auditEntry) id() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return a.operation.ID
+}
+
+func (a *auditEntry) setNote(text string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation != nil {
+		a.operation.Note = text
+	}
+}
+
+func (a *auditEntry) setChanged() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	a.changed = true
+}
+
+func (a *auditEntry) hasChanged() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return a.changed
+}
+
+// noteUnchanged adds to an error that nothing was changed, if that is true of the whole command.
+func (a *auditEntry) noteUnchanged(err error) error {
+	if a.hasChanged() {
+		return err
+	}
+
+	return fmt.Errorf("nothing was changed: %w", err)
+}
+
+// Close records in the audit log how the command has ended, if it has attempted a change.
+// result is the name of its exit status.
+func (r *Reconciler) Close(ctx context.Context, result string, cause error) {
+	a := r.audit
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.operation == nil {
+		return
+	}
+
+	ctx, end := CleanupContext(ctx)
+	defer end()
+
+	if err := a.operation.End(ctx, a.keys, a.env.Now(), result, cause); err != nil {
+		a.env.Warnf("ebb audit will not show how this ended: %v", err)
+	}
+
+	a.release()
+	a.operation = nil
+}

@@ -1,0 +1,72 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+
+	"ebb/internal/change"
+	"ebb/internal/job"
+)
+
+// Frontend is the user interface of a reconciler.
+type Frontend interface {
+	// Report shows an event. Tasks can define further types of events. It must be safe for
+	// concurrent use, and must not keep pointers of an event for use on another goroutine.
+	Report(event any)
+	// Confirm shows a plan and asks the operator. It returns nil if the plan is approved or changes
+	// nothing. Otherwise it returns the refusal of the plan, failure.ErrDeclined or [ErrDryRun].
+	Confirm(ctx context.Context, c *Confirmation) error
+}
+
+// ErrDryRun ends an operation after its plan. It is not a failure.
+var ErrDryRun = errors.New("dry run")
+
+// Confirmation is a plan that needs the approval of an operator.
+type Confirmation struct {
+	Plan *change.Plan
+	// Document, if set, is shown in place of Plan. It contains the plan and more.
+	Document any
+	// Question is answered with yes or no, unless Phrases is set.
+	Question string
+	// Phrases must all be typed to confirm an irreversible change.
+	Phrases []Phrase
+	// Spec is what the approval covers. The reconciler adds the warnings of Plan.
+	Spec job.Spec
+	// OnApproved, if set, is called once the approval is stored.
+	OnApproved func(context.Context) error
+}
+
+// Phrase is a text that the operator types in order to confirm an action.
+type Phrase struct {
+	// Action completes the sentence "Type TEXT to ...".
+	Action, Text string
+}
+
+// The events of the reconciler.
+type (
+	// Message is a line of progress for people. With Once, a repetition is not shown.
+	Message struct {
+		Text string
+		Once bool
+	}
+
+	// ChangeStarted precedes the steps of a plan, and ChangeFinished follows them.
+	ChangeStarted struct{ Plan *change.Plan }
+	// ChangeFinished follows the steps of a plan, also after a failure.
+	ChangeFinished struct{ Plan *change.Plan }
+
+	// StepFinished is the outcome of one step of a plan.
+	StepFinished struct {
+		Plan    *change.Plan
+		Outcome change.Outcome
+	}
+
+	// CleanupFailed reports an error that the operator should know of, and that does not fail the operation.
+	CleanupFailed struct{ Err error }
+
+	// ContactChanged reports that PD has become unreachable or, if Err is nil, reachable again.
+	ContactChanged struct{ Err error }
+
+	// Finished is the last event of an operation. Err is nil if no failure has ended it.
+	Finished struct{ Err error }
+)

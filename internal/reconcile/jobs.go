@@ -1,0 +1,160 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"ebb/internal/cluster"
+	"ebb/internal/failure"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/session"
+	"ebb/topology"
+)
+
+// Jobs are the jobs of a cluster, with the state of the cluster that their progress follows from.
+// They are untrusted: use them to narrow a command, never to widen one.
+type Jobs struct {
+	// All are the valid jobs, the oldest first.
+	All []*job.Job
+	// Invalid are the keys of the jobs that could not be read.
+	Invalid []string
+	job.Observation
+}
+
+// LoadJobs reads the jobs of the cluster of a session that has a snapshot.
+func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
+	if sess.Snap.Members == nil {
+		return nil, failure.Inconclusive.Wrap(
+			fmt.Errorf("could not read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers]), "")
+	}
+
+	all, invalid, err := storageOf(sess).List(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	jobs := &Jobs{All: all, Invalid: invalid}
+	jobs.Observation = job.Observation{Stores: cluster.IndexStores(sess.Snap.Stores), Topology: sess.Topology}
+
+	if len(all) == 0 {
+		return jobs, nil
+	}
+
+	if jobs.Hosts, err = sess.RemovedHosts(ctx); err != nil {
+		return nil, err
+	}
+
+	for _, j := range all {
+		for i := range j.Spec.Stores {
+			j.Spec.Stores[i].Cancelled = jobs.Cancellation(j, &j.Spec.Stores[i])
+		}
+	}
+
+	return jobs, nil
+}
+
+func storageOf(sess *session.Session) job.Storage {
+	return job.Storage{Keys: sess.State, ClusterID: sess.Snap.ClusterID()}
+}
+
+// LocalApprovals returns the record of the jobs that were approved on this machine.
+func LocalApprovals(env *session.Env) job.Approvals {
+	return job.Approvals{Dir: filepath.Join(env.StateDir, "approvals")}
+}
+
+// Unfinished returns the jobs with remaining stores, the oldest first.
+func (j *Jobs) Unfinished() []*job.Job {
+	return lists.Where(j.All, func(one *job.Job) bool { return len(j.Remaining(one)) > 0 })
+}
+
+// Selector returns the [job.Job.Selector] of a command that names its stores with names.
+func Selector(names []string) string {
+	return strings.Join(slices.Sorted(strings.SplitSeq(strings.Join(names, ","), ",")), ",")
+}
+
+// Previous returns the unfinished job of an earlier run of a command, or nil. That is the newest job of
+// the operation that has the same selector, or whose stores the command names in another way.
+func (j *Jobs) Previous(operation, selector string, nodes []topology.Node) *job.Job {
+	for _, one := range slices.Backward(j.Unfinished()) {
+		if one.Operation == operation && (selector != "" && one.Selector == selector || hasSameStores(one, nodes)) {
+			return one
+		}
+	}
+
+	return nil
+}
+
+func hasSameStores(j *job.Job, nodes []topology.Node) bool {
+	return len(nodes) == len(j.Spec.Stores) &&
+		!slices.ContainsFunc(nodes, func(n topology.Node) bool { return EntryOf(&j.Spec, n) == nil })
+}
+
+// EntryOf returns the entry for a node in a spec, or nil.
+func EntryOf(spec *job.Spec, n topology.Node) *job.StoreSpec {
+	if n.Store != nil {
+		return spec.Store(n.Store.ID, "")
+	}
+
+	return spec.Store(0, n.Instance.ID)
+}
+
+// WithoutCancelled leaves out, with a warning, the nodes that were cancelled in a job. previous can be nil.
+func WithoutCancelled(sess *session.Session, previous *job.Job, nodes []topology.Node) []topology.Node {
+	if previous == nil {
+		return nodes
+	}
+
+	return lists.Without(nodes, func(n topology.Node) bool {
+		entry := EntryOf(&previous.Spec, n)
+		if entry == nil || entry.Cancelled == nil {
+			return false
+		}
+
+		sess.Env.Warnf("%s stays: %s has cancelled it in job %s", entry, actorOf(entry.Cancelled), previous.ID)
+		sess.Env.Hintf("to add it again, confirm the plan at a terminal, or name it in a command of its own")
+
+		return true
+	})
+}
+
+// Containing returns the jobs in which a node remains, the oldest first.
+func (j *Jobs) Containing(n topology.Node) []*job.Job {
+	return lists.Where(j.All, func(one *job.Job) bool {
+		return EntryOf(&job.Spec{Stores: j.Remaining(one)}, n) != nil
+	})
+}
+
+// RemainingNodes returns the nodes of the remaining stores of a job, as a session has them now.
+func (j *Jobs) RemainingNodes(sess *session.Session, one *job.Job) ([]topology.Node, error) {
+	all := sess.Match(sess.Snap).All()
+
+	var nodes []topology.Node
+
+	for _, entry := range j.Remaining(one) {
+		s := Store{ID: entry.ID, nodeID: entry.Node}
+		if entry.ID != 0 {
+			s.Node.Store = &cluster.Store{ID: entry.ID, Address: entry.Address}
+		}
+
+		if err := s.resolve(sess, all, entry.Target); err != nil {
+			return nil, failure.Refused.Wrap(fmt.Errorf("resume job %s: %w", one.ID, err), "run the original command again")
+		}
+
+		nodes = append(nodes, s.Node)
+	}
+
+	return nodes, nil
+}
+
+// Cancel takes a node out of a job. With stopsQueue, no queued store of the job starts any more.
+func Cancel(ctx context.Context, sess *session.Session, id string, n topology.Node, stopsQueue bool) error {
+	return storageOf(sess).Update(ctx, id, func(stored *job.Job) {
+		if entry := EntryOf(&stored.Spec, n); entry != nil && entry.Cancelled == nil {
+			entry.Cancelled = &job.Cancellation{Actor: sess.Env.Actor, Time: sess.Env.Now().UTC(), StopsQueue: stopsQueue}
+		}
+	})
+}

@@ -1,0 +1,89 @@
+package reconcile
+
+import (
+	"slices"
+
+	"ebb/internal/job"
+	"ebb/internal/record"
+)
+
+// The states of a job.
+const (
+	JobRunning     = "running"     // a process is running it
+	JobInterrupted = "interrupted" // it is unfinished, and no process is running it
+	JobStopped     = "stopped"     // a cancellation has stopped its queue
+	JobFinished    = "finished"    // each store has reached its target or was cancelled
+)
+
+// JobView is a job with its progress, as the cluster shows it now.
+type JobView struct {
+	*job.Job
+	// State is running, interrupted, stopped or finished.
+	State string `json:"state"`
+	// RunBy is who is running the job, as user@host.
+	RunBy string `json:"run_by,omitempty"`
+	// Digest identifies the spec, for ebb resume --digest.
+	Digest string      `json:"digest"`
+	Stores []StoreView `json:"stores"`
+}
+
+// StoreView is the progress of one store of a job.
+type StoreView struct {
+	job.StoreSpec
+	// Phase is Pending, Offline, Tombstone or Removed.
+	Phase job.Phase `json:"phase"`
+	// WaitingFor says what has to happen next; it is missing for a finished or cancelled store.
+	WaitingFor string `json:"waiting_for,omitempty"`
+}
+
+// View returns the progress of a job. commands are the entries of the audit log.
+func (j *Jobs) View(one *job.Job, commands []record.Operation) JobView {
+	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest()}, j.Remaining(one)
+	running := slices.IndexFunc(commands, func(o record.Operation) bool { return o.Job == one.ID && o.Result == record.Running })
+
+	switch {
+	case len(remaining) == 0:
+		view.State = JobFinished
+	case running >= 0:
+		view.State, view.RunBy = JobRunning, commands[running].Actor
+	case one.Spec.QueueStopper() != nil:
+		view.State = JobStopped
+	}
+
+	var ahead *job.StoreSpec // the store that a queued one waits for
+
+	for i, s := range one.Spec.Stores {
+		store := StoreView{StoreSpec: s, Phase: j.Phase(one, &s)}
+
+		if s.Cancelled == nil && store.Phase < s.Target {
+			store.WaitingFor = view.waitingFor(&store, ahead)
+
+			if store.Phase < job.Tombstone {
+				ahead = &one.Spec.Stores[i]
+			}
+		}
+
+		view.Stores = append(view.Stores, store)
+	}
+
+	return view
+}
+
+func (v *JobView) waitingFor(s *StoreView, ahead *job.StoreSpec) string {
+	switch status := v.Status.Stores[s.Key()]; {
+	case s.Phase == job.Pending && v.Spec.QueueStopper() != nil:
+		return "a new approval, because store " + v.Spec.QueueStopper().Key() + " was cancelled"
+	case status.Error != "" && status.Phase == s.Phase:
+		return status.Error
+	case s.Phase == job.Offline:
+		return "PD to migrate its Regions"
+	case s.Phase == job.Pending && v.Spec.OneByOne && ahead != nil:
+		return "store " + ahead.Key() + " to become Tombstone"
+	case v.State != JobRunning:
+		return "ebb resume"
+	case s.Phase == job.Pending:
+		return "its preflight checks"
+	}
+
+	return "the teardown on its host"
+}

@@ -1,0 +1,257 @@
+package scalein
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/reconcile"
+	"ebb/internal/record"
+	"ebb/internal/session"
+	"ebb/topology"
+)
+
+// StepCancelInJob takes a store out of a job.
+const StepCancelInJob change.Kind = "cancel-in-job"
+
+// Cancel takes the named stores out of their jobs, sets them Up, and restores what their scale-in has
+// changed. A Tombstone store can only be taken out of its jobs, which keeps its data; the error is then of
+// the kind failure.Partial.
+func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error {
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil {
+		return err
+	}
+
+	nodes, err := r.Session().FindNodes(names)
+	if err != nil {
+		return err
+	}
+
+	isTooLate := func(n topology.Node) bool {
+		return n.Store.Gone() && (n.Store == nil || !n.Store.PhysicallyDestroyed) && len(jobs.Containing(n)) > 0
+	}
+
+	// This reports a node without a store, unless a job has it.
+	if _, err := r.Session().FindStores(session.NodeNames(lists.Without(nodes, isTooLate))); err != nil {
+		return err
+	}
+
+	err = r.Run(ctx, reconcile.Operation{
+		Name:   decommission.VerbCancelOffline,
+		Target: job.Up,
+		Propose: func(ctx context.Context, p *reconcile.Pass) error {
+			return cancel(ctx, p, jobs, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
+		},
+	}, nodes)
+
+	if late := lists.Where(nodes, isTooLate); err == nil && len(late) > 0 {
+		names := humanize.SomeOf(lists.Map(late, func(n topology.Node) string { return n.Name() }))
+
+		return failure.Partial.Wrap(
+			fmt.Errorf("%s cannot be set Up again after it has left; ebb has only cancelled the deletion of its data", names),
+			"to use the host again: ebb prune, then tiup cluster scale-out")
+	}
+
+	return err
+}
+
+// cancel takes all stores of a pass out of their jobs, and sets the returning ones Up.
+func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning reconcile.Stores) error {
+	sess, ids := p.Session, returning.IDs()
+
+	history, err := sess.UndoRecords(ctx)
+	if err != nil {
+		return err
+	}
+
+	reportWhoStarted(&sess.Env, history, lists.Where(ids, func(id cluster.StoreID) bool { return sess.Snap.Store(id).Leaving() }))
+
+	plan := planCancel(ctx, p, jobs, returning.Nodes(), history)
+
+	question := fmt.Sprintf("Set %s Up again?", cluster.StoresText(ids))
+	if !slices.ContainsFunc(returning, func(s reconcile.Store) bool { return !s.IsUp() }) {
+		question = "Cancel the scale-in?"
+	}
+
+	err = p.Apply(ctx, &reconcile.Change{
+		Plan:         plan,
+		Confirmation: &reconcile.Confirmation{Plan: plan, Question: question},
+		Housekeeping: true,
+		Replan: func(ctx context.Context) []change.Step {
+			fresh, err := replanCancel(ctx, p, returning)
+			if err != nil { // the stores go on losing Regions, so the first plan is better than none
+				sess.Env.Warnf("%v; run the command again to verify that everything was restored", err)
+				return plan.Steps
+			}
+
+			return fresh.Steps
+		},
+	})
+	if err != nil {
+		return err
+	}
+
+	p.Advance(job.Up, p.Stores)
+	sess.Env.SampleStores(string(decommission.PhaseCameBack), sess.Snap, ids)
+
+	if plan.Changes() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
+		return nil //nolint:nilerr // the same command can still need the undo records
+	}
+
+	return deleteRecords(ctx, sess, ids)
+}
+
+func planCancel(
+	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, history decommission.UndoRecords,
+) *change.Plan {
+	sess := p.Session
+
+	req := sess.NewRequest(returning)
+	if err := checkUnmarkable(sess, &req); err != nil {
+		p.WarnOnce(fmt.Sprintf("%v: the offline mark stays in the topology; run the same command again to remove it", err))
+		req.Topology = ""
+	}
+
+	plan := decommission.PlanCancel(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
+	plan.View.Title = "cancel the deletion of the data"
+	planJobEdits(plan, p, jobs)
+
+	return plan
+}
+
+// replanCancel plans again on a new reading: a scale-in that held the lock can have made further steps.
+func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*change.Plan, error) {
+	sess := p.Session
+
+	snap, err := sess.PD.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if sess.Snap = snap; sess.File != nil && sess.File.Reload() == nil {
+		sess.ReloadTopology()
+	}
+
+	jobs, err := reconcile.LoadJobs(ctx, sess)
+	if err != nil {
+		return nil, err
+	}
+
+	history, err := sess.UndoRecords(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	nodes, err := sess.FindStores(session.NodeNames(returning.Nodes()))
+	if err != nil {
+		return nil, err
+	}
+
+	plan := planCancel(ctx, p, jobs, nodes, history)
+
+	return plan, plan.Err()
+}
+
+// planJobEdits puts the steps that edit jobs first, so that no job takes a store offline again.
+func planJobEdits(plan *change.Plan, p *reconcile.Pass, jobs *reconcile.Jobs) {
+	var steps []change.Step
+
+	for _, s := range p.Stores {
+		for _, j := range jobs.Containing(s.Node) {
+			text := fmt.Sprintf("take %s out of job %s of %s", s, j.ID, j.Actor)
+
+			hasQueue := slices.ContainsFunc(jobs.Remaining(j), func(other job.StoreSpec) bool {
+				return jobs.Phase(j, &other) == job.Pending && len(p.Stores.WithID(other.ID)) == 0
+			})
+			if hasQueue && !s.IsUp() {
+				text += "; its queued stores do not start"
+			}
+
+			steps = append(steps, change.Step{
+				Kind:    StepCancelInJob,
+				StoreID: s.ID,
+				Text:    text,
+				Do: func(ctx context.Context) (string, error) {
+					return "", reconcile.Cancel(ctx, p.Session, j.ID, s.Node, !s.IsUp())
+				},
+			})
+		}
+
+		if s.HasLeft() && len(jobs.Containing(s.Node)) > 0 {
+			plan.Findings = append(plan.Findings, finding.Finding{
+				Name:    "store-state",
+				Result:  finding.Warning,
+				Stores:  []cluster.StoreID{s.ID},
+				Summary: s.String() + " has left and cannot be set Up again; its data stays on the host",
+			})
+		}
+	}
+
+	plan.Steps = append(steps, plan.Steps...)
+}
+
+// deleteRecords deletes what ebb has recorded of stores whose settings have been restored.
+func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.StoreID) error {
+	ctx, end := reconcile.CleanupContext(ctx)
+	defer end()
+
+	var errs []error
+	for _, id := range ids {
+		errs = append(errs, record.Delete(ctx, sess.State, session.UndoPrefix+id.String()), record.DeleteDisk(ctx, sess.State, id))
+	}
+
+	return errors.Join(errs...)
+}
+
+// reportWhoStarted notes who has started the scale-in of stores, and when: it can be another operator.
+// The stores of one person and one minute share a line.
+func reportWhoStarted(env *session.Env, history decommission.UndoRecords, ids []cluster.StoreID) {
+	date := func(id cluster.StoreID) string {
+		return history[id].Since.In(env.Now().Location()).Format("2006-01-02 15:04")
+	}
+
+	for _, group := range lists.Groups(ids, func(id cluster.StoreID) string { return history[id].Actor + " " + date(id) }) {
+		stores := cluster.StoresText(group)
+
+		if undo, ok := history[group[0]]; ok {
+			env.Notef("%s began the scale-in of %s %s ago (%s)", undo.Actor, stores, humanize.Age(env.Now().Sub(undo.Since)), date(group[0]))
+		} else {
+			env.Notef("the scale-in of %s was begun without ebb", stores)
+		}
+	}
+}
+
+// checkUnmarkable returns why tiup's offline marks cannot be removed from the topology now.
+// That is no reason to leave a store Offline.
+func checkUnmarkable(sess *session.Session, req *decommission.Request) error {
+	var marked []string
+
+	for _, target := range req.Targets {
+		if target.Marked {
+			marked = append(marked, target.Node)
+		}
+	}
+
+	if len(marked) == 0 {
+		return nil
+	}
+
+	if err := sess.File.CheckScaleOut(); err != nil {
+		return err
+	}
+
+	_, _, err := topology.SetOffline(sess.File.Path, sess.File.Data, marked, false)
+
+	return err
+}

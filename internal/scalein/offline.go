@@ -1,0 +1,282 @@
+package scalein
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/diagnose"
+	"ebb/internal/failure"
+	"ebb/internal/finding"
+	"ebb/internal/job"
+	"ebb/internal/placement"
+	"ebb/internal/reconcile"
+	"ebb/internal/tune"
+)
+
+// PruningPlan is the plan of a scale-in that also deletes the data.
+type PruningPlan struct {
+	*change.Plan
+	// Deletes is what may be deleted with each store.
+	Deletes []Deletions `json:"deletes,omitempty"`
+}
+
+// Deletions is what may be deleted with a store once it is Tombstone.
+type Deletions struct {
+	// Store is the ID of the store, or its node in tiup if PD has no record of it.
+	Store string `json:"store"`
+	Node  string `json:"node"`
+	// Command is the value of -N.
+	Command string `json:"command"`
+	Host    string `json:"host"`
+	// Parts are the directories and the units of exporters that may be removed from the host.
+	Parts []string  `json:"parts"`
+	Actor string    `json:"actor"` // user@host
+	Since time.Time `json:"since"`
+}
+
+// propose shows what will become of all stores, and asks for the one confirmation. Unless the stores leave
+// one by one, it also takes them offline.
+func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
+	all := p.Stores
+	leaving := all.Except(reconcile.Store.HasLeft)
+
+	switch {
+	case len(leaving) > 0:
+	case o.Target == job.Removed:
+		return o.teardown.Propose(ctx, p)
+	case o.Target == job.Tombstone:
+		p.Sayf("%s already", cluster.Agree(len(all), "store", "is Tombstone", "are Tombstone"))
+
+		if p.IsDryRun() {
+			return reconcile.ErrDryRun
+		}
+
+		return nil
+	default:
+		leaving = all // which the plan refuses
+	}
+
+	isFirstRun := o.request == nil || o.request.Previous == nil && len(leaving) == max(len(all), len(o.Names))
+
+	c, err := o.planOffline(ctx, p, leaving, o.spec(all), isFirstRun)
+	if err != nil {
+		return err
+	}
+
+	c.Confirmation = o.confirmation(c.Plan, leaving)
+	c.Confirmation.Spec = o.spec(all)
+
+	if o.Target == job.Removed {
+		if err := o.addDeletions(ctx, p, c.Confirmation); err != nil {
+			return err
+		}
+	}
+
+	if o.OneByOne && len(leaving) > 1 {
+		return p.Apply(ctx, &reconcile.Change{Confirmation: c.Confirmation})
+	}
+
+	p.Stores = leaving
+
+	return applyOffline(ctx, p, c)
+}
+
+// spec returns what the options ask for.
+func (o *operation) spec(stores reconcile.Stores) job.Spec {
+	return job.Spec{
+		Stores:        stores.Specs(o.Target),
+		AcceptedRisks: o.Risks,
+		OneByOne:      o.OneByOne,
+		EvictLeader:   o.EvictLeader,
+		Speed:         o.Speed,
+	}
+}
+
+func (o *operation) confirmation(plan *change.Plan, leaving reconcile.Stores) *reconcile.Confirmation {
+	question := "Take " + cluster.StoresText(leaving.IDs()) + " offline"
+
+	if !slices.ContainsFunc(leaving, reconcile.Store.IsUp) {
+		question = "Go on with the scale-in"
+
+		if o.Speed != job.DefaultSpeed {
+			plan.View.Then = "ebb sets the speed until the scale-in is finished."
+		} else if o.Target > job.Offline {
+			plan.View.Then = "ebb waits, and steps in if PD stops moving Regions for no reason."
+		}
+	}
+
+	if o.OneByOne && len(leaving) > 1 {
+		plan.View.Then, plan.View.Turns = "One store leaves after the other.", len(leaving)
+		question += ", one by one"
+	}
+
+	return &reconcile.Confirmation{Plan: plan, Question: question + "?"}
+}
+
+// addDeletions extends a confirmation to the teardown of all stores of a pass.
+func (o *operation) addDeletions(ctx context.Context, p *reconcile.Pass, c *reconcile.Confirmation) error {
+	entries, recordIdentity, err := o.teardown.Preview(ctx, p, c.Plan)
+	if err != nil {
+		return err
+	}
+
+	env, document := &p.Session.Env, PruningPlan{Plan: c.Plan}
+
+	for _, s := range entries {
+		if s.Host != "" {
+			document.Deletes = append(document.Deletes, Deletions{
+				Store: s.Key(), Node: s.Node, Command: o.request.Selector, Host: s.Host, Parts: s.Deletions,
+				Actor: env.Actor, Since: env.Now().UTC().Truncate(time.Second),
+			})
+		}
+	}
+
+	phrase := reconcile.Phrase{Action: "do all this, and delete the data", Text: p.Stores[0].Node.Name()}
+	if len(p.Stores) > 1 {
+		phrase.Text = fmt.Sprintf("remove %d nodes", len(p.Stores))
+	}
+
+	c.Document, c.Phrases, c.Spec.Stores, c.OnApproved = document, []reconcile.Phrase{phrase}, entries, recordIdentity
+
+	return nil
+}
+
+// nextToLeave selects the stores to take offline now. One by one, a store waits for those before it, and
+// for those that an earlier run has started.
+func (o *operation) nextToLeave(stores reconcile.Stores) reconcile.Stores {
+	queued := stores.In(job.Pending).Except(reconcile.Store.HasLeft)
+	started := queued.Except(reconcile.Store.IsUp)
+
+	switch {
+	case !o.OneByOne || len(queued) == 0:
+		return queued
+	case len(started) > 0:
+		return started
+	case len(stores.In(job.Offline)) == 0:
+		return queued[:1]
+	}
+
+	return nil
+}
+
+// setOffline takes queued stores offline. Hours can have passed since the approval, so it checks them again.
+func (o *operation) setOffline(ctx context.Context, p *reconcile.Pass) error {
+	c, err := o.planOffline(ctx, p, p.Stores, p.Spec(), false)
+	if err != nil {
+		return err
+	}
+
+	return applyOffline(ctx, p, c)
+}
+
+func applyOffline(ctx context.Context, p *reconcile.Pass, c *reconcile.Change) error {
+	if err := p.Apply(ctx, c); err != nil {
+		return err
+	}
+
+	p.Advance(job.Offline, p.Stores)
+
+	return nil
+}
+
+// planOffline checks stores together, and returns the change that takes them offline. On the first run of
+// a job, an accepted risk that no check names is a mistake; later it can have passed.
+func (o *operation) planOffline(
+	ctx context.Context, p *reconcile.Pass, stores reconcile.Stores, spec job.Spec, isFirstRun bool,
+) (*reconcile.Change, error) {
+	sess := p.Session
+
+	req := sess.NewRequest(stores.Nodes())
+	req.EvictLeader, req.Risks, req.Watched, req.Begun = spec.EvictLeader, spec.AcceptedRisks, o.Target > job.Offline, !isFirstRun
+
+	if o.request == nil {
+		req.Topology = ""
+	} else if err := p.CheckEditable(stores, false); err != nil {
+		return nil, err
+	}
+
+	plan, err := o.plan(ctx, p, req)
+	if err != nil {
+		return nil, err
+	}
+
+	c := &reconcile.Change{Plan: plan}
+
+	if slices.ContainsFunc(stores, reconcile.Store.IsUp) {
+		c.Recheck = func(ctx context.Context) ([]finding.Finding, error) { return o.recheck(ctx, p, req) }
+	}
+
+	if o.Target == job.Offline { // else the monitor verifies it
+		c.Verify = func(ctx context.Context) error { return verifyLeaving(ctx, p, stores) }
+	}
+
+	return c, nil
+}
+
+// plan runs the preflight checks on the snapshot of the session.
+func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req decommission.Request) (*change.Plan, error) {
+	sess, opts := p.Session, diagnose.CollectOptions{Before: true}
+	for _, target := range req.Targets {
+		opts.Stores = append(opts.Stores, target.StoreID)
+	}
+
+	evidence, err := sess.CollectEvidence(ctx, sess.Snap, opts)
+	if err != nil {
+		return nil, err
+	}
+
+	plan := decommission.PlanScaleIn(sess.Snap, diagnose.Run(evidence), req)
+	outlook, unlimited := cmp.Or(plan.Outlook, new(placement.Outlook)), o.Speed == job.MaxSpeed
+
+	if tune.OwnOnly(sess.Snap, unlimited) != "" {
+		outlook.AtBest = outlook.AtLeast
+	}
+
+	if o.Speed != job.DefaultSpeed {
+		plan.View.Speed = describeSpeed(sess, unlimited, outlook.Slowest.Stores)
+
+		// A warning needs no attention if this command remedies it.
+		plan.Findings = slices.DeleteFunc(plan.Findings, func(f finding.Finding) bool {
+			return f.Result == finding.Warning && f.Next.Recommends(advice.TuneApply)
+		})
+	}
+
+	return plan, nil
+}
+
+// recheck returns the findings for a request on a new snapshot.
+func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req decommission.Request) ([]finding.Finding, error) {
+	if err := p.Session.Refresh(ctx); err != nil {
+		return nil, err
+	}
+
+	req.Begun = true
+
+	plan, err := o.plan(ctx, p, req)
+	if err != nil {
+		return nil, err
+	}
+
+	return plan.Findings, nil
+}
+
+// verifyLeaving returns an error if PD shows one of the stores as Up. PD has accepted the change, so an
+// error of this reading is ignored.
+func verifyLeaving(ctx context.Context, p *reconcile.Pass, stores reconcile.Stores) error {
+	records, _, _ := p.Session.PD.Stores(ctx)
+
+	for _, s := range records {
+		if s.State == cluster.Up && len(stores.WithID(s.ID)) > 0 {
+			return failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: another tool has cancelled its scale-in", &s), "")
+		}
+	}
+
+	return nil
+}

@@ -1,0 +1,213 @@
+// Package scalein has the operations of a scale-in: to start one, to watch it, to change its speed, and to
+// cancel it.
+package scalein
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/drain"
+	"ebb/internal/job"
+	"ebb/internal/prune"
+	"ebb/internal/reconcile"
+	"ebb/internal/report"
+	"ebb/internal/session"
+	"ebb/internal/tune"
+	"ebb/topology"
+)
+
+// Options are the choices of the operator.
+type Options struct {
+	// Names are the names that selected the stores.
+	Names []string
+	// Target is job.Offline, job.Tombstone or job.Removed.
+	Target      job.Phase
+	OneByOne    bool
+	EvictLeader bool
+	Speed       job.Speed
+	// Risks name the refusals to override.
+	Risks []string
+
+	Runtime
+}
+
+// Runtime are the options that belong to one process, and are not stored in a job.
+type Runtime struct {
+	// Timeout ends the wait; 0 means never. Interval is the time between two readings of PD.
+	Timeout, Interval time.Duration
+	SSH               *session.SSHOptions
+}
+
+// operation is one run of a scale-in.
+type operation struct {
+	Options
+	// name is the command. request is nil for one that only changes the speed.
+	name    string
+	request *reconcile.JobRequest
+
+	monitor  *drain.Monitor
+	tuner    *tuner
+	teardown *prune.Teardown
+}
+
+// tasks declares the life of a store in a scale-in. The reconciler stops at the target phase.
+func (o *operation) tasks() []reconcile.Task {
+	return []reconcile.Task{
+		{Name: "set-offline", Due: o.nextToLeave, Run: reconcile.Retrying(o.setOffline), Refresh: true},
+		o.monitor.WaitForTombstone(o.Target),
+		o.monitor.Unblock(),
+		o.tuner.task(),
+		o.monitor.RemoveEvictLeader(),
+		o.teardown.Task(),
+	}
+}
+
+// Run scales in the named stores. If an earlier run of the same command is unfinished, Run continues its
+// job, and only a person's confirmation widens that job.
+func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
+	jobs, err := reconcile.LoadJobs(ctx, r.Session())
+	if err != nil {
+		return err
+	}
+
+	nodes, err := opts.find(ctx, r.Session(), jobs)
+	if err != nil {
+		return err
+	}
+
+	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
+	previous := jobs.Previous(decommission.VerbScaleIn, request.Selector, nodes)
+
+	if previous != nil && !r.IsInteractive() {
+		nodes = withoutNewStores(r.Session(), previous, reconcile.WithoutCancelled(r.Session(), previous, nodes))
+	}
+
+	// A command that stops earlier must not take away from a job that another process is running.
+	if previous != nil && previous.Spec.Target() <= opts.Target {
+		request.Previous = previous
+	}
+
+	return (&operation{Options: opts, name: decommission.VerbScaleIn, request: request}).run(ctx, r, nodes)
+}
+
+// find resolves the names. An unattended run leaves out the stores that an earlier run has removed.
+func (o *Options) find(ctx context.Context, sess *session.Session, jobs *reconcile.Jobs) ([]topology.Node, error) {
+	if !o.isUnattended() {
+		return sess.FindStores(o.Names)
+	}
+
+	nodes, err := prune.FindUnremoved(ctx, sess, jobs, o.Names)
+	if err != nil || o.Target == job.Removed {
+		return nodes, err
+	}
+
+	return sess.FindStores(session.NodeNames(nodes))
+}
+
+// Resume continues a job of scale-in with the stores of nodes.
+func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, runtime Runtime, nodes []topology.Node) error {
+	spec := &request.Previous.Spec
+	opts := Options{
+		Target:      spec.Target(),
+		OneByOne:    spec.OneByOne,
+		EvictLeader: spec.EvictLeader,
+		Speed:       spec.Speed,
+		Risks:       spec.AcceptedRisks,
+		Runtime:     runtime,
+	}
+
+	return (&operation{Options: opts, name: decommission.VerbScaleIn, request: request}).run(ctx, r, nodes)
+}
+
+// withoutNewStores leaves out the stores that have come to a named host since a job was approved.
+func withoutNewStores(sess *session.Session, previous *job.Job, nodes []topology.Node) []topology.Node {
+	return slices.DeleteFunc(nodes, func(n topology.Node) bool {
+		if n.Store == nil || n.Store.State != cluster.Up || reconcile.EntryOf(&previous.Spec, n) != nil {
+			return false
+		}
+
+		command := advice.ScaleIn.On(sess.Flags, n.Store.ID)
+		if previous.Spec.Target() == job.Removed {
+			command = command.With(advice.ThenPrune)
+		}
+
+		sess.Env.Warnf("%s stays: it was not on the list that %s agreed to", n.Store, previous.Actor)
+		sess.Env.Hintf("to remove it as well: %v", command)
+
+		return true
+	})
+}
+
+func (o *Options) isUnattended() bool { return o.Target == job.Removed || o.OneByOne }
+
+func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+	if len(nodes) == 0 {
+		r.Sayf("nothing is left to do")
+		return nil
+	}
+
+	var resume advice.Advice // ebb watch would not start stores, prune them or set the speed
+	if !o.isUnattended() && o.Speed == job.DefaultSpeed {
+		resume = resumeWatching(r.Session(), nodes)
+	}
+
+	o.monitor = &drain.Monitor{Operation: o.name, Interval: o.Interval, Resume: resume}
+	if o.Speed != job.DefaultSpeed {
+		o.monitor.Interval = min(o.Interval, tune.ReadEvery)
+	}
+
+	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
+	o.teardown = &prune.Teardown{
+		Options: prune.Options{SSH: o.SSH}, Request: o.request, MayWiden: r.IsInteractive(), Unattended: true,
+	}
+
+	started := r.Session().Env.Now()
+
+	err := r.Run(ctx, reconcile.Operation{
+		Name:       o.name,
+		Target:     o.Target,
+		Job:        o.request,
+		Propose:    o.propose,
+		Tasks:      o.tasks(),
+		Cleanup:    o.tuner.restore,
+		Unattended: o.isUnattended(),
+		Timeout:    o.Timeout,
+		Resume:     resume,
+	}, nodes)
+	if err != nil {
+		return err
+	}
+
+	return o.conclude(ctx, r, started)
+}
+
+// conclude says what is left to do after the stores have reached the target.
+func (o *operation) conclude(ctx context.Context, r *reconcile.Reconciler, started time.Time) error {
+	sess, stores := r.Session(), r.Stores().In(o.Target)
+
+	switch {
+	case len(stores) == 0: // all were cancelled
+
+	case o.Target == job.Offline:
+		state := "is running"
+		if slices.ContainsFunc(stores, reconcile.Store.IsUp) {
+			state = "has begun"
+		}
+
+		sess.Env.SampleStores(report.ScalingIn, sess.Snap, stores.IDs())
+		r.Sayf("the scale-in %s; follow it with: %v", state, watchCommand(sess, stores.Nodes()))
+
+	case o.Target == job.Tombstone:
+		reportTombstones(r, started)
+
+	default:
+		prune.RemindOfMonitoring(r)
+		return prune.OfferWithheld(ctx, r, o.SSH)
+	}
+
+	return nil
+}

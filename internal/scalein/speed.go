@@ -1,0 +1,343 @@
+package scalein
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/diagnose"
+	"ebb/internal/drain"
+	"ebb/internal/failure"
+	"ebb/internal/job"
+	"ebb/internal/placement"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/internal/tune"
+)
+
+// StepSetSpeed sets the store limits of the stores that receive Regions.
+const StepSetSpeed change.Kind = "set-speed"
+
+// VerbTuneRestore is the command of [RestoreSpeed].
+const VerbTuneRestore = "tune restore"
+
+// SpeedChanged is the event for a new speed: Times as fast as PD's own, or tune.Unlimited.
+type SpeedChanged struct {
+	Times float64
+	Why   string
+}
+
+// RestorePlan is the plan of [RestoreSpeed].
+type RestorePlan struct {
+	*change.Plan
+	Raised *tune.Raised `json:"-"`
+}
+
+// SpeedUp sets the speed of the running scale-ins until they are finished. It creates no job: the limits
+// expire soon after the process ends.
+func SpeedUp(ctx context.Context, r *reconcile.Reconciler, speed job.Speed, runtime Runtime) error {
+	nodes := r.Session().LeavingNodes()
+	if len(nodes) == 0 {
+		start := advice.ScaleIn.On(r.Session().Flags).With(advice.Wait, advice.Tune)
+		return failure.Refused.New("tune apply: no scale-in is running", advice.New("start with: %v", start).Line())
+	}
+
+	o := &operation{Options: Options{Target: job.Tombstone, Speed: speed, Runtime: runtime}, name: "tune apply"}
+	if speed == job.MaxSpeed {
+		o.name += " --max"
+	}
+
+	return o.run(ctx, r, nodes)
+}
+
+// RestoreSpeed returns to PD's own speed, whichever process has raised it.
+func RestoreSpeed(ctx context.Context, r *reconcile.Reconciler) error {
+	return r.Run(ctx, reconcile.Operation{Propose: restoreSpeed}, r.Session().LeavingNodes())
+}
+
+func restoreSpeed(ctx context.Context, p *reconcile.Pass) error {
+	sess := p.Session
+
+	raised, err := tune.ReadRaised(ctx, sess.State, sess.Env.Now())
+	sess.State.WarnIfLocal()
+
+	if err != nil {
+		return failure.Inconclusive.Wrap(err, "")
+	}
+
+	if raised == nil {
+		p.Sayf("nothing to restore: no run of ebb has raised the speed")
+		return nil
+	}
+
+	c := speedChange(sess.Snap, VerbTuneRestore, "return to PD's own speed", func(ctx context.Context) error {
+		p.Note(fmt.Sprintf("was %s, set by %s", tune.DescribeSpeed(raised.Speed), raised.Actor))
+
+		ctx, end := reconcile.CleanupContext(ctx)
+		defer end()
+
+		return tune.Restore(ctx, sess.State, sess.PD, sess.Snap, sess.Env.Now())
+	})
+	c.Confirmation = &reconcile.Confirmation{Plan: c.Plan, Document: RestorePlan{c.Plan, raised}, Question: "Return to PD's own speed?"}
+
+	if err := p.Apply(ctx, c); err != nil {
+		return err
+	}
+
+	p.Sayf("PD's own speed is back")
+
+	return nil
+}
+
+// speedChange returns a change that sets store limits. It takes no lock, so that nothing can delay it.
+func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Context) error) *reconcile.Change {
+	plan := change.NewPlan(verb, snap)
+	plan.Add(change.Step{
+		Kind:  StepSetSpeed,
+		Text:  text,
+		Aside: true,
+		Waits: true, // the limits expire if an interrupt leaves them
+		Do:    func(ctx context.Context) (string, error) { return "", set(ctx) },
+	})
+
+	return &reconcile.Change{Plan: plan, Unlocked: true, Housekeeping: true}
+}
+
+// describeSpeed says in a plan how the speed will be set. slow are the stores that limit it.
+func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
+	snap := sess.Snap
+	why, byHand := tune.OwnOnly(snap, unlimited), tune.Cannot(snap) != "" || !snap.TellsLatency()
+
+	switch {
+	case why != "" && byHand && len(slow) > 0 && snap.LeaderURL() != "":
+		own := tune.OwnLimit(snap, slow[0]).AddPeer
+
+		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
+			why, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
+	case why != "":
+		return "not raised: " + why
+	case unlimited:
+		return "as fast as disks and networks can; queries will be slower"
+	}
+
+	return "raised step by step, while write latency stays as usual"
+}
+
+// tuner sets the speed while a monitor follows a scale-in. Its failures never end the operation, because
+// PD returns to its own speed by itself.
+type tuner struct {
+	// id identifies this process in the stored limits.
+	id        string
+	operation string
+	speed     job.Speed
+	env       *session.Env
+	monitor   *drain.Monitor
+
+	// scope is nil until a diagnosis has found the target stores.
+	scope *tune.Scope
+	pace  tune.Pace
+	// baseline is the reading at which the speed was last changed, and decidedAt the time of the last decision.
+	baseline  *cluster.Snapshot
+	decidedAt time.Time
+
+	// raised is what is in force; nil before the first change.
+	raised *tune.Raised
+	// why is the reason for the speed, until it was reported.
+	why string
+	// stopped is set once another command has restored the speed, or the job no longer approves it.
+	stopped bool
+}
+
+func newTuner(env *session.Env, monitor *drain.Monitor, operation string, speed job.Speed) *tuner {
+	return &tuner{
+		id:        fmt.Sprintf("%s %d %d", env.Actor, env.PID, env.Now().UnixNano()),
+		operation: operation,
+		speed:     speed,
+		env:       env,
+		monitor:   monitor,
+		stopped:   speed == job.DefaultSpeed,
+	}
+}
+
+// task returns the task that adjusts the speed, once for each report of the stores to PD.
+func (t *tuner) task() reconcile.Task {
+	return reconcile.Task{
+		Name: "control-speed",
+		Mode: reconcile.Optional,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if t.stopped || t.monitor.Latest() == nil || t.env.Now().Sub(t.decidedAt) < tune.ReadEvery {
+				return nil
+			}
+
+			return stores.In(job.Offline)
+		},
+		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
+			err := t.adjust(ctx, p)
+			if partial, ok := errors.AsType[*change.PartialError](err); ok {
+				err = partial.Err
+			}
+
+			if err != nil {
+				return fmt.Errorf("could not set the speed: %w", err)
+			}
+
+			return nil
+		}),
+	}
+}
+
+// adjust sets the speed, if it has to change or would expire.
+func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
+	now := t.env.Now()
+	t.decidedAt = now
+
+	if t.speed = p.Spec().Speed; t.speed == job.DefaultSpeed {
+		return t.restore(ctx, p)
+	}
+
+	_, diagnosed := t.monitor.Diagnosis()
+	if diagnosed == nil {
+		return errors.New("it is not known yet which stores receive the Regions")
+	}
+
+	speed := t.decide(p.Session.Snap)
+
+	isInForce := t.raised != nil && t.raised.Speed == speed && now.Sub(t.raised.Until) < tune.RenewEvery-tune.Life
+	if isInForce && t.why == "" {
+		return nil
+	}
+
+	stored, err := tune.ReadRaised(ctx, p.Session.State, now)
+
+	switch {
+	case err != nil:
+		return err
+
+	case t.raised != nil && t.raised.Until.Round(0).After(now) && (stored == nil || stored.Restoring): // by the wall clock
+		p.Report(SpeedChanged{1, "it was restored by another command"})
+		t.stopped = true
+
+		return nil
+
+	case stored != nil && (stored.ID != t.id || stored.Restoring):
+		p.SayOnce(stored.Actor + " sets the speed already; this command takes over when that run ends")
+		t.raised, t.pace = nil, tune.NewPace(now)
+
+		return nil
+	}
+
+	return p.Apply(ctx, speedChange(diagnosed, t.operation, tune.DescribeSpeed(speed), func(ctx context.Context) error {
+		return t.raise(ctx, p, stored != nil, speed)
+	}))
+}
+
+// decide returns the speed for the latest reading of the stores. first is the snapshot of the session.
+func (t *tuner) decide(first *cluster.Snapshot) float64 {
+	report, diagnosed := t.monitor.Diagnosis()
+
+	// The target stores change. That there are none is news only if Regions are blocked: there are none at
+	// the very end either, or when the Regions could not be read.
+	outlook := cmp.Or(report.Outlook, new(placement.Outlook))
+	if t.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
+		t.scope = tune.NewScope(diagnosed, outlook)
+		if report.Outlook == nil {
+			t.scope.Cannot = "the Regions could not be read"
+		}
+	}
+
+	latest := t.monitor.Latest()
+
+	if t.baseline == nil {
+		var movedUntil time.Time // an earlier speed can still affect the latency
+		if len(diagnose.Leaving(first)) > 0 {
+			movedUntil = t.decidedAt
+		}
+
+		t.baseline, t.pace = latest, tune.NewPace(movedUntil)
+	}
+
+	if t.speed == job.MaxSpeed && t.scope.Cannot == "" {
+		if t.raised == nil || t.raised.Speed != tune.Unlimited {
+			t.why, t.pace = "queries will be slower", tune.NewPace(t.decidedAt)
+		}
+
+		return tune.Unlimited
+	}
+
+	before := t.pace.Speed()
+	pace, why := t.pace.Step(t.decidedAt, t.scope.Measure(t.baseline, latest, before))
+
+	t.pace, t.why = pace, cmp.Or(why, t.why)
+	if pace.Speed() != before {
+		t.baseline = latest
+	}
+
+	return pace.Speed()
+}
+
+// raise sets the store limits of a speed, and reports why. isOwner is set if the stored limits were this
+// tuner's a moment ago.
+func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, speed float64) error {
+	now, sess := t.decidedAt, p.Session
+	_, diagnosed := t.monitor.Diagnosis()
+
+	before := cmp.Or(t.raised, &tune.Raised{Since: now})
+	t.raised = &tune.Raised{
+		ID:      t.id,
+		Actor:   t.env.Actor,
+		Since:   before.Since,
+		Until:   now.Add(tune.Life),
+		Speed:   speed,
+		AddPeer: t.scope.Limits(speed),
+	}
+
+	switch err := before.Replace(ctx, t.raised, isOwner, sess.State, sess.PD, diagnosed); {
+	case errors.Is(err, tune.ErrRestored):
+		p.Report(SpeedChanged{1, "it was restored by another command"})
+		t.stopped = true
+
+	case errors.Is(err, tune.ErrTaken): // the next pass reports who has taken over
+		t.raised = nil
+
+	case err != nil: // the old limits can still be in force, and the next pass retries
+		maps.Copy(t.raised.AddPeer, before.AddPeer)
+		t.raised.Until = now
+
+		return err
+
+	case t.why != "":
+		p.Report(SpeedChanged{speed, t.why})
+		t.why = ""
+	}
+
+	return nil
+}
+
+// restore returns to PD's own speed, unless another process sets the speed by now.
+func (t *tuner) restore(ctx context.Context, p *reconcile.Pass) error {
+	if t.stopped || t.raised == nil {
+		return nil
+	}
+
+	t.stopped = true
+	sess := p.Session
+	_, diagnosed := t.monitor.Diagnosis()
+
+	return p.Apply(ctx, speedChange(diagnosed, t.operation, tune.DescribeSpeed(1), func(ctx context.Context) error {
+		switch err := t.raised.Release(ctx, sess.State, sess.PD, diagnosed, t.env.Now()); {
+		case errors.Is(err, tune.ErrTaken):
+		case err != nil:
+			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
+		case t.raised.Faster():
+			p.Report(SpeedChanged{1, "this command ends"})
+		}
+
+		return nil
+	}))
+}
