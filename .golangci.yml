@@ -209,6 +209,7 @@ linters:
             - "**/internal/statusapi/*.go"
             - "**/internal/failure/*.go"
             - "**/internal/job/*.go"
+            - "**/internal/drain/*.go"
             - "**/internal/reconcile/*.go"
             - "**/internal/scalein/*.go"
             - "**/internal/prune/*.go"

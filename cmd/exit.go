@@ -45,7 +45,7 @@ var exitCodes = map[ExitCode]struct{ name, text string }{
 	ExitPartly:      {"partly", "partly done; stderr lists what is left, and the same command continues"},
 	ExitUnreachable: {"unreachable", "PD could not be reached in time"},
 	ExitLocked:      {"locked", "another operation holds the lock"},
-	ExitCancelled:   {"cancelled", "the scale-in was cancelled half way; the same command would start it again"},
+	ExitCancelled:   {"cancelled", "the scale-in was cancelled half way; see ebb jobs before you run it again"},
 	ExitInterrupted: {"interrupted", "interrupted before anything was changed"},
 }
 

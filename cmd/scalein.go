@@ -42,12 +42,13 @@ the scale-in continues. Without --wait, exit status 0 only means that it has beg
 
 With --prune, ebb waits until a store is Tombstone, and then deletes its service and its
 data, as ebb prune does. With --one-by-one, the next store begins when the one before is
-Tombstone. ebb asks all questions at the beginning, and keeps in PD what may be deleted. What
-has come to that list later stays, until ebb prune -N names the store.
+Tombstone. ebb asks all questions at the beginning, and stores the approval as a job in PD
+(see ebb jobs). It deletes only the paths that you approved. To delete paths that were
+added later, run ebb prune -N STORE. A store with a new warning waits for your approval.
 
-If a host does not answer, the other stores go on. ebb tries again for half an hour after
-them, and then says how far each store came. After Ctrl-C, --timeout or a crash, only the
-stores that are leaving go on; the same command does the rest.
+If a host does not respond, the other stores continue. ebb retries the host for at least
+30 minutes, and then reports how far each store came. After Ctrl-C, --timeout or a crash,
+only the stores that are leaving continue; ebb resume or the same command does the rest.
 
 With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
 tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
