@@ -286,7 +286,7 @@ func (e *Env) operationRow(o record.Operation) []ui.Cell {
 		ui.Text("What", 0, o.Verb),
 		ui.Text("Store", 0, storeNames(o.Stores...)).Shrinks(20),
 		ui.Text("Result", 0, cmp.Or(result, o.Result)).In(style),
-		ui.Text("Note", 1, cmp.Or(o.Error, o.Note)).Optional(),
+		ui.Text("Note", 1, cmp.Or(o.Error, o.Note, o.Reason)).Optional(),
 	}
 }
 

@@ -114,7 +114,7 @@ var scenarios = []*scenario{
 	{name: "resume", stores: []storeID{5, 6}, steps: []step{
 		{args: unattended + " --yes", killAfter: 15 * time.Second},
 		{args: "resume --yes", killAfter: time.Minute},
-		{args: "resume", byOther: true, exitCodes: []int{0, 4}},
+		{args: "resume", byOther: true},
 	}},
 	{name: "unknown-node", stores: []storeID{5}, setUp: loseRecord, steps: []step{
 		{args: "scale-in -N 127.70.0.5 --prune --interval 20s --yes", exitCodes: []int{1, 8}},

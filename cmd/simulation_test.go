@@ -47,6 +47,7 @@ var regressions = []string{
 	"cancel,1,POST /schedulers,1,cancel-first",
 	"scale-in,1,prompt,1,store-dies",
 	"unknown-node,1,ssh login,2,store-revives",
+	"url-only,1,etcd kv/range /ebb/host,1,same-command",
 }
 
 // TestSimulation runs the commands that change a cluster against a simulated cluster, in virtual time.

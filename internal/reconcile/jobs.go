@@ -48,6 +48,16 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 		return nil, err
 	}
 
+	// The snapshot is older than the jobs, so a store that has just started would look cancelled in it.
+	if slices.ContainsFunc(all, jobs.hasUnrecordedCancellation) {
+		stores, _, err := sess.PD.Stores(ctx)
+		if err != nil {
+			return nil, err
+		}
+
+		jobs.Stores = cluster.IndexStores(stores)
+	}
+
 	for _, j := range all {
 		for i := range j.Spec.Stores {
 			j.Spec.Stores[i].Cancelled = jobs.Cancellation(j, &j.Spec.Stores[i])
@@ -55,6 +65,12 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 	}
 
 	return jobs, nil
+}
+
+func (j *Jobs) hasUnrecordedCancellation(one *job.Job) bool {
+	return slices.ContainsFunc(one.Spec.Stores, func(s job.StoreSpec) bool {
+		return s.Cancelled == nil && j.Cancellation(one, &s) != nil
+	})
 }
 
 func storageOf(sess *session.Session) job.Storage {

@@ -217,8 +217,23 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		}
 	}
 
+	return r.outcome()
+}
+
+// outcome returns nil only if each store has reached the target, or was cancelled before it had started.
+func (r *Reconciler) outcome() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	isLeftOut := func(s Store) bool { return s.Phase < r.op.Target && !(s.cancelled && s.Phase == job.Pending) }
+
+	// A cancellation has stopped the queue, although its store has become Tombstone after all.
+	if stopper := r.approval.spec.QueueStopper(); r.halted == nil && slices.ContainsFunc(r.stores, isLeftOut) {
+		r.halted = errStoresFailed
+		if stopper != nil {
+			r.halted = r.cancelledError(r.approval.job, stopper)
+		}
+	}
 
 	return r.halted
 }
