@@ -8,6 +8,7 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/failure"
+	"ebb/internal/orphans"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
 	"ebb/internal/tune"
@@ -66,8 +67,8 @@ func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	case scalein.RestorePlan:
 		o.Hang("", fmt.Sprintf("%s has set the speed since %s: %s",
 			d.Raised.Actor, d.Raised.Since.Local().Format(time.TimeOnly), tune.DescribeSpeed(d.Raised.Speed)))
-	case orphansPlan:
-		d.write(o)
+	case orphans.Plan:
+		printOrphansPlan(o, d)
 	default:
 		render.Plan(o, c.Plan)
 	}

@@ -1,0 +1,202 @@
+package orphans
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/failure"
+	"ebb/internal/humanize"
+	"ebb/internal/reconcile"
+	"ebb/internal/record"
+	"ebb/operators"
+)
+
+const (
+	// concurrentRemovals is the number of Regions that are changed concurrently. A removal moves no data.
+	concurrentRemovals = 8
+	// maxSnapshotAge is well below the 20s after which a store without heartbeats is not live.
+	maxSnapshotAge = 2 * time.Second
+	// maxProbeAge is longer, because a probe of the stores can take seconds.
+	maxProbeAge = 10 * time.Second
+)
+
+// RemoveOptions are the options of [Remove].
+type RemoveOptions struct {
+	Options
+	// IncludeWait also removes the peers that PD would replace by itself.
+	IncludeWait bool
+	// ShowEmptyPlan is called in place of the confirmation if no peer can be removed. It must be set.
+	ShowEmptyPlan func(Plan) error
+}
+
+// Plan is the document of the confirmation of [Remove]. Its JSON form is that of the change.Plan.
+type Plan struct {
+	*change.Plan
+	// Removed are the orphans that have a step, and Kept are the others.
+	Removed []operators.Orphan `json:"-"`
+	Kept    []operators.Orphan `json:"-"`
+	// Consequences is a paragraph on the effects of the removal.
+	Consequences string `json:"-"`
+}
+
+// Remove finds the orphans, asks for confirmation, and removes those that are safe to remove. It checks each
+// Region again immediately before its change, with the lock held. The error is of the kind failure.Refused
+// if no orphan is safe to remove, and failure.Partial if orphans remain after the removals.
+func Remove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOptions) error {
+	s, err := Find(ctx, r.Session(), opts.Options)
+	if err != nil {
+		return err
+	}
+
+	plan, total := s.planRemoval(opts.IncludeWait), len(s.Report.Orphans)
+	if len(plan.Steps) == 0 {
+		if total == 0 {
+			r.Sayf("no Region has a peer on a removed store")
+		}
+
+		if err := opts.ShowEmptyPlan(plan); err != nil {
+			return err
+		}
+
+		return s.NoneSafeError()
+	}
+
+	removed, err := apply(ctx, r, plan)
+	if _, isPartial := errors.AsType[*change.PartialError](err); err != nil && !isPartial {
+		return err
+	}
+
+	ctx, end := reconcile.CleanupContext(ctx)
+	defer end()
+
+	s.WarnMissingReplicas(ctx)
+
+	if removed == total {
+		return nil
+	}
+
+	return failure.Partial.New(
+		fmt.Sprintf("%s: %s removed, %d remain", plan.Verb, humanize.Counted(removed, "orphan peer"), total-removed),
+		"run the same command again: it checks the remaining peers, and continues")
+}
+
+// apply runs a plan once the user has typed the number of its peers. It returns how many were removed.
+func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int, err error) {
+	peers := len(plan.Removed)
+	phrase := reconcile.Phrase{Action: "remove " + humanize.Counted(peers, "peer"), Text: strconv.Itoa(peers)}
+
+	c := &reconcile.Change{
+		Plan:         plan.Plan,
+		Confirmation: &reconcile.Confirmation{Plan: plan.Plan, Document: plan, Phrases: []reconcile.Phrase{phrase}},
+		Irreversible: true,
+		LockKey:      record.OrphansLock,
+		OnStep: func(o change.Outcome) {
+			if o.Result == change.Done {
+				removed++
+			}
+		},
+	}
+
+	propose := func(ctx context.Context, p *reconcile.Pass) error { return p.Apply(ctx, c) }
+	err = r.Run(ctx, reconcile.Operation{Propose: propose}, nil)
+
+	return removed, err
+}
+
+func (s *Survey) planRemoval(includeWait bool) Plan {
+	plan := Plan{Plan: change.NewPlan(operators.VerbApply, s.snap), Consequences: s.describeConsequences()}
+	plan.SideBySide = concurrentRemovals
+
+	rm := &remover{survey: s, mu: reconcile.NewMutex()}
+
+	for _, o := range s.Report.Orphans {
+		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && includeWait {
+			plan.Removed = append(plan.Removed, o)
+			plan.Add(o.Step(rm))
+		} else {
+			plan.Kept = append(plan.Kept, o)
+		}
+	}
+
+	return plan
+}
+
+func (s *Survey) describeConsequences() string {
+	text := "This cannot be undone. "
+
+	if slices.ContainsFunc(s.Report.Stores, func(g operators.GoneStore) bool { return g.Address == "" }) {
+		text += "ebb lacks addresses of these stores, and cannot tell whether they still run. " +
+			"The majority is counted without them. "
+	}
+
+	if why := s.snap.Stopped(); why != "" {
+		return text + "PD adds no new replicas: " + why + "."
+	}
+
+	return text + "PD adds a new replica where a rule asks for one and a store can take it."
+}
+
+// remover implements operators.Remover. It is safe for concurrent use.
+type remover struct {
+	// mu guards the times, and the snapshot and the judge of the survey.
+	mu     reconcile.Mutex
+	survey *Survey
+	// readAt and probedAt are the local times of the last refresh. They are zero at first, so that the
+	// first removal uses no facts from before the confirmation.
+	readAt, probedAt time.Time
+}
+
+// Latest refreshes the facts that are too old: a confirmation can take hours, and thousands of removals
+// take minutes. It reads PD last, so that a slow probe does not age the snapshot.
+func (r *remover) Latest(ctx context.Context) (operators.Judge, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	s, now := r.survey, r.survey.sess.Env.Now
+
+	if now().Sub(r.readAt) < maxSnapshotAge {
+		return s.judge, nil
+	}
+
+	if now().Sub(r.probedAt) >= maxProbeAge {
+		s.probeStores(ctx)
+		r.probedAt = now()
+	}
+
+	started := now()
+
+	snap, err := s.sess.Snapshot(ctx)
+	if err != nil {
+		return s.judge, err
+	}
+
+	if err := s.judge.Read(snap); err != nil {
+		return s.judge, err
+	}
+
+	s.snap, r.readAt = snap, started
+
+	return s.judge, nil
+}
+
+func (r *remover) Operators(ctx context.Context) ([]cluster.Operator, error) {
+	return r.survey.sess.PD.Operators(ctx)
+}
+
+func (r *remover) Region(ctx context.Context, id cluster.RegionID) (cluster.Region, bool, error) {
+	return r.survey.sess.PD.Region(ctx, id)
+}
+
+func (r *remover) AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error {
+	return r.survey.sess.PD.AddRemovePeer(ctx, id, store)
+}
+
+func (r *remover) Sleep(ctx context.Context, d time.Duration) error {
+	return r.survey.sess.Env.Sleep(ctx, d)
+}
