@@ -108,11 +108,6 @@ func exitCodeOf(err error) ExitCode {
 	return exitCodeByKind[failure.KindOf(err)]
 }
 
-// isAny reports whether one of some errors is in err.
-func isAny(err error, targets ...error) bool {
-	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
-}
-
 // is reports whether there is an error of type E in err.
 func is[E error](err error) bool {
 	_, ok := errors.AsType[E](err)

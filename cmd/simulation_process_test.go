@@ -322,7 +322,7 @@ func (p *process) RoundTrip(r *http.Request) (response *http.Response, err error
 	parsed := parseRequest(r, body)
 
 	err = p.interact(parsed.kind, parsed.path, func() (err error) {
-		response, err = p.send(r, parsed) //nolint:bodyclose // the client closes it
+		response, err = p.send(r, parsed)
 		return err
 	})
 	if errors.Is(err, errRejected) {

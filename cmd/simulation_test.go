@@ -331,7 +331,7 @@ func (s *simulator) makeRunDir(t *testing.T) string {
 // simulate runs one case in a new world, and returns that world.
 func (s *simulator) simulate(t *testing.T, plan *testCase) *world {
 	dir := s.makeRunDir(t)
-	defer os.RemoveAll(dir) //nolint:errcheck // nothing depends on it
+	defer os.RemoveAll(dir)
 
 	if err := os.Symlink(filepath.Join(s.dir, "hook"), filepath.Join(dir, "hook")); err != nil {
 		t.Fatal(err)

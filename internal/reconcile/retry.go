@@ -208,7 +208,7 @@ func (r *Reconciler) checkDeadlines(ctx context.Context) error {
 		return failure.Unreachable.Wrap(fmt.Errorf("watch: PD has not answered for %s: %w", outage, r.contactErr), "")
 
 	case r.contactErr != nil, r.isDraining(), r.detached > 0:
-		return nil
+		return nil //nolint:nilerr // an outage is an error only once it has lasted too long
 
 	case len(waiting) == 0 || !now.Before(deadlineOf(waiting)):
 		return errDeadline

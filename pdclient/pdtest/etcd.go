@@ -190,12 +190,7 @@ func (pd *PD) answerEtcd(call Call, member int) any {
 	case "/v3/maintenance/status":
 		out = object{"leader": fmt.Sprint(pd.leader + 1), "dbSize": "131072", "dbSizeInUse": "65536"}
 	case "/v3/cluster/member/list":
-		var list []object
-		for _, m := range pd.members {
-			list = append(list, object{"ID": fmt.Sprint(m.ID), "name": m.Name, "clientURLs": m.ClientURLs})
-		}
-
-		out["members"] = list
+		out["members"] = pd.etcdMembers()
 	default:
 		pd.violations = append(pd.violations, call.Path+": etcd has no such call")
 	}
@@ -204,6 +199,14 @@ func (pd *PD) answerEtcd(call Call, member int) any {
 	text, _ := json.Marshal(out) // with keys in base64, unlike PD's own API
 
 	return reply{200, plain(text)}
+}
+
+func (pd *PD) etcdMembers() (list []object) {
+	for _, m := range pd.members {
+		list = append(list, object{"ID": fmt.Sprint(m.ID), "name": m.Name, "clientURLs": m.ClientURLs})
+	}
+
+	return list
 }
 
 func (pd *PD) readRange(in *etcdRequest) object {
