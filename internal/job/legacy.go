@@ -53,6 +53,10 @@ func decodeLegacy(key string, value []byte) (*legacyApproval, error) {
 		return nil, record.ErrKeyMismatch
 	}
 
+	if year := a.Since.UTC().Year(); year < 0 || year > 9999 { // the ID of the job has four digits for it
+		return nil, fmt.Errorf("invalid time %s", a.Since.Format(time.RFC3339))
+	}
+
 	return a, spec.validate()
 }
 
