@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +33,9 @@ import (
 //	took MIN MAX        wants the last lapse to have taken so long
 //	when 15m VERB ...   runs pd, host, copy or lapse once, when ebb sleeps at that time of a lapse
 //	when 5 Offline ...  the same, when it sleeps while that store has that state
+//	when prompt ...     the same, before the next answer is typed
+//	forge RE NEW        replaces a regular expression in the jobs in PD; an empty result deletes a job
+//	capture NAME RE     sets a variable to the first group of a regular expression in the last output
 //	copy FROM TO        copies a file, for when
 //	typed WORD ...      gives the next lapse a terminal, at which these answers are typed
 //	flow FROM TO        moves Regions as fast as the limit of TO allows, and notes each new limit in
@@ -47,7 +51,7 @@ import (
 //	host N foreign      has a store of another cluster with the same address, PD and directories
 //	host N data DIR     has a store that was started on this data directory
 //	host N copy DIR     also has a copy of the data there
-//	host N cuts         breaks the connection at the next deletion
+//	host N cuts [TIME]  breaks the connection at the next deletion, which can take time
 //	host N fails TEXT   lets each command fail
 //	[!] deleted N [DIR] wants something to be deleted on a host
 var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
@@ -57,6 +61,9 @@ var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
 	"copy":  func(ts *testscript.TestScript, _ bool, args []string) { writeTo(ts, args[1], ts.ReadFile(args[0])) },
 	"typed": func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).typed = args },
 	"flow":  func(ts *testscript.TestScript, _ bool, args []string) { scriptOf(ts).flow = args },
+
+	"forge":   runForge,
+	"capture": runCapture,
 
 	"when": func(ts *testscript.TestScript, _ bool, args []string) {
 		scriptOf(ts).planned = append(scriptOf(ts).planned, args)
@@ -97,9 +104,11 @@ type timeLapse struct {
 // lapseHost is a host that can fail.
 type lapseHost struct {
 	recordingHost
-	down, cuts bool
-	hangs      time.Duration
-	misses     int
+	down   bool
+	hangs  time.Duration
+	misses int
+	// cut, if set, is called during the next deletion, before the connection breaks.
+	cut func()
 
 	// store is the latest one that has registered from the host.
 	store   ownershiptest.Store
@@ -145,8 +154,10 @@ func (s *script) newHost(id cluster.StoreID) *lapseHost {
 func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, error) {
 	out, err := h.recordingHost.Run(ctx, c)
 
-	if h.cuts && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
-		h.cuts = false
+	if h.cut != nil && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
+		h.cut()
+		h.cut = nil
+
 		return "", fmt.Errorf("%w: connection lost", sshexec.ErrOutcomeUnknown)
 	}
 
@@ -190,11 +201,18 @@ func (s *script) pass(d time.Duration) time.Duration {
 type typist struct {
 	ui.Prompter
 	*script
+	ts *testscript.TestScript
 }
 
 func (t typist) TypedConfirm(_ context.Context, _, expected string) (bool, error) {
 	answer := t.typed[0]
 	t.typed = t.typed[1:]
+
+	if i := slices.IndexFunc(t.planned, func(words []string) bool { return words[0] == "prompt" }); i >= 0 {
+		words := t.planned[i]
+		t.planned = slices.Delete(t.planned, i, i+1)
+		t.verbs[words[1]](t.ts, false, words[2:])
+	}
 
 	return answer == expected, nil
 }
@@ -221,7 +239,7 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	streams.SetTTY(len(s.typed) > 0, false, len(s.typed) > 0)
 
 	env := systemEnv(streams.Streams)
-	env.Prompter = typist{script: s}
+	env.Prompter = typist{script: s, ts: ts}
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return s }
 	env.Dial = s.dial
 	env.DetachAfter = 0 // the clock of a lapse serves one goroutine
@@ -266,6 +284,10 @@ func (s *script) happen(ts *testscript.TestScript, passed time.Duration) {
 	s.planned = nil // not for a lapse in this one
 
 	planned = slices.DeleteFunc(planned, func(words []string) bool {
+		if words[0] == "prompt" {
+			return false
+		}
+
 		if at, err := time.ParseDuration(words[0]); err == nil {
 			if words = words[1:]; passed < at {
 				return false
@@ -348,12 +370,40 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	case "copy":
 		h.copyDir = args[2]
 	case "cuts":
-		h.cuts = true
+		h.cut = func() { scriptOf(ts).pass(durationOf(ts, append(args, "0s")[2])) }
 	case "fails":
 		h.fails = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
 	default:
 		ts.Fatalf("a host cannot be %s", args[1])
 	}
+}
+
+func runForge(ts *testscript.TestScript, _ bool, args []string) {
+	pd, changed := scriptOf(ts).pd, false
+
+	for key, value := range pd.DurableValues("/ebb/job/") {
+		forged := regexp.MustCompile(args[0]).ReplaceAllString(value, args[1])
+		changed = changed || forged != value
+
+		if forged == "" {
+			pd.Delete(key)
+		} else {
+			pd.Put(key, []byte(forged))
+		}
+	}
+
+	if !changed {
+		ts.Fatalf("no job matches %s: %v", args[0], pd.DurableValues("/ebb/job/"))
+	}
+}
+
+func runCapture(ts *testscript.TestScript, _ bool, args []string) {
+	match := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout") + ts.ReadFile("stderr"))
+	if match == nil {
+		ts.Fatalf("the output does not match %s", args[1])
+	}
+
+	ts.Setenv(args[0], match[1])
 }
 
 func writeTo(ts *testscript.TestScript, name, text string) {

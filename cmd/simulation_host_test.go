@@ -36,6 +36,8 @@ type machine struct {
 	hung        bool // SSH does not respond, but the store runs
 	partitioned bool // the store runs, but does not reach PD
 	switchedOff bool // by the fence hook, and nobody switches it on again
+
+	extraDeleteTime time.Duration // for each directory
 }
 
 // deploy puts a new machine at the address of host, and starts a store on it.
@@ -168,7 +170,7 @@ func (c *connection) Run(ctx context.Context, command sshexec.Cmd) (string, erro
 	}
 
 	if name == "delete" {
-		if err := sleep(ctx, 15*time.Second); err != nil {
+		if err := sleep(ctx, 15*time.Second+c.machine.extraDeleteTime); err != nil {
 			return "", err
 		}
 	}

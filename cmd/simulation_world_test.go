@@ -82,6 +82,8 @@ type world struct {
 	needsPerson     bool // an event has changed the cluster so that a rerun may be refused
 	firedEventCount int
 
+	stalledStore storeID // PD moves no peer off it
+
 	oracle oracle
 	trace  []string
 }
@@ -261,7 +263,7 @@ func (w *world) schedule() {
 			if w.pd.Config("schedule.halt-scheduling") != "true" {
 				before := w.snapshot()
 				for _, id := range w.storeIDs {
-					if s, known := before.stores[id]; known && s.state == cluster.Offline {
+					if s, known := before.stores[id]; known && s.state == cluster.Offline && id != w.stalledStore {
 						w.movePeer(id)
 					}
 				}
