@@ -61,6 +61,7 @@ func (o *operation) tasks() []reconcile.Task {
 		o.monitor.WaitForTombstone(o.Target),
 		o.monitor.Unblock(),
 		o.tuner.task(),
+		o.tuner.restoreTask(),
 		o.monitor.RemoveEvictLeader(),
 		o.teardown.Task(),
 	}

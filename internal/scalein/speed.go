@@ -192,6 +192,25 @@ func (t *tuner) task() reconcile.Task {
 	}
 }
 
+// restoreTask returns the task that restores PD's own speed once all stores are Tombstone. Nothing watches
+// the raised limits during the teardown that follows.
+func (t *tuner) restoreTask() reconcile.Task {
+	return reconcile.Task{
+		Name: "restore-speed",
+		Mode: reconcile.Optional,
+		Due: func(stores reconcile.Stores) reconcile.Stores {
+			if t.stopped || t.raised == nil || len(stores.In(job.Tombstone)) < len(stores) {
+				return nil
+			}
+
+			return stores
+		},
+		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
+			return t.release(ctx, p, "all Regions have moved")
+		}),
+	}
+}
+
 // adjust sets the speed, if it has to change or would expire.
 func (t *tuner) adjust(ctx context.Context, p *reconcile.Pass) error {
 	now := t.env.Now()
@@ -319,8 +338,13 @@ func (t *tuner) raise(ctx context.Context, p *reconcile.Pass, isOwner bool, spee
 	return nil
 }
 
-// restore returns to PD's own speed, unless another process sets the speed by now.
+// restore calls release at the end of the command.
 func (t *tuner) restore(ctx context.Context, p *reconcile.Pass) error {
+	return t.release(ctx, p, "this command ends")
+}
+
+// release returns to PD's own speed and reports why, unless another process sets the speed by now.
+func (t *tuner) release(ctx context.Context, p *reconcile.Pass, why string) error {
 	if t.stopped || t.raised == nil {
 		return nil
 	}
@@ -330,12 +354,15 @@ func (t *tuner) restore(ctx context.Context, p *reconcile.Pass) error {
 	_, diagnosed := t.monitor.Diagnosis()
 
 	return p.Apply(ctx, speedChange(diagnosed, t.operation, tune.DescribeSpeed(1), func(ctx context.Context) error {
+		ctx, end := reconcile.CleanupContext(ctx) // there is no second attempt after an interrupt
+		defer end()
+
 		switch err := t.raised.Release(ctx, sess.State, sess.PD, diagnosed, t.env.Now()); {
 		case errors.Is(err, tune.ErrTaken):
 		case err != nil:
 			return fmt.Errorf("PD returns to its own speed within %s: %w", tune.Life, err)
 		case t.raised.Faster():
-			p.Report(SpeedChanged{1, "this command ends"})
+			p.Report(SpeedChanged{1, why})
 		}
 
 		return nil
