@@ -1,20 +1,13 @@
 package cmd
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/failure"
 	"ebb/internal/metadata"
+	"ebb/internal/pdrecover"
 	"ebb/internal/ui"
 )
 
@@ -86,21 +79,15 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 	}
 }
 
-// save reads the topology anew: PD may have moved since the last backup.
+// save makes one backup. It reads the topology again, because PD can have moved since the last one.
 func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) error {
-	t, err := o.open(env, args)
+	sess, err := o.open(env, args)
 	if err != nil {
 		return err
 	}
-	defer t.PD.Close()
+	defer sess.PD.Close()
 
-	if o.dir != "" {
-		if err := env.linkBackups(o.dir); err != nil && !errors.Is(err, os.ErrExist) {
-			env.say(kindWarning, "ebb pd restore will need --dir %s: %v", o.dir, err)
-		}
-	}
-
-	saved, err := t.BackUpMetadata(ctx, cmp.Or(o.dir, env.MetadataDir()), o.keep)
+	saved, err := pdrecover.Backup(ctx, sess, o.dir, o.keep)
 	if err != nil {
 		return err
 	}
@@ -108,51 +95,4 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) {
 		out.Hang("", "Saved PD's metadata in "+saved.String())
 	})
-}
-
-// linkBackups leaves a link to a directory with backups, so that a restore finds it.
-func (e *Env) linkBackups(dir string) error {
-	dir, err := filepath.Abs(dir)
-	link := filepath.Join(e.MetadataDir(), strings.ReplaceAll(dir, "/", "_"))
-
-	return cmp.Or(err, os.MkdirAll(e.MetadataDir(), 0o700), os.Symlink(dir, link))
-}
-
-// findBackups returns the backups in a directory and behind the links of linkBackups, the newest
-// first. With the id 0 they have to be of one cluster.
-func findBackups(dir string, clusterID uint64) ([]string, error) {
-	paths, err := metadata.List(dir, clusterID)
-	links, _ := filepath.Glob(filepath.Join(dir, "_*")) // the pattern is well formed
-
-	for _, link := range links {
-		other, _ := os.Readlink(link)
-		if all, _ := metadata.List(link, 0); len(all) == 0 && other != "" {
-			err = fmt.Errorf("ebb pd backup has saved to %s, and there is no backup now", other)
-		}
-
-		more, _ := metadata.List(other, clusterID)
-		paths = append(paths, more...)
-	}
-
-	slices.SortFunc(paths, func(a, b string) int {
-		return cmp.Compare(filepath.Base(b), filepath.Base(a))
-	})
-
-	const choose = "name the backup with --backup, or its directory with --dir"
-
-	switch {
-	case err != nil:
-		return nil, cannotTell(err, "is it mounted? Otherwise "+choose)
-
-	case len(paths) == 0:
-		return nil, failure.InvalidInput.New("no backup of this cluster in "+dir, choose)
-
-	case metadata.ClusterOf(paths[0]) != metadata.ClusterOf(paths[len(paths)-1]):
-		return nil, failure.InvalidInput.New(
-			"there are backups of several clusters",
-			"choose one with --backup or --cluster-id",
-		)
-	}
-
-	return paths, nil
 }

@@ -372,6 +372,17 @@ func plainName(r rune) rune {
 	return r
 }
 
+func TestPDRestoreRejectsInvalidNewPort(t *testing.T) {
+	t.Parallel()
+
+	c := newLostPDs(t)
+
+	code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes", "--port-offset=64000")
+	if code != ExitUsage || !strings.Contains(out, "cannot use port 66379") {
+		t.Errorf("exit %d: %s", code, out)
+	}
+}
+
 func TestPDRestoreInShell(t *testing.T) {
 	t.Parallel()
 

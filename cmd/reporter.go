@@ -20,6 +20,7 @@ import (
 	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/pdrecover"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
 	"ebb/internal/tune"
@@ -92,6 +93,10 @@ func (r *reporter) Report(event any) {
 		r.progress(e)
 	case drain.Stalled:
 		r.diagnosis(e.Store, e.Report)
+	case pdrecover.ManualSteps:
+		if !r.out.json() {
+			printManualSteps(r.env.Streams.Out, e)
+		}
 	case scalein.SpeedChanged:
 		r.speed(e.Times, e.Why)
 	case fence.Fenced:
@@ -151,13 +156,6 @@ func textOf(err error) string {
 func (r *reporter) line(format string, args ...any) {
 	if !r.out.json() {
 		r.env.Streams.Err.Hang("", fmt.Sprintf(format, args...))
-	}
-}
-
-// once is line for what need not be said twice in one run.
-func (r *reporter) once(text string) {
-	if r.firstTime(text) {
-		r.line("%s", text)
 	}
 }
 

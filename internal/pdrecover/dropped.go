@@ -1,4 +1,4 @@
-package cmd
+package pdrecover
 
 import (
 	"context"
@@ -15,18 +15,16 @@ import (
 	"ebb/internal/session"
 )
 
-const riskDroppedStores = "dropped-stores"
-
 var errNotDropped = errors.New("not a store that PD has and the topology has dropped")
 
 // droppedStores returns the stores that PD can move Regions onto after a restore, although the
 // topology no longer has them or tiup has marked them as scaled in. It returns nil without a topology.
-func droppedStores(t *session.Session, snap *cluster.Snapshot) (dropped []*cluster.Store) {
-	if t.Topology == nil {
+func droppedStores(sess *session.Session, snap *cluster.Snapshot) (dropped []*cluster.Store) {
+	if sess.Topology == nil {
 		return nil
 	}
 
-	for _, n := range t.Match(snap).All() {
+	for _, n := range sess.Match(snap).All() {
 		if !n.Store.Gone() && !n.Store.PhysicallyDestroyed && (n.Instance == nil || n.Instance.Offline) {
 			dropped = append(dropped, n.Store)
 		}
@@ -35,24 +33,15 @@ func droppedStores(t *session.Session, snap *cluster.Snapshot) (dropped []*clust
 	return dropped
 }
 
-// offlineIDs returns the stores of --offline.
-func (o *pdResumeOptions) offlineIDs() (ids []cluster.StoreID) {
-	for _, id := range o.offline {
-		ids = append(ids, cluster.StoreID(id))
-	}
+// checkOffline rejects a store in ResumeOptions.Offline that the topology has not dropped: it would leave
+// without the preflight checks of a scale-in. A store that an earlier run has set Offline is accepted.
+func (r *resumer) checkOffline(sess *session.Session, snap *cluster.Snapshot) error {
+	dropped := cluster.StoreIDs(droppedStores(sess, snap))
 
-	return ids
-}
-
-// checkOffline rejects a store in --offline that the topology has not dropped: it would leave without
-// the preflight checks of a scale-in. A store that an earlier run has set Offline is accepted.
-func (o *pdResumeOptions) checkOffline(t *session.Session, snap *cluster.Snapshot) error {
-	dropped := cluster.StoreIDs(droppedStores(t, snap))
-
-	for _, id := range o.offlineIDs() {
+	for _, id := range r.opts.Offline {
 		if s := snap.Store(id); s == nil || s.State == cluster.Up && !slices.Contains(dropped, id) {
-			return failure.InvalidInput.Wrap(fmt.Errorf("--offline: store %d: %w", id, errNotDropped),
-				"name the cluster or its topology, and list these stores: ebb pd resume "+t.Flags+" --dry-run")
+			return failure.InvalidInput.Wrap(fmt.Errorf("%s: store %d: %w", advice.FlagOffline, id, errNotDropped),
+				"name the cluster or its topology, and list these stores: "+advice.PDResume.On(sess.Flags).With(advice.DryRun).String())
 		}
 	}
 
@@ -61,16 +50,16 @@ func (o *pdResumeOptions) checkOffline(t *session.Session, snap *cluster.Snapsho
 
 // planDropped adds a finding for each dropped store, and a step for each one that is set Offline. It
 // returns the stores of these steps. leaving are the stores that were Offline in the backup, and
-// regionsBack reports whether PD knows all Regions and their leaders.
-func (o *pdResumeOptions) planDropped(
-	plan *change.Plan, t *session.Session, dropped []*cluster.Store, leaving []cluster.StoreID, regionsBack bool,
+// hasAllRegions reports whether PD knows all Regions and their leaders.
+func (r *resumer) planDropped(
+	plan *change.Plan, sess *session.Session, dropped []*cluster.Store, leaving []cluster.StoreID, hasAllRegions bool,
 ) (planned []cluster.StoreID) {
-	if t.Topology == nil {
+	if sess.Topology == nil {
 		plan.Findings = append(plan.Findings, finding.Finding{
 			Name:    riskDroppedStores,
 			Result:  finding.Warning,
 			Summary: "without a topology, ebb cannot tell whether a store was removed after the backup",
-			Next:    advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(t.Flags)),
+			Next:    advice.New("check that every store still belongs to the cluster: %v", advice.Display.On(sess.Flags)),
 			Variant: "no-topology",
 		})
 	}
@@ -84,11 +73,11 @@ func (o *pdResumeOptions) planDropped(
 		}
 
 		// With the risk accepted, PD schedules even if it refuses to set a leaving store Offline again.
-		decided := slices.Contains(o.offlineIDs(), s.ID) ||
-			slices.Contains(leaving, s.ID) && !slices.Contains(o.risks, riskDroppedStores)
+		decided := slices.Contains(r.opts.Offline, s.ID) ||
+			slices.Contains(leaving, s.ID) && !slices.Contains(r.opts.Risks, riskDroppedStores)
 
 		switch {
-		case decided && regionsBack:
+		case decided && hasAllRegions:
 			found.Summary += "; it will be set Offline"
 			found.Variant = "set-offline"
 			planned = append(planned, s.ID)
@@ -97,17 +86,17 @@ func (o *pdResumeOptions) planDropped(
 				Kind:    decommission.StepDeleteStore,
 				StoreID: s.ID,
 				Text:    fmt.Sprintf("set %s Offline", s),
-				Do:      func(ctx context.Context) (string, error) { return "", t.PD.DeleteStore(ctx, s.ID) },
+				Do:      func(ctx context.Context) (string, error) { return "", sess.PD.DeleteStore(ctx, s.ID) },
 			})
 
-		case decided: // PD would make it Tombstone with the Regions that it does not know
-			o.refuseDropped(&found, advice.Text("start the missing stores, and run the same command again"))
+		case decided: // PD would make the store Tombstone while it has Regions that PD does not know
+			r.refuseDropped(&found, advice.Text("start the missing stores, and run the same command again"))
 			found.Evidence = append(found.Evidence, "it cannot be set Offline before PD knows all Regions")
 
 		default:
-			o.refuseDropped(&found, advice.OneOf(
+			r.refuseDropped(&found, advice.OneOf(
 				advice.New("if it was removed after the backup: %v",
-					advice.PDResume.On(t.Flags).With(advice.Offline(cluster.StoreIDs(dropped)...))),
+					advice.PDResume.On(sess.Flags).With(advice.Offline(cluster.StoreIDs(dropped)...))),
 				advice.Text("if it belongs to the cluster, add it to the topology")))
 		}
 
@@ -117,9 +106,9 @@ func (o *pdResumeOptions) planDropped(
 	return planned
 }
 
-// refuseDropped turns the finding about a dropped store into a refusal that --accept-risk overrides.
-func (o *pdResumeOptions) refuseDropped(found *finding.Finding, next advice.Advice) {
+// refuseDropped turns the finding about a dropped store into a refusal that riskDroppedStores overrides.
+func (r *resumer) refuseDropped(found *finding.Finding, next advice.Advice) {
 	found.Result, found.Next = finding.Problem, next
 	found.Evidence = []string{"PD would move Regions onto the store whenever its process runs"}
-	found.Risk, found.Accepted = riskDroppedStores, slices.Contains(o.risks, riskDroppedStores)
+	found.Risk, found.Accepted = riskDroppedStores, slices.Contains(r.opts.Risks, riskDroppedStores)
 }

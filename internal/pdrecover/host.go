@@ -1,4 +1,4 @@
-package cmd
+package pdrecover
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ebb/internal/advice"
 	"ebb/internal/change"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
@@ -22,7 +23,7 @@ import (
 // This file has the commands that pd restore runs on the hosts of PD. Only the topology selects the
 // hosts, units and paths. The backup contributes a time and numbers.
 //
-// Each script is a constant, and gets its data as arguments. --dry-run prints the scripts for a user
+// Each script is a constant, and gets its data as arguments. A dry run prints the scripts for a user
 // to paste, so they avoid single quotes, which are hard to read once quoted.
 
 // Files of a PD that tiup has deployed.
@@ -101,14 +102,14 @@ func scriptArgv(script string, args ...string) argv {
 	return append(argv{"sh", "-c", script, "sh"}, args...)
 }
 
-// onHosts returns a step that runs commands on each host of PD.
-func (x *pdRestore) onHosts(
-	commands func(*pdRestore, *topology.Instance) []argv,
+// newHostStep returns a step that runs commands on each host of PD.
+func (r *restorer) newHostStep(
+	commands func(*restorer, *topology.Instance) []argv,
 ) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
-		for _, pd := range x.pds {
-			for _, command := range commands(x, pd) {
-				if _, err := x.runOn(ctx, pd, command); err != nil {
+		for _, pd := range r.pds {
+			for _, command := range commands(r, pd) {
+				if _, err := r.runOn(ctx, pd, command); err != nil {
 					return "", &change.HalfError{Err: fmt.Errorf("%s: %w", pd.ManageHost, err)}
 				}
 			}
@@ -119,8 +120,8 @@ func (x *pdRestore) onHosts(
 }
 
 // runOn runs a command on the host of a PD. The timeout allows for a search of an 8 GiB database.
-func (x *pdRestore) runOn(ctx context.Context, pd *topology.Instance, command argv) (string, error) {
-	host, err := x.hosts.Host(ctx, session.SSHAddress(pd), !x.t.HasUserUnits())
+func (r *restorer) runOn(ctx context.Context, pd *topology.Instance, command argv) (string, error) {
+	host, err := r.hosts.Host(ctx, session.SSHAddress(pd), !r.sess.HasUserUnits())
 	if err != nil {
 		return "", err
 	}
@@ -129,19 +130,19 @@ func (x *pdRestore) runOn(ctx context.Context, pd *topology.Instance, command ar
 }
 
 // countData is findData for a user: it counts the records of stores in PD's database.
-func (*pdRestore) countData(pd *topology.Instance) []argv {
+func (*restorer) countData(pd *topology.Instance) []argv {
 	return []argv{{"grep", "-ac", "/raft/s/", path.Join(pd.DataDirs[0], pdDatabase)}}
 }
 
-func (x *pdRestore) stop(pd *topology.Instance) []argv {
-	return []argv{x.t.SystemctlCommand("stop", pd)}
+func (r *restorer) stop(pd *topology.Instance) []argv {
+	return []argv{r.sess.SystemctlCommand("stop", pd)}
 }
 
 // startEmpty starts a new PD on the new port. The token keeps the old PDs out of the new cluster: one
 // that returns with its data would otherwise join, and overwrite the new data.
-func (x *pdRestore) startEmpty(pd *topology.Instance) []argv {
+func (r *restorer) startEmpty(pd *topology.Instance) []argv {
 	var members []string
-	for _, other := range x.pds {
+	for _, other := range r.pds {
 		members = append(members, other.Name+"="+other.PeerURL)
 	}
 
@@ -151,15 +152,15 @@ func (x *pdRestore) startEmpty(pd *topology.Instance) []argv {
 
 	return []argv{
 		scriptArgv(setAsideScript, pd.DataDirs[0], pd.DeployDir),
-		editRunScript(pd, pd.Port, x.newPort(pd), flag),
-		scriptArgv(editScript, setTokenProgram, path.Join(pd.DeployDir, pdConfig), x.token),
-		x.t.SystemctlCommand("start", pd),
+		editRunScript(pd, pd.Port, r.newPort(pd), flag),
+		scriptArgv(editScript, setTokenProgram, path.Join(pd.DeployDir, pdConfig), r.token),
+		r.sess.SystemctlCommand("start", pd),
 	}
 }
 
-// startReal starts a restored PD on its own port.
-func (x *pdRestore) startReal(pd *topology.Instance) []argv {
-	return []argv{editRunScript(pd, x.newPort(pd), pd.Port, ""), x.t.SystemctlCommand("start", pd)}
+// startRestored starts a restored PD on its own port.
+func (r *restorer) startRestored(pd *topology.Instance) []argv {
+	return []argv{editRunScript(pd, r.newPort(pd), pd.Port, ""), r.sess.SystemctlCommand("start", pd)}
 }
 
 // editRunScript returns the command that runs editRunScriptProgram.
@@ -168,12 +169,12 @@ func editRunScript(pd *topology.Instance, fromPort, toPort int, flag string) arg
 		strconv.Itoa(fromPort), strconv.Itoa(toPort), flag)
 }
 
-// checkNewPorts returns a usage error if --port-offset gives a PD an invalid port, or its own.
-func (x *pdRestore) checkNewPorts() error {
-	for _, pd := range x.pds {
-		if port := x.newPort(pd); validate.Port(port) != nil || port == pd.Port {
+// checkNewPorts rejects a port offset that gives a PD an invalid port, or its own.
+func (r *restorer) checkNewPorts() error {
+	for _, pd := range r.pds {
+		if port := r.newPort(pd); validate.Port(port) != nil || port == pd.Port {
 			return failure.InvalidInput.New(
-				fmt.Sprintf("--port-offset %d: the new PD for %s cannot use port %d", x.portOffset, pd.ID, port),
+				fmt.Sprintf("%s %d: the new PD for %s cannot use port %d", advice.FlagPortOffset, r.opts.PortOffset, pd.ID, port),
 				"choose an offset that gives a free port up to 65535, other than PD's own")
 		}
 	}
@@ -190,11 +191,11 @@ type pdData struct {
 }
 
 // findData inspects the hosts of all PDs.
-func (x *pdRestore) findData(ctx context.Context) (found pdData, err error) {
-	for _, pd := range x.pds {
-		out, err := x.runOn(ctx, pd, scriptArgv(findDataScript,
-			path.Join(pd.DataDirs[0], pdDatabase), x.restore.Mark, metadata.RaftKey(x.restore.ClusterID),
-			strconv.Itoa(x.newPort(pd)), path.Join(pd.DeployDir, pdRunScript)))
+func (r *restorer) findData(ctx context.Context) (found pdData, err error) {
+	for _, pd := range r.pds {
+		out, err := r.runOn(ctx, pd, scriptArgv(findDataScript,
+			path.Join(pd.DataDirs[0], pdDatabase), r.restore.Mark, metadata.RaftKey(r.restore.ClusterID),
+			strconv.Itoa(r.newPort(pd)), path.Join(pd.DeployDir, pdRunScript)))
 		if err == nil {
 			err = found.add(pd, out)
 		}

@@ -1,4 +1,4 @@
-package cmd
+package pdrecover
 
 import (
 	"fmt"
@@ -16,7 +16,7 @@ import (
 // pdHost is the deployment of one PD in a temporary directory whose name is full of syntax of the
 // shell, sed and awk.
 type pdHost struct {
-	*pdRestore
+	*restorer
 	t        *testing.T
 	root     string
 	instance *topology.Instance
@@ -32,8 +32,9 @@ func newPDHost(t *testing.T) *pdHost {
 		t.Fatal(err)
 	}
 
-	x := &pdRestore{t: &session.Session{Topology: topo}, pds: topo.WithRole(topology.RolePD), portOffset: 10000, token: "ebb-1"}
-	h := &pdHost{x, t, root, x.pds[0]}
+	r := &restorer{sess: &session.Session{Topology: topo}, pds: topo.WithRole(topology.RolePD), token: "ebb-1"}
+	r.opts.PortOffset = 10000
+	h := &pdHost{r, t, root, r.pds[0]}
 
 	h.write("bin/systemctl", `echo "$1" >>"${0%/*}/../calls"`)
 	h.write(pdConfig, "initial-cluster-token = \"earlier\"\n[log]\n")
@@ -62,7 +63,7 @@ func (h *pdHost) read(name string) string {
 	return string(text)
 }
 
-// paste runs commands in a shell, in the form that --dry-run prints.
+// paste runs commands in a shell, in the form that a dry run prints.
 func (h *pdHost) paste(commands ...argv) (string, error) {
 	var lines []string
 	for _, command := range commands {
@@ -95,7 +96,7 @@ func TestPDRestoreCommandsTreatPathsAsData(t *testing.T) {
 		t.Errorf("the empty PD starts with\n%s%v\nwant\n%s", out, err, want)
 	}
 
-	out, err = h.paste(append(h.startReal(h.instance), start)...)
+	out, err = h.paste(append(h.startRestored(h.instance), start)...)
 	if want := fmt.Sprintf(flags, 2379); err != nil || out != want {
 		t.Errorf("the restored PD starts with\n%s%v\nwant\n%s", out, err, want)
 	}
@@ -153,16 +154,5 @@ func TestPDRestoreCountsEachHostOnce(t *testing.T) {
 		if err := found.add(pd, out); err == nil {
 			t.Errorf("output %q was accepted", out)
 		}
-	}
-}
-
-func TestPDRestoreRejectsInvalidNewPort(t *testing.T) {
-	t.Parallel()
-
-	c := newLostPDs(t)
-
-	code, out := c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes", "--port-offset=64000")
-	if code != ExitUsage || !strings.Contains(out, "cannot use port 66379") {
-		t.Errorf("exit %d: %s", code, out)
 	}
 }

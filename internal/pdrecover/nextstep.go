@@ -1,0 +1,149 @@
+package pdrecover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/failure"
+	"ebb/internal/metadata"
+	"ebb/pdclient"
+)
+
+// findNextStep returns the index of the step that is due. It inspects the PDs at the new ports, then
+// those at their own ports, and then the hosts.
+func (r *restorer) findNextStep(ctx context.Context) (int, error) {
+	pd, tenant, err := r.readTenant(ctx, r.newEndpoints())
+	if err == nil {
+		return r.findStepForNewPDs(ctx, pd, tenant)
+	}
+
+	if len(r.opts.Cluster.PDEndpoints) > 0 || len(r.pds) == 0 || isGatewayOff(err) {
+		return 0, err
+	}
+
+	_, tenant, err = r.readTenant(ctx, r.sess.Topology.PDEndpoints())
+
+	switch {
+	case ctx.Err() != nil:
+		return 0, ctx.Err()
+
+	case isGatewayOff(err):
+		return 0, err
+
+	case tenant.ID == r.restore.ClusterID:
+		return r.findStepForServingPDs(ctx)
+
+	case tenant.Bootstrapped:
+		return 0, refuse(
+			fmt.Errorf("PD is there, with another cluster: %d, not %d",
+				tenant.ID, r.restore.ClusterID),
+			"check the addresses of PD, and whether this is the right backup",
+		)
+	}
+
+	return r.findStepForLostPDs(ctx)
+}
+
+// findStepForNewPDs returns the step that is due if a PD responds at the new port.
+func (r *restorer) findStepForNewPDs(
+	ctx context.Context, pd *pdclient.Client, tenant metadata.Tenant,
+) (int, error) {
+	if tenant.ID == r.restore.ClusterID {
+		// A restored PD reports its previous cluster ID until it is restarted.
+		if m, err := pd.Members(ctx); len(r.opts.Cluster.PDEndpoints) > 0 && err == nil && m.ClusterID == tenant.ID {
+			return r.findStepForServingPDs(ctx)
+		}
+
+		if strings.HasPrefix(tenant.Mark, r.restore.Mark) {
+			return stepStopAgain, nil
+		}
+
+		return 0, refuse(errors.New("the new PDs have this cluster already, and not from this backup"),
+			"to go on with that backup, name it with "+advice.FlagBackup+"; "+
+				"to take this one, stop the new PDs and add "+advice.FlagAcceptRisk+" "+riskOldData)
+	}
+
+	if tenant.Bootstrapped {
+		return 0, refuse(fmt.Errorf("the PD at the new port has a cluster already: %d", tenant.ID),
+			"if that is another cluster's PD, choose a free port with "+advice.FlagPortOffset+"; "+
+				"if an empty TiKV has found the new PDs, stop both and run the command again")
+	}
+
+	members, err := pd.EtcdMembers(ctx)
+	started, all := 0, max(len(r.pds), len(r.opts.Cluster.PDEndpoints))
+
+	for _, m := range members {
+		started += min(len(m.ClientURLs), 1)
+	}
+
+	switch {
+	case err != nil, started >= all:
+		return stepWrite, err
+
+	case r.hosts != nil:
+		return r.findStepForLostPDs(ctx)
+
+	case slices.Contains(r.opts.Risks, riskMissingPDs):
+		return stepWrite, nil
+	}
+
+	return 0, refuse(fmt.Errorf("only %d of the %d new PDs have found each other", started, all),
+		"empty their data directories, and start all with the same --initial-cluster; "+
+			"if a machine is lost: "+advice.FlagAcceptRisk+" "+riskMissingPDs)
+}
+
+// findStepForServingPDs returns the step that is due if PD serves the cluster. An interrupted restore
+// can have left members at the new port.
+func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
+	if r.hosts != nil {
+		if found, err := r.findData(ctx); found.atNewPort || err != nil {
+			return stepStartRestored, err
+		}
+	}
+
+	if r.opts.DryRun {
+		r.sayf("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
+
+		return stepStop, nil
+	}
+
+	return 0, refuse(errors.New("PD has this cluster: there is nothing to restore"),
+		"if it was restored just now, switch scheduling on: "+advice.PDResume.On(r.sess.Flags).String())
+}
+
+// findStepForLostPDs returns the first step, and refuses if a host can still have PD's data. The exception
+// is data that an interrupted restore of the same backup has written to a majority.
+func (r *restorer) findStepForLostPDs(ctx context.Context) (int, error) {
+	if r.hosts == nil {
+		hints := append(failure.Hints(r.loginErr), fmt.Sprintf("or make the steps by hand: %v shows their commands", advice.DryRun))
+
+		return 0, refuseInconclusive(r.loginErr, strings.Join(hints, "; "))
+	}
+
+	if slices.Contains(r.opts.Risks, riskOldData) {
+		return stepStop, nil
+	}
+
+	const override = "; if its data is of no use: " + advice.FlagAcceptRisk + " " + riskOldData
+
+	switch found, err := r.findData(ctx); {
+	case err != nil:
+		return 0, refuseInconclusive(err, "look for it by hand"+override)
+
+	case found.atNewPort && found.restored == len(found.copies) && found.restored > len(r.pds)/2:
+		return stepStopAgain, nil
+
+	case len(found.copies) > 0:
+		return 0, refuse(errors.New(strings.Join(found.copies, "; ")),
+			"start PD there: one copy is enough, and newer than any backup (docs/metadata.md)"+override)
+
+	case found.unmounted != nil:
+		return 0, refuseInconclusive(found.unmounted, "mount it, and start PD"+override)
+	}
+
+	return stepStop, nil
+}

@@ -1,0 +1,457 @@
+package pdrecover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/failure"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/metadata"
+	"ebb/internal/reconcile"
+	"ebb/internal/record"
+	"ebb/internal/session"
+	"ebb/internal/shellword"
+	"ebb/pdclient"
+	"ebb/sshexec"
+	"ebb/topology"
+)
+
+const verbRestore = string(advice.PDRestore)
+
+// maxClockLag is how far the clock of PD may be behind the local one.
+const maxClockLag = 10 * time.Second
+
+// RestoreOptions are the options of [Restore].
+type RestoreOptions struct {
+	// Cluster are the options that the session was opened with. If they have PD endpoints, these are
+	// new, empty PDs, and the only step is to write the backup.
+	Cluster session.Options
+	// SSH is the login for the hosts of PD.
+	SSH *session.SSHOptions
+	// File is the backup. If it is empty, the newest one in Dir is used.
+	File string
+	// Dir is the directory of the backups; empty means the default one.
+	Dir string
+	// PortOffset is added to the client port of each PD until it has the metadata.
+	PortOffset int
+	// Risks are the names of the accepted risks.
+	Risks []string
+	// DryRun is set if the frontend approves nothing. The plan is then followed by [ManualSteps].
+	DryRun bool
+	// AuditResult is the result that the audit log records once the backup is written.
+	AuditResult string
+}
+
+// restorer is the state of one call of [Restore].
+type restorer struct {
+	opts     RestoreOptions
+	env      *session.Env
+	sess     *session.Session
+	frontend reconcile.Frontend
+
+	// file is the path of the backup, and restore its contents.
+	file    string
+	restore *metadata.Restore
+	plan    *change.Plan
+	// token is the initial-cluster-token of the new PDs.
+	token string
+
+	// pds are the PDs of the topology, except those on lost machines.
+	pds []*topology.Instance
+	// hosts is nil if ebb is not logged in. The operator then runs the commands on the hosts.
+	hosts session.Dialer
+	// loginErr is why the login has failed; nil if it has succeeded or was not tried.
+	loginErr error
+}
+
+// Restore writes a backup into new, empty PDs, and leaves scheduling halted until [Resume]. It derives the
+// first step from the state of the PDs and their hosts, so a second call continues an interrupted one.
+// The session must not have sent a request yet. A dry run ends with reconcile.ErrDryRun.
+//
+// Restore uses no reconciler, because the lock and the audit log of a reconciler are stored in PD.
+func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Frontend, opts RestoreOptions) error {
+	sess.SkipClusterCheck = true // new PDs have another cluster ID
+
+	r := &restorer{opts: opts, env: &sess.Env, sess: sess, frontend: frontend}
+
+	if err := r.loadBackup(ctx); err != nil {
+		return err
+	}
+
+	if err := r.checkNewPorts(); err != nil {
+		return err
+	}
+
+	managesHosts := len(opts.Cluster.PDEndpoints) == 0
+
+	if managesHosts && len(r.pds) > 0 {
+		hosts := r.env.Hosts(sess, opts.SSH)
+		defer hosts.Close()
+
+		r.loginErr = r.logIn(ctx, hosts)
+		if r.loginErr != nil {
+			r.addWarning("no-login", "ebb cannot do the steps on the hosts: "+r.loginErr.Error(),
+				advice.Text("make the steps on the hosts by hand"))
+		}
+	}
+
+	first, err := r.findNextStep(ctx)
+	if err == nil {
+		r.addSteps(first)
+		err = frontend.Confirm(ctx, &reconcile.Confirmation{Plan: r.plan, Question: "Restore this backup?"})
+	}
+
+	if err != nil {
+		if opts.DryRun && managesHosts && (errors.Is(err, reconcile.ErrDryRun) || errors.Is(err, r.loginErr)) {
+			r.reportManualSteps(first)
+		}
+
+		return err
+	}
+
+	return r.apply(ctx)
+}
+
+func (r *restorer) sayf(format string, args ...any) {
+	r.frontend.Report(reconcile.Message{Text: fmt.Sprintf(format, args...)})
+}
+
+// addWarning adds a warning to the plan. next is repeated as a hint after the restore.
+func (r *restorer) addWarning(name, summary string, next advice.Advice) {
+	f := finding.Finding{Name: name, Result: finding.Warning, Summary: summary, Next: next}
+	r.plan.Findings = append(r.plan.Findings, f)
+}
+
+// apply runs the plan. There is no PD to hold a lock yet, so a local lock excludes the other restores
+// on this machine.
+func (r *restorer) apply(ctx context.Context) error {
+	keys := &record.FileKeys{
+		Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(r.restore.ClusterID)),
+	}
+	onWait := func(other *record.Holder) { r.sayf("waiting for %s of %s", other.Verb, other.Actor) }
+
+	ctx, release, err := record.Lock(
+		ctx,
+		keys,
+		record.ClusterLock,
+		record.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()),
+		r.env.Now,
+		r.env.Sleep,
+		onWait,
+	)
+	if err != nil {
+		return err
+	}
+	defer release()
+
+	noUndoRecord := func(*change.Step) error { return nil }
+	report := func(o change.Outcome) { r.frontend.Report(reconcile.StepFinished{Plan: r.plan, Outcome: o}) }
+
+	if _, err := r.plan.Run(ctx, noUndoRecord, report); err != nil {
+		return err
+	}
+
+	r.sayf("The backup is in PD. Go on:")
+
+	if r.loginErr != nil {
+		r.reportManualSteps(stepStopAgain)
+	}
+
+	if len(r.opts.Cluster.PDEndpoints) > 0 {
+		r.env.Hintf("restart all PDs, and let the stores reach them")
+	}
+
+	for _, f := range r.plan.Findings[1:] {
+		r.env.Hintf("%s", f.Next)
+	}
+
+	r.env.Hintf("when the stores are back, let PD schedule again: %v", advice.PDResume.On(r.sess.Flags))
+	r.env.Hintf("then restart the TiDB servers one by one: they notice schema changes late")
+
+	return nil
+}
+
+// loadBackup reads the backup and starts the plan. A TiKV panics on contact with a PD of another cluster,
+// so the backup must have the expected cluster ID or, if there is none, share a store with the topology.
+func (r *restorer) loadBackup(ctx context.Context) (err error) {
+	id := r.opts.Cluster.ClusterID // 0 if this machine does not know the cluster
+	if id == 0 && r.sess.File != nil {
+		if id, err = record.ClusterOf(r.env.StateDir, r.sess.File.Path); err != nil {
+			return err
+		}
+	}
+
+	files := []string{r.opts.File}
+	if r.opts.File == "" {
+		if files, err = findBackups(cmp.Or(r.opts.Dir, r.env.MetadataDir()), id); err != nil {
+			return err
+		}
+	}
+
+	r.file = files[0]
+
+	b, err := metadata.Read(r.file)
+	if err == nil {
+		r.restore, err = metadata.NewRestore(b, r.env.Now())
+	}
+
+	if err != nil {
+		hint := "choose another one with " + advice.FlagBackup
+		if len(files) > 1 {
+			hint = "to take the one before it: " + advice.FlagBackup + " " + shellword.Quote(files[1])
+		}
+
+		return refuse(fmt.Errorf("%s cannot be used: %w", r.file, err), hint)
+	}
+
+	age := humanize.Age(r.env.Now().Sub(b.Time))
+	r.token = b.Time.UTC().Format("ebb-20060102T150405")
+	r.plan = &change.Plan{
+		SchemaVersion: cluster.SchemaVersion,
+		Verb:          verbRestore,
+		ClusterID:     b.ClusterID,
+		Findings:      r.restore.Findings,
+		View: change.View{
+			Title: fmt.Sprintf("restore a backup that is %s old: %s", age, b.Contents(r.file)),
+		},
+	}
+
+	shared := r.sess.Topology != nil && r.matchTopology(ctx, &cluster.Snapshot{Stores: b.Stores()})
+	hint := fmt.Sprintf("if it is the right one, add %v", advice.ClusterID(b.ClusterID))
+
+	switch {
+	case id == b.ClusterID, id == 0 && shared:
+		return nil
+
+	case id != 0:
+		return refuse(fmt.Errorf("%s is of cluster %d, not %d", r.file, b.ClusterID, id), hint)
+
+	case r.sess.Topology == nil:
+		return refuseInconclusive(
+			fmt.Errorf("%s can be of any cluster: there is no topology to compare", r.file),
+			hint,
+		)
+	}
+
+	return refuse(
+		fmt.Errorf("%s is of another cluster: none of its stores is in %s", r.file, r.sess.File.Path),
+		hint,
+	)
+}
+
+// matchTopology takes the PDs from the topology, and warns of each store that is in only one of the
+// topology and the backup. It reports whether they share a store.
+func (r *restorer) matchTopology(ctx context.Context, saved *cluster.Snapshot) (shared bool) {
+	r.pds = r.sess.Topology.WithRole(topology.RolePD)
+	r.sess.MatchAddresses(ctx, saved)
+
+	for _, n := range r.sess.Match(saved).Nodes {
+		if !n.Store.Gone() || !n.Missing() && n.Instance.Offline {
+			shared = true
+			continue
+		}
+
+		r.addWarning("newer-store",
+			"the backup lacks "+n.Name()+", and queries on its Regions fail until it is restarted",
+			advice.Text("when PD is back, "+r.sess.RestartAdvice(&n)))
+	}
+
+	for _, s := range droppedStores(r.sess, saved) {
+		r.addWarning(riskDroppedStores,
+			fmt.Sprintf("the backup has %s, but the topology does not, or marks it as scaled in", s),
+			advice.New("if store %d was removed after the backup, do not start it, "+
+				"and resume with: %v", s.ID, advice.PDResume.On(r.sess.Flags).With(advice.Offline(s.ID))))
+	}
+
+	return shared
+}
+
+// logIn logs in to the hosts of all PDs. With riskMissingPDs, it leaves out the machines on which
+// neither SSH nor PD responds, as long as one machine remains.
+func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
+	var reached []*topology.Instance
+
+	for i, pd := range r.pds {
+		_, err := hosts.Host(ctx, session.SSHAddress(pd), !r.sess.HasUserUnits())
+
+		switch {
+		case err == nil:
+			reached = append(reached, pd)
+
+		case !errors.Is(err, sshexec.ErrUnreachable):
+			return err
+
+		case r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
+			return failure.WithHint(err, "PD runs there, and can have its data: repair the login")
+
+		case !slices.Contains(r.opts.Risks, riskMissingPDs), i+1 == len(r.pds) && reached == nil:
+			return failure.WithHint(err, "PD can still run there. "+
+				"If the machine is lost, and another one is not: "+advice.FlagAcceptRisk+" "+riskMissingPDs)
+
+		default:
+			r.addWarning("lost-pd", pd.ID+" does not answer, and is left out",
+				advice.Text("replace "+pd.ID+": tiup cluster scale-in --force, then scale-out"))
+		}
+	}
+
+	r.hosts, r.pds = hosts, reached
+
+	return nil
+}
+
+// The positions of the steps in restoreSteps.
+const (
+	stepStop = iota
+	stepStartEmpty
+	stepWrite // the only step that needs no login
+	stepStopAgain
+	stepStartRestored
+)
+
+// restoreSteps are the steps of a restore. ebb or the operator runs their commands on each host of PD.
+var restoreSteps = []struct {
+	kind     change.Kind
+	text     string
+	commands func(*restorer, *topology.Instance) []argv
+}{
+	{"stop-pd", "stop PD on all hosts", (*restorer).stop},
+	{
+		"start-empty-pd",
+		"start PD empty on another port, where TiKV does not find it; its old data is set aside",
+		(*restorer).startEmpty,
+	},
+	{"write-backup", "write the backup into the new PDs", nil},
+	{"stop-new-pd", "stop PD again on all hosts", (*restorer).stop},
+	{"start-pd", "start PD on its own port", (*restorer).startRestored},
+}
+
+// addSteps adds the steps from first on to the plan.
+func (r *restorer) addSteps(first int) {
+	var steps []change.Step
+
+	for _, s := range restoreSteps {
+		steps = append(steps, change.Step{Kind: s.kind, Text: s.text, Do: r.newHostStep(s.commands)})
+	}
+
+	steps[stepWrite].Do = r.writeBackup
+
+	// A concurrent restore can have emptied the PDs again. Every TiKV would panic on contact with them.
+	steps[stepStartRestored].Guard = func(ctx context.Context) error {
+		found, err := r.findData(ctx)
+		if err == nil && len(found.copies) <= len(r.pds)/2 {
+			return errConcurrentRestore
+		}
+
+		return err
+	}
+
+	for i, step := range steps {
+		if i >= first && (r.hosts != nil || i == stepWrite) {
+			step.Waits = true // an interrupt is safe, because the next run repeats the step
+			r.plan.Add(step)
+		}
+	}
+
+	r.plan.Unmoved = func(ctx context.Context) error {
+		current, err := r.findNextStep(ctx)
+		if err == nil && current != first {
+			return &change.MovedError{Verb: verbRestore, Changes: []string{"another step is due"}}
+		}
+
+		return err
+	}
+}
+
+// readTenant reads which cluster the PDs at the endpoints contain. It creates a client for each call,
+// because a client is pinned to the first cluster ID that it sees, and the ID of new PDs can change.
+func (r *restorer) readTenant(ctx context.Context, endpoints []string) (*pdclient.Client, metadata.Tenant, error) {
+	pd, err := r.env.NewPD(pdclient.Config{
+		Endpoints: endpoints,
+		Logger:    r.env.Log,
+		TLS:       r.sess.TLS,
+		Timeout:   max(r.opts.Cluster.PDTimeout, session.DefaultPDTimeout), // a slow PD must not count as lost
+		UseProxy:  r.opts.Cluster.UseProxy,
+	})
+	if err != nil {
+		return nil, metadata.Tenant{}, err
+	}
+
+	tenant, err := metadata.ReadTenant(ctx, pd.Keys())
+
+	return pd, tenant, err
+}
+
+// newEndpoints returns the endpoints of the options, or else those of the topology at the new ports.
+func (r *restorer) newEndpoints() (endpoints []string) {
+	if len(r.opts.Cluster.PDEndpoints) > 0 {
+		return r.opts.Cluster.PDEndpoints
+	}
+
+	for _, pd := range r.pds {
+		scheme, _, _ := strings.Cut(pd.PeerURL, "://")
+		endpoints = append(endpoints, scheme+"://"+topology.JoinHostPort(pd.ManageHost, r.newPort(pd)))
+	}
+
+	return endpoints
+}
+
+// newPort returns the client port that a PD uses until it has the metadata. TiKV does not know that port.
+func (r *restorer) newPort(pd *topology.Instance) int { return pd.Port%50000 + r.opts.PortOffset }
+
+// errConcurrentRestore reports that the new PDs contain something other than the backup.
+var errConcurrentRestore = failure.Refused.New(
+	"another restore writes into the new PDs, or a TiKV has found them; "+
+		"this backup is not in PD",
+	"run the same command again to see what is left to do",
+)
+
+// writeBackup waits until the new PDs have elected a leader, and writes the metadata.
+func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
+	var pd *pdclient.Client
+	var clock time.Time
+
+	err = poll(ctx, r.env, r.frontend.Report, "the new PDs", time.Minute, func() (_ bool, err error) {
+		if pd, _, err = r.readTenant(ctx, r.newEndpoints()); err == nil {
+			clock, err = pd.Clock(ctx)
+		}
+
+		return true, err
+	})
+	if err != nil {
+		return "", err
+	}
+
+	// The restored timestamp is based on the local clock, and cannot be lowered. While it is ahead of
+	// PD's clock, PD allocates almost no timestamps.
+	if lag := r.env.Now().Sub(clock); lag > maxClockLag {
+		err := fmt.Errorf("the clocks of PD and of this machine differ by %s, and PD's timestamps "+
+			"depend on them: correct the one that is wrong", humanize.Age(lag))
+
+		return "", failure.Inconclusive.Wrap(err, "")
+	}
+
+	done, err := r.restore.Write(ctx, pd.Keys())
+	if err != nil {
+		return "", err
+	}
+
+	if !done {
+		return "", errConcurrentRestore
+	}
+
+	// The audit log is stored in PD, so the restore can only be recorded now.
+	operation := record.NewOperation(record.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()), nil)
+
+	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), r.env.Now(), r.opts.AuditResult, nil)
+}

@@ -1,0 +1,259 @@
+package pdrecover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/cluster"
+	"ebb/internal/decommission"
+	"ebb/internal/finding"
+	"ebb/internal/metadata"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/operators"
+	"ebb/pdclient"
+)
+
+// ResumeOptions are the options of [Resume].
+type ResumeOptions struct {
+	// Timeout is the longest wait for PD and the stores. The checks then decide on the state at that time.
+	Timeout time.Duration
+	// Risks are the names of the accepted risks.
+	Risks []string
+	// Offline are stores to set Offline first. The topology must have dropped them.
+	Offline []cluster.StoreID
+}
+
+// resumer plans and applies the change of [Resume].
+type resumer struct{ opts ResumeOptions }
+
+// Resume ends a restore. It waits until all stores send heartbeats and PD knows all Regions, sets the
+// stores that were leaving Offline again, and restores the scheduling limits. It does nothing if no
+// restore has halted scheduling.
+func Resume(ctx context.Context, r *reconcile.Reconciler, opts ResumeOptions) error {
+	return r.Run(ctx, reconcile.Operation{Propose: (&resumer{opts}).propose}, nil)
+}
+
+func (r *resumer) propose(ctx context.Context, p *reconcile.Pass) error {
+	var plan *change.Plan
+
+	err := poll(ctx, &p.Session.Env, p.Report, "PD and the stores", r.opts.Timeout, func() (ready bool, err error) {
+		plan, err = r.plan(ctx, p.Session)
+
+		return err != nil || plan == nil || plan.Findings[0].Result == finding.OK, err
+	})
+	if err != nil {
+		return err
+	}
+
+	if plan == nil {
+		p.Sayf("PD is not held back by a restore: nothing to do")
+		return nil
+	}
+
+	confirmation := &reconcile.Confirmation{Plan: plan, Question: "Let PD schedule again?"}
+	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Confirmation: confirmation}); err != nil {
+		return err
+	}
+
+	p.Sayf("PD schedules again.")
+
+	return nil
+}
+
+// plan returns the plan that ends a restore, or nil if no restore has halted scheduling. The first finding
+// of the plan is OK only if all stores and Regions are back.
+func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan, error) {
+	held, err := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
+	if held == nil {
+		return nil, err
+	}
+
+	snap, err := sess.PD.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := cmp.Or(snap.Unread[cluster.FieldMembers], snap.Unread[cluster.FieldSchedule]); err != nil {
+		return nil, err
+	}
+
+	sess.MatchAddresses(ctx, snap)
+
+	if err := r.checkOffline(sess, snap); err != nil {
+		return nil, err
+	}
+
+	settings, leaving, err := metadata.ReadHeld(held, snap.Schedule.HaltScheduling)
+	if err != nil {
+		return nil, err
+	}
+
+	dropped := slices.DeleteFunc(droppedStores(sess, snap), (*cluster.Store).Leaving)
+
+	findings, hasAllRegions, err := r.checkStores(ctx, sess, snap, dropped)
+	if err != nil {
+		return nil, err
+	}
+
+	plan := change.NewPlan(string(advice.PDResume), snap)
+	plan.View.Title = "let PD schedule again"
+	plan.Findings = findings
+	plan.Unmoved = func(ctx context.Context) error { return r.checkUnchanged(ctx, sess, plan) }
+
+	mustLeave := r.planDropped(plan, sess, dropped, leaving, hasAllRegions)
+
+	for _, id := range leaving {
+		if slices.Contains(mustLeave, id) {
+			continue
+		}
+
+		plan.Add(change.Step{
+			Kind:    decommission.StepDeleteStore,
+			StoreID: id,
+			Group:   id.String(),
+			Text:    fmt.Sprintf("set store %d Offline again", id),
+			Do: func(ctx context.Context) (string, error) {
+				// PD would make the store Tombstone while it has Regions that PD does not know.
+				if plan.Findings[0].Result != finding.OK {
+					why := fmt.Sprintf("not all Regions are back; later: %v", advice.ScaleIn.On(sess.Flags, id))
+
+					return "", &change.SkipError{Why: why}
+				}
+
+				return "", sess.PD.DeleteStore(ctx, id)
+			},
+		})
+	}
+
+	plan.Add(change.Step{
+		Kind:   "resume",
+		Always: len(mustLeave) == 0, // otherwise PD would move Regions onto a store that is still Up
+		Text:   "set the limits of scheduling as they were",
+		Do:     func(ctx context.Context) (string, error) { return "", sess.PD.SetConfig(ctx, settings) },
+	})
+
+	// The key is deleted last, so that the next run continues after a failure.
+	plan.Add(change.Step{
+		Kind: "end-restore",
+		Text: "note that the restore is over",
+		Do: func(ctx context.Context) (string, error) {
+			return "", sess.PD.Keys().Write(ctx, metadata.SchedulingKey, nil)
+		},
+	})
+
+	return plan, nil
+}
+
+// checkUnchanged plans again, and returns an error if there is a warning or a problem that was not shown.
+func (r *resumer) checkUnchanged(ctx context.Context, sess *session.Session, shown *change.Plan) error {
+	current, err := r.plan(ctx, sess)
+	if err != nil {
+		return err
+	}
+
+	if current == nil {
+		return &change.MovedError{Verb: shown.Verb, Changes: []string{"PD schedules"}}
+	}
+
+	for _, f := range current.Findings {
+		covers := func(old finding.Finding) bool { return old.Key().Covers(f.Key()) }
+
+		if f.Result != finding.OK && !slices.ContainsFunc(shown.Findings, covers) {
+			return &change.MovedError{Verb: shown.Verb, Changes: []string{f.Summary}}
+		}
+	}
+
+	return nil
+}
+
+// checkStores returns a problem for each store that is unknown to PD or sends no heartbeats, and for missing
+// Regions. If there is none, it returns one OK finding. A dropped store counts only if the operator keeps
+// it. hasAllRegions reports whether PD knows all Regions and their leaders.
+func (r *resumer) checkStores(
+	ctx context.Context, sess *session.Session, snap *cluster.Snapshot, dropped []*cluster.Store,
+) (found []finding.Finding, hasAllRegions bool, err error) {
+	addProblem := func(variant, summary string, next advice.Advice, stores ...cluster.StoreID) {
+		found = append(found, finding.Finding{
+			Name:     riskMissingStores,
+			Result:   finding.Problem,
+			Summary:  summary,
+			Evidence: []string{"PD would replace the replicas that it misses"},
+			Next:     next,
+			Variant:  variant,
+			Concerns: stores,
+			Risk:     riskMissingStores,
+			Accepted: slices.Contains(r.opts.Risks, riskMissingStores),
+		})
+	}
+
+	stats, err := sess.PD.RegionStats(ctx)
+	if err == nil {
+		err = sess.PD.RegionGap(ctx)
+	}
+
+	if _, isGap := errors.AsType[*pdclient.RegionGapError](err); err != nil && !isGap {
+		return nil, false, err
+	}
+
+	stats = cmp.Or(stats, new(cluster.RegionStats))
+	gap := err != nil || stats.Regions == 0 // unreported Regions can have peers on any store
+
+	for _, s := range snap.Stores {
+		if isJoining := s.Unheard() && s.RegionCount == 0; isJoining || s.Gone() || s.Live(snap.ReadAt) {
+			continue
+		}
+
+		kept := slices.Contains(r.opts.Risks, riskDroppedStores) && !slices.Contains(r.opts.Offline, s.ID)
+		if !kept && slices.Contains(cluster.StoreIDs(dropped), s.ID) {
+			continue
+		}
+
+		next := advice.New("start it; if it was removed after the backup, remove it again with %v",
+			advice.ForceRemove.On(sess.Flags, s.ID))
+		if !gap && stats.PeerCount[s.ID] == 0 {
+			next = advice.New("no Region has a peer there, so do not start it: %v", advice.ScaleIn.On(sess.Flags, s.ID))
+		}
+
+		addProblem("silent", fmt.Sprint("no heartbeats from store ", s.ID), next, s.ID)
+	}
+
+	for _, n := range sess.UnregisteredNodes(snap) {
+		addProblem("unknown-node:"+n.Name(), n.Name()+" is not known to PD", advice.Text(sess.RestartAdvice(&n)))
+	}
+
+	for _, g := range operators.GoneStores(stats, snap.Stores) {
+		if g.State == operators.StateUnknown {
+			addProblem("unknown-store", fmt.Sprintf("Regions have peers on store %d, which PD does not know", g.ID),
+				advice.New(`restart it, one store at a time. If it ends with "duplicated store address", `+
+					"PD has an older store at its address: remove that one with %v",
+					advice.ForceRemove.On(sess.Flags).WithNodes("ID")), g.ID)
+		}
+	}
+
+	const retry = "start the missing stores, and run this again"
+
+	switch {
+	case gap:
+		addProblem("unreported-regions", "PD has not received heartbeats of all Regions yet", advice.Text(retry))
+
+	case stats.Leaders() < stats.Regions:
+		addProblem("no-leader", "some Regions have no leader", advice.Text(retry))
+
+	case len(found) == 0:
+		summary := fmt.Sprintf("all stores are back, and PD knows all %d Regions", stats.Regions)
+		found = append(found, finding.Finding{
+			Name:    "stores-back",
+			Result:  finding.OK,
+			Summary: summary,
+		})
+	}
+
+	return found, !gap && stats.Leaders() >= stats.Regions, nil
+}
