@@ -120,3 +120,23 @@ func TestOrphansApplyAsksTheStoresAgain(t *testing.T) {
 		t.Errorf("exit %d: %s", code, said)
 	}
 }
+
+// TiKV before 8.5.5 does not report partitions, so a voter counts only if it receives Raft messages.
+func TestOrphansApplyNeedsReachableVoters(t *testing.T) {
+	t.Parallel()
+	pd := orphanedPD(t, 1)
+
+	for _, id := range []cluster.StoreID{1, 2, 3} {
+		pd.EditStore(id, func(s *cluster.Store) { s.Version, s.StatusAddress = "8.1.2", "127.0.0.1:1" })
+	}
+
+	args := []string{"orphans", "apply", "-u", pd.URLs()[0], "--dry-run"}
+	if stdout, stderr, code := ebb(t, args...); code != ExitNo {
+		t.Errorf("exit %d, want a refusal: %s%s", code, stdout, stderr)
+	}
+
+	stdout, stderr, code := ebb(t, append(args, "--accept-risk=network")...)
+	if code != ExitDone || !strings.Contains(stdout, "Remove 1 orphan peer") {
+		t.Errorf("exit %d, want a plan with the risk accepted: %s%s", code, stdout, stderr)
+	}
+}

@@ -263,6 +263,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"a person can log in | --dry-run | 5 | systemctl start pd-2379.service # write": func(c *lostPDs) { c.down = "3" },
 		"it is lost | --dry-run --accept-risk missing-pds | 0 | replace 127.7.":         func(c *lostPDs) { c.down = "3" },
 
+		"only its PD answers | --yes --accept-risk missing-pds | 5 | repair the login": func(c *lostPDs) {
+			c.pd("2379", emptyPD, 1)
+			c.down = "1"
+		},
 		"one has a PD that was started empty | --dry-run | 0 | start PD empty": func(c *lostPDs) {
 			c.data("2", "/pd/5/raft\x10 "+lostRoot+"raft/s/1\x10")
 		},
@@ -324,6 +328,10 @@ func TestPDRestoreEvidence(t *testing.T) {
 					c.Error("PD does not have the backup, and nothing else")
 				}
 			})
+		},
+		"their clock is behind | --yes | 5 | the clocks of PD and of this machine differ": func(c *lostPDs) {
+			c.pd("12379", emptyPD, 3).Advance(-time.Hour)
+			c.down = "1"
 		},
 		"a person goes on | --yes | 0 | the next one. # stop PD again": func(c *lostPDs) {
 			c.pd("12379", emptyPD, 3)

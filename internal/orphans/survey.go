@@ -24,7 +24,8 @@ import (
 type Options struct {
 	// Stores, if not empty, limits the survey to the peers on these stores.
 	Stores []cluster.StoreID
-	// SkipNetworkCheck omits the check that the voters of a Region can reach each other.
+	// SkipNetworkCheck omits the probe of the status ports that shows whether the voters reach each other.
+	// A partition that the stores report to PD still counts.
 	SkipNetworkCheck bool
 }
 
