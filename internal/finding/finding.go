@@ -105,6 +105,9 @@ func (k Key) Covers(other Key) bool {
 	return k.Kind == other.Kind && !slices.ContainsFunc(other.Stores, isNew)
 }
 
+// IsWarning reports whether the finding is a warning or an accepted risk.
+func (f *Finding) IsWarning() bool { return f.Result == Warning || f.Accepted }
+
 // Blocks reports whether the finding stops a change.
 func (f *Finding) Blocks() bool { return f.Result == Problem && !f.Accepted }
 

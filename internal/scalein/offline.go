@@ -70,6 +70,12 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
+	if o.OneByOne && len(leaving) > 1 && c.Plan.Err() == nil {
+		if err := o.addWarningsOfNext(ctx, p, c.Plan, leaving); err != nil {
+			return err
+		}
+	}
+
 	c.Confirmation = o.confirmation(c.Plan, leaving)
 	c.Confirmation.Spec = o.spec(all)
 
@@ -86,6 +92,30 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 	p.Stores = leaving
 
 	return applyOffline(ctx, p, c)
+}
+
+// addWarningsOfNext adds to the plan of a queue the warnings that its next store has when it is checked
+// alone, as it will be. The other queued stores then count as staying, so the checks can find something
+// else, and a warning that no plan shows could never be approved.
+func (o *operation) addWarningsOfNext(ctx context.Context, p *reconcile.Pass, plan *change.Plan, queue reconcile.Stores) error {
+	queued := queue.Where(reconcile.Store.IsUp)
+	if len(queued) == 0 {
+		return nil
+	}
+
+	next, err := o.planOffline(ctx, p, queued[:1], o.spec(queue), false)
+	if err != nil {
+		return err
+	}
+
+	for _, f := range next.Plan.Findings {
+		isShown := func(other finding.Finding) bool { return other.IsWarning() && other.Key().Covers(f.Key()) }
+		if f.IsWarning() && !f.SpeedOnly && !slices.ContainsFunc(plan.Findings, isShown) {
+			plan.Findings = append(plan.Findings, f)
+		}
+	}
+
+	return nil
 }
 
 // spec returns what the options ask for.
