@@ -146,6 +146,11 @@ func (s *StoreSpec) Key() string {
 	return s.ID.String()
 }
 
+// HasName reports whether name is the ID, the node or the host of the store.
+func (s *StoreSpec) HasName(name string) bool {
+	return s.Key() == name || s.Node != "" && (s.Node == name || cluster.HostOf(s.Node) == name)
+}
+
 // CoversPath reports whether a path on the host with an SSH address is, or lies in, an approved directory.
 func (s *StoreSpec) CoversPath(host, path string) bool {
 	return host == s.Host && slices.ContainsFunc(s.Deletions, func(dir string) bool {
@@ -263,12 +268,14 @@ func (s *Spec) Covers(other *Spec) bool {
 	return encode(&common) == encode(new(other.Clone()))
 }
 
-// Digest identifies what a job approves: 32 hexadecimal digits of a SHA-256 sum. Cancellations only
-// narrow a job, and do not change it.
+// Digest identifies what a job approves: 32 hexadecimal digits of a SHA-256 sum. It changes when a store
+// is cancelled or added back, because the plan that is reviewed with it leaves out the cancelled stores.
 func (j *Job) Digest() string {
 	spec := j.Spec.Clone()
 	for i := range spec.Stores {
-		spec.Stores[i].Cancelled = nil
+		if s := &spec.Stores[i]; s.Cancelled != nil {
+			s.Cancelled = &Cancellation{StopsQueue: s.Cancelled.StopsQueue}
+		}
 	}
 
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s", j.ClusterID, j.ID, j.Operation, encode(&spec)))

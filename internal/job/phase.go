@@ -57,7 +57,7 @@ type Observation struct {
 
 // Phase returns the phase of a store of a job.
 func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
-	if verified := j.Status.Stores[s.Key()].Phase; verified >= s.Target {
+	if verified := j.Status.Stores[s.Key()].Phase; verified >= s.Target && !o.contradicts(s, verified) {
 		return verified
 	}
 
@@ -73,6 +73,24 @@ func (o *Observation) Phase(j *Job, s *StoreSpec) Phase {
 	return Pending
 }
 
+// contradicts reports whether the cluster shows that a store has not reached the phase in its status,
+// which anyone can write. An Offline store can be set Up again, so nothing contradicts that phase.
+func (o *Observation) contradicts(s *StoreSpec, phase Phase) bool {
+	store := o.Stores[s.ID]
+	if phase < Tombstone || store == nil {
+		return false
+	}
+
+	_, recorded := o.Hosts[s.Key()]
+
+	return !store.Gone() || phase == Removed && !recorded && o.isListed(s)
+}
+
+// isListed reports whether the topology is known, and has the node of a store.
+func (o *Observation) isListed(s *StoreSpec) bool {
+	return o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.hasSuccessor(s)
+}
+
 // isRemoved reports whether nothing is left to do for a store, whoever has removed it.
 func (o *Observation) isRemoved(s *StoreSpec) bool {
 	store := o.Stores[s.ID]
@@ -81,7 +99,7 @@ func (o *Observation) isRemoved(s *StoreSpec) bool {
 	}
 
 	host, recorded := o.Hosts[s.Key()]
-	listed := o.Topology != nil && o.Topology.Instance(s.Node) != nil && !o.hasSuccessor(s)
+	listed := o.isListed(s)
 
 	if recorded {
 		return !listed && (host.Clean || host.Destroyed)

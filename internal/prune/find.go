@@ -99,8 +99,7 @@ func FindUnremoved(ctx context.Context, sess *session.Session, jobs *reconcile.J
 func findInJobs(jobs *reconcile.Jobs, name string) *job.StoreSpec {
 	for _, j := range slices.Backward(jobs.All) {
 		for i, s := range j.Spec.Stores {
-			named := s.Key() == name || s.Node == name || s.Node != "" && cluster.HostOf(s.Node) == name
-			if named && s.Target == job.Removed && s.Cancelled == nil {
+			if s.HasName(name) && s.Target == job.Removed && s.Cancelled == nil {
 				return &j.Spec.Stores[i]
 			}
 		}
