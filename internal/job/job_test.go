@@ -104,19 +104,24 @@ func TestApprovalIsForOneJob(t *testing.T) {
 	}
 }
 
-func TestDigestIgnoresProgressAndCancellations(t *testing.T) {
+func TestDigestCoversCancellationsButNotProgress(t *testing.T) {
 	j := newJob()
 	before := j.Digest()
 
 	j.SetStatus(&j.Spec.Stores[0], job.StoreStatus{Phase: job.Offline})
-	j.Spec.Stores[0].Cancelled = &job.Cancellation{Actor: "bob@ops"}
 
 	if after := j.Digest(); after != before {
-		t.Errorf("the digest changed from %s to %s", before, after)
+		t.Errorf("progress changed the digest from %s to %s", before, after)
 	}
 
-	if j.Spec.Stores[0].Cancelled == nil {
-		t.Error("Digest has lifted the cancellation")
+	j.Spec.Stores[0].Cancelled = &job.Cancellation{Actor: "bob@ops"}
+
+	if j.Digest() == before {
+		t.Error("a cancellation has not changed the digest")
+	}
+
+	if j.Spec.Stores[0].Cancelled.Actor == "" {
+		t.Error("Digest has changed the cancellation")
 	}
 }
 

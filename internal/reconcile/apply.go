@@ -192,7 +192,7 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 	}
 
 	for i := range findings {
-		if f := &findings[i]; isWarning(f) && !f.SpeedOnly && !spec.Accepts(f.Key()) {
+		if f := &findings[i]; f.IsWarning() && !f.SpeedOnly && !spec.Accepts(f.Key()) {
 			f.Result, f.Accepted, f.Risk = finding.Problem, false, ""
 			f.Evidence, f.Next = []string{"the approved plan did not have this warning"}, next
 		}
@@ -200,8 +200,6 @@ func (p *Pass) RejectNewWarnings(findings []finding.Finding) []finding.Finding {
 
 	return findings
 }
-
-func isWarning(f *finding.Finding) bool { return f.Result == finding.Warning || f.Accepted }
 
 // admitStep holds the lock if the step needs it, and compares the step with the spec.
 func (p *Pass) admitStep(ctx context.Context, c *Change, lock *clusterLock, step *change.Step) error {

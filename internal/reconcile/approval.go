@@ -98,6 +98,12 @@ func (r *Reconciler) confirm(ctx context.Context, sess *session.Session, c *Conf
 func (r *Reconciler) extendApproval(ctx context.Context, sess *session.Session, c *Confirmation) error {
 	request, a := r.op.Job, &r.approval // no background task runs during a confirmation
 
+	if request != nil && a.job == nil {
+		if err := request.Jobs.saveCancellations(ctx, sess); err != nil {
+			return err
+		}
+	}
+
 	if request != nil && request.Preapproved {
 		if a.job == nil {
 			r.jobs, a.job, a.spec = storageOf(sess), request.Previous, request.Previous.Spec.Clone()
@@ -141,7 +147,7 @@ func (r *Reconciler) confirmedSpec(c *Confirmation) job.Spec {
 	}
 
 	for i := range c.Plan.Findings {
-		if f := &c.Plan.Findings[i]; isWarning(f) && !spec.Accepts(f.Key()) {
+		if f := &c.Plan.Findings[i]; f.IsWarning() && !spec.Accepts(f.Key()) {
 			spec.AcceptedWarnings = append(spec.AcceptedWarnings, f.Key())
 		}
 	}
@@ -331,7 +337,10 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 
 		case s.Phase == job.Offline: // it is watched until it is Up again, or Tombstone after all
 			s.cancelled = true
-			r.stopQueueLocked()
+
+			if r.stopQueueLocked() {
+				r.halted = cmp.Or(r.halted, r.cancelledError(stored, entry))
+			}
 
 		case s.Phase == job.Pending && !entry.Cancelled.StopsQueue && r.op.Name == decommission.VerbScaleIn:
 			s.cancelled, s.dropped = true, true

@@ -23,6 +23,14 @@ type Jobs struct {
 	// Invalid are the keys of the jobs that could not be read.
 	Invalid []string
 	job.Observation
+
+	// unsaved are the stores that another tool has set Up again, and whose jobs in PD do not say so.
+	unsaved []observedCancellation
+}
+
+type observedCancellation struct {
+	jobID string
+	entry job.StoreSpec
 }
 
 // LoadJobs reads the jobs of the cluster of a session that has a snapshot.
@@ -60,7 +68,10 @@ func LoadJobs(ctx context.Context, sess *session.Session) (*Jobs, error) {
 
 	for _, j := range all {
 		for i := range j.Spec.Stores {
-			j.Spec.Stores[i].Cancelled = jobs.Cancellation(j, &j.Spec.Stores[i])
+			if s := &j.Spec.Stores[i]; s.Cancelled == nil && jobs.Cancellation(j, s) != nil {
+				s.Cancelled = jobs.Cancellation(j, s)
+				jobs.unsaved = append(jobs.unsaved, observedCancellation{j.ID, *s})
+			}
 		}
 	}
 
@@ -71,6 +82,31 @@ func (j *Jobs) hasUnrecordedCancellation(one *job.Job) bool {
 	return slices.ContainsFunc(one.Spec.Stores, func(s job.StoreSpec) bool {
 		return s.Cancelled == nil && j.Cancellation(one, &s) != nil
 	})
+}
+
+// saveCancellations stores the cancellations by other tools in their jobs. They can only be observed
+// while the store is Up, so a later scale-in would otherwise revive the approval of the earlier one.
+func (j *Jobs) saveCancellations(ctx context.Context, sess *session.Session) error {
+	for _, c := range j.unsaved {
+		err := storageOf(sess).Update(ctx, c.jobID, func(stored *job.Job) {
+			entry := stored.Spec.Store(c.entry.ID, c.entry.Node)
+			if entry == nil || entry.Cancelled != nil {
+				return
+			}
+
+			// Another status is from a new approval, which has lifted the cancellation.
+			if status := stored.Status.Stores[entry.Key()]; status.Phase >= job.Offline && status.Since.Equal(c.entry.Cancelled.Time) {
+				entry.Cancelled = c.entry.Cancelled
+			}
+		})
+		if err != nil && !isJobLost(err) {
+			return err
+		}
+	}
+
+	j.unsaved = nil
+
+	return nil
 }
 
 func storageOf(sess *session.Session) job.Storage {
@@ -96,7 +132,7 @@ func Selector(names []string) string {
 // the operation that has the same selector, or whose stores the command names in another way.
 func (j *Jobs) Previous(operation, selector string, nodes []topology.Node) *job.Job {
 	for _, one := range slices.Backward(j.Unfinished()) {
-		if one.Operation == operation && (selector != "" && one.Selector == selector || hasSameStores(one, nodes)) {
+		if one.Operation == operation && (selector != "" && one.Selector == selector || hasSameStores(one, selector, nodes)) {
 			return one
 		}
 	}
@@ -104,9 +140,24 @@ func (j *Jobs) Previous(operation, selector string, nodes []topology.Node) *job.
 	return nil
 }
 
-func hasSameStores(j *job.Job, nodes []topology.Node) bool {
-	return len(nodes) == len(j.Spec.Stores) &&
-		!slices.ContainsFunc(nodes, func(n topology.Node) bool { return EntryOf(&j.Spec, n) == nil })
+// hasSameStores reports whether a command names the stores of a job. A store that was removed is not among
+// the nodes of the command, so only the selector can name it.
+func hasSameStores(one *job.Job, selector string, nodes []topology.Node) bool {
+	names := strings.Split(selector, ",")
+	entries := lists.Map(nodes, func(n topology.Node) *job.StoreSpec { return EntryOf(&one.Spec, n) })
+
+	for i := range one.Spec.Stores {
+		if s := &one.Spec.Stores[i]; !slices.Contains(entries, s) && !slices.ContainsFunc(names, s.HasName) {
+			return false
+		}
+	}
+
+	return !slices.Contains(entries, nil)
+}
+
+// isFinished reports whether a store of a job has reached its target without being cancelled.
+func (j *Jobs) isFinished(one *job.Job, s *job.StoreSpec) bool {
+	return s.Cancelled == nil && j.Phase(one, s) >= s.Target
 }
 
 // EntryOf returns the entry for a node in a spec, or nil.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/session"
 	"ebb/topology"
@@ -376,9 +377,17 @@ func (r *Reconciler) resolve(sess *session.Session, stores Stores) (resolved Sto
 	nodes := sess.Match(sess.Snap).All()
 
 	r.update(stores, func(s *Store) {
-		if err := s.resolve(sess, nodes, r.op.Target); err != nil {
+		wasLeaving := s.Node.Store != nil && s.Node.Store.Leaving()
+
+		switch err := s.resolve(sess, nodes, r.op.Target); {
+		case err != nil:
 			r.failLocked(s, err)
-		} else {
+
+		case wasLeaving && s.IsUp() && s.Phase == job.Pending && r.op.Target >= job.Offline: // no monitor watches it yet
+			s.Phase = job.Offline
+			r.haltLocked(s, failure.Cancelled.Wrap(fmt.Errorf("%s is Up again: its scale-in was cancelled", s), ""))
+
+		default:
 			resolved = append(resolved, *s)
 		}
 	})

@@ -34,7 +34,11 @@ func (r *Reconciler) PrepareResume(ctx context.Context, id, digest string) (*Job
 
 	r.config.Frontend.Report(Resuming{j})
 
-	request := &JobRequest{Jobs: jobs, Previous: j, Preapproved: !r.config.Interactive}
+	// The approval of finished stores is not verified, and their targets can be those of an earlier run.
+	rest := *j
+	rest.Spec.Stores = lists.Without(j.Spec.Stores, func(s job.StoreSpec) bool { return jobs.isFinished(j, &s) })
+
+	request := &JobRequest{Jobs: jobs, Previous: &rest, Preapproved: !r.config.Interactive}
 
 	if digest != "" || request.Preapproved && !r.config.DryRun {
 		if err := r.verifyApproval(jobs, j, digest); err != nil {

@@ -88,7 +88,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	// A command that stops earlier must not take away from a job that another process is running.
-	if previous != nil && previous.Spec.Target() <= opts.Target {
+	if previous != nil && (&job.Spec{Stores: jobs.Remaining(previous)}).Target() <= opts.Target {
 		request.Previous = previous
 	}
 
