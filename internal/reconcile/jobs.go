@@ -207,7 +207,12 @@ func (j *Jobs) RemainingNodes(sess *session.Session, one *job.Job) ([]topology.N
 			s.Node.Store = &cluster.Store{ID: entry.ID, Address: entry.Address}
 		}
 
-		if err := s.resolve(sess, all, entry.Target); err != nil {
+		err := s.resolve(sess, all, entry.Target)
+		if in := s.Node.Instance; err == nil && in != nil && entry.Node != "" && in.ID != entry.Node {
+			err = fmt.Errorf("store %d is node %s, but the approval is for %s", entry.ID, in.ID, entry.Node)
+		}
+
+		if err != nil {
 			return nil, failure.Refused.Wrap(fmt.Errorf("resume job %s: %w", one.ID, err), "run the original command again")
 		}
 
