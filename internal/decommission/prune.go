@@ -248,6 +248,11 @@ func (c *Cleaning) KeepsData() bool { return c.scope().KeepData }
 // IsInspected reports whether the plan has steps for the files on the host.
 func (c *Cleaning) IsInspected() bool { return c.seen != nil }
 
+// IsUnreachable reports whether the host did not respond, and was not declared destroyed.
+func (c *Cleaning) IsUnreachable() bool {
+	return c.silent && !c.prune.Destroyed && !c.prune.Removed.Of(c.id).Destroyed
+}
+
 // IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
 func (c *Cleaning) IsDeferred() bool { return c.seen == nil && c.isInTopology() && !c.prune.Destroyed }
 

@@ -181,6 +181,13 @@ func isReady(c *decommission.Cleaning) bool { return c.Postponed == nil }
 
 // finish advances the stores of a pass whose steps have succeeded.
 func (t *Teardown) finish(p *reconcile.Pass, prune *decommission.Prune) {
+	// For a node that has left the topology, the plan only records that its host is not clean.
+	for _, c := range lists.Where(prune.Cleanings, isReady) {
+		if t.Unattended && c.IsUnreachable() {
+			p.Postpone(fmt.Errorf("its host %s cannot be reached", c.Host), storesOf(c, p.Stores))
+		}
+	}
+
 	for _, s := range p.Stores {
 		if leftover := prune.Leftover(s.Node); leftover != "" {
 			p.Defer(leftover, reconcile.Stores{s})
