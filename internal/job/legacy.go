@@ -65,6 +65,10 @@ func (s *StoreSpec) CanBeIn(key string) bool {
 	return !strings.HasPrefix(key, legacyPrefix) || key == legacyPrefix+s.Key()
 }
 
+// CanKeepData reports whether an invalid key that [Storage.List] has returned can hold the choice to keep
+// the data of a store. Earlier versions did not store that choice.
+func CanKeepData(key string) bool { return !strings.HasPrefix(key, legacyPrefix) }
+
 func (s Storage) listLegacy(ctx context.Context) (jobs []*Job, invalid []string, err error) {
 	byCommand := make(map[string]*Job)
 

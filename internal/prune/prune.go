@@ -52,7 +52,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	// A person sees the plan, and whoever names a store means all of its directories.
-	t := &Teardown{Options: opts, Request: request, MayWiden: r.IsInteractive() || len(opts.Names) > 0}
+	t := &Teardown{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
 
 	err = t.run(ctx, r, nodes)
 	if err == nil && len(opts.Names) == 0 {
@@ -68,7 +68,7 @@ func Resume(
 ) error {
 	spec := &request.Previous.Spec
 	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
-	t := &Teardown{Options: opts, Request: request, MayWiden: r.IsInteractive()}
+	t := &Teardown{Options: opts, Request: request, Interactive: r.IsInteractive()}
 
 	return t.run(ctx, r, nodes)
 }

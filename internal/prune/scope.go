@@ -38,7 +38,13 @@ func (t *Teardown) proposedScope(s reconcile.Store) (decommission.Scope, error) 
 		}
 	}
 
-	if t.MayWiden {
+	if i := slices.IndexFunc(jobs.Invalid, job.CanKeepData); i >= 0 && !t.Interactive && !scope.KeepData {
+		return scope, failure.Inconclusive.Wrap(
+			fmt.Errorf("the invalid key %s can limit what may be deleted with %s", jobs.Invalid[i], s),
+			"confirm the plan at a terminal, or delete the key")
+	}
+
+	if t.Interactive || t.MayWiden {
 		return scope, nil
 	}
 

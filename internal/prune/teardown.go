@@ -24,6 +24,8 @@ type Teardown struct {
 	Options Options
 	// Request is that of the operation.
 	Request *reconcile.JobRequest
+	// Interactive is set if a person confirms the plan. It implies MayWiden.
+	Interactive bool
 	// MayWiden lets the plan list more directories than an earlier job has approved for a store.
 	MayWiden bool
 	// Unattended postpones each store that cannot be torn down now, instead of refusing all. One

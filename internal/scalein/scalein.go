@@ -163,7 +163,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 
 	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
 	o.teardown = &prune.Teardown{
-		Options: prune.Options{SSH: o.SSH}, Request: o.request, MayWiden: r.IsInteractive(), Unattended: true,
+		Options: prune.Options{SSH: o.SSH}, Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
 	}
 
 	started := r.Session().Env.Now()
