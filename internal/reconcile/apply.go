@@ -30,7 +30,7 @@ type Change struct {
 	Recheck func(context.Context) ([]finding.Finding, error)
 	// Replan, if set, returns the steps to run in place of those of Plan. It is called with the lock held.
 	// It is for an undo, which also has to cover what was done while it waited.
-	Replan func(context.Context) []change.Step
+	Replan func(context.Context) ([]change.Step, error)
 	// Irreversible saves PD's metadata first.
 	Irreversible bool
 	// Housekeeping is set for a change that needs no approval for its stores, such as the removal of a
@@ -104,7 +104,10 @@ func (p *Pass) runSteps(ctx context.Context, c *Change, lock *clusterLock) error
 	plan.BeforeGuard = func(step *change.Step) error { return p.admitStep(ctx, c, lock, step) }
 
 	if c.Replan != nil {
-		plan.Steps = c.Replan(ctx)
+		var err error
+		if plan.Steps, err = c.Replan(ctx); err != nil {
+			return err
+		}
 	}
 
 	begin := func(step *change.Step) error {
@@ -147,7 +150,7 @@ func (p *Pass) preflight(ctx context.Context, c *Change) error {
 		}
 	}
 
-	if c.Plan.Unmoved != nil {
+	if c.Plan.Unmoved != nil && c.Replan == nil {
 		if err := c.Plan.Unmoved(ctx); err != nil {
 			return err
 		}

@@ -88,15 +88,7 @@ func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, return
 		Plan:         plan,
 		Confirmation: &reconcile.Confirmation{Plan: plan, Question: question},
 		Housekeeping: true,
-		Replan: func(ctx context.Context) []change.Step {
-			fresh, err := replanCancel(ctx, p, returning)
-			if err != nil { // the stores go on losing Regions, so the first plan is better than none
-				sess.Env.Warnf("%v; run the command again to verify that everything was restored", err)
-				return plan.Steps
-			}
-
-			return fresh.Steps
-		},
+		Replan:       func(ctx context.Context) ([]change.Step, error) { return currentSteps(ctx, p, returning, plan) },
 	})
 	if err != nil {
 		return err
@@ -130,6 +122,25 @@ func planCancel(
 	return plan
 }
 
+// currentSteps returns the steps that cancel the scale-in now. confirmed is the plan that was shown.
+func currentSteps(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores, confirmed *change.Plan) ([]change.Step, error) {
+	fresh, err := replanCancel(ctx, p, returning)
+	if err != nil { // the stores keep losing Regions, so the first plan is better than none
+		p.Session.Env.Warnf("%v; run the command again to verify that everything was restored", err)
+		return confirmed.Steps, confirmed.Unmoved(ctx)
+	}
+
+	if fresh.Err() == nil {
+		return fresh.Steps, nil
+	}
+
+	if err := confirmed.Unmoved(ctx); err != nil { // it reports what has changed
+		return nil, err
+	}
+
+	return nil, &reconcile.StalePlanError{Err: fresh.Err()}
+}
+
 // replanCancel plans again on a new reading: a scale-in that held the lock can have made further steps.
 func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.Stores) (*change.Plan, error) {
 	sess := p.Session
@@ -158,9 +169,7 @@ func replanCancel(ctx context.Context, p *reconcile.Pass, returning reconcile.St
 		return nil, err
 	}
 
-	plan := planCancel(ctx, p, jobs, nodes, history)
-
-	return plan, plan.Err()
+	return planCancel(ctx, p, jobs, nodes, history), nil
 }
 
 // planJobEdits puts the steps that edit jobs first, so that no job takes a store offline again.
