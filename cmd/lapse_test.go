@@ -52,6 +52,8 @@ import (
 //	host N data DIR     has a store that was started on this data directory
 //	host N copy DIR     also has a copy of the data there
 //	host N cuts [TIME]  breaks the connection at the next deletion, which can take time
+//	host N then VERB    runs a verb as when does, during the next deletion
+//	host N login VERB   the same, at the next login
 //	host N fails TEXT   lets each command fail
 //	[!] deleted N [DIR] wants something to be deleted on a host
 var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
@@ -107,8 +109,10 @@ type lapseHost struct {
 	down   bool
 	hangs  time.Duration
 	misses int
-	// cut, if set, is called during the next deletion, before the connection breaks.
-	cut func()
+	// onDelete, if set, is called during the next deletion. Its error replaces the response.
+	onDelete func() error
+	// onLogin, if set, is called at the next login.
+	onLogin func()
 
 	// store is the latest one that has registered from the host.
 	store   ownershiptest.Store
@@ -154,11 +158,12 @@ func (s *script) newHost(id cluster.StoreID) *lapseHost {
 func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, error) {
 	out, err := h.recordingHost.Run(ctx, c)
 
-	if h.cut != nil && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
-		h.cut()
-		h.cut = nil
+	if event := h.onDelete; event != nil && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
+		h.onDelete = nil
 
-		return "", fmt.Errorf("%w: connection lost", sshexec.ErrOutcomeUnknown)
+		if err := event(); err != nil {
+			return "", err
+		}
 	}
 
 	return out, err
@@ -170,6 +175,11 @@ func (s *script) Host(_ context.Context, address string, _ bool) (decommission.H
 	name, _, _ := strings.Cut(address, ":")
 
 	h := s.hosts[name]
+	if h != nil && h.onLogin != nil {
+		h.onLogin()
+		h.onLogin = nil
+	}
+
 	if h != nil && h.misses > 0 {
 		h.misses--
 	} else if h != nil && !h.down {
@@ -370,7 +380,17 @@ func runHost(ts *testscript.TestScript, _ bool, args []string) {
 	case "copy":
 		h.copyDir = args[2]
 	case "cuts":
-		h.cut = func() { scriptOf(ts).pass(durationOf(ts, append(args, "0s")[2])) }
+		h.onDelete = func() error {
+			scriptOf(ts).pass(durationOf(ts, append(args, "0s")[2]))
+			return fmt.Errorf("%w: connection lost", sshexec.ErrOutcomeUnknown)
+		}
+	case "login":
+		h.onLogin = func() { scriptOf(ts).verbs[args[2]](ts, false, args[3:]) }
+	case "then":
+		h.onDelete = func() error {
+			scriptOf(ts).verbs[args[2]](ts, false, args[3:])
+			return nil
+		}
 	case "fails":
 		h.fails = &sshexec.ExitError{Host: name, Status: 1, Stderr: args[2]}
 	default:
