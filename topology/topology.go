@@ -84,43 +84,45 @@ const (
 // IsStore reports whether instances of the role are stores in PD.
 func (r Role) IsStore() bool { return r == RoleTiKV || r == RoleTiFlash }
 
-// Instance is one process of the cluster. The record in PD keeps it by the names of these fields.
+// Instance is one process of the cluster. Its JSON form is stored in PD's etcd, and must not change.
 type Instance struct {
 	// ID is the id in tiup, "host:port". The address of a TiFlash store in PD is another one.
-	ID   string `yaml:"-"`
-	Role Role   `yaml:"-"`
-	Unit string `yaml:"-"`
+	ID   string `json:"ID" yaml:"-"`
+	Role Role   `json:"Role" yaml:"-"`
+	Unit string `json:"Unit" yaml:"-"`
 
 	// Name is the member name of a PD, and PeerURL where the other members find it.
-	Name    string
-	PeerURL string `yaml:"advertise_peer_addr"`
+	Name    string `json:"Name"`
+	PeerURL string `json:"PeerURL" yaml:"advertise_peer_addr"`
 
-	Host       string // IPv6 without brackets
-	ManageHost string `yaml:"manage_host"` // for SSH
-	ListenHost string `yaml:"listen_host"`
-	SSHPort    int    `yaml:"ssh_port"`
-	Port       int    `yaml:"-"` // the one in the ID
-	Ports      []int  `yaml:"-"` // all, in tiup's order
+	Host       string `json:"Host"`                          // IPv6 without brackets
+	ManageHost string `json:"ManageHost" yaml:"manage_host"` // for SSH
+	ListenHost string `json:"ListenHost" yaml:"listen_host"`
+	SSHPort    int    `json:"SSHPort" yaml:"ssh_port"`
+	Port       int    `json:"Port" yaml:"-"`  // the one in the ID
+	Ports      []int  `json:"Ports" yaml:"-"` // all, in tiup's order
 
 	// The directories are absolute and clean. OtherDirs are only in the configuration of a store,
 	// such as raft-engine.dir of TiKV: tiup does not delete them.
-	DeployDir           string   `yaml:"deploy_dir"`
-	LogDir              string   `yaml:"log_dir"`
-	DataDirs, OtherDirs []string `yaml:"-"`
+	DeployDir string   `json:"DeployDir" yaml:"deploy_dir"`
+	LogDir    string   `json:"LogDir" yaml:"log_dir"`
+	DataDirs  []string `json:"DataDirs" yaml:"-"`
+	OtherDirs []string `json:"OtherDirs" yaml:"-"`
 
 	// StoreAddress is the address of a store in PD; "" for other roles.
-	StoreAddress string `yaml:"advertise_addr"`
+	StoreAddress string `json:"StoreAddress" yaml:"advertise_addr"`
 	// StatusAddress is that of the HTTP status server of a TiKV, TiFlash, TiDB or TiProxy.
-	StatusAddress string `yaml:"advertise_status_addr"`
+	StatusAddress string `json:"StatusAddress" yaml:"advertise_status_addr"`
 	// KnownAs is set by the caller where PD knows the store under another address.
 	KnownAs string `json:"-" yaml:"-"`
 	// HostLabel is the label "host" of a store.
 	HostLabel string `json:"-" yaml:"-"`
 
-	Offline        bool // tiup's mark that a scale-in has begun
-	IgnoreExporter bool `yaml:"ignore_exporter"`
-	OS, Arch       string
-	Line           int `yaml:"-"` // the first one in the file
+	Offline        bool   `json:"Offline"` // tiup's mark that a scale-in has begun
+	IgnoreExporter bool   `json:"IgnoreExporter" yaml:"ignore_exporter"`
+	OS             string `json:"OS"`
+	Arch           string `json:"Arch"`
+	Line           int    `json:"Line" yaml:"-"` // the first one in the file
 
 	at position
 }
