@@ -16,6 +16,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/internal/ui"
@@ -168,7 +169,7 @@ func (o *checkOptions) named(t *session.Session) ([]topology.Node, error) {
 			)
 		}
 
-		names = append(names, cluster.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))
+		names = append(names, humanize.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))
 	}
 
 	return t.FindStores(names)

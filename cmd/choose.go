@@ -109,7 +109,7 @@ func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 
 		return lists.Map([]string{
 			n.Name(), "store " + s.ID.String(), snap.Zone(s), s.StateName,
-			humanize.Counted(s.RegionCount, "Region"), cluster.FormatMiB(s.RegionSizeMiB), silent,
+			humanize.Counted(s.RegionCount, "Region"), humanize.FormatMiB(s.RegionSizeMiB), silent,
 		}, cell)
 	})
 

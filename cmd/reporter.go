@@ -19,6 +19,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/fence"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/pdrecover"
 	"ebb/internal/reconcile"
@@ -260,7 +261,7 @@ func (r *reporter) progress(p drain.Progress) {
 			r.line("%s", render.Headline(w))
 		}
 
-		waiting := "waiting until " + cluster.Agree(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
+		waiting := "waiting until " + humanize.Agree(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
 		if p.Changes {
 			waiting += "; " + r.env.resumeHint(p.Resume)
 		}

@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/klog/v2"
 
-	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 )
 
 // connect reads the kubeconfig; it sends nothing.
@@ -141,7 +141,7 @@ func find[T any](all []T, is func(T) bool) *T {
 
 // since says how long ago something was.
 func since(t metav1.Time) string {
-	return cluster.FormatDuration(max(time.Since(t.Time), 0).Round(time.Second))
+	return humanize.FormatDuration(max(time.Since(t.Time), 0).Round(time.Second))
 }
 
 // operator is one generation of TiDB Operator.

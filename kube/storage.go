@@ -13,7 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 )
 
@@ -70,7 +69,7 @@ func (c *contents) String() string {
 		return "no objects and no unfinished uploads"
 	}
 
-	text := humanize.Counted(c.objects, "object") + ", " + cluster.FormatBytes(c.bytes)
+	text := humanize.Counted(c.objects, "object") + ", " + humanize.FormatBytes(c.bytes)
 	if c.more {
 		text = "more than " + text
 	}

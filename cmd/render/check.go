@@ -27,7 +27,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 
 	o.Blank()
 
-	these := cluster.Word(len(r.Stores), "this store", "these stores")
+	these := humanize.Word(len(r.Stores), "this store", "these stores")
 
 	switch l := r.Loss.Losses; {
 	case r.Loss.Answer == cluster.No && l.Err == nil:

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
 )
@@ -59,8 +59,8 @@ func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
 	footer := fmt.Sprintf("PD %s, %s. %s, %s",
 		cmp.Or(r.PDVersion, "-"),
 		r.ReadAt.UTC().Format("15:04:05 UTC"),
-		cluster.Plural(len(r.Causes)-notes, "cause"),
-		cluster.Plural(notes, "note"))
+		humanize.Plural(len(r.Causes)-notes, "cause"),
+		humanize.Plural(notes, "note"))
 
 	if !all {
 		footer += " (all: --rules)"
@@ -107,9 +107,9 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 			text := fmt.Sprintf("%s, %s: %s, %s, %s left",
 				s.Address,
 				s.State,
-				cluster.Plural(s.Regions, "Region"),
-				cluster.Plural(s.Leaders, "leader"),
-				cluster.FormatMiB(s.SizeMiB))
+				humanize.Plural(s.Regions, "Region"),
+				humanize.Plural(s.Leaders, "leader"),
+				humanize.FormatMiB(s.SizeMiB))
 
 			o.Hang(fmt.Sprintf("Store %d   ", s.ID), text)
 		}
@@ -117,7 +117,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 
 	if len(r.Stores) > mostListed {
 		o.Hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores",
-			regions, cluster.FormatMiB(mib), len(r.Stores)))
+			regions, humanize.FormatMiB(mib), len(r.Stores)))
 	}
 }
 

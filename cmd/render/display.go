@@ -390,7 +390,7 @@ func (d *Display) writeBriefly(o *ui.Output, room int) {
 			first = "All"
 		}
 
-		are := cluster.Agree(len(nodes), "node", "is", "are")
+		are := humanize.Agree(len(nodes), "node", "is", "are")
 		o.Printf("%s %s %s (--wide lists them)\n", first, are, ui.Clean(status(nodes[0])))
 	}
 }
@@ -431,7 +431,7 @@ func nodeRow(n DisplayNode) []ui.Cell {
 		ui.Figure("Store", 0, s.ID.String()),
 		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
 		ui.Figure("Regions", 2, humanize.Count(s.Regions)),
-		ui.Figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
+		ui.Figure("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
 		ui.Figure("Disk", 1, percent(s.DiskUsed)),
 		heartbeat,
 		ui.Text("Zone", 1, s.Zone).Optional(),

@@ -19,7 +19,7 @@ import (
 
 // printScaleIn prints the outlook of a scale-in, and what its confirmation starts.
 func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	are := cluster.Word(len(plan.Stores), "store is", "stores are")
+	are := humanize.Word(len(plan.Stores), "store is", "stores are")
 
 	printOutlook(o, plan.Stores, plan.Outlook, plan.View,
 		"until the "+are+" Tombstone:",
@@ -65,7 +65,7 @@ func printOutlook(
 	} else {
 		regions := humanize.Counted(ahead.Regions, "Region")
 
-		printFact(o, "Data", regions+", "+cluster.FormatMiB(ahead.MiB))
+		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
 		printFact(o, "Duration", duration(ahead, view.Speed != "")...)
 	}
 
@@ -129,8 +129,8 @@ func duration(o *placement.Outlook, tuned bool) []string {
 		return []string{most, own.Basis}
 	}
 
-	if _, unit := cluster.RoundEstimate(own.TimeLeft); unit != "" { // both are in minutes
-		least, _ = cluster.RoundEstimate(best)
+	if _, unit := humanize.RoundEstimate(own.TimeLeft); unit != "" { // both are in minutes
+		least, _ = humanize.RoundEstimate(best)
 	}
 
 	between := "between " + least + " and " + most
@@ -143,7 +143,7 @@ func duration(o *placement.Outlook, tuned bool) []string {
 
 // estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
 func estimate(d time.Duration) string {
-	amount, unit := cluster.RoundEstimate(d)
+	amount, unit := humanize.RoundEstimate(d)
 
 	return amount + unit
 }
@@ -157,7 +157,7 @@ func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentence
 		if n := e.After.Count; n == 0 {
 			safe = append(safe, e.Of)
 		} else if n <= e.Today.Count {
-			stop := cluster.Word(n, "Region stops", "Regions stop")
+			stop := humanize.Word(n, "Region stops", "Regions stop")
 			sentences = append(sentences,
 				fmt.Sprintf("if one %s fails, up to %d moved %s, as today", e.Of, n, stop))
 		}

@@ -3,8 +3,8 @@ package render
 import (
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/pdhealth"
 	"ebb/internal/ui"
@@ -38,7 +38,7 @@ func memberRow(m pdhealth.Probe) []ui.Cell {
 	}
 
 	if m.Size > 0 {
-		size = cluster.FormatBytes(uint64(m.Size))
+		size = humanize.FormatBytes(uint64(m.Size))
 	}
 
 	return []ui.Cell{

@@ -99,7 +99,7 @@ func planned(stores []change.PlannedStore) string {
 
 // idsOf is the value of -N for stores.
 func idsOf(stores []change.PlannedStore) string {
-	return cluster.Join(change.IDsOf(stores), ",")
+	return humanize.Join(change.IDsOf(stores), ",")
 }
 
 // aboutTheStore takes the name of a store out of a sentence, for places that have named it already.

@@ -78,12 +78,12 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 		where := ""
 		if len(all.hosts) > 1 {
 			n := len(d.hosts)
-			where = "on " + cluster.Word(n, d.hosts[0], humanize.Counted(n, "host"))
+			where = "on " + humanize.Word(n, d.hosts[0], humanize.Counted(n, "host"))
 		}
 
 		rows = append(rows, []ui.Cell{
 			ui.Text("", 0, "  "+path),
-			ui.Figure("", 0, cluster.FormatBytes(d.bytes)),
+			ui.Figure("", 0, humanize.FormatBytes(d.bytes)),
 			ui.Text("", 0, where).Optional(),
 		})
 	}
@@ -164,10 +164,10 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 		parts = append(parts, humanize.Counted(len(r.units), "service")+" removed")
 	}
 
-	if dirs := cluster.Plural(len(r.dirs), "directory"); r.renames {
+	if dirs := humanize.Plural(len(r.dirs), "directory"); r.renames {
 		parts = append(parts, dirs+" renamed")
 	} else if r.dirs != nil {
-		parts = append(parts, dirs+" deleted ("+cluster.FormatBytes(r.bytes)+")")
+		parts = append(parts, dirs+" deleted ("+humanize.FormatBytes(r.bytes)+")")
 	}
 
 	result := change.Done

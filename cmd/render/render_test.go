@@ -16,6 +16,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
 	"ebb/topology"
@@ -238,7 +239,7 @@ func pruning(n int) *change.Plan {
 	}
 
 	p.Steps = append(p.Steps, change.Step{Kind: decommission.StepRemoveFromTopology, Nodes: make([]string, n)},
-		change.Step{Kind: decommission.StepRemoveTombstone, Object: cluster.Plural(n, "store") + " from PD"})
+		change.Step{Kind: decommission.StepRemoveTombstone, Object: humanize.Plural(n, "store") + " from PD"})
 
 	return p
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/report"
@@ -45,7 +44,7 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 		ui.Text("Address", 3, s.Address),
 		ui.Text("Outcome", 0, outcomeWords[s.Outcome]),
 		ui.Text("Began (UTC)", 1, reportClock(s.Began)),
-		ui.Figure("Took", 0, cluster.FormatDuration(s.LastSeen.Sub(s.Began))),
+		ui.Figure("Took", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
 		ui.Figure("Moved", 0, humanize.Count(s.Moved())),
 		ui.Figure("Writes took", 2, writes),
 	}
@@ -63,7 +62,7 @@ func stalls(s *report.ScaleIn) (lines []string) {
 			reportClock(stall.From),
 			s.StoreID,
 			humanize.Counted(stall.Regions, "Region"),
-			cluster.FormatDuration(stall.To.Sub(stall.From)))
+			humanize.FormatDuration(stall.To.Sub(stall.From)))
 
 		for _, c := range stall.Causes {
 			text += ". " + c.ID + ": " + c.Sentence

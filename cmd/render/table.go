@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
@@ -70,7 +69,7 @@ func percent(share float64) string {
 		return "-"
 	}
 
-	return cluster.Percent(share)
+	return humanize.Percent(share)
 }
 
 // statusStyle gives a status the colour that tiup gives it.

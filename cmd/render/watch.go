@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/humanize"
@@ -91,7 +90,7 @@ func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
 		ui.Text("State", 4, s.State).In(statusStyle(s.State)),
 		ui.Figure("Regions", 0, humanize.Count(s.Regions)),
 		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
-		ui.Figure("Size", 5, cluster.FormatMiB(s.RegionSizeMiB)),
+		ui.Figure("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
 		ui.Figure("Moved", 0, moved),
 		ui.Figure("Rate", 2, speed),
 		ui.Text("Note", 0, note).In(style).Optional(),
@@ -150,7 +149,7 @@ func StoreLine(s *decommission.StoreWatch) string {
 		s.ID, s.Address, s.State,
 		humanize.Counted(s.Regions, "Region"),
 		humanize.Counted(s.Leaders, "leader"),
-		cluster.FormatMiB(s.RegionSizeMiB))
+		humanize.FormatMiB(s.RegionSizeMiB))
 
 	if done := doneShare(s); done > 0 {
 		line += ", " + ui.Share(done) + " moved"
@@ -159,7 +158,7 @@ func StoreLine(s *decommission.StoreWatch) string {
 	if note, _ := watchNote(s); note != "" {
 		line += ", " + note
 	} else if s.Movement.TimeLeft > 0 {
-		line += ", " + cluster.FormatEstimate(s.Movement.TimeLeft) + " to go"
+		line += ", " + humanize.FormatEstimate(s.Movement.TimeLeft) + " to go"
 	}
 
 	return line

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/shellword"
 )
 
@@ -159,7 +160,7 @@ func HTML(file string) Option { return Option{"--html ", file, true} }
 
 // Offline returns the option with which pd resume takes stores offline again.
 func Offline(stores ...cluster.StoreID) Option {
-	return Option{"--offline ", cluster.Join(stores, ","), true}
+	return Option{"--offline ", humanize.Join(stores, ","), true}
 }
 
 // OnlyStore returns the option that limits orphans to the peers on one store.

@@ -13,6 +13,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
@@ -248,7 +249,7 @@ func (e *PartialError) Error() string {
 		}
 	}
 
-	text := fmt.Sprintf("%s: %d of %s made", e.Verb, done, cluster.Plural(all, "step"))
+	text := fmt.Sprintf("%s: %d of %s made", e.Verb, done, humanize.Plural(all, "step"))
 	for _, rest := range []struct {
 		count int
 		what  string

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"ebb/internal/humanize"
 )
 
 // Answer is yes, no or unknown. The zero value is CannotTell, so that a missing answer is
@@ -391,11 +393,11 @@ func (e *EarlyTombstone) Advice() string {
 func (e *EarlyTombstone) Sentence(s *Store) string {
 	if e.Recovered {
 		return fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s,
-			Agree(e.Regions, "Region", "still has", "still have"))
+			humanize.Agree(e.Regions, "Region", "still has", "still have"))
 	}
 
 	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s,
-		Agree(e.Regions, "Region", "still has", "still have"))
+		humanize.Agree(e.Regions, "Region", "still has", "still have"))
 
 	if e.Needed.Count > 0 {
 		text += fmt.Sprintf("; %d can have no live majority without it", e.Needed.Count)

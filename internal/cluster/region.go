@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ebb/internal/humanize"
 )
 
 // RegionID is the id of a region. 0 means "none".
@@ -123,7 +125,7 @@ func (c *RegionCount) Add(id RegionID) {
 
 // String lists the examples: "7, 9, ...".
 func (c RegionCount) String() string {
-	text := Join(c.Examples, ", ")
+	text := humanize.Join(c.Examples, ", ")
 	if c.Count > len(c.Examples) {
 		text += ", ..."
 	}

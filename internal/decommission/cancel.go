@@ -8,6 +8,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/record"
 	"ebb/internal/validate"
 )
@@ -106,7 +107,7 @@ func (c *checker) cancelState(s *cluster.Store, early cluster.EarlyTombstone, re
 		f.Result, f.Summary = finding.OK, s.String()+" is "+s.StateName+" already"
 	default:
 		f.Result, f.Summary = finding.OK, fmt.Sprintf("%s is Offline with %s left", s,
-			cluster.Plural(s.RegionCount, "Region"))
+			humanize.Plural(s.RegionCount, "Region"))
 	}
 
 	return f

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
@@ -233,7 +234,7 @@ func (c *checker) tolerance(report *diagnose.Report) []finding.Finding {
 		f.Result, f.Regions = finding.Warning, e.After.Examples
 		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(c.targets)
 		f.Summary = fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, more,
-			cluster.Word(more, "Region stops", "Regions stop"))
+			humanize.Word(more, "Region stops", "Regions stop"))
 
 		switch {
 		case e.Of != "host":
@@ -313,7 +314,7 @@ func (c *checker) adviseOnZones(f *finding.Finding, label string) {
 			f.Next = add
 		case c.snap.Has(rest[0], cluster.Full):
 			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
-				cluster.Percent(rest[0].DiskUsed(0)))
+				humanize.Percent(rest[0].DiskUsed(0)))
 			f.Next = advice.OneOf(advice.Text("free space on "+rest[0].String()), add)
 		default:
 			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)

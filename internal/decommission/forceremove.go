@@ -10,6 +10,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/record"
 )
 
@@ -203,7 +204,7 @@ func (f *Fencing) warnUnreplaced() {
 
 		if len(places) < r.Count && slices.ContainsFunc(f.plan.targets, r.Accepts) {
 			short = fmt.Sprintf("rule %s asks for %s, and %s could hold one",
-				r.Name(), cluster.Plural(r.Count, string(r.Role)), cluster.Plural(len(places), "live store"))
+				r.Name(), humanize.Plural(r.Count, string(r.Role)), humanize.Plural(len(places), "live store"))
 
 			break // more rules would say the same
 		}
@@ -286,7 +287,7 @@ func (f *Fencing) alternatives(l *Losses, pdctl string) []Alternative {
 
 	start := "one more live voter makes a majority; then scale in the other stores one at a time"
 	if needed := l.needed(others); len(needed) > 0 {
-		start += "; also dead: " + cluster.Join(needed, ", ")
+		start += "; also dead: " + humanize.Join(needed, ", ")
 	}
 
 	return []Alternative{
@@ -303,7 +304,7 @@ func (f *Fencing) alternatives(l *Losses, pdctl string) []Alternative {
 
 // unsafeRecovery is the last way out. Its costs are what PD's documentation says, in one sentence.
 func (f *Fencing) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative {
-	ids := cluster.Join(cluster.StoreIDs(dead), ",")
+	ids := humanize.Join(cluster.StoreIDs(dead), ",")
 
 	a := Alternative{
 		Title: "Online unsafe recovery",

@@ -17,6 +17,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
 	"ebb/internal/record"
@@ -342,7 +343,7 @@ func (s *Site) planForgetting(p *planBuilder, when string, list []*deployment) {
 	}
 
 	step.Text = fmt.Sprintf("%sremove %s from %s",
-		when, cluster.Plural(len(list), "node"), change.TopologyName(s.Topology))
+		when, humanize.Plural(len(list), "node"), change.TopologyName(s.Topology))
 
 	step.Do = func(ctx context.Context) (string, error) {
 		now := s.readStores(ctx)

@@ -16,6 +16,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 )
 
@@ -228,7 +229,7 @@ func (g *LossGroup) illustrate(f *finding.Finding) {
 			text += fmt.Sprintf(" of table %d", e.TableID)
 		}
 
-		text += fmt.Sprintf(": %d of %s left", v.Old.Live, cluster.Plural(v.Old.Voters, "voter"))
+		text += fmt.Sprintf(": %d of %s left", v.Old.Live, humanize.Plural(v.Old.Voters, "voter"))
 		if v.Joint {
 			text += fmt.Sprintf(" in the old half, %d of %d in the new one", v.New.Live, v.New.Voters)
 		}
@@ -284,7 +285,7 @@ func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
 		return list
 	}
 
-	regions, elect := cluster.Plural(l.Regions, "Region"), " or its leader"
+	regions, elect := humanize.Plural(l.Regions, "Region"), " or its leader"
 
 	for _, g := range l.Groups {
 		summary := fmt.Sprintf("%d of %s %s", g.Count, regions, lossTexts[g.Reason])
@@ -318,7 +319,7 @@ func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
 	if l.untold > 0 {
 		add(finding.Warning, "majority",
 			"this PD does not tell whether its leader has had a heartbeat of "+
-				cluster.Plural(l.untold, "Region")+" without a size: "+
+				humanize.Plural(l.untold, "Region")+" without a size: "+
 				"if not, a damaged replica elsewhere was not seen",
 			advice.Text("if PD's leader has just changed, wait a few minutes")).Variant = "unreported-regions"
 	}
@@ -335,7 +336,7 @@ func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
 
 	if g := &l.LastTiFlash; g.Count > 0 {
 		g.illustrate(add(finding.Warning, "tiflash",
-			cluster.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, "+
+			humanize.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, "+
 				"but queries that need TiFlash fail until PD has made another",
 			advice.Advice{}))
 	}
@@ -351,7 +352,7 @@ func (l *Losses) sudden(
 		advice.ScaleIn.On(clusterArgs, l.Stores...))
 	dead = l.needed(dead)
 	if len(dead) > 0 {
-		next = advice.Text("start " + cluster.Join(dead, ", ") + "; until then, do not switch off any other store")
+		next = advice.Text("start " + humanize.Join(dead, ", ") + "; until then, do not switch off any other store")
 	}
 
 	findings := l.findings(next)

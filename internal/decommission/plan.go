@@ -18,6 +18,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 )
 
 // PDClient is what is read of PD, and changed there. A nil error of a change means that PD accepted
@@ -407,7 +408,7 @@ func (p *planBuilder) planCancel(futile []diagnose.Futile) {
 			Regions: f.Regions,
 			Undo:    change.NoUndo,
 			Text: fmt.Sprintf("cancel %s for store %d and cannot finish; PD creates new ones",
-				cluster.Agree(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
+				humanize.Agree(len(f.Regions), "operator", "that waits", "that wait"), f.Store),
 			Do: func(ctx context.Context) (string, error) {
 				for _, id := range f.Regions {
 					if err := p.req.PD.CancelOperator(ctx, id); err != nil {
@@ -474,7 +475,7 @@ func (p *planBuilder) planMark(offline bool) {
 		Nodes: nodes,
 		Undo:  undo,
 		Done:  done,
-		Text:  verb + ": " + cluster.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Topology),
+		Text:  verb + ": " + humanize.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Topology),
 		Do:    func(context.Context) (string, error) { return p.req.Editor.MarkOffline(nodes, offline) },
 	})
 }

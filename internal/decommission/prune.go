@@ -16,6 +16,7 @@ import (
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
 	"ebb/internal/record"
@@ -516,7 +517,7 @@ func (p *Prune) stayListed(stores []*cluster.Store) string {
 		}
 	}
 
-	text := cluster.Word(len(stores),
+	text := humanize.Word(len(stores),
 		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
 		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
 
@@ -809,7 +810,7 @@ func (c *Cleaning) verifyStopped(ctx context.Context) error {
 
 func (c *Cleaning) planDir(dir topology.Directory) {
 	seen := c.seen.dirs[dir.Path]
-	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, c.login, dir.Path, cluster.FormatBytes(seen.bytes))
+	at := fmt.Sprintf("%s directory %s:%s (%s)", dir.Why, c.login, dir.Path, humanize.FormatBytes(seen.bytes))
 	s := change.Step{
 		Kind:  StepDelete,
 		Path:  dir.Path,

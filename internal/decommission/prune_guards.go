@@ -15,6 +15,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/ownership"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -88,7 +89,7 @@ func (p *Prune) settle(ctx context.Context) error {
 		}
 
 		p.Say(fmt.Sprintf("PD knows no leader of %s: waiting %s, in case PD's own leader is new",
-			cluster.Plural(n, "Region"), regionReports))
+			humanize.Plural(n, "Region"), regionReports))
 	}
 
 	return ctx.Err()
@@ -158,7 +159,7 @@ func (c *Cleaning) inUse(ctx context.Context, now *census) (summary string, next
 				return fmt.Sprintf(
 					"PD has no record of this node, and Regions have %s on store %d, "+
 						"which PD does not know either",
-					cluster.Plural(peers, "peer"), other), keep, nil
+					humanize.Plural(peers, "peer"), other), keep, nil
 			}
 		}
 
@@ -173,7 +174,7 @@ func (c *Cleaning) inUse(ctx context.Context, now *census) (summary string, next
 
 	case early.Regions > 0:
 		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
-			cluster.Agree(early.Regions, "Region", "still has", "still have"), c.id), keep, nil
+			humanize.Agree(early.Regions, "Region", "still has", "still have"), c.id), keep, nil
 
 	case now.PeerCount[c.id] > 0:
 		summary = "a Region has got a peer on " + c.String() + " during this check"
@@ -358,7 +359,7 @@ func (c *Cleaning) guardProcess(ctx context.Context, host Host) {
 			advice.Text("another store can run at this address: find out which"))
 	}
 
-	holds := cluster.Plural(s.Regions, "Region") + " and " + cluster.Plural(s.Leaders, "leader")
+	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
 
 	switch {
 	case s.Regions == 0 && s.Leaders == 0:

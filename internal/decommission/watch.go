@@ -8,6 +8,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 )
 
@@ -151,7 +152,7 @@ func (w *Watch) Update(ctx context.Context, pd PDClient, snap *cluster.Snapshot,
 		case s.Phase.Final():
 			continue
 		case s.Stands() && !before.Stands():
-			text := "is standing still with " + cluster.Plural(s.Regions, "Region")
+			text := "is standing still with " + humanize.Plural(s.Regions, "Region")
 			events = append(events, WatchEvent{EventStalled, now, s, text})
 		case before.Stands() && !s.Stands():
 			events = append(events, WatchEvent{EventMoving, now, s, "is moving Regions again"})
@@ -235,7 +236,7 @@ func (s *StoreWatch) turn(before *StoreWatch) (kind, text string) {
 		return string(s.Phase), "was removed from PD, and no Region has a peer on it"
 	case s.Phase == PhaseEarlyTombstone:
 		state := cmp.Or(s.State, "not known to PD")
-		return string(s.Phase), "is " + state + ", but still has peers of " + cluster.Plural(s.Regions, "Region")
+		return string(s.Phase), "is " + state + ", but still has peers of " + humanize.Plural(s.Regions, "Region")
 	case s.Phase == PhaseCameBack:
 		return string(s.Phase), "is " + s.State + " again"
 	case !before.seen:

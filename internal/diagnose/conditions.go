@@ -10,6 +10,7 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/shellword"
@@ -104,8 +105,8 @@ func (d *inquiry) load(s *cluster.Store) string {
 }
 
 func space(s *cluster.Store) string {
-	return "has " + cluster.FormatBytes(s.Available.Bytes) +
-		" available of " + cluster.FormatBytes(s.Capacity.Bytes)
+	return "has " + humanize.FormatBytes(s.Available.Bytes) +
+		" available of " + humanize.FormatBytes(s.Capacity.Bytes)
 }
 
 // invalidAddresses finds addresses that can be an attack on the programs that read them: PD takes
@@ -341,7 +342,7 @@ func (d *inquiry) replacing(dead storeList) string {
 	holds := d.Dead.on(dead.ids()...)
 	all := holds.regions().Count
 	stuck := holds.because(placement.NoTarget)
-	replicas := cluster.Plural(all, "replica")
+	replicas := humanize.Plural(all, "replica")
 
 	wait := d.untilDown(dead)
 
@@ -620,7 +621,7 @@ func oneMachine(d *inquiry) {
 
 	harm := "PD can put two replicas of a Region on " + worst.Host
 	if stops.Count > 0 {
-		harm = "if " + worst.Host + " fails, " + cluster.Agree(stops.Count, "Region", "stops", "stop")
+		harm = "if " + worst.Host + " fails, " + humanize.Agree(stops.Count, "Region", "stops", "stop")
 	}
 
 	labels := func(s *cluster.Store) string {
@@ -637,7 +638,7 @@ func oneMachine(d *inquiry) {
 	f.Regions, f.Concerns = stops.Examples, affected
 
 	if more := len(commands) - 1; more > 0 {
-		f.Summary += "; " + cluster.Agree(more, "more machine", "is", "are") + " like it"
+		f.Summary += "; " + humanize.Agree(more, "more machine", "is", "are") + " like it"
 	}
 }
 

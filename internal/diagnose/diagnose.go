@@ -16,6 +16,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/shellword"
@@ -325,7 +326,7 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 		return j.Result == undecided
 	}))
 
-	couldNot := cluster.Plural(blind, "check") + " could not run"
+	couldNot := humanize.Plural(blind, "check") + " could not run"
 
 	atRest := "no scale-in is running"
 	if len(d.planned) > 0 {
@@ -639,12 +640,12 @@ var twoForms = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
 
 // agree chooses in a text the forms that go with a number: "{is|are}".
 func agree(n int, text string) string {
-	return twoForms.ReplaceAllString(text, cluster.Word(n, "$1", "$2"))
+	return twoForms.ReplaceAllString(text, humanize.Word(n, "$1", "$2"))
 }
 
 // regions returns "1 Region" or "2 Regions".
 func regions(n int) string {
-	return cluster.Plural(n, "Region")
+	return humanize.Plural(n, "Region")
 }
 
 // command returns a command for this cluster and some stores.
@@ -735,7 +736,7 @@ func (l storeList) String() string {
 
 	switch n := len(l); {
 	case n <= 1:
-		return cluster.Join(l, "")
+		return humanize.Join(l, "")
 	case n > most:
 		return fmt.Sprintf("%d stores (%s, ...)", n, cluster.IDList(l[:most-1].ids()))
 	default:

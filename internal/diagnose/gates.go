@@ -15,6 +15,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 )
@@ -327,7 +328,7 @@ func replicaLimit(d *inquiry) {
 	// More operators help only where those that run get on.
 	case d.movement.State == Moving && d.saturated() && d.futile() == nil:
 		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
-			cluster.Plural(limit, "operator")).
+			humanize.Plural(limit, "operator")).
 			variant("saturated").
 			speedOnly()
 
@@ -379,7 +380,7 @@ func scheduleDenied(d *inquiry) {
 	default:
 		f = d.say(note,
 			"%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
-			cluster.Plural(len(d.DenyRules), "key range rule"))
+			humanize.Plural(len(d.DenyRules), "key range rule"))
 	}
 
 	remove := d.curl("DELETE", "config/region-label/rule/"+url.PathEscape(d.DenyRules[0]))
@@ -488,7 +489,7 @@ func orphanPeers(d *inquiry) {
 
 	if peers > 0 {
 		f = d.say(problem, "%s on %s that PD has no record of",
-			cluster.Plural(peers, "peer"), cluster.Plural(len(strangers), "store")).
+			humanize.Plural(peers, "peer"), humanize.Plural(len(strangers), "store")).
 			why("stats/region: peers on store %s", cluster.IDList(strangers))
 	} else {
 		f = d.ofRegions(problem, d.Orphaned,
@@ -668,7 +669,7 @@ func (d *inquiry) keepSubject() advice.Advice {
 func (d *inquiry) share(holds holdList) string {
 	switch n := holds.regions().Count; {
 	case d.isEveryRegion(holds):
-		return cluster.Word(n, "the only Region", "all "+regions(n))
+		return humanize.Word(n, "the only Region", "all "+regions(n))
 	case len(holds.on(d.Asked...)) < len(holds): // also on stores that are leaving already
 		return regions(n)
 	default:
@@ -731,7 +732,7 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	}
 
 	if h.Reason == placement.NoTarget {
-		asks := append([]string{cluster.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
+		asks := append([]string{humanize.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
 		f.why("config/rules: %s asks for %s", d.ruleName(h), strings.Join(asks, ", "))
 	}
 }
@@ -743,7 +744,7 @@ func (d *inquiry) waitForOthers(h placement.Hold) string {
 		return ""
 	}
 
-	return "wait " + cluster.FormatDuration(d.untilDown(dead)) +
+	return "wait " + humanize.FormatDuration(d.untilDown(dead)) +
 		": PD then takes other stores (max-store-down-time)"
 }
 
@@ -766,7 +767,7 @@ func (d *inquiry) shortage(f *draft, holds holdList) string {
 	f.advise(d.revive(d.staying.of(engine).that(d.silent))...).
 		advise(d.staysInstead(h, n)...)
 
-	f.do(d.another(h, 1, false) + cluster.Word(n, "", " (each one counts)"))
+	f.do(d.another(h, 1, false) + humanize.Word(n, "", " (each one counts)"))
 
 	if d.blame(h) == "several-leaving" {
 		leaving := len(d.all.of(engine).without(d.staying).without(d.all.that((*cluster.Store).Gone)))
@@ -795,7 +796,7 @@ func mostMissing(holds holdList) int {
 
 // missing returns "2 TiKV stores are missing".
 func (d *inquiry) missing(holds holdList) string {
-	return cluster.Agree(mostMissing(holds),
+	return humanize.Agree(mostMissing(holds),
 		d.engineFor(holds[0]).Name()+" store", "is", "are") + " missing"
 }
 
@@ -940,7 +941,7 @@ func (d *inquiry) alterTables(f *draft, holds holdList) string {
 	}
 
 	return fmt.Sprintf("%s has %s, and %s would be left",
-		d.tableName(h), cluster.Plural(replicas, "TiFlash replica"), cluster.Plural(places, "TiFlash store"))
+		d.tableName(h), humanize.Plural(replicas, "TiFlash replica"), humanize.Plural(places, "TiFlash store"))
 }
 
 // defaultRule has max-replicas for its count.
@@ -1059,7 +1060,7 @@ func (d *inquiry) room() {
 
 	stores := d.stores(o.Full.Stores...)
 	excess := o.Full.Need - o.Full.Have
-	need := cluster.FormatBytes(uint64(o.Full.Need))
+	need := humanize.FormatBytes(uint64(o.Full.Need))
 
 	var f *draft
 
@@ -1067,7 +1068,7 @@ func (d *inquiry) room() {
 	case o.Room == cluster.No && stores != nil:
 		f = d.ofStores(problem, stores, space,
 			"not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
-			need, cluster.FormatBytes(uint64(max(0, o.Full.Have)))).
+			need, humanize.FormatBytes(uint64(max(0, o.Full.Have)))).
 			variant("does-not-fit")
 
 	case o.Room == cluster.CannotTell && stores != nil:
@@ -1085,7 +1086,7 @@ func (d *inquiry) room() {
 		f = d.ofStores(warning, stores, space,
 			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, "+
 				"and its loss can then lose data",
-			cluster.FormatBytes(uint64(o.Misplaced))).
+			humanize.FormatBytes(uint64(o.Misplaced))).
 			variant("replicas-share-location")
 
 	default:
@@ -1197,7 +1198,7 @@ func refusedByPD(d *inquiry) {
 	}
 
 	f := d.say(problem, "PD %s refuses: %s would be Up, and max-replicas is %d",
-		d.PDVersion, cluster.Plural(replicas-missing, "store"), replicas).
+		d.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
 		why("config/replicate: max-replicas is %d", replicas).
 		do(addStores(missing, cluster.TiKV), d.fewerReplicas(missing))
 
@@ -1279,7 +1280,7 @@ func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitTyp
 		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
 	}
 
-	return "for id in " + cluster.Join(stores.ids(), " ") + "; do " +
+	return "for id in " + humanize.Join(stores.ids(), " ") + "; do " +
 		d.pdctl("store limit $id %.0f %s; done", rate, kind)
 }
 
@@ -1378,7 +1379,7 @@ func pdRestarted(d *inquiry) {
 
 	f := d.say(warning,
 		"the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
-		cluster.FormatDuration(max(d.ReadAt.Sub(d.PDStarted), 0))).
+		humanize.FormatDuration(max(d.ReadAt.Sub(d.PDStarted), 0))).
 		speedOnly().
 		why("status: start_timestamp %s", d.PDStarted.UTC().Format("15:04:05Z")).
 		do("wait, and look again")
@@ -1529,12 +1530,12 @@ func (d *inquiry) slowOperators(all []Wait) {
 
 	say := func(text string) *draft {
 		f := d.ofRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
-			cluster.Agree(len(all), "operator", "does", "do"))
+			humanize.Agree(len(all), "operator", "does", "do"))
 
 		f.Stores, f.Blocked = store.ids(), d.remaining
 
 		return f.why("operators: Region %d has been waiting for %s: %s",
-			first.Region, cluster.FormatDuration(first.For), first.Step)
+			first.Region, humanize.FormatDuration(first.For), first.Step)
 	}
 
 	switch {

@@ -13,6 +13,7 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/shellword"
 )
@@ -305,7 +306,7 @@ func (h *Process) ailment() ailment {
 	case h.Full != "" && e.passes:
 		return ailment{
 			fmt.Sprintf("{does|do} not start: %s on HOST is full, %s of %s free",
-				h.Full, cluster.FormatBytes(h.FullFree), cluster.FormatBytes(h.FullSize)),
+				h.Full, humanize.FormatBytes(h.FullFree), humanize.FormatBytes(h.FullSize)),
 			manual(fmt.Sprintf(
 				"free space in %s on HOST, but delete no files of the store, then: SYSTEMCTL start UNIT. "+
 					"To see what uses the space: du -xhd2 %[1]s | sort -h | tail",
@@ -420,7 +421,7 @@ func fill(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Rep
 		at = since.UTC().Format("15:04 UTC")
 	}
 
-	tries := cluster.Word(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " times since ")) + at
+	tries := humanize.Word(max(first.Tries, 1), "at ", fmt.Sprint(first.Tries, " times since ")) + at
 
 	ctl, units := "systemctl", "/etc/systemd/system"
 	if first.UserUnits {

@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 )
 
@@ -196,7 +197,7 @@ func Together(moves []Movement) (all Movement) {
 // String is the first thing that is said of a scale-in, without a full stop.
 func (m Movement) String() string {
 	stores := cluster.StoresText(m.Stores)
-	span := cluster.FormatDuration(m.For)
+	span := humanize.FormatDuration(m.For)
 	text := "the scale-in of " + stores + " has just begun"
 
 	switch {
@@ -218,7 +219,7 @@ func (m Movement) String() string {
 	}
 
 	if m.TimeLeft > 0 {
-		text += "; " + cluster.FormatEstimate(m.TimeLeft) + " left"
+		text += "; " + humanize.FormatEstimate(m.TimeLeft) + " left"
 	}
 
 	return text

@@ -14,6 +14,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -184,7 +185,7 @@ func haltReason(w *decommission.StoreWatch) error {
 		return nil
 
 	case w.State == "":
-		regions := cluster.Agree(w.Regions, "Region", "still has", "still have")
+		regions := humanize.Agree(w.Regions, "Region", "still has", "still have")
 		err := fmt.Errorf("PD has no record of store %d, but %s a peer on it", w.ID, regions)
 
 		return failure.Refused.Wrap(err,

@@ -23,6 +23,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/validate"
 	"ebb/pdclient"
 )
@@ -177,7 +178,7 @@ func decompress(file []byte, limit int64) ([]byte, error) {
 
 	if size > limit {
 		return nil, fmt.Errorf("it is no backup of PD's metadata: it decompresses to more than %s",
-			cluster.FormatBytes(uint64(limit)))
+			humanize.FormatBytes(uint64(limit)))
 	}
 
 	if err := z.Reset(bytes.NewReader(file)); err != nil {

@@ -1,7 +1,7 @@
 package pdrecover
 
 import (
-	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/topology"
 )
@@ -54,7 +54,7 @@ func (r *restorer) newManualStep(text string, commands func(*restorer, *topology
 	}
 
 	script := func(pd *topology.Instance) string {
-		return cluster.Join(commands(r, pd), " &&\n") // a PD must not start if its port was not changed
+		return humanize.Join(commands(r, pd), " &&\n") // a PD must not start if its port was not changed
 	}
 
 	step := ManualStep{Text: text}

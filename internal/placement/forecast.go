@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/lists"
 )
 
@@ -529,10 +530,10 @@ func (s *Survey) untimed(o *Outlook, pace *deal) string {
 	case s.total.regions == 0:
 	case s.stranded > 0:
 		return fmt.Sprintf("%s for %s, which cannot receive Regions now",
-			cluster.Agree(s.stranded, "Region", "waits", "wait"),
+			humanize.Agree(s.stranded, "Region", "waits", "wait"),
 			cluster.StoresText(s.m.ids(s.awaited)))
 	case s.unsized > many:
-		return "PD has no size yet of " + cluster.Plural(s.unsized, "Region")
+		return "PD has no size yet of " + humanize.Plural(s.unsized, "Region")
 	case o.Misplaced > 0:
 		return cluster.StoresText(o.Crowded) + " will fill up on the way"
 	case slices.ContainsFunc(o.Receivers, isBusy):
@@ -540,13 +541,13 @@ func (s *Survey) untimed(o *Outlook, pace *deal) string {
 	case slices.ContainsFunc(o.Holds, awaitsPeer) && slices.ContainsFunc(s.m.stores, isSilent):
 		return "Regions wait for a replica on a store that is silent"
 	case s.twice > many:
-		return "PD can move " + cluster.Plural(s.twice, "Region") +
+		return "PD can move " + humanize.Plural(s.twice, "Region") +
 			" twice, to keep the peers of several rules apart"
 	case atOnce > 0 && o.Slowest.PerMinute() > float64(60*atOnce): // each takes a second or more
-		return "PD moves only " + cluster.Plural(atOnce, "Region") +
+		return "PD moves only " + humanize.Plural(atOnce, "Region") +
 			" at the same time (replica-schedule-limit)"
 	case elsewhere > maxElsewhere:
-		return "PD moves " + cluster.Plural(elsewhere, "other Region") + " elsewhere at the same time"
+		return "PD moves " + humanize.Plural(elsewhere, "other Region") + " elsewhere at the same time"
 	case slices.ContainsFunc(slices.Collect(maps.Values(s.m.running)), swaps):
 		return "PD moves replicas back and forth, because a placement rule lacks a store"
 	case s.total != s.asked && s.dependsOnOrder(pace):
@@ -601,7 +602,7 @@ func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 		return nil
 	}
 
-	verb := cluster.Word(len(slowest.Stores), "takes", "together take")
+	verb := humanize.Word(len(slowest.Stores), "takes", "together take")
 	if slowest.Leaving {
 		verb = "gives away"
 	}

@@ -167,7 +167,7 @@ func (t *Teardown) apply(ctx context.Context, p *reconcile.Pass, prune *decommis
 	}
 
 	if ready := lists.Where(prune.Cleanings, isReady); len(ready) > 0 {
-		c.Announce = "cleaning " + cluster.Plural(len(ready), "node")
+		c.Announce = "cleaning " + humanize.Plural(len(ready), "node")
 	}
 
 	if err := p.Apply(ctx, c); err != nil {
@@ -231,13 +231,13 @@ func (t *Teardown) confirmation(stores reconcile.Stores, prune *decommission.Pru
 
 	_, laterDirs := locations(later)
 	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
-	nodes := cluster.Plural(len(now), "node")
+	nodes := humanize.Plural(len(now), "node")
 
 	switch {
 	case dirs > 0:
-		phrase := reconcile.Phrase{Action: "delete " + cluster.Plural(dirs, "directory"), Text: "prune " + nodes}
+		phrase := reconcile.Phrase{Action: "delete " + humanize.Plural(dirs, "directory"), Text: "prune " + nodes}
 		if keepsAllData(now) {
-			phrase.Action = "rename " + cluster.Plural(dirs, "directory")
+			phrase.Action = "rename " + humanize.Plural(dirs, "directory")
 		}
 
 		if len(now) == 1 {

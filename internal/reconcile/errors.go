@@ -11,6 +11,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/cluster"
 	"ebb/internal/failure"
+	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/session"
 )
@@ -78,7 +79,7 @@ func (r *Reconciler) countFinished(err error) error {
 
 	stores := r.Stores()
 
-	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), cluster.Agree(len(stores), "store", "is", "are"))
+	return fmt.Errorf("%d of %s finished", len(stores.In(r.op.Target)), humanize.Agree(len(stores), "store", "is", "are"))
 }
 
 // summarize adds a line for each store to an error.

@@ -14,6 +14,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
@@ -52,7 +53,7 @@ func (o *operation) propose(ctx context.Context, p *reconcile.Pass) error {
 	case o.Target == job.Removed:
 		return o.teardown.Propose(ctx, p)
 	case o.Target == job.Tombstone:
-		p.Sayf("%s already", cluster.Agree(len(all), "store", "is Tombstone", "are Tombstone"))
+		p.Sayf("%s already", humanize.Agree(len(all), "store", "is Tombstone", "are Tombstone"))
 
 		if p.IsDryRun() {
 			return reconcile.ErrDryRun

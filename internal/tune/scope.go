@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ebb/internal/cluster"
+	"ebb/internal/humanize"
 	"ebb/internal/placement"
 )
 
@@ -42,7 +43,7 @@ func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 	switch stay := o.Stay(0); {
 	case len(s.own) > 0:
 	case stay > 0:
-		s.Cannot = cmp.Or(s.Cannot, cluster.Plural(stay, "Region")+" cannot leave; ebb diagnose names the cause")
+		s.Cannot = cmp.Or(s.Cannot, humanize.Plural(stay, "Region")+" cannot leave; ebb diagnose names the cause")
 	default:
 		s.Cannot = cmp.Or(s.Cannot, "no store limit slows down the scale-in")
 	}

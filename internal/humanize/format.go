@@ -1,9 +1,7 @@
-package cluster
+package humanize
 
 import (
 	"fmt"
-	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,47 +42,6 @@ func Join[T fmt.Stringer](list []T, separator string) string {
 	}
 
 	return strings.Join(parts, separator)
-}
-
-// IDList returns a short list of store ids: "1, 2 and 88 more".
-func IDList(ids []StoreID) string {
-	const most = 12
-	text := Join(ids[:min(len(ids), most)], ", ")
-	if more := len(ids) - most; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-
-	return text
-}
-
-// StoresText names up to four stores, and counts more: "store 4", "stores 2, 4 and 5".
-func StoresText(ids []StoreID) string {
-	ids = slices.Sorted(slices.Values(ids))
-
-	switch last := len(ids) - 1; last {
-	case 0:
-		return "store " + ids[0].String()
-	case 1, 2, 3:
-		return "stores " + IDList(ids[:last]) + " and " + ids[last].String()
-	}
-
-	return Plural(len(ids), "store")
-}
-
-// HostOf returns the host of "host:port", and "" for any other text.
-func HostOf(address string) string {
-	host, _, _ := net.SplitHostPort(address)
-
-	return host
-}
-
-// StoreName returns "store 4 (10.0.1.7:20160)", or "store 4" if there is no valid address.
-func StoreName(id StoreID, address string) string {
-	if address == "" {
-		return "store " + id.String()
-	}
-
-	return fmt.Sprintf("store %d (%s)", id, address)
 }
 
 // FormatEstimate writes how long something will take: "about a minute", "about 2.5 min",
@@ -143,7 +100,7 @@ func FormatDuration(d time.Duration) string {
 func Percent(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) }
 
 // FormatMiB is FormatBytes for a size that PD gives in MiB.
-func FormatMiB(mib int64) string { return FormatBytes(uint64(max(mib, 0)) * MiB) }
+func FormatMiB(mib int64) string { return FormatBytes(uint64(max(mib, 0)) << 20) }
 
 // FormatBytes writes a size in units of 1024, as PD does: "93.8 GiB".
 func FormatBytes(bytes uint64) string {
@@ -155,13 +112,4 @@ func FormatBytes(bytes uint64) string {
 	}
 
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[unit]
-}
-
-// nameOf returns the name of a value of an enumeration of PD, or the number of one that is new.
-func nameOf[T ~int](value T, names ...string) string {
-	if value < 0 || int(value) >= len(names) {
-		return strconv.Itoa(int(value))
-	}
-
-	return names[value]
 }
