@@ -85,7 +85,7 @@ linters:
       rules:
         cluster:
           list-mode: lax
-          files: ["**/internal/cluster/*.go", "!$test"]
+          files: ["**/pdclient/cluster/*.go", "!$test"]
           deny:
             - pkg: ebb
               desc: the shared values and their quorum arithmetic depend on nothing
@@ -104,7 +104,7 @@ linters:
         topology:
           list-mode: lax
           files: ["**/topology/*.go", "!$test"]
-          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
+          allow: [ebb/pdclient/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: an inventory is parsed, edited as bytes and matched to stores; it decides nothing
@@ -123,7 +123,7 @@ linters:
         domain:
           list-mode: lax
           files: ["**/operators/*.go", "**/internal/diagnose/*.go", "**/internal/placement/*.go", "**/internal/change/*.go", "!$test"]
-          allow: [ebb/internal/advice, ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
+          allow: [ebb/internal/advice, ebb/internal/change, ebb/pdclient/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: these packages decide from values; cmd joins them with the outside
@@ -142,7 +142,7 @@ linters:
         decommission:
           list-mode: lax
           files: ["**/internal/decommission/*.go", "**/internal/tune/*.go", "!$test"]
-          allow: [ebb/internal/advice, ebb/internal/change, ebb/internal/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/ownership, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
+          allow: [ebb/internal/advice, ebb/internal/change, ebb/pdclient/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/ownership, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: plans act through interfaces that cmd supplies
@@ -161,7 +161,7 @@ linters:
         pdclient:
           list-mode: lax
           files: ["**/pdclient/*.go", "!$test"]
-          allow: [ebb/internal/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
+          allow: [ebb/pdclient/cluster, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: the wire shapes of PD come out as cluster values

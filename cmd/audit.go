@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
@@ -18,6 +17,7 @@ import (
 	"ebb/internal/record"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // historyOptions are the flags of the verbs that look back.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -12,7 +12,6 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
@@ -20,6 +19,7 @@ import (
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

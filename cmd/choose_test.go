@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ui"
 	"ebb/internal/ui/uitest"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

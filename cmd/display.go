@@ -10,12 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 )

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 type explainOptions struct {

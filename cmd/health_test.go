@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/metadata"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

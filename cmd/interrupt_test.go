@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -17,11 +17,11 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 )

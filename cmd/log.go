@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/cluster"
 	"ebb/internal/runlog"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // commandLog is the log of the command that runs.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/golden"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

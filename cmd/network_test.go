@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // statusPort is that of a TiKV, which receives a Raft message between two looks or not.

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
@@ -20,6 +19,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/operators"
+	"ebb/pdclient/cluster"
 )
 
 // orphansOptions are the flags of ebb orphans and its subcommands.

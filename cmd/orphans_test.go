@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/ui"
 	"ebb/jq"
+	"ebb/pdclient/cluster"
 )
 
 const (

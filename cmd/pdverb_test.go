@@ -12,7 +12,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

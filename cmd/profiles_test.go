@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ui"
 	"ebb/internal/ui/uitest"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

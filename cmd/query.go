@@ -15,12 +15,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/jq"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 // query is a verb that prints what PD says as it says it: region or store.

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/report"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // reportDocument is printed by ebb report.

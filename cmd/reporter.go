@@ -12,7 +12,6 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/drain"
@@ -27,6 +26,7 @@ import (
 	"ebb/internal/tune"
 	"ebb/internal/ui"
 	"ebb/operators"
+	"ebb/pdclient/cluster"
 )
 
 // reporter is the frontend of the reconciler. It prints events as JSON lines on stdout, or as a live

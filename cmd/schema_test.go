@@ -22,7 +22,6 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
@@ -30,6 +29,7 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/scalein"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // jsonTypes are the types of the JSON documents, by the value of "type". Every

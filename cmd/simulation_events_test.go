@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ownership/ownershiptest"
+	"ebb/pdclient/cluster"
 )
 
 // injection is an interaction at which an event happens, before PD, the host or the operator responds.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // The oracle verifies the invariants from the state of the world, the command lines and the output. It

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // scenario is an initial state and up to three commands.

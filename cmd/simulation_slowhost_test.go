@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // TestSlowHostBlocksNeitherQueueNorSpeedControl lets the host of store 5 delete for 20 minutes for each

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ownership/ownershiptest"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"ebb/internal/cluster"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/sshexec"
 	"ebb/topology"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/creack/pty"
 
-	"ebb/internal/cluster"
 	"ebb/internal/golden"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/golden"
 	"ebb/internal/session"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

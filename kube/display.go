@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 func (k *kube) displayCommand() *cobra.Command {

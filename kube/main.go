@@ -21,10 +21,10 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
-	"ebb/internal/cluster"
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 func main() {

@@ -11,7 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/utils/ptr"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // store is a TiKV or TiFlash store as Kubernetes and PD have it. Either part can be nil.

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	k8stesting "k8s.io/client-go/testing"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 const basic = `

@@ -12,10 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	result "ebb/internal/finding"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 func (k *kube) stuckCommand() *cobra.Command {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // VerbApply is the name of the verb in plans, errors and the record.

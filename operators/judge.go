@@ -13,8 +13,8 @@ import (
 	"sync"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // Orphan is a peer on a removed store, and the ruling on its removal.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // scene is a cluster with the stores 1 to 4, the Tombstone store 8, and peers on store 9, which PD does

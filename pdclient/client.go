@@ -37,8 +37,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Config says how to reach PD.

@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

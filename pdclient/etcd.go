@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Etcd is the etcd inside PD, reached through its JSON gateway: that of one member, which is

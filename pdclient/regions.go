@@ -21,7 +21,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // rawRegion is a Region with its JSON, of which a reader needs only one.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 )
 

@@ -18,9 +18,9 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"ebb/internal/cluster"
 	"ebb/internal/shellword"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 )
 
 // lenient accepts what encoding/json accepts, because PD writes with that.

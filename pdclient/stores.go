@@ -18,7 +18,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // allStores asks for Tombstone stores too, which PD leaves out by default.

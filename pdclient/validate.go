@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/cluster"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 )
 
 // Any process that reaches PD can register a store, or change a member, with any text. One such

@@ -8,8 +8,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 
-	"ebb/internal/cluster"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 )
 
 const hostileMembers = `{

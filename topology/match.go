@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
 	"ebb/internal/shellword"
+	"ebb/pdclient/cluster"
 )
 
 // Node is a store as tiup and PD see it: the instance in the topology and the record in

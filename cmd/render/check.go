@@ -6,13 +6,13 @@ import (
 	"slices"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // Check prints both answers about a set of stores.

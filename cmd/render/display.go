@@ -9,13 +9,13 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

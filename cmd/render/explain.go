@@ -7,12 +7,12 @@ import (
 	"regexp"
 	"slices"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // Explanation is the diagnosis of one Region.

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

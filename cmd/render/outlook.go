@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // printScaleIn prints the outlook of a scale-in, and what its confirmation starts.

@@ -10,12 +10,12 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // planWords say what a verb does to its stores.

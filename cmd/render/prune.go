@@ -7,12 +7,12 @@ import (
 	"strings"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 )
 
 // removal sums up the steps of a prune.

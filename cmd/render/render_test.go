@@ -11,7 +11,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
@@ -19,6 +18,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ui"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

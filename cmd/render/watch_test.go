@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/golden"
+	"ebb/pdclient/cluster"
 )
 
 // watching has three stores: one that leaves steadily, one that stands still, one that is Tombstone.

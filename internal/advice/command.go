@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"strings"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/shellword"
+	"ebb/pdclient/cluster"
 )
 
 // Action is a command of ebb. Its value is the words that follow "ebb" on a command line.

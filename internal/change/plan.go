@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // Plan is what will be done, and what it was decided from.

@@ -3,7 +3,7 @@ package change
 import (
 	"context"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Kind names a kind of step.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 func scaleInPlan(pd *fakePD, topo *fakeTopology, ids ...cluster.StoreID) *change.Plan {

@@ -6,11 +6,11 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/record"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 )
 
 // UndoRecords has what stores were like before ebb took them offline.

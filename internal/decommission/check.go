@@ -10,12 +10,12 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // CheckHead says which cluster was asked, and when.

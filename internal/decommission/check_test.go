@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // What is checked beside the findings of diagnose: PD itself, and the state of the stores.

@@ -15,10 +15,10 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
 )

@@ -13,10 +13,10 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
 )

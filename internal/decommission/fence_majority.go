@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // mayVote reports whether stopping the store on its host can take a vote from a Region. PD counts a

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
 )
 
 var now = time.Unix(1_790_000_000, 0).UTC()

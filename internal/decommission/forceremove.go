@@ -7,11 +7,11 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 )
 
 // StepForceDelete marks a store as physically destroyed in PD.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 func (f *fencing) forceRemove() (ended, said string) {

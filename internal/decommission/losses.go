@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // RiskNetwork is the risk that a store whose replicas count is cut off from the others.

@@ -15,10 +15,10 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
+	"ebb/pdclient/cluster"
 )
 
 // PDClient is what is read of PD, and changed there. A nil error of a change means that PD accepted

@@ -13,7 +13,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
@@ -21,6 +20,7 @@ import (
 	"ebb/internal/ownership"
 	"ebb/internal/record"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
 )

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/ownership"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
 )

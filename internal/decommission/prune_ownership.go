@@ -11,12 +11,12 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
 	"ebb/internal/record"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

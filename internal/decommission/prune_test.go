@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
 )

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 )
 
 // UndoPrefix is the prefix of the keys of undo records. The store ID follows.

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 )
 
 var errUnreadable = errors.New("unreadable")

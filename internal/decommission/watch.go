@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Phase is where a watched store stands.

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // A store has 300 Regions, of which some leave every ten seconds.

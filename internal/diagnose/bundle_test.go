@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
 )
 
 // secretive is evidence with something that must not get out in every place that

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // example is what is said of one cause where store 5 of five leaves with 40 Regions.

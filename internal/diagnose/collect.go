@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // Evidence is all that a diagnosis goes by. It can be written to a file and judged elsewhere.

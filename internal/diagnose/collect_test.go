@@ -3,7 +3,7 @@ package diagnose
 import (
 	"testing"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // PD needs 0.36 s to count the peers of a million Regions, so one count serves all lists. Those of

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/shellword"
+	"ebb/pdclient/cluster"
 )
 
 // conditions are what can be wrong with a store, whether or not Regions wait for it. Those for

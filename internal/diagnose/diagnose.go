@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
 	"ebb/internal/shellword"
+	"ebb/pdclient/cluster"
 )
 
 // The risks of a scale-in that a person can take, as --accept-risk names them.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // edit is something that has happened to a healthy cluster, in which store 5 leaves.

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // schedulingGate is closed by a setting of PD.

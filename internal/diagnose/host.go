@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/shellword"
+	"ebb/pdclient/cluster"
 )
 
 // Process is what the host of a store says of its process.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // MovementState says whether Regions leave the stores that are being scaled in.

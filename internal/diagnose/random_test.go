@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
 )
 
 // obstacles returns what can keep the last of some stores from leaving, alone or together.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
 )
 
 const second = time.Second

@@ -10,7 +10,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
@@ -18,6 +17,7 @@ import (
 	"ebb/internal/job"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 )
 
 // Monitor follows the stores of one operation until they are Tombstone. Its tasks share its state.

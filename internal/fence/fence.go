@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/job"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

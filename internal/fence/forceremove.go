@@ -8,13 +8,13 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

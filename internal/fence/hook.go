@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 )
 
 // Hook is a program that powers off a machine. The zero value is no hook.

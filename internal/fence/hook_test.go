@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Whatever the values come from, none adds a line to the input of the hook.

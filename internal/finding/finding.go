@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Result is what a check says. The zero value is Unknown, so that a check that forgets

@@ -3,8 +3,8 @@ package finding_test
 import (
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
 )
 
 func TestKeyCovers(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Job is an approved change to one cluster, and its progress. It never contains programs, SSH options

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/internal/job"
+	"ebb/pdclient/cluster"
 )
 
 const (

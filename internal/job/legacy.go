@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 )
 
 // Before jobs existed, scale-in --prune kept its approval in one key for each store. Such keys are read

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

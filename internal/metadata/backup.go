@@ -22,10 +22,10 @@ import (
 
 	"github.com/google/renameio/v2"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/validate"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 // format is the version of the files.

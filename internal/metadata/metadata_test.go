@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 var begin = time.Date(2026, 12, 21, 2, 10, 0, 0, time.UTC)

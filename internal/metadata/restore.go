@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/finding"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 const (

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/reconcile"
 	"ebb/internal/record"
 	"ebb/operators"
+	"ebb/pdclient/cluster"
 )
 
 const (

@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/operators"
+	"ebb/pdclient/cluster"
 )
 
 // Options select the orphans and the checks. The zero value selects all of both.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // start is what the log of TiKV, or of the proxy of TiFlash, has about one start of the process.

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/ownership"
 	"ebb/internal/ownership/ownershiptest"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 )
 

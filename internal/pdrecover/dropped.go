@@ -8,11 +8,11 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 )
 
 var errNotDropped = errors.New("not a store that PD has and the topology has dropped")

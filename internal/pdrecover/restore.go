@@ -12,7 +12,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
@@ -23,6 +22,7 @@ import (
 	"ebb/internal/session"
 	"ebb/internal/shellword"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
 )

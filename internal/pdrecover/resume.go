@@ -10,7 +10,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/metadata"
@@ -18,6 +17,7 @@ import (
 	"ebb/internal/session"
 	"ebb/operators"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 // ResumeOptions are the options of [Resume].

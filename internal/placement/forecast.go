@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // amount is some Regions: their number, their size, and how much they count against store limits.

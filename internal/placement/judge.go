@@ -6,8 +6,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Reason says why a Region still has a peer on a leaving store.

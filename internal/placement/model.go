@@ -23,8 +23,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Filter is one of the tests by which PD keeps a store from getting a peer. Each is one bit, so

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 // Survey counts the Regions of the leaving stores by their fate. Its size grows with the ways in

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // outlook is that of the leaving stores, with n Regions like that of the scene.

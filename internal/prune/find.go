@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strconv"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/reconcile"
 	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

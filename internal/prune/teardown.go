@@ -8,7 +8,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
@@ -17,6 +16,7 @@ import (
 	"ebb/internal/reconcile"
 	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 )
 
 // Teardown removes Tombstone stores from their hosts, the topology and PD.

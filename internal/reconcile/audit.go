@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 )
 
 // auditEntry is the entry of one command in the audit log. It is written before the first change, and

@@ -9,11 +9,11 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 )
 
 // ResumableError is the error of an operation that has not finished, and can be continued.

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

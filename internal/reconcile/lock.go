@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/record"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 // cleanupTimeout bounds the work that remains when a command ends.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -3,8 +3,8 @@ package record
 import (
 	"context"
 
-	"ebb/internal/cluster"
 	"ebb/internal/validate"
+	"ebb/pdclient/cluster"
 )
 
 // disks is the prefix of the Disk keys. The store ID follows.

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

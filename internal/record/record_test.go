@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/record"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/topology"
 )

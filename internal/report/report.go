@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Measurement is a store at one time.

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
@@ -18,6 +17,7 @@ import (
 	"ebb/internal/reconcile"
 	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -9,7 +9,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
@@ -19,6 +18,7 @@ import (
 	"ebb/internal/placement"
 	"ebb/internal/reconcile"
 	"ebb/internal/tune"
+	"ebb/pdclient/cluster"
 )
 
 // PruningPlan is the plan of a scale-in that also deletes the data.

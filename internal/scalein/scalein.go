@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/drain"
 	"ebb/internal/job"
@@ -17,6 +16,7 @@ import (
 	"ebb/internal/report"
 	"ebb/internal/session"
 	"ebb/internal/tune"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -10,7 +10,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/drain"
 	"ebb/internal/failure"
@@ -19,6 +18,7 @@ import (
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/tune"
+	"ebb/pdclient/cluster"
 )
 
 // StepSetSpeed sets the store limits of the stores that receive Regions.

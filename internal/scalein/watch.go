@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/cluster"
 	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/prune"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

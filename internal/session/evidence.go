@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
 	"ebb/internal/metadata"
 	"ebb/internal/record"
 	"ebb/internal/tune"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
@@ -17,6 +16,7 @@ import (
 	"ebb/internal/pdhealth"
 	"ebb/internal/shellword"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 // CheckPDHealth probes all PD members and PD's clock concurrently. The timeout applies to each

@@ -9,11 +9,11 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
 	"ebb/internal/statusapi"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -12,11 +12,11 @@ import (
 	"syscall"
 	"testing"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/placement"
 	"ebb/internal/statusapi"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/report"
 	"ebb/internal/tune"
+	"ebb/pdclient/cluster"
 )
 
 // SamplesDir returns the directory that holds the progress samples of a cluster.

@@ -14,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
@@ -22,6 +21,7 @@ import (
 	"ebb/internal/shellword"
 	"ebb/internal/statusapi"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 	"ebb/topology"
 	"ebb/topology/file"
 )

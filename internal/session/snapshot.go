@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/failure"
 	"ebb/internal/metadata"
 	"ebb/internal/statusapi"
 	"ebb/pdclient"
+	"ebb/pdclient/cluster"
 )
 
 const (

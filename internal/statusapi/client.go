@@ -16,10 +16,10 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Reading is what PD says at one moment of the stores during a scale-in.

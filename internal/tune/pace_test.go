@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/lists"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 )
 
 // Life is how long PD keeps a raised limit, and RenewEvery how often it is raised again.

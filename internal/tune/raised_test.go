@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/record"
+	"ebb/pdclient/cluster"
 )
 
 // tuningFixture has the state storage, and a PD with one store.

@@ -11,9 +11,9 @@ import (
 	"math"
 	"time"
 
-	"ebb/internal/cluster"
 	"ebb/internal/humanize"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // Scope is how fast a scale-in can be.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // parsedCall is a call of PD's API with its parameters.

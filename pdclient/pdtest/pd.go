@@ -39,7 +39,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // Profile is the version of PD to imitate.

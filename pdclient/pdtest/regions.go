@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // AddRegion adds a Region, or replaces the one with the same id. It allows gaps and overlaps.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // AddStores registers TiKV stores that are Up and send heartbeats, with some space,

@@ -11,7 +11,7 @@ import (
 	"github.com/tikv/pd/pkg/core/storelimit"
 	"github.com/tikv/pd/pkg/schedule/operator"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // patrol is how often PD looks for Regions to move, by the clock of these tests.

@@ -14,10 +14,10 @@ import (
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 
-	"ebb/internal/cluster"
 	"ebb/internal/diagnose"
 	checks "ebb/internal/finding"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // TestForecast has PD's own checker take a store out of random clusters. What ebb calls safe

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // generated is a made-up cluster as PD would show it, and what PD knows besides.

@@ -18,7 +18,7 @@ import (
 	"github.com/tikv/pd/pkg/schedule/operator"
 	"github.com/tikv/pd/pkg/schedule/placement"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 type (

@@ -12,8 +12,8 @@ import (
 	"github.com/pingcap/log"
 	"go.uber.org/zap"
 
-	"ebb/internal/cluster"
 	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
 )
 
 // TestModelAgreesWithPD holds the model of where regions go against PD's own checker.

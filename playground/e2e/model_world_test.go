@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 )
 
 // world is a made-up cluster in order, as PD would have it, in which a store is about to leave.

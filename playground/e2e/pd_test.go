@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/cluster"
+	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
 	"ebb/playground/pd"
 )
