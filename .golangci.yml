@@ -142,7 +142,7 @@ linters:
         decommission:
           list-mode: lax
           files: ["**/internal/decommission/*.go", "**/internal/tune/*.go", "!$test"]
-          allow: [ebb/internal/advice, ebb/internal/change, ebb/pdclient/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/ownership, ebb/internal/record, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
+          allow: [ebb/internal/advice, ebb/internal/change, ebb/pdclient/cluster, ebb/internal/finding, ebb/internal/placement, ebb/internal/diagnose, ebb/internal/decommission, ebb/internal/ownership, ebb/internal/state, ebb/sshexec, ebb/topology$, ebb/operators, ebb/internal/lists, ebb/internal/shellword, ebb/internal/validate]
           deny:
             - pkg: ebb
               desc: plans act through interfaces that cmd supplies

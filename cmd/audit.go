@@ -14,7 +14,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
@@ -32,7 +32,7 @@ type historyOptions struct {
 type auditDocument struct {
 	envelope
 	// Operations are the changes, the latest last.
-	Operations []record.Operation `json:"operations"`
+	Operations []state.Operation `json:"operations"`
 	// Stores says what became of each store whose scale-in was begun, with or without ebb.
 	Stores []*storeHistory `json:"stores"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
@@ -40,12 +40,12 @@ type auditDocument struct {
 	// Raised are the store limits that are raised at the moment.
 	Raised *tune.Raised `json:"raised,omitempty"`
 	// Hosts are those that still have to be cleaned.
-	Hosts []record.RemovedHost `json:"hosts"`
+	Hosts []state.RemovedHost `json:"hosts"`
 }
 
 // storeHistory is what became of a store whose scale-in was begun.
 type storeHistory struct {
-	record.StoreRef
+	state.StoreRef
 	// State is Offline, Tombstone, "not clean", "removed", "destroyed", "Up again" or "not in PD".
 	State string `json:"state"`
 	// Begun and BegunBy are missing if ebb did not begin the scale-in.
@@ -104,10 +104,10 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 	}
 
 	keys := t.State
-	operations, operationsErr := record.Operations(ctx, keys)
+	operations, operationsErr := state.Operations(ctx, keys)
 	begun, begunErr := t.UndoRecords(ctx)
 	raised, raisedErr := tune.ReadRaised(ctx, keys, env.Now())
-	hosts, hostsErr := record.ReadHosts(ctx, keys)
+	hosts, hostsErr := state.ReadHosts(ctx, keys)
 	keys.WarnIfLocal()
 
 	if err := cmp.Or(operationsErr, begunErr, raisedErr, hostsErr); err != nil {
@@ -132,8 +132,8 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		}
 	}
 
-	doc.Operations = slices.DeleteFunc(operations, func(o record.Operation) bool {
-		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != record.Running
+	doc.Operations = slices.DeleteFunc(operations, func(o state.Operation) bool {
+		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != state.Running
 	})
 
 	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.Flags, since) })
@@ -141,18 +141,18 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
 func storeHistories(
-	snap *cluster.Snapshot, operations []record.Operation, begun decommission.UndoRecords, hosts record.RemovedHosts,
+	snap *cluster.Snapshot, operations []state.Operation, begun decommission.UndoRecords, hosts state.RemovedHosts,
 ) []*storeHistory {
 	all := make(map[cluster.StoreID]*storeHistory)
 	of := func(id cluster.StoreID, address string) *storeHistory {
-		all[id] = cmp.Or(all[id], &storeHistory{StoreRef: record.StoreRef{ID: id, Address: address}})
+		all[id] = cmp.Or(all[id], &storeHistory{StoreRef: state.StoreRef{ID: id, Address: address}})
 
 		return all[id]
 	}
 
 	// Only the commands tell who removed a store by force, and who began and who cancelled the scale-in
 	// of a store that is Up again.
-	scaleIns := make(map[cluster.StoreID]record.Operation)
+	scaleIns := make(map[cluster.StoreID]state.Operation)
 
 	for _, o := range operations {
 		for _, named := range o.Stores {
@@ -199,7 +199,7 @@ func storeHistories(
 }
 
 // setState says how far the store has come. now is PD's record of it; nil if PD has none.
-func (s *storeHistory) setState(now *cluster.Store, hosts record.RemovedHosts) {
+func (s *storeHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 	switch host := hosts.Of(s.ID); {
 	case now != nil && now.State == cluster.Up:
 		s.State = "Up again"
@@ -274,7 +274,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	env.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
 }
 
-func (e *Env) operationRow(o record.Operation) []ui.Cell {
+func (e *Env) operationRow(o state.Operation) []ui.Cell {
 	result, style := resultWords[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
 		result, style = o.Goal, ui.Green
@@ -316,7 +316,7 @@ func (e *Env) date(at time.Time) string {
 }
 
 // storeNames names several stores by their ids, and a single one by its address, too.
-func storeNames(stores ...record.StoreRef) string {
+func storeNames(stores ...state.StoreRef) string {
 	var ids []cluster.StoreID
 
 	for _, s := range stores {

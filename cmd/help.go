@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/ui"
 )
 
@@ -63,7 +63,7 @@ func newTopics() []*cobra.Command {
 	for _, file := range files {
 		text, _ := topicFiles.ReadFile("topics/" + file.Name())
 		short, long, _ := strings.Cut(strings.TrimSpace(string(text)), "\n\n")
-		long = strings.ReplaceAll(long, "LOCK_WAIT", fmt.Sprint(record.LockWait.Seconds()))
+		long = strings.ReplaceAll(long, "LOCK_WAIT", fmt.Sprint(state.LockWait.Seconds()))
 		name := strings.TrimSuffix(file.Name(), ".txt")
 
 		topics = append(topics, &cobra.Command{Use: name, Short: short, Long: long})

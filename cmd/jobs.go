@@ -9,8 +9,8 @@ import (
 	"ebb/internal/advice"
 	"ebb/internal/failure"
 	"ebb/internal/reconcile"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/internal/ui"
 )
 
@@ -64,7 +64,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 		return failure.Inconclusive.Wrap(err, "")
 	}
 
-	commands, err := record.Operations(ctx, sess.State)
+	commands, err := state.Operations(ctx, sess.State)
 	if err != nil {
 		return failure.Inconclusive.Wrap(err, "")
 	}

@@ -20,8 +20,8 @@ import (
 
 	"ebb/internal/decommission"
 	"ebb/internal/metadata"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/pdtest"
@@ -249,7 +249,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		"this machine knows which one | --dry-run | 0 | that is 60s old": func(c *lostPDs) {
 			c.id = 5
 			c.backup(lostBackups, 0)
-			_ = record.SetClusterOf(c.dir+"/state/ebb", c.dir+"/topology.yaml", lostID)
+			_ = state.SetClusterOf(c.dir+"/state/ebb", c.dir+"/topology.yaml", lostID)
 		},
 
 		// The hosts.

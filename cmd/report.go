@@ -17,8 +17,8 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
-	"ebb/internal/record"
 	"ebb/internal/report"
+	"ebb/internal/state"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
@@ -135,7 +135,7 @@ func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []s
 	}
 
 	if t.File != nil && len(o.PDEndpoints) == 0 {
-		if id, err := record.ClusterOf(env.StateDir, t.File.Path); err != nil || id != 0 {
+		if id, err := state.ClusterOf(env.StateDir, t.File.Path); err != nil || id != 0 {
 			return id, err
 		}
 	}

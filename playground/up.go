@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/playground/layout"
 	"ebb/playground/local"
 	"ebb/playground/store"
@@ -221,7 +221,7 @@ func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 
 	err := errors.Join(
 		// ebb remembers which cluster a topology belongs to. That was another playground.
-		record.SetClusterOf(stateDir(), p.Topology(), 0),
+		state.SetClusterOf(stateDir(), p.Topology(), 0),
 		json.NewEncoder(entry).Encode(ready),
 		l.output.print(ready, readyText),
 	)

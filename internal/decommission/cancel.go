@@ -8,7 +8,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/validate"
 	"ebb/pdclient/cluster"
 )
@@ -16,10 +16,10 @@ import (
 // UndoRecords has what stores were like before ebb took them offline.
 type UndoRecords map[cluster.StoreID]UndoRecord
 
-// Validate implements [record.Value].
+// Validate implements [state.Value].
 func (u *UndoRecord) Validate(id string) error {
 	if id != u.StoreID.String() {
-		return record.ErrKeyMismatch
+		return state.ErrKeyMismatch
 	}
 
 	if u.Limit != nil && (u.Limit.AddPeer < 0 || u.Limit.RemovePeer < 0) {

@@ -17,7 +17,7 @@ import (
 	"ebb/internal/change"
 	"ebb/internal/finding"
 	"ebb/internal/ownership/ownershiptest"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -163,7 +163,7 @@ func (h *fakeHost) look(args []string) string {
 // Its machine answers, its process hangs, and every Region survives without it.
 type bench struct {
 	PDClient
-	record.Keys
+	state.Keys
 	*testing.T
 	fakeHost
 
@@ -225,7 +225,7 @@ func newBench(t *testing.T) *bench {
 		Request:   Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
 		Snap:      snapshot(b.stores...),
 		Record:    b,
-		Removed:   record.RemovedHosts{},
+		Removed:   state.RemovedHosts{},
 		LogIn:     func(context.Context, string, bool) (Host, error) { return &b.fakeHost, b.login },
 		Now:       func() time.Time { return b.clock },
 		Sleep:     b.sleep,

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/finding"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -360,7 +360,7 @@ func TestFenceDistrustsPD(t *testing.T) {
 	removed := func(f *fencing) *topology.Instance {
 		in := f.Inventory.Instances[0]
 		f.Inventory.Instances = nil
-		f.Removed["4"] = record.RemovedHost{ID: 4, Instance: &in}
+		f.Removed["4"] = state.RemovedHost{ID: 4, Instance: &in}
 
 		return &in
 	}

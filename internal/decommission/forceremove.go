@@ -10,7 +10,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -267,7 +267,7 @@ func (f *Fencing) guardAgain(ctx context.Context) error {
 func (f *Fencing) NoteHosts(ctx context.Context) error {
 	for _, one := range f.all {
 		if one.finished {
-			if err := one.note(ctx, record.RemovedHost{}); err != nil {
+			if err := one.note(ctx, state.RemovedHost{}); err != nil {
 				return err
 			}
 		} else if one.node != "" {

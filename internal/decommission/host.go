@@ -19,7 +19,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -53,9 +53,9 @@ type Site struct {
 
 	// Record is where ebb keeps its notes, in the name of Actor. Removed are those on the hosts
 	// of stores that have left the topology.
-	Record  record.Keys
+	Record  state.Keys
 	Actor   string
-	Removed record.RemovedHosts
+	Removed state.RemovedHosts
 
 	// LogIn connects to "host:port". It is nil without a topology, which says how.
 	LogIn func(ctx context.Context, address string, sudo bool) (Host, error)
@@ -284,7 +284,7 @@ func within(p, dir string) bool {
 }
 
 // note records what became of the host.
-func (d *deployment) note(ctx context.Context, h record.RemovedHost) error {
+func (d *deployment) note(ctx context.Context, h state.RemovedHost) error {
 	h.ID, h.Address, h.Node, h.Addresses = d.id, d.address, d.ID, d.Addresses()
 	h.Actor, h.Since = d.Actor, d.Now().UTC()
 

@@ -18,7 +18,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/validate"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
@@ -61,7 +61,7 @@ type Prune struct {
 	Concurrent []cluster.StoreID
 
 	// Disks are the data directories that earlier runs have seen.
-	Disks record.Disks
+	Disks state.Disks
 	// Confirmed are the directories that are removed although evidence is missing.
 	Confirmed []HostDir
 
@@ -471,7 +471,7 @@ func (p *Prune) removeRecords(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("read the stores before their records go: %w", err)
 	}
 
-	if p.Removed, err = record.ReadHosts(ctx, p.Record); err != nil {
+	if p.Removed, err = state.ReadHosts(ctx, p.Record); err != nil {
 		return "", err
 	}
 
@@ -662,9 +662,9 @@ func (c *Cleaning) planSteps() bool {
 	}
 
 	c.add(s, func(ctx context.Context) error {
-		err := c.note(ctx, record.RemovedHost{Clean: endsClean, Destroyed: destroyed, BegunOn: c.begunOn})
+		err := c.note(ctx, state.RemovedHost{Clean: endsClean, Destroyed: destroyed, BegunOn: c.begunOn})
 		if err == nil && endsClean {
-			err = record.DeleteDisk(ctx, c.Record, c.ownership.Fingerprints().StoreID)
+			err = state.DeleteDisk(ctx, c.Record, c.ownership.Fingerprints().StoreID)
 		}
 
 		c.finished = err == nil // no step of a host is made after one that has failed
@@ -741,7 +741,7 @@ func (c *Cleaning) begin(ctx context.Context) error {
 
 	if machine := c.seen.value("machine"); c.id != 0 && c.begunOn != machine {
 		c.begunOn = machine
-		if err := c.note(ctx, record.RemovedHost{BegunOn: machine}); err != nil {
+		if err := c.note(ctx, state.RemovedHost{BegunOn: machine}); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/validate"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -49,7 +49,7 @@ func (d HostDir) String() string { return net.JoinHostPort(d.Host, d.Path) }
 // from ebb's keys in PD, and is only a hint where to look.
 func (c *Cleaning) isInTopology() bool { return c.node != "" }
 
-func (c *Cleaning) diskRecord() record.Disk { return c.prune.Disks.Of(c.id, c.address) }
+func (c *Cleaning) diskRecord() state.Disk { return c.prune.Disks.Of(c.id, c.address) }
 
 // inspectOwnership collects the evidence in every directory that the store is known to have had.
 // now is a reading of PD's stores from just before.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -194,7 +194,7 @@ func TestPruneWantsItsOwn(t *testing.T) {
 			p.unit, p.dirs, p.more = noUnit(), nil, []string{"disk /dev/sdb"}
 		}, refused, "", "/dev/sdb"},
 		{"the same after a run that was cut off", func(p *pruning) {
-			p.Removed["4"] = record.RemovedHost{ID: 4, BegunOn: "7f3a"}
+			p.Removed["4"] = state.RemovedHost{ID: 4, BegunOn: "7f3a"}
 			p.unit, p.dirs, p.more = noUnit(), nil, []string{"unmounted /data"}
 		}, refused, "", "not mounted: /data"},
 	})
@@ -205,7 +205,7 @@ func (p *pruning) forge(change func(*topology.Instance)) {
 	in := *p.Inventory.Instance(tikvAddress)
 	change(&in)
 
-	p.Removed["4"] = record.RemovedHost{ID: 4, Address: tikvAddress, Instance: &in, BegunOn: "7f3a"}
+	p.Removed["4"] = state.RemovedHost{ID: 4, Address: tikvAddress, Instance: &in, BegunOn: "7f3a"}
 	p.Inventory = p.parse("tikv_servers: [{host: 10.0.0.1}]")
 }
 
@@ -310,7 +310,7 @@ func TestPruneKeepsTheRecords(t *testing.T) {
 		}, done, onHost + ", topology", ""},
 		{"its host was seen clean", func(p *pruning) {
 			tombstone(&p.stores[6])
-			p.Removed["7"] = record.RemovedHost{ID: 7, Clean: true, Since: now}
+			p.Removed["7"] = state.RemovedHost{ID: 7, Clean: true, Since: now}
 		}, done, pruned, ""},
 
 		{"a neighbour needs the data directory", func(p *pruning) {
@@ -368,7 +368,7 @@ func TestPruneGoesOn(t *testing.T) {
 
 // memory is a record that later runs read.
 type memory struct {
-	record.Keys
+	state.Keys
 	values map[string][]byte
 }
 
@@ -421,7 +421,7 @@ func TestPruneIsInterrupted(t *testing.T) {
 		}
 
 		p.did = nil
-		p.Removed, _ = record.ReadHosts(p.Context(), p.Record)
+		p.Removed, _ = state.ReadHosts(p.Context(), p.Record)
 
 		ended, said := p.prune()
 		if did := strings.Join(append(first, p.did...), ", "); err == nil || ended != done || did != pruned {

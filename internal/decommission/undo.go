@@ -4,18 +4,18 @@ import (
 	"context"
 	"fmt"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
 // UndoPrefix is the prefix of the keys of undo records. The store ID follows.
-const UndoPrefix = record.Prefix + "store/"
+const UndoPrefix = state.Prefix + "store/"
 
 // Write stores the undo record. A scale-in that was cancelled without ebb has left its settings in place,
 // so the original values are taken from the store's earlier record. If that record cannot be read,
 // Write changes nothing: it may have the only copy of those values.
-func (u *UndoRecord) Write(ctx context.Context, keys record.Keys) error {
-	err := record.Read(ctx, keys, UndoPrefix, func(_ string, earlier UndoRecord) {
+func (u *UndoRecord) Write(ctx context.Context, keys state.Keys) error {
+	err := state.Read(ctx, keys, UndoPrefix, func(_ string, earlier UndoRecord) {
 		if earlier.StoreID != u.StoreID {
 			return
 		}
@@ -29,7 +29,7 @@ func (u *UndoRecord) Write(ctx context.Context, keys record.Keys) error {
 		return fmt.Errorf("save the settings of store %d: %w", u.StoreID, err)
 	}
 
-	return record.Write(ctx, keys, UndoPrefix+u.StoreID.String(), u)
+	return state.Write(ctx, keys, UndoPrefix+u.StoreID.String(), u)
 }
 
 // hasOriginalLimit reports whether the record has limits that can be restored. PD makes remove-peer

@@ -6,20 +6,20 @@ import (
 	"path/filepath"
 	"testing"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
 var errUnreadable = errors.New("unreadable")
 
-type unreadableKeys struct{ record.Keys }
+type unreadableKeys struct{ state.Keys }
 
 func (unreadableKeys) List(context.Context, string, func(string, []byte)) error { return errUnreadable }
 
 // After a cancel without ebb, only the earlier record has the original limit.
 func TestUndoRecordKeepsTheOriginalLimit(t *testing.T) {
-	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "state")}
-	write := func(keys record.Keys, removePeer float64) error {
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "state")}
+	write := func(keys state.Keys, removePeer float64) error {
 		undo := UndoRecord{StoreID: 4, Limit: &cluster.StoreLimit{AddPeer: 15, RemovePeer: removePeer}}
 		return undo.Write(t.Context(), keys)
 	}
@@ -38,7 +38,7 @@ func TestUndoRecordKeepsTheOriginalLimit(t *testing.T) {
 
 	var got float64
 
-	err := record.Read(t.Context(), keys, UndoPrefix, func(_ string, u UndoRecord) { got = u.Limit.RemovePeer })
+	err := state.Read(t.Context(), keys, UndoPrefix, func(_ string, u UndoRecord) { got = u.Limit.RemovePeer })
 	if err != nil || got != 20 {
 		t.Errorf("remove-peer = %v, %v; want 20", got, err)
 	}

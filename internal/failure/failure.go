@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"ebb/internal/change"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/topology"
 	"ebb/topology/file"
@@ -85,7 +85,7 @@ func KindOf(err error) Kind {
 	case errors.Is(err, pdclient.ErrOutcomeUnknown):
 		return Partial
 	case isAny(err, file.ErrLocked, file.ErrScaleOut),
-		is[*record.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
+		is[*state.LockedError](err), is[*pdclient.MaintenanceBusyError](err):
 		return Locked
 	case isAny(err, pdclient.ErrUnreachable, pdclient.ErrNoLeader, context.DeadlineExceeded),
 		is[*pdclient.GatewayOffError](err):

@@ -9,14 +9,14 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
 // Before jobs existed, scale-in --prune kept its approval in one key for each store. Such keys are read
 // as one job for each command, and are replaced with that job when it is first changed.
 const (
-	legacyPrefix = record.Prefix + "agreed/"
+	legacyPrefix = state.Prefix + "agreed/"
 	// legacyMark is in the ID of such a job. A random ID has no digit 0.
 	legacyMark = "-v0"
 )
@@ -50,7 +50,7 @@ func decodeLegacy(key string, value []byte) (*legacyApproval, error) {
 
 	spec := a.spec()
 	if spec.Key() == "" || key != legacyPrefix+spec.Key() {
-		return nil, record.ErrKeyMismatch
+		return nil, state.ErrKeyMismatch
 	}
 
 	if year := a.Since.UTC().Year(); year < 0 || year > 9999 { // the ID of the job has four digits for it
@@ -120,7 +120,7 @@ func (s Storage) deleteLegacy(ctx context.Context, j *Job) error {
 	}
 
 	for _, store := range j.Spec.Stores {
-		if err := record.Delete(ctx, s.Keys, legacyPrefix+store.Key()); err != nil {
+		if err := state.Delete(ctx, s.Keys, legacyPrefix+store.Key()); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -50,7 +50,7 @@ func (p *Phase) UnmarshalText(text []byte) error {
 // run for a store to become Tombstone, and other tools can prune or cancel it.
 type Observation struct {
 	Stores cluster.Stores
-	Hosts  record.RemovedHosts
+	Hosts  state.RemovedHosts
 	// Topology is nil if it is not known.
 	Topology *topology.Topology
 }

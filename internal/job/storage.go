@@ -9,19 +9,19 @@ import (
 	"slices"
 	"strings"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/validate"
 )
 
 // keyPrefix is followed by the ID of a job.
-const keyPrefix = record.Prefix + "job/"
+const keyPrefix = state.Prefix + "job/"
 
 // ErrNotFound is returned, wrapped, for a job that PD does not have.
 var ErrNotFound = errors.New("PD does not have it")
 
 // Storage keeps the jobs of one cluster. It is safe for concurrent use, also by several processes.
 type Storage struct {
-	Keys      record.Keys
+	Keys      state.Keys
 	ClusterID uint64
 }
 
@@ -59,14 +59,14 @@ func (s Storage) List(ctx context.Context) (jobs []*Job, invalid []string, err e
 
 // reportInvalid tells the user of an invalid key, if the storage can, and returns the key.
 func (s Storage) reportInvalid(key string, err error) string {
-	if reporter, ok := s.Keys.(record.InvalidKeyReporter); ok {
-		reporter.ReportInvalidKey(&record.InvalidKeyError{Key: key, Err: err})
+	if reporter, ok := s.Keys.(state.InvalidKeyReporter); ok {
+		reporter.ReportInvalidKey(&state.InvalidKeyError{Key: key, Err: err})
 	}
 
 	return key
 }
 
-// Get returns a job. The error matches [ErrNotFound], or is a [*record.InvalidKeyError], if PD
+// Get returns a job. The error matches [ErrNotFound], or is a [*state.InvalidKeyError], if PD
 // responded and has no such valid job.
 func (s Storage) Get(ctx context.Context, id string) (*Job, error) {
 	j, _, err := s.get(ctx, id)
@@ -77,7 +77,7 @@ func (s Storage) Get(ctx context.Context, id string) (*Job, error) {
 func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 	key := keyPrefix + id
 
-	value, err := record.Get(ctx, s.Keys, key)
+	value, err := state.Get(ctx, s.Keys, key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read job %s: %w", id, err)
 	}
@@ -89,7 +89,7 @@ func (s Storage) get(ctx context.Context, id string) (*Job, []byte, error) {
 
 	j, err := s.decode(key, value)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read job %s: %w", id, &record.InvalidKeyError{Key: key, Err: err})
+		return nil, nil, fmt.Errorf("read job %s: %w", id, &state.InvalidKeyError{Key: key, Err: err})
 	}
 
 	return j, value, nil
@@ -156,7 +156,7 @@ func (s Storage) Delete(ctx context.Context, j *Job) error {
 		return err
 	}
 
-	return record.Delete(ctx, s.Keys, keyPrefix+j.ID)
+	return state.Delete(ctx, s.Keys, keyPrefix+j.ID)
 }
 
 func (s Storage) decode(key string, value []byte) (*Job, error) {
@@ -169,7 +169,7 @@ func (s Storage) decode(key string, value []byte) (*Job, error) {
 	case j.Version != formatVersion:
 		return nil, fmt.Errorf("job format %d, but this ebb reads format %d", j.Version, formatVersion)
 	case key != keyPrefix+j.ID:
-		return nil, record.ErrKeyMismatch
+		return nil, state.ErrKeyMismatch
 	case j.ClusterID != s.ClusterID:
 		return nil, fmt.Errorf("the job is for cluster %d", j.ClusterID)
 	}

@@ -10,12 +10,12 @@ import (
 	"testing"
 
 	"ebb/internal/job"
-	"ebb/internal/record"
+	"ebb/internal/state"
 )
 
-// memoryKeys implements the part of [record.Keys] that a Storage uses.
+// memoryKeys implements the part of [state.Keys] that a Storage uses.
 type memoryKeys struct {
-	record.Keys
+	state.Keys
 	values map[string]string
 }
 
@@ -134,7 +134,7 @@ func TestInvalidJobIsNotReturned(t *testing.T) {
 			}
 
 			_, err = storage.Get(t.Context(), id)
-			if _, ok := errors.AsType[*record.InvalidKeyError](err); !ok {
+			if _, ok := errors.AsType[*state.InvalidKeyError](err); !ok {
 				t.Errorf("Get = %v, want an InvalidKeyError", err)
 			}
 		})

@@ -12,7 +12,7 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/reconcile"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
@@ -95,7 +95,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 		Plan:         plan.Plan,
 		Confirmation: &reconcile.Confirmation{Plan: plan.Plan, Document: plan, Phrases: []reconcile.Phrase{phrase}},
 		Irreversible: true,
-		LockKey:      record.OrphansLock,
+		LockKey:      state.OrphansLock,
 		OnStep: func(o change.Outcome) {
 			if o.Result == change.Done {
 				removed++

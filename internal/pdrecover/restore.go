@@ -18,9 +18,9 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/metadata"
 	"ebb/internal/reconcile"
-	"ebb/internal/record"
 	"ebb/internal/session"
 	"ebb/internal/shellword"
+	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
@@ -136,16 +136,16 @@ func (r *restorer) addWarning(name, summary string, next advice.Advice) {
 // apply runs the plan. There is no PD to hold a lock yet, so a local lock excludes the other restores
 // on this machine.
 func (r *restorer) apply(ctx context.Context) error {
-	keys := &record.FileKeys{
+	keys := &state.FileKeys{
 		Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(r.restore.ClusterID)),
 	}
-	onWait := func(other *record.Holder) { r.sayf("waiting for %s of %s", other.Verb, other.Actor) }
+	onWait := func(other *state.Holder) { r.sayf("waiting for %s of %s", other.Verb, other.Actor) }
 
-	ctx, release, err := record.Lock(
+	ctx, release, err := state.Lock(
 		ctx,
 		keys,
-		record.ClusterLock,
-		record.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()),
+		state.ClusterLock,
+		state.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()),
 		r.env.Now,
 		r.env.Sleep,
 		onWait,
@@ -187,7 +187,7 @@ func (r *restorer) apply(ctx context.Context) error {
 func (r *restorer) loadBackup(ctx context.Context) (err error) {
 	id := r.opts.Cluster.ClusterID // 0 if this machine does not know the cluster
 	if id == 0 && r.sess.File != nil {
-		if id, err = record.ClusterOf(r.env.StateDir, r.sess.File.Path); err != nil {
+		if id, err = state.ClusterOf(r.env.StateDir, r.sess.File.Path); err != nil {
 			return err
 		}
 	}
@@ -451,7 +451,7 @@ func (r *restorer) writeBackup(ctx context.Context) (note string, err error) {
 	}
 
 	// The audit log is stored in PD, so the restore can only be recorded now.
-	operation := record.NewOperation(record.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()), nil)
+	operation := state.NewOperation(state.NewHolder(verbRestore, r.env.Actor, r.env.PID, r.env.Now()), nil)
 
 	return "", operation.End(ctx, pd.KeysOf(r.restore.ClusterID), r.env.Now(), r.opts.AuditResult, nil)
 }

@@ -10,8 +10,8 @@ import (
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/reconcile"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -109,7 +109,7 @@ func findInJobs(jobs *reconcile.Jobs, name string) *job.StoreSpec {
 }
 
 // droppedByPD returns the stores with a deferred teardown that PD no longer has a record of.
-func droppedByPD(snap *cluster.Snapshot, hosts record.RemovedHosts) []topology.Node {
+func droppedByPD(snap *cluster.Snapshot, hosts state.RemovedHosts) []topology.Node {
 	var nodes []topology.Node
 
 	for _, key := range slices.Sorted(maps.Keys(hosts)) {
@@ -126,6 +126,6 @@ func droppedByPD(snap *cluster.Snapshot, hosts record.RemovedHosts) []topology.N
 }
 
 // canHaveData reports whether something of a removed store can be at its address.
-func canHaveData(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
+func canHaveData(snap *cluster.Snapshot, hosts state.RemovedHosts, s *cluster.Store) bool {
 	return !hosts.CleanOf(s) && topology.Successor(snap.Stores, s) == nil
 }

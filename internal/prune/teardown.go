@@ -14,8 +14,8 @@ import (
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/reconcile"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -97,7 +97,7 @@ func (t *Teardown) prepare(
 		return nil, err
 	}
 
-	disks, err := record.ReadDisks(ctx, sess.State)
+	disks, err := state.ReadDisks(ctx, sess.State)
 	if err != nil {
 		return nil, err
 	}

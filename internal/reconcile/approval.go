@@ -15,8 +15,8 @@ import (
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/lists"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 )
 
 // JobRequest says how the approval of an operation is stored.
@@ -55,7 +55,7 @@ var (
 
 // isJobLost reports whether err says that PD responds, and no longer has a valid job.
 func isJobLost(err error) bool {
-	_, isInvalid := errors.AsType[*record.InvalidKeyError](err)
+	_, isInvalid := errors.AsType[*state.InvalidKeyError](err)
 	return isInvalid || errors.Is(err, job.ErrNotFound)
 }
 

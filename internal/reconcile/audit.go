@@ -7,8 +7,8 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/job"
 	"ebb/internal/lists"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -16,12 +16,12 @@ import (
 // again when the command ends. It is safe for concurrent use.
 type auditEntry struct {
 	env    session.Env
-	keys   record.Keys
+	keys   state.Keys
 	reason string
 
 	mu Mutex
 	// operation is nil before the first change. release ends the key that marks it as running.
-	operation *record.Operation
+	operation *state.Operation
 	release   func()
 	changed   bool
 }
@@ -34,15 +34,15 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	refs := lists.Map(stores, func(s Store) record.StoreRef { return record.StoreRef{ID: s.ID, Address: s.Node.Address()} })
+	refs := lists.Map(stores, func(s Store) state.StoreRef { return state.StoreRef{ID: s.ID, Address: s.Node.Address()} })
 
 	if a.operation != nil {
 		a.operation.AddStores(refs)
 		return nil
 	}
 
-	holder := record.NewHolder(name, a.env.Actor, a.env.PID, a.env.Now())
-	operation := record.NewOperation(holder, refs)
+	holder := state.NewHolder(name, a.env.Actor, a.env.PID, a.env.Now())
+	operation := state.NewOperation(holder, refs)
 	operation.Job, operation.Reason = jobID, a.reason
 
 	if name == decommission.VerbScaleIn {

@@ -10,7 +10,7 @@ import (
 
 	"ebb/internal/change"
 	"ebb/internal/decommission"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -48,7 +48,7 @@ type clusterLock struct {
 const maintenanceType = "ebb"
 
 func (p *Pass) newLock(operation, key string) *clusterLock {
-	return &clusterLock{mu: NewMutex(), pass: p, operation: operation, key: cmp.Or(key, record.ClusterLock)}
+	return &clusterLock{mu: NewMutex(), pass: p, operation: operation, key: cmp.Or(key, state.ClusterLock)}
 }
 
 // acquire takes the lock. If the lock is held already, it returns an error if the lock was lost.
@@ -67,9 +67,9 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 	}
 
 	started := r.env.Now()
-	holder := record.NewHolder(l.operation, r.env.Actor, r.env.PID, started)
+	holder := state.NewHolder(l.operation, r.env.Actor, r.env.PID, started)
 
-	held, unlock, err := record.Lock(ctx, sess.State, l.key, holder, r.env.Now, r.env.Sleep, func(other *record.Holder) {
+	held, unlock, err := state.Lock(ctx, sess.State, l.key, holder, r.env.Now, r.env.Sleep, func(other *state.Holder) {
 		r.SayOnce(fmt.Sprintf("waiting for %s of %s", other.Verb, other.Actor))
 	})
 	r.log.InfoContext(ctx, "lock", "key", l.key, "error", err, "duration", r.env.Now().Sub(started))
@@ -91,7 +91,7 @@ func (l *clusterLock) acquire(ctx context.Context) error {
 
 func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 	var err error
-	if l.key == record.ClusterLock {
+	if l.key == state.ClusterLock {
 		err = l.startTask(ctx)
 	} else {
 		err = l.pass.Session.PD.CheckMaintenance(ctx, maintenanceType)
@@ -118,12 +118,12 @@ func (l *clusterLock) startTask(ctx context.Context) error {
 	err := sess.PD.StartMaintenance(ctx, task)
 
 	if busy, ok := errors.AsType[*pdclient.MaintenanceBusyError](err); ok && busy.Task.Type == maintenanceType {
-		known, readErr := record.Operations(ctx, sess.State)
+		known, readErr := state.Operations(ctx, sess.State)
 		if readErr != nil {
 			return readErr
 		}
 
-		if slices.ContainsFunc(known, func(o record.Operation) bool { return o.ID == busy.Task.ID }) {
+		if slices.ContainsFunc(known, func(o state.Operation) bool { return o.ID == busy.Task.ID }) {
 			if err := sess.PD.EndMaintenance(ctx, maintenanceType, busy.Task.ID); err != nil {
 				return err
 			}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"ebb/internal/job"
-	"ebb/internal/record"
+	"ebb/internal/state"
 )
 
 // The states of a job.
@@ -37,9 +37,9 @@ type StoreView struct {
 }
 
 // View returns the progress of a job. commands are the entries of the audit log.
-func (j *Jobs) View(one *job.Job, commands []record.Operation) JobView {
+func (j *Jobs) View(one *job.Job, commands []state.Operation) JobView {
 	view, remaining := JobView{Job: one, State: JobInterrupted, Digest: one.Digest()}, j.Remaining(one)
-	running := slices.IndexFunc(commands, func(o record.Operation) bool { return o.Job == one.ID && o.Result == record.Running })
+	running := slices.IndexFunc(commands, func(o state.Operation) bool { return o.Job == one.ID && o.Result == state.Running })
 
 	switch {
 	case len(remaining) == 0:

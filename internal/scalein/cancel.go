@@ -15,8 +15,8 @@ import (
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/reconcile"
-	"ebb/internal/record"
 	"ebb/internal/session"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -217,7 +217,7 @@ func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.Sto
 
 	var errs []error
 	for _, id := range ids {
-		errs = append(errs, record.Delete(ctx, sess.State, session.UndoPrefix+id.String()), record.DeleteDisk(ctx, sess.State, id))
+		errs = append(errs, state.Delete(ctx, sess.State, session.UndoPrefix+id.String()), state.DeleteDisk(ctx, sess.State, id))
 	}
 
 	return errors.Join(errs...)

@@ -12,7 +12,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
 	"ebb/internal/metadata"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -69,8 +69,8 @@ func (sess *Session) InspectSilentStores(
 	sess.inspected.at = sess.Env.Now()
 	sess.inspected.hosts = map[cluster.StoreID]diagnose.Process{}
 
-	history := sync.OnceValues(func() ([]record.Operation, error) {
-		return record.Operations(ctx, sess.State)
+	history := sync.OnceValues(func() ([]state.Operation, error) {
+		return state.Operations(ctx, sess.State)
 	})
 
 	for i, h := range answers {
@@ -111,7 +111,7 @@ func inspectProcess(
 
 // findStopper returns who stopped a store's unit with ebb at the given time, or "" if the audit log
 // has no such operation.
-func findStopper(id cluster.StoreID, at time.Time, history []record.Operation) (who string) {
+func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (who string) {
 	for _, o := range history {
 		stops := o.Verb == decommission.VerbFence ||
 			o.Verb == decommission.VerbForceRemove

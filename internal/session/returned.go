@@ -10,19 +10,19 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
 
 // RemovedHosts returns the removed stores and their hosts from the state storage. A successful result
 // is cached.
-func (sess *Session) RemovedHosts(ctx context.Context) (record.RemovedHosts, error) {
+func (sess *Session) RemovedHosts(ctx context.Context) (state.RemovedHosts, error) {
 	if sess.removedHosts != nil {
 		return sess.removedHosts, nil
 	}
 
-	hosts, err := record.ReadHosts(ctx, sess.State)
+	hosts, err := state.ReadHosts(ctx, sess.State)
 	if err == nil {
 		sess.removedHosts = hosts
 	}
@@ -63,13 +63,13 @@ func (sess *Session) ReturnedStores(ctx context.Context) map[cluster.StoreID]int
 
 // isSeenAfterRemoval reports whether a store has sent a heartbeat since ebb removed it, or is still
 // listed after an unsafe recovery removed it.
-func isSeenAfterRemoval(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
+func isSeenAfterRemoval(snap *cluster.Snapshot, hosts state.RemovedHosts, s *cluster.Store) bool {
 	h := hosts.Of(s.ID)
 	return h.ID != 0 && s.LastHeartbeat.After(h.Since) || slices.Contains(snap.Recovered, s.ID)
 }
 
 // mayHaveReturned reports whether a store is suspect enough to query its status port.
-func mayHaveReturned(snap *cluster.Snapshot, hosts record.RemovedHosts, s *cluster.Store) bool {
+func mayHaveReturned(snap *cluster.Snapshot, hosts state.RemovedHosts, s *cluster.Store) bool {
 	switch {
 	case s.Gone(): // PD ignores its heartbeats
 		return isSeenAfterRemoval(snap, hosts, s)

@@ -17,8 +17,8 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
-	"ebb/internal/record"
 	"ebb/internal/shellword"
+	"ebb/internal/state"
 	"ebb/internal/statusapi"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -89,7 +89,7 @@ type Session struct {
 		hosts map[cluster.StoreID]diagnose.Process
 	}
 	// removedHosts and returnedStores cache the results of the methods of the same names.
-	removedHosts   record.RemovedHosts
+	removedHosts   state.RemovedHosts
 	returnedStores map[cluster.StoreID]int
 }
 
@@ -245,13 +245,13 @@ func (o *Options) verifyClusterID(sess *Session, id uint64) error {
 		return nil
 	}
 
-	remembered, err := record.ClusterOf(sess.Env.StateDir, sess.File.Path)
+	remembered, err := state.ClusterOf(sess.Env.StateDir, sess.File.Path)
 	switch {
 	case err != nil:
 		sess.Env.Warnf("%v", err)
 	case remembered == 0 || id == o.ClusterID:
 		// Where nothing can be written, the next command remembers it.
-		if err := record.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {
+		if err := state.SetClusterOf(sess.Env.StateDir, sess.File.Path, id); err != nil && o.ClusterID != 0 {
 			sess.Env.Warnf("%v", err)
 		}
 	case remembered != id:

@@ -6,16 +6,16 @@ import (
 	"sync"
 
 	"ebb/internal/decommission"
-	"ebb/internal/record"
 	"ebb/internal/shellword"
+	"ebb/internal/state"
 	"ebb/pdclient"
 )
 
-// StateStorage implements record.Keys on PD's etcd. It falls back to a local file if PD does not serve
+// StateStorage implements state.Keys on PD's etcd. It falls back to a local file if PD does not serve
 // its keys.
 type StateStorage struct {
 	pd   *pdclient.Etcd
-	file record.FileKeys
+	file state.FileKeys
 	env  *Env
 	// gatewayErr is the reason for the fallback, or nil. warned is set once the user was told.
 	gatewayErr error
@@ -34,15 +34,15 @@ const UndoPrefix = decommission.UndoPrefix
 // A record exists until cancel-offline has completed.
 func (sess *Session) UndoRecords(ctx context.Context) (decommission.UndoRecords, error) {
 	history := make(decommission.UndoRecords)
-	err := record.Read(ctx, sess.State, UndoPrefix, func(_ string, s decommission.UndoRecord) {
+	err := state.Read(ctx, sess.State, UndoPrefix, func(_ string, s decommission.UndoRecord) {
 		history[s.StoreID] = s
 	})
 
 	return history, err
 }
 
-// ReportInvalidKey implements record.InvalidKeyReporter. It warns once for each key.
-func (k *StateStorage) ReportInvalidKey(err *record.InvalidKeyError) {
+// ReportInvalidKey implements state.InvalidKeyReporter. It warns once for each key.
+func (k *StateStorage) ReportInvalidKey(err *state.InvalidKeyError) {
 	if _, again := k.reported.LoadOrStore(err.Key, true); again {
 		return
 	}
@@ -77,7 +77,7 @@ func (k *StateStorage) WarnIfLocal() {
 	}
 }
 
-// List implements record.Keys.
+// List implements state.Keys.
 func (k *StateStorage) List(ctx context.Context, prefix string, each func(key string, value []byte)) error {
 	if k.gatewayErr == nil {
 		if err := k.pd.List(ctx, prefix, each); !k.fallBack(err) {
@@ -88,7 +88,7 @@ func (k *StateStorage) List(ctx context.Context, prefix string, each func(key st
 	return k.file.List(ctx, prefix, each)
 }
 
-// Write implements record.Keys.
+// Write implements state.Keys.
 func (k *StateStorage) Write(ctx context.Context, key string, value []byte) error {
 	if k.gatewayErr == nil {
 		if err := k.pd.Write(ctx, key, value); !k.fallBack(err) {
@@ -102,7 +102,7 @@ func (k *StateStorage) Write(ctx context.Context, key string, value []byte) erro
 	return k.file.Write(ctx, key, value)
 }
 
-// Hold implements record.Keys.
+// Hold implements state.Keys.
 func (k *StateStorage) Hold(
 	ctx context.Context, key string, value, was []byte,
 ) (held context.Context, release func(), ok bool, err error) {
@@ -115,7 +115,7 @@ func (k *StateStorage) Hold(
 	return k.file.Hold(ctx, key, value, was)
 }
 
-// Swap implements record.Keys.
+// Swap implements state.Keys.
 func (k *StateStorage) Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error) {
 	if k.gatewayErr == nil {
 		if ok, err = k.pd.Swap(ctx, key, old, value); !k.fallBack(err) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"ebb/internal/lists"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -22,7 +22,7 @@ const (
 )
 
 // key is where the record has the limits that are raised.
-const key = record.Prefix + "speed"
+const key = state.Prefix + "speed"
 
 // Raised are the limits that a run of ebb has raised. PD does not show them.
 type Raised struct {
@@ -40,10 +40,10 @@ type Raised struct {
 	Restoring bool `json:"restoring,omitempty"`
 }
 
-// Validate implements [record.Value].
+// Validate implements [state.Value].
 func (r *Raised) Validate(id string) error {
 	if id != "" {
-		return record.ErrKeyMismatch
+		return state.ErrKeyMismatch
 	}
 
 	if r.Speed < 0 {
@@ -60,8 +60,8 @@ func (r *Raised) Validate(id string) error {
 }
 
 // ReadRaised returns the limits that are raised at the moment, or nil.
-func ReadRaised(ctx context.Context, keys record.Keys, now time.Time) (raised *Raised, err error) {
-	err = record.Read(ctx, keys, key, func(_ string, r Raised) {
+func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *Raised, err error) {
+	err = state.Read(ctx, keys, key, func(_ string, r Raised) {
 		if r.Until.After(now) {
 			raised = &r
 		}
@@ -116,9 +116,9 @@ const maxConflicts = 5
 
 // update replaces the stored limits with compare-and-swap. edit gets those that are in force, or nil, and
 // returns nil to delete them.
-func update(ctx context.Context, keys record.Keys, now time.Time, edit func(*Raised) (*Raised, error)) error {
+func update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Raised) (*Raised, error)) error {
 	for range maxConflicts {
-		old, err := record.Get(ctx, keys, key)
+		old, err := state.Get(ctx, keys, key)
 		if err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func update(ctx context.Context, keys record.Keys, now time.Time, edit func(*Rai
 // Replace puts the limits of next in the place of those of r, in the state storage and in PD. isOwner says
 // that the stored limits were those of r a moment ago. snap has PD's own limits.
 func (r *Raised) Replace(
-	ctx context.Context, next *Raised, isOwner bool, keys record.Keys, pd Limiter, snap *cluster.Snapshot,
+	ctx context.Context, next *Raised, isOwner bool, keys state.Keys, pd Limiter, snap *cluster.Snapshot,
 ) error {
 	now := next.Until.Add(-Life)
 
@@ -188,7 +188,7 @@ func (r *Raised) Replace(
 }
 
 // Release restores PD's own limits at the end of the run that has raised r.
-func (r *Raised) Release(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+func (r *Raised) Release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	stored, err := ReadRaised(ctx, keys, now)
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (r *Raised) Release(ctx context.Context, keys record.Keys, pd Limiter, snap
 }
 
 // release restores PD's own limits, and deletes the stored ones unless another run has replaced them.
-func (r *Raised) release(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+func (r *Raised) release(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	setErr := setAllLimits(ctx, pd, snap, r.ownRates())
 
 	return errors.Join(setErr, update(ctx, keys, now, func(stored *Raised) (*Raised, error) {
@@ -215,7 +215,7 @@ func (r *Raised) release(ctx context.Context, keys record.Keys, pd Limiter, snap
 }
 
 // Restore restores PD's own limits, whichever run has raised them. That run then leaves the speed alone.
-func Restore(ctx context.Context, keys record.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
+func Restore(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	var raised *Raised
 
 	err := update(ctx, keys, now, func(stored *Raised) (*Raised, error) {

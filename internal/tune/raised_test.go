@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
 
@@ -26,7 +26,7 @@ type tuningFixture struct {
 
 // hookedKeys runs beforeSwap, if it is set, once before the next swap.
 type hookedKeys struct {
-	record.Keys
+	state.Keys
 	beforeSwap func()
 }
 
@@ -47,7 +47,7 @@ func newTuningFixture(t *testing.T) (*tuningFixture, *Raised) {
 	t.Helper()
 
 	f := &tuningFixture{
-		t: t, now: time.Now(), keys: &hookedKeys{Keys: &record.FileKeys{Path: filepath.Join(t.TempDir(), "keys")}},
+		t: t, now: time.Now(), keys: &hookedKeys{Keys: &state.FileKeys{Path: filepath.Join(t.TempDir(), "keys")}},
 		snap: &cluster.Snapshot{
 			Stores: []cluster.Store{{ID: 1, State: cluster.Up}},
 			Limits: cluster.StoreLimits{1: {AddPeer: own, RemovePeer: own}},

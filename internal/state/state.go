@@ -1,4 +1,4 @@
-// Package record keeps what ebb does in a cluster, and what it still owes there, so that
+// Package state keeps what ebb does in a cluster, and what it still owes there, so that
 // whoever comes next sees it from any machine, and can go on with it or take it back.
 //
 // The record is a few small keys below /ebb/ in PD's etcd, beside those of TiCDC and BR.
@@ -6,7 +6,7 @@
 //
 // A debt is written before the change that makes it, and deleted when it is paid. So a
 // process that is killed at any moment leaves nothing, or a debt that another one finds.
-package record
+package state
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package record_test
+package state_test
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
@@ -20,10 +20,10 @@ import (
 )
 
 // places are where a record can be. Each returns the keys as another process sees them.
-var places = map[string]func(t *testing.T) func() record.Keys{
-	"etcd": func(t *testing.T) func() record.Keys {
+var places = map[string]func(t *testing.T) func() state.Keys{
+	"etcd": func(t *testing.T) func() state.Keys {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.Members(3))
-		return func() record.Keys {
+		return func() state.Keys {
 			client, err := pdclient.New(pdclient.Config{Endpoints: pd.URLs()})
 			if err != nil {
 				t.Fatal(err)
@@ -32,9 +32,9 @@ var places = map[string]func(t *testing.T) func() record.Keys{
 			return client.Keys()
 		}
 	},
-	"file": func(t *testing.T) func() record.Keys {
+	"file": func(t *testing.T) func() state.Keys {
 		path := filepath.Join(t.TempDir(), "state", "42.json")
-		return func() record.Keys { return &record.FileKeys{Path: path} }
+		return func() state.Keys { return &state.FileKeys{Path: path} }
 	},
 }
 
@@ -45,7 +45,7 @@ func TestRecordIsShared(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
 			in := topology.Instance{Role: topology.RoleTiKV, Unit: "tikv-1.service", Host: "::1", ManageHost: "::1", SSHPort: 22}
-			host := record.RemovedHost{Address: "[::1]:20160", ID: 4, Instance: &in}
+			host := state.RemovedHost{Address: "[::1]:20160", ID: 4, Instance: &in}
 			must(t, host.Write(t.Context(), ann))
 
 			if seen := read(t, bob).Of(4); seen.Instance == nil || seen.Instance.Unit != in.Unit || seen.Clean {
@@ -53,7 +53,7 @@ func TestRecordIsShared(t *testing.T) {
 			}
 
 			now := time.Now()
-			host = record.RemovedHost{Address: host.Address, ID: 4, Clean: true, Since: now}
+			host = state.RemovedHost{Address: host.Address, ID: 4, Clean: true, Since: now}
 			must(t, host.Write(t.Context(), bob))
 
 			seen := read(t, ann)
@@ -76,7 +76,7 @@ func TestRecordIsShared(t *testing.T) {
 // Earlier versions kept one record for each address. What it says is true of the store that it
 // names, and of no other that had the address.
 func TestRecordOfAnAddress(t *testing.T) {
-	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
 		keys.Write(t.Context(), "/ebb/host/10.0.1.4:20160",
 			[]byte(`{"address":"10.0.1.4:20160","store_id":4,"clean":true,"since":"2026-01-02T03:04:05Z"}`)))
@@ -94,7 +94,7 @@ func TestRecordOfAnAddress(t *testing.T) {
 		}
 	}
 
-	again := record.RemovedHost{Address: "10.0.1.4:20160", ID: 4, Since: time.Now()}
+	again := state.RemovedHost{Address: "10.0.1.4:20160", ID: 4, Since: time.Now()}
 	must(t, again.Write(t.Context(), keys))
 
 	if known = read(t, keys); known.Of(4).Clean || len(known) != 2 {
@@ -104,18 +104,18 @@ func TestRecordOfAnAddress(t *testing.T) {
 
 // What a later version has written is no proof that nothing is owed.
 func TestUnreadableRecord(t *testing.T) {
-	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t, keys.Write(t.Context(), "/ebb/host/a", []byte(`{"since":1}`)))
 
-	if known, err := record.ReadHosts(t.Context(), keys); err == nil ||
+	if known, err := state.ReadHosts(t.Context(), keys); err == nil ||
 		!strings.Contains(err.Error(), "/ebb/host/a") {
 		t.Errorf("read %v, %v", known, err)
 	}
 }
 
-func read(t *testing.T, keys record.Keys) record.RemovedHosts {
+func read(t *testing.T, keys state.Keys) state.RemovedHosts {
 	t.Helper()
-	known, err := record.ReadHosts(t.Context(), keys)
+	known, err := state.ReadHosts(t.Context(), keys)
 	must(t, err)
 
 	return known
@@ -135,9 +135,9 @@ func TestOperations(t *testing.T) {
 			open := place(t)
 			ann, bob := open(), open()
 
-			begin := func(verb string, pid int) (*record.Operation, func()) {
-				h := record.NewHolder(verb, "ann@a", pid, time.Now())
-				o := record.NewOperation(h, []record.StoreRef{{ID: 4, Address: "10.0.1.4:20160"}})
+			begin := func(verb string, pid int) (*state.Operation, func()) {
+				h := state.NewHolder(verb, "ann@a", pid, time.Now())
+				o := state.NewOperation(h, []state.StoreRef{{ID: 4, Address: "10.0.1.4:20160"}})
 				end, err := o.Begin(t.Context(), ann, h)
 				must(t, err)
 
@@ -151,7 +151,7 @@ func TestOperations(t *testing.T) {
 			_, end = begin("runs", os.Getpid())
 			defer end()
 
-			list, err := record.Operations(t.Context(), bob)
+			list, err := state.Operations(t.Context(), bob)
 			must(t, err)
 
 			var got []string
@@ -178,16 +178,16 @@ func deadPID(t *testing.T) int {
 
 // The record stays small, however long a cluster lives.
 func TestOldOperationsGo(t *testing.T) {
-	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-	begin := func() []record.Operation {
+	begin := func() []state.Operation {
 		now = now.Add(time.Minute)
-		h := record.NewHolder(now.Format(time.TimeOnly), "ann@a", 7, now)
-		end, err := record.NewOperation(h, nil).Begin(t.Context(), keys, h)
+		h := state.NewHolder(now.Format(time.TimeOnly), "ann@a", 7, now)
+		end, err := state.NewOperation(h, nil).Begin(t.Context(), keys, h)
 		must(t, err)
 		end()
-		list, err := record.Operations(t.Context(), keys)
+		list, err := state.Operations(t.Context(), keys)
 		must(t, err)
 
 		return list
@@ -210,16 +210,16 @@ func TestOldOperationsGo(t *testing.T) {
 
 // lock takes the lock of the cluster. pass is what happens in each second of waiting.
 func lock(
-	t *testing.T, keys record.Keys, actor string, pid int, pass func(),
+	t *testing.T, keys state.Keys, actor string, pid int, pass func(),
 ) (held context.Context, release func(), waited []string, err error) {
 	t.Helper()
 
 	now := time.Now()
-	held, release, err = record.Lock(t.Context(), keys, record.ClusterLock,
-		record.NewHolder("prune", actor, pid, now),
+	held, release, err = state.Lock(t.Context(), keys, state.ClusterLock,
+		state.NewHolder("prune", actor, pid, now),
 		func() time.Time { return now },
 		func(_ context.Context, d time.Duration) error { now = now.Add(d); pass(); return nil },
-		func(h *record.Holder) { waited = append(waited, h.Actor) })
+		func(h *state.Holder) { waited = append(waited, h.Actor) })
 
 	return held, release, waited, err
 }
@@ -233,7 +233,7 @@ func TestLock(t *testing.T) {
 			must(t, err)
 			seconds := 0
 			_, _, waited, err := lock(t, bob, "bob@b", os.Getpid(), func() { seconds++ })
-			locked, ok := errors.AsType[*record.LockedError](err)
+			locked, ok := errors.AsType[*state.LockedError](err)
 			if !ok || locked.Holder.Actor != "ann@a" || !slices.Equal(waited, []string{"ann@a"}) || seconds < 60 ||
 				held.Err() != nil {
 				t.Fatalf("second lock: %v, waited %d s for %v", err, seconds, waited)
@@ -254,9 +254,9 @@ func TestLock(t *testing.T) {
 
 // The file is of this machine: whoever held a lock when it went down holds none.
 func TestLockFromBeforeAReboot(t *testing.T) {
-	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
-		keys.Write(t.Context(), record.ClusterLock,
+		keys.Write(t.Context(), state.ClusterLock,
 			[]byte(`{"verb":"prune","actor":"ann@a","pid":1,"machine":"boot-1 pid:[4026531836]"}`)))
 
 	_, release, waited, err := lock(t, keys, "bob@a", os.Getpid(), func() {})
@@ -290,7 +290,7 @@ func TestLockOfAKilledProcess(t *testing.T) {
 	must(t, err)
 	must(t, client.Keys().Write(t.Context(), "/ebb/x", []byte("1")))
 	elsewhere := []byte(`{"verb":"prune","actor":"ann@a","pid":7,"machine":"another"}`)
-	_, _, ok, err := client.Keys().Hold(t.Context(), record.ClusterLock, elsewhere, nil)
+	_, _, ok, err := client.Keys().Hold(t.Context(), state.ClusterLock, elsewhere, nil)
 	if must(t, err); !ok {
 		t.Fatal("not held")
 	}
@@ -310,9 +310,9 @@ func TestClusterOf(t *testing.T) {
 		topology string
 		set      uint64
 	}{{"/a", 7}, {"/ab", 8}, {"/a", 7}, {"/a", 9}, {"/ab", 0}, {"/c", 0}} {
-		must(t, record.SetClusterOf(dir, tt.topology, tt.set))
+		must(t, state.SetClusterOf(dir, tt.topology, tt.set))
 
-		if id, err := record.ClusterOf(dir, tt.topology); id != tt.set || err != nil {
+		if id, err := state.ClusterOf(dir, tt.topology); id != tt.set || err != nil {
 			t.Errorf("ClusterOf(%s) = %d, %v; want %d", tt.topology, id, err, tt.set)
 		}
 	}
@@ -346,7 +346,7 @@ func TestSwap(t *testing.T) {
 				}
 			}
 
-			if value, err := record.Get(t.Context(), keys, key); value != nil || err != nil {
+			if value, err := state.Get(t.Context(), keys, key); value != nil || err != nil {
 				t.Errorf("Get after the deletion = %q, %v", value, err)
 			}
 		})
@@ -387,7 +387,7 @@ func TestSwapResolvesLostResponse(t *testing.T) {
 
 // contendedKeys is a storage in which a lock can never be taken, although it reads as free.
 type contendedKeys struct {
-	record.Keys
+	state.Keys
 	onHold func()
 }
 
@@ -401,20 +401,20 @@ func TestLockWaitIsBoundedByTheClock(t *testing.T) {
 		start := time.Now()
 		now, attempts := start, 0
 
-		keys := contendedKeys{&record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}, func() {
+		keys := contendedKeys{&state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}, func() {
 			now = now.Add(latency)
 			if attempts++; attempts > 1000 {
 				t.Fatal("Lock spins")
 			}
 		}}
 
-		_, _, err := record.Lock(t.Context(), keys, record.ClusterLock, record.NewHolder("prune", "a@b", 1, now),
+		_, _, err := state.Lock(t.Context(), keys, state.ClusterLock, state.NewHolder("prune", "a@b", 1, now),
 			func() time.Time { return now },
 			func(_ context.Context, d time.Duration) error { now = now.Add(d); return nil },
-			func(*record.Holder) {})
+			func(*state.Holder) {})
 
 		took := now.Sub(start)
-		if !errors.As(err, new(*record.LockedError)) || took < record.LockWait || took > record.LockWait+4*latency {
+		if !errors.As(err, new(*state.LockedError)) || took < state.LockWait || took > state.LockWait+4*latency {
 			t.Errorf("with a latency of %s: %v after %s", latency, err, took)
 		}
 	}

@@ -1,4 +1,4 @@
-package record_test
+package state_test
 
 import (
 	"context"
@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"ebb/internal/decommission"
-	"ebb/internal/record"
+	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/internal/validate"
 )
 
 // oneKey is a state storage with a single key, which can have any value.
 type oneKey struct {
-	record.Keys
+	state.Keys
 	key, value string
 }
 
@@ -30,20 +30,20 @@ func (k oneKey) List(_ context.Context, prefix string, each func(string, []byte)
 
 // stored has the values of all types in a state storage.
 type stored struct {
-	hosts      record.RemovedHosts
-	operations []record.Operation
+	hosts      state.RemovedHosts
+	operations []state.Operation
 	undo       []decommission.UndoRecord
 	raised     *tune.Raised
 }
 
-func readAll(ctx context.Context, keys record.Keys) (s stored, err error) {
+func readAll(ctx context.Context, keys state.Keys) (s stored, err error) {
 	var errs [5]error
 
-	s.hosts, errs[0] = record.ReadHosts(ctx, keys)
-	_, errs[1] = record.ReadDisks(ctx, keys)
-	s.operations, errs[2] = record.Operations(ctx, keys)
+	s.hosts, errs[0] = state.ReadHosts(ctx, keys)
+	_, errs[1] = state.ReadDisks(ctx, keys)
+	s.operations, errs[2] = state.Operations(ctx, keys)
 	s.raised, errs[3] = tune.ReadRaised(ctx, keys, time.Time{})
-	errs[4] = record.Read(ctx, keys, "/ebb/store/", func(_ string, u decommission.UndoRecord) {
+	errs[4] = state.Read(ctx, keys, "/ebb/store/", func(_ string, u decommission.UndoRecord) {
 		s.undo = append(s.undo, u)
 	})
 
@@ -78,7 +78,7 @@ func TestInvalidKeyIsNeverUsed(t *testing.T) {
 	for _, tc := range invalidKeys {
 		s, err := readAll(t.Context(), oneKey{key: tc.key, value: tc.value})
 
-		invalid, ok := errors.AsType[*record.InvalidKeyError](err)
+		invalid, ok := errors.AsType[*state.InvalidKeyError](err)
 		if !ok || invalid.Key != tc.key || !strings.Contains(err.Error(), tc.reason) {
 			t.Errorf("%s = %s: got error %v, want %q", tc.key, tc.value, err, tc.reason)
 		}
@@ -91,13 +91,13 @@ func TestInvalidKeyIsNeverUsed(t *testing.T) {
 
 // A lock that was written without a lease never expires, so the error has to name it.
 func TestInvalidLockIsNamed(t *testing.T) {
-	keys := &record.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
-	must(t, keys.Write(t.Context(), record.ClusterLock, []byte(`"damaged"`)))
+	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
+	must(t, keys.Write(t.Context(), state.ClusterLock, []byte(`"damaged"`)))
 
 	_, _, _, err := lock(t, keys, "a@b", 1, func() {})
 
-	locked, ok := errors.AsType[*record.LockedError](err)
-	if !ok || !strings.Contains(locked.Hint(), "delete the key "+record.ClusterLock) {
+	locked, ok := errors.AsType[*state.LockedError](err)
+	if !ok || !strings.Contains(locked.Hint(), "delete the key "+state.ClusterLock) {
 		t.Errorf("got error %v, want a LockedError whose hint names the key", err)
 	}
 }
