@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
 )
 
@@ -168,7 +168,7 @@ func TestJudgesSideBySide(t *testing.T) {
 	for range 3000 {
 		j, _ := s.Latest(t.Context())
 
-		lists.SideBySide(8, 8, func(int) {
+		parallel.ForEach(8, make([]int, 8), func(_, _ int) {
 			if own := j; own.judge(&s.region, &own.Gone[1]).Verdict != Wait {
 				t.Error("PD does not repair the Region")
 			}

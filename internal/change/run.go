@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/lists"
+	"ebb/internal/parallel"
 )
 
 // Run makes the steps of a plan in their order, but for those that are done already, once
@@ -80,7 +80,7 @@ func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 	}
 
 	failed := len(r.failed) > 0 || r.stopped // in a stage before
-	lists.SideBySide(sideBySide, len(order), func(i int) { r.group(ctx, groups[order[i]], failed) })
+	parallel.ForEach(sideBySide, order, func(_ int, name string) { r.group(ctx, groups[name], failed) })
 }
 
 func (r *run) group(ctx context.Context, steps []*Step, failed bool) {

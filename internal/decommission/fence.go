@@ -16,6 +16,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -537,7 +538,7 @@ func meansHere(address string) bool {
 }
 
 func (f *Fencing) dialAll(ctx context.Context, addresses []string) []PortState {
-	return lists.MapAtOnce(addresses, func(address string) PortState { return f.Dial(ctx, address) })
+	return parallel.Map(addresses, func(address string) PortState { return f.Dial(ctx, address) })
 }
 
 // replaced reports whether the disk of the store was replaced: there is nothing to stop, and the

@@ -19,6 +19,7 @@ import (
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/ownership"
+	"ebb/internal/parallel"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/sshexec"
@@ -37,7 +38,7 @@ type Host interface {
 const HostsAtOnce = 16
 
 func eachHost[T any](ctx context.Context, list []T, do func(T, context.Context)) {
-	lists.SideBySide(HostsAtOnce, len(list), func(i int) { do(list[i], ctx) })
+	parallel.ForEach(HostsAtOnce, list, func(_ int, item T) { do(item, ctx) })
 }
 
 // Site is a cluster with its hosts: what prune, fence and force-remove work on.

@@ -12,6 +12,7 @@ import (
 
 	"ebb/internal/finding"
 	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/internal/placement"
 	"ebb/pdclient/cluster"
 )
@@ -684,8 +685,8 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
 		c.read(all, ids...)
 	} else {
-		lists.SideBySide(maxStreams, len(ids), func(i int) {
-			c.read(c.regionsOn(ctx, ids[i]), ids[i])
+		parallel.ForEach(maxStreams, ids, func(_ int, id cluster.StoreID) {
+			c.read(c.regionsOn(ctx, id), id)
 		})
 	}
 
@@ -868,7 +869,7 @@ func (c *collector) readWaits(ctx context.Context) {
 		return a.StartedAt.Compare(b.StartedAt)
 	})
 
-	waits := lists.MapAtOnce(old[:min(len(old), most)], func(op cluster.Operator) Wait {
+	waits := parallel.Map(old[:min(len(old), most)], func(op cluster.Operator) Wait {
 		r, _, _ := c.pd.Region(ctx, op.RegionID)
 		return c.waitOf(op, &r)
 	})

@@ -9,15 +9,15 @@ import (
 
 // Plural returns a count with its noun: "1 region", "2 regions", "0 entries".
 func Plural(n int, noun string) string {
-	stem, y := strings.CutSuffix(noun, "y")
-	switch {
-	case n == 1:
-		return "1 " + noun
-	case y:
-		return fmt.Sprintf("%d %sies", n, stem)
+	return strconv.Itoa(n) + " " + Word(n, noun, pluralOf(noun))
+}
+
+func pluralOf(noun string) string {
+	if stem, ok := strings.CutSuffix(noun, "y"); ok {
+		return stem + "ies"
 	}
 
-	return fmt.Sprintf("%d %ss", n, noun)
+	return noun + "s"
 }
 
 // Agree returns a count with its noun and verb: "1 store is", "2 stores are".

@@ -19,11 +19,7 @@ func Count[N int | int64](n N) string {
 
 // Counted writes a Count with its noun: "1 Region", "1,200 Regions".
 func Counted(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-
-	return Count(n) + " " + noun
+	return Count(n) + " " + Word(n, noun, pluralOf(noun))
 }
 
 // Age prints how long ago something was in one unit: "12s", "4m", "2h", "3d".

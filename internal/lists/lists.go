@@ -3,7 +3,6 @@ package lists
 
 import (
 	"slices"
-	"sync"
 )
 
 // Where returns a new list of the elements that keep accepts; nil if there are none.
@@ -62,26 +61,4 @@ func Groups[T any](list []T, key func(T) string) (all [][]T) {
 	}
 
 	return all
-}
-
-// MapAtOnce is Map with all calls at the same time.
-func MapAtOnce[T, R any](list []T, f func(T) R) []R {
-	results := make([]R, len(list))
-	SideBySide(len(list), len(list), func(i int) { results[i] = f(list[i]) })
-
-	return results
-}
-
-// SideBySide calls do with each number below count, for n of them at once.
-func SideBySide(n, count int, do func(i int)) {
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, max(n, 1))
-	for i := range count {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			do(i)
-		})
-	}
-	wg.Wait()
 }

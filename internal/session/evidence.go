@@ -10,8 +10,8 @@ import (
 
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
-	"ebb/internal/lists"
 	"ebb/internal/metadata"
+	"ebb/internal/parallel"
 	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
@@ -61,7 +61,7 @@ func (sess *Session) InspectSilentStores(
 		defer dialer.Close()
 	}
 
-	answers := lists.MapAtOnce(nodes, func(n topology.Node) diagnose.Process {
+	answers := parallel.Map(nodes, func(n topology.Node) diagnose.Process {
 		return inspectProcess(ctx, dialer, sess, n.Instance, snap.ReadAt)
 	})
 

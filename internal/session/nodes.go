@@ -14,6 +14,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -110,7 +111,7 @@ func (sess *Session) MatchAddresses(ctx context.Context, snap *cluster.Snapshot)
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 
-	found := lists.MapAtOnce(match.Nodes, func(n topology.Node) *cluster.Store {
+	found := parallel.Map(match.Nodes, func(n topology.Node) *cluster.Store {
 		if !n.Missing() {
 			return nil
 		}

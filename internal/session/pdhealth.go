@@ -11,8 +11,8 @@ import (
 
 	"ebb/internal/decommission"
 	"ebb/internal/failure"
-	"ebb/internal/lists"
 	"ebb/internal/metadata"
+	"ebb/internal/parallel"
 	"ebb/internal/pdhealth"
 	"ebb/internal/shellword"
 	"ebb/pdclient"
@@ -35,7 +35,7 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 	go func() { advances <- awaitClockAdvance(testing, sess.PD) }()
 
 	h := new(pdhealth.Health)
-	h.Members = lists.MapAtOnce(members, func(m cluster.Member) pdhealth.Probe {
+	h.Members = parallel.Map(members, func(m cluster.Member) pdhealth.Probe {
 		return sess.probeMember(testing, m)
 	})
 	slices.SortFunc(h.Members, func(a, b pdhealth.Probe) int {

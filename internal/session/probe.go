@@ -12,6 +12,7 @@ import (
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/internal/statusapi"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -91,7 +92,7 @@ func (sess *Session) PartitionedStores(
 	}
 
 	if told {
-		off := lists.MapAtOnce(unseen, func(s *cluster.Store) bool {
+		off := parallel.Map(unseen, func(s *cluster.Store) bool {
 			config, _ := sess.Status.Config(ctx, s.StatusAddress) // it is on by default
 			every, err := time.ParseDuration(config.Server.NetworkInterval)
 

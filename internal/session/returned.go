@@ -9,7 +9,7 @@ import (
 
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
-	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -91,7 +91,7 @@ type regionClaim struct{ replicas, leaders int }
 // readClaims queries the status ports of the stores. The claim of a store that does not respond is
 // zero.
 func (sess *Session) readClaims(ctx context.Context, stores []*cluster.Store) []regionClaim {
-	return lists.MapAtOnce(stores, func(s *cluster.Store) regionClaim {
+	return parallel.Map(stores, func(s *cluster.Store) regionClaim {
 		status := cmp.Or(sess.Status.StoreStatus(ctx, s.StatusAddress), new(decommission.StoreStatus))
 
 		return regionClaim{replicas: status.Regions, leaders: status.Leaders}

@@ -18,7 +18,7 @@ import (
 
 	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
-	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
 )
 
@@ -169,14 +169,14 @@ func (c Client) Counters(
 	var mu sync.Mutex
 	counted := map[cluster.StoreID]float64{}
 
-	lists.SideBySide(len(stores), len(stores), func(i int) {
-		metrics, _ := c.get(ctx, stores[i].StatusAddress, "/metrics")
+	parallel.ForEach(len(stores), stores, func(_ int, store *cluster.Store) {
+		metrics, _ := c.get(ctx, store.StatusAddress, "/metrics")
 
 		if n, ok := parseMetric(metrics, name); ok {
 			mu.Lock()
 			defer mu.Unlock()
 
-			counted[stores[i].ID] = n
+			counted[store.ID] = n
 		}
 	})
 

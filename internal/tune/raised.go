@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/lists"
+	"ebb/internal/parallel"
 	"ebb/internal/state"
 	"ebb/pdclient/cluster"
 )
@@ -247,8 +247,8 @@ func setAllLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates
 	ids := slices.Collect(maps.Keys(rates))
 	failed := make([]error, len(ids))
 
-	lists.SideBySide(storesAtOnce, len(ids), func(i int) {
-		failed[i] = setLimits(ctx, pd, snap, ids[i], rates[ids[i]])
+	parallel.ForEach(storesAtOnce, ids, func(i int, id cluster.StoreID) {
+		failed[i] = setLimits(ctx, pd, snap, id, rates[id])
 	})
 
 	return cmp.Or(failed...)

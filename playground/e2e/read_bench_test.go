@@ -17,13 +17,13 @@ import (
 	"testing"
 	"time"
 
+	"ebb/internal/parallel"
+
 	"github.com/pingcap/kvproto/pkg/metapb"
 	"github.com/pingcap/kvproto/pkg/pdpb"
 	"github.com/tikv/pd/pkg/codec"
 	"github.com/tikv/pd/pkg/core"
 	"github.com/tikv/pd/server"
-
-	"ebb/internal/lists"
 )
 
 // The large cluster has no record of lostStore, on which one Region in a hundred has a peer.
@@ -66,7 +66,7 @@ func BenchmarkReading(b *testing.B) {
 	least := func() string {
 		last := url.QueryEscape(string(largeRegion(regions-1, regions).GetStartKey()))
 
-		lists.MapAtOnce([]string{"/stats/region?start_key=&end_key=" + last, "/regions/range-holes"},
+		parallel.Map([]string{"/stats/region?start_key=&end_key=" + last, "/regions/range-holes"},
 			func(path string) []byte { return fetch(b, address, path) })
 		fetch(b, address, fmt.Sprint("/regions/store/", lostStore))
 
