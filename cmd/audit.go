@@ -56,8 +56,8 @@ type storeHistory struct {
 	EndedBy string    `json:"ended_by,omitempty"`
 }
 
-// unfinishedStates are the states of a storeHistory that leave something to do, with the next command.
-var unfinishedStates = map[string]string{
+// nextCommandByState are the states of a storeHistory that leave something to do, with the next command.
+var nextCommandByState = map[string]string{
 	cluster.StateOffline:   "To follow the scale-in of %s: ebb watch %s",
 	cluster.StateTombstone: "To delete the data of %s: ebb prune %s",
 	"not clean":            "The host of %s is not clean. If it comes back: ebb prune %s",
@@ -78,7 +78,7 @@ A scale-in that tiup or pd-ctl began is listed too, but without a date: PD keeps
 
 The record is in PD's etcd, below /ebb/. It has the last 100 commands of 90 days, and
 all stores that ebb has removed.` +
-			readingStatus(ExitCannotTell),
+			readExitStatus(ExitCannotTell),
 		Example: `  ebb audit prod --since 30d
   ebb audit prod --jq '.stores[] | select(.state == "removed")'`,
 		Args: clusterArg,
@@ -98,14 +98,14 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 
-	t, err := o.read(ctx, env, args)
+	sess, err := o.read(ctx, env, args)
 	if err != nil {
 		return err
 	}
 
-	keys := t.State
+	keys := sess.State
 	operations, operationsErr := state.Operations(ctx, keys)
-	begun, begunErr := t.UndoRecords(ctx)
+	begun, begunErr := sess.UndoRecords(ctx)
 	raised, raisedErr := tune.ReadRaised(ctx, keys, env.Now())
 	hosts, hostsErr := state.ReadHosts(ctx, keys)
 	keys.WarnIfLocal()
@@ -114,10 +114,10 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return failure.Inconclusive.Wrap(err, "")
 	}
 
-	doc := auditDocument{envelope: head("audit"), Raised: raised}
+	doc := auditDocument{envelope: newEnvelope("audit"), Raised: raised}
 
-	for _, s := range storeHistories(t.Snap, operations, begun, hosts) {
-		if unfinishedStates[s.State] != "" || !s.Begun.Before(since) || !s.Ended.Before(since) {
+	for _, s := range storeHistories(sess.Snap, operations, begun, hosts) {
+		if nextCommandByState[s.State] != "" || !s.Begun.Before(since) || !s.Ended.Before(since) {
 			doc.Stores = append(doc.Stores, s)
 		}
 
@@ -136,7 +136,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 		return o.Began.Before(since) && o.Ended.Before(since) && o.Result != state.Running
 	})
 
-	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, t.Flags, since) })
+	return o.show(ctx, env, doc, func(*ui.Output) { doc.write(env, sess.Flags, since) })
 }
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
@@ -223,8 +223,8 @@ func (s *storeHistory) setState(now *cluster.Store, hosts state.RemovedHosts) {
 	}
 }
 
-// resultWords replace the names of exit codes that cannot be read alone.
-var resultWords = map[string]string{
+// resultLabels replace the names of exit codes that cannot be read alone.
+var resultLabels = map[string]string{
 	"no":          "refused",
 	"usage":       "failed",
 	"cannot-tell": "inconclusive",
@@ -240,7 +240,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	out.Table(lists.Map(doc.Operations, env.operationRow))
 
 	if len(doc.Operations) == 0 {
-		env.say(kindNote, "ebb has changed nothing here since %s", cmp.Or(env.date(since), "90 days ago"))
+		env.printMessage(kindNote, "ebb has changed nothing here since %s", cmp.Or(env.formatDate(since), "90 days ago"))
 	}
 
 	if len(doc.Stores) > 0 {
@@ -251,7 +251,7 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 	todo := make(map[string][]cluster.StoreID)
 
 	for _, s := range doc.Stores {
-		if next := unfinishedStates[s.State]; next != "" {
+		if next := nextCommandByState[s.State]; next != "" {
 			todo[next] = append(todo[next], s.ID)
 		}
 	}
@@ -262,29 +262,29 @@ func (doc *auditDocument) write(env *Env, flags string, since time.Time) {
 
 	for _, h := range doc.Hosts {
 		if h.ID == 0 { // a node that never was a store
-			env.say(kindNote, unfinishedStates["not clean"], h.Address, flags)
+			env.printMessage(kindNote, nextCommandByState["not clean"], h.Address, flags)
 		}
 	}
 
 	if r := doc.Raised; r.Faster() {
-		env.say(kindNote, "%s has sped up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
-		env.say(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
+		env.printMessage(kindNote, "%s has sped up the scale-in for %s", r.Actor, humanize.Age(now.Sub(r.Since)))
+		env.printMessage(kindHint, "return to PD's own speed with: ebb tune restore %s", flags)
 	}
 
-	env.say(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
+	env.printMessage(kindNote, "times are %s. What tiup or pd-ctl has pruned can be missing here", now.Format("MST"))
 }
 
 func (e *Env) operationRow(o state.Operation) []ui.Cell {
-	result, style := resultWords[o.Result], ui.Yellow
+	result, style := resultLabels[o.Result], ui.Yellow
 	if o.Result == ExitDone.String() {
 		result, style = o.Goal, ui.Green
 	}
 
 	return []ui.Cell{
-		ui.Text("When", 0, e.date(o.Began)),
+		ui.Text("When", 0, e.formatDate(o.Began)),
 		ui.Text("Who", 0, o.Actor).Shrinks(12),
 		ui.Text("What", 0, o.Verb),
-		ui.Text("Store", 0, storeNames(o.Stores...)).Shrinks(20),
+		ui.Text("Store", 0, formatStores(o.Stores...)).Shrinks(20),
 		ui.Text("Result", 0, cmp.Or(result, o.Result)).In(style),
 		ui.Text("Note", 1, cmp.Or(o.Error, o.Note, o.Reason)).Optional(),
 	}
@@ -292,22 +292,22 @@ func (e *Env) operationRow(o state.Operation) []ui.Cell {
 
 func (e *Env) historyRow(s *storeHistory) []ui.Cell {
 	style := ui.Green
-	if unfinishedStates[s.State] != "" {
+	if nextCommandByState[s.State] != "" {
 		style = ui.Yellow
 	}
 
 	return []ui.Cell{
-		ui.Text("Store", 0, storeNames(s.StoreRef)),
+		ui.Text("Store", 0, formatStores(s.StoreRef)),
 		ui.Text("Now", 0, s.State).In(style),
-		ui.Text("Begun", 0, e.date(s.Begun)),
+		ui.Text("Begun", 0, e.formatDate(s.Begun)),
 		ui.Text("By", 0, cmp.Or(s.BegunBy, "not ebb")),
-		ui.Text("Ended", 1, e.date(s.Ended)).Optional(),
+		ui.Text("Ended", 1, e.formatDate(s.Ended)).Optional(),
 		ui.Text("Ended by", 2, s.EndedBy).Optional(),
 	}
 }
 
-// date writes a time in the zone of this machine; "" for none.
-func (e *Env) date(at time.Time) string {
+// formatDate writes a time in the zone of this machine; "" for none.
+func (e *Env) formatDate(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
@@ -315,8 +315,8 @@ func (e *Env) date(at time.Time) string {
 	return at.In(e.Now().Location()).Format("2006-01-02 15:04")
 }
 
-// storeNames names several stores by their ids, and a single one by its address, too.
-func storeNames(stores ...state.StoreRef) string {
+// formatStores names several stores by their ids, and a single one by its address, too.
+func formatStores(stores ...state.StoreRef) string {
 	var ids []cluster.StoreID
 
 	for _, s := range stores {

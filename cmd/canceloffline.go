@@ -10,7 +10,7 @@ import (
 )
 
 func newCancelOfflineCommand(env *Env) *cobra.Command {
-	opts := changeOptions{offer: chooseReturning, keepsTopology: true}
+	opts := changeOptions{picker: cancelPicker, keepsTopology: true}
 	c := &cobra.Command{
 		Use:        "cancel-offline [CLUSTER] -N NODE[,NODE]",
 		Short:      "Cancel a scale-in and set the stores Up again",
@@ -26,13 +26,13 @@ has started also stops the queue of its job.
 
 A store that is Tombstone, or was removed by force, cannot be set Up again. If a job is
 still to delete its data, ebb cancels that deletion and exits with 8.` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: `  ebb cancel-offline prod -N 10.0.1.7:20160
   ebb cancel-offline -t topology.yaml -N 4 --dry-run -o json`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			return opts.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-				names, err := opts.names(ctx, env, r.Session())
+				names, err := opts.resolveNodeNames(ctx, env, r.Session())
 				if err != nil {
 					return err
 				}

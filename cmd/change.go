@@ -22,14 +22,14 @@ type changeOptions struct {
 	reason  string
 	// reporter is set by run.
 	reporter *reporter
-	// offer is the list to choose from when -N names nothing; nil: the verb does without it.
-	offer *offer
+	// picker is the list to choose from when -N names nothing; nil: the verb does without it.
+	picker *storePicker
 	// keepsTopology is set for a verb that can do without an edit of the topology, and
-	// needsTopology says why a verb cannot do without the topology itself.
-	keepsTopology bool
-	needsTopology string
-	// readsItself is set for a verb that needs no reading of the stores before it begins.
-	readsItself bool
+	// topologyRequiredReason says why a verb cannot do without the topology itself.
+	keepsTopology          bool
+	topologyRequiredReason string
+	// skipsInitialRead is set for a verb that needs no reading of the stores before it begins.
+	skipsInitialRead bool
 }
 
 func (o *changeOptions) register(c *cobra.Command) {
@@ -51,9 +51,9 @@ func (o *changeOptions) registerReason(c *cobra.Command) {
 	c.Flags().StringVar(&o.reason, "reason", "", "record this `TEXT` in the job and in the audit log")
 }
 
-// mayChoose reports whether the nodes can be chosen from a list: there is a terminal,
+// canPickStores reports whether the nodes can be chosen from a list: there is a terminal,
 // and no flag that scripts use.
-func (o *changeOptions) mayChoose(env *Env) bool {
+func (o *changeOptions) canPickStores(env *Env) bool {
 	return env.Streams.CanPrompt() && !o.yes && o.format == outputText && o.filter == ""
 }
 
@@ -71,7 +71,7 @@ func (o *changeOptions) checkConfirmable(env *Env) error {
 
 // run runs a command that changes a cluster. do starts its operations.
 func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler) error) error {
-	if len(o.nodes) == 0 && o.offer != nil && !o.mayChoose(env) {
+	if len(o.nodes) == 0 && o.picker != nil && !o.canPickStores(env) {
 		return failure.InvalidInput.New(
 			"no node given",
 			"name the nodes with -N, as ebb display has them; see "+c.CommandPath()+" --help",
@@ -96,11 +96,11 @@ func (o *changeOptions) run(c *cobra.Command, env *Env, args []string, do func(c
 		DetachAfter: env.DetachAfter,
 	})
 	if err != nil {
-		return o.reporter.end(err, false)
+		return o.reporter.finish(err, false)
 	}
 
 	err = do(c.Context(), r)
-	err = o.reporter.end(err, r.HasChanged())
+	err = o.reporter.finish(err, r.HasChanged())
 	r.Close(c.Context(), exitCodeOf(err).String(), err)
 
 	return err
@@ -113,8 +113,8 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 		return nil, err
 	}
 
-	if sess.File == nil && o.needsTopology != "" {
-		return nil, failure.InvalidInput.New(o.needsTopology, "name a tiup cluster, or use -t topology.yaml")
+	if sess.File == nil && o.topologyRequiredReason != "" {
+		return nil, failure.InvalidInput.New(o.topologyRequiredReason, "name a tiup cluster, or use -t topology.yaml")
 	}
 
 	if sess.File != nil && !o.keepsTopology {
@@ -123,7 +123,7 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 		}
 	}
 
-	if o.readsItself {
+	if o.skipsInitialRead {
 		return sess, nil
 	}
 
@@ -137,18 +137,18 @@ func (o *changeOptions) openForChange(ctx context.Context, env *Env, reopened bo
 	return sess, nil
 }
 
-// names returns the values of -N, or asks at a terminal which of the eligible stores are meant.
-func (o *changeOptions) names(ctx context.Context, env *Env, sess *session.Session) ([]string, error) {
+// resolveNodeNames returns the values of -N, or asks at a terminal which of the eligible stores are meant.
+func (o *changeOptions) resolveNodeNames(ctx context.Context, env *Env, sess *session.Session) ([]string, error) {
 	if len(o.nodes) > 0 {
 		return o.nodes, nil
 	}
 
-	eligible := sess.FilterNodes(o.offer.eligible)
+	eligible := sess.FilterNodes(o.picker.isEligible)
 	if len(eligible) == 0 {
-		return nil, o.offer.nothing(env)
+		return nil, o.picker.emptyError(env)
 	}
 
-	return choose(ctx, env, sess, o.offer.question, eligible)
+	return pickNodes(ctx, env, sess, o.picker.question, eligible)
 }
 
 // waitOptions are the flags of every command that waits for PD.

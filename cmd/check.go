@@ -57,7 +57,7 @@ live majority.
 
 The exit code is the answer to the first question. With --lost, only the second one is
 answered, and the exit code is that answer.` +
-			readingStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb check prod
   ebb check prod --pick 3
   ebb check prod -N 10.0.1.7:20160,10.0.1.8:20160
@@ -77,16 +77,16 @@ answered, and the exit code is that answer.` +
 				return failure.InvalidInput.New("--lost is for stores that are named", "name them with -N or --zone")
 			}
 
-			t, err := opts.read(c.Context(), env, args)
+			sess, err := opts.read(c.Context(), env, args)
 			if err != nil {
 				return err
 			}
 
 			if named {
-				return opts.checkNamed(c.Context(), env, t)
+				return opts.checkNamed(c.Context(), env, sess)
 			}
 
-			return opts.nameBest(c.Context(), env, t)
+			return opts.rankStores(c.Context(), env, sess)
 		},
 	}
 
@@ -101,16 +101,16 @@ answered, and the exit code is that answer.` +
 }
 
 // checkNamed answers both questions about the named stores, from one reading of their Regions.
-func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *session.Session) error {
-	nodes, err := o.named(t)
+func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.Session) error {
+	nodes, err := o.selectNodes(sess)
 	if err != nil {
 		return err
 	}
 
 	ids := session.StoreIDs(nodes)
-	losses, add := decommission.NewLosses(t.Snap, ids, cluster.JudgeSuddenLoss)
+	losses, add := decommission.NewLosses(sess.Snap, ids, cluster.JudgeSuddenLoss)
 
-	ev, err := t.CollectEvidence(ctx, t.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
+	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
 	if err != nil {
 		return err
 	}
@@ -124,17 +124,17 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *session.Sess
 		)
 	}
 
-	losses.Settle(ctx, t.Snap, t.PD.ReportedEmpty)
+	losses.Settle(ctx, sess.Snap, sess.PD.ReportedEmpty)
 
 	if o.lost {
-		losses.Unreached = t.PartitionedStores(ctx, t.Snap, losses.CountsOn())
+		losses.Unreached = sess.PartitionedStores(ctx, sess.Snap, losses.CountsOn())
 	}
 
-	tables := t.TableNames(ctx, losses.Tables())
-	report := decommission.NewCheckReport(t.Snap, diagnose.Run(ev), losses, tables, t.NewRequest(nodes))
+	tables := sess.TableNames(ctx, losses.Tables())
+	report := decommission.NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes))
 
 	findings := report.Leave.Findings
-	text := func(out *ui.Output) { render.Check(out, report, o.view(t)) }
+	text := func(out *ui.Output) { render.Check(out, report, o.view(sess)) }
 
 	if o.lost {
 		findings, text = report.Loss.Findings, func(out *ui.Output) { render.Loss(out, report) }
@@ -142,24 +142,24 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, t *session.Sess
 
 	refused := change.Err(decommission.VerbCheck, findings)
 	if env.Streams.Out.IsTerminal() {
-		refused = o.told(refused)
+		refused = o.silenceError(refused)
 	}
 
 	return cmp.Or(o.show(ctx, env, report, text), refused)
 }
 
-func (o *checkOptions) view(t *session.Session) change.View {
-	return change.View{Cluster: t.Flags, Verbose: o.verbose}
+func (o *checkOptions) view(sess *session.Session) change.View {
+	return change.View{Cluster: sess.Flags, Verbose: o.verbose}
 }
 
-// named returns the nodes of -N and those of --zone, each once.
-func (o *checkOptions) named(t *session.Session) ([]topology.Node, error) {
+// selectNodes returns the nodes of -N and those of --zone, each once.
+func (o *checkOptions) selectNodes(sess *session.Session) ([]topology.Node, error) {
 	names := o.nodes
 
 	for _, zone := range o.zones {
 		key, value, _ := strings.Cut(zone, "=")
 
-		inZone := cluster.StoresThat(t.Snap.Stores, func(s *cluster.Store) bool {
+		inZone := cluster.StoresThat(sess.Snap.Stores, func(s *cluster.Store) bool {
 			return !s.Gone() && s.Label(key) == value
 		})
 		if value == "" || len(inZone) == 0 {
@@ -172,45 +172,45 @@ func (o *checkOptions) named(t *session.Session) ([]topology.Node, error) {
 		names = append(names, humanize.Join(slices.Sorted(slices.Values(cluster.StoreIDs(inZone))), ","))
 	}
 
-	return t.FindStores(names)
+	return sess.FindStores(names)
 }
 
-// nameBest judges the stores that are Up alone, and then sets of them.
-func (o *checkOptions) nameBest(ctx context.Context, env *Env, t *session.Session) error {
-	nodes := t.FilterNodes(chooseLeaving.eligible)
+// rankStores judges the stores that are Up alone, and then sets of them.
+func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.Session) error {
+	nodes := sess.FilterNodes(scaleInPicker.isEligible)
 	if len(nodes) == 0 {
-		return chooseLeaving.nothing(env)
+		return scaleInPicker.emptyError(env)
 	}
 
-	worked := *t.Snap
-	worked.Limits = t.RaisedLimits(ctx, t.Snap).In(t.Snap.Limits)
-	restored := t.IsAwaitingResume(ctx, t.Snap)
+	worked := *sess.Snap
+	worked.Limits = sess.RaisedLimits(ctx, sess.Snap).In(sess.Snap.Limits)
+	restored := sess.IsAwaitingResume(ctx, sess.Snap)
 
 	judge := func(sets [][]cluster.StoreID) ([]*diagnose.Report, error) {
 		// A Region is in the lists of three stores, so those of a third are as long as that of all.
-		all := t.AllRegions(ctx)
+		all := sess.AllRegions(ctx)
 		if 3*len(sets) < len(nodes) {
 			all = nil
 		}
 
-		each, err := diagnose.CollectEach(ctx, t.PD, all, &worked, sets)
+		each, err := diagnose.CollectEach(ctx, sess.PD, all, &worked, sets)
 
 		return lists.Map(each, func(ev *diagnose.Evidence) *diagnose.Report {
 			ev.Restored = restored
-			t.Describe(ctx, ev)
+			sess.Describe(ctx, ev)
 
 			return diagnose.Run(ev)
 		}), err
 	}
 
-	choice, err := decommission.Choose(t.Snap, t.NewRequest(nodes), o.pick, o.verbose || o.json(), judge)
+	choice, err := decommission.Choose(sess.Snap, sess.NewRequest(nodes), o.pick, o.verbose || o.isJSON(), judge)
 	if err != nil {
 		return err
 	}
 
 	err = o.show(ctx, env, choice, func(out *ui.Output) {
-		render.Choice(out, choice, o.pick, o.view(t))
+		render.Choice(out, choice, o.pick, o.view(sess))
 	})
 
-	return cmp.Or(err, o.told(change.Err(decommission.VerbCheck, choice.Stores[0].Findings)))
+	return cmp.Or(err, o.silenceError(change.Err(decommission.VerbCheck, choice.Stores[0].Findings)))
 }

@@ -16,54 +16,54 @@ import (
 	"ebb/topology"
 )
 
-// offer is what a verb offers at a terminal when -N names no node.
-type offer struct {
+// storePicker is what a verb offers at a terminal when -N names no node.
+type storePicker struct {
 	question string
-	// eligible reports whether the verb may be meant for a store; now is PD's clock.
-	eligible func(s *cluster.Store, now time.Time) bool
-	// none says that no store is eligible, and ends the verb with kind.
-	none string
-	hint string
-	kind failure.Kind
+	// isEligible reports whether the verb may be meant for a store; now is PD's clock.
+	isEligible func(s *cluster.Store, now time.Time) bool
+	// emptyMessage says that no store is eligible, and ends the verb with kind.
+	emptyMessage string
+	emptyHint    string
+	emptyKind    failure.Kind
 }
 
 var (
-	chooseLeaving = &offer{
-		question: "Which stores do you want to scale in?",
-		eligible: func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Up },
-		none:     "no store is Up",
-		hint:     "see ebb display",
-		kind:     failure.Refused,
+	scaleInPicker = &storePicker{
+		question:     "Which stores do you want to scale in?",
+		isEligible:   func(s *cluster.Store, _ time.Time) bool { return s.State == cluster.Up },
+		emptyMessage: "no store is Up",
+		emptyHint:    "see ebb display",
+		emptyKind:    failure.Refused,
 	}
-	chooseReturning = &offer{
+	cancelPicker = &storePicker{
 		question: "Which stores do you want to set Up again?",
-		eligible: func(s *cluster.Store, _ time.Time) bool {
+		isEligible: func(s *cluster.Store, _ time.Time) bool {
 			return s.State == cluster.Offline && !s.PhysicallyDestroyed
 		},
-		none: "nothing to cancel: no store is Offline",
-		kind: failure.None,
+		emptyMessage: "nothing to cancel: no store is Offline",
+		emptyKind:    failure.None,
 	}
 )
 
-// chooseSilent offers the stores that send no heartbeats, to a verb that only such are meant for.
-func chooseSilent(verb string) *offer {
-	return &offer{
-		question: "Which stores do you want to " + verb + "?",
-		eligible: (*cluster.Store).Silent,
-		none:     "nothing to " + verb + ": every store sends heartbeats, or has never sent one",
-		hint:     "take running stores offline with ebb scale-in",
-		kind:     failure.Refused,
+// newSilentStorePicker offers the stores that send no heartbeats, to a verb that only such are meant for.
+func newSilentStorePicker(verb string) *storePicker {
+	return &storePicker{
+		question:     "Which stores do you want to " + verb + "?",
+		isEligible:   (*cluster.Store).Silent,
+		emptyMessage: "nothing to " + verb + ": every store sends heartbeats, or has never sent one",
+		emptyHint:    "take running stores offline with ebb scale-in",
+		emptyKind:    failure.Refused,
 	}
 }
 
-// choose lets the operator choose among nodes, and reads the cluster once more: an operator
+// pickNodes lets the operator choose among nodes, and reads the cluster once more: an operator
 // takes time, and the plan is to be made of what is so now.
-func choose(
-	ctx context.Context, env *Env, t *session.Session, question string, nodes []topology.Node,
+func pickNodes(
+	ctx context.Context, env *Env, sess *session.Session, question string, nodes []topology.Node,
 ) (names []string, err error) {
 	chosen := []int{0}
 	if len(nodes) > 1 {
-		chosen, err = env.Prompter.Choose(ctx, question, nodeOptions(nodes, t.Snap))
+		chosen, err = env.Prompter.Choose(ctx, question, formatNodeOptions(nodes, sess.Snap))
 	}
 
 	switch {
@@ -81,24 +81,24 @@ func choose(
 		shown = append(shown, nodes[i].Name())
 	}
 
-	env.chosen = strings.Join(names, ",") // what has an address can change
+	env.chosenStores = strings.Join(names, ",") // what has an address can change
 	fmt.Fprintf(env.Streams.Err, "chosen: -N %s\n", ui.Clean(strings.Join(shown, ",")))
 
-	return names, t.Refresh(ctx)
+	return names, sess.Refresh(ctx)
 }
 
-// nothing ends a verb that has no store to offer.
-func (c *offer) nothing(env *Env) error {
-	if c.kind == failure.None {
-		fmt.Fprintln(env.Streams.Err, c.none)
-		return failure.None.New(c.none, "")
+// emptyError ends a verb that has no store to offer.
+func (c *storePicker) emptyError(env *Env) error {
+	if c.emptyKind == failure.None {
+		fmt.Fprintln(env.Streams.Err, c.emptyMessage)
+		return failure.None.New(c.emptyMessage, "")
 	}
 
-	return c.kind.New(c.none, c.hint)
+	return c.emptyKind.New(c.emptyMessage, c.emptyHint)
 }
 
-// nodeOptions describes nodes that have a store on one line each. Empty columns are left out.
-func nodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
+// formatNodeOptions describes nodes that have a store on one line each. Empty columns are left out.
+func formatNodeOptions(nodes []topology.Node, snap *cluster.Snapshot) []string {
 	cell := func(text string) ui.Cell { return ui.Text("", 0, text).Optional() }
 
 	rows := lists.Map(nodes, func(n topology.Node) []ui.Cell {

@@ -17,12 +17,12 @@ import (
 	"ebb/topology/file"
 )
 
-// completeTree gives all commands below c their completion. What fails offers
+// registerCompletions gives all commands below c their completion. What fails offers
 // nothing and says nothing. --accept-risk and --cluster-id are left out on
 // purpose: whoever gives them shall have read the plan that names them.
-func completeTree(env *Env, c *cobra.Command) {
+func registerCompletions(env *Env, c *cobra.Command) {
 	for _, sub := range c.Commands() {
-		completeTree(env, sub)
+		registerCompletions(env, sub)
 	}
 
 	if strings.Contains(c.Use, "[CLUSTER]") {
@@ -46,41 +46,41 @@ func completeValues(c *cobra.Command, flag string, values ...string) {
 
 const noFiles = cobra.ShellCompDirectiveNoFileComp
 
-// notPlain matches what an offer may not have. The scripts of the shells hand offers on to be
+// unsafeCompletion matches what an offer may not have. The scripts of the shells hand offers on to be
 // expanded, and names come from a cluster.
-var notPlain = regexp.MustCompile(`^[^\t]* |[^-\w.,:\[\]\t ]`)
+var unsafeCompletion = regexp.MustCompile(`^[^\t]* |[^-\w.,:\[\]\t ]`)
 
 func completeClusters(_ *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		names, _ = file.ClusterNames()
 	}
 
-	return slices.DeleteFunc(names, notPlain.MatchString), noFiles
+	return slices.DeleteFunc(names, unsafeCompletion.MatchString), noFiles
 }
 
-// completionPatience bounds what completion asks PD. At a prompt a late answer is as bad as none.
-const completionPatience = 900 * time.Millisecond
+// completionTimeout bounds what completion asks PD. At a prompt a late answer is as bad as none.
+const completionTimeout = 900 * time.Millisecond
 
 // completeNodes completes the last of several nodes with commas between them. If PD does not answer,
 // it offers the names in the topology.
 func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-	where := clusterChoice{session.Options{PDTimeout: completionPatience}}
+	where := clusterOptions{session.Options{PDTimeout: completionTimeout}}
 	where.TopologyPath, _ = c.Flags().GetString("topology")
 	where.PDEndpoints, _ = c.Flags().GetStringSlice("pd")
 
-	t, err := where.open(e, args)
+	sess, err := where.open(e, args)
 	if err != nil {
 		return nil, noFiles
 	}
 
-	t.SkipClusterCheck = true
-	defer t.PD.Close()
+	sess.SkipClusterCheck = true
+	defer sess.PD.Close()
 
-	ctx, cancel := context.WithTimeout(c.Context(), completionPatience)
+	ctx, cancel := context.WithTimeout(c.Context(), completionTimeout)
 	defer cancel()
 
-	stores, _, _ := t.PD.Stores(ctx)
-	match := topology.MatchStores(t.Topology, stores)
+	stores, _, _ := sess.PD.Stores(ctx)
+	match := topology.MatchStores(sess.Topology, stores)
 
 	var offers []string
 
@@ -93,13 +93,13 @@ func (e *Env) completeNodes(c *cobra.Command, args []string, typed string) ([]st
 		offers = append(offers, offer)
 	}
 
-	return slices.DeleteFunc(offers, notPlain.MatchString), noFiles
+	return slices.DeleteFunc(offers, unsafeCompletion.MatchString), noFiles
 }
 
-// bashWithoutPackage takes the place of what the script calls of the package
+// bashCompletionFallback takes the place of what the script calls of the package
 // bash-completion, where that is not installed: without it every Tab would print an
 // error. Words end at blanks alone; bash itself ends them at = and : as well.
-const bashWithoutPackage = `
+const bashCompletionFallback = `
 if ! declare -F _get_comp_words_by_ref >/dev/null; then
     __ebb_init_completion()
     {
@@ -145,11 +145,11 @@ The first three examples load the script into the running shell, the others inst
 			case "fish":
 				return c.Root().GenFishCompletion(out, true)
 			case "bash":
-				defer fmt.Fprint(out, bashWithoutPackage)
+				defer fmt.Fprint(out, bashCompletionFallback)
 				return c.Root().GenBashCompletionV2(out, true)
 			}
 
-			return failure.InvalidInput.New("which shell?", oneOf(shells))
+			return failure.InvalidInput.New("which shell?", oneOfHint(shells))
 		},
 	}
 }

@@ -18,37 +18,37 @@ import (
 // Confirm implements reconcile.Frontend.
 func (r *reporter) Confirm(ctx context.Context, c *reconcile.Confirmation) error {
 	plan, onTerminal := c.Plan, r.env.Streams.Out.IsTerminal()
-	plan.View.Verbose = r.out.verbose
+	plan.View.Verbose = r.opts.verbose
 
 	var document any = plan
 	if c.Document != nil {
 		document = c.Document
 	}
 
-	if err := r.plan(document, func(o *ui.Output) { printPlan(o, c) }); err != nil {
+	if err := r.showPlan(document, func(o *ui.Output) { printPlan(o, c) }); err != nil {
 		return err
 	}
 
 	if !onTerminal { // scripts may keep nothing but stderr
-		r.warn(plan)
+		r.printWarnings(plan)
 	}
 
 	switch refused := plan.Err(); {
 	case refused != nil && onTerminal && !plan.View.Late:
-		return r.out.told(refused)
+		return r.opts.silenceError(refused)
 	case refused != nil:
 		return refused
-	case r.out.dryRun:
-		r.line("dry run: nothing was changed")
+	case r.opts.dryRun:
+		r.printLine("dry run: nothing was changed")
 		return reconcile.ErrDryRun
 	case plan.Changes() == 0 && plan.View.Then == "":
-		r.line("nothing to change now")
+		r.printLine("nothing to change now")
 		return nil
-	case r.out.yes:
+	case r.opts.yes:
 		return nil
 	}
 
-	switch yes, err := r.ask(ctx, c); {
+	switch yes, err := r.promptConfirmation(ctx, c); {
 	case errors.Is(err, ui.ErrInterrupted):
 		return err
 	case ctx.Err() != nil:
@@ -74,7 +74,7 @@ func printPlan(o *ui.Output, c *reconcile.Confirmation) {
 	}
 }
 
-func (r *reporter) ask(ctx context.Context, c *reconcile.Confirmation) (bool, error) {
+func (r *reporter) promptConfirmation(ctx context.Context, c *reconcile.Confirmation) (bool, error) {
 	if len(c.Phrases) == 0 {
 		return r.env.Prompter.Confirm(ctx, c.Question)
 	}

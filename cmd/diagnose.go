@@ -21,9 +21,9 @@ type diagnoseOptions struct {
 	selection
 	outputOptions
 	session.SSHOptions
-	between      time.Duration
-	bundle, from string
-	list, rules  bool
+	sampleInterval time.Duration
+	bundle, from   string
+	list, rules    bool
 }
 
 // diagnosisDocument is printed by ebb diagnose.
@@ -54,7 +54,7 @@ cause comes first.
 values. --from diagnoses such a file on any machine.
 
 --list names all causes. docs/causes (installed in share/doc/ebb) describes them.` +
-			readingStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb diagnose prod
   ebb diagnose prod -N 10.0.1.7:20160 --for 30s
   ebb diagnose -u http://10.0.1.2:2379 --bundle night.json
@@ -67,7 +67,7 @@ values. --from diagnoses such a file on any machine.
 	opts.outputOptions.register(c)
 	registerSSHFlags(c, &opts.SSHOptions)
 	f := c.Flags()
-	f.DurationVar(&opts.between, "for", 0,
+	f.DurationVar(&opts.sampleInterval, "for", 0,
 		"read the stores again after this time, to measure their rate (0: do not)")
 
 	f.StringVar(&opts.bundle, "bundle", "", "keep what was read in a new `FILE`")
@@ -84,12 +84,12 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 	if o.list {
 		causes := diagnose.Catalog()
 
-		return o.show(ctx, env, causesDocument{head("diagnose-rules"), causes}, func(out *ui.Output) {
+		return o.show(ctx, env, causesDocument{newEnvelope("diagnose-rules"), causes}, func(out *ui.Output) {
 			render.Catalog(out, causes)
 		})
 	}
 
-	ev, err := o.evidence(ctx, env, args)
+	ev, err := o.loadEvidence(ctx, env, args)
 	if err == nil && o.bundle != "" {
 		err = writeBundle(env, o.bundle, ev)
 	}
@@ -100,19 +100,19 @@ func (o *diagnoseOptions) run(ctx context.Context, env *Env, args []string) erro
 
 	report := diagnose.Run(ev)
 
-	err = o.show(ctx, env, diagnosisDocument{head("diagnose"), report}, func(out *ui.Output) {
+	err = o.show(ctx, env, diagnosisDocument{newEnvelope("diagnose"), report}, func(out *ui.Output) {
 		render.Diagnose(out, report, o.rules)
 	})
 
-	return errors.Join(err, o.answered(report.Result, "diagnose: "+report.Headline, report.Causes))
+	return errors.Join(err, o.diagnosisError(report.Result, "diagnose: "+report.Headline, report.Causes))
 }
 
-// evidence reads the bundle, or else the cluster.
-func (o *diagnoseOptions) evidence(
+// loadEvidence reads the bundle, or else the cluster.
+func (o *diagnoseOptions) loadEvidence(
 	ctx context.Context, env *Env, args []string,
 ) (*diagnose.Evidence, error) {
 	if o.from != "" {
-		if len(args)+len(o.nodes) > 0 || o.IsNamed() || o.bundle != "" || o.between != 0 {
+		if len(args)+len(o.nodes) > 0 || o.IsNamed() || o.bundle != "" || o.sampleInterval != 0 {
 			return nil, failure.InvalidInput.New(
 				"--from reads a file",
 				"leave out the cluster, -N, --bundle and --for",
@@ -122,41 +122,41 @@ func (o *diagnoseOptions) evidence(
 		return readBundle(o.from)
 	}
 
-	t, err := o.open(env, args)
+	sess, err := o.open(env, args)
 	if err != nil {
 		return nil, err
 	}
 
-	t.WarnScaleOut()
-	t.SSH = o.SSHOptions
+	sess.WarnScaleOut()
+	sess.SSH = o.SSHOptions
 
-	if err := t.Refresh(ctx); err != nil {
+	if err := sess.Refresh(ctx); err != nil {
 		return nil, err
 	}
 
-	for _, m := range t.Snap.Health {
+	for _, m := range sess.Snap.Health {
 		if !m.Healthy {
-			env.say(kindNote, "PD member %s is not healthy. Details: ebb pd health %s", m.Name, t.Flags)
+			env.printMessage(kindNote, "PD member %s is not healthy. Details: ebb pd health %s", m.Name, sess.Flags)
 		}
 	}
 
-	question := diagnose.CollectOptions{Stores: diagnose.Leaving(t.Snap), For: o.between}
+	question := diagnose.CollectOptions{Stores: diagnose.Leaving(sess.Snap), For: o.sampleInterval}
 
-	ev, err := o.ask(ctx, t, question)
+	ev, err := o.collectEvidence(ctx, sess, question)
 	if err == nil {
-		t.Env.SampleLeavingStores(t.Snap)
-		ev.Returned = t.ReturnedStores(ctx)
+		sess.Env.SampleLeavingStores(sess.Snap)
+		ev.Returned = sess.ReturnedStores(ctx)
 	}
 
 	return ev, err
 }
 
-// ask reads the evidence on the stores of -N, or else on those of the question.
-func (s *selection) ask(
-	ctx context.Context, t *session.Session, question diagnose.CollectOptions,
+// collectEvidence reads the evidence on the stores of -N, or else on those of the question.
+func (s *selection) collectEvidence(
+	ctx context.Context, sess *session.Session, question diagnose.CollectOptions,
 ) (*diagnose.Evidence, error) {
 	if len(s.nodes) > 0 {
-		nodes, err := t.FindStores(s.nodes)
+		nodes, err := sess.FindStores(s.nodes)
 		if err != nil {
 			return nil, err
 		}
@@ -164,7 +164,7 @@ func (s *selection) ask(
 		question.Stores = session.StoreIDs(nodes)
 	}
 
-	return t.CollectEvidence(ctx, t.Snap, question)
+	return sess.CollectEvidence(ctx, sess.Snap, question)
 }
 
 // writeBundle makes a new file, and never overwrites one.
@@ -180,7 +180,7 @@ func writeBundle(env *Env, path string, ev *diagnose.Evidence) error {
 		return fmt.Errorf("write bundle %s: %w", path, err)
 	}
 
-	env.say(kindNote, "wrote %s, without Region keys, hosts and names", path)
+	env.printMessage(kindNote, "wrote %s, without Region keys, hosts and names", path)
 
 	return nil
 }
@@ -203,14 +203,14 @@ func readBundle(path string) (ev *diagnose.Evidence, err error) {
 	return ev, nil
 }
 
-// answered returns the exit code of a diagnosis, with the next command of the cause that decides.
-func (o *outputOptions) answered(r finding.Result, text string, causes []finding.Finding) error {
+// diagnosisError returns the exit code of a diagnosis, with the next command of the cause that decides.
+func (o *outputOptions) diagnosisError(r finding.Result, text string, causes []finding.Finding) error {
 	hint := ""
 	if len(causes) > 0 && causes[0].Result == r {
 		hint = causes[0].Hint()
 	}
 
-	return o.told(resultError(r, text, hint))
+	return o.silenceError(resultError(r, text, hint))
 }
 
 // resultError converts a result to an error of the matching kind.

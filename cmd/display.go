@@ -38,7 +38,7 @@ terminal has no room for all nodes, it lists those that need attention, and the 
 scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 
 --wide shows all nodes, and adds hosts, ports, directories and labels.` +
-			readingStatus(),
+			readExitStatus(),
 		Example: `  ebb display prod
   ebb display topology.yaml
   ebb display -u http://10.0.1.2:2379 -o json --jq '.nodes[] | select(.store.leaving) | .id'`,
@@ -56,31 +56,31 @@ scale-in, "3 -> 2" shows how a zone is now, and how it will be afterwards.
 func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error {
 	for _, role := range o.roles {
 		if roles := topology.Roles(); !slices.Contains(roles, topology.Role(role)) {
-			return failure.InvalidInput.Wrap(fmt.Errorf("unknown role %q", role), oneOf(roles))
+			return failure.InvalidInput.Wrap(fmt.Errorf("unknown role %q", role), oneOfHint(roles))
 		}
 	}
 
-	t, err := o.open(env, args)
+	sess, err := o.open(env, args)
 	if err != nil {
 		return err
 	}
 
-	t.WarnScaleOut()
+	sess.WarnScaleOut()
 
-	inv, unread := readInventory(ctx, t)
-	if unread != nil && t.Topology == nil {
+	inv, unread := readInventory(ctx, sess)
+	if unread != nil && sess.Topology == nil {
 		return unread
 	}
 
 	if inv.Snapshot != nil {
-		t.WarnReturnedStores(ctx)
-		t.WarnTruncatedTopology()
-		defer noteUnfinishedJobs(ctx, t)
+		sess.WarnReturnedStores(ctx)
+		sess.WarnTruncatedTopology()
+		defer noteUnfinishedJobs(ctx, sess)
 	}
 
 	doc := render.NewDisplay(inv)
 
-	if err := o.narrow(doc, &inv.Match); err != nil && unread == nil {
+	if err := o.filterNodes(doc, &inv.Match); err != nil && unread == nil {
 		return err
 	}
 
@@ -92,16 +92,16 @@ func (o *displayOptions) run(ctx context.Context, env *Env, args []string) error
 		doc.Write(out)
 
 		for _, note := range doc.Notes {
-			env.say(kindNote, "%s", note)
+			env.printMessage(kindNote, "%s", note)
 		}
 	})
 
 	return cmp.Or(err, unread)
 }
 
-// narrow leaves the nodes that -N and -R name. -N takes whatever names a store, and the id or the
+// filterNodes leaves the nodes that -N and -R name. -N takes whatever names a store, and the id or the
 // host of any other node. The error is about a name that nothing has.
-func (o *displayOptions) narrow(doc *render.Display, match *topology.Match) (unknown error) {
+func (o *displayOptions) filterNodes(doc *render.Display, match *topology.Match) (unknown error) {
 	wanted := slices.Clone(o.nodes)
 
 	for _, name := range o.nodes {
@@ -126,9 +126,9 @@ func (o *displayOptions) narrow(doc *render.Display, match *topology.Match) (unk
 
 // readInventory asks PD and the other components in parallel. A PD that does
 // not answer is an error, and the inventory is then what the topology says.
-func readInventory(ctx context.Context, t *session.Session) (*render.Inventory, error) {
-	inv := &render.Inventory{Cluster: t.Name(), Flags: t.Flags, Topology: t.Topology}
-	inv.Answers = make(map[string]bool)
+func readInventory(ctx context.Context, sess *session.Session) (*render.Inventory, error) {
+	inv := &render.Inventory{Cluster: sess.Name(), Flags: sess.Flags, Topology: sess.Topology}
+	inv.PortOpen = make(map[string]bool)
 
 	var (
 		mu sync.Mutex
@@ -138,47 +138,47 @@ func readInventory(ctx context.Context, t *session.Session) (*render.Inventory, 
 	defer wg.Wait()
 
 	// PD reports on itself and on the stores. Of the others, only the port tells.
-	for _, in := range cmp.Or(t.Topology, new(topology.Topology)).Instances {
+	for _, in := range cmp.Or(sess.Topology, new(topology.Topology)).Instances {
 		if in.Role.IsStore() || in.Role == topology.RolePD {
 			continue
 		}
 
 		wg.Go(func() {
-			state := t.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
+			state := sess.Env.ProbePort(ctx, topology.JoinHostPort(in.ManageHost, in.Port))
 
 			mu.Lock()
 			defer mu.Unlock()
 
-			inv.Answers[in.ID] = state == decommission.PortOpen
+			inv.PortOpen[in.ID] = state == decommission.PortOpen
 		})
 	}
 
-	snap, err := t.Snapshot(ctx)
+	snap, err := sess.Snapshot(ctx)
 	if err != nil {
-		inv.Match = topology.MatchStores(t.Topology, nil)
+		inv.Match = topology.MatchStores(sess.Topology, nil)
 		return inv, err
 	}
 
-	t.Snap = snap
-	wg.Go(func() { inv.Hosts = t.InspectSilentStores(ctx, snap) })
+	sess.Snap = snap
+	wg.Go(func() { inv.Hosts = sess.InspectSilentStores(ctx, snap) })
 
-	inv.Snapshot, inv.Match = snap, topology.MatchStores(t.Topology, snap.Stores)
-	inv.Leaving = t.ScaleInProgress(ctx)
-	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, t.PD, snap)
-	inv.Uncleaned = findUncleaned(ctx, t)
+	inv.Snapshot, inv.Match = snap, topology.MatchStores(sess.Topology, snap.Stores)
+	inv.Leaving = sess.ScaleInProgress(ctx)
+	inv.EarlyTombstones = diagnose.EarlyTombstones(ctx, sess.PD, snap)
+	inv.Uncleaned = findUncleaned(ctx, sess)
 
 	return inv, nil
 }
 
 // findUncleaned reports for each removed store whether its host is still to be cleaned.
-func findUncleaned(ctx context.Context, t *session.Session) map[cluster.StoreID]bool {
-	if t.Snap.Members == nil {
+func findUncleaned(ctx context.Context, sess *session.Session) map[cluster.StoreID]bool {
+	if sess.Snap.Members == nil {
 		return nil
 	}
 
-	hosts, err := t.RemovedHosts(ctx)
+	hosts, err := sess.RemovedHosts(ctx)
 	if err != nil {
-		t.Env.Warnf("%v", err)
+		sess.Env.Warnf("%v", err)
 		return nil
 	}
 

@@ -64,18 +64,18 @@ func exitStatus(codes ...ExitCode) string {
 	return exitTitle + strings.Join(lines, "\n")
 }
 
-// readingStatus is exitStatus for a command that reads a cluster, with more codes of its own.
-func readingStatus(more ...ExitCode) string {
+// readExitStatus is exitStatus for a command that reads a cluster, with more codes of its own.
+func readExitStatus(more ...ExitCode) string {
 	return exitStatus(append(more, ExitDone, ExitFailed, ExitUsage, ExitUnreachable, ExitInterrupted)...)
 }
 
-// changingStatus is readingStatus for a command that plans a change, and asks.
-func changingStatus(more ...ExitCode) string {
-	return readingStatus(append(more, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)...)
+// changeExitStatus is readExitStatus for a command that plans a change, and asks.
+func changeExitStatus(more ...ExitCode) string {
+	return readExitStatus(append(more, ExitNo, ExitCannotTell, ExitDeclined, ExitPartly, ExitLocked)...)
 }
 
-// errTold stands for what another program has said on stderr itself.
-var errTold = errors.New("failed; why was said already")
+// errSilent stands for what another program has said on stderr itself.
+var errSilent = errors.New("failed; why was said already")
 
 // exitCodeByKind maps each kind of error to its exit code.
 var exitCodeByKind = map[failure.Kind]ExitCode{
@@ -96,8 +96,8 @@ var exitCodeByKind = map[failure.Kind]ExitCode{
 // childExitError passes on the exit code of a child process that has printed its own error.
 type childExitError struct{ code ExitCode }
 
-func (e *childExitError) Error() string { return errTold.Error() }
-func (e *childExitError) Unwrap() error { return errTold }
+func (e *childExitError) Error() string { return errSilent.Error() }
+func (e *childExitError) Unwrap() error { return errSilent }
 
 // exitCodeOf is the one place where errors become exit codes.
 func exitCodeOf(err error) ExitCode {
@@ -108,8 +108,8 @@ func exitCodeOf(err error) ExitCode {
 	return exitCodeByKind[failure.KindOf(err)]
 }
 
-// is reports whether there is an error of type E in err.
-func is[E error](err error) bool {
+// hasErrorType reports whether there is an error of type E in err.
+func hasErrorType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }
@@ -119,8 +119,8 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 	switch {
 	case !resume.IsZero():
 		return resume.Line()
-	case e.chosen != "": // the next list would not offer these stores
-		return "to go on, run the same command with -N " + e.chosen + " again"
+	case e.chosenStores != "": // the next list would not offer these stores
+		return "to go on, run the same command with -N " + e.chosenStores + " again"
 	}
 
 	return "to go on, run the same command again"
@@ -130,8 +130,8 @@ func (e *Env) resumeHint(resume advice.Advice) string {
 func (e *Env) sameCommand() string {
 	words := append([]string{"ebb"}, lists.Map(e.Args, shellword.Quote)...)
 
-	if e.chosen != "" {
-		words = append(words, "-N", e.chosen)
+	if e.chosenStores != "" {
+		words = append(words, "-N", e.chosenStores)
 	}
 
 	return strings.Join(words, " ")
@@ -143,7 +143,7 @@ func (e *Env) printError(err error, code ExitCode, asJSON bool) {
 	hints := failure.Hints(err)
 
 	if asJSON {
-		e.printJSONMessage(errorDocument{head("error"), err.Error(), hints, e.logPath, code.String(), code})
+		e.printJSONMessage(errorDocument{newEnvelope("error"), err.Error(), hints, e.logPath, code.String(), code})
 		return
 	}
 

@@ -73,7 +73,7 @@ func TestExitStatusBlocks(t *testing.T) {
 // exitAsDocumented is what a program of a script does at its end: an exit code
 // that the command's exit status does not have becomes one that no script wants.
 func exitAsDocumented(args []string, code int) int {
-	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinArgs(args))
+	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinJQArgs(args))
 	if err != nil || !c.Runnable() || strings.HasPrefix(c.Name(), "__") {
 		return code
 	}

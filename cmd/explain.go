@@ -40,7 +40,7 @@ stores, what PD does with it now, and which stores PD could move it to, with the
 reason against each of the others.
 
 -N asks about another store. One that is Up is judged as if it were scaled in now.` +
-			readingStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb explain 4711 prod
   ebb explain 4711 -u http://10.0.1.2:2379 -N 5 -o json --jq '.stores[].candidates[]'`,
 		Args: cobra.ArbitraryArgs,
@@ -62,37 +62,37 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 
 	id, _ := strconv.ParseUint(args[at], 10, 64) // the pattern has checked it
 
-	t, err := o.read(ctx, env, slices.Delete(args, at, at+1))
+	sess, err := o.read(ctx, env, slices.Delete(args, at, at+1))
 	if err != nil {
 		return err
 	}
 
-	r, err := readRegion(ctx, t, cluster.RegionID(id))
+	r, err := readRegion(ctx, sess, cluster.RegionID(id))
 	if err != nil {
 		return fmt.Errorf("explain Region %d: %w", id, err)
 	}
 
-	leaving := slices.DeleteFunc(diagnose.Leaving(t.Snap), func(id cluster.StoreID) bool {
+	leaving := slices.DeleteFunc(diagnose.Leaving(sess.Snap), func(id cluster.StoreID) bool {
 		return r.PeerOn(id) == nil
 	})
 
-	ev, err := o.ask(ctx, t, diagnose.CollectOptions{Stores: leaving, Region: r})
+	ev, err := o.collectEvidence(ctx, sess, diagnose.CollectOptions{Stores: leaving, Region: r})
 	if err != nil {
 		return err
 	}
 
 	e := render.Explain(ev, r)
-	err = o.show(ctx, env, explainDocument{head("explain"), e}, e.Write)
+	err = o.show(ctx, env, explainDocument{newEnvelope("explain"), e}, e.Write)
 
-	return errors.Join(err, o.answered(e.Result, "explain: "+e.Headline, e.Causes))
+	return errors.Join(err, o.diagnosisError(e.Result, "explain: "+e.Headline, e.Causes))
 }
 
 // readRegion reads one Region. Some versions of PD panic over one without a leader; their lists are fine.
-func readRegion(ctx context.Context, t *session.Session, id cluster.RegionID) (*cluster.Region, error) {
-	r, ok, err := t.PD.Region(ctx, id)
+func readRegion(ctx context.Context, sess *session.Session, id cluster.RegionID) (*cluster.Region, error) {
+	r, ok, err := sess.PD.Region(ctx, id)
 
 	if errors.Is(err, pdclient.ErrPanicked) {
-		for r, err = range t.PD.Regions(ctx, pdclient.RegionScan{}) {
+		for r, err = range sess.PD.Regions(ctx, pdclient.RegionScan{}) {
 			ok = r.ID == id
 			if ok || err != nil {
 				break
@@ -102,8 +102,8 @@ func readRegion(ctx context.Context, t *session.Session, id cluster.RegionID) (*
 
 	switch {
 	case err != nil || ok:
-	case t.Snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
-		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", t.Flags, id))
+	case sess.Snap.Store(cluster.StoreID(id)) != nil: // PD gives out each id once
+		err = failure.InvalidInput.New("that is the id of a store", fmt.Sprintf("ebb diagnose %s -N %d", sess.Flags, id))
 	default:
 		err = failure.Inconclusive.New("PD does not know it",
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute")

@@ -26,7 +26,7 @@ type fenceOptions struct {
 
 func newFenceCommand(env *Env) *cobra.Command {
 	opts := fenceOptions{
-		changeOptions: changeOptions{offer: chooseSilent("fence"), keepsTopology: true},
+		changeOptions: changeOptions{picker: newSilentStorePicker("fence"), keepsTopology: true},
 	}
 	c := &cobra.Command{
 		Use:        "fence [CLUSTER] -N NODE[,NODE]",
@@ -58,7 +58,7 @@ To undo it, unless the store was removed since, run on its host as root:
   systemctl unmask UNIT
   mv /etc/systemd/system/UNIT.ebb-fenced /etc/systemd/system/UNIT
   systemctl daemon-reload && systemctl enable --now UNIT` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: `  ebb fence prod -N 10.0.1.7:20160 --dry-run
   ebb fence -t topology.yaml -N 10.0.1.7:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,
@@ -88,7 +88,7 @@ func (o *fenceOptions) registerHook(c *cobra.Command) {
 }
 
 // check checks the flags.
-func (o *fenceOptions) check() error {
+func (o *fenceOptions) validateFence() error {
 	if o.window < decommission.MinFenceWindow {
 		return failure.InvalidInput.Wrap(
 			fmt.Errorf("--observe %s is too short to prove anything", o.window),
@@ -116,12 +116,12 @@ func (o *fenceOptions) options(names []string) fence.Options {
 func (o *fenceOptions) run(
 	c *cobra.Command, env *Env, args []string, do func(context.Context, *reconcile.Reconciler, fence.Options) error,
 ) error {
-	if err := o.check(); err != nil {
+	if err := o.validateFence(); err != nil {
 		return err
 	}
 
 	return o.changeOptions.run(c, env, args, func(ctx context.Context, r *reconcile.Reconciler) error {
-		names, err := o.names(ctx, env, r.Session())
+		names, err := o.resolveNodeNames(ctx, env, r.Session())
 		if err != nil {
 			return err
 		}

@@ -18,7 +18,7 @@ type forceRemoveOptions struct {
 
 func newForceRemoveCommand(env *Env) *cobra.Command {
 	var opts forceRemoveOptions
-	opts.offer = chooseSilent("remove")
+	opts.picker = newSilentStorePicker("remove")
 
 	c := &cobra.Command{
 		Use:        "force-remove [CLUSTER] -N NODE[,NODE]",
@@ -39,7 +39,7 @@ and --cluster-id.
 Without -N, a terminal offers the stores without heartbeats to choose from.
 
 While PD replaces peers, Ctrl-C only stops the waiting. The same command continues.` +
-			changingStatus(ExitInProgress),
+			changeExitStatus(ExitInProgress),
 		Example: `  ebb force-remove prod -N 10.0.1.7:20160 --dry-run
   ebb force-remove -t topology.yaml -N 10.0.1.7:20160,10.0.1.8:20160 --fence-hook ./fence_ipmilan.sh`,
 		Args: clusterArg,

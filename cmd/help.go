@@ -95,7 +95,7 @@ Examples: help COMMAND. All commands and topics: --help
 	var inspect, also []string
 
 	for line := range strings.Lines(commandList(root, groupRead)) {
-		if name := strings.Fields(line)[0]; slices.Contains(namedOnly, name) {
+		if name := strings.Fields(line)[0]; slices.Contains(shortHelpNamesOnly, name) {
 			also = append(also, name)
 		} else {
 			inspect = append(inspect, line)
@@ -107,8 +107,8 @@ Examples: help COMMAND. All commands and topics: --help
 	return fmt.Sprintf(frame, strings.Join(inspect, ""), commandList(root, groupChange))
 }
 
-// namedOnly are the commands that the short help has no room to describe.
-var namedOnly = []string{"explain", "region", "report", "store"}
+// shortHelpNamesOnly are the commands that the short help has no room to describe.
+var shortHelpNamesOnly = []string{"explain", "region", "report", "store"}
 
 // helpWidth is the widest that help gets.
 const helpWidth = 100

@@ -15,7 +15,7 @@ import (
 )
 
 type jobsOptions struct {
-	clusterChoice
+	clusterOptions
 	outputOptions
 	all bool
 }
@@ -39,7 +39,7 @@ shows each unfinished job from any machine: who approved it, when and why, wheth
 process is running it, the phase of each store, and what the store waits for.
 
 Continue a job with ebb resume. Take a store out of it with ebb cancel-offline.` +
-			readingStatus(ExitCannotTell),
+			readExitStatus(ExitCannotTell),
 		Example: `  ebb jobs prod
   ebb jobs prod --all --jq '.jobs[] | {id, state, reason}'`,
 		Args: clusterArg,
@@ -71,7 +71,7 @@ func (o *jobsOptions) run(ctx context.Context, env *Env, args []string) error {
 
 	sess.State.WarnIfLocal()
 
-	doc := jobsDocument{envelope: head("jobs")}
+	doc := jobsDocument{envelope: newEnvelope("jobs")}
 
 	for _, j := range jobs.All {
 		if view := jobs.View(j, commands); o.all || view.State != reconcile.JobFinished {

@@ -85,7 +85,7 @@ func (e *Env) endLog(code ExitCode, err error) string {
 
 	path, err := log.Close()
 	if err != nil {
-		e.say(kindWarning, "%v", err)
+		e.printMessage(kindWarning, "%v", err)
 	}
 
 	return path

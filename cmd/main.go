@@ -33,9 +33,9 @@ func Main(args []string, streams *ui.Streams) int {
 	return int(run(context.Background(), systemEnv(streams), args))
 }
 
-// sameInterrupt is how long further signals belong to the first one: timeout(1) sends one to
+// interruptDebounce is how long further signals belong to the first one: timeout(1) sends one to
 // the program and another to its group.
-const sameInterrupt = 200 * time.Millisecond
+const interruptDebounce = 200 * time.Millisecond
 
 // run executes one command line. The first interrupt cancels the context: what
 // runs ends in order and says what it leaves. A second one gets the default
@@ -44,10 +44,10 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 
-	context.AfterFunc(ctx, func() { time.AfterFunc(sameInterrupt, stop) })
+	context.AfterFunc(ctx, func() { time.AfterFunc(interruptDebounce, stop) })
 
 	// When the terminal closes, shells and the system send several signals. None ends the program.
-	if signals := hangUp(); signals != nil {
+	if signals := hangUpSignals(); signals != nil {
 		var end func()
 
 		ctx, end = signal.NotifyContext(ctx, signals...)
@@ -60,8 +60,8 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	env.resetForCommand()
 
 	root := newRoot(env)
-	root.SetArgs(joinArgs(args))
-	env.command, _, _ = root.Find(joinArgs(args))
+	root.SetArgs(joinJQArgs(args))
+	env.command, _, _ = root.Find(joinJQArgs(args))
 
 	if c := env.command; c.GroupID == groupChange || c.HasParent() && c.Parent().GroupID == groupChange {
 		defer env.Streams.Outlive()()
@@ -70,19 +70,19 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 	err := root.ExecuteContext(ctx)
 	code := exitCodeOf(err)
 
-	env.slowPD.tell(env)
+	env.slowPD.printSummary(env)
 	env.logPath = env.endLog(code, err)
 
 	switch {
 	case code == ExitDone:
 		return code
-	case errors.Is(err, errTold):
+	case errors.Is(err, errSilent):
 		env.printLogPath()
 		return code
 	case code == ExitUsage:
-		err = orPDCtl(args, err)
+		err = explainPDCtlCommand(args, err)
 	case code == ExitUnreachable:
-		err = env.whyAway(ctx, err)
+		err = env.explainUnreachablePD(ctx, err)
 	case code == ExitInterrupted && !failure.HasKind(err):
 		err = errors.New("interrupted; nothing was changed")
 	}
@@ -96,8 +96,8 @@ func run(ctx context.Context, env *Env, args []string) ExitCode {
 
 var jsonFlag = regexp.MustCompile(`(^| )(-o ?=?|--output[ =])json( |$)`)
 
-// hangUp returns the signal that says that the terminal has closed. Under nohup it returns none.
-func hangUp() []os.Signal {
+// hangUpSignals returns the signal that says that the terminal has closed. Under nohup it returns none.
+func hangUpSignals() []os.Signal {
 	if signal.Ignored(syscall.SIGHUP) {
 		return nil
 	}
@@ -187,7 +187,7 @@ Until it is Tombstone, ebb cancel-offline sets it Up again.` + exitStatus(ExitDo
 	root.AddCommand(help, newKubeCommand(env), newShellCommand(env), newVersionCommand(env), newCompletionCommand(env))
 	root.AddCommand(newTopics()...)
 
-	completeTree(env, root)
+	registerCompletions(env, root)
 
 	return root
 }
@@ -217,14 +217,14 @@ type Env struct {
 	Run func(ctx context.Context, path string, args []string, replace bool) error
 	// Args is the command line without the program name.
 	Args []string
-	// chosen names, for -N, what was chosen at a terminal.
-	chosen string
+	// chosenStores names, for -N, what was chosen at a terminal.
+	chosenStores string
 	// lastSession is the session that the command opened last.
 	lastSession *atomic.Pointer[session.Session]
 	// DetachAfter is passed to the reconciler.
 	DetachAfter time.Duration
-	// slowPD is how long PD has kept this command waiting.
-	slowPD *slowPD
+	// slowPDTracker is how long PD has kept this command waiting.
+	slowPD *slowPDTracker
 	// Printed, if set, is shown every JSON document, as it is before a jq program.
 	Printed func(document []byte)
 	// inShell is set for the lines of a shell, and wide if that was started with --wide.
@@ -235,8 +235,8 @@ type Env struct {
 	commandLog *commandLog
 	// logPath is the log file of the command, or "". It is set when the command has ended.
 	logPath string
-	// cluster is that of the shell.
-	cluster session.Options
+	// shellCluster is that of the shell.
+	shellCluster session.Options
 	// keyring keeps the SSH keys whose passphrase was entered, for the life of the process.
 	keyring *sshexec.Keyring
 	// command is the one that runs.
@@ -263,7 +263,7 @@ func systemEnv(streams *ui.Streams) *Env {
 		keyring:     new(sshexec.Keyring),
 	}
 
-	env.Hosts, env.Run = env.sshHosts, env.runChild
+	env.Hosts, env.Run = env.newSSHDialer, env.runChild
 	env.resetForCommand()
 
 	return env
@@ -272,11 +272,11 @@ func systemEnv(streams *ui.Streams) *Env {
 // resetForCommand creates the state of one command and binds it to e. The shell runs each line on a
 // copy of its Env, which must not report through the original.
 func (e *Env) resetForCommand() {
-	e.slowPD = new(slowPD)
+	e.slowPD = new(slowPDTracker)
 	e.lastSession = new(atomic.Pointer[session.Session])
 	e.Log, e.commandLog, e.logPath = slog.New(slog.DiscardHandler), nil, ""
 	e.PinnedClusterID = new(atomic.Uint64)
-	e.OnSlowPD = e.slowPD.note(e)
+	e.OnSlowPD = e.slowPD.newCallback(e)
 	e.Notifier = &notifier{env: e}
 	e.StateDir = e.stateDir()
 }

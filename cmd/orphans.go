@@ -39,7 +39,7 @@ type orphansDocument struct {
 
 // registerOrphansFlags adds the flags that all orphans commands have.
 func registerOrphansFlags(env *Env, c *cobra.Command) *orphansOptions {
-	o := &orphansOptions{changeOptions: changeOptions{keepsTopology: true, readsItself: true}, env: env}
+	o := &orphansOptions{changeOptions: changeOptions{keepsTopology: true, skipsInitialRead: true}, env: env}
 	o.registerCluster(c)
 	c.Flags().UintSliceVar(&o.stores, "store", nil, "only the peers on these store `ID`s")
 	c.Args = clusterArg
@@ -96,7 +96,7 @@ for up to 90 seconds. Exit status 0 means that there are no orphans, 3 that ther
 
 ebb orphans script writes the safe removals as commands, with a line for each other orphan.
 ebb orphans apply removes the safe orphans.` +
-			readingStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb orphans prod --store 97,98
   ebb orphans -t topology.yaml -o json --jq '.orphans[] | select(.verdict == "refuse")'`,
 	}
@@ -111,7 +111,7 @@ checked when the command was written, and pd-ctl does not check it again: run th
 within minutes. Orphans that are left alone are comments with their reasons.
 
 Exit status 3 means that there are orphans, but none that is safe to remove.` +
-			readingStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb orphans script prod
   ebb orphans script prod --store 97 > remove.sh`,
 	}
@@ -127,7 +127,7 @@ operator at a time. Operators of others are never cancelled.
 
 Ctrl-C starts no more removals. The same command continues. Exit status 8 means that some
 orphans remain, 3 that none was safe.` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: `  ebb orphans apply prod --dry-run
   ebb orphans apply prod --store 97 --yes -o json`,
 	}
@@ -149,7 +149,7 @@ func (o *orphansOptions) list(ctx context.Context, _ *session.Session, survey *o
 	report := survey.Report
 	peers := humanize.Counted(len(report.Orphans), "orphan peer")
 
-	err := o.show(ctx, o.env, orphansDocument{head("orphans"), report}, func(out *ui.Output) {
+	err := o.show(ctx, o.env, orphansDocument{newEnvelope("orphans"), report}, func(out *ui.Output) {
 		if len(report.Orphans) == 0 {
 			all := humanize.Counted(report.Regions, "Region")
 			out.Line(ui.Green, "No orphan peers: none of "+all+" has a peer on a removed store.")
@@ -226,7 +226,7 @@ func (o *orphansOptions) apply(c *cobra.Command, args []string) error {
 			Options:     o.options(),
 			IncludeWait: o.includeWait,
 			ShowEmptyPlan: func(plan orphans.Plan) error {
-				return o.reporter.plan(plan, func(out *ui.Output) { printOrphansPlan(out, plan) })
+				return o.reporter.showPlan(plan, func(out *ui.Output) { printOrphansPlan(out, plan) })
 			},
 		})
 	})

@@ -56,7 +56,7 @@ var outputFormats = []string{outputText, outputJSON}
 func (o *outputOptions) validate(options jq.Options) (err error) {
 	switch {
 	case !slices.Contains(outputFormats, o.format):
-		return failure.InvalidInput.Wrap(fmt.Errorf("unknown output format %q", o.format), oneOf(outputFormats))
+		return failure.InvalidInput.Wrap(fmt.Errorf("unknown output format %q", o.format), oneOfHint(outputFormats))
 	case o.filter == "" && o.raw:
 		return failure.InvalidInput.New(
 			"--raw-output without --jq",
@@ -74,11 +74,11 @@ func (o *outputOptions) validate(options jq.Options) (err error) {
 	return nil
 }
 
-func (o *outputOptions) json() bool { return o.format == outputJSON }
+func (o *outputOptions) isJSON() bool { return o.format == outputJSON }
 
 // show prints a document, or a text in its place.
 func (o *outputOptions) show(ctx context.Context, env *Env, document any, text func(*ui.Output)) error {
-	if o.json() {
+	if o.isJSON() {
 		return o.print(ctx, env, document)
 	}
 
@@ -90,12 +90,12 @@ func (o *outputOptions) show(ctx context.Context, env *Env, document any, text f
 // print writes one JSON document on one line, or what the jq program makes of
 // it, one value per line.
 func (o *outputOptions) print(ctx context.Context, env *Env, document any) error {
-	data, err := jsonv2.Marshal(document, printedJSON)
+	data, err := jsonv2.Marshal(document, stdoutJSONOptions)
 	if err != nil {
 		return fmt.Errorf("write json: %w", err)
 	}
 
-	env.printed(data)
+	env.notifyPrinted(data)
 
 	if _, isEvent := document.(render.Event); isEvent { // these replace the messages of the text format
 		env.Log.Info("event", "json", string(data))
@@ -109,16 +109,16 @@ func (o *outputOptions) print(ctx context.Context, env *Env, document any) error
 
 	out := newLineWriter(w)
 
-	return cmp.Or(out.results(o.program.Run(ctx, data)), out.flush())
+	return cmp.Or(out.writeLines(o.program.Run(ctx, data)), out.flush())
 }
 
-// told keeps only the exit code of an answer that a person has read already.
-func (o *outputOptions) told(err error) error {
-	if err == nil || o.json() {
+// silenceError keeps only the exit code of an answer that a person has read already.
+func (o *outputOptions) silenceError(err error) error {
+	if err == nil || o.isJSON() {
 		return err
 	}
 
-	return failure.KindOf(err).Wrap(errTold, "")
+	return failure.KindOf(err).Wrap(errSilent, "")
 }
 
 // envelope is the head of every JSON document.
@@ -129,7 +129,7 @@ type envelope struct {
 	Type string `json:"type"`
 }
 
-func head(documentType string) envelope { return envelope{cluster.SchemaVersion, documentType} }
+func newEnvelope(documentType string) envelope { return envelope{cluster.SchemaVersion, documentType} }
 
 // errorDocument is the form of an error on stderr with -o json, always the last
 // line there.
@@ -164,12 +164,12 @@ const (
 	kindHint    messageKind = "hint"    // what could be done
 )
 
-// say prints a message of one line on stderr, behind its kind, or as one object with -o json.
-func (e *Env) say(kind messageKind, format string, args ...any) {
+// printMessage prints a message of one line on stderr, behind its kind, or as one object with -o json.
+func (e *Env) printMessage(kind messageKind, format string, args ...any) {
 	switch text, screen := fmt.Sprintf(format, args...), e.Streams.Err; {
 	case e.wantsJSON():
 		e.Log.Info("message", "text", string(kind)+": "+text)
-		e.printJSONMessage(messageDocument{head(string(kind)), text})
+		e.printJSONMessage(messageDocument{newEnvelope(string(kind)), text})
 	case kind == kindHint:
 		e.Streams.Hint("%s", text)
 	default:
@@ -181,7 +181,7 @@ func (e *Env) say(kind messageKind, format string, args ...any) {
 // noteUnlogged shows a note that can contain secrets, and keeps it out of the log.
 func (e *Env) noteUnlogged(text string) {
 	if e.wantsJSON() {
-		e.printJSONMessage(messageDocument{head(string(kindNote)), text})
+		e.printJSONMessage(messageDocument{newEnvelope(string(kindNote)), text})
 		return
 	}
 
@@ -194,15 +194,15 @@ type notifier struct {
 	env *Env
 }
 
-func (n *notifier) Note(text string) { n.say(kindNote, text) }
-func (n *notifier) Warn(text string) { n.say(kindWarning, text) }
-func (n *notifier) Hint(text string) { n.say(kindHint, text) }
+func (n *notifier) Note(text string) { n.printMessage(kindNote, text) }
+func (n *notifier) Warn(text string) { n.printMessage(kindWarning, text) }
+func (n *notifier) Hint(text string) { n.printMessage(kindHint, text) }
 
-func (n *notifier) say(kind messageKind, text string) {
+func (n *notifier) printMessage(kind messageKind, text string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	n.env.say(kind, "%s", text)
+	n.env.printMessage(kind, "%s", text)
 }
 
 func (n *notifier) StartRegionScan() (update func(regions int), done func()) {
@@ -220,12 +220,12 @@ func (n *notifier) StartRegionScan() (update func(regions int), done func()) {
 func (e *Env) printJSONMessage(document any) {
 	line, _ := json.Marshal(document) // it is made of texts and numbers
 
-	e.printed(line)
+	e.notifyPrinted(line)
 	fmt.Fprintf(e.Streams.Err, "%s\n", line)
 }
 
-// printed shows a document to the test that watches, if any.
-func (e *Env) printed(document []byte) {
+// notifyPrinted shows a document to the test that watches, if any.
+func (e *Env) notifyPrinted(document []byte) {
 	if e.Printed != nil {
 		e.Printed(document)
 	}
@@ -244,7 +244,7 @@ func (e *Env) wantsJSON() bool {
 	return output == outputJSON || format == outputJSON
 }
 
-// printedJSON are the options of all documents on stdout: those of encoding/json, but no list
+// stdoutJSONOptions are the options of all documents on stdout: those of encoding/json, but no list
 // and no map is null, for readers that go through all of them.
-var printedJSON = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.FormatNilSliceAsNull(false),
+var stdoutJSONOptions = jsonv2.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv2.FormatNilSliceAsNull(false),
 	jsonv2.FormatNilMapAsNull(false))

@@ -36,7 +36,7 @@ report them.
 
 Run it on a machine that is not lost together with PD. The files are readable for their
 owner only: they can hold passwords of TiCDC and BR. ebb pd restore needs one file.` +
-			readingStatus(ExitNo),
+			readExitStatus(ExitNo),
 		Example: `  ebb pd backup prod --dir /var/lib/ebb
   ebb pd backup prod --dir /var/lib/ebb --every 1m`,
 		Args: clusterArg,
@@ -70,7 +70,7 @@ func (o *pdBackupOptions) run(ctx context.Context, env *Env, args []string) erro
 		}
 
 		if err != nil && ctx.Err() == nil {
-			env.say(kindWarning, "%v; trying again in %s", err, o.every)
+			env.printMessage(kindWarning, "%v; trying again in %s", err, o.every)
 		}
 
 		if env.Sleep(ctx, o.every) != nil {
@@ -92,7 +92,7 @@ func (o *pdBackupOptions) save(ctx context.Context, env *Env, args []string) err
 		return err
 	}
 
-	return o.show(ctx, env, pdBackupDocument{head("pd-backup"), saved}, func(out *ui.Output) {
+	return o.show(ctx, env, pdBackupDocument{newEnvelope("pd-backup"), saved}, func(out *ui.Output) {
 		out.Hang("", "Saved PD's metadata in "+saved.String())
 	})
 }

@@ -33,8 +33,8 @@ var pdctlCommands = []struct{ pattern, hint string }{
 	{"unsafe", "did you mean ebb force-remove?"},
 }
 
-// orPDCtl replaces the usage error of a command line that was meant for pd-ctl.
-func orPDCtl(args []string, err error) error {
+// explainPDCtlCommand replaces the usage error of a command line that was meant for pd-ctl.
+func explainPDCtlCommand(args []string, err error) error {
 	for _, c := range pdctlCommands {
 		pattern := regexp.MustCompile(`^(?:pd-ctl )?(` + c.pattern + `) (\d*)`)
 

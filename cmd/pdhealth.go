@@ -38,7 +38,7 @@ behind. Then wait until PD saves its timestamp (TSO), which it does every 3 to 5
 
 PD's own health check only tests whether the HTTP ports answer. It reports a healthy PD
 even while the disk of the leader hangs.` +
-			readingStatus(ExitNo, ExitCannotTell),
+			readExitStatus(ExitNo, ExitCannotTell),
 		Example: `  ebb pd health prod
   ebb pd health -u http://10.0.1.1:2379 --jq '.members[] | {name, state}'`,
 		Args: clusterArg,
@@ -57,41 +57,41 @@ even while the disk of the leader hangs.` +
 }
 
 func (o *pdHealthOptions) run(ctx context.Context, env *Env, args []string) error {
-	t, err := o.open(env, args)
+	sess, err := o.open(env, args)
 	if err != nil {
 		return err
 	}
 
-	h, err := t.CheckPDHealth(ctx, o.PDTimeout)
+	h, err := sess.CheckPDHealth(ctx, o.PDTimeout)
 	if err != nil {
 		return err
 	}
 
-	err = o.show(ctx, env, pdHealthDocument{head("pd-health"), h}, func(out *ui.Output) {
+	err = o.show(ctx, env, pdHealthDocument{newEnvelope("pd-health"), h}, func(out *ui.Output) {
 		render.PDHealth(out, h)
 	})
 
 	if h.Name == "no-quorum" {
-		env.say(kindNote, "if all PDs have lost their data: ebb pd restore %s", t.Flags)
+		env.printMessage(kindNote, "if all PDs have lost their data: ebb pd restore %s", sess.Flags)
 	}
 
-	return errors.Join(err, o.told(resultError(h.Result, "pd health: "+h.Summary, h.Hint())))
+	return errors.Join(err, o.silenceError(resultError(h.Result, "pd health: "+h.Summary, h.Hint())))
 }
 
-// whyAway puts what is wrong with PD, and what brings it back, before the error of a command that PD
+// explainUnreachablePD puts what is wrong with PD, and what brings it back, before the error of a command that PD
 // did not answer. That command has waited in vain already, so the tests are short.
-func (e *Env) whyAway(ctx context.Context, err error) error {
-	t := e.lastSession.Load()
-	if t == nil || is[*pdclient.GatewayOffError](err) {
+func (e *Env) explainUnreachablePD(ctx context.Context, err error) error {
+	sess := e.lastSession.Load()
+	if sess == nil || hasErrorType[*pdclient.GatewayOffError](err) {
 		return err
 	}
 
-	h, failed := t.CheckPDHealth(ctx, 2*time.Second)
+	h, failed := sess.CheckPDHealth(ctx, 2*time.Second)
 	if failed != nil || h.Result != finding.Problem {
 		return err
 	}
 
-	if len(h.In(pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && t.Topology == nil {
+	if len(h.In(pdhealth.Up, pdhealth.ReadOnly, pdhealth.Untested)) == 0 && sess.Topology == nil {
 		return err // the address can be wrong
 	}
 

@@ -36,14 +36,14 @@ when it meets a PD with another cluster id. New ids and timestamps are higher th
 earlier ones. PD moves and removes nothing until you run ebb pd resume.
 
 An interrupted restore can be started again with the same command.` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: `  ebb pd restore prod --dry-run
   ebb pd restore prod --dir /var/lib/ebb`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
 			opts.reporter = newReporter(env, &opts.changeOptions)
 
-			return opts.reporter.end(opts.restore(c.Context(), env, args), false)
+			return opts.reporter.finish(opts.restore(c.Context(), env, args), false)
 		},
 	}
 

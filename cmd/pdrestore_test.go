@@ -182,7 +182,7 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	streams.SetTTY(true, false, true)
 
 	env, slept := systemEnv(streams.Streams), time.Duration(0)
-	env.Prompter, env.cluster = c, c.shell
+	env.Prompter, env.shellCluster = c, c.shell
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return c }
 	env.Lookup = func(_ context.Context, host string) ([]string, error) {
 		return []string{strings.Replace(host, "kv", "10.0.1.", 1)}, nil

@@ -19,7 +19,7 @@ type pdResumeOptions struct {
 }
 
 func newPDResumeCommand(env *Env) *cobra.Command {
-	opts := pdResumeOptions{changeOptions: changeOptions{keepsTopology: true, readsItself: true}}
+	opts := pdResumeOptions{changeOptions: changeOptions{keepsTopology: true, skipsInitialRead: true}}
 
 	c := &cobra.Command{
 		Use:   "resume [CLUSTER]",
@@ -34,7 +34,7 @@ Restart that store first: it then registers with PD again.
 PD has a store again that was removed after the backup, and would move Regions onto it.
 The command refuses while PD has a store that the topology has dropped. Set such stores
 Offline with --offline, or keep them with --accept-risk=dropped-stores.` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: `  ebb pd resume prod
   ebb pd resume -t topology.yaml --yes`,
 		Args: clusterArg,

@@ -42,7 +42,7 @@ why a Backup, Restore or scale-in of TiDB Operator does not end.
 
 This runs the program ebb-kube, which is installed beside ebb or on PATH. For its
 commands, see: ebb kube --help` +
-			readingStatus(ExitNo, ExitCannotTell, ExitDeclined),
+			readExitStatus(ExitNo, ExitCannotTell, ExitDeclined),
 		Example: `  ebb kube display -n tidb
   ebb kube check basic-tikv-2 -n tidb
   ebb kube run basic -n tidb -- diagnose`,

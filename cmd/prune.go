@@ -23,10 +23,10 @@ type pruneOptions struct {
 	confirmedDirs   []string
 }
 
-const needsDirectories = "prune needs the topology: PD does not know where a store keeps its data"
+const pruneNeedsTopology = "prune needs the topology: PD does not know where a store keeps its data"
 
 func newPruneCommand(env *Env) *cobra.Command {
-	opts := pruneOptions{changeOptions: changeOptions{needsTopology: needsDirectories}}
+	opts := pruneOptions{changeOptions: changeOptions{topologyRequiredReason: pruneNeedsTopology}}
 	c := &cobra.Command{
 		Use:        "prune [CLUSTER] [-N NODE[,NODE]]",
 		Short:      "Delete the data and services of Tombstone stores",
@@ -55,7 +55,7 @@ If the machine was destroyed, say so with --destroyed: ebb then asks no more abo
 PD can only remove the records of all Tombstone stores at once. So they stay until all
 their hosts were seen clean: without its record, an old TiKV could join the cluster again
 with its old data. PD drops a record by itself after 30 days.` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: `  ebb prune prod --dry-run
   ebb prune -t topology.yaml -N 10.0.1.7:20160 --keep-data`,
 		Args: clusterArg,
@@ -67,7 +67,7 @@ with its old data. PD drops a record by itself after 30 days.` +
 				)
 			}
 
-			confirmed, err := opts.confirmed()
+			confirmed, err := opts.parseConfirmedDirs()
 			if err != nil {
 				return err
 			}
@@ -103,8 +103,8 @@ with its old data. PD drops a record by itself after 30 days.` +
 	return c
 }
 
-// confirmed parses the values of --confirm-dir.
-func (o *pruneOptions) confirmed() ([]decommission.HostDir, error) {
+// parseConfirmedDirs parses the values of --confirm-dir.
+func (o *pruneOptions) parseConfirmedDirs() ([]decommission.HostDir, error) {
 	var dirs []decommission.HostDir
 
 	for _, value := range o.confirmedDirs {
@@ -129,14 +129,14 @@ func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconci
 		SSH:             &o.SSHOptions,
 	}
 
-	if len(o.nodes) == 0 && !o.dryRun && o.mayChoose(env) {
+	if len(o.nodes) == 0 && !o.dryRun && o.canPickStores(env) {
 		candidates, err := prune.Candidates(ctx, r.Session())
 		if err != nil {
 			return err
 		}
 
 		if len(candidates) > 0 {
-			if opts.Names, err = choose(ctx, env, r.Session(), "Which nodes do you want to prune?", candidates); err != nil {
+			if opts.Names, err = pickNodes(ctx, env, r.Session(), "Which nodes do you want to prune?", candidates); err != nil {
 				return err
 			}
 		}

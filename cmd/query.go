@@ -23,8 +23,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// query is a verb that prints what PD says as it says it: region or store.
-type query struct {
+// queryOptions is a verb that prints what PD says as it says it: region or store.
+type queryOptions struct {
 	selection
 	outputOptions
 	noun  string
@@ -33,7 +33,7 @@ type query struct {
 }
 
 func newRegionCommand(env *Env) *cobra.Command {
-	q := &query{noun: "Region"}
+	q := &queryOptions{noun: "Region"}
 	c := q.command(env, &cobra.Command{
 		Use:   "region [CLUSTER] [ID]",
 		Short: "Print Regions as JSON, as pd-ctl does",
@@ -47,7 +47,7 @@ Other programs get the whole document, up to 64 MiB.
 All Regions are read in pages, in the order of their keys. This is no snapshot: a Region
 that splits or merges meanwhile is printed once, as PD had it last. If keys belong to no
 Region, or an answer breaks off, the output ends with an error.` +
-			readingStatus(ExitCannotTell),
+			readExitStatus(ExitCannotTell),
 		Example: `  ebb region -u http://10.0.1.4:2379 1042
   ebb region prod --jq '.regions[] | select(any(.peers[]; .store_id == 4)) | .id'
   ebb region prod --store 4 --jq '.regions[].id'
@@ -62,7 +62,7 @@ Region, or an answer breaks off, the output ends with an error.` +
 }
 
 func newStoreCommand(env *Env) *cobra.Command {
-	q := &query{noun: "store"}
+	q := &queryOptions{noun: "store"}
 
 	return q.command(env, &cobra.Command{
 		Use:   "store [CLUSTER] [ID]",
@@ -72,14 +72,14 @@ func newStoreCommand(env *Env) *cobra.Command {
 
 Unlike pd-ctl, the list includes Tombstone stores. To leave them out, use
 select(.store.state_name != "Tombstone").` +
-			readingStatus(),
+			readExitStatus(),
 		Example: `  ebb store -u http://10.0.1.4:2379 4
   ebb store prod --jq '.stores[] | {id: .store.id, state: .store.state_name, regions: .status.region_count}'
   ebb store prod -r --jq '.stores[].store.address'`,
 	})
 }
 
-func (q *query) command(env *Env, c *cobra.Command) *cobra.Command {
+func (q *queryOptions) command(env *Env, c *cobra.Command) *cobra.Command {
 	q.registerCluster(c)
 	q.outputOptions.register(c)
 	c.Flags().StringArrayVar(&q.args, "arg", nil,
@@ -92,7 +92,7 @@ func (q *query) command(env *Env, c *cobra.Command) *cobra.Command {
 	return c
 }
 
-func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
+func (q *queryOptions) run(ctx context.Context, env *Env, args []string) (err error) {
 	var id uint64
 
 	// A number is an id, any other word the name of a cluster.
@@ -119,7 +119,7 @@ func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 		return err
 	}
 
-	t, err := q.open(env, args)
+	sess, err := q.open(env, args)
 	if err != nil {
 		return err
 	}
@@ -128,14 +128,14 @@ func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 
 	switch {
 	case id != 0:
-		err = q.printOne(ctx, out, t, id)
+		err = q.printOne(ctx, out, sess, id)
 	case q.noun == "store":
-		err = q.printList(ctx, out, array, t.PD.RawStores(ctx))
+		err = q.printList(ctx, out, array, sess.PD.RawStores(ctx))
 	default:
-		err = q.printList(ctx, out, array, t.PD.RawRegions(ctx, cluster.StoreID(q.store)))
+		err = q.printList(ctx, out, array, sess.PD.RawRegions(ctx, cluster.StoreID(q.store)))
 	}
 
-	if err = cmp.Or(err, out.flush()); err != nil && out.began {
+	if err = cmp.Or(err, out.flush()); err != nil && out.hasOutput {
 		return fmt.Errorf("the output is incomplete: %w", err)
 	}
 
@@ -143,7 +143,7 @@ func (q *query) run(ctx context.Context, env *Env, args []string) (err error) {
 }
 
 // compile checks the flags for the output, and reads the jq program if there is one.
-func (q *query) compile(array string) error {
+func (q *queryOptions) compile(array string) error {
 	args := make(map[string]string)
 
 	for _, pair := range q.args {
@@ -165,9 +165,9 @@ func (q *query) compile(array string) error {
 	return q.validate(jq.Options{Args: args, Array: array})
 }
 
-// joinArgs makes one word of the name and the value behind --arg, as jq takes
+// joinJQArgs makes one word of the name and the value behind --arg, as jq takes
 // them: a flag has one value. Names of variables contain no "=".
-func joinArgs(words []string) []string {
+func joinJQArgs(words []string) []string {
 	words = slices.Clone(words)
 
 	for i := 0; i+2 < len(words) && words[i] != "--"; i++ {
@@ -180,25 +180,25 @@ func joinArgs(words []string) []string {
 }
 
 // printOne prints one store or Region, or what the jq program makes of it.
-func (q *query) printOne(ctx context.Context, out *lineWriter, t *session.Session, id uint64) (err error) {
+func (q *queryOptions) printOne(ctx context.Context, out *lineWriter, sess *session.Session, id uint64) (err error) {
 	var text []byte
 
 	if q.noun == "store" {
-		text, err = t.PD.RawStore(ctx, cluster.StoreID(id))
+		text, err = sess.PD.RawStore(ctx, cluster.StoreID(id))
 	} else {
-		text, err = t.PD.RawRegion(ctx, cluster.RegionID(id))
+		text, err = sess.PD.RawRegion(ctx, cluster.RegionID(id))
 	}
 
 	switch {
 	case errors.Is(err, pdclient.ErrNotFound):
 		return failure.WithHint(
 			fmt.Errorf("store %d: PD does not know it: %w", id, err),
-			"PD can have removed a Tombstone store; list the ids with: ebb display "+t.Flags,
+			"PD can have removed a Tombstone store; list the ids with: ebb display "+sess.Flags,
 		)
 	case errors.Is(err, pdclient.ErrPanicked) && q.noun == "Region":
 		return failure.WithHint(
 			fmt.Errorf("read Region %d: this version of PD panics over a Region without leader", id),
-			fmt.Sprintf("look through all of them: ebb region %s --jq '.regions[] | select(.id == %d)'", t.Flags, id),
+			fmt.Sprintf("look through all of them: ebb region %s --jq '.regions[] | select(.id == %d)'", sess.Flags, id),
 		)
 	case err != nil:
 		return err
@@ -208,20 +208,20 @@ func (q *query) printOne(ctx context.Context, out *lineWriter, t *session.Sessio
 			"another Region can have merged with it; after a change of the PD leader, try again in a minute",
 		)
 	case q.program != nil:
-		return out.results(q.program.Run(ctx, text))
+		return out.writeLines(q.program.Run(ctx, text))
 	}
 
-	return out.line(out.layOut(text))
+	return out.writeLine(out.formatJSON(text))
 }
 
 // printList prints {ARRAY: [...], "count": N}, or what the jq program makes of it. The count comes
 // last, because it is not known before. An error leaves the document without its end, so that no
 // reader takes it for whole.
-func (q *query) printList(
+func (q *queryOptions) printList(
 	ctx context.Context, out *lineWriter, array string, elements iter.Seq2[[]byte, error],
 ) error {
 	if q.program != nil {
-		err := out.results(q.program.RunElements(ctx, elements))
+		err := out.writeLines(q.program.RunElements(ctx, elements))
 		if errors.Is(err, jq.ErrTooLarge) {
 			return failure.InvalidInput.Wrap(
 				err,
@@ -243,36 +243,36 @@ func (q *query) printList(
 		}
 
 		if err == nil {
-			err = out.line(last)
+			err = out.writeLine(last)
 		}
 
 		if err != nil {
 			return err
 		}
 
-		last = append(last[:0], out.layOut(text)...)
+		last = append(last[:0], out.formatJSON(text)...)
 	}
 
 	if n > 0 {
 		last = append(last, '\n')
 	}
 
-	return out.line(fmt.Appendf(last, `],"count":%d}`, n))
+	return out.writeLine(fmt.Appendf(last, `],"count":%d}`, n))
 }
 
 // lineWriter writes whole lines, many at a time: half of an id would be another id
 // if ebb is killed. On a terminal each line comes at once.
 type lineWriter struct {
-	w     io.Writer
-	tty   bool
-	lines []byte
-	began bool
+	w         io.Writer
+	tty       bool
+	lines     []byte
+	hasOutput bool
 }
 
 func newLineWriter(o *ui.Output) *lineWriter { return &lineWriter{w: o, tty: o.IsTerminal()} }
 
-func (l *lineWriter) line(text []byte) error {
-	l.began = true
+func (l *lineWriter) writeLine(text []byte) error {
+	l.hasOutput = true
 	l.lines = append(append(l.lines, text...), '\n')
 
 	if len(l.lines) < 64<<10 && !l.tty {
@@ -293,10 +293,10 @@ func (l *lineWriter) flush() error {
 	return nil
 }
 
-func (l *lineWriter) results(results iter.Seq2[[]byte, error]) error {
+func (l *lineWriter) writeLines(results iter.Seq2[[]byte, error]) error {
 	for line, err := range results {
 		if err == nil {
-			err = l.line(line)
+			err = l.writeLine(line)
 		}
 
 		if err != nil {
@@ -307,8 +307,8 @@ func (l *lineWriter) results(results iter.Seq2[[]byte, error]) error {
 	return nil
 }
 
-// layOut spreads valid JSON over lines on a terminal, as pd-ctl does, and else puts it on one.
-func (l *lineWriter) layOut(text []byte) []byte {
+// formatJSON spreads valid JSON over lines on a terminal, as pd-ctl does, and else puts it on one.
+func (l *lineWriter) formatJSON(text []byte) []byte {
 	var b bytes.Buffer
 
 	switch {

@@ -21,7 +21,7 @@ func TestOutputIsWrittenInWholeLines(t *testing.T) {
 
 		out := &lineWriter{w: &got, tty: tty}
 		for range 300 {
-			out.line(bytes.Repeat([]byte("x"), 999))
+			out.writeLine(bytes.Repeat([]byte("x"), 999))
 		}
 
 		if len(got) != want || slices.ContainsFunc(got, func(w []byte) bool { return len(w)%1000 != 0 }) {

@@ -43,7 +43,7 @@ Regions and the writes over time. The page loads nothing and runs no script.
 
 ebb records the stores when it begins a scale-in and while it waits for one, on this
 machine, for 30 days.` +
-			readingStatus(ExitCannotTell),
+			readExitStatus(ExitCannotTell),
 		Example: `  ebb report
   ebb report prod -N 10.0.1.7:20160 --html report.html
   ebb report -o json --jq '.scale_ins[] | [.store_id, .began, .last_seen]'`,
@@ -65,7 +65,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		return err
 	}
 
-	id, err := o.recordedCluster(ctx, env, args)
+	id, err := o.resolveClusterID(ctx, env, args)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 		return err
 	}
 
-	scaleIns := slices.DeleteFunc(named(report.ScaleIns(samples, env.Now()), o.nodes), func(s *report.ScaleIn) bool {
+	scaleIns := slices.DeleteFunc(filterScaleIns(report.ScaleIns(samples, env.Now()), o.nodes), func(s *report.ScaleIn) bool {
 		return s.LastSeen.Before(since)
 	})
 
@@ -91,17 +91,17 @@ func (o *historyOptions) report(ctx context.Context, env *Env, args []string) er
 			return err
 		}
 
-		env.say(kindNote, "wrote %s", o.html)
+		env.printMessage(kindNote, "wrote %s", o.html)
 	}
 
-	return o.show(ctx, env, reportDocument{head("report"), id, scaleIns}, func(out *ui.Output) {
+	return o.show(ctx, env, reportDocument{newEnvelope("report"), id, scaleIns}, func(out *ui.Output) {
 		render.Report(out, env.Streams.Err, scaleIns)
 	})
 }
 
-// named returns the scale-ins of the stores that -N names. The samples have no other ports of a store,
+// filterScaleIns returns the scale-ins of the stores that -N names. The samples have no other ports of a store,
 // such as that of an alert: if no store has one of the names, their hosts count.
-func named(all []*report.ScaleIn, names []string) []*report.ScaleIn {
+func filterScaleIns(all []*report.ScaleIn, names []string) []*report.ScaleIn {
 	found := lists.Where(all, func(s *report.ScaleIn) bool {
 		own := []string{s.StoreID.String(), s.Address, s.Node, cluster.HostOf(s.Address)}
 
@@ -111,15 +111,15 @@ func named(all []*report.ScaleIn, names []string) []*report.ScaleIn {
 	})
 
 	if hosts := lists.Map(names, cluster.HostOf); found == nil && !slices.Equal(hosts, names) {
-		return named(all, hosts)
+		return filterScaleIns(all, hosts)
 	}
 
 	return found
 }
 
-// recordedCluster is the id of the cluster that is meant; 0 if nothing was recorded. PD is asked only
+// resolveClusterID is the id of the cluster that is meant; 0 if nothing was recorded. PD is asked only
 // if this machine does not know it.
-func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []string) (uint64, error) {
+func (o *historyOptions) resolveClusterID(ctx context.Context, env *Env, args []string) (uint64, error) {
 	recorded, _ := os.ReadDir(filepath.Dir(env.SamplesDir(0)))
 	if len(recorded) == 0 {
 		return 0, nil
@@ -129,18 +129,18 @@ func (o *historyOptions) recordedCluster(ctx context.Context, env *Env, args []s
 		return strconv.ParseUint(recorded[0].Name(), 10, 64)
 	}
 
-	t, err := o.open(env, args)
+	sess, err := o.open(env, args)
 	if err != nil {
 		return 0, err
 	}
 
-	if t.File != nil && len(o.PDEndpoints) == 0 {
-		if id, err := state.ClusterOf(env.StateDir, t.File.Path); err != nil || id != 0 {
+	if sess.File != nil && len(o.PDEndpoints) == 0 {
+		if id, err := state.ClusterOf(env.StateDir, sess.File.Path); err != nil || id != 0 {
 			return id, err
 		}
 	}
 
-	members, err := t.PD.Members(ctx)
+	members, err := sess.PD.Members(ctx)
 	if err != nil {
 		return 0, err
 	}

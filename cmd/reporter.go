@@ -32,19 +32,19 @@ import (
 // reporter is the frontend of the reconciler. It prints events as JSON lines on stdout, or as a live
 // frame and lines on stderr. Lines of text are not part of the result, so stdout has only the plan.
 type reporter struct {
-	env *Env
-	out *changeOptions
+	env  *Env
+	opts *changeOptions
 
 	// mu serializes Report.
 	mu sync.Mutex
 	// frame is nil until there is progress to show: it hides the cursor, which
 	// plans and prompts need.
-	frame    *ui.Frame
-	lastLine map[cluster.StoreID]time.Time
-	said     []string
-	began    bool                // an event was printed
-	watch    *decommission.Watch // of the stores that the command has waited for
-	failed   error               // the first failure to print
+	frame       *ui.Frame
+	lastLine    map[cluster.StoreID]time.Time
+	printedOnce []string
+	hasEmitted  bool                // an event was printed
+	watch       *decommission.Watch // of the stores that the command has waited for
+	writeErr    error               // the first failure to print
 	// endChange has, for each running plan, the function that lets a closed pipe end the program again.
 	endChange map[*change.Plan]func()
 	// hostSteps collects the steps of a prune on each host, which are summed up in one line.
@@ -54,7 +54,7 @@ type reporter struct {
 func newReporter(env *Env, out *changeOptions) *reporter {
 	return &reporter{
 		env:       env,
-		out:       out,
+		opts:      out,
 		lastLine:  make(map[cluster.StoreID]time.Time),
 		watch:     new(decommission.Watch),
 		endChange: make(map[*change.Plan]func()),
@@ -69,8 +69,8 @@ func (r *reporter) Report(event any) {
 
 	switch e := event.(type) {
 	case reconcile.Message:
-		if !e.Once || r.firstTime(e.Text) {
-			r.line("%s", e.Text)
+		if !e.Once || r.markPrinted(e.Text) {
+			r.printLine("%s", e.Text)
 		}
 	case reconcile.ChangeStarted:
 		r.endChange[e.Plan] = r.env.Streams.Outlive()
@@ -78,42 +78,42 @@ func (r *reporter) Report(event any) {
 		r.endChange[e.Plan]()
 		delete(r.endChange, e.Plan)
 	case reconcile.StepFinished:
-		r.stepOf(e.Plan, e.Outcome)
+		r.reportStep(e.Plan, e.Outcome)
 	case reconcile.Resuming:
-		if !r.out.json() {
-			r.line("Resuming job %s: %s", e.Job.ID, e.Job.Operation)
+		if !r.opts.isJSON() {
+			r.printLine("Resuming job %s: %s", e.Job.ID, e.Job.Operation)
 			render.JobApproval(r.env.Streams.Err, e.Job, r.env.Now())
 		}
 	case reconcile.CleanupFailed:
-		r.env.printError(e.Err, ExitFailed, r.out.json())
+		r.env.printError(e.Err, ExitFailed, r.opts.isJSON())
 	case reconcile.ContactChanged:
-		r.contact(e.Err)
+		r.showContact(e.Err)
 	case reconcile.Finished:
 		r.closeFrame(e.Err)
 	case drain.Progress:
-		r.progress(e)
+		r.showProgress(e)
 	case drain.Stalled:
-		r.diagnosis(e.Store, e.Report)
+		r.showDiagnosis(e.Store, e.Report)
 	case pdrecover.ManualSteps:
-		if !r.out.json() {
+		if !r.opts.isJSON() {
 			printManualSteps(r.env.Streams.Out, e)
 		}
 	case scalein.SpeedChanged:
-		r.speed(e.Times, e.Why)
+		r.showSpeed(e.Times, e.Why)
 	case fence.Fenced:
 		r.show(render.Event{Type: "fence", Fence: e.Report}, func(o *ui.Output) { render.Fence(o, e.Report) })
 	case fence.HookFailed:
 		r.env.noteUnlogged(e.Program + " printed:\n" + e.Output)
 	case fence.Alternatives:
-		if !r.out.json() { // in JSON the plan has them
+		if !r.opts.isJSON() { // in JSON the plan has them
 			render.Alternatives(r.env.Streams.Out, e.List)
 		}
 	}
 }
 
-// end closes the events of a command that has printed one, and returns its final error. changed says
+// finish closes the events of a command that has printed one, and returns its final error. changed says
 // whether the command has changed something.
-func (r *reporter) end(err error, changed bool) error {
+func (r *reporter) finish(err error, changed bool) error {
 	resumable, isResumable := errors.AsType[*reconcile.ResumableError](err)
 
 	switch {
@@ -123,29 +123,29 @@ func (r *reporter) end(err error, changed bool) error {
 		err = failure.Partial.New("interrupted", "to go on: "+r.env.sameCommand())
 	case isResumable && !resumable.HasSummary:
 		err = failure.WithHint(err, r.env.resumeHint(resumable.Resume))
-	case isResumable, exitCodeOf(err) == ExitPartly && r.env.chosen != "":
+	case isResumable, exitCodeOf(err) == ExitPartly && r.env.chosenStores != "":
 		err = failure.WithHint(err, "to go on: "+r.env.sameCommand())
 	}
 
-	if r.out.json() && (r.began || err == nil) {
+	if r.opts.isJSON() && (r.hasEmitted || err == nil) {
 		code := exitCodeOf(err)
 		e := render.Event{
 			Type:    "summary",
 			Summary: &render.Summary{Result: code.String(), ExitCode: int(code), Stores: r.watch.Stores},
-			Error:   textOf(err),
+			Error:   errorText(err),
 		}
 
 		r.emit(e)
 	}
 
-	if err == nil && r.failed != nil {
-		return fmt.Errorf("write output: %w", r.failed)
+	if err == nil && r.writeErr != nil {
+		return fmt.Errorf("write output: %w", r.writeErr)
 	}
 
 	return err
 }
 
-func textOf(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -153,36 +153,36 @@ func textOf(err error) string {
 	return err.Error()
 }
 
-// line says something in passing; JSON readers do not need it.
-func (r *reporter) line(format string, args ...any) {
-	if !r.out.json() {
+// printLine says something in passing; JSON readers do not need it.
+func (r *reporter) printLine(format string, args ...any) {
+	if !r.opts.isJSON() {
 		r.env.Streams.Err.Hang("", fmt.Sprintf(format, args...))
 	}
 }
 
-// firstTime reports whether a text was not said in this run yet, and notes it as said.
-func (r *reporter) firstTime(text string) bool {
-	if slices.Contains(r.said, text) {
+// markPrinted reports whether a text was not said in this run yet, and notes it as said.
+func (r *reporter) markPrinted(text string) bool {
+	if slices.Contains(r.printedOnce, text) {
 		return false
 	}
 
-	r.said = append(r.said, text)
+	r.printedOnce = append(r.printedOnce, text)
 
 	return true
 }
 
 func (r *reporter) emit(e render.Event) {
 	e.SchemaVersion, e.Time = cluster.SchemaVersion, r.env.Now()
-	r.began = true
+	r.hasEmitted = true
 
-	if err := r.out.print(context.Background(), r.env, e); err != nil && r.failed == nil {
-		r.failed = err
+	if err := r.opts.print(context.Background(), r.env, e); err != nil && r.writeErr == nil {
+		r.writeErr = err
 	}
 }
 
 // show emits an event, or prints a text in its place.
 func (r *reporter) show(e render.Event, text func(*ui.Output)) {
-	if r.out.json() {
+	if r.opts.isJSON() {
 		r.emit(e)
 		return
 	}
@@ -190,11 +190,11 @@ func (r *reporter) show(e render.Event, text func(*ui.Output)) {
 	text(r.env.Streams.Err)
 }
 
-// plan prints what will be done. Without it nothing is done.
-func (r *reporter) plan(document any, text func(*ui.Output)) error {
-	if r.out.json() {
+// showPlan prints what will be done. Without it nothing is done.
+func (r *reporter) showPlan(document any, text func(*ui.Output)) error {
+	if r.opts.isJSON() {
 		r.emit(render.Event{Type: "plan", Plan: document})
-		return r.failed
+		return r.writeErr
 	}
 
 	text(r.env.Streams.Out)
@@ -202,28 +202,28 @@ func (r *reporter) plan(document any, text func(*ui.Output)) error {
 	return r.env.Streams.Out.Failure()
 }
 
-// warn says on stderr what a plan warns of: scripts may keep nothing else, and a step that can
+// printWarnings says on stderr what a plan warns of: scripts may keep nothing else, and a step that can
 // be undone goes ahead.
-func (r *reporter) warn(p *change.Plan) {
+func (r *reporter) printWarnings(p *change.Plan) {
 	for i := range p.Findings {
 		if f := &p.Findings[i]; f.Result == finding.Warning && !f.Accepted {
-			r.env.say(kindWarning, "%s", f.Summary)
+			r.env.printMessage(kindWarning, "%s", f.Summary)
 		}
 	}
 }
 
-// stepOf prints the outcome of a step, in the detail that suits its plan.
-func (r *reporter) stepOf(plan *change.Plan, o change.Outcome) {
+// reportStep prints the outcome of a step, in the detail that suits its plan.
+func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	host := o.Step.Host
 
 	switch {
-	case o.Step.Kind == scalein.StepSetSpeed && (plan.Verb != scalein.VerbTuneRestore || !r.out.json()):
+	case o.Step.Kind == scalein.StepSetSpeed && (plan.Verb != scalein.VerbTuneRestore || !r.opts.isJSON()):
 		return // the speed has an event of its own
 
 	case plan.Verb == operators.VerbApply && o.Result == change.NotTried:
 		return // thousands can come at once, and the end counts them
 
-	case plan.Verb != decommission.VerbPrune || r.out.json():
+	case plan.Verb != decommission.VerbPrune || r.opts.isJSON():
 
 	case o.Step.Unit != "" || o.Step.Path != "":
 		if r.hostSteps[host] = append(r.hostSteps[host], o); o.Err == nil {
@@ -239,11 +239,11 @@ func (r *reporter) stepOf(plan *change.Plan, o change.Outcome) {
 		}
 	}
 
-	r.step(o)
+	r.showOutcome(o)
 }
 
-func (r *reporter) step(o change.Outcome) {
-	r.show(render.Event{Type: "step", Step: &o, Error: textOf(o.Err)}, func(w *ui.Output) {
+func (r *reporter) showOutcome(o change.Outcome) {
+	r.show(render.Event{Type: "step", Step: &o, Error: errorText(o.Err)}, func(w *ui.Output) {
 		render.Outcome(w, o)
 	})
 }
@@ -251,14 +251,14 @@ func (r *reporter) step(o change.Outcome) {
 // pipeInterval is the time between two progress lines of one store where the screen cannot be redrawn.
 const pipeInterval = 30 * time.Second
 
-// progress shows the events of one reading.
-func (r *reporter) progress(p drain.Progress) {
+// showProgress shows the events of one reading.
+func (r *reporter) showProgress(p drain.Progress) {
 	screen, w := r.env.Streams.Err, p.Watch
 	r.watch = w
 
-	if r.frame == nil && !r.out.json() && !w.Done() {
+	if r.frame == nil && !r.opts.isJSON() && !w.Done() {
 		if !screen.IsTerminal() { // else the table begins with it
-			r.line("%s", render.Headline(w))
+			r.printLine("%s", render.Headline(w))
 		}
 
 		waiting := "waiting until " + humanize.Agree(len(w.Leaving()), "store", "is", "are") + " Tombstone. Ctrl-C is safe"
@@ -266,7 +266,7 @@ func (r *reporter) progress(p drain.Progress) {
 			waiting += "; " + r.env.resumeHint(p.Resume)
 		}
 
-		r.line("%s", waiting)
+		r.printLine("%s", waiting)
 		r.frame = r.env.Streams.NewFrame()
 	}
 
@@ -280,7 +280,7 @@ func (r *reporter) progress(p drain.Progress) {
 			text, r.lastLine[s.ID] = render.StoreLine(s), e.At
 		}
 
-		r.event(render.Event{Type: e.Type, Store: e.Store}, text)
+		r.showEvent(render.Event{Type: e.Type, Store: e.Store}, text)
 	}
 
 	switch {
@@ -291,8 +291,8 @@ func (r *reporter) progress(p drain.Progress) {
 	}
 }
 
-// event emits an event, or prints the time and a text in its place, if there is one.
-func (r *reporter) event(e render.Event, text string) {
+// showEvent emits an event, or prints the time and a text in its place, if there is one.
+func (r *reporter) showEvent(e render.Event, text string) {
 	r.show(e, func(o *ui.Output) {
 		if text != "" {
 			o.Hang(r.env.Now().Format("15:04:05  "), text)
@@ -300,21 +300,21 @@ func (r *reporter) event(e render.Event, text string) {
 	})
 }
 
-// speed says how many times faster than PD's own speed a scale-in goes from now on, and why.
-func (r *reporter) speed(times float64, why string) {
+// showSpeed says how many times faster than PD's own speed a scale-in goes from now on, and why.
+func (r *reporter) showSpeed(times float64, why string) {
 	e := render.Event{Type: "speed", Speed: &render.SpeedEvent{Times: times, Why: why}}
-	r.event(e, tune.DescribeSpeed(times)+": "+why)
+	r.showEvent(e, tune.DescribeSpeed(times)+": "+why)
 }
 
-// contact says that PD does not answer any more, or with nil that it does again.
-func (r *reporter) contact(err error) {
+// showContact says that PD does not answer any more, or with nil that it does again.
+func (r *reporter) showContact(err error) {
 	if err == nil {
-		r.event(render.Event{Type: "contact-regained"}, "PD answers again")
+		r.showEvent(render.Event{Type: "contact-regained"}, "PD answers again")
 		return
 	}
 
 	text := "PD does not answer, and ebb keeps trying: " + err.Error()
-	r.event(render.Event{Type: "contact-lost", Error: err.Error()}, text)
+	r.showEvent(render.Event{Type: "contact-lost", Error: err.Error()}, text)
 }
 
 // closeFrame ends the progress. If the scale-in continues, the last counts stay on the screen.
@@ -331,24 +331,24 @@ func (r *reporter) closeFrame(err error) {
 	r.frame = nil
 }
 
-// diagnosis shows what a store that has stalled most likely waits for.
-func (r *reporter) diagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
+// showDiagnosis shows what a store that has stalled most likely waits for.
+func (r *reporter) showDiagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
 	causes := render.Likeliest(report)
 
 	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, causes.Write)
 }
 
-// slowPD remembers how slow PD was, which is the reason why a command takes long. PD that is
+// slowPDTracker remembers how slow PD was, which is the reason why a command takes long. PD that is
 // slow is not down: ebb waits for it, says so, and judges nothing by it.
-type slowPD struct {
-	mu      sync.Mutex
-	waiting bool // that was said
-	path    string
-	longest time.Duration
+type slowPDTracker struct {
+	mu        sync.Mutex
+	hasWarned bool // that was said
+	path      string
+	longest   time.Duration
 }
 
-// note returns what the client of PD calls for a slow answer.
-func (s *slowPD) note(env *Env) func(path string, took time.Duration, answered bool) {
+// newCallback returns what the client of PD calls for a slow answer.
+func (s *slowPDTracker) newCallback(env *Env) func(path string, took time.Duration, answered bool) {
 	return func(path string, took time.Duration, answered bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -361,88 +361,88 @@ func (s *slowPD) note(env *Env) func(path string, took time.Duration, answered b
 			return
 		}
 
-		if !s.waiting {
-			s.waiting = true
-			env.say(kindNote, "PD has not answered for %s; ebb goes on waiting", took)
+		if !s.hasWarned {
+			s.hasWarned = true
+			env.printMessage(kindNote, "PD has not answered for %s; ebb goes on waiting", took)
 		}
 	}
 }
 
-// tell says at the end of a command how long an answer took.
-func (s *slowPD) tell(env *Env) {
+// printSummary says at the end of a command how long an answer took.
+func (s *slowPDTracker) printSummary(env *Env) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.longest > 0 {
-		env.say(kindNote, "PD is slow: its answer to %s took %s", s.path, s.longest.Round(100*time.Millisecond))
+		env.printMessage(kindNote, "PD is slow: its answer to %s took %s", s.path, s.longest.Round(100*time.Millisecond))
 	}
 }
 
-// silenceLimit is how long a command may wait for hosts without a word.
-const silenceLimit = 2 * time.Second
+// hostWaitNoticeDelay is how long a command may wait for hosts without a word.
+const hostWaitNoticeDelay = 2 * time.Second
 
-// waits says for which hosts a command waits, and what for, once that takes long: again and again,
+// hostWaitTracker says for which hosts a command waits, and what for, once that takes long: again and again,
 // in ever longer intervals.
-type waits struct {
-	say func(text string)
+type hostWaitTracker struct {
+	notify func(text string)
 
-	mu   sync.Mutex
-	open []*openWait
-	// runs is set while there is a timer, said is the time of the last line.
-	runs bool
-	said time.Time
+	mu      sync.Mutex
+	pending []*hostWait
+	// hasTimer is set while there is a timer, said is the time of the last line.
+	hasTimer   bool
+	lastNotice time.Time
 }
 
-type openWait struct {
-	host, doing string
-	since       time.Time
+type hostWait struct {
+	host, action string
+	since        time.Time
 }
 
-// begin notes that the command waits for a host to do something, until end is called.
-func (w *waits) begin(host, doing string) (end func()) {
+// track notes that the command waits for a host to do something, until end is called.
+func (w *hostWaitTracker) track(host, doing string) (end func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	one := &openWait{host, doing, time.Now()}
-	w.open = append(w.open, one)
-	if !w.runs {
-		w.runs = true
-		time.AfterFunc(silenceLimit, w.tick)
+	one := &hostWait{host, doing, time.Now()}
+	w.pending = append(w.pending, one)
+	if !w.hasTimer {
+		w.hasTimer = true
+		time.AfterFunc(hostWaitNoticeDelay, w.tick)
 	}
 
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.open = slices.DeleteFunc(w.open, func(o *openWait) bool { return o == one })
+		w.pending = slices.DeleteFunc(w.pending, func(o *hostWait) bool { return o == one })
 	}
 }
 
 // tick says what is late, if that is due.
-func (w *waits) tick() {
+func (w *hostWaitTracker) tick() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.runs = len(w.open) > 0
-	if !w.runs {
-		w.said = time.Time{}
+	w.hasTimer = len(w.pending) > 0
+	if !w.hasTimer {
+		w.lastNotice = time.Time{}
 		return
 	}
 
-	time.AfterFunc(silenceLimit/4, w.tick)
-	oldest := w.open[0]
+	time.AfterFunc(hostWaitNoticeDelay/4, w.tick)
+	oldest := w.pending[0]
 	age := time.Since(oldest.since)
-	if age < silenceLimit || time.Since(w.said) < min(max(age/2, 5*time.Second), 30*time.Second) {
+	if age < hostWaitNoticeDelay || time.Since(w.lastNotice) < min(max(age/2, 5*time.Second), 30*time.Second) {
 		return
 	}
 
-	w.said = time.Now()
-	w.say(w.text(oldest, age))
+	w.lastNotice = time.Now()
+	w.notify(w.formatNotice(oldest, age))
 }
 
-func (w *waits) text(oldest *openWait, age time.Duration) string {
+func (w *hostWaitTracker) formatNotice(oldest *hostWait, age time.Duration) string {
 	var hosts []string
-	for _, o := range w.open {
-		if o.doing == oldest.doing {
+	for _, o := range w.pending {
+		if o.action == oldest.action {
 			hosts = lists.AppendNew(hosts, o.host)
 		}
 	}
@@ -452,7 +452,7 @@ func (w *waits) text(oldest *openWait, age time.Duration) string {
 		names = fmt.Sprintf("%s and %d more hosts", strings.Join(hosts[:2], ", "), len(hosts)-2)
 	}
 
-	doing := cmp.Or(oldest.doing, "answer")
+	doing := cmp.Or(oldest.action, "answer")
 
 	return fmt.Sprintf("waiting for %s to %s (%s)", names, doing, age.Round(time.Second))
 }

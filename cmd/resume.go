@@ -37,12 +37,12 @@ Anyone who can write to PD can forge a job, so resume shows the plan and asks ag
 stopped queue stays stopped. resume never adds a cancelled store back.
 
 A job contains no programs, SSH options or --confirm-dir. Pass these again if needed.` +
-			changingStatus(ExitInProgress, ExitCancelled),
+			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  ebb resume prod
   ebb resume prod --job 20261226-073800-k3qa --dry-run`,
 		Args: clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := opts.check(); err != nil {
+			if err := opts.validateFence(); err != nil {
 				return err
 			}
 
@@ -75,7 +75,7 @@ func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) err
 		return fence.ResumeRemoval(ctx, r, request, opts, nodes)
 
 	case r.Session().File == nil && j.Spec.Target() == job.Removed:
-		return failure.InvalidInput.New(needsDirectories, "name a tiup cluster, or use -t topology.yaml")
+		return failure.InvalidInput.New(pruneNeedsTopology, "name a tiup cluster, or use -t topology.yaml")
 
 	case j.Operation == decommission.VerbPrune:
 		return prune.Resume(ctx, r, request, &o.SSHOptions, nodes)

@@ -27,7 +27,7 @@ type scaleInOptions struct {
 }
 
 func newScaleInCommand(env *Env) *cobra.Command {
-	opts := scaleInOptions{changeOptions: changeOptions{offer: chooseLeaving}}
+	opts := scaleInOptions{changeOptions: changeOptions{picker: scaleInPicker}}
 	c := &cobra.Command{
 		Use:        "scale-in [CLUSTER] -N NODE[,NODE]",
 		Short:      "Take TiKV and TiFlash stores offline",
@@ -53,7 +53,7 @@ only the stores that are leaving continue; ebb resume or the same command does t
 With --tune, the scale-in goes as fast as the stores can beside their queries; see ebb
 tune. At the end, on Ctrl-C and after a crash, PD's own speed is back. --tune=max goes as
 fast as disks and networks can: for a cluster that is not in use.` +
-			changingStatus(ExitInProgress, ExitCancelled),
+			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  ebb scale-in prod -N 10.0.1.7:20160 --wait
   ebb scale-in prod -N 10.0.1.7:20160 --wait --tune
   ebb scale-in prod -N 10.0.1.7,10.0.1.8 --one-by-one --prune
@@ -71,7 +71,7 @@ fast as disks and networks can: for a cluster that is not in use.` +
 		RunE: func(c *cobra.Command, args []string) error {
 			opts.wait = opts.wait || opts.prune || opts.oneByOne
 			if opts.prune {
-				opts.needsTopology = needsDirectories
+				opts.topologyRequiredReason = pruneNeedsTopology
 			}
 
 			if err := opts.checkTune(); err != nil {
@@ -125,7 +125,7 @@ func (o *scaleInOptions) checkTune() error {
 func (o *scaleInOptions) scaleIn(ctx context.Context, env *Env, r *reconcile.Reconciler) error {
 	sess := r.Session()
 
-	names, err := o.names(ctx, env, sess)
+	names, err := o.resolveNodeNames(ctx, env, sess)
 	if err != nil {
 		return err
 	}

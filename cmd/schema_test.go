@@ -254,7 +254,7 @@ func checkJSON(args []string, document []byte) error {
 
 // verbOf is the command of a command line, as in "tune apply".
 func verbOf(args []string) string {
-	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinArgs(args))
+	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinJQArgs(args))
 	if err != nil {
 		return ""
 	}
@@ -296,7 +296,7 @@ func scriptMain(args []string) int {
 
 // Readers that go through a list or a map need not look for null.
 func TestListsAreNeverNull(t *testing.T) {
-	data, err := jsonv2.Marshal([]any{[]int(nil), map[string]int(nil)}, printedJSON)
+	data, err := jsonv2.Marshal([]any{[]int(nil), map[string]int(nil)}, stdoutJSONOptions)
 	if string(data) != "[[],{}]" {
 		t.Errorf("%s, %v", data, err)
 	}

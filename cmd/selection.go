@@ -10,12 +10,12 @@ import (
 	"ebb/topology/file"
 )
 
-// clusterChoice holds the flags that name a cluster.
-type clusterChoice struct{ session.Options }
+// clusterOptions holds the flags that name a cluster.
+type clusterOptions struct{ session.Options }
 
 // selection is how a command line names a cluster and nodes in it.
 type selection struct {
-	clusterChoice
+	clusterOptions
 	nodes []string
 }
 
@@ -26,7 +26,7 @@ func (s *selection) register(c *cobra.Command) {
 }
 
 // registerCluster is register for verbs that are not about nodes.
-func (s *clusterChoice) registerCluster(c *cobra.Command) {
+func (s *clusterOptions) registerCluster(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVarP(&s.TopologyPath, "topology", "t", "",
 		"read the topology from `FILE` (tiup's topology.yaml or meta.yaml)")
@@ -53,7 +53,7 @@ func withDefaultCluster(env *Env, s session.Options, args ...string) session.Opt
 		return s
 	}
 
-	if usual := env.cluster; usual.IsNamed() {
+	if usual := env.shellCluster; usual.IsNamed() {
 		usual.TLS, usual.ClusterID = cmp.Or(s.TLS, usual.TLS), cmp.Or(s.ClusterID, usual.ClusterID)
 		usual.UseProxy, usual.Mutating = s.UseProxy || usual.UseProxy, s.Mutating
 		if s.PDTimeout != session.DefaultPDTimeout {
@@ -74,29 +74,29 @@ func withDefaultCluster(env *Env, s session.Options, args ...string) session.Opt
 }
 
 // open opens the cluster without sending a request. It stores the defaults that it used in s.
-func (s *clusterChoice) open(env *Env, args []string) (*session.Session, error) {
+func (s *clusterOptions) open(env *Env, args []string) (*session.Session, error) {
 	s.Options = withDefaultCluster(env, s.Options, args...)
 	return env.openSession(s.Options)
 }
 
-// openSession opens a session and remembers it for whyAway. It is safe for concurrent use.
+// openSession opens a session and remembers it for explainUnreachablePD. It is safe for concurrent use.
 func (e *Env) openSession(opts session.Options) (*session.Session, error) {
-	t, err := session.Open(e.Env, opts)
+	sess, err := session.Open(e.Env, opts)
 	if err != nil {
 		return nil, err
 	}
 
-	e.lastSession.Store(t)
+	e.lastSession.Store(sess)
 
-	return t, nil
+	return sess, nil
 }
 
 // read opens the cluster and reads it.
-func (s *clusterChoice) read(ctx context.Context, env *Env, args []string) (*session.Session, error) {
-	t, err := s.open(env, args)
+func (s *clusterOptions) read(ctx context.Context, env *Env, args []string) (*session.Session, error) {
+	sess, err := s.open(env, args)
 	if err != nil {
 		return nil, err
 	}
 
-	return t, t.Read(ctx)
+	return sess, sess.Read(ctx)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func newShellCommand(env *Env) *cobra.Command {
-	var where clusterChoice
+	var where clusterOptions
 
 	c := &cobra.Command{
 		Use:   "shell [CLUSTER]",
@@ -35,7 +35,7 @@ type exit or quit, or press Ctrl-D.
 Words are quoted as in a POSIX shell, and # begins a comment. There are no variables,
 pipes, redirections or several commands on a line: such a line is refused, and so is one with
 an open quote. Pasted text runs when you press Enter; its line breaks are shown as ␊.` +
-			readingStatus(),
+			readExitStatus(),
 		Example: `  ebb shell prod
   ebb shell -u http://10.0.1.4:2379`,
 		Args: clusterArg,
@@ -52,25 +52,25 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 			)
 		}
 
-		env.inShell, env.cluster = true, withDefaultCluster(env, where.Options, args...)
+		env.inShell, env.shellCluster = true, withDefaultCluster(env, where.Options, args...)
 		env.wide = env.Streams.Out.Wide()
 		name := "ebb"
 
-		if env.cluster.IsNamed() { // an error in the topology is found before the first line
-			t, err := where.open(env, args)
+		if env.shellCluster.IsNamed() { // an error in the topology is found before the first line
+			sess, err := where.open(env, args)
 			if err != nil {
 				return err
 			}
 
-			t.PD.Close()
+			sess.PD.Close()
 
 			name = strings.Join(where.PDEndpoints, ",")
-			if t.Topology != nil {
-				name = filepath.Base(t.Name())
+			if sess.Topology != nil {
+				name = filepath.Base(sess.Name())
 			}
 		}
 
-		return env.interact(c.Context(), name+"> ")
+		return env.runShell(c.Context(), name+"> ")
 	}
 
 	where.registerCluster(c)
@@ -78,17 +78,17 @@ an open quote. Pasted text runs when you press Enter; its line breaks are shown 
 	return c
 }
 
-// interact runs what an operator types. Each command has the interrupts of its
+// runShell runs what an operator types. Each command has the interrupts of its
 // own: the first one cancels that command, and the second one ends the program,
 // as without a shell. Between commands an interrupt drops the line.
-func (e *Env) interact(ctx context.Context, prompt string) error {
+func (e *Env) runShell(ctx context.Context, prompt string) error {
 	// The first interrupt cancels ctx for good, but a shell survives it.
-	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), append(hangUp(), syscall.SIGTERM)...)
+	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), append(hangUpSignals(), syscall.SIGTERM)...)
 	defer stop()
 
 	history, err := ui.OpenHistory(filepath.Join(e.StateDir, "history"))
 	if err != nil {
-		e.say(kindWarning, "lines are remembered only until you leave: %v", err)
+		e.printMessage(kindWarning, "lines are remembered only until you leave: %v", err)
 	}
 
 	editor := &ui.Editor{Streams: e.Streams, History: history, Complete: e.completeLine}
@@ -122,8 +122,8 @@ func (e *Env) interact(ctx context.Context, prompt string) error {
 	}
 }
 
-// longestLine is what every terminal passes on. What stands behind it is lost without a word.
-const longestLine = 4094
+// maxLineLength is what every terminal passes on. What stands behind it is lost without a word.
+const maxLineLength = 4094
 
 var (
 	// quoting matches what is literal (1), what stands in double quotes (2), and comments.
@@ -133,8 +133,8 @@ var (
 	expansion = regexp.MustCompile("\\$[A-Za-z_({]|`")
 )
 
-// foreignSyntax has what this shell does not do outside quotes. $0 is what was found.
-var foreignSyntax = []struct{ pattern, why, hint string }{
+// unsupportedSyntax has what this shell does not do outside quotes. $0 is what was found.
+var unsupportedSyntax = []struct{ pattern, why, hint string }{
 	{`\|`, "there are no pipes here", "filter with --jq 'PROGRAM', or run the line outside ebb shell"},
 	{`[;&<>]`, "$0 is not supported here", "write one command a line; text with this character needs quotes"},
 	{`(^|\s)~`, "~ is not expanded here", "write the whole path"},
@@ -161,7 +161,7 @@ func splitLine(line string) ([]string, error) {
 	words, err := shellquote.Split(quoting.ReplaceAllString(line, "$1$2"))
 
 	switch {
-	case len(line) > longestLine:
+	case len(line) > maxLineLength:
 		return notRun("the line is too long", "name fewer nodes at a time")
 	case err != nil:
 		return notRun(err.Error(), "complete the line: the arrow key up brings it back")
@@ -172,7 +172,7 @@ func splitLine(line string) ([]string, error) {
 
 	unquoted := quoting.ReplaceAllString(line, "_")
 
-	for _, syntax := range foreignSyntax {
+	for _, syntax := range unsupportedSyntax {
 		if found := regexp.MustCompile(syntax.pattern).FindString(unquoted); found != "" {
 			return notRun(strings.Replace(syntax.why, "$0", found, 1), syntax.hint)
 		}

@@ -14,7 +14,7 @@ func TestUsualCluster(t *testing.T) {
 		streams := ui.Test("")
 		streams.Setenv("EBB_CLUSTER", variable)
 		env := systemEnv(streams.Streams)
-		env.cluster = cluster
+		env.shellCluster = cluster
 
 		return env
 	}

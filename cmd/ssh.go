@@ -46,28 +46,28 @@ type sshDialer struct {
 	env *Env
 }
 
-// sshHosts logs in as tiup does: as the topology's user, with the key that tiup made for the
+// newSSHDialer logs in as tiup does: as the topology's user, with the key that tiup made for the
 // cluster, and then with the user's own.
-func (e *Env) sshHosts(t *session.Session, opts *session.SSHOptions) session.Dialer {
+func (e *Env) newSSHDialer(sess *session.Session, opts *session.SSHOptions) session.Dialer {
 	var prompting atomic.Bool
 
-	w := &waits{say: func(text string) {
+	w := &hostWaitTracker{notify: func(text string) {
 		if !opts.Quiet && !prompting.Load() {
-			e.say(kindNote, "%s", text)
+			e.printMessage(kindNote, "%s", text)
 		}
 	}}
 
 	options := sshexec.PoolOptions{
-		Transport:      opts.Transport(e.Streams.Getenv, t.Topology.Global),
-		User:           cmp.Or(opts.User, t.Topology.User),
+		Transport:      opts.Transport(e.Streams.Getenv, sess.Topology.Global),
+		User:           cmp.Or(opts.User, sess.Topology.User),
 		Identities:     opts.IdentityFiles,
 		KnownHosts:     opts.KnownHostsFiles,
-		ClusterKey:     t.File.SSHKey,
+		ClusterKey:     sess.File.SSHKey,
 		Home:           e.home(),
 		ConnectTimeout: opts.ConnectTimeout,
-		Waits:          w.begin,
+		Waits:          w.track,
 		Keyring:        e.keyring,
-		Logger:         t.Env.Log,
+		Logger:         sess.Env.Log,
 	}
 
 	if opts.MayPrompt && e.Streams.CanPrompt() {
@@ -92,6 +92,6 @@ func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (decommi
 
 func (d sshDialer) Close() {
 	for _, note := range d.Pool.Close() {
-		d.env.say(kindNote, "%s", note)
+		d.env.printMessage(kindNote, "%s", note)
 	}
 }

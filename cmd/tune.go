@@ -51,7 +51,7 @@ Ctrl-C returns to PD's own speed, and the scale-in continues.
 
 With --max, the scale-in goes as fast as disks and networks can, whatever the stores
 answer meanwhile. That is for a cluster that is not in use.` +
-			changingStatus(ExitInProgress, ExitCancelled),
+			changeExitStatus(ExitInProgress, ExitCancelled),
 		Example: `  ebb tune apply prod
   ebb tune apply -t topology.yaml --max --timeout 2h --yes`,
 		Args: clusterArg,
@@ -82,7 +82,7 @@ func newTuneRestoreCommand(env *Env) *cobra.Command {
 		Short: "Return to PD's own speed",
 		Long: `Return a scale-in to PD's own speed at once, whoever has raised it and from which
 machine. The command that raised it goes on waiting and leaves the speed alone.` +
-			changingStatus(),
+			changeExitStatus(),
 		Example: "  ebb tune restore prod\n  ebb tune restore -u http://10.0.1.1:2379 --dry-run",
 		Args:    clusterArg,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -22,10 +22,10 @@ func noArgs(c *cobra.Command, args []string) error {
 	case len(args) == 0:
 		return nil
 	case c.HasSubCommands():
-		return wrongWords(c, args, "unknown command %q for %q", args[0], c.CommandPath())
+		return argsError(c, args, "unknown command %q for %q", args[0], c.CommandPath())
 	}
 
-	return wrongWords(c, args, "%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
+	return argsError(c, args, "%s takes no argument: %s", c.CommandPath(), strings.Join(args, " "))
 }
 
 // clusterArg takes at most one argument, the name of a tiup cluster.
@@ -34,7 +34,7 @@ func clusterArg(c *cobra.Command, args []string) error {
 		return nil
 	}
 
-	return wrongWords(c, args, "more than one cluster name: %s", strings.Join(args, " "))
+	return argsError(c, args, "more than one cluster name: %s", strings.Join(args, " "))
 }
 
 // clusterAndID takes the name of a cluster, an id, or both.
@@ -43,12 +43,12 @@ func clusterAndID(c *cobra.Command, args []string) error {
 		return nil
 	}
 
-	return wrongWords(c, args, "give a cluster name and one id: %s", strings.Join(args, " "))
+	return argsError(c, args, "give a cluster name and one id: %s", strings.Join(args, " "))
 }
 
-// wrongWords returns the error for arguments that c does not take. Its hint names the commands that
+// argsError returns the error for arguments that c does not take. Its hint names the commands that
 // the first one can be meant for.
-func wrongWords(c *cobra.Command, args []string, format string, values ...any) error {
+func argsError(c *cobra.Command, args []string, format string, values ...any) error {
 	hint := "see " + c.CommandPath() + " --help"
 	c.SuggestionsMinimumDistance = 2
 
@@ -57,7 +57,7 @@ func wrongWords(c *cobra.Command, args []string, format string, values ...any) e
 	} else if c.Flags().Lookup("node") != nil {
 		hint += "; nodes are given with -N, with commas between them"
 	} else if c.HasParent() && c.HasSubCommands() {
-		hint = oneOf(lists.Map(c.Commands(), (*cobra.Command).Name))
+		hint = oneOfHint(lists.Map(c.Commands(), (*cobra.Command).Name))
 	}
 
 	return failure.InvalidInput.Wrap(fmt.Errorf(format, values...), hint)
@@ -84,8 +84,8 @@ func flagError(c *cobra.Command, err error) error {
 	return failure.InvalidInput.Wrap(err, hint)
 }
 
-// leastInterval is the shortest time between two readings of PD, as with watch(1).
-const leastInterval = 100 * time.Millisecond
+// minInterval is the shortest time between two readings of PD, as with watch(1).
+const minInterval = 100 * time.Millisecond
 
 const emptyHint = "leave it out, or set the variable that it comes from"
 
@@ -95,7 +95,7 @@ func isBlank(word string) bool { return strings.Trim(word, "\" \t\n") == "" }
 // a script in which a variable is not set. It looks at the words themselves: a list
 // no longer shows that an empty element was given. args are those of the program.
 func checkValues(c *cobra.Command, args []string) error {
-	_, words, err := c.Root().Find(joinArgs(args))
+	_, words, err := c.Root().Find(joinJQArgs(args))
 
 	switch {
 	case c.DisableFlagParsing:
@@ -129,15 +129,15 @@ func checkValue(f *pflag.Flag, value string) error {
 		return refuse("a value is empty", emptyHint)
 	case strings.HasPrefix(value, "--"): // the command would run without that flag, such as --dry-run
 		return refuse("the value is missing, and a flag stands in its place", emptyHint)
-	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return endless(f, path) }):
+	case takesFile(f) && slices.ContainsFunc(elements, func(path string) bool { return isUnboundedFile(f, path) }):
 		return refuse("this is not a regular file, or far too large",
 			"name the right file; a pipe or a device could not be read twice")
 	case strings.HasPrefix(kind, "uint") && slices.Contains(strings.Split(parsed, ","), "0"):
 		return refuse("want an id, which is more than 0", emptyHint)
 	case signed && parsed != f.DefValue && (parsed[0] == '-' || parsed[0] == '0'):
 		return refuse("want more than 0", "leave it out for the default")
-	case f.Name == "interval" && duration < leastInterval:
-		return refuse("want at least "+leastInterval.String(),
+	case f.Name == "interval" && duration < minInterval:
+		return refuse("want at least "+minInterval.String(),
 			"the stores send PD their figures every 10 seconds")
 	}
 
@@ -146,10 +146,10 @@ func checkValue(f *pflag.Flag, value string) error {
 
 func takesFile(f *pflag.Flag) bool { return strings.Contains(f.Usage, "`FILE`") }
 
-// endless reports whether the file of a flag could not be read to its end. A missing file is left to
+// isUnboundedFile reports whether the file of a flag could not be read to its end. A missing file is left to
 // the command, and /dev/null is what people give to ssh to know no host. A bundle has a limit of its
 // own, and a report is only written.
-func endless(f *pflag.Flag, path string) bool {
+func isUnboundedFile(f *pflag.Flag, path string) bool {
 	const largest = 16 << 20
 
 	info, err := os.Stat(path)
@@ -160,7 +160,7 @@ func endless(f *pflag.Flag, path string) bool {
 	return !info.Mode().IsRegular() || info.Size() > largest && f.Name != "from" && f.Name != "html"
 }
 
-// oneOf is a hint for a word that is none of the choices.
-func oneOf[S ~string](choices []S) string {
+// oneOfHint is a hint for a word that is none of the choices.
+func oneOfHint[S ~string](choices []S) string {
 	return "use one of: " + strings.ReplaceAll(strings.Trim(fmt.Sprint(choices), "[]"), " ", ", ")
 }

@@ -51,7 +51,7 @@ toolchain that built it, and the platform that it was built for.` + exitStatus(E
 		Args:    noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			v := versionDocument{
-				head("version"), Version, Commit, Date, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH,
+				newEnvelope("version"), Version, Commit, Date, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH,
 			}
 
 			return out.show(c.Context(), env, v, v.write)

@@ -17,7 +17,7 @@ import (
 
 // Check prints both answers about a set of stores.
 func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
-	name := planned(r.Stores)
+	name := formatPlannedStores(r.Stores)
 	possible := r.Leave.Answer == cluster.Yes
 
 	title := "Can be scaled in: " + name
@@ -58,7 +58,7 @@ func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
 
 // printNext prints the command that scales in the stores.
 func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
-	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+idsOf(stores))
+	o.Hang("", "Next (asks first): ebb scale-in "+view.Cluster+" -N "+joinStoreIDs(stores))
 }
 
 // Loss prints what the loss of the stores at this moment would do.
@@ -77,7 +77,7 @@ func Loss(o *ui.Output, r *decommission.CheckReport) {
 
 	for i, f := range findings {
 		if i == 0 {
-			o.Line(style, fmt.Sprintf(head, planned(r.Stores))+": "+f.Summary)
+			o.Line(style, fmt.Sprintf(head, formatPlannedStores(r.Stores))+": "+f.Summary)
 		} else {
 			o.Hang("  ", f.Summary)
 		}
@@ -112,7 +112,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 	}
 
 	objection := func(s decommission.RatedStore) string {
-		return aboutTheStore(s.Objection, &s.PlannedStore)
+		return trimStoreName(s.Objection, &s.PlannedStore)
 	}
 
 	for _, stores := range lists.Groups(shown, objection) {
@@ -121,7 +121,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 			ids = append(ids, s.ID)
 		}
 
-		head := capital(cluster.StoresText(ids)) + ": "
+		head := capitalize(cluster.StoresText(ids)) + ": "
 		o.Hang(head, objection(stores[0]))
 	}
 
@@ -174,7 +174,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 	for i, best := range c.Best {
 		outcome := "no Region has to move"
 		if best.Receivers.Stores > 0 {
-			outcome = "receivers afterwards " + load(best.Receivers)
+			outcome = "receivers afterwards " + formatLoad(best.Receivers)
 		}
 
 		stores := cluster.StoresText(change.IDsOf(best.Stores))
@@ -192,9 +192,9 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 	return c.Common
 }
 
-// load says how full the receivers of a scale-in are afterwards.
-func load(l placement.Load) string {
-	return percent(l.Disk) + ", " + humanize.Counted(l.Regions, "Region")
+// formatLoad says how full the receivers of a scale-in are afterwards.
+func formatLoad(l placement.Load) string {
+	return formatDiskUsage(l.Disk) + ", " + humanize.Counted(l.Regions, "Region")
 }
 
 // candidateRow has the columns of check.
@@ -216,13 +216,13 @@ func candidateRow(c decommission.RatedStore) []ui.Cell {
 
 	if c.Answer == cluster.Yes {
 		if c.Receivers.Stores > 0 {
-			receivers = load(c.Receivers)
+			receivers = formatLoad(c.Receivers)
 		}
 
 		if c.Regions == 0 {
 			took = "at once"
 		} else if c.Estimate != nil {
-			took = estimate(c.Estimate.TimeLeft)
+			took = formatEstimate(c.Estimate.TimeLeft)
 		}
 	}
 
@@ -232,7 +232,7 @@ func candidateRow(c decommission.RatedStore) []ui.Cell {
 		ui.Text("Role", ui.Wide, string(c.Engine)),
 		ui.Text("Zone", 0, c.Zone).Optional(),
 		ui.Figure("Regions", ui.Wide, humanize.Count(c.Regions)),
-		ui.Figure("Disk", 0, percent(c.DiskUsed)),
+		ui.Figure("Disk", 0, formatDiskUsage(c.DiskUsed)),
 		ui.Text("Possible", 0, possible).In(style),
 		ui.Text("Time", 0, took),
 		ui.Text("Receivers afterwards", 0, receivers).Optional(),

@@ -28,13 +28,13 @@ var (
 	}
 )
 
-// mostListed is how many facts of a cause, or stores, a screen has room for.
-const mostListed = 4
+// maxListed is how many facts of a cause, or stores, a screen has room for.
+const maxListed = 4
 
 // Diagnose prints the answer first, then what to do, for one screen. With all it also lists the
 // notes, and what every check said.
 func Diagnose(o *ui.Output, r *diagnose.Report, all bool) {
-	o.Line(headlineStyles[r.Result], capital(r.Headline))
+	o.Line(headlineStyles[r.Result], capitalize(r.Headline))
 
 	notes := 0
 	printed := make(map[string]bool)
@@ -103,7 +103,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 			s.State += fmt.Sprintf(" (no heartbeat for %s)", s.Silent.Round(time.Second))
 		}
 
-		if len(r.Stores) <= mostListed {
+		if len(r.Stores) <= maxListed {
 			text := fmt.Sprintf("%s, %s: %s, %s, %s left",
 				s.Address,
 				s.State,
@@ -115,7 +115,7 @@ func printRemaining(o *ui.Output, r *diagnose.Report) {
 		}
 	}
 
-	if len(r.Stores) > mostListed {
+	if len(r.Stores) > maxListed {
 		o.Hang("Left      ", fmt.Sprintf("%d Regions, %s on %d stores",
 			regions, humanize.FormatMiB(mib), len(r.Stores)))
 	}
@@ -217,7 +217,7 @@ func printCause(o *ui.Output, c *finding.Finding, headline bool) {
 
 // printEvidence prints its first lines; -o json has all, and the keys of Regions.
 func printEvidence(o *ui.Output, head string, lines []string) {
-	for _, line := range lines[:min(len(lines), mostListed)] {
+	for _, line := range lines[:min(len(lines), maxListed)] {
 		line, _, _ = strings.Cut(line, ", keys ")
 		o.Hang(head, line)
 	}

@@ -29,9 +29,9 @@ type Inventory struct {
 	// Snapshot is nil when PD could not be read.
 	Snapshot *cluster.Snapshot
 	Match    topology.Match
-	// Answers says for components that are no stores whether their port accepts
+	// PortOpen says for components that are no stores whether their port accepts
 	// connections.
-	Answers map[string]bool
+	PortOpen map[string]bool
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
 	Leaving *decommission.Watch
 	// EarlyTombstones has the regions that are still on stores that are Tombstone.
@@ -131,7 +131,7 @@ func NewDisplay(inv *Inventory) *Display {
 		SchemaVersion: cluster.SchemaVersion,
 		Type:          "display",
 		Cluster:       DisplayCluster{Name: inv.Cluster},
-		Nodes:         lists.Map(inv.Match.Nodes, inv.node),
+		Nodes:         lists.Map(inv.Match.Nodes, inv.newNode),
 	}
 
 	if t := inv.Topology; t != nil {
@@ -139,7 +139,7 @@ func NewDisplay(inv *Inventory) *Display {
 
 		for _, in := range t.Instances {
 			if !in.Role.IsStore() {
-				d.Nodes = append(d.Nodes, inv.node(topology.Node{Instance: &in}))
+				d.Nodes = append(d.Nodes, inv.newNode(topology.Node{Instance: &in}))
 			}
 		}
 	}
@@ -151,7 +151,7 @@ func NewDisplay(inv *Inventory) *Display {
 			slices.Compare(a.Ports, b.Ports))
 	})
 
-	d.Nodes = append(d.Nodes, lists.Map(inv.Match.PDOnly, inv.node)...)
+	d.Nodes = append(d.Nodes, lists.Map(inv.Match.PDOnly, inv.newNode)...)
 
 	snap := inv.Snapshot
 	if snap == nil {
@@ -167,11 +167,11 @@ func NewDisplay(inv *Inventory) *Display {
 	}
 
 	d.Zones = placement.Zones(snap)
-	d.Notes = inv.conditions()
+	d.Notes = inv.describeConditions()
 
 	if w := inv.Leaving; !w.Done() {
 		d.Headline = Headline(w)
-		d.Notes = append(d.Notes, inv.progress())
+		d.Notes = append(d.Notes, inv.describeProgress())
 
 		if w.Report != nil && w.Report.Outlook != nil {
 			d.Zones = w.Report.Outlook.Zones
@@ -179,13 +179,13 @@ func NewDisplay(inv *Inventory) *Display {
 		}
 	}
 
-	d.Notes = append(d.Notes, inv.differences()...)
+	d.Notes = append(d.Notes, inv.describeDrift()...)
 
 	return d
 }
 
-// node joins what the topology and PD say of a node, and finds its status.
-func (inv *Inventory) node(node topology.Node) DisplayNode {
+// newNode joins what the topology and PD say of a node, and finds its status.
+func (inv *Inventory) newNode(node topology.Node) DisplayNode {
 	in, s := node.Instance, node.Store
 	n := DisplayNode{
 		ID:     node.Name(),
@@ -217,7 +217,7 @@ func (inv *Inventory) node(node topology.Node) DisplayNode {
 		n.Role = cmp.Or(n.Role, string(s.Engine()))
 		n.DeployDir = cmp.Or(n.DeployDir, s.DeployPath)
 		n.Status = s.StateName
-		n.Store = inv.store(s)
+		n.Store = inv.newStoreInfo(s)
 
 		if n.Offline && s.Leaving() {
 			n.Status = "Pending Offline"
@@ -230,7 +230,7 @@ func (inv *Inventory) node(node topology.Node) DisplayNode {
 		n.Status = inv.memberStatus(in)
 		n.InPD = n.Status != "N/A"
 
-	case inv.Answers[n.ID]:
+	case inv.PortOpen[n.ID]:
 		n.Status = "Up"
 
 	case !in.Role.IsStore():
@@ -276,8 +276,8 @@ func (inv *Inventory) memberStatus(in *topology.Instance) string {
 	return "N/A"
 }
 
-// store returns what PD says of a store, and how far its scale-in has come.
-func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
+// newStoreInfo returns what PD says of a store, and how far its scale-in has come.
+func (inv *Inventory) newStoreInfo(s *cluster.Store) *StoreInfo {
 	snap := inv.Snapshot
 	info := &StoreInfo{
 		ID:             s.ID,
@@ -307,9 +307,9 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 	for _, w := range inv.Leaving.Leaving() {
 		if w.ID == s.ID {
 			info.Leaving = &LeavingInfo{
-				Fraction:         orNull(doneShare(&w)),
-				RegionsPerSecond: orNull(w.Movement.PerSecond),
-				ETASeconds:       orNull(w.Movement.TimeLeft.Seconds()),
+				Fraction:         positiveOrNil(doneShare(&w)),
+				RegionsPerSecond: positiveOrNil(w.Movement.PerSecond),
+				ETASeconds:       positiveOrNil(w.Movement.TimeLeft.Seconds()),
 			}
 		}
 	}
@@ -317,8 +317,8 @@ func (inv *Inventory) store(s *cluster.Store) *StoreInfo {
 	return info
 }
 
-// orNull is nil for a figure that is not known yet.
-func orNull(figure float64) *float64 {
+// positiveOrNil is nil for a figure that is not known yet.
+func positiveOrNil(figure float64) *float64 {
 	if figure <= 0 {
 		return nil
 	}
@@ -348,7 +348,7 @@ func (d *Display) Write(o *ui.Output) {
 	room := o.Height() - len(d.Notes) - spareRows
 
 	if len(d.Nodes) > room && !o.Wide() {
-		d.writeBriefly(o, room-len(zones))
+		d.writeSummary(o, room-len(zones))
 		o.Paragraph(zones)
 
 		return
@@ -361,9 +361,9 @@ func (d *Display) Write(o *ui.Output) {
 	}
 }
 
-// writeBriefly counts the nodes that are Up, and lists the others. If these need more than room, it
+// writeSummary counts the nodes that are Up, and lists the others. If these need more than room, it
 // also counts the stores that leave or have left without trouble.
-func (d *Display) writeBriefly(o *ui.Output, room int) {
+func (d *Display) writeSummary(o *ui.Output, room int) {
 	const leastRoom = 4
 
 	up := func(n DisplayNode) bool {
@@ -432,7 +432,7 @@ func nodeRow(n DisplayNode) []ui.Cell {
 		ui.Figure("Leaders", 6, humanize.Count(s.Leaders)),
 		ui.Figure("Regions", 2, humanize.Count(s.Regions)),
 		ui.Figure("Size", 5, humanize.FormatMiB(s.RegionSizeMiB)),
-		ui.Figure("Disk", 1, percent(s.DiskUsed)),
+		ui.Figure("Disk", 1, formatDiskUsage(s.DiskUsed)),
 		heartbeat,
 		ui.Text("Zone", 1, s.Zone).Optional(),
 		ui.Text("Labels", ui.Wide, strings.Join(labels, ",")),

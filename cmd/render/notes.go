@@ -13,8 +13,8 @@ import (
 	"ebb/topology"
 )
 
-// conditions says what keeps stores from doing their part.
-func (inv *Inventory) conditions() (notes []string) {
+// describeConditions says what keeps stores from doing their part.
+func (inv *Inventory) describeConditions() (notes []string) {
 	silent := lists.Where(inv.Snapshot.With(cluster.Silent), func(s *cluster.Store) bool {
 		return s.Engine() == cluster.TiKV && s.RegionCount > 0
 	})
@@ -50,8 +50,8 @@ func (inv *Inventory) conditions() (notes []string) {
 	return notes
 }
 
-// progress says how far the scale-ins have come.
-func (inv *Inventory) progress() string {
+// describeProgress says how far the scale-ins have come.
+func (inv *Inventory) describeProgress() string {
 	var stores []cluster.StoreID
 	for _, s := range inv.Leaving.Leaving() {
 		stores = append(stores, s.ID)
@@ -74,23 +74,23 @@ func (inv *Inventory) progress() string {
 		cluster.StoresText(stores), how, verb, inv.Flags)
 }
 
-// differences says each way in which the topology and PD differ once, with its nodes.
-func (inv *Inventory) differences() (notes []string) {
-	for _, nodes := range lists.Groups(inv.Match.All(), inv.differs) {
+// describeDrift says each way in which the topology and PD differ once, with its nodes.
+func (inv *Inventory) describeDrift() (notes []string) {
+	for _, nodes := range lists.Groups(inv.Match.All(), inv.driftTemplate) {
 		names := lists.Map(nodes, func(n topology.Node) string {
 			return n.Name()
 		})
 
-		note := strings.Replace(inv.differs(nodes[0]), "NODES", humanize.SomeOf(names), 1)
+		note := strings.Replace(inv.driftTemplate(nodes[0]), "NODES", humanize.SomeOf(names), 1)
 		notes = append(notes, note)
 	}
 
 	return notes
 }
 
-// differs says where the topology and PD differ on a node, and what follows; "" where they agree.
+// driftTemplate says where the topology and PD differ on a node, and what follows; "" where they agree.
 // NODES stands for the names of all nodes of which the same is said.
-func (inv *Inventory) differs(n topology.Node) string {
+func (inv *Inventory) driftTemplate(n topology.Node) string {
 	s, in := n.Store, n.Instance
 	marked := in != nil && in.Offline
 	byTiup := inv.Topology != nil && inv.Topology.Meta

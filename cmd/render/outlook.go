@@ -23,10 +23,10 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	printOutlook(o, plan.Stores, plan.Outlook, plan.View,
 		"until the "+are+" Tombstone:",
-		"ebb cancel-offline"+sameStores(plan))
+		"ebb cancel-offline"+storeArgs(plan))
 
 	text := "The scale-in is running already."
-	if slices.ContainsFunc(pending, begins) {
+	if slices.ContainsFunc(pending, isOfflineStep) {
 		text = "PD moves the Regions to other stores."
 	}
 
@@ -66,12 +66,12 @@ func printOutlook(
 		regions := humanize.Counted(ahead.Regions, "Region")
 
 		printFact(o, "Data", regions+", "+humanize.FormatMiB(ahead.MiB))
-		printFact(o, "Duration", duration(ahead, view.Speed != "")...)
+		printFact(o, "Duration", describeDuration(ahead, view.Speed != "")...)
 	}
 
 	if view.Turns > 1 && ahead.AtLeast > 0 && ahead.Stay(0) == 0 {
 		inTurns := ahead.AtLeast * time.Duration(view.Turns)
-		printFact(o, "", "that is for all at once; one by one up to "+estimate(inTurns))
+		printFact(o, "", "that is for all at once; one by one up to "+formatEstimate(inTurns))
 	}
 
 	if view.Speed != "" {
@@ -84,7 +84,7 @@ func printOutlook(
 	}
 
 	if ahead.Regions > 0 {
-		printFact(o, "Afterwards", afterwards(ahead, engines)...)
+		printFact(o, "Afterwards", describeFaultTolerance(ahead, engines)...)
 	}
 
 	printFact(o, "Undo", undo...)
@@ -98,8 +98,8 @@ func printOutlook(
 	}
 }
 
-// duration says how long a scale-in takes, also with --tune where that can be much less, and why.
-func duration(o *placement.Outlook, tuned bool) []string {
+// describeDuration says how long a scale-in takes, also with --tune where that can be much less, and why.
+func describeDuration(o *placement.Outlook, tuned bool) []string {
 	const until = " until the cause above is gone"
 
 	own := placement.EstimateOf(o.AtLeast, o.Slowest)
@@ -122,8 +122,8 @@ func duration(o *placement.Outlook, tuned bool) []string {
 	}
 
 	best := tune.AtBest(own.TimeLeft, o.AtBest)
-	most := estimate(own.TimeLeft)
-	least := estimate(best)
+	most := formatEstimate(own.TimeLeft)
+	least := formatEstimate(best)
 
 	if best > own.TimeLeft*3/4 || least == most {
 		return []string{most, own.Basis}
@@ -141,16 +141,16 @@ func duration(o *placement.Outlook, tuned bool) []string {
 	return []string{between, own.Basis}
 }
 
-// estimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
-func estimate(d time.Duration) string {
+// formatEstimate is cluster.FormatEstimate for places where it is plain that a time is not exact.
+func formatEstimate(d time.Duration) string {
 	amount, unit := humanize.RoundEstimate(d)
 
 	return amount + unit
 }
 
-// afterwards says what one more failure would do to the Regions that move. What is worse than
+// describeFaultTolerance says what one more failure would do to the Regions that move. What is worse than
 // today is left to the warnings.
-func afterwards(o *placement.Outlook, engines map[cluster.Engine]bool) (sentences []string) {
+func describeFaultTolerance(o *placement.Outlook, engines map[cluster.Engine]bool) (sentences []string) {
 	var safe []string
 
 	for _, e := range o.Exposed {

@@ -18,8 +18,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// planWords say what a verb does to its stores.
-var planWords = map[string]string{
+// planTitleFormats say what a verb does to its stores.
+var planTitleFormats = map[string]string{
 	decommission.VerbScaleIn:       "scale in %s",
 	decommission.VerbCancelOffline: "cancel the scale-in of %s",
 	decommission.VerbPrune:         "prune %s",
@@ -34,8 +34,8 @@ func Plan(o *ui.Output, plan *change.Plan) {
 		return s.Done
 	})
 
-	what := purpose(plan, pending)
-	title := capital(what)
+	what := describePurpose(plan, pending)
+	title := capitalize(what)
 
 	if plan.Verb == decommission.VerbForceRemove { // --cluster-id asks for it
 		title += fmt.Sprint(" from cluster ", plan.ClusterID)
@@ -66,27 +66,27 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	}
 }
 
-// purpose says what a plan is to do: "prune store 4".
-func purpose(plan *change.Plan, pending []change.Step) string {
+// describePurpose says what a plan is to do: "prune store 4".
+func describePurpose(plan *change.Plan, pending []change.Step) string {
 	if len(plan.Stores) == 0 {
 		return cmp.Or(plan.View.Title, "clean up after stores that were removed")
 	}
 
-	words := planWords[plan.Verb]
-	if plan.View.Speed != "" && !slices.ContainsFunc(pending, begins) {
+	words := planTitleFormats[plan.Verb]
+	if plan.View.Speed != "" && !slices.ContainsFunc(pending, isOfflineStep) {
 		words = "speed up the scale-in of %s"
 	}
 
-	return fmt.Sprintf(words, planned(plan.Stores))
+	return fmt.Sprintf(words, formatPlannedStores(plan.Stores))
 }
 
-// begins reports whether a step sets a store Offline.
-func begins(s change.Step) bool {
+// isOfflineStep reports whether a step sets a store Offline.
+func isOfflineStep(s change.Step) bool {
 	return s.Kind == decommission.StepDeleteStore
 }
 
-// planned names one store in full, and several by their ids.
-func planned(stores []change.PlannedStore) string {
+// formatPlannedStores names one store in full, and several by their ids.
+func formatPlannedStores(stores []change.PlannedStore) string {
 	if len(stores) != 1 {
 		return fmt.Sprintf("%d stores (%s)", len(stores), cluster.IDList(change.IDsOf(stores)))
 	}
@@ -97,13 +97,13 @@ func planned(stores []change.PlannedStore) string {
 	return fmt.Sprintf("store %d (%s, %s)", s.ID, s.Address, kind)
 }
 
-// idsOf is the value of -N for stores.
-func idsOf(stores []change.PlannedStore) string {
+// joinStoreIDs is the value of -N for stores.
+func joinStoreIDs(stores []change.PlannedStore) string {
 	return humanize.Join(change.IDsOf(stores), ",")
 }
 
-// aboutTheStore takes the name of a store out of a sentence, for places that have named it already.
-func aboutTheStore(sentence string, s *change.PlannedStore) string {
+// trimStoreName takes the name of a store out of a sentence, for places that have named it already.
+func trimStoreName(sentence string, s *change.PlannedStore) string {
 	if rest, ok := strings.CutPrefix(sentence, s.Name()+" "); ok {
 		return "the store " + rest
 	}
@@ -191,7 +191,7 @@ func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, again
 
 	reason := against[0].Summary
 	if len(stores) == 1 {
-		reason = aboutTheStore(reason, &stores[0])
+		reason = trimStoreName(reason, &stores[0])
 	}
 
 	o.Line(ui.Red, head+what+": "+reason)
@@ -246,16 +246,16 @@ func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
 
 	for _, how := range undo {
 		if plan.Verb == decommission.VerbCancelOffline {
-			how += sameStores(plan)
+			how += storeArgs(plan)
 		}
 
 		o.Hang("Undo: ", how)
 	}
 }
 
-// sameStores ends a command about the stores of a plan.
-func sameStores(plan *change.Plan) string {
-	return " " + plan.View.Cluster + " -N " + idsOf(plan.Stores)
+// storeArgs ends a command about the stores of a plan.
+func storeArgs(plan *change.Plan) string {
+	return " " + plan.View.Cluster + " -N " + joinStoreIDs(plan.Stores)
 }
 
 // Outcome prints what came of one step.
@@ -276,8 +276,8 @@ func printResult(o *ui.Output, result change.StepResult, text string) {
 	o.Hang(fmt.Sprintf("%-8s ", result), text)
 }
 
-// capital begins a sentence.
-func capital(text string) string {
+// capitalize begins a sentence.
+func capitalize(text string) string {
 	first, size := utf8.DecodeRuneInString(text)
 	return string(unicode.ToUpper(first)) + text[size:]
 }

@@ -29,8 +29,8 @@ type removal struct {
 	renames bool
 }
 
-// removalOf sums up the steps that remove something from a host.
-func removalOf(steps []change.Step) (r removal) {
+// summarizeRemoval sums up the steps that remove something from a host.
+func summarizeRemoval(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
 		case decommission.StepDelete, decommission.StepEmpty, decommission.StepRename:
@@ -59,13 +59,13 @@ func hostOf(s *change.Step) string {
 // printDeletions says what a prune removes. It lists every directory once, however many hosts have it,
 // the largest first.
 func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
-	all := removalOf(pending)
+	all := summarizeRemoval(pending)
 
 	paths := lists.Groups(all.dirs, func(s change.Step) string {
 		return s.Path + s.To
 	})
 
-	dirs := lists.Map(paths, removalOf)
+	dirs := lists.Map(paths, summarizeRemoval)
 	slices.SortStableFunc(dirs, func(a, b removal) int {
 		return cmp.Compare(b.bytes, a.bytes)
 	})
@@ -158,7 +158,7 @@ func Cleaned(o *ui.Output, outcomes []change.Outcome) {
 
 	var parts []string
 
-	r := removalOf(made)
+	r := summarizeRemoval(made)
 
 	if r.units != nil {
 		parts = append(parts, humanize.Counted(len(r.units), "service")+" removed")

@@ -76,8 +76,8 @@ func silent(age time.Duration, name string) func(*cluster.Store) {
 	return func(s *cluster.Store) { s.LastHeartbeat, s.StateName = now.Add(-age), name }
 }
 
-// inventory is a cluster in which there is something to say about every node.
-func inventory(t *testing.T) *Inventory {
+// newTestInventory is a cluster in which there is something to say about every node.
+func newTestInventory(t *testing.T) *Inventory {
 	t.Helper()
 
 	topo, err := topology.Parse("topology.yaml", []byte(inventoryYAML))
@@ -104,7 +104,7 @@ func inventory(t *testing.T) *Inventory {
 
 	return &Inventory{
 		Cluster: "prod", Topology: topo, Snapshot: snap, Match: topology.MatchStores(topo, snap.Stores),
-		Answers: map[string]bool{"10.0.1.1:4000": true},
+		PortOpen: map[string]bool{"10.0.1.1:4000": true},
 		Leaving: &decommission.Watch{Stores: []decommission.StoreWatch{{
 			ID: 2, Phase: decommission.PhaseLeaving, Regions: 12345, InitialRegions: 20000,
 			Movement: diagnose.Movement{
@@ -114,11 +114,11 @@ func inventory(t *testing.T) *Inventory {
 	}
 }
 
-// visible makes colours readable in a file.
-func visible(s string) string { return strings.ReplaceAll(s, "\x1b", "␛") }
+// showEscapes makes colours readable in a file.
+func showEscapes(s string) string { return strings.ReplaceAll(s, "\x1b", "␛") }
 
 func TestDisplay(t *testing.T) {
-	doc := NewDisplay(inventory(t))
+	doc := NewDisplay(newTestInventory(t))
 	data, err := json.MarshalIndent(doc, "", "  ")
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestDisplay(t *testing.T) {
 
 	golden.Check(t, "display.json", append(data, '\n'))
 	golden.Check(t, "display-80.txt", []byte(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 80, false), "\n")+"\n"))
-	golden.Check(t, "display-colour.txt", []byte(visible(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 200, true), "\n")+"\n")))
+	golden.Check(t, "display-colour.txt", []byte(showEscapes(strings.Join(ui.TableLines(lists.Map(doc.Nodes, nodeRow), 200, true), "\n")+"\n")))
 }
 
 // However many stores leave, the one in trouble is on the first screen.
@@ -150,7 +150,7 @@ func TestDisplayOfManyStores(t *testing.T) {
 }
 
 // Each host that is fenced has its own way back.
-func TestPlanSaysEachUndo(t *testing.T) {
+func TestPlanListsEachUndo(t *testing.T) {
 	streams := ui.Test("")
 
 	Plan(streams.Out, &change.Plan{Steps: []change.Step{
@@ -200,15 +200,15 @@ func TestPlan(t *testing.T) {
 			View:     change.View{Cluster: "prod"},
 		})
 
-		screen := visible(streams.OutBuf.String())
+		screen := showEscapes(streams.OutBuf.String())
 		if golden.Check(t, "plan-"+name+".txt", []byte(screen)); strings.Contains(screen, "␛[2J") {
 			t.Error(screen)
 		}
 	}
 }
 
-// pruning cleans n stores, each on a host of its own.
-func pruning(n int) *change.Plan {
+// newPrunePlan cleans n stores, each on a host of its own.
+func newPrunePlan(n int) *change.Plan {
 	p := &change.Plan{
 		Verb: decommission.VerbPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
 		Findings: []finding.Finding{{Name: "host", Result: finding.OK}},
@@ -251,14 +251,14 @@ func TestPrunePlan(t *testing.T) {
 		streams.SetTTY(true, true, true)
 		streams.SetSize(80, 40)
 
-		Plan(streams.Out, pruning(n))
+		Plan(streams.Out, newPrunePlan(n))
 		golden.Check(t, fmt.Sprintf("prune-%d-80.txt", n), []byte(streams.OutBuf.String()))
 	}
 }
 
 // Each store is one line, whatever was to be done on its host.
 func TestCleaned(t *testing.T) {
-	streams, steps := ui.Test(""), pruning(1).Steps[:6]
+	streams, steps := ui.Test(""), newPrunePlan(1).Steps[:6]
 	slices.SortStableFunc(steps, func(a, b change.Step) int { return cmp.Compare(a.Path, b.Path) })
 
 	for done := range 7 {
@@ -279,7 +279,7 @@ func TestCleaned(t *testing.T) {
 }
 
 // A person reads words in place of the verdict of JSON.
-func TestFenceOfADryRun(t *testing.T) {
+func TestFenceDryRun(t *testing.T) {
 	streams := ui.Test("")
 	Fence(streams.Out, &decommission.FenceReport{StoreID: 4, Verdict: decommission.Fenceable})
 

@@ -14,7 +14,7 @@ import (
 	"ebb/internal/ui"
 )
 
-var outcomeWords = map[string]string{
+var outcomeLabels = map[string]string{
 	report.ScalingIn:         "scaling in",
 	report.Unseen:            "last seen leaving",
 	"tombstone":              "Tombstone",
@@ -42,24 +42,24 @@ func reportRow(s *report.ScaleIn) []ui.Cell {
 	return []ui.Cell{
 		ui.Figure("Store", 0, s.StoreID.String()),
 		ui.Text("Address", 3, s.Address),
-		ui.Text("Outcome", 0, outcomeWords[s.Outcome]),
-		ui.Text("Began (UTC)", 1, reportClock(s.Began)),
+		ui.Text("Outcome", 0, outcomeLabels[s.Outcome]),
+		ui.Text("Began (UTC)", 1, formatReportTime(s.Began)),
 		ui.Figure("Took", 0, humanize.FormatDuration(s.LastSeen.Sub(s.Began))),
 		ui.Figure("Moved", 0, humanize.Count(s.Moved())),
 		ui.Figure("Writes took", 2, writes),
 	}
 }
 
-// reportClock writes a time in UTC, without the year.
-func reportClock(at time.Time) string {
+// formatReportTime writes a time in UTC, without the year.
+func formatReportTime(at time.Time) string {
 	return at.UTC().Format(time.Stamp)
 }
 
-// stalls has a sentence for each time in which no Region moved.
-func stalls(s *report.ScaleIn) (lines []string) {
+// describeStalls has a sentence for each time in which no Region moved.
+func describeStalls(s *report.ScaleIn) (lines []string) {
 	for _, stall := range s.Stalls {
 		text := fmt.Sprintf("%s  store %d: %s did not move for %s",
-			reportClock(stall.From),
+			formatReportTime(stall.From),
 			s.StoreID,
 			humanize.Counted(stall.Regions, "Region"),
 			humanize.FormatDuration(stall.To.Sub(stall.From)))
@@ -79,7 +79,7 @@ func Report(o, prose *ui.Output, scaleIns []*report.ScaleIn) {
 	o.Table(lists.Map(scaleIns, reportRow))
 
 	for _, s := range scaleIns {
-		for _, line := range stalls(s) {
+		for _, line := range describeStalls(s) {
 			prose.Hang("", line)
 		}
 	}
@@ -107,14 +107,14 @@ func Page(w io.Writer, name string, scaleIns []*report.ScaleIn) error {
 
 	page := template.New("report").Funcs(template.FuncMap{
 		"row":    reportRow,
-		"stalls": stalls,
+		"stalls": describeStalls,
 	})
 
 	return template.Must(page.Parse(pageText)).Execute(w, map[string]any{
 		"Name":     ui.Clean(name),
 		"ScaleIns": scaleIns,
-		"From":     reportClock(scaleIns[0].Began),
-		"To":       reportClock(to),
+		"From":     formatReportTime(scaleIns[0].Began),
+		"To":       formatReportTime(to),
 		"Charts": []chart{
 			newChart("Regions on each store", scaleIns, to, regions),
 			newChart("Time of a write on the slowest store, in ms", scaleIns, to, latency),

@@ -11,7 +11,7 @@ import (
 
 // The page loads nothing and runs nothing, whatever the names in it are. Its lines fill the chart, and
 // have a gap where ebb was not watching.
-func TestPageStandsAlone(t *testing.T) {
+func TestPageIsSelfContained(t *testing.T) {
 	const evil = `"></svg><img src=x onerror=alert(1)><script>`
 
 	var samples []report.Sample

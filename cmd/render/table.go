@@ -38,10 +38,10 @@ func zoneLines(zones []placement.Zone, forecast bool, width int) []string {
 
 // zoneRow has the columns of a zone, with an arrow for each figure that changes.
 func zoneRow(z placement.Zone) []ui.Cell {
-	stores := fromTo(z.Now.Stores, z.After.Stores, humanize.Count)
-	regions := fromTo(z.Now.Regions, z.After.Regions, humanize.Count)
+	stores := formatChange(z.Now.Stores, z.After.Stores, humanize.Count)
+	regions := formatChange(z.Now.Regions, z.After.Regions, humanize.Count)
 
-	disk := fromTo(z.Now.Disk, z.After.Disk, percent)
+	disk := formatChange(z.Now.Disk, z.After.Disk, formatDiskUsage)
 	if z.After.Fullest != 0 {
 		disk += fmt.Sprintf(" (store %d)", z.After.Fullest)
 	}
@@ -54,8 +54,8 @@ func zoneRow(z placement.Zone) []ui.Cell {
 	}
 }
 
-// fromTo writes "3 -> 2", or "3" where nothing changes.
-func fromTo[T any](now, after T, write func(T) string) string {
+// formatChange writes "3 -> 2", or "3" where nothing changes.
+func formatChange[T any](now, after T, write func(T) string) string {
 	if write(now) == write(after) {
 		return write(now)
 	}
@@ -63,8 +63,8 @@ func fromTo[T any](now, after T, write func(T) string) string {
 	return write(now) + " -> " + write(after)
 }
 
-// percent writes how full a disk is, "-" where that is not known.
-func percent(share float64) string {
+// formatDiskUsage writes how full a disk is, "-" where that is not known.
+func formatDiskUsage(share float64) string {
 	if share == 0 {
 		return "-"
 	}

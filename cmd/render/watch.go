@@ -99,7 +99,7 @@ func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
 
 // Headline is the first line on scale-ins that are running.
 func Headline(w *decommission.Watch) string {
-	return ui.Clean(capital(w.Headline()))
+	return ui.Clean(capitalize(w.Headline()))
 }
 
 // sumOf is all stores together, also those that have come to an end.

@@ -12,8 +12,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// watching has three stores: one that leaves steadily, one that stands still, one that is Tombstone.
-func watching() *decommission.Watch {
+// newTestWatch has three stores: one that leaves steadily, one that stands still, one that is Tombstone.
+func newTestWatch() *decommission.Watch {
 	return &decommission.Watch{Stores: []decommission.StoreWatch{
 		{
 			ID: 4, Address: "10.0.1.4:20160", Phase: decommission.PhaseLeaving, State: "Offline",
@@ -32,7 +32,7 @@ func watching() *decommission.Watch {
 func TestWatch(t *testing.T) {
 	for _, width := range []int{60, 200} {
 		t.Run(fmt.Sprint(width), func(t *testing.T) {
-			text := strings.Join(Watch(watching(), width, false), "\n") + "\n"
+			text := strings.Join(Watch(newTestWatch(), width, false), "\n") + "\n"
 			golden.Check(t, fmt.Sprintf("watch-%d.txt", width), []byte(text))
 		})
 	}

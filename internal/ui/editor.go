@@ -26,9 +26,9 @@ type Editor struct {
 	Complete func(line string) []string
 }
 
-// shownBreak stands for a line break in pasted text. The break does not end the line: a
+// pastedNewline stands for a line break in pasted text. The break does not end the line: a
 // command that was wrapped somewhere must not run without its second half.
-const shownBreak = "␊"
+const pastedNewline = "␊"
 
 // errSearch ends the editing of a line for Ctrl-R.
 var errSearch = errors.New("search the history")
@@ -37,7 +37,7 @@ var errSearch = errors.New("search the history")
 // line, and [io.EOF] for Ctrl-D on an empty one.
 func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	if !e.Streams.Err.CanRedraw() {
-		return e.Streams.plainLine(ctx, prompt)
+		return e.Streams.readPlainLine(ctx, prompt)
 	}
 
 	line, err := e.edit(ctx, prompt, "")
@@ -45,14 +45,14 @@ func (e *Editor) ReadLine(ctx context.Context, prompt string) (string, error) {
 	// The line that is chosen from the history can be edited before it runs.
 	for errors.Is(err, errSearch) {
 		p, lines, chosen := terminalPrompter{e.Streams}, e.History.lines, 0
-		list := &survey.Select{Message: "History:", Options: p.fitted(lines)}
+		list := &survey.Select{Message: "History:", Options: p.truncateOptions(lines)}
 
-		if err = p.pick(ctx, list, &chosen); err == nil {
+		if err = p.showList(ctx, list, &chosen); err == nil {
 			line, err = e.edit(ctx, prompt, lines[chosen])
 		}
 	}
 
-	return strings.ReplaceAll(line, shownBreak, "\n"), err
+	return strings.ReplaceAll(line, pastedNewline, "\n"), err
 }
 
 // edit lets the operator edit a line that begins as text.
@@ -65,7 +65,7 @@ func (e *Editor) edit(ctx context.Context, prompt, text string) (string, error) 
 	e.Streams.mode.Store(before)
 	defer e.Streams.Restore()
 
-	screen := &editorScreen{Output: e.Streams.Err, keys: keyboard{ctx: ctx}, ahead: text}
+	screen := &editorScreen{Output: e.Streams.Err, keys: keyboard{ctx: ctx}, prefill: text}
 	t := term.NewTerminal(screen, Clean(prompt))
 	t.History = e.History
 
@@ -130,16 +130,16 @@ func (e *Editor) complete(t *term.Terminal, line string) string {
 // still there for the next line or for the program that the line starts.
 type editorScreen struct {
 	*Output
-	keys  keyboard
-	ahead string // comes before the keys
-	typed string
+	keys    keyboard
+	prefill string // comes before the keys
+	typed   string
 }
 
 // Read implements [io.Reader]. Pasted tabs and breaks are text, and neither complete nor end a line.
 func (s *editorScreen) Read(p []byte) (int, error) {
-	if s.ahead != "" {
-		n := copy(p, s.ahead)
-		s.ahead = s.ahead[n:]
+	if s.prefill != "" {
+		n := copy(p, s.prefill)
+		s.prefill = s.prefill[n:]
 
 		return n, nil
 	}
@@ -155,7 +155,7 @@ func (s *editorScreen) Read(p []byte) (int, error) {
 	case p[0] == '\t':
 		p[0] = ' '
 	case p[0] == '\r', p[0] == '\n':
-		n = copy(p, shownBreak)
+		n = copy(p, pastedNewline)
 	}
 
 	return n, err
@@ -194,13 +194,13 @@ func (h *History) Len() int { return len(h.lines) }
 // At implements [term.History].
 func (h *History) At(index int) string { return h.lines[index] }
 
-// private matches lines that are not remembered: those that are blank, begin with a blank,
+// unsavedLine matches lines that are not remembered: those that are blank, begin with a blank,
 // or can hold a password.
-var private = regexp.MustCompile(`^\s|^$|--pass|://.*@`)
+var unsavedLine = regexp.MustCompile(`^\s|^$|--pass|://.*@`)
 
 // Add implements [term.History]. It appends to the file, which other shells write, too.
 func (h *History) Add(line string) {
-	if private.MatchString(line) {
+	if unsavedLine.MatchString(line) {
 		return
 	}
 

@@ -50,7 +50,7 @@ func NewPrompter(s *Streams) Prompter { return terminalPrompter{s} }
 type terminalPrompter struct{ *Streams }
 
 func (p terminalPrompter) Confirm(ctx context.Context, question string) (bool, error) {
-	answer, err := p.line(ctx, question+" (y/N) ")
+	answer, err := p.promptLine(ctx, question+" (y/N) ")
 	answer = strings.ToLower(strings.TrimSpace(answer))
 
 	return answer == "y" || answer == "yes", err
@@ -67,7 +67,7 @@ func (p terminalPrompter) TypedConfirm(ctx context.Context, what, expected strin
 	}
 
 	for range 2 {
-		answer, err := p.line(ctx, "Type "+shown+" to "+what+": ")
+		answer, err := p.promptLine(ctx, "Type "+shown+" to "+what+": ")
 		if answer == "" || answer == expected {
 			return answer == expected, err
 		}
@@ -86,14 +86,14 @@ func init() {
 func (p terminalPrompter) Choose(ctx context.Context, question string, options []string) ([]int, error) {
 	var chosen []int
 
-	err := p.pick(ctx, &survey.MultiSelect{Message: Clean(question), Options: p.fitted(options)}, &chosen)
+	err := p.showList(ctx, &survey.MultiSelect{Message: Clean(question), Options: p.truncateOptions(options)}, &chosen)
 	slices.Sort(chosen)
 
 	return chosen, err
 }
 
-// fitted returns the lines of a list as the terminal can show them beside survey's marks.
-func (p terminalPrompter) fitted(lines []string) (shown []string) {
+// truncateOptions returns the lines of a list as the terminal can show them beside survey's marks.
+func (p terminalPrompter) truncateOptions(lines []string) (shown []string) {
 	for _, line := range lines {
 		shown = append(shown, truncate(Clean(line), max(p.Err.Width()-8, 20)))
 	}
@@ -101,13 +101,13 @@ func (p terminalPrompter) fitted(lines []string) (shown []string) {
 	return shown
 }
 
-// pick shows a list of survey.
-func (p terminalPrompter) pick(ctx context.Context, list survey.Prompt, answer any) error {
+// showList shows a list of survey.
+func (p terminalPrompter) showList(ctx context.Context, list survey.Prompt, answer any) error {
 	if !p.Err.CanRedraw() {
 		return errors.New("this terminal cannot show a list (TERM=dumb)")
 	}
 
-	if err := p.begin(); err != nil {
+	if err := p.prepareTerminal(); err != nil {
 		return err
 	}
 	defer p.Restore()
@@ -121,14 +121,14 @@ func (p terminalPrompter) pick(ctx context.Context, list survey.Prompt, answer a
 	)
 }
 
-// line asks for a line. The terminal echoes and edits it, and sends a signal for Ctrl-C.
-func (p terminalPrompter) line(ctx context.Context, prompt string) (string, error) {
-	if err := cmp.Or(ctx.Err(), p.begin()); err != nil {
+// promptLine asks for a line. The terminal echoes and edits it, and sends a signal for Ctrl-C.
+func (p terminalPrompter) promptLine(ctx context.Context, prompt string) (string, error) {
+	if err := cmp.Or(ctx.Err(), p.prepareTerminal()); err != nil {
 		return "", err
 	}
 	defer p.Restore()
 
-	answer, err := p.plainLine(ctx, prompt)
+	answer, err := p.readPlainLine(ctx, prompt)
 	if errors.Is(err, io.EOF) {
 		err = ErrInterrupted
 	}
@@ -147,7 +147,7 @@ func (s *Streams) ReadPassphrase(ctx context.Context, prompt string) (string, er
 		return "", errors.New("stdin and stderr must be terminals")
 	}
 
-	if err := s.echo(false, setTermiosFlush); err != nil {
+	if err := s.setEcho(false, setTermiosFlush); err != nil {
 		return "", err
 	}
 
@@ -158,7 +158,7 @@ func (s *Streams) ReadPassphrase(ctx context.Context, prompt string) (string, er
 		defer s.Restore()
 	}
 
-	passphrase, err := s.plainLine(ctx, prompt)
+	passphrase, err := s.readPlainLine(ctx, prompt)
 	if errors.Is(err, io.EOF) {
 		return "", ErrInterrupted
 	}
@@ -170,17 +170,17 @@ func (s *Streams) ReadPassphrase(ctx context.Context, prompt string) (string, er
 	return passphrase, err
 }
 
-// begin prepares the terminal for a question. What was typed before is no answer, and is thrown away.
-func (p terminalPrompter) begin() error {
+// prepareTerminal prepares the terminal for a question. What was typed before is no answer, and is thrown away.
+func (p terminalPrompter) prepareTerminal() error {
 	if !p.CanPrompt() || p.In != os.Stdin {
 		return errors.New("cannot ask for confirmation: stdin and stderr must be terminals")
 	}
 
-	return p.echo(true, setTermiosFlush)
+	return p.setEcho(true, setTermiosFlush)
 }
 
-// plainLine reads from a terminal in line mode, which hands on no more than a line at a time.
-func (s *Streams) plainLine(ctx context.Context, prompt string) (string, error) {
+// readPlainLine reads from a terminal in line mode, which hands on no more than a line at a time.
+func (s *Streams) readPlainLine(ctx context.Context, prompt string) (string, error) {
 	fmt.Fprint(s.Err, Clean(prompt))
 
 	keys := keyboard{ctx: ctx}

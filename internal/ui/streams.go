@@ -37,12 +37,12 @@ type Streams struct {
 	Out, Err *Output
 	Getenv   func(string) string
 
-	inTTY    bool
-	wide     bool
-	outlive  atomic.Int32
-	frame    atomic.Pointer[Frame]      // the one that is live
-	mode     atomic.Pointer[term.State] // of the terminal, while it is changed
-	observer atomic.Pointer[func(text string)]
+	inTTY           bool
+	wide            bool
+	ignorePipeCount atomic.Int32
+	frame           atomic.Pointer[Frame]      // the one that is live
+	mode            atomic.Pointer[term.State] // of the terminal, while it is changed
+	observer        atomic.Pointer[func(text string)]
 }
 
 // System returns the streams of the process.
@@ -85,11 +85,11 @@ func (s *Streams) Hint(format string, args ...any) {
 func (s *Streams) Outlive() (end func()) {
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
-	s.outlive.Add(1)
+	s.ignorePipeCount.Add(1)
 
 	return func() {
 		signal.Stop(broken)
-		s.outlive.Add(-1)
+		s.ignorePipeCount.Add(-1)
 	}
 }
 
@@ -99,9 +99,9 @@ func (s *Streams) Connect(child *exec.Cmd) {
 	child.Stdin, child.Stdout, child.Stderr = s.In, s.Out.w, s.Err.w
 }
 
-// echo says whether the terminal shows what is typed, until [Streams.Restore]. request is the way
+// setEcho says whether the terminal shows what is typed, until [Streams.Restore]. request is the way
 // to set it.
-func (s *Streams) echo(on bool, request uint) error {
+func (s *Streams) setEcho(on bool, request uint) error {
 	mode, err := unix.IoctlGetTermios(unix.Stdin, getTermios)
 	if err != nil {
 		return err
@@ -120,14 +120,14 @@ func (s *Streams) echo(on bool, request uint) error {
 
 // Restore puts the terminal back as it was. It may be called from any goroutine and more than once.
 func (s *Streams) Restore() {
-	if mode := s.mode.Swap(nil); mode != nil && s.inForeground() {
+	if mode := s.mode.Swap(nil); mode != nil && s.isInForeground() {
 		_ = term.Restore(unix.Stdin, mode) // nothing is left to do if this fails
 	}
 }
 
-// inForeground reports whether the terminal does not belong to another program: to change it
+// isInForeground reports whether the terminal does not belong to another program: to change it
 // then would stop this one.
-func (s *Streams) inForeground() bool {
+func (s *Streams) isInForeground() bool {
 	group, err := unix.IoctlGetInt(unix.Stdin, unix.TIOCGPGRP)
 	return s.In == os.Stdin && (err != nil || group == unix.Getpgrp())
 }
@@ -156,7 +156,7 @@ func (o *Output) Write(p []byte) (int, error) {
 	n, err := o.w.Write(p)
 
 	gone := errors.Is(err, syscall.EPIPE) || o.tty && errors.Is(err, syscall.EIO)
-	if gone && o.streams.outlive.Load() > 0 {
+	if gone && o.streams.ignorePipeCount.Load() > 0 {
 		return len(p), nil
 	}
 
@@ -293,8 +293,8 @@ func (s *Streams) NewFrame() *Frame {
 		s.frame.Store(f)
 	}
 
-	if f.Live() && s.inForeground() {
-		_ = s.echo(false, setTermios) // a key that is shown moves the cursor, and with it the frame
+	if f.Live() && s.isInForeground() {
+		_ = s.setEcho(false, setTermios) // a key that is shown moves the cursor, and with it the frame
 	}
 
 	return f

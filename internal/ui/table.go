@@ -16,11 +16,11 @@ import (
 type Cell struct {
 	Name, Text string
 
-	style    Style
-	align    tw.Align
-	drop     int
-	least    int
-	optional bool
+	style     Style
+	align     tw.Align
+	dropOrder int
+	minWidth  int
+	optional  bool
 }
 
 // Wide shows a column only with --wide. It stands in place of the order in which columns give way.
@@ -33,7 +33,7 @@ func Text(name string, drop int, text string) Cell {
 		text = "-"
 	}
 
-	return Cell{Name: name, Text: Clean(text), drop: drop, align: tw.AlignLeft}
+	return Cell{Name: name, Text: Clean(text), dropOrder: drop, align: tw.AlignLeft}
 }
 
 // Figure is Text, aligned to the right.
@@ -58,7 +58,7 @@ func (c Cell) Optional() Cell {
 
 // Shrinks lets the column become as narrow as least. Its text is then wrapped, and long words are cut.
 func (c Cell) Shrinks(least int) Cell {
-	c.least = least
+	c.minWidth = least
 	return c
 }
 
@@ -70,9 +70,9 @@ func (o *Output) Table(rows [][]Cell) {
 		width = 0
 	}
 
-	shown, missing := fit(columnsOf(rows, o.Wide()), width)
+	shown, missing := fitColumns(buildColumns(rows, o.Wide()), width)
 
-	for _, line := range render(shown, width, o.Color()) {
+	for _, line := range renderColumns(shown, width, o.Color()) {
 		o.Printf("%s\n", line)
 	}
 
@@ -83,8 +83,8 @@ func (o *Output) Table(rows [][]Cell) {
 
 // TableLines renders rows for a terminal of a width (0: no limit), as a [Frame] wants them.
 func TableLines(rows [][]Cell, width int, color bool) []string {
-	shown, _ := fit(columnsOf(rows, false), width)
-	return render(shown, width, color)
+	shown, _ := fitColumns(buildColumns(rows, false), width)
+	return renderColumns(shown, width, color)
 }
 
 // column is the cells of a table that stand below each other.
@@ -97,8 +97,8 @@ type column struct {
 // columnGap stands between two columns.
 const columnGap = "  "
 
-// columnsOf returns the columns that a terminal without a limit shows, with their headers.
-func columnsOf(rows [][]Cell, wide bool) (columns []column) {
+// buildColumns returns the columns that a terminal without a limit shows, with their headers.
+func buildColumns(rows [][]Cell, wide bool) (columns []column) {
 	if len(rows) == 0 {
 		return nil
 	}
@@ -115,7 +115,7 @@ func columnsOf(rows [][]Cell, wide bool) (columns []column) {
 			c.optional = c.optional && strings.Trim(row[i].Text, "-") == ""
 		}
 
-		if !c.optional && (wide || c.drop != Wide) {
+		if !c.optional && (wide || c.dropOrder != Wide) {
 			columns = append(columns, c)
 		}
 	}
@@ -123,14 +123,14 @@ func columnsOf(rows [][]Cell, wide bool) (columns []column) {
 	return columns
 }
 
-// spare is how much narrower the column can become.
-func (c *column) spare() int {
-	return max(c.width-cmp.Or(c.least, c.width), 0)
+// shrinkableWidth is how much narrower the column can become.
+func (c *column) shrinkableWidth() int {
+	return max(c.width-cmp.Or(c.minWidth, c.width), 0)
 }
 
-// fit makes columns fit a width, 0 for no limit. Whole columns go until it is enough to shrink the
+// fitColumns makes columns fit a width, 0 for no limit. Whole columns go until it is enough to shrink the
 // others. missing has the names of those that are left out or cut.
-func fit(columns []column, width int) (_ []column, missing []string) {
+func fitColumns(columns []column, width int) (_ []column, missing []string) {
 	if width <= 0 {
 		return columns, nil
 	}
@@ -141,16 +141,16 @@ func fit(columns []column, width int) (_ []column, missing []string) {
 
 	for i, c := range columns {
 		excess += len(columnGap) + c.width
-		spare += c.spare()
+		spare += c.shrinkableWidth()
 
-		if c.drop >= columns[next].drop {
+		if c.dropOrder >= columns[next].dropOrder {
 			next = i
 		}
 	}
 
-	if excess > spare && columns[next].drop > 0 {
+	if excess > spare && columns[next].dropOrder > 0 {
 		name := columns[next].Name
-		columns, missing = fit(slices.Delete(columns, next, next+1), width)
+		columns, missing = fitColumns(slices.Delete(columns, next, next+1), width)
 
 		return columns, slices.Insert(missing, 0, name)
 	}
@@ -158,7 +158,7 @@ func fit(columns []column, width int) (_ []column, missing []string) {
 	for i := range columns {
 		c := &columns[i]
 
-		less := max(min(excess, c.spare()), 0)
+		less := max(min(excess, c.shrinkableWidth()), 0)
 		c.width -= less
 		excess -= less
 
@@ -186,13 +186,13 @@ func (c *column) wrap() (cut bool) {
 	return cut
 }
 
-// spareReset is a colour reset that resets nothing: tablewriter adds one after the padding of
+// redundantReset is a colour reset that resets nothing: tablewriter adds one after the padding of
 // every coloured cell.
-var spareReset = regexp.MustCompile(`(\x1b\[0m *)\x1b\[0m`)
+var redundantReset = regexp.MustCompile(`(\x1b\[0m *)\x1b\[0m`)
 
-// render lays columns out with blanks between them. It turns off what tablewriter does by default:
+// renderColumns lays columns out with blanks between them. It turns off what tablewriter does by default:
 // lines, wrapping, rewritten and trimmed text.
-func render(columns []column, width int, color bool) (lines []string) {
+func renderColumns(columns []column, width int, color bool) (lines []string) {
 	var align tw.Alignment
 	var rows [][]string
 
@@ -224,7 +224,7 @@ func render(columns []column, width int, color bool) (lines []string) {
 	_ = table.Bulk(rows) // memory takes all
 	_ = table.Render()
 
-	for line := range strings.Lines(spareReset.ReplaceAllString(b.String(), "$1")) {
+	for line := range strings.Lines(redundantReset.ReplaceAllString(b.String(), "$1")) {
 		lines = append(lines, truncate(strings.TrimRight(line, " \n"), width))
 	}
 

@@ -65,7 +65,7 @@ func TestTableFitsEveryWidth(t *testing.T) {
 			}
 		}
 
-		shown, _ := fit(columnsOf(table, false), width)
+		shown, _ := fitColumns(buildColumns(table, false), width)
 		if len(shown) < before {
 			t.Errorf("%d columns shown at width %d, %d at a smaller one", len(shown), width, before)
 		}

@@ -84,13 +84,13 @@ func Wrap(text string, width int) (lines []string) {
 	return lines
 }
 
-// command is the end of a text that is to be copied: all behind the last colon, or all
+// trailingCommand is the end of a text that is to be copied: all behind the last colon, or all
 // of the text.
-var command = regexp.MustCompile(
+var trailingCommand = regexp.MustCompile(
 	`^(.*: |- |)((?:ebb|pd-ctl|tiup|cp|curl|diff|loginctl|ssh-keygen|systemctl|ALTER TABLE) .*)$`)
 
-// leastWrap is the least number of columns that are worth wrapping into.
-const leastWrap = 20
+// minWrapWidth is the least number of columns that are worth wrapping into.
+const minWrapWidth = 20
 
 // HangLines wraps text to a width, 0 for no limit: the first line stands behind head, the
 // others are indented by as many columns. A command at the end of the text is not broken:
@@ -98,10 +98,10 @@ const leastWrap = 20
 func HangLines(head, text string, width int) (lines []string) {
 	indent := strings.Repeat(" ", Width(head))
 	room := width - len(indent)
-	found := command.FindStringSubmatch(text)
+	found := trailingCommand.FindStringSubmatch(text)
 
 	switch {
-	case room <= leastWrap, Width(text) <= room, found != nil && !strings.Contains(found[1], ":"):
+	case room <= minWrapWidth, Width(text) <= room, found != nil && !strings.Contains(found[1], ":"):
 		return []string{head + text}
 	case found != nil:
 		if Width(found[2])+2 > room {
