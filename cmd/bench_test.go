@@ -17,9 +17,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// BenchmarkDisplay1000Stores shows 1,000 stores and reports how much longer
-// that takes than the slowest single request to PD that it makes: everything
-// else should hide behind that one.
+// BenchmarkDisplay1000Stores reports the overhead of displaying 1,000 stores over the slowest single PD
+// request. All other work should overlap with that request.
 func BenchmarkDisplay1000Stores(b *testing.B) {
 	const stores = 1000
 	pd := pdtest.New(b, pdtest.V8_5)
@@ -112,8 +111,7 @@ func slowestRequest(b *testing.B, pd *pdtest.PD) time.Duration {
 	return slowest
 }
 
-// BenchmarkStartup runs the built program and reports how much longer that takes
-// than the least a process can take (true), and how large the program is.
+// BenchmarkStartup reports the size of the binary, and its startup time beyond that of true(1).
 func BenchmarkStartup(b *testing.B) {
 	ebb := filepath.Join(b.TempDir(), "ebb")
 	build := exec.CommandContext(b.Context(), "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", ebb, "./ebb")

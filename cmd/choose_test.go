@@ -35,7 +35,7 @@ func onStreams(t *testing.T, answers []uitest.Reply, args ...string) (ExitCode, 
 	return run(t.Context(), env, args), streams
 }
 
-// Without -N, a verb offers the stores that it can be meant for.
+// Without -N, a command offers the stores that it applies to.
 func TestChooseNodes(t *testing.T) {
 	var pd *pdtest.PD
 
@@ -74,12 +74,12 @@ func TestChooseNodes(t *testing.T) {
 	given("scale-in", nil, ExitFailed, "broken", uitest.Fails(which, errors.New("broken")))
 	given("scale-in", setOffline(1, 2, 3, 4, 5), ExitNo, "no store is Up")
 
-	// What is chosen is judged by what PD says after the choice, not before it.
+	// The preflight checks use PD's state after the selection, not before it.
 	meanwhile := func(pd *pdtest.PD) { pd.Inject(pdtest.Fault{On: "GET /stores", Then: setOffline(4)}) }
 	given("scale-in", meanwhile, ExitDone, "already", uitest.Choose(which, "store 4"))
 	pd.ExpectWrites(t)
 
-	// One store is no choice.
+	// A single candidate needs no selection.
 	given("cancel-offline", setOffline(4), ExitDone, "", uitest.Confirm("Up again?", true))
 	pd.ExpectWrites(t, "POST /store/4/state?state=Up")
 	given("fence", silent, ExitCannotTell, "chosen: -N ")
@@ -100,7 +100,7 @@ func setOffline(ids ...cluster.StoreID) func(*pdtest.PD) {
 	}
 }
 
-// Where a script may be at work nothing is offered, and PD is not asked.
+// In a non-interactive run, ebb offers no selection and does not contact PD.
 func TestChooseOnlyForSomebody(t *testing.T) {
 	for _, verb := range []string{"scale-in", "cancel-offline", "fence", "force-remove"} {
 		for _, flags := range [][]string{{"--yes"}, {"-o", "json"}, {"--jq", "."}} {
@@ -117,13 +117,13 @@ func TestChooseOnlyForSomebody(t *testing.T) {
 	}
 }
 
-// On a real terminal: the list, the plan and the question follow each other.
+// On a real terminal, the list, the plan and the confirmation appear in that order.
 func TestChooseOnATerminal(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name   string
 		keys   []string // to the list
-		answer string   // to the question behind the plan, if it comes to that
+		answer string   // the reply to the confirmation, if there is one
 		want   ExitCode
 		writes []string
 	}{
@@ -155,7 +155,7 @@ func TestChooseOnATerminal(t *testing.T) {
 	}
 }
 
-// Without -N prune takes all there is; at a terminal it asks which of them.
+// Without -N, prune selects all Tombstone stores, or offers a selection on a terminal.
 func TestChooseTombstones(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4, 5)
@@ -172,7 +172,7 @@ func TestChooseTombstones(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// That host does not answer, so the plan refuses; but it is about the one store.
+	// The host is unreachable, so the plan is refused, but it covers only the selected store.
 	answers := []uitest.Reply{uitest.Choose("to prune", "store 5")}
 	code, streams := onStreams(t, answers, "prune", "-u", pd.URLs()[0], "-t", file)
 

@@ -20,7 +20,7 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// leavingCluster has five TiKV stores of which the fifth leaves as it should.
+// leavingCluster returns five TiKV stores, the fifth of which is draining normally.
 func leavingCluster(t *testing.T, p pdtest.Profile) *pdtest.PD {
 	pd := pdtest.New(t, p)
 	pd.AddStores(1, 2, 3, 4, 5)
@@ -34,8 +34,7 @@ func leavingCluster(t *testing.T, p pdtest.Profile) *pdtest.PD {
 	return pd
 }
 
-// A healthy leaving is no problem in any version of PD, and everything that this
-// version has can be looked at.
+// On every PD version, a normal scale-in yields no problem and all supported data can be read.
 func TestDiagnoseEveryVersion(t *testing.T) {
 	t.Parallel()
 
@@ -74,7 +73,7 @@ func diagnoseTopology(t *testing.T) string {
 	return path
 }
 
-// toldHosts are machines whose units are in a given state.
+// toldHosts fakes hosts whose systemd units are in a given state.
 type toldHosts struct {
 	unit, log, stuck string
 	err              error
@@ -98,7 +97,7 @@ func (h *toldHosts) Run(_ context.Context, c decommission.Command) (string, erro
 
 func (h *toldHosts) Close() {}
 
-// The host of a silent store says why it is silent; those of others are not asked.
+// ebb inspects the host of a silent store to find the cause, and no other host.
 func TestSilentStoreIsAsked(t *testing.T) {
 	t.Parallel()
 

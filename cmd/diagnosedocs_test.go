@@ -14,7 +14,7 @@ import (
 
 const causesDir = "../docs/causes"
 
-// Every rule has a page, every page a rule, and the two agree.
+// Rules and cause pages correspond one to one, and their contents match.
 func TestCausePages(t *testing.T) {
 	index, err := os.ReadFile(causesDir + "/README.md")
 	if err != nil {
@@ -67,7 +67,7 @@ func TestCausePages(t *testing.T) {
 	}
 }
 
-// The list says of each cause whether the scenarios in the playground have it.
+// The index of causes states correctly which of them a playground scenario covers.
 func TestCausesSayHowTheyAreTested(t *testing.T) {
 	files, err := filepath.Glob("../playground/e2e/testdata/*.txtar")
 	if err != nil || len(files) == 0 {

@@ -26,18 +26,18 @@ import (
 	"ebb/sshexec"
 )
 
-// decisions are the verbs that decide about stores and replicas. With all evidence, each
-// of them would go on.
+// decisions are the commands that decide about stores and replicas. Each succeeds if all of its evidence
+// can be read.
 var decisions = map[string][]string{
-	"check":        {"check", "-N", "1"}, // with all that scale-in asks
+	"check":        {"check", "-N", "1"}, // with all preflight checks of scale-in
 	"fence":        {"fence", "-N", "4", "--fence-hook", "/bin/true", "--yes"},
 	"force-remove": {"force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced"},
 	"orphans":      {"orphans", "apply", "--dry-run"},
 	"prune":        {"prune", "-N", "5", "--skip-unreachable", "--dry-run"},
 }
 
-// readings are all requests that the decisions make, and those that cannot do without. The
-// others go on, because something else tells the same, or because it speaks only of speed.
+// readings maps every request of the decisions to the commands that require its response. The other
+// commands continue, because they have a second source or the response only affects estimates.
 var readings = map[string]string{
 	"GET /members": "fence check force-remove orphans prune",
 	"GET /stores":  "fence check force-remove orphans prune",
@@ -50,7 +50,7 @@ var readings = map[string]string{
 	"GET /config/rules":                                 "check orphans",
 	"GET /config/rule_groups":                           "check orphans",
 	"GET /config/schedule":                              "check orphans",
-	"GET /config/region-label/rules":                    "", // holds up nothing since 7.1
+	"GET /config/region-label/rules":                    "", // has not blocked a scale-in since 7.1
 	"GET /scheduler-config/evict-leader-scheduler/list": "check",
 	"GET /checker/*":                                    "check orphans",
 	"GET /stores/limit":                                 "",
@@ -66,7 +66,7 @@ var readings = map[string]string{
 	"POST /v3/kv/range":        "fence prune force-remove", // which hosts are clean, and which stores were cancelled
 }
 
-// spoilt are answers that say nothing, or nothing new.
+// spoilt are faults that make a response useless or stale.
 var spoilt = map[string]pdtest.Fault{
 	"503":            {Status: 503, Body: "service unavailable"},
 	"empty object":   {Status: 200, Body: `{}`},
@@ -75,11 +75,11 @@ var spoilt = map[string]pdtest.Fault{
 	staleCopy:        {Status: 200},
 }
 
-// staleCopy is the answer of ten minutes ago. Only the stores say how old they are.
+// staleCopy names a response that is ten minutes old. Only the store list reveals its age.
 const staleCopy = "stale copy"
 
-// answers reports a spoilt answer that is one all the same: PD leaves these lists empty when
-// there is nothing in them, and the Regions of a store are known from two sources.
+// answers reports whether a faulty response is still valid. PD returns these lists empty when they have no
+// entries, and the Regions of a store have a second source.
 func answers(on, name string) bool {
 	if on == "POST /v3/kv/range" {
 		return name != "503" // a record without entries
@@ -90,11 +90,11 @@ func answers(on, name string) bool {
 		name == staleCopy && on != "GET /stores"
 }
 
-// What would have refused and could not be read is never a yes.
+// A check whose evidence cannot be read never passes.
 func TestDecisionsWithoutEvidence(t *testing.T) {
 	t.Parallel()
 
-	slots := make(chan struct{}, 24) // where PD is away, ebb watches its clock for some seconds
+	slots := make(chan struct{}, 24) // ebb waits for some seconds of real time if PD is unreachable
 	for verb, args := range decisions {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
@@ -143,8 +143,8 @@ func TestDecisionsWithoutEvidence(t *testing.T) {
 	}
 }
 
-// decide runs a verb in a cluster in which store 4 is dead, store 5 has left, and a Region
-// has a peer on store 97, which PD does not know.
+// decide runs a command in a cluster in which store 4 is dead, store 5 has left, and a Region has a peer
+// on store 97, which PD does not know.
 func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string, *pdtest.PD) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3, 4, 5, 6)
@@ -182,7 +182,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return silentHosts{} }
 
-	if args[0] == "fence" { // a hook is for machines that do not answer at all
+	if args[0] == "fence" { // a hook is called only for unreachable machines
 		now := time.Now()
 		env.Now = func() time.Time { return now }
 		env.Sleep = func(ctx context.Context, d time.Duration) error { now = now.Add(d); pd.Advance(d); return ctx.Err() }
@@ -234,7 +234,7 @@ func answerOf(t *testing.T, pd *pdtest.PD, on string) string {
 	return string(body)
 }
 
-// silentHosts are machines that do not answer.
+// silentHosts fakes unreachable hosts.
 type silentHosts struct{}
 
 func (silentHosts) Host(context.Context, string, bool) (decommission.Host, error) {

@@ -17,8 +17,8 @@ import (
 	"ebb/pdclient"
 )
 
-// exampleCommand is the ebb command of an example line as words, without what
-// only a shell does: pipes, redirections, and what stands around <( ).
+// exampleCommand returns the arguments of the ebb command in an example line, without pipes, redirections
+// and the text around <( ).
 func exampleCommand(t *testing.T, line string) []string {
 	t.Helper()
 
@@ -55,8 +55,8 @@ func splitCommand(line string) ([]string, error) {
 	return shellquote.Split(line)
 }
 
-// TestExamples runs what the help texts show, up to the first request to PD: all
-// flags exist, and no value is refused.
+// TestExamples runs the examples in the help up to their first PD request, to check that all flags and
+// values are valid.
 func TestExamples(t *testing.T) {
 	dir := exampleFiles(t)
 	for _, c := range commands(t) {
@@ -70,7 +70,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// exampleFiles makes what the examples name.
+// exampleFiles creates the files that the examples refer to.
 func exampleFiles(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -123,7 +123,8 @@ func runExample(t *testing.T, dir, line string) {
 	env.Run = func(context.Context, string, []string, bool) error { return nil }
 	code := run(ctx, env, args)
 
-	// What is named is not here: no keyboard, no operation, no bundle, no samples, no backup, no PD, no playground, no Kubernetes.
+	// These examples need something that the test lacks: a terminal, an operation, a bundle, samples, a
+	// backup, a PD, a playground or Kubernetes.
 	absent := slices.ContainsFunc([]string{
 		"ebb shell",
 		"--from night.json",

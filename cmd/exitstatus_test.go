@@ -13,7 +13,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// documentedCodes are those of a command's exit status.
+// documentedCodes returns the exit codes that the help of a command lists.
 func documentedCodes(t testing.TB, c *cobra.Command) []ExitCode {
 	t.Helper()
 	_, block, _ := strings.Cut(c.Long, exitTitle)
@@ -31,8 +31,8 @@ func documentedCodes(t testing.TB, c *cobra.Command) []ExitCode {
 	return codes
 }
 
-// Whoever asks PD can fail to reach it and be interrupted; whoever asks a person
-// can be declined.
+// A command that contacts PD documents the exit codes for an unreachable PD and an interrupt. A command
+// that prompts documents the code for a declined confirmation.
 func TestExitStatusBlocks(t *testing.T) {
 	for _, c := range commands(t) {
 		if !c.Runnable() {
@@ -40,7 +40,7 @@ func TestExitStatusBlocks(t *testing.T) {
 		}
 
 		want := []ExitCode{ExitDone, ExitUsage}
-		if c.Flags().Lookup("output") != nil { // what it prints may meet a full disk
+		if c.Flags().Lookup("output") != nil { // writing the output can fail
 			want = append(want, ExitFailed)
 		}
 
@@ -70,8 +70,7 @@ func TestExitStatusBlocks(t *testing.T) {
 	}
 }
 
-// exitAsDocumented is what a program of a script does at its end: an exit code
-// that the command's exit status does not have becomes one that no script wants.
+// exitAsDocumented returns code if the command documents it, and otherwise a code that no script expects.
 func exitAsDocumented(args []string, code int) int {
 	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinJQArgs(args))
 	if err != nil || !c.Runnable() || strings.HasPrefix(c.Name(), "__") {

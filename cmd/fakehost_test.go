@@ -16,15 +16,15 @@ import (
 // exporterDir is where tiup deploys the exporters for the user root.
 const exporterDir = "/home/root/deploy/monitor-9100"
 
-// recordingHost is a host on which exporters run until they are stopped, and the store, too, if it
-// runs. It notes each command.
+// recordingHost is a fake host that records each command. Its exporters, and optionally its store, run
+// until they are stopped.
 type recordingHost struct {
 	runs    bool
 	strays  bool   // a process of the store survives its unit
 	byHand  bool   // tiup has not deployed the store
-	empty   bool   // nothing of the store is there
-	machine string // tells it from another one at its address
-	fails   error  // every command does
+	empty   bool   // the host has no files of the store
+	machine string // distinguishes machines with the same address
+	fails   error  // if set, every command returns it
 
 	// files returns the evidence on the host; without it, the host has none.
 	files func() ownershiptest.Files
@@ -56,7 +56,7 @@ func (h *recordingHost) Run(_ context.Context, c decommission.Command) (out stri
 		h.stopped = "masked"
 	case strings.Contains(line, "ctl stop"):
 		h.stopped = "not-found"
-	case h.empty: // what is left is the search for a store
+	case h.empty: // only the search for a store remains
 	case h.byHand:
 		out = "unknown\n"
 	default:
@@ -68,7 +68,7 @@ func (h *recordingHost) Run(_ context.Context, c decommission.Command) (out stri
 	return out + "end\n", nil
 }
 
-// look answers as the script that looks at a store.
+// look returns the output of the script that inspects a store.
 func (h *recordingHost) look(args []string) string {
 	out := "units /etc/systemd/system\nmount /\nmachine id" + h.machine + "\n"
 

@@ -39,7 +39,7 @@ type forceCommand struct {
 	env      *Env
 	streams  *ui.TestStreams
 	topology string
-	// asleep is called with the time that has passed.
+	// asleep is called during each sleep with the elapsed time.
 	asleep func(time.Duration)
 }
 
@@ -115,7 +115,7 @@ func newForceCommand(t *testing.T) *forceCommand {
 	return f
 }
 
-// lives reports whether an address is that of a store that lives in the PDs of these tests.
+// lives reports whether an address belongs to a live store in these tests.
 func lives(address string) bool {
 	return slices.Contains(
 		[]string{"10.0.1.1:20160", "10.0.1.2:20160", "10.0.1.3:20160", "10.0.1.1001:20160"}, address)
@@ -139,7 +139,7 @@ func (f *forceCommand) says(text string) {
 	}
 }
 
-// replaces lets PD replace the peers of the stores once the waiting has begun.
+// replaces makes PD replace the peers of the stores once the command starts waiting.
 func (f *forceCommand) replaces(ids ...cluster.StoreID) {
 	f.asleep = func(time.Duration) {
 		for _, id := range ids {
@@ -152,7 +152,7 @@ func (f *forceCommand) replaces(ids ...cluster.StoreID) {
 	}
 }
 
-// tiup writes files below a new home of tiup, and returns that.
+// tiup writes files into a new tiup home directory and returns its path.
 func tiup(t *testing.T, files map[string]string) string {
 	home := t.TempDir()
 	t.Setenv("TIUP_HOME", home)
@@ -169,8 +169,8 @@ func tiup(t *testing.T, files map[string]string) string {
 	return home + "/storage/"
 }
 
-// Whatever else this tiup has, or is about to put, on the host of a store keeps its directories and
-// the exporters. What cannot be read stops the prune.
+// Prune retains the directories and exporters of other instances that tiup has deployed, or is deploying,
+// on the host. An unreadable topology stops it.
 func TestPruneMindsTheTenants(t *testing.T) {
 	const there = "[{host: 10.0.1.4, port: 1, deploy_dir: /home/root/deploy/tikv-20160/other}]"
 
@@ -219,7 +219,7 @@ func TestPruneMindsTheTenants(t *testing.T) {
 	}
 }
 
-// A machine goes by many names, and a hook must not take along whatever runs there.
+// A fence hook must not power off other services on the machine, even if they use another name for it.
 func TestFenceHookSparesNeighbours(t *testing.T) {
 	const pds, store1 = "pd_servers:\n  - host: " +
 		"127.0.0.1\ntikv_servers:\n  - host: 10.0.1.1\n", "store 5 (10.0.1.4:20161) is on "

@@ -17,9 +17,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// PD shows the same of a disk that hangs and of one with more load than it can take. The store
-// itself shows whether it writes. An alarm that is false, and a store that is stopped for nothing,
-// would make the load of the others worse.
+// In PD, an overloaded disk looks like a hanging one; only the store's metrics show whether it still
+// writes. Stopping a store on a false alarm would add to the load on the others.
 func TestLoadIsNoHangingDisk(t *testing.T) {
 	for name, writes := range map[string]int64{"hangs": 0, "has much to do": 7, "has ended": -1} {
 		t.Run(name, func(t *testing.T) {
@@ -40,7 +39,7 @@ func TestLoadIsNoHangingDisk(t *testing.T) {
 				s.SlowScore, s.WriteLatency, s.StatusAddress = 100, new(400*time.Millisecond), address
 			})
 
-			if writes < 0 { // PD shows what it said last
+			if writes < 0 { // PD shows the last heartbeat
 				metrics.Close()
 				pd.Silence(2, 18*time.Second)
 			}
@@ -53,8 +52,7 @@ func TestLoadIsNoHangingDisk(t *testing.T) {
 	}
 }
 
-// A restored PD has the heartbeats of its backup, and one that was down those from before. The stores
-// are not to blame for that.
+// A restored or restarted PD has stale heartbeats, which do not mean that the stores are down.
 func TestNewPDIsGivenTimeForHeartbeats(t *testing.T) {
 	for name, saved := range map[string]time.Duration{"restored": 0, "started again": -time.Hour} {
 		t.Run(name, func(t *testing.T) {

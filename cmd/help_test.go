@@ -13,7 +13,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// commands are all commands of a fresh tree, and its topics.
+// commands returns all commands and help topics of a new command tree.
 func commands(t *testing.T) []*cobra.Command {
 	t.Helper()
 	var list []*cobra.Command
@@ -36,8 +36,8 @@ func commands(t *testing.T) []*cobra.Command {
 // writes them.
 const commandPages = "../../docs/commands/"
 
-// TestHelp keeps the help of every command as a page. Help needs neither a
-// network nor a file.
+// TestHelp compares the help of every command with its committed page. Help needs neither the network nor
+// a file.
 func TestHelp(t *testing.T) {
 	index := new(strings.Builder)
 	index.WriteString("# Commands\n\nEach page is what `ebb COMMAND --help` prints. `make install` also installs them as man pages: `man ebb-scale-in`.\n\n| command | what it does |\n|---|---|\n")
@@ -70,7 +70,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// TestCommandsAreDocumented holds every command to the same form.
+// TestCommandsAreDocumented checks that the help of every command has the same structure.
 func TestCommandsAreDocumented(t *testing.T) {
 	for _, c := range commands(t) {
 		t.Run(c.CommandPath(), func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestCommandsAreDocumented(t *testing.T) {
 				t.Error("Long has no exit status")
 			}
 
-			// A verb with verbs of its own leaves the changing to its apply.
+			// A command with subcommands makes changes only in its apply subcommand.
 			if c.GroupID == groupChange && !c.HasSubCommands() || c.Name() == "apply" {
 				flags := []string{"dry-run", "yes", "output", "jq"}
 				if c.GroupID == groupChange && c.Name() != "resume" { // its job has the nodes
@@ -109,7 +109,7 @@ func TestCommandsAreDocumented(t *testing.T) {
 	}
 }
 
-// The same letter means the same in all commands.
+// A shorthand stands for the same flag in all commands.
 func TestShorthandsAgree(t *testing.T) {
 	names := make(map[string]string) // by shorthand
 	for _, c := range commands(t) {
@@ -123,7 +123,7 @@ func TestShorthandsAgree(t *testing.T) {
 	}
 }
 
-// The first help that people see leaves room for the prompt on a small terminal.
+// The short help leaves room for the prompt on a small terminal.
 func TestShortHelpFitsOneScreen(t *testing.T) {
 	for _, inShell := range []bool{false, true} {
 		text := shortHelp(commands(t)[0], inShell)
@@ -133,8 +133,7 @@ func TestShortHelpFitsOneScreen(t *testing.T) {
 	}
 }
 
-// On a narrow terminal no line of a help text is wider than the terminal, where its words
-// allow that.
+// Help wraps to the width of a narrow terminal, except for words that are too long.
 func TestHelpOnANarrowTerminal(t *testing.T) {
 	const width = 80
 	for _, c := range commands(t) {

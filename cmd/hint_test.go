@@ -47,7 +47,7 @@ func TestHints(t *testing.T) {
 	}
 }
 
-// A hint that repeats how the cluster was named can be copied as it is.
+// The flags that select the cluster are quoted in hints, so that a hint can be pasted.
 func TestReopenFlagsAreQuoted(t *testing.T) {
 	s := session.Options{Cluster: "prod;reboot", PDEndpoints: []string{"http://a:1/&reboot"}}
 	if got, want := s.Flags(), "'prod;reboot' -u 'http://a:1/&reboot'"; got != want {

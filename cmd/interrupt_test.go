@@ -16,8 +16,7 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// picture is all that commands can change: in PD, in the topology, and by a hook
-// that writes the file hook.
+// picture returns all state that commands can change: PD, the topology, and the file that the hook writes.
 func (f *forceCommand) picture() string {
 	f.t.Helper()
 
@@ -54,7 +53,7 @@ func (f *forceCommand) picture() string {
 
 func (f *forceCommand) hook() string { return filepath.Join(filepath.Dir(f.topology), "hook-ran") }
 
-// interruptible are the verbs that change something.
+// interruptible lists the commands that make changes.
 var interruptible = []struct {
 	name    string
 	prepare [][]string
@@ -72,8 +71,8 @@ var interruptible = []struct {
 	{"orphans apply", nil, []string{"orphans", "apply"}},
 }
 
-// newInterruptible has done what comes before the interruption. From then on stores
-// leave as soon as a command waits for it.
+// newInterruptible runs the preparatory commands. Afterwards, stores drain as soon as a command waits for
+// them.
 func newInterruptible(t *testing.T, name string, prepare [][]string) *forceCommand {
 	f := newForceCommand(t)
 	switch name {
@@ -114,13 +113,13 @@ func (f *forceCommand) confirmed(ctx context.Context, args []string) ExitCode {
 	return run(ctx, f.env, args)
 }
 
-// cut is a moment at which a command is interrupted.
+// cut is a point at which a command is interrupted.
 type cut struct {
 	name string
 	arm  func(f *forceCommand, interrupt func())
 }
 
-// cuts are at each write to PD, at the request after it, at each pause, and at each
+// cuts returns an interruption point for each write to PD, the request after it, each pause, and each
 // request after the last pause.
 func cuts(writes []string, pauses, requests int) []cut {
 	var list []cut
@@ -172,7 +171,7 @@ func (f *forceCommand) onPause(do func(n int)) {
 	}
 }
 
-// Whenever a command is interrupted, what it says was done is what was done.
+// Wherever a command is interrupted, it reports exactly the changes that it made.
 func TestInterruptedAfterEachStep(t *testing.T) {
 	t.Parallel()
 
@@ -206,8 +205,7 @@ func TestInterruptedAfterEachStep(t *testing.T) {
 	}
 }
 
-// interrupted runs a command whose context ends on the way, and compares what it
-// says with what it did.
+// interrupted runs a command whose context is canceled midway, and compares its report with its changes.
 func (f *forceCommand) interrupted(ctx context.Context, args []string, complete string) {
 	f.t.Helper()
 	before, said := f.picture(), len(f.streams.ErrBuf.String())
@@ -223,7 +221,7 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 		wrong = "the exit code says the opposite of what it did"
 	case code == ExitDone && after != complete:
 		wrong = "it says that all is done"
-	case code == ExitPartly && after == complete && args[0] != "fence" && args[0] != "orphans": // these have to see what came of it
+	case code == ExitPartly && after == complete && args[0] != "fence" && args[0] != "orphans": // these must also verify the result
 		wrong = "it says that something is left"
 	}
 
@@ -232,8 +230,8 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 	}
 }
 
-// TestChangesOutliveTheirReader: what prints a change may end before the change does, as
-// in "ebb scale-in prod -N 1 --yes | head -1".
+// A command completes its changes even if stdout is closed early, as in "ebb scale-in prod -N 1 --yes |
+// head -1".
 func TestChangesOutliveTheirReader(t *testing.T) {
 	t.Parallel()
 

@@ -26,11 +26,11 @@ import (
 	"ebb/sshexec"
 )
 
-// lapseVerbs are for scripts in which hours go by, or ebb logs in to hosts:
+// lapseVerbs are the script commands for a fake clock and fake hosts:
 //
-//	lapse N ARGS        runs ebb, wants exit code N. Its clock jumps whenever it sleeps, and stores
+//	lapse N ARGS        runs ebb, expects exit code N. Its clock jumps whenever it sleeps, and stores
 //	                    without Regions become Tombstone meanwhile. -u is added
-//	took MIN MAX        wants the last lapse to have taken so long
+//	took MIN MAX        expects the last lapse to have taken so long
 //	when 15m VERB ...   runs pd, host, copy or lapse once, when ebb sleeps at that time of a lapse
 //	when 5 Offline ...  the same, when it sleeps while that store has that state
 //	when prompt ...     the same, before the next answer is typed
@@ -42,7 +42,7 @@ import (
 //	                    the file limits
 //	hosts N             puts the stores 1 to N on the hosts 127.9.9.x, and into topology.yaml
 //	host N down [TIME]  makes a host unreachable; finding that out can take time
-//	host N misses K     lets the next K logins get no answer
+//	host N misses K     lets the next K logins time out
 //	host N up|new       brings it back, or a new machine at its address
 //	host N runs|strays  lets the store run, or leaves a process of it after its unit
 //	host N by-hand      has a store that tiup has not deployed
@@ -52,10 +52,10 @@ import (
 //	host N data DIR     has a store that was started on this data directory
 //	host N copy DIR     also has a copy of the data there
 //	host N cuts [TIME]  breaks the connection at the next deletion, which can take time
-//	host N then VERB    runs a verb as when does, during the next deletion
+//	host N then VERB    runs a command as when does, during the next deletion
 //	host N login VERB   the same, at the next login
 //	host N fails TEXT   lets each command fail
-//	[!] deleted N [DIR] wants something to be deleted on a host
+//	[!] deleted N [DIR] expects something to be deleted on a host
 var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
 	"lapse": runLapse,
 	"host":  runHost,
@@ -88,17 +88,17 @@ var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
 	},
 }
 
-// timeLapse is the part of a script that lapseVerbs work on.
+// timeLapse is the state of a script that lapseVerbs use.
 type timeLapse struct {
 	hosts   map[string]*lapseHost
 	planned [][]string
 	typed   []string
 	flow    []string
-	// limits is the file of that name, and budget how many Regions may flow.
+	// limits holds the lines of the file "limits"; budget is the number of Regions that may move.
 	limits []string
 	budget float64
 
-	clock  sync.Mutex // hosts are asked side by side
+	clock  sync.Mutex // hosts are contacted concurrently
 	passed time.Duration
 	took   time.Duration
 }
@@ -193,7 +193,7 @@ func (s *script) Host(_ context.Context, address string, _ bool) (decommission.H
 	return nil, fmt.Errorf("%w: %s: no answer in time", sshexec.ErrUnreachable, address)
 }
 
-// pass lets time go by, and returns how much has gone by in the script.
+// pass advances the fake clock and returns the total time elapsed in the script.
 func (s *script) pass(d time.Duration) time.Duration {
 	s.clock.Lock()
 	defer s.clock.Unlock()
@@ -207,7 +207,7 @@ func (s *script) pass(d time.Duration) time.Duration {
 	return s.passed
 }
 
-// typist answers the questions of a lapse.
+// typist replies to the prompts of a lapse.
 type typist struct {
 	ui.Prompter
 	*script
@@ -231,7 +231,7 @@ func (t typist) Confirm(ctx context.Context, question string) (bool, error) {
 	return t.TypedConfirm(ctx, question, "yes")
 }
 
-// dial is refused by all hosts, but for those that are down.
+// dial fails with "connection refused", except for hosts that are down.
 func (s *script) dial(_ context.Context, _, address string) (net.Conn, error) {
 	if h := s.hosts[strings.Split(address, ":")[0]]; h != nil && h.down {
 		return nil, syscall.ETIMEDOUT
@@ -288,10 +288,10 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// happen does what was planned with when, and is due.
+// happen runs the events that were scheduled with "when" and are due.
 func (s *script) happen(ts *testscript.TestScript, passed time.Duration) {
 	planned := s.planned
-	s.planned = nil // not for a lapse in this one
+	s.planned = nil // a nested lapse must not run them
 
 	planned = slices.DeleteFunc(planned, func(words []string) bool {
 		if words[0] == "prompt" {
@@ -316,7 +316,7 @@ func (s *script) happen(ts *testscript.TestScript, passed time.Duration) {
 	s.planned = planned
 }
 
-// moveRegions is what PD does in some time after flow.
+// moveRegions moves as many Regions as the "flow" command allows in the duration d.
 func (s *script) moveRegions(ts *testscript.TestScript, d time.Duration) {
 	if s.flow == nil {
 		return

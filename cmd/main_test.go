@@ -27,7 +27,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // the tests make much garbage, and keep little
+	debug.SetGCPercent(400) // the tests allocate much and retain little
 
 	testscript.Main(m, map[string]func(){
 		"ebb": func() { os.Exit(scriptMain(os.Args[1:])) },
@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// printSSHConfig is "ssh -G" without a configuration, but for hosts that are not on
-// loopback: ebb cannot connect to these, as tests do not ask other machines.
+// printSSHConfig fakes "ssh -G" without a configuration file. It makes all hosts outside loopback
+// unreachable, because tests must not contact other machines.
 func printSSHConfig(args []string) {
 	flags := flag.NewFlagSet("ssh", flag.ExitOnError)
 	flags.Bool("G", true, "")
@@ -56,14 +56,14 @@ func printSSHConfig(args []string) {
 }
 
 // TestScripts runs the program as a user does, against a PD that lives in the
-// test process. The verbs besides those of testscript and lapseVerbs:
+// test process. Commands in addition to those of testscript and lapseVerbs:
 //
 //	pd ...           the PD, see pdVerbs
-//	exitcode N cmd   runs cmd and wants this very exit code
+//	exitcode N cmd   runs cmd and expects this very exit code
 //	start cmd        runs cmd in the background; one at a time
 //	await stderr RE  waits until the background command has printed that
 //	signal INT       sends a signal to the background command
-//	finish N         waits for it and wants this exit code
+//	finish N         waits for it and expects this exit code
 //	expand FILE      replaces $VARIABLES in a file
 //	tidy             makes the last output comparable: no times, no ports, no paths
 //	pretty           the same, and spreads the lines of JSON over many lines
@@ -87,7 +87,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// script is what the verbs of one script share.
+// script is the state that the commands of one script share.
 type script struct {
 	timeLapse
 	verbs map[string]func(*testscript.TestScript, bool, []string)
@@ -100,7 +100,7 @@ type scriptKey struct{}
 
 func scriptOf(ts *testscript.TestScript) *script { return ts.Value(scriptKey{}).(*script) }
 
-// setUpScript keeps the script away from the user's files and from proxies.
+// setUpScript isolates the script from the user's files and from proxies.
 func setUpScript(env *testscript.Env, s *script) error {
 	env.Values[scriptKey{}] = s
 	for name, value := range map[string]string{
@@ -195,7 +195,7 @@ func runStart(ts *testscript.TestScript, neg bool, args []string) {
 	s.job.Store(j)
 }
 
-// patience bounds every wait for something that must happen.
+// patience is the timeout of every wait for an expected event.
 const patience = time.Minute
 
 // eventually polls until the condition holds.
@@ -268,7 +268,7 @@ func runExpand(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// volatile is what differs from run to run, and what stands for it.
+// volatile lists output that varies between runs, with its replacement.
 var volatile = []struct {
 	re *regexp.Regexp
 	by string
@@ -323,7 +323,7 @@ func runPretty(ts *testscript.TestScript, neg bool, args []string) {
 	fmt.Fprint(ts.Stderr(), tidied(ts, err))
 }
 
-// pretty wants JSON on each line.
+// pretty indents each line of text, which must be JSON.
 func pretty(ts *testscript.TestScript, text string) string {
 	var b bytes.Buffer
 	for line := range strings.Lines(text) {
@@ -337,7 +337,7 @@ func pretty(ts *testscript.TestScript, text string) string {
 	return b.String()
 }
 
-// words reads the arguments of a verb, in the order in which they stand.
+// words consumes the arguments of a script command in order.
 type words struct{ left []string }
 
 func (w *words) empty() bool { return len(w.left) == 0 }
@@ -391,6 +391,5 @@ func (w *words) duration() time.Duration {
 	return d
 }
 
-// verbError is a mistake in a script. It is panicked with, so that the verbs
-// read as plainly as the scripts do.
+// verbError is a mistake in a script. Script commands panic with it, which spares them error handling.
 type verbError string

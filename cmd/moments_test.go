@@ -46,7 +46,7 @@ func clusterOf(t *testing.T, n int) *pdtest.PD {
 	return pd
 }
 
-// topologyOf is the file that tiup would have for it.
+// topologyOf returns the tiup topology of a cluster from clusterOf.
 func topologyOf(pd *pdtest.PD, n int) string {
 	var b strings.Builder
 	_, port, _ := strings.Cut(strings.TrimPrefix(pd.URLs()[0], "http://"), ":")
@@ -70,7 +70,7 @@ func list(from, to, step int) string {
 	return strings.Join(ids, ",")
 }
 
-// moment is one at which an operator decides. end is the last that is on the screen then.
+// moment is a point at which the user makes a decision. end is the last text on the screen at that point.
 type moment struct {
 	make func(*pdtest.PD)
 	args []string
@@ -120,10 +120,10 @@ func moments(n int) map[string]moment {
 	}
 }
 
-// screenRows: what is decided by fits on the screen of a laptop.
+// screenRows is the height of a laptop terminal. The facts for a decision must fit on it.
 const screenRows = 36
 
-// TestMoments keeps what an operator sees before a decision, with 5 and with 90 stores.
+// TestMoments compares the screen before each decision with a golden file, for 5 and for 90 stores.
 func TestMoments(t *testing.T) {
 	t.Parallel()
 

@@ -11,7 +11,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// statusPort is that of a TiKV, which receives a Raft message between two looks or not.
+// statusPort serves the status port of a TiKV. receives sets whether its count of Raft messages grows
+// between requests.
 func statusPort(t *testing.T, receives bool) string {
 	var messages atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -32,8 +33,8 @@ func statusPort(t *testing.T, receives bool) string {
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
-// PD before 8.5.5 does not tell whether stores reach each other. Before a step that cannot
-// be undone, the replicas that count must be seen to follow.
+// PD before 8.5.5 does not report network partitions. Before an irreversible step, ebb must verify that
+// the required replicas receive Raft messages.
 func TestReplicasMustBeSeenToFollow(t *testing.T) {
 	for name, test := range map[string]struct {
 		status func(*testing.T, cluster.StoreID) string
@@ -78,7 +79,7 @@ func TestReplicasMustBeSeenToFollow(t *testing.T) {
 	}
 }
 
-// A TiKV whose check of the network is off reports nothing, as one that reaches all others.
+// A TiKV with its network check disabled reports no failures, just like a healthy one.
 func TestNetworkCheckThatIsOff(t *testing.T) {
 	f := newForceCommand(t)
 	for _, id := range []cluster.StoreID{1, 2, 3} {

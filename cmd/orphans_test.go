@@ -49,7 +49,7 @@ func orphanedPD(t *testing.T, n int) *pdtest.PD {
 	return pd
 }
 
-// What PD says of its own address would be an option of pd-ctl.
+// A PD address that pd-ctl would parse as an option must not reach the script.
 func TestOrphansScriptTrustsNoAddress(t *testing.T) {
 	t.Parallel()
 	pd := orphanedPD(t, 1)

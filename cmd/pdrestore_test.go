@@ -28,18 +28,18 @@ import (
 	"ebb/sshexec"
 )
 
-// lostPDs is what is left of a cluster whose three PDs are gone: a topology, a backup that is a minute
-// old, and hosts. Their commands run on this machine, with a systemctl that does nothing.
+// lostPDs is a cluster that has lost all three PD members. It has a topology, a one-minute-old backup, and
+// hosts whose commands run locally with a no-op systemctl.
 type lostPDs struct {
 	*testing.T
 	ui.Prompter
 	dir, net string // the hosts are net+"1" to net+"3"
 	id       uint64 // of the next backup
 	path     string // of the last backup
-	down     string // a host that does not answer
+	down     string // an unreachable host
 	args     []string
-	shell    session.Options // what ebb shell was started with
-	// meanwhile happens while the question is on the screen.
+	shell    session.Options // the options of ebb shell
+	// meanwhile is called during the confirmation prompt.
 	meanwhile func()
 	client    pdclient.Config // the last one
 }
@@ -82,7 +82,7 @@ func (c *lostPDs) write(name, text string) {
 
 func pdNumber(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// backup writes one that was made some time ago, and returns its mark. lacks are keys that it does not have.
+// backup writes a backup of the given age and returns its marker. The keys in lacks are omitted.
 func (c *lostPDs) backup(dir string, ago time.Duration, lacks ...string) (mark string) {
 	b := &metadata.Backup{Format: 1, ClusterID: c.id, Time: time.Now().Add(-ago)}
 	b.Keys = []metadata.Key{{Key: []byte(metadata.ClusterIDKey), Value: pdNumber(c.id)}}
@@ -117,7 +117,8 @@ func (c *lostPDs) data(hosts, text string) {
 	}
 }
 
-// cutOff lets a restore of the latest backup have written something, and stopped the new PDs again.
+// cutOff simulates an interrupted restore of the latest backup, which wrote some data and stopped the new
+// PDs again.
 func (c *lostPDs) cutOff(hosts, written string) {
 	c.data(hosts, c.backup(lostBackups, time.Second)+written)
 	c.write("3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
@@ -175,7 +176,7 @@ func (c *lostPDs) Confirm(context.Context, string) (bool, error) {
 	return true, nil
 }
 
-// ebb returns the exit code, and the output on one line. Nothing waits for a time to pass.
+// ebb runs a command without real sleeps and returns the exit code and the output on one line.
 func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	streams := ui.Test("")
 	streams.Setenv("XDG_STATE_HOME", c.dir+"/state")
@@ -202,8 +203,8 @@ func (c *lostPDs) ebb(args ...string) (ExitCode, string) {
 	return code, strings.Join(strings.Fields(streams.OutBuf.String()+streams.ErrBuf.String()), " ")
 }
 
-// TestPDRestoreEvidence says what a restore does when each piece of what it decides by is missing, empty,
-// stale, or contradicts another one. A case is "name | flags | exit code | part of the output".
+// TestPDRestoreEvidence covers a restore with each piece of evidence missing, empty, stale or
+// contradictory. A case is "name | flags | exit code | part of the output".
 func TestPDRestoreEvidence(t *testing.T) {
 	t.Parallel()
 
@@ -337,7 +338,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.pd("12379", emptyPD, 3)
 			c.down = "1"
 		},
-		// A step that was cut off is repeated on all hosts. The new PDs only join those with their token.
+		// An interrupted step is repeated on all hosts. The new PDs join only members with the same token.
 		"they do not start, twice | --yes | 8 | done start PD empty": func(c *lostPDs) {
 			c.ebb("pd", "restore", "-t", c.dir+"/topology.yaml", "--yes")
 
@@ -404,7 +405,7 @@ func TestPDRestoreInShell(t *testing.T) {
 	}
 }
 
-// A person can take minutes to answer. What was there before may be missing by then.
+// A confirmation can take minutes, so pd resume must refresh its snapshot afterwards.
 func TestPDResumeReadsAgain(t *testing.T) {
 	t.Parallel()
 

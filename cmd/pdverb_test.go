@@ -16,14 +16,14 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// scriptPD is the PD of a script. seen is the number of calls that the script
-// has judged already: expectations are about what came after them.
+// scriptPD is the fake PD of a script. seen counts the calls that the script has already checked;
+// expectations apply to later calls.
 type scriptPD struct {
 	*pdtest.PD
 	seen int
 }
 
-// calls are the new calls, which are then no longer new.
+// calls returns the calls since the last check and marks them as seen.
 func (pd *scriptPD) calls() []pdtest.Call {
 	all := pd.Calls()
 	fresh := all[pd.seen:]
@@ -90,8 +90,7 @@ func startScriptPD(ts *testscript.TestScript, profile string, w *words) *scriptP
 
 type pdVerb = func(*testscript.TestScript, *scriptPD, *words)
 
-// pdChanges are the verbs that change something; they can also stand behind
-// "then" of a fault.
+// pdChanges are the pd subcommands that change state. They can also follow "then" in a fault.
 var pdChanges = map[string]func(*pdtest.PD, *words){
 	"addstores": func(pd *pdtest.PD, w *words) { pd.AddStores(ids(w)...) },
 	"store":     setStore,
@@ -490,8 +489,8 @@ func copyFile(ts *testscript.TestScript, from, to string) {
 	}
 }
 
-// interruptJob sends Ctrl-C to the background command while it waits for an
-// answer, and holds the answer back until it has had time to notice.
+// interruptJob sends SIGINT to the background command during a request, and delays the response so that
+// the command can handle the signal.
 func interruptJob(s *script) {
 	if j := s.job.Load(); j != nil {
 		j.cmd.Process.Signal(os.Interrupt)
@@ -555,7 +554,7 @@ func expectLimit(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	}
 }
 
-// expectWorks is "expect-works ID ADD REMOVE", the limits that PD works by.
+// expectWorks is "expect-works ID ADD REMOVE", which checks the effective store limits.
 func expectWorks(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	storeID, want := id(w), limit(w)
 	if got := pd.EffectiveLimit(storeID); got != want {
@@ -563,7 +562,7 @@ func expectWorks(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	}
 }
 
-// expectConfig is "expect-config NAME VALUE", which PD works by.
+// expectConfig is "expect-config NAME VALUE", which checks an effective setting.
 func expectConfig(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	name, want := w.next(), w.next()
 	if got := fmt.Sprint(pd.Config(name)); got != want {

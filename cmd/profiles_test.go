@@ -34,8 +34,8 @@ func ebbWith(t *testing.T, streams *ui.TestStreams, args ...string) (stdout, std
 	return streams.OutBuf.String(), streams.ErrBuf.String(), code
 }
 
-// TestEveryVersion takes a store of each version of PD on the way out and back.
-// PD changes its leader in between, so it has forgotten the limits.
+// TestEveryVersion scales in a store and cancels the scale-in on each PD version. The PD leader changes in
+// between, so PD loses the original limits.
 func TestEveryVersion(t *testing.T) {
 	t.Parallel()
 
@@ -108,13 +108,13 @@ func TestEveryVersion(t *testing.T) {
 	}
 }
 
-// readWell is true for a display of the cluster of TestEveryVersion.
+// readWell is a jq program that validates the display output in TestEveryVersion.
 const readWell = `.cluster.id == 7034215976384921731 and .cluster.pd_version != "" and (.nodes | length) == 4 and
 	all(.nodes[].store; .regions == 9 and .region_size_mib == 864 and .capacity_bytes == 2199023255552 and
 		.heartbeat_age_seconds >= 0 and .limit["add-peer"] == 15 and .node_state > "")`
 
-// TestForecastOfDelete: where PD refuses a delete, check has said so before. It refuses
-// more than PD does, which knows no rules.
+// Whenever PD refuses to delete a store, check predicts it. Check refuses more cases, because PD ignores
+// placement rules here.
 func TestForecastOfDelete(t *testing.T) {
 	tests := []struct {
 		name   string

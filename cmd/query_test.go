@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// writes keeps each Write apart.
+// writes records each Write separately.
 type writes [][]byte
 
 func (w *writes) Write(p []byte) (int, error) {
@@ -14,7 +14,7 @@ func (w *writes) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Half of an id would be another id if ebb is killed, and a person sees each line at once.
+// Output is written in whole lines: if ebb is killed, a truncated ID would look like another ID.
 func TestOutputIsWrittenInWholeLines(t *testing.T) {
 	for tty, want := range map[bool]int{false: 4, true: 300} {
 		var got writes

@@ -16,8 +16,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// A command reads the cluster once for its plan, and once more with the lock held, after a check that
-// the stores have not changed.
+// A command takes one snapshot for its plan, and another under the lock after checking that the stores are
+// unchanged.
 func TestOneReading(t *testing.T) {
 	t.Parallel()
 

@@ -22,7 +22,7 @@ import (
 // pages are the documents whose commands are run.
 var pages = []string{"../README.md", "../docs/*.md"}
 
-// elsewhere are the beginnings of commands that this test does not run, and who does.
+// elsewhere maps the prefixes of commands that this test skips to the tests that run them.
 var elsewhere = map[string]string{
 	"make demo":      ".ci/run",
 	"make test":      ".ci/run",
@@ -37,8 +37,8 @@ var elsewhere = map[string]string{
 	"pd-recover":     "nothing: as above",
 }
 
-// TestReadme runs the commands of the documents, one section after the other, as a
-// reader would who has the cluster that they name.
+// TestReadme runs the commands in the documents, section by section, against the cluster that they
+// describe.
 func TestReadme(t *testing.T) {
 	for path, text := range documents(t) {
 		for _, section := range strings.Split(text, "\n## ") {
@@ -155,7 +155,7 @@ func newReader(t *testing.T) *reader {
 
 func (r *reader) run(t *testing.T, commands []string) {
 	if strings.HasPrefix(commands[0], "ebb report") {
-		commands = append([]string{"ebb scale-in prod -N 5 --wait"}, commands...) // it records what is reported
+		commands = append([]string{"ebb scale-in prod -N 5 --wait"}, commands...) // records the samples for the report
 	}
 
 	for _, command := range commands {
@@ -195,7 +195,7 @@ func (r *reader) runOne(t *testing.T, command string) {
 
 	env := systemEnv(streams.Streams)
 	if c, _, err := newRoot(env).Find(args); err == nil && c.Flags().Lookup("yes") != nil {
-		args = append(args, "--yes") // what the reader answers
+		args = append(args, "--yes") // the reader confirms
 	}
 
 	watchJSON(t, env)

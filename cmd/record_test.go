@@ -11,9 +11,9 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// A store that says that it leads Regions, which PD lists elsewhere, was removed and is back, and
-// what is written there is lost. Others say so as well: one whose leaders a new PD leader does not
-// know yet, and one that the others do not reach, for 40 seconds.
+// A store that claims to lead Regions that PD lists elsewhere was removed and has returned; writes to it
+// are lost. Two other stores make the same claim: one whose leaders a new PD leader has not seen yet, and
+// a partitioned one, for 40 seconds.
 func TestReturnedStoreIsToldFromOthers(t *testing.T) {
 	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w,
@@ -59,8 +59,8 @@ func TestReturnedStoreIsToldFromOthers(t *testing.T) {
 	}
 }
 
-// After an unsafe recovery the lost machines are set up anew. What answers at the old address is a
-// new store, and fencing the old one there would stop it.
+// After an unsafe recovery, the lost machines are redeployed. The old address then belongs to a new store,
+// which fencing the old store would stop.
 func TestNewStoreAtTheAddressOfARemovedOne(t *testing.T) {
 	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w,

@@ -63,7 +63,7 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of tune apply":     reflect.TypeFor[change.Plan](),
 }
 
-// schemaOptions name the types that are printed as text and are none in Go.
+// schemaOptions override the schemas of types whose JSON form differs from their Go type.
 var schemaOptions = &jsonschema.ForOptions{TypeSchemas: map[reflect.Type]*jsonschema.Schema{
 	reflect.TypeFor[advice.Advice]():   {Type: "string"},
 	reflect.TypeFor[job.Phase]():       {Type: "string"},
@@ -198,8 +198,7 @@ func addComments(comments map[string]string, pkg string, spec *ast.TypeSpec) {
 	}
 }
 
-// schemas are closed: a field that no type has is a mistake here, while a reader
-// must tolerate it.
+// schemas reject unknown fields. Consumers must tolerate those, but in a test they indicate a bug.
 var schemas = sync.OnceValues(func() (map[string]*jsonschema.Resolved, error) {
 	all := make(map[string]*jsonschema.Resolved)
 	for name, of := range jsonTypes {
@@ -252,7 +251,7 @@ func checkJSON(args []string, document []byte) error {
 	return nil
 }
 
-// verbOf is the command of a command line, as in "tune apply".
+// verbOf returns the command name in a command line, such as "tune apply".
 func verbOf(args []string) string {
 	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinJQArgs(args))
 	if err != nil {
@@ -272,8 +271,8 @@ func watchJSON(t testing.TB, env *Env) {
 	}
 }
 
-// scriptMain is the program in scripts. It ends with 99, which no script wants,
-// after a document that does not fit its type.
+// scriptMain is ebb's entry point in scripts. It exits with 99, which no script expects, if a JSON
+// document violates its schema.
 func scriptMain(args []string) int {
 	env := systemEnv(ui.System())
 	var wrong atomic.Bool
@@ -294,7 +293,7 @@ func scriptMain(args []string) int {
 	return exitAsDocumented(args, code)
 }
 
-// Readers that go through a list or a map need not look for null.
+// Lists and maps are never null, so consumers can iterate without a check.
 func TestListsAreNeverNull(t *testing.T) {
 	data, err := jsonv2.Marshal([]any{[]int(nil), map[string]int(nil)}, stdoutJSONOptions)
 	if string(data) != "[[],{}]" {

@@ -8,7 +8,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// A line that names a part of a cluster names all of it.
+// A line that selects a cluster with any flag inherits none of the shell's cluster flags.
 func TestUsualCluster(t *testing.T) {
 	in := func(variable string, cluster session.Options) *Env {
 		streams := ui.Test("")
@@ -41,8 +41,8 @@ func TestUsualCluster(t *testing.T) {
 	}
 }
 
-// A line runs as it was meant or not at all: each of these would change the cluster if ebb left out
-// what it does not understand, or read it as something else.
+// The shell rejects a line that it cannot parse fully. Each of these lines would change the cluster if a
+// part were ignored or misread.
 func TestShellRunsNoLineThatIsWrong(t *testing.T) {
 	for line, want := range map[string]string{
 		`prune --yes "--keep-data`:      "[] not run: Unterminated double-quoted string",

@@ -14,8 +14,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// While PD's leader changes every few seconds, none of them has the heartbeats of the stores.
-// Every command waited for them for ever, and said nothing.
+// If the PD leader changes every few seconds, no leader receives all store heartbeats. Commands must not
+// wait for them silently and forever.
 func TestLeaderOfPDChangesAgainAndAgain(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)

@@ -16,8 +16,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// nightPD is a cluster at a bad moment: two stores leave, one of them slowly, one
-// is silent, one waits for prune, and the labels are Chinese.
+// nightPD returns a cluster with two draining stores (one slow), a silent store, a store that awaits
+// pruning, and Chinese labels.
 func nightPD(t *testing.T) *pdtest.PD {
 	t.Helper()
 	pd := pdtest.New(t, pdtest.V8_5)
@@ -72,8 +72,8 @@ pd_servers:
   - {host: 10.0.1.1}
 `
 
-// fleeting is what differs from run to run, and what stands for it; both are
-// equally wide, for the sake of the columns.
+// fleeting lists output that varies between runs, with replacements of equal width to keep columns
+// aligned.
 var fleeting = []struct {
 	what *regexp.Regexp
 	as   string
@@ -96,8 +96,8 @@ func steady(text string) []byte {
 	return []byte(strings.ReplaceAll(text, "\x1b", "␛") + "\n")
 }
 
-// checkWidth: a line that is as wide as the terminal is the widest that does not
-// wrap. Commands do not break: they are to be copied.
+// checkWidth fails if a line is wider than the terminal. Commands are exempt, because they must be
+// copyable.
 func checkWidth(t *testing.T, written string, width int) {
 	t.Helper()
 
@@ -108,7 +108,7 @@ func checkWidth(t *testing.T, written string, width int) {
 	}
 }
 
-// TestDisplayOnATerminal is what an operator sees at each width.
+// TestDisplayOnATerminal compares the output at each width with a golden file.
 func TestDisplayOnATerminal(t *testing.T) {
 	t.Parallel()
 
@@ -138,13 +138,12 @@ func (m *terminal) picture() string {
 	return strings.TrimSuffix(withoutCursor(text), "\n")
 }
 
-// withoutCursor returns what a terminal got, without what moves the cursor or erases.
+// withoutCursor strips the escape sequences that move the cursor or erase.
 func withoutCursor(text string) string {
 	return regexp.MustCompile("\r|\x1b(\\[[0-9?]*[A-Zhl]|[78])").ReplaceAllString(text, "")
 }
 
-// The live picture of watch is laid out anew for another size of the window. A key that is pressed
-// in impatience does not move it.
+// watch redraws its table when the window is resized. A key press does not displace the table.
 func TestWatchOnATerminal(t *testing.T) {
 	t.Parallel()
 

@@ -18,7 +18,7 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// tablesPD is a cluster in which every verb has something to list.
+// tablesPD returns a cluster in which every command has something to list.
 func tablesPD(t *testing.T) *pdtest.PD {
 	t.Helper()
 	pd := nightPD(t)
@@ -67,8 +67,7 @@ var tableRuns = map[string]string{
 	"force-remove":        "force-remove -u $PD -N 3 --dry-run",
 }
 
-// newTableEnv is a program that has run before: the record has two operations, and values
-// that are still to be restored.
+// newTableEnv returns an environment whose state storage has two operations and pending undo records.
 func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStreams) {
 	t.Helper()
 	streams := ui.Test("")
@@ -91,7 +90,7 @@ func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStream
 	return env, streams
 }
 
-// TestTables keeps what every verb prints on a terminal of 80 and of 200 columns.
+// TestTables compares every command's output at 80 and 200 columns with golden files.
 func TestTables(t *testing.T) {
 	t.Parallel()
 	pd := tablesPD(t)
@@ -130,7 +129,7 @@ func TestTables(t *testing.T) {
 	}
 }
 
-// withoutPaths: the place of a temporary directory is as long as it likes.
+// withoutPaths replaces the temporary directory, whose length varies.
 func withoutPaths(text []byte, home string) []byte {
 	return []byte(strings.ReplaceAll(string(text), home+"/", ""))
 }

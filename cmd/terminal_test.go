@@ -105,7 +105,7 @@ func (m *terminal) press(prompt, keys string) {
 	m.master.WriteString(keys)
 }
 
-// talk takes turns: it waits for a text behind the one before, and types keys.
+// talk takes pairs of a text to wait for and the keys to type then.
 func (m *terminal) talk(turns ...string) {
 	m.t.Helper()
 
@@ -136,21 +136,20 @@ func (m *terminal) mode() *term.State {
 	return state
 }
 
-// untouched is the mode of a terminal on which nothing has run.
+// untouched returns the initial mode of a terminal.
 func untouched(t *testing.T) *term.State {
 	_, tty := openTerminal(t, 120, 40)
 	return (&terminal{tty: tty}).mode()
 }
 
-// Keys, and what a terminal puts around pasted text.
+// Keys, and the escape sequences of bracketed paste.
 const (
 	ctrlC, ctrlD, ctrlR = "\x03", "\x04", "\x12"
 	arrowUp             = "\x1b[A"
 	paste, pasted       = "\x1b[200~", "\x1b[201~"
 )
 
-// TestDialogues has what ebb shows at a terminal, and what the operator types then. PD is changed only
-// where the table says so.
+// TestDialogues plays terminal dialogues and checks that PD is changed only where the table expects it.
 func TestDialogues(t *testing.T) {
 	t.Parallel()
 
@@ -254,7 +253,7 @@ func TestDialogues(t *testing.T) {
 	}
 }
 
-// Only the number of the peers removes them: a yes does not, nor does another number.
+// The user confirms by typing the number of peers. Neither "yes" nor another number is accepted.
 func TestOrphansPrompt(t *testing.T) {
 	t.Parallel()
 
@@ -291,11 +290,11 @@ func TestShellTerminated(t *testing.T) {
 	m.end(ExitInterrupted, untouched(t))
 }
 
-// A command that does not heed the first interrupt is ended by the second, and the shell with it.
+// If a command ignores the first interrupt, the second one terminates it and the shell.
 func TestShellSecondInterrupt(t *testing.T) {
 	t.Parallel()
 
-	// Tests in the background of a script ignore interrupts, and what they start would inherit that.
+	// A test that runs in the background ignores SIGINT, and its children would inherit that.
 	_, stop := signal.NotifyContext(t.Context(), syscall.SIGINT)
 	defer stop()
 

@@ -11,7 +11,7 @@ import (
 	"ebb/internal/ui"
 )
 
-// What a topic says to run, or to give, exists.
+// The commands and flags that help topics mention exist.
 func TestTopicsNameWhatExists(t *testing.T) {
 	root := newRoot(systemEnv(ui.Test("").Streams))
 	flags := map[string]bool{"--help": true}
@@ -49,7 +49,7 @@ func TestTopicsNameWhatExists(t *testing.T) {
 	}
 }
 
-// A variable that the program looks at is no secret.
+// The environment topic documents every variable that ebb reads.
 func TestEnvironmentTopic(t *testing.T) {
 	text, err := topicFiles.ReadFile("topics/environment.txt")
 	if err != nil {

@@ -15,8 +15,7 @@ import (
 	"ebb/pdclient"
 )
 
-// Whatever is wrong with a command line is a usage error with a hint, found
-// before anything is read.
+// An invalid command line is a usage error with a hint, reported before any request.
 func TestWrongCommandLines(t *testing.T) {
 	t.Parallel()
 
@@ -55,9 +54,8 @@ func wantUsageError(t *testing.T, args []string, says string) {
 	}
 }
 
-// A value that is empty, below 0 or beyond all measure is a usage error in every
-// flag of every command, before PD is asked; 0 and the empty value are good only
-// where the help says what they mean.
+// An empty, negative or huge value of any flag is a usage error, reported before any PD request. Zero and
+// the empty string are valid only if the help documents them.
 func TestAbsurdValues(t *testing.T) {
 	t.Parallel()
 

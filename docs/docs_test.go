@@ -1,5 +1,4 @@
-// Package docs checks the documents: their links lead somewhere, and a Chinese
-// page shows the same commands as the English one.
+// Package docs checks that links resolve and that Chinese pages show the same commands as English ones.
 package docs
 
 import (
@@ -71,7 +70,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// anchors are what GitHub makes of headings.
+// anchors returns the anchors that GitHub generates for the headings.
 func anchors(text string) []string {
 	var list []string
 	for _, m := range heading.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
@@ -127,7 +126,7 @@ func commands(text string) []string {
 	return lines
 }
 
-// TestManPages looks at a man page on a terminal of 80 columns.
+// TestManPages renders a man page at 80 columns.
 func TestManPages(t *testing.T) {
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "../.ci/man", dir).CombinedOutput(); err != nil {
