@@ -25,10 +25,10 @@ import (
 	"ebb/playground/store"
 )
 
-// verbs are the words of a script, beside those of testscript. A line that ends in | 'JQ' also
-// needs the jq program to be true of what was printed; ebb then prints JSON.
+// verbs returns the script commands in addition to those of testscript. If a line ends in | 'JQ', ebb
+// prints JSON and the jq program must be true for the output.
 //
-// TiKV store 4 is on the host $NET.14, which is called tikv-4. TiFlash stores have the next ids.
+// TiKV store 4 is on the host $NET.14, which is called tikv-4. TiFlash stores have the next IDs.
 func verbs() map[string]func(*bench, ...string) {
 	return map[string]func(*bench, ...string){
 		// The playground.
@@ -36,55 +36,55 @@ func verbs() map[string]func(*bench, ...string) {
 		"fault":     (*bench).fault,     // as ebb playground fault
 		"truth":     (*bench).truth,     // as ebb playground status
 		"add-store": (*bench).addStore,  // [KEY=VALUE...]: one more, with these labels
-		"tiup":      (*bench).tiup,      // NAME: let tiup know the cluster
-		"elsewhere": (*bench).elsewhere, // go on at another machine
+		"tiup":      (*bench).tiup,      // NAME: register the cluster with tiup
+		"elsewhere": (*bench).elsewhere, // continue from another control machine
 
 		// Programs.
-		"ebb":       (*bench).ebb,       // ARGS: it ends with 0
+		"ebb":       (*bench).ebb,       // ARGS: expect exit code 0
 		"exitcode":  (*bench).exitcode,  // N PROGRAM ARGS, or N wait
 		"start":     (*bench).start,     // PROGRAM ARGS in the background
-		"printed":   (*bench).printed,   // TEXT: wait until that program has
+		"printed":   (*bench).printed,   // TEXT: wait until the background program prints it
 		"interrupt": (*bench).interrupt, // as Ctrl-C
-		"kill-9":    (*bench).kill,      // and wait for its end
+		"kill-9":    (*bench).kill,      // kill it and wait for it to exit
 		"installed": (*bench).installed, // ebb playground can be run
 
-		// What was printed last.
+		// Assertions on the last output.
 		"says":       (*bench).says,       // TEXT...
 		"json":       (*bench).json,       // JQ is true of it
 		"let":        (*bench).let,        // NAME VERB ... | JQ: set a variable
-		"eventually": (*bench).eventually, // VERB ...: try until it holds
+		"eventually": (*bench).eventually, // VERB ...: retry until it succeeds
 
-		// PD, past ebb.
+		// Direct access to PD.
 		"pd":               (*bench).request,         // METHOD PATH [JSON]: PD accepts it
 		"pd-ctl":           (*bench).pdctl,           // ARGS
-		"state":            (*bench).state,           // STATE STORE...: PD says so; "none" for no record
+		"state":            (*bench).state,           // STATE STORE...: expect it in PD; "none" for no record
 		"leave":            (*bench).leave,           // STORE...: set them Offline
 		"silent":           (*bench).silent,          // STORE...: wait until they count as silent
 		"limit":            (*bench).limit,           // RATE: add-peer of all stores
-		"halt":             (*bench).halt,            // let the Regions stay where they are
+		"halt":             (*bench).halt,            // stop moving Regions
 		"pace":             (*bench).pace,            // STORE: print how many Regions leave it in 5 s
 		"tiflash-replicas": (*bench).tiflashReplicas, // COUNT, as ALTER TABLE
 		"new-pd":           (*bench).newPD,           // PORT: start PD there, with the data that it has
 		"before-pd-9":      (*bench).beforePD9,       // skip the rest with a later PD
 
 		// Diagnosis.
-		"diagnose": (*bench).diagnose, // ARGS: whatever it finds
-		"cause":    (*bench).cause,    // ID [RESULT] [+ID...] [-N STORES]: wait until it is named
-		"obey":     (*bench).obey,     // [WAY]: do what that cause recommends
+		"diagnose": (*bench).diagnose, // ARGS: accept any result
+		"cause":    (*bench).cause,    // ID [RESULT] [+ID...] [-N STORES]: wait until it is reported
+		"obey":     (*bench).obey,     // [WAY]: apply the remediation of that cause
 
-		// What became of the cluster. The last four compare with what was remembered.
+		// The state of the cluster. The last four compare it with the state that remember saved.
 		"retire":    (*bench).retire,    // STORE...: scale them in with ebb
 		"emptied":   (*bench).emptied,   // STORE...: they hold nothing, and all Regions are whole
 		"remember":  (*bench).remember,  // PD's settings and stores, the topology and all disks
 		"unchanged": (*bench).unchanged, // [PART...]: all of that, or pd, topology or disks
-		"changed":   (*bench).changed,   // REGEXP: no other file on a host has
+		"changed":   (*bench).changed,   // REGEXP: only matching files on the hosts have changed
 		"deleted":   (*bench).deleted,   // STORE... or REGEXP: exactly their files are gone
 		"pruned":    (*bench).pruned,    // STORE...: deleted, and cut out of the topology
 	}
 }
 
-// bench is a playground, and a machine from which ebb is used on it. It is used by one
-// goroutine. Its methods fail by panic: see want.
+// bench is a playground and a control machine that runs ebb against it. It is not safe for concurrent use.
+// Its methods fail by panicking; see want.
 type bench struct {
 	*local.Playground // nil before play
 
@@ -95,7 +95,7 @@ type bench struct {
 	env      []string
 	cleanups []func()
 
-	last  *process // its output is what says and json look at
+	last  *process // the commands says and json check its output
 	job   *process // in the background
 	value any      // of the last jq program
 
@@ -118,7 +118,7 @@ func (b *bench) close() {
 	}
 }
 
-// do carries out one line of a script.
+// do runs one line of a script.
 func (b *bench) do(words ...string) {
 	at := slices.Index(words, "|")
 	if at < 0 || words[0] == "eventually" || words[0] == "let" {
@@ -146,10 +146,10 @@ func (b *bench) set(name string, value any) {
 	b.env = append(b.env, fmt.Sprint(name, "=", value))
 }
 
-// noBrake is a store limit that is never felt.
+// noBrake is a store limit that is high enough never to throttle.
 const noBrake = "100000"
 
-// usual are the flags of a playground unless a test gives others.
+// usual are the default flags of a playground.
 const usual = "--hosts=false --tiflash 0 --zones 0 --regions 60 --speed 4 --store-limit " + noBrake
 
 func (b *bench) play(args ...string) {
@@ -172,8 +172,8 @@ func (b *bench) play(args ...string) {
 	b.Playground = sure(local.Start(ctx, cfg))
 	b.cleanups = append(b.cleanups, func() { b.Close() })
 
-	// PD's evict-leader cuts operators short that then leave a learner behind each, to be removed
-	// at this pace. Each store gets its own limits: PD's default is one for this whole process.
+	// evict-leader cancels operators, each of which leaves a learner that is removed at this rate. Limits
+	// are set per store, because PD's default is global to this process.
 	removePeer := "15"
 	if fmt.Sprint(cfg.StoreLimit) == noBrake {
 		removePeer = noBrake
@@ -204,7 +204,7 @@ func (b *bench) fault(args ...string) {
 
 func (b *bench) truth(...string) { b.print(string(sure(json.Marshal(b.Truth(context.Background()))))) }
 
-// store returns what a store holds at this moment, whatever PD believes.
+// store returns the actual state of a store, which may differ from PD's view.
 func (b *bench) store(id string) store.StoreState {
 	return sure(b.Fleet.Store(sure(strconv.ParseUint(id, 10, 64))))
 }
@@ -245,7 +245,7 @@ func (b *bench) installed(...string) {
 	b.cleanups = append(b.cleanups, func() { b.launch("ebb", "playground", "stop", "--all").wait() })
 }
 
-// process is a run of a program, which may not have ended.
+// process is a program that is running or has exited.
 type process struct {
 	cmd       *exec.Cmd
 	ended     chan struct{}
@@ -275,7 +275,7 @@ func (o *output) String() string {
 
 func (p *process) String() string { return p.out.String() + p.errs.String() }
 
-// over reports whether the program has ended.
+// over reports whether the program has exited.
 func (p *process) over() bool {
 	select {
 	case <-p.ended:
@@ -296,7 +296,7 @@ func (p *process) wait() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// launch starts a program, which ends with the test at the latest.
+// launch starts a program, which is killed when the test ends.
 func (b *bench) launch(args ...string) *process {
 	p := &process{cmd: exec.Command("env", args...), ended: make(chan struct{})}
 	p.cmd.Dir, p.cmd.Env = b.dir, b.env
@@ -314,12 +314,12 @@ func (b *bench) launch(args ...string) *process {
 	return p
 }
 
-// print makes a text that which was printed last.
+// print sets the last output.
 func (b *bench) print(text string) { b.last = &process{out: output{text: []byte(text)}} }
 
 func (b *bench) ebb(args ...string) { b.exitcode(append([]string{"0", "ebb"}, args...)...) }
 
-// exitcode takes several codes with commas between.
+// exitcode accepts a comma-separated list of codes.
 func (b *bench) exitcode(args ...string) {
 	if args[1] == "wait" {
 		b.last = b.job
@@ -352,7 +352,7 @@ func (b *bench) kill(...string) {
 	b.job.wait()
 }
 
-// says looks at both streams, wherever lines were broken.
+// says expects the texts on stdout or stderr, ignoring line breaks.
 func (b *bench) says(texts ...string) {
 	said := strings.Join(strings.Fields(b.last.String()), " ")
 	for _, text := range texts {
@@ -360,7 +360,7 @@ func (b *bench) says(texts ...string) {
 	}
 }
 
-// definitions are known to all jq programs.
+// definitions are available to all jq programs.
 const definitions = `
 	def cause($id): first(.causes[] | select(.id == $id)) // null;
 	def refused($check): any(.. | objects; .name == $check and .result == "problem");
@@ -368,7 +368,7 @@ const definitions = `
 	def store($id): .stores[] | select(.id == $id);
 `
 
-// query returns the first result of a jq program. Several JSON values are one list for it.
+// query returns the first result of a jq program. Multiple JSON values are passed to it as one array.
 func query(program, text string) any {
 	var values []any
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// diagnosis is what ebb diagnose says, by the names that scripts rely on.
+// diagnosis is the JSON output of ebb diagnose, with the field names that scripts rely on.
 type diagnosis struct {
 	Result   string
 	Headline string
@@ -33,8 +33,8 @@ func (b *bench) diagnosis(args ...string) (d diagnosis) {
 
 func (b *bench) diagnose(args ...string) { b.diagnosis(args...) }
 
-// cause looks until a cause is named with a result, which is a pattern. Without one it has to be
-// the first problem. Until then, and with it, no other problem may be named but those with a plus.
+// cause polls until diagnose reports a cause whose result matches a pattern. Without a pattern, the cause
+// must be the first problem. No other problem may be reported meanwhile, except those prefixed with "+".
 func (b *bench) cause(args ...string) {
 	id, result := args[0], "problem"
 	also := []string{"D37"} // stores with a fast clock miss a dead one before PD does
@@ -66,8 +66,8 @@ func (b *bench) cause(args ...string) {
 	})
 }
 
-// obey does what the cause recommends. Of several ways it takes as many as are needed, from the
-// first one or that with a number. It fails unless something of that can be done by a program.
+// obey applies the remediation of the last cause. It applies as many alternatives as required, starting
+// from the first or the given one, and fails if none can be automated.
 func (b *bench) obey(args ...string) {
 	first := sure(strconv.Atoi(append(args, "1")[0])) - 1
 
@@ -82,7 +82,7 @@ func (b *bench) obey(args ...string) {
 		way, _, _ := strings.Cut(ways[(first+i)%len(ways)], ". Their names: ")
 
 		for action := range strings.SplitSeq(way, "; ") {
-			// "if it is not being restarted: pd-ctl ..." says when, then what.
+			// An action can have a condition, as in "if it is not being restarted: pd-ctl ...".
 			parts := strings.Split(action, ": ")
 			action, _, _ = strings.Cut(parts[len(parts)-1], ", and likewise")
 			done = b.perform(action) || done
@@ -97,7 +97,7 @@ var (
 	storeToAdd = regexp.MustCompile(`^add a (TiKV|TiFlash) store(?: with (.*))?$`)
 )
 
-// perform reports whether an action is something that can be done.
+// perform runs an action and reports whether it can be automated.
 func (b *bench) perform(action string) bool {
 	words := strings.Fields(action)
 	names, _, _ := strings.Cut(action, " (") // "start store 1 (10.0.1.1:20160)", "start stores 1 and 3"
@@ -109,7 +109,7 @@ func (b *bench) perform(action string) bool {
 			action += " --yes"
 		}
 
-		b.line("exitcode 0,3 %s", action) // what only looks may say no
+		b.line("exitcode 0,3 %s", action) // a read-only command may exit with 3
 	case "pd-ctl":
 		b.pdctl(words[1:]...)
 	case "curl":
@@ -133,11 +133,11 @@ func (b *bench) perform(action string) bool {
 
 func isComma(r rune) bool { return r == ',' || r == ' ' }
 
-// The store limits were nearly 0 and are raised again, but no Region leaves the store: PD goes on
-// with the old limits. ebb moves some Regions by hand, and PD moves the others.
+// After store limits are raised from nearly 0, PD keeps using the old limits and moves no Region. ebb
+// creates some operators itself, and PD then moves the other Regions.
 //
-// This is no script so that it begins early: until five minutes after the start of PD, ebb can
-// take its silence for a slow beginning.
+// This is a Go test so that it starts early: for five minutes after PD starts, ebb may attribute the stall
+// to PD's startup.
 func TestRaisedLimitsAreFelt(t *testing.T) {
 	journey(t, "--regions 120", func(b *bench) {
 		b.limit("0.0001")

@@ -12,17 +12,17 @@ import (
 	"time"
 )
 
-// unrest is what happens to every cluster: stores restart, PD elects leaders, clients come and go.
+// unrest generates the normal disturbances of a cluster: store restarts, PD elections and changing load.
 type unrest struct {
 	*bench
 	t *testing.T
 
 	mu   sync.Mutex
-	away map[uint64]time.Time // since when a store runs again; zero while it does not
+	away map[uint64]time.Time // when a store came back; zero while it is down
 
 }
 
-// lingers is how long PD can still show that a store was away, or slow.
+// lingers is how long PD may still show a recovered store as down or slow.
 const lingers = 15 * time.Second
 
 func (u *unrest) run(ctx context.Context) {
@@ -39,7 +39,7 @@ func (u *unrest) run(ctx context.Context) {
 	}
 }
 
-// restart takes a store away for up to 40 seconds, as a large TiKV needs to start.
+// restart stops a store for up to 40 seconds, the startup time of a large TiKV.
 func (u *unrest) restart(ctx context.Context) {
 	s := u.Fleet.Stores()[rand.IntN(4)]
 	u.note(s.ID, time.Time{})
@@ -72,7 +72,7 @@ func (u *unrest) note(id uint64, back time.Time) {
 	u.away[id] = back
 }
 
-// wasAway reports whether a store was away when ebb began to look, or shortly before.
+// wasAway reports whether a store was down when the diagnosis started, or shortly before.
 func (u *unrest) wasAway(id uint64, began time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -82,8 +82,8 @@ func (u *unrest) wasAway(id uint64, began time.Time) bool {
 	return restarted && (back.IsZero() || began.Sub(back) < lingers)
 }
 
-// isTrue reports whether a cause is there: a store is away that is said to be silent, or slow that
-// is said to be slow.
+// isTrue reports whether a cause is real: the store that it calls silent is down, or the one that it calls
+// slow is slow.
 func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 	return len(c.Stores) > 0 && !slices.ContainsFunc(c.Stores, func(id uint64) bool {
 		switch c.ID {
@@ -97,9 +97,8 @@ func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 	})
 }
 
-// Nothing is wrong with a cluster whose stores restart one by one, whose PD elects leaders, and
-// whose clients sometimes ask for more than it can do. Whoever is called out of bed for that
-// switches the alarm off. EBB_SOAK is how long to look, such as 1h.
+// Rolling restarts, PD elections and temporary overload are not problems. Users disable an alert that
+// fires for them. EBB_SOAK is the duration of the test, such as 1h.
 func TestNoFalseAlarm(t *testing.T) {
 	long := sure(time.ParseDuration(cmp.Or(os.Getenv("EBB_SOAK"), "3m")))
 

@@ -1,10 +1,9 @@
-// Package e2e runs the built ebb program against a real PD with simulated
-// stores, and believes none of the three: what ebb says is compared with what PD
-// says over HTTP, and that with what the stores truly hold.
+// Package e2e runs the ebb binary against a real PD with simulated stores. It compares ebb's output with
+// PD's HTTP API, and that with the actual state of the stores.
 //
-// Most tests are scripts in testdata; their words are listed in bench_test.go. Most of the time
-// is PD's own: it makes drained stores Tombstone every ten seconds and calls one Disconnected
-// after twenty. So the tests run side by side, each with a playground of its own.
+// Most tests are scripts in testdata; bench_test.go lists their commands. They mostly wait for PD, which
+// sets drained stores to Tombstone every 10 seconds and marks a store Disconnected after 20. The tests
+// therefore run concurrently, each with its own playground.
 package e2e
 
 import (
@@ -22,11 +21,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// short is what -short runs unless -run says otherwise: journeys that wait for no silent store.
+// short is the default of -run under -short: the scripts that do not wait for a silent store.
 const short = "^TestScripts$/^(scalein_journey|cancel_half_way|check_loss|prune_exactly|pd_restore|playground_usage)$"
 
-// sideBySide is how many tests run at once unless -parallel says otherwise. A
-// playground at rest takes a few percent of a core.
+// sideBySide is the default of -parallel. An idle playground uses a few percent of a core.
 const sideBySide = "8"
 
 var (
@@ -107,7 +105,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// journey runs a test that is written in Go beside the others, on a playground with these flags.
+// journey runs a Go test in parallel with the others, on a playground with the given flags.
 func journey(t *testing.T, flags string, test func(*bench)) {
 	t.Helper()
 	t.Parallel()
@@ -124,7 +122,8 @@ func journey(t *testing.T, flags string, test func(*bench)) {
 	}
 }
 
-// eachSeed runs a subtest for each seed of a range such as 1-200, or of that in a variable.
+// eachSeed runs a subtest for each seed of a range such as 1-200. The environment variable overrides the
+// default range.
 func eachSeed(t *testing.T, variable, usual string, test func(*testing.T, uint64)) {
 	t.Parallel()
 
@@ -136,7 +135,7 @@ func eachSeed(t *testing.T, variable, usual string, test func(*testing.T, uint64
 	}
 }
 
-// failure is what a verb panics with when it fails, so that verbs can be tried again.
+// failure is the panic value of a failed script command, which lets callers retry the command.
 type failure struct{ error }
 
 func want(ok bool, format string, args ...any) {
@@ -168,8 +167,7 @@ func try(do func()) (err error) {
 	return nil
 }
 
-// eventually bounds every wait for something that has to come. It is no measure
-// of speed: a test that waits this long is a test that fails.
+// eventually is the timeout of every wait for an expected event. Only a failing test waits this long.
 const eventually = 4 * time.Minute
 
 // await polls until ok.

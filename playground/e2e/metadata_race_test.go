@@ -80,7 +80,7 @@ func startNewPD(t *testing.T) *newPD {
 	return p
 }
 
-// restore begins to restore a backup, from a machine of its own.
+// restore starts restoring a backup from a separate control machine.
 func (p *newPD) restore(backup int) *exec.Cmd {
 	cmd := exec.Command(program, "pd", "restore", "-u", p.Endpoints()[0], "--backup", p.backups[backup],
 		"--cluster-id", strconv.Itoa(lostCluster), "--yes")
@@ -88,8 +88,7 @@ func (p *newPD) restore(backup int) *exec.Cmd {
 	return cmd
 }
 
-// wantOnly fails unless PD has all of one backup and nothing of the other, and makes it new
-// again.
+// wantOnly fails unless PD has all keys of one backup and none of the other. It then resets PD.
 func (p *newPD) wantOnly(backup int) {
 	p.t.Helper()
 
@@ -113,8 +112,7 @@ func (p *newPD) wantOnly(backup int) {
 	}
 }
 
-// Two people restore different backups into the same new PD at once. One of them succeeds,
-// and the other one is refused.
+// Of two concurrent restores of different backups into one PD, one succeeds and the other is refused.
 func TestMetadataTwoRestores(t *testing.T) {
 	p := startNewPD(t)
 	for round := range 3 {
@@ -140,7 +138,7 @@ func TestMetadataTwoRestores(t *testing.T) {
 	}
 }
 
-// A restore is killed at any moment. Whoever comes next restores another backup.
+// A restore is killed at an arbitrary point, and the next restore uses another backup.
 func TestMetadataRestoreKilled(t *testing.T) {
 	p := startNewPD(t)
 	for range 8 {

@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// patrol is how often PD looks for Regions to move, by the clock of these tests.
+// patrol is the interval of PD's Region patrol, in simulated time.
 const patrol = time.Second / 5
 
 func (w *world) checker(t *testing.T) *realChecker {
@@ -61,7 +61,7 @@ func (w *world) peersOn(ids ...cluster.StoreID) (n int) {
 	return n
 }
 
-// drainer is PD at work on a world, under the add-peer limits of its stores.
+// drainer simulates PD draining stores of a world under the add-peer limits.
 type drainer struct {
 	*world
 	pd        *realChecker
@@ -69,9 +69,9 @@ type drainer struct {
 	operators map[cluster.RegionID]int
 
 	now  time.Duration
-	took time.Duration // when a peer left the leaver last
+	took time.Duration // when the last peer left the leaving store
 	stay int           // peers on all Offline stores
-	// waited is set if PD could go on only after it had given up a silent store.
+	// waited is set if PD had to wait until a silent store counted as down.
 	waited bool
 }
 
@@ -95,7 +95,7 @@ func (w *world) drain(t *testing.T) *drainer {
 	offline := cluster.StoreIDs(cluster.StoresThat(w.snap.Stores, (*cluster.Store).Leaving))
 	d.stay = w.peersOn(offline...)
 
-	// Buckets only fill while nothing moves, so PD need not look again until one more is open.
+	// While nothing moves, buckets only fill, so PD need not patrol until another one opens.
 	for inVain := -1; d.stay > 0 && d.now < 2*time.Hour; d.now += patrol {
 		open := d.fill()
 
@@ -113,7 +113,7 @@ func (w *world) drain(t *testing.T) *drainer {
 	return d
 }
 
-// fill lets the time of one patrol pass, and returns how many stores can take a Region.
+// fill advances the clock by one patrol and returns how many stores can accept a Region.
 func (d *drainer) fill() (open int) {
 	for _, b := range d.buckets {
 		b.tokens = min(b.tokens+b.perSecond*patrol.Seconds(), max(b.perSecond, regionCost))
@@ -126,9 +126,9 @@ func (d *drainer) fill() (open int) {
 	return open
 }
 
-// patrol has PD look at each Region, and reports whether it changed any.
+// patrol runs PD's checker on each Region and reports whether any changed.
 func (d *drainer) patrol() (changed bool) {
-	held := make(map[string]bool) // Regions that lie alike are held alike
+	held := make(map[string]bool) // Regions with the same placement are blocked alike
 
 	for i := range d.regions {
 		r := &d.regions[i]
@@ -144,7 +144,7 @@ func (d *drainer) patrol() (changed bool) {
 	return changed
 }
 
-// operate carries out PD's operator for a Region, if there is one and the limits let it pass.
+// operate executes PD's operator for a Region, if there is one and the limits allow it.
 func (d *drainer) operate(r *cluster.Region) bool {
 	region := pdRegion(r)
 	ops := d.pd.checker.CheckRegion(region)
@@ -213,13 +213,13 @@ func storesOf(r *cluster.Region) (ids []cluster.StoreID) {
 	return ids
 }
 
-// regionCost is what a Region of normal size takes from a limit. PD gives a store a Region
-// only while that much is left, also a small one.
+// regionCost is the number of tokens that a normal-sized Region takes from a limit. PD requires that many
+// tokens to be available even for a small Region.
 const regionCost = 1000
 
-// bucket is PD's add-peer limit by the clock of these tests. A rate of 0 is no limit.
+// bucket is PD's add-peer limit in simulated time. A rate of 0 means unlimited.
 type bucket struct {
-	storelimit.StoreLimit // nil: the checker only asks
+	storelimit.StoreLimit // nil: the checker only queries availability
 
 	perSecond, tokens float64
 }

@@ -20,10 +20,10 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// TestForecast has PD's own checker take a store out of random clusters. What ebb calls safe
-// ends, in the time that it says, and what it refuses does not.
+// TestForecast drains a store of random clusters with PD's own checker. A scale-in that ebb calls safe
+// must complete in the estimated time, and one that it refuses must not complete.
 //
-// EBB_FORECASTS is the number of clusters. Each is a subtest with its seed as the name.
+// EBB_FORECASTS is the number of clusters. Each is a subtest named after its seed.
 func TestForecast(t *testing.T) {
 	clusters := 200
 	if n, err := strconv.Atoi(os.Getenv("EBB_FORECASTS")); err == nil {
@@ -52,7 +52,7 @@ const (
 	refusedAndStuck = "refused, and stuck"
 )
 
-// tryForecast asks ebb about a scale-in, has PD try it, and returns how the two compare.
+// tryForecast compares ebb's forecast of a scale-in with PD's behavior and returns the outcome.
 func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	w := randomWorld(t, seed)
 	report := w.diagnose(t)
@@ -94,8 +94,8 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	return safeAndDone
 }
 
-// wantAbout fails unless PD took what ebb said, within a factor of 1.25. start allows for the
-// time until the limits let the first Regions pass.
+// wantAbout fails unless PD's duration is within a factor of 1.25 of the estimate. start allows for the
+// delay until the limits admit the first Regions.
 func wantAbout(t *testing.T, said, took, start time.Duration) {
 	t.Helper()
 
@@ -159,7 +159,7 @@ func TestTimeAgreesWithPD(t *testing.T) {
 	}
 }
 
-// diagnose is what ebb finds before the store begins to leave.
+// diagnose returns ebb's findings before the scale-in starts.
 func (w *world) diagnose(t *testing.T) *diagnose.Report {
 	w.snap.Members = &cluster.Members{Leader: cluster.Member{Name: "pd-1"}}
 	question := diagnose.CollectOptions{Stores: []cluster.StoreID{w.leaver}, Before: true}
@@ -172,14 +172,15 @@ func (w *world) diagnose(t *testing.T) *diagnose.Report {
 	return diagnose.Run(ev)
 }
 
-// worldPD answers what ebb asks about a world before a scale-in.
+// worldPD serves the PD requests that ebb makes about a world before a scale-in.
 type worldPD struct {
 	diagnose.Reader
 	w  *world
 	pd *realChecker
 }
 
-// Operators are those for stores that stay: under some policies PD finds no end.
+// Operators returns the operators for the remaining stores. Under some policies, PD creates them
+// endlessly.
 func (p worldPD) Operators(context.Context) (running []cluster.Operator, _ error) {
 	for i := range p.w.regions {
 		r := &p.w.regions[i]

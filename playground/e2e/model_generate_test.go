@@ -9,7 +9,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// generated is a made-up cluster as PD would show it, and what PD knows besides.
+// generated is a random cluster as PD's API would show it, plus PD's internal state.
 type generated struct {
 	rand    *rand.Rand
 	snap    *cluster.Snapshot
@@ -17,7 +17,7 @@ type generated struct {
 	space   map[cluster.StoreID][2]uint64 // the exact sizes, which PD rounds when it shows them
 }
 
-// generate makes a small cluster in which much is wrong.
+// generate returns a small cluster with many faults.
 func generate(seed uint64) *generated {
 	g := &generated{
 		rand: rand.New(rand.NewPCG(seed, 1)), space: make(map[cluster.StoreID][2]uint64),
@@ -270,7 +270,7 @@ func (g *generated) addRegion(n int) {
 	g.regions = append(g.regions, r)
 }
 
-// with is the cluster after a change of its stores.
+// with returns a copy of the cluster with change applied to its stores.
 func (g *generated) with(change func(s *cluster.Store)) *generated {
 	next, snap := *g, *g.snap
 	next.snap, snap.Stores = &snap, slices.Clone(snap.Stores)
@@ -285,7 +285,7 @@ func rest(s *cluster.Store) {
 	s.IsBusy, s.SendingSnapCount, s.ReceivingSnapCount, s.PendingPeerCount = false, 0, 0, 0
 }
 
-// rested is the cluster when all has ended that passes by itself.
+// rested returns the cluster after all transient conditions have ended.
 func (g *generated) rested() *generated {
 	return g.with(func(s *cluster.Store) {
 		rest(s)
@@ -300,7 +300,7 @@ func (g *generated) rested() *generated {
 	})
 }
 
-// healthy is the cluster before any store left or died.
+// healthy returns the cluster before any store left or died.
 func (g *generated) healthy() *generated {
 	return g.with(func(s *cluster.Store) {
 		rest(s)
@@ -347,7 +347,7 @@ func (g *generated) disturb(r *cluster.Region) {
 	}
 }
 
-// caughtUp is the region when its live peers have caught up.
+// caughtUp returns the Region after its live peers have caught up.
 func (g *generated) caughtUp(r cluster.Region) cluster.Region {
 	r.Pending = slices.DeleteFunc(slices.Clone(r.Pending), func(p cluster.Peer) bool { return !g.dead(p.StoreID) })
 	r.Down = slices.DeleteFunc(slices.Clone(r.Down), func(p cluster.DownPeer) bool { return !g.dead(p.Peer.StoreID) })

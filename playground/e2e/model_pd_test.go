@@ -58,8 +58,7 @@ func newRealChecker(ctx context.Context, g *generated) (*realChecker, error) {
 		from := g.snap.Replication
 		c.MaxReplicas, c.LocationLabels, c.IsolationLevel = uint64(from.MaxReplicas), from.LocationLabels, from.IsolationLevel
 		c.EnablePlacementRules = from.EnablePlacementRules
-		// A region that was found well is not looked at again until its stores
-		// change; what we change below is not among what the cache looks at.
+		// The cache skips a well-placed Region until its stores change, and would miss the changes below.
 		c.EnablePlacementRulesCache = false
 	})
 
@@ -191,7 +190,7 @@ func pdRegion(r *cluster.Region) *core.RegionInfo {
 		core.SetApproximateSize(r.ApproximateSizeMiB), core.SetApproximateKeys(r.ApproximateKeys))
 }
 
-// move is what an operator of PD does to the stores of a region.
+// move is the effect of a PD operator on the stores of a Region.
 type move struct {
 	desc          string
 	adds, removes cluster.StoreID
@@ -201,12 +200,12 @@ type move struct {
 // opSplit: the region spans several rules. PD has it split first.
 const opSplit = "rule-split-region"
 
-// maxOperators bounds how often PD may change its mind about one region.
+// maxOperators is the maximum number of operators for one Region.
 const maxOperators = 20
 
-// settle has PD work on a region until it is content with it, and shows each operator
-// with the region as it was before. With a favourite, that is the store that PD prefers
-// above all others among those it lets pass.
+// settle runs PD's checker on a Region until it creates no more operators, and reports each operator with
+// the Region's previous state. PD prefers the favourite store, if set, among the stores that pass its
+// filters.
 func (c *realChecker) settle(
 	r cluster.Region, favourite cluster.StoreID, show func(before *cluster.Region, did move),
 ) cluster.Region {
@@ -241,7 +240,7 @@ func (c *realChecker) settle(
 	return r
 }
 
-// carryOut does what TiKV does with one step of an operator.
+// carryOut applies one operator step as TiKV would.
 func carryOut(r *cluster.Region, step operator.OpStep, did *move) {
 	change := func(promote []operator.PromoteLearner, demote []operator.DemoteVoter) {
 		for _, p := range promote {

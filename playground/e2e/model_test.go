@@ -16,12 +16,12 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// TestModelAgreesWithPD holds the model of where regions go against PD's own checker.
-// In each generated cluster some stores have left or died. PD works on every region
-// until it is content: at once, and again when busy stores have time. Then
-//   - PD has used no store that the model rejected, and each that it accepted;
-//   - the region has left where the model named a target, and not before the target had time;
-//   - the region is where it was where the model named none.
+// TestModelAgreesWithPD compares the placement model with PD's own checker. In each generated cluster,
+// some stores have left or died. PD processes every Region twice: immediately, and after busy stores have
+// recovered. The test then checks that:
+//   - PD used every store that the model accepted, and none that it rejected;
+//   - the Region moved if the model named a target store, and not before that store was available;
+//   - the Region did not move if the model named none.
 //
 // EBB_MODEL_CLUSTERS is the number of clusters; a thousand take ten seconds.
 func TestModelAgreesWithPD(t *testing.T) {
@@ -53,7 +53,7 @@ func TestModelAgreesWithPD(t *testing.T) {
 	}
 }
 
-// tally counts what the comparison met.
+// tally counts the cases that the comparison covered.
 type tally struct {
 	regions, aside, restless int
 	fates                    map[placement.Reason]int
@@ -70,10 +70,10 @@ type comparison struct {
 	fates map[cluster.StoreID]placement.Fate
 	// leaving is how many peers have to go.
 	leaving int
-	// passing: a peer is down or pending and will not stay so. PD looks at such peers last.
+	// passing is set if a peer is temporarily down or pending. PD handles such peers last.
 	passing bool
 	path    []string // what PD did
-	// aside: PD improved what no store made it do, which the model does not foretell.
+	// aside is set if PD made an unrelated improvement, which the model does not predict.
 	aside bool
 }
 
@@ -142,7 +142,8 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 	}
 }
 
-// judge is false for regions for which PD does nothing, or that nothing makes move.
+// judge evaluates the Region with the model. It returns false if PD ignores the Region or no peer has to
+// move.
 func (c *comparison) judge(m *placement.Model) bool {
 	c.n.regions++
 
@@ -220,10 +221,10 @@ func (c *comparison) watch(m *placement.Model, favourite cluster.StoreID) func(*
 	}
 }
 
-// first is what PD does before anything else.
+// first maps placement reasons to the operators that PD runs before any other.
 var first = map[placement.Reason]string{placement.Split: opSplit, placement.JointState: "leave-joint-state"}
 
-// compare holds where the region is soon and late against its fates.
+// compare checks the Region's early and late placement against the model's decisions.
 func (c *comparison) compare(soon, late *cluster.Region) {
 	lasting := make(map[cluster.Answer]int)
 	for store, f := range c.fates {
@@ -254,7 +255,8 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 	}
 }
 
-// scarce: one leaving peer may take the only store of another. PD does not look ahead.
+// scarce reports whether one leaving peer may take the only target store of another. PD does not look
+// ahead.
 func (c *comparison) scarce() bool {
 	keeps := func(f placement.Filter) bool { return f < placement.Disconnected && f != placement.BestLocation }
 	for _, f := range c.fates {

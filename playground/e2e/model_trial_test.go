@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// TestTrial asks ebb about scale-ins of made-up clusters, and has a real PD try them:
-// uneven labels, placement policies, small disks, stores that leave already, and faults.
-// What ebb calls safe ends; what it refuses does not.
+// TestTrial compares ebb's forecasts with scale-ins on a real PD. The random clusters have uneven labels,
+// placement policies, small disks, stores that are already leaving, and faults. A scale-in that ebb calls
+// safe must complete, and one that it refuses must not.
 //
-// EBB_TRIALS are the seeds, such as 1-200. Each takes one to three minutes, most of them
-// waiting. Each logs what was made up, the forecast with its time, and what PD did.
+// EBB_TRIALS is the range of seeds, such as 1-200. Each takes one to three minutes, mostly waiting, and
+// logs the cluster, the forecast and PD's behavior.
 func TestTrial(t *testing.T) {
 	eachSeed(t, "EBB_TRIALS", "1-2", func(t *testing.T, seed uint64) {
 		c := &trial{t: t, rand: rand.New(rand.NewPCG(seed, 2))}
@@ -37,13 +37,13 @@ type trial struct {
 	addPeer       int // the limit of each store
 	tikv, tiflash int // stores; those of TiKV have the first ids
 
-	// mute is a Region that has lost its majority, and with it its voice.
+	// mute is a Region that has lost its majority and sends no heartbeats.
 	mute uint64
 }
 
 func (c *trial) chance(percent int) bool { return c.rand.IntN(100) < percent }
 
-// make carries out a line of a script, and logs it.
+// make runs and logs a line of a script.
 func (c *trial) make(format string, args ...any) {
 	c.t.Logf(format, args...)
 	c.line(format, args...)
@@ -60,7 +60,7 @@ func (c *trial) shape() string {
 	}
 
 	flags := fmt.Sprintf("--stores %d --tiflash %d --regions %d --speed 10", c.tikv, c.tiflash, regions)
-	if c.chance(35) { // what the Regions need is half to nine tenths of what PD fills
+	if c.chance(35) { // the Regions need 50 to 90% of the space that PD uses
 		used := regions * 96 * 3
 		flags += fmt.Sprintf(" --capacity %dMiB", used*100/80*100/(50+c.rand.IntN(40))/c.tikv)
 	}
@@ -69,7 +69,7 @@ func (c *trial) shape() string {
 	return flags
 }
 
-// forecast is what check says about a scale-in.
+// forecast is the result of ebb check for a scale-in.
 type forecast struct {
 	Answer   string
 	Findings []struct{ Name, Result, Summary string }
@@ -112,8 +112,8 @@ func (c *trial) run() {
 	}
 }
 
-// wantExcuse fails for a scale-in that was called safe and is stuck, unless ebb had warned of the
-// cause as one that can pass by itself, or PD could not know of it.
+// wantExcuse fails for a stuck scale-in that ebb called safe, unless ebb warned of a transient cause or PD
+// could not know the cause.
 func (c *trial) wantExcuse(said *forecast, stay int) {
 	d := c.diagnosis()
 	for _, f := range said.Findings {
@@ -124,12 +124,12 @@ func (c *trial) wantExcuse(said *forecast, stay int) {
 
 	want(c.mute != 0 && stay == 1, "ebb calls it safe, and it is stuck; it said %+v", *said)
 
-	// PD does not know that a Region has no leader any more. The standstill shows it.
+	// PD does not know that the Region has lost its leader. Only the stall reveals it.
 	c.line(`eventually diagnose | .result=="problem"and(any(.causes[].regions[]?;.==%d))`, c.mute)
 }
 
-// leavesAlready lets another store begin to leave in every third cluster, and returns it if it
-// should get to its end.
+// leavesAlready starts the scale-in of another store in every third cluster, and returns that store if it
+// should complete.
 func (c *trial) leavesAlready(leaver int) []int {
 	if !c.chance(30) {
 		return nil
@@ -237,7 +237,7 @@ func (c *trial) rest() {
 	}
 }
 
-// trouble breaks something in two clusters of five.
+// trouble injects a fault into two of five clusters.
 func (c *trial) trouble(leaver int) {
 	if !c.chance(40) {
 		return

@@ -9,11 +9,11 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// world is a made-up cluster in order, as PD would have it, in which a store is about to leave.
+// world is a random, well-placed cluster in which a store is about to leave.
 type world struct {
 	*generated
 	leaver cluster.StoreID
-	about  []string // what was made up
+	about  []string // describes the random choices
 }
 
 // emptyWorld has one rule for three voters, and neither stores nor Regions.
@@ -110,7 +110,7 @@ func (w *world) randomCapacity(stores, regions int, sizes []int64) uint64 {
 	return max(full*100/percent, 1<<30)
 }
 
-// join adds an empty store that is well.
+// join adds an empty, healthy store.
 func (w *world) join(capacity uint64, addPeer float64, labels ...cluster.Label) *cluster.Store {
 	id := cluster.StoreID(len(w.snap.Stores) + 1)
 	size := cluster.Size{Bytes: capacity, Known: true}
@@ -127,7 +127,7 @@ func (w *world) join(capacity uint64, addPeer float64, labels ...cluster.Label) 
 	return w.snap.Store(id)
 }
 
-// takeOut does what PD does when a store is deleted.
+// takeOut sets a store Offline as PD does.
 func (w *world) takeOut(id cluster.StoreID) {
 	s := w.snap.Store(id)
 	s.State, s.NodeState, s.StateName = cluster.Offline, cluster.Removing, cluster.StateOffline
@@ -135,7 +135,7 @@ func (w *world) takeOut(id cluster.StoreID) {
 	w.snap.Limits[id] = cluster.StoreLimit{AddPeer: w.snap.Limits[id].AddPeer, RemovePeer: cluster.LimitUnlimited}
 }
 
-// policyStart is the key at which a policy begins that is not for all Regions.
+// policyStart is the start key of a policy that covers only some Regions.
 var policyStart = key(20)
 
 // addPolicy adds placement rules as TiDB writes them, unless PD refuses them.

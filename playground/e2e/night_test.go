@@ -9,19 +9,20 @@ import (
 	"time"
 )
 
-// TestNights replaces three machines with one command, while a seed chooses what goes wrong and
-// when. The same command is run again whenever it has ended. No Region may lose its majority, PD's
-// record has to outlive the data of each store, and in the morning exactly these machines are clean.
+// TestNights replaces three machines in one unattended run, while a seed chooses the faults and their
+// timing. The command is restarted whenever it exits. No Region may lose its majority, each Tombstone
+// record must outlive the store's data, and in the end exactly these machines are clean.
 //
-// EBB_NIGHTS are the seeds, such as 1-50. A seed repeats the faults and the pauses between them.
+// EBB_CHAOS_SEEDS is the range of seeds, such as 1-50. A seed reproduces the faults and the pauses between
+// them.
 func TestNights(t *testing.T) {
 	eachSeed(t, "EBB_NIGHTS", "1-3", func(t *testing.T, seed uint64) {
 		journey(t, "--hosts --stores 6 --pd-count 3", func(b *bench) { night(t, b, rand.New(rand.NewPCG(seed, 0))) })
 	})
 }
 
-// troubles are the lines that make one, and those that end it. HOST and STORE are of a store that
-// has to leave.
+// troubles are pairs of script lines that inject a fault and end it. HOST and STORE refer to a store that
+// is being scaled in.
 var troubles = [][2]string{
 	{"fault ssh-hang HOST", "fault ssh-hang HOST --undo"},
 	{"fault host-down HOST", "fault host-up HOST"},
@@ -30,7 +31,7 @@ var troubles = [][2]string{
 	{"fault pd-leader", "truth"},
 	{"fault pd-stop pd-1", "fault pd-start pd-1"},
 	{"kill-9", "elsewhere"},
-	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "truth"}, // a colleague, who may come too late
+	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "truth"}, // another operator, who may be too late
 }
 
 func night(t *testing.T, b *bench, dice *rand.Rand) {
@@ -38,7 +39,7 @@ func night(t *testing.T, b *bench, dice *rand.Rand) {
 	command := fmt.Sprintf("ebb scale-in -N %s,%s,%s --one-by-one --prune --yes --interval 500ms --ssh-timeout 5s",
 		b.store("4").Host, b.store("5").Host, b.store("6").Host)
 
-	// pass lets up to eight seconds go by, and checks what must always hold.
+	// pass waits up to eight seconds and checks the invariants.
 	pass := func() {
 		time.Sleep(time.Duration(dice.IntN(8000)) * time.Millisecond)
 		b.line("truth | .no_majority==[]")

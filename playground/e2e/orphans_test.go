@@ -9,7 +9,7 @@ import (
 	"ebb/playground/store"
 )
 
-// wounds are ways to leave orphans behind in a Region. PD has no record of stores from 997 on.
+// wounds are ways to create orphan peers in a Region. PD has no record of store IDs from 997 on.
 var wounds = []struct {
 	safe   bool     // to remove them, one after the other
 	faults []string // FOLLOWER is a store that PD knows, and that does not lead
@@ -29,9 +29,8 @@ var wounds = []struct {
 	{false, []string{"orphan --store 999 --replace --alive", "down-peer REGION FOLLOWER"}},
 }
 
-// TestOrphans has PD schedule nothing, so that the Regions stay as they are but
-// for what ebb does. The number of Regions is a multiple of 1000, over which PD's
-// statistics of an open range never end.
+// TestOrphans disables scheduling, so that only ebb changes the Regions. The number of Regions is a
+// multiple of 1,000, for which PD's statistics of an open range loop forever.
 func TestOrphans(t *testing.T) {
 	journey(t, "--regions 2000", func(b *bench) {
 		b.line("ebb orphans | .orphans==[]")

@@ -20,11 +20,11 @@ import (
 
 const api = "/pd/api/v1"
 
-// notServing matches answers that are not about the question: PD has no leader, or it has just
-// begun. A busy machine makes PD lose its leadership now and then.
+// notServing matches the responses of a PD that has no leader or has just started. On a busy machine, PD
+// occasionally loses its leadership.
 var notServing = regexp.MustCompile("TiKV cluster not bootstrapped|ErrRedirectToNotLeader")
 
-// ask sends a request to the first PD member that answers, and returns what it said.
+// ask sends a request to the first PD member that responds, and returns the response.
 func (b *bench) ask(method, path, body string) (status int, answer string) {
 	transport := &http.Transport{TLSClientConfig: sure(b.Certs.Config()), DisableKeepAlives: true}
 
@@ -52,7 +52,7 @@ func (b *bench) request(args ...string) {
 	want(status == http.StatusOK, "%q: PD says %d", args, status)
 }
 
-// read returns the result of a jq program on an answer of PD, as text.
+// read returns the result of a jq program on a PD response, as text.
 func (b *bench) read(path, program string) string {
 	status, answer := b.ask(http.MethodGet, path, "")
 	want(status == http.StatusOK, "GET %s: PD says %d %s", path, status, answer)
@@ -98,7 +98,7 @@ func (b *bench) pdctl(args ...string) {
 
 const allStores = "/stores?state=0&state=1&state=2"
 
-// stateOf returns PD's word for a store.
+// stateOf returns the state name of a store in PD.
 func (b *bench) stateOf(id string) string {
 	return b.read(allStores, `first(.stores[].store | select(.id == `+id+`) | .state_name) // "none"`)
 }
@@ -110,20 +110,20 @@ func (b *bench) state(args ...string) {
 	}
 }
 
-// leave tries again: PD can set a store that has just joined Up at the same moment (tikv/pd#8997).
+// leave sets stores Offline. It retries, because PD can concurrently set a new store Up (tikv/pd#8997).
 func (b *bench) leave(ids ...string) {
 	for _, id := range ids {
 		await("PD takes the store offline", func() bool {
 			b.request(http.MethodDelete, "/store/"+id)
-			time.Sleep(200 * time.Millisecond) // for what PD has begun
+			time.Sleep(200 * time.Millisecond) // lets PD finish a concurrent update
 
 			return b.stateOf(id) != "Up"
 		})
 	}
 }
 
-// silence is after how long a store counts as silent: PD after 20 s, and
-// ebb, which reads PD's clock in whole seconds, up to a second later.
+// silence is the time after which a store counts as silent: 20 s in PD, and up to a second more in ebb,
+// which reads PD's clock in whole seconds.
 const silence = 22 * time.Second
 
 func (b *bench) silent(ids ...string) {
@@ -135,7 +135,7 @@ func (b *bench) silent(ids ...string) {
 	}
 }
 
-// limit takes another kind of limit behind the rate.
+// limit sets a store limit on all stores. An optional second argument selects the kind of limit.
 func (b *bench) limit(args ...string) {
 	args = append(args, "add-peer")
 	for _, s := range b.Fleet.Stores() {
@@ -201,8 +201,8 @@ func (b *bench) beforePD9(...string) {
 	}
 }
 
-// TestPDConforms holds what the project believes about PD, and what its PD in memory does,
-// against the real one. A Tombstone is made for the checks that need one.
+// TestPDConforms checks the project's assumptions about PD, which the fake PD implements, against a real
+// PD. It creates a Tombstone store for the checks that need one.
 func TestPDConforms(t *testing.T) {
 	journey(t, "--stores 6 --regions 120", func(b *bench) {
 		b.retire("6")

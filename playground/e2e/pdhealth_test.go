@@ -48,7 +48,7 @@ func startBarePD(t testing.TB, members int, settings map[string]any) *barePD {
 	return &barePD{Cluster: cluster, t: t}
 }
 
-// ebb returns the result apart from the messages: those on a slow PD come before it.
+// ebb returns the result and the messages separately, because warnings about a slow PD precede the result.
 func (p *barePD) ebb(args ...string) (out, messages string, code int) {
 	p.t.Helper()
 	cmd := exec.Command(program, append(args, "-u", strings.Join(p.Endpoints(), ","))...)

@@ -18,15 +18,15 @@ import (
 	"ebb/playground/store"
 )
 
-// picture is all that ebb may change.
+// picture is a snapshot of all state that ebb may change.
 type picture struct {
-	pd       map[string]string // answers by path
+	pd       map[string]string // responses by path
 	topology string
 	disks    map[string]string // kind and contents, by the path below hosts
 }
 
-// plain takes away what PD changes by itself: when rules were made, the order of lists, and its
-// words for a silent store.
+// plain removes the data that PD changes by itself: rule timestamps, list order, and the state names of
+// silent stores.
 const plain = `
 	if .stores? // false then [.stores[].store | {id, address, state, physically_destroyed}] else . end
 	| walk(if type == "object" then del(.create_timestamp, .version) elif type == "array" then sort else . end)
@@ -51,7 +51,7 @@ func (b *bench) picture() picture {
 
 func (b *bench) topology() string { return string(sure(os.ReadFile(b.Topology()))) }
 
-// disks reads the disks of all hosts. What lives is left out: the logs and process ids of services.
+// disks reads the disks of all hosts, except for the logs and PID files of services.
 func (b *bench) disks() map[string]string {
 	found, top := map[string]string{}, b.dir+"/hosts"
 

@@ -26,7 +26,7 @@ func BenchmarkPlans(b *testing.B) {
 		}`, i, table(i), table(i+1))
 	}
 
-	// The reading of check without -N is what it would take to look at every Region.
+	// Without -N, check reads every Region.
 	ofLeaver, ofAll := "/regions/store/90", "/regions"
 
 	for _, tt := range []struct{ command, regions string }{
@@ -63,7 +63,7 @@ func BenchmarkPlans(b *testing.B) {
 	}
 }
 
-// readAll reads what a plan rests on, in parallel as far as that helps, and throws it away.
+// readAll fetches and discards the data that a plan needs, concurrently where that is faster.
 func readAll(b *testing.B, url, regions string) {
 	var wg sync.WaitGroup
 	for _, path := range []string{

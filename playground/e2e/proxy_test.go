@@ -12,12 +12,13 @@ import (
 	"testing"
 )
 
-// proxy stands between ebb and every PD member, and lets a test step in. The addresses in PD's
-// answers are replaced by its own: ebb goes where PD says that the leader is, and would go past it.
+// proxy lets a test intercept the requests from ebb to every PD member. It rewrites the addresses in PD's
+// responses, or ebb would connect to the leader directly.
 type proxy struct {
 	urls string // for -u
 
-	// hook sees each request first. pass sends it to PD, and gives the answer to a writer.
+	// hook receives each request first. Its argument pass forwards the request to PD and writes the
+	// response.
 	hook atomic.Pointer[hook]
 }
 
@@ -60,8 +61,8 @@ func writes(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.URL.Path != "/v3/kv/range" && r.URL.Path != "/v3/lease/keepalive"
 }
 
-// holdAt starts a command and lets it hang at a moment: before the first request that counts for 0,
-// after that request and before its answer for 1, and so on. It reports whether the moment came.
+// holdAt starts a command and blocks it at a given point: 0 is before the first counted request, 1 is
+// between that request and its response, and so on. It reports whether the point was reached.
 func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, command string) bool {
 	var count, held atomic.Int64
 
@@ -87,9 +88,8 @@ func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, co
 	return held.Load() > 0
 }
 
-// TestKilledScaleInAndCancel kills scale-in and then cancel-offline at their writes. Run
-// again from another machine, each ends as if nothing had happened; and because the second
-// takes all of the first back, one store serves for all of it.
+// TestKilledScaleInAndCancel kills scale-in and then cancel-offline at their writes. A rerun from another
+// machine must complete each. One store suffices, because cancel-offline fully undoes the scale-in.
 func TestKilledScaleInAndCancel(t *testing.T) {
 	journey(t, "", func(b *bench) {
 		p := b.proxy()
@@ -140,7 +140,7 @@ func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
 	})
 }
 
-// Where PD does not serve its etcd, a file on this machine takes its place.
+// If PD's etcd gateway is disabled, ebb stores its state in a local file.
 func TestWithoutGateway(t *testing.T) {
 	journey(t, "", func(b *bench) {
 		p := b.proxy()
@@ -187,7 +187,8 @@ func TestRegionsWhileLeaderMoves(t *testing.T) {
 			fmt.Fprintln(&ids, r.ID)
 		}
 
-		// Just after the start a follower can lack the last Regions. If it becomes the leader, ebb has to say so.
+		// Just after startup, a follower can lack the last Regions. If it becomes the leader, ebb must
+		// report that.
 		await("the new leader knows all Regions", func() bool {
 			pages.Store(0)
 			b.line("exitcode 0,5 ebb region -u %s --jq .regions[].id", p.urls)

@@ -62,7 +62,7 @@ func BenchmarkReading(b *testing.B) {
 		}
 	}
 
-	// What PD needs for the questions without which no answer is right, whoever asks them.
+	// The lower bound: PD's time for the requests that any correct implementation needs.
 	least := func() string {
 		last := url.QueryEscape(string(largeRegion(regions-1, regions).GetStartKey()))
 
@@ -91,7 +91,7 @@ func BenchmarkReading(b *testing.B) {
 	}
 }
 
-// fetch returns an answer of PD.
+// fetch returns the body of a PD response.
 func fetch(b *testing.B, address, path string) []byte {
 	resp, err := http.Get(address + api + path)
 	if err != nil {
@@ -124,7 +124,7 @@ func pipelineByHand(b *testing.B, address string) string {
 	return strings.NewReplacer("pd-ctl operator add remove-peer", "", " 99\n", "\n").Replace(string(out))
 }
 
-// cost is the time of some runs. cpu includes that of PD, and says more on a busy machine.
+// cost is the time of some runs. cpu includes PD's, and is more reliable on a busy machine.
 type cost struct{ wall, cpu time.Duration }
 
 func (c cost) String() string {
@@ -160,8 +160,8 @@ func cpuTime(b *testing.B) (sum time.Duration) {
 	return sum
 }
 
-// startLargePD starts a PD whose Regions are put right into its cache, since their heartbeats
-// would take the machine. lost are the ids of those with a peer on lostStore, in order.
+// startLargePD starts a PD and puts Regions directly into its cache, because heartbeats would overload the
+// machine. lost are the sorted IDs of the Regions with a peer on lostStore.
 func startLargePD(b *testing.B, regions int) (pd *barePD, lost []string) {
 	pd = startBarePD(b, 1, map[string]any{"schedule.halt-scheduling": true, "log.level": "warn"})
 

@@ -52,7 +52,7 @@ var failedStarts = []struct{ log, says, next string }{
 	},
 }
 
-// A store that does not start is asked itself, and the first line says why.
+// ebb inspects the host of a store that fails to start, and the first line gives the reason.
 func TestStoresThatDoNotStart(t *testing.T) {
 	journey(t, "--hosts", func(b *bench) {
 		for _, start := range failedStarts {
