@@ -18,8 +18,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// onStreams runs the program with a scripted operator.
-func onStreams(t *testing.T, answers []uitest.Reply, args ...string) (ExitCode, *ui.TestStreams) {
+// runWithReplies runs the program with a scripted operator.
+func runWithReplies(t *testing.T, answers []uitest.Reply, args ...string) (ExitCode, *ui.TestStreams) {
 	t.Helper()
 	streams := ui.Test("")
 	streams.SetTTY(true, true, true)
@@ -49,7 +49,7 @@ func TestChooseNodes(t *testing.T) {
 			set(pd)
 		}
 
-		code, streams := onStreams(t, answers, verb, "-u", pd.URLs()[0])
+		code, streams := runWithReplies(t, answers, verb, "-u", pd.URLs()[0])
 		if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != want || !strings.Contains(said, says) {
 			t.Errorf("%s: exit code %d, want %d, saying %q\n%s", verb, code, want, says, said)
 		}
@@ -101,11 +101,11 @@ func setOffline(ids ...cluster.StoreID) func(*pdtest.PD) {
 }
 
 // In a non-interactive run, ebb offers no selection and does not contact PD.
-func TestChooseOnlyForSomebody(t *testing.T) {
+func TestChooseOnlyWhenInteractive(t *testing.T) {
 	for _, verb := range []string{"scale-in", "cancel-offline", "fence", "force-remove"} {
 		for _, flags := range [][]string{{"--yes"}, {"-o", "json"}, {"--jq", "."}} {
 			pd := pdtest.New(t, pdtest.V8_5)
-			code, streams := onStreams(t, nil, append([]string{verb, "-u", pd.URLs()[0]}, flags...)...)
+			code, streams := runWithReplies(t, nil, append([]string{verb, "-u", pd.URLs()[0]}, flags...)...)
 			if code != ExitUsage || !strings.Contains(streams.ErrBuf.String(), "no node given") {
 				t.Errorf("%s %s: exit code %d: %s", verb, flags, code, streams.ErrBuf)
 			}
@@ -137,7 +137,7 @@ func TestChooseOnATerminal(t *testing.T) {
 			t.Parallel()
 			pd := pdtest.New(t, pdtest.V8_5)
 			pd.AddStores(1, 2, 3, 4)
-			before := untouched(t)
+			before := initialTerminalMode(t)
 
 			m := onTerminal(t, nil, "scale-in", "-u", pd.URLs()[0])
 			for i, key := range tt.keys {
@@ -174,7 +174,7 @@ func TestChooseTombstones(t *testing.T) {
 
 	// The host is unreachable, so the plan is refused, but it covers only the selected store.
 	answers := []uitest.Reply{uitest.Choose("to prune", "store 5")}
-	code, streams := onStreams(t, answers, "prune", "-u", pd.URLs()[0], "-t", file)
+	code, streams := runWithReplies(t, answers, "prune", "-u", pd.URLs()[0], "-t", file)
 
 	if said := streams.OutBuf.String(); code == ExitDone || !strings.Contains(said, "prune store 5 ") {
 		t.Errorf("exit code %d\n%s%s", code, said, streams.ErrBuf)

@@ -73,14 +73,14 @@ func diagnoseTopology(t *testing.T) string {
 	return path
 }
 
-// toldHosts fakes hosts whose systemd units are in a given state.
-type toldHosts struct {
+// unitStateHosts fakes hosts whose systemd units are in a given state.
+type unitStateHosts struct {
 	unit, log, stuck string
 	err              error
 	asked            []string
 }
 
-func (h *toldHosts) Host(_ context.Context, address string, sudo bool) (decommission.Host, error) {
+func (h *unitStateHosts) Host(_ context.Context, address string, sudo bool) (decommission.Host, error) {
 	h.asked = append(h.asked, address)
 
 	if sudo {
@@ -90,70 +90,70 @@ func (h *toldHosts) Host(_ context.Context, address string, sudo bool) (decommis
 	return h, h.err
 }
 
-func (h *toldHosts) Run(_ context.Context, c decommission.Command) (string, error) {
+func (h *unitStateHosts) Run(_ context.Context, c decommission.Command) (string, error) {
 	out := "now 2026-12-22 09:18:00\nunits /etc/systemd/system\nmount /\nunit " + c.Argv[6] + "\n"
 	return out + "LoadState=loaded\nStateChangeTimestamp=Tue 2026-12-22 09:15:00 CST\n" + h.unit + "\n" + h.stuck + h.log + "end\n", nil
 }
 
-func (h *toldHosts) Close() {}
+func (h *unitStateHosts) Close() {}
 
 // ebb inspects the host of a silent store to find the cause, and no other host.
-func TestSilentStoreIsAsked(t *testing.T) {
+func TestSilentStoreHostIsInspected(t *testing.T) {
 	t.Parallel()
 
 	tried := `log [2026/12/22 09:16:00.123 +08:00] [FATAL] [server.rs:1106] ["failed to start raft_server: %s"]` + "\n"
 	for name, c := range map[string]struct {
-		hosts *toldHosts
+		hosts *unitStateHosts
 		want  string
 	}{
 		"stopped": {
-			&toldHosts{unit: "ActiveState=inactive"},
+			&unitStateHosts{unit: "ActiveState=inactive"},
 			"tore 2 is down: tikv-20160.service on 10.0.1.2 was stopped at ",
 		},
 		"frozen": {
-			&toldHosts{unit: "ActiveState=active\nMainPID=7", stuck: "stuck T\n"},
+			&unitStateHosts{unit: "ActiveState=active\nMainPID=7", stuck: "stuck T\n"},
 			"tore 2 is frozen: its process on 10.0.1.2 was stopped with SIGSTOP",
 		},
 		"tries": {
-			&toldHosts{unit: "ActiveState=activating", log: strings.Repeat(fmt.Sprintf(tried, "store is tombstone"),
+			&unitStateHosts{unit: "ActiveState=activating", log: strings.Repeat(fmt.Sprintf(tried, "store is tombstone"),
 				3)},
 			"tore 2 does not start: 10.0.1.2 tried 3 times since ",
 		},
 		"unknown": {
-			&toldHosts{unit: "ActiveState=activating", log: fmt.Sprintf(tried, "the moon is full")},
+			&unitStateHosts{unit: "ActiveState=activating", log: fmt.Sprintf(tried, "the moon is full")},
 			`"failed to start raft_server: the moon is full"`,
 		},
-		"nested": {&toldHosts{
+		"nested": {&unitStateHosts{
 			unit: "ActiveState=activating",
 			log: fmt.Sprintf(tried,
 				`Engine(Other(\"[components/raftstore/src/store/fsm/store.rs:1331]: \\\"[region 2] the moon is full\\\"\"))`),
 		},
 			`"failed to start raft_server: [region 2] the moon is full"`},
-		"full disk": {&toldHosts{
+		"full disk": {&unitStateHosts{
 			unit: "ActiveState=activating",
 			log: "full 0 2516582 /tidb-data\n" + strings.Repeat(fmt.Sprintf(tried,
 				"failed to get snapshot after 5 times"),
 				3),
 		},
 			"tore 2 does not start: /tidb-data on 10.0.1.2 is full, 0 B of 2.4 GiB free"},
-		"damaged": {&toldHosts{
+		"damaged": {&unitStateHosts{
 			unit: "ActiveState=activating",
 			log: fmt.Sprintf(tried,
 				"[region 40] 43 validate state fail: max(commit index, recorded commit index) > last index"),
 		},
 			": its data is damaged; "},
-		"stopped after an error": {&toldHosts{
+		"stopped after an error": {&unitStateHosts{
 			unit: "ActiveState=failed\nResult=timeout", log: fmt.Sprintf(tried, "disk probe timed out"),
 		},
 			"tore 2 is down: tikv-20160.service on 10.0.1.2 was stopped at "},
 		"runs again after an error": {
-			&toldHosts{
+			&unitStateHosts{
 				unit: "ActiveState=active\nMainPID=7",
 				log:  strings.Replace(fmt.Sprintf(tried, "disk probe timed out"), "09:16", "09:14", 1),
 			},
 			"tore 2 is starting since ",
 		},
-		"unreachable": {&toldHosts{err: errors.New("connection refused")}, "ssh: connection refused"},
+		"unreachable": {&unitStateHosts{err: errors.New("connection refused")}, "ssh: connection refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

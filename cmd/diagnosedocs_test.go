@@ -68,7 +68,7 @@ func TestCausePages(t *testing.T) {
 }
 
 // The index of causes states correctly which of them a playground scenario covers.
-func TestCausesSayHowTheyAreTested(t *testing.T) {
+func TestCauseIndexListsTestCoverage(t *testing.T) {
 	files, err := filepath.Glob("../playground/e2e/testdata/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)

@@ -36,9 +36,9 @@ var decisions = map[string][]string{
 	"prune":        {"prune", "-N", "5", "--skip-unreachable", "--dry-run"},
 }
 
-// readings maps every request of the decisions to the commands that require its response. The other
+// requiredRequests maps every request of the decisions to the commands that require its response. The other
 // commands continue, because they have a second source or the response only affects estimates.
-var readings = map[string]string{
+var requiredRequests = map[string]string{
 	"GET /members": "fence check force-remove orphans prune",
 	"GET /stores":  "fence check force-remove orphans prune",
 	"GET /health":  "fence check force-remove prune",
@@ -66,8 +66,8 @@ var readings = map[string]string{
 	"POST /v3/kv/range":        "fence prune force-remove", // which hosts are clean, and which stores were cancelled
 }
 
-// spoilt are faults that make a response useless or stale.
-var spoilt = map[string]pdtest.Fault{
+// responseFaults are faults that make a response useless or stale.
+var responseFaults = map[string]pdtest.Fault{
 	"503":            {Status: 503, Body: "service unavailable"},
 	"empty object":   {Status: 200, Body: `{}`},
 	"empty list":     {Status: 200, Body: `[]`},
@@ -109,7 +109,7 @@ func TestDecisionsWithoutEvidence(t *testing.T) {
 				on := regexp.MustCompile(`^(GET /checker|GET /regions/store)/.*`).ReplaceAllString(c.Method+" "+c.Path,
 					"$1/*")
 
-				if _, known := readings[on]; !known && !strings.HasPrefix(on, "GET /region/id/") &&
+				if _, known := requiredRequests[on]; !known && !strings.HasPrefix(on, "GET /region/id/") &&
 					!strings.HasPrefix(on, "GET /pd/api/v2/") && !strings.HasPrefix(on, "POST /v3/") {
 					t.Errorf("%s is not in the table", on)
 				}
@@ -118,8 +118,8 @@ func TestDecisionsWithoutEvidence(t *testing.T) {
 			}
 
 			var wg sync.WaitGroup
-			for on, needed := range readings {
-				for name, fault := range spoilt {
+			for on, needed := range requiredRequests {
+				for name, fault := range responseFaults {
 					needs := slices.Contains(strings.Fields(needed), verb)
 					if !asked[on] || answers(on, name) || !needs && name != "503" {
 						continue
@@ -180,7 +180,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 	env := systemEnv(streams.Streams)
 	env.Sleep = func(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 	env.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return silentHosts{} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return unreachableHosts{} }
 
 	if args[0] == "fence" { // a hook is called only for unreachable machines
 		now := time.Now()
@@ -188,7 +188,7 @@ func decide(t *testing.T, args []string, fault *pdtest.Fault) (ExitCode, string,
 		env.Sleep = func(ctx context.Context, d time.Duration) error { now = now.Add(d); pd.Advance(d); return ctx.Err() }
 
 		env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
-			if lives(address) {
+			if isLiveAddress(address) {
 				return nil, syscall.ECONNREFUSED
 			}
 
@@ -234,11 +234,11 @@ func answerOf(t *testing.T, pd *pdtest.PD, on string) string {
 	return string(body)
 }
 
-// silentHosts fakes unreachable hosts.
-type silentHosts struct{}
+// unreachableHosts fakes unreachable hosts.
+type unreachableHosts struct{}
 
-func (silentHosts) Host(context.Context, string, bool) (decommission.Host, error) {
+func (unreachableHosts) Host(context.Context, string, bool) (decommission.Host, error) {
 	return nil, sshexec.ErrUnreachable
 }
 
-func (silentHosts) Close() {}
+func (unreachableHosts) Close() {}

@@ -39,8 +39,8 @@ type forceCommand struct {
 	env      *Env
 	streams  *ui.TestStreams
 	topology string
-	// asleep is called during each sleep with the elapsed time.
-	asleep func(time.Duration)
+	// onSleep is called during each sleep with the elapsed time.
+	onSleep func(time.Duration)
 }
 
 func newForceCommand(t *testing.T) *forceCommand {
@@ -90,8 +90,8 @@ func newForceCommand(t *testing.T) *forceCommand {
 		clock = clock.Add(d)
 		f.pd.Advance(d)
 
-		if f.asleep != nil {
-			f.asleep(d)
+		if f.onSleep != nil {
+			f.onSleep(d)
 		}
 
 		return ctx.Err()
@@ -103,7 +103,7 @@ func newForceCommand(t *testing.T) *forceCommand {
 	}
 
 	f.env.Dial = func(_ context.Context, _, address string) (net.Conn, error) {
-		if lives(address) {
+		if isLiveAddress(address) {
 			return nil, syscall.ECONNREFUSED
 		}
 
@@ -115,8 +115,8 @@ func newForceCommand(t *testing.T) *forceCommand {
 	return f
 }
 
-// lives reports whether an address belongs to a live store in these tests.
-func lives(address string) bool {
+// isLiveAddress reports whether an address belongs to a live store in these tests.
+func isLiveAddress(address string) bool {
 	return slices.Contains(
 		[]string{"10.0.1.1:20160", "10.0.1.2:20160", "10.0.1.3:20160", "10.0.1.1001:20160"}, address)
 }
@@ -139,9 +139,9 @@ func (f *forceCommand) says(text string) {
 	}
 }
 
-// replaces makes PD replace the peers of the stores once the command starts waiting.
-func (f *forceCommand) replaces(ids ...cluster.StoreID) {
-	f.asleep = func(time.Duration) {
+// replacePeersOnWait makes PD replace the peers of the stores once the command starts waiting.
+func (f *forceCommand) replacePeersOnWait(ids ...cluster.StoreID) {
+	f.onSleep = func(time.Duration) {
 		for _, id := range ids {
 			if s, known := f.pd.Store(id); known && s.State == cluster.Offline {
 				f.pd.MoveRegions(id, s.RegionCount)
@@ -171,7 +171,7 @@ func tiup(t *testing.T, files map[string]string) string {
 
 // Prune retains the directories and exporters of other instances that tiup has deployed, or is deploying,
 // on the host. An unreadable topology stops it.
-func TestPruneMindsTheTenants(t *testing.T) {
+func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 	const there = "[{host: 10.0.1.4, port: 1, deploy_dir: /home/root/deploy/tikv-20160/other}]"
 
 	for _, tt := range []struct {

@@ -19,7 +19,7 @@ import (
 
 // In PD, an overloaded disk looks like a hanging one; only the store's metrics show whether it still
 // writes. Stopping a store on a false alarm would add to the load on the others.
-func TestLoadIsNoHangingDisk(t *testing.T) {
+func TestOverloadIsNotReportedAsHangingDisk(t *testing.T) {
 	for name, writes := range map[string]int64{"hangs": 0, "has much to do": 7, "has ended": -1} {
 		t.Run(name, func(t *testing.T) {
 			var written atomic.Int64
@@ -44,7 +44,7 @@ func TestLoadIsNoHangingDisk(t *testing.T) {
 				pd.Silence(2, 18*time.Second)
 			}
 
-			_, streams := onStreams(t, nil, "diagnose", "-u", pd.URLs()[0])
+			_, streams := runWithReplies(t, nil, "diagnose", "-u", pd.URLs()[0])
 			if said := streams.OutBuf.String(); strings.Contains(said, "its disk hangs") != (writes == 0) {
 				t.Errorf("diagnose says:\n%s", said)
 			}

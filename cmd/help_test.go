@@ -110,7 +110,7 @@ func TestCommandsAreDocumented(t *testing.T) {
 }
 
 // A shorthand stands for the same flag in all commands.
-func TestShorthandsAgree(t *testing.T) {
+func TestShorthandsAreConsistent(t *testing.T) {
 	names := make(map[string]string) // by shorthand
 	for _, c := range commands(t) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {

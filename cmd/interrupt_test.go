@@ -16,8 +16,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// picture returns all state that commands can change: PD, the topology, and the file that the hook writes.
-func (f *forceCommand) picture() string {
+// captureState returns all state that commands can change: PD, the topology, and the file that the hook writes.
+func (f *forceCommand) captureState() string {
 	f.t.Helper()
 
 	var all []any
@@ -95,7 +95,7 @@ func newInterruptible(t *testing.T, name string, prepare [][]string) *forceComma
 		_ = f.env.Sleep(t.Context(), time.Minute)
 	}
 
-	f.replaces(1, 4, 5)
+	f.replacePeersOnWait(1, 4, 5)
 
 	return f
 }
@@ -163,8 +163,8 @@ func cuts(writes []string, pauses, requests int) []cut {
 
 // onPause calls do after each pause, with its number.
 func (f *forceCommand) onPause(do func(n int)) {
-	n, before := 0, f.asleep
-	f.asleep = func(d time.Duration) {
+	n, before := 0, f.onSleep
+	f.onSleep = func(d time.Duration) {
 		before(d)
 		do(n)
 		n++
@@ -186,7 +186,7 @@ func TestInterruptedAfterEachStep(t *testing.T) {
 				t.Fatalf("exit code %d\n%s", code, f.streams.ErrBuf.String())
 			}
 
-			complete, requests := f.picture(), 0
+			complete, requests := f.captureState(), 0
 			if pauses > 0 {
 				requests = len(f.pd.Calls()) - atLast
 			}
@@ -208,9 +208,9 @@ func TestInterruptedAfterEachStep(t *testing.T) {
 // interrupted runs a command whose context is canceled midway, and compares its report with its changes.
 func (f *forceCommand) interrupted(ctx context.Context, args []string, complete string) {
 	f.t.Helper()
-	before, said := f.picture(), len(f.streams.ErrBuf.String())
+	before, said := f.captureState(), len(f.streams.ErrBuf.String())
 	code := f.confirmed(ctx, args)
-	after, text := f.picture(), f.streams.ErrBuf.String()[said:]
+	after, text := f.captureState(), f.streams.ErrBuf.String()[said:]
 	changed := after != before
 
 	var wrong string
@@ -232,7 +232,7 @@ func (f *forceCommand) interrupted(ctx context.Context, args []string, complete 
 
 // A command completes its changes even if stdout is closed early, as in "ebb scale-in prod -N 1 --yes |
 // head -1".
-func TestChangesOutliveTheirReader(t *testing.T) {
+func TestChangesSurviveClosedStdout(t *testing.T) {
 	t.Parallel()
 
 	for _, tt := range interruptible {
@@ -249,7 +249,7 @@ func TestChangesOutliveTheirReader(t *testing.T) {
 				t.Fatalf("exit code %d\n%s", code, f.streams.ErrBuf.String())
 			}
 
-			complete := f.picture()
+			complete := f.captureState()
 
 			f = newInterruptible(t, tt.name, tt.prepare)
 
@@ -274,7 +274,7 @@ func TestChangesOutliveTheirReader(t *testing.T) {
 				t.Errorf("%v, want exit code 0", err)
 			}
 
-			if now := f.picture(); now != complete {
+			if now := f.captureState(); now != complete {
 				t.Errorf("it has left\n%s\nwant\n%s", now, complete)
 			}
 		})

@@ -26,7 +26,7 @@ import (
 	"ebb/sshexec"
 )
 
-// lapseVerbs are the script commands for a fake clock and fake hosts:
+// lapseCommands are the script commands for a fake clock and fake hosts:
 //
 //	lapse N ARGS        runs ebb, expects exit code N. Its clock jumps whenever it sleeps, and stores
 //	                    without Regions become Tombstone meanwhile. -u is added
@@ -56,7 +56,7 @@ import (
 //	host N login VERB   the same, at the next login
 //	host N fails TEXT   lets each command fail
 //	[!] deleted N [DIR] expects something to be deleted on a host
-var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
+var lapseCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"lapse": runLapse,
 	"host":  runHost,
 	"hosts": runHosts,
@@ -88,7 +88,7 @@ var lapseVerbs = map[string]func(*testscript.TestScript, bool, []string){
 	},
 }
 
-// timeLapse is the state of a script that lapseVerbs use.
+// timeLapse is the state of a script that lapseCommands use.
 type timeLapse struct {
 	hosts   map[string]*lapseHost
 	planned [][]string
@@ -261,12 +261,12 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 			ts.Fatalf("it does not end:\n%s", streams.ErrBuf)
 		}
 
-		s.happen(ts, s.pass(0)-began)
+		s.runDueEvents(ts, s.pass(0)-began)
 		s.moveRegions(ts, d)
 		s.pass(d)
 
 		if d >= time.Minute { // an event within a long sleep must precede what ebb does after it
-			s.happen(ts, s.pass(0)-began)
+			s.runDueEvents(ts, s.pass(0)-began)
 		}
 
 		return ctx.Err()
@@ -288,8 +288,8 @@ func runLapse(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// happen runs the events that were scheduled with "when" and are due.
-func (s *script) happen(ts *testscript.TestScript, passed time.Duration) {
+// runDueEvents runs the events that were scheduled with "when" and are due.
+func (s *script) runDueEvents(ts *testscript.TestScript, passed time.Duration) {
 	planned := s.planned
 	s.planned = nil // a nested lapse must not run them
 

@@ -56,9 +56,9 @@ func printSSHConfig(args []string) {
 }
 
 // TestScripts runs the program as a user does, against a PD that lives in the
-// test process. Commands in addition to those of testscript and lapseVerbs:
+// test process. Commands in addition to those of testscript and lapseCommands:
 //
-//	pd ...           the PD, see pdVerbs
+//	pd ...           the PD, see pdCommands
 //	exitcode N cmd   runs cmd and expects this very exit code
 //	start cmd        runs cmd in the background; one at a time
 //	await stderr RE  waits until the background command has printed that
@@ -71,11 +71,11 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 
 	verbs := map[string]func(*testscript.TestScript, bool, []string){
-		"pd": runPDVerb, "exitcode": runExitCode,
+		"pd": runPDCommand, "exitcode": runExitCode,
 		"start": runStart, "await": runAwait, "signal": runSignal, "finish": runFinish,
 		"expand": runExpand, "tidy": runTidy, "pretty": runPretty,
 	}
-	maps.Copy(verbs, lapseVerbs)
+	maps.Copy(verbs, lapseCommands)
 
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
@@ -195,18 +195,18 @@ func runStart(ts *testscript.TestScript, neg bool, args []string) {
 	s.job.Store(j)
 }
 
-// patience is the timeout of every wait for an expected event.
-const patience = time.Minute
+// waitTimeout is the timeout of every wait for an expected event.
+const waitTimeout = time.Minute
 
 // eventually polls until the condition holds.
 func eventually(ts *testscript.TestScript, what string, holds func() bool) {
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !holds(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			if j := scriptOf(ts).job.Load(); j != nil {
 				ts.Logf("[stdout]\n%s[stderr]\n%s", j.out.String(), j.err.String())
 			}
 
-			ts.Fatalf("waited %v in vain for %s", patience, what)
+			ts.Fatalf("waited %v in vain for %s", waitTimeout, what)
 		}
 	}
 }
@@ -245,7 +245,7 @@ func runFinish(ts *testscript.TestScript, neg bool, args []string) {
 
 	select {
 	case err = <-j.done:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		j.cmd.Process.Kill()
 		ts.Fatalf("%v did not end; stderr: %s", j.args, j.err.String())
 	}
@@ -344,7 +344,7 @@ func (w *words) empty() bool { return len(w.left) == 0 }
 
 func (w *words) next() string {
 	if len(w.left) == 0 {
-		panic(verbError("a word is missing at the end"))
+		panic(scriptError("a word is missing at the end"))
 	}
 
 	word := w.left[0]
@@ -373,7 +373,7 @@ func (w *words) uint() uint64 {
 	word := w.next()
 	n, err := strconv.ParseUint(word, 10, 64)
 	if err != nil {
-		panic(verbError("want a number, got " + word))
+		panic(scriptError("want a number, got " + word))
 	}
 
 	return n
@@ -385,11 +385,11 @@ func (w *words) duration() time.Duration {
 	word := w.next()
 	d, err := time.ParseDuration(word)
 	if err != nil {
-		panic(verbError("want a duration, got " + word))
+		panic(scriptError("want a duration, got " + word))
 	}
 
 	return d
 }
 
-// verbError is a mistake in a script. Script commands panic with it, which spares them error handling.
-type verbError string
+// scriptError is a mistake in a script. Script commands panic with it, which spares them error handling.
+type scriptError string

@@ -141,7 +141,7 @@ func TestMoments(t *testing.T) {
 						t.Fatal(err)
 					}
 
-					c := onTerminalOf(t, width, screenRows, home, []string{"NO_COLOR=1"}, m.args...)
+					c := startOnSizedTerminal(t, width, screenRows, home, []string{"NO_COLOR=1"}, m.args...)
 					c.waitFor(m.end)
 
 					erased := regexp.MustCompile(".*\x1b\\[K\r\n") // progress

@@ -35,7 +35,7 @@ func statusPort(t *testing.T, receives bool) string {
 
 // PD before 8.5.5 does not report network partitions. Before an irreversible step, ebb must verify that
 // the required replicas receive Raft messages.
-func TestReplicasMustBeSeenToFollow(t *testing.T) {
+func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 	for name, test := range map[string]struct {
 		status func(*testing.T, cluster.StoreID) string
 		risks  string
@@ -80,7 +80,7 @@ func TestReplicasMustBeSeenToFollow(t *testing.T) {
 }
 
 // A TiKV with its network check disabled reports no failures, just like a healthy one.
-func TestNetworkCheckThatIsOff(t *testing.T) {
+func TestDisabledNetworkCheck(t *testing.T) {
 	f := newForceCommand(t)
 	for _, id := range []cluster.StoreID{1, 2, 3} {
 		f.pd.EditStore(id, func(s *cluster.Store) { s.StatusAddress = statusPort(t, id != 2) })

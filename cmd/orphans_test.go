@@ -50,7 +50,7 @@ func orphanedPD(t *testing.T, n int) *pdtest.PD {
 }
 
 // A PD address that pd-ctl would parse as an option must not reach the script.
-func TestOrphansScriptTrustsNoAddress(t *testing.T) {
+func TestOrphansScriptValidatesPDAddress(t *testing.T) {
 	t.Parallel()
 	pd := orphanedPD(t, 1)
 	pd.Advertise(0, "-o/tmp/x http://127.0.0.1:2379")
@@ -85,7 +85,7 @@ func TestOrphansOfAStoreThatJoins(t *testing.T) {
 }
 
 // The process of a removed store comes back while its peers are being removed.
-func TestOrphansApplyAsksTheStoresAgain(t *testing.T) {
+func TestOrphansApplyProbesStoresAgain(t *testing.T) {
 	t.Parallel()
 	pd := orphanedPD(t, 40)
 	pd.AddStores(97)

@@ -117,9 +117,9 @@ func (c *lostPDs) data(hosts, text string) {
 	}
 }
 
-// cutOff simulates an interrupted restore of the latest backup, which wrote some data and stopped the new
+// simulateInterruptedRestore simulates an interrupted restore of the latest backup, which wrote some data and stopped the new
 // PDs again.
-func (c *lostPDs) cutOff(hosts, written string) {
+func (c *lostPDs) simulateInterruptedRestore(hosts, written string) {
 	c.data(hosts, c.backup(lostBackups, time.Second)+written)
 	c.write("3/scripts/run_pd.sh", "--client-urls=http://0.0.0.0:12379\n")
 }
@@ -256,9 +256,9 @@ func TestPDRestoreEvidence(t *testing.T) {
 		// The hosts.
 		"one has PD's data | --yes | 3 | 2: PD's data is in":                            func(c *lostPDs) { c.data("2", lostData) },
 		"which is of no use | --dry-run --accept-risk old-data | 0 | PD empty":          func(c *lostPDs) { c.data("2", lostData) },
-		"cut off after the first write | --dry-run | 0 | start PD empty":                func(c *lostPDs) { c.cutOff("123", "") },
-		"cut off after the last write | --yes | 0 | done start PD on its own":           func(c *lostPDs) { c.cutOff("123", lostData) },
-		"only one host has what was written | --yes | 3 | 1: PD's data is in":           func(c *lostPDs) { c.cutOff("1", lostData) },
+		"cut off after the first write | --dry-run | 0 | start PD empty":                func(c *lostPDs) { c.simulateInterruptedRestore("123", "") },
+		"cut off after the last write | --yes | 0 | done start PD on its own":           func(c *lostPDs) { c.simulateInterruptedRestore("123", lostData) },
+		"only one host has what was written | --yes | 3 | 1: PD's data is in":           func(c *lostPDs) { c.simulateInterruptedRestore("1", lostData) },
 		"the data cannot be read | --yes | 5 | look for PD's data on":                   func(c *lostPDs) { c.write("1/data/member/snap/db/x", "") },
 		"one does not answer | --yes | 5 | PD can still run there":                      func(c *lostPDs) { c.down = "3" },
 		"a person can log in | --dry-run | 5 | systemctl start pd-2379.service # write": func(c *lostPDs) { c.down = "3" },
@@ -272,11 +272,11 @@ func TestPDRestoreEvidence(t *testing.T) {
 			c.data("2", "/pd/5/raft\x10 "+lostRoot+"raft/s/1\x10")
 		},
 		"another backup was written | --yes | 3 | 1: PD's data is in": func(c *lostPDs) {
-			c.cutOff("123", lostData)
+			c.simulateInterruptedRestore("123", lostData)
 			c.backup(lostBackups, 0)
 		},
 		"another restore empties them again | --yes | 8 | another restore writes into the new PDs": func(c *lostPDs) {
-			c.cutOff("123", lostData)
+			c.simulateInterruptedRestore("123", lostData)
 			c.write("bin/systemctl", "rm -f "+c.dir+"/?/data/member/snap/db")
 		},
 		"a disk is not mounted | --yes | 5 | 2/data is not mounted": func(c *lostPDs) {
@@ -306,7 +306,7 @@ func TestPDRestoreEvidence(t *testing.T) {
 		},
 		"one is still at its new port | --dry-run | 0 | them). - start PD on its own port": func(c *lostPDs) {
 			c.pd("2379", lostID, 1)
-			c.cutOff("123", lostData)
+			c.simulateInterruptedRestore("123", lostData)
 		},
 
 		// The new PDs.
@@ -406,7 +406,7 @@ func TestPDRestoreInShell(t *testing.T) {
 }
 
 // A confirmation can take minutes, so pd resume must refresh its snapshot afterwards.
-func TestPDResumeReadsAgain(t *testing.T) {
+func TestPDResumeRefreshesAfterConfirmation(t *testing.T) {
 	t.Parallel()
 
 	c := newLostPDs(t)

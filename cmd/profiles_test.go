@@ -60,7 +60,7 @@ func TestEveryVersion(t *testing.T) {
 				return stdout
 			}
 
-			if ebb("display", "--jq", readWell) != "true\n" {
+			if ebb("display", "--jq", validDisplayQuery) != "true\n" {
 				t.Errorf("display read %s", ebb("display", "-o", "json"))
 			}
 
@@ -77,7 +77,7 @@ func TestEveryVersion(t *testing.T) {
 				t.Errorf("store is %v, destroyed %v", s.State, s.PhysicallyDestroyed)
 			}
 
-			if ebb("display", "--jq", readWell) != "true\n" {
+			if ebb("display", "--jq", validDisplayQuery) != "true\n" {
 				t.Errorf("display read %s", ebb("display", "-o", "json"))
 			}
 
@@ -108,8 +108,8 @@ func TestEveryVersion(t *testing.T) {
 	}
 }
 
-// readWell is a jq program that validates the display output in TestEveryVersion.
-const readWell = `.cluster.id == 7034215976384921731 and .cluster.pd_version != "" and (.nodes | length) == 4 and
+// validDisplayQuery is a jq program that validates the display output in TestEveryVersion.
+const validDisplayQuery = `.cluster.id == 7034215976384921731 and .cluster.pd_version != "" and (.nodes | length) == 4 and
 	all(.nodes[].store; .regions == 9 and .region_size_mib == 864 and .capacity_bytes == 2199023255552 and
 		.heartbeat_age_seconds >= 0 and .limit["add-peer"] == 15 and .node_state > "")`
 

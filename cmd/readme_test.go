@@ -22,8 +22,8 @@ import (
 // pages are the documents whose commands are run.
 var pages = []string{"../README.md", "../docs/*.md"}
 
-// elsewhere maps the prefixes of commands that this test skips to the tests that run them.
-var elsewhere = map[string]string{
+// testedElsewhere maps the prefixes of commands that this test skips to the tests that run them.
+var testedElsewhere = map[string]string{
 	"make demo":      ".ci/run",
 	"make test":      ".ci/run",
 	"tmux":           "the shell",
@@ -49,7 +49,7 @@ func TestReadme(t *testing.T) {
 				command = strings.TrimPrefix(command, "tiup ") // tiup ebb is ebb
 				command, _, _ = strings.Cut(strings.TrimPrefix(command, "nohup "), " >night.log")
 				begins := func(with string) bool { return strings.HasPrefix(command, with) }
-				if ok && !slices.ContainsFunc(slices.Collect(maps.Keys(elsewhere)), begins) {
+				if ok && !slices.ContainsFunc(slices.Collect(maps.Keys(testedElsewhere)), begins) {
 					commands = append(commands, command)
 				}
 			}

@@ -229,7 +229,7 @@ func checkJSON(args []string, document []byte) error {
 
 	name, _ := value["type"].(string)
 	if plan, ok := value["plan"]; ok && name == "plan" {
-		verb := verbOf(args)
+		verb := commandNameOf(args)
 		if s := all["plan of "+verb]; s == nil || s.Validate(plan) != nil {
 			return fmt.Errorf("the plan of %q does not fit its type in jsonTypes: %.2000s", verb, document)
 		}
@@ -251,8 +251,8 @@ func checkJSON(args []string, document []byte) error {
 	return nil
 }
 
-// verbOf returns the command name in a command line, such as "tune apply".
-func verbOf(args []string) string {
+// commandNameOf returns the command name in a command line, such as "tune apply".
+func commandNameOf(args []string) string {
 	c, _, err := newRoot(systemEnv(ui.Test("").Streams)).Find(joinJQArgs(args))
 	if err != nil {
 		return ""

@@ -9,7 +9,7 @@ import (
 )
 
 // A line that selects a cluster with any flag inherits none of the shell's cluster flags.
-func TestUsualCluster(t *testing.T) {
+func TestDefaultCluster(t *testing.T) {
 	in := func(variable string, cluster session.Options) *Env {
 		streams := ui.Test("")
 		streams.Setenv("EBB_CLUSTER", variable)
@@ -43,7 +43,7 @@ func TestUsualCluster(t *testing.T) {
 
 // The shell rejects a line that it cannot parse fully. Each of these lines would change the cluster if a
 // part were ignored or misread.
-func TestShellRunsNoLineThatIsWrong(t *testing.T) {
+func TestShellRejectsInvalidLines(t *testing.T) {
 	for line, want := range map[string]string{
 		`prune --yes "--keep-data`:      "[] not run: Unterminated double-quoted string",
 		`prune --yes '--keep-data`:      "[] not run: Unterminated single-quoted string",

@@ -140,9 +140,9 @@ func TestPassphrasePrompt(t *testing.T) {
 					t.Errorf("no advice to use the agent:\n%s", out)
 				}
 			} else {
-				m := onTerminalOf(t, 200, 40, home, nil, args...)
+				m := startOnSizedTerminal(t, 200, 40, home, nil, args...)
 				m.talk(tt.turns...)
-				m.end(tt.code, untouched(t))
+				m.end(tt.code, initialTerminalMode(t))
 
 				if strings.Contains(m.screen.String(), "secre") {
 					t.Errorf("the passphrase was echoed: %q", &m.screen)

@@ -16,7 +16,7 @@ import (
 
 // If the PD leader changes every few seconds, no leader receives all store heartbeats. Commands must not
 // wait for them silently and forever.
-func TestLeaderOfPDChangesAgainAndAgain(t *testing.T) {
+func TestFlappingPDLeader(t *testing.T) {
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.AddStores(1, 2, 3)
 
@@ -39,7 +39,7 @@ func TestLeaderOfPDChangesAgainAndAgain(t *testing.T) {
 		return ctx.Err()
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 
 	code := run(ctx, env, []string{"watch", "-u", pd.URLs()[0]})

@@ -16,9 +16,9 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// nightPD returns a cluster with two draining stores (one slow), a silent store, a store that awaits
+// degradedPD returns a cluster with two draining stores (one slow), a silent store, a store that awaits
 // pruning, and Chinese labels.
-func nightPD(t *testing.T) *pdtest.PD {
+func degradedPD(t *testing.T) *pdtest.PD {
 	t.Helper()
 	pd := pdtest.New(t, pdtest.V8_5)
 	pd.StopClock()
@@ -58,7 +58,7 @@ func nightPD(t *testing.T) *pdtest.PD {
 	return pd
 }
 
-const nightTopology = `
+const degradedTopology = `
 tikv_servers:
   - {host: 10.0.1.1}
   - {host: 10.0.1.2}
@@ -72,9 +72,9 @@ pd_servers:
   - {host: 10.0.1.1}
 `
 
-// fleeting lists output that varies between runs, with replacements of equal width to keep columns
+// volatileCells lists output that varies between runs, with replacements of equal width to keep columns
 // aligned.
-var fleeting = []struct {
+var volatileCells = []struct {
 	what *regexp.Regexp
 	as   string
 }{
@@ -89,7 +89,7 @@ var fleeting = []struct {
 }
 
 func steady(text string) []byte {
-	for _, f := range fleeting {
+	for _, f := range volatileCells {
 		text = f.what.ReplaceAllString(text, f.as)
 	}
 
@@ -113,11 +113,11 @@ func TestDisplayOnATerminal(t *testing.T) {
 	t.Parallel()
 
 	for _, width := range []int{80, 200} {
-		url, home := nightPD(t).URLs()[0], t.TempDir()
-		os.WriteFile(home+"/topology.yaml", []byte(nightTopology), 0o600)
+		url, home := degradedPD(t).URLs()[0], t.TempDir()
+		os.WriteFile(home+"/topology.yaml", []byte(degradedTopology), 0o600)
 
-		m := onTerminalOf(t, width, 40, home, []string{"NO_COLOR=1"}, "display", "topology.yaml", "-u", url)
-		m.end(ExitDone, untouched(t))
+		m := startOnSizedTerminal(t, width, 40, home, []string{"NO_COLOR=1"}, "display", "topology.yaml", "-u", url)
+		m.end(ExitDone, initialTerminalMode(t))
 		m.tty.WriteString("END")
 		m.waitFor("END")
 
@@ -127,8 +127,8 @@ func TestDisplayOnATerminal(t *testing.T) {
 	}
 }
 
-// picture waits until watch has drawn its table twice more, and returns that.
-func (m *terminal) picture() string {
+// awaitRedraw waits until watch has drawn its table twice more, and returns that.
+func (m *terminal) awaitRedraw() string {
 	m.seen = len(m.screen.String())
 	m.talk("  all ", "", "  all ", "", "\x1b[J", "")
 
@@ -147,16 +147,16 @@ func withoutCursor(text string) string {
 func TestWatchOnATerminal(t *testing.T) {
 	t.Parallel()
 
-	m := onTerminal(t, []string{"NO_COLOR=1"}, "watch", "-u", nightPD(t).URLs()[0], "--interval", "100ms")
+	m := onTerminal(t, []string{"NO_COLOR=1"}, "watch", "-u", degradedPD(t).URLs()[0], "--interval", "100ms")
 	m.talk("  all ", "impatience")
 
 	for _, width := range []uint16{200, 80} {
 		pty.Setsize(m.master, &pty.Winsize{Cols: width, Rows: 40})
-		golden.Check(t, fmt.Sprintf("tables/watch-%d.txt", width), steady(m.picture()))
+		golden.Check(t, fmt.Sprintf("tables/watch-%d.txt", width), steady(m.awaitRedraw()))
 	}
 
 	m.talk("", ctrlC, "resume with: ebb watch -u", "")
-	m.end(ExitInProgress, untouched(t))
+	m.end(ExitInProgress, initialTerminalMode(t))
 
 	if strings.Contains(m.screen.String(), "impatience") {
 		t.Error("the keys were shown")
@@ -178,6 +178,6 @@ func TestWatchManyStores(t *testing.T) {
 		}
 	}
 
-	m := onTerminalOf(t, 80, 24, t.TempDir(), []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms")
-	golden.Check(t, "tables/watch-500.txt", steady(m.picture()))
+	m := startOnSizedTerminal(t, 80, 24, t.TempDir(), []string{"NO_COLOR=1"}, "watch", "-u", pd.URLs()[0], "--interval", "100ms")
+	golden.Check(t, "tables/watch-500.txt", steady(m.awaitRedraw()))
 }

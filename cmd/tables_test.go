@@ -21,7 +21,7 @@ import (
 // tablesPD returns a cluster in which every command has something to list.
 func tablesPD(t *testing.T) *pdtest.PD {
 	t.Helper()
-	pd := nightPD(t)
+	pd := degradedPD(t)
 	pd.SetConfig("halt-scheduling", true) // PD repairs nothing itself
 
 	first := []byte(nil)
@@ -85,7 +85,7 @@ func newTableEnv(t *testing.T, pd *pdtest.PD, home string) (*Env, *ui.TestStream
 		return nil, syscall.ECONNREFUSED
 	}
 
-	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return silentHosts{} }
+	env.Hosts = func(*session.Session, *session.SSHOptions) session.Dialer { return unreachableHosts{} }
 
 	return env, streams
 }
@@ -96,7 +96,7 @@ func TestTables(t *testing.T) {
 	pd := tablesPD(t)
 	home := t.TempDir()
 	topologyFile := filepath.Join(home, "topology.yaml")
-	if err := os.WriteFile(topologyFile, []byte(nightTopology), 0o600); err != nil {
+	if err := os.WriteFile(topologyFile, []byte(degradedTopology), 0o600); err != nil {
 		t.Fatal(err)
 	}
 

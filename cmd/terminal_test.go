@@ -34,11 +34,11 @@ type terminal struct {
 // is, so that a Ctrl-C that is typed reaches it as a signal when it should.
 func onTerminal(t *testing.T, environ []string, args ...string) *terminal {
 	t.Helper()
-	return onTerminalOf(t, 120, 40, t.TempDir(), environ, args...)
+	return startOnSizedTerminal(t, 120, 40, t.TempDir(), environ, args...)
 }
 
-// onTerminalOf is onTerminal with a size, and a home in which the program runs.
-func onTerminalOf(t *testing.T, cols, rows int, home string, environ []string, args ...string) *terminal {
+// startOnSizedTerminal is onTerminal with a size, and a home in which the program runs.
+func startOnSizedTerminal(t *testing.T, cols, rows int, home string, environ []string, args ...string) *terminal {
 	t.Helper()
 
 	return startOnTerminal(t, cols, rows, home, environ, exec.Command("ebb", args...))
@@ -89,7 +89,7 @@ func (m *terminal) waitFor(text string) {
 func (m *terminal) waitForTimes(text string, times int) {
 	m.t.Helper()
 
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if strings.Count(m.screen.String(), text) >= times {
 			return
 		}
@@ -122,7 +122,7 @@ func (m *terminal) end(want ExitCode, before *term.State) {
 
 	select {
 	case <-m.done:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		m.t.Fatalf("the program did not end; the screen got %q", &m.screen)
 	}
 
@@ -136,8 +136,8 @@ func (m *terminal) mode() *term.State {
 	return state
 }
 
-// untouched returns the initial mode of a terminal.
-func untouched(t *testing.T) *term.State {
+// initialTerminalMode returns the initial mode of a terminal.
+func initialTerminalMode(t *testing.T) *term.State {
 	_, tty := openTerminal(t, 120, 40)
 	return (&terminal{tty: tty}).mode()
 }
@@ -247,7 +247,7 @@ func TestDialogues(t *testing.T) {
 
 			m := onTerminal(t, strings.Fields(tt.variable), strings.Fields(tt.command+" -u "+pd.URLs()[0])...)
 			m.talk(tt.turns...)
-			m.end(tt.code, untouched(t))
+			m.end(tt.code, initialTerminalMode(t))
 			pd.ExpectWrites(t, tt.writes...)
 		})
 	}
@@ -276,7 +276,7 @@ func TestOrphansPrompt(t *testing.T) {
 
 		m := onTerminal(t, nil, "orphans", "apply", "-u", pd.URLs()[0])
 		m.talk(tt.turns...)
-		m.end(tt.code, untouched(t))
+		m.end(tt.code, initialTerminalMode(t))
 		pd.ExpectWrites(t, tt.writes...)
 	}
 }
@@ -287,7 +287,7 @@ func TestShellTerminated(t *testing.T) {
 	m := onTerminal(t, nil, "shell")
 	m.talk("ebb> ", "force-remo", "force-remo", "")
 	m.cmd.Process.Signal(syscall.SIGTERM)
-	m.end(ExitInterrupted, untouched(t))
+	m.end(ExitInterrupted, initialTerminalMode(t))
 }
 
 // If a command ignores the first interrupt, the second one terminates it and the shell.
@@ -304,12 +304,12 @@ func TestShellSecondInterrupt(t *testing.T) {
 	m := onTerminal(t, []string{"PATH=" + dir}, "shell")
 	m.talk("ebb> ", "playground\r", "stubborn", ctrlC+"\r\r", "ebb> ", "playground\r", "stubborn", "")
 
-	for deadline := time.Now().Add(patience); len(m.done) == 0 && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(waitTimeout); len(m.done) == 0 && time.Now().Before(deadline); {
 		m.master.WriteString(ctrlC)
 		time.Sleep(50 * time.Millisecond)
 	}
 
-	m.end(-1, untouched(t)) // by the signal
+	m.end(-1, initialTerminalMode(t)) // by the signal
 }
 
 // A word is completed in a real shell, also behind the colon of an address.
@@ -351,5 +351,5 @@ func TestShellPassesDebugToItsLines(t *testing.T) {
 
 	m := onTerminal(t, nil, "shell", "--debug")
 	m.talk("ebb> ", "version\r", "args=version", "", "ebb> ", "exit\r")
-	m.end(ExitDone, untouched(t))
+	m.end(ExitDone, initialTerminalMode(t))
 }

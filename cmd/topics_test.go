@@ -12,7 +12,7 @@ import (
 )
 
 // The commands and flags that help topics mention exist.
-func TestTopicsNameWhatExists(t *testing.T) {
+func TestTopicsMentionExistingCommands(t *testing.T) {
 	root := newRoot(systemEnv(ui.Test("").Streams))
 	flags := map[string]bool{"--help": true}
 	for _, c := range commands(t) {

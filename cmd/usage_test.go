@@ -16,7 +16,7 @@ import (
 )
 
 // An invalid command line is a usage error with a hint, reported before any request.
-func TestWrongCommandLines(t *testing.T) {
+func TestInvalidCommandLines(t *testing.T) {
 	t.Parallel()
 
 	for _, c := range commands(t) {
@@ -56,7 +56,7 @@ func wantUsageError(t *testing.T, args []string, says string) {
 
 // An empty, negative or huge value of any flag is a usage error, reported before any PD request. Zero and
 // the empty string are valid only if the help documents them.
-func TestAbsurdValues(t *testing.T) {
+func TestOutOfRangeFlagValues(t *testing.T) {
 	t.Parallel()
 
 	tried := make(map[string]bool) // commands share most of their flags

@@ -25,11 +25,11 @@ import (
 	"ebb/playground/store"
 )
 
-// verbs returns the script commands in addition to those of testscript. If a line ends in | 'JQ', ebb
+// scriptCommands returns the script commands in addition to those of testscript. If a line ends in | 'JQ', ebb
 // prints JSON and the jq program must be true for the output.
 //
 // TiKV store 4 is on the host $NET.14, which is called tikv-4. TiFlash stores have the next IDs.
-func verbs() map[string]func(*bench, ...string) {
+func scriptCommands() map[string]func(*bench, ...string) {
 	return map[string]func(*bench, ...string){
 		// The playground.
 		"play":      (*bench).play,      // FLAGS of ebb playground: start it, and set $NET, $PD and $CLUSTER
@@ -68,9 +68,9 @@ func verbs() map[string]func(*bench, ...string) {
 		"before-pd-9":      (*bench).beforePD9,       // skip the rest with a later PD
 
 		// Diagnosis.
-		"diagnose": (*bench).diagnose, // ARGS: accept any result
-		"cause":    (*bench).cause,    // ID [RESULT] [+ID...] [-N STORES]: wait until it is reported
-		"obey":     (*bench).obey,     // [WAY]: apply the remediation of that cause
+		"diagnose": (*bench).diagnose,         // ARGS: accept any result
+		"cause":    (*bench).cause,            // ID [RESULT] [+ID...] [-N STORES]: wait until it is reported
+		"obey":     (*bench).applyRemediation, // [WAY]: apply the remediation of that cause
 
 		// The state of the cluster. The last four compare it with the state that remember saved.
 		"retire":    (*bench).retire,    // STORE...: scale them in with ebb
@@ -100,7 +100,7 @@ type bench struct {
 	value any      // of the last jq program
 
 	named    namedCause // by cause
-	before   picture
+	before   clusterState
 	secondPD *pd.Cluster // see newPD
 }
 
@@ -122,7 +122,7 @@ func (b *bench) close() {
 func (b *bench) do(words ...string) {
 	at := slices.Index(words, "|")
 	if at < 0 || words[0] == "eventually" || words[0] == "let" {
-		verbs()[words[0]](b, words[1:]...)
+		scriptCommands()[words[0]](b, words[1:]...)
 		return
 	}
 
@@ -146,11 +146,11 @@ func (b *bench) set(name string, value any) {
 	b.env = append(b.env, fmt.Sprint(name, "=", value))
 }
 
-// noBrake is a store limit that is high enough never to throttle.
-const noBrake = "100000"
+// unthrottledLimit is a store limit that is high enough never to throttle.
+const unthrottledLimit = "100000"
 
 // usual are the default flags of a playground.
-const usual = "--hosts=false --tiflash 0 --zones 0 --regions 60 --speed 4 --store-limit " + noBrake
+const usual = "--hosts=false --tiflash 0 --zones 0 --regions 60 --speed 4 --store-limit " + unthrottledLimit
 
 func (b *bench) play(args ...string) {
 	cfg := local.Config{Dir: b.dir, Log: slog.New(slog.DiscardHandler)}
@@ -175,8 +175,8 @@ func (b *bench) play(args ...string) {
 	// evict-leader cancels operators, each of which leaves a learner that is removed at this rate. Limits
 	// are set per store, because PD's default is global to this process.
 	removePeer := "15"
-	if fmt.Sprint(cfg.StoreLimit) == noBrake {
-		removePeer = noBrake
+	if fmt.Sprint(cfg.StoreLimit) == unthrottledLimit {
+		removePeer = unthrottledLimit
 	}
 
 	b.limit(removePeer, "remove-peer")
@@ -223,7 +223,7 @@ func (b *bench) addStore(labels ...string) {
 	delete(spec.Labels, "engine") // PD keeps all Regions off a TiKV that has it
 
 	id := sure(b.Fleet.AddStore(context.Background(), spec))
-	b.line("pd-ctl store limit %d %s add-peer", id, noBrake)
+	b.line("pd-ctl store limit %d %s add-peer", id, unthrottledLimit)
 	b.print(fmt.Sprint(id))
 }
 
@@ -275,8 +275,8 @@ func (o *output) String() string {
 
 func (p *process) String() string { return p.out.String() + p.errs.String() }
 
-// over reports whether the program has exited.
-func (p *process) over() bool {
+// hasExited reports whether the program has exited.
+func (p *process) hasExited() bool {
 	select {
 	case <-p.ended:
 		return true
@@ -337,9 +337,9 @@ func (b *bench) printed(text ...string) {
 	b.last = b.job
 
 	poll(5*time.Millisecond, "it prints "+text[0], func() bool {
-		over := b.job.over()
+		hasExited := b.job.hasExited()
 		found := strings.Contains(b.job.String(), text[0])
-		want(found || !over, "it has ended without %q", text[0])
+		want(found || !hasExited, "it has ended without %q", text[0])
 
 		return found
 	})
@@ -354,9 +354,9 @@ func (b *bench) kill(...string) {
 
 // says expects the texts on stdout or stderr, ignoring line breaks.
 func (b *bench) says(texts ...string) {
-	said := strings.Join(strings.Fields(b.last.String()), " ")
+	reported := strings.Join(strings.Fields(b.last.String()), " ")
 	for _, text := range texts {
-		want(strings.Contains(said, text), "it does not say %q", text)
+		want(strings.Contains(reported, text), "it does not say %q", text)
 	}
 }
 

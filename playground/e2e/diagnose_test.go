@@ -66,9 +66,9 @@ func (b *bench) cause(args ...string) {
 	})
 }
 
-// obey applies the remediation of the last cause. It applies as many alternatives as required, starting
+// applyRemediation applies the remediation of the last cause. It applies as many alternatives as required, starting
 // from the first or the given one, and fails if none can be automated.
-func (b *bench) obey(args ...string) {
+func (b *bench) applyRemediation(args ...string) {
 	first := sure(strconv.Atoi(append(args, "1")[0])) - 1
 
 	ways, needed := []string{b.named.Next}, 1
@@ -138,13 +138,13 @@ func isComma(r rune) bool { return r == ',' || r == ' ' }
 //
 // This is a Go test so that it starts early: for five minutes after PD starts, ebb may attribute the stall
 // to PD's startup.
-func TestRaisedLimitsAreFelt(t *testing.T) {
-	journey(t, "--regions 120", func(b *bench) {
+func TestRaisedLimitsTakeEffect(t *testing.T) {
+	runOnPlayground(t, "--regions 120", func(b *bench) {
 		b.limit("0.0001")
 		b.leave("1")
 		b.cause("D03")
 
-		b.limit(noBrake)
+		b.limit(unthrottledLimit)
 		b.retire("1")
 	})
 }

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// unrest generates the normal disturbances of a cluster: store restarts, PD elections and changing load.
-type unrest struct {
+// disturber generates the normal disturbances of a cluster: store restarts, PD elections and changing load.
+type disturber struct {
 	*bench
 	t *testing.T
 
@@ -22,10 +22,10 @@ type unrest struct {
 
 }
 
-// lingers is how long PD may still show a recovered store as down or slow.
-const lingers = 15 * time.Second
+// recoveryLag is how long PD may still show a recovered store as down or slow.
+const recoveryLag = 15 * time.Second
 
-func (u *unrest) run(ctx context.Context) {
+func (u *disturber) run(ctx context.Context) {
 	for wait(ctx, time.Duration(5+rand.IntN(20))*time.Second) {
 		switch rand.IntN(4) {
 		case 0, 1:
@@ -40,7 +40,7 @@ func (u *unrest) run(ctx context.Context) {
 }
 
 // restart stops a store for up to 40 seconds, the startup time of a large TiKV.
-func (u *unrest) restart(ctx context.Context) {
+func (u *disturber) restart(ctx context.Context) {
 	s := u.Fleet.Stores()[rand.IntN(4)]
 	u.note(s.ID, time.Time{})
 
@@ -66,31 +66,31 @@ func wait(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func (u *unrest) note(id uint64, back time.Time) {
+func (u *disturber) note(id uint64, back time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.away[id] = back
 }
 
-// wasAway reports whether a store was down when the diagnosis started, or shortly before.
-func (u *unrest) wasAway(id uint64, began time.Time) bool {
+// wasDown reports whether a store was down when the diagnosis started, or shortly before.
+func (u *disturber) wasDown(id uint64, began time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
 	back, restarted := u.away[id]
 
-	return restarted && (back.IsZero() || began.Sub(back) < lingers)
+	return restarted && (back.IsZero() || began.Sub(back) < recoveryLag)
 }
 
-// isTrue reports whether a cause is real: the store that it calls silent is down, or the one that it calls
+// isRealCause reports whether a cause is real: the store that it calls silent is down, or the one that it calls
 // slow is slow.
-func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
+func (u *disturber) isRealCause(c *namedCause, began time.Time) bool {
 	return len(c.Stores) > 0 && !slices.ContainsFunc(c.Stores, func(id uint64) bool {
 		switch c.ID {
 		case "D20", "D23":
-			return !u.wasAway(id, began)
+			return !u.wasDown(id, began)
 		case "D18":
-			return u.store(fmt.Sprint(id)).SlowScore == 1 && !u.wasAway(id, began) // it was slow when it ended
+			return u.store(fmt.Sprint(id)).SlowScore == 1 && !u.wasDown(id, began) // it was slow when it ended
 		}
 
 		return true
@@ -102,8 +102,8 @@ func (u *unrest) isTrue(c *namedCause, began time.Time) bool {
 func TestNoFalseAlarm(t *testing.T) {
 	long := sure(time.ParseDuration(cmp.Or(os.Getenv("EBB_SOAK"), "3m")))
 
-	journey(t, "--pd-count 3 --stores 4 --speed 1", func(b *bench) {
-		u := &unrest{bench: b, t: t, away: make(map[uint64]time.Time)}
+	runOnPlayground(t, "--pd-count 3 --stores 4 --speed 1", func(b *bench) {
+		u := &disturber{bench: b, t: t, away: make(map[uint64]time.Time)}
 
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -117,7 +117,7 @@ func TestNoFalseAlarm(t *testing.T) {
 			began := time.Now()
 			d := b.diagnosis()
 
-			wrong := func(c namedCause) bool { return c.Result != "note" && !u.isTrue(&c, began) }
+			wrong := func(c namedCause) bool { return c.Result != "note" && !u.isRealCause(&c, began) }
 			if d.Result == "unknown" || slices.ContainsFunc(d.Causes, wrong) {
 				t.Errorf("false alarm at %s: %+v", began.Format(time.TimeOnly), d)
 			}

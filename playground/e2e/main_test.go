@@ -24,8 +24,8 @@ import (
 // short is the default of -run under -short: the scripts that do not wait for a silent store.
 const short = "^TestScripts$/^(scalein_journey|cancel_half_way|check_loss|prune_exactly|pd_restore|playground_usage)$"
 
-// sideBySide is the default of -parallel. An idle playground uses a few percent of a core.
-const sideBySide = "8"
+// defaultParallel is the default of -parallel. An idle playground uses a few percent of a core.
+const defaultParallel = "8"
 
 var (
 	// binaries is the directory of the programs that are tested: EBB_BIN, or one in which they
@@ -40,7 +40,7 @@ var (
 func TestMain(m *testing.M) {
 	flag.Parse()
 
-	defaults := map[string]string{"test.parallel": sideBySide}
+	defaults := map[string]string{"test.parallel": defaultParallel}
 	if testing.Short() {
 		defaults["test.run"] = short
 	}
@@ -79,7 +79,7 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 
 	commands := map[string]func(*testscript.TestScript, bool, []string){}
-	for name := range verbs() {
+	for name := range scriptCommands() {
 		commands[name] = func(ts *testscript.TestScript, negated bool, args []string) {
 			b := ts.Value("bench").(*bench)
 			b.setenv = ts.Setenv
@@ -105,8 +105,8 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// journey runs a Go test in parallel with the others, on a playground with the given flags.
-func journey(t *testing.T, flags string, test func(*bench)) {
+// runOnPlayground runs a Go test in parallel with the others, on a playground with the given flags.
+func runOnPlayground(t *testing.T, flags string, test func(*bench)) {
 	t.Helper()
 	t.Parallel()
 

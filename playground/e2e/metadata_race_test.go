@@ -117,13 +117,13 @@ func TestMetadataTwoRestores(t *testing.T) {
 	p := startNewPD(t)
 	for round := range 3 {
 		var codes [2]int
-		var said [2][]byte
+		var reported [2][]byte
 
 		var group sync.WaitGroup
 		for i := range p.backups {
 			cmd := p.restore(i)
 			group.Go(func() {
-				said[i], _ = cmd.CombinedOutput()
+				reported[i], _ = cmd.CombinedOutput()
 				codes[i] = cmd.ProcessState.ExitCode()
 			})
 		}
@@ -131,7 +131,7 @@ func TestMetadataTwoRestores(t *testing.T) {
 		group.Wait()
 
 		if codes != [2]int{0, 3} && codes != [2]int{3, 0} {
-			t.Errorf("round %d: exit codes %v\n%s\n%s", round, codes, said[0], said[1])
+			t.Errorf("round %d: exit codes %v\n%s\n%s", round, codes, reported[0], reported[1])
 		}
 
 		p.wantOnly(codes[0] / 3)

@@ -167,7 +167,7 @@ func (d *drainer) operate(r *cluster.Region) bool {
 
 	var did move
 	for i := range ops[0].Len() {
-		carryOut(r, ops[0].Step(i), &did)
+		applyStep(r, ops[0].Step(i), &did)
 	}
 
 	d.operators[r.ID]++

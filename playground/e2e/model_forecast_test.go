@@ -57,9 +57,9 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	w := randomWorld(t, seed)
 	report := w.diagnose(t)
 	findings := slices.DeleteFunc(report.Before(), func(f checks.Finding) bool { return f.Result == checks.OK })
-	said := checks.Verdict(report.Before())
+	reported := checks.Verdict(report.Before())
 
-	w.takeOut(w.leaver)
+	w.setOffline(w.leaver)
 	pd := w.drain(t)
 
 	// Peers of another leaving store count unless they stay without this scale-in too.
@@ -72,13 +72,13 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 	}
 
 	switch {
-	case said == checks.Unknown:
+	case reported == checks.Unknown:
 		return "cannot tell"
-	case said == checks.Problem && (stuck || pd.waited):
+	case reported == checks.Problem && (stuck || pd.waited):
 		return refusedAndStuck
-	case said == checks.Problem && findings[0].Name == "refused-by-pd":
+	case reported == checks.Problem && findings[0].Name == "refused-by-pd":
 		return "PD refuses" // which its checker does not know
-	case said == checks.Problem:
+	case reported == checks.Problem:
 		t.Fatalf("ebb refuses, and PD is done after %s", pd.took)
 	case stuck:
 		t.Fatalf("ebb calls it safe, and %d peers stay", pd.stay)
@@ -96,17 +96,17 @@ func tryForecast(t *testing.T, seed uint64) (outcome string) {
 
 // wantAbout fails unless PD's duration is within a factor of 1.25 of the estimate. start allows for the
 // delay until the limits admit the first Regions.
-func wantAbout(t *testing.T, said, took, start time.Duration) {
+func wantAbout(t *testing.T, reported, took, start time.Duration) {
 	t.Helper()
 
-	if took < said*4/5-start || took > said*5/4+start {
-		t.Errorf("ebb says %s, PD takes %s", said, took)
+	if took < reported*4/5-start || took > reported*5/4+start {
+		t.Errorf("ebb says %s, PD takes %s", reported, took)
 	}
 }
 
-// TestTimeAgreesWithPD has PD's checker move 120 Regions off a store under the add-peer limits.
+// TestEstimateMatchesPD has PD's checker move 120 Regions off a store under the add-peer limits.
 // The estimate holds whatever the zones, the limits and the size of the Regions.
-func TestTimeAgreesWithPD(t *testing.T) {
+func TestEstimateMatchesPD(t *testing.T) {
 	log.ReplaceGlobals(zap.NewNop(), &log.ZapProperties{})
 
 	for _, tt := range []struct {
@@ -137,7 +137,7 @@ func TestTimeAgreesWithPD(t *testing.T) {
 			}
 
 			w.leaver = cluster.StoreID(tt.stores)
-			w.takeOut(w.leaver)
+			w.setOffline(w.leaver)
 
 			survey, third := placement.New(w.snap, nil, nil).NewSurvey(), tt.stores/3
 			for n := range 120 {
@@ -146,15 +146,15 @@ func TestTimeAgreesWithPD(t *testing.T) {
 				survey.Add(&r, w.leaver)
 			}
 
-			said := survey.Outlook().AtLeast
+			reported := survey.Outlook().AtLeast
 
 			pd := w.drain(t)
 			if pd.stay > 0 {
 				t.Fatalf("%d Regions stay", pd.stay)
 			}
 
-			t.Logf("ebb says %s, PD takes %s", said.Round(time.Second), pd.took)
-			wantAbout(t, said, pd.took, 5*time.Second)
+			t.Logf("ebb says %s, PD takes %s", reported.Round(time.Second), pd.took)
+			wantAbout(t, reported, pd.took, 5*time.Second)
 		})
 	}
 }

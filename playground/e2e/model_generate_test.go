@@ -285,8 +285,8 @@ func rest(s *cluster.Store) {
 	s.IsBusy, s.SendingSnapCount, s.ReceivingSnapCount, s.PendingPeerCount = false, 0, 0, 0
 }
 
-// rested returns the cluster after all transient conditions have ended.
-func (g *generated) rested() *generated {
+// withoutTransientFaults returns the cluster after all transient conditions have ended.
+func (g *generated) withoutTransientFaults() *generated {
 	return g.with(func(s *cluster.Store) {
 		rest(s)
 

@@ -227,7 +227,7 @@ func (c *realChecker) settle(
 
 		r.Peers, r.Down, r.Pending = slices.Clone(r.Peers), slices.Clone(r.Down), slices.Clone(r.Pending)
 		for i := range ops[0].Len() {
-			carryOut(&r, ops[0].Step(i), &did)
+			applyStep(&r, ops[0].Step(i), &did)
 		}
 
 		show(&before, did)
@@ -240,8 +240,8 @@ func (c *realChecker) settle(
 	return r
 }
 
-// carryOut applies one operator step as TiKV would.
-func carryOut(r *cluster.Region, step operator.OpStep, did *move) {
+// applyStep applies one operator step as TiKV would.
+func applyStep(r *cluster.Region, step operator.OpStep, did *move) {
 	change := func(promote []operator.PromoteLearner, demote []operator.DemoteVoter) {
 		for _, p := range promote {
 			r.PeerOn(cluster.StoreID(p.ToStore)).Role = cluster.Voter

@@ -87,15 +87,15 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 		return // PD refuses the rules
 	}
 
-	rested := g.rested()
+	withoutTransientFaults := g.withoutTransientFaults()
 	before, err1 := newRealChecker(ctx, g.healthy())
 
-	later, err2 := newRealChecker(ctx, rested)
+	later, err2 := newRealChecker(ctx, withoutTransientFaults)
 	if err1 != nil || err2 != nil {
 		t.Fatal(err1, err2)
 	}
 
-	m, mLater := placement.New(g.snap, nil, nil), placement.New(rested.snap, nil, nil)
+	m, mLater := placement.New(g.snap, nil, nil), placement.New(withoutTransientFaults.snap, nil, nil)
 	if g.snap.Stopped() != "" {
 		return
 	}
@@ -111,7 +111,7 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 		}
 
 		g.disturb(&r)
-		rest := rested.caughtUp(r)
+		rest := withoutTransientFaults.caughtUp(r)
 
 		c := comparison{
 			t:       t,
@@ -130,7 +130,7 @@ func compareCluster(t *testing.T, seed uint64, n *tally) {
 			c.path, c.aside = []string{"favourite " + favourite.String()}, false
 			soon := now.settle(r, favourite, c.watch(m, favourite))
 			c.path = append(c.path, "the stores have time")
-			late := later.settle(rested.caughtUp(soon), favourite, c.watch(mLater, favourite))
+			late := later.settle(withoutTransientFaults.caughtUp(soon), favourite, c.watch(mLater, favourite))
 
 			if c.aside {
 				n.aside++
@@ -244,7 +244,7 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 		case c.passing || first[f.Reason] != "" || f.Reason == placement.Staying:
 		case lasting[cluster.Yes] == c.leaving && left:
 			c.problem("leaves in spite of "+string(f.Reason), store)
-		case may && lasting[cluster.No] == c.leaving && !c.scarce() && !left:
+		case may && lasting[cluster.No] == c.leaving && !c.hasScarceTargets() && !left:
 			c.problem("stays in spite of "+string(f.Reason), store)
 		case c.leaving > 1 || f.Needs > 1 || store == c.r.Leader.StoreID:
 		case f.Reason == placement.Waiting && !gone:
@@ -255,9 +255,9 @@ func (c *comparison) compare(soon, late *cluster.Region) {
 	}
 }
 
-// scarce reports whether one leaving peer may take the only target store of another. PD does not look
+// hasScarceTargets reports whether one leaving peer may take the only target store of another. PD does not look
 // ahead.
-func (c *comparison) scarce() bool {
+func (c *comparison) hasScarceTargets() bool {
 	keeps := func(f placement.Filter) bool { return f < placement.Disconnected && f != placement.BestLocation }
 	for _, f := range c.fates {
 		if f.Place == nil {

@@ -21,7 +21,7 @@ func TestTrial(t *testing.T) {
 	eachSeed(t, "EBB_TRIALS", "1-2", func(t *testing.T, seed uint64) {
 		c := &trial{t: t, rand: rand.New(rand.NewPCG(seed, 2))}
 
-		journey(t, c.shape(), func(b *bench) {
+		runOnPlayground(t, c.shape(), func(b *bench) {
 			c.bench = b
 			c.run()
 		})
@@ -90,15 +90,15 @@ func (c *trial) run() {
 	}
 
 	leaver := first + c.rand.IntN(count)
-	c.trouble(leaver)
-	leaving := append(c.leavesAlready(leaver), leaver)
+	c.injectFault(leaver)
+	leaving := append(c.startOtherScaleIn(leaver), leaver)
 
-	var said struct{ Leave forecast }
+	var reported struct{ Leave forecast }
 	c.make("exitcode 0,3,5 ebb check -N %d -o json", leaver)
-	must(json.Unmarshal([]byte(c.last.out.String()), &said))
-	c.t.Logf("ebb says %s, in %s", said.Leave.Answer, said.Leave.Estimate.Left)
+	must(json.Unmarshal([]byte(c.last.out.String()), &reported))
+	c.t.Logf("ebb says %s, in %s", reported.Leave.Answer, reported.Leave.Estimate.Left)
 
-	if status, text := c.ask(http.MethodDelete, fmt.Sprint("/store/", leaver), ""); status != http.StatusOK {
+	if status, text := c.sendRequest(http.MethodDelete, fmt.Sprint("/store/", leaver), ""); status != http.StatusOK {
 		c.t.Log("PD refuses:", text)
 		return
 	}
@@ -106,31 +106,31 @@ func (c *trial) run() {
 	stay, took := c.drain(leaving)
 	c.t.Logf("%d peers stay after %s", stay, took.Round(time.Second))
 
-	want(stay > 0 || said.Leave.Answer != "no", "ebb refuses, and PD is done")
-	if stay > 0 && said.Leave.Answer == "yes" {
-		c.wantExcuse(&said.Leave, stay)
+	want(stay > 0 || reported.Leave.Answer != "no", "ebb refuses, and PD is done")
+	if stay > 0 && reported.Leave.Answer == "yes" {
+		c.wantStallExplained(&reported.Leave, stay)
 	}
 }
 
-// wantExcuse fails for a stuck scale-in that ebb called safe, unless ebb warned of a transient cause or PD
+// wantStallExplained fails for a stuck scale-in that ebb called safe, unless ebb warned of a transient cause or PD
 // could not know the cause.
-func (c *trial) wantExcuse(said *forecast, stay int) {
+func (c *trial) wantStallExplained(reported *forecast, stay int) {
 	d := c.diagnosis()
-	for _, f := range said.Findings {
+	for _, f := range reported.Findings {
 		if f.Result == "warning" && len(d.Causes) > 0 && f.Name == d.Causes[0].Name {
 			return
 		}
 	}
 
-	want(c.mute != 0 && stay == 1, "ebb calls it safe, and it is stuck; it said %+v", *said)
+	want(c.mute != 0 && stay == 1, "ebb calls it safe, and it is stuck; it said %+v", *reported)
 
 	// PD does not know that the Region has lost its leader. Only the stall reveals it.
 	c.line(`eventually diagnose | .result=="problem"and(any(.causes[].regions[]?;.==%d))`, c.mute)
 }
 
-// leavesAlready starts the scale-in of another store in every third cluster, and returns that store if it
+// startOtherScaleIn starts the scale-in of another store in every third cluster, and returns that store if it
 // should complete.
-func (c *trial) leavesAlready(leaver int) []int {
+func (c *trial) startOtherScaleIn(leaver int) []int {
 	if !c.chance(30) {
 		return nil
 	}
@@ -237,8 +237,8 @@ func (c *trial) rest() {
 	}
 }
 
-// trouble injects a fault into two of five clusters.
-func (c *trial) trouble(leaver int) {
+// injectFault injects a fault into two of five clusters.
+func (c *trial) injectFault(leaver int) {
 	if !c.chance(40) {
 		return
 	}

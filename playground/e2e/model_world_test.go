@@ -37,19 +37,19 @@ func emptyWorld(isolation string, locations ...string) *world {
 
 // randomWorld has uneven labels, and often a placement policy, small disks or a fault.
 func randomWorld(t *testing.T, seed uint64) *world {
-	dice := &generated{rand: rand.New(rand.NewPCG(seed, 3))}
-	stores, zones := 4+dice.rand.IntN(6), dice.of(0, 2, 3, 3, 4)
+	rng := &generated{rand: rand.New(rand.NewPCG(seed, 3))}
+	stores, zones := 4+rng.rand.IntN(6), rng.of(0, 2, 3, 3, 4)
 
 	w := emptyWorld("", "zone", "host")
 
 	if zones == 0 {
 		w = emptyWorld("", "host")
-	} else if zones > 2 && dice.chance(30) {
+	} else if zones > 2 && rng.chance(30) {
 		w = emptyWorld("zone", "zone", "host")
 		w.note("isolated")
 	}
 
-	w.rand = dice.rand
+	w.rand = rng.rand
 
 	sizes := [][]int64{{96}, {8}, mixedSizes, {256}}[w.rand.IntN(4)]
 	regions := 40 + w.rand.IntN(80)
@@ -127,8 +127,8 @@ func (w *world) join(capacity uint64, addPeer float64, labels ...cluster.Label) 
 	return w.snap.Store(id)
 }
 
-// takeOut sets a store Offline as PD does.
-func (w *world) takeOut(id cluster.StoreID) {
+// setOffline sets a store Offline as PD does.
+func (w *world) setOffline(id cluster.StoreID) {
 	s := w.snap.Store(id)
 	s.State, s.NodeState, s.StateName = cluster.Offline, cluster.Removing, cluster.StateOffline
 
@@ -240,7 +240,7 @@ func (w *world) addFault() {
 
 	switch w.rand.IntN(10) {
 	case 0, 1, 2:
-		w.takeOut(other)
+		w.setOffline(other)
 		w.note("store %d leaves already", other)
 	case 3:
 		w.silence(other, 5*time.Minute)

@@ -9,8 +9,8 @@ import (
 	"ebb/playground/store"
 )
 
-// wounds are ways to create orphan peers in a Region. PD has no record of store IDs from 997 on.
-var wounds = []struct {
+// orphanFaults are ways to create orphan peers in a Region. PD has no record of store IDs from 997 on.
+var orphanFaults = []struct {
 	safe   bool     // to remove them, one after the other
 	faults []string // FOLLOWER is a store that PD knows, and that does not lead
 }{
@@ -32,14 +32,14 @@ var wounds = []struct {
 // TestOrphans disables scheduling, so that only ebb changes the Regions. The number of Regions is a
 // multiple of 1,000, for which PD's statistics of an open range loop forever.
 func TestOrphans(t *testing.T) {
-	journey(t, "--regions 2000", func(b *bench) {
+	runOnPlayground(t, "--regions 2000", func(b *bench) {
 		b.line("ebb orphans | .orphans==[]")
 		b.halt()
 
 		const first = 500 // the Region of the first wound
 		var safe, unsafe []string
 
-		for i, w := range wounds {
+		for i, w := range orphanFaults {
 			for _, fault := range w.faults {
 				r := b.Fleet.Regions()[first+i]
 				follower := slices.IndexFunc(r.Peers, func(p store.PeerState) bool {

@@ -24,8 +24,8 @@ const api = "/pd/api/v1"
 // occasionally loses its leadership.
 var notServing = regexp.MustCompile("TiKV cluster not bootstrapped|ErrRedirectToNotLeader")
 
-// ask sends a request to the first PD member that responds, and returns the response.
-func (b *bench) ask(method, path, body string) (status int, answer string) {
+// sendRequest sends a request to the first PD member that responds, and returns the response.
+func (b *bench) sendRequest(method, path, body string) (status int, answer string) {
 	transport := &http.Transport{TLSClientConfig: sure(b.Certs.Config()), DisableKeepAlives: true}
 
 	answers := func(endpoint string) bool {
@@ -47,14 +47,14 @@ func (b *bench) ask(method, path, body string) (status int, answer string) {
 }
 
 func (b *bench) request(args ...string) {
-	status, answer := b.ask(args[0], args[1], strings.Join(args[2:], " "))
+	status, answer := b.sendRequest(args[0], args[1], strings.Join(args[2:], " "))
 	b.print(answer)
 	want(status == http.StatusOK, "%q: PD says %d", args, status)
 }
 
 // read returns the result of a jq program on a PD response, as text.
 func (b *bench) read(path, program string) string {
-	status, answer := b.ask(http.MethodGet, path, "")
+	status, answer := b.sendRequest(http.MethodGet, path, "")
 	want(status == http.StatusOK, "GET %s: PD says %d %s", path, status, answer)
 
 	return fmt.Sprint(query(program, answer))
@@ -204,7 +204,7 @@ func (b *bench) beforePD9(...string) {
 // TestPDConforms checks the project's assumptions about PD, which the fake PD implements, against a real
 // PD. It creates a Tombstone store for the checks that need one.
 func TestPDConforms(t *testing.T) {
-	journey(t, "--stores 6 --regions 120", func(b *bench) {
+	runOnPlayground(t, "--stores 6 --regions 120", func(b *bench) {
 		b.retire("6")
 
 		b.env = append(os.Environ(), "PD_URL="+b.PD.Endpoints()[0], "PD_PROFILE="+b.profile().String())

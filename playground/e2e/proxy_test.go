@@ -83,7 +83,7 @@ func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, co
 	defer p.on(passOn)
 
 	b.line("start %s -u %s --pd-timeout 10m", command, p.urls)
-	await("the moment comes, or ebb ends", func() bool { return held.Load() > 0 || b.job.over() })
+	await("the moment comes, or ebb ends", func() bool { return held.Load() > 0 || b.job.hasExited() })
 
 	return held.Load() > 0
 }
@@ -91,7 +91,7 @@ func (b *bench) holdAt(p *proxy, counts func(*http.Request) bool, moment int, co
 // TestKilledScaleInAndCancel kills scale-in and then cancel-offline at their writes. A rerun from another
 // machine must complete each. One store suffices, because cancel-offline fully undoes the scale-in.
 func TestKilledScaleInAndCancel(t *testing.T) {
-	journey(t, "", func(b *bench) {
+	runOnPlayground(t, "", func(b *bench) {
 		p := b.proxy()
 		b.line("pd-ctl store limit 3 41.5 add-peer")
 		b.line("pd-ctl store limit 3 77 remove-peer")
@@ -99,9 +99,9 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 
 		commands := []string{"ebb scale-in -N 3 --evict-leader --yes", "ebb cancel-offline -N 3 --yes"}
 
-		up := b.picture()
+		up := b.clusterState()
 		b.line("%s", commands[0])
-		results := []picture{b.picture(), up}
+		results := []clusterState{b.clusterState(), up}
 		b.line("%s", commands[1])
 
 		moment := 0
@@ -125,8 +125,8 @@ func TestKilledScaleInAndCancel(t *testing.T) {
 	})
 }
 
-func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
-	journey(t, "--stores 6", func(b *bench) {
+func TestConcurrentOperationIsRefused(t *testing.T) {
+	runOnPlayground(t, "--stores 6", func(b *bench) {
 		evicts := func(r *http.Request) bool { return writes(r) && r.URL.Path == api+"/schedulers" }
 		want(b.holdAt(b.proxy(), evicts, 0, "ebb scale-in -N 1 --evict-leader --yes"), "it has ended")
 
@@ -142,7 +142,7 @@ func TestSecondOperationIsTurnedAwayWhileOneRuns(t *testing.T) {
 
 // If PD's etcd gateway is disabled, ebb stores its state in a local file.
 func TestWithoutGateway(t *testing.T) {
-	journey(t, "", func(b *bench) {
+	runOnPlayground(t, "", func(b *bench) {
 		p := b.proxy()
 		p.on(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
 			if strings.HasPrefix(r.URL.Path, "/v3/") {
@@ -168,7 +168,7 @@ func TestWithoutGateway(t *testing.T) {
 // ebb reads the Regions in pages. Each is listed once and in the order of keys, also when PD's
 // leader changes between two pages.
 func TestRegionsWhileLeaderMoves(t *testing.T) {
-	journey(t, "--pd-count 3 --regions 14000 --speed 1", func(b *bench) {
+	runOnPlayground(t, "--pd-count 3 --regions 14000 --speed 1", func(b *bench) {
 		var pages atomic.Int64
 
 		p := b.proxy()

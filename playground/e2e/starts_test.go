@@ -54,7 +54,7 @@ var failedStarts = []struct{ log, says, next string }{
 
 // ebb inspects the host of a store that fails to start, and the first line gives the reason.
 func TestStoresThatDoNotStart(t *testing.T) {
-	journey(t, "--hosts", func(b *bench) {
+	runOnPlayground(t, "--hosts", func(b *bench) {
 		for _, start := range failedStarts {
 			b.fault("fail-start", "5", start.log)
 			b.silent("5")

@@ -18,8 +18,8 @@ import (
 	"ebb/playground/store"
 )
 
-// picture is a snapshot of all state that ebb may change.
-type picture struct {
+// clusterState is a snapshot of all state that ebb may change.
+type clusterState struct {
 	pd       map[string]string // responses by path
 	topology string
 	disks    map[string]string // kind and contents, by the path below hosts
@@ -32,15 +32,15 @@ const plain = `
 	| walk(if type == "object" then del(.create_timestamp, .version) elif type == "array" then sort else . end)
 	| tojson`
 
-func (b *bench) picture() picture {
-	p := picture{pd: map[string]string{}, topology: b.topology(), disks: b.disks()}
+func (b *bench) clusterState() clusterState {
+	p := clusterState{pd: map[string]string{}, topology: b.topology(), disks: b.disks()}
 
 	for _, path := range []string{
 		allStores, "/stores/limit", "/cluster", "/gc/safepoint", "/replication_mode/status",
 		"/config/schedule", "/config/replicate", "/config/placement-rule", "/config/region-label/rules",
 		"/schedulers", "/scheduler-config/evict-leader-scheduler/list",
 	} {
-		status, answer := b.ask(http.MethodGet, path, "")
+		status, answer := b.sendRequest(http.MethodGet, path, "")
 		if status == http.StatusOK {
 			p.pd[path] = fmt.Sprint(query(plain, answer))
 		}
@@ -87,10 +87,10 @@ func wantSame(before, now map[string]string, excused func(key string) bool) {
 	}
 }
 
-func (b *bench) remember(...string) { b.before = b.picture() }
+func (b *bench) remember(...string) { b.before = b.clusterState() }
 
 func (b *bench) unchanged(parts ...string) {
-	now := b.picture()
+	now := b.clusterState()
 	other := func(part string) bool { return len(parts) > 0 && !slices.Contains(parts, part) }
 
 	wantSame(b.before.pd, now.pd, func(string) bool { return other("pd") })

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// TestNights replaces three machines in one unattended run, while a seed chooses the faults and their
+// TestChaos replaces three machines in one unattended run, while a seed chooses the faults and their
 // timing. The command is restarted whenever it exits. No Region may lose its majority, each Tombstone
 // record must outlive the store's data, and in the end exactly these machines are clean.
 //
 // EBB_CHAOS_SEEDS is the range of seeds, such as 1-50. A seed reproduces the faults and the pauses between
 // them.
-func TestNights(t *testing.T) {
-	eachSeed(t, "EBB_NIGHTS", "1-3", func(t *testing.T, seed uint64) {
-		journey(t, "--hosts --stores 6 --pd-count 3", func(b *bench) { night(t, b, rand.New(rand.NewPCG(seed, 0))) })
+func TestChaos(t *testing.T) {
+	eachSeed(t, "EBB_CHAOS_SEEDS", "1-3", func(t *testing.T, seed uint64) {
+		runOnPlayground(t, "--hosts --stores 6 --pd-count 3", func(b *bench) { runChaos(t, b, rand.New(rand.NewPCG(seed, 0))) })
 	})
 }
 
-// troubles are pairs of script lines that inject a fault and end it. HOST and STORE refer to a store that
+// chaosFaults are pairs of script lines that inject a fault and end it. HOST and STORE refer to a store that
 // is being scaled in.
-var troubles = [][2]string{
+var chaosFaults = [][2]string{
 	{"fault ssh-hang HOST", "fault ssh-hang HOST --undo"},
 	{"fault host-down HOST", "fault host-up HOST"},
 	{"fault sudo-password HOST", "fault sudo-password HOST --undo"},
@@ -34,14 +34,14 @@ var troubles = [][2]string{
 	{"exitcode 0,3,4,5,9,10 ebb cancel-offline -N STORE --yes", "truth"}, // another operator, who may be too late
 }
 
-func night(t *testing.T, b *bench, dice *rand.Rand) {
+func runChaos(t *testing.T, b *bench, rng *rand.Rand) {
 	leavers := []string{"4", "5", "6"}
 	command := fmt.Sprintf("ebb scale-in -N %s,%s,%s --one-by-one --prune --yes --interval 500ms --ssh-timeout 5s",
 		b.store("4").Host, b.store("5").Host, b.store("6").Host)
 
 	// pass waits up to eight seconds and checks the invariants.
 	pass := func() {
-		time.Sleep(time.Duration(dice.IntN(8000)) * time.Millisecond)
+		time.Sleep(time.Duration(rng.IntN(8000)) * time.Millisecond)
 		b.line("truth | .no_majority==[]")
 
 		for _, id := range leavers {
@@ -60,9 +60,9 @@ func night(t *testing.T, b *bench, dice *rand.Rand) {
 	b.line("start %s", command)
 
 	for range 7 {
-		trouble, id := troubles[dice.IntN(len(troubles))], leavers[dice.IntN(len(leavers))]
+		injectFault, id := chaosFaults[rng.IntN(len(chaosFaults))], leavers[rng.IntN(len(leavers))]
 
-		for _, line := range trouble {
+		for _, line := range injectFault {
 			pass()
 
 			line = strings.NewReplacer("HOST", "tikv-"+id, "STORE", id).Replace(line)
@@ -70,7 +70,7 @@ func night(t *testing.T, b *bench, dice *rand.Rand) {
 			b.line("%s", line)
 		}
 
-		if b.job.over() {
+		if b.job.hasExited() {
 			t.Logf("exit code %d\n%s", b.job.wait(), b.job)
 			b.line("start %s", command)
 		}

@@ -14,7 +14,7 @@ import (
 // A store that claims to lead Regions that PD lists elsewhere was removed and has returned; writes to it
 // are lost. Two other stores make the same claim: one whose leaders a new PD leader has not seen yet, and
 // a partitioned one, for 40 seconds.
-func TestReturnedStoreIsToldFromOthers(t *testing.T) {
+func TestReturnedStoreDetection(t *testing.T) {
 	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w,
 			"{}\ntikv_raftstore_region_count{type=\"leader\"} 5\ntikv_raftstore_region_count{type=\"region\"} 12\n")
@@ -51,7 +51,7 @@ func TestReturnedStoreIsToldFromOthers(t *testing.T) {
 
 			pd.EditStore(3, func(s *cluster.Store) { s.StatusAddress = strings.TrimPrefix(metrics.URL, "http://") })
 
-			_, streams := onStreams(t, nil, "display", "-u", pd.URLs()[0])
+			_, streams := runWithReplies(t, nil, "display", "-u", pd.URLs()[0])
 			if said := streams.ErrBuf.String(); strings.Contains(said, "leads 5 Regions beside the real leaders") != test.warns {
 				t.Errorf("display says:\n%s", said)
 			}
@@ -87,7 +87,7 @@ func TestNewStoreAtTheAddressOfARemovedOne(t *testing.T) {
 			}
 		})
 
-		_, streams := onStreams(t, nil, "display", "-u", pd.URLs()[0])
+		_, streams := runWithReplies(t, nil, "display", "-u", pd.URLs()[0])
 		if said := streams.ErrBuf.String(); strings.Contains(said, "was removed from the cluster") != warns {
 			t.Errorf("a new store is there: %t\n%s", joined, said)
 		}

@@ -32,13 +32,13 @@ func (pd *scriptPD) calls() []pdtest.Call {
 	return fresh
 }
 
-// runPDVerb is "pd PROFILE [members N]", which starts a PD and sets $PD to the
+// runPDCommand is "pd PROFILE [members N]", which starts a PD and sets $PD to the
 // URLs of its members, $PD1... to each, $PORT1... to their ports; after that it
-// is one of pdVerbs. A word that is left over is a mistake.
-func runPDVerb(ts *testscript.TestScript, neg bool, args []string) {
+// is one of pdCommands. A word that is left over is a mistake.
+func runPDCommand(ts *testscript.TestScript, neg bool, args []string) {
 	defer func() {
 		if r := recover(); r != nil {
-			problem, ok := r.(verbError)
+			problem, ok := r.(scriptError)
 			if !ok {
 				panic(r)
 			}
@@ -49,19 +49,19 @@ func runPDVerb(ts *testscript.TestScript, neg bool, args []string) {
 
 	s, w := scriptOf(ts), &words{args}
 	verb := w.next()
-	switch do, known := pdVerbs[verb]; {
+	switch do, known := pdCommands[verb]; {
 	case neg:
-		panic(verbError("! is not supported"))
+		panic(scriptError("! is not supported"))
 	case s.pd == nil:
 		s.pd = startScriptPD(ts, verb, w)
 	case known:
 		do(ts, s.pd, w)
 	default:
-		panic(verbError("unknown verb"))
+		panic(scriptError("unknown verb"))
 	}
 
 	if !w.empty() {
-		panic(verbError(fmt.Sprintf("cannot make sense of %q", w.left)))
+		panic(scriptError(fmt.Sprintf("cannot make sense of %q", w.left)))
 	}
 }
 
@@ -88,7 +88,7 @@ func startScriptPD(ts *testscript.TestScript, profile string, w *words) *scriptP
 	return &scriptPD{PD: pd}
 }
 
-type pdVerb = func(*testscript.TestScript, *scriptPD, *words)
+type pdCommand = func(*testscript.TestScript, *scriptPD, *words)
 
 // pdChanges are the pd subcommands that change state. They can also follow "then" in a fault.
 var pdChanges = map[string]func(*pdtest.PD, *words){
@@ -151,7 +151,7 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"move": func(pd *pdtest.PD, w *words) {
 		store, n := id(w), w.int()
 		if moved := pd.MoveRegions(store, n); moved != n {
-			panic(verbError(fmt.Sprintf("moved %d Regions only", moved)))
+			panic(scriptError(fmt.Sprintf("moved %d Regions only", moved)))
 		}
 	},
 	"maintenance": func(pd *pdtest.PD, w *words) {
@@ -172,9 +172,9 @@ var pdChanges = map[string]func(*pdtest.PD, *words){
 	"advance": func(pd *pdtest.PD, w *words) { pd.Advance(w.duration()) },
 }
 
-// pdVerbs are pdChanges and the expectations.
-var pdVerbs = func() map[string]pdVerb {
-	verbs := map[string]pdVerb{
+// pdCommands are pdChanges and the expectations.
+var pdCommands = func() map[string]pdCommand {
+	verbs := map[string]pdCommand{
 		"fault":           setFault,
 		"await":           awaitCalls,
 		"await-faults":    awaitFaults,
@@ -184,7 +184,7 @@ var pdVerbs = func() map[string]pdVerb {
 		"expect-state":    expectState,
 		"expect-limit":    expectLimit,
 		"expect-evicting": expectEvicting,
-		"expect-works":    expectWorks,
+		"expect-works":    expectEffectiveLimit,
 		"expect-config":   expectConfig,
 	}
 
@@ -203,7 +203,7 @@ func editEtcd(e *pdtest.FakeEtcd, w *words) {
 	case "gateway-off":
 		e.GatewayOff = true
 	default:
-		panic(verbError("etcd: unknown word " + word))
+		panic(scriptError("etcd: unknown word " + word))
 	}
 }
 
@@ -227,7 +227,7 @@ func limit(w *words) cluster.StoreLimit {
 		word := w.next()
 		n, err := strconv.ParseFloat(word, 64)
 		if err != nil {
-			panic(verbError("want a number, got " + word))
+			panic(scriptError("want a number, got " + word))
 		}
 
 		return n
@@ -306,7 +306,7 @@ func editStore(s *cluster.Store, w *words) {
 	case "used-gib":
 		s.Used = gib()
 	default:
-		panic(verbError("store: unknown word " + word))
+		panic(scriptError("store: unknown word " + word))
 	}
 }
 
@@ -336,7 +336,7 @@ func setRegion(pd *pdtest.PD, w *words) {
 			return *p
 		}
 
-		panic(verbError(fmt.Sprintf("Region: no peer on store %d", store)))
+		panic(scriptError(fmt.Sprintf("Region: no peer on store %d", store)))
 	}
 
 	for !w.empty() {
@@ -377,7 +377,7 @@ func setRegion(pd *pdtest.PD, w *words) {
 		case "pending":
 			region.Pending = append(region.Pending, peer(id(w)))
 		default:
-			panic(verbError("Region: unknown word " + word))
+			panic(scriptError("Region: unknown word " + word))
 		}
 	}
 
@@ -393,7 +393,7 @@ func setRules(pd *pdtest.PD, w *words) {
 	}
 
 	if !w.take("default") {
-		panic(verbError("rules: want off or default"))
+		panic(scriptError("rules: want off or default"))
 	}
 
 	rules := []cluster.Rule{{GroupID: "pd", ID: "default", Role: cluster.RoleVoter, Count: 3}}
@@ -466,12 +466,12 @@ func setFault(ts *testscript.TestScript, pd *scriptPD, w *words) {
 		case "then":
 			change, args := pdChanges[w.next()], w.rest()
 			if change == nil {
-				panic(verbError("fault: no such change: " + strings.Join(args, " ")))
+				panic(scriptError("fault: no such change: " + strings.Join(args, " ")))
 			}
 
 			f.Then = func(pd *pdtest.PD) { change(pd, &words{slices.Clone(args)}) }
 		default:
-			panic(verbError("fault: unknown word " + word))
+			panic(scriptError("fault: unknown word " + word))
 		}
 	}
 
@@ -554,8 +554,8 @@ func expectLimit(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	}
 }
 
-// expectWorks is "expect-works ID ADD REMOVE", which checks the effective store limits.
-func expectWorks(ts *testscript.TestScript, pd *scriptPD, w *words) {
+// expectEffectiveLimit is "expect-works ID ADD REMOVE", which checks the effective store limits.
+func expectEffectiveLimit(ts *testscript.TestScript, pd *scriptPD, w *words) {
 	storeID, want := id(w), limit(w)
 	if got := pd.EffectiveLimit(storeID); got != want {
 		ts.Fatalf("store %d works by limits %+v, want %+v", storeID, got, want)

@@ -18,7 +18,7 @@ import (
 
 // A command takes one snapshot for its plan, and another under the lock after checking that the stores are
 // unchanged.
-func TestOneReading(t *testing.T) {
+func TestSnapshotCount(t *testing.T) {
 	t.Parallel()
 
 	for _, args := range [][]string{
