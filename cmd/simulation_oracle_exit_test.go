@@ -1,0 +1,178 @@
+package cmd_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// isGoalReached reports whether the command has nothing left to do in PD for a store, or with id 0 for
+// the cluster.
+func (o *oracle) isGoalReached(p *process, id storeID, now snapshot) bool {
+	w, command := o.world, p.line.command()
+
+	switch {
+	case id == 0 && command == "orphans apply":
+		return !slices.ContainsFunc(slices.Concat(now.voters[:]...), now.isRemoved)
+	case id == 0 && command == "tune apply":
+		return !slices.ContainsFunc(w.storeIDs, func(id storeID) bool { return !now.isUp(id) && !now.isRemoved(id) })
+	case id == 0 && command == "pd resume":
+		return w.pd.Config("schedule.halt-scheduling") == "false" || w.tampered
+	case id == 0:
+		return true
+	case command == "cancel-offline":
+		return now.isUp(id)
+	case command == "fence":
+		m := w.machines[id]
+		return m.store != id || m.switchedOff || !m.active && (m.masked || !m.installed)
+	case command == "scale-in" && !p.line.has("--wait") && !p.line.has("--prune") && !p.line.has("--one-by-one"):
+		return !now.isUp(id)
+	}
+
+	return now.isRemoved(id)
+}
+
+// leftoverPattern matches the ways in which ebb reports that it has not cleaned a host.
+var leftoverPattern = regexp.MustCompile(`still to be cleaned|not deleted|not approved|nothing of store|to prune it`)
+
+func reportsLeftover(output string, id storeID) bool {
+	for line := range strings.Lines(output) {
+		if leftoverPattern.MatchString(line) && (mentionsStore(line, id) || strings.Contains(line, hostOf(id))) {
+			return true
+		}
+	}
+
+	return false
+}
+
+func reportsCancellation(output string, id storeID) bool {
+	for line := range strings.Lines(output) {
+		if strings.Contains(line, "has cancelled") && mentionsStore(line, id) {
+			return true
+		}
+	}
+
+	return false
+}
+
+func (o *oracle) checkExit(p *process) {
+	w, now := o.world, o.world.snapshot()
+
+	for id := range w.machines {
+		if now.isUp(id) && p.audit.checkpoint.isUp(id) && !p.line.has("-u") && !w.isInTopology(id) && !o.wasRemoved(id) {
+			o.report(p, invariantApproval, "it removed store %d from the topology, which is Up", id)
+		}
+	}
+
+	if p.exitCode != 0 || w.otherPD != nil && !o.isSwapVisible(p) {
+		return
+	}
+
+	o.observe(p)
+	o.bind(p)
+
+	if !p.audit.reached[0] {
+		o.report(p, invariantSuccess, "it exited with 0, but work is left")
+	}
+
+	for _, id := range p.audit.targets {
+		if p.line.command() == "cancel-offline" {
+			o.maybeCancelled[id] = true
+		}
+
+		if !o.cancelled[id] && !p.audit.checkpoint.cancelled[id] && !(o.maybeCancelled[id] && reportsCancellation(p.output(), id)) {
+			o.checkGoal(p, id)
+		}
+	}
+
+	for _, id := range p.audit.withdraws {
+		if now.isUp(id) {
+			o.approvals[id] = &approval{dirs: map[string]bool{}, warnings: map[string]bool{}, job: o.approvals[id].job}
+			o.cancelled[id] = true
+		}
+	}
+}
+
+// wasRemoved reports whether a store was out of the cluster when some process passed its checkpoint.
+func (o *oracle) wasRemoved(id storeID) bool {
+	return slices.ContainsFunc(o.world.processes, func(p *process) bool { return p.audit.checkpoint.isRemoved(id) })
+}
+
+func (o *oracle) checkGoal(p *process, id storeID) {
+	w, m := o.world, o.world.machines[id]
+	cleans := p.line.command() == "prune" || p.line.has("--prune")
+
+	switch {
+	case !p.audit.reached[id]:
+		o.report(p, invariantSuccess, "it exited with 0, but store %d has not reached the goal", id)
+	case p.line.command() == "cancel-offline" && !p.line.has("-u") && w.snapshot().isUp(id) && w.isMarkedOffline(id):
+		o.report(p, invariantRestore, "it exited with 0, but the topology still marks store %d as offline", id)
+	case m == nil || m.store != id || reportsLeftover(p.output(), id):
+	case cleans && w.hasData(id) && !o.abandoned[id] && (!w.tampered || w.isInTopology(id)):
+		o.report(p, invariantSuccess, "it exited with 0, and does not report that the data of store %d is left", id)
+	case (cleans || p.line.command() == "force-remove") && w.isInTopology(id):
+		o.report(p, invariantSuccess, "it exited with 0, but store %d is still in the topology", id)
+	}
+}
+
+// isWorkLeft reports whether the command of a process could still achieve something.
+func (o *oracle) isWorkLeft(p *process) bool {
+	now := o.world.snapshot()
+	cleans := p.line.command() == "prune" || p.line.has("--prune")
+
+	return !o.isGoalReached(p, 0, now) || slices.ContainsFunc(p.audit.targets, func(id storeID) bool {
+		tooLate := p.line.command() == "cancel-offline" && now.isRemoved(id)
+		return !o.isGoalReached(p, id, now) && !tooLate || cleans && o.world.hasData(id)
+	})
+}
+
+// checkLongRun is called when the operator is about to kill a process.
+func (o *oracle) checkLongRun(p *process) {
+	if !p.dead && time.Since(p.lastOutput) > runLimit/2 {
+		o.report(p, invariantProgress, "it has not ended, and has printed nothing for an hour")
+	}
+}
+
+// checkSpeed verifies that no raised store limit is in effect.
+func (o *oracle) checkSpeed(p *process) {
+	now := o.world.snapshot()
+
+	for _, id := range o.world.storeIDs {
+		if limit := o.world.pd.EffectiveLimit(id); now.isUp(id) && limit.AddPeer != storeLimit {
+			o.report(p, invariantRestore, "the add-peer limit of store %d is still %v", id, limit.AddPeer)
+		}
+	}
+}
+
+// checkFinalState is called when all processes and faults have ended. p is the last process, and has
+// exited with 0.
+func (o *oracle) checkFinalState(p *process) {
+	w, now := o.world, o.world.snapshot()
+
+	for _, id := range w.storeIDs {
+		evicted := slices.Contains(w.pd.EvictLeaders(), id)
+		_, known := now.stores[id]
+
+		switch limit := w.pd.Limit(id).RemovePeer; {
+		case o.setUpByHand[id] || w.tampered:
+		case now.isUp(id) && limit != storeLimit:
+			o.report(p, invariantRestore, "store %d is Up with the remove-peer limit %v", id, limit)
+		case evicted && now.isUp(id):
+			o.report(p, invariantRestore, "leaders are still evicted from store %d, which is Up", id)
+		case evicted && !known:
+			o.report(p, invariantRestore, "the evict-leader scheduler still has store %d, which was pruned", id)
+		}
+	}
+
+	// PD removes all Tombstone records at once, so one host that is not clean retains all of them.
+	allClean := !slices.ContainsFunc(w.storeIDs, func(id storeID) bool {
+		return now.isRemoved(id) && (w.machines[id] == nil || w.machines[id].store != id || w.disks[id].Has(dirOf(id, "shared")))
+	})
+
+	for _, id := range p.audit.targets {
+		if _, known := now.stores[id]; known && now.isRemoved(id) && allClean && !w.needsPerson && p.line.has("--prune") {
+			o.report(p, invariantSuccess, "PD still has the record of store %d, although all hosts are clean", id)
+		}
+	}
+}
