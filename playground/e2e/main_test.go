@@ -8,7 +8,6 @@ package e2e
 
 import (
 	"cmp"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -85,8 +84,12 @@ func TestScripts(t *testing.T) {
 			b.setenv = ts.Setenv
 
 			err := try(func() { b.do(append([]string{name}, args...)...) })
-			if negated != (err != nil) {
-				ts.Fatalf("%v\n%s", cmp.Or(err, errors.New("unexpected success")), b.last)
+			if err != nil && !negated {
+				ts.Fatalf("%v\n%s", err, b.last)
+			}
+
+			if err == nil && negated {
+				ts.Fatalf("unexpected success\n%s", b.last)
 			}
 		}
 	}
