@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errChildFailed says that the process in the background has ended, and has printed why.
+// errChildFailed reports that the background process exited and has already printed the reason.
 var errChildFailed = errors.New("start in the background: the process has ended")
 
-// startDetached runs this command once more, in a session of its own. It passes on what
-// that process prints, and returns when it is ready and closes its output.
+// startDetached runs this command again in a new session and copies its output. It returns when the child
+// closes its output, which signals that it is ready.
 func startDetached(ctx context.Context) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -25,7 +25,7 @@ func startDetached(ctx context.Context) error {
 
 	child := exec.Command(self, append(os.Args[1:], "--detached")...)
 	child.Stderr = os.Stderr
-	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of reach of the terminal
+	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // detach from the terminal
 
 	output, err := child.StdoutPipe()
 	if err != nil {
@@ -47,8 +47,8 @@ func startDetached(ctx context.Context) error {
 	return err
 }
 
-// redirectOutput makes a file the standard output and standard error of this process, panics
-// included. Whoever reads the old ones comes to their end.
+// redirectOutput sends standard output and standard error, including panics, to file. Readers of the
+// previous descriptors get EOF.
 func redirectOutput(file *os.File) error {
 	fd := int(file.Fd())
 

@@ -1,5 +1,5 @@
-// Command ebb-playground runs a TiDB cluster's storage layer on one machine to
-// try ebb on: a real PD and simulated TiKV and TiFlash stores that obey it.
+// Command ebb-playground runs the storage layer of a TiDB cluster on one machine, for trying ebb: a real
+// PD, and simulated TiKV and TiFlash stores that execute its operators.
 package main
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Exit codes, as ebb has them.
+// The exit codes are the same as ebb's.
 const (
 	exitDone        = 0
 	exitFailed      = 1
@@ -27,11 +27,11 @@ const (
 
 func main() { os.Exit(run()) }
 
-// run runs one command and returns its exit code. The first Ctrl-C ends it in good
-// order, the second at once.
+// run runs one command and returns its exit code. The first Ctrl-C starts a graceful shutdown, and the
+// second exits immediately.
 func run() int {
 	ends := []os.Signal{os.Interrupt, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // as with nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		ends = append(ends, syscall.SIGHUP)
 	}
 
@@ -45,7 +45,7 @@ func run() int {
 	root.SilenceUsage = true
 	root.CompletionOptions.HiddenDefaultCmd = true
 
-	// cobra calls this once flags and arguments are checked.
+	// cobra calls this after it has validated the flags and arguments.
 	understood := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
 
@@ -87,7 +87,7 @@ func (f *format) addFlag(cmd *cobra.Command) {
 	cmd.Flags().VarP(f, "output", "o", "text or json")
 }
 
-// print writes a value as JSON, or else by a template in which tabs part columns.
+// print writes value as JSON, or with the template text, in which tabs separate columns.
 func (f *format) print(value any, text string) error {
 	if *f == "json" {
 		return json.NewEncoder(os.Stdout).Encode(value)

@@ -15,9 +15,9 @@ import (
 	"ebb/playground/certs"
 )
 
-// The registry has a file for each playground, below the user's state directory. The process
-// of a playground holds a lock on its file, which the kernel releases even after a kill: a
-// file without a lock means nothing.
+// The registry contains one file per playground, in the user's state directory. A playground process locks
+// its file, and the kernel releases the lock even if the process is killed. Unlocked files are stale and
+// ignored.
 
 // instance describes a playground that is ready.
 type instance struct {
@@ -27,20 +27,20 @@ type instance struct {
 	Topology  string       `json:"topology"`
 	PD        []string     `json:"pd"`
 	PDVersion string       `json:"pd_version"`
-	Control   string       `json:"control"` // the address at which it takes faults
+	Control   string       `json:"control"` // the RPC address for fault and status
 	TiKV      []string     `json:"tikv_stores"`
 	TiFlash   []string     `json:"tiflash_stores,omitempty"`
 	Regions   int          `json:"regions"`
 	TLS       *certs.Files `json:"tls,omitempty"`
 
-	// The login to its hosts, if it has any.
+	// The SSH fields are empty if the playground has no hosts.
 	User       string `json:"ssh_user,omitempty"`
 	SSHPort    int    `json:"ssh_port,omitempty"`
 	Key        string `json:"ssh_key,omitempty"`
 	KnownHosts string `json:"known_hosts,omitempty"`
 }
 
-// Cluster returns the arguments by which ebb finds the cluster.
+// Cluster returns the ebb arguments that select this cluster.
 func (in instance) Cluster() string {
 	if in.TLS == nil {
 		return in.Topology
@@ -49,14 +49,14 @@ func (in instance) Cluster() string {
 	return fmt.Sprintf("%s --cacert %s --cert %s --key %s", in.Topology, in.TLS.CA, in.TLS.Cert, in.TLS.Key)
 }
 
-// stateDir is where ebb keeps its files.
+// stateDir returns ebb's state directory.
 func stateDir() string {
 	return filepath.Join(cmp.Or(os.Getenv("XDG_STATE_HOME"), filepath.Join(os.Getenv("HOME"), ".local", "state")), "ebb")
 }
 
 func registryDir() string { return filepath.Join(stateDir(), "playground") }
 
-// register returns the empty file of a playground, locked for as long as it is open.
+// register creates an empty registry file, which stays locked until it is closed.
 func register(name string) (*os.File, error) {
 	if err := os.MkdirAll(registryDir(), 0o700); err != nil {
 		return nil, err
@@ -75,16 +75,15 @@ func register(name string) (*os.File, error) {
 	return file, file.Truncate(0)
 }
 
-// running returns the playgrounds that run. Those that are still starting have only a name and
-// a process id.
+// running returns the running playgrounds. Those that are still starting have only Name and PID set.
 func running() []instance {
-	entries, _ := os.ReadDir(registryDir()) // it is not there before the first playground
+	entries, _ := os.ReadDir(registryDir()) // missing until the first playground starts
 	list := []instance{}
 
 	for _, entry := range entries {
 		file, err := os.Open(filepath.Join(registryDir(), entry.Name()))
 		if err != nil {
-			continue // it has ended meanwhile
+			continue // the playground has just exited
 		}
 
 		lock := unix.Flock_t{Type: unix.F_WRLCK}
@@ -105,7 +104,7 @@ func addNameFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().String("name", "", "`name` of the playground (default the only one)")
 }
 
-// chosen returns the playground that --name means.
+// chosen returns the playground named by --name, or else the only one.
 func chosen(cmd *cobra.Command) (instance, error) {
 	list := running()
 

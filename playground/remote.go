@@ -14,16 +14,16 @@ import (
 	"ebb/playground/local"
 )
 
-// Remote is what the commands fault and status call in the process of a playground.
+// Remote is the RPC service of a playground process. The fault and status commands call it.
 type Remote struct {
 	ctx        context.Context //nolint:containedctx // net/rpc passes none to its methods
 	playground *local.Playground
 }
 
-// serve answers calls of Remote until the playground ends.
+// serve serves Remote until the playground closes.
 func serve(ctx context.Context, p *local.Playground) {
 	if err := rpc.Register(&Remote{ctx: ctx, playground: p}); err != nil {
-		panic(err) // its methods are of the wrong form
+		panic(err) // a method has the wrong signature
 	}
 
 	for {
@@ -36,7 +36,7 @@ func serve(ctx context.Context, p *local.Playground) {
 	}
 }
 
-// call calls a method of Remote in the playground that a command means.
+// call calls a method of Remote in the playground that cmd selects.
 func call(cmd *cobra.Command, method string, request, answer any) error {
 	in, err := chosen(cmd)
 	if err != nil {
@@ -72,7 +72,7 @@ func newFaultCmd() *cobra.Command {
 	return cmd
 }
 
-// Fault carries out an order, and answers with what there is to say about it.
+// Fault injects a fault and sets note to a message for the user.
 func (r *Remote) Fault(order fault.Order, note *string) (err error) {
 	*note, err = order.Do(r.ctx, r.playground)
 	return err

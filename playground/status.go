@@ -39,7 +39,7 @@ func newStatusCmd() *cobra.Command {
 	return cmd
 }
 
-// Status answers with what is true now.
+// Status returns the actual state of the playground.
 func (r *Remote) Status(_ bool, truth *local.Truth) error {
 	*truth = r.playground.Truth(r.ctx)
 	return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// stopTimeout is how long a playground may take to end before it is killed. A good end
-// takes one or two seconds.
+// stopTimeout is how long a playground may take to exit before it is killed. A normal shutdown takes one
+// or two seconds.
 const stopTimeout = 20 * time.Second
 
 func newStopCmd() *cobra.Command {
@@ -44,7 +44,7 @@ func newStopCmd() *cobra.Command {
 	return cmd
 }
 
-// stop asks playgrounds to end, waits for them, and kills those that do not.
+// stop sends SIGTERM to each playground and waits for it to exit. It sends SIGKILL after stopTimeout.
 func stop(ctx context.Context, list ...instance) error {
 	for _, in := range list {
 		signal, deadline := syscall.SIGTERM, time.Now().Add(stopTimeout)
@@ -54,7 +54,7 @@ func stop(ctx context.Context, list ...instance) error {
 				return fmt.Errorf("stop playground %q: %w", in.Name, err)
 			}
 
-			signal = 0 // a second SIGTERM would end it at once
+			signal = 0 // a second SIGTERM would abort the graceful shutdown
 			if time.Now().After(deadline) {
 				signal = syscall.SIGKILL
 			}

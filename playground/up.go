@@ -70,13 +70,13 @@ Stop it:
 // logName is the file of a playground's own log, in its directory.
 const logName = "playground.log"
 
-// launch is the command line that starts a playground.
+// launch contains the options for starting a playground.
 type launch struct {
 	local.Config
 
 	name       string
 	background bool
-	detached   bool // this is the process that --background has started
+	detached   bool // set in the child process of --background
 	output     format
 }
 
@@ -199,7 +199,7 @@ func (l *launch) claimDir() (logFile *os.File, err error) {
 	return os.Create(log)
 }
 
-// announce says that a playground is ready: in its entry, and to the user.
+// announce writes the registry entry and reports to the user that the playground is ready.
 func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 	ready := instance{
 		Name: l.name, PID: os.Getpid(), Dir: l.Dir, Topology: p.Topology(), Regions: l.Regions,
@@ -220,7 +220,7 @@ func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 	}
 
 	err := errors.Join(
-		// ebb remembers which cluster a topology belongs to. That was another playground.
+		// ebb caches the cluster ID of a topology path. Clear the entry of any earlier playground.
 		state.SetClusterOf(stateDir(), p.Topology(), 0),
 		json.NewEncoder(entry).Encode(ready),
 		l.output.print(ready, readyText),

@@ -1,5 +1,4 @@
-// Package certs makes the certificates of a playground whose PD speaks TLS, under
-// the names that tiup gives them.
+// Package certs generates the TLS certificates of a playground, with the file names that tiup uses.
 package certs
 
 import (
@@ -21,15 +20,15 @@ import (
 // validity is longer than any playground runs.
 const validity = 30 * 24 * time.Hour
 
-// Files are a certificate with its key, which serves PD, the stores and a client alike, and
-// is its own authority.
+// Files contains the paths of a self-signed certificate and its key. PD, the stores and clients all use
+// the same certificate.
 type Files struct {
 	CA   string `json:"cacert"`
 	Cert string `json:"cert"`
 	Key  string `json:"key"`
 }
 
-// Make makes the files in a new directory, for servers at these addresses.
+// Make creates dir and writes a certificate that is valid for the given IP addresses.
 func Make(dir string, hosts []string) (*Files, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: "playground"},
@@ -64,8 +63,8 @@ func Make(dir string, hosts []string) (*Files, error) {
 	return f, errors.Join(write(f.CA, "CERTIFICATE", cert), write(f.Cert, "CERTIFICATE", cert), write(f.Key, "PRIVATE KEY", private))
 }
 
-// Config is what a client or a server needs that asks the other side for a
-// certificate of the authority. nil Files have none: there is no TLS.
+// Config returns a mutual TLS configuration for both clients and servers. It returns nil if f is nil,
+// which means that TLS is disabled.
 func (f *Files) Config() (*tls.Config, error) {
 	if f == nil {
 		return nil, nil

@@ -1,5 +1,5 @@
-// Package fault lists the ways to break a playground, for its command line and for the
-// end-to-end tests alike.
+// Package fault defines the faults that can be injected into a playground. The command line and the
+// end-to-end tests share it.
 package fault
 
 import (
@@ -41,7 +41,7 @@ const faultExample = `  # a TiKV dies; twenty seconds later PD calls the store D
   # the power of a host fails, with its SSH server and all that runs there
   ebb-playground fault host-down tikv-1`
 
-// Order is the command line of a fault, which the process of the playground carries out.
+// Order is a parsed fault command. It is sent to the playground process, which executes it.
 type Order struct {
 	Fault int // index in faults
 	Args  []string
@@ -52,7 +52,7 @@ type Order struct {
 	Takes  time.Duration
 }
 
-// flags returns the flags of all faults. Each fault names those that it takes.
+// flags returns the flags of all faults. Each fault lists the ones that it accepts.
 func (o *Order) flags() *pflag.FlagSet {
 	flags := new(pflag.FlagSet)
 	flags.BoolVar(&o.Undo, "undo", false, "mend it")
@@ -68,7 +68,7 @@ func (o *Order) flags() *pflag.FlagSet {
 	return flags
 }
 
-// NewCommand returns the command "fault", which hands each order to send.
+// NewCommand returns the "fault" command. Its subcommands pass their parsed arguments to send.
 func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fault",
@@ -107,20 +107,20 @@ func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
 	return cmd
 }
 
-// fault is one way to break a playground.
+// fault defines one subcommand of "fault".
 type fault struct {
-	// use is its name and the kinds of its arguments. One in brackets may be left out, and one
-	// with dots may be repeated.
+	// use is the name followed by the argument kinds. An argument in brackets is optional, and one
+	// followed by dots may be repeated.
 	use   string
 	flags string // names, see Order.flags
 	short string
 	do    func(t *target) error
 }
 
-// kinds returns what the arguments are, such as STORE.
+// kinds returns the kinds of the arguments, such as STORE.
 func (f fault) kinds() []string { return strings.Fields(f.use)[1:] }
 
-// target is an Order with its arguments looked up, and the playground that it is for.
+// target contains the resolved arguments of a fault and the playground to inject it into.
 type target struct {
 	Order
 	*local.Playground
@@ -133,16 +133,16 @@ type target struct {
 	size     int64  // bytes
 	text     string // an argument of any other kind
 
-	note string // what the user cannot know of the outcome
+	note string // output for the user, such as the IDs that the fault chose
 }
 
-// Do carries the order out, and returns what there is to say about it.
+// Do injects the fault into p and returns a message for the user.
 func (o Order) Do(ctx context.Context, p *local.Playground) (note string, err error) {
 	f := faults[o.Fault]
 	kinds := f.kinds()
 	t := &target{Order: o, Playground: p, ctx: ctx}
 
-	for rest := o.Args; ; rest = rest[1:] { // once for each of several stores
+	for rest := o.Args; ; rest = rest[1:] { // repeat the fault for each additional store
 		for i := range min(len(kinds), len(rest)) {
 			if err := t.take(strings.Trim(kinds[i], "[]."), rest[i]); err != nil {
 				return "", fmt.Errorf("read %q: %w", rest[i], err)
@@ -155,7 +155,7 @@ func (o Order) Do(ctx context.Context, p *local.Playground) (note string, err er
 	}
 }
 
-// take looks up one argument.
+// take resolves one argument and stores it in the field for its kind.
 func (t *target) take(kind, arg string) (err error) {
 	switch kind {
 	case "STORE":
@@ -178,9 +178,9 @@ func (t *target) take(kind, arg string) (err error) {
 	return err
 }
 
-// findStore returns the id of a store that is named by id or address.
+// findStore resolves a store ID or address.
 func (t *target) findStore(text string) (uint64, error) {
-	for _, s := range slices.Backward(t.Fleet.Stores()) { // of two at one address the newer one is there
+	for _, s := range slices.Backward(t.Fleet.Stores()) { // if two stores share an address, prefer the newer one
 		inTiup := s.Engine == store.TiFlash && text == fmt.Sprint(s.Host, ":", layout.TiFlashTCPPort)
 		if text == s.Address || text == fmt.Sprint(s.ID) || inTiup {
 			return s.ID, nil
@@ -190,7 +190,7 @@ func (t *target) findStore(text string) (uint64, error) {
 	return 0, errors.New("no such store\nhint: ebb playground status")
 }
 
-// noteStore tells which store came of a fault, and why it does not start.
+// noteStore adds a line to the output that reports whether the store started, and if not, why.
 func (t *target) noteStore(id uint64, err error) error {
 	if err != nil {
 		return err
@@ -200,7 +200,7 @@ func (t *target) noteStore(id uint64, err error) error {
 
 	outcome := "is registered with PD"
 	if s.Refused > 0 {
-		reason, _, _ := strings.Cut(s.LastError, ": id:") // PD describes both stores behind that
+		reason, _, _ := strings.Cut(s.LastError, ": id:") // the rest is PD's dump of both stores
 		outcome = "ends at every start: " + reason
 	}
 
@@ -208,7 +208,7 @@ func (t *target) noteStore(id uint64, err error) error {
 	return err
 }
 
-// noteRegions tells which Regions a fault has chosen.
+// noteRegions sets the output to the IDs of the affected Regions.
 func (t *target) noteRegions(ids []uint64, err error) error {
 	t.note = fmt.Sprintln("Regions", ids)
 	return err

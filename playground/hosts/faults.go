@@ -7,34 +7,35 @@ import (
 	"time"
 )
 
-// CutNextCommand breaks the connection of the next command, when the command has ended and
-// before its status is told.
+// CutNextCommand drops the SSH connection after the next command has finished and before its exit status
+// is sent.
 func (h *Host) CutNextCommand() error {
 	h.server.cutsNext.Store(true)
 	return nil
 }
 
-// ChangeKey gives the host another key, as a new installation does.
+// ChangeKey replaces the SSH host key, as reinstalling the host would.
 func (h *Host) ChangeKey() error {
 	h.server.installations.Add(1)
 	return nil
 }
 
-// HangSSH lets the host accept connections and say nothing; those that are open stand still.
+// HangSSH sets whether the SSH server hangs. A hanging server accepts connections but sends nothing, on
+// new and existing connections.
 func (h *Host) HangSSH(hangs bool) error {
 	h.server.hang(hangs)
 	return nil
 }
 
-// AskForPassword lets sudo ask for a password, or no longer.
+// AskForPassword sets whether sudo requires a password.
 func (h *Host) AskForPassword(asks bool) error { return h.note("password", "playground", asks) }
 
-// SlowSudo lets each sudo take a while, as on a host that does not know its own name.
+// SlowSudo delays each sudo, as on a host that cannot resolve its own name. Zero removes the delay.
 func (h *Host) SlowSudo(takes time.Duration) error {
 	return h.note("sudo-takes", fmt.Sprint(takes.Seconds()), takes > 0)
 }
 
-// note tells the scripts of the host of a fault by a file, which is there for as long as it holds.
+// note creates or removes the file in run/ that signals a fault to the scripts of the host.
 func (h *Host) note(name, text string, holds bool) error {
 	file := filepath.Join(h.root, "run", name)
 	if !holds {

@@ -10,7 +10,7 @@ import (
 	"ebb/playground/store"
 )
 
-// onDisk is where a directory of the host is on this machine's disk.
+// onDisk translates a path on the simulated host to the path on this machine.
 func (h *Host) onDisk(dir string) string {
 	if rest, ok := strings.CutPrefix(dir, SharedDir(h.set.cfg.Dir)); ok && h.isolated() {
 		return filepath.Join(h.root, "monitored", rest)
@@ -18,7 +18,7 @@ func (h *Host) onDisk(dir string) string {
 	return dir
 }
 
-// writeFiles writes what tiup would have put on a host, as far as ebb and tiup read it.
+// writeFiles writes the files of a tiup deployment that ebb and tiup read.
 func (h *Host) writeFiles() error {
 	for _, dir := range []string{filepath.Join(h.root, "run"), h.home(), h.unitFiles(), h.onDisk(SharedDir(h.set.cfg.Dir)), SharedDir(h.set.cfg.Dir)} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -34,7 +34,7 @@ func (h *Host) writeFiles() error {
 		return err
 	}
 	if !h.isolated() {
-		return nil // all hosts would have the exporters at one path
+		return nil // without namespaces, the exporters of all hosts would share one path
 	}
 	for program, port := range map[string]int{"node_exporter": layout.NodeExporterPort, "blackbox_exporter": layout.BlackboxExporterPort} {
 		if err := h.writeService(fmt.Sprintf("%s-%d.service", program, port), program, h.set.cfg.MonitoredDir, "exec sleep infinity\n"); err != nil {
@@ -44,7 +44,8 @@ func (h *Host) writeFiles() error {
 	return nil
 }
 
-// serviceText is what tiup writes: component, script, target.
+// serviceText is tiup's unit file. Its arguments are the component, the script, the restart delay in
+// seconds and the systemd target.
 const serviceText = `[Unit]
 Description=%s service
 After=syslog.target network.target remote-fs.target nss-lookup.target
@@ -60,8 +61,7 @@ RestartSec=%gs
 WantedBy=%s
 `
 
-// writeService writes a unit that is enabled and the script that it runs in the deploy
-// directory.
+// writeService writes and enables a unit, and writes its run script to the deploy directory.
 func (h *Host) writeService(unit, component, deployDir, run string) error {
 	script, target := filepath.Join(deployDir, "scripts", "run_"+component+".sh"), "multi-user.target"
 	if !h.isolated() {
@@ -80,8 +80,8 @@ func (h *Host) writeService(unit, component, deployDir, run string) error {
 	return os.Symlink(filepath.Join(h.units(), unit), filepath.Join(wants, unit))
 }
 
-// pdText stands in for pd-server: the playground runs the member with these arguments for
-// as long as this process runs. Of the configuration file it reads the token.
+// pdText is a stub for pd-server. It sends its arguments and the cluster token from conf/pd.toml to the
+// playground, which runs the member until the stub exits.
 const pdText = `#!` + shell + `
 exec 3<>/dev/tcp/%s || exit 1
 printf '%%s\t' "$@" "$(sed -n 's/^initial-cluster-token = "\(.*\)"/--initial-cluster-token=\1/p' conf/pd.toml)" >&3
@@ -91,7 +91,7 @@ read -r answer <&3
 read -r _ <&3
 `
 
-// writePD writes the unit of PD with the script that tiup makes.
+// writePD writes the stub, the unit and the run script of the host's PD member, if it has one.
 func (h *Host) writePD() error {
 	if h.PD == nil {
 		return nil

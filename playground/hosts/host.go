@@ -21,14 +21,14 @@ type Host struct {
 	Machine
 
 	set    *Set
-	root   string // its directory on this machine's disk
+	root   string // the host's directory on this machine
 	server *server
-	pid    atomic.Int64 // of the first process; 0 when the host is down
+	pid    atomic.Int64 // of the init process; 0 while the host is down
 
-	mu    sync.Mutex // held while the host boots or ends
+	mu    sync.Mutex // held during boot and shutdown
 	first *exec.Cmd
-	life  io.WriteCloser // the host ends when this is closed
-	// silent holds the ports while the host is down.
+	life  io.WriteCloser // closing it shuts the host down
+	// silent occupies the ports while the host is down, so that connections time out.
 	silent []io.Closer
 }
 
@@ -43,7 +43,7 @@ func (h *Host) install() error {
 	return h.Up()
 }
 
-// Up boots the host and opens its SSH port. What is not enabled stays down.
+// Up boots the host, starts its enabled units and opens its SSH port.
 func (h *Host) Up() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -67,7 +67,7 @@ func (h *Host) Up() error {
 	return h.server.open()
 }
 
-// boot starts the first process of the host.
+// boot starts the init process of the host and waits until it is ready.
 func (h *Host) boot() error {
 	args := []string{"-c", boot, "boot", h.root, h.Name}
 	if h.isolated() {
@@ -95,9 +95,8 @@ func (h *Host) boot() error {
 	return nil
 }
 
-// Down is a power cut: the SSH server and every process of the host are gone at
-// once, and nothing answers at its ports. Units that are enabled start again with the
-// host.
+// Down simulates a power failure: the SSH server and all processes are killed, and connections to the host
+// time out.
 func (h *Host) Down() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -107,7 +106,7 @@ func (h *Host) Down() error {
 	return errors.Join(h.end(), h.fallSilent())
 }
 
-// end ends the SSH server and all processes.
+// end stops the SSH server and kills all processes.
 func (h *Host) end() error {
 	h.server.close()
 	h.pid.Store(0)
@@ -115,7 +114,7 @@ func (h *Host) end() error {
 	return h.first.Wait()
 }
 
-// leave ends the host and frees its ports, because its playground ends.
+// leave shuts the host down and releases its ports when the playground closes.
 func (h *Host) leave() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -126,14 +125,14 @@ func (h *Host) leave() error {
 	return h.end()
 }
 
-// Running tells whether the host is up.
+// Running reports whether the host is up.
 func (h *Host) Running() bool { return h.pid.Load() != 0 }
 
 func (h *Host) isolated() bool { return h.set.cfg.Namespaces != 0 }
 
 func (h *Host) home() string { return filepath.Join(h.root, "home", layout.User) }
 
-// units is where unit files are, as the host sees it.
+// units returns the directory of the unit files as seen on the host.
 func (h *Host) units() string {
 	if h.isolated() {
 		return unitDir
@@ -141,7 +140,7 @@ func (h *Host) units() string {
 	return filepath.Join(h.home(), ".config", "systemd", "user")
 }
 
-// unitFiles is where they are on this machine's disk.
+// unitFiles returns the directory of the unit files on this machine.
 func (h *Host) unitFiles() string {
 	if h.isolated() {
 		return filepath.Join(h.root, unitDir)
@@ -149,7 +148,7 @@ func (h *Host) unitFiles() string {
 	return h.units()
 }
 
-// command is a program to run on a host that is up, in the home of its user.
+// command returns a command that runs on the host in the user's home directory. The host must be up.
 func (h *Host) command(argv ...string) *exec.Cmd {
 	argv = append([]string{"/bin/sh", "-c", `cd && exec "$@"`, "sh"}, argv...)
 	if h.isolated() {
@@ -165,7 +164,7 @@ func (h *Host) command(argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// systemctl changes units from outside the host.
+// systemctl runs systemctl on the host without SSH.
 func (h *Host) systemctl(verb string, args ...string) error {
 	if !h.Running() {
 		return fmt.Errorf("%s %v on host %s: the host is down", verb, args, h.IP)
@@ -180,7 +179,7 @@ func (h *Host) systemctl(verb string, args ...string) error {
 	return nil
 }
 
-// writeFile writes a file and the directories it needs.
+// writeFile writes a file and creates its parent directories.
 func writeFile(path, text string, mode os.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err

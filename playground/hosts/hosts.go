@@ -1,11 +1,10 @@
-// Package hosts gives a playground hosts to log in to over SSH, with what tiup leaves
-// on its own: directories, systemd units and the processes of the stores.
+// Package hosts simulates SSH hosts with a tiup deployment: directories, systemd units and store
+// processes.
 //
-// A host is a directory, an SSH server in this process, and a few shell scripts in
-// place of systemctl and sudo. Where the kernel allows it, each host has mounts and
-// process numbers of its own: then its units are in /etc/systemd/system, and hosts can
-// have different files at one path. Elsewhere the units are those of a user, as with
-// tiup's systemd_mode: user.
+// A host consists of a directory, an SSH server in this process, and shell scripts that replace systemctl
+// and sudo. If the kernel allows it, each host has its own mount and PID namespaces. Its units are then in
+// /etc/systemd/system, and the same path can contain different files on different hosts. Otherwise the
+// hosts use user units, as with tiup's systemd_mode: user.
 package hosts
 
 import (
@@ -44,28 +43,28 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Machine is one host.
+// Machine describes one host.
 type Machine struct {
 	IP   string
 	Name string
-	// Stores are what runs there, none on the host of a PD member.
+	// Stores lists the stores that are deployed on the host.
 	Stores []store.Spec
-	// PD are the arguments of the pd-server there, nil for none.
+	// PD contains the arguments of the host's pd-server, or nil if it has none.
 	PD []string
-	// OnlyVia is the address of the host through which alone this one can be logged
-	// in to, "" for one that is open to all.
+	// OnlyVia is the IP address of a jump host. If it is set, SSH connections from other addresses are
+	// rejected.
 	OnlyVia string
 }
 
-// Set is all hosts of a playground.
+// Set contains all hosts of a playground.
 type Set struct {
-	// Processes is where the processes of the stores report, see store.Config. PDProcesses is
-	// where those of PD do, see pd.Cluster.FollowUnits.
+	// Processes accepts connections from store processes; see store.Config. PDProcesses accepts
+	// connections from PD processes; see pd.Cluster.FollowUnits.
 	Processes   net.Listener
 	PDProcesses net.Listener
 
 	cfg   Config
-	login ssh.PublicKey // the one key that the hosts let in
+	login ssh.PublicKey // the only authorized key
 	hosts []*Host
 }
 
@@ -75,11 +74,11 @@ var boot string
 //go:embed programs
 var programs embed.FS
 
-// unitDir is where tiup puts the units of the system.
+// unitDir is the directory in which tiup installs system units.
 const unitDir = "/etc/systemd/system"
 
-// Namespaces are those that each host can have for itself; 0 where this machine allows
-// none. They can be forbidden in too many ways to know them all, so this tries.
+// Namespaces returns the clone flags with which hosts can be isolated, or 0 if this machine allows no
+// namespaces. It starts a trial process, because namespaces can be restricted in too many ways to check.
 func Namespaces() uintptr {
 	const own = syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWUTS
 	for _, flags := range []uintptr{own, own | syscall.CLONE_NEWUSER} {
@@ -101,8 +100,8 @@ func inNamespaces(flags uintptr) *syscall.SysProcAttr {
 	return attr
 }
 
-// Start writes the hosts' files and boots them. The stores' processes wait for the
-// fleet, which has to listen on Processes.
+// Start writes the files of the hosts and boots them. The store processes block until the fleet accepts
+// their connections on Processes.
 func Start(cfg Config) (s *Set, err error) {
 	s = &Set{cfg: cfg}
 
@@ -129,10 +128,10 @@ func Start(cfg Config) (s *Set, err error) {
 	return s, nil
 }
 
-// writePrograms writes the scripts that all hosts have first on their PATH.
+// writePrograms installs the scripts in the first directory of the hosts' PATH.
 func (s *Set) writePrograms() error {
 	for _, name := range []string{"systemctl", "service", "sudo", "df"} {
-		text, _ := programs.ReadFile("programs/" + name) // it is compiled in
+		text, _ := programs.ReadFile("programs/" + name) // embedded, so it cannot fail
 
 		if err := writeFile(filepath.Join(s.cfg.Dir, "sbin", name), string(text), 0o755); err != nil {
 			return err
@@ -142,7 +141,7 @@ func (s *Set) writePrograms() error {
 	return nil
 }
 
-// each does something with all hosts at once.
+// each calls do for all hosts concurrently and returns the first error.
 func (s *Set) each(do func(*Host) error) error {
 	var group errgroup.Group
 	for _, h := range s.hosts {
@@ -152,11 +151,11 @@ func (s *Set) each(do func(*Host) error) error {
 	return group.Wait()
 }
 
-// SharedDir is a directory that every host of a playground in dir has to itself, if it
-// has namespaces: one path, and other files on each host.
+// SharedDir returns a path that exists on every host of the playground in dir. With namespaces, each host
+// sees its own files there.
 func SharedDir(dir string) string { return filepath.Join(dir, "hosts", "deploy") }
 
-// Close ends all hosts.
+// Close shuts down all hosts.
 func (s *Set) Close() error {
 	defer s.Processes.Close()
 	defer s.PDProcesses.Close()
@@ -164,7 +163,7 @@ func (s *Set) Close() error {
 	return s.each((*Host).leave)
 }
 
-// Find returns the host with an address or a name. A nil Set has none.
+// Find returns the host with the given IP address or name. It returns an error if s is nil.
 func (s *Set) Find(text string) (*Host, error) {
 	if s == nil {
 		return nil, errors.New("this playground has no hosts")
@@ -179,20 +178,20 @@ func (s *Set) Find(text string) (*Host, error) {
 	return nil, errors.New("no such host")
 }
 
-// KeyFile and KnownHosts are what an SSH client needs to log in.
+// KeyFile returns the path of the private key that the hosts accept.
 func (s *Set) KeyFile() string { return filepath.Join(s.cfg.Dir, "ssh", "id_ed25519") }
 
-// KnownHosts is a file for the hosts' keys. It does not exist before the first login.
+// KnownHosts returns a path for the client's known_hosts file, which does not exist before the first
+// login.
 func (s *Set) KnownHosts() string { return filepath.Join(s.cfg.Dir, "ssh", "known_hosts") }
 
-// StartStore starts the unit of a store, also one that waits for its next start. It is
-// part of store.Machines.
+// StartStore starts the unit of a store without waiting for RestartSec. It implements store.Machines.
 func (s *Set) StartStore(spec store.Spec) error {
 	return s.onHost(spec, func(h *Host) error { return h.systemctl("restart", unitOf(spec)) })
 }
 
-// KillStore kills the processes of a store's unit and stops the unit, or systemd would
-// start it again. On a host that is down there are none.
+// KillStore kills the processes of a store and stops its unit, so that systemd does not restart it. It
+// does nothing if the host is down.
 func (s *Set) KillStore(spec store.Spec) error {
 	return s.onHost(spec, func(h *Host) error {
 		if !h.Running() {
@@ -214,7 +213,7 @@ func (s *Set) EmptyDisk(spec store.Spec) error {
 	})
 }
 
-// SetDisk makes the disk of a store's data hang, or full, or no longer.
+// SetDisk injects or clears a fault of the disk that contains the store's first data directory.
 func (s *Set) SetDisk(spec store.Spec, fault store.DiskFault, has bool) error {
 	dir, _, _ := strings.Cut(spec.DataDir, ",")
 
@@ -223,7 +222,7 @@ func (s *Set) SetDisk(spec store.Spec, fault store.DiskFault, has bool) error {
 
 var advertised = regexp.MustCompile(`--advertise-addr "[^"]*"`)
 
-// Advertise writes the address of a TiKV in PD into its script.
+// Advertise updates --advertise-addr in the run script of a TiKV.
 func (s *Set) Advertise(spec store.Spec) error {
 	return s.onHost(spec, func(h *Host) error {
 		file := h.onDisk(filepath.Join(spec.DeployDir, "scripts", "run_tikv.sh"))

@@ -15,8 +15,8 @@ import (
 	"ebb/playground/store"
 )
 
-// startHost boots a host with a file system of its own and the unit of a TiKV. Its process runs,
-// for the playground's end of its connection stays open.
+// startHost boots an isolated host with one TiKV unit. The store process keeps running because nothing
+// closes its connection to the playground.
 func startHost(t *testing.T) *Host {
 	t.Helper()
 
@@ -53,7 +53,7 @@ func startHost(t *testing.T) *Host {
 	return set.hosts[0]
 }
 
-// What ebb deletes on a host must never be this machine's own.
+// Commands on a simulated host must never modify the files of this machine.
 func TestChangesStayOnTheHost(t *testing.T) {
 	host := startHost(t)
 	unit, outside := "/etc/systemd/system/ebb-playground-test", filepath.Join(t.TempDir(), "x")
@@ -71,8 +71,8 @@ func TestChangesStayOnTheHost(t *testing.T) {
 	}
 }
 
-// TestSystemctl holds our systemctl against what systemd 252 said on a Debian 12, on a
-// host with tiup's unit of a TiKV. Process ids are N there, and times T.
+// TestSystemctl compares the fake systemctl with output recorded from systemd 252 on Debian 12, with
+// tiup's TiKV unit. The recording has N for PIDs and T for timestamps.
 func TestSystemctl(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/systemctl.txt")
 	if err != nil {

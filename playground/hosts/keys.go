@@ -12,8 +12,8 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// writeLoginKey makes the key with which to log in, in a directory like a user's ~/.ssh. The keys
-// of the hosts are in no known_hosts, as with tiup.
+// writeLoginKey generates the client key in a directory that resembles ~/.ssh. As with tiup, the host keys
+// are not added to any known_hosts file.
 func (s *Set) writeLoginKey() error {
 	private := keyFrom(rand.Text())
 	s.login = signerOf(private).PublicKey()
@@ -25,12 +25,12 @@ func (s *Set) writeLoginKey() error {
 
 	return errors.Join(
 		writeFile(s.KeyFile(), string(pem.EncodeToMemory(block)), 0o600),
-		// tiup has the key of a cluster at this place, and ebb looks for it there.
+		// tiup stores the key of a cluster as id_rsa, so ebb looks for that name.
 		os.Symlink(filepath.Base(s.KeyFile()), filepath.Join(filepath.Dir(s.KeyFile()), "id_rsa")),
 	)
 }
 
-// keyFrom returns the key that a text always gives.
+// keyFrom derives a key deterministically from text.
 func keyFrom(text string) ed25519.PrivateKey {
 	seed := sha256.Sum256([]byte(text))
 
@@ -38,7 +38,7 @@ func keyFrom(text string) ed25519.PrivateKey {
 }
 
 func signerOf(key ed25519.PrivateKey) ssh.Signer {
-	signer, _ := ssh.NewSignerFromKey(key) // it takes every key of this type
+	signer, _ := ssh.NewSignerFromKey(key) // cannot fail for an Ed25519 key
 
 	return signer
 }

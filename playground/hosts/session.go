@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// shell is that of the user. The processes of the stores need it as well.
+// shell is the login shell. The store stubs also require bash.
 const shell = "/bin/bash"
 
 // session is one SSH session, which runs one command.
@@ -25,13 +25,13 @@ type session struct {
 	channel ssh.Channel
 	command sync.WaitGroup
 	started bool
-	// answering is held until a request has its answer: the end of a command must not
-	// come before that of its start.
+	// answering is held until a request has been replied to, so that the exit status of a command cannot
+	// overtake the reply to its start.
 	answering sync.Mutex
 
 	term string       // TERM
-	size *pty.Winsize // nil unless a terminal was asked for
-	tty  *os.File     // this end of the terminal, once the command runs
+	size *pty.Winsize // nil unless the client requested a terminal
+	tty  *os.File     // the master side of the terminal; nil until the command starts
 }
 
 func (s *server) session(raw net.Conn, offered ssh.NewChannel) {
@@ -49,13 +49,13 @@ func (s *server) session(raw net.Conn, offered ssh.NewChannel) {
 		se.answering.Unlock()
 	}
 	if se.tty != nil {
-		se.tty.Close() // it hangs up, and the shell with it
+		se.tty.Close() // sends SIGHUP to the shell
 	}
 	se.command.Wait()
 	_ = channel.Close()
 }
 
-// take does what a request asks for.
+// take handles one session request and reports whether it succeeded.
 func (se *session) take(request *ssh.Request) bool {
 	switch request.Type {
 	case "exec":
@@ -78,8 +78,8 @@ func (se *session) take(request *ssh.Request) bool {
 	return false
 }
 
-// start starts the command of the session. Its end is the end of the session; a client
-// that goes away leaves it running.
+// start starts the session's command and reports whether it succeeded. The session ends when the command
+// exits. The command keeps running if the client disconnects.
 func (se *session) start(argv ...string) bool {
 	if se.started {
 		return false
@@ -118,7 +118,7 @@ func (se *session) piped(cmd *exec.Cmd) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	// Not cmd.Stdin: then the command would last until the client closes its end.
+	// With cmd.Stdin, Wait would block until the client closes its input.
 	go func() {
 		_, _ = io.Copy(input, se.channel)
 		input.Close()
@@ -127,8 +127,8 @@ func (se *session) piped(cmd *exec.Cmd) error {
 	return nil
 }
 
-// results is the output of a session. A root shell of ebb runs several commands in one session, and says
-// where each has ended.
+// results writes the standard output of a session. ebb's root shell runs several commands in one session
+// and prints a marker after each, so an injected disconnect is triggered by that marker.
 type results struct{ *session }
 
 var commandEnd = regexp.MustCompile(`-end \d+\n`)
@@ -140,9 +140,9 @@ func (r results) Write(p []byte) (int, error) {
 	return r.channel.Write(p)
 }
 
-// finish waits for the command and tells the client how it ended.
+// finish waits for the command and sends its exit status or signal to the client.
 func (se *session) finish(cmd *exec.Cmd) {
-	_ = cmd.Wait() // how it ended is in its state
+	_ = cmd.Wait() // the result is in cmd.ProcessState
 	se.answering.Lock()
 	defer se.answering.Unlock()
 	defer func() { _ = se.channel.Close() }()

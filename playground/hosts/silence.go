@@ -12,8 +12,8 @@ import (
 	"ebb/playground/pd"
 )
 
-// silentPorts are those at which a host is silent when its power is cut: nothing
-// answers there, not even with a refusal.
+// silentPorts returns the ports on which connections must time out, instead of being refused, while the
+// host is down.
 func (h *Host) silentPorts() []int {
 	ports := []int{layout.SSHPort}
 	if h.PD != nil {
@@ -25,7 +25,7 @@ func (h *Host) silentPorts() []int {
 	return ports
 }
 
-// fallSilent takes the ports of a host that is down, until speakAgain.
+// fallSilent makes connections to the host time out until its ports are released.
 func (h *Host) fallSilent() error {
 	for _, port := range h.silentPorts() {
 		silent, err := silence(&net.TCPAddr{IP: net.ParseIP(h.IP), Port: port})
@@ -44,13 +44,14 @@ func (h *Host) speakAgain() {
 	h.silent = nil
 }
 
-// silence makes an address answer nothing: the kernel drops what comes for a listener
-// whose queue is full, and this one has room for the connection made here.
+// silence makes connections to address time out until the results are closed. The kernel drops SYN packets
+// for a listener whose accept queue is full, so it listens with a backlog of 0 and fills the queue with
+// one connection.
 func silence(address *net.TCPAddr) ([]io.Closer, error) {
 	var listener *net.TCPListener
 	var err error
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
-		// The playground closes a store's port a moment after the process has ended.
+		// Retry: the playground closes a store's port shortly after its process exits.
 		listener, err = net.ListenTCP("tcp4", address)
 		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
 			break

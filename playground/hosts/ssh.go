@@ -16,13 +16,13 @@ import (
 	"ebb/playground/layout"
 )
 
-// server is the SSH server of a host. It is in this process, so that it can be broken
-// on purpose and needs no OpenSSH on the machine.
+// server is the SSH server of a host. It runs in this process, so faults can be injected and OpenSSH is
+// not required.
 type server struct {
 	host *Host
-	// installations counts how often the host got another key.
+	// installations counts the changes of the host key.
 	installations atomic.Int64
-	// cutsNext breaks the connection when the next command has ended.
+	// cutsNext drops the connection after the next command finishes.
 	cutsNext atomic.Bool
 
 	mu       sync.Mutex
@@ -32,7 +32,7 @@ type server struct {
 	silence  sync.RWMutex // held for writing while the server hangs
 }
 
-// open starts to listen.
+// open starts accepting connections.
 func (s *server) open() error {
 	listener, err := net.Listen("tcp4", joinPort(s.host.IP, layout.SSHPort))
 	if err != nil {
@@ -53,8 +53,7 @@ func (s *server) open() error {
 	return nil
 }
 
-// close frees the port and resets all connections, as a host that loses power
-// would if it could still say so.
+// close releases the port and closes all connections.
 func (s *server) close() {
 	s.hang(false)
 
@@ -71,8 +70,8 @@ func (s *server) close() {
 	}
 }
 
-// enter notes a connection, unless the server is closed. A host behind a jump host
-// knows that one only, as behind a firewall.
+// enter registers a connection and reports whether it is allowed. It is not if the server is closed, or if
+// it bypasses the host's jump host.
 func (s *server) enter(conn net.Conn) bool {
 	from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	s.mu.Lock()
@@ -84,7 +83,7 @@ func (s *server) enter(conn net.Conn) bool {
 	return true
 }
 
-// serve speaks SSH on a connection until it ends.
+// serve handles an SSH connection until it closes.
 func (s *server) serve(raw net.Conn) {
 	defer raw.Close()
 	if !s.enter(raw) {
@@ -99,7 +98,7 @@ func (s *server) serve(raw net.Conn) {
 	if err != nil {
 		return
 	}
-	// A keepalive gets a refusal, as from OpenSSH: it shows that the connection lives.
+	// Like OpenSSH, reject keepalive requests. The reply proves that the connection is alive.
 	go ssh.DiscardRequests(requests)
 	open := make(chan struct{}, maxSessions)
 	for offered := range channels {
@@ -135,16 +134,16 @@ func (s *server) config() *ssh.ServerConfig {
 		},
 	}
 
-	// The next playground has the same key at this address: who has logged in to both would see a
-	// changed host otherwise.
+	// Derive the key from the address. Otherwise a user who logged in to an earlier playground would get a
+	// host key mismatch.
 	seed := "ebb-playground " + s.host.IP + strings.Repeat(" again", int(s.installations.Load()))
 	config.AddHostKey(signerOf(keyFrom(seed)))
 
 	return config
 }
 
-// forward is a connection through the host, as through a jump host: it comes from
-// the host's own address.
+// forward implements TCP forwarding for jump hosts. The outgoing connection uses the host's address as its
+// source.
 func (s *server) forward(offered ssh.NewChannel) {
 	var target struct {
 		Host       string
@@ -176,7 +175,7 @@ func (s *server) forward(offered ssh.NewChannel) {
 	_, _ = io.Copy(channel, conn)
 }
 
-// gated is a connection that stands still while the server hangs.
+// gated is a connection that blocks while the server hangs.
 type gated struct {
 	net.Conn
 	silence *sync.RWMutex
@@ -195,7 +194,7 @@ func (g *gated) Write(p []byte) (int, error) {
 	return g.Conn.Write(p)
 }
 
-// hang makes the server stand still, or go on.
+// hang blocks or resumes all traffic of the server.
 func (s *server) hang(still bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

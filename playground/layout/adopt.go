@@ -14,13 +14,13 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// Adopt moves a tiup topology into a playground. Comments stay, and so does all but this:
+// Adopt rewrites a tiup topology file so that it runs in a playground. It preserves comments and changes
+// only the following:
 //
-//   - the first three numbers of each host's address become those of the network in
-//     which host numbers the hosts;
-//   - an absolute directory /d becomes <shared>/d, which is another directory on each
-//     host, as /d is on real ones;
-//   - the user and the port of the SSH servers become those of the playground.
+//   - Each IP address keeps its last octet, which host maps to a new address.
+//   - An absolute directory /d becomes <shared>/d, which is a separate directory
+//     on each host.
+//   - The SSH user and port become those of the playground.
 func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -46,14 +46,14 @@ func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 	return moved.Bytes(), err
 }
 
-// mover changes the values of a topology.
+// mover rewrites the values of a topology.
 type mover struct {
 	host   func(int) string
 	shared string
-	former map[string]string // the address that each host had
+	former map[string]string // original addresses, by YAML key and new address
 }
 
-// move changes all values below a node. In a configuration, "host" is a label and stays.
+// move rewrites all values below node. Inside a config section, "host" is a label and is left unchanged.
 func (m mover) move(node *yaml.Node, inConfig bool) error {
 	for i, child := range node.Content {
 		var err error
@@ -83,7 +83,7 @@ func (m mover) move(node *yaml.Node, inConfig bool) error {
 	return nil
 }
 
-// moveHost keeps the last number of an address. It refuses hosts that would become one.
+// moveHost maps an address by its last octet. It returns an error if two hosts map to the same address.
 func (m mover) moveHost(node *yaml.Node, key string) error {
 	old := node.Value
 
@@ -112,7 +112,7 @@ func (m mover) moveDirs(list string) string {
 	return strings.Join(dirs, ",")
 }
 
-// keyOf is the key of the i-th child of a mapping, "" for all else.
+// keyOf returns the key of child i if that child is a value in a mapping, and "" otherwise.
 func keyOf(node *yaml.Node, i int) string {
 	if node.Kind != yaml.MappingNode || i%2 == 0 {
 		return ""
@@ -121,7 +121,7 @@ func keyOf(node *yaml.Node, i int) string {
 	return node.Content[i-1].Value
 }
 
-// set changes or adds a value of a mapping.
+// set sets a key of a mapping, adding the key if necessary.
 func set(mapping *yaml.Node, key, value string) {
 	for i, child := range mapping.Content {
 		if keyOf(mapping, i) == key {

@@ -1,7 +1,7 @@
-// Package layout decides where everything in a playground is. A tiup topology says it: either
-// one that is written for a Shape, or a user's own that is moved to this machine.
+// Package layout determines the addresses and directories of a playground from a tiup topology, which is
+// either generated from a Shape or adopted from the user.
 //
-// It reads topologies without ebb's package for that, so that tests can hold ebb against it.
+// It does not use ebb's topology package, so that tests can compare the two parsers.
 package layout
 
 import (
@@ -17,25 +17,25 @@ import (
 	"ebb/playground/store"
 )
 
-// Ports are those of tiup, on every host.
+// The ports on every host. Except for SSHPort, they are tiup's defaults.
 const (
 	TiKVPort             = 20160
 	TiFlashTCPPort       = 9000
 	NodeExporterPort     = 9100
 	BlackboxExporterPort = 9115
 
-	// SSHPort is not 22: the loopback addresses all lead to this machine, and a
-	// command that stops services must not log in to its real SSH server.
+	// SSHPort is not 22, because all loopback addresses lead to this machine, and a command that stops
+	// services must not log in to its real SSH server.
 	SSHPort = 20022
 )
 
-// User is who logs in. Everything on a host runs as who started the playground.
+// User is the SSH user name. All processes actually run as the user who started the playground.
 const User = "tidb"
 
-// Layout is what a topology asks for.
+// Layout is the cluster that a topology describes.
 type Layout struct {
 	PDHosts []string
-	// PDSettings are those of PD's settings that say where replicas go, by their dotted keys.
+	// PDSettings contains PD's replication settings, by dotted key.
 	PDSettings   map[string]any
 	Replicas     int
 	Stores       []store.Spec // TiKV first
@@ -43,7 +43,7 @@ type Layout struct {
 	MonitoredDir string // of the exporters, at one path on all hosts
 }
 
-// file is what counts of a topology. Whatever else is there is not run.
+// file contains the parts of a topology that the playground runs. Other components are ignored.
 type file struct {
 	Global struct {
 		TLS       bool   `yaml:"enable_tls"`
@@ -71,7 +71,7 @@ type server struct {
 	LearnerConfig config `yaml:"learner_config"`
 }
 
-// Read returns what a topology asks for.
+// Read parses a topology. It returns an error if the playground cannot run it.
 func Read(text []byte) (*Layout, error) {
 	var f file
 	if err := yaml.Unmarshal(text, &f); err != nil {
@@ -113,7 +113,7 @@ func Read(text []byte) (*Layout, error) {
 	return l, Shape{PD: len(f.PD), TiKV: len(f.TiKV), TiFlash: len(f.TiFlash), Replicas: l.Replicas}.Validate()
 }
 
-// spec is the store that a server is, by tiup's rules for what is left out.
+// spec converts a server entry to a store, applying tiup's defaults.
 func (f *file) spec(s server, tiflash bool) (store.Spec, error) {
 	spec := store.Spec{Host: s.Host, Engine: store.TiKV, Port: cmp.Or(s.Port, TiKVPort), StatusPort: cmp.Or(s.StatusPort, 20180)}
 	labels := setting(s.Config, "server.labels")
@@ -157,8 +157,8 @@ func Instance(spec store.Spec) string {
 	return fmt.Sprint("tikv-", spec.Port)
 }
 
-// storageDirs returns the disks of a TiFlash that has them in its configuration, with commas
-// between: the first one for the latest data leads, the others are in order.
+// storageDirs returns the data directories from a TiFlash configuration, separated by commas. The first
+// directory of storage.latest (or else storage.main) comes first, and the rest are sorted.
 func (s server) storageDirs() string {
 	var dirs []string
 
@@ -179,10 +179,10 @@ func (s server) storageDirs() string {
 	return strings.Join(dirs, ",")
 }
 
-// config is a configuration, in which tiup takes sections as part of the key or as a map.
+// config is a config section. tiup accepts both dotted keys and nested maps in it.
 type config = map[string]any
 
-// setting returns a value of a configuration, nil if it is not there.
+// setting returns the value of a dotted key, or nil if it is not set.
 func setting(c config, name string) any {
 	section, key, _ := strings.Cut(name, ".")
 

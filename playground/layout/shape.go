@@ -18,18 +18,18 @@ const (
 	lastTiFlashHost  = 250
 )
 
-// Shape is a cluster in numbers.
+// Shape specifies the size of a generated cluster.
 type Shape struct {
 	PD       int // members
 	TiKV     int
 	TiFlash  int
 	Replicas int
-	// Zones spreads the stores over this many values of the label "zone", in
-	// turn. 0 gives the stores a host label only.
+	// Zones is the number of "zone" label values, which are assigned round-robin. If it is 0, stores have
+	// only a host label.
 	Zones int
 }
 
-// Validate says what is wrong with a shape.
+// Validate returns an error if the playground cannot run the shape.
 func (s Shape) Validate() error {
 	const maxTiKV, maxTiFlash = firstTiFlashHost - firstTiKVHost, lastTiFlashHost - firstTiFlashHost + 1
 
@@ -49,9 +49,8 @@ func (s Shape) Validate() error {
 	return nil
 }
 
-// shapeText is the topology of a Shape. Each host has a directory of its own, because all of
-// them share this machine's disk. The exporters are at one path on all hosts, which takes
-// hosts with file systems of their own.
+// shapeText is the topology template for a Shape. Each host has its own directory, because all hosts share
+// this machine's disk. The exporters have the same path on all hosts, so they require mount namespaces.
 const shapeText = `# A playground: every address is on this machine, every store is simulated, PD is
 # real.
 global:
@@ -119,8 +118,8 @@ tiflash_servers:
 {{- end}}
 `
 
-// Topology returns the topology file of a shape in dir, on the hosts that host numbers. systemd
-// is tiup's systemd_mode of these hosts, or empty if there are none.
+// Topology generates the topology file for a playground in dir. host maps a host number to its address.
+// systemd is tiup's systemd_mode, or "" if the stores have no hosts.
 func (s Shape) Topology(host func(int) string, dir, systemd string) ([]byte, error) {
 	type server struct {
 		Host         string

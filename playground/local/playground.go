@@ -1,5 +1,4 @@
-// Package local joins the parts of a playground: a PD, simulated stores, their hosts, and the
-// topology file that describes them.
+// Package local assembles a playground from PD, simulated stores, their hosts and a topology file.
 package local
 
 import (
@@ -29,7 +28,7 @@ type Config struct {
 	Shape layout.Shape
 	// TopologyFile is a tiup topology to adopt in place of Shape, see layout.Adopt.
 	TopologyFile string
-	Dir          string // exists
+	Dir          string // must exist
 	// PDBinary is a pd-server to run instead of the embedded PD.
 	PDBinary string
 
@@ -41,13 +40,11 @@ type Config struct {
 	// Speed divides the time that heartbeats, operators and snapshots take.
 	Speed float64
 
-	// Hosts gives the stores hosts: processes, directories, units and SSH servers.
+	// Hosts enables simulated hosts with processes, directories, units and SSH servers.
 	Hosts bool
-	// UserUnits makes them as they are where this machine allows no namespaces: their
-	// units are those of the user (tiup's systemd_mode: user).
+	// UserUnits disables namespaces, so the hosts use user units (tiup's systemd_mode: user).
 	UserUnits bool
-	// JumpHost is the number of a host more, through which alone the others can be
-	// logged in to; 0 for none.
+	// JumpHost is the number of an additional host through which all SSH logins must go, or 0 for none.
 	JumpHost int
 
 	Log *slog.Logger
@@ -92,9 +89,9 @@ func (s *size) Set(text string) error {
 
 // Playground is a running playground.
 type Playground struct {
-	Network   *loopback.Network // it listens at the control address
+	Network   *loopback.Network // listens on the control address
 	PD        *pd.Cluster
-	PDVersion string // what PD says it is
+	PDVersion string // as reported by PD
 	Fleet     *store.Fleet
 	Hosts     *hosts.Set   // nil without hosts
 	Certs     *certs.Files // nil without TLS
@@ -103,10 +100,9 @@ type Playground struct {
 	layout *layout.Layout
 }
 
-// Start starts everything and returns when all Regions are known to PD. ctx
-// bounds the start only.
+// Start starts a playground and returns when PD has received all Regions. ctx applies only to the startup.
 func Start(ctx context.Context, cfg Config) (*Playground, error) {
-	// Of its ports a PD that ends gives back the one for peers last.
+	// Probe the peer port, because a PD that is shutting down releases it last.
 	network, err := loopback.Hold(pd.DefaultPeerPort, layout.TiKVPort)
 	if err != nil {
 		return nil, err
@@ -162,8 +158,8 @@ func (p *Playground) start(ctx context.Context) (err error) {
 	return p.PD.Post(ctx, "/stores/limit", map[string]any{"type": "add-peer", "rate": p.cfg.StoreLimit})
 }
 
-// layOut writes the topology and reads it, and makes the certificates if it asks for TLS.
-// isolated says that each host has a file system of its own.
+// layOut writes the topology file, parses it, and generates certificates if it enables TLS. isolated means
+// that each host has its own mount namespace.
 func (p *Playground) layOut(isolated bool) (err error) {
 	var text []byte
 
@@ -216,8 +212,7 @@ func (p *Playground) pdConfig() pd.Config {
 	}
 }
 
-// machines lists the hosts: of PD, of the stores, of which several may share one,
-// and the jump host.
+// machines returns the hosts of PD and the stores, and the jump host. Several instances may share a host.
 func (p *Playground) machines() []hosts.Machine {
 	var machines []hosts.Machine
 
@@ -233,7 +228,7 @@ func (p *Playground) machines() []hosts.Machine {
 	for i, ip := range p.layout.PDHosts {
 		m := at(ip, p.PD.Members()[i])
 
-		if p.cfg.TopologyFile == "" { // an adopted one has other directories for PD
+		if p.cfg.TopologyFile == "" { // an adopted topology has different directories for PD
 			m.PD = p.PD.Command(i)
 		}
 	}
@@ -294,8 +289,7 @@ func (p *Playground) startStores(ctx context.Context) (err error) {
 	return err
 }
 
-// Close ends everything within seconds. The network is given back last, when all of its ports
-// are free.
+// Close stops the playground within seconds. It releases the network last, when all ports are free.
 func (p *Playground) Close() (err error) {
 	defer p.Network.Close()
 
@@ -317,18 +311,18 @@ func (p *Playground) Close() (err error) {
 // Topology returns the path of the topology file.
 func (p *Playground) Topology() string { return filepath.Join(p.cfg.Dir, "topology.yaml") }
 
-// Truth is what is true in a playground; PD may learn it later or never.
+// Truth is the actual state of a playground. PD's view may be stale.
 type Truth struct {
 	PDLeader string             `json:"pd_leader"` // empty if there is none
 	Stores   []store.StoreState `json:"stores"`
 
-	// The ids of Regions in trouble.
+	// The remaining fields contain the IDs of unhealthy Regions.
 	NoMajority []uint64 `json:"no_majority"`
 	TwoLeaders []uint64 `json:"two_leaders"`
-	Unanswered []uint64 `json:"unanswered"` // their clients wait
+	Unanswered []uint64 `json:"unanswered"` // client requests block
 }
 
-// Truth returns what is true now.
+// Truth returns the current state of the playground.
 func (p *Playground) Truth(ctx context.Context) Truth {
 	regions := p.Fleet.Regions()
 	those := func(have func(store.RegionState) bool) []uint64 {
@@ -342,7 +336,7 @@ func (p *Playground) Truth(ctx context.Context) Truth {
 		return ids
 	}
 
-	leader, _ := p.PD.Leader(ctx) // none is a state to show
+	leader, _ := p.PD.Leader(ctx) // an empty name shows that there is no leader
 
 	return Truth{
 		PDLeader:   leader,

@@ -1,9 +1,8 @@
-// Package loopback gives every playground a /24 of 127.0.0.0/8, so that each of
-// its hosts has an address of its own and every service its default port, and so
-// that several playgrounds run side by side.
+// Package loopback reserves a /24 of 127.0.0.0/8 for each playground. Each host thus has its own address,
+// services use their default ports, and several playgrounds can run concurrently.
 //
-// All of 127.0.0.0/8 is local on Linux without any configuration. Other systems
-// know 127.0.0.1 only.
+// This requires Linux, where all of 127.0.0.0/8 is local by default. Other systems configure only
+// 127.0.0.1.
 package loopback
 
 import (
@@ -18,16 +17,16 @@ const (
 	controlPort = 20999
 )
 
-// Network is a /24 that this process holds. It is held by listening on the control address:
-// the kernel grants that to one process only, and takes it back even from one that is killed.
-// Close gives it back.
+// Network is a /24 that this process has reserved by listening on its control address. Only one process
+// can do so, and the kernel releases the address even if the process is killed. Close releases the
+// network.
 type Network struct {
 	net.Listener
 	number int
 }
 
-// Hold takes the first free network of 127.41.0.0/16. The given ports must be free on its first
-// host: a process that listens on all addresses of this machine would be in the way.
+// Hold reserves the first free network in 127.41.0.0/16. The given ports must be free on its first host,
+// which detects processes that listen on all addresses.
 func Hold(ports ...int) (*Network, error) {
 	var err error
 
@@ -42,8 +41,8 @@ func Hold(ports ...int) (*Network, error) {
 	return nil, fmt.Errorf("find a free loopback network: %w", err)
 }
 
-// hold listens first and probes then: a probe takes a port for a moment, which must not be
-// the moment in which another holder of the network wants it.
+// hold reserves the network before it probes the ports. A probe briefly occupies a port, which would
+// disturb another process that owns the network.
 func (n *Network) hold(ports []int) (err error) {
 	if n.Listener, err = n.listen(controlHost, controlPort); err != nil {
 		return err

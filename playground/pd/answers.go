@@ -17,13 +17,13 @@ import (
 	"ebb/playground/store"
 )
 
-// newAPI is a server.HandlerBuilder. It returns PD's own HTTP API, which also shows the
-// network_slow_score of stores, as PD 8.5.5 and later do; this one is too old for it.
+// newAPI is a server.HandlerBuilder. It wraps PD's HTTP API to add network_slow_score to stores. PD 8.5.5
+// and later report that field, but the embedded PD is older.
 func newAPI(ctx context.Context, srv *server.Server) (http.Handler, apiutil.APIServiceGroup, error) {
 	own, group, err := api.NewHandler(ctx, srv)
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rc := srv.GetRaftCluster() // nil in a follower, which passes on what the leader answers
+		rc := srv.GetRaftCluster() // nil on a follower, which proxies the leader's response
 		if rc == nil || r.Method != http.MethodGet || !aboutStores.MatchString(r.URL.Path) {
 			own.ServeHTTP(w, r)
 			return
@@ -58,12 +58,12 @@ func newAPI(ctx context.Context, srv *server.Server) (http.Handler, apiutil.APIS
 var (
 	aboutStores = regexp.MustCompile(`^/pd/api/v1/store(s|/\d+)$`)
 
-	// storeStatus matches a store in PD's answer, from its id to where its status begins.
+	// storeStatus matches a store in PD's response, from its ID to the start of its status.
 	storeStatus = regexp.MustCompile(`(?s)"id": (\d+),.*?"status": \{`)
 )
 
-// Server returns an embedded member itself, to give it what would take stores too long to
-// report. It returns nil for a pd-server.
+// Server returns an embedded member, so that tests can inject state that stores would take too long to
+// report. It returns nil if the member is stopped or is a pd-server process.
 func (c *Cluster) Server(name string) *server.Server {
 	if m, ok := c.member(name).(*embedded); ok {
 		return m.server

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// requestTimeout bounds one HTTP request, also on a busy machine.
+// requestTimeout limits one HTTP request. It allows for a busy machine.
 const requestTimeout = 30 * time.Second
 
 // Leader returns the name of the PD leader.
@@ -27,7 +27,7 @@ func (c *Cluster) leaderAt(ctx context.Context, urls []string) (string, error) {
 	return leader.Name, err
 }
 
-// Version returns what PD says it is, such as "v8.1.0".
+// Version returns the version that PD reports, such as "v8.1.0".
 func (c *Cluster) Version(ctx context.Context) (string, error) {
 	var answer struct{ Version string }
 	err := c.call(ctx, c.Endpoints(), "/version", nil, &answer)
@@ -35,7 +35,7 @@ func (c *Cluster) Version(ctx context.Context) (string, error) {
 	return answer.Version, err
 }
 
-// Post sends a change to a path below /pd/api/v1. It can arrive more than once.
+// Post sends change as JSON to a path below /pd/api/v1. PD may receive the request more than once.
 func (c *Cluster) Post(ctx context.Context, path string, change any) error {
 	body, err := json.Marshal(change)
 	if err != nil {
@@ -68,13 +68,13 @@ func (c *Cluster) TransferLeader(ctx context.Context, to string) error {
 	return c.awaitLeader(ctx, c.Endpoints(), func(name string) bool { return name == to || to == "" && name != before })
 }
 
-// awaitLeader returns once the members at urls know a leader that is wanted and serves.
+// awaitLeader waits until the members at urls report a leader that satisfies wanted and serves requests.
 func (c *Cluster) awaitLeader(ctx context.Context, urls []string, wanted func(name string) bool) error {
 	for ; ; time.Sleep(50 * time.Millisecond) {
 		name, err := c.leaderAt(ctx, urls)
 		if err == nil {
-			// Only the leader reads its configuration from etcd before it serves; any member may
-			// know its name earlier.
+			// Members can report the leader's name before it has loaded its configuration from etcd and
+			// serves requests.
 			err = c.call(ctx, urls, "/config/replicate", nil, new(any))
 		}
 
@@ -87,7 +87,8 @@ func (c *Cluster) awaitLeader(ctx context.Context, urls []string, wanted func(na
 	}
 }
 
-// call asks one member after the other, until one answers. A request without a body is a GET.
+// call tries each member in turn until a request succeeds. It sends a GET if body is nil, and a POST
+// otherwise.
 func (c *Cluster) call(ctx context.Context, urls []string, path string, body []byte, out any) (err error) {
 	for _, base := range urls {
 		if err = c.callOne(ctx, base+"/pd/api/v1"+path, body, out); err == nil {
@@ -123,8 +124,8 @@ func (c *Cluster) callOne(ctx context.Context, address string, body []byte, out 
 	return json.Unmarshal(text, out)
 }
 
-// AwaitSchedulers waits until PD runs its four default schedulers. PD starts them when it has heard of
-// most Regions. It then writes all its settings back without a lock, which undoes a change made meanwhile.
+// AwaitSchedulers waits until PD runs its four default schedulers. PD starts them after it has received
+// most Regions. It then writes back all its settings without a lock, which reverts any concurrent change.
 func (c *Cluster) AwaitSchedulers(ctx context.Context) error {
 	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		var names []string

@@ -17,16 +17,16 @@ const (
 	// startTimeout bounds the wait for a leader. Three embedded members need about three
 	// seconds on an idle machine.
 	startTimeout = 2 * time.Minute
-	// closeTimeout bounds Close. An embedded PD cannot be made to end, only
-	// asked; the process is about to end anyway, and the data survives a crash.
+	// closeTimeout limits Close, because an embedded PD cannot be forced to stop. Giving up is safe: the
+	// process is about to exit, and the data survives a crash.
 	closeTimeout = 5 * time.Second
 )
 
 // member is one PD server that was started.
 type member interface {
-	// kill ends the member as a crash would and frees its ports and its data directory.
+	// kill simulates a crash, and releases the ports and the data directory.
 	kill() error
-	// alive is false once the member has ended by itself.
+	// alive reports whether the member is still running.
 	alive() bool
 }
 
@@ -39,8 +39,8 @@ type Cluster struct {
 	mu      sync.Mutex
 	running map[string]member
 
-	ending sync.RWMutex // read-locked while a member ends with its unit
-	// following are the processes of units; see FollowUnits.
+	ending sync.RWMutex // read-locked while a member shuts down with its unit
+	// following tracks the connections from unit processes; see FollowUnits.
 	following sync.WaitGroup
 }
 
@@ -52,7 +52,7 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 
-	// A member that is killed must not leave a connection behind that the next request fails on.
+	// Disable keep-alives, so that no request fails on a stale connection to a killed member.
 	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}
 
 	c := &Cluster{
@@ -62,7 +62,8 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 		running:   map[string]member{},
 	}
 
-	// All start at once, and fail at once: none gets past etcd's start alone.
+	// Start the members concurrently, because etcd blocks until it has a quorum. If one fails, cancel the
+	// others.
 	group, ctx := errgroup.WithContext(ctx)
 	for _, e := range c.endpoints {
 		group.Go(func() error { return c.start(ctx, e) })
@@ -75,7 +76,7 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// start starts one member and waits until it knows a leader.
+// start starts one member and waits until it reports a leader.
 func (c *Cluster) start(ctx context.Context, e endpoint) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -133,7 +134,7 @@ func (c *Cluster) find(name string) (endpoint, error) {
 	return c.endpoints[i], nil
 }
 
-// member returns the member of a name, nil if it does not run.
+// member returns the named member, or nil if it is not running.
 func (c *Cluster) member(name string) member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,8 +162,7 @@ func (c *Cluster) StopMember(name string) error {
 	return m.kill()
 }
 
-// StartMember starts a stopped member on the data it left behind and returns
-// when the member knows a leader.
+// StartMember restarts a stopped member with its existing data and waits until it reports a leader.
 func (c *Cluster) StartMember(ctx context.Context, name string) error {
 	e, err := c.find(name)
 	if err != nil || c.member(name) != nil {
@@ -172,8 +172,8 @@ func (c *Cluster) StartMember(ctx context.Context, name string) error {
 	return c.start(ctx, e)
 }
 
-// Close ends all members at once: one after another, the last ones would wait in
-// vain for a quorum. It returns within a few seconds whatever PD does.
+// Close stops all members concurrently; otherwise the last ones would wait for a quorum. It returns within
+// a few seconds even if PD hangs.
 func (c *Cluster) Close() error {
 	c.mu.Lock()
 	running := c.running
@@ -188,7 +188,7 @@ func (c *Cluster) Close() error {
 	return within(closeTimeout, group.Wait)
 }
 
-// within returns what end returns, unless that takes too long.
+// within calls end and returns its result, or an error if it takes longer than limit.
 func within(limit time.Duration, end func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- end() }()

@@ -1,11 +1,9 @@
-// Package pd runs a real Placement Driver for the playground: one or three
-// members, either embedded in this process or as pd-server processes of any
-// version. Nothing here imitates PD, so what an operator sees in the playground
-// is PD's own judgement.
+// Package pd runs a real Placement Driver for the playground: one or three members, either embedded in
+// this process or as pd-server processes of any version. All scheduling decisions in a playground are
+// therefore PD's own.
 //
-// Every member listens on the default ports of its own loopback address, the
-// way it would on a host of its own. That needs Linux, where all of 127.0.0.0/8
-// is local.
+// Each member listens on the default ports of its own loopback address. This requires Linux, where all of
+// 127.0.0.0/8 is local.
 package pd
 
 import (
@@ -17,13 +15,13 @@ import (
 )
 
 const (
-	// DefaultClientPort is PD's default for clients.
+	// DefaultClientPort is the default port of PD's client API.
 	DefaultClientPort = 2379
-	// DefaultPeerPort is PD's default for its other members.
+	// DefaultPeerPort is the default port for traffic between members.
 	DefaultPeerPort = 2380
 
-	// DefaultVersion is what the embedded PD says it is. The embedded code is a
-	// development snapshot taken between v8.0.0 and v8.1.0.
+	// DefaultVersion is the version that the embedded PD reports. Its code is a development snapshot
+	// between v8.0.0 and v8.1.0.
 	DefaultVersion = "v8.1.0-alpha"
 )
 
@@ -41,10 +39,10 @@ type Config struct {
 	// is compiled into this program.
 	ServerBinary string
 
-	// ClientPort is DefaultClientPort if it is 0. Stores do not find a PD on another one.
+	// ClientPort defaults to DefaultClientPort. Stores cannot find a PD on any other port.
 	ClientPort int
 
-	// TLS makes clients and members speak TLS; nil for plain HTTP.
+	// TLS enables TLS for clients and members. Nil means plain HTTP.
 	TLS *certs.Files
 
 	// Settings holds further keys of PD's configuration file, in dotted form:
@@ -52,7 +50,7 @@ type Config struct {
 	Settings map[string]any
 }
 
-// endpoint is where one member listens and keeps its files.
+// endpoint contains the URLs and paths of one member.
 type endpoint struct {
 	name      string
 	clientURL string
@@ -62,7 +60,7 @@ type endpoint struct {
 	// configFile is read by the embedded member and by a pd-server alike, so
 	// that both run under the same settings.
 	configFile string
-	// first are settings for the first start, when they are not those of all members.
+	// first overrides the bootstrap settings, such as initial-cluster, for this member.
 	first map[string]any
 }
 

@@ -45,7 +45,7 @@ func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 	select {
 	case err = <-started:
 	case <-ctx.Done():
-		// PD looks at its context while it waits for etcd.
+		// PD checks its context while it waits for etcd.
 		cancel()
 		err = errors.Join(ctx.Err(), <-started)
 	}
@@ -83,13 +83,12 @@ func embeddedConfig(e endpoint) (*config.Config, error) {
 	return cfg, nil
 }
 
-// kill ends the member as nearly like a crash as an embedded one can: its peers
-// see the connections break, and the leader's lease is left to expire instead of
-// being handed back.
+// kill simulates a crash as closely as possible: peers see their connections break, and the leader lease
+// expires instead of being revoked.
 func (m *embedded) kill() error {
 	pdMember := m.server.GetMember()
-	// Without its clients PD can neither revoke its lease nor delete the leader
-	// key, nor wait ten seconds for an answer to either.
+	// Close the etcd clients first, so that PD cannot revoke its lease or delete the leader key, and does
+	// not wait ten seconds for either.
 	failures := []error{pdMember.Client().Close(), m.server.GetClient().Close()}
 	etcd := pdMember.Etcd()
 	for _, listener := range etcd.Clients {

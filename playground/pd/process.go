@@ -15,16 +15,16 @@ type process struct {
 	exited chan struct{} // closed once the process is gone
 }
 
-// startProcess runs binary for the member at e. It returns as soon as the process exists, and
-// calls ended with the reason when it is gone.
+// startProcess starts binary for the member at e without waiting for it to serve. It calls ended with the
+// reason when the process exits.
 func startProcess(binary string, e endpoint, ended func(error)) (*process, error) {
-	// PD's own log file holds everything but a panic or a refused flag.
+	// Panics and flag errors do not appear in PD's log file.
 	var output bytes.Buffer
 
 	cmd := exec.Command(binary, "--config="+e.configFile)
 	cmd.Stdout, cmd.Stderr = &output, &output
-	// A process group of its own keeps the terminal's Ctrl-C away from PD, so that the playground
-	// decides when it ends; Pdeathsig ends it when the playground is killed and cannot.
+	// A separate process group shields PD from the terminal's Ctrl-C, so the playground controls its
+	// shutdown. Pdeathsig kills PD if the playground is killed.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 
 	started, exited := make(chan error), make(chan struct{})
@@ -37,7 +37,7 @@ func startProcess(binary string, e endpoint, ended func(error)) (*process, error
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			_ = cmd.Wait() // how it ended is in its state
+			_ = cmd.Wait() // the result is in cmd.ProcessState
 			ended(fmt.Errorf("%s ended with %s: %.500s\nhint: read %s", binary, cmd.ProcessState, &output, e.logFile))
 		}
 	}()

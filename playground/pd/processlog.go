@@ -17,16 +17,14 @@ const (
 	moduleDate   = "2024-04-07 02:22:49"
 )
 
-// prepareProcess does what pd-server does once in its main function. PD keeps
-// its log, its version and its list of schedulers in package variables, so these
-// cannot belong to one Cluster.
+// prepareProcess performs the one-time setup of pd-server's main function. PD keeps its logger, version
+// and scheduler registry in package variables, so all Clusters share them.
 var prepareProcess = sync.OnceValue(func() error {
 	schedulers.Register()
 	versioninfo.PDReleaseVersion, versioninfo.PDGitBranch = DefaultVersion, "master"
 	versioninfo.PDGitHash, versioninfo.PDBuildTS = moduleCommit, moduleDate
-	// PD builds etcd clients whose log is hard-wired to stderr, where a leader
-	// change would print hundreds of lines into the user's terminal. The only
-	// thing it lets others choose is the encoding, so the encoder drops them.
+	// PD's etcd clients always log to stderr, and a leader change would print hundreds of lines to the
+	// terminal. Only the encoding is configurable, so install an encoder that discards entries.
 	log.ZapEncodingName = "mute"
 
 	return zap.RegisterEncoder("mute", func(config zapcore.EncoderConfig) (zapcore.Encoder, error) {
@@ -34,7 +32,7 @@ var prepareProcess = sync.OnceValue(func() error {
 	})
 })
 
-// muteEncoder leaves nothing to write of any entry.
+// muteEncoder discards all log entries.
 type muteEncoder struct{ zapcore.Encoder }
 
 // Clone is called by zap for every logger derived with fields.

@@ -21,8 +21,8 @@ func (c *Cluster) Command(index int) (args []string) {
 	return args
 }
 
-// FollowUnits runs members for as long as the processes of their units run on hosts. These
-// report with the arguments of pd-server.
+// FollowUnits runs each member for as long as its unit's process runs on a simulated host. That process
+// connects to reports and sends its pd-server arguments. FollowUnits returns when reports is closed.
 func (c *Cluster) FollowUnits(reports net.Listener) {
 	units := make(map[string]*sync.Mutex)
 	for _, e := range c.endpoints {
@@ -37,8 +37,8 @@ func (c *Cluster) FollowUnits(reports net.Listener) {
 	}
 }
 
-// AwaitUnits waits until the members have ended that end with their units: they still have their
-// ports. The hosts must be closed.
+// AwaitUnits waits until the members that belong to units have stopped and released their ports. The hosts
+// must be closed first.
 func (c *Cluster) AwaitUnits() error {
 	return within(2*closeTimeout, func() error {
 		c.following.Wait()
@@ -46,7 +46,7 @@ func (c *Cluster) AwaitUnits() error {
 	})
 }
 
-// followUnit serves one process, once the one before has ended.
+// followUnit serves one unit process, after the previous process of the same member has exited.
 func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	defer conn.Close()
 	reader := bufio.NewReader(conn)
@@ -64,10 +64,10 @@ func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
-		_, _ = io.Copy(io.Discard, reader) // it says nothing more until it ends
+		_, _ = io.Copy(io.Discard, reader) // blocks until the process exits
 	}()
-	if ctx.Err() == nil && c.member(e.name) == nil { // at the start of the playground it does
-		// A new member refuses to start beside an old one, and some may still be ending.
+	if ctx.Err() == nil && c.member(e.name) == nil { // when the playground starts, the member is already running
+		// A new member refuses to start next to an old one, so wait for shutdowns in progress.
 		c.ending.Lock()
 		c.ending.Unlock() //nolint:staticcheck // nothing to do but to wait
 
@@ -83,7 +83,7 @@ func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	_ = c.StopMember(e.name) // it may have been stopped by other means
 }
 
-// asked is a member as the arguments of a pd-server want it.
+// asked returns the member's endpoint with the pd-server arguments applied.
 func (c *Cluster) asked(args []string) (endpoint, error) {
 	flags := make(map[string]string)
 	for _, arg := range args {

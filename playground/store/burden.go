@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// idleClients is the share of the time of all stores that clients take at first.
+// idleClients is the initial client load, as a fraction of the total capacity of the stores.
 const idleClients = 0.03
 
-// measure lets a store look at itself, as it does before each heartbeat to PD.
+// measure updates the health metrics of a store before each store heartbeat.
 func (m *sim) measure(s *member) {
 	now := m.now()
 	after := time.Duration(float64(now.Sub(s.measuredAt)) * m.timing.Speed)
@@ -22,7 +22,7 @@ func (m *sim) measure(s *member) {
 	}
 }
 
-// queries is the share of its time that clients take of a store. They ask leaders.
+// queries returns the fraction of a store's capacity that clients use. Only leaders serve requests.
 func (m *sim) queries(s *member) float64 {
 	stores, leaders := 0, 0
 	for _, other := range m.stores {
@@ -34,8 +34,7 @@ func (m *sim) queries(s *member) float64 {
 	return m.clients * float64(stores) * float64(len(s.led)) / float64(max(leaders, 1))
 }
 
-// unreachable lists the stores that a store tries to speak to in vain. It speaks to
-// those that have replicas.
+// unreachable returns the IDs of the stores that have peers and that s cannot reach.
 func (m *sim) unreachable(s *member) []uint64 {
 	var ids []uint64
 	for id, other := range m.stores {
@@ -46,16 +45,16 @@ func (m *sim) unreachable(s *member) []uint64 {
 	return ids
 }
 
-// BusyClients sets the share of the time of all stores, 0 to 1, that clients take.
+// BusyClients sets the client load as a fraction (0 to 1) of the total capacity of the stores.
 func (f *Fleet) BusyClients(share float64) {
 	f.withSim(func(m *sim) { m.clients = share })
 }
 
-// HangDisk makes the disk of a store hang, or go on. The store stays Up, reports ever
-// longer latencies and keeps its leaders, but changes nothing any more: clients wait. After a minute
-// its process ends, and cannot start until the disk goes on.
+// HangDisk sets whether the disk of a store hangs. The store stays Up, keeps its leaders and reports
+// rising latency, but commits nothing, so clients block. After one simulated minute its process exits, and
+// it cannot start until the disk recovers.
 //
-// The host of a hosted store starts it again, unless its unit was stopped.
+// A hosted store is then restarted by systemd, unless its unit was stopped.
 func (f *Fleet) HangDisk(id uint64, hang bool) error {
 	if err := f.setDisk(id, DiskHangs, hang); err != nil {
 		return err
@@ -81,7 +80,7 @@ func (f *Fleet) HangDisk(id uint64, hang bool) error {
 	return f.StartStore(id)
 }
 
-// setDisk tells the host of a hosted store.
+// setDisk forwards a disk fault to the store's host, if it has one.
 func (f *Fleet) setDisk(id uint64, fault DiskFault, has bool) error {
 	s, err := f.Store(id)
 	if !s.Hosted {
@@ -91,7 +90,7 @@ func (f *Fleet) setDisk(id uint64, fault DiskFault, has bool) error {
 	return f.cfg.Machines.SetDisk(s.Spec, fault, has)
 }
 
-// FullDisk fills the disk of a store up, or makes room again. The store ends, at every start.
+// FullDisk sets whether the disk of a store is full. While it is, the store fails at every start.
 func (f *Fleet) FullDisk(id uint64, full bool) error {
 	used, message := 0.0, ""
 	if full {
@@ -100,11 +99,11 @@ func (f *Fleet) FullDisk(id uint64, full bool) error {
 	return errors.Join(f.setDisk(id, DiskFull, full), f.FillStore(id, used), f.FailStart(id, message))
 }
 
-// DamageLog takes away the newest file of a store's Raft log, as a power cut can do. The store
-// ends, at every start.
+// DamageLog simulates losing the newest Raft log file, as after a power failure. The store then fails at
+// every start.
 func (f *Fleet) DamageLog(id uint64) error { return f.FailStart(id, damagedLogMessage) }
 
-// fail ends the process of a store that gave up, unless its disk has gone on meanwhile.
+// fail terminates a store whose disk probe timed out, unless the disk has recovered since.
 func (f *Fleet) fail(s *member, reason string) {
 	if !f.state(s).DiskHangs {
 		return
@@ -114,5 +113,5 @@ func (f *Fleet) fail(s *member, reason string) {
 		p.say(fatalLine(s.spec.Engine, errors.New(reason)))
 	}
 
-	_ = f.FailStart(s.id, reason) // the store is there
+	_ = f.FailStart(s.id, reason) // the store exists
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// obey carries out what PD orders in answer to region heartbeats. Like TiKV it
-// never answers: PD sees what came of an order in the next heartbeat, and sends
-// the order again if nothing did.
+// obey executes an operator step from a Region heartbeat response. Like TiKV, it sends no reply: PD sees
+// the result in the next heartbeat and retries the step if nothing changed.
 func (m *sim) obey(s *member, resp *pdpb.RegionHeartbeatResponse) {
 	r := m.regions[resp.GetRegionId()]
 	if r == nil || s.ignore || s.diskHangs || r.proposing || m.leaderStore(r) != s || r.leader != resp.GetTargetPeer().GetId() {
@@ -37,7 +36,7 @@ func (r *region) hasEpoch(epoch *metapb.RegionEpoch) bool {
 	return epoch.GetConfVer() == r.confVer && epoch.GetVersion() == r.version
 }
 
-// commit applies an order that a majority of the region has taken.
+// commit applies an operator step that a majority has accepted.
 func (m *sim) commit(r *region, order *pdpb.RegionHeartbeatResponse) {
 	switch {
 	case order.ChangePeer != nil:
@@ -60,11 +59,11 @@ func (m *sim) changePeers(r *region, changes []*pdpb.ChangePeer) {
 	}
 	leader := r.leader
 	if r.forced {
-		leader = 0 // may be demoted, and takes its vote back then
+		leader = 0 // a forced leader may be demoted; recovery promotes it again
 	}
 	next, n := changePeers(r.peers, changes, leader)
 	if next == nil {
-		m.report(r) // PD's view may be what is wrong
+		m.report(r) // PD's view may be stale
 		return
 	}
 	before := r.peers
@@ -79,9 +78,8 @@ func (m *sim) changePeers(r *region, changes []*pdpb.ChangePeer) {
 	}
 }
 
-// transferLeader moves the leadership to the peer PD prefers, or to another of
-// those it allows. TiKV refuses peers that have no vote or wait for a snapshot,
-// and a peer that does not answer never takes over.
+// transferLeader moves the leadership to PD's preferred peer, or else to another candidate. TiKV rejects
+// learners and pending peers, and an unreachable peer never takes over.
 func (m *sim) transferLeader(r *region, order *pdpb.TransferLeader) {
 	for _, want := range append([]*metapb.Peer{order.GetPeer()}, order.GetPeers()...) {
 		at := peerByID(r.peers, want.GetId())
@@ -94,10 +92,9 @@ func (m *sim) transferLeader(r *region, order *pdpb.TransferLeader) {
 	}
 }
 
-// merge joins the source r into its neighbour. TiKV wants both ranges adjacent
-// and the peers of both on the same stores, none of them pending. PrepareMerge
-// raises both parts of the source's epoch, and CommitMerge gives the target a
-// version above both.
+// merge merges the source r into its neighbor. TiKV requires adjacent ranges and peers on the same stores,
+// none of them pending. PrepareMerge increments both parts of the source's epoch, and CommitMerge gives
+// the target a version above both.
 func (m *sim) merge(r *region, want *metapb.Region) {
 	target := m.regions[want.GetId()]
 	if target == nil || target == r || target.proposing || target.leader == 0 || !m.backed(target, *target.leaderPeer()) {

@@ -1,22 +1,18 @@
-// Package store simulates TiKV and TiFlash stores closely enough that PD's
-// scheduling cannot tell them from real ones: they register, heartbeat, obey
-// operators, send snapshots that take time, lose majorities and elect leaders.
+// Package store simulates TiKV and TiFlash stores closely enough for PD to schedule them like real ones.
+// They register, send heartbeats, execute operators, transfer snapshots, lose majorities and elect
+// leaders.
 //
-// The package has two halves. The model (type sim and the files named after what they
-// model: raft, election, snapshot, command, split, network, outdated, recovery) is a
-// plain state machine with timers: it does no I/O, starts no goroutine, and its
-// clock is injected, so every rule of Raft it claims to follow is tested without
-// waiting. The fleet (fleet, process, stream, pdclient) connects that model to PD over
-// gRPC and to the loopback ports a real store would open.
+// The package has two layers. The model (type sim) is a state machine with timers. It performs no I/O,
+// starts no goroutines and has an injected clock, so its Raft rules are tested without waiting. The Fleet
+// connects the model to PD over gRPC and opens the ports of a real store.
 //
-// A region is one group, the newest, and old replicas of it can lie on stores that
-// missed its changes. As with real stores, they are destroyed when a member of the
-// newer group tells them. Stores ignore the ids that PD called Tombstone, so it can be
-// that none does, and that old replicas elect a leader of their own.
+// The model keeps the current Raft group of each Region, and stale replicas on stores that missed changes.
+// As in TiKV, a stale replica is destroyed when a member of the current group notifies it. Stores ignore
+// IDs that PD reported as Tombstone, so that notification may never arrive, and stale replicas can elect a
+// second leader.
 //
-// What is not modelled: disks, logs and data. A region is its metadata. Log lag exists
-// only as "pending" (needs a snapshot) or not, a proposal that cannot commit is dropped
-// at once instead of waiting in the log (PD sends it again), and a peer on a store PD
-// does not know never becomes leader. An old replica without a leader does not ask PD
-// after two hours whether it was removed.
+// Disks, logs and data are not modeled; a Region is only its metadata. A peer is either up to date or
+// pending (it needs a snapshot). A proposal that cannot commit is dropped immediately, and PD retries it.
+// A peer on a store that is unknown to PD never becomes leader. A leaderless stale replica does not check
+// with PD after two hours whether it was removed.
 package store

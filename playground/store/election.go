@@ -1,7 +1,7 @@
 package store
 
-// start brings a store's process up. Its peers vote again at once; regions that
-// had lost their majority elect a leader an election timeout later.
+// start marks a store as running. Its peers can vote immediately. Regions that regain their majority elect
+// a leader after the election timeout.
 func (m *sim) start(s *member) {
 	s.running = true
 	s.term++
@@ -12,7 +12,7 @@ func (m *sim) start(s *member) {
 	m.found(s)
 }
 
-// stop takes the process away.
+// stop marks a store as stopped and drops its queued heartbeats.
 func (m *sim) stop(s *member) {
 	s.running = false
 	for _, r := range s.queue {
@@ -23,9 +23,8 @@ func (m *sim) stop(s *member) {
 	m.lost(s)
 }
 
-// lost is called when the other stores receive nothing from a store any more.
-// Nothing happens to its regions until the others have waited out the election
-// timeout; then each elects a new leader or, when too few are left, falls silent.
+// lost is called when the other stores stop receiving messages from s. After the election timeout, each of
+// its Regions elects a new leader or, without a majority, stops sending heartbeats.
 func (m *sim) lost(s *member) {
 	at := m.now()
 	s.lostAt = at
@@ -40,12 +39,11 @@ func (m *sim) lost(s *member) {
 // found is called when the other stores receive messages from a store again.
 func (m *sim) found(s *member) {
 	m.after(m.timing.ElectionTimeout, func() { m.electOn(s.id) })
-	// Leaders notice that the peers here answer again, and PD must be told.
+	// Leaders report to PD that the peers on this store respond again.
 	m.after(m.timing.OperatorDelay, func() { m.reportPeersOn(s.id); m.pumpSnapshots() })
 }
 
-// electOn settles the leadership of every region with a peer on a store, and of
-// the old replicas that would turn to that store.
+// electOn runs elections in all Regions and stale replicas that have a peer on store.
 func (m *sim) electOn(store uint64) {
 	for _, r := range m.regions {
 		if peerOnStore(r.peers, store) >= 0 {
@@ -56,8 +54,8 @@ func (m *sim) electOn(store uint64) {
 	m.eachOld(store, func(_ *member, old *region) { m.elect(old) })
 }
 
-// reportPeersOn makes the leaders of all regions with a peer on a store report,
-// because the peer has become down or is so no longer.
+// reportPeersOn queues heartbeats for all Regions with a peer on store, after that peer went down or
+// recovered.
 func (m *sim) reportPeersOn(store uint64) {
 	for _, r := range m.regions {
 		if peerOnStore(r.peers, store) >= 0 {
@@ -66,10 +64,9 @@ func (m *sim) reportPeersOn(store uint64) {
 	}
 }
 
-// elect settles who leads r. A leader that has a majority stays; a leader without
-// one steps down (TiKV's check-quorum), which makes the region silent: PD keeps
-// its last view of it. Otherwise the first voter that may lead does, preferring
-// those of no joint half.
+// elect determines the leader of r. A leader with a majority stays. One without a majority steps down
+// (TiKV's check-quorum); the Region then sends no heartbeats, and PD keeps its last view. Otherwise an
+// eligible voter is elected, preferring Voter to IncomingVoter.
 func (m *sim) elect(r *region) {
 	if lead := r.leaderPeer(); lead != nil && m.backed(r, *lead) {
 		m.catchUp(r)
@@ -92,8 +89,8 @@ func (m *sim) elect(r *region) {
 	m.pumpSnapshots()
 }
 
-// disturb is called after a fault changed who can vote in r: the group notices
-// an election timeout later. On a busy machine PD may not have heard of the change by then.
+// disturb schedules an election after a fault has changed the voters of r. If the heartbeat with that
+// change is still queued, as on a busy machine, it waits one more election timeout.
 func (m *sim) disturb(r *region) {
 	m.after(m.timing.ElectionTimeout, func() {
 		if r.queued {
@@ -111,8 +108,7 @@ func (m *sim) votes(p peer) bool {
 	return !p.dead && !p.pending && (s == nil || !s.diskHangs)
 }
 
-// backed reports whether a peer has a majority behind it: enough voters answer it and
-// would follow it.
+// backed reports whether a majority of the voters can reach p and would follow it.
 func (m *sim) backed(r *region, p peer) bool {
 	s := m.stores[p.store]
 	if s == nil || !s.running || p.dead || p.pending || m.known(s, r.id) != r {
@@ -126,8 +122,7 @@ func (m *sim) backed(r *region, p peer) bool {
 	})
 }
 
-// canCommit reports whether the region's group can change anything, if need be
-// under another leader.
+// canCommit reports whether r can commit, possibly after electing another leader.
 func (m *sim) canCommit(r *region) bool {
 	for _, p := range r.peers {
 		if m.backed(r, p) {
@@ -137,14 +132,13 @@ func (m *sim) canCommit(r *region) bool {
 	return false
 }
 
-// canLead reports whether a peer may be elected: it is a voter that is not on its
-// way out of a joint configuration. It is on a store of ours, for only those have
-// a stream to PD.
+// canLead reports whether p can be elected. It must be a voter in the incoming configuration, and on a
+// simulated store, because only those have a heartbeat stream to PD.
 func (m *sim) canLead(r *region, p peer) bool {
 	return m.votes(p) && inNewHalf(p.role) && m.backed(r, p)
 }
 
-// responds reports whether a peer answers its leader or, without one, anybody.
+// responds reports whether p responds to its leader or, if there is none, whether p is alive.
 func (m *sim) responds(r *region, p peer) bool {
 	if s := m.leaderStore(r); s != nil && s.running {
 		return !p.dead && m.talk(s, p.store)

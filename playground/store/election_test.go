@@ -39,8 +39,7 @@ func TestElection(t *testing.T) {
 	}
 }
 
-// A leader that has lost its majority steps down: it must not go on telling PD
-// that all is well.
+// A leader that loses its majority must step down and stop sending heartbeats.
 func TestCheckQuorum(t *testing.T) {
 	w := newWorld(t, 3)
 	r := w.region(1, 1, 2, 3)

@@ -8,23 +8,22 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// Orphan describes peers on a store id that PD has no record of, as they remain
-// when a store's record was removed while regions still named it.
+// Orphan describes peers on a store ID that PD has no record of. Such peers remain when a store record is
+// removed while Regions still refer to it.
 type Orphan struct {
-	Store uint64 // the unknown id, or that of a stopped store which PD calls Tombstone
-	// Region names one region instead of the first that qualify.
+	Store uint64 // an unknown ID, or the ID of a stopped Tombstone store
+	// Region selects one Region. Zero selects the first eligible Regions.
 	Region uint64
 	// Learner makes the orphan a learner instead of a voter.
 	Learner bool
-	// Replace puts the orphan in the place of a peer that does not lead;
-	// otherwise it is one peer more than the region had.
+	// Replace makes the orphan replace a follower. Otherwise it is an additional peer.
 	Replace bool
-	// Alive says that the process behind the id still runs: the peers vote.
+	// Alive means that the store's process is still running, so its peers vote.
 	Alive bool
 }
 
-// OrphanPeers gives regions with a working leader an orphan peer each and
-// returns their ids. PD learns of it from their heartbeats.
+// OrphanPeers adds an orphan peer to count Regions that have a leader, and returns their IDs. PD learns of
+// the peers from heartbeats.
 func (f *Fleet) OrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64, error) {
 	if s, _ := f.Store(o.Store); o.Store == 0 || s.Running {
 		return nil, fmt.Errorf("make orphan peers: %d is no id of a store that is gone", o.Store)
@@ -58,9 +57,9 @@ func (f *Fleet) OrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64,
 	return ids, nil
 }
 
-// orphanable returns the first region that works, is in no joint state and has no peer on
-// the orphans' store. A region that has an orphan already gets another only when
-// it is named, for a second dead voter may cost it its majority.
+// orphanable returns the first Region that can commit, is not in a joint state and has no peer on the
+// orphan's store, or nil. A Region that already has an orphan must be selected explicitly, because a
+// second dead voter may cost it its majority.
 func (m *sim) orphanable(o Orphan) *region {
 	for _, r := range m.sorted() {
 		meant := r.id == o.Region || o.Region == 0 && !slices.ContainsFunc(r.peers, m.isOrphan) && m.canCommit(r)
@@ -79,8 +78,8 @@ func (m *sim) isOrphan(p peer) bool {
 	return ghost
 }
 
-// replaceable is the index of the peer an orphan takes the place of: one of the
-// orphan's role that is no orphan itself and does not lead.
+// replaceable returns the index of a peer that the orphan can replace, or -1. That peer has the same role
+// and is neither the leader nor an orphan.
 func (m *sim) replaceable(r *region, o Orphan) int {
 	return slices.IndexFunc(r.peers, func(p peer) bool {
 		return p.id != r.leader && !m.isOrphan(p) && p.role == o.role()
@@ -100,7 +99,7 @@ func (m *sim) addOrphan(r *region, o Orphan, peerID uint64) {
 	changes := uint64(1)
 	if o.Replace {
 		next[m.replaceable(r, o)] = orphan
-		changes++ // a peer went
+		changes++ // one more for the removal
 	} else {
 		next = append(next, orphan)
 	}

@@ -10,11 +10,9 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// LoseMajority destroys so many peers of some regions that they cannot commit any
-// more, while all stores run on: a disk, not a machine, was lost. The peer on
-// the store survives, so that the region is stuck there. After
-// the election timeout the region is silent; PD keeps its last view of it. It
-// returns the ids of the regions.
+// LoseMajority destroys peers of up to count Regions until they cannot commit, and returns the Region IDs.
+// All stores keep running, and the peer on the given store survives. After the election timeout these
+// Regions stop sending heartbeats, and PD keeps its last view of them.
 func (f *Fleet) LoseMajority(store uint64, count int) ([]uint64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,8 +47,8 @@ func (f *Fleet) PendingPeer(region, store uint64) error {
 	return f.onPeer(region, store, func(p *peer) { p.pending, p.stuck = true, true })
 }
 
-// DownPeer makes one peer silent although its store runs. The leader reports it
-// as down at once, as if the time for that had passed.
+// DownPeer makes one peer unresponsive while its store keeps running. The leader reports it as down
+// immediately.
 func (f *Fleet) DownPeer(region, store uint64) error {
 	return f.onPeer(region, store, func(p *peer) {
 		p.dead, p.silentSince = true, time.Now().Add(-f.sim.timing.DownPeerAfter)
@@ -93,9 +91,8 @@ func (f *Fleet) ResizeRegion(id uint64, mib int64) error {
 	})
 }
 
-// HealRegion undoes the faults of one region: lost and pending peers are whole
-// again, and it may leave its joint state. Peers on unknown stores
-// stay as they are.
+// HealRegion clears the faults of one Region: dead and pending peers recover, and the Region may leave its
+// joint state. Orphan peers remain.
 func (f *Fleet) HealRegion(id uint64) error {
 	return f.onRegion(id, func(m *sim, r *region) error {
 		for i := range r.peers {
@@ -111,9 +108,8 @@ func (f *Fleet) HealRegion(id uint64) error {
 	})
 }
 
-// JointStuck puts a region into a joint state that it does not leave: one voter
-// is being replaced by a new peer on a store that has none yet, and PD's orders
-// to leave are lost until HealRegion.
+// JointStuck puts a Region into a joint state in which one voter is being replaced by a new peer. PD's
+// requests to leave that state are dropped until HealRegion is called.
 func (f *Fleet) JointStuck(ctx context.Context, id uint64) error {
 	peerID, err := f.pd.allocID(ctx)
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// hostTimeout bounds what a host takes to start or end a process, on a busy machine.
+// hostTimeout limits the wait for a host to start or stop a process. It allows for a busy machine.
 const hostTimeout = time.Minute
 
-// pollPause is the wait between two looks at a store.
+// pollPause is the interval at which the state of a store is polled.
 const pollPause = 5 * time.Millisecond
 
-// await waits for something that a host or a process does.
+// await polls done until it returns true or hostTimeout expires.
 func await(what string, done func() bool) error {
 	for deadline := time.Now().Add(hostTimeout); !done(); time.Sleep(pollPause) {
 		if time.Now().After(deadline) {
@@ -25,11 +25,11 @@ func await(what string, done func() bool) error {
 	return nil
 }
 
-// StopStore ends a store's process as kill -9 would: its ports close, its
-// heartbeats stop, its state stays. Regions it led elect new leaders after the
-// election timeout if a majority is left. Stopping a stopped store does nothing.
+// StopStore simulates kill -9: the store's ports close and its heartbeats stop, but its state is kept. Its
+// Regions elect new leaders after the election timeout if they have a majority. Stopping a stopped store
+// does nothing.
 //
-// Nothing starts the store again: the unit of a hosted one is stopped.
+// The unit of a hosted store is also stopped, so it is not restarted.
 func (f *Fleet) StopStore(id uint64) error {
 	s, err := f.Store(id)
 	if err != nil || !s.Hosted {
@@ -44,10 +44,9 @@ func (f *Fleet) StopStore(id uint64) error {
 	return await("the end of the store's process", func() bool { return f.process(id) == nil })
 }
 
-// StartStore starts a stopped store again, with the state it had: it registers
-// with PD (PutStore), and once PD has taken it, it heartbeats and its peers vote.
-// A store that PD refuses, as it does with a Tombstone one, is started again and
-// again. StartStore returns when PD has answered, or is silent. Starting a running
+// StartStore restarts a stopped store with its previous state. The store registers with PD (PutStore),
+// then sends heartbeats and votes. If PD rejects it, as it does a Tombstone store, the start is retried
+// indefinitely. StartStore returns when PD has responded or the request has timed out. Starting a running
 // store does nothing.
 func (f *Fleet) StartStore(id uint64) error {
 	s, err := f.usable(id)
@@ -73,7 +72,7 @@ func (f *Fleet) StartStore(id uint64) error {
 	return f.awaitStart(s, before.Refused)
 }
 
-// usable returns a store whose disk is there and answers.
+// usable returns a store, or an error if its disk was replaced or prevents it from starting.
 func (f *Fleet) usable(id uint64) (found *member, err error) {
 	missing := f.withStore(id, func(s *member) {
 		found = s
@@ -88,8 +87,8 @@ func (f *Fleet) usable(id uint64) (found *member, err error) {
 	return found, cmp.Or(missing, err)
 }
 
-// awaitStart returns when a store runs, has been refused once more, or waits for a PD that does
-// not answer.
+// awaitStart waits until the store runs, has failed more than refused times, or has waited rpcTimeout for
+// PD.
 func (f *Fleet) awaitStart(s *member, refused int) error {
 	began := time.Now()
 
@@ -99,8 +98,8 @@ func (f *Fleet) awaitStart(s *member, refused int) error {
 	})
 }
 
-// FailStart ends a store's process, which then ends at every start with a message in its
-// log. With an empty message, the next start succeeds.
+// FailStart terminates a store and makes every later start fail with message in its log. An empty message
+// clears the fault.
 func (f *Fleet) FailStart(id uint64, message string) error {
 	var failing *member
 
@@ -117,9 +116,8 @@ func (f *Fleet) FailStart(id uint64, message string) error {
 	return err
 }
 
-// NewDisk replaces the disk of a store by an empty one. The TiKV that starts on it is
-// another store for PD, which refuses it for as long as the old one has the address:
-// until that is Tombstone. NewDisk returns the id of the new store.
+// NewDisk replaces the disk of a store with an empty one and returns the new store ID. PD rejects the new
+// store as a duplicate address until the old one is Tombstone.
 func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
 	old, err := f.usable(id)
 	if err != nil {
@@ -145,8 +143,8 @@ func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
 	return next.id, f.awaitStart(next, 0)
 }
 
-// NewAddress restarts a TiKV that then has another address in PD, as after a change of its
-// machine's IP address. It goes on listening at the old one, which the topology has.
+// NewAddress restarts a TiKV with a different advertised address, as after a change of its IP address. It
+// keeps listening on the address in the topology.
 func (f *Fleet) NewAddress(id uint64, host string) error {
 	s, err := f.usable(id)
 	if err != nil {
@@ -170,8 +168,8 @@ func (f *Fleet) NewAddress(id uint64, host string) error {
 	return errors.Join(err, f.StartStore(id))
 }
 
-// AddStore starts one more store, empty and without a host, and returns its id when PD has taken
-// its first heartbeat.
+// AddStore starts an empty store without a host. It returns the store ID after PD has accepted the first
+// heartbeat.
 func (f *Fleet) AddStore(ctx context.Context, spec Spec) (uint64, error) {
 	spec.Hosted = false
 
@@ -183,8 +181,8 @@ func (f *Fleet) AddStore(ctx context.Context, spec Spec) (uint64, error) {
 	return s.id, f.join(ctx, s)
 }
 
-// RegisterStore lets one more store join that has only begun to start: PD knows it, but
-// has no heartbeat of it. StartStore lets it go on.
+// RegisterStore registers a new store with PD without starting it, so PD has no heartbeat from it.
+// StartStore completes the start.
 func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
 	s, err := f.enlist(ctx, Spec{Host: f.cfg.SpareHost})
 	if err != nil {
@@ -194,14 +192,13 @@ func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
 	return s.id, f.pd.putStore(ctx, f.storeMeta(s))
 }
 
-// BusyStore lets a store report is_busy, so that PD sends it no new peers, or no longer.
+// BusyStore sets whether a store reports is_busy. PD schedules no new peers to a busy store.
 func (f *Fleet) BusyStore(id uint64, busy bool) error {
 	return f.withStore(id, func(s *member) { s.busy = busy })
 }
 
-// FillStore makes a store report that this fraction (0 to 1) of its capacity is
-// used, by putting something beside its regions. It never goes below what the
-// regions take; above 0.8 PD calls the store low on space.
+// FillStore adds ballast so that a store reports the given fraction (0 to 1) of its capacity as used, but
+// never less than its Regions need. Above 0.8, PD considers the store low on space.
 func (f *Fleet) FillStore(id uint64, fraction float64) error {
 	return f.withStore(id, func(s *member) {
 		want := int64(float64(s.spec.Capacity)*fraction) >> 20
@@ -209,8 +206,8 @@ func (f *Fleet) FillStore(id uint64, fraction float64) error {
 	})
 }
 
-// IgnoreOperators makes the leaders on a store, or with 0 on all, deaf to PD's orders until the
-// store starts anew; operators then run into PD's timeouts.
+// IgnoreOperators sets whether the leaders on a store ignore operators, which then time out in PD. ID 0
+// selects all stores. Restarting a store clears the fault.
 func (f *Fleet) IgnoreOperators(id uint64, ignore bool) {
 	f.withSim(func(m *sim) {
 		for _, s := range m.stores {

@@ -26,9 +26,8 @@ type Fleet struct {
 	wg     sync.WaitGroup
 }
 
-// Start bootstraps an empty cluster with the stores and regions of cfg. It returns when PD has
-// taken a heartbeat of every store and every region. ctx limits Start only; the fleet runs
-// until Close.
+// Start bootstraps an empty cluster with the stores and Regions of cfg. It returns when PD has accepted a
+// heartbeat from every store and Region. ctx applies only to the startup; the fleet runs until Close.
 func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	client, err := newPDClient(cfg.PD, cfg.TLS)
 	if err != nil {
@@ -52,7 +51,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	return f, nil
 }
 
-// run is the model's clock.
+// run fires the model's timers until the fleet closes.
 func (f *Fleet) run() {
 	for {
 		f.mu.Lock()
@@ -107,8 +106,8 @@ func (f *Fleet) withStore(id uint64, fn func(s *member)) error {
 	return nil
 }
 
-// launch starts a new process of a store, in place of one that may still run. link leads to
-// the process on the host of a hosted store.
+// launch starts a new process for a store and stops any previous one. link is nil unless the store is
+// hosted.
 func (f *Fleet) launch(s *member, link *hostProcess) *process {
 	f.life.Lock()
 	defer f.life.Unlock()
@@ -124,7 +123,7 @@ func (f *Fleet) launch(s *member, link *hostProcess) *process {
 	return p
 }
 
-// halt ends the process of a store, if it has one.
+// halt stops the process of a store, if it has one.
 func (f *Fleet) halt(id uint64) {
 	f.life.Lock()
 	defer f.life.Unlock()
@@ -132,8 +131,8 @@ func (f *Fleet) halt(id uint64) {
 	f.end(f.procs[id])
 }
 
-// end ends a process and its store's part in the model, unless it has ended before. The caller
-// holds f.life.
+// end stops p and marks its store as stopped, unless p was already stopped. The caller must hold the mutex
+// that guards f.procs.
 func (f *Fleet) end(p *process) {
 	if p == nil || f.procs[p.store.id] != p {
 		return

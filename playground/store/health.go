@@ -8,39 +8,36 @@ import (
 	"time"
 )
 
-// This file is what a store measures of itself and reports to PD: how long a write
-// takes, and scores of 1 (good) to 100 for its disk and for the stores that it cannot
-// reach. It is fitted to what TiKV 8.5 did on small hosts. All times are those of a
-// real TiKV, whatever Timing.Speed is.
+// This file models the health metrics that a store reports to PD: write latency, and slow scores from 1
+// (healthy) to 100 for its disk and for unreachable stores. The model is fitted to measurements of TiKV
+// 8.5 on small hosts. All durations are those of a real TiKV, independent of Timing.Speed.
 
 const (
-	// snapshotRate is how many MiB of Regions a TiKV sends and receives in a second at
-	// most: it limits itself to 100 MiB/s, and a snapshot is half as large as the
-	// Region that PD shows. Simulated stores may be faster, to save time. They are then
-	// as busy as a real one at its limit.
+	// snapshotRate is TiKV's maximum snapshot throughput in MiB of Region size per second: its limit is
+	// 100 MiB/s, and a snapshot is half the size that PD shows. Simulated stores may be faster, but their
+	// load is capped at this rate.
 	snapshotRate = 200
-	// snapshotShare is the share of its time that this limit takes of a store.
+	// snapshotShare is the utilization of a store at snapshotRate.
 	snapshotShare = 0.87
-	// snapshotWindow is the time over which snapshots are felt.
+	// snapshotWindow is the time constant of the moving average of the snapshot rate.
 	snapshotWindow = 15 * time.Second
 
-	// halfBusy is the latency of a store that is busy for half of its time.
+	// halfBusy is the write latency at 50% utilization.
 	halfBusy = 4 * time.Millisecond
-	// maxLatency is the most that TiKV reports: its probes end then.
+	// maxLatency is the timeout of TiKV's probes, and thus the highest reported latency.
 	maxLatency = 500 * time.Millisecond
-	// slowLatency is what makes the score of a disk rise.
+	// slowLatency is the latency above which the disk's slow score rises.
 	slowLatency = 200 * time.Millisecond
-	// unnoticed is how long a disk hangs until its score begins to rise.
+	// unnoticed is how long a disk can hang before its slow score rises.
 	unnoticed = 7500 * time.Millisecond
-	// diskProbeTimeout is how long a disk hangs until TiKV ends itself.
+	// diskProbeTimeout is how long a disk can hang before TiKV exits.
 	diskProbeTimeout = time.Minute
 
-	// fullRate is how many requests a second a store answers that is always busy with
-	// them.
+	// fullRate is the number of requests per second at 100% utilization.
 	fullRate = 10_000
 )
 
-// hangLatencies is what a store reports while its disk hangs, as seen with TiKV 8.5.
+// hangLatencies contains the latencies that TiKV 8.5 reported while its disk hung.
 var hangLatencies = []struct{ hanging, latency time.Duration }{
 	{0, 0},
 	{5 * time.Second, 6 * time.Millisecond},
@@ -49,7 +46,7 @@ var hangLatencies = []struct{ hanging, latency time.Duration }{
 	{30 * time.Second, maxLatency},
 }
 
-// hangLatency is the latency that a store reports when its disk has hung for a while.
+// hangLatency interpolates hangLatencies.
 func hangLatency(hanging time.Duration) time.Duration {
 	for i := 1; i < len(hangLatencies); i++ {
 		from, to := hangLatencies[i-1], hangLatencies[i]
@@ -61,26 +58,26 @@ func hangLatency(hanging time.Duration) time.Duration {
 	return maxLatency
 }
 
-// health is what a store has measured lately.
+// health contains the latest metrics of a store.
 type health struct {
-	moved     int64         // MiB of snapshots, sent or received since the last look
-	snapshots float64       // MiB/s of them, a fading mean
+	moved     int64         // MiB of snapshots sent or received since the last update
+	snapshots float64       // moving average in MiB/s
 	hanging   time.Duration // how long the disk has hung
 	latency   time.Duration // of a write
-	requests  float64       // answered in a second
+	requests  float64       // served per second
 	disk      slowScore
-	network   map[uint64]slowScore // of stores that it could not reach
+	network   map[uint64]slowScore // by ID of an unreachable store
 }
 
-// burden is what a store has to cope with besides snapshots.
+// burden contains the inputs of the health model, other than snapshots.
 type burden struct {
-	queries float64 // the share of its time that clients take
+	queries float64 // utilization by clients, 0 to 1
 
 	diskHangs   bool
 	unreachable []uint64 // store ids
 }
 
-// look measures again, some time after the last look.
+// look updates the metrics for the time that has elapsed since the last update.
 func (h *health) look(after time.Duration, b burden) {
 	if after <= 0 {
 		return
@@ -89,7 +86,7 @@ func (h *health) look(after time.Duration, b burden) {
 	h.moved = 0
 	h.snapshots += (rate - h.snapshots) * (1 - math.Exp(-after.Seconds()/snapshotWindow.Seconds()))
 	h.latency = writeLatency(b.queries + snapshotShare*min(h.snapshots/snapshotRate, 1))
-	var slow time.Duration // for how long writes were
+	var slow time.Duration // how long writes were slow in this interval
 	switch {
 	case b.diskHangs:
 		h.hanging += after
@@ -101,13 +98,13 @@ func (h *health) look(after time.Duration, b burden) {
 	if !b.diskHangs {
 		h.hanging = 0
 	}
-	// Clients wait for their answers, so they ask less while those take longer.
+	// Clients are synchronous, so throughput falls as latency rises.
 	h.requests = fullRate * b.queries / (1 + h.latency.Seconds()/0.025)
 	h.disk = h.disk.after(cmp.Or(slow, after), slow > 0, 1900*time.Millisecond, 5*time.Minute)
 	h.lookAround(after, b.unreachable)
 }
 
-// writeLatency is that of a queue, for a store that is busy for a share of its time.
+// writeLatency returns the latency of a queue with the given utilization.
 func writeLatency(busy float64) time.Duration {
 	if busy >= 1 {
 		return maxLatency
@@ -126,11 +123,11 @@ func (h *health) lookAround(after time.Duration, unreachable []uint64) {
 	}
 }
 
-// slowScore is 1 (good) to 100; 0 is 1 as well.
+// slowScore ranges from 1 (healthy) to 100. The zero value is equivalent to 1.
 type slowScore float64
 
-// after is the score some time later: it doubles again and again while something is
-// slow, and then falls from 100 to 1 within the time to recover.
+// after returns the score after some time has passed. While slow, it grows exponentially with the doubling
+// time double. Otherwise it falls linearly, from 100 to 1 within recovery.
 func (s slowScore) after(passed time.Duration, slow bool, double, recovery time.Duration) slowScore {
 	if slow {
 		return min(100, max(1, s)*slowScore(math.Exp2(passed.Seconds()/double.Seconds())))

@@ -8,7 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// seconds lets the store look at itself every second.
+// seconds updates the metrics once per second for n seconds.
 func (h *health) seconds(n int, b burden, mib func(second int) int64) {
 	for i := range n {
 		if mib != nil {
@@ -24,8 +24,8 @@ func perMinute(regions int) func(second int) int64 {
 	return func(i int) int64 { return int64((i+1)*regions/60-i*regions/60) * 96 }
 }
 
-// The latencies are those of a real cluster with the add-peer limits 0, 15, 40 and 100, and
-// of one whose receivers had more to do than they could.
+// The latencies were measured on a real cluster with add-peer limits of 0, 15, 40 and 100, and on one with
+// overloaded target stores.
 func TestLatencyGrowsWithSnapshots(t *testing.T) {
 	for _, row := range []struct {
 		regions     int // a minute
@@ -50,7 +50,6 @@ func TestLatencyGrowsWithSnapshots(t *testing.T) {
 	}
 }
 
-// Clients that wait longer ask less.
 func TestRequestsFallWithLatency(t *testing.T) {
 	var idle, busy health
 	idle.seconds(60, burden{queries: idleClients}, nil)
@@ -143,7 +142,7 @@ func TestUnreachableStores(t *testing.T) {
 	}
 }
 
-// Nothing that needs the disk proceeds while it hangs, and no leader can leave it.
+// A store with a hanging disk commits nothing and cannot transfer its leaders.
 func TestHangingDiskChangesNothing(t *testing.T) {
 	w := newWorld(t, 4)
 	r, other := w.region(1, 1, 2, 3), w.region(2, 2, 1, 3)
@@ -171,8 +170,8 @@ func TestHangingDiskChangesNothing(t *testing.T) {
 	w.arrival(other, 1)
 }
 
-// A PD that knows nothing learns a third of the Regions when a store has connected, and
-// the others within an interval of their heartbeats.
+// A PD without Regions receives a third of them when a store connects, and the rest within one heartbeat
+// interval.
 func TestPDLearnsBitByBit(t *testing.T) {
 	w := newWorld(t, 1)
 	for id := range uint64(90) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Machines start and end the processes of hosted stores, as an operator would.
+// Machines controls the processes and disks of hosted stores.
 type Machines interface {
 	// StartStore starts the store's unit.
 	StartStore(spec Spec) error
@@ -18,11 +18,11 @@ type Machines interface {
 	EmptyDisk(spec Spec) error
 	// Advertise makes the store's next process register under the address in spec.
 	Advertise(spec Spec) error
-	// SetDisk lets the disk of the store's data have a fault, or no longer.
+	// SetDisk injects or clears a fault of the store's data disk.
 	SetDisk(spec Spec, fault DiskFault, has bool) error
 }
 
-// DiskFault is what is wrong with a disk.
+// DiskFault is a kind of disk failure.
 type DiskFault string
 
 // Faults of a disk.
@@ -31,7 +31,7 @@ const (
 	DiskFull  DiskFault = "full"
 )
 
-// welcome takes the reports of store processes until the fleet closes.
+// welcome accepts connections from store processes until the fleet closes.
 func (f *Fleet) welcome() {
 	for {
 		conn, err := f.cfg.Processes.Accept()
@@ -39,7 +39,7 @@ func (f *Fleet) welcome() {
 			return
 		}
 
-		// Not in f.wg: it waits for the process at the other end, which is no child of this one.
+		// Not tracked in f.wg, because it blocks until the remote process exits.
 		go f.hear(conn)
 	}
 }
@@ -58,7 +58,7 @@ func (f *Fleet) hear(conn net.Conn) {
 	defer conn.Close()
 
 	reader := bufio.NewReader(conn)
-	line, _ := reader.ReadString('\n') // half a line names no store
+	line, _ := reader.ReadString('\n') // a truncated line matches no store
 	address, empty := strings.CutSuffix(strings.TrimSpace(line), " empty")
 	config, _ := reader.ReadString('\n') // if the process was killed, the copy below ends at once
 
@@ -72,7 +72,7 @@ func (f *Fleet) hear(conn net.Conn) {
 	}
 
 	p := f.launch(s, &hostProcess{Conn: conn, config: strings.TrimSpace(config)})
-	_, _ = io.Copy(io.Discard, reader) // it says nothing more until it ends
+	_, _ = io.Copy(io.Discard, reader) // blocks until the process exits
 
 	f.life.Lock()
 	defer f.life.Unlock()
@@ -80,8 +80,8 @@ func (f *Fleet) hear(conn net.Conn) {
 	f.end(p)
 }
 
-// succeed returns another store in the place of one whose data is gone, with an id of
-// its own, as PD gives it to a TiKV that finds an empty disk.
+// succeed replaces a store whose data is gone with a new store. The new store gets a new ID, like a TiKV
+// that starts on an empty disk.
 func (f *Fleet) succeed(ctx context.Context, old *member) (*member, error) {
 	f.halt(old.id)
 	f.withSim(func(*sim) { old.replaced = true })

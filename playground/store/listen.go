@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// listen opens the ports of the store until ctx ends, so that "does this address answer" has a
-// true answer. All but the status port accept a connection and close it.
+// listen opens the ports of the store until ctx is canceled, so that reachability probes work. All ports
+// except the status port close each connection immediately.
 func (p *process) listen(ctx context.Context) error {
 	spec := p.fleet.state(p.store).Spec
 
@@ -54,18 +54,18 @@ func (p *process) listen(ctx context.Context) error {
 	p.wg.Go(func() {
 		<-ctx.Done()
 		closeAll()
-		_ = server.Close() // no answer is due
+		_ = server.Close() // pending responses can be dropped
 	})
 
 	return nil
 }
 
-// ServeHTTP is the little of TiKV's status server that tells which store this is and what it holds.
+// ServeHTTP implements the parts of TiKV's status server that identify a store and report its metrics.
 func (p *process) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/status":
 	case "/config":
-		_ = json.NewEncoder(w).Encode(configOf(p.fleet.state(p.store).Spec)) // a client that went away cannot be told
+		_ = json.NewEncoder(w).Encode(configOf(p.fleet.state(p.store).Spec)) // fails only if the client has disconnected
 	case "/metrics":
 		var text string
 
@@ -97,8 +97,8 @@ tikv_server_raft_message_recv_total %d
 raft_engine_write_duration_seconds_count %d
 `
 
-// metrics returns what a store says of itself. The count of Raft messages grows all the time while
-// another store reaches it, and that of writes while its disk works.
+// metrics returns the body of /metrics. The Raft message counter increases while another store can reach
+// s, and the write counter increases while its disk works.
 func (m *sim) metrics(s *member) string {
 	for _, other := range m.stores {
 		if other != s && other.running && reaches(other, s) {

@@ -11,7 +11,7 @@ import (
 	"github.com/tikv/pd/pkg/codec"
 )
 
-// span is one region to be: a key range and whether TiFlash replicates it.
+// span is the key range of an initial Region and whether it has a TiFlash replica.
 type span struct {
 	start, end []byte
 	flash      bool
@@ -23,8 +23,7 @@ type keyRange struct {
 	start, end []byte
 }
 
-// tables is into how many tables the key space is laid out, if there are
-// regions enough; the first quarter of them has TiFlash replicas.
+// tables is the maximum number of simulated tables. The first quarter of them have TiFlash replicas.
 const tables = 8
 
 // rowsPerRegion spaces the row keys at which a table's regions meet.
@@ -38,9 +37,8 @@ var keyspaceEdges = [][]byte{
 	codec.EncodeBytes([]byte("x\x00\x00\x00")), codec.EncodeBytes([]byte("x\x00\x00\x01")),
 }
 
-// edgedRegions is the region count from which the layout has the keyspace's
-// boundaries; a smaller one is all tables, so that the counts of a small test
-// are its own until PD splits.
+// edgedRegions is the minimum Region count at which the layout includes the keyspace boundaries. Smaller
+// layouts contain only tables, so small tests get predictable counts until PD splits.
 const edgedRegions = 16
 
 // layout divides the key space as TiDB and PD would: regions at the edges of the
@@ -90,12 +88,11 @@ func layoutTables(rest int, flash bool) (spans []span, rules []keyRange) {
 	return spans, rules
 }
 
-// idBatch is how many ids are asked for in one call to PD, which writes them all
-// into one line of its log.
+// idBatch is the number of IDs per request to PD, which logs them all on one line.
 const idBatch = 2000
 
-// load lays out cfg.Regions regions over the stores, and returns when PD knows them. The
-// bootstrap region becomes the first of them.
+// load distributes cfg.Regions Regions over the stores and waits until PD has received them. The bootstrap
+// Region becomes the first one.
 func (f *Fleet) load(ctx context.Context, first *metapb.Region) error {
 	flash := slices.ContainsFunc(f.cfg.Stores, func(s Spec) bool { return s.Engine == TiFlash })
 	spans, rules := layout(f.cfg.Regions, flash)
@@ -129,12 +126,11 @@ func (f *Fleet) load(ctx context.Context, first *metapb.Region) error {
 	return f.awaitRegions(ctx, last)
 }
 
-// loadIDs gets n ids. AllocID gives one per call; a split gets one for each peer
-// of the region, so the question for a split of a region with very many peers is
-// answered with very many ids. Asking for many splits instead would make PD
-// watch all of them as suspects, checking each every 10 ms for three minutes.
-// It must be done before the first region is reported: PD answers only when it
-// knows the region as it is described, and that is the bootstrap region.
+// loadIDs allocates at least n IDs. AllocID returns only one per call, but AskBatchSplit returns one per
+// peer, so loadIDs requests a split of a Region with many peers. Requesting many splits instead would make
+// PD treat them all as suspect Regions and check each every 10 ms for three minutes. It must be called
+// before the first Region heartbeat, because PD requires the request to match its view of the bootstrap
+// Region.
 func (f *Fleet) loadIDs(ctx context.Context, first *metapb.Region, n int) ([]uint64, error) {
 	ask := &metapb.Region{Id: first.Id, RegionEpoch: first.RegionEpoch}
 	for range min(n, idBatch) {
@@ -176,11 +172,11 @@ func (f *Fleet) newRegion(sp span, ids []uint64, version uint64) *region {
 	return r
 }
 
-// place chooses n stores of one engine for a new region as PD would have: as far apart as the
-// labels allow, then evenly. A layout that PD dislikes would set its balancers to work at once.
+// place chooses n stores of one engine as PD would: by label isolation first, then by peer count. Any
+// other layout would trigger PD's balancers immediately.
 func (m *sim) place(engine string, n int) (chosen []*member) {
 	var free []*member
-	for _, id := range slices.Sorted(maps.Keys(m.stores)) { // in order, so that a layout repeats
+	for _, id := range slices.Sorted(maps.Keys(m.stores)) { // sorted, for a reproducible layout
 		if s := m.stores[id]; s.spec.Engine == engine {
 			free = append(free, s)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// world is a model with a clock that the test moves.
+// world is a model with a fake clock.
 type world struct {
 	*sim
 	t     *testing.T
@@ -27,7 +27,7 @@ func newWorld(t *testing.T, stores int) *world {
 	return w
 }
 
-// pass lets time go by, running each timer at its own moment.
+// pass advances the clock by d and runs each timer at its scheduled time.
 func (w *world) pass(d time.Duration) {
 	end := w.clock.Add(d)
 	for {
@@ -57,7 +57,7 @@ func (w *world) region(id uint64, stores ...uint64) *region {
 	return r
 }
 
-// order sends PD's order to the region's leader and waits for its effect.
+// order sends an operator step to the leader and advances the clock until it is applied.
 func (w *world) order(r *region, resp *pdpb.RegionHeartbeatResponse) {
 	resp.RegionId = r.id
 	resp.RegionEpoch = &metapb.RegionEpoch{ConfVer: r.confVer, Version: r.version}
@@ -114,7 +114,7 @@ func (w *world) wantLeader(r *region, store uint64) {
 	}
 }
 
-// arrival is how long a region's peer on a store stays pending.
+// arrival advances the clock until the peer on store is no longer pending, and returns the elapsed time.
 func (w *world) arrival(r *region, store uint64) time.Duration {
 	began := w.clock
 	for range 1000 {
@@ -130,7 +130,7 @@ func (w *world) arrival(r *region, store uint64) time.Duration {
 	return 0
 }
 
-// splitNow answers split orders at once with ids from 100.
+// splitNow makes splits complete immediately, with IDs from 100.
 func (w *world) splitNow() {
 	next := uint64(100)
 	w.askSplit = func(o splitOrder) {

@@ -6,23 +6,20 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// reaches reports whether messages between two stores arrive. It speaks of the
-// network alone: both processes may be stopped.
+// reaches reports whether the network connects two stores, regardless of whether they are running.
 func reaches(a, b *member) bool { return a == b || !a.cutOff && !b.cutOff }
 
-// ignores reports whether a store sends nothing to an id. A TiKV that looked up the
-// address of a store and was told "tombstone" does so until its own process ends,
-// whatever becomes of the store and its record.
+// ignores reports whether s drops messages to id. Once TiKV has resolved a store as Tombstone, it does so
+// until it restarts, even if the store's record changes.
 func (m *sim) ignores(s *member, id uint64) bool { return m.tombstones[id].After(s.startedAt) }
 
-// talk reports whether the process of a store and that behind an id exchange Raft
-// messages, in both directions.
+// talk reports whether s and the store id exchange Raft messages in both directions.
 func (m *sim) talk(s *member, id uint64) bool {
 	other := m.stores[id]
 	switch {
 	case !s.running || !m.alive(id):
 		return false
-	case other == nil: // a process behind an id that PD does not know
+	case other == nil: // a running store that PD has no record of
 		return !s.cutOff
 	case other == s:
 		return true
@@ -30,9 +27,8 @@ func (m *sim) talk(s *member, id uint64) bool {
 	return reaches(s, other) && !m.ignores(s, id) && !m.ignores(other, s.id)
 }
 
-// noteTombstones notes which store ids PD calls Tombstone. The stores look up an address when
-// a connection has ended, so they learn it of those that do not answer: a Tombstone
-// store whose process runs on keeps its connections.
+// noteTombstones records the Tombstone stores that are stopped or partitioned. TiKV resolves a store only
+// when it reconnects, so a Tombstone store that keeps running keeps its connections.
 func (m *sim) noteTombstones(tombstones []uint64) {
 	for _, id := range tombstones {
 		if s := m.stores[id]; s != nil && (!s.running || s.cutOff) {
@@ -41,12 +37,12 @@ func (m *sim) noteTombstones(tombstones []uint64) {
 	}
 }
 
-// followTombstones reads PD's Tombstone stores for the whole fleet until it closes.
+// followTombstones polls PD for Tombstone stores until the fleet closes.
 func (f *Fleet) followTombstones() {
 	for sleep(f.ctx, f.sim.timing.StoreHeartbeat) == nil {
 		stores, err := f.pd.allStores(f.ctx)
 		if err != nil {
-			continue // PD is asked again soon
+			continue // retry in the next interval
 		}
 		var tombstones []uint64
 		for _, s := range stores {
@@ -58,11 +54,11 @@ func (f *Fleet) followTombstones() {
 	}
 }
 
-// unaware is how long the leaders on a store that was cut off take themselves for leaders.
-// They commit nothing meanwhile.
+// unaware is how long a partitioned store keeps reporting its former leaders. They commit nothing during
+// that time.
 const unaware = 40 * time.Second
 
-// claims is how many Regions a store leads by its own word.
+// claims returns the leader count that a store reports in its metrics.
 func (m *sim) claims(s *member) int {
 	cutFor := time.Duration(float64(m.now().Sub(s.lostAt)) * m.timing.Speed)
 	if s.cutOff && cutFor < unaware {
@@ -71,7 +67,7 @@ func (m *sim) claims(s *member) int {
 	return len(s.led)
 }
 
-// cut parts a store from the others, or joins it to them again.
+// cut partitions a store from the others, or reconnects it.
 func (m *sim) cut(s *member, off bool) {
 	if s.cutOff == off {
 		return
@@ -84,8 +80,8 @@ func (m *sim) cut(s *member, off bool) {
 	}
 }
 
-// CutOff parts a store from the other stores, or joins it to them again. It
-// reaches PD all the time, so PD takes it for well.
+// CutOff partitions a store from the other stores, or reconnects it. The store can still reach PD, so PD
+// considers it healthy.
 func (f *Fleet) CutOff(id uint64, off bool) error {
 	return f.withStore(id, func(s *member) { f.sim.cut(s, off) })
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// newerStats has the fields of pdpb.StoreStats that the embedded PD is too old for.
-// It keeps them as they came, like every field that it does not know.
+// newerStats contains the fields of pdpb.StoreStats that the embedded PD is too old for. PD preserves them
+// as unknown protobuf fields.
 type newerStats struct {
 	// NetworkSlowScores is reported by TiKV 8.5.5 and later.
 	NetworkSlowScores map[uint64]uint64 `protobuf:"bytes,30,rep,name=network_slow_scores,proto3" protobuf_key:"varint,1,opt,name=key,proto3" protobuf_val:"varint,2,opt,name=value,proto3"`
@@ -16,7 +16,7 @@ func (*newerStats) Reset()         {}
 func (*newerStats) String() string { return "" }
 func (*newerStats) ProtoMessage()  {}
 
-// encode returns the scores of other stores for a heartbeat. TiKV leaves out good ones.
+// encode encodes network slow scores for a store heartbeat. Like TiKV, it omits healthy stores.
 func encode(scores map[uint64]slowScore) []byte {
 	newer := newerStats{NetworkSlowScores: map[uint64]uint64{}}
 	for id, score := range scores {
@@ -28,8 +28,8 @@ func encode(scores map[uint64]slowScore) []byte {
 	return raw
 }
 
-// NetworkSlowScores returns what a store reported of stores that it cannot reach: 100,
-// or less when it has reached them again.
+// NetworkSlowScores decodes the network slow scores in a heartbeat, by store ID. The score of an
+// unreachable store rises to 100 and falls after it recovers.
 func NetworkSlowScores(stats *pdpb.StoreStats) map[uint64]uint64 {
 	var newer newerStats
 	if proto.Unmarshal(stats.XXX_unrecognized, &newer) != nil {

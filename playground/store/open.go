@@ -11,11 +11,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// joinTimeout bounds the wait for PD to take the stores' first heartbeats; PD
-// refuses a store for good when, say, its version does not fit.
+// joinTimeout limits the wait for the first store heartbeats. PD may reject a store permanently, for
+// example because of its version.
 const joinTimeout = time.Minute
 
-// open is Start's work: ids, the bootstrap of the cluster, processes, regions.
+// open allocates store IDs, bootstraps the cluster, starts the stores and loads the Regions.
 func (f *Fleet) open(ctx context.Context) error {
 	members := make([]*member, len(f.cfg.Stores))
 
@@ -55,7 +55,7 @@ func (f *Fleet) enlist(ctx context.Context, spec Spec) (s *member, err error) {
 	spec.Capacity = cmp.Or(spec.Capacity, f.cfg.Capacity)
 
 	f.withSim(func(m *sim) {
-		if spec.Port == 0 { // below those that the kernel hands out
+		if spec.Port == 0 { // below the ephemeral port range
 			spec.Port = 30000 + 3*len(m.stores)
 			spec.StatusPort, spec.PeerPort = spec.Port+1, spec.Port+2
 		}
@@ -85,14 +85,14 @@ func (f *Fleet) bootstrap(ctx context.Context, s *member) (*metapb.Region, error
 		return t.Bootstrap(ctx, &pdpb.BootstrapRequest{Header: t.header, Store: f.storeMeta(s), Region: region})
 	})
 	if answer.GetHeader().GetError().GetType() == pdpb.ErrorType_ALREADY_BOOTSTRAPPED {
-		return region, nil // by an earlier try, whose answer came too late
+		return region, nil // an earlier attempt succeeded but timed out
 	}
 
 	return region, err
 }
 
-// join starts stores, unless their hosts do so, and waits until PD has taken a heartbeat of
-// each. It fails with PD's own words.
+// join starts the stores that have no host, and waits until PD has accepted a heartbeat from every store.
+// On timeout, the error includes PD's last error.
 func (f *Fleet) join(ctx context.Context, members ...*member) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -104,7 +104,7 @@ func (f *Fleet) join(ctx context.Context, members ...*member) error {
 	}
 
 	for _, s := range members {
-		// A process that PD refuses is followed by another.
+		// Look up the process each time, because a rejected process is restarted.
 		for p := f.process(s.id); p == nil || !p.joined.Load(); p = f.process(s.id) {
 			if err := sleep(ctx, pollPause); err != nil {
 				return fmt.Errorf("join store %d: %w: PD says %q", s.id, err, f.state(s).LastError)
@@ -115,8 +115,8 @@ func (f *Fleet) join(ctx context.Context, members ...*member) error {
 	return nil
 }
 
-// awaitRegions waits until PD has all regions. PD handles the heartbeats of one store in order,
-// so it is enough that it knows the last region that each store was given to lead.
+// awaitRegions waits until PD has received all Regions. PD handles the heartbeats of a store in order, so
+// it is enough to check the last Region of each store.
 func (f *Fleet) awaitRegions(ctx context.Context, last map[uint64]*metapb.Region) error {
 	for _, region := range last {
 		for {

@@ -2,15 +2,12 @@ package store
 
 import "slices"
 
-// This file is about replicas that missed what became of their region. A store that
-// was stopped or cut off keeps its replicas as they were, with the configuration
-// and the epoch of that time. Whoever can tell it of the newer configuration makes
-// it follow again or, if it was removed, destroy the replica. If none of those it
-// asks does, it and others like it may have a majority of the old configuration
-// among themselves, and elect a leader beside that of the newer one.
+// This file models stale replicas. A store that is stopped or partitioned keeps its replicas with their
+// old configuration and epoch. When a stale replica reaches a peer with a newer configuration, it catches
+// up or, if it was removed, is destroyed. Otherwise stale replicas can form a majority of the old
+// configuration and elect a second leader.
 
-// known is the region's group as the replica on a store knows it; nil if the store
-// has no replica to speak of.
+// known returns the state of a Region as seen by the replica on s, or nil if that replica has no data.
 func (m *sim) known(s *member, id uint64) *region {
 	if old, outdated := s.outdated[id]; outdated {
 		return old
@@ -18,8 +15,8 @@ func (m *sim) known(s *member, id uint64) *region {
 	return m.regions[id]
 }
 
-// follows reports whether the replica on a store has nothing newer than r and so
-// would vote for a candidate of r, and follow it.
+// follows reports whether the replica on store is no newer than r, and thus would vote for and follow a
+// candidate of r.
 func (m *sim) follows(store uint64, r *region) bool {
 	if m.regions[r.id] == r {
 		return true
@@ -32,8 +29,8 @@ func (m *sim) follows(store uint64, r *region) bool {
 	return old != nil && old.confVer <= r.confVer && old.version <= r.version
 }
 
-// leaveBehind is called before the configuration or the range of r changes.
-// Replicas that do not hear of it keep r as it was.
+// leaveBehind must be called before the configuration or range of r changes. It saves the current state
+// for replicas that will miss the change.
 func (m *sim) leaveBehind(r *region) {
 	var old *region
 	for _, p := range r.peers {
@@ -58,10 +55,10 @@ func (m *sim) leaveBehind(r *region) {
 	}
 }
 
-// catchUp brings the replicas that the leader reaches to the state of r.
+// catchUp updates the stale replicas that the leader of r can reach.
 func (m *sim) catchUp(r *region) {
 	if m.regions[r.id] != r {
-		return // two old replicas stay what they are
+		return // a stale leader does not update other stale replicas
 	}
 	for _, p := range r.peers {
 		if s := m.stores[p.store]; s != nil && len(s.outdated) > 0 && m.responds(r, p) {
@@ -70,9 +67,8 @@ func (m *sim) catchUp(r *region) {
 	}
 }
 
-// tell ends the old replica on a store if one of the stores it knows answers, and has
-// seen a newer configuration without it. That replica may be a leader: any message
-// gives it away.
+// tell destroys the stale replica on s if it can reach a peer with a newer configuration that excludes it.
+// This also applies to a stale leader, because any message reveals its epoch.
 func (m *sim) tell(s *member, old *region) {
 	for _, p := range old.peers {
 		other := m.stores[p.store]
@@ -87,7 +83,7 @@ func (m *sim) tell(s *member, old *region) {
 	}
 }
 
-// discard forgets the old state of a region's replica on a store.
+// discard deletes the stale state of a Region on s.
 func (m *sim) discard(s *member, id uint64) {
 	old := s.outdated[id]
 	delete(s.outdated, id)
@@ -96,7 +92,7 @@ func (m *sim) discard(s *member, id uint64) {
 	}
 }
 
-// eachOld calls fn for every old replica whose configuration has a peer on a store.
+// eachOld calls fn for every stale replica whose configuration has a peer on store.
 func (m *sim) eachOld(store uint64, fn func(*member, *region)) {
 	for _, s := range m.stores {
 		for _, old := range s.outdated {
@@ -107,8 +103,7 @@ func (m *sim) eachOld(store uint64, fn func(*member, *region)) {
 	}
 }
 
-// retire takes a region out that is served no more. The replicas of it that are left
-// somewhere know nothing of that.
+// retire removes a Region from the model. Its surviving replicas become stale.
 func (m *sim) retire(r *region) {
 	for _, p := range r.peers {
 		if s := m.stores[p.store]; s != nil && m.known(s, r.id) == r && !p.dead && !p.pending {
@@ -118,8 +113,8 @@ func (m *sim) retire(r *region) {
 	m.dropRegion(r)
 }
 
-// held is what a store has on its disk: the replicas of regions that name it, and
-// those that were removed without its knowledge.
+// held returns the number and size of the replicas on a store's disk, including stale replicas that were
+// removed from their Region.
 func (m *sim) held(s *member) (replicas int, mib int64) {
 	replicas, mib = s.peers, s.size
 	for id, old := range s.outdated {

@@ -20,8 +20,8 @@ func (w *world) secondLeader(r *region) uint64 {
 	return 0
 }
 
-// replaced has stores 2 and 3 of a region fall silent and, as an unsafe recovery
-// would, removes their peers. It is led by store 1 then, with a new peer on 4.
+// replaced simulates an unsafe recovery that removes the peers on the stopped stores 2 and 3. The returned
+// Region has its leader on store 1 and a new peer on store 4.
 func (w *world) replaced() *region {
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[2])
@@ -31,7 +31,7 @@ func (w *world) replaced() *region {
 	w.force(r, 1)
 	w.change(r, remove(r, 2))
 	w.change(r, remove(r, 3))
-	w.lead(r, r.leader) // it is forced no more
+	w.lead(r, r.leader) // exit the forced state
 	w.change(r, add(r, 4))
 	w.pass(time.Second)
 
@@ -47,8 +47,8 @@ func (w *world) force(r *region, store uint64) {
 	r.forced = true
 }
 
-// Two of three old replicas come back. They are not told that they were removed, so
-// they have a majority of what they know.
+// Two of three stale replicas return and are not notified of their removal, so they form a majority of the
+// old configuration.
 func TestOldReplicasElectASecondLeader(t *testing.T) {
 	w := newWorld(t, 4)
 	r := w.replaced()
@@ -80,7 +80,7 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 		t.Fatalf("store %d tells PD of %+v", second, reported)
 	}
 
-	// A store that starts again has forgotten which ids it ignores.
+	// A restart clears the IDs that a store ignores.
 	w.stop(w.stores[1])
 	w.start(w.stores[1])
 	w.pass(w.timing.ElectionTimeout)
@@ -92,7 +92,7 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 	w.wantLeader(r, 1)
 }
 
-// Without the ignored ids, a member of the newer group ends old replicas at once.
+// If no IDs are ignored, a member of the current group destroys stale replicas immediately.
 func TestRemovedReplicaIsTold(t *testing.T) {
 	w := newWorld(t, 4)
 	r := w.replaced()
@@ -157,7 +157,7 @@ func TestCutOffStore(t *testing.T) {
 	}
 
 	w.wantLeader(followed, 2)
-	// PD sees nothing for as long as TiKV has patience.
+	// PD sees no down peer until DownPeerAfter has passed.
 	w.pass(w.timing.DownPeerAfter - w.timing.ElectionTimeout - time.Second)
 
 	if hb := w.heartbeat(followed, 1); len(hb.DownPeers)+len(hb.PendingPeers) != 0 {
@@ -205,7 +205,7 @@ func TestIgnoredStoreStaysPending(t *testing.T) {
 	}
 
 	w.stop(w.stores[1])
-	w.start(w.stores[1]) // it leads on, and has forgotten
+	w.start(w.stores[1]) // it stays leader, and no longer ignores store 4
 	w.pass(time.Second)
 
 	if r.peers[3].pending {

@@ -33,9 +33,8 @@ func (c *pdClient) allStores(ctx context.Context) ([]*metapb.Store, error) {
 	return answer.GetStores(), err
 }
 
-// splitIDs gets the ids for n regions with as many peers as the given region
-// has. It is what a TiKV asks before it splits, and the only call that gives
-// out ids in bulk.
+// splitIDs allocates the IDs for n Regions with as many peers as region. TiKV makes this call before a
+// split, and it is the only one that allocates IDs in bulk.
 func (c *pdClient) splitIDs(ctx context.Context, region *metapb.Region, n int) ([]*pdpb.SplitID, error) {
 	answer, err := retry(ctx, c, func(ctx context.Context, t target) (*pdpb.AskBatchSplitResponse, error) {
 		return t.AskBatchSplit(ctx, &pdpb.AskBatchSplitRequest{Header: t.header, Region: region, SplitCount: uint32(n)})

@@ -22,12 +22,12 @@ const rpcTimeout = 15 * time.Second
 // retryPause is the wait between attempts to find PD's leader.
 const retryPause = 100 * time.Millisecond
 
-// refusalError is a refusal by PD, as opposed to a call that did not get through.
+// refusalError is an error returned by PD, as opposed to a transport error.
 type refusalError struct{ why *pdpb.Error }
 
 func (e *refusalError) Error() string { return e.why.GetMessage() }
 
-// refusal returns the refusal in the header of an answer, or nil.
+// refusal returns the error in a response header, or nil.
 func refusal(h *pdpb.ResponseHeader) error {
 	if h.GetError().GetType() == pdpb.ErrorType_OK {
 		return nil
@@ -36,9 +36,9 @@ func refusal(h *pdpb.ResponseHeader) error {
 	return &refusalError{h.GetError()}
 }
 
-// passes reports whether another try can help: the call did not get through, a new leader of PD
-// has not loaded the cluster yet, or the member found out in the middle of the call that it
-// leads no more. PD has no type for the latter, only its error code.
+// passes reports whether a call should be retried: after a transport error, when a new PD leader has not
+// loaded the cluster yet, or when the member lost its leadership during the call. The last case has no
+// error type and is recognized by its message.
 func passes(err error) bool {
 	refused, ok := errors.AsType[*refusalError](err)
 	if !ok {
@@ -48,7 +48,7 @@ func passes(err error) bool {
 	return refused.why.GetType() == pdpb.ErrorType_NOT_BOOTSTRAPPED || strings.Contains(err.Error(), "ErrEtcdTxnConflict")
 }
 
-// pdClient speaks to whichever PD member leads. It is shared by all stores.
+// pdClient sends requests to the current PD leader. All stores share it.
 type pdClient struct {
 	conns map[string]*grpc.ClientConn // by client URL
 
@@ -56,15 +56,15 @@ type pdClient struct {
 	leader target
 }
 
-// target is the leader to speak to.
+// target is a connection to the PD leader.
 type target struct {
-	pdpb.PDClient // nil until one was found
+	pdpb.PDClient // nil until a leader is found
 	url           string
 	header        *pdpb.RequestHeader
-	moved         chan struct{} // closed when another one leads
+	moved         chan struct{} // closed when the leader changes
 }
 
-// newPDClient returns a client of the members at urls. gRPC connects later, and again by itself.
+// newPDClient returns a client for the members at urls. gRPC connects lazily and reconnects automatically.
 func newPDClient(urls []string, tlsConfig *tls.Config) (*pdClient, error) {
 	security := insecure.NewCredentials()
 	if tlsConfig != nil {
@@ -89,11 +89,11 @@ func newPDClient(urls []string, tlsConfig *tls.Config) (*pdClient, error) {
 
 func (c *pdClient) close() {
 	for _, conn := range c.conns {
-		_ = conn.Close() // nothing is under way any more
+		_ = conn.Close() // no calls are in flight
 	}
 }
 
-// refresh asks the members who leads, until one knows.
+// refresh queries the members until one reports a leader.
 func (c *pdClient) refresh(ctx context.Context) {
 	for _, conn := range c.conns {
 		ask, cancel := context.WithTimeout(ctx, rpcTimeout/3)
@@ -106,8 +106,8 @@ func (c *pdClient) refresh(ctx context.Context) {
 	}
 }
 
-// follow takes the leader that a member names, and reports whether there is one. The first PD
-// gives the cluster id: at a PD with another one a TiKV would end, and be started again.
+// follow switches to the leader in members and reports whether it is usable. The first response fixes the
+// cluster ID, and a PD with another ID is ignored; a real TiKV would exit and restart.
 func (c *pdClient) follow(members *pdpb.GetMembersResponse) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,11 +146,10 @@ func (c *pdClient) clusterID() uint64 {
 	return c.leader.header.GetClusterId()
 }
 
-// answer is what all of PD's answers have.
+// answer is implemented by all PD responses.
 type answer interface{ GetHeader() *pdpb.ResponseHeader }
 
-// once makes one call to the leader. After a failure that passes it looks for a new
-// leader, so that the next call goes there.
+// once makes one call to the leader. After a retryable error it refreshes the leader for the next call.
 func once[A answer](ctx context.Context, c *pdClient, call func(context.Context, target) (A, error)) (a A, err error) {
 	limited, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
@@ -167,8 +166,8 @@ func once[A answer](ctx context.Context, c *pdClient, call func(context.Context,
 	return a, err
 }
 
-// retry repeats a call until PD has answered it or ctx ends. Everything sent
-// this way may be sent twice: ids may be wasted, the rest is idempotent.
+// retry repeats a call until it succeeds, fails permanently or ctx is canceled. PD may receive it twice:
+// that can waste IDs, and all other calls are idempotent.
 func retry[A answer](ctx context.Context, c *pdClient, call func(context.Context, target) (A, error)) (A, error) {
 	for {
 		a, err := once(ctx, c, call)

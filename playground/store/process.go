@@ -15,8 +15,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// process is one run of a store: its open ports and its conversations with PD.
-// Stopping the store ends the process; starting it makes a new one.
+// process is one run of a store, with its listeners and PD streams. Each start creates a new process.
 type process struct {
 	fleet  *Fleet
 	store  *member
@@ -24,11 +23,11 @@ type process struct {
 	link   *hostProcess // nil for a store without a host
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	joined atomic.Bool // PD has taken a heartbeat
+	joined atomic.Bool // PD has accepted a heartbeat
 }
 
-// live is the life of the process. When PD refuses the store, the process ends; it is
-// started again after a while, on a host by the host's own systemd.
+// live runs the process until ctx is canceled. A failed start is retried after RestartAfter; for a hosted
+// store, live returns and systemd restarts it.
 func (p *process) live(ctx context.Context) {
 	if p.link != nil {
 		defer p.link.Close()
@@ -40,8 +39,8 @@ func (p *process) live(ctx context.Context) {
 		}
 	}
 
-	// Whatever PD answers: a store that becomes Tombstone goes on running, and one whose record is
-	// gone is not taken back before its next start.
+	// Keep running after heartbeat errors, as TiKV does when it becomes Tombstone. A store whose record
+	// was removed does not register again until it restarts.
 	for {
 		err := p.heartbeat(ctx)
 		if ctx.Err() != nil {
@@ -50,7 +49,7 @@ func (p *process) live(ctx context.Context) {
 
 		p.note(err)
 
-		// Not before: PD ends the stream of a store that it does not know.
+		// Open the Region stream only now, because PD closes the stream of an unknown store.
 		if err == nil && !p.joined.Swap(true) {
 			p.wg.Go(func() { p.report(ctx) })
 		}
@@ -61,8 +60,8 @@ func (p *process) live(ctx context.Context) {
 	}
 }
 
-// start registers the store with PD before it does anything else, as TiKV does, and
-// waits for a PD that does not answer. A store that PD has taken joins the model.
+// start registers the store with PD first, as TiKV does, and retries while PD is unavailable. On success
+// it opens the ports and starts the store in the model.
 func (p *process) start(ctx context.Context) error {
 	f, s := p.fleet, p.store
 	engine := s.spec.Engine
@@ -112,14 +111,14 @@ func (p *process) start(ctx context.Context) error {
 	return nil
 }
 
-// say writes a line to the log on the store's host.
+// say appends to the store's log on its host, if it has one.
 func (p *process) say(line string) {
 	if p.link != nil {
 		_, _ = io.WriteString(p.link, line) // the process at the other end may have been killed
 	}
 }
 
-// note keeps the latest failure of the store, and logs a new one.
+// note records err as the store's last error, and logs it if it has changed.
 func (p *process) note(err error) {
 	text := ""
 	if err != nil {
@@ -135,8 +134,8 @@ func (p *process) note(err error) {
 	})
 }
 
-// storeMeta is how the store introduces itself to PD. TiKV reports the
-// directory of its binary, TiFlash's proxy the binary.
+// storeMeta returns the metadata for PutStore. As the deploy path, TiKV reports the directory of its
+// binary, and TiFlash's proxy the binary itself.
 func (f *Fleet) storeMeta(s *member) *metapb.Store {
 	spec := f.state(s).Spec
 	labels, binary := map[string]string{}, "bin"
@@ -156,8 +155,8 @@ func (f *Fleet) storeMeta(s *member) *metapb.Store {
 		GitHash:        "simulated",
 	}
 
-	// The first stores are those of a cluster that has run for a while. PD would call them Preparing
-	// for ten seconds, and can undo a scale-in that begins just as that ends (tikv/pd#8997).
+	// Register the initial stores as Serving. Otherwise they would be Preparing for ten seconds, and PD
+	// can revert a scale-in that starts just as that state ends (tikv/pd#8997).
 	if !f.opened.Load() {
 		meta.NodeState = metapb.NodeState_Serving
 	}
@@ -173,7 +172,7 @@ func (f *Fleet) storeMeta(s *member) *metapb.Store {
 	return meta
 }
 
-// stats is the store heartbeat's content.
+// stats updates the health metrics and returns the content of a store heartbeat.
 func (f *Fleet) stats(s *member, meta *metapb.Store) *pdpb.StoreStats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -186,7 +185,7 @@ func (f *Fleet) stats(s *member, meta *metapb.Store) *pdpb.StoreStats {
 		RegionCount: uint32(replicas), SendingSnapCount: uint32(s.sending), ReceivingSnapCount: uint32(s.receiving),
 		ApplyingSnapCount: uint32(s.applying), StartTime: uint32(meta.GetStartTimestamp()),
 		IsBusy: s.busy, SlowScore: s.score(),
-		// TiKV mixes each latency, in microseconds, with one value of half a second.
+		// TiKV averages each latency, in microseconds, with a constant 500 ms.
 		SlowTrend: &pdpb.SlowTrend{CauseValue: float64(s.health.latency.Microseconds()+500_000) / 2, ResultValue: s.health.requests},
 		Interval:  &pdpb.TimeInterval{StartTimestamp: now - uint64(f.sim.timing.StoreHeartbeat/time.Second), EndTimestamp: now},
 

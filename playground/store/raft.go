@@ -30,7 +30,7 @@ func isJoint(peers []peer) bool {
 // commit, so a configuration of learners alone is dead.
 func hasMajority(peers []peer, votes func(peer) bool) bool {
 	carries := func(inHalf func(metapb.PeerRole) bool) bool {
-		lead := 0 // of those that vote over the others
+		lead := 0 // voters that vote, minus those that do not
 
 		for _, p := range peers {
 			switch {
@@ -48,11 +48,10 @@ func hasMajority(peers []peer, votes func(peer) bool) bool {
 	return carries(inOldHalf) && carries(inNewHalf)
 }
 
-// changePeers applies PD's changes to a configuration. It returns the new one, nil if TiKV
-// refuses, and by how much conf_ver grows. One change is a simple change; several enter
-// a joint state; none leaves it. leader is the id of the leader's peer, or 0 for
-// one that an unsafe recovery forced: nothing is unsafe then. The rules and refusals
-// are those of TiKV's check_conf_change and exec_change_peer_v2
+// changePeers applies PD's changes to a configuration. It returns the new configuration, or nil if TiKV
+// would reject the changes, and the increase of conf_ver. One change is a simple change, several enter a
+// joint state, and none leaves it. leader is the leader's peer ID, or 0 for a forced leader, which skips
+// the safety check. The rules follow TiKV's check_conf_change and exec_change_peer_v2
 // (components/raftstore/src/store/fsm/apply.rs).
 func changePeers(peers []peer, changes []*pdpb.ChangePeer, leader uint64) ([]peer, uint64) {
 	if isJoint(peers) != (len(changes) == 0) {
@@ -78,10 +77,10 @@ func changePeers(peers []peer, changes []*pdpb.ChangePeer, leader uint64) ([]pee
 	return next, n
 }
 
-// safeAfter is TiKV's guard against conf changes that would stall the region. The leader must
-// keep its vote: PD has to move the leadership first. And a majority of the new configuration
-// must have the log. That is about log progress, not liveness, so a peer that died still counts.
-// A region of one peer may always change, or it could never grow.
+// safeAfter implements TiKV's check against conf changes that would stall a Region. The leader must keep
+// its vote, so PD has to transfer the leadership first. A majority of the new configuration must have the
+// log; this checks log progress, not liveness, so a dead peer still counts. A Region with one peer is
+// exempt from the majority rule, or it could never grow.
 func safeAfter(before, after []peer, leader uint64) bool {
 	at := peerByID(after, leader)
 	if at < 0 || after[at].role == metapb.PeerRole_Learner {
@@ -128,7 +127,7 @@ func changeOne(peers []peer, c *pdpb.ChangePeer, joint bool) []peer {
 	return peers
 }
 
-// leaveJoint settles a joint state, and returns how many peers have changed.
+// leaveJoint converts the joint roles to their final roles and returns the number of changed peers.
 func leaveJoint(peers []peer) (n uint64) {
 	for i, p := range peers {
 		switch p.role {

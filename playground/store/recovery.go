@@ -11,12 +11,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_serverpb"
 )
 
-// This file is the stores' part in PD's online unsafe recovery. PD sends each store
-// a plan with the answer to a heartbeat. The store carries it out and reports all
-// its replicas, from which PD makes the next plan, until no region is left without
-// a majority. A plan without orders only asks for the report.
+// This file implements the store side of PD's online unsafe recovery. PD sends a plan in a store heartbeat
+// response. The store executes it and reports all its replicas, and PD derives the next plan, until every
+// Region has a majority. An empty plan only requests the report.
 
-// heartbeat reports the store to PD, and carries out the plans that come back.
+// heartbeat sends a store heartbeat and executes any recovery plans in the responses.
 func (p *process) heartbeat(ctx context.Context) error {
 	var report *pdpb.StoreReport
 	for {
@@ -43,8 +42,8 @@ func (p *process) heartbeat(ctx context.Context) error {
 	}
 }
 
-// recoverPlan carries out a plan on one store. A plan that forces leaders has no other
-// orders, and forced leaders stay until a plan comes that forces none.
+// recoverPlan executes a plan on one store. A plan that forces leaders contains nothing else. Leaders stay
+// forced until a plan without ForceLeader arrives.
 func (m *sim) recoverPlan(s *member, plan *pdpb.RecoveryPlan) {
 	if force := plan.GetForceLeader(); force != nil {
 		for _, id := range force.GetEnterForceLeaders() {
@@ -69,8 +68,8 @@ func (m *sim) recoverPlan(s *member, plan *pdpb.RecoveryPlan) {
 	}
 }
 
-// forceLeader makes the replica on a store lead, without a vote. TiKV refuses where
-// there is a leader, or could be one.
+// forceLeader makes the replica on s the leader without an election. TiKV refuses if the Region has a
+// leader or could elect one.
 func (m *sim) forceLeader(s *member, id uint64) {
 	r := m.known(s, id)
 	if r == nil || r.leader != 0 || m.canCommit(r) {
@@ -88,8 +87,7 @@ func (m *sim) forceLeader(s *member, id uint64) {
 	r.forced = true
 }
 
-// succeed makes an old state of a region the one that is served, because none of the
-// newer replicas is left.
+// succeed makes a stale state of a Region the current one, because no newer replica has survived.
 func (m *sim) succeed(old *region) {
 	if newer := m.regions[old.id]; newer != nil {
 		m.retire(newer)
@@ -102,8 +100,7 @@ func (m *sim) succeed(old *region) {
 	m.addRegion(old)
 }
 
-// demoteFailed takes the votes of peers on failed stores away. Those that had none
-// are removed, and a leader without a vote gets one.
+// demoteFailed demotes failed voters, removes failed learners, and promotes the leader if it is a learner.
 func (m *sim) demoteFailed(s *member, order *pdpb.DemoteFailedVoters) {
 	r := m.regions[order.GetRegionId()]
 	if r == nil || !r.forced || m.leaderStore(r) != s {
@@ -136,7 +133,7 @@ func (m *sim) demoteFailed(s *member, order *pdpb.DemoteFailedVoters) {
 	}
 }
 
-// destroy removes the replica on a store without asking its group.
+// destroy removes the replica on s without a conf change.
 func (m *sim) destroy(s *member, id uint64) {
 	if _, outdated := s.outdated[id]; outdated {
 		m.discard(s, id)
@@ -178,8 +175,8 @@ func overlap(r *region, other *metapb.Region) bool {
 	return !before(r.end, other.GetStartKey()) && !before(other.GetEndKey(), r.start)
 }
 
-// storeReport lists the replicas on a store for PD. A log has no length here; what was
-// done to the region stands for it.
+// storeReport lists the replicas on a store for PD. The model has no log, so the sum of the epoch's parts
+// serves as the log index.
 func (m *sim) storeReport(s *member, step uint64) *pdpb.StoreReport {
 	report := &pdpb.StoreReport{Step: step}
 	add := func(r *region) {

@@ -13,7 +13,7 @@ func forced(ids ...uint64) *pdpb.RecoveryPlan {
 	return &pdpb.RecoveryPlan{ForceLeader: &pdpb.ForceLeader{EnterForceLeaders: ids}}
 }
 
-// demoted is the plan that takes the votes of all peers of r away but that on a store.
+// demoted returns a plan that demotes all peers of r except the one on the given store.
 func demoted(r *region, but uint64) *pdpb.RecoveryPlan {
 	order := &pdpb.DemoteFailedVoters{RegionId: r.id}
 	for _, p := range r.peers {
@@ -25,7 +25,7 @@ func demoted(r *region, but uint64) *pdpb.RecoveryPlan {
 	return &pdpb.RecoveryPlan{Demotes: []*pdpb.DemoteFailedVoters{order}}
 }
 
-// reports has what a store tells PD of its replicas, by region.
+// reports returns the replicas that a store reports to PD, by Region ID.
 func (w *world) reports(store uint64) map[uint64]*pdpb.PeerReport {
 	reports := map[uint64]*pdpb.PeerReport{}
 	for _, r := range w.storeReport(w.stores[store], 1).GetPeerReports() {
@@ -120,7 +120,7 @@ func TestRecoveryFillsAHole(t *testing.T) {
 		Peers: []*metapb.Peer{{Id: 8, StoreId: 3}},
 	}
 
-	for range 2 { // PD sends a plan again whose report it misses
+	for range 2 { // PD resends a plan if it receives no report
 		w.recoverPlan(w.stores[3], &pdpb.RecoveryPlan{Creates: []*metapb.Region{hole}})
 	}
 
@@ -128,7 +128,7 @@ func TestRecoveryFillsAHole(t *testing.T) {
 		t.Fatalf("%d Regions; the first: %+v", len(all), all[0])
 	}
 
-	// The lost replicas know nothing of that.
+	// The lost replicas are unaware of the new Region.
 	w.start(w.stores[1])
 	w.start(w.stores[2])
 	w.pass(w.timing.ElectionTimeout)

@@ -7,7 +7,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// peer is one replica of a region, as it truly is.
+// peer is the actual state of one replica.
 type peer struct {
 	id, store uint64
 	role      metapb.PeerRole
@@ -18,8 +18,8 @@ type peer struct {
 	stuck bool
 	// dead is a peer that is lost although its store runs (disk or data gone).
 	dead bool
-	// silentSince is when the peer was made or lost: its leader has received nothing
-	// from it before that is of interest.
+	// silentSince is when the peer was created or lost. Its down time is counted from then at the
+	// earliest.
 	silentSince time.Time
 }
 
@@ -27,8 +27,7 @@ func (p peer) meta() *metapb.Peer {
 	return &metapb.Peer{Id: p.id, StoreId: p.store, Role: p.role}
 }
 
-// region is one Raft group. Its fields are the truth; PD knows what the leader
-// has reported.
+// region is the actual state of one Raft group. PD has only the state that the leader last reported.
 type region struct {
 	id                     uint64
 	start, end             []byte
@@ -37,17 +36,17 @@ type region struct {
 	leader                 uint64 // id of the leading peer; 0 is none
 	leaderSince            time.Time
 	size                   int64 // MiB
-	// proposing blocks a second order while one is on its way through the log.
+	// proposing blocks further operator steps while one is being committed.
 	proposing bool
-	// forced says that an unsafe recovery made the leader, who needs no majority.
+	// forced means that unsafe recovery chose the leader, which needs no majority.
 	forced     bool
-	jointStuck bool // orders to leave the joint state are lost
+	jointStuck bool // requests to leave the joint state are dropped
 
 	ledAt  int  // index in the leading store's led, -1 without a leader
 	queued bool // waits in its leader's heartbeat queue
 }
 
-// averageKeySize is only there to give PD a plausible number of keys: bytes.
+// averageKeySize, in bytes, is used to report a plausible number of keys to PD.
 const averageKeySize = 1 << 10
 
 func (r *region) meta() *metapb.Region {
@@ -71,7 +70,7 @@ func (r *region) leaderPeer() *peer {
 	return nil
 }
 
-// heartbeat is what the region's leader tells PD.
+// heartbeat returns the Region heartbeat that the leader of r sends to PD.
 func (m *sim) heartbeat(r *region, clusterID uint64) *pdpb.RegionHeartbeatRequest {
 	now := m.now()
 	req := &pdpb.RegionHeartbeatRequest{
@@ -99,9 +98,8 @@ func (m *sim) heartbeat(r *region, clusterID uint64) *pdpb.RegionHeartbeatReques
 	return req
 }
 
-// silence is how long the leader has not heard from a peer: since the peer went
-// away, or since this leader took office if that is later, for a leader starts
-// with the benefit of the doubt.
+// silence returns how long the leader has received nothing from p. A new leader counts from its election,
+// except for dead peers.
 func (m *sim) silence(r *region, p peer) time.Duration {
 	if m.responds(r, p) {
 		return 0

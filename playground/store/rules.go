@@ -9,9 +9,9 @@ import (
 // ruleIndex orders TiFlash's rules after the default ones, as TiDB does.
 const ruleIndex = 120
 
-// writeTiFlashRules asks PD for TiFlash learners on some tables. It goes through
-// PD's HTTP API, group and then rule by rule, because that is what TiDB does for
-// ALTER TABLE ... SET TIFLASH REPLICA (ddl/placement and domain/infosync there).
+// writeTiFlashRules creates placement rules for TiFlash learners. It creates the group and then each rule
+// through PD's HTTP API, as TiDB does for ALTER TABLE ... SET TIFLASH REPLICA (ddl/placement and
+// domain/infosync).
 func (f *Fleet) writeTiFlashRules(ctx context.Context, ranges []keyRange) error {
 	if len(ranges) == 0 {
 		return nil

@@ -8,52 +8,50 @@ import (
 	"time"
 )
 
-// sim is the model: all stores, all regions, and what will happen when. It is
-// not safe for concurrent use; Fleet guards it with a mutex.
+// sim is the model: all stores, Regions and pending timers. It is not safe for concurrent use; Fleet
+// guards it with a mutex.
 type sim struct {
 	now    func() time.Time
 	wake   chan struct{} // signals that a timer became the next one
 	timing Timing
 	rng    *rand.Rand
 
-	timers []timer // in the order of time
+	timers []timer // sorted by due time
 
 	stores  map[uint64]*member
 	regions map[uint64]*region
-	// ghosts are store ids PD has no record of. The value says whether the
-	// process behind the id still runs, and its peers still vote.
+	// ghosts contains the store IDs that PD has no record of. The value is true if the store is still
+	// running and its peers vote.
 	ghosts map[uint64]bool
-	// tombstones has the store ids that PD called Tombstone, and when it last did.
+	// tombstones records when PD last reported each store ID as Tombstone.
 	tombstones map[uint64]time.Time
 	snapshots  []*snapshot // waiting for a free slot at both ends, in order
-	clients    float64     // the share of the time of all stores that clients take
+	clients    float64     // client load as a fraction of the capacity of all stores
 
-	// fail ends the process of a store that cannot go on, for a reason that TiKV would
-	// log. Nil leaves it running.
+	// fail terminates a store with the reason that TiKV would log. If it is nil, the store keeps running.
 	fail func(s *member, reason string)
-	// askSplit gets ids for new regions from PD, away from the model's lock,
-	// and then calls sim.finishSplit. Nil drops splits.
+	// askSplit allocates IDs for new Regions without holding the model's lock, and then calls
+	// sim.finishSplit. If it is nil, splits are dropped.
 	askSplit func(order splitOrder)
 }
 
-// member is a store as the model sees it: its share of the regions and whether
-// its process runs.
+// member is the state of one store in the model.
 type member struct {
 	id        uint64
 	spec      Spec
 	running   bool
-	replaced  bool // another store has its place, with an empty disk
+	replaced  bool // a new store with an empty disk has its address
 	startedAt time.Time
 	lostAt    time.Time // when the other stores last lost touch with it
-	term      uint64    // counts starts, so that timers of an earlier run are void
+	term      uint64    // counts starts, to invalidate the timers of earlier runs
 
 	peers   int   // replicas here
 	size    int64 // MiB in them
 	ballast int64 // MiB that FillStore put here
 	led     []*region
-	cursor  int // next of led to be reported unasked
-	// outdated are the replicas here that missed a change of their region, with the
-	// group as they know it; nil for one that has no data of its own.
+	cursor  int // index in led of the last periodic heartbeat
+	// outdated contains the stale replicas on this store, by Region ID. The value is the Region as the
+	// replica last saw it, or nil if the replica has no data.
 	outdated map[uint64]*region
 
 	queue  []*region     // to be reported now
@@ -64,15 +62,15 @@ type member struct {
 	health     health
 	measuredAt time.Time
 	diskHangs  bool
-	gaveUp     bool // its process has ended because of its disk
+	gaveUp     bool // the process exited because its disk hung
 
 	busy      bool
-	ignore    bool   // operators are not obeyed
+	ignore    bool   // operators are ignored
 	cutOff    bool   // reaches PD, but no other store
 	ledBefore int    // Regions that it led when it was cut off
-	failure   string // with which its process ends at every start; see FailStart
+	failure   string // makes every start fail with this message; see FailStart
 	lastError string
-	refused   int   // starts that failed since the last one that did not
+	refused   int   // consecutive failed starts
 	received  int64 // Raft messages; see metrics
 	written   int64 // to its Raft log; see metrics
 }
@@ -112,7 +110,7 @@ func (m *sim) dropRegion(r *region) {
 	delete(m.regions, r.id)
 }
 
-// account adds (sign 1) or takes away (-1) a region's share of its stores.
+// account adds (sign 1) or subtracts (sign -1) a Region in the peer counts and sizes of its stores.
 func (m *sim) account(r *region, sign int) {
 	for _, p := range r.peers {
 		if s := m.stores[p.store]; s != nil {
@@ -175,7 +173,7 @@ func (m *sim) report(r *region) {
 	signal(s.notify)
 }
 
-// signal wakes whoever waits on a channel, now or next.
+// signal sends a non-blocking notification on a buffered channel.
 func signal(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -203,11 +201,11 @@ func (m *sim) take(s *member, n int) []*region {
 	return out
 }
 
-// reportSlices is into how many parts the re-report interval is cut, so that a
-// store's regions are spread over it instead of coming in one burst.
+// reportSlices is the number of batches per Region heartbeat interval, which spreads the heartbeats of a
+// store over time.
 const reportSlices = 32
 
-// reportNext queues the next part of what a store leads, one of so many.
+// reportNext queues heartbeats for the next 1/parts of the Regions that s leads.
 func (m *sim) reportNext(s *member, parts int) {
 	for range (len(s.led) + parts - 1) / parts {
 		s.cursor = (s.cursor + 1) % len(s.led)
@@ -215,8 +213,7 @@ func (m *sim) reportNext(s *member, parts int) {
 	}
 }
 
-// keepReporting re-reports a slice of the store's regions, again and again
-// until the store stops.
+// keepReporting queues periodic Region heartbeats until the store stops.
 func (m *sim) keepReporting(s *member, term uint64) {
 	if !s.running || s.term != term {
 		return
@@ -230,7 +227,7 @@ func (m *sim) sorted() []*region {
 	return slices.SortedFunc(maps.Values(m.regions), func(a, b *region) int { return bytes.Compare(a.start, b.start) })
 }
 
-// alive reports whether the process behind a store id runs.
+// alive reports whether a store, which may be unknown to PD, is running.
 func (m *sim) alive(store uint64) bool {
 	if s := m.stores[store]; s != nil {
 		return s.running

@@ -13,9 +13,8 @@ func (m *sim) sendSnapshot(r *region, peerID uint64) {
 	m.pumpSnapshots()
 }
 
-// pumpSnapshots starts every waiting snapshot whose sender (the leader's store)
-// and receiver talk to each other and have a free slot. Those that have no purpose any
-// more, because the peer was removed, are dropped.
+// pumpSnapshots starts each waiting snapshot whose sender (the leader's store) and receiver are connected
+// and have a free slot. It drops snapshots that are no longer needed.
 func (m *sim) pumpSnapshots() {
 	waiting := m.snapshots[:0]
 	for _, s := range m.snapshots {
@@ -35,8 +34,8 @@ func (m *sim) pumpSnapshots() {
 	m.snapshots = waiting
 }
 
-// transfer starts one snapshot if both ends can take it. The bandwidth of a
-// store is shared by what is in flight there when the snapshot starts.
+// transfer starts one snapshot if both stores can take it, and reports whether it did. The duration
+// depends on the number of snapshots in flight at the start, which share the bandwidth.
 func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
 	from, to := m.leaderStore(r), m.stores[p.store]
 	if from == nil || to == nil || !from.works() || !to.works() || p.dead || !m.talk(from, p.store) {
@@ -63,15 +62,14 @@ func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
 		if sent && received && from.works() && to.works() && reaches(from, to) {
 			m.apply(s, to)
 		} else {
-			m.snapshots = append(m.snapshots, s) // interrupted: begin again
+			m.snapshots = append(m.snapshots, s) // interrupted; retry
 		}
 		m.pumpSnapshots()
 	})
 	return true
 }
 
-// apply ingests an arrived snapshot; then the peer is a full replica, and the
-// leader tells PD that it is no longer pending.
+// apply ingests a received snapshot. The leader then reports that the peer is no longer pending.
 func (m *sim) apply(s *snapshot, to *member) {
 	to.applying++
 	term := to.term

@@ -20,7 +20,7 @@ const (
 // Spec describes one store the way a topology file does.
 type Spec struct {
 	Host string `json:"host"`
-	// Advertised is the host under which PD knows the store, if that is not Host.
+	// Advertised is the host name or address registered with PD. Empty means Host.
 	Advertised string `json:"advertised,omitempty"`
 	// Port is the service port: 20160 for TiKV, 3930 (flash service) for TiFlash. With
 	// zero, the fleet chooses all ports.
@@ -29,19 +29,19 @@ type Spec struct {
 	StatusPort int `json:"status_port"`
 	// PeerPort is TiFlash's raft port (20170). TiKV uses Port.
 	PeerPort int `json:"-"`
-	// MorePorts are open as well, for those who look whether something answers.
+	// MorePorts are additional ports that only accept connections, for reachability probes.
 	MorePorts []int `json:"-"`
 
 	Engine   string            `json:"engine"` // empty is TiKV
 	Labels   map[string]string `json:"labels,omitempty"`
 	Capacity uint64            `json:"capacity"` // bytes; zero is that of Config
 
-	// DeployDir and DataDir are reported, never created here. DataDir may be
-	// several, with commas between, for TiFlash.
+	// DeployDir and DataDir are only reported; this package does not create them. For TiFlash, DataDir may
+	// be a comma-separated list.
 	DeployDir string `json:"deploy_dir,omitempty"`
 	DataDir   string `json:"data_dir,omitempty"`
 
-	// Hosted is set by the fleet for a store that runs for as long as a process on a host does.
+	// Hosted is set by the fleet if the store's lifetime is tied to a process on a simulated host.
 	Hosted bool `json:"-"`
 }
 
@@ -67,7 +67,7 @@ func (s Spec) peerAddress() string {
 	return s.address()
 }
 
-// Config is everything Start needs.
+// Config describes a Fleet.
 type Config struct {
 	PD  []string    // client URLs of all members
 	TLS *tls.Config // for PD and the status ports; nil for plain text
@@ -88,8 +88,8 @@ type Config struct {
 	Speed float64 // see TimingAt
 	Log   *slog.Logger
 
-	// Machines start the processes of the stores, which report to Processes. Without, the
-	// stores have no hosts.
+	// Machines starts the store processes, which connect to Processes. If both are nil, the stores have no
+	// hosts.
 	Machines  Machines
 	Processes net.Listener
 }
@@ -100,8 +100,8 @@ type Timing struct {
 	// RegionHeartbeat is the time in which a store reports each region it
 	// leads once, changed or not. TiKV: 60 s.
 	RegionHeartbeat time.Duration
-	// OperatorDelay is the time from PD's order to the committed change, and
-	// also the time a store needs to apply a snapshot that has arrived.
+	// OperatorDelay is the time to commit an operator step, and also the time to apply a received
+	// snapshot.
 	OperatorDelay time.Duration
 	// SnapshotBandwidth is the MiB/s one store can send, and receive; it is
 	// shared by the snapshots in flight there. TiKV limits itself to 100.
@@ -116,15 +116,13 @@ type Timing struct {
 	// RestartAfter is the time from the end of a process that was not stopped to its next
 	// start: RestartSec in the units that tiup writes, 15 s.
 	RestartAfter time.Duration
-	// Speed is how much faster than in a real store time passes for what a store
-	// measures of itself.
+	// Speed is the factor by which time is accelerated for the health metrics.
 	Speed float64
 }
 
-// TimingAt returns the timing at a speed. At 1 it is quicker than a real cluster where waiting
-// teaches nothing, and of its order of magnitude where speed is the subject: four stores take
-// about 30 regions of 96 MiB per second, so PD's limits are felt before the snapshots are.
-// PD's own timers (10 s to Tombstone, 20 s to Disconnected) stay as they are.
+// TimingAt returns the timing for a speed factor. At 1, most timeouts are shorter than TiKV's, but
+// throughput is of a realistic order: four stores receive about 30 Regions of 96 MiB per second, so PD's
+// limits are the bottleneck. PD's own timers (10 s to Tombstone, 20 s to Disconnected) are not affected.
 func TimingAt(speed float64) Timing {
 	scaled := func(d time.Duration) time.Duration { return max(time.Duration(float64(d)/speed), time.Millisecond) }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// splitOrder asks PD for the ids of the regions a split will create.
+// splitOrder is a split that is waiting for new Region IDs from PD.
 type splitOrder struct {
 	region *metapb.Region // as it was when the split was ordered
 	leader *metapb.Peer
@@ -30,7 +30,7 @@ func (m *sim) orderSplit(r *region, order *pdpb.SplitRegion) {
 	m.askSplit(splitOrder{region: r.meta(), leader: r.leaderPeer().meta(), keys: keys})
 }
 
-// insideKeys returns the keys that truly divide r, in order and once each.
+// insideKeys returns the keys strictly inside r, sorted and without duplicates.
 func insideKeys(r *region, keys [][]byte) [][]byte {
 	var inside [][]byte
 	for _, k := range keys {
@@ -67,7 +67,7 @@ func (m *sim) finishSplit(order splitOrder, ids []*pdpb.SplitID) {
 	m.report(r)
 }
 
-// cutLeft makes a new region of r's part left of key.
+// cutLeft splits the range before key off r into a new Region.
 func (m *sim) cutLeft(r *region, key []byte, size int64, id *pdpb.SplitID) {
 	left := &region{
 		id: id.GetNewRegionId(), start: r.start, end: key, version: r.version, confVer: r.confVer,

@@ -21,8 +21,7 @@ var startLog = map[string]struct{ welcome, ready, refused, failure string }{
 // loggedStores is the number of other stores that a store mentions in its log after a start.
 const loggedStores = 3
 
-// What TiKV 8.5 logs at each start when its disk is full, and when the newest file of its Raft log is
-// gone.
+// TiKV 8.5 logs these messages at each start if its disk is full or its newest Raft log file is missing.
 const (
 	fullDiskMessage   = `failed to start raft_server: Engine(Other("[components/raftstore/src/store/fsm/store.rs:1331]: \"failed to get snapshot after 5 times\""))`
 	damagedLogMessage = `failed to start raft_server: Engine(Other("[components/raftstore/src/store/fsm/store.rs:1331]: ` +
@@ -113,8 +112,8 @@ func readyLine(engine string) string {
 	return logLine("INFO", startLog[engine].ready, "TiKV is ready to serve")
 }
 
-// fatalLine is the last line of a process that fails. Of PD's refusals, TiKV has an error of its
-// own for a Tombstone store, and passes on PD's words for all others.
+// fatalLine returns the last log line of a failed process. TiKV has a dedicated error for a Tombstone
+// store, and wraps all other errors from PD.
 func fatalLine(engine string, err error) string {
 	log, message := startLog[engine], err.Error()
 

@@ -16,7 +16,7 @@ const reportBatch = 256
 // opens a new one when the leader changes or the stream breaks.
 func (p *process) report(ctx context.Context) {
 	for {
-		_ = p.stream(ctx) // the store's own heartbeats show what is wrong with PD
+		_ = p.stream(ctx) // the store heartbeat already records PD errors
 
 		if sleep(ctx, retryPause) != nil {
 			return
@@ -46,8 +46,8 @@ func (p *process) stream(ctx context.Context) error {
 		p.receive(stream)
 	})
 
-	// PD may know nothing, after a restart or a restore. It learns a third of the
-	// Regions now and the others one by one, within an interval of their heartbeats.
+	// PD may have no Regions after a restart or restore. Report a third of them now; the rest follow
+	// within one heartbeat interval.
 	p.fleet.withSim(func(m *sim) { m.reportNext(p.store, 3) })
 
 	for {
@@ -88,8 +88,8 @@ func (p *process) send(stream pdpb.PD_RegionHeartbeatClient, clusterID uint64) e
 	}
 }
 
-// receive hands PD's orders to the model until the stream ends. Keep-alives and refusals of
-// heartbeats are no orders for any region.
+// receive passes operator steps to the model until the stream ends. Keepalives and error responses match
+// no Region and are ignored.
 func (p *process) receive(stream pdpb.PD_RegionHeartbeatClient) {
 	for {
 		order, err := stream.Recv()
@@ -101,8 +101,8 @@ func (p *process) receive(stream pdpb.PD_RegionHeartbeatClient) {
 	}
 }
 
-// split gets ids for a split from PD and completes it. It runs beside the model, which must not
-// wait for PD. PD learns of the new regions from their heartbeats.
+// split allocates IDs for a split and completes it. It runs in its own goroutine, because the model must
+// not block on PD. PD learns of the new Regions from their heartbeats.
 func (f *Fleet) split(order splitOrder) {
 	ctx, cancel := context.WithTimeout(f.ctx, 10*time.Second)
 	defer cancel()

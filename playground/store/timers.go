@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// timer is one thing the model will do.
+// timer is a scheduled event of the model.
 type timer struct {
 	at  time.Time
 	run func()

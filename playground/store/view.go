@@ -9,7 +9,7 @@ import (
 	"github.com/pingcap/kvproto/pkg/metapb"
 )
 
-// StoreState is the truth about one simulated store.
+// StoreState is the actual state of one simulated store.
 type StoreState struct {
 	ID uint64 `json:"id"`
 	Spec
@@ -21,17 +21,16 @@ type StoreState struct {
 	Latency   time.Duration `json:"latency_ns"` // of a write, as the store reported it last
 	SlowScore uint64        `json:"slow_score"`
 	DiskHangs bool          `json:"disk_hangs,omitempty"`
-	Faults    []string      `json:"faults,omitempty"` // in words
+	Faults    []string      `json:"faults,omitempty"` // human-readable
 
 	// LastError is PD's latest refusal, such as "store is tombstone"; it is
 	// empty again after the next accepted heartbeat.
 	LastError string `json:"last_error,omitempty"`
-	// Refused counts the starts that failed since the last one that did not. The store
-	// is started again after Timing.RestartAfter.
+	// Refused counts consecutive failed starts. Each is retried after Timing.RestartAfter.
 	Refused int `json:"refused,omitempty"`
 }
 
-// RegionState is the truth about one region; PD's view may be older.
+// RegionState is the actual state of one Region. PD's view may be stale.
 type RegionState struct {
 	ID       uint64
 	StartKey string // upper-case hex, as PD prints it
@@ -40,23 +39,23 @@ type RegionState struct {
 
 	// LeaderStore is 0 when the region has no leader.
 	LeaderStore uint64
-	// TwoLeaders says that old replicas of the region have a leader too, beside LeaderStore:
-	// each of these groups takes writes that the others never see.
+	// TwoLeaders reports a split brain: stale replicas have elected their own leader, and each group
+	// accepts writes that the other never sees.
 	TwoLeaders bool
 
-	// Answers says whether clients can read and write.
+	// Answers reports whether clients can read and write.
 	Answers bool
-	// Majority says whether the group can commit: a majority of voters, in both
-	// halves of a joint configuration, run and hold the log.
+	// Majority reports whether the Region can commit: in both halves of a joint configuration, a majority
+	// of the voters are running and have the log.
 	Majority bool
 	Peers    []PeerState
 }
 
-// PeerState is the truth about one replica.
+// PeerState is the actual state of one replica.
 type PeerState struct {
 	Store uint64
 	Role  string // PD's role_name: Voter, Learner, IncomingVoter, DemotingVoter
-	// Votes: it answers its leader, has the log, and is no learner.
+	// Votes reports whether the peer is a voter that responds to its leader and has the log.
 	Votes bool
 }
 
@@ -158,7 +157,7 @@ func (s *member) works() bool { return s.running && !s.diskHangs }
 // baseSize is what an empty store uses, in MiB.
 const baseSize = 64
 
-// used is what a store reports as occupied, never more than it has.
+// used returns the used bytes that a store reports, capped at its capacity.
 func (m *sim) used(s *member) uint64 {
 	_, size := m.held(s)
 	return min(uint64(size+s.ballast+baseSize)<<20, s.spec.Capacity)
