@@ -46,15 +46,15 @@ func run() int {
 	root.CompletionOptions.HiddenDefaultCmd = true
 
 	// cobra calls this after it has validated the flags and arguments.
-	understood := false
-	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
+	parsed := false
+	root.PersistentPreRun = func(*cobra.Command, []string) { parsed = true }
 
 	cmd, err := root.ExecuteContextC(ctx)
 
 	switch {
 	case err == nil:
 		return exitDone
-	case !understood:
+	case !parsed:
 		fmt.Fprintf(os.Stderr, "ebb-playground: %v\nhint: %s --help\n", err, cmd.CommandPath())
 		return exitUsage
 	case ctx.Err() != nil:

@@ -75,8 +75,8 @@ func register(name string) (*os.File, error) {
 	return file, file.Truncate(0)
 }
 
-// running returns the running playgrounds. Those that are still starting have only Name and PID set.
-func running() []instance {
+// listRunning returns the running playgrounds. Those that are still starting have only Name and PID set.
+func listRunning() []instance {
 	entries, _ := os.ReadDir(registryDir()) // missing until the first playground starts
 	list := []instance{}
 
@@ -99,14 +99,14 @@ func running() []instance {
 	return list
 }
 
-// addNameFlag adds the flag that chosen reads.
+// addNameFlag adds the flag that selectInstance reads.
 func addNameFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().String("name", "", "`name` of the playground (default the only one)")
 }
 
-// chosen returns the playground named by --name, or else the only one.
-func chosen(cmd *cobra.Command) (instance, error) {
-	list := running()
+// selectInstance returns the playground named by --name, or else the only one.
+func selectInstance(cmd *cobra.Command) (instance, error) {
+	list := listRunning()
 
 	if name := cmd.Flag("name"); name.Changed {
 		list = slices.DeleteFunc(list, func(in instance) bool { return in.Name != name.Value.String() })
@@ -133,7 +133,7 @@ func newListCmd() *cobra.Command {
 		Use:   "list",
 		Short: "List the playgrounds that run",
 		Args:  cobra.NoArgs,
-		RunE:  func(*cobra.Command, []string) error { return output.print(running(), listText) },
+		RunE:  func(*cobra.Command, []string) error { return output.print(listRunning(), listText) },
 	}
 	output.addFlag(cmd)
 

@@ -38,7 +38,7 @@ func serve(ctx context.Context, p *local.Playground) {
 
 // call calls a method of Remote in the playground that cmd selects.
 func call(cmd *cobra.Command, method string, request, answer any) error {
-	in, err := chosen(cmd)
+	in, err := selectInstance(cmd)
 	if err != nil {
 		return err
 	}

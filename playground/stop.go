@@ -25,10 +25,10 @@ func newStopCmd() *cobra.Command {
 		Args:  cobra.MatchAll(cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.ValidateFlagGroups() }),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if all {
-				return stop(cmd.Context(), running()...)
+				return stop(cmd.Context(), listRunning()...)
 			}
 
-			in, err := chosen(cmd)
+			in, err := selectInstance(cmd)
 			if err != nil {
 				return err
 			}
@@ -49,7 +49,7 @@ func stop(ctx context.Context, list ...instance) error {
 	for _, in := range list {
 		signal, deadline := syscall.SIGTERM, time.Now().Add(stopTimeout)
 
-		for slices.ContainsFunc(running(), func(other instance) bool { return other.PID == in.PID }) {
+		for slices.ContainsFunc(listRunning(), func(other instance) bool { return other.PID == in.PID }) {
 			if err := syscall.Kill(in.PID, signal); err != nil && !errors.Is(err, syscall.ESRCH) {
 				return fmt.Errorf("stop playground %q: %w", in.Name, err)
 			}

@@ -70,8 +70,8 @@ Stop it:
 // logName is the file of a playground's own log, in its directory.
 const logName = "playground.log"
 
-// launch contains the options for starting a playground.
-type launch struct {
+// upOptions contains the options for starting a playground.
+type upOptions struct {
 	local.Config
 
 	name       string
@@ -81,32 +81,32 @@ type launch struct {
 }
 
 func newUpCmd() *cobra.Command {
-	l := &launch{output: "text"}
+	o := &upOptions{output: "text"}
 
 	cmd := &cobra.Command{
 		Use:     "ebb-playground",
 		Long:    upLong,
 		Example: upExample,
-		Args:    cobra.MatchAll(cobra.NoArgs, l.validate),
+		Args:    cobra.MatchAll(cobra.NoArgs, o.validate),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if l.background && !l.detached {
+			if o.background && !o.detached {
 				return startDetached(cmd.Context())
 			}
 
-			return l.run(cmd.Context())
+			return o.run(cmd.Context())
 		},
 	}
 
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	l.AddFlags(flags)
+	o.AddFlags(flags)
 
-	flags.StringVar(&l.name, "name", "playground", "`name` of the playground, to run several")
-	flags.StringVar(&l.Dir, "dir", "", "`directory` for data, logs and topology.yaml (default a temporary one)")
-	flags.BoolVar(&l.background, "background", false, "return when the playground is ready and leave it running")
-	flags.BoolVar(&l.detached, "detached", false, "")
+	flags.StringVar(&o.name, "name", "playground", "`name` of the playground, to run several")
+	flags.StringVar(&o.Dir, "dir", "", "`directory` for data, logs and topology.yaml (default a temporary one)")
+	flags.BoolVar(&o.background, "background", false, "return when the playground is ready and leave it running")
+	flags.BoolVar(&o.detached, "detached", false, "")
 	flags.Lookup("detached").Hidden = true
-	l.output.addFlag(cmd)
+	o.output.addFlag(cmd)
 
 	for _, shape := range []string{"stores", "tiflash", "zones", "replicas", "pd-count", "hosts"} {
 		cmd.MarkFlagsMutuallyExclusive("topology", shape)
@@ -118,48 +118,48 @@ func newUpCmd() *cobra.Command {
 var validName = regexp.MustCompile(`^\w[\w.-]{0,63}$`)
 
 // validate checks the flags.
-func (l *launch) validate(cmd *cobra.Command, _ []string) error {
+func (o *upOptions) validate(cmd *cobra.Command, _ []string) error {
 	switch {
-	case !validName.MatchString(l.name):
-		return fmt.Errorf("check --name %q: want letters, digits, '-', '_' and '.'", l.name)
-	case l.Regions < 1:
-		return fmt.Errorf("check --regions %d: want 1 or more", l.Regions)
-	case !(l.Speed > 0 && l.Speed <= 1000):
-		return fmt.Errorf("check --speed %g: want more than 0, up to 1000", l.Speed)
-	case l.StoreLimit < 0:
-		return fmt.Errorf("check --store-limit %g: want 0 or more", l.StoreLimit)
+	case !validName.MatchString(o.name):
+		return fmt.Errorf("check --name %q: want letters, digits, '-', '_' and '.'", o.name)
+	case o.Regions < 1:
+		return fmt.Errorf("check --regions %d: want 1 or more", o.Regions)
+	case !(o.Speed > 0 && o.Speed <= 1000):
+		return fmt.Errorf("check --speed %g: want more than 0, up to 1000", o.Speed)
+	case o.StoreLimit < 0:
+		return fmt.Errorf("check --store-limit %g: want 0 or more", o.StoreLimit)
 
 	}
 
-	return cmp.Or(cmd.ValidateFlagGroups(), l.Shape.Validate())
+	return cmp.Or(cmd.ValidateFlagGroups(), o.Shape.Validate())
 }
 
 // run runs a playground in this process until ctx ends.
-func (l *launch) run(ctx context.Context) (err error) {
-	entry, err := register(l.name)
+func (o *upOptions) run(ctx context.Context) (err error) {
+	entry, err := register(o.name)
 	if err != nil {
 		return err
 	}
 	defer entry.Close()
 	defer func() { err = errors.Join(err, os.Remove(entry.Name())) }()
 
-	if l.Dir == "" {
-		if l.Dir, err = os.MkdirTemp("", "ebb-playground-"); err != nil {
+	if o.Dir == "" {
+		if o.Dir, err = os.MkdirTemp("", "ebb-playground-"); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, os.RemoveAll(l.Dir)) }()
+		defer func() { err = errors.Join(err, os.RemoveAll(o.Dir)) }()
 	}
 
-	logFile, err := l.claimDir()
+	logFile, err := o.claimDir()
 	if err != nil {
 		return err
 	}
 	defer logFile.Close()
 
-	l.Log = slog.New(slog.NewTextHandler(logFile, nil))
-	fmt.Fprintf(os.Stderr, "starting playground %q\n", l.name)
+	o.Log = slog.New(slog.NewTextHandler(logFile, nil))
+	fmt.Fprintf(os.Stderr, "starting playground %q\n", o.name)
 
-	playground, err := local.Start(ctx, l.Config)
+	playground, err := local.Start(ctx, o.Config)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (l *launch) run(ctx context.Context) (err error) {
 
 	go serve(ctx, playground)
 
-	if err := l.announce(playground, entry, logFile); err != nil {
+	if err := o.announce(playground, entry, logFile); err != nil {
 		return err
 	}
 
@@ -177,22 +177,22 @@ func (l *launch) run(ctx context.Context) (err error) {
 }
 
 // claimDir creates the directory with the log in it. It refuses one that is not empty.
-func (l *launch) claimDir() (logFile *os.File, err error) {
-	if l.Dir, err = filepath.Abs(l.Dir); err != nil {
+func (o *upOptions) claimDir() (logFile *os.File, err error) {
+	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return nil, err
 	}
 
-	log := filepath.Join(l.Dir, logName)
+	log := filepath.Join(o.Dir, logName)
 	if _, err := os.Stat(log); err == nil {
 		return nil, fmt.Errorf("use directory %s: another playground has used it, and none can be resumed\n"+
-			"hint: name another directory, or remove this one", l.Dir)
+			"hint: name another directory, or remove this one", o.Dir)
 	}
 
-	if there, _ := os.ReadDir(l.Dir); len(there) > 0 {
-		return nil, fmt.Errorf("use directory %s: it is not empty\nhint: name another one, which need not exist", l.Dir)
+	if there, _ := os.ReadDir(o.Dir); len(there) > 0 {
+		return nil, fmt.Errorf("use directory %s: it is not empty\nhint: name another one, which need not exist", o.Dir)
 	}
 
-	if err := os.MkdirAll(l.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, err
 	}
 
@@ -200,9 +200,9 @@ func (l *launch) claimDir() (logFile *os.File, err error) {
 }
 
 // announce writes the registry entry and reports to the user that the playground is ready.
-func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
+func (o *upOptions) announce(p *local.Playground, entry, logFile *os.File) error {
 	ready := instance{
-		Name: l.name, PID: os.Getpid(), Dir: l.Dir, Topology: p.Topology(), Regions: l.Regions,
+		Name: o.name, PID: os.Getpid(), Dir: o.Dir, Topology: p.Topology(), Regions: o.Regions,
 		PD: p.PD.Endpoints(), PDVersion: p.PDVersion, Control: p.Network.Addr().String(), TLS: p.Certs,
 	}
 
@@ -223,9 +223,9 @@ func (l *launch) announce(p *local.Playground, entry, logFile *os.File) error {
 		// ebb caches the cluster ID of a topology path. Clear the entry of any earlier playground.
 		state.SetClusterOf(stateDir(), p.Topology(), 0),
 		json.NewEncoder(entry).Encode(ready),
-		l.output.print(ready, readyText),
+		o.output.print(ready, readyText),
 	)
-	if err != nil || !l.detached {
+	if err != nil || !o.detached {
 		return err
 	}
 

@@ -83,7 +83,7 @@ func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
 	flags := order.flags()
 
 	for i, f := range faults {
-		kinds := len(f.kinds())
+		kinds := len(f.argKinds())
 		sub := &cobra.Command{
 			Use:   f.use,
 			Short: f.short,
@@ -111,17 +111,17 @@ func NewCommand(send func(*cobra.Command, Order) error) *cobra.Command {
 type fault struct {
 	// use is the name followed by the argument kinds. An argument in brackets is optional, and one
 	// followed by dots may be repeated.
-	use   string
-	flags string // names, see Order.flags
-	short string
-	do    func(t *target) error
+	use    string
+	flags  string // names, see Order.flags
+	short  string
+	inject func(t *injection) error
 }
 
-// kinds returns the kinds of the arguments, such as STORE.
-func (f fault) kinds() []string { return strings.Fields(f.use)[1:] }
+// argKinds returns the kinds of the arguments, such as STORE.
+func (f fault) argKinds() []string { return strings.Fields(f.use)[1:] }
 
-// target contains the resolved arguments of a fault and the playground to inject it into.
-type target struct {
+// injection contains the resolved arguments of a fault and the playground to inject it into.
+type injection struct {
 	Order
 	*local.Playground
 	ctx context.Context //nolint:containedctx // of the one call of Do
@@ -139,24 +139,24 @@ type target struct {
 // Do injects the fault into p and returns a message for the user.
 func (o Order) Do(ctx context.Context, p *local.Playground) (note string, err error) {
 	f := faults[o.Fault]
-	kinds := f.kinds()
-	t := &target{Order: o, Playground: p, ctx: ctx}
+	kinds := f.argKinds()
+	t := &injection{Order: o, Playground: p, ctx: ctx}
 
 	for rest := o.Args; ; rest = rest[1:] { // repeat the fault for each additional store
 		for i := range min(len(kinds), len(rest)) {
-			if err := t.take(strings.Trim(kinds[i], "[]."), rest[i]); err != nil {
+			if err := t.resolveArg(strings.Trim(kinds[i], "[]."), rest[i]); err != nil {
 				return "", fmt.Errorf("read %q: %w", rest[i], err)
 			}
 		}
 
-		if err := f.do(t); err != nil || len(rest) <= len(kinds) {
+		if err := f.inject(t); err != nil || len(rest) <= len(kinds) {
 			return cmp.Or(t.note, "done\n"), err
 		}
 	}
 }
 
-// take resolves one argument and stores it in the field for its kind.
-func (t *target) take(kind, arg string) (err error) {
+// resolveArg resolves one argument and stores it in the field for its kind.
+func (t *injection) resolveArg(kind, arg string) (err error) {
 	switch kind {
 	case "STORE":
 		t.store, err = t.findStore(arg)
@@ -179,7 +179,7 @@ func (t *target) take(kind, arg string) (err error) {
 }
 
 // findStore resolves a store ID or address.
-func (t *target) findStore(text string) (uint64, error) {
+func (t *injection) findStore(text string) (uint64, error) {
 	for _, s := range slices.Backward(t.Fleet.Stores()) { // if two stores share an address, prefer the newer one
 		inTiup := s.Engine == store.TiFlash && text == fmt.Sprint(s.Host, ":", layout.TiFlashTCPPort)
 		if text == s.Address || text == fmt.Sprint(s.ID) || inTiup {
@@ -191,7 +191,7 @@ func (t *target) findStore(text string) (uint64, error) {
 }
 
 // noteStore adds a line to the output that reports whether the store started, and if not, why.
-func (t *target) noteStore(id uint64, err error) error {
+func (t *injection) noteStore(id uint64, err error) error {
 	if err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (t *target) noteStore(id uint64, err error) error {
 }
 
 // noteRegions sets the output to the IDs of the affected Regions.
-func (t *target) noteRegions(ids []uint64, err error) error {
+func (t *injection) noteRegions(ids []uint64, err error) error {
 	t.note = fmt.Sprintln("Regions", ids)
 	return err
 }

@@ -10,9 +10,9 @@ import (
 	"ebb/playground/store"
 )
 
-// onDisk translates a path on the simulated host to the path on this machine.
-func (h *Host) onDisk(dir string) string {
-	if rest, ok := strings.CutPrefix(dir, SharedDir(h.set.cfg.Dir)); ok && h.isolated() {
+// localPath translates a path on the simulated host to the path on this machine.
+func (h *Host) localPath(dir string) string {
+	if rest, ok := strings.CutPrefix(dir, SharedDir(h.set.cfg.Dir)); ok && h.isIsolated() {
 		return filepath.Join(h.root, "monitored", rest)
 	}
 	return dir
@@ -20,7 +20,7 @@ func (h *Host) onDisk(dir string) string {
 
 // writeFiles writes the files of a tiup deployment that ebb and tiup read.
 func (h *Host) writeFiles() error {
-	for _, dir := range []string{filepath.Join(h.root, "run"), h.home(), h.unitFiles(), h.onDisk(SharedDir(h.set.cfg.Dir)), SharedDir(h.set.cfg.Dir)} {
+	for _, dir := range []string{filepath.Join(h.root, "run"), h.home(), h.localUnitDir(), h.localPath(SharedDir(h.set.cfg.Dir)), SharedDir(h.set.cfg.Dir)} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
@@ -33,7 +33,7 @@ func (h *Host) writeFiles() error {
 	if err := h.writePD(); err != nil {
 		return err
 	}
-	if !h.isolated() {
+	if !h.isIsolated() {
 		return nil // without namespaces, the exporters of all hosts would share one path
 	}
 	for program, port := range map[string]int{"node_exporter": layout.NodeExporterPort, "blackbox_exporter": layout.BlackboxExporterPort} {
@@ -64,20 +64,20 @@ WantedBy=%s
 // writeService writes and enables a unit, and writes its run script to the deploy directory.
 func (h *Host) writeService(unit, component, deployDir, run string) error {
 	script, target := filepath.Join(deployDir, "scripts", "run_"+component+".sh"), "multi-user.target"
-	if !h.isolated() {
+	if !h.isIsolated() {
 		target = "default.target"
 	}
-	if err := writeFile(h.onDisk(script), fmt.Sprintf("#!%s\ncd %q || exit 1\n%s", shell, deployDir, run), 0o755); err != nil {
+	if err := writeFile(h.localPath(script), fmt.Sprintf("#!%s\ncd %q || exit 1\n%s", shell, deployDir, run), 0o755); err != nil {
 		return err
 	}
-	if err := writeFile(filepath.Join(h.unitFiles(), unit), fmt.Sprintf(serviceText, component, script, h.set.cfg.RestartAfter.Seconds(), target), 0o644); err != nil {
+	if err := writeFile(filepath.Join(h.localUnitDir(), unit), fmt.Sprintf(serviceText, component, script, h.set.cfg.RestartAfter.Seconds(), target), 0o644); err != nil {
 		return err
 	}
-	wants := filepath.Join(h.unitFiles(), target+".wants")
+	wants := filepath.Join(h.localUnitDir(), target+".wants")
 	if err := os.MkdirAll(wants, 0o755); err != nil {
 		return err
 	}
-	return os.Symlink(filepath.Join(h.units(), unit), filepath.Join(wants, unit))
+	return os.Symlink(filepath.Join(h.unitDirOnHost(), unit), filepath.Join(wants, unit))
 }
 
 // pdText is a stub for pd-server. It sends its arguments and the cluster token from conf/pd.toml to the
@@ -107,4 +107,4 @@ func (h *Host) writePD() error {
 	return h.writeService("pd-2379.service", "pd", dir, "exec bin/pd-server \\\n    "+strings.Join(h.PD, " \\\n    ")+"\n")
 }
 
-func unitOf(spec store.Spec) string { return layout.Instance(spec) + ".service" }
+func unitName(spec store.Spec) string { return layout.Instance(spec) + ".service" }

@@ -25,11 +25,11 @@ type Host struct {
 	server *server
 	pid    atomic.Int64 // of the init process; 0 while the host is down
 
-	mu    sync.Mutex // held during boot and shutdown
-	first *exec.Cmd
-	life  io.WriteCloser // closing it shuts the host down
-	// silent occupies the ports while the host is down, so that connections time out.
-	silent []io.Closer
+	mu        sync.Mutex // held during boot and shutdown
+	initCmd   *exec.Cmd
+	initStdin io.WriteCloser // closing it shuts the host down
+	// blackholes occupies the ports while the host is down, so that connections time out.
+	blackholes []io.Closer
 }
 
 // install writes the files of a host and boots it.
@@ -50,11 +50,11 @@ func (h *Host) Up() error {
 	if h.Running() {
 		return nil
 	}
-	h.speakAgain()
+	h.releasePorts()
 	if err := h.boot(); err != nil {
 		return fmt.Errorf("start host %s: %w", h.IP, err)
 	}
-	enabled, err := filepath.Glob(filepath.Join(h.unitFiles(), "*.wants", "*"))
+	enabled, err := filepath.Glob(filepath.Join(h.localUnitDir(), "*.wants", "*"))
 	if err != nil {
 		return err
 	}
@@ -70,9 +70,9 @@ func (h *Host) Up() error {
 // boot starts the init process of the host and waits until it is ready.
 func (h *Host) boot() error {
 	args := []string{"-c", boot, "boot", h.root, h.Name}
-	if h.isolated() {
+	if h.isIsolated() {
 		dir := h.set.cfg.Dir
-		args = append(args, dir, dir, h.unitFiles(), unitDir, h.onDisk(SharedDir(dir)), SharedDir(dir))
+		args = append(args, dir, dir, h.localUnitDir(), unitDir, h.localPath(SharedDir(dir)), SharedDir(dir))
 	}
 	first := exec.Command("/bin/sh", args...)
 	first.SysProcAttr = inNamespaces(h.set.cfg.Namespaces)
@@ -80,17 +80,17 @@ func (h *Host) boot() error {
 	if err != nil {
 		return err
 	}
-	said, err := first.StdoutPipe()
+	output, err := first.StdoutPipe()
 	if err != nil {
 		return err
 	}
 	if err := first.Start(); err != nil {
 		return err
 	}
-	if _, err := bufio.NewReader(said).ReadString('\n'); err != nil {
+	if _, err := bufio.NewReader(output).ReadString('\n'); err != nil {
 		return errors.Join(errors.New("its first process has not come up"), first.Wait())
 	}
-	h.first, h.life = first, life
+	h.initCmd, h.initStdin = first, life
 	h.pid.Store(int64(first.Process.Pid))
 	return nil
 }
@@ -103,62 +103,62 @@ func (h *Host) Down() error {
 	if !h.Running() {
 		return nil
 	}
-	return errors.Join(h.end(), h.fallSilent())
+	return errors.Join(h.kill(), h.blockPorts())
 }
 
-// end stops the SSH server and kills all processes.
-func (h *Host) end() error {
+// kill stops the SSH server and kills all processes.
+func (h *Host) kill() error {
 	h.server.close()
 	h.pid.Store(0)
-	h.life.Close()
-	return h.first.Wait()
+	h.initStdin.Close()
+	return h.initCmd.Wait()
 }
 
-// leave shuts the host down and releases its ports when the playground closes.
-func (h *Host) leave() error {
+// shutdown shuts the host down and releases its ports when the playground closes.
+func (h *Host) shutdown() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.speakAgain()
+	h.releasePorts()
 	if !h.Running() {
 		return nil
 	}
-	return h.end()
+	return h.kill()
 }
 
 // Running reports whether the host is up.
 func (h *Host) Running() bool { return h.pid.Load() != 0 }
 
-func (h *Host) isolated() bool { return h.set.cfg.Namespaces != 0 }
+func (h *Host) isIsolated() bool { return h.set.cfg.Namespaces != 0 }
 
 func (h *Host) home() string { return filepath.Join(h.root, "home", layout.User) }
 
-// units returns the directory of the unit files as seen on the host.
-func (h *Host) units() string {
-	if h.isolated() {
+// unitDirOnHost returns the directory of the unit files as seen on the host.
+func (h *Host) unitDirOnHost() string {
+	if h.isIsolated() {
 		return unitDir
 	}
 	return filepath.Join(h.home(), ".config", "systemd", "user")
 }
 
-// unitFiles returns the directory of the unit files on this machine.
-func (h *Host) unitFiles() string {
-	if h.isolated() {
+// localUnitDir returns the directory of the unit files on this machine.
+func (h *Host) localUnitDir() string {
+	if h.isIsolated() {
 		return filepath.Join(h.root, unitDir)
 	}
-	return h.units()
+	return h.unitDirOnHost()
 }
 
 // command returns a command that runs on the host in the user's home directory. The host must be up.
 func (h *Host) command(argv ...string) *exec.Cmd {
 	argv = append([]string{"/bin/sh", "-c", `cd && exec "$@"`, "sh"}, argv...)
-	if h.isolated() {
+	if h.isIsolated() {
 		argv = append([]string{"nsenter", "--all", "--preserve-credentials", "--target", strconv.FormatInt(h.pid.Load(), 10), "--"}, argv...)
 	}
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = []string{
 		"PATH=" + filepath.Join(h.set.cfg.Dir, "sbin") + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"HOME=" + h.home(), "USER=" + layout.User, "LOGNAME=" + layout.User, "SHELL=" + shell, "TMPDIR=" + filepath.Join(h.root, "run"),
-		"EBB_HOST=" + h.root, "EBB_UNITS=" + h.units(),
+		"EBB_HOST=" + h.root, "EBB_UNITS=" + h.unitDirOnHost(),
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return cmd
@@ -170,11 +170,11 @@ func (h *Host) systemctl(verb string, args ...string) error {
 		return fmt.Errorf("%s %v on host %s: the host is down", verb, args, h.IP)
 	}
 	argv := []string{"sudo", "systemctl", verb}
-	if !h.isolated() {
+	if !h.isIsolated() {
 		argv = []string{"systemctl", "--user", verb}
 	}
-	if said, err := h.command(append(argv, args...)...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %v on host %s: %w: %s", verb, args, h.IP, err, said)
+	if output, err := h.command(append(argv, args...)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s %v on host %s: %w: %s", verb, args, h.IP, err, output)
 	}
 	return nil
 }

@@ -63,9 +63,9 @@ type Set struct {
 	Processes   net.Listener
 	PDProcesses net.Listener
 
-	cfg   Config
-	login ssh.PublicKey // the only authorized key
-	hosts []*Host
+	cfg           Config
+	authorizedKey ssh.PublicKey // the only authorized key
+	hosts         []*Host
 }
 
 //go:embed programs/boot
@@ -121,7 +121,7 @@ func Start(cfg Config) (s *Set, err error) {
 		s.hosts = append(s.hosts, &Host{Machine: m, set: s, root: filepath.Join(cfg.Dir, "hosts", m.IP)})
 	}
 
-	if err := s.each((*Host).install); err != nil {
+	if err := s.forEachHost((*Host).install); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 
@@ -141,8 +141,8 @@ func (s *Set) writePrograms() error {
 	return nil
 }
 
-// each calls do for all hosts concurrently and returns the first error.
-func (s *Set) each(do func(*Host) error) error {
+// forEachHost calls do for all hosts concurrently and returns the first error.
+func (s *Set) forEachHost(do func(*Host) error) error {
 	var group errgroup.Group
 	for _, h := range s.hosts {
 		group.Go(func() error { return do(h) })
@@ -160,7 +160,7 @@ func (s *Set) Close() error {
 	defer s.Processes.Close()
 	defer s.PDProcesses.Close()
 
-	return s.each((*Host).leave)
+	return s.forEachHost((*Host).shutdown)
 }
 
 // Find returns the host with the given IP address or name. It returns an error if s is nil.
@@ -187,7 +187,7 @@ func (s *Set) KnownHosts() string { return filepath.Join(s.cfg.Dir, "ssh", "know
 
 // StartStore starts the unit of a store without waiting for RestartSec. It implements store.Machines.
 func (s *Set) StartStore(spec store.Spec) error {
-	return s.onHost(spec, func(h *Host) error { return h.systemctl("restart", unitOf(spec)) })
+	return s.onHost(spec, func(h *Host) error { return h.systemctl("restart", unitName(spec)) })
 }
 
 // KillStore kills the processes of a store and stops its unit, so that systemd does not restart it. It
@@ -198,7 +198,7 @@ func (s *Set) KillStore(spec store.Spec) error {
 			return nil
 		}
 
-		return cmp.Or(h.systemctl("kill", "--signal=KILL", unitOf(spec)), h.systemctl("stop", unitOf(spec)))
+		return cmp.Or(h.systemctl("kill", "--signal=KILL", unitName(spec)), h.systemctl("stop", unitName(spec)))
 	})
 }
 
@@ -206,7 +206,7 @@ func (s *Set) KillStore(spec store.Spec) error {
 func (s *Set) EmptyDisk(spec store.Spec) error {
 	return s.onHost(spec, func(h *Host) (err error) {
 		for dir := range strings.SplitSeq(spec.DataDir, ",") {
-			err = errors.Join(err, os.RemoveAll(h.onDisk(dir)))
+			err = errors.Join(err, os.RemoveAll(h.localPath(dir)))
 		}
 
 		return err
@@ -217,7 +217,7 @@ func (s *Set) EmptyDisk(spec store.Spec) error {
 func (s *Set) SetDisk(spec store.Spec, fault store.DiskFault, has bool) error {
 	dir, _, _ := strings.Cut(spec.DataDir, ",")
 
-	return s.onHost(spec, func(h *Host) error { return h.note(unitOf(spec)+"."+string(fault), dir+"\n", has) })
+	return s.onHost(spec, func(h *Host) error { return h.setFaultFile(unitName(spec)+"."+string(fault), dir+"\n", has) })
 }
 
 var advertised = regexp.MustCompile(`--advertise-addr "[^"]*"`)
@@ -225,7 +225,7 @@ var advertised = regexp.MustCompile(`--advertise-addr "[^"]*"`)
 // Advertise updates --advertise-addr in the run script of a TiKV.
 func (s *Set) Advertise(spec store.Spec) error {
 	return s.onHost(spec, func(h *Host) error {
-		file := h.onDisk(filepath.Join(spec.DeployDir, "scripts", "run_tikv.sh"))
+		file := h.localPath(filepath.Join(spec.DeployDir, "scripts", "run_tikv.sh"))
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return fmt.Errorf("change the script of a store: %w", err)

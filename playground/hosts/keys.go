@@ -15,8 +15,8 @@ import (
 // writeLoginKey generates the client key in a directory that resembles ~/.ssh. As with tiup, the host keys
 // are not added to any known_hosts file.
 func (s *Set) writeLoginKey() error {
-	private := keyFrom(rand.Text())
-	s.login = signerOf(private).PublicKey()
+	private := deriveKey(rand.Text())
+	s.authorizedKey = newSigner(private).PublicKey()
 
 	block, err := ssh.MarshalPrivateKey(private, "ebb-playground")
 	if err != nil {
@@ -30,14 +30,14 @@ func (s *Set) writeLoginKey() error {
 	)
 }
 
-// keyFrom derives a key deterministically from text.
-func keyFrom(text string) ed25519.PrivateKey {
+// deriveKey derives a key deterministically from text.
+func deriveKey(text string) ed25519.PrivateKey {
 	seed := sha256.Sum256([]byte(text))
 
 	return ed25519.NewKeyFromSeed(seed[:])
 }
 
-func signerOf(key ed25519.PrivateKey) ssh.Signer {
+func newSigner(key ed25519.PrivateKey) ssh.Signer {
 	signer, _ := ssh.NewSignerFromKey(key) // cannot fail for an Ed25519 key
 
 	return signer

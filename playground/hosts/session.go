@@ -25,28 +25,28 @@ type session struct {
 	channel ssh.Channel
 	command sync.WaitGroup
 	started bool
-	// answering is held until a request has been replied to, so that the exit status of a command cannot
+	// replyMu is held until a request has been replied to, so that the exit status of a command cannot
 	// overtake the reply to its start.
-	answering sync.Mutex
+	replyMu sync.Mutex
 
 	term string       // TERM
 	size *pty.Winsize // nil unless the client requested a terminal
 	tty  *os.File     // the master side of the terminal; nil until the command starts
 }
 
-func (s *server) session(raw net.Conn, offered ssh.NewChannel) {
+func (s *server) serveSession(raw net.Conn, offered ssh.NewChannel) {
 	channel, requests, err := offered.Accept()
 	if err != nil {
 		return
 	}
 	se := &session{server: s, raw: raw, channel: channel}
 	for request := range requests {
-		se.answering.Lock()
-		ok := se.take(request)
+		se.replyMu.Lock()
+		ok := se.handleRequest(request)
 		if request.WantReply {
 			_ = request.Reply(ok, nil)
 		}
-		se.answering.Unlock()
+		se.replyMu.Unlock()
 	}
 	if se.tty != nil {
 		se.tty.Close() // sends SIGHUP to the shell
@@ -55,8 +55,8 @@ func (s *server) session(raw net.Conn, offered ssh.NewChannel) {
 	_ = channel.Close()
 }
 
-// take handles one session request and reports whether it succeeded.
-func (se *session) take(request *ssh.Request) bool {
+// handleRequest handles one session request and reports whether it succeeded.
+func (se *session) handleRequest(request *ssh.Request) bool {
 	switch request.Type {
 	case "exec":
 		var wanted struct{ Command string }
@@ -85,9 +85,9 @@ func (se *session) start(argv ...string) bool {
 		return false
 	}
 	cmd := se.server.host.command(argv...)
-	run := se.piped
+	run := se.startWithPipes
 	if se.size != nil {
-		run = se.onTerminal
+		run = se.startWithTerminal
 	}
 	if run(cmd) != nil {
 		return false
@@ -96,7 +96,7 @@ func (se *session) start(argv ...string) bool {
 	return true
 }
 
-func (se *session) onTerminal(cmd *exec.Cmd) (err error) {
+func (se *session) startWithTerminal(cmd *exec.Cmd) (err error) {
 	cmd.Env = append(cmd.Env, "TERM="+se.term)
 	if se.tty, err = pty.StartWithSize(cmd, se.size); err != nil {
 		return err
@@ -109,8 +109,8 @@ func (se *session) onTerminal(cmd *exec.Cmd) (err error) {
 	return nil
 }
 
-func (se *session) piped(cmd *exec.Cmd) error {
-	cmd.Stdout, cmd.Stderr = results{se}, se.channel.Stderr()
+func (se *session) startWithPipes(cmd *exec.Cmd) error {
+	cmd.Stdout, cmd.Stderr = stdoutWriter{se}, se.channel.Stderr()
 	input, err := cmd.StdinPipe()
 	if err != nil {
 		return err
@@ -127,14 +127,14 @@ func (se *session) piped(cmd *exec.Cmd) error {
 	return nil
 }
 
-// results writes the standard output of a session. ebb's root shell runs several commands in one session
+// stdoutWriter writes the standard output of a session. ebb's root shell runs several commands in one session
 // and prints a marker after each, so an injected disconnect is triggered by that marker.
-type results struct{ *session }
+type stdoutWriter struct{ *session }
 
 var commandEnd = regexp.MustCompile(`-end \d+\n`)
 
-func (r results) Write(p []byte) (int, error) {
-	if commandEnd.Match(p) && r.server.cutsNext.Swap(false) {
+func (r stdoutWriter) Write(p []byte) (int, error) {
+	if commandEnd.Match(p) && r.server.dropAfterCommand.Swap(false) {
 		r.raw.Close()
 	}
 	return r.channel.Write(p)
@@ -143,10 +143,10 @@ func (r results) Write(p []byte) (int, error) {
 // finish waits for the command and sends its exit status or signal to the client.
 func (se *session) finish(cmd *exec.Cmd) {
 	_ = cmd.Wait() // the result is in cmd.ProcessState
-	se.answering.Lock()
-	defer se.answering.Unlock()
+	se.replyMu.Lock()
+	defer se.replyMu.Unlock()
 	defer func() { _ = se.channel.Close() }()
-	if se.server.cutsNext.Swap(false) {
+	if se.server.dropAfterCommand.Swap(false) {
 		se.raw.Close()
 		return
 	}

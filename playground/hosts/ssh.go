@@ -20,16 +20,16 @@ import (
 // not required.
 type server struct {
 	host *Host
-	// installations counts the changes of the host key.
-	installations atomic.Int64
-	// cutsNext drops the connection after the next command finishes.
-	cutsNext atomic.Bool
+	// keyChanges counts the changes of the host key.
+	keyChanges atomic.Int64
+	// dropAfterCommand drops the connection after the next command finishes.
+	dropAfterCommand atomic.Bool
 
 	mu       sync.Mutex
 	listener net.Listener // nil when it is closed
 	conns    map[net.Conn]bool
 	hangs    bool
-	silence  sync.RWMutex // held for writing while the server hangs
+	hangMu   sync.RWMutex // held for writing while the server hangs
 }
 
 // open starts accepting connections.
@@ -55,7 +55,7 @@ func (s *server) open() error {
 
 // close releases the port and closes all connections.
 func (s *server) close() {
-	s.hang(false)
+	s.setHanging(false)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,9 +70,9 @@ func (s *server) close() {
 	}
 }
 
-// enter registers a connection and reports whether it is allowed. It is not if the server is closed, or if
+// admitConn registers a connection and reports whether it is allowed. It is not if the server is closed, or if
 // it bypasses the host's jump host.
-func (s *server) enter(conn net.Conn) bool {
+func (s *server) admitConn(conn net.Conn) bool {
 	from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +86,7 @@ func (s *server) enter(conn net.Conn) bool {
 // serve handles an SSH connection until it closes.
 func (s *server) serve(raw net.Conn) {
 	defer raw.Close()
-	if !s.enter(raw) {
+	if !s.admitConn(raw) {
 		return
 	}
 	defer func() {
@@ -94,7 +94,7 @@ func (s *server) serve(raw net.Conn) {
 		delete(s.conns, raw)
 		s.mu.Unlock()
 	}()
-	_, channels, requests, err := ssh.NewServerConn(&gated{Conn: raw, silence: &s.silence}, s.config())
+	_, channels, requests, err := ssh.NewServerConn(&hangingConn{Conn: raw, hangMu: &s.hangMu}, s.config())
 	if err != nil {
 		return
 	}
@@ -107,7 +107,7 @@ func (s *server) serve(raw net.Conn) {
 			select {
 			case open <- struct{}{}:
 				go func() {
-					s.session(raw, offered)
+					s.serveSession(raw, offered)
 					<-open
 				}()
 			default:
@@ -127,7 +127,7 @@ const maxSessions = 10
 func (s *server) config() *ssh.ServerConfig {
 	config := &ssh.ServerConfig{
 		PublicKeyCallback: func(meta ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
-			if meta.User() != layout.User || !bytes.Equal(key.Marshal(), s.host.set.login.Marshal()) {
+			if meta.User() != layout.User || !bytes.Equal(key.Marshal(), s.host.set.authorizedKey.Marshal()) {
 				return nil, errors.New("not authorized")
 			}
 			return nil, nil
@@ -136,8 +136,8 @@ func (s *server) config() *ssh.ServerConfig {
 
 	// Derive the key from the address. Otherwise a user who logged in to an earlier playground would get a
 	// host key mismatch.
-	seed := "ebb-playground " + s.host.IP + strings.Repeat(" again", int(s.installations.Load()))
-	config.AddHostKey(signerOf(keyFrom(seed)))
+	seed := "ebb-playground " + s.host.IP + strings.Repeat(" again", int(s.keyChanges.Load()))
+	config.AddHostKey(newSigner(deriveKey(seed)))
 
 	return config
 }
@@ -175,35 +175,35 @@ func (s *server) forward(offered ssh.NewChannel) {
 	_, _ = io.Copy(channel, conn)
 }
 
-// gated is a connection that blocks while the server hangs.
-type gated struct {
+// hangingConn is a connection that blocks while the server hangs.
+type hangingConn struct {
 	net.Conn
-	silence *sync.RWMutex
+	hangMu *sync.RWMutex
 }
 
-func (g *gated) Read(p []byte) (int, error) {
+func (g *hangingConn) Read(p []byte) (int, error) {
 	n, err := g.Conn.Read(p)
-	g.silence.RLock()
-	defer g.silence.RUnlock()
+	g.hangMu.RLock()
+	defer g.hangMu.RUnlock()
 	return n, err
 }
 
-func (g *gated) Write(p []byte) (int, error) {
-	g.silence.RLock()
-	defer g.silence.RUnlock()
+func (g *hangingConn) Write(p []byte) (int, error) {
+	g.hangMu.RLock()
+	defer g.hangMu.RUnlock()
 	return g.Conn.Write(p)
 }
 
-// hang blocks or resumes all traffic of the server.
-func (s *server) hang(still bool) {
+// setHanging blocks or resumes all traffic of the server.
+func (s *server) setHanging(still bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case still == s.hangs:
 	case still:
-		s.silence.Lock()
+		s.hangMu.Lock()
 	default:
-		s.silence.Unlock()
+		s.hangMu.Unlock()
 	}
 	s.hangs = still
 }

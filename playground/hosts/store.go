@@ -136,7 +136,7 @@ func (h *Host) writeStore(spec store.Spec) error {
 	run := fmt.Sprintf("exec bin/tikv-server --addr %q --advertise-addr %[1]q --status-addr %q --pd %q --data-dir %q\n",
 		joinPort(spec.Host, spec.Port), joinPort(spec.Host, spec.StatusPort), h.set.pdAddresses(), spec.DataDir)
 
-	return h.writeService(unitOf(spec), spec.Engine, spec.DeployDir, run)
+	return h.writeService(unitName(spec), spec.Engine, spec.DeployDir, run)
 }
 
 // writeTiFlash is writeStore for TiFlash. Its proxy keeps the files of a TiKV in flash/ of the
@@ -165,20 +165,20 @@ func (h *Host) writeTiFlash(spec store.Spec) error {
 	}
 
 	config := fmt.Sprintf(tiflashConfig, joinPort(spec.Host, spec.Port), pd, strings.Join(dirs, `", "`))
-	if err := writeFile(h.onDisk(filepath.Join(spec.DeployDir, "conf", "tiflash.toml")), config, 0o644); err != nil {
+	if err := writeFile(h.localPath(filepath.Join(spec.DeployDir, "conf", "tiflash.toml")), config, 0o644); err != nil {
 		return err
 	}
 
-	return h.writeService(unitOf(spec), spec.Engine, spec.DeployDir, "exec bin/tiflash/tiflash server --config-file conf/tiflash.toml\n")
+	return h.writeService(unitName(spec), spec.Engine, spec.DeployDir, "exec bin/tiflash/tiflash server --config-file conf/tiflash.toml\n")
 }
 
 // writeStoreProgram writes storeProgram to path in the deploy directory. The settings are shell
 // assignments that depend on the engine.
 func (h *Host) writeStoreProgram(spec store.Spec, path, settings string) error {
 	report := strings.Replace(h.set.Processes.Addr().String(), ":", "/", 1)
-	header := fmt.Sprintf("#!%s\nreport=%q listen=%q unit=%q\n%s\n", shell, report, joinPort(spec.Host, spec.Port), unitOf(spec), settings)
+	header := fmt.Sprintf("#!%s\nreport=%q listen=%q unit=%q\n%s\n", shell, report, joinPort(spec.Host, spec.Port), unitName(spec), settings)
 
-	return writeFile(h.onDisk(filepath.Join(spec.DeployDir, path)), header+storeProgram, 0o755)
+	return writeFile(h.localPath(filepath.Join(spec.DeployDir, path)), header+storeProgram, 0o755)
 }
 
 // writeDataFile writes 1 MiB that cannot be compressed to path in the data directory dir.
@@ -186,7 +186,7 @@ func (h *Host) writeDataFile(dir, path string) error {
 	data := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
 
-	return writeFile(h.onDisk(filepath.Join(dir, path)), string(data), 0o644)
+	return writeFile(h.localPath(filepath.Join(dir, path)), string(data), 0o644)
 }
 
 // pdAddresses returns the PD members as tiup passes them to a store: HOST:PORT, separated by commas.

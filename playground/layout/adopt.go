@@ -32,8 +32,8 @@ func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 		return nil, err
 	}
 
-	m := mover{host: host, shared: shared, former: map[string]string{}}
-	if err := m.move(&document, false); err != nil {
+	m := rewriter{host: host, shared: shared, originalHosts: map[string]string{}}
+	if err := m.rewriteNode(&document, false); err != nil {
 		return nil, err
 	}
 
@@ -46,33 +46,33 @@ func Adopt(file string, host func(int) string, shared string) ([]byte, error) {
 	return moved.Bytes(), err
 }
 
-// mover rewrites the values of a topology.
-type mover struct {
-	host   func(int) string
-	shared string
-	former map[string]string // original addresses, by YAML key and new address
+// rewriter rewrites the values of a topology.
+type rewriter struct {
+	host          func(int) string
+	shared        string
+	originalHosts map[string]string // original addresses, by YAML key and new address
 }
 
-// move rewrites all values below node. Inside a config section, "host" is a label and is left unchanged.
-func (m mover) move(node *yaml.Node, inConfig bool) error {
+// rewriteNode rewrites all values below node. Inside a config section, "host" is a label and is left unchanged.
+func (m rewriter) rewriteNode(node *yaml.Node, inConfig bool) error {
 	for i, child := range node.Content {
 		var err error
 
 		switch key := keyOf(node, i); {
 		case key == "global" && child.Kind == yaml.MappingNode:
-			set(child, "user", User)
-			set(child, "ssh_port", strconv.Itoa(SSHPort))
-			err = m.move(child, false)
+			setKey(child, "user", User)
+			setKey(child, "ssh_port", strconv.Itoa(SSHPort))
+			err = m.rewriteNode(child, false)
 		case key == "systemd_mode":
 			err = errors.New("systemd_mode is not supported")
 		case key == "ssh_port":
 			child.Value = strconv.Itoa(SSHPort)
 		case !inConfig && (key == "host" || key == "manage_host"):
-			err = m.moveHost(child, key)
+			err = m.rewriteHost(child, key)
 		case strings.HasPrefix(child.Value, "/"):
-			child.Value = m.moveDirs(child.Value)
+			child.Value = m.rewriteDirs(child.Value)
 		default:
-			err = m.move(child, inConfig || strings.Contains(key, "config"))
+			err = m.rewriteNode(child, inConfig || strings.Contains(key, "config"))
 		}
 
 		if err != nil {
@@ -83,8 +83,8 @@ func (m mover) move(node *yaml.Node, inConfig bool) error {
 	return nil
 }
 
-// moveHost maps an address by its last octet. It returns an error if two hosts map to the same address.
-func (m mover) moveHost(node *yaml.Node, key string) error {
+// rewriteHost maps an address by its last octet. It returns an error if two hosts map to the same address.
+func (m rewriter) rewriteHost(node *yaml.Node, key string) error {
 	old := node.Value
 
 	ip, err := netip.ParseAddr(old)
@@ -94,16 +94,16 @@ func (m mover) moveHost(node *yaml.Node, key string) error {
 
 	node.Value = m.host(int(ip.As4()[3]))
 
-	if other := cmp.Or(m.former[key+node.Value], old); other != old {
+	if other := cmp.Or(m.originalHosts[key+node.Value], old); other != old {
 		return fmt.Errorf("hosts %s and %s: they must differ in the last number of their address", other, old)
 	}
 
-	m.former[key+node.Value] = old
+	m.originalHosts[key+node.Value] = old
 
 	return nil
 }
 
-func (m mover) moveDirs(list string) string {
+func (m rewriter) rewriteDirs(list string) string {
 	dirs := strings.Split(list, ",")
 	for i, dir := range dirs {
 		dirs[i] = filepath.Join(m.shared, strings.TrimSpace(dir))
@@ -121,8 +121,8 @@ func keyOf(node *yaml.Node, i int) string {
 	return node.Content[i-1].Value
 }
 
-// set sets a key of a mapping, adding the key if necessary.
-func set(mapping *yaml.Node, key, value string) {
+// setKey sets a key of a mapping, adding the key if necessary.
+func setKey(mapping *yaml.Node, key, value string) {
 	for i, child := range mapping.Content {
 		if keyOf(mapping, i) == key {
 			child.Value = value

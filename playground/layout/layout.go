@@ -43,8 +43,8 @@ type Layout struct {
 	MonitoredDir string // of the exporters, at one path on all hosts
 }
 
-// file contains the parts of a topology that the playground runs. Other components are ignored.
-type file struct {
+// topologyFile contains the parts of a topology that the playground runs. Other components are ignored.
+type topologyFile struct {
 	Global struct {
 		TLS       bool   `yaml:"enable_tls"`
 		DeployDir string `yaml:"deploy_dir"`
@@ -73,7 +73,7 @@ type server struct {
 
 // Read parses a topology. It returns an error if the playground cannot run it.
 func Read(text []byte) (*Layout, error) {
-	var f file
+	var f topologyFile
 	if err := yaml.Unmarshal(text, &f); err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func Read(text []byte) (*Layout, error) {
 	}
 
 	for _, key := range []string{"replication.max-replicas", "replication.location-labels", "replication.isolation-level"} {
-		if value := setting(f.ServerConfigs.PD, key); value != nil {
+		if value := lookupSetting(f.ServerConfigs.PD, key); value != nil {
 			l.PDSettings[key] = value
 		}
 	}
@@ -114,15 +114,15 @@ func Read(text []byte) (*Layout, error) {
 }
 
 // spec converts a server entry to a store, applying tiup's defaults.
-func (f *file) spec(s server, tiflash bool) (store.Spec, error) {
+func (f *topologyFile) spec(s server, tiflash bool) (store.Spec, error) {
 	spec := store.Spec{Host: s.Host, Engine: store.TiKV, Port: cmp.Or(s.Port, TiKVPort), StatusPort: cmp.Or(s.StatusPort, 20180)}
-	labels := setting(s.Config, "server.labels")
+	labels := lookupSetting(s.Config, "server.labels")
 
 	if tiflash {
 		spec.Engine = store.TiFlash
 		spec.Port, spec.PeerPort, spec.StatusPort = 3930, 20170, 20292
 		spec.MorePorts = []int{TiFlashTCPPort, 8123, 8234}
-		labels = setting(s.LearnerConfig, "server.labels")
+		labels = lookupSetting(s.LearnerConfig, "server.labels")
 	}
 
 	spec.Labels = map[string]string{}
@@ -163,7 +163,7 @@ func (s server) storageDirs() string {
 	var dirs []string
 
 	for _, key := range []string{"storage.latest.dir", "storage.main.dir"} {
-		list, _ := setting(s.Config, key).([]any)
+		list, _ := lookupSetting(s.Config, key).([]any)
 
 		for _, item := range list {
 			if dir := fmt.Sprint(item); !slices.Contains(dirs, dir) {
@@ -182,12 +182,12 @@ func (s server) storageDirs() string {
 // config is a config section. tiup accepts both dotted keys and nested maps in it.
 type config = map[string]any
 
-// setting returns the value of a dotted key, or nil if it is not set.
-func setting(c config, name string) any {
+// lookupSetting returns the value of a dotted key, or nil if it is not set.
+func lookupSetting(c config, name string) any {
 	section, key, _ := strings.Cut(name, ".")
 
 	if inner, ok := c[section].(config); ok && c[name] == nil {
-		return setting(inner, key)
+		return lookupSetting(inner, key)
 	}
 
 	return c[name]

@@ -122,7 +122,7 @@ func (p *Playground) start(ctx context.Context) (err error) {
 		namespaces = hosts.Namespaces()
 	}
 
-	if err := p.layOut(namespaces != 0); err != nil {
+	if err := p.writeTopology(namespaces != 0); err != nil {
 		return fmt.Errorf("lay out playground: %w", err)
 	}
 
@@ -158,9 +158,9 @@ func (p *Playground) start(ctx context.Context) (err error) {
 	return p.PD.Post(ctx, "/stores/limit", map[string]any{"type": "add-peer", "rate": p.cfg.StoreLimit})
 }
 
-// layOut writes the topology file, parses it, and generates certificates if it enables TLS. isolated means
+// writeTopology writes the topology file, parses it, and generates certificates if it enables TLS. isolated means
 // that each host has its own mount namespace.
-func (p *Playground) layOut(isolated bool) (err error) {
+func (p *Playground) writeTopology(isolated bool) (err error) {
 	var text []byte
 
 	switch {

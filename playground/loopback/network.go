@@ -33,7 +33,7 @@ func Hold(ports ...int) (*Network, error) {
 	for number := 1; number < 255; number++ {
 		network := &Network{number: number}
 
-		if err = network.hold(ports); err == nil {
+		if err = network.reserve(ports); err == nil {
 			return network, nil
 		}
 	}
@@ -41,9 +41,9 @@ func Hold(ports ...int) (*Network, error) {
 	return nil, fmt.Errorf("find a free loopback network: %w", err)
 }
 
-// hold reserves the network before it probes the ports. A probe briefly occupies a port, which would
+// reserve reserves the network before it probes the ports. A probe briefly occupies a port, which would
 // disturb another process that owns the network.
-func (n *Network) hold(ports []int) (err error) {
+func (n *Network) reserve(ports []int) (err error) {
 	if n.Listener, err = n.listen(controlHost, controlPort); err != nil {
 		return err
 	}

@@ -29,10 +29,10 @@ func (c *Cluster) leaderAt(ctx context.Context, urls []string) (string, error) {
 
 // Version returns the version that PD reports, such as "v8.1.0".
 func (c *Cluster) Version(ctx context.Context) (string, error) {
-	var answer struct{ Version string }
-	err := c.call(ctx, c.Endpoints(), "/version", nil, &answer)
+	var resp struct{ Version string }
+	err := c.call(ctx, c.Endpoints(), "/version", nil, &resp)
 
-	return answer.Version, err
+	return resp.Version, err
 }
 
 // Post sends change as JSON to a path below /pd/api/v1. PD may receive the request more than once.

@@ -26,8 +26,8 @@ const (
 type member interface {
 	// kill simulates a crash, and releases the ports and the data directory.
 	kill() error
-	// alive reports whether the member is still running.
-	alive() bool
+	// isAlive reports whether the member is still running.
+	isAlive() bool
 }
 
 // Cluster is a running PD cluster. Its methods may be called concurrently.
@@ -39,9 +39,9 @@ type Cluster struct {
 	mu      sync.Mutex
 	running map[string]member
 
-	ending sync.RWMutex // read-locked while a member shuts down with its unit
-	// following tracks the connections from unit processes; see FollowUnits.
-	following sync.WaitGroup
+	shutdownMu sync.RWMutex // read-locked while a member shuts down with its unit
+	// unitConns tracks the connections from unit processes; see FollowUnits.
+	unitConns sync.WaitGroup
 }
 
 // Start starts a new cluster, or one whose data is in cfg.Dir, and returns when
@@ -139,7 +139,7 @@ func (c *Cluster) member(name string) member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if m := c.running[name]; m != nil && m.alive() {
+	if m := c.running[name]; m != nil && m.isAlive() {
 		return m
 	}
 
@@ -185,11 +185,11 @@ func (c *Cluster) Close() error {
 		group.Go(m.kill)
 	}
 
-	return within(closeTimeout, group.Wait)
+	return runWithTimeout(closeTimeout, group.Wait)
 }
 
-// within calls end and returns its result, or an error if it takes longer than limit.
-func within(limit time.Duration, end func() error) error {
+// runWithTimeout calls end and returns its result, or an error if it takes longer than limit.
+func runWithTimeout(limit time.Duration, end func() error) error {
 	done := make(chan error, 1)
 	go func() { done <- end() }()
 

@@ -60,8 +60,8 @@ type endpoint struct {
 	// configFile is read by the embedded member and by a pd-server alike, so
 	// that both run under the same settings.
 	configFile string
-	// first overrides the bootstrap settings, such as initial-cluster, for this member.
-	first map[string]any
+	// bootstrap overrides the bootstrap settings, such as initial-cluster, for this member.
+	bootstrap map[string]any
 }
 
 func (c *Config) endpoints() []endpoint {

@@ -23,7 +23,7 @@ func breakConnections(e endpoint) error {
 	for _, file := range files {
 		fd, _ := strconv.Atoi(file.Name()) // all are numbers
 
-		if local := localEnd(fd); strings.HasSuffix(e.clientURL, "//"+local) || strings.HasSuffix(e.peerURL, "//"+local) {
+		if local := localAddress(fd); strings.HasSuffix(e.clientURL, "//"+local) || strings.HasSuffix(e.peerURL, "//"+local) {
 			_ = unix.Shutdown(fd, unix.SHUT_RDWR) // it may have been closed meanwhile
 		}
 	}
@@ -31,8 +31,8 @@ func breakConnections(e endpoint) error {
 	return err
 }
 
-// localEnd returns the local address of an IPv4 connection, and "" for all other files.
-func localEnd(fd int) string {
+// localAddress returns the local address of an IPv4 connection, and "" for all other files.
+func localAddress(fd int) string {
 	socket, _ := unix.Getsockname(fd)
 	local, ok := socket.(*unix.SockaddrInet4)
 

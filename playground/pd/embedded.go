@@ -16,8 +16,8 @@ import (
 
 // embedded is a PD member that runs inside this process.
 type embedded struct {
-	at     endpoint
-	server *server.Server
+	endpoint endpoint
+	server   *server.Server
 
 	cancel context.CancelFunc
 }
@@ -56,7 +56,7 @@ func startEmbedded(ctx context.Context, e endpoint) (*embedded, error) {
 		}
 		return nil, err
 	}
-	return &embedded{at: e, server: srv, cancel: cancel}, nil
+	return &embedded{endpoint: e, server: srv, cancel: cancel}, nil
 }
 
 // processLogMu keeps two members that start at once from racing for PD's
@@ -94,15 +94,15 @@ func (m *embedded) kill() error {
 	for _, listener := range etcd.Clients {
 		failures = append(failures, listener.Close())
 	}
-	failures = append(failures, breakConnections(m.at))
+	failures = append(failures, breakConnections(m.endpoint))
 	// Stop would first transfer etcd's leadership.
 	etcd.Server.HardStop()
 	m.cancel()
 	m.server.Close()
 	if err := errors.Join(failures...); err != nil {
-		return fmt.Errorf("kill PD member %q: %w", m.at.name, err)
+		return fmt.Errorf("kill PD member %q: %w", m.endpoint.name, err)
 	}
 	return nil
 }
 
-func (m *embedded) alive() bool { return !m.server.IsClosed() }
+func (m *embedded) isAlive() bool { return !m.server.IsClosed() }

@@ -60,7 +60,7 @@ func (p *process) kill() error {
 	return nil
 }
 
-func (p *process) alive() bool {
+func (p *process) isAlive() bool {
 	select {
 	case <-p.exited:
 		return false

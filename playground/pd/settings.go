@@ -61,7 +61,7 @@ func (c *Cluster) settings(e endpoint) map[string]any {
 	}
 
 	maps.Copy(settings, c.flags(e))
-	maps.Copy(settings, e.first)
+	maps.Copy(settings, e.bootstrap)
 	maps.Copy(settings, c.cfg.Settings)
 	maps.DeleteFunc(settings, func(_ string, value any) bool { return value == "" })
 

@@ -33,28 +33,28 @@ func (c *Cluster) FollowUnits(reports net.Listener) {
 		if err != nil {
 			return
 		}
-		c.following.Go(func() { c.followUnit(conn, units) })
+		c.unitConns.Go(func() { c.serveUnit(conn, units) })
 	}
 }
 
 // AwaitUnits waits until the members that belong to units have stopped and released their ports. The hosts
 // must be closed first.
 func (c *Cluster) AwaitUnits() error {
-	return within(2*closeTimeout, func() error {
-		c.following.Wait()
+	return runWithTimeout(2*closeTimeout, func() error {
+		c.unitConns.Wait()
 		return nil
 	})
 }
 
-// followUnit serves one unit process, after the previous process of the same member has exited.
-func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
+// serveUnit serves one unit process, after the previous process of the same member has exited.
+func (c *Cluster) serveUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	defer conn.Close()
 	reader := bufio.NewReader(conn)
 	line, err := reader.ReadString('\n')
 	if err != nil {
 		return
 	}
-	e, err := c.asked(strings.Split(strings.TrimSpace(line), "\t"))
+	e, err := c.endpointFromArgs(strings.Split(strings.TrimSpace(line), "\t"))
 	if err != nil {
 		fmt.Fprintln(conn, err)
 		return
@@ -68,8 +68,8 @@ func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	}()
 	if ctx.Err() == nil && c.member(e.name) == nil { // when the playground starts, the member is already running
 		// A new member refuses to start next to an old one, so wait for shutdowns in progress.
-		c.ending.Lock()
-		c.ending.Unlock() //nolint:staticcheck // nothing to do but to wait
+		c.shutdownMu.Lock()
+		c.shutdownMu.Unlock() //nolint:staticcheck // nothing to do but to wait
 
 		if err := c.start(ctx, e); err != nil {
 			fmt.Fprintln(conn, err)
@@ -78,13 +78,13 @@ func (c *Cluster) followUnit(conn net.Conn, units map[string]*sync.Mutex) {
 	}
 	fmt.Fprintln(conn, "runs")
 	<-ctx.Done()
-	c.ending.RLock()
-	defer c.ending.RUnlock()
+	c.shutdownMu.RLock()
+	defer c.shutdownMu.RUnlock()
 	_ = c.StopMember(e.name) // it may have been stopped by other means
 }
 
-// asked returns the member's endpoint with the pd-server arguments applied.
-func (c *Cluster) asked(args []string) (endpoint, error) {
+// endpointFromArgs returns the member's endpoint with the pd-server arguments applied.
+func (c *Cluster) endpointFromArgs(args []string) (endpoint, error) {
 	flags := make(map[string]string)
 	for _, arg := range args {
 		name, value, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
@@ -92,6 +92,6 @@ func (c *Cluster) asked(args []string) (endpoint, error) {
 	}
 	e, err := c.find(flags["name"])
 	e.clientURL, e.dataDir = flags["client-urls"], flags["data-dir"]
-	e.first = map[string]any{"initial-cluster": flags["initial-cluster"], "join": flags["join"], "initial-cluster-token": flags["initial-cluster-token"]}
+	e.bootstrap = map[string]any{"initial-cluster": flags["initial-cluster"], "join": flags["join"], "initial-cluster-token": flags["initial-cluster-token"]}
 	return e, err
 }

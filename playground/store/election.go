@@ -2,30 +2,30 @@ package store
 
 // start marks a store as running. Its peers can vote immediately. Regions that regain their majority elect
 // a leader after the election timeout.
-func (m *sim) start(s *member) {
+func (m *sim) start(s *simStore) {
 	s.running = true
-	s.term++
+	s.generation++
 	s.startedAt = m.now()
 	s.measuredAt, s.health = s.startedAt, health{}
-	term := s.term
+	term := s.generation
 	m.after(m.timing.RegionHeartbeat/reportSlices, func() { m.keepReporting(s, term) })
-	m.found(s)
+	m.handleReconnect(s)
 }
 
 // stop marks a store as stopped and drops its queued heartbeats.
-func (m *sim) stop(s *member) {
+func (m *sim) stop(s *simStore) {
 	s.running = false
 	for _, r := range s.queue {
 		r.queued = r.queued && m.leaderStore(r) != s
 	}
 	s.queue = nil
 	s.sending, s.receiving, s.applying = 0, 0, 0
-	m.lost(s)
+	m.handleDisconnect(s)
 }
 
-// lost is called when the other stores stop receiving messages from s. After the election timeout, each of
+// handleDisconnect is called when the other stores stop receiving messages from s. After the election timeout, each of
 // its Regions elects a new leader or, without a majority, stops sending heartbeats.
-func (m *sim) lost(s *member) {
+func (m *sim) handleDisconnect(s *simStore) {
 	at := m.now()
 	s.lostAt = at
 	m.after(m.timing.ElectionTimeout, func() { m.electOn(s.id) })
@@ -36,11 +36,11 @@ func (m *sim) lost(s *member) {
 	})
 }
 
-// found is called when the other stores receive messages from a store again.
-func (m *sim) found(s *member) {
+// handleReconnect is called when the other stores receive messages from a store again.
+func (m *sim) handleReconnect(s *simStore) {
 	m.after(m.timing.ElectionTimeout, func() { m.electOn(s.id) })
 	// Leaders report to PD that the peers on this store respond again.
-	m.after(m.timing.OperatorDelay, func() { m.reportPeersOn(s.id); m.pumpSnapshots() })
+	m.after(m.timing.OperatorDelay, func() { m.reportPeersOn(s.id); m.startSnapshots() })
 }
 
 // electOn runs elections in all Regions and stale replicas that have a peer on store.
@@ -50,8 +50,8 @@ func (m *sim) electOn(store uint64) {
 			m.elect(r)
 		}
 	}
-	m.eachOld(store, m.tell)
-	m.eachOld(store, func(_ *member, old *region) { m.elect(old) })
+	m.forEachStale(store, m.destroyIfRemoved)
+	m.forEachStale(store, func(_ *simStore, old *region) { m.elect(old) })
 }
 
 // reportPeersOn queues heartbeats for all Regions with a peer on store, after that peer went down or
@@ -59,7 +59,7 @@ func (m *sim) electOn(store uint64) {
 func (m *sim) reportPeersOn(store uint64) {
 	for _, r := range m.regions {
 		if peerOnStore(r.peers, store) >= 0 {
-			m.report(r)
+			m.queueHeartbeat(r)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (m *sim) reportPeersOn(store uint64) {
 // (TiKV's check-quorum); the Region then sends no heartbeats, and PD keeps its last view. Otherwise an
 // eligible voter is elected, preferring Voter to IncomingVoter.
 func (m *sim) elect(r *region) {
-	if lead := r.leaderPeer(); lead != nil && m.backed(r, *lead) {
+	if lead := r.leaderPeer(); lead != nil && m.hasQuorum(r, *lead) {
 		m.catchUp(r)
 		return
 	}
@@ -79,19 +79,19 @@ func (m *sim) elect(r *region) {
 		}
 	}
 	if best < 0 {
-		m.lead(r, 0)
+		m.setLeader(r, 0)
 		return
 	}
 	r.term++
-	m.lead(r, r.peers[best].id)
+	m.setLeader(r, r.peers[best].id)
 	m.catchUp(r)
-	m.after(m.timing.DownPeerAfter, func() { m.report(r) })
-	m.pumpSnapshots()
+	m.after(m.timing.DownPeerAfter, func() { m.queueHeartbeat(r) })
+	m.startSnapshots()
 }
 
-// disturb schedules an election after a fault has changed the voters of r. If the heartbeat with that
+// scheduleElection schedules an election after a fault has changed the voters of r. If the heartbeat with that
 // change is still queued, as on a busy machine, it waits one more election timeout.
-func (m *sim) disturb(r *region) {
+func (m *sim) scheduleElection(r *region) {
 	m.after(m.timing.ElectionTimeout, func() {
 		if r.queued {
 			m.after(m.timing.ElectionTimeout, func() { m.elect(r) })
@@ -99,33 +99,33 @@ func (m *sim) disturb(r *region) {
 		}
 		m.elect(r)
 	})
-	m.after(m.timing.DownPeerAfter, func() { m.report(r) })
+	m.after(m.timing.DownPeerAfter, func() { m.queueHeartbeat(r) })
 }
 
-// votes reports whether a peer has the log and can write to it.
-func (m *sim) votes(p peer) bool {
+// canVote reports whether a peer has the log and can write to it.
+func (m *sim) canVote(p peer) bool {
 	s := m.stores[p.store]
 	return !p.dead && !p.pending && (s == nil || !s.diskHangs)
 }
 
-// backed reports whether a majority of the voters can reach p and would follow it.
-func (m *sim) backed(r *region, p peer) bool {
+// hasQuorum reports whether a majority of the voters can reach p and would follow it.
+func (m *sim) hasQuorum(r *region, p peer) bool {
 	s := m.stores[p.store]
-	if s == nil || !s.running || p.dead || p.pending || m.known(s, r.id) != r {
+	if s == nil || !s.running || p.dead || p.pending || m.replicaState(s, r.id) != r {
 		return false
 	}
 	if r.forced {
 		return p.id == r.leader
 	}
 	return hasMajority(r.peers, func(voter peer) bool {
-		return m.votes(voter) && m.talk(s, voter.store) && m.follows(voter.store, r)
+		return m.canVote(voter) && m.canExchange(s, voter.store) && m.wouldFollow(voter.store, r)
 	})
 }
 
 // canCommit reports whether r can commit, possibly after electing another leader.
 func (m *sim) canCommit(r *region) bool {
 	for _, p := range r.peers {
-		if m.backed(r, p) {
+		if m.hasQuorum(r, p) {
 			return true
 		}
 	}
@@ -135,13 +135,13 @@ func (m *sim) canCommit(r *region) bool {
 // canLead reports whether p can be elected. It must be a voter in the incoming configuration, and on a
 // simulated store, because only those have a heartbeat stream to PD.
 func (m *sim) canLead(r *region, p peer) bool {
-	return m.votes(p) && inNewHalf(p.role) && m.backed(r, p)
+	return m.canVote(p) && inNewHalf(p.role) && m.hasQuorum(r, p)
 }
 
-// responds reports whether p responds to its leader or, if there is none, whether p is alive.
-func (m *sim) responds(r *region, p peer) bool {
+// isResponsive reports whether p responds to its leader or, if there is none, whether p is alive.
+func (m *sim) isResponsive(r *region, p peer) bool {
 	if s := m.leaderStore(r); s != nil && s.running {
-		return !p.dead && m.talk(s, p.store)
+		return !p.dead && m.canExchange(s, p.store)
 	}
-	return !p.dead && m.alive(p.store)
+	return !p.dead && m.isAlive(p.store)
 }

@@ -6,22 +6,22 @@ import (
 )
 
 func TestElection(t *testing.T) {
-	w := newWorld(t, 3)
+	w := newTestModel(t, 3)
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[1])
-	w.pass(w.timing.ElectionTimeout - time.Millisecond)
+	w.advanceClock(w.timing.ElectionTimeout - time.Millisecond)
 	w.wantLeader(r, 1) // no store has noticed yet
-	w.pass(time.Millisecond)
+	w.advanceClock(time.Millisecond)
 
 	if lead := r.leaderPeer(); lead == nil || lead.store == 1 || r.term != 7 {
 		t.Fatalf("after the election timeout: leader %+v, term %d", lead, r.term)
 	}
 
 	w.stop(w.stores[r.leaderPeer().store])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(r, 0)
 	w.start(w.stores[1])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if r.leader == 0 {
 		t.Fatal("two of three are back and there is no leader")
@@ -41,46 +41,46 @@ func TestElection(t *testing.T) {
 
 // A leader that loses its majority must step down and stop sending heartbeats.
 func TestCheckQuorum(t *testing.T) {
-	w := newWorld(t, 3)
+	w := newTestModel(t, 3)
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[2])
 	w.stop(w.stores[3])
-	w.take(w.stores[1], 10)
-	w.pass(w.timing.ElectionTimeout)
+	w.takeHeartbeats(w.stores[1], 10)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(r, 0)
-	w.pass(time.Minute)
+	w.advanceClock(time.Minute)
 
-	if got := w.take(w.stores[1], 10); got != nil {
+	if got := w.takeHeartbeats(w.stores[1], 10); got != nil {
 		t.Errorf("a Region without majority reported %d times", len(got))
 	}
 }
 
 func TestPendingPeerNeitherVotesNorLeads(t *testing.T) {
-	w := newWorld(t, 3)
+	w := newTestModel(t, 3)
 	r := w.region(1, 1, 2, 3)
 	r.peers[1].pending, r.peers[1].stuck = true, true
-	w.order(r, transferTo(r, 2))
+	w.sendStep(r, transferTo(r, 2))
 	w.wantLeader(r, 1)
 	w.stop(w.stores[1])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(r, 0)
 }
 
 func TestDownPeers(t *testing.T) {
-	w := newWorld(t, 3)
+	w := newTestModel(t, 3)
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[3])
-	w.take(w.stores[1], 10)
-	w.pass(w.timing.DownPeerAfter - time.Second)
+	w.takeHeartbeats(w.stores[1], 10)
+	w.advanceClock(w.timing.DownPeerAfter - time.Second)
 
 	if hb := w.heartbeat(r, 1); len(hb.DownPeers) != 0 {
 		t.Fatalf("down too early: %v", hb.DownPeers)
 	}
 
-	w.take(w.stores[1], 10)
-	w.pass(time.Second)
+	w.takeHeartbeats(w.stores[1], 10)
+	w.advanceClock(time.Second)
 
-	if got := w.take(w.stores[1], 10); len(got) != 1 {
+	if got := w.takeHeartbeats(w.stores[1], 10); len(got) != 1 {
 		t.Fatalf("%d reports when the peer became down, want 1", len(got))
 	}
 
@@ -91,19 +91,19 @@ func TestDownPeers(t *testing.T) {
 	}
 
 	w.start(w.stores[3])
-	w.pass(w.timing.OperatorDelay)
+	w.advanceClock(w.timing.OperatorDelay)
 
-	if hb := w.heartbeat(r, 1); len(hb.DownPeers) != 0 || len(w.take(w.stores[1], 10)) != 1 {
+	if hb := w.heartbeat(r, 1); len(hb.DownPeers) != 0 || len(w.takeHeartbeats(w.stores[1], 10)) != 1 {
 		t.Fatalf("after the start: %v", hb.DownPeers)
 	}
 }
 
 // An unknown store's peer votes if its process runs, and not otherwise.
-func TestGhosts(t *testing.T) {
-	w := newWorld(t, 3)
+func TestUnknownStoreVotesOnlyWhileRunning(t *testing.T) {
+	w := newTestModel(t, 3)
 	r := w.region(1, 1, 2, 99)
 	for _, alive := range []bool{false, true} {
-		w.ghosts[99] = alive
+		w.unknownStores[99] = alive
 		w.stop(w.stores[2])
 
 		if got := w.canCommit(r); got != alive {
@@ -115,19 +115,19 @@ func TestGhosts(t *testing.T) {
 }
 
 func TestReportsSpreadOverInterval(t *testing.T) {
-	w := newWorld(t, 1)
+	w := newTestModel(t, 1)
 	for id := range uint64(100) {
 		w.region(id+1, 1)
 	}
 
-	w.pass(w.timing.OperatorDelay) // the reports of the store's start
-	w.take(w.stores[1], 1000)
+	w.advanceClock(w.timing.OperatorDelay) // the reports of the store's start
+	w.takeHeartbeats(w.stores[1], 1000)
 
 	seen := map[uint64]bool{}
 	for range reportSlices {
-		w.pass(w.timing.RegionHeartbeat / reportSlices)
+		w.advanceClock(w.timing.RegionHeartbeat / reportSlices)
 
-		batch := w.take(w.stores[1], 1000)
+		batch := w.takeHeartbeats(w.stores[1], 1000)
 		if len(batch) > 100/reportSlices+2 {
 			t.Fatalf("%d reports in one slice", len(batch))
 		}

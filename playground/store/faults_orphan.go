@@ -40,9 +40,9 @@ func (f *Fleet) OrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64,
 		var r *region
 
 		f.withSim(func(m *sim) {
-			r = m.orphanable(o)
+			r = m.findOrphanRegion(o)
 			if r != nil {
-				m.ghosts[o.Store] = o.Alive
+				m.unknownStores[o.Store] = o.Alive
 				m.addOrphan(r, o, peerID)
 			}
 		})
@@ -57,13 +57,13 @@ func (f *Fleet) OrphanPeers(ctx context.Context, o Orphan, count int) ([]uint64,
 	return ids, nil
 }
 
-// orphanable returns the first Region that can commit, is not in a joint state and has no peer on the
+// findOrphanRegion returns the first Region that can commit, is not in a joint state and has no peer on the
 // orphan's store, or nil. A Region that already has an orphan must be selected explicitly, because a
 // second dead voter may cost it its majority.
-func (m *sim) orphanable(o Orphan) *region {
-	for _, r := range m.sorted() {
+func (m *sim) findOrphanRegion(o Orphan) *region {
+	for _, r := range m.sortedRegions() {
 		meant := r.id == o.Region || o.Region == 0 && !slices.ContainsFunc(r.peers, m.isOrphan) && m.canCommit(r)
-		hasRoom := peerOnStore(r.peers, o.Store) < 0 && (!o.Replace || m.replaceable(r, o) >= 0)
+		hasRoom := peerOnStore(r.peers, o.Store) < 0 && (!o.Replace || m.findReplaceablePeer(r, o) >= 0)
 
 		if meant && hasRoom && r.leader != 0 && !isJoint(r.peers) {
 			return r
@@ -74,13 +74,13 @@ func (m *sim) orphanable(o Orphan) *region {
 }
 
 func (m *sim) isOrphan(p peer) bool {
-	_, ghost := m.ghosts[p.store]
+	_, ghost := m.unknownStores[p.store]
 	return ghost
 }
 
-// replaceable returns the index of a peer that the orphan can replace, or -1. That peer has the same role
+// findReplaceablePeer returns the index of a peer that the orphan can replace, or -1. That peer has the same role
 // and is neither the leader nor an orphan.
-func (m *sim) replaceable(r *region, o Orphan) int {
+func (m *sim) findReplaceablePeer(r *region, o Orphan) int {
 	return slices.IndexFunc(r.peers, func(p peer) bool {
 		return p.id != r.leader && !m.isOrphan(p) && p.role == o.role()
 	})
@@ -98,13 +98,13 @@ func (m *sim) addOrphan(r *region, o Orphan, peerID uint64) {
 	orphan := peer{id: peerID, store: o.Store, role: o.role(), silentSince: m.now()}
 	changes := uint64(1)
 	if o.Replace {
-		next[m.replaceable(r, o)] = orphan
+		next[m.findReplaceablePeer(r, o)] = orphan
 		changes++ // one more for the removal
 	} else {
 		next = append(next, orphan)
 	}
 	m.setPeers(r, next)
 	r.confVer += changes
-	m.report(r)
-	m.disturb(r)
+	m.queueHeartbeat(r)
+	m.scheduleElection(r)
 }

@@ -19,7 +19,7 @@ func (f *Fleet) LoseMajority(store uint64, count int) ([]uint64, error) {
 
 	var ids []uint64
 
-	for _, r := range f.sim.sorted() {
+	for _, r := range f.sim.sortedRegions() {
 		if len(ids) >= count || peerOnStore(r.peers, store) < 0 || !f.sim.canCommit(r) {
 			continue
 		}
@@ -30,7 +30,7 @@ func (f *Fleet) LoseMajority(store uint64, count int) ([]uint64, error) {
 			}
 		}
 
-		f.sim.disturb(r)
+		f.sim.scheduleElection(r)
 		ids = append(ids, r.id)
 	}
 
@@ -63,7 +63,7 @@ func (f *Fleet) onPeer(regionID, store uint64, change func(*peer)) error {
 		}
 
 		change(&r.peers[at])
-		m.disturb(r)
+		m.scheduleElection(r)
 		return nil
 	})
 }
@@ -79,7 +79,7 @@ func (f *Fleet) onRegion(id uint64, change func(*sim, *region) error) error {
 	if err := change(f.sim, r); err != nil {
 		return err
 	}
-	f.sim.report(r)
+	f.sim.queueHeartbeat(r)
 	return nil
 }
 
@@ -103,7 +103,7 @@ func (f *Fleet) HealRegion(id uint64) error {
 			p.dead, p.stuck = false, false
 		}
 		r.jointStuck = false
-		m.disturb(r)
+		m.scheduleElection(r)
 		return nil
 	})
 }
@@ -116,7 +116,7 @@ func (f *Fleet) JointStuck(ctx context.Context, id uint64) error {
 		return err
 	}
 	return f.onRegion(id, func(m *sim, r *region) error {
-		var target *member
+		var target *simStore
 		for _, s := range m.stores {
 			if s.running && s.spec.Engine == TiKV && peerOnStore(r.peers, s.id) < 0 {
 				target = s
@@ -127,7 +127,7 @@ func (f *Fleet) JointStuck(ctx context.Context, id uint64) error {
 			return fmt.Errorf("hold Region %d in a joint state: it needs a majority, and a running TiKV store without a peer of it", id)
 		}
 		next := slices.Clone(r.peers)
-		if at := m.replaceable(r, Orphan{}); at >= 0 {
+		if at := m.findReplaceablePeer(r, Orphan{}); at >= 0 {
 			next[at].role = metapb.PeerRole_DemotingVoter
 		}
 		m.setPeers(r, append(next, peer{id: peerID, store: target.id, role: metapb.PeerRole_IncomingVoter}))

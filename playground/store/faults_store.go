@@ -11,12 +11,12 @@ import (
 // hostTimeout limits the wait for a host to start or stop a process. It allows for a busy machine.
 const hostTimeout = time.Minute
 
-// pollPause is the interval at which the state of a store is polled.
-const pollPause = 5 * time.Millisecond
+// pollInterval is the interval at which the state of a store is polled.
+const pollInterval = 5 * time.Millisecond
 
 // await polls done until it returns true or hostTimeout expires.
 func await(what string, done func() bool) error {
-	for deadline := time.Now().Add(hostTimeout); !done(); time.Sleep(pollPause) {
+	for deadline := time.Now().Add(hostTimeout); !done(); time.Sleep(pollInterval) {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("wait for %s: it has not come after %v", what, hostTimeout)
 		}
@@ -33,7 +33,7 @@ func await(what string, done func() bool) error {
 func (f *Fleet) StopStore(id uint64) error {
 	s, err := f.Store(id)
 	if err != nil || !s.Hosted {
-		f.halt(id)
+		f.stopProcess(id)
 		return err
 	}
 
@@ -49,7 +49,7 @@ func (f *Fleet) StopStore(id uint64) error {
 // indefinitely. StartStore returns when PD has responded or the request has timed out. Starting a running
 // store does nothing.
 func (f *Fleet) StartStore(id uint64) error {
-	s, err := f.usable(id)
+	s, err := f.usableStore(id)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (f *Fleet) StartStore(id uint64) error {
 	case before.Hosted:
 		err = f.cfg.Machines.StartStore(before.Spec)
 	default:
-		f.launch(s, nil)
+		f.startProcess(s, nil)
 	}
 
 	if err != nil {
@@ -72,9 +72,9 @@ func (f *Fleet) StartStore(id uint64) error {
 	return f.awaitStart(s, before.Refused)
 }
 
-// usable returns a store, or an error if its disk was replaced or prevents it from starting.
-func (f *Fleet) usable(id uint64) (found *member, err error) {
-	missing := f.withStore(id, func(s *member) {
+// usableStore returns a store, or an error if its disk was replaced or prevents it from starting.
+func (f *Fleet) usableStore(id uint64) (found *simStore, err error) {
+	missing := f.withStore(id, func(s *simStore) {
 		found = s
 		switch {
 		case s.replaced:
@@ -89,7 +89,7 @@ func (f *Fleet) usable(id uint64) (found *member, err error) {
 
 // awaitStart waits until the store runs, has failed more than refused times, or has waited rpcTimeout for
 // PD.
-func (f *Fleet) awaitStart(s *member, refused int) error {
+func (f *Fleet) awaitStart(s *simStore, refused int) error {
 	began := time.Now()
 
 	return await("the start of the store's process", func() bool {
@@ -101,16 +101,16 @@ func (f *Fleet) awaitStart(s *member, refused int) error {
 // FailStart terminates a store and makes every later start fail with message in its log. An empty message
 // clears the fault.
 func (f *Fleet) FailStart(id uint64, message string) error {
-	var failing *member
+	var failing *simStore
 
-	err := f.withStore(id, func(s *member) { failing, s.failure = s, message })
+	err := f.withStore(id, func(s *simStore) { failing, s.failure = s, message })
 
 	switch {
 	case err != nil || message == "":
 	case f.state(failing).Hosted:
-		f.halt(id) // the host starts it again
+		f.stopProcess(id) // the host starts it again
 	default:
-		f.launch(failing, nil)
+		f.startProcess(failing, nil)
 	}
 
 	return err
@@ -119,12 +119,12 @@ func (f *Fleet) FailStart(id uint64, message string) error {
 // NewDisk replaces the disk of a store with an empty one and returns the new store ID. PD rejects the new
 // store as a duplicate address until the old one is Tombstone.
 func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
-	old, err := f.usable(id)
+	old, err := f.usableStore(id)
 	if err != nil {
 		return 0, err
 	}
 
-	var next *member
+	var next *simStore
 
 	if spec := f.state(old).Spec; spec.Hosted {
 		err = errors.Join(f.StopStore(id), f.cfg.Machines.EmptyDisk(spec), f.cfg.Machines.StartStore(spec))
@@ -132,8 +132,8 @@ func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
 			next = f.storeAt(spec.at(spec.Port))
 			return err != nil || next != nil && next != old
 		}))
-	} else if next, err = f.succeed(ctx, old); err == nil {
-		f.launch(next, nil)
+	} else if next, err = f.replaceStore(ctx, old); err == nil {
+		f.startProcess(next, nil)
 	}
 
 	if err != nil {
@@ -146,7 +146,7 @@ func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
 // NewAddress restarts a TiKV with a different advertised address, as after a change of its IP address. It
 // keeps listening on the address in the topology.
 func (f *Fleet) NewAddress(id uint64, host string) error {
-	s, err := f.usable(id)
+	s, err := f.usableStore(id)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (f *Fleet) NewAddress(id uint64, host string) error {
 func (f *Fleet) AddStore(ctx context.Context, spec Spec) (uint64, error) {
 	spec.Hosted = false
 
-	s, err := f.enlist(ctx, spec)
+	s, err := f.allocStore(ctx, spec)
 	if err != nil {
 		return 0, err
 	}
@@ -184,7 +184,7 @@ func (f *Fleet) AddStore(ctx context.Context, spec Spec) (uint64, error) {
 // RegisterStore registers a new store with PD without starting it, so PD has no heartbeat from it.
 // StartStore completes the start.
 func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
-	s, err := f.enlist(ctx, Spec{Host: f.cfg.SpareHost})
+	s, err := f.allocStore(ctx, Spec{Host: f.cfg.SpareHost})
 	if err != nil {
 		return 0, err
 	}
@@ -194,13 +194,13 @@ func (f *Fleet) RegisterStore(ctx context.Context) (uint64, error) {
 
 // BusyStore sets whether a store reports is_busy. PD schedules no new peers to a busy store.
 func (f *Fleet) BusyStore(id uint64, busy bool) error {
-	return f.withStore(id, func(s *member) { s.busy = busy })
+	return f.withStore(id, func(s *simStore) { s.busy = busy })
 }
 
 // FillStore adds ballast so that a store reports the given fraction (0 to 1) of its capacity as used, but
 // never less than its Regions need. Above 0.8, PD considers the store low on space.
 func (f *Fleet) FillStore(id uint64, fraction float64) error {
-	return f.withStore(id, func(s *member) {
+	return f.withStore(id, func(s *simStore) {
 		want := int64(float64(s.spec.Capacity)*fraction) >> 20
 		s.ballast = max(0, want-s.size-baseSize)
 	})
@@ -212,7 +212,7 @@ func (f *Fleet) IgnoreOperators(id uint64, ignore bool) {
 	f.withSim(func(m *sim) {
 		for _, s := range m.stores {
 			if id == 0 || id == s.id {
-				s.ignore = ignore
+				s.ignoresOperators = ignore
 			}
 		}
 	})

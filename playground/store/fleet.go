@@ -18,8 +18,8 @@ type Fleet struct {
 	mu  sync.Mutex // guards sim
 	sim *sim
 
-	life  sync.Mutex // guards procs; serialises starting and stopping stores
-	procs map[uint64]*process
+	procsMu sync.Mutex // guards procs; serialises starting and stopping stores
+	procs   map[uint64]*process
 
 	ctx    context.Context //nolint:containedctx // the life of the fleet, which Close ends
 	cancel context.CancelFunc
@@ -36,9 +36,9 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 
 	f := &Fleet{cfg: cfg, pd: client, procs: map[uint64]*process{}, sim: newSim(TimingAt(cfg.Speed), time.Now)}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	f.sim.askSplit = func(order splitOrder) { go f.split(order) }
-	f.sim.fail = func(s *member, reason string) { go f.fail(s, reason) }
-	f.wg.Go(f.run)
+	f.sim.requestSplitIDs = func(order splitRequest) { go f.split(order) }
+	f.sim.fail = func(s *simStore, reason string) { go f.failOnDiskTimeout(s, reason) }
+	f.wg.Go(f.runTimers)
 
 	if err := f.open(ctx); err != nil {
 		f.Close()
@@ -46,13 +46,13 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	}
 
 	f.opened.Store(true)
-	f.wg.Go(f.followTombstones)
+	f.wg.Go(f.pollTombstones)
 
 	return f, nil
 }
 
-// run fires the model's timers until the fleet closes.
-func (f *Fleet) run() {
+// runTimers fires the model's timers until the fleet closes.
+func (f *Fleet) runTimers() {
 	for {
 		f.mu.Lock()
 		wait := f.sim.advance()
@@ -76,7 +76,7 @@ func (f *Fleet) Close() {
 	}
 
 	for _, s := range f.Stores() {
-		f.halt(s.ID)
+		f.stopProcess(s.ID)
 	}
 
 	f.wg.Wait()
@@ -92,7 +92,7 @@ func (f *Fleet) withSim(fn func(m *sim)) {
 }
 
 // withStore runs fn on a store with the model locked.
-func (f *Fleet) withStore(id uint64, fn func(s *member)) error {
+func (f *Fleet) withStore(id uint64, fn func(s *simStore)) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -106,34 +106,34 @@ func (f *Fleet) withStore(id uint64, fn func(s *member)) error {
 	return nil
 }
 
-// launch starts a new process for a store and stops any previous one. link is nil unless the store is
+// startProcess starts a new process for a store and stops any previous one. link is nil unless the store is
 // hosted.
-func (f *Fleet) launch(s *member, link *hostProcess) *process {
-	f.life.Lock()
-	defer f.life.Unlock()
+func (f *Fleet) startProcess(s *simStore, link *hostProcess) *process {
+	f.procsMu.Lock()
+	defer f.procsMu.Unlock()
 
-	f.end(f.procs[s.id])
-	f.withSim(func(*sim) { s.ignore = false })
+	f.stopProcessLocked(f.procs[s.id])
+	f.withSim(func(*sim) { s.ignoresOperators = false })
 
 	ctx, cancel := context.WithCancel(f.ctx)
 	p := &process{fleet: f, store: s, link: link, cancel: cancel}
 	f.procs[s.id] = p
-	p.wg.Go(func() { p.live(ctx) })
+	p.wg.Go(func() { p.run(ctx) })
 
 	return p
 }
 
-// halt stops the process of a store, if it has one.
-func (f *Fleet) halt(id uint64) {
-	f.life.Lock()
-	defer f.life.Unlock()
+// stopProcess stops the process of a store, if it has one.
+func (f *Fleet) stopProcess(id uint64) {
+	f.procsMu.Lock()
+	defer f.procsMu.Unlock()
 
-	f.end(f.procs[id])
+	f.stopProcessLocked(f.procs[id])
 }
 
-// end stops p and marks its store as stopped, unless p was already stopped. The caller must hold the mutex
+// stopProcessLocked stops p and marks its store as stopped, unless p was already stopped. The caller must hold the mutex
 // that guards f.procs.
-func (f *Fleet) end(p *process) {
+func (f *Fleet) stopProcessLocked(p *process) {
 	if p == nil || f.procs[p.store.id] != p {
 		return
 	}
@@ -151,8 +151,8 @@ func (f *Fleet) end(p *process) {
 
 // process returns the process of a store, nil if there is none.
 func (f *Fleet) process(id uint64) *process {
-	f.life.Lock()
-	defer f.life.Unlock()
+	f.procsMu.Lock()
+	defer f.procsMu.Unlock()
 
 	return f.procs[id]
 }

@@ -22,14 +22,14 @@ const (
 	// snapshotWindow is the time constant of the moving average of the snapshot rate.
 	snapshotWindow = 15 * time.Second
 
-	// halfBusy is the write latency at 50% utilization.
-	halfBusy = 4 * time.Millisecond
+	// halfLoadLatency is the write latency at 50% utilization.
+	halfLoadLatency = 4 * time.Millisecond
 	// maxLatency is the timeout of TiKV's probes, and thus the highest reported latency.
 	maxLatency = 500 * time.Millisecond
 	// slowLatency is the latency above which the disk's slow score rises.
 	slowLatency = 200 * time.Millisecond
-	// unnoticed is how long a disk can hang before its slow score rises.
-	unnoticed = 7500 * time.Millisecond
+	// slowScoreDelay is how long a disk can hang before its slow score rises.
+	slowScoreDelay = 7500 * time.Millisecond
 	// diskProbeTimeout is how long a disk can hang before TiKV exits.
 	diskProbeTimeout = time.Minute
 
@@ -69,16 +69,16 @@ type health struct {
 	network   map[uint64]slowScore // by ID of an unreachable store
 }
 
-// burden contains the inputs of the health model, other than snapshots.
-type burden struct {
+// healthInput contains the inputs of the health model, other than snapshots.
+type healthInput struct {
 	queries float64 // utilization by clients, 0 to 1
 
 	diskHangs   bool
 	unreachable []uint64 // store ids
 }
 
-// look updates the metrics for the time that has elapsed since the last update.
-func (h *health) look(after time.Duration, b burden) {
+// update updates the metrics for the time that has elapsed since the last update.
+func (h *health) update(after time.Duration, b healthInput) {
 	if after <= 0 {
 		return
 	}
@@ -91,7 +91,7 @@ func (h *health) look(after time.Duration, b burden) {
 	case b.diskHangs:
 		h.hanging += after
 		h.latency = max(h.latency, hangLatency(h.hanging))
-		slow = max(0, min(after, h.hanging-unnoticed))
+		slow = max(0, min(after, h.hanging-slowScoreDelay))
 	case h.latency > slowLatency:
 		slow = after
 	}
@@ -101,7 +101,7 @@ func (h *health) look(after time.Duration, b burden) {
 	// Clients are synchronous, so throughput falls as latency rises.
 	h.requests = fullRate * b.queries / (1 + h.latency.Seconds()/0.025)
 	h.disk = h.disk.after(cmp.Or(slow, after), slow > 0, 1900*time.Millisecond, 5*time.Minute)
-	h.lookAround(after, b.unreachable)
+	h.updateNetworkScores(after, b.unreachable)
 }
 
 // writeLatency returns the latency of a queue with the given utilization.
@@ -109,10 +109,10 @@ func writeLatency(busy float64) time.Duration {
 	if busy >= 1 {
 		return maxLatency
 	}
-	return min(time.Duration(float64(halfBusy)*busy/(1-busy)), maxLatency)
+	return min(time.Duration(float64(halfLoadLatency)*busy/(1-busy)), maxLatency)
 }
 
-func (h *health) lookAround(after time.Duration, unreachable []uint64) {
+func (h *health) updateNetworkScores(after time.Duration, unreachable []uint64) {
 	before := h.network
 	h.network = map[uint64]slowScore{}
 	for _, id := range append(slices.Collect(maps.Keys(before)), unreachable...) {

@@ -8,14 +8,14 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// seconds updates the metrics once per second for n seconds.
-func (h *health) seconds(n int, b burden, mib func(second int) int64) {
+// simulateSeconds updates the metrics once per second for n seconds.
+func (h *health) simulateSeconds(n int, b healthInput, mib func(second int) int64) {
 	for i := range n {
 		if mib != nil {
 			h.moved += mib(i)
 		}
 
-		h.look(time.Second, b)
+		h.update(time.Second, b)
 	}
 }
 
@@ -32,16 +32,16 @@ func TestLatencyGrowsWithSnapshots(t *testing.T) {
 		queries     float64
 		least, most time.Duration
 	}{
-		{0, idleClients, 0, time.Millisecond},
-		{15, idleClients, 0, time.Millisecond},
-		{40, idleClients, time.Millisecond, 6 * time.Millisecond},
-		{100, idleClients, 7 * time.Millisecond, 13 * time.Millisecond},
-		{1000, idleClients, 30 * time.Millisecond, 54 * time.Millisecond},
+		{0, initialClientLoad, 0, time.Millisecond},
+		{15, initialClientLoad, 0, time.Millisecond},
+		{40, initialClientLoad, time.Millisecond, 6 * time.Millisecond},
+		{100, initialClientLoad, 7 * time.Millisecond, 13 * time.Millisecond},
+		{1000, initialClientLoad, 30 * time.Millisecond, 54 * time.Millisecond},
 		{1000, 0.2, maxLatency, maxLatency},
 		{0, 0.2, 0, time.Millisecond},
 	} {
 		var h health
-		h.seconds(120, burden{queries: row.queries}, perMinute(row.regions))
+		h.simulateSeconds(120, healthInput{queries: row.queries}, perMinute(row.regions))
 
 		if h.latency < row.least || h.latency > row.most {
 			t.Errorf("%d Regions a minute and %g of queries: %v, want %v to %v", row.regions, row.queries, h.latency,
@@ -52,8 +52,8 @@ func TestLatencyGrowsWithSnapshots(t *testing.T) {
 
 func TestRequestsFallWithLatency(t *testing.T) {
 	var idle, busy health
-	idle.seconds(60, burden{queries: idleClients}, nil)
-	busy.seconds(60, burden{queries: idleClients}, perMinute(1000))
+	idle.simulateSeconds(60, healthInput{queries: initialClientLoad}, nil)
+	busy.simulateSeconds(60, healthInput{queries: initialClientLoad}, perMinute(1000))
 
 	if idle.requests < 250 || idle.requests > 300 || busy.requests > idle.requests/2 {
 		t.Errorf("%.0f requests a second, and %.0f at %v", idle.requests, busy.requests, busy.latency)
@@ -63,25 +63,25 @@ func TestRequestsFallWithLatency(t *testing.T) {
 // The score does not move below 200 ms, is 100 soon after, and takes minutes to fall.
 func TestSlowScore(t *testing.T) {
 	var h health
-	h.seconds(60, burden{queries: 0.97}, nil)
+	h.simulateSeconds(60, healthInput{queries: 0.97}, nil)
 
 	if h.latency > slowLatency || h.disk != 1 {
 		t.Fatalf("at %v the score is %v", h.latency, h.disk)
 	}
 
-	h.seconds(14, burden{queries: 0.99}, nil)
+	h.simulateSeconds(14, healthInput{queries: 0.99}, nil)
 
 	if h.disk != 100 {
 		t.Errorf("at %v the score is %v", h.latency, h.disk)
 	}
 
-	h.seconds(60, burden{}, nil)
+	h.simulateSeconds(60, healthInput{}, nil)
 
 	if math.Round(float64(h.disk)) != 80 {
 		t.Errorf("a minute later the score is %v", h.disk)
 	}
 
-	h.seconds(240, burden{}, nil)
+	h.simulateSeconds(240, healthInput{}, nil)
 
 	if h.disk != 1 {
 		t.Errorf("five minutes later the score is %v", h.disk)
@@ -94,7 +94,7 @@ func TestHangingDisk(t *testing.T) {
 		seconds, milliseconds int
 		score                 float64
 	}{{5, 6, 1}, {15, 107, 16}, {20, 260, 96}, {30, 500, 100}, {60, 500, 100}} {
-		h.seconds(want.seconds-int(h.hanging.Seconds()), burden{diskHangs: true}, nil)
+		h.simulateSeconds(want.seconds-int(h.hanging.Seconds()), healthInput{diskHangs: true}, nil)
 
 		if off := math.Abs(float64(h.disk) - want.score); int(h.latency.Milliseconds()) != want.milliseconds ||
 			off > 5 {
@@ -107,7 +107,7 @@ func TestHangingDisk(t *testing.T) {
 		t.Errorf("TiKV still runs after %v", h.hanging)
 	}
 
-	h.seconds(1, burden{}, nil)
+	h.simulateSeconds(1, healthInput{}, nil)
 
 	if h.latency > time.Millisecond || h.hanging != 0 {
 		t.Errorf("the disk works again, and the latency is %v", h.latency)
@@ -116,26 +116,26 @@ func TestHangingDisk(t *testing.T) {
 
 func TestUnreachableStores(t *testing.T) {
 	var h health
-	h.seconds(1, burden{unreachable: []uint64{7}}, nil)
+	h.simulateSeconds(1, healthInput{unreachable: []uint64{7}}, nil)
 
-	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encode(h.network)}); len(got) != 0 {
+	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encodeNetworkSlowScores(h.network)}); len(got) != 0 {
 		t.Errorf("after a moment it reports %v", got)
 	}
 
-	h.seconds(39, burden{unreachable: []uint64{7}}, nil)
+	h.simulateSeconds(39, healthInput{unreachable: []uint64{7}}, nil)
 
-	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encode(h.network)}); len(got) != 1 ||
+	if got := NetworkSlowScores(&pdpb.StoreStats{XXX_unrecognized: encodeNetworkSlowScores(h.network)}); len(got) != 1 ||
 		got[7] != 100 {
 		t.Errorf("after 40 s it reports %v", got)
 	}
 
-	h.seconds(50, burden{}, nil)
+	h.simulateSeconds(50, healthInput{}, nil)
 
 	if got := h.network[7]; math.Round(float64(got)) != 90 {
 		t.Errorf("50 s later the score is %v", got)
 	}
 
-	h.seconds(600, burden{}, nil)
+	h.simulateSeconds(600, healthInput{}, nil)
 
 	if len(h.network) != 0 {
 		t.Errorf("ten minutes later it reports %v", h.network)
@@ -144,47 +144,47 @@ func TestUnreachableStores(t *testing.T) {
 
 // A store with a hanging disk commits nothing and cannot transfer its leaders.
 func TestHangingDiskChangesNothing(t *testing.T) {
-	w := newWorld(t, 4)
+	w := newTestModel(t, 4)
 	r, other := w.region(1, 1, 2, 3), w.region(2, 2, 1, 3)
 	w.stores[1].diskHangs = true
-	w.change(r, learn(r, 4))
+	w.change(r, addLearner(r, 4))
 
 	if len(r.peers) != 3 {
 		t.Error("its leader changed the Region")
 	}
 
 	w.change(other, remove(other, 1))
-	w.change(other, learn(other, 1))
-	w.pass(time.Minute)
+	w.change(other, addLearner(other, 1))
+	w.advanceClock(time.Minute)
 
 	if at := peerOnStore(other.peers, 1); at < 0 || !other.peers[at].pending {
 		t.Errorf("it received a snapshot, or another leader cannot change its Region: %+v", other.peers)
 	}
 
-	w.order(r, transferTo(r, 2))
+	w.sendStep(r, transferTo(r, 2))
 	w.wantLeader(r, 1)
-	w.order(other, transferTo(other, 1))
+	w.sendStep(other, transferTo(other, 1))
 	w.wantLeader(other, 2)
 	w.stores[1].diskHangs = false
-	w.pumpSnapshots()
-	w.arrival(other, 1)
+	w.startSnapshots()
+	w.awaitSnapshot(other, 1)
 }
 
 // A PD without Regions receives a third of them when a store connects, and the rest within one heartbeat
 // interval.
-func TestPDLearnsBitByBit(t *testing.T) {
-	w := newWorld(t, 1)
+func TestRegionsAreReportedGradually(t *testing.T) {
+	w := newTestModel(t, 1)
 	for id := range uint64(90) {
 		w.region(id+1, 1)
 	}
 
 	s := w.stores[1]
-	w.take(s, 90)
+	w.takeHeartbeats(s, 90)
 	w.reportNext(s, 3)
 	known := map[uint64]bool{}
 
 	update := func() {
-		for _, r := range w.take(s, 90) {
+		for _, r := range w.takeHeartbeats(s, 90) {
 			known[r.id] = true
 		}
 	}
@@ -193,7 +193,7 @@ func TestPDLearnsBitByBit(t *testing.T) {
 		t.Errorf("PD knows %d Regions at first", len(known))
 	}
 
-	w.pass(w.timing.RegionHeartbeat)
+	w.advanceClock(w.timing.RegionHeartbeat)
 
 	if update(); len(known) != 90 {
 		t.Errorf("PD knows %d Regions after an interval", len(known))

@@ -31,8 +31,8 @@ const (
 	DiskFull  DiskFault = "full"
 )
 
-// welcome accepts connections from store processes until the fleet closes.
-func (f *Fleet) welcome() {
+// acceptProcesses accepts connections from store processes until the fleet closes.
+func (f *Fleet) acceptProcesses() {
 	for {
 		conn, err := f.cfg.Processes.Accept()
 		if err != nil {
@@ -40,7 +40,7 @@ func (f *Fleet) welcome() {
 		}
 
 		// Not tracked in f.wg, because it blocks until the remote process exits.
-		go f.hear(conn)
+		go f.serveProcess(conn)
 	}
 }
 
@@ -52,9 +52,9 @@ type hostProcess struct {
 	config string // the configuration that the process was started with, as JSON
 }
 
-// hear serves the process of a hosted store. The process sends two lines: the address of
+// serveProcess serves the process of a hosted store. The process sends two lines: the address of
 // its store, followed by " empty" if its disk has no data, and its configuration.
-func (f *Fleet) hear(conn net.Conn) {
+func (f *Fleet) serveProcess(conn net.Conn) {
 	defer conn.Close()
 
 	reader := bufio.NewReader(conn)
@@ -64,33 +64,33 @@ func (f *Fleet) hear(conn net.Conn) {
 
 	s := f.storeAt(address)
 	if s != nil && empty {
-		s, _ = f.succeed(f.ctx, s) // it fails when the fleet closes
+		s, _ = f.replaceStore(f.ctx, s) // it fails when the fleet closes
 	}
 
 	if s == nil {
 		return
 	}
 
-	p := f.launch(s, &hostProcess{Conn: conn, config: strings.TrimSpace(config)})
+	p := f.startProcess(s, &hostProcess{Conn: conn, config: strings.TrimSpace(config)})
 	_, _ = io.Copy(io.Discard, reader) // blocks until the process exits
 
-	f.life.Lock()
-	defer f.life.Unlock()
+	f.procsMu.Lock()
+	defer f.procsMu.Unlock()
 
-	f.end(p)
+	f.stopProcessLocked(p)
 }
 
-// succeed replaces a store whose data is gone with a new store. The new store gets a new ID, like a TiKV
+// replaceStore replaces a store whose data is gone with a new store. The new store gets a new ID, like a TiKV
 // that starts on an empty disk.
-func (f *Fleet) succeed(ctx context.Context, old *member) (*member, error) {
-	f.halt(old.id)
+func (f *Fleet) replaceStore(ctx context.Context, old *simStore) (*simStore, error) {
+	f.stopProcess(old.id)
 	f.withSim(func(*sim) { old.replaced = true })
 
-	return f.enlist(ctx, f.state(old).Spec)
+	return f.allocStore(ctx, f.state(old).Spec)
 }
 
 // storeAt returns the store that listens at an address, nil for none.
-func (f *Fleet) storeAt(address string) *member {
+func (f *Fleet) storeAt(address string) *simStore {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 

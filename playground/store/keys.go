@@ -16,9 +16,9 @@ func recordKey(table int64) []byte {
 	return codec.EncodeBytes(append(codec.GenerateTableKey(table), "_r"...))
 }
 
-// between returns a key strictly between start and end, or nil if there is
+// keyBetween returns a key strictly between start and end, or nil if there is
 // none to be found cheaply. An empty end is the end of the key space.
-func between(start, end []byte) []byte {
+func keyBetween(start, end []byte) []byte {
 	for _, next := range []byte{0x7f, 0x3f, 0} {
 		mid := append(append([]byte(nil), start...), next)
 		if len(end) == 0 || string(mid) < string(end) {

@@ -99,7 +99,7 @@ raft_engine_write_duration_seconds_count %d
 
 // metrics returns the body of /metrics. The Raft message counter increases while another store can reach
 // s, and the write counter increases while its disk works.
-func (m *sim) metrics(s *member) string {
+func (m *sim) metrics(s *simStore) string {
 	for _, other := range m.stores {
 		if other != s && other.running && reaches(other, s) {
 			s.received = m.now().UnixMilli()
@@ -110,7 +110,7 @@ func (m *sim) metrics(s *member) string {
 		s.written = m.now().UnixMilli()
 	}
 
-	replicas, _ := m.held(s)
+	replicas, _ := m.diskUsage(s)
 
-	return fmt.Sprintf(metricsText, replicas, m.claims(s), s.received, s.written)
+	return fmt.Sprintf(metricsText, replicas, m.reportedLeaders(s), s.received, s.written)
 }

@@ -37,9 +37,9 @@ var keyspaceEdges = [][]byte{
 	codec.EncodeBytes([]byte("x\x00\x00\x00")), codec.EncodeBytes([]byte("x\x00\x00\x01")),
 }
 
-// edgedRegions is the minimum Region count at which the layout includes the keyspace boundaries. Smaller
+// minRegionsForKeyspace is the minimum Region count at which the layout includes the keyspace boundaries. Smaller
 // layouts contain only tables, so small tests get predictable counts until PD splits.
-const edgedRegions = 16
+const minRegionsForKeyspace = 16
 
 // layout divides the key space as TiDB and PD would: regions at the edges of the
 // default keyspace, one region before all tables, and for each table one for its
@@ -47,7 +47,7 @@ const edgedRegions = 16
 // end at region boundaries, so PD has nothing to split.
 func layout(regions int, flash bool) (spans []span, rules []keyRange) {
 	var before, behind [][]byte
-	if regions >= edgedRegions {
+	if regions >= minRegionsForKeyspace {
 		before, behind = keyspaceEdges[:2], keyspaceEdges[2:]
 	}
 	spans = append(spans, span{})
@@ -91,9 +91,9 @@ func layoutTables(rest int, flash bool) (spans []span, rules []keyRange) {
 // idBatch is the number of IDs per request to PD, which logs them all on one line.
 const idBatch = 2000
 
-// load distributes cfg.Regions Regions over the stores and waits until PD has received them. The bootstrap
+// loadRegions distributes cfg.Regions Regions over the stores and waits until PD has received them. The bootstrap
 // Region becomes the first one.
-func (f *Fleet) load(ctx context.Context, first *metapb.Region) error {
+func (f *Fleet) loadRegions(ctx context.Context, first *metapb.Region) error {
 	flash := slices.ContainsFunc(f.cfg.Stores, func(s Spec) bool { return s.Engine == TiFlash })
 	spans, rules := layout(f.cfg.Regions, flash)
 
@@ -161,7 +161,7 @@ func (f *Fleet) newRegion(sp span, ids []uint64, version uint64) *region {
 	for i, s := range voters {
 		r.peers = append(r.peers, peer{id: ids[1+i], store: s.id})
 	}
-	leader := slices.MinFunc(voters, func(a, b *member) int { return len(a.led) - len(b.led) })
+	leader := slices.MinFunc(voters, func(a, b *simStore) int { return len(a.led) - len(b.led) })
 	r.leader = r.peers[peerOnStore(r.peers, leader.id)].id
 
 	if sp.flash {
@@ -174,8 +174,8 @@ func (f *Fleet) newRegion(sp span, ids []uint64, version uint64) *region {
 
 // place chooses n stores of one engine as PD would: by label isolation first, then by peer count. Any
 // other layout would trigger PD's balancers immediately.
-func (m *sim) place(engine string, n int) (chosen []*member) {
-	var free []*member
+func (m *sim) place(engine string, n int) (chosen []*simStore) {
+	var free []*simStore
 	for _, id := range slices.Sorted(maps.Keys(m.stores)) { // sorted, for a reproducible layout
 		if s := m.stores[id]; s.spec.Engine == engine {
 			free = append(free, s)
@@ -185,19 +185,19 @@ func (m *sim) place(engine string, n int) (chosen []*member) {
 	m.rng.Shuffle(len(free), reflect.Swapper(free))
 
 	for range n {
-		best := slices.MinFunc(free, func(a, b *member) int {
+		best := slices.MinFunc(free, func(a, b *simStore) int {
 			return cmp.Or(distance(b, chosen)-distance(a, chosen), a.peers-b.peers)
 		})
 
 		chosen = append(chosen, best)
-		free = slices.DeleteFunc(free, func(s *member) bool { return s == best })
+		free = slices.DeleteFunc(free, func(s *simStore) bool { return s == best })
 	}
 
 	return chosen
 }
 
 // distance counts the labels in which a store differs from those chosen before.
-func distance(s *member, chosen []*member) (n int) {
+func distance(s *simStore, chosen []*simStore) (n int) {
 	for _, other := range chosen {
 		for key, value := range s.spec.Labels {
 			if other.spec.Labels[key] != value {

@@ -9,16 +9,16 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// world is a model with a fake clock.
-type world struct {
+// testModel is a model with a fake clock.
+type testModel struct {
 	*sim
 	t     *testing.T
 	clock time.Time
 }
 
-// newWorld has stores 1..n and the default timing.
-func newWorld(t *testing.T, stores int) *world {
-	w := &world{t: t, clock: time.Unix(1_700_000_000, 0)}
+// newTestModel has stores 1..n and the default timing.
+func newTestModel(t *testing.T, stores int) *testModel {
+	w := &testModel{t: t, clock: time.Unix(1_700_000_000, 0)}
 	w.sim = newSim(TimingAt(1), func() time.Time { return w.clock })
 	for id := 1; id <= stores; id++ {
 		w.start(w.addStore(uint64(id), Spec{Engine: TiKV}))
@@ -27,8 +27,8 @@ func newWorld(t *testing.T, stores int) *world {
 	return w
 }
 
-// pass advances the clock by d and runs each timer at its scheduled time.
-func (w *world) pass(d time.Duration) {
+// advanceClock advances the clock by d and runs each timer at its scheduled time.
+func (w *testModel) advanceClock(d time.Duration) {
 	end := w.clock.Add(d)
 	for {
 		wait := w.advance()
@@ -45,7 +45,7 @@ func (w *world) pass(d time.Duration) {
 
 // region adds a region of 100 MiB with voters on the given stores; the first
 // leads. Peer ids are 10 times the region's plus the store's.
-func (w *world) region(id uint64, stores ...uint64) *region {
+func (w *testModel) region(id uint64, stores ...uint64) *region {
 	r := &region{id: id, version: 1, confVer: 1, term: 6, size: 100}
 	for _, s := range stores {
 		r.peers = append(r.peers, peer{id: id*10 + s, store: s})
@@ -57,17 +57,17 @@ func (w *world) region(id uint64, stores ...uint64) *region {
 	return r
 }
 
-// order sends an operator step to the leader and advances the clock until it is applied.
-func (w *world) order(r *region, resp *pdpb.RegionHeartbeatResponse) {
+// sendStep sends an operator step to the leader and advances the clock until it is applied.
+func (w *testModel) sendStep(r *region, resp *pdpb.RegionHeartbeatResponse) {
 	resp.RegionId = r.id
 	resp.RegionEpoch = &metapb.RegionEpoch{ConfVer: r.confVer, Version: r.version}
 	resp.TargetPeer = r.leaderPeer().meta()
-	w.obey(w.leaderStore(r), resp)
-	w.pass(w.timing.OperatorDelay)
+	w.executeStep(w.leaderStore(r), resp)
+	w.advanceClock(w.timing.OperatorDelay)
 }
 
-func (w *world) change(r *region, changes ...*pdpb.ChangePeer) {
-	w.order(r, &pdpb.RegionHeartbeatResponse{ChangePeerV2: &pdpb.ChangePeerV2{Changes: changes}})
+func (w *testModel) change(r *region, changes ...*pdpb.ChangePeer) {
+	w.sendStep(r, &pdpb.RegionHeartbeatResponse{ChangePeerV2: &pdpb.ChangePeerV2{Changes: changes}})
 }
 
 func changeOf(kind eraftpb.ConfChangeType, r *region, store uint64) *pdpb.ChangePeer {
@@ -83,7 +83,7 @@ func add(r *region, s uint64) *pdpb.ChangePeer {
 	return changeOf(eraftpb.ConfChangeType_AddNode, r, s)
 }
 
-func learn(r *region, s uint64) *pdpb.ChangePeer {
+func addLearner(r *region, s uint64) *pdpb.ChangePeer {
 	return changeOf(eraftpb.ConfChangeType_AddLearnerNode, r, s)
 }
 
@@ -91,7 +91,7 @@ func remove(r *region, s uint64) *pdpb.ChangePeer {
 	return changeOf(eraftpb.ConfChangeType_RemoveNode, r, s)
 }
 
-func (w *world) roles(r *region) map[uint64]metapb.PeerRole {
+func (w *testModel) roles(r *region) map[uint64]metapb.PeerRole {
 	roles := map[uint64]metapb.PeerRole{}
 	for _, p := range r.peers {
 		roles[p.store] = p.role
@@ -101,7 +101,7 @@ func (w *world) roles(r *region) map[uint64]metapb.PeerRole {
 }
 
 // wantLeader checks the leader's store; 0 is no leader.
-func (w *world) wantLeader(r *region, store uint64) {
+func (w *testModel) wantLeader(r *region, store uint64) {
 	w.t.Helper()
 
 	got := uint64(0)
@@ -114,15 +114,15 @@ func (w *world) wantLeader(r *region, store uint64) {
 	}
 }
 
-// arrival advances the clock until the peer on store is no longer pending, and returns the elapsed time.
-func (w *world) arrival(r *region, store uint64) time.Duration {
+// awaitSnapshot advances the clock until the peer on store is no longer pending, and returns the elapsed time.
+func (w *testModel) awaitSnapshot(r *region, store uint64) time.Duration {
 	began := w.clock
 	for range 1000 {
 		if !r.peers[peerOnStore(r.peers, store)].pending {
 			return w.clock.Sub(began)
 		}
 
-		w.pass(50 * time.Millisecond)
+		w.advanceClock(50 * time.Millisecond)
 	}
 
 	w.t.Fatalf("the snapshot of Region %d never arrived", r.id)
@@ -131,9 +131,9 @@ func (w *world) arrival(r *region, store uint64) time.Duration {
 }
 
 // splitNow makes splits complete immediately, with IDs from 100.
-func (w *world) splitNow() {
+func (w *testModel) splitNow() {
 	next := uint64(100)
-	w.askSplit = func(o splitOrder) {
+	w.requestSplitIDs = func(o splitRequest) {
 		var ids []*pdpb.SplitID
 		for range o.keys {
 			id := &pdpb.SplitID{NewRegionId: next}

@@ -7,29 +7,29 @@ import (
 )
 
 // reaches reports whether the network connects two stores, regardless of whether they are running.
-func reaches(a, b *member) bool { return a == b || !a.cutOff && !b.cutOff }
+func reaches(a, b *simStore) bool { return a == b || !a.cutOff && !b.cutOff }
 
-// ignores reports whether s drops messages to id. Once TiKV has resolved a store as Tombstone, it does so
+// isIgnoring reports whether s drops messages to id. Once TiKV has resolved a store as Tombstone, it does so
 // until it restarts, even if the store's record changes.
-func (m *sim) ignores(s *member, id uint64) bool { return m.tombstones[id].After(s.startedAt) }
+func (m *sim) isIgnoring(s *simStore, id uint64) bool { return m.tombstones[id].After(s.startedAt) }
 
-// talk reports whether s and the store id exchange Raft messages in both directions.
-func (m *sim) talk(s *member, id uint64) bool {
+// canExchange reports whether s and the store id exchange Raft messages in both directions.
+func (m *sim) canExchange(s *simStore, id uint64) bool {
 	other := m.stores[id]
 	switch {
-	case !s.running || !m.alive(id):
+	case !s.running || !m.isAlive(id):
 		return false
 	case other == nil: // a running store that PD has no record of
 		return !s.cutOff
 	case other == s:
 		return true
 	}
-	return reaches(s, other) && !m.ignores(s, id) && !m.ignores(other, s.id)
+	return reaches(s, other) && !m.isIgnoring(s, id) && !m.isIgnoring(other, s.id)
 }
 
-// noteTombstones records the Tombstone stores that are stopped or partitioned. TiKV resolves a store only
+// recordTombstones records the Tombstone stores that are stopped or partitioned. TiKV resolves a store only
 // when it reconnects, so a Tombstone store that keeps running keeps its connections.
-func (m *sim) noteTombstones(tombstones []uint64) {
+func (m *sim) recordTombstones(tombstones []uint64) {
 	for _, id := range tombstones {
 		if s := m.stores[id]; s != nil && (!s.running || s.cutOff) {
 			m.tombstones[id] = m.now()
@@ -37,8 +37,8 @@ func (m *sim) noteTombstones(tombstones []uint64) {
 	}
 }
 
-// followTombstones polls PD for Tombstone stores until the fleet closes.
-func (f *Fleet) followTombstones() {
+// pollTombstones polls PD for Tombstone stores until the fleet closes.
+func (f *Fleet) pollTombstones() {
 	for sleep(f.ctx, f.sim.timing.StoreHeartbeat) == nil {
 		stores, err := f.pd.allStores(f.ctx)
 		if err != nil {
@@ -50,38 +50,38 @@ func (f *Fleet) followTombstones() {
 				tombstones = append(tombstones, s.GetId())
 			}
 		}
-		f.withSim(func(m *sim) { m.noteTombstones(tombstones) })
+		f.withSim(func(m *sim) { m.recordTombstones(tombstones) })
 	}
 }
 
-// unaware is how long a partitioned store keeps reporting its former leaders. They commit nothing during
+// staleLeaderTime is how long a partitioned store keeps reporting its former leaders. They commit nothing during
 // that time.
-const unaware = 40 * time.Second
+const staleLeaderTime = 40 * time.Second
 
-// claims returns the leader count that a store reports in its metrics.
-func (m *sim) claims(s *member) int {
+// reportedLeaders returns the leader count that a store reports in its metrics.
+func (m *sim) reportedLeaders(s *simStore) int {
 	cutFor := time.Duration(float64(m.now().Sub(s.lostAt)) * m.timing.Speed)
-	if s.cutOff && cutFor < unaware {
+	if s.cutOff && cutFor < staleLeaderTime {
 		return max(len(s.led), s.ledBefore)
 	}
 	return len(s.led)
 }
 
-// cut partitions a store from the others, or reconnects it.
-func (m *sim) cut(s *member, off bool) {
+// setPartitioned partitions a store from the others, or reconnects it.
+func (m *sim) setPartitioned(s *simStore, off bool) {
 	if s.cutOff == off {
 		return
 	}
 	s.cutOff, s.ledBefore = off, len(s.led)
 	if off {
-		m.lost(s)
+		m.handleDisconnect(s)
 	} else {
-		m.found(s)
+		m.handleReconnect(s)
 	}
 }
 
 // CutOff partitions a store from the other stores, or reconnects it. The store can still reach PD, so PD
 // considers it healthy.
 func (f *Fleet) CutOff(id uint64, off bool) error {
-	return f.withStore(id, func(s *member) { f.sim.cut(s, off) })
+	return f.withStore(id, func(s *simStore) { f.sim.setPartitioned(s, off) })
 }

@@ -17,13 +17,13 @@ const joinTimeout = time.Minute
 
 // open allocates store IDs, bootstraps the cluster, starts the stores and loads the Regions.
 func (f *Fleet) open(ctx context.Context) error {
-	members := make([]*member, len(f.cfg.Stores))
+	members := make([]*simStore, len(f.cfg.Stores))
 
 	for i, spec := range f.cfg.Stores {
 		var err error
 
 		spec.Hosted = f.cfg.Machines != nil
-		if members[i], err = f.enlist(ctx, spec); err != nil {
+		if members[i], err = f.allocStore(ctx, spec); err != nil {
 			return err
 		}
 	}
@@ -34,18 +34,18 @@ func (f *Fleet) open(ctx context.Context) error {
 	}
 
 	if f.cfg.Machines != nil {
-		f.wg.Go(f.welcome)
+		f.wg.Go(f.acceptProcesses)
 	}
 
 	if err := f.join(ctx, members...); err != nil {
 		return err
 	}
 
-	return f.load(ctx, first)
+	return f.loadRegions(ctx, first)
 }
 
-// enlist adds a store to the model, with an id from PD.
-func (f *Fleet) enlist(ctx context.Context, spec Spec) (s *member, err error) {
+// allocStore adds a store to the model, with an id from PD.
+func (f *Fleet) allocStore(ctx context.Context, spec Spec) (s *simStore, err error) {
 	id, err := f.pd.allocID(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("get a store id: %w", err)
@@ -67,7 +67,7 @@ func (f *Fleet) enlist(ctx context.Context, spec Spec) (s *member, err error) {
 }
 
 // bootstrap creates the cluster with one region on a store, and returns that region.
-func (f *Fleet) bootstrap(ctx context.Context, s *member) (*metapb.Region, error) {
+func (f *Fleet) bootstrap(ctx context.Context, s *simStore) (*metapb.Region, error) {
 	regionID, regionErr := f.pd.allocID(ctx)
 	peerID, peerErr := f.pd.allocID(ctx)
 
@@ -81,10 +81,10 @@ func (f *Fleet) bootstrap(ctx context.Context, s *member) (*metapb.Region, error
 		Peers:       []*metapb.Peer{{Id: peerID, StoreId: s.id}},
 	}
 
-	answer, err := retry(ctx, f.pd, func(ctx context.Context, t target) (*pdpb.BootstrapResponse, error) {
+	resp, err := callWithRetry(ctx, f.pd, func(ctx context.Context, t leaderConn) (*pdpb.BootstrapResponse, error) {
 		return t.Bootstrap(ctx, &pdpb.BootstrapRequest{Header: t.header, Store: f.storeMeta(s), Region: region})
 	})
-	if answer.GetHeader().GetError().GetType() == pdpb.ErrorType_ALREADY_BOOTSTRAPPED {
+	if resp.GetHeader().GetError().GetType() == pdpb.ErrorType_ALREADY_BOOTSTRAPPED {
 		return region, nil // an earlier attempt succeeded but timed out
 	}
 
@@ -93,20 +93,20 @@ func (f *Fleet) bootstrap(ctx context.Context, s *member) (*metapb.Region, error
 
 // join starts the stores that have no host, and waits until PD has accepted a heartbeat from every store.
 // On timeout, the error includes PD's last error.
-func (f *Fleet) join(ctx context.Context, members ...*member) error {
+func (f *Fleet) join(ctx context.Context, members ...*simStore) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 
 	for _, s := range members {
 		if !s.spec.Hosted {
-			f.launch(s, nil)
+			f.startProcess(s, nil)
 		}
 	}
 
 	for _, s := range members {
 		// Look up the process each time, because a rejected process is restarted.
 		for p := f.process(s.id); p == nil || !p.joined.Load(); p = f.process(s.id) {
-			if err := sleep(ctx, pollPause); err != nil {
+			if err := sleep(ctx, pollInterval); err != nil {
 				return fmt.Errorf("join store %d: %w: PD says %q", s.id, err, f.state(s).LastError)
 			}
 		}
@@ -120,7 +120,7 @@ func (f *Fleet) join(ctx context.Context, members ...*member) error {
 func (f *Fleet) awaitRegions(ctx context.Context, last map[uint64]*metapb.Region) error {
 	for _, region := range last {
 		for {
-			known, err := retry(ctx, f.pd, func(ctx context.Context, t target) (*pdpb.GetRegionResponse, error) {
+			known, err := callWithRetry(ctx, f.pd, func(ctx context.Context, t leaderConn) (*pdpb.GetRegionResponse, error) {
 				return t.GetRegionByID(ctx, &pdpb.GetRegionByIDRequest{Header: t.header, RegionId: region.GetId()})
 			})
 			if known.GetRegion().GetRegionEpoch().GetVersion() >= region.GetRegionEpoch().GetVersion() {

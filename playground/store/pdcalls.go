@@ -10,15 +10,15 @@ import (
 // The calls that stores make to PD in more than one place.
 
 func (c *pdClient) allocID(ctx context.Context) (uint64, error) {
-	answer, err := retry(ctx, c, func(ctx context.Context, t target) (*pdpb.AllocIDResponse, error) {
+	resp, err := callWithRetry(ctx, c, func(ctx context.Context, t leaderConn) (*pdpb.AllocIDResponse, error) {
 		return t.AllocID(ctx, &pdpb.AllocIDRequest{Header: t.header})
 	})
 
-	return answer.GetId(), err
+	return resp.GetId(), err
 }
 
 func (c *pdClient) putStore(ctx context.Context, store *metapb.Store) error {
-	_, err := retry(ctx, c, func(ctx context.Context, t target) (*pdpb.PutStoreResponse, error) {
+	_, err := callWithRetry(ctx, c, func(ctx context.Context, t leaderConn) (*pdpb.PutStoreResponse, error) {
 		return t.PutStore(ctx, &pdpb.PutStoreRequest{Header: t.header, Store: store})
 	})
 
@@ -26,19 +26,19 @@ func (c *pdClient) putStore(ctx context.Context, store *metapb.Store) error {
 }
 
 func (c *pdClient) allStores(ctx context.Context) ([]*metapb.Store, error) {
-	answer, err := retry(ctx, c, func(ctx context.Context, t target) (*pdpb.GetAllStoresResponse, error) {
+	resp, err := callWithRetry(ctx, c, func(ctx context.Context, t leaderConn) (*pdpb.GetAllStoresResponse, error) {
 		return t.GetAllStores(ctx, &pdpb.GetAllStoresRequest{Header: t.header})
 	})
 
-	return answer.GetStores(), err
+	return resp.GetStores(), err
 }
 
 // splitIDs allocates the IDs for n Regions with as many peers as region. TiKV makes this call before a
 // split, and it is the only one that allocates IDs in bulk.
 func (c *pdClient) splitIDs(ctx context.Context, region *metapb.Region, n int) ([]*pdpb.SplitID, error) {
-	answer, err := retry(ctx, c, func(ctx context.Context, t target) (*pdpb.AskBatchSplitResponse, error) {
+	resp, err := callWithRetry(ctx, c, func(ctx context.Context, t leaderConn) (*pdpb.AskBatchSplitResponse, error) {
 		return t.AskBatchSplit(ctx, &pdpb.AskBatchSplitRequest{Header: t.header, Region: region, SplitCount: uint32(n)})
 	})
 
-	return answer.GetIds(), err
+	return resp.GetIds(), err
 }

@@ -19,16 +19,16 @@ import (
 // rpcTimeout bounds one call to one PD member. On a busy machine it can need seconds.
 const rpcTimeout = 15 * time.Second
 
-// retryPause is the wait between attempts to find PD's leader.
-const retryPause = 100 * time.Millisecond
+// retryDelay is the wait between attempts to find PD's leader.
+const retryDelay = 100 * time.Millisecond
 
 // refusalError is an error returned by PD, as opposed to a transport error.
-type refusalError struct{ why *pdpb.Error }
+type refusalError struct{ cause *pdpb.Error }
 
-func (e *refusalError) Error() string { return e.why.GetMessage() }
+func (e *refusalError) Error() string { return e.cause.GetMessage() }
 
-// refusal returns the error in a response header, or nil.
-func refusal(h *pdpb.ResponseHeader) error {
+// headerError returns the error in a response header, or nil.
+func headerError(h *pdpb.ResponseHeader) error {
 	if h.GetError().GetType() == pdpb.ErrorType_OK {
 		return nil
 	}
@@ -36,16 +36,16 @@ func refusal(h *pdpb.ResponseHeader) error {
 	return &refusalError{h.GetError()}
 }
 
-// passes reports whether a call should be retried: after a transport error, when a new PD leader has not
+// isRetryable reports whether a call should be retried: after a transport error, when a new PD leader has not
 // loaded the cluster yet, or when the member lost its leadership during the call. The last case has no
 // error type and is recognized by its message.
-func passes(err error) bool {
+func isRetryable(err error) bool {
 	refused, ok := errors.AsType[*refusalError](err)
 	if !ok {
 		return err != nil
 	}
 
-	return refused.why.GetType() == pdpb.ErrorType_NOT_BOOTSTRAPPED || strings.Contains(err.Error(), "ErrEtcdTxnConflict")
+	return refused.cause.GetType() == pdpb.ErrorType_NOT_BOOTSTRAPPED || strings.Contains(err.Error(), "ErrEtcdTxnConflict")
 }
 
 // pdClient sends requests to the current PD leader. All stores share it.
@@ -53,15 +53,15 @@ type pdClient struct {
 	conns map[string]*grpc.ClientConn // by client URL
 
 	mu     sync.Mutex
-	leader target
+	leader leaderConn
 }
 
-// target is a connection to the PD leader.
-type target struct {
+// leaderConn is a connection to the PD leader.
+type leaderConn struct {
 	pdpb.PDClient // nil until a leader is found
 	url           string
 	header        *pdpb.RequestHeader
-	moved         chan struct{} // closed when the leader changes
+	leaderChanged chan struct{} // closed when the leader changes
 }
 
 // newPDClient returns a client for the members at urls. gRPC connects lazily and reconnects automatically.
@@ -71,7 +71,7 @@ func newPDClient(urls []string, tlsConfig *tls.Config) (*pdClient, error) {
 		security = credentials.NewTLS(tlsConfig)
 	}
 
-	c := &pdClient{conns: map[string]*grpc.ClientConn{}, leader: target{moved: make(chan struct{})}}
+	c := &pdClient{conns: map[string]*grpc.ClientConn{}, leader: leaderConn{leaderChanged: make(chan struct{})}}
 
 	for _, url := range urls {
 		_, address, _ := strings.Cut(url, "://")
@@ -93,22 +93,22 @@ func (c *pdClient) close() {
 	}
 }
 
-// refresh queries the members until one reports a leader.
-func (c *pdClient) refresh(ctx context.Context) {
+// refreshLeader queries the members until one reports a leader.
+func (c *pdClient) refreshLeader(ctx context.Context) {
 	for _, conn := range c.conns {
 		ask, cancel := context.WithTimeout(ctx, rpcTimeout/3)
 		members, err := pdpb.NewPDClient(conn).GetMembers(ask, &pdpb.GetMembersRequest{})
 		cancel()
 
-		if err == nil && c.follow(members) {
+		if err == nil && c.updateLeader(members) {
 			return
 		}
 	}
 }
 
-// follow switches to the leader in members and reports whether it is usable. The first response fixes the
+// updateLeader switches to the leader in members and reports whether it is usable. The first response fixes the
 // cluster ID, and a PD with another ID is ignored; a real TiKV would exit and restart.
-func (c *pdClient) follow(members *pdpb.GetMembersResponse) bool {
+func (c *pdClient) updateLeader(members *pdpb.GetMembersResponse) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -120,19 +120,19 @@ func (c *pdClient) follow(members *pdpb.GetMembersResponse) bool {
 	}
 
 	if url != c.leader.url {
-		close(c.leader.moved)
-		c.leader = target{pdpb.NewPDClient(c.conns[url]), url, &pdpb.RequestHeader{ClusterId: id}, make(chan struct{})}
+		close(c.leader.leaderChanged)
+		c.leader = leaderConn{pdpb.NewPDClient(c.conns[url]), url, &pdpb.RequestHeader{ClusterId: id}, make(chan struct{})}
 	}
 
 	return true
 }
 
-func (c *pdClient) target() (target, error) {
+func (c *pdClient) currentLeader() (leaderConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if c.leader.PDClient == nil {
-		return target{}, errors.New("find PD leader: no member names one")
+		return leaderConn{}, errors.New("find PD leader: no member names one")
 	}
 
 	return c.leader, nil
@@ -146,32 +146,32 @@ func (c *pdClient) clusterID() uint64 {
 	return c.leader.header.GetClusterId()
 }
 
-// answer is implemented by all PD responses.
-type answer interface{ GetHeader() *pdpb.ResponseHeader }
+// pdResponse is implemented by all PD responses.
+type pdResponse interface{ GetHeader() *pdpb.ResponseHeader }
 
-// once makes one call to the leader. After a retryable error it refreshes the leader for the next call.
-func once[A answer](ctx context.Context, c *pdClient, call func(context.Context, target) (A, error)) (a A, err error) {
+// callOnce makes one call to the leader. After a retryable error it refreshes the leader for the next call.
+func callOnce[A pdResponse](ctx context.Context, c *pdClient, call func(context.Context, leaderConn) (A, error)) (a A, err error) {
 	limited, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 
-	t, err := c.target()
+	t, err := c.currentLeader()
 	if err == nil {
 		a, err = call(limited, t)
 	}
 
-	if err = cmp.Or(err, refusal(a.GetHeader())); passes(err) {
-		c.refresh(ctx)
+	if err = cmp.Or(err, headerError(a.GetHeader())); isRetryable(err) {
+		c.refreshLeader(ctx)
 	}
 
 	return a, err
 }
 
-// retry repeats a call until it succeeds, fails permanently or ctx is canceled. PD may receive it twice:
+// callWithRetry repeats a call until it succeeds, fails permanently or ctx is canceled. PD may receive it twice:
 // that can waste IDs, and all other calls are idempotent.
-func retry[A answer](ctx context.Context, c *pdClient, call func(context.Context, target) (A, error)) (A, error) {
+func callWithRetry[A pdResponse](ctx context.Context, c *pdClient, call func(context.Context, leaderConn) (A, error)) (A, error) {
 	for {
-		a, err := once(ctx, c, call)
-		if !passes(err) || sleep(ctx, retryPause) != nil {
+		a, err := callOnce(ctx, c, call)
+		if !isRetryable(err) || sleep(ctx, retryDelay) != nil {
 			return a, err
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // process is one run of a store, with its listeners and PD streams. Each start creates a new process.
 type process struct {
 	fleet  *Fleet
-	store  *member
+	store  *simStore
 	meta   *metapb.Store
 	link   *hostProcess // nil for a store without a host
 	cancel context.CancelFunc
@@ -26,9 +26,9 @@ type process struct {
 	joined atomic.Bool // PD has accepted a heartbeat
 }
 
-// live runs the process until ctx is canceled. A failed start is retried after RestartAfter; for a hosted
+// run runs the process until ctx is canceled. A failed start is retried after RestartAfter; for a hosted
 // store, live returns and systemd restarts it.
-func (p *process) live(ctx context.Context) {
+func (p *process) run(ctx context.Context) {
 	if p.link != nil {
 		defer p.link.Close()
 	}
@@ -47,11 +47,11 @@ func (p *process) live(ctx context.Context) {
 			return
 		}
 
-		p.note(err)
+		p.recordError(err)
 
 		// Open the Region stream only now, because PD closes the stream of an unknown store.
 		if err == nil && !p.joined.Swap(true) {
-			p.wg.Go(func() { p.report(ctx) })
+			p.wg.Go(func() { p.runRegionStream(ctx) })
 		}
 
 		if sleep(ctx, p.fleet.sim.timing.StoreHeartbeat) != nil {
@@ -77,14 +77,14 @@ func (p *process) start(ctx context.Context) error {
 
 	switch {
 	case failure == "":
-		p.say(putStoreLines(engine, p.meta))
+		p.writeLog(putStoreLines(engine, p.meta))
 		err = f.pd.putStore(ctx, p.meta)
 	case isRaftstoreFailure(failure):
-		p.say(putStoreLines(engine, p.meta) + raftstoreLines(s.id))
+		p.writeLog(putStoreLines(engine, p.meta) + raftstoreLines(s.id))
 	}
 
 	if err == nil {
-		p.say(raftstoreLines(s.id))
+		p.writeLog(raftstoreLines(s.id))
 		err = p.listen(ctx)
 	}
 
@@ -92,34 +92,34 @@ func (p *process) start(ctx context.Context) error {
 		return ctx.Err()
 	}
 
-	p.note(err)
+	p.recordError(err)
 
 	if err != nil {
-		p.say(fatalLine(engine, err))
-		f.withSim(func(*sim) { s.refused++ })
+		p.writeLog(fatalLine(engine, err))
+		f.withSim(func(*sim) { s.failedStarts++ })
 
 		return err
 	}
 
-	p.say(readyLine(engine))
+	p.writeLog(readyLine(engine))
 	p.logOtherStores()
 	f.withSim(func(m *sim) {
-		s.refused = 0
+		s.failedStarts = 0
 		m.start(s)
 	})
 
 	return nil
 }
 
-// say appends to the store's log on its host, if it has one.
-func (p *process) say(line string) {
+// writeLog appends to the store's log on its host, if it has one.
+func (p *process) writeLog(line string) {
 	if p.link != nil {
 		_, _ = io.WriteString(p.link, line) // the process at the other end may have been killed
 	}
 }
 
-// note records err as the store's last error, and logs it if it has changed.
-func (p *process) note(err error) {
+// recordError records err as the store's last error, and logs it if it has changed.
+func (p *process) recordError(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
@@ -136,7 +136,7 @@ func (p *process) note(err error) {
 
 // storeMeta returns the metadata for PutStore. As the deploy path, TiKV reports the directory of its
 // binary, and TiFlash's proxy the binary itself.
-func (f *Fleet) storeMeta(s *member) *metapb.Store {
+func (f *Fleet) storeMeta(s *simStore) *metapb.Store {
 	spec := f.state(s).Spec
 	labels, binary := map[string]string{}, "bin"
 	maps.Copy(labels, spec.Labels)
@@ -173,22 +173,22 @@ func (f *Fleet) storeMeta(s *member) *metapb.Store {
 }
 
 // stats updates the health metrics and returns the content of a store heartbeat.
-func (f *Fleet) stats(s *member, meta *metapb.Store) *pdpb.StoreStats {
+func (f *Fleet) stats(s *simStore, meta *metapb.Store) *pdpb.StoreStats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sim.measure(s)
+	f.sim.updateHealth(s)
 	now := uint64(time.Now().Unix())
-	used := f.sim.used(s)
-	replicas, _ := f.sim.held(s)
+	used := f.sim.usedBytes(s)
+	replicas, _ := f.sim.diskUsage(s)
 	return &pdpb.StoreStats{
 		StoreId: s.id, Capacity: s.spec.Capacity, UsedSize: used, Available: s.spec.Capacity - used,
 		RegionCount: uint32(replicas), SendingSnapCount: uint32(s.sending), ReceivingSnapCount: uint32(s.receiving),
 		ApplyingSnapCount: uint32(s.applying), StartTime: uint32(meta.GetStartTimestamp()),
-		IsBusy: s.busy, SlowScore: s.score(),
+		IsBusy: s.busy, SlowScore: s.slowScore(),
 		// TiKV averages each latency, in microseconds, with a constant 500 ms.
 		SlowTrend: &pdpb.SlowTrend{CauseValue: float64(s.health.latency.Microseconds()+500_000) / 2, ResultValue: s.health.requests},
 		Interval:  &pdpb.TimeInterval{StartTimestamp: now - uint64(f.sim.timing.StoreHeartbeat/time.Second), EndTimestamp: now},
 
-		XXX_unrecognized: encode(s.health.network),
+		XXX_unrecognized: encodeNetworkSlowScores(s.health.network),
 	}
 }

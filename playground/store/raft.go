@@ -70,18 +70,18 @@ func changePeers(peers []peer, changes []*pdpb.ChangePeer, leader uint64) ([]pee
 		}
 	}
 
-	if leader != 0 && !safeAfter(peers, next, leader) {
+	if leader != 0 && !isSafeChange(peers, next, leader) {
 		return nil, 0
 	}
 
 	return next, n
 }
 
-// safeAfter implements TiKV's check against conf changes that would stall a Region. The leader must keep
+// isSafeChange implements TiKV's check against conf changes that would stall a Region. The leader must keep
 // its vote, so PD has to transfer the leadership first. A majority of the new configuration must have the
 // log; this checks log progress, not liveness, so a dead peer still counts. A Region with one peer is
 // exempt from the majority rule, or it could never grow.
-func safeAfter(before, after []peer, leader uint64) bool {
+func isSafeChange(before, after []peer, leader uint64) bool {
 	at := peerByID(after, leader)
 	if at < 0 || after[at].role == metapb.PeerRole_Learner {
 		return false

@@ -67,21 +67,21 @@ func pow(base, exp int) int {
 }
 
 func TestJointConsensus(t *testing.T) {
-	w := newWorld(t, 4)
+	w := newTestModel(t, 4)
 	r := w.region(1, 1, 2, 3)
-	w.change(r, learn(r, 4))
+	w.change(r, addLearner(r, 4))
 
 	if p := r.peers[3]; p.role != metapb.PeerRole_Learner || !p.pending || r.confVer != 2 {
 		t.Fatalf("after adding a learner: %+v, conf_ver %d", r.peers, r.confVer)
 	}
 
-	w.pass(w.timing.RegionHeartbeat)
+	w.advanceClock(w.timing.RegionHeartbeat)
 
 	if r.peers[3].pending {
 		t.Fatal("the snapshot has not arrived")
 	}
 
-	w.change(r, add(r, 4), learn(r, 1)) // demotes the leader
+	w.change(r, add(r, 4), addLearner(r, 1)) // demotes the leader
 
 	want := map[uint64]metapb.PeerRole{1: metapb.PeerRole_DemotingVoter, 2: 0, 3: 0, 4: metapb.PeerRole_IncomingVoter}
 	if got := w.roles(r); len(got) != 4 || got[1] != want[1] || got[4] != want[4] || r.confVer != 4 {
@@ -95,7 +95,7 @@ func TestJointConsensus(t *testing.T) {
 		t.Fatal("a joint state took a change, or was left while its leader is demoted")
 	}
 
-	w.order(r, transferTo(r, 2))
+	w.sendStep(r, transferTo(r, 2))
 	w.wantLeader(r, 2)
 	w.change(r)
 
@@ -111,7 +111,7 @@ func TestJointConsensus(t *testing.T) {
 }
 
 func TestConfChangeNeedsMajority(t *testing.T) {
-	w := newWorld(t, 4)
+	w := newTestModel(t, 4)
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[2])
 	w.change(r, remove(r, 2))
@@ -120,7 +120,7 @@ func TestConfChangeNeedsMajority(t *testing.T) {
 		t.Fatal("two of three could not remove the third")
 	}
 
-	w.change(r, learn(r, 4))
+	w.change(r, addLearner(r, 4))
 	w.stop(w.stores[3])
 	w.change(r, remove(r, 4))
 
@@ -142,8 +142,8 @@ func TestConfChangeNeedsMajority(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	w := newWorld(t, 5)
+func TestInvalidConfChangesAreRejected(t *testing.T) {
+	w := newTestModel(t, 5)
 	r, lagging, single := w.region(1, 1, 2, 3), w.region(2, 1, 2, 3), w.region(3, 1)
 	lagging.peers[1].pending, lagging.peers[2].pending = true, true
 
@@ -154,11 +154,11 @@ func TestRefusals(t *testing.T) {
 
 	for name, right := range map[string]bool{
 		"remove the leader":        refused(r, remove(r, 1)),
-		"demote the leader":        refused(r, learn(r, 1)),
+		"demote the leader":        refused(r, addLearner(r, 1)),
 		"leave without joint":      refused(r),
 		"voter twice":              refused(r, add(r, 2)),
-		"remove a voter jointly":   refused(r, remove(r, 2), learn(r, 4)),
-		"majority without the log": refused(lagging, learn(lagging, 4)),
+		"remove a voter jointly":   refused(r, remove(r, 2), addLearner(r, 4)),
+		"majority without the log": refused(lagging, addLearner(lagging, 4)),
 		"a single voter may grow":  !refused(single, add(single, 2)),
 	} {
 		if !right {

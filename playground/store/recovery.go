@@ -19,11 +19,11 @@ import (
 func (p *process) heartbeat(ctx context.Context) error {
 	var report *pdpb.StoreReport
 	for {
-		answer, err := once(ctx, p.fleet.pd, func(ctx context.Context, t target) (*pdpb.StoreHeartbeatResponse, error) {
+		resp, err := callOnce(ctx, p.fleet.pd, func(ctx context.Context, t leaderConn) (*pdpb.StoreHeartbeatResponse, error) {
 			return t.StoreHeartbeat(ctx, &pdpb.StoreHeartbeatRequest{Header: t.header, Stats: p.fleet.stats(p.store, p.meta), StoreReport: report})
 		})
 
-		plan := answer.GetRecoveryPlan()
+		plan := resp.GetRecoveryPlan()
 		if err != nil || plan == nil {
 			return err
 		}
@@ -33,7 +33,7 @@ func (p *process) heartbeat(ctx context.Context) error {
 			if hangs {
 				return // the report waits for the disk
 			}
-			m.recoverPlan(p.store, plan)
+			m.executeRecoveryPlan(p.store, plan)
 			report = m.storeReport(p.store, plan.GetStep())
 		})
 		if hangs {
@@ -42,9 +42,9 @@ func (p *process) heartbeat(ctx context.Context) error {
 	}
 }
 
-// recoverPlan executes a plan on one store. A plan that forces leaders contains nothing else. Leaders stay
+// executeRecoveryPlan executes a plan on one store. A plan that forces leaders contains nothing else. Leaders stay
 // forced until a plan without ForceLeader arrives.
-func (m *sim) recoverPlan(s *member, plan *pdpb.RecoveryPlan) {
+func (m *sim) executeRecoveryPlan(s *simStore, plan *pdpb.RecoveryPlan) {
 	if force := plan.GetForceLeader(); force != nil {
 		for _, id := range force.GetEnterForceLeaders() {
 			m.forceLeader(s, id)
@@ -70,8 +70,8 @@ func (m *sim) recoverPlan(s *member, plan *pdpb.RecoveryPlan) {
 
 // forceLeader makes the replica on s the leader without an election. TiKV refuses if the Region has a
 // leader or could elect one.
-func (m *sim) forceLeader(s *member, id uint64) {
-	r := m.known(s, id)
+func (m *sim) forceLeader(s *simStore, id uint64) {
+	r := m.replicaState(s, id)
 	if r == nil || r.leader != 0 || m.canCommit(r) {
 		return
 	}
@@ -80,28 +80,28 @@ func (m *sim) forceLeader(s *member, id uint64) {
 		return
 	}
 	if m.regions[id] != r {
-		m.succeed(r)
+		m.promoteStale(r)
 	}
 	r.term++
-	m.lead(r, r.peers[at].id)
+	m.setLeader(r, r.peers[at].id)
 	r.forced = true
 }
 
-// succeed makes a stale state of a Region the current one, because no newer replica has survived.
-func (m *sim) succeed(old *region) {
+// promoteStale makes a stale state of a Region the current one, because no newer replica has survived.
+func (m *sim) promoteStale(old *region) {
 	if newer := m.regions[old.id]; newer != nil {
 		m.retire(newer)
 	}
 	for _, s := range m.stores {
-		if s.outdated[old.id] == old {
-			delete(s.outdated, old.id)
+		if s.stale[old.id] == old {
+			delete(s.stale, old.id)
 		}
 	}
 	m.addRegion(old)
 }
 
 // demoteFailed demotes failed voters, removes failed learners, and promotes the leader if it is a learner.
-func (m *sim) demoteFailed(s *member, order *pdpb.DemoteFailedVoters) {
+func (m *sim) demoteFailed(s *simStore, order *pdpb.DemoteFailedVoters) {
 	r := m.regions[order.GetRegionId()]
 	if r == nil || !r.forced || m.leaderStore(r) != s {
 		return
@@ -134,9 +134,9 @@ func (m *sim) demoteFailed(s *member, order *pdpb.DemoteFailedVoters) {
 }
 
 // destroy removes the replica on s without a conf change.
-func (m *sim) destroy(s *member, id uint64) {
-	if _, outdated := s.outdated[id]; outdated {
-		m.discard(s, id)
+func (m *sim) destroy(s *simStore, id uint64) {
+	if _, isStale := s.stale[id]; isStale {
+		m.discardStale(s, id)
 		return
 	}
 	r := m.regions[id]
@@ -155,7 +155,7 @@ func (m *sim) createEmpty(meta *metapb.Region) {
 		return // the plan came twice
 	}
 	for _, r := range m.regions {
-		if overlap(r, meta) {
+		if overlaps(r, meta) {
 			m.retire(r)
 		}
 	}
@@ -170,14 +170,14 @@ func (m *sim) createEmpty(meta *metapb.Region) {
 	m.addRegion(r)
 }
 
-func overlap(r *region, other *metapb.Region) bool {
+func overlaps(r *region, other *metapb.Region) bool {
 	before := func(end, start []byte) bool { return len(end) > 0 && bytes.Compare(end, start) <= 0 }
 	return !before(r.end, other.GetStartKey()) && !before(other.GetEndKey(), r.start)
 }
 
 // storeReport lists the replicas on a store for PD. The model has no log, so the sum of the epoch's parts
 // serves as the log index.
-func (m *sim) storeReport(s *member, step uint64) *pdpb.StoreReport {
+func (m *sim) storeReport(s *simStore, step uint64) *pdpb.StoreReport {
 	report := &pdpb.StoreReport{Step: step}
 	add := func(r *region) {
 		at := peerOnStore(r.peers, s.id)
@@ -194,11 +194,11 @@ func (m *sim) storeReport(s *member, step uint64) *pdpb.StoreReport {
 		})
 	}
 	for id, r := range m.regions {
-		if _, outdated := s.outdated[id]; !outdated {
+		if _, isStale := s.stale[id]; !isStale {
 			add(r)
 		}
 	}
-	for _, old := range s.outdated {
+	for _, old := range s.stale {
 		if old != nil {
 			add(old)
 		}

@@ -89,7 +89,7 @@ func (m *sim) heartbeat(r *region, clusterID uint64) *pdpb.RegionHeartbeatReques
 		if p.pending {
 			req.PendingPeers = append(req.PendingPeers, p.meta())
 		}
-		if silent := m.silence(r, p); silent >= m.timing.DownPeerAfter {
+		if silent := m.downTime(r, p); silent >= m.timing.DownPeerAfter {
 			req.DownPeers = append(req.DownPeers, &pdpb.PeerStats{
 				Peer: p.meta(), DownSeconds: uint64(max(silent, time.Second) / time.Second),
 			})
@@ -98,14 +98,14 @@ func (m *sim) heartbeat(r *region, clusterID uint64) *pdpb.RegionHeartbeatReques
 	return req
 }
 
-// silence returns how long the leader has received nothing from p. A new leader counts from its election,
+// downTime returns how long the leader has received nothing from p. A new leader counts from its election,
 // except for dead peers.
-func (m *sim) silence(r *region, p peer) time.Duration {
-	if m.responds(r, p) {
+func (m *sim) downTime(r *region, p peer) time.Duration {
+	if m.isResponsive(r, p) {
 		return 0
 	}
 	since := p.silentSince
-	if s := m.stores[p.store]; s != nil && !m.talk(m.leaderStore(r), p.store) && since.Before(s.lostAt) {
+	if s := m.stores[p.store]; s != nil && !m.canExchange(m.leaderStore(r), p.store) && since.Before(s.lostAt) {
 		since = s.lostAt
 	}
 	if since.Before(r.leaderSince) && !p.dead {

@@ -18,74 +18,74 @@ type sim struct {
 
 	timers []timer // sorted by due time
 
-	stores  map[uint64]*member
+	stores  map[uint64]*simStore
 	regions map[uint64]*region
-	// ghosts contains the store IDs that PD has no record of. The value is true if the store is still
+	// unknownStores contains the store IDs that PD has no record of. The value is true if the store is still
 	// running and its peers vote.
-	ghosts map[uint64]bool
+	unknownStores map[uint64]bool
 	// tombstones records when PD last reported each store ID as Tombstone.
 	tombstones map[uint64]time.Time
 	snapshots  []*snapshot // waiting for a free slot at both ends, in order
-	clients    float64     // client load as a fraction of the capacity of all stores
+	clientLoad float64     // client load as a fraction of the capacity of all stores
 
 	// fail terminates a store with the reason that TiKV would log. If it is nil, the store keeps running.
-	fail func(s *member, reason string)
-	// askSplit allocates IDs for new Regions without holding the model's lock, and then calls
+	fail func(s *simStore, reason string)
+	// requestSplitIDs allocates IDs for new Regions without holding the model's lock, and then calls
 	// sim.finishSplit. If it is nil, splits are dropped.
-	askSplit func(order splitOrder)
+	requestSplitIDs func(order splitRequest)
 }
 
-// member is the state of one store in the model.
-type member struct {
-	id        uint64
-	spec      Spec
-	running   bool
-	replaced  bool // a new store with an empty disk has its address
-	startedAt time.Time
-	lostAt    time.Time // when the other stores last lost touch with it
-	term      uint64    // counts starts, to invalidate the timers of earlier runs
+// simStore is the state of one store in the model.
+type simStore struct {
+	id         uint64
+	spec       Spec
+	running    bool
+	replaced   bool // a new store with an empty disk has its address
+	startedAt  time.Time
+	lostAt     time.Time // when the other stores last lost touch with it
+	generation uint64    // counts starts, to invalidate the timers of earlier runs
 
 	peers   int   // replicas here
 	size    int64 // MiB in them
 	ballast int64 // MiB that FillStore put here
 	led     []*region
 	cursor  int // index in led of the last periodic heartbeat
-	// outdated contains the stale replicas on this store, by Region ID. The value is the Region as the
+	// stale contains the stale replicas on this store, by Region ID. The value is the Region as the
 	// replica last saw it, or nil if the replica has no data.
-	outdated map[uint64]*region
+	stale map[uint64]*region
 
 	queue  []*region     // to be reported now
 	notify chan struct{} // signals the store's stream that queue has work
 
 	sending, receiving, applying int
 
-	health     health
-	measuredAt time.Time
-	diskHangs  bool
-	gaveUp     bool // the process exited because its disk hung
+	health       health
+	measuredAt   time.Time
+	diskHangs    bool
+	diskTimedOut bool // the process exited because its disk hung
 
-	busy      bool
-	ignore    bool   // operators are ignored
-	cutOff    bool   // reaches PD, but no other store
-	ledBefore int    // Regions that it led when it was cut off
-	failure   string // makes every start fail with this message; see FailStart
-	lastError string
-	refused   int   // consecutive failed starts
-	received  int64 // Raft messages; see metrics
-	written   int64 // to its Raft log; see metrics
+	busy             bool
+	ignoresOperators bool   // operators are ignored
+	cutOff           bool   // reaches PD, but no other store
+	ledBefore        int    // Regions that it led when it was cut off
+	failure          string // makes every start fail with this message; see FailStart
+	lastError        string
+	failedStarts     int   // consecutive failed starts
+	received         int64 // Raft messages; see metrics
+	written          int64 // to its Raft log; see metrics
 }
 
 func newSim(t Timing, now func() time.Time) *sim {
 	return &sim{
 		now: now, wake: make(chan struct{}, 1), timing: t, rng: rand.New(rand.NewPCG(0, 0)),
-		stores: map[uint64]*member{}, regions: map[uint64]*region{}, ghosts: map[uint64]bool{},
+		stores: map[uint64]*simStore{}, regions: map[uint64]*region{}, unknownStores: map[uint64]bool{},
 		tombstones: map[uint64]time.Time{},
-		clients:    idleClients,
+		clientLoad: initialClientLoad,
 	}
 }
 
-func (m *sim) addStore(id uint64, spec Spec) *member {
-	s := &member{id: id, spec: spec, notify: make(chan struct{}, 1), outdated: map[uint64]*region{}}
+func (m *sim) addStore(id uint64, spec Spec) *simStore {
+	s := &simStore{id: id, spec: spec, notify: make(chan struct{}, 1), stale: map[uint64]*region{}}
 	m.stores[id] = s
 	return s
 }
@@ -99,13 +99,13 @@ func (m *sim) addRegion(r *region) {
 	m.regions[r.id] = r
 	m.account(r, 1)
 	if leader != 0 {
-		m.lead(r, leader)
+		m.setLeader(r, leader)
 	}
 }
 
 // dropRegion takes a region out, as a merge does with the source.
 func (m *sim) dropRegion(r *region) {
-	m.lead(r, 0)
+	m.setLeader(r, 0)
 	m.account(r, -1)
 	delete(m.regions, r.id)
 }
@@ -122,7 +122,7 @@ func (m *sim) account(r *region, sign int) {
 
 // setPeers replaces a region's configuration, before its epoch grows.
 func (m *sim) setPeers(r *region, peers []peer) {
-	m.leaveBehind(r)
+	m.saveStaleReplicas(r)
 	m.account(r, -1)
 	r.peers = peers
 	m.account(r, 1)
@@ -134,8 +134,8 @@ func (m *sim) resize(r *region, size int64) {
 	m.account(r, 1)
 }
 
-// lead hands the leadership of r to a peer (0: to none) and reports it.
-func (m *sim) lead(r *region, peerID uint64) {
+// setLeader hands the leadership of r to a peer (0: to none) and reports it.
+func (m *sim) setLeader(r *region, peerID uint64) {
 	if old := m.leaderStore(r); old != nil && r.ledAt >= 0 {
 		last := len(old.led) - 1
 		old.led[r.ledAt] = old.led[last]
@@ -152,18 +152,18 @@ func (m *sim) lead(r *region, peerID uint64) {
 		r.ledAt = len(s.led)
 		s.led = append(s.led, r)
 	}
-	m.report(r)
+	m.queueHeartbeat(r)
 }
 
-func (m *sim) leaderStore(r *region) *member {
+func (m *sim) leaderStore(r *region) *simStore {
 	if p := r.leaderPeer(); p != nil {
 		return m.stores[p.store]
 	}
 	return nil
 }
 
-// report queues a heartbeat of r at its leader's store.
-func (m *sim) report(r *region) {
+// queueHeartbeat queues a heartbeat of r at its leader's store.
+func (m *sim) queueHeartbeat(r *region) {
 	s := m.leaderStore(r)
 	if s == nil || !s.running || r.queued {
 		return
@@ -181,9 +181,9 @@ func signal(wake chan<- struct{}) {
 	}
 }
 
-// take removes up to n regions from a store's heartbeat queue, leaving out those
+// takeHeartbeats removes up to n regions from a store's heartbeat queue, leaving out those
 // that it no longer leads.
-func (m *sim) take(s *member, n int) []*region {
+func (m *sim) takeHeartbeats(s *simStore, n int) []*region {
 	var out []*region
 	for len(s.queue) > 0 && len(out) < n {
 		r := s.queue[0]
@@ -206,31 +206,31 @@ func (m *sim) take(s *member, n int) []*region {
 const reportSlices = 32
 
 // reportNext queues heartbeats for the next 1/parts of the Regions that s leads.
-func (m *sim) reportNext(s *member, parts int) {
+func (m *sim) reportNext(s *simStore, parts int) {
 	for range (len(s.led) + parts - 1) / parts {
 		s.cursor = (s.cursor + 1) % len(s.led)
-		m.report(s.led[s.cursor])
+		m.queueHeartbeat(s.led[s.cursor])
 	}
 }
 
 // keepReporting queues periodic Region heartbeats until the store stops.
-func (m *sim) keepReporting(s *member, term uint64) {
-	if !s.running || s.term != term {
+func (m *sim) keepReporting(s *simStore, term uint64) {
+	if !s.running || s.generation != term {
 		return
 	}
 	m.reportNext(s, reportSlices)
 	m.after(m.timing.RegionHeartbeat/reportSlices, func() { m.keepReporting(s, term) })
 }
 
-// sorted returns the regions in key order.
-func (m *sim) sorted() []*region {
+// sortedRegions returns the regions in key order.
+func (m *sim) sortedRegions() []*region {
 	return slices.SortedFunc(maps.Values(m.regions), func(a, b *region) int { return bytes.Compare(a.start, b.start) })
 }
 
-// alive reports whether a store, which may be unknown to PD, is running.
-func (m *sim) alive(store uint64) bool {
+// isAlive reports whether a store, which may be unknown to PD, is running.
+func (m *sim) isAlive(store uint64) bool {
 	if s := m.stores[store]; s != nil {
 		return s.running
 	}
-	return m.ghosts[store]
+	return m.unknownStores[store]
 }

@@ -10,12 +10,12 @@ type snapshot struct {
 // sendSnapshot queues the snapshot a pending peer waits for.
 func (m *sim) sendSnapshot(r *region, peerID uint64) {
 	m.snapshots = append(m.snapshots, &snapshot{region: r.id, peer: peerID})
-	m.pumpSnapshots()
+	m.startSnapshots()
 }
 
-// pumpSnapshots starts each waiting snapshot whose sender (the leader's store) and receiver are connected
+// startSnapshots starts each waiting snapshot whose sender (the leader's store) and receiver are connected
 // and have a free slot. It drops snapshots that are no longer needed.
-func (m *sim) pumpSnapshots() {
+func (m *sim) startSnapshots() {
 	waiting := m.snapshots[:0]
 	for _, s := range m.snapshots {
 		r := m.regions[s.region]
@@ -26,7 +26,7 @@ func (m *sim) pumpSnapshots() {
 		if at < 0 || !r.peers[at].pending {
 			continue
 		}
-		if r.peers[at].stuck || !m.transfer(s, r, r.peers[at]) {
+		if r.peers[at].stuck || !m.startTransfer(s, r, r.peers[at]) {
 			waiting = append(waiting, s)
 		}
 	}
@@ -34,11 +34,11 @@ func (m *sim) pumpSnapshots() {
 	m.snapshots = waiting
 }
 
-// transfer starts one snapshot if both stores can take it, and reports whether it did. The duration
+// startTransfer starts one snapshot if both stores can take it, and reports whether it did. The duration
 // depends on the number of snapshots in flight at the start, which share the bandwidth.
-func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
+func (m *sim) startTransfer(s *snapshot, r *region, p peer) bool {
 	from, to := m.leaderStore(r), m.stores[p.store]
-	if from == nil || to == nil || !from.works() || !to.works() || p.dead || !m.talk(from, p.store) {
+	if from == nil || to == nil || !from.canWrite() || !to.canWrite() || p.dead || !m.canExchange(from, p.store) {
 		return false
 	}
 	if from.sending >= m.timing.SnapshotLimit || to.receiving >= m.timing.SnapshotLimit {
@@ -48,9 +48,9 @@ func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
 	to.receiving++
 	rate := m.timing.SnapshotBandwidth / float64(max(from.sending, to.receiving))
 	took := time.Duration(float64(r.size) / rate * float64(time.Second))
-	fromTerm, toTerm := from.term, to.term
+	fromTerm, toTerm := from.generation, to.generation
 	m.after(took, func() {
-		sent, received := from.running && from.term == fromTerm, to.running && to.term == toTerm
+		sent, received := from.running && from.generation == fromTerm, to.running && to.generation == toTerm
 		if sent {
 			from.sending--
 			from.health.moved += r.size
@@ -59,27 +59,27 @@ func (m *sim) transfer(s *snapshot, r *region, p peer) bool {
 			to.receiving--
 			to.health.moved += r.size
 		}
-		if sent && received && from.works() && to.works() && reaches(from, to) {
-			m.apply(s, to)
+		if sent && received && from.canWrite() && to.canWrite() && reaches(from, to) {
+			m.applySnapshot(s, to)
 		} else {
 			m.snapshots = append(m.snapshots, s) // interrupted; retry
 		}
-		m.pumpSnapshots()
+		m.startSnapshots()
 	})
 	return true
 }
 
-// apply ingests a received snapshot. The leader then reports that the peer is no longer pending.
-func (m *sim) apply(s *snapshot, to *member) {
+// applySnapshot ingests a received snapshot. The leader then reports that the peer is no longer pending.
+func (m *sim) applySnapshot(s *snapshot, to *simStore) {
 	to.applying++
-	term := to.term
+	term := to.generation
 	m.after(m.timing.OperatorDelay, func() {
-		if to.running && to.term == term {
+		if to.running && to.generation == term {
 			to.applying--
 		}
-		if !to.works() || to.term != term {
+		if !to.canWrite() || to.generation != term {
 			m.snapshots = append(m.snapshots, s)
-			m.pumpSnapshots()
+			m.startSnapshots()
 			return
 		}
 		r := m.regions[s.region]
@@ -88,8 +88,8 @@ func (m *sim) apply(s *snapshot, to *member) {
 		}
 		if at := peerByID(r.peers, s.peer); at >= 0 && r.peers[at].store == to.id && !r.peers[at].stuck {
 			r.peers[at].pending = false
-			m.discard(to, r.id)
-			m.report(r)
+			m.discardStale(to, r.id)
+			m.queueHeartbeat(r)
 		}
 	})
 }

@@ -8,26 +8,26 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// splitOrder is a split that is waiting for new Region IDs from PD.
-type splitOrder struct {
+// splitRequest is a split that is waiting for new Region IDs from PD.
+type splitRequest struct {
 	region *metapb.Region // as it was when the split was ordered
 	leader *metapb.Peer
 	keys   [][]byte
 }
 
-// orderSplit begins a split at PD's keys, or in the middle when PD leaves the
+// beginSplit begins a split at PD's keys, or in the middle when PD leaves the
 // place to the store (policies SCAN and APPROXIMATE).
-func (m *sim) orderSplit(r *region, order *pdpb.SplitRegion) {
+func (m *sim) beginSplit(r *region, order *pdpb.SplitRegion) {
 	keys := order.GetKeys()
 	if order.GetPolicy() != pdpb.CheckPolicy_USEKEY {
-		keys = [][]byte{between(r.start, r.end)}
+		keys = [][]byte{keyBetween(r.start, r.end)}
 	}
 	keys = insideKeys(r, keys)
-	if len(keys) == 0 || m.askSplit == nil {
+	if len(keys) == 0 || m.requestSplitIDs == nil {
 		return
 	}
 	r.proposing = true // until the ids are here
-	m.askSplit(splitOrder{region: r.meta(), leader: r.leaderPeer().meta(), keys: keys})
+	m.requestSplitIDs(splitRequest{region: r.meta(), leader: r.leaderPeer().meta(), keys: keys})
 }
 
 // insideKeys returns the keys strictly inside r, sorted and without duplicates.
@@ -48,27 +48,27 @@ func insideKeys(r *region, keys [][]byte) [][]byte {
 // refused. The original region keeps the right end (TiKV's
 // right-derive-when-split), each new one has the same stores and leader store,
 // and all get the same, higher version.
-func (m *sim) finishSplit(order splitOrder, ids []*pdpb.SplitID) {
+func (m *sim) finishSplit(order splitRequest, ids []*pdpb.SplitID) {
 	r := m.regions[order.region.GetId()]
 	if r == nil {
 		return
 	}
 	r.proposing = false
-	if len(ids) != len(order.keys) || !r.hasEpoch(order.region.GetRegionEpoch()) || r.leader != order.leader.GetId() || !m.backed(r, *r.leaderPeer()) {
+	if len(ids) != len(order.keys) || !r.hasEpoch(order.region.GetRegionEpoch()) || r.leader != order.leader.GetId() || !m.hasQuorum(r, *r.leaderPeer()) {
 		return
 	}
-	m.leaveBehind(r)
+	m.saveStaleReplicas(r)
 	r.version += uint64(len(ids))
 	part := r.size / int64(len(ids)+1)
 	for i, id := range ids {
-		m.cutLeft(r, order.keys[i], part, id)
+		m.splitOffLeft(r, order.keys[i], part, id)
 	}
 	m.resize(r, r.size-part*int64(len(ids)))
-	m.report(r)
+	m.queueHeartbeat(r)
 }
 
-// cutLeft splits the range before key off r into a new Region.
-func (m *sim) cutLeft(r *region, key []byte, size int64, id *pdpb.SplitID) {
+// splitOffLeft splits the range before key off r into a new Region.
+func (m *sim) splitOffLeft(r *region, key []byte, size int64, id *pdpb.SplitID) {
 	left := &region{
 		id: id.GetNewRegionId(), start: r.start, end: key, version: r.version, confVer: r.confVer,
 		term: r.term, size: size,
@@ -79,8 +79,8 @@ func (m *sim) cutLeft(r *region, key []byte, size int64, id *pdpb.SplitID) {
 		if r.peers[i].id == r.leader {
 			left.leader = p.id
 		}
-		if s := m.stores[p.store]; s != nil && m.known(s, r.id) != r {
-			s.outdated[left.id] = nil // its replica of r still has both parts
+		if s := m.stores[p.store]; s != nil && m.replicaState(s, r.id) != r {
+			s.stale[left.id] = nil // its replica of r still has both parts
 		}
 	}
 	r.start = key

@@ -62,7 +62,7 @@ func (p *process) logConfig() {
 		return
 	}
 
-	p.say(logLine("INFO", "lib.rs:86", startLog[p.store.spec.Engine].welcome) +
+	p.writeLog(logLine("INFO", "lib.rs:86", startLog[p.store.spec.Engine].welcome) +
 		logLine("INFO", "lib.rs:91", "Release Version:   "+p.meta.GetVersion()) +
 		logLine("INFO", "common.rs:326", "connect to PD cluster", logField("cluster_id", p.fleet.pd.clusterID())) +
 		logLine("INFO", "common.rs:122", "using config", logField("config", p.link.config)))
@@ -100,7 +100,7 @@ func (p *process) logOtherStores() {
 
 	for _, other := range p.fleet.Stores() {
 		if other.ID != p.store.id && logged < loggedStores {
-			p.say(logLine("INFO", "raft_client.rs:847", "resolve store address ok",
+			p.writeLog(logLine("INFO", "raft_client.rs:847", "resolve store address ok",
 				logField("addr", other.peerAddress()), logField("store_id", other.ID)))
 
 			logged++
@@ -118,7 +118,7 @@ func fatalLine(engine string, err error) string {
 	log, message := startLog[engine], err.Error()
 
 	switch refused, ok := errors.AsType[*refusalError](err); {
-	case ok && refused.why.GetType() == pdpb.ErrorType_STORE_TOMBSTONE:
+	case ok && refused.cause.GetType() == pdpb.ErrorType_STORE_TOMBSTONE:
 		message = fmt.Sprintf("%s: StoreTombstone(%q)", log.failure, message)
 	case ok:
 		message = fmt.Sprintf("%s: Other(%q)", log.failure, "[components/pd_client/src/util.rs:953]: "+message)

@@ -12,23 +12,23 @@ import (
 // loading is not spent on locking.
 const reportBatch = 256
 
-// report keeps the store's region heartbeat stream to PD's leader open, and
+// runRegionStream keeps the store's region heartbeat stream to PD's leader open, and
 // opens a new one when the leader changes or the stream breaks.
-func (p *process) report(ctx context.Context) {
+func (p *process) runRegionStream(ctx context.Context) {
 	for {
 		_ = p.stream(ctx) // the store heartbeat already records PD errors
 
-		if sleep(ctx, retryPause) != nil {
+		if sleep(ctx, retryDelay) != nil {
 			return
 		}
 
-		p.fleet.pd.refresh(ctx)
+		p.fleet.pd.refreshLeader(ctx)
 	}
 }
 
 // stream runs one region heartbeat stream until it ends.
 func (p *process) stream(ctx context.Context) error {
-	t, err := p.fleet.pd.target()
+	t, err := p.fleet.pd.currentLeader()
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (p *process) stream(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-t.moved:
+		case <-t.leaderChanged:
 			return nil
 		case <-p.store.notify:
 		}
@@ -71,7 +71,7 @@ func (p *process) send(stream pdpb.PD_RegionHeartbeatClient, clusterID uint64) e
 		var batch []*pdpb.RegionHeartbeatRequest
 
 		p.fleet.withSim(func(m *sim) {
-			for _, r := range m.take(p.store, reportBatch) {
+			for _, r := range m.takeHeartbeats(p.store, reportBatch) {
 				batch = append(batch, m.heartbeat(r, clusterID))
 			}
 		})
@@ -97,13 +97,13 @@ func (p *process) receive(stream pdpb.PD_RegionHeartbeatClient) {
 			return
 		}
 
-		p.fleet.withSim(func(m *sim) { m.obey(p.store, order) })
+		p.fleet.withSim(func(m *sim) { m.executeStep(p.store, order) })
 	}
 }
 
 // split allocates IDs for a split and completes it. It runs in its own goroutine, because the model must
 // not block on PD. PD learns of the new Regions from their heartbeats.
-func (f *Fleet) split(order splitOrder) {
+func (f *Fleet) split(order splitRequest) {
 	ctx, cancel := context.WithTimeout(f.ctx, 10*time.Second)
 	defer cancel()
 

@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// idleClients is the initial client load, as a fraction of the total capacity of the stores.
-const idleClients = 0.03
+// initialClientLoad is the initial client load, as a fraction of the total capacity of the stores.
+const initialClientLoad = 0.03
 
-// measure updates the health metrics of a store before each store heartbeat.
-func (m *sim) measure(s *member) {
+// updateHealth updates the health metrics of a store before each store heartbeat.
+func (m *sim) updateHealth(s *simStore) {
 	now := m.now()
 	after := time.Duration(float64(now.Sub(s.measuredAt)) * m.timing.Speed)
 	s.measuredAt = now
-	s.health.look(after, burden{
-		queries: m.queries(s), diskHangs: s.diskHangs, unreachable: m.unreachable(s),
+	s.health.update(after, healthInput{
+		queries: m.clientUtilization(s), diskHangs: s.diskHangs, unreachable: m.unreachableStores(s),
 	})
-	if s.health.hanging >= diskProbeTimeout && !s.gaveUp && m.fail != nil {
-		s.gaveUp = true
+	if s.health.hanging >= diskProbeTimeout && !s.diskTimedOut && m.fail != nil {
+		s.diskTimedOut = true
 		m.fail(s, "disk probe timed out")
 	}
 }
 
-// queries returns the fraction of a store's capacity that clients use. Only leaders serve requests.
-func (m *sim) queries(s *member) float64 {
+// clientUtilization returns the fraction of a store's capacity that clients use. Only leaders serve requests.
+func (m *sim) clientUtilization(s *simStore) float64 {
 	stores, leaders := 0, 0
 	for _, other := range m.stores {
 		if other.spec.Engine == TiKV {
@@ -31,11 +31,11 @@ func (m *sim) queries(s *member) float64 {
 		}
 		leaders += len(other.led)
 	}
-	return m.clients * float64(stores) * float64(len(s.led)) / float64(max(leaders, 1))
+	return m.clientLoad * float64(stores) * float64(len(s.led)) / float64(max(leaders, 1))
 }
 
-// unreachable returns the IDs of the stores that have peers and that s cannot reach.
-func (m *sim) unreachable(s *member) []uint64 {
+// unreachableStores returns the IDs of the stores that have peers and that s cannot reach.
+func (m *sim) unreachableStores(s *simStore) []uint64 {
 	var ids []uint64
 	for id, other := range m.stores {
 		if other.peers > 0 && !(other.running && reaches(s, other)) {
@@ -47,7 +47,7 @@ func (m *sim) unreachable(s *member) []uint64 {
 
 // BusyClients sets the client load as a fraction (0 to 1) of the total capacity of the stores.
 func (f *Fleet) BusyClients(share float64) {
-	f.withSim(func(m *sim) { m.clients = share })
+	f.withSim(func(m *sim) { m.clientLoad = share })
 }
 
 // HangDisk sets whether the disk of a store hangs. The store stays Up, keeps its leaders and reports
@@ -62,15 +62,15 @@ func (f *Fleet) HangDisk(id uint64, hang bool) error {
 
 	var ended, hosted bool
 
-	err := f.withStore(id, func(s *member) {
-		ended, hosted = s.gaveUp && !hang, s.spec.Hosted
-		s.diskHangs, s.gaveUp = hang, s.gaveUp && hang
+	err := f.withStore(id, func(s *simStore) {
+		ended, hosted = s.diskTimedOut && !hang, s.spec.Hosted
+		s.diskHangs, s.diskTimedOut = hang, s.diskTimedOut && hang
 
 		if ended {
 			s.failure = ""
 		}
 
-		f.sim.pumpSnapshots()
+		f.sim.startSnapshots()
 		f.sim.after(f.sim.timing.ElectionTimeout, func() { f.sim.electOn(id) })
 	})
 	if !ended || hosted {
@@ -103,14 +103,14 @@ func (f *Fleet) FullDisk(id uint64, full bool) error {
 // every start.
 func (f *Fleet) DamageLog(id uint64) error { return f.FailStart(id, damagedLogMessage) }
 
-// fail terminates a store whose disk probe timed out, unless the disk has recovered since.
-func (f *Fleet) fail(s *member, reason string) {
+// failOnDiskTimeout terminates a store whose disk probe timed out, unless the disk has recovered since.
+func (f *Fleet) failOnDiskTimeout(s *simStore, reason string) {
 	if !f.state(s).DiskHangs {
 		return
 	}
 
 	if p := f.process(s.id); p != nil {
-		p.say(fatalLine(s.spec.Engine, errors.New(reason)))
+		p.writeLog(fatalLine(s.spec.Engine, errors.New(reason)))
 	}
 
 	_ = f.FailStart(s.id, reason) // the store exists

@@ -7,11 +7,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// obey executes an operator step from a Region heartbeat response. Like TiKV, it sends no reply: PD sees
+// executeStep executes an operator step from a Region heartbeat response. Like TiKV, it sends no reply: PD sees
 // the result in the next heartbeat and retries the step if nothing changed.
-func (m *sim) obey(s *member, resp *pdpb.RegionHeartbeatResponse) {
+func (m *sim) executeStep(s *simStore, resp *pdpb.RegionHeartbeatResponse) {
 	r := m.regions[resp.GetRegionId()]
-	if r == nil || s.ignore || s.diskHangs || r.proposing || m.leaderStore(r) != s || r.leader != resp.GetTargetPeer().GetId() {
+	if r == nil || s.ignoresOperators || s.diskHangs || r.proposing || m.leaderStore(r) != s || r.leader != resp.GetTargetPeer().GetId() {
 		return
 	}
 	// TiKV compares the epoch when it proposes, and again when it applies.
@@ -26,8 +26,8 @@ func (m *sim) obey(s *member, resp *pdpb.RegionHeartbeatResponse) {
 		r.proposing = false
 
 		same := m.regions[r.id] == r && r.leader == leader && r.term == term
-		if same && r.hasEpoch(resp.GetRegionEpoch()) && m.backed(r, *r.leaderPeer()) {
-			m.commit(r, resp)
+		if same && r.hasEpoch(resp.GetRegionEpoch()) && m.hasQuorum(r, *r.leaderPeer()) {
+			m.applyStep(r, resp)
 		}
 	})
 }
@@ -36,8 +36,8 @@ func (r *region) hasEpoch(epoch *metapb.RegionEpoch) bool {
 	return epoch.GetConfVer() == r.confVer && epoch.GetVersion() == r.version
 }
 
-// commit applies an operator step that a majority has accepted.
-func (m *sim) commit(r *region, order *pdpb.RegionHeartbeatResponse) {
+// applyStep applies an operator step that a majority has accepted.
+func (m *sim) applyStep(r *region, order *pdpb.RegionHeartbeatResponse) {
 	switch {
 	case order.ChangePeer != nil:
 		m.changePeers(r, []*pdpb.ChangePeer{order.ChangePeer})
@@ -48,7 +48,7 @@ func (m *sim) commit(r *region, order *pdpb.RegionHeartbeatResponse) {
 	case order.Merge != nil:
 		m.merge(r, order.Merge.Target)
 	case order.SplitRegion != nil:
-		m.orderSplit(r, order.SplitRegion)
+		m.beginSplit(r, order.SplitRegion)
 	}
 }
 
@@ -63,13 +63,13 @@ func (m *sim) changePeers(r *region, changes []*pdpb.ChangePeer) {
 	}
 	next, n := changePeers(r.peers, changes, leader)
 	if next == nil {
-		m.report(r) // PD's view may be stale
+		m.queueHeartbeat(r) // PD's view may be stale
 		return
 	}
 	before := r.peers
 	m.setPeers(r, next)
 	r.confVer += n
-	m.report(r)
+	m.queueHeartbeat(r)
 	for i, p := range next {
 		if p.pending && peerByID(before, p.id) < 0 {
 			next[i].silentSince = m.now()
@@ -83,10 +83,10 @@ func (m *sim) changePeers(r *region, changes []*pdpb.ChangePeer) {
 func (m *sim) transferLeader(r *region, order *pdpb.TransferLeader) {
 	for _, want := range append([]*metapb.Peer{order.GetPeer()}, order.GetPeers()...) {
 		at := peerByID(r.peers, want.GetId())
-		if at >= 0 && r.peers[at].id != r.leader && m.talk(m.leaderStore(r), r.peers[at].store) && m.canLead(r, r.peers[at]) {
+		if at >= 0 && r.peers[at].id != r.leader && m.canExchange(m.leaderStore(r), r.peers[at].store) && m.canLead(r, r.peers[at]) {
 			r.term++
-			m.lead(r, r.peers[at].id)
-			m.pumpSnapshots()
+			m.setLeader(r, r.peers[at].id)
+			m.startSnapshots()
 			return
 		}
 	}
@@ -97,7 +97,7 @@ func (m *sim) transferLeader(r *region, order *pdpb.TransferLeader) {
 // the target a version above both.
 func (m *sim) merge(r *region, want *metapb.Region) {
 	target := m.regions[want.GetId()]
-	if target == nil || target == r || target.proposing || target.leader == 0 || !m.backed(target, *target.leaderPeer()) {
+	if target == nil || target == r || target.proposing || target.leader == 0 || !m.hasQuorum(target, *target.leaderPeer()) {
 		return
 	}
 	if !target.hasEpoch(want.GetRegionEpoch()) {
@@ -105,11 +105,11 @@ func (m *sim) merge(r *region, want *metapb.Region) {
 	}
 	before := bytes.Equal(r.end, target.start) && len(r.end) > 0
 	behind := bytes.Equal(target.end, r.start) && len(target.end) > 0
-	if !before && !behind || !sameStores(r.peers, target.peers) || isJoint(r.peers) || isJoint(target.peers) {
+	if !before && !behind || !hasSameStores(r.peers, target.peers) || isJoint(r.peers) || isJoint(target.peers) {
 		return
 	}
-	m.leaveBehind(r)
-	m.leaveBehind(target)
+	m.saveStaleReplicas(r)
+	m.saveStaleReplicas(target)
 	if before {
 		target.start = r.start
 	} else {
@@ -118,10 +118,10 @@ func (m *sim) merge(r *region, want *metapb.Region) {
 	target.version = max(target.version, r.version+1) + 1
 	m.dropRegion(r)
 	m.resize(target, target.size+r.size)
-	m.report(target)
+	m.queueHeartbeat(target)
 }
 
-func sameStores(a, b []peer) bool {
+func hasSameStores(a, b []peer) bool {
 	for _, p := range a {
 		at := peerOnStore(b, p.store)
 		if at < 0 || b[at].role != p.role || p.pending || b[at].pending {

@@ -7,17 +7,17 @@ import "slices"
 // up or, if it was removed, is destroyed. Otherwise stale replicas can form a majority of the old
 // configuration and elect a second leader.
 
-// known returns the state of a Region as seen by the replica on s, or nil if that replica has no data.
-func (m *sim) known(s *member, id uint64) *region {
-	if old, outdated := s.outdated[id]; outdated {
+// replicaState returns the state of a Region as seen by the replica on s, or nil if that replica has no data.
+func (m *sim) replicaState(s *simStore, id uint64) *region {
+	if old, isStale := s.stale[id]; isStale {
 		return old
 	}
 	return m.regions[id]
 }
 
-// follows reports whether the replica on store is no newer than r, and thus would vote for and follow a
+// wouldFollow reports whether the replica on store is no newer than r, and thus would vote for and follow a
 // candidate of r.
-func (m *sim) follows(store uint64, r *region) bool {
+func (m *sim) wouldFollow(store uint64, r *region) bool {
 	if m.regions[r.id] == r {
 		return true
 	}
@@ -25,20 +25,20 @@ func (m *sim) follows(store uint64, r *region) bool {
 	if s == nil {
 		return false
 	}
-	old := s.outdated[r.id]
+	old := s.stale[r.id]
 	return old != nil && old.confVer <= r.confVer && old.version <= r.version
 }
 
-// leaveBehind must be called before the configuration or range of r changes. It saves the current state
+// saveStaleReplicas must be called before the configuration or range of r changes. It saves the current state
 // for replicas that will miss the change.
-func (m *sim) leaveBehind(r *region) {
+func (m *sim) saveStaleReplicas(r *region) {
 	var old *region
 	for _, p := range r.peers {
 		s := m.stores[p.store]
-		if s == nil || m.responds(r, p) {
+		if s == nil || m.isResponsive(r, p) {
 			continue
 		}
-		if _, outdated := s.outdated[r.id]; outdated {
+		if _, isStale := s.stale[r.id]; isStale {
 			continue
 		}
 		if old == nil {
@@ -48,9 +48,9 @@ func (m *sim) leaveBehind(r *region) {
 			}
 		}
 		if p.dead || p.pending {
-			s.outdated[r.id] = nil
+			s.stale[r.id] = nil
 		} else {
-			s.outdated[r.id] = old
+			s.stale[r.id] = old
 		}
 	}
 }
@@ -61,41 +61,41 @@ func (m *sim) catchUp(r *region) {
 		return // a stale leader does not update other stale replicas
 	}
 	for _, p := range r.peers {
-		if s := m.stores[p.store]; s != nil && len(s.outdated) > 0 && m.responds(r, p) {
-			m.discard(s, r.id)
+		if s := m.stores[p.store]; s != nil && len(s.stale) > 0 && m.isResponsive(r, p) {
+			m.discardStale(s, r.id)
 		}
 	}
 }
 
-// tell destroys the stale replica on s if it can reach a peer with a newer configuration that excludes it.
+// destroyIfRemoved destroys the stale replica on s if it can reach a peer with a newer configuration that excludes it.
 // This also applies to a stale leader, because any message reveals its epoch.
-func (m *sim) tell(s *member, old *region) {
+func (m *sim) destroyIfRemoved(s *simStore, old *region) {
 	for _, p := range old.peers {
 		other := m.stores[p.store]
-		if other == nil || m.follows(p.store, old) || !m.talk(s, p.store) {
+		if other == nil || m.wouldFollow(p.store, old) || !m.canExchange(s, p.store) {
 			continue
 		}
-		newer := m.known(other, old.id)
+		newer := m.replicaState(other, old.id)
 		if newer == nil && m.regions[old.id] == nil || newer != nil && peerOnStore(newer.peers, s.id) < 0 {
-			m.discard(s, old.id)
+			m.discardStale(s, old.id)
 			return
 		}
 	}
 }
 
-// discard deletes the stale state of a Region on s.
-func (m *sim) discard(s *member, id uint64) {
-	old := s.outdated[id]
-	delete(s.outdated, id)
+// discardStale deletes the stale state of a Region on s.
+func (m *sim) discardStale(s *simStore, id uint64) {
+	old := s.stale[id]
+	delete(s.stale, id)
 	if old != nil && m.leaderStore(old) == s {
-		m.lead(old, 0)
+		m.setLeader(old, 0)
 	}
 }
 
-// eachOld calls fn for every stale replica whose configuration has a peer on store.
-func (m *sim) eachOld(store uint64, fn func(*member, *region)) {
+// forEachStale calls fn for every stale replica whose configuration has a peer on store.
+func (m *sim) forEachStale(store uint64, fn func(*simStore, *region)) {
 	for _, s := range m.stores {
-		for _, old := range s.outdated {
+		for _, old := range s.stale {
 			if old != nil && peerOnStore(old.peers, store) >= 0 {
 				fn(s, old)
 			}
@@ -106,18 +106,18 @@ func (m *sim) eachOld(store uint64, fn func(*member, *region)) {
 // retire removes a Region from the model. Its surviving replicas become stale.
 func (m *sim) retire(r *region) {
 	for _, p := range r.peers {
-		if s := m.stores[p.store]; s != nil && m.known(s, r.id) == r && !p.dead && !p.pending {
-			s.outdated[r.id] = r
+		if s := m.stores[p.store]; s != nil && m.replicaState(s, r.id) == r && !p.dead && !p.pending {
+			s.stale[r.id] = r
 		}
 	}
 	m.dropRegion(r)
 }
 
-// held returns the number and size of the replicas on a store's disk, including stale replicas that were
+// diskUsage returns the number and size of the replicas on a store's disk, including stale replicas that were
 // removed from their Region.
-func (m *sim) held(s *member) (replicas int, mib int64) {
+func (m *sim) diskUsage(s *simStore) (replicas int, mib int64) {
 	replicas, mib = s.peers, s.size
-	for id, old := range s.outdated {
+	for id, old := range s.stale {
 		if now := m.regions[id]; old != nil && (now == nil || peerOnStore(now.peers, s.id) < 0) {
 			replicas++
 			mib += old.size

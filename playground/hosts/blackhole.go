@@ -12,9 +12,9 @@ import (
 	"ebb/playground/pd"
 )
 
-// silentPorts returns the ports on which connections must time out, instead of being refused, while the
+// blackholePorts returns the ports on which connections must time out, instead of being refused, while the
 // host is down.
-func (h *Host) silentPorts() []int {
+func (h *Host) blackholePorts() []int {
 	ports := []int{layout.SSHPort}
 	if h.PD != nil {
 		ports = append(ports, pd.DefaultClientPort, pd.DefaultPeerPort)
@@ -25,29 +25,29 @@ func (h *Host) silentPorts() []int {
 	return ports
 }
 
-// fallSilent makes connections to the host time out until its ports are released.
-func (h *Host) fallSilent() error {
-	for _, port := range h.silentPorts() {
-		silent, err := silence(&net.TCPAddr{IP: net.ParseIP(h.IP), Port: port})
+// blockPorts makes connections to the host time out until its ports are released.
+func (h *Host) blockPorts() error {
+	for _, port := range h.blackholePorts() {
+		silent, err := blackhole(&net.TCPAddr{IP: net.ParseIP(h.IP), Port: port})
 		if err != nil {
 			return fmt.Errorf("silence host %s: %w", h.IP, err)
 		}
-		h.silent = append(h.silent, silent...)
+		h.blackholes = append(h.blackholes, silent...)
 	}
 	return nil
 }
 
-func (h *Host) speakAgain() {
-	for _, c := range h.silent {
+func (h *Host) releasePorts() {
+	for _, c := range h.blackholes {
 		c.Close()
 	}
-	h.silent = nil
+	h.blackholes = nil
 }
 
-// silence makes connections to address time out until the results are closed. The kernel drops SYN packets
+// blackhole makes connections to address time out until the results are closed. The kernel drops SYN packets
 // for a listener whose accept queue is full, so it listens with a backlog of 0 and fills the queue with
 // one connection.
-func silence(address *net.TCPAddr) ([]io.Closer, error) {
+func blackhole(address *net.TCPAddr) ([]io.Closer, error) {
 	var listener *net.TCPListener
 	var err error
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {

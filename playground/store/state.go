@@ -72,12 +72,12 @@ func (f *Fleet) Stores() (list []StoreState) {
 
 // Store returns one store.
 func (f *Fleet) Store(id uint64) (state StoreState, err error) {
-	err = f.withStore(id, func(s *member) { state = f.sim.storeState(s) })
+	err = f.withStore(id, func(s *simStore) { state = f.sim.storeState(s) })
 
 	return state, err
 }
 
-func (f *Fleet) state(s *member) (state StoreState) {
+func (f *Fleet) state(s *simStore) (state StoreState) {
 	f.withSim(func(m *sim) { state = m.storeState(s) })
 
 	return state
@@ -86,7 +86,7 @@ func (f *Fleet) state(s *member) (state StoreState) {
 // Regions returns all regions, in key order.
 func (f *Fleet) Regions() (list []RegionState) {
 	f.withSim(func(m *sim) {
-		for _, r := range m.sorted() {
+		for _, r := range m.sortedRegions() {
 			list = append(list, m.regionState(r))
 		}
 	})
@@ -94,12 +94,12 @@ func (f *Fleet) Regions() (list []RegionState) {
 	return list
 }
 
-func (m *sim) storeState(s *member) StoreState {
+func (m *sim) storeState(s *simStore) StoreState {
 	state := StoreState{
 		ID: s.id, Spec: s.spec, Address: s.spec.address(), Running: s.running, Leaders: len(s.led),
-		Latency: s.health.latency, SlowScore: s.score(), DiskHangs: s.diskHangs, LastError: s.lastError, Refused: s.refused,
+		Latency: s.health.latency, SlowScore: s.slowScore(), DiskHangs: s.diskHangs, LastError: s.lastError, Refused: s.failedStarts,
 	}
-	state.Regions, _ = m.held(s)
+	state.Regions, _ = m.diskUsage(s)
 
 	note := func(has bool, fault string) {
 		if has {
@@ -111,7 +111,7 @@ func (m *sim) storeState(s *member) StoreState {
 	note(s.diskHangs, "disk hangs")
 	note(state.SlowScore > 1, "slow")
 	note(s.busy, "busy")
-	note(s.ignore, "ignores operators")
+	note(s.ignoresOperators, "ignores operators")
 	note(s.cutOff, "cut off from the other stores")
 	note(s.lastError != "", s.lastError)
 
@@ -128,11 +128,11 @@ func (m *sim) regionState(r *region) RegionState {
 
 	if s := m.leaderStore(r); s != nil {
 		state.LeaderStore = s.id
-		state.Answers = s.works() && m.backed(r, *r.leaderPeer())
+		state.Answers = s.canWrite() && m.hasQuorum(r, *r.leaderPeer())
 	}
 
 	for _, s := range m.stores {
-		if old := s.outdated[r.id]; old != nil && old.leader != 0 {
+		if old := s.stale[r.id]; old != nil && old.leader != 0 {
 			state.TwoLeaders = true
 		}
 	}
@@ -141,24 +141,24 @@ func (m *sim) regionState(r *region) RegionState {
 		state.Peers = append(state.Peers, PeerState{
 			Store: p.store,
 			Role:  p.role.String(),
-			Votes: m.responds(r, p) && m.votes(p) && p.role != metapb.PeerRole_Learner,
+			Votes: m.isResponsive(r, p) && m.canVote(p) && p.role != metapb.PeerRole_Learner,
 		})
 	}
 
 	return state
 }
 
-// score is the slow score that a store reports.
-func (s *member) score() uint64 { return max(uint64(s.health.disk), 1) }
+// slowScore is the slow score that a store reports.
+func (s *simStore) slowScore() uint64 { return max(uint64(s.health.disk), 1) }
 
-// works reports whether the process of a store runs and can write.
-func (s *member) works() bool { return s.running && !s.diskHangs }
+// canWrite reports whether the process of a store runs and can write.
+func (s *simStore) canWrite() bool { return s.running && !s.diskHangs }
 
 // baseSize is what an empty store uses, in MiB.
 const baseSize = 64
 
-// used returns the used bytes that a store reports, capped at its capacity.
-func (m *sim) used(s *member) uint64 {
-	_, size := m.held(s)
+// usedBytes returns the used bytes that a store reports, capped at its capacity.
+func (m *sim) usedBytes(s *simStore) uint64 {
+	_, size := m.diskUsage(s)
 	return min(uint64(size+s.ballast+baseSize)<<20, s.spec.Capacity)
 }

@@ -16,8 +16,8 @@ func (*newerStats) Reset()         {}
 func (*newerStats) String() string { return "" }
 func (*newerStats) ProtoMessage()  {}
 
-// encode encodes network slow scores for a store heartbeat. Like TiKV, it omits healthy stores.
-func encode(scores map[uint64]slowScore) []byte {
+// encodeNetworkSlowScores encodes network slow scores for a store heartbeat. Like TiKV, it omits healthy stores.
+func encodeNetworkSlowScores(scores map[uint64]slowScore) []byte {
 	newer := newerStats{NetworkSlowScores: map[uint64]uint64{}}
 	for id, score := range scores {
 		if score >= 2 {

@@ -24,15 +24,15 @@ func newAPI(ctx context.Context, srv *server.Server) (http.Handler, apiutil.APIS
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := srv.GetRaftCluster() // nil on a follower, which proxies the leader's response
-		if rc == nil || r.Method != http.MethodGet || !aboutStores.MatchString(r.URL.Path) {
+		if rc == nil || r.Method != http.MethodGet || !storesPath.MatchString(r.URL.Path) {
 			own.ServeHTTP(w, r)
 			return
 		}
 
-		answer := httptest.NewRecorder()
-		own.ServeHTTP(answer, r)
+		resp := httptest.NewRecorder()
+		own.ServeHTTP(resp, r)
 
-		body := storeStatus.ReplaceAllStringFunc(answer.Body.String(), func(head string) string {
+		body := storeStatus.ReplaceAllStringFunc(resp.Body.String(), func(head string) string {
 			id, _ := strconv.ParseUint(storeStatus.FindStringSubmatch(head)[1], 10, 64)
 
 			s := rc.GetStore(id)
@@ -49,14 +49,14 @@ func newAPI(ctx context.Context, srv *server.Server) (http.Handler, apiutil.APIS
 			return fmt.Sprintf(`%s"network_slow_score": %s,`, head, text)
 		})
 
-		maps.Copy(w.Header(), answer.Header())
-		w.WriteHeader(answer.Code)
+		maps.Copy(w.Header(), resp.Header())
+		w.WriteHeader(resp.Code)
 		fmt.Fprint(w, body)
 	}), group, err
 }
 
 var (
-	aboutStores = regexp.MustCompile(`^/pd/api/v1/store(s|/\d+)$`)
+	storesPath = regexp.MustCompile(`^/pd/api/v1/store(s|/\d+)$`)
 
 	// storeStatus matches a store in PD's response, from its ID to the start of its status.
 	storeStatus = regexp.MustCompile(`(?s)"id": (\d+),.*?"status": \{`)

@@ -8,7 +8,7 @@ import (
 )
 
 // secondLeader is the store that leads old replicas of r; 0 if none does.
-func (w *world) secondLeader(r *region) uint64 {
+func (w *testModel) secondLeader(r *region) uint64 {
 	for id, s := range w.stores {
 		for _, led := range s.led {
 			if led != r && led.id == r.id {
@@ -20,20 +20,20 @@ func (w *world) secondLeader(r *region) uint64 {
 	return 0
 }
 
-// replaced simulates an unsafe recovery that removes the peers on the stopped stores 2 and 3. The returned
+// recoveredRegion simulates an unsafe recovery that removes the peers on the stopped stores 2 and 3. The returned
 // Region has its leader on store 1 and a new peer on store 4.
-func (w *world) replaced() *region {
+func (w *testModel) recoveredRegion() *region {
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[2])
 	w.stop(w.stores[3])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(r, 0)
 	w.force(r, 1)
 	w.change(r, remove(r, 2))
 	w.change(r, remove(r, 3))
-	w.lead(r, r.leader) // exit the forced state
+	w.setLeader(r, r.leader) // exit the forced state
 	w.change(r, add(r, 4))
-	w.pass(time.Second)
+	w.advanceClock(time.Second)
 
 	if len(r.peers) != 2 || r.peers[1].pending {
 		w.t.Fatalf("the recovered Region has %+v", r.peers)
@@ -42,27 +42,27 @@ func (w *world) replaced() *region {
 	return r
 }
 
-func (w *world) force(r *region, store uint64) {
-	w.lead(r, r.peers[peerOnStore(r.peers, store)].id)
+func (w *testModel) force(r *region, store uint64) {
+	w.setLeader(r, r.peers[peerOnStore(r.peers, store)].id)
 	r.forced = true
 }
 
 // Two of three stale replicas return and are not notified of their removal, so they form a majority of the
 // old configuration.
-func TestOldReplicasElectASecondLeader(t *testing.T) {
-	w := newWorld(t, 4)
-	r := w.replaced()
-	w.noteTombstones([]uint64{2, 3})
-	w.pass(time.Second)
+func TestStaleReplicasElectASecondLeader(t *testing.T) {
+	w := newTestModel(t, 4)
+	r := w.recoveredRegion()
+	w.recordTombstones([]uint64{2, 3})
+	w.advanceClock(time.Second)
 	w.start(w.stores[2])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if got := w.secondLeader(r); got != 0 {
 		t.Fatalf("one replica of three leads on store %d", got)
 	}
 
 	w.start(w.stores[3])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	second := w.secondLeader(r)
 	if second != 2 && second != 3 {
@@ -75,7 +75,7 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 		t.Errorf("store %d shows %d leaders, %d Regions", second, s.Leaders, s.Regions)
 	}
 
-	reported := w.take(w.stores[second], 10)
+	reported := w.takeHeartbeats(w.stores[second], 10)
 	if len(reported) != 1 || reported[0].confVer != 1 || len(reported[0].peers) != 3 {
 		t.Fatalf("store %d tells PD of %+v", second, reported)
 	}
@@ -83,9 +83,9 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 	// A restart clears the IDs that a store ignores.
 	w.stop(w.stores[1])
 	w.start(w.stores[1])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
-	if got := w.secondLeader(r); got != 0 || len(w.stores[2].outdated)+len(w.stores[3].outdated) != 0 {
+	if got := w.secondLeader(r); got != 0 || len(w.stores[2].stale)+len(w.stores[3].stale) != 0 {
 		t.Errorf("store 1 talks to them again, and store %d still leads", got)
 	}
 
@@ -93,52 +93,52 @@ func TestOldReplicasElectASecondLeader(t *testing.T) {
 }
 
 // If no IDs are ignored, a member of the current group destroys stale replicas immediately.
-func TestRemovedReplicaIsTold(t *testing.T) {
-	w := newWorld(t, 4)
-	r := w.replaced()
+func TestRemovedReplicaIsDestroyed(t *testing.T) {
+	w := newTestModel(t, 4)
+	r := w.recoveredRegion()
 
-	if n, _ := w.held(w.stores[2]); n != 1 {
+	if n, _ := w.diskUsage(w.stores[2]); n != 1 {
 		t.Fatalf("the stopped store has %d replicas on its disk, want the old one", n)
 	}
 
 	w.start(w.stores[2])
 	w.start(w.stores[3])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if got := w.secondLeader(r); got != 0 {
 		t.Errorf("store %d leads old replicas", got)
 	}
 
-	if n, size := w.held(w.stores[2]); n != 0 || size != 0 {
+	if n, size := w.diskUsage(w.stores[2]); n != 0 || size != 0 {
 		t.Errorf("%d replicas of %d MiB are left", n, size)
 	}
 }
 
 // A replica that missed changes, and is still a member, catches up.
 func TestReplicaCatchesUp(t *testing.T) {
-	w := newWorld(t, 4)
+	w := newTestModel(t, 4)
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[3])
-	w.change(r, learn(r, 4))
-	w.pass(time.Second)
+	w.change(r, addLearner(r, 4))
+	w.advanceClock(time.Second)
 
-	if old := w.stores[3].outdated[1]; old == nil || len(old.peers) != 3 || old.confVer != 1 {
+	if old := w.stores[3].stale[1]; old == nil || len(old.peers) != 3 || old.confVer != 1 {
 		t.Fatalf("store 3 knows %+v", old)
 	}
 
 	// It votes, as its log is older, but cannot lead.
 	w.start(w.stores[3])
 	w.stop(w.stores[1])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(r, 2)
 
-	if len(w.stores[3].outdated) != 0 {
+	if len(w.stores[3].stale) != 0 {
 		t.Error("it did not catch up with the new leader")
 	}
 
 	w.stop(w.stores[2])
 	w.start(w.stores[1])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if r.leader == 0 {
 		t.Error("it cannot lead with store 1")
@@ -146,11 +146,11 @@ func TestReplicaCatchesUp(t *testing.T) {
 }
 
 func TestCutOffStore(t *testing.T) {
-	w := newWorld(t, 4)
+	w := newTestModel(t, 4)
 	led, followed := w.region(1, 1, 2, 3), w.region(2, 2, 1, 3)
-	w.cut(w.stores[1], true)
-	w.take(w.stores[2], 10)
-	w.pass(w.timing.ElectionTimeout)
+	w.setPartitioned(w.stores[1], true)
+	w.takeHeartbeats(w.stores[2], 10)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if lead := led.leaderPeer(); lead == nil || lead.store == 1 {
 		t.Fatalf("Region 1 is led by %+v", lead)
@@ -158,13 +158,13 @@ func TestCutOffStore(t *testing.T) {
 
 	w.wantLeader(followed, 2)
 	// PD sees no down peer until DownPeerAfter has passed.
-	w.pass(w.timing.DownPeerAfter - w.timing.ElectionTimeout - time.Second)
+	w.advanceClock(w.timing.DownPeerAfter - w.timing.ElectionTimeout - time.Second)
 
 	if hb := w.heartbeat(followed, 1); len(hb.DownPeers)+len(hb.PendingPeers) != 0 {
 		t.Fatalf("reported too early: %v", hb)
 	}
 
-	w.pass(time.Second)
+	w.advanceClock(time.Second)
 
 	if hb := w.heartbeat(followed, 1); len(hb.DownPeers) != 1 || hb.DownPeers[0].Peer.StoreId != 1 {
 		t.Fatalf("down peers are %v", hb.DownPeers)
@@ -172,10 +172,10 @@ func TestCutOffStore(t *testing.T) {
 
 	// Its vote is missing when the next store goes.
 	w.stop(w.stores[3])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.wantLeader(followed, 0)
-	w.cut(w.stores[1], false)
-	w.pass(w.timing.ElectionTimeout)
+	w.setPartitioned(w.stores[1], false)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if led.leader == 0 || followed.leader == 0 {
 		t.Error("two of three talk to each other again and have no leader")
@@ -184,21 +184,21 @@ func TestCutOffStore(t *testing.T) {
 
 // A new peer on a store that the others ignore never gets its snapshot.
 func TestIgnoredStoreStaysPending(t *testing.T) {
-	w := newWorld(t, 4)
+	w := newTestModel(t, 4)
 	r := w.region(1, 1, 2, 3)
-	w.noteTombstones([]uint64{4})
+	w.recordTombstones([]uint64{4})
 	w.start(w.stores[4])
 
-	if w.ignores(w.stores[1], 4) {
+	if w.isIgnoring(w.stores[1], 4) {
 		t.Fatal("a Tombstone store that runs on keeps its connections")
 	}
 
 	w.stop(w.stores[4])
-	w.pass(time.Second)
-	w.noteTombstones([]uint64{4})
+	w.advanceClock(time.Second)
+	w.recordTombstones([]uint64{4})
 	w.start(w.stores[4])
-	w.change(r, learn(r, 4))
-	w.pass(time.Minute)
+	w.change(r, addLearner(r, 4))
+	w.advanceClock(time.Minute)
 
 	if hb := w.heartbeat(r, 1); len(hb.PendingPeers) != 1 || len(hb.DownPeers) != 0 {
 		t.Fatalf("after a minute: %v", hb)
@@ -206,7 +206,7 @@ func TestIgnoredStoreStaysPending(t *testing.T) {
 
 	w.stop(w.stores[1])
 	w.start(w.stores[1]) // it stays leader, and no longer ignores store 4
-	w.pass(time.Second)
+	w.advanceClock(time.Second)
 
 	if r.peers[3].pending {
 		t.Error("a store that started again sends no snapshot")
@@ -214,22 +214,22 @@ func TestIgnoredStoreStaysPending(t *testing.T) {
 }
 
 // Old replicas of different ages: the newest one leads, with the votes of the others.
-func TestNewestOfTheOldLeads(t *testing.T) {
-	w := newWorld(t, 5)
+func TestNewestStaleReplicaLeads(t *testing.T) {
+	w := newTestModel(t, 5)
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[3])
-	w.change(r, learn(r, 4))
-	w.pass(time.Second)
+	w.change(r, addLearner(r, 4))
+	w.advanceClock(time.Second)
 	w.stop(w.stores[2])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 	w.force(r, 1)
 	w.change(r, remove(r, 2))
 	w.change(r, remove(r, 3))
-	w.noteTombstones([]uint64{2, 3})
-	w.pass(time.Second)
+	w.recordTombstones([]uint64{2, 3})
+	w.advanceClock(time.Second)
 	w.start(w.stores[2])
 	w.start(w.stores[3])
-	w.pass(w.timing.ElectionTimeout)
+	w.advanceClock(w.timing.ElectionTimeout)
 
 	if led, older := len(w.stores[2].led), len(w.stores[3].led); led != 1 || older != 0 {
 		t.Errorf("store 2 leads %d Regions, store 3 with the older replica %d", led, older)
@@ -237,22 +237,22 @@ func TestNewestOfTheOldLeads(t *testing.T) {
 }
 
 // A split that a store missed leaves it one old replica, not two.
-func TestSplitLeavesOneOldReplica(t *testing.T) {
-	w := newWorld(t, 3)
+func TestSplitLeavesOneStaleReplica(t *testing.T) {
+	w := newTestModel(t, 3)
 	w.splitNow()
 	r := w.region(1, 1, 2, 3)
 	w.stop(w.stores[3])
-	w.orderSplit(r, &pdpb.SplitRegion{})
+	w.beginSplit(r, &pdpb.SplitRegion{})
 
 	if len(w.regions) != 2 {
 		t.Fatal("no split")
 	}
 
-	for _, part := range w.sorted() {
+	for _, part := range w.sortedRegions() {
 		w.change(part, remove(part, 3))
 	}
 
-	if n, size := w.held(w.stores[3]); n != 1 || size != 100 {
+	if n, size := w.diskUsage(w.stores[3]); n != 1 || size != 100 {
 		t.Errorf("%d replicas of %d MiB are left, want that of the whole Region", n, size)
 	}
 }
