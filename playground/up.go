@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -131,7 +130,11 @@ func (o *upOptions) validate(cmd *cobra.Command, _ []string) error {
 
 	}
 
-	return cmp.Or(cmd.ValidateFlagGroups(), o.Shape.Validate())
+	if err := cmd.ValidateFlagGroups(); err != nil {
+		return err
+	}
+
+	return o.Shape.Validate()
 }
 
 // run runs a playground in this process until ctx ends.

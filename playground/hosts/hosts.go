@@ -198,7 +198,11 @@ func (s *Set) KillStore(spec store.Spec) error {
 			return nil
 		}
 
-		return cmp.Or(h.systemctl("kill", "--signal=KILL", unitName(spec)), h.systemctl("stop", unitName(spec)))
+		// Stop the unit even if the kill fails.
+		killErr := h.systemctl("kill", "--signal=KILL", unitName(spec))
+		stopErr := h.systemctl("stop", unitName(spec))
+
+		return cmp.Or(killErr, stopErr)
 	})
 }
 

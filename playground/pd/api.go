@@ -2,7 +2,6 @@ package pd
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -117,8 +116,11 @@ func (c *Cluster) callOne(ctx context.Context, address string, body []byte, out 
 	defer response.Body.Close()
 
 	text, err := io.ReadAll(response.Body)
-	if err != nil || response.StatusCode != http.StatusOK {
-		return cmp.Or(err, fmt.Errorf("%s: %s: %s", address, response.Status, bytes.TrimSpace(text)))
+	if err != nil {
+		return err
+	}
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s: %s", address, response.Status, bytes.TrimSpace(text))
 	}
 
 	return json.Unmarshal(text, out)

@@ -124,23 +124,40 @@ func (f *Fleet) NewDisk(ctx context.Context, id uint64) (uint64, error) {
 		return 0, err
 	}
 
-	var next *simStore
-
-	if spec := f.state(old).Spec; spec.Hosted {
-		err = errors.Join(f.StopStore(id), f.cfg.Machines.EmptyDisk(spec), f.cfg.Machines.StartStore(spec))
-		err = cmp.Or(err, await("a new store", func() bool {
-			next = f.storeAt(spec.at(spec.Port))
-			return err != nil || next != nil && next != old
-		}))
-	} else if next, err = f.replaceStore(ctx, old); err == nil {
-		f.startProcess(next, nil)
-	}
-
+	next, err := f.restartOnEmptyDisk(ctx, old)
 	if err != nil {
 		return 0, fmt.Errorf("empty the disk of store %d: %w", id, err)
 	}
 
 	return next.id, f.awaitStart(next, 0)
+}
+
+// restartOnEmptyDisk deletes the data of old and returns the store that starts in its place.
+func (f *Fleet) restartOnEmptyDisk(ctx context.Context, old *simStore) (*simStore, error) {
+	spec := f.state(old).Spec
+	if !spec.Hosted {
+		next, err := f.replaceStore(ctx, old)
+		if err != nil {
+			return nil, err
+		}
+		f.startProcess(next, nil)
+
+		return next, nil
+	}
+
+	err := errors.Join(f.StopStore(old.id), f.cfg.Machines.EmptyDisk(spec), f.cfg.Machines.StartStore(spec))
+	if err != nil {
+		return nil, err
+	}
+
+	var next *simStore
+	err = await("a new store", func() bool {
+		next = f.storeAt(spec.at(spec.Port))
+
+		return next != nil && next != old
+	})
+
+	return next, err
 }
 
 // NewAddress restarts a TiKV with a different advertised address, as after a change of its IP address. It

@@ -21,7 +21,7 @@ type Fleet struct {
 	procsMu sync.Mutex // guards procs; serialises starting and stopping stores
 	procs   map[uint64]*process
 
-	ctx    context.Context //nolint:containedctx // the life of the fleet, which Close ends
+	ctx    context.Context //nolint:containedctx // canceled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 }

@@ -127,7 +127,10 @@ func (f *Fleet) awaitRegions(ctx context.Context, last map[uint64]*metapb.Region
 				break
 			}
 
-			if err := cmp.Or(err, sleep(ctx, 20*time.Millisecond)); err != nil {
+			if err == nil {
+				err = sleep(ctx, 20*time.Millisecond)
+			}
+			if err != nil {
 				return fmt.Errorf("wait for PD to know Region %d: %w", region.GetId(), err)
 			}
 		}

@@ -121,7 +121,12 @@ func (c *pdClient) updateLeader(members *pdpb.GetMembersResponse) bool {
 
 	if url != c.leader.url {
 		close(c.leader.leaderChanged)
-		c.leader = leaderConn{pdpb.NewPDClient(c.conns[url]), url, &pdpb.RequestHeader{ClusterId: id}, make(chan struct{})}
+		c.leader = leaderConn{
+			PDClient:      pdpb.NewPDClient(c.conns[url]),
+			url:           url,
+			header:        &pdpb.RequestHeader{ClusterId: id},
+			leaderChanged: make(chan struct{}),
+		}
 	}
 
 	return true
@@ -159,7 +164,10 @@ func callOnce[A pdResponse](ctx context.Context, c *pdClient, call func(context.
 		a, err = call(limited, t)
 	}
 
-	if err = cmp.Or(err, headerError(a.GetHeader())); isRetryable(err) {
+	if err == nil {
+		err = headerError(a.GetHeader())
+	}
+	if isRetryable(err) {
 		c.refreshLeader(ctx)
 	}
 

@@ -14,8 +14,18 @@ import (
 // startLog contains the messages and source positions in which the start of TiKV 8.5.7
 // differs from the start of the proxy in TiFlash 8.5.
 var startLog = map[string]struct{ welcome, ready, refused, failure string }{
-	TiKV:    {"Welcome to TiKV", "server.rs:422", "server.rs:1106", "failed to start raft_server"},
-	TiFlash: {"Welcome To RaftStore Proxy", "server.rs:390", "run.rs:1386", "failed to start node"},
+	TiKV: {
+		welcome: "Welcome to TiKV",
+		ready:   "server.rs:422",
+		refused: "server.rs:1106",
+		failure: "failed to start raft_server",
+	},
+	TiFlash: {
+		welcome: "Welcome To RaftStore Proxy",
+		ready:   "server.rs:390",
+		refused: "run.rs:1386",
+		failure: "failed to start node",
+	},
 }
 
 // loggedStores is the number of other stores that a store mentions in its log after a start.
