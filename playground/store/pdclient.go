@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// rpcTimeout bounds one call to one PD member. On a busy machine it can need seconds.
+// rpcTimeout limits one call to a PD member, which can take seconds on a busy machine.
 const rpcTimeout = 15 * time.Second
 
 // retryDelay is the wait between attempts to find PD's leader.

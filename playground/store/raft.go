@@ -8,11 +8,11 @@ import (
 	"github.com/pingcap/kvproto/pkg/pdpb"
 )
 
-// This file is Raft's membership arithmetic as TiKV applies it. It knows peers
-// and votes only, so that it can be checked exhaustively.
+// This file implements Raft membership changes as TiKV applies them. It depends only on peers and votes,
+// so it can be tested exhaustively.
 
-// inOldHalf and inNewHalf say in which half of a (possibly joint) configuration
-// a peer votes. Outside a joint state both halves are the plain voters.
+// inOldHalf and inNewHalf report whether a role votes in the outgoing and the incoming half of a joint
+// configuration. Outside a joint state, both halves are the plain voters.
 func inOldHalf(r metapb.PeerRole) bool {
 	return r == metapb.PeerRole_Voter || r == metapb.PeerRole_DemotingVoter
 }

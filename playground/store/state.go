@@ -154,7 +154,7 @@ func (s *simStore) slowScore() uint64 { return max(uint64(s.health.disk), 1) }
 // canWrite reports whether the process of a store runs and can write.
 func (s *simStore) canWrite() bool { return s.running && !s.diskHangs }
 
-// baseSize is what an empty store uses, in MiB.
+// baseSize is the disk usage of an empty store, in MiB.
 const baseSize = 64
 
 // usedBytes returns the used bytes that a store reports, capped at its capacity.
