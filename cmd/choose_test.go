@@ -39,7 +39,7 @@ func runWithReplies(t *testing.T, answers []uitest.Reply, args ...string) (ExitC
 func TestChooseNodes(t *testing.T) {
 	var pd *pdtest.PD
 
-	given := func(verb string, set func(*pdtest.PD), want ExitCode, says string, answers ...uitest.Reply) {
+	given := func(verb string, set func(*pdtest.PD), want ExitCode, wantText string, answers ...uitest.Reply) {
 		t.Helper()
 
 		pd = pdtest.New(t, pdtest.V8_5)
@@ -50,8 +50,8 @@ func TestChooseNodes(t *testing.T) {
 		}
 
 		code, streams := runWithReplies(t, answers, verb, "-u", pd.URLs()[0])
-		if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != want || !strings.Contains(said, says) {
-			t.Errorf("%s: exit code %d, want %d, saying %q\n%s", verb, code, want, says, said)
+		if said := streams.OutBuf.String() + streams.ErrBuf.String(); code != want || !strings.Contains(said, wantText) {
+			t.Errorf("%s: exit code %d, want %d, saying %q\n%s", verb, code, want, wantText, said)
 		}
 
 		if want != ExitDone {

@@ -131,7 +131,7 @@ func (f *forceCommand) run(want ExitCode, args ...string) {
 	}
 }
 
-func (f *forceCommand) says(text string) {
+func (f *forceCommand) wantText(text string) {
 	f.t.Helper()
 
 	if all := f.streams.OutBuf.String() + f.streams.ErrBuf.String(); !strings.Contains(all, text) {
@@ -177,7 +177,7 @@ func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 	for _, tt := range []struct {
 		file, text string
 		want       ExitCode
-		says       string
+		wantText   string
 	}{
 		{"none", "", ExitDone, "node_exporter"},
 		{
@@ -211,9 +211,9 @@ func TestPruneRetainsFilesOfOtherInstances(t *testing.T) {
 		f.pd.MoveRegions(4, 1)
 		f.pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Tombstone })
 		f.run(tt.want, "prune", "-N", "4", "--dry-run", "-o", "json")
-		f.says(tt.says)
+		f.wantText(tt.wantText)
 
-		if strings.HasPrefix(tt.says, "of cluster") && strings.Contains(f.streams.OutBuf.String(), "node_exporter") {
+		if strings.HasPrefix(tt.wantText, "of cluster") && strings.Contains(f.streams.OutBuf.String(), "node_exporter") {
 			t.Errorf("%s: the exporters go", tt.file)
 		}
 	}
@@ -227,7 +227,7 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 		dead, live string // addresses of stores 4 and 5
 		topology   string
 		other      string // cluster of tiup
-		says       string
+		wantText   string
 	}{
 		"the same address": {
 			"10.0.1.4:20160", "10.0.1.4:20161", "  - host: 10.0.1.4\n", "", store1 + "10.0.1.4",
@@ -276,7 +276,7 @@ func TestFenceHookSparesNeighbours(t *testing.T) {
 			f.pd.EditStore(5, func(s *cluster.Store) { s.Address = tt.live })
 			f.pd.Revive(5)
 			f.run(ExitCannotTell, "fence", "-N", "4", "--yes", "--fence-hook", "false")
-			f.says(tt.says)
+			f.wantText(tt.wantText)
 		})
 	}
 }

@@ -37,10 +37,10 @@ func statusPort(t *testing.T, receives bool) string {
 // the required replicas receive Raft messages.
 func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 	for name, test := range map[string]struct {
-		status func(*testing.T, cluster.StoreID) string
-		risks  string
-		want   ExitCode
-		says   string
+		status   func(*testing.T, cluster.StoreID) string
+		risks    string
+		want     ExitCode
+		wantText string
 	}{
 		"all do": {
 			func(t *testing.T, _ cluster.StoreID) string { return statusPort(t, true) },
@@ -73,7 +73,7 @@ func TestIrreversibleStepVerifiesReplicas(t *testing.T) {
 			}
 
 			f.run(test.want, "force-remove", "-N", "4", "--dry-run", "--accept-risk", test.risks)
-			f.says(test.says)
+			f.wantText(test.wantText)
 			f.pd.ExpectWrites(t)
 		})
 	}
@@ -87,6 +87,6 @@ func TestDisabledNetworkCheck(t *testing.T) {
 	}
 
 	f.run(ExitCannotTell, "force-remove", "-N", "4", "--dry-run", "--accept-risk", "unfenced")
-	f.says("cannot tell whether the other stores reach store 2")
+	f.wantText("cannot tell whether the other stores reach store 2")
 	f.pd.ExpectWrites(t)
 }

@@ -25,7 +25,7 @@ func TestTLS(t *testing.T) {
 	tests := []struct {
 		name, args string
 		want       ExitCode
-		says       string
+		wantText   string
 	}{
 		{"right", trust + " --cert " + clientCert + " --key " + clientKey, ExitDone, ""},
 		{"a stranger", trust + " --cert " + strangerCert + " --key " + strangerKey, ExitUnreachable, "tls"},
@@ -41,8 +41,8 @@ func TestTLS(t *testing.T) {
 			t.Parallel()
 			args := append([]string{"display", "--pd-timeout", "3s", "-u", pd.URLs()[0]}, strings.Fields(tt.args)...)
 			stdout, stderr, code := ebb(t, args...)
-			if code != tt.want || !strings.Contains(stderr, tt.says) {
-				t.Errorf("exit code %d, want %d and %q; stderr:\n%s", code, tt.want, tt.says, stderr)
+			if code != tt.want || !strings.Contains(stderr, tt.wantText) {
+				t.Errorf("exit code %d, want %d and %q; stderr:\n%s", code, tt.want, tt.wantText, stderr)
 			}
 
 			if (code == ExitDone) != (strings.Count(stdout, "  Up  ") == 3) {

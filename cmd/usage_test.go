@@ -34,7 +34,7 @@ func TestInvalidCommandLines(t *testing.T) {
 	}
 }
 
-func wantUsageError(t *testing.T, args []string, says string) {
+func wantUsageError(t *testing.T, args []string, wantText string) {
 	t.Helper()
 	streams := ui.Test("")
 	env := systemEnv(streams.Streams)
@@ -45,7 +45,7 @@ func wantUsageError(t *testing.T, args []string, says string) {
 
 	code := run(t.Context(), env, args)
 	if text := streams.ErrBuf.String(); code != ExitUsage || !strings.Contains(text, "hint: ") ||
-		!strings.Contains(text, says) {
+		!strings.Contains(text, wantText) {
 		t.Errorf("exit %d\n%s", code, text)
 	}
 
