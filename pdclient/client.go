@@ -1,19 +1,19 @@
-// Package pdclient calls the HTTP API of PD (6.1 and later) and returns the types of
-// package cluster.
+// Package pdclient is a client for the HTTP API of PD 6.1 and later. It returns the types of package
+// [cluster]. A [Config] needs only its Endpoints.
 //
-//   - A read tries the PD servers in turn until one answers or the timeout ends. Its
-//     error has the answer of each server.
+//   - A read is retried on each PD server until one responds or the timeout expires. Its
+//     error lists the last failure of each server.
 //   - A write is sent to the leader once. If the connection breaks after that, the error
-//     matches ErrOutcomeUnknown: PD may or may not have done it. Methods that can find out
-//     by reading do so. None sends a write again.
+//     matches [ErrOutcomeUnknown]: PD may or may not have applied it. Where possible, the
+//     method then reads the state to determine the outcome. It never resends the write.
 //   - A client is pinned to one cluster. It verifies the cluster ID of a server immediately
 //     before each write, and after each read of stores, of a store's Regions or of a key
 //     prefix. An etcd transaction also compares the ID atomically; PD's own API has no
-//     such condition. The error for any other cluster matches ErrOtherCluster.
+//     such condition. The error for any other cluster matches [ErrOtherCluster].
 //
-// Only the status code decides whether a write has succeeded, because its body differs
-// between versions. Where versions differ, the client goes by the answers of the server and
-// not by its version string, which can be "None".
+// Only the status code decides whether a write succeeded, because the response body differs between
+// versions. The client detects such differences from the responses, not from the version string, which can
+// be "None".
 package pdclient
 
 import (
@@ -41,7 +41,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Config says how to reach PD.
+// Config configures a [Client]. Only Endpoints is required.
 type Config struct {
 	// Endpoints are client URLs of PD, or host:port; at least one. Without a scheme it is
 	// https if TLS is configured, else http; without a port it is 2379. They are tried
@@ -49,23 +49,23 @@ type Config struct {
 	Endpoints []string
 	// TLS can be empty: then https uses the CAs of the system.
 	TLS TLSConfig
-	// Timeout is the longest time until an answer begins, including all attempts, and then the
-	// longest wait for more of it; 30 s by default. Calls that make PD walk over its Regions
-	// have four times as long to begin.
+	// Timeout limits the time until a response starts, including all retries, and then each wait for more
+	// data. The default is 30 s. Calls that make PD scan its Regions get four times as long to start.
 	Timeout time.Duration
-	// Slow, if set, is called from any goroutine: when a call has had no answer for 2 s or one server none for 5 s,
-	// and when an answer took 2 s or longer, or 5 s for Regions.
+	// Slow, if set, reports slow requests, from any goroutine. It is called with answered false when a
+	// call has been pending for 2 s or a single request for 5 s, and with answered true when a response
+	// took at least 2 s (5 s for Regions).
 	Slow func(path string, took time.Duration, answered bool)
 	// UseProxy uses HTTP_PROXY and HTTPS_PROXY. They are ignored by default, because PD is
 	// an internal service.
 	UseProxy bool
 	// ClusterID is the only cluster that the client uses. With 0, it is the first one that responds.
 	ClusterID uint64
-	// Accept checks the id of the cluster that answers, before any other request. If it
-	// returns an error, the client sends nothing to that cluster. It must not use the
-	// client. nil accepts any cluster.
+	// Accept validates the cluster ID before any other request is sent. If it returns an error, the client
+	// sends nothing more to that cluster. It must not use the client. If Accept is nil, any cluster is
+	// accepted.
 	Accept func(clusterID uint64) error
-	// Sleep replaces the pause between attempts.
+	// Sleep waits between retries. The default is [Sleep].
 	Sleep func(context.Context, time.Duration) error
 	// Logger receives a record for each request; nil discards them. A request that changes the cluster
 	// has level Info and the attribute change=true, and any other has level Debug. No record contains
@@ -83,16 +83,16 @@ type Client struct {
 	given         []string // the endpoints, as base URLs
 	secure        bool     // no request is sent unencrypted
 	reads, writes *http.Transport
-	// firstWait is the wait for one server in the first round. It doubles with every round.
+	// firstWait is the per-server timeout of the first attempt. It doubles with each retry.
 	firstWait time.Duration
-	// pace is the least wait for one server: a few times as long as its last answer took.
+	// pace is the minimum per-server timeout in nanoseconds: a multiple of the latest response time.
 	pace atomic.Int64
-	// finding is a lock for looking for the leader.
+	// finding serializes leader discovery. It is a channel so that waiting for it can be canceled.
 	finding chan struct{}
 
 	mu        sync.Mutex
 	servers   []string             // base URLs: those given, then those that PD advertises
-	failedAt  map[string]time.Time // when a server last gave no answer
+	failedAt  map[string]time.Time // when each server last failed to respond
 	target    string               // the server for the next request, "" when it must be found
 	foundAt   time.Time
 	clusterID uint64          // 0 until it is pinned
@@ -170,7 +170,7 @@ func New(config Config) (*Client, error) {
 // Close closes idle connections. The client can still be used.
 func (c *Client) Close() { c.reads.CloseIdleConnections() }
 
-// Sleep waits for d. It returns the error of the context if that ends first.
+// Sleep waits for d. It returns ctx.Err() if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
@@ -180,8 +180,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// TLSConfig has the paths of PEM files. PD asks for a client certificate if it has a
-// cacert-path, so Cert and Key usually come with CACert.
+// TLSConfig holds the paths of PEM files. PD requires a client certificate if its cacert-path is set, so
+// CACert usually needs Cert and Key as well.
 type TLSConfig struct {
 	CACert string // trusted CA; the system's when empty
 	Cert   string // client certificate
@@ -252,18 +252,18 @@ func (c *Client) usable(urls []string) (bases []string) {
 	return bases
 }
 
-// apiRequest is an HTTP request without the server.
+// apiRequest is an HTTP request that can be sent to any server.
 type apiRequest struct {
 	method string // GET if empty
 	path   string // with the query; below /pd/api/v1 unless it begins with /pd/ or /v3/
 	body   string
-	// changes is set if a lost answer leaves the outcome unknown.
+	// changes marks a write: its outcome is unknown if the response is lost.
 	changes bool
 	// once is set if the request must not be sent again after it has left this machine.
 	once bool
-	// stream leaves the body of the answer to the caller, who closes it.
+	// stream leaves the response body unread. The caller must close it.
 	stream bool
-	// size is the room to make for the answer, which is copied if it needs more.
+	// size is the initial capacity of the response buffer, in bytes.
 	size int
 	// verifyBefore and verifyAfter, if set, check the cluster ID of the server around each attempt.
 	verifyBefore, verifyAfter func(ctx context.Context, base string, wait time.Duration) error
@@ -271,11 +271,11 @@ type apiRequest struct {
 	logKey string
 }
 
-// walks matches the paths that make PD walk over its Regions. With a million of them it needs
-// up to 14 s before it sends the first byte, and a second attempt would only repeat the work.
+// walks matches the paths that make PD scan all its Regions. With a million Regions the first byte takes
+// up to 14 s, and a retry would only repeat the work.
 var walks = regexp.MustCompile(`^/(stats/|regions/(store|check|range-holes))`)
 
-// response is what one server has answered with status 2xx.
+// response is a 2xx response from one server.
 type response struct {
 	base   string
 	name   string // method and URL, for errors
@@ -288,18 +288,19 @@ type response struct {
 }
 
 const (
-	// electionTime is how long PD is asked on while most of its servers cannot be reached.
+	// electionTime is how long a request is retried while a majority of the servers is unreachable.
 	electionTime = 5 * time.Second
 
 	silentAfter = 5 * time.Second
 	slowAnswer  = 2 * time.Second
-	// bodyLimit is the largest answer that is held in memory. Placement rules are the
-	// longest: about 300 bytes for each TiFlash table.
+	// bodyLimit is the size in bytes of the largest response that is buffered. The list of placement rules
+	// is the longest, at about 300 bytes per TiFlash table.
 	bodyLimit = 64 << 20
 )
 
-// ask sends a request to one server. wait is the longest time until the answer begins. Any
-// status but 2xx is a *StatusError; so is a redirect, which would send a write twice.
+// ask sends a request to one server, without retries. wait limits the time until the response starts. Any
+// status other than 2xx is a *StatusError. Redirects are not followed, because that would send a write
+// twice.
 func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
 	address := base + "/pd/api/v1" + r.path
 	if strings.HasPrefix(r.path, "/pd/") || strings.HasPrefix(r.path, "/v3/") {
@@ -403,8 +404,8 @@ func (c *Client) logRequest(
 	c.config.Logger.Log(ctx, level, "pd request", attrs...)
 }
 
-// exchange sends a request, and learns from the time of the answer how slow PD is. sent is false
-// if the request certainly did not leave this machine.
+// exchange performs the HTTP round trip and adapts the per-server timeout to its latency. sent is false
+// only if the request certainly did not leave this machine.
 func (c *Client) exchange(
 	ctx context.Context, address string, r apiRequest, wait time.Duration,
 ) (resp *http.Response, sent bool, err error) {
@@ -455,7 +456,7 @@ func (c *Client) exchange(
 		c.pace.Store(int64(3 * took))
 	}
 
-	// Many Regions take long in any case.
+	// Large Region lists are always slow, so their threshold is higher.
 	if took >= silentAfter || took >= slowAnswer && !strings.HasPrefix(path, "/regions") {
 		c.config.Slow(path, took, true)
 	}
@@ -477,8 +478,8 @@ func (c *Client) transportFor(r apiRequest) http.RoundTripper {
 	return c.reads
 }
 
-// patientBody is the body of an answer of any size. It fails if data arrives too slowly: every
-// 4 KiB extend the deadline by a second, but never beyond patience.
+// patientBody is a response body of any size that fails if data arrives too slowly. Every 4 KiB extend the
+// deadline by one second, up to patience.
 type patientBody struct {
 	io.ReadCloser
 	cancel              context.CancelCauseFunc
@@ -503,13 +504,13 @@ func (b *patientBody) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// patience returns how long to wait for one server in a round.
+// patience returns the per-server timeout for a round, counted from 0.
 func (c *Client) patience(round int) time.Duration {
 	return min(max(c.firstWait<<min(round, 10), time.Duration(c.pace.Load())), c.config.Timeout)
 }
 
-// do sends a request to the leader, and to the next one if that fails, until it has an answer
-// that is final or the timeout ends. A request without a path only finds the leader.
+// do sends a request to the leader and retries it, with exponential backoff, until the result is final or
+// the timeout expires. A request without a path only discovers the leader.
 func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) {
 	longest := c.config.Timeout
 	if walks.MatchString(r.path) {
@@ -521,7 +522,7 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 
 	path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
 
-	// Servers can refuse at once, for a long time.
+	// Report the call as slow even if each attempt fails quickly.
 	silent := time.AfterFunc(slowAnswer, func() { c.config.Slow(path, slowAnswer, false) })
 	defer silent.Stop()
 
@@ -557,15 +558,15 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 	switch {
 	case errors.Is(err, ErrUnreachable):
 		return nil, fmt.Errorf("%s: %w", name, err)
-	case errors.Is(err, context.DeadlineExceeded) && failed.Tries != nil: // the answers say more
+	case errors.Is(err, context.DeadlineExceeded) && failed.Tries != nil: // the servers' errors explain the timeout
 		return nil, fmt.Errorf("%s: %w: %w", name, failed, err)
 	}
 
 	return a, err
 }
 
-// attempt is one round of do; after an *UnreachableError there can be another. bounded limits the time
-// until the answer begins, and ctx all of it.
+// attempt is one round of do. It returns an *UnreachableError if the request may be retried. bounded
+// limits the time until the response starts; ctx also limits reading the body.
 func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) (*response, error) {
 	base, err := c.locate(bounded, round, r.once)
 	if err != nil || r.path == "" {
@@ -592,8 +593,8 @@ func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) 
 	return a, err
 }
 
-// mayRepeat reports whether a request that has failed is sent again. If the server is at fault,
-// the next request looks for the leader anew.
+// mayRepeat reports whether a failed request may be retried. If the server is at fault, the next request
+// discovers the leader again.
 func (c *Client) mayRepeat(base string, r apiRequest, err error) bool {
 	status, answered := errors.AsType[*StatusError](err)
 	if answered && status.rounds() == 0 {
@@ -609,7 +610,7 @@ func (c *Client) mayRepeat(base string, r apiRequest, err error) bool {
 	return !r.once || !errors.Is(err, ErrOutcomeUnknown)
 }
 
-// avoid stops sending requests to a server. If it gave no answer, it is asked last from now on.
+// avoid stops using a server as the target. A server that did not respond is tried last from now on.
 func (c *Client) avoid(base string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -623,8 +624,9 @@ func (c *Client) avoid(base string, err error) {
 	}
 }
 
-// write sends a change to the leader, once. If the answer is lost, done reads whether the change was
-// made; it can be nil. Only a yes is final: a request that is on its way can take effect later.
+// write sends a change to the leader once. If the response is lost, it calls done, which may be nil, to
+// read whether the change was applied. Only true is conclusive, because a request in flight can still take
+// effect later.
 func (c *Client) write(ctx context.Context, method, path, body string, done func() (bool, error)) error {
 	a, err := c.do(ctx, apiRequest{
 		method: method, path: path, body: body, changes: true, once: true, stream: true, verifyBefore: c.verifyServer,
@@ -651,9 +653,9 @@ func (c *Client) write(ctx context.Context, method, path, body string, done func
 // scheme://host:port. It is never the address that PD only claims to have.
 func (c *Client) Leader(ctx context.Context) (string, error) { return c.locate(ctx, 0, false) }
 
-// locate returns the server for the next request: the leader if it can be reached directly,
-// otherwise a server that passes requests on. For a write, the leader was looked up at most 5 s ago,
-// and has the stores that were read.
+// locate returns the server for the next request: the leader if it is directly reachable, otherwise a
+// server that forwards requests. For a write, it ensures that the leader was discovered at most 5 s ago
+// and has the stores that the client last read.
 func (c *Client) locate(ctx context.Context, round int, write bool) (base string, err error) {
 	select {
 	case c.finding <- struct{}{}:
@@ -677,7 +679,7 @@ func (c *Client) locate(ctx context.Context, round int, write bool) (base string
 	return base, err
 }
 
-// discover asks one server after the other for the leader.
+// discover queries the known servers in turn for the leader.
 func (c *Client) discover(ctx context.Context, wait time.Duration) (string, error) {
 	failed := new(UnreachableError)
 
@@ -707,7 +709,7 @@ func (c *Client) discover(ctx context.Context, wait time.Duration) (string, erro
 	return "", failed
 }
 
-// candidates returns all known servers; last those that gave no answer.
+// candidates returns all known servers, with those that failed to respond last.
 func (c *Client) candidates() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -746,8 +748,8 @@ type wireMembers struct {
 	cluster.Members
 }
 
-// adopt reads the members from an answer and checks the cluster. It then sets a.base, and the
-// target of further requests, to the leader if that can be reached.
+// adopt decodes a member list and verifies its cluster ID. If the leader is reachable, it becomes a.base.
+// Further requests go to a.base.
 func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, error) {
 	wire, err := decode[wireMembers](a)
 	if err != nil {
@@ -794,8 +796,9 @@ func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, erro
 	return m, nil
 }
 
-// serves reports whether an advertised address answers for a cluster. It can be unreachable from
-// here, or belong to another PD behind a NAT. One that has just failed is not asked.
+// serves reports whether an advertised address responds with the given cluster ID. The address may be
+// unreachable from here, or lead to another PD behind a NAT. An address that failed in the last 30 s is
+// skipped.
 func (c *Client) serves(ctx context.Context, base string, clusterID uint64) bool {
 	c.mu.Lock()
 	failedAt := c.failedAt[base]

@@ -71,7 +71,7 @@ func readStores(t *testing.T, c *Client) error {
 	return err
 }
 
-// spoil makes PD give one answer to all requests of a kind.
+// spoil makes PD return a fixed response to all requests that match on.
 func spoil(pd *pdtest.PD, on string, status int, body string) {
 	pd.Inject(pdtest.Fault{On: on, Times: -1, Status: status, Body: body})
 }
@@ -209,8 +209,8 @@ func TestReadsAndWritesSurviveAnElection(t *testing.T) {
 	pd.ExpectWrites(t, "POST /schedulers")
 }
 
-// A member without a leader refuses at once, again and again. That is said, and where most members
-// are down, no election is waited for.
+// A member without a leader rejects each attempt immediately. The client must report the delay, and must
+// not wait for an election if a majority is down.
 func TestNoLeaderIsNotAwaitedInSilence(t *testing.T) {
 	for down, want := range map[int]time.Duration{1: 30 * time.Second, 2: 5100 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
@@ -399,7 +399,7 @@ func TestWritesAreSentOnce(t *testing.T) {
 	for _, w := range writes {
 		on, _, _ := strings.Cut(w.request, "?")
 
-		// That nothing has changed proves nothing, because the change can still come.
+		// An unchanged state is inconclusive, because the write may still be applied.
 		for _, lost := range []pdtest.Fault{{On: on, Cut: true}, {On: on, Status: 504}} {
 			pd.Inject(lost)
 			wantError(t, w.call(c), "the request can still take effect")
@@ -416,7 +416,7 @@ func TestWritesAreSentOnce(t *testing.T) {
 	}
 }
 
-// A step beside the write has failed to reach PD, and ends the run with its error.
+// A concurrent step fails to reach PD and cancels the write with its own error.
 func TestWriteThatIsCutOffStaysUnknown(t *testing.T) {
 	pd, c := newPD(t, pdtest.V8_5, 1)
 	ctx, stop := context.WithCancelCause(t.Context())
@@ -428,7 +428,7 @@ func TestWriteThatIsCutOffStaysUnknown(t *testing.T) {
 	wantError(t, c.ForceDeleteStore(ctx, 4), "outcome unknown")
 }
 
-// Only 406 is tried again: PD has done nothing then, and is ready some seconds later.
+// Only 406 is retried: PD has applied nothing, and is ready a few seconds later.
 func TestRefusedWriteIsNotRepeated(t *testing.T) {
 	for _, status := range []int{307, 400, 406, 429, 500, 503} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
@@ -441,7 +441,7 @@ func TestRefusedWriteIsNotRepeated(t *testing.T) {
 	}
 }
 
-// PD ends the joining of a store while it is told to set it Offline.
+// PD finishes a store's registration concurrently with the request to set it Offline.
 func TestDeletedStoreThatIsUpAgain(t *testing.T) {
 	pd, c := newPD(t, pdtest.V8_5, 1)
 	pd.Inject(pdtest.Fault{On: "DELETE /store/4", Times: 4, Then: func(pd *pdtest.PD) {
@@ -472,7 +472,7 @@ func TestEtcdPagesAndGateway(t *testing.T) {
 	wantError(t, c.Keys().Write(t.Context(), "k", nil), "remove the line enable-grpc-gateway")
 }
 
-// A lock is not lost with a slow PD, nor with one request that gets no answer.
+// A lock survives a slow PD, and a single request without a response.
 func TestLeaseIsKept(t *testing.T) {
 	for name, tt := range map[string]struct {
 		first, later time.Duration // that a renewal takes

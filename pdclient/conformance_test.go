@@ -12,7 +12,7 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// conformance has what this project expects of PD. The cluster needs four Up stores, a Tombstone
+// conformance checks the PD behavior that ebb relies on. The cluster needs four Up stores, a Tombstone
 // store and one placement rule.
 type conformance struct {
 	*Client
@@ -49,7 +49,7 @@ func TestPDConforms(t *testing.T) {
 func conform(t *testing.T, client *Client, profile pdtest.Profile) {
 	c := conformance{Client: client, profile: profile}
 
-	// PD looks every 10 seconds whether a new store serves.
+	// PD checks every 10 seconds whether a new store is serving.
 	prepares := func(s cluster.Store) bool { return s.NodeState == cluster.Preparing }
 	for n := 0; n < 60 && slices.ContainsFunc(snapshot(t, client).Stores, prepares); n++ {
 		time.Sleep(time.Second)

@@ -21,27 +21,26 @@ import (
 
 // Sentinels for errors.Is.
 var (
-	// ErrOutcomeUnknown: a write was sent and no answer came back. PD may or may not have
-	// done it, or may still do it.
+	// ErrOutcomeUnknown means that a write was sent but no response arrived. PD may have applied it, or
+	// may still do so.
 	ErrOutcomeUnknown error = lostAnswerError{}
 	// ErrUnreachable matches every *UnreachableError.
 	ErrUnreachable = errors.New("pd unreachable")
-	// ErrNoLeader: a PD server answered, but it knows no leader.
+	// ErrNoLeader means that a PD server responded but has no leader.
 	ErrNoLeader = errors.New("pd has no leader")
-	// ErrNoAnswer: a PD server was silent for as long as the client waits.
+	// ErrNoAnswer means that a PD server accepted the connection but did not respond in time.
 	ErrNoAnswer = errors.New("no answer in time")
-	// ErrNotFound: PD does not have the object.
+	// ErrNotFound means that the object does not exist in PD.
 	ErrNotFound = errors.New("not found")
-	// ErrNotSupported: this version of PD does not have the call.
+	// ErrNotSupported means that this version of PD lacks the API.
 	ErrNotSupported = errors.New("not supported by this pd")
-	// ErrPanicked: the handler in PD panicked.
+	// ErrPanicked means that PD's handler panicked.
 	ErrPanicked = errors.New("pd panicked")
-	// ErrNoSpace: etcd accepts no writes, because its file has reached the quota.
+	// ErrNoSpace means that etcd rejects writes because its database has reached the quota.
 	ErrNoSpace = errors.New("etcd's space quota is used up")
-	// ErrTLSFile: a TLS file cannot be used.
+	// ErrTLSFile means that a TLS file cannot be loaded.
 	ErrTLSFile = errors.New("load tls file")
-	// ErrOtherCluster: a PD server belongs to another cluster than the one to which the client
-	// is pinned.
+	// ErrOtherCluster means that a PD server does not belong to the cluster to which the client is pinned.
 	ErrOtherCluster = errors.New("another cluster")
 
 	errTooOld = errors.New("pd is too old")
@@ -51,25 +50,25 @@ type lostAnswerError struct{}
 
 func (lostAnswerError) Error() string { return "outcome unknown" }
 
-// OutcomeUnknown is true, for callers that do not know this package.
+// OutcomeUnknown lets callers detect the error without importing this package.
 func (lostAnswerError) OutcomeUnknown() bool { return true }
 
 func (lostAnswerError) Hint() string {
 	return "the request can still take effect; check the state before you repeat it"
 }
 
-// UnreachableError means that no PD server gave a usable answer before the timeout.
+// UnreachableError means that no PD server returned a usable response before the retries ended.
 type UnreachableError struct {
-	Tries []Try // the last answer of each server, in the order they were asked
+	Tries []Try // the last failure of each server, in order of first contact
 }
 
-// Try is the result of asking one server.
+// Try is a failed request to one server.
 type Try struct {
 	Endpoint string
 	Err      error
 }
 
-// untilTimeout is a number of rounds without an end of its own.
+// untilTimeout is an attempt limit that is never reached, so that only the timeout ends the retries.
 const untilTimeout = math.MaxInt
 
 // add records a round, and returns how many rounds with such answers are worth trying. Servers
@@ -96,8 +95,9 @@ func (e *UnreachableError) add(round []Try) (worth int) {
 	return worth
 }
 
-// lacksMajority reports whether most of several servers took no connection. No election ends then.
-// Only those count as down that were given: an address that PD advertises can be wrong from here.
+// lacksMajority reports whether at least two servers, and a majority, accepted no connection, in which
+// case no election can succeed. Only configured endpoints count as down, because an advertised address may
+// just be unreachable from here.
 func (e *UnreachableError) lacksMajority(given []string) bool {
 	down := lists.Where(e.Tries, func(t Try) bool {
 		_, answered := errors.AsType[*StatusError](t.Err)
@@ -118,8 +118,8 @@ func (e *UnreachableError) Error() string {
 	return "reach pd: " + strings.Join(said, "; ")
 }
 
-// Unwrap returns ErrUnreachable and what each server said. A 404 is left out: it is from a server
-// that is not PD, and no caller may take it for PD's word that it has no lock or no scheduler.
+// Unwrap returns ErrUnreachable and the error of each server. It omits a 404, which comes from a server
+// that is not PD: callers must not mistake it for a missing lock or scheduler.
 func (e *UnreachableError) Unwrap() []error {
 	all := []error{ErrUnreachable}
 	for _, t := range e.Tries {
@@ -136,8 +136,8 @@ func (e *UnreachableError) WrongScheme() bool {
 	return len(e.Tries) > 0 && !slices.ContainsFunc(e.Tries, func(t Try) bool { return !wrongScheme(t.Err) })
 }
 
-// wrongScheme reports whether a server behaves as if only one side used TLS. PD then closes or
-// resets the connection; other servers answer with an error.
+// wrongScheme reports whether err suggests that only one side uses TLS. PD closes or resets the connection
+// in that case; other servers return an error response.
 func wrongScheme(err error) bool {
 	return errors.Is(err, io.EOF) ||
 		errors.Is(err, syscall.ECONNRESET) ||
@@ -194,7 +194,7 @@ func (e *UnreachableError) Hint() string {
 		"ebb pd health tests each member"
 }
 
-// StatusError is an answer of PD with a status other than 2xx.
+// StatusError is a response from PD with a status other than 2xx.
 type StatusError struct {
 	Status int
 	// Code is the error code of PD, such as "PD:core:ErrStoreNotFound", if there is one.
@@ -204,8 +204,8 @@ type StatusError struct {
 
 	base, name string // as in response
 	kind       error  // the sentinel that it matches, if any
-	// handled is set if a handler of PD has answered, and not its proxy, its router, etcd, or a
-	// server in between.
+	// handled is set if the response came from a PD handler, rather than from PD's proxy or router, etcd,
+	// or an intermediate server.
 	handled bool
 }
 
@@ -249,8 +249,8 @@ func newStatusError(a *response, resp *http.Response) *StatusError {
 	case !e.handled && strings.Contains(text, "database space exceeded"):
 		e.kind = ErrNoSpace
 
-	// PD says "no leader" (8.x and before), "redirect finds no leader" (later), or "redirect to not
-	// leader" if a follower was taken for the leader.
+	// The message is "no leader" (8.x and earlier), "redirect finds no leader" (later), or "redirect to
+	// not leader" if a follower was mistaken for the leader.
 	case !e.handled && e.Status == http.StatusServiceUnavailable && strings.Contains(text, "no leader"),
 		plain && e.Message == "redirect to not leader":
 		e.kind = ErrNoLeader
@@ -268,16 +268,16 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s: pd returned %d: %s", e.name, e.Status, text)
 }
 
-// Unwrap returns the sentinel that the answer stands for, or nil.
+// Unwrap returns the matching sentinel error, or nil.
 func (e *StatusError) Unwrap() error { return e.kind }
 
-// hasStatus reports whether PD has answered with a status.
+// hasStatus reports whether err is a *StatusError with the given HTTP status.
 func hasStatus(err error, status int) bool {
 	e, answered := errors.AsType[*StatusError](err)
 	return answered && e.Status == status
 }
 
-// rounds returns how often a read is worth trying that gets this answer; 0 if the answer is final.
+// rounds returns the number of attempts for a read that fails with e, or 0 if it must not be retried.
 func (e *StatusError) rounds() int {
 	switch {
 	case e.Code == "PD:cluster:ErrNotBootstrapped", e.Code == "PD:server:ErrServerNotStarted":
@@ -294,8 +294,8 @@ func (e *StatusError) rounds() int {
 	return 0
 }
 
-// ambiguous reports whether PD may have done a write in spite of this answer: it comes
-// from a server that has passed the request on, or from a timeout of etcd.
+// ambiguous reports whether a write may have been applied despite this error, because the error comes from
+// a forwarding server or an etcd timeout.
 func (e *StatusError) ambiguous() bool {
 	// The scheduling service refuses in plain text.
 	refused := strings.HasPrefix(e.Code, "PD:operator:") || strings.HasPrefix(e.Code, "PD:schedule:")

@@ -16,9 +16,9 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Etcd is the etcd inside PD, reached through its JSON gateway: that of one member, which is
-// asked once, or that of whichever member answers. Errors match *GatewayOffError where PD does not
-// serve the gateway.
+// Etcd is a client for PD's embedded etcd, through its JSON gateway. It uses either one member, without
+// retries ([Client.Etcd]), or any available member ([Client.Keys]). If the gateway is disabled, errors
+// match *GatewayOffError.
 type Etcd struct {
 	client *Client
 	base   string // "" for any member
@@ -33,8 +33,8 @@ func (c *Client) Etcd(endpoint string) *Etcd {
 	return &Etcd{client: c, base: base, err: err}
 }
 
-// Keys returns the etcd of whichever member answers. Unlike a write to PD's own API, a
-// transaction is then tried again, so it must do no harm when it is carried out twice.
+// Keys returns the etcd of any available member. Unlike writes to PD's own API, its transactions are
+// retried, so they must be idempotent.
 func (c *Client) Keys() *Etcd { return &Etcd{client: c} }
 
 // URL returns the client URL to which a request would go first, for use in advice.
@@ -57,7 +57,7 @@ type KV struct {
 // object is a request to the gateway, which takes numbers as strings and bytes in base64.
 type object = map[string]any
 
-// etcdAnswer has the fields of all answers of the gateway.
+// etcdAnswer is the union of the gateway's response types.
 type etcdAnswer struct {
 	Header struct {
 		MemberID uint64 `json:"member_id,string"`
@@ -147,8 +147,7 @@ func (e *Etcd) send(ctx context.Context, r apiRequest) (out etcdAnswer, err erro
 	return out, nil
 }
 
-// GatewayOffError says that a member of PD does not serve etcd's JSON gateway, which is
-// on by default.
+// GatewayOffError means that a PD member does not serve etcd's JSON gateway, which is enabled by default.
 type GatewayOffError struct {
 	Endpoint string
 }
@@ -157,16 +156,15 @@ func (e *GatewayOffError) Error() string {
 	return fmt.Sprintf("read etcd of %s: its JSON gateway is off", e.Endpoint)
 }
 
-// Hint names the trap: the field has no toml tag in PD, so a line in the file counts as
-// set, and its value is never read.
+// Hint explains how to enable the gateway. PD's field has no toml tag, so a line in pd.toml suppresses the
+// default but its value is never read.
 func (e *GatewayOffError) Hint() string {
 	return "remove the line enable-grpc-gateway from pd.toml and restart this PD: " +
 		"the line switches the gateway off, even with the value true"
 }
 
-// Range reads the keys from one up to but without end, in order, as of a revision; only the
-// first key when end is empty, and all that follow when end is a zero byte. Revision 0 is the
-// newest one; that of the answer is returned.
+// Range returns the keys in [key, end) in order, as of a revision, and that revision. An empty end selects
+// only key, and "\x00" all keys from key on. Revision 0 is the latest.
 func (e *Etcd) Range(ctx context.Context, key, end string, revision int64) (all []KV, _ int64, _ error) {
 	return e.readRange(ctx, key, end, revision, false)
 }
@@ -188,7 +186,7 @@ func (e *Etcd) readRange(
 
 		page, err := e.send(ctx, request)
 
-		// etcd 3.4.3 (PD 6.1) refuses answers above 4 MiB.
+		// etcd 3.4.3 (PD 6.1) limits responses to 4 MiB.
 		if err != nil && limit > 1 && strings.Contains(err.Error(), "larger than max") {
 			limit /= 2
 			continue
@@ -237,9 +235,9 @@ type Compare struct {
 	Value  []byte
 }
 
-// Txn writes keys and deletes ranges of them, as Range has them, if all conditions hold, and
-// reports whether they did. When the answer is lost, the error matches ErrOutcomeUnknown. etcd
-// takes 128 operations, and in old versions 1.5 MiB.
+// Txn applies puts and deletes if all conditions hold, and reports whether they did. Each delete is a key
+// range as in Range. If the response is lost, the error matches ErrOutcomeUnknown. etcd accepts at most
+// 128 operations and, in old versions, 1.5 MiB.
 //
 // The transaction takes effect only in the pinned cluster. A condition on /pd/cluster_id replaces that
 // check, so that a restore can change the key.
@@ -347,21 +345,21 @@ func (e *Etcd) Write(ctx context.Context, key string, value []byte) (err error) 
 	return err
 }
 
-// GrantLease makes a lease. Without keys it is a write that a majority of the members has
-// to store, and that leaves nothing behind. PD's etcd makes it 5 s at least.
+// GrantLease creates a lease. A lease without keys is a write that needs a quorum and leaves nothing
+// behind. PD's etcd raises ttl to at least 5 s.
 func (e *Etcd) GrantLease(ctx context.Context, ttl time.Duration) (id int64, err error) {
 	out, err := e.call(ctx, "lease/grant", object{"TTL": fmt.Sprint(int64(ttl / time.Second))})
 	return out.ID, err
 }
 
-// holdTTL is how long a held key outlives a process that was killed. A PD that needs 15 s for
-// an answer is slow, and the key is kept.
+// holdTTL is how long a held key outlives a killed process. It is long enough to keep the key when PD
+// takes 15 s per response.
 const holdTTL = time.Minute
 
-// Hold puts a key that ends with this process. If the key exists with another value than was,
-// nothing is changed and ok is false; was is nil for a key that must not exist. The context
-// that is returned ends when the key was released, or was lost because PD did not answer for
-// a minute.
+// Hold writes a key under a lease and renews the lease until release is called. The key must have the
+// value was, or be absent if was is nil; otherwise nothing changes and ok is false. The returned context
+// is canceled when the key is released or the lease is lost, which happens if PD does not respond for a
+// minute.
 func (e *Etcd) Hold(
 	ctx context.Context, key string, value, was []byte,
 ) (held context.Context, release func(), ok bool, err error) {
@@ -372,7 +370,7 @@ func (e *Etcd) Hold(
 		return nil, nil, false, err
 	}
 
-	// An interrupt does not end the lease: a step that has begun is seen through.
+	// Renewal outlives ctx, because a step that has started completes after an interrupt.
 	lease := object{"ID": fmt.Sprint(id)}
 	renewing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	held, lose := context.WithCancelCause(ctx)
@@ -381,8 +379,8 @@ func (e *Etcd) Hold(
 		stop()
 		lose(nil)
 
-		// The lease would end by itself. This way the next one need not wait for that, and after an
-		// interrupt a person waits only for a moment.
+		// Revoke the lease so that the next holder need not wait for it to expire. After an interrupt the
+		// user is waiting, so allow only 300 ms.
 		through, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTTL/2)
 		defer cancel()
 		defer context.AfterFunc(ctx, func() { time.AfterFunc(300*time.Millisecond, cancel) })()
@@ -392,7 +390,7 @@ func (e *Etcd) Hold(
 
 	put := KV{Key: []byte(key), Value: value, Lease: id}
 	if ok, err = e.Txn(ctx, []Compare{{key, was == nil, was}}, []KV{put}, nil); err == nil && !ok {
-		was, err = e.Value(ctx, key) // the answer to an earlier attempt may have been lost
+		was, err = e.Value(ctx, key) // the response to an earlier attempt may have been lost
 		ok = bytes.Equal(was, value)
 	}
 
@@ -413,15 +411,15 @@ func (e *Etcd) Hold(
 	return held, release, true, nil
 }
 
-// keep renews a lease until the context ends or etcd says that the lease has expired. It goes on when
-// the lease counts as lost by the time: a new leader of etcd can have it still, and others then see
-// that the process lives.
+// keep renews a lease until ctx is done or etcd reports it expired. It calls lost once the TTL has passed
+// without a renewal, but continues to renew: a new etcd leader may still have the lease, and other
+// processes then see that this one is alive.
 func keep(ctx context.Context, granted time.Time, renew func(context.Context) (bool, error), lost func()) {
 	expiry := time.AfterFunc(holdTTL-time.Since(granted), lost)
 	defer expiry.Stop()
 
 	for asked := granted; Sleep(ctx, holdTTL/5-time.Since(asked)) == nil; {
-		// One request that gets no answer must not take all the time that is left.
+		// One unanswered request must not use up the remaining TTL.
 		asked = time.Now()
 		attempt, cancel := context.WithTimeout(ctx, holdTTL/3)
 		lives, err := renew(attempt)
@@ -437,21 +435,20 @@ func keep(ctx context.Context, granted time.Time, renew func(context.Context) (b
 	}
 }
 
-// EtcdStatus is what a member knows of itself, without asking the others.
+// EtcdStatus is the local state of one etcd member.
 type EtcdStatus struct {
 	Leads bool
-	Size  int64 // of the file, which never shrinks by itself
+	Size  int64 // of the database file in bytes; it never shrinks by itself
 }
 
-// Status asks the member for itself. A member that cannot write answers, too.
+// Status returns the member's own status. It works even if the member cannot write.
 func (e *Etcd) Status(ctx context.Context) (EtcdStatus, error) {
 	out, err := e.call(ctx, "maintenance/status", object{})
 	return EtcdStatus{out.Leader != 0 && out.Leader == out.Header.MemberID, out.DBSize}, err
 }
 
-// EtcdMembers returns PD's members. It asks all known servers at once and takes the first
-// answer: each knows them, also when PD has no leader. The member that answered
-// comes first, with the URL that did.
+// EtcdMembers returns PD's members, even if PD has no leader. It queries all known servers concurrently
+// and uses the first response. The responding member comes first, with the URL at which it was reached.
 func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -485,7 +482,7 @@ func (c *Client) EtcdMembers(ctx context.Context) ([]cluster.Member, error) {
 	return nil, failed
 }
 
-// membersAt is EtcdMembers at one server, whose cluster has to be the right one.
+// membersAt returns the members according to one server, after verifying its cluster ID.
 func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.Member, _ error) {
 	// Without "serializable" it would need a leader.
 	out, err := c.Etcd(base).call(ctx, "kv/range", object{
@@ -517,8 +514,8 @@ func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.
 	return members, err
 }
 
-// AllKeys reads all keys of PD's etcd as of one revision, from the first member that can. It needs
-// no leader of PD: one whose database is full has none, and its etcd still answers.
+// AllKeys reads all keys of PD's etcd at one revision, from the first member that succeeds. It needs no PD
+// leader: a PD with a full database has none, but its etcd still serves reads.
 func (c *Client) AllKeys(ctx context.Context) (all []KV, revision int64, err error) {
 	members, err := c.EtcdMembers(ctx)
 	if err != nil {

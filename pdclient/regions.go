@@ -24,7 +24,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// rawRegion is a Region with its JSON, of which a reader needs only one.
+// rawRegion holds a decoded Region, its original JSON, or both.
 type rawRegion struct {
 	cluster.Region
 	text []byte
@@ -86,7 +86,7 @@ func readEpoch(d *jsontext.Decoder, e *cluster.RegionEpoch) error {
 	})
 }
 
-// skip is SkipValue, which takes twice as long for an object or a list.
+// skip discards the next value. SkipValue takes twice as long for objects and arrays.
 func skip(d *jsontext.Decoder) error {
 	_, err := d.ReadValue()
 	return err
@@ -151,7 +151,7 @@ func readKey(d *jsontext.Decoder, key *[]byte) error {
 	return err
 }
 
-// elements reads a JSON array while it arrives: the function reads one element.
+// elements decodes a JSON array as a stream, with one call per element.
 type elements func(*jsontext.Decoder) error
 
 func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
@@ -173,9 +173,9 @@ func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	return err
 }
 
-// readList reads {"count":N,"regions":[...]}. counted gets N before the first Region is read, and can
-// be nil. A follower that passes an answer on can break off in the middle of a 200, and even append
-// more. So the list must have as many Regions as it says, and nothing may follow.
+// readList decodes {"count":N,"regions":[...]}. If counted is not nil, it receives N before the first
+// Region is read. A forwarding follower can truncate a 200 response or append to it, so the list must have
+// exactly N Regions and no trailing data.
 func (a *response) readList(body io.Reader, counted func(int) error, read elements) error {
 	list := struct {
 		Count   int      `json:"count"`
@@ -214,7 +214,7 @@ var (
 	errShortList = errors.New("the list does not have the Regions that pd counts")
 )
 
-// sequence returns a part of each Region that walk passes on. An error ends the sequence.
+// sequence adapts walk to an iterator that yields part of each Region. An error ends the sequence.
 func sequence[T any](part func(*rawRegion) T, walk func(each func(*rawRegion) error) error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		stopped := false
@@ -236,7 +236,8 @@ func sequence[T any](part func(*rawRegion) T, walk func(each func(*rawRegion) er
 func regionOf(r *rawRegion) cluster.Region { return r.Region }
 func textOf(r *rawRegion) []byte           { return r.text }
 
-// stream reads a list of any length while it arrives. With raw, Regions have their text only.
+// stream decodes a Region list of any length as it arrives. If raw is set, only the JSON text is filled
+// in.
 func (c *Client) stream(
 	ctx context.Context, path string, raw bool, counted func(int) error, each func(*rawRegion) error,
 ) error {
@@ -265,17 +266,17 @@ func (c *Client) stream(
 	})
 }
 
-// LackingPeers returns the Regions that have fewer peers than their placement rules ask for. PD
-// keeps this list by the heartbeats of their leaders, so it can be a minute old.
+// LackingPeers returns the Regions that have fewer peers than their placement rules require. PD updates
+// this list from leader heartbeats, so it can be a minute old.
 func (c *Client) LackingPeers(ctx context.Context) iter.Seq2[cluster.Region, error] {
 	return sequence(regionOf, func(each func(*rawRegion) error) error {
 		return c.stream(ctx, "/regions/check/miss-peer", false, nil, each)
 	})
 }
 
-// ReportedEmpty returns the Regions of up to 1 MiB of which this PD leader has had a heartbeat. PD
-// lists such a Region once it was reported since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in
-// region_collection.go); with other versions the answer is nil.
+// ReportedEmpty returns the Regions of at most 1 MiB that have sent a heartbeat to the current PD leader.
+// PD makes that distinction since 6.5.9, 7.1.4, 7.5.1 and 8.0 (isObserved in region_collection.go); for
+// other versions the result is nil.
 func (c *Client) ReportedEmpty(
 	ctx context.Context, snap *cluster.Snapshot,
 ) (map[cluster.RegionID]bool, error) {
@@ -312,8 +313,8 @@ func (c *Client) CountedRegionsOfStore(
 	})
 }
 
-// RawRegions returns Regions as PD printed them: those of a store, or with 0 all. The caller can keep
-// the texts.
+// RawRegions returns PD's JSON for each Region of a store, or for all Regions if store is 0. The caller
+// may retain the slices.
 func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq2[[]byte, error] {
 	return sequence(textOf, func(each func(*rawRegion) error) error {
 		if store != 0 {
@@ -327,8 +328,9 @@ func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq
 
 const uncounted = -1
 
-// ofStore reads PD's list of a store. After an unsafe recovery, that list can lack Regions for
-// minutes (8.5.7). So it must be as long as PD counts over all Regions. If not, all Regions are read.
+// ofStore reads PD's Region list of a store. After an unsafe recovery that list can be incomplete for
+// minutes (8.5.7), so its length is checked against the peer count over all Regions. On a mismatch,
+// ofStore scans all Regions instead.
 func (c *Client) ofStore(
 	ctx context.Context, id cluster.StoreID, before int, raw bool, each func(*rawRegion) error,
 ) error {
@@ -375,10 +377,10 @@ func (c *Client) ofStore(
 	})
 }
 
-// RegionScan says how to read all Regions.
+// RegionScan holds the options of [Client.Regions]. The zero value is valid.
 type RegionScan struct {
-	// PageSize is the number of Regions in one request. PD returns at most 10240, and locks its
-	// Regions for each page.
+	// PageSize is the number of Regions per request, 4096 by default. PD returns at most 10240, and locks
+	// its Region tree for each page.
 	PageSize int
 }
 
@@ -390,8 +392,8 @@ const (
 	gapAttempts = 4
 )
 
-// RegionGapError means that PD knows no Region for the keys from Start to Before (empty:
-// the end of the key space), and not only for a moment.
+// RegionGapError means that PD persistently has no Region for the keys in [Start, Before). An empty Before
+// is the end of the key space.
 type RegionGapError struct {
 	Start, Before []byte
 }
@@ -400,7 +402,7 @@ func (e *RegionGapError) Error() string {
 	return fmt.Sprintf(`scan Regions: pd knows of no Region from key "%x" to "%x"`, e.Start, e.Before)
 }
 
-// Hint says when to look again.
+// Hint returns when to retry.
 func (e *RegionGapError) Hint() string {
 	return "after an unsafe recovery or a restore, PD knows all Regions within two minutes: " +
 		"run the command again then"
@@ -415,7 +417,8 @@ func (c *Client) Regions(ctx context.Context, scan RegionScan) iter.Seq2[cluster
 	})
 }
 
-// scan holds each page back until the next one has arrived, which can replace some of it.
+// scan calls each for all Regions. It buffers each page until the next one arrives, because a split or
+// merge in between can replace buffered Regions.
 func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -438,7 +441,7 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 		switch problem := cmp.Or(stale, gap); {
 		case i >= 0:
 			held, next = held[:i], held[i].StartKey
-		case problem != nil: // the next heartbeat can mend it
+		case problem != nil: // the next heartbeat may fix it
 			waits++
 			if waits == gapAttempts {
 				return cmp.Or(passOn(held, each), problem)
@@ -468,8 +471,8 @@ func passOn(page []rawRegion, each func(*rawRegion) error) error {
 	return nil
 }
 
-// replaced returns the first of the held Regions that has changed, as the next page shows: an older
-// form of its first Region, or one that was merged into that. It is -1 for none.
+// replaced returns the index of the first buffered Region that the next page supersedes, or -1. That is an
+// older version of the page's first Region, or a Region that was merged into it.
 func replaced(held, page []rawRegion) (int, error) {
 	if len(page) == 0 {
 		return -1, nil
@@ -489,7 +492,8 @@ func replaced(held, page []rawRegion) (int, error) {
 	}), nil
 }
 
-// contiguous returns the Regions of a page that follow a key and each other, or else the gap.
+// contiguous returns the longest prefix of page that covers the keys from key on without a gap. If key is
+// not covered, it returns a *RegionGapError.
 func contiguous(page []rawRegion, key []byte) ([]rawRegion, error) {
 	if len(page) == 0 {
 		return nil, &RegionGapError{Start: key}
@@ -521,7 +525,8 @@ type pager struct {
 // print other end keys in a Region.
 var lastEndKey = regexp.MustCompile(`^"end_key": ?"(\w+)"`)
 
-// request asks for a page of about so many bytes; 0 if that is not known.
+// request starts to fetch the page at key in the background. size is the expected response size in bytes,
+// or 0.
 func (p *pager) request(ctx context.Context, c *Client, key []byte, size int) {
 	path := fmt.Sprintf("/regions/key?key=%s&limit=%d", url.QueryEscape(string(key)), p.size)
 	done := make(chan struct{})
@@ -544,7 +549,7 @@ func (p *pager) request(ctx context.Context, c *Client, key []byte, size int) {
 	}
 }
 
-// read returns the Regions from the one with a key on.
+// read returns the page that starts with the Region containing key.
 func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]rawRegion, error) {
 	if p.arrive == nil || !bytes.Equal(p.key, key) {
 		p.request(ctx, c, key, 0)
@@ -588,22 +593,22 @@ func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]rawRegion, e
 	return page, err
 }
 
-// Region returns one Region. ok is false when PD does not know it; right after an election that also
-// happens to Regions which exist. 6.5.4 to 6.5.7, 7.1.2, 7.1.3 and 7.3 to 7.5.0 panic over a
-// Region without leader; the error then matches ErrPanicked.
+// Region returns one Region. ok is false if PD has no record of it, which right after an election also
+// happens for existing Regions. PD 6.5.4 to 6.5.7, 7.1.2, 7.1.3 and 7.3 to 7.5.0 panic on a Region without
+// a leader; the error then matches ErrPanicked.
 func (c *Client) Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error) {
 	found, err := c.region(ctx, id)
 	return found.Region, found.text != nil, err
 }
 
-// RawRegion is Region as PD printed it; nil when PD does not know it.
+// RawRegion returns PD's JSON for a Region, or nil if PD has no record of it.
 func (c *Client) RawRegion(ctx context.Context, id cluster.RegionID) ([]byte, error) {
 	found, err := c.region(ctx, id)
 	return found.text, err
 }
 
-// region returns nothing for an unknown Region. The versions say so in different ways: null (before
-// 6.5.8, 7.1.4, 7.5.1), an object with id 0 (from there to 8.5), 404 (later).
+// region returns the zero value for an unknown Region. PD reports that as null (before 6.5.8, 7.1.4,
+// 7.5.1), an object with ID 0 (from there to 8.5), or status 404 (later).
 func (c *Client) region(ctx context.Context, id cluster.RegionID) (none rawRegion, _ error) {
 	a, err := c.do(ctx, apiRequest{path: "/region/id/" + id.String()})
 	if hasStatus(err, http.StatusNotFound) {
@@ -691,8 +696,8 @@ func (c *Client) lastRegion(ctx context.Context) (none cluster.Region, _ error) 
 	return none, errors.New("find the last Region: the key space goes on and on")
 }
 
-// countBefore counts the Regions before a key, of which there is at least one. Before the empty key
-// there is none, and PD must never be asked for that: see RegionStats.
+// countBefore counts the Regions before a key. There must be at least one, unless the key is empty. PD
+// would read an empty key as the end of the key space, so it is never sent: see RegionStats.
 func (c *Client) countBefore(ctx context.Context, end []byte) (*cluster.RegionStats, error) {
 	stats := &cluster.RegionStats{
 		PeerCount:   map[cluster.StoreID]int{},
@@ -721,9 +726,9 @@ func (c *Client) countBefore(ctx context.Context, end []byte) (*cluster.RegionSt
 	return stats, nil
 }
 
-// RegionGap returns a *RegionGapError if PD does not know all Regions, as for a minute after
-// an unsafe recovery or a restore. A Region that it does not know can have a peer on any
-// store. It reads no Regions.
+// RegionGap returns a *RegionGapError if PD's Regions do not cover the key space, as happens for a minute
+// after an unsafe recovery or a restore. A missing Region can have a peer on any store. RegionGap does not
+// scan the Regions.
 func (c *Client) RegionGap(ctx context.Context) error {
 	seen := make(map[string]int) // how often a hole began at a key
 
@@ -762,7 +767,7 @@ func (c *Client) Operators(ctx context.Context) ([]cluster.Operator, error) {
 func (c *Client) OperatorRecords(ctx context.Context, from time.Time) ([]cluster.Operator, error) {
 	list, err := get[[]cluster.Operator](ctx, c, fmt.Sprint("/operators/records?from=", from.Unix()))
 	if errors.Is(err, ErrNotFound) {
-		return nil, nil // PD's answer when it remembers none (Handler.GetRecords)
+		return nil, nil // PD returns 404 if there are no records (Handler.GetRecords)
 	}
 
 	return list, err
@@ -781,9 +786,9 @@ func (c *Client) Operator(ctx context.Context, id cluster.RegionID) (op cluster.
 	return op, err == nil, err
 }
 
-// AddRemovePeer creates an operator that removes the peer of a Region from a store. PD does not
-// check the majority; the caller must. nil means that the operator was created, not that it has
-// ended: the Region tells, also after a lost answer. PD refuses with status 400 or 500.
+// AddRemovePeer creates an operator that removes a Region's peer from a store. PD does not check the
+// quorum; the caller must. A nil error means that the operator was created, not that it finished. Read the
+// Region to learn the outcome, also after a lost response. PD rejects the request with status 400 or 500.
 func (c *Client) AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error {
 	body := fmt.Sprintf(`{"name":"remove-peer","region_id":%d,"store_id":%d}`, id, store)
 	return c.write(ctx, "POST", "/operators", body, nil)

@@ -131,7 +131,7 @@ func TestGapsAreNamed(t *testing.T) {
 		same(t, err, &RegionGapError{missing.StartKey, missing.EndKey})
 		same(t, c.RegionGap(t.Context()), err)
 
-		// One that closes is none.
+		// A gap that closes is not reported.
 		pd.Inject(pdtest.Fault{Skip: 1, Then: func(pd *pdtest.PD) { pd.AddRegion(missing) }})
 		must(t, c.RegionGap(t.Context()))
 	}
@@ -180,7 +180,7 @@ func TestBrokenListIsNeverTakenForWhole(t *testing.T) {
 	}
 }
 
-// PD's list of a store lacks Regions after an unsafe recovery. Only the Regions themselves tell.
+// After an unsafe recovery, PD's list of a store lacks Regions that only a full scan finds.
 func TestShortListOfAStore(t *testing.T) {
 	for body, on := range map[string]string{
 		`{"count":1,"regions":[{"id":1000}]}`: "GET /regions/store/2",
@@ -213,7 +213,7 @@ func TestRegionStats(t *testing.T) {
 	}
 }
 
-// A Region as PD 8.5 prints it, with all that a peer can be.
+// A Region in the format of PD 8.5, with every kind of peer.
 const printedRegion = `{"id":7,"start_key":"7480","end_key":"","epoch":{"conf_ver":6,"version":10},"peers":[` +
 	`{"role_name":"Voter","id":1,"store_id":1},` +
 	`{"role_name":"Learner","is_learner":true,"id":8,"store_id":5,"role":1},` +
@@ -257,7 +257,7 @@ func BenchmarkPage(b *testing.B) {
 	}
 }
 
-// TestRegionStats, and all tests of commands, rest on this.
+// TestRegionStats and all command tests rely on this check.
 func TestPDInMemoryNoticesACountWithoutAnEnd(t *testing.T) {
 	pd := pdtest.Start(pdtest.V8_5)
 	defer pd.Close()

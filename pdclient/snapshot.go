@@ -26,9 +26,8 @@ import (
 // lenient accepts what encoding/json accepts, because PD writes with that.
 var lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 
-// pdJSON reads PD's JSON straight into the types of package cluster. Names match whatever their
-// case, hyphens and underscores. PD prints keys, sizes, operators, durations, some switches and some
-// lists as strings.
+// pdJSON decodes PD's JSON directly into the types of package cluster. Name matching ignores case, hyphens
+// and underscores. PD encodes keys, sizes, operators, durations, and some booleans and lists as strings.
 var pdJSON = json.JoinOptions(
 	lenient,
 	json.MatchCaseInsensitiveNames(true),
@@ -60,8 +59,8 @@ func fromString[T any](parse func(string) (T, error)) *json.Unmarshalers {
 	})
 }
 
-// decode returns the value of an answer. required are names that every version of PD sends: a
-// missing value would look like 0, "" or false.
+// decode unmarshals a response. required lists fields that every version of PD sends; their absence is an
+// error, because it would otherwise look like a zero value.
 func decode[T any](a *response, required ...string) (T, error) {
 	var value, none T
 
@@ -85,7 +84,7 @@ func decode[T any](a *response, required ...string) (T, error) {
 	return value, nil
 }
 
-// invalid returns the error for an answer that does not match the API of PD.
+// invalid returns the error for a response that does not match PD's API.
 func (a *response) invalid(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if errors.Is(err, io.ErrUnexpectedEOF) {
@@ -105,8 +104,8 @@ func get[T any](ctx context.Context, c *Client, path string, required ...string)
 	return decode[T](a, required...)
 }
 
-// getSome reads a list that PD never leaves empty. It is nil if the list belongs to placement
-// rules, and these are off.
+// getSome reads a list that PD never leaves empty. It returns nil for status 412, which means that
+// placement rules are disabled.
 func getSome[T any](ctx context.Context, c *Client, path string) ([]T, error) {
 	list, err := get[[]T](ctx, c, path)
 	switch {
@@ -161,7 +160,8 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	return s, nil
 }
 
-// readings returns a function for each field of a snapshot, which fills only that field.
+// readings returns one function per snapshot field. Each writes only its own field, so they can run
+// concurrently.
 func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.Field]func() error {
 	return map[cluster.Field]func() error{
 		cluster.FieldMembers: func() (err error) {
@@ -265,9 +265,9 @@ var (
 	recoveryOver = regexp.MustCompile(`(?i)^(?:no on-going|unsafe recovery (?:finished|(failed)))`)
 )
 
-// readRecovery reads whether an online unsafe recovery runs, and which stores this one or the last
-// one has removed, as long as PD's leader knows it. Those of a recovery that failed are left out,
-// because Regions can still need them.
+// readRecovery reads whether an online unsafe recovery is running, and which stores the current or last
+// one removed. Only the PD leader that ran it has this record. The stores of a failed recovery are
+// omitted, because Regions may still need them.
 func (c *Client) readRecovery(ctx context.Context, s *cluster.Snapshot) error {
 	stages, err := getSome[struct {
 		Info    string
@@ -344,7 +344,8 @@ func (c *Client) Status(ctx context.Context) (cluster.PDStatus, error) {
 	return wire.PDStatus, err
 }
 
-// Clock is the time by the clock of PD, to the second. A PD without a cluster has it, too.
+// Clock returns PD's current time, with a resolution of one second. It also works before the cluster is
+// bootstrapped.
 func (c *Client) Clock(ctx context.Context) (time.Time, error) {
 	a, err := c.do(ctx, apiRequest{path: "/members"})
 	if err != nil {
@@ -368,7 +369,7 @@ func (e *MaintenanceBusyError) Error() string {
 	return fmt.Sprintf("take PD's maintenance lock: %s holds it", &e.Task)
 }
 
-// Hint says what to do if the task is running, and if it is not.
+// Hint returns how to wait for the task or release its lock.
 func (e *MaintenanceBusyError) Hint() string {
 	return "wait until it has ended; if it was cut off, release its lock: " +
 		shellword.Join("curl", "-X", "DELETE", e.base+taskPath(e.Task.Type, e.Task.ID))
@@ -387,7 +388,7 @@ func (c *Client) CheckMaintenance(ctx context.Context, kind string) error {
 	case errors.Is(err, ErrNotFound):
 		return nil
 	case len(tasks) > 0 && tasks[0].Type != kind:
-		base, _ := c.Leader(ctx) // it has just answered
+		base, _ := c.Leader(ctx) // cached from the request above
 		return &MaintenanceBusyError{tasks[0], base}
 	}
 

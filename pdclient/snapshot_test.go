@@ -69,7 +69,7 @@ func TestSnapshotOfEveryVersion(t *testing.T) {
 	}
 }
 
-// A reading that failed or says nothing is a gap with its name, and the others are there.
+// A part that fails or is empty is listed in Unread, and the other parts are still read.
 func TestSnapshotNamesItsGaps(t *testing.T) {
 	for field, on := range map[cluster.Field]string{
 		cluster.FieldHealth:         "GET /health",

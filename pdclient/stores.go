@@ -21,7 +21,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// allStores asks for Tombstone stores too, which PD leaves out by default.
+// allStores includes Tombstone stores, which PD omits by default.
 const allStores = "/stores?state=0&state=1&state=2"
 
 // Stores returns all stores, including Tombstone ones, and the time of PD. Ages of
@@ -46,8 +46,8 @@ func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt tim
 		return stores, a.date, nil
 	}
 
-	// A slow PD dates the answer many seconds after it has read its stores, and healthy ones would
-	// look silent. The latest heartbeat tells when that was.
+	// A slow PD sets the Date header many seconds after it has read its stores, which would make healthy
+	// stores look silent. Estimate the time of the read from the latest heartbeat.
 	readAt = a.date.Add(-a.took)
 	for i := range stores {
 		if beat := stores[i].LastHeartbeat; beat.After(readAt) && beat.Before(a.date) {
@@ -58,10 +58,10 @@ func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt tim
 	return stores, readAt, nil
 }
 
-// recount corrects the counts of Regions in PD's records of the stores. After an unsafe
-// recovery they lack Regions for minutes (8.5.7). Every Region has one leader, so too few
-// leaders show it, and so does a store with more leaders than Regions, or with data and no
-// Region. These counts are for people: if PD does not answer, they stay.
+// recount corrects the Region counts in PD's store records, which are too low for minutes after an unsafe
+// recovery (8.5.7). The symptoms are fewer leaders than Regions in total, or a store with more leaders
+// than Regions, or with data but no Regions. The counts are only for display, so they stay unchanged on an
+// error.
 func (c *Client) recount(ctx context.Context, stores []cluster.Store) {
 	ctx, cancel := context.WithTimeout(ctx, c.patience(0))
 	defer cancel()
@@ -156,7 +156,7 @@ func decodeStores(a *response) ([]cluster.Store, error) {
 	return stores, nil
 }
 
-// wireStore has the names of cluster.Store, and these.
+// wireStore is cluster.Store plus the fields that need conversion.
 type wireStore struct {
 	cluster.Store
 	StartTimestamp         int64 // seconds
@@ -171,7 +171,7 @@ type wireStore struct {
 // least half of it.
 const mixedLatency = 500_000
 
-// decodeStore reads a store. PD prints its record and what it has reported as two objects.
+// decodeStore decodes a store, which PD splits into the objects "store" and "status".
 func decodeStore(text []byte) (cluster.Store, error) {
 	var w wireStore
 
@@ -198,9 +198,9 @@ func decodeStore(text []byte) (cluster.Store, error) {
 	}
 
 	if s.Unheard() {
-		s.Capacity, s.Available, s.Used = cluster.Size{}, cluster.Size{}, cluster.Size{} // PD says 0B
+		s.Capacity, s.Available, s.Used = cluster.Size{}, cluster.Size{}, cluster.Size{} // PD reports 0B
 		if s.State == cluster.Up {
-			s.StateName = cluster.StateRegistered // PD says Down, because it counts from 1970
+			s.StateName = cluster.StateRegistered // PD reports Down, because it counts from 1970
 		}
 	}
 
@@ -274,15 +274,15 @@ func (c *Client) store(ctx context.Context, id cluster.StoreID) (s cluster.Store
 	return s, bytes.TrimSpace(a.body), nil
 }
 
-// DeleteStore sets a store Offline. It succeeds if the store is Offline already. Errors:
-// ErrNotFound; a *StatusError with status 410 for a Tombstone store, and 400 if PD
-// refuses: too few stores, no store for the leaders, or a destroyed store.
+// DeleteStore sets a store Offline. It succeeds if the store is already Offline. The error matches
+// ErrNotFound for an unknown store. It is a *StatusError with status 410 for a Tombstone store, and 400 if
+// there are too few stores, no store can take the leaders, or the store is destroyed.
 //
-// The request never has a query. PD deletes by force if there is a key "force", even with
-// force=false (server/api/store.go).
+// The request never has a query string, because PD forces the deletion if the key "force" is present, even
+// as force=false (server/api/store.go).
 //
-// PD up to 8.1 can set a store that has just joined Up again at the same moment
-// (tikv/pd#8997). So DeleteStore looks when PD has been through its stores once, and asks again.
+// PD up to 8.1 has a race that sets a newly joined store Up again (tikv/pd#8997). DeleteStore therefore
+// waits for one pass of PD's store check, reads the state, and repeats the request if necessary.
 func (c *Client) DeleteStore(ctx context.Context, id cluster.StoreID) error {
 	leaves := func() (bool, error) {
 		s, _, err := c.store(ctx, id)

@@ -9,14 +9,8 @@ import (
 	"time"
 )
 
-// This model answers the same question as JudgeLoss, but with the rules of Raft: it holds
-// elections. It shares no code with JudgeLoss.
-//
-// A world is a set of peers whose processes are running. The last committed entry is on
-// some set of voters that was a quorum of both halves, but it is unknown on which. A
-// region survives in a world if, for every such set, the remaining peers can elect one
-// that has the entry and holds data. In a joint state, they must also be able to do so
-// after the joint state has ended.
+// This file has an independent model of JudgeLoss that simulates Raft elections. It shares no code with
+// JudgeLoss.
 
 // condition is the state of a peer in the model.
 type condition int
@@ -138,7 +132,7 @@ func modelStores() (Stores, map[StoreID]bool) {
 			s := &Store{ID: id, StateName: StateUp, LastHeartbeat: testNow.Add(-time.Second)}
 			switch c {
 			case named:
-				// Named stores are gone, whatever PD hears of them.
+				// Lost stores are gone even if PD receives their heartbeats.
 				s.LastHeartbeat = []time.Time{testNow, {}, testNow.Add(-time.Hour)}[place%3]
 				lost[id] = true
 			case dead:
@@ -181,7 +175,7 @@ type lossProof struct {
 	t      *testing.T
 	stores Stores
 	lost   map[StoreID]bool
-	// cases, and how many of each answer.
+	// The number of cases, in total and by result.
 	cases, yes, no, open, failures atomic.Int64
 }
 
@@ -258,9 +252,8 @@ func modelOptions(roles []PeerRole, witnesses bool, in ...condition) []modelPeer
 	return options
 }
 
-// TestJudgeLossAgainstRaft checks all small regions. Yes must never be the answer if the
-// region could lose data or become unavailable, No never if it could survive, and
-// CannotTell never if it would certainly survive.
+// TestJudgeLossAgainstRaft checks all small Regions. The result must not be Yes if the Region could lose
+// data or become unavailable, No if it could survive, or CannotTell if it would certainly survive.
 func TestJudgeLossAgainstRaft(t *testing.T) {
 	all := []PeerRole{Voter, Learner, IncomingVoter, DemotingVoter}
 	voting := []PeerRole{Voter, IncomingVoter, DemotingVoter}

@@ -9,11 +9,10 @@ import (
 	"ebb/internal/humanize"
 )
 
-// Answer is yes, no or unknown. The zero value is CannotTell, so that a missing answer is
-// never a yes.
+// Answer is a three-valued result. The zero value is CannotTell, so that an unset result is never Yes.
 type Answer int
 
-// The three answers.
+// The values of Answer.
 const (
 	CannotTell Answer = iota
 	Yes
@@ -24,10 +23,10 @@ var answerNames = []string{"cannot tell", "yes", "no"}
 
 func (a Answer) String() string { return answerNames[a] }
 
-// MarshalText writes the answer by name.
+// MarshalText encodes a as "yes", "no" or "cannot tell".
 func (a Answer) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText reads an answer by name. Any other text is CannotTell.
+// UnmarshalText is the inverse of MarshalText. Unknown text decodes as CannotTell.
 func (a *Answer) UnmarshalText(text []byte) error {
 	*a = Answer(max(slices.Index(answerNames, string(text)), 0))
 	return nil
@@ -43,7 +42,7 @@ func PeerLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 // Majority returns the number of votes that n voters need.
 func Majority(n int) int { return n/2 + 1 }
 
-// QuorumReport has the votes in one half of a region.
+// QuorumReport counts the votes of a Region, or of one half of a joint configuration.
 type QuorumReport struct {
 	Voters   int `json:"voters"`
 	Live     int `json:"live"`
@@ -84,10 +83,9 @@ func countVotes(r *Region, changing PeerRole, answers func(*Peer) bool) QuorumRe
 	return q
 }
 
-// elect returns the peer that can lead the region, and the votes in both halves that
-// reach it: the leader that PD names if it has a majority, else any other. Without one,
-// it returns nil and the most votes that reach any peer. All verdicts about majorities
-// come from here.
+// elect returns a peer that can lead the Region, and the votes that it can collect in the old and new
+// configuration. It prefers the leader that PD reports. If no peer has a quorum, it returns nil and the
+// highest vote counts of any peer. Every quorum verdict is based on elect.
 func elect(r *Region, stores Stores, live func(*Peer) bool) (lead *Peer, before, after QuorumReport) {
 	joint := r.InJointState()
 	try := func(answers func(*Peer) bool) bool {
@@ -164,7 +162,7 @@ const (
 	LossMalformed LossReason = "malformed"
 )
 
-// LossVerdict says whether a region survives the permanent loss of some stores.
+// LossVerdict reports whether a Region survives the permanent loss of some stores.
 type LossVerdict struct {
 	Answer Answer     `json:"answer"`
 	Reason LossReason `json:"reason"`
@@ -178,19 +176,18 @@ type LossVerdict struct {
 	LastTiFlash bool `json:"last_tiflash,omitempty"`
 }
 
-// JudgeLoss judges whether a region survives if every store in lost is removed for good.
-// Of the other stores, only live ones count.
+// JudgeLoss evaluates whether a Region survives the permanent loss of every store in lost. Of the other
+// stores, only live ones count.
 //
-// The answer is yes only if a majority of the voters in each half of the configuration is
-// live and not lost, if one of them in the new half holds data, and if the leader is among
-// them. The leader is needed for two reasons. PD gets the list of peers from the leader,
-// so without one the list can be outdated. And with witnesses a majority of votes is not
-// enough: if only a lost peer and a witness have the last entries, the remaining peer with
-// data cannot win an election. A leader has all entries.
+// The result is Yes only if a majority of the voters in each half of the configuration is live and not
+// lost, one of them in the new half holds data, and the leader is among them. The leader is required for
+// two reasons. First, PD gets the peer list from the leader, so without one the list can be outdated.
+// Second, with witnesses a majority of votes is not enough: if only a lost peer and a witness have the
+// last entries, the remaining peer with data cannot win an election. A leader has all entries.
 //
-// A store counts as dead if it is unknown to PD, Tombstone, destroyed, Disconnected or
-// Down, whether it is in lost or not. If the answer depends on stores that have not sent a
-// heartbeat to this PD leader yet, it is CannotTell.
+// A store counts as dead if it is unknown to PD, Tombstone, destroyed, Disconnected or Down, whether or
+// not it is in lost. The result is CannotTell if it depends on stores that have not yet sent a heartbeat
+// to this PD leader.
 func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
 	v := LossVerdict{Joint: r.InJointState(), LastTiFlash: losesTiFlash(r, stores, lost, now)}
 	var lead *Peer
@@ -297,11 +294,10 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 	return !heard || s.votes(now)
 }
 
-// JudgeSuddenLoss judges whether a region survives if every store in lost fails now. It is
-// JudgeLoss for stores that are still running. If the lost leader is live, the record of
-// the region in PD is up to date, and the remaining majority has every committed entry
-// (Raft section 5.4), so it elects another leader. Witnesses vote but have no entries, so
-// with witnesses the answer is CannotTell.
+// JudgeSuddenLoss is like JudgeLoss for stores that are still running and fail now. If the lost leader is
+// live, PD's record of the Region is current and the remaining majority has every committed entry (Raft
+// section 5.4), so it elects another leader. Witnesses vote but store no entries, so with witnesses the
+// result is CannotTell.
 func JudgeSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
 	v := JudgeLoss(r, stores, lost, now)
 	if v.Reason != LossLeaderGone || !lost[r.Leader.StoreID] || !LeaderLive(r, stores, now) || hasWitness(r) {
@@ -340,7 +336,8 @@ type EarlyTombstone struct {
 	Recovered bool `json:"recovered,omitempty"`
 }
 
-// JudgeTombstone judges the regions of a Tombstone store.
+// JudgeTombstone counts the Regions that remain on a Tombstone store, and those that may need it for their
+// quorum. It stops at the first error in regions.
 func JudgeTombstone(
 	regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time,
 ) (EarlyTombstone, error) {
@@ -368,7 +365,7 @@ func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
 	return v.Answer == Yes || v.Reason == LossLeaderGone && !hasWitness(r)
 }
 
-// What to do with a store that became Tombstone too early.
+// Remediations for a store that became Tombstone too early.
 const (
 	StopProcess = "stop its process and keep its data; " +
 		"the other replicas then elect leaders, and PD removes the peers on it"
@@ -377,7 +374,7 @@ const (
 		"start the stores of their other replicas"
 )
 
-// Advice says what to do with the process and the data of the store.
+// Advice returns the remediation for the store's process and data.
 func (e *EarlyTombstone) Advice() string {
 	switch {
 	case e.Recovered:
@@ -439,7 +436,7 @@ const (
 	RemovalMalformed RemovalReason = "malformed"
 )
 
-// RemovalVerdict says whether a peer can be removed from a region.
+// RemovalVerdict reports whether a peer can be safely removed from a Region.
 type RemovalVerdict struct {
 	Answer Answer        `json:"answer"`
 	Reason RemovalReason `json:"reason"`
@@ -448,18 +445,18 @@ type RemovalVerdict struct {
 	Votes QuorumReport `json:"votes"`
 }
 
-// JudgeRemoval judges whether the peer of a region on a removed store can be removed, so
-// that the change is certainly committed and the region stays available.
+// JudgeRemoval evaluates whether a Region's peer on a removed store can be removed such that the change is
+// certain to commit and the Region stays available.
 //
-// The answer is yes only if the store is unknown to PD or Tombstone, the region is not in
-// a joint state, its leader is another peer that is a live voter with data, and the live
-// voters without the peer are a majority of all voters including the peer. PD checks none
-// of this (4.0 to master). TiKV checks the progress of the log, not which peers are live.
+// The result is Yes only if the store is unknown to PD or Tombstone, the Region is not in a joint state,
+// its leader is another peer that is a live voter with data, and the live voters without the peer are a
+// majority of all voters including the peer. PD checks none of this (4.0 to master). TiKV checks log
+// progress, not liveness.
 //
-// The vote of the peer never counts, even if its process may be running. Take one live
-// voter, one dead voter and such an orphan: the live voter and the orphan could commit the
-// removal, which leaves the region with one live and one dead voter. A majority of the old
-// size is also a majority of the new size, so the region stays writable.
+// The peer's own vote never counts, even if its process may be running. Consider one live voter, one dead
+// voter and such an orphan: the live voter and the orphan could commit the removal, which would leave one
+// live and one dead voter. A majority of the old size is also a majority of the new size, so under this
+// rule the Region stays writable.
 func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) RemovalVerdict {
 	p := r.PeerOn(store)
 	lead, votes, _ := elect(r, stores, func(other *Peer) bool {

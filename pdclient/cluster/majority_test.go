@@ -199,7 +199,7 @@ func TestTheLastTiFlashReplica(t *testing.T) {
 	}
 }
 
-// The proofs know no networks. A cut is a pair of places, as the first of the two reports it.
+// The models do not cover partitions. A cut is a pair of peer positions, reported by the first of the two.
 func TestOnlyStoresThatReachEachOtherVoteTogether(t *testing.T) {
 	for _, tt := range []struct {
 		peers, cuts string

@@ -50,7 +50,7 @@ func StoreName(id StoreID, address string) string {
 	return fmt.Sprintf("store %d (%s)", id, address)
 }
 
-// nameOf returns the name of a value of an enumeration of PD, or the number of one that is new.
+// nameOf returns the name of a PD enumeration value, or its number if it is unknown.
 func nameOf[T ~int](value T, names ...string) string {
 	if value < 0 || int(value) >= len(names) {
 		return strconv.Itoa(int(value))

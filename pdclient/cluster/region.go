@@ -10,7 +10,7 @@ import (
 	"ebb/internal/humanize"
 )
 
-// RegionID is the id of a region. 0 means "none".
+// RegionID identifies a Region. 0 means none.
 type RegionID uint64
 
 func (id RegionID) String() string { return strconv.FormatUint(uint64(id), 10) }
@@ -64,7 +64,7 @@ type Region struct {
 	EndKey   []byte      `json:"end_key"`
 	Epoch    RegionEpoch `json:"epoch"`
 	Peers    []Peer      `json:"peers"`
-	// Leader has StoreID 0 if PD knows no leader.
+	// Leader has StoreID 0 if PD has no leader on record.
 	Leader  Peer       `json:"leader"`
 	Down    []DownPeer `json:"down_peers,omitempty"`
 	Pending []Peer     `json:"pending_peers,omitempty"`
@@ -73,7 +73,7 @@ type Region struct {
 	ApproximateKeys    int64 `json:"approximate_keys"`
 }
 
-// HasLeader reports whether PD knows a leader. That leader can be dead: see LeaderLive.
+// HasLeader reports whether PD has a leader on record. That leader may be dead: see LeaderLive.
 func (r *Region) HasLeader() bool { return r.Leader.StoreID != 0 }
 
 // PeerOn returns the peer on a store, or nil.
@@ -195,8 +195,8 @@ type RegionStats struct {
 	PeerMiB map[StoreID]int64 `json:"peer_size_mib,omitempty"`
 }
 
-// Leaders returns the number of regions whose leader PD knows. A PD that has just started
-// knows its regions from its disk, without leaders.
+// Leaders returns the number of Regions with a known leader. After a restart, PD loads its Regions from
+// disk without their leaders.
 func (s *RegionStats) Leaders() int {
 	n := 0
 	for _, count := range s.LeaderCount {
@@ -248,8 +248,8 @@ func (o *Operator) StepsAhead() []string {
 	return o.Steps[min(max(o.CurrentStep, 0), len(o.Steps)):]
 }
 
-// MovesLeaderOnly reports whether the region's peers stay as they are. PD says "region"
-// where peers change, beside "leader" where the leader has to go first.
+// MovesLeaderOnly reports whether the operator leaves the Region's peers unchanged. An operator that
+// changes peers has the kind "region", in addition to "leader" if it transfers leadership first.
 func (o *Operator) MovesLeaderOnly() bool {
 	return slices.Contains(o.Kinds, "leader") && !slices.ContainsFunc(o.Kinds, func(kind string) bool {
 		return slices.Contains([]string{"region", "merge", "split", "replica"}, kind)

@@ -2,15 +2,10 @@ package cluster
 
 import "math/bits"
 
-// This model answers the same question as JudgeRemoval, but it tries all sets of running
-// processes. It shares no code with JudgeRemoval and knows only the rules of Raft.
-//
-// A removal is safe if two things are true for every set of processes that can be running.
-// The change is committed without the vote of the removed peer. And afterwards, wherever
-// the committed entries are, the running peers can elect a leader that has all of them,
-// and no other leader.
+// This file has an independent model of JudgeRemoval that tries all sets of running processes. It uses
+// only the rules of Raft and shares no code with JudgeRemoval.
 
-// fate is what is known about the process of a peer.
+// fate describes whether the process of a peer is running.
 type fate uint8
 
 const (

@@ -1,9 +1,9 @@
-// Package cluster has the types for stores, regions, placement rules and limits, as PD
-// reports them, and the decisions about them: which peers are live, which regions keep a
-// majority, which stores a rule accepts. It consists of values and pure functions and uses
-// only the standard library, so that the safety rules can be tested exhaustively.
+// Package cluster defines stores, Regions, placement rules and store limits as PD reports them, and the
+// rules that apply to them: which peers are live, which Regions keep a quorum, and which stores a
+// placement rule accepts. It has only values and pure functions, so that the safety rules can be tested
+// exhaustively. Package pdclient reads these values from PD.
 //
-// Names are those of PD and Raft.
+// Names follow PD and Raft.
 package cluster
 
 import (
@@ -17,10 +17,10 @@ import (
 	"time"
 )
 
-// Field is the name of one reading of PD. In a Snapshot it is the JSON name of the field.
+// Field identifies a part of a Snapshot that is read separately. Its value is the JSON name of that part.
 type Field string
 
-// The readings of a Snapshot, except the stores.
+// The parts of a Snapshot, except the stores.
 const (
 	FieldMembers        Field = "members"
 	FieldHealth         Field = "health"
@@ -36,8 +36,7 @@ const (
 	FieldUnsafeRecovery Field = "unsafe_recovery"
 )
 
-// Unread has the errors of readings that failed. So a field that could not be read differs
-// from an empty one.
+// Unread holds the error of each part that could not be read, which distinguishes it from an empty one.
 type Unread map[Field]error
 
 // SchemaVersion is the version of every JSON document that ebb prints. Within a version
@@ -69,7 +68,8 @@ type Snapshot struct {
 	PausedCheckers []string `json:"paused_checkers,omitempty"`
 	// UnsafeRecovery is the last message about a running unsafe recovery, if there is one.
 	UnsafeRecovery string `json:"unsafe_recovery,omitempty"`
-	// Recovered are the stores that it, or the last one, has removed. Their hosts must stay off.
+	// Recovered are the stores that the current or last unsafe recovery removed. Their hosts must stay
+	// off.
 	Recovered []StoreID `json:"recovered,omitempty"`
 
 	Unread Unread `json:"-"`
@@ -86,7 +86,7 @@ func (s *Snapshot) Store(id StoreID) *Store {
 	return nil
 }
 
-// ClusterID is 0 where PD's members could not be read.
+// ClusterID returns the cluster ID, or 0 if PD's members could not be read.
 func (s *Snapshot) ClusterID() uint64 { return cmp.Or(s.Members, new(Members)).ClusterID }
 
 // LeaderURL is the first client URL of PD's leader; "" if there is none, or it could not be read.
@@ -94,13 +94,13 @@ func (s *Snapshot) LeaderURL() string {
 	return cmp.Or(cmp.Or(s.Members, new(Members)).Leader.ClientURLs...)
 }
 
-// TellsLatency reports whether stores say how fast they answer: since PD and TiKV 6.6.
+// TellsLatency reports whether any store reports its write latency, which needs PD and TiKV 6.6.
 func (s *Snapshot) TellsLatency() bool {
 	return slices.ContainsFunc(s.Stores, func(store Store) bool { return store.WriteLatency != nil })
 }
 
-// LocationLabels are the labels that say where a store is, the widest first, such as zone
-// and host: those of the placement rule that has the most.
+// LocationLabels returns the longest list of location labels in the replication config or any placement
+// rule. The widest label comes first, as in zone, host.
 func (s *Snapshot) LocationLabels() []string {
 	var labels []string
 	if s.Replication != nil {
@@ -116,8 +116,8 @@ func (s *Snapshot) LocationLabels() []string {
 	return labels
 }
 
-// Zone is where a store is by its location labels, such as "z1" or "z1/rack2"; "" if it has
-// none. The host is left out, because the address says it.
+// Zone returns a store's location, such as "z1" or "z1/rack2", or "" if it has no location labels. It
+// omits the host, which the address already shows.
 func (s *Snapshot) Zone(store *Store) string {
 	var parts []string
 	for _, key := range s.LocationLabels() {
@@ -129,7 +129,7 @@ func (s *Snapshot) Zone(store *Store) string {
 	return strings.Join(parts, "/")
 }
 
-// Stopped says why PD's checkers move nothing at all; "" when they work, as far as PD told.
+// Stopped returns the reason why PD's checkers schedule nothing, or "" if the snapshot shows none.
 func (s *Snapshot) Stopped() string {
 	checker := "rule"
 	if s.Replication != nil && !s.Replication.EnablePlacementRules {
@@ -179,8 +179,8 @@ func (m *Members) Has(addresses []string) bool {
 	})
 }
 
-// MemberHealth is the state of a member according to PD. It only proves that the HTTP port
-// of the member answers (every PD version).
+// MemberHealth is the health of a member according to PD. In every PD version it only proves that the
+// member's HTTP port responds.
 type MemberHealth struct {
 	Name       string   `json:"name"`
 	ID         uint64   `json:"member_id"`
@@ -246,14 +246,13 @@ var releasePattern = regexp.MustCompile(`^v?(\d+\.\d+(\.\d+)?)($|[^.\d])`)
 // Known reports whether the release is known.
 func (r Release) Known() bool { return r.Major > 0 }
 
-// AtLeast returns false for an unknown release.
+// AtLeast reports whether r is major.minor or later. It is false for an unknown release.
 func (r Release) AtLeast(major, minor int) bool {
 	return cmp.Or(r.Major-major, r.Minor-minor) >= 0
 }
 
-// Reached reports whether a PD has a feature of 26.3 or a later release. The answer is
-// CannotTell for betas of 9.0, because all builds of the master branch have that version
-// too.
+// Reached reports whether PD has a feature that was added in 26.3 or later. The result is CannotTell for
+// an unknown release and for 9.0 betas, because all builds of the master branch have that version too.
 func (r Release) Reached(major, minor int) Answer {
 	switch {
 	case r.AtLeast(major, minor):
@@ -265,14 +264,14 @@ func (r Release) Reached(major, minor int) Answer {
 	return No
 }
 
-// ReportsNetwork reports whether a PD or a TiKV tells how well stores reach each other: 8.5.5
-// and later, but not the betas of 9.0.
+// ReportsNetwork reports whether this release of PD or TiKV has network slow scores: 8.5.5 and later,
+// except the 9.0 betas.
 func (r Release) ReportsNetwork() bool {
 	return r.Major != 9 && r.Since("8.5.5")
 }
 
-// Since reports whether a release has a change. versions are the first releases of each line that
-// got it, and last the one since which all have it.
+// Since reports whether r contains a backported change. versions lists the first release with the change
+// on each branch. The last entry applies to all other branches.
 func (r Release) Since(versions ...string) bool {
 	var first Release
 
@@ -484,12 +483,11 @@ type RuleGroup struct {
 	Override bool   `json:"override"`
 }
 
-// RuleIndex finds the placement rules of a region. It splits the key space at every
-// boundary of a rule. In each segment it applies the rules as
-// placement.prepareRulesForApply does (PD 4.0 to master): a rule with Override hides the
-// earlier rules of its group, a group with Override hides all earlier groups.
+// RuleIndex finds the placement rules of a Region. It splits the key space at every rule boundary, and
+// resolves each segment as placement.prepareRulesForApply does (PD 4.0 to master): a rule with Override
+// hides the earlier rules of its group, and a group with Override hides all earlier groups.
 type RuleIndex struct {
-	// starts are the first keys of the segments, and rules what applies in each.
+	// starts holds the first key of each segment, and rules the rules that apply in it.
 	starts []string
 	rules  [][]Rule
 }

@@ -73,7 +73,7 @@ type Store struct {
 	// InvalidAddress is the quoted text of an address that is not "host:port". Any process
 	// that reaches PD can register a store with any text, so use it for display only.
 	InvalidAddress string `json:"invalid_address,omitempty"`
-	// Hosts are names of its machine that only the topology has.
+	// Hosts are additional names of the store's machine, taken from the topology.
 	Hosts      []string `json:"hosts,omitempty"`
 	DeployPath string   `json:"deploy_path,omitempty"`
 	Version    string   `json:"version,omitempty"`
@@ -88,7 +88,7 @@ type Store struct {
 	// undone.
 	PhysicallyDestroyed bool `json:"physically_destroyed,omitempty"`
 
-	// StartTime is when the process of the store started; zero if PD does not know.
+	// StartTime is when the store's process started, or zero if unknown.
 	StartTime time.Time `json:"start_time"`
 	// LastHeartbeat is zero if the store has never sent a heartbeat to this PD.
 	LastHeartbeat time.Time `json:"last_heartbeat"`
@@ -109,12 +109,13 @@ type Store struct {
 
 	IsBusy    bool `json:"is_busy,omitempty"`
 	SlowScore int  `json:"slow_score,omitempty"`
-	// NetworkSlowScore says how badly the store reaches others, 1 to 100. Stores that it reaches
-	// well are left out.
+	// NetworkSlowScore rates the connection to each other store from 1 to 100 (unreachable). Healthy
+	// connections are omitted.
 	NetworkSlowScore map[StoreID]int `json:"network_slow_score,omitempty"`
-	// WriteLatency is how long a write took lately; nil if PD does not say (before 6.6).
+	// WriteLatency is the recent write latency, or nil if PD does not report it (before 6.6).
 	WriteLatency *time.Duration `json:"write_latency_ns,omitempty"`
-	// Hangs is set if the store was seen to write nothing, because its disk hangs. PD does not say so.
+	// Hangs is set by the caller if it observed that the store's disk completes no writes. PD does not
+	// report this.
 	Hangs              bool `json:"hangs,omitempty"`
 	SendingSnapCount   int  `json:"sending_snap_count,omitempty"`
 	ReceivingSnapCount int  `json:"receiving_snap_count,omitempty"`
@@ -133,8 +134,8 @@ func (s *Store) Label(key string) string {
 	return ""
 }
 
-// DiskUsed returns the used share of the store's disk with so many more bytes on it; 0 if PD
-// does not tell.
+// DiskUsed returns the fraction of the disk that would be in use after adding more bytes, or 0 if PD does
+// not report the sizes.
 func (s *Store) DiskUsed(more float64) float64 {
 	if !s.Available.Known || s.Capacity.Bytes == 0 {
 		return 0
@@ -155,7 +156,7 @@ const (
 	TiFlashCompute Engine = "tiflash_compute"
 )
 
-// Name is the engine as people write it.
+// Name returns the display name of the engine, such as "TiKV".
 func (e Engine) Name() string {
 	return map[Engine]string{TiKV: "TiKV", TiFlash: "TiFlash", TiFlashCompute: "TiFlash compute"}[e]
 }
@@ -200,8 +201,9 @@ func (s *Store) Silent(now time.Time) bool {
 	return s.State != Tombstone && heard && (age > DisconnectedAfter || s.Disconnected())
 }
 
-// Disconnected reports whether PD misses heartbeats of a store that is Up. Its clock is more
-// precise than the time that it returns, so it can say so up to a second earlier.
+// Disconnected reports whether PD calls the store Disconnected or Down. PD's clock is more precise than
+// the time that it returns, so this can be true up to a second before HeartbeatAge exceeds
+// DisconnectedAfter.
 func (s *Store) Disconnected() bool {
 	return s.StateName == StateDisconnected || s.StateName == StateDown
 }
@@ -209,8 +211,8 @@ func (s *Store) Disconnected() bool {
 // RestartTime is how long a TiKV with much data can take to start again.
 const RestartTime = 10 * time.Minute
 
-// MayReturn reports whether the store runs, or can be restarting: it has not been silent for
-// longer than that can take.
+// MayReturn reports whether the store is running or may be restarting: it is not Tombstone and has been
+// silent for less than RestartTime.
 func (s *Store) MayReturn(now time.Time) bool {
 	age, heard := s.HeartbeatAge(now)
 	return s.State != Tombstone && !(heard && age >= RestartTime)
@@ -311,13 +313,12 @@ const (
 	FewRegionsSpace = 8 << 30
 )
 
-// LowSpace reports whether PD stops sending regions to the store because it is low on
-// space: available/capacity is less than 1 - low-space-ratio (core.StoreInfo.IsLowSpace,
-// PD 4.0 to master).
+// LowSpace reports whether PD stops sending Regions to the store because available/capacity is less than 1
+// - low-space-ratio (core.StoreInfo.IsLowSpace, PD 4.0 to master).
 //
-// PD uses exact sizes but returns rounded ones. The answer is CannotTell if rounding
-// decides, if conf is nil, or if PD has no capacity for the store. PD accepts such a store
-// until it receives a heartbeat.
+// PD uses exact sizes but returns rounded ones. The result is CannotTell if it depends on the rounding, if
+// conf is nil, or if PD has no capacity for the store. PD accepts such a store until it receives a
+// heartbeat.
 func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	if !s.Capacity.Known || s.Capacity.Bytes == 0 || !s.Available.Known {
 		return CannotTell
@@ -347,7 +348,7 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	return No
 }
 
-// Ability is a part that a store plays for its Regions.
+// Ability is a bit set of the roles that a store can perform for its Regions.
 type Ability uint8
 
 // The abilities.
@@ -357,11 +358,10 @@ const (
 	Lead                        // it can lead Regions
 )
 
-// Condition is something that is wrong with a store. It goes by fresh evidence only: the scores
-// that TiKV reports fall for minutes after all is well again, and those of a dead store stay as
-// they were.
+// Condition is an abnormal state of a store. Conditions rely on current evidence, not on TiKV's scores
+// alone: those take minutes to fall after a recovery, and freeze when a store dies.
 type Condition struct {
-	// Bars are the abilities that it takes from the store.
+	// Bars are the abilities that a store with this condition lacks.
 	Bars Ability
 	has  func(s *Store, now time.Time, snap *Snapshot) bool
 }
@@ -386,7 +386,7 @@ var (
 	Full = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
 		return s.beats(now) && s.LowSpace(snap.Schedule) == Yes
 	}}
-	// Busy stores have more to do than they can; see Snapshot.Load.
+	// Busy stores are overloaded; see Snapshot.Load.
 	Busy = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
 		return s.beats(now) && len(snap.Load(s)) > 0
 	}}
@@ -408,7 +408,7 @@ func (s *Snapshot) With(c Condition) []*Store {
 	return StoresThat(s.Stores, func(store *Store) bool { return s.Has(store, c) })
 }
 
-// Can reports whether a store is there, and no condition takes an ability from it.
+// Can reports whether a store is neither gone nor destroyed, and no condition bars the ability.
 func (s *Snapshot) Can(store *Store, a Ability) bool { return store.can(a, s.ReadAt, s) }
 
 func (s *Store) can(a Ability, now time.Time, snap *Snapshot) bool {
@@ -419,14 +419,14 @@ func (s *Store) can(a Ability, now time.Time, snap *Snapshot) bool {
 	return !slices.ContainsFunc(allConditions, func(c Condition) bool { return c.Bars&a != 0 && c.has(s, now, snap) })
 }
 
-// noOthers is a cluster in which a store has only the conditions that need no other store.
+// noOthers is an empty snapshot. With it, conditions that depend on other stores never apply.
 var noOthers Snapshot
 
-// votes is Can(Vote) for the majority rule. That rule looks at the network itself, by pairs of
-// stores: see connected.
+// votes is Can(Vote) without the network check, which the quorum rule does itself for each pair of stores:
+// see connected.
 func (s *Store) votes(now time.Time) bool { return s.can(Vote, now, &noOthers) }
 
-// Load returns the signs that a store is busy, in PD's words.
+// Load returns the indicators of overload on a store, named as in PD.
 func (s *Snapshot) Load(store *Store) (signs []string) {
 	if store.IsBusy {
 		signs = append(signs, "is_busy")
@@ -465,10 +465,11 @@ const (
 	SlowStoreScore = 80
 	// SlowLatency is the latency of a write from which on the slow score rises.
 	SlowLatency = 200 * time.Millisecond
-	// unreachableScore is the network slow score (1 to 100) of a store that does not answer.
-	// The score falls with the first good answer.
+	// unreachableScore is the network slow score (1 to 100) of a store that does not respond. The score
+	// falls with the first timely response.
 	unreachableScore = 100
-	// settled is the time after which the scores of the others are about this run of a store.
+	// settled is how long after a store's start the scores of other stores may still refer to its previous
+	// process.
 	settled = 2 * time.Minute
 )
 
@@ -477,14 +478,14 @@ func (s *Store) Slow() bool {
 	return s.SlowScore >= SlowStoreScore && (s.WriteLatency == nil || *s.WriteLatency >= SlowLatency)
 }
 
-// CanHang reports whether PD shows of the store what it shows while a disk hangs. More load than
-// a disk can take looks the same.
+// CanHang reports whether the store's metrics are consistent with a hung disk. An overloaded disk looks
+// the same.
 func (s *Store) CanHang(now time.Time) bool {
 	return s.Engine() == TiKV && s.Live(now) && s.Slow() && s.WriteLatency != nil
 }
 
-// misses reports whether a store gets no answers from another. The scores for a store that has
-// just started are from before, unless it misses the others too.
+// misses reports whether s gets no responses from other. If other has just started, the score may be
+// stale, so it counts only if other cannot reach s either.
 func (s *Store) misses(other *Store) bool {
 	if s == nil || other == nil || s.NetworkSlowScore[other.ID] < unreachableScore {
 		return false
@@ -493,14 +494,14 @@ func (s *Store) misses(other *Store) bool {
 	return s.LastHeartbeat.Sub(other.StartTime) > settled || other.NetworkSlowScore[s.ID] >= unreachableScore
 }
 
-// connected reports whether messages between two live stores arrive. A store that is cut off
-// misses all others, so only pairs count: the side with the majority goes on.
+// connected reports whether two live stores can reach each other. An isolated store reports all others as
+// unreachable, so connectivity is evaluated per pair: the majority side of a partition remains available.
 func (m Stores) connected(a, b StoreID) bool {
 	return a == b || !m[a].misses(m[b]) && !m[b].misses(m[a])
 }
 
-// cutOff reports whether a live store does not reach most of the other TiKV stores. Verdicts
-// about majorities go by pairs of stores; this is for saying which store is to blame.
+// cutOff reports whether a live store cannot reach most of the other TiKV stores. It only identifies the
+// faulty store; quorum verdicts use connected.
 func (s *Store) cutOff(now time.Time, snap *Snapshot) bool {
 	missed := StoresThat(snap.Stores, func(other *Store) bool { return s.misses(other) || other.misses(s) })
 	if len(missed) == 0 || !s.Live(now) {
@@ -516,17 +517,17 @@ func (s *Store) cutOff(now time.Time, snap *Snapshot) bool {
 	return 2*len(slices.DeleteFunc(others, func(other *Store) bool { return slices.Contains(missed, other) })) < total
 }
 
-// Level tells which stores fail together: with one host, or with one zone.
+// Level is one level of failure domains, such as hosts or zones.
 type Level struct {
 	// Of is "host", or a location label, such as "zone".
 	Of string
-	// With are the hosts or zones that take a store with them, its own first. A store that is
-	// missing here could be anywhere.
+	// With lists for each store the domains whose failure takes it down, its own first. A store without an
+	// entry could be in any domain.
 	With map[StoreID][]string
 }
 
-// Levels are the hosts, and the places by location labels, the widest first. A host is a real
-// machine. Labels can be wrong: of two stores on one machine, each goes with the zone of the
+// Levels returns the host level, followed by one level per location label, widest first. Hosts are
+// physical machines. Labels can be wrong, so two stores on one machine each also belong to the zone of the
 // other.
 func (s *Snapshot) Levels() []Level {
 	labels, machines := s.LocationLabels(), s.machines()
@@ -536,7 +537,7 @@ func (s *Snapshot) Levels() []Level {
 		store := &s.Stores[i]
 		hosts.With[store.ID] = store.machineNames()
 
-		// In Kubernetes, only the label tells which machine it is.
+		// In Kubernetes, only the label identifies the machine.
 		if place := store.Location(labels[:slices.Index(labels, "host")+1]); place != "" {
 			hosts.With[store.ID] = append(hosts.With[store.ID], "label "+place)
 		}
@@ -608,9 +609,9 @@ func (s *Snapshot) machines() (shared []Machine) {
 	return shared
 }
 
-// Misplaced are the machines that PD takes for several, because the location labels of their
-// stores differ or are missing: it can put two replicas of a Region there. Where all stores run
-// on one machine, labels make no difference.
+// Misplaced returns the machines whose stores have different or missing location labels. PD treats such a
+// machine as several and may put two replicas of a Region on it. A machine that runs all stores is
+// omitted, because labels make no difference there.
 func (s *Snapshot) Misplaced() []Machine {
 	labels, up := s.LocationLabels(), StoresThat(s.Stores, (*Store).isUpTiKV)
 
@@ -652,7 +653,7 @@ func (s *Store) machineNames() []string {
 	return names
 }
 
-// Location is where the labels say that the store is, "" where one of them is missing.
+// Location returns the store's values for labels, joined by "/", or "" if one is missing.
 func (s *Store) Location(labels []string) string {
 	var parts []string
 	for _, key := range labels {

@@ -62,7 +62,7 @@ var routes = map[string]func(*PD, *parsedCall) any{
 
 var number = regexp.MustCompile(`\b\d+\b`)
 
-// route returns the answer of the leader: a value for JSON, or a reply.
+// route returns the leader's response: a reply, or a value to encode as JSON.
 func (pd *PD) route(call Call) any {
 	name := call.Method + " " + call.Path
 
@@ -265,7 +265,7 @@ func (pd *PD) onEvictLeader(r *parsedCall) any {
 		pd.Evicting = append(others, id)
 		return "The scheduler is created."
 	case r.Method == "DELETE" && !slices.Contains(pd.Evicting, id):
-		return reply{404, nil} // handed on to the scheduler itself, whose answer is dropped
+		return reply{404, nil} // PD forwards this to the scheduler and drops its response body
 	case r.Method == "DELETE":
 		pd.Evicting = others
 		return nil

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// FakeEtcd is what the members share: keys with their history. The only key that PD itself
-// writes here is its clock, whenever that is read.
+// FakeEtcd is the versioned key-value store that all members share. The only key that the fake updates by
+// itself is PD's clock, whenever it is read.
 type FakeEtcd struct {
 	Full bool // the quota is used up, which stops all writes
-	// GatewayOff makes a member answer 404, as with enable-grpc-gateway in pd.toml.
+	// GatewayOff makes a member return 404, as with enable-grpc-gateway in pd.toml.
 	GatewayOff bool
 
 	revision int64
@@ -82,7 +82,7 @@ func (pd *PD) Put(key string, value []byte) {
 	pd.Etcd.set([]byte(key), etcdKV{Key: []byte(key), Value: value})
 }
 
-// Value is that of a key, nil when there is none.
+// Value returns the value of a key, or nil if it does not exist.
 func (pd *PD) Value(key string) []byte {
 	defer pd.lock()()
 
@@ -151,7 +151,7 @@ type etcdRequest struct {
 	}
 }
 
-// answerEtcd answers for one member, also for one that does not lead.
+// answerEtcd serves an etcd request at one member, which need not be the leader.
 func (pd *PD) answerEtcd(call Call, member int) any {
 	var in etcdRequest
 

@@ -1,6 +1,5 @@
-// Package pdtest is a PD in memory for tests: it speaks the HTTP API that package
-// pdclient uses, as a chosen version does, and can be made to fail in the ways that real
-// PD servers and networks do.
+// Package pdtest provides a fake PD for tests. It serves the HTTP API that package pdclient uses, imitates
+// a chosen PD version, and can inject the faults of real servers and networks.
 //
 //	pd := pdtest.New(t, pdtest.V8_5, pdtest.Members(3))
 //	pd.AddStores(1, 2, 3, 4)
@@ -8,12 +7,12 @@
 //	... run the code under test against pd.URLs() ...
 //	pd.ExpectWrites(t, "DELETE /store/4")
 //
-// A call that the API does not have, and any request that is known to harm a real PD is a
-// violation, which fails the test (New) or can be collected (Violations).
+// Use [Start] instead of [New] where there is no [testing.TB]. A request for an unknown API, or one that
+// is known to harm a real PD, is a violation. [New] fails the test for violations, and [PD.Violations]
+// lists them.
 //
-// Nothing happens by itself: Regions move, stores become Tombstone, clocks advance and
-// leaders change when the test says so. What PD does by itself is tested with a real one,
-// in the module playground.
+// The fake does no scheduling: Regions move, stores become Tombstone and leaders change only when the test
+// calls the corresponding method. The playground module tests against a real PD.
 package pdtest
 
 import (
@@ -54,7 +53,7 @@ const (
 	V26_3
 )
 
-// For each profile: its name, what PD says about itself, and the version of its stores.
+// The name, PD version and store version of each profile.
 var (
 	names         = []string{"6.1", "7.1", "8.1", "8.5", "26.3"}
 	pdVersions    = []string{"v6.1.7", "v7.1.3", "None", "v8.5.6", "v26.3.4"}
@@ -64,7 +63,7 @@ var (
 // String is the name that ParseProfile reads.
 func (p Profile) String() string { return names[p] }
 
-// Profiles lists all of them, oldest first.
+// Profiles returns all profiles, oldest first.
 func Profiles() []Profile { return []Profile{V6_1, V7_1, V8_1, V8_5, V26_3} }
 
 // ParseProfile reads a name such as "8.5", for scripts.
@@ -98,7 +97,7 @@ type PD struct {
 // State is the state that the servers return. [PD.Edit] changes it.
 type State struct {
 	ClusterID   uint64
-	Limits      cluster.StoreLimits // for good; EffectiveLimit has the temporary ones
+	Limits      cluster.StoreLimits // permanent limits; see EffectiveLimit for temporary ones
 	RuleGroups  []cluster.RuleGroup
 	Labels      []cluster.RegionLabelRule
 	Evicting    []cluster.StoreID        // under the evict-leader scheduler
@@ -123,8 +122,8 @@ type State struct {
 // Option changes how a PD is started.
 type Option func(*PD)
 
-// Members sets the number of servers; one when not given. The first leads, the
-// others pass requests on to it.
+// Members sets the number of servers, 1 by default. The first is the leader, and the others forward
+// requests to it.
 func Members(n int) Option { return func(pd *PD) { pd.servers = make([]*httptest.Server, n) } }
 
 // TLS makes the servers speak https. The configuration needs a certificate.
@@ -246,8 +245,8 @@ func (pd *PD) Stop(index int) {
 	_ = syscall.Bind(fd, &syscall.SockaddrInet4{Port: int(port), Addr: [4]byte{127, 0, 0, 1}})
 }
 
-// Elect makes a member the leader; -1 leaves the cluster without one. What the
-// old leader kept in memory is lost: the limits to restore at state=Up, and operators.
+// Elect makes a member the leader, or removes the leader if index is -1. The old leader's in-memory state
+// is lost: operators, and the store limits to restore when a store is set Up.
 func (pd *PD) Elect(index int) {
 	defer pd.lock()()
 
@@ -265,7 +264,7 @@ func (pd *PD) Advertise(index int, url string) {
 	pd.members[index].ClientURLs = []string{url}
 }
 
-// Now is PD's clock, which is also in the Date header of every answer.
+// Now returns the time on PD's clock, which is also the Date header of every response.
 func (pd *PD) Now() time.Time {
 	defer pd.lock()()
 	return pd.now()
@@ -304,8 +303,8 @@ func (c Call) String() string {
 	return strings.TrimSuffix(c.Method+" "+c.Path+"?"+c.Query.Encode(), "?")
 }
 
-// IsWrite is true for all that is not GET. Of etcd, where reads are POST too, it is true
-// for transactions, but not for those on the keys that ebb has for itself below /ebb/.
+// IsWrite reports whether the call changes the cluster. For PD's API that is any method but GET. For etcd
+// it is any transaction, except those on ebb's own keys under /ebb/.
 func (c Call) IsWrite() bool {
 	if strings.HasPrefix(c.Path, "/v3/") {
 		return c.Path == "/v3/kv/txn" && !strings.Contains(c.Body, "L2ViYi9") // "/ebb/" in base64
@@ -363,26 +362,25 @@ type Fault struct {
 	Skip int
 	// Times is the number of requests with the fault: 1 by default, all if negative.
 	Times int
-	// Member is the number of a member, from 1, at whose door the fault happens,
-	// before it passes the request on if it does not lead. 0 is at the leader.
+	// Member is the member, counted from 1, at which the fault occurs, before a follower forwards the
+	// request. 0 means the leader.
 	Member int
 
 	Delay time.Duration
-	// Status and Body replace the answer. The request has no effect.
+	// Status and Body replace the response. The request has no effect.
 	Status int
 	Body   string
-	// Cut breaks the connection instead of answering, and Hang never answers. The request has no effect.
+	// Cut closes the connection without a response, and Hang never responds. The request has no effect.
 	Cut, Hang bool
 	// LoseReply carries the request out and then breaks the connection.
 	LoseReply bool
-	// Truncate ends the body after so many bytes, properly, so that only its content
-	// tells; CutBody breaks the connection there instead.
+	// Truncate shortens the body to this many bytes but keeps the HTTP response valid. CutBody breaks the
+	// connection at the end of the body instead.
 	Truncate int
 	CutBody  bool
 	// Append puts garbage behind the body.
 	Append string
-	// Then is called after the request, before the answer: to change the leader or
-	// the state in between.
+	// Then is called after the request is applied and before the response is sent.
 	Then func(*PD)
 
 	hits int // requests so far, without and with the fault
@@ -431,7 +429,7 @@ func (pd *PD) faultOf(c Call, member int) Fault {
 	return Fault{}
 }
 
-// serve answers a request at a member. A panic breaks the connection.
+// serve handles a request at a member. It panics with http.ErrAbortHandler to break the connection.
 func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 	text, err := io.ReadAll(r.Body)
 	call := Call{r.Method, strings.TrimPrefix(r.URL.Path, "/pd/api/v1"), r.URL.Query(), string(text)}
@@ -478,7 +476,7 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 	}
 }
 
-// answer carries a call out.
+// answer applies a call and returns the response.
 func (pd *PD) answer(call Call, member int) (status int, body []byte) {
 	defer pd.lock()()
 
@@ -516,18 +514,18 @@ func (pd *PD) answer(call Call, member int) (status int, body []byte) {
 
 type (
 	object = map[string]any
-	// reply is an answer with another status than 200.
+	// reply is a response with a status other than 200.
 	reply struct {
 		status int
 		body   any
 	}
-	// plain is a body that is not JSON, as PD's router and proxy answer.
+	// plain is a body that is not JSON, as PD's router and proxy return it.
 	plain string
 )
 
 var noRoute = reply{404, plain("404 page not found")}
 
-// refuse is an error as most handlers answer it: a JSON string.
+// refuse returns an error in the format of most handlers: a JSON string.
 func refuse(status int, format string, args ...any) reply {
 	return reply{status, fmt.Sprintf(format, args...)}
 }
@@ -550,7 +548,7 @@ type wirePeer struct {
 	IsWitness bool             `json:"is_witness"`
 }
 
-// withoutZeros leaves out what PD leaves out of its records.
+// withoutZeros deletes zero values from record, as PD omits them.
 func withoutZeros(record object) object {
 	maps.DeleteFunc(record, func(_ string, v any) bool { return reflect.ValueOf(v).IsZero() })
 	return record

@@ -64,7 +64,7 @@ func (pd *PD) EditRegion(id cluster.RegionID, edit func(*cluster.Region)) {
 	edit(pd.region(id))
 }
 
-// DropRegion makes PD forget a Region, and know of the gap.
+// DropRegion deletes a Region and records its key range as a hole.
 func (pd *PD) DropRegion(id cluster.RegionID) {
 	defer pd.lock()()
 
@@ -154,7 +154,7 @@ func toWire(r *cluster.Region) wireRegion {
 	}
 }
 
-// listRegions answers with a page of Regions, those of a store, or those of a check.
+// listRegions returns a page of Regions, the Regions of a store, or the result of a Region check.
 func (pd *PD) listRegions(r *parsedCall) any {
 	limit, _ := strconv.Atoi(r.Query.Get("limit"))
 	rules := cluster.NewRuleIndex(pd.rules, pd.RuleGroups)
@@ -197,8 +197,8 @@ func (pd *PD) getHoles(*parsedCall) any {
 	})
 }
 
-// getStats must not be asked up to the end of the key space: that can make a real PD spin until
-// it is restarted.
+// getStats treats a range without an end key as a violation, because it can make a real PD spin until it
+// is restarted.
 func (pd *PD) getStats(r *parsedCall) any {
 	end := r.Query.Get("end_key")
 	if end == "" {

@@ -74,7 +74,7 @@ func (pd *PD) Store(id cluster.StoreID) (s cluster.Store, ok bool) {
 
 func (pd *PD) storeIDs() []cluster.StoreID { return slices.Sorted(maps.Keys(pd.stores)) }
 
-// reported is a store with what PD works out.
+// reported returns a store with the fields that PD derives.
 func (pd *PD) reported(id cluster.StoreID) cluster.Store {
 	s := *pd.stores[id]
 
@@ -258,9 +258,9 @@ func (pd *PD) removeTombstones(*parsedCall) any {
 	return "Remove tombstone successfully."
 }
 
-// EndScaleIns does what PD does every ten seconds: Offline stores without Regions become
-// Tombstone and lose their limits. From 9.0 on PD checks the size of the Regions, which is
-// 0 for Regions that have not reported since a restart.
+// EndScaleIns runs PD's ten-second store check: Offline stores without Regions become Tombstone and lose
+// their limits. From 9.0 on, PD checks the size of the Regions instead, which is 0 for Regions that have
+// not reported since a restart.
 func (pd *PD) EndScaleIns() {
 	defer pd.lock()()
 
@@ -313,13 +313,13 @@ type temporary struct {
 	until time.Time
 }
 
-// Limit is the permanent limit of a store, which is what GET shows.
+// Limit returns the permanent limit of a store, as the API does.
 func (pd *PD) Limit(id cluster.StoreID) cluster.StoreLimit {
 	defer pd.lock()()
 	return pd.Limits[id]
 }
 
-// EffectiveLimit is what PD works by: the temporary limit while it lives.
+// EffectiveLimit returns the limit that PD enforces: the temporary one until it expires.
 func (pd *PD) EffectiveLimit(id cluster.StoreID) cluster.StoreLimit {
 	defer pd.lock()()
 
