@@ -62,7 +62,7 @@ type Config struct {
 	// ClusterID is the only cluster that the client uses. With 0, it is the first one that responds.
 	ClusterID uint64
 	// Accept validates the cluster ID before any other request is sent. If it returns an error, the client
-	// sends nothing more to that cluster. It must not use the client. If Accept is nil, any cluster is
+	// does not use that cluster. It must not use the client. If Accept is nil, any cluster is
 	// accepted.
 	Accept func(clusterID uint64) error
 	// Sleep waits between retries. The default is [Sleep].
@@ -80,15 +80,15 @@ type Config struct {
 // Client talks to one PD cluster. It is safe for concurrent use.
 type Client struct {
 	config        Config
-	given         []string // the endpoints, as base URLs
+	endpoints     []string // from Config.Endpoints, as base URLs
 	secure        bool     // no request is sent unencrypted
 	reads, writes *http.Transport
-	// firstWait is the per-server timeout of the first attempt. It doubles with each retry.
-	firstWait time.Duration
-	// pace is the minimum per-server timeout in nanoseconds: a multiple of the latest response time.
-	pace atomic.Int64
-	// finding serializes leader discovery. It is a channel so that waiting for it can be canceled.
-	finding chan struct{}
+	// initialTimeout is the per-server timeout of the first attempt. It doubles with each retry.
+	initialTimeout time.Duration
+	// minTimeout is the minimum per-server timeout in nanoseconds: a multiple of the latest response time.
+	minTimeout atomic.Int64
+	// discoveryLock serializes leader discovery. It is a channel so that waiting for it can be canceled.
+	discoveryLock chan struct{}
 
 	mu        sync.Mutex
 	servers   []string             // base URLs: those given, then those that PD advertises
@@ -129,11 +129,11 @@ func New(config Config) (*Client, error) {
 	}
 
 	c := &Client{
-		config:    config,
-		clusterID: config.ClusterID,
-		firstWait: 2 * time.Second,
-		finding:   make(chan struct{}, 1),
-		failedAt:  make(map[string]time.Time),
+		config:         config,
+		clusterID:      config.ClusterID,
+		initialTimeout: 2 * time.Second,
+		discoveryLock:  make(chan struct{}, 1),
+		failedAt:       make(map[string]time.Time),
 		reads: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: config.Timeout}).DialContext,
 			TLSClientConfig:     tlsConfig,
@@ -149,10 +149,10 @@ func New(config Config) (*Client, error) {
 			return nil, err
 		}
 
-		c.learn(base)
+		c.addServers(base)
 	}
 
-	c.given = slices.Clone(c.servers)
+	c.endpoints = slices.Clone(c.servers)
 	c.secure = strings.HasPrefix(c.servers[0], "https:")
 
 	if config.UseProxy {
@@ -241,8 +241,8 @@ func parseEndpoint(text string, secure bool) (string, error) {
 	return cmp.Or(m[1], scheme) + "://" + m[2] + ":" + cmp.Or(m[3], "2379"), nil
 }
 
-// usable returns the advertised URLs that the client can use, as base URLs.
-func (c *Client) usable(urls []string) (bases []string) {
+// usableURLs returns the advertised URLs that the client can use, as base URLs.
+func (c *Client) usableURLs(urls []string) (bases []string) {
 	for _, u := range urls {
 		if base, err := parseEndpoint(u, c.secure); err == nil {
 			bases = append(bases, base)
@@ -257,10 +257,10 @@ type apiRequest struct {
 	method string // GET if empty
 	path   string // with the query; below /pd/api/v1 unless it begins with /pd/ or /v3/
 	body   string
-	// changes marks a write: its outcome is unknown if the response is lost.
-	changes bool
-	// once is set if the request must not be sent again after it has left this machine.
-	once bool
+	// isWrite marks a write: its outcome is unknown if the response is lost.
+	isWrite bool
+	// atMostOnce is set if the request must not be sent again after it has left this machine.
+	atMostOnce bool
 	// stream leaves the response body unread. The caller must close it.
 	stream bool
 	// size is the initial capacity of the response buffer, in bytes.
@@ -271,9 +271,9 @@ type apiRequest struct {
 	logKey string
 }
 
-// walks matches the paths that make PD scan all its Regions. With a million Regions the first byte takes
+// regionScanPaths matches the paths that make PD scan all its Regions. With a million Regions the first byte takes
 // up to 14 s, and a retry would only repeat the work.
-var walks = regexp.MustCompile(`^/(stats/|regions/(store|check|range-holes))`)
+var regionScanPaths = regexp.MustCompile(`^/(stats/|regions/(store|check|range-holes))`)
 
 // response is a 2xx response from one server.
 type response struct {
@@ -291,17 +291,17 @@ const (
 	// electionTime is how long a request is retried while a majority of the servers is unreachable.
 	electionTime = 5 * time.Second
 
-	silentAfter = 5 * time.Second
-	slowAnswer  = 2 * time.Second
+	silentAfter  = 5 * time.Second
+	slowResponse = 2 * time.Second
 	// bodyLimit is the size in bytes of the largest response that is buffered. The list of placement rules
 	// is the longest, at about 300 bytes per TiFlash table.
 	bodyLimit = 64 << 20
 )
 
-// ask sends a request to one server, without retries. wait limits the time until the response starts. Any
+// send makes a request to one server, without retries. wait limits the time until the response starts. Any
 // status other than 2xx is a *StatusError. Redirects are not followed, because that would send a write
 // twice.
-func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
+func (c *Client) send(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
 	address := base + "/pd/api/v1" + r.path
 	if strings.HasPrefix(r.path, "/pd/") || strings.HasPrefix(r.path, "/v3/") {
 		address = base + r.path
@@ -309,10 +309,10 @@ func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.D
 
 	a := &response{base: base}
 	a.name, _, _ = strings.Cut(cmp.Or(r.method, "GET")+" "+address, "?")
-	began := time.Now()
+	start := time.Now()
 
 	resp, sent, err := c.exchange(ctx, address, r, wait)
-	defer func() { c.logRequest(ctx, base, r, resp, time.Since(began), err) }()
+	defer func() { c.logRequest(ctx, base, r, resp, time.Since(start), err) }()
 
 	if err == nil {
 		a.date, _ = http.ParseTime(resp.Header.Get("Date"))
@@ -325,7 +325,7 @@ func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.D
 
 		body := bytes.NewBuffer(make([]byte, 0, r.size))
 		_, err = body.ReadFrom(http.MaxBytesReader(nil, resp.Body, bodyLimit))
-		a.body, a.took = body.Bytes(), time.Since(began)
+		a.body, a.took = body.Bytes(), time.Since(start)
 		resp.Body.Close()
 
 		if !ok {
@@ -333,26 +333,26 @@ func (c *Client) ask(ctx context.Context, base string, r apiRequest, wait time.D
 		}
 	}
 
-	status, answered := errors.AsType[*StatusError](err)
+	status, responded := errors.AsType[*StatusError](err)
 	switch {
 	case err == nil:
 		return a, nil
-	case r.changes && sent && (!answered || status.ambiguous()):
+	case r.isWrite && sent && (!responded || status.isAmbiguous()):
 		return nil, fmt.Errorf("%s: %w: %w", a.name, ErrOutcomeUnknown, err)
 	}
 
 	return nil, err
 }
 
-// askVerified is ask with the request's checks of the cluster ID.
-func (c *Client) askVerified(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
+// sendVerified is send with the request's checks of the cluster ID.
+func (c *Client) sendVerified(ctx context.Context, base string, r apiRequest, wait time.Duration) (*response, error) {
 	if r.verifyBefore != nil {
 		if err := r.verifyBefore(ctx, base, wait); err != nil {
 			return nil, err
 		}
 	}
 
-	a, err := c.ask(ctx, base, r, wait)
+	a, err := c.send(ctx, base, r, wait)
 	if r.verifyAfter == nil || err != nil && !errors.Is(err, ErrNotFound) { // "not found" is a result too
 		return a, err
 	}
@@ -374,7 +374,7 @@ func (c *Client) logRequest(
 	ctx context.Context, base string, r apiRequest, resp *http.Response, took time.Duration, err error,
 ) {
 	path, level, status := r.path, slog.LevelDebug, 0
-	if r.changes {
+	if r.isWrite {
 		level = slog.LevelInfo
 	} else {
 		path, _, _ = strings.Cut(path, "?") // Region keys contain user data
@@ -393,7 +393,7 @@ func (c *Client) logRequest(
 		attrs = append(attrs, "body", r.body)
 	}
 
-	if r.changes {
+	if r.isWrite {
 		attrs = append(attrs, "change", true)
 	}
 
@@ -436,13 +436,13 @@ func (c *Client) exchange(
 			return
 		}
 
-		c.pace.Store(int64(4 * wait)) // a server that is slow needs more time, not another attempt
+		c.minTimeout.Store(int64(4 * wait)) // a server that is slow needs more time, not another attempt
 		cancel(fmt.Errorf("%w (%v)", ErrNoAnswer, wait))
 	})
 
-	began := time.Now()
+	start := time.Now()
 	resp, err = c.transportFor(r).RoundTrip(req)
-	took := time.Since(began)
+	took := time.Since(start)
 
 	silent.Stop()
 	late.Stop()
@@ -452,16 +452,16 @@ func (c *Client) exchange(
 		return nil, connected.Load(), cmp.Or(context.Cause(ctx), err)
 	}
 
-	if !walks.MatchString(path) {
-		c.pace.Store(int64(3 * took))
+	if !regionScanPaths.MatchString(path) {
+		c.minTimeout.Store(int64(3 * took))
 	}
 
 	// Large Region lists are always slow, so their threshold is higher.
-	if took >= silentAfter || took >= slowAnswer && !strings.HasPrefix(path, "/regions") {
+	if took >= silentAfter || took >= slowResponse && !strings.HasPrefix(path, "/regions") {
 		c.config.Slow(path, took, true)
 	}
 
-	resp.Body = &patientBody{resp.Body, cancel, c.config.Timeout, c.config.Timeout}
+	resp.Body = &minRateBody{resp.Body, cancel, c.config.Timeout, c.config.Timeout}
 
 	return resp, true, nil
 }
@@ -471,49 +471,49 @@ func (c *Client) transportFor(r apiRequest) http.RoundTripper {
 	switch {
 	case c.config.Transport != nil:
 		return c.config.Transport
-	case r.changes:
+	case r.isWrite:
 		return c.writes
 	}
 
 	return c.reads
 }
 
-// patientBody is a response body of any size that fails if data arrives too slowly. Every 4 KiB extend the
-// deadline by one second, up to patience.
-type patientBody struct {
+// minRateBody is a response body of any size that fails if data arrives too slowly. Every 4 KiB extend the
+// deadline by one second, up to timeout.
+type minRateBody struct {
 	io.ReadCloser
-	cancel              context.CancelCauseFunc
-	patience, remaining time.Duration
+	cancel             context.CancelCauseFunc
+	timeout, remaining time.Duration
 }
 
-func (b *patientBody) Read(p []byte) (int, error) {
-	began := time.Now()
+func (b *minRateBody) Read(p []byte) (int, error) {
+	start := time.Now()
 	late := time.AfterFunc(b.remaining, func() {
-		b.cancel(fmt.Errorf("too little arrived for %v", b.patience))
+		b.cancel(fmt.Errorf("too little arrived for %v", b.timeout))
 	})
 	defer late.Stop()
 
 	n, err := b.ReadCloser.Read(p)
-	b.remaining = min(b.remaining-time.Since(began)+time.Duration(n)*time.Second/4096, b.patience)
+	b.remaining = min(b.remaining-time.Since(start)+time.Duration(n)*time.Second/4096, b.timeout)
 
 	return n, err
 }
 
-func (b *patientBody) Close() error {
+func (b *minRateBody) Close() error {
 	defer b.cancel(nil)
 	return b.ReadCloser.Close()
 }
 
-// patience returns the per-server timeout for a round, counted from 0.
-func (c *Client) patience(round int) time.Duration {
-	return min(max(c.firstWait<<min(round, 10), time.Duration(c.pace.Load())), c.config.Timeout)
+// attemptTimeout returns the per-server timeout for a round, counted from 0.
+func (c *Client) attemptTimeout(round int) time.Duration {
+	return min(max(c.initialTimeout<<min(round, 10), time.Duration(c.minTimeout.Load())), c.config.Timeout)
 }
 
 // do sends a request to the leader and retries it, with exponential backoff, until the result is final or
 // the timeout expires. A request without a path only discovers the leader.
 func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) {
 	longest := c.config.Timeout
-	if walks.MatchString(r.path) {
+	if regionScanPaths.MatchString(r.path) {
 		longest *= 4
 	}
 
@@ -523,10 +523,10 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 	path, _, _ := strings.Cut(cmp.Or(r.path, "/members"), "?")
 
 	// Report the call as slow even if each attempt fails quickly.
-	silent := time.AfterFunc(slowAnswer, func() { c.config.Slow(path, slowAnswer, false) })
+	silent := time.AfterFunc(slowResponse, func() { c.config.Slow(path, slowResponse, false) })
 	defer silent.Stop()
 
-	began, failed := time.Now(), new(UnreachableError)
+	start, failed := time.Now(), new(UnreachableError)
 	rounds := make(map[int]int) // so far, by how many the answers were worth
 
 	for round, repeated := 0, false; ; round++ {
@@ -537,7 +537,7 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 		repeated = repeated || errors.Is(err, ErrOutcomeUnknown)
 
 		now, again := errors.AsType[*UnreachableError](err)
-		if !again || r.once && errors.Is(err, ErrOutcomeUnknown) {
+		if !again || r.atMostOnce && errors.Is(err, ErrOutcomeUnknown) {
 			break
 		}
 
@@ -545,9 +545,9 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 		rounds[worth]++
 
 		pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
-		hopeless := now.lacksMajority(c.given) && time.Since(began) >= electionTime
+		quorumLost := now.lacksMajority(c.endpoints) && time.Since(start) >= electionTime
 
-		if hopeless || rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
+		if quorumLost || rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
 			err = cmp.Or(context.Cause(ctx), error(failed))
 			break
 		}
@@ -568,7 +568,7 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 // attempt is one round of do. It returns an *UnreachableError if the request may be retried. bounded
 // limits the time until the response starts; ctx also limits reading the body.
 func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) (*response, error) {
-	base, err := c.locate(bounded, round, r.once)
+	base, err := c.selectServer(bounded, round, r.atMostOnce)
 	if err != nil || r.path == "" {
 		return nil, err
 	}
@@ -576,46 +576,46 @@ func (c *Client) attempt(ctx, bounded context.Context, r apiRequest, round int) 
 	deadline, _ := bounded.Deadline()
 
 	wait := max(time.Until(deadline).Round(time.Second), time.Second)
-	if !r.changes && !walks.MatchString(r.path) {
-		wait = min(wait, c.patience(round))
+	if !r.isWrite && !regionScanPaths.MatchString(r.path) {
+		wait = min(wait, c.attemptTimeout(round))
 	}
 
-	a, err := c.askVerified(ctx, base, r, wait)
+	a, err := c.sendVerified(ctx, base, r, wait)
 
 	switch {
 	case err == nil, errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrOutcomeUnknown): // from verifyServer
 	case errors.Is(err, ErrOtherCluster):
-		c.avoid(base, err)
-	case c.mayRepeat(base, r, err):
+		c.markFailed(base, err)
+	case c.canRetry(base, r, err):
 		err = &UnreachableError{[]Try{{base, err}}}
 	}
 
 	return a, err
 }
 
-// mayRepeat reports whether a failed request may be retried. If the server is at fault, the next request
+// canRetry reports whether a failed request may be retried. If the server is at fault, the next request
 // discovers the leader again.
-func (c *Client) mayRepeat(base string, r apiRequest, err error) bool {
-	status, answered := errors.AsType[*StatusError](err)
-	if answered && status.rounds() == 0 {
+func (c *Client) canRetry(base string, r apiRequest, err error) bool {
+	status, responded := errors.AsType[*StatusError](err)
+	if responded && status.maxAttempts() == 0 {
 		return false
 	}
 
-	c.avoid(base, err)
+	c.markFailed(base, err)
 
-	if answered {
-		return !r.once || status.Status == http.StatusNotAcceptable // PD has done nothing
+	if responded {
+		return !r.atMostOnce || status.Status == http.StatusNotAcceptable // PD has done nothing
 	}
 
-	return !r.once || !errors.Is(err, ErrOutcomeUnknown)
+	return !r.atMostOnce || !errors.Is(err, ErrOutcomeUnknown)
 }
 
-// avoid stops using a server as the target. A server that did not respond is tried last from now on.
-func (c *Client) avoid(base string, err error) {
+// markFailed stops using a server as the target. A server that did not respond is tried last from now on.
+func (c *Client) markFailed(base string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if _, answered := errors.AsType[*StatusError](err); !answered {
+	if _, responded := errors.AsType[*StatusError](err); !responded {
 		c.failedAt[base] = time.Now()
 	}
 
@@ -629,7 +629,7 @@ func (c *Client) avoid(base string, err error) {
 // effect later.
 func (c *Client) write(ctx context.Context, method, path, body string, done func() (bool, error)) error {
 	a, err := c.do(ctx, apiRequest{
-		method: method, path: path, body: body, changes: true, once: true, stream: true, verifyBefore: c.verifyServer,
+		method: method, path: path, body: body, isWrite: true, atMostOnce: true, stream: true, verifyBefore: c.verifyServer,
 	})
 	if err == nil {
 		a.stream.Close()
@@ -651,15 +651,15 @@ func (c *Client) write(ctx context.Context, method, path, body string, done func
 
 // Leader returns the URL at which the leader can be reached from here, as
 // scheme://host:port. It is never the address that PD only claims to have.
-func (c *Client) Leader(ctx context.Context) (string, error) { return c.locate(ctx, 0, false) }
+func (c *Client) Leader(ctx context.Context) (string, error) { return c.selectServer(ctx, 0, false) }
 
-// locate returns the server for the next request: the leader if it is directly reachable, otherwise a
+// selectServer returns the server for the next request: the leader if it is directly reachable, otherwise a
 // server that forwards requests. For a write, it ensures that the leader was discovered at most 5 s ago
 // and has the stores that the client last read.
-func (c *Client) locate(ctx context.Context, round int, write bool) (base string, err error) {
+func (c *Client) selectServer(ctx context.Context, round int, write bool) (base string, err error) {
 	select {
-	case c.finding <- struct{}{}:
-		defer func() { <-c.finding }()
+	case c.discoveryLock <- struct{}{}:
+		defer func() { <-c.discoveryLock }()
 	case <-ctx.Done():
 		return "", fmt.Errorf("find the leader of pd: %w", context.Cause(ctx))
 	}
@@ -669,7 +669,7 @@ func (c *Client) locate(ctx context.Context, round int, write bool) (base string
 	c.mu.Unlock()
 
 	if base == "" || write && age > 5*time.Second {
-		base, err = c.discover(ctx, c.patience(round))
+		base, err = c.discoverLeader(ctx, c.attemptTimeout(round))
 	}
 
 	if err == nil && write {
@@ -679,14 +679,14 @@ func (c *Client) locate(ctx context.Context, round int, write bool) (base string
 	return base, err
 }
 
-// discover queries the known servers in turn for the leader.
-func (c *Client) discover(ctx context.Context, wait time.Duration) (string, error) {
+// discoverLeader queries the known servers in turn for the leader.
+func (c *Client) discoverLeader(ctx context.Context, wait time.Duration) (string, error) {
 	failed := new(UnreachableError)
 
 	for _, base := range c.candidates() {
-		a, err := c.ask(ctx, base, apiRequest{path: "/members"}, wait)
+		a, err := c.send(ctx, base, apiRequest{path: "/members"}, wait)
 		if err == nil {
-			_, err = c.adopt(ctx, a)
+			_, err = c.updateMembers(ctx, a)
 		}
 
 		if err == nil {
@@ -694,7 +694,7 @@ func (c *Client) discover(ctx context.Context, wait time.Duration) (string, erro
 		}
 
 		if errors.Is(err, ErrOtherCluster) || errors.Is(err, errTooOld) {
-			c.avoid(base, err) // or it would stay in front of a server that has failed once
+			c.markFailed(base, err) // or it would stay in front of a server that has failed once
 			return "", err
 		}
 
@@ -703,7 +703,7 @@ func (c *Client) discover(ctx context.Context, wait time.Duration) (string, erro
 			break
 		}
 
-		c.avoid(base, err)
+		c.markFailed(base, err)
 	}
 
 	return "", failed
@@ -719,8 +719,8 @@ func (c *Client) candidates() []string {
 	})
 }
 
-// learn adds servers that are not known yet.
-func (c *Client) learn(bases ...string) {
+// addServers adds servers that are not known yet.
+func (c *Client) addServers(bases ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -734,9 +734,9 @@ func (c *Client) Members(ctx context.Context) (*cluster.Members, error) {
 		return nil, err
 	}
 
-	m, err := c.adopt(ctx, a)
+	m, err := c.updateMembers(ctx, a)
 	if errors.Is(err, ErrNoLeader) { // the search for the leader waits for the election
-		c.avoid(a.base, err)
+		c.markFailed(a.base, err)
 		return c.Members(ctx)
 	}
 
@@ -748,9 +748,9 @@ type wireMembers struct {
 	cluster.Members
 }
 
-// adopt decodes a member list and verifies its cluster ID. If the leader is reachable, it becomes a.base.
+// updateMembers decodes a member list and verifies its cluster ID. If the leader is reachable, it becomes a.base.
 // Further requests go to a.base.
-func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, error) {
+func (c *Client) updateMembers(ctx context.Context, a *response) (*cluster.Members, error) {
 	wire, err := decode[wireMembers](a)
 	if err != nil {
 		return nil, err
@@ -780,10 +780,10 @@ func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, erro
 		return nil, err
 	}
 
-	c.learn(c.usable(advertised)...)
+	c.addServers(c.usableURLs(advertised)...)
 
-	if urls := c.usable(m.Leader.ClientURLs); !slices.Contains(urls, a.base) {
-		if i := slices.IndexFunc(urls, func(u string) bool { return c.serves(ctx, u, m.ClusterID) }); i >= 0 {
+	if urls := c.usableURLs(m.Leader.ClientURLs); !slices.Contains(urls, a.base) {
+		if i := slices.IndexFunc(urls, func(u string) bool { return c.isInCluster(ctx, u, m.ClusterID) }); i >= 0 {
 			a.base = urls[i]
 		}
 	}
@@ -796,10 +796,10 @@ func (c *Client) adopt(ctx context.Context, a *response) (*cluster.Members, erro
 	return m, nil
 }
 
-// serves reports whether an advertised address responds with the given cluster ID. The address may be
+// isInCluster reports whether an advertised address responds with the given cluster ID. The address may be
 // unreachable from here, or lead to another PD behind a NAT. An address that failed in the last 30 s is
 // skipped.
-func (c *Client) serves(ctx context.Context, base string, clusterID uint64) bool {
+func (c *Client) isInCluster(ctx context.Context, base string, clusterID uint64) bool {
 	c.mu.Lock()
 	failedAt := c.failedAt[base]
 	c.mu.Unlock()
@@ -808,9 +808,9 @@ func (c *Client) serves(ctx context.Context, base string, clusterID uint64) bool
 		return false
 	}
 
-	a, err := c.ask(ctx, base, apiRequest{path: "/members"}, c.patience(0))
+	a, err := c.send(ctx, base, apiRequest{path: "/members"}, c.attemptTimeout(0))
 	if err != nil {
-		c.avoid(base, err)
+		c.markFailed(base, err)
 		return false
 	}
 

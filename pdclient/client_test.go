@@ -33,13 +33,13 @@ func newPD(t *testing.T, p pdtest.Profile, members int) (*pdtest.PD, *Client) {
 
 // newClient returns a client that does not pause.
 func newClient(t *testing.T, endpoints ...string) *Client {
-	c, err := New(Config{Endpoints: endpoints, Sleep: noPause})
+	c, err := New(Config{Endpoints: endpoints, Sleep: noSleep})
 	must(t, err)
 
 	return c
 }
 
-func noPause(ctx context.Context, _ time.Duration) error { return ctx.Err() }
+func noSleep(ctx context.Context, _ time.Duration) error { return ctx.Err() }
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -53,16 +53,16 @@ func must(t *testing.T, err error) {
 func wantError(t *testing.T, err error, text string) {
 	t.Helper()
 
-	said := fmt.Sprint(err)
+	message := fmt.Sprint(err)
 	if hinted, ok := errors.AsType[interface {
 		error
 		Hint() string
 	}](err); ok {
-		said += "; " + hinted.Hint()
+		message += "; " + hinted.Hint()
 	}
 
-	if err == nil || !strings.Contains(said, text) {
-		t.Errorf("got %s, want %q", said, text)
+	if err == nil || !strings.Contains(message, text) {
+		t.Errorf("got %s, want %q", message, text)
 	}
 }
 
@@ -71,8 +71,8 @@ func readStores(t *testing.T, c *Client) error {
 	return err
 }
 
-// spoil makes PD return a fixed response to all requests that match on.
-func spoil(pd *pdtest.PD, on string, status int, body string) {
+// stubResponse makes PD return a fixed response to all requests that match on.
+func stubResponse(pd *pdtest.PD, on string, status int, body string) {
 	pd.Inject(pdtest.Fault{On: on, Times: -1, Status: status, Body: body})
 }
 
@@ -119,7 +119,7 @@ func TestTLS(t *testing.T) {
 		{TLSConfig{CACert: key}, secure, "no certificate in it"},
 		{TLSConfig{Cert: cert}, secure, "load tls file"},
 	} {
-		c, err := New(Config{Endpoints: []string{tt.endpoint}, TLS: tt.tls, Sleep: noPause})
+		c, err := New(Config{Endpoints: []string{tt.endpoint}, TLS: tt.tls, Sleep: noSleep})
 		if err == nil {
 			err = c.DeleteStore(t.Context(), 1)
 		}
@@ -128,7 +128,7 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-func TestUnreachableSaysWhy(t *testing.T) {
+func TestUnreachableErrorReportsCause(t *testing.T) {
 	err := readStores(t, newClient(t, closed, "127.0.0.1:2"))
 	if wantError(t, err, "connection refused; http://127.0.0.1:2: "); !errors.Is(err, ErrUnreachable) {
 		t.Errorf("%v is not ErrUnreachable", err)
@@ -138,7 +138,7 @@ func TestUnreachableSaysWhy(t *testing.T) {
 
 	for status, want := range map[int]string{404: "is not PD", 302: "give the url that it redirects to"} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
-		spoil(pd, "*", status, "a page")
+		stubResponse(pd, "*", status, "a page")
 		wantError(t, readStores(t, c), want)
 
 		if err := c.CheckMaintenance(t.Context(), ""); err == nil || errors.Is(err, ErrNotSupported) {
@@ -149,7 +149,7 @@ func TestUnreachableSaysWhy(t *testing.T) {
 
 func TestOldPDIsRefused(t *testing.T) {
 	pd, c := newPD(t, pdtest.V6_1, 1)
-	spoil(pd, "GET /members", 200,
+	stubResponse(pd, "GET /members", 200,
 		`{"leader":{"member_id":1},"members":[{"member_id":1,"binary_version":"v5.4.3"}]}`)
 
 	wantError(t, c.ForceDeleteStore(t.Context(), 4), "v5.4.3; ebb needs 6.1")
@@ -181,9 +181,9 @@ func TestStatusErrors(t *testing.T) {
 		{503, `{"code":14,"message":"etcdserver: request timed out"}`, nil, true, true},
 	} {
 		e := newStatusError(&response{body: []byte(tt.body)}, &http.Response{StatusCode: tt.status})
-		if !errors.Is(e.kind, tt.kind) || e.rounds() > 0 != tt.repeated || e.ambiguous() != tt.ambiguous ||
+		if !errors.Is(e.kind, tt.kind) || e.maxAttempts() > 0 != tt.repeated || e.isAmbiguous() != tt.ambiguous ||
 			strings.Contains(e.Error(), "\n") {
-			t.Errorf("%v: is %v, %d rounds, ambiguous: %v", e, e.kind, e.rounds(), e.ambiguous())
+			t.Errorf("%v: is %v, %d rounds, ambiguous: %v", e, e.kind, e.maxAttempts(), e.isAmbiguous())
 		}
 	}
 }
@@ -211,15 +211,15 @@ func TestReadsAndWritesSurviveAnElection(t *testing.T) {
 
 // A member without a leader rejects each attempt immediately. The client must report the delay, and must
 // not wait for an election if a majority is down.
-func TestNoLeaderIsNotAwaitedInSilence(t *testing.T) {
+func TestWaitForLeaderIsReportedAndBounded(t *testing.T) {
 	for down, want := range map[int]time.Duration{1: 30 * time.Second, 2: 5100 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			var said atomic.Int64
+			var reportedAfter atomic.Int64
 
-			began := time.Now()
+			start := time.Now()
 			c, err := New(Config{
 				Endpoints: []string{"pd:1", "pd:2", "pd:3"},
-				Slow:      func(string, time.Duration, bool) { said.CompareAndSwap(0, int64(time.Since(began))) },
+				Slow:      func(string, time.Duration, bool) { reportedAfter.CompareAndSwap(0, int64(time.Since(start))) },
 			})
 			must(t, err)
 
@@ -242,8 +242,8 @@ func TestNoLeaderIsNotAwaitedInSilence(t *testing.T) {
 
 			wantError(t, readStores(t, c), "redirect failed")
 
-			if took := time.Since(began); took != want || time.Duration(said.Load()) != slowAnswer {
-				t.Errorf("%d down: a word after %s, the end after %s", down, time.Duration(said.Load()), took)
+			if took := time.Since(start); took != want || time.Duration(reportedAfter.Load()) != slowResponse {
+				t.Errorf("%d down: a word after %s, the end after %s", down, time.Duration(reportedAfter.Load()), took)
 			}
 		})
 	}
@@ -259,7 +259,7 @@ func TestMembersWaitForAnElection(t *testing.T) {
 }
 
 // An advertised address can lead to another PD. One broken connection must not leave the client with that.
-func TestServerOfAnotherClusterIsAskedLast(t *testing.T) {
+func TestServerOfAnotherClusterIsTriedLast(t *testing.T) {
 	other, _ := newPD(t, pdtest.V8_5, 1)
 	other.Edit(func(s *pdtest.State) { s.ClusterID = 42 })
 
@@ -272,7 +272,7 @@ func TestServerOfAnotherClusterIsAskedLast(t *testing.T) {
 	must(t, readStores(t, c))
 }
 
-func TestSilentServerIsAskedLast(t *testing.T) {
+func TestUnresponsiveServerIsTriedLast(t *testing.T) {
 	t.Parallel()
 
 	pd, _ := newPD(t, pdtest.V8_5, 1)
@@ -280,7 +280,7 @@ func TestSilentServerIsAskedLast(t *testing.T) {
 	silent.Inject(pdtest.Fault{Hang: true, Times: -1})
 
 	c := newClient(t, silent.URLs()[0], pd.URLs()[0])
-	c.firstWait = 100 * time.Millisecond
+	c.initialTimeout = 100 * time.Millisecond
 	must(t, readStores(t, c))
 
 	if order := c.candidates(); c.failedAt[order[0]].IsZero() && order[0] != pd.URLs()[0] {
@@ -288,11 +288,11 @@ func TestSilentServerIsAskedLast(t *testing.T) {
 	}
 }
 
-func TestSlowPDGetsAllTheTime(t *testing.T) {
+func TestSlowPDIsRetriedUntilTimeout(t *testing.T) {
 	t.Parallel()
 
 	pd, c := newPD(t, pdtest.V8_5, 1)
-	c.firstWait = time.Millisecond
+	c.initialTimeout = time.Millisecond
 	pd.Inject(pdtest.Fault{On: "GET /stores", Hang: true, Times: 4})
 	pd.Inject(pdtest.Fault{On: "POST /v3/kv/range", Hang: true})
 	must(t, readStores(t, c))
@@ -317,7 +317,7 @@ func (b trickle) Read([]byte) (int, error) { return 1, Sleep(b.ctx, time.Second)
 func TestTrickleDoesNotExtendTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		n, _ := io.Copy(io.Discard, &patientBody{trickle{ctx: ctx}, cancel, time.Minute, time.Minute})
+		n, _ := io.Copy(io.Discard, &minRateBody{trickle{ctx: ctx}, cancel, time.Minute, time.Minute})
 
 		if wantError(t, context.Cause(ctx), "too little arrived"); n > 62 {
 			t.Errorf("it went on for %d seconds", n)
@@ -417,7 +417,7 @@ func TestWritesAreSentOnce(t *testing.T) {
 }
 
 // A concurrent step fails to reach PD and cancels the write with its own error.
-func TestWriteThatIsCutOffStaysUnknown(t *testing.T) {
+func TestCanceledWriteHasUnknownOutcome(t *testing.T) {
 	pd, c := newPD(t, pdtest.V8_5, 1)
 	ctx, stop := context.WithCancelCause(t.Context())
 
@@ -429,7 +429,7 @@ func TestWriteThatIsCutOffStaysUnknown(t *testing.T) {
 }
 
 // Only 406 is retried: PD has applied nothing, and is ready a few seconds later.
-func TestRefusedWriteIsNotRepeated(t *testing.T) {
+func TestRejectedWriteIsNotRetried(t *testing.T) {
 	for _, status := range []int{307, 400, 406, 429, 500, 503} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
 		pd.Inject(pdtest.Fault{On: "POST /schedulers", Status: status, Body: `"no"`})
@@ -442,7 +442,7 @@ func TestRefusedWriteIsNotRepeated(t *testing.T) {
 }
 
 // PD finishes a store's registration concurrently with the request to set it Offline.
-func TestDeletedStoreThatIsUpAgain(t *testing.T) {
+func TestDeleteStoreRetriesIfStoreIsSetUpAgain(t *testing.T) {
 	pd, c := newPD(t, pdtest.V8_5, 1)
 	pd.Inject(pdtest.Fault{On: "DELETE /store/4", Times: 4, Then: func(pd *pdtest.PD) {
 		pd.EditStore(4, func(s *cluster.Store) { s.State = cluster.Up })
@@ -473,7 +473,7 @@ func TestEtcdPagesAndGateway(t *testing.T) {
 }
 
 // A lock survives a slow PD, and a single request without a response.
-func TestLeaseIsKept(t *testing.T) {
+func TestKeepLeaseAlive(t *testing.T) {
 	for name, tt := range map[string]struct {
 		first, later time.Duration // that a renewal takes
 		lives, lost  bool
@@ -489,7 +489,7 @@ func TestLeaseIsKept(t *testing.T) {
 
 			var lost atomic.Bool
 
-			keep(ctx, time.Now(), func(ctx context.Context) (bool, error) {
+			keepLeaseAlive(ctx, time.Now(), func(ctx context.Context) (bool, error) {
 				err := Sleep(ctx, tt.first)
 				tt.first = tt.later
 

@@ -115,7 +115,7 @@ func (c conformance) storeLife(t *testing.T) {
 
 	for range 2 {
 		must(t, c.DeleteStore(t.Context(), c.victim))
-		same(t, state(), []any{
+		checkEqual(t, state(), []any{
 			cluster.Offline, cluster.Removing, false,
 			cluster.StoreLimit{AddPeer: old.AddPeer, RemovePeer: cluster.LimitUnlimited},
 		})
@@ -123,7 +123,7 @@ func (c conformance) storeLife(t *testing.T) {
 
 	for range 2 {
 		must(t, c.SetStoreUp(t.Context(), c.victim))
-		same(t, state(), []any{cluster.Up, cluster.Serving, false, old})
+		checkEqual(t, state(), []any{cluster.Up, cluster.Serving, false, old})
 	}
 }
 
@@ -150,7 +150,7 @@ func (c conformance) refusals(t *testing.T) {
 
 	_, hasRegion, regionErr := c.Region(ctx, unused)
 	_, hasOperator, operatorErr := c.Operator(ctx, unused)
-	same(t, []any{hasRegion, regionErr, hasOperator, operatorErr}, "[false <nil> false <nil>]")
+	checkEqual(t, []any{hasRegion, regionErr, hasOperator, operatorErr}, "[false <nil> false <nil>]")
 }
 
 // PD accepts temporary limits until 8.5, later refuses them, and never returns them.
@@ -168,7 +168,7 @@ func (c conformance) limits(t *testing.T) {
 		must(t, err)
 	}
 
-	same(t, snapshot(t, c.Client).Limits, want)
+	checkEqual(t, snapshot(t, c.Client).Limits, want)
 }
 
 func (c conformance) evictLeader(t *testing.T) {
@@ -177,17 +177,17 @@ func (c conformance) evictLeader(t *testing.T) {
 		must(t, c.AddEvictLeader(t.Context(), id))
 	}
 
-	same(t, snapshot(t, c.Client).EvictLeader, slices.Sorted(slices.Values(twice[1:])))
+	checkEqual(t, snapshot(t, c.Client).EvictLeader, slices.Sorted(slices.Values(twice[1:])))
 
 	for _, id := range twice {
 		must(t, c.RemoveEvictLeader(t.Context(), id))
 	}
 
 	s := snapshot(t, c.Client)
-	same(t, []any{s.EvictLeader, s.Unread}, "[[] map[]]")
+	checkEqual(t, []any{s.EvictLeader, s.Unread}, "[[] map[]]")
 }
 
-// regions compares the counts of PD with the Regions. These can move meanwhile, so it can need
+// Regions compares the counts of PD with the Regions. These can move meanwhile, so it can need
 // several attempts.
 func (c conformance) regions(t *testing.T) {
 	must(t, c.RegionGap(t.Context()))
@@ -220,7 +220,7 @@ func (c conformance) regions(t *testing.T) {
 		want := fmt.Sprint(len(all), len(all), peers, peers, 0, leaders, mib, all[0])
 
 		if got == want || attempt == 20 {
-			same(t, got, want)
+			checkEqual(t, got, want)
 			return
 		}
 
@@ -233,7 +233,7 @@ func (c conformance) rulesOff(t *testing.T) {
 		must(t, c.SetConfig(t.Context(), map[string]any{"replication.enable-placement-rules": fmt.Sprint(on)}))
 
 		s := snapshot(t, c.Client)
-		same(t, []any{s.Replication.EnablePlacementRules, s.Rules != nil, len(s.Unread)}, []any{on, on, 0})
+		checkEqual(t, []any{s.Replication.EnablePlacementRules, s.Rules != nil, len(s.Unread)}, []any{on, on, 0})
 	}
 }
 
@@ -270,7 +270,7 @@ func (c conformance) etcd(t *testing.T) {
 		t.Helper()
 
 		did, err := e.Txn(ctx, []Compare{condition}, puts, deletes)
-		same(t, []any{did, err}, []any{want, nil})
+		checkEqual(t, []any{did, err}, []any{want, nil})
 	}
 
 	txn(true, Compare{Key: a, Absent: true}, []KV{{Key: []byte(a), Value: value}, {Key: []byte(b)}})
@@ -280,11 +280,11 @@ func (c conformance) etcd(t *testing.T) {
 
 	keys, _, err := e.Range(ctx, a, end, 0)
 	must(t, err)
-	same(t, keys[0].Value, value)
+	checkEqual(t, keys[0].Value, value)
 
 	for revision, want := range map[int64]int{0: 1, keys[0].ModRevision: 2, keys[0].ModRevision - 1: 0} {
 		keys, _, err := e.Range(ctx, a, end, revision)
-		same(t, []any{len(keys), err}, []any{want, nil})
+		checkEqual(t, []any{len(keys), err}, []any{want, nil})
 	}
 
 	_, err = e.Txn(ctx, nil, slices.Repeat([]KV{{Key: []byte(b)}}, 129), nil)
@@ -296,15 +296,15 @@ func (c conformance) etcd(t *testing.T) {
 	release()
 
 	released, err := e.Value(ctx, b)
-	same(t, []any{first, second, released, err}, "[true false [] <nil>]")
+	checkEqual(t, []any{first, second, released, err}, "[true false [] <nil>]")
 
 	members, err := c.EtcdMembers(ctx)
 	must(t, err)
 
 	leader := snapshot(t, c.Client).Members.Leader
 	leader.Version = ""
-	same(t, members, []cluster.Member{leader})
+	checkEqual(t, members, []cluster.Member{leader})
 
 	status, err := c.Etcd(leader.ClientURLs[0]).Status(ctx)
-	same(t, []any{status.Leads, status.Size > 0, err}, "[true true <nil>]")
+	checkEqual(t, []any{status.Leads, status.Size > 0, err}, "[true true <nil>]")
 }

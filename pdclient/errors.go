@@ -23,7 +23,7 @@ import (
 var (
 	// ErrOutcomeUnknown means that a write was sent but no response arrived. PD may have applied it, or
 	// may still do so.
-	ErrOutcomeUnknown error = lostAnswerError{}
+	ErrOutcomeUnknown error = outcomeUnknownError{}
 	// ErrUnreachable matches every *UnreachableError.
 	ErrUnreachable = errors.New("pd unreachable")
 	// ErrNoLeader means that a PD server responded but has no leader.
@@ -46,14 +46,14 @@ var (
 	errTooOld = errors.New("pd is too old")
 )
 
-type lostAnswerError struct{}
+type outcomeUnknownError struct{}
 
-func (lostAnswerError) Error() string { return "outcome unknown" }
+func (outcomeUnknownError) Error() string { return "outcome unknown" }
 
 // OutcomeUnknown lets callers detect the error without importing this package.
-func (lostAnswerError) OutcomeUnknown() bool { return true }
+func (outcomeUnknownError) OutcomeUnknown() bool { return true }
 
-func (lostAnswerError) Hint() string {
+func (outcomeUnknownError) Hint() string {
 	return "the request can still take effect; check the state before you repeat it"
 }
 
@@ -88,7 +88,7 @@ func (e *UnreachableError) add(round []Try) (worth int) {
 		if errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoAnswer) {
 			worth = untilTimeout
 		} else if status, ok := errors.AsType[*StatusError](t.Err); ok {
-			worth = max(worth, status.rounds())
+			worth = max(worth, status.maxAttempts())
 		}
 	}
 
@@ -98,24 +98,24 @@ func (e *UnreachableError) add(round []Try) (worth int) {
 // lacksMajority reports whether at least two servers, and a majority, accepted no connection, in which
 // case no election can succeed. Only configured endpoints count as down, because an advertised address may
 // just be unreachable from here.
-func (e *UnreachableError) lacksMajority(given []string) bool {
+func (e *UnreachableError) lacksMajority(endpoints []string) bool {
 	down := lists.Where(e.Tries, func(t Try) bool {
-		_, answered := errors.AsType[*StatusError](t.Err)
-		runs := answered || errors.Is(t.Err, ErrNoAnswer) || errors.Is(t.Err, ErrNoLeader)
+		_, responded := errors.AsType[*StatusError](t.Err)
+		runs := responded || errors.Is(t.Err, ErrNoAnswer) || errors.Is(t.Err, ErrNoLeader)
 
-		return !runs && slices.Contains(given, t.Endpoint)
+		return !runs && slices.Contains(endpoints, t.Endpoint)
 	})
 
 	return len(down) > 1 && 2*len(down) > len(e.Tries)
 }
 
 func (e *UnreachableError) Error() string {
-	var said []string
+	var failures []string
 	for _, t := range e.Tries {
-		said = append(said, t.Endpoint+": "+t.Err.Error())
+		failures = append(failures, t.Endpoint+": "+t.Err.Error())
 	}
 
-	return "reach pd: " + strings.Join(said, "; ")
+	return "reach pd: " + strings.Join(failures, "; ")
 }
 
 // Unwrap returns ErrUnreachable and the error of each server. It omits a 404, which comes from a server
@@ -133,12 +133,12 @@ func (e *UnreachableError) Unwrap() []error {
 
 // WrongScheme reports whether all servers behave as if only one side used TLS.
 func (e *UnreachableError) WrongScheme() bool {
-	return len(e.Tries) > 0 && !slices.ContainsFunc(e.Tries, func(t Try) bool { return !wrongScheme(t.Err) })
+	return len(e.Tries) > 0 && !slices.ContainsFunc(e.Tries, func(t Try) bool { return !isWrongScheme(t.Err) })
 }
 
-// wrongScheme reports whether err suggests that only one side uses TLS. PD closes or resets the connection
+// isWrongScheme reports whether err suggests that only one side uses TLS. PD closes or resets the connection
 // in that case; other servers return an error response.
-func wrongScheme(err error) bool {
+func isWrongScheme(err error) bool {
 	return errors.Is(err, io.EOF) ||
 		errors.Is(err, syscall.ECONNRESET) ||
 		errors.As(err, new(tls.RecordHeaderError)) ||
@@ -166,17 +166,17 @@ func (e *UnreachableError) Hint() string {
 		scheme, host, _ := strings.Cut(t.Endpoint, "://")
 		port := host[strings.LastIndex(host, ":")+1:]
 		off, isOff := errors.AsType[*GatewayOffError](t.Err)
-		status, answered := errors.AsType[*StatusError](t.Err)
+		status, responded := errors.AsType[*StatusError](t.Err)
 
 		switch {
 		case isOff:
 			return off.Hint()
 		case otherPorts[port] != "":
 			return fmt.Sprintf("%s is usually %s; try PD's client port, 2379", port, otherPorts[port])
-		case wrongScheme(t.Err) && scheme == "https":
+		case isWrongScheme(t.Err) && scheme == "https":
 			return "if PD does not use TLS, write enable_tls: false in the topology, or -u http://" + host +
 				" without TLS files"
-		case wrongScheme(t.Err):
+		case isWrongScheme(t.Err):
 			return "if PD uses TLS, write enable_tls: true in the topology, or -u https://" + host +
 				" with the TLS files"
 		case errors.As(t.Err, new(x509.UnknownAuthorityError)):
@@ -185,7 +185,7 @@ func (e *UnreachableError) Hint() string {
 			return "PD takes only clients with a certificate of the cluster: give --cert FILE and --key FILE"
 		case errors.Is(t.Err, ErrNotSupported):
 			return host + " is not PD; PD's client port is usually 2379"
-		case answered && status.Hint() != "":
+		case responded && status.Hint() != "":
 			return status.Hint()
 		}
 	}
@@ -273,12 +273,12 @@ func (e *StatusError) Unwrap() error { return e.kind }
 
 // hasStatus reports whether err is a *StatusError with the given HTTP status.
 func hasStatus(err error, status int) bool {
-	e, answered := errors.AsType[*StatusError](err)
-	return answered && e.Status == status
+	e, responded := errors.AsType[*StatusError](err)
+	return responded && e.Status == status
 }
 
-// rounds returns the number of attempts for a read that fails with e, or 0 if it must not be retried.
-func (e *StatusError) rounds() int {
+// maxAttempts returns the number of attempts for a read that fails with e, or 0 if it must not be retried.
+func (e *StatusError) maxAttempts() int {
 	switch {
 	case e.Code == "PD:cluster:ErrNotBootstrapped", e.Code == "PD:server:ErrServerNotStarted":
 		return 5 // ends within a second after an election, but never without a cluster
@@ -294,9 +294,9 @@ func (e *StatusError) rounds() int {
 	return 0
 }
 
-// ambiguous reports whether a write may have been applied despite this error, because the error comes from
+// isAmbiguous reports whether a write may have been applied despite this error, because the error comes from
 // a forwarding server or an etcd timeout.
-func (e *StatusError) ambiguous() bool {
+func (e *StatusError) isAmbiguous() bool {
 	// The scheduling service refuses in plain text.
 	refused := strings.HasPrefix(e.Code, "PD:operator:") || strings.HasPrefix(e.Code, "PD:schedule:")
 

@@ -57,8 +57,8 @@ type KV struct {
 // object is a request to the gateway, which takes numbers as strings and bytes in base64.
 type object = map[string]any
 
-// etcdAnswer is the union of the gateway's response types.
-type etcdAnswer struct {
+// etcdResponse is the union of the gateway's response types.
+type etcdResponse struct {
 	Header struct {
 		MemberID uint64 `json:"member_id,string"`
 		Revision int64  `json:",string"`
@@ -85,7 +85,7 @@ func newEtcdRequest(path string, in object) apiRequest {
 	key, _ := in["key"].([]byte)
 
 	return apiRequest{
-		method: "POST", path: "/v3/" + path, body: string(body), changes: path == "kv/txn", logKey: loggableKey(string(key)),
+		method: "POST", path: "/v3/" + path, body: string(body), isWrite: path == "kv/txn", logKey: loggableKey(string(key)),
 	}
 }
 
@@ -99,7 +99,7 @@ func loggableKey(key string) string {
 }
 
 // decodeEtcd decodes the first value of a response: a renewal can send more than one.
-func decodeEtcd(a *response) (out etcdAnswer, err error) {
+func decodeEtcd(a *response) (out etcdResponse, err error) {
 	err = json.NewDecoder(bytes.NewReader(a.body)).Decode(&out)
 	out.repeated = a.repeated
 
@@ -107,7 +107,7 @@ func decodeEtcd(a *response) (out etcdAnswer, err error) {
 }
 
 // call sends any request but a transaction.
-func (e *Etcd) call(ctx context.Context, path string, in object) (etcdAnswer, error) {
+func (e *Etcd) call(ctx context.Context, path string, in object) (etcdResponse, error) {
 	r := newEtcdRequest(path, in)
 	if strings.HasPrefix(path, "lease/") {
 		r.verifyBefore = e.verify
@@ -116,29 +116,29 @@ func (e *Etcd) call(ctx context.Context, path string, in object) (etcdAnswer, er
 	return e.send(ctx, r)
 }
 
-func (e *Etcd) send(ctx context.Context, r apiRequest) (out etcdAnswer, err error) {
+func (e *Etcd) send(ctx context.Context, r apiRequest) (out etcdResponse, err error) {
 	var a *response
 
 	switch {
 	case e.err != nil:
 		return out, e.err
 	case e.base != "":
-		a, err = e.client.askVerified(ctx, e.base, r, e.client.config.Timeout)
+		a, err = e.client.sendVerified(ctx, e.base, r, e.client.config.Timeout)
 	default:
 		a, err = e.client.do(ctx, r)
 	}
 
-	status, answered := errors.AsType[*StatusError](err)
+	status, responded := errors.AsType[*StatusError](err)
 	switch {
 	case hasStatus(err, http.StatusNotFound) && errors.Is(err, ErrNotSupported):
 		return out, &GatewayOffError{status.base}
-	case err != nil && !answered && e.base != "":
+	case err != nil && !responded && e.base != "":
 		return out, fmt.Errorf("ask etcd of %s: %w", e.base, err)
 	case err != nil:
 		return out, err
 	}
 
-	if out, err = decodeEtcd(a); err != nil && r.changes {
+	if out, err = decodeEtcd(a); err != nil && r.isWrite {
 		return out, a.invalid("%w: %s", ErrOutcomeUnknown, err.Error())
 	} else if err != nil {
 		return out, a.invalid("%w", err)
@@ -246,14 +246,14 @@ func (e *Etcd) Txn(ctx context.Context, compares []Compare, puts []KV, deletes [
 	return out.Succeeded, err
 }
 
-func (e *Etcd) txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (etcdAnswer, error) {
+func (e *Etcd) txn(ctx context.Context, compares []Compare, puts []KV, deletes [][2]string) (etcdResponse, error) {
 	if slices.ContainsFunc(compares, func(c Compare) bool { return c.Key == clusterIDKey }) {
 		return e.send(ctx, newTxnRequest(compares, puts, deletes))
 	}
 
 	pinned, err := e.pinnedCompare(ctx)
 	if err != nil {
-		return etcdAnswer{}, err
+		return etcdResponse{}, err
 	}
 
 	request := newTxnRequest(append([]Compare{pinned}, compares...), puts, deletes)
@@ -357,11 +357,11 @@ func (e *Etcd) GrantLease(ctx context.Context, ttl time.Duration) (id int64, err
 const holdTTL = time.Minute
 
 // Hold writes a key under a lease and renews the lease until release is called. The key must have the
-// value was, or be absent if was is nil; otherwise nothing changes and ok is false. The returned context
+// value old, or be absent if old is nil; otherwise nothing changes and ok is false. The returned context
 // is canceled when the key is released or the lease is lost, which happens if PD does not respond for a
 // minute.
 func (e *Etcd) Hold(
-	ctx context.Context, key string, value, was []byte,
+	ctx context.Context, key string, value, old []byte,
 ) (held context.Context, release func(), ok bool, err error) {
 	granted := time.Now()
 
@@ -381,17 +381,17 @@ func (e *Etcd) Hold(
 
 		// Revoke the lease so that the next holder need not wait for it to expire. After an interrupt the
 		// user is waiting, so allow only 300 ms.
-		through, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTTL/2)
+		revokeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTTL/2)
 		defer cancel()
 		defer context.AfterFunc(ctx, func() { time.AfterFunc(300*time.Millisecond, cancel) })()
 
-		_, _ = e.call(through, "lease/revoke", lease)
+		_, _ = e.call(revokeCtx, "lease/revoke", lease)
 	}
 
 	put := KV{Key: []byte(key), Value: value, Lease: id}
-	if ok, err = e.Txn(ctx, []Compare{{key, was == nil, was}}, []KV{put}, nil); err == nil && !ok {
-		was, err = e.Value(ctx, key) // the response to an earlier attempt may have been lost
-		ok = bytes.Equal(was, value)
+	if ok, err = e.Txn(ctx, []Compare{{key, old == nil, old}}, []KV{put}, nil); err == nil && !ok {
+		old, err = e.Value(ctx, key) // the response to an earlier attempt may have been lost
+		ok = bytes.Equal(old, value)
 	}
 
 	if err != nil || !ok {
@@ -404,17 +404,17 @@ func (e *Etcd) Hold(
 		return out.Result.TTL > 0, err
 	}
 
-	go keep(renewing, granted, renew, func() {
+	go keepLeaseAlive(renewing, granted, renew, func() {
 		lose(fmt.Errorf("%s was lost: PD has not answered for %s", strings.TrimPrefix(key, "/"), holdTTL))
 	})
 
 	return held, release, true, nil
 }
 
-// keep renews a lease until ctx is done or etcd reports it expired. It calls lost once the TTL has passed
+// keepLeaseAlive renews a lease until ctx is done or etcd reports it expired. It calls lost once the TTL has passed
 // without a renewal, but continues to renew: a new etcd leader may still have the lease, and other
 // processes then see that this one is alive.
-func keep(ctx context.Context, granted time.Time, renew func(context.Context) (bool, error), lost func()) {
+func keepLeaseAlive(ctx context.Context, granted time.Time, renew func(context.Context) (bool, error), lost func()) {
 	expiry := time.AfterFunc(holdTTL-time.Since(granted), lost)
 	defer expiry.Stop()
 
@@ -422,11 +422,11 @@ func keep(ctx context.Context, granted time.Time, renew func(context.Context) (b
 		// One unanswered request must not use up the remaining TTL.
 		asked = time.Now()
 		attempt, cancel := context.WithTimeout(ctx, holdTTL/3)
-		lives, err := renew(attempt)
+		alive, err := renew(attempt)
 
 		cancel()
 
-		if lives {
+		if alive {
 			expiry.Reset(holdTTL - time.Since(asked))
 		} else if err == nil {
 			lost()
@@ -499,7 +499,7 @@ func (c *Client) membersAt(ctx context.Context, base string) (members []cluster.
 
 	out, err = c.Etcd(base).call(ctx, "cluster/member/list", object{})
 	for _, m := range out.Members {
-		member := cluster.Member{Name: m.Name, ID: m.ID, ClientURLs: c.usable(m.ClientURLs)}
+		member := cluster.Member{Name: m.Name, ID: m.ID, ClientURLs: c.usableURLs(m.ClientURLs)}
 		sanitizeMember(&member)
 
 		at := len(members)

@@ -65,7 +65,7 @@ func (e *otherClusterError) Hint() string {
 func (c *Client) verifyServer(ctx context.Context, base string, wait time.Duration) error {
 	var wire wireMembers
 
-	a, err := c.ask(ctx, base, apiRequest{path: "/members"}, wait)
+	a, err := c.send(ctx, base, apiRequest{path: "/members"}, wait)
 	if err == nil {
 		wire, err = decode[wireMembers](a, "header")
 	}
@@ -83,7 +83,7 @@ func (c *Client) verifyServer(ctx context.Context, base string, wait time.Durati
 		return nil
 	}
 
-	c.avoid(base, err)
+	c.markFailed(base, err)
 
 	if errors.Is(err, ErrOtherCluster) {
 		return err
@@ -100,7 +100,7 @@ func (c *Client) KeysOf(clusterID uint64) *Etcd { return &Etcd{client: c, cluste
 func (e *Etcd) verify(ctx context.Context, base string, wait time.Duration) error {
 	request := newEtcdRequest("kv/range", object{"key": []byte(clusterIDKey), "serializable": true})
 
-	a, err := e.client.ask(ctx, base, request, wait)
+	a, err := e.client.send(ctx, base, request, wait)
 	if err != nil {
 		return err
 	}

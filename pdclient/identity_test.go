@@ -23,7 +23,7 @@ func TestAnotherClusterAtTheSameURLIsRefused(t *testing.T) {
 		"write key":    func(c *Client) error { return c.Keys().Write(ctx, "k", []byte("1")) },
 		"swap key":     func(c *Client) error { _, err := c.Keys().Swap(ctx, "k", nil, []byte("1")); return err },
 		"lease":        func(c *Client) error { _, err := c.Keys().GrantLease(ctx, time.Minute); return err },
-		"member lease": func(c *Client) error { _, err := c.Etcd(c.given[0]).GrantLease(ctx, time.Minute); return err },
+		"member lease": func(c *Client) error { _, err := c.Etcd(c.endpoints[0]).GrantLease(ctx, time.Minute); return err },
 		"list keys":    func(c *Client) error { return c.Keys().List(ctx, "/ebb/", func(string, []byte) {}) },
 		"stores":       func(c *Client) error { return readStores(t, c) },
 		"store":        func(c *Client) error { _, err := c.RawStore(ctx, 4); return err },
@@ -76,7 +76,7 @@ func TestLogHasRequestsButNoForeignKeys(t *testing.T) {
 	pd, _ := newPD(t, pdtest.V8_5, 1)
 	c, err := New(Config{
 		Endpoints: pd.URLs(),
-		Sleep:     noPause,
+		Sleep:     noSleep,
 		Logger:    slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	must(t, err)

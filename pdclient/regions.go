@@ -309,7 +309,7 @@ func (c *Client) CountedRegionsOfStore(
 	ctx context.Context, id cluster.StoreID, peers int,
 ) iter.Seq2[cluster.Region, error] {
 	return sequence(regionOf, func(each func(*rawRegion) error) error {
-		return c.ofStore(ctx, id, peers, false, each)
+		return c.readStoreRegions(ctx, id, peers, false, each)
 	})
 }
 
@@ -318,7 +318,7 @@ func (c *Client) CountedRegionsOfStore(
 func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq2[[]byte, error] {
 	return sequence(textOf, func(each func(*rawRegion) error) error {
 		if store != 0 {
-			return c.ofStore(ctx, store, uncounted, true, each)
+			return c.readStoreRegions(ctx, store, uncounted, true, each)
 		}
 
 		// The text of some pages is held at once, and twice the size was not measurably faster.
@@ -328,10 +328,10 @@ func (c *Client) RawRegions(ctx context.Context, store cluster.StoreID) iter.Seq
 
 const uncounted = -1
 
-// ofStore reads PD's Region list of a store. After an unsafe recovery that list can be incomplete for
+// readStoreRegions reads PD's Region list of a store. After an unsafe recovery that list can be incomplete for
 // minutes (8.5.7), so its length is checked against the peer count over all Regions. On a mismatch,
-// ofStore scans all Regions instead.
-func (c *Client) ofStore(
+// readStoreRegions scans all Regions instead.
+func (c *Client) readStoreRegions(
 	ctx context.Context, id cluster.StoreID, before int, raw bool, each func(*rawRegion) error,
 ) error {
 	count := func() int {
@@ -435,8 +435,8 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 			return err
 		}
 
-		i, stale := replaced(held, page)
-		page, gap := contiguous(page, next)
+		i, stale := findSuperseded(held, page)
+		page, gap := contiguousPrefix(page, next)
 
 		switch problem := cmp.Or(stale, gap); {
 		case i >= 0:
@@ -444,14 +444,14 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 		case problem != nil: // the next heartbeat may fix it
 			waits++
 			if waits == gapAttempts {
-				return cmp.Or(passOn(held, each), problem)
+				return cmp.Or(visitRegions(held, each), problem)
 			}
 
 			err = c.config.Sleep(ctx, 200*time.Millisecond<<waits)
 		case len(page[len(page)-1].EndKey) == 0:
-			return passOn(append(held, page...), each)
+			return visitRegions(append(held, page...), each)
 		default:
-			err = passOn(held, each)
+			err = visitRegions(held, each)
 			held, next, waits = page, page[len(page)-1].EndKey, 0
 		}
 
@@ -461,7 +461,7 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 	}
 }
 
-func passOn(page []rawRegion, each func(*rawRegion) error) error {
+func visitRegions(page []rawRegion, each func(*rawRegion) error) error {
 	for i := range page {
 		if err := each(&page[i]); err != nil {
 			return err
@@ -471,9 +471,9 @@ func passOn(page []rawRegion, each func(*rawRegion) error) error {
 	return nil
 }
 
-// replaced returns the index of the first buffered Region that the next page supersedes, or -1. That is an
+// findSuperseded returns the index of the first buffered Region that the next page supersedes, or -1. That is an
 // older version of the page's first Region, or a Region that was merged into it.
-func replaced(held, page []rawRegion) (int, error) {
+func findSuperseded(held, page []rawRegion) (int, error) {
 	if len(page) == 0 {
 		return -1, nil
 	}
@@ -492,9 +492,9 @@ func replaced(held, page []rawRegion) (int, error) {
 	}), nil
 }
 
-// contiguous returns the longest prefix of page that covers the keys from key on without a gap. If key is
+// contiguousPrefix returns the longest prefix of page that covers the keys from key on without a gap. If key is
 // not covered, it returns a *RegionGapError.
-func contiguous(page []rawRegion, key []byte) ([]rawRegion, error) {
+func contiguousPrefix(page []rawRegion, key []byte) ([]rawRegion, error) {
 	if len(page) == 0 {
 		return nil, &RegionGapError{Start: key}
 	}
@@ -847,12 +847,12 @@ func parseOperator(text string) (cluster.Operator, error) {
 		Desc:        m[2],
 		Brief:       m[3],
 		Kinds:       strings.Split(m[4], ","),
-		RegionID:    cluster.RegionID(number(m[5])),
-		Epoch:       cluster.RegionEpoch{Version: number(m[6]), ConfVer: number(m[7])},
-		CreatedAt:   goTime(m[8]),
-		StartedAt:   goTime(m[9]),
-		CurrentStep: int(number(m[10])),
-		FinishedAt:  goTime(m[14]),
+		RegionID:    cluster.RegionID(parseDigits(m[5])),
+		Epoch:       cluster.RegionEpoch{Version: parseDigits(m[6]), ConfVer: parseDigits(m[7])},
+		CreatedAt:   parseGoTime(m[8]),
+		StartedAt:   parseGoTime(m[9]),
+		CurrentStep: int(parseDigits(m[10])),
+		FinishedAt:  parseGoTime(m[14]),
 	}
 
 	op.Timeout, _ = time.ParseDuration(m[12])
@@ -863,14 +863,14 @@ func parseOperator(text string) (cluster.Operator, error) {
 	return op, nil
 }
 
-// number parses digits that a pattern has matched.
-func number(digits string) uint64 {
+// parseDigits parses digits that a pattern has matched.
+func parseDigits(digits string) uint64 {
 	n, _ := strconv.ParseUint(digits, 10, 64)
 	return n
 }
 
-// goTime parses the output of time.Time.String. It returns zero for invalid text.
-func goTime(text string) time.Time {
+// parseGoTime parses the output of time.Time.String. It returns zero for invalid text.
+func parseGoTime(text string) time.Time {
 	text, _, _ = strings.Cut(text, " m=")
 	t, _ := time.Parse("2006-01-02 15:04:05.999999999 -0700 MST", text)
 

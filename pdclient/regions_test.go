@@ -72,7 +72,7 @@ func split(pd *pdtest.PD, id cluster.RegionID) {
 }
 
 // Region 1009 is the last one on the first page.
-func TestScanOverWhatHappensBetweenPages(t *testing.T) {
+func TestScanHandlesSplitsAndMergesBetweenPages(t *testing.T) {
 	for name, fault := range map[string]pdtest.Fault{
 		"merged to the right": {Then: func(pd *pdtest.PD) { merge(pd, 1009, 1010, 1010) }},
 		"merged to the left":  {Then: func(pd *pdtest.PD) { merge(pd, 1009, 1010, 1009) }},
@@ -99,7 +99,7 @@ func TestScanOverWhatHappensBetweenPages(t *testing.T) {
 	}
 }
 
-func TestScanOfPagesThatDoNotFit(t *testing.T) {
+func TestScanWithInconsistentPages(t *testing.T) {
 	for region, want := range map[string]string{
 		`{"id":5,"end_key":"00"}`:           "before the key that was asked for",
 		`{"id":1009,"epoch":{"version":9}}`: "gone back to version 9 of Region 1009",
@@ -114,22 +114,22 @@ func TestScanOfPagesThatDoNotFit(t *testing.T) {
 	}
 }
 
-func TestScanGoesOnWithSmallerPages(t *testing.T) {
+func TestScanRetriesWithSmallerPages(t *testing.T) {
 	pd, c := newPD(t, pdtest.V8_5, 1)
 	pd.Inject(pdtest.Fault{On: "GET /regions/key", Times: 3, Truncate: 700, CutBody: true})
-	same(t, len(scanAll(t, c, 10240)), 40)
+	checkEqual(t, len(scanAll(t, c, 10240)), 40)
 }
 
-func TestGapsAreNamed(t *testing.T) {
+func TestRegionGapsAreReported(t *testing.T) {
 	for _, hole := range []cluster.RegionID{1000, 1004, 1009, 1010, 1039} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
 		missing, _ := pd.Region(hole)
 		pd.DropRegion(hole)
 
 		all, err := collect(c.Regions(t.Context(), RegionScan{10}))
-		same(t, len(all), hole-1000)
-		same(t, err, &RegionGapError{missing.StartKey, missing.EndKey})
-		same(t, c.RegionGap(t.Context()), err)
+		checkEqual(t, len(all), hole-1000)
+		checkEqual(t, err, &RegionGapError{missing.StartKey, missing.EndKey})
+		checkEqual(t, c.RegionGap(t.Context()), err)
 
 		// A gap that closes is not reported.
 		pd.Inject(pdtest.Fault{Skip: 1, Then: func(pd *pdtest.PD) { pd.AddRegion(missing) }})
@@ -158,7 +158,7 @@ func TestScanEnds(t *testing.T) {
 	wantError(t, last, "context canceled")
 }
 
-func TestBrokenListIsNeverTakenForWhole(t *testing.T) {
+func TestBrokenRegionListIsAnError(t *testing.T) {
 	faults := []pdtest.Fault{{Truncate: 3000}, {Append: `{"error"`}}
 	for _, body := range []string{
 		"<html>", " ", "null", `"no leader"`, `{"regions":[]}`, `{"count":30,"regions":"none"}`,
@@ -181,18 +181,18 @@ func TestBrokenListIsNeverTakenForWhole(t *testing.T) {
 }
 
 // After an unsafe recovery, PD's list of a store lacks Regions that only a full scan finds.
-func TestShortListOfAStore(t *testing.T) {
+func TestIncompleteStoreListFallsBackToScan(t *testing.T) {
 	for body, on := range map[string]string{
 		`{"count":1,"regions":[{"id":1000}]}`: "GET /regions/store/2",
 		`{"count":0,"regions":null}`:          "GET /regions/store/2",
 		`{"count":0,"store_peer_count":{}}`:   "GET /stats/region",
 	} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
-		spoil(pd, on, 200, body)
+		stubResponse(pd, on, 200, body)
 
 		regions, err := collect(c.RegionsOfStore(t.Context(), 2))
 		texts, rawErr := collect(c.RawRegions(t.Context(), 2))
-		same(t, []any{len(regions), err, len(texts), rawErr}, "[30 <nil> 30 <nil>]")
+		checkEqual(t, []any{len(regions), err, len(texts), rawErr}, "[30 <nil> 30 <nil>]")
 	}
 }
 
@@ -208,8 +208,8 @@ func TestRegionStats(t *testing.T) {
 
 		stats, err := c.RegionStats(t.Context())
 		must(t, err)
-		same(t, []int{stats.Regions, stats.PeerCount[99], stats.Leaders()}, []int{n, n, max(n-1, 0)})
-		same(t, len(scanAll(t, c, 300)), n)
+		checkEqual(t, []int{stats.Regions, stats.PeerCount[99], stats.Leaders()}, []int{n, n, max(n-1, 0)})
+		checkEqual(t, len(scanAll(t, c, 300)), n)
 	}
 }
 
@@ -223,7 +223,7 @@ const printedRegion = `{"id":7,"start_key":"7480","end_key":"","epoch":{"conf_ve
 	`"pending_peers":[{"id":8,"store_id":5,"role":1}],"buckets":["74","75"],"cpu_usage":4,` +
 	`"written_bytes":48595,"read_bytes":70634,"approximate_size":96,"approximate_keys":960000}`
 
-func TestRegionAsPDPrintsIt(t *testing.T) {
+func TestDecodeRegion(t *testing.T) {
 	voter, learner := cluster.Peer{ID: 1, StoreID: 1}, cluster.Peer{ID: 8, StoreID: 5, Role: cluster.Learner}
 	want := cluster.Region{
 		ID: 7, StartKey: []byte{0x74, 0x80}, Epoch: cluster.RegionEpoch{ConfVer: 6, Version: 10},
@@ -233,13 +233,13 @@ func TestRegionAsPDPrintsIt(t *testing.T) {
 	}
 
 	pd, c := newPD(t, pdtest.V8_5, 1)
-	spoil(pd, "GET /region/id/*", 200, printedRegion)
-	spoil(pd, "GET /regions/check/*", 200, `{"count":1,"regions":[`+printedRegion+`]}`)
+	stubResponse(pd, "GET /region/id/*", 200, printedRegion)
+	stubResponse(pd, "GET /regions/check/*", 200, `{"count":1,"regions":[`+printedRegion+`]}`)
 
 	one, _, err := c.Region(t.Context(), 7)
 	list, listErr := collect(c.LackingPeers(t.Context()))
 	must(t, errors.Join(err, listErr))
-	same(t, append(list, one), []cluster.Region{want, want})
+	checkEqual(t, append(list, one), []cluster.Region{want, want})
 
 	_, _, err = c.Region(t.Context(), 8)
 	wantError(t, err, "asked for Region 8, got Region 7")
@@ -258,11 +258,11 @@ func BenchmarkPage(b *testing.B) {
 }
 
 // TestRegionStats and all command tests rely on this check.
-func TestPDInMemoryNoticesACountWithoutAnEnd(t *testing.T) {
+func TestFakePDReportsUnboundedStatsRequest(t *testing.T) {
 	pd := pdtest.Start(pdtest.V8_5)
 	defer pd.Close()
 
 	_, err := get[any](t.Context(), newClient(t, pd.URLs()...), "/stats/region?end_key=")
 	must(t, err)
-	same(t, pd.Violations(), "[GET /stats/region: without end_key, which can hang PD]")
+	checkEqual(t, pd.Violations(), "[GET /stats/region: without end_key, which can hang PD]")
 }

@@ -104,9 +104,9 @@ func get[T any](ctx context.Context, c *Client, path string, required ...string)
 	return decode[T](a, required...)
 }
 
-// getSome reads a list that PD never leaves empty. It returns nil for status 412, which means that
+// getNonEmpty reads a list that PD never leaves empty. It returns nil for status 412, which means that
 // placement rules are disabled.
-func getSome[T any](ctx context.Context, c *Client, path string) ([]T, error) {
+func getNonEmpty[T any](ctx context.Context, c *Client, path string) ([]T, error) {
 	list, err := get[[]T](ctx, c, path)
 	switch {
 	case hasStatus(err, http.StatusPreconditionFailed):
@@ -133,7 +133,7 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 		wg sync.WaitGroup
 	)
 
-	for field, read := range c.readings(ctx, s) {
+	for field, read := range c.snapshotReaders(ctx, s) {
 		wg.Go(func() {
 			if err := read(); err != nil {
 				mu.Lock()
@@ -160,16 +160,16 @@ func (c *Client) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
 	return s, nil
 }
 
-// readings returns one function per snapshot field. Each writes only its own field, so they can run
+// snapshotReaders returns one function per snapshot field. Each writes only its own field, so they can run
 // concurrently.
-func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.Field]func() error {
+func (c *Client) snapshotReaders(ctx context.Context, s *cluster.Snapshot) map[cluster.Field]func() error {
 	return map[cluster.Field]func() error{
 		cluster.FieldMembers: func() (err error) {
 			s.Members, err = c.Members(ctx)
 			return err
 		},
 		cluster.FieldHealth: func() (err error) {
-			s.Health, err = getSome[cluster.MemberHealth](ctx, c, "/health")
+			s.Health, err = getNonEmpty[cluster.MemberHealth](ctx, c, "/health")
 			sanitizeHealth(s.Health)
 
 			return err
@@ -204,7 +204,7 @@ func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.
 			return err
 		},
 		cluster.FieldRules: func() error {
-			rules, err := getSome[cluster.Rule](ctx, c, "/config/rules") // PD refuses to delete the last one
+			rules, err := getNonEmpty[cluster.Rule](ctx, c, "/config/rules") // PD refuses to delete the last one
 			for i := range rules {
 				if rules[i].Role == "" || rules[i].Count <= 0 {
 					return fmt.Errorf("GET /config/rules: rule %s has no role or no count", rules[i].Name())
@@ -216,11 +216,11 @@ func (c *Client) readings(ctx context.Context, s *cluster.Snapshot) map[cluster.
 			return err
 		},
 		cluster.FieldRuleGroups: func() (err error) {
-			s.RuleGroups, err = getSome[cluster.RuleGroup](ctx, c, "/config/rule_groups")
+			s.RuleGroups, err = getNonEmpty[cluster.RuleGroup](ctx, c, "/config/rule_groups")
 			return err
 		},
 		cluster.FieldEvictLeader: func() (err error) {
-			s.EvictLeader, err = c.evicting(ctx)
+			s.EvictLeader, err = c.readEvictedStores(ctx)
 			return err
 		},
 		cluster.FieldPausedCheckers: func() (err error) {
@@ -269,7 +269,7 @@ var (
 // one removed. Only the PD leader that ran it has this record. The stores of a failed recovery are
 // omitted, because Regions may still need them.
 func (c *Client) readRecovery(ctx context.Context, s *cluster.Snapshot) error {
-	stages, err := getSome[struct {
+	stages, err := getNonEmpty[struct {
 		Info    string
 		Details []string
 	}](ctx, c, "/admin/unsafe/remove-failed-stores/show")
@@ -287,7 +287,7 @@ func (c *Client) readRecovery(ctx context.Context, s *cluster.Snapshot) error {
 	first := stages[0].Info + " " + strings.Join(stages[0].Details, " ")
 	if ids := failedStores.FindStringSubmatch(first); ids != nil {
 		for id := range strings.FieldsSeq(strings.ReplaceAll(ids[1], ",", " ")) {
-			s.Recovered = append(s.Recovered, cluster.StoreID(number(id)))
+			s.Recovered = append(s.Recovered, cluster.StoreID(parseDigits(id)))
 		}
 	}
 

@@ -10,8 +10,8 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// same fails unless two values print alike.
-func same(t *testing.T, got, want any) {
+// checkEqual fails unless two values print alike.
+func checkEqual(t *testing.T, got, want any) {
 	t.Helper()
 
 	if got, want := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); got != want {
@@ -52,25 +52,25 @@ func TestSnapshotOfEveryVersion(t *testing.T) {
 		})
 
 		s := snapshot(t, c)
-		same(t, []any{s.Unread, s.EvictLeader, s.PausedCheckers, len(s.Health)}, "[map[] [1 2] [rule] 3]")
-		same(t, []any{s.Replication.LocationLabels, s.Schedule.MaxStoreDownTime}, "[[zone host] 30m0s]")
-		same(t, s.Rules, []cluster.Rule{rule})
+		checkEqual(t, []any{s.Unread, s.EvictLeader, s.PausedCheckers, len(s.Health)}, "[map[] [1 2] [rule] 3]")
+		checkEqual(t, []any{s.Replication.LocationLabels, s.Schedule.MaxStoreDownTime}, "[[zone host] 30m0s]")
+		checkEqual(t, s.Rules, []cluster.Rule{rule})
 
 		var stores []any
 		for _, store := range s.Stores {
 			stores = append(stores, store.StateName, store.Live(s.ReadAt), store.Capacity.Known)
 		}
 
-		same(t, stores, "[Up true true Down false true Tombstone false true Registered false false]")
+		checkEqual(t, stores, "[Up true true Down false true Tombstone false true Registered false false]")
 
 		got, err := c.RegionLabelRules(t.Context())
 		must(t, err)
-		same(t, got, labels)
+		checkEqual(t, got, labels)
 	}
 }
 
 // A part that fails or is empty is listed in Unread, and the other parts are still read.
-func TestSnapshotNamesItsGaps(t *testing.T) {
+func TestSnapshotListsUnreadFields(t *testing.T) {
 	for field, on := range map[cluster.Field]string{
 		cluster.FieldHealth:         "GET /health",
 		cluster.FieldPDVersion:      "GET /version",
@@ -84,7 +84,7 @@ func TestSnapshotNamesItsGaps(t *testing.T) {
 	} {
 		for body, status := range map[string]int{`"no"`: 500, `"not ready"`: 406, "{}": 200, "[]": 200, "null": 200} {
 			pd, c := newPD(t, pdtest.V8_5, 1)
-			spoil(pd, on, status, body)
+			stubResponse(pd, on, status, body)
 
 			if s := snapshot(t, c); len(s.Unread) != 1 || s.Unread[field] == nil {
 				t.Errorf("%s answers %s: unread %v", on, body, s.Unread)
@@ -101,7 +101,7 @@ func TestInvalidStoresAreAnError(t *testing.T) {
 		`{"count":1,"stor`:                          "truncated JSON",
 	} {
 		pd, c := newPD(t, pdtest.V8_5, 1)
-		spoil(pd, "GET /stores", 200, body)
+		stubResponse(pd, "GET /stores", 200, body)
 
 		_, err := c.Snapshot(t.Context())
 		wantError(t, err, want)
@@ -120,7 +120,7 @@ func TestUnsafeRecovery(t *testing.T) {
 		pd.Edit(func(s *pdtest.State) { s.Recovery = []string{first, last} })
 
 		s := snapshot(t, c)
-		same(t, []any{s.UnsafeRecovery, s.Recovered}, want)
+		checkEqual(t, []any{s.UnsafeRecovery, s.Recovered}, want)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestStoreAddresses(t *testing.T) {
 			want = []string{"", "", "", strconv.QuoteToASCII(text)}
 		}
 
-		same(t, []string{s.Address, s.PeerAddress, s.StatusAddress, s.InvalidAddress}, want)
+		checkEqual(t, []string{s.Address, s.PeerAddress, s.StatusAddress, s.InvalidAddress}, want)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestParseSize(t *testing.T) {
 		"":         {}, "-1GiB": {}, "1e3GiB": {}, "9999EiB": {}, "1TB": {}, "NaNGiB": {},
 	} {
 		got, _ := parseSize(text)
-		same(t, got, want)
+		checkEqual(t, got, want)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestParseOperator(t *testing.T) {
 	when := time.Date(2026, 11, 22, 11, 38, 5, 0, time.UTC)
 	op, _ := parseOperator(text + " finished" + ended)
 
-	same(t, op, cluster.Operator{
+	checkEqual(t, op, cluster.Operator{
 		Text: op.Text, Status: "SUCCESS", RegionID: 7, Desc: "replace-peer", Brief: "mv peer: store [4] to [5]",
 		Kinds: []string{"replica", "region"}, Epoch: cluster.RegionEpoch{Version: 10, ConfVer: 5},
 		CreatedAt: when, StartedAt: when, FinishedAt: when, Timeout: 17 * time.Minute,
@@ -184,6 +184,6 @@ func TestParseOperator(t *testing.T) {
 		"something new":                      "",
 	} {
 		op, _ := parseOperator(text)
-		same(t, []string{op.Status, op.Text}, []string{status, text})
+		checkEqual(t, []string{op.Status, op.Text}, []string{status, text})
 	}
 }

@@ -40,9 +40,9 @@ func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt tim
 	c.stores, c.storesAt = slices.Clone(stores), a.base
 	c.mu.Unlock()
 
-	c.recount(ctx, stores)
+	c.correctRegionCounts(ctx, stores)
 
-	if a.took < slowAnswer {
+	if a.took < slowResponse {
 		return stores, a.date, nil
 	}
 
@@ -58,12 +58,12 @@ func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt tim
 	return stores, readAt, nil
 }
 
-// recount corrects the Region counts in PD's store records, which are too low for minutes after an unsafe
+// correctRegionCounts corrects the Region counts in PD's store records, which are too low for minutes after an unsafe
 // recovery (8.5.7). The symptoms are fewer leaders than Regions in total, or a store with more leaders
 // than Regions, or with data but no Regions. The counts are only for display, so they stay unchanged on an
 // error.
-func (c *Client) recount(ctx context.Context, stores []cluster.Store) {
-	ctx, cancel := context.WithTimeout(ctx, c.patience(0))
+func (c *Client) correctRegionCounts(ctx context.Context, stores []cluster.Store) {
+	ctx, cancel := context.WithTimeout(ctx, c.attemptTimeout(0))
 	defer cancel()
 
 	leaders, wrong := 0, false
@@ -101,9 +101,9 @@ func (c *Client) checkStores(ctx context.Context, base string) error {
 		return nil
 	}
 
-	a, err := c.ask(ctx, base, apiRequest{path: allStores}, c.config.Timeout)
+	a, err := c.send(ctx, base, apiRequest{path: allStores}, c.config.Timeout)
 	if err != nil {
-		c.avoid(base, err)
+		c.markFailed(base, err)
 		return &UnreachableError{[]Try{{base, err}}}
 	}
 
@@ -365,8 +365,8 @@ func (c *Client) SetStoreLimitTTL(
 	return c.write(ctx, "POST", path, fmt.Sprintf(limitBody, rate, t), nil)
 }
 
-// evicting returns the stores in the evict-leader scheduler, by id.
-func (c *Client) evicting(ctx context.Context) ([]cluster.StoreID, error) {
+// readEvictedStores returns the stores in the evict-leader scheduler, by id.
+func (c *Client) readEvictedStores(ctx context.Context) ([]cluster.StoreID, error) {
 	wire, err := get[struct{ StoreIDRanges map[cluster.StoreID]any }](ctx, c,
 		"/scheduler-config/evict-leader-scheduler/list", "store-id-ranges")
 	if hasStatus(err, http.StatusNotFound) {
@@ -382,7 +382,7 @@ func (c *Client) AddEvictLeader(ctx context.Context, id cluster.StoreID) error {
 	body := fmt.Sprintf(`{"name":"evict-leader-scheduler","store_id":%d}`, id)
 
 	return c.write(ctx, "POST", "/schedulers", body, func() (bool, error) {
-		stores, err := c.evicting(ctx)
+		stores, err := c.readEvictedStores(ctx)
 		return slices.Contains(stores, id), err
 	})
 }
@@ -391,7 +391,7 @@ func (c *Client) AddEvictLeader(ctx context.Context, id cluster.StoreID) error {
 // store is not in it.
 func (c *Client) RemoveEvictLeader(ctx context.Context, id cluster.StoreID) error {
 	err := c.write(ctx, "DELETE", "/schedulers/evict-leader-scheduler-"+id.String(), "", func() (bool, error) {
-		stores, err := c.evicting(ctx)
+		stores, err := c.readEvictedStores(ctx)
 		return !slices.Contains(stores, id), err
 	})
 	if hasStatus(err, http.StatusNotFound) {

@@ -31,8 +31,8 @@ func TestMembersWithInvalidNames(t *testing.T) {
 	m, err := client.Members(t.Context())
 	must(t, err)
 
-	same(t, m.Members, []cluster.Member{{Name: "member-7", ID: 7, ClientURLs: []string{"http://127.0.0.1:1"}}})
-	same(t, m.Leader, cluster.Member{Name: "member-7", ID: 7, ClientURLs: []string{}})
+	checkEqual(t, m.Members, []cluster.Member{{Name: "member-7", ID: 7, ClientURLs: []string{"http://127.0.0.1:1"}}})
+	checkEqual(t, m.Leader, cluster.Member{Name: "member-7", ID: 7, ClientURLs: []string{}})
 }
 
 // Whatever PD returns for a store, its addresses and its path are valid or empty.
@@ -64,7 +64,7 @@ func FuzzDecodeStore(f *testing.F) {
 		}
 
 		must(t, validate.Text(s.InvalidAddress))
-		same(t, len(s.Hosts), 0)
+		checkEqual(t, len(s.Hosts), 0)
 	})
 }
 

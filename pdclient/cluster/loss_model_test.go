@@ -31,8 +31,8 @@ type modelPeer struct {
 	is      condition
 }
 
-// beats reports whether the voters in yes outnumber all other voters of one half.
-func beats(peers []modelPeer, voter func(PeerRole) bool, yes uint) bool {
+// hasQuorum reports whether the voters in yes outnumber all other voters of one half.
+func hasQuorum(peers []modelPeer, voter func(PeerRole) bool, yes uint) bool {
 	pro, contra := 0, 0
 	for i, p := range peers {
 		switch {
@@ -65,7 +65,7 @@ candidates:
 		}
 
 		for _, half := range halves {
-			if !beats(peers, half, alive) { // every live peer votes for a peer with the entry
+			if !hasQuorum(peers, half, alive) { // every live peer votes for a peer with the entry
 				continue candidates
 			}
 		}
@@ -76,12 +76,12 @@ candidates:
 	return false
 }
 
-// survives reports whether the region survives in one world. leader is the index of a
+// survives reports whether the Region survives in one world. leader is the index of a
 // leader that is certainly running, or -1.
 func survives(peers []modelPeer, alive uint, leader int) bool {
 	joint := []func(PeerRole) bool{votesOld, votesNew}
 	for holders := uint(0); holders < 1<<len(peers); holders++ {
-		possible := beats(peers, votesOld, holders) && beats(peers, votesNew, holders) &&
+		possible := hasQuorum(peers, votesOld, holders) && hasQuorum(peers, votesNew, holders) &&
 			(leader < 0 || holders&(1<<leader) != 0)
 		if possible && !electable(peers, joint, alive, holders) {
 			return false
@@ -101,7 +101,7 @@ func worst(peers []modelPeer, leader int) bool {
 func best(peers []modelPeer) bool {
 	alive := aliveIn(peers, true)
 	for holders := uint(0); holders < 1<<len(peers); holders++ {
-		if beats(peers, votesOld, holders) && beats(peers, votesNew, holders) &&
+		if hasQuorum(peers, votesOld, holders) && hasQuorum(peers, votesNew, holders) &&
 			electable(peers, []func(PeerRole) bool{votesOld, votesNew}, alive, holders) &&
 			electable(peers, []func(PeerRole) bool{votesNew}, alive, alive) {
 			return true
@@ -122,7 +122,7 @@ func aliveIn(peers []modelPeer, unheardRun bool) uint {
 	return alive
 }
 
-// modelStores returns one store for every place in a region and every condition. Named
+// modelStores returns one store for every place in a Region and every condition. Named
 // stores are lost, even if PD receives heartbeats from them.
 func modelStores() (Stores, map[StoreID]bool) {
 	stores, lost := make(Stores), make(map[StoreID]bool)
@@ -170,7 +170,7 @@ func modelRegion(peers []modelPeer, leader int) *Region {
 	return r
 }
 
-// lossProof compares JudgeLoss with the model for many regions.
+// lossProof compares JudgeLoss with the model for many Regions.
 type lossProof struct {
 	t      *testing.T
 	stores Stores
@@ -212,7 +212,7 @@ func (l *lossProof) check(peers []modelPeer) {
 
 			empty := v.Old.Voters == 0 || v.New.Voters == 0 // impossible in Raft
 			if known >= 0 && worst(peers, known) && !empty {
-				l.fail("cannot tell, though it surely survives", v, peers, leader)
+				l.fail("cannot tell, though it certainly survives", v, peers, leader)
 			}
 		}
 	}
@@ -282,7 +282,7 @@ func TestJudgeLossAgainstRaft(t *testing.T) {
 
 	if !testing.Short() {
 		spread(modelOptions(all, true, running, named, dead, unheard, reportedBad), 5)
-		// Down, pending and dead peers are equivalent, so larger regions need only one of
+		// Down, pending and dead peers are equivalent, so larger Regions need only one of
 		// them: joint states with three voters in each half, and five voters with
 		// learners.
 		spread(modelOptions(voting, true, running, named, unheard), 6)

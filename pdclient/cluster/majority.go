@@ -36,7 +36,7 @@ func (a *Answer) UnmarshalText(text []byte) error {
 // reports the peer neither as down nor as pending. A pending peer cannot acknowledge
 // entries before it has received its snapshot.
 func PeerLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
-	return stores[p.StoreID].votes(now) && !r.IsDown(p.ID) && !r.IsPending(p.ID)
+	return stores[p.StoreID].canVote(now) && !r.IsDown(p.ID) && !r.IsPending(p.ID)
 }
 
 // Majority returns the number of votes that n voters need.
@@ -51,10 +51,10 @@ type QuorumReport struct {
 
 // OK reports whether the half has a live majority, and a live peer that can lead.
 func (q QuorumReport) OK() bool {
-	return q.majority() && q.LiveData > 0
+	return q.hasMajority() && q.LiveData > 0
 }
 
-func (q QuorumReport) majority() bool { return q.Voters > 0 && q.Live >= Majority(q.Voters) }
+func (q QuorumReport) hasMajority() bool { return q.Voters > 0 && q.Live >= Majority(q.Voters) }
 
 // countVotes counts the votes in one half of a joint configuration: those of the peers with the
 // role Voter, and of the DemotingVoters before the change or the IncomingVoters after it. An
@@ -116,7 +116,7 @@ func elect(r *Region, stores Stores, live func(*Peer) bool) (lead *Peer, before,
 			continue
 		}
 
-		if try(func(p *Peer) bool { return live(p) && stores.connected(c.StoreID, p.StoreID) }) {
+		if try(func(p *Peer) bool { return live(p) && stores.isConnected(c.StoreID, p.StoreID) }) {
 			return c, before, after
 		}
 	}
@@ -124,11 +124,11 @@ func elect(r *Region, stores Stores, live func(*Peer) bool) (lead *Peer, before,
 	return nil, before, after
 }
 
-// leads reports whether a peer is the leader that PD names.
-func leads(r *Region, p *Peer) bool { return p != nil && p.StoreID == r.Leader.StoreID }
+// isLeader reports whether a peer is the leader that PD names.
+func isLeader(r *Region, p *Peer) bool { return p != nil && p.StoreID == r.Leader.StoreID }
 
 // LeaderLive reports whether the store of the leader sends heartbeats. Without a live
-// leader, no operator of PD reaches the region.
+// leader, no operator of PD reaches the Region.
 func LeaderLive(r *Region, stores Stores, now time.Time) bool {
 	return r.HasLeader() && r.PeerOn(r.Leader.StoreID) != nil && stores[r.Leader.StoreID].Live(now)
 }
@@ -152,13 +152,13 @@ const (
 	// LossNotHeard: it depends on stores that have not sent a heartbeat to this PD leader
 	// yet.
 	LossNotHeard LossReason = "stores-not-heard"
-	// LossLeaderGone: a majority seems to be left, but the region has no leader on a live
-	// store that is not lost. So the record of the region in PD can be outdated.
+	// LossLeaderGone: a majority seems to be left, but the Region has no leader on a live
+	// store that is not lost. So the record of the Region in PD can be outdated.
 	LossLeaderGone LossReason = "leader-gone"
-	// LossNotReported: this PD leader has the region from the one before, without its down
+	// LossNotReported: this PD leader has the Region from the one before, without its down
 	// peers, and no report of its own.
 	LossNotReported LossReason = "not-reported"
-	// LossMalformed: the record of the region in PD is invalid.
+	// LossMalformed: the record of the Region in PD is invalid.
 	LossMalformed LossReason = "malformed"
 )
 
@@ -168,10 +168,10 @@ type LossVerdict struct {
 	Reason LossReason `json:"reason"`
 	Joint  bool       `json:"joint,omitempty"`
 	// Old and New count the votes that are certainly left in each half. They are equal if
-	// the region is not in a joint state.
+	// the Region is not in a joint state.
 	Old QuorumReport `json:"old"`
 	New QuorumReport `json:"new"`
-	// LastTiFlash: the last live TiFlash replica of the region is lost too. The region
+	// LastTiFlash: the last live TiFlash replica of the Region is lost too. The Region
 	// survives, but queries on TiFlash fail.
 	LastTiFlash bool `json:"last_tiflash,omitempty"`
 }
@@ -195,7 +195,7 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 	lead, v.Old, v.New = elect(r, stores, func(p *Peer) bool {
 		return !lost[p.StoreID] && PeerLive(r, p, stores, now)
 	})
-	if malformed(r) || v.Old.Voters == 0 || v.New.Voters == 0 {
+	if isMalformed(r) || v.Old.Voters == 0 || v.New.Voters == 0 {
 		v.Reason = LossMalformed
 		return v
 	}
@@ -203,7 +203,7 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 	if lead != nil {
 		v.Answer, v.Reason = Yes, LossKeepsMajority
 		switch {
-		case !leads(r, lead):
+		case !isLeader(r, lead):
 			v.Answer, v.Reason = CannotTell, LossLeaderGone
 		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
 			v.Reason = LossLearnersOnly
@@ -220,7 +220,7 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 		return v
 	}
 
-	v.Answer, v.Reason = No, shortage(v.Joint, oldBest, newBest)
+	v.Answer, v.Reason = No, lossReason(v.Joint, oldBest, newBest)
 
 	return v
 }
@@ -228,25 +228,25 @@ func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) L
 // survivesIn reports whether the remaining peers can commit in both halves, and can lead
 // in the new one. A joint state always ends with the new half; until then a peer of either
 // half can lead.
-func survivesIn(before, after QuorumReport) bool { return before.majority() && after.OK() }
+func survivesIn(before, after QuorumReport) bool { return before.hasMajority() && after.OK() }
 
-// shortage returns the reason why a region does not survive.
-func shortage(joint bool, before, after QuorumReport) LossReason {
+// lossReason returns the reason why a Region does not survive.
+func lossReason(joint bool, before, after QuorumReport) LossReason {
 	switch {
-	case before.majority() && after.majority():
+	case before.hasMajority() && after.hasMajority():
 		return LossOnlyWitnesses
 	case !joint:
 		return LossNoMajority
-	case before.majority():
+	case before.hasMajority():
 		return LossNoNewMajority
 	}
 
 	return LossNoOldMajority
 }
 
-// malformed reports an invalid record: a peer without a store, two peers on one store, or
+// isMalformed reports an invalid record: a peer without a store, two peers on one store, or
 // an unknown role.
-func malformed(r *Region) bool {
+func isMalformed(r *Region) bool {
 	for i := range r.Peers {
 		p := &r.Peers[i]
 		// PeerOn returns the first peer on a store. If that is not p, there are two.
@@ -291,7 +291,7 @@ func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
 
 	_, heard := s.HeartbeatAge(now)
 
-	return !heard || s.votes(now)
+	return !heard || s.canVote(now)
 }
 
 // JudgeSuddenLoss is like JudgeLoss for stores that are still running and fail now. If the lost leader is
@@ -313,7 +313,7 @@ func JudgeSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.T
 	return v
 }
 
-// KeepPDLeader returns a warning for scale-ins with leaderless regions, or "" for versions
+// KeepPDLeader returns a warning for scale-ins with leaderless Regions, or "" for versions
 // of PD that keep such a store Offline.
 func KeepPDLeader(pdVersion string) string {
 	if !ParseRelease(pdVersion).AtLeast(9, 0) {
@@ -324,20 +324,20 @@ func KeepPDLeader(pdVersion string) string {
 		"PD would make the store Tombstone with these Regions on it"
 }
 
-// EarlyTombstone counts the regions that still have a peer on a Tombstone store. 9.0
-// betas, 26.3 and later make a store Tombstone if the size of its regions is 0. After a
-// restart or an election it is 0 until the leaders of the regions have reported. PD never
+// EarlyTombstone counts the Regions that still have a peer on a Tombstone store. 9.0
+// betas, 26.3 and later make a store Tombstone if the size of its Regions is 0. After a
+// restart or an election it is 0 until the leaders of the Regions have reported. PD never
 // sets such a store Up again, and rejects its process after a restart.
 type EarlyTombstone struct {
 	Regions int `json:"regions"`
-	// Needed are the regions that may have no live majority without the store.
+	// Needed are the Regions that may have no live majority without the store.
 	Needed RegionCount `json:"needed"`
 	// Recovered: an unsafe recovery has removed the store.
 	Recovered bool `json:"recovered,omitempty"`
 }
 
 // JudgeTombstone counts the Regions that remain on a Tombstone store, and those that may need it for their
-// quorum. It stops at the first error in regions.
+// quorum. It stops at the first error in Regions.
 func JudgeTombstone(
 	regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time,
 ) (EarlyTombstone, error) {
@@ -357,7 +357,7 @@ func JudgeTombstone(
 	return e, nil
 }
 
-// ServesWithout reports whether a region certainly survives if the process of a store is
+// ServesWithout reports whether a Region certainly survives if the process of a store is
 // stopped. The leader can be on that store, because PD ignores reports of a Tombstone
 // store. The other peers then elect a leader, unless only a witness has the last entries.
 func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
@@ -412,7 +412,7 @@ const (
 	// removal and go on without the peer.
 	RemovalKeepsMajority RemovalReason = "keeps-majority"
 
-	// RemovalNoPeer: the region has no peer on the store.
+	// RemovalNoPeer: the Region has no peer on the store.
 	RemovalNoPeer RemovalReason = "no-peer"
 	// RemovalStoreKnown: PD has the store, and it is not Tombstone. Its peers can be in
 	// use. If the store is Offline, PD moves them by itself.
@@ -425,14 +425,14 @@ const (
 	RemovalIsLeader RemovalReason = "leader-is-orphan"
 	RemovalNoLeader RemovalReason = "no-leader"
 	// RemovalLeaderDead: the store of the leader is silent, or the leader is down,
-	// pending, a learner or a witness. No operator reaches the region.
+	// pending, a learner or a witness. No operator reaches the Region.
 	RemovalLeaderDead RemovalReason = "leader-not-live"
 	// RemovalNoMajority: there are too few live voters to commit the removal.
 	RemovalNoMajority RemovalReason = "no-majority"
 	// RemovalNotHeard: it depends on stores that have not sent a heartbeat to this PD
 	// leader yet.
 	RemovalNotHeard RemovalReason = "stores-not-heard"
-	// RemovalMalformed: the record of the region in PD is invalid.
+	// RemovalMalformed: the record of the Region in PD is invalid.
 	RemovalMalformed RemovalReason = "malformed"
 )
 
@@ -440,7 +440,7 @@ const (
 type RemovalVerdict struct {
 	Answer Answer        `json:"answer"`
 	Reason RemovalReason `json:"reason"`
-	// Votes counts the voters of the region. The peer to be removed is counted in Voters,
+	// Votes counts the voters of the Region. The peer to be removed is counted in Voters,
 	// but never in Live.
 	Votes QuorumReport `json:"votes"`
 }
@@ -465,7 +465,7 @@ func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) Remova
 
 	v := RemovalVerdict{Votes: votes}
 	switch {
-	case malformed(r):
+	case isMalformed(r):
 		v.Reason = RemovalMalformed
 	case p == nil:
 		v.Answer, v.Reason = No, RemovalNoPeer
@@ -477,21 +477,21 @@ func JudgeRemoval(r *Region, store StoreID, stores Stores, now time.Time) Remova
 		v.Answer, v.Reason = No, RemovalNoLeader
 	case r.Leader.StoreID == store:
 		v.Answer, v.Reason = No, RemovalIsLeader
-	case leads(r, lead):
+	case isLeader(r, lead):
 		v.Answer, v.Reason = Yes, RemovalKeepsMajority
 	default:
-		v.Answer, v.Reason = shortOfVotes(r, store, stores, now, v.Votes)
+		v.Answer, v.Reason = explainRemovalRefusal(r, store, stores, now, v.Votes)
 	}
 
 	return v
 }
 
-// shortOfVotes returns no, or CannotTell if stores that have not sent a heartbeat to this
+// explainRemovalRefusal returns no, or CannotTell if stores that have not sent a heartbeat to this
 // PD leader yet can turn out to be live.
-func shortOfVotes(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Answer, RemovalReason) {
+func explainRemovalRefusal(r *Region, store StoreID, stores Stores, now time.Time, sure QuorumReport) (Answer, RemovalReason) {
 	lead, _, _ := elect(r, stores, func(p *Peer) bool { return p.StoreID != store && peerMayLive(r, p, stores, now) })
 	switch {
-	case leads(r, lead):
+	case isLeader(r, lead):
 		return CannotTell, RemovalNotHeard
 	case !sure.OK():
 		return No, RemovalNoMajority

@@ -12,21 +12,21 @@ import (
 var testNow = time.Unix(1_790_000_000, 0)
 
 // regionOf parses peers such as "live* live !learner-orphan". A star marks the leader, and an
-// exclamation mark the peers that go: by default the first orphan. Its stores are shownStores.
+// exclamation mark the peers that go: by default the first orphan. Its stores are reportedStores.
 func regionOf(text string) (r *Region, going []StoreID) {
 	states := []string{"live", "disconnected", "down", "pending", "orphan", "tombstone", "unheard"}
 	roles := map[string]PeerRole{"learner": Learner, "incoming": IncomingVoter, "demoting": DemotingVoter}
 	words := strings.Fields(text)
 
-	var peers []shown
+	var peers []reportedPeer
 
 	for _, word := range words {
 		parts := strings.Split(strings.Trim(word, "*!"), "-")
 		state := modelState(slices.Index(states, parts[len(parts)-1]))
-		peers = append(peers, shown{roles[parts[0]], parts[0] == "witness", state})
+		peers = append(peers, reportedPeer{roles[parts[0]], parts[0] == "witness", state})
 	}
 
-	r = shownRegion(peers)
+	r = reportedRegion(peers)
 
 	for i, word := range words {
 		if strings.Contains(word, "*") {
@@ -109,15 +109,15 @@ func TestJudgeRemoval(t *testing.T) {
 	} {
 		for _, peers := range tt.regions {
 			r, going := regionOf(peers)
-			if v := JudgeRemoval(r, going[0], shownStores(), testNow); v.Answer != tt.want || v.Reason != tt.reason {
+			if v := JudgeRemoval(r, going[0], reportedStores(), testNow); v.Answer != tt.want || v.Reason != tt.reason {
 				t.Errorf("%s: %+v, want %v, %s", peers, v, tt.want, tt.reason)
 			}
 		}
 	}
 }
 
-func TestAnInvalidRecordNeverGetsAYes(t *testing.T) {
-	for name, spoil := range map[string]func(*Region){
+func TestMalformedRegionIsNeverSafe(t *testing.T) {
+	for name, stubResponse := range map[string]func(*Region){
 		"no peers":                        func(r *Region) { r.Peers = nil },
 		"two peers on one store":          func(r *Region) { r.Peers[2].StoreID = r.Peers[1].StoreID },
 		"two peers on the orphan's store": func(r *Region) { r.Peers[2].StoreID = r.Peers[3].StoreID },
@@ -127,13 +127,13 @@ func TestAnInvalidRecordNeverGetsAYes(t *testing.T) {
 		"the leader is none of the peers": func(r *Region) { r.Leader = Peer{ID: 9, StoreID: 50} },
 	} {
 		r, going := regionOf("live* live live orphan live live")
-		spoil(r)
+		stubResponse(r)
 
-		if v := JudgeRemoval(r, going[0], shownStores(), testNow); v.Answer == Yes {
+		if v := JudgeRemoval(r, going[0], reportedStores(), testNow); v.Answer == Yes {
 			t.Errorf("%s: removal %+v", name, v)
 		}
 
-		if v := JudgeLoss(r, shownStores(), lossOf(going...), testNow); v.Answer != CannotTell {
+		if v := JudgeLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != CannotTell {
 			t.Errorf("%s: loss %+v", name, v)
 		}
 	}
@@ -164,7 +164,7 @@ func TestJudgeLoss(t *testing.T) {
 		{"!live* live witness-live", CannotTell, LossLeaderGone, ""},
 	} {
 		r, going := regionOf(tt.peers)
-		if v := JudgeLoss(r, shownStores(), lossOf(going...), testNow); v.Answer != tt.want || v.Reason != tt.reason {
+		if v := JudgeLoss(r, reportedStores(), lossOf(going...), testNow); v.Answer != tt.want || v.Reason != tt.reason {
 			t.Errorf("%s: %+v, want %v, %s", tt.peers, v, tt.want, tt.reason)
 		}
 
@@ -172,7 +172,7 @@ func TestJudgeLoss(t *testing.T) {
 			tt.want, tt.reason = Yes, tt.sudden
 		}
 
-		v := JudgeSuddenLoss(r, shownStores(), lossOf(going...), testNow)
+		v := JudgeSuddenLoss(r, reportedStores(), lossOf(going...), testNow)
 		if v.Answer != tt.want || v.Reason != tt.reason {
 			t.Errorf("%s, suddenly: %+v, want %v, %s", tt.peers, v, tt.want, tt.reason)
 		}
@@ -188,7 +188,7 @@ func TestTheLastTiFlashReplica(t *testing.T) {
 	} {
 		r, going := regionOf(peers)
 
-		stores := shownStores()
+		stores := reportedStores()
 		for _, p := range r.Peers[3:] {
 			stores[p.StoreID].Labels = []Label{{EngineLabel, "tiflash"}}
 		}
@@ -200,7 +200,7 @@ func TestTheLastTiFlashReplica(t *testing.T) {
 }
 
 // The models do not cover partitions. A cut is a pair of peer positions, reported by the first of the two.
-func TestOnlyStoresThatReachEachOtherVoteTogether(t *testing.T) {
+func TestQuorumUnderNetworkPartition(t *testing.T) {
 	for _, tt := range []struct {
 		peers, cuts string
 		want        Answer
@@ -217,7 +217,7 @@ func TestOnlyStoresThatReachEachOtherVoteTogether(t *testing.T) {
 	} {
 		r, going := regionOf(tt.peers)
 
-		stores := shownStores()
+		stores := reportedStores()
 		for _, s := range stores {
 			s.NetworkSlowScore = make(map[StoreID]int)
 		}
@@ -236,7 +236,7 @@ func TestOnlyStoresThatReachEachOtherVoteTogether(t *testing.T) {
 	}
 }
 
-// The process of a Tombstone store can be stopped only if each of its regions certainly
+// The process of a Tombstone store can be stopped only if each of its Regions certainly
 // survives: it cannot start again.
 func TestJudgeTombstone(t *testing.T) {
 	for peers, want := range map[string]string{
@@ -256,7 +256,7 @@ func TestJudgeTombstone(t *testing.T) {
 		for _, cutOff := range []error{nil, io.ErrUnexpectedEOF} {
 			list := func(yield func(Region, error) bool) { yield(*r, cutOff) }
 
-			e, err := JudgeTombstone(list, going[0], shownStores(), testNow)
+			e, err := JudgeTombstone(list, going[0], reportedStores(), testNow)
 			if !errors.Is(err, cutOff) || err == nil && e.Advice() != want {
 				t.Errorf("%s: %s, %v", peers, e.Advice(), err)
 			}

@@ -20,7 +20,7 @@ func (id RegionID) String() string { return strconv.FormatUint(uint64(id), 10) }
 type PeerRole int
 
 // The roles of metapb.PeerRole. IncomingVoter and DemotingVoter exist only
-// while a region is in a joint configuration.
+// while a Region is in a joint configuration.
 const (
 	Voter PeerRole = iota
 	Learner
@@ -32,7 +32,7 @@ func (r PeerRole) String() string {
 	return nameOf(r, "Voter", "Learner", "IncomingVoter", "DemotingVoter")
 }
 
-// Peer is one copy of a region on one store.
+// Peer is one copy of a Region on one store.
 type Peer struct {
 	ID        uint64   `json:"id"`
 	StoreID   StoreID  `json:"store_id"`
@@ -47,15 +47,15 @@ type DownPeer struct {
 	DownSeconds uint64 `json:"down_seconds"`
 }
 
-// RegionEpoch counts the changes of a region: ConfVer those of its peers, Version those of
+// RegionEpoch counts the changes of a Region: ConfVer those of its peers, Version those of
 // its key range.
 type RegionEpoch struct {
 	ConfVer uint64 `json:"conf_ver"`
 	Version uint64 `json:"version"`
 }
 
-// Region is a region as its leader last reported it to PD. PD does not return the time of
-// that report, and keeps the last one if the region loses its leader.
+// Region is a Region as its leader last reported it to PD. PD does not return the time of
+// that report, and keeps the last one if the Region loses its leader.
 type Region struct {
 	ID RegionID `json:"id"`
 	// StartKey and EndKey are raw bytes (PD sends them as hex). An empty EndKey
@@ -105,16 +105,16 @@ func (r *Region) IsPending(peerID uint64) bool {
 	return slices.ContainsFunc(r.Pending, func(p Peer) bool { return p.ID == peerID })
 }
 
-// MaxExamples is the largest number of region ids in a RegionCount.
+// MaxExamples is the largest number of Region ids in a RegionCount.
 const MaxExamples = 5
 
-// RegionCount is a number of regions and a few of their ids.
+// RegionCount is a number of Regions and a few of their ids.
 type RegionCount struct {
 	Count    int        `json:"count"`
 	Examples []RegionID `json:"examples,omitempty"`
 }
 
-// Add counts a region.
+// Add counts a Region.
 func (c *RegionCount) Add(id RegionID) {
 	c.Count++
 
@@ -146,13 +146,13 @@ type KeyRange struct {
 	End   []byte `json:"end_key"`
 }
 
-// RegionLabel is a label that a RegionLabelRule puts on regions.
+// RegionLabel is a label that a RegionLabelRule puts on Regions.
 type RegionLabel struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 }
 
-// RegionLabelRule labels the regions of some key ranges.
+// RegionLabelRule labels the Regions of some key ranges.
 type RegionLabelRule struct {
 	ID       string        `json:"id"`
 	Labels   []RegionLabel `json:"labels"`
@@ -161,7 +161,7 @@ type RegionLabelRule struct {
 	Ranges []KeyRange `json:"ranges,omitempty"`
 }
 
-// DeniesScheduling reports whether the rule stops PD from scheduling its regions (label
+// DeniesScheduling reports whether the rule stops PD from scheduling its Regions (label
 // schedule=deny). Backup and import tools set such rules for a while.
 func (r *RegionLabelRule) DeniesScheduling() bool {
 	return slices.ContainsFunc(r.Labels, func(l RegionLabel) bool {
@@ -169,7 +169,7 @@ func (r *RegionLabelRule) DeniesScheduling() bool {
 	})
 }
 
-// TableID returns the table of a region key. In TiDB, keys begin with "t" and the table id
+// TableID returns the table of a Region key. In TiDB, keys begin with "t" and the table id
 // as a 64-bit big-endian number with the sign bit flipped (tidb tablecodec). Region keys
 // are encoded in groups of eight bytes, each followed by 0xFF minus the number of padding
 // bytes (tidb util/codec EncodeBytes). ok is false for other keys: metadata of TiDB, raw
@@ -191,7 +191,7 @@ type RegionStats struct {
 	Regions     int             `json:"regions"`
 	PeerCount   map[StoreID]int `json:"peer_count"`
 	LeaderCount map[StoreID]int `json:"leader_count"`
-	// PeerMiB is the sum of the approximate sizes of the regions.
+	// PeerMiB is the sum of the approximate sizes of the Regions.
 	PeerMiB map[StoreID]int64 `json:"peer_size_mib,omitempty"`
 }
 
@@ -206,10 +206,10 @@ func (s *RegionStats) Leaders() int {
 	return n
 }
 
-// MiB is one mebibyte in bytes, the unit of PD's region sizes.
+// MiB is one mebibyte in bytes, the unit of PD's Region sizes.
 const MiB = 1 << 20
 
-// Operator is a scheduling operation of PD on a region. PD returns operators as text.
+// Operator is a scheduling operation of PD on a Region. PD returns operators as text.
 // Fields that could not be parsed are zero; Text always has the whole text.
 type Operator struct {
 	RegionID RegionID `json:"region_id"`
@@ -234,7 +234,7 @@ type Operator struct {
 	Text        string        `json:"text"`
 }
 
-// TakesOff reports whether the operator takes the region's peer off a store: "mv peer:
+// TakesOff reports whether the operator takes the Region's peer off a store: "mv peer:
 // store [4] to [5]" or "rm peer: store [4]" (operator.Builder, PD 4.0 to master).
 func (o *Operator) TakesOff(store StoreID) bool {
 	change, list, _ := strings.Cut(o.Brief, " peer: store [")

@@ -5,23 +5,23 @@ import "math/bits"
 // This file has an independent model of JudgeRemoval that tries all sets of running processes. It uses
 // only the rules of Raft and shares no code with JudgeRemoval.
 
-// fate describes whether the process of a peer is running.
-type fate uint8
+// processState describes whether the process of a peer is running.
+type processState uint8
 
 const (
-	runs   fate = iota // it is certainly running
-	mayRun             // unknown: it can start or stop at any time
-	silent             // as mayRun, because its store has not sent a heartbeat yet
+	runs   processState = iota // it is certainly running
+	mayRun                     // unknown: it can start or stop at any time
+	silent                     // as mayRun, because its store has not sent a heartbeat yet
 )
 
-// voice is a peer in the model.
-type voice struct {
+// raftPeer is a peer in the model.
+type raftPeer struct {
 	role    PeerRole
 	witness bool
-	fate    fate
+	fate    processState
 }
 
-// set is a set of peers of a region, by index.
+// set is a set of peers of a Region, by index.
 type set uint
 
 func (s set) has(i int) bool { return s&(1<<i) != 0 }
@@ -52,7 +52,7 @@ type worlds struct {
 	incoming, demote set
 }
 
-func worldsOf(peers []voice, silentRun bool) worlds {
+func worldsOf(peers []raftPeer, silentRun bool) worlds {
 	var w worlds
 	for i, p := range peers {
 		bit := set(1) << i
@@ -78,10 +78,10 @@ func worldsOf(peers []voice, silentRun bool) worlds {
 	return w
 }
 
-// fine reports whether the removal of a peer is safe. leader is the index of the leader
+// isSafeRemoval reports whether the removal of a peer is safe. leader is the index of the leader
 // according to PD, or negative. If silentRun is set, peers without a heartbeat so far are
 // running; otherwise they can be dead.
-func fine(peers []voice, leader, victim int, silentRun bool) bool {
+func isSafeRemoval(peers []raftPeer, leader, victim int, silentRun bool) bool {
 	w := worldsOf(peers, silentRun)
 	switch {
 	case w.incoming|w.demote != 0:
@@ -101,17 +101,17 @@ func fine(peers []voice, leader, victim int, silentRun bool) bool {
 		return wins(now&^gone, w.voters) && wins(now&^gone, rest)
 	}) && supersets(set(1)<<leader, w.voters, func(holders set) bool {
 		// Entries committed before the change are on a majority of the old voters.
-		return !wins(holders, w.voters) || goesOn(w, rest, holders)
+		return !wins(holders, w.voters) || staysAvailable(w, rest, holders)
 	}) && supersets(set(1)<<leader, rest, func(holders set) bool {
 		// Entries committed after the change: peers that do not know about the change,
 		// including the removed one, must not be a majority of the old voters.
-		return !wins(holders, rest) || goesOn(w, rest, holders) && !wins(w.all&^holders, w.voters)
+		return !wins(holders, rest) || staysAvailable(w, rest, holders) && !wins(w.all&^holders, w.voters)
 	})
 }
 
-// goesOn reports whether, for every set of running processes, a peer with data and all
+// staysAvailable reports whether, for every set of running processes, a peer with data and all
 // committed entries can win an election, and no peer without them can.
-func goesOn(w worlds, voters, holders set) bool {
+func staysAvailable(w worlds, voters, holders set) bool {
 	return supersets(w.certain, w.all, func(now set) bool {
 		candidates := now & voters & holders & w.data
 		return candidates != 0 && wins(now, voters) && !wins(now&^holders, voters)

@@ -26,7 +26,7 @@ const (
 
 func (s modelState) gone() bool { return s == isOrphan || s == isTombstone }
 
-func (s modelState) fate() fate {
+func (s modelState) processState() processState {
 	switch s {
 	case isLive:
 		return runs
@@ -37,16 +37,16 @@ func (s modelState) fate() fate {
 	return mayRun
 }
 
-// shown is a peer as PD returns it.
-type shown struct {
+// reportedPeer is a peer as PD returns it.
+type reportedPeer struct {
 	role    PeerRole
 	witness bool
 	state   modelState
 }
 
-// shownStores returns a store for each place in a region and each state. PD can return the
+// reportedStores returns a store for each place in a Region and each state. PD can return the
 // same state in different ways, and these alternate.
-func shownStores() Stores {
+func reportedStores() Stores {
 	ago := func(d time.Duration) time.Time { return testNow.Add(-d) }
 	faces := map[modelState][]Store{
 		isLive: {
@@ -80,7 +80,7 @@ func shownStores() Stores {
 	for place := range 8 {
 		for state, list := range faces {
 			s := list[place%len(list)]
-			s.ID = shownStore(place, state)
+			s.ID = reportedStore(place, state)
 			stores[s.ID] = &s
 		}
 	}
@@ -88,13 +88,15 @@ func shownStores() Stores {
 	return stores
 }
 
-func shownStore(place int, s modelState) StoreID { return StoreID(place*int(modelStates) + int(s) + 1) }
+func reportedStore(place int, s modelState) StoreID {
+	return StoreID(place*int(modelStates) + int(s) + 1)
+}
 
-// shownRegion is the region without its leader.
-func shownRegion(peers []shown) *Region {
+// reportedRegion is the Region without its leader.
+func reportedRegion(peers []reportedPeer) *Region {
 	r := &Region{ID: 1}
 	for i, p := range peers {
-		peer := Peer{ID: uint64(i + 1), StoreID: shownStore(i, p.state), Role: p.role, IsWitness: p.witness}
+		peer := Peer{ID: uint64(i + 1), StoreID: reportedStore(i, p.state), Role: p.role, IsWitness: p.witness}
 		r.Peers = append(r.Peers, peer)
 		switch {
 		case p.state == isDown && i%3 != 1:
@@ -107,14 +109,14 @@ func shownRegion(peers []shown) *Region {
 	return r
 }
 
-// shownOptions returns all peers with the given roles and states.
-func shownOptions(roles []PeerRole, witnesses bool, in ...modelState) []shown {
-	var options []shown
+// reportedPeerOptions returns all peers with the given roles and states.
+func reportedPeerOptions(roles []PeerRole, witnesses bool, in ...modelState) []reportedPeer {
+	var options []reportedPeer
 	for _, role := range roles {
 		for _, s := range in {
-			options = append(options, shown{role: role, state: s})
+			options = append(options, reportedPeer{role: role, state: s})
 			if witnesses {
-				options = append(options, shown{role: role, witness: true, state: s})
+				options = append(options, reportedPeer{role: role, witness: true, state: s})
 			}
 		}
 	}
@@ -124,7 +126,7 @@ func shownOptions(roles []PeerRole, witnesses bool, in ...modelState) []shown {
 
 // multisets calls yield for all multisets of n of the options, added to prefix. The order
 // of peers does not matter.
-func multisets(prefix, options []shown, n int, yield func([]shown)) {
+func multisets(prefix, options []reportedPeer, n int, yield func([]reportedPeer)) {
 	if n == 0 {
 		yield(prefix)
 		return
@@ -135,41 +137,41 @@ func multisets(prefix, options []shown, n int, yield func([]shown)) {
 	}
 }
 
-// space describes a set of regions: the maximum number of voters and learners, and their
+// space describes a set of Regions: the maximum number of voters and learners, and their
 // kinds.
 type space struct {
-	voters, learners   []shown
+	voters, learners   []reportedPeer
 	most, mostLearners int
 }
 
-// TestJudgeRemovalAgainstRaft compares JudgeRemoval with the model for many regions,
-// leaders and peers to remove. EBB_EXHAUSTIVE=1 takes all regions with up to five voters
+// TestJudgeRemovalAgainstRaft compares JudgeRemoval with the model for many Regions,
+// leaders and peers to remove. EBB_EXHAUSTIVE=1 takes all Regions with up to five voters
 // and two learners, which needs about 20 minutes of CPU time.
 func TestJudgeRemovalAgainstRaft(t *testing.T) {
 	voting := []PeerRole{Voter, IncomingVoter, DemotingVoter}
 	all := []modelState{isLive, isDisconnected, isDown, isPending, isOrphan, isTombstone, isUnheard}
 	few := []modelState{isLive, isOrphan, isUnheard}
-	learners := shownOptions([]PeerRole{Learner}, false, all...)
-	fewLearners := shownOptions([]PeerRole{Learner}, false, few...)
+	learners := reportedPeerOptions([]PeerRole{Learner}, false, all...)
+	fewLearners := reportedPeerOptions([]PeerRole{Learner}, false, few...)
 
 	var spaces []space
 	switch {
 	case os.Getenv("EBB_EXHAUSTIVE") != "":
-		spaces = []space{{shownOptions(voting, true, all...), learners, 5, 2}}
+		spaces = []space{{reportedPeerOptions(voting, true, all...), learners, 5, 2}}
 	case testing.Short():
 		spaces = []space{
-			{shownOptions(voting, true, all...), learners, 2, 1},
-			{shownOptions([]PeerRole{Voter}, true, all...), fewLearners, 4, 1},
+			{reportedPeerOptions(voting, true, all...), learners, 2, 1},
+			{reportedPeerOptions([]PeerRole{Voter}, true, all...), fewLearners, 4, 1},
 		}
 	default:
 		spaces = []space{
-			// All regions without a joint state. Of the others some are enough, because
+			// All Regions without a joint state. Of the others some are enough, because
 			// only the joint state makes a difference.
-			{shownOptions([]PeerRole{Voter}, true, all...), learners, 5, 2},
-			{shownOptions(voting, true, all...), learners, 3, 1},
-			{shownOptions(voting, false, all...), learners, 4, 1},
-			{shownOptions(voting, true, few...), fewLearners, 4, 2},
-			{shownOptions(voting, false, few...), fewLearners, 5, 1},
+			{reportedPeerOptions([]PeerRole{Voter}, true, all...), learners, 5, 2},
+			{reportedPeerOptions(voting, true, all...), learners, 3, 1},
+			{reportedPeerOptions(voting, false, all...), learners, 4, 1},
+			{reportedPeerOptions(voting, true, few...), fewLearners, 4, 2},
+			{reportedPeerOptions(voting, false, few...), fewLearners, 5, 1},
 		}
 	}
 
@@ -194,7 +196,7 @@ func TestJudgeRemovalAgainstRaft(t *testing.T) {
 
 	for _, s := range spaces {
 		for n := range s.mostLearners + 1 {
-			multisets(nil, s.learners, n, func(learners []shown) {
+			multisets(nil, s.learners, n, func(learners []reportedPeer) {
 				for n := range s.most + 1 {
 					tasks <- func(run *removalRun) { multisets(learners, s.voters, n, run.check) }
 				}
@@ -236,7 +238,7 @@ type removalRun struct {
 }
 
 func newRemovalProof(t *testing.T) *removalProof {
-	return &removalProof{t: t, stores: shownStores(), total: newRemovalCount()}
+	return &removalProof{t: t, stores: reportedStores(), total: newRemovalCount()}
 }
 
 func newRemovalCount() removalCount {
@@ -290,11 +292,11 @@ func (p *removalProof) report() {
 	p.t.Logf("refused though Raft would survive it: %v", p.total.refusals)
 }
 
-// voices returns the peers for the model.
-func voices(peers []shown) []voice {
-	list := make([]voice, len(peers))
+// toRaftPeers returns the peers for the model.
+func toRaftPeers(peers []reportedPeer) []raftPeer {
+	list := make([]raftPeer, len(peers))
 	for i, p := range peers {
-		list[i] = voice{p.role, p.witness, p.state.fate()}
+		list[i] = raftPeer{p.role, p.witness, p.state.processState()}
 	}
 
 	return list
@@ -302,10 +304,10 @@ func voices(peers []shown) []voice {
 
 // model returns the result of the model in the worst and in the best case. It caches
 // results, because many states in PD are the same to Raft.
-func (run *removalRun) model(peers []shown, leader, victim int) (worst, best bool) {
+func (run *removalRun) model(peers []reportedPeer, leader, victim int) (worst, best bool) {
 	key := uint64(victim)<<4 | uint64(leader+2) // -2 is the least
 	for _, p := range peers {
-		key = key<<5 | uint64(p.role)<<3 | uint64(p.state.fate())<<1
+		key = key<<5 | uint64(p.role)<<3 | uint64(p.state.processState())<<1
 		if p.witness {
 			key |= 1
 		}
@@ -314,28 +316,28 @@ func (run *removalRun) model(peers []shown, leader, victim int) (worst, best boo
 	key = key<<4 | uint64(len(peers))
 	answer, ok := run.known[key]
 	if !ok {
-		list := voices(peers)
-		answer = [2]bool{fine(list, leader, victim, false), fine(list, leader, victim, true)}
+		list := toRaftPeers(peers)
+		answer = [2]bool{isSafeRemoval(list, leader, victim, false), isSafeRemoval(list, leader, victim, true)}
 		run.known[key] = answer
 	}
 
 	return answer[0], answer[1]
 }
 
-// check tests a region with all leaders and all peers to remove. Equal peers are tested
+// check tests a Region with all leaders and all peers to remove. Equal peers are tested
 // once, except for the leader.
-func (run *removalRun) check(peers []shown) {
+func (run *removalRun) check(peers []reportedPeer) {
 	if len(peers) == 0 {
 		return
 	}
 
 	run.regions++
 
-	r := shownRegion(peers)
+	r := reportedRegion(peers)
 	for leader := noPeer; leader < len(peers); leader++ {
 		switch {
 		case leader == noPeer:
-			r.Leader = Peer{ID: 99, StoreID: shownStore(7, isLive)} // of a live store
+			r.Leader = Peer{ID: 99, StoreID: reportedStore(7, isLive)} // of a live store
 		case leader == noLeader:
 			r.Leader = Peer{}
 		case first(peers, leader, noLeader) != leader:
@@ -359,7 +361,7 @@ const (
 )
 
 // first returns the first peer that equals the one at i, without the leader.
-func first(peers []shown, i, leader int) int {
+func first(peers []reportedPeer, i, leader int) int {
 	for j := range i {
 		if peers[j] == peers[i] && j != leader && i != leader {
 			return j
@@ -369,7 +371,7 @@ func first(peers []shown, i, leader int) int {
 	return i
 }
 
-func (run *removalRun) compare(r *Region, peers []shown, leader, victim int) {
+func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim int) {
 	run.cases++
 	v := JudgeRemoval(r, r.Peers[victim].StoreID, run.stores, testNow)
 	run.verdicts[v.Answer][v.Reason]++
@@ -382,7 +384,7 @@ func (run *removalRun) compare(r *Region, peers []shown, leader, victim int) {
 
 	switch v.Answer {
 	case Yes:
-		w := worldsOf(voices(peers), false)
+		w := worldsOf(toRaftPeers(peers), false)
 		gone := set(1) << victim
 		switch {
 		case !worst:
@@ -406,14 +408,14 @@ func (run *removalRun) compare(r *Region, peers []shown, leader, victim int) {
 		switch {
 		case worst:
 			run.refusals[v.Reason]++
-			say("cannot tell, though it surely is fine")
+			say("cannot tell, though it certainly is fine")
 		case !best:
-			say("cannot tell, though it surely is not fine")
+			say("cannot tell, though it certainly is not fine")
 		}
 	}
 }
 
-func wantVotes(peers []shown, victim int) QuorumReport {
+func wantVotes(peers []reportedPeer, victim int) QuorumReport {
 	var q QuorumReport
 	for i, p := range peers {
 		if p.role != Voter && p.role != DemotingVoter {
@@ -434,11 +436,11 @@ func wantVotes(peers []shown, victim int) QuorumReport {
 	return q
 }
 
-// sequence removes the peer after a yes, and judges the other orphans for the new region.
+// sequence removes the peer after a yes, and judges the other orphans for the new Region.
 // All orphans must be removable in every order, and the rest must have a live majority.
-func (run *removalRun) sequence(r *Region, peers []shown, leader, victim int) {
+func (run *removalRun) sequence(r *Region, peers []reportedPeer, leader, victim int) {
 	run.sequences++
-	left := append(append([]shown(nil), peers[:victim]...), peers[victim+1:]...)
+	left := append(append([]reportedPeer(nil), peers[:victim]...), peers[victim+1:]...)
 	next := *r
 	next.Peers = append(append([]Peer(nil), r.Peers[:victim]...), r.Peers[victim+1:]...)
 
@@ -463,13 +465,13 @@ func (run *removalRun) sequence(r *Region, peers []shown, leader, victim int) {
 		run.sequence(&next, left, leader, i)
 	}
 
-	w := worldsOf(voices(left), false)
+	w := worldsOf(toRaftPeers(left), false)
 	if !more && !wins(w.certain, w.voters) {
 		run.fail("no live majority is left", RemovalVerdict{}, left, leader, -1)
 	}
 }
 
-func (run *removalRun) fail(what string, v RemovalVerdict, peers []shown, leader, victim int) {
+func (run *removalRun) fail(what string, v RemovalVerdict, peers []reportedPeer, leader, victim int) {
 	run.failures++
 
 	if run.failures <= 5 {

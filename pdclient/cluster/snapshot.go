@@ -188,7 +188,7 @@ type MemberHealth struct {
 	Healthy    bool     `json:"health"`
 }
 
-// CollectTimeout is the longest time that PD waits after its start for regions to report,
+// CollectTimeout is the longest time that PD waits after its start for Regions to report,
 // before it schedules (schedule.prepareChecker, 4.0 to master).
 const CollectTimeout = 5 * time.Minute
 
@@ -365,7 +365,7 @@ func DefaultStoreLimit(engine Engine) StoreLimit {
 	return StoreLimit{AddPeer: 15, RemovePeer: 15}
 }
 
-// The size of a region decides how much it counts against a store limit: up to
+// The size of a Region decides how much it counts against a store limit: up to
 // EmptyRegionMiB nothing, up to SmallRegionMiB a fifth, otherwise as one
 // (core.EmptyRegionApproximateSize, storelimit.SmallRegionThreshold, PD 4.0 to master).
 const (
@@ -539,8 +539,8 @@ func (x *RuleIndex) endsAfter(end []byte, segment int) bool {
 	return len(end) == 0 || string(end) > x.starts[segment]
 }
 
-// At returns the rules of a region in the order of PD. It returns nil if the region
-// crosses a boundary of a rule, because PD splits such a region before it checks the
+// At returns the rules of a Region in the order of PD. It returns nil if the Region
+// crosses a boundary of a rule, because PD splits such a Region before it checks the
 // peers. Do not change the result.
 func (x *RuleIndex) At(r *Region) []Rule {
 	i := x.segment(r.StartKey)

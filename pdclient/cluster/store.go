@@ -100,7 +100,7 @@ type Store struct {
 
 	LeaderCount int `json:"leader_count"`
 	RegionCount int `json:"region_count"`
-	// LeaderSizeMiB and RegionSizeMiB are sums of approximate region sizes.
+	// LeaderSizeMiB and RegionSizeMiB are sums of approximate Region sizes.
 	LeaderSizeMiB int64 `json:"leader_size_mib"`
 	RegionSizeMiB int64 `json:"region_size_mib"`
 	// LearnerCount is 0 before PD 7.1.
@@ -149,7 +149,7 @@ func (s *Store) DiskUsed(more float64) float64 {
 // Engine is the kind of a store.
 type Engine string
 
-// Engines. TiFlashCompute nodes have no regions (disaggregated TiFlash).
+// Engines. TiFlashCompute nodes have no Regions (disaggregated TiFlash).
 const (
 	TiKV           Engine = "tikv"
 	TiFlash        Engine = "tiflash"
@@ -222,11 +222,11 @@ func (s *Store) MayReturn(now time.Time) bool {
 // (an Offline store still serves), it is not destroyed, and its last heartbeat is not
 // older than DisconnectedAfter.
 func (s *Store) Live(now time.Time) bool {
-	return !s.Gone() && !s.PhysicallyDestroyed && s.beats(now)
+	return !s.Gone() && !s.PhysicallyDestroyed && s.hasRecentHeartbeat(now)
 }
 
-// beats reports whether PD receives the heartbeats of the store.
-func (s *Store) beats(now time.Time) bool {
+// hasRecentHeartbeat reports whether PD receives the heartbeats of the store.
+func (s *Store) hasRecentHeartbeat(now time.Time) bool {
 	age, ok := s.HeartbeatAge(now)
 	return ok && age <= DisconnectedAfter && !s.Disconnected()
 }
@@ -235,7 +235,7 @@ func (s *Store) beats(now time.Time) bool {
 // Tombstone. Peers on such a store are orphans.
 func (s *Store) Gone() bool { return s == nil || s.State == Tombstone }
 
-// Leaving reports whether PD is moving regions off the store.
+// Leaving reports whether PD is moving Regions off the store.
 func (s *Store) Leaving() bool { return s.State == Offline }
 
 // StoresThat returns the stores that keep accepts. It does not copy them.
@@ -295,7 +295,7 @@ func (s Size) AtLeast() uint64 {
 // AtMost returns the largest possible value.
 func (s Size) AtMost() uint64 { return s.Bytes + s.Precision }
 
-// SpecialUseLabel is the label that reserves a store for some regions
+// SpecialUseLabel is the label that reserves a store for some Regions
 // (filter.SpecialUseKey, PD 4.0 to master).
 const SpecialUseLabel = "specialUse"
 
@@ -306,7 +306,7 @@ func (s *Store) SpecialUse() bool {
 	return use == "hotRegion" || use == "reserved"
 }
 
-// A store with fewer regions and more free space than this is never low on space
+// A store with fewer Regions and more free space than this is never low on space
 // (core.InitClusterRegionThreshold and initialMinSpace, 5.0 to master).
 const (
 	FewRegions      = 100
@@ -334,12 +334,12 @@ func (s *Store) LowSpace(conf *ScheduleConfig) Answer {
 	}
 
 	free := 1 - conf.LowSpaceRatio
-	surely := float64(s.Available.AtMost()) < free*float64(s.Capacity.AtLeast())
+	certainly := float64(s.Available.AtMost()) < free*float64(s.Capacity.AtLeast())
 	maybe := float64(s.Available.AtLeast()) < free*float64(s.Capacity.AtMost())
 
 	excused := few && s.Available.AtMost() > FewRegionsSpace
 	switch {
-	case surely && !excused:
+	case certainly && !excused:
 		return Yes
 	case maybe:
 		return CannotTell
@@ -374,21 +374,21 @@ var (
 	}}
 	// Silent stores have stopped sending heartbeats.
 	Silent = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
-		return !s.Unheard() && !s.beats(now)
+		return !s.Unheard() && !s.hasRecentHeartbeat(now)
 	}}
 	// Hanging stores send heartbeats, but their disk does not write.
 	Hanging = Condition{Vote | Receive | Lead, func(s *Store, now time.Time, _ *Snapshot) bool {
-		return s.Hangs && s.beats(now)
+		return s.Hangs && s.hasRecentHeartbeat(now)
 	}}
 	// CutOff stores send heartbeats, but most other stores do not reach them.
-	CutOff = Condition{Vote | Receive | Lead, (*Store).cutOff}
+	CutOff = Condition{Vote | Receive | Lead, (*Store).isCutOff}
 	// Full stores are low on space, by PD's low-space-ratio.
 	Full = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
-		return s.beats(now) && s.LowSpace(snap.Schedule) == Yes
+		return s.hasRecentHeartbeat(now) && s.LowSpace(snap.Schedule) == Yes
 	}}
 	// Busy stores are overloaded; see Snapshot.Load.
 	Busy = Condition{Receive, func(s *Store, now time.Time, snap *Snapshot) bool {
-		return s.beats(now) && len(snap.Load(s)) > 0
+		return s.hasRecentHeartbeat(now) && len(snap.Load(s)) > 0
 	}}
 	// Evicted stores are in PD's evict-leader scheduler.
 	Evicted = Condition{Lead, func(s *Store, _ time.Time, snap *Snapshot) bool {
@@ -419,12 +419,12 @@ func (s *Store) can(a Ability, now time.Time, snap *Snapshot) bool {
 	return !slices.ContainsFunc(allConditions, func(c Condition) bool { return c.Bars&a != 0 && c.has(s, now, snap) })
 }
 
-// noOthers is an empty snapshot. With it, conditions that depend on other stores never apply.
-var noOthers Snapshot
+// emptySnapshot disables the conditions that depend on the rest of the cluster.
+var emptySnapshot Snapshot
 
-// votes is Can(Vote) without the network check, which the quorum rule does itself for each pair of stores:
+// canVote is Can(Vote) without the network check, which the quorum rule does itself for each pair of stores:
 // see connected.
-func (s *Store) votes(now time.Time) bool { return s.can(Vote, now, &noOthers) }
+func (s *Store) canVote(now time.Time) bool { return s.can(Vote, now, &emptySnapshot) }
 
 // Load returns the indicators of overload on a store, named as in PD.
 func (s *Snapshot) Load(store *Store) (signs []string) {
@@ -468,9 +468,9 @@ const (
 	// unreachableScore is the network slow score (1 to 100) of a store that does not respond. The score
 	// falls with the first timely response.
 	unreachableScore = 100
-	// settled is how long after a store's start the scores of other stores may still refer to its previous
+	// scoreSettleTime is how long after a store's start the scores of other stores may still refer to its previous
 	// process.
-	settled = 2 * time.Minute
+	scoreSettleTime = 2 * time.Minute
 )
 
 // Slow reports whether writes take too long now.
@@ -484,26 +484,26 @@ func (s *Store) CanHang(now time.Time) bool {
 	return s.Engine() == TiKV && s.Live(now) && s.Slow() && s.WriteLatency != nil
 }
 
-// misses reports whether s gets no responses from other. If other has just started, the score may be
+// hasLostContact reports whether s gets no responses from other. If other has just started, the score may be
 // stale, so it counts only if other cannot reach s either.
-func (s *Store) misses(other *Store) bool {
+func (s *Store) hasLostContact(other *Store) bool {
 	if s == nil || other == nil || s.NetworkSlowScore[other.ID] < unreachableScore {
 		return false
 	}
 
-	return s.LastHeartbeat.Sub(other.StartTime) > settled || other.NetworkSlowScore[s.ID] >= unreachableScore
+	return s.LastHeartbeat.Sub(other.StartTime) > scoreSettleTime || other.NetworkSlowScore[s.ID] >= unreachableScore
 }
 
-// connected reports whether two live stores can reach each other. An isolated store reports all others as
+// isConnected reports whether two live stores can reach each other. An isolated store reports all others as
 // unreachable, so connectivity is evaluated per pair: the majority side of a partition remains available.
-func (m Stores) connected(a, b StoreID) bool {
-	return a == b || !m[a].misses(m[b]) && !m[b].misses(m[a])
+func (m Stores) isConnected(a, b StoreID) bool {
+	return a == b || !m[a].hasLostContact(m[b]) && !m[b].hasLostContact(m[a])
 }
 
-// cutOff reports whether a live store cannot reach most of the other TiKV stores. It only identifies the
+// isCutOff reports whether a live store cannot reach most of the other TiKV stores. It only identifies the
 // faulty store; quorum verdicts use connected.
-func (s *Store) cutOff(now time.Time, snap *Snapshot) bool {
-	missed := StoresThat(snap.Stores, func(other *Store) bool { return s.misses(other) || other.misses(s) })
+func (s *Store) isCutOff(now time.Time, snap *Snapshot) bool {
+	missed := StoresThat(snap.Stores, func(other *Store) bool { return s.hasLostContact(other) || other.hasLostContact(s) })
 	if len(missed) == 0 || !s.Live(now) {
 		return false
 	}

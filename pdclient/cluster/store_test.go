@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestWhatAStoreCan(t *testing.T) {
+func TestStoreAbilities(t *testing.T) {
 	now := testNow
 	for name, c := range map[string]struct {
 		store Store
@@ -48,7 +48,7 @@ func TestWhatAStoreCan(t *testing.T) {
 		}
 
 		// The majority rule looks at the network by pairs of stores.
-		if got := c.store.votes(now); got != (c.want&Vote != 0 || name == "cut off") {
+		if got := c.store.canVote(now); got != (c.want&Vote != 0 || name == "cut off") {
 			t.Errorf("%s: its vote counts: %t", name, got)
 		}
 	}

@@ -151,8 +151,8 @@ type etcdRequest struct {
 	}
 }
 
-// answerEtcd serves an etcd request at one member, which need not be the leader.
-func (pd *PD) answerEtcd(call Call, member int) any {
+// respondEtcd serves an etcd request at one member, which need not be the leader.
+func (pd *PD) respondEtcd(call Call, member int) any {
 	var in etcdRequest
 
 	e, out := &pd.Etcd, object{}

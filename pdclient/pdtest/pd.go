@@ -407,9 +407,9 @@ func (pd *PD) Unused() (unused []string) {
 	return unused
 }
 
-// faultOf finds the fault for a request at a member, or at the leader behind it. Without one it
+// findFault finds the fault for a request at a member, or at the leader behind it. Without one it
 // returns a fault that does nothing.
-func (pd *PD) faultOf(c Call, member int) Fault {
+func (pd *PD) findFault(c Call, member int) Fault {
 	defer pd.lock()()
 
 	passesOn := !strings.HasPrefix(c.Path, "/v3/") // each member has an etcd of its own
@@ -434,7 +434,7 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 	text, err := io.ReadAll(r.Body)
 	call := Call{r.Method, strings.TrimPrefix(r.URL.Path, "/pd/api/v1"), r.URL.Query(), string(text)}
 
-	f := pd.faultOf(call, member)
+	f := pd.findFault(call, member)
 	if f.Hang {
 		f.Delay = time.Hour
 	}
@@ -452,7 +452,7 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 
 	status, body := f.Status, []byte(f.Body)
 	if status == 0 {
-		status, body = pd.answer(call, member)
+		status, body = pd.respond(call, member)
 	}
 
 	if f.Then != nil {
@@ -476,8 +476,8 @@ func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 	}
 }
 
-// answer applies a call and returns the response.
-func (pd *PD) answer(call Call, member int) (status int, body []byte) {
+// respond applies a call and returns the response.
+func (pd *PD) respond(call Call, member int) (status int, body []byte) {
 	defer pd.lock()()
 
 	var value any
@@ -485,7 +485,7 @@ func (pd *PD) answer(call Call, member int) (status int, body []byte) {
 	switch {
 	case strings.HasPrefix(call.Path, "/v3/"):
 		pd.calls = append(pd.calls, call)
-		value = pd.answerEtcd(call, member)
+		value = pd.respondEtcd(call, member)
 	case pd.leader < 0 && pd.profile >= V26_3:
 		value = reply{503, plain("[PD:apiutil:ErrRedirectNoLeader]redirect finds no leader")}
 	case pd.leader < 0:
