@@ -200,13 +200,16 @@ func (t TLSConfig) Load() (*tls.Config, error) {
 		out.RootCAs = x509.NewCertPool()
 
 		pem, err := os.ReadFile(t.CACert)
-		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			err = cmp.Or(err, errors.New("no certificate in it"))
+		if err != nil {
 			return nil, fmt.Errorf("%w %q: %w", ErrTLSFile, t.CACert, err)
+		}
+
+		if !out.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("%w %q: no certificate in it", ErrTLSFile, t.CACert)
 		}
 	}
 
-	if t.Cert+t.Key != "" {
+	if t.Cert != "" || t.Key != "" {
 		pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
 		if err != nil {
 			return nil, fmt.Errorf("%w %q with key %q: %w", ErrTLSFile, t.Cert, t.Key, err)
@@ -461,7 +464,9 @@ func (c *Client) exchange(
 		c.config.Slow(path, took, true)
 	}
 
-	resp.Body = &minRateBody{resp.Body, cancel, c.config.Timeout, c.config.Timeout}
+	resp.Body = &minRateBody{
+		ReadCloser: resp.Body, cancel: cancel, timeout: c.config.Timeout, remaining: c.config.Timeout,
+	}
 
 	return resp, true, nil
 }
@@ -527,7 +532,7 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 	defer silent.Stop()
 
 	start, failed := time.Now(), new(UnreachableError)
-	rounds := make(map[int]int) // so far, by how many the answers were worth
+	budget := make(retryBudget)
 
 	for round, repeated := 0, false; ; round++ {
 		if a, err = c.attempt(ctx, bounded, r, round); a != nil {
@@ -536,18 +541,18 @@ func (c *Client) do(ctx context.Context, r apiRequest) (a *response, err error) 
 
 		repeated = repeated || errors.Is(err, ErrOutcomeUnknown)
 
-		now, again := errors.AsType[*UnreachableError](err)
-		if !again || r.atMostOnce && errors.Is(err, ErrOutcomeUnknown) {
+		failure, retryable := errors.AsType[*UnreachableError](err)
+		if !retryable || r.atMostOnce && errors.Is(err, ErrOutcomeUnknown) {
 			break
 		}
 
-		worth := failed.add(now.Tries)
-		rounds[worth]++
+		failed.add(failure.Tries)
 
-		pause := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
-		quorumLost := now.lacksMajority(c.endpoints) && time.Since(start) >= electionTime
+		backoff := min(100*time.Millisecond<<min(round, 10), 2*time.Second)
+		exhausted := budget.spend(failure)
+		quorumLost := failure.lacksMajority(c.endpoints) && time.Since(start) >= electionTime
 
-		if quorumLost || rounds[worth] >= worth || c.config.Sleep(bounded, pause) != nil {
+		if quorumLost || exhausted || c.config.Sleep(bounded, backoff) != nil {
 			err = cmp.Or(context.Cause(ctx), error(failed))
 			break
 		}
@@ -670,9 +675,12 @@ func (c *Client) selectServer(ctx context.Context, round int, write bool) (base 
 
 	if base == "" || write && age > 5*time.Second {
 		base, err = c.discoverLeader(ctx, c.attemptTimeout(round))
+		if err != nil {
+			return "", err
+		}
 	}
 
-	if err == nil && write {
+	if write {
 		err = c.checkStores(ctx, base)
 	}
 
@@ -815,6 +823,9 @@ func (c *Client) isInCluster(ctx context.Context, base string, clusterID uint64)
 	}
 
 	wire, err := decode[wireMembers](a)
+	if err != nil {
+		return false
+	}
 
-	return err == nil && wire.Header.ClusterID == clusterID
+	return wire.Header.ClusterID == clusterID
 }

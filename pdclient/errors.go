@@ -71,28 +71,50 @@ type Try struct {
 // untilTimeout is an attempt limit that is never reached, so that only the timeout ends the retries.
 const untilTimeout = math.MaxInt
 
-// add records a round, and returns how many rounds with such answers are worth trying. Servers
-// that refuse connections are given up early. An election takes longer, but then PD answers that
-// it has no leader. And a slow server can still answer.
-func (e *UnreachableError) add(round []Try) (worth int) {
-	worth = 3
+// minAttempts is the lowest attempt limit of a retryable failure, such as a refused connection.
+const minAttempts = 3
 
-	for _, t := range round {
+// add records the failures of one attempt. It keeps the latest failure of each server.
+func (e *UnreachableError) add(tries []Try) {
+	for _, t := range tries {
 		i := slices.IndexFunc(e.Tries, func(before Try) bool { return before.Endpoint == t.Endpoint })
 		if i < 0 {
 			e.Tries = append(e.Tries, t)
-		} else if !errors.Is(t.Err, context.DeadlineExceeded) { // that the call ran out of time says less
+		} else if !errors.Is(t.Err, context.DeadlineExceeded) { // the earlier error is more informative
 			e.Tries[i] = t
 		}
+	}
+}
 
+// maxAttempts returns how many attempts that fail like e are made: the highest limit of any server.
+// Refused connections get few attempts. An election or a slow server is awaited until the timeout.
+func (e *UnreachableError) maxAttempts() int {
+	limit := minAttempts
+
+	for _, t := range e.Tries {
 		if errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoAnswer) {
-			worth = untilTimeout
-		} else if status, ok := errors.AsType[*StatusError](t.Err); ok {
-			worth = max(worth, status.maxAttempts())
+			return untilTimeout
+		}
+
+		if status, ok := errors.AsType[*StatusError](t.Err); ok {
+			limit = max(limit, status.maxAttempts())
 		}
 	}
 
-	return worth
+	return limit
+}
+
+// retryBudget counts the failed attempts of one call, keyed by their attempt limit. Each class of
+// failure has its own count, so that a long election does not use up the attempts for the errors that
+// follow it, such as schedulers that are still starting.
+type retryBudget map[int]int
+
+// spend counts a failed attempt, and reports whether its class of failure has reached its limit.
+func (b retryBudget) spend(failure *UnreachableError) (exhausted bool) {
+	limit := failure.maxAttempts()
+	b[limit]++
+
+	return b[limit] >= limit
 }
 
 // lacksMajority reports whether at least two servers, and a majority, accepted no connection, in which

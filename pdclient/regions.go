@@ -116,34 +116,47 @@ func readObject(d *jsontext.Decoder, member func(name []byte) error) error {
 		return json.UnmarshalDecode(d, new(struct{})) // for its error
 	}
 
-	_, err := d.ReadToken()
-	for err == nil && d.PeekKind() == jsontext.KindString {
-		var name []byte
-		if name, err = d.ReadValue(); err == nil {
-			err = member(name[1 : len(name)-1])
+	if _, err := d.ReadToken(); err != nil {
+		return err
+	}
+
+	for d.PeekKind() == jsontext.KindString {
+		name, err := d.ReadValue()
+		if err != nil {
+			return err
+		}
+
+		if err := member(name[1 : len(name)-1]); err != nil {
+			return err
 		}
 	}
 
-	if err == nil {
-		_, err = d.ReadToken()
-	}
+	_, err := d.ReadToken()
 
 	return err
 }
 
 func readNumber[T ~int | ~int64 | ~uint64](d *jsontext.Decoder, to *T) error {
 	text, err := d.ReadValue()
-	n, invalid := strconv.ParseUint(string(text), 10, 64)
+	if err != nil {
+		return err
+	}
+
+	n, err := strconv.ParseUint(string(text), 10, 64)
 	*to = T(n)
 
-	return cmp.Or(err, invalid)
+	return err
 }
 
 // readKey reads a key that PD prints in hexadecimal. An empty one is nil.
 func readKey(d *jsontext.Decoder, key *[]byte) error {
 	text, err := d.ReadValue()
+	if err != nil {
+		return err
+	}
+
 	if text.Kind() != jsontext.KindString {
-		return cmp.Or(err, errors.New("a key that is no string"))
+		return errors.New("a key that is no string")
 	}
 
 	*key, err = hex.AppendDecode(nil, text[1:len(text)-1])
@@ -156,10 +169,13 @@ type elements func(*jsontext.Decoder) error
 
 func (read elements) UnmarshalJSONFrom(d *jsontext.Decoder) error {
 	token, err := d.ReadToken()
-	if token.Kind() == jsontext.KindNull {
+	switch {
+	case err != nil:
+		return err
+	case token.Kind() == jsontext.KindNull:
 		return nil
-	} else if token.Kind() != jsontext.KindBeginArray {
-		return cmp.Or(err, errors.New("no list"))
+	case token.Kind() != jsontext.KindBeginArray:
+		return errors.New("no list")
 	}
 
 	for d.PeekKind() != jsontext.KindEndArray {
@@ -431,7 +447,7 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 
 	for {
 		page, err := pages.read(ctx, c, next)
-		if err != nil || len(page)+len(next) == 0 { // or PD has no Regions
+		if err != nil || len(page) == 0 && len(next) == 0 { // or PD has no Regions
 			return err
 		}
 
@@ -444,7 +460,11 @@ func (c *Client) scan(ctx context.Context, pages pager, each func(*rawRegion) er
 		case problem != nil: // the next heartbeat may fix it
 			waits++
 			if waits == gapAttempts {
-				return cmp.Or(visitRegions(held, each), problem)
+				if err := visitRegions(held, each); err != nil {
+					return err
+				}
+
+				return problem
 			}
 
 			err = c.config.Sleep(ctx, 200*time.Millisecond<<waits)
@@ -579,8 +599,10 @@ func (p *pager) read(ctx context.Context, c *Client, key []byte) ([]rawRegion, e
 		r := &page[len(page)-1]
 
 		switch err := readRegion(d, &r.Region, p.raw); {
-		case err != nil || r.ID == 0:
-			return cmp.Or(err, errNoID)
+		case err != nil:
+			return err
+		case r.ID == 0:
+			return errNoID
 		case len(r.EndKey) > 0 && bytes.Compare(r.EndKey, key) <= 0:
 			return fmt.Errorf("Region %d ends at key %X, before the key that was asked for", r.ID, r.EndKey)
 		}
@@ -644,12 +666,13 @@ func (c *Client) regionCount(ctx context.Context) (int, error) {
 // PD (8.5.4 and later) can loop for ever if the range reaches the end of the key space (see
 // getRegionStats in its pkg/core/region.go). So it counts up to the start of the last Region,
 // and that Region is added here.
-func (c *Client) RegionStats(ctx context.Context) (stats *cluster.RegionStats, err error) {
+func (c *Client) RegionStats(ctx context.Context) (*cluster.RegionStats, error) {
 	last, err := c.lastRegion(ctx)
-	if err == nil {
-		stats, err = c.countBefore(ctx, last.StartKey)
+	if err != nil {
+		return nil, fmt.Errorf("count peers: %w", err)
 	}
 
+	stats, err := c.countBefore(ctx, last.StartKey)
 	if err != nil {
 		return nil, fmt.Errorf("count peers: %w", err)
 	}
@@ -714,8 +737,12 @@ func (c *Client) countBefore(ctx context.Context, end []byte) (*cluster.RegionSt
 		StorePeerCount, StoreLeaderCount map[cluster.StoreID]int
 		StorePeerSize                    map[cluster.StoreID]int64
 	}](ctx, c, "/stats/region?start_key=&end_key="+url.QueryEscape(string(end)), "store_leader_count")
+	if err != nil {
+		return nil, err
+	}
+
 	if wire.Count == 0 || len(wire.StorePeerCount) == 0 {
-		return nil, cmp.Or(err, errors.New("GET /stats/region: pd counts no peers, but has Regions"))
+		return nil, errors.New("GET /stats/region: pd counts no peers, but has Regions")
 	}
 
 	stats.Regions = wire.Count

@@ -1,7 +1,6 @@
 package pdclient
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -273,8 +272,12 @@ func (c *Client) readRecovery(ctx context.Context, s *cluster.Snapshot) error {
 		Info    string
 		Details []string
 	}](ctx, c, "/admin/unsafe/remove-failed-stores/show")
+	if err != nil {
+		return err
+	}
+
 	if len(stages) == 0 {
-		return cmp.Or(err, ErrNotSupported)
+		return ErrNotSupported
 	}
 
 	last := stages[len(stages)-1].Info
@@ -405,7 +408,9 @@ func (c *Client) StartMaintenance(ctx context.Context, task cluster.MaintenanceT
 
 	err := c.changeMaintenance(ctx, "PUT", task)
 	if hasStatus(err, http.StatusConflict) { // taken since then
-		return cmp.Or(c.CheckMaintenance(ctx, ""), err)
+		if checkErr := c.CheckMaintenance(ctx, ""); checkErr != nil {
+			return checkErr
+		}
 	}
 
 	return err

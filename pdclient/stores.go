@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -28,10 +27,11 @@ const allStores = "/stores?state=0&state=1&state=2"
 // heartbeats are relative to that time.
 func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt time.Time, err error) {
 	a, err := c.do(ctx, apiRequest{path: allStores, verifyAfter: c.verifyServer})
-	if err == nil {
-		stores, err = decodeStores(a)
+	if err != nil {
+		return nil, readAt, err
 	}
 
+	stores, err = decodeStores(a)
 	if err != nil {
 		return nil, readAt, err
 	}
@@ -129,11 +129,15 @@ func storeTexts(a *response) ([]jsontext.Value, error) {
 		Count  int
 		Stores []jsontext.Value
 	}](a, "count", "stores")
+	if err != nil {
+		return nil, err
+	}
+
 	if list.Count != len(list.Stores) {
 		return nil, a.invalid("count says %d stores, the list has %d", list.Count, len(list.Stores))
 	}
 
-	return list.Stores, err
+	return list.Stores, nil
 }
 
 func decodeStores(a *response) ([]cluster.Store, error) {
@@ -219,7 +223,7 @@ func parseSize(text string) (cluster.Size, error) {
 	}
 
 	value, _ := strconv.ParseFloat(m[1], 64)
-	unit := math.Pow(1024, float64(strings.Index(" KMGTP", m[2])))
+	unit := math.Pow(1024, float64(slices.Index([]string{"", "K", "M", "G", "T", "P"}, m[2])))
 	size := cluster.Size{Bytes: uint64(math.Round(value * unit)), Known: true}
 
 	if unit > 1 && value > 0 { // half a unit of the last digit

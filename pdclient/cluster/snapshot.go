@@ -87,11 +87,21 @@ func (s *Snapshot) Store(id StoreID) *Store {
 }
 
 // ClusterID returns the cluster ID, or 0 if PD's members could not be read.
-func (s *Snapshot) ClusterID() uint64 { return cmp.Or(s.Members, new(Members)).ClusterID }
+func (s *Snapshot) ClusterID() uint64 {
+	if s.Members == nil {
+		return 0
+	}
+
+	return s.Members.ClusterID
+}
 
 // LeaderURL is the first client URL of PD's leader; "" if there is none, or it could not be read.
 func (s *Snapshot) LeaderURL() string {
-	return cmp.Or(cmp.Or(s.Members, new(Members)).Leader.ClientURLs...)
+	if s.Members == nil {
+		return ""
+	}
+
+	return cmp.Or(s.Members.Leader.ClientURLs...)
 }
 
 // TellsLatency reports whether any store reports its write latency, which needs PD and TiKV 6.6.

@@ -432,7 +432,12 @@ func (pd *PD) findFault(c Call, member int) Fault {
 // serve handles a request at a member. It panics with http.ErrAbortHandler to break the connection.
 func (pd *PD) serve(w http.ResponseWriter, r *http.Request, member int) {
 	text, err := io.ReadAll(r.Body)
-	call := Call{r.Method, strings.TrimPrefix(r.URL.Path, "/pd/api/v1"), r.URL.Query(), string(text)}
+	call := Call{
+		Method: r.Method,
+		Path:   strings.TrimPrefix(r.URL.Path, "/pd/api/v1"),
+		Query:  r.URL.Query(),
+		Body:   string(text),
+	}
 
 	f := pd.findFault(call, member)
 	if f.Hang {
@@ -535,8 +540,9 @@ var asPD = json.JoinOptions(json.Deterministic(true), jsontext.AllowInvalidUTF8(
 	json.JoinMarshalers(
 		json.MarshalFunc(func(key []byte) ([]byte, error) { return fmt.Appendf(nil, `"%X"`, key), nil }),
 		json.MarshalFunc(func(p cluster.Peer) ([]byte, error) {
-			return json.Marshal(wirePeer{p.ID, p.StoreID, p.Role, p.Role.String(), p.IsWitness},
-				json.OmitZeroStructFields(true))
+			return json.Marshal(wirePeer{
+				ID: p.ID, StoreID: p.StoreID, Role: p.Role, RoleName: p.Role.String(), IsWitness: p.IsWitness,
+			}, json.OmitZeroStructFields(true))
 		}),
 	)))
 

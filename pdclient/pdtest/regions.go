@@ -149,8 +149,16 @@ func (pd *PD) getRegion(r *parsedCall) any {
 
 func toWire(r *cluster.Region) wireRegion {
 	return wireRegion{
-		r.ID, r.StartKey, r.EndKey, r.Epoch, r.Peers, r.Leader, r.Down, r.Pending,
-		r.ApproximateSizeMiB, r.ApproximateKeys,
+		ID:       r.ID,
+		StartKey: r.StartKey,
+		EndKey:   r.EndKey,
+		Epoch:    r.Epoch,
+		Peers:    r.Peers,
+		Leader:   r.Leader,
+		Down:     r.Down,
+		Pending:  r.Pending,
+		Size:     r.ApproximateSizeMiB,
+		Keys:     r.ApproximateKeys,
 	}
 }
 
