@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"regexp"
 	"slices"
@@ -68,12 +67,6 @@ type Try struct {
 	Err      error
 }
 
-// untilTimeout is an attempt limit that is never reached, so that only the timeout ends the retries.
-const untilTimeout = math.MaxInt
-
-// minAttempts is the lowest attempt limit of a retryable failure, such as a refused connection.
-const minAttempts = 3
-
 // add records the failures of one attempt. It keeps the latest failure of each server.
 func (e *UnreachableError) add(tries []Try) {
 	for _, t := range tries {
@@ -84,37 +77,6 @@ func (e *UnreachableError) add(tries []Try) {
 			e.Tries[i] = t
 		}
 	}
-}
-
-// maxAttempts returns how many attempts that fail like e are made: the highest limit of any server.
-// Refused connections get few attempts. An election or a slow server is awaited until the timeout.
-func (e *UnreachableError) maxAttempts() int {
-	limit := minAttempts
-
-	for _, t := range e.Tries {
-		if errors.Is(t.Err, ErrNoLeader) || errors.Is(t.Err, ErrNoAnswer) {
-			return untilTimeout
-		}
-
-		if status, ok := errors.AsType[*StatusError](t.Err); ok {
-			limit = max(limit, status.maxAttempts())
-		}
-	}
-
-	return limit
-}
-
-// retryBudget counts the failed attempts of one call, keyed by their attempt limit. Each class of
-// failure has its own count, so that a long election does not use up the attempts for the errors that
-// follow it, such as schedulers that are still starting.
-type retryBudget map[int]int
-
-// spend counts a failed attempt, and reports whether its class of failure has reached its limit.
-func (b retryBudget) spend(failure *UnreachableError) (exhausted bool) {
-	limit := failure.maxAttempts()
-	b[limit]++
-
-	return b[limit] >= limit
 }
 
 // lacksMajority reports whether at least two servers, and a majority, accepted no connection, in which
@@ -297,23 +259,6 @@ func (e *StatusError) Unwrap() error { return e.kind }
 func hasStatus(err error, status int) bool {
 	e, responded := errors.AsType[*StatusError](err)
 	return responded && e.Status == status
-}
-
-// maxAttempts returns the number of attempts for a read that fails with e, or 0 if it must not be retried.
-func (e *StatusError) maxAttempts() int {
-	switch {
-	case e.Code == "PD:cluster:ErrNotBootstrapped", e.Code == "PD:server:ErrServerNotStarted":
-		return 5 // ends within a second after an election, but never without a cluster
-	case e.Status == http.StatusNotAcceptable:
-		return 8 // the schedulers start some seconds after an election
-	case e.Status == http.StatusTooManyRequests,
-		e.Status >= http.StatusBadGateway && e.Status <= http.StatusGatewayTimeout,
-		errors.Is(e, ErrNoLeader),
-		e.Code == "PD:apiutil:ErrRedirect", e.Message == "redirect failed": // a follower lost the leader
-		return untilTimeout
-	}
-
-	return 0
 }
 
 // isAmbiguous reports whether a write may have been applied despite this error, because the error comes from

@@ -2,14 +2,9 @@ package pdclient
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
 	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,105 +12,9 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"ebb/internal/shellword"
 	"ebb/internal/validate"
 	"ebb/pdclient/cluster"
 )
-
-// lenient accepts what encoding/json accepts, because PD writes with that.
-var lenient = json.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-
-// pdJSON decodes PD's JSON directly into the types of package cluster. Name matching ignores case, hyphens
-// and underscores. PD encodes keys, sizes, operators, durations, and some booleans and lists as strings.
-var pdJSON = json.JoinOptions(
-	lenient,
-	json.MatchCaseInsensitiveNames(true),
-	json.WithUnmarshalers(json.JoinUnmarshalers(
-		fromString(hex.DecodeString),
-		fromString(parseSize),
-		fromString(parseOperator),
-		fromString(time.ParseDuration),
-		fromString(strconv.ParseBool),
-		fromString(func(list string) ([]string, error) {
-			return strings.Fields(strings.ReplaceAll(list, ",", " ")), nil
-		}),
-	)),
-)
-
-// fromString parses a T where the JSON has a string.
-func fromString[T any](parse func(string) (T, error)) *json.Unmarshalers {
-	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, to *T) error {
-		if d.PeekKind() != jsontext.KindString {
-			return errors.ErrUnsupported // leaves it to the usual rule
-		}
-
-		token, err := d.ReadToken()
-		if err == nil {
-			*to, err = parse(token.String())
-		}
-
-		return err
-	})
-}
-
-// decode unmarshals a response. required lists fields that every version of PD sends; their absence is an
-// error, because it would otherwise look like a zero value.
-func decode[T any](a *response, required ...string) (T, error) {
-	var value, none T
-
-	var members map[string]jsontext.Value
-
-	err := json.Unmarshal(a.body, &value, pdJSON)
-	if err == nil && required != nil {
-		err = json.Unmarshal(a.body, &members, lenient)
-	}
-
-	if err != nil {
-		return none, a.invalid("%w", err)
-	}
-
-	for _, name := range required {
-		if members[name] == nil {
-			return none, a.invalid("no %s in it", name)
-		}
-	}
-
-	return value, nil
-}
-
-// invalid returns the error for a response that does not match PD's API.
-func (a *response) invalid(format string, args ...any) error {
-	err := fmt.Errorf(format, args...)
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("truncated JSON")
-	}
-
-	return fmt.Errorf("decode answer of %s: %w", a.name, err)
-}
-
-// get reads a value; see decode.
-func get[T any](ctx context.Context, c *Client, path string, required ...string) (none T, _ error) {
-	a, err := c.do(ctx, apiRequest{path: path})
-	if err != nil {
-		return none, err
-	}
-
-	return decode[T](a, required...)
-}
-
-// getNonEmpty reads a list that PD never leaves empty. It returns nil for status 412, which means that
-// placement rules are disabled.
-func getNonEmpty[T any](ctx context.Context, c *Client, path string) ([]T, error) {
-	list, err := get[[]T](ctx, c, path)
-	switch {
-	case hasStatus(err, http.StatusPreconditionFailed):
-		return nil, nil
-	case err == nil && len(list) == 0:
-		return nil, fmt.Errorf("GET %s: pd returned an empty list", path)
-	}
-
-	return list, err
-}
 
 // Snapshot reads the state of the cluster in parallel requests. It fails only if the stores
 // cannot be read. Other parts that could not be read are in Unread.
@@ -360,80 +259,4 @@ func (c *Client) Clock(ctx context.Context) (time.Time, error) {
 	}
 
 	return a.date, err
-}
-
-// MaintenanceBusyError means that another task holds the maintenance lock.
-type MaintenanceBusyError struct {
-	Task cluster.MaintenanceTask
-	base string // of PD
-}
-
-func (e *MaintenanceBusyError) Error() string {
-	return fmt.Sprintf("take PD's maintenance lock: %s holds it", &e.Task)
-}
-
-// Hint returns how to wait for the task or release its lock.
-func (e *MaintenanceBusyError) Hint() string {
-	return "wait until it has ended; if it was cut off, release its lock: " +
-		shellword.Join("curl", "-X", "DELETE", e.base+taskPath(e.Task.Type, e.Task.ID))
-}
-
-func taskPath(kind, id string) string {
-	return "/pd/api/v2/maintenance/" + url.PathEscape(kind) + "/" + url.PathEscape(id)
-}
-
-// CheckMaintenance returns a *MaintenanceBusyError if a task of another type holds the maintenance
-// lock, of which a cluster has one (RFC 0118). Before 8.5.7 and 26.3, the error matches
-// ErrNotSupported.
-func (c *Client) CheckMaintenance(ctx context.Context, kind string) error {
-	tasks, err := get[[]cluster.MaintenanceTask](ctx, c, "/pd/api/v2/maintenance")
-	switch {
-	case errors.Is(err, ErrNotFound):
-		return nil
-	case len(tasks) > 0 && tasks[0].Type != kind:
-		base, _ := c.Leader(ctx) // cached from the request above
-		return &MaintenanceBusyError{tasks[0], base}
-	}
-
-	return err
-}
-
-// StartMaintenance takes the maintenance lock. PD holds it until EndMaintenance, even if this
-// process ends. Errors: as CheckMaintenance.
-func (c *Client) StartMaintenance(ctx context.Context, task cluster.MaintenanceTask) error {
-	// Read first: an older PD returns 404 for the write as well, but logs it as an error.
-	if err := c.CheckMaintenance(ctx, ""); err != nil {
-		return err
-	}
-
-	err := c.changeMaintenance(ctx, "PUT", task)
-	if hasStatus(err, http.StatusConflict) { // taken since then
-		if checkErr := c.CheckMaintenance(ctx, ""); checkErr != nil {
-			return checkErr
-		}
-	}
-
-	return err
-}
-
-// EndMaintenance releases the lock if this task holds it.
-func (c *Client) EndMaintenance(ctx context.Context, kind, id string) error {
-	err := c.changeMaintenance(ctx, "DELETE", cluster.MaintenanceTask{Type: kind, ID: id})
-	if errors.Is(err, ErrNotFound) || hasStatus(err, http.StatusConflict) {
-		return nil // it has ended, and another task of this type may have begun
-	}
-
-	return err
-}
-
-func (c *Client) changeMaintenance(ctx context.Context, method string, task cluster.MaintenanceTask) error {
-	return c.write(ctx, method, taskPath(task.Type, task.ID), task.Description, func() (bool, error) {
-		err := c.CheckMaintenance(ctx, "")
-		if busy, ok := errors.AsType[*MaintenanceBusyError](err); ok {
-			holds := busy.Task.Type == task.Type && busy.Task.ID == task.ID
-			return holds == (method == "PUT"), nil
-		}
-
-		return method == "DELETE", err
-	})
 }

@@ -1,0 +1,280 @@
+package cluster
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"ebb/internal/humanize"
+)
+
+// LossReason is the reason for a LossVerdict.
+type LossReason string
+
+// Reasons of a LossVerdict.
+const (
+	LossKeepsMajority LossReason = "keeps-majority"
+	// LossLearnersOnly: only learners are lost; they have no vote.
+	LossLearnersOnly LossReason = "learners-only"
+	// LossElects: the leader is lost, and the remaining peers elect another.
+	LossElects LossReason = "elects-new-leader"
+
+	LossNoMajority    LossReason = "no-majority"
+	LossNoOldMajority LossReason = "no-old-majority" // of a joint configuration
+	LossNoNewMajority LossReason = "no-new-majority" // of a joint configuration
+	LossOnlyWitnesses LossReason = "only-witnesses"  // votes are left, but no peer with data that can lead
+
+	// LossNotHeard: it depends on stores that have not sent a heartbeat to this PD leader
+	// yet.
+	LossNotHeard LossReason = "stores-not-heard"
+	// LossLeaderGone: a majority seems to be left, but the Region has no leader on a live
+	// store that is not lost. So the record of the Region in PD can be outdated.
+	LossLeaderGone LossReason = "leader-gone"
+	// LossNotReported: this PD leader has the Region from the one before, without its down
+	// peers, and no report of its own.
+	LossNotReported LossReason = "not-reported"
+	// LossMalformed: the record of the Region in PD is invalid.
+	LossMalformed LossReason = "malformed"
+)
+
+// LossVerdict reports whether a Region survives the permanent loss of some stores.
+type LossVerdict struct {
+	Answer Answer     `json:"answer"`
+	Reason LossReason `json:"reason"`
+	Joint  bool       `json:"joint,omitempty"`
+	// Old and New count the votes that are certainly left in each half. They are equal if
+	// the Region is not in a joint state.
+	Old QuorumReport `json:"old"`
+	New QuorumReport `json:"new"`
+	// LastTiFlash: the last live TiFlash replica of the Region is lost too. The Region
+	// survives, but queries on TiFlash fail.
+	LastTiFlash bool `json:"last_tiflash,omitempty"`
+}
+
+// JudgeLoss evaluates whether a Region survives the permanent loss of every store in lost. Of the other
+// stores, only live ones count.
+//
+// The result is Yes only if a majority of the voters in each half of the configuration is live and not
+// lost, one of them in the new half holds data, and the leader is among them. The leader is required for
+// two reasons. First, PD gets the peer list from the leader, so without one the list can be outdated.
+// Second, with witnesses a majority of votes is not enough: if only a lost peer and a witness have the
+// last entries, the remaining peer with data cannot win an election. A leader has all entries.
+//
+// A store counts as dead if it is unknown to PD, Tombstone, destroyed, Disconnected or Down, whether or
+// not it is in lost. The result is CannotTell if it depends on stores that have not yet sent a heartbeat
+// to this PD leader.
+func JudgeLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
+	v := LossVerdict{Joint: r.InJointState(), LastTiFlash: losesTiFlash(r, stores, lost, now)}
+	var lead *Peer
+
+	lead, v.Old, v.New = elect(r, stores, func(p *Peer) bool {
+		return !lost[p.StoreID] && PeerLive(r, p, stores, now)
+	})
+	if isMalformed(r) || v.Old.Voters == 0 || v.New.Voters == 0 {
+		v.Reason = LossMalformed
+		return v
+	}
+
+	if lead != nil {
+		v.Answer, v.Reason = Yes, LossKeepsMajority
+		switch {
+		case !isLeader(r, lead):
+			v.Answer, v.Reason = CannotTell, LossLeaderGone
+		case !slices.ContainsFunc(r.Peers, func(p Peer) bool { return lost[p.StoreID] && p.Role != Learner }):
+			v.Reason = LossLearnersOnly
+		}
+
+		return v
+	}
+
+	lead, oldBest, newBest := elect(r, stores, func(p *Peer) bool {
+		return !lost[p.StoreID] && peerMayLive(r, p, stores, now)
+	})
+	if lead != nil {
+		v.Reason = LossNotHeard
+		return v
+	}
+
+	v.Answer, v.Reason = No, lossReason(v.Joint, oldBest, newBest)
+
+	return v
+}
+
+// survivesIn reports whether the remaining peers can commit in both halves, and can lead
+// in the new one. A joint state always ends with the new half; until then a peer of either
+// half can lead.
+func survivesIn(before, after QuorumReport) bool { return before.hasMajority() && after.OK() }
+
+// lossReason returns the reason why a Region does not survive.
+func lossReason(joint bool, before, after QuorumReport) LossReason {
+	switch {
+	case before.hasMajority() && after.hasMajority():
+		return LossOnlyWitnesses
+	case !joint:
+		return LossNoMajority
+	case before.hasMajority():
+		return LossNoNewMajority
+	}
+
+	return LossNoOldMajority
+}
+
+// isMalformed reports an invalid record: a peer without a store, two peers on one store, or
+// an unknown role.
+func isMalformed(r *Region) bool {
+	for i := range r.Peers {
+		p := &r.Peers[i]
+		// PeerOn returns the first peer on a store. If that is not p, there are two.
+		if p.StoreID == 0 || r.PeerOn(p.StoreID) != p || p.Role < Voter || p.Role > DemotingVoter {
+			return true
+		}
+	}
+
+	return false
+}
+
+func hasWitness(r *Region) bool {
+	return slices.ContainsFunc(r.Peers, func(p Peer) bool { return p.IsWitness })
+}
+
+// losesTiFlash reports whether the last live TiFlash replica is lost.
+func losesTiFlash(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) bool {
+	loses := false
+	for i := range r.Peers {
+		p := &r.Peers[i]
+		s := stores[p.StoreID]
+		switch {
+		case p.Role != Learner || s == nil || s.Engine() != TiFlash:
+		case lost[p.StoreID]:
+			loses = true
+		case PeerLive(r, p, stores, now):
+			return false
+		}
+	}
+
+	return loses
+}
+
+// peerMayLive is PeerLive, and also counts stores that can turn out to be live, because this PD
+// leader has no heartbeat from them yet, or because the heartbeat has the time of another
+// clock. PD calls such a store Down.
+func peerMayLive(r *Region, p *Peer, stores Stores, now time.Time) bool {
+	s := stores[p.StoreID]
+	if s.Gone() || s.PhysicallyDestroyed || r.IsDown(p.ID) || r.IsPending(p.ID) {
+		return false
+	}
+
+	_, heard := s.HeartbeatAge(now)
+
+	return !heard || s.canVote(now)
+}
+
+// JudgeSuddenLoss is like JudgeLoss for stores that are still running and fail now. If the lost leader is
+// live, PD's record of the Region is current and the remaining majority has every committed entry (Raft
+// section 5.4), so it elects another leader. Witnesses vote but store no entries, so with witnesses the
+// result is CannotTell.
+func JudgeSuddenLoss(r *Region, stores Stores, lost map[StoreID]bool, now time.Time) LossVerdict {
+	v := JudgeLoss(r, stores, lost, now)
+	if v.Reason != LossLeaderGone || !lost[r.Leader.StoreID] || !LeaderLive(r, stores, now) || hasWitness(r) {
+		return v
+	}
+
+	if p := r.PeerOn(r.Leader.StoreID); p.Role == Learner || r.IsDown(p.ID) {
+		return v // no such peer leads
+	}
+
+	v.Answer, v.Reason = Yes, LossElects
+
+	return v
+}
+
+// KeepPDLeader returns a warning for scale-ins with leaderless Regions, or "" for versions
+// of PD that keep such a store Offline.
+func KeepPDLeader(pdVersion string) string {
+	if !ParseRelease(pdVersion).AtLeast(9, 0) {
+		return ""
+	}
+
+	return "until then, do not restart PD or change its leader: " +
+		"PD would make the store Tombstone with these Regions on it"
+}
+
+// EarlyTombstone counts the Regions that still have a peer on a Tombstone store. 9.0
+// betas, 26.3 and later make a store Tombstone if the size of its Regions is 0. After a
+// restart or an election it is 0 until the leaders of the Regions have reported. PD never
+// sets such a store Up again, and rejects its process after a restart.
+type EarlyTombstone struct {
+	Regions int `json:"regions"`
+	// Needed are the Regions that may have no live majority without the store.
+	Needed RegionCount `json:"needed"`
+	// Recovered: an unsafe recovery has removed the store.
+	Recovered bool `json:"recovered,omitempty"`
+}
+
+// JudgeTombstone counts the Regions that remain on a Tombstone store, and those that may need it for their
+// quorum. It stops at the first error in Regions.
+func JudgeTombstone(
+	regions iter.Seq2[Region, error], id StoreID, stores Stores, now time.Time,
+) (EarlyTombstone, error) {
+	var e EarlyTombstone
+	for r, err := range regions {
+		if err != nil {
+			return e, fmt.Errorf("read the Regions of store %d: %w", id, err)
+		}
+
+		e.Regions++
+
+		if !ServesWithout(&r, id, stores, now) {
+			e.Needed.Add(r.ID)
+		}
+	}
+
+	return e, nil
+}
+
+// ServesWithout reports whether a Region certainly survives if the process of a store is
+// stopped. The leader can be on that store, because PD ignores reports of a Tombstone
+// store. The other peers then elect a leader, unless only a witness has the last entries.
+func ServesWithout(r *Region, id StoreID, stores Stores, now time.Time) bool {
+	v := JudgeLoss(r, stores, map[StoreID]bool{id: true}, now)
+	return v.Answer == Yes || v.Reason == LossLeaderGone && !hasWitness(r)
+}
+
+// Remediations for a store that became Tombstone too early.
+const (
+	StopProcess = "stop its process and keep its data; " +
+		"the other replicas then elect leaders, and PD removes the peers on it"
+	KeepOff     = "keep its host off: PD removes these replicas within minutes"
+	KeepProcess = "keep its process running and keep its data, since Regions need it for their majority; " +
+		"start the stores of their other replicas"
+)
+
+// Advice returns the remediation for the store's process and data.
+func (e *EarlyTombstone) Advice() string {
+	switch {
+	case e.Recovered:
+		return KeepOff
+	case e.Needed.Count > 0:
+		return KeepProcess
+	}
+
+	return StopProcess
+}
+
+// Sentence describes the problem.
+func (e *EarlyTombstone) Sentence(s *Store) string {
+	if e.Recovered {
+		return fmt.Sprintf("an unsafe recovery has removed %s; %s a replica on it", s,
+			humanize.Agree(e.Regions, "Region", "still has", "still have"))
+	}
+
+	text := fmt.Sprintf("PD calls %s Tombstone, but %s a peer on it", s,
+		humanize.Agree(e.Regions, "Region", "still has", "still have"))
+
+	if e.Needed.Count > 0 {
+		text += fmt.Sprintf("; %d can have no live majority without it", e.Needed.Count)
+	}
+
+	return text
+}
