@@ -58,7 +58,7 @@ func (c *Client) Stores(ctx context.Context) (stores []cluster.Store, readAt tim
 	return stores, readAt, nil
 }
 
-// correctRegionCounts corrects the Region counts in PD's store records, which are too low for minutes after an unsafe
+// correctRegionCounts corrects the counts in store records, which are too low for minutes after an unsafe
 // recovery (8.5.7). The symptoms are fewer leaders than Regions in total, or a store with more leaders
 // than Regions, or with data but no Regions. The counts are only for display, so they stay unchanged on an
 // error.

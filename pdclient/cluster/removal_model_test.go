@@ -18,7 +18,7 @@ const (
 type raftPeer struct {
 	role    PeerRole
 	witness bool
-	fate    processState
+	process processState
 }
 
 // set is a set of peers of a Region, by index.
@@ -70,7 +70,7 @@ func worldsOf(peers []raftPeer, silentRun bool) worlds {
 			w.data |= bit
 		}
 
-		if p.fate == runs || p.fate == silent && silentRun {
+		if p.process == runs || p.process == silent && silentRun {
 			w.certain |= bit
 		}
 	}

@@ -377,9 +377,9 @@ func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim i
 	run.verdicts[v.Answer][v.Reason]++
 	worst, best := run.model(peers, leader, victim)
 
-	say := func(what string) { run.fail(what, v, peers, leader, victim) }
+	logf := func(what string) { run.fail(what, v, peers, leader, victim) }
 	if want := wantVotes(peers, victim); v.Votes != want {
-		say("votes miscounted")
+		logf("votes miscounted")
 	}
 
 	switch v.Answer {
@@ -388,11 +388,11 @@ func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim i
 		gone := set(1) << victim
 		switch {
 		case !worst:
-			say("unsafe yes")
+			logf("unsafe yes")
 		case !peers[victim].state.gone():
-			say("yes for the peer of a store that PD knows")
+			logf("yes for the peer of a store that PD knows")
 		case tolerance(w.certain&^gone, w.voters&^gone) < tolerance(w.certain&^gone, w.voters):
-			say("yes, though the Region then survives fewer failures")
+			logf("yes, though the Region then survives fewer failures")
 		}
 
 		run.sequence(r, peers, leader, victim)
@@ -401,16 +401,16 @@ func (run *removalRun) compare(r *Region, peers []reportedPeer, leader, victim i
 			run.refusals[v.Reason]++
 
 			if allowedRefusals[v.Reason] == "" || peers[victim].state.gone() {
-				say("a no, though it may be fine")
+				logf("a no, though it may be fine")
 			}
 		}
 	default:
 		switch {
 		case worst:
 			run.refusals[v.Reason]++
-			say("cannot tell, though it certainly is fine")
+			logf("cannot tell, though it certainly is fine")
 		case !best:
-			say("cannot tell, though it certainly is not fine")
+			logf("cannot tell, though it certainly is not fine")
 		}
 	}
 }

@@ -196,7 +196,7 @@ func (pd *PD) listRegions(r *parsedCall) any {
 }
 
 // getHoles returns the gaps that DropRegion has left and that AddRegion has not closed.
-// Regions of tests have others.
+// It ignores gaps between Regions that a test added itself.
 func (pd *PD) getHoles(*parsedCall) any {
 	return slices.DeleteFunc(slices.Clone(pd.holes), func(hole [2][]byte) bool {
 		return slices.ContainsFunc(pd.regions, func(r *cluster.Region) bool {
