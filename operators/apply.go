@@ -15,13 +15,13 @@ import (
 // VerbApply is the name of the verb in plans, errors and the record.
 const VerbApply = "orphans apply"
 
-// Remover has the calls that removals need.
+// Remover is the access to PD that the removal of an orphan needs.
 type Remover interface {
-	// Latest returns a judge who has read the stores within the last seconds.
+	// Latest returns a [Judge] whose snapshot is at most a few seconds old.
 	Latest(ctx context.Context) (Judge, error)
 	Operators(ctx context.Context) ([]cluster.Operator, error)
 	Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error)
-	// AddRemovePeer creates an operator. nil means that it was created, not that it has ended.
+	// AddRemovePeer creates a remove-peer operator. It does not wait for the operator to finish.
 	AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error
 	Sleep(ctx context.Context, d time.Duration) error
 }
@@ -64,7 +64,7 @@ func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err erro
 	}
 
 	if err != nil {
-		return false, &change.StopError{Err: err} // the next Regions would fail in the same way
+		return false, &change.StopError{Err: err} // The check of every other Region would fail too.
 	}
 
 	// Read the Region last: PD creates the operator for its current epoch.
@@ -94,11 +94,11 @@ func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err erro
 	return false, nil
 }
 
-// remove creates the operator, and waits until the peer is gone. What PD says of the operator
-// is no proof: it forgets operators when its leader changes.
+// remove creates the operator and polls the Region until the peer is gone. The status of the operator is
+// not reliable, because PD loses its operators when its leader changes.
 //
-// An operator usually takes a fraction of a second. PD gives up after a minute (6.1.4, 6.4 and later;
-// before that, after 10).
+// An operator usually takes a fraction of a second. It times out after one minute in PD 6.1.4, 6.4 and
+// later, and after ten minutes in earlier versions.
 func (o Orphan) remove(ctx context.Context, pd Remover) error {
 	answer := pd.AddRemovePeer(context.WithoutCancel(ctx), o.RegionID, o.StoreID)
 	if answer != nil && !change.OutcomeUnknown(answer) {
@@ -128,8 +128,8 @@ func (o Orphan) remove(ctx context.Context, pd Remover) error {
 	return unseenError{cmp.Or(answer, errors.New("PD still has the operator"))}
 }
 
-// unseenError is a removal whose end ebb has not seen.
+// unseenError reports a removal whose completion was not observed.
 type unseenError struct{ error }
 
-// OutcomeUnknown tells the runner that the peer can still go.
+// OutcomeUnknown reports that the peer may still be removed.
 func (unseenError) OutcomeUnknown() bool { return true }

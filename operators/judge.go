@@ -1,8 +1,10 @@
-// Package operators judges orphan peers and removes those that can go. An orphan is the peer of
-// a Region on a store that PD has no record of, or that is Tombstone.
+// Package operators decides which PD operators are safe to create, and creates them.
 //
-// PD (4.0 to master) accepts any remove-peer operator that leaves a voter. It does not check
-// whether the remaining voters are a live majority. This package does.
+// An orphan is the peer of a Region on a store that is Tombstone, or of which PD has no record.
+// [FindOrphans] lists the orphans of a cluster, and [Orphan.PrepareRemoval] starts the removal of one.
+//
+// PD (4.0 to master) accepts any remove-peer operator that leaves a voter. It does not check that the
+// remaining voters are a live majority. This package does.
 package operators
 
 import (
@@ -17,18 +19,18 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Orphan is a peer on a removed store, and the ruling on its removal.
+// Orphan is a peer on a removed store, with the decision on its removal.
 type Orphan struct {
 	RegionID cluster.RegionID `json:"region_id"`
 	StoreID  cluster.StoreID  `json:"store_id"`
 	Ruling
-	// Votes are the votes of the Region without the orphan.
+	// Votes counts the voters of the Region without the orphan.
 	Votes cluster.QuorumReport `json:"votes"`
 }
 
-// Ruling says whether an orphan can go, and why.
+// Ruling is the decision whether an orphan can be removed.
 type Ruling struct {
-	// Verdict is safe, wait, hold or refuse.
+	// Verdict is [Safe], [Wait], [Hold] or [Refuse].
 	Verdict string `json:"verdict"`
 	Reason  string `json:"reason"`
 	// Text explains the reason, and Instead says what to do in place of the removal.
@@ -36,11 +38,11 @@ type Ruling struct {
 	Instead advice.Advice `json:"-"`
 }
 
-// The verdicts.
+// Values of [Ruling.Verdict].
 const (
 	Safe   = "safe"   // a live majority of the other voters commits the removal
-	Wait   = "wait"   // safe, but PD repairs the Region by itself and better
-	Hold   = "hold"   // not now: ask again later
+	Wait   = "wait"   // safe, but PD will replace the peer without losing a replica
+	Hold   = "hold"   // not safe now; evaluate again later
 	Refuse = "refuse" // the removal cannot be committed, or can lose data
 )
 
@@ -49,8 +51,7 @@ const (
 	startOthers = "start the stores of its other peers; if they are lost, only an unsafe recovery helps"
 )
 
-// byVotes are the rulings that follow from the majority rule. Their reasons are the keys.
-// Advice that contains a command is added by [Judge.advise], here and below.
+// decisionsByQuorum maps the result of the majority check to a decision. The caller sets Reason.
 var byVotes = map[cluster.RemovalReason]Ruling{
 	cluster.RemovalKeepsMajority: {Safe, "", "the other voters are a live majority", advice.Advice{}},
 
@@ -94,7 +95,7 @@ var byVotes = map[cluster.RemovalReason]Ruling{
 	cluster.RemovalNoMajority: {Refuse, "", "too few live voters to commit the removal", advice.Text(startOthers)},
 }
 
-// The rulings that are not about votes.
+// Decisions that do not depend on the majority check.
 var (
 	pdRepairs = Ruling{
 		Wait, "pd-repairs-it",
@@ -140,7 +141,7 @@ var (
 		advice.Advice{},
 	}
 
-	// An unsafe recovery leaves such peers, and what the process still leads then exists twice.
+	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
 	learnerAnswers = Ruling{
 		Refuse, "learner-answers",
 		"its process answers, and the peer has no vote: " +
@@ -183,18 +184,20 @@ type GoneStore struct {
 	Address string `json:"address,omitempty"`
 	// Peers is the number of its peers in all Regions.
 	Peers int `json:"peers"`
-	// Runs is set if its process answers.
+	// Runs reports that the process of the store accepts connections. The caller sets it.
 	Runs bool `json:"runs,omitempty"`
-	// Awaited is set if the topology has a store that PD does not know, and it can be this one.
+	// Awaited reports that the topology has a store that is unknown to PD and could be this one. The
+	// caller sets it.
 	Awaited bool `json:"-"`
 
-	needed bool // without it a Region may lose its majority
+	needed bool // a Region may lose its majority without this store
 }
 
-// StateUnknown is the state of a store that PD has no record of.
+// StateUnknown is the state of a store of which PD has no record.
 const StateUnknown = "unknown"
 
-// GoneStores finds them by PD's count of the peers on each store.
+// GoneStores returns the removed stores on which PD still counts peers, sorted by ID. stores must include
+// Tombstone stores. Read them after stats, or a store that joins in between appears removed.
 func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []GoneStore) {
 	index := cluster.IndexStores(stores)
 
@@ -212,27 +215,29 @@ func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []Gone
 	return gone
 }
 
-// Judge judges orphans by what was read of the cluster. It needs a snapshot first: see Read.
+// Judge decides whether orphans can be removed. It does no I/O. Set its fields and call [Judge.Read]
+// before [Judge.Orphans].
 type Judge struct {
 	// Apply is the command that removes the safe orphans of this survey. Advice is derived from it.
 	Apply advice.Command
 
 	Gone []GoneStore
-	// Operators are those that PD runs.
+	// Operators are the operators that are running in PD.
 	Operators []cluster.Operator
-	// Starting is set while PD's leader has just started and does not know all leaders.
+	// Starting reports that the PD leader has just started, and has not yet received the heartbeats of all
+	// Regions.
 	Starting bool
-	// Unreached are stores that the others may not reach.
+	// Unreached are the stores that may be partitioned from the others.
 	Unreached []cluster.StoreID
 
 	snap      *cluster.Snapshot
 	stores    cluster.Stores
 	placement *placement.Model
-	// placing guards the model, which the copies of a judge share.
+	// placementMu guards placement, which all copies of a Judge share.
 	placing *sync.Mutex
 }
 
-// Read takes a new snapshot. It is an error if PD did not tell something that a verdict needs.
+// Read replaces the snapshot. It returns an error if the snapshot lacks a part on which decisions depend.
 func (j *Judge) Read(snap *cluster.Snapshot) error {
 	for _, field := range []cluster.Field{
 		cluster.FieldMembers, cluster.FieldUnsafeRecovery, cluster.FieldReplication, cluster.FieldSchedule,
@@ -252,8 +257,8 @@ func (j *Judge) Read(snap *cluster.Snapshot) error {
 	return nil
 }
 
-// Orphans judges the peers on each store of Gone, whose Regions are at the same index. They are sorted
-// by Region and store.
+// Orphans evaluates the peers on the stores in Gone. regions[i] must contain the Regions of Gone[i]. The
+// result is sorted by Region, and then in the order of Gone.
 func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 	for i := range j.Gone {
 		g := &j.Gone[i]
@@ -304,7 +309,7 @@ func (j *Judge) advise(o *Orphan) advice.Advice {
 	return o.Instead
 }
 
-// judge judges the peer that a Region has on a store.
+// evaluate decides on the peer of r on the store g.
 func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
 	removal := cluster.JudgeRemoval(r, g.ID, j.stores, j.snap.ReadAt)
 
@@ -328,9 +333,10 @@ func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
 	return Orphan{r.ID, g.ID, ruling, removal.Votes}
 }
 
-// storeRisk returns what speaks against a removal whatever the votes are; the zero value if nothing does.
+// checkStoreRisk returns a decision that forbids the removal regardless of the majority, or the zero value
+// if there is none.
 func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.RemovalReason) Ruling {
-	// PD ignores what a Tombstone store reports, so its process can lead the Region unseen.
+	// PD ignores the heartbeats of a Tombstone store, so its process can lead the Region unnoticed.
 	leads := votes == cluster.RemovalNoLeader || votes == cluster.RemovalIsLeader
 	tooEarly := j.stores[g.ID] != nil && (g.Runs || leads && !j.Starting)
 
@@ -360,7 +366,8 @@ func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.Removal
 	return Ruling{}
 }
 
-// delay returns why a removal has to wait that keeps the majority; the zero value if it need not.
+// checkDelay returns a decision that delays a removal although it keeps the majority, or the zero value if
+// there is none.
 func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 	if hasOperator(j.Operators, r.ID) {
 		return operatorRuns
@@ -402,13 +409,14 @@ func hasOperator(running []cluster.Operator, id cluster.RegionID) bool {
 	return slices.ContainsFunc(running, func(op cluster.Operator) bool { return op.RegionID == id })
 }
 
-// Tally counts the orphans with one ruling. The examples are their Regions.
+// Tally counts the orphans that have the same reason. Ruling is that of the first one.
 type Tally struct {
 	Ruling
 	cluster.RegionCount
 }
 
-// Tallies counts orphans. The safe ones come first, and within a verdict the most frequent reason.
+// Tallies groups orphans by reason. The groups are sorted by verdict, from Safe to Refuse, and then by
+// descending count.
 func Tallies(orphans []Orphan) (tallies []Tally) {
 	for _, o := range orphans {
 		at := slices.IndexFunc(tallies, func(t Tally) bool { return t.Reason == o.Reason })

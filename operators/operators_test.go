@@ -14,20 +14,21 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// scene is a cluster with the stores 1 to 4, the Tombstone store 8, and peers on store 9, which PD does
-// not know. PD repairs nothing by itself, and carries out an operator when its Region is read again.
+// fakeCluster has the stores 1 to 4, the Tombstone store 8, and peers on store 9, which is unknown to PD.
+// Scheduling is halted. An operator completes when its Region is next read.
 type scene struct {
 	Judge
 	cluster.Snapshot
 	region  cluster.Region
 	running []cluster.Operator
-	// answer is that to a new operator. PD never carries it out if it ignores it, and has none if it forgets.
+	// answer is the result of AddRemovePeer. With ignores the operator never completes, and with forgets
+	// PD drops it.
 	answer           error
 	ignores, forgets bool
 	added            int
 }
 
-// newScene has one Region with voters on some stores. The first one leads.
+// newFakeCluster returns a cluster with one Region that has voters on stores. The first is the leader.
 func newScene(stores ...cluster.StoreID) *scene {
 	s, now := new(scene), time.Now()
 	s.Gone = []GoneStore{{ID: 8, State: cluster.StateTombstone}, {ID: 9, State: StateUnknown}}
@@ -55,7 +56,7 @@ func newScene(stores ...cluster.StoreID) *scene {
 	return s
 }
 
-// orphan is the last one.
+// orphan returns the last orphan of the Region.
 func (s *scene) orphan() Orphan {
 	_ = s.Read(&s.Snapshot)
 	orphans := s.Orphans([][]cluster.Region{{s.region}, {s.region}})
@@ -133,7 +134,7 @@ func (s *scene) AddRemovePeer(context.Context, cluster.RegionID, cluster.StoreID
 	return s.answer
 }
 
-// Something happens after the plan. The result is followed by the number of operators that ebb created.
+// Each case changes the cluster between the evaluation and the removal.
 func TestRemoval(t *testing.T) {
 	for name, happens := range map[string]func(*scene){
 		"nothing: done 1":                  func(*scene) {},
@@ -159,7 +160,7 @@ func TestRemoval(t *testing.T) {
 	}
 }
 
-// The removals that run side by side have copies of one judge. Without a lock this ends in "concurrent map
+// Concurrent removals use copies of one Judge. Without a lock, this test crashes with "concurrent map
 // writes".
 func TestJudgesSideBySide(t *testing.T) {
 	s := newScene(1, 2, 9)
