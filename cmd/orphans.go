@@ -194,7 +194,7 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 		case orphan.Verdict != operators.Safe:
 			// The texts can quote PD. A line break in them would end the comment.
 			text = fmt.Appendf(text, "# %s: %s: %s; %s\n",
-				strings.ToUpper(orphan.Verdict), peer, ui.Clean(orphan.Text), ui.Clean(orphan.Instead.Line()))
+				strings.ToUpper(orphan.Verdict), peer, ui.Clean(orphan.Text), ui.Clean(orphan.Instead))
 
 		case orphan.RegionID == changed:
 			text = fmt.Appendf(text,

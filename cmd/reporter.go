@@ -20,12 +20,12 @@ import (
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/orphans"
 	"ebb/internal/pdrecover"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
 	"ebb/internal/tune"
 	"ebb/internal/ui"
-	"ebb/operators"
 	"ebb/pdclient/cluster"
 )
 
@@ -220,7 +220,7 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	case o.Step.Kind == scalein.StepSetSpeed && (plan.Verb != scalein.VerbTuneRestore || !r.opts.isJSON()):
 		return // the speed has an event of its own
 
-	case plan.Verb == operators.VerbApply && o.Result == change.NotTried:
+	case plan.Verb == orphans.VerbApply && o.Result == change.NotTried:
 		return // thousands can come at once, and the end counts them
 
 	case plan.Verb != decommission.VerbPrune || r.opts.isJSON():

@@ -1,7 +1,6 @@
 package operators
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,59 +11,56 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// VerbApply is the name of the verb in plans, errors and the record.
-const VerbApply = "orphans apply"
-
 // Remover is the access to PD that the removal of an orphan needs.
 type Remover interface {
 	// Latest returns a [Judge] whose snapshot is at most a few seconds old.
 	Latest(ctx context.Context) (Judge, error)
+	// Operators returns the running operators.
 	Operators(ctx context.Context) ([]cluster.Operator, error)
+	// Region returns a Region. ok is false if PD has no record of it.
 	Region(ctx context.Context, id cluster.RegionID) (r cluster.Region, ok bool, err error)
 	// AddRemovePeer creates a remove-peer operator. It does not wait for the operator to finish.
 	AddRemovePeer(ctx context.Context, id cluster.RegionID, store cluster.StoreID) error
+	// Sleep waits for d. It returns an error if ctx ends first.
 	Sleep(ctx context.Context, d time.Duration) error
 }
 
-// Step returns the removal of an orphan. The orphan is read and judged again before its turn, and stays
-// if it is not safe to remove any more. The removals in one Region are made one after the other.
-func (o Orphan) Step(pd Remover) change.Step {
-	gone := false
-
-	return change.Step{
-		Kind:    "remove-peer",
-		Regions: []cluster.RegionID{o.RegionID},
-		StoreID: o.StoreID,
-		Text:    fmt.Sprintf("remove the peer of Region %d on store %d", o.RegionID, o.StoreID),
-		Undo:    change.NoUndo,
-		Group:   o.RegionID.String(),
-		Waits:   true,
-
-		Guard: func(ctx context.Context) (err error) {
-			gone, err = o.judgeAgain(ctx, pd)
-
-			return err
-		},
-
-		Do: func(ctx context.Context) (string, error) {
-			if gone {
-				return "it was gone already", nil
-			}
-
-			return "", o.remove(ctx, pd)
-		},
-	}
+// KeptError reports that the current state of a Region does not allow the removal of its orphan.
+type KeptError struct {
+	// Text is a sentence that names the Region and the reason.
+	Text string
 }
 
-// judgeAgain returns why the peer has to stay, or else whether it is gone already.
-func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err error) {
+func (e *KeptError) Error() string { return e.Text }
+
+// ClusterReadError reports that the state of the cluster could not be read. The removal of any other
+// orphan would fail in the same way.
+type ClusterReadError struct {
+	Err error
+}
+
+func (e *ClusterReadError) Error() string { return e.Err.Error() }
+func (e *ClusterReadError) Unwrap() error { return e.Err }
+
+// Removal is the removal of an orphan that has just passed its check.
+type Removal struct {
+	orphan Orphan
+	pd     Remover
+	done   bool
+}
+
+// PrepareRemoval reads the Region and evaluates the orphan again. It changes nothing. The removal is
+// allowed if the verdict is now [Safe], or if it was [Wait] and still is. Otherwise the error is a
+// [*KeptError]. Run the result immediately, and remove only one peer of a Region at a time.
+func (o Orphan) PrepareRemoval(ctx context.Context, pd Remover) (*Removal, error) {
 	j, err := pd.Latest(ctx)
-	if err == nil {
-		j.Operators, err = pd.Operators(ctx)
+	if err != nil {
+		return nil, &ClusterReadError{err}
 	}
 
+	j.Operators, err = pd.Operators(ctx)
 	if err != nil {
-		return false, &change.StopError{Err: err} // The check of every other Region would fail too.
+		return nil, &ClusterReadError{err}
 	}
 
 	// Read the Region last: PD creates the operator for its current epoch.
@@ -72,26 +68,49 @@ func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err erro
 
 	switch {
 	case err != nil:
-		return false, err
+		return nil, err
 
 	case !found:
-		why := fmt.Sprintf("PD does not know Region %d any more", o.RegionID)
-
-		return false, &change.SkipError{Why: why}
+		return nil, &KeptError{fmt.Sprintf("PD does not know Region %d any more", o.RegionID)}
 
 	case region.PeerOn(o.StoreID) == nil:
-		return true, nil
+		return &Removal{done: true}, nil
 	}
 
 	at := slices.IndexFunc(j.Gone, func(g GoneStore) bool { return g.ID == o.StoreID })
-
-	if now := j.judge(&region, &j.Gone[at]); now.Verdict != Safe && now.Verdict != o.Verdict {
-		why := fmt.Sprintf("Region %d keeps its peer on store %d: %s", o.RegionID, o.StoreID, now.Text)
-
-		return false, &change.SkipError{Why: why}
+	if at < 0 {
+		return nil, o.keptError("the store is not among the removed stores")
 	}
 
-	return false, nil
+	now := j.judge(&region, &j.Gone[at])
+
+	isAllowed := now.Verdict == Safe || now.Verdict == Wait && o.Verdict == Wait
+	if !isAllowed {
+		return nil, o.keptError(now.Text)
+	}
+
+	return &Removal{orphan: o, pd: pd}, nil
+}
+
+func (o Orphan) keptError(reason string) error {
+	return &KeptError{fmt.Sprintf("Region %d keeps its peer on store %d: %s", o.RegionID, o.StoreID, reason)}
+}
+
+// Run removes the peer, and waits up to 90 seconds until it is gone. removed is false if the peer
+// was gone before, or after an error. If the error has a method OutcomeUnknown that returns true,
+// the peer may still be removed.
+func (r *Removal) Run(ctx context.Context) (removed bool, err error) {
+	if r.done {
+		return false, nil
+	}
+
+	if err := r.orphan.remove(ctx, r.pd); err != nil {
+		return false, err
+	}
+
+	r.done = true
+
+	return true, nil
 }
 
 // remove creates the operator and polls the Region until the peer is gone. The status of the operator is
@@ -100,9 +119,9 @@ func (o Orphan) judgeAgain(ctx context.Context, pd Remover) (gone bool, err erro
 // An operator usually takes a fraction of a second. It times out after one minute in PD 6.1.4, 6.4 and
 // later, and after ten minutes in earlier versions.
 func (o Orphan) remove(ctx context.Context, pd Remover) error {
-	answer := pd.AddRemovePeer(context.WithoutCancel(ctx), o.RegionID, o.StoreID)
-	if answer != nil && !change.OutcomeUnknown(answer) {
-		return answer
+	requestErr := pd.AddRemovePeer(context.WithoutCancel(ctx), o.RegionID, o.StoreID)
+	if requestErr != nil && !change.OutcomeUnknown(requestErr) {
+		return requestErr
 	}
 
 	pause := 50 * time.Millisecond
@@ -118,18 +137,24 @@ func (o Orphan) remove(ctx context.Context, pd Remover) error {
 			return nil
 
 		case !hasOperator(running, o.RegionID):
-			return unseenError{cmp.Or(
-				answer,
-				errors.New("PD has ended the operator, and the peer is still there"),
-			)}
+			return newUnconfirmedError(requestErr, "PD has ended the operator, and the peer is still there")
 		}
 	}
 
-	return unseenError{cmp.Or(answer, errors.New("PD still has the operator"))}
+	return newUnconfirmedError(requestErr, "PD still has the operator")
 }
 
 // unseenError reports a removal whose completion was not observed.
 type unseenError struct{ error }
+
+// newUnconfirmedError returns the error of the request if there is one, and otherwise reason.
+func newUnconfirmedError(requestErr error, reason string) error {
+	if requestErr != nil {
+		return unseenError{requestErr}
+	}
+
+	return unseenError{errors.New(reason)}
+}
 
 // OutcomeUnknown reports that the peer may still be removed.
 func (unseenError) OutcomeUnknown() bool { return true }

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"sync"
 
-	"ebb/internal/advice"
 	"ebb/internal/placement"
 	"ebb/pdclient/cluster"
 )
@@ -32,10 +31,12 @@ type Orphan struct {
 type Ruling struct {
 	// Verdict is [Safe], [Wait], [Hold] or [Refuse].
 	Verdict string `json:"verdict"`
-	Reason  string `json:"reason"`
-	// Text explains the reason, and Instead says what to do in place of the removal.
-	Text    string        `json:"-"`
-	Instead advice.Advice `json:"-"`
+	// Reason is a stable identifier, such as "no-majority".
+	Reason string `json:"reason"`
+	// Text explains the reason.
+	Text string `json:"-"`
+	// Instead describes what to do instead of the removal. It is "" if the verdict is Safe.
+	Instead string `json:"-"`
 }
 
 // Values of [Ruling.Verdict].
@@ -46,6 +47,13 @@ const (
 	Refuse = "refuse" // the removal cannot be committed, or can lose data
 )
 
+// Values of [Ruling.Reason] that a caller can resolve with its own checks or options.
+const (
+	ReasonPDRepairs   = "pd-repairs-it"   // PD will replace the peer
+	ReasonNetwork     = "network"         // a voter is in [Judge.Unreached]
+	ReasonProcessRuns = "process-answers" // [GoneStore.Runs] is set
+)
+
 const (
 	restart     = "restart its process, which then registers with PD again; "
 	startOthers = "start the stores of its other peers; if they are lost, only an unsafe recovery helps"
@@ -53,125 +61,146 @@ const (
 
 // decisionsByQuorum maps the result of the majority check to a decision. The caller sets Reason.
 var byVotes = map[cluster.RemovalReason]Ruling{
-	cluster.RemovalKeepsMajority: {Safe, "", "the other voters are a live majority", advice.Advice{}},
+	cluster.RemovalKeepsMajority: {
+		Verdict: Safe,
+		Text:    "the other voters are a live majority",
+	},
 
 	cluster.RemovalNotHeard: {
-		Hold, "",
-		"it depends on stores that have not sent a heartbeat to PD's leader yet",
-		advice.Text("look again in ten seconds"),
+		Verdict: Hold,
+		Text:    "it depends on stores that have not sent a heartbeat to PD's leader yet",
+		Instead: "look again in ten seconds",
 	},
 
 	cluster.RemovalMalformed: {
-		Hold, "",
-		"PD's record of the Region contradicts itself",
-		advice.Advice{},
+		Verdict: Hold,
+		Text:    "PD's record of the Region contradicts itself",
+		Instead: "inspect the Region",
 	},
 
 	cluster.RemovalStoreKnown: {
-		Refuse, "",
-		"PD has a record of the store",
-		advice.Advice{},
+		Verdict: Refuse,
+		Text:    "PD has a record of the store",
+		Instead: "take the store out",
 	},
 
 	cluster.RemovalJoint: {
-		Refuse, "",
-		"a change of its peers is half done",
-		advice.Advice{},
+		Verdict: Refuse,
+		Text:    "a change of its peers is half done",
+		Instead: "wait a minute",
 	},
 
 	cluster.RemovalIsLeader: {
-		Refuse, "",
-		"PD names it as the leader",
-		advice.Text(restart + "if the store is lost, start the stores of the other peers"),
+		Verdict: Refuse,
+		Text:    "PD names it as the leader",
+		Instead: restart + "if the store is lost, start the stores of the other peers",
 	},
 
 	cluster.RemovalLeaderDead: {
-		Refuse, "",
-		"the leader that PD names is not live",
-		advice.Text("start the leader's store, or wait for an election"),
+		Verdict: Refuse,
+		Text:    "the leader that PD names is not live",
+		Instead: "start the leader's store, or wait for an election",
 	},
 
-	cluster.RemovalNoLeader:   {Refuse, "", "the Region has no leader", advice.Text(startOthers)},
-	cluster.RemovalNoMajority: {Refuse, "", "too few live voters to commit the removal", advice.Text(startOthers)},
+	cluster.RemovalNoLeader: {
+		Verdict: Refuse,
+		Text:    "the Region has no leader",
+		Instead: startOthers,
+	},
+	cluster.RemovalNoMajority: {
+		Verdict: Refuse,
+		Text:    "too few live voters to commit the removal",
+		Instead: startOthers,
+	},
 }
 
 // Decisions that do not depend on the majority check.
 var (
 	pdRepairs = Ruling{
-		Wait, "pd-repairs-it",
-		"PD repairs such a Region by itself within a minute",
-		advice.Advice{},
+		Verdict: Wait,
+		Reason:  ReasonPDRepairs,
+		Text:    "PD repairs such a Region by itself within a minute",
+		Instead: "look again then",
 	}
 
 	recovering = Ruling{
-		Hold,
-		"unsafe-recovery-runs",
-		"an unsafe recovery is running",
-		advice.Text("wait until it has ended"),
+		Verdict: Hold,
+		Reason:  "unsafe-recovery-runs",
+		Text:    "an unsafe recovery is running",
+		Instead: "wait until it has ended",
 	}
 
 	starting = Ruling{
-		Hold, "pd-leader-fresh",
-		"PD's leader has just started and does not know all leaders yet",
-		advice.Text("look again in five minutes"),
+		Verdict: Hold,
+		Reason:  "pd-leader-fresh",
+		Text:    "PD's leader has just started and does not know all leaders yet",
+		Instead: "look again in five minutes",
 	}
 
 	operatorRuns = Ruling{
-		Hold,
-		"operator-runs",
-		"PD is changing the Region",
-		advice.Text("look again when the operator has ended"),
+		Verdict: Hold,
+		Reason:  "operator-runs",
+		Text:    "PD is changing the Region",
+		Instead: "look again when the operator has ended",
 	}
 
 	peersUnwell = Ruling{
-		Hold, "other-peers-down-or-pending",
-		"another peer is down or waits for data",
-		advice.Text("wait until that peer is healthy, or PD has replaced it"),
+		Verdict: Hold,
+		Reason:  "other-peers-down-or-pending",
+		Text:    "another peer is down or waits for data",
+		Instead: "wait until that peer is healthy, or PD has replaced it",
 	}
 
 	unreached = Ruling{
-		Hold, "network",
-		"this PD does not tell whether the stores of the other peers reach each other",
-		advice.Advice{},
+		Verdict: Hold,
+		Reason:  ReasonNetwork,
+		Text:    "this PD does not tell whether the stores of the other peers reach each other",
+		Instead: "check the network between these stores",
 	}
 
 	processAnswers = Ruling{
-		Refuse, "process-answers",
-		"its process answers; it can hold the newest data",
-		advice.Advice{},
+		Verdict: Refuse,
+		Reason:  ReasonProcessRuns,
+		Text:    "its process answers; it can hold the newest data",
+		Instead: restart + "take the store out",
 	}
 
 	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
 	learnerAnswers = Ruling{
-		Refuse, "learner-answers",
-		"its process answers, and the peer has no vote: " +
+		Verdict: Refuse,
+		Reason:  "learner-answers",
+		Text: "its process answers, and the peer has no vote: " +
 			"TiFlash, or a TiKV that an unsafe recovery has removed",
-		advice.Text("for TiFlash, " + restart + "for TiKV, stop it and keep its data"),
+		Instead: "for TiFlash, " + restart + "for TiKV, stop it and keep its data",
 	}
 
 	inTopology = Ruling{
-		Refuse, "store-in-topology",
-		"the topology has a store that PD does not know, and it can be this one",
-		advice.Text(restart + "if its machine is lost, take the node out of the topology first: " +
-			"tiup cluster scale-in --force"),
+		Verdict: Refuse,
+		Reason:  "store-in-topology",
+		Text:    "the topology has a store that PD does not know, and it can be this one",
+		Instead: restart + "if its machine is lost, take the node out of the topology first: " +
+			"tiup cluster scale-in --force",
 	}
 
 	tombstoneEarly = Ruling{
-		Refuse, "tombstone-too-early",
-		"its store became Tombstone too early, and its process can still lead the Region",
-		advice.Text(cluster.StopProcess),
+		Verdict: Refuse,
+		Reason:  "tombstone-too-early",
+		Text:    "its store became Tombstone too early, and its process can still lead the Region",
+		Instead: cluster.StopProcess,
 	}
 
 	tombstoneNeeded = Ruling{
-		Refuse, "tombstone-needed",
-		"its store became Tombstone too early, and Regions need its process",
-		advice.Text(cluster.KeepProcess),
+		Verdict: Refuse,
+		Reason:  "tombstone-needed",
+		Text:    "its store became Tombstone too early, and Regions need its process",
+		Instead: cluster.KeepProcess,
 	}
 
 	recovered = Ruling{
-		Refuse, "removed-by-unsafe-recovery",
-		"an unsafe recovery has removed its store, and its process can still lead the Region",
-		advice.Text(cluster.KeepOff),
+		Verdict: Refuse,
+		Reason:  "removed-by-unsafe-recovery",
+		Text:    "an unsafe recovery has removed its store, and its process can still lead the Region",
+		Instead: cluster.KeepOff,
 	}
 )
 
@@ -218,9 +247,7 @@ func GoneStores(stats *cluster.RegionStats, stores []cluster.Store) (gone []Gone
 // Judge decides whether orphans can be removed. It does no I/O. Set its fields and call [Judge.Read]
 // before [Judge.Orphans].
 type Judge struct {
-	// Apply is the command that removes the safe orphans of this survey. Advice is derived from it.
-	Apply advice.Command
-
+	// Gone are the stores whose peers are evaluated; see [GoneStores].
 	Gone []GoneStore
 	// Operators are the operators that are running in PD.
 	Operators []cluster.Operator
@@ -268,9 +295,7 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 
 		for k := range regions[i] {
 			if r := &regions[i][k]; r.PeerOn(g.ID) != nil {
-				o := j.judge(r, g)
-				o.Instead = j.advise(&o)
-				orphans = append(orphans, o)
+				orphans = append(orphans, j.judge(r, g))
 			}
 		}
 	}
@@ -280,33 +305,6 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 	})
 
 	return orphans
-}
-
-// advise returns what to do instead of removing an orphan.
-func (j *Judge) advise(o *Orphan) advice.Advice {
-	flags, region := j.Apply.Cluster, o.RegionID.String()
-	apply := advice.OrphansApply.On(flags).With(j.Apply.Options...)
-	takeOut := advice.New("take the store out with %v", advice.ScaleIn.On(flags, o.StoreID))
-
-	switch o.Reason {
-	case string(cluster.RemovalMalformed):
-		return advice.New("look at it with %v", advice.Region.On(flags).WithArgs(region))
-	case string(cluster.RemovalStoreKnown):
-		return takeOut
-	case string(cluster.RemovalJoint):
-		return advice.New("wait a minute; %v says what keeps PD from finishing it",
-			advice.Explain.On(flags).WithArgs(region))
-	case pdRepairs.Reason:
-		return advice.New("look again then; %v removes it now, at the cost of one copy until PD adds another",
-			apply.With(advice.IncludeWait))
-	case unreached.Reason:
-		return advice.New("make their status ports reachable from here, so that ebb can see it; "+
-			"%v removes it all the same", apply.With(advice.AcceptRisk("network")))
-	case processAnswers.Reason:
-		return advice.New(restart+"%v", takeOut)
-	}
-
-	return o.Instead
 }
 
 // evaluate decides on the peer of r on the store g.
@@ -330,7 +328,7 @@ func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
 		}
 	}
 
-	return Orphan{r.ID, g.ID, ruling, removal.Votes}
+	return Orphan{RegionID: r.ID, StoreID: g.ID, Ruling: ruling, Votes: removal.Votes}
 }
 
 // checkStoreRisk returns a decision that forbids the removal regardless of the majority, or the zero value

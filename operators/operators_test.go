@@ -3,9 +3,7 @@ package operators
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -103,7 +101,7 @@ func TestRulings(t *testing.T) {
 			tt.edit(s)
 		}
 
-		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || o.Instead.IsZero() != (o.Verdict == Safe) {
+		if o := s.orphan(); o.Verdict+" "+o.Reason != tt.want || (o.Instead == "") != (o.Verdict == Safe) {
 			t.Errorf("on %v: %+v, want %s", tt.stores, o.Ruling, tt.want)
 		}
 	}
@@ -136,28 +134,69 @@ func (s *scene) AddRemovePeer(context.Context, cluster.RegionID, cluster.StoreID
 
 // Each case changes the cluster between the evaluation and the removal.
 func TestRemoval(t *testing.T) {
-	for name, happens := range map[string]func(*scene){
-		"nothing: done 1":                  func(*scene) {},
-		"the answer is lost: done 1":       func(s *scene) { s.answer = unseenError{errors.New("no answer")} },
-		"PD refuses: failed 1":             func(s *scene) { s.answer = errors.New("no") },
-		"PD never ends it: unknown 1":      func(s *scene) { s.ignores = true },
-		"PD gives it up: unknown 1":        func(s *scene) { s.forgets = true },
-		"PD does not tell all: failed 0":   func(s *scene) { s.Unread = cluster.Unread{cluster.FieldRules: errors.New("no")} },
-		"the peer has gone: done 0":        func(s *scene) { s.region.Peers = s.region.Peers[:2] },
-		"the Region has gone: skipped 0":   func(s *scene) { s.region.ID = 0 },
-		"a store has died: skipped 0":      func(s *scene) { s.Stores[2].LastHeartbeat = s.ReadAt.Add(-time.Hour) },
-		"the store is back: skipped 0":     func(s *scene) { s.Stores = append(slices.Clone(s.Stores), cluster.Store{ID: 9}) },
-		"another operator runs: skipped 0": func(s *scene) { s.running = []cluster.Operator{{RegionID: 1}} },
+	for _, tt := range []struct {
+		name, want string
+		operators  int
+		edit       func(*scene)
+	}{
+		{"no change", "removed", 1, func(*scene) {}},
+		{"response lost", "removed", 1, func(s *scene) { s.answer = unseenError{errors.New("no response")} }},
+		{"request rejected", "failed", 1, func(s *scene) { s.answer = errors.New("no") }},
+		{"operator never completes", "unknown", 1, func(s *scene) { s.ignores = true }},
+		{"operator dropped", "unknown", 1, func(s *scene) { s.forgets = true }},
+		{"incomplete snapshot", "unread", 0, func(s *scene) { s.Unread = cluster.Unread{cluster.FieldRules: errors.New("no")} }},
+		{"peer gone", "gone", 0, func(s *scene) { s.region.Peers = s.region.Peers[:2] }},
+		{"Region gone", "kept", 0, func(s *scene) { s.region.ID = 0 }},
+		{"voter down", "kept", 0, func(s *scene) { s.Stores[2].LastHeartbeat = s.ReadAt.Add(-time.Hour) }},
+		{"store registered", "kept", 0, func(s *scene) { s.Stores = append(slices.Clone(s.Stores), cluster.Store{ID: 9}) }},
+		{"store not evaluated", "kept", 0, func(s *scene) { s.Gone = nil }},
+		{"other operator", "kept", 0, func(s *scene) { s.running = []cluster.Operator{{RegionID: 1}} }},
+		{"scheduling resumed", "kept", 0, func(s *scene) { s.Schedule.HaltScheduling = false }},
 	} {
 		s := newScene(1, 2, 9)
-		plan := change.Plan{Steps: []change.Step{s.orphan().Step(s)}}
-		happens(s)
+		o := s.orphan()
+		tt.edit(s)
 
-		outcomes, err := plan.Run(t.Context(), func(*change.Step) error { return nil }, nil)
-		if got := fmt.Sprint(outcomes[0].Result, " ", s.added); !strings.HasSuffix(name, got) {
-			t.Errorf("%s, but it is %s: %v", name, got, err)
+		if got := tryRemoval(t, o, s); got != tt.want || s.added != tt.operators {
+			t.Errorf("%s: got %s with %d operators, want %s with %d", tt.name, got, s.added, tt.want, tt.operators)
 		}
 	}
+}
+
+func TestRefusedOrphanIsNotRemoved(t *testing.T) {
+	s := newScene(1, 9)
+	if got := tryRemoval(t, s.orphan(), s); got != "kept" || s.added != 0 {
+		t.Errorf("got %s with %d operators, want kept with 0", got, s.added)
+	}
+}
+
+// tryRemoval removes o and classifies the result.
+func tryRemoval(t *testing.T, o Orphan, pd Remover) string {
+	t.Helper()
+
+	removal, err := o.PrepareRemoval(t.Context(), pd)
+	if _, ok := errors.AsType[*KeptError](err); ok {
+		return "kept"
+	}
+
+	if _, ok := errors.AsType[*ClusterReadError](err); ok {
+		return "unread"
+	}
+
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	switch removed, err := removal.Run(t.Context()); {
+	case removed:
+		return "removed"
+	case err == nil:
+		return "gone"
+	case change.OutcomeUnknown(err):
+		return "unknown"
+	}
+
+	return "failed"
 }
 
 // Concurrent removals use copies of one Judge. Without a lock, this test crashes with "concurrent map

@@ -30,8 +30,8 @@ func Orphans(o *ui.Output, title string, orphans []operators.Orphan) {
 		o.Hang("  "+o.Paint(orphanStyles[t.Verdict], verdict)+"  ",
 			fmt.Sprintf("%s: %s (Region %s)", humanize.Counted(t.Count, "peer"), t.Text, t.RegionCount))
 
-		if !t.Instead.IsZero() {
-			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead.String())
+		if t.Instead != "" {
+			o.Hang("          "+o.Paint(ui.Cyan, "do")+"  ", t.Instead)
 		}
 	}
 }

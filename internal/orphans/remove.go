@@ -110,7 +110,7 @@ func apply(ctx context.Context, r *reconcile.Reconciler, plan Plan) (removed int
 }
 
 func (s *Survey) planRemoval(includeWait bool) Plan {
-	plan := Plan{Plan: change.NewPlan(operators.VerbApply, s.snap), Consequences: s.describeConsequences()}
+	plan := Plan{Plan: change.NewPlan(VerbApply, s.snap), Consequences: s.describeConsequences()}
 	plan.SideBySide = concurrentRemovals
 
 	rm := &remover{survey: s, mu: reconcile.NewMutex()}
@@ -118,7 +118,7 @@ func (s *Survey) planRemoval(includeWait bool) Plan {
 	for _, o := range s.Report.Orphans {
 		if o.Verdict == operators.Safe || o.Verdict == operators.Wait && includeWait {
 			plan.Removed = append(plan.Removed, o)
-			plan.Add(o.Step(rm))
+			plan.Add(newRemovalStep(o, rm))
 		} else {
 			plan.Kept = append(plan.Kept, o)
 		}

@@ -49,6 +49,8 @@ type Survey struct {
 	sess  *session.Session
 	snap  *cluster.Snapshot
 	judge operators.Judge
+	// apply is the command that removes the safe orphans of this survey.
+	apply advice.Command
 	// voters are the stores that must be able to reach each other.
 	voters []cluster.StoreID
 }
@@ -95,6 +97,10 @@ func Find(ctx context.Context, sess *session.Session, opts Options) (*Survey, er
 	s.probeStores(ctx)
 
 	orphans := s.judge.Orphans(regions)
+	for i := range orphans {
+		orphans[i].Instead = s.advise(&orphans[i]).Line()
+	}
+
 	s.Report = Report{
 		ClusterID: s.snap.Members.ClusterID,
 		ReadAt:    s.snap.ReadAt,
@@ -138,7 +144,7 @@ func countVerdicts(orphans []operators.Orphan) map[string]int {
 
 // selectStores verifies that the selected stores are removed, and limits the recommended command to them.
 func (s *Survey) selectStores() error {
-	s.judge.Apply = advice.OrphansApply.On(s.sess.Flags)
+	s.apply = advice.OrphansApply.On(s.sess.Flags)
 
 	for _, id := range s.opts.Stores {
 		if store := s.snap.Store(id); !store.Gone() {
@@ -147,7 +153,7 @@ func (s *Survey) selectStores() error {
 				fmt.Sprintf("take it out with: %v", advice.ScaleIn.On(s.sess.Flags, id)))
 		}
 
-		s.judge.Apply = s.judge.Apply.With(advice.OnlyStore(id))
+		s.apply = s.apply.With(advice.OnlyStore(id))
 	}
 
 	return nil
@@ -248,9 +254,9 @@ func (s *Survey) CheckEmpty(text string) error {
 		return nil
 	}
 
-	hint := "remove the safe ones with: " + s.judge.Apply.String()
+	hint := "remove the safe ones with: " + s.apply.String()
 	if first := operators.Tallies(s.Report.Orphans)[0]; first.Verdict != operators.Safe {
-		hint = first.Text + ": " + first.Instead.Line()
+		hint = first.Text + ": " + first.Instead
 	}
 
 	return failure.Refused.New(text, hint)
