@@ -1,6 +1,6 @@
-// Package jq runs jq programs over JSON documents with gojq. A program that goes through
-// the elements of an array once runs while they arrive, in constant memory. Numbers keep
-// all digits, because ids can exceed the 53 bits of a float.
+// Package jq runs jq programs on JSON documents, using gojq. A program that iterates once over an array
+// can be streamed: it runs in constant memory while the elements are read. Numbers keep all their digits,
+// because IDs can exceed the 53 bits of a float64.
 package jq
 
 import (
@@ -20,11 +20,11 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// Options for running a program.
+// Options configure a program. The zero value is valid.
 type Options struct {
 	// Args are variables of the program: strings, available as $NAME and in $ARGS.named.
 	Args map[string]string
-	// Array is the field with the elements for RunElements, such as "regions".
+	// Array is the name of the field that holds the elements in [Program.RunElements], such as "regions".
 	Array string
 	// Raw returns strings without quotes, like jq -r.
 	Raw bool
@@ -34,9 +34,9 @@ type Options struct {
 type Program struct {
 	options Options
 	code    *gojq.Code
-	values  []any // of the variables
+	values  []any // values of the variables, in the order of their declaration
 	streams bool
-	members []string // of each element that the program reads; nil for all
+	members []string // members of each element that the program reads; nil means all
 }
 
 // Compile compiles a program. It has no access to the environment or to other inputs.
@@ -68,7 +68,7 @@ func Compile(source string, o Options) (*Program, error) {
 	return p, nil
 }
 
-// syntaxError adds the line of the program to an error, with a caret under the mistake.
+// syntaxError adds the offending line of the program to err, with a caret under the error position.
 func syntaxError(source string, err error) error {
 	err = fmt.Errorf("compile jq program: %w", err)
 
@@ -86,8 +86,8 @@ func syntaxError(source string, err error) error {
 	return errors.Join(err, errors.New("  "+line), errors.New("  "+indent+"^"))
 }
 
-// Run runs the program over one JSON document and returns its results as compact
-// JSON. Nothing follows an error.
+// Run runs the program on one JSON document and yields its results as compact JSON. The sequence ends
+// after an error.
 func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		input, err := newDecoder().decode(document, nil)
@@ -100,18 +100,19 @@ func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, er
 	}
 }
 
-// wholeLimit bounds the documents that a program gets whole, in bytes. As values they take about
-// ten times that.
+// maxBufferedBytes limits the size of a document that is not streamed. The decoded values need about ten
+// times as much memory.
 const wholeLimit = 64 << 20
 
-// ErrTooLarge is for a program that cannot run while the elements arrive, when there are too many.
+// ErrTooLarge is returned by [Program.RunElements] if a program cannot be streamed and the elements exceed
+// 64 MiB.
 var ErrTooLarge = errors.New("the jq program needs the whole document, which is larger than 64 MiB")
 
-// RunElements runs the program over a document {ARRAY: [...], "count": N}, of which it
-// gets only the JSON of the elements, in order. The results are the same as those of Run.
+// RunElements runs the program on the document {ARRAY: [...], "count": N}, given the JSON of each element
+// in order. The results are the same as those of [Program.Run].
 //
-// An error of the sequence ends the run. A goroutine reads the sequence a little ahead of
-// the program. RunElements waits for it, so the sequence should end when ctx does.
+// An error in elements ends the run. A goroutine reads elements ahead of the program, and RunElements
+// waits for that goroutine, so elements should end when ctx does.
 func (p *Program) RunElements(
 	ctx context.Context, elements iter.Seq2[[]byte, error],
 ) iter.Seq2[[]byte, error] {
@@ -143,8 +144,8 @@ func (p *Program) RunElements(
 	}
 }
 
-// read sends the values of elements, and last their error if there is one. It sends them in
-// batches, since it would be woken for each one.
+// readElements decodes elements and sends them in batches, which avoids a goroutine switch for each
+// element. An error is sent as the last value.
 func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- []any) {
 	defer close(to)
 
@@ -177,12 +178,12 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 	to <- batch
 }
 
-// arriving is an array whose elements are still being read. It is a gojq.Iter, which a
-// program can go through once, like an array. Nothing else works with it.
+// arrayStream is an array whose elements are still being read. It implements gojq.Iter, so a program can
+// iterate over it once. It supports no other operation.
 type arriving struct {
 	batches chan []any
-	values  []any                   // the rest of a batch
-	fail    context.CancelCauseFunc // ends the program, which cannot catch it
+	values  []any                   // the rest of the current batch
+	fail    context.CancelCauseFunc // aborts the program, bypassing try and catch
 }
 
 func (a *arriving) Next() (any, bool) {
@@ -216,7 +217,7 @@ func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) 
 		halt, halted := errors.AsType[*gojq.HaltError](err)
 
 		switch {
-		case ctx.Err() != nil: // the program takes an incomplete array for a complete one
+		case ctx.Err() != nil: // the results could be those of a truncated array
 			yield(nil, context.Cause(ctx))
 			return
 
@@ -239,8 +240,8 @@ func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) 
 	}
 }
 
-// quickContext has no Done channel until the context has ended. gojq checks the channel
-// before each step, which would otherwise take a fifth of the time.
+// lazyContext returns a nil Done channel until the context has ended. gojq polls the channel before each
+// instruction, which would otherwise take a fifth of the run time.
 type quickContext struct {
 	context.Context
 	ended atomic.Bool
@@ -254,7 +255,7 @@ func (c *quickContext) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// decoder keeps some names of members by their JSON, since all elements have the same.
+// decoder caches member names by their JSON text, because all elements have the same members.
 type decoder struct {
 	jsontext.Decoder
 	names map[string]string
@@ -262,8 +263,8 @@ type decoder struct {
 
 func newDecoder() *decoder { return &decoder{names: map[string]string{}} }
 
-// decode parses JSON into values for gojq, in half the time of encoding/json. An object gets only
-// the named members; nil means all.
+// decode parses JSON into gojq values, in half the time that encoding/json needs. If members is not nil,
+// other members of the top-level object are skipped.
 func (d *decoder) decode(text []byte, members []string) (any, error) {
 	d.Reset(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	return readValue(d, members)
@@ -320,7 +321,7 @@ func readMembers(d *decoder, members []string) (map[string]any, error) {
 
 		name, known := d.names[string(text)]
 		if !known {
-			plain, _ := jsontext.AppendUnquote(nil, text) // it replaces what is no UTF-8
+			plain, _ := jsontext.AppendUnquote(nil, text) // invalid UTF-8 is replaced
 			name = string(plain)
 			if len(d.names) < 1000 {
 				d.names[string(text)] = name

@@ -31,7 +31,7 @@ func compiled(t *testing.T, source string) *Program {
 	return p
 }
 
-// printed returns the results, and then the error.
+// collectOutput returns the results, followed by the error.
 func printed(results iter.Seq2[[]byte, error]) string {
 	var words []string
 
@@ -46,7 +46,7 @@ func printed(results iter.Seq2[[]byte, error]) string {
 	return strings.Join(words, " ")
 }
 
-// elements returns texts, and then an error if there is one.
+// elements yields texts, and then the error if there is one.
 func elements(texts []string, err error) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for _, text := range texts {
@@ -80,7 +80,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// The caret is under the first unexpected character. A wide one takes two columns, as on a terminal.
+// The caret is under the first unexpected character. A wide character takes two columns, as in a terminal.
 func TestCompileErrors(t *testing.T) {
 	for source, end := range map[string]string{
 		".nodes[]\n| | .id\n| .x": "\n  | | .id\n    ^",
@@ -102,7 +102,7 @@ var regions = []string{
 	`"no object"`,
 }
 
-// compare fails unless a program gives the same while Regions arrive as over the whole document.
+// checkSameResults fails unless a program has the same results with RunElements as with Run.
 func compare(t *testing.T, p *Program, source string) {
 	t.Helper()
 
@@ -180,7 +180,7 @@ func generate(r *rand.Rand, kind rune, depth int) (program string) {
 	return program
 }
 
-// Programs that get the whole document are right by design.
+// Only streamed programs are compared: the others receive the whole document.
 func TestGeneratedPrograms(t *testing.T) {
 	r := rand.New(rand.NewPCG(7, 8))
 
@@ -193,7 +193,7 @@ func TestGeneratedPrograms(t *testing.T) {
 	}
 }
 
-// A program cannot catch an error of the sequence, nor take the elements so far for all.
+// A program can neither catch a read error nor mistake a truncated array for a complete one.
 func TestSequenceThatBreaks(t *testing.T) {
 	for source, want := range map[string]string{
 		".regions[].id":                   "7 gone",
@@ -209,7 +209,7 @@ func TestSequenceThatBreaks(t *testing.T) {
 	}
 }
 
-// Programs end although the elements do not, and no goroutine stays.
+// A program can end before its input does, and leaks no goroutine.
 func TestEndlessSequence(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 
@@ -238,7 +238,7 @@ func TestEndlessSequence(t *testing.T) {
 	}
 }
 
-// What a program has gone through is not kept: memory is the same after ten times as many elements.
+// Processed elements are released: ten times as many elements need no more memory.
 func TestConstantMemory(t *testing.T) {
 	const many = 20_000
 
@@ -263,7 +263,7 @@ func TestConstantMemory(t *testing.T) {
 
 		got := printed(compiled(t, source).RunElements(t.Context(), long))
 
-		// Some batches can be on their way, each with a kilobyte for an element.
+		// Allow for the buffered batches, at one kilobyte per element.
 		if len(used) != 2 || used[1]-used[0] > 2<<20 {
 			t.Errorf("%s: %s with %v bytes", source, got, used)
 		}

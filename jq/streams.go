@@ -8,12 +8,11 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// streams reports whether a program can run while the elements of an array arrive: it begins with
-// .ARRAY[], and no other part of it reads the document. [...], (...), reduce, foreach, first and limit
-// can be around .ARRAY[], and variables can be bound before it. Any other program gets the whole
-// document.
+// canStream reports whether a program can run while the elements of an array are read: it starts with
+// .ARRAY[], and no other part of it reads the document. .ARRAY[] can be wrapped in [...], (...), reduce,
+// foreach, first and limit, and can follow variable bindings.
 //
-// array is the path of the array: ".regions", and behind ".regions |" it is ".".
+// array is the path of the array, such as ".regions". To the right of ".regions |" it is ".".
 func streams(q *gojq.Query, array string) bool {
 	for _, f := range q.FuncDefs {
 		if slices.Contains(reliedOn, f.Name) {
@@ -36,10 +35,11 @@ func streams(q *gojq.Query, array string) bool {
 		streams(q.Left, array) && ignoresInput(q.Right) // .regions[] as $r | $r.id
 }
 
-// reliedOn are the functions that a program must not define anew if it is to stream.
+// assumedBuiltins are the functions whose behavior this analysis relies on. A program that redefines one
+// is not streamed.
 var reliedOn = []string{"first", "limit", "map", "select", "any", "empty", "tonumber", "fromjson", "split"}
 
-// conversions return one value for an argument, which is always a string.
+// conversions are the filters that produce exactly one value from an argument, which is always a string.
 var conversions = []string{"tonumber", "fromjson", `split(",")`, `split(",") | map(tonumber)`}
 
 func termStreams(t *gojq.Term, array string) bool {
@@ -73,19 +73,20 @@ func calls(t *gojq.Term, name string, args int) bool {
 	return t != nil && t.Func != nil && t.Func.Name == name && len(t.Func.Args) == args
 }
 
-// plain reports whether a binding, if there is one, has no query and no alternative.
+// isSimpleBinding reports whether a binding is absent, or has neither a query nor an alternative.
 func plain(patterns []*gojq.Pattern) bool {
 	return patterns == nil || len(patterns) == 1 && !strings.Contains(patterns[0].String(), "(")
 }
 
-// plainSuffixes reports whether the suffixes of a term read nothing else, as .a[0] and .a[].b.
+// hasConstantSuffixes reports whether the suffixes of a term do not read the input, as in .a[0] and
+// .a[].b.
 func plainSuffixes(t *gojq.Term) bool {
 	return !slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool {
 		return s.Index != nil && (s.Index.Str != nil || !constant(s.Index.Start) || !constant(s.Index.End))
 	})
 }
 
-// plainKey reports whether a member of an object has a value, and a name that is no query.
+// hasLiteralKey reports whether an object member has a value, and a key that is not a query.
 func plainKey(kv *gojq.ObjectKeyVal) bool {
 	return kv.Val != nil && (kv.Key != "" || kv.KeyString != nil && kv.KeyString.Queries == nil)
 }
@@ -97,8 +98,8 @@ func ignoresInput(q *gojq.Query) bool {
 
 func isVariable(t *gojq.Term) bool { return t.Func != nil && t.Func.Name[0] == '$' }
 
-// constant reports whether a query returns one value, the same for any input: a literal, a variable,
-// or an argument that is converted.
+// isConstant reports whether a query produces one value regardless of its input: a literal, a variable, or
+// a converted argument.
 func constant(q *gojq.Query) bool {
 	switch {
 	case q == nil:
@@ -128,8 +129,8 @@ func constant(q *gojq.Query) bool {
 	return isVariable(q.Term) || json.Valid([]byte(q.String()))
 }
 
-// members returns the members of each element that a program reads, so that the others need no time
-// and no memory. nil means all: only programs of the form .ARRAY[] | ... are understood.
+// usedMembers returns the members of each element that a program reads, so that the others need not be
+// decoded. It returns nil, which means all, unless the program has the form .ARRAY[] | ....
 func members(q *gojq.Query, array string) []string {
 	names := []string{}
 	if q.Op != gojq.OpPipe || q.FuncDefs != nil || q.Patterns != nil || q.Left.String() != array+"[]" ||
@@ -140,8 +141,8 @@ func members(q *gojq.Query, array string) []string {
 	return names
 }
 
-// reads adds the members of the input that a query reads to names. It returns false if the
-// query can read others.
+// collectMembers appends to names the members of the input that a query reads. It returns false if the
+// query may read other members too.
 func reads(q *gojq.Query, names *[]string) bool {
 	if q == nil {
 		return true

@@ -38,7 +38,7 @@ func testCommands(t *testing.T, transport sshexec.Transport) {
 	}
 }
 
-// The files of a login shell print something, or end it.
+// The startup files of a login shell can print text, or exit.
 func TestLoginShells(t *testing.T) {
 	t.Parallel()
 
@@ -84,7 +84,7 @@ func TestSudo(t *testing.T) {
 	}
 }
 
-// Commands for one host do not disturb each other, also if it allows one session only.
+// Concurrent commands on one host do not interfere, even if sshd allows only one session.
 func TestCommandsAtOnce(t *testing.T) {
 	t.Parallel()
 
@@ -114,7 +114,7 @@ func testCommandsAtOnce(t *testing.T, transport sshexec.Transport) {
 	}
 }
 
-// A question that gets no answer has changed nothing.
+// A read-only command without a response does not have an unknown outcome.
 func TestQuestionWithoutAnswer(t *testing.T) {
 	t.Parallel()
 
@@ -131,7 +131,7 @@ func testQuestionWithoutAnswer(t *testing.T, transport sshexec.Transport) {
 	}
 }
 
-// A command whose end is not known is called so, and ends on its host all the same.
+// An interrupted command has an unknown outcome, and is terminated on its host.
 func TestCommandsThatDoNotEnd(t *testing.T) {
 	t.Parallel()
 

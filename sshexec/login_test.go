@@ -44,7 +44,8 @@ func TestHostKeys(t *testing.T) {
 	s.pool(t).try("never seen, and strict", s.address, "unknown host")
 }
 
-// What was seen on one machine is not done on another, also where no host keys are saved.
+// A pool detects a changed host key even if no keys are saved, so that a check made on one machine never
+// authorizes a change on another.
 func TestHostKeyChangesBetweenLogins(t *testing.T) {
 	t.Parallel()
 
@@ -79,7 +80,6 @@ func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) 
 	}
 }
 
-// A host can prove itself with a certificate.
 func TestHostCertificate(t *testing.T) {
 	t.Parallel()
 
@@ -126,7 +126,7 @@ func TestKeys(t *testing.T) {
 	try("locked, and in the agent", sshexec.PoolOptions{Identities: []string{locked}}, "")
 }
 
-// The agent of a login that is lost takes connections, and says nothing.
+// An agent that was forwarded over a lost connection accepts connections but never responds.
 func TestSilentAgent(t *testing.T) {
 	t.Parallel()
 
@@ -148,12 +148,12 @@ func TestUserCertificate(t *testing.T) {
 	newKey(t, "ed25519", ca)
 	s := start(t, "TrustedUserCAKeys "+ca+".pub")
 	run(t, "ssh-keygen", "-q", "-s", ca, "-I", "me", "-n", s.pool(t).User, s.file("key.pub"))
-	write(t, s.file("key.pub")) // which are the authorized keys
+	write(t, s.file("key.pub")) // empties authorized_keys
 	s.pool(t).try("beside its key", s.address, "")
 }
 
-// A jump host gets the keys that were named. If it refuses them, the host behind it is not down, and
-// the silence of that host proves nothing.
+// The keys in Identities are also offered to a jump host. If it rejects them, the target host does not
+// count as unreachable.
 func TestJumpHost(t *testing.T) {
 	t.Parallel()
 
@@ -177,7 +177,7 @@ func testJumpHost(t *testing.T, transport sshexec.Transport) {
 	}
 }
 
-// Only a host to which no connection can be made is unreachable.
+// Only a connection failure makes a host unreachable.
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 

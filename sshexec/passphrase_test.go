@@ -111,7 +111,7 @@ func TestPassphraseIsEnteredOnce(t *testing.T) {
 	}
 }
 
-// An interrupt at the prompt says nothing about the host.
+// An interrupt at the prompt does not make the host unreachable.
 func TestPassphraseInterrupted(t *testing.T) {
 	t.Parallel()
 

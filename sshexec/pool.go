@@ -1,11 +1,14 @@
 // Package sshexec runs commands on hosts over SSH.
 //
-// A [Pool] has one connection to each host, and one shell there. It logs in with the keys that were
-// named, with tiup's key of the cluster, with those of ssh_config, and with those of the SSH agent.
-// Its [Transport] is x/crypto/ssh, the ssh program, or a local shell.
+// A [Pool] keeps one connection and one shell for each host. It authenticates with the keys in its
+// options, those of ssh_config, and those of the SSH agent. Its [Transport] is x/crypto/ssh, the ssh
+// program, or a local shell.
 //
-// A command that exits with a status other than 0 returns an [ExitError]. After any other failure
-// nothing was changed, unless the error matches [ErrOutcomeUnknown].
+// Host keys are always verified. A changed or revoked key is refused. The key of an unknown host is added
+// to known_hosts, unless ssh_config sets StrictHostKeyChecking to yes.
+//
+// A command that exits with a nonzero status returns an [ExitError]. After any other error the host is
+// unchanged, unless the error matches [ErrOutcomeUnknown].
 package sshexec
 
 import (
@@ -27,17 +30,19 @@ import (
 
 // Kinds of failure, for errors.Is.
 var (
-	// ErrOutcomeUnknown: the command was sent. It can have done a part of its work, and can still run.
+	// ErrOutcomeUnknown means that the command was sent. It may have run in part, and may still be
+	// running.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
-	// ErrUnreachable: no connection could be made. The host can still run.
+	// ErrUnreachable means that no connection could be established. The host may still be running.
 	ErrUnreachable = errors.New("host unreachable over ssh")
-	// ErrNoAnswer: the answer to a command that changes nothing was lost, or took too long.
+	// ErrNoAnswer means that the result of a read-only command was lost or timed out.
 	ErrNoAnswer = errors.New("does not answer")
-	// ErrIndirect comes with a failed login on a host that need not answer this machine.
+	// ErrIndirect accompanies a login failure that is no evidence about the host, because the host is
+	// behind a proxy or its route is unknown.
 	ErrIndirect = errors.New("its silence proves nothing, because it is reached through a jump host")
 )
 
-// failure is the error of a command whose exit status is not known. kind and hint can be missing.
+// failure is an error without an exit status. kind and hint are optional.
 type failure struct {
 	error
 	kind error
@@ -53,7 +58,7 @@ func hinted(hint, format string, args ...any) error {
 	return &failure{fmt.Errorf(format, args...), nil, hint}
 }
 
-// ExitError is returned for a command that exited with a status other than 0.
+// ExitError is returned for a command that exited with a nonzero status.
 type ExitError struct {
 	Host   string
 	Status int
@@ -65,7 +70,7 @@ func (e *ExitError) Error() string {
 		fmt.Sprintf("%s: exit status %d: %s", e.Host, e.Status, lastLine(e.Stderr)), ": ")
 }
 
-// lastLine is where most programs say the reason.
+// lastLine returns the last line of output, where most programs print the cause of a failure.
 func lastLine(output string) string {
 	output = strings.TrimSpace(output)
 	return output[strings.LastIndex(output, "\n")+1:]
@@ -85,25 +90,26 @@ const (
 	Local Transport = "none"
 )
 
-// PoolOptions say how a pool logs in. What they leave open, ssh_config says.
+// PoolOptions configure a pool. ssh_config supplies all other settings.
 type PoolOptions struct {
-	// ConfigFile is the only ssh_config that is read, as with "ssh -F". If it is "", those of the user
-	// and of the system are.
+	// ConfigFile is the only ssh_config that is read, as with "ssh -F". If it is "", the files of the user
+	// and of the system are read.
 	ConfigFile string
 
 	Transport Transport
 	User      string
-	// Identities are private key files that were named. One that cannot be used is an error.
+	// Identities are private key files that are tried first. An unusable one is an error.
 	Identities []string
-	// ClusterKey is the key that tiup made for the cluster. It is used if the file exists.
+	// ClusterKey is the key file that tiup generated for the cluster. It is used if it exists.
 	ClusterKey string
 	// KnownHosts replaces the known_hosts files. New hosts are added to the first one.
 	KnownHosts []string
 	// Home is the home directory.
 	Home string
-	// ConnectTimeout is the longest time for a login; 0 means 10 seconds.
+	// ConnectTimeout limits one login attempt; 0 means 10 seconds.
 	ConnectTimeout time.Duration
-	// Waits is told that the pool waits for a host to do something, until end is called.
+	// Waits is called when the pool starts to wait for a host, and end when the wait is over. doing is
+	// [Cmd.Doing], or "" for a login.
 	Waits func(host, doing string) (end func())
 	// Passphrase prompts for the passphrase of a key file; isRetry is true after a wrong one. Calls
 	// do not overlap. If it is nil, an encrypted key can be used only through the agent or Keyring.
@@ -119,13 +125,14 @@ type PoolOptions struct {
 // Pool has one connection to each host. It is safe for concurrent use.
 type Pool struct {
 	PoolOptions
-	// life ends with the pool.
+	// life is canceled by Close.
 	life context.Context
 	end  context.CancelFunc
 
 	mu       sync.Mutex
 	machines map[string]*pooledHost
-	// accepted are the keys of hosts that known_hosts did not have. saved counts those that it has now.
+	// accepted are the keys of hosts that were not in known_hosts. saved counts those that were added to
+	// it.
 	accepted map[string]ssh.PublicKey
 	saved    int
 	slowSudo []string
@@ -151,8 +158,8 @@ func NewPool(options PoolOptions) *Pool {
 	return p
 }
 
-// Close ends all connections; the outcome of running commands is then unknown. It returns what is
-// worth knowing about the hosts, in one line for all of them.
+// Close closes all connections; the outcome of running commands is then unknown. It returns notes for the
+// user, such as the number of host keys that were added to known_hosts.
 func (p *Pool) Close() (notes []string) {
 	p.end()
 
@@ -189,7 +196,7 @@ type pooledHost struct {
 	// connecting is held during a login.
 	connecting sync.Mutex
 	connection *connection // nil until the first login
-	// failed is the error of the last login, which has ended at failedAt.
+	// failed is the error of the last failed login, which ended at failedAt.
 	failed   error
 	failedAt time.Time
 
@@ -210,11 +217,11 @@ type Login struct {
 	sudo bool
 }
 
-// Connect logs in to "host:port", if there is no connection yet. With sudo, commands run as root;
-// that must not need a password.
+// Connect logs in to "host:port" unless the pool is already connected. With sudo, commands run as root,
+// which must not require a password.
 //
-// A host or user name that a shell or ssh could interpret is an error, because ssh_config can pass
-// both to a shell (CVE-2023-51385).
+// A host or user name that a shell or ssh could interpret is an error, because ssh_config can pass both to
+// a shell (CVE-2023-51385).
 func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, error) {
 	if err := validate.Address(address); err != nil {
 		return Login{}, hinted("correct the host in the topology", "log in: %w", err)
@@ -246,7 +253,7 @@ func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, e
 	return login, err
 }
 
-// Dial connects to an address as seen from the host. The host can forbid it.
+// Dial connects to an address from the host, by port forwarding. It fails if sshd disables forwarding.
 func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if l.Transport == Local {
 		if err := l.checkLocal(ctx); err != nil {
@@ -264,8 +271,8 @@ func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, err
 	return c.DialContext(ctx, network, address)
 }
 
-// Run runs a command and returns its standard output. It is sent once. The commands for a host run
-// one after the other.
+// Run runs a command and returns its standard output. The command is never retried. Commands on one host
+// run sequentially.
 func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 	defer l.Waits(l.host, cmd.Doing)()
 	defer func(began time.Time) { l.logCommand(ctx, cmd, time.Since(began), err) }(time.Now())
@@ -314,15 +321,16 @@ func (l Login) logCommand(ctx context.Context, cmd Cmd, took time.Duration, err 
 	l.Logger.Log(ctx, level, "remote command", attrs...)
 }
 
-// connection is a login on a host.
+// connection is an authenticated SSH connection.
 type connection struct {
 	*ssh.Client
-	// life ends with the connection, and end ends it.
+	// life is canceled when the connection closes, and end closes the connection.
 	life context.Context
 	end  context.CancelFunc
 }
 
-// connect returns the connection. Whoever waits for the login of another gets the same answer.
+// connect returns the connection, and logs in if there is none. Concurrent callers share the result of one
+// login.
 func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
 	asked := time.Now()
 
@@ -356,14 +364,14 @@ func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
 	}
 
 	go func() {
-		_ = c.Wait() // commands say what it means to them
+		_ = c.Wait() // commands report a lost connection
 		c.end()
 	}()
 
 	return c, nil
 }
 
-// keepAlive ends the connection if the host does not answer any more.
+// keepAlive closes the connection when the host stops responding.
 func (c *connection) keepAlive() {
 	const interval = 10 * time.Second
 
@@ -371,7 +379,7 @@ func (c *connection) keepAlive() {
 		time.Sleep(interval)
 
 		late := time.AfterFunc(interval, c.end)
-		_, _, _ = c.SendRequest("keepalive@openssh.com", true, nil) // a refusal is an answer
+		_, _, _ = c.SendRequest("keepalive@openssh.com", true, nil) // a rejection also proves that the host is alive
 		late.Stop()
 	}
 }
@@ -402,7 +410,7 @@ func (m *pooledHost) startRemoteShell(ctx context.Context, asRoot bool) (*shellP
 	return &shellProcess{stdin, stdout, stderr, closeSession}, nil
 }
 
-// open opens a session. A connection that has ended since the last command is made anew, once.
+// openSession opens a session. It reconnects once if the connection has closed since the last command.
 func (m *pooledHost) open(ctx context.Context) (*ssh.Session, error) {
 	for range 2 {
 		c, err := m.connect(ctx)
@@ -410,7 +418,7 @@ func (m *pooledHost) open(ctx context.Context) (*ssh.Session, error) {
 			return nil, err
 		}
 
-		// x/crypto waits for ever if the connection breaks at this moment.
+		// NewSession blocks forever if the connection breaks during the call.
 		opened := make(chan *ssh.Session, 1)
 
 		go func() {

@@ -16,17 +16,18 @@ import (
 	"ebb/internal/shellword"
 )
 
-// Cmd is a command. No shell expands anything in it.
+// Cmd is a command. Its arguments are quoted, so no shell expands them.
 type Cmd struct {
 	Argv []string
 	// Name is a short name for the log, such as "stop-unit". The default is Argv[0].
 	Name string
-	// Timeout is the time after which the host ends the command; 0 means a minute.
+	// Timeout is the time after which the host terminates the command; 0 means one minute.
 	Timeout time.Duration
-	// Doing is what the host does, for those who wait for it: "stop tikv-20160.service". "" is for
-	// a question.
+	// Doing describes the action for progress messages, such as "stop tikv-20160.service". It is "" for a
+	// query.
 	Doing string
-	// ReadOnly marks a command that changes nothing. If its answer is lost, the outcome is known.
+	// ReadOnly marks a command that changes nothing. If its result is lost, the error is [ErrNoAnswer]
+	// instead of [ErrOutcomeUnknown].
 	ReadOnly bool
 }
 
@@ -53,8 +54,8 @@ func (c Cmd) summary() (name, args string) {
 	return cmp.Or(c.Name, c.Argv[0]), shellword.Join(words...)
 }
 
-// shell is a /bin/sh on a host, which reads one command after the other. So sudo, which can take
-// ten seconds, is called once, and the login shell can be of any kind.
+// shell is a long-lived /bin/sh on a host that runs commands sequentially. With it, sudo, which can take
+// ten seconds, is called only once, and the user's login shell does not matter.
 type shell struct {
 	Login
 	closeProcess   func()
@@ -71,12 +72,13 @@ type shellProcess struct {
 	close func()
 }
 
-// prologue defines run, which gets a marker, a number of seconds, and the command.
+// prologue defines the shell function run, whose arguments are a marker, a timeout in seconds, and the
+// command.
 //
-// Nothing is sent to the shell while a command runs. Its input ends with the connection, or when
-// someone gives up waiting, and the command then ends, too. Unlike signals over SSH, that works with
-// sudo. If a signal ends timeout(1) while it starts its child, the child continues: so its process
-// group is ended as well.
+// Nothing is written to the shell while a command runs. Its input is closed when the connection is lost or
+// the caller cancels, and that terminates the command. Unlike signals over SSH, this works with sudo. If
+// timeout(1) is signaled while it starts its child, the child survives, so its process group is terminated
+// too.
 const prologue = `PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin:/usr/bin:/bin" LC_ALL=C
 export PATH LC_ALL
 unset TMOUT
@@ -98,17 +100,18 @@ run() {
 `
 
 const (
-	// startLimit is for sudo, which can wait for DNS; slowStart is long enough to tell of it.
+	// startTimeout allows for sudo waiting on DNS. A start that takes longer than slowStart is reported.
 	startLimit = time.Minute
 	slowStart  = 2 * time.Second
-	// grace is for an answer, and for a command that has to be killed.
+	// responseTimeout limits the wait for a response. It is also added to the timeout of a command, so
+	// that the host has time to kill it.
 	grace = 20 * time.Second
 )
 
-// noStatus is what a shell is asked to answer, to show that it is ready.
+// noStatus is the status that a shell echoes to show that it is ready.
 const noStatus = "-1"
 
-// startShell starts a shell, and waits until it is ready. What the login shell prints is dropped.
+// startShell starts a shell and waits until it is ready. The output of the login shell is discarded.
 func (l Login) startShell(ctx context.Context) (*shell, error) {
 	start := l.startRemoteShell
 	if l.Transport == Local {
@@ -151,8 +154,8 @@ func (l Login) startShell(ctx context.Context) (*shell, error) {
 	return s, nil
 }
 
-// takes reports whether there is a shell with these rights that still answers, and else closes it.
-// A command that is sent to a shell which has ended unnoticed would have an unknown outcome.
+// canRun reports whether s exists, has the given privileges and still responds. Otherwise it closes s.
+// Without this check, a command sent to a dead shell would have an unknown outcome.
 func (s *shell) takes(ctx context.Context, sudo bool) bool {
 	if s != nil && s.sudo != sudo {
 		s.close()
@@ -161,7 +164,7 @@ func (s *shell) takes(ctx context.Context, sudo bool) bool {
 	return s != nil && !s.closed && s.call(ctx, grace, "ended", noStatus).err == nil
 }
 
-// run runs a command, and waits for its end.
+// run runs a command and waits for it to exit.
 func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	timeout := cmp.Or(cmd.Timeout, time.Minute)
 	seconds := max(1, int(timeout.Seconds()))
@@ -174,8 +177,8 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	case a.status == 0:
 		return a.stdout, nil
 
-	case a.status == 124, a.status == 137: // timeout(1) has ended it, or killed it
-		s.close() // what is left of it can still print
+	case a.status == 124, a.status == 137: // terminated or killed by timeout(1)
+		s.close() // its children could still write to the streams
 		a.err = fmt.Errorf("not done after %s", timeout)
 
 	default:
@@ -204,12 +207,12 @@ type callOutput struct {
 	err            error
 }
 
-// call calls a function of the prologue, with arguments that are quoted. An error closes the shell.
+// call calls a function of the prologue. args must already be quoted. An error closes the shell.
 func (s *shell) call(ctx context.Context, limit time.Duration, function, args string) callOutput {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer in time (%s)", limit))
 	defer cancel()
 
-	// The braces keep a line that arrives in part from running. Reading says why writing has failed.
+	// The braces prevent a truncated line from running. A write error shows up as a read error.
 	marker := "ebb-" + rand.Text() + "-end"
 	fmt.Fprintf(s.input, "{ %s %s %s; }\n", function, marker, args)
 
@@ -227,12 +230,12 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function, args st
 	case <-ctx.Done():
 	}
 
-	_ = s.input.Close() // which ends the command
+	_ = s.input.Close() // terminates the command
 
 	select {
 	case <-answered:
 
-	case <-time.After(700 * time.Millisecond): // a person can wait
+	case <-time.After(700 * time.Millisecond): // short, because the user may have pressed Ctrl-C
 	}
 
 	s.close()
@@ -260,8 +263,8 @@ func (s *shell) read(marker string) (a callOutput) {
 	return a
 }
 
-// readUpTo returns the text before a marker, and the rest of its line. Without a whole line, there is no
-// rest.
+// readUpTo returns the text before a marker, and the rest of the marker's line. rest is "" if that line is
+// incomplete.
 func readUpTo(r *bufio.Reader, marker string) (before, rest string) {
 	var text strings.Builder
 	for {

@@ -16,14 +16,14 @@ import (
 	"ebb/sshexec"
 )
 
-// sshd is a real one, in which the user who runs the test logs in with one key.
+// sshd is a real OpenSSH server that accepts one key of the current user.
 type sshd struct {
 	address, port string
 	dir           string
 	process       *os.Process
 }
 
-// start starts an sshd until the end of the test. lines are added to its configuration.
+// startSSHD runs an sshd until the test ends. lines are added to its configuration.
 func start(t *testing.T, lines ...string) *sshd {
 	t.Helper()
 
@@ -58,10 +58,10 @@ func start(t *testing.T, lines ...string) *sshd {
 		config = append(config, "HostKey "+s.file(kind))
 	}
 
-	// The first line counts. The files of the real home can be slow.
+	// In sshd_config, the first value of an option wins. The startup files in the real home can be slow.
 	write(t, s.file("config"), slices.Concat(lines, config, []string{"SetEnv HOME=" + s.dir})...)
 	write(t, s.file("ssh_config"))
-	_ = os.MkdirAll("/run/sshd", 0o755) // root's sshd wants it
+	_ = os.MkdirAll("/run/sshd", 0o755) // required if sshd runs as root
 
 	daemon := exec.Command(program, "-D", "-f", s.file("config"))
 	if err := daemon.Start(); err != nil {
@@ -93,13 +93,13 @@ func newKey(t *testing.T, kind, file string, more ...string) {
 
 func (s *sshd) file(name string) string { return filepath.Join(s.dir, name) }
 
-// known is the line of known_hosts for one of its keys.
+// knownHostsLine returns the known_hosts line for one of the host keys.
 func (s *sshd) known(kind string) string {
 	key, _ := os.ReadFile(s.file(kind + ".pub"))
 	return fmt.Sprintf("[127.0.0.1]:%s %s", s.port, strings.TrimSpace(string(key)))
 }
 
-// pool logs in with the right key, and with these lines in known_hosts.
+// pool returns a pool with the authorized key, and with the given lines in known_hosts.
 func (s *sshd) pool(t *testing.T, known ...string) pool {
 	write(t, s.file("known_hosts"), known...)
 
@@ -114,7 +114,7 @@ func (s *sshd) configure(t *testing.T, lines ...string) string {
 	return s.file("ssh_config")
 }
 
-// pool logs in as the user who runs the test.
+// pool logs in as the current user.
 type pool struct {
 	*sshexec.Pool
 	t *testing.T
@@ -139,8 +139,8 @@ func (p pool) login(address string, sudo bool) sshexec.Login {
 	return login
 }
 
-// try runs a command on a host, and wants an error with this text, after which nothing has changed;
-// "" for none.
+// checkLogin runs a command on a host. It expects an error that contains want and has a known outcome, or
+// success if want is "".
 func (p pool) try(name, address, want string) error {
 	p.t.Helper()
 
@@ -162,10 +162,10 @@ func command(argv ...string) sshexec.Cmd { return sshexec.Cmd{Argv: argv} }
 
 func (s *sshd) pid() string { return fmt.Sprint(s.process.Pid) }
 
-// cut ends all connections, and leaves their commands running.
+// dropConnections kills all connections, and leaves their commands running.
 func (s *sshd) cut(t *testing.T) {
 	for pid := range strings.FieldsSeq(run(t, "pgrep", "-P", s.pid())) {
-		_ = exec.Command("kill", "-KILL", pid).Run() // it can have ended
+		_ = exec.Command("kill", "-KILL", pid).Run() // it may have exited
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Purpose is what a directory is for.
+// Purpose is the kind of content of a directory.
 type Purpose string
 
 // The purposes of directories.
@@ -26,7 +26,7 @@ const (
 	DeployDir   Purpose = "deploy"
 	ExporterDir Purpose = "exporter"
 
-	// globalDir is one such as deploy_dir of "global". Each instance has its own directory in it.
+	// globalDir is a directory of the section "global", in which each instance has a subdirectory.
 	globalDir Purpose = "global"
 )
 
@@ -40,12 +40,12 @@ type Directory struct {
 // Refusal is a directory that must not be deleted.
 type Refusal struct {
 	Directory
-	Reason string // with the name of the directory
+	Reason string // a sentence that names the directory
 }
 
-// DeletionPlan is what can be deleted from a host together with an instance.
+// DeletionPlan lists the directories and units that can be deleted together with an instance.
 type DeletionPlan struct {
-	// Deletions can be deleted with everything in them. They never overlap.
+	// Deletions can be deleted recursively. They never overlap.
 	Deletions []Directory
 	Refused   []Refusal
 
@@ -59,30 +59,29 @@ type DeletionPlan struct {
 	held []held
 }
 
-// held is a directory that must stay, and who needs it.
+// protectedDir is a directory that must not be deleted, and the name of its user.
 type held struct {
 	Directory
 	holder string
 }
 
-// PlanDeletion decides which directories can be deleted when an instance is removed. others are
-// further topologies that can have instances on the same host.
+// PlanDeletion decides which directories can be deleted when the instance leaving is removed. others are
+// further topologies that may have instances on the same host.
 //
-// A directory stays if the system or all users of the host can need it. It also stays if
-// it is, contains or lies in a directory of an instance that remains on the host, whatever
-// topology that instance is in.
+// A directory is refused if it may belong to the system or to a user's account. It is also refused if it
+// equals, contains or is inside a directory of an instance that remains on the host, in any topology.
 //
-// gone has the instances of t that do not remain: the one that leaves, and those that are removed
-// before it. So a directory that two of them share is deleted with the second one. leaving need
-// not be in t: it can have been removed before its host was cleaned, and another instance can use its
-// directories by now.
+// gone contains the instances of t that do not remain: leaving, and those that are removed before it. A
+// directory that two of them share is therefore deleted with the second. leaving need not be in t: it may
+// have been removed from the file before its teardown, and another instance may use its directories by
+// now.
 func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, others []*Topology) DeletionPlan {
 	var p DeletionPlan
 
 	others = lists.Without(others, func(o *Topology) bool { return o == t })
 	sameHost := SameHost(append(others, t), leaving.Host, leaving.ManageHost, cluster.HostOf(leaving.StoreAddress))
 	exporters := t.Monitored
-	exportersStay := leaving.IgnoreExporter // they are not of this cluster
+	exportersStay := leaving.IgnoreExporter // they belong to another cluster
 
 	for _, in := range t.tenants() {
 		if sameHost(in.Host) && !gone[in] {
@@ -135,7 +134,7 @@ func (p *DeletionPlan) hold(holder string, dirs []Directory) {
 	}
 }
 
-// divide sorts the directories of an instance into deletions and refusals.
+// classifyDirs divides the directories of an instance into deletions and refusals.
 func (p *DeletionPlan) divide(id string, dirs []Directory) {
 	reasons := make([]string, len(dirs))
 
@@ -173,8 +172,8 @@ func (p *DeletionPlan) divide(id string, dirs []Directory) {
 	}
 }
 
-// directories returns all directories of an instance, data first: if a run is interrupted,
-// the scripts and logs are still there to explain the rest.
+// directories returns all directories of an instance, data first. If the deletion is interrupted, the
+// scripts and logs remain to identify the rest.
 func (in *Instance) directories() []Directory {
 	return slices.Concat(
 		dirsFor(DataDir, in.DataDirs...),
@@ -188,7 +187,7 @@ func (m *Monitored) directories() []Directory {
 	return dirsFor(ExporterDir, m.DataDir, m.LogDir, m.DeployDir)
 }
 
-// directories returns those that contain the directories of instances by default, also of
+// directories returns the default parents of instance directories. They may also contain instances of
 // topologies that ebb cannot see.
 func (g *Global) directories() []Directory {
 	dirs := dirsFor(globalDir, g.inHome(g.DeployDir), g.DataDir, g.LogDir)
@@ -214,9 +213,9 @@ func (t *Topology) name() string {
 	return t.File
 }
 
-// SameHost returns a function that reports whether a name or an address means the host
-// that has one of the given names, as far as the topologies tell: an instance with a host
-// and a manage_host shows that both names mean the same host.
+// SameHost returns a function that reports whether a name or address refers to the host with one of the
+// given names. It does not use DNS: two names are aliases if an instance in topologies has them as host
+// and manage_host.
 func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 	names := make(map[string]bool)
 	for _, name := range given {
@@ -238,8 +237,8 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 	return func(name string) bool { return names[hostKey(name)] }
 }
 
-// hostKey returns one name for all names of this machine. Other addresses of 127.0.0.0/8 stay
-// different hosts: playgrounds use them.
+// hostKey normalizes a host, and maps ::1 and 127.0.0.0/24 to "localhost". Other addresses in 127.0.0.0/8
+// remain distinct, because playgrounds use them as hosts.
 func hostKey(host string) string {
 	host = normal(host)
 	if host == "::1" || strings.HasPrefix(host, "127.0.0.") {
@@ -254,17 +253,17 @@ var (
 	systemTree = regexp.MustCompile(
 		`^(bin|boot|dev|efi|etc|lib(x?\d+)?|lost\+found|nix|proc|run|sbin|selinux|snap|sys)$`)
 
-	// ownName matches directories of a cluster in /usr/local and /var.
+	// productName matches the directories in /usr/local and /var that can belong to a cluster.
 	ownName = regexp.MustCompile(`(?i)tidb|tikv|tiflash|pingcap`)
 
-	// expandable matches the first part of a path that a shell would expand, because tiup puts
-	// paths on command lines. Where such a path leads is unknown, so it stands for every path
-	// with the same beginning.
+	// expandable matches the first path element that a shell would expand when tiup puts the path on a
+	// command line. The real directory is unknown, so such a path protects every path with the same
+	// prefix.
 	expandable = regexp.MustCompile("/(~(/|$)|[^/]*[$`])")
 )
 
-// objection returns why a path must never be deleted, or "". It is strict: a directory
-// that is refused without need can be deleted by hand.
+// unsafePathReason returns why a path must never be deleted, or "". It errs on the side of refusal,
+// because a refused directory can still be deleted by hand.
 func objection(p string) string {
 	parts := strings.Split(strings.TrimPrefix(p, "/"), "/")
 	isOdd := func(part string) bool { return part == "~" || strings.TrimSpace(part) != part }
@@ -291,7 +290,7 @@ func objection(p string) string {
 	return ""
 }
 
-// objection returns why a clean path must stay while h is needed, or "" if they do not overlap.
+// overlapReason describes how a clean path overlaps with h. It returns "" if they do not overlap.
 func (h *held) objection(p string) string {
 	dir := path.Clean(h.Path)
 	at := expandable.FindStringIndex(dir)
@@ -318,7 +317,7 @@ func (h *held) objection(p string) string {
 	return fmt.Sprintf("it %s %s, the %s directory of %s", how, shown(h.Path), h.Why, h.holder)
 }
 
-// within reports whether a clean path is dir or lies below it.
+// isWithin reports whether the clean path p is dir or is below it.
 func within(p, dir string) bool {
 	return p == dir || strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/")
 }
@@ -329,7 +328,7 @@ func hasInvisible(p string) bool {
 	return !utf8.ValidString(p) || strings.ContainsFunc(p, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// shown returns a path for a message, quoted if it could be misread.
+// displayPath returns a path for a message, quoted if it could be misread.
 func shown(p string) string {
 	if hasInvisible(p) || strings.ContainsAny(p, ` "`) {
 		return strconv.Quote(p)

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// estate makes random topologies whose instances often share hosts and directories, with
-// unusual names.
+// topologyGenerator generates random topologies whose instances often share hosts and directories, and
+// have unusual names.
 type estate struct{ *rand.Rand }
 
 func (e estate) pick(choices ...string) string { return choices[e.IntN(len(choices))] }
@@ -78,19 +78,19 @@ func (e estate) topology(name string) *Topology {
 	return t
 }
 
-// The next three say what is right without asking the code under test.
+// The following oracles are independent of the code under test.
 var (
-	// spellings has the names of estate.host that mean another one.
+	// spellings maps the aliases that the generator uses to their hosts.
 	spellings = map[string]string{
 		"H2": "h2", "127.0.0.1": "localhost", "::1": "localhost",
 		"FD00:0::1": "[fd00::1]", "::ffff:10.0.0.1": "10.0.0.1",
 	}
 
-	// deletable matches the directories of estate.dir that can belong to a cluster.
+	// deletable matches the generated directories that can belong to a cluster.
 	deletable = regexp.MustCompile("^(/([abc*]|aa|a b|tikv|[$]b|`b`)){2,}$")
 )
 
-// neighbours returns the instances on the machine of one: those that a chain of common names leads to.
+// neighbours returns the instances on the same machine, following chains of shared names.
 func neighbours(of *Instance, all []*Instance) []*Instance {
 	names := func(in *Instance) []string {
 		return []string{cmp.Or(spellings[in.Host], in.Host), cmp.Or(spellings[in.ManageHost], in.ManageHost)}
@@ -111,7 +111,7 @@ func neighbours(of *Instance, all []*Instance) []*Instance {
 	return found
 }
 
-// touches reports whether two directories overlap. It compares them part by part.
+// overlaps reports whether two directories overlap, comparing their path elements.
 func touches(a, b string) bool {
 	split := func(p string) []string {
 		return slices.DeleteFunc(strings.Split(path.Clean(p), "/"), func(part string) bool { return part == "" })
@@ -123,8 +123,7 @@ func touches(a, b string) bool {
 	return slices.Equal(x[:n], y[:n])
 }
 
-// TestPlanDeletionsRandom: no planned directory overlaps with one that remains, or is a
-// path that belongs to no cluster.
+// No planned directory overlaps with a remaining one, or is a path that cannot belong to a cluster.
 func TestPlanDeletionsRandom(t *testing.T) {
 	planned, exporters := 0, 0
 	for seed := range uint64(3_000) {

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// describe returns a plan in short: what is deleted, what stays and why, and the
-// exporters.
+// describe summarizes a plan: its deletions, its refusals with their reasons, and the exporters.
 func describe(p *DeletionPlan) []string {
 	var lines []string
 	for _, d := range p.Deletions {
@@ -176,8 +175,7 @@ func TestPlanDeletions(t *testing.T) {
 	}
 }
 
-// TestPlanDeletionsInTurn: directories that two instances share are deleted with the
-// second one, and so are the exporters.
+// A directory that two instances share is deleted with the second one, and so are the exporters.
 func TestPlanDeletionsInTurn(t *testing.T) {
 	topo := mustParse(t, "t.yaml", "global: {deploy_dir: /d/deploy, data_dir: /d/data}\n"+
 		"tikv_servers:\n- {host: a, log_dir: /x/log}\n- {host: a, port: 2, status_port: 3, log_dir: /x/log}\n")
@@ -210,7 +208,7 @@ func TestPlanDeletionsInTurn(t *testing.T) {
 	}
 }
 
-// TestObjection checks paths that must never be deleted, and similar ones that can be.
+// The cases are paths that must never be deleted, and similar paths that can be.
 func TestObjection(t *testing.T) {
 	for _, p := range []string{
 		"", "x", "x/y", "./x", "../x", "~/x", " /x/y", "C:\\x",

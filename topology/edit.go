@@ -12,11 +12,11 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// SetOffline sets or clears tiup's mark "offline: true" on the instances with the given ids. It
-// returns the new text, and the ids whose mark has changed. name is used in messages.
+// SetOffline sets or clears tiup's mark "offline: true" on the instances with the given IDs. It returns
+// the new text, and the IDs whose mark has changed. name is used in messages.
 //
-// Only the line of the mark is added or removed. If that would change another entry too, or
-// an entry is in a list in brackets, SetOffline returns an error.
+// Only the line of the mark is added or removed. It is an error if that would also change another entry,
+// or if the entry is in a flow-style list.
 func SetOffline(name string, data []byte, ids []string, offline bool) ([]byte, []string, error) {
 	return edit(name, data, ids, &offline)
 }
@@ -34,7 +34,7 @@ func Remove(name string, data []byte, ids []string) ([]byte, []string, error) {
 // edit marks instances, or removes them if offline is nil.
 func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, changed []string, _ error) {
 	for _, id := range ids {
-		t, err := Parse(name, data) // anew: the edit before has moved lines
+		t, err := Parse(name, data) // the previous edit has moved lines
 		if err != nil {
 			return nil, nil, err
 		}
@@ -62,8 +62,8 @@ func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, chan
 	return data, changed, nil
 }
 
-// editEntry changes the lines of one instance, and proves the edit: the new text has to mean what
-// the old one means after the same change.
+// editEntry changes the lines of one instance. It verifies that the new text decodes to the same values as
+// the old text with the change applied to them.
 func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, error) {
 	refuse := func(why, advice string) error {
 		return &FixableError{fmt.Errorf("%s:%d: %s %s", t.File, in.Line, in.ID, why), advice}
@@ -115,8 +115,8 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 	return edited, nil
 }
 
-// meaning returns a text as any reader of YAML sees it, and the sections in that. Both are nil for
-// a text that is no YAML.
+// decodeGeneric decodes data without a schema, and returns the document and its sections. Both are nil for
+// invalid YAML.
 func (t *Topology) meaning(data []byte) (all, sections map[string]any) {
 	if yaml.Unmarshal(data, &all) != nil {
 		return nil, nil
@@ -131,8 +131,8 @@ func (t *Topology) meaning(data []byte) (all, sections map[string]any) {
 	return all, sections
 }
 
-// saysNothing reports whether a section has no entries, and drops "offline: false" from those that
-// it has. To tiup, both are the same as nothing.
+// normalizeSection deletes "offline: false" from the entries of a section, and reports whether the section
+// is empty. tiup treats both as absent.
 func saysNothing(_ string, section any) bool {
 	list, isList := section.([]any)
 
@@ -145,14 +145,14 @@ func saysNothing(_ string, section any) bool {
 	return section == nil || isList && len(list) == 0
 }
 
-// extent returns where the comments above an entry begin, where the entry begins, and where it ends.
-// Comments above the first entry are mostly about the section, and do not count. Neither does an
-// entry that is commented out.
+// lineRange returns the indexes of the first comment line above an entry, of its first line, and of the
+// line after it. Comments above the first entry usually describe the section, so they are excluded, as is
+// a commented-out entry.
 func (in *Instance) extent(lines []string) (head, dash, end int) {
 	indent := func(i int) int { return len(lines[i]) - len(strings.TrimLeft(lines[i], " ")) }
 	starts := func(i int, with string) bool { return strings.HasPrefix(lines[i][indent(i):], with) }
 
-	dash = min(in.Line, len(lines)) - 1 // yaml.v3 knows more line breaks than these
+	dash = min(in.Line, len(lines)) - 1 // yaml.v3 recognizes more line breaks than "\n"
 	for dash > 0 && !starts(dash, "-") {
 		dash--
 	}
@@ -162,7 +162,7 @@ func (in *Instance) extent(lines []string) (head, dash, end int) {
 	for i := end; i < len(lines); i++ {
 		switch deeper := indent(i) > indent(dash); {
 		case strings.TrimSpace(lines[i]) == "":
-		case starts(i, "#") && (!deeper || i > end): // it belongs to the entry only if more of that follows
+		case starts(i, "#") && (!deeper || i > end): // part of the entry only if the entry continues
 		case deeper:
 			end = i + 1
 		default:
@@ -189,7 +189,8 @@ var (
 	hostLine      = regexp.MustCompile(`(?m)^([ -]*)['"]?host['"]? *:.*?(\r?\n)`)
 )
 
-// marked returns the text of an entry with a mark. A mark that ebb has set is taken out again.
+// applyMark returns the text of an entry with the given mark. If the entry has "offline: true" in the form
+// that ebb writes, that text is deleted instead, which restores the original.
 func marked(entry, mark string) string {
 	host := hostLine.FindStringSubmatch(entry)
 

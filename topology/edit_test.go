@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestSetOffline compares the text around the mark. Each mark is then set again, which
-// must change nothing, and cleared.
+// Each mark is set, set again, which must change nothing, and cleared.
 func TestSetOffline(t *testing.T) {
 	for _, tc := range []struct{ name, before, after, cleared string }{
 		{name: "block",
@@ -91,7 +90,6 @@ func TestSetOffline(t *testing.T) {
 	}
 }
 
-// TestRemove shows the text before and after.
 func TestRemove(t *testing.T) {
 	for _, tc := range []struct{ name, ids, before, after string }{
 		{"block", "b:20160",

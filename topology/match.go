@@ -14,18 +14,17 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Node is a store as tiup and PD see it: the instance in the topology and the record in
-// PD. One of them can be missing.
+// Node pairs an instance of the topology with its store record in PD. Either can be missing.
 type Node struct {
-	// Instance is nil for a store that only PD knows.
+	// Instance is nil for a store that is not in the topology.
 	Instance *Instance
 
 	// Store is nil if PD has no record at the address of the instance, or if it has
 	// several and the right one is unknown.
 	Store *cluster.Store
 
-	// Candidates are the other records at the address that can belong to the instance. If
-	// there are any, it is unknown whose data is on the host.
+	// Candidates are the other records at the address that may belong to the instance. If there are any,
+	// it is unknown which store owns the data on the host.
 	Candidates []cluster.Store
 
 	// Former are the Tombstone records of earlier stores at the address.
@@ -48,8 +47,8 @@ func (n *Node) Address() string {
 	return n.Instance.StoreAddress
 }
 
-// Name returns the tiup id of the node. For a store that only PD knows it is the address
-// in PD, or the store id if it has none.
+// Name returns the tiup ID of the node. For a store that is not in the topology, it returns the address in
+// PD, or the store ID if there is no address.
 func (n *Node) Name() string {
 	if n.Instance != nil {
 		return n.Instance.ID
@@ -58,21 +57,21 @@ func (n *Node) Name() string {
 	return cmp.Or(n.Store.Address, n.Store.ID.String())
 }
 
-// Match has the stores of the topology, matched with those of PD.
+// Match is the result of [MatchStores].
 type Match struct {
 	// Nodes has one element per TiKV and TiFlash instance, in the topology's order.
 	Nodes []Node
 
-	// PDOnly are the stores whose addresses are not in the topology, by id.
+	// PDOnly are the stores whose addresses are not in the topology, sorted by ID.
 	PDOnly []Node
 
-	// TombstonesToo makes Select take the Tombstone stores of a host also where it has others.
+	// TombstonesToo makes Select include the Tombstone stores of a host that also has other stores.
 	TombstonesToo bool
 
 	topology *Topology
 }
 
-// All returns the topology's nodes and then PD's own, as one list.
+// All returns Nodes followed by PDOnly.
 func (m *Match) All() []Node { return slices.Concat(m.Nodes, m.PDOnly) }
 
 // MatchStores matches the stores of a topology with those of PD by address. stores must
@@ -105,8 +104,8 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 	return m
 }
 
-// nodeOf chooses between the records that PD has at the address of an instance. If two are equally
-// good, it chooses none.
+// newNode selects the newest of the records that PD has at the address of an instance. After a tie, the
+// node is ambiguous.
 func nodeOf(in *Instance, records []cluster.Store) Node {
 	n := Node{Instance: in}
 
@@ -125,8 +124,8 @@ func nodeOf(in *Instance, records []cluster.Store) Node {
 	return n
 }
 
-// newer compares two records of one address. It prefers the one that is not gone, as tiup does.
-// Between those that are gone the last heartbeat decides, because a higher id is not always newer
+// compareRecency compares two records with the same address. Like tiup, it prefers a store that is not
+// removed. Between removed stores the last heartbeat decides, because a higher ID is not always newer
 // (tikv/pd#3303).
 func newer(a, b cluster.Store) int {
 	switch {
@@ -141,11 +140,11 @@ func newer(a, b cluster.Store) int {
 	return 0
 }
 
-// vacated reports whether another store can have the address of this one.
+// hasReleasedAddress reports whether PD lets another store register with the address of s.
 func vacated(s *cluster.Store) bool { return s.Gone() || s.PhysicallyDestroyed }
 
-// Successor is the store that came to the address of one that is gone, nil if none did. What
-// answers at that address is the successor, and the disk of the old store is elsewhere or empty.
+// Successor returns the newest store that has taken over the address of old, or nil. A process at that
+// address belongs to the successor; the data of old is elsewhere or deleted.
 func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.Store) {
 	for i, s := range stores {
 		if s.ID == old.ID || !SameAddress(s.Address, old.Address) {
@@ -170,8 +169,8 @@ func nodeError(name, why, advice string) error {
 	return &FixableError{fmt.Errorf("%w %q: %s", ErrNode, name, why), advice}
 }
 
-// only returns the instance with an id. It is an error if another one has the same id or store
-// address: a command for one would also act on the other.
+// uniqueInstance returns the instance with an ID. It is an error if another instance has the same ID or
+// store address, because a command for one would also affect the other.
 func (t *Topology) only(id string) (*Instance, error) {
 	in := t.Instance(id)
 	if in == nil {
@@ -190,14 +189,13 @@ func (t *Topology) only(id string) (*Instance, error) {
 	return in, nil
 }
 
-// Select resolves the values of -N: a tiup id, any other address of a store, a store id, or a
-// host, which stands for all its stores; or several with commas between them. It returns each
-// node once, in the order of the arguments. The errors of all arguments are joined.
+// Select resolves node names, as in the flag -N. A name is a tiup ID, any other address of a store, a
+// store ID, or a host, which selects all its stores. An element of specs can be a comma-separated list.
+// Select returns each node once, in the order of the names, or the joined errors of all names.
 //
-// A store id also chooses between the candidates of an ambiguous node. The node then still
-// has the other Candidates, as a warning before changes on the host. The id of a former
-// store selects its PD record alone, without Instance, because the host belongs to a newer
-// store.
+// A store ID also selects one candidate of an ambiguous node. The node keeps the other Candidates, so that
+// the caller can warn before it changes the host. The ID of a former store selects only its PD record,
+// without Instance, because the host belongs to a newer store.
 func (m *Match) Select(specs []string) (selected []Node, failed error) {
 	for name := range strings.SplitSeq(strings.Join(specs, ","), ",") {
 		name = strings.TrimSpace(name)
@@ -232,7 +230,7 @@ func (n *Node) same(other Node) bool {
 		(n.Store == other.Store || n.Store != nil && other.Store != nil && n.Store.ID == other.Store.ID)
 }
 
-// named returns the nodes that one name stands for.
+// resolveName returns the nodes that one name selects.
 func (m *Match) named(name string) ([]Node, error) {
 	if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
 		advice := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
@@ -276,7 +274,7 @@ func (m *Match) named(name string) ([]Node, error) {
 
 	var advice string
 
-	if host, _, err := net.SplitHostPort(name); err == nil { // the port is the usual slip
+	if host, _, err := net.SplitHostPort(name); err == nil { // a wrong port is the most common typo
 		if nodes, _ := m.named(host); len(nodes) == 1 && host != "" {
 			advice = "did you mean " + nodes[0].Name() + "?"
 		}
@@ -287,7 +285,7 @@ func (m *Match) named(name string) ([]Node, error) {
 
 func (n *Node) tombstone() bool { return n.Store != nil && n.Store.Gone() }
 
-// withID returns the node with the store of an id. It returns nil if the node has no such record.
+// withID returns the node with the store of the given ID selected, or nil if it has no such record.
 func (n *Node) withID(id string) *Node {
 	hasID := func(s cluster.Store) bool { return s.ID.String() == id }
 
@@ -308,8 +306,8 @@ func (n *Node) withID(id string) *Node {
 	return nil
 }
 
-// names returns the names of the node's host, and all addresses that the node listens on. Alerts
-// and Grafana name a store by the port of its metrics.
+// names returns the names of the node's host, and all addresses on which the node listens. Alerts and
+// Grafana identify a store by its metrics port.
 func (n *Node) names() (hosts, addresses []string) {
 	if s := n.Store; s != nil {
 		hosts = []string{cluster.HostOf(s.Address)}
@@ -327,8 +325,8 @@ func hasAddress(list []string, address string) bool {
 	return slices.ContainsFunc(list, func(other string) bool { return SameAddress(other, address) })
 }
 
-// theOne returns the node that an address means, or an error that lists the stores it can mean.
-// Of several stores that only PD knows, it means the one that is not gone.
+// disambiguate returns the one node that an address selects, or an error that lists the candidates. Among
+// several stores that are not in the topology, it selects the one that is not removed.
 func theOne(address string, found []Node) ([]Node, error) {
 	if len(found) == 1 && !found[0].Ambiguous() {
 		return found, nil

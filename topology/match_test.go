@@ -27,7 +27,7 @@ tiflash_servers:
   - {host: tf1}
 `
 
-// matchStores has "id address state minute of the last heartbeat" of the stores in PD.
+// Each entry of matchStores is a store in PD: "ID address state minute-of-last-heartbeat".
 const matchStores = `1 kv1:20160 Up 0
 2 kv2:20160 Offline 0
 4 kv4.PUBLIC:443 Tombstone 0
@@ -107,7 +107,7 @@ func TestSelect(t *testing.T) {
 		"kv7":                              "kv7:20160[70 71][72]",
 		"71":                               "kv7:20160=71[70][72]",  // chosen, and the other one still shown
 		"kv8:20160":                        "kv8:20160=82[][81 83]", // the last heartbeat decides
-		"66":                               "kv6:20160!=66",         // a former store is not the host's any more
+		"66":                               "kv6:20160!=66",         // a former store no longer owns the host
 		"90,gone:20160":                    "gone:20160!=90",
 		"twice:20160":                      "twice:20160!=92",
 		"91":                               "twice:20160!=91",

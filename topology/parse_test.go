@@ -10,8 +10,7 @@ import (
 	"ebb/internal/golden"
 )
 
-// corpus has topologies as they are in practice: written by several versions of tiup, by
-// hand, and by scripts.
+// corpus returns realistic topologies, written by several versions of tiup, by hand, and by scripts.
 func corpus(t testing.TB, dir string) map[string][]byte {
 	t.Helper()
 
@@ -39,8 +38,7 @@ func mustParse(t testing.TB, name, text string) *Topology {
 	return topo
 }
 
-// TestExamples checks what is read from each example, and what can be deleted with all its
-// stores.
+// For each example, the golden file has the parsed values and the deletion plans of all stores.
 func TestExamples(t *testing.T) {
 	for name, data := range corpus(t, "") {
 		topo := mustParse(t, name, string(data))
@@ -129,8 +127,8 @@ func TestMistakes(t *testing.T) {
 	}
 }
 
-// TestTolerated has files that look wrong but are valid, or whose mistakes matter only to
-// tiup. An error would block all work on the cluster.
+// These files look wrong but are valid, or have errors that affect only tiup. Rejecting them would block
+// all work on the cluster.
 func TestTolerated(t *testing.T) {
 	for name, text := range map[string]string{
 		"shared directories":          "pd_servers:\n  - {host: a, deploy_dir: /d}\ntidb_servers:\n  - {host: a, deploy_dir: /d}\n",

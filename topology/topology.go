@@ -1,8 +1,8 @@
-// Package topology reads the inventory of a TiDB cluster: a topology.yaml, or the
-// meta.yaml of tiup. It fills in tiup's defaults, matches instances with the stores of PD,
-// edits the file, and decides which directories can be deleted with an instance.
+// Package topology parses the inventory of a TiDB cluster: a topology.yaml, or tiup's meta.yaml. It
+// applies tiup's defaults, matches instances with the stores in PD, edits the text of the file, and
+// decides which directories can be deleted with an instance.
 //
-// The package does no file I/O: see topology/file. It follows the rules of tiup 1.16.
+// The package follows the rules of tiup 1.16. It does no file I/O; see [ebb/topology/file].
 package topology
 
 import (
@@ -29,18 +29,18 @@ import (
 // Topology is a parsed topology file, with the defaults of tiup.
 type Topology struct {
 	ClusterName string // set by the caller; it is not in the file
-	File        string // the name that Parse was given
-	Meta        bool   // it is tiup's meta.yaml, and no topology.yaml
-	Version     string // of TiDB ("v8.5.1"); only a meta.yaml has it
-	User        string // who logs in to the hosts
+	File        string // the name that was passed to Parse
+	Meta        bool   // true for a meta.yaml, false for a topology.yaml
+	Version     string // TiDB version, such as "v8.5.1"; "" for a topology.yaml
+	User        string // SSH user
 	Global      Global
 	Monitored   Monitored
 
-	// Instances of all components, in the order in which tiup starts them.
+	// Instances contains all known components, in the order in which tiup starts them.
 	Instances []Instance
 
-	// Unknown are the instances of sections that ebb does not know, such as those of DM
-	// and of newer components. They are not shown, but their files on the hosts must stay.
+	// Unknown contains the instances of unrecognized sections, such as those of DM and of newer
+	// components. They are not displayed, but their directories must not be deleted.
 	Unknown []Instance
 }
 
@@ -73,7 +73,7 @@ type Monitored struct {
 // Role is tiup's name for a component, which is also the prefix of its systemd units.
 type Role string
 
-// Roles that need special treatment. Roles returns all.
+// Roles that ebb treats specially. [Roles] returns all roles.
 const (
 	RolePD      Role = "pd"
 	RoleTiKV    Role = "tikv"
@@ -86,12 +86,12 @@ func (r Role) IsStore() bool { return r == RoleTiKV || r == RoleTiFlash }
 
 // Instance is one process of the cluster. Its JSON form is stored in PD's etcd, and must not change.
 type Instance struct {
-	// ID is the id in tiup, "host:port". The address of a TiFlash store in PD is another one.
+	// ID is the tiup ID, "host:port". For TiFlash it differs from StoreAddress.
 	ID   string `json:"ID" yaml:"-"`
 	Role Role   `json:"Role" yaml:"-"`
 	Unit string `json:"Unit" yaml:"-"`
 
-	// Name is the member name of a PD, and PeerURL where the other members find it.
+	// Name is the member name of a PD, and PeerURL is its advertised peer URL.
 	Name    string `json:"Name"`
 	PeerURL string `json:"PeerURL" yaml:"advertise_peer_addr"`
 
@@ -99,11 +99,11 @@ type Instance struct {
 	ManageHost string `json:"ManageHost" yaml:"manage_host"` // for SSH
 	ListenHost string `json:"ListenHost" yaml:"listen_host"`
 	SSHPort    int    `json:"SSHPort" yaml:"ssh_port"`
-	Port       int    `json:"Port" yaml:"-"`  // the one in the ID
-	Ports      []int  `json:"Ports" yaml:"-"` // all, in tiup's order
+	Port       int    `json:"Port" yaml:"-"`  // the port in ID
+	Ports      []int  `json:"Ports" yaml:"-"` // all ports, in tiup's order
 
-	// The directories are absolute and clean. OtherDirs are only in the configuration of a store,
-	// such as raft-engine.dir of TiKV: tiup does not delete them.
+	// All directories are absolute and clean. OtherDirs appear only in the configuration of a store, such
+	// as raft-engine.dir of TiKV; tiup does not delete them.
 	DeployDir string   `json:"DeployDir" yaml:"deploy_dir"`
 	LogDir    string   `json:"LogDir" yaml:"log_dir"`
 	DataDirs  []string `json:"DataDirs" yaml:"-"`
@@ -111,18 +111,18 @@ type Instance struct {
 
 	// StoreAddress is the address of a store in PD; "" for other roles.
 	StoreAddress string `json:"StoreAddress" yaml:"advertise_addr"`
-	// StatusAddress is that of the HTTP status server of a TiKV, TiFlash, TiDB or TiProxy.
+	// StatusAddress is the address of the HTTP status server of TiKV, TiFlash, TiDB or TiProxy.
 	StatusAddress string `json:"StatusAddress" yaml:"advertise_status_addr"`
-	// KnownAs is set by the caller where PD knows the store under another address.
+	// KnownAs is the address of the store in PD if it differs from StoreAddress. The caller sets it.
 	KnownAs string `json:"-" yaml:"-"`
 	// HostLabel is the label "host" of a store.
 	HostLabel string `json:"-" yaml:"-"`
 
-	Offline        bool   `json:"Offline"` // tiup's mark that a scale-in has begun
+	Offline        bool   `json:"Offline"` // set by tiup when a scale-in starts
 	IgnoreExporter bool   `json:"IgnoreExporter" yaml:"ignore_exporter"`
 	OS             string `json:"OS"`
 	Arch           string `json:"Arch"`
-	Line           int    `json:"Line" yaml:"-"` // the first one in the file
+	Line           int    `json:"Line" yaml:"-"` // first line of the entry in the file
 
 	at position
 }
@@ -134,7 +134,7 @@ type position struct {
 	inBrackets bool
 }
 
-// FixableError is an error with advice on what to do.
+// FixableError is an error with a hint on how to fix it.
 type FixableError struct {
 	Err    error
 	Advice string
@@ -176,7 +176,7 @@ func (t *Topology) Instance(id string) *Instance {
 	return nil
 }
 
-// tenants returns all instances on the hosts of the topology. They point into t.
+// allInstances returns the known and the unknown instances. They point into t.
 func (t *Topology) tenants() []*Instance {
 	var all []*Instance
 
@@ -189,8 +189,8 @@ func (t *Topology) tenants() []*Instance {
 	return all
 }
 
-// OnlyLacks reports whether t is the topology before, but for nodes that are gone and marks
-// of a scale-in. Both are of the same file, read at different times.
+// OnlyLacks reports whether t equals before, an earlier version of the same file, except for removed
+// instances and offline marks.
 func (t *Topology) OnlyLacks(before *Topology) bool {
 	earlier := slices.Concat(before.Instances, before.Unknown)
 
@@ -211,7 +211,7 @@ func (t *Topology) OnlyLacks(before *Topology) bool {
 		t.Monitored == before.Monitored
 }
 
-// SameCluster reports whether two topologies have a PD in common, as a copy has.
+// SameCluster reports whether two topologies have a PD instance in common.
 func (t *Topology) SameCluster(other *Topology) bool {
 	return slices.ContainsFunc(t.WithRole(RolePD), func(pd *Instance) bool {
 		return other.Instance(pd.ID) != nil
@@ -240,10 +240,11 @@ func JoinHostPort(host string, port int) string {
 	return net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(port))
 }
 
-// SameAddress reports whether two addresses or hosts are one, however spelled.
+// SameAddress reports whether two addresses or hosts are equal after normalization of case, brackets,
+// trailing dots and IP notation. It does not resolve names.
 func SameAddress(a, b string) bool { return normal(a) == normal(b) }
 
-// normal returns the form in which hosts and addresses are compared.
+// normalizeAddress returns the form in which hosts and addresses are compared.
 func normal(address string) string {
 	if host, port, err := net.SplitHostPort(strings.TrimSpace(address)); err == nil {
 		return net.JoinHostPort(normal(host), port)
@@ -264,7 +265,7 @@ type component struct {
 	ports   []port // as tiup lists them; the first one is in the id
 }
 
-// port is a field of an instance, and its default. With 0 it is not used by default.
+// port is the key of a port in an instance, and its default. A default of 0 means unused.
 type port struct {
 	field string
 	usual int
@@ -322,8 +323,8 @@ var (
 	// sectionName matches the names of sections with instances, including those of DM.
 	sectionName = regexp.MustCompile(`^(.+)_(servers?|masters|workers)$`)
 
-	// misspelled matches slips in the names of the sections that ebb needs. Such a section
-	// would be skipped, and nothing would hold the directories of its instances.
+	// misspelledSection matches typos in the names of the sections that ebb depends on. Ignoring such a
+	// section would leave the directories of its instances unprotected.
 	misspelled = regexp.MustCompile(`^(pd|tikv|tiflash).?([serv]{5,8}|ser.{3,5}|.{2,4}vers)$`)
 )
 
@@ -339,14 +340,14 @@ type document struct {
 	Topology *document
 }
 
-// entry is an instance as it is written.
+// entry is an instance as written in the file, before defaults are applied.
 type entry struct {
 	Instance `yaml:",inline"`
 
 	DataDir  string `yaml:"data_dir"`
 	Config   map[string]any
 	Imported bool           // from tidb-ansible
-	Others   map[string]any `yaml:",inline"` // the ports are among them
+	Others   map[string]any `yaml:",inline"` // includes the ports
 }
 
 // Parse reads a topology.yaml or meta.yaml. name is used in messages. An invalid host, port, user,
@@ -392,8 +393,8 @@ func Parse(name string, data []byte) (*Topology, error) {
 			return nil, fmt.Errorf("%s: unknown section %q: did you mean %s_servers?", name, section, slip[1])
 		}
 
-		// A mistake in a component that is newer than ebb must not block work on the others.
-		// Its hosts and directories are used, so they must be valid.
+		// An error in a component that is newer than ebb must not block work on the others. Only its hosts
+		// and directories are used, so only they must be valid.
 		if parts := sectionName.FindStringSubmatch(section); parts != nil {
 			role := Role(strings.ReplaceAll(parts[1], "_", "-"))
 
@@ -431,7 +432,7 @@ func decodeDocument(data []byte) (*document, error) {
 // yamlLine matches the line number in a message of yaml.v3.
 var yamlLine = regexp.MustCompile(`(?s)^(?:yaml: )?(?:.*?line (\d+): )?`)
 
-// plainWords replaces the Go types in messages of yaml.v3.
+// yamlMessageReplacer replaces the Go types in messages of yaml.v3.
 var plainWords = strings.NewReplacer(
 	"cannot unmarshal !!seq", "unexpected list",
 	"cannot unmarshal !!map", "unexpected mapping",
@@ -444,13 +445,13 @@ var plainWords = strings.NewReplacer(
 	" into topology.document", ", want a topology",
 )
 
-// located puts file and line before the first mistake of an error in the words of yaml.v3.
+// locateError rewrites the first error in a yaml.v3 message as "file:line: text".
 func located(name string, data []byte, err error) error {
 	place := yamlLine.FindStringSubmatch(err.Error())
 	text, _, _ := strings.Cut(strings.TrimPrefix(err.Error(), place[0]), "\n")
 
-	// For bad syntax, yaml.v3 names the line of the block around it. The mistake is on the first
-	// line that makes the text invalid.
+	// For a syntax error, yaml.v3 reports the line of the enclosing block. Search for the first line that
+	// makes the text invalid.
 	lines := bytes.SplitAfter(data, []byte("\n"))
 	invalid := func(last int) bool {
 		return yaml.Unmarshal(bytes.Join(lines[:last+1], nil), new(yaml.Node)) != nil
@@ -515,8 +516,8 @@ func (d *document) setDefaults() {
 	leaf := fmt.Sprintf("monitor-%d", m.NodeExporterPort)
 	deploy := cmp.Or(m.DeployDir, path.Join(g.DeployDir, leaf))
 
-	// tiup joins the two paths before it makes them absolute, so that a relative deploy_dir is in
-	// the path of the log twice. The log is really there.
+	// tiup joins the two paths before it makes them absolute, so a relative deploy_dir appears twice in
+	// the log path. The logs really are in that directory.
 	log := cmp.Or(m.LogDir, "log")
 	if !strings.HasPrefix(log, deploy) {
 		log = inside(deploy, log)
@@ -579,9 +580,9 @@ func (e *entry) resolve(g *Global, ports []port) (err error) {
 	return err
 }
 
-// resolveDirs applies tiup's rules for paths (spec/spec.go setCustomDefaults,
-// spec/parse_topology.go expandRelativePath). Relative data and log directories are in the
-// deploy_dir. config is that of all instances of the role.
+// resolveDirs applies tiup's rules for paths (spec/spec.go setCustomDefaults, spec/parse_topology.go
+// expandRelativePath). Relative data and log directories are inside deploy_dir. config is the entry of the
+// role in server_configs.
 func (e *entry) resolveDirs(g *Global, config map[string]any) {
 	leaf := fmt.Sprintf("%s-%d", e.Role, e.Port)
 
@@ -622,7 +623,7 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 	}
 }
 
-// dirsIn returns the absolute directories in some settings, each once. A setting has one, or a list.
+// dirsIn returns the distinct absolute directories in the named settings.
 func dirsIn(settings map[string]any, names ...string) (dirs []string) {
 	for _, dir := range textsIn(settings, names...) {
 		if path.IsAbs(dir) {
@@ -633,7 +634,7 @@ func dirsIn(settings map[string]any, names ...string) (dirs []string) {
 	return dirs
 }
 
-// textsIn returns the strings in some settings. A setting has one, or a list.
+// stringsIn returns the strings in the named settings. Each setting is a string or a list.
 func textsIn(settings map[string]any, names ...string) (texts []string) {
 	for _, name := range names {
 		list, _ := settings[name].([]any)
@@ -648,10 +649,10 @@ func textsIn(settings map[string]any, names ...string) (texts []string) {
 	return texts
 }
 
-// inHome resolves a directory relative to /home/<user>, as tiup does wherever the user's home is.
+// inHome resolves dir relative to /home/<user>. tiup does so regardless of the user's real home.
 func (g *Global) inHome(dir string) string { return inside("/home/"+g.User, dir) }
 
-// inside resolves dir relative to base.
+// resolvePath resolves dir relative to base.
 func inside(base, dir string) string {
 	if path.IsAbs(dir) {
 		return path.Clean(dir)

@@ -85,8 +85,8 @@ func (in *Instance) Validate() error {
 	return c.err
 }
 
-// validateWritten checks the ports and directories of an entry before its defaults are resolved.
-// config is that of all instances of the role.
+// validateWritten checks the ports and directories of an entry before its defaults are resolved. config is
+// the entry of the role in server_configs.
 func (e *entry) validateWritten(ports []port, config map[string]any) error {
 	var c fieldChecker
 
@@ -185,7 +185,7 @@ func validateWrittenDir(dir string) error {
 	return nil
 }
 
-// atField adds to a *fieldError the line of the field in a mapping, in the form that located expects.
+// atField adds to a *fieldError the line of the field in a mapping, in the form that locateError expects.
 // An inherited field has the line of the mapping.
 func atField(mapping *yaml.Node, err error) error {
 	invalid, ok := errors.AsType[*fieldError](err)

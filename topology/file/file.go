@@ -1,5 +1,5 @@
-// Package file reads topology files and the files of a tiup cluster. It replaces a file so
-// that a crash, a full disk or a second writer never leaves half of it.
+// Package file reads and writes topology files, and finds the files of tiup clusters. Writes are atomic: a
+// crash, a full disk or a concurrent writer never leaves a partial file.
 package file
 
 import (
@@ -21,41 +21,40 @@ import (
 	"ebb/topology"
 )
 
-// The names of tiup's files. scaleOutLock is the only lock of tiup: it exists between the
-// two stages of a scale-out and has the nodes that are being added. The second stage reads
-// the meta.yaml when it begins and writes it when it ends, so an edit in between would be
-// lost.
+// Names of tiup's files. scaleOutLock is tiup's only lock. It exists between the two stages of a
+// scale-out, and lists the new nodes. The second stage reads meta.yaml at its start and writes it at its
+// end, so an edit in between would be lost.
 const (
 	metaName     = "meta.yaml"
 	scaleOutLock = ".scale-out.yaml"
 )
 
-// The reasons why a file is not written. They are returned wrapped.
+// Reasons why a file is not written, for use with errors.Is.
 var (
 	ErrChanged  = errors.New("the file has changed since it was read")
 	ErrLocked   = errors.New("another process is writing it")
 	ErrScaleOut = errors.New("tiup is in the middle of a scale-out")
 )
 
-// File is a topology file as it was when it was read.
+// File is a topology file and its content at the time it was read.
 type File struct {
 	// Path has symbolic links resolved, so that writing replaces the file and not the link.
 	Path     string
 	Data     []byte
-	Topology *topology.Topology // what Data says
+	Topology *topology.Topology // parsed from Data
 
-	// SSHKey is where tiup keeps the SSH key of the cluster, also in a copy of its directory.
+	// SSHKey is the path of tiup's SSH key for the cluster, next to the file. The key may not exist.
 	SSHKey string
 
-	// TLS are the paths of the client certificate that tiup made for the cluster; "" if the
-	// file was given by path.
+	// TLS contains the paths of the client certificate that tiup generated for the cluster. They are "" if
+	// TLS is disabled or the file was loaded by path.
 	TLS struct{ CA, Cert, Key string }
 
 	// clusterDir is the directory of the tiup cluster whose meta.yaml this is; "" for other files.
 	clusterDir string
 }
 
-// InvalidError is returned for a file that can be read, but is no valid topology.
+// InvalidError is returned for a readable file that is not a valid topology.
 type InvalidError struct {
 	error
 	Path string
@@ -85,8 +84,8 @@ func Load(path string) (*File, error) {
 	return f, nil
 }
 
-// LoadCluster reads the meta.yaml of a cluster that tiup manages from this machine. Where tiup has
-// no such cluster, name can also be a file.
+// LoadCluster reads the meta.yaml of a cluster that tiup manages from this machine. If tiup has no such
+// cluster, name can also be the path of a file.
 func LoadCluster(name string) (*File, error) {
 	names, err := ClusterNames()
 	if !slices.Contains(names, name) {
@@ -129,8 +128,8 @@ func clustersDir(component string) string {
 	return filepath.Join(home, "storage", component, "clusters")
 }
 
-// clusterFiles returns the files with some names in all clusters of a component. It includes a file
-// that cannot be read: the caller gets the error when it opens it.
+// clusterFiles returns the paths of the named files in all clusters of a component. It includes unreadable
+// files, so that the caller gets an error when it opens them.
 func clusterFiles(component string, names ...string) (paths []string, err error) {
 	if os.Getenv("TIUP_HOME")+os.Getenv("HOME") == "" {
 		return nil, errors.New("find tiup home: neither TIUP_HOME nor HOME is set")
@@ -165,9 +164,8 @@ func ClusterNames() (names []string, err error) {
 	return names, err
 }
 
-// Tenants returns the files of tiup that say what else runs on the hosts of its clusters:
-// the meta.yaml of each cluster, including DM clusters, and the nodes that an unfinished
-// scale-out is adding.
+// Tenants returns the paths of all tiup files that list instances: the meta.yaml of each cluster,
+// including DM clusters, and the node lists of unfinished scale-outs.
 func Tenants() ([]string, error) {
 	own, err := clusterFiles("cluster", metaName, scaleOutLock)
 	dm, dmErr := clusterFiles("dm", metaName, scaleOutLock)
@@ -175,8 +173,8 @@ func Tenants() ([]string, error) {
 	return append(own, dm...), cmp.Or(err, dmErr)
 }
 
-// CheckScaleOut returns ErrScaleOut if tiup holds its lock, and another error if that is unknown.
-// Only the meta.yaml of a cluster can have a lock.
+// CheckScaleOut returns [ErrScaleOut] if tiup holds its scale-out lock, and another error if the lock
+// cannot be checked. Only the meta.yaml of a cluster can be locked.
 func (f *File) CheckScaleOut() error {
 	name, lock := filepath.Base(f.clusterDir), filepath.Join(f.clusterDir, scaleOutLock)
 
@@ -194,7 +192,7 @@ func (f *File) CheckScaleOut() error {
 	}
 }
 
-// Reload takes what is in the file now, whatever has changed since it was read.
+// Reload reads the file again, and accepts any change.
 func (f *File) Reload() error {
 	now, err := Load(f.Path)
 	if err == nil {
@@ -209,13 +207,12 @@ func (f *File) take(data []byte, t *topology.Topology) {
 	f.Data, f.Topology = data, t
 }
 
-// Follow reads the file again. It returns nil if the file can be written, or else the error
-// that Write would return. Call it before an edit, and before other changes that need the
-// file written afterwards.
+// Follow reads the file again and checks that it can be written. It returns the error that Write would
+// return. Call it before an edit, and before any other change that requires a later edit.
 //
-// A colleague may have marked or removed other nodes meanwhile. Any other change may be one
-// that the caller has not reckoned with, such as a new node in a directory that is about to
-// be deleted: that is ErrChanged.
+// Follow accepts offline marks and removed nodes, which a concurrent scale-in causes. Any other change is
+// [ErrChanged], because it can invalidate the caller's plan: a new node may use a directory that is about
+// to be deleted.
 func (f *File) Follow() error {
 	if now, err := Load(f.Path); err == nil && now.Topology.OnlyLacks(f.Topology) {
 		f.take(now.Data, now.Topology)
@@ -224,11 +221,11 @@ func (f *File) Follow() error {
 	return f.locked(func() error { return f.put(f.Path, nil) })
 }
 
-// Write replaces the text of the file and returns the path of the backup, which has now in its name.
-// Afterwards f has the new text.
+// Write replaces the content of the file and of f. It returns the path of the backup, whose name contains
+// now.
 //
-// The backup of a meta.yaml is in the directory backup/ of the cluster, named as tiup
-// names its own. The backup of any other file is beside it, with the suffix ".bak".
+// The backup of a meta.yaml is in the cluster's directory backup/, with a name like those of tiup. The
+// backup of any other file is next to it, with the suffix ".bak".
 func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 	parsed, err := topology.Parse(f.Path, edited)
 	if err != nil {
@@ -243,7 +240,7 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 		}
 
 		err := f.put(f.Path, edited)
-		if err != nil && f.unchanged() == nil { // each further try would leave another copy
+		if err != nil && f.unchanged() == nil { // each retry would leave another backup
 			_ = os.Remove(backup)
 		}
 
@@ -258,7 +255,7 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 	return backup, nil
 }
 
-// newBackup returns a path for a backup that no file has.
+// newBackupPath returns an unused path for a backup.
 func (f *File) newBackup(now time.Time) string {
 	backup, ofTiup := backupNames(f.Path, now.Format(time.RFC3339Nano))
 	if f.clusterDir != "" {
@@ -272,7 +269,7 @@ func (f *File) newBackup(now time.Time) string {
 	return backup
 }
 
-// backupNames returns the paths of a backup beside a file, and of one in tiup's place.
+// backupPaths returns the path of a backup next to a file, and the path that tiup would use.
 func backupNames(path, stamp string) (beside, ofTiup string) {
 	dir, base := filepath.Split(path)
 	ext := filepath.Ext(base)
@@ -287,7 +284,7 @@ func LatestBackup(path string) (latest *File, written time.Time) {
 	beside, ofTiup := backupNames(path, "*")
 
 	for _, pattern := range []string{ofTiup, beside} {
-		names, _ := filepath.Glob(pattern) // a path that is no valid pattern has none
+		names, _ := filepath.Glob(pattern) // an invalid pattern matches nothing
 
 		for _, name := range names {
 			info, err := os.Stat(name)
@@ -304,12 +301,12 @@ func LatestBackup(path string) (latest *File, written time.Time) {
 	return latest, written
 }
 
-// locked calls write while the file is locked against other ebb processes, unless it has changed
-// since it was read. tiup ignores this lock: if it has read the file before and writes it later,
-// the edit is lost.
+// withLock calls write while it holds a lock that excludes other ebb processes. It fails if the file has
+// changed since it was read. tiup ignores the lock: if tiup reads the file before the edit and writes it
+// afterwards, the edit is lost.
 //
-// The lock is on the file itself. A separate one would stay behind in tiup's directory, owned by
-// the user who came first.
+// The lock is on the file itself. A separate lock file would remain in tiup's directory, owned by the
+// first user.
 func (f *File) locked(write func() error) (err error) {
 	if err := f.CheckScaleOut(); err != nil {
 		return err
@@ -336,11 +333,11 @@ func (f *File) locked(write func() error) (err error) {
 		return err
 	}
 
-	// Closing is not enough: a process that is being started at this moment has a copy of the open file.
+	// Closing does not release the lock if a process that is being forked has a copy of the descriptor.
 	defer syscall.Flock(int(held.Fd()), syscall.LOCK_UN) //nolint:errcheck // closing does the rest
 
-	// If another process has replaced the file while it had the lock, ours is on the old file.
-	// So read the path again.
+	// If the previous holder replaced the file, this lock is on the old inode. Reading the path again
+	// detects that.
 	if err := f.unchanged(); err != nil {
 		return err
 	}
@@ -348,7 +345,7 @@ func (f *File) locked(write func() error) (err error) {
 	return write()
 }
 
-// unchanged returns nil if the file still has the text that was read.
+// checkUnchanged returns an error unless the file still contains f.Data.
 func (f *File) unchanged() error {
 	if data, err := os.ReadFile(f.Path); !bytes.Equal(data, f.Data) {
 		return cmp.Or(err, ErrChanged)
@@ -357,8 +354,8 @@ func (f *File) unchanged() error {
 	return nil
 }
 
-// put replaces a file in one step, with the mode and the owner of the topology. Without data it
-// only tries whether it could.
+// replaceFile atomically writes a file with the mode and owner of the topology. If data is nil, it only
+// checks that it could.
 func (f *File) put(path string, data []byte) error {
 	var like syscall.Stat_t
 	if err := syscall.Stat(f.Path, &like); err != nil {

@@ -29,7 +29,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// inHome makes an empty directory the current one, and the home of tiup.
+// chdirTempHome makes an empty directory the working directory and tiup's home.
 func inHome(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TIUP_HOME", ".")
@@ -95,7 +95,7 @@ func TestWriteKeepsBackupModeOwnerAndLink(t *testing.T) {
 	}
 }
 
-// Write refuses a file that has changed. Follow accepts only marks, and nodes that are gone.
+// Write refuses a file that has changed. Follow accepts only offline marks and removed nodes.
 func TestChangedFile(t *testing.T) {
 	for text, want := range map[string]error{
 		edited: nil,
@@ -151,8 +151,8 @@ func TestConcurrentWriters(t *testing.T) {
 	}
 }
 
-// The file and its backups are whole at any moment, so also after a kill. What the killed writer
-// leaves is not in the way of the next one.
+// The file and its backups are complete at any moment, even after a kill. The temporary files of a killed
+// writer do not block the next one.
 func TestKilledWriter(t *testing.T) {
 	for os.Getenv("EBB_WRITE_UNTIL_KILLED") != "" {
 		_, err := load(t, "t.yaml").Write([]byte(edited), time.Now())
@@ -193,8 +193,8 @@ func TestKilledWriter(t *testing.T) {
 	must(t, err)
 }
 
-// A limit on the size of files stands for a full disk. It holds for a whole process, and would also stop
-// the log that go test has it write: so the test runs in a process of its own.
+// A file size limit simulates a full disk. It applies to the whole process, including the log of go test,
+// so the test runs in a child process.
 func TestDiskFull(t *testing.T) {
 	if os.Getenv("EBB_DISK_FULL") == "" {
 		t.Setenv("EBB_DISK_FULL", "1")
@@ -226,7 +226,7 @@ func TestDiskFull(t *testing.T) {
 	wantFiles(t, "t.yaml", sample)
 }
 
-// tiup's lock and its directory of backups count however its meta.yaml is named.
+// tiup's lock and backup directory apply whether meta.yaml is loaded by cluster name or by path.
 func TestClusterOfTiup(t *testing.T) {
 	for _, name := range []string{"prod", prod + "meta.yaml", "link"} {
 		inHome(t)
