@@ -51,8 +51,8 @@ func Compile(source string, o Options) (*Program, error) {
 	p := &Program{
 		options: o,
 		values:  []any{map[string]any{"positional": []any{}, "named": named}},
-		streams: streams(query, "."+o.Array),
-		members: members(query, "."+o.Array),
+		streams: canStream(query, "."+o.Array),
+		members: usedMembers(query, "."+o.Array),
 	}
 
 	for name, value := range o.Args {
@@ -102,7 +102,7 @@ func (p *Program) Run(ctx context.Context, document []byte) iter.Seq2[[]byte, er
 
 // maxBufferedBytes limits the size of a document that is not streamed. The decoded values need about ten
 // times as much memory.
-const wholeLimit = 64 << 20
+const maxBufferedBytes = 64 << 20
 
 // ErrTooLarge is returned by [Program.RunElements] if a program cannot be streamed and the elements exceed
 // 64 MiB.
@@ -118,9 +118,9 @@ func (p *Program) RunElements(
 ) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		ctx, cancel := context.WithCancelCause(ctx)
-		array := &arriving{batches: make(chan []any, 4), fail: cancel}
+		array := &arrayStream{batches: make(chan []any, 4), fail: cancel}
 
-		go p.read(ctx, elements, array.batches)
+		go p.readElements(ctx, elements, array.batches)
 
 		defer func() {
 			cancel(nil)
@@ -146,7 +146,7 @@ func (p *Program) RunElements(
 
 // readElements decodes elements and sends them in batches, which avoids a goroutine switch for each
 // element. An error is sent as the last value.
-func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- []any) {
+func (p *Program) readElements(ctx context.Context, elements iter.Seq2[[]byte, error], to chan<- []any) {
 	defer close(to)
 
 	var batch []any
@@ -157,7 +157,7 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 		var value any
 
 		size += len(text)
-		if size > wholeLimit && !p.streams {
+		if size > maxBufferedBytes && !p.streams {
 			err = ErrTooLarge
 		} else if err == nil {
 			value, err = d.decode(text, p.members)
@@ -180,13 +180,13 @@ func (p *Program) read(ctx context.Context, elements iter.Seq2[[]byte, error], t
 
 // arrayStream is an array whose elements are still being read. It implements gojq.Iter, so a program can
 // iterate over it once. It supports no other operation.
-type arriving struct {
+type arrayStream struct {
 	batches chan []any
 	values  []any                   // the rest of the current batch
 	fail    context.CancelCauseFunc // aborts the program, bypassing try and catch
 }
 
-func (a *arriving) Next() (any, bool) {
+func (a *arrayStream) Next() (any, bool) {
 	if len(a.values) == 0 {
 		a.values = <-a.batches
 		if len(a.values) == 0 { // only the last batch can be empty
@@ -206,7 +206,7 @@ func (a *arriving) Next() (any, bool) {
 }
 
 func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) bool) {
-	quick := &quickContext{Context: ctx}
+	quick := &lazyContext{Context: ctx}
 	defer context.AfterFunc(ctx, func() { quick.ended.Store(true) })()
 
 	results := p.code.RunWithContext(quick, input, p.values...)
@@ -242,12 +242,12 @@ func (p *Program) run(ctx context.Context, input any, yield func([]byte, error) 
 
 // lazyContext returns a nil Done channel until the context has ended. gojq polls the channel before each
 // instruction, which would otherwise take a fifth of the run time.
-type quickContext struct {
+type lazyContext struct {
 	context.Context
 	ended atomic.Bool
 }
 
-func (c *quickContext) Done() <-chan struct{} {
+func (c *lazyContext) Done() <-chan struct{} {
 	if !c.ended.Load() {
 		return nil
 	}

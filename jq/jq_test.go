@@ -32,7 +32,7 @@ func compiled(t *testing.T, source string) *Program {
 }
 
 // collectOutput returns the results, followed by the error.
-func printed(results iter.Seq2[[]byte, error]) string {
+func collectOutput(results iter.Seq2[[]byte, error]) string {
 	var words []string
 
 	for line, err := range results {
@@ -73,7 +73,7 @@ func TestRun(t *testing.T) {
 		{".", `[1,]`, "run jq program: read document"},
 		{".", ``, "run jq program: read document"},
 	} {
-		got := printed(compiled(t, tt.source).Run(t.Context(), []byte(tt.document)))
+		got := collectOutput(compiled(t, tt.source).Run(t.Context(), []byte(tt.document)))
 		if got != tt.want && !strings.HasPrefix(got, tt.want+": ") {
 			t.Errorf("%s over %s: got %s, want %s", tt.source, tt.document, got, tt.want)
 		}
@@ -103,14 +103,14 @@ var regions = []string{
 }
 
 // checkSameResults fails unless a program has the same results with RunElements as with Run.
-func compare(t *testing.T, p *Program, source string) {
+func checkSameResults(t *testing.T, p *Program, source string) {
 	t.Helper()
 
 	for n := range len(regions) + 1 {
 		whole := fmt.Appendf(nil, `{"count":%d,"regions":[%s]}`, n, strings.Join(regions[:n], ","))
-		want := printed(p.Run(t.Context(), whole))
+		want := collectOutput(p.Run(t.Context(), whole))
 
-		if got := printed(p.RunElements(t.Context(), elements(regions[:n], nil))); got != want {
+		if got := collectOutput(p.RunElements(t.Context(), elements(regions[:n], nil))); got != want {
 			t.Errorf("%s over %d Regions\ngot  %s\nwant %s", source, n, got, want)
 		}
 	}
@@ -125,7 +125,7 @@ func TestPrograms(t *testing.T) {
 	for i, part := range strings.Split(string(list), "\n\n") {
 		for _, source := range strings.Split(strings.TrimSpace(part), "\n")[1:] {
 			p := compiled(t, source)
-			if compare(t, p, source); p.streams != (i == 0) {
+			if checkSameResults(t, p, source); p.streams != (i == 0) {
 				t.Errorf("%s: runs while Regions arrive: %v", source, p.streams)
 			}
 		}
@@ -188,13 +188,13 @@ func TestGeneratedPrograms(t *testing.T) {
 		source := generate(r, 'D', 3)
 		if p, err := Compile(source, options); err == nil && p.streams { // $r may not be bound
 			streaming++
-			compare(t, p, source)
+			checkSameResults(t, p, source)
 		}
 	}
 }
 
 // A program can neither catch a read error nor mistake a truncated array for a complete one.
-func TestSequenceThatBreaks(t *testing.T) {
+func TestReadErrorAbortsProgram(t *testing.T) {
 	for source, want := range map[string]string{
 		".regions[].id":                   "7 gone",
 		"(.regions[].id)?":                "7 gone",
@@ -202,7 +202,7 @@ func TestSequenceThatBreaks(t *testing.T) {
 		".count":                          "gone",
 		`try .regions[].id catch "whole"`: "gone",
 	} {
-		got := printed(compiled(t, source).RunElements(t.Context(), elements(regions[:1], errors.New("gone"))))
+		got := collectOutput(compiled(t, source).RunElements(t.Context(), elements(regions[:1], errors.New("gone"))))
 		if got != want {
 			t.Errorf("%s: got %s, want %s", source, got, want)
 		}
@@ -230,7 +230,7 @@ func TestEndlessSequence(t *testing.T) {
 			}
 		}
 
-		if got := printed(compiled(t, source).RunElements(ctx, endless)); got != want {
+		if got := collectOutput(compiled(t, source).RunElements(ctx, endless)); got != want {
 			t.Errorf("%s: got %s, want %s", source, got, want)
 		}
 
@@ -261,7 +261,7 @@ func TestConstantMemory(t *testing.T) {
 			}
 		}
 
-		got := printed(compiled(t, source).RunElements(t.Context(), long))
+		got := collectOutput(compiled(t, source).RunElements(t.Context(), long))
 
 		// Allow for the buffered batches, at one kilobyte per element.
 		if len(used) != 2 || used[1]-used[0] > 2<<20 {

@@ -13,37 +13,37 @@ import (
 // foreach, first and limit, and can follow variable bindings.
 //
 // array is the path of the array, such as ".regions". To the right of ".regions |" it is ".".
-func streams(q *gojq.Query, array string) bool {
+func canStream(q *gojq.Query, array string) bool {
 	for _, f := range q.FuncDefs {
-		if slices.Contains(reliedOn, f.Name) {
+		if slices.Contains(assumedBuiltins, f.Name) {
 			return false
 		}
 	}
 
 	switch {
 	case q.Term != nil:
-		return termStreams(q.Term, array)
+		return canStreamTerm(q.Term, array)
 
-	case q.Op != gojq.OpPipe || !plain(q.Patterns):
+	case q.Op != gojq.OpPipe || !isSimpleBinding(q.Patterns):
 		return false
 
 	case q.Patterns == nil: // the right side of a pipe reads only the output of the left side
-		return streams(q.Left, array) || q.Left.String() == array && streams(q.Right, ".")
+		return canStream(q.Left, array) || q.Left.String() == array && canStream(q.Right, ".")
 	}
 
-	return constant(q.Left) && streams(q.Right, array) || // 5 as $store | .regions[]
-		streams(q.Left, array) && ignoresInput(q.Right) // .regions[] as $r | $r.id
+	return isConstant(q.Left) && canStream(q.Right, array) || // 5 as $store | .regions[]
+		canStream(q.Left, array) && ignoresInput(q.Right) // .regions[] as $r | $r.id
 }
 
 // assumedBuiltins are the functions whose behavior this analysis relies on. A program that redefines one
 // is not streamed.
-var reliedOn = []string{"first", "limit", "map", "select", "any", "empty", "tonumber", "fromjson", "split"}
+var assumedBuiltins = []string{"first", "limit", "map", "select", "any", "empty", "tonumber", "fromjson", "split"}
 
 // conversions are the filters that produce exactly one value from an argument, which is always a string.
 var conversions = []string{"tonumber", "fromjson", `split(",")`, `split(",") | map(tonumber)`}
 
-func termStreams(t *gojq.Term, array string) bool {
-	if !plainSuffixes(t) {
+func canStreamTerm(t *gojq.Term, array string) bool {
+	if !hasConstantSuffixes(t) {
 		return false
 	}
 
@@ -52,55 +52,55 @@ func termStreams(t *gojq.Term, array string) bool {
 		return strings.HasPrefix(t.String(), array+"[]")
 
 	case gojq.TermTypeArray:
-		return t.Array.Query != nil && streams(t.Array.Query, array)
+		return t.Array.Query != nil && canStream(t.Array.Query, array)
 
 	case gojq.TermTypeQuery:
-		return streams(t.Query, array)
+		return canStream(t.Query, array)
 
 	case gojq.TermTypeReduce:
-		return streams(t.Reduce.Query, array) && plain(t.Reduce.Patterns) && constant(t.Reduce.Start)
+		return canStream(t.Reduce.Query, array) && isSimpleBinding(t.Reduce.Patterns) && isConstant(t.Reduce.Start)
 
 	case gojq.TermTypeForeach:
-		return streams(t.Foreach.Query, array) && plain(t.Foreach.Patterns) && constant(t.Foreach.Start)
+		return canStream(t.Foreach.Query, array) && isSimpleBinding(t.Foreach.Patterns) && isConstant(t.Foreach.Start)
 	}
 
-	return calls(t, "map", 1) && array == "." ||
-		calls(t, "first", 1) && streams(t.Func.Args[0], array) ||
-		calls(t, "limit", 2) && constant(t.Func.Args[0]) && streams(t.Func.Args[1], array)
+	return isCall(t, "map", 1) && array == "." ||
+		isCall(t, "first", 1) && canStream(t.Func.Args[0], array) ||
+		isCall(t, "limit", 2) && isConstant(t.Func.Args[0]) && canStream(t.Func.Args[1], array)
 }
 
-func calls(t *gojq.Term, name string, args int) bool {
+func isCall(t *gojq.Term, name string, args int) bool {
 	return t != nil && t.Func != nil && t.Func.Name == name && len(t.Func.Args) == args
 }
 
 // isSimpleBinding reports whether a binding is absent, or has neither a query nor an alternative.
-func plain(patterns []*gojq.Pattern) bool {
+func isSimpleBinding(patterns []*gojq.Pattern) bool {
 	return patterns == nil || len(patterns) == 1 && !strings.Contains(patterns[0].String(), "(")
 }
 
 // hasConstantSuffixes reports whether the suffixes of a term do not read the input, as in .a[0] and
 // .a[].b.
-func plainSuffixes(t *gojq.Term) bool {
+func hasConstantSuffixes(t *gojq.Term) bool {
 	return !slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool {
-		return s.Index != nil && (s.Index.Str != nil || !constant(s.Index.Start) || !constant(s.Index.End))
+		return s.Index != nil && (s.Index.Str != nil || !isConstant(s.Index.Start) || !isConstant(s.Index.End))
 	})
 }
 
 // hasLiteralKey reports whether an object member has a value, and a key that is not a query.
-func plainKey(kv *gojq.ObjectKeyVal) bool {
+func hasLiteralKey(kv *gojq.ObjectKeyVal) bool {
 	return kv.Val != nil && (kv.Key != "" || kv.KeyString != nil && kv.KeyString.Queries == nil)
 }
 
 func ignoresInput(q *gojq.Query) bool {
 	var names []string
-	return reads(q, &names) && names == nil
+	return collectMembers(q, &names) && names == nil
 }
 
 func isVariable(t *gojq.Term) bool { return t.Func != nil && t.Func.Name[0] == '$' }
 
 // isConstant reports whether a query produces one value regardless of its input: a literal, a variable, or
 // a converted argument.
-func constant(q *gojq.Query) bool {
+func isConstant(q *gojq.Query) bool {
 	switch {
 	case q == nil:
 		return true
@@ -109,20 +109,20 @@ func constant(q *gojq.Query) bool {
 		return false
 
 	case q.Op == gojq.OpPipe:
-		return constant(q.Left) && slices.Contains(conversions, q.Right.String())
+		return isConstant(q.Left) && slices.Contains(conversions, q.Right.String())
 
 	case q.Term == nil || q.Term.SuffixList != nil:
 		return false
 
 	case q.Term.Query != nil:
-		return constant(q.Term.Query)
+		return isConstant(q.Term.Query)
 
 	case q.Term.Array != nil:
 		return ignoresInput(q.Term.Array.Query)
 
 	case q.Term.Object != nil:
 		return !slices.ContainsFunc(q.Term.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
-			return !plainKey(kv) || !constant(kv.Val)
+			return !hasLiteralKey(kv) || !isConstant(kv.Val)
 		})
 	}
 
@@ -131,10 +131,10 @@ func constant(q *gojq.Query) bool {
 
 // usedMembers returns the members of each element that a program reads, so that the others need not be
 // decoded. It returns nil, which means all, unless the program has the form .ARRAY[] | ....
-func members(q *gojq.Query, array string) []string {
+func usedMembers(q *gojq.Query, array string) []string {
 	names := []string{}
 	if q.Op != gojq.OpPipe || q.FuncDefs != nil || q.Patterns != nil || q.Left.String() != array+"[]" ||
-		!reads(q.Right, &names) {
+		!collectMembers(q.Right, &names) {
 		return nil
 	}
 
@@ -143,7 +143,7 @@ func members(q *gojq.Query, array string) []string {
 
 // collectMembers appends to names the members of the input that a query reads. It returns false if the
 // query may read other members too.
-func reads(q *gojq.Query, names *[]string) bool {
+func collectMembers(q *gojq.Query, names *[]string) bool {
 	if q == nil {
 		return true
 	}
@@ -151,25 +151,25 @@ func reads(q *gojq.Query, names *[]string) bool {
 	t := q.Term
 
 	switch {
-	case q.FuncDefs != nil || !plain(q.Patterns) || q.Op >= gojq.OpAssign:
+	case q.FuncDefs != nil || !isSimpleBinding(q.Patterns) || q.Op >= gojq.OpAssign:
 		return false
 
 	case q.Patterns != nil:
-		return reads(q.Left, names) && reads(q.Right, names)
+		return collectMembers(q.Left, names) && collectMembers(q.Right, names)
 
-	case q.Op == gojq.OpPipe && calls(q.Left.Term, "select", 1) && q.Left.Term.SuffixList == nil:
-		return reads(q.Left.Term.Func.Args[0], names) && reads(q.Right, names) // select passes its input on
+	case q.Op == gojq.OpPipe && isCall(q.Left.Term, "select", 1) && q.Left.Term.SuffixList == nil:
+		return collectMembers(q.Left.Term.Func.Args[0], names) && collectMembers(q.Right, names) // select passes its input on
 
 	case t == nil:
-		return reads(q.Left, names) && (q.Op == gojq.OpPipe || reads(q.Right, names))
+		return collectMembers(q.Left, names) && (q.Op == gojq.OpPipe || collectMembers(q.Right, names))
 
-	case !plainSuffixes(t):
+	case !hasConstantSuffixes(t):
 		return false
 
-	case calls(t, "any", 2):
-		return reads(t.Func.Args[0], names)
+	case isCall(t, "any", 2):
+		return collectMembers(t.Func.Args[0], names)
 
-	case isVariable(t), constant(q), calls(t, "empty", 0):
+	case isVariable(t), isConstant(q), isCall(t, "empty", 0):
 		return true
 
 	case t.Index != nil:
@@ -177,20 +177,20 @@ func reads(q *gojq.Query, names *[]string) bool {
 		return t.Index.Name != ""
 
 	case t.Array != nil:
-		return reads(t.Array.Query, names)
+		return collectMembers(t.Array.Query, names)
 
 	case t.If != nil: // without else it passes its input on
 		return t.If.Else != nil && t.If.Elif == nil &&
-			reads(t.If.Cond, names) && reads(t.If.Then, names) && reads(t.If.Else, names)
+			collectMembers(t.If.Cond, names) && collectMembers(t.If.Then, names) && collectMembers(t.If.Else, names)
 
 	case t.Query != nil:
-		return reads(t.Query, names)
+		return collectMembers(t.Query, names)
 
 	case t.Type == gojq.TermTypeString:
-		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !reads(q, names) })
+		return !slices.ContainsFunc(t.Str.Queries, func(q *gojq.Query) bool { return !collectMembers(q, names) })
 	}
 
 	return t.Object != nil && !slices.ContainsFunc(t.Object.KeyVals, func(kv *gojq.ObjectKeyVal) bool {
-		return !plainKey(kv) || !reads(kv.Val, names)
+		return !hasLiteralKey(kv) || !collectMembers(kv.Val, names)
 	})
 }

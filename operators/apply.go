@@ -82,7 +82,7 @@ func (o Orphan) PrepareRemoval(ctx context.Context, pd Remover) (*Removal, error
 		return nil, o.keptError("the store is not among the removed stores")
 	}
 
-	now := j.judge(&region, &j.Gone[at])
+	now := j.evaluate(&region, &j.Gone[at])
 
 	isAllowed := now.Verdict == Safe || now.Verdict == Wait && o.Verdict == Wait
 	if !isAllowed {
@@ -144,17 +144,17 @@ func (o Orphan) remove(ctx context.Context, pd Remover) error {
 	return newUnconfirmedError(requestErr, "PD still has the operator")
 }
 
-// unseenError reports a removal whose completion was not observed.
-type unseenError struct{ error }
+// unconfirmedError reports a removal whose completion was not observed.
+type unconfirmedError struct{ error }
 
 // newUnconfirmedError returns the error of the request if there is one, and otherwise reason.
 func newUnconfirmedError(requestErr error, reason string) error {
 	if requestErr != nil {
-		return unseenError{requestErr}
+		return unconfirmedError{requestErr}
 	}
 
-	return unseenError{errors.New(reason)}
+	return unconfirmedError{errors.New(reason)}
 }
 
 // OutcomeUnknown reports that the peer may still be removed.
-func (unseenError) OutcomeUnknown() bool { return true }
+func (unconfirmedError) OutcomeUnknown() bool { return true }

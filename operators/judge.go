@@ -60,7 +60,7 @@ const (
 )
 
 // decisionsByQuorum maps the result of the majority check to a decision. The caller sets Reason.
-var byVotes = map[cluster.RemovalReason]Ruling{
+var decisionsByQuorum = map[cluster.RemovalReason]Ruling{
 	cluster.RemovalKeepsMajority: {
 		Verdict: Safe,
 		Text:    "the other voters are a live majority",
@@ -144,7 +144,7 @@ var (
 		Instead: "look again when the operator has ended",
 	}
 
-	peersUnwell = Ruling{
+	peersUnhealthy = Ruling{
 		Verdict: Hold,
 		Reason:  "other-peers-down-or-pending",
 		Text:    "another peer is down or waits for data",
@@ -158,7 +158,7 @@ var (
 		Instead: "check the network between these stores",
 	}
 
-	processAnswers = Ruling{
+	processRuns = Ruling{
 		Verdict: Refuse,
 		Reason:  ReasonProcessRuns,
 		Text:    "its process answers; it can hold the newest data",
@@ -166,7 +166,7 @@ var (
 	}
 
 	// An unsafe recovery leaves such learners. A Region that the process still leads then exists twice.
-	learnerAnswers = Ruling{
+	learnerRuns = Ruling{
 		Verdict: Refuse,
 		Reason:  "learner-answers",
 		Text: "its process answers, and the peer has no vote: " +
@@ -261,7 +261,7 @@ type Judge struct {
 	stores    cluster.Stores
 	placement *placement.Model
 	// placementMu guards placement, which all copies of a Judge share.
-	placing *sync.Mutex
+	placementMu *sync.Mutex
 }
 
 // Read replaces the snapshot. It returns an error if the snapshot lacks a part on which decisions depend.
@@ -279,7 +279,7 @@ func (j *Judge) Read(snap *cluster.Snapshot) error {
 		return !s.Live(snap.ReadAt)
 	})
 	j.snap, j.stores = snap, cluster.IndexStores(snap.Stores)
-	j.placement, j.placing = placement.New(snap, cluster.StoreIDs(silent), nil), new(sync.Mutex)
+	j.placement, j.placementMu = placement.New(snap, cluster.StoreIDs(silent), nil), new(sync.Mutex)
 
 	return nil
 }
@@ -295,7 +295,7 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 
 		for k := range regions[i] {
 			if r := &regions[i][k]; r.PeerOn(g.ID) != nil {
-				orphans = append(orphans, j.judge(r, g))
+				orphans = append(orphans, j.evaluate(r, g))
 			}
 		}
 	}
@@ -308,32 +308,32 @@ func (j *Judge) Orphans(regions [][]cluster.Region) (orphans []Orphan) {
 }
 
 // evaluate decides on the peer of r on the store g.
-func (j *Judge) judge(r *cluster.Region, g *GoneStore) Orphan {
+func (j *Judge) evaluate(r *cluster.Region, g *GoneStore) Orphan {
 	removal := cluster.JudgeRemoval(r, g.ID, j.stores, j.snap.ReadAt)
 
-	ruling := byVotes[removal.Reason]
-	ruling.Verdict, ruling.Reason = cmp.Or(ruling.Verdict, Hold), string(removal.Reason)
+	decision := decisionsByQuorum[removal.Reason]
+	decision.Verdict, decision.Reason = cmp.Or(decision.Verdict, Hold), string(removal.Reason)
 
-	switch risk := j.storeRisk(r, g, removal.Reason); {
+	switch risk := j.checkStoreRisk(r, g, removal.Reason); {
 	case removal.Reason == cluster.RemovalStoreKnown:
 	case risk.Verdict != "":
-		ruling = risk
+		decision = risk
 
 	case j.Starting && (removal.Answer == cluster.Yes || removal.Reason == cluster.RemovalNoLeader):
-		ruling = starting
+		decision = starting
 
 	case removal.Answer == cluster.Yes:
-		if delay := j.delay(r, g.ID); delay.Verdict != "" {
-			ruling = delay
+		if delay := j.checkDelay(r, g.ID); delay.Verdict != "" {
+			decision = delay
 		}
 	}
 
-	return Orphan{RegionID: r.ID, StoreID: g.ID, Ruling: ruling, Votes: removal.Votes}
+	return Orphan{RegionID: r.ID, StoreID: g.ID, Ruling: decision, Votes: removal.Votes}
 }
 
 // checkStoreRisk returns a decision that forbids the removal regardless of the majority, or the zero value
 // if there is none.
-func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.RemovalReason) Ruling {
+func (j *Judge) checkStoreRisk(r *cluster.Region, g *GoneStore, votes cluster.RemovalReason) Ruling {
 	// PD ignores the heartbeats of a Tombstone store, so its process can lead the Region unnoticed.
 	leads := votes == cluster.RemovalNoLeader || votes == cluster.RemovalIsLeader
 	tooEarly := j.stores[g.ID] != nil && (g.Runs || leads && !j.Starting)
@@ -352,10 +352,10 @@ func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.Removal
 		return tombstoneEarly
 
 	case g.Runs && r.PeerOn(g.ID).Role == cluster.Learner:
-		return learnerAnswers
+		return learnerRuns
 
 	case g.Runs:
-		return processAnswers
+		return processRuns
 
 	case g.Awaited:
 		return inTopology
@@ -366,7 +366,7 @@ func (j *Judge) storeRisk(r *cluster.Region, g *GoneStore, votes cluster.Removal
 
 // checkDelay returns a decision that delays a removal although it keeps the majority, or the zero value if
 // there is none.
-func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
+func (j *Judge) checkDelay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 	if hasOperator(j.Operators, r.ID) {
 		return operatorRuns
 	}
@@ -375,7 +375,7 @@ func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 		switch {
 		// PD is about to change a Region with such a peer.
 		case !j.stores[p.StoreID].Gone() && (r.IsDown(p.ID) || r.IsPending(p.ID)):
-			return peersUnwell
+			return peersUnhealthy
 
 		case p.Role != cluster.Learner && slices.Contains(j.Unreached, p.StoreID):
 			return unreached
@@ -386,12 +386,12 @@ func (j *Judge) delay(r *cluster.Region, orphan cluster.StoreID) Ruling {
 		return Ruling{}
 	}
 
-	j.placing.Lock()
-	defer j.placing.Unlock()
+	j.placementMu.Lock()
+	defer j.placementMu.Unlock()
 
 	// PD finds a store for every peer that the rules require, and then removes the orphan as an extra
 	// peer (rule checker, 5.0 to master).
-	if fate := j.placement.Judge(r, orphan); fate.Missing == 0 && slices.Contains(repairable, fate.Reason) {
+	if peer := j.placement.Judge(r, orphan); peer.Missing == 0 && slices.Contains(repairable, peer.Reason) {
 		return pdRepairs
 	}
 

@@ -14,7 +14,7 @@ import (
 
 // fakeCluster has the stores 1 to 4, the Tombstone store 8, and peers on store 9, which is unknown to PD.
 // Scheduling is halted. An operator completes when its Region is next read.
-type scene struct {
+type fakeCluster struct {
 	Judge
 	cluster.Snapshot
 	region  cluster.Region
@@ -27,8 +27,8 @@ type scene struct {
 }
 
 // newFakeCluster returns a cluster with one Region that has voters on stores. The first is the leader.
-func newScene(stores ...cluster.StoreID) *scene {
-	s, now := new(scene), time.Now()
+func newFakeCluster(stores ...cluster.StoreID) *fakeCluster {
+	s, now := new(fakeCluster), time.Now()
 	s.Gone = []GoneStore{{ID: 8, State: cluster.StateTombstone}, {ID: 9, State: StateUnknown}}
 
 	s.Snapshot = cluster.Snapshot{
@@ -55,14 +55,14 @@ func newScene(stores ...cluster.StoreID) *scene {
 }
 
 // orphan returns the last orphan of the Region.
-func (s *scene) orphan() Orphan {
+func (s *fakeCluster) orphan() Orphan {
 	_ = s.Read(&s.Snapshot)
 	orphans := s.Orphans([][]cluster.Region{{s.region}, {s.region}})
 
 	return orphans[len(orphans)-1]
 }
 
-func TestRulings(t *testing.T) {
+func TestVerdicts(t *testing.T) {
 	type on = []cluster.StoreID
 
 	usual := on{1, 2, 9}
@@ -70,33 +70,33 @@ func TestRulings(t *testing.T) {
 	for _, tt := range []struct {
 		want   string
 		stores on
-		edit   func(*scene)
+		edit   func(*fakeCluster)
 	}{
 		{"safe keeps-majority", usual, nil},
 		{"safe keeps-majority", on{1, 2, 8}, nil},
-		{"safe keeps-majority", usual, func(s *scene) { s.region.Pending = s.region.Peers[2:] }},
-		{"safe keeps-majority", usual, func(s *scene) { s.Judge.Operators = []cluster.Operator{{RegionID: 2}} }},
-		{"safe keeps-majority", usual, func(s *scene) { s.Schedule.HaltScheduling, s.Rules[0].Count = false, 5 }},
-		{"wait pd-repairs-it", usual, func(s *scene) { s.Schedule.HaltScheduling = false }},
+		{"safe keeps-majority", usual, func(s *fakeCluster) { s.region.Pending = s.region.Peers[2:] }},
+		{"safe keeps-majority", usual, func(s *fakeCluster) { s.Judge.Operators = []cluster.Operator{{RegionID: 2}} }},
+		{"safe keeps-majority", usual, func(s *fakeCluster) { s.Schedule.HaltScheduling, s.Rules[0].Count = false, 5 }},
+		{"wait pd-repairs-it", usual, func(s *fakeCluster) { s.Schedule.HaltScheduling = false }},
 
-		{"hold unsafe-recovery-runs", usual, func(s *scene) { s.UnsafeRecovery = "runs" }},
-		{"hold pd-leader-fresh", usual, func(s *scene) { s.Starting, s.region.Leader = true, cluster.Peer{} }},
-		{"hold operator-runs", usual, func(s *scene) { s.Judge.Operators = []cluster.Operator{{RegionID: 1}} }},
-		{"hold other-peers-down-or-pending", on{1, 2, 3, 4, 9}, func(s *scene) { s.region.Pending = s.region.Peers[1:2] }},
-		{"hold network", usual, func(s *scene) { s.Unreached = on{2} }},
+		{"hold unsafe-recovery-runs", usual, func(s *fakeCluster) { s.UnsafeRecovery = "runs" }},
+		{"hold pd-leader-fresh", usual, func(s *fakeCluster) { s.Starting, s.region.Leader = true, cluster.Peer{} }},
+		{"hold operator-runs", usual, func(s *fakeCluster) { s.Judge.Operators = []cluster.Operator{{RegionID: 1}} }},
+		{"hold other-peers-down-or-pending", on{1, 2, 3, 4, 9}, func(s *fakeCluster) { s.region.Pending = s.region.Peers[1:2] }},
+		{"hold network", usual, func(s *fakeCluster) { s.Unreached = on{2} }},
 
 		{"refuse no-majority", on{1, 9}, nil}, // the vote of the orphan never counts
 		{"refuse no-majority", on{1, 2, 8, 9}, nil},
-		{"refuse no-majority", on{1, 8, 9}, func(s *scene) { s.Starting = true }},
-		{"refuse no-leader", usual, func(s *scene) { s.region.Leader = cluster.Peer{} }},
-		{"refuse process-answers", usual, func(s *scene) { s.Gone[1].Runs = true }},
-		{"refuse learner-answers", usual, func(s *scene) { s.Gone[1].Runs, s.region.Peers[2].Role = true, cluster.Learner }},
-		{"refuse store-in-topology", usual, func(s *scene) { s.Gone[1].Awaited = true }},
-		{"refuse tombstone-too-early", on{1, 2, 8}, func(s *scene) { s.Gone[0].Runs = true }},
-		{"refuse tombstone-needed", on{1, 8}, func(s *scene) { s.Gone[0].Runs = true }},
-		{"refuse removed-by-unsafe-recovery", on{1, 2, 8}, func(s *scene) { s.Gone[0].Runs, s.Recovered = true, on{8} }},
+		{"refuse no-majority", on{1, 8, 9}, func(s *fakeCluster) { s.Starting = true }},
+		{"refuse no-leader", usual, func(s *fakeCluster) { s.region.Leader = cluster.Peer{} }},
+		{"refuse process-answers", usual, func(s *fakeCluster) { s.Gone[1].Runs = true }},
+		{"refuse learner-answers", usual, func(s *fakeCluster) { s.Gone[1].Runs, s.region.Peers[2].Role = true, cluster.Learner }},
+		{"refuse store-in-topology", usual, func(s *fakeCluster) { s.Gone[1].Awaited = true }},
+		{"refuse tombstone-too-early", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Runs = true }},
+		{"refuse tombstone-needed", on{1, 8}, func(s *fakeCluster) { s.Gone[0].Runs = true }},
+		{"refuse removed-by-unsafe-recovery", on{1, 2, 8}, func(s *fakeCluster) { s.Gone[0].Runs, s.Recovered = true, on{8} }},
 	} {
-		s := newScene(tt.stores...)
+		s := newFakeCluster(tt.stores...)
 		if tt.edit != nil {
 			tt.edit(s)
 		}
@@ -107,16 +107,16 @@ func TestRulings(t *testing.T) {
 	}
 }
 
-func (s *scene) Latest(context.Context) (Judge, error) {
+func (s *fakeCluster) Latest(context.Context) (Judge, error) {
 	err := s.Read(&s.Snapshot)
 
 	return s.Judge, err
 }
 
-func (s *scene) Operators(context.Context) ([]cluster.Operator, error) { return s.running, nil }
-func (s *scene) Sleep(context.Context, time.Duration) error            { return nil }
+func (s *fakeCluster) Operators(context.Context) ([]cluster.Operator, error) { return s.running, nil }
+func (s *fakeCluster) Sleep(context.Context, time.Duration) error            { return nil }
 
-func (s *scene) Region(context.Context, cluster.RegionID) (cluster.Region, bool, error) {
+func (s *fakeCluster) Region(context.Context, cluster.RegionID) (cluster.Region, bool, error) {
 	if s.added > 0 && s.running != nil && !s.ignores {
 		s.region.Peers, s.running = s.region.Peers[:2], nil
 	}
@@ -124,7 +124,7 @@ func (s *scene) Region(context.Context, cluster.RegionID) (cluster.Region, bool,
 	return s.region, s.region.ID != 0, nil
 }
 
-func (s *scene) AddRemovePeer(context.Context, cluster.RegionID, cluster.StoreID) error {
+func (s *fakeCluster) AddRemovePeer(context.Context, cluster.RegionID, cluster.StoreID) error {
 	if s.added++; !s.forgets {
 		s.running = []cluster.Operator{{RegionID: 1}}
 	}
@@ -137,23 +137,23 @@ func TestRemoval(t *testing.T) {
 	for _, tt := range []struct {
 		name, want string
 		operators  int
-		edit       func(*scene)
+		edit       func(*fakeCluster)
 	}{
-		{"no change", "removed", 1, func(*scene) {}},
-		{"response lost", "removed", 1, func(s *scene) { s.answer = unseenError{errors.New("no response")} }},
-		{"request rejected", "failed", 1, func(s *scene) { s.answer = errors.New("no") }},
-		{"operator never completes", "unknown", 1, func(s *scene) { s.ignores = true }},
-		{"operator dropped", "unknown", 1, func(s *scene) { s.forgets = true }},
-		{"incomplete snapshot", "unread", 0, func(s *scene) { s.Unread = cluster.Unread{cluster.FieldRules: errors.New("no")} }},
-		{"peer gone", "gone", 0, func(s *scene) { s.region.Peers = s.region.Peers[:2] }},
-		{"Region gone", "kept", 0, func(s *scene) { s.region.ID = 0 }},
-		{"voter down", "kept", 0, func(s *scene) { s.Stores[2].LastHeartbeat = s.ReadAt.Add(-time.Hour) }},
-		{"store registered", "kept", 0, func(s *scene) { s.Stores = append(slices.Clone(s.Stores), cluster.Store{ID: 9}) }},
-		{"store not evaluated", "kept", 0, func(s *scene) { s.Gone = nil }},
-		{"other operator", "kept", 0, func(s *scene) { s.running = []cluster.Operator{{RegionID: 1}} }},
-		{"scheduling resumed", "kept", 0, func(s *scene) { s.Schedule.HaltScheduling = false }},
+		{"no change", "removed", 1, func(*fakeCluster) {}},
+		{"response lost", "removed", 1, func(s *fakeCluster) { s.answer = unconfirmedError{errors.New("no response")} }},
+		{"request rejected", "failed", 1, func(s *fakeCluster) { s.answer = errors.New("no") }},
+		{"operator never completes", "unknown", 1, func(s *fakeCluster) { s.ignores = true }},
+		{"operator dropped", "unknown", 1, func(s *fakeCluster) { s.forgets = true }},
+		{"incomplete snapshot", "unread", 0, func(s *fakeCluster) { s.Unread = cluster.Unread{cluster.FieldRules: errors.New("no")} }},
+		{"peer gone", "gone", 0, func(s *fakeCluster) { s.region.Peers = s.region.Peers[:2] }},
+		{"Region gone", "kept", 0, func(s *fakeCluster) { s.region.ID = 0 }},
+		{"voter down", "kept", 0, func(s *fakeCluster) { s.Stores[2].LastHeartbeat = s.ReadAt.Add(-time.Hour) }},
+		{"store registered", "kept", 0, func(s *fakeCluster) { s.Stores = append(slices.Clone(s.Stores), cluster.Store{ID: 9}) }},
+		{"store not evaluated", "kept", 0, func(s *fakeCluster) { s.Gone = nil }},
+		{"other operator", "kept", 0, func(s *fakeCluster) { s.running = []cluster.Operator{{RegionID: 1}} }},
+		{"scheduling resumed", "kept", 0, func(s *fakeCluster) { s.Schedule.HaltScheduling = false }},
 	} {
-		s := newScene(1, 2, 9)
+		s := newFakeCluster(1, 2, 9)
 		o := s.orphan()
 		tt.edit(s)
 
@@ -164,7 +164,7 @@ func TestRemoval(t *testing.T) {
 }
 
 func TestRefusedOrphanIsNotRemoved(t *testing.T) {
-	s := newScene(1, 9)
+	s := newFakeCluster(1, 9)
 	if got := tryRemoval(t, s.orphan(), s); got != "kept" || s.added != 0 {
 		t.Errorf("got %s with %d operators, want kept with 0", got, s.added)
 	}
@@ -201,15 +201,15 @@ func tryRemoval(t *testing.T, o Orphan, pd Remover) string {
 
 // Concurrent removals use copies of one Judge. Without a lock, this test crashes with "concurrent map
 // writes".
-func TestJudgesSideBySide(t *testing.T) {
-	s := newScene(1, 2, 9)
+func TestConcurrentEvaluation(t *testing.T) {
+	s := newFakeCluster(1, 2, 9)
 	s.Schedule.HaltScheduling = false
 
 	for range 3000 {
 		j, _ := s.Latest(t.Context())
 
 		parallel.ForEach(8, make([]int, 8), func(_, _ int) {
-			if own := j; own.judge(&s.region, &own.Gone[1]).Verdict != Wait {
+			if own := j; own.evaluate(&s.region, &own.Gone[1]).Verdict != Wait {
 				t.Error("PD does not repair the Region")
 			}
 		})

@@ -21,7 +21,7 @@ const useSystemHint = "log in with the ssh program instead: add --ssh system"
 func (r *route) dialBuiltin(ctx context.Context) (*ssh.Client, error) {
 	config, err := r.clientConfig()
 	if err != nil {
-		return nil, hinted(useSystemHint, "log in to %s: %w", r, err)
+		return nil, errorWithHint(useSystemHint, "log in to %s: %w", r, err)
 	}
 
 	ctx, cancel := r.withConnectTimeout(ctx)
@@ -63,7 +63,7 @@ func (r *route) dialBuiltin(ctx context.Context) (*ssh.Client, error) {
 		return nil, r.unreachable(context.Cause(ctx))
 
 	case noCommonAlgorithm:
-		return nil, hinted("check the algorithms in ssh_config, or "+useSystemHint, "log in to %s: %w", r, err)
+		return nil, errorWithHint("check the algorithms in ssh_config, or "+useSystemHint, "log in to %s: %w", r, err)
 
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrClosedPipe), errors.Is(err, syscall.ECONNRESET):
 		return nil, r.hangUpError(conn)
@@ -157,7 +157,7 @@ func (r *route) openConn(ctx context.Context) (net.Conn, error) {
 	if source := r.config.get("bindaddress"); source != "" {
 		local, err := net.ResolveTCPAddr(network, net.JoinHostPort(source, "0"))
 		if err != nil {
-			return nil, hinted(hint, "connect to %s: %w", r, err)
+			return nil, errorWithHint(hint, "connect to %s: %w", r, err)
 		}
 
 		dialer.LocalAddr = local
@@ -173,7 +173,7 @@ func (r *route) openConn(ctx context.Context) (net.Conn, error) {
 	case ctx.Err() != nil:
 		return nil, r.unreachable(context.Cause(ctx))
 	case isWrongFamily, isSyscall && call.Syscall == "bind": // no packet was sent to the host
-		return nil, hinted(hint, "connect to %s: %w", r, err)
+		return nil, errorWithHint(hint, "connect to %s: %w", r, err)
 	}
 
 	return nil, r.unreachable(err)

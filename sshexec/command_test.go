@@ -23,7 +23,7 @@ func TestCommands(t *testing.T) {
 }
 
 func testCommands(t *testing.T, transport sshexec.Transport) {
-	s := start(t)
+	s := startSSHD(t)
 	login := s.poolWith(t, transport).login(s.address, false)
 	nasty := []string{"", "a b", "it's", "$HOME `id` $(id)", "\n", `\`, "*", "~", "\x80\xff", "é", "!", "-n"}
 	out, err := login.Run(t.Context(), sshexec.Cmd{Argv: append([]string{"printf", `%s\0`}, nasty...)})
@@ -49,8 +49,8 @@ func TestLoginShells(t *testing.T) {
 	} {
 		home := t.TempDir()
 		write(t, home+"/.bashrc", script)
-		s := start(t, "SetEnv HOME="+home)
-		s.pool(t).try(script, s.address, want)
+		s := startSSHD(t, "SetEnv HOME="+home)
+		s.pool(t).checkLogin(script, s.address, want)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestSudo(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		s := start(t, "SetEnv HOME="+bin+" PATH="+bin+":/usr/bin:/bin")
+		s := startSSHD(t, "SetEnv HOME="+bin+" PATH="+bin+":/usr/bin:/bin")
 		pool := s.pool(t)
 		pool.login(s.address, false)
 		pool.User = "tidb" // root, who may run the test, needs no sudo
@@ -85,14 +85,14 @@ func TestSudo(t *testing.T) {
 }
 
 // Concurrent commands on one host do not interfere, even if sshd allows only one session.
-func TestCommandsAtOnce(t *testing.T) {
+func TestConcurrentCommands(t *testing.T) {
 	t.Parallel()
 
 	forEachSSHTransport(t, testCommandsAtOnce)
 }
 
 func testCommandsAtOnce(t *testing.T, transport sshexec.Transport) {
-	s := start(t, "MaxSessions 1")
+	s := startSSHD(t, "MaxSessions 1")
 	login := s.poolWith(t, transport).login(s.address, false)
 
 	var group sync.WaitGroup
@@ -107,7 +107,7 @@ func testCommandsAtOnce(t *testing.T, transport sshexec.Transport) {
 
 	group.Wait()
 
-	s.cut(t)
+	s.dropConnections(t)
 
 	if _, err := login.Run(t.Context(), command("true")); err != nil {
 		t.Errorf("after the connection has ended: %v", err)
@@ -115,14 +115,14 @@ func testCommandsAtOnce(t *testing.T, transport sshexec.Transport) {
 }
 
 // A read-only command without a response does not have an unknown outcome.
-func TestQuestionWithoutAnswer(t *testing.T) {
+func TestReadOnlyCommandWithoutResponse(t *testing.T) {
 	t.Parallel()
 
 	forEachTransport(t, testQuestionWithoutAnswer)
 }
 
 func testQuestionWithoutAnswer(t *testing.T, transport sshexec.Transport) {
-	s := start(t)
+	s := startSSHD(t)
 	question := sshexec.Cmd{Argv: []string{"sleep", "60"}, Timeout: time.Second, ReadOnly: true}
 
 	_, err := s.poolWith(t, transport).login(s.address, false).Run(t.Context(), question)
@@ -132,7 +132,7 @@ func testQuestionWithoutAnswer(t *testing.T, transport sshexec.Transport) {
 }
 
 // An interrupted command has an unknown outcome, and is terminated on its host.
-func TestCommandsThatDoNotEnd(t *testing.T) {
+func TestInterruptedCommands(t *testing.T) {
 	t.Parallel()
 
 	// The test finds a command by its arguments, so the transports must not run concurrently.
@@ -149,14 +149,14 @@ func testCommandsThatDoNotEnd(t *testing.T, transport sshexec.Transport) {
 	}{
 		"timeout":         {"98701", time.Second, func(*sshd, func()) {}},
 		"interrupt":       {"98702", 0, func(_ *sshd, cancel func()) { cancel() }},
-		"lost connection": {"98703", 0, func(s *sshd, _ func()) { s.cut(t) }},
+		"lost connection": {"98703", 0, func(s *sshd, _ func()) { s.dropConnections(t) }},
 	} {
 		if name == "lost connection" && transport == sshexec.Local {
 			continue
 		}
 
 		t.Run(name, func(t *testing.T) {
-			s := start(t)
+			s := startSSHD(t)
 			login := s.poolWith(t, transport).login(s.address, false)
 			runs := func() bool { return exec.Command("pgrep", "-f", "^sleep "+tt.sleeps).Run() == nil }
 			ctx, cancel := context.WithCancel(t.Context())

@@ -67,7 +67,7 @@ func (r *route) newHostKeyVerifier(ctx context.Context, remote net.Addr) (*hostK
 	}
 
 	if err := v.readFiles(); err != nil {
-		return nil, hinted("make the file readable, or name another file with --known-hosts",
+		return nil, errorWithHint("make the file readable, or name another file with --known-hosts",
 			"verify host key of %s: %w", r, err)
 	}
 
@@ -113,7 +113,7 @@ func (v *hostKeyVerifier) runKnownHostsCommand(ctx context.Context, reason, name
 
 	argv, err := shellquote.Split(config.get("knownhostscommand"))
 	if err != nil {
-		return hinted(hint, "verify host key of %s: parse KnownHostsCommand: %w", v.route, err)
+		return errorWithHint(hint, "verify host key of %s: parse KnownHostsCommand: %w", v.route, err)
 	}
 
 	if len(argv) == 0 || name == "" {
@@ -136,7 +136,7 @@ func (v *hostKeyVerifier) runKnownHostsCommand(ctx context.Context, reason, name
 
 	out, err := command.Output()
 	if err != nil {
-		return hinted(hint, "verify host key of %s: KnownHostsCommand failed: %w", v.route, err)
+		return errorWithHint(hint, "verify host key of %s: KnownHostsCommand failed: %w", v.route, err)
 	}
 
 	v.entries = append(v.entries, parseKnownHosts(knownHostsCommand, string(out))...)
@@ -193,7 +193,7 @@ func (v *hostKeyVerifier) callback(ctx context.Context) ssh.HostKeyCallback {
 }
 
 func (v *hostKeyVerifier) refuse(hint, format string, args ...any) error {
-	return hinted(hint, "verify host key of %s: %w", v.route, fmt.Errorf(format, args...))
+	return errorWithHint(hint, "verify host key of %s: %w", v.route, fmt.Errorf(format, args...))
 }
 
 // verify returns nil if the key, which may be a certificate, is acceptable for the host.

@@ -79,7 +79,7 @@ func (r *route) loadIdentities() (*identities, error) {
 const agentSource = "agent"
 
 func namedKeyError(file string, err error) error {
-	return hinted("name another key with -i FILE", "use key %s: %w", file, err)
+	return errorWithHint("name another key with -i FILE", "use key %s: %w", file, err)
 }
 
 // authenticationError returns the error for a host that has accepted none of the keys. It matches
@@ -94,7 +94,7 @@ func (r *route) authenticationError(ids *identities, err error) error {
 		return &passphraseError{ids.opaque[0]}
 	}
 
-	return hinted(hint, "log in to %s: %w%s", r, err, ids.details)
+	return errorWithHint(hint, "log in to %s: %w%s", r, err, ids.details)
 }
 
 func (ids *identities) skip(source string, reason error) {

@@ -23,12 +23,12 @@ func (m *pooledHost) checkLocal(ctx context.Context) error {
 
 	addresses, err := net.DefaultResolver.LookupIPAddr(ctx, m.host)
 	if err != nil {
-		return hinted(hint, "run commands for %s without SSH: %w", m.host, err)
+		return errorWithHint(hint, "run commands for %s without SSH: %w", m.host, err)
 	}
 
 	own, err := net.InterfaceAddrs()
 	if err != nil {
-		return hinted(hint, "run commands for %s without SSH: list local addresses: %w", m.host, err)
+		return errorWithHint(hint, "run commands for %s without SSH: list local addresses: %w", m.host, err)
 	}
 
 	for _, address := range addresses {
@@ -38,7 +38,7 @@ func (m *pooledHost) checkLocal(ctx context.Context) error {
 		})
 
 		if !isAssigned && !address.IP.IsLoopback() {
-			return hinted(hint,
+			return errorWithHint(hint,
 				"run commands for %s without SSH (SSH type none): %s is not an address of this machine",
 				m.host, address.IP)
 		}

@@ -16,23 +16,23 @@ import (
 func TestHostKeys(t *testing.T) {
 	t.Parallel()
 
-	s := start(t)
-	other := start(t)
-	stranger := strings.Replace(other.known("ed25519"), other.port, s.port, 1)
+	s := startSSHD(t)
+	other := startSSHD(t)
+	stranger := strings.Replace(other.knownHostsLine("ed25519"), other.port, s.port, 1)
 	for name, tt := range map[string]struct {
 		known, want string
 	}{
 		"never seen":         {"", ""},
-		"known by one type":  {s.known("ecdsa"), ""},
+		"known by one type":  {s.knownHostsLine("ecdsa"), ""},
 		"another one by now": {stranger, "it has changed: the host shows ssh-ed25519 SHA256:"},
 		"revoked": {
-			s.known("ecdsa") + "\n@revoked * " + strings.SplitN(s.known("ecdsa"), " ", 2)[1], "revoked",
+			s.knownHostsLine("ecdsa") + "\n@revoked * " + strings.SplitN(s.knownHostsLine("ecdsa"), " ", 2)[1], "revoked",
 		},
 		"an authority":  {"@cert-authority " + stranger, ""},
-		"a broken line": {"garbage\n" + s.known("ecdsa"), ""},
+		"a broken line": {"garbage\n" + s.knownHostsLine("ecdsa"), ""},
 	} {
 		pool := s.pool(t, tt.known)
-		pool.try(name, s.address, tt.want)
+		pool.checkLogin(name, s.address, tt.want)
 		after, _ := os.ReadFile(s.file("known_hosts"))
 		added := len(after) > len(tt.known)+1
 		if added != (tt.known == "" || name == "an authority") || added != (pool.Close() != nil) {
@@ -41,7 +41,7 @@ func TestHostKeys(t *testing.T) {
 	}
 
 	s.configure(t, "StrictHostKeyChecking yes")
-	s.pool(t).try("never seen, and strict", s.address, "unknown host")
+	s.pool(t).checkLogin("never seen, and strict", s.address, "unknown host")
 }
 
 // A pool detects a changed host key even if no keys are saved, so that a check made on one machine never
@@ -53,7 +53,7 @@ func TestHostKeyChangesBetweenLogins(t *testing.T) {
 }
 
 func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) {
-	s, other := start(t), start(t)
+	s, other := startSSHD(t), startSSHD(t)
 	run(t, "cp", s.file("key.pub"), other.file("key.pub"))
 
 	pool := newPool(t, sshexec.PoolOptions{
@@ -70,8 +70,8 @@ func testHostKeyChangesBetweenLogins(t *testing.T, transport sshexec.Transport) 
 
 		s.configure(t, "UserKnownHostsFile /dev/null", forward)
 
-		if pool.try("login", s.address, step.want) == nil {
-			s.cut(t)
+		if pool.checkLogin("login", s.address, step.want) == nil {
+			s.dropConnections(t)
 		}
 	}
 
@@ -87,17 +87,17 @@ func TestHostCertificate(t *testing.T) {
 	newKey(t, "ed25519", ca)
 	newKey(t, "rsa", ca+"-host", "-b", "2048")
 	run(t, "ssh-keygen", "-q", "-s", ca, "-I", "host", "-h", "-n", "127.0.0.1", ca+"-host.pub")
-	s := start(t, "HostKey "+ca+"-host", "HostCertificate "+ca+"-host-cert.pub")
+	s := startSSHD(t, "HostKey "+ca+"-host", "HostCertificate "+ca+"-host-cert.pub")
 	s.configure(t, "StrictHostKeyChecking yes")
 	authority, _ := os.ReadFile(ca + ".pub")
 	line := fmt.Sprintf("@cert-authority [127.0.0.1]:%s %s", s.port, strings.TrimSpace(string(authority)))
-	s.pool(t, line).try("of a known authority", s.address, "")
+	s.pool(t, line).checkLogin("of a known authority", s.address, "")
 	key := fmt.Sprintf("[127.0.0.1]:%s %s", s.port, run(t, "cat", ca+"-host.pub"))
-	s.pool(t, key).try("of a stranger", s.address, "")
+	s.pool(t, key).checkLogin("of a stranger", s.address, "")
 }
 
 func TestKeys(t *testing.T) {
-	s := start(t)
+	s := startSSHD(t)
 	locked, stranger := s.file("locked"), s.file("stranger")
 	run(t, "cp", s.file("key"), locked)
 	run(t, "ssh-keygen", "-q", "-p", "-a", "1", "-N", "secret", "-f", locked)
@@ -105,7 +105,7 @@ func TestKeys(t *testing.T) {
 
 	try := func(name string, o sshexec.PoolOptions, want string) {
 		o.KnownHosts = []string{os.DevNull}
-		newPool(t, o).try(name, s.address, want)
+		newPool(t, o).checkLogin(name, s.address, want)
 	}
 
 	t.Setenv("SSH_AUTH_SOCK", "")
@@ -127,10 +127,10 @@ func TestKeys(t *testing.T) {
 }
 
 // An agent that was forwarded over a lost connection accepts connections but never responds.
-func TestSilentAgent(t *testing.T) {
+func TestUnresponsiveAgent(t *testing.T) {
 	t.Parallel()
 
-	s := start(t)
+	s := startSSHD(t)
 	listener, err := net.Listen("unix", s.file("agent"))
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestSilentAgent(t *testing.T) {
 	defer listener.Close()
 
 	s.configure(t, "IdentityAgent "+s.file("agent"))
-	s.pool(t).try("with a key in a file", s.address, "")
+	s.pool(t).checkLogin("with a key in a file", s.address, "")
 }
 
 func TestUserCertificate(t *testing.T) {
@@ -146,10 +146,10 @@ func TestUserCertificate(t *testing.T) {
 
 	ca := filepath.Join(t.TempDir(), "ca")
 	newKey(t, "ed25519", ca)
-	s := start(t, "TrustedUserCAKeys "+ca+".pub")
+	s := startSSHD(t, "TrustedUserCAKeys "+ca+".pub")
 	run(t, "ssh-keygen", "-q", "-s", ca, "-I", "me", "-n", s.pool(t).User, s.file("key.pub"))
 	write(t, s.file("key.pub")) // empties authorized_keys
-	s.pool(t).try("beside its key", s.address, "")
+	s.pool(t).checkLogin("beside its key", s.address, "")
 }
 
 // The keys in Identities are also offered to a jump host. If it rejects them, the target host does not
@@ -161,17 +161,17 @@ func TestJumpHost(t *testing.T) {
 }
 
 func testJumpHost(t *testing.T, transport sshexec.Transport) {
-	s, jump := start(t), start(t)
+	s, jump := startSSHD(t), startSSHD(t)
 	s.configure(t, "Host far", "  HostName 127.0.0.1", "  ProxyJump "+jump.address)
 
-	if err := s.poolWith(t, transport).try("another key", "far:"+s.port, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
+	if err := s.poolWith(t, transport).checkLogin("another key", "far:"+s.port, "Permission denied"); errors.Is(err, sshexec.ErrUnreachable) {
 		t.Errorf("unreachable: %v", err)
 	}
 
 	run(t, "cp", s.file("key.pub"), jump.file("key.pub"))
-	s.poolWith(t, transport).try("the same key", "far:"+s.port, "")
+	s.poolWith(t, transport).checkLogin("the same key", "far:"+s.port, "")
 
-	err := s.poolWith(t, transport).try("nothing behind it", "far:1", "hung up")
+	err := s.poolWith(t, transport).checkLogin("nothing behind it", "far:1", "hung up")
 	if !errors.Is(err, sshexec.ErrUnreachable) || !errors.Is(err, sshexec.ErrIndirect) {
 		t.Error(err)
 	}
@@ -195,7 +195,7 @@ func testUnreachable(t *testing.T, transport sshexec.Transport) {
 		pool := newPool(t,
 			sshexec.PoolOptions{Transport: transport, ConnectTimeout: time.Second, KnownHosts: []string{os.DevNull}})
 
-		if err := pool.try(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
+		if err := pool.checkLogin(says, address, says); !errors.Is(err, sshexec.ErrUnreachable) || errors.Is(err, sshexec.ErrIndirect) {
 			t.Error(err)
 		}
 	}

@@ -73,7 +73,7 @@ func newFixture(t *testing.T) fixture {
 		config = append(config, "HostKey "+dir+"/"+name, "HostCertificate "+dir+"/"+name+"-cert.pub")
 	}
 
-	f := fixture{start(t, config...), dir}
+	f := fixture{startSSHD(t, config...), dir}
 	run(t, "cp", f.file("key"), f.file("key.pub"), dir)
 	write(t, f.file("key.pub"), f.expand("$key"), f.expand("${user-rsa}"))
 	serveAgent(t, f.file("agent"), f.file("key"))
@@ -333,16 +333,16 @@ func TestUnsupportedRestrictions(t *testing.T) {
 		c := f.newClient(t, config)
 
 		option := strings.Fields(config)[0]
-		err := c.pool(t, sshexec.Builtin).try(option, f.address, option)
+		err := c.pool(t, sshexec.Builtin).checkLogin(option, f.address, option)
 
 		if !strings.Contains(hintOf(err), "--ssh system") || errors.Is(err, sshexec.ErrUnreachable) {
 			t.Errorf("%s: %v; hint %q", option, err, hintOf(err))
 		}
 
-		c.pool(t, sshexec.System).try(option, f.address, "")
+		c.pool(t, sshexec.System).checkLogin(option, f.address, "")
 	}
 
-	f.newClient(t, "MACs umac-128@openssh.com").pool(t, sshexec.Builtin).try("no supported algorithm", f.address, "none of the MACs")
+	f.newClient(t, "MACs umac-128@openssh.com").pool(t, sshexec.Builtin).checkLogin("no supported algorithm", f.address, "none of the MACs")
 }
 
 func loopbackInterface(t *testing.T) string {
@@ -406,7 +406,7 @@ func TestChangedKeyIsAlwaysRefused(t *testing.T) {
 				want = ""
 			}
 
-			err := c.pool(t, transport).try(fmt.Sprint(tt), tt.host+":"+f.port, want)
+			err := c.pool(t, transport).checkLogin(fmt.Sprint(tt), tt.host+":"+f.port, want)
 			if errors.Is(err, sshexec.ErrUnreachable) {
 				t.Errorf("%v: the host counts as unreachable: %v", tt, err)
 			}
@@ -422,7 +422,7 @@ func TestStrictJumpHost(t *testing.T) {
 	c := f.newClient(t, "Host jump\nStrictHostKeyChecking yes\nHost far\nProxyJump jump:$PORT\nHost *\nHostName 127.0.0.1")
 
 	forEachSSHTransport(t, func(t *testing.T, transport sshexec.Transport) {
-		c.pool(t, transport).try("", "far:"+f.port, "Host key verification failed")
+		c.pool(t, transport).checkLogin("", "far:"+f.port, "Host key verification failed")
 	})
 }
 
@@ -435,7 +435,7 @@ func TestCheckHostIP(t *testing.T) {
 	for setting, want := range map[string]string{"yes": "it has changed", "no": ""} {
 		c := f.newClient(t, "CheckHostIP "+setting)
 		write(t, c.knownHosts, f.expand("[localhost]:$PORT $host\n$NAME $stranger"))
-		c.pool(t, sshexec.Builtin).try(setting, "localhost:"+f.port, want)
+		c.pool(t, sshexec.Builtin).checkLogin(setting, "localhost:"+f.port, want)
 	}
 }
 
@@ -447,11 +447,11 @@ func TestNamesCannotInjectCommands(t *testing.T) {
 	for _, transport := range []sshexec.Transport{sshexec.Builtin, sshexec.System, sshexec.Local} {
 		for _, name := range []string{"a;id", "`id`", "$(id)", "a|id", "a b", "a\nid", "a'b", "-oProxyCommand=id", ""} {
 			p := newPool(t, sshexec.PoolOptions{ConfigFile: "config", Transport: transport})
-			p.try(name, name+":22", "invalid address")
-			p.try(name, "127.0.0.1:"+name, "invalid address")
+			p.checkLogin(name, name+":22", "invalid address")
+			p.checkLogin(name, "127.0.0.1:"+name, "invalid address")
 
 			p.User = name
-			p.try(name, "127.0.0.1:22", "invalid user")
+			p.checkLogin(name, "127.0.0.1:22", "invalid user")
 		}
 	}
 

@@ -62,8 +62,8 @@ func TestPassphrase(t *testing.T) {
 				},
 			})
 
-			p.try("first host", f.address, tt.want)
-			p.try("second host", "localhost:"+f.port, tt.want)
+			p.checkLogin("first host", f.address, tt.want)
+			p.checkLogin("second host", "localhost:"+f.port, tt.want)
 
 			if prompts != len(tt.typed) {
 				t.Errorf("%d prompts, want %d", prompts, len(tt.typed))
@@ -78,7 +78,7 @@ func TestPassphraseIsEnteredOnce(t *testing.T) {
 
 	const timeout = 3 * time.Second
 
-	s := start(t)
+	s := startSSHD(t)
 
 	var prompts atomic.Int32
 
@@ -100,7 +100,7 @@ func TestPassphraseIsEnteredOnce(t *testing.T) {
 
 		var group sync.WaitGroup
 		for _, host := range []string{"127.0.0.1", "localhost"} {
-			group.Go(func() { p.try(host, host+":"+s.port, "") })
+			group.Go(func() { p.checkLogin(host, host+":"+s.port, "") })
 		}
 
 		group.Wait()
@@ -115,7 +115,7 @@ func TestPassphraseIsEnteredOnce(t *testing.T) {
 func TestPassphraseInterrupted(t *testing.T) {
 	t.Parallel()
 
-	s := start(t)
+	s := startSSHD(t)
 	ctx, cancel := context.WithCancel(t.Context())
 
 	defer cancel()

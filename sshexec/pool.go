@@ -54,7 +54,7 @@ func (e *failure) Is(kind error) bool   { return kind == e.kind }
 func (e *failure) OutcomeUnknown() bool { return e.Is(ErrOutcomeUnknown) }
 func (e *failure) Hint() string         { return e.hint }
 
-func hinted(hint, format string, args ...any) error {
+func errorWithHint(hint, format string, args ...any) error {
 	return &failure{fmt.Errorf(format, args...), nil, hint}
 }
 
@@ -129,8 +129,8 @@ type Pool struct {
 	life context.Context
 	end  context.CancelFunc
 
-	mu       sync.Mutex
-	machines map[string]*pooledHost
+	mu    sync.Mutex
+	hosts map[string]*pooledHost
 	// accepted are the keys of hosts that were not in known_hosts. saved counts those that were added to
 	// it.
 	accepted map[string]ssh.PublicKey
@@ -146,7 +146,7 @@ type Pool struct {
 func NewPool(options PoolOptions) *Pool {
 	p := &Pool{
 		PoolOptions:    options,
-		machines:       map[string]*pooledHost{},
+		hosts:          map[string]*pooledHost{},
 		accepted:       map[string]ssh.PublicKey{},
 		promptFailures: map[string]error{},
 	}
@@ -224,19 +224,19 @@ type Login struct {
 // a shell (CVE-2023-51385).
 func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, error) {
 	if err := validate.Address(address); err != nil {
-		return Login{}, hinted("correct the host in the topology", "log in: %w", err)
+		return Login{}, errorWithHint("correct the host in the topology", "log in: %w", err)
 	}
 
 	if err := validate.User(p.User); err != nil {
-		return Login{}, hinted("correct --ssh-user, or the user in the topology", "log in to %s: %w", address, err)
+		return Login{}, errorWithHint("correct --ssh-user, or the user in the topology", "log in to %s: %w", address, err)
 	}
 
 	p.mu.Lock()
 
-	m := cmp.Or(p.machines[address], &pooledHost{Pool: p, turn: make(chan struct{}, 1)})
-	if p.machines[address] == nil {
+	m := cmp.Or(p.hosts[address], &pooledHost{Pool: p, turn: make(chan struct{}, 1)})
+	if p.hosts[address] == nil {
 		m.host, m.port, _ = net.SplitHostPort(address) // it was validated
-		p.machines[address] = m
+		p.hosts[address] = m
 	}
 
 	p.mu.Unlock()
@@ -275,7 +275,7 @@ func (l Login) Dial(ctx context.Context, network, address string) (net.Conn, err
 // run sequentially.
 func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 	defer l.Waits(l.host, cmd.Doing)()
-	defer func(began time.Time) { l.logCommand(ctx, cmd, time.Since(began), err) }(time.Now())
+	defer func(started time.Time) { l.logCommand(ctx, cmd, time.Since(started), err) }(time.Now())
 
 	select {
 	case l.turn <- struct{}{}:
@@ -285,7 +285,7 @@ func (l Login) Run(ctx context.Context, cmd Cmd) (stdout string, err error) {
 		return "", fmt.Errorf("run a command on %s: %w", l, context.Cause(ctx))
 	}
 
-	if !l.shell.takes(ctx, l.sudo) {
+	if !l.shell.canRun(ctx, l.sudo) {
 		if l.shell, err = l.startShell(ctx); err != nil {
 			return "", err
 		}
@@ -332,7 +332,7 @@ type connection struct {
 // connect returns the connection, and logs in if there is none. Concurrent callers share the result of one
 // login.
 func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
-	asked := time.Now()
+	requested := time.Now()
 
 	m.connecting.Lock()
 	defer m.connecting.Unlock()
@@ -341,13 +341,13 @@ func (m *pooledHost) connect(ctx context.Context) (*connection, error) {
 	case m.connection != nil && m.connection.life.Err() == nil:
 		return m.connection, nil
 
-	case m.failedAt.After(asked):
+	case m.failedAt.After(requested):
 		return nil, m.failed
 	}
 
 	client, err := m.logIn(ctx)
 	if err != nil {
-		m.Logger.WarnContext(ctx, "ssh login failed", "host", m.String(), "duration", time.Since(asked), "error", err)
+		m.Logger.WarnContext(ctx, "ssh login failed", "host", m.String(), "duration", time.Since(requested), "error", err)
 		m.failed, m.failedAt = err, time.Now()
 
 		return nil, err
@@ -386,7 +386,7 @@ func (c *connection) keepAlive() {
 
 // startRemoteShell starts /bin/sh in a new session.
 func (m *pooledHost) startRemoteShell(ctx context.Context, asRoot bool) (*shellProcess, error) {
-	session, err := m.open(ctx)
+	session, err := m.openSession(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -411,7 +411,7 @@ func (m *pooledHost) startRemoteShell(ctx context.Context, asRoot bool) (*shellP
 }
 
 // openSession opens a session. It reconnects once if the connection has closed since the last command.
-func (m *pooledHost) open(ctx context.Context) (*ssh.Session, error) {
+func (m *pooledHost) openSession(ctx context.Context) (*ssh.Session, error) {
 	for range 2 {
 		c, err := m.connect(ctx)
 		if err != nil {
@@ -435,7 +435,7 @@ func (m *pooledHost) open(ctx context.Context) (*ssh.Session, error) {
 
 		case <-c.life.Done():
 
-		case <-time.After(grace): // the user's own control master may send no keepalives
+		case <-time.After(responseTimeout): // the user's own control master may send no keepalives
 			c.end()
 
 		case <-ctx.Done():

@@ -111,7 +111,7 @@ func (r *route) hangUpError(conn net.Conn) error {
 
 	stderr := summarizeStderr(proxy.stderr.String())
 	if containsAny(stderr, refusalMessages) {
-		return hinted(batchModeHint, "log in to the jump host of %s: %s", r, stderr)
+		return errorWithHint(batchModeHint, "log in to the jump host of %s: %s", r, stderr)
 	}
 
 	return r.unreachable(

@@ -101,11 +101,11 @@ run() {
 
 const (
 	// startTimeout allows for sudo waiting on DNS. A start that takes longer than slowStart is reported.
-	startLimit = time.Minute
-	slowStart  = 2 * time.Second
+	startTimeout = time.Minute
+	slowStart    = 2 * time.Second
 	// responseTimeout limits the wait for a response. It is also added to the timeout of a command, so
 	// that the host has time to kill it.
-	grace = 20 * time.Second
+	responseTimeout = 20 * time.Second
 )
 
 // noStatus is the status that a shell echoes to show that it is ready.
@@ -123,29 +123,29 @@ func (l Login) startShell(ctx context.Context) (*shell, error) {
 		return nil, err
 	}
 
-	began := time.Now()
+	started := time.Now()
 	s := &shell{l, process.close, process.stdin, bufio.NewReader(process.stdout), bufio.NewReader(process.stderr), false}
 
 	_, _ = io.WriteString(s.input, prologue) // the next call fails, too
 
-	a := s.call(ctx, startLimit, "ended", noStatus)
+	a := s.call(ctx, startTimeout, "ended", noStatus)
 
-	switch said := cmp.Or(lastLine(a.stderr), lastLine(a.stdout)); {
+	switch message := cmp.Or(lastLine(a.stderr), lastLine(a.stdout)); {
 	case a.err == nil:
 
-	case said == "":
+	case message == "":
 		return nil, l.unreachable(a.err)
 
 	case l.sudo:
-		return nil, hinted(
+		return nil, errorWithHint(
 			"sudo has to work without a password; try it on the host, as "+l.User+": sudo -n true",
-			"become root on %s: %s", l, said)
+			"become root on %s: %s", l, message)
 
 	default:
-		return nil, fmt.Errorf("run a command on %s: the login shell did not start it: %s", l, said)
+		return nil, fmt.Errorf("run a command on %s: the login shell did not start it: %s", l, message)
 	}
 
-	if time.Since(began) > slowStart && strings.Contains(a.stderr, "unable to resolve host") {
+	if time.Since(started) > slowStart && strings.Contains(a.stderr, "unable to resolve host") {
 		l.mu.Lock()
 		l.slowSudo = append(l.slowSudo, l.host)
 		l.mu.Unlock()
@@ -156,12 +156,12 @@ func (l Login) startShell(ctx context.Context) (*shell, error) {
 
 // canRun reports whether s exists, has the given privileges and still responds. Otherwise it closes s.
 // Without this check, a command sent to a dead shell would have an unknown outcome.
-func (s *shell) takes(ctx context.Context, sudo bool) bool {
+func (s *shell) canRun(ctx context.Context, sudo bool) bool {
 	if s != nil && s.sudo != sudo {
 		s.close()
 	}
 
-	return s != nil && !s.closed && s.call(ctx, grace, "ended", noStatus).err == nil
+	return s != nil && !s.closed && s.call(ctx, responseTimeout, "ended", noStatus).err == nil
 }
 
 // run runs a command and waits for it to exit.
@@ -169,7 +169,7 @@ func (s *shell) run(ctx context.Context, cmd Cmd) (string, error) {
 	timeout := cmp.Or(cmd.Timeout, time.Minute)
 	seconds := max(1, int(timeout.Seconds()))
 
-	a := s.call(ctx, timeout+grace, "run", fmt.Sprintf("%d %s", seconds, cmd))
+	a := s.call(ctx, timeout+responseTimeout, "run", fmt.Sprintf("%d %s", seconds, cmd))
 
 	switch {
 	case a.err != nil:
@@ -216,11 +216,11 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function, args st
 	marker := "ebb-" + rand.Text() + "-end"
 	fmt.Fprintf(s.input, "{ %s %s %s; }\n", function, marker, args)
 
-	answered := make(chan callOutput, 1)
-	go func() { answered <- s.read(marker) }()
+	result := make(chan callOutput, 1)
+	go func() { result <- s.read(marker) }()
 
 	select {
-	case a := <-answered:
+	case a := <-result:
 		if a.err != nil {
 			s.close()
 		}
@@ -233,7 +233,7 @@ func (s *shell) call(ctx context.Context, limit time.Duration, function, args st
 	_ = s.input.Close() // terminates the command
 
 	select {
-	case <-answered:
+	case <-result:
 
 	case <-time.After(700 * time.Millisecond): // short, because the user may have pressed Ctrl-C
 	}

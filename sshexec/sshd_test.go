@@ -24,7 +24,7 @@ type sshd struct {
 }
 
 // startSSHD runs an sshd until the test ends. lines are added to its configuration.
-func start(t *testing.T, lines ...string) *sshd {
+func startSSHD(t *testing.T, lines ...string) *sshd {
 	t.Helper()
 
 	const program = "/usr/sbin/sshd"
@@ -94,7 +94,7 @@ func newKey(t *testing.T, kind, file string, more ...string) {
 func (s *sshd) file(name string) string { return filepath.Join(s.dir, name) }
 
 // knownHostsLine returns the known_hosts line for one of the host keys.
-func (s *sshd) known(kind string) string {
+func (s *sshd) knownHostsLine(kind string) string {
 	key, _ := os.ReadFile(s.file(kind + ".pub"))
 	return fmt.Sprintf("[127.0.0.1]:%s %s", s.port, strings.TrimSpace(string(key)))
 }
@@ -141,7 +141,7 @@ func (p pool) login(address string, sudo bool) sshexec.Login {
 
 // checkLogin runs a command on a host. It expects an error that contains want and has a known outcome, or
 // success if want is "".
-func (p pool) try(name, address, want string) error {
+func (p pool) checkLogin(name, address, want string) error {
 	p.t.Helper()
 
 	out := ""
@@ -163,7 +163,7 @@ func command(argv ...string) sshexec.Cmd { return sshexec.Cmd{Argv: argv} }
 func (s *sshd) pid() string { return fmt.Sprint(s.process.Pid) }
 
 // dropConnections kills all connections, and leaves their commands running.
-func (s *sshd) cut(t *testing.T) {
+func (s *sshd) dropConnections(t *testing.T) {
 	for pid := range strings.FieldsSeq(run(t, "pgrep", "-P", s.pid())) {
 		_ = exec.Command("kill", "-KILL", pid).Run() // it may have exited
 	}

@@ -282,7 +282,7 @@ func (r *route) masterError(messages string) error {
 		return r.unreachable(fmt.Errorf("%w: %s", errHungUp, messages))
 	}
 
-	return hinted(batchModeHint, "log in to %s: ssh failed: %s", r, messages)
+	return errorWithHint(batchModeHint, "log in to %s: ssh failed: %s", r, messages)
 }
 
 func dialControlSocket(ctx context.Context, socket string) (*ssh.Client, error) {

@@ -39,7 +39,7 @@ func TestDial(t *testing.T) {
 	t.Parallel()
 
 	forEachTransport(t, func(t *testing.T, transport sshexec.Transport) {
-		s := start(t)
+		s := startSSHD(t)
 		login := s.poolWith(t, transport).login(s.address, false)
 
 		if _, err := login.Dial(t.Context(), "tcp", "127.0.0.1:1"); err == nil {
@@ -63,7 +63,7 @@ func TestCommandIsSentOnce(t *testing.T) {
 	t.Parallel()
 
 	forEachSSHTransport(t, func(t *testing.T, transport sshexec.Transport) {
-		s := start(t)
+		s := startSSHD(t)
 		login := s.poolWith(t, transport).login(s.address, false)
 
 		_, err := login.Run(t.Context(), command("sh", "-c",
@@ -82,7 +82,7 @@ func TestCommandIsSentOnce(t *testing.T) {
 func TestSystemLeavesNoProcess(t *testing.T) {
 	t.Parallel()
 
-	s := start(t)
+	s := startSSHD(t)
 	p := s.poolWith(t, sshexec.System)
 	p.login(s.address, false)
 
@@ -104,7 +104,7 @@ func TestSystemLeavesNoProcess(t *testing.T) {
 func TestSystemUsesControlMaster(t *testing.T) {
 	t.Parallel()
 
-	s := start(t)
+	s := startSSHD(t)
 	config := s.configure(t, "ControlPath "+s.file("m"), "UserKnownHostsFile /dev/null", "StrictHostKeyChecking accept-new")
 	options := sshexec.PoolOptions{ConfigFile: config, Transport: sshexec.System}
 
@@ -113,10 +113,10 @@ func TestSystemUsesControlMaster(t *testing.T) {
 	}
 	defer exec.Command("ssh", "-F", config, "-O", "exit", "127.0.0.1").Run()
 
-	newPool(t, options).try("without a key", s.address, "")
+	newPool(t, options).checkLogin("without a key", s.address, "")
 
 	s.configure(t, "ControlPath "+s.file("m"), "UserKnownHostsFile /dev/null", "StrictHostKeyChecking no")
-	newPool(t, options).try("unchecked master", s.address, "Permission denied")
+	newPool(t, options).checkLogin("unchecked master", s.address, "Permission denied")
 }
 
 // Without SSH, a command that is meant for another host must not run on this one.
@@ -126,7 +126,7 @@ func TestLocalRefusesOtherHosts(t *testing.T) {
 	p := newPool(t, sshexec.PoolOptions{Transport: sshexec.Local})
 
 	for _, address := range []string{"127.0.0.1:1", "localhost:1", "[::1]:1"} {
-		p.try(address, address, "")
+		p.checkLogin(address, address, "")
 	}
 
 	login, err := p.Connect(t.Context(), "192.0.2.1:22", false)
@@ -152,7 +152,7 @@ func TestLocalSwitchesUser(t *testing.T) {
 
 	p := newPool(t, sshexec.PoolOptions{Transport: sshexec.Local})
 	p.User = "another-user"
-	p.try("", "127.0.0.1:22", "sudo -n -H -u another-user -- /bin/sh: a password is required")
+	p.checkLogin("", "127.0.0.1:22", "sudo -n -H -u another-user -- /bin/sh: a password is required")
 }
 
 // Output that exceeds the SSH window and RekeyLimit arrives complete.
@@ -160,7 +160,7 @@ func TestLargeOutput(t *testing.T) {
 	t.Parallel()
 
 	forEachTransport(t, func(t *testing.T, transport sshexec.Transport) {
-		s := start(t)
+		s := startSSHD(t)
 		s.configure(t, "RekeyLimit 1M", "KnownHostsCommand /bin/true")
 
 		login := s.poolWith(t, transport).login(s.address, false)

@@ -56,11 +56,11 @@ type DeletionPlan struct {
 	// check on the host that no symbolic link leads from them into a deletion.
 	Others []string
 
-	held []held
+	protected []protectedDir
 }
 
 // protectedDir is a directory that must not be deleted, and the name of its user.
-type held struct {
+type protectedDir struct {
 	Directory
 	holder string
 }
@@ -83,23 +83,23 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 	exporters := t.Monitored
 	exportersStay := leaving.IgnoreExporter // they belong to another cluster
 
-	for _, in := range t.tenants() {
+	for _, in := range t.allInstances() {
 		if sameHost(in.Host) && !gone[in] {
-			p.hold(in.ID, in.directories())
+			p.protect(in.ID, in.directories())
 			exportersStay = true
 		}
 	}
 
-	p.hold(t.name(), t.Global.directories())
+	p.protect(t.name(), t.Global.directories())
 
 	for _, o := range others {
-		for _, in := range o.tenants() {
+		for _, in := range o.allInstances() {
 			if !sameHost(in.Host) {
 				continue
 			}
 
-			p.hold(in.ID+" of "+o.name(), in.directories())
-			p.hold(o.name(), append(o.Monitored.directories(), o.Global.directories()...))
+			p.protect(in.ID+" of "+o.name(), in.directories())
+			p.protect(o.name(), append(o.Monitored.directories(), o.Global.directories()...))
 
 			exportersStay = exportersStay || in.IgnoreExporter ||
 				o.Monitored.NodeExporterPort == exporters.NodeExporterPort ||
@@ -110,7 +110,7 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 	own := leaving.directories()
 
 	if exportersStay {
-		p.hold(t.name(), exporters.directories())
+		p.protect(t.name(), exporters.directories())
 	} else {
 		own = append(own, exporters.directories()...)
 		p.ExporterUnits = []string{
@@ -119,14 +119,14 @@ func PlanDeletion(t *Topology, leaving *Instance, gone map[*Instance]bool, other
 		}
 	}
 
-	p.divide(leaving.ID, own)
+	p.classifyDirs(leaving.ID, own)
 
 	return p
 }
 
-func (p *DeletionPlan) hold(holder string, dirs []Directory) {
+func (p *DeletionPlan) protect(holder string, dirs []Directory) {
 	for _, dir := range dirs {
-		p.held = append(p.held, held{dir, holder})
+		p.protected = append(p.protected, protectedDir{dir, holder})
 
 		if dir.Why != globalDir {
 			p.Others = lists.AppendNew(p.Others, dir.Path)
@@ -135,14 +135,14 @@ func (p *DeletionPlan) hold(holder string, dirs []Directory) {
 }
 
 // classifyDirs divides the directories of an instance into deletions and refusals.
-func (p *DeletionPlan) divide(id string, dirs []Directory) {
+func (p *DeletionPlan) classifyDirs(id string, dirs []Directory) {
 	reasons := make([]string, len(dirs))
 
 	for i, dir := range dirs {
-		reasons[i] = objection(dir.Path)
+		reasons[i] = unsafePathReason(dir.Path)
 
-		for _, h := range p.held {
-			reasons[i] = cmp.Or(reasons[i], h.objection(dir.Path))
+		for _, h := range p.protected {
+			reasons[i] = cmp.Or(reasons[i], h.overlapReason(dir.Path))
 		}
 	}
 
@@ -150,21 +150,21 @@ func (p *DeletionPlan) divide(id string, dirs []Directory) {
 		reason := reasons[i]
 
 		for j, inner := range dirs {
-			if reasons[j] != "" && within(path.Clean(inner.Path), dir.Path) {
-				reason = cmp.Or(reason, "it contains "+shown(inner.Path)+", which is still used")
+			if reasons[j] != "" && isWithin(path.Clean(inner.Path), dir.Path) {
+				reason = cmp.Or(reason, "it contains "+displayPath(inner.Path)+", which is still used")
 			}
 		}
 
 		if reason != "" {
-			reason = fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, shown(dir.Path), id, reason)
+			reason = fmt.Sprintf("keep the %s directory %s of %s: %s", dir.Why, displayPath(dir.Path), id, reason)
 			p.Refused = append(p.Refused, Refusal{dir, reason})
 
 			continue
 		}
 
 		// Of two directories that overlap, the outer one is enough.
-		isOuter := func(d Directory) bool { return within(dir.Path, d.Path) }
-		isInner := func(d Directory) bool { return within(d.Path, dir.Path) }
+		isOuter := func(d Directory) bool { return isWithin(dir.Path, d.Path) }
+		isInner := func(d Directory) bool { return isWithin(d.Path, dir.Path) }
 
 		if !slices.ContainsFunc(p.Deletions, isOuter) {
 			p.Deletions = append(slices.DeleteFunc(p.Deletions, isInner), dir)
@@ -226,7 +226,7 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 		size = len(names)
 
 		for _, t := range topologies {
-			for _, in := range t.tenants() {
+			for _, in := range t.allInstances() {
 				if host, manage := hostKey(in.Host), hostKey(in.ManageHost); names[host] || names[manage] {
 					names[host], names[manage] = true, true
 				}
@@ -240,7 +240,7 @@ func SameHost(topologies []*Topology, given ...string) func(name string) bool {
 // hostKey normalizes a host, and maps ::1 and 127.0.0.0/24 to "localhost". Other addresses in 127.0.0.0/8
 // remain distinct, because playgrounds use them as hosts.
 func hostKey(host string) string {
-	host = normal(host)
+	host = normalizeAddress(host)
 	if host == "::1" || strings.HasPrefix(host, "127.0.0.") {
 		return "localhost"
 	}
@@ -254,7 +254,7 @@ var (
 		`^(bin|boot|dev|efi|etc|lib(x?\d+)?|lost\+found|nix|proc|run|sbin|selinux|snap|sys)$`)
 
 	// productName matches the directories in /usr/local and /var that can belong to a cluster.
-	ownName = regexp.MustCompile(`(?i)tidb|tikv|tiflash|pingcap`)
+	productName = regexp.MustCompile(`(?i)tidb|tikv|tiflash|pingcap`)
 
 	// expandable matches the first path element that a shell would expand when tiup puts the path on a
 	// command line. The real directory is unknown, so such a path protects every path with the same
@@ -264,7 +264,7 @@ var (
 
 // unsafePathReason returns why a path must never be deleted, or "". It errs on the side of refusal,
 // because a refused directory can still be deleted by hand.
-func objection(p string) string {
+func unsafePathReason(p string) string {
 	parts := strings.Split(strings.TrimPrefix(p, "/"), "/")
 	isOdd := func(part string) bool { return part == "~" || strings.TrimSpace(part) != part }
 
@@ -279,7 +279,7 @@ func objection(p string) string {
 		return "it stands at the root, where only whole file systems and system directories do"
 	case systemTree.MatchString(top), top == "usr" && parts[1] != "local":
 		return "it belongs to the system"
-	case (top == "usr" || top == "var") && !ownName.MatchString(p):
+	case (top == "usr" || top == "var") && !productName.MatchString(p):
 		return "nothing in its name says that it is not another program's"
 	case top == "home" && len(parts) == 2:
 		return "it is a home directory"
@@ -291,7 +291,7 @@ func objection(p string) string {
 }
 
 // overlapReason describes how a clean path overlaps with h. It returns "" if they do not overlap.
-func (h *held) objection(p string) string {
+func (h *protectedDir) overlapReason(p string) string {
 	dir := path.Clean(h.Path)
 	at := expandable.FindStringIndex(dir)
 
@@ -302,23 +302,23 @@ func (h *held) objection(p string) string {
 		how = "cannot be compared with"
 	case p == dir:
 		how = "is"
-	case within(dir, p):
+	case isWithin(dir, p):
 		how = "contains"
 	case h.Why == globalDir:
 		return ""
-	case within(p, dir):
+	case isWithin(p, dir):
 		how = "lies in"
-	case at != nil && (within(p, dir[:at[0]]) || within(dir[:at[0]], p)):
+	case at != nil && (isWithin(p, dir[:at[0]]) || isWithin(dir[:at[0]], p)):
 		how = "can overlap with"
 	default:
 		return ""
 	}
 
-	return fmt.Sprintf("it %s %s, the %s directory of %s", how, shown(h.Path), h.Why, h.holder)
+	return fmt.Sprintf("it %s %s, the %s directory of %s", how, displayPath(h.Path), h.Why, h.holder)
 }
 
 // isWithin reports whether the clean path p is dir or is below it.
-func within(p, dir string) bool {
+func isWithin(p, dir string) bool {
 	return p == dir || strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/")
 }
 
@@ -329,7 +329,7 @@ func hasInvisible(p string) bool {
 }
 
 // displayPath returns a path for a message, quoted if it could be misread.
-func shown(p string) string {
+func displayPath(p string) string {
 	if hasInvisible(p) || strings.ContainsAny(p, ` "`) {
 		return strconv.Quote(p)
 	}

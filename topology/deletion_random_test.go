@@ -13,17 +13,17 @@ import (
 
 // topologyGenerator generates random topologies whose instances often share hosts and directories, and
 // have unusual names.
-type estate struct{ *rand.Rand }
+type topologyGenerator struct{ *rand.Rand }
 
-func (e estate) pick(choices ...string) string { return choices[e.IntN(len(choices))] }
+func (e topologyGenerator) pick(choices ...string) string { return choices[e.IntN(len(choices))] }
 
-func (e estate) host() string {
+func (e topologyGenerator) host() string {
 	return e.pick("h1", "h2", "H2", "h3.", "h4", "h5", "127.0.0.1", "localhost", "::1", "[fd00::1]", "FD00:0::1",
 		"::ffff:10.0.0.1", "10.0.0.1")
 }
 
 // dir returns mostly ordinary directories, so that many are planned for deletion.
-func (e estate) dir() string {
+func (e topologyGenerator) dir() string {
 	if e.IntN(8) == 0 {
 		return e.pick("", "/", "//", "/etc", "/usr/lib", "/var/lib", "/var/lib/mysql", "/home", "/home/tidb",
 			"/root/.ssh", "/opt", "/data", "/proc/1",
@@ -39,7 +39,7 @@ func (e estate) dir() string {
 	return strings.Join(parts, "/")
 }
 
-func (e estate) dirs() (list []string) {
+func (e topologyGenerator) dirs() (list []string) {
 	for range e.IntN(3) {
 		list = append(list, e.dir())
 	}
@@ -47,7 +47,7 @@ func (e estate) dirs() (list []string) {
 	return list
 }
 
-func (e estate) topology(name string) *Topology {
+func (e topologyGenerator) topology(name string) *Topology {
 	t := &Topology{File: name, Global: Global{User: "tidb", DeployDir: e.dir(), DataDir: e.dir()}}
 	t.Monitored = Monitored{
 		NodeExporterPort:     9100 + e.IntN(2),
@@ -112,7 +112,7 @@ func neighbours(of *Instance, all []*Instance) []*Instance {
 }
 
 // overlaps reports whether two directories overlap, comparing their path elements.
-func touches(a, b string) bool {
+func overlaps(a, b string) bool {
 	split := func(p string) []string {
 		return slices.DeleteFunc(strings.Split(path.Clean(p), "/"), func(part string) bool { return part == "" })
 	}
@@ -127,12 +127,12 @@ func touches(a, b string) bool {
 func TestPlanDeletionsRandom(t *testing.T) {
 	planned, exporters := 0, 0
 	for seed := range uint64(3_000) {
-		e := estate{rand.New(rand.NewPCG(seed, 4))}
+		e := topologyGenerator{rand.New(rand.NewPCG(seed, 4))}
 		topologies := []*Topology{e.topology("own"), e.topology("second"), e.topology("third")}[:1+e.IntN(3)]
 
 		var all []*Instance
 		for _, topo := range topologies {
-			all = append(all, topo.tenants()...)
+			all = append(all, topo.allInstances()...)
 		}
 
 		own := topologies[0]
@@ -184,14 +184,14 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 
 		for _, in := range rest {
 			for _, dir := range slices.Concat([]string{in.DeployDir, in.LogDir}, in.DataDirs, in.OtherDirs) {
-				if dir != "" && touches(d.Path, dir) {
+				if dir != "" && overlaps(d.Path, dir) {
 					return fmt.Errorf("%q touches %q of %s", d.Path, dir, in.ID)
 				}
 			}
 		}
 
 		if len(plan.ExporterUnits) == 0 && slices.ContainsFunc([]string{m.DeployDir, m.DataDir, m.LogDir}, func(dir string) bool {
-			return dir != "" && touches(d.Path, dir)
+			return dir != "" && overlaps(d.Path, dir)
 		}) {
 			return fmt.Errorf("%q touches the exporters, which stay", d.Path)
 		}
@@ -201,13 +201,13 @@ func checkPlan(plan *DeletionPlan, leaving *Instance, own *Topology, rest []*Ins
 		}
 
 		for _, other := range plan.Deletions[:i] {
-			if touches(d.Path, other.Path) {
+			if overlaps(d.Path, other.Path) {
 				return fmt.Errorf("%q and %q overlap", d.Path, other.Path)
 			}
 		}
 
 		for _, r := range plan.Refused {
-			if path.IsAbs(r.Path) && touches(d.Path, r.Path) && len(d.Path) <= len(path.Clean(r.Path)) {
+			if path.IsAbs(r.Path) && overlaps(d.Path, r.Path) && len(d.Path) <= len(path.Clean(r.Path)) {
 				return fmt.Errorf("%q takes %q along, which stays", d.Path, r.Path)
 			}
 		}

@@ -176,7 +176,7 @@ func TestPlanDeletions(t *testing.T) {
 }
 
 // A directory that two instances share is deleted with the second one, and so are the exporters.
-func TestPlanDeletionsInTurn(t *testing.T) {
+func TestPlanDeletionsSequentially(t *testing.T) {
 	topo := mustParse(t, "t.yaml", "global: {deploy_dir: /d/deploy, data_dir: /d/data}\n"+
 		"tikv_servers:\n- {host: a, log_dir: /x/log}\n- {host: a, port: 2, status_port: 3, log_dir: /x/log}\n")
 
@@ -209,7 +209,7 @@ func TestPlanDeletionsInTurn(t *testing.T) {
 }
 
 // The cases are paths that must never be deleted, and similar paths that can be.
-func TestObjection(t *testing.T) {
+func TestUnsafePaths(t *testing.T) {
 	for _, p := range []string{
 		"", "x", "x/y", "./x", "../x", "~/x", " /x/y", "C:\\x",
 		"/x/y\n", "/x/\ty", "/x/y\x00", "/x/y\x7f", "/x/\u0085y", "/x/\u202ey", "/x/\u200by", "/x/y\u00a0",
@@ -226,7 +226,7 @@ func TestObjection(t *testing.T) {
 		"/var/cache/apt", "/var/lib/x/y/z",
 		"/home/tidb", "/home/tidb/.ssh", "/home/tidb/.tiup/storage/cluster", "/root/.ssh", "/root/.tiup/x",
 	} {
-		if objection(p) == "" {
+		if unsafePathReason(p) == "" {
 			t.Errorf("%q may go", p)
 		}
 	}
@@ -239,13 +239,13 @@ func TestObjection(t *testing.T) {
 		"/home/tidb/deploy", "/home/tidb/deploy/tikv-20160", "/root/tidb", "/library/x", "/x/.hidden", "/x/...",
 		"/x/a b", "/x/$y", "/x/*", "/x/-rf", "/x/ü",
 	} {
-		if reason := objection(p); reason != "" {
+		if reason := unsafePathReason(p); reason != "" {
 			t.Errorf("%q stays: %s", p, reason)
 		}
 	}
 }
 
-func TestHeldDirectories(t *testing.T) {
+func TestProtectedDirectories(t *testing.T) {
 	for _, tc := range []struct{ held, path, want string }{
 		{"/x/y", "/x/y", "it is /x/y, the log directory of H"}, {"/x//y/", "/x/y", "it is /x//y/, the log directory of H"},
 		{"/x/y", "/x", "it contains /x/y, the log directory of H"}, {"/x/y", "/x/y/z", "it lies in /x/y, the log directory of H"},
@@ -256,8 +256,8 @@ func TestHeldDirectories(t *testing.T) {
 		{"/x/~/y", "/x/y", "it can overlap with /x/~/y, the log directory of H"},
 		{"/$x/y", "/z/y", "it can overlap with /$x/y, the log directory of H"}, {"/x/$y", "/z/y", ""}, {"/x/a~b", "/x/y", ""},
 	} {
-		h := held{Directory{tc.held, LogDir}, "H"}
-		if got := h.objection(tc.path); got != tc.want {
+		h := protectedDir{Directory{tc.held, LogDir}, "H"}
+		if got := h.overlapReason(tc.path); got != tc.want {
 			t.Errorf("%q beside %q: %q, want %q", tc.path, tc.held, got, tc.want)
 		}
 	}
@@ -268,7 +268,7 @@ func planInTurn(t *Topology, ids []string, others []*Topology) (plans []Deletion
 	gone := make(map[*Instance]bool)
 
 	for _, id := range ids {
-		in, err := t.only(id)
+		in, err := t.uniqueInstance(id)
 		if err != nil {
 			return nil, err
 		}

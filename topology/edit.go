@@ -43,7 +43,7 @@ func edit(name string, data []byte, ids []string, offline *bool) (_ []byte, chan
 			continue
 		}
 
-		in, err := t.only(id)
+		in, err := t.uniqueInstance(id)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -75,9 +75,9 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 	}
 
 	lines := strings.SplitAfter(strings.TrimSuffix(string(data), "\n")+"\n", "\n")
-	head, dash, end := in.extent(lines)
+	head, dash, end := in.lineRange(lines)
 
-	want, sections := t.meaning(data)
+	want, sections := t.decodeGeneric(data)
 	list, _ := sections[in.at.section].([]any)
 	if in.at.index >= len(list) {
 		return nil, refuse("is in a file that ebb cannot edit", "edit the entry by hand")
@@ -91,7 +91,7 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 	} else {
 		mark := fmt.Sprint("offline: ", *offline)
 		advice = fmt.Sprintf("write %q into the entry by hand", mark)
-		lines = slices.Replace(lines, dash, end, marked(strings.Join(lines[dash:end], ""), mark))
+		lines = slices.Replace(lines, dash, end, applyMark(strings.Join(lines[dash:end], ""), mark))
 
 		if entry, ok := list[in.at.index].(map[string]any); ok {
 			entry["offline"] = *offline
@@ -103,10 +103,10 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 		edited = bytes.TrimSuffix(edited, []byte("\n"))
 	}
 
-	got, gotSections := t.meaning(edited)
+	got, gotSections := t.decodeGeneric(edited)
 
-	maps.DeleteFunc(sections, saysNothing)
-	maps.DeleteFunc(gotSections, saysNothing)
+	maps.DeleteFunc(sections, normalizeSection)
+	maps.DeleteFunc(gotSections, normalizeSection)
 
 	if !reflect.DeepEqual(want, got) {
 		return nil, refuse("cannot be edited without changing other entries", advice)
@@ -117,7 +117,7 @@ func (t *Topology) editEntry(data []byte, in *Instance, offline *bool) ([]byte, 
 
 // decodeGeneric decodes data without a schema, and returns the document and its sections. Both are nil for
 // invalid YAML.
-func (t *Topology) meaning(data []byte) (all, sections map[string]any) {
+func (t *Topology) decodeGeneric(data []byte) (all, sections map[string]any) {
 	if yaml.Unmarshal(data, &all) != nil {
 		return nil, nil
 	}
@@ -133,7 +133,7 @@ func (t *Topology) meaning(data []byte) (all, sections map[string]any) {
 
 // normalizeSection deletes "offline: false" from the entries of a section, and reports whether the section
 // is empty. tiup treats both as absent.
-func saysNothing(_ string, section any) bool {
+func normalizeSection(_ string, section any) bool {
 	list, isList := section.([]any)
 
 	for _, item := range list {
@@ -148,7 +148,7 @@ func saysNothing(_ string, section any) bool {
 // lineRange returns the indexes of the first comment line above an entry, of its first line, and of the
 // line after it. Comments above the first entry usually describe the section, so they are excluded, as is
 // a commented-out entry.
-func (in *Instance) extent(lines []string) (head, dash, end int) {
+func (in *Instance) lineRange(lines []string) (head, dash, end int) {
 	indent := func(i int) int { return len(lines[i]) - len(strings.TrimLeft(lines[i], " ")) }
 	starts := func(i int, with string) bool { return strings.HasPrefix(lines[i][indent(i):], with) }
 
@@ -191,7 +191,7 @@ var (
 
 // applyMark returns the text of an entry with the given mark. If the entry has "offline: true" in the form
 // that ebb writes, that text is deleted instead, which restores the original.
-func marked(entry, mark string) string {
+func applyMark(entry, mark string) string {
 	host := hostLine.FindStringSubmatch(entry)
 
 	switch {

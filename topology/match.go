@@ -84,19 +84,19 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 
 	records := make(map[string][]cluster.Store)
 	for _, s := range stores {
-		records[normal(s.Address)] = append(records[normal(s.Address)], s)
+		records[normalizeAddress(s.Address)] = append(records[normalizeAddress(s.Address)], s)
 	}
 
 	inTopology := make(map[string]bool)
 
 	for _, in := range m.topology.Stores() {
-		address := normal(cmp.Or(in.KnownAs, in.StoreAddress))
+		address := normalizeAddress(cmp.Or(in.KnownAs, in.StoreAddress))
 		inTopology[address] = true
-		m.Nodes = append(m.Nodes, nodeOf(in, records[address]))
+		m.Nodes = append(m.Nodes, newNode(in, records[address]))
 	}
 
 	for _, s := range stores {
-		if !inTopology[normal(s.Address)] {
+		if !inTopology[normalizeAddress(s.Address)] {
 			m.PDOnly = append(m.PDOnly, Node{Store: &s})
 		}
 	}
@@ -106,11 +106,11 @@ func MatchStores(t *Topology, stores []cluster.Store) Match {
 
 // newNode selects the newest of the records that PD has at the address of an instance. After a tie, the
 // node is ambiguous.
-func nodeOf(in *Instance, records []cluster.Store) Node {
+func newNode(in *Instance, records []cluster.Store) Node {
 	n := Node{Instance: in}
 
 	for _, s := range records {
-		if newer(s, slices.MaxFunc(records, newer)) < 0 {
+		if compareRecency(s, slices.MaxFunc(records, compareRecency)) < 0 {
 			n.Former = append(n.Former, s)
 		} else {
 			n.Candidates = append(n.Candidates, s)
@@ -127,13 +127,13 @@ func nodeOf(in *Instance, records []cluster.Store) Node {
 // compareRecency compares two records with the same address. Like tiup, it prefers a store that is not
 // removed. Between removed stores the last heartbeat decides, because a higher ID is not always newer
 // (tikv/pd#3303).
-func newer(a, b cluster.Store) int {
+func compareRecency(a, b cluster.Store) int {
 	switch {
-	case vacated(&a) && vacated(&b):
+	case hasReleasedAddress(&a) && hasReleasedAddress(&b):
 		return a.LastHeartbeat.Compare(b.LastHeartbeat)
-	case vacated(&a):
+	case hasReleasedAddress(&a):
 		return -1
-	case vacated(&b):
+	case hasReleasedAddress(&b):
 		return 1
 	}
 
@@ -141,7 +141,7 @@ func newer(a, b cluster.Store) int {
 }
 
 // hasReleasedAddress reports whether PD lets another store register with the address of s.
-func vacated(s *cluster.Store) bool { return s.Gone() || s.PhysicallyDestroyed }
+func hasReleasedAddress(s *cluster.Store) bool { return s.Gone() || s.PhysicallyDestroyed }
 
 // Successor returns the newest store that has taken over the address of old, or nil. A process at that
 // address belongs to the successor; the data of old is elsewhere or deleted.
@@ -152,7 +152,7 @@ func Successor(stores []cluster.Store, old *cluster.Store) (successor *cluster.S
 		}
 
 		latest := cmp.Or(successor, old)
-		if c := newer(s, *latest); c > 0 || c == 0 && s.Gone() && s.ID > latest.ID {
+		if c := compareRecency(s, *latest); c > 0 || c == 0 && s.Gone() && s.ID > latest.ID {
 			successor = &stores[i]
 		}
 	}
@@ -171,7 +171,7 @@ func nodeError(name, why, advice string) error {
 
 // uniqueInstance returns the instance with an ID. It is an error if another instance has the same ID or
 // store address, because a command for one would also affect the other.
-func (t *Topology) only(id string) (*Instance, error) {
+func (t *Topology) uniqueInstance(id string) (*Instance, error) {
 	in := t.Instance(id)
 	if in == nil {
 		return nil, nodeError(id, noSuchNode, "")
@@ -203,16 +203,16 @@ func (m *Match) Select(specs []string) (selected []Node, failed error) {
 			continue
 		}
 
-		nodes, err := m.named(name)
+		nodes, err := m.resolveName(name)
 		failed = errors.Join(failed, err)
 
 		for _, n := range nodes {
 			if n.Instance != nil {
-				_, err := m.topology.only(n.Instance.ID)
+				_, err := m.topology.uniqueInstance(n.Instance.ID)
 				failed = errors.Join(failed, err)
 			}
 
-			if !slices.ContainsFunc(selected, n.same) {
+			if !slices.ContainsFunc(selected, n.isSame) {
 				selected = append(selected, n)
 			}
 		}
@@ -225,13 +225,13 @@ func (m *Match) Select(specs []string) (selected []Node, failed error) {
 	return selected, nil
 }
 
-func (n *Node) same(other Node) bool {
+func (n *Node) isSame(other Node) bool {
 	return n.Instance == other.Instance &&
 		(n.Store == other.Store || n.Store != nil && other.Store != nil && n.Store.ID == other.Store.ID)
 }
 
 // resolveName returns the nodes that one name selects.
-func (m *Match) named(name string) ([]Node, error) {
+func (m *Match) resolveName(name string) ([]Node, error) {
 	if in := m.topology.Instance(name); in != nil && !in.Role.IsStore() {
 		advice := fmt.Sprintf("use: tiup cluster scale-in %s -N %s",
 			shellword.Quote(cmp.Or(m.topology.ClusterName, "<cluster-name>")), shellword.Quote(in.ID))
@@ -257,9 +257,9 @@ func (m *Match) named(name string) ([]Node, error) {
 	}
 
 	// The Tombstone stores of a host count only if it has no others.
-	if slices.ContainsFunc(onHost, func(n Node) bool { return !n.tombstone() }) {
+	if slices.ContainsFunc(onHost, func(n Node) bool { return !n.isTombstone() }) {
 		onHost = slices.DeleteFunc(onHost, func(n Node) bool {
-			return n.tombstone() && (!m.TombstonesToo || n.Instance == nil)
+			return n.isTombstone() && (!m.TombstonesToo || n.Instance == nil)
 		})
 	}
 
@@ -267,15 +267,15 @@ func (m *Match) named(name string) ([]Node, error) {
 	case onHost != nil:
 		return onHost, nil
 	case called != nil:
-		return theOne(name, called)
+		return disambiguate(name, called)
 	case listening != nil:
-		return theOne(name, listening)
+		return disambiguate(name, listening)
 	}
 
 	var advice string
 
 	if host, _, err := net.SplitHostPort(name); err == nil { // a wrong port is the most common typo
-		if nodes, _ := m.named(host); len(nodes) == 1 && host != "" {
+		if nodes, _ := m.resolveName(host); len(nodes) == 1 && host != "" {
 			advice = "did you mean " + nodes[0].Name() + "?"
 		}
 	}
@@ -283,7 +283,7 @@ func (m *Match) named(name string) ([]Node, error) {
 	return nil, nodeError(name, noSuchNode, advice)
 }
 
-func (n *Node) tombstone() bool { return n.Store != nil && n.Store.Gone() }
+func (n *Node) isTombstone() bool { return n.Store != nil && n.Store.Gone() }
 
 // withID returns the node with the store of the given ID selected, or nil if it has no such record.
 func (n *Node) withID(id string) *Node {
@@ -327,7 +327,7 @@ func hasAddress(list []string, address string) bool {
 
 // disambiguate returns the one node that an address selects, or an error that lists the candidates. Among
 // several stores that are not in the topology, it selects the one that is not removed.
-func theOne(address string, found []Node) ([]Node, error) {
+func disambiguate(address string, found []Node) ([]Node, error) {
 	if len(found) == 1 && !found[0].Ambiguous() {
 		return found, nil
 	}
@@ -336,7 +336,7 @@ func theOne(address string, found []Node) ([]Node, error) {
 	var list []string
 
 	for _, n := range found {
-		if n.Instance != nil || !vacated(n.Store) {
+		if n.Instance != nil || !hasReleasedAddress(n.Store) {
 			present = append(present, n)
 		}
 

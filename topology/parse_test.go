@@ -46,7 +46,7 @@ func TestExamples(t *testing.T) {
 		fmt.Fprintf(&b, "version %q, user %s, PD %s\n", topo.Version, topo.User, strings.Join(topo.PDEndpoints(), " "))
 
 		var ids []string
-		for _, in := range topo.tenants() {
+		for _, in := range topo.allInstances() {
 			fmt.Fprintf(&b, "\nline %d: %s %s, ports %v, %s/%s", in.Line, in.Role, in.ID, in.Ports, in.OS, in.Arch)
 
 			for _, field := range [][2]string{
@@ -86,7 +86,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	const pd = "pd_servers:\n  - host: p\n"
 	for _, tc := range []struct{ name, text, want string }{
 		{"empty file", "", "t.yaml: the file is empty"},
@@ -129,7 +129,7 @@ func TestMistakes(t *testing.T) {
 
 // These files look wrong but are valid, or have errors that affect only tiup. Rejecting them would block
 // all work on the cluster.
-func TestTolerated(t *testing.T) {
+func TestParseToleratesOddFiles(t *testing.T) {
 	for name, text := range map[string]string{
 		"shared directories":          "pd_servers:\n  - {host: a, deploy_dir: /d}\ntidb_servers:\n  - {host: a, deploy_dir: /d}\n",
 		"shared ports":                "tidb_servers:\n  - {host: a, status_port: 20180}\ntikv_servers:\n  - host: a\n",

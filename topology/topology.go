@@ -177,7 +177,7 @@ func (t *Topology) Instance(id string) *Instance {
 }
 
 // allInstances returns the known and the unknown instances. They point into t.
-func (t *Topology) tenants() []*Instance {
+func (t *Topology) allInstances() []*Instance {
 	var all []*Instance
 
 	for _, list := range [][]Instance{t.Instances, t.Unknown} {
@@ -194,7 +194,7 @@ func (t *Topology) tenants() []*Instance {
 func (t *Topology) OnlyLacks(before *Topology) bool {
 	earlier := slices.Concat(before.Instances, before.Unknown)
 
-	for _, in := range t.tenants() {
+	for _, in := range t.allInstances() {
 		same := func(old Instance) bool {
 			old.Offline, old.KnownAs, old.Line, old.at = in.Offline, in.KnownAs, in.Line, in.at
 			return reflect.DeepEqual(&old, in)
@@ -242,12 +242,12 @@ func JoinHostPort(host string, port int) string {
 
 // SameAddress reports whether two addresses or hosts are equal after normalization of case, brackets,
 // trailing dots and IP notation. It does not resolve names.
-func SameAddress(a, b string) bool { return normal(a) == normal(b) }
+func SameAddress(a, b string) bool { return normalizeAddress(a) == normalizeAddress(b) }
 
 // normalizeAddress returns the form in which hosts and addresses are compared.
-func normal(address string) string {
+func normalizeAddress(address string) string {
 	if host, port, err := net.SplitHostPort(strings.TrimSpace(address)); err == nil {
-		return net.JoinHostPort(normal(host), port)
+		return net.JoinHostPort(normalizeAddress(host), port)
 	}
 
 	host := strings.ToLower(strings.Trim(address, "[] "))
@@ -267,8 +267,8 @@ type component struct {
 
 // port is the key of a port in an instance, and its default. A default of 0 means unused.
 type port struct {
-	field string
-	usual int
+	field        string
+	defaultValue int
 }
 
 // components are the sections of tiup, in the order in which it starts them.
@@ -325,7 +325,7 @@ var (
 
 	// misspelledSection matches typos in the names of the sections that ebb depends on. Ignoring such a
 	// section would leave the directories of its instances unprotected.
-	misspelled = regexp.MustCompile(`^(pd|tikv|tiflash).?([serv]{5,8}|ser.{3,5}|.{2,4}vers)$`)
+	misspelledSection = regexp.MustCompile(`^(pd|tikv|tiflash).?([serv]{5,8}|ser.{3,5}|.{2,4}vers)$`)
 )
 
 // document is a topology.yaml, or a meta.yaml, which has the topology inside.
@@ -360,7 +360,7 @@ func Parse(name string, data []byte) (*Topology, error) {
 
 	top, err := decodeDocument(data)
 	if err != nil {
-		return nil, located(name, data, err)
+		return nil, locateError(name, data, err)
 	}
 
 	doc := cmp.Or(top.Topology, top)
@@ -382,15 +382,15 @@ func Parse(name string, data []byte) (*Topology, error) {
 	for _, c := range components {
 		instances, err := doc.takeSection(c)
 		if err != nil {
-			return nil, located(name, data, err)
+			return nil, locateError(name, data, err)
 		}
 
 		t.Instances = append(t.Instances, instances...)
 	}
 
 	for _, section := range slices.Sorted(maps.Keys(doc.Sections)) {
-		if slip := misspelled.FindStringSubmatch(section); slip != nil {
-			return nil, fmt.Errorf("%s: unknown section %q: did you mean %s_servers?", name, section, slip[1])
+		if typo := misspelledSection.FindStringSubmatch(section); typo != nil {
+			return nil, fmt.Errorf("%s: unknown section %q: did you mean %s_servers?", name, section, typo[1])
 		}
 
 		// An error in a component that is newer than ebb must not block work on the others. Only its hosts
@@ -400,7 +400,7 @@ func Parse(name string, data []byte) (*Topology, error) {
 
 			instances, err := doc.takeSection(component{section, role, []port{{"port", 0}}})
 			if _, invalid := errors.AsType[*fieldError](err); invalid {
-				return nil, located(name, data, err)
+				return nil, locateError(name, data, err)
 			}
 
 			t.Unknown = append(t.Unknown, instances...)
@@ -433,7 +433,7 @@ func decodeDocument(data []byte) (*document, error) {
 var yamlLine = regexp.MustCompile(`(?s)^(?:yaml: )?(?:.*?line (\d+): )?`)
 
 // yamlMessageReplacer replaces the Go types in messages of yaml.v3.
-var plainWords = strings.NewReplacer(
+var yamlMessageReplacer = strings.NewReplacer(
 	"cannot unmarshal !!seq", "unexpected list",
 	"cannot unmarshal !!map", "unexpected mapping",
 	"cannot unmarshal !!", "unexpected ",
@@ -446,7 +446,7 @@ var plainWords = strings.NewReplacer(
 )
 
 // locateError rewrites the first error in a yaml.v3 message as "file:line: text".
-func located(name string, data []byte, err error) error {
+func locateError(name string, data []byte, err error) error {
 	place := yamlLine.FindStringSubmatch(err.Error())
 	text, _, _ := strings.Cut(strings.TrimPrefix(err.Error(), place[0]), "\n")
 
@@ -461,7 +461,7 @@ func located(name string, data []byte, err error) error {
 		place[1] = strconv.Itoa(1 + sort.Search(last, invalid))
 	}
 
-	return fmt.Errorf("%s:%s: %s", name, place[1], plainWords.Replace(text))
+	return fmt.Errorf("%s:%s: %s", name, place[1], yamlMessageReplacer.Replace(text))
 }
 
 // takeSection removes a section from the document. After an invalid value it returns only an error
@@ -520,12 +520,12 @@ func (d *document) setDefaults() {
 	// the log path. The logs really are in that directory.
 	log := cmp.Or(m.LogDir, "log")
 	if !strings.HasPrefix(log, deploy) {
-		log = inside(deploy, log)
+		log = resolvePath(deploy, log)
 	}
 
 	m.DeployDir = g.inHome(deploy)
-	m.DataDir = inside(m.DeployDir, cmp.Or(m.DataDir, path.Join(g.DataDir, leaf)))
-	m.LogDir = inside(m.DeployDir, log)
+	m.DataDir = resolvePath(m.DeployDir, cmp.Or(m.DataDir, path.Join(g.DataDir, leaf)))
+	m.LogDir = resolvePath(m.DeployDir, log)
 }
 
 // resolve fills in the hosts, ports and names of an instance.
@@ -547,7 +547,7 @@ func (e *entry) resolve(g *Global, ports []port) (err error) {
 			err = fmt.Errorf("line %d: %s is not a number", e.Line, p.field)
 		}
 
-		n = cmp.Or(n, p.usual)
+		n = cmp.Or(n, p.defaultValue)
 		if n != 0 {
 			e.Ports = append(e.Ports, n)
 		}
@@ -596,7 +596,7 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 	}
 
 	e.DeployDir = g.inHome(cmp.Or(e.DeployDir, path.Join(g.DeployDir, leaf)))
-	e.LogDir = inside(e.DeployDir, cmp.Or(e.LogDir, global(g.LogDir), "log"))
+	e.LogDir = resolvePath(e.DeployDir, cmp.Or(e.LogDir, global(g.LogDir), "log"))
 
 	if slices.Contains(withoutData, e.Role) {
 		return
@@ -612,12 +612,12 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 
 	if e.DataDirs == nil {
 		for dir := range strings.SplitSeq(cmp.Or(e.DataDir, global(g.DataDir)), ",") {
-			e.DataDirs = append(e.DataDirs, inside(e.DeployDir, strings.TrimSpace(dir)))
+			e.DataDirs = append(e.DataDirs, resolvePath(e.DeployDir, strings.TrimSpace(dir)))
 		}
 	}
 
 	for _, dir := range append(configured, dirsIn(flatten(config, e.Config), dirSettings[e.Role]...)...) {
-		if !slices.ContainsFunc(e.directories(), func(own Directory) bool { return within(dir, own.Path) }) {
+		if !slices.ContainsFunc(e.directories(), func(own Directory) bool { return isWithin(dir, own.Path) }) {
 			e.OtherDirs = append(e.OtherDirs, dir)
 		}
 	}
@@ -625,7 +625,7 @@ func (e *entry) resolveDirs(g *Global, config map[string]any) {
 
 // dirsIn returns the distinct absolute directories in the named settings.
 func dirsIn(settings map[string]any, names ...string) (dirs []string) {
-	for _, dir := range textsIn(settings, names...) {
+	for _, dir := range stringsIn(settings, names...) {
 		if path.IsAbs(dir) {
 			dirs = lists.AppendNew(dirs, path.Clean(dir))
 		}
@@ -635,7 +635,7 @@ func dirsIn(settings map[string]any, names ...string) (dirs []string) {
 }
 
 // stringsIn returns the strings in the named settings. Each setting is a string or a list.
-func textsIn(settings map[string]any, names ...string) (texts []string) {
+func stringsIn(settings map[string]any, names ...string) (texts []string) {
 	for _, name := range names {
 		list, _ := settings[name].([]any)
 
@@ -650,10 +650,10 @@ func textsIn(settings map[string]any, names ...string) (texts []string) {
 }
 
 // inHome resolves dir relative to /home/<user>. tiup does so regardless of the user's real home.
-func (g *Global) inHome(dir string) string { return inside("/home/"+g.User, dir) }
+func (g *Global) inHome(dir string) string { return resolvePath("/home/"+g.User, dir) }
 
 // resolvePath resolves dir relative to base.
-func inside(base, dir string) string {
+func resolvePath(base, dir string) string {
 	if path.IsAbs(dir) {
 		return path.Clean(dir)
 	}

@@ -98,8 +98,8 @@ func (e *entry) validateWritten(ports []port, config map[string]any) error {
 	c.checkIfSet("deploy_dir", validateWrittenDir, e.DeployDir)
 	c.checkIfSet("log_dir", validateWrittenDir, e.LogDir)
 	c.checkIfSet("data_dir", validateWrittenDir, strings.Split(e.DataDir, ",")...)
-	c.checkIfSet("config", validateWrittenDir, textsIn(flatten(config, e.Config), dirSettings[e.Role]...)...)
-	c.checkIfSet("tmp_path", validateWrittenDir, textsIn(e.Others, "tmp_path")...)
+	c.checkIfSet("config", validateWrittenDir, stringsIn(flatten(config, e.Config), dirSettings[e.Role]...)...)
+	c.checkIfSet("tmp_path", validateWrittenDir, stringsIn(e.Others, "tmp_path")...)
 
 	return c.err
 }

@@ -85,7 +85,7 @@ func FuzzParse(f *testing.F) {
 		results := []error{validate.User(topo.User)}
 		dirs := topo.Monitored.directories()
 
-		for _, in := range topo.tenants() {
+		for _, in := range topo.allInstances() {
 			results = append(results, validate.Host(in.Host), validate.Host(in.ManageHost), validate.Port(in.SSHPort))
 			dirs = append(dirs, in.directories()...)
 		}

@@ -196,13 +196,13 @@ func (f *File) CheckScaleOut() error {
 func (f *File) Reload() error {
 	now, err := Load(f.Path)
 	if err == nil {
-		f.take(now.Data, now.Topology)
+		f.setContent(now.Data, now.Topology)
 	}
 
 	return err
 }
 
-func (f *File) take(data []byte, t *topology.Topology) {
+func (f *File) setContent(data []byte, t *topology.Topology) {
 	t.ClusterName = f.Topology.ClusterName
 	f.Data, f.Topology = data, t
 }
@@ -215,10 +215,10 @@ func (f *File) take(data []byte, t *topology.Topology) {
 // to be deleted.
 func (f *File) Follow() error {
 	if now, err := Load(f.Path); err == nil && now.Topology.OnlyLacks(f.Topology) {
-		f.take(now.Data, now.Topology)
+		f.setContent(now.Data, now.Topology)
 	}
 
-	return f.locked(func() error { return f.put(f.Path, nil) })
+	return f.withLock(func() error { return f.replaceFile(f.Path, nil) })
 }
 
 // Write replaces the content of the file and of f. It returns the path of the backup, whose name contains
@@ -232,15 +232,15 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 		return "", fmt.Errorf("write %s: the new text is not a topology: %w", f.Path, err)
 	}
 
-	err = f.locked(func() error {
-		backup = f.newBackup(now)
+	err = f.withLock(func() error {
+		backup = f.newBackupPath(now)
 
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(backup), 0o755), f.put(backup, f.Data)); err != nil {
+		if err := cmp.Or(os.MkdirAll(filepath.Dir(backup), 0o755), f.replaceFile(backup, f.Data)); err != nil {
 			return fmt.Errorf("back up: %w", err)
 		}
 
-		err := f.put(f.Path, edited)
-		if err != nil && f.unchanged() == nil { // each retry would leave another backup
+		err := f.replaceFile(f.Path, edited)
+		if err != nil && f.checkUnchanged() == nil { // each retry would leave another backup
 			_ = os.Remove(backup)
 		}
 
@@ -250,27 +250,27 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 		return "", err
 	}
 
-	f.take(edited, parsed)
+	f.setContent(edited, parsed)
 
 	return backup, nil
 }
 
 // newBackupPath returns an unused path for a backup.
-func (f *File) newBackup(now time.Time) string {
-	backup, ofTiup := backupNames(f.Path, now.Format(time.RFC3339Nano))
+func (f *File) newBackupPath(now time.Time) string {
+	backup, inBackupDir := backupPaths(f.Path, now.Format(time.RFC3339Nano))
 	if f.clusterDir != "" {
-		backup = filepath.Join(f.clusterDir, "backup", filepath.Base(ofTiup))
+		backup = filepath.Join(f.clusterDir, "backup", filepath.Base(inBackupDir))
 	}
 
 	if _, err := os.Lstat(backup); err == nil {
-		return f.newBackup(now.Add(time.Nanosecond))
+		return f.newBackupPath(now.Add(time.Nanosecond))
 	}
 
 	return backup
 }
 
 // backupPaths returns the path of a backup next to a file, and the path that tiup would use.
-func backupNames(path, stamp string) (beside, ofTiup string) {
+func backupPaths(path, stamp string) (beside, inBackupDir string) {
 	dir, base := filepath.Split(path)
 	ext := filepath.Ext(base)
 	name := strings.TrimSuffix(base, ext) + "-" + stamp + ext
@@ -281,9 +281,9 @@ func backupNames(path, stamp string) (beside, ofTiup string) {
 // LatestBackup returns the newest backup of a topology file that is valid and names a PD, and
 // when it was written. It returns nil if there is none. tiup and ebb make a backup before each edit.
 func LatestBackup(path string) (latest *File, written time.Time) {
-	beside, ofTiup := backupNames(path, "*")
+	beside, inBackupDir := backupPaths(path, "*")
 
-	for _, pattern := range []string{ofTiup, beside} {
+	for _, pattern := range []string{inBackupDir, beside} {
 		names, _ := filepath.Glob(pattern) // an invalid pattern matches nothing
 
 		for _, name := range names {
@@ -307,7 +307,7 @@ func LatestBackup(path string) (latest *File, written time.Time) {
 //
 // The lock is on the file itself. A separate lock file would remain in tiup's directory, owned by the
 // first user.
-func (f *File) locked(write func() error) (err error) {
+func (f *File) withLock(write func() error) (err error) {
 	if err := f.CheckScaleOut(); err != nil {
 		return err
 	}
@@ -338,7 +338,7 @@ func (f *File) locked(write func() error) (err error) {
 
 	// If the previous holder replaced the file, this lock is on the old inode. Reading the path again
 	// detects that.
-	if err := f.unchanged(); err != nil {
+	if err := f.checkUnchanged(); err != nil {
 		return err
 	}
 
@@ -346,7 +346,7 @@ func (f *File) locked(write func() error) (err error) {
 }
 
 // checkUnchanged returns an error unless the file still contains f.Data.
-func (f *File) unchanged() error {
+func (f *File) checkUnchanged() error {
 	if data, err := os.ReadFile(f.Path); !bytes.Equal(data, f.Data) {
 		return cmp.Or(err, ErrChanged)
 	}
@@ -356,7 +356,7 @@ func (f *File) unchanged() error {
 
 // replaceFile atomically writes a file with the mode and owner of the topology. If data is nil, it only
 // checks that it could.
-func (f *File) put(path string, data []byte) error {
+func (f *File) replaceFile(path string, data []byte) error {
 	var like syscall.Stat_t
 	if err := syscall.Stat(f.Path, &like); err != nil {
 		return err

@@ -30,7 +30,7 @@ func must(t *testing.T, errs ...error) {
 }
 
 // chdirTempHome makes an empty directory the working directory and tiup's home.
-func inHome(t *testing.T) {
+func chdirTempHome(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TIUP_HOME", ".")
 }
@@ -64,7 +64,7 @@ func wantFiles(t *testing.T, want ...string) {
 }
 
 func TestWriteKeepsBackupModeOwnerAndLink(t *testing.T) {
-	inHome(t)
+	chdirTempHome(t)
 	write(t, "t.yaml", sample)
 	must(t, os.Symlink("t.yaml", "link"))
 	_ = os.Chown("t.yaml", 1234, 2345) // only root can
@@ -106,7 +106,7 @@ func TestChangedFile(t *testing.T) {
 		sample + "user: other\n":     ErrChanged,
 		"tikv_servers: [":            ErrChanged,
 	} {
-		inHome(t)
+		chdirTempHome(t)
 		write(t, "t.yaml", sample)
 
 		f := load(t, "t.yaml")
@@ -131,10 +131,10 @@ func TestChangedFile(t *testing.T) {
 
 // Of several writers that have read the same text, only one succeeds.
 func TestConcurrentWriters(t *testing.T) {
-	inHome(t)
+	chdirTempHome(t)
 	write(t, "t.yaml", sample)
 
-	if err := load(t, "t.yaml").locked(load(t, "t.yaml").Follow); !errors.Is(err, ErrLocked) {
+	if err := load(t, "t.yaml").withLock(load(t, "t.yaml").Follow); !errors.Is(err, ErrLocked) {
 		t.Errorf("locked twice: %v", err)
 	}
 
@@ -159,7 +159,7 @@ func TestKilledWriter(t *testing.T) {
 		must(t, err)
 	}
 
-	inHome(t)
+	chdirTempHome(t)
 	write(t, "t.yaml", sample)
 
 	wantWhole := func(name string) {
@@ -207,7 +207,7 @@ func TestDiskFull(t *testing.T) {
 		return
 	}
 
-	inHome(t)
+	chdirTempHome(t)
 	write(t, "t.yaml", sample)
 
 	var limit syscall.Rlimit
@@ -227,9 +227,9 @@ func TestDiskFull(t *testing.T) {
 }
 
 // tiup's lock and backup directory apply whether meta.yaml is loaded by cluster name or by path.
-func TestClusterOfTiup(t *testing.T) {
+func TestTiupCluster(t *testing.T) {
 	for _, name := range []string{"prod", prod + "meta.yaml", "link"} {
-		inHome(t)
+		chdirTempHome(t)
 		write(t, prod+"meta.yaml", sample)
 		write(t, prod+scaleOutLock, "")
 		must(t, os.Symlink(prod+"meta.yaml", "link"))
@@ -257,7 +257,7 @@ func TestClusterOfTiup(t *testing.T) {
 }
 
 func TestTenants(t *testing.T) {
-	inHome(t)
+	chdirTempHome(t)
 	t.Setenv("TIUP_HOME", "")
 	t.Setenv("HOME", ".")
 
