@@ -4,7 +4,6 @@
 package jq
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -159,7 +158,11 @@ func (p *Program) readElements(ctx context.Context, elements iter.Seq2[[]byte, e
 			value, err = d.decode(text, p.members)
 		}
 
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		if err == nil {
+			err = ctx.Err()
+		}
+
+		if err != nil {
 			batch = append(batch, err)
 			break
 		}

@@ -233,8 +233,9 @@ func (p *Pool) Connect(ctx context.Context, address string, sudo bool) (Login, e
 
 	p.mu.Lock()
 
-	m := cmp.Or(p.hosts[address], &pooledHost{Pool: p, turn: make(chan struct{}, 1)})
-	if p.hosts[address] == nil {
+	m := p.hosts[address]
+	if m == nil {
+		m = &pooledHost{Pool: p, turn: make(chan struct{}, 1)}
 		m.host, m.port, _ = net.SplitHostPort(address) // it was validated
 		p.hosts[address] = m
 	}

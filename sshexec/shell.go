@@ -124,7 +124,13 @@ func (l Login) startShell(ctx context.Context) (*shell, error) {
 	}
 
 	started := time.Now()
-	s := &shell{l, process.close, process.stdin, bufio.NewReader(process.stdout), bufio.NewReader(process.stderr), false}
+	s := &shell{
+		Login:        l,
+		closeProcess: process.close,
+		input:        process.stdin,
+		stdout:       bufio.NewReader(process.stdout),
+		stderr:       bufio.NewReader(process.stderr),
+	}
 
 	_, _ = io.WriteString(s.input, prologue) // the next call fails, too
 

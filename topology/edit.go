@@ -159,6 +159,7 @@ func (in *Instance) lineRange(lines []string) (head, dash, end int) {
 
 	end = dash + 1
 
+scan:
 	for i := end; i < len(lines); i++ {
 		switch deeper := indent(i) > indent(dash); {
 		case strings.TrimSpace(lines[i]) == "":
@@ -166,7 +167,7 @@ func (in *Instance) lineRange(lines []string) (head, dash, end int) {
 		case deeper:
 			end = i + 1
 		default:
-			i = len(lines)
+			break scan
 		}
 	}
 

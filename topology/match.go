@@ -296,7 +296,7 @@ func (n *Node) withID(id string) *Node {
 	if i := slices.IndexFunc(n.Candidates, hasID); i >= 0 {
 		others := lists.Without(n.Candidates, hasID)
 
-		return &Node{n.Instance, &n.Candidates[i], others, n.Former}
+		return &Node{Instance: n.Instance, Store: &n.Candidates[i], Candidates: others, Former: n.Former}
 	}
 
 	if i := slices.IndexFunc(n.Former, hasID); i >= 0 {

@@ -63,9 +63,12 @@ type InvalidError struct {
 // Load reads a topology.yaml or meta.yaml.
 func Load(path string) (*File, error) {
 	data, err := os.ReadFile(path)
-	resolved, linkErr := filepath.EvalSymlinks(path)
+	if err != nil {
+		return nil, fmt.Errorf("read topology: %w", err)
+	}
 
-	if err = cmp.Or(err, linkErr); err != nil {
+	resolved, err := filepath.EvalSymlinks(path)
+	if err != nil {
 		return nil, fmt.Errorf("read topology: %w", err)
 	}
 
@@ -98,7 +101,9 @@ func LoadCluster(name string) (*File, error) {
 			advice = "clusters of this tiup: " + strings.Join(names, ", ")
 		}
 
-		err = cmp.Or(err, errors.New("there is no such file, and tiup has no cluster of that name"))
+		if err == nil {
+			err = errors.New("there is no such file, and tiup has no cluster of that name")
+		}
 
 		return nil, &topology.FixableError{Err: fmt.Errorf("find cluster %q: %w", name, err), Advice: advice}
 	}
@@ -170,7 +175,11 @@ func Tenants() ([]string, error) {
 	own, err := clusterFiles("cluster", metaName, scaleOutLock)
 	dm, dmErr := clusterFiles("dm", metaName, scaleOutLock)
 
-	return append(own, dm...), cmp.Or(err, dmErr)
+	if err == nil {
+		err = dmErr
+	}
+
+	return append(own, dm...), err
 }
 
 // CheckScaleOut returns [ErrScaleOut] if tiup holds its scale-out lock, and another error if the lock
@@ -195,11 +204,13 @@ func (f *File) CheckScaleOut() error {
 // Reload reads the file again, and accepts any change.
 func (f *File) Reload() error {
 	now, err := Load(f.Path)
-	if err == nil {
-		f.setContent(now.Data, now.Topology)
+	if err != nil {
+		return err
 	}
 
-	return err
+	f.setContent(now.Data, now.Topology)
+
+	return nil
 }
 
 func (f *File) setContent(data []byte, t *topology.Topology) {
@@ -235,7 +246,11 @@ func (f *File) Write(edited []byte, now time.Time) (backup string, err error) {
 	err = f.withLock(func() error {
 		backup = f.newBackupPath(now)
 
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(backup), 0o755), f.replaceFile(backup, f.Data)); err != nil {
+		if err := os.MkdirAll(filepath.Dir(backup), 0o755); err != nil {
+			return fmt.Errorf("back up: %w", err)
+		}
+
+		if err := f.replaceFile(backup, f.Data); err != nil {
 			return fmt.Errorf("back up: %w", err)
 		}
 
@@ -334,7 +349,7 @@ func (f *File) withLock(write func() error) (err error) {
 	}
 
 	// Closing does not release the lock if a process that is being forked has a copy of the descriptor.
-	defer syscall.Flock(int(held.Fd()), syscall.LOCK_UN) //nolint:errcheck // closing does the rest
+	defer syscall.Flock(int(held.Fd()), syscall.LOCK_UN) //nolint:errcheck // Close is the fallback
 
 	// If the previous holder replaced the file, this lock is on the old inode. Reading the path again
 	// detects that.
@@ -347,8 +362,13 @@ func (f *File) withLock(write func() error) (err error) {
 
 // checkUnchanged returns an error unless the file still contains f.Data.
 func (f *File) checkUnchanged() error {
-	if data, err := os.ReadFile(f.Path); !bytes.Equal(data, f.Data) {
-		return cmp.Or(err, ErrChanged)
+	data, err := os.ReadFile(f.Path)
+	if err != nil {
+		return err
+	}
+
+	if !bytes.Equal(data, f.Data) {
+		return ErrChanged
 	}
 
 	return nil
@@ -372,13 +392,22 @@ func (f *File) replaceFile(path string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	defer pending.Cleanup() //nolint:errcheck // what stays behind is a hidden file that nothing reads
+	defer pending.Cleanup() //nolint:errcheck // a leftover is a hidden file that nothing reads
 
-	_, err = pending.Write(data)
-
-	err = cmp.Or(err, pending.Chown(int(like.Uid), int(like.Gid)), pending.Chmod(fs.FileMode(like.Mode).Perm()))
-	if err != nil || data == nil {
+	if _, err := pending.Write(data); err != nil {
 		return err
+	}
+
+	if err := pending.Chown(int(like.Uid), int(like.Gid)); err != nil {
+		return err
+	}
+
+	if err := pending.Chmod(fs.FileMode(like.Mode).Perm()); err != nil {
+		return err
+	}
+
+	if data == nil {
+		return nil
 	}
 
 	if err := pending.CloseAtomicallyReplace(); err != nil {
