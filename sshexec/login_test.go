@@ -200,3 +200,35 @@ func testUnreachable(t *testing.T, transport sshexec.Transport) {
 		}
 	}
 }
+
+// A pool with zero-value options logs in as the current user, saves the host key in that user's
+// known_hosts, and refuses a changed key.
+func TestZeroOptionsVerifyHostKeys(t *testing.T) {
+	s, other := startSSHD(t), startSSHD(t)
+
+	home := t.TempDir()
+	run(t, "mkdir", home+"/.ssh")
+	run(t, "cp", s.file("key"), home+"/.ssh/id_ed25519")
+
+	// Hide the ssh program, which ignores HOME and would use the files of the real user.
+	t.Setenv("PATH", t.TempDir())
+	t.Setenv("HOME", home)
+	t.Setenv("SSH_AUTH_SOCK", "")
+
+	checkLogin := func(name, want string) {
+		p := pool{sshexec.NewPool(sshexec.PoolOptions{}), t}
+		defer p.Close()
+
+		p.checkLogin(name, s.address, want)
+	}
+
+	checkLogin("unknown host", "")
+
+	knownHosts := home + "/.ssh/known_hosts"
+	if _, err := os.Stat(knownHosts); err != nil {
+		t.Fatalf("the host key was not saved: %v", err)
+	}
+
+	write(t, knownHosts, strings.Replace(other.knownHostsLine("ed25519"), other.port, s.port, 1))
+	checkLogin("changed key", "it has changed")
+}

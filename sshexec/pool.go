@@ -19,6 +19,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"os/user"
 	"strings"
 	"sync"
 	"time"
@@ -90,26 +91,29 @@ const (
 	Local Transport = "none"
 )
 
-// PoolOptions configure a pool. ssh_config supplies all other settings.
+// PoolOptions configure a pool. The zero value is valid.
+// ssh_config supplies all other settings.
 type PoolOptions struct {
 	// ConfigFile is the only ssh_config that is read, as with "ssh -F". If it is "", the files of the user
 	// and of the system are read.
 	ConfigFile string
 
 	Transport Transport
-	User      string
+	// User is the account on the hosts; "" means the name of the current user.
+	User string
 	// Identities are private key files that are tried first. An unusable one is an error.
 	Identities []string
 	// ClusterKey is the key file that tiup generated for the cluster. It is used if it exists.
 	ClusterKey string
 	// KnownHosts replaces the known_hosts files. New hosts are added to the first one.
 	KnownHosts []string
-	// Home is the home directory.
+	// Home replaces "~" in paths; "" means the home directory of the current user.
 	Home string
 	// ConnectTimeout limits one login attempt; 0 means 10 seconds.
 	ConnectTimeout time.Duration
 	// Waits is called when the pool starts to wait for a host, and end when the wait is over. doing is
 	// [Cmd.Doing], or "" for a login.
+	// It may be nil.
 	Waits func(host, doing string) (end func())
 	// Passphrase prompts for the passphrase of a key file; isRetry is true after a wrong one. Calls
 	// do not overlap. If it is nil, an encrypted key can be used only through the agent or Keyring.
@@ -154,6 +158,20 @@ func NewPool(options PoolOptions) *Pool {
 	p.Logger = cmp.Or(p.Logger, slog.New(slog.DiscardHandler))
 	p.ConnectTimeout = cmp.Or(p.ConnectTimeout, 10*time.Second)
 	p.life, p.end = context.WithCancel(context.Background())
+
+	if p.Waits == nil {
+		p.Waits = func(string, string) func() { return func() {} }
+	}
+
+	if p.Home == "" {
+		p.Home = os.Getenv("HOME")
+	}
+
+	if p.User == "" || p.Home == "" {
+		if current, err := user.Current(); err == nil { // otherwise Connect reports the missing name
+			p.User, p.Home = cmp.Or(p.User, current.Username), cmp.Or(p.Home, current.HomeDir)
+		}
+	}
 
 	return p
 }
