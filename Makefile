@@ -1,6 +1,5 @@
-# ebb takes TiKV and TiFlash stores out of a TiDB cluster. `make help` lists
-# the targets. Three Go modules: the root, playground/ with a real PD in it, and kube/
-# with a client for Kubernetes.
+# ebb decommissions TiKV and TiFlash stores of a TiDB cluster. `make help` lists the targets. There are
+# three Go modules: the root, playground/ (embeds a real PD) and kube/ (uses the Kubernetes client).
 
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -11,7 +10,7 @@ DATE     := $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --f
 PREFIX   ?= /usr/local
 BIN      := bin
 LDFLAGS  := -s -w -X ebb/cmd.Version=$(VERSION) -X ebb/cmd.Commit=$(COMMIT) -X ebb/cmd.Date=$(DATE)
-# ebb speaks HTTP/1.1 only, as PD does.
+# ebb uses only HTTP/1.1, as PD does.
 SMALLER  := -tags nethttpomithttp2
 GOBUILD  := CGO_ENABLED=0 go build -buildvcs=false -ldflags '$(LDFLAGS)'
 
@@ -26,7 +25,7 @@ RACE     ?=
 # Builds and tests share their flags, so that PD is compiled once.
 export GOFLAGS     := -trimpath $(GOFLAGS)
 export CGO_ENABLED := $(if $(RACE),1,0)
-# Many tests wait for a clock, so more of them run at once than there are cores. make lint vets.
+# Many tests wait on timers, so parallelism exceeds the number of cores. go vet runs in make lint.
 GOTEST   := go test -vet=off $(if $(RACE),-race) -timeout 20m -p 4 -parallel 12 -short
 
 LINT_VERSION := v2.15.0
@@ -68,7 +67,7 @@ e2e: deps build ## run every end-to-end test against a real PD (PD_SERVER=FILE f
 	go test ./cmd -run '^TestScripts$$/slow'
 	cd playground && EBB_BIN=$(CURDIR)/$(BIN) PD_SERVER='$(abspath $(PD_SERVER))' go test $(if $(RACE),-race) -count=1 -p 1 -timeout 60m ./e2e/...
 
-# The limit of time is also one for the builds.
+# The timeout includes building Kubernetes and TiDB Operator.
 kube-e2e: deps ## run ebb kube against a real Kubernetes, TiDB Operator and PD
 	@.ci/deps curl
 	@echo "building Kubernetes and TiDB Operator: the first time takes about 15 minutes"
@@ -96,15 +95,15 @@ $(LINT):
 	GOBIN=$(CURDIR)/$(BIN) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 	mv $(BIN)/golangci-lint $@
 
-docs: ## write the help texts in docs/commands and the JSON schemas anew
+docs: ## regenerate the help texts in docs/commands and the JSON schemas
 	go test ./cmd -run '^(TestHelp|TestSchema)$$' -count=1 -update
 
-golden: ## write all expected output anew: tables, screens, help, schema, and the files in scripts
+golden: ## regenerate all expected output: tables, screens, help, schema, and the files in scripts
 	go test ./cmd/render ./internal/ui -count=1 -update
 	go test ./cmd -short -parallel 12 -count=1 -update \
 		-run '^Test(Help|Schema|Tables|Moments|.*OnATerminal|WatchManyStores|Scripts)$$'
 
-readme: deps build ## run the demo anew for the transcript in both READMEs
+readme: deps build ## rerun the demo for the transcript in both READMEs
 	PATH="$(CURDIR)/$(BIN):$$PATH" .ci/readme
 
 picture: deps build ## scale in stores of a playground for the picture in docs/reports.md
@@ -116,7 +115,7 @@ fmt: $(LINT) ## format all modules
 	cd playground && ../$(LINT) fmt --config ../.golangci.yml ./...
 	cd kube && ../$(LINT) fmt --config ../.golangci.yml ./...
 
-clean: ## remove what was built
+clean: ## remove the build output
 	rm -rf $(BIN) dist
 
 completions: ebb
@@ -130,7 +129,7 @@ completions: ebb
 dist: completions ## build the archives of a release in dist/, for all platforms (TARGETS)
 	VERSION=$(VERSION) LDFLAGS='$(LDFLAGS)' SMALLER='$(SMALLER)' .ci/dist $(TARGETS)
 
-# What make install writes, and make uninstall removes.
+# The paths that make install creates and make uninstall removes.
 BINDIR  = $(DESTDIR)$(PREFIX)/bin
 MANDIR  = $(DESTDIR)$(PREFIX)/share/man
 DOCDIR  = $(DESTDIR)$(PREFIX)/share/doc/ebb
@@ -150,7 +149,7 @@ install: build completions ## install binaries, man pages, documents and complet
 	install -m 644 $(BIN)/completions/_ebb $(ZSHDIR)/
 	install -m 644 $(BIN)/completions/ebb.fish $(FISHDIR)/
 
-uninstall: ## remove what make install has installed
+uninstall: ## remove the installed files
 	rm -f $(BINDIR)/ebb $(BINDIR)/ebb-playground $(BINDIR)/ebb-kube $(BASHDIR)/ebb $(ZSHDIR)/_ebb $(FISHDIR)/ebb.fish
 	rm -rf $(DOCDIR)
 	rm -f $(MANDIR)/man1/ebb.1 $(MANDIR)/man1/ebb-*.1 $(MANDIR)/man7/ebb-*.7

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Cancels the scale-in of one store, scales in another and cleans its host, and removes
-# a dead one: with a real PD and simulated stores and hosts, all on this machine. Needs
-# ebb and ebb-playground on PATH; `make demo` builds them first. Leaves nothing behind.
+# Cancels the scale-in of one store, scales in and prunes another, and removes a dead one. Uses a real PD
+# with simulated stores and hosts on this machine, and cleans up afterwards. Needs ebb and ebb-playground
+# on PATH; `make demo` builds them first.
 set -euo pipefail
 
 home=$(mktemp -d)

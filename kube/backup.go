@@ -15,22 +15,22 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// condition has what conditions of all kinds have.
+// condition holds the fields that the status conditions of all kinds share.
 type condition struct{ Type, Status, Message string }
 
 type conditions []condition
 
-// holding returns one of the conditions that holds, nil for none.
+// findTrue returns the first condition that has one of the given types and the status True, or nil.
 func (all conditions) holding(names ...string) *condition {
 	return find(all, func(c condition) bool { return slices.Contains(names, c.Type) && c.Status == "True" })
 }
 
-// has reports whether one of the conditions is or was there.
+// has reports whether there is a condition of one of the given types, with any status.
 func (all conditions) has(names ...string) bool {
 	return slices.ContainsFunc(all, func(c condition) bool { return slices.Contains(names, c.Type) })
 }
 
-// object is the head of what Kubernetes keeps.
+// object is the kind and the metadata of a Kubernetes object.
 type object struct {
 	Kind              string
 	metav1.ObjectMeta `json:"metadata"`
@@ -38,7 +38,7 @@ type object struct {
 
 func (o *object) String() string { return strings.ToLower(o.Kind) + "/" + o.Name }
 
-// job is a Job that works for a Backup or a Restore, or a pod that has outlived its Job.
+// job is a Job of a Backup or a Restore, or a pod that has outlived its Job.
 type job struct {
 	object
 
@@ -47,7 +47,7 @@ type job struct {
 		Conditions conditions
 	}
 
-	// trouble is why its pod does not start, "" if it does.
+	// startFailure is the reason why the job's pod cannot start, or "".
 	trouble string
 }
 
@@ -55,7 +55,8 @@ func (j *job) ended() bool { return j.Status.Conditions.holding("Complete", "Fai
 
 func (j *job) failed() bool { return j != nil && j.Status.Conditions.holding("Failed") != nil }
 
-// backup is a Backup or a Restore of either operator, with all that a judgement on it needs.
+// backup is a Backup or a Restore of either operator version, with its jobs and the contents of its
+// storage.
 type backup struct {
 	object
 
@@ -78,19 +79,19 @@ type backup struct {
 	operator *operator
 	jobs     []*job
 
-	// namespaceEnds is set while its namespace is being deleted.
+	// namespaceTerminating is set while the namespace is being deleted.
 	namespaceEnds bool
 
-	// found and storageErr are the answer of the storage. Both are nil if it was not asked.
+	// found and storageErr are the result of listing the storage. Both are nil if it was not listed.
 	found      *contents
 	storageErr error
 
-	// others are the Backups with the same storage, or one below or above it: the clean job of
-	// one deletes the data of the other as well.
+	// others are the Backups whose storage prefix equals, contains or is contained in this one. The clean
+	// job of one deletes the data of the other as well.
 	others []string
 }
 
-// Modes and policies of a Backup.
+// Values of spec.backupMode and spec.cleanPolicy.
 const (
 	modeLog     = "log"
 	modeVolumes = "volume-snapshot"
@@ -100,14 +101,15 @@ const (
 	policyRetain    = "Retain"
 )
 
-// readBackups reads the Backups or the Restores of this namespace, by the label of their jobs.
+// readBackups lists the Backups of the namespace if label is backupLabel, and the Restores if it is
+// restoreLabel.
 func (k *kube) readBackups(ctx context.Context, label string) (all []*backup, err error) {
 	byName, err := k.jobsFor(ctx, label)
 	if err != nil {
 		return nil, err
 	}
 
-	// Whoever may read only in a namespace does not see its end.
+	// A user with a namespaced role cannot read the Namespace object. It then counts as not terminating.
 	namespace, err := k.dynamic.Resource(namespaces).Get(ctx, k.namespace, metav1.GetOptions{})
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, fmt.Errorf("read namespace %s: %w", k.namespace, err)
@@ -134,7 +136,8 @@ func (k *kube) readBackups(ctx context.Context, label string) (all []*backup, er
 	return all, err
 }
 
-// askStorages looks into the storage of those of the wanted Backups that are being deleted.
+// inspectStorages concurrently lists the S3 storage of each wanted Backup that is being deleted, and
+// records which other Backups share that storage.
 func (k *kube) askStorages(ctx context.Context, wanted, all []*backup) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -154,7 +157,7 @@ func (k *kube) askStorages(ctx context.Context, wanted, all []*backup) {
 	}
 }
 
-// jobsFor groups the jobs of a namespace by the Backup or Restore that they work for.
+// jobsFor returns the jobs of the namespace by the name of their Backup or Restore.
 func (k *kube) jobsFor(ctx context.Context, label string) (map[string][]*job, error) {
 	all, err := list[job](ctx, k, jobs, label)
 	if err != nil {
@@ -167,7 +170,7 @@ func (k *kube) jobsFor(ctx context.Context, label string) (map[string][]*job, er
 
 		switch phase := pod.Status.Phase; {
 		case phase == corev1.PodSucceeded || phase == corev1.PodFailed:
-		case at < 0: // on a silent node it can still run
+		case at < 0: // the pod can still be running on an unreachable node
 			all = append(all, &job{object: object{"Pod", pod.ObjectMeta}})
 		case phase == corev1.PodPending:
 			all[at].trouble = strings.TrimRight(startTrouble(pod), ".: ")
@@ -183,7 +186,7 @@ func (k *kube) jobsFor(ctx context.Context, label string) (map[string][]*job, er
 	return byName, err
 }
 
-// startTrouble is why the containers of a pending pod do not start, "" if they do.
+// podStartFailure returns the reason why the containers of a pending pod cannot start, or "".
 func startTrouble(pod *corev1.Pod) string {
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" {
@@ -191,34 +194,33 @@ func startTrouble(pod *corev1.Pod) string {
 		}
 	}
 
-	return podCondition(pod, corev1.PodScheduled).Message // which it has while it finds no node
+	return podCondition(pod, corev1.PodScheduled).Message // set while the pod is unschedulable
 }
 
-// started reports whether br has begun to write. The operator says Running before it
-// starts br, and Restart when it starts it again.
+// hasStarted reports whether br may have written data. The operator sets the condition Running before it
+// starts br, and Restart before it starts br again.
 func (b *backup) started() bool {
 	return b.Status.Conditions.has("Running", "Restart", "Complete") || len(b.Status.LogCommands) > 0 || b.measured()
 }
 
-// measured reports whether the status has a result of br.
+// hasResult reports whether the status contains a size or a commit timestamp from br.
 func (b *backup) measured() bool { return b.Status.BackupSize > 0 || b.Status.CommitTS != "" }
 
-// unstarted reports whether br has certainly written nothing: its status shows how the
-// backup began, and that it got no further. An ordinary update can overwrite the status (in
-// 1.x), and the deletion then writes a new one, with Scheduled and RetryFailed. So only
-// Prepare and Invalid prove anything.
+// hasNeverStarted reports whether the status proves that br has written nothing. In TiDB Operator 1.x an
+// ordinary update can overwrite the status, and the deletion then writes a new one with Scheduled and
+// RetryFailed. The absence of Running is therefore proof only together with Prepare or Invalid.
 func (b *backup) unstarted() bool {
 	return b.Status.Conditions.has("Prepare", "Invalid") && !b.started()
 }
 
-// stopped reports whether a log backup was started and stopped. If its status was
-// overwritten, the deletion says log-stop without having stopped it.
+// isLogStopped reports whether a log backup was started and then stopped. Both are required: if the status
+// was overwritten, the deletion records log-stop without stopping the backup.
 func (b *backup) stopped() bool {
 	_, began := b.Status.LogCommands["log-start"]
 	return began && b.Status.LogCommands["log-stop"].Phase == "Complete"
 }
 
-// job returns the first job of which something is true, nil for none.
+// findJob returns the first job that matches, or nil.
 func (b *backup) job(is func(*job) bool) *job {
 	if at := slices.IndexFunc(b.jobs, is); at >= 0 {
 		return b.jobs[at]
@@ -227,25 +229,25 @@ func (b *backup) job(is func(*job) bool) *job {
 	return nil
 }
 
-// cleanJob is the job that deletes the data, nil while there is none.
+// cleanJob returns the job that deletes the data, or nil if it does not exist.
 func (b *backup) cleanJob() *job {
 	return b.job(func(j *job) bool { return j.Name == "clean-"+b.Name })
 }
 
-// running is a job that can still write to the storage, or delete from it.
+// activeJob returns a job that can still write to or delete from the storage, or nil.
 func (b *backup) running() *job {
 	return b.job(func(j *job) bool { return !j.ended() })
 }
 
-// protected reports whether it has the finalizer of TiDB Operator.
+// hasOperatorFinalizer reports whether the object has the finalizer of TiDB Operator.
 func (b *backup) protected() bool { return slices.Contains(b.Finalizers, b.operator.backupFinalizer) }
 
 func (b *backup) heldBy() string { return strings.Join(b.Finalizers, ", ") }
 
-// resource names a Backup for kubectl.
+// resource returns the name of the Backup as a kubectl argument.
 func (b *backup) resource() string { return resource(b.operator.backups, b.Name) }
 
-// evidence returns a finding with what the answers about a Backup rest on.
+// evidence returns a finding that lists the facts about the Backup and has no conclusion yet.
 func (b *backup) evidence() *finding {
 	f := about(b)
 
@@ -292,8 +294,8 @@ func (b *backup) evidence() *finding {
 	return f
 }
 
-// releasable answers whether the finalizer of a Backup can be removed without forgetting
-// data. Removing it deletes nothing; what the Backup has written would stay for ever.
+// checkRelease evaluates whether the finalizer of a Backup can be removed without orphaning data. Removing
+// the finalizer deletes nothing, so any data of the Backup would stay in the storage forever.
 func (b *backup) releasable() *finding {
 	f, busy, storage := b.evidence(), b.running(), b.Spec.S3
 	hasData := b.found != nil && !b.found.empty()
@@ -341,9 +343,10 @@ func (b *backup) releasable() *finding {
 		"%s has no data: %s is empty. Old versions in a versioned bucket are not counted.", b, storage)
 }
 
-// cure advises how a deletion ends whose clean job has failed, or cannot start.
+// adviseOnCleanJob adds to f the steps that complete a deletion whose clean job has failed or cannot
+// start.
 func (b *backup) cure(f *finding) *finding {
-	if b.namespaceEnds { // Kubernetes starts no job there
+	if b.namespaceEnds { // Kubernetes starts no jobs in a terminating namespace
 		return b.keep(f).advise("to delete the data, do it in the storage itself, and then end the deletion"+
 			listed("; below the prefix is also the data of ", b.others), b.k.again("release "+b.String()))
 	}
@@ -364,14 +367,14 @@ func (b *backup) cure(f *finding) *finding {
 	return f
 }
 
-// everything says what a clean job deletes.
+// cleanScope describes the data that a clean job deletes.
 func (b *backup) everything() string {
 	return "everything below the prefix" + listed(", also the data of ", b.others)
 }
 
-// keep advises how the data stays: TiDB Operator then removes the finalizer at once. A log backup
-// has failed for it when one of its commands has, and only such a one may be retained
-// (IsBackupClean and IsCleanCandidate in 1.5, 1.6 and 2).
+// adviseKeepData adds to f the cleanPolicy that keeps the data and makes TiDB Operator remove the
+// finalizer immediately. The operator regards a log backup as failed if one of its commands has failed,
+// and honors Retain only for log backups (IsBackupClean and IsCleanCandidate in 1.5, 1.6 and 2).
 func (b *backup) keep(f *finding) *finding {
 	const text = "to keep the data, and end the deletion at once, use "
 
@@ -391,7 +394,7 @@ func (b *backup) setPolicy(policy string) string {
 	return b.k.ctl(`patch %s --type merge -p '{"spec":{"cleanPolicy":"%s"}}'`, b.resource(), policy)
 }
 
-// whyNotDeleted says why the deletion of a Backup does not end.
+// explainDeletion explains why the deletion of a Backup has not completed.
 func (b *backup) whyNotDeleted() *finding {
 	f, busy, policy := b.evidence(), b.running(), b.Spec.CleanPolicy
 
@@ -419,7 +422,7 @@ func (b *backup) whyNotDeleted() *finding {
 			"%s holds its namespace: Kubernetes starts no clean job in a namespace that is being deleted.", b)
 
 	case b.cleanJob().failed():
-		if b.Status.Conditions.holding("CleanFailed") == nil { // which has the last error of its log
+		if b.Status.Conditions.holding("CleanFailed") == nil { // otherwise the condition has the last error of the log
 			f.advise("see why it has failed", b.k.ctl("logs job/clean-%s --tail=5", b.Name))
 		}
 
@@ -454,8 +457,8 @@ func (k *kube) operatorRuns() step {
 	return step{"check that it runs", k.kubectl + " get pods -A -l app.kubernetes.io/name=tidb-operator"}
 }
 
-// whyUnfinished says why a Backup or Restore gets no further, nil if it does or has come to its
-// end. A log backup has none.
+// explainStall explains why a Backup or Restore makes no progress. It returns nil if the object is
+// progressing or has finished, and for a log backup, which never finishes.
 func (b *backup) whyUnfinished() *finding {
 	f := about(b)
 	end := b.Status.Conditions.holding("Complete", "Failed", "Invalid", "VolumeBackupComplete", "VolumeBackupFailed")
@@ -482,8 +485,8 @@ func (b *backup) whyUnfinished() *finding {
 	return nil
 }
 
-// whyRestoreIsHeld explains the deletion of a Restore. TiDB Operator 2 removes its finalizer only
-// when the Restore is Complete or Failed.
+// explainRestoreDeletion explains why the deletion of a Restore has not completed. TiDB Operator 2 removes
+// its finalizer only when the Restore is Complete or Failed.
 func (b *backup) whyRestoreIsHeld() *finding {
 	f := about(b)
 	if !b.protected() || b.Status.Conditions.holding("Invalid") == nil {

@@ -18,8 +18,8 @@ import (
 	"ebb/internal/ui/uitest"
 )
 
-// nightly returns a Backup that is being deleted and whose clean job has failed. Its storage
-// has nothing below its prefix, but below others.
+// deletingBackup returns the manifest of a Backup that is being deleted and whose clean job has failed.
+// Its prefix in the bucket is empty, but other prefixes have objects.
 func nightly(t *testing.T) string {
 	backend := s3mem.New()
 	check(t, backend.CreateBucket("tidb"))
@@ -80,7 +80,7 @@ status: {conditions: [{type: Complete, status: "True"}]}
 `
 }
 
-// Edits of nightly. Each ends so that another one can follow.
+// Edits of deletingBackup. They end with a separator, so that they can be concatenated.
 const (
 	full       = "/none => /full | "
 	denied     = "a2V5LWlk => eA== | "
@@ -96,7 +96,8 @@ const (
 	logStopped = "log-stop: {phase: Complete}"
 )
 
-// wantReleased fails unless the Backup has lost the finalizer of TiDB Operator and no other, or none.
+// wantReleased checks whether the finalizer of TiDB Operator was removed, and that the other finalizer
+// remains.
 func (w *world) wantReleased(released bool) {
 	object, err := w.fake.Resource(operator1.backups).Namespace("tidb").Get(context.Background(), "nightly", metav1.GetOptions{})
 	check(w.T, err)
@@ -106,7 +107,8 @@ func (w *world) wantReleased(released bool) {
 	}
 }
 
-// Only a Backup without data loses its finalizer. Off a terminal nothing is asked, and a doubt is no yes.
+// Only a Backup that is proven to have no data is released. Without a terminal, an inconclusive check
+// changes nothing.
 func TestRelease(t *testing.T) {
 	tryEach(t, nightly(t), "release backup/nightly --yes", func(w *world, e example) {
 		w.Cleanup(func() { w.wantReleased(e.code == exitDone) })
@@ -140,7 +142,7 @@ func TestRelease(t *testing.T) {
 	})
 }
 
-// What is proven needs a yes. A doubt needs the name, also with --yes.
+// If there is proof, the user confirms with yes. Otherwise the user must type the name, even with --yes.
 func TestReleaseAsks(t *testing.T) {
 	for _, test := range []struct {
 		edits, flag string
@@ -167,7 +169,7 @@ func TestReleaseInScript(t *testing.T) {
 	w.run(exitUsage, "release restore/nightly -o json", `"code":"usage","exit_code":4,"hints":["write backup/NAME"]`)
 	w.run(exitUsage, "release backup/other", "no backup/other")
 
-	// The patch names the object as it was judged.
+	// The patch applies only to the version of the object that was evaluated.
 	w.fake.PrependReactor("patch", "backups", func(action k8stesting.Action) (bool, runtime.Object, error) {
 		fmt.Fprintf(w.Out, "%s", action.(k8stesting.PatchAction).GetPatch())
 		return true, nil, apierrors.NewConflict(pods.GroupResource(), "nightly", nil)

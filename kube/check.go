@@ -68,14 +68,15 @@ func (k *kube) check(ctx context.Context, args []string) error {
 	return usage(hint, "pod/%s is no TiKV or TiFlash store of %s", name, c.Name)
 }
 
-// Taints that say that a machine is off. Cloud providers set the first one themselves; the
-// second is the word of a person, which Kubernetes does not check.
+// Taints that mark a node as powered off. The cloud provider sets the first. An administrator sets the
+// second, and Kubernetes does not verify it.
 const (
 	taintShutdown     = "node.cloudprovider.kubernetes.io/shutdown"
 	taintOutOfService = "node.kubernetes.io/out-of-service"
 )
 
-// processEnded answers whether the process of a pod has ended. Only what proves it is a yes.
+// checkProcessEnded evaluates whether the process of the store's pod has ended. The result is yes only if
+// there is proof.
 func (s *store) processEnded() *finding {
 	f, node := about("pod/"+s.pod.Name), s.pod.Spec.NodeName
 
@@ -97,7 +98,7 @@ func (s *store) processEnded() *finding {
 	case s.node == nil:
 		return f.say(cannotTell, "Cannot tell whether the process still runs: nothing is known of %s.", node)
 
-	case s.kubeletWorks(): // a taint can be older than the last start of the node
+	case s.kubeletWorks(): // a taint can predate the last boot of the node
 		return f.say(no,
 			"No need: the kubelet of %s works. Delete the pod normally, and it stops the process first.", node)
 
@@ -119,7 +120,8 @@ func (s *store) tainted(key string) bool {
 	return find(s.node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == key }) != nil
 }
 
-// whoTainted says who claimed that a node is off, as far as Kubernetes keeps it.
+// describeTaintOrigin describes who set the out-of-service taint, if the managed fields of the node record
+// it.
 func whoTainted(node *corev1.Node) string {
 	for _, f := range node.ManagedFields {
 		itself := strings.HasPrefix(f.Manager, "kubelet") || strings.HasPrefix(f.Manager, "kube-")
@@ -132,9 +134,9 @@ func whoTainted(node *corev1.Node) string {
 	return "it has the taint " + taintOutOfService
 }
 
-// terminated reports that the kubelet saw every container end for good. While a pod is
-// not being deleted, a kubelet that has lost Kubernetes starts its containers again. The
-// phase of the pod is no proof either: controllers set it for silent nodes, too.
+// isTerminated reports whether the kubelet has seen every container end permanently. Unless the pod is
+// being deleted, a kubelet that is cut off from the API server restarts its containers. The phase of the
+// pod is no proof, because controllers also set it for pods on unreachable nodes.
 func terminated(pod *corev1.Pod) bool {
 	if pod.Spec.RestartPolicy != corev1.RestartPolicyNever && pod.DeletionTimestamp == nil {
 		return false
@@ -150,8 +152,8 @@ func terminated(pod *corev1.Pod) bool {
 	return len(pod.Status.ContainerStatuses) == len(pod.Spec.Containers)
 }
 
-// deletionAsked is when the deletion of a pod began, zero without one. Its timestamp says
-// when the time to end is over.
+// deletionRequestedAt returns when the deletion of the pod was requested, or the zero time.
+// DeletionTimestamp itself is the end of the grace period.
 func deletionAsked(pod *corev1.Pod) metav1.Time {
 	if pod.DeletionTimestamp == nil {
 		return metav1.Time{}
@@ -162,7 +164,7 @@ func deletionAsked(pod *corev1.Pod) metav1.Time {
 	return metav1.NewTime(pod.DeletionTimestamp.Add(-grace))
 }
 
-// noteFacts lists the evidence, whatever the answer is.
+// addEvidence adds the state of the node, the store, its volumes and its pod to f.
 func (v *view) noteFacts(f *finding, s *store) {
 	switch node, ready := s.pod.Spec.NodeName, s.nodeReady(); {
 	case node == "":
@@ -198,7 +200,7 @@ func (v *view) noteFacts(f *finding, s *store) {
 	}
 }
 
-// listed returns names behind a text, and nothing if there are none.
+// prefixedList returns text followed by the comma-separated names, or "" if there are no names.
 func listed(text string, names []string) string {
 	if len(names) == 0 {
 		return ""
@@ -207,7 +209,8 @@ func listed(text string, names []string) string {
 	return text + strings.Join(names, ", ")
 }
 
-// adviseOnPod says what to do after the answer. Only a yes leads to a force-deletion.
+// adviseOnPod adds the next steps for the result in f. It suggests a force deletion only if the result is
+// yes.
 func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 	const wait = "leave the pod and add a store: PD replaces the replicas of a store that is Down for 30 minutes"
 

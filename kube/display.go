@@ -27,7 +27,7 @@ state in PD. Without a name it is the only cluster of the namespace.`,
 	}
 }
 
-// storeRow is a store as it is shown.
+// storeRow is a store in the JSON output of display.
 type storeRow struct {
 	Pod       string   `json:"pod,omitempty"`
 	Node      string   `json:"node,omitempty"`
@@ -38,7 +38,7 @@ type storeRow struct {
 	State   string          `json:"state,omitempty"`
 	Regions int             `json:"regions"`
 
-	// HeartbeatAge is in seconds; absent if PD has none.
+	// HeartbeatAge is in seconds. It is nil if PD has received no heartbeat.
 	HeartbeatAge *float64 `json:"heartbeat_age_s,omitempty"`
 
 	Problem string `json:"problem,omitempty"`
@@ -93,7 +93,7 @@ func (k *kube) display(ctx context.Context, args []string) error {
 	return cmp.Or(err, v.pdErr)
 }
 
-// stateStyles are the colours of the states of nodes and stores.
+// stateStyles maps node states and store states to colors.
 var stateStyles = map[string]ui.Style{
 	silent:                    ui.Red,
 	"NotReady":                ui.Red,
@@ -104,7 +104,7 @@ var stateStyles = map[string]ui.Style{
 	cluster.StateTombstone:    ui.Yellow,
 }
 
-// row returns a store for JSON, and for the table.
+// row returns the JSON object and the table cells for a store.
 func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 	row = storeRow{NodeState: s.nodeState(), Problem: v.problem(s)}
 
@@ -140,7 +140,7 @@ func (v *view) row(s *store) (row storeRow, cells []ui.Cell) {
 	}
 }
 
-// problem says in a few words what is in the way of a store; "" for nothing.
+// problem returns the text of the Problem column, or "" if the store has no problem.
 func (v *view) problem(s *store) string {
 	switch {
 	case s.pod == nil && s.alive:

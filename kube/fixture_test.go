@@ -14,7 +14,7 @@ import (
 	"ebb/pdclient/pdtest"
 )
 
-// world is a Kubernetes in memory with a PD in memory.
+// fixture is a fake Kubernetes API with a fake PD.
 type world struct {
 	*testing.T
 	*ui.TestStreams
@@ -29,7 +29,7 @@ const namespace = `
 {apiVersion: v1, kind: Namespace, metadata: {name: tidb}}
 `
 
-// newWorld takes objects in YAML, separated by "---", and edits to them: "old => new".
+// newFixture loads the YAML documents in manifest, after it has applied edits of the form "old => new".
 func newWorld(t *testing.T, manifest string, edits ...string) *world {
 	manifest += namespace
 	for _, edit := range edits {
@@ -74,8 +74,8 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// run runs a command line and compares the exit code. It has to print each text, but none that
-// has "!" before it.
+// run runs a command line and checks its exit code. The output must contain each text, and must not
+// contain a text that is prefixed with "!".
 func (w *world) run(want int, line string, texts ...string) {
 	w.Helper()
 	w.OutBuf.Reset()
@@ -96,8 +96,8 @@ func (w *world) run(want int, line string, texts ...string) {
 	}
 }
 
-// example is a row of a table: a world with edits, and what a command makes of it. Edits and
-// texts have " | " between them.
+// testCase is a row of a test table. The edits of the manifest and the expected texts are separated by " |
+// ".
 type example struct {
 	name  string
 	edits string
@@ -109,7 +109,7 @@ func split(list string) []string {
 	return slices.DeleteFunc(strings.Split(list, " | "), func(s string) bool { return s == "" })
 }
 
-// tryEach runs a command line in the world of each example, once that is prepared.
+// runCases runs a command line for each test case, in a new fixture that prepare has set up.
 func tryEach(t *testing.T, manifest, line string, prepare func(*world, example), examples []example) {
 	for _, e := range examples {
 		t.Run(e.name, func(t *testing.T) {

@@ -22,9 +22,9 @@ import (
 	"ebb/internal/humanize"
 )
 
-// connect reads the kubeconfig; it sends nothing.
+// connect loads the kubeconfig and creates the client. It sends no request.
 func (k *kube) connect() (err error) {
-	if k.dynamic != nil { // a test has set it
+	if k.dynamic != nil { // injected by a test
 		return nil
 	}
 
@@ -45,27 +45,27 @@ func (k *kube) connect() (err error) {
 		return err
 	}
 
-	klog.SetOutput(io.Discard) // what matters comes back as an error, too
+	klog.SetOutput(io.Discard) // client-go also returns the relevant failures as errors
 	klog.LogToStderr(false)
 
 	k.config.QPS, k.config.Burst = 50, 100 // a table of 100 stores needs a dozen requests
-	k.config.Timeout = 30 * time.Second    // for a request
+	k.config.Timeout = 30 * time.Second    // per request
 
 	k.dynamic, err = dynamic.NewForConfig(k.config)
 
 	return err
 }
 
-// kind is a kind of objects in Kubernetes.
+// kind identifies a Kubernetes resource type.
 type kind = schema.GroupVersionResource
 
-// kindOf takes a kind as kubectl does: resource, version and group.
+// kindOf parses a resource type in kubectl's form RESOURCE.VERSION.GROUP.
 func kindOf(name string) kind {
 	full, _ := schema.ParseResourceArg(name)
 	return *full
 }
 
-// Kinds that every Kubernetes has.
+// Built-in resource types.
 var (
 	namespaces  = kindOf("namespaces.v1.")
 	pods        = kindOf("pods.v1.")
@@ -78,10 +78,11 @@ var (
 	jobs        = kindOf("jobs.v1.batch")
 )
 
-// resource names an object for kubectl, also where both operators are installed.
+// resource returns the name of an object as a kubectl argument. The name includes the API group, so it is
+// unambiguous if both operator versions are installed.
 func resource(of kind, name string) string { return of.GroupResource().String() + "/" + name }
 
-// get reads one object of this namespace into T.
+// get reads an object of the selected namespace into a T.
 func get[T any](ctx context.Context, k *kube, of kind, name string) (out *T, err error) {
 	object, err := k.dynamic.Resource(of).Namespace(k.namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
@@ -95,7 +96,8 @@ func get[T any](ctx context.Context, k *kube, of kind, name string) (out *T, err
 	return out, nil
 }
 
-// list reads the objects with these labels: those of this namespace, if they have one.
+// list reads all objects that match the label selector. Namespaced types are read from the selected
+// namespace.
 func list[T any](ctx context.Context, k *kube, of kind, selector string) (all []*T, err error) {
 	namespace := k.namespace
 	if of == nodes || of == volumes || of == attachments {
@@ -124,13 +126,14 @@ func list[T any](ctx context.Context, k *kube, of kind, selector string) (all []
 	}
 }
 
-// decode fills a struct, whose fields need no tag where they have the name that Kubernetes uses.
+// decode converts an unstructured object to a struct through JSON. Field names are matched
+// case-insensitively, so most fields need no tag.
 func decode(unstructured, out any) error {
 	text, err := json.Marshal(unstructured)
 	return cmp.Or(err, json.Unmarshal(text, out))
 }
 
-// find returns the first item of which something is true, nil for none.
+// find returns a pointer to the first element that matches, or nil.
 func find[T any](all []T, is func(T) bool) *T {
 	if i := slices.IndexFunc(all, is); i >= 0 {
 		return &all[i]
@@ -139,12 +142,12 @@ func find[T any](all []T, is func(T) bool) *T {
 	return nil
 }
 
-// since says how long ago something was.
+// formatSince formats the time that has passed since t.
 func since(t metav1.Time) string {
 	return humanize.FormatDuration(max(time.Since(t.Time), 0).Round(time.Second))
 }
 
-// operator is one generation of TiDB Operator.
+// operator describes the resource types and labels of one major version of TiDB Operator.
 type operator struct {
 	release string
 
@@ -179,15 +182,15 @@ var (
 	}
 )
 
-// Labels of both operators.
+// Labels that both operator versions use.
 const (
 	storeIDLabel = "tidb.pingcap.com/store-id" // on the pod of a store
 	backupLabel  = "tidb.pingcap.com/backup"   // on jobs and their pods
 	restoreLabel = "tidb.pingcap.com/restore"
 )
 
-// eachOperator calls read for both operators. It fails if neither is installed. To a
-// reader whose role names one of them only, the other one is forbidden.
+// eachOperator calls read for both operator versions, and fails if neither is installed. A Forbidden error
+// for one version is ignored if the other can be read, because a role may cover only one of them.
 func eachOperator(read func(*operator) error) error {
 	errs := [2]error{read(operator1), read(operator2)}
 
@@ -206,7 +209,7 @@ func eachOperator(read func(*operator) error) error {
 	return nil
 }
 
-// tidbCluster has what both kinds of clusters have, and is read from either.
+// tidbCluster is a TidbCluster of TiDB Operator 1.x or a Cluster of TiDB Operator 2.
 type tidbCluster struct {
 	metav1.ObjectMeta `json:"metadata"`
 
@@ -218,14 +221,14 @@ type tidbCluster struct {
 		TiKV *struct { // 1.x
 			Replicas int
 
-			// Spare pods run while volumes are being replaced.
+			// Spare is the number of extra pods that run while volumes are being replaced.
 			Spare *int `json:"spareVolReplaceReplicas"`
 		}
 	}
 
 	Status struct {
 		TiKV struct { // 1.x
-			// FailureStores have been replaced by TiDB Operator, with a pod more for each.
+			// FailureStores are the stores that failed over. The operator runs one extra pod for each.
 			FailureStores        map[string]struct{}
 			VolReplaceInProgress bool
 		}
@@ -234,11 +237,11 @@ type tidbCluster struct {
 	operator *operator
 }
 
-// String names the cluster for kubectl.
+// String returns the name of the cluster as a kubectl argument.
 func (c *tidbCluster) String() string { return resource(c.operator.clusters, c.Name) }
 
-// instance is the name of the cluster in the labels of its pods. In 1.x, a label of the
-// cluster itself can change it (GetInstanceName).
+// instance returns the name of the cluster in the labels of its pods. In 1.x, a label on the cluster
+// object overrides the name (GetInstanceName).
 func (c *tidbCluster) instance() string {
 	if c.operator == operator1 {
 		return cmp.Or(c.Labels[operator1.clusterLabel], c.Name)
@@ -247,7 +250,7 @@ func (c *tidbCluster) instance() string {
 	return c.Name
 }
 
-// clusters lists the TiDB clusters of this namespace.
+// clusters lists the TiDB clusters of the selected namespace.
 func (k *kube) clusters(ctx context.Context) (all []*tidbCluster, err error) {
 	err = eachOperator(func(o *operator) error {
 		found, err := list[tidbCluster](ctx, k, o.clusters, "")
@@ -262,10 +265,11 @@ func (k *kube) clusters(ctx context.Context) (all []*tidbCluster, err error) {
 	return all, err
 }
 
-// clusterOf finds the cluster of a pod. Of one that was deleted, only the name is left.
+// clusterOf returns the cluster of a pod. If the cluster was deleted, the result has only its name and
+// operator.
 func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, error) {
 	o := operator1
-	if pod.Labels[operator2.clusterLabel] != "" { // pods of 2 have both labels
+	if pod.Labels[operator2.clusterLabel] != "" { // pods of version 2 have both labels
 		o = operator2
 	}
 
@@ -284,7 +288,8 @@ func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, er
 	return &tidbCluster{ObjectMeta: metav1.ObjectMeta{Name: name}, operator: o}, err
 }
 
-// cluster finds a TiDB cluster by name. Without a name it is the only one in the namespace.
+// cluster returns the TiDB cluster with the given name. If name is empty, the namespace must have exactly
+// one.
 func (k *kube) cluster(ctx context.Context, name string) (*tidbCluster, error) {
 	all, err := k.clusters(ctx)
 	if err != nil {
@@ -311,7 +316,7 @@ func (k *kube) cluster(ctx context.Context, name string) (*tidbCluster, error) {
 	return all[0], nil
 }
 
-// podsOf lists the pods of some components of a cluster.
+// podsOf lists the pods of a cluster that belong to the comma-separated components.
 func (k *kube) podsOf(ctx context.Context, c *tidbCluster, components string) ([]*corev1.Pod, error) {
 	o := c.operator
 	selector := fmt.Sprintf("%s=%s,%s in (%s)", o.clusterLabel, c.instance(), o.componentLabel, components)
@@ -319,7 +324,7 @@ func (k *kube) podsOf(ctx context.Context, c *tidbCluster, components string) ([
 	return list[corev1.Pod](ctx, k, pods, selector)
 }
 
-// podCondition returns a condition of a pod, which is empty if it has none.
+// podCondition returns the named condition of a pod, or the zero value.
 func podCondition(pod *corev1.Pod, name corev1.PodConditionType) corev1.PodCondition {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == name {

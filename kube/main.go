@@ -1,8 +1,8 @@
-// Command ebb-kube explains what blocks a TiDB cluster on Kubernetes: stores that do not
-// leave, pods on silent nodes, and backups that cannot be deleted. It reads, and changes
-// one thing only: the finalizer of a Backup that holds no data.
+// Command ebb-kube explains what blocks a TiDB cluster on Kubernetes: stuck scale-ins, pods on unreachable
+// nodes, and Backups that cannot be deleted. The only change that it makes in Kubernetes is to remove the
+// finalizer of a Backup.
 //
-// "ebb kube" runs it, and kubectl does as "kubectl ebb" where it is named kubectl-ebb.
+// It is run by "ebb kube", or by "kubectl ebb" if it is installed as kubectl-ebb.
 package main
 
 import (
@@ -34,7 +34,7 @@ func main() {
 	os.Exit(k.main(context.Background(), os.Args)) //nolint:forbidigo // only main ends the program
 }
 
-// kube is one run of the program, in one namespace of a Kubernetes cluster.
+// kube holds the flags and clients of one invocation, which works in one namespace.
 type kube struct {
 	*ui.Streams
 	prompter ui.Prompter
@@ -43,7 +43,7 @@ type kube struct {
 	kubeconfig string
 	context    string
 	namespace  string
-	pd, s3     string // URLs at which PD and the storage of backups can be reached from here
+	pd, s3     string // URLs that override the addresses of PD and of the backup storage
 	format     string
 	wide       bool
 
@@ -51,16 +51,16 @@ type kube struct {
 	dynamic dynamic.Interface
 	config  *rest.Config // for port-forward
 
-	// self is how the program was called, and kubectl how kubectl reaches the same
-	// Kubernetes, for commands that are printed.
+	// self and kubectl are the prefixes of suggested commands. They repeat the flags that select the
+	// Kubernetes cluster.
 	self, kubectl string
 }
 
-// ends are the signals that end a program. Without a handler for each, the cluster's key would
-// stay on disk.
+// terminationSignals returns the signals that must be handled so that the client key is removed from the
+// disk on exit.
 func ends() []os.Signal {
 	list := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // as with nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		list = append(list, syscall.SIGHUP)
 	}
 
@@ -72,7 +72,7 @@ func (k *kube) main(ctx context.Context, args []string) int {
 	ctx, stop := signal.NotifyContext(ctx, ends()...)
 	defer stop()
 
-	context.AfterFunc(ctx, stop) // the second interrupt ends the program at once
+	context.AfterFunc(ctx, stop) // a second interrupt kills the process
 	defer k.Restore()
 
 	k.self, k.kubectl = "ebb kube", "kubectl"
@@ -83,7 +83,8 @@ func (k *kube) main(ctx context.Context, args []string) int {
 	root := k.newRoot()
 	root.SetArgs(args[1:])
 
-	// cobra calls this once flags and arguments are checked.
+	// cobra calls PersistentPreRun after it has validated flags and arguments, so any earlier error is a
+	// usage error.
 	understood := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
 
@@ -143,7 +144,7 @@ func (k *kube) examples(lines ...string) string {
 	return head + strings.Join(lines, "\n"+head)
 }
 
-// connected returns the RunE of a command that needs Kubernetes.
+// withConnection returns a RunE function that connects to Kubernetes and then calls run.
 func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if k.format != "text" && k.format != "json" {
@@ -152,7 +153,7 @@ func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.
 
 		k.SetWide(k.wide)
 
-		// Commands that are printed repeat these flags, and name the namespace themselves.
+		// Suggested commands repeat these flags. The namespace is added to each command separately.
 		k.kubectl += given(c, "kubeconfig", "context")
 		k.self += given(c, "kubeconfig", "context", "pd", "s3")
 
@@ -164,7 +165,8 @@ func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.
 	}
 }
 
-// given returns those of the flags that were given, as on a command line.
+// formatChangedFlags returns those of the named flags that the user has set, as shell words with a leading
+// space.
 func given(c *cobra.Command, names ...string) (line string) {
 	for _, name := range names {
 		if flag := c.Flag(name); flag.Changed {
@@ -175,17 +177,17 @@ func given(c *cobra.Command, names ...string) (line string) {
 	return line
 }
 
-// again returns a command of this program for the same namespace.
+// selfCommand returns a command line that runs a command of this program in the same namespace.
 func (k *kube) again(verb string) string {
 	return k.self + " " + verb + " -n " + shellword.Quote(k.namespace)
 }
 
-// ctl returns a command of kubectl for the same namespace.
+// kubectlCommand returns a kubectl command line for the same namespace.
 func (k *kube) ctl(format string, args ...any) string {
 	return k.kubectl + " -n " + shellword.Quote(k.namespace) + " " + fmt.Sprintf(format, args...)
 }
 
-// Exit codes. They mean what they mean in ebb.
+// Exit codes. They have the same meaning as those of ebb.
 const (
 	exitDone        = 0
 	exitFailed      = 1
@@ -197,7 +199,7 @@ const (
 	exitInterrupted = 130
 )
 
-// exitNames are the names of errors in JSON.
+// exitNames maps exit codes to the "code" field of a JSON error.
 var exitNames = map[int]string{
 	exitFailed:      "failed",
 	exitNo:          "no",
@@ -208,7 +210,7 @@ var exitNames = map[int]string{
 	exitInterrupted: "interrupted",
 }
 
-// exitStatus is the end of every help text.
+// exitStatus is appended to every help text.
 const exitStatus = `
 Exit status:
     0  done, or yes
@@ -221,7 +223,7 @@ Exit status:
   130  interrupted
 `
 
-// failure is an error with its exit code and advice.
+// failure is an error with an exit code and a hint.
 type failure struct {
 	error
 	code int
@@ -236,7 +238,7 @@ func fail(code int, hint, format string, args ...any) *failure {
 
 func usage(hint, format string, args ...any) error { return fail(exitUsage, hint, format, args...) }
 
-// answered is the exit code of a command whose output has said all.
+// silentExit is an error that only sets the exit code, because the command has already printed its result.
 type answered int
 
 func (answered) Error() string { return "answered" }
@@ -275,7 +277,8 @@ func (k *kube) report(err error) int {
 	return f.code
 }
 
-// printJSON prints the fields of an object behind those that every document begins with.
+// printJSON prints object, which must encode as a non-empty JSON object, with the fields schema_version
+// and type prepended.
 func printJSON(o *ui.Output, documentType string, object any) error {
 	text, err := json.Marshal(object)
 	if err != nil {
@@ -287,32 +290,31 @@ func printJSON(o *ui.Output, documentType string, object any) error {
 	return err
 }
 
-// finding is an answer: what holds, the evidence, and what to do.
+// finding is a conclusion about one object, with its evidence and the next steps.
 type finding struct {
-	// Object is what it is about, as kubectl names it, such as "pod/basic-tikv-1".
+	// Object is the subject in kubectl's notation, such as "pod/basic-tikv-1".
 	Object string `json:"object"`
 
-	// Answer is yes, no or cannot-tell for a question, and stuck or waiting for what does
-	// not end.
+	// Answer is yes, no or cannot-tell for a check, and stuck or waiting for an unfinished operation.
 	Answer string `json:"answer"`
 
-	// Summary is the answer in one or two sentences.
+	// Summary is the conclusion in one or two sentences.
 	Summary string `json:"summary"`
 
-	// Evidence has the facts behind it.
+	// Evidence lists the facts that support the conclusion.
 	Evidence []string `json:"evidence,omitempty"`
 
-	// Next says what to do, the best first.
+	// Next lists the suggested steps, the best first.
 	Next []step `json:"next,omitempty"`
 }
 
-// step is advice, with the command that does it if there is one.
+// step is a suggested action. Command is empty if no command performs it.
 type step struct {
 	Text    string `json:"text"`
 	Command string `json:"command,omitempty"`
 }
 
-// The answers.
+// Values of finding.Answer.
 const (
 	yes        = "yes"
 	no         = "no"
@@ -326,10 +328,10 @@ var (
 	answerStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
 )
 
-// about begins a finding on an object.
+// newFinding returns an empty finding about an object.
 func about(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
 
-// say gives the answer.
+// conclude sets the answer and the summary, and returns f.
 func (f *finding) say(answer, format string, args ...any) *finding {
 	f.Answer = answer
 	f.Summary = fmt.Sprintf(format, args...)
@@ -337,18 +339,18 @@ func (f *finding) say(answer, format string, args ...any) *finding {
 	return f
 }
 
-// note adds a fact.
+// note adds a line of evidence.
 func (f *finding) note(format string, args ...any) {
 	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
 }
 
-// advise adds a next step; its command may be empty.
+// advise adds a next step and returns f. The command may be empty.
 func (f *finding) advise(text, command string) *finding {
 	f.Next = append(f.Next, step{text, command})
 	return f
 }
 
-// answer prints one finding.
+// printFinding prints f in the selected output format.
 func (k *kube) answer(documentType string, f *finding) error {
 	if k.format == "json" {
 		return printJSON(k.Out, documentType, f)
@@ -357,7 +359,7 @@ func (k *kube) answer(documentType string, f *finding) error {
 	return f.show(k.Out)
 }
 
-// show prints the answer first.
+// show prints the summary, the evidence and the next steps as text.
 func (f *finding) show(o *ui.Output) error {
 	style := cmp.Or(answerStyles[f.Answer], ui.Yellow)
 	o.Line(style, f.Summary)
@@ -373,7 +375,7 @@ func (f *finding) show(o *ui.Output) error {
 	for _, s := range f.Next {
 		o.Hang("  - ", s.Text)
 
-		if s.Command != "" { // on a line of its own and never wrapped, so that it can be copied
+		if s.Command != "" { // never wrapped, so that it can be copied
 			fmt.Fprintln(o, "     ", ui.Clean(s.Command))
 		}
 	}

@@ -29,15 +29,15 @@ type tunnel struct {
 	stops []func()
 }
 
-// close ends as much of the connection as was made, and removes the certificates.
+// close releases the resources that were acquired so far, including the certificate files.
 func (t *tunnel) close() {
 	for _, stop := range t.stops {
 		stop()
 	}
 }
 
-// reachPD forwards a local port to a PD pod, unless a URL was given. A pod that is not the
-// leader passes requests on.
+// connectPD connects t to the URL of --pd, or else to a PD pod through a forwarded port. Any pod will do,
+// because followers forward requests to the leader.
 func (k *kube) reachPD(ctx context.Context, c *tidbCluster, t *tunnel) (err error) {
 	scheme := "http://"
 
@@ -70,7 +70,8 @@ func (k *kube) reachPD(ctx context.Context, c *tidbCluster, t *tunnel) (err erro
 	return err
 }
 
-// forwardAny returns the local address that leads to the first PD pod which can be reached.
+// forwardAny forwards a local port to the first ready PD pod that is reachable, and returns the local
+// address.
 func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (string, error) {
 	members, err := k.podsOf(ctx, c, "pd")
 	if err != nil {
@@ -95,10 +96,10 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 	return "", &failure{last, exitUnreachable, "if PD can be reached in another way, give its URL with --pd"}
 }
 
-// forwardTimeout is the longest wait for one node: one that hangs can still count as ready.
+// forwardTimeout limits the attempt for one pod. A node that hangs can still be reported as Ready.
 const forwardTimeout = 30 * time.Second
 
-// forward leads a free local port to PD's port for clients, until the tunnel is closed.
+// forward forwards a free local port to the PD client port of pod until t is closed.
 func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portforward.ForwardedPort, error) {
 	transport, upgrader, transportErr := spdy.RoundTripperFor(k.config)
 	target, _, urlErr := rest.DefaultServerUrlFor(k.config)
@@ -134,8 +135,8 @@ func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portf
 	}
 }
 
-// writeCertificates writes the client certificate that the operator's own tools use into a
-// directory that only this user can read.
+// writeCertificates copies the cluster's client certificate from its secret to a temporary directory that
+// only the current user can read.
 func (k *kube) writeCertificates(ctx context.Context, c *tidbCluster, t *tunnel) error {
 	secret, err := get[corev1.Secret](ctx, k, secrets, c.Name+"-cluster-client-secret")
 	if err != nil {
@@ -147,7 +148,7 @@ func (k *kube) writeCertificates(ctx context.Context, c *tidbCluster, t *tunnel)
 		return err
 	}
 
-	t.stops = append(t.stops, func() { _ = os.RemoveAll(dir) }) // in the temporary directory
+	t.stops = append(t.stops, func() { _ = os.RemoveAll(dir) }) // best effort
 
 	for key, path := range map[string]*string{
 		"ca.crt":  &t.tls.CACert,

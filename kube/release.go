@@ -70,7 +70,7 @@ func (k *kube) release(ctx context.Context, object string, sure bool) error {
 	return k.Out.Failure()
 }
 
-// findBackup reads the Backup that is named as kubectl does it, and its storage.
+// findBackup reads the Backup that object names in kubectl's notation, and lists its storage.
 func (k *kube) findBackup(ctx context.Context, object string) (found *backup, err error) {
 	of, name, _ := strings.Cut(object, "/")
 	of, _, _ = strings.Cut(of, ".")
@@ -84,7 +84,7 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 		return nil, err
 	}
 
-	for _, b := range all { // each operator can have one of that name
+	for _, b := range all { // both operator versions can have a Backup of that name
 		if b.Name == name && (found == nil || found.DeletionTimestamp == nil) {
 			found = b
 		}
@@ -99,8 +99,8 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 	return found, nil
 }
 
-// confirm asks for as much as the answer leaves open: a yes if it is proven that there is no data,
-// and else the name.
+// confirm prompts the user. If the Backup is proven to have no data, "yes" is enough. Otherwise the user
+// must type its name.
 func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) {
 	var agreed bool
 
@@ -127,8 +127,8 @@ func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) 
 	return err
 }
 
-// releasePatch removes one finalizer, and only from the object that was judged: the API server
-// refuses it if anything in that has changed since.
+// releasePatch is a JSON patch that removes one finalizer. Its tests make the API server reject it if the
+// object has changed since it was evaluated.
 const releasePatch = `[
 	{"op": "test", "path": "/metadata/uid", "value": %q},
 	{"op": "test", "path": "/metadata/resourceVersion", "value": %q},

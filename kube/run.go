@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// runnable are the verbs of ebb that need only PD. The others work on hosts over SSH, or
-// change what TiDB Operator would change back.
+// runnable lists the ebb commands that need only PD. The others use SSH, or make changes that TiDB
+// Operator would revert.
 const runnable = "check, diagnose, display, explain, orphans, region, store, tune, watch"
 
 func (k *kube) runCommand() *cobra.Command {
@@ -34,7 +34,7 @@ The exit code is that of the command.`,
 }
 
 func (k *kube) run(ctx context.Context, args []string) error {
-	defer k.Outlive()() // as long as the other command needs its way to PD
+	defer k.Outlive()() // keep the tunnel open until the child exits
 
 	name, words := args[0], args[1:]
 
@@ -72,7 +72,8 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	return err
 }
 
-// onCommandLine adds the address of PD, before "--" if there is one.
+// addConnectionFlags inserts the flags for the address and the certificates of PD, before "--" if there is
+// one.
 func (t *tunnel) onCommandLine(words []string) []string {
 	address := []string{"--pd", t.url}
 	if t.tls.CACert != "" {
@@ -87,7 +88,7 @@ func (t *tunnel) onCommandLine(words []string) []string {
 	return slices.Insert(words, at, address...)
 }
 
-// findEbb looks beside this program, then on PATH.
+// findEbb looks for ebb in the directory of this program, then on PATH.
 func findEbb() (string, error) {
 	if self, err := os.Executable(); err == nil {
 		if beside, err := exec.LookPath(filepath.Join(filepath.Dir(self), "ebb")); err == nil {
@@ -98,13 +99,13 @@ func findEbb() (string, error) {
 	return exec.LookPath("ebb")
 }
 
-// runChild runs a program on the terminal of this one. An interrupt reaches both, and other
-// signals are passed on; the child decides when it ends.
+// runChild runs child on this program's terminal and waits for it to exit. The terminal sends SIGINT to
+// both processes. Other termination signals are forwarded.
 func (k *kube) runChild(child *exec.Cmd) error {
 	k.Connect(child)
 
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, ends()...) // also for the second one
+	signal.Notify(signals, ends()...) // a second signal must not kill this process either
 
 	defer close(signals)
 	defer signal.Stop(signals)
@@ -116,7 +117,7 @@ func (k *kube) runChild(child *exec.Cmd) error {
 	go func() {
 		for s := range signals {
 			if s != syscall.SIGINT {
-				_ = child.Process.Signal(s) // it may have ended
+				_ = child.Process.Signal(s) // the child may have exited
 			}
 		}
 	}()

@@ -28,7 +28,8 @@ metadata: {name: basic-pd-0, namespace: tidb, labels: {app.kubernetes.io/instanc
 status: {conditions: [{type: Ready, status: "True"}]}
 `
 
-// forwarding is the part of an API server that forwards port 2379 of pod basic-pd-0.
+// startPortForwardServer starts a fake API server that forwards port 2379 of pod basic-pd-0 to the given
+// address.
 func forwarding(t *testing.T, to string) *rest.Config {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/v1/namespaces/tidb/pods/basic-pd-0/portforward" {
@@ -63,8 +64,8 @@ func relay(stream httpstream.Stream, to string) {
 	io.Copy(stream, pd)
 }
 
-// PD is reached through the API server, and ebb gets its address on the command line. The
-// certificates are there for as long as ebb runs, and only for this user.
+// PD is reached through the API server, and ebb receives the forwarded address as a flag. The certificates
+// exist only while ebb runs, and only the current user can read them.
 func TestRun(t *testing.T) {
 	ours := pdtest.NewAuthority(t)
 	certFile, keyFile := ours.Issue("client", time.Hour)

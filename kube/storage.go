@@ -29,8 +29,8 @@ type s3Storage struct {
 	ForcePathStyle *bool
 }
 
-// place splits the bucket and the prefix as TiDB Operator does. Below the prefix are the
-// objects that its clean job deletes. It is "" for a whole bucket, or ends with a slash.
+// location splits the bucket and the prefix as TiDB Operator does. The clean job deletes all objects below
+// the prefix. The prefix is empty for a whole bucket, and otherwise ends with a slash.
 func (s *s3Storage) place() (bucket, prefix string) {
 	bucket, prefix, _ = strings.Cut(strings.Trim(s.Bucket, "/")+"/"+strings.Trim(s.Prefix, "/"), "/")
 	prefix = strings.Trim(prefix, "/")
@@ -46,20 +46,20 @@ func (s *s3Storage) String() string {
 	return "s3://" + bucket + "/" + prefix
 }
 
-// overlaps reports whether one of the two storages lies below the other.
+// overlaps reports whether one of the two locations contains the other.
 func (s *s3Storage) overlaps(other *s3Storage) bool {
 	a, b := s.String(), other.String()
 
 	return s.Endpoint == other.Endpoint && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }
 
-// contents is what lies below a prefix.
+// contents summarizes the objects below a prefix.
 type contents struct {
 	objects int
-	more    bool // than were counted
+	more    bool // the listing stopped at maxListedObjects
 	bytes   uint64
-	meta    bool // backupmeta, which br writes last
-	uploads int  // that were begun and not completed
+	meta    bool // backupmeta exists; br writes it last
+	uploads int  // incomplete multipart uploads
 }
 
 func (c *contents) empty() bool { return c.objects == 0 && c.uploads == 0 }
@@ -90,8 +90,8 @@ const (
 	storageTimeout = 15 * time.Second
 )
 
-// listStorage lists what a storage has below its prefix. Any error means that nothing is
-// known: an answer such as "no such bucket" is none about the time when br wrote.
+// listStorage lists the objects below the prefix of s. After any error the contents are unknown: even "no
+// such bucket" does not prove that br wrote no data earlier.
 func (k *kube) listStorage(ctx context.Context, s *s3Storage) (*contents, error) {
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
 	defer cancel()
@@ -120,7 +120,7 @@ func (k *kube) listStorage(ctx context.Context, s *s3Storage) (*contents, error)
 	}
 
 	uploads, err := minio.Core{Client: client}.ListMultipartUploads(ctx, bucket, prefix, "", "", "", countedObjects)
-	if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload { // as some servers say "none"
+	if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload { // some servers return this for an empty list
 		return nil, fmt.Errorf("list unfinished uploads: %w", err)
 	}
 
@@ -171,8 +171,8 @@ func (k *kube) s3Client(ctx context.Context, s *s3Storage) (*minio.Client, error
 	return minio.New(u.Host, options)
 }
 
-// s3Credentials are those that br uses. A Backup without a secret uses a role of the cloud,
-// which only pods have; the credentials of this shell can then stand in.
+// s3Credentials returns the credentials that br uses. A Backup without a secret uses a cloud role that
+// only pods have, so the user's AWS credentials are used instead.
 func (k *kube) s3Credentials(ctx context.Context, s *s3Storage) (*credentials.Credentials, error) {
 	if s.SecretName == "" {
 		return credentials.NewChainCredentials([]credentials.Provider{

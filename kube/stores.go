@@ -14,26 +14,26 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// store is a TiKV or TiFlash store as Kubernetes and PD have it. Either part can be nil.
+// store joins the pod of a TiKV or TiFlash store with its record in PD. Either pod or pd can be nil.
 type store struct {
 	pod     *corev1.Pod
-	node    *corev1.Node // nil also if nodes could not be read
+	node    *corev1.Node // also nil if the nodes could not be read
 	volumes []volume
 
 	pd    *cluster.Store
-	age   time.Duration // of its last heartbeat, by the clock of PD
-	alive bool          // that heartbeat is fresh
+	age   time.Duration // of the last heartbeat, by PD's clock
+	alive bool          // the last heartbeat is recent
 }
 
 // volume is a persistent volume of a pod.
 type volume struct {
 	claim string
-	name  string // "" while it is not bound
+	name  string // empty while the claim is unbound
 
-	// host is the only node that can use it, "" for a volume that can move.
+	// host is the only node that can use the volume. It is empty if the volume can move.
 	host string
 
-	// attachedTo are the nodes that it is attached to. Local volumes are never attached.
+	// attachedTo lists the nodes that the volume is attached to. Local volumes are never attached.
 	attachedTo []string
 }
 
@@ -48,19 +48,20 @@ func (v volume) String() string {
 	return v.claim
 }
 
-// view is what was read of a cluster. Its connection to PD has to be closed.
+// view is a snapshot of the stores of a cluster. The caller must close pd.
 type view struct {
 	cluster *tidbCluster
 	stores  []*store // those with a pod first
 
 	pd    tunnel
-	pdErr error // PD could not be read
+	pdErr error // set if PD could not be read
 
-	// unread says what Kubernetes did not tell, mostly for want of permission.
+	// unread has an error for each resource type that could not be listed, usually for lack of permission.
 	unread []error
 }
 
-// readStores reads the stores of a cluster from Kubernetes and from PD.
+// readStores reads the stores of a cluster from Kubernetes and from PD. The view is never nil, even after
+// an error.
 func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 	v := &view{cluster: c}
 
@@ -69,7 +70,7 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 		return v, err
 	}
 
-	// The pods of a StatefulSet go by number: of two names the shorter one is less.
+	// Sort shorter names first, so that the pods of a StatefulSet are in ordinal order.
 	slices.SortFunc(members, func(a, b *corev1.Pod) int {
 		return cmp.Or(len(a.Name)-len(b.Name), strings.Compare(a.Name, b.Name))
 	})
@@ -103,7 +104,8 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 	return v, ctx.Err()
 }
 
-// tolerant lists objects that a reader may lack the permission for, and who still gets the rest.
+// listOptional lists objects that the user may not be allowed to read. An error is recorded in v.unread
+// and does not fail the command.
 func tolerant[T any](ctx context.Context, k *kube, v *view, of kind) []*T {
 	all, err := list[T](ctx, k, of, "")
 	if err != nil {
@@ -113,7 +115,7 @@ func tolerant[T any](ctx context.Context, k *kube, v *view, of kind) []*T {
 	return all
 }
 
-// readVolumes returns the volumes by their claims.
+// readVolumes returns the volumes by claim name.
 func (k *kube) readVolumes(ctx context.Context, v *view) map[string]volume {
 	hosts := make(map[string]string)
 	for _, p := range tolerant[corev1.PersistentVolume](ctx, k, v, volumes) {
@@ -136,8 +138,8 @@ func (k *kube) readVolumes(ctx context.Context, v *view) map[string]volume {
 	return byClaim
 }
 
-// hostOf returns the node to which a volume is tied: its affinity names the host, as that
-// of local disks does, and not just a zone.
+// hostOf returns the node that a volume is pinned to by its node affinity, as local disks are. It returns
+// "" if the affinity names no host, for example only a zone.
 func hostOf(p *corev1.PersistentVolume) string {
 	affinity := p.Spec.NodeAffinity
 	if affinity == nil || affinity.Required == nil {
@@ -155,7 +157,8 @@ func hostOf(p *corev1.PersistentVolume) string {
 	return ""
 }
 
-// join reads PD's stores, and gives each pod its own. Those that are left have no pod here.
+// joinPDStores reads the stores from PD and matches them with the pods. Stores without a pod are appended,
+// unless they are Tombstone.
 func (v *view) join(ctx context.Context) error {
 	records, now, err := v.pd.Stores(ctx)
 	if err != nil {
@@ -186,8 +189,9 @@ func (v *view) join(ctx context.Context) error {
 	return nil
 }
 
-// recordOf finds the store of a pod among those of PD, which are in order. A pod that started as a
-// new store has the old id in its label for a while, so a live store at its address comes first.
+// recordOf returns the store of a pod, or nil. records must be sorted by ID. A pod that has restarted as a
+// new store keeps the old ID in its label for a while, so a store at the pod's address that is not
+// Tombstone takes precedence.
 func recordOf(pod *corev1.Pod, records []cluster.Store) *cluster.Store {
 	var addressed, labelled, tombstone *cluster.Store
 
@@ -209,10 +213,10 @@ func recordOf(pod *corev1.Pod, records []cluster.Store) *cluster.Store {
 	return cmp.Or(addressed, labelled, tombstone)
 }
 
-// silent is the state of a node whose kubelet says nothing.
+// silent is the state of a node whose kubelet has stopped reporting.
 const silent = "silent"
 
-// nodeState returns the word of the kubelet of the store's pod, or why there is none.
+// nodeState returns the state of the node of the store's pod, or "" if the store has no pod.
 func (s *store) nodeState() string {
 	switch ready := s.nodeReady(); {
 	case s.pod == nil:
@@ -230,7 +234,7 @@ func (s *store) nodeState() string {
 	return silent
 }
 
-// nodeReady returns the condition Ready of the store's node, nil for none.
+// nodeReady returns the Ready condition of the store's node, or nil.
 func (s *store) nodeReady() *corev1.NodeCondition {
 	if s.node == nil {
 		return nil

@@ -28,7 +28,7 @@ spec: {taints: []}
 status: {conditions: [{type: Ready, status: Unknown}]}
 `
 
-// member is a pod with its claim and a local volume.
+// storePod returns the manifest of a TiKV pod with its claim and a local volume.
 func member(number, node, storeID int) string {
 	return fmt.Sprintf(`
 ---
@@ -90,8 +90,8 @@ hint: why a scale-in does not end: ebb kube stuck -n tidb
 	w.run(exitCannotTell, "stuck", "Cannot tell whether a scale-in of basic is stuck")
 }
 
-// A role can name the resources of one operator only: then the other one is forbidden, not
-// unknown.
+// If a role covers the resources of only one operator version, the API server returns Forbidden for the
+// other, not NotFound.
 func TestOperators(t *testing.T) {
 	w := newWorld(t, basic)
 
@@ -113,8 +113,8 @@ func TestOperators(t *testing.T) {
 	w.run(exitUsage, "display", "no TiDB Operator")
 }
 
-// A pod may be force-deleted only if something proves that its process has ended, and only if that
-// is of use. Its node is silent, and so is its store unless the example says that it is alive.
+// A force deletion is suggested only if the process is proven to have ended and a replacement pod can run.
+// The node is unreachable, and the store sends no heartbeats unless the name of the case contains "alive".
 func TestCheck(t *testing.T) {
 	const (
 		works    = `status: Unknown => status: "True"`
@@ -161,7 +161,7 @@ func TestCheck(t *testing.T) {
 	})
 }
 
-// Three pods run, and two were asked for. The name of an example begins with the state of store 4.
+// Three pods run, and the spec has two replicas. The first word of a case's name is the state of store 4.
 func TestStuckScaleIns(t *testing.T) {
 	const (
 		three = "replicas: 2 => replicas: 3"
@@ -196,7 +196,7 @@ func TestStuckScaleIns(t *testing.T) {
 	})
 }
 
-// TiDB Operator 2 has an object for each store, and other labels.
+// TiDB Operator 2 has an object for each store, and different labels.
 func TestOperator2(t *testing.T) {
 	const manifest = `
 {apiVersion: core.pingcap.com/v1alpha1, kind: Cluster, metadata: {name: basic, namespace: tidb}, spec: {paused: true}}

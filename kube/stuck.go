@@ -39,7 +39,7 @@ func (k *kube) stuck(ctx context.Context, _ []string) error {
 			return cmp.Or(ctx.Err(), err)
 		}
 
-		if err != nil { // the others can still be explained
+		if err != nil { // report the findings for the other objects anyway
 			found = append(found, about("namespace/"+k.namespace).
 				say(cannotTell, "Namespace %s could not be read completely: %v.", k.namespace, err))
 		}
@@ -59,8 +59,8 @@ func (k *kube) stuck(ctx context.Context, _ []string) error {
 	return answerCodes[found[0].Answer]
 }
 
-// findStuck returns what there is to say of each object, and the error of each reading. Both
-// lists have nil where there is nothing.
+// findStuck returns a finding for each object and the error of each read. Both slices can contain nil
+// elements.
 func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	backups, backupErr := k.readBackups(ctx, backupLabel)
 	restores, restoreErr := k.readBackups(ctx, restoreLabel)
@@ -126,7 +126,7 @@ func (k *kube) stuckScaleIns(ctx context.Context, c *tidbCluster) (found []*find
 	asked, unread := k.scaleInAsked(ctx, v, f)
 
 	for _, s := range v.stores {
-		// A pod that has not started yet gets a store of its own.
+		// A pending pod will register as a new store.
 		started := s.pod != nil && s.pod.Status.Phase != corev1.PodPending
 
 		if started && s.pd != nil && s.pd.State == cluster.Tombstone {
@@ -145,8 +145,8 @@ func (k *kube) stuckScaleIns(ctx context.Context, c *tidbCluster) (found []*find
 	return append(found, f), k.whyNotBegun(ctx, v, f)
 }
 
-// whyPodStays is for a pod whose store has left. TiDB Operator finds out by a label, and removes
-// the pod if a scale-in was asked for.
+// explainTombstonePod explains why the pod of a Tombstone store still exists. TiDB Operator identifies the
+// store by a label, and removes the pod only if a scale-in was requested.
 func (k *kube) whyPodStays(s *store, asked bool) *finding {
 	pod, id := "pod/"+s.pod.Name, s.pd.ID
 	f := about(pod)
@@ -169,13 +169,13 @@ func (k *kube) whyPodStays(s *store, asked bool) *finding {
 	return f.say(waiting, "Store %d is Tombstone. TiDB Operator now removes %s.", id, pod)
 }
 
-// Kinds of TiDB Operator 2.
+// Resource types of TiDB Operator 2.
 var (
 	tikvs      = kindOf("tikvs.v1alpha1.core.pingcap.com")
 	tikvGroups = kindOf("tikvgroups.v1alpha1.core.pingcap.com")
 )
 
-// tikvInstance is a TiKV of TiDB Operator 2.
+// tikvInstance is a TiKV object of TiDB Operator 2.
 type tikvInstance struct {
 	object
 
@@ -183,7 +183,7 @@ type tikvInstance struct {
 	Status struct{ ID string }
 }
 
-// tikvGroup says how many TiKVs there are to be, in TiDB Operator 2.
+// tikvGroup is a TiKVGroup of TiDB Operator 2, which has the desired number of TiKV instances.
 type tikvGroup struct {
 	Spec struct {
 		Cluster  struct{ Name string }
@@ -191,7 +191,8 @@ type tikvGroup struct {
 	}
 }
 
-// scaleInAsked reports whether TiDB Operator was asked to remove a TiKV, and notes the evidence.
+// isScaleInRequested reports whether the spec requires the removal of a TiKV instance, and adds the
+// evidence to f.
 func (k *kube) scaleInAsked(ctx context.Context, v *view, f *finding) (bool, error) {
 	c := v.cluster
 	if c.operator == operator1 {
@@ -209,7 +210,7 @@ func (k *kube) scaleInAsked(ctx context.Context, v *view, f *finding) (bool, err
 		return len(f.Evidence) > 0, err
 	}
 
-	// While it is paused, TiDB Operator passes no scale-in on to the instances.
+	// While the cluster is paused, TiDB Operator does not propagate a scale-in to the instances.
 	wanted := 0
 
 	groups, err := list[tikvGroup](ctx, k, tikvGroups, "")
@@ -222,8 +223,8 @@ func (k *kube) scaleInAsked(ctx context.Context, v *view, f *finding) (bool, err
 	return len(instances) > wanted, err
 }
 
-// surplus counts the TiKV pods that TiDB Operator 1.x has more than it needs: see
-// TiKVStsDesiredReplicas in 1.6.
+// surplus returns the number of TiKV pods above the desired count of TiDB Operator 1.x
+// (TiKVStsDesiredReplicas in 1.6).
 func (v *view) surplus() (n int) {
 	spec, status := v.cluster.Spec.TiKV, v.cluster.Status.TiKV
 	if spec == nil {
@@ -243,11 +244,12 @@ func (v *view) surplus() (n int) {
 	return n - spec.Replicas - len(status.FailureStores)
 }
 
-// evictsLeaders is how long TiDB Operator 1.x moves leaders away before it scales in a store
-// (defaultEvictLeaderTimeoutWhenScaleIn), with a minute for its own rounds.
+// leaderEvictionTimeout is how long TiDB Operator 1.x evicts leaders before it scales in a store
+// (defaultEvictLeaderTimeoutWhenScaleIn), plus a minute for its reconcile interval.
 const evictsLeaders = 6 * time.Minute
 
-// whyNotBegun explains a scale-in that TiDB Operator was asked for, and that PD does not know.
+// explainNotStarted completes f for a scale-in that was requested from TiDB Operator but has not started
+// in PD.
 func (k *kube) whyNotBegun(ctx context.Context, v *view, f *finding) error {
 	for _, s := range v.stores {
 		if s.pod == nil {
@@ -281,8 +283,7 @@ func (k *kube) whyNotBegun(ctx context.Context, v *view, f *finding) error {
 	return err
 }
 
-// whyRegionsStay asks the diagnosis of ebb what keeps Regions on the stores that are leaving;
-// nil if none is.
+// diagnoseLeavingStores runs ebb's diagnosis on the Offline stores. It returns nil if there are none.
 func (k *kube) whyRegionsStay(ctx context.Context, v *view) (*finding, error) {
 	snap, err := v.pd.Snapshot(ctx)
 	if err != nil {

@@ -1,4 +1,4 @@
-# Regions for which PD knows no leader, with their keys and stores.
+# Regions that have no leader in PD, with their keys and stores.
 #
 #   $ ebb region prod --jq "$(cat leaderless.jq)"
 .regions[]

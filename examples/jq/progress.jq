@@ -1,4 +1,4 @@
-# One line for each reading of ebb watch or scale-in --wait, and one for the result. For a
+# One line for each update of ebb watch or scale-in --wait, and one for the result. For a
 # chat or a log.
 #
 #   $ ebb watch prod --timeout 3s --jq "$(cat progress.jq)"

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# All PDs have lost their data. Puts the latest backup of PD's metadata into new PDs, waits
-# for the stores, and lets PD schedule again. TiKV keeps its data and keeps running.
+# Recovers from the loss of all PD data: restores the latest backup of PD's metadata into new PD members,
+# waits for the stores, and resumes scheduling. TiKV keeps its data and keeps running.
 #
-# Is there a host that still has PD's data? Then start PD there instead: docs/metadata.md.
+# If any host still has PD's data, start PD there instead; see docs/metadata.md.
 #
-# Stops at the first problem, and says how to go on.
+# The script stops at the first problem and prints how to continue.
 set -euo pipefail
 
-# Settings. Options on the command line go before them.
+# Settings. Command-line options override them.
 cluster=(prod)                  # name of the tiup cluster; -t FILE names a topology instead
 backups=(--dir /var/lib/ebb)    # where ebb pd backup writes, or a copy of that directory
 ssh=()                          # such as (-i ~/.ssh/id_ed25519), if tiup's own key is not on this machine
@@ -50,7 +50,7 @@ run() {
   ebb "$@" || status=$?
 }
 
-# stop ADVICE: ends with the status of the last command.
+# stop ADVICE prints the advice and exits with the status of the last command.
 stop() {
   printf '\n=== STOPPED, exit status %d\n    -> %s\n' "$status" "$1" >&2
   exit "$status"

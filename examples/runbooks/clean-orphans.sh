@@ -3,7 +3,7 @@
 # Lists them with a verdict, makes the safe removals, and checks all Regions again.
 set -euo pipefail
 
-# Settings. Options on the command line go before them.
+# Settings. Command-line options override them.
 cluster=(prod)          # name of the tiup cluster; -t FILE names a topology instead
 
 usage() {
@@ -43,7 +43,7 @@ run() {
   ebb "$@" || status=$?
 }
 
-# stop ADVICE: prints what to do, and ends with the status of the last command.
+# stop ADVICE prints the advice and exits with the status of the last command.
 stop() {
   printf '\n=== STOPPED, exit status %d\n' "$status" >&2
   ebb help exit-codes | grep -E "^ *$status  " >&2 || true

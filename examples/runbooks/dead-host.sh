@@ -8,7 +8,7 @@
 # Stops at the first problem. Run it again with the same arguments to continue.
 set -euo pipefail
 
-# Settings. Options on the command line go before them.
+# Settings. Command-line options override them.
 cluster=(prod) # name of the tiup cluster; -t FILE names a topology instead
 ssh=()         # such as (-i ~/.ssh/id_ed25519), if tiup's own key is not on this machine
 fencing=()     # such as (--fence-hook ./fence_ipmilan.sh), to switch off hosts without SSH access
@@ -60,7 +60,7 @@ run() {
   ebb "$@" || status=$?
 }
 
-# stop ADVICE: prints what to do, and ends with the status of the last command.
+# stop ADVICE prints the advice and exits with the status of the last command.
 stop() {
   printf '\n=== STOPPED, exit status %d\n' "$status" >&2
   ebb help exit-codes | grep -E "^ *$status  " >&2 || true
@@ -68,7 +68,7 @@ stop() {
   exit "$status"
 }
 
-# otherwise: what to do about a status that means the same at every step.
+# otherwise handles the exit statuses that have the same meaning in every step.
 otherwise() {
   case $status in
     4) stop "correct the command above; the nodes are in: ebb display ${cluster[*]}" ;;

@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
-# Removes stores at night, from cron: one by one, each with its data. What one night does not
-# finish, the next one does. In the crontab of the user who runs tiup:
+# Scales in and prunes stores one by one in a nightly cron job. Each run resumes where the last one
+# stopped. In the crontab of the user who runs tiup:
 #
 #   PATH=/usr/local/bin:/usr/bin:/bin
 #   0 1 * * * /opt/every-night.sh -c prod -a /opt/page-the-dba 4 5 6
 #
-# It prints one line, which cron mails. If a person is needed, the program of -a gets that line.
-# Look at the plan first, with -n: at night ebb asks nothing.
+# The script prints one line, which cron mails. If manual action is needed, the line is also passed to the
+# program given with -a. Review the plan first with -n, because the cron job does not prompt.
 set -euo pipefail
 
-# Settings. Options on the command line go before them.
+# Settings. Command-line options override them.
 cluster=(prod)            # name of the tiup cluster; -t FILE names a topology instead
 options=()                # for ebb scale-in, such as (--tune)
-timeout=5h                # no store begins later; PD finishes the one that is Offline
+timeout=5h                # no further store starts after this; PD finishes the one that is Offline
 log=$HOME/every-night.log # all that ebb prints
 
 usage() {
@@ -61,7 +61,7 @@ stores=$(IFS=,; echo "$*")
 scale_in=(ebb scale-in "${cluster[@]}" -N "$stores" --one-by-one --prune ${options[@]+"${options[@]}"})
 [[ -z $dry ]] || exec "${scale_in[@]}" --dry-run
 
-# night ends with the status of ebb. It never begins again what a person has cancelled by day.
+# night returns the exit status of ebb. It never restarts a scale-in that an operator has cancelled.
 night() {
   local cancelled
   echo "=== $(date '+%F %T')"

@@ -57,7 +57,7 @@ mysql=(mysql --batch --skip-column-names "$@")
 
 say() { printf '%s  %s\n' "$(date +%H:%M:%S)" "$*" | tee -a "$report"; }
 
-# refuse and fail end the script: before the first change, and after it.
+# refuse exits before the first change, and fail after it.
 refuse() {
   printf 'Refused: %s. Nothing was changed.\n' "$1" >&2
   exit 3
@@ -93,7 +93,7 @@ step() {
 
 sql() { "${mysql[@]}" <<<"$1"; }
 
-# write_rows writes 1000 rows. The id of a row says what it has to hold.
+# write_rows writes 1000 rows. The contents of a row are derived from its ID.
 written=0
 write_rows() {
   local values
@@ -109,10 +109,10 @@ read_rows() {
   write_rows "$1"
 }
 
-# ask PROGRAM: what a jq program makes of ebb display.
+# ask PROGRAM applies a jq program to the output of ebb display.
 ask() { ebb display "$cluster" -r --jq "$1" </dev/null; }
 
-# kill_store kills a store as a crash would, for good, and waits until PD has noticed.
+# kill_store simulates a permanent crash of a store, and waits until PD has noticed.
 kill_store() {
   local unit=tikv-${1##*:} try
   say "kill $1"
@@ -125,7 +125,7 @@ kill_store() {
   fail "PD still receives heartbeats from $1"
 }
 
-# Can this cluster be lost?
+# Make sure that the cluster is disposable.
 up=$(ask '.nodes[] | select(.role == "tikv" and .store.state == "Up") | .id') || exit $?
 mapfile -t up <<<"$up"
 [[ ${#up[@]} -ge 6 ]] || refuse "the trial needs 6 TiKV stores that are Up, $cluster has ${#up[@]}"
@@ -154,7 +154,7 @@ say "report: $report"
 run version
 run display "$cluster"
 id=$(ask .cluster.id)
-# In a hundred regions, so that every store has some of the rows.
+# Split the table into 100 Regions, so that every store has some of the rows.
 sql 'DROP DATABASE IF EXISTS ebb_trial; CREATE DATABASE ebb_trial;
   CREATE TABLE ebb_trial.t (id BIGINT PRIMARY KEY, v TEXT);
   SPLIT TABLE ebb_trial.t BETWEEN (0) AND (2000000) REGIONS 100;' >>"$report" || fail "cannot create a table"
@@ -167,8 +167,8 @@ step "cancel that" cancel-offline "$cluster" -N "$cancelled" --yes
 kill_store "$dead"
 step "remove the dead $dead" force-remove "$cluster" -N "$dead" --timeout "$timeout" --yes --cluster-id "$id"
 
-# PD's unsafe recovery makes a dead store Tombstone at once. Regions then have peers on a
-# store that is gone; none loses its majority.
+# PD's unsafe recovery makes a dead store Tombstone immediately. This leaves orphan peers, but no Region
+# loses its majority.
 kill_store "$removed"
 version=$(ask .cluster.pd_version) pd=$(ask '[.nodes[] | select(.role == "pd") | .id][0]')
 store=$(ask ".nodes[] | select(.id == \"$removed\") | .store.id")

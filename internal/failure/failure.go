@@ -1,5 +1,5 @@
-// Package failure classifies errors and attaches hints to them. It knows nothing of exit codes, so
-// that packages below the command line can report why an operation ended.
+// Package failure classifies errors and attaches hints to them. It is independent of exit codes, so that
+// packages below the command line can report why an operation ended.
 package failure
 
 import (
@@ -42,8 +42,8 @@ type kindError struct {
 	kind Kind
 }
 
-// Wrap returns an error of kind k that wraps err, which must not be nil. The hint tells the user what
-// to do next. If it is empty, the hints of err apply.
+// Wrap returns an error of kind k that wraps err, which must not be nil. The hint suggests the user's next
+// step. If it is empty, the hints of err apply.
 func (k Kind) Wrap(err error, hint string) error {
 	return &kindError{hintedError{err, hint}, k}
 }
@@ -66,7 +66,7 @@ func KindOf(err error) Kind {
 	switch {
 	case err == nil:
 		return None
-	case isPartial && HasKind(partial.Err): // earlier steps have completed, whatever the kind of this one
+	case isPartial && HasKind(partial.Err): // earlier steps have completed, so this kind does not apply
 		return Partial
 	case isClassified:
 		return classified.kind

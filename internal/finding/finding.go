@@ -1,6 +1,5 @@
-// Package finding has what a check before a change finds, and what diagnose finds
-// afterwards. They are the same thing: a reason why something cannot happen, or happens
-// slowly, with the next command.
+// Package finding defines the result of a preflight check or a diagnosis: a reason why an operation is
+// unsafe, blocked or slow, with its evidence and remediation.
 package finding
 
 import (
@@ -10,61 +9,60 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Result is what a check says. The zero value is Unknown, so that a check that forgets
-// to answer is never taken for a yes.
+// Result is the outcome of a check. The zero value is Unknown, so that a check that sets no result never
+// counts as passed.
 type Result int
 
-// The results.
+// The results of a check.
 const (
-	Unknown       Result = iota // the check could not look
-	OK                          // looked, and it is fine
-	NotApplicable               // this PD or this cluster has no such thing
-	Note                        // worth knowing
-	Warning                     // makes it slower, or could go wrong
-	Problem                     // looked, and the answer is no
+	Unknown       Result = iota // the check was inconclusive
+	OK                          // the check passed
+	NotApplicable               // the check does not apply to this PD or cluster
+	Note                        // for information only
+	Warning                     // the operation is slower or riskier
+	Problem                     // the check failed
 )
 
 var resultNames = []string{"unknown", "ok", "n/a", "note", "warning", "problem"}
 
 func (r Result) String() string { return resultNames[r] }
 
-// MarshalText writes the result by name.
+// MarshalText encodes the result as its name.
 func (r Result) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
 // Inconclusive is the Variant of a finding whose check could not read its input.
 const Inconclusive = "inconclusive"
 
-// Finding is what one check found.
+// Finding is the result of one check.
 type Finding struct {
-	// ID is the number of the check's page, such as "D10"; "" for the checks of verbs that
-	// delete.
+	// ID identifies the documentation page of the check, such as "D10". It is empty for the checks of
+	// commands that delete data.
 	ID string `json:"id,omitempty"`
-	// Name is the check, such as "low-space". It is stable.
+	// Name is the stable name of the check, such as "low-space".
 	Name   string `json:"name"`
 	Result Result `json:"result"`
-	// Blocked is the number of regions that it keeps on the stores; 0 when that is not
-	// what it does, or it was not counted.
+	// Blocked is the number of Regions that cannot leave for this reason. It is 0 if there are none or
+	// they were not counted.
 	Blocked int `json:"regions_blocked,omitempty"`
-	// Summary is one sentence without full stop.
+	// Summary is one sentence without a final period.
 	Summary string `json:"summary"`
-	// Evidence lists the facts behind the summary, each with where it came from.
+	// Evidence lists the facts that support the summary, each with its source.
 	Evidence []string           `json:"evidence,omitempty"`
 	Stores   []cluster.StoreID  `json:"stores,omitempty"`
 	Regions  []cluster.RegionID `json:"regions,omitempty"` // examples, at most cluster.MaxExamples
-	// Next is what to type or do next, absent when there is nothing to do. Danger is what that could
-	// harm, "" for nothing.
+	// Next is the remediation, if there is one. Danger describes its risks, and can be empty.
 	Next   advice.Advice `json:"next,omitzero"`
 	Danger string        `json:"danger,omitempty"`
-	// Risk names the risk that --accept-risk takes to go on in spite of a Problem or of a
-	// check that could not look; "" when nothing can override it.
+	// Risk is the value of --accept-risk that overrides a Problem or Unknown result. It is empty if the
+	// finding cannot be overridden.
 	Risk string `json:"risk,omitempty"`
-	// Accepted is set when the risk was accepted; the result stays.
+	// Accepted is set if the user has accepted the risk. Result does not change.
 	Accepted bool `json:"accepted,omitempty"`
-	// Doc is the page about it, "" when there is none.
+	// Doc is the documentation page of the check, or "".
 	Doc string `json:"doc,omitempty"`
 
-	// Variant tells apart the dangers that one check can report. It is part of the Key, which is
-	// stored with an approval, so it must stay stable.
+	// Variant distinguishes the dangers that one check can report. It is part of the Key, which is stored
+	// with an approval, so it must stay stable.
 	Variant string `json:"-"`
 	// Concerns are the stores that belong to the Key in addition to Stores.
 	Concerns []cluster.StoreID `json:"-"`
@@ -111,8 +109,8 @@ func (f *Finding) IsWarning() bool { return f.Result == Warning || f.Accepted }
 // Blocks reports whether the finding stops a change.
 func (f *Finding) Blocks() bool { return f.Result == Problem && !f.Accepted }
 
-// Verdict is the weight of all findings together: Problem if one blocks, else Unknown if
-// one could not look, else OK.
+// Verdict combines findings. It returns Problem if one blocks, otherwise Unknown if one is inconclusive
+// and not accepted, otherwise OK.
 func Verdict(findings []Finding) Result {
 	verdict := OK
 	for i := range findings {

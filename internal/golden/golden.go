@@ -13,13 +13,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// update is registered once for the whole test binary, which is the reason for
-// this package: two packages with a flag of their own could not be linked into
-// one test.
+// update is defined here because a test binary panics if two packages register the same flag.
 var update = flag.Bool("update", false, "rewrite the golden files with what the tests produced")
 
-// Update reports whether golden files are being rewritten, for tests that keep
-// theirs in another form.
+// Update reports whether -update is set. It is for tests that store their expected output in another form.
 func Update() bool { return *update }
 
 // Check fails the test when got differs from testdata/name. With -update it
@@ -44,7 +41,7 @@ func Check(t testing.TB, name string, got []byte) {
 	}
 }
 
-// lines makes the difference readable: whole lines instead of parts of a string.
+// lines splits content so that cmp.Diff compares whole lines.
 func lines(content []byte) []string { return strings.Split(string(content), "\n") }
 
 func write(t testing.TB, path string, content []byte) {

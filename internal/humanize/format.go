@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Plural returns a count with its noun: "1 region", "2 regions", "0 entries".
+// Plural returns a count with its noun: "1 region", "2 regions", "0 entries". See also [Counted].
 func Plural(n int, noun string) string {
 	return strconv.Itoa(n) + " " + Word(n, noun, pluralOf(noun))
 }
@@ -20,12 +20,12 @@ func pluralOf(noun string) string {
 	return noun + "s"
 }
 
-// Agree returns a count with its noun and verb: "1 store is", "2 stores are".
+// Agree returns a count with its noun and the matching verb form: "1 store is", "2 stores are".
 func Agree(n int, noun, one, many string) string {
 	return Plural(n, noun) + " " + Word(n, one, many)
 }
 
-// Word returns the one that goes with a count.
+// Word returns one if n is 1, and many otherwise.
 func Word(n int, one, many string) string {
 	if n == 1 {
 		return one
@@ -34,7 +34,7 @@ func Word(n int, one, many string) string {
 	return many
 }
 
-// Join lists ids, stores or anything else that has a name, with a separator between them.
+// Join concatenates the String results of the elements, with separator between them.
 func Join[T fmt.Stringer](list []T, separator string) string {
 	parts := make([]string, 0, len(list))
 	for _, item := range list {
@@ -44,9 +44,8 @@ func Join[T fmt.Stringer](list []T, separator string) string {
 	return strings.Join(parts, separator)
 }
 
-// FormatEstimate writes how long something will take: "about a minute", "about 2.5 min",
-// "about 1h23m". No estimate is good to the second, and what the store limits allow in
-// seconds takes PD a minute.
+// FormatEstimate formats an estimated duration: "about a minute", "about 2.5 min", "about 1h23m". It never
+// shows seconds, because PD needs a minute even for the smallest scale-in.
 func FormatEstimate(d time.Duration) string {
 	if d.Round(30*time.Second) <= time.Minute {
 		return "about a minute"
@@ -57,8 +56,8 @@ func FormatEstimate(d time.Duration) string {
 	return "about " + amount + unit
 }
 
-// RoundEstimate returns an estimate in two parts: "2.5" and " min", or "1h23m" and no unit. The
-// least that it returns is one minute.
+// RoundEstimate returns a rounded estimate in two parts: "2.5" and " min", or "1h23m" and "". The minimum
+// is one minute.
 func RoundEstimate(d time.Duration) (amount, unit string) {
 	half := d.Round(30 * time.Second).Minutes()
 	minutes := int(d.Round(time.Minute).Minutes())
@@ -74,9 +73,8 @@ func RoundEstimate(d time.Duration) (amount, unit string) {
 	return fmt.Sprintf("%dd%dh", minutes/60/24, minutes/60%24), ""
 }
 
-// FormatDuration writes a time span in two units at most: "40s", "4m40s", "2h13m",
-// "3d4h"; never as "04:40", which reads like a time of day. A negative one, as two
-// clocks that disagree make it, keeps its sign.
+// FormatDuration formats a duration with at most two units: "40s", "4m40s", "2h13m", "3d4h". A negative
+// duration, which clock skew can cause, keeps its sign.
 func FormatDuration(d time.Duration) string {
 	if d < 0 {
 		return "-" + FormatDuration(-d)
@@ -96,13 +94,13 @@ func FormatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", hours/24, hours%24)
 }
 
-// Percent writes a share of 1: "62%".
+// Percent formats a fraction as a percentage: 0.62 is "62%".
 func Percent(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) }
 
-// FormatMiB is FormatBytes for a size that PD gives in MiB.
+// FormatMiB is like FormatBytes for a size in MiB, the unit of PD's Region sizes.
 func FormatMiB(mib int64) string { return FormatBytes(uint64(max(mib, 0)) << 20) }
 
-// FormatBytes writes a size in units of 1024, as PD does: "93.8 GiB".
+// FormatBytes formats a size in binary units, as PD does: "93.8 GiB".
 func FormatBytes(bytes uint64) string {
 	value, unit := float64(bytes), 0
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Count prints a number with its thousands set apart: "1,234,567".
+// Count formats a number with thousands separators: "1,234,567".
 func Count[N int | int64](n N) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
@@ -17,12 +17,12 @@ func Count[N int | int64](n N) string {
 	return text
 }
 
-// Counted writes a Count with its noun: "1 Region", "1,200 Regions".
+// Counted is like [Plural] with thousands separators: "1 Region", "1,200 Regions".
 func Counted(n int, noun string) string {
 	return Count(n) + " " + Word(n, noun, pluralOf(noun))
 }
 
-// Age prints how long ago something was in one unit: "12s", "4m", "2h", "3d".
+// Age formats a duration in a single unit, rounded down: "12s", "4m", "2h", "3d".
 func Age(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:
@@ -36,7 +36,7 @@ func Age(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/time.Hour/24)
 }
 
-// SomeOf lists names, and counts those behind the first ones.
+// SomeOf joins up to six names with commas. It abbreviates a longer list to five names and "and N more".
 func SomeOf(names []string) string {
 	const most = 6
 

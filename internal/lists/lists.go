@@ -1,11 +1,11 @@
-// Package lists has what package slices lacks.
+// Package lists provides generic slice functions that package slices lacks.
 package lists
 
 import (
 	"slices"
 )
 
-// Where returns a new list of the elements that keep accepts; nil if there are none.
+// Where returns a new slice of the elements for which keep returns true, or nil if there are none.
 func Where[S ~[]T, T any](list S, keep func(T) bool) (kept S) {
 	for i, element := range list {
 		if !keep(element) {
@@ -21,12 +21,12 @@ func Where[S ~[]T, T any](list S, keep func(T) bool) (kept S) {
 	return kept
 }
 
-// Without is Where for the elements that drop does not accept.
+// Without returns a new slice of the elements for which drop returns false, or nil if there are none.
 func Without[S ~[]T, T any](list S, drop func(T) bool) S {
 	return Where(list, func(element T) bool { return !drop(element) })
 }
 
-// AppendNew appends the elements that the list does not have yet.
+// AppendNew appends the elements that list does not contain yet.
 func AppendNew[T comparable](list []T, more ...T) []T {
 	for _, element := range more {
 		if !slices.Contains(list, element) {
@@ -46,8 +46,8 @@ func Map[T, R any](list []T, f func(T) R) (results []R) {
 	return results
 }
 
-// Groups returns the elements that have the same key, in the order in which the keys first occur.
-// It leaves out those with the key "".
+// Groups groups the elements by key, in the order in which the keys first occur. Elements with an empty
+// key are omitted.
 func Groups[T any](list []T, key func(T) string) (all [][]T) {
 	position := make(map[string]int)
 

@@ -1,5 +1,5 @@
-// Package metadata saves what PD keeps in its etcd, and writes it into new PDs when the old ones
-// are lost.
+// Package metadata backs up the contents of PD's etcd, and restores them into new PD members after the old
+// ones are lost.
 package metadata
 
 import (
@@ -28,10 +28,10 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// format is the version of the files.
+// format is the version of the file format.
 const format = 1
 
-// Backup is what PD's etcd had at a moment. Its file is gzipped JSON.
+// Backup is a snapshot of PD's etcd. It is stored as gzipped JSON.
 type Backup struct {
 	Format    int       `json:"format"`
 	ClusterID uint64    `json:"cluster_id"`
@@ -40,17 +40,17 @@ type Backup struct {
 	Keys      []Key     `json:"changes"`
 }
 
-// Key is a key of etcd.
+// Key is a key of etcd with its value.
 type Key struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value,omitempty"`
-	// Leased is set for a key that belongs to a running process and goes with it.
+	// Leased is set if the key has a lease, and therefore belongs to a running process.
 	Leased bool `json:"leased,omitempty"`
-	// Deleted is only in files of earlier versions of ebb; see Read.
+	// Deleted occurs only in files of earlier versions of ebb. Read drops such keys.
 	Deleted bool `json:"deleted,omitempty"`
 }
 
-// Take reads all keys at one revision. That works also while PD has no leader.
+// Take reads all keys at one revision. It works even while PD has no leader.
 func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Backup, error) {
 	found, revision, err := pd.AllKeys(ctx)
 	if err != nil {
@@ -60,8 +60,8 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 	b := &Backup{Format: format, Time: now(), Revision: revision}
 
 	for _, kv := range found {
-		// Regions are here with use-region-storage off only: there can be millions, and the
-		// stores report them again.
+		// Skip Regions, which are in etcd only if use-region-storage is off. There can be millions, and
+		// the stores report them again.
 		if !matches(string(kv.Key), "/pd/*/raft/r/*") {
 			b.Keys = append(b.Keys, Key{Key: kv.Key, Value: kv.Value, Leased: kv.Lease != 0})
 		}
@@ -75,7 +75,7 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 	return b, nil
 }
 
-// value returns the value of a key, nil if there is none.
+// value returns the value of a key, or nil.
 func (b *Backup) value(key string) []byte {
 	for _, k := range b.Keys {
 		if string(k.Key) == key {
@@ -86,22 +86,22 @@ func (b *Backup) value(key string) []byte {
 	return nil
 }
 
-// fileName begins with the cluster, so that the names of its backups sort by their time.
+// fileName returns the name of a backup file. The names of one cluster sort chronologically.
 func fileName(clusterID uint64, at time.Time) string {
 	return fmt.Sprintf("pd-%d-%s.json.gz", clusterID, at.UTC().Format("20060102T150405.000Z"))
 }
 
 var fileNames = regexp.MustCompile(`^pd-\d+-\d{8}T[\d.]+Z\.json\.gz$`)
 
-// ClusterOf returns the id of the cluster that the name of a backup has.
+// ClusterOf returns the cluster ID in the name of a backup file, or 0 for any other name.
 func ClusterOf(path string) (id uint64) {
-	_, _ = fmt.Sscanf(filepath.Base(path), "pd-%d-", &id) // 0 for another file
+	_, _ = fmt.Sscanf(filepath.Base(path), "pd-%d-", &id) // id stays 0 on error
 
 	return id
 }
 
-// Write writes a new file into a directory. Only its owner can read it, because it can hold
-// passwords of TiCDC and BR.
+// Write atomically writes the backup to a new file in dir and returns its path. Only the owner can read
+// the file, because it can contain passwords of TiCDC and BR.
 func (b *Backup) Write(dir string) (path string, err error) {
 	var text bytes.Buffer
 
@@ -115,7 +115,7 @@ func (b *Backup) Write(dir string) (path string, err error) {
 	return path, renameio.WriteFile(path, text.Bytes(), 0o600)
 }
 
-// Read reads a file to its checksum before it believes any of it.
+// Read reads a backup file. It verifies the gzip checksum before it parses the contents.
 func Read(path string) (*Backup, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -136,8 +136,8 @@ func decode(file []byte, limit int64) (*Backup, error) {
 		return nil, err
 	}
 
-	// Earlier versions of ebb wrote the changes since the backup behind it. After the loss of all PDs,
-	// such a file can be all that there is.
+	// Earlier versions of ebb appended later changes to the file. Such a file may be the only backup after
+	// all PD members are lost, so it is still supported.
 	b, keys := new(Backup), make(map[string]Key)
 
 	for d := json.NewDecoder(bytes.NewReader(text)); err == nil && d.More(); {
@@ -188,8 +188,8 @@ func decompress(file []byte, limit int64) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-// List returns the backups of a cluster in a directory, the oldest first; with the id 0, those of
-// all clusters. A directory that does not exist has none.
+// List returns the paths of a cluster's backups in dir, oldest first. If clusterID is 0, it returns those
+// of all clusters. A missing directory is not an error.
 func List(dir string, clusterID uint64) (paths []string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -206,7 +206,7 @@ func List(dir string, clusterID uint64) (paths []string, err error) {
 	return paths, err
 }
 
-// Expire deletes the backups of a cluster that are older than a moment, except the newest one.
+// Expire deletes the cluster's backups that were taken before the given time, but always keeps the newest.
 func Expire(dir string, clusterID uint64, before time.Time) error {
 	paths, err := List(dir, clusterID)
 
@@ -218,7 +218,7 @@ func Expire(dir string, clusterID uint64, before time.Time) error {
 	return err
 }
 
-// Contents are what people ask of a backup.
+// Contents summarizes a backup for the user.
 type Contents struct {
 	File      string    `json:"file"`
 	ClusterID uint64    `json:"cluster_id"`
@@ -229,7 +229,7 @@ type Contents struct {
 	Rules int `json:"rules"`
 }
 
-// Contents describes the backup, which is in a file.
+// Contents returns the summary of b, which is stored in file.
 func (b *Backup) Contents(file string) Contents {
 	stores := make(map[string]int)
 	for _, s := range b.Stores() {
@@ -249,7 +249,7 @@ func (c Contents) String() string {
 		c.File, strings.Join(states, ", "), c.Rules)
 }
 
-// values returns those of the cluster's keys that fit a pattern.
+// values returns the values of the keys that match pattern, which is relative to the cluster's root.
 func (b *Backup) values(pattern string) (values [][]byte) {
 	for _, k := range b.Keys {
 		if matches(string(k.Key), root(b.ClusterID)+pattern) {
@@ -260,7 +260,7 @@ func (b *Backup) values(pattern string) (values [][]byte) {
 	return values
 }
 
-// Stores returns PD's records of stores, as far as a restore needs them.
+// Stores returns the stores in the backup. Only the fields that a restore needs are set.
 func (b *Backup) Stores() (stores []cluster.Store) {
 	for _, record := range b.values("raft/s/") {
 		stores = append(stores, parseStore(record))
@@ -269,7 +269,7 @@ func (b *Backup) Stores() (stores []cluster.Store) {
 	return stores
 }
 
-// The fields of metapb.Store in kvproto.
+// Field numbers of metapb.Store in kvproto.
 const (
 	storeID        = 1
 	storeAddress   = 2
@@ -278,8 +278,8 @@ const (
 	storeNodeState = 13
 )
 
-// parseStore reads a protocol buffer, in which the last value of a field counts. metapb.Store has
-// nothing but numbers and texts.
+// parseStore decodes a metapb.Store, which has only varint and length-delimited fields. As in any protocol
+// buffer, the last value of a field wins.
 func parseStore(record []byte) cluster.Store {
 	numbers, texts := make(map[uint64]uint64), make(map[uint64]string)
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Earlier versions of ebb added to a backup what changed afterwards. Here key a gets a new value, and b goes.
+// Earlier versions of ebb appended later changes to a backup. Here key a is updated and key b is deleted.
 func TestReadsBackupWithChanges(t *testing.T) {
 	var text bytes.Buffer
 

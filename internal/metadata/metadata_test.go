@@ -17,7 +17,8 @@ type keys = map[string]string
 
 func clock(at time.Time) string { return string(bytesOf(uint64(at.UnixNano()))) }
 
-// backupOf has what every PD with a cluster has, and more. A key with the value "leased" has a lease.
+// backupOf returns a backup with the keys of a bootstrapped PD and the given ones. The value "leased"
+// gives a key a lease.
 func backupOf(more keys) *Backup {
 	all := keys{
 		ClusterIDKey:      string(bytesOf(7)),
@@ -37,7 +38,8 @@ func backupOf(more keys) *Backup {
 	return b
 }
 
-// restored returns what a restore writes some time after the backup, but for its last transaction.
+// restoredKeys returns the keys that a restore writes some time after the backup, without the last
+// transaction.
 func restored(t *testing.T, after time.Duration, more keys) map[string][]byte {
 	r, err := NewRestore(backupOf(more), begin.Add(after))
 	if err != nil {
@@ -61,7 +63,7 @@ func restored(t *testing.T, after time.Duration, more keys) map[string][]byte {
 	return written
 }
 
-// A file is whole or no backup, wherever it ends: a full disk, a copy that was cut off.
+// A file that is truncated at any position, for example by a full disk, is rejected.
 func TestFileIsWhole(t *testing.T) {
 	path, _ := backupOf(nil).Write(t.TempDir())
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
@@ -121,7 +123,7 @@ func TestWhichKeysArePutBack(t *testing.T) {
 	}
 }
 
-// Whatever the backup says, timestamps that PD gives out after a restore are new.
+// Timestamps after a restore are later than all earlier ones, for any time in the backup.
 func TestClockGoesForward(t *testing.T) {
 	for ahead, want := range map[time.Duration]time.Duration{
 		2 * time.Second: 3 * time.Second,
@@ -137,7 +139,7 @@ func TestClockGoesForward(t *testing.T) {
 	}
 }
 
-// No id is given out twice, and none is longer than it has to be.
+// No ID is allocated twice, and the margin is not larger than necessary.
 func TestIDsAreNew(t *testing.T) {
 	first := func(after time.Duration) uint64 { return number(restored(t, after, nil)["/pd/7/alloc_id"]) }
 
@@ -167,12 +169,12 @@ func TestSchedulingIsHeld(t *testing.T) {
 		}
 	}
 
-	// PD makes an Offline store Tombstone that has no Region, and a new PD knows none.
+	// PD changes an Offline store without Regions to Tombstone, and a new PD has no Regions.
 	if parseStore(written["/pd/7/raft/s/4"]).State != cluster.Up || parseStore(written["/pd/7/raft/s/5"]).State != cluster.Offline {
 		t.Errorf("stores are restored as %q", written)
 	}
 
-	// A backup from before scheduling was on again keeps the first values.
+	// A backup that was taken before scheduling was resumed keeps the original settings.
 	again := restored(t, 0, keys{"/pd/7/config": config, SchedulingKey: string(written[SchedulingKey])})
 
 	for knowsHalt, want := range map[bool]string{

@@ -21,28 +21,28 @@ import (
 )
 
 const (
-	// ClusterIDKey is where PD keeps the id of its cluster.
+	// ClusterIDKey is the key of PD's cluster ID.
 	ClusterIDKey = "/pd/cluster_id"
-	// SchedulingKey has the settings that hold PD's scheduling back, as they were. It stays
-	// in etcd until scheduling is on again, so that any machine can switch it on.
+	// SchedulingKey holds the scheduling settings from before a restore halted scheduling. It stays in
+	// etcd until scheduling is resumed, so that this can be done from any machine.
 	SchedulingKey = "/ebb/scheduling"
-	// RestoredKey says in PD which backup was restored.
+	// RestoredKey identifies the backup that was restored.
 	RestoredKey = "/ebb/restored"
 )
 
-// root is where PD keeps the keys of a cluster.
+// root returns the prefix of a cluster's keys.
 func root(clusterID uint64) string { return fmt.Sprintf("/pd/%d/", clusterID) }
 
-// RaftKey is there once a cluster has a store.
+// RaftKey returns the key that exists once a cluster is bootstrapped.
 func RaftKey(clusterID uint64) string { return root(clusterID) + "raft" }
 
-// TimestampKey is where PD saves a time that its timestamps do not reach.
+// TimestampKey returns the key at which PD saves the upper bound of its timestamps.
 func TimestampKey(clusterID uint64) string { return root(clusterID) + "timestamp" }
 
-// Timestamp reads a time that PD has saved, 1970 if there is none.
+// Timestamp decodes a time that PD has saved. It returns the Unix epoch for a missing or invalid value.
 func Timestamp(saved []byte) time.Time { return time.Unix(0, int64(number(saved))) }
 
-// number reads one of PD's numbers, 0 if it is none.
+// decodeUint64 decodes a big-endian number. It returns 0 unless value has 8 bytes.
 func number(value []byte) uint64 {
 	if len(value) != 8 {
 		return 0
@@ -53,8 +53,8 @@ func number(value []byte) uint64 {
 
 func bytesOf(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// matches reports whether a key fits one of the patterns. In a pattern * is any one folder, and a
-// slash at the end is all below it.
+// matches reports whether key matches one of the patterns. In a pattern, * matches one path element, and a
+// pattern that ends with a slash matches every key with that prefix.
 func matches(key string, patterns ...string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
 		is, _ := path.Match(pattern, key) // the patterns are well formed
@@ -63,7 +63,7 @@ func matches(key string, patterns ...string) bool {
 	})
 }
 
-// warnings say what to look at after the restore of a backup with such a key of the cluster.
+// warnings lists the keys, relative to the cluster's root, that need a manual check after a restore.
 var warnings = []struct{ pattern, summary, next string }{
 	{
 		"member/*/leader_priority",
@@ -87,20 +87,20 @@ var warnings = []struct{ pattern, summary, next string }{
 	},
 }
 
-// Restore is what a restore writes into new PDs.
+// Restore is the set of keys that a restore writes into new PD members.
 type Restore struct {
 	ClusterID uint64
-	// Mark is a text that only this backup has. RestoredKey begins with it.
+	// Mark identifies the backup. The value of RestoredKey starts with it.
 	Mark string
-	// Findings say that the backup is whole, and then what a person has to look at.
+	// Findings has one result for the integrity of the backup, followed by the warnings.
 	Findings []finding.Finding
 
 	// puts are written first. last are the two keys that make the cluster visible to PD.
 	puts, last []pdclient.KV
 }
 
-// NewRestore decides what becomes of each key. It refuses a backup with which PD would give out
-// ids or timestamps for a second time. now is this machine's clock.
+// NewRestore computes the keys to write. It rejects a backup with which PD would allocate IDs or
+// timestamps twice. now is the local time.
 func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	r := &Restore{
 		ClusterID: b.ClusterID,
@@ -114,7 +114,7 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 	var leaving []cluster.StoreID
 
 	for _, k := range b.Keys {
-		name := strings.Replace(string(k.Key), root(b.ClusterID), "C/", 1) // C/ is the cluster
+		name := strings.Replace(string(k.Key), root(b.ClusterID), "C/", 1) // C/ stands for the cluster's root
 		put := pdclient.KV{Key: k.Key, Value: k.Value}
 
 		switch {
@@ -122,23 +122,23 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 			r.last = append(r.last, put)
 			continue
 
-		// These belong to processes and members that are gone, or to an earlier restore.
+		// These keys belong to processes and members that no longer exist, or to an earlier restore.
 		case k.Leased, matches(name, "C/leader", "C/member/", "C/maintenance/", "/pd/", RestoredKey):
 			continue
 
-		case matches(name, "C/config", SchedulingKey): // see hold
+		case matches(name, "C/config", SchedulingKey): // written by haltScheduling
 			continue
 
 		case name == "C/alloc_id":
 			put.Value, hasID = bytesOf(nextID(number(k.Value), age)), number(k.Value) > 0
 
-		// PD saves its clock 3 s ahead. If it was further ahead of this machine's, it still is.
+		// PD saves a time 3 s ahead of its clock. A larger offset from the local clock is preserved.
 		case matches(name, "C/timestamp", "C/lta/*/timestamp", "/ms/*/tso/*/gta/timestamp"):
 			ahead := max(3*time.Second, Timestamp(k.Value).Sub(b.Time))
 			put.Value, hasClock = bytesOf(uint64(now.Add(ahead).UnixNano())), true
 
-		// PD makes an Offline store Tombstone of which it knows no Region, and a new PD knows none.
-		// So the store is Up (state 0, node state 1) until scheduling is on again.
+		// PD changes an Offline store without Regions to Tombstone, and a new PD starts without Regions.
+		// The store is therefore restored as Up (state 0, node state 1) until scheduling is resumed.
 		case matches(name, "C/raft/s/"):
 			if s := parseStore(k.Value); s.Leaving() && !s.PhysicallyDestroyed {
 				put.Value = append(slices.Clone(k.Value), storeState<<3, 0, storeNodeState<<3, 1)
@@ -186,22 +186,22 @@ func findingsOf(b *Backup) []finding.Finding {
 	return found
 }
 
-// nextID is where the ids of a restored PD begin. PD must never give out an id twice: two
-// Regions or peers with one id make data unavailable. So the ids begin above the last one of
-// the backup, by a margin for those that were given out later.
+// nextID returns the first ID that a restored PD may allocate. An ID must never be allocated twice,
+// because two Regions or peers with the same ID make data unavailable. The result is the last ID of the
+// backup plus a margin for the IDs that were allocated later.
 //
-// The margin grows with the age of the backup. PD gives out ids to stores, to new peers and
-// at splits: a split takes four with three replicas. 10 in a millisecond are 2,500 splits a
-// second without a pause, which no cluster makes. As the margin grows faster than ids are
-// used, two restores of one backup do not give out the same ids either.
+// The margin grows with the age of the backup. PD allocates IDs for stores, new peers and splits, and a
+// split with three replicas takes four. 10 IDs per millisecond allow for a sustained 2,500 splits per
+// second, which no cluster reaches. Because the margin grows faster than IDs are used, two restores of one
+// backup do not overlap either.
 //
-// The fixed part is for a pd-recover that was tried after the backup: it begins 100,000,000
-// above the last id. It also makes up for clocks that differ.
+// The constant part allows for clock skew, and for a pd-recover after the backup, which starts 100,000,000
+// above the last ID.
 func nextID(last uint64, age time.Duration) uint64 {
 	return last + 100_000_000 + 10*uint64(age.Milliseconds())
 }
 
-// heldSettings make PD schedule nothing. Not every version knows halt-scheduling.
+// haltedSettings stop all scheduling. The limits are needed for PD versions without halt-scheduling.
 var heldSettings = map[string]string{
 	"halt-scheduling":           `"true"`,
 	"leader-schedule-limit":     "0",
@@ -213,8 +213,8 @@ var heldSettings = map[string]string{
 
 const haltSetting = "schedule.halt-scheduling"
 
-// hold keeps PD from scheduling until a person has looked at the stores: PD replaces
-// peers on stores that it does not know, and removes replicas whose rules are missing.
+// haltScheduling adds the keys that halt scheduling until the user has checked the stores. Otherwise PD
+// would replace peers on unknown stores, and remove replicas whose placement rules are missing.
 func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 	var config, schedule map[string]json.RawMessage
 
@@ -235,7 +235,7 @@ func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 
 	schedule["halt-scheduling"] = json.RawMessage(`"true"`)
 
-	// A backup from between a restore and its end has the settings of the time before.
+	// A backup that was taken while scheduling was halted already has the original settings.
 	held := b.value(SchedulingKey)
 	if held == nil || !wasHeld {
 		held, _ = json.Marshal(before) // maps of valid JSON can always be encoded
@@ -252,10 +252,11 @@ func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 	return err
 }
 
-// ReadHeld reads the value of SchedulingKey: the settings as PD's API takes them, and the stores
-// that were Offline. A PD that does not know halt-scheduling would refuse it.
+// ReadHeld parses the value of SchedulingKey. It returns the settings in the form of PD's config API, and
+// the stores that were Offline. Unless supportsHalt is set, it omits halt-scheduling, which such a PD
+// would reject.
 //
-// It is an error if the value has a setting that a restore does not change.
+// It returns an error if the value has a setting that a restore does not change.
 func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
 	var held struct{ Leaving []cluster.StoreID }
 
@@ -290,14 +291,14 @@ func (e *invalidHeldError) Hint() string {
 		"; then delete the key " + SchedulingKey + " from PD's etcd"
 }
 
-// Tenant is the cluster that the etcd of some PDs holds.
+// Tenant describes the cluster that is stored in PD's etcd.
 type Tenant struct {
 	ID           uint64
-	Bootstrapped bool   // it has a store
-	Mark         string // of the restore that wrote it
+	Bootstrapped bool   // the cluster has a store
+	Mark         string // the value of RestoredKey, or ""
 }
 
-// ReadTenant asks etcd, because PD keeps the id in memory with which it has started.
+// ReadTenant reads the cluster from etcd. PD's own API would return the ID that the process started with.
 func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
 	id, err := etcd.Value(ctx, ClusterIDKey)
 	if err != nil {
@@ -310,11 +311,12 @@ func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
 	return Tenant{number(id), raft != nil, string(mark)}, cmp.Or(raftErr, err)
 }
 
-// Write puts the metadata into new PDs, and reports whether they have it. They see nothing of it
-// until the last transaction, so a restore that was cut off can be started again by anyone.
+// Write writes the metadata into new PD members, and reports whether the restore is complete. PD ignores
+// the keys until the last transaction, so an interrupted restore can be restarted from any machine.
 //
-// Each transaction needs PDs that have the id which they gave themselves, no cluster, and the mark of
-// this run. So of two restores at the same time, the later one goes on.
+// Each transaction requires that the members still have their initial cluster ID, that no cluster is
+// bootstrapped, and that RestoredKey has the mark of this run. Of two concurrent restores, the later one
+// wins.
 func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, err error) {
 	fresh, err := ReadTenant(ctx, etcd)
 	if err != nil {
@@ -327,7 +329,8 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 		{Key: RaftKey(r.ClusterID), Absent: true},
 	}
 
-	// What a restore that was cut off can have left: all but the mark and the keys of the new PDs.
+	// Delete the leftovers of an interrupted restore: all keys except the mark and those of the new
+	// members.
 	leftovers := [][2]string{
 		{"\x00", RestoredKey},
 		{RestoredKey + "\x00", "/pd/"},
@@ -351,14 +354,15 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 		return done, err
 	}
 
-	// If the answer to the last transaction was lost, its repetition has failed.
+	// If the response to the last transaction was lost, the retry has failed although the restore is
+	// complete.
 	now, err := ReadTenant(ctx, etcd)
 
 	return now.ID == r.ClusterID && now.Mark == string(mark), err
 }
 
-// parts cuts the keys into transactions that etcd accepts: 128 operations, and in old
-// versions 1.5 MiB.
+// batches splits the keys into transactions within etcd's limits of 128 operations and, in old versions,
+// 1.5 MiB.
 func (r *Restore) parts() (parts [][]pdclient.KV) {
 	const most, mostBytes = 100, 1 << 20
 
@@ -376,7 +380,8 @@ func (r *Restore) parts() (parts [][]pdclient.KV) {
 	return append(parts, r.puts[first:])
 }
 
-// SavedClock returns the latest time that PD or a TSO server has saved; 1970 without an answer.
+// SavedClock returns the latest time that PD or a TSO server has saved, or the Unix epoch if none can be
+// read.
 func SavedClock(ctx context.Context, etcd *pdclient.Etcd) time.Time {
 	id, _ := etcd.Value(ctx, ClusterIDKey)
 	latest, _ := etcd.Value(ctx, TimestampKey(number(id)))

@@ -1,5 +1,5 @@
-// Package pdhealth judges whether PD can do its work: write to etcd, and give out
-// timestamps. PD's own health check only shows that the members' HTTP ports answer.
+// Package pdhealth evaluates whether PD can write to etcd and allocate timestamps. PD's own health check
+// only shows that the HTTP ports of the members respond.
 package pdhealth
 
 import (
@@ -14,10 +14,10 @@ import (
 	"ebb/internal/lists"
 )
 
-// Rung is how far a member got in the tests.
+// Rung is the state of a member, as determined by a sequence of probes.
 type Rung string
 
-// The rungs, in the order of the tests.
+// The states, in the order of the probes that detect them.
 const (
 	Unreachable Rung = "Unreachable"
 	Down        Rung = "Down"
@@ -27,26 +27,27 @@ const (
 	Up          Rung = "Up"
 )
 
-// Probe is what was seen of one member of PD.
+// Probe is the result of probing one PD member.
 type Probe struct {
 	Name     string `json:"name"`
 	Endpoint string `json:"endpoint"`
 	State    Rung   `json:"state"`
-	// Leader is set for the member that leads etcd, where PD's leader is, too.
+	// Leader is set for the etcd leader, which is also the PD leader.
 	Leader bool `json:"leader"`
 	// Write is how long a write through this member took.
 	Write time.Duration `json:"write_ns,omitempty"`
-	// Size is that of the database file.
+	// Size is the size of the database file in bytes.
 	Size int64 `json:"size_bytes,omitempty"`
-	// Error is why the last test failed.
+	// Error is the error of the probe that failed.
 	Error string `json:"error,omitempty"`
 
 	Address string `json:"-"` // HOST:PORT
-	NoSpace bool   `json:"-"` // it refused the write because the quota is used up
-	Fix     string `json:"-"` // what brings it back
+	NoSpace bool   `json:"-"` // the write was rejected because the quota is exceeded
+	Fix     string `json:"-"` // how to recover the member
 }
 
-// Health is the answer.
+// Health is the result of a health check. The caller sets Clock and Members, and then calls
+// [Health.Judge].
 type Health struct {
 	finding.Finding
 	Clock struct {
@@ -65,7 +66,7 @@ func (h *Health) In(states ...Rung) []Probe {
 	})
 }
 
-// Judge finds the one cause that matters most.
+// Judge sets the finding to the most important cause, and adds evidence for each member that is not Up.
 func (h *Health) Judge() {
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
@@ -88,11 +89,11 @@ func (h *Health) Judge() {
 
 const checkLoad = "check the load of the hosts of PD, their disks and the network to them"
 
-// withoutWrites judges a PD through which no write was made.
+// evaluateUnwritable sets the finding if no member has accepted a write.
 func (h *Health) withoutWrites() {
 	silent, untested := h.In(Unreachable, Down, Silent), h.In(Untested)
 	total := len(h.Members)
-	needed := len(silent) - (total-1)/2 // for a majority
+	needed := len(silent) - (total-1)/2 // to regain quorum
 	_, fixes := describe(silent)
 	leader := slices.IndexFunc(h.Members, func(m Probe) bool { return m.Leader })
 
@@ -123,7 +124,7 @@ func (h *Health) withoutWrites() {
 	}
 }
 
-// withWrites judges a PD that has made a write. A write needs a majority.
+// evaluateWritable sets the finding if a member has accepted a write, which proves that PD has quorum.
 func (h *Health) withWrites() {
 	failed, untested := h.In(Unreachable, Down, Silent, ReadOnly), h.In(Untested)
 	names, fixes := describe(failed)
@@ -133,7 +134,8 @@ func (h *Health) withWrites() {
 	})
 
 	switch {
-	// PD saves a time 3 s ahead. With a clock that is further behind, it only counts.
+	// PD saves a time 3 s ahead. If its clock is further behind, it only increments the logical part of
+	// timestamps.
 	case h.Clock.Behind > 5*time.Second:
 		h.found(finding.Warning, "clock-behind",
 			fmt.Sprintf("PD works, but its clock is %s behind its timestamps", h.Clock.Behind),
@@ -162,7 +164,7 @@ func (h *Health) withWrites() {
 			advice.Text(untested[0].Fix),
 		)
 
-	case slowest.Write >= time.Second: // a healthy PD needs some milliseconds
+	case slowest.Write >= time.Second: // a healthy PD needs a few milliseconds
 		h.found(finding.Warning, "slow",
 			fmt.Sprintf("PD works, but slowly: a write through %s took %.1fs",
 				slowest.Name, slowest.Write.Seconds()),
@@ -198,7 +200,7 @@ func (h *Health) outage(name, summary string, next advice.Advice) {
 	)
 }
 
-// describe returns the names of some members, and what brings each one back.
+// describe returns the joined names of the members, and the remediation for each.
 func describe(members []Probe) (names string, fixes []advice.Advice) {
 	var each []string
 	for _, m := range members {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// probes are the members that a letter stands for.
+// probes maps the letters in the test cases to members.
 var probes = map[rune]Probe{
 	'U': {State: Up},
 	'W': {State: Up, Write: 2 * time.Second},
@@ -20,7 +20,7 @@ var probes = map[rune]Probe{
 	'S': {State: ReadOnly, NoSpace: true},
 }
 
-// In a case, + is a clock that advances, and < one that is a minute behind.
+// In a test case, + means that the clock advances, and < that it is a minute behind.
 func TestJudge(t *testing.T) {
 	for letters, want := range map[string]string{
 		"U+":     "ok healthy",

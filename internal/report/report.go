@@ -24,7 +24,7 @@ type Measurement struct {
 	Gap bool `json:"gap_before,omitempty"`
 }
 
-// Sample is a reading of one store.
+// Sample is an observation of one store.
 type Sample struct {
 	Measurement
 	StoreID cluster.StoreID `json:"store_id"`

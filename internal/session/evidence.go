@@ -194,7 +194,7 @@ func (sess *Session) IsAwaitingResume(ctx context.Context, snap *cluster.Snapsho
 		return false
 	}
 
-	// Without an answer the advice is the usual one.
+	// Without a response, the default advice applies.
 	held, _ := sess.PD.Keys().Value(ctx, metadata.SchedulingKey)
 
 	return held != nil

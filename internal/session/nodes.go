@@ -144,7 +144,7 @@ func (sess *Session) findByOtherAddress(
 	_, port, _ := net.SplitHostPort(in.StoreAddress)
 	names := sync.OnceValue(func() []string { return sess.Env.resolveHosts(ctx, []string{in.Host, in.ManageHost}) })
 
-	// The process at the address of the topology knows best under which one it has registered.
+	// Query the process at the topology's address for the address that it has registered.
 	advertised := sync.OnceValue(func() string {
 		config, _ := sess.Status.Config(ctx, in.StatusAddress)
 		return config.Server.Address

@@ -55,7 +55,7 @@ func (sess *Session) CheckPDHealth(ctx context.Context, timeout time.Duration) (
 		}
 	}
 
-	// What answers nowhere, or not like PD, may be something else.
+	// If no endpoint responds like PD, the address may belong to another service.
 	if unknown != nil && len(h.In(pdhealth.Down, pdhealth.Silent)) == 0 {
 		return nil, cmp.Or(ctx.Err(), unknown)
 	}

@@ -29,7 +29,7 @@ type Sampler struct {
 	interval  time.Duration // between two readings
 	latency   time.Duration // of the slowest store
 	last      map[cluster.StoreID]time.Time
-	// causes are what was found since the last sample of a store.
+	// causes are the findings since the last sample of a store.
 	causes map[cluster.StoreID][]report.StallCause
 }
 

@@ -10,80 +10,82 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Reading is what PD says at one moment of the stores during a scale-in.
+// Reading is an observation of the stores during a scale-in.
 type Reading struct {
-	// Latency is how long a write takes, by TiKV store.
+	// Latency is the write latency of each TiKV store.
 	Latency map[cluster.StoreID]time.Duration
-	// Unknown says why a latency is missing.
+	// Unknown is the reason why a latency is missing, or "" if none is.
 	Unknown string
-	// Queued is the number of snapshots on their way to the busiest receiver.
+	// Queued is the largest number of snapshots that one target store is receiving.
 	Queued int
-	// Used is how much of its store limit the busiest receiver has used lately, 0 to 1.
+	// Used is the largest fraction of its store limit that a target store has recently used, from 0 to 1.
 	Used float64
-	// Most is the highest speed that TiKV can take. It changes with the receivers.
+	// Most is the highest speed that TiKV can sustain. It depends on the set of target stores.
 	Most float64
 }
 
-// ReadEvery is how often stores report.
+// ReadEvery is the interval of store heartbeats, and therefore of observations.
 const ReadEvery = 10 * time.Second
 
-// These values are fitted to the model in the tests.
+// Parameters of the controller. They are fitted to the model in pace_test.go.
 const (
-	// settled is when a new speed is felt: what stores report is a mean over half a minute.
+	// settleTime is how long a new speed takes to show in the latencies, which are means over 30 seconds.
 	settled = 40 * time.Second
-	// usualOf is the number of reports that make the usual latency of a store.
+	// baselineSamples is the number of observations that are averaged for a baseline.
 	usualOf = 5
-	// What is usual is measured again after a while, because load changes with the time of
-	// the day, and sooner when the stores are less busy.
+	// The baseline expires after baselineTTL, because load varies with the time of day. It expires earlier
+	// if a store has been less busy for quietTimeout.
 	usualFor, quietFor = 30 * time.Minute, 5 * time.Minute
-	lessBusy           = 0.85 // times as slow as usual
-	// With less of a difference, both measurements count: one alone is not exact.
+	lessBusy           = 0.85 // latency ratio below which a store is less busy
+	// If a new baseline differs from the old one by less than this fraction, the two are averaged to
+	// reduce noise.
 	sameAsBefore = 0.15
 
-	// aim is how many times slower than usual stores may answer.
+	// targetRatio is the ratio of latency to baseline that the controller aims for.
 	aim        = 1.32
 	slower     = 1.45
-	muchSlower = 1.8 // one report is enough
+	muchSlower = 1.8 // a single observation triggers a backoff
 	blamed     = 1.15
-	// noise is the latency below which a difference means nothing.
+	// noiseFloor is the latency below which differences are ignored.
 	noise = 2 * time.Millisecond
-	tenth = time.Millisecond / 10 // as latencies are shown
+	tenth = time.Millisecond / 10 // for messages
 
 	firstStep, bigStep = 1.4, 3
-	// After a store was slower, steps are small, and follow many reports.
+	// Once the scale-in has slowed a store, each increase is smallStep and needs manyReports observations.
 	smallStep, manyReports = 1.1, 9
-	// avoidFor is how long a scale-in stays at PD's own speed that can be no faster.
+	// holdTime is how long the speed stays at 1 after even a small increase has slowed a store.
 	avoidFor = 20 * time.Minute
 
-	// With fewQueued snapshots or more, a store still feels an earlier speed. With
-	// manyQueued, the store limits the speed, and a higher limit changes nothing.
+	// With fewQueued snapshots or more, a store is still affected by an earlier speed. With manyQueued,
+	// the store is the bottleneck, and a higher limit has no effect.
 	fewQueued, manyQueued = 4, 8
-	// blindAfter is the number of readings without latencies after which the speed falls.
+	// maxMissing is the number of consecutive observations without latencies that triggers a backoff.
 	blindAfter = 3
 )
 
-// Pace decides how fast a scale-in goes. Speeds are multiples of PD's own speed.
+// Pace is a feedback controller for the speed of a scale-in. Speeds are multiples of the store limits that
+// are configured in PD.
 //
-// The usual latency of a store is measured only at PD's own speed, so the harm that a
-// scale-in does never becomes usual. When a store is slower, the speed falls to PD's own. If
-// the store recovers there, the scale-in was to blame and goes on slower than before. If
-// not, it goes on as before.
+// The baseline latency of a store is measured only at speed 1, so it never includes the load that a raised
+// speed causes. When a store slows down, the controller backs off to speed 1. If the store then recovers,
+// the scale-in was the cause and resumes at a lower speed. Otherwise it resumes at about the previous
+// speed.
 //
-// Step is a pure function of the time and the reading.
+// Step is a pure function of the state, the time and the observation.
 type Pace struct {
 	speed float64
 	since time.Time // when the speed was set
-	// usual are the usual latencies. While they are measured, seen are the reports so far.
+	// baseline is the latency of each store at speed 1. While measuring is set, seen collects the samples.
 	usual     latencies
 	measuring bool
 	seen      []latencies
 	measured  time.Time
-	// recent are the mean latencies of the last reports at this speed.
+	// recent is the moving average of the latencies at the current speed.
 	recent  latencies
 	reports int
-	// busy is when the stores were as busy as when they were measured.
+	// lastBusy is the last time at which no store was less busy than its baseline.
 	busy time.Time
-	// fell is why the speed fell, and harmed when the scale-in was to blame.
+	// trigger is the cause of the current backoff. lastHarm is when the scale-in last slowed a store.
 	fell   harm
 	harmed time.Time
 	blind  int
@@ -91,21 +93,21 @@ type Pace struct {
 
 type latencies = map[cluster.StoreID]time.Duration
 
-// harm is a store that was slower than usual, and the speed at that time.
+// slowdown records a store whose latency exceeded its baseline, and the speed at that time.
 type harm struct {
 	store   cluster.StoreID
 	latency time.Duration
 	speed   float64
 }
 
-// NewPace begins at PD's own speed. since is when a higher one may have ended, zero if there
-// was none.
+// NewPace returns a controller that starts at speed 1. since is when an earlier, higher speed may have
+// ended, or the zero time.
 func NewPace(since time.Time) Pace {
 	return Pace{speed: 1, since: since, measuring: true}
 }
 
-// AtBest is how long a scale-in takes if no store ever suffers. own is the time at PD's own
-// speed, and fastest the time at the highest speed that TiKV can take.
+// AtBest returns the duration of a scale-in during which no store slows down. own is the duration at speed
+// 1, and fastest the duration at the highest speed that TiKV can sustain.
 func AtBest(own, fastest time.Duration) time.Duration {
 	most := float64(own) / float64(max(fastest, time.Second))
 	begin, timeLeft := time.Time{}.Add(time.Hour), own
@@ -122,10 +124,11 @@ func AtBest(own, fastest time.Duration) time.Duration {
 	}
 }
 
-// Speed is how many times faster than PD's own speed the scale-in is to go.
+// Speed returns the current speed as a multiple of PD's configured limits.
 func (p *Pace) Speed() float64 { return p.speed }
 
-// Step judges a reading. why explains a new speed, and is empty if there is nothing to say.
+// Step evaluates an observation and returns the next state. why explains a change of speed to the user,
+// and can be empty.
 func (p Pace) Step(at time.Time, r Reading) (next Pace, why string) {
 	if r.Unknown != "" {
 		p.blind++
@@ -151,13 +154,13 @@ func (p *Pace) set(at time.Time, speed float64) {
 	p.speed, p.since, p.recent, p.reports = speed, at, nil, 0
 }
 
-// fall returns to PD's own speed, to measure there what is usual.
+// backOff returns to speed 1 and starts to measure a new baseline.
 func (p *Pace) fall(at time.Time, because harm) {
 	p.set(at, 1)
 	p.measuring, p.seen, p.fell = true, nil, because
 }
 
-// measure finds out what is usual, and whether the scale-in was to blame.
+// measureBaseline collects one sample. When there are enough, it sets the baseline and the next speed.
 func (p *Pace) measure(at time.Time, r Reading) (why string) {
 	if at.Sub(p.since) < settled || r.Queued >= fewQueued {
 		return ""
@@ -175,8 +178,8 @@ func (p *Pace) measure(at time.Time, r Reading) (why string) {
 	return p.goOn(at, before)
 }
 
-// usualOfSeen returns the mean latency of each store of the last report. Where it is about the same
-// as before, that counts too.
+// averageBaseline returns the mean latency of each store in the last report. A mean that is close to the
+// previous baseline is averaged with it.
 func usualOfSeen(reports []latencies, before latencies) latencies {
 	usual := make(latencies)
 
@@ -200,7 +203,7 @@ func usualOfSeen(reports []latencies, before latencies) latencies {
 	return usual
 }
 
-// goOn sets the speed after a measurement: lower than before if the scale-in had made a store slower.
+// resume sets the speed after a backoff. The speed is reduced if the scale-in caused the slowdown.
 func (p *Pace) goOn(at time.Time, before latencies) (why string) {
 	fell, now := p.fell, p.usual[p.fell.store]
 	p.fell = harm{}
@@ -230,8 +233,8 @@ func (p *Pace) goOn(at time.Time, before latencies) (why string) {
 	return cmp.Or(why, "as before")
 }
 
-// recovered reports whether the store that was slower is as fast as usual again. Two reports
-// are enough for that.
+// hasRecovered reports whether the mean of the last two samples of the slow store is less than 10% above
+// its baseline.
 func (p *Pace) recovered() bool {
 	var sum, n time.Duration
 	for _, seen := range p.seen[max(0, len(p.seen)-2):] {
@@ -243,8 +246,8 @@ func (p *Pace) recovered() bool {
 	return n == 2 && sum < 2*p.usual[p.fell.store]*11/10
 }
 
-// toward is the speed at which stores answer aim times slower than usual, if they do so times
-// slower at this speed: latency grows as in a queue, ever faster with the load.
+// targetSpeed estimates the speed at which the latency is targetRatio times the baseline, given that the
+// ratio is times at the current speed. It models the store as a queue, whose latency grows as 1/(1-load).
 func toward(speed, times float64) float64 {
 	if speed == 1 {
 		return firstStep
@@ -253,7 +256,7 @@ func toward(speed, times float64) float64 {
 	return min(speed*bigStep, 1+(speed-1)*(1-1/aim)/max(1-1/times, 0.01))
 }
 
-// compare sets the speed by comparing the stores with what is usual.
+// adjustSpeed compares the latencies with the baseline, and raises the speed, keeps it or backs off.
 func (p *Pace) compare(at time.Time, r Reading) (why string) {
 	worst, times, least := p.slowest(at, r)
 	if least >= lessBusy {
@@ -298,7 +301,8 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 	return "no store answers clearly slower"
 }
 
-// slowest finds the store that is most times slower than usual, and the least times of all.
+// updateLatencies updates the moving averages. It returns the store with the highest ratio of latency to
+// baseline, that ratio, and the lowest ratio, which is at most 1.
 func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, least float64) {
 	least = 1
 	if at.Sub(p.since) >= settled {
@@ -309,7 +313,7 @@ func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, l
 	for id, latency := range r.Latency {
 		usual, ok := p.usual[id]
 		if !ok {
-			continue // until it is measured the next time
+			continue // the store has no baseline until the next measurement
 		}
 
 		recent[id] = max(latency, noise)
@@ -329,7 +333,7 @@ func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, l
 	return worst, times, least
 }
 
-// DescribeSpeed describes a multiple of PD's own speed, or Unlimited.
+// DescribeSpeed formats a speed, which can be Unlimited, for the user.
 func DescribeSpeed(speed float64) string {
 	switch speed {
 	case 0:

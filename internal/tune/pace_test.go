@@ -17,17 +17,17 @@ const (
 	share = 0.87 / most
 )
 
-// model is a store that answers queries and receives Regions. The latency of a queue grows
-// faster and faster with its load.
+// model simulates a store that serves queries and receives Regions. As in a queue, its latency grows
+// faster than its load.
 type model struct {
 	disk    float64                     // times more than usual that a Region takes
 	clients func(time.Duration) float64 // the share of its time that queries take
 	other   func(time.Duration) float64 // times slower for another reason
-	// missing tells when PD has no latencies, and dead when ebb is killed.
+	// missing reports when PD has no latencies, and dead when ebb is not running.
 	missing, dead func(time.Duration) bool
 
 	dice  *rand.Rand
-	queue float64 // Regions on their way
+	queue float64 // Regions in transit
 	work  float64 // the share of its time that they take
 	last  [30]time.Duration
 }
@@ -36,7 +36,8 @@ func latency(busy float64) time.Duration {
 	return min(500*time.Millisecond, time.Duration(busy/max(1-busy, 0.001)*float64(4*time.Millisecond)))
 }
 
-// second passes with a limit in Regions a minute. It returns how many have arrived.
+// second simulates one second with a limit in Regions per minute, and returns the number of Regions that
+// arrived.
 func (m *model) second(at time.Duration, limit float64) float64 {
 	m.queue = min(m.queue+limit/60, 64)
 	got := min(m.queue, most/60/max(m.disk, 1))
@@ -82,7 +83,7 @@ func (m *model) best(whole time.Duration) (best float64) {
 	return best
 }
 
-// run is a scale-in as it went.
+// run is the result of a simulated scale-in.
 type run struct {
 	speed float64 // the mean
 	slow  float64 // the share of the time in which queries were too slow
@@ -146,7 +147,7 @@ func steady(share float64) func(time.Duration) float64 {
 	return func(time.Duration) float64 { return share }
 }
 
-// turns has one value and then another, for the same time each.
+// alternate returns a function that alternates between two values, each for the given duration.
 func turns(each time.Duration, first, second float64) func(time.Duration) float64 {
 	return func(at time.Duration) float64 {
 		if int(at/each)%2 == 0 {
@@ -171,9 +172,9 @@ func (m *model) share(whole time.Duration, runs int) (mean run) {
 	return mean
 }
 
-// The speed comes near the best constant one, and queries are hardly ever too slow: in the
-// first 20 minutes, and in a whole day. The goal is 70 % and 5 %. Some lines miss it, as
-// load changes faster than stores report, and a slow disk has no room for a step.
+// The speed approaches the best constant speed, and queries are rarely too slow, both in the first 20
+// minutes and over a day. The targets are 70% and 5%. Some cases miss them, because the load changes
+// faster than stores report it, or a slow disk has no headroom for an increase.
 func TestShareOfTheBest(t *testing.T) {
 	t.Log("share of the best speed, and of the time in which queries are too slow")
 	t.Log("queries        disk    20 minutes       a day")
@@ -227,7 +228,7 @@ func TestShareOfTheBest(t *testing.T) {
 	}
 }
 
-// The scale-in is not slower for long because of something that it did not cause.
+// A slowdown with another cause does not reduce the speed for long.
 func TestSlowForAnotherReason(t *testing.T) {
 	m := model{disk: 0.25, clients: steady(0.3), other: func(at time.Duration) float64 {
 		if at > time.Hour {
@@ -253,7 +254,7 @@ func TestSlowForAnotherReason(t *testing.T) {
 	}
 }
 
-// Without readings there is no speed but PD's own.
+// Without latencies, the speed returns to 1.
 func TestNoLatency(t *testing.T) {
 	m := model{disk: 1, clients: steady(0.03)}
 	undisturbed := m.run(time.Hour, 1)
@@ -274,7 +275,7 @@ func TestNoLatency(t *testing.T) {
 	}
 }
 
-// A store that PD has not reported before, and one that is gone, are no reason to fall.
+// Stores that appear or disappear do not trigger a backoff.
 func TestOtherStores(t *testing.T) {
 	begin := time.Unix(0, 0)
 	p := NewPace(begin)
@@ -297,7 +298,7 @@ func TestOtherStores(t *testing.T) {
 	}
 }
 
-// PD's new leader has old heartbeats at first. A store without them says nothing of its speed.
+// A new PD leader starts with stale heartbeats, whose latencies must not be used.
 func TestSilentStoresHaveNoLatency(t *testing.T) {
 	now := time.Unix(1_790_000_000, 0)
 	store := func(id cluster.StoreID, age time.Duration) cluster.Store {

@@ -15,26 +15,27 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Life is how long PD keeps a raised limit, and RenewEvery how often it is raised again.
+// Life is the TTL of a raised limit in PD. RenewEvery is the interval at which ebb renews it.
 const (
 	Life       = 3 * time.Minute
 	RenewEvery = time.Minute
 )
 
-// key is where the record has the limits that are raised.
+// key is the key of Raised in the state storage.
 const key = state.Prefix + "speed"
 
-// Raised are the limits that a run of ebb has raised. PD does not show them.
+// Raised describes the store limits that a run of ebb has raised. It is kept in the state storage, because
+// PD does not report limits that have a TTL.
 type Raised struct {
-	// ID is of the run.
+	// ID identifies the run.
 	ID    string    `json:"id"`
 	Actor string    `json:"actor"` // user@host
 	Since time.Time `json:"since"`
-	// Until is when PD drops the limits, unless they are raised again.
+	// Until is when the limits expire unless they are renewed.
 	Until time.Time `json:"until"`
-	// Speed is how many times faster than PD's own speed they are. It is 0 for max.
+	// Speed is the multiple of PD's configured limits, or Unlimited.
 	Speed float64 `json:"speed"`
-	// AddPeer are the limits by store.
+	// AddPeer is the add-peer limit of each store, in Regions per minute.
 	AddPeer map[cluster.StoreID]float64 `json:"add_peer,omitempty"`
 	// Restoring is set while another command restores PD's own limits.
 	Restoring bool `json:"restoring,omitempty"`
@@ -59,7 +60,7 @@ func (r *Raised) Validate(id string) error {
 	return nil
 }
 
-// ReadRaised returns the limits that are raised at the moment, or nil.
+// ReadRaised returns the raised limits, or nil if there are none or they have expired.
 func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *Raised, err error) {
 	err = state.Read(ctx, keys, key, func(_ string, r Raised) {
 		if r.Until.After(now) {
@@ -70,10 +71,11 @@ func ReadRaised(ctx context.Context, keys state.Keys, now time.Time) (raised *Ra
 	return raised, err
 }
 
-// Faster reports whether the speed is above PD's own. A run also holds the record while it is not.
+// Faster reports whether any limit is raised. A run also stores a Raised while it is at speed 1. r may be
+// nil.
 func (r *Raised) Faster() bool { return r != nil && len(r.AddPeer) > 0 }
 
-// In returns the limits that are in force.
+// In returns the effective limits, given those that PD reports. It does not modify limits. r may be nil.
 func (r *Raised) In(limits cluster.StoreLimits) cluster.StoreLimits {
 	if r == nil || limits == nil { // they could not be read
 		return limits
@@ -89,18 +91,18 @@ func (r *Raised) In(limits cluster.StoreLimits) cluster.StoreLimits {
 	return limits
 }
 
-// Limiter sets a limit of a store for some time.
+// Limiter sets store limits that expire.
 type Limiter interface {
 	SetStoreLimitTTL(
 		ctx context.Context, id cluster.StoreID, limit cluster.LimitType, perMinute float64, ttl time.Duration,
 	) error
 }
 
-// shortest is the shortest life of a limit. PD cannot drop one when it is asked, so a limit returns
-// to PD's own by being that for a moment.
+// minTTL is the shortest TTL of a limit. PD has no API to delete a limit with a TTL, so ebb overwrites it
+// with the configured value and lets that expire.
 const shortest = time.Second
 
-// storesAtOnce is the number of stores whose limits are set at the same time.
+// concurrency is the number of stores whose limits are set concurrently.
 const storesAtOnce = 8
 
 // Errors of [Raised.Replace] and [Raised.Release]. After either, the limits of the caller are not in force.
@@ -148,8 +150,8 @@ func update(ctx context.Context, keys state.Keys, now time.Time, edit func(*Rais
 	return fmt.Errorf("store the speed: other processes changed it %d times in a row", maxConflicts)
 }
 
-// Replace puts the limits of next in the place of those of r, in the state storage and in PD. isOwner says
-// that the stored limits were those of r a moment ago. snap has PD's own limits.
+// Replace replaces the limits of r with those of next, in the state storage and in PD. isOwner is set if
+// the caller last saw the limits of r in the storage. snap has PD's configured limits.
 func (r *Raised) Replace(
 	ctx context.Context, next *Raised, isOwner bool, keys state.Keys, pd Limiter, snap *cluster.Snapshot,
 ) error {
@@ -174,7 +176,7 @@ func (r *Raised) Replace(
 
 	setErr := setAllLimits(ctx, pd, snap, rates)
 
-	// PD has no compare-and-swap for limits, so a restore that began meanwhile can have been overwritten.
+	// PD has no compare-and-swap for limits, so this call may have overwritten a concurrent restore.
 	stored, err := ReadRaised(ctx, keys, now)
 	if err != nil || stored != nil && !stored.Restoring {
 		return errors.Join(setErr, err)
@@ -214,7 +216,8 @@ func (r *Raised) release(ctx context.Context, keys state.Keys, pd Limiter, snap 
 	}))
 }
 
-// Restore restores PD's own limits, whichever run has raised them. That run then leaves the speed alone.
+// Restore restores PD's configured limits, regardless of which run has raised them. That run then stops
+// tuning.
 func Restore(ctx context.Context, keys state.Keys, pd Limiter, snap *cluster.Snapshot, now time.Time) error {
 	var raised *Raised
 
@@ -254,9 +257,9 @@ func setAllLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates
 	return cmp.Or(failed...)
 }
 
-// setLimits raises the limits of a store to a rate for [Life], or with 0 restores PD's own. Moved
-// leaders leave learners behind on the receivers, which are removed by the remove-peer limit: so that
-// one is raised as well.
+// setLimits raises the limits of a store to rate for [Life]. A rate of 0 restores the configured limits.
+// The remove-peer limit is raised too, because moving a leader leaves a learner on the target store that
+// PD has to remove.
 func setLimits(
 	ctx context.Context, pd Limiter, snap *cluster.Snapshot, id cluster.StoreID, rate float64,
 ) (failed error) {

@@ -1,9 +1,8 @@
 // Package tune sets the speed of a scale-in.
 //
-// PD moves Regions as fast as the store limits allow: by default 15 a minute to each TiKV
-// store. ebb raises the add-peer limits of the stores that receive them, and only for some
-// minutes at a time: PD drops such a limit by itself, so a killed run leaves nothing behind.
-// PD never shows them. Those of ebb are in its record; see [Raised].
+// PD moves Regions as fast as the store limits allow, by default 15 per minute to each TiKV store. ebb
+// raises the add-peer limits of the target stores with a TTL of a few minutes, so a killed run leaves
+// nothing behind. PD does not report such limits, so ebb keeps them in its state storage; see [Raised].
 package tune
 
 import (
@@ -16,24 +15,24 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Scope is how fast a scale-in can be.
+// Scope describes which store limits a scale-in can raise, and how far.
 type Scope struct {
-	// Cannot says why the speed cannot be raised; "" if it can.
+	// Cannot is the reason why the speed cannot be raised, or "".
 	Cannot string
 
-	// most is how many times faster than at PD's own speed TiKV can receive Regions.
+	// maxSpeed is the highest speed at which TiKV can receive Regions.
 	most float64
-	// own are the add-peer limits in PD, of the stores that receive Regions and have one.
+	// own has the configured add-peer limit of each target store that is not unlimited.
 	own     map[cluster.StoreID]float64
 	outlook *placement.Outlook
 }
 
-// NewScope returns the scope for a reading of PD, and for what becomes of the Regions that leave.
+// NewScope returns the scope for a snapshot and the forecast of the scale-in.
 func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 	s := &Scope{most: 1, Cannot: Cannot(snap), own: make(map[cluster.StoreID]float64), outlook: o}
 
 	for _, id := range o.Receivers {
-		// For PD 0 is unlimited, too.
+		// PD also treats 0 as unlimited.
 		if own := OwnLimit(snap, id).AddPeer; own > 0 && own < cluster.LimitUnlimited {
 			s.own[id] = own
 			s.most = max(s.most, o.Fastest/own)
@@ -51,7 +50,7 @@ func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 	return s
 }
 
-// OwnLimit is the limit of a store that PD shows.
+// OwnLimit returns the configured limit of a store, or the default for its engine if PD lists none.
 func OwnLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
 	limit, listed := snap.Limits[id]
 	if s := snap.Store(id); !listed && s != nil {
@@ -87,10 +86,11 @@ func OwnOnly(snap *cluster.Snapshot, unlimited bool) string {
 	return why
 }
 
-// Unlimited is the speed of disks and networks.
+// Unlimited is the speed at which the store limits are lifted completely.
 const Unlimited = 0
 
-// Limits are the add-peer limits for a speed. Those of PD's own speed are not among them.
+// Limits returns the add-peer limits for a speed. It omits stores whose configured limit would not be
+// raised.
 func (s *Scope) Limits(speed float64) map[cluster.StoreID]float64 {
 	limits := make(map[cluster.StoreID]float64)
 
@@ -106,9 +106,9 @@ func (s *Scope) Limits(speed float64) map[cluster.StoreID]float64 {
 	return limits
 }
 
-// Latencies are how long a write takes on each TiKV store. unknown says why one is missing. A
-// silent store has none: the speed can be what silenced it. One that is leaving, or dead for so
-// long that it is not restarting, does not matter: it receives nothing.
+// Latencies returns the write latency of each TiKV store. unknown is the reason why one is missing, or "".
+// A store without heartbeats counts as missing, because the scale-in may have overloaded it. It is ignored
+// if it is leaving or has been down for too long to be restarting, since it receives no Regions.
 func Latencies(stores []cluster.Store, now time.Time) (byStore map[cluster.StoreID]time.Duration, unknown string) {
 	byStore = make(latencies)
 	for i := range stores {
@@ -134,10 +134,11 @@ func Latencies(stores []cluster.Store, now time.Time) (byStore map[cluster.Store
 	return byStore, unknown
 }
 
-// worstLatency is the highest that TiKV reports.
+// worstLatency is the highest latency that TiKV reports.
 const worstLatency = 500 * time.Millisecond
 
-// Measure returns what [Pace] needs of the stores now. They have had this speed since an earlier reading.
+// Measure returns the observation for [Pace.Step]. speed must have been in force between the two
+// snapshots.
 func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Reading) {
 	r.Latency, r.Unknown = Latencies(now.Stores, now.ReadAt)
 	r.Unknown, r.Most = cmp.Or(s.Cannot, r.Unknown), s.most

@@ -12,8 +12,8 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 )
 
-// A backup whose storage was wrong: it failed, and so does the job that cleans it. The
-// operator does not try again, and the deletion hangs.
+// A backup with a wrong storage address fails, and so does its clean job. The operator does not retry, so
+// the deletion hangs.
 func TestBackupWithWrongStorageIsDeletedOnceItIsCorrected(t *testing.T) {
 	s3 := newStorage(t)
 	s3.put(t, "wrong/backupmeta")
@@ -50,8 +50,8 @@ func TestReleaseEndsABackupWithoutData(t *testing.T) {
 	})
 }
 
-// Where nothing can be known, a person at a terminal decides, and about the Backup that was
-// shown: the API server refuses the patch if it has changed since.
+// If the storage cannot be read, the user decides at a terminal. The decision applies only to the Backup
+// that was shown: the API server rejects the patch if it has changed since.
 func TestReleaseByAPerson(t *testing.T) {
 	hangs(t, "unknown", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 	const release = `
@@ -84,14 +84,14 @@ func TestReleaseRefusesABackupWithData(t *testing.T) {
 	}
 	must(t, "kubectl get -n backup backup/data -o jsonpath='{.metadata.finalizers}' | grep backup-protection")
 
-	// The way out is the operator's own.
+	// The suggested commands let the operator complete the deletion.
 	s3.locked.Store(false)
 	must(t, "kubectl delete job -n backup clean-data")
 	gone(t, "data")
 }
 
-// With the policy Retain TiDB Operator leaves the deletion alone for ever; with OnFailure it
-// ends it, and keeps the data of a backup that has not failed.
+// With the policy Retain, TiDB Operator never completes the deletion. With OnFailure it does, and keeps
+// the data of a backup that has not failed.
 func TestDataOfADeletedBackupCanBeKept(t *testing.T) {
 	s3 := newStorage(t)
 	s3.locked.Store(true)
@@ -111,8 +111,8 @@ func TestDataOfADeletedBackupCanBeKept(t *testing.T) {
 	}
 }
 
-// hangs creates a Backup with these conditions, deletes it, and waits until the job of
-// the operator that cleans its storage has failed.
+// createStuckBackup creates a Backup with the given conditions, deletes it, and waits until its clean job
+// has failed.
 func hangs(t *testing.T, name, endpoint string, conditions ...string) {
 	t.Helper()
 	history := ""
@@ -139,7 +139,7 @@ func hangs(t *testing.T, name, endpoint string, conditions ...string) {
 	wait(t, "kubectl wait -n backup --for=condition=Failed job/clean-"+name)
 }
 
-// correct sets the right storage.
+// correct points the Backup at the working storage.
 func correct(t *testing.T, backup string, s3 *storage) {
 	t.Helper()
 	must(t, fmt.Sprintf(`kubectl patch -n backup backup/%s --type=merge -p '{"spec": {"s3": {"endpoint": "%s"}}}'`, backup, s3.url))
@@ -154,7 +154,7 @@ func gone(t *testing.T, backup string) {
 type storage struct {
 	gofakes3.Backend
 	url    string
-	locked atomic.Bool // nothing can be deleted
+	locked atomic.Bool // deletions fail while it is set
 }
 
 func newStorage(t *testing.T) *storage {

@@ -12,8 +12,8 @@ import (
 // operatorModule is the release of TiDB Operator that the tests run.
 const operatorModule = "github.com/pingcap/tidb-operator@v1.6.6"
 
-// build links every program into the directory of this run. Go's build cache keeps
-// what takes long: about 2,000 packages of Kubernetes and 700 of TiDB Operator.
+// build builds all programs into the directory of this run. It relies on Go's build cache, because
+// Kubernetes has about 2,000 packages and TiDB Operator 700.
 func (b *bench) build(ctx context.Context) error {
 	b.env = append(os.Environ(), "DIR="+b.dir, "PATH="+b.dir+":"+os.Getenv("PATH"), "KUBECONFIG="+filepath.Join(b.dir, "kubeconfig"), "XDG_STATE_HOME="+filepath.Join(b.dir, "state"), "CGO_ENABLED=0")
 	for _, program := range []struct{ dir, pkg, name string }{
@@ -37,8 +37,8 @@ func (b *bench) build(ctx context.Context) error {
 	return b.buildOperator(ctx)
 }
 
-// buildOperator builds TiDB Operator where Go keeps its source. The go.mod there looks for
-// two modules beside it that are not in the download: they have versions of their own.
+// buildOperator builds TiDB Operator from the module cache. Its go.mod replaces two nested modules with
+// directories that the download lacks, because they are versioned separately.
 func (b *bench) buildOperator(ctx context.Context) error {
 	r := b.bash(ctx, `
 		cd $DIR

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// startNodes makes the cluster "basic" as TiDB Operator would have: PD and each store of
-// the playground have a pod, a local volume and a node.
+// startNodes creates the cluster "basic" as TiDB Operator would: PD and each store of the playground get a
+// pod, a local volume and a node.
 func (b *bench) startNodes(ctx context.Context) (err error) {
 	if b.kubelet, err = startKubelet(ctx, b); err != nil {
 		return err
@@ -68,8 +68,8 @@ func volume(claim, node string) string {
 		END`, claim, node)
 }
 
-// pod returns a script that makes a pod with the labels of TiDB Operator. It is evicted
-// from a silent node after ten seconds, not after five minutes.
+// pod returns a script that creates a pod with the labels of TiDB Operator. The pod is evicted from an
+// unreachable node after ten seconds instead of five minutes.
 func pod(component, name, node, store string) string {
 	return fmt.Sprintf(`
 		kubectl create -n tidb -f - <<-END
@@ -102,7 +102,8 @@ func TestDisplay(t *testing.T) {
 	}
 }
 
-// What docs/kubernetes.md asks for is enough. Nodes and volumes are left out.
+// The permissions that docs/kubernetes.md lists are sufficient. Nodes and volumes are omitted from the
+// output.
 func TestReaderOfANamespace(t *testing.T) {
 	must(t, `
 		kubectl create role reader -n tidb --verb=get,list --resource=pods,jobs.batch,events,persistentvolumeclaims,tidbclusters.pingcap.com,backups.pingcap.com,restores.pingcap.com
@@ -136,8 +137,8 @@ func TestStuckExplainsAScaleIn(t *testing.T) {
 		kubectl patch -n tidb tidbcluster basic --type=merge -p '{"spec": {"tikv": {"replicas": 4}}}'`)
 }
 
-// Three nodes fall silent. What is true differs: the process of the first one runs, the
-// second machine was shut down, and nothing is known of the third.
+// Three nodes become unreachable. The process on the first still runs, the second was shut down, and the
+// state of the third is unknown.
 func TestCheckOfASilentNode(t *testing.T) {
 	for _, node := range []string{"node-1", "node-2", "node-3"} {
 		e2e.kubelet.silent.Store(node, true)
@@ -146,7 +147,7 @@ func TestCheckOfASilentNode(t *testing.T) {
 		ebb-playground fault stop %s --name e2e
 		ebb-playground fault stop %s --name e2e
 		kubectl taint node node-2 node.cloudprovider.kubernetes.io/shutdown:NoSchedule`, e2e.stores[2], e2e.stores[3]))
-	// Kubernetes evicts the pods. They stay, since no kubelet confirms their end.
+	// Kubernetes evicts the pods. They remain, because no kubelet confirms their termination.
 	for i := 1; i <= 3; i++ {
 		wait(t, fmt.Sprintf("kubectl get -n tidb pod/basic-tikv-%d -o jsonpath='{.metadata.deletionTimestamp}' | grep Z", i))
 	}

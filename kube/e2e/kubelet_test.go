@@ -26,9 +26,9 @@ import (
 	"k8s.io/kubelet/pkg/cri/streaming/portforward"
 )
 
-// kubelet plays the kubelets of all nodes and the scheduler. It renews the lease of each
-// node that is not silent. A pod of TiDB Operator's backup manager becomes a process of
-// this machine; of any other pod it only says that it runs.
+// kubelet simulates the scheduler and the kubelets of all nodes. It renews the lease of each node that is
+// not silent. It runs the pods of TiDB Operator's backup manager as local processes, and only reports
+// other pods as running.
 type kubelet struct {
 	kubernetes.Interface
 	*bench
@@ -63,7 +63,7 @@ func startKubelet(ctx context.Context, b *bench) (*kubelet, error) {
 	go func() {
 		for ctx.Err() == nil {
 			if err := k.sync(ctx); err != nil && ctx.Err() == nil {
-				fmt.Fprintln(os.Stderr, "kubelet:", err) // the next turn tries again
+				fmt.Fprintln(os.Stderr, "kubelet:", err) // retried in the next iteration
 			}
 			time.Sleep(300 * time.Millisecond)
 		}
@@ -147,7 +147,8 @@ func (k *kubelet) sync(ctx context.Context) error {
 	return nil
 }
 
-// heartbeat renews the lease of a node, and its condition if Kubernetes lost patience.
+// heartbeat renews the lease of a node, and resets its Ready condition if the node controller has changed
+// it.
 func (k *kubelet) heartbeat(ctx context.Context, node *corev1.Node) error {
 	now := time.Now().UTC().Format(metav1.RFC3339Micro)
 	renewal := fmt.Appendf(nil, `{"spec": {"holderIdentity": %q, "leaseDurationSeconds": 40, "renewTime": %q}}`, node.Name, now)

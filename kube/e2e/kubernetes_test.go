@@ -18,7 +18,7 @@ func (b *bench) startControlPlane(ctx context.Context) error {
 		return err
 	}
 	store := fmt.Sprintf("http://127.0.0.1:%d", ports[0])
-	// One key for all: the server's, and that of service accounts, which no test uses.
+	// The server's key also serves as the service account key, which no test uses.
 	certificate, key, err := cert.GenerateSelfSignedCertKey("127.0.0.1", []net.IP{net.IPv4(127, 0, 0, 1)}, nil)
 	if err != nil {
 		return err
@@ -53,10 +53,10 @@ func (b *bench) startControlPlane(ctx context.Context) error {
 	if err := b.wait(ctx, "kubectl get --raw /readyz"); err != nil {
 		return err
 	}
-	// Nodes count as silent after 10 s and not 50, and the next one is evicted after half a
-	// second and not ten. (With a rate of 1 none is, once all nodes were silent: the limiter
-	// that stops evictions says that its own rate is 1.) Without garbage collection the pod
-	// of a node that is out of service stays long enough to ask about it.
+	// Nodes become unreachable after 10 s instead of 50 s, and are evicted every 0.5 s instead of every 10
+	// s. The rate must not be 1: after all nodes were unreachable, evictions would never resume, because
+	// the limiter that stops them also reports a rate of 1. Pod garbage collection is off, so that the pod
+	// of an out-of-service node remains long enough to be checked.
 	if err := b.start(ctx, "kube-controller-manager", "--kubeconfig="+filepath.Join(b.dir, "kubeconfig"),
 		"--secure-port=0", "--leader-elect=false", "--controllers=*,-pod-garbage-collector-controller", "--node-monitor-period=1s", "--node-monitor-grace-period=10s",
 		"--node-eviction-rate=2"); err != nil {

@@ -1,8 +1,8 @@
-// Package e2e runs ebb-kube against a real Kubernetes control plane, the real TiDB
-// Operator and a real PD. Only the machines are played: see kubelet_test.go.
+// Package e2e runs ebb-kube against a real Kubernetes control plane, TiDB Operator and PD. Only the nodes
+// are simulated; see kubelet_test.go.
 //
-// Two namespaces: "tidb" has the cluster "basic", whose stores are those of a
-// playground, and "backup" has what TiDB Operator looks after.
+// The namespace "tidb" has the cluster "basic", whose stores belong to a playground. TiDB Operator manages
+// the namespace "backup".
 package e2e
 
 import (
@@ -21,7 +21,7 @@ import (
 	"time"
 )
 
-// bench is what all tests use.
+// bench is the environment that all tests share.
 type bench struct {
 	dir     string // programs, data and logs
 	env     []string
@@ -86,13 +86,13 @@ func (b *bench) start(ctx context.Context, name string, args ...string) error {
 	}
 	c := exec.CommandContext(ctx, filepath.Join(b.dir, name), args...)
 	c.Stdout, c.Stderr, c.Env = log, log, b.env
-	// Also when the test is killed.
+	// Kill the program even if the test process is killed.
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	b.running = append(b.running, c)
 	return c.Start()
 }
 
-// result is how a script ended.
+// result is the outcome of a script.
 type result struct {
 	code      int
 	out, errs string
@@ -106,7 +106,7 @@ func (b *bench) bash(ctx context.Context, script string) result {
 	c.Env = b.env
 	var out, errs bytes.Buffer
 	c.Stdout, c.Stderr = &out, &errs
-	c.WaitDelay = time.Second // for what the script leaves behind
+	c.WaitDelay = time.Second // background processes can keep the pipes open
 	err := c.Run()
 	if err != nil && c.ProcessState == nil {
 		return result{-1, "", err.Error()}

@@ -1,6 +1,6 @@
-// Command kubernetes is a control plane in one file, so that its parts are linked
-// once. As with busybox, the name it is called by chooses the part: etcd,
-// kube-apiserver, kube-controller-manager or kubectl.
+// Command kubernetes is a control plane in a single binary, so that shared packages are linked only once.
+// As with busybox, the program name selects the component: etcd, kube-apiserver, kube-controller-manager
+// or kubectl.
 package main
 
 import (
@@ -51,9 +51,9 @@ func etcd(dir, address string) error {
 	cfg := embed.NewConfig()
 	cfg.Dir = dir
 	cfg.LogLevel = "warn"
-	cfg.UnsafeNoFsync = true // a test has nothing to lose in a power cut
+	cfg.UnsafeNoFsync = true // tests need no durability
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{*client}, []url.URL{*client}
-	// A single member has no peers, but wants an address for them.
+	// etcd requires a peer address even for a single member.
 	cfg.ListenPeerUrls = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.AdvertisePeerUrls = cfg.ListenPeerUrls
 	cfg.InitialCluster = cfg.InitialClusterFromName(cfg.Name)
