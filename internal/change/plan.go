@@ -1,5 +1,5 @@
-// Package change has the plan of whatever ebb changes in a cluster, and makes it: one step
-// after the other, and those on different hosts side by side.
+// Package change defines the plan of a change to a cluster, and applies it. Steps run in order, except
+// that those on different hosts run concurrently.
 package change
 
 import (
@@ -18,7 +18,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Plan is what will be done, and what it was decided from.
+// Plan is a list of steps, with the cluster state and the findings that they are based on.
 type Plan struct {
 	SchemaVersion int            `json:"schema_version"`
 	Verb          string         `json:"verb"`
@@ -28,33 +28,34 @@ type Plan struct {
 	ReadAt        time.Time      `json:"read_at"`
 	Topology      string         `json:"topology,omitempty"`
 	Stores        []PlannedStore `json:"stores,omitempty"`
-	// CountsOn are the stores that are Up and stay. A scale-in was judged safe with
-	// them, so it is refused when one of them leaves as well.
+	// CountsOn lists the remaining Up stores. The preflight checks of a scale-in rely on them, so the plan
+	// is stale if one of them starts to leave.
 	CountsOn []cluster.StoreID `json:"counts_on,omitempty"`
 	Steps    []Step            `json:"steps,omitempty"`
 	Findings []finding.Finding `json:"findings,omitempty"`
-	// Outlook says where the regions go, and the least time; nil for other verbs.
+	// Outlook is the forecast of a scale-in: the target stores and the minimum duration. It is nil for
+	// other commands.
 	Outlook *placement.Outlook `json:"outlook,omitempty"`
-	// Estimate is nil when no store limit holds up anything.
+	// Estimate is nil if no store limit constrains the scale-in.
 	Estimate *placement.Estimate `json:"estimate,omitempty"`
 
-	// View is for people.
+	// View controls how the plan is displayed.
 	View View `json:"-"`
-	// Unmoved reads the cluster again before the first step. It returns an error if the
-	// cluster is no longer the one that the plan was made from.
+	// Unmoved, if set, is called before the first step. It reads the cluster again, and returns an error
+	// if the plan is stale.
 	Unmoved func(context.Context) error `json:"-"`
-	// BeforeGuard, if set, is called before the guard of a step. Its error ends the run.
+	// BeforeGuard, if set, is called before the Guard of each step. An error stops the run.
 	BeforeGuard func(*Step) error `json:"-"`
-	// SideBySide is how many groups of steps are made at once.
+	// SideBySide is the maximum number of groups that run concurrently.
 	SideBySide int `json:"-"`
 }
 
-// PlannedStore is the state of a store that a plan was made from.
+// PlannedStore is the state of a store at the time of planning.
 type PlannedStore struct {
 	ID            cluster.StoreID     `json:"store_id"`
 	Address       string              `json:"address"`
 	Node          string              `json:"node,omitempty"`
-	Zone          string              `json:"zone,omitempty"` // by the location labels
+	Zone          string              `json:"zone,omitempty"` // from the location labels
 	Engine        cluster.Engine      `json:"engine"`
 	State         cluster.StoreState  `json:"-"`
 	StateName     string              `json:"state"`
@@ -64,28 +65,29 @@ type PlannedStore struct {
 	RegionSizeMiB int64               `json:"region_size_mib"`
 	Used          cluster.Size        `json:"used"`
 	DiskUsed      float64             `json:"disk_used,omitempty"` // 0 to 1
-	Limit         *cluster.StoreLimit `json:"limit,omitempty"`     // nil when PD lists none for it
+	Limit         *cluster.StoreLimit `json:"limit,omitempty"`     // nil if PD lists no limit for the store
 	EvictLeader   bool                `json:"evict_leader"`
 }
 
 // Name returns "store 4 (10.0.1.7:20160)".
 func (s *PlannedStore) Name() string { return cluster.StoreName(s.ID, s.Address) }
 
-// View says how a plan is shown.
+// View holds the parts of a plan that are only displayed.
 type View struct {
-	// Title says what a plan does that is not about stores: "let PD schedule again".
+	// Title describes a plan that does not act on stores, such as "let PD schedule again".
 	Title string
-	// Cluster is how the cluster was named, as flags of the next command.
+	// Cluster is the arguments that selected the cluster, for use in suggested commands.
 	Cluster string
 	// Verbose also lists the checks that passed.
 	Verbose bool
-	// Then is what follows the steps of the plan.
+	// Then describes the work that follows the steps of the plan.
 	Then string
-	// Late is set when the command has changed something before this plan.
+	// Late is set if the command has already changed something before this plan.
 	Late bool
-	// Speed says how fast the scale-in will be with --tune.
+	// Speed describes the speed of a scale-in with --tune.
 	Speed string
-	// Turns is the number of stores that leave one by one. The outlook is for all at once.
+	// Turns is the number of stores that are scaled in one by one. The forecast assumes that they leave
+	// together.
 	Turns int
 }
 
@@ -99,7 +101,7 @@ func ClusterOf(path string) string {
 	return filepath.Base(dir)
 }
 
-// TopologyName names a topology file for people, who do not know tiup's long paths.
+// TopologyName returns a short name for a topology file in tiup's directory, and path for any other file.
 func TopologyName(path string) string {
 	if name := ClusterOf(path); name != "" {
 		return "the meta.yaml of " + name
@@ -108,7 +110,7 @@ func TopologyName(path string) string {
 	return path
 }
 
-// NewPlan returns a plan without steps that is about the whole cluster.
+// NewPlan returns a plan for a command, without steps or stores.
 func NewPlan(verb string, snap *cluster.Snapshot) *Plan {
 	return &Plan{
 		SchemaVersion: cluster.SchemaVersion,
@@ -119,26 +121,27 @@ func NewPlan(verb string, snap *cluster.Snapshot) *Plan {
 	}
 }
 
-// Add adds a step.
+// Add appends a step.
 func (p *Plan) Add(s Step) { p.Steps = append(p.Steps, s) }
 
-// Changes counts the steps that are still to be made.
+// Changes returns the number of steps that are not done yet.
 func (p *Plan) Changes() int {
 	return len(lists.Without(p.Steps, func(s Step) bool { return s.Done }))
 }
 
-// StoreIDs are the stores that the plan is about.
+// StoreIDs returns the IDs of the plan's stores.
 func (p *Plan) StoreIDs() []cluster.StoreID { return IDsOf(p.Stores) }
 
-// IDsOf are the ids of stores.
+// IDsOf returns the IDs of stores.
 func IDsOf(stores []PlannedStore) []cluster.StoreID {
 	return lists.Map(stores, func(s PlannedStore) cluster.StoreID { return s.ID })
 }
 
-// Err is nil when nothing speaks against the plan; see Err.
+// Err returns a [*RefusedError] if the findings of the plan forbid applying it, and nil otherwise.
 func (p *Plan) Err() error { return Err(p.Verb, p.Findings) }
 
-// Err turns findings into the error that stops a verb, nil when it may go on.
+// Err returns a [*RefusedError] for a command if a finding has failed or is inconclusive and was not
+// accepted. Otherwise it returns nil.
 func Err(verb string, findings []finding.Finding) error {
 	if finding.Verdict(findings) == finding.OK {
 		return nil
@@ -147,8 +150,8 @@ func Err(verb string, findings []finding.Finding) error {
 	return &RefusedError{Verb: verb, Findings: findings}
 }
 
-// RefusedError says that a check answered no, or that one could not look. It carries all
-// findings.
+// RefusedError reports that a preflight check has failed or was inconclusive. Findings also includes the
+// checks that passed.
 type RefusedError struct {
 	Verb     string
 	Findings []finding.Finding
@@ -172,11 +175,11 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s: cannot tell: could not check %s", e.Verb, text)
 }
 
-// CannotTell reports whether no check answered no, so that it is not known whether the change
-// is safe.
+// CannotTell reports whether no check has failed, but at least one was inconclusive.
 func (e *RefusedError) CannotTell() bool { return finding.Verdict(e.Findings) == finding.Unknown }
 
-// Why is the first reason, for those who have not seen the plan.
+// Why returns the summary and first evidence of the first blocking finding, for output that omits the
+// plan.
 func (e *RefusedError) Why() string {
 	f := e.against()[0]
 	if len(f.Evidence) > 0 {
@@ -186,8 +189,8 @@ func (e *RefusedError) Why() string {
 	return f.Summary
 }
 
-// About returns the part of a refusal that is about one store, or about all of them; nil if there is
-// none. It can be called on nil.
+// About returns a refusal with only the findings that concern the given store or the whole cluster, or nil
+// if none of them blocks. e may be nil.
 func (e *RefusedError) About(id cluster.StoreID) error {
 	if e == nil {
 		return nil
@@ -198,7 +201,7 @@ func (e *RefusedError) About(id cluster.StoreID) error {
 	}))
 }
 
-// against are the findings that stop the verb.
+// blockingFindings returns the findings that caused the refusal.
 func (e *RefusedError) against() []finding.Finding {
 	verdict := finding.Verdict(e.Findings)
 	return lists.Without(e.Findings, func(f finding.Finding) bool {
@@ -206,8 +209,7 @@ func (e *RefusedError) against() []finding.Finding {
 	})
 }
 
-// Hint is the fix when there is one; several would not fit into a hint, and stand beside
-// their findings.
+// Hint returns the remediation if there is exactly one. Several are printed with their findings instead.
 func (e *RefusedError) Hint() string {
 	var fixes []string
 	for _, f := range e.against() {
@@ -226,11 +228,11 @@ func (e *RefusedError) Hint() string {
 	return fmt.Sprintf("each of the %d checks says how to fix it", len(fixes))
 }
 
-// PartialError says that some steps of a plan were made and others were not.
+// PartialError reports that a plan was only partly applied.
 type PartialError struct {
 	Verb     string
 	Outcomes []Outcome
-	// Err is why the rest was not made.
+	// Err is the reason why the remaining steps did not complete.
 	Err error
 }
 
@@ -269,12 +271,13 @@ func (e *PartialError) Error() string {
 
 func (e *PartialError) Unwrap() error { return e.Err }
 
-// Hint says how to go on.
+// Hint returns how to resume.
 func (e *PartialError) Hint() string {
 	return "run the same command again: what is done is skipped, the rest continues"
 }
 
-// MovedError says that the cluster is no longer the one the plan was made from.
+// MovedError reports that the cluster has changed since the plan was made. Changes describes each
+// difference.
 type MovedError struct {
 	Verb    string
 	Changes []string
@@ -284,7 +287,7 @@ func (e *MovedError) Error() string {
 	return fmt.Sprintf("%s: the cluster changed after the plan was made: %s", e.Verb, strings.Join(e.Changes, "; "))
 }
 
-// Hint says what to do about it.
+// Hint returns how to get a new plan.
 func (e *MovedError) Hint() string {
 	return "run the command again for a new plan"
 }

@@ -11,19 +11,20 @@ import (
 	"ebb/internal/parallel"
 )
 
-// Run makes the steps of a plan in their order, but for those that are done already, once
-// Unmoved finds nothing against it. It stops at the first step that fails, and between two
-// when the context ends: with that error when nothing was changed, else with a
-// *PartialError. begin is called before the Guard of a step and before the step itself, concurrently
-// for several groups; after an error the step is not made. notify is told of every outcome, one at a time; it
-// may be nil.
+// Run revalidates the plan, and then applies its steps in order. It skips steps that are already done. It
+// stops at the first step that fails, or between two steps if ctx ends. If anything was changed before
+// that, the error is a [*PartialError].
 //
-// Steps with a Group that stand together are made side by side, SideBySide groups at once. A
-// failure in one group ends that group only, and what comes after the groups.
+// Adjacent steps with a Group form a stage, whose groups run concurrently. A failure stops its own group
+// and the later stages, but not the other groups of the stage.
+//
+// begin is called after the Guard of a step and immediately before the step, possibly concurrently. If it
+// returns an error, the step does not run and the run stops. notify, which may be nil, receives each
+// outcome; its calls are serialized.
 func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Outcome)) ([]Outcome, error) {
 	if p.Unmoved != nil {
 		if err := p.Unmoved(ctx); err != nil {
-			return nil, cmp.Or(ctx.Err(), err) // what an interrupt has cut off says nothing of the cluster
+			return nil, cmp.Or(ctx.Err(), err) // an interrupted read does not prove that the plan is stale
 		}
 	}
 
@@ -42,7 +43,7 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	}
 
 	err := errors.Join(r.failed...)
-	if r.stopped { // that ended all groups, and is one error
+	if r.stopped { // report the cause once, not for each group
 		err = context.Cause(ctx)
 	}
 
@@ -53,7 +54,7 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	return r.outcomes, err
 }
 
-// run is the state of one Run.
+// runner holds the state of one call of [Plan.Run].
 type run struct {
 	begin, beforeGuard func(*Step) error
 	notify             func(Outcome)
@@ -63,10 +64,10 @@ type run struct {
 	outcomes []Outcome
 	failed   []error
 	changed  bool
-	stopped  bool // a step was left because the context had ended
+	stopped  bool // a step was not tried because the context had ended
 }
 
-// stage makes steps that stand together: one without a group, or several groups.
+// runStage runs either one step without a group, or several groups concurrently.
 func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 	groups := make(map[string][]*Step)
 	var order []string
@@ -79,7 +80,7 @@ func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 		groups[name] = append(groups[name], &steps[i])
 	}
 
-	failed := len(r.failed) > 0 || r.stopped // in a stage before
+	failed := len(r.failed) > 0 || r.stopped // in an earlier stage
 	parallel.ForEach(sideBySide, order, func(_ int, name string) { r.group(ctx, groups[name], failed) })
 }
 
@@ -100,7 +101,7 @@ func (r *run) group(ctx context.Context, steps []*Step, failed bool) {
 	}
 }
 
-// make makes a step that has begun in the record.
+// runStep runs the Guard of a step, and then the step.
 func (r *run) make(ctx context.Context, s *Step) Outcome {
 	o := Outcome{Step: *s, Result: Done}
 	if s.Done {
@@ -108,7 +109,7 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		return o
 	}
 
-	// The guard can take minutes, in which the lock can be lost, so begin comes after it.
+	// The lock can be lost during a Guard that takes minutes, so begin is called after it.
 	if s.Guard != nil {
 		if r.beforeGuard != nil && !mayStart(ctx, r.beforeGuard, s, &o) {
 			return o
@@ -140,7 +141,7 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 	return o
 }
 
-// mayStart calls begin, and reports whether the step may be made. If not, it sets the outcome.
+// canStart calls begin, and reports whether the step may run. If not, it sets the outcome.
 func mayStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome) bool {
 	err := begin(s)
 
@@ -155,12 +156,12 @@ func mayStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome)
 	return err == nil
 }
 
-// afterInterrupt is how long a change that has begun may go on after an interrupt. A person waits
-// for the answer.
+// gracePeriod is how long a started change may continue after an interrupt. It is short because the user
+// is waiting.
 const afterInterrupt = 700 * time.Millisecond
 
-// SeeThrough returns a context for a change that is better not cut off: it ends a moment after the
-// other one.
+// SeeThrough returns a context that ends shortly after ctx does, so that a change in progress can complete
+// after an interrupt. The caller must call end to release it.
 func SeeThrough(ctx context.Context) (through context.Context, end func()) {
 	through, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -190,8 +191,8 @@ func (o *Outcome) ended(note string, err error) {
 	}
 }
 
-// OutcomeUnknown reports an error after which a change may have been made all the same, since
-// only the answer was lost.
+// OutcomeUnknown reports whether err means that the response was lost, so the change may have been
+// applied.
 func OutcomeUnknown(err error) bool {
 	lost, ok := errors.AsType[interface {
 		error

@@ -18,7 +18,7 @@ var (
 	errFull       = errors.New("no space left on device")
 )
 
-// fakeRecord has the steps that have begun.
+// fakeAuditLog records the steps that have started.
 type fakeRecord struct {
 	mu    sync.Mutex
 	begun []string
@@ -38,7 +38,7 @@ func TestOneStep(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		record *fakeRecord
-		err    error // of what is done
+		err    error // returned by the step
 		done   bool
 		want   StepResult
 		errs   []error
@@ -53,7 +53,7 @@ func TestOneStep(t *testing.T) {
 			done := false
 
 			p := &Plan{Steps: []Step{{Text: "set it Up", Do: func(ctx context.Context) (string, error) {
-				cancel() // what has begun is seen through
+				cancel() // a started step gets a grace period
 				done = ctx.Err() == nil
 				return "noted", tt.err
 			}}}}
@@ -76,12 +76,11 @@ func TestOneStep(t *testing.T) {
 	}
 }
 
-// TestRun: two groups with two steps each, then a step that needs both, and one that is
-// always made.
+// The plan has two groups of two steps, a step that depends on both groups, and a step that always runs.
 func TestRun(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		fails map[string]error // by step; "look" fails before anything is recorded
+		fails map[string]error // by step; the key "guard STEP" fails the step's Guard
 		want  string
 		err   error
 	}{
@@ -100,7 +99,7 @@ func TestRun(t *testing.T) {
 		},
 		{
 			"the last look says no",
-			map[string]error{"look a1": errFull},
+			map[string]error{"guard a1": errFull},
 			"a1 failed, a2 left, b1 done, b2 done, last left, always done",
 			errFull,
 		},
@@ -125,7 +124,7 @@ func TestRun(t *testing.T) {
 					s.Group = name[:1]
 				}
 
-				s.Guard = func(context.Context) error { return tt.fails["look "+name] }
+				s.Guard = func(context.Context) error { return tt.fails["guard "+name] }
 				s.Do = func(context.Context) (string, error) { return "", tt.fails[name] }
 				p.Add(s)
 			}
@@ -149,14 +148,14 @@ func TestRun(t *testing.T) {
 				t.Errorf("error %T", err)
 			}
 
-			if tt.fails["look a1"] != nil && slices.Contains(record.begun, "a1") {
+			if tt.fails["guard a1"] != nil && slices.Contains(record.begun, "a1") {
 				t.Error("a step that was not made is in the record")
 			}
 		})
 	}
 }
 
-// Nothing is done in a cluster that has changed since the plan.
+// No step runs if the cluster has changed since the plan was made.
 func TestRunAfterAChange(t *testing.T) {
 	p := Plan{Steps: []Step{{Do: func(context.Context) (string, error) { t.Error("a step was made"); return "", nil }}}}
 	p.Unmoved = func(context.Context) error { return errFull }
@@ -166,7 +165,7 @@ func TestRunAfterAChange(t *testing.T) {
 	}
 }
 
-// Groups run side by side, as many as are allowed.
+// Groups run concurrently, up to the limit.
 func TestRunSideBySide(t *testing.T) {
 	p := Plan{SideBySide: 2}
 	both := make(chan bool)

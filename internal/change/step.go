@@ -6,91 +6,91 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Kind names a kind of step.
+// Kind identifies the type of a step.
 type Kind string
 
-// NoUndo is the Undo of a step that cannot be taken back.
+// NoUndo is the Undo of an irreversible step.
 const NoUndo = "none"
 
-// Step is one change of a plan, with what it takes to make it.
+// Step is one change in a plan, with the functions that apply it.
 type Step struct {
 	Kind    Kind            `json:"kind"`
-	StoreID cluster.StoreID `json:"store_id,omitempty"` // 0 for steps about the topology
-	Nodes   []string        `json:"nodes,omitempty"`    // of steps about the topology
-	// Text says what the step does, without full stop.
+	StoreID cluster.StoreID `json:"store_id,omitempty"` // 0 for topology steps
+	Nodes   []string        `json:"nodes,omitempty"`    // set for topology steps
+	// Text describes the step, without a final period.
 	Text string `json:"text"`
-	// Object is what the step removes, for a list of such steps: "store 4 from PD". It can be empty.
+	// Object names the item that the step removes, such as "store 4 from PD", for use in lists. It can be
+	// empty.
 	Object string `json:"-"`
-	// Undo says how and until when the step can be taken back.
+	// Undo describes how and until when the step can be reverted.
 	Undo string `json:"undo,omitempty"`
-	// Done is set when there is nothing left to do for the step.
+	// Done is set if the step was already applied.
 	Done bool `json:"already_done,omitempty"`
-	// Regions are those whose operators a cancel-operators step cancels, or that a move-region
-	// step moves.
+	// Regions lists the Regions of a cancel-operators or move-region step.
 	Regions []cluster.RegionID `json:"regions,omitempty"`
 	// Limit is the value that a restore-limit step sets.
 	Limit *cluster.StoreLimit `json:"limit,omitempty"`
-	// Host, Unit, Path and To are set for steps on a machine: which one, the unit,
-	// the file or directory, and its new name when it is renamed. Bytes is its size.
+	// Host, Unit, Path, To and Bytes describe a step on a host: the host, the systemd unit, the file or
+	// directory, its new name after a rename, and its size.
 	Host  string `json:"host,omitempty"`
 	Unit  string `json:"unit,omitempty"`
 	Path  string `json:"path,omitempty"`
 	To    string `json:"to,omitempty"`
 	Bytes uint64 `json:"bytes,omitempty"`
-	// Guessed is set when the old limit is not known and Limit is that of the
-	// other stores: it is set only where PD left the store unlimited.
+	// Guessed is set if the previous limit is unknown and Limit was copied from the other stores. Such a
+	// limit is applied only if PD has left the store unlimited.
 	Guessed bool `json:"guessed,omitempty"`
 
-	// Before is what has to be known to take the step back later.
+	// Before is the state that is needed to revert the step later.
 	Before any `json:"-"`
-	// Guard, if set, checks once more whether the step can be made. On an error it is not.
+	// Guard, if set, checks the preconditions again immediately before the step. If it returns an error,
+	// the step does not run.
 	Guard func(context.Context) error `json:"-"`
-	// Do makes the step. What has begun is seen through if that takes only a moment after an
-	// interrupt; see SeeThrough. A step that Waits ends at once. note is what else is worth knowing.
+	// Do applies the step, and can return a note for the user. Unless Waits is set, its context has a
+	// grace period after an interrupt; see [SeeThrough].
 	Do func(context.Context) (note string, err error) `json:"-"`
-	// Waits is set for a step that mostly waits, so that an interrupt ends it.
+	// Waits is set for a step that mostly waits. An interrupt cancels such a step immediately.
 	Waits bool `json:"-"`
-	// Aside is set for a step that can take hours, and during which others may change the
-	// cluster.
+	// Aside is set for a step that can take hours. It runs without the cluster lock, so other operators
+	// can change the cluster meanwhile.
 	Aside bool `json:"-"`
-	// Group is that of steps which depend on each other, such as those on one host.
+	// Group names a sequence of dependent steps, such as those on one host; see [Plan.Run].
 	Group string `json:"-"`
-	// Always is set for a step that is made also after others have failed.
+	// Always is set for a step that runs even after earlier steps have failed.
 	Always bool `json:"-"`
 }
 
-// SkipError says why a step was not made. That is no failure. Guard and Do return it.
+// SkipError is returned by Guard or Do to skip a step without failing the run.
 type SkipError struct{ Why string }
 
 func (e *SkipError) Error() string { return e.Why }
 
-// HalfError is a step that failed or was skipped, and has changed something all the same.
+// HalfError wraps the error of a step that has changed something although it failed or was skipped.
 type HalfError struct{ Err error }
 
 func (e *HalfError) Error() string { return e.Err.Error() }
 func (e *HalfError) Unwrap() error { return e.Err }
 
-// StopError ends a run, also the groups beside the one that failed: the others would fail
-// in the same way.
+// StopError wraps an error that stops all groups of a run, because they would fail in the same way.
 type StopError struct{ Err error }
 
 func (e *StopError) Error() string { return e.Err.Error() }
 func (e *StopError) Unwrap() error { return e.Err }
 
-// StepResult is what came of a step.
+// StepResult is the result of a step.
 type StepResult string
 
 // Results of a step.
 const (
 	Done     StepResult = "done"
-	Already  StepResult = "already" // nothing was left to do
-	Skipped  StepResult = "skipped" // not made, and that is no failure; the note says why
-	Failed   StepResult = "failed"  // PD or the file said no; nothing changed
-	Unknown  StepResult = "unknown" // sent, but it is not known whether it was done
-	NotTried StepResult = "left"    // not tried, because an earlier step failed
+	Already  StepResult = "already" // the step was done before the run
+	Skipped  StepResult = "skipped" // not applied, but not a failure; the note has the reason
+	Failed   StepResult = "failed"  // the step returned an error
+	Unknown  StepResult = "unknown" // the request was sent, but may not have been applied
+	NotTried StepResult = "left"    // an earlier step failed, or the run was interrupted
 )
 
-// Outcome is a step and what came of it.
+// Outcome is a step with its result.
 type Outcome struct {
 	Step   Step       `json:"step"`
 	Result StepResult `json:"result"`

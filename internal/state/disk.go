@@ -10,8 +10,9 @@ import (
 // disks is the prefix of the Disk keys. The store ID follows.
 const disks = Prefix + "disk/"
 
-// Disk is what ebb has seen of the data of a store on its host. It is kept until the host is clean.
-// A Disk never permits a deletion by itself: it tells ebb where to look, and what to compare with.
+// Disk records where the data of a store was found on its host. It is kept until the host is clean. A Disk
+// never permits a deletion by itself: it only provides the directories to inspect and the fingerprints to
+// compare.
 type Disk struct {
 	StoreID cluster.StoreID `json:"store_id"`
 	Address string          `json:"address"`

@@ -19,43 +19,43 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// Locks, as Lock takes them. None is held while files are deleted, or while a command waits.
+// Keys for [Lock]. No lock is held while files are deleted or while a command waits.
 const (
-	// ClusterLock is for changes of PD and of the topology.
+	// ClusterLock serializes changes to PD and to the topology.
 	ClusterLock = locks + "cluster"
-	// OrphansLock is for the removal of orphan peers, each of which is judged again.
+	// OrphansLock serializes the removal of orphan peers, each of which is checked again under the lock.
 	OrphansLock = locks + "orphans"
 
 	locks = Prefix + "lock/"
 )
 
-// Holder is a process that holds a key.
+// Holder identifies the process that holds a key.
 type Holder struct {
 	Verb  string    `json:"verb"`
 	Actor string    `json:"actor"`
 	PID   int       `json:"pid"`
 	Since time.Time `json:"since"`
-	// Machine says where the PID counts.
+	// Machine identifies the PID namespace in which PID is valid.
 	Machine string `json:"machine"`
 }
 
-// NewHolder describes this process.
+// NewHolder returns a Holder for a process on this machine.
 func NewHolder(verb, actor string, pid int, since time.Time) Holder {
 	return Holder{verb, actor, pid, since.UTC(), machine()}
 }
 
 func (h Holder) text() []byte {
-	text, _ := json.Marshal(h) // has only strings, a number and a time
+	text, _ := json.Marshal(h) // strings, a number and a time always encode
 	return text
 }
 
-// dead reports whether a holder was a process of this machine that has ended.
+// isDead reports whether the holder was a process on this machine that has exited.
 func (h *Holder) dead() bool {
 	return h.Machine == machine() && h.PID > 0 && errors.Is(syscall.Kill(h.PID, 0), syscall.ESRCH)
 }
 
-// machine names this boot of the system and the space of process numbers in it, as
-// containers have their own.
+// machineID identifies the current boot and PID namespace, since containers have their own PIDs. Without
+// /proc, it returns the host name.
 func machine() string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	space, failed := os.Readlink("/proc/self/ns/pid")
@@ -67,7 +67,7 @@ func machine() string {
 	return strings.TrimSpace(string(boot)) + " " + space
 }
 
-// LockedError says that another operation holds a lock.
+// LockedError reports that another operation holds a lock.
 type LockedError struct {
 	Key    string
 	Holder Holder // the zero Holder if the value of the key is invalid
@@ -82,7 +82,7 @@ func (e *LockedError) Error() string {
 		e.Holder.Verb, e.Holder.Actor, e.Holder.PID, e.Holder.Since.Local().Format(time.DateTime))
 }
 
-// Hint says what to do.
+// Hint returns how to get the lock released.
 func (e *LockedError) Hint() string {
 	return "wait for it to end; the lock of a process that was killed ends by itself within a minute. " +
 		"If no ebb is running, delete the key " + e.Key + " from PD's etcd"
@@ -91,11 +91,11 @@ func (e *LockedError) Hint() string {
 // LockWait is how long Lock waits. It exceeds the minute for which a killed process keeps a lock.
 const LockWait = 65 * time.Second
 
-// Lock takes a lock. It gives up after the first attempt that ends LockWait after the start, by the
-// clock now. waiting is called once, before the first sleep. The context that is returned ends when
-// the lock is released or lost: no step may begin after that.
+// Lock acquires a lock, retrying every second. It returns a [*LockedError] after the first attempt that
+// ends LockWait or more after the start, as measured by now. waiting is called once, before the first
+// sleep.
 //
-// Errors: *LockedError.
+// held ends when the lock is released or lost. No step may start after that.
 func Lock(
 	ctx context.Context,
 	keys Keys,
@@ -127,12 +127,12 @@ func Lock(
 	}
 }
 
-// tryLock takes a lock that is free or whose holder has ended. Otherwise held is nil, and other is the
+// tryLock acquires a lock that is free or whose holder has exited. Otherwise held is nil, and other is the
 // last holder that was seen.
 func tryLock(
 	ctx context.Context, keys Keys, key string, h Holder,
 ) (held context.Context, release func(), other Holder, err error) {
-	var value []byte // that is replaced
+	var value []byte // the value to replace
 
 	// The holder can end between the write and the read. The attempts are limited, because another
 	// writer can make that happen every time.
@@ -179,8 +179,8 @@ func parseHolder(text []byte) Holder {
 	return h
 }
 
-// FileKeys keeps a record in a file on this machine: for a PD whose etcd cannot be reached.
-// Other machines do not see it.
+// FileKeys implements [Keys] with a local JSON file. It is the fallback if PD's etcd is not accessible,
+// and is invisible to other machines.
 type FileKeys struct {
 	Path string
 }
@@ -209,7 +209,7 @@ func (f *FileKeys) read() (map[string]json.RawMessage, error) {
 		return nil, fmt.Errorf("%s: %w", f.Path, err)
 	}
 
-	// The file is of this machine only, so holders of an earlier boot have ended.
+	// The file is local, so holders from an earlier boot have exited.
 	boot, _, _ := strings.Cut(machine(), " ")
 
 	maps.DeleteFunc(keys, func(key string, value json.RawMessage) bool {
@@ -243,7 +243,7 @@ func (f *FileKeys) Swap(_ context.Context, key string, old, value []byte) (ok bo
 	})
 }
 
-// Hold implements Keys. A process that is killed leaves the key; see Holder.dead.
+// Hold implements Keys. A killed process leaves its key behind; see Holder.isDead.
 func (f *FileKeys) Hold(
 	ctx context.Context, key string, value, was []byte,
 ) (held context.Context, release func(), ok bool, err error) {
@@ -260,13 +260,15 @@ func (f *FileKeys) Hold(
 	}, true, nil
 }
 
-// change writes a key if only, which can be nil, accepts the one that is there. It reports whether it did.
+// writeIf sets a key under a file lock if condition is nil or accepts the current value. It reports
+// whether it wrote the key.
 func (f *FileKeys) change(key string, value []byte, only func(now []byte) bool) (done bool, err error) {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return false, err
 	}
 
-	// The file of the lock stays: if it was removed, two processes could lock two files of one name.
+	// The lock file is never deleted, because two processes could then lock different files of the same
+	// name.
 	lock, err := os.OpenFile(f.Path+".lock", os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return false, err
@@ -296,8 +298,8 @@ func (f *FileKeys) change(key string, value []byte, only func(now []byte) bool) 
 	return err == nil, err
 }
 
-// topologies returns the file that says to which cluster each topology of this machine belongs, and
-// the key of one: the same for all its names.
+// topologies returns the local file that maps topology files to cluster IDs, and the key for a topology,
+// which is its canonical path.
 func topologies(dir, topology string) (*FileKeys, string) {
 	key, _ := filepath.Abs(topology)
 	resolved, _ := filepath.EvalSymlinks(key)
@@ -305,7 +307,8 @@ func topologies(dir, topology string) (*FileKeys, string) {
 	return &FileKeys{filepath.Join(dir, "topologies.json")}, cmp.Or(resolved, key, topology)
 }
 
-// ClusterOf returns the id of the cluster that a topology belongs to; 0 if there is none.
+// ClusterOf returns the ID of the cluster that a topology file is bound to, or 0. dir is the local state
+// directory.
 func ClusterOf(dir, topology string) (id uint64, err error) {
 	file, key := topologies(dir, topology)
 
@@ -321,7 +324,7 @@ func ClusterOf(dir, topology string) (id uint64, err error) {
 	return id, nil
 }
 
-// SetClusterOf remembers the cluster that a topology belongs to. With id 0, it belongs to none.
+// SetClusterOf binds a topology file to a cluster. An id of 0 removes the binding.
 func SetClusterOf(dir, topology string, id uint64) error {
 	if before, err := ClusterOf(dir, topology); err != nil || before == id {
 		return err

@@ -1,11 +1,11 @@
-// Package state keeps what ebb does in a cluster, and what it still owes there, so that
-// whoever comes next sees it from any machine, and can go on with it or take it back.
+// Package state stores ebb's own state for a cluster: locks, the audit log, and records of unfinished
+// work. Any operator on any machine can therefore inspect, resume or revert an operation.
 //
-// The record is a few small keys below /ebb/ in PD's etcd, beside those of TiCDC and BR.
-// Where PD's JSON gateway is off, a file on this machine serves; see FileKeys.
+// The state consists of a few small keys below /ebb/ in PD's etcd, which TiCDC and BR also use. If PD's
+// JSON gateway is disabled, a local file is used instead; see [FileKeys].
 //
-// A debt is written before the change that makes it, and deleted when it is paid. So a
-// process that is killed at any moment leaves nothing, or a debt that another one finds.
+// An undo record is written before each change and deleted after the rollback, so a process can be killed
+// at any time without leaving an unrecorded change.
 package state
 
 import (
@@ -22,39 +22,39 @@ import (
 	"ebb/topology"
 )
 
-// Prefix is where all keys of the record are.
+// Prefix is the common prefix of all keys.
 const Prefix = "/ebb/"
 
-// The name of a store, or the id of an operation, follows each of these.
+// Key prefixes. A store ID or an operation ID follows.
 const (
 	hosts      = Prefix + "host/"
 	operations = Prefix + "operation/"
-	running    = Prefix + "running/" // the operations whose processes live
+	running    = Prefix + "running/" // exists while the operation's process is alive
 )
 
-// Keys is where a record is: PD's etcd, or a file.
+// Keys is the key-value storage for the state: PD's etcd, or a file.
 type Keys interface {
-	// List calls each for the keys with a prefix, in their order.
+	// List calls each for every key with the prefix, in key order.
 	List(ctx context.Context, prefix string, each func(key string, value []byte)) error
-	// Write puts a key; nil deletes it.
+	// Write sets a key. A nil value deletes it.
 	Write(ctx context.Context, key string, value []byte) error
 	// Swap sets key to value if it has the value old, and reports whether it did. A nil old requires
 	// that the key is absent, and a nil value deletes the key. False means that another writer has
 	// changed the key: a lost response is resolved by reading. After an error, the key may have
 	// either value. Values must be JSON.
 	Swap(ctx context.Context, key string, old, value []byte) (ok bool, err error)
-	// Hold puts a key that ends with this process, at the latest after some seconds. If
-	// the key exists with another value than was, nothing is changed and ok is false; was
-	// is nil for a key that must not exist. held ends at release, or when the key was lost.
+	// Hold sets a key for the lifetime of this process: the key expires soon after the process dies. The
+	// key must have the value was, or be absent if was is nil. Otherwise nothing changes and ok is false.
+	// held ends when release is called or the key is lost.
 	Hold(
 		ctx context.Context, key string, value, was []byte,
 	) (held context.Context, release func(), ok bool, err error)
 }
 
-// Read calls each for the valid values below a prefix, with what follows the prefix in their keys.
+// Read calls each for every valid value below a prefix. id is the part of the key after the prefix.
 //
-// A value that cannot be decoded or is not valid is skipped. If keys is an [InvalidKeyReporter], it
-// is told. Otherwise Read returns an [*InvalidKeyError], after it has read all other values.
+// A value that cannot be decoded or is not valid is skipped. If keys is an [InvalidKeyReporter], the key
+// is reported to it. Otherwise Read returns an [*InvalidKeyError] after it has read all other values.
 func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each func(id string, value T)) error {
 	var unreported error
 
@@ -90,7 +90,7 @@ func Read[T any, P Value[T]](ctx context.Context, keys Keys, prefix string, each
 	return nil
 }
 
-// Write writes a value; nil deletes it.
+// Write stores value as JSON. A nil value deletes the key.
 func Write(ctx context.Context, keys Keys, key string, value any) (err error) {
 	var text []byte
 	if value != nil {
@@ -108,36 +108,36 @@ func Write(ctx context.Context, keys Keys, key string, value any) (err error) {
 	return nil
 }
 
-// Delete deletes a value.
+// Delete deletes a key. A missing key is not an error.
 func Delete(ctx context.Context, keys Keys, key string) error { return Write(ctx, keys, key, nil) }
 
-// RemovedHosts are those of removed stores, by key.
+// RemovedHosts holds RemovedHost records by store ID, or by address for nodes without an ID.
 type RemovedHosts map[string]RemovedHost
 
-// RemovedHost is the host of a store that is in no topology any more.
+// RemovedHost records the teardown of the host of a store that was removed from the topology.
 type RemovedHost struct {
 	Address string          `json:"address"`        // of the store
-	Node    string          `json:"node,omitempty"` // its id in tiup
+	Node    string          `json:"node,omitempty"` // tiup's node ID
 	ID      cluster.StoreID `json:"store_id,omitempty"`
-	// Addresses are all that the store listened on. -N takes each of them.
+	// Addresses lists all addresses that the store listened on. -N accepts each of them.
 	Addresses []string `json:"addresses,omitempty"`
-	// Clean is set when ebb has seen at Since that nothing of the store is left there. Until
-	// then PD has to keep its record of the store: without it the old TiKV could join again.
+	// Clean is set if ebb verified at Since that nothing of the store remains on the host. Until then PD
+	// must keep the Tombstone record, which prevents the old TiKV from rejoining.
 	Clean bool `json:"clean,omitempty"`
-	// Destroyed is the word of Actor that the machine does not exist any more. That ends the questions
-	// about it, but the host is not Clean: its disk can be anywhere.
+	// Destroyed is set if Actor has declared that the machine no longer exists. ebb then stops trying to
+	// reach it. The host is still not Clean, because its disk may exist elsewhere.
 	Destroyed bool `json:"destroyed,omitempty"`
-	// BegunOn is the machine, and set before ebb deletes the first file of the store there. A later run
-	// that finds nothing then knows whether this was the right one.
+	// BegunOn identifies the machine, and is set before ebb deletes the first file of the store there. A
+	// later run that finds no files uses it to verify that it has reached the same machine.
 	BegunOn string `json:"begun_on,omitempty"`
-	// Instance is what the topology had, so that the host can be cleaned later.
+	// Instance is the store's entry in the topology, which is needed to tear down the host later.
 	Instance *topology.Instance `json:"instance,omitempty"`
 	Actor    string             `json:"actor"` // user@host
 	Since    time.Time          `json:"since"`
 }
 
-// key is the id of the store: another store, on another machine, can get its address. A node of
-// which PD had no record has its address only, and that says nothing about any store.
+// key returns the store ID, because a store on another machine can reuse the address. For a node that PD
+// had no record of, it returns the address. Such a record does not apply to any store.
 func (h *RemovedHost) key() string {
 	if h.ID == 0 {
 		return h.Address
@@ -146,17 +146,16 @@ func (h *RemovedHost) key() string {
 	return h.ID.String()
 }
 
-// Of is what is known of the host of a store; its ID is 0 if that is nothing.
+// Of returns the record of a store, or the zero RemovedHost.
 func (h RemovedHosts) Of(id cluster.StoreID) RemovedHost { return h[id.String()] }
 
-// CleanOf reports whether the host of a store was seen clean after the store ran there.
+// CleanOf reports whether the host of a store was verified clean after the store's last heartbeat.
 func (h RemovedHosts) CleanOf(store *cluster.Store) bool {
 	host := h.Of(store.ID)
 	return host.Clean && !store.LastHeartbeat.After(host.Since)
 }
 
-// Removed finds the store that was removed under this name: one of its addresses, its id, or its
-// host for all stores there.
+// Removed returns a clean record that matches name, which can be an address, a store ID or a host.
 func (h RemovedHosts) Removed(name string) (RemovedHost, bool) {
 	isName := func(other string) bool { return topology.SameAddress(other, name) }
 	for _, host := range h {
@@ -170,11 +169,12 @@ func (h RemovedHosts) Removed(name string) (RemovedHost, bool) {
 	return RemovedHost{}, false
 }
 
-// ReadHosts reads what is known of hosts. Beside an error it returns those that can be read.
+// ReadHosts reads all RemovedHost records. After an error, it also returns those that it could read.
 func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
 	all := make(RemovedHosts)
 	err := Read(ctx, keys, hosts, func(_ string, h RemovedHost) {
-		// Earlier versions wrote under the address, so there can be two of one store.
+		// Earlier versions used the address as the key, so a store can have two records. The newer one
+		// wins.
 		if !all[h.key()].Since.After(h.Since) {
 			all[h.key()] = h
 		}
@@ -183,29 +183,29 @@ func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
 	return all, err
 }
 
-// Write records what is known of a host.
+// Write stores the record.
 func (h *RemovedHost) Write(ctx context.Context, keys Keys) error {
 	return Write(ctx, keys, hosts+h.key(), h)
 }
 
-// Operation is one run of a command that changed something, or tried to.
+// Operation is an entry of the audit log: one run of a command that changed the cluster, or tried to.
 type Operation struct {
-	ID     string     `json:"id"` // begins with the time
+	ID     string     `json:"id"` // starts with the time, so IDs sort chronologically
 	Verb   string     `json:"verb"`
 	Actor  string     `json:"actor"` // user@host
 	Stores []StoreRef `json:"stores,omitempty"`
 	// Job is the ID of the job that the command has run, and Reason the value of --reason.
 	Job    string `json:"job,omitempty"`
 	Reason string `json:"reason,omitempty"`
-	// Ended is zero for an operation that runs, or was cut off.
+	// Ended is zero if the operation is running or its process died.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
 	// Result is the name of the exit code, or Running or CutOff.
 	Result string `json:"result,omitempty"`
 	Error  string `json:"error,omitempty"`
-	// Goal is what a scale-in has reached when it is done: begun, Tombstone or removed.
+	// Goal is the target phase of a scale-in: "begun", "Tombstone" or "removed".
 	Goal string `json:"goal,omitempty"`
-	// Note is what a person has decided that no check could settle, or the speed that was restored.
+	// Note records a decision of the user that no check could verify, or the speed that was restored.
 	Note string `json:"note,omitempty"`
 }
 
@@ -215,7 +215,7 @@ const (
 	CutOff  = "cut off"
 )
 
-// StoreRef names a store, also when PD has forgotten it.
+// StoreRef identifies a store even after PD has deleted its record.
 type StoreRef struct {
 	ID      cluster.StoreID `json:"id"`
 	Address string          `json:"address,omitempty"`
@@ -223,7 +223,7 @@ type StoreRef struct {
 
 const idTime = "20060102T150405.000"
 
-// NewOperation is an operation that begins now.
+// NewOperation returns an operation of the process h that starts at h.Since.
 func NewOperation(h Holder, stores []StoreRef) *Operation {
 	return &Operation{
 		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID),
@@ -234,13 +234,13 @@ func NewOperation(h Holder, stores []StoreRef) *Operation {
 	}
 }
 
-// AddStores adds the stores that the operation does not have yet.
+// AddStores adds the stores that the operation does not list yet.
 func (o *Operation) AddStores(stores []StoreRef) {
 	o.Stores = lists.AppendNew(o.Stores, stores...)
 }
 
-// Begin records that an operation begins, and that its process lives until end is called. It drops
-// operations beyond 100 or 90 days, so that the record stays small.
+// Begin adds the operation to the audit log, and marks it as running until end is called. To keep the log
+// small, it first deletes entries beyond the last 100 or older than 90 days.
 func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(), err error) {
 	var before []string
 
@@ -267,7 +267,8 @@ func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(),
 	return end, err
 }
 
-// End records how an operation has ended: of an error, the beginning of its first line.
+// End records the result of the operation, and at most 160 characters of the first line of cause, which
+// may be nil.
 func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result string, cause error) error {
 	o.Ended, o.Result = at.UTC().Truncate(time.Second), result
 	if cause != nil {
@@ -277,13 +278,13 @@ func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result str
 	return o.Write(ctx, keys)
 }
 
-// Write records an operation as it is.
+// Write stores the operation in its current state.
 func (o *Operation) Write(ctx context.Context, keys Keys) error {
 	return Write(ctx, keys, operations+o.ID, o)
 }
 
-// Operations returns the latest operations, in the order in which they began. Beside an error
-// it returns those that can be read.
+// Operations returns the audit log, oldest first. After an error, it also returns the entries that it
+// could read.
 func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 	live := make(map[string]bool)
 	unread := Read(ctx, keys, running, func(id string, h Holder) { live[id] = !h.dead() })

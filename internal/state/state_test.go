@@ -19,7 +19,7 @@ import (
 	"ebb/topology"
 )
 
-// places are where a record can be. Each returns the keys as another process sees them.
+// places lists the implementations of Keys. Each returns the storage as a separate process would see it.
 var places = map[string]func(t *testing.T) func() state.Keys{
 	"etcd": func(t *testing.T) func() state.Keys {
 		pd := pdtest.New(t, pdtest.V8_5, pdtest.Members(3))
@@ -38,7 +38,7 @@ var places = map[string]func(t *testing.T) func() state.Keys{
 	},
 }
 
-// A colleague sees what is owed, and can pay it.
+// Another operator can see unfinished work and complete it.
 func TestRecordIsShared(t *testing.T) {
 	for name, place := range places {
 		t.Run(name, func(t *testing.T) {
@@ -73,8 +73,8 @@ func TestRecordIsShared(t *testing.T) {
 	}
 }
 
-// Earlier versions kept one record for each address. What it says is true of the store that it
-// names, and of no other that had the address.
+// Earlier versions kept one record per address. Such a record applies only to the store that it names, not
+// to others that had the address.
 func TestRecordOfAnAddress(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
@@ -102,7 +102,7 @@ func TestRecordOfAnAddress(t *testing.T) {
 	}
 }
 
-// What a later version has written is no proof that nothing is owed.
+// An unreadable record, for example from a later version, is an error: it may describe unfinished work.
 func TestUnreadableRecord(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t, keys.Write(t.Context(), "/ebb/host/a", []byte(`{"since":1}`)))
@@ -167,7 +167,7 @@ func TestOperations(t *testing.T) {
 	}
 }
 
-// deadPID is that of a process that has ended.
+// deadPID returns the PID of a process that has exited.
 func deadPID(t *testing.T) int {
 	t.Helper()
 	gone := exec.Command("true")
@@ -176,7 +176,7 @@ func deadPID(t *testing.T) int {
 	return gone.Process.Pid
 }
 
-// The record stays small, however long a cluster lives.
+// The size of the audit log is bounded.
 func TestOldOperationsGo(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -208,7 +208,7 @@ func TestOldOperationsGo(t *testing.T) {
 	}
 }
 
-// lock takes the lock of the cluster. pass is what happens in each second of waiting.
+// lock acquires the cluster lock. pass is called for each second of waiting.
 func lock(
 	t *testing.T, keys state.Keys, actor string, pid int, pass func(),
 ) (held context.Context, release func(), waited []string, err error) {
@@ -252,7 +252,7 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// The file is of this machine: whoever held a lock when it went down holds none.
+// The file is local, so a reboot releases its locks.
 func TestLockFromBeforeAReboot(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
@@ -267,8 +267,8 @@ func TestLockFromBeforeAReboot(t *testing.T) {
 	}
 }
 
-// A process that was killed does not block the next one on its machine, and one elsewhere
-// until its lease has expired.
+// The lock of a killed process is taken over immediately on the same machine, and from other machines once
+// its lease has expired.
 func TestLockOfAKilledProcess(t *testing.T) {
 	for name, place := range places {
 		t.Run(name, func(t *testing.T) {
