@@ -20,7 +20,7 @@ import (
 
 // deletingBackup returns the manifest of a Backup that is being deleted and whose clean job has failed.
 // Its prefix in the bucket is empty, but other prefixes have objects.
-func nightly(t *testing.T) string {
+func deletingBackup(t *testing.T) string {
 	backend := s3mem.New()
 	check(t, backend.CreateBucket("tidb"))
 
@@ -98,7 +98,7 @@ const (
 
 // wantReleased checks whether the finalizer of TiDB Operator was removed, and that the other finalizer
 // remains.
-func (w *world) wantReleased(released bool) {
+func (w *fixture) wantReleased(released bool) {
 	object, err := w.fake.Resource(operator1.backups).Namespace("tidb").Get(context.Background(), "nightly", metav1.GetOptions{})
 	check(w.T, err)
 
@@ -110,9 +110,9 @@ func (w *world) wantReleased(released bool) {
 // Only a Backup that is proven to have no data is released. Without a terminal, an inconclusive check
 // changes nothing.
 func TestRelease(t *testing.T) {
-	tryEach(t, nightly(t), "release backup/nightly --yes", func(w *world, e example) {
+	runCases(t, deletingBackup(t), "release backup/nightly --yes", func(w *fixture, e testCase) {
 		w.Cleanup(func() { w.wantReleased(e.code == exitDone) })
-	}, []example{
+	}, []testCase{
 		{"empty storage", "", exitDone, "s3://tidb/none/ is empty | still held by other/finalizer"},
 		{"never started", unstarted + denied, exitDone, "br was never started"},
 		{"log backup that was stopped", logBackup + "{" + logStarted + ", " + logStopped + "}", exitDone, "is empty"},
@@ -127,23 +127,23 @@ func TestRelease(t *testing.T) {
 		{"a pod still runs", podRuns, exitNo, "pod/p of backup/nightly has not ended"},
 		{"not being deleted", "deletionTimestamp => creationTimestamp", exitNo, "not being deleted"},
 
-		{"access denied", denied, exitCannotTell, "Access Denied | a person has to decide"},
-		{"no such bucket", "bucket: tidb => bucket: other", exitCannotTell, "bucket does not exist"},
-		{"no such secret", "secretName: s3 => secretName: none", exitCannotTell, "secrets/none"},
-		{"no storage at the address", "127.0.0.1: => 127.0.0.2:", exitCannotTell, "refused"},
-		{"data of another Backup", unstarted + full + shared, exitCannotTell, "probably of backup/weekly"},
-		{"no status", noStatus + denied, exitCannotTell, "can have been overwritten"},
-		{"only the status of the deletion", "type: Running => type: Scheduled | " + denied, exitCannotTell, "not known"},
-		{"no status, and the storage is empty", noStatus, exitCannotTell, "does not say that it wrote there"},
-		{"storage edited", "s3://tidb/none => s3://tidb/old", exitCannotTell, "wrote to s3://tidb/old"},
-		{"volume snapshots", "snapshot => volume-snapshot", exitCannotTell, "volume snapshots"},
-		{"log backup that runs", logBackup + "{" + logStarted + "}", exitCannotTell, "does not show that it was stopped"},
-		{"log backup that only the deletion calls stopped", logBackup + "{" + logStopped + "}", exitCannotTell, "was stopped"},
+		{"access denied", denied, exitInconclusive, "Access Denied | a person has to decide"},
+		{"no such bucket", "bucket: tidb => bucket: other", exitInconclusive, "bucket does not exist"},
+		{"no such secret", "secretName: s3 => secretName: none", exitInconclusive, "secrets/none"},
+		{"no storage at the address", "127.0.0.1: => 127.0.0.2:", exitInconclusive, "refused"},
+		{"data of another Backup", unstarted + full + shared, exitInconclusive, "probably of backup/weekly"},
+		{"no status", noStatus + denied, exitInconclusive, "can have been overwritten"},
+		{"only the status of the deletion", "type: Running => type: Scheduled | " + denied, exitInconclusive, "not known"},
+		{"no status, and the storage is empty", noStatus, exitInconclusive, "does not say that it wrote there"},
+		{"storage edited", "s3://tidb/none => s3://tidb/old", exitInconclusive, "wrote to s3://tidb/old"},
+		{"volume snapshots", "snapshot => volume-snapshot", exitInconclusive, "volume snapshots"},
+		{"log backup that runs", logBackup + "{" + logStarted + "}", exitInconclusive, "does not show that it was stopped"},
+		{"log backup that only the deletion calls stopped", logBackup + "{" + logStopped + "}", exitInconclusive, "was stopped"},
 	})
 }
 
 // If there is proof, the user confirms with yes. Otherwise the user must type the name, even with --yes.
-func TestReleaseAsks(t *testing.T) {
+func TestReleaseConfirmation(t *testing.T) {
 	for _, test := range []struct {
 		edits, flag string
 		answer      uitest.Reply
@@ -154,7 +154,7 @@ func TestReleaseAsks(t *testing.T) {
 		{denied, "", uitest.Typed("can have data", "nightly", "nightly"), exitDone},
 		{denied, "--yes", uitest.Typed("can have data", "nightly", "no"), exitDeclined},
 	} {
-		w := newWorld(t, nightly(t), split(test.edits)...)
+		w := newFixture(t, deletingBackup(t), split(test.edits)...)
 		w.SetTTY(true, false, true)
 		w.kube.prompter = uitest.NewPrompter(t, test.answer)
 
@@ -163,8 +163,8 @@ func TestReleaseAsks(t *testing.T) {
 	}
 }
 
-func TestReleaseInScript(t *testing.T) {
-	w := newWorld(t, nightly(t))
+func TestReleaseWithoutTerminal(t *testing.T) {
+	w := newFixture(t, deletingBackup(t))
 	w.run(exitUsage, "release backup/nightly", "hint: repeat with --yes")
 	w.run(exitUsage, "release restore/nightly -o json", `"code":"usage","exit_code":4,"hints":["write backup/NAME"]`)
 	w.run(exitUsage, "release backup/other", "no backup/other")
@@ -187,7 +187,7 @@ func TestStuckBackups(t *testing.T) {
 			"tidb.pingcap.com/backup-protection => pingcap.com/finalizer | "
 	)
 
-	tryEach(t, nightly(t), "stuck", func(*world, example) {}, []example{
+	runCases(t, deletingBackup(t), "stuck", func(*fixture, testCase) {}, []testCase{
 		{"failed clean job", full, exitNo, "its clean job has failed | kubectl -n tidb delete job clean-nightly | " +
 			"do not change cleanPolicy to Retain | with backupmeta | logs job/clean-nightly"},
 		{"failed clean job, and no data", "", exitNo, "ebb kube release backup/nightly -n tidb | !delete job"},

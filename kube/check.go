@@ -27,12 +27,12 @@ A store that sends heartbeats to PD is alive, even if its node is silent in Kube
 Silence proves nothing. The exit code is the answer.`,
 		Example: k.examples("check basic-tikv-2 -n tidb"),
 		Args:    cobra.ExactArgs(1),
-		RunE:    k.connected(k.check),
+		RunE:    k.withConnection(k.check),
 	}
 }
 
 func (k *kube) check(ctx context.Context, args []string) error {
-	name, hint := strings.TrimPrefix(args[0], "pod/"), "see "+k.again("display")
+	name, hint := strings.TrimPrefix(args[0], "pod/"), "see "+k.selfCommand("display")
 
 	pod, err := get[corev1.Pod](ctx, k, pods, name)
 	if apierrors.IsNotFound(err) {
@@ -57,11 +57,11 @@ func (k *kube) check(ctx context.Context, args []string) error {
 
 	for _, s := range v.stores {
 		if s.pod != nil && s.pod.Name == name {
-			f := s.processEnded()
-			v.noteFacts(f, s)
+			f := s.checkProcessEnded()
+			v.addEvidence(f, s)
 			k.adviseOnPod(f, s, c)
 
-			return cmp.Or[error](k.answer("kube-check", f), answerCodes[f.Answer])
+			return cmp.Or[error](k.printFinding("kube-check", f), answerCodes[f.Answer])
 		}
 	}
 
@@ -77,52 +77,52 @@ const (
 
 // checkProcessEnded evaluates whether the process of the store's pod has ended. The result is yes only if
 // there is proof.
-func (s *store) processEnded() *finding {
-	f, node := about("pod/"+s.pod.Name), s.pod.Spec.NodeName
+func (s *store) checkProcessEnded() *finding {
+	f, node := newFinding("pod/"+s.pod.Name), s.pod.Spec.NodeName
 
 	switch {
 	case s.alive:
-		f.say(no, "No: the process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
-		if !s.kubeletWorks() && node != "" {
+		f.conclude(no, "No: the process is alive. Store %d sent a heartbeat to PD %s ago.", s.pd.ID, humanize.Age(s.age))
+		if !s.isKubeletReporting() && node != "" {
 			f.Summary += " Only the kubelet of " + node + " is silent."
 		}
 
 		return f
 
 	case node == "":
-		return f.say(yes, "Yes: this pod has never run. It has no node yet.")
+		return f.conclude(yes, "Yes: this pod has never run. It has no node yet.")
 
-	case terminated(s.pod):
-		return f.say(yes, "Yes: the kubelet of %s reported that all containers have ended.", node)
+	case isTerminated(s.pod):
+		return f.conclude(yes, "Yes: the kubelet of %s reported that all containers have ended.", node)
 
 	case s.node == nil:
-		return f.say(cannotTell, "Cannot tell whether the process still runs: nothing is known of %s.", node)
+		return f.conclude(inconclusive, "Cannot tell whether the process still runs: nothing is known of %s.", node)
 
-	case s.kubeletWorks(): // a taint can predate the last boot of the node
-		return f.say(no,
+	case s.isKubeletReporting(): // a taint can predate the last boot of the node
+		return f.conclude(no,
 			"No need: the kubelet of %s works. Delete the pod normally, and it stops the process first.", node)
 
-	case s.tainted(taintShutdown):
-		return f.say(yes, "Yes: the cloud provider reports that %s is shut down.", node)
+	case s.hasTaint(taintShutdown):
+		return f.conclude(yes, "Yes: the cloud provider reports that %s is shut down.", node)
 
-	case s.tainted(taintOutOfService):
-		return f.say(yes,
-			"Yes, if it is true that %s is off: %s. Kubernetes has not checked it.", node, whoTainted(s.node))
+	case s.hasTaint(taintOutOfService):
+		return f.conclude(yes,
+			"Yes, if it is true that %s is off: %s. Kubernetes has not checked it.", node, describeTaintOrigin(s.node))
 	}
 
-	return f.say(cannotTell,
+	return f.conclude(inconclusive,
 		"Cannot tell whether the process still runs: %s is silent, and silence is no proof.", node)
 }
 
-func (s *store) kubeletWorks() bool { return s.node != nil && s.nodeState() != silent }
+func (s *store) isKubeletReporting() bool { return s.node != nil && s.nodeState() != silent }
 
-func (s *store) tainted(key string) bool {
+func (s *store) hasTaint(key string) bool {
 	return find(s.node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == key }) != nil
 }
 
 // describeTaintOrigin describes who set the out-of-service taint, if the managed fields of the node record
 // it.
-func whoTainted(node *corev1.Node) string {
+func describeTaintOrigin(node *corev1.Node) string {
 	for _, f := range node.ManagedFields {
 		itself := strings.HasPrefix(f.Manager, "kubelet") || strings.HasPrefix(f.Manager, "kube-")
 
@@ -137,14 +137,14 @@ func whoTainted(node *corev1.Node) string {
 // isTerminated reports whether the kubelet has seen every container end permanently. Unless the pod is
 // being deleted, a kubelet that is cut off from the API server restarts its containers. The phase of the
 // pod is no proof, because controllers also set it for pods on unreachable nodes.
-func terminated(pod *corev1.Pod) bool {
+func isTerminated(pod *corev1.Pod) bool {
 	if pod.Spec.RestartPolicy != corev1.RestartPolicyNever && pod.DeletionTimestamp == nil {
 		return false
 	}
 
 	for _, container := range pod.Status.ContainerStatuses {
 		end := container.State.Terminated
-		if end == nil || end.ContainerID == "" || end.FinishedAt.Time.Before(deletionAsked(pod).Time) {
+		if end == nil || end.ContainerID == "" || end.FinishedAt.Time.Before(deletionRequestedAt(pod).Time) {
 			return false
 		}
 	}
@@ -154,7 +154,7 @@ func terminated(pod *corev1.Pod) bool {
 
 // deletionRequestedAt returns when the deletion of the pod was requested, or the zero time.
 // DeletionTimestamp itself is the end of the grace period.
-func deletionAsked(pod *corev1.Pod) metav1.Time {
+func deletionRequestedAt(pod *corev1.Pod) metav1.Time {
 	if pod.DeletionTimestamp == nil {
 		return metav1.Time{}
 	}
@@ -165,7 +165,7 @@ func deletionAsked(pod *corev1.Pod) metav1.Time {
 }
 
 // addEvidence adds the state of the node, the store, its volumes and its pod to f.
-func (v *view) noteFacts(f *finding, s *store) {
+func (v *view) addEvidence(f *finding, s *store) {
 	switch node, ready := s.pod.Spec.NodeName, s.nodeReady(); {
 	case node == "":
 	case s.node == nil:
@@ -173,7 +173,7 @@ func (v *view) noteFacts(f *finding, s *store) {
 	case ready == nil || ready.LastTransitionTime.IsZero():
 		f.note("Node: %s, %s", node, s.nodeState())
 	default:
-		f.note("Node: %s, %s for %s", node, s.nodeState(), since(ready.LastTransitionTime))
+		f.note("Node: %s, %s for %s", node, s.nodeState(), formatSince(ready.LastTransitionTime))
 	}
 
 	switch {
@@ -188,11 +188,11 @@ func (v *view) noteFacts(f *finding, s *store) {
 	}
 
 	for _, volume := range s.volumes {
-		f.note("Volume: %s%s", volume, listed(", attached to ", volume.attachedTo))
+		f.note("Volume: %s%s", volume, prefixedList(", attached to ", volume.attachedTo))
 	}
 
 	if s.pod.DeletionTimestamp != nil {
-		f.note("Pod: being deleted for %s%s", since(deletionAsked(s.pod)), listed(", held by ", s.pod.Finalizers))
+		f.note("Pod: being deleted for %s%s", formatSince(deletionRequestedAt(s.pod)), prefixedList(", held by ", s.pod.Finalizers))
 	}
 
 	for _, gap := range v.unread {
@@ -201,7 +201,7 @@ func (v *view) noteFacts(f *finding, s *store) {
 }
 
 // prefixedList returns text followed by the comma-separated names, or "" if there are no names.
-func listed(text string, names []string) string {
+func prefixedList(text string, names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
@@ -216,7 +216,7 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 
 	var scaleOut string
 	if c.Spec.TiKV != nil && s.isTiKV() {
-		scaleOut = k.ctl(`patch tidbcluster %s --type merge -p '{"spec":{"tikv":{"replicas":%d}}}'`,
+		scaleOut = k.kubectlCommand(`patch tidbcluster %s --type merge -p '{"spec":{"tikv":{"replicas":%d}}}'`,
 			c.Name, c.Spec.TiKV.Replicas+1)
 	}
 
@@ -224,9 +224,9 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 	local := find(s.volumes, func(v volume) bool { return v.host != "" })
 
 	switch {
-	case f.Answer == no && s.kubeletWorks():
+	case f.Answer == no && s.isKubeletReporting():
 		f.advise("delete the pod normally; if it stays, see its finalizers and the events of the volume",
-			k.ctl("delete pod %s", s.pod.Name))
+			k.kubectlCommand("delete pod %s", s.pod.Name))
 
 	case f.Answer == no:
 		f.advise("leave the pod, and repair the kubelet or the network of "+node, "")
@@ -237,7 +237,7 @@ func (k *kube) adviseOnPod(f *finding, s *store, c *tidbCluster) {
 		f.advise("a replacement cannot run elsewhere: volume "+local.claim+" exists only on "+local.host, "")
 
 	case f.Answer == yes:
-		f.advise("force-delete the pod", k.ctl("delete pod %s --force --grace-period=0", s.pod.Name))
+		f.advise("force-delete the pod", k.kubectlCommand("delete pod %s --force --grace-period=0", s.pod.Name))
 
 	default:
 		f.advise(wait, scaleOut)

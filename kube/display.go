@@ -23,7 +23,7 @@ func (k *kube) displayCommand() *cobra.Command {
 state in PD. Without a name it is the only cluster of the namespace.`,
 		Example: k.examples("display -n tidb", "display basic -n tidb -o json"),
 		Args:    cobra.MaximumNArgs(1),
-		RunE:    k.connected(k.display),
+		RunE:    k.withConnection(k.display),
 	}
 }
 
@@ -87,7 +87,7 @@ func (k *kube) display(ctx context.Context, args []string) error {
 	}
 
 	if slices.ContainsFunc(v.stores, func(s *store) bool { return s.pd != nil && s.pd.Leaving() }) {
-		k.Hint("why a scale-in does not end: %s", k.again("stuck"))
+		k.Hint("why a scale-in does not end: %s", k.selfCommand("stuck"))
 	}
 
 	return cmp.Or(err, v.pdErr)

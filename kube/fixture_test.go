@@ -15,7 +15,7 @@ import (
 )
 
 // fixture is a fake Kubernetes API with a fake PD.
-type world struct {
+type fixture struct {
 	*testing.T
 	*ui.TestStreams
 
@@ -30,7 +30,7 @@ const namespace = `
 `
 
 // newFixture loads the YAML documents in manifest, after it has applied edits of the form "old => new".
-func newWorld(t *testing.T, manifest string, edits ...string) *world {
+func newFixture(t *testing.T, manifest string, edits ...string) *fixture {
 	manifest += namespace
 	for _, edit := range edits {
 		old, now, _ := strings.Cut(edit, " =>")
@@ -60,7 +60,7 @@ func newWorld(t *testing.T, manifest string, edits ...string) *world {
 		kinds[of] = of.Resource + "List"
 	}
 
-	w := &world{T: t, TestStreams: ui.Test(""), pd: pdtest.New(t, pdtest.V8_5)}
+	w := &fixture{T: t, TestStreams: ui.Test(""), pd: pdtest.New(t, pdtest.V8_5)}
 	w.pd.StopClock()
 	w.fake = fake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds, objects...)
 	w.kube = kube{Streams: w.Streams, dynamic: w.fake}
@@ -76,7 +76,7 @@ func check(t *testing.T, err error) {
 
 // run runs a command line and checks its exit code. The output must contain each text, and must not
 // contain a text that is prefixed with "!".
-func (w *world) run(want int, line string, texts ...string) {
+func (w *fixture) run(want int, line string, texts ...string) {
 	w.Helper()
 	w.OutBuf.Reset()
 	w.ErrBuf.Reset()
@@ -98,11 +98,11 @@ func (w *world) run(want int, line string, texts ...string) {
 
 // testCase is a row of a test table. The edits of the manifest and the expected texts are separated by " |
 // ".
-type example struct {
+type testCase struct {
 	name  string
 	edits string
 	code  int
-	says  string
+	want  string
 }
 
 func split(list string) []string {
@@ -110,14 +110,14 @@ func split(list string) []string {
 }
 
 // runCases runs a command line for each test case, in a new fixture that prepare has set up.
-func tryEach(t *testing.T, manifest, line string, prepare func(*world, example), examples []example) {
+func runCases(t *testing.T, manifest, line string, prepare func(*fixture, testCase), examples []testCase) {
 	for _, e := range examples {
 		t.Run(e.name, func(t *testing.T) {
 			t.Parallel()
 
-			w := newWorld(t, manifest, split(e.edits)...)
+			w := newFixture(t, manifest, split(e.edits)...)
 			prepare(w, e)
-			w.run(e.code, line, split(e.says)...)
+			w.run(e.code, line, split(e.want)...)
 		})
 	}
 }

@@ -143,7 +143,7 @@ func find[T any](all []T, is func(T) bool) *T {
 }
 
 // formatSince formats the time that has passed since t.
-func since(t metav1.Time) string {
+func formatSince(t metav1.Time) string {
 	return humanize.FormatDuration(max(time.Since(t.Time), 0).Round(time.Second))
 }
 
@@ -275,7 +275,7 @@ func (k *kube) clusterOf(ctx context.Context, pod *corev1.Pod) (*tidbCluster, er
 
 	name := pod.Labels[o.clusterLabel]
 	if name == "" {
-		return nil, usage("see "+k.again("display"), "pod/%s has no label of TiDB Operator", pod.Name)
+		return nil, usage("see "+k.selfCommand("display"), "pod/%s has no label of TiDB Operator", pod.Name)
 	}
 
 	all, err := k.clusters(ctx)

@@ -58,7 +58,7 @@ type kube struct {
 
 // terminationSignals returns the signals that must be handled so that the client key is removed from the
 // disk on exit.
-func ends() []os.Signal {
+func terminationSignals() []os.Signal {
 	list := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		list = append(list, syscall.SIGHUP)
@@ -69,7 +69,7 @@ func ends() []os.Signal {
 
 // main executes one command line and returns its exit code.
 func (k *kube) main(ctx context.Context, args []string) int {
-	ctx, stop := signal.NotifyContext(ctx, ends()...)
+	ctx, stop := signal.NotifyContext(ctx, terminationSignals()...)
 	defer stop()
 
 	context.AfterFunc(ctx, stop) // a second interrupt kills the process
@@ -85,15 +85,15 @@ func (k *kube) main(ctx context.Context, args []string) int {
 
 	// cobra calls PersistentPreRun after it has validated flags and arguments, so any earlier error is a
 	// usage error.
-	understood := false
-	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
+	parsed := false
+	root.PersistentPreRun = func(*cobra.Command, []string) { parsed = true }
 
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitDone
 	}
 
-	if !understood {
+	if !parsed {
 		err = usage("see "+c.CommandPath()+" --help", "%w", err)
 	}
 
@@ -145,7 +145,7 @@ func (k *kube) examples(lines ...string) string {
 }
 
 // withConnection returns a RunE function that connects to Kubernetes and then calls run.
-func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.Command, []string) error {
+func (k *kube) withConnection(run func(context.Context, []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if k.format != "text" && k.format != "json" {
 			return usage("use one of text, json", "unknown output format %q", k.format)
@@ -154,8 +154,8 @@ func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.
 		k.SetWide(k.wide)
 
 		// Suggested commands repeat these flags. The namespace is added to each command separately.
-		k.kubectl += given(c, "kubeconfig", "context")
-		k.self += given(c, "kubeconfig", "context", "pd", "s3")
+		k.kubectl += formatChangedFlags(c, "kubeconfig", "context")
+		k.self += formatChangedFlags(c, "kubeconfig", "context", "pd", "s3")
 
 		if err := k.connect(); err != nil {
 			return err
@@ -167,7 +167,7 @@ func (k *kube) connected(run func(context.Context, []string) error) func(*cobra.
 
 // formatChangedFlags returns those of the named flags that the user has set, as shell words with a leading
 // space.
-func given(c *cobra.Command, names ...string) (line string) {
+func formatChangedFlags(c *cobra.Command, names ...string) (line string) {
 	for _, name := range names {
 		if flag := c.Flag(name); flag.Changed {
 			line += " --" + name + "=" + shellword.Quote(flag.Value.String())
@@ -178,36 +178,36 @@ func given(c *cobra.Command, names ...string) (line string) {
 }
 
 // selfCommand returns a command line that runs a command of this program in the same namespace.
-func (k *kube) again(verb string) string {
-	return k.self + " " + verb + " -n " + shellword.Quote(k.namespace)
+func (k *kube) selfCommand(command string) string {
+	return k.self + " " + command + " -n " + shellword.Quote(k.namespace)
 }
 
 // kubectlCommand returns a kubectl command line for the same namespace.
-func (k *kube) ctl(format string, args ...any) string {
+func (k *kube) kubectlCommand(format string, args ...any) string {
 	return k.kubectl + " -n " + shellword.Quote(k.namespace) + " " + fmt.Sprintf(format, args...)
 }
 
 // Exit codes. They have the same meaning as those of ebb.
 const (
-	exitDone        = 0
-	exitFailed      = 1
-	exitNo          = 3
-	exitUsage       = 4
-	exitCannotTell  = 5
-	exitDeclined    = 6
-	exitUnreachable = 9
-	exitInterrupted = 130
+	exitDone         = 0
+	exitFailed       = 1
+	exitNo           = 3
+	exitUsage        = 4
+	exitInconclusive = 5
+	exitDeclined     = 6
+	exitUnreachable  = 9
+	exitInterrupted  = 130
 )
 
 // exitNames maps exit codes to the "code" field of a JSON error.
 var exitNames = map[int]string{
-	exitFailed:      "failed",
-	exitNo:          "no",
-	exitUsage:       "usage",
-	exitCannotTell:  "cannot-tell",
-	exitDeclined:    "declined",
-	exitUnreachable: "unreachable",
-	exitInterrupted: "interrupted",
+	exitFailed:       "failed",
+	exitNo:           "no",
+	exitUsage:        "usage",
+	exitInconclusive: "cannot-tell",
+	exitDeclined:     "declined",
+	exitUnreachable:  "unreachable",
+	exitInterrupted:  "interrupted",
 }
 
 // exitStatus is appended to every help text.
@@ -239,13 +239,13 @@ func fail(code int, hint, format string, args ...any) *failure {
 func usage(hint, format string, args ...any) error { return fail(exitUsage, hint, format, args...) }
 
 // silentExit is an error that only sets the exit code, because the command has already printed its result.
-type answered int
+type silentExit int
 
-func (answered) Error() string { return "answered" }
+func (silentExit) Error() string { return "answered" }
 
 // report prints an error with its hint, and returns its exit code.
 func (k *kube) report(err error) int {
-	if code, ok := errors.AsType[answered](err); ok {
+	if code, ok := errors.AsType[silentExit](err); ok {
 		return int(code)
 	}
 
@@ -316,23 +316,23 @@ type step struct {
 
 // Values of finding.Answer.
 const (
-	yes        = "yes"
-	no         = "no"
-	cannotTell = "cannot-tell"
-	stuck      = "stuck"
-	waiting    = "waiting"
+	yes          = "yes"
+	no           = "no"
+	inconclusive = "cannot-tell"
+	stuck        = "stuck"
+	waiting      = "waiting"
 )
 
 var (
-	answerCodes  = map[string]answered{no: exitNo, cannotTell: exitCannotTell, stuck: exitNo}
+	answerCodes  = map[string]silentExit{no: exitNo, inconclusive: exitInconclusive, stuck: exitNo}
 	answerStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
 )
 
 // newFinding returns an empty finding about an object.
-func about(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
+func newFinding(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
 
 // conclude sets the answer and the summary, and returns f.
-func (f *finding) say(answer, format string, args ...any) *finding {
+func (f *finding) conclude(answer, format string, args ...any) *finding {
 	f.Answer = answer
 	f.Summary = fmt.Sprintf(format, args...)
 
@@ -351,7 +351,7 @@ func (f *finding) advise(text, command string) *finding {
 }
 
 // printFinding prints f in the selected output format.
-func (k *kube) answer(documentType string, f *finding) error {
+func (k *kube) printFinding(documentType string, f *finding) error {
 	if k.format == "json" {
 		return printJSON(k.Out, documentType, f)
 	}

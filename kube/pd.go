@@ -38,7 +38,7 @@ func (t *tunnel) close() {
 
 // connectPD connects t to the URL of --pd, or else to a PD pod through a forwarded port. Any pod will do,
 // because followers forward requests to the leader.
-func (k *kube) reachPD(ctx context.Context, c *tidbCluster, t *tunnel) (err error) {
+func (k *kube) connectPD(ctx context.Context, c *tidbCluster, t *tunnel) (err error) {
 	scheme := "http://"
 
 	if c.Spec.TLSCluster.Enabled {
@@ -78,7 +78,7 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 		return "", err
 	}
 
-	last := fmt.Errorf("reach PD of %s/%s: no PD pod is ready", k.namespace, c.Name)
+	lastErr := fmt.Errorf("reach PD of %s/%s: no PD pod is ready", k.namespace, c.Name)
 
 	for _, pod := range members {
 		if podCondition(pod, corev1.PodReady).Status != corev1.ConditionTrue {
@@ -90,10 +90,10 @@ func (k *kube) forwardAny(ctx context.Context, c *tidbCluster, t *tunnel) (strin
 			return fmt.Sprint("127.0.0.1:", ports[0].Local), nil
 		}
 
-		last = fmt.Errorf("forward a port to pod/%s: %w", pod.Name, err)
+		lastErr = fmt.Errorf("forward a port to pod/%s: %w", pod.Name, err)
 	}
 
-	return "", &failure{last, exitUnreachable, "if PD can be reached in another way, give its URL with --pd"}
+	return "", &failure{lastErr, exitUnreachable, "if PD can be reached in another way, give its URL with --pd"}
 }
 
 // forwardTimeout limits the attempt for one pod. A node that hangs can still be reported as Ready.

@@ -13,7 +13,7 @@ import (
 )
 
 func (k *kube) releaseCommand() *cobra.Command {
-	var sure bool
+	var assumeYes bool
 
 	c := &cobra.Command{
 		Use:   "release backup/NAME",
@@ -26,32 +26,32 @@ its prefix. If that cannot be found out, you decide, and type the name of the Ba
 Other finalizers stay. The exit code is 0 only if the finalizer was removed.`,
 		Example: k.examples("release backup/nightly -n tidb"),
 		Args:    cobra.ExactArgs(1),
-		RunE: k.connected(func(ctx context.Context, args []string) error {
+		RunE: k.withConnection(func(ctx context.Context, args []string) error {
 			defer k.Outlive()()
-			return k.release(ctx, args[0], sure)
+			return k.release(ctx, args[0], assumeYes)
 		}),
 	}
-	c.Flags().BoolVarP(&sure, "yes", "y", false, "do not ask if it is proven that there is no data")
+	c.Flags().BoolVarP(&assumeYes, "yes", "y", false, "do not ask if it is proven that there is no data")
 
 	return c
 }
 
-func (k *kube) release(ctx context.Context, object string, sure bool) error {
+func (k *kube) release(ctx context.Context, object string, assumeYes bool) error {
 	b, err := k.findBackup(ctx, object)
 	if err != nil {
 		return err
 	}
 
-	f := b.releasable()
-	if err := k.answer("kube-release", f); err != nil {
+	f := b.checkRelease()
+	if err := k.printFinding("kube-release", f); err != nil {
 		return err
 	}
 
 	if f.Answer == no {
-		return answered(exitNo)
+		return silentExit(exitNo)
 	}
 
-	if !sure || f.Answer != yes {
+	if !assumeYes || f.Answer != yes {
 		if err := k.confirm(ctx, b, f.Answer == yes); err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (k *kube) release(ctx context.Context, object string, sure bool) error {
 	if len(b.Finalizers) == 0 {
 		k.Out.Hang("", fmt.Sprintf("Released %s. Kubernetes deletes it now.", b))
 	} else {
-		k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.heldBy()))
+		k.Out.Hang("", fmt.Sprintf("Released %s from TiDB Operator. It is still held by %s.", b, b.finalizerList()))
 	}
 
 	return k.Out.Failure()
@@ -91,10 +91,10 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 	}
 
 	if found == nil {
-		return nil, usage("see "+k.again("stuck"), "namespace %s has no backup/%s", k.namespace, name)
+		return nil, usage("see "+k.selfCommand("stuck"), "namespace %s has no backup/%s", k.namespace, name)
 	}
 
-	k.askStorages(ctx, []*backup{found}, all)
+	k.inspectStorages(ctx, []*backup{found}, all)
 
 	return found, nil
 }
@@ -102,25 +102,25 @@ func (k *kube) findBackup(ctx context.Context, object string) (found *backup, er
 // confirm prompts the user. If the Backup is proven to have no data, "yes" is enough. Otherwise the user
 // must type its name.
 func (k *kube) confirm(ctx context.Context, b *backup, proven bool) (err error) {
-	var agreed bool
+	var confirmed bool
 
 	switch {
 	case !k.CanPrompt() && proven:
 		return usage("repeat with --yes", "cannot ask for confirmation off a terminal; nothing was changed")
 
 	case !k.CanPrompt():
-		return fail(exitCannotTell, "", "a person has to decide this at a terminal; nothing was changed")
+		return fail(exitInconclusive, "", "a person has to decide this at a terminal; nothing was changed")
 
 	case proven:
-		agreed, err = k.prompter.Confirm(ctx, "Remove the finalizer of "+b.String()+"?")
+		confirmed, err = k.prompter.Confirm(ctx, "Remove the finalizer of "+b.String()+"?")
 
 	default:
-		agreed, err = k.prompter.TypedConfirm(ctx,
+		confirmed, err = k.prompter.TypedConfirm(ctx,
 			"remove the finalizer of "+b.String()+" although it can have data, which then stays in the storage",
 			b.Name)
 	}
 
-	if err == nil && !agreed {
+	if err == nil && !confirmed {
 		return fail(exitDeclined, "", "declined; nothing was changed")
 	}
 

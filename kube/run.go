@@ -29,7 +29,7 @@ These commands need nothing but PD: ` + runnable + `.
 The exit code is that of the command.`,
 		Example: k.examples("run basic -n tidb -- diagnose", "run basic -n tidb -- orphans -o json"),
 		Args:    cobra.MinimumNArgs(2),
-		RunE:    k.connected(k.run),
+		RunE:    k.withConnection(k.run),
 	}
 }
 
@@ -43,7 +43,7 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	}
 
 	if words[0] == "orphans" && slices.Contains(words, "script") {
-		return usage(k.again("run "+name)+" -- orphans apply",
+		return usage(k.selfCommand("run "+name)+" -- orphans apply",
 			"ebb orphans script does not run on Kubernetes: its commands would use a port that is closed by then")
 	}
 
@@ -60,13 +60,13 @@ func (k *kube) run(ctx context.Context, args []string) error {
 	var pd tunnel
 	defer pd.close()
 
-	if err := k.reachPD(ctx, c, &pd); err != nil {
+	if err := k.connectPD(ctx, c, &pd); err != nil {
 		return err
 	}
 
-	err = k.runChild(exec.CommandContext(context.WithoutCancel(ctx), path, pd.onCommandLine(words)...))
+	err = k.runChild(exec.CommandContext(context.WithoutCancel(ctx), path, pd.addConnectionFlags(words)...))
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		return answered(exit.ExitCode())
+		return silentExit(exit.ExitCode())
 	}
 
 	return err
@@ -74,7 +74,7 @@ func (k *kube) run(ctx context.Context, args []string) error {
 
 // addConnectionFlags inserts the flags for the address and the certificates of PD, before "--" if there is
 // one.
-func (t *tunnel) onCommandLine(words []string) []string {
+func (t *tunnel) addConnectionFlags(words []string) []string {
 	address := []string{"--pd", t.url}
 	if t.tls.CACert != "" {
 		address = append(address, "--cacert", t.tls.CACert, "--cert", t.tls.Cert, "--key", t.tls.Key)
@@ -91,8 +91,8 @@ func (t *tunnel) onCommandLine(words []string) []string {
 // findEbb looks for ebb in the directory of this program, then on PATH.
 func findEbb() (string, error) {
 	if self, err := os.Executable(); err == nil {
-		if beside, err := exec.LookPath(filepath.Join(filepath.Dir(self), "ebb")); err == nil {
-			return beside, nil
+		if sibling, err := exec.LookPath(filepath.Join(filepath.Dir(self), "ebb")); err == nil {
+			return sibling, nil
 		}
 	}
 
@@ -105,7 +105,7 @@ func (k *kube) runChild(child *exec.Cmd) error {
 	k.Connect(child)
 
 	signals := make(chan os.Signal, 8)
-	signal.Notify(signals, ends()...) // a second signal must not kill this process either
+	signal.Notify(signals, terminationSignals()...) // a second signal must not kill this process either
 
 	defer close(signals)
 	defer signal.Stop(signals)

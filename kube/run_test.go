@@ -30,7 +30,7 @@ status: {conditions: [{type: Ready, status: "True"}]}
 
 // startPortForwardServer starts a fake API server that forwards port 2379 of pod basic-pd-0 to the given
 // address.
-func forwarding(t *testing.T, to string) *rest.Config {
+func startPortForwardServer(t *testing.T, to string) *rest.Config {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/v1/namespaces/tidb/pods/basic-pd-0/portforward" {
 			http.NotFound(w, r)
@@ -66,7 +66,7 @@ func relay(stream httpstream.Stream, to string) {
 
 // PD is reached through the API server, and ebb receives the forwarded address as a flag. The certificates
 // exist only while ebb runs, and only the current user can read them.
-func TestRun(t *testing.T) {
+func TestRunForwardsPDAndRemovesCertificates(t *testing.T) {
 	ours := pdtest.NewAuthority(t)
 	certFile, keyFile := ours.Issue("client", time.Hour)
 
@@ -90,25 +90,25 @@ data: {ca.crt: %s, tls.crt: %s, tls.key: %s}
 	check(t, os.WriteFile(programs+"/ebb", []byte("#!/bin/sh\necho $*; ls -l $TMPDIR; exit 7"), 0o700))
 
 	for scheme, options := range map[string][]pdtest.Option{"http": nil, "https": {pdtest.TLS(ours.Server(time.Hour))}} {
-		w := newWorld(t, basic+pdPod+certificate,
+		w := newFixture(t, basic+pdPod+certificate,
 			fmt.Sprintf("{tikv: => {tlsCluster: {enabled: %t}, tikv:", options != nil))
 
 		pd := pdtest.New(t, pdtest.V8_5, options...)
 		pd.AddStores(77)
-		w.kube.config = forwarding(t, strings.TrimPrefix(pd.URLs()[0], scheme+"://"))
+		w.kube.config = startPortForwardServer(t, strings.TrimPrefix(pd.URLs()[0], scheme+"://"))
 
-		says := []string{"orphans --pd " + scheme + "://127.0.0.1:", " --\n"}
+		want := []string{"orphans --pd " + scheme + "://127.0.0.1:", " --\n"}
 		if options != nil {
-			says = append(says, "--cacert "+temp, "/tls.crt --key ", "drwx------")
+			want = append(want, "--cacert "+temp, "/tls.crt --key ", "drwx------")
 		}
 
 		w.run(exitDone, "--pd= display", " 77 ")
-		w.run(7, "--pd= run basic -- orphans --", says...)
+		w.run(7, "--pd= run basic -- orphans --", want...)
 		w.run(exitUsage, "run basic -- prune", "ebb prune does not run on Kubernetes")
 		w.run(exitUsage, "run basic -- orphans script", "-- orphans apply")
 	}
 
-	if stay, _ := os.ReadDir(temp); len(stay) > 0 {
-		t.Errorf("the certificates were not removed: %v", stay)
+	if leftovers, _ := os.ReadDir(temp); len(leftovers) > 0 {
+		t.Errorf("the certificates were not removed: %v", leftovers)
 	}
 }

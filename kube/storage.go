@@ -31,7 +31,7 @@ type s3Storage struct {
 
 // location splits the bucket and the prefix as TiDB Operator does. The clean job deletes all objects below
 // the prefix. The prefix is empty for a whole bucket, and otherwise ends with a slash.
-func (s *s3Storage) place() (bucket, prefix string) {
+func (s *s3Storage) location() (bucket, prefix string) {
 	bucket, prefix, _ = strings.Cut(strings.Trim(s.Bucket, "/")+"/"+strings.Trim(s.Prefix, "/"), "/")
 	prefix = strings.Trim(prefix, "/")
 	if prefix != "" {
@@ -42,7 +42,7 @@ func (s *s3Storage) place() (bucket, prefix string) {
 }
 
 func (s *s3Storage) String() string {
-	bucket, prefix := s.place()
+	bucket, prefix := s.location()
 	return "s3://" + bucket + "/" + prefix
 }
 
@@ -62,10 +62,10 @@ type contents struct {
 	uploads int  // incomplete multipart uploads
 }
 
-func (c *contents) empty() bool { return c.objects == 0 && c.uploads == 0 }
+func (c *contents) isEmpty() bool { return c.objects == 0 && c.uploads == 0 }
 
 func (c *contents) String() string {
-	if c.empty() {
+	if c.isEmpty() {
 		return "no objects and no unfinished uploads"
 	}
 
@@ -86,8 +86,8 @@ func (c *contents) String() string {
 }
 
 const (
-	countedObjects = 1000
-	storageTimeout = 15 * time.Second
+	maxListedObjects = 1000
+	storageTimeout   = 15 * time.Second
 )
 
 // listStorage lists the objects below the prefix of s. After any error the contents are unknown: even "no
@@ -102,7 +102,7 @@ func (k *kube) listStorage(ctx context.Context, s *s3Storage) (*contents, error)
 	}
 
 	found := new(contents)
-	bucket, prefix := s.place()
+	bucket, prefix := s.location()
 
 	below := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
 	for object := range client.ListObjectsIter(ctx, bucket, below) {
@@ -110,7 +110,7 @@ func (k *kube) listStorage(ctx context.Context, s *s3Storage) (*contents, error)
 			return nil, object.Err
 		}
 
-		if found.objects == countedObjects {
+		if found.objects == maxListedObjects {
 			found.more = true
 			break
 		}
@@ -119,7 +119,7 @@ func (k *kube) listStorage(ctx context.Context, s *s3Storage) (*contents, error)
 		found.bytes += uint64(max(object.Size, 0))
 	}
 
-	uploads, err := minio.Core{Client: client}.ListMultipartUploads(ctx, bucket, prefix, "", "", "", countedObjects)
+	uploads, err := minio.Core{Client: client}.ListMultipartUploads(ctx, bucket, prefix, "", "", "", maxListedObjects)
 	if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload { // some servers return this for an empty list
 		return nil, fmt.Errorf("list unfinished uploads: %w", err)
 	}

@@ -78,7 +78,7 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 	byClaim := k.readVolumes(ctx, v)
 
 	byName := make(map[string]*corev1.Node)
-	for _, node := range tolerant[corev1.Node](ctx, k, v, nodes) {
+	for _, node := range listOptional[corev1.Node](ctx, k, v, nodes) {
 		byName[node.Name] = node
 	}
 
@@ -96,9 +96,9 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 		v.stores = append(v.stores, s)
 	}
 
-	v.pdErr = k.reachPD(ctx, c, &v.pd)
+	v.pdErr = k.connectPD(ctx, c, &v.pd)
 	if v.pdErr == nil {
-		v.pdErr = v.join(ctx)
+		v.pdErr = v.joinPDStores(ctx)
 	}
 
 	return v, ctx.Err()
@@ -106,7 +106,7 @@ func (k *kube) readStores(ctx context.Context, c *tidbCluster) (*view, error) {
 
 // listOptional lists objects that the user may not be allowed to read. An error is recorded in v.unread
 // and does not fail the command.
-func tolerant[T any](ctx context.Context, k *kube, v *view, of kind) []*T {
+func listOptional[T any](ctx context.Context, k *kube, v *view, of kind) []*T {
 	all, err := list[T](ctx, k, of, "")
 	if err != nil {
 		v.unread = append(v.unread, err)
@@ -118,19 +118,19 @@ func tolerant[T any](ctx context.Context, k *kube, v *view, of kind) []*T {
 // readVolumes returns the volumes by claim name.
 func (k *kube) readVolumes(ctx context.Context, v *view) map[string]volume {
 	hosts := make(map[string]string)
-	for _, p := range tolerant[corev1.PersistentVolume](ctx, k, v, volumes) {
+	for _, p := range listOptional[corev1.PersistentVolume](ctx, k, v, volumes) {
 		hosts[p.Name] = hostOf(p)
 	}
 
 	attached := make(map[string][]string)
-	for _, a := range tolerant[storagev1.VolumeAttachment](ctx, k, v, attachments) {
+	for _, a := range listOptional[storagev1.VolumeAttachment](ctx, k, v, attachments) {
 		if name := ptr.Deref(a.Spec.Source.PersistentVolumeName, ""); a.Status.Attached {
 			attached[name] = append(attached[name], a.Spec.NodeName)
 		}
 	}
 
 	byClaim := make(map[string]volume)
-	for _, claim := range tolerant[corev1.PersistentVolumeClaim](ctx, k, v, claims) {
+	for _, claim := range listOptional[corev1.PersistentVolumeClaim](ctx, k, v, claims) {
 		name := claim.Spec.VolumeName
 		byClaim[claim.Name] = volume{name: name, host: hosts[name], attachedTo: attached[name]}
 	}
@@ -159,7 +159,7 @@ func hostOf(p *corev1.PersistentVolume) string {
 
 // joinPDStores reads the stores from PD and matches them with the pods. Stores without a pod are appended,
 // unless they are Tombstone.
-func (v *view) join(ctx context.Context) error {
+func (v *view) joinPDStores(ctx context.Context) error {
 	records, now, err := v.pd.Stores(ctx)
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ status: {conditions: [{type: Ready, status: Unknown}]}
 `
 
 // storePod returns the manifest of a TiKV pod with its claim and a local volume.
-func member(number, node, storeID int) string {
+func storePod(number, node, storeID int) string {
 	return fmt.Sprintf(`
 ---
 apiVersion: v1
@@ -55,12 +55,12 @@ spec:
 `, number, node, storeID)
 }
 
-func (w *world) setState(id cluster.StoreID, state cluster.StoreState) {
+func (w *fixture) setState(id cluster.StoreID, state cluster.StoreState) {
 	w.pd.EditStore(id, func(s *cluster.Store) { s.State = state })
 }
 
 func TestDisplay(t *testing.T) {
-	w := newWorld(t, basic+member(10, 1, 1)+member(2, 2, 4)+member(3, 2, 5)+member(4, 1, 9)+member(5, 1, 0))
+	w := newFixture(t, basic+storePod(10, 1, 1)+storePod(2, 2, 4)+storePod(3, 2, 5)+storePod(4, 1, 9)+storePod(5, 1, 0))
 	w.pd.AddStores(1, 4, 5, 6, 7, 9)
 	w.pd.Silence(5, 181*time.Minute)
 	w.setState(6, cluster.Tombstone)
@@ -86,30 +86,30 @@ hint: why a scale-in does not end: ebb kube stuck -n tidb
 
 	w.pd.Stop(0)
 	w.run(exitUnreachable, "display basic", "basic-tikv-2   worker-2", "ebb: ")
-	w.run(exitCannotTell, "check basic-tikv-2", "silence is no proof", "PD: could not be read")
-	w.run(exitCannotTell, "stuck", "Cannot tell whether a scale-in of basic is stuck")
+	w.run(exitInconclusive, "check basic-tikv-2", "silence is no proof", "PD: could not be read")
+	w.run(exitInconclusive, "stuck", "Cannot tell whether a scale-in of basic is stuck")
 }
 
 // If a role covers the resources of only one operator version, the API server returns Forbidden for the
 // other, not NotFound.
 func TestOperators(t *testing.T) {
-	w := newWorld(t, basic)
+	w := newFixture(t, basic)
 
-	answers := map[string]error{}
+	errByGroup := map[string]error{}
 	w.fake.PrependReactor("list", "*", func(action k8stesting.Action) (bool, runtime.Object, error) {
-		err := answers[action.GetResource().Group]
+		err := errByGroup[action.GetResource().Group]
 		return err != nil, nil, err
 	})
 
 	missing := apierrors.NewNotFound(pods.GroupResource(), "")
 
-	answers["core.pingcap.com"] = apierrors.NewForbidden(pods.GroupResource(), "", nil)
+	errByGroup["core.pingcap.com"] = apierrors.NewForbidden(pods.GroupResource(), "", nil)
 	w.run(exitDone, "display")
 
-	answers["pingcap.com"] = missing
+	errByGroup["pingcap.com"] = missing
 	w.run(exitFailed, "display", "forbidden")
 
-	answers["core.pingcap.com"] = missing
+	errByGroup["core.pingcap.com"] = missing
 	w.run(exitUsage, "display", "no TiDB Operator")
 }
 
@@ -117,11 +117,11 @@ func TestOperators(t *testing.T) {
 // The node is unreachable, and the store sends no heartbeats unless the name of the case contains "alive".
 func TestCheck(t *testing.T) {
 	const (
-		works    = `status: Unknown => status: "True"`
-		movable  = " | kubernetes.io/hostname => zone"
-		shutDown = "taints: [] => taints: [{key: " + taintShutdown + "}]"
-		saidOff  = "taints: [] => taints: [{key: " + taintOutOfService + "}]"
-		deleted  = ` | annotations: {} => deletionTimestamp: "2026-05-01T02:00:00Z"`
+		works        = `status: Unknown => status: "True"`
+		movable      = " | kubernetes.io/hostname => zone"
+		shutDown     = "taints: [] => taints: [{key: " + taintShutdown + "}]"
+		outOfService = "taints: [] => taints: [{key: " + taintOutOfService + "}]"
+		deleted      = ` | annotations: {} => deletionTimestamp: "2026-05-01T02:00:00Z"`
 	)
 
 	ended := func(at string) string {
@@ -131,33 +131,33 @@ func TestCheck(t *testing.T) {
 		return ` | managedFields: [] => managedFields: [{manager: ` + manager + `, time: "2026-05-01T02:00:00Z", fieldsV1: {"f:taints": {}}}]`
 	}
 
-	tryEach(t, basic+member(2, 2, 4), "check basic-tikv-2", func(w *world, e example) {
+	runCases(t, basic+storePod(2, 2, 4), "check basic-tikv-2", func(w *fixture, e testCase) {
 		if w.pd.AddStores(4); !strings.Contains(e.name, "alive") {
 			w.pd.Silence(4, time.Hour)
 		}
-	}, []example{
+	}, []testCase{
 		{"alive", movable, exitNo, `sent a heartbeat to PD 0s ago. Only the kubelet | "replicas":3 | !--force | !power off`},
-		{"alive, whatever a person says", saidOff, exitNo, "is alive"},
+		{"alive, whatever a person says", outOfService, exitNo, "is alive"},
 		{"alive, whatever the cloud says", shutDown, exitNo, "is alive"},
 		{"alive in another process", "nodeName: worker-2 =>", exitNo, "is alive"},
 
 		{"never scheduled", "nodeName: worker-2 =>", exitDone, "never run"},
 		{"shut down", shutDown + movable, exitDone, "is shut down | --force | !power off"},
 		{"shut down with a local volume", shutDown, exitDone, "exists only on worker-2 | !--force"},
-		{"a person says that it is off", saidOff + taintedBy("kubectl-taint"), exitDone, "if it is true | kubectl-taint set"},
-		{"the person is not known", saidOff + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
+		{"a person says that it is off", outOfService + taintedBy("kubectl-taint"), exitDone, "if it is true | kubectl-taint set"},
+		{"the person is not known", outOfService + taintedBy("kube-controller-manager"), exitDone, "it has the taint"},
 		{"ended when it was deleted", ended("02:01:00") + deleted, exitDone, "all containers have ended"},
 
 		{"the node works", works + movable, exitNo, "Delete the pod normally | !--force"},
 		{"the kubelet reports trouble", `status: Unknown => status: "False"`, exitNo, "Delete the pod normally"},
 		{"shut down, and back", shutDown + " | " + works, exitNo, "kubelet of worker-2 works"},
-		{"said to be off, and working", saidOff + " | " + works, exitNo, "kubelet of worker-2 works"},
+		{"said to be off, and working", outOfService + " | " + works, exitNo, "kubelet of worker-2 works"},
 
-		{"both are silent", movable, exitCannotTell, "silence is no proof | power off | !--force"},
-		{"silent with a local volume", "", exitCannotTell, "exists only on worker-2 | !power off | !--force"},
-		{"crashed before it was deleted", ended("01:59:00") + deleted, exitCannotTell, "silence is no proof"},
-		{"crashed, and can have been started again", ended("02:01:00"), exitCannotTell, "silence is no proof"},
-		{"the node was deleted", "{name: worker-2, => {name: other,", exitCannotTell, "nothing is known"},
+		{"both are silent", movable, exitInconclusive, "silence is no proof | power off | !--force"},
+		{"silent with a local volume", "", exitInconclusive, "exists only on worker-2 | !power off | !--force"},
+		{"crashed before it was deleted", ended("01:59:00") + deleted, exitInconclusive, "silence is no proof"},
+		{"crashed, and can have been started again", ended("02:01:00"), exitInconclusive, "silence is no proof"},
+		{"the node was deleted", "{name: worker-2, => {name: other,", exitInconclusive, "nothing is known"},
 	})
 }
 
@@ -172,7 +172,7 @@ func TestStuckScaleIns(t *testing.T) {
 
 	begun := `annotations: {} => annotations: {tidb.pingcap.com/scale-in-time: "` + time.Now().Format(time.RFC3339) + `"}`
 
-	tryEach(t, basic+member(0, 1, 1)+member(1, 1, 2)+member(2, 1, 4)+event, "stuck", func(w *world, e example) {
+	runCases(t, basic+storePod(0, 1, 1)+storePod(1, 1, 2)+storePod(2, 1, 4)+event, "stuck", func(w *fixture, e testCase) {
 		w.pd.AddStores(1, 2, 4)
 		w.pd.Advance(time.Hour)
 		w.pd.EditStore(4, func(s *cluster.Store) { s.Address = "basic-tikv-2.basic-tikv-peer.tidb.svc:20160" })
@@ -184,7 +184,7 @@ func TestStuckScaleIns(t *testing.T) {
 		case "Tombstone":
 			w.setState(4, cluster.Tombstone)
 		}
-	}, []example{
+	}, []testCase{
 		{"Up", "", exitNo, "The scale-in of basic has not begun | TiDB Operator: too few"},
 		{"Up while leaders move", begun, exitDone, "moves the leaders away from pod/basic-tikv-"},
 		{"Offline without a place to go", "", exitNo, "ebb kube run basic -n tidb -- diagnose"},
@@ -217,7 +217,7 @@ kind: Pod
 metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingcap.com/component: tikv, tidb.pingcap.com/store-id: "4"}}
 `
 
-	w := newWorld(t, manifest)
+	w := newFixture(t, manifest)
 	w.pd.AddStores(4)
 	w.run(exitNo, "check x", "Store 4 sent a heartbeat")
 	w.run(exitNo, "stuck", "has not begun", "tikv/x (store 4) is to go offline", "edit clusters.core.pingcap.com/basic")
@@ -225,7 +225,7 @@ metadata: {name: x, namespace: tidb, labels: {pingcap.com/cluster: basic, pingca
 	w.setState(4, cluster.Tombstone)
 	w.run(exitDone, "stuck", "TiDB Operator now removes pod/x")
 
-	w = newWorld(t, manifest, "offline: true => offline: false")
+	w = newFixture(t, manifest, "offline: true => offline: false")
 	w.pd.AddStores(4)
 	w.run(exitNo, "stuck", "has not begun", "is paused")
 }

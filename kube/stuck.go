@@ -27,7 +27,7 @@ why, what shows it, and what to do. The storage of a Backup that is being delete
 as well, if it is S3.`,
 		Example: k.examples("stuck -n tidb"),
 		Args:    cobra.NoArgs,
-		RunE:    k.connected(k.stuck),
+		RunE:    k.withConnection(k.stuck),
 	}
 }
 
@@ -40,19 +40,19 @@ func (k *kube) stuck(ctx context.Context, _ []string) error {
 		}
 
 		if err != nil { // report the findings for the other objects anyway
-			found = append(found, about("namespace/"+k.namespace).
-				say(cannotTell, "Namespace %s could not be read completely: %v.", k.namespace, err))
+			found = append(found, newFinding("namespace/"+k.namespace).
+				conclude(inconclusive, "Namespace %s could not be read completely: %v.", k.namespace, err))
 		}
 	}
 
 	found = slices.DeleteFunc(found, func(f *finding) bool { return f == nil })
 
-	order := []string{stuck, cannotTell, waiting}
+	order := []string{stuck, inconclusive, waiting}
 	slices.SortStableFunc(found, func(a, b *finding) int {
 		return slices.Index(order, a.Answer) - slices.Index(order, b.Answer)
 	})
 
-	if err := k.showAll(found); err != nil || len(found) == 0 {
+	if err := k.printFindings(found); err != nil || len(found) == 0 {
 		return err
 	}
 
@@ -67,16 +67,16 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	clusters, clusterErr := k.clusters(ctx)
 
 	found, errs = []*finding{}, []error{backupErr, restoreErr, clusterErr}
-	k.askStorages(ctx, backups, backups)
+	k.inspectStorages(ctx, backups, backups)
 
 	for i, b := range slices.Concat(backups, restores) {
 		switch {
 		case b.DeletionTimestamp == nil:
-			found = append(found, b.whyUnfinished())
+			found = append(found, b.explainStall())
 		case i < len(backups):
-			found = append(found, b.whyNotDeleted())
+			found = append(found, b.explainDeletion())
 		default:
-			found = append(found, b.whyRestoreIsHeld())
+			found = append(found, b.explainRestoreDeletion())
 		}
 	}
 
@@ -88,7 +88,7 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	return found, errs
 }
 
-func (k *kube) showAll(found []*finding) (err error) {
+func (k *kube) printFindings(found []*finding) (err error) {
 	if k.format == "json" {
 		return printJSON(k.Out, "kube-stuck", map[string]any{"namespace": k.namespace, "findings": found})
 	}
@@ -117,56 +117,56 @@ func (k *kube) stuckScaleIns(ctx context.Context, c *tidbCluster) (found []*find
 		return nil, err
 	}
 
-	f := about(c)
+	f := newFinding(c)
 	if v.pdErr != nil {
-		f.say(cannotTell, "Cannot tell whether a scale-in of %s is stuck: %v.", c.Name, v.pdErr)
+		f.conclude(inconclusive, "Cannot tell whether a scale-in of %s is stuck: %v.", c.Name, v.pdErr)
 		return append(found, f), nil
 	}
 
-	asked, unread := k.scaleInAsked(ctx, v, f)
+	requested, unread := k.isScaleInRequested(ctx, v, f)
 
 	for _, s := range v.stores {
 		// A pending pod will register as a new store.
 		started := s.pod != nil && s.pod.Status.Phase != corev1.PodPending
 
 		if started && s.pd != nil && s.pd.State == cluster.Tombstone {
-			found = append(found, k.whyPodStays(s, asked || unread != nil || !s.isTiKV()))
+			found = append(found, k.explainTombstonePod(s, requested || unread != nil || !s.isTiKV()))
 		}
 	}
 
-	if begun, err := k.whyRegionsStay(ctx, v); begun != nil || err != nil {
-		return append(found, begun), err
+	if diagnosis, err := k.diagnoseLeavingStores(ctx, v); diagnosis != nil || err != nil {
+		return append(found, diagnosis), err
 	}
 
-	if len(found) > 0 || !asked {
+	if len(found) > 0 || !requested {
 		return found, unread
 	}
 
-	return append(found, f), k.whyNotBegun(ctx, v, f)
+	return append(found, f), k.explainNotStarted(ctx, v, f)
 }
 
 // explainTombstonePod explains why the pod of a Tombstone store still exists. TiDB Operator identifies the
 // store by a label, and removes the pod only if a scale-in was requested.
-func (k *kube) whyPodStays(s *store, asked bool) *finding {
+func (k *kube) explainTombstonePod(s *store, requested bool) *finding {
 	pod, id := "pod/"+s.pod.Name, s.pd.ID
-	f := about(pod)
+	f := newFinding(pod)
 
 	switch label := s.pod.Labels[storeIDLabel]; {
-	case !asked:
+	case !requested:
 		f.advise("to remove the pod, lower the replicas of TiKV; "+
 			"to keep it, see its log for why it does not join as a new store", "")
 
-		return f.say(stuck,
+		return f.conclude(stuck,
 			"Store %d is Tombstone, but TiDB Operator keeps %s: it was asked for no scale-in.", id, pod)
 
 	case label != id.String():
-		f.advise("correct the label", k.ctl("label pod %s %s=%d --overwrite", s.pod.Name, storeIDLabel, id))
+		f.advise("correct the label", k.kubectlCommand("label pod %s %s=%d --overwrite", s.pod.Name, storeIDLabel, id))
 
-		return f.say(stuck, "Store %d is Tombstone, but TiDB Operator does not remove %s: its label %s is %q.",
+		return f.conclude(stuck, "Store %d is Tombstone, but TiDB Operator does not remove %s: its label %s is %q.",
 			id, pod, storeIDLabel, label)
 	}
 
-	return f.say(waiting, "Store %d is Tombstone. TiDB Operator now removes %s.", id, pod)
+	return f.conclude(waiting, "Store %d is Tombstone. TiDB Operator now removes %s.", id, pod)
 }
 
 // Resource types of TiDB Operator 2.
@@ -193,7 +193,7 @@ type tikvGroup struct {
 
 // isScaleInRequested reports whether the spec requires the removal of a TiKV instance, and adds the
 // evidence to f.
-func (k *kube) scaleInAsked(ctx context.Context, v *view, f *finding) (bool, error) {
+func (k *kube) isScaleInRequested(ctx context.Context, v *view, f *finding) (bool, error) {
 	c := v.cluster
 	if c.operator == operator1 {
 		return v.surplus() > 0, nil
@@ -246,28 +246,28 @@ func (v *view) surplus() (n int) {
 
 // leaderEvictionTimeout is how long TiDB Operator 1.x evicts leaders before it scales in a store
 // (defaultEvictLeaderTimeoutWhenScaleIn), plus a minute for its reconcile interval.
-const evictsLeaders = 6 * time.Minute
+const leaderEvictionTimeout = 6 * time.Minute
 
 // explainNotStarted completes f for a scale-in that was requested from TiDB Operator but has not started
 // in PD.
-func (k *kube) whyNotBegun(ctx context.Context, v *view, f *finding) error {
+func (k *kube) explainNotStarted(ctx context.Context, v *view, f *finding) error {
 	for _, s := range v.stores {
 		if s.pod == nil {
 			continue
 		}
 
 		began, err := time.Parse(time.RFC3339, s.pod.Annotations["tidb.pingcap.com/scale-in-time"])
-		if err == nil && time.Since(began) < evictsLeaders {
-			f.say(waiting, "TiDB Operator moves the leaders away from pod/%s, and then scales it in.", s.pod.Name)
+		if err == nil && time.Since(began) < leaderEvictionTimeout {
+			f.conclude(waiting, "TiDB Operator moves the leaders away from pod/%s, and then scales it in.", s.pod.Name)
 			return nil
 		}
 	}
 
 	c := v.cluster
-	f.say(stuck, "The scale-in of %s has not begun.", c.Name)
+	f.conclude(stuck, "The scale-in of %s has not begun.", c.Name)
 
 	if c.Spec.Paused || c.Spec.SuspendAction.SuspendCompute {
-		f.advise("TiDB Operator is paused or suspended for this cluster: let it go on", k.ctl("edit %s", c))
+		f.advise("TiDB Operator is paused or suspended for this cluster: let it go on", k.kubectlCommand("edit %s", c))
 	} else {
 		f.advise("PD needs as many stores that are Up as max-replicas says: "+
 			"add stores, or repair those that are not Up", "")
@@ -284,7 +284,7 @@ func (k *kube) whyNotBegun(ctx context.Context, v *view, f *finding) error {
 }
 
 // diagnoseLeavingStores runs ebb's diagnosis on the Offline stores. It returns nil if there are none.
-func (k *kube) whyRegionsStay(ctx context.Context, v *view) (*finding, error) {
+func (k *kube) diagnoseLeavingStores(ctx context.Context, v *view) (*finding, error) {
 	snap, err := v.pd.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -301,8 +301,8 @@ func (k *kube) whyRegionsStay(ctx context.Context, v *view) (*finding, error) {
 	}
 
 	report, name := diagnose.Run(ev), v.cluster.Name
-	answers := map[result.Result]string{result.Problem: stuck, result.Unknown: cannotTell}
-	f := about(v.cluster).say(cmp.Or(answers[report.Result], waiting), "%s: %s", name, report.Headline)
+	answers := map[result.Result]string{result.Problem: stuck, result.Unknown: inconclusive}
+	f := newFinding(v.cluster).conclude(cmp.Or(answers[report.Result], waiting), "%s: %s", name, report.Headline)
 
 	for i, cause := range report.Causes {
 		if cause.Result >= result.Warning && (i > 0 || !report.TopInHeadline) {
@@ -310,5 +310,5 @@ func (k *kube) whyRegionsStay(ctx context.Context, v *view) (*finding, error) {
 		}
 	}
 
-	return f.advise("see all causes", k.again("run "+name)+" -- diagnose"), nil
+	return f.advise("see all causes", k.selfCommand("run "+name)+" -- diagnose"), nil
 }

@@ -111,10 +111,10 @@ func TopologyName(path string) string {
 }
 
 // NewPlan returns a plan for a command, without steps or stores.
-func NewPlan(verb string, snap *cluster.Snapshot) *Plan {
+func NewPlan(command string, snap *cluster.Snapshot) *Plan {
 	return &Plan{
 		SchemaVersion: cluster.SchemaVersion,
-		Verb:          verb,
+		Verb:          command,
 		ClusterID:     snap.ClusterID(),
 		PDVersion:     snap.PDVersion,
 		ReadAt:        snap.ReadAt,
@@ -142,12 +142,12 @@ func (p *Plan) Err() error { return Err(p.Verb, p.Findings) }
 
 // Err returns a [*RefusedError] for a command if a finding has failed or is inconclusive and was not
 // accepted. Otherwise it returns nil.
-func Err(verb string, findings []finding.Finding) error {
+func Err(command string, findings []finding.Finding) error {
 	if finding.Verdict(findings) == finding.OK {
 		return nil
 	}
 
-	return &RefusedError{Verb: verb, Findings: findings}
+	return &RefusedError{Verb: command, Findings: findings}
 }
 
 // RefusedError reports that a preflight check has failed or was inconclusive. Findings also includes the
@@ -159,7 +159,7 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string {
 	var names []string
-	for _, f := range e.against() {
+	for _, f := range e.blockingFindings() {
 		names = lists.AppendNew(names, f.Name)
 	}
 
@@ -181,7 +181,7 @@ func (e *RefusedError) CannotTell() bool { return finding.Verdict(e.Findings) ==
 // Why returns the summary and first evidence of the first blocking finding, for output that omits the
 // plan.
 func (e *RefusedError) Why() string {
-	f := e.against()[0]
+	f := e.blockingFindings()[0]
 	if len(f.Evidence) > 0 {
 		return f.Summary + ": " + f.Evidence[0]
 	}
@@ -202,7 +202,7 @@ func (e *RefusedError) About(id cluster.StoreID) error {
 }
 
 // blockingFindings returns the findings that caused the refusal.
-func (e *RefusedError) against() []finding.Finding {
+func (e *RefusedError) blockingFindings() []finding.Finding {
 	verdict := finding.Verdict(e.Findings)
 	return lists.Without(e.Findings, func(f finding.Finding) bool {
 		return f.Result != verdict || f.Accepted
@@ -212,7 +212,7 @@ func (e *RefusedError) against() []finding.Finding {
 // Hint returns the remediation if there is exactly one. Several are printed with their findings instead.
 func (e *RefusedError) Hint() string {
 	var fixes []string
-	for _, f := range e.against() {
+	for _, f := range e.blockingFindings() {
 		if fix := f.Hint(); fix != "" {
 			fixes = lists.AppendNew(fixes, fix)
 		}
@@ -246,7 +246,7 @@ func (e *PartialError) Error() string {
 			unknown++
 		case o.Result == Skipped:
 			all--
-		case o.half:
+		case o.partlyApplied:
 			partly++
 		}
 	}
@@ -254,10 +254,10 @@ func (e *PartialError) Error() string {
 	text := fmt.Sprintf("%s: %d of %s made", e.Verb, done, humanize.Plural(all, "step"))
 	for _, rest := range []struct {
 		count int
-		what  string
+		label string
 	}{{partly, "in part"}, {unknown, "with an unknown outcome"}, {all - done - partly - unknown, "left"}} {
 		if rest.count > 0 {
-			text += fmt.Sprintf(", %d %s", rest.count, rest.what)
+			text += fmt.Sprintf(", %d %s", rest.count, rest.label)
 		}
 	}
 

@@ -31,14 +31,14 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
-	r := &run{begin: begin, beforeGuard: p.BeforeGuard, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
+	r := &runner{begin: begin, beforeGuard: p.BeforeGuard, notify: notify, stop: stop, outcomes: make([]Outcome, 0, len(p.Steps))}
 	for rest := p.Steps; len(rest) > 0; {
 		n := 1
 		for rest[0].Group != "" && n < len(rest) && rest[n].Group != "" {
 			n++
 		}
 
-		r.stage(ctx, rest[:n], p.SideBySide)
+		r.runStage(ctx, rest[:n], p.SideBySide)
 		rest = rest[n:]
 	}
 
@@ -55,7 +55,7 @@ func (p *Plan) Run(ctx context.Context, begin func(*Step) error, notify func(Out
 }
 
 // runner holds the state of one call of [Plan.Run].
-type run struct {
+type runner struct {
 	begin, beforeGuard func(*Step) error
 	notify             func(Outcome)
 	stop               context.CancelCauseFunc
@@ -68,7 +68,7 @@ type run struct {
 }
 
 // runStage runs either one step without a group, or several groups concurrently.
-func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
+func (r *runner) runStage(ctx context.Context, steps []Step, concurrency int) {
 	groups := make(map[string][]*Step)
 	var order []string
 	for i := range steps {
@@ -81,17 +81,17 @@ func (r *run) stage(ctx context.Context, steps []Step, sideBySide int) {
 	}
 
 	failed := len(r.failed) > 0 || r.stopped // in an earlier stage
-	parallel.ForEach(sideBySide, order, func(_ int, name string) { r.group(ctx, groups[name], failed) })
+	parallel.ForEach(concurrency, order, func(_ int, name string) { r.runGroup(ctx, groups[name], failed) })
 }
 
-func (r *run) group(ctx context.Context, steps []*Step, failed bool) {
+func (r *runner) runGroup(ctx context.Context, steps []*Step, failed bool) {
 	for _, s := range steps {
 		o, stopped := Outcome{Step: *s, Result: NotTried}, false
 
 		if !failed || s.Always {
 			stopped = ctx.Err() != nil
 			if !stopped {
-				o = r.make(ctx, s)
+				o = r.runStep(ctx, s)
 			}
 
 			failed = failed || stopped || o.Err != nil
@@ -102,7 +102,7 @@ func (r *run) group(ctx context.Context, steps []*Step, failed bool) {
 }
 
 // runStep runs the Guard of a step, and then the step.
-func (r *run) make(ctx context.Context, s *Step) Outcome {
+func (r *runner) runStep(ctx context.Context, s *Step) Outcome {
 	o := Outcome{Step: *s, Result: Done}
 	if s.Done {
 		o.Result = Already
@@ -111,11 +111,11 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 
 	// The lock can be lost during a Guard that takes minutes, so begin is called after it.
 	if s.Guard != nil {
-		if r.beforeGuard != nil && !mayStart(ctx, r.beforeGuard, s, &o) {
+		if r.beforeGuard != nil && !canStart(ctx, r.beforeGuard, s, &o) {
 			return o
 		}
 
-		o.ended("", s.Guard(ctx))
+		o.setResult("", s.Guard(ctx))
 
 		if ctx.Err() != nil {
 			o.Result, o.Err = NotTried, ctx.Err()
@@ -126,7 +126,7 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		}
 	}
 
-	if !mayStart(ctx, r.begin, s, &o) {
+	if !canStart(ctx, r.begin, s, &o) {
 		return o
 	}
 
@@ -136,13 +136,13 @@ func (r *run) make(ctx context.Context, s *Step) Outcome {
 		defer end()
 	}
 
-	o.ended(s.Do(ctx))
+	o.setResult(s.Do(ctx))
 
 	return o
 }
 
 // canStart calls begin, and reports whether the step may run. If not, it sets the outcome.
-func mayStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome) bool {
+func canStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome) bool {
 	err := begin(s)
 
 	switch {
@@ -158,33 +158,33 @@ func mayStart(ctx context.Context, begin func(*Step) error, s *Step, o *Outcome)
 
 // gracePeriod is how long a started change may continue after an interrupt. It is short because the user
 // is waiting.
-const afterInterrupt = 700 * time.Millisecond
+const gracePeriod = 700 * time.Millisecond
 
 // SeeThrough returns a context that ends shortly after ctx does, so that a change in progress can complete
 // after an interrupt. The caller must call end to release it.
-func SeeThrough(ctx context.Context) (through context.Context, end func()) {
-	through, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+func SeeThrough(ctx context.Context) (graceCtx context.Context, end func()) {
+	graceCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		select {
-		case <-time.After(afterInterrupt):
+		case <-time.After(gracePeriod):
 			cancel(context.Cause(ctx))
-		case <-through.Done():
+		case <-graceCtx.Done():
 		}
 	})
 
-	return through, func() { stop(); cancel(nil) }
+	return graceCtx, func() { stop(); cancel(nil) }
 }
 
-func (o *Outcome) ended(note string, err error) {
+func (o *Outcome) setResult(note string, err error) {
 	o.Note = note
-	_, o.half = errors.AsType[*HalfError](err)
+	_, o.partlyApplied = errors.AsType[*HalfError](err)
 
 	skip, skipped := errors.AsType[*SkipError](err)
 	switch {
 	case err == nil:
 	case skipped:
 		o.Result, o.Note = Skipped, skip.Why
-	case OutcomeUnknown(err), o.half && errors.Is(err, context.Canceled):
+	case OutcomeUnknown(err), o.partlyApplied && errors.Is(err, context.Canceled):
 		o.Result, o.Err = Unknown, err
 	default:
 		o.Result, o.Err = Failed, err
@@ -202,12 +202,12 @@ func OutcomeUnknown(err error) bool {
 	return ok && lost.OutcomeUnknown()
 }
 
-func (r *run) report(o Outcome, stopped bool) {
+func (r *runner) report(o Outcome, stopped bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.outcomes = append(r.outcomes, o)
-	r.changed = r.changed || o.half || o.Result == Done || o.Result == Unknown
+	r.changed = r.changed || o.partlyApplied || o.Result == Done || o.Result == Unknown
 	r.stopped = r.stopped || stopped
 	if o.Err != nil {
 		r.failed = append(r.failed, o.Err)

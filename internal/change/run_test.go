@@ -19,34 +19,34 @@ var (
 )
 
 // fakeAuditLog records the steps that have started.
-type fakeRecord struct {
-	mu    sync.Mutex
-	begun []string
-	begin error
+type fakeAuditLog struct {
+	mu      sync.Mutex
+	started []string
+	err     error
 }
 
-func (r *fakeRecord) Begin(step *Step) error {
+func (r *fakeAuditLog) Begin(step *Step) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.begun = append(r.begun, step.Text)
+	r.started = append(r.started, step.Text)
 
-	return r.begin
+	return r.err
 }
 
-func TestOneStep(t *testing.T) {
+func TestRunStepResults(t *testing.T) {
 	for _, tt := range []struct {
-		name   string
-		record *fakeRecord
-		err    error // returned by the step
-		done   bool
-		want   StepResult
-		errs   []error
+		name     string
+		auditLog *fakeAuditLog
+		err      error // returned by the step
+		done     bool
+		want     StepResult
+		errs     []error
 	}{
-		{"done", new(fakeRecord), nil, true, Done, nil},
-		{"not known", new(fakeRecord), errLost, true, Unknown, []error{errLost}},
-		{"better left alone", new(fakeRecord), &SkipError{Why: "noted"}, true, Skipped, nil},
-		{"nothing without a record", &fakeRecord{begin: errFull}, nil, false, Failed, []error{errFull}},
+		{"done", new(fakeAuditLog), nil, true, Done, nil},
+		{"outcome unknown", new(fakeAuditLog), errLost, true, Unknown, []error{errLost}},
+		{"skipped", new(fakeAuditLog), &SkipError{Why: "noted"}, true, Skipped, nil},
+		{"the audit log cannot be written", &fakeAuditLog{err: errFull}, nil, false, Failed, []error{errFull}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -58,7 +58,7 @@ func TestOneStep(t *testing.T) {
 				return "noted", tt.err
 			}}}}
 
-			outcomes, err := p.Run(ctx, tt.record.Begin, nil)
+			outcomes, err := p.Run(ctx, tt.auditLog.Begin, nil)
 			if o := outcomes[0]; o.Result != tt.want || done != tt.done || done && o.Note != "noted" {
 				t.Errorf("done %v, outcome %+v, want %v", done, o, tt.want)
 			}
@@ -84,7 +84,7 @@ func TestRun(t *testing.T) {
 		want  string
 		err   error
 	}{
-		{"all is well", nil, "a1 done, a2 done, b1 done, b2 done, last done, always done", nil},
+		{"all steps succeed", nil, "a1 done, a2 done, b1 done, b2 done, last done, always done", nil},
 		{
 			"one group fails",
 			map[string]error{"a1": errLost},
@@ -98,19 +98,19 @@ func TestRun(t *testing.T) {
 			nil,
 		},
 		{
-			"the last look says no",
+			"the guard fails",
 			map[string]error{"guard a1": errFull},
 			"a1 failed, a2 left, b1 done, b2 done, last left, always done",
 			errFull,
 		},
 		{
-			"nothing can be done any more",
+			"a StopError ends all groups",
 			map[string]error{"a1": &StopError{errFull}},
 			"a1 failed, a2 left, b1 left, b2 left, last left, always left",
 			errFull,
 		},
 		{
-			"half a step was made",
+			"a step is partly applied",
 			map[string]error{"a1": &StopError{&HalfError{errFull}}},
 			"a1 failed, a2 left, b1 left, b2 left, last left, always left",
 			errFull,
@@ -129,8 +129,8 @@ func TestRun(t *testing.T) {
 				p.Add(s)
 			}
 
-			record := new(fakeRecord)
-			outcomes, err := p.Run(t.Context(), record.Begin, nil)
+			auditLog := new(fakeAuditLog)
+			outcomes, err := p.Run(t.Context(), auditLog.Begin, nil)
 
 			got := ""
 			for i := range outcomes {
@@ -148,7 +148,7 @@ func TestRun(t *testing.T) {
 				t.Errorf("error %T", err)
 			}
 
-			if tt.fails["guard a1"] != nil && slices.Contains(record.begun, "a1") {
+			if tt.fails["guard a1"] != nil && slices.Contains(auditLog.started, "a1") {
 				t.Error("a step that was not made is in the record")
 			}
 		})
@@ -156,17 +156,17 @@ func TestRun(t *testing.T) {
 }
 
 // No step runs if the cluster has changed since the plan was made.
-func TestRunAfterAChange(t *testing.T) {
+func TestRunRejectsStalePlan(t *testing.T) {
 	p := Plan{Steps: []Step{{Do: func(context.Context) (string, error) { t.Error("a step was made"); return "", nil }}}}
 	p.Unmoved = func(context.Context) error { return errFull }
-	if outcomes, err := p.Run(t.Context(), new(fakeRecord).Begin, nil); !errors.Is(err, errFull) ||
+	if outcomes, err := p.Run(t.Context(), new(fakeAuditLog).Begin, nil); !errors.Is(err, errFull) ||
 		len(outcomes) > 0 {
 		t.Errorf("%v, %v", outcomes, err)
 	}
 }
 
 // Groups run concurrently, up to the limit.
-func TestRunSideBySide(t *testing.T) {
+func TestRunGroupsConcurrently(t *testing.T) {
 	p := Plan{SideBySide: 2}
 	both := make(chan bool)
 	for i := range 4 {
@@ -181,7 +181,7 @@ func TestRunSideBySide(t *testing.T) {
 		}})
 	}
 
-	if _, err := p.Run(t.Context(), new(fakeRecord).Begin, nil); err != nil {
+	if _, err := p.Run(t.Context(), new(fakeAuditLog).Begin, nil); err != nil {
 		t.Error(err)
 	}
 }

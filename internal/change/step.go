@@ -92,9 +92,9 @@ const (
 
 // Outcome is a step with its result.
 type Outcome struct {
-	Step   Step       `json:"step"`
-	Result StepResult `json:"result"`
-	Err    error      `json:"-"`
-	Note   string     `json:"note,omitempty"`
-	half   bool       // see HalfError
+	Step          Step       `json:"step"`
+	Result        StepResult `json:"result"`
+	Err           error      `json:"-"`
+	Note          string     `json:"note,omitempty"`
+	partlyApplied bool       // see HalfError
 }

@@ -67,7 +67,7 @@ func Take(ctx context.Context, pd *pdclient.Client, now func() time.Time) (*Back
 		}
 	}
 
-	b.ClusterID = number(b.value(ClusterIDKey))
+	b.ClusterID = decodeUint64(b.value(ClusterIDKey))
 	if b.value(RaftKey(b.ClusterID)) == nil {
 		return nil, errors.New("PD has no cluster yet: there is nothing to save")
 	}

@@ -15,16 +15,16 @@ var begin = time.Date(2026, 12, 21, 2, 10, 0, 0, time.UTC)
 
 type keys = map[string]string
 
-func clock(at time.Time) string { return string(bytesOf(uint64(at.UnixNano()))) }
+func clock(at time.Time) string { return string(encodeUint64(uint64(at.UnixNano()))) }
 
 // backupOf returns a backup with the keys of a bootstrapped PD and the given ones. The value "leased"
 // gives a key a lease.
 func backupOf(more keys) *Backup {
 	all := keys{
-		ClusterIDKey:      string(bytesOf(7)),
+		ClusterIDKey:      string(encodeUint64(7)),
 		"/pd/7/raft":      "bootstrapped",
 		"/pd/7/raft/s/1":  "\x08\x01\x12\x01a",
-		"/pd/7/alloc_id":  string(bytesOf(7000)),
+		"/pd/7/alloc_id":  string(encodeUint64(7000)),
 		"/pd/7/timestamp": clock(begin),
 		"/pd/7/config":    `{"schedule":{"leader-schedule-limit":4,"max-snapshot-count":64}}`,
 	}
@@ -40,7 +40,7 @@ func backupOf(more keys) *Backup {
 
 // restoredKeys returns the keys that a restore writes some time after the backup, without the last
 // transaction.
-func restored(t *testing.T, after time.Duration, more keys) map[string][]byte {
+func restoredKeys(t *testing.T, after time.Duration, more keys) map[string][]byte {
 	r, err := NewRestore(backupOf(more), begin.Add(after))
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func restored(t *testing.T, after time.Duration, more keys) map[string][]byte {
 
 	written := make(map[string][]byte)
 
-	for _, part := range r.parts() {
+	for _, part := range r.batches() {
 		size := 0
 		for _, put := range part {
 			written[string(put.Key)] = put.Value
@@ -64,7 +64,7 @@ func restored(t *testing.T, after time.Duration, more keys) map[string][]byte {
 }
 
 // A file that is truncated at any position, for example by a full disk, is rejected.
-func TestFileIsWhole(t *testing.T) {
+func TestReadRejectsTruncatedFile(t *testing.T) {
 	path, _ := backupOf(nil).Write(t.TempDir())
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("%v, %v: it holds passwords", info, err)
@@ -96,7 +96,7 @@ func TestExpireKeepsTheNewest(t *testing.T) {
 	}
 }
 
-func TestWhichKeysArePutBack(t *testing.T) {
+func TestRestoreSelectsKeys(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
 	back := keys{"/tidb/cdc/a": large, "/tidb/cdc/b": large, "/pd/7/keyspaces/alloc_id": "1", "resource_group/a": "1"}
 
@@ -115,7 +115,7 @@ func TestWhichKeysArePutBack(t *testing.T) {
 	}
 	maps.Copy(all, back)
 
-	written := restored(t, 0, all)
+	written := restoredKeys(t, 0, all)
 	for key := range all {
 		if string(written[key]) != back[key] {
 			t.Errorf("%s is restored as %.20q", key, written[key])
@@ -124,14 +124,14 @@ func TestWhichKeysArePutBack(t *testing.T) {
 }
 
 // Timestamps after a restore are later than all earlier ones, for any time in the backup.
-func TestClockGoesForward(t *testing.T) {
+func TestRestoreAdvancesTimestamp(t *testing.T) {
 	for ahead, want := range map[time.Duration]time.Duration{
 		2 * time.Second: 3 * time.Second,
 		-time.Hour:      3 * time.Second,
 		900 * time.Hour: 900 * time.Hour,
 	} {
 		for _, key := range []string{"/pd/7/timestamp", "/pd/7/lta/dc-1/timestamp", "/ms/7/tso/00000/gta/timestamp"} {
-			got := Timestamp(restored(t, time.Hour, keys{key: clock(begin.Add(ahead))})[key])
+			got := Timestamp(restoredKeys(t, time.Hour, keys{key: clock(begin.Add(ahead))})[key])
 			if !got.Equal(begin.Add(time.Hour + want)) {
 				t.Errorf("%s was %s ahead, and begins at %v", key, ahead, got)
 			}
@@ -140,8 +140,8 @@ func TestClockGoesForward(t *testing.T) {
 }
 
 // No ID is allocated twice, and the margin is not larger than necessary.
-func TestIDsAreNew(t *testing.T) {
-	first := func(after time.Duration) uint64 { return number(restored(t, after, nil)["/pd/7/alloc_id"]) }
+func TestRestoreNeverReusesIDs(t *testing.T) {
+	first := func(after time.Duration) uint64 { return decodeUint64(restoredKeys(t, after, nil)["/pd/7/alloc_id"]) }
 
 	for name, tt := range map[string]struct{ id, taken uint64 }{
 		"at once":                               {first(0), 7000},
@@ -155,8 +155,8 @@ func TestIDsAreNew(t *testing.T) {
 	}
 }
 
-func TestSchedulingIsHeld(t *testing.T) {
-	written := restored(t, 0, keys{
+func TestRestoreHaltsScheduling(t *testing.T) {
+	written := restoredKeys(t, 0, keys{
 		"/pd/7/raft/s/4": "\x08\x04\x18\x01",         // Offline
 		"/pd/7/raft/s/5": "\x08\x05\x18\x01\x60\x01", // and destroyed
 		SchedulingKey:    "{}",                       // left from an earlier restore
@@ -175,7 +175,7 @@ func TestSchedulingIsHeld(t *testing.T) {
 	}
 
 	// A backup that was taken before scheduling was resumed keeps the original settings.
-	again := restored(t, 0, keys{"/pd/7/config": config, SchedulingKey: string(written[SchedulingKey])})
+	again := restoredKeys(t, 0, keys{"/pd/7/config": config, SchedulingKey: string(written[SchedulingKey])})
 
 	for knowsHalt, want := range map[bool]string{
 		true:  "map[schedule.halt-scheduling:false schedule.leader-schedule-limit:4] [4] <nil>",

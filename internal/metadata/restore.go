@@ -40,10 +40,10 @@ func RaftKey(clusterID uint64) string { return root(clusterID) + "raft" }
 func TimestampKey(clusterID uint64) string { return root(clusterID) + "timestamp" }
 
 // Timestamp decodes a time that PD has saved. It returns the Unix epoch for a missing or invalid value.
-func Timestamp(saved []byte) time.Time { return time.Unix(0, int64(number(saved))) }
+func Timestamp(saved []byte) time.Time { return time.Unix(0, int64(decodeUint64(saved))) }
 
 // decodeUint64 decodes a big-endian number. It returns 0 unless value has 8 bytes.
-func number(value []byte) uint64 {
+func decodeUint64(value []byte) uint64 {
 	if len(value) != 8 {
 		return 0
 	}
@@ -51,7 +51,7 @@ func number(value []byte) uint64 {
 	return binary.BigEndian.Uint64(value)
 }
 
-func bytesOf(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+func encodeUint64(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
 // matches reports whether key matches one of the patterns. In a pattern, * matches one path element, and a
 // pattern that ends with a slash matches every key with that prefix.
@@ -130,12 +130,12 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 			continue
 
 		case name == "C/alloc_id":
-			put.Value, hasID = bytesOf(nextID(number(k.Value), age)), number(k.Value) > 0
+			put.Value, hasID = encodeUint64(nextID(decodeUint64(k.Value), age)), decodeUint64(k.Value) > 0
 
 		// PD saves a time 3 s ahead of its clock. A larger offset from the local clock is preserved.
 		case matches(name, "C/timestamp", "C/lta/*/timestamp", "/ms/*/tso/*/gta/timestamp"):
 			ahead := max(3*time.Second, Timestamp(k.Value).Sub(b.Time))
-			put.Value, hasClock = bytesOf(uint64(now.Add(ahead).UnixNano())), true
+			put.Value, hasClock = encodeUint64(uint64(now.Add(ahead).UnixNano())), true
 
 		// PD changes an Offline store without Regions to Tombstone, and a new PD starts without Regions.
 		// The store is therefore restored as Up (state 0, node state 1) until scheduling is resumed.
@@ -158,15 +158,15 @@ func NewRestore(b *Backup, now time.Time) (*Restore, error) {
 		return nil, errors.New("it has no stores")
 
 	// The caller has compared ClusterID with its cluster, but PD will use the key.
-	case number(b.value(ClusterIDKey)) != b.ClusterID:
+	case decodeUint64(b.value(ClusterIDKey)) != b.ClusterID:
 		return nil, fmt.Errorf("it is labeled as cluster %d, but contains cluster %d",
-			b.ClusterID, number(b.value(ClusterIDKey)))
+			b.ClusterID, decodeUint64(b.value(ClusterIDKey)))
 
 	case !hasID, !hasClock:
 		return nil, errors.New("it lacks the last id (alloc_id) or the last timestamp that PD has given out")
 	}
 
-	return r, r.hold(b, leaving)
+	return r, r.haltScheduling(b, leaving)
 }
 
 func findingsOf(b *Backup) []finding.Finding {
@@ -202,7 +202,7 @@ func nextID(last uint64, age time.Duration) uint64 {
 }
 
 // haltedSettings stop all scheduling. The limits are needed for PD versions without halt-scheduling.
-var heldSettings = map[string]string{
+var haltedSettings = map[string]string{
 	"halt-scheduling":           `"true"`,
 	"leader-schedule-limit":     "0",
 	"region-schedule-limit":     "0",
@@ -215,7 +215,7 @@ const haltSetting = "schedule.halt-scheduling"
 
 // haltScheduling adds the keys that halt scheduling until the user has checked the stores. Otherwise PD
 // would replace peers on unknown stores, and remove replicas whose placement rules are missing.
-func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
+func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 	var config, schedule map[string]json.RawMessage
 
 	key := root(b.ClusterID) + "config"
@@ -227,7 +227,7 @@ func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 	wasHeld := string(schedule["leader-schedule-limit"]) == "0"
 	before := map[string]any{haltSetting: "false", "leaving": leaving}
 
-	for name, value := range heldSettings {
+	for name, value := range haltedSettings {
 		if old, has := schedule[name]; has {
 			before["schedule."+name], schedule[name] = old, json.RawMessage(value)
 		}
@@ -257,7 +257,7 @@ func (r *Restore) hold(b *Backup, leaving []cluster.StoreID) error {
 // would reject.
 //
 // It returns an error if the value has a setting that a restore does not change.
-func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
+func ReadHeld(value []byte, supportsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
 	var held struct{ Leaving []cluster.StoreID }
 
 	if err := cmp.Or(json.Unmarshal(value, &settings), json.Unmarshal(value, &held)); err != nil {
@@ -267,12 +267,12 @@ func ReadHeld(value []byte, knowsHalt bool) (settings map[string]any, leaving []
 	delete(settings, "leaving")
 
 	for name := range settings {
-		if short, ok := strings.CutPrefix(name, "schedule."); !ok || heldSettings[short] == "" {
+		if short, ok := strings.CutPrefix(name, "schedule."); !ok || haltedSettings[short] == "" {
 			return nil, nil, &invalidHeldError{fmt.Errorf("unexpected setting %.200q", name)}
 		}
 	}
 
-	if !knowsHalt {
+	if !supportsHalt {
 		delete(settings, haltSetting)
 	}
 
@@ -287,7 +287,7 @@ func (e *invalidHeldError) Error() string { return fmt.Sprintf("read %s: %v", Sc
 // Hint returns how to resume scheduling without the key.
 func (e *invalidHeldError) Hint() string {
 	return "when all stores are back, set these with pd-ctl config set: " +
-		strings.Join(slices.Sorted(maps.Keys(heldSettings)), ", ") +
+		strings.Join(slices.Sorted(maps.Keys(haltedSettings)), ", ") +
 		"; then delete the key " + SchedulingKey + " from PD's etcd"
 }
 
@@ -305,10 +305,10 @@ func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
 		return Tenant{}, err
 	}
 
-	raft, raftErr := etcd.Value(ctx, RaftKey(number(id)))
+	raft, raftErr := etcd.Value(ctx, RaftKey(decodeUint64(id)))
 	mark, err := etcd.Value(ctx, RestoredKey)
 
-	return Tenant{number(id), raft != nil, string(mark)}, cmp.Or(raftErr, err)
+	return Tenant{decodeUint64(id), raft != nil, string(mark)}, cmp.Or(raftErr, err)
 }
 
 // Write writes the metadata into new PD members, and reports whether the restore is complete. PD ignores
@@ -324,7 +324,7 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 	}
 
 	conditions := []pdclient.Compare{
-		{Key: ClusterIDKey, Value: bytesOf(fresh.ID)},
+		{Key: ClusterIDKey, Value: encodeUint64(fresh.ID)},
 		{Key: RaftKey(fresh.ID), Absent: true},
 		{Key: RaftKey(r.ClusterID), Absent: true},
 	}
@@ -344,7 +344,7 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 	done, err = etcd.Txn(ctx, conditions, claim, leftovers)
 	conditions = append(conditions, pdclient.Compare{Key: RestoredKey, Value: mark})
 
-	for _, part := range append(r.parts(), r.last) {
+	for _, part := range append(r.batches(), r.last) {
 		if done && err == nil {
 			done, err = etcd.Txn(ctx, conditions, part, nil)
 		}
@@ -363,15 +363,15 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 
 // batches splits the keys into transactions within etcd's limits of 128 operations and, in old versions,
 // 1.5 MiB.
-func (r *Restore) parts() (parts [][]pdclient.KV) {
-	const most, mostBytes = 100, 1 << 20
+func (r *Restore) batches() (parts [][]pdclient.KV) {
+	const maxOps, maxBytes = 100, 1 << 20
 
 	first, size := 0, 0
 
 	for i, put := range r.puts {
 		n := len(put.Key) + len(put.Value)
 		size += n
-		if size > mostBytes || i-first == most {
+		if size > maxBytes || i-first == maxOps {
 			parts = append(parts, r.puts[first:i])
 			first, size = i, n
 		}
@@ -384,10 +384,10 @@ func (r *Restore) parts() (parts [][]pdclient.KV) {
 // read.
 func SavedClock(ctx context.Context, etcd *pdclient.Etcd) time.Time {
 	id, _ := etcd.Value(ctx, ClusterIDKey)
-	latest, _ := etcd.Value(ctx, TimestampKey(number(id)))
+	latest, _ := etcd.Value(ctx, TimestampKey(decodeUint64(id)))
 
 	_ = etcd.List(ctx, "/ms/", func(key string, value []byte) {
-		if strings.HasSuffix(key, "/timestamp") && number(value) > number(latest) {
+		if strings.HasSuffix(key, "/timestamp") && decodeUint64(value) > decodeUint64(latest) {
 			latest = value
 		}
 	})

@@ -70,14 +70,14 @@ func (h *Health) In(states ...Rung) []Probe {
 func (h *Health) Judge() {
 	switch {
 	case slices.ContainsFunc(h.Members, func(m Probe) bool { return m.NoSpace }):
-		h.outage("no-space", "PD cannot write: its database has reached the quota",
+		h.setOutage("no-space", "PD cannot write: its database has reached the quota",
 			advice.Text("shrink the database and end the alarm: docs/metadata.md has the commands"))
 
 	case len(h.In(Up)) == 0:
-		h.withoutWrites()
+		h.evaluateUnwritable()
 
 	default:
-		h.withWrites()
+		h.evaluateWritable()
 	}
 
 	for _, m := range h.Members {
@@ -90,7 +90,7 @@ func (h *Health) Judge() {
 const checkLoad = "check the load of the hosts of PD, their disks and the network to them"
 
 // evaluateUnwritable sets the finding if no member has accepted a write.
-func (h *Health) withoutWrites() {
+func (h *Health) evaluateUnwritable() {
 	silent, untested := h.In(Unreachable, Down, Silent), h.In(Untested)
 	total := len(h.Members)
 	needed := len(silent) - (total-1)/2 // to regain quorum
@@ -99,33 +99,33 @@ func (h *Health) withoutWrites() {
 
 	switch {
 	case h.Clock.Advances && len(h.In(Silent, ReadOnly)) > 0:
-		h.found(finding.Warning, "slow",
+		h.setFinding(finding.Warning, "slow",
 			"PD works, but slowly: it saves its timestamps, but answers no write in time", advice.Text(checkLoad))
 
 	case len(silent) == total:
-		h.outage("no-quorum", "PD does not answer", advice.Choose(needed, fixes...))
+		h.setOutage("no-quorum", "PD does not answer", advice.Choose(needed, fixes...))
 
 	case needed > 0:
-		h.outage("no-quorum",
+		h.setOutage("no-quorum",
 			fmt.Sprintf("PD cannot write: %d of its %d members do not answer", len(silent), total),
 			advice.Choose(needed, fixes...))
 
 	case len(h.In(ReadOnly)) == 0:
-		h.found(finding.Unknown, "untested", "Cannot tell whether PD can write", advice.Text(untested[0].Fix))
+		h.setFinding(finding.Unknown, "untested", "Cannot tell whether PD can write", advice.Text(untested[0].Fix))
 
 	case leader < 0:
-		h.outage("no-leader", "PD cannot write: its members answer, but they have no leader",
+		h.setOutage("no-leader", "PD cannot write: its members answer, but they have no leader",
 			advice.Text("check the disks of the members, and the network between their peer ports (usually 2380)"))
 
 	default:
 		m := h.Members[leader]
-		h.outage("write-hangs", "PD cannot write: its leader "+m.Name+" answers, but stores nothing",
+		h.setOutage("write-hangs", "PD cannot write: its leader "+m.Name+" answers, but stores nothing",
 			advice.Text("check the disk of "+m.Address+": is it full, or does it hang?"))
 	}
 }
 
 // evaluateWritable sets the finding if a member has accepted a write, which proves that PD has quorum.
-func (h *Health) withWrites() {
+func (h *Health) evaluateWritable() {
 	failed, untested := h.In(Unreachable, Down, Silent, ReadOnly), h.In(Untested)
 	names, fixes := describe(failed)
 	quorum := len(h.Members)/2 + 1
@@ -137,27 +137,27 @@ func (h *Health) withWrites() {
 	// PD saves a time 3 s ahead. If its clock is further behind, it only increments the logical part of
 	// timestamps.
 	case h.Clock.Behind > 5*time.Second:
-		h.found(finding.Warning, "clock-behind",
+		h.setFinding(finding.Warning, "clock-behind",
 			fmt.Sprintf("PD works, but its clock is %s behind its timestamps", h.Clock.Behind),
 			advice.Text("check the time on the hosts of PD (NTP)"),
 			"locks of transactions that were cut off stay until the clock has caught up")
 
 	case !h.Clock.Advances:
-		h.outage("clock", "PD can write, but its clock stands still",
+		h.setOutage("clock", "PD can write, but its clock stands still",
 			advice.Text("read the log of PD's leader, or of the TSO servers if there are any; "+
 				"another member of PD takes over with: pd-ctl member leader resign"))
 
 	case len(h.In(Up, ReadOnly, Untested)) < quorum:
-		h.found(finding.Unknown, "unreached", "PD works, but "+names+" cannot be reached from here",
+		h.setFinding(finding.Unknown, "unreached", "PD works, but "+names+" cannot be reached from here",
 			advice.Text("run this on a host that reaches all members"))
 
 	case len(failed) > 0:
-		h.found(finding.Problem, "member-failed", "PD works, but without "+names,
+		h.setFinding(finding.Problem, "member-failed", "PD works, but without "+names,
 			advice.Choose(len(failed), fixes...),
 			fmt.Sprintf("%d members work, and PD needs %d", len(h.Members)-len(failed), quorum))
 
 	case len(untested) > 0:
-		h.found(
+		h.setFinding(
 			finding.Unknown,
 			"untested",
 			"PD works, but not all members can be tested",
@@ -165,13 +165,13 @@ func (h *Health) withWrites() {
 		)
 
 	case slowest.Write >= time.Second: // a healthy PD needs a few milliseconds
-		h.found(finding.Warning, "slow",
+		h.setFinding(finding.Warning, "slow",
 			fmt.Sprintf("PD works, but slowly: a write through %s took %.1fs",
 				slowest.Name, slowest.Write.Seconds()),
 			advice.Text(checkLoad))
 
 	default:
-		h.found(
+		h.setFinding(
 			finding.OK,
 			"healthy",
 			"PD is healthy: all members accept writes, and the TSO advances",
@@ -180,7 +180,7 @@ func (h *Health) withWrites() {
 	}
 }
 
-func (h *Health) found(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
+func (h *Health) setFinding(result finding.Result, name, summary string, next advice.Advice, evidence ...string) {
 	h.Finding = finding.Finding{
 		Name:     name,
 		Result:   result,
@@ -190,8 +190,8 @@ func (h *Health) found(result finding.Result, name, summary string, next advice.
 	}
 }
 
-func (h *Health) outage(name, summary string, next advice.Advice) {
-	h.found(
+func (h *Health) setOutage(name, summary string, next advice.Advice) {
+	h.setFinding(
 		finding.Problem,
 		name,
 		summary,

@@ -106,7 +106,7 @@ func (r *restorer) findStepForServingPDs(ctx context.Context) (int, error) {
 	}
 
 	if r.opts.DryRun {
-		r.sayf("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
+		r.reportf("PD has this cluster and needs no restore. After a loss of PD, the steps would be:")
 
 		return stepStop, nil
 	}

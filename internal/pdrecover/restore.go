@@ -123,7 +123,7 @@ func Restore(ctx context.Context, sess *session.Session, frontend reconcile.Fron
 	return r.apply(ctx)
 }
 
-func (r *restorer) sayf(format string, args ...any) {
+func (r *restorer) reportf(format string, args ...any) {
 	r.frontend.Report(reconcile.Message{Text: fmt.Sprintf(format, args...)})
 }
 
@@ -139,7 +139,7 @@ func (r *restorer) apply(ctx context.Context) error {
 	keys := &state.FileKeys{
 		Path: filepath.Join(r.env.StateDir, "record", fmt.Sprint(r.restore.ClusterID)),
 	}
-	onWait := func(other *state.Holder) { r.sayf("waiting for %s of %s", other.Verb, other.Actor) }
+	onWait := func(other *state.Holder) { r.reportf("waiting for %s of %s", other.Verb, other.Actor) }
 
 	ctx, release, err := state.Lock(
 		ctx,
@@ -162,7 +162,7 @@ func (r *restorer) apply(ctx context.Context) error {
 		return err
 	}
 
-	r.sayf("The backup is in PD. Go on:")
+	r.reportf("The backup is in PD. Go on:")
 
 	if r.loginErr != nil {
 		r.reportManualSteps(stepStopAgain)

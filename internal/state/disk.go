@@ -7,8 +7,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// disks is the prefix of the Disk keys. The store ID follows.
-const disks = Prefix + "disk/"
+// diskPrefix is the prefix of the Disk keys. The store ID follows.
+const diskPrefix = Prefix + "disk/"
 
 // Disk records where the data of a store was found on its host. It is kept until the host is clean. A Disk
 // never permits a deletion by itself: it only provides the directories to inspect and the fingerprints to
@@ -57,17 +57,17 @@ func (d *Disk) Validate(id string) error {
 // ReadDisks reads all Disk records.
 func ReadDisks(ctx context.Context, keys Keys) (Disks, error) {
 	all := make(Disks)
-	err := Read(ctx, keys, disks, func(_ string, d Disk) { all[d.StoreID] = d })
+	err := Read(ctx, keys, diskPrefix, func(_ string, d Disk) { all[d.StoreID] = d })
 
 	return all, err
 }
 
 // Write replaces the record of the store.
 func (d *Disk) Write(ctx context.Context, keys Keys) error {
-	return Write(ctx, keys, disks+d.StoreID.String(), d)
+	return Write(ctx, keys, diskPrefix+d.StoreID.String(), d)
 }
 
 // DeleteDisk deletes the record of a store.
 func DeleteDisk(ctx context.Context, keys Keys, id cluster.StoreID) error {
-	return Delete(ctx, keys, disks+id.String())
+	return Delete(ctx, keys, diskPrefix+id.String())
 }

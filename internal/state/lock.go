@@ -22,11 +22,11 @@ import (
 // Keys for [Lock]. No lock is held while files are deleted or while a command waits.
 const (
 	// ClusterLock serializes changes to PD and to the topology.
-	ClusterLock = locks + "cluster"
+	ClusterLock = lockPrefix + "cluster"
 	// OrphansLock serializes the removal of orphan peers, each of which is checked again under the lock.
-	OrphansLock = locks + "orphans"
+	OrphansLock = lockPrefix + "orphans"
 
-	locks = Prefix + "lock/"
+	lockPrefix = Prefix + "lock/"
 )
 
 // Holder identifies the process that holds a key.
@@ -40,23 +40,23 @@ type Holder struct {
 }
 
 // NewHolder returns a Holder for a process on this machine.
-func NewHolder(verb, actor string, pid int, since time.Time) Holder {
-	return Holder{verb, actor, pid, since.UTC(), machine()}
+func NewHolder(command, actor string, pid int, since time.Time) Holder {
+	return Holder{command, actor, pid, since.UTC(), machineID()}
 }
 
-func (h Holder) text() []byte {
+func (h Holder) encode() []byte {
 	text, _ := json.Marshal(h) // strings, a number and a time always encode
 	return text
 }
 
 // isDead reports whether the holder was a process on this machine that has exited.
-func (h *Holder) dead() bool {
-	return h.Machine == machine() && h.PID > 0 && errors.Is(syscall.Kill(h.PID, 0), syscall.ESRCH)
+func (h *Holder) isDead() bool {
+	return h.Machine == machineID() && h.PID > 0 && errors.Is(syscall.Kill(h.PID, 0), syscall.ESRCH)
 }
 
 // machineID identifies the current boot and PID namespace, since containers have their own PIDs. Without
 // /proc, it returns the host name.
-func machine() string {
+func machineID() string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	space, failed := os.Readlink("/proc/self/ns/pid")
 	if err = errors.Join(err, failed); err != nil {
@@ -137,7 +137,7 @@ func tryLock(
 	// The holder can end between the write and the read. The attempts are limited, because another
 	// writer can make that happen every time.
 	for range 3 {
-		held, release, ok, err := keys.Hold(ctx, key, h.text(), value)
+		held, release, ok, err := keys.Hold(ctx, key, h.encode(), value)
 		if ok || err != nil {
 			return held, release, Holder{}, err
 		}
@@ -147,7 +147,7 @@ func tryLock(
 		}
 
 		if value != nil {
-			if other = parseHolder(value); !other.dead() {
+			if other = parseHolder(value); !other.isDead() {
 				break
 			}
 		}
@@ -210,12 +210,12 @@ func (f *FileKeys) read() (map[string]json.RawMessage, error) {
 	}
 
 	// The file is local, so holders from an earlier boot have exited.
-	boot, _, _ := strings.Cut(machine(), " ")
+	boot, _, _ := strings.Cut(machineID(), " ")
 
 	maps.DeleteFunc(keys, func(key string, value json.RawMessage) bool {
 		var h Holder
 
-		held := strings.HasPrefix(key, locks) || strings.HasPrefix(key, running)
+		held := strings.HasPrefix(key, lockPrefix) || strings.HasPrefix(key, runningPrefix)
 
 		return held && json.Unmarshal(value, &h) == nil && !strings.HasPrefix(h.Machine+" ", boot+" ")
 	})
@@ -225,13 +225,13 @@ func (f *FileKeys) read() (map[string]json.RawMessage, error) {
 
 // Write implements Keys.
 func (f *FileKeys) Write(_ context.Context, key string, value []byte) error {
-	_, err := f.change(key, value, nil)
+	_, err := f.writeIf(key, value, nil)
 	return err
 }
 
 // Swap implements Keys.
 func (f *FileKeys) Swap(_ context.Context, key string, old, value []byte) (ok bool, err error) {
-	return f.change(key, value, func(now []byte) bool {
+	return f.writeIf(key, value, func(now []byte) bool {
 		if old == nil || now == nil {
 			return old == nil && now == nil
 		}
@@ -247,7 +247,7 @@ func (f *FileKeys) Swap(_ context.Context, key string, old, value []byte) (ok bo
 func (f *FileKeys) Hold(
 	ctx context.Context, key string, value, was []byte,
 ) (held context.Context, release func(), ok bool, err error) {
-	ok, err = f.change(key, value, func(now []byte) bool { return bytes.Equal(now, was) })
+	ok, err = f.writeIf(key, value, func(now []byte) bool { return bytes.Equal(now, was) })
 	if err != nil || !ok {
 		return nil, nil, false, err
 	}
@@ -256,13 +256,13 @@ func (f *FileKeys) Hold(
 
 	return held, func() {
 		end()
-		_, _ = f.change(key, nil, func(now []byte) bool { return bytes.Equal(now, value) })
+		_, _ = f.writeIf(key, nil, func(now []byte) bool { return bytes.Equal(now, value) })
 	}, true, nil
 }
 
 // writeIf sets a key under a file lock if condition is nil or accepts the current value. It reports
 // whether it wrote the key.
-func (f *FileKeys) change(key string, value []byte, only func(now []byte) bool) (done bool, err error) {
+func (f *FileKeys) writeIf(key string, value []byte, condition func(now []byte) bool) (done bool, err error) {
 	if err := os.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return false, err
 	}
@@ -281,7 +281,7 @@ func (f *FileKeys) change(key string, value []byte, only func(now []byte) bool) 
 	defer syscall.Flock(int(lock.Fd()), syscall.LOCK_UN) //nolint:errcheck // a starting child has it open too
 
 	keys, err := f.read()
-	if err != nil || only != nil && !only(keys[key]) {
+	if err != nil || condition != nil && !condition(keys[key]) {
 		return false, err
 	}
 

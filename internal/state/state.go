@@ -27,9 +27,9 @@ const Prefix = "/ebb/"
 
 // Key prefixes. A store ID or an operation ID follows.
 const (
-	hosts      = Prefix + "host/"
-	operations = Prefix + "operation/"
-	running    = Prefix + "running/" // exists while the operation's process is alive
+	hostPrefix      = Prefix + "host/"
+	operationPrefix = Prefix + "operation/"
+	runningPrefix   = Prefix + "running/" // exists while the operation's process is alive
 )
 
 // Keys is the key-value storage for the state: PD's etcd, or a file.
@@ -172,7 +172,7 @@ func (h RemovedHosts) Removed(name string) (RemovedHost, bool) {
 // ReadHosts reads all RemovedHost records. After an error, it also returns those that it could read.
 func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
 	all := make(RemovedHosts)
-	err := Read(ctx, keys, hosts, func(_ string, h RemovedHost) {
+	err := Read(ctx, keys, hostPrefix, func(_ string, h RemovedHost) {
 		// Earlier versions used the address as the key, so a store can have two records. The newer one
 		// wins.
 		if !all[h.key()].Since.After(h.Since) {
@@ -185,7 +185,7 @@ func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
 
 // Write stores the record.
 func (h *RemovedHost) Write(ctx context.Context, keys Keys) error {
-	return Write(ctx, keys, hosts+h.key(), h)
+	return Write(ctx, keys, hostPrefix+h.key(), h)
 }
 
 // Operation is an entry of the audit log: one run of a command that changed the cluster, or tried to.
@@ -221,12 +221,12 @@ type StoreRef struct {
 	Address string          `json:"address,omitempty"`
 }
 
-const idTime = "20060102T150405.000"
+const idTimeLayout = "20060102T150405.000"
 
 // NewOperation returns an operation of the process h that starts at h.Since.
 func NewOperation(h Holder, stores []StoreRef) *Operation {
 	return &Operation{
-		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTime), h.PID),
+		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTimeLayout), h.PID),
 		Verb:   h.Verb,
 		Actor:  h.Actor,
 		Stores: stores,
@@ -244,9 +244,9 @@ func (o *Operation) AddStores(stores []StoreRef) {
 func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(), err error) {
 	var before []string
 
-	err = keys.List(ctx, operations, func(key string, _ []byte) { before = append(before, key) })
+	err = keys.List(ctx, operationPrefix, func(key string, _ []byte) { before = append(before, key) })
 	for i, key := range before {
-		if err == nil && (i <= len(before)-100 || key < operations+h.Since.AddDate(0, 0, -90).Format(idTime)) {
+		if err == nil && (i <= len(before)-100 || key < operationPrefix+h.Since.AddDate(0, 0, -90).Format(idTimeLayout)) {
 			err = Delete(ctx, keys, key)
 		}
 	}
@@ -259,7 +259,7 @@ func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(),
 		return nil, err
 	}
 
-	_, end, ok, err := keys.Hold(ctx, running+o.ID, h.text(), nil)
+	_, end, ok, err := keys.Hold(ctx, runningPrefix+o.ID, h.encode(), nil)
 	if err == nil && !ok { // the key is only shown in the audit log, so it does not stop the operation
 		return func() {}, nil
 	}
@@ -280,17 +280,17 @@ func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result str
 
 // Write stores the operation in its current state.
 func (o *Operation) Write(ctx context.Context, keys Keys) error {
-	return Write(ctx, keys, operations+o.ID, o)
+	return Write(ctx, keys, operationPrefix+o.ID, o)
 }
 
 // Operations returns the audit log, oldest first. After an error, it also returns the entries that it
 // could read.
 func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
 	live := make(map[string]bool)
-	unread := Read(ctx, keys, running, func(id string, h Holder) { live[id] = !h.dead() })
+	unread := Read(ctx, keys, runningPrefix, func(id string, h Holder) { live[id] = !h.isDead() })
 	var list []Operation
 
-	err := Read(ctx, keys, operations, func(id string, o Operation) {
+	err := Read(ctx, keys, operationPrefix, func(id string, o Operation) {
 		switch {
 		case !o.Ended.IsZero():
 		case live[id]:

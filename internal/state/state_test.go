@@ -39,7 +39,7 @@ var places = map[string]func(t *testing.T) func() state.Keys{
 }
 
 // Another operator can see unfinished work and complete it.
-func TestRecordIsShared(t *testing.T) {
+func TestStateIsSharedBetweenProcesses(t *testing.T) {
 	for name, place := range places {
 		t.Run(name, func(t *testing.T) {
 			open := place(t)
@@ -75,7 +75,7 @@ func TestRecordIsShared(t *testing.T) {
 
 // Earlier versions kept one record per address. Such a record applies only to the store that it names, not
 // to others that had the address.
-func TestRecordOfAnAddress(t *testing.T) {
+func TestReadHostsWithAddressKeys(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t,
 		keys.Write(t.Context(), "/ebb/host/10.0.1.4:20160",
@@ -103,7 +103,7 @@ func TestRecordOfAnAddress(t *testing.T) {
 }
 
 // An unreadable record, for example from a later version, is an error: it may describe unfinished work.
-func TestUnreadableRecord(t *testing.T) {
+func TestUnreadableStateIsAnError(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	must(t, keys.Write(t.Context(), "/ebb/host/a", []byte(`{"since":1}`)))
 
@@ -177,7 +177,7 @@ func deadPID(t *testing.T) int {
 }
 
 // The size of the audit log is bounded.
-func TestOldOperationsGo(t *testing.T) {
+func TestOldOperationsAreDeleted(t *testing.T) {
 	keys := &state.FileKeys{Path: filepath.Join(t.TempDir(), "r")}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 

@@ -30,37 +30,37 @@ const ReadEvery = 10 * time.Second
 // Parameters of the controller. They are fitted to the model in pace_test.go.
 const (
 	// settleTime is how long a new speed takes to show in the latencies, which are means over 30 seconds.
-	settled = 40 * time.Second
+	settleTime = 40 * time.Second
 	// baselineSamples is the number of observations that are averaged for a baseline.
-	usualOf = 5
+	baselineSamples = 5
 	// The baseline expires after baselineTTL, because load varies with the time of day. It expires earlier
 	// if a store has been less busy for quietTimeout.
-	usualFor, quietFor = 30 * time.Minute, 5 * time.Minute
-	lessBusy           = 0.85 // latency ratio below which a store is less busy
+	baselineTTL, quietTimeout = 30 * time.Minute, 5 * time.Minute
+	quietRatio                = 0.85 // latency ratio below which a store is less busy
 	// If a new baseline differs from the old one by less than this fraction, the two are averaged to
 	// reduce noise.
-	sameAsBefore = 0.15
+	baselineTolerance = 0.15
 
 	// targetRatio is the ratio of latency to baseline that the controller aims for.
-	aim        = 1.32
-	slower     = 1.45
-	muchSlower = 1.8 // a single observation triggers a backoff
-	blamed     = 1.15
+	targetRatio = 1.32
+	slowRatio   = 1.45
+	severeRatio = 1.8 // a single observation triggers a backoff
+	harmRatio   = 1.15
 	// noiseFloor is the latency below which differences are ignored.
-	noise = 2 * time.Millisecond
-	tenth = time.Millisecond / 10 // for messages
+	noiseFloor       = 2 * time.Millisecond
+	displayPrecision = time.Millisecond / 10 // for messages
 
 	firstStep, bigStep = 1.4, 3
 	// Once the scale-in has slowed a store, each increase is smallStep and needs manyReports observations.
 	smallStep, manyReports = 1.1, 9
 	// holdTime is how long the speed stays at 1 after even a small increase has slowed a store.
-	avoidFor = 20 * time.Minute
+	holdTime = 20 * time.Minute
 
 	// With fewQueued snapshots or more, a store is still affected by an earlier speed. With manyQueued,
 	// the store is the bottleneck, and a higher limit has no effect.
 	fewQueued, manyQueued = 4, 8
 	// maxMissing is the number of consecutive observations without latencies that triggers a backoff.
-	blindAfter = 3
+	maxMissing = 3
 )
 
 // Pace is a feedback controller for the speed of a scale-in. Speeds are multiples of the store limits that
@@ -76,7 +76,7 @@ type Pace struct {
 	speed float64
 	since time.Time // when the speed was set
 	// baseline is the latency of each store at speed 1. While measuring is set, seen collects the samples.
-	usual     latencies
+	baseline  latencies
 	measuring bool
 	seen      []latencies
 	measured  time.Time
@@ -84,17 +84,17 @@ type Pace struct {
 	recent  latencies
 	reports int
 	// lastBusy is the last time at which no store was less busy than its baseline.
-	busy time.Time
+	lastBusy time.Time
 	// trigger is the cause of the current backoff. lastHarm is when the scale-in last slowed a store.
-	fell   harm
-	harmed time.Time
-	blind  int
+	trigger  slowdown
+	lastHarm time.Time
+	missing  int
 }
 
 type latencies = map[cluster.StoreID]time.Duration
 
 // slowdown records a store whose latency exceeded its baseline, and the speed at that time.
-type harm struct {
+type slowdown struct {
 	store   cluster.StoreID
 	latency time.Duration
 	speed   float64
@@ -131,57 +131,57 @@ func (p *Pace) Speed() float64 { return p.speed }
 // and can be empty.
 func (p Pace) Step(at time.Time, r Reading) (next Pace, why string) {
 	if r.Unknown != "" {
-		p.blind++
-		if p.blind == blindAfter {
-			p.fall(at, harm{speed: max(p.speed, p.fell.speed)})
+		p.missing++
+		if p.missing == maxMissing {
+			p.backOff(at, slowdown{speed: max(p.speed, p.trigger.speed)})
 			why = r.Unknown
 		}
 
 		return p, why
 	}
 
-	p.blind = 0
+	p.missing = 0
 	if p.measuring {
-		why = p.measure(at, r)
+		why = p.measureBaseline(at, r)
 	} else {
-		why = p.compare(at, r)
+		why = p.adjustSpeed(at, r)
 	}
 
 	return p, why
 }
 
-func (p *Pace) set(at time.Time, speed float64) {
+func (p *Pace) setSpeed(at time.Time, speed float64) {
 	p.speed, p.since, p.recent, p.reports = speed, at, nil, 0
 }
 
 // backOff returns to speed 1 and starts to measure a new baseline.
-func (p *Pace) fall(at time.Time, because harm) {
-	p.set(at, 1)
-	p.measuring, p.seen, p.fell = true, nil, because
+func (p *Pace) backOff(at time.Time, trigger slowdown) {
+	p.setSpeed(at, 1)
+	p.measuring, p.seen, p.trigger = true, nil, trigger
 }
 
 // measureBaseline collects one sample. When there are enough, it sets the baseline and the next speed.
-func (p *Pace) measure(at time.Time, r Reading) (why string) {
-	if at.Sub(p.since) < settled || r.Queued >= fewQueued {
+func (p *Pace) measureBaseline(at time.Time, r Reading) (why string) {
+	if at.Sub(p.since) < settleTime || r.Queued >= fewQueued {
 		return ""
 	}
 
 	p.seen = append(slices.Clone(p.seen), r.Latency)
-	if len(p.seen) < usualOf && !p.recovered() {
+	if len(p.seen) < baselineSamples && !p.hasRecovered() {
 		return ""
 	}
 
-	before := p.usual
-	p.usual = usualOfSeen(p.seen, before)
-	p.measuring, p.measured, p.busy = false, at, at
+	before := p.baseline
+	p.baseline = averageBaseline(p.seen, before)
+	p.measuring, p.measured, p.lastBusy = false, at, at
 
-	return p.goOn(at, before)
+	return p.resume(at, before)
 }
 
 // averageBaseline returns the mean latency of each store in the last report. A mean that is close to the
 // previous baseline is averaged with it.
-func usualOfSeen(reports []latencies, before latencies) latencies {
-	usual := make(latencies)
+func averageBaseline(reports []latencies, before latencies) latencies {
+	baseline := make(latencies)
 
 	for id := range reports[len(reports)-1] {
 		var sum, n time.Duration
@@ -192,103 +192,103 @@ func usualOfSeen(reports []latencies, before latencies) latencies {
 			}
 		}
 
-		mean := max(sum/n, noise)
-		if old := before[id]; math.Abs(float64(old)/float64(mean)-1) < sameAsBefore {
+		mean := max(sum/n, noiseFloor)
+		if old := before[id]; math.Abs(float64(old)/float64(mean)-1) < baselineTolerance {
 			mean = (mean + old) / 2
 		}
 
-		usual[id] = mean
+		baseline[id] = mean
 	}
 
-	return usual
+	return baseline
 }
 
 // resume sets the speed after a backoff. The speed is reduced if the scale-in caused the slowdown.
-func (p *Pace) goOn(at time.Time, before latencies) (why string) {
-	fell, now := p.fell, p.usual[p.fell.store]
-	p.fell = harm{}
+func (p *Pace) resume(at time.Time, before latencies) (why string) {
+	trigger, now := p.trigger, p.baseline[p.trigger.store]
+	p.trigger = slowdown{}
 
-	switch times := float64(fell.latency) / float64(max(now, 1)); {
-	case now > 0 && times > blamed:
-		speed := min(max(toward(fell.speed, times), fell.speed/2), fell.speed/smallStep)
+	switch ratio := float64(trigger.latency) / float64(max(now, 1)); {
+	case now > 0 && ratio > harmRatio:
+		speed := min(max(targetSpeed(trigger.speed, ratio), trigger.speed/2), trigger.speed/smallStep)
 		if speed < smallStep {
 			speed = 1
 		}
 
-		p.harmed = at
-		p.set(at, speed)
+		p.lastHarm = at
+		p.setSpeed(at, speed)
 
-		return fmt.Sprintf("store %d was slower because of the scale-in: %s, %s without it", fell.store,
-			fell.latency.Round(tenth), now.Round(tenth))
-	case fell.speed <= 1:
+		return fmt.Sprintf("store %d was slower because of the scale-in: %s, %s without it", trigger.store,
+			trigger.latency.Round(displayPrecision), now.Round(displayPrecision))
+	case trigger.speed <= 1:
 		return ""
 	case now > 0:
-		room := min(1, math.Sqrt(float64(before[fell.store])/float64(now)))
-		fell.speed = max(1, fell.speed*room)
-		why = fmt.Sprintf("store %d is just as slow without the scale-in", fell.store)
+		room := min(1, math.Sqrt(float64(before[trigger.store])/float64(now)))
+		trigger.speed = max(1, trigger.speed*room)
+		why = fmt.Sprintf("store %d is just as slow without the scale-in", trigger.store)
 	}
 
-	p.set(at, fell.speed)
+	p.setSpeed(at, trigger.speed)
 
 	return cmp.Or(why, "as before")
 }
 
 // hasRecovered reports whether the mean of the last two samples of the slow store is less than 10% above
 // its baseline.
-func (p *Pace) recovered() bool {
+func (p *Pace) hasRecovered() bool {
 	var sum, n time.Duration
 	for _, seen := range p.seen[max(0, len(p.seen)-2):] {
-		if latency, ok := seen[p.fell.store]; ok {
+		if latency, ok := seen[p.trigger.store]; ok {
 			sum, n = sum+latency, n+1
 		}
 	}
 
-	return n == 2 && sum < 2*p.usual[p.fell.store]*11/10
+	return n == 2 && sum < 2*p.baseline[p.trigger.store]*11/10
 }
 
-// targetSpeed estimates the speed at which the latency is targetRatio times the baseline, given that the
-// ratio is times at the current speed. It models the store as a queue, whose latency grows as 1/(1-load).
-func toward(speed, times float64) float64 {
+// targetSpeed estimates the speed at which the latency is targetRatio times the baseline, given the ratio
+// at the current speed. It models the store as a queue, whose latency grows as 1/(1-load).
+func targetSpeed(speed, ratio float64) float64 {
 	if speed == 1 {
 		return firstStep
 	}
 
-	return min(speed*bigStep, 1+(speed-1)*(1-1/aim)/max(1-1/times, 0.01))
+	return min(speed*bigStep, 1+(speed-1)*(1-1/targetRatio)/max(1-1/ratio, 0.01))
 }
 
 // adjustSpeed compares the latencies with the baseline, and raises the speed, keeps it or backs off.
-func (p *Pace) compare(at time.Time, r Reading) (why string) {
-	worst, times, least := p.slowest(at, r)
-	if least >= lessBusy {
-		p.busy = at
+func (p *Pace) adjustSpeed(at time.Time, r Reading) (why string) {
+	worst, ratio, minRatio := p.updateLatencies(at, r)
+	if minRatio >= quietRatio {
+		p.lastBusy = at
 	}
 
 	switch {
-	case times > muchSlower, times > slower && p.reports > 1:
-		because := harm{worst, p.recent[worst], p.speed}
+	case ratio > severeRatio, ratio > slowRatio && p.reports > 1:
+		trigger := slowdown{worst, p.recent[worst], p.speed}
 		why = fmt.Sprintf("store %d answers in %s, usually in %s; finding out why", worst,
-			p.recent[worst].Round(tenth), p.usual[worst].Round(tenth))
+			p.recent[worst].Round(displayPrecision), p.baseline[worst].Round(displayPrecision))
 
 		if p.speed == 1 {
-			because, why = harm{}, ""
+			trigger, why = slowdown{}, ""
 		}
 
-		p.fall(at, because)
+		p.backOff(at, trigger)
 
 		return why
-	case at.Sub(p.busy) > quietFor, at.Sub(p.measured) > usualFor:
-		p.fall(at, harm{speed: p.speed})
-		if p.fell.speed > 1 {
+	case at.Sub(p.lastBusy) > quietTimeout, at.Sub(p.measured) > baselineTTL:
+		p.backOff(at, slowdown{speed: p.speed})
+		if p.trigger.speed > 1 {
 			why = "measuring the write latency of the stores again"
 		}
 
 		return why
-	case least < lessBusy, r.Queued >= manyQueued, r.Used < 0.8, p.speed == 1 && at.Sub(p.harmed) < avoidFor:
+	case minRatio < quietRatio, r.Queued >= manyQueued, r.Used < 0.8, p.speed == 1 && at.Sub(p.lastHarm) < holdTime:
 		return ""
 	}
 
-	speed, reports := min(r.Most, toward(p.speed, times)), 1
-	if !p.harmed.IsZero() {
+	speed, reports := min(r.Most, targetSpeed(p.speed, ratio)), 1
+	if !p.lastHarm.IsZero() {
 		speed, reports = min(speed, p.speed*smallStep), manyReports
 	}
 
@@ -296,41 +296,41 @@ func (p *Pace) compare(at time.Time, r Reading) (why string) {
 		return ""
 	}
 
-	p.set(at, speed)
+	p.setSpeed(at, speed)
 
 	return "no store answers clearly slower"
 }
 
 // updateLatencies updates the moving averages. It returns the store with the highest ratio of latency to
 // baseline, that ratio, and the lowest ratio, which is at most 1.
-func (p *Pace) slowest(at time.Time, r Reading) (worst cluster.StoreID, times, least float64) {
-	least = 1
-	if at.Sub(p.since) >= settled {
+func (p *Pace) updateLatencies(at time.Time, r Reading) (worst cluster.StoreID, ratio, minRatio float64) {
+	minRatio = 1
+	if at.Sub(p.since) >= settleTime {
 		p.reports++
 	}
 
 	recent := make(latencies, len(r.Latency))
 	for id, latency := range r.Latency {
-		usual, ok := p.usual[id]
+		baseline, ok := p.baseline[id]
 		if !ok {
 			continue // the store has no baseline until the next measurement
 		}
 
-		recent[id] = max(latency, noise)
-		if last, ok := p.recent[id]; ok && p.reports > 0 && float64(latency) < muchSlower*float64(usual) {
+		recent[id] = max(latency, noiseFloor)
+		if last, ok := p.recent[id]; ok && p.reports > 0 && float64(latency) < severeRatio*float64(baseline) {
 			recent[id] = last + (recent[id]-last)/time.Duration(min(p.reports, manyReports))
 		}
 
-		n := float64(recent[id]) / float64(usual)
-		least = min(least, n)
-		if n > times || n == times && id < worst {
-			worst, times = id, n
+		n := float64(recent[id]) / float64(baseline)
+		minRatio = min(minRatio, n)
+		if n > ratio || n == ratio && id < worst {
+			worst, ratio = id, n
 		}
 	}
 
 	p.recent = recent
 
-	return worst, times, least
+	return worst, ratio, minRatio
 }
 
 // DescribeSpeed formats a speed, which can be Unlimited, for the user.

@@ -43,12 +43,12 @@ func (m *model) second(at time.Duration, limit float64) float64 {
 	got := min(m.queue, most/60/max(m.disk, 1))
 	m.queue -= got
 	m.work += (got*60*share*m.disk - m.work) / 15
-	m.last[int(at/time.Second)%len(m.last)] = time.Duration(float64(m.answers(at, m.work)) * (1 + 0.4*m.dice.NormFloat64()))
+	m.last[int(at/time.Second)%len(m.last)] = time.Duration(float64(m.latencyAt(at, m.work)) * (1 + 0.4*m.dice.NormFloat64()))
 
 	return got
 }
 
-func (m *model) answers(at time.Duration, work float64) time.Duration {
+func (m *model) latencyAt(at time.Duration, work float64) time.Duration {
 	busy := latency(m.clients(at) + work)
 	if m.other != nil {
 		return time.Duration(float64(busy) * m.other(at))
@@ -59,7 +59,7 @@ func (m *model) answers(at time.Duration, work float64) time.Duration {
 
 // tooSlow reports whether queries take over 1.5 times longer than at PD's own speed.
 func (m *model) tooSlow(at time.Duration, work float64) bool {
-	return float64(max(m.answers(at, work), noise)) > 1.5*float64(max(m.answers(at, own*share*m.disk), noise))
+	return float64(max(m.latencyAt(at, work), noiseFloor)) > 1.5*float64(max(m.latencyAt(at, own*share*m.disk), noiseFloor))
 }
 
 // best is the highest constant speed with which queries are too slow for at most 5 % of the
@@ -96,7 +96,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 	begin, limit, got := time.Unix(0, 0), own, 0.0
 
 	for i := range m.last {
-		m.last[i] = m.answers(0, 0)
+		m.last[i] = m.latencyAt(0, 0)
 	}
 
 	p, alive := NewPace(time.Time{}), time.Duration(0)
@@ -127,7 +127,7 @@ func (m model) run(whole time.Duration, seed uint64) (r run) {
 
 		reading := Reading{
 			Most:    most / own,
-			Latency: latencies{4: time.Duration(mean), 5: noise}, Queued: int(m.queue), Used: got * 6 / limit,
+			Latency: latencies{4: time.Duration(mean), 5: noiseFloor}, Queued: int(m.queue), Used: got * 6 / limit,
 		}
 
 		if m.missing != nil && m.missing(at) {
@@ -148,7 +148,7 @@ func steady(share float64) func(time.Duration) float64 {
 }
 
 // alternate returns a function that alternates between two values, each for the given duration.
-func turns(each time.Duration, first, second float64) func(time.Duration) float64 {
+func alternate(each time.Duration, first, second float64) func(time.Duration) float64 {
 	return func(at time.Duration) float64 {
 		if int(at/each)%2 == 0 {
 			return first
@@ -175,7 +175,7 @@ func (m *model) share(whole time.Duration, runs int) (mean run) {
 // The speed approaches the best constant speed, and queries are rarely too slow, both in the first 20
 // minutes and over a day. The targets are 70% and 5%. Some cases miss them, because the load changes
 // faster than stores report it, or a slow disk has no headroom for an increase.
-func TestShareOfTheBest(t *testing.T) {
+func TestPaceApproachesBestConstantSpeed(t *testing.T) {
 	t.Log("share of the best speed, and of the time in which queries are too slow")
 	t.Log("queries        disk    20 minutes       a day")
 	var all run
@@ -188,8 +188,8 @@ func TestShareOfTheBest(t *testing.T) {
 		{"idle", model{clients: steady(0.03)}},
 		{"steady", model{clients: steady(0.3)}},
 		{"busy", model{clients: steady(0.6)}},
-		{"by turns", model{clients: turns(3*time.Minute, 0.15, 0.45)}},
-		{"doubling", model{clients: turns(10*time.Minute, 0.25, 0.5)}},
+		{"by turns", model{clients: alternate(3*time.Minute, 0.15, 0.45)}},
+		{"doubling", model{clients: alternate(10*time.Minute, 0.25, 0.5)}},
 		{
 			"peaks",
 			model{clients: func(at time.Duration) float64 {
@@ -201,7 +201,7 @@ func TestShareOfTheBest(t *testing.T) {
 			"night and day",
 			model{clients: func(at time.Duration) float64 { return 0.35 - 0.25*math.Cos(at.Hours()*math.Pi/12) }},
 		},
-		{"slow at times", model{clients: steady(0.3), other: turns(15*time.Minute, 1, 3)}},
+		{"slow at times", model{clients: steady(0.3), other: alternate(15*time.Minute, 1, 3)}},
 		{"no latency", model{clients: steady(0.3), missing: atTimes}},
 		{"killed", model{clients: steady(0.3), dead: atTimes}},
 	} {
@@ -229,7 +229,7 @@ func TestShareOfTheBest(t *testing.T) {
 }
 
 // A slowdown with another cause does not reduce the speed for long.
-func TestSlowForAnotherReason(t *testing.T) {
+func TestPaceIgnoresUnrelatedSlowdown(t *testing.T) {
 	m := model{disk: 0.25, clients: steady(0.3), other: func(at time.Duration) float64 {
 		if at > time.Hour {
 			return 10
@@ -255,7 +255,7 @@ func TestSlowForAnotherReason(t *testing.T) {
 }
 
 // Without latencies, the speed returns to 1.
-func TestNoLatency(t *testing.T) {
+func TestPaceBacksOffWithoutLatencies(t *testing.T) {
 	m := model{disk: 1, clients: steady(0.03)}
 	undisturbed := m.run(time.Hour, 1)
 
@@ -276,7 +276,7 @@ func TestNoLatency(t *testing.T) {
 }
 
 // Stores that appear or disappear do not trigger a backoff.
-func TestOtherStores(t *testing.T) {
+func TestPaceToleratesChangingStores(t *testing.T) {
 	begin := time.Unix(0, 0)
 	p := NewPace(begin)
 	for i := range 100 {

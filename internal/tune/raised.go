@@ -100,10 +100,10 @@ type Limiter interface {
 
 // minTTL is the shortest TTL of a limit. PD has no API to delete a limit with a TTL, so ebb overwrites it
 // with the configured value and lets that expire.
-const shortest = time.Second
+const minTTL = time.Second
 
 // concurrency is the number of stores whose limits are set concurrently.
-const storesAtOnce = 8
+const concurrency = 8
 
 // Errors of [Raised.Replace] and [Raised.Release]. After either, the limits of the caller are not in force.
 var (
@@ -250,7 +250,7 @@ func setAllLimits(ctx context.Context, pd Limiter, snap *cluster.Snapshot, rates
 	ids := slices.Collect(maps.Keys(rates))
 	failed := make([]error, len(ids))
 
-	parallel.ForEach(storesAtOnce, ids, func(i int, id cluster.StoreID) {
+	parallel.ForEach(concurrency, ids, func(i int, id cluster.StoreID) {
 		failed[i] = setLimits(ctx, pd, snap, id, rates[id])
 	})
 
@@ -265,7 +265,7 @@ func setLimits(
 ) (failed error) {
 	life := Life
 	if rate == 0 {
-		life = shortest
+		life = minTTL
 	}
 
 	for _, limit := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {

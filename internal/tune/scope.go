@@ -21,21 +21,21 @@ type Scope struct {
 	Cannot string
 
 	// maxSpeed is the highest speed at which TiKV can receive Regions.
-	most float64
+	maxSpeed float64
 	// own has the configured add-peer limit of each target store that is not unlimited.
-	own     map[cluster.StoreID]float64
-	outlook *placement.Outlook
+	own      map[cluster.StoreID]float64
+	forecast *placement.Outlook
 }
 
 // NewScope returns the scope for a snapshot and the forecast of the scale-in.
 func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
-	s := &Scope{most: 1, Cannot: Cannot(snap), own: make(map[cluster.StoreID]float64), outlook: o}
+	s := &Scope{maxSpeed: 1, Cannot: Cannot(snap), own: make(map[cluster.StoreID]float64), forecast: o}
 
 	for _, id := range o.Receivers {
 		// PD also treats 0 as unlimited.
 		if own := OwnLimit(snap, id).AddPeer; own > 0 && own < cluster.LimitUnlimited {
 			s.own[id] = own
-			s.most = max(s.most, o.Fastest/own)
+			s.maxSpeed = max(s.maxSpeed, o.Fastest/own)
 		}
 	}
 
@@ -95,7 +95,7 @@ func (s *Scope) Limits(speed float64) map[cluster.StoreID]float64 {
 	limits := make(map[cluster.StoreID]float64)
 
 	for id, own := range s.own {
-		switch limit := math.Floor(min(own*speed, s.outlook.Fastest)); {
+		switch limit := math.Floor(min(own*speed, s.forecast.Fastest)); {
 		case speed == Unlimited:
 			limits[id] = cluster.LimitUnlimited
 		case limit > own:
@@ -141,7 +141,7 @@ const worstLatency = 500 * time.Millisecond
 // snapshots.
 func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Reading) {
 	r.Latency, r.Unknown = Latencies(now.Stores, now.ReadAt)
-	r.Unknown, r.Most = cmp.Or(s.Cannot, r.Unknown), s.most
+	r.Unknown, r.Most = cmp.Or(s.Cannot, r.Unknown), s.maxSpeed
 
 	minutes := max(now.ReadAt.Sub(since.ReadAt), time.Second).Minutes()
 
@@ -151,8 +151,8 @@ func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Reading)
 			continue
 		}
 
-		received := float64(store.RegionCount-before.RegionCount) * s.outlook.Cost
-		limit := max(own, min(own*speed, s.outlook.Fastest))
+		received := float64(store.RegionCount-before.RegionCount) * s.forecast.Cost
+		limit := max(own, min(own*speed, s.forecast.Fastest))
 
 		r.Queued = max(r.Queued, store.ReceivingSnapCount)
 		r.Used = max(r.Used, received/minutes/limit)

@@ -17,7 +17,7 @@ import (
 func TestBackupWithWrongStorageIsDeletedOnceItIsCorrected(t *testing.T) {
 	s3 := newStorage(t)
 	s3.put(t, "wrong/backupmeta")
-	hangs(t, "wrong", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
+	createStuckBackup(t, "wrong", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 
 	stuck := ebb(t, 3, "stuck -n backup")
 	for _, want := range []string{"backup/wrong", "clean-wrong", "connection refused"} {
@@ -38,12 +38,12 @@ func TestBackupWithWrongStorageIsDeletedOnceItIsCorrected(t *testing.T) {
 
 func TestReleaseEndsABackupWithoutData(t *testing.T) {
 	t.Run("br was never started", func(t *testing.T) {
-		hangs(t, "unstarted", "http://127.0.0.1:1", "Scheduled", "Prepare", "Failed")
+		createStuckBackup(t, "unstarted", "http://127.0.0.1:1", "Scheduled", "Prepare", "Failed")
 		ebb(t, 0, "release backup/unstarted -n backup --yes")
 		gone(t, "unstarted")
 	})
 	t.Run("the storage is empty", func(t *testing.T) {
-		hangs(t, "empty", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
+		createStuckBackup(t, "empty", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 		correct(t, "empty", newStorage(t))
 		ebb(t, 0, "release backup/empty -n backup --yes")
 		gone(t, "empty")
@@ -53,7 +53,7 @@ func TestReleaseEndsABackupWithoutData(t *testing.T) {
 // If the storage cannot be read, the user decides at a terminal. The decision applies only to the Backup
 // that was shown: the API server rejects the patch if it has changed since.
 func TestReleaseByAPerson(t *testing.T) {
-	hangs(t, "unknown", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
+	createStuckBackup(t, "unknown", "http://127.0.0.1:1", "Scheduled", "Prepare", "Running", "Failed")
 	const release = `
 		terminal() { tmux -S $DIR/tmux "$@"; }
 		terminal new-session -d -x 200 -y 50 'ebb kube release backup/unknown -n backup; echo "exit code $?"; read'
@@ -76,7 +76,7 @@ func TestReleaseRefusesABackupWithData(t *testing.T) {
 	s3 := newStorage(t)
 	s3.locked.Store(true)
 	s3.put(t, "data/backupmeta")
-	hangs(t, "data", s3.url, "Scheduled", "Prepare", "Running", "Complete")
+	createStuckBackup(t, "data", s3.url, "Scheduled", "Prepare", "Running", "Complete")
 
 	refused := ebb(t, 3, "release backup/data -n backup --yes")
 	if said := refused.out + refused.errs; !strings.Contains(said, "1 object") {
@@ -96,7 +96,7 @@ func TestDataOfADeletedBackupCanBeKept(t *testing.T) {
 	s3 := newStorage(t)
 	s3.locked.Store(true)
 	s3.put(t, "kept/backupmeta")
-	hangs(t, "kept", s3.url, "Scheduled", "Prepare", "Running", "Complete")
+	createStuckBackup(t, "kept", s3.url, "Scheduled", "Prepare", "Running", "Complete")
 	s3.locked.Store(false)
 
 	must(t, `kubectl patch -n backup backup/kept --type=merge -p '{"spec": {"cleanPolicy": "Retain"}}'`)
@@ -113,7 +113,7 @@ func TestDataOfADeletedBackupCanBeKept(t *testing.T) {
 
 // createStuckBackup creates a Backup with the given conditions, deletes it, and waits until its clean job
 // has failed.
-func hangs(t *testing.T, name, endpoint string, conditions ...string) {
+func createStuckBackup(t *testing.T, name, endpoint string, conditions ...string) {
 	t.Helper()
 	history := ""
 	for _, condition := range conditions {
