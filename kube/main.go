@@ -6,10 +6,8 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -23,7 +21,6 @@ import (
 
 	"ebb/internal/shellword"
 	"ebb/internal/ui"
-	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
 
@@ -187,96 +184,6 @@ func (k *kube) kubectlCommand(format string, args ...any) string {
 	return k.kubectl + " -n " + shellword.Quote(k.namespace) + " " + fmt.Sprintf(format, args...)
 }
 
-// Exit codes. They have the same meaning as those of ebb.
-const (
-	exitDone         = 0
-	exitFailed       = 1
-	exitNo           = 3
-	exitUsage        = 4
-	exitInconclusive = 5
-	exitDeclined     = 6
-	exitUnreachable  = 9
-	exitInterrupted  = 130
-)
-
-// exitNames maps exit codes to the "code" field of a JSON error.
-var exitNames = map[int]string{
-	exitFailed:       "failed",
-	exitNo:           "no",
-	exitUsage:        "usage",
-	exitInconclusive: "cannot-tell",
-	exitDeclined:     "declined",
-	exitUnreachable:  "unreachable",
-	exitInterrupted:  "interrupted",
-}
-
-// exitStatus is appended to every help text.
-const exitStatus = `
-Exit status:
-    0  done, or yes
-    1  failed; stderr says what and why
-    3  no, or a problem was found
-    4  wrong flags or arguments
-    5  inconclusive; nothing was changed
-    6  declined at the prompt; nothing was changed
-    9  PD could not be reached
-  130  interrupted
-`
-
-// failure is an error with an exit code and a hint.
-type failure struct {
-	error
-	code int
-	hint string
-}
-
-func (f *failure) Unwrap() error { return f.error }
-
-func fail(code int, hint, format string, args ...any) *failure {
-	return &failure{fmt.Errorf(format, args...), code, hint}
-}
-
-func usage(hint, format string, args ...any) error { return fail(exitUsage, hint, format, args...) }
-
-// silentExit is an error that only sets the exit code, because the command has already printed its result.
-type silentExit int
-
-func (silentExit) Error() string { return "answered" }
-
-// report prints an error with its hint, and returns its exit code.
-func (k *kube) report(err error) int {
-	if code, ok := errors.AsType[silentExit](err); ok {
-		return int(code)
-	}
-
-	f := &failure{err, exitFailed, ""}
-
-	switch {
-	case errors.As(err, &f):
-	case errors.Is(err, context.Canceled), errors.Is(err, ui.ErrInterrupted):
-		f = fail(exitInterrupted, "", "interrupted; nothing was changed")
-	case errors.Is(err, pdclient.ErrUnreachable):
-		f.code = exitUnreachable
-	}
-
-	if k.format == "json" {
-		fields := map[string]any{"message": f.Error(), "code": exitNames[f.code], "exit_code": f.code}
-		if f.hint != "" {
-			fields["hints"] = []string{f.hint}
-		}
-
-		_ = printJSON(k.Err, "error", fields) // there is nowhere left to report a failure
-		return f.code
-	}
-
-	k.Err.Hang(k.Err.Paint(ui.Red, "ebb: "), f.Error())
-	if f.hint != "" {
-		k.Hint("%s", ui.Clean(f.hint))
-	}
-
-	return f.code
-}
-
 // printJSON prints object, which must encode as a non-empty JSON object, with the fields schema_version
 // and type prepended.
 func printJSON(o *ui.Output, documentType string, object any) error {
@@ -288,97 +195,4 @@ func printJSON(o *ui.Output, documentType string, object any) error {
 	_, err = fmt.Fprintf(o, `{"schema_version":%d,"type":%q,%s`+"\n", cluster.SchemaVersion, documentType, text[1:])
 
 	return err
-}
-
-// finding is a conclusion about one object, with its evidence and the next steps.
-type finding struct {
-	// Object is the subject in kubectl's notation, such as "pod/basic-tikv-1".
-	Object string `json:"object"`
-
-	// Answer is yes, no or cannot-tell for a check, and stuck or waiting for an unfinished operation.
-	Answer string `json:"answer"`
-
-	// Summary is the conclusion in one or two sentences.
-	Summary string `json:"summary"`
-
-	// Evidence lists the facts that support the conclusion.
-	Evidence []string `json:"evidence,omitempty"`
-
-	// Next lists the suggested steps, the best first.
-	Next []step `json:"next,omitempty"`
-}
-
-// step is a suggested action. Command is empty if no command performs it.
-type step struct {
-	Text    string `json:"text"`
-	Command string `json:"command,omitempty"`
-}
-
-// Values of finding.Answer.
-const (
-	yes          = "yes"
-	no           = "no"
-	inconclusive = "cannot-tell"
-	stuck        = "stuck"
-	waiting      = "waiting"
-)
-
-var (
-	answerCodes  = map[string]silentExit{no: exitNo, inconclusive: exitInconclusive, stuck: exitNo}
-	answerStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
-)
-
-// newFinding returns an empty finding about an object.
-func newFinding(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
-
-// conclude sets the answer and the summary, and returns f.
-func (f *finding) conclude(answer, format string, args ...any) *finding {
-	f.Answer = answer
-	f.Summary = fmt.Sprintf(format, args...)
-
-	return f
-}
-
-// note adds a line of evidence.
-func (f *finding) note(format string, args ...any) {
-	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
-}
-
-// advise adds a next step and returns f. The command may be empty.
-func (f *finding) advise(text, command string) *finding {
-	f.Next = append(f.Next, step{text, command})
-	return f
-}
-
-// printFinding prints f in the selected output format.
-func (k *kube) printFinding(documentType string, f *finding) error {
-	if k.format == "json" {
-		return printJSON(k.Out, documentType, f)
-	}
-
-	return f.show(k.Out)
-}
-
-// show prints the summary, the evidence and the next steps as text.
-func (f *finding) show(o *ui.Output) error {
-	style := cmp.Or(answerStyles[f.Answer], ui.Yellow)
-	o.Line(style, f.Summary)
-
-	for _, fact := range f.Evidence {
-		o.Hang("  ", fact)
-	}
-
-	if len(f.Next) > 0 {
-		fmt.Fprintln(o, "Next:")
-	}
-
-	for _, s := range f.Next {
-		o.Hang("  - ", s.Text)
-
-		if s.Command != "" { // never wrapped, so that it can be copied
-			fmt.Fprintln(o, "     ", ui.Clean(s.Command))
-		}
-	}
-
-	return o.Failure()
 }

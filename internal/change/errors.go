@@ -1,0 +1,156 @@
+package change
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
+)
+
+// RefusedError reports that a preflight check has failed or was inconclusive. Findings also includes the
+// checks that passed.
+type RefusedError struct {
+	Verb     string
+	Findings []finding.Finding
+}
+
+func (e *RefusedError) Error() string {
+	var names []string
+	for _, f := range e.blockingFindings() {
+		names = lists.AppendNew(names, f.Name)
+	}
+
+	text := strings.Join(names, ", ")
+	if !e.CannotTell() {
+		return fmt.Sprintf("%s: refused by %s", e.Verb, text)
+	}
+
+	if len(e.Findings) == 1 {
+		text += ": " + e.Findings[0].Summary
+	}
+
+	return fmt.Sprintf("%s: cannot tell: could not check %s", e.Verb, text)
+}
+
+// CannotTell reports whether no check has failed, but at least one was inconclusive.
+func (e *RefusedError) CannotTell() bool { return finding.Verdict(e.Findings) == finding.Unknown }
+
+// Why returns the summary and first evidence of the first blocking finding, for output that omits the
+// plan.
+func (e *RefusedError) Why() string {
+	f := e.blockingFindings()[0]
+	if len(f.Evidence) > 0 {
+		return f.Summary + ": " + f.Evidence[0]
+	}
+
+	return f.Summary
+}
+
+// About returns a refusal with only the findings that concern the given store or the whole cluster, or nil
+// if none of them blocks. e may be nil.
+func (e *RefusedError) About(id cluster.StoreID) error {
+	if e == nil {
+		return nil
+	}
+
+	return Err(e.Verb, lists.Where(e.Findings, func(f finding.Finding) bool {
+		return f.Stores == nil || slices.Contains(f.Stores, id)
+	}))
+}
+
+// blockingFindings returns the findings that caused the refusal.
+func (e *RefusedError) blockingFindings() []finding.Finding {
+	verdict := finding.Verdict(e.Findings)
+	return lists.Without(e.Findings, func(f finding.Finding) bool {
+		return f.Result != verdict || f.Accepted
+	})
+}
+
+// Hint returns the remediation if there is exactly one. Several are printed with their findings instead.
+func (e *RefusedError) Hint() string {
+	var fixes []string
+	for _, f := range e.blockingFindings() {
+		if fix := f.Hint(); fix != "" {
+			fixes = lists.AppendNew(fixes, fix)
+		}
+	}
+
+	switch len(fixes) {
+	case 0:
+		return ""
+	case 1:
+		return fixes[0]
+	}
+
+	return fmt.Sprintf("each of the %d checks says how to fix it", len(fixes))
+}
+
+// PartialError reports that a plan was only partly applied.
+type PartialError struct {
+	Verb     string
+	Outcomes []Outcome
+	// Err is the reason why the remaining steps did not complete.
+	Err error
+}
+
+func (e *PartialError) Error() string {
+	done, partly, unknown, all := 0, 0, 0, len(e.Outcomes)
+	for i := range e.Outcomes {
+		switch o := &e.Outcomes[i]; {
+		case o.Result == Done, o.Result == Already:
+			done++
+		case o.Result == Unknown:
+			unknown++
+		case o.Result == Skipped:
+			all--
+		case o.partlyApplied:
+			partly++
+		}
+	}
+
+	text := fmt.Sprintf("%s: %d of %s made", e.Verb, done, humanize.Plural(all, "step"))
+	for _, rest := range []struct {
+		count int
+		label string
+	}{{partly, "in part"}, {unknown, "with an unknown outcome"}, {all - done - partly - unknown, "left"}} {
+		if rest.count > 0 {
+			text += fmt.Sprintf(", %d %s", rest.count, rest.label)
+		}
+	}
+
+	why := e.Err.Error()
+	if errors.Is(e.Err, context.Canceled) {
+		why = "interrupted"
+	}
+
+	return text + ": " + why
+}
+
+func (e *PartialError) Unwrap() error { return e.Err }
+
+// Hint returns how to resume.
+func (e *PartialError) Hint() string {
+	return "run the same command again: what is done is skipped, the rest continues"
+}
+
+// MovedError reports that the cluster has changed since the plan was made. Changes describes each
+// difference.
+type MovedError struct {
+	Verb    string
+	Changes []string
+}
+
+func (e *MovedError) Error() string {
+	return fmt.Sprintf("%s: the cluster changed after the plan was made: %s", e.Verb, strings.Join(e.Changes, "; "))
+}
+
+// Hint returns how to get a new plan.
+func (e *MovedError) Hint() string {
+	return "run the command again for a new plan"
+}

@@ -1,0 +1,144 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
+)
+
+// Operation is an entry of the audit log: one run of a command that changed the cluster, or tried to.
+type Operation struct {
+	ID     string     `json:"id"` // starts with the time, so IDs sort chronologically
+	Verb   string     `json:"verb"`
+	Actor  string     `json:"actor"` // user@host
+	Stores []StoreRef `json:"stores,omitempty"`
+	// Job is the ID of the job that the command has run, and Reason the value of --reason.
+	Job    string `json:"job,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	// Ended is zero if the operation is running or its process died.
+	Began time.Time `json:"began"`
+	Ended time.Time `json:"ended,omitzero"`
+	// Result is the name of the exit code, or Running or CutOff.
+	Result string `json:"result,omitempty"`
+	Error  string `json:"error,omitempty"`
+	// Goal is the target phase of a scale-in: "begun", "Tombstone" or "removed".
+	Goal string `json:"goal,omitempty"`
+	// Note records a decision of the user that no check could verify, or the speed that was restored.
+	Note string `json:"note,omitempty"`
+}
+
+// Results of an operation that has not ended.
+const (
+	Running = "running"
+	CutOff  = "cut off"
+)
+
+// StoreRef identifies a store even after PD has deleted its record.
+type StoreRef struct {
+	ID      cluster.StoreID `json:"id"`
+	Address string          `json:"address,omitempty"`
+}
+
+const idTimeLayout = "20060102T150405.000"
+
+// NewOperation returns an operation of the process h that starts at h.Since.
+func NewOperation(h Holder, stores []StoreRef) *Operation {
+	return &Operation{
+		ID:     fmt.Sprintf("%s-%d", h.Since.Format(idTimeLayout), h.PID),
+		Verb:   h.Verb,
+		Actor:  h.Actor,
+		Stores: stores,
+		Began:  h.Since.Truncate(time.Second),
+	}
+}
+
+// AddStores adds the stores that the operation does not list yet.
+func (o *Operation) AddStores(stores []StoreRef) {
+	o.Stores = lists.AppendNew(o.Stores, stores...)
+}
+
+// Begin adds the operation to the audit log, and marks it as running until end is called. To keep the log
+// small, it first deletes entries beyond the last 100 or older than 90 days.
+func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(), err error) {
+	var before []string
+
+	err = keys.List(ctx, operationPrefix, func(key string, _ []byte) { before = append(before, key) })
+	for i, key := range before {
+		if err == nil && (i <= len(before)-100 || key < operationPrefix+h.Since.AddDate(0, 0, -90).Format(idTimeLayout)) {
+			err = Delete(ctx, keys, key)
+		}
+	}
+
+	if err == nil {
+		err = o.Write(ctx, keys)
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	_, end, ok, err := keys.Hold(ctx, runningPrefix+o.ID, h.encode(), nil)
+	if err == nil && !ok { // the key is only shown in the audit log, so it does not stop the operation
+		return func() {}, nil
+	}
+
+	return end, err
+}
+
+// End records the result of the operation, and at most 160 characters of the first line of cause, which
+// may be nil.
+func (o *Operation) End(ctx context.Context, keys Keys, at time.Time, result string, cause error) error {
+	o.Ended, o.Result = at.UTC().Truncate(time.Second), result
+	if cause != nil {
+		o.Error, _, _ = strings.Cut(fmt.Sprintf("%.160s", cause), "\n")
+	}
+
+	return o.Write(ctx, keys)
+}
+
+// Write stores the operation in its current state.
+func (o *Operation) Write(ctx context.Context, keys Keys) error {
+	return Write(ctx, keys, operationPrefix+o.ID, o)
+}
+
+// Operations returns the audit log, oldest first. After an error, it also returns the entries that it
+// could read.
+func Operations(ctx context.Context, keys Keys) ([]Operation, error) {
+	live := make(map[string]bool)
+	unread := Read(ctx, keys, runningPrefix, func(id string, h Holder) { live[id] = !h.isDead() })
+	var list []Operation
+
+	err := Read(ctx, keys, operationPrefix, func(id string, o Operation) {
+		switch {
+		case !o.Ended.IsZero():
+		case live[id]:
+			o.Result = Running
+		default:
+			o.Result = CutOff
+		}
+
+		list = append(list, o)
+	})
+
+	return list, errors.Join(err, unread)
+}
+
+// Validate implements [Value].
+func (o *Operation) Validate(id string) error {
+	if id != o.ID {
+		return ErrKeyMismatch
+	}
+
+	for _, store := range o.Stores {
+		if err := validateAddresses(store.Address); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}

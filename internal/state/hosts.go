@@ -1,0 +1,113 @@
+package state
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// RemovedHosts holds RemovedHost records by store ID, or by address for nodes without an ID.
+type RemovedHosts map[string]RemovedHost
+
+// RemovedHost records the teardown of the host of a store that was removed from the topology.
+type RemovedHost struct {
+	Address string          `json:"address"`        // of the store
+	Node    string          `json:"node,omitempty"` // tiup's node ID
+	ID      cluster.StoreID `json:"store_id,omitempty"`
+	// Addresses lists all addresses that the store listened on. -N accepts each of them.
+	Addresses []string `json:"addresses,omitempty"`
+	// Clean is set if ebb verified at Since that nothing of the store remains on the host. Until then PD
+	// must keep the Tombstone record, which prevents the old TiKV from rejoining.
+	Clean bool `json:"clean,omitempty"`
+	// Destroyed is set if Actor has declared that the machine no longer exists. ebb then stops trying to
+	// reach it. The host is still not Clean, because its disk may exist elsewhere.
+	Destroyed bool `json:"destroyed,omitempty"`
+	// BegunOn identifies the machine, and is set before ebb deletes the first file of the store there. A
+	// later run that finds no files uses it to verify that it has reached the same machine.
+	BegunOn string `json:"begun_on,omitempty"`
+	// Instance is the store's entry in the topology, which is needed to tear down the host later.
+	Instance *topology.Instance `json:"instance,omitempty"`
+	Actor    string             `json:"actor"` // user@host
+	Since    time.Time          `json:"since"`
+}
+
+// key returns the store ID, because a store on another machine can reuse the address. For a node that PD
+// had no record of, it returns the address. Such a record does not apply to any store.
+func (h *RemovedHost) key() string {
+	if h.ID == 0 {
+		return h.Address
+	}
+
+	return h.ID.String()
+}
+
+// Of returns the record of a store, or the zero RemovedHost.
+func (h RemovedHosts) Of(id cluster.StoreID) RemovedHost { return h[id.String()] }
+
+// CleanOf reports whether the host of a store was verified clean after the store's last heartbeat.
+func (h RemovedHosts) CleanOf(store *cluster.Store) bool {
+	host := h.Of(store.ID)
+	return host.Clean && !store.LastHeartbeat.After(host.Since)
+}
+
+// Removed returns a clean record that matches name, which can be an address, a store ID or a host.
+func (h RemovedHosts) Removed(name string) (RemovedHost, bool) {
+	isName := func(other string) bool { return topology.SameAddress(other, name) }
+	for _, host := range h {
+		machine := cluster.HostOf(host.Address)
+		names := append([]string{host.Address, host.Node, host.ID.String(), machine}, host.Addresses...)
+		if host.Clean && slices.ContainsFunc(names, isName) {
+			return host, true
+		}
+	}
+
+	return RemovedHost{}, false
+}
+
+// ReadHosts reads all RemovedHost records. After an error, it also returns those that it could read.
+func ReadHosts(ctx context.Context, keys Keys) (RemovedHosts, error) {
+	all := make(RemovedHosts)
+	err := Read(ctx, keys, hostPrefix, func(_ string, h RemovedHost) {
+		// Earlier versions used the address as the key, so a store can have two records. The newer one
+		// wins.
+		if !all[h.key()].Since.After(h.Since) {
+			all[h.key()] = h
+		}
+	})
+
+	return all, err
+}
+
+// Write stores the record.
+func (h *RemovedHost) Write(ctx context.Context, keys Keys) error {
+	return Write(ctx, keys, hostPrefix+h.key(), h)
+}
+
+// Validate implements [Value].
+func (h *RemovedHost) Validate(id string) error {
+	if id == "" || id != h.key() && id != h.Address { // earlier versions used the address
+		return ErrKeyMismatch
+	}
+
+	if err := validateAddresses(append([]string{h.Address, h.Node}, h.Addresses...)...); err != nil {
+		return err
+	}
+
+	if h.Instance == nil {
+		return nil
+	}
+
+	if !h.Instance.Role.IsStore() {
+		return fmt.Errorf("instance: role %.200q is not a store", h.Instance.Role)
+	}
+
+	if err := h.Instance.Validate(); err != nil {
+		return fmt.Errorf("instance: %w", err)
+	}
+
+	return nil
+}

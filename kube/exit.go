@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"ebb/internal/ui"
+	"ebb/pdclient"
+)
+
+// Exit codes. They have the same meaning as those of ebb.
+const (
+	exitDone         = 0
+	exitFailed       = 1
+	exitNo           = 3
+	exitUsage        = 4
+	exitInconclusive = 5
+	exitDeclined     = 6
+	exitUnreachable  = 9
+	exitInterrupted  = 130
+)
+
+// exitNames maps exit codes to the "code" field of a JSON error.
+var exitNames = map[int]string{
+	exitFailed:       "failed",
+	exitNo:           "no",
+	exitUsage:        "usage",
+	exitInconclusive: "cannot-tell",
+	exitDeclined:     "declined",
+	exitUnreachable:  "unreachable",
+	exitInterrupted:  "interrupted",
+}
+
+// exitStatus is appended to every help text.
+const exitStatus = `
+Exit status:
+    0  done, or yes
+    1  failed; stderr says what and why
+    3  no, or a problem was found
+    4  wrong flags or arguments
+    5  inconclusive; nothing was changed
+    6  declined at the prompt; nothing was changed
+    9  PD could not be reached
+  130  interrupted
+`
+
+// failure is an error with an exit code and a hint.
+type failure struct {
+	error
+	code int
+	hint string
+}
+
+func (f *failure) Unwrap() error { return f.error }
+
+func fail(code int, hint, format string, args ...any) *failure {
+	return &failure{fmt.Errorf(format, args...), code, hint}
+}
+
+func usage(hint, format string, args ...any) error { return fail(exitUsage, hint, format, args...) }
+
+// silentExit is an error that only sets the exit code, because the command has already printed its result.
+type silentExit int
+
+func (silentExit) Error() string { return "answered" }
+
+// report prints an error with its hint, and returns its exit code.
+func (k *kube) report(err error) int {
+	if code, ok := errors.AsType[silentExit](err); ok {
+		return int(code)
+	}
+
+	f := &failure{err, exitFailed, ""}
+
+	switch {
+	case errors.As(err, &f):
+	case errors.Is(err, context.Canceled), errors.Is(err, ui.ErrInterrupted):
+		f = fail(exitInterrupted, "", "interrupted; nothing was changed")
+	case errors.Is(err, pdclient.ErrUnreachable):
+		f.code = exitUnreachable
+	}
+
+	if k.format == "json" {
+		fields := map[string]any{"message": f.Error(), "code": exitNames[f.code], "exit_code": f.code}
+		if f.hint != "" {
+			fields["hints"] = []string{f.hint}
+		}
+
+		_ = printJSON(k.Err, "error", fields) // there is nowhere left to report a failure
+		return f.code
+	}
+
+	k.Err.Hang(k.Err.Paint(ui.Red, "ebb: "), f.Error())
+	if f.hint != "" {
+		k.Hint("%s", ui.Clean(f.hint))
+	}
+
+	return f.code
+}

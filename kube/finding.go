@@ -1,0 +1,101 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+
+	"ebb/internal/ui"
+)
+
+// finding is a conclusion about one object, with its evidence and the next steps.
+type finding struct {
+	// Object is the subject in kubectl's notation, such as "pod/basic-tikv-1".
+	Object string `json:"object"`
+
+	// Answer is yes, no or cannot-tell for a check, and stuck or waiting for an unfinished operation.
+	Answer string `json:"answer"`
+
+	// Summary is the conclusion in one or two sentences.
+	Summary string `json:"summary"`
+
+	// Evidence lists the facts that support the conclusion.
+	Evidence []string `json:"evidence,omitempty"`
+
+	// Next lists the suggested steps, the best first.
+	Next []step `json:"next,omitempty"`
+}
+
+// step is a suggested action. Command is empty if no command performs it.
+type step struct {
+	Text    string `json:"text"`
+	Command string `json:"command,omitempty"`
+}
+
+// Values of finding.Answer.
+const (
+	yes          = "yes"
+	no           = "no"
+	inconclusive = "cannot-tell"
+	stuck        = "stuck"
+	waiting      = "waiting"
+)
+
+var (
+	answerCodes  = map[string]silentExit{no: exitNo, inconclusive: exitInconclusive, stuck: exitNo}
+	answerStyles = map[string]ui.Style{yes: ui.Green, no: ui.Red, stuck: ui.Red}
+)
+
+// newFinding returns an empty finding about an object.
+func newFinding(object any) *finding { return &finding{Object: fmt.Sprint(object)} }
+
+// conclude sets the answer and the summary, and returns f.
+func (f *finding) conclude(answer, format string, args ...any) *finding {
+	f.Answer = answer
+	f.Summary = fmt.Sprintf(format, args...)
+
+	return f
+}
+
+// note adds a line of evidence.
+func (f *finding) note(format string, args ...any) {
+	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
+}
+
+// advise adds a next step and returns f. The command may be empty.
+func (f *finding) advise(text, command string) *finding {
+	f.Next = append(f.Next, step{text, command})
+	return f
+}
+
+// printFinding prints f in the selected output format.
+func (k *kube) printFinding(documentType string, f *finding) error {
+	if k.format == "json" {
+		return printJSON(k.Out, documentType, f)
+	}
+
+	return f.show(k.Out)
+}
+
+// show prints the summary, the evidence and the next steps as text.
+func (f *finding) show(o *ui.Output) error {
+	style := cmp.Or(answerStyles[f.Answer], ui.Yellow)
+	o.Line(style, f.Summary)
+
+	for _, fact := range f.Evidence {
+		o.Hang("  ", fact)
+	}
+
+	if len(f.Next) > 0 {
+		fmt.Fprintln(o, "Next:")
+	}
+
+	for _, s := range f.Next {
+		o.Hang("  - ", s.Text)
+
+		if s.Command != "" { // never wrapped, so that it can be copied
+			fmt.Fprintln(o, "     ", ui.Clean(s.Command))
+		}
+	}
+
+	return o.Failure()
+}
