@@ -266,7 +266,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req decommissio
 	plan := decommission.PlanScaleIn(sess.Snap, diagnose.Run(evidence), req)
 	outlook, unlimited := cmp.Or(plan.Outlook, new(placement.Outlook)), o.Speed == job.MaxSpeed
 
-	if tune.OwnOnly(sess.Snap, unlimited) != "" {
+	if tune.CheckTunable(sess.Snap, unlimited) != nil {
 		outlook.AtBest = outlook.AtLeast
 	}
 

@@ -112,16 +112,17 @@ func speedChange(snap *cluster.Snapshot, verb, text string, set func(context.Con
 // describeSpeed says in a plan how the speed will be set. slow are the stores that limit it.
 func describeSpeed(sess *session.Session, unlimited bool, slow []cluster.StoreID) string {
 	snap := sess.Snap
-	why, byHand := tune.OwnOnly(snap, unlimited), tune.Cannot(snap) != "" || !snap.TellsLatency()
+	err := tune.CheckTunable(snap, unlimited)
+	byHand := tune.CheckSupported(snap) != nil || !snap.TellsLatency()
 
 	switch {
-	case why != "" && byHand && len(slow) > 0 && snap.LeaderURL() != "":
+	case err != nil && byHand && len(slow) > 0 && snap.LeaderURL() != "":
 		own := tune.OwnLimit(snap, slow[0]).AddPeer
 
 		return fmt.Sprintf("not raised: %s. By hand, and back to %.0f at the end: %s store limit %d %.0f add-peer",
-			why, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
-	case why != "":
-		return "not raised: " + why
+			err, own, sess.PDCtlCommand(snap.LeaderURL()), slow[0], 2*own)
+	case err != nil:
+		return "not raised: " + err.Error()
 	case unlimited:
 		return "as fast as disks and networks can; queries will be slower"
 	}
@@ -266,7 +267,7 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 	if t.scope == nil || len(outlook.Receivers) > 0 || outlook.Stay(0) > 0 {
 		t.scope = tune.NewScope(diagnosed, outlook)
 		if report.Outlook == nil {
-			t.scope.Cannot = "the Regions could not be read"
+			t.scope.Err = errors.New("the Regions could not be read")
 		}
 	}
 
@@ -281,7 +282,7 @@ func (t *tuner) decide(first *cluster.Snapshot) float64 {
 		t.baseline, t.pace = latest, tune.NewPace(movedUntil)
 	}
 
-	if t.speed == job.MaxSpeed && t.scope.Cannot == "" {
+	if t.speed == job.MaxSpeed && t.scope.Err == nil {
 		if t.raised == nil || t.raised.Speed != tune.Unlimited {
 			t.why, t.pace = "queries will be slower", tune.NewPace(t.decidedAt)
 		}

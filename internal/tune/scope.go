@@ -6,7 +6,8 @@
 package tune
 
 import (
-	"cmp"
+	"errors"
+	"fmt"
 	"math"
 	"time"
 
@@ -17,8 +18,8 @@ import (
 
 // Scope describes which store limits a scale-in can raise, and how far.
 type Scope struct {
-	// Cannot is the reason why the speed cannot be raised, or "".
-	Cannot string
+	// Err is the reason why the speed cannot be raised, or nil.
+	Err error
 
 	// maxSpeed is the highest speed at which TiKV can receive Regions.
 	maxSpeed float64
@@ -29,7 +30,7 @@ type Scope struct {
 
 // NewScope returns the scope for a snapshot and the forecast of the scale-in.
 func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
-	s := &Scope{maxSpeed: 1, Cannot: Cannot(snap), own: make(map[cluster.StoreID]float64), forecast: o}
+	s := &Scope{maxSpeed: 1, Err: CheckSupported(snap), own: make(map[cluster.StoreID]float64), forecast: o}
 
 	for _, id := range o.Receivers {
 		// PD also treats 0 as unlimited.
@@ -39,12 +40,14 @@ func NewScope(snap *cluster.Snapshot, o *placement.Outlook) *Scope {
 		}
 	}
 
-	switch stay := o.Stay(0); {
-	case len(s.own) > 0:
-	case stay > 0:
-		s.Cannot = cmp.Or(s.Cannot, humanize.Plural(stay, "Region")+" cannot leave; ebb diagnose names the cause")
-	default:
-		s.Cannot = cmp.Or(s.Cannot, "no store limit slows down the scale-in")
+	if s.Err != nil || len(s.own) > 0 {
+		return s
+	}
+
+	if stay := o.Stay(0); stay > 0 {
+		s.Err = fmt.Errorf("%s cannot leave; ebb diagnose names the cause", humanize.Plural(stay, "Region"))
+	} else {
+		s.Err = errors.New("no store limit slows down the scale-in")
 	}
 
 	return s
@@ -60,30 +63,34 @@ func OwnLimit(snap *cluster.Snapshot, id cluster.StoreID) cluster.StoreLimit {
 	return limit
 }
 
-// Cannot says why ebb cannot raise the speed with this PD, or is empty.
-func Cannot(snap *cluster.Snapshot) string {
+// CheckSupported returns an error if ebb cannot raise the store limits of this PD.
+func CheckSupported(snap *cluster.Snapshot) error {
 	release := cluster.ParseRelease(snap.PDVersion)
+
 	switch {
 	case snap.Schedule != nil && snap.Schedule.StoreLimitVersion == "v2":
-		return "with store-limit-version v2, PD sets the speed by the snapshots of the stores"
+		return errors.New("with store-limit-version v2, PD sets the speed by the snapshots of the stores")
 	case snap.Unread[cluster.FieldLimits] != nil:
-		return "the store limits could not be read"
+		return errors.New("the store limits could not be read")
 	case release.Reached(26, 3) != cluster.No:
-		return "since 26.3, PD keeps a raised store limit until it is set back"
+		return errors.New("since 26.3, PD keeps a raised store limit until it is set back")
 	}
 
-	return ""
+	return nil
 }
 
-// OwnOnly says why a scale-in stays at PD's own speed, or is empty. To lift the limits takes no
-// latencies.
-func OwnOnly(snap *cluster.Snapshot, unlimited bool) string {
-	why := Cannot(snap)
-	if why == "" && !unlimited {
-		_, why = Latencies(snap.Stores, snap.ReadAt)
+// CheckTunable returns an error if a scale-in has to stay at PD's configured limits. In addition to
+// [CheckSupported], it requires the write latencies of the stores, unless the speed is unlimited.
+func CheckTunable(snap *cluster.Snapshot, unlimited bool) error {
+	if err := CheckSupported(snap); err != nil {
+		return err
 	}
 
-	return why
+	if _, unknown := Latencies(snap.Stores, snap.ReadAt); unknown != "" && !unlimited {
+		return errors.New(unknown)
+	}
+
+	return nil
 }
 
 // Unlimited is the speed at which the store limits are lifted completely.
@@ -141,7 +148,11 @@ const worstLatency = 500 * time.Millisecond
 // snapshots.
 func (s *Scope) Measure(since, now *cluster.Snapshot, speed float64) (r Reading) {
 	r.Latency, r.Unknown = Latencies(now.Stores, now.ReadAt)
-	r.Unknown, r.Most = cmp.Or(s.Cannot, r.Unknown), s.maxSpeed
+	r.Most = s.maxSpeed
+
+	if s.Err != nil {
+		r.Unknown = s.Err.Error()
+	}
 
 	minutes := max(now.ReadAt.Sub(since.ReadAt), time.Second).Minutes()
 
