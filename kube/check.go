@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -61,7 +60,11 @@ func (k *kube) check(ctx context.Context, args []string) error {
 			v.addEvidence(f, s)
 			k.adviseOnPod(f, s, c)
 
-			return cmp.Or[error](k.printFinding("kube-check", f), answerCodes[f.Answer])
+			if err := k.printFinding("kube-check", f); err != nil {
+				return err
+			}
+
+			return answerCodes[f.Answer]
 		}
 	}
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -128,7 +127,11 @@ func list[T any](ctx context.Context, k *kube, of kind, selector string) (all []
 // case-insensitively, so most fields need no tag.
 func decode(unstructured, out any) error {
 	text, err := json.Marshal(unstructured)
-	return cmp.Or(err, json.Unmarshal(text, out))
+	if err != nil {
+		return err
+	}
+
+	return json.Unmarshal(text, out)
 }
 
 // find returns a pointer to the first element that matches, or nil.

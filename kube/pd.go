@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,10 +100,13 @@ const forwardTimeout = 30 * time.Second
 
 // forward forwards a free local port to the PD client port of pod until t is closed.
 func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portforward.ForwardedPort, error) {
-	transport, upgrader, transportErr := spdy.RoundTripperFor(k.config)
-	target, _, urlErr := rest.DefaultServerUrlFor(k.config)
+	transport, upgrader, err := spdy.RoundTripperFor(k.config)
+	if err != nil {
+		return nil, err
+	}
 
-	if err := cmp.Or(transportErr, urlErr); err != nil {
+	target, _, err := rest.DefaultServerUrlFor(k.config)
+	if err != nil {
 		return nil, err
 	}
 
@@ -127,7 +129,11 @@ func (k *kube) forward(ctx context.Context, pod *corev1.Pod, t *tunnel) ([]portf
 	case <-ready:
 		return forwarder.GetPorts()
 	case err := <-ended:
-		return nil, cmp.Or(err, errors.New("it ended at once"))
+		if err != nil {
+			return nil, err
+		}
+
+		return nil, errors.New("it ended at once")
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-time.After(forwardTimeout):

@@ -88,7 +88,7 @@ func (k *kube) findStuck(ctx context.Context) (found []*finding, errs []error) {
 	return found, errs
 }
 
-func (k *kube) printFindings(found []*finding) (err error) {
+func (k *kube) printFindings(found []*finding) error {
 	if k.format == "json" {
 		return printJSON(k.Out, "kube-stuck", map[string]any{"namespace": k.namespace, "findings": found})
 	}
@@ -103,10 +103,12 @@ func (k *kube) printFindings(found []*finding) (err error) {
 			fmt.Fprintln(k.Out)
 		}
 
-		err = cmp.Or(err, f.show(k.Out))
+		if err := f.show(k.Out); err != nil {
+			return err
+		}
 	}
 
-	return err
+	return nil
 }
 
 func (k *kube) stuckScaleIns(ctx context.Context, c *tidbCluster) (found []*finding, err error) {

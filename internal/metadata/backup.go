@@ -106,7 +106,15 @@ func (b *Backup) Write(dir string) (path string, err error) {
 	var text bytes.Buffer
 
 	z := gzip.NewWriter(&text)
-	if err := errors.Join(json.NewEncoder(z).Encode(b), z.Close(), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := json.NewEncoder(z).Encode(b); err != nil {
+		return "", err
+	}
+
+	if err := z.Close(); err != nil {
+		return "", err
+	}
+
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
 
@@ -236,7 +244,7 @@ func (b *Backup) Contents(file string) Contents {
 		stores[s.State.String()]++
 	}
 
-	return Contents{file, b.ClusterID, b.Time, stores, len(b.values("rules/"))}
+	return Contents{File: file, ClusterID: b.ClusterID, Began: b.Time, Stores: stores, Rules: len(b.values("rules/"))}
 }
 
 func (c Contents) String() string {

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -260,7 +259,11 @@ func (r *Restore) haltScheduling(b *Backup, leaving []cluster.StoreID) error {
 func ReadHeld(value []byte, supportsHalt bool) (settings map[string]any, leaving []cluster.StoreID, err error) {
 	var held struct{ Leaving []cluster.StoreID }
 
-	if err := cmp.Or(json.Unmarshal(value, &settings), json.Unmarshal(value, &held)); err != nil {
+	if err := json.Unmarshal(value, &settings); err != nil {
+		return nil, nil, &invalidHeldError{err}
+	}
+
+	if err := json.Unmarshal(value, &held); err != nil {
 		return nil, nil, &invalidHeldError{err}
 	}
 
@@ -305,10 +308,17 @@ func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
 		return Tenant{}, err
 	}
 
-	raft, raftErr := etcd.Value(ctx, RaftKey(decodeUint64(id)))
-	mark, err := etcd.Value(ctx, RestoredKey)
+	raft, err := etcd.Value(ctx, RaftKey(decodeUint64(id)))
+	if err != nil {
+		return Tenant{}, err
+	}
 
-	return Tenant{decodeUint64(id), raft != nil, string(mark)}, cmp.Or(raftErr, err)
+	mark, err := etcd.Value(ctx, RestoredKey)
+	if err != nil {
+		return Tenant{}, err
+	}
+
+	return Tenant{ID: decodeUint64(id), Bootstrapped: raft != nil, Mark: string(mark)}, nil
 }
 
 // Write writes the metadata into new PD members, and reports whether the restore is complete. PD ignores
@@ -345,9 +355,11 @@ func (r *Restore) Write(ctx context.Context, etcd *pdclient.Etcd) (done bool, er
 	conditions = append(conditions, pdclient.Compare{Key: RestoredKey, Value: mark})
 
 	for _, part := range append(r.batches(), r.last) {
-		if done && err == nil {
-			done, err = etcd.Txn(ctx, conditions, part, nil)
+		if !done || err != nil {
+			break
 		}
+
+		done, err = etcd.Txn(ctx, conditions, part, nil)
 	}
 
 	if done || err != nil {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,7 +72,11 @@ func (s *Sample) Append(dir string) error {
 	}
 
 	line, err := json.Marshal(s)
-	if err = cmp.Or(err, os.MkdirAll(dir, 0o700)); err != nil {
+	if err != nil {
+		return err
+	}
+
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 
@@ -83,7 +88,7 @@ func (s *Sample) Append(dir string) error {
 	// Several processes can write to one file, and a crash can cut off a line.
 	_, err = f.WriteString("\n" + string(line) + "\n")
 
-	return cmp.Or(err, f.Close())
+	return errors.Join(err, f.Close())
 }
 
 // Samples returns those from the day of since on, in the order of their time.

@@ -65,20 +65,11 @@ func (o *Operation) AddStores(stores []StoreRef) {
 // Begin adds the operation to the audit log, and marks it as running until end is called. To keep the log
 // small, it first deletes entries beyond the last 100 or older than 90 days.
 func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(), err error) {
-	var before []string
-
-	err = keys.List(ctx, operationPrefix, func(key string, _ []byte) { before = append(before, key) })
-	for i, key := range before {
-		if err == nil && (i <= len(before)-100 || key < operationPrefix+h.Since.AddDate(0, 0, -90).Format(idTimeLayout)) {
-			err = Delete(ctx, keys, key)
-		}
+	if err := trimAuditLog(ctx, keys, h.Since); err != nil {
+		return nil, err
 	}
 
-	if err == nil {
-		err = o.Write(ctx, keys)
-	}
-
-	if err != nil {
+	if err := o.Write(ctx, keys); err != nil {
 		return nil, err
 	}
 
@@ -88,6 +79,35 @@ func (o *Operation) Begin(ctx context.Context, keys Keys, h Holder) (end func(),
 	}
 
 	return end, err
+}
+
+// Limits of the audit log.
+const (
+	maxOperations = 100
+	maxAgeDays    = 90
+)
+
+// trimAuditLog deletes expired entries, and makes room for one new entry.
+func trimAuditLog(ctx context.Context, keys Keys, now time.Time) error {
+	var entries []string
+
+	if err := keys.List(ctx, operationPrefix, func(key string, _ []byte) { entries = append(entries, key) }); err != nil {
+		return err
+	}
+
+	oldest := operationPrefix + now.AddDate(0, 0, -maxAgeDays).Format(idTimeLayout)
+
+	for i, key := range entries {
+		if i > len(entries)-maxOperations && key >= oldest {
+			continue
+		}
+
+		if err := Delete(ctx, keys, key); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // End records the result of the operation, and at most 160 characters of the first line of cause, which

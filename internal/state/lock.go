@@ -33,7 +33,7 @@ type Holder struct {
 
 // NewHolder returns a Holder for a process on this machine.
 func NewHolder(command, actor string, pid int, since time.Time) Holder {
-	return Holder{command, actor, pid, since.UTC(), machineID()}
+	return Holder{Verb: command, Actor: actor, PID: pid, Since: since.UTC(), Machine: machineID()}
 }
 
 func (h Holder) encode() []byte {
