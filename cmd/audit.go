@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/decommission"
+	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
@@ -36,7 +36,7 @@ type auditDocument struct {
 	// Stores says what became of each store whose scale-in was begun, with or without ebb.
 	Stores []*storeHistory `json:"stores"`
 	// Leaving are the stores that ebb has taken offline and that are not Tombstone yet.
-	Leaving []decommission.UndoRecord `json:"leaving"`
+	Leaving []state.UndoRecord `json:"leaving"`
 	// Raised are the store limits that are raised at the moment.
 	Raised *tune.Raised `json:"raised,omitempty"`
 	// Hosts are those that still have to be cleaned.
@@ -141,7 +141,7 @@ func (o *historyOptions) audit(ctx context.Context, env *Env, args []string) err
 
 // storeHistories joins the record of ebb with what PD says now, in the order of the store ids.
 func storeHistories(
-	snap *cluster.Snapshot, operations []state.Operation, begun decommission.UndoRecords, hosts state.RemovedHosts,
+	snap *cluster.Snapshot, operations []state.Operation, begun state.UndoRecords, hosts state.RemovedHosts,
 ) []*storeHistory {
 	all := make(map[cluster.StoreID]*storeHistory)
 	of := func(id cluster.StoreID, address string) *storeHistory {
@@ -159,14 +159,14 @@ func storeHistories(
 			now := snap.Store(named.ID)
 
 			switch up := now != nil && now.State == cluster.Up; {
-			case o.Verb == decommission.VerbScaleIn:
+			case o.Verb == change.OpScaleIn:
 				scaleIns[named.ID] = o
 
-			case o.Verb == decommission.VerbCancelOffline && up:
+			case o.Verb == change.OpCancelOffline && up:
 				first := scaleIns[named.ID]
 				all[named.ID] = &storeHistory{named, "", first.Began, first.Actor, o.Began, o.Actor}
 
-			case o.Verb == decommission.VerbForceRemove && !up && all[named.ID] == nil:
+			case o.Verb == change.OpForceRemove && !up && all[named.ID] == nil:
 				all[named.ID] = &storeHistory{StoreRef: named, Begun: o.Began, BegunBy: o.Actor}
 			}
 		}

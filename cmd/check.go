@@ -12,11 +12,12 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/fence"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/scalein"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
@@ -108,7 +109,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 	}
 
 	ids := session.StoreIDs(nodes)
-	losses, add := decommission.NewLosses(sess.Snap, ids, cluster.JudgeSuddenLoss)
+	losses, add := fence.NewLosses(sess.Snap, ids, cluster.JudgeSuddenLoss)
 
 	ev, err := sess.CollectEvidence(ctx, sess.Snap, diagnose.CollectOptions{Stores: ids, Before: true, Each: add})
 	if err != nil {
@@ -124,14 +125,14 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		)
 	}
 
-	losses.Settle(ctx, sess.Snap, sess.PD.ReportedEmpty)
+	losses.ResolveUnsized(ctx, sess.Snap, sess.PD.ReportedEmpty)
 
 	if o.lost {
-		losses.Unreached = sess.PartitionedStores(ctx, sess.Snap, losses.CountsOn())
+		losses.Unreached = sess.PartitionedStores(ctx, sess.Snap, losses.RequiredStores())
 	}
 
 	tables := sess.TableNames(ctx, losses.Tables())
-	report := decommission.NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes))
+	report := scalein.NewCheckReport(sess.Snap, diagnose.Run(ev), losses, tables, sess.NewRequest(nodes))
 
 	findings := report.Leave.Findings
 	text := func(out *ui.Output) { render.Check(out, report, o.view(sess)) }
@@ -140,7 +141,7 @@ func (o *checkOptions) checkNamed(ctx context.Context, env *Env, sess *session.S
 		findings, text = report.Loss.Findings, func(out *ui.Output) { render.Loss(out, report) }
 	}
 
-	refused := change.Err(decommission.VerbCheck, findings)
+	refused := change.Err(change.OpCheck, findings)
 	if env.Streams.Out.IsTerminal() {
 		refused = o.silenceError(refused)
 	}
@@ -203,7 +204,7 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 		}), err
 	}
 
-	choice, err := decommission.Choose(sess.Snap, sess.NewRequest(nodes), o.pick, o.verbose || o.isJSON(), judge)
+	choice, err := scalein.Choose(sess.Snap, sess.NewRequest(nodes), o.pick, o.verbose || o.isJSON(), judge)
 	if err != nil {
 		return err
 	}
@@ -212,5 +213,5 @@ func (o *checkOptions) rankStores(ctx context.Context, env *Env, sess *session.S
 		render.Choice(out, choice, o.pick, o.view(sess))
 	})
 
-	return cmp.Or(err, o.silenceError(change.Err(decommission.VerbCheck, choice.Stores[0].Findings)))
+	return cmp.Or(err, o.silenceError(change.Err(change.OpCheck, choice.Stores[0].Findings)))
 }

@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/placement"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 	"ebb/pdclient/pdtest"
+	"ebb/sshexec"
 )
 
 // leavingCluster returns five TiKV stores, the fifth of which is draining normally.
@@ -80,7 +81,7 @@ type unitStateHosts struct {
 	asked            []string
 }
 
-func (h *unitStateHosts) Host(_ context.Context, address string, sudo bool) (decommission.Host, error) {
+func (h *unitStateHosts) Host(_ context.Context, address string, sudo bool) (host.Runner, error) {
 	h.asked = append(h.asked, address)
 
 	if sudo {
@@ -90,7 +91,7 @@ func (h *unitStateHosts) Host(_ context.Context, address string, sudo bool) (dec
 	return h, h.err
 }
 
-func (h *unitStateHosts) Run(_ context.Context, c decommission.Command) (string, error) {
+func (h *unitStateHosts) Run(_ context.Context, c sshexec.Cmd) (string, error) {
 	out := "now 2026-12-22 09:18:00\nunits /etc/systemd/system\nmount /\nunit " + c.Argv[6] + "\n"
 	return out + "LoadState=loaded\nStateChangeTimestamp=Tue 2026-12-22 09:15:00 CST\n" + h.unit + "\n" + h.stuck + h.log + "end\n", nil
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/host"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
@@ -149,7 +149,7 @@ func readInventory(ctx context.Context, sess *session.Session) (*render.Inventor
 			mu.Lock()
 			defer mu.Unlock()
 
-			inv.PortOpen[in.ID] = state == decommission.PortOpen
+			inv.PortOpen[in.ID] = state == host.PortOpen
 		})
 	}
 

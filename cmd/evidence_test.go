@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
@@ -237,7 +237,7 @@ func answerOf(t *testing.T, pd *pdtest.PD, on string) string {
 // unreachableHosts fakes unreachable hosts.
 type unreachableHosts struct{}
 
-func (unreachableHosts) Host(context.Context, string, bool) (decommission.Host, error) {
+func (unreachableHosts) Host(context.Context, string, bool) (host.Runner, error) {
 	return nil, sshexec.ErrUnreachable
 }
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/ownership/ownershiptest"
 	"ebb/sshexec"
 )
@@ -34,10 +34,10 @@ type recordingHost struct {
 	commands []string
 }
 
-func (h *recordingHost) Host(context.Context, string, bool) (decommission.Host, error) { return h, nil }
-func (h *recordingHost) Close()                                                        {}
+func (h *recordingHost) Host(context.Context, string, bool) (host.Runner, error) { return h, nil }
+func (h *recordingHost) Close()                                                  {}
 
-func (h *recordingHost) Run(_ context.Context, c decommission.Command) (out string, err error) {
+func (h *recordingHost) Run(_ context.Context, c sshexec.Cmd) (out string, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/fence"
 	"ebb/internal/reconcile"
@@ -83,13 +82,13 @@ func (o *fenceOptions) registerHook(c *cobra.Command) {
 	f.StringVar(&o.hook, "fence-hook", "",
 		"`PROGRAM` that switches a machine off which does not answer (protocol of pacemaker's fence agents)")
 	f.DurationVar(&o.hookTimeout, "fence-hook-timeout", 2*time.Minute, "longest run of the fence hook")
-	f.DurationVar(&o.window, "observe", decommission.DefaultFenceWindow,
+	f.DurationVar(&o.window, "observe", fence.DefaultWindow,
 		"watch for `DURATION` that PD receives no heartbeat (at least 20s)")
 }
 
 // check checks the flags.
 func (o *fenceOptions) validateFence() error {
-	if o.window < decommission.MinFenceWindow {
+	if o.window < fence.MinWindow {
 		return failure.InvalidInput.Wrap(
 			fmt.Errorf("--observe %s is too short to prove anything", o.window),
 			"an election alone can take 20s",

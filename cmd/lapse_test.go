@@ -17,7 +17,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/ownership/ownershiptest"
 	"ebb/internal/session"
 	"ebb/internal/ui"
@@ -155,7 +155,7 @@ func (s *script) newHost(id cluster.StoreID) *lapseHost {
 	return h
 }
 
-func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, error) {
+func (h *lapseHost) Run(ctx context.Context, c sshexec.Cmd) (string, error) {
 	out, err := h.recordingHost.Run(ctx, c)
 
 	if event := h.onDelete; event != nil && strings.Contains(strings.Join(c.Argv, " "), "rm -rf") {
@@ -171,7 +171,7 @@ func (h *lapseHost) Run(ctx context.Context, c decommission.Command) (string, er
 
 func (s *script) Close() {}
 
-func (s *script) Host(_ context.Context, address string, _ bool) (decommission.Host, error) {
+func (s *script) Host(_ context.Context, address string, _ bool) (host.Runner, error) {
 	name, _, _ := strings.Cut(address, ":")
 
 	h := s.hosts[name]

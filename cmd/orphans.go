@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"ebb/cmd/render"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
+	"ebb/internal/fence"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/orphans"
@@ -71,7 +71,7 @@ func registerOrphansReport(
 }
 
 func (o *orphansOptions) options() orphans.Options {
-	return orphans.Options{Stores: toStoreIDs(o.stores), SkipNetworkCheck: slices.Contains(o.risks, decommission.RiskNetwork)}
+	return orphans.Options{Stores: toStoreIDs(o.stores), SkipNetworkCheck: slices.Contains(o.risks, fence.RiskNetwork)}
 }
 
 func toStoreIDs(ids []uint) []cluster.StoreID {
@@ -217,7 +217,7 @@ func (o *orphansOptions) script(ctx context.Context, sess *session.Session, surv
 }
 
 func (o *orphansOptions) apply(c *cobra.Command, args []string) error {
-	if slices.ContainsFunc(o.risks, func(risk string) bool { return risk != decommission.RiskNetwork }) {
+	if slices.ContainsFunc(o.risks, func(risk string) bool { return risk != fence.RiskNetwork }) {
 		return failure.InvalidInput.New("unknown --accept-risk", "the only risk that can be accepted is network")
 	}
 

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/metadata"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -152,7 +152,7 @@ func (c *lostPDs) pd(port string, id uint64, members int) *pdtest.PD {
 // emptyPD is the id of a PD without a cluster.
 const emptyPD = 1
 
-func (c *lostPDs) Host(_ context.Context, address string, _ bool) (decommission.Host, error) {
+func (c *lostPDs) Host(_ context.Context, address string, _ bool) (host.Runner, error) {
 	if address == c.net+c.down+":22" {
 		return nil, sshexec.ErrUnreachable
 	}
@@ -160,7 +160,7 @@ func (c *lostPDs) Host(_ context.Context, address string, _ bool) (decommission.
 	return c, nil
 }
 
-func (c *lostPDs) Run(ctx context.Context, command decommission.Command) (string, error) {
+func (c *lostPDs) Run(ctx context.Context, command sshexec.Cmd) (string, error) {
 	cmd := exec.CommandContext(ctx, "env", command.Argv...) // env searches the PATH below
 	cmd.Env = []string{"PATH=" + c.dir + "/bin:" + os.Getenv("PATH")}
 	out, err := cmd.Output()

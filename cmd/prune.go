@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/prune"
 	"ebb/internal/reconcile"
@@ -104,11 +103,11 @@ with its old data. PD drops a record by itself after 30 days.` +
 }
 
 // parseConfirmedDirs parses the values of --confirm-dir.
-func (o *pruneOptions) parseConfirmedDirs() ([]decommission.HostDir, error) {
-	var dirs []decommission.HostDir
+func (o *pruneOptions) parseConfirmedDirs() ([]prune.HostDir, error) {
+	var dirs []prune.HostDir
 
 	for _, value := range o.confirmedDirs {
-		dir, err := decommission.ParseHostDir(value)
+		dir, err := prune.ParseHostDir(value)
 		if err != nil {
 			return nil, failure.InvalidInput.Wrap(fmt.Errorf("--confirm-dir: %w", err), "write it as in 10.0.1.7:/data/tikv-20160")
 		}
@@ -119,7 +118,7 @@ func (o *pruneOptions) parseConfirmedDirs() ([]decommission.HostDir, error) {
 	return dirs, nil
 }
 
-func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, confirmed []decommission.HostDir) error {
+func (o *pruneOptions) prune(ctx context.Context, env *Env, r *reconcile.Reconciler, confirmed []prune.HostDir) error {
 	opts := prune.Options{
 		Names:           o.nodes,
 		KeepData:        o.keepData,

@@ -12,7 +12,6 @@ import (
 
 	"ebb/cmd/render"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/drain"
 	"ebb/internal/failure"
@@ -22,6 +21,7 @@ import (
 	"ebb/internal/lists"
 	"ebb/internal/orphans"
 	"ebb/internal/pdrecover"
+	"ebb/internal/progress"
 	"ebb/internal/reconcile"
 	"ebb/internal/scalein"
 	"ebb/internal/tune"
@@ -42,9 +42,9 @@ type reporter struct {
 	frame       *ui.Frame
 	lastLine    map[cluster.StoreID]time.Time
 	printedOnce []string
-	hasEmitted  bool                // an event was printed
-	watch       *decommission.Watch // of the stores that the command has waited for
-	writeErr    error               // the first failure to print
+	hasEmitted  bool            // an event was printed
+	watch       *progress.Watch // of the stores that the command has waited for
+	writeErr    error           // the first failure to print
 	// endChange has, for each running plan, the function that lets a closed pipe end the program again.
 	endChange map[*change.Plan]func()
 	// hostSteps collects the steps of a prune on each host, which are summed up in one line.
@@ -56,7 +56,7 @@ func newReporter(env *Env, out *changeOptions) *reporter {
 		env:       env,
 		opts:      out,
 		lastLine:  make(map[cluster.StoreID]time.Time),
-		watch:     new(decommission.Watch),
+		watch:     new(progress.Watch),
 		endChange: make(map[*change.Plan]func()),
 		hostSteps: make(map[string][]change.Outcome),
 	}
@@ -223,7 +223,7 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 	case plan.Verb == orphans.VerbApply && o.Result == change.NotTried:
 		return // thousands can come at once, and the end counts them
 
-	case plan.Verb != decommission.VerbPrune || r.opts.isJSON():
+	case plan.Verb != change.OpPrune || r.opts.isJSON():
 
 	case o.Step.Unit != "" || o.Step.Path != "":
 		if r.hostSteps[host] = append(r.hostSteps[host], o); o.Err == nil {
@@ -234,7 +234,7 @@ func (r *reporter) reportStep(plan *change.Plan, o change.Outcome) {
 		render.Cleaned(r.env.Streams.Err, r.hostSteps[host])
 		delete(r.hostSteps, host)
 
-		if o.Step.Kind == decommission.StepCleaned && o.Err == nil {
+		if o.Step.Kind == change.StepCleaned && o.Err == nil {
 			return
 		}
 	}
@@ -332,7 +332,7 @@ func (r *reporter) closeFrame(err error) {
 }
 
 // showDiagnosis shows what a store that has stalled most likely waits for.
-func (r *reporter) showDiagnosis(stalled *decommission.StoreWatch, report *diagnose.Report) {
+func (r *reporter) showDiagnosis(stalled *progress.StoreWatch, report *diagnose.Report) {
 	causes := render.Likeliest(report)
 
 	r.show(render.Event{Type: "diagnosis", Store: stalled, Diagnosis: causes}, causes.Write)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/decommission"
+	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/fence"
 	"ebb/internal/job"
@@ -70,17 +70,17 @@ func (o *resumeOptions) resume(ctx context.Context, r *reconcile.Reconciler) err
 	}
 
 	switch j := request.Previous; {
-	case j.Operation == decommission.VerbForceRemove:
+	case j.Operation == change.OpForceRemove:
 		opts := fence.RemoveOptions{Fence: o.options(nil), Timeout: o.timeout, Interval: o.interval}
 		return fence.ResumeRemoval(ctx, r, request, opts, nodes)
 
 	case r.Session().File == nil && j.Spec.Target() == job.Removed:
 		return failure.InvalidInput.New(pruneNeedsTopology, "name a tiup cluster, or use -t topology.yaml")
 
-	case j.Operation == decommission.VerbPrune:
+	case j.Operation == change.OpPrune:
 		return prune.Resume(ctx, r, request, &o.SSHOptions, nodes)
 
-	case j.Operation == decommission.VerbScaleIn:
+	case j.Operation == change.OpScaleIn:
 		return scalein.Resume(ctx, r, request, o.runtime(&o.SSHOptions), nodes)
 
 	default:

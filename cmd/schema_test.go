@@ -22,7 +22,7 @@ import (
 	"ebb/cmd/render"
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
+	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
 	"ebb/internal/job"
@@ -36,8 +36,8 @@ import (
 // other document with a time is a render.Event.
 var jsonTypes = map[string]reflect.Type{
 	"display":        reflect.TypeFor[render.Display](),
-	"check":          reflect.TypeFor[decommission.CheckReport](),
-	"check-stores":   reflect.TypeFor[decommission.Choice](),
+	"check":          reflect.TypeFor[scalein.CheckReport](),
+	"check-stores":   reflect.TypeFor[scalein.Choice](),
 	"diagnose":       reflect.TypeFor[diagnosisDocument](),
 	"diagnose-rules": reflect.TypeFor[causesDocument](),
 	"explain":        reflect.TypeFor[explainDocument](),
@@ -56,7 +56,7 @@ var jsonTypes = map[string]reflect.Type{
 	"plan of cancel-offline": reflect.TypeFor[change.Plan](),
 	"plan of fence":          reflect.TypeFor[change.Plan](),
 	"plan of prune":          reflect.TypeFor[change.Plan](),
-	"plan of force-remove":   reflect.TypeFor[decommission.ForceRemovePlan](),
+	"plan of force-remove":   reflect.TypeFor[fence.ForceRemovePlan](),
 	"plan of orphans apply":  reflect.TypeFor[change.Plan](),
 	"plan of pd restore":     reflect.TypeFor[change.Plan](),
 	"plan of pd resume":      reflect.TypeFor[change.Plan](),

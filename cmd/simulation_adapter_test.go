@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/session"
 	"ebb/internal/ui"
 	"ebb/pdclient"
@@ -51,6 +51,6 @@ type simulatedDialer struct{ system SimulatedSystem }
 
 func (simulatedDialer) Close() {}
 
-func (d simulatedDialer) Host(ctx context.Context, address string, _ bool) (decommission.Host, error) {
+func (d simulatedDialer) Host(ctx context.Context, address string, _ bool) (host.Runner, error) {
 	return d.system.Connect(ctx, address)
 }

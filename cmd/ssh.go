@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/session"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -86,7 +86,7 @@ func (e *Env) newSSHDialer(sess *session.Session, opts *session.SSHOptions) sess
 	return sshDialer{sshexec.NewPool(options), e}
 }
 
-func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (decommission.Host, error) {
+func (d sshDialer) Host(ctx context.Context, address string, sudo bool) (host.Runner, error) {
 	return d.Connect(ctx, address, sudo)
 }
 

@@ -6,17 +6,17 @@ import (
 	"slices"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/internal/scalein"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
 
 // Check prints both answers about a set of stores.
-func Check(o *ui.Output, r *decommission.CheckReport, view change.View) {
+func Check(o *ui.Output, r *scalein.CheckReport, view change.View) {
 	name := formatPlannedStores(r.Stores)
 	possible := r.Leave.Answer == cluster.Yes
 
@@ -62,7 +62,7 @@ func printNext(o *ui.Output, stores []change.PlannedStore, view change.View) {
 }
 
 // Loss prints what the loss of the stores at this moment would do.
-func Loss(o *ui.Output, r *decommission.CheckReport) {
+func Loss(o *ui.Output, r *scalein.CheckReport) {
 	head, style := "Cannot tell what the loss of %s does", ui.Red
 
 	switch r.Loss.Answer {
@@ -73,7 +73,7 @@ func Loss(o *ui.Output, r *decommission.CheckReport) {
 		head = "The cluster does not survive the loss of %s"
 	}
 
-	findings := slices.SortedStableFunc(slices.Values(r.Loss.Findings), decommission.WorstFirst)
+	findings := slices.SortedStableFunc(slices.Values(r.Loss.Findings), finding.WorstFirst)
 
 	for i, f := range findings {
 		if i == 0 {
@@ -92,7 +92,7 @@ func Loss(o *ui.Output, r *decommission.CheckReport) {
 
 // Choice prints which stores are best to scale in, and a row for each store, the best first.
 // size is the largest set that was asked for. Unless view is verbose, it shows only the first few rows.
-func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
+func Choice(o *ui.Output, c *scalein.Choice, size int, view change.View) {
 	also := printBest(o, c, size)
 
 	if len(c.Stores) < c.Up {
@@ -101,7 +101,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 
 	shown := c.Stores
 	if !view.Verbose {
-		shown = shown[:min(len(shown), decommission.FewStores)]
+		shown = shown[:min(len(shown), scalein.FewStores)]
 	}
 
 	o.Blank()
@@ -111,7 +111,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 		o.Printf("and %s (-v judges and shows all)\n", humanize.Counted(rest, "more store"))
 	}
 
-	objection := func(s decommission.RatedStore) string {
+	objection := func(s scalein.RatedStore) string {
 		return trimStoreName(s.Objection, &s.PlannedStore)
 	}
 
@@ -141,7 +141,7 @@ func Choice(o *ui.Output, c *decommission.Choice, size int, view change.View) {
 
 // printBest prints the best store, the best two, and so on, or why none can leave. It returns the
 // common findings that are still to be said.
-func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding {
+func printBest(o *ui.Output, c *scalein.Choice, size int) []finding.Finding {
 	all := humanize.Counted(len(c.Stores), "store")
 
 	if len(c.Best) == 0 {
@@ -161,7 +161,7 @@ func printBest(o *ui.Output, c *decommission.Choice, size int) []finding.Finding
 		return c.Common[1:]
 	}
 
-	possible := lists.Where(c.Stores, func(s decommission.RatedStore) bool {
+	possible := lists.Where(c.Stores, func(s scalein.RatedStore) bool {
 		return s.Answer == cluster.Yes
 	})
 
@@ -198,7 +198,7 @@ func formatLoad(l placement.Load) string {
 }
 
 // candidateRow has the columns of check.
-func candidateRow(c decommission.RatedStore) []ui.Cell {
+func candidateRow(c scalein.RatedStore) []ui.Cell {
 	var took, receivers string
 
 	possible, style := "yes", ui.Green

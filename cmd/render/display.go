@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
+	"ebb/internal/progress"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -33,7 +33,7 @@ type Inventory struct {
 	// connections.
 	PortOpen map[string]bool
 	// Leaving has the stores that are being scaled in. It is nil only if Snapshot is.
-	Leaving *decommission.Watch
+	Leaving *progress.Watch
 	// EarlyTombstones has the regions that are still on stores that are Tombstone.
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone
 	// Uncleaned says of removed stores whether ebb prune has left their hosts for later.

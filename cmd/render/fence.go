@@ -3,7 +3,7 @@ package render
 import (
 	"fmt"
 
-	"ebb/internal/decommission"
+	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
@@ -11,16 +11,16 @@ import (
 )
 
 // Fence prints how the fencing of one store ended, and what speaks against it.
-func Fence(o *ui.Output, r *decommission.FenceReport) {
+func Fence(o *ui.Output, r *fence.Report) {
 	open := lists.Without(r.Checks, func(f finding.Finding) bool {
 		return f.Result == finding.OK
 	})
 
 	verdict, style := string(r.Verdict), ui.Green
 
-	if r.Verdict == decommission.FencedByHost && !r.Changed {
+	if r.Verdict == fence.FencedByHost && !r.Changed {
 		verdict = "nothing to stop"
-	} else if r.Verdict == decommission.Fenceable {
+	} else if r.Verdict == fence.Fenceable {
 		verdict = "can be fenced"
 	}
 
@@ -37,7 +37,7 @@ func Fence(o *ui.Output, r *decommission.FenceReport) {
 }
 
 // Alternatives prints what a person can do where force-remove refuses.
-func Alternatives(o *ui.Output, list []decommission.Alternative) {
+func Alternatives(o *ui.Output, list []fence.Alternative) {
 	if len(list) > 0 {
 		o.Title("Other ways")
 	}

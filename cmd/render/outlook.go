@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
 	"ebb/internal/placement"
@@ -32,10 +31,10 @@ func printScaleIn(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	for _, s := range pending {
 		switch s.Kind {
-		case decommission.StepEvictLeader:
+		case change.StepEvictLeader:
 			text += fmt.Sprintf(" Leaders leave store %d first (evict-leader).", s.StoreID)
 
-		case decommission.StepMarkOffline:
+		case change.StepMarkOffline:
 			text += " The topology marks " + humanize.Counted(len(s.Nodes), "node") + " as offline."
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
@@ -20,11 +19,11 @@ import (
 
 // planTitleFormats say what a verb does to its stores.
 var planTitleFormats = map[string]string{
-	decommission.VerbScaleIn:       "scale in %s",
-	decommission.VerbCancelOffline: "cancel the scale-in of %s",
-	decommission.VerbPrune:         "prune %s",
-	decommission.VerbFence:         "fence %s",
-	decommission.VerbForceRemove:   "remove %s by force",
+	change.OpScaleIn:       "scale in %s",
+	change.OpCancelOffline: "cancel the scale-in of %s",
+	change.OpPrune:         "prune %s",
+	change.OpFence:         "fence %s",
+	change.OpForceRemove:   "remove %s by force",
 }
 
 // Plan prints the answer first, then what a person decides by: what is changed, how long
@@ -37,7 +36,7 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	what := describePurpose(plan, pending)
 	title := capitalize(what)
 
-	if plan.Verb == decommission.VerbForceRemove { // --cluster-id asks for it
+	if plan.Verb == change.OpForceRemove { // --cluster-id asks for it
 		title += fmt.Sprint(" from cluster ", plan.ClusterID)
 	} else if plan.Topology != "" {
 		title += " of " + cmp.Or(change.ClusterOf(plan.Topology), plan.Topology)
@@ -55,10 +54,10 @@ func Plan(o *ui.Output, plan *change.Plan) {
 	case !allowed:
 		o.Printf("\nNothing was changed.\n")
 
-	case plan.Verb == decommission.VerbScaleIn:
+	case plan.Verb == change.OpScaleIn:
 		printScaleIn(o, plan, pending)
 
-	case plan.Verb == decommission.VerbPrune:
+	case plan.Verb == change.OpPrune:
 		printDeletions(o, plan, pending)
 
 	default:
@@ -82,7 +81,7 @@ func describePurpose(plan *change.Plan, pending []change.Step) string {
 
 // isOfflineStep reports whether a step sets a store Offline.
 func isOfflineStep(s change.Step) bool {
-	return s.Kind == decommission.StepDeleteStore
+	return s.Kind == change.StepDeleteStore
 }
 
 // formatPlannedStores names one store in full, and several by their ids.
@@ -182,7 +181,7 @@ func printVerdict(
 
 // printRefusal prints the findings that stand in the way, the worst in the first line.
 func printRefusal(o *ui.Output, what string, stores []change.PlannedStore, against []finding.Finding) {
-	slices.SortStableFunc(against, decommission.WorstFirst)
+	slices.SortStableFunc(against, finding.WorstFirst)
 
 	head := "Cannot "
 	if against[0].Result == finding.Unknown {
@@ -245,7 +244,7 @@ func printUndo(o *ui.Output, plan *change.Plan, undo []string) {
 	}
 
 	for _, how := range undo {
-		if plan.Verb == decommission.VerbCancelOffline {
+		if plan.Verb == change.OpCancelOffline {
 			how += storeArgs(plan)
 		}
 

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/prune"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 )
@@ -33,13 +33,13 @@ type removal struct {
 func summarizeRemoval(steps []change.Step) (r removal) {
 	for _, s := range steps {
 		switch s.Kind {
-		case decommission.StepDelete, decommission.StepEmpty, decommission.StepRename:
+		case change.StepDelete, change.StepEmpty, change.StepRename:
 			r.dirs = append(r.dirs, s)
 			r.hosts = lists.AppendNew(r.hosts, hostOf(&s))
 			r.bytes += s.Bytes
-			r.renames = r.renames || s.Kind == decommission.StepRename
+			r.renames = r.renames || s.Kind == change.StepRename
 
-		case decommission.StepVerifyStopped:
+		case change.StepVerifyStopped:
 
 		default:
 			if s.Unit != "" {
@@ -107,11 +107,11 @@ func printDeletions(o *ui.Output, plan *change.Plan, pending []change.Step) {
 
 	for _, s := range pending {
 		switch s.Kind {
-		case decommission.StepRemoveFromTopology:
+		case change.StepRemoveFromTopology:
 			records = append(records, humanize.Counted(len(s.Nodes), "node")+" from "+
 				change.TopologyName(plan.Topology)+" (a backup is kept)")
 
-		case decommission.StepRemoveTombstone, decommission.StepStopEviction:
+		case change.StepRemoveTombstone, change.StepStopEviction:
 			records = append(records, s.Object)
 		}
 	}
@@ -130,7 +130,7 @@ func printProofs(o *ui.Output, plan *change.Plan) {
 	const most = 5
 
 	proofs := lists.Where(plan.Findings, func(f finding.Finding) bool {
-		return f.Name == decommission.CheckOwnership && f.Result == finding.OK
+		return f.Name == prune.CheckOwnership && f.Result == finding.OK
 	})
 
 	for _, f := range proofs[:min(len(proofs), most)] {

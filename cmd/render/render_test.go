@@ -11,12 +11,13 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/fence"
 	"ebb/internal/finding"
 	"ebb/internal/golden"
 	"ebb/internal/humanize"
 	"ebb/internal/lists"
+	"ebb/internal/progress"
 	"ebb/internal/ui"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
@@ -105,8 +106,8 @@ func newTestInventory(t *testing.T) *Inventory {
 	return &Inventory{
 		Cluster: "prod", Topology: topo, Snapshot: snap, Match: topology.MatchStores(topo, snap.Stores),
 		PortOpen: map[string]bool{"10.0.1.1:4000": true},
-		Leaving: &decommission.Watch{Stores: []decommission.StoreWatch{{
-			ID: 2, Phase: decommission.PhaseLeaving, Regions: 12345, InitialRegions: 20000,
+		Leaving: &progress.Watch{Stores: []progress.StoreWatch{{
+			ID: 2, Phase: progress.PhaseLeaving, Regions: 12345, InitialRegions: 20000,
 			Movement: diagnose.Movement{
 				State: diagnose.Moving, Stores: []cluster.StoreID{2}, PerSecond: 12.6, TimeLeft: 16 * time.Minute,
 			},
@@ -192,10 +193,10 @@ func TestPlan(t *testing.T) {
 		streams.Setenv("TERM", "xterm")
 
 		Plan(streams.Out, &change.Plan{
-			Verb:     decommission.VerbScaleIn,
+			Verb:     change.OpScaleIn,
 			Topology: "/root/.tiup/storage/cluster/clusters/prod/meta.yaml",
 			Stores:   []change.PlannedStore{{ID: 4, Address: "10.0.2.4:20160", Engine: cluster.TiKV}},
-			Steps:    []change.Step{{Kind: decommission.StepDeleteStore}},
+			Steps:    []change.Step{{Kind: change.StepDeleteStore}},
 			Findings: findings,
 			View:     change.View{Cluster: "prod"},
 		})
@@ -210,7 +211,7 @@ func TestPlan(t *testing.T) {
 // newPrunePlan cleans n stores, each on a host of its own.
 func newPrunePlan(n int) *change.Plan {
 	p := &change.Plan{
-		Verb: decommission.VerbPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
+		Verb: change.OpPrune, Topology: "topology.yaml", View: change.View{Cluster: "topology.yaml"},
 		Findings: []finding.Finding{{Name: "host", Result: finding.OK}},
 	}
 
@@ -225,7 +226,7 @@ func newPrunePlan(n int) *change.Plan {
 			"tikv-20160.service", "node_exporter-9100.service", "blackbox_exporter-9115.service",
 		} {
 			p.Steps = append(p.Steps,
-				change.Step{Kind: decommission.StepRemoveUnitFile, StoreID: id, Host: host, Unit: unit})
+				change.Step{Kind: change.StepRemoveUnitFile, StoreID: id, Host: host, Unit: unit})
 		}
 
 		for dir, bytes := range map[string]uint64{
@@ -234,12 +235,12 @@ func newPrunePlan(n int) *change.Plan {
 			"/tidb-deploy/monitor-9100": 40 << 20,
 		} {
 			p.Steps = append(p.Steps,
-				change.Step{Kind: decommission.StepDelete, StoreID: id, Host: host, Path: dir, Bytes: bytes})
+				change.Step{Kind: change.StepDelete, StoreID: id, Host: host, Path: dir, Bytes: bytes})
 		}
 	}
 
-	p.Steps = append(p.Steps, change.Step{Kind: decommission.StepRemoveFromTopology, Nodes: make([]string, n)},
-		change.Step{Kind: decommission.StepRemoveTombstone, Object: humanize.Plural(n, "store") + " from PD"})
+	p.Steps = append(p.Steps, change.Step{Kind: change.StepRemoveFromTopology, Nodes: make([]string, n)},
+		change.Step{Kind: change.StepRemoveTombstone, Object: humanize.Plural(n, "store") + " from PD"})
 
 	return p
 }
@@ -281,7 +282,7 @@ func TestCleaned(t *testing.T) {
 // A person reads words in place of the verdict of JSON.
 func TestFenceDryRun(t *testing.T) {
 	streams := ui.Test("")
-	Fence(streams.Out, &decommission.FenceReport{StoreID: 4, Verdict: decommission.Fenceable})
+	Fence(streams.Out, &fence.Report{StoreID: 4, Verdict: fence.Fenceable})
 
 	if screen := streams.OutBuf.String(); !strings.Contains(screen, "can be fenced") {
 		t.Error(screen)

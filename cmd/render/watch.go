@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/fence"
 	"ebb/internal/humanize"
+	"ebb/internal/progress"
 	"ebb/internal/ui"
 )
 
@@ -19,11 +20,11 @@ type Event struct {
 	Type          string    `json:"type"`
 	Time          time.Time `json:"time"`
 
-	Plan  any                       `json:"plan,omitempty"`  // type "plan": the verb's plan
-	Step  *change.Outcome           `json:"step,omitempty"`  // type "step"
-	Store *decommission.StoreWatch  `json:"store,omitempty"` // types of decommission.WatchEvent
-	Fence *decommission.FenceReport `json:"fence,omitempty"` // type "fence": how the fencing of one store ended
-	Speed *SpeedEvent               `json:"speed,omitempty"` // type "speed"
+	Plan  any                  `json:"plan,omitempty"`  // type "plan": the verb's plan
+	Step  *change.Outcome      `json:"step,omitempty"`  // type "step"
+	Store *progress.StoreWatch `json:"store,omitempty"` // types of progress.Event
+	Fence *fence.Report        `json:"fence,omitempty"` // type "fence": how the fencing of one store ended
+	Speed *SpeedEvent          `json:"speed,omitempty"` // type "speed"
 
 	// Diagnosis is set for type "diagnosis", which follows "stalled".
 	Diagnosis *Causes `json:"diagnosis,omitempty"`
@@ -34,9 +35,9 @@ type Event struct {
 
 // Summary closes the events of a verb.
 type Summary struct {
-	Result   string                    `json:"result"`
-	ExitCode int                       `json:"exit_code"`
-	Stores   []decommission.StoreWatch `json:"stores,omitempty"`
+	Result   string                `json:"result"`
+	ExitCode int                   `json:"exit_code"`
+	Stores   []progress.StoreWatch `json:"stores,omitempty"`
 }
 
 // SpeedEvent is a new speed, and why.
@@ -49,11 +50,11 @@ type SpeedEvent struct {
 // Watch is the live picture of stores that are being scaled in, for a screen with so many
 // columns: their total where there are several, and a row for each. Those that stand still
 // are first, as the screen can be too short.
-func Watch(w *decommission.Watch, width int, color bool) []string {
+func Watch(w *progress.Watch, width int, color bool) []string {
 	var standing, moving, rows [][]ui.Cell
 
 	for _, s := range w.Leaving() {
-		if row := watchRow(s, s.ID.String()); s.Stands() {
+		if row := watchRow(s, s.ID.String()); s.IsStalled() {
 			standing = append(standing, row)
 		} else {
 			moving = append(moving, row)
@@ -71,7 +72,7 @@ func Watch(w *decommission.Watch, width int, color bool) []string {
 }
 
 // watchRow has the columns of watch, for a store or the sum of all.
-func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
+func watchRow(s progress.StoreWatch, name string) []ui.Cell {
 	var moved, speed string
 
 	if s.InitialRegions > 0 {
@@ -98,12 +99,12 @@ func watchRow(s decommission.StoreWatch, name string) []ui.Cell {
 }
 
 // Headline is the first line on scale-ins that are running.
-func Headline(w *decommission.Watch) string {
+func Headline(w *progress.Watch) string {
 	return ui.Clean(capitalize(w.Headline()))
 }
 
 // sumOf is all stores together, also those that have come to an end.
-func sumOf(w *decommission.Watch) (all decommission.StoreWatch) {
+func sumOf(w *progress.Watch) (all progress.StoreWatch) {
 	for _, s := range w.Stores {
 		all.Regions += s.Regions
 		all.Leaders += s.Leaders
@@ -116,7 +117,7 @@ func sumOf(w *decommission.Watch) (all decommission.StoreWatch) {
 }
 
 // doneShare is the part of the regions that has left: 0..1.
-func doneShare(s *decommission.StoreWatch) float64 {
+func doneShare(s *progress.StoreWatch) float64 {
 	if s.InitialRegions <= s.Regions {
 		return 0
 	}
@@ -125,15 +126,15 @@ func doneShare(s *decommission.StoreWatch) float64 {
 }
 
 // watchNote says what is special about a store.
-func watchNote(s *decommission.StoreWatch) (string, ui.Style) {
+func watchNote(s *progress.StoreWatch) (string, ui.Style) {
 	switch {
 	case s.NoHeartbeat:
 		return "no heartbeat", ui.Red
 
-	case s.Stands() && s.Stuck != nil && *s.Stuck > 0:
+	case s.IsStalled() && s.Stuck != nil && *s.Stuck > 0:
 		return humanize.Count(*s.Stuck) + " stuck", ui.Yellow
 
-	case s.Stands():
+	case s.IsStalled():
 		return "standing still", ui.Yellow
 
 	case s.Regions == 0 && s.ID != 0:
@@ -144,7 +145,7 @@ func watchNote(s *decommission.StoreWatch) (string, ui.Style) {
 }
 
 // StoreLine is the progress of one store for a person: what is left, and whether it moves.
-func StoreLine(s *decommission.StoreWatch) string {
+func StoreLine(s *progress.StoreWatch) string {
 	line := fmt.Sprintf("store %d (%s) %s: %s, %s, %s left",
 		s.ID, s.Address, s.State,
 		humanize.Counted(s.Regions, "Region"),

@@ -6,26 +6,26 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/golden"
+	"ebb/internal/progress"
 	"ebb/pdclient/cluster"
 )
 
 // newTestWatch has three stores: one that leaves steadily, one that stands still, one that is Tombstone.
-func newTestWatch() *decommission.Watch {
-	return &decommission.Watch{Stores: []decommission.StoreWatch{
+func newTestWatch() *progress.Watch {
+	return &progress.Watch{Stores: []progress.StoreWatch{
 		{
-			ID: 4, Address: "10.0.1.4:20160", Phase: decommission.PhaseLeaving, State: "Offline",
+			ID: 4, Address: "10.0.1.4:20160", Phase: progress.PhaseLeaving, State: "Offline",
 			Regions: 480, InitialRegions: 1200, Leaders: 7, RegionSizeMiB: 480 * 96,
 			Movement: diagnose.Movement{State: diagnose.Moving, PerSecond: 4, TimeLeft: 2 * time.Minute},
 		},
 		{
-			ID: 15, Address: "存储节点-十五.example:20160", Phase: decommission.PhaseLeaving, State: "Offline",
+			ID: 15, Address: "存储节点-十五.example:20160", Phase: progress.PhaseLeaving, State: "Offline",
 			Regions: 30, InitialRegions: 30, RegionSizeMiB: 2880, Stuck: new(12),
 			Movement: diagnose.Movement{State: diagnose.Standing, Stores: []cluster.StoreID{15}, For: 3 * time.Minute},
 		},
-		{ID: 200, Phase: decommission.PhaseTombstone},
+		{ID: 200, Phase: progress.PhaseTombstone},
 	}}
 }
 

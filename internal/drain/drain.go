@@ -10,11 +10,11 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
+	"ebb/internal/progress"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/pdclient/cluster"
@@ -29,7 +29,7 @@ type Monitor struct {
 	// Resume says how to continue after an interrupt; see [reconcile.Operation].
 	Resume advice.Advice
 
-	watch   decommission.Watch
+	watch   progress.Watch
 	sampler *session.Sampler
 	// latest has the stores as they were just read; nil if none is leaving, or PD did not respond.
 	latest *cluster.Snapshot
@@ -53,8 +53,8 @@ type Monitor struct {
 type (
 	// Progress is one reading of the stores.
 	Progress struct {
-		Watch  *decommission.Watch
-		Events []decommission.WatchEvent
+		Watch  *progress.Watch
+		Events []progress.Event
 		// Changes is set if the operation does more than watch. Resume is then that of the monitor.
 		Changes bool
 		Resume  advice.Advice
@@ -62,7 +62,7 @@ type (
 
 	// Stalled reports the likely causes for a store from which no Region leaves.
 	Stalled struct {
-		Store  *decommission.StoreWatch
+		Store  *progress.StoreWatch
 		Report *diagnose.Report
 	}
 )
@@ -166,8 +166,8 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 			p.Halt(err, p.AllStores().WithID(e.Store.ID))
 		}
 
-		if e.Type == decommission.EventStalled || e.Type == decommission.EventMoving { // the causes have changed
-			m.nextDiagnosis, m.unexplained[e.Store.ID] = time.Time{}, e.Store.Stands()
+		if e.Type == progress.EventStalled || e.Type == progress.EventMoving { // the causes have changed
+			m.nextDiagnosis, m.unexplained[e.Store.ID] = time.Time{}, e.Store.IsStalled()
 		}
 	}
 
@@ -175,13 +175,13 @@ func (m *Monitor) observe(ctx context.Context, p *reconcile.Pass, now *cluster.S
 }
 
 // haltReason returns an error for a store that has not left as it should, and nil for any other.
-func haltReason(w *decommission.StoreWatch) error {
+func haltReason(w *progress.StoreWatch) error {
 	switch {
-	case w.Phase == decommission.PhaseCameBack:
+	case w.Phase == progress.PhaseCameBack:
 		err := fmt.Errorf("%s is %s again: its scale-in was cancelled", cluster.StoreName(w.ID, w.Address), w.State)
 		return failure.Cancelled.Wrap(err, advice.New("%v says who cancelled it", advice.Audit.On("")).Line())
 
-	case w.Phase != decommission.PhaseEarlyTombstone:
+	case w.Phase != progress.PhaseEarlyTombstone:
 		return nil
 
 	case w.State == "":
@@ -203,7 +203,7 @@ const maxElections = 3
 // checkLeaderIsStable returns an error while the stores stand still and PD's leader keeps changing.
 // Each new leader starts over, and needs ten seconds even to make an empty store Tombstone.
 func (m *Monitor) checkLeaderIsStable(ctx context.Context, sess *session.Session) error {
-	stalled := slices.ContainsFunc(m.watch.Leaving(), func(w decommission.StoreWatch) bool { return w.Stands() })
+	stalled := slices.ContainsFunc(m.watch.Leaving(), func(w progress.StoreWatch) bool { return w.IsStalled() })
 
 	if !stalled || sess.Env.Now().Sub(m.electedAt) > time.Minute {
 		m.leaders = nil
@@ -266,7 +266,7 @@ func (m *Monitor) diagnose(ctx context.Context, p *reconcile.Pass, now *cluster.
 	m.watch.Report, m.diagnosed = report, snap
 
 	// A stall that a remediation is about to end is explained only if it lasts until the next diagnosis.
-	plan, attempted := decommission.PlanUnblock(m.Operation, snap, report, sess.PD), m.remediable
+	plan, attempted := planUnblock(m.Operation, snap, report, sess.PD), m.remediable
 
 	m.remediable = m.Operation != "" && plan.Changes() > 0
 	if m.remediable {
@@ -334,7 +334,7 @@ func removeEvictLeader(ctx context.Context, p *reconcile.Pass) reconcile.Result 
 		return reconcile.Retry(err)
 	}
 
-	plan := decommission.PlanFinish(snap, p.Stores.IDs(), p.Session.PD)
+	plan := planEvictLeaderRemoval(snap, p.Stores.IDs(), p.Session.PD)
 	if err := p.Apply(ctx, &reconcile.Change{Plan: plan, Housekeeping: true}); err != nil {
 		return reconcile.Retry(err)
 	}

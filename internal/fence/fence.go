@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/job"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
@@ -23,13 +23,13 @@ type Options struct {
 	// if they name it.
 	Names []string
 	Hook  Hook
-	// Window is how long to watch that PD receives no heartbeat; at least decommission.MinFenceWindow.
+	// Window is how long to watch that PD receives no heartbeat; at least MinWindow.
 	Window time.Duration
 	SSH    *session.SSHOptions
 }
 
 // Fenced is the event with the result for one store.
-type Fenced struct{ Report *decommission.FenceReport }
+type Fenced struct{ Report *Report }
 
 // Run fences the named stores.
 func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
@@ -39,7 +39,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	return r.Run(ctx, reconcile.Operation{
-		Name:    decommission.VerbFence,
+		Name:    change.OpFence,
 		Target:  job.Fenced,
 		Propose: opts.fence,
 
@@ -53,7 +53,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 
 // fence inspects the hosts, asks for confirmation, and fences the stores whose hosts respond.
 func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
-	f := o.newFencing(ctx, p, decommission.VerbFence)
+	f := o.newFencing(ctx, p, change.OpFence)
 	f.Returned = p.Session.ReturnedStores(ctx)
 
 	plan, err := f.PlanFence(ctx)
@@ -61,10 +61,10 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 		return err
 	}
 
-	if unanswered := f.Unanswered(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
+	if unanswered := f.UnreachableReports(); len(unanswered) > 0 && len(unanswered) < len(p.Stores) {
 		for _, report := range unanswered {
-			f.Fenced(report)
-			p.LeaveOut(change.Err(decommission.VerbFence, report.Checks), p.Stores.WithID(report.StoreID))
+			f.OnResult(report)
+			p.LeaveOut(change.Err(change.OpFence, report.Checks), p.Stores.WithID(report.StoreID))
 		}
 
 		return o.fence(ctx, p)
@@ -73,8 +73,8 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 	watching := fmt.Sprintf("watching for %s that PD receives no heartbeat", o.Window)
 
 	// For a store that is known to run, a watch would only show that it does.
-	if p.IsDryRun() && plan.Err() == nil && !f.StopsAlive() {
-		f.Say(watching)
+	if p.IsDryRun() && plan.Err() == nil && !f.StopsLiveStore() {
+		f.Site.Notify(watching)
 
 		if err := f.Run(ctx); err != nil {
 			return err
@@ -98,33 +98,33 @@ func (o *Options) fence(ctx context.Context, p *reconcile.Pass) error {
 }
 
 // newFencing connects the fencing of the stores of a pass with the session.
-func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation string) *decommission.Fencing {
+func (o *Options) newFencing(ctx context.Context, p *reconcile.Pass, operation string) *Fencer {
 	sess := p.Session
 	site, _ := p.Site(ctx, o.SSH) // without the stored hosts, PD's record locates a removed store
 
-	return &decommission.Fencing{
-		Site:   site,
-		Nodes:  p.Stores.Nodes(),
-		Dial:   sess.Env.ProbePort,
-		Living: sess.LiveAddresses(p.AllStores().IDs()...),
-		Hook:   o.Hook.Program,
-		Named:  strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),
-		Window: o.Window,
+	return &Fencer{
+		Site:          site,
+		Nodes:         p.Stores.Nodes(),
+		Dial:          sess.Env.ProbePort,
+		LiveAddresses: sess.LiveAddresses(p.AllStores().IDs()...),
+		Hook:          o.Hook.Program,
+		Named:         strings.FieldsFunc(strings.Join(o.Names, ","), func(r rune) bool { return r == ',' || r == ' ' }),
+		Window:        o.Window,
 
 		WithLock:          func(ctx context.Context, do func(context.Context)) error { return p.WithLock(ctx, operation, do) },
 		RejectNewWarnings: p.RejectNewWarnings,
-		Fenced:            func(r *decommission.FenceReport) { p.Report(Fenced{r}) },
+		OnResult:          func(r *Report) { p.Report(Fenced{r}) },
 
 		SwitchOff: func(ctx context.Context, machine string, s *cluster.Store) error {
 			return o.Hook.powerOff(ctx, machine, s, p.Report)
 		},
-		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) decommission.Occupants {
+		Occupants: func(ctx context.Context, snap *cluster.Snapshot, n *topology.Node, fenced []cluster.StoreID) host.Occupants {
 			return sess.Occupants(ctx, site, snap, session.MachineNames(n), fenced)
 		},
-		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge decommission.LossJudge) *decommission.Losses {
-			losses := decommission.ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
-			losses.Settle(ctx, snap, sess.PD.ReportedEmpty)
-			losses.Unreached = sess.PartitionedStores(ctx, snap, losses.CountsOn())
+		Losses: func(ctx context.Context, snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc) *Losses {
+			losses := ScanLosses(snap, ids, judge, sess.AllRegions(ctx))
+			losses.ResolveUnsized(ctx, snap, sess.PD.ReportedEmpty)
+			losses.Unreached = sess.PartitionedStores(ctx, snap, losses.RequiredStores())
 
 			return losses
 		},

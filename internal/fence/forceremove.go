@@ -8,7 +8,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/drain"
 	"ebb/internal/failure"
 	"ebb/internal/job"
@@ -28,13 +27,13 @@ type RemoveOptions struct {
 }
 
 // Alternatives is the event with what an operator can do instead of a removal that was not approved.
-type Alternatives struct{ List []decommission.Alternative }
+type Alternatives struct{ List []Alternative }
 
 // removal is one run of force-remove.
 type removal struct {
 	RemoveOptions
 	// plan is nil before the stores were checked.
-	plan *decommission.ForceRemovePlan
+	plan *ForceRemovePlan
 }
 
 // ForceRemove fences the named stores, marks them as destroyed in PD, waits until PD has replaced their
@@ -51,7 +50,7 @@ func ForceRemove(ctx context.Context, r *reconcile.Reconciler, opts RemoveOption
 	}
 
 	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Fence.Names)}
-	request.Previous = jobs.Previous(decommission.VerbForceRemove, request.Selector, nodes)
+	request.Previous = jobs.Previous(change.OpForceRemove, request.Selector, nodes)
 
 	if !r.IsInteractive() {
 		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
@@ -73,10 +72,10 @@ func ResumeRemoval(ctx context.Context, r *reconcile.Reconciler, request *reconc
 
 func (o *removal) run(ctx context.Context, r *reconcile.Reconciler, request *reconcile.JobRequest, nodes []topology.Node) error {
 	resume := advice.New("to go on: %v", advice.ForceRemove.On(r.Session().Flags, session.StoreIDs(nodes)...))
-	monitor := &drain.Monitor{Operation: decommission.VerbForceRemove, Interval: o.Interval, Resume: resume}
+	monitor := &drain.Monitor{Operation: change.OpForceRemove, Interval: o.Interval, Resume: resume}
 
 	return r.Run(ctx, reconcile.Operation{
-		Name:    decommission.VerbForceRemove,
+		Name:    change.OpForceRemove,
 		Target:  job.Removed,
 		Job:     request,
 		Propose: o.markDestroyed,
@@ -109,8 +108,8 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 		pdctl = sess.PDCtlCommand(url)
 	}
 
-	f := o.Fence.newFencing(ctx, p, decommission.VerbForceRemove)
-	f.Risks = o.Risks
+	f := o.Fence.newFencing(ctx, p, change.OpForceRemove)
+	f.Site.Request.Risks = o.Risks
 
 	var err error
 	if o.plan, err = f.PlanForceRemove(ctx, pdctl); err != nil {
@@ -142,7 +141,7 @@ func (o *removal) markDestroyed(ctx context.Context, p *reconcile.Pass) error {
 	ctx, end := reconcile.CleanupContext(ctx)
 	defer end()
 
-	return f.NoteHosts(ctx)
+	return f.SaveHostRecords(ctx)
 }
 
 // confirmation asks for the address of every store.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
+	"ebb/internal/host"
 	"ebb/internal/lists"
 	"ebb/internal/session"
 	"ebb/operators"
@@ -223,7 +223,7 @@ func (s *Survey) probeStores(ctx context.Context) {
 		isSuccessor := func(store cluster.Store) bool { return !store.Gone() && store.Address == address }
 
 		return !slices.ContainsFunc(s.snap.Stores, isSuccessor) &&
-			s.sess.Env.ProbePort(ctx, address) == decommission.PortOpen
+			s.sess.Env.ProbePort(ctx, address) == host.PortOpen
 	}
 
 	s.judge.Gone = slices.Clone(s.judge.Gone) // concurrent removals can still read the old slice

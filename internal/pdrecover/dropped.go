@@ -8,7 +8,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/session"
@@ -83,7 +82,7 @@ func (r *resumer) planDropped(
 			planned = append(planned, s.ID)
 
 			plan.Add(change.Step{
-				Kind:    decommission.StepDeleteStore,
+				Kind:    change.StepDeleteStore,
 				StoreID: s.ID,
 				Text:    fmt.Sprintf("set %s Offline", s),
 				Do:      func(ctx context.Context) (string, error) { return "", sess.PD.DeleteStore(ctx, s.ID) },

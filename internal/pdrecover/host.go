@@ -11,12 +11,12 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/metadata"
 	"ebb/internal/session"
 	"ebb/internal/shellword"
 	"ebb/internal/validate"
+	"ebb/sshexec"
 	"ebb/topology"
 )
 
@@ -126,7 +126,7 @@ func (r *restorer) runOn(ctx context.Context, pd *topology.Instance, command arg
 		return "", err
 	}
 
-	return host.Run(ctx, decommission.Command{Argv: command, Timeout: 5 * time.Minute})
+	return host.Run(ctx, sshexec.Cmd{Argv: command, Timeout: 5 * time.Minute})
 }
 
 // countData is findData for a user: it counts the records of stores in PD's database.

@@ -12,9 +12,9 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/host"
 	"ebb/internal/humanize"
 	"ebb/internal/metadata"
 	"ebb/internal/reconcile"
@@ -292,7 +292,7 @@ func (r *restorer) logIn(ctx context.Context, hosts session.Dialer) error {
 		case !errors.Is(err, sshexec.ErrUnreachable):
 			return err
 
-		case r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == decommission.PortOpen:
+		case r.env.ProbePort(ctx, topology.JoinHostPort(pd.ManageHost, pd.Port)) == host.PortOpen:
 			return failure.WithHint(err, "PD runs there, and can have its data: repair the login")
 
 		case !slices.Contains(r.opts.Risks, riskMissingPDs), i+1 == len(r.pds) && reached == nil:

@@ -10,7 +10,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/metadata"
 	"ebb/internal/reconcile"
@@ -115,7 +114,7 @@ func (r *resumer) plan(ctx context.Context, sess *session.Session) (*change.Plan
 		}
 
 		plan.Add(change.Step{
-			Kind:    decommission.StepDeleteStore,
+			Kind:    change.StepDeleteStore,
 			StoreID: id,
 			Group:   id.String(),
 			Text:    fmt.Sprintf("set store %d Offline again", id),

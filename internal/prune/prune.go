@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"ebb/internal/advice"
-	"ebb/internal/decommission"
+	"ebb/internal/change"
 	"ebb/internal/failure"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
@@ -28,7 +28,7 @@ type Options struct {
 	// Destroyed states that the machines no longer exist.
 	Destroyed bool
 	// Confirmed are the directories to remove although there is no proof. They are never stored in a job.
-	Confirmed []decommission.HostDir
+	Confirmed []HostDir
 	SSH       *session.SSHOptions
 }
 
@@ -45,14 +45,14 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
-	request.Previous = jobs.Previous(decommission.VerbPrune, request.Selector, nodes)
+	request.Previous = jobs.Previous(change.OpPrune, request.Selector, nodes)
 
 	if !r.IsInteractive() {
 		nodes = reconcile.WithoutCancelled(r.Session(), request.Previous, nodes)
 	}
 
 	// A person sees the plan, and whoever names a store means all of its directories.
-	t := &Teardown{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
+	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive(), MayWiden: len(opts.Names) > 0}
 
 	err = t.run(ctx, r, nodes)
 	if err == nil && len(opts.Names) == 0 {
@@ -68,14 +68,14 @@ func Resume(
 ) error {
 	spec := &request.Previous.Spec
 	opts := Options{SkipUnreachable: spec.SkipUnreachable, Destroyed: spec.Destroyed, SSH: ssh}
-	t := &Teardown{Options: opts, Request: request, Interactive: r.IsInteractive()}
+	t := &Pruner{Options: opts, Request: request, Interactive: r.IsInteractive()}
 
 	return t.run(ctx, r, nodes)
 }
 
-func (t *Teardown) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
+func (t *Pruner) run(ctx context.Context, r *reconcile.Reconciler, nodes []topology.Node) error {
 	err := r.Run(ctx, reconcile.Operation{
-		Name:    decommission.VerbPrune,
+		Name:    change.OpPrune,
 		Target:  job.Removed,
 		Job:     t.Request,
 		Propose: t.Propose,

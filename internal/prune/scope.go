@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/reconcile"
@@ -14,23 +13,23 @@ import (
 // separate matter: see package ownership.
 
 // approvedScope returns the scope of a teardown for which nobody is asked: exactly what the spec lists.
-func approvedScope(spec *job.Spec, s reconcile.Store) decommission.Scope {
+func approvedScope(spec *job.Spec, s reconcile.Store) Scope {
 	entry := s.In(spec)
 	if entry == nil {
-		return decommission.Scope{Limited: true}
+		return Scope{Limited: true}
 	}
 
-	return decommission.Scope{Limited: true, Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData}
+	return Scope{Limited: true, Host: entry.Host, Deletions: entry.Deletions, KeepData: entry.KeepData}
 }
 
 // proposedScope returns the scope of a plan that is still to be confirmed. Earlier jobs narrow it: the
 // choice to keep the data always holds, and their lists hold unless the command may widen them.
-func (t *Teardown) proposedScope(s reconcile.Store) (decommission.Scope, error) {
+func (t *Pruner) proposedScope(s reconcile.Store) (Scope, error) {
 	if t.Request.Preapproved {
 		return approvedScope(&t.Request.Previous.Spec, s), nil
 	}
 
-	jobs, scope := t.Request.Jobs, decommission.Scope{KeepData: t.Options.KeepData}
+	jobs, scope := t.Request.Jobs, Scope{KeepData: t.Options.KeepData}
 
 	for _, j := range jobs.All {
 		if entry := s.In(&j.Spec); entry != nil && entry.KeepData {
@@ -66,13 +65,13 @@ func (t *Teardown) proposedScope(s reconcile.Store) (decommission.Scope, error) 
 
 // entries returns the entries of a job that approve the plan of a prune. shown are the stores whose
 // directories the plan lists; the others keep the scope that they had.
-func entries(stores reconcile.Stores, p *decommission.Prune, shown []*decommission.Cleaning) []job.StoreSpec {
+func entries(stores reconcile.Stores, p *Planner, shown []*Teardown) []job.StoreSpec {
 	specs := stores.Specs(job.Removed)
 
 	for i, s := range stores {
 		scope := p.Scopes[keyOf(s)]
 
-		if at := slices.IndexFunc(shown, func(c *decommission.Cleaning) bool { return c.Key() == keyOf(s) }); at >= 0 {
+		if at := slices.IndexFunc(shown, func(c *Teardown) bool { return c.Key() == keyOf(s) }); at >= 0 {
 			scope = shown[at].ShownScope(shown)
 		}
 

@@ -1,320 +1,167 @@
 package prune
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"ebb/internal/advice"
-	"ebb/internal/change"
-	"ebb/internal/decommission"
-	"ebb/internal/failure"
-	"ebb/internal/humanize"
-	"ebb/internal/job"
+	"ebb/internal/finding"
+	"ebb/internal/host"
 	"ebb/internal/lists"
-	"ebb/internal/reconcile"
-	"ebb/internal/session"
-	"ebb/internal/state"
+	"ebb/internal/ownership"
 	"ebb/pdclient/cluster"
+	"ebb/topology"
 )
 
-// Teardown removes Tombstone stores from their hosts, the topology and PD.
+// Scope limits what is removed with a store. The zero value deletes all that belongs to it.
+type Scope struct {
+	// KeepData renames directories instead of deleting them.
+	KeepData bool
+	// Limited withholds all but Deletions, which are directories and the units of exporters on the host
+	// with the SSH address Host.
+	Limited   bool
+	Host      string
+	Deletions []string
+}
+
+// Teardown is the pruning of one store.
 type Teardown struct {
-	Options Options
-	// Request is that of the operation.
-	Request *reconcile.JobRequest
-	// Interactive is set if a person confirms the plan. It implies MayWiden.
-	Interactive bool
-	// MayWiden lets the plan list more directories than an earlier job has approved for a store.
-	MayWiden bool
-	// Unattended postpones each store that cannot be torn down now, instead of refusing all. One
-	// confirmation then covers all stores.
-	Unattended bool
+	host.Deployment
+	planner *Planner
+
+	// Retained are the directories and exporters that stay only because they were not agreed to.
+	Retained []string
+	// Postponed says why the store cannot be cleaned now; see Prune.PostponeAll.
+	Postponed error
+
+	deletionPlan topology.DeletionPlan
+	// removedFirst are the instances that do not remain on the host: this one, and those cleaned before it.
+	removedFirst map[*topology.Instance]bool
+	// candidates are other records of PD at its address, and successor is the store that has it now.
+	candidates []cluster.Store
+	successor  *cluster.Store
+
+	// ownership is nil if the host could not be inspected. proofs has the directories of goes, by path.
+	ownership *ownership.Report
+	proofs    map[string]ownership.Proof
+
+	facts *host.Facts // nil if the host could not be asked
+	// leftover says why the host is not clean after the plan; "" if it is.
+	leftover  string
+	startedOn string      // the machine on which a run has begun to delete
+	runner    host.Runner // nil before the first step there
 }
 
-// Task returns the task that tears down Tombstone stores in the background, as far as the spec approves.
-func (t *Teardown) Task() reconcile.Task {
-	return reconcile.Task{
-		Name: "teardown",
-		Mode: reconcile.Background,
-		Due:  dueForTeardown,
-		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
-			spec := p.Spec()
+// Key is the id of the store, or its node where PD has no record of it.
+func (c *Teardown) Key() string {
+	if c.StoreID == 0 {
+		return c.Node
+	}
 
-			prune, err := t.prepare(ctx, p, func(s reconcile.Store) (decommission.Scope, error) {
-				return approvedScope(&spec, s), nil
-			})
-			if err != nil {
-				return err
+	return c.StoreID.String()
+}
+
+// name is the node, or the address of a store that the topology does not have.
+func (c *Teardown) name() string { return cmp.Or(c.Node, c.Address) }
+
+// selectDeletions decides what goes with the store: what no instance needs but those that are gone, as far
+// as that was agreed to.
+func (c *Teardown) selectDeletions() {
+	c.deletionPlan = topology.PlanDeletion(c.Site.Inventory, c.Instance, c.removedFirst, c.Site.Tenants)
+	c.OwnDirs, c.Retained = nil, nil
+
+	if scope := c.scope(); scope.Limited && scope.Host == c.SSHAddress {
+		c.limitDeletions(scope.Deletions)
+	} else if scope.Limited {
+		c.limitDeletions(nil)
+	}
+
+	for _, dir := range c.deletionPlan.Deletions {
+		if dir.Why != topology.ExporterDir {
+			c.OwnDirs = append(c.OwnDirs, dir.Path)
+		}
+	}
+}
+
+// limitDeletions withholds what is not among the parts. Of a directory that is withheld, the parts inside
+// it go.
+func (c *Teardown) limitDeletions(parts []string) {
+	dirs, units := c.deletionPlan.Deletions, c.deletionPlan.ExporterUnits
+	c.deletionPlan.Deletions, c.deletionPlan.ExporterUnits = nil, nil
+
+	for _, dir := range dirs {
+		if slices.ContainsFunc(parts, func(part string) bool { return host.IsWithin(dir.Path, part) }) {
+			c.deletionPlan.Deletions = append(c.deletionPlan.Deletions, dir)
+			continue
+		}
+
+		c.Retained = append(c.Retained, dir.Path)
+
+		for _, part := range parts {
+			if host.IsWithin(part, dir.Path) {
+				c.deletionPlan.Deletions = append(c.deletionPlan.Deletions, topology.Directory{Path: part, Why: dir.Why})
 			}
-
-			prune.Approved = true
-
-			return t.apply(ctx, p, prune)
-		}),
-	}
-}
-
-// dueForTeardown selects the Tombstone stores, except those whose host is busy: they can share directories.
-func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
-	return stores.In(job.Tombstone).Except(func(s reconcile.Store) bool {
-		return slices.ContainsFunc(stores, func(other reconcile.Store) bool {
-			return other.Busy && cluster.HostOf(other.Node.Address()) == cluster.HostOf(s.Node.Address())
-		})
-	})
-}
-
-// Propose inspects the hosts, shows what will be deleted, asks for confirmation, and tears the stores down.
-func (t *Teardown) Propose(ctx context.Context, p *reconcile.Pass) error {
-	prune, err := t.prepare(ctx, p, t.proposedScope)
-	if err != nil {
-		return err
-	}
-
-	return t.apply(ctx, p, prune)
-}
-
-// keyOf returns the [decommission.Cleaning.Key] of a store.
-func keyOf(s reconcile.Store) string { return session.NodeName(s.Node) }
-
-// storesOf returns the stores that a cleaning is for.
-func storesOf(c *decommission.Cleaning, stores reconcile.Stores) reconcile.Stores {
-	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == c.Key() })
-}
-
-// prepare selects what is to be deleted with each store of a pass.
-func (t *Teardown) prepare(
-	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (decommission.Scope, error),
-) (*decommission.Prune, error) {
-	sess := p.Session
-	if sess.Snap.Members == nil {
-		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
-	}
-
-	site, err := p.Site(ctx, t.Options.SSH)
-	if err != nil {
-		return nil, err
-	}
-
-	disks, err := state.ReadDisks(ctx, sess.State)
-	if err != nil {
-		return nil, err
-	}
-
-	prune := &decommission.Prune{
-		Site:            site,
-		Scopes:          make(map[string]decommission.Scope),
-		SkipUnreachable: t.Options.SkipUnreachable,
-		Destroyed:       t.Options.Destroyed,
-		PostponeAll:     t.Unattended,
-		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
-		Disks:           disks,
-		Confirmed:       t.Options.Confirmed,
-		Status:          sess.Status.StoreStatusVia,
-	}
-
-	for _, s := range p.Stores {
-		if prune.Scopes[keyOf(s)], err = scopeOf(s); err != nil {
-			return nil, err
 		}
 	}
 
-	prune.Select(p.Stores.Nodes())
-
-	return prune, p.CheckEditable(p.Stores, true)
-}
-
-// apply plans and makes the teardown, and records how far each store came.
-func (t *Teardown) apply(ctx context.Context, p *reconcile.Pass, prune *decommission.Prune) error {
-	removedEarlier := len(p.Stores) == 0 && len(t.Options.Names) > 0
-
-	if removable, whyListed := prune.Records(); removedEarlier || len(prune.Cleanings) == 0 && !removable {
-		if !prune.Approved {
-			reportNothingToPrune(p, whyListed)
-		}
-
-		t.finish(p, prune)
-
-		return nil
-	}
-
-	if hosts, _ := locations(prune.Cleanings); hosts != nil { // that can take long
-		p.SayOnce("looking at " + humanize.SomeOf(hosts) + " …")
-	}
-
-	plan, err := prune.Plan(ctx)
-	if err != nil {
-		return err
-	}
-
-	c := &reconcile.Change{Plan: plan, Irreversible: true}
-	if !prune.Approved {
-		c.Confirmation = t.confirmation(p.Stores, prune, plan)
-	}
-
-	for _, cleaning := range prune.Cleanings {
-		switch waiting := storesOf(cleaning, p.Stores); {
-		case cleaning.Postponed == nil:
-		case prune.Approved:
-			p.Postpone(cleaning.Postponed, waiting)
-		case t.Unattended:
-			p.Advance(job.Tombstone, waiting)
-			p.LeaveOut(cleaning.Postponed, waiting)
-		default:
-			p.LeaveOut(cleaning.Postponed, waiting)
-		}
-	}
-
-	if ready := lists.Where(prune.Cleanings, isReady); len(ready) > 0 {
-		c.Announce = "cleaning " + humanize.Plural(len(ready), "node")
-	}
-
-	if err := p.Apply(ctx, c); err != nil {
-		return err
-	}
-
-	t.finish(p, prune)
-
-	return nil
-}
-
-func isReady(c *decommission.Cleaning) bool { return c.Postponed == nil }
-
-// finish advances the stores of a pass whose steps have succeeded.
-func (t *Teardown) finish(p *reconcile.Pass, prune *decommission.Prune) {
-	// For a node that has left the topology, the plan only records that its host is not clean.
-	for _, c := range lists.Where(prune.Cleanings, isReady) {
-		if t.Unattended && c.IsUnreachable() {
-			p.Postpone(fmt.Errorf("its host %s cannot be reached", c.Host), storesOf(c, p.Stores))
-		}
-	}
-
-	for _, s := range p.Stores {
-		if leftover := prune.Leftover(s.Node); leftover != "" {
-			p.Defer(leftover, reconcile.Stores{s})
+	for _, name := range units {
+		if slices.Contains(parts, name) {
+			c.deletionPlan.ExporterUnits = append(c.deletionPlan.ExporterUnits, name)
 		} else {
-			p.Advance(job.Removed, reconcile.Stores{s})
-		}
-	}
-
-	for _, c := range lists.Where(prune.Cleanings, isReady) {
-		if t.Unattended && c.Withheld != nil { // nobody has seen this plan
-			env := &p.Session.Env
-			env.Warnf("not deleted on %s, as it was not on the list that was agreed to: %s", c.Host, strings.Join(c.Withheld, ", "))
-			env.Hintf("to delete that as well: %v", advice.Prune.On(p.Session.Flags).WithNodes(c.Key()))
-			p.Withhold(storesOf(c, p.Stores))
+			c.Retained = append(c.Retained, name)
 		}
 	}
 }
 
-// confirmation asks for the name of what is deleted, or for a yes if nothing is.
-func (t *Teardown) confirmation(stores reconcile.Stores, prune *decommission.Prune, plan *change.Plan) *reconcile.Confirmation {
-	now := lists.Where(prune.Cleanings, isReady)
-	shown := lists.Where(now, (*decommission.Cleaning).IsInspected)
-
-	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
-	later := lists.Where(now, (*decommission.Cleaning).IsDeferred)
-	if t.Unattended {
-		now, later = prune.Cleanings, lists.Without(prune.Cleanings, isReady)
+// warnKept says what stays on the host.
+func (c *Teardown) warnKept() {
+	for _, kept := range c.deletionPlan.Refused {
+		c.AddFinding(finding.Warning, "paths",
+			kept.Reason,
+			advice.Text("delete by hand what is left of this store there"))
 	}
 
-	if len(later) > 0 {
-		plan.View.Then = "When ebb reaches the host again, " + describeDeletions(later)
+	for _, part := range c.Retained {
+		c.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("%s stays on %s: it was not on the list that was agreed to", part, c.Instance.Host),
+			advice.New("to delete it as well: %v", c.Site.PruneWith.WithNodes(c.name())))
 	}
-
-	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
-		Stores:          entries(stores, prune, slices.Concat(shown, later)),
-		SkipUnreachable: t.Options.SkipUnreachable,
-		Destroyed:       t.Options.Destroyed,
-	}}
-
-	_, laterDirs := locations(later)
-	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
-	nodes := humanize.Plural(len(now), "node")
-
-	switch {
-	case dirs > 0:
-		phrase := reconcile.Phrase{Action: "delete " + humanize.Plural(dirs, "directory"), Text: "prune " + nodes}
-		if keepsAllData(now) {
-			phrase.Action = "rename " + humanize.Plural(dirs, "directory")
-		}
-
-		if len(now) == 1 {
-			phrase.Text = now[0].Address()
-		}
-
-		c.Phrases = []reconcile.Phrase{phrase}
-
-	case len(now) == 0:
-		c.Question = "Remove the records of the Tombstone stores from PD?"
-
-	case t.Options.Destroyed:
-		c.Question = "Give up the search for the data of " + nodes + "?"
-
-	default:
-		c.Question = "Remove " + nodes + " from the topology? The files stay."
-	}
-
-	return c
 }
 
-// Preview adds to the plan of a scale-in what will be deleted once the stores of a pass are Tombstone.
-// It logs in to their hosts, so that a refused login is found now. It returns the entries that approve the
-// deletions, and a function to call after the approval, which records the identity of the data.
-func (t *Teardown) Preview(
-	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
-) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
-	for _, s := range p.Stores {
-		if s.Node.Instance == nil && !s.HasLeft() {
-			return nil, nil, failure.InvalidInput.Wrap(
-				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", s.Node.Name()),
-				"scale it in without --prune; ebb prune then shows what it finds")
+// DeletedDirs are the directories that go with the store, also those of exporters.
+func (c *Teardown) DeletedDirs() []string {
+	return lists.Map(c.deletionPlan.Deletions, func(dir topology.Directory) string { return dir.Path })
+}
+
+func (c *Teardown) scope() Scope { return c.planner.Scopes[c.Key()] }
+
+// KeepsData reports whether the directories are renamed instead of deleted.
+func (c *Teardown) KeepsData() bool { return c.scope().KeepData }
+
+// IsInspected reports whether the plan has steps for the files on the host.
+func (c *Teardown) IsInspected() bool { return c.facts != nil }
+
+// IsUnreachable reports whether the host did not respond, and was not declared destroyed.
+func (c *Teardown) IsUnreachable() bool {
+	return c.Unreachable && !c.planner.Destroyed && !c.planner.Site.Removed.Of(c.StoreID).Destroyed
+}
+
+// IsDeferred reports whether the plan removes the node from the topology and leaves its host for later.
+func (c *Teardown) IsDeferred() bool {
+	return c.facts == nil && c.isInTopology() && !c.planner.Destroyed
+}
+
+// ShownScope returns the scope that approves what a plan with the cleanings in shown lists for the host.
+// A directory that two stores share is removed with the last one, whichever that is.
+func (c *Teardown) ShownScope(shown []*Teardown) Scope {
+	scope := Scope{KeepData: c.KeepsData(), Limited: true, Host: c.SSHAddress}
+
+	for _, other := range shown {
+		if other.SSHAddress == c.SSHAddress {
+			scope.Deletions = slices.Concat(scope.Deletions, other.DeletedDirs(), other.deletionPlan.ExporterUnits)
 		}
 	}
 
-	prune, err := t.prepare(ctx, p, t.proposedScope)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	unreachable, err := prune.Preview(ctx, plan, t.Options.SSH.ConnectTimeout)
-	if err != nil {
-		ways := append(failure.Hints(err), "without --prune the store can be scaled in all the same")
-		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
-	}
-
-	then := plan.View.Then + " Once Tombstone, " + describeDeletions(prune.Cleanings)
-	if unreachable != nil {
-		then += " " + humanize.SomeOf(unreachable) + " cannot be reached now: ebb tries again later."
-	}
-
-	plan.View.Then = strings.TrimSpace(then)
-
-	return entries(p.Stores, prune, prune.Cleanings), prune.SaveDisks, ctx.Err()
-}
-
-func keepsAllData(cleanings []*decommission.Cleaning) bool {
-	return !slices.ContainsFunc(cleanings, func(c *decommission.Cleaning) bool { return !c.KeepsData() })
-}
-
-// locations returns the hosts and the directories of cleanings, each once.
-func locations(cleanings []*decommission.Cleaning) (hosts, dirs []string) {
-	for _, c := range cleanings {
-		hosts, dirs = lists.AppendNew(hosts, c.Host), lists.AppendNew(dirs, c.Dirs()...)
-	}
-
-	return hosts, dirs
-}
-
-// describeDeletions ends a sentence about a later teardown.
-func describeDeletions(cleanings []*decommission.Cleaning) string {
-	action := "the data will be deleted for good"
-	if len(cleanings) > 0 && keepsAllData(cleanings) {
-		action = "the directories will be renamed"
-	}
-
-	hosts, dirs := locations(cleanings)
-
-	return fmt.Sprintf("%s on %s: %s.", action, strings.Join(hosts, ", "), strings.Join(dirs, ", "))
+	return scope
 }

@@ -10,9 +10,9 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
+	"ebb/internal/state"
 )
 
 // Change is a plan together with the conditions under which it may be applied.
@@ -220,7 +220,7 @@ func (p *Pass) admitStep(ctx context.Context, c *Change, lock *clusterLock, step
 }
 
 func (p *Pass) writeUndoRecord(ctx context.Context, step *change.Step) error {
-	undo, ok := step.Before.(decommission.UndoRecord)
+	undo, ok := step.Before.(state.UndoRecord)
 	if !ok {
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
 	"ebb/internal/job"
 	"ebb/internal/lists"
@@ -342,7 +341,7 @@ func (r *Reconciler) narrow(stored *job.Job) (narrowed bool, cancelled []job.Sto
 				r.halted = cmp.Or(r.halted, r.cancelledError(stored, entry))
 			}
 
-		case s.Phase == job.Pending && !entry.Cancelled.StopsQueue && r.op.Name == decommission.VerbScaleIn:
+		case s.Phase == job.Pending && !entry.Cancelled.StopsQueue && r.op.Name == change.OpScaleIn:
 			s.cancelled, s.dropped = true, true
 			cancelled = append(cancelled, *entry)
 
@@ -436,11 +435,11 @@ func covers(entry *job.StoreSpec, step *change.Step) bool {
 	}
 
 	switch step.Kind {
-	case decommission.StepDelete, decommission.StepEmpty:
+	case change.StepDelete, change.StepEmpty:
 		return !entry.KeepData && entry.CoversPath(step.Host, step.Path)
-	case decommission.StepRename:
+	case change.StepRename:
 		return entry.CoversPath(step.Host, step.Path)
-	case decommission.StepStopUnit, decommission.StepRemoveUnitFile, decommission.StepForceDelete:
+	case change.StepStopUnit, change.StepRemoveUnitFile, change.StepForceDelete:
 		return entry.Target == job.Removed
 	}
 

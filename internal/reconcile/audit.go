@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"ebb/internal/decommission"
+	"ebb/internal/change"
 	"ebb/internal/job"
 	"ebb/internal/lists"
 	"ebb/internal/session"
@@ -45,7 +45,7 @@ func (a *auditEntry) begin(ctx context.Context, name string, target job.Phase, s
 	operation := state.NewOperation(holder, refs)
 	operation.Job, operation.Reason = jobID, a.reason
 
-	if name == decommission.VerbScaleIn {
+	if name == change.OpScaleIn {
 		operation.Goal = goals[target]
 	}
 

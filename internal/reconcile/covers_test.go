@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/finding"
 	"ebb/internal/job"
 	"ebb/internal/session"
@@ -27,16 +26,16 @@ func TestEntryCoversStep(t *testing.T) {
 		path  string
 		want  bool
 	}{
-		{"no entry", nil, decommission.StepDeleteStore, "", false},
-		{"listed directory", deleting, decommission.StepDelete, dir, true},
-		{"other directory", deleting, decommission.StepDelete, "/data/pd", false},
-		{"data is kept", keeping, decommission.StepDelete, dir, false},
-		{"data is kept on a mount point", keeping, decommission.StepEmpty, dir, false},
-		{"rename of a listed directory", keeping, decommission.StepRename, dir, true},
-		{"rename of another directory", keeping, decommission.StepRename, "/data/pd", false},
-		{"stop with teardown", deleting, decommission.StepStopUnit, "", true},
-		{"stop without teardown", draining, decommission.StepStopUnit, "", false},
-		{"forced removal without teardown", draining, decommission.StepForceDelete, "", false},
+		{"no entry", nil, change.StepDeleteStore, "", false},
+		{"listed directory", deleting, change.StepDelete, dir, true},
+		{"other directory", deleting, change.StepDelete, "/data/pd", false},
+		{"data is kept", keeping, change.StepDelete, dir, false},
+		{"data is kept on a mount point", keeping, change.StepEmpty, dir, false},
+		{"rename of a listed directory", keeping, change.StepRename, dir, true},
+		{"rename of another directory", keeping, change.StepRename, "/data/pd", false},
+		{"stop with teardown", deleting, change.StepStopUnit, "", true},
+		{"stop without teardown", draining, change.StepStopUnit, "", false},
+		{"forced removal without teardown", draining, change.StepForceDelete, "", false},
 	} {
 		if got := covers(test.entry, &change.Step{Kind: test.kind, Host: host, Path: test.path}); got != test.want {
 			t.Errorf("%s: covers = %v, want %v", test.name, got, test.want)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/state"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
@@ -97,7 +96,7 @@ func (l *clusterLock) acquireMaintenance(ctx context.Context) error {
 		err = l.pass.Session.PD.CheckMaintenance(ctx, maintenanceType)
 	}
 
-	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.operation == decommission.VerbCancelOffline {
+	if _, isBusy := errors.AsType[*pdclient.MaintenanceBusyError](err); isBusy && l.operation == change.OpCancelOffline {
 		l.pass.r.env.Warnf("%v; %s only undoes a change, so it continues", err, l.operation)
 		return nil
 	}

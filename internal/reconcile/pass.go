@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/job"
 	"ebb/internal/session"
 )
@@ -34,13 +34,13 @@ func (p *Pass) close() {
 
 // Site returns the cluster with its hosts. The connections last until the task returns.
 // See [session.Session.Site] for the error.
-func (p *Pass) Site(ctx context.Context, ssh *session.SSHOptions) (*decommission.Site, error) {
+func (p *Pass) Site(ctx context.Context, ssh *session.SSHOptions) (*host.Site, error) {
 	if p.dialer == nil && p.Session.Topology != nil {
 		p.dialer = p.Session.Env.Hosts(p.Session, ssh)
 	}
 
 	site, err := p.Session.Site(ctx, p.dialer, ssh)
-	site.Say = p.SayOnce
+	site.Notify = p.SayOnce
 
 	return site, err
 }

@@ -7,13 +7,14 @@ import (
 	"slices"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/lists"
+	"ebb/internal/preflight"
+	"ebb/internal/progress"
 	"ebb/internal/reconcile"
 	"ebb/internal/session"
 	"ebb/internal/state"
@@ -48,7 +49,7 @@ func Cancel(ctx context.Context, r *reconcile.Reconciler, names []string) error 
 	}
 
 	err = r.Run(ctx, reconcile.Operation{
-		Name:   decommission.VerbCancelOffline,
+		Name:   change.OpCancelOffline,
 		Target: job.Up,
 		Propose: func(ctx context.Context, p *reconcile.Pass) error {
 			return cancel(ctx, p, jobs, p.Stores.Except(func(s reconcile.Store) bool { return isTooLate(s.Node) }))
@@ -95,7 +96,7 @@ func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, return
 	}
 
 	p.Advance(job.Up, p.Stores)
-	sess.Env.SampleStores(string(decommission.PhaseCameBack), sess.Snap, ids)
+	sess.Env.SampleStores(string(progress.PhaseCameBack), sess.Snap, ids)
 
 	if plan.Changes() == 0 || sess.Snap.Unread[cluster.FieldEvictLeader] != nil {
 		return nil //nolint:nilerr // the same command can still need the undo records
@@ -105,7 +106,7 @@ func cancel(ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, return
 }
 
 func planCancel(
-	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, history decommission.UndoRecords,
+	ctx context.Context, p *reconcile.Pass, jobs *reconcile.Jobs, returning []topology.Node, history state.UndoRecords,
 ) *change.Plan {
 	sess := p.Session
 
@@ -115,7 +116,7 @@ func planCancel(
 		req.Topology = ""
 	}
 
-	plan := decommission.PlanCancel(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
+	plan := buildCancelPlan(sess.Snap, diagnose.EarlyTombstones(ctx, sess.PD, sess.Snap), req, history)
 	plan.View.Title = "cancel the deletion of the data"
 	planJobEdits(plan, p, jobs)
 
@@ -225,7 +226,7 @@ func deleteRecords(ctx context.Context, sess *session.Session, ids []cluster.Sto
 
 // reportWhoStarted notes who has started the scale-in of stores, and when: it can be another operator.
 // The stores of one person and one minute share a line.
-func reportWhoStarted(env *session.Env, history decommission.UndoRecords, ids []cluster.StoreID) {
+func reportWhoStarted(env *session.Env, history state.UndoRecords, ids []cluster.StoreID) {
 	date := func(id cluster.StoreID) string {
 		return history[id].Since.In(env.Now().Location()).Format("2006-01-02 15:04")
 	}
@@ -243,7 +244,7 @@ func reportWhoStarted(env *session.Env, history decommission.UndoRecords, ids []
 
 // checkUnmarkable returns why tiup's offline marks cannot be removed from the topology now.
 // That is no reason to leave a store Offline.
-func checkUnmarkable(sess *session.Session, req *decommission.Request) error {
+func checkUnmarkable(sess *session.Session, req *preflight.Request) error {
 	var marked []string
 
 	for _, target := range req.Targets {

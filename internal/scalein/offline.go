@@ -9,13 +9,13 @@ import (
 
 	"ebb/internal/advice"
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/finding"
 	"ebb/internal/humanize"
 	"ebb/internal/job"
 	"ebb/internal/placement"
+	"ebb/internal/preflight"
 	"ebb/internal/reconcile"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
@@ -252,7 +252,7 @@ func (o *operation) planOffline(
 }
 
 // plan runs the preflight checks on the snapshot of the session.
-func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req decommission.Request) (*change.Plan, error) {
+func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req preflight.Request) (*change.Plan, error) {
 	sess, opts := p.Session, diagnose.CollectOptions{Before: true}
 	for _, target := range req.Targets {
 		opts.Stores = append(opts.Stores, target.StoreID)
@@ -263,7 +263,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req decommissio
 		return nil, err
 	}
 
-	plan := decommission.PlanScaleIn(sess.Snap, diagnose.Run(evidence), req)
+	plan := buildOfflinePlan(sess.Snap, diagnose.Run(evidence), req)
 	outlook, unlimited := cmp.Or(plan.Outlook, new(placement.Outlook)), o.Speed == job.MaxSpeed
 
 	if tune.CheckTunable(sess.Snap, unlimited) != nil {
@@ -283,7 +283,7 @@ func (o *operation) plan(ctx context.Context, p *reconcile.Pass, req decommissio
 }
 
 // recheck returns the findings for a request on a new snapshot.
-func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req decommission.Request) ([]finding.Finding, error) {
+func (o *operation) recheck(ctx context.Context, p *reconcile.Pass, req preflight.Request) ([]finding.Finding, error) {
 	if err := p.Session.Refresh(ctx); err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/decommission"
+	"ebb/internal/change"
 	"ebb/internal/drain"
 	"ebb/internal/job"
 	"ebb/internal/prune"
@@ -51,7 +51,7 @@ type operation struct {
 
 	monitor  *drain.Monitor
 	tuner    *tuner
-	teardown *prune.Teardown
+	teardown *prune.Pruner
 }
 
 // tasks declares the life of a store in a scale-in. The reconciler stops at the target phase.
@@ -81,7 +81,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 	}
 
 	request := &reconcile.JobRequest{Jobs: jobs, Selector: reconcile.Selector(opts.Names)}
-	previous := jobs.Previous(decommission.VerbScaleIn, request.Selector, nodes)
+	previous := jobs.Previous(change.OpScaleIn, request.Selector, nodes)
 
 	if previous != nil && !r.IsInteractive() {
 		nodes = withoutNewStores(r.Session(), previous, reconcile.WithoutCancelled(r.Session(), previous, nodes))
@@ -92,7 +92,7 @@ func Run(ctx context.Context, r *reconcile.Reconciler, opts Options) error {
 		request.Previous = previous
 	}
 
-	return (&operation{Options: opts, name: decommission.VerbScaleIn, request: request}).run(ctx, r, nodes)
+	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
 }
 
 // find resolves the names. An unattended run leaves out the stores that an earlier run has removed.
@@ -121,7 +121,7 @@ func Resume(ctx context.Context, r *reconcile.Reconciler, request *reconcile.Job
 		Runtime:     runtime,
 	}
 
-	return (&operation{Options: opts, name: decommission.VerbScaleIn, request: request}).run(ctx, r, nodes)
+	return (&operation{Options: opts, name: change.OpScaleIn, request: request}).run(ctx, r, nodes)
 }
 
 // withoutNewStores leaves out the stores that have come to a named host since a job was approved.
@@ -162,7 +162,7 @@ func (o *operation) run(ctx context.Context, r *reconcile.Reconciler, nodes []to
 	}
 
 	o.tuner = newTuner(&r.Session().Env, o.monitor, o.name, o.Speed)
-	o.teardown = &prune.Teardown{
+	o.teardown = &prune.Pruner{
 		Options: prune.Options{SSH: o.SSH}, Request: o.request, Interactive: r.IsInteractive(), Unattended: true,
 	}
 

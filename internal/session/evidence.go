@@ -8,10 +8,12 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/decommission"
+	"ebb/internal/change"
 	"ebb/internal/diagnose"
+	"ebb/internal/host"
 	"ebb/internal/metadata"
 	"ebb/internal/parallel"
+	"ebb/internal/progress"
 	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
@@ -97,9 +99,9 @@ func inspectProcess(
 
 	var answer diagnose.Process
 
-	host, err := dialer.Host(ctx, SSHAddress(in), false)
+	runner, err := dialer.Host(ctx, SSHAddress(in), false)
 	if err == nil {
-		answer, err = decommission.AskProcess(ctx, host, sess.Topology, in, now)
+		answer, err = host.InspectProcess(ctx, runner, sess.Topology, in, now)
 	}
 
 	if err != nil {
@@ -113,8 +115,8 @@ func inspectProcess(
 // has no such operation.
 func findStopper(id cluster.StoreID, at time.Time, history []state.Operation) (who string) {
 	for _, o := range history {
-		stops := o.Verb == decommission.VerbFence ||
-			o.Verb == decommission.VerbForceRemove
+		stops := o.Verb == change.OpFence ||
+			o.Verb == change.OpForceRemove
 
 		after := at.Sub(o.Began)
 
@@ -228,13 +230,13 @@ func (sess *Session) RaisedLimits(ctx context.Context, snap *cluster.Snapshot) *
 // count comes from the undo record.
 func (sess *Session) StoreWatches(
 	ctx context.Context, nodes []topology.Node,
-) (watches []decommission.StoreWatch) {
+) (watches []progress.StoreWatch) {
 	before, _ := sess.UndoRecords(ctx) // whoever needs the record says why it cannot be read
 
 	for _, n := range nodes {
-		w := decommission.StoreWatch{
+		w := progress.StoreWatch{
 			ID:             n.Store.ID,
-			Phase:          decommission.PhaseLeaving,
+			Phase:          progress.PhaseLeaving,
 			InitialRegions: before[n.Store.ID].Regions,
 		}
 
@@ -250,8 +252,8 @@ func (sess *Session) StoreWatches(
 
 // ScaleInProgress returns the progress of all running scale-ins according to Snap, and records a
 // sample of each.
-func (sess *Session) ScaleInProgress(ctx context.Context) *decommission.Watch {
-	w := new(decommission.Watch)
+func (sess *Session) ScaleInProgress(ctx context.Context) *progress.Watch {
+	w := new(progress.Watch)
 
 	if nodes := sess.LeavingNodes(); len(nodes) > 0 {
 		w.Stores = sess.StoreWatches(ctx, nodes)

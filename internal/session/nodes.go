@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
+	"ebb/internal/host"
 	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
@@ -242,8 +242,8 @@ func MachineNames(n *topology.Node) []string {
 // Occupants returns what runs on a machine. Stores and PD members are obstacles to powering it off,
 // except the stores in fenced and those that have been silent for longer than a restart takes.
 func (sess *Session) Occupants(
-	ctx context.Context, site *decommission.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,
-) (found decommission.Occupants) {
+	ctx context.Context, site *host.Site, snap *cluster.Snapshot, machine []string, fenced []cluster.StoreID,
+) (found host.Occupants) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 

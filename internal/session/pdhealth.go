@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
+	"ebb/internal/host"
 	"ebb/internal/metadata"
 	"ebb/internal/parallel"
 	"ebb/internal/pdhealth"
@@ -119,14 +119,14 @@ func (sess *Session) probeMember(ctx context.Context, m cluster.Member) pdhealth
 	}
 
 	switch port := sess.Env.ProbePort(context.WithoutCancel(ctx), p.Address); {
-	case port == decommission.PortClosed:
+	case port == host.PortClosed:
 		p.State, p.Error, p.Fix = pdhealth.Down, "its port refuses connections", "start PD on "+p.Address
 
 		if sess.Topology != nil && sess.Topology.ClusterName != "" {
 			p.Fix = shellword.Join("tiup", "cluster", "start", sess.Topology.ClusterName, "-N", p.Address)
 		}
 
-	case port != decommission.PortOpen:
+	case port != host.PortOpen:
 		p.Error, p.Fix = "its host does not answer", "check the host of "+p.Address+", and the network to it"
 
 	case errors.Is(err, pdclient.ErrNoAnswer), errors.Is(err, context.DeadlineExceeded):

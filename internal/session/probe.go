@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/host"
 	"ebb/internal/lists"
 	"ebb/internal/parallel"
 	"ebb/internal/statusapi"
@@ -28,7 +28,7 @@ const dialTimeout = 2 * time.Second
 
 // ProbePort tries to connect to a TCP address. Only a refusal counts as closed, because a timeout can
 // be caused by a firewall.
-func (e *Env) ProbePort(ctx context.Context, address string) decommission.PortState {
+func (e *Env) ProbePort(ctx context.Context, address string) host.PortState {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 
@@ -36,16 +36,16 @@ func (e *Env) ProbePort(ctx context.Context, address string) decommission.PortSt
 	switch {
 	case err == nil:
 		_ = conn.Close() // nothing was sent, nothing can be lost
-		return decommission.PortOpen
+		return host.PortOpen
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return decommission.PortClosed
+		return host.PortClosed
 	case ctx.Err() != nil, hasError[*net.DNSError](err): // it was not asked
-		return decommission.PortUnknown
+		return host.PortUnknown
 	case errors.Is(err, syscall.EHOSTUNREACH), os.IsTimeout(err), dialing.Err() != nil:
-		return decommission.PortSilent
+		return host.PortSilent
 	}
 
-	return decommission.PortUnknown
+	return host.PortUnknown
 }
 
 // LiveAddresses returns the store and SSH addresses of a few live stores other than those in but.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/host"
 	"ebb/internal/placement"
 	"ebb/internal/statusapi"
 	"ebb/pdclient/cluster"
@@ -22,10 +22,10 @@ import (
 
 // What a failed dial says about a machine depends on who ended it.
 func TestPortState(t *testing.T) {
-	for want, errs := range map[decommission.PortState][]error{
-		decommission.PortClosed: {syscall.ECONNREFUSED},
-		decommission.PortSilent: {syscall.ETIMEDOUT, syscall.EHOSTUNREACH, context.DeadlineExceeded},
-		decommission.PortUnknown: {
+	for want, errs := range map[host.PortState][]error{
+		host.PortClosed: {syscall.ECONNREFUSED},
+		host.PortSilent: {syscall.ETIMEDOUT, syscall.EHOSTUNREACH, context.DeadlineExceeded},
+		host.PortUnknown: {
 			&net.DNSError{Err: "i/o timeout", IsTimeout: true},
 			syscall.ENETUNREACH,
 			syscall.EPERM,
@@ -42,8 +42,8 @@ func TestPortState(t *testing.T) {
 			}
 
 			ended, cancel := context.WithCancel(t.Context())
-			if cancel(); want == decommission.PortSilent &&
-				env.ProbePort(ended, "10.0.0.4:22") != decommission.PortUnknown {
+			if cancel(); want == host.PortSilent &&
+				env.ProbePort(ended, "10.0.0.4:22") != host.PortUnknown {
 				t.Errorf("%v after an interrupt: the machine was asked", err)
 			}
 		}

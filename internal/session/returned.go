@@ -7,10 +7,10 @@ import (
 	"slices"
 	"sync"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
 	"ebb/internal/parallel"
 	"ebb/internal/state"
+	"ebb/internal/statusapi"
 	"ebb/pdclient/cluster"
 	"ebb/topology"
 )
@@ -92,7 +92,7 @@ type regionClaim struct{ replicas, leaders int }
 // zero.
 func (sess *Session) readClaims(ctx context.Context, stores []*cluster.Store) []regionClaim {
 	return parallel.Map(stores, func(s *cluster.Store) regionClaim {
-		status := cmp.Or(sess.Status.StoreStatus(ctx, s.StatusAddress), new(decommission.StoreStatus))
+		status := cmp.Or(sess.Status.StoreStatus(ctx, s.StatusAddress), new(statusapi.StoreStatus))
 
 		return regionClaim{replicas: status.Regions, leaders: status.Leaders}
 	})

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/progress"
 	"ebb/internal/report"
 	"ebb/internal/tune"
 	"ebb/pdclient/cluster"
@@ -47,14 +47,14 @@ func NewSampler(env *Env, snap *cluster.Snapshot, interval time.Duration) *Sampl
 
 // RecordEvent records the end of a scale-in, or its progress if a sample is due. Samples are two
 // seconds apart at first, and later 1/600 of the elapsed time.
-func (s *Sampler) RecordEvent(e decommission.WatchEvent) {
+func (s *Sampler) RecordEvent(e progress.Event) {
 	w, pause := e.Store, max(2*time.Second, e.At.Sub(s.began)/600)
 	if s.clusterID == 0 || w == nil {
 		return
 	}
 
-	due := e.Type == decommission.EventProgress && e.At.Sub(s.last[w.ID]).Abs() >= pause
-	if !due && !w.Phase.Final() {
+	due := e.Type == progress.EventProgress && e.At.Sub(s.last[w.ID]).Abs() >= pause
+	if !due && !w.Phase.IsFinal() {
 		return
 	}
 
@@ -64,7 +64,7 @@ func (s *Sampler) RecordEvent(e decommission.WatchEvent) {
 		Address:     w.Address,
 		Node:        w.Node,
 		Phase:       string(w.Phase),
-		Stalled:     w.Stands(),
+		Stalled:     w.IsStalled(),
 		Causes:      s.causes[w.ID],
 		Every:       max(pause, s.interval).Seconds(),
 	}

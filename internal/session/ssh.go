@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"ebb/internal/advice"
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 	"ebb/internal/shellword"
 	"ebb/sshexec"
 	"ebb/topology"
@@ -20,7 +20,7 @@ import (
 // A Dialer connects to the hosts of a cluster. Connections are shared and stay open until Close.
 type Dialer interface {
 	// Host connects to "host:port". With sudo, commands run as root.
-	Host(ctx context.Context, address string, sudo bool) (decommission.Host, error)
+	Host(ctx context.Context, address string, sudo bool) (host.Runner, error)
 	// Close closes all connections.
 	Close()
 }
@@ -44,19 +44,19 @@ type SSHOptions struct {
 }
 
 // Site returns the shared input of the commands that work on hosts. It does not connect to any host.
-// The dialer is unused, and can be nil, if the session has no topology. Site.Say sends notes to the
+// The dialer is unused, and can be nil, if the session has no topology. Site.Notify sends notes to the
 // Notifier. An error means that the list of removed stores is incomplete; the site is still returned.
-func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (*decommission.Site, error) {
-	site := &decommission.Site{
+func (sess *Session) Site(ctx context.Context, dialer Dialer, ssh *SSHOptions) (*host.Site, error) {
+	site := &host.Site{
 		Request:   sess.NewRequest(nil),
 		Snap:      sess.Snap,
 		Inventory: cmp.Or(sess.Topology, new(topology.Topology)),
-		Record:    sess.State,
+		State:     sess.State,
 		Actor:     sess.Env.Actor,
 		PruneWith: advice.Prune.On(sess.Flags + ssh.Flags()),
 		Now:       sess.Env.Now,
 		Sleep:     sess.Env.Sleep,
-		Say:       sess.Env.Notifier.Note,
+		Notify:    sess.Env.Notifier.Note,
 	}
 
 	if sess.Topology != nil {

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"sync"
 
-	"ebb/internal/decommission"
 	"ebb/internal/shellword"
 	"ebb/internal/state"
 	"ebb/pdclient"
@@ -28,13 +27,13 @@ type StateStorage struct {
 }
 
 // UndoPrefix is the key prefix of undo records in the state storage. The store ID follows it.
-const UndoPrefix = decommission.UndoPrefix
+const UndoPrefix = state.UndoPrefix
 
 // UndoRecords returns the earlier settings of the stores that ebb has taken offline, from any machine.
 // A record exists until cancel-offline has completed.
-func (sess *Session) UndoRecords(ctx context.Context) (decommission.UndoRecords, error) {
-	history := make(decommission.UndoRecords)
-	err := state.Read(ctx, sess.State, UndoPrefix, func(_ string, s decommission.UndoRecord) {
+func (sess *Session) UndoRecords(ctx context.Context) (state.UndoRecords, error) {
+	history := make(state.UndoRecords)
+	err := state.Read(ctx, sess.State, UndoPrefix, func(_ string, s state.UndoRecord) {
 		history[s.StoreID] = s
 	})
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"ebb/internal/change"
-	"ebb/internal/decommission"
 	"ebb/internal/failure"
+	"ebb/internal/preflight"
 	"ebb/topology"
 	"ebb/topology/file"
 )
@@ -26,14 +26,14 @@ func (sess *Session) ReloadTopology() {
 }
 
 // NewRequest returns the input of a plan for the given nodes. Every node must have a store.
-func (sess *Session) NewRequest(nodes []topology.Node) decommission.Request {
-	req := decommission.Request{PD: sess.PD, Cluster: sess.Flags}
+func (sess *Session) NewRequest(nodes []topology.Node) preflight.Request {
+	req := preflight.Request{PD: sess.PD, Cluster: sess.Flags}
 	if sess.File != nil {
 		req.Topology, req.Editor = sess.File.Path, &fileEditor{sess.File, sess.Env.Now}
 	}
 
 	for i := range nodes {
-		n := decommission.NamedStore{StoreID: nodes[i].Store.ID}
+		n := preflight.Target{StoreID: nodes[i].Store.ID}
 		if instance := nodes[i].Instance; instance != nil {
 			n.Node, n.Marked = instance.ID, instance.Offline
 		}
@@ -76,7 +76,7 @@ func (sess *Session) CheckEditable(nodes []topology.Node, removed bool) error {
 // CheckTopologyUnchanged returns an error if the plan edits the topology file and the file has changed
 // since the plan was made.
 func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
-	if p.Topology == "" || p.Verb == decommission.VerbCancelOffline { // the file is no reason to stay Offline
+	if p.Topology == "" || p.Verb == change.OpCancelOffline { // the file is no reason to stay Offline
 		return nil
 	}
 
@@ -88,7 +88,7 @@ func (sess *Session) CheckTopologyUnchanged(p *change.Plan) error {
 	return err
 }
 
-// fileEditor implements decommission.TopologyEditor for a topology file.
+// fileEditor implements preflight.TopologyEditor for a topology file.
 type fileEditor struct {
 	file *file.File
 	now  func() time.Time

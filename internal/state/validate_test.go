@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/state"
 	"ebb/internal/tune"
 	"ebb/internal/validate"
@@ -32,7 +31,7 @@ func (k oneKey) List(_ context.Context, prefix string, each func(string, []byte)
 type stored struct {
 	hosts      state.RemovedHosts
 	operations []state.Operation
-	undo       []decommission.UndoRecord
+	undo       []state.UndoRecord
 	raised     *tune.Raised
 }
 
@@ -43,7 +42,7 @@ func readAll(ctx context.Context, keys state.Keys) (s stored, err error) {
 	_, errs[1] = state.ReadDisks(ctx, keys)
 	s.operations, errs[2] = state.Operations(ctx, keys)
 	s.raised, errs[3] = tune.ReadRaised(ctx, keys, time.Time{})
-	errs[4] = state.Read(ctx, keys, "/ebb/store/", func(_ string, u decommission.UndoRecord) {
+	errs[4] = state.Read(ctx, keys, "/ebb/store/", func(_ string, u state.UndoRecord) {
 		s.undo = append(s.undo, u)
 	})
 

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"ebb/internal/decommission"
 	"ebb/internal/diagnose"
+	"ebb/internal/host"
 	"ebb/internal/parallel"
 	"ebb/pdclient/cluster"
 )
@@ -124,7 +124,7 @@ func parseMetric(metrics []byte, name string) (float64, bool) {
 // StoreStatus returns the data directory and the Region counts that the store at a status address
 // reports, or nil if they cannot be read. They reveal a store that has taken over the address, and a
 // PD that is wrong about the store.
-func (c Client) StoreStatus(ctx context.Context, address string) *decommission.StoreStatus {
+func (c Client) StoreStatus(ctx context.Context, address string) *StoreStatus {
 	config, ok := c.Config(ctx, address)
 	if !ok {
 		return nil
@@ -138,7 +138,7 @@ func (c Client) StoreStatus(ctx context.Context, address string) *decommission.S
 		return nil
 	}
 
-	status := &decommission.StoreStatus{Regions: int(regions), Leaders: int(leaders)}
+	status := &StoreStatus{Regions: int(regions), Leaders: int(leaders)}
 	if dir := config.Storage.DataDir; path.IsAbs(dir) {
 		status.DataDir = path.Clean(dir)
 	}
@@ -149,8 +149,8 @@ func (c Client) StoreStatus(ctx context.Context, address string) *decommission.S
 // StoreStatusVia is like StoreStatus, but retries through the host if the direct request fails. A
 // firewall may admit only the cluster's own machines.
 func (c Client) StoreStatusVia(
-	ctx context.Context, h decommission.Host, address string,
-) *decommission.StoreStatus {
+	ctx context.Context, h host.Runner, address string,
+) *StoreStatus {
 	status := c.StoreStatus(ctx, address)
 	if way, ok := h.(interface {
 		Dial(ctx context.Context, network, address string) (net.Conn, error)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"ebb/internal/decommission"
+	"ebb/internal/host"
 )
 
 // PD, or a proxy in front of it, can be wrong about a store. The store itself reports what it holds.
@@ -17,16 +17,16 @@ func TestStoreStatus(t *testing.T) {
 	const config = `{"storage": {"data-dir": "/data/tikv/"}}`
 	for _, tt := range []struct {
 		name, config, metrics string
-		want                  *decommission.StoreStatus
+		want                  *StoreStatus
 	}{
 		{"TiKV", config,
 			"# TYPE tikv_raftstore_region_count gauge\ntikv_raftstore_region_count{type=\"leader\"} 23\ntikv_raftstore_region_count{type=\"region\"} 70\n",
-			&decommission.StoreStatus{DataDir: "/data/tikv", Regions: 70, Leaders: 23}},
+			&StoreStatus{DataDir: "/data/tikv", Regions: 70, Leaders: 23}},
 		{
 			"TiFlash",
 			config,
 			"tiflash_proxy_tikv_raftstore_region_count{type=\"region\"} 7\n",
-			&decommission.StoreStatus{DataDir: "/data/tikv", Regions: 7},
+			&StoreStatus{DataDir: "/data/tikv", Regions: 7},
 		},
 		{"no metrics", config, "", nil},
 		{"no store", "<html>", "", nil},
@@ -47,7 +47,7 @@ func TestStoreStatus(t *testing.T) {
 
 // forwarding is a host that connects to one server, whatever address is dialed.
 type forwarding struct {
-	decommission.Host
+	host.Runner
 	to string
 }
 

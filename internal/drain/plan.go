@@ -1,0 +1,39 @@
+package drain
+
+import (
+	"slices"
+
+	"ebb/internal/change"
+	"ebb/internal/diagnose"
+	"ebb/internal/preflight"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// planUnblock plans what a wait can do itself for stores that are being removed.
+func planUnblock(verb string, snap *cluster.Snapshot, report *diagnose.Report, pd preflight.PDClient) *change.Plan {
+	p := preflight.NewBuilder(verb, snap, &preflight.Request{PD: pd})
+	p.AddRemediation(report)
+
+	return p.Plan
+}
+
+// planEvictLeaderRemoval plans what is left to do for stores that have become Tombstone:
+// they need no evict-leader any more, and PD would keep it (4.0 to master).
+func planEvictLeaderRemoval(snap *cluster.Snapshot, ids []cluster.StoreID, pd preflight.PDClient) *change.Plan {
+	req := preflight.Request{PD: pd}
+	for _, id := range ids {
+		s := snap.Store(id)
+		if s != nil && s.State == cluster.Tombstone && slices.Contains(snap.EvictLeader, id) {
+			req.Targets = append(req.Targets, preflight.Target{StoreID: id})
+		}
+	}
+
+	p := preflight.NewBuilder(change.OpWatch, snap, &req)
+	p.Plan.Unmoved = nil // a Tombstone store never needs the scheduler again
+	for i := range p.Plan.Stores {
+		p.AddStopEviction(&p.Plan.Stores[i], state.UndoRecord{}, false)
+	}
+
+	return p.Plan
+}

@@ -1,0 +1,331 @@
+package fence
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/internal/humanize"
+	"ebb/internal/preflight"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// RiskUnfenced is the risk that a store whose machine cannot be asked still runs, or will again. It
+// then serves stale reads to whoever still knows it, and what took over its address has a double.
+const RiskUnfenced = "unfenced"
+
+// ForceRemovePlan is what force-remove will do, with what it was decided from.
+type ForceRemovePlan struct {
+	*change.Plan
+	Losses *Losses `json:"losses"`
+	// Unfenced are the stores for which the risk was accepted.
+	Unfenced []cluster.StoreID `json:"unfenced_accepted,omitempty"`
+	// Instead is what a person can do when Regions would be lost.
+	Instead []Alternative `json:"instead,omitempty"`
+
+	// WriteOff are the steps until PD replaces the peers, and Forget those after that.
+	WriteOff change.Plan `json:"-"`
+	Forget   change.Plan `json:"-"`
+}
+
+// Alternative is what a person can do where force-remove refuses. None of it is done here.
+type Alternative struct {
+	Title   string        `json:"title"`
+	How     advice.Advice `json:"how"`
+	Costs   string        `json:"costs"`
+	Command string        `json:"command,omitempty"`
+}
+
+// PlanForceRemove looks at the machines of dead stores and at all Regions, and plans to write the
+// stores off. The order is that of the risk: fence all of them, then delete them in PD, which
+// replaces their peers, and the topology last, so that a run which is cut short still finds the
+// nodes there. Several stores are one decision. pdctl begins a command for pd-ctl.
+func (f *Fencer) PlanForceRemove(ctx context.Context, pdctl string) (*ForceRemovePlan, error) {
+	f.startPlan(ctx, change.OpForceRemove)
+
+	p := &ForceRemovePlan{Plan: f.builder.Plan}
+	p.Losses = f.Losses(ctx, f.Site.Snap, p.StoreIDs(), cluster.JudgeLoss)
+
+	for _, one := range f.all {
+		f.addFindings(one.checkState())
+	}
+
+	f.checkLosses(p, pdctl)
+	f.checkBystanders(ctx)
+	f.acceptRisks()
+	f.warnUnreplaced()
+	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "unsafe-recovery")...)
+
+	p.Unfenced = f.unfenced
+
+	if f.pending == nil { // a run that was cut short has told PD
+		p.Unmoved = nil
+	}
+
+	var forgotten []*host.Deployment
+
+	for _, one := range f.all {
+		s := change.Step{
+			Kind:    change.StepForceDelete,
+			StoreID: one.StoreID,
+			Text: "mark " + one.String() + " as physically destroyed in PD, " +
+				"which then replaces its peers",
+			Undo: change.NoUndo,
+			Done: !slices.Contains(f.pending, one),
+			Do:   preflight.StepFunc(f.Site.Request.PD.ForceDeleteStore, one.StoreID),
+		}
+
+		if !s.Done && one == f.pending[0] { // no step is made after one that has failed
+			s.Guard = f.recheckBeforeDelete
+		}
+
+		p.Add(s)
+
+		one.Finished = one.Node != "" && !one.isReplaced()
+		if one.Finished {
+			forgotten = append(forgotten, &one.Deployment)
+		}
+	}
+
+	p.WriteOff = *p.Plan
+	f.Site.AddTopologyRemoval(f.builder, "when PD has replaced all peers: ", forgotten)
+
+	p.Forget = *p.Plan
+	p.Forget.Steps, p.Forget.Unmoved = p.Steps[len(p.WriteOff.Steps):], nil
+
+	return p, ctx.Err()
+}
+
+// checkState: force-remove is for stores that send no heartbeats.
+func (f *storeFence) checkState() finding.Finding {
+	s, running := f.store, f.checkHeartbeatAge(f.store, f.Site.Snap.ReadAt)
+	found := finding.Finding{
+		Name:   "store-state",
+		Result: finding.OK,
+		Stores: []cluster.StoreID{s.ID},
+	}
+
+	switch {
+	case s.Gone() && !s.PhysicallyDestroyed:
+		found.Result, found.Summary = finding.Problem, s.String()+" is Tombstone: its scale-in is finished"
+		found.Next = advice.New("clean up after it: %v", f.Command(advice.Prune))
+
+	case s.PhysicallyDestroyed && (s.Gone() || finding.Verdict(running) != finding.Problem):
+		found.Summary = s.String() + " is removed by force already"
+
+	case running != nil:
+		return running[0]
+
+	default:
+		found.Summary = s.String() + " is " + s.StateName + ", and sends no heartbeats"
+	}
+
+	return found
+}
+
+// checkLosses: every Region has to survive without the stores.
+func (f *Fencer) checkLosses(p *ForceRemovePlan, pdctl string) {
+	next, isDead := f.adviseOnLoss()
+
+	// Where a store is only cut off, the data is there.
+	if isDead && p.Losses.Lost > 0 && len(p.Losses.CutOff) == 0 {
+		p.Instead = f.alternatives(p.Losses, pdctl)
+	}
+
+	for _, found := range p.Losses.findings(next) {
+		if f.pending == nil && (found.Result == finding.Problem || found.Result == finding.Unknown) {
+			found.Result, found.Risk = finding.Warning, ""
+			found.Summary = "PD cannot replace the peers: " + found.Summary
+		}
+
+		f.addFindings(found)
+	}
+}
+
+// checkBystanders checks the majorities again if the hook would switch off stores that are not removed.
+func (f *Fencer) checkBystanders(ctx context.Context) {
+	isBystander := func(id cluster.StoreID) bool { return !f.builder.IsTarget[id] }
+
+	if slices.ContainsFunc(f.pending, func(one *storeFence) bool {
+		return one.needsHook && slices.ContainsFunc(one.occupants.Stores, isBystander)
+	}) {
+		f.addFindings(f.checkMajority(ctx, f.Site.Snap, f.pending)...)
+	}
+}
+
+// adviseOnLoss is what keeps Regions from being lost. To recover without a store that runs would lose what
+// it commits, so isDead reports whether none of the stores runs.
+func (f *Fencer) adviseOnLoss() (next advice.Advice, isDead bool) {
+	for _, one := range f.all {
+		switch {
+		case one.store.Live(f.Site.Snap.ReadAt):
+			return advice.Text("leave the store running"), false
+
+		case one.proc.Serves():
+			return one.adviseReconnecting(), false
+		}
+	}
+
+	return advice.Text("start one of the dead stores, or see the other ways below"), true
+}
+
+// acceptRisks says whether each store can be fenced, and lets through what --accept-risk names.
+func (f *Fencer) acceptRisks() {
+	for _, one := range f.pending {
+		f.addFindings(one.Findings...)
+
+		if one.Findings != nil && one.Findings[0].Risk != "" && slices.Contains(f.Site.Request.Risks, RiskUnfenced) {
+			f.unfenced = append(f.unfenced, one.StoreID)
+		}
+	}
+
+	unused := preflight.AcceptRisks(f.builder.Plan.Findings, f.Site.Request.Risks)
+	if len(f.pending) == len(f.all) { // else a run that was cut short has taken them
+		f.addFindings(unused...)
+	}
+}
+
+// warnUnreplaced warns when PD will not replace the peers. The stores are dead either way: writing
+// them off makes it no worse.
+func (f *Fencer) warnUnreplaced() {
+	var short string
+
+	for _, r := range f.Site.Snap.Rules {
+		places := cluster.StoresThat(f.Site.Snap.Stores, func(s *cluster.Store) bool {
+			return !f.builder.IsTarget[s.ID] && s.State == cluster.Up && f.Site.Snap.Can(s, cluster.Vote) && r.Accepts(s)
+		})
+
+		if len(places) < r.Count && slices.ContainsFunc(f.builder.Targets, r.Accepts) {
+			short = fmt.Sprintf("rule %s asks for %s, and %s could hold one",
+				r.Name(), humanize.Plural(r.Count, string(r.Role)), humanize.Plural(len(places), "live store"))
+
+			break // more rules would say the same
+		}
+	}
+
+	for _, why := range []struct{ variant, text string }{
+		{"scheduling-stopped", f.Site.Snap.Stopped()},
+		{"too-few-stores", short},
+	} {
+		if why.text != "" {
+			f.addFindings(finding.Finding{
+				Name:    "replacement",
+				Result:  finding.Warning,
+				Summary: "PD will not replace the lost replicas: " + why.text,
+				Variant: why.variant,
+				Next:    advice.Diagnose.On(f.Site.Request.Cluster).Advice(),
+			})
+		}
+	}
+}
+
+// recheckBeforeDelete comes before the first store is deleted: each is cleared, none has sent a heartbeat
+// since, and the Regions still survive without all of them.
+func (f *Fencer) recheckBeforeDelete(ctx context.Context) error {
+	if err := f.builder.Revalidate(ctx); err != nil {
+		return err
+	}
+
+	losses := f.Losses(ctx, f.builder.Snap, f.builder.Plan.StoreIDs(), cluster.JudgeLoss)
+	findings := losses.findings(advice.Text("start one of the dead stores"))
+	preflight.AcceptRisks(findings, f.Site.Request.Risks)
+
+	now := f.Site.ReadStores(ctx) // last: reading all Regions can take minutes
+	if now.Err != nil {
+		return now.Err
+	}
+
+	for _, one := range f.pending {
+		if !one.isCleared() {
+			return fmt.Errorf("delete store %d by force: it is not fenced", one.StoreID)
+		}
+
+		// A new PD leader knows the heartbeats that were saved, which can be older.
+		for _, s := range []*cluster.Store{f.builder.Snap.Store(one.StoreID), now.Stores[one.StoreID]} {
+			if s == nil || !s.LastHeartbeat.Equal(one.lastHeartbeat) {
+				moved := one.String() + " has sent a heartbeat, or PD has another leader"
+				return &change.MovedError{
+					Verb:    change.OpForceRemove,
+					Changes: []string{moved},
+				}
+			}
+		}
+	}
+
+	return change.Err(change.OpForceRemove, f.RejectNewWarnings(findings))
+}
+
+// SaveHostRecords records where the data of the stores is, so that prune finds it when the hosts are
+// back.
+func (f *Fencer) SaveHostRecords(ctx context.Context) error {
+	for _, one := range f.all {
+		if one.Finished {
+			if err := one.SaveHostRecord(ctx, state.RemovedHost{}); err != nil {
+				return err
+			}
+		} else if one.Node != "" {
+			f.Site.Notify(one.Address + " is free: the new TiKV there joins at its next start, within 15 s")
+		}
+	}
+
+	return nil
+}
+
+// alternatives are the ways out where Regions would be lost with dead stores, the cheapest first.
+func (f *Fencer) alternatives(l *Losses, pdctl string) []Alternative {
+	// A store that has just registered is not dead: unsafe recovery would remove it.
+	others := cluster.StoresThat(f.Site.Snap.Stores, func(s *cluster.Store) bool {
+		return !s.Gone() && !f.builder.IsTarget[s.ID] && !s.Live(f.Site.Snap.ReadAt) && !s.Unheard()
+	})
+
+	start := "one more live voter makes a majority; then scale in the other stores one at a time"
+	if needed := l.filterNeeded(others); len(needed) > 0 {
+		start += "; also dead: " + humanize.Join(needed, ", ")
+	}
+
+	return []Alternative{
+		{Title: "Start one of the dead stores again", How: advice.Text(start), Costs: "nothing is lost"},
+		{
+			Title: "Move the data directory to another host",
+			How: advice.Text("stop the store, move its disk or a complete copy, " +
+				"and start it there with the same address or a new advertise-addr. Never start two copies"),
+			Costs: "nothing is lost if the copy is complete and the process was stopped",
+		},
+		f.unsafeRecovery(slices.Concat(f.builder.Targets, others), pdctl),
+	}
+}
+
+// unsafeRecovery is the last way out. Its costs are what PD's documentation says, in one sentence.
+func (f *Fencer) unsafeRecovery(dead []*cluster.Store, pdctl string) Alternative {
+	ids := humanize.Join(cluster.StoreIDs(dead), ",")
+
+	a := Alternative{
+		Title: "Online unsafe recovery",
+		How: advice.New(
+			"name all dead TiKV and TiFlash stores at once. First make sure that none of them runs, "+
+				"and never start them again: %v. Follow the recovery with: "+
+				"%s unsafe remove-failed-stores show",
+			advice.Fence.On(f.Site.Request.Cluster, cluster.StoreIDs(dead)...), pdctl),
+		Costs: "recent writes to these Regions can be lost, a Region without any copy becomes empty, " +
+			"and indexes can differ from rows. Run ADMIN CHECK TABLE afterwards, " +
+			"or restore the tables from a backup. This cannot be undone",
+		Command: pdctl + " unsafe remove-failed-stores " + ids,
+	}
+
+	back := slices.DeleteFunc(dead, func(s *cluster.Store) bool { return !s.MayReturn(f.Site.Snap.ReadAt) })
+	if len(back) > 0 {
+		a.Command = ""
+		a.How = advice.New(
+			"not yet: %s can still come back, after less than %.0f minutes of silence. "+
+				"Wait, and run the command again",
+			cluster.StoresText(cluster.StoreIDs(back)), cluster.RestartTime.Minutes())
+	}
+
+	return a
+}

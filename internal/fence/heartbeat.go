@@ -1,0 +1,137 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/internal/lists"
+	"ebb/internal/preflight"
+	"ebb/pdclient/cluster"
+)
+
+// adviseReconnecting is the advice for a store that runs, and sends no heartbeats.
+func (f *storeFence) adviseReconnecting() advice.Advice {
+	return advice.Text("repair the connection between PD and store " + f.StoreID.String() + ", whose process runs. " +
+		"If it is still starting, wait; if it hangs, stop it on its host")
+}
+
+// checkHeartbeatAge refuses a store that has sent a heartbeat lately, or may have. A store that runs has a
+// verb that loses nothing, and one that has just died is known to be silent after
+// DisconnectedAfter. s is its record as PD had it at some time.
+func (f *storeFence) checkHeartbeatAge(s *cluster.Store, at time.Time) []finding.Finding {
+	found := finding.Finding{
+		Name:   "store-state",
+		Result: finding.Problem,
+		Stores: []cluster.StoreID{f.StoreID},
+	}
+	age, heard := s.HeartbeatAge(at)
+
+	switch {
+	case s.Address == "" && !s.PhysicallyDestroyed:
+		found.Summary = s.String() + " cannot be fenced: PD has no valid address of it"
+		found.Next = advice.New("let PD replace its peers, which takes no address: %v", f.Command(advice.ScaleIn))
+
+	case !heard:
+		found.Result = finding.Unknown
+		found.Summary = s.String() + ": PD has received no heartbeat yet, " +
+			"so it is unknown how long the store has been down"
+		found.Next = advice.New("wait a minute and run the command again; "+
+			"if the store never starts, take it offline: %v", f.Command(advice.ScaleIn))
+
+	case age > cluster.DisconnectedAfter, s.Disconnected(), f.stopsAlive:
+		return nil
+
+	default:
+		instead := advice.New("take it offline without loss: %v", f.Command(advice.ScaleIn))
+		if s.Leaving() {
+			instead = advice.New("follow its scale-in, which loses nothing: %v", advice.Watch.On(f.Site.Request.Cluster))
+		}
+
+		retry := (cluster.DisconnectedAfter - age + preflight.ClockSlack).Truncate(time.Second)
+		found.Summary = fmt.Sprintf("%s: last heartbeat %s ago, so it can still be running",
+			s, age.Round(time.Second))
+		found.Next = advice.New(
+			"if the store is down, retry in %s, after %s without a heartbeat; if it runs, %s",
+			retry, cluster.DisconnectedAfter, instead)
+	}
+
+	return []finding.Finding{found}
+}
+
+// filterSilent returns those of the stores that send no heartbeats now. Nothing is done to the others.
+func (f *Fencer) filterSilent(ctx context.Context, fences []*storeFence) []*storeFence {
+	now := f.Site.ReadStores(ctx)
+
+	return lists.Where(fences, func(one *storeFence) bool { return one.checkSilent(now) })
+}
+
+// checkSilent reports whether PD has clearly received no heartbeat from the store for a while.
+func (f *storeFence) checkSilent(now host.StoreList) bool {
+	s := now.Stores[f.StoreID]
+	if s == nil {
+		f.AddFinding(finding.Unknown, "heartbeat",
+			"cannot read the heartbeats of "+f.String()+" from PD",
+			advice.Text("run the command again"),
+			fmt.Sprint(cmp.Or(now.Err, errors.New("PD has no record of it"))))
+
+		return false
+	}
+
+	running := f.checkHeartbeatAge(s, now.ReadAt)
+	f.Findings = append(f.Findings, running...)
+
+	return running == nil
+}
+
+// watchHeartbeats sees to it that no heartbeat of the stores arrives at PD during the window. PD keeps the
+// last heartbeat of every store, so none between two readings can be missed. The window is measured
+// by our own clock, which does not change with PD's leader.
+func (f *Fencer) watchHeartbeats(ctx context.Context, fences []*storeFence) {
+	first, end := f.Site.ReadStores(ctx), f.Site.Now().Add(f.Window)
+	last := first
+
+	for f.Site.Now().Before(end) && f.Site.Sleep(ctx, min(5*time.Second, end.Sub(f.Site.Now()))) == nil {
+		last = f.Site.ReadStores(ctx)
+
+		// A new PD leader knows the heartbeats as they were last saved (every 5 minutes; PD 4.0 to
+		// master): nothing seen so far counts.
+		if slices.ContainsFunc(fences, func(one *storeFence) bool { return last.HeartbeatAdvance(first, one.StoreID) < 0 }) {
+			first, end = last, f.Site.Now().Add(f.Window)
+		}
+	}
+
+	others := false // have sent one meanwhile: else what PD says may be old
+	for id := range last.Stores {
+		others = others || last.HeartbeatAdvance(first, id) > 0
+	}
+
+	for _, one := range fences {
+		switch {
+		case !one.checkSilent(first) || !one.checkSilent(last):
+
+		case last.HeartbeatAdvance(first, one.StoreID) != 0:
+			one.AddFinding(finding.Problem, "heartbeat", one.String()+" sent a heartbeat while it was watched",
+				advice.New("run the command again; if the store runs, take it offline with %v",
+					one.Command(advice.ScaleIn)))
+
+		case !others:
+			one.AddFinding(finding.Unknown, "heartbeat",
+				"PD has received no heartbeat from any store meanwhile, "+
+					"so the silence of "+one.String()+" proves nothing",
+				advice.New("check that PD works, and run the command again: %v", advice.PDHealth.On(f.Site.Request.Cluster)))
+
+		default:
+			one.lastHeartbeat = last.Stores[one.StoreID].LastHeartbeat
+			one.AddFinding(finding.OK, "heartbeat",
+				fmt.Sprintf("PD has received no heartbeat from %s while it was watched for %s",
+					one, f.Window), advice.Advice{})
+		}
+	}
+}

@@ -1,0 +1,397 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/pdclient/cluster"
+)
+
+// RiskNetwork is the risk that a store whose replicas count is cut off from the others.
+const RiskNetwork = "network"
+
+// LossFunc says whether a Region survives without some stores: cluster.JudgeLoss for dead ones,
+// cluster.JudgeSuddenLoss for those that still run.
+type LossFunc func(*cluster.Region, cluster.Stores, map[cluster.StoreID]bool, time.Time) cluster.LossVerdict
+
+// Losses is what the loss of some stores would do to the Regions that have a peer on one of them:
+// counts and a few examples, so that its size does not grow with the Regions.
+type Losses struct {
+	Stores []cluster.StoreID `json:"stores"`
+	// Err is why the Regions could not be read to the end; the counts then prove nothing.
+	Err     error `json:"-"`
+	Regions int   `json:"regions"`
+	Lost    int   `json:"would_be_lost"`
+	// Groups puts the Regions together by reason, in the order in which they came up.
+	Groups []*LossGroup `json:"groups,omitempty"`
+	// LastTiFlash are the Regions that lose their last TiFlash replica.
+	LastTiFlash LossGroup `json:"last_tiflash"`
+	// CutOff are stores that the others do not reach: their replicas do not count, and Regions
+	// would be lost without them.
+	CutOff []cluster.StoreID `json:"cut_off,omitempty"`
+	// Unreached are stores whose replicas count, though the others may not reach them.
+	Unreached []cluster.StoreID `json:"unreached,omitempty"`
+
+	// voters are the stores of the other voters; true if a Region would be lost.
+	voters map[cluster.StoreID]bool
+	// unsized are Regions that would survive, and have the size 0 in PD. untold is their number
+	// if PD does not tell which of them it has heard of.
+	unsized    []evaluatedRegion
+	unverified int
+}
+
+type evaluatedRegion struct {
+	cluster.Region
+	cluster.LossVerdict
+}
+
+// LossGroup is a number of Regions to which the same happens.
+type LossGroup struct {
+	Reason   cluster.LossReason `json:"reason,omitempty"`
+	Answer   cluster.Answer     `json:"answer"`
+	Count    int                `json:"count"`
+	Examples []LossExample      `json:"examples,omitempty"` // the first cluster.MaxExamples
+}
+
+// LossExample is one Region, with what finds it again when it is gone.
+type LossExample struct {
+	RegionID cluster.RegionID    `json:"region_id"`
+	StartKey string              `json:"start_key"` // hex, upper case, as PD writes it
+	EndKey   string              `json:"end_key"`   // "" is the end of the key space
+	TableID  int64               `json:"table_id,omitempty"`
+	Verdict  cluster.LossVerdict `json:"verdict"`
+}
+
+// NewLosses counts what the loss of some stores at this moment would do. add takes the Regions in
+// the list of a store, from several goroutines if need be. Settle comes after it.
+func NewLosses(
+	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc,
+) (l *Losses, add func(r *cluster.Region, store cluster.StoreID)) {
+	l = &Losses{
+		Stores: slices.Sorted(slices.Values(ids)),
+		CutOff: cluster.StoreIDs(snap.With(cluster.CutOff)),
+		voters: make(map[cluster.StoreID]bool),
+	}
+
+	stores, lost := cluster.IndexStores(snap.Stores), make(map[cluster.StoreID]bool)
+	for _, id := range ids {
+		lost[id] = true
+	}
+
+	var mu sync.Mutex
+
+	return l, func(r *cluster.Region, store cluster.StoreID) {
+		if store == 0 || store != l.firstStore(r) { // the list of that store has it, too
+			return
+		}
+
+		verdict := judge(r, stores, lost, snap.ReadAt)
+
+		mu.Lock()
+		defer mu.Unlock()
+
+		if verdict.Answer == cluster.Yes && r.ApproximateSizeMiB == 0 {
+			l.unsized = append(l.unsized, evaluatedRegion{*r, verdict})
+		} else {
+			l.add(r, verdict)
+		}
+	}
+}
+
+// firstStore is the first of the stores on which a Region has a peer; 0 for none.
+func (l *Losses) firstStore(r *cluster.Region) cluster.StoreID {
+	for _, id := range l.Stores {
+		if r.PeerOn(id) != nil {
+			return id
+		}
+	}
+
+	return 0
+}
+
+// ScanLosses is NewLosses over all Regions: PD's lists by store can be incomplete for minutes
+// (8.5.7, after an unsafe recovery).
+func ScanLosses(
+	snap *cluster.Snapshot, ids []cluster.StoreID, judge LossFunc, all iter.Seq2[cluster.Region, error],
+) *Losses {
+	l, add := NewLosses(snap, ids, judge)
+	l.Err = errors.New("PD knows no Region: its cache can be empty")
+
+	for r, err := range all {
+		l.Err = err
+		if err != nil {
+			break
+		}
+
+		add(&r, l.firstStore(&r))
+	}
+
+	return l
+}
+
+// ResolveUnsized counts the Regions with the size 0. Some are empty. Of the others, this PD leader has no
+// report: it has them from the leader before, without their down peers (pkg/syncer/client.go). One
+// that has lost its majority since then never reports again.
+//
+// reported returns the smallest Regions of which it has had a heartbeat; nil if PD does not tell.
+func (l *Losses) ResolveUnsized(
+	ctx context.Context,
+	snap *cluster.Snapshot,
+	reported func(context.Context, *cluster.Snapshot) (map[cluster.RegionID]bool, error),
+) {
+	var heard map[cluster.RegionID]bool
+
+	if len(l.unsized) > 0 && l.Err == nil && l.Lost == 0 {
+		heard, l.Err = reported(ctx, snap)
+		if heard == nil {
+			l.unverified = len(l.unsized)
+		}
+	}
+
+	for _, u := range l.unsized {
+		if heard != nil && !heard[u.ID] {
+			u.Answer, u.Reason = cluster.CannotTell, cluster.LossNotReported
+		}
+
+		l.add(&u.Region, u.LossVerdict)
+	}
+
+	l.unsized = nil
+	l.CutOff = slices.DeleteFunc(l.CutOff, func(id cluster.StoreID) bool {
+		return !l.voters[id]
+	})
+}
+
+// RequiredStores are the stores whose votes the Regions survive with; see Unreached.
+func (l *Losses) RequiredStores() []cluster.StoreID {
+	if l.Err != nil || l.Lost > 0 {
+		return nil
+	}
+
+	return slices.Sorted(maps.Keys(l.voters))
+}
+
+func (l *Losses) add(r *cluster.Region, v cluster.LossVerdict) {
+	l.Regions++
+
+	if v.Answer == cluster.No {
+		l.Lost++
+	}
+
+	for _, p := range r.Peers {
+		if p.Role != cluster.Learner && !slices.Contains(l.Stores, p.StoreID) {
+			l.voters[p.StoreID] = l.voters[p.StoreID] || v.Answer == cluster.No
+		}
+	}
+
+	at := slices.IndexFunc(l.Groups, func(g *LossGroup) bool {
+		return g.Reason == v.Reason
+	})
+	if at < 0 {
+		at, l.Groups = len(l.Groups), append(l.Groups, &LossGroup{Reason: v.Reason, Answer: v.Answer})
+	}
+
+	l.Groups[at].add(r, v)
+
+	if v.LastTiFlash {
+		l.LastTiFlash.add(r, v)
+	}
+}
+
+func (g *LossGroup) add(r *cluster.Region, v cluster.LossVerdict) {
+	g.Count++
+	if g.Count <= cluster.MaxExamples {
+		table, _ := cluster.TableID(r.StartKey)
+		start, end := fmt.Sprintf("%X", r.StartKey), fmt.Sprintf("%X", r.EndKey)
+
+		g.Examples = append(g.Examples, LossExample{RegionID: r.ID, StartKey: start, EndKey: end, TableID: table, Verdict: v})
+	}
+}
+
+// addExamplesTo adds the examples of the group to a finding.
+func (g *LossGroup) addExamplesTo(f *finding.Finding) {
+	for _, e := range g.Examples {
+		text, v := "Region "+e.RegionID.String(), e.Verdict
+		if e.TableID != 0 {
+			text += fmt.Sprintf(" of table %d", e.TableID)
+		}
+
+		text += fmt.Sprintf(": %d of %s left", v.Old.Live, humanize.Plural(v.Old.Voters, "voter"))
+		if v.Joint {
+			text += fmt.Sprintf(" in the old half, %d of %d in the new one", v.New.Live, v.New.Voters)
+		}
+
+		text += fmt.Sprintf(", keys [%s, %s)", cmp.Or(e.StartKey, "start"), cmp.Or(e.EndKey, "end"))
+		f.Regions, f.Evidence = append(f.Regions, e.RegionID), append(f.Evidence, text)
+	}
+}
+
+// lossTexts say what happens to the Regions of a group.
+var lossTexts = map[cluster.LossReason]string{
+	cluster.LossNoMajority: "would have no majority of voters left",
+	cluster.LossNoOldMajority: "are in a joint configuration " +
+		"and would have no majority left in its old half",
+	cluster.LossNoNewMajority: "are in a joint configuration " +
+		"and would have no majority left in its new half",
+	cluster.LossOnlyWitnesses: "would have only witnesses left, which hold no data and cannot lead",
+	cluster.LossNotHeard:      "depend on stores that have sent no heartbeat to this PD leader yet",
+	cluster.LossLeaderGone: "have no leader on a remaining live store, " +
+		"so PD's data about them can be old",
+	cluster.LossMalformed: "have contradictory data in PD",
+
+	cluster.LossNotReported: "have sent no heartbeat to this PD leader yet, " +
+		"so it does not know which of their replicas are down",
+}
+
+// lossAdvice say what to do where it is not known what happens.
+var lossAdvice = map[cluster.LossReason]string{
+	cluster.LossNotHeard:  "run the command again in 10s",
+	cluster.LossMalformed: "look at one with pd-ctl region ID",
+
+	cluster.LossLeaderGone: "run the command again in 5 minutes, " +
+		"when hibernating Regions have elected a leader; then look at one with: pd-ctl region ID",
+
+	cluster.LossNotReported: "run the command again in a minute; " +
+		"one that still has sent none has probably lost its majority: start the stores of its replicas",
+}
+
+// findings say whether the Regions survive. cure is what to do for those that would not.
+func (l *Losses) findings(cure advice.Advice) (list []finding.Finding) {
+	add := func(result finding.Result, name, summary string, next advice.Advice, evidence ...string) *finding.Finding {
+		list = append(list, finding.Finding{
+			Name: name, Result: result, Stores: l.Stores, Summary: summary, Next: next, Evidence: evidence,
+		})
+
+		return &list[len(list)-1]
+	}
+
+	if l.Err != nil {
+		add(finding.Unknown, "majority", "could not read all Regions",
+			advice.FromError(l.Err, advice.Text("run the command again when PD answers")), l.Err.Error()).Variant = finding.Inconclusive
+
+		return list
+	}
+
+	regions, elect := humanize.Plural(l.Regions, "Region"), " or its leader"
+
+	for _, g := range l.Groups {
+		summary := fmt.Sprintf("%d of %s %s", g.Count, regions, lossTexts[g.Reason])
+
+		refuse := func(result finding.Result, next advice.Advice, evidence ...string) {
+			f := add(result, "majority", summary, next, evidence...)
+			f.Variant = string(g.Reason)
+			g.addExamplesTo(f)
+		}
+
+		switch cutOff := cluster.StoresText(l.CutOff); {
+		case g.Reason == cluster.LossElects:
+			elect = fmt.Sprintf("; %d elect another leader", g.Count)
+
+		case g.Answer == cluster.CannotTell:
+			refuse(finding.Unknown, advice.Text(lossAdvice[g.Reason]))
+
+		case g.Answer == cluster.No && len(l.CutOff) == 0:
+			refuse(finding.Problem, cure)
+
+		case g.Answer == cluster.No:
+			refuse(finding.Problem, advice.Text("repair the network of "+cutOff),
+				"not counted: "+cutOff+", which the other stores do not reach")
+		}
+	}
+
+	if list == nil {
+		add(finding.OK, "majority", "none of "+regions+" loses its majority"+elect, advice.Advice{})
+	}
+
+	if l.unverified > 0 {
+		add(finding.Warning, "majority",
+			"this PD does not tell whether its leader has had a heartbeat of "+
+				humanize.Plural(l.unverified, "Region")+" without a size: "+
+				"if not, a damaged replica elsewhere was not seen",
+			advice.Text("if PD's leader has just changed, wait a few minutes")).Variant = "unreported-regions"
+	}
+
+	if len(l.Unreached) > 0 {
+		f := add(finding.Unknown, "network",
+			"cannot tell whether the other stores reach "+cluster.StoresText(l.Unreached)+
+				": PD tells only since 8.5.5, if TiKV checks its network",
+			advice.Text("check the network between the TiKV stores, "+
+				"and that their status ports can be reached from here"),
+			"their status ports do not show that they receive Raft messages")
+		f.Stores, f.Risk = l.Unreached, RiskNetwork
+	}
+
+	if g := &l.LastTiFlash; g.Count > 0 {
+		g.addExamplesTo(add(finding.Warning, "tiflash",
+			humanize.Plural(g.Count, "Region")+" would lose the last TiFlash replica; no data is lost, "+
+				"but queries that need TiFlash fail until PD has made another",
+			advice.Advice{}))
+	}
+
+	return list
+}
+
+// SuddenLossFindings words the losses for stores that still run. dead are those to start first.
+func (l *Losses) SuddenLossFindings(
+	clusterArgs string, tables map[int64]diagnose.TableInfo, dead []*cluster.Store,
+) []finding.Finding {
+	next := advice.New("do not switch them off; a scale-in moves the Regions first: %v",
+		advice.ScaleIn.On(clusterArgs, l.Stores...))
+	dead = l.filterNeeded(dead)
+	if len(dead) > 0 {
+		next = advice.Text("start " + humanize.Join(dead, ", ") + "; until then, do not switch off any other store")
+	}
+
+	findings := l.findings(next)
+
+	var names []string
+
+	for _, id := range l.Tables() {
+		if name := tables[id].Name; name != "" {
+			names = append(names, fmt.Sprintf("%s (table %d)", name, id))
+		}
+	}
+
+	if l.Err == nil && names != nil {
+		findings = append(findings, finding.Finding{
+			Name:    "tables",
+			Result:  finding.Warning,
+			Summary: "among the examples are Regions of " + strings.Join(names, ", "),
+		})
+	}
+
+	return findings
+}
+
+// filterNeeded are those of the stores without which Regions would be lost.
+func (l *Losses) filterNeeded(stores []*cluster.Store) []*cluster.Store {
+	return lists.Without(stores, func(s *cluster.Store) bool {
+		return !l.voters[s.ID] && !slices.Contains(l.Stores, s.ID)
+	})
+}
+
+// Tables are those of the examples that would be lost, or lose their last TiFlash replica.
+func (l *Losses) Tables() (ids []int64) {
+	for _, g := range append(slices.Clone(l.Groups), &l.LastTiFlash) {
+		for _, e := range g.Examples {
+			if e.TableID != 0 && g.Answer != cluster.Yes {
+				ids = lists.AppendNew(ids, e.TableID)
+			}
+		}
+	}
+
+	return ids
+}

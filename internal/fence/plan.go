@@ -1,0 +1,213 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/internal/lists"
+	"ebb/internal/preflight"
+	"ebb/pdclient/cluster"
+	"ebb/topology"
+)
+
+// startPlan looks at the machines, and plans to fence the stores. The check of each on whether it can
+// be fenced is left to the verb.
+func (f *Fencer) startPlan(ctx context.Context, verb string) {
+	for _, n := range f.Nodes {
+		one := f.newFence(verb, n)
+
+		// That PD has written a store off cannot be taken back (PD 5.0 to master), so a run of
+		// force-remove that was cut short goes on from there.
+		if verb == change.OpFence || !n.Store.PhysicallyDestroyed && !n.Store.Gone() {
+			f.pending = append(f.pending, one)
+		}
+
+		f.all = append(f.all, one)
+		f.Site.Request.Targets = append(f.Site.Request.Targets, preflight.Target{StoreID: one.StoreID, Node: one.Node})
+	}
+
+	f.builder = preflight.NewBuilder(verb, f.Site.Snap, &f.Site.Request)
+	f.addFindings(f.builder.CheckPD())
+	f.addFindings(diagnose.Check(f.Site.Snap, f.Site.Request.Cluster, "invalid-address")...)
+
+	f.findOccupants(ctx, f.Site.Snap, f.pending)
+	host.ForEach(ctx, f.pending, (*storeFence).preview)
+
+	for _, one := range f.all {
+		f.builder.Plan.Add(one.step())
+	}
+}
+
+func (f *Fencer) newFence(verb string, n topology.Node) *storeFence {
+	_, returned := f.Returned[n.Store.ID]
+
+	// The record of a removed host only says where to log in, which ebb does for a returned store.
+	site := *f.Site
+	if !returned {
+		site.Removed = nil
+	}
+
+	one := &storeFence{
+		Deployment: site.DeploymentOf(&n),
+		fencer:     f,
+		store:      n.Store,
+		source:     n,
+		stopsAlive: returned || verb == change.OpFence && n.Store.Hangs,
+		canLogIn:   n.Instance != nil || returned && f.Site.LogIn != nil,
+		inTopology: n.Instance != nil && topology.SameAddress(n.Instance.StoreAddress, n.Store.Address),
+	}
+	one.Site = f.Site
+	one.Instance.Unit = cmp.Or(one.Instance.Unit, one.DefaultUnit())
+
+	return one
+}
+
+func (f *Fencer) addFindings(findings ...finding.Finding) {
+	f.builder.Plan.Findings = append(f.builder.Plan.Findings, findings...)
+}
+
+// PlanFence looks at the machines of the stores, and plans their fencing.
+func (f *Fencer) PlanFence(ctx context.Context) (*change.Plan, error) {
+	f.Site.Request.Topology = "" // which stays as it is
+	f.startPlan(ctx, change.OpFence)
+
+	for _, one := range f.all {
+		f.addFindings(one.checkHeartbeatAge(one.store, f.Site.Snap.ReadAt)...)
+	}
+
+	f.addFindings(f.checkMajority(ctx, f.Site.Snap, f.all)...)
+
+	for _, one := range f.all {
+		for _, found := range one.Findings {
+			if found.Risk != "" && one.responds != cluster.Yes {
+				found.Result = finding.Unknown
+			}
+
+			found.Risk = "" // there is none to take: either it is fenced or not
+			f.addFindings(found)
+		}
+	}
+
+	return f.builder.Plan, ctx.Err()
+}
+
+// UnreachableReports returns a report on each store for which the plan of PlanFence is refused because its host
+// does not answer the login. There are none if another check has answered no: that is a no for all.
+func (f *Fencer) UnreachableReports() (reports []*Report) {
+	others := f.builder.Plan.Findings
+
+	for _, one := range f.all {
+		its := func(found finding.Finding) bool { return found.Name == "fencing" && found.Stores[0] == one.StoreID }
+
+		if checks := lists.Where(others, its); one.Unreachable && finding.Verdict(checks) != finding.OK {
+			reports = append(reports, &Report{StoreID: one.StoreID, Address: one.Address, Verdict: NotFenced, Checks: checks})
+			others = lists.Without(others, its)
+		}
+	}
+
+	if finding.Verdict(others) == finding.Problem {
+		return nil
+	}
+
+	return reports
+}
+
+// StopsLiveStore reports whether the plan stops a store that sends heartbeats.
+func (f *Fencer) StopsLiveStore() bool {
+	return slices.ContainsFunc(f.all, func(one *storeFence) bool { return one.stopsAlive })
+}
+
+// preview leaves one check, which says whether the store can be fenced; none for a store that
+// sends heartbeats, which checkHeartbeatAge refuses.
+func (f *storeFence) preview(ctx context.Context) {
+	f.identify(ctx)
+
+	identity := f.Findings[0]
+	f.Findings = nil
+
+	switch {
+	case f.store.Live(f.Site.Snap.ReadAt) && !f.stopsAlive:
+
+	case f.runner != nil:
+		f.previewStop()
+
+	default:
+		f.previewHook(ctx, identity)
+	}
+}
+
+// previewStop says what fencing does on a machine that is the store's.
+func (f *storeFence) previewStop() {
+	switch running, _ := f.facts.Running(); {
+	case f.isReplaced():
+		f.AddFinding(finding.OK, "fencing",
+			fmt.Sprintf("%s has lost its data: the TiKV on %s is another store", f, f.SSHAddress), advice.Advice{})
+
+	case f.proc.Unmounted != "":
+		f.AddWarning("fencing", "unmounted",
+			fmt.Sprintf("%s is not mounted on %s: the data of %s may be there",
+				f.proc.Unmounted, f.SSHAddress, f),
+			advice.Text("mount it and start the store: if that works, nothing has to be removed"))
+
+	case running != "" && !f.stopsAlive:
+		f.AddWarning("fencing", "still-running",
+			fmt.Sprintf("%s still runs on %s, though PD receives no heartbeat from it; it will be stopped",
+				f, f.SSHAddress),
+			advice.Text("find out why PD receives no heartbeat: if that can be repaired, nothing has to be removed"),
+			running)
+
+	default:
+		f.AddFinding(finding.OK, "fencing",
+			fmt.Sprintf("%s can be stopped and masked on %s", f, f.SSHAddress), advice.Advice{})
+	}
+}
+
+func (f *storeFence) step() change.Step {
+	s := change.Step{
+		Kind:    change.StepFence,
+		StoreID: f.StoreID,
+		Text:    "fence " + f.String(),
+		Done:    !slices.Contains(f.fencer.pending, f),
+		Do:      f.runStep,
+
+		// One watch shows how it ended for all stores.
+		Waits:  true,
+		Aside:  true,
+		Always: true,
+	}
+
+	if f.isReplaced() {
+		s.Text = "stop nothing on " + f.SSHAddress + ": the TiKV there is another store, " +
+			"and can join once the address is free"
+
+		return s
+	}
+
+	if f.canLogIn {
+		ctl, file := "systemctl", "/etc/systemd/system/"+f.Instance.Unit
+		if f.HasUserUnits() {
+			ctl, file = "systemctl --user", "~/.config/systemd/user/"+f.Instance.Unit
+		}
+
+		s.Host = f.SSHAddress
+		s.Text += ": stop, disable and mask " + f.Instance.Unit + " on " + f.SSHAddress
+		s.Undo = fmt.Sprintf("on %s: %s unmask %s && mv %s.ebb-fenced %[4]s && "+
+			"%[2]s daemon-reload && %[2]s enable --now %[3]s",
+			f.SSHAddress, ctl, f.Instance.Unit, file)
+	}
+
+	if hook := f.fencer.Hook; hook != "" {
+		s.Text += ", or else switch " + f.Instance.ManageHost + " off with " + hook
+	}
+
+	s.Text += fmt.Sprintf("; check for %s that PD receives no heartbeat from it", f.fencer.Window)
+
+	return s
+}

@@ -1,0 +1,214 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/pdclient/cluster"
+	"ebb/sshexec"
+	"ebb/topology"
+)
+
+// addressRival returns another store that PD lists at the address of this one; nil if there is none. PD
+// itself registers no such store, so one of the two records is not genuine.
+func (f *storeFence) addressRival() *cluster.Store {
+	for i := range f.Site.Snap.Stores {
+		s := &f.Site.Snap.Stores[i]
+		if s.ID != f.StoreID && !s.Gone() && !s.PhysicallyDestroyed && topology.SameAddress(s.Address, f.Address) {
+			return s
+		}
+	}
+
+	return nil
+}
+
+// identify logs in and proves that the machine is the store's. The SSH layer has refused a changed
+// host key, but accepts one that it has never seen, so unit and program are compared as well.
+func (f *storeFence) identify(ctx context.Context) {
+	f.Findings, f.runner, f.proc, f.needsHook = nil, nil, diagnose.Process{}, false
+
+	if !f.canLogIn {
+		f.AddFinding(finding.Unknown, "host-identity",
+			"the topology does not have "+f.String()+", so ebb cannot log in to its host",
+			advice.Text("name a topology that has it, with -t FILE"))
+
+		return
+	}
+
+	h, err := f.Connect(ctx)
+	if err == nil {
+		f.facts, err = f.Inspect(ctx, h, host.InspectFailure)
+	}
+
+	f.Unreachable, f.indirect = host.IsUnreachable(err), errors.Is(err, sshexec.ErrIndirect)
+
+	if err != nil {
+		f.AddFinding(finding.Unknown, "host-identity",
+			"ebb could not ask "+f.SSHAddress,
+			f.AdviseOnLogin(err),
+			err.Error())
+
+		return
+	}
+
+	if why := f.unitMismatch(); why != "" {
+		f.AddFinding(finding.Unknown, "store-identity",
+			f.Instance.Unit+" on "+f.SSHAddress+" "+why,
+			advice.Text("find out what this machine is used for"))
+
+		return
+	}
+
+	f.AddFinding(finding.OK, "store-identity",
+		fmt.Sprintf("%s on %s runs the store in %s", f.Instance.Unit, f.SSHAddress, f.Instance.DeployDir), advice.Advice{})
+	f.runner, f.proc = h, f.Process(f.facts, f.Site.Now())
+}
+
+// unitMismatch says why the unit on a machine is not the one that runs the store, "" if it is. tiup
+// gives every store of a port the same unit and directory, on whatever machine. If its disk hangs,
+// the unit has to do.
+func (f *storeFence) unitMismatch() string {
+	deployed, program, started := f.store.DeployPath, f.facts.Unit.Program(), f.facts.Value("started")
+	// TiKV reports its path without symbolic links.
+	resolved := cmp.Or(f.facts.Value("deploy"), f.facts.Dirs[f.Instance.DeployDir].Resolved, f.Instance.DeployDir)
+
+	switch {
+	case f.addressRival() != nil:
+		return "can be another store: PD has " + f.addressRival().String() + " at the same address"
+
+	case deployed != "" && !host.IsWithin(deployed, f.Instance.DeployDir) && !host.IsWithin(deployed, resolved):
+		return "is in " + f.Instance.DeployDir + ", but the store that PD knows was deployed elsewhere: " + deployed
+
+	case program == "":
+		return "is " + f.facts.Unit["LoadState"] + ", and no unit file says whether it was this store's"
+
+	case !f.facts.Unit.RunsPath(f.Instance.DeployDir + "/"):
+		return "runs something else than this store: " + program
+
+	case started != "" && !topology.SameAddress(started, f.Address):
+		return "is another store: " + started
+
+	case f.UsesForeignPD(f.facts):
+		return "is started with a PD that this cluster does not have: " + f.facts.Value("pds") +
+			"; if it is of this cluster, stop and mask it by hand"
+
+	// Without the topology, only the host can prove that the unit starts this store of this cluster.
+	case !f.inTopology && (started == "" || f.facts.Value("pds") == "" || !f.isRunScript(program)):
+		return "is not proven to be this store: the topology does not have " + f.Address +
+			", and no start script of the unit has that address; if it is the store, stop and mask it by hand"
+	}
+
+	return ""
+}
+
+// isRunScript reports whether the command of a unit runs tiup's start script of the store.
+func (f *storeFence) isRunScript(program string) bool {
+	script := path.Join(f.Instance.DeployDir, "scripts", "run_"+string(f.Instance.Role)+".sh")
+	words := strings.FieldsFunc(program, func(r rune) bool { return strings.ContainsRune(` ='"`, r) })
+
+	return slices.Contains(words, script)
+}
+
+// maskUnitScript stops, disables and masks the unit $1. systemd masks by a link at the place where tiup
+// puts the unit file, and refuses when a file is there ("already exists", also with --force;
+// systemd 252 src/shared/install.c create_symlink), so that file is moved aside. It is what the way
+// back needs: a link, which is the mask of an earlier run, must not take its place.
+const maskUnitScript = host.StopUnitScript + `file=$units/$1
+if [ -f "$file" ] && [ ! -L "$file" ]; then
+  ctl disable -- "$1" && mv -T -- "$file" "$file.ebb-fenced" || exit
+fi
+ctl mask -- "$1"`
+
+const maskByHand = "end it and mask its unit by hand, and run the command again"
+
+// mask keeps the store from running on its machine.
+func (f *storeFence) mask(ctx context.Context) {
+	if f.runner == nil || f.isReplaced() || f.facts.Unit.IsMasked() && !f.facts.Unit.IsActive() {
+		return
+	}
+
+	seconds := host.StopSeconds
+
+	// TiKV does not answer SIGTERM while its disk hangs. Without it the others elect leaders.
+	if f.stopsAlive && f.store.Hangs {
+		seconds = "0"
+	}
+
+	ctx, end := change.SeeThrough(ctx)
+	defer end()
+
+	f.progress = "the unit was told to stop, and is not masked: it can start again"
+
+	if _, err := f.runner.Run(ctx, f.Script("mask-unit", "stop "+f.Instance.Unit, maskUnitScript, f.Instance.Unit, seconds)); err != nil {
+		f.AddFinding(finding.Unknown, "unit",
+			"could not stop, disable and mask "+f.Instance.Unit+" on "+f.SSHAddress,
+			advice.Text(maskByHand),
+			err.Error())
+
+		return
+	}
+
+	f.progress = "the unit is stopped and masked; not checked yet"
+}
+
+// verifyUnit asks the machine what of the store runs, and whether it can start again. It reports a
+// process that only waits for its disk to end.
+func (f *storeFence) verifyUnit(ctx context.Context) bool {
+	now, err := f.Inspect(ctx, f.runner, host.InspectFailure)
+	if err != nil {
+		f.AddFinding(finding.Unknown, "unit",
+			"could not ask "+f.SSHAddress+" what runs there",
+			advice.Text(maskByHand),
+			err.Error())
+
+		return false
+	}
+
+	f.facts = now
+	if f.isReplaced() { // the old disk can be back by now
+		f.proc = f.Process(now, f.Site.Now())
+	}
+
+	running, killed := now.Running()
+	at := f.Instance.Unit + " on " + f.SSHAddress
+
+	switch {
+	case f.isReplaced():
+		f.AddFinding(finding.OK, "unit", at+" is another store, with an empty disk", advice.Advice{})
+
+	case running != "":
+		f.AddFinding(finding.Problem, "unit",
+			f.String()+" still runs on "+f.SSHAddress,
+			advice.Text(maskByHand),
+			running)
+
+	case now.Unit.IsMasked() && killed:
+		f.AddFinding(finding.OK, "unit",
+			at+" is masked; its process was killed, and is gone once its disk answers", advice.Advice{})
+
+	case now.Unit.IsMasked():
+		f.AddFinding(finding.OK, "unit",
+			at+" is stopped and masked: a reboot or tiup cannot start it", advice.Advice{})
+
+	case f.fencer.approved:
+		f.AddFinding(finding.Unknown, "unit",
+			at+" is stopped, but not masked: it can start again",
+			advice.Text(maskByHand))
+
+	default:
+		f.AddFinding(finding.Warning, "unit",
+			at+" is stopped, but not masked: it can start again", advice.Advice{})
+	}
+
+	return killed
+}

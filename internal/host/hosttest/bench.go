@@ -1,0 +1,283 @@
+package hosttest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/clustertest"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/internal/ownership/ownershiptest"
+	"ebb/internal/preflight"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+	"ebb/sshexec"
+	"ebb/topology"
+)
+
+// Bench is a cluster of seven stores with a clock, of which store 4 has been silent for a minute.
+// Its machine answers, its process hangs, and every Region survives without it.
+type Bench struct {
+	preflight.PDClient
+	state.Keys
+	*testing.T
+	Machine
+
+	Input     *host.Site
+	Store     *cluster.Store // 4
+	AllStores []cluster.Store
+	Regions   []cluster.Region
+	Clock     time.Time
+	// Events happen at their time since the start, and between when the plan is agreed to.
+	Events        map[time.Duration]func()
+	AfterApproval func()
+
+	LoginErr error
+	Ports    map[string]host.PortState
+	// StoresErr is the error of PD's stores. With stale, it says the same again and again.
+	StoresErr error
+	Stale     bool
+	// Leaderless is the number of such Regions in each count, peers those of the stores.
+	Leaderless       []int
+	PeerCounts       map[cluster.StoreID]int
+	RunningOperators []cluster.Operator
+}
+
+func NewBench(t *testing.T) *Bench {
+	b := &Bench{
+		T:             t,
+		AllStores:     []cluster.Store{clustertest.TiKV(1), clustertest.TiKV(2), clustertest.TiKV(3), clustertest.TiKV(4, clustertest.Dead), clustertest.TiKV(5), clustertest.TiKV(6), clustertest.TiKV(7)},
+		Regions:       []cluster.Region{clustertest.Region(1, 1, 2, 4), clustertest.Region(2, 2, 3, 4), clustertest.Region(3, 1, 2, 3)},
+		Clock:         clustertest.Now,
+		Events:        map[time.Duration]func(){},
+		AfterApproval: func() {},
+		Ports: map[string]host.PortState{
+			"10.0.0.4:22": host.PortOpen, TiKVAddress: host.PortClosed, "10.0.0.4:20180": host.PortClosed,
+		},
+		Leaderless: []int{0},
+		PeerCounts: map[cluster.StoreID]int{},
+	}
+
+	b.Machine = Machine{
+		Unit: host.Unit{
+			"LoadState":    "loaded",
+			"ActiveState":  "active",
+			"FragmentPath": "/etc/systemd/system/" + TiKVUnit,
+			"ExecStart":    "/bin/bash -c " + TiKVRoot + "/scripts/run_tikv.sh",
+		},
+		StartAddress: TiKVAddress,
+		PDs:          "10.9.0.1:2379,10.0.0.1:2379",
+		Dirs:         map[string]int{TiKVData: 1 << 20, TiKVRoot: 1024},
+		Links:        map[string]string{},
+		Errors:       map[string]error{},
+		After:        map[string]func(){},
+	}
+
+	b.Store = &b.AllStores[3]
+	b.Store.DeployPath = TiKVRoot + "/bin"
+
+	b.Input = &host.Site{
+		PruneWith: advice.Prune.On("prod"),
+		Request:   preflight.Request{PD: b, Cluster: "prod", Topology: "topology.yaml", Editor: editor{b: b}},
+		Snap:      clustertest.Snapshot(b.AllStores...),
+		State:     b,
+		Removed:   state.RemovedHosts{},
+		LogIn:     func(context.Context, string, bool) (host.Runner, error) { return &b.Machine, b.LoginErr },
+		Now:       func() time.Time { return b.Clock },
+		Sleep:     b.sleep,
+		Notify:    func(string) {},
+	}
+
+	b.Owner = ownershiptest.Store{
+		ClusterID: b.Input.Snap.ClusterID(), ID: 4, Address: TiKVAddress, PD: "10.0.0.1:2379",
+		DeployDir: TiKVRoot, DataDir: TiKVData, LogDir: TiKVRoot + "/log",
+	}
+
+	b.Input.Inventory = b.ParseTopology("tikv_servers: [{host: 10.0.0.4, ignore_exporter: true}]")
+
+	return b
+}
+
+func (b *Bench) ParseTopology(servers string) *topology.Topology {
+	t, err := topology.Parse("topology.yaml",
+		[]byte("global: {deploy_dir: /deploy, data_dir: /data}\n"+servers))
+	if err != nil {
+		b.Fatal(err)
+	}
+
+	return t
+}
+
+func (b *Bench) sleep(ctx context.Context, d time.Duration) error {
+	for end := b.Clock.Add(d); b.Clock.Before(end); {
+		b.Clock = b.Clock.Add(time.Second)
+		if event := b.Events[b.Clock.Sub(clustertest.Now)]; event != nil {
+			event()
+		}
+	}
+
+	return ctx.Err()
+}
+
+// PowerOff takes the power of the machine.
+func (b *Bench) PowerOff() {
+	b.LoginErr = fmt.Errorf("%w: no route to host", sshexec.ErrUnreachable)
+	b.SetPorts(host.PortSilent)
+}
+
+func (b *Bench) SetPorts(state host.PortState) {
+	for address := range b.Ports {
+		b.Ports[address] = state
+	}
+}
+
+func (b *Bench) Stores(context.Context) ([]cluster.Store, time.Time, error) {
+	stores := slices.Clone(b.AllStores)
+
+	for i := range stores {
+		if s := &stores[i]; s.ID != 4 && s.Live(clustertest.Now) && !b.Stale {
+			s.LastHeartbeat = b.Clock
+		}
+	}
+
+	return stores, b.Clock, b.StoresErr
+}
+
+func (b *Bench) Snapshot(ctx context.Context) (*cluster.Snapshot, error) {
+	snap := *b.Input.Snap
+	snap.Stores, snap.ReadAt, _ = b.Stores(ctx)
+
+	return &snap, nil
+}
+
+func (b *Bench) RegionStats(context.Context) (*cluster.RegionStats, error) {
+	n := len(b.Regions)
+	leaders := map[cluster.StoreID]int{1: n - b.Leaderless[0]}
+	b.Leaderless = b.Leaderless[min(1, len(b.Leaderless)-1):]
+
+	return &cluster.RegionStats{Regions: n, PeerCount: b.PeerCounts, LeaderCount: leaders}, nil
+}
+
+// RegionsOfStore takes 0 for all Regions.
+func (b *Bench) RegionsOfStore(_ context.Context, id cluster.StoreID) iter.Seq2[cluster.Region, error] {
+	return func(yield func(cluster.Region, error) bool) {
+		for _, r := range b.Regions {
+			if (id == 0 || r.PeerOn(id) != nil) && !yield(r, b.Errors["regions"]) {
+				return
+			}
+		}
+	}
+}
+
+// RecordChange adds a change in PD or in the topology to those of the host.
+func (b *Bench) RecordChange(words ...any) error {
+	what := strings.TrimSpace(fmt.Sprintln(words...))
+	b.Changes = append(b.Changes, what)
+
+	return b.Errors[what]
+}
+
+func (b *Bench) RegionGap(context.Context) error { return b.Errors["gap"] }
+func (b *Bench) Operators(context.Context) ([]cluster.Operator, error) {
+	return b.RunningOperators, nil
+}
+func (b *Bench) CancelOperator(context.Context, cluster.RegionID) error {
+	return b.RecordChange("cancel")
+}
+func (b *Bench) RemoveEvictLeader(context.Context, cluster.StoreID) error {
+	return b.RecordChange("unevict")
+}
+func (b *Bench) RemoveTombstones(context.Context) error { return b.RecordChange("records") }
+func (b *Bench) ForceDeleteStore(_ context.Context, id cluster.StoreID) error {
+	return b.RecordChange("force", id)
+}
+func (b *Bench) List(_ context.Context, prefix string, yield func(string, []byte)) error {
+	for key, host := range b.Input.Removed {
+		value, _ := json.Marshal(host)
+		yield(prefix+key, value)
+	}
+
+	return nil
+}
+func (b *Bench) Write(context.Context, string, []byte) error { return b.Errors["note"] }
+
+type editor struct {
+	preflight.TopologyEditor
+	b *Bench
+}
+
+func (e editor) RemoveNodes([]string) (string, error) { return "", e.b.RecordChange("topology") }
+
+// NodesOf are stores as the topology and PD have them now.
+func (b *Bench) NodesOf(ids ...cluster.StoreID) (nodes []topology.Node) {
+	b.Input.Snap.Stores, b.Input.Request.Targets = slices.Clone(b.AllStores), nil
+
+	for _, id := range ids {
+		in := b.Input.Inventory.Instance(clustertest.TiKV(id).Address)
+		nodes = append(nodes, topology.Node{Instance: in, Store: b.Input.Snap.Store(id)})
+	}
+
+	return nodes
+}
+
+// How a verb ends.
+const (
+	Refused      = "refused"
+	Inconclusive = "cannot tell"
+	Stopped      = "stopped"
+	Done         = "done"
+)
+
+// Execute makes a plan unless it is refused. It returns how that ended, and all that was said.
+func (b *Bench) Execute(ctx context.Context, plan *change.Plan) (ended, said string) {
+	said = b.Describe(plan.Findings)
+
+	switch finding.Verdict(plan.Findings) {
+	case finding.Problem:
+		return Refused, said
+	case finding.Unknown:
+		return Inconclusive, said
+	}
+
+	b.AfterApproval()
+
+	if _, err := plan.Run(ctx, func(*change.Step) error { return nil }, nil); err != nil {
+		return Stopped, said + err.Error()
+	}
+
+	return Done, said
+}
+
+// Describe wants a way forward from all findings that stop a verb.
+func (b *Bench) Describe(findings []finding.Finding) (said string) {
+	for _, f := range findings {
+		said += fmt.Sprintln(f.Name, f.Summary, f.Evidence, f.Next)
+
+		if f.Next.IsZero() && (f.Result == finding.Problem || f.Result == finding.Unknown) {
+			b.Errorf("no way forward: %s", f.Summary)
+		}
+	}
+
+	return said
+}
+
+// Expect runs a command and compares its outcome, its changes (joined by ", ") and a part of its output.
+func (b *Bench) Expect(command func() (outcome, output string), wantOutcome, wantChanges, wantOutput string) {
+	b.Helper()
+
+	outcome, output := command()
+
+	changes := strings.Join(b.Changes, ", ")
+	if outcome != wantOutcome || changes != wantChanges || !strings.Contains(output, wantOutput) {
+		b.Errorf("%s after %q, want %s after %q with %q:\n%s",
+			outcome, changes, wantOutcome, wantChanges, wantOutput, output)
+	}
+}

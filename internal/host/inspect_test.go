@@ -1,0 +1,179 @@
+package host_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ebb/internal/clustertest"
+	"ebb/internal/host"
+	"ebb/internal/host/hosttest"
+	"ebb/sshexec"
+)
+
+func start(t *testing.T, args ...string) int {
+	t.Helper()
+
+	c := exec.Command(args[0], args[1:]...)
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })
+
+	return c.Process.Pid
+}
+
+func TestLookForProcesses(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "tikv 20160 $x'") // what a shell would trip over
+	pid := start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir="+dir+"/db")
+	start(t, "sh", "-c", "sleep 60; :", "tikv-server", "--data-dir", dir+"0") // of another store
+
+	listener, err := net.Listen("tcp", "127.0.77.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+
+	h, d := hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, 0)), hosttest.DeployedIn("/nowhere", dir)
+	d.Instance.Ports, d.Instance.ListenHost = []int{listener.Addr().(*net.TCPAddr).Port, 1}, "0.0.0.0"
+
+	for name, listens := range map[string]bool{"127.0.77.1": true, "127.0.77.2": false, "any-name": true} {
+		d.Instance.Host = name
+		seen := h.Inspect(d, host.InspectProcesses)
+
+		processes := seen.Lines["process"]
+		if len(processes) != 1 || !strings.HasPrefix(processes[0], fmt.Sprint(pid, " runs ")) {
+			t.Errorf("processes %q, want only %d", processes, pid)
+		}
+
+		if slices.Equal(seen.Ports, d.Instance.Ports[:1]) != listens {
+			t.Errorf("at %s: %v", name, seen.Ports)
+		}
+	}
+}
+
+// A process that got SIGSTOP is told from one that runs.
+func TestLookAtAStoppedProcess(t *testing.T) {
+	for _, stopped := range []bool{false, true} {
+		pid := start(t, "sleep", "60")
+		if stopped {
+			_ = syscall.Kill(pid, syscall.SIGSTOP)
+		}
+
+		p := hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, pid)).Process(hosttest.DeployedIn())
+		if p.Stopped != stopped || p.DiskHangs || !p.Running {
+			t.Errorf("stopped %v: %+v", stopped, p)
+		}
+	}
+}
+
+// The log tells how often a store has tried to start since it was ready, and why in vain.
+func TestLookAtTheLog(t *testing.T) {
+	line := func(ago time.Duration, level, message string) string {
+		return fmt.Sprintf("[%s +08:00] [%s] [server.rs:1] [%q] [thread_id=1]\n",
+			time.Now().Add(-ago).Format("2006/01/02 15:04:05.000"), level, message)
+	}
+
+	ready := line(time.Hour, "INFO", "TiKV is ready to serve")
+
+	failed := line(2*time.Minute, "FATAL", `failed to start: Other("x")`) + line(time.Minute, "INFO",
+		"Welcome to TiKV") + line(time.Minute, "FATAL", "the last one")
+
+	h := hosttest.NewLocal(t, `printf 'LoadState=loaded\nActiveState=activating\nMainPID=0\n'`)
+	for name, c := range map[string]struct {
+		log, stderr string
+		tries       int
+		says        string
+	}{
+		"in vain":   {ready + failed, "", 2, "the last one"},
+		"succeeded": {failed + ready, "", 0, ""},
+		"as JSON": {
+			`{"time":"2026/12/22 09:16:00.123 +08:00","level":"FATAL","message":"no space"}` + "\n",
+			"",
+			1,
+			"no space",
+		},
+		"cut off": {strings.TrimSuffix(line(0, "FATAL", strings.Repeat("x", 3000)), "\n"), "", 1, "xxxx"},
+		"the log ends with a start that went well": {ready, "No space left on device\n", 0, "No space"},
+		"no log": {
+			"",
+			"failed to create engine log dir: No space left on device (os error 28)\n",
+			0,
+			"No space left on device",
+		},
+	} {
+		dir := t.TempDir()
+		if c.log != "" {
+			h.WriteFile(filepath.Join(dir, "tikv.log"), c.log)
+		}
+
+		h.WriteFile(filepath.Join(dir, "tikv_stderr.log"), c.stderr)
+
+		p := h.Process(hosttest.DeployedIn(dir))
+		if p.Tries != c.tries || !strings.Contains(p.LastError, c.says) || c.says == "" && p.LastError != "" {
+			t.Errorf("%s: %+v", name, p)
+		}
+
+		if age := clustertest.Now.Sub(p.FirstTry); name == "in vain" && (age < 110*time.Second || age > 130*time.Second) {
+			t.Errorf("first try %s ago", age)
+		}
+	}
+}
+
+type fixedOutput string
+
+func (s fixedOutput) Run(context.Context, sshexec.Cmd) (string, error) { return string(s), nil }
+
+// An answer that is not complete says nothing.
+func TestLookWithoutAnAnswer(t *testing.T) {
+	whole := hosttest.NewBench(t).InspectOutput([]string{hosttest.TiKVUnit, hosttest.TiKVData})
+
+	for _, out := range []string{
+		whole,
+		"end\n",
+		whole + "listener x\n",
+		strings.Replace(whole, "ActiveState=", "Active=", 1),
+		strings.Replace(whole, "mount ", "m ", 1),
+		strings.Replace(whole, "dir ", "d ", 1),
+		strings.Replace(whole, "end\n", "", 1),
+	} {
+		if _, err := hosttest.DeployedIn(hosttest.TiKVData).Inspect(t.Context(), fixedOutput(out), host.InspectSizes); (err == nil) != (out == whole) {
+			t.Errorf("%q: %v", out, err)
+		}
+	}
+}
+
+// A disk that hangs does not hold up the answer, which has what was read before. The readers that
+// are left behind are no processes of the store.
+func TestLookAtADiskThatHangs(t *testing.T) {
+	t.Parallel()
+
+	h, d := hosttest.NewLocal(t, fmt.Sprintf(hosttest.ShowUnit, 0)), hosttest.DeployedIn(t.TempDir())
+	d.Instance.DeployDir = d.OwnDirs[0]
+
+	hangs := filepath.Join(h.Bin, "hangs")
+	if err := syscall.Mkfifo(hangs, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { h.WriteFile(hangs, "") })
+	h.WriteFile(d.Instance.DeployDir+"/scripts/run_tikv.sh", `--advertise-addr "10.0.0.9:20160"`)
+	h.WriteFile(filepath.Join(h.Bin, "df"), "#!/bin/sh\nread -r _ <"+hangs)
+
+	if seen := h.Inspect(d, host.InspectFailure); !seen.IsDiskHung() || seen.Value("started") != "10.0.0.9:20160" ||
+		seen.Value("deploy") == "" {
+		t.Errorf("it says %q", seen.Lines)
+	}
+
+	if processes := h.Inspect(d, host.InspectProcesses).Lines["process"]; processes != nil {
+		t.Errorf("processes of the store: %q", processes)
+	}
+}

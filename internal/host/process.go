@@ -1,0 +1,131 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/diagnose"
+	"ebb/topology"
+)
+
+// InspectProcess asks the host of an instance why PD receives no heartbeats from it.
+func InspectProcess(
+	ctx context.Context, h Runner, t *topology.Topology, in *topology.Instance, now time.Time,
+) (diagnose.Process, error) {
+	site := Site{Inventory: t}
+	d := site.DeploymentOf(&topology.Node{Instance: in})
+
+	v, err := d.Inspect(ctx, h, InspectFailure)
+	if err != nil {
+		return diagnose.Process{}, err
+	}
+
+	return d.Process(v, now), nil
+}
+
+// Process says what the process of the store does, at the time of the reader.
+func (d *Deployment) Process(v *Facts, now time.Time) diagnose.Process {
+	p := diagnose.Process{
+		Name:      d.Instance.ManageHost,
+		Unit:      d.Instance.Unit,
+		UserUnits: d.HasUserUnits(),
+		State:     v.Unit["LoadState"],
+		Since:     v.parseTime(v.Unit["StateChangeTimestamp"], now),
+		PID:       parseInt(v.Unit["MainPID"]),
+		Restarts:  parseInt(v.Unit["NRestarts"]), // systemd 235 and later
+		Result:    v.Unit["Result"],
+		Unmounted: v.UnmountedDisk(d.OwnDirs),
+		Stopped:   strings.ContainsAny(v.Value("stuck"), "Tt"),
+	}
+
+	p.Running = p.PID != 0
+
+	// systemd can report a killed process as the main one, and none for a process that has survived.
+	if v.Unit.IsMasked() {
+		what, _ := v.Running()
+		p.Running = what != ""
+	}
+
+	if p.State == "loaded" {
+		p.State = v.Unit["ActiveState"]
+	}
+
+	for _, line := range v.Lines["full"] {
+		if fields := strings.SplitN(line, " ", 3); len(fields) == 3 {
+			p.FullFree, p.FullSize, p.Full = parseKiB(fields[0]), parseKiB(fields[1]), fields[2]
+		}
+	}
+
+	v.readLog(&p, now)
+
+	// A process that has given up its disk, and is still there, waits for it.
+	gaveUp := p.Running && !p.Since.After(p.LastTry) && strings.Contains(p.LastError, "disk probe timed out")
+	p.DiskHangs = gaveUp || v.IsDiskHung() || strings.Contains(v.Value("stuck"), "D")
+
+	return p
+}
+
+// readLog counts the starts that have failed since the store was last ready.
+func (v *Facts) readLog(p *diagnose.Process, now time.Time) {
+	for _, line := range v.Lines["log"] {
+		entry := parseLog(line)
+		at := v.parseTime(entry.Time, now)
+
+		switch {
+		case strings.Contains(entry.Message, "TiKV is ready to serve"):
+			p.Ready, p.Tries, p.LastError = at, 0, ""
+
+		case entry.Level == "FATAL":
+			p.Tries++
+			if p.Tries == 1 {
+				p.FirstTry = at
+			}
+
+			p.LastTry, p.LastError = at, entry.Message
+		}
+	}
+
+	p.LastError = cmp.Or(p.LastError, v.Value("stderr")) // which is newer than the log
+
+	if p.Outdated(now) {
+		p.LastError, p.Tries, p.FirstTry, p.LastTry = "", 0, time.Time{}, time.Time{}
+	}
+}
+
+var localTime = regexp.MustCompile(`\d+-\d+-\d+ \d+:\d+:\d+`)
+
+// parseTime translates a local time of the host, whose zone does not matter, into that of the reader.
+func (v *Facts) parseTime(text string, now time.Time) time.Time {
+	at, err := time.Parse(time.DateTime, localTime.FindString(strings.ReplaceAll(text, "/", "-")))
+
+	there, noClock := time.Parse(time.DateTime, v.Value("now"))
+	if err != nil || noClock != nil {
+		return time.Time{}
+	}
+
+	return now.Add(at.Sub(there))
+}
+
+type logEntry struct{ Time, Level, Message string }
+
+// parseLog reads a line of TiKV's log in JSON, or as [time] [LEVEL] [file:line] [message] ..., of
+// which the end may be missing.
+func parseLog(line string) (entry logEntry) {
+	parts := strings.SplitN(line, "] [", 4)
+	if json.Unmarshal([]byte(line), &entry) == nil || len(parts) < 4 {
+		return entry
+	}
+
+	message := strings.TrimSuffix(parts[3], "]")
+	if quoted, err := strconv.QuotedPrefix(message); err == nil {
+		message, _ = strconv.Unquote(quoted)
+	}
+
+	return logEntry{parts[0], parts[1], message}
+}

@@ -1,0 +1,130 @@
+package preflight
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ebb/internal/change"
+	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
+)
+
+// Builder makes a plan, with the checks before it.
+type Builder struct {
+	Plan    *change.Plan
+	Request *Request
+	Snap    *cluster.Snapshot // read again before the first step
+	// Targets are the stores that the change is about and that PD knows.
+	Targets  []*cluster.Store
+	IsTarget map[cluster.StoreID]bool
+}
+
+func NewBuilder(verb string, snap *cluster.Snapshot, req *Request) *Builder {
+	p := &Builder{
+		Plan: &change.Plan{
+			SchemaVersion: cluster.SchemaVersion,
+			Verb:          verb,
+			PDVersion:     snap.PDVersion,
+			ReadAt:        snap.ReadAt,
+			Topology:      req.Topology,
+			View:          change.View{Cluster: req.Cluster},
+		},
+		Request:  req,
+		Snap:     snap,
+		IsTarget: make(map[cluster.StoreID]bool),
+	}
+
+	p.Plan.Unmoved = p.Revalidate
+	if m := snap.Members; m != nil {
+		p.Plan.ClusterID, p.Plan.PDLeader = m.ClusterID, m.Leader.Name
+	}
+
+	for _, t := range req.Targets {
+		p.IsTarget[t.StoreID] = true
+
+		s := snap.Store(t.StoreID)
+		if s == nil {
+			continue
+		}
+
+		planned := change.PlannedStore{
+			ID:            s.ID,
+			Address:       s.Address,
+			Node:          t.Node,
+			Zone:          snap.Zone(s),
+			Engine:        s.Engine(),
+			State:         s.State,
+			StateName:     s.StateName,
+			StartTime:     s.StartTime,
+			Leaders:       s.LeaderCount,
+			Regions:       s.RegionCount,
+			RegionSizeMiB: s.RegionSizeMiB,
+			Used:          s.Used,
+			DiskUsed:      s.DiskUsed(0),
+			EvictLeader:   slices.Contains(snap.EvictLeader, s.ID),
+		}
+
+		if limit, ok := snap.Limits[s.ID]; ok {
+			planned.Limit = &limit
+		}
+
+		p.Targets, p.Plan.Stores = append(p.Targets, s), append(p.Plan.Stores, planned)
+	}
+
+	return p
+}
+
+// Revalidate reads the cluster before a change, and refuses when it is no longer that of the
+// plan. Region counts and the PD leader move all the time and do not matter; another cluster,
+// another state or another process behind the same id do.
+func (p *Builder) Revalidate(ctx context.Context) error {
+	snap, err := p.Request.PD.Snapshot(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: read the cluster again before the change: %w", p.Plan.Verb, err)
+	}
+
+	p.Snap = snap
+	if snap.Members == nil {
+		unread := p.CheckPD()
+		unread.Summary += ": " + unread.Evidence[0]
+
+		return change.Err(p.Plan.Verb, []finding.Finding{unread})
+	}
+
+	var changes []string
+
+	changed := func(format string, args ...any) { changes = append(changes, fmt.Sprintf(format, args...)) }
+
+	if snap.Members.ClusterID != p.Plan.ClusterID {
+		changed("cluster id is %d, was %d", snap.Members.ClusterID, p.Plan.ClusterID)
+	}
+
+	for _, s := range p.Plan.Stores {
+		switch now := snap.Store(s.ID); {
+		case now == nil:
+			changed("%s is unknown to PD now", s.Name())
+		case now.Address != s.Address:
+			changed("store %d has address %s, had %s", s.ID, now.Address, s.Address)
+		case p.Plan.Verb == change.OpScaleIn && s.State == cluster.Offline && now.Gone(): // as it should
+		case now.State != s.State:
+			changed("%s is %s, was %s", s.Name(), now.State, s.State)
+		case !now.StartTime.Equal(s.StartTime):
+			changed("%s was restarted", s.Name())
+		}
+	}
+
+	for _, id := range p.Plan.CountsOn {
+		if s := snap.Store(id); s == nil {
+			changed("store %d, which the plan needs, is unknown to PD now", id)
+		} else if s.State != cluster.Up {
+			changed("%s is %s now, but the plan needs it Up", s, s.StateName)
+		}
+	}
+
+	if changes != nil {
+		return &change.MovedError{Verb: p.Plan.Verb, Changes: changes}
+	}
+
+	return nil
+}

@@ -1,0 +1,97 @@
+package preflight
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/finding"
+	"ebb/pdclient/cluster"
+)
+
+// Unreadable makes a finding of what could not be read.
+func (p *Builder) Unreadable(check string, field cluster.Field, what string) finding.Finding {
+	return finding.Finding{
+		Name:     check,
+		Variant:  finding.Inconclusive,
+		Result:   finding.Unknown,
+		Summary:  "could not read " + what,
+		Evidence: []string{fmt.Sprint(p.Snap.Unread[field])},
+		Next:     advice.Text("run the command again when PD answers"),
+	}
+}
+
+// CheckPD checks that a majority of the PD members answers, and that one of them leads. Without that a
+// change may be lost, and nothing is scheduled.
+func (p *Builder) CheckPD() finding.Finding {
+	f := finding.Finding{Name: "pd", Result: finding.Problem}
+
+	switch {
+	case p.Snap.Members == nil:
+		return p.Unreadable(f.Name, cluster.FieldMembers, "the PD members")
+	case !HasPDLeader(p.Snap):
+		f.Summary, f.Next = "PD has no leader", advice.Text("wait for an election; look at the PD members that are down")
+		return f
+	case p.Snap.Unread[cluster.FieldHealth] != nil:
+		return p.Unreadable(f.Name, cluster.FieldHealth, "the health of the PD members")
+	}
+
+	var unhealthy []string
+
+	for _, m := range p.Snap.Health {
+		if !m.Healthy {
+			f.Evidence = append(f.Evidence, "not healthy: "+m.Name)
+			unhealthy = append(unhealthy, m.Name)
+		}
+	}
+
+	total := len(p.Snap.Health)
+	healthy := total - len(f.Evidence)
+	f.Summary = fmt.Sprintf("%d of %d PD members answer, leader %s",
+		healthy, total, p.Snap.Members.Leader.Name)
+
+	switch {
+	case healthy < cluster.Majority(total):
+		f.Next = advice.Text("start the PD members first")
+	case healthy < total:
+		slices.Sort(unhealthy)
+		f.Result, f.Variant = finding.Warning, "unhealthy:"+strings.Join(unhealthy, ",")
+	default:
+		f.Result = finding.OK
+	}
+
+	return f
+}
+
+func HasPDLeader(snap *cluster.Snapshot) bool {
+	return snap.Members != nil && (snap.Members.Leader.Name != "" || snap.Members.Leader.ID != 0)
+}
+
+// AcceptRisks marks the refusals whose risk is named in risks. To accept a risk that is not there is
+// more likely a mistake than a wish, so it returns a refusal for each of these.
+func AcceptRisks(findings []finding.Finding, risks []string) (unused []finding.Finding) {
+	for _, risk := range risks {
+		used := false
+		for i := range findings {
+			if risk != "" && findings[i].Risk == risk { // "" is that of refusals which nothing overrides
+				findings[i].Accepted, used = true, true
+			}
+		}
+
+		if !used {
+			unused = append(unused, finding.Finding{
+				Name:    "accept-risk",
+				Result:  finding.Problem,
+				Next:    advice.Text("leave it out"),
+				Summary: fmt.Sprintf("--accept-risk=%s was given, but no check names that risk", risk),
+			})
+		}
+	}
+
+	return unused
+}
+
+// ClockSlack is added to waits that are measured on the clock of PD, which reports whole seconds.
+const ClockSlack = 2 * time.Second

@@ -1,0 +1,239 @@
+package prune
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/internal/humanize"
+	"ebb/internal/preflight"
+	"ebb/internal/statusapi"
+	"ebb/pdclient/cluster"
+)
+
+const (
+	// minHeartbeatAge is how old the last heartbeat of a Tombstone store has to be: PD accepts none
+	// from it, and TiKV sends one every 10 s.
+	minHeartbeatAge = 12 * time.Second
+	// regionReportDelay is how long a Region may take to report its leader to a PD leader that is new
+	// (TiKV pd-heartbeat-tick-interval, 60 s).
+	regionReportDelay = 65 * time.Second
+)
+
+// peerCounts is PD's count of the peers on all stores: the second opinion before a byte is deleted.
+// PD makes a store Tombstone when its cache holds nothing on it (by Region count through 8.5, by
+// size in 9.0-beta.2 and master), and a PD leader that was just elected knows its Regions only
+// from storage.
+type peerCounts struct {
+	host.StoreList // its err is also why the count is not complete
+	cluster.RegionStats
+}
+
+func (p *Planner) countPeers(ctx context.Context, stores host.StoreList) *peerCounts {
+	c := &peerCounts{StoreList: stores}
+	if c.Err != nil { // every peer would seem to be on a store that PD does not know
+		return c
+	}
+
+	stats, err := p.Site.Request.PD.RegionStats(ctx)
+	if err == nil {
+		c.RegionStats, err = *stats, p.Site.Request.PD.RegionGap(ctx)
+	}
+
+	c.Err = err
+
+	return c
+}
+
+// waitForStableCounts waits while PD's word on stores that have left may be too new to judge, and then takes a
+// census. A store that became Tombstone a moment ago looks like one that still sends heartbeats,
+// and a PD leader that was just started or elected does not know the leaders of all Regions: some
+// have none for good when no more of them report.
+func (p *Planner) waitForStableCounts(ctx context.Context) error {
+	var wait time.Duration
+
+	for _, c := range p.Teardowns {
+		if s := p.Site.Snap.Store(c.StoreID); s != nil && s.Gone() {
+			if age, heard := s.HeartbeatAge(p.Site.Snap.ReadAt); heard {
+				wait = max(wait, minHeartbeatAge+preflight.ClockSlack-age)
+			}
+		}
+	}
+
+	stores := p.Site.SnapshotStores()
+
+	for p.leaderless = math.MaxInt; wait == 0 || p.Site.Sleep(ctx, wait) == nil; wait = regionReportDelay {
+		if wait > 0 {
+			stores = p.Site.ReadStores(ctx)
+		}
+
+		p.counts = p.countPeers(ctx, stores)
+
+		// With more than before, PD's leader has changed meanwhile.
+		before, n := p.leaderless, p.counts.Regions-p.counts.Leaders()
+		p.leaderless = min(n, before)
+		if n == 0 || n >= before {
+			break
+		}
+
+		p.Site.Notify(fmt.Sprintf("PD knows no leader of %s: waiting %s, in case PD's own leader is new",
+			humanize.Plural(n, "Region"), regionReportDelay))
+	}
+
+	return ctx.Err()
+}
+
+// checkDrained judges whether the store has left: PD says Tombstone, or has no record of it, and
+// nothing contradicts that.
+func (c *Teardown) checkDrained(ctx context.Context, now *peerCounts) finding.Finding {
+	summary, next, err := c.findUse(ctx, now)
+	f := finding.Finding{
+		Name:   "drained",
+		Result: finding.Unknown,
+		Stores: []cluster.StoreID{c.StoreID},
+	}
+	f.Next = advice.Text("run the command again in a minute, when the Regions have reported")
+
+	switch leaderless := now.Regions - now.Leaders(); {
+	case summary != "":
+		f.Result, f.Summary, f.Next = finding.Problem, summary, next
+
+	case err != nil:
+		f.Summary, f.Next = "could not count the peers of all Regions", advice.FromError(err, f.Next)
+		f.Evidence = []string{err.Error()}
+
+	case now.Regions == 0:
+		f.Summary = "PD knows no Region: its cache can be empty"
+
+	case leaderless > c.planner.leaderless:
+		f.Summary = fmt.Sprintf("%d of %d Regions have no leader in PD's cache: its leader can be new",
+			leaderless, now.Regions)
+
+	default:
+		f.Result, f.Next = finding.OK, advice.Advice{}
+		f.Summary = fmt.Sprintf("%s has left, and no Region of %d names it", c.name(), now.Regions)
+	}
+
+	if f.Result != finding.OK && slices.Contains(c.Site.Snap.Recovered, c.StoreID) {
+		f.Next = advice.Text(cluster.KeepOff + "; then run the command again")
+	}
+
+	return f
+}
+
+// findUse says what contradicts that the store has left, "" for nothing: its state, a Region that
+// names it, by its list or by the count over all Regions, or a heartbeat.
+//
+// The counts in PD's record of the store prove nothing: they are copies of those over all Regions,
+// taken under another lock, so that an old copy can replace a new one and then stays (PD 8.1,
+// BasicCluster.UpdateStoreStatus).
+func (c *Teardown) findUse(ctx context.Context, now *peerCounts) (summary string, next advice.Advice, err error) {
+	keep := advice.New("keep its data, and restart its process: it registers with PD again; "+
+		"%v judges each peer", advice.Orphans.On(c.Site.Request.Cluster))
+
+	s := now.Stores[c.StoreID]
+	if !s.Gone() {
+		next = advice.New("take it offline first: %v", c.Command(advice.ScaleIn))
+		if s.Leaving() {
+			next = advice.New("wait until PD has moved its Regions: %v", advice.Watch.On(c.Site.Request.Cluster))
+		}
+
+		return fmt.Sprintf("%s is %s, not Tombstone", s, s.StateName), next, nil
+	}
+
+	if c.StoreID == 0 { // it can be any store that PD does not know
+		for other, peers := range now.PeerCount {
+			if now.Stores[other] == nil && peers > 0 {
+				return fmt.Sprintf(
+					"PD has no record of this node, and Regions have %s on store %d, "+
+						"which PD does not know either",
+					humanize.Plural(peers, "peer"), other), keep, nil
+			}
+		}
+
+		return "", advice.Advice{}, now.Err
+	}
+
+	early, err := cluster.JudgeTombstone(c.Site.Request.PD.RegionsOfStore(ctx, c.StoreID), c.StoreID, now.Stores, now.ReadAt)
+
+	switch {
+	case early.Regions > 0 && s != nil:
+		return early.Sentence(s), advice.Text(early.Advice()), nil
+
+	case early.Regions > 0:
+		return fmt.Sprintf("%s a peer on store %d, of which PD has no record",
+			humanize.Agree(early.Regions, "Region", "still has", "still have"), c.StoreID), keep, nil
+
+	case now.PeerCount[c.StoreID] > 0:
+		summary = "a Region has got a peer on " + c.String() + " during this check"
+		next = advice.Text("run the command again")
+
+	case s != nil:
+		if age, heard := s.HeartbeatAge(now.ReadAt); heard && age < minHeartbeatAge {
+			summary = fmt.Sprintf("PD calls %s Tombstone, but received a heartbeat from it %s ago",
+				s, age.Round(time.Second))
+			next = advice.Text("keep its data, and check that this is the right PD; " +
+				"a Tombstone store sends no heartbeats")
+		}
+	}
+
+	return summary, next, errors.Join(now.Err, err)
+}
+
+// checkProcess: the store itself must agree that it has left. PD may have called it Tombstone too
+// early, and whoever is between here and PD may say anything.
+func (c *Teardown) checkProcess(ctx context.Context, runner host.Runner) {
+	var s *statusapi.StoreStatus
+	if c.Instance.StatusAddress != "" {
+		s = c.planner.Status(ctx, runner, c.Instance.StatusAddress)
+	}
+
+	if s == nil {
+		// A TiKV that PD calls Tombstone ends right after each start, and serves nothing.
+		if c.facts.Unit["ActiveState"] == "active" && c.facts.Ports != nil {
+			c.AddFinding(finding.Unknown, "drained",
+				c.name()+" still runs, and could not be asked whether it leads Regions: "+
+					"its status port does not answer",
+				advice.New(
+					"let this machine reach %s; or stop the process with systemctl stop %s, "+
+						"and run the command again",
+					cmp.Or(c.Instance.StatusAddress, "its status port"), c.Instance.Unit))
+		}
+
+		return
+	}
+
+	own := slices.Concat(c.OwnDirs, c.Instance.DataDirs, c.Retained)
+	for _, kept := range c.deletionPlan.Refused {
+		own = append(own, kept.Path)
+	}
+
+	its := slices.ContainsFunc(own, func(dir string) bool { return host.IsWithin(s.DataDir, dir) })
+	if s.DataDir != "" && !its {
+		c.refuse("identity",
+			"the process at its status port uses "+s.DataDir+", which is none of its directories",
+			advice.Text("another store can run at this address: find out which"))
+	}
+
+	holds := humanize.Plural(s.Regions, "Region") + " and " + humanize.Plural(s.Leaders, "leader")
+
+	switch {
+	case s.Regions == 0 && s.Leaders == 0:
+
+	case c.StoreID == 0: // it can be a store that PD knows under another address
+		c.refuse("drained", "PD has no store at this address, but the process there holds "+holds,
+			advice.New("let it run, and find its store with %v", advice.Display.On(c.Site.Request.Cluster)))
+
+	default:
+		c.refuse("drained", "PD says Tombstone, but its process still holds "+holds,
+			advice.Text("check that this is the right PD; if it is, stop the process, keep its data, "+
+				"and run the command again in two minutes"))
+	}
+}

@@ -1,0 +1,117 @@
+package prune
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/host"
+	"ebb/internal/validate"
+	"ebb/topology"
+)
+
+// errNoDeployDir is the error for a store that was not deployed as tiup does it.
+var errNoDeployDir = errors.New("PD does not know where it was deployed")
+
+// inspect asks the host about all that is to go. It returns the host if it could log in.
+func (c *Teardown) inspect(ctx context.Context) (host.Runner, error) {
+	if c.successor != nil {
+		return nil, fmt.Errorf("%s has its address", c.successor)
+	}
+
+	h, err := c.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	if c.Instance.Unit == "" {
+		if err := c.findInstance(ctx, h); err != nil {
+			return h, err
+		}
+	}
+
+	now := c.planner.counts.StoreList
+	if now.Stores == nil { // the check of the census is inconclusive then
+		now = c.Site.SnapshotStores()
+	}
+
+	if err := c.inspectOwnership(ctx, h, now); err != nil {
+		return h, err
+	}
+
+	more := slices.Clone(c.deletionPlan.ExporterUnits)
+
+	for _, dir := range c.deletionPlan.Deletions {
+		if dir.Why == topology.ExporterDir {
+			more = append(more, "+"+dir.Path)
+		}
+	}
+
+	for _, dir := range slices.Concat(c.deletionPlan.Others, c.Instance.DataDirs) {
+		more = append(more, "="+dir)
+	}
+
+	c.facts, err = c.Inspect(ctx, h, host.InspectSizes, more...)
+
+	return h, err
+}
+
+// findScript prints the unit and the data of the store in the deploy directory $1. The scripts of
+// TiKV name the data directory, and so does the configuration of TiFlash.
+const findScript = `for f in /etc/systemd/system/*.service "$HOME"/.config/systemd/user/*.service; do
+  [ ! -f "$f" ] || ! grep '^ExecStart=' "$f" | grep -qF -- "$1/scripts/" || printf 'unit\t%s\n' "${f##*/}"
+done
+for f in "$1"/scripts/run_*.sh; do
+  [ ! -f "$f" ] || sed -n 's/.*--data-dir[= ]*"\{0,1\}\([^" ]*\).*/data\t\1/p' "$f"
+done
+[ ! -f "$1/conf/tiflash.toml" ] || sed -n -e 's/^path *= *"\(.*\)".*/data\t\1/p' \
+  -e '/^ *dir *= *\[/{s/[][" ]//g;s/^dir=/data\t/p}' "$1/conf/tiflash.toml"
+[ ! -d "$1" ] || ls "$1"/scripts/run_*.sh >/dev/null 2>&1 || echo unknown
+echo end`
+
+// findInstance asks the host for what PD does not know of a store outside the topology. A host on
+// which nothing of it is left has a unit that does not exist.
+func (c *Teardown) findInstance(ctx context.Context, h host.Runner) error {
+	if c.Instance.DeployDir == "" {
+		return errNoDeployDir
+	}
+
+	find := c.Script("find-files", "", findScript, c.Instance.DeployDir)
+	find.ReadOnly = true
+
+	out, err := h.Run(ctx, find)
+	if err != nil || !strings.HasSuffix(out, "end\n") {
+		return cmp.Or(err, fmt.Errorf("find %s on its host: the answer is not complete: %q", c.Instance.ID, out))
+	}
+
+	c.Instance.Unit = c.DefaultUnit()
+
+	for line := range strings.Lines(out) {
+		switch kind, value, _ := strings.Cut(strings.TrimSpace(line), "\t"); kind {
+		case "unit":
+			if validate.Unit(value) == nil {
+				c.Instance.Unit = value
+			}
+
+		case "unknown":
+			c.refuse("paths",
+				c.Instance.DeployDir+" has no scripts of tiup, so its data cannot be found", advice.Text(byHand))
+
+		case "data":
+			for dir := range strings.SplitSeq(value, ",") {
+				if dir = path.Clean(dir); validate.Path(dir) == nil {
+					c.Instance.DataDirs = append(c.Instance.DataDirs, dir)
+				}
+			}
+		}
+	}
+
+	c.selectDeletions()
+
+	return nil
+}

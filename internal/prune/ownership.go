@@ -1,0 +1,349 @@
+package prune
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/internal/lists"
+	"ebb/internal/ownership"
+	"ebb/internal/state"
+	"ebb/internal/validate"
+	"ebb/topology"
+)
+
+// CheckOwnership is the name of the check that proves who owns the directories of a store.
+// If it passes, its summary is the evidence.
+const CheckOwnership = "ownership"
+
+// HostDir is a directory on a host, which a person confirms where ebb finds no proof.
+type HostDir struct {
+	// Host is a name or an address without brackets, and Path is absolute and clean.
+	Host, Path string
+}
+
+// ParseHostDir parses "HOST:PATH". An IPv6 address is written in brackets.
+func ParseHostDir(s string) (HostDir, error) {
+	host, dir, ok := strings.Cut(s, ":/")
+	if !ok {
+		return HostDir{}, fmt.Errorf("invalid directory %q: want HOST:/PATH", s)
+	}
+
+	d := HostDir{strings.Trim(host, "[]"), "/" + strings.TrimSuffix(dir, "/")}
+
+	return d, errors.Join(validate.Host(d.Host), validate.Path(d.Path))
+}
+
+// String returns the form that ParseHostDir accepts.
+func (d HostDir) String() string { return net.JoinHostPort(d.Host, d.Path) }
+
+// isInTopology reports whether the topology describes the store. Otherwise its instance comes from PD or
+// from ebb's keys in PD, and is only a hint where to look.
+func (c *Teardown) isInTopology() bool { return c.Node != "" }
+
+func (c *Teardown) diskRecord() state.Disk { return c.planner.Disks.Of(c.StoreID, c.Address) }
+
+// inspectOwnership collects the evidence in every directory that the store is known to have had.
+// now is a reading of PD's stores from just before.
+func (c *Teardown) inspectOwnership(ctx context.Context, h host.Runner, now host.StoreList) error {
+	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
+	if err != nil {
+		return fmt.Errorf("inspect %s on its host: %w", c.Instance.ID, err)
+	}
+
+	c.ownership = evidence.Check(c.claim(now))
+
+	// The store can have data where the topology no longer points, after an edit of data_dir.
+	in := *c.Instance
+	for _, dir := range c.ownership.DataDirs() {
+		if _, err := c.ownership.Prove(dir); err == nil && !slices.Contains(in.DataDirs, dir) {
+			in.DataDirs = append(slices.Clone(in.DataDirs), dir)
+		}
+	}
+
+	c.Instance = &in
+	c.selectDeletions()
+
+	return nil
+}
+
+// verifyHostUnchanged returns an error if the machine, the unit or a directory is no longer the one that
+// the plan was made for. A confirmation and a wait for the lock can have taken hours.
+func (c *Teardown) verifyHostUnchanged(ctx context.Context, h host.Runner, now host.StoreList) error {
+	changed := func(what string) error {
+		return &change.MovedError{Verb: change.OpPrune, Changes: []string{what + " on " + c.SSHAddress + " has changed"}}
+	}
+
+	view, err := c.Inspect(ctx, h, host.InspectProcesses)
+	if err != nil {
+		return err
+	}
+
+	if view.Value("machine") != c.facts.Value("machine") || view.Value("started") != c.facts.Value("started") {
+		return changed("the machine or its deployment")
+	}
+
+	evidence, err := ownership.Inspect(ctx, h, c.knownDirs())
+	if err != nil {
+		return fmt.Errorf("inspect %s on its host: %w", c.Instance.ID, err)
+	}
+
+	report := evidence.Check(c.claim(now))
+
+	for _, dir := range c.DeletedDirs() {
+		if proof, err := report.Prove(dir); err != nil || proof.Stamp() != c.proofs[dir].Stamp() {
+			return changed(dir)
+		}
+	}
+
+	return nil
+}
+
+// knownDirs returns every directory that the store is known to have had.
+func (c *Teardown) knownDirs() []string {
+	m := c.Site.Inventory.Monitored
+
+	return slices.Concat([]string{c.Instance.DeployDir, c.Instance.LogDir, m.DeployDir, m.DataDir, m.LogDir},
+		c.Instance.DataDirs, c.Instance.OtherDirs, c.diskRecord().DataDirs, c.scope().Deletions)
+}
+
+func (c *Teardown) claim(now host.StoreList) ownership.Claim {
+	disk := c.diskRecord()
+	claim := ownership.Claim{
+		ClusterID:   c.Site.Snap.ClusterID(),
+		StoreID:     c.StoreID,
+		TiFlash:     c.Instance.Role == topology.RoleTiFlash,
+		Addresses:   append(c.Instance.Addresses(), c.Address, c.Instance.StoreAddress),
+		Stores:      now.Stores,
+		ReadAt:      now.ReadAt,
+		PDs:         c.Site.PDEndpoints(),
+		DeployDir:   c.Instance.DeployDir,
+		ExporterDir: c.Site.Inventory.Monitored.DeployDir,
+		Recorded:    ownership.Fingerprints{StoreID: disk.StoreID, Digests: disk.Fingerprints},
+	}
+
+	if s := now.Stores[c.StoreID]; s != nil {
+		claim.Addresses = append(claim.Addresses, s.PeerAddress)
+	}
+
+	if c.isInTopology() {
+		claim.TopologyDirs = c.Instance.DataDirs
+	}
+
+	for _, dir := range c.planner.Confirmed {
+		if topology.SameAddress(dir.Host, c.Instance.ManageHost) || c.isInTopology() && topology.SameAddress(dir.Host, c.Instance.Host) {
+			claim.Confirmed = append(claim.Confirmed, dir.Path)
+		}
+	}
+
+	return claim
+}
+
+// proveDeletions obtains the proof for each directory that is to be removed. It returns the errors of
+// those without one, and of data directories that stay but belong to another store.
+func (c *Teardown) proveDeletions() []error {
+	var failures []error
+
+	c.proofs = make(map[string]ownership.Proof)
+
+	for _, dir := range c.deletionPlan.Deletions {
+		proof, err := c.ownership.Prove(dir.Path)
+
+		switch {
+		case err == nil:
+			c.proofs[dir.Path] = proof
+		case dir.Why != topology.ExporterDir: // see keepUnprovenExporters
+			failures = append(failures, err)
+		}
+	}
+
+	for _, dir := range append(slices.Clone(c.Instance.DataDirs), c.Instance.DeployDir) {
+		isDeleted := slices.ContainsFunc(c.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
+		isShared := slices.ContainsFunc(c.deletionPlan.Others, func(other string) bool { return host.IsWithin(other, dir) })
+
+		if err := c.ownership.Conflict(dir); err != nil && !isDeleted && !isShared {
+			failures = append(failures, err)
+		}
+	}
+
+	return failures
+}
+
+// reportOwnership adds the result of proveDeletions to the checks. Conflicting evidence fails the check,
+// and missing evidence makes it inconclusive.
+func (c *Teardown) reportOwnership(failures []error) {
+	prune := c.Site.PruneWith.WithNodes(cmp.Or(c.Node, c.Key()))
+	destroyed := advice.New("if the disk of the store is gone, leave this host as it is: %v",
+		prune.With(advice.Destroyed))
+
+	for _, err := range failures {
+		if conflict, ok := errors.AsType[*ownership.ConflictError](err); ok {
+			c.refuse(CheckOwnership,
+				fmt.Sprintf("%s on %s is not this store's: %s", conflict.Dir, c.Instance.ManageHost, conflict.Reason),
+				advice.OneOf(destroyed, advice.Text("if you know that the data is not needed, delete it by hand first")))
+
+			return
+		}
+	}
+
+	var unproven, reasons []string
+
+	for _, err := range failures {
+		if missing, ok := errors.AsType[*ownership.UnprovenError](err); ok {
+			unproven, reasons = append(unproven, missing.Dir), append(reasons, missing.Dir+": "+missing.Reason)
+		}
+	}
+
+	if unproven == nil {
+		c.reportProofs()
+		return
+	}
+
+	c.AddFinding(finding.Unknown, CheckOwnership,
+		fmt.Sprintf("%s: nothing on %s proves that the store owns %s", c.name(), c.Instance.ManageHost, strings.Join(unproven, ", ")),
+		advice.OneOf(c.adviseConfirming(prune, unproven), destroyed),
+		reasons...)
+}
+
+// adviseConfirming returns the advice to confirm directories. It keeps the other choices of this run.
+func (c *Teardown) adviseConfirming(prune advice.Command, dirs []string) advice.Advice {
+	if c.KeepsData() {
+		prune = prune.With(advice.KeepData)
+	}
+
+	for _, dir := range c.DeletedDirs() {
+		if c.proofs[dir].Basis() == ownership.Confirmation {
+			dirs = append(dirs, dir)
+		}
+	}
+
+	for _, dir := range dirs {
+		prune = prune.With(advice.ConfirmDir(HostDir{c.Instance.ManageHost, dir}.String()))
+	}
+
+	return advice.New("if you have verified that it does: %v", prune)
+}
+
+// reportProofs names the most significant evidence, and each directory that a person has confirmed.
+func (c *Teardown) reportProofs() {
+	var best ownership.Proof
+
+	for _, dir := range c.DeletedDirs() {
+		switch proof := c.proofs[dir]; {
+		case proof.Basis() == ownership.Confirmation:
+			c.AddFinding(finding.Warning, CheckOwnership,
+				fmt.Sprintf("%s on %s is removed without proof, as --confirm-dir names it", dir, c.Instance.ManageHost),
+				advice.Advice{}, proof.String())
+		case proof.Basis() > best.Basis():
+			best = proof
+		}
+	}
+
+	if best.Basis() != ownership.Empty {
+		c.AddFinding(finding.OK, CheckOwnership, c.name()+": "+best.String(), advice.Advice{})
+	}
+}
+
+// keepUnprovenExporters leaves the exporters on the host unless they are deployed as the topology says.
+// They hold no data, so that is no reason to refuse.
+func (c *Teardown) keepUnprovenExporters() {
+	dir := c.Site.Inventory.Monitored.DeployDir
+
+	isForeign := func(name string) bool {
+		u := c.facts.Units[name]
+		return u.Exists() && !u.IsMasked() && !u.RunsPath(dir+"/scripts/")
+	}
+	isExporter := func(d topology.Directory) bool { return d.Why == topology.ExporterDir }
+	isUnproven := func(d topology.Directory) bool { return isExporter(d) && c.proofs[d.Path].Dir() == "" }
+
+	if slices.ContainsFunc(c.deletionPlan.ExporterUnits, isForeign) || slices.ContainsFunc(c.deletionPlan.Deletions, isUnproven) {
+		c.AddFinding(finding.Warning, "paths",
+			fmt.Sprintf("the exporters stay on %s: they are not deployed in %s as the topology says", c.Instance.ManageHost, dir),
+			advice.Text("if no other cluster uses them, remove them by hand"))
+
+		c.deletionPlan.ExporterUnits, c.deletionPlan.Deletions = nil, lists.Without(c.deletionPlan.Deletions, isExporter)
+	}
+}
+
+// remainingDataDirs returns the data directories that can hold data of the store after the prune.
+func (c *Teardown) remainingDataDirs() []string {
+	return lists.Without(c.ownership.DataDirs(), func(dir string) bool {
+		return slices.ContainsFunc(c.DeletedDirs(), func(deleted string) bool { return host.IsWithin(dir, deleted) })
+	})
+}
+
+// warnRemaining names the data directories that stay and that no other warning names.
+func (c *Teardown) warnRemaining() {
+	for _, dir := range c.remainingDataDirs() {
+		isKept := func(kept topology.Refusal) bool { return host.IsWithin(dir, kept.Path) }
+		isWithheld := func(part string) bool { return host.IsWithin(dir, part) }
+
+		if !slices.ContainsFunc(c.deletionPlan.Refused, isKept) && !slices.ContainsFunc(c.Retained, isWithheld) {
+			c.AddFinding(finding.Warning, "paths",
+				fmt.Sprintf("%s stays on %s: it can hold data of %s, but nothing proves that", dir, c.Instance.ManageHost, c.name()),
+				c.adviseConfirming(c.Site.PruneWith.WithNodes(c.Key()), []string{dir}))
+		}
+	}
+}
+
+// deletionOrder returns the directories in the order of their removal. Each is removed before the
+// directory that has the evidence for it, so that an interrupted prune can be resumed.
+func (c *Teardown) deletionOrder() []topology.Directory {
+	rank := func(dir topology.Directory) int {
+		switch {
+		case dir.Why == topology.ExporterDir:
+			return 0
+		case dir.Why == topology.DeployDir:
+			return 4
+		case dir.Why == topology.LogDir:
+			return 3
+		case c.proofs[dir.Path].Basis() == ownership.Database:
+			return 2
+		}
+
+		return 1
+	}
+
+	return slices.SortedStableFunc(slices.Values(c.deletionPlan.Deletions), func(a, b topology.Directory) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
+}
+
+// saveDisk records where the data of the store is, and how to recognize it without logs or PD's record.
+func (c *Teardown) saveDisk(ctx context.Context) error {
+	disk := c.diskRecord()
+	disk.StoreID, disk.Address = cmp.Or(c.StoreID, disk.StoreID), c.Address
+
+	if c.ownership == nil {
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, c.Instance.DataDirs...)
+	} else {
+		f := c.ownership.Fingerprints()
+		disk.StoreID, disk.Fingerprints = f.StoreID, f.Digests
+		disk.DataDirs = lists.AppendNew(disk.DataDirs, c.ownership.DataDirs()...)
+	}
+
+	if disk.StoreID == 0 {
+		return nil
+	}
+
+	return disk.Write(ctx, c.Site.State)
+}
+
+// SaveDisks records the data directories that [Prune.Preview] has found, with their fingerprints.
+func (p *Planner) SaveDisks(ctx context.Context) error {
+	for _, c := range p.Teardowns {
+		if err := c.saveDisk(ctx); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}

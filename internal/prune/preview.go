@@ -1,0 +1,59 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/finding"
+	"ebb/internal/host"
+	"ebb/sshexec"
+)
+
+// Preview adds to the plan of a scale-in what will stay on the hosts, and logs in to each: a login
+// that is refused is found out now, and not hours later. It returns the hosts that do not answer,
+// which can do so by then.
+//
+// It also collects the evidence while the stores run; see [Prune.SaveDisks].
+func (p *Planner) Preview(
+	ctx context.Context, plan *change.Plan, timeout time.Duration,
+) (silent []string, err error) {
+	host.ForEach(ctx, p.Teardowns, func(c *Teardown, ctx context.Context) {
+		h, err := c.Connect(ctx)
+		if err == nil {
+			_, err = h.Run(ctx, sshexec.Cmd{Argv: []string{"true"}, Timeout: timeout, ReadOnly: true})
+		}
+
+		c.Postponed = err
+		if err == nil && c.inspectOwnership(ctx, h, p.Site.SnapshotStores()) == nil { // prune inspects the host again
+			c.previewOwnership()
+		}
+	})
+
+	for _, c := range p.Teardowns {
+		switch err := c.Postponed; {
+		case host.IsUnreachable(err):
+			silent = append(silent, c.Instance.Host)
+
+		case err != nil:
+			return nil, fmt.Errorf("%s could not be cleaned afterwards: %w", c.Address, err)
+		}
+
+		c.warnKept()
+		plan.Findings = append(plan.Findings, c.Findings...)
+	}
+
+	return slices.Compact(silent), nil
+}
+
+// previewOwnership warns now if the directories could not be removed later.
+func (c *Teardown) previewOwnership() {
+	for _, err := range c.proveDeletions() {
+		c.AddFinding(finding.Warning, CheckOwnership,
+			fmt.Sprintf("%s will not be pruned without your help: on %s, %v", c.name(), c.Instance.ManageHost, err),
+			advice.Text("check the directories of the node in the topology"))
+	}
+}

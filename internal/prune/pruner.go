@@ -1,0 +1,319 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/failure"
+	"ebb/internal/humanize"
+	"ebb/internal/job"
+	"ebb/internal/lists"
+	"ebb/internal/reconcile"
+	"ebb/internal/session"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// Pruner removes Tombstone stores from their hosts, the topology and PD.
+type Pruner struct {
+	Options Options
+	// Request is that of the operation.
+	Request *reconcile.JobRequest
+	// Interactive is set if a person confirms the plan. It implies MayWiden.
+	Interactive bool
+	// MayWiden lets the plan list more directories than an earlier job has approved for a store.
+	MayWiden bool
+	// Unattended postpones each store that cannot be torn down now, instead of refusing all. One
+	// confirmation then covers all stores.
+	Unattended bool
+}
+
+// Task returns the task that tears down Tombstone stores in the background, as far as the spec approves.
+func (t *Pruner) Task() reconcile.Task {
+	return reconcile.Task{
+		Name: "teardown",
+		Mode: reconcile.Background,
+		Due:  dueForTeardown,
+		Run: reconcile.Retrying(func(ctx context.Context, p *reconcile.Pass) error {
+			spec := p.Spec()
+
+			prune, err := t.prepare(ctx, p, func(s reconcile.Store) (Scope, error) {
+				return approvedScope(&spec, s), nil
+			})
+			if err != nil {
+				return err
+			}
+
+			prune.Approved = true
+
+			return t.apply(ctx, p, prune)
+		}),
+	}
+}
+
+// dueForTeardown selects the Tombstone stores, except those whose host is busy: they can share directories.
+func dueForTeardown(stores reconcile.Stores) reconcile.Stores {
+	return stores.In(job.Tombstone).Except(func(s reconcile.Store) bool {
+		return slices.ContainsFunc(stores, func(other reconcile.Store) bool {
+			return other.Busy && cluster.HostOf(other.Node.Address()) == cluster.HostOf(s.Node.Address())
+		})
+	})
+}
+
+// Propose inspects the hosts, shows what will be deleted, asks for confirmation, and tears the stores down.
+func (t *Pruner) Propose(ctx context.Context, p *reconcile.Pass) error {
+	prune, err := t.prepare(ctx, p, t.proposedScope)
+	if err != nil {
+		return err
+	}
+
+	return t.apply(ctx, p, prune)
+}
+
+// keyOf returns the [Teardown.Key] of a store.
+func keyOf(s reconcile.Store) string { return session.NodeName(s.Node) }
+
+// storesOf returns the stores that a cleaning is for.
+func storesOf(c *Teardown, stores reconcile.Stores) reconcile.Stores {
+	return stores.Where(func(s reconcile.Store) bool { return keyOf(s) == c.Key() })
+}
+
+// prepare selects what is to be deleted with each store of a pass.
+func (t *Pruner) prepare(
+	ctx context.Context, p *reconcile.Pass, scopeOf func(reconcile.Store) (Scope, error),
+) (*Planner, error) {
+	sess := p.Session
+	if sess.Snap.Members == nil {
+		return nil, fmt.Errorf("read the PD members: %w", sess.Snap.Unread[cluster.FieldMembers])
+	}
+
+	site, err := p.Site(ctx, t.Options.SSH)
+	if err != nil {
+		return nil, err
+	}
+
+	disks, err := state.ReadDisks(ctx, sess.State)
+	if err != nil {
+		return nil, err
+	}
+
+	prune := &Planner{
+		Site:            site,
+		Scopes:          make(map[string]Scope),
+		SkipUnreachable: t.Options.SkipUnreachable,
+		Destroyed:       t.Options.Destroyed,
+		PostponeAll:     t.Unattended,
+		Concurrent:      p.AllStores().Where(func(s reconcile.Store) bool { return s.Busy }).IDs(),
+		Disks:           disks,
+		Confirmed:       t.Options.Confirmed,
+		Status:          sess.Status.StoreStatusVia,
+	}
+
+	for _, s := range p.Stores {
+		if prune.Scopes[keyOf(s)], err = scopeOf(s); err != nil {
+			return nil, err
+		}
+	}
+
+	prune.Select(p.Stores.Nodes())
+
+	return prune, p.CheckEditable(p.Stores, true)
+}
+
+// apply plans and makes the teardown, and records how far each store came.
+func (t *Pruner) apply(ctx context.Context, p *reconcile.Pass, prune *Planner) error {
+	removedEarlier := len(p.Stores) == 0 && len(t.Options.Names) > 0
+
+	if removable, whyListed := prune.CanRemoveTombstones(); removedEarlier || len(prune.Teardowns) == 0 && !removable {
+		if !prune.Approved {
+			reportNothingToPrune(p, whyListed)
+		}
+
+		t.finish(p, prune)
+
+		return nil
+	}
+
+	if hosts, _ := locations(prune.Teardowns); hosts != nil { // that can take long
+		p.SayOnce("looking at " + humanize.SomeOf(hosts) + " …")
+	}
+
+	plan, err := prune.Plan(ctx)
+	if err != nil {
+		return err
+	}
+
+	c := &reconcile.Change{Plan: plan, Irreversible: true}
+	if !prune.Approved {
+		c.Confirmation = t.confirmation(p.Stores, prune, plan)
+	}
+
+	for _, cleaning := range prune.Teardowns {
+		switch waiting := storesOf(cleaning, p.Stores); {
+		case cleaning.Postponed == nil:
+		case prune.Approved:
+			p.Postpone(cleaning.Postponed, waiting)
+		case t.Unattended:
+			p.Advance(job.Tombstone, waiting)
+			p.LeaveOut(cleaning.Postponed, waiting)
+		default:
+			p.LeaveOut(cleaning.Postponed, waiting)
+		}
+	}
+
+	if ready := lists.Where(prune.Teardowns, isReady); len(ready) > 0 {
+		c.Announce = "cleaning " + humanize.Plural(len(ready), "node")
+	}
+
+	if err := p.Apply(ctx, c); err != nil {
+		return err
+	}
+
+	t.finish(p, prune)
+
+	return nil
+}
+
+func isReady(c *Teardown) bool { return c.Postponed == nil }
+
+// finish advances the stores of a pass whose steps have succeeded.
+func (t *Pruner) finish(p *reconcile.Pass, prune *Planner) {
+	// For a node that has left the topology, the plan only records that its host is not clean.
+	for _, c := range lists.Where(prune.Teardowns, isReady) {
+		if t.Unattended && c.IsUnreachable() {
+			p.Postpone(fmt.Errorf("its host %s cannot be reached", c.Instance.Host), storesOf(c, p.Stores))
+		}
+	}
+
+	for _, s := range p.Stores {
+		if leftover := prune.Leftover(s.Node); leftover != "" {
+			p.Defer(leftover, reconcile.Stores{s})
+		} else {
+			p.Advance(job.Removed, reconcile.Stores{s})
+		}
+	}
+
+	for _, c := range lists.Where(prune.Teardowns, isReady) {
+		if t.Unattended && c.Retained != nil { // nobody has seen this plan
+			env := &p.Session.Env
+			env.Warnf("not deleted on %s, as it was not on the list that was agreed to: %s", c.Instance.Host, strings.Join(c.Retained, ", "))
+			env.Hintf("to delete that as well: %v", advice.Prune.On(p.Session.Flags).WithNodes(c.Key()))
+			p.Withhold(storesOf(c, p.Stores))
+		}
+	}
+}
+
+// confirmation asks for the name of what is deleted, or for a yes if nothing is.
+func (t *Pruner) confirmation(stores reconcile.Stores, prune *Planner, plan *change.Plan) *reconcile.Confirmation {
+	now := lists.Where(prune.Teardowns, isReady)
+	shown := lists.Where(now, (*Teardown).IsInspected)
+
+	// The approval also covers the hosts that ebb cannot inspect now, if no later plan will show them.
+	later := lists.Where(now, (*Teardown).IsDeferred)
+	if t.Unattended {
+		now, later = prune.Teardowns, lists.Without(prune.Teardowns, isReady)
+	}
+
+	if len(later) > 0 {
+		plan.View.Then = "When ebb reaches the host again, " + describeDeletions(later)
+	}
+
+	c := &reconcile.Confirmation{Plan: plan, Spec: job.Spec{
+		Stores:          entries(stores, prune, slices.Concat(shown, later)),
+		SkipUnreachable: t.Options.SkipUnreachable,
+		Destroyed:       t.Options.Destroyed,
+	}}
+
+	_, laterDirs := locations(later)
+	dirs := len(laterDirs) + len(lists.Where(plan.Steps, func(s change.Step) bool { return s.Path != "" && s.Unit == "" && !s.Done }))
+	nodes := humanize.Plural(len(now), "node")
+
+	switch {
+	case dirs > 0:
+		phrase := reconcile.Phrase{Action: "delete " + humanize.Plural(dirs, "directory"), Text: "prune " + nodes}
+		if keepsAllData(now) {
+			phrase.Action = "rename " + humanize.Plural(dirs, "directory")
+		}
+
+		if len(now) == 1 {
+			phrase.Text = now[0].Address
+		}
+
+		c.Phrases = []reconcile.Phrase{phrase}
+
+	case len(now) == 0:
+		c.Question = "Remove the records of the Tombstone stores from PD?"
+
+	case t.Options.Destroyed:
+		c.Question = "Give up the search for the data of " + nodes + "?"
+
+	default:
+		c.Question = "Remove " + nodes + " from the topology? The files stay."
+	}
+
+	return c
+}
+
+// Preview adds to the plan of a scale-in what will be deleted once the stores of a pass are Tombstone.
+// It logs in to their hosts, so that a refused login is found now. It returns the entries that approve the
+// deletions, and a function to call after the approval, which records the identity of the data.
+func (t *Pruner) Preview(
+	ctx context.Context, p *reconcile.Pass, plan *change.Plan,
+) (approved []job.StoreSpec, recordIdentity func(context.Context) error, err error) {
+	for _, s := range p.Stores {
+		if s.Node.Instance == nil && !s.HasLeft() {
+			return nil, nil, failure.InvalidInput.Wrap(
+				fmt.Errorf("%s is not in the topology, so nothing tells which data --prune would delete", s.Node.Name()),
+				"scale it in without --prune; ebb prune then shows what it finds")
+		}
+	}
+
+	prune, err := t.prepare(ctx, p, t.proposedScope)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	unreachable, err := prune.Preview(ctx, plan, t.Options.SSH.ConnectTimeout)
+	if err != nil {
+		ways := append(failure.Hints(err), "without --prune the store can be scaled in all the same")
+		return nil, nil, failure.WithHint(err, strings.Join(ways, "; "))
+	}
+
+	then := plan.View.Then + " Once Tombstone, " + describeDeletions(prune.Teardowns)
+	if unreachable != nil {
+		then += " " + humanize.SomeOf(unreachable) + " cannot be reached now: ebb tries again later."
+	}
+
+	plan.View.Then = strings.TrimSpace(then)
+
+	return entries(p.Stores, prune, prune.Teardowns), prune.SaveDisks, ctx.Err()
+}
+
+func keepsAllData(cleanings []*Teardown) bool {
+	return !slices.ContainsFunc(cleanings, func(c *Teardown) bool { return !c.KeepsData() })
+}
+
+// locations returns the hosts and the directories of cleanings, each once.
+func locations(cleanings []*Teardown) (hosts, dirs []string) {
+	for _, c := range cleanings {
+		hosts, dirs = lists.AppendNew(hosts, c.Instance.Host), lists.AppendNew(dirs, c.DeletedDirs()...)
+	}
+
+	return hosts, dirs
+}
+
+// describeDeletions ends a sentence about a later teardown.
+func describeDeletions(cleanings []*Teardown) string {
+	action := "the data will be deleted for good"
+	if len(cleanings) > 0 && keepsAllData(cleanings) {
+		action = "the directories will be renamed"
+	}
+
+	hosts, dirs := locations(cleanings)
+
+	return fmt.Sprintf("%s on %s: %s.", action, strings.Join(hosts, ", "), strings.Join(dirs, ", "))
+}

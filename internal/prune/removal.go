@@ -1,0 +1,72 @@
+package prune
+
+import (
+	"fmt"
+	"path"
+	"time"
+
+	"ebb/internal/change"
+	"ebb/internal/host"
+	"ebb/internal/ownership"
+	"ebb/sshexec"
+)
+
+// removalCommand deletes the directory of a proof, or what is in it, or renames it. It is the only command of ebb
+// that removes data of a store, and it fails if the directory is no longer the one that was inspected.
+// The evidence is deleted last, so that a deletion that is interrupted or fails can be resumed.
+//
+// The command stays on one file system and
+// follows no symbolic link: whoever owns a directory above could put one there at any moment, and root
+// must not follow it. So it changes into the directory, and compares where that leads: the kernel names
+// the working directory without symbolic links. What follows acts on names in there. A bind mount of the
+// same file system would be followed, as rm and find tell file systems by their device. And a
+// disk that is to be emptied must still be mounted.
+//
+// Nothing can end a deletion on a disk that hangs, and it has hours. So a small write comes first, for
+// which no one waits longer than 20 s.
+func removalCommand(kind change.Kind, proof ownership.Proof, to string) sshexec.Cmd {
+	const enter = `[ -n "$1" ] || { echo "no proof of ownership" >&2; exit 1; }
+mounted=$(while read -r _ _ _ _ at _; do
+  case $at in "$6" | "$6"/*) printf '%s\n' "$at" ;; esac
+done </proc/self/mountinfo) || exit
+[ "$(printf %s "$mounted" | uniq)" = "$4" ] || { echo "the mounts at $1 have changed" >&2; exit 1; }
+cd -P -- "$2" || exit
+[ "$(readlink /proc/self/cwd)" = "$2" ] || { echo "a symbolic link is on the way to $2 now" >&2; exit 1; }
+[ ! -L "./$3" ] || { echo "$1 is a symbolic link now" >&2; exit 1; }
+(exec 2>/dev/null; { touch -ch -- "./$3"; echo; } &) | timeout 20 head -n 1 >/dev/null ||
+  { echo "the disk of $1 does not answer" >&2; exit 1; }
+[ "$(stamp "./$3")" = "$7" ] || { echo "$1 has changed since it was inspected" >&2; exit 1; }
+`
+
+	const deleteFiles = `target=./$3
+delete() { find "$target" -xdev ! -type d "$@" -delete; }
+delete ! -name IDENTITY ! -name last_tikv.toml ! -name '*tikv*.log' \
+  ! -name run_tikv.sh ! -name tiflash.toml ! -name 'run_*_exporter.sh' &&
+  delete -name last_tikv.toml &&
+  delete -name IDENTITY &&
+  delete -name '*tikv*.log' &&
+  `
+
+	script := map[change.Kind]string{
+		change.StepDelete: deleteFiles + `rm -rf --one-file-system -- "./$3" && [ ! -e "./$3" ]`,
+		change.StepEmpty:  deleteFiles + `find . -xdev -mindepth 1 -delete`,
+		change.StepRename: `[ ! -e "./$5" ] && [ ! -L "./$5" ] && mv -T -- "./$3" "./$5"`,
+	}[kind]
+
+	dir := proof.Dir()
+
+	parent, name, mount := path.Dir(dir), path.Base(dir), ""
+	if kind == change.StepEmpty {
+		parent, name, mount = dir, ".", host.EscapeMount.Replace(dir)
+	}
+
+	return sshexec.Cmd{
+		Argv: []string{
+			"sh", "-c", ownership.ShellFunctions + enter + script, "sh",
+			dir, parent, name, mount, path.Base(to), host.EscapeMount.Replace(dir), proof.Stamp(),
+		},
+		Name:    string(kind),
+		Timeout: 6 * time.Hour, // terabytes on a slow disk
+		Doing:   fmt.Sprintf("%s %s", kind, dir),
+	}
+}

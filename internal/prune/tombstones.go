@@ -1,0 +1,123 @@
+package prune
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// addTombstoneRemoval plans to remove PD's records, or says why they stay. late are the stores of this run
+// whose hosts will not be clean.
+func (p *Planner) addTombstoneRemoval(late []*cluster.Store) {
+	// Whichever concurrent plan finishes last removes the records.
+	isConcurrent := func(s *cluster.Store) bool { return slices.Contains(p.Concurrent, s.ID) }
+
+	if unclean := append(slices.DeleteFunc(p.uncleanStores(p.Site.Snap.Stores), isConcurrent), late...); len(unclean) > 0 {
+		f := finding.Finding{
+			Name:    "records",
+			Result:  finding.Warning,
+			Stores:  cluster.StoreIDs(unclean),
+			Summary: p.describeKeptTombstones(unclean),
+		}
+
+		if gone := cluster.StoresThat(p.Site.Snap.Stores, (*cluster.Store).Gone); len(gone) > len(unclean) {
+			f.Summary += "; PD lists the clean stores for 30 days, too, as it can only drop all at once"
+		}
+
+		// A refusal has its own advice, and so has a store that waits.
+		waits := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool { return c.Postponed != nil })
+
+		if len(late) > 0 && !p.Destroyed && p.builder.Plan.Err() == nil && !waits {
+			f.Next = advice.OneOf(
+				advice.New("if the host comes back: %v", p.Site.PruneWith),
+				advice.New("if the machine was destroyed: %v",
+					p.Site.PruneWith.WithStores(cluster.StoreIDs(late)...).With(advice.Destroyed)))
+		}
+
+		p.builder.Plan.Findings = append(p.builder.Plan.Findings, f)
+
+		return
+	}
+
+	ids := cluster.StoreIDs(cluster.StoresThat(p.Site.Snap.Stores, (*cluster.Store).Gone))
+	object := cluster.StoresText(ids) + " from PD"
+
+	p.builder.Plan.Add(change.Step{
+		Kind:   change.StepRemoveTombstone,
+		Done:   len(ids) == 0,
+		Text:   "remove " + object,
+		Object: object,
+		Do:     p.removeTombstones,
+	})
+}
+
+// removeTombstones looks again: deleting may have taken hours, and other stores may have become
+// Tombstone since.
+func (p *Planner) removeTombstones(ctx context.Context) (string, error) {
+	stores, _, err := p.Site.Request.PD.Stores(ctx)
+	if err != nil {
+		return "", fmt.Errorf("read the stores before their records go: %w", err)
+	}
+
+	if p.Site.Removed, err = state.ReadHosts(ctx, p.Site.State); err != nil {
+		return "", err
+	}
+
+	if others := p.uncleanStores(stores); len(others) > 0 {
+		return "", &change.SkipError{Why: p.describeKeptTombstones(others)}
+	}
+
+	return "", p.Site.Request.PD.RemoveTombstones(ctx)
+}
+
+// uncleanStores are the Tombstone stores whose hosts were not seen clean, but for those of this run. PD
+// removes the records of all Tombstone stores at once.
+func (p *Planner) uncleanStores(stores []cluster.Store) []*cluster.Store {
+	return cluster.StoresThat(stores, func(s *cluster.Store) bool {
+		mine := slices.ContainsFunc(p.Teardowns, func(c *Teardown) bool {
+			return c.StoreID == s.ID
+		})
+
+		return s.Gone() && !mine && !p.Site.Removed.CleanOf(s)
+	})
+}
+
+// CanRemoveTombstones reports whether PD has records that can go, as after a run that was cut off between the
+// topology and PD. Else it says why they stay, if there are any.
+func (p *Planner) CanRemoveTombstones() (removable bool, stay string) {
+	if unclean := p.uncleanStores(p.Site.Snap.Stores); len(unclean) > 0 {
+		return false, p.describeKeptTombstones(unclean)
+	}
+
+	return len(cluster.StoresThat(p.Site.Snap.Stores, (*cluster.Store).Gone)) > 0, ""
+}
+
+// tombstoneRetention is how long PD keeps the record of a Tombstone store after its last heartbeat
+// (gcTombstoneInterval, PD 6.5 to master).
+const tombstoneRetention = 30 * 24 * time.Hour
+
+func (p *Planner) describeKeptTombstones(stores []*cluster.Store) string {
+	until := ""
+
+	if cluster.ParseRelease(p.Site.Snap.PDVersion).AtLeast(6, 5) {
+		for _, s := range stores {
+			until = max(until, " until "+formatDate(s.LastHeartbeat.Add(tombstoneRetention)))
+		}
+	}
+
+	text := humanize.Word(len(stores),
+		"%s stays listed as Tombstone%s, so that its old disk cannot join again",
+		"%s stay listed as Tombstone%s, so that their old disks cannot join again")
+
+	return fmt.Sprintf(text, cluster.StoresText(cluster.StoreIDs(stores)), until)
+}
+
+func formatDate(t time.Time) string { return t.UTC().Format(time.DateOnly) }

@@ -1,0 +1,175 @@
+package scalein
+
+import (
+	"context"
+	"fmt"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/preflight"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// buildCancelPlan plans the way back of stores that are leaving: Up in PD, and then
+// everything around it that scale-in or PD itself had changed. It is planned
+// for stores that are Up again as well, so that a cancel that was cut short, or
+// was made by another tool, can be completed. tombstones has the regions that are still
+// on stores that are Tombstone, as far as they could be read.
+func buildCancelPlan(
+	snap *cluster.Snapshot, tombstones map[cluster.StoreID]cluster.EarlyTombstone, req preflight.Request, history state.UndoRecords,
+) *change.Plan {
+	p := newPlanner(change.OpCancelOffline, snap, &req)
+	pd := p.CheckPD()
+	if pd.Result == finding.Problem && preflight.HasPDLeader(snap) { // PD takes the change or it does not
+		pd.Result = finding.Warning
+	}
+
+	p.Plan.Findings = append(p.Plan.Findings, pd)
+	for _, s := range p.Targets {
+		early, read := tombstones[s.ID]
+		p.Plan.Findings = append(p.Plan.Findings, p.checkCancellable(s, early, read))
+	}
+
+	if snap.Unread[cluster.FieldEvictLeader] != nil {
+		p.Plan.Findings = append(p.Plan.Findings,
+			p.Unreadable("evict-leader", cluster.FieldEvictLeader, "the evict-leader scheduler"))
+	}
+
+	for i := range p.Plan.Stores {
+		s := &p.Plan.Stores[i]
+		before, recorded := history[s.ID]
+
+		p.Plan.Add(change.Step{
+			Kind:    change.StepSetUp,
+			StoreID: s.ID,
+			Done:    s.State == cluster.Up,
+			Undo:    "ebb scale-in",
+			Text:    fmt.Sprintf("set %s Up; its remaining Regions stay", s.Name()),
+			Do:      preflight.StepFunc(req.PD.SetStoreUp, s.ID),
+		})
+
+		p.addRestoreLimit(s, before, recorded)
+		p.AddStopEviction(s, before, recorded)
+	}
+
+	p.addOfflineMark(false)
+
+	for i := range p.Plan.Findings { // the store goes on losing Regions meanwhile
+		if f := &p.Plan.Findings[i]; f.Result == finding.Unknown && preflight.HasPDLeader(snap) {
+			f.Result = finding.Warning
+		}
+	}
+
+	return p.Plan
+}
+
+// checkCancellable says for one store whether there is a way back.
+func (p *planner) checkCancellable(s *cluster.Store, early cluster.EarlyTombstone, read bool) finding.Finding {
+	f := finding.Finding{Name: "store-state", Result: finding.Problem, Stores: []cluster.StoreID{s.ID}}
+	switch {
+	case s.State == cluster.Tombstone && early.Regions > 0:
+		f.Summary = early.Sentence(s) + "; a Tombstone store cannot be set Up again"
+		f.Next = advice.Text(early.Advice())
+	case s.State == cluster.Tombstone:
+		f.Summary = s.String() + " is Tombstone and cannot be set Up again"
+		f.Next = advice.New("to use the host again: %v, then tiup cluster scale-out", advice.Prune.On(p.Request.Cluster, s.ID))
+		if !read {
+			f.Next = advice.New("keep its data; %v says whether Regions still have a peer on it",
+				advice.Diagnose.On(p.Request.Cluster))
+		}
+	case s.PhysicallyDestroyed:
+		f.Summary = s.String() + " was removed by force, which cannot be cancelled"
+		f.Next = advice.Text("let it become Tombstone, then start the host as a new store with an empty data directory")
+	case s.State == cluster.Up:
+		f.Result, f.Summary = finding.OK, s.String()+" is "+s.StateName+" already"
+	default:
+		f.Result, f.Summary = finding.OK, fmt.Sprintf("%s is Offline with %s left", s,
+			humanize.Plural(s.RegionCount, "Region"))
+	}
+
+	return f
+}
+
+// addRestoreLimit puts the store's limits back. PD remembers them only in the memory
+// of the leader that took the delete, and before 6.1 not at all, so a value of
+// our own record comes first; without one the limits of the other stores are
+// the best guess, and they are only used where PD left the store unlimited.
+func (p *planner) addRestoreLimit(s *change.PlannedStore, before state.UndoRecord, recorded bool) {
+	step := change.Step{Kind: change.StepRestoreLimit, StoreID: s.ID}
+	switch {
+	case recorded && before.HasOriginalLimit():
+		step.Limit = before.Limit
+		step.Done = s.State == cluster.Up && s.Limit != nil && *s.Limit == *before.Limit
+		step.Text = fmt.Sprintf("set the limits of store %d back to add-peer %g, remove-peer %g", s.ID,
+			before.Limit.AddPeer, before.Limit.RemovePeer)
+	case p.Snap.Unread[cluster.FieldLimits] != nil:
+		p.Plan.Findings = append(p.Plan.Findings, p.Unreadable("store-limit", cluster.FieldLimits, "the store limits"))
+		return
+	case s.State == cluster.Up && (s.Limit == nil || s.Limit.RemovePeer < cluster.LimitUnlimited):
+		return
+	default:
+		guess := p.mostCommonLimit(s)
+		step.Limit, step.Guessed = &guess, true
+
+		step.Text = fmt.Sprintf(
+			"if PD leaves store %d unlimited: set add-peer %g, remove-peer %g, as the other stores have",
+			s.ID, guess.AddPeer, guess.RemovePeer)
+
+		p.Plan.Findings = append(p.Plan.Findings, finding.Finding{
+			Name:    "store-limit",
+			Result:  finding.Warning,
+			Stores:  []cluster.StoreID{s.ID},
+			Summary: fmt.Sprintf("the old limits of store %d are not recorded", s.ID),
+		})
+	}
+
+	step.Do = func(ctx context.Context) (string, error) { return "", restoreLimit(ctx, p.Request.PD, &step) }
+	p.Plan.Add(step)
+}
+
+// restoreLimit sets only what differs: PD puts the old limit back by itself as
+// long as its leader has not changed since the delete.
+func restoreLimit(ctx context.Context, pd preflight.PDClient, step *change.Step) error {
+	limits, err := pd.StoreLimits(ctx)
+	if err != nil {
+		return fmt.Errorf("read the limits of store %d: %w", step.StoreID, err)
+	}
+
+	now, listed := limits[step.StoreID]
+	for _, t := range []cluster.LimitType{cluster.AddPeer, cluster.RemovePeer} {
+		if listed && (now.Rate(t) == step.Limit.Rate(t) || step.Guessed && now.Rate(t) < cluster.LimitUnlimited) {
+			continue
+		}
+
+		if err := pd.SetStoreLimit(ctx, step.StoreID, t, step.Limit.Rate(t)); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// mostCommonLimit is the limit that most other Up stores of the engine have, the
+// default of PD when there is none.
+func (p *planner) mostCommonLimit(s *change.PlannedStore) cluster.StoreLimit {
+	votes := make(map[cluster.StoreLimit]int)
+	best := cluster.DefaultStoreLimit(s.Engine)
+	for i := range p.Snap.Stores {
+		other := &p.Snap.Stores[i]
+		limit, ok := p.Snap.Limits[other.ID]
+		if !ok || other.State != cluster.Up || p.IsTarget[other.ID] || other.Engine() != s.Engine ||
+			limit.RemovePeer >= cluster.LimitUnlimited {
+			continue
+		}
+
+		votes[limit]++
+		if votes[limit] > votes[best] {
+			best = limit
+		}
+	}
+
+	return best
+}

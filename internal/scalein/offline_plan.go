@@ -1,0 +1,148 @@
+package scalein
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ebb/internal/advice"
+	"ebb/internal/change"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/preflight"
+	"ebb/internal/state"
+	"ebb/pdclient/cluster"
+)
+
+// planner is a [preflight.Builder] with the checks and steps of scale-in, cancel-offline and check.
+type planner struct{ *preflight.Builder }
+
+func newPlanner(operation string, snap *cluster.Snapshot, req *preflight.Request) *planner {
+	return &planner{preflight.NewBuilder(operation, snap, req)}
+}
+
+// buildOfflinePlan plans the leaving of the targets. report is that of ebb diagnose for them.
+// The plan is returned with all findings also when they refuse it.
+func buildOfflinePlan(snap *cluster.Snapshot, report *diagnose.Report, req preflight.Request) *change.Plan {
+	p := newPlanner(change.OpScaleIn, snap, &req)
+	leave := p.checkLeaving(report)
+	p.Plan.Findings, p.Plan.Outlook, p.Plan.Estimate = leave.Findings, leave.Outlook, leave.Estimate
+
+	p.Plan.CountsOn = cluster.StoreIDs(cluster.StoresThat(snap.Stores, func(s *cluster.Store) bool {
+		return s.State == cluster.Up && !p.IsTarget[s.ID]
+	}))
+
+	for _, s := range p.Plan.Stores {
+		p.Plan.Add(change.Step{
+			Kind:    change.StepDeleteStore,
+			StoreID: s.ID,
+			Text:    "set " + s.Name() + " Offline",
+			Undo:    "ebb cancel-offline, until it is Tombstone",
+			Done:    s.State == cluster.Offline,
+			Do:      preflight.StepFunc(req.PD.DeleteStore, s.ID),
+			Before: state.UndoRecord{
+				StoreID:     s.ID,
+				Address:     s.Address,
+				State:       s.StateName,
+				Limit:       s.Limit,
+				EvictLeader: s.EvictLeader,
+				Regions:     s.Regions,
+			},
+		})
+	}
+
+	// Where all stores are Offline already, nothing refuses: to wait for them can do no harm.
+	switch unused := preflight.AcceptRisks(p.Plan.Findings, req.Risks); {
+	case p.Plan.Changes() == 0:
+		for i, f := range p.Plan.Findings {
+			if f.Result == finding.Problem || f.Result == finding.Unknown {
+				p.Plan.Findings[i].Result = finding.Warning
+			}
+		}
+	case p.Plan.Changes() == len(p.Plan.Stores) && !req.Begun:
+		p.Plan.Findings = append(p.Plan.Findings, unused...)
+	}
+
+	for _, s := range p.Plan.Stores {
+		if req.EvictLeader && s.Engine == cluster.TiKV { // TiFlash leads nothing
+			p.addEvictLeader(&s)
+		}
+	}
+
+	if !req.Watched {
+		p.AddRemediation(report)
+	}
+
+	p.dropOwnAdvice(report)
+	p.addOfflineMark(true)
+
+	return p.Plan
+}
+
+// dropOwnAdvice takes from the findings the advice to run this very command for its cure.
+func (p *planner) dropOwnAdvice(report *diagnose.Report) {
+	if len(report.Futile)+len(report.Stuck) == 0 {
+		return
+	}
+
+	isOther := func(id cluster.StoreID) bool { return !p.IsTarget[id] }
+	isOwn := func(c advice.Command) bool {
+		return c.Action == advice.ScaleIn && !slices.ContainsFunc(c.Stores, isOther) &&
+			(p.Request.EvictLeader || !c.Has(advice.EvictLeader))
+	}
+
+	for i, f := range p.Plan.Findings {
+		if slices.ContainsFunc(f.Next.Commands(), isOwn) {
+			p.Plan.Findings[i].Next, p.Plan.Findings[i].Danger = advice.Advice{}, ""
+		}
+	}
+}
+
+func (p *planner) addEvictLeader(s *change.PlannedStore) {
+	p.Plan.Add(change.Step{
+		Kind:    change.StepEvictLeader,
+		StoreID: s.ID,
+		Done:    s.EvictLeader,
+		Undo:    "ebb cancel-offline; it is removed by itself when the store is Tombstone",
+		Text:    fmt.Sprintf("add %s to the evict-leader scheduler", s.Name()),
+		Guard: func(context.Context) error {
+			if now := p.Snap.Store(s.ID); now != nil && now.State == cluster.Tombstone {
+				return &change.SkipError{Why: "the store is Tombstone already"}
+			}
+
+			return nil
+		},
+		Do: preflight.StepFunc(p.Request.PD.AddEvictLeader, s.ID),
+	})
+}
+
+// addOfflineMark keeps tiup's offline flag in step with PD.
+func (p *planner) addOfflineMark(offline bool) {
+	var nodes []string
+	done := true
+	for _, t := range p.Request.Targets {
+		if t.Node != "" {
+			nodes = append(nodes, t.Node)
+			done = done && t.Marked == offline
+		}
+	}
+
+	if p.Plan.Topology == "" || len(nodes) == 0 {
+		return
+	}
+
+	kind, verb, undo := change.StepMarkOffline, "mark as offline", "ebb cancel-offline"
+	if !offline {
+		kind, verb, undo = change.StepUnmarkOffline, "remove the offline mark", ""
+	}
+
+	p.Plan.Add(change.Step{
+		Kind:  kind,
+		Nodes: nodes,
+		Undo:  undo,
+		Done:  done,
+		Text:  verb + ": " + humanize.Plural(len(nodes), "node") + " in " + change.TopologyName(p.Plan.Topology),
+		Do:    func(context.Context) (string, error) { return p.Request.Editor.MarkOffline(nodes, offline) },
+	})
+}

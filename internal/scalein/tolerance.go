@@ -1,0 +1,133 @@
+package scalein
+
+import (
+	"fmt"
+	"slices"
+
+	"ebb/internal/advice"
+	"ebb/internal/diagnose"
+	"ebb/internal/finding"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
+)
+
+// checkTolerance warns where one more failure will do more harm than it would today.
+func (p *planner) checkTolerance(report *diagnose.Report) []finding.Finding {
+	o := report.Outlook
+	if o.Misplaced > 0 { // which low-space warns of
+		return nil
+	}
+
+	f := finding.Finding{
+		Name:    checkFaultTolerance,
+		Result:  finding.OK,
+		Summary: "no Region will depend on fewer hosts or zones than today",
+	}
+
+	mislabelled := slices.IndexFunc(report.Causes, func(c finding.Finding) bool {
+		return c.Name == "one-machine"
+	})
+
+	for _, e := range o.Exposed {
+		// Regions that stay where they are can depend on one place too, so this is no total.
+		more := e.After.Count - e.Today.Count
+		if more <= 0 {
+			continue
+		}
+
+		f.Result, f.Regions = finding.Warning, e.After.Examples
+		f.Variant, f.Concerns = e.Of, cluster.StoreIDs(p.Targets)
+		f.Summary = fmt.Sprintf("afterwards, if one %s fails, up to %d more %s than today", e.Of, more,
+			humanize.Word(more, "Region stops", "Regions stop"))
+
+		switch {
+		case e.Of != "host":
+			p.adviseOnZones(&f, e.Of)
+		case mislabelled < 0:
+			f.Next = advice.Text("add a store on another host")
+		default:
+			f.ID, f.Doc = report.Causes[mislabelled].ID, report.Causes[mislabelled].Doc
+			f.Next = advice.Text("correct the labels first: PD then keeps the replicas apart")
+		}
+	}
+
+	if !slices.ContainsFunc(p.Targets, func(s *cluster.Store) bool { return s.Engine() == cluster.TiFlash }) {
+		return []finding.Finding{f}
+	}
+
+	return append([]finding.Finding{f}, p.checkTiFlashTolerance(o)...)
+}
+
+// checkTiFlashTolerance warns where one store, or one machine, will have all that TiFlash holds.
+func (p *planner) checkTiFlashTolerance(o *placement.Outlook) []finding.Finding {
+	all := cluster.StoresThat(p.Snap.Stores, func(s *cluster.Store) bool {
+		return s.Engine() == cluster.TiFlash && !s.Gone() && !p.Snap.Has(s, cluster.Silent)
+	})
+
+	staying := lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up && !p.IsTarget[s.ID] })
+	machine := cluster.MachineOfAll(staying)
+
+	f := finding.Finding{Name: checkFaultTolerance, Result: finding.Warning, Next: advice.Text("add a TiFlash store")}
+
+	f.Concerns = cluster.StoreIDs(lists.Where(all, func(s *cluster.Store) bool { return s.State == cluster.Up }))
+
+	switch now, after := o.TiFlash(); {
+	case now > 1 && after == 1:
+		f.Variant = "one-tiflash-store"
+		f.Summary = "afterwards, one TiFlash store remains: if it fails, queries on TiFlash stop"
+	case after > 1 && machine != "" && cluster.MachineOfAll(all) == "":
+		f.Variant = "one-tiflash-machine"
+		f.Summary = "afterwards, all TiFlash stores are on " + machine + ": if it fails, queries on TiFlash stop"
+	default:
+		return nil
+	}
+
+	return []finding.Finding{f}
+}
+
+// adviseOnZones names why the Regions cannot stay in the zone of their store: the stores that
+// remain there are full or dead, or there is none. label is the zone's location label.
+func (p *planner) adviseOnZones(f *finding.Finding, label string) {
+	f.Next = advice.Text("add a store in another " + label)
+
+	// The leaving stores whose zones cannot take their Regions, and the stores that remain there.
+	var stranded []cluster.StoreID
+
+	for _, leaving := range p.Targets {
+		zone := leaving.Label(label)
+		rest := cluster.StoresThat(p.Snap.Stores, func(s *cluster.Store) bool {
+			return s.State == cluster.Up && !p.IsTarget[s.ID] && s.Engine() == leaving.Engine() &&
+				s.Label(label) == zone
+		})
+
+		takes := func(s *cluster.Store) bool {
+			return !p.Snap.Has(s, cluster.Silent) && !p.Snap.Has(s, cluster.Full)
+		}
+		if zone == "" || slices.ContainsFunc(rest, takes) {
+			continue
+		}
+
+		isFirst := stranded == nil
+		stranded = append(append(stranded, leaving.ID), cluster.StoreIDs(rest)...)
+		f.Variant, f.Concerns = label+"-without-target", stranded
+
+		add := advice.New("add a %s store with %s=%s", leaving.Engine().Name(), label, zone)
+		switch {
+		case !isFirst: // the summary names one zone
+		case len(rest) == 0:
+			f.Next = add
+		case p.Snap.Has(rest[0], cluster.Full):
+			f.Summary += fmt.Sprintf(": the disk of store %d in %s %s is %s full", rest[0].ID, label, zone,
+				humanize.Percent(rest[0].DiskUsed(0)))
+			f.Next = advice.OneOf(advice.Text("free space on "+rest[0].String()), add)
+		default:
+			f.Summary += fmt.Sprintf(": store %d in %s %s is dead", rest[0].ID, label, zone)
+			f.Next = advice.OneOf(advice.Text("start "+rest[0].String()), add)
+		}
+	}
+}
+
+// checkFaultTolerance names the finding that the failure of a host or zone stops more Regions afterwards.
+const checkFaultTolerance = "fault-tolerance"
