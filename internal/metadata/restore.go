@@ -302,23 +302,28 @@ type Tenant struct {
 }
 
 // ReadTenant reads the cluster from etcd. PD's own API would return the ID that the process started with.
+//
+// After an error, the result has the fields that were read before it. Callers rely on this, so that a
+// PD that has responded is not treated as lost.
 func ReadTenant(ctx context.Context, etcd *pdclient.Etcd) (Tenant, error) {
 	id, err := etcd.Value(ctx, ClusterIDKey)
 	if err != nil {
 		return Tenant{}, err
 	}
 
-	raft, err := etcd.Value(ctx, RaftKey(decodeUint64(id)))
+	tenant := Tenant{ID: decodeUint64(id)}
+
+	raft, err := etcd.Value(ctx, RaftKey(tenant.ID))
 	if err != nil {
-		return Tenant{}, err
+		return tenant, err
 	}
+
+	tenant.Bootstrapped = raft != nil
 
 	mark, err := etcd.Value(ctx, RestoredKey)
-	if err != nil {
-		return Tenant{}, err
-	}
+	tenant.Mark = string(mark)
 
-	return Tenant{ID: decodeUint64(id), Bootstrapped: raft != nil, Mark: string(mark)}, nil
+	return tenant, err
 }
 
 // Write writes the metadata into new PD members, and reports whether the restore is complete. PD ignores
