@@ -16,14 +16,16 @@ import (
 )
 
 const (
-	// evidenceFormat is the version of Evidence as JSON. Within a version, fields are only added.
+	// evidenceFormat is the version of the JSON encoding of Evidence. Within a version, fields are only
+	// added.
 	evidenceFormat = 2
 
-	// maxBundle bounds what Import reads.
+	// maxBundle is the maximum number of bytes that Import reads.
 	maxBundle = 256 << 20
 )
 
-// Import reads what Export wrote.
+// Import decodes a bundle written by [Export]. It returns an error if the input is not a bundle or has
+// another format version.
 func Import(r io.Reader) (*Evidence, error) {
 	var ev Evidence
 
@@ -40,9 +42,9 @@ func Import(r io.Reader) (*Evidence, error) {
 	return &ev, nil
 }
 
-// Export writes the evidence as JSON for others to judge. Numbers, times, states and settings
-// stay: they are what the causes go by. Any other text has a word of its own instead, the same one
-// wherever it occurs: hosts, names, values of labels, and the messages of other programs.
+// Export writes the evidence as a redacted JSON bundle that can be analyzed elsewhere. Numbers, times,
+// states and settings are kept because the analysis depends on them. Other strings (hosts, names, label
+// values and messages of other programs) are replaced by aliases. Equal strings get the same alias.
 func Export(w io.Writer, ev *Evidence) error {
 	data, err := json.Marshal(ev)
 	if err != nil {
@@ -65,23 +67,23 @@ func Export(w io.Writer, ev *Evidence) error {
 	return json.NewEncoder(w).Encode(a.hide(all, ""))
 }
 
-// openFields have texts that tell nothing about the cluster's owner.
+// publicFields are the JSON fields whose values reveal nothing about the cluster's owner.
 var openFields = strings.Fields(`
 	tool pd_version version binary_version store_limit_version absent
 	state state_name engine result paused_checkers
 	id group_id rule role key op location_labels isolation_level
 	reason filter room of time_unknown desc kinds status`)
 
-// openLabels have values that PD itself gives a meaning to.
+// publicLabels are the label keys whose values PD itself interprets.
 var openLabels = []string{"engine", "engine_role", "specialuse"}
 
-// splitKeys is the end of the text of an operator, from where on it can have Region keys.
+// splitKeys matches the tail of an operator description, which can contain Region keys.
 var splitKeys = regexp.MustCompile(`( and keys |^split ).*`)
 
-// aliases numbers the hidden texts of each kind.
+// aliases lists the redacted strings of each kind. The position of a string determines its alias.
 type aliases map[string][]string
 
-// hide changes all strings in the JSON value of a field.
+// redact replaces the sensitive strings in v, the decoded JSON value of field.
 func (a aliases) hide(v any, field string) any {
 	switch v := v.(type) {
 	case map[string]any:
@@ -90,7 +92,7 @@ func (a aliases) hide(v any, field string) any {
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if field == "unread" || field == "absent" { // their keys are the names of readings
+			if field == "unread" || field == "absent" { // keyed by cluster.Field
 				v[name] = a.hide(v[name], field)
 			} else {
 				v[name] = a.hide(v[name], name)
@@ -109,7 +111,7 @@ func (a aliases) hide(v any, field string) any {
 	return v
 }
 
-// text returns what a bundle has for a string.
+// redactString returns the replacement for a string value of field.
 func (a aliases) text(field, text string) string {
 	if _, err := time.Parse(time.RFC3339, text); err == nil || text == "" ||
 		slices.Contains(openFields, field) {
@@ -117,7 +119,7 @@ func (a aliases) text(field, text string) string {
 	}
 
 	switch field {
-	case "start_key", "end_key", "text": // no cause goes by the whole text of an operator
+	case "start_key", "end_key", "text": // no cause depends on the full text of an operator
 		return ""
 	case "address", "peer_address", "status_address", "client_urls", "hosts", "host":
 		return a.address(text)
@@ -134,7 +136,7 @@ func (a aliases) text(field, text string) string {
 	return a.of(field, text)
 }
 
-// address hides the host of "host:port", or of a URL.
+// redactAddress replaces the host in "host:port" or in a URL.
 func (a aliases) address(address string) string {
 	if u, err := url.Parse(address); err == nil && u.Host != "" {
 		return u.Scheme + "://" + a.address(u.Host)

@@ -10,8 +10,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// secretive is evidence with something that must not get out in every place that
-// can hold it.
+// secretive returns evidence with a secret in every field that can hold one.
 func secretive(t *testing.T) (*Evidence, []string) {
 	f := healthy(5, 10)
 	const host = "db7.corp.secret"
@@ -98,7 +97,7 @@ func exported(t testing.TB, ev *Evidence) *bytes.Buffer {
 	return &file
 }
 
-// What was equal is equal in the bundle, so the same causes are found in it.
+// Redaction preserves equality, so the bundle yields the same causes.
 func TestRedactionKeepsTheCauses(t *testing.T) {
 	t.Parallel()
 
@@ -131,7 +130,7 @@ func TestImportRefuses(t *testing.T) {
 	}
 }
 
-// No file makes a diagnosis panic, and one that lacks everything is no healthy cluster.
+// No input makes the diagnosis panic, and empty evidence is not reported as healthy.
 func FuzzImport(f *testing.F) {
 	f.Add(exported(f, healthy(5, 40).collect(f, standing, tiflash, silent(hour, 2))).Bytes())
 	f.Add([]byte(`{"format":2,"asked":[4,5],"snapshot":{"stores":[{"id":4,"state":1}]},"outlook":{},"bound":{"4":null}}`))

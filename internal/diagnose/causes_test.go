@@ -15,10 +15,10 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// example is what is said of one cause where store 5 of five leaves with 40 Regions.
+// example is the expected finding for one cause. By default, store 5 of five is leaving with 40 Regions.
 type example struct {
 	name  string // begins with the id of the cause
-	want  string // a pattern for "result, Regions that it holds: summary => next"
+	want  string // a pattern for "result, blocked Regions: summary => next"
 	edits []edit
 }
 
@@ -76,7 +76,7 @@ var examples = []example{
 	given("D40 its Regions are not read", `warning 0: PD can put two replicas`, sharedHost, noList(1)),
 	given("D40 labels that tell", `ok`, sharedHost, isolated("aabcd")),
 
-	// Scheduling runs.
+	// Scheduling stage.
 	given("D13 halted", `problem 40`, halted),
 	given("D13 by a recovery", `ok`, halted, recovery),
 	given("D21 running", `problem 40`, recovery),
@@ -96,7 +96,7 @@ var examples = []example{
 	given("P16 a checker that is not used", `ok`, noRules, paused("rule")),
 	given("P16 others", `ok`, paused("merge", "replica")),
 
-	// The Region can change its replicas.
+	// Region stage.
 	given("D02 no majority", `problem 11: 1 Region has lost the majority of replicas, and 10 more have no leader`,
 		silent(hour, 1), region(1, 5)),
 	given("D02 one dead, one cut off",
@@ -140,7 +140,7 @@ var examples = []example{
 	given("D39 PD adds none", `problem 0: .* PD adds none: replica-schedule-limit is 0 => .* 64$`, region(1, 2),
 		operatorLimit(0), planned()),
 
-	// A store takes it.
+	// Target stage.
 	given("D01 three stores", `problem 1: the only Region cannot leave: 1 TiKV store is missing`, only(5, 1, 2),
 		absent(3, 4)),
 	given("D01 without rules", `problem 1`, only(5, 1, 2), absent(3, 4), noRules),
@@ -218,7 +218,7 @@ var examples = []example{
 	given("D25 since 26.3", `ok`, planned(9), absent(3, 4, 5), labelled("engine", "tiflash", 9), version("v26.3.1")),
 	given("D25 enough", `ok`, planned(5)),
 
-	// The limits let it pass.
+	// Speed stage.
 	given("D03 default limits", `warning 0: store limit: .* together take 60 Regions a minute => for id in 1 2 3 4; do pd-ctl .* 30 add-peer; done$`),
 	given("D03 ebb can raise them", `warning 0: .* => ebb tune apply CLUSTER$`, slow(1, 1, 0)),
 	given("D03 raised already", `warning 0: .* => $`, beside(func(ev *Evidence) { ev.Tuned = true })),
@@ -243,7 +243,7 @@ var examples = []example{
 	given("P23 it moves", `ok`, restarted, running(0, toStore4)),
 	given("P23 it has moved", `ok`, restarted, moved(time.Second)),
 
-	// The operator makes progress.
+	// Operator stage.
 	given("D19 to a dead store", `warning 1: 1 operator waits for store 4 .*, which sends no heartbeats`,
 		silent(minute, 4), running(0, toStore4)),
 	given("D19 to a dead leader", `warning 1: .* store 2 `, silent(minute, 2),
@@ -289,7 +289,7 @@ func unreadLimits(f *fakePD) {
 	f.snap.Limits, f.snap.Unread[cluster.FieldLimits] = nil, errors.New("broken")
 }
 
-// said returns the first finding of a cause, or else its result.
+// formatFinding formats the first finding of a cause, or its result if it has no finding.
 func said(r *Report, cause string) string {
 	for _, f := range r.Causes {
 		if f.ID == cause {
@@ -318,7 +318,7 @@ func TestCauses(t *testing.T) {
 	}
 }
 
-// ebb diagnose and ebb explain give the same advice, which never sends to either of them.
+// ebb diagnose and ebb explain share their advice, so it must not recommend either command.
 func TestAdviceHasNoCircles(t *testing.T) {
 	for _, e := range examples {
 		for _, f := range Run(healthy(5, 40).collect(t, e.edits...)).Causes {
@@ -352,7 +352,7 @@ func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
 	}
 }
 
-// A reading that fails can hide a cause, but does not make one.
+// A failed request may hide a cause but must not produce one.
 func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
 	t.Parallel()
 

@@ -17,104 +17,107 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Evidence is all that a diagnosis goes by. It can be written to a file and judged elsewhere.
+// Evidence is the complete input of a diagnosis. It can be exported and analyzed elsewhere.
 type Evidence struct {
 	Format int `json:"format"`
 
-	// Tool is the program that read it, with its version.
+	// Tool is the name and version of the program that collected the evidence.
 	Tool string `json:"tool,omitempty"`
 
-	// Cluster names the cluster on a command line, and Certificates are the options with which
-	// pd-ctl and curl reach PD.
+	// Cluster holds the command-line arguments that select the cluster. Certificates holds the TLS options
+	// that pd-ctl and curl need to reach PD.
 	Cluster, Certificates string `json:"-"`
 
 	*cluster.Snapshot `json:"snapshot"`
 	Subjects
 
-	// Unread has the error of each reading that failed, also of those of the snapshot. Absent has
-	// the reason why one was not asked for.
+	// Unread holds the error of each failed request, including those of the snapshot. Absent holds the
+	// reason for each request that was skipped.
 	Unread map[cluster.Field]string `json:"unread,omitempty"`
 	Absent map[cluster.Field]string `json:"absent,omitempty"`
 
-	// Running are PD's operators, and Records those that ended within the last ten minutes.
+	// Running are PD's current operators. Records are those that ended in the last ten minutes.
 	Running []cluster.Operator `json:"operators,omitempty"`
 	Records []cluster.Operator `json:"operator_records,omitempty"`
 
-	// Waits are the operators that have not finished a step for a while.
+	// Waits describes the operators that have been running for at least longStep.
 	Waits []Wait `json:"waits,omitempty"`
 
-	// Free are moves that nothing keeps PD from, though it runs no operator for these stores.
+	// Free lists moves that PD could start now. It is set only if no operator is moving a peer off the
+	// subject stores.
 	Free []Transfer `json:"free_moves,omitempty"`
 
-	// DenyRules are the ids of the rules with the label schedule=deny.
+	// DenyRules are the IDs of the Region label rules that set schedule=deny.
 	DenyRules []string            `json:"deny_rules,omitempty"`
 	Stats     cluster.RegionStats `json:"region_stats"`
 	PDStarted time.Time           `json:"pd_started"`
 
-	// Lost are the Regions without a live majority that have a peer on a store whose vote does not
-	// count. Dead says what the replicas on silent stores wait for.
+	// Lost counts the Regions that have no live majority and have a peer on a store that cannot vote. Dead
+	// groups the replicas on silent stores by what blocks their replacement.
 	Lost cluster.RegionCount `json:"lost"`
 	Dead holdList            `json:"dead,omitempty"`
 
-	// Down are the stores with peers that are reported as down, in Regions that stop. Before 8.5.5, PD
-	// shows no more of a store that is cut off.
+	// Down lists the stores with peers reported as down in unavailable Regions. Before PD 8.5.5, this is
+	// the only sign of a network partition.
 	Down []cluster.StoreID `json:"down,omitempty"`
 
-	// Lacking says why PD has not added the replicas that Regions lack.
+	// Lacking groups under-replicated Regions by the reason PD has not added a replica.
 	Lacking holdList `json:"lacking,omitempty"`
 
-	// Bound are the Regions that were not seen to have a majority without a store whose disk hangs.
+	// Bound counts, for each store with a hung disk, the Regions that are not known to have a majority
+	// without that store.
 	Bound map[cluster.StoreID]*cluster.RegionCount `json:"bound,omitempty"`
 
-	// OneMachine are the Regions that stop with a machine that PD takes for several, by the first
-	// of its stores.
+	// OneMachine counts the Regions that become unavailable if a machine fails that PD treats as several
+	// locations. The key is the machine's first store.
 	OneMachine      map[cluster.StoreID]*cluster.RegionCount   `json:"one_machine,omitempty"`
 	EarlyTombstones map[cluster.StoreID]cluster.EarlyTombstone `json:"early_tombstones,omitempty"`
 
-	// Region is set where only one is asked about; no other one is counted then.
+	// Region is the only Region that was examined, or 0 if all Regions of the stores were.
 	Region cluster.RegionID `json:"region,omitempty"`
 
-	// Past is what ebb knows of each scale-in from before this reading, and Later a second reading.
+	// Past is ebb's own history of each scale-in. Later is an optional second sample of the Region counts.
 	Past  map[cluster.StoreID]Past  `json:"past,omitempty"`
 	Later map[cluster.StoreID]Count `json:"later,omitempty"`
 
-	// What follows is not read from PD: the caller of Collect adds it.
+	// The remaining fields do not come from PD. The caller of Collect sets them.
 
-	// Tuned is set while ebb has raised limits, and Restored while PD waits for ebb pd resume.
+	// Tuned is set while ebb has raised the store limits. Restored is set between ebb pd restore and ebb
+	// pd resume.
 	Tuned    bool `json:"tuned,omitempty"`
 	Restored bool `json:"restored,omitempty"`
 
-	// Tables are the names of tables by id, as far as a TiDB server told them.
+	// Tables maps table IDs to the information that a TiDB server returned.
 	Tables map[int64]TableInfo `json:"tables"`
 
-	// Nodes are the stores as the topology has them; nil when it was not read.
+	// Nodes lists the store instances of the topology. It is nil if no topology was read.
 	Nodes []Listed `json:"nodes"`
 
-	// Returned are stores that were removed from the cluster and run again, with the number of
-	// Regions that they lead by their own word.
+	// Returned maps each removed store that is running again to the number of leaders that the store
+	// itself reports.
 	Returned map[cluster.StoreID]int `json:"returned,omitempty"`
 
-	// Hosts say why stores send no heartbeats.
+	// Hosts holds the inspected process state of the stores that send no heartbeats.
 	Hosts map[cluster.StoreID]Process `json:"hosts,omitempty"`
 }
 
-// Subjects are the stores that are asked about, and what was counted of their Regions. A store
-// that is Up is judged as if it were to leave.
+// Subjects holds the stores under diagnosis and statistics of their Regions. A subject store that is still
+// Up is evaluated as if it were being scaled in.
 type Subjects struct {
 	Asked     []cluster.StoreID  `json:"asked"`
 	Summaries []StoreSummary     `json:"summaries"`
 	Outlook   *placement.Outlook `json:"outlook,omitempty"`
 
-	// TimedOut are the Regions whose last move ran into its timeout, and HalfDone those that stay
-	// in the middle of a change of replicas. Big ones can take longer to move than PD allows.
-	// Fragile ones have a majority, and a down peer on another store. Orphaned ones have a peer on
-	// a store that PD has no record of. Denied ones lie in a key range with schedule=deny.
+	// TimedOut counts Regions whose last move timed out, and HalfDone those stuck in a joint state. Big
+	// Regions may exceed PD's operator timeout. Fragile Regions have a majority but a down peer on another
+	// store. Orphaned Regions have a peer on a store unknown to PD. Denied Regions overlap a key range
+	// with schedule=deny.
 	TimedOut, HalfDone, Big, Fragile, Orphaned, Denied cluster.RegionCount
 
 	survey *placement.Survey
 }
 
-// StoreSummary is one store that was asked about.
+// StoreSummary describes one subject store.
 type StoreSummary struct {
 	ID      cluster.StoreID `json:"id"`
 	Address string          `json:"address"`
@@ -124,28 +127,27 @@ type StoreSummary struct {
 	Leaders int             `json:"leaders"`
 	SizeMiB int64           `json:"size_mib"`
 
-	// Silent is the time since the last heartbeat; 0 while the store sends them.
+	// Silent is the time since the last heartbeat, or 0 if the store is sending heartbeats.
 	Silent time.Duration `json:"silent_ns,omitempty"`
 }
 
-// TableInfo is what TiDB says of a table.
+// TableInfo is the result of looking up a table ID in TiDB.
 type TableInfo struct {
 	Name string `json:"name,omitempty"` // database.table
 
-	// Gone is set when TiDB has no such table: it was dropped, and its rule goes when TiDB
-	// collects the garbage.
+	// Gone is set if the table was dropped. Its placement rule remains until TiDB's GC runs.
 	Gone bool `json:"gone,omitempty"`
 }
 
-// Listed is a TiKV or TiFlash instance as the topology lists it.
+// Listed is a TiKV or TiFlash instance in the topology.
 type Listed struct {
 	Address string          `json:"address"`
-	StoreID cluster.StoreID `json:"store_id,omitempty"` // 0: PD has none for it
-	Offline bool            `json:"offline,omitempty"`  // tiup's flag
-	Restart string          `json:"-"`                  // how to restart it
+	StoreID cluster.StoreID `json:"store_id,omitempty"` // 0 if PD has no such store
+	Offline bool            `json:"offline,omitempty"`  // tiup's offline flag
+	Restart string          `json:"-"`                  // instructions for a restart
 }
 
-// The readings beside the snapshot.
+// Keys of Evidence.Unread and Evidence.Absent for data that is not part of the snapshot.
 const (
 	FieldRegions    = "regions"
 	FieldRegionGaps = "region_gaps"
@@ -158,7 +160,8 @@ const (
 	fieldLacking   = "lacking_peers"
 )
 
-// newEvidence begins with a snapshot. It takes over its errors, which are no part of its JSON.
+// newEvidence returns evidence that contains only snap. It copies the snapshot's errors because they are
+// omitted from the snapshot's JSON.
 func newEvidence(snap *cluster.Snapshot) *Evidence {
 	ev := &Evidence{
 		Format:     evidenceFormat,
@@ -179,14 +182,14 @@ func newEvidence(snap *cluster.Snapshot) *Evidence {
 	return ev
 }
 
-// wasRead reports whether none of some readings has failed.
+// wasRead reports whether no request for the given fields failed.
 func (ev *Evidence) wasRead(fields ...cluster.Field) bool {
 	return !slices.ContainsFunc(fields, func(f cluster.Field) bool {
 		return ev.Unread[f] != ""
 	})
 }
 
-// stores returns those of the stores that PD knows.
+// stores looks up stores by ID, skipping those unknown to PD.
 func (ev *Evidence) stores(ids ...cluster.StoreID) (list storeList) {
 	for _, id := range ids {
 		if s := ev.Store(id); s != nil {
@@ -197,31 +200,31 @@ func (ev *Evidence) stores(ids ...cluster.StoreID) (list storeList) {
 	return list
 }
 
-// having returns those of the stores that have a condition.
+// filterByCondition returns the stores that have condition c.
 func (ev *Evidence) having(c cluster.Condition, stores storeList) storeList {
 	return lists.Where(stores, func(s *cluster.Store) bool {
 		return ev.Has(s, c)
 	})
 }
 
-// able returns those of the stores that have an ability.
+// filterByAbility returns the stores that have the given ability.
 func (ev *Evidence) able(a cluster.Ability, stores storeList) storeList {
 	return lists.Where(stores, func(s *cluster.Store) bool {
 		return ev.Can(s, a)
 	})
 }
 
-// silent reports whether a store has stopped sending heartbeats, or has sent none yet.
+// isSilent reports whether a store has stopped sending heartbeats or has not sent one yet.
 func (ev *Evidence) silent(s *cluster.Store) bool {
 	return ev.Has(s, cluster.Silent) || ev.Has(s, cluster.Unheard)
 }
 
-// voteless returns the stores that are silent, hang or are cut off.
+// nonVotingStores returns the stores that are silent, hung or partitioned.
 func (ev *Evidence) voteless() storeList {
 	return slices.Concat(ev.With(cluster.Silent), ev.With(cluster.Hanging), ev.With(cluster.CutOff))
 }
 
-// Leaving lists the stores that PD moves Regions away from.
+// Leaving returns the sorted IDs of the stores that PD is draining.
 func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
 	ids := cluster.StoreIDs(cluster.StoresThat(snap.Stores, (*cluster.Store).Leaving))
 	slices.Sort(ids) // PD lists them in any order
@@ -229,7 +232,7 @@ func Leaving(snap *cluster.Snapshot) []cluster.StoreID {
 	return ids
 }
 
-// Reader is what is read of PD.
+// Reader is the part of the PD API that the diagnosis uses.
 type Reader interface {
 	Stores(context.Context) ([]cluster.Store, time.Time, error)
 	Operators(ctx context.Context) ([]cluster.Operator, error)
@@ -238,56 +241,57 @@ type Reader interface {
 	RegionStats(context.Context) (*cluster.RegionStats, error)
 	Status(context.Context) (cluster.PDStatus, error)
 
-	// CountedRegionsOfStore returns the Regions on a store for which RegionStats has counted so many
-	// peers, or -1 if it has not. To count takes PD long, and shows whether its list is complete.
+	// CountedRegionsOfStore returns the Regions of a store. peers is the store's peer count from
+	// RegionStats, or -1 if unknown. The count is used to verify that the list is complete, and is passed
+	// in because it is expensive for PD to compute.
 	CountedRegionsOfStore(ctx context.Context, id cluster.StoreID, peers int) iter.Seq2[cluster.Region, error]
 
-	// RegionGap is an error if PD does not know all Regions.
+	// RegionGap returns an error if PD's Regions do not cover the whole key space.
 	RegionGap(context.Context) error
 
-	// Region returns false when PD does not know it.
+	// Region returns false if PD does not know the Region.
 	Region(context.Context, cluster.RegionID) (cluster.Region, bool, error)
 
-	// LackingPeers are the Regions with fewer peers than their rules ask for.
+	// LackingPeers returns the Regions with fewer peers than their rules require.
 	LackingPeers(context.Context) iter.Seq2[cluster.Region, error]
 }
 
-// CollectOptions say what to read, and how.
+// CollectOptions configures [Collect].
 type CollectOptions struct {
-	// Stores are those that are asked about.
+	// Stores are the subject stores.
 	Stores []cluster.StoreID
 
-	// Before leaves out what matters only while stores leave.
+	// Before skips the data that is relevant only to a running scale-in.
 	Before bool
 
-	// Region restricts the question to one Region; nil asks about all that the stores have.
+	// Region restricts the diagnosis to one Region. If nil, all Regions of Stores are examined.
 	Region *cluster.Region
 
-	// Each, if set, gets every Region of the stores, one at a time.
+	// Each, if not nil, is called for every Region of Stores. Calls do not overlap.
 	Each func(*cluster.Region, cluster.StoreID)
 
-	// Past is what is known of the scale-ins from before.
+	// Past is ebb's own history of each scale-in.
 	Past map[cluster.StoreID]Past
 
-	// For is the time between two readings of the stores. 0 takes a second one only where
-	// nothing else tells whether the Regions of the stores leave.
+	// For is the interval between two samples of the Region counts. If it is 0, a second sample is taken
+	// only when there is no other evidence of progress.
 	For time.Duration
 
-	// Sleep waits between two readings; nil: there is only one.
+	// Sleep waits between the two samples. If it is nil, For must be 0 and only one sample is taken.
 	Sleep func(context.Context, time.Duration) error
 }
 
-// collector fills the evidence. First each question says what it counts in the Regions of which
-// stores. Then the Regions of each store are read once, for all of them.
+// collector builds an Evidence. Each analysis first registers visitors for the stores it needs. The
+// Regions of each store are then read once and passed to all its visitors.
 type collector struct {
 	*Evidence
 	pd   Reader
 	opts CollectOptions
 
-	// byID are the stores as the models take them; see supposing.
+	// byID indexes the stores as the placement models see them; see simulateScaleIn.
 	byID cluster.Stores
 
-	// today is the model in which no store leaves that does not already.
+	// today is the model of the current state, without any planned scale-in.
 	today *placement.Model
 
 	denied  []cluster.KeyRange
@@ -298,8 +302,8 @@ type collector struct {
 	visits map[cluster.StoreID][]func(*cluster.Region)
 }
 
-// Collect reads the evidence. What cannot be read is noted in it, so there is no error but that
-// of a context that ended.
+// Collect reads the evidence from PD. Failed requests are recorded in Evidence.Unread, so the only error
+// returned is that of ctx.
 func Collect(
 	ctx context.Context, pd Reader, snap *cluster.Snapshot, opts CollectOptions,
 ) (*Evidence, error) {
@@ -329,13 +333,13 @@ func Collect(
 	return c.Evidence, ctx.Err()
 }
 
-// fewReplicas is how many replicas are read of stores that share a machine. More would take longer
-// than all else that is read.
+// sharedMachineReplicaLimit is the number of replicas above which the Regions of stores that share a
+// machine are not read. Reading more would dominate the run time.
 const fewReplicas = 10_000
 
-// CollectEach reads the evidence for one question about each set of stores, in their order: what if
-// these left together? all are the Regions that PD has, or nil for the lists of the stores. They are
-// read once for all sets.
+// CollectEach returns, for each set of stores, the evidence for scaling in that set. The Regions are read
+// once for all sets: from all, which must yield every Region of the cluster, or from the per-store lists
+// if all is nil.
 func CollectEach(
 	ctx context.Context, pd Reader, all iter.Seq2[cluster.Region, error], snap *cluster.Snapshot,
 	sets [][]cluster.StoreID,
@@ -348,7 +352,7 @@ func CollectEach(
 		c.survey(&questions[i], sets[i])
 	}
 
-	if all != nil { // which are read anyway
+	if all != nil { // every Region is read anyway
 		c.readRegions(ctx, all, math.MaxInt)
 	} else {
 		c.readRegions(ctx, nil, fewReplicas)
@@ -365,8 +369,8 @@ func CollectEach(
 	return each, ctx.Err()
 }
 
-// Lacking returns what keeps Regions at fewer replicas than their rules ask for; nil where none
-// has too few, or PD adds them.
+// Lacking returns the problem that keeps Regions under-replicated. It returns nil if there are no such
+// Regions or nothing is known to prevent PD from adding the replicas.
 func Lacking(ctx context.Context, pd Reader, snap *cluster.Snapshot, flags string) *finding.Finding {
 	c := newCollector(pd, snap, CollectOptions{})
 	c.Cluster = flags
@@ -400,8 +404,9 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	return c
 }
 
-// supposing returns the snapshot as it would be if some stores were scaled in now. A store that
-// was deleted by force and still runs counts as any other that leaves: it votes, and PD empties it.
+// simulateScaleIn returns a copy of the snapshot in which the given stores are Offline. A force-deleted
+// store that is still running is treated as an ordinary Offline store, because it still votes and PD
+// drains it.
 func (c *collector) supposing(leaving []cluster.StoreID) *cluster.Snapshot {
 	snap := *c.Snapshot
 	snap.Stores = slices.Clone(snap.Stores)
@@ -417,12 +422,12 @@ func (c *collector) supposing(leaving []cluster.StoreID) *cluster.Snapshot {
 	return &snap
 }
 
-// model returns where PD would move Regions if some stores were scaled in now.
+// newModel returns the placement model for scaling in the given stores now.
 func (c *collector) model(leaving ...cluster.StoreID) *placement.Model {
 	return placement.New(c.supposing(leaving), leaving, c.Running)
 }
 
-// failed notes the error of a reading, and reports whether there is one.
+// recordError stores a non-nil err in Unread and reports whether it did.
 func (c *collector) failed(f cluster.Field, err error) bool {
 	if err != nil {
 		c.mu.Lock()
@@ -434,9 +439,9 @@ func (c *collector) failed(f cluster.Field, err error) bool {
 	return err != nil
 }
 
-// readSmall reads side by side all that does not grow with the Regions.
+// readClusterState concurrently reads the data whose size does not grow with the number of Regions.
 func (c *collector) readSmall(ctx context.Context) {
-	since := c.ReadAt.Add(-10 * time.Minute) // PD keeps operators that have ended for so long
+	since := c.ReadAt.Add(-10 * time.Minute) // PD's retention of finished operators
 
 	c.begin(fieldOperators, func() (err error) {
 		c.Running, err = c.pd.Operators(ctx)
@@ -478,19 +483,18 @@ func (c *collector) readSmall(ctx context.Context) {
 	c.overdue = c.overdueOperators()
 }
 
-// begin begins a reading beside the others, unless it is left out.
+// startRead runs read in a goroutine unless the field is skipped.
 func (c *collector) begin(field cluster.Field, read func() error) {
 	if c.Absent[field] == "" {
 		c.wg.Go(func() { c.failed(field, read()) })
 	}
 }
 
-// maxStreams bounds the lists of Regions that are read at once: PD makes each as one body in its
-// memory.
+// maxStreams limits concurrent Region list requests, because PD builds each response in memory.
 const maxStreams = 2
 
-// EarlyTombstones judges the Regions that are still on each Tombstone store. A store whose Regions
-// cannot be read has no entry, and its process is then not to be stopped.
+// EarlyTombstones evaluates the Regions that still have peers on each Tombstone store. A store whose
+// Regions cannot be read has no entry; callers must not stop its process.
 func EarlyTombstones(
 	ctx context.Context, pd Reader, snap *cluster.Snapshot,
 ) map[cluster.StoreID]cluster.EarlyTombstone {
@@ -502,13 +506,13 @@ func EarlyTombstones(
 	return c.EarlyTombstones
 }
 
-// readStats has PD count the peers on all stores, once, and judges those on Tombstone stores.
+// readStats reads the peer counts of all stores and evaluates the peers left on Tombstone stores.
 func (c *collector) readStats(ctx context.Context) {
 	if stats, err := c.pd.RegionStats(ctx); !c.failed(fieldStats, err) {
 		c.Stats = *stats
 	}
 
-	stores := cluster.IndexStores(c.Stores) // as they are, whatever is supposed of those that leave
+	stores := cluster.IndexStores(c.Stores) // the actual states, not the simulated ones
 
 	for id, s := range stores {
 		if !s.Gone() {
@@ -536,12 +540,12 @@ func (c *collector) regionsOn(ctx context.Context, id cluster.StoreID) iter.Seq2
 	return c.pd.CountedRegionsOfStore(ctx, id, peers)
 }
 
-// on has each Region of a store visited when it is read. Visits do not overlap.
+// addVisitor registers a function to call for each Region of a store. Calls do not overlap.
 func (c *collector) on(store cluster.StoreID, visit func(*cluster.Region)) {
 	c.visits[store] = append(c.visits[store], visit)
 }
 
-// survey has the Regions of some stores counted, and judged as if these left now.
+// prepareSurvey registers the visitors that fill q for a scale-in of the given stores.
 func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
 	q.Asked = c.stores(asked...).ids()
 	q.survey = c.model(q.Asked...).NewSurvey()
@@ -560,7 +564,7 @@ func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
 		})
 	}
 
-	// PD empties other stores in any case, and their Regions go to the same places.
+	// Stores that PD is already draining compete for the same target stores.
 	for id, s := range c.byID {
 		emptied := s.Leaving() || s.StateName == cluster.StateDown
 		if emptied && c.opts.Region == nil && !slices.Contains(q.Asked, id) {
@@ -571,11 +575,10 @@ func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
 	}
 }
 
-// bigRegionMiB is a size from which on moves run into their timeouts. Regions have 96 to 384 MiB
-// by default.
+// bigRegionMiB is the Region size at which moves start to time out. Regions are 96 to 384 MiB by default.
 const bigRegionMiB = 1024
 
-// tally counts a Region on a store that is asked about.
+// countRegion adds a Region of a subject store to the statistics.
 func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region) {
 	id := sum.ID
 	q.survey.Add(r, id)
@@ -620,14 +623,15 @@ func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region) {
 	}
 }
 
-// countStops has the Regions counted that stop if some stores fail now, each once. With unsure,
-// those count too that the stores lead, and of which that is not known.
+// countUnavailable registers visitors that count the Regions that become unavailable if all the stores
+// fail now. Each Region is counted once. If unsure is set, Regions led by these stores also count when the
+// result is inconclusive. The count is valid after the Regions have been read.
 func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCount {
 	stops := new(cluster.RegionCount)
 	failed := map[cluster.StoreID]bool{}
 
 	for i, s := range stores {
-		failed[s.ID] = !c.silent(s) // of a silent one, the evidence itself tells
+		failed[s.ID] = !c.silent(s) // a silent store is evaluated by its recorded state
 
 		c.on(s.ID, func(r *cluster.Region) {
 			if slices.ContainsFunc(stores[:i], func(s *cluster.Store) bool {
@@ -651,9 +655,9 @@ func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCou
 	return stops
 }
 
-// readRegions reads the Regions for the surveys, and for the stores that are silent, hang, or
-// share a machine with no more than so many replicas. It takes them from all, or, if that is nil,
-// from the list of each store.
+// readRegions reads Regions and runs the visitors. It first adds visitors for silent and hung stores, and
+// for stores that share a machine if they have fewer than the given number of replicas in total. It reads
+// from all, or from the per-store lists if all is nil.
 func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Region, error], replicas int) {
 	for _, s := range c.With(cluster.Hanging) {
 		c.Bound[s.ID] = c.countStops(storeList{s}, true)
@@ -694,7 +698,7 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 	c.Lost, c.Dead = *lost, survey.Outlook().Holds
 }
 
-// read visits a list with the Regions of some stores.
+// visitRegions passes each Region in list to the visitors of the given stores.
 func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.StoreID) {
 	for r, err := range list {
 		if err != nil {
@@ -716,8 +720,8 @@ func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.S
 	}
 }
 
-// brokenOff takes back the counts that need all Regions of some stores. What the Regions wait for is
-// in doubt only where PD has to move or replace those of these stores.
+// discardPartialCounts drops the counts that a failed Region list left incomplete. It marks the Regions as
+// unread only if PD has to move or replace the peers of one of the stores.
 func (c *collector) brokenOff(ids []cluster.StoreID, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -733,15 +737,15 @@ func (c *collector) brokenOff(ids []cluster.StoreID, err error) {
 	clear(c.OneMachine)
 }
 
-// transient are states that a Region on the move passes through. It was read after the
-// operators, so its own may have been created in between.
+// transientReasons are states that a Region can pass through during a normal move. Regions are read after
+// operators, so a Region's operator may have been created in between.
 var transient = []placement.Reason{
 	placement.NoLeader, placement.NoMajority, placement.UnknownStore,
 	placement.JointState, placement.OtherPeer, placement.NoTarget,
 }
 
-// conclude sums up a survey, and looks once more at some of the Regions in a transient state.
-// Where all of these have moved on, the others are taken to have done so too.
+// finishSurvey computes the forecast and refreshes the example Regions of each group in a transient state.
+// If all examples have left that state, the whole group is assumed to be moving.
 func (c *collector) conclude(ctx context.Context, q *Subjects) {
 	q.Outlook = new(q.survey.Outlook())
 
@@ -759,7 +763,7 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 
 	running, err := c.pd.Operators(ctx)
 	if err != nil {
-		return // what was found stands
+		return // keep the first result
 	}
 
 	c.Running = running
@@ -786,16 +790,16 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 }
 
 const (
-	// anyList is the number of Regions of which PD can write a list at any time.
+	// smallClusterRegions is the number of Regions that PD can always list safely.
 	anyList = 50_000
 
-	// shortList is how many of more Regions may lack a replica for their list to be asked for.
+	// maxLackingReplicas is the number of missing replicas above which a larger cluster is not queried for
+	// its under-replicated Regions.
 	shortList = 10_000
 )
 
-// readLacking judges the Regions that have too few replicas. It does not ask for their list if
-// that can be long, as after the replicas of a big cluster were raised: PD makes it in its memory,
-// as a whole.
+// readLacking evaluates the under-replicated Regions. It skips the request if the list could be long, such
+// as after max-replicas was raised in a large cluster, because PD builds the whole response in memory.
 func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 	if c.Region == 0 && c.Replication != nil && c.Stats.Regions > anyList {
 		missing := c.Stats.Regions * c.Replication.MaxReplicas
@@ -806,7 +810,7 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 			}
 		}
 
-		if missing <= 0 || missing > shortList { // TiFlash can lack any number
+		if missing <= 0 || missing > shortList { // TiFlash may lack any number of replicas
 			c.Absent[fieldLacking] = "PD would have to list too many Regions"
 		}
 	}
@@ -827,7 +831,8 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 	c.Lacking = survey.Outlook().Holds
 }
 
-// readFree finds a Region for each of a few stores that could take one now, where PD moves none.
+// findFreeMoves looks for moves that PD could start now, at most one per target store. It does nothing if
+// PD is already moving a peer off a subject store.
 func (c *collector) readFree(ctx context.Context) {
 	if slices.ContainsFunc(c.Running, c.movesOff) {
 		return
@@ -857,9 +862,10 @@ func (c *collector) readFree(ctx context.Context) {
 	}
 }
 
-// readWaits looks at the Regions of the oldest operators: only they show who has to act next.
+// readWaits reads the Regions of the oldest operators to determine which store each operator is waiting
+// for.
 func (c *collector) readWaits(ctx context.Context) {
-	const most = 200 // PD runs fewer at once
+	const most = 200 // more than PD normally runs concurrently
 
 	old := lists.Where(c.Running, func(op cluster.Operator) bool {
 		return len(op.Steps) > 0 && c.age(op) >= longStep
@@ -875,11 +881,12 @@ func (c *collector) readWaits(ctx context.Context) {
 	})
 
 	c.Waits = lists.Where(waits, func(w Wait) bool {
-		return w.Region != 0 // PD has sent it
+		return w.Region != 0 // 0 if the Region could not be read
 	})
 }
 
-// readLater reads the stores again after a while. Where that fails, the first reading has to do.
+// readSecondSample reads the Region counts again after a delay. If that fails, the diagnosis uses only the
+// first sample.
 func (c *collector) readLater(ctx context.Context) {
 	after := c.opts.For
 

@@ -6,8 +6,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// PD needs 0.36 s to count the peers of a million Regions, so one count serves all lists. Those of
-// Tombstone stores without peers are not asked for.
+// PD needs 0.36 s to count the peers of a million Regions, so all lists share one count. Tombstone stores
+// without peers are not listed.
 func TestPeersAreCountedOnce(t *testing.T) {
 	f := healthy(5, 0)
 	ev := f.collect(t, only(5, 1, 2), region(8, 1, 2), region(9, 1, 2), silent(hour, 2), noList(9),
@@ -24,14 +24,14 @@ func TestPeersAreCountedOnce(t *testing.T) {
 	}
 }
 
-// When a big cluster gets more replicas, nearly every Region lacks some for hours. PD would make
-// the list of them in its memory, as a whole.
+// After max-replicas is raised in a large cluster, nearly every Region is under-replicated for hours. PD
+// would build that whole list in memory.
 func TestLongListIsNotAskedFor(t *testing.T) {
 	const million = 1_000_000
 	for _, tt := range []struct {
 		name     string
 		regions  int
-		replicas int // that the stores have together
+		replicas int // total over all stores
 		long     bool
 	}{
 		{"a small cluster", 1000, 1000, false},

@@ -16,8 +16,8 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// conditions are what can be wrong with a store, whether or not Regions wait for it. Those for
-// which PD passes a store over are asked at the targetGate: silent, full and busy.
+// storeConditions holds the faults of a store that matter even if they block no Region. Silent, full and
+// busy stores, which PD does not select as targets, are checked in targetStage.
 var conditions = gate{causes: []Cause{
 	{
 		"D36", "removed-store-back",
@@ -76,8 +76,7 @@ var conditions = gate{causes: []Cause{
 	},
 }}
 
-// heartbeat returns the state of a store, how long it has been silent, and why its host could not
-// tell more.
+// describeHeartbeat describes a store's state, its last heartbeat, and any error from inspecting its host.
 func (d *inquiry) heartbeat(s *cluster.Store) string {
 	text := "is " + s.StateName + ", and PD knows of no heartbeat"
 	if age, ok := s.HeartbeatAge(d.ReadAt); ok {
@@ -99,7 +98,7 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 	return text
 }
 
-// load returns what PD shows of a store that is slow or busy.
+// describeLoad describes the metrics that PD reports for a slow or busy store.
 func (d *inquiry) load(s *cluster.Store) string {
 	return "reports " + cmp.Or(strings.Join(d.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
 }
@@ -109,8 +108,8 @@ func space(s *cluster.Store) string {
 		" available of " + humanize.FormatBytes(s.Capacity.Bytes)
 }
 
-// invalidAddresses finds addresses that can be an attack on the programs that read them: PD takes
-// any text from a store that registers.
+// checkInvalidAddresses reports malformed store addresses. PD accepts any string from a registering store,
+// so such an address may be an injection attack on the programs that read it.
 func invalidAddresses(d *inquiry) {
 	address := func(s *cluster.Store) string {
 		return s.InvalidAddress
@@ -126,8 +125,8 @@ func invalidAddresses(d *inquiry) {
 			d.command(advice.Display)))
 }
 
-// returnedStores finds old TiKVs that have joined again, after PD dropped their Tombstone record.
-// Where a majority of old replicas is back, they elect leaders of their own.
+// checkReturnedStores reports removed TiKV stores that rejoined after PD deleted their Tombstone record.
+// If a majority of a Region's old replicas returns, they elect a second leader.
 func returnedStores(d *inquiry) {
 	for _, s := range d.all {
 		if leaders, back := d.Returned[s.ID]; back {
@@ -139,7 +138,8 @@ func returnedStores(d *inquiry) {
 	}
 }
 
-// Returned says of a store that it was removed and is back.
+// Returned describes a removed store that has rejoined the cluster. leaders is the number of leaders that
+// the store itself reports.
 func Returned(s *cluster.Store, leaders int) string {
 	text := s.String() + " was removed from the cluster and is back with its old data"
 	if leaders > s.LeaderCount {
@@ -150,8 +150,8 @@ func Returned(s *cluster.Store, leaders int) string {
 	return text
 }
 
-// TakeOut returns the command for a removed store that is back. One that leads Regions beside the
-// real leaders has to stop at once. From another one PD moves the Regions that it placed there.
+// TakeOut returns the command that removes a rejoined store. The store is fenced if it has leaders unknown
+// to PD or has no Regions. Otherwise it is scaled in, so that PD migrates its Regions.
 func TakeOut(s *cluster.Store, leaders int, flags string) advice.Command {
 	if leaders <= s.LeaderCount && s.RegionCount > 0 {
 		return advice.ScaleIn.On(flags, s.ID)
@@ -160,8 +160,8 @@ func TakeOut(s *cluster.Store, leaders int, flags string) advice.Command {
 	return advice.Fence.On(flags, s.ID)
 }
 
-// earlyTombstones finds Tombstone stores with peers. PD 9.0 and later decide by size, which is 0
-// after a restart.
+// checkEarlyTombstones reports Tombstone stores that still have peers. PD 9.0 and later set Tombstone
+// based on Region size, which is 0 after a restart.
 func earlyTombstones(d *inquiry) {
 	d.need(fieldStats)
 
@@ -175,7 +175,7 @@ func earlyTombstones(d *inquiry) {
 		}
 
 		next := early.Advice()
-		if !read && !early.Recovered { // any of its Regions can need the store
+		if !read && !early.Recovered { // any of its Regions may need the store
 			next = cluster.KeepProcess
 		}
 
@@ -193,8 +193,8 @@ func earlyTombstones(d *inquiry) {
 	}
 }
 
-// forcedStores finds stores that were deleted by force, which skips PD's checks, and still run. Where
-// Regions need one that is dead, they have lost their majority.
+// checkForcedStores reports running stores that were force-deleted, which bypasses PD's checks. If such a
+// store is dead, checkUnavailableRegions reports the Regions that needed it.
 func forcedStores(d *inquiry) {
 	forced := d.subjects.that(func(s *cluster.Store) bool {
 		return s.PhysicallyDestroyed && !s.Gone() && !d.silent(s)
@@ -206,8 +206,9 @@ func forcedStores(d *inquiry) {
 		risk("stopping it now turns its Regions into lost copies")
 }
 
-// hangingStores finds stores that keep their leaders and serve nothing: to hand over the lead
-// needs the disk too. The other replicas elect leaders once the process has ended.
+// checkHungDisks reports stores whose disk hangs. Such a store serves no requests but keeps its leaders,
+// because a leader transfer also writes to disk. The other replicas elect new leaders once the process
+// exits.
 func hangingStores(d *inquiry) {
 	for _, s := range d.having(cluster.Hanging, d.all) {
 		f := d.ofStores(problem, storeList{s}, d.load, "%s does not write: its disk hangs").
@@ -240,13 +241,13 @@ func hangingStores(d *inquiry) {
 	}
 }
 
-// ailingStores finds the stores whose hosts know why they are silent.
+// checkProcesses reports the silent stores for which host inspection found a reason.
 func ailingStores(d *inquiry) {
 	if len(d.Hosts) == 0 {
 		d.skip("PD receives heartbeats from every store")
 	}
 
-	// Where some Regions could not be judged, a dead store can have the last copy of them.
+	// If some Regions could not be evaluated, a dead store may hold their last copy.
 	unclear := d.Dead.because(
 		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
 	)
@@ -285,19 +286,19 @@ func ailingStores(d *inquiry) {
 
 const needNotStart = "; PD copies {its|their} Regions from their other replicas, so {it|they} need not be started"
 
-// outage reports whether some Regions cannot be used.
+// hasOutage reports whether any Region is unavailable.
 func (d *inquiry) outage() bool {
 	return d.Lost.Count > 0 ||
 		d.holds.because(placement.NoLeader, placement.NoMajority) != nil
 }
 
-// silentStores finds the Regions that wait for a silent store, and then the silent stores that
-// nothing else speaks of.
+// checkSilentStores reports the Regions blocked by a silent store, then the silent stores that no other
+// finding covers.
 func silentStores(d *inquiry) {
 	placeless(d)
 
 	if d.UnsafeRecovery != "" {
-		return // to start one can be wrong now
+		return // starting a store could be harmful during the recovery
 	}
 
 	untold := d.unnamed(d.all).that(func(s *cluster.Store) bool {
@@ -326,7 +327,7 @@ func silentStores(d *inquiry) {
 	d.ofStores(note, leaving, d.heartbeat, "%s {sends|send} no heartbeats"+needNotStart)
 }
 
-// untilDown returns the time until PD has given up on all of some silent stores.
+// timeUntilDown returns the time until all the stores have exceeded max-store-down-time.
 func (d *inquiry) untilDown(dead storeList) (wait time.Duration) {
 	for _, s := range dead {
 		age, _ := s.HeartbeatAge(d.ReadAt)
@@ -336,8 +337,8 @@ func (d *inquiry) untilDown(dead storeList) (wait time.Duration) {
 	return wait
 }
 
-// replacing says whether PD can place the replicas of dead stores elsewhere, and when. Its
-// forms are left to agree.
+// describeReplacement describes whether and when PD can replace the replicas of dead stores. The caller
+// must pass the result through inflect.
 func (d *inquiry) replacing(dead storeList) string {
 	holds := d.Dead.on(dead.ids()...)
 	all := holds.regions().Count
@@ -346,7 +347,7 @@ func (d *inquiry) replacing(dead storeList) string {
 
 	wait := d.untilDown(dead)
 
-	// The Regions of a store that PD has never heard are not read.
+	// Regions are not read for a store that has never sent a heartbeat to this PD leader.
 	uncounted := slices.ContainsFunc(dead, func(s *cluster.Store) bool {
 		return s.Unheard() || all == 0 && s.RegionCount > 0
 	})
@@ -368,8 +369,8 @@ func (d *inquiry) replacing(dead storeList) string {
 	return fmt.Sprintf("PD replaces {its|their} %s in %.0f min", replicas, math.Ceil(wait.Minutes()))
 }
 
-// revive returns the ways to make the votes of some stores count again, the soonest first. Where
-// their conditions say why they do not, these have the cures.
+// recoveryAdvice returns remediations that let the stores vote again, fastest first. It reuses the advice
+// of earlier findings that explain why a store cannot vote.
 func (d *inquiry) revive(stores storeList) (ways []advice.Advice) {
 	for _, f := range d.found {
 		rest := stores.without(d.stores(f.Stores...))
@@ -390,11 +391,11 @@ func (d *inquiry) revive(stores storeList) (ways []advice.Advice) {
 	return ways
 }
 
-// silencing are the conditions that take the vote from a store.
+// nonVotingCauses are the names of the causes that prevent a store from voting.
 var silencing = []string{"hanging-disk", "process-state", "cut-off-store"}
 
-// takeOut returns the command that takes stores out. PD refuses it where fewer stores than
-// replicas would be Up, and counts dead ones among these (ErrStoresNotEnough, 4.0 to master).
+// scaleInAdvice recommends scaling in the stores, after adding one if necessary. PD refuses a scale-in
+// that leaves fewer Up stores, dead ones included, than replicas (ErrStoresNotEnough, 4.0 to master).
 func (d *inquiry) takeOut(stores storeList, options ...advice.Option) advice.Advice {
 	command := d.command(advice.ScaleIn, stores...).With(options...)
 	if len(d.staying.of(cluster.TiKV).without(stores)) < d.replication.MaxReplicas {
@@ -404,8 +405,8 @@ func (d *inquiry) takeOut(stores storeList, options ...advice.Option) advice.Adv
 	return command.Advice()
 }
 
-// fullStores finds the Regions that wait for a full store, data that does not fit, and stores that
-// fill up.
+// checkFullStores reports Regions blocked by a full store, data that does not fit, and stores that are low
+// on space.
 func fullStores(d *inquiry) {
 	placeless(d)
 	d.room()
@@ -427,9 +428,8 @@ func fullStores(d *inquiry) {
 		do("free space on "+full.String(), addStores(1, engine)+": PD then moves Regions there")
 }
 
-// busyStores finds the Regions that wait for a busy store, and stores that PD spares. It takes all
-// leaders from one that was slow, until its score is 1 again (evict-slow-store-scheduler, 5.2 and
-// later).
+// checkBusyStores reports Regions blocked by a busy store, and stores that PD avoids. PD evicts all
+// leaders from a slow store until its score returns to 1 (evict-slow-store-scheduler, 5.2 and later).
 func busyStores(d *inquiry) {
 	placeless(d)
 
@@ -456,7 +456,7 @@ func busyStores(d *inquiry) {
 	}
 }
 
-// cutOffStores finds stores that PD takes for well, though they are in no majority.
+// checkPartitionedStores reports stores that send heartbeats to PD but that other stores cannot reach.
 func cutOffStores(d *inquiry) {
 	if d.need(cluster.FieldPDVersion) && !d.release.ReportsNetwork() {
 		d.skip("PD " + d.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
@@ -471,7 +471,7 @@ func cutOffStores(d *inquiry) {
 		risk("until then, another store that stops can take the majority from its Regions")
 }
 
-// listed returns a store as the topology has it, or nil.
+// topologyNode returns the topology entry of a store, or nil.
 func (d *inquiry) listed(s *cluster.Store) *Listed {
 	for i := range d.Nodes {
 		if d.Nodes[i].StoreID == s.ID {
@@ -484,7 +484,7 @@ func (d *inquiry) listed(s *cluster.Store) *Listed {
 
 const noTopology = "no topology was given"
 
-// notInTopology finds stores that tiup does not know, as after a delete that PD refused.
+// checkMissingFromTopology reports stores unknown to tiup, such as after PD refused a deletion.
 func notInTopology(d *inquiry) {
 	if d.Nodes == nil {
 		d.skip(noTopology)
@@ -508,7 +508,8 @@ func notInTopology(d *inquiry) {
 
 	way := d.command(advice.ScaleIn, extra...).Advice()
 
-	// An older file, or a machine with a new address: the store is in use.
+	// A node without a store suggests an outdated topology or a changed address, so the store may be in
+	// use.
 	if n := d.listed(new(cluster.Store)); n != nil {
 		way = advice.New(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
 			n.Address, cluster.HostOf(extra[0].Address))
@@ -519,7 +520,8 @@ func notInTopology(d *inquiry) {
 		do("to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
 }
 
-// notPruned compares PD with the marks of tiup, which cleans up only what it has marked itself.
+// checkPruneState compares PD's store states with tiup's offline flags. tiup prunes only the instances
+// that it has flagged.
 func notPruned(d *inquiry) {
 	if d.Nodes == nil {
 		d.skip(noTopology)
@@ -555,7 +557,8 @@ func notPruned(d *inquiry) {
 			d.command(advice.Prune, unmarked...)))
 }
 
-// leadersOnLeaving finds stores that have to send much data: the leader makes the snapshots.
+// checkLeadersOnLeaving reports subject stores with many leaders. The leader generates and sends the
+// snapshots, which adds load to its store.
 func leadersOnLeaving(d *inquiry) {
 	const many = 20
 
@@ -578,8 +581,8 @@ func leadersOnLeaving(d *inquiry) {
 	}
 }
 
-// oneMachine finds machines on which PD can put the majority of a Region: it keeps replicas apart
-// by labels only. All such machines are one finding, the worst one first.
+// checkSharedMachines reports machines on which PD may place the majority of a Region, because PD isolates
+// replicas only by labels. One finding covers all such machines and names the worst.
 func oneMachine(d *inquiry) {
 	if !d.need(cluster.FieldReplication, cluster.FieldRules) {
 		return
@@ -642,8 +645,8 @@ func oneMachine(d *inquiry) {
 	}
 }
 
-// labelsOf returns the location labels of a store as pd-ctl takes them: before 6.3, each as two
-// words.
+// formatLabels formats a store's location labels as pd-ctl arguments. Before 6.3, key and value are
+// separate arguments.
 func (d *inquiry) labelsOf(s *cluster.Store) string {
 	equals := "="
 	if !d.release.AtLeast(6, 3) {
@@ -658,8 +661,8 @@ func (d *inquiry) labelsOf(s *cluster.Store) string {
 	return strings.Join(pairs, " ")
 }
 
-// relabel returns how to tell PD that the stores of a machine are at one place. Of the places that
-// their labels name, it takes that in the smallest zone, so that PD keeps its choice of zones.
+// relabelCommands returns the commands that give all stores of a machine the same location. It chooses
+// their location in the smallest zone, so that PD keeps its choice of zones.
 func (d *inquiry) relabel(stores, labelled storeList) string {
 	keys := d.LocationLabels()
 

@@ -1,8 +1,11 @@
-// Package diagnose says what is wrong with a cluster, and why Regions do not leave a store.
+// Package diagnose finds faults in a cluster and explains why Regions are not leaving a store.
 //
-// [Collect] reads the evidence, and [Run] judges it by two ideas. A store has conditions, such
-// as a disk that hangs (conditions.go). A Region passes gates, and waits at the first one that
-// is closed (gates.go). The same evidence gives the same report wherever it is judged.
+// [Collect] reads the evidence from PD and [Run] analyzes it. [Explain] does the same for a single Region.
+// The analysis is deterministic and performs no I/O, so it also works on a bundle written by [Export].
+//
+// Each [Cause] is either a store condition, such as a hung disk (conditions.go), or belongs to a
+// scheduling stage (stage.go and stage_*.go). A Region passes the stages in order and is blocked at the
+// first one whose requirement is not met.
 package diagnose
 
 import (
@@ -22,12 +25,12 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// The risks of a scale-in that a person can take, as --accept-risk names them.
+// Risks of a scale-in that the user can accept with --accept-risk.
 const (
-	// RiskStuckRegions: Regions stay on the stores until the cause is gone.
+	// RiskStuckRegions means that Regions will stay on the stores until the cause is fixed.
 	RiskStuckRegions = "stuck-regions"
 
-	// RiskLowSpace: what moves does not fit below low-space-ratio.
+	// RiskLowSpace means that the data does not fit on the target stores within low-space-ratio.
 	RiskLowSpace = "low-space"
 )
 
@@ -38,7 +41,7 @@ const (
 	note      = finding.Note
 )
 
-// Cause is a condition of a store, or a reason why a gate is closed.
+// Cause is a store condition or a reason why Regions are blocked at a scheduling stage.
 type Cause struct {
 	ID    string `json:"id"`
 	Name  string `json:"name"`
@@ -47,29 +50,29 @@ type Cause struct {
 	find func(*inquiry)
 }
 
-// Doc returns the path of its page.
+// Doc returns the path of the cause's documentation, relative to the repository root.
 func (c *Cause) Doc() string {
 	return "docs/causes/" + c.ID + "-" + c.Name + ".md"
 }
 
-// gate is something that must hold for PD to move a Region.
+// stage is a scheduling stage: a requirement for PD to move a Region, and the causes that violate it.
 type gate struct {
-	// open says what must hold.
+	// requirement completes the sentence "could not check that ...". It is empty for storeConditions.
 	open string
 
-	// Before a scale-in, a closed gate refuses it, or only slows it down. If neither is set, the
-	// scale-in opens the gate itself.
+	// refuses is set if a failure of this stage refuses a scale-in, and slows if it only delays one. If
+	// neither is set, a failure is only a warning in the preflight checks.
 	refuses, slows bool
 
-	// needs are the readings without which none of its causes can be ruled out.
+	// needs lists the data required to rule out any cause of the stage.
 	needs  []cluster.Field
 	causes []Cause
 }
 
-// gates are in the order in which a Region passes them, after the conditions of the stores.
+// stages lists the store conditions, then the stages in the order a Region passes them.
 var gates = []*gate{&conditions, &schedulingGate, &regionGate, &targetGate, &speedGate, &operatorGate}
 
-// harmful are the causes that matter more than any Region that waits, the worst one last.
+// harmfulCauses endanger data or availability and outrank other causes. The worst is last.
 var harmful = []string{
 	"no-leader-or-majority",
 	"forced-too-early",
@@ -79,7 +82,7 @@ var harmful = []string{
 	"removed-store-back",
 }
 
-// Catalog returns all causes in the order of their ids.
+// Catalog returns all causes sorted by ID.
 func Catalog() (all []Cause) {
 	for _, g := range gates {
 		all = append(all, g.causes...)
@@ -92,13 +95,13 @@ func Catalog() (all []Cause) {
 	return all
 }
 
-// Report is what follows from the evidence.
+// Report is the result of a diagnosis.
 type Report struct {
 	ReadAt    time.Time `json:"read_at"`
 	ClusterID uint64    `json:"cluster_id,omitempty"`
 	PDVersion string    `json:"pd_version,omitempty"`
 
-	// Result is Problem, Unknown or OK, and Headline the answer in one sentence.
+	// Result is Problem, Unknown or OK. Headline summarizes the report in one sentence.
 	Result   finding.Result `json:"result"`
 	Headline string         `json:"headline"`
 	Stores   []StoreSummary `json:"stores"`
@@ -106,45 +109,44 @@ type Report struct {
 	// TopInHeadline is set if Headline includes the summary of the first cause.
 	TopInHeadline bool `json:"-"`
 
-	// Causes are those that hold now, the worst first.
+	// Causes are the findings, most severe first.
 	Causes []finding.Finding `json:"causes"`
 
-	// Outlook says what the Regions wait for, whether there is room, and the least time. It is
-	// nil if they could not be read.
+	// Outlook is the forecast for the subject stores. It is nil if their Regions could not be read.
 	Outlook *placement.Outlook `json:"outlook,omitempty"`
 
 	// Movement is nil when no store is being scaled in.
 	Movement *Movement `json:"movement,omitempty"`
 
-	// Futile are operators that wait for a store which cannot do its part.
+	// Futile lists the operators that are waiting for an unresponsive store.
 	Futile []Futile `json:"futile_operators,omitempty"`
 
-	// Stuck are moves that make PD go on where it has stopped for no reason.
+	// Stuck lists manual moves that restart PD's scheduling after it has stalled with nothing blocking it.
 	Stuck []Transfer `json:"stuck_moves,omitempty"`
 
-	// Rules say of every cause whether it was found, in the order of their ids.
+	// Rules holds the result of every cause, sorted by ID.
 	Rules []Judged `json:"rules"`
 
-	// Tracks say how the Regions left each store so far.
+	// Tracks holds the progress history of each store being scaled in.
 	Tracks map[cluster.StoreID]Track `json:"-"`
 
-	// objections are the causes as they count before a scale-in, and doubts the gates that could
-	// not be looked at.
+	// preflightFindings are the findings converted to preflight checks. inconclusive has a finding for
+	// each distinct reason that a stage could not be checked.
 	objections, doubts []finding.Finding
 }
 
-// Judged says whether one cause was found.
+// Judged is the result of checking one cause.
 type Judged struct {
 	Cause
 	Result finding.Result `json:"result"`
 
-	// Reason says why it could not be looked for, or does not apply.
+	// Reason explains why the check was inconclusive or not applicable.
 	Reason string `json:"reason,omitempty"`
 
 	gate *gate
 }
 
-// Run judges the evidence.
+// Run analyzes the evidence.
 func Run(ev *Evidence) *Report {
 	d := newInquiry(ev)
 	r := &Report{
@@ -201,15 +203,15 @@ func Run(ev *Evidence) *Report {
 	return r
 }
 
-// results are in the order of their weight.
+// severityOrder lists the results from least to most severe.
 var results = []finding.Result{finding.NotApplicable, finding.OK, note, warning, undecided, problem}
 
 func heavier(a, b finding.Result) int {
 	return slices.Index(results, a) - slices.Index(results, b)
 }
 
-// judge looks for one cause. What it finds stands. That it finds no problem counts only if all
-// that it needs was read.
+// evaluate checks one cause and appends its findings to a.found. Findings are valid even if data is
+// missing, but the cause is ruled out only if all required data was read.
 func (d *inquiry) judge(g *gate, c Cause) *Judged {
 	d.rule = &Judged{c, finding.OK, "", g}
 
@@ -223,7 +225,8 @@ func (d *inquiry) judge(g *gate, c Cause) *Judged {
 	return d.rule
 }
 
-// need reports whether some readings are there. If not, it notes what that means for the cause.
+// require reports whether the given data is available. If not, it marks the current cause as inconclusive
+// (the request failed) or not applicable (the request was skipped).
 func (d *inquiry) need(fields ...cluster.Field) bool {
 	for _, f := range fields {
 		switch {
@@ -239,14 +242,14 @@ func (d *inquiry) need(fields ...cluster.Field) bool {
 	return true
 }
 
-// skip notes why the cause cannot exist here.
+// skip marks the current cause as not applicable.
 func (d *inquiry) skip(reason string) {
 	d.rule.Result = finding.NotApplicable
 	d.rule.Reason = reason
 }
 
-// doubt notes why the cause cannot be ruled out. Before a scale-in, each reason is said once, at
-// the first gate that has it.
+// markInconclusive records that the current cause cannot be ruled out. The preflight checks report each
+// reason once, at the first stage where it occurs.
 func (d *inquiry) doubt(reason string) {
 	d.rule.Result = undecided
 	d.rule.Reason = reason
@@ -278,10 +281,12 @@ func (d *inquiry) doubt(reason string) {
 
 var askAgain = advice.Text("run the command again when PD answers")
 
-// rank orders the findings: first what does most harm, then what holds most Regions, then by the
-// order of the gates. What passes by itself is a warning, until it holds most Regions of a scale-in.
-// What only slows that down is a problem once the stores were seen to stand still. Behind a problem,
-// the speed does not matter.
+// rankFindings adjusts severities and sorts the findings by severity, harm, number of blocked Regions and
+// stage.
+//
+// A warning that blocks most Regions of a running scale-in becomes a problem; in the speed stage, only
+// once the scale-in has stalled. Speed warnings become notes if a problem already blocks most Regions, or
+// if the scale-in has not started and they affect few Regions.
 func (d *inquiry) rank() {
 	closed := false
 
@@ -314,8 +319,7 @@ func (d *inquiry) rank() {
 	})
 }
 
-// answer returns the result and the headline: what moves, and if nothing does, why not? It sets
-// r.TopInHeadline.
+// summarize returns the overall result and the headline. It also sets r.TopInHeadline.
 func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	top := finding.Finding{Result: finding.OK}
 	if len(r.Causes) > 0 {
@@ -362,15 +366,15 @@ func (d *inquiry) answer(r *Report) (finding.Result, string) {
 	return finding.OK, atRest
 }
 
-// Holds reports whether a cause keeps Regions on the stores that are being scaled in. Whatever
-// else was found is worth knowing, but no reason for a standstill.
+// Holds reports whether a finding keeps Regions on the stores being scaled in. Other findings do not
+// explain a stall.
 func Holds(c *finding.Finding) bool {
 	return c.Result >= warning && (c.Blocked > 0 || c.ID == standstillID)
 }
 
-// objection returns the finding as it counts before a scale-in. That can be cancelled until a store
-// is Tombstone, so only a gate that would keep Regions there refuses it, or limits at which those
-// of a store that leaves already get nowhere.
+// asPreflight converts the finding to a preflight check. A scale-in can be canceled until the store is
+// Tombstone, so the check fails only if Regions would be blocked, or if store limits already stall another
+// scale-in. Everything else is a warning.
 func (f draft) objection() finding.Finding {
 	closed := f.rule.gate.refuses || f.rule.gate.slows && f.Result == problem
 
@@ -383,8 +387,8 @@ func (f draft) objection() finding.Finding {
 	return f.Finding
 }
 
-// Before returns the checks before a scale-in: what was found, what was ruled out, and the gates
-// that could not be looked at.
+// Before returns the report as preflight checks for a scale-in: the findings, the causes that were ruled
+// out, and the stages that could not be checked.
 func (r *Report) Before() []finding.Finding {
 	list := slices.Clone(r.objections)
 
@@ -397,7 +401,7 @@ func (r *Report) Before() []finding.Finding {
 	return append(list, r.doubts...)
 }
 
-// alone returns the finding for a cause that was ruled out, or could not be.
+// asFinding returns the finding for a cause that was ruled out or was inconclusive.
 func (j *Judged) alone() finding.Finding {
 	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
@@ -410,8 +414,8 @@ func (j *Judged) alone() finding.Finding {
 	return f
 }
 
-// Check looks for some causes in a snapshot, for a verb that needs no more. Conditions of stores
-// only warn there.
+// Check evaluates the named causes using only a snapshot. Causes in stages that do not refuse a scale-in,
+// such as store conditions, yield at most a warning. flags selects the cluster in advice.
 func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
 	for _, g := range gates {
 		for _, c := range lists.Where(g.causes, func(c Cause) bool {
@@ -437,18 +441,18 @@ func Check(snap *cluster.Snapshot, flags string, names ...string) (list []findin
 	return list
 }
 
-// inquiry is one judgement of the evidence, with what it has found so far.
+// analyzer holds the state of one analysis of the evidence.
 type inquiry struct {
 	*Evidence
 	release cluster.Release
 
-	// Where these were not read, they are PD's defaults, or empty: no cause is found in them.
+	// If these could not be read, they hold defaults or are empty, so they trigger no finding.
 	schedule    *cluster.ScheduleConfig
 	replication *cluster.ReplicationConfig
 	holds       holdList
 
-	// all are the stores by id, subjects those that are asked about, planned those of them that
-	// are still Up, and staying the other ones that are Up.
+	// all lists every store by ID. subjects are the stores under diagnosis, planned are the subjects that
+	// are still Up, and staying are the other Up stores that can hold replicas.
 	all, subjects, planned, staying storeList
 
 	// remaining is the number of Regions on the subjects.
@@ -457,17 +461,17 @@ type inquiry struct {
 	tracks   map[cluster.StoreID]Track
 	movement Movement
 
-	// begun is set while a scale-in runs; else the question is what would happen. stands is set if
-	// it has been standing still.
+	// started is set if a scale-in is running; otherwise the analysis is a forecast. stalled is set if the
+	// scale-in has stopped making progress.
 	begun, stands bool
 
-	// rule is the cause that is being looked for.
+	// current is the cause being checked.
 	rule *Judged
 
 	found  []*draft
 	doubts []finding.Finding
 
-	// stopped is the first finding that keeps PD from moving any Region, and stopReason its cause.
+	// stopped is the first finding that stops all scheduling, and stopReason its short description.
 	stopped    *draft
 	stopReason string
 }
@@ -506,13 +510,13 @@ func newInquiry(ev *Evidence) *inquiry {
 	return d
 }
 
-// most reports whether so many Regions are at least half of those that remain.
+// isMostRegions reports whether the count is at least half of the remaining Regions.
 func (d *inquiry) most(regions int) bool {
 	return regions > 0 && 2*regions >= d.remaining
 }
 
-// unnamed returns those of the stores that neither a problem nor this cause names yet: of all that
-// is wrong with a store, the worst is said.
+// unreported returns the stores not yet named by a problem or by the current cause, so that only the worst
+// fault of a store is reported.
 func (d *inquiry) unnamed(stores storeList) storeList {
 	for _, f := range d.found {
 		if f.Result == problem || f.ID == d.rule.ID {
@@ -523,17 +527,17 @@ func (d *inquiry) unnamed(stores storeList) storeList {
 	return stores
 }
 
-// draft is a finding while it is being written.
+// findingBuilder builds a finding through chained calls.
 type draft struct {
 	finding.Finding
 	rule *Judged
 
-	// ways lead forward, and it takes so many of them as needed says.
+	// alternatives are the remediations, of which the user must apply as many as needed specifies.
 	ways   []advice.Advice
 	needed int
 }
 
-// say begins a finding of the cause that is being looked for.
+// report adds a finding for the current cause.
 func (d *inquiry) say(result finding.Result, format string, args ...any) *draft {
 	f := &draft{rule: d.rule}
 	f.ID = d.rule.ID
@@ -547,8 +551,9 @@ func (d *inquiry) say(result finding.Result, format string, args ...any) *draft 
 	return f
 }
 
-// ofStores says a sentence whose first argument is some stores, and shows a fact about each of the
-// first of them. Of no store nothing is said, and the draft is thrown away.
+// reportStores adds a finding about stores. The format is inflected for their number and receives the
+// stores as its first argument. fact supplies a line of evidence per store. If stores is empty, nothing is
+// added and the returned builder is a throwaway.
 func (d *inquiry) ofStores(
 	result finding.Result, stores storeList, fact func(*cluster.Store) string, format string, args ...any,
 ) *draft {
@@ -561,7 +566,7 @@ func (d *inquiry) ofStores(
 	return f.on(stores, fact)
 }
 
-// ofRegions is ofStores for Regions that wait because of the cause.
+// reportRegions is like reportStores, for Regions that the cause blocks.
 func (d *inquiry) ofRegions(
 	result finding.Result, some cluster.RegionCount, format string, args ...any,
 ) *draft {
@@ -575,7 +580,7 @@ func (d *inquiry) ofRegions(
 	return f.why("Region %s", some)
 }
 
-// on names the stores that it is about, with a fact about each of the first.
+// withStores sets the affected stores and adds a line of evidence for the first maxListed.
 func (f *draft) on(stores storeList, fact func(*cluster.Store) string) *draft {
 	f.Stores = stores.ids()
 
@@ -590,22 +595,22 @@ func (f *draft) on(stores storeList, fact func(*cluster.Store) string) *draft {
 	return f
 }
 
-// few is how many stores, or ways forward, are listed one by one.
+// maxListed is the number of stores or remediations that are listed individually.
 const few = 3
 
-// blocks sets the number of Regions that it keeps on the stores.
+// withBlocked sets the number of Regions that the finding keeps on the stores.
 func (f *draft) blocks(regions int) *draft {
 	f.Blocked = regions
 	return f
 }
 
-// why adds a fact. One that was not read of a store or a Region begins with its source.
+// withEvidence adds a line of evidence. Unless it describes a store or Region, it starts with its source.
 func (f *draft) why(format string, args ...any) *draft {
 	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
 	return f
 }
 
-// advise adds alternatives to the advice, the fastest first. It skips zero values.
+// withAdvice adds alternative remediations, fastest first. It skips zero values.
 func (f *draft) advise(ways ...advice.Advice) *draft {
 	f.ways = append(f.ways, ways...)
 	f.Next = advice.Choose(f.needed, f.ways...)
@@ -613,24 +618,24 @@ func (f *draft) advise(ways ...advice.Advice) *draft {
 	return f
 }
 
-// do is advise for alternatives that contain no command of ebb.
+// withAdviceText is withAdvice for remediations that contain no ebb command.
 func (f *draft) do(ways ...string) *draft {
 	return f.advise(lists.Map(ways, advice.Text)...)
 }
 
-// variant names the danger, for a cause that can report several.
+// withVariant identifies the danger, for a cause that can report several.
 func (f *draft) variant(name string) *draft {
 	f.Variant = name
 	return f
 }
 
-// speedOnly marks a finding that reports no danger.
+// speedOnly marks a finding that affects only speed, not safety.
 func (f *draft) speedOnly() *draft {
 	f.SpeedOnly = true
 	return f
 }
 
-// risk says what the ways forward can harm.
+// withDanger describes the side effects of the remediations.
 func (f *draft) risk(danger string) *draft {
 	f.Danger = danger
 	return f
@@ -638,7 +643,7 @@ func (f *draft) risk(danger string) *draft {
 
 var twoForms = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
 
-// agree chooses in a text the forms that go with a number: "{is|are}".
+// inflect replaces each "{singular|plural}" in text with the form for n.
 func agree(n int, text string) string {
 	return twoForms.ReplaceAllString(text, humanize.Word(n, "$1", "$2"))
 }
@@ -648,46 +653,46 @@ func regions(n int) string {
 	return humanize.Plural(n, "Region")
 }
 
-// command returns a command for this cluster and some stores.
+// command returns an ebb command for this cluster and the given stores.
 func (d *inquiry) command(action advice.Action, stores ...*cluster.Store) advice.Command {
 	return action.On(d.flags(), cluster.StoreIDs(stores)...)
 }
 
-// flags name the cluster on a command line.
+// flags returns the arguments that select the cluster, or a placeholder.
 func (d *inquiry) flags() string {
 	return cmp.Or(d.Cluster, "CLUSTER")
 }
 
-// pdctl returns a command of pd-ctl.
+// pdctl returns a pd-ctl command line.
 func (d *inquiry) pdctl(format string, args ...any) string {
 	return shellword.Join("pd-ctl", "-u", cmp.Or(d.LeaderURL(), "PD")) + d.Certificates + " " +
 		fmt.Sprintf(format, args...)
 }
 
-// curl returns a call of PD's API, for what pd-ctl cannot do.
+// curl returns a curl command line for a PD API that pd-ctl does not cover.
 func (d *inquiry) curl(method, path string) string {
 	return "curl" + d.Certificates + " -X " + method + " " +
 		shellword.Quote(cmp.Or(d.LeaderURL(), "PD")+"/pd/api/v1/"+path)
 }
 
-// holdList is groups of Regions that wait, the largest first.
+// blockedList lists groups of blocked Regions, largest first.
 type holdList []placement.Hold
 
-// because returns those that wait for one of some reasons.
+// withReason returns the groups blocked for any of the reasons.
 func (l holdList) because(reasons ...placement.Reason) holdList {
 	return lists.Where(l, func(h placement.Hold) bool {
 		return slices.Contains(reasons, h.Reason)
 	})
 }
 
-// on returns those that wait on some stores.
+// onStores returns the groups on any of the stores.
 func (l holdList) on(stores ...cluster.StoreID) holdList {
 	return lists.Where(l, func(h placement.Hold) bool {
 		return slices.Contains(stores, h.Store)
 	})
 }
 
-// regions adds up their Regions; with reasons, only those that wait for one of them.
+// countRegions sums the groups blocked for any of the reasons, or all groups if no reason is given.
 func (l holdList) regions(reasons ...placement.Reason) (sum cluster.RegionCount) {
 	for _, h := range l {
 		if reasons == nil || slices.Contains(reasons, h.Reason) {
@@ -698,7 +703,7 @@ func (l holdList) regions(reasons ...placement.Reason) (sum cluster.RegionCount)
 	return sum
 }
 
-// storeList is stores that a sentence speaks of together.
+// storeList is a list of stores that can be filtered and formatted for a message.
 type storeList []*cluster.Store
 
 func (l storeList) that(keep func(*cluster.Store) bool) storeList {
@@ -721,7 +726,7 @@ func (l storeList) ids() []cluster.StoreID {
 	return cluster.StoreIDs(l)
 }
 
-// in puts the stores into a text. It is empty where there are none.
+// format inflects format and formats the stores with it. It returns "" for a nil list.
 func (l storeList) in(format string) string {
 	if l == nil {
 		return ""

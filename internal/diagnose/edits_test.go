@@ -10,7 +10,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// edit is something that has happened to a healthy cluster, in which store 5 leaves.
+// edit modifies a healthy cluster in which store 5 is leaving.
 type edit = func(*fakePD)
 
 func stores(change func(*cluster.Store), ids ...id) edit {
@@ -30,7 +30,7 @@ func leaving(ids ...id) edit {
 	}
 }
 
-// planned asks what would happen if some stores left, while store 5 is still Up.
+// planned sets store 5 back to Up and diagnoses a planned scale-in of the given stores.
 func planned(ids ...id) edit {
 	return func(f *fakePD) {
 		f.store(5).State, f.store(5).StateName, f.asked = cluster.Up, cluster.StateUp, append([]id{}, ids...)
@@ -64,7 +64,7 @@ func addPeers(rate float64, ids ...id) edit {
 	}
 }
 
-// free leaves some stores so many bytes until PD calls them low on space.
+// free sets the bytes that the stores can receive before they are low on space.
 func free(bytes int, ids ...id) edit {
 	return stores(func(s *cluster.Store) { s.Available.Bytes = uint64(tebibyte/5 + bytes) }, ids...)
 }
@@ -117,7 +117,7 @@ func isolated(zones string) edit {
 	}
 }
 
-// policy has a rule ask for some stores only.
+// policy adds a rule that accepts only some stores.
 func policy(name string, ids ...id) edit {
 	return func(f *fakePD) {
 		labelled("disk", "ssd", ids...)(f)
@@ -147,7 +147,7 @@ func tiflash(f *fakePD) {
 
 func noRules(f *fakePD) { f.snap.Replication.EnablePlacementRules, f.snap.Rules = false, nil }
 
-// gap: PD does not know all Regions.
+// gap makes PD report a hole in the key space.
 func gap(f *fakePD) { f.gap = errors.New("a gap") }
 
 func halted(f *fakePD) { f.snap.Schedule.HaltScheduling = true }
@@ -172,7 +172,7 @@ func denied(f *fakePD) {
 // region adds a Region, which is led from the second of its stores.
 func region(on ...id) edit { return func(f *fakePD) { f.add(on...) } }
 
-// only leaves no other Region than this one.
+// only removes all Regions except the given one.
 func only(on ...id) edit {
 	return func(f *fakePD) {
 		f.regions = nil
@@ -216,7 +216,7 @@ func running(age time.Duration, brief string, steps ...string) edit {
 	return func(f *fakePD) { f.running = append(f.running, op) }
 }
 
-// ended has PD remember an operator for Region 1000.
+// ended adds a finished operator for Region 1000.
 func ended(age time.Duration, brief, status string) edit {
 	op := operator(age, brief)
 	op.Status = status
@@ -225,20 +225,20 @@ func ended(age time.Duration, brief, status string) edit {
 
 const toStore4 = "mv peer: store [5] to [4]"
 
-// moved has PD remember that a Region left store 5.
+// moved adds an operator record for a Region that left store 5.
 func moved(ago time.Duration) edit { return ended(ago, toStore4, "SUCCESS") }
 
-// counted has ebb remember how many Regions store 5 had.
+// counted adds an earlier sample of the Region count of store 5.
 func counted(ago time.Duration, regions int) edit {
 	return func(f *fakePD) { f.past.Counts = append(f.past.Counts, Count{noon.Add(-ago), regions}) }
 }
 
-// standing: no Region has left for ten minutes.
+// standing simulates ten minutes without progress.
 func standing(f *fakePD) { counted(10*time.Minute, len(f.regions))(f) }
 
 func beside(add func(*Evidence)) edit { return func(f *fakePD) { f.beside = append(f.beside, add) } }
 
-// told is what the host of a store says.
+// inspected sets the result of inspecting a store's host.
 func told(store id, h Process) edit {
 	h.Name, h.Unit = cmp.Or(h.Name, "h"+store.String()), cmp.Or(h.Unit, "tikv.service")
 	return beside(func(ev *Evidence) { ev.Hosts[store] = h })

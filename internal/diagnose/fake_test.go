@@ -18,33 +18,34 @@ var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
 type id = cluster.StoreID
 
-// fakePD is a cluster in memory, and the question about it.
+// fakePD is an in-memory cluster, together with the options of the diagnosis.
 type fakePD struct {
 	snap             *cluster.Snapshot
 	regions          []cluster.Region
 	running, records []cluster.Operator
 	labels           []cluster.RegionLabelRule
 	started          time.Time
-	// cutAt breaks off the lists of Regions after so many; 0 never.
+	// cutAt, if not 0, makes Region lists fail after that many Regions.
 	cutAt int
-	// unlisted is a store whose Regions cannot be read, and gap says which Regions PD does not know.
+	// unlisted is a store whose Regions cannot be read. gap describes a hole in the key space.
 	unlisted id
 	gap      error
-	// reread replaces Regions that are asked for one by one, and later the stores at a second look.
+	// reread overrides Regions that are read individually. later overrides the second sample of the
+	// stores.
 	reread map[cluster.RegionID]cluster.Region
 	later  []cluster.Store
 
-	// lists has the stores whose Regions were asked for, with the peers that were counted before.
+	// lists records the Region list requests and the peer count passed to each.
 	lists sync.Map
 
-	// asked are the stores of the question; nil asks about those that leave.
+	// asked are the subject stores. If nil, the leaving stores are used.
 	asked []id
 	past  Past
-	// beside adds what PD does not tell.
+	// beside adds the evidence that does not come from PD.
 	beside []func(*Evidence)
 }
 
-// healthy returns a cluster of TiKV stores, of which the last leaves with so many Regions.
+// healthy returns a cluster of TiKV stores, the last of which is leaving with the given number of Regions.
 func healthy(stores, regions int) *fakePD {
 	f := &fakePD{started: noon.Add(-time.Hour), reread: make(map[cluster.RegionID]cluster.Region)}
 	f.snap = &cluster.Snapshot{

@@ -20,7 +20,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// schedulingGate is closed by a setting of PD.
+// schedulingStage checks the PD settings that stop scheduling.
 var schedulingGate = gate{
 	open:    "PD moves Regions",
 	refuses: true,
@@ -58,8 +58,7 @@ var schedulingGate = gate{
 	},
 }
 
-// regionGate is closed for a Region that cannot change its replicas: PD asks its leader for that,
-// and the change needs a majority.
+// regionStage checks that Regions can change their membership, which requires a leader and a quorum.
 var regionGate = gate{
 	open:    "every Region has a leader and a live majority",
 	refuses: true,
@@ -88,7 +87,7 @@ var regionGate = gate{
 	},
 }
 
-// targetNeeds say where replicas belong, and which stores take them.
+// targetNeeds is the data required to determine the target stores of a replica.
 var targetNeeds = []cluster.Field{
 	cluster.FieldReplication,
 	cluster.FieldRules,
@@ -97,7 +96,7 @@ var targetNeeds = []cluster.Field{
 	FieldRegions,
 }
 
-// targetGate is closed for a Region that no store takes.
+// targetStage checks that each Region has a target store.
 var targetGate = gate{
 	open:    "other stores can take the Regions",
 	refuses: true,
@@ -151,7 +150,7 @@ var targetGate = gate{
 	},
 }
 
-// speedGate lets every Region pass, but not at once.
+// speedStage checks for causes that delay Regions without blocking them.
 var speedGate = gate{
 	open:  "PD moves the Regions at its usual speed",
 	slows: true,
@@ -190,7 +189,7 @@ var speedGate = gate{
 	},
 }
 
-// operatorGate is closed for a Region whose operator does not end, or that gets none.
+// operatorStage checks that PD creates operators and that they finish.
 var operatorGate = gate{
 	open:  "operators make progress",
 	needs: []cluster.Field{fieldOperators},
@@ -208,14 +207,12 @@ var operatorGate = gate{
 	},
 }
 
-// standstillID is the last cause of all: the answer where the stores stand still, and every other
-// gate is open.
+// standstillID identifies the last cause, which is the fallback when a scale-in has stalled and no earlier
+// stage explains why.
 const standstillID = "P20"
 
-// The first gate: scheduling runs.
-
-// stop begins a finding on something that keeps PD from moving or adding any replica. effect
-// follows the reason in the summary; it is empty if the reason is enough.
+// reportStopped adds a problem that prevents PD from moving or adding any replica. effect, if not empty,
+// follows reason in the summary.
 func (d *inquiry) stop(reason, effect string) *draft {
 	f := d.say(problem, "%s", reason).
 		blocks(d.remaining)
@@ -231,13 +228,14 @@ func (d *inquiry) stop(reason, effect string) *draft {
 	return f
 }
 
-// setting adds the value of one of PD's settings, and the command that gives it a better one.
+// adviseSetting adds the current value of a PD setting and the command that changes it to better.
 func (d *inquiry) setting(f *draft, name string, value, better any) *draft {
 	return f.why("config/schedule: %s is %v", name, value).
 		do(d.pdctl("config set %s %v", name, better))
 }
 
-// unsafeRecovery finds a recovery that stops all schedulers and checkers (6.1 and later).
+// checkUnsafeRecovery reports a running unsafe recovery, which stops all schedulers and checkers (6.1 and
+// later).
 func unsafeRecovery(d *inquiry) {
 	d.need(cluster.FieldUnsafeRecovery)
 	if d.UnsafeRecovery == "" {
@@ -266,9 +264,9 @@ func schedulingHalted(d *inquiry) {
 	switch halted := d.schedule.HaltScheduling; {
 	case !d.need(cluster.FieldSchedule, cluster.FieldUnsafeRecovery) ||
 		d.stopped != nil:
-		// An unsafe recovery halts it too, and ends that itself (7.2 and later).
+		// An unsafe recovery also halts scheduling, and resumes it when done (7.2 and later).
 	case d.Restored && (halted || d.schedule.ReplicaScheduleLimit == 0):
-		// Whoever takes the setting back by hand lets PD replace what it does not know yet.
+		// Reverting the setting manually would let PD replace replicas based on incomplete information.
 		d.stop("PD was restored, and moves no Region until ebb pd resume", "").
 			variant("restored").
 			why("config/schedule: ebb pd restore has stopped scheduling").
@@ -282,7 +280,7 @@ func schedulingHalted(d *inquiry) {
 	}
 }
 
-// pausedCheckers finds those that move peers off a store, or end a change that is half done.
+// checkPausedCheckers reports paused checkers that drain stores or finish joint-state changes.
 func pausedCheckers(d *inquiry) {
 	if !d.need(cluster.FieldPausedCheckers, cluster.FieldReplication) {
 		return
@@ -310,8 +308,8 @@ func pausedCheckers(d *inquiry) {
 	}
 }
 
-// replicaLimit looks at the limit for the operators that empty a store. region-schedule-limit
-// is not for these.
+// checkReplicaLimit checks replica-schedule-limit, which limits the operators that drain a store.
+// region-schedule-limit does not apply to them.
 func replicaLimit(d *inquiry) {
 	switch limit := d.schedule.ReplicaScheduleLimit; {
 	case !d.need(cluster.FieldSchedule) || d.Restored:
@@ -325,7 +323,7 @@ func replicaLimit(d *inquiry) {
 			f.Result = note
 		}
 
-	// More operators help only where those that run get on.
+	// A higher limit helps only if the running operators are making progress.
 	case d.movement.State == Moving && d.saturated() && d.futile() == nil:
 		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
 			humanize.Plural(limit, "operator")).
@@ -339,7 +337,8 @@ func replicaLimit(d *inquiry) {
 
 const moreLoad = "more load on stores that answer queries"
 
-// replacingOff looks at a switch that only the replica checker knows (4.0 to master).
+// checkReplaceOffline checks enable-replace-offline-replica, which only the replica checker uses (4.0 to
+// master).
 func replacingOff(d *inquiry) {
 	switch {
 	case !d.need(cluster.FieldSchedule, cluster.FieldReplication):
@@ -355,8 +354,8 @@ func replacingOff(d *inquiry) {
 	}
 }
 
-// scheduleDenied finds key ranges with the label schedule=deny. From 6.0 to 6.5.2, and in 7.0,
-// it also keeps the rule checker away (pd#6426).
+// checkScheduleDenied reports key ranges labeled schedule=deny. In PD 6.0 to 6.5.2 and 7.0, the label also
+// disables the rule checker (pd#6426).
 func scheduleDenied(d *inquiry) {
 	r := d.release
 	blocks := r.AtLeast(6, 0) && !r.Since("6.5.3") ||
@@ -391,9 +390,8 @@ func scheduleDenied(d *inquiry) {
 		risk("an import that still runs slows down or fails")
 }
 
-// The second gate: the Region can change its replicas.
-
-// doubtHeld notes that PD did not show enough of some Regions to rule the cause out.
+// markInconclusiveIfBlocked marks the current cause as inconclusive if any Region has the given reason,
+// which indicates incomplete data from PD.
 func (d *inquiry) doubtHeld(reason placement.Reason) {
 	if some := d.holds.regions(reason); some.Count > 0 &&
 		d.rule.Result == finding.OK {
@@ -410,13 +408,13 @@ func deadRegions(d *inquiry) {
 
 	unreported := d.begun && d.starting() && 5*leaderless.Count > d.remaining
 	if unreported ||
-		d.having(cluster.Hanging, d.all) != nil { // these are the causes then
+		d.having(cluster.Hanging, d.all) != nil { // a PD restart or a hung disk is the real cause
 		leaderless = cluster.RegionCount{}
 	}
 
 	blocked := minority.Count + leaderless.Count + d.holds.regions(placement.MajorityUnknown).Count
 
-	// Lost has each Region once, also those that are not on the subjects.
+	// Lost counts each Region once and includes Regions outside the subject stores.
 	if d.Lost.Count*len(d.subjects) >= minority.Count {
 		minority = d.Lost
 	}
@@ -453,7 +451,7 @@ func deadRegions(d *inquiry) {
 	switch {
 	case failed == nil:
 		f.do(searchLogs(both))
-	case len(d.having(cluster.Silent, failed)) == len(failed): // a store that runs has its data
+	case len(d.having(cluster.Silent, failed)) == len(failed): // a running store still has its data
 		f.advise(advice.New("if the data is lost for good: %v",
 			d.command(advice.ForceRemove, failed...).With(advice.DryRun)))
 	}
@@ -463,15 +461,15 @@ func deadRegions(d *inquiry) {
 	}
 }
 
-// searchLogs is the way forward where only TiKV knows what is wrong with some Regions.
+// searchLogsAdvice refers the user to the TiKV logs, for faults that PD cannot see.
 func searchLogs(some cluster.RegionCount) string {
 	return "look for Region " + some.String() + agree(some.Count, " in the logs of {its|their} stores")
 }
 
-// orphanPeers finds peers on stores that PD has no record of. With placement rules PD repairs
-// such Regions by itself; without, it skips them for ever (replica_checker.go, 4.0 to master).
+// checkOrphanPeers reports peers on stores unknown to PD. With placement rules, PD repairs such Regions.
+// Without them, it skips the Regions forever (replica_checker.go, 4.0 to master).
 func orphanPeers(d *inquiry) {
-	if d.planned == nil { // before a scale-in, the Regions of its stores are enough
+	if d.planned == nil { // preflight checks need only the Regions of the subject stores
 		d.need(fieldStats)
 	}
 
@@ -501,7 +499,7 @@ func orphanPeers(d *inquiry) {
 	f.Blocked = d.holds.regions(placement.UnknownStore).Count
 	f.Next = d.command(advice.Orphans).Advice()
 
-	// After a restore from a backup that is older than a store.
+	// This happens after PD is restored from a backup that predates the store.
 	if forgotten := lists.Where(d.Nodes, func(n Listed) bool {
 		return n.StoreID == 0 && !n.Offline
 	}); forgotten != nil {
@@ -515,8 +513,8 @@ func orphanPeers(d *inquiry) {
 	}
 }
 
-// stuckChanges finds operators that ran into their timeouts, which are minutes. That one is
-// cancelled means nothing: it happens whenever a Region has changed.
+// checkStuckChanges reports operators that timed out, which takes minutes. Canceled operators are ignored
+// because PD cancels one whenever its Region changes.
 func stuckChanges(d *inquiry) {
 	d.need(fieldOperators, fieldRecords)
 
@@ -535,7 +533,7 @@ func stuckChanges(d *inquiry) {
 		f = d.ofRegions(warning, d.TimedOut, timedOut).
 			variant("timed-out").
 			do("check disk and network of the stores that take the Regions")
-	default: // that happens
+	default: // a single timeout is normal
 		f = d.ofRegions(note, d.TimedOut, timedOut).
 			blocks(0)
 	}
@@ -547,8 +545,8 @@ func stuckChanges(d *inquiry) {
 	}
 }
 
-// tooFewReplicas finds Regions that lose their majority sooner than others. A new replica passes
-// the same gates as one that moves.
+// checkUnderReplicated reports Regions with too few replicas, which tolerate fewer failures. A new replica
+// passes the same stages as a migrating one.
 func tooFewReplicas(d *inquiry) {
 	if !d.need(fieldLacking) || !d.need(targetNeeds...) || len(d.Lacking) == 0 {
 		return
@@ -563,7 +561,7 @@ func tooFewReplicas(d *inquiry) {
 			return addsReplica(op) && d.ReadAt.Sub(op.FinishedAt) < Standstill
 		})
 
-	switch h := append(d.Lacking.because(placement.NoTarget), d.Lacking...)[0]; { // what lasts comes first
+	switch h := append(d.Lacking.because(placement.NoTarget), d.Lacking...)[0]; { // prefer a permanent reason
 	case d.stopped != nil:
 		f.Summary += ", and PD adds none: " + d.stopReason
 		f.Next = d.stopped.Next
@@ -585,9 +583,7 @@ func tooFewReplicas(d *inquiry) {
 	}
 }
 
-// The third gate: a store takes the Region.
-
-// causeByFilter has the cause for Regions that a filter of PD keeps from a store.
+// causeByFilter maps the PD filter that rejects the target stores to the name of a cause.
 var causeByFilter = map[string]string{
 	placement.LowSpace.String():        "low-space",
 	placement.Down.String():            "dead-store",
@@ -597,7 +593,7 @@ var causeByFilter = map[string]string{
 	placement.LabelConstraint.String(): "labels-or-isolation",
 }
 
-// blame returns the name of the one cause that keeps some Regions from all stores.
+// causeOf returns the name of the single cause to which a group without a target store is attributed.
 func (d *inquiry) blame(h placement.Hold) string {
 	switch {
 	case causeByFilter[h.Filter] != "":
@@ -614,15 +610,16 @@ func (d *inquiry) blame(h placement.Hold) string {
 	case slices.ContainsFunc(d.staying.of(d.engineFor(h)), func(s *cluster.Store) bool {
 		return !d.ruleFor(h).Accepts(s)
 	}):
-		// PD's filters do not show it where that store has a replica that the rule does not ask for.
+		// PD's filters hide this case if the rejected store holds a replica that the rule does not
+		// require.
 		return "labels-or-isolation"
 	}
 
 	return "not-enough-stores"
 }
 
-// placeless finds the Regions that the cause keeps from all stores. Those of a table that was
-// dropped need none, which is said on its own.
+// checkNoTarget reports the Regions that have no target store because of the current cause. Regions of
+// dropped tables need no target and get a separate finding.
 func placeless(d *inquiry) {
 	own := lists.Where(d.holds.because(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
 		return d.blame(h) == d.rule.Name
@@ -648,14 +645,15 @@ func placeless(d *inquiry) {
 
 		d.obstacle(f, holds, cannot)
 
-		// To keep the only store that leaves makes up for one that is missing.
+		// Canceling the only scale-in makes up for one missing store.
 		if h := holds[0]; h.Reason == placement.NoTarget && mostMissing(holds) == 1 && !d.Tables[tableOf(h)].Gone {
 			f.advise(d.keepSubject())
 		}
 	}
 }
 
-// keepSubject returns the command that cancels the scale-in, if it is that of one live store.
+// cancelScaleInAdvice recommends canceling the scale-in if it has exactly one store and that store is
+// live. Otherwise it returns the zero value.
 func (d *inquiry) keepSubject() advice.Advice {
 	able := d.able(cluster.Vote, d.subjects.without(d.planned))
 	if len(d.subjects) != 1 || able == nil {
@@ -665,25 +663,26 @@ func (d *inquiry) keepSubject() advice.Advice {
 	return advice.New("keep store %d: %s", able[0].ID, d.command(advice.CancelOffline, able...))
 }
 
-// share returns "all 77 Regions", or "12 of 77 Regions".
+// describeShare returns a phrase such as "all 77 Regions" or "12 of 77 Regions".
 func (d *inquiry) share(holds holdList) string {
 	switch n := holds.regions().Count; {
 	case d.isEveryRegion(holds):
 		return humanize.Word(n, "the only Region", "all "+regions(n))
-	case len(holds.on(d.Asked...)) < len(holds): // also on stores that are leaving already
+	case len(holds.on(d.Asked...)) < len(holds): // includes other stores that are already being drained
 		return regions(n)
 	default:
 		return fmt.Sprintf("%d of %s", n, regions(d.remaining))
 	}
 }
 
-// isEveryRegion reports whether holds consists of all Regions on the stores that were asked about.
+// isEveryRegion reports whether the groups consist of exactly the Regions of the subject stores.
 func (d *inquiry) isEveryRegion(holds holdList) bool {
 	return len(holds.on(d.Asked...)) == len(holds) && holds.regions().Count >= d.remaining
 }
 
-// obstacle completes a finding on replicas that no store takes: what is in the way, and its cures.
-// cannot replaces the summary so far, unless there are stores for them that are only unwell.
+// explainNoTarget completes a finding about replicas without a target store by adding the reason and the
+// remediations. The summary is replaced by cannot plus the reason, unless target stores exist but are
+// dead, full or busy.
 func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	var targets []cluster.StoreID
 	for _, h := range holds {
@@ -737,7 +736,8 @@ func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
 	}
 }
 
-// waitForOthers returns the advice to wait until PD gives up on silent stores, if that cures.
+// waitForDownAdvice recommends waiting for max-store-down-time if PD would then select other stores.
+// Otherwise it returns "".
 func (d *inquiry) waitForOthers(h placement.Hold) string {
 	dead := d.having(cluster.Silent, d.stores(h.Targets...))
 	if dead == nil || !h.Others {
@@ -748,8 +748,9 @@ func (d *inquiry) waitForOthers(h placement.Hold) string {
 		": PD then takes other stores (max-store-down-time)"
 }
 
-// lasts reports whether Regions have no store, or wait for stores that have been silent for longer
-// than a restart takes: PD waits for these until max-store-down-time, also where others would do.
+// isPersistent reports whether the Regions have no target store, or only stores that have been silent for
+// longer than a restart takes. PD waits for those until max-store-down-time, even if other stores are
+// eligible.
 func (d *inquiry) lasts(h placement.Hold) bool {
 	return h.Reason == placement.NoTarget ||
 		!slices.ContainsFunc(d.stores(h.Targets...), func(s *cluster.Store) bool {
@@ -758,7 +759,7 @@ func (d *inquiry) lasts(h placement.Hold) bool {
 		})
 }
 
-// shortage says that there are too few stores, and adds the ways to have enough.
+// explainShortage adds remediations for a shortage of stores to f and returns the reason.
 func (d *inquiry) shortage(f *draft, holds holdList) string {
 	h := holds[0]
 	engine, n := d.engineFor(h), mostMissing(holds)
@@ -777,14 +778,14 @@ func (d *inquiry) shortage(f *draft, holds holdList) string {
 				" {store that leaves is|stores at once are} too many for the stores that remain"))
 	}
 
-	if d.ruleFor(h).Name() == defaultRule { // others have their own count
+	if d.ruleFor(h).Name() == defaultRule { // other rules have their own replica count
 		f.do(d.fewerReplicas(n))
 	}
 
 	return d.missing(holds)
 }
 
-// mostMissing returns how many stores too few there are.
+// mostMissing returns the number of additional stores needed, at least 1.
 func mostMissing(holds holdList) int {
 	n := 1
 	for _, h := range holds {
@@ -794,13 +795,13 @@ func mostMissing(holds holdList) int {
 	return n
 }
 
-// missing returns "2 TiKV stores are missing".
+// describeMissing returns a phrase such as "2 TiKV stores are missing".
 func (d *inquiry) missing(holds holdList) string {
 	return humanize.Agree(mostMissing(holds),
 		d.engineFor(holds[0]).Name()+" store", "is", "are") + " missing"
 }
 
-// wrongLabels says which labels keep the replicas from the stores, and adds the cures.
+// explainLabels adds remediations for a label or isolation mismatch to f and returns the reason.
 func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 	h := holds[0]
 	rule := d.ruleFor(h)
@@ -834,7 +835,7 @@ func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 			" does not move the only replica of a Region while isolation-level is set"
 	}
 
-	// A second replica is at the place of the leaving store.
+	// Another replica shares the location of the leaving store.
 	if slices.ContainsFunc(stores, func(s *cluster.Store) bool {
 		return s.Label(level) == d.source(h).Label(level)
 	}) {
@@ -848,8 +849,8 @@ func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 		level)
 }
 
-// clearIsolation returns the command. PD carries the setting over to its default rule since
-// 6.5.6, 7.1.2 and 7.4; other rules have their own.
+// clearIsolationAdvice returns how to clear a rule's isolation level. PD propagates the setting to its
+// default rule since 6.5.6, 7.1.2 and 7.4. Other rules must be edited individually.
 func (d *inquiry) clearIsolation(rule *cluster.Rule) string {
 	carries := d.release.Since("6.5.6", "7.1.2", "7.4")
 
@@ -861,20 +862,21 @@ func (d *inquiry) clearIsolation(rule *cluster.Rule) string {
 		rule.Name(), d.pdctl("config placement-rules"))
 }
 
-// tableRule is the name of a rule that TiDB has made for a table or a partition: for its TiFlash
-// replicas, or for its placement policy.
+// tableRule matches the names of the rules that TiDB creates for the TiFlash replicas or placement policy
+// of a table or partition.
 var tableRule = regexp.MustCompile(`^(?:tiflash/table-|TiDB_DDL_\d+/(?:table|partition)_rule_)(\d+)[-_]`)
 
-// tableOf returns the table or partition whose rule holds some Regions, 0 for other rules.
+// tableOf returns the ID of the table or partition whose rule blocks the Regions, or 0 for other rules.
 func tableOf(h placement.Hold) (id int64) {
 	if m := tableRule.FindStringSubmatch(h.Rule); m != nil {
-		id, _ = strconv.ParseInt(m[1], 10, 64) // 0 if it is none
+		id, _ = strconv.ParseInt(m[1], 10, 64) // the pattern matches only digits
 	}
 
 	return id
 }
 
-// NamedTables returns the tables that a report on this evidence can name, for TiDB to be asked about.
+// NamedTables returns the IDs of the tables that a report may mention. The caller looks them up in TiDB to
+// fill Evidence.Tables.
 func NamedTables(ev *Evidence) (ids []int64) {
 	for _, h := range slices.Concat(ev.Outlook.Holds, ev.Lacking) {
 		if id := tableOf(h); id != 0 {
@@ -885,7 +887,7 @@ func NamedTables(ev *Evidence) (ids []int64) {
 	return ids
 }
 
-// ruleName returns the name of the rule, with its table.
+// ruleName returns the name of the blocking rule, followed by its table if it has one.
 func (d *inquiry) ruleName(h placement.Hold) string {
 	if tableOf(h) != 0 {
 		return h.Rule + " (" + d.tableName(h) + ")"
@@ -894,23 +896,23 @@ func (d *inquiry) ruleName(h placement.Hold) string {
 	return d.ruleFor(h).Name()
 }
 
-// tableName returns "table shop.orders", or the id where no TiDB has told the name.
+// tableName returns a phrase such as "table shop.orders", using the ID if the name is unknown.
 func (d *inquiry) tableName(h placement.Hold) string {
 	id := tableOf(h)
 	return "table " + cmp.Or(d.Tables[id].Name, fmt.Sprint("or partition ", id))
 }
 
-// deleteRule returns the command for a rule that has outlived its table or partition.
+// deleteRuleCommand returns the command that deletes the rule of a dropped table or partition.
 func (d *inquiry) deleteRule(h placement.Hold) string {
-	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); d.ruleFor(h).GroupID == group { // it has no other rules
+	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); d.ruleFor(h).GroupID == group { // the group belongs to this table alone
 		return d.curl("DELETE", "config/placement-rule/"+group)
 	}
 
 	return d.curl("DELETE", "config/rule/"+h.Rule)
 }
 
-// alterTables says which tables have too many TiFlash replicas, and adds the SQL that makes them
-// as many as the stores that are left.
+// explainTiFlashReplicas adds to f the SQL that reduces TiFlash replicas to the number of remaining
+// stores, and returns the reason.
 func (d *inquiry) alterTables(f *draft, holds holdList) string {
 	h := holds[0]
 	replicas := d.ruleFor(h).Count
@@ -944,10 +946,10 @@ func (d *inquiry) alterTables(f *draft, holds holdList) string {
 		d.tableName(h), humanize.Plural(replicas, "TiFlash replica"), humanize.Plural(places, "TiFlash store"))
 }
 
-// defaultRule has max-replicas for its count.
+// defaultRule is the name of the rule whose count is max-replicas.
 const defaultRule = "pd/default"
 
-// ruleFor returns the rule that asks for the replicas. Without one, max-replicas and its like do.
+// ruleFor returns the blocking rule, or else the rule implied by PD's replication settings.
 func (d *inquiry) ruleFor(h placement.Hold) *cluster.Rule {
 	for i := range d.Rules {
 		if d.Rules[i].Name() == h.Rule {
@@ -958,12 +960,12 @@ func (d *inquiry) ruleFor(h placement.Hold) *cluster.Rule {
 	return new(d.replication.DefaultRule())
 }
 
-// source returns the store that the replicas leave. For those that are missing it is a blank one.
+// sourceStore returns the store that the replicas leave, or a zero store for missing replicas.
 func (d *inquiry) source(h placement.Hold) *cluster.Store {
 	return cmp.Or(d.Store(h.Store), new(cluster.Store))
 }
 
-// engineFor returns the kind of store that the replicas need.
+// engineFor returns the engine of the target store that the replicas need.
 func (d *inquiry) engineFor(h placement.Hold) cluster.Engine {
 	if d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
 		return cluster.TiFlash
@@ -976,8 +978,9 @@ func addStores(n int, engine cluster.Engine) string {
 	return agree(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
 }
 
-// another returns the advice to add stores, with those labels of the leaving one that the rule
-// goes by. near asks for its zone also where no isolation level does: PD prefers a store there.
+// addTargetAdvice recommends adding n stores with those labels of the source store that matter to the
+// rule. If near is set, it includes the zone even without an isolation level, because PD prefers a store
+// there.
 func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 	rule := d.ruleFor(h)
 	depth := slices.Index(rule.LocationLabels, rule.IsolationLevel) + 1
@@ -989,7 +992,7 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 	text := addStores(n, d.engineFor(h))
 	joint := " with "
 
-	// A store that the rule does not accept, or none at all, is no example for the new one.
+	// If the rule rejects the source store, or there is none, use the rule's constraints.
 	if !rule.Accepts(d.source(h)) && d.engineFor(h) != cluster.TiFlash && rule.Conditions() != nil {
 		return text + joint + strings.Join(rule.Conditions(), ", ")
 	}
@@ -1000,7 +1003,7 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 			return c.Key == l.Key
 		})
 
-		// A new host is another one.
+		// The host label is omitted because the new store will be on another host.
 		if asked && l.Key != cluster.EngineLabel ||
 			at >= 0 && at < depth && l.Key != "host" {
 			text, joint = text+joint+l.Key+"="+l.Value, ", "
@@ -1010,8 +1013,8 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 	return text
 }
 
-// fewerReplicas returns the command that makes do without some stores. At least three replicas
-// must be left, and an odd number: one more guards against nothing.
+// fewerReplicasAdvice recommends lowering max-replicas by missing. It returns "" unless the result is at
+// least 3 and odd, since an even count adds no fault tolerance.
 func (d *inquiry) fewerReplicas(missing int) string {
 	if n := d.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
 		return "keep fewer replicas of all data: " + d.pdctl("config set max-replicas %d", n)
@@ -1020,8 +1023,8 @@ func (d *inquiry) fewerReplicas(missing int) string {
 	return ""
 }
 
-// staysInstead returns the ways to keep a leaving store, so that it takes the Regions of the
-// others: the last ones of the subjects, as many as are missing, or any other.
+// keepStoreAdvice recommends keeping a leaving store as a target for the others. The candidates are the
+// last subjects, as many as are missing, and any other store being drained.
 func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []advice.Advice) {
 	asked := d.subjects.of(d.engineFor(h))
 	spare := asked[min(len(asked), max(1, len(asked)-max(1, missing))):]
@@ -1042,7 +1045,8 @@ func tooFewStores(d *inquiry) {
 	d.doubtHeld(placement.Unknown)
 	placeless(d)
 
-	// PD does not look ahead, so it can matter what it does first. While stores leave, they show it.
+	// PD does not plan ahead, so the order of its moves can matter. This is reported only before the
+	// scale-in; afterwards, the actual state shows the outcome.
 	if some := d.holds.because(placement.Undecided); some != nil && d.planned != nil {
 		d.ofRegions(undecided, some.regions(),
 			"%s could get stuck, depending on which replicas PD moves first").
@@ -1051,7 +1055,8 @@ func tooFewStores(d *inquiry) {
 	}
 }
 
-// room says so if the data does not fit, or only next to another replica of its Region.
+// checkCapacity reports data that does not fit on the target stores, or fits only in the same location as
+// another replica.
 func (d *inquiry) room() {
 	o := d.Outlook
 	if o.MiB == 0 || len(o.Holds) == 0 {
@@ -1105,7 +1110,7 @@ func (d *inquiry) room() {
 		advise(d.keepSubject())
 }
 
-// evictedTargets finds Regions that are led from a leaving store, and that no other may lead.
+// checkEvictLeader reports Regions whose leader is on a leaving store and cannot be transferred.
 func evictedTargets(d *inquiry) {
 	const list = "scheduler-config/evict-leader-scheduler/list: %s"
 
@@ -1163,9 +1168,9 @@ func evictedTargets(d *inquiry) {
 		risk(danger)
 }
 
-// refusedByPD forecasts PD's answer to the deletes: as many stores as max-replicas must be Up
-// afterwards, dead ones included (checkReplicaBeforeOfflineStore, 6.1 and later). Up to 26.2,
-// TiFlash stores count too, and are refused like the others.
+// checkRefusedByPD predicts whether PD will reject the store deletions. At least max-replicas stores, dead
+// ones included, must remain Up (checkReplicaBeforeOfflineStore, 6.1 and later). Up to 26.2, TiFlash
+// stores count toward that number and are subject to the same check.
 func refusedByPD(d *inquiry) {
 	if d.planned == nil {
 		d.skip("no store that is Up was asked about")
@@ -1204,16 +1209,14 @@ func refusedByPD(d *inquiry) {
 
 	f.Risk = RiskStuckRegions
 
-	if min(byAll, byTiKV) <= 0 { // it depends on a version that is not known
+	if min(byAll, byTiKV) <= 0 { // the outcome depends on the PD version, which is unknown
 		f.Result = warning
 	}
 }
 
-// The fourth gate: the limits let the Region pass.
-
-// limited reports whether store limits apply to Regions that are left, and were read.
+// hasStoreLimits reports whether store limits apply to the remaining Regions and could be read.
 func (d *inquiry) limited() bool {
-	if d.schedule.StoreLimitVersion == "v2" { // it goes by the load of the stores (7.1 and later)
+	if d.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
 		d.skip("store-limit-version is v2: PD has no limits per minute")
 		return false
 	}
@@ -1221,8 +1224,8 @@ func (d *inquiry) limited() bool {
 	return d.remaining > 0 && d.need(cluster.FieldSchedule, cluster.FieldLimits)
 }
 
-// addPeerLimit looks at how many peers the stores may add that can take the Regions. Where these
-// leave far more slowly than that, or not at all, the limits are not the cause.
+// checkAddPeerLimit reports when the add-peer limits of the target stores determine the speed. If Regions
+// move far more slowly than the limits allow, or not at all, the limits are not the cause.
 func addPeerLimit(d *inquiry) {
 	least := d.Outlook.AtLeast
 	slowest := d.Outlook.Slowest
@@ -1263,7 +1266,7 @@ func addPeerLimit(d *inquiry) {
 		f.do("look at disk, CPU and network of " + stores.String())
 	case d.Tuned:
 	case d.release.Reached(26, 3) != cluster.No ||
-		!d.TellsLatency(): // ebb tune leaves the limits alone then
+		!d.TellsLatency(): // ebb tune does not change the limits in these cases
 		f.do(raise(stores, 2*limit)).
 			risk(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
 				moreLoad, limit))
@@ -1274,7 +1277,7 @@ func addPeerLimit(d *inquiry) {
 	}
 }
 
-// setLimit returns one command, however many stores there are.
+// setLimitCommand returns a single shell command that sets the limit of all the stores.
 func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitType) string {
 	if len(stores) == 1 {
 		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
@@ -1284,7 +1287,7 @@ func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitTyp
 		d.pdctl("store limit $id %.0f %s; done", rate, kind)
 }
 
-// removePeerLimit finds leaving stores whose own limit is lower than those of the receivers.
+// checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
 func removePeerLimit(d *inquiry) {
 	slowest := d.Outlook.Slowest
 	if !d.limited() || !slowest.Leaving {
@@ -1301,7 +1304,7 @@ func removePeerLimit(d *inquiry) {
 		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
 }
 
-// oldLimits finds defaults that a cluster keeps if it was upgraded from before 5.3.
+// checkOldDefaults reports old default settings retained by a cluster upgraded from before 5.3.
 func oldLimits(d *inquiry) {
 	var commands, facts []string
 
@@ -1332,8 +1335,8 @@ func oldLimits(d *inquiry) {
 	}
 }
 
-// bigRegions finds Regions that take hours, and are done over when they fail: PD gives a step six
-// seconds for each MiB (6.1.4 and later).
+// checkBigRegions reports Regions whose move can take hours and restarts after a failure. PD's step
+// timeout is six seconds per MiB (6.1.4 and later).
 func bigRegions(d *inquiry) {
 	d.ofRegions(warning, d.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
 		speedOnly().
@@ -1342,8 +1345,8 @@ func bigRegions(d *inquiry) {
 		risk("reads the whole Region once to find the middle")
 }
 
-// downPeers finds Regions that wait for another of their peers, or are one failure from losing
-// their majority.
+// checkDownPeers reports Regions that are blocked by another of their peers, or are one failure away from
+// losing quorum.
 func downPeers(d *inquiry) {
 	if waiting := d.holds.regions(placement.OtherPeer); waiting.Count > 0 {
 		d.ofRegions(warning, waiting,
@@ -1359,8 +1362,8 @@ func downPeers(d *inquiry) {
 		blocks(0)
 }
 
-// starting reports whether PD's leader may not have heard enough yet to move anything. What has
-// moved shows that it has.
+// isPDStarting reports whether the PD leader may still be collecting heartbeats before it schedules. A
+// move since its start proves otherwise.
 func (d *inquiry) starting() bool {
 	for _, t := range d.tracks {
 		if t.moved && !t.since.Before(d.PDStarted) {
@@ -1389,10 +1392,8 @@ func pdRestarted(d *inquiry) {
 	}
 }
 
-// The fifth gate: the operator of the Region makes progress.
-
-// futileOperators finds operators that keep their Regions from any other until they time out, ten
-// minutes to half an hour later (pd#11143).
+// checkFutileOperators reports operators waiting for an unresponsive store. They block their Regions until
+// they time out after 10 to 30 minutes (pd#11143).
 func futileOperators(d *inquiry) {
 	alike := func(f Futile) string {
 		return fmt.Sprint(f.Dead)
@@ -1403,7 +1404,7 @@ func futileOperators(d *inquiry) {
 	}
 }
 
-// waitInVain speaks of the operators for some stores, of which all are dead or none is.
+// reportFutile adds one finding for a group of operators whose stores are either all dead or all live.
 func (d *inquiry) waitInVain(group []Futile) {
 	var (
 		awaited storeList
@@ -1449,7 +1450,8 @@ func (d *inquiry) waitInVain(group []Futile) {
 	}
 }
 
-// keeps reports whether an operator that waits for a store keeps a Region that is asked about.
+// blocksSubjectRegion reports whether the operator of Region id, which waits for the given store, blocks a
+// Region under diagnosis.
 func (d *inquiry) keeps(id cluster.RegionID, awaited cluster.StoreID) bool {
 	if d.Region != 0 {
 		return id == d.Region
@@ -1464,10 +1466,10 @@ func (d *inquiry) keeps(id cluster.RegionID, awaited cluster.StoreID) bool {
 		})
 }
 
-// withoutIgnored returns the way out where the others ignore a store: PD goes on choosing it until
-// it leaves, or the others have started anew.
+// ignoredStoreAdvice returns the remediation for target stores that receive no data. PD keeps selecting
+// such a store, so it must be scaled in or the other stores restarted.
 func (d *inquiry) withoutIgnored(ignored storeList) advice.Advice {
-	if d.able(cluster.Vote, ignored) == nil { // it hangs or is cut off, and no other store is to blame
+	if d.able(cluster.Vote, ignored) == nil { // the store is hung or partitioned, so the others are not at fault
 		return advice.OneOf(d.revive(ignored)...)
 	}
 
@@ -1482,15 +1484,15 @@ func (d *inquiry) withoutIgnored(ignored storeList) advice.Advice {
 		ignored)
 }
 
-// standing returns the operators that keep the stores which stand still: those on their Regions,
-// and all where PD starts no others meanwhile.
+// blockingWaits returns the slow operators on Regions of the stalled stores, or all slow operators if
+// replica-schedule-limit is exhausted.
 func (d *inquiry) standing() []Wait {
 	return lists.Where(d.Waits, func(w Wait) bool {
 		return w.keeps(d.movement.Stores) || d.saturated()
 	})
 }
 
-// standstill says what the oldest operators wait for, or that there are none.
+// checkStall explains a stalled scale-in by its oldest operators, or by the absence of operators.
 func standstill(d *inquiry) {
 	switch waits := d.standing(); {
 	case !d.stands || !d.wasRead(fieldOperators):
@@ -1509,8 +1511,8 @@ func standstill(d *inquiry) {
 
 const searchPDLog = "look for errors in the log of PD's leader"
 
-// slowOperators speaks of the operators that wait for the same thing from the same store, where
-// most do.
+// reportSlowOperators reports the largest group of operators that wait for the same action of the same
+// store.
 func (d *inquiry) slowOperators(all []Wait) {
 	groups := lists.Groups(all, func(w Wait) string {
 		return fmt.Sprint(w.Store, w.Data)
@@ -1540,7 +1542,7 @@ func (d *inquiry) slowOperators(all []Wait) {
 
 	switch {
 	case first.Data &&
-		strings.HasPrefix(first.Step, transferLeader): // PD chooses it again and again (pd#1649)
+		strings.HasPrefix(first.Step, transferLeader): // PD keeps selecting the same store (pd#1649)
 		say("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
 			advise(advice.New("let PD choose other stores: %v",
 				d.command(advice.ScaleIn, d.subjects.without(d.planned)...).With(advice.EvictLeader)))
@@ -1548,7 +1550,7 @@ func (d *inquiry) slowOperators(all []Wait) {
 	case first.Data:
 		say("{waits|wait} for data on %[2]s").
 			do("check disk and network of " + store.String())
-	case len(all) <= few: // many Regions have the trouble of their store, few have one of their own
+	case len(all) <= few: // a few slow operators point to the Regions, many to the store
 		say("{is|are} led by %[2]s").
 			do(searchLogs(some) + ": a Region can have lost its majority")
 	case 2*len(waits) < len(all):
@@ -1561,7 +1563,7 @@ func (d *inquiry) slowOperators(all []Wait) {
 	}
 }
 
-// noOperator says that PD does nothing for the Regions that are left.
+// reportNoOperator reports that PD is not scheduling the remaining Regions.
 func (d *inquiry) noOperator() {
 	f := d.say(problem, "PD runs no operator for %s", d.share(d.holds)).
 		why("operators: %d run, none of them on these stores for long", len(d.Running)).
@@ -1591,9 +1593,9 @@ func (d *inquiry) noOperator() {
 	}
 }
 
-// lastResort adds the way forward where PD does nothing for some Regions, for no reason that it
-// shows. Another PD leader helps only those that nothing holds. While a Region has no leader, it
-// can make a store Tombstone too early; see [cluster.KeepPDLeader].
+// adviseLastResort adds the remediation for Regions that PD ignores for no visible reason. Changing the PD
+// leader helps only unblocked Regions, and can set a store to Tombstone too early while a Region has no
+// leader; see [cluster.KeepPDLeader].
 func (d *inquiry) lastResort(f *draft, holds holdList) {
 	leaderless := d.outage() ||
 		d.Lacking.because(placement.NoLeader, placement.NoMajority) != nil
@@ -1610,14 +1612,14 @@ func (d *inquiry) lastResort(f *draft, holds holdList) {
 	}
 }
 
-// movedByHand reports whether a person or ebb has asked for an operator that empties a subject.
+// isManualMove reports whether op is a move off a subject store requested by a user or by ebb.
 func (d *inquiry) movedByHand(op cluster.Operator) bool {
 	return op.Desc == "admin-move-peer" && d.movesOff(op)
 }
 
-// stuck returns the moves that make PD begin again. Before 8.5.6 it goes on with an old store
-// limit until an operator for that store has ended (pd#10108). From 6.4 to 7.0 that does not
-// help, and where it has not helped once, it will not either.
+// unblockingMoves returns manual moves that make PD resume scheduling. Before 8.5.6, PD keeps applying an
+// old store limit until an operator for that store finishes (pd#10108). It returns nil for 6.4 to 7.0,
+// where this does not help, and if a manual move has already been tried.
 func (d *inquiry) stuck() []Transfer {
 	tried := slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
 		return d.movedByHand(op) && op.Status == "SUCCESS"

@@ -18,94 +18,94 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Process is what the host of a store says of its process.
+// Process is the state of a store's process, gathered by inspecting its host.
 type Process struct {
 	Name string `json:"host,omitempty"`
 	Unit string `json:"unit,omitempty"`
 
-	// Err is why the host could not be asked.
+	// Err is the reason the host could not be inspected.
 	Err string `json:"err,omitempty"`
 
-	// State is systemd's word for the unit, "active", "activating", "inactive" or "failed",
-	// or "not-found" or "masked"; Since is when it began.
+	// State is the systemd state of the unit: "active", "activating", "inactive", "failed", "not-found" or
+	// "masked". Since is when the unit entered that state.
 	State string    `json:"state,omitempty"`
 	Since time.Time `json:"since,omitzero"`
 
-	// Running is whether there is a process, and PID its number.
+	// Running is set if the process exists. PID is its process ID.
 	Running bool `json:"running"`
 	PID     int  `json:"pid,omitempty"`
 
-	// Stopped is a process that got SIGSTOP; DiskHangs one that waits for its disk.
+	// Stopped is set if the process received SIGSTOP, and DiskHangs if it is blocked on disk I/O.
 	Stopped   bool `json:"stopped,omitempty"`
 	DiskHangs bool `json:"disk_hangs,omitempty"`
 
-	// Ready is when it was last ready. Since then it has ended Tries times at its start, from
-	// FirstTry to LastTry, and LastError is the last FATAL line of its log.
+	// Ready is when the store last became ready. Since then it has failed to start Tries times, between
+	// FirstTry and LastTry. LastError is the last FATAL line of its log.
 	Ready     time.Time `json:"ready,omitzero"`
 	Tries     int       `json:"tries,omitempty"`
 	FirstTry  time.Time `json:"first_try,omitzero"`
 	LastTry   time.Time `json:"last_try,omitzero"`
 	LastError string    `json:"last_error,omitempty"`
 
-	// Restarts and Result are systemd's, for a process that has not logged why it ended.
+	// Restarts and Result come from systemd, for a process that exited without logging a reason.
 	Restarts int    `json:"restarts,omitempty"`
 	Result   string `json:"result,omitempty"`
 
-	// StoppedBy is who stopped the unit, and with which command of ebb; "" if that is not known.
+	// StoppedBy names the user and ebb command that stopped the unit, or is empty if unknown.
 	StoppedBy string `json:"stopped_by,omitempty"`
 
-	// UserUnits is set if the unit is one of the login user.
+	// UserUnits is set if the unit is managed by systemctl --user.
 	UserUnits bool `json:"user_units,omitempty"`
 
-	// Unmounted is a file system of the store in fstab that is not mounted, Full one
-	// without space, with its size.
+	// Unmounted is a file system of the store that is in fstab but not mounted. Full is one that is out of
+	// space; FullFree and FullSize are in bytes.
 	Unmounted string `json:"unmounted,omitempty"`
 	Full      string `json:"full,omitempty"`
 	FullFree  uint64 `json:"full_free,omitempty"`
 	FullSize  uint64 `json:"full_size,omitempty"`
 }
 
-// ailment is why a process sends no heartbeats. In its texts, HOST, SYSTEMCTL, UNIT, UNITS,
-// SINCE and TRIES stand for what is true of the stores that have it.
+// processFault is a reason why a process sends no heartbeats. Its texts may contain the placeholders HOST,
+// SYSTEMCTL, UNIT, UNITS, SINCE and TRIES; see placeholderReplacer.
 type ailment struct {
 	says string   // follows the name of the store
 	next []remedy // alternatives
 }
 
-// remedy is a template of advice: a text, optionally followed by a command and more text.
+// remedy is an advice template: text, optionally followed by a command and more text.
 type remedy struct {
 	text    string
 	command advice.Command // without cluster and stores
 	after   string
 }
 
-// manual returns a remedy that needs no command of ebb.
+// manual returns a remedy that contains no ebb command.
 func manual(text string) []remedy { return []remedy{{text: text}} }
 
-// complete returns the advice for some stores.
+// expand fills in the template for the given stores.
 func (r remedy) complete(filled *strings.Replacer, flags string, ids []cluster.StoreID) advice.Advice {
 	if r.command.Action == "" {
 		return advice.Text(filled.Replace(r.text))
 	}
 
 	r.command.Cluster = flags
-	if r.command.Action != advice.PDHealth { // which takes no stores
+	if r.command.Action != advice.PDHealth { // pd health takes no stores
 		r.command.Stores = ids
 	}
 
 	return advice.New("%s%v%s", filled.Replace(r.text), r.command, r.after)
 }
 
-// startError is a way in which a TiKV does not start.
+// startError is a known TiKV startup failure.
 type startError struct {
-	// pattern finds it in the last FATAL line of the log.
+	// pattern is a regular expression for the last FATAL line of the log.
 	pattern string
 
-	// cause is for the first line, and means says more about it.
+	// cause appears in the summary, and detail in the evidence.
 	cause, means string
 	next         []remedy
 
-	// passes is set if it can be over by the next start, of itself.
+	// transient is set if the next start may succeed without intervention.
 	passes bool
 }
 
@@ -129,8 +129,8 @@ var (
 		"then: SYSTEMCTL daemon-reload; SYSTEMCTL restart UNIT")
 )
 
-// startErrors go by the words of TiKV (5.0 to master) and of PD's answer to it. Those that are
-// part of others come last.
+// startErrors matches the messages of TiKV (5.0 to master) and PD's responses to it. The first match wins,
+// so generic patterns come after specific ones.
 var startErrors = []startError{
 	{
 		"duplicated store address", "duplicated store address",
@@ -211,7 +211,8 @@ var startErrors = []startError{
 	},
 }
 
-// findError finds an error by the last FATAL line of a log. One that is not known can pass.
+// classifyStartError returns the startError for a FATAL log line. Unknown errors are assumed to be
+// transient.
 func findError(line string) startError {
 	for _, e := range startErrors {
 		if regexp.MustCompile(e.pattern).MatchString(line) {
@@ -225,18 +226,18 @@ func findError(line string) startError {
 	}
 }
 
-// wrapping is what errors of TiKV have around their words, once for each function that has passed
-// them on.
+// errorWrapping matches the quotes, source locations and type names that TiKV adds each time it wraps an
+// error.
 var wrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(|\)+$`)
 
-// plain returns a line of the log without its wrapping, as far as it is shown.
+// unwrapLogLine removes errorWrapping from a log line and truncates it for display.
 func plain(line string) string {
 	return fmt.Sprintf("%.160s", strings.TrimRight(wrapping.ReplaceAllString(line, ""), ") "))
 }
 
-// Outdated reports whether the last FATAL line of the log says nothing about the process as it is
-// now: the unit was stopped since, or the process runs again, and for longer than one that ends at
-// each start. What does not pass of itself is true until the store is ready.
+// Outdated reports whether LastError no longer describes the process: the unit has since been stopped, or
+// the process has been running for longer than it would in a crash loop. Only transient errors become
+// outdated; others apply until the store is ready.
 func (h *Process) Outdated(now time.Time) bool {
 	again := h.Running && h.Since.After(h.LastTry) &&
 		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
@@ -244,22 +245,21 @@ func (h *Process) Outdated(now time.Time) bool {
 	return h.LastError != "" && findError(h.LastError).passes && (h.Down() || again)
 }
 
-// Down reports whether nothing starts the process again. tiup's units always restart, unless they
-// are stopped. A process that does not end then is killed, and its unit has failed.
+// Down reports whether systemd will not restart the process. tiup's units always restart unless they were
+// stopped. A unit is "failed" if its process had to be killed during the stop.
 func (h *Process) Down() bool {
 	return h.State == "inactive" || h.State == "failed" || h.State == "masked"
 }
 
-// Serves reports whether the process runs, so that its replicas are there, although PD receives
-// no heartbeats from it.
+// Serves reports whether the process appears healthy, so that its replicas are available even though PD
+// receives no heartbeats. It returns false for a nil Process.
 func (h *Process) Serves() bool {
 	return h != nil && h.Running && h.State == "active" && !h.Stopped && !h.DiskHangs &&
 		h.LastError == ""
 }
 
-// Replaced reports whether the TiKV there is another store with an empty disk, which PD
-// refuses for as long as the old one has the address. The disk is not empty if it is only not
-// mounted.
+// Replaced reports whether the host now runs a new TiKV with an empty disk, which PD rejects because store
+// id still has the address. A disk that is merely unmounted does not count.
 func (h *Process) Replaced(id cluster.StoreID) bool {
 	_, refused, found := strings.Cut(h.LastError, "duplicated store address: id:")
 
@@ -267,7 +267,7 @@ func (h *Process) Replaced(id cluster.StoreID) bool {
 		strings.Contains(refused, "already registered by id:"+id.String()+" ")
 }
 
-// ailment says what is wrong with the process.
+// fault classifies the state of the process.
 func (h *Process) ailment() ailment {
 	by := strings.TrimSuffix(" by "+h.StoppedBy, " by ")
 
@@ -341,9 +341,8 @@ func (h *Process) ailment() ailment {
 	}
 }
 
-// Silent says in one sentence why some stores send no heartbeats, the same for all that have the
-// same ailment, the soonest cure first. What their hosts did not tell is left out. flags name the
-// cluster on a command line.
+// Silent returns findings that explain why stores send no heartbeats, one per distinct fault, with the
+// fastest remediation first. flags selects the cluster in advice.
 func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Finding) {
 	alike := func(id cluster.StoreID) string {
 		h := hosts[id]
@@ -351,7 +350,7 @@ func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Fin
 			return ""
 		}
 
-		return fmt.Sprint(h.ailment(), h.Unit) // two stores of one machine have a unit each
+		return fmt.Sprint(h.ailment(), h.Unit) // two stores on one machine have different units
 	}
 
 	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
@@ -385,7 +384,7 @@ func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Fin
 	return list
 }
 
-// sooner orders two cures. To write a store off takes longest, and can lose data.
+// compareAdvice sorts force-remove last, because it takes longest and can lose data.
 func sooner(a, b advice.Advice) int {
 	switch slowA, slowB := a.Recommends(advice.ForceRemove), b.Recommends(advice.ForceRemove); {
 	case slowA == slowB:
@@ -397,7 +396,8 @@ func sooner(a, b advice.Advice) int {
 	}
 }
 
-// fill completes the texts of an ailment for the stores that have it.
+// placeholderReplacer returns the replacer for the placeholders of a processFault that affects the given
+// stores.
 func fill(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
 	var names []string
 	for _, id := range ids {
@@ -434,7 +434,7 @@ func fill(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Rep
 		"SYSTEMCTL", ctl, "UNITS", units, "UNIT", first.Unit, "SINCE", at, "TRIES", tries)
 }
 
-// Unasked says in one line why hosts of silent stores could not be asked, "" when all were.
+// Unasked returns a one-line message about hosts that could not be inspected, or "" if there are none.
 func Unasked(hosts map[cluster.StoreID]Process) string {
 	ids := lists.Where(slices.Sorted(maps.Keys(hosts)), func(id cluster.StoreID) bool {
 		return hosts[id].Err != "" && hosts[id].Name != ""

@@ -16,81 +16,80 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// MovementState says whether Regions leave the stores that are being scaled in.
+// MovementState describes whether Regions are leaving the stores being scaled in.
 type MovementState string
 
-// The states of a movement.
+// Values of MovementState.
 const (
-	// Standing: no Region has left lately. That is a problem, whatever else is known.
+	// Standing means that the scale-in has stalled; see [Standstill]. This is always a problem.
 	Standing MovementState = "standing-still"
 
-	// Moving: one has; see [Standstill].
+	// Moving means that a Region left recently.
 	Moving MovementState = "moving"
 
-	// Unmoved: none has left while ebb looked, and nothing is known of the time before.
+	// Unmoved means that no Region left during the observation, and there is no earlier history.
 	Unmoved MovementState = "unmoved"
 
-	// Begun: none has left yet, and it is too early to say more.
+	// Begun means that the scale-in just started and no Region has left yet.
 	Begun MovementState = "begun"
 
-	// Emptied: no Region is left, and PD will set Tombstone.
+	// Emptied means that no Region is left and PD is about to set Tombstone.
 	Emptied MovementState = "emptied"
 )
 
 const (
-	// Standstill is how long no Region may leave: PD's checkers find each Region within seconds.
-	// Where the store limits let few of them leave, it is up to five times as long.
+	// Standstill is the time without progress after which a scale-in counts as stalled. PD's checkers
+	// visit each Region within seconds. With low store limits, up to five times as long is allowed.
 	Standstill = time.Minute
 
-	// settledAfter is how long the rate is measured until it counts: PD begins with a burst, or
-	// with a pause.
+	// rateWarmup is how long the rate must be measured before it is trusted, because PD starts with a
+	// burst or a pause.
 	settledAfter = 30 * time.Second
 
-	// secondReading is how long ebb looks where nothing else tells whether Regions leave.
+	// sampleInterval is the default delay before a second sample of the Region counts.
 	secondReading = 3 * time.Second
 
-	// longStep is the time in which stores that are well have done a step of an operator.
+	// longStep is the time within which healthy stores finish an operator step.
 	longStep = 30 * time.Second
 )
 
-// Movement is what moves off stores that are being scaled in. All commands say it in the same
-// words; see String.
+// Movement is the progress of a scale-in. All commands print it with [Movement.String].
 type Movement struct {
 	State  MovementState     `json:"state"`
 	Stores []cluster.StoreID `json:"stores"`
 
-	// For is the time since a Region left last, or since the beginning.
+	// For is the time since a Region last left, or since the first sample.
 	For time.Duration `json:"for_ns"`
 
-	// PerSecond is the number of Regions that leave in a second, over the last minute.
+	// PerSecond is the rate at which Regions left during the last minute.
 	PerSecond float64 `json:"regions_per_second"`
 
-	// TimeLeft is the time until all have left; 0 if it is not known.
+	// TimeLeft is the estimated remaining time, or 0 if unknown.
 	TimeLeft time.Duration `json:"left_ns"`
 }
 
-// Count is the number of Regions on a store at some time.
+// Count is a sample of the number of Regions on a store.
 type Count struct {
 	At      time.Time `json:"at"`
 	Regions int       `json:"regions"`
 }
 
-// Past is what ebb itself knows of a scale-in: when it was begun, and earlier readings.
+// Past is ebb's own history of a scale-in: its start time and earlier samples.
 type Past struct {
 	Began  time.Time `json:"began,omitzero"`
 	Counts []Count   `json:"counts,omitempty"`
 }
 
-// Track follows how the Regions leave a store. It is a value: With returns the next one.
+// Track is the recent history of a store's Region count. It is immutable; With returns an updated copy.
 type Track struct {
-	counts []Count       // of the last minute, and the last one before
-	since  time.Time     // when a Region left last, or the first count
-	moved  bool          // a Region has left since the first count
-	late   bool          // the first count is not from the beginning of the scale-in
-	ahead  time.Duration // how far the clock of new counts is ahead of that of the first
+	counts []Count       // samples of the last minute, plus the one before
+	since  time.Time     // when a Region last left, or the time of the first sample
+	moved  bool          // a Region has left since the first sample
+	late   bool          // the samples do not reach back to the start of the scale-in
+	ahead  time.Duration // clock offset of new samples relative to the first
 }
 
-// With adds a count.
+// With returns the track with a sample added.
 func (t Track) With(at time.Time, regions int) Track {
 	at = at.Add(-t.ahead)
 
@@ -108,8 +107,8 @@ func (t Track) With(at time.Time, regions int) Track {
 	return t
 }
 
-// read adds a count that PD keeps no record of. Between two that lie far apart, the Regions can
-// have left at any time.
+// withSparseSample is like With for a sample that has no matching operator record. If the count dropped
+// during a long gap, the time of the drop is unknown, so the track restarts.
 func (t Track) read(at time.Time, regions int) Track {
 	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions &&
 		at.Sub(t.counts[n-1].At) > Standstill {
@@ -119,19 +118,20 @@ func (t Track) read(at time.Time, regions int) Track {
 	return t.With(at, regions)
 }
 
-// Shift returns the track by another clock.
+// Shift returns a track that accepts samples from a clock that is ahead by the given duration.
 func (t Track) Shift(by time.Duration) Track {
 	t.ahead += by
 	return t
 }
 
-// tells reports whether the track is long enough to say whether Regions leave.
+// isConclusive reports whether the track is long enough to show whether Regions are leaving.
 func (t *Track) tells() bool {
 	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= secondReading
 }
 
-// Movement judges the track of a store. The store limits allow no less time than limits: most
-// Regions can leave quickly while the last ones wait for one store.
+// Movement returns the progress of store id. limits is the minimum remaining time under the store limits.
+// It bounds the estimate, because most Regions may leave quickly while the last ones queue for one target
+// store.
 func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	m := Movement{State: Begun, Stores: []cluster.StoreID{id}}
 	if len(t.counts) == 0 {
@@ -140,9 +140,9 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 
 	first := t.counts[0]
 	last := t.counts[len(t.counts)-1]
-	m.For = max(last.At.Sub(t.since), 0) // the track may begin with counts by another clock
+	m.For = max(last.At.Sub(t.since), 0) // the first samples may come from another clock
 
-	// A store with few Regions loses one now and then while others lose many.
+	// A store with few Regions loses one only occasionally while other stores lose many.
 	patience := min(max(Standstill, 5*limits/time.Duration(max(last.Regions, 1))), 5*Standstill)
 
 	switch {
@@ -161,7 +161,7 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	}
 
 	span := last.At.Sub(first.At)
-	if gone := first.Regions - last.Regions; gone > 0 && span >= secondReading { // less is no rate
+	if gone := first.Regions - last.Regions; gone > 0 && span >= secondReading { // a shorter span gives no meaningful rate
 		m.PerSecond = float64(gone) / span.Seconds()
 
 		if limits == 0 || span >= settledAfter {
@@ -174,7 +174,8 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	return m
 }
 
-// Together is the movement off several stores: one that stands still is what matters.
+// Together combines the progress of several stores. It includes only the stores in the most significant
+// state; a stalled store takes precedence.
 func Together(moves []Movement) (all Movement) {
 	for _, pace := range []MovementState{Standing, Moving, Unmoved, Begun, Emptied} {
 		for _, m := range moves {
@@ -194,7 +195,7 @@ func Together(moves []Movement) (all Movement) {
 	return all
 }
 
-// String is the first thing that is said of a scale-in, without a full stop.
+// String summarizes the progress in a sentence without a final period.
 func (m Movement) String() string {
 	stores := cluster.StoresText(m.Stores)
 	span := humanize.FormatDuration(m.For)
@@ -225,8 +226,8 @@ func (m Movement) String() string {
 	return text
 }
 
-// Headline is the first line on a scale-in: what moves, and what is in the way. What harms data or
-// clients comes before both.
+// Headline combines the progress with the first cause, if that is a problem. The cause comes first if it
+// endangers data or availability, or blocks no Region.
 func Headline(m Movement, causes []finding.Finding) string {
 	if len(causes) == 0 || causes[0].Result != problem {
 		if m.State == Unmoved {
@@ -236,7 +237,7 @@ func Headline(m Movement, causes []finding.Finding) string {
 		return m.String()
 	}
 
-	m.TimeLeft = 0 // some will stay
+	m.TimeLeft = 0 // some Regions may never leave
 
 	switch top := causes[0]; {
 	case !Holds(&top) || slices.Contains(harmful, top.Name):
@@ -248,7 +249,7 @@ func Headline(m Movement, causes []finding.Finding) string {
 	}
 }
 
-// PerMinute writes how many that is in a minute: "45", or "2.9" for few.
+// PerMinute formats a per-second rate as a per-minute number, with one decimal below 10: "45", "2.9".
 func PerMinute(perSecond float64) string {
 	if rate := perSecond * 60; rate < 10 {
 		return strings.TrimSuffix(fmt.Sprintf("%.1f", rate), ".0")
@@ -257,7 +258,7 @@ func PerMinute(perSecond float64) string {
 	return fmt.Sprintf("%.0f", perSecond*60)
 }
 
-// follow reads from the evidence how the Regions leave each store that is being scaled in.
+// buildTracks returns the track of each subject store being scaled in, and their combined progress.
 func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
 	var limits time.Duration
 	if ev.Limits != nil {
@@ -289,8 +290,8 @@ func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
 	return tracks, Together(moves)
 }
 
-// track returns that of a store that has so many Regions now. PD remembers which Region left it,
-// and when, for ten minutes; what ebb has read itself goes back further.
+// buildTrack reconstructs the track of a store from its current Region count. PD's operator records cover
+// the last ten minutes, and ebb's own samples the time before.
 func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
 	past, first := ev.Past[id], ev.ReadAt
 
@@ -302,7 +303,7 @@ func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
 			continue
 		}
 
-		// Balancers move Regions at all times.
+		// Balance operators run at any time, so they do not mark the start of a scale-in.
 		empties := strings.Contains(op.Desc, "offline") ||
 			strings.Contains(op.Desc, "-down-")
 		if empties && op.CreatedAt.Before(first) {
@@ -337,41 +338,41 @@ func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
 	return t.read(ev.ReadAt, regions)
 }
 
-// Transfer is the move of a Region to another store.
+// Transfer is a move of a Region's peer between two stores.
 type Transfer struct {
 	Region cluster.RegionID `json:"region_id"`
 	From   cluster.StoreID  `json:"from_store_id"`
 	To     cluster.StoreID  `json:"to_store_id"`
 }
 
-// Wait is an operator that has been running for a while, and the store that it waits for.
+// Wait describes a long-running operator and the store it is waiting for.
 type Wait struct {
 	Region cluster.RegionID `json:"region_id"`
 	Store  cluster.StoreID  `json:"store_id"`
 	Step   string           `json:"step"`
 	For    time.Duration    `json:"for_ns"`
 
-	// Data is set while the store has a peer that waits for the data of the Region. Else the
-	// store leads the Region and has not done what PD asked for.
+	// Data is set if Store has a peer that is waiting for a snapshot. Otherwise Store is the Region's
+	// leader and has not executed the step.
 	Data bool `json:"data"`
 
-	// Ignored is set if that store is well and gets no data at all. The others ignore the id of a
-	// store that was Tombstone once until they restart (TiKV through 8.5.7).
+	// Ignored is set if Store is live but receives no data. Until they restart, other stores ignore a
+	// store ID that was once Tombstone (TiKV through 8.5.7).
 	Ignored bool `json:"ignored"`
 
 	// Peers are the stores that have a peer of the Region.
 	Peers []cluster.StoreID `json:"peers"`
 }
 
-// keeps reports whether the Region has a peer on one of some stores, which cannot leave meanwhile.
+// blocksAny reports whether the operator's Region has a peer on any of the stores.
 func (w *Wait) keeps(stores []cluster.StoreID) bool {
 	return slices.ContainsFunc(w.Peers, func(id cluster.StoreID) bool {
 		return slices.Contains(stores, id)
 	})
 }
 
-// waitOf says which store has to act: the one that gets a peer, once it has one without data,
-// else the leader of the Region.
+// waitOf determines which store an operator is waiting for: the target store if its new peer has no data
+// yet, and otherwise the Region's leader.
 func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	w := Wait{Region: r.ID, Store: r.Leader.StoreID, Step: stepOf(op), For: ev.age(op)}
 
@@ -389,7 +390,7 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 			slices.Contains(storesIn(onto, op.Steps...), w.Store)
 	})
 
-	// The leader makes the whole snapshot before it sends any of it: 20 MiB a second on a slow disk.
+	// The leader generates the whole snapshot before sending it, at 20 MiB/s on a slow disk.
 	patience := Standstill + time.Duration(r.ApproximateSizeMiB/20)*time.Second
 	s := ev.Store(w.Store)
 
@@ -401,30 +402,29 @@ func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
 	return w
 }
 
-// Futile are operators that wait for a store which cannot do its part. PD cancels them after
-// ten minutes or more; until then their Regions have no other, and they can fill
-// replica-schedule-limit, so that nothing moves.
+// Futile lists the operators waiting for one unresponsive store. PD cancels them after ten minutes or
+// more. Until then they block their Regions and can exhaust replica-schedule-limit.
 type Futile struct {
 	Store cluster.StoreID `json:"store_id"`
 
-	// Dead is set for a store that sends no heartbeats. Else the other stores send it no data.
+	// Dead is set if the store is silent or Tombstone. Otherwise the other stores send it no data.
 	Dead    bool               `json:"dead"`
 	Regions []cluster.RegionID `json:"regions"`
 }
 
-// byStore lists the operators that wait for each of some stores.
+// groupFutileByStore converts waiting to a list sorted by store ID.
 func byStore(waiting map[cluster.StoreID][]cluster.RegionID, dead bool) []Futile {
 	return lists.Map(slices.Sorted(maps.Keys(waiting)), func(id cluster.StoreID) Futile {
 		return Futile{id, dead, waiting[id]}
 	})
 }
 
-// WaitForDead returns the operators that need a store which is dead or has left.
+// WaitForDead returns the operators that depend on a silent or Tombstone store, grouped by store.
 func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Time) []Futile {
 	waiting := map[cluster.StoreID][]cluster.RegionID{}
 
 	for _, op := range running {
-		// Where PD tells no steps, the brief has to do. It does not name a store that leads in between.
+		// If PD reports no steps, fall back to the brief, which omits intermediate leaders.
 		awaited := storesIn(onto, op.StepsAhead()...)
 		if storesIn(onto, op.Steps...) == nil {
 			awaited = storesIn(toward, op.Brief)
@@ -436,7 +436,7 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 		})
 
 		if dead != nil &&
-			!strings.HasPrefix(op.Brief, transferLeader) { // PD gives that up within a minute
+			!strings.HasPrefix(op.Brief, transferLeader) { // leader transfers time out within a minute
 			waiting[dead[0]] = append(waiting[dead[0]], op.RegionID)
 		}
 	}
@@ -444,7 +444,7 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 	return byStore(waiting, true)
 }
 
-// futile returns the operators that wait in vain, by store.
+// futileOperators returns the operators waiting for a dead or ignored store, grouped by store.
 func (ev *Evidence) futile() []Futile {
 	ignored := map[cluster.StoreID][]cluster.RegionID{}
 
@@ -457,14 +457,14 @@ func (ev *Evidence) futile() []Futile {
 	return append(WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt), byStore(ignored, false)...)
 }
 
-// Words of PD's operators (5.0 to master).
+// Strings in PD's operator descriptions (5.0 to master).
 const (
 	leaveJointState = "leave-joint-state"
 	transferLeader  = "transfer leader"
 )
 
-// overdueOperators returns by Region the last operator that ran into its timeout. One that ends a
-// change which is half done takes moments, so it counts after a minute.
+// overdueOperators returns the last timed-out operator of each Region. A running leave-joint-state
+// operator is included after a minute, because it normally finishes almost immediately.
 func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 	last := map[cluster.RegionID]cluster.Operator{}
 	stores := cluster.IndexStores(ev.Stores)
@@ -476,7 +476,7 @@ func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 	}
 
 	for _, op := range ev.Running {
-		forDead := WaitForDead([]cluster.Operator{op}, stores, ev.ReadAt) != nil // that is the cause then
+		forDead := WaitForDead([]cluster.Operator{op}, stores, ev.ReadAt) != nil // reported as a futile operator instead
 		if op.Desc == leaveJointState && ev.age(op) >= time.Minute && !forDead {
 			last[op.RegionID] = op
 		}
@@ -485,45 +485,45 @@ func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 	return last
 }
 
-// age returns for how long an operator has been running; 0 if it has not begun.
+// operatorAge returns how long an operator has been running, or 0 if it has not started.
 func (ev *Evidence) age(op cluster.Operator) time.Duration {
 	return ev.ReadAt.Sub(cmp.Or(op.StartedAt, ev.ReadAt))
 }
 
-// movesOff reports whether an operator takes a peer off a store that is asked about.
+// drainsSubject reports whether an operator removes a peer from a subject store.
 func (ev *Evidence) movesOff(op cluster.Operator) bool {
 	return slices.ContainsFunc(ev.Asked, op.TakesOff)
 }
 
-// addsReplica reports whether an operator is one of PD's checkers, and not of its balancers.
+// addsReplica reports whether an operator was created by a checker rather than a balancer.
 func addsReplica(op cluster.Operator) bool {
 	return slices.Contains(op.Kinds, "replica") ||
 		strings.HasPrefix(op.Desc, "replace-")
 }
 
-// saturated reports whether PD's checkers run as many operators as they may.
+// isReplicaLimitReached reports whether the running operators exhaust replica-schedule-limit.
 func (ev *Evidence) saturated() bool {
 	return ev.Schedule != nil &&
 		len(lists.Where(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
 }
 
-// stepOf returns what an operator does now.
+// currentStep returns the operator's next unfinished step, or its brief if there is none.
 func stepOf(op cluster.Operator) string {
 	return cmp.Or(cmp.Or(op.StepsAhead()...), op.Brief)
 }
 
-// The stores that get a peer or the lead, in a step (operator.OpStep, 4.0 to master) and in the
-// brief of an operator.
+// These patterns capture the stores that receive a peer or the leadership, in a step (operator.OpStep, 4.0
+// to master) and in an operator's brief.
 var (
 	onto   = regexp.MustCompile(`(?:(?:add|promote) .*?\bon|transfer leader from store \d+ to) store (\d+)`)
 	toward = regexp.MustCompile(`(?:store.* to |^add peer: store )\[?([\d, ]+)`)
 )
 
-// storesIn returns the ids that the group of a pattern finds in some lines.
+// matchStoreIDs returns the store IDs captured by the first group of pattern.
 func storesIn(pattern *regexp.Regexp, lines ...string) (ids []cluster.StoreID) {
 	for _, m := range pattern.FindAllStringSubmatch(strings.Join(lines, "\n"), -1) {
 		for digits := range strings.FieldsSeq(strings.ReplaceAll(m[1], ",", " ")) {
-			id, _ := strconv.ParseUint(digits, 10, 64) // no store has an id that is too long
+			id, _ := strconv.ParseUint(digits, 10, 64) // an overflowing ID matches no store
 			ids = append(ids, cluster.StoreID(id))
 		}
 	}

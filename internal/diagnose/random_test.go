@@ -9,7 +9,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// obstacles returns what can keep the last of some stores from leaving, alone or together.
+// obstacles returns edits that can block the scale-in of the last store, alone or in combination.
 func obstacles(rnd *rand.Rand, last id) []edit {
 	some := func(most int) (ids []id) {
 		for range 1 + rnd.IntN(most) {
@@ -32,7 +32,7 @@ func obstacles(rnd *rand.Rand, last id) []edit {
 	}
 }
 
-// Where Regions stay until something is changed, a problem holds them, and has a cure.
+// Permanently blocked Regions always produce a problem with a remediation.
 func TestNeverWellWhileRegionsStay(t *testing.T) {
 	t.Parallel()
 
@@ -61,8 +61,7 @@ func TestNeverWellWhileRegionsStay(t *testing.T) {
 	}
 }
 
-// Regions in transition, a store that restarts and a policy that PD has just begun to apply are
-// all in a day's work, in every version.
+// Regions in transition, a restarting store and a newly applied policy are normal in every version.
 func TestUntidyIsNoProblem(t *testing.T) {
 	t.Parallel()
 
@@ -101,8 +100,8 @@ func upAgain(f *fakePD) {
 	s.State, s.StateName = cluster.Up, cluster.StateUp
 }
 
-// untidy puts a Region into one of the states that Regions pass through. Store 2 can be
-// restarting, so its Regions are led from elsewhere, and have no other ill voter.
+// untidy puts a Region into a transient state. Store 2 may be restarting, so its Regions have their leader
+// elsewhere and no other unhealthy voter.
 func (f *fakePD) untidy(rnd *rand.Rand, r *cluster.Region) {
 	extra := cluster.Peer{ID: 5000, StoreID: 3}
 	for r.PeerOn(extra.StoreID) != nil {
@@ -117,16 +116,16 @@ func (f *fakePD) untidy(rnd *rand.Rand, r *cluster.Region) {
 	}
 
 	switch state {
-	case 0: // one is too many
+	case 0: // an extra peer
 		r.Peers = append(r.Peers, extra)
 	case 1: // a learner gets its snapshot
 		extra.Role = cluster.Learner
 		r.Peers, r.Pending = append(r.Peers, extra), []cluster.Peer{extra}
-	case 2: // one is missing
+	case 2: // a missing peer
 		r.Peers = r.Peers[:2]
-	case 3: // one lags behind
+	case 3: // a pending peer
 		r.Pending = slices.Clone(r.Peers[2:])
-	case 4: // a change is half done
+	case 4: // a joint state
 		extra.Role = cluster.IncomingVoter
 		r.Peers = append(r.Peers, extra)
 	}

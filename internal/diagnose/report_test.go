@@ -14,7 +14,7 @@ const second = time.Second
 
 func begun(f *fakePD) { f.past.Began = noon.Add(-7 * second) }
 
-// The headline says what moves, by the first source that knows, and then what is in the way.
+// The headline reports progress from the first available source, then the blocking cause.
 func TestHeadline(t *testing.T) {
 	for _, e := range []example{
 		given("records", `ok: 2.9 Regions a minute leave store 5; about 14 min left$`, moved(40*second),
@@ -51,7 +51,7 @@ func TestHeadline(t *testing.T) {
 	}
 }
 
-// Before a scale-in, only what would keep Regions on the store refuses it.
+// Preflight checks fail only for causes that would keep Regions on the store.
 func TestBefore(t *testing.T) {
 	const stuck = ` problem stuck-regions`
 	for _, e := range []example{
@@ -119,8 +119,8 @@ func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
 	}
 }
 
-// How long nothing may move depends on the store limits, and a store that stays empty stands
-// still as well.
+// The stall threshold depends on the store limits. An empty store that stays Offline also counts as
+// stalled.
 func TestStandstillByTheLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		regions int

@@ -14,10 +14,10 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// amount is some Regions: their number, their size, and how much they count against store limits.
+// amount measures a set of Regions by number, size, and cost against the store limits.
 type amount struct{ regions, mib, cost float64 }
 
-// amountOf goes by core.RegionInfo and storelimit of PD (4.0 to master).
+// amountOf measures one Region, following PD's core.RegionInfo and storelimit (4.0 to master).
 func amountOf(r *cluster.Region) amount {
 	a := amount{1, float64(r.ApproximateSizeMiB), 1}
 	if a.mib <= cluster.EmptyRegionMiB {
@@ -35,29 +35,29 @@ func (a *amount) add(more amount) {
 	a.cost += more.cost
 }
 
-// flowKey is what the Regions of a flow have in common.
+// flowKey identifies a flow.
 type flowKey struct {
 	from *filteredStore
 	to   storeSet
-	// rivals is how many new peers each Region needs at once from these stores.
+	// rivals is the number of new peers that each Region needs on the target stores at the same time.
 	rivals int
-	// asked is set if from is a store that is asked about, and moving if PD has begun with the
-	// Regions, and counted them against the limits already.
+	// asked is set if from is a subject store. moving is set if PD has already started the moves and
+	// charged them to the store limits.
 	asked, moving bool
 }
 
-// flow is the Regions that leave one store, and can go to the same stores.
+// flow is the Regions that have the same source store and the same target stores.
 type flow struct {
 	flowKey
 	amount
 }
 
-// needs reports whether the flow has too few stores without some.
+// dependsOn reports whether the flow has too few target stores without the given ones.
 func (f *flow) needs(some storeSet) bool {
 	return len([]rune(f.to.without(some))) < max(f.rivals, 1)
 }
 
-// flows are listed in the order in which they came, so that the same Regions give the same answer.
+// flows keeps flows in insertion order, which makes the forecast deterministic.
 type flows struct {
 	list  []*flow
 	index map[flowKey]*flow
@@ -77,40 +77,41 @@ func (f *flows) add(way flowKey, a amount) {
 	same.add(a)
 }
 
-// Bottleneck are the stores that limit how much can move, or how fast.
+// Bottleneck describes the stores that limit the amount or the speed of a migration.
 type Bottleneck struct {
 	Stores []cluster.StoreID `json:"stores"`
-	// Need is what can go only to these stores, and Have what they can take: bytes, or
-	// Regions (a small one counts a fifth) and Regions a minute.
+	// Need is the load that only these stores can take, and Have is their capacity. For space, both are
+	// bytes. For time, Need is in Regions (a small one counts as 0.2) and Have in Regions per minute.
 	Need float64 `json:"need"`
 	Have float64 `json:"have"`
-	// Regions is how many Regions that are, whatever they count.
+	// Regions is the unweighted number of Regions in Need.
 	Regions int `json:"regions,omitempty"`
-	// Leaving is set if the Regions leave these stores, and do not go there: the
-	// remove-peer limit is the lower one.
+	// Leaving is set if Stores are source stores, whose remove-peer limit is the bottleneck.
 	Leaving bool `json:"leaving,omitempty"`
 }
 
-// deal is what each store gets, by position, if PD always takes the emptiest one that it may.
+// allocation is the load that each store receives if PD always selects the emptiest eligible store. The
+// slices are indexed by store position.
 type deal struct {
 	capacity, load, regions []float64
-	// piece is the most load that is given at a time.
+	// piece is the maximum load assigned in one step.
 	piece float64
-	// Bottleneck are the stores that end fullest of those that the asked Regions depend on.
+	// Bottleneck describes the fullest of the stores that the subject Regions depend on.
 	Bottleneck
 	full storeSet
-	// fullest is the largest share of its capacity that any store gets.
+	// fullest is the highest ratio of load to capacity of any store.
 	fullest float64
 }
 
-// The flows are dealt out in rounds, each a part of every flow, because PD works on all at the
-// same time. With so many rounds and pieces, the result is within a few percent of the best.
+// Each round allocates a part of every flow, because PD works on all flows concurrently. With these
+// values, the result is within a few percent of the optimum.
 const (
 	rounds = 100
 	pieces = 1000
 )
 
-// deal gives out the flows. capacity returns what a store takes, and weigh the load of a flow.
+// allocate distributes the flows over their target stores. capacity returns the capacity of a store and
+// weigh the load of a flow, in the same unit.
 func (m *Model) deal(list []*flow, capacity func(*filteredStore) float64, weigh func(*flow) float64) *deal {
 	d := &deal{
 		capacity: lists.Map(m.stores, capacity),
@@ -148,7 +149,7 @@ func (m *Model) deal(list []*flow, capacity func(*filteredStore) float64, weigh 
 	return d
 }
 
-// emptiest returns the stores for the next piece of a flow: one for each new peer of a Region.
+// emptiest returns the target stores for the next piece of a flow, one per new peer of a Region.
 func (d *deal) emptiest(f *flow) (to []rune) {
 	for range max(f.rivals, 1) {
 		best, least := rune(-1), 0.0
@@ -166,7 +167,7 @@ func (d *deal) emptiest(f *flow) (to []rune) {
 	return to
 }
 
-// fill returns how full a store is. One without load is empty, also if it has no capacity.
+// fill returns a store's ratio of load to capacity. It is 0 without load, even if the capacity is 0.
 func (d *deal) fill(at rune) float64 {
 	if d.load[at] == 0 {
 		return 0
@@ -175,21 +176,21 @@ func (d *deal) fill(at rune) float64 {
 	return d.load[at] / d.capacity[at]
 }
 
-// next returns how full a store would be with one more piece.
+// nextFill returns a store's fill after one more piece.
 func (d *deal) next(at rune) float64 {
 	return (d.load[at] + d.piece) / d.capacity[at]
 }
 
-// findBottleneck finds the highest level to which an asked flow has filled all its stores, and
-// takes the stores at that level. Fuller ones are only the matter of other flows.
+// findBottleneck finds the highest level to which a subject flow has filled all its target stores, and
+// records the stores at that level. Fuller stores affect only other flows.
 func (d *deal) findBottleneck(m *Model, list []*flow) {
 	const near = 1.04
 
 	level, regions := 0.0, 0.0
 
 	for _, f := range list {
-		// The level is never above the fullest store: one more piece can be far too much for a
-		// store that is nearly full, though the little that it gets fits.
+		// Cap the level at the fullest store. Another piece may far exceed the capacity of a nearly full
+		// store, even though its actual load fits.
 		reached := 0.0
 		for _, at := range f.to {
 			reached = max(reached, d.fill(at))
@@ -221,12 +222,12 @@ func (d *deal) findBottleneck(m *Model, list []*flow) {
 	d.Regions = int(math.Round(regions))
 }
 
-// nearlyFull is how much of their room stores can get until it is close: PD does not deal out
-// the Regions as well as can be.
+// nearlyFull is the share of the available space above which a fit is uncertain, because PD does not
+// distribute Regions optimally.
 const nearlyFull = 0.85
 
-// judgeRoom says whether the data fits. It goes to the stores at the best location until these
-// are low on space, and then next to another peer of its Region.
+// forecastSpace determines whether the data fits. PD fills the best-isolated stores until they are low on
+// space, then uses stores in the same location as another peer.
 func (s *Survey) judgeRoom(o *Outlook) {
 	best, crowded := s.fits(s.best)
 	o.Room, o.Full = best, crowded.Bottleneck
@@ -244,7 +245,7 @@ func (s *Survey) judgeRoom(o *Outlook) {
 		return
 	}
 
-	// Other Regions can fill the only stores that some have.
+	// Other Regions may fill the only target stores of this flow.
 	for _, f := range s.anywhere.list {
 		if f.to != "" && f.to.within(crowded.full) {
 			o.Room, o.Full = cluster.CannotTell, crowded.Bottleneck
@@ -255,7 +256,7 @@ func (s *Survey) judgeRoom(o *Outlook) {
 		return
 	}
 
-	// What does not fit gets two replicas into one place.
+	// The excess puts two replicas into one location.
 	o.Misplaced, o.Crowded = int64(crowded.Need-crowded.Have), crowded.Stores
 	regions := math.Ceil(float64(o.Misplaced) / cluster.MiB / max(s.asked.mib, 1) * s.asked.regions)
 
@@ -266,8 +267,8 @@ func (s *Survey) judgeRoom(o *Outlook) {
 	}
 }
 
-// fits deals out the bytes of the flows until PD calls the stores low on space, and says whether
-// they fit; CannotTell where it is close.
+// allocateSpace allocates the bytes of the flows and reports whether they fit before the stores are low on
+// space. It returns CannotTell if the margin is small.
 func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
 	tikv, tiflash := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
 
@@ -280,8 +281,8 @@ func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
 		return bytes * tiflash
 	})
 
-	// The last Region of each store may exceed its room, and can be larger than others. And the data
-	// can need less room than it does today.
+	// The last Region on each store may exceed the threshold and be larger than average. The data may also
+	// need less space after the move.
 	last := 2 * s.total.mib / s.total.regions * cluster.MiB
 
 	switch {
@@ -294,8 +295,8 @@ func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
 	return cluster.CannotTell, d
 }
 
-// room returns the bytes that a store takes at the least, since PD rounds its figures. PD lets a store
-// pass that reported no capacity, and one with few Regions as long as there is some space.
+// usableSpace returns a lower bound on the bytes a store can receive, since PD rounds its figures. PD's
+// filter accepts a store that reports no capacity, and one with few Regions while it has some free space.
 func (s *Survey) room(one *filteredStore) float64 {
 	conf := s.m.snap.Schedule
 	if one.DiskUsed(0) == 0 || conf == nil {
@@ -310,13 +311,12 @@ func (s *Survey) room(one *filteredStore) float64 {
 	return max(0, float64(one.Available.AtLeast())-reserve)
 }
 
-// density returns the bytes on disk that the stores of an engine use for a byte of their Regions,
-// which PD adds up before compression. Offline stores count only for want of others: they keep files
-// of Regions that have left.
+// density returns the ratio of disk usage to Region size, which PD reports uncompressed, for an engine.
+// Offline stores are only a fallback because they retain files of migrated Regions.
 func (m *Model) density(engine cluster.Engine) float64 {
 	const (
-		muchData   = 10 << 30 // from so many bytes on a store, its other files no longer matter
-		maxDensity = 1.3      // the most that real TiKV used for a byte of its Regions
+		muchData   = 10 << 30 // above this many bytes per store, other files are negligible
+		maxDensity = 1.3      // the highest ratio measured on a real TiKV
 	)
 
 	most := 0.0
@@ -344,31 +344,31 @@ func (m *Model) density(engine cluster.Engine) float64 {
 	return cmp.Or(most, 1)
 }
 
-// Zone is the stores of one engine that share their widest location label. Only live ones count.
+// Zone describes the live stores of one engine that share their top-level location label.
 type Zone struct {
 	// Name is "" for stores without location labels.
 	Name   string         `json:"zone"`
 	Engine cluster.Engine `json:"engine"`
 	Now    Load           `json:"now"`
-	// After is a forecast: the more room a store has, the more it receives.
+	// After is a forecast in which stores receive data in proportion to their free space.
 	After Load `json:"afterwards"`
 	// Receives is set if Regions move to its stores.
 	Receives bool `json:"receives"`
 }
 
-// Load is how much the stores of a zone hold.
+// Load describes the data on the stores of a zone.
 type Load struct {
 	Stores int `json:"stores"`
-	// Regions is the mean number on a store.
+	// Regions is the mean number of Regions per store.
 	Regions int `json:"regions_per_store"`
-	// Disk is the used share of the fullest disk, and Fullest its store; 0 if PD does not tell.
+	// Disk is the used fraction of the fullest disk, and Fullest is its store. Both are 0 if unknown.
 	Disk    float64         `json:"disk_used"`
 	Fullest cluster.StoreID `json:"fullest_store,omitempty"`
 
-	regions float64 // on all stores
+	regions float64 // total over all stores
 }
 
-// add counts a store that gets so many more Regions and bytes.
+// add includes a store that receives the given number of additional Regions and bytes.
 func (l *Load) add(s *filteredStore, regions, bytes float64) {
 	l.Stores++
 	l.regions += float64(s.RegionCount) + regions
@@ -379,7 +379,7 @@ func (l *Load) add(s *filteredStore, regions, bytes float64) {
 	}
 }
 
-// Zones returns the zones as they are, TiKV first.
+// Zones returns the current load of each zone, TiKV first.
 func Zones(snap *cluster.Snapshot) []Zone {
 	return New(snap, nil, nil).NewSurvey().Outlook().Zones
 }
@@ -396,7 +396,7 @@ func (m *Model) zones(d *deal) (zones []Zone) {
 		}
 
 		if m.dead.has(s) {
-			continue // its figures are old
+			continue // its statistics are stale
 		}
 
 		z := &zones[i]
@@ -427,16 +427,16 @@ func (o *Outlook) TiFlash() (now, after int) {
 	return now, after
 }
 
-// judgeTime says how long PD needs by the store limits, as they are and as high as TiKV can use.
+// forecastTime estimates the duration under the current store limits and under the highest useful ones.
 func (s *Survey) judgeTime(o *Outlook) {
-	// What a TiKV receives in a minute: server.snap-io-max-bytes-per-sec is 100 MiB/s, and a
-	// snapshot has half the size of the Region that PD shows.
+	// snapshotMiB is the Region size that a TiKV can receive per minute. server.snap-io-max-bytes-per-sec
+	// is 100 MiB/s, and a snapshot is half the Region size that PD reports.
 	const snapshotMiB = 2 * 100 * 60
 
 	o.Cost = s.total.cost / max(s.total.regions, 1)
 	o.Fastest = math.Floor(snapshotMiB * s.total.cost / max(s.total.mib, 1))
 
-	// Regions that PD moves already look as if they needed yet another store.
+	// Exclude Regions that are already moving, which appear to need yet another store.
 	queue := lists.Where(s.best.list, func(f *flow) bool {
 		return !f.moving && f.to != ""
 	})
@@ -460,17 +460,17 @@ func (s *Survey) judgeTime(o *Outlook) {
 	}
 }
 
-// pace deals out the queue under the store limits, so that the fill of a store is minutes. Lower
-// add-peer limits are taken as raised to least.
+// allocateTime allocates the queue under the store limits, so that a store's fill is in minutes. Add-peer
+// limits below least are raised to least.
 func (m *Model) pace(queue []*flow, least float64) *deal {
 	if conf := m.snap.Schedule; conf != nil && conf.StoreLimitVersion == "v2" {
-		return new(deal) // it limits snapshots by the load of the stores
+		return new(deal) // v2 limits snapshots by store load instead
 	}
 
 	rate := func(s *filteredStore) float64 {
 		limit := m.snap.Limits.Of(s.Store).AddPeer
 
-		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // so PD takes 0
+		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // PD treats 0 as unlimited
 	}
 
 	d := m.deal(queue, rate, func(f *flow) float64 { return f.cost })
@@ -501,14 +501,14 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 	return d
 }
 
-// time is 0 if no limit holds up anything.
+// duration returns the time that the bottleneck needs, or 0 if no limit applies.
 func (d *deal) time() time.Duration {
 	return time.Duration(d.Need / cmp.Or(d.Have, 1) * float64(time.Minute)).Round(time.Millisecond)
 }
 
-// untimed returns why the store limits do not tell the time, "" where they do.
+// unknownTimeReason explains why the store limits do not predict the duration, or returns "" if they do.
 func (s *Survey) untimed(o *Outlook, pace *deal) string {
-	const maxElsewhere = 8 // so many Regions PD may move for other reasons until that is felt
+	const maxElsewhere = 8 // unrelated operators that have no noticeable effect
 
 	many := int(s.total.regions) / 5
 	elsewhere := len(s.m.running) - s.moving
@@ -557,8 +557,8 @@ func (s *Survey) untimed(o *Outlook, pace *deal) string {
 	return ""
 }
 
-// dependsOnOrder reports whether it matters when PD takes the Regions that are not asked about:
-// these need longer, or only a few asked ones wait among them, and can be early or late.
+// dependsOnOrder reports whether the duration depends on when PD schedules the Regions of other stores. It
+// does if those take longer, or if only a few subject Regions are queued among them.
 func (s *Survey) dependsOnOrder(pace *deal) bool {
 	const few = 10
 
@@ -575,12 +575,12 @@ func (s *Survey) dependsOnOrder(pace *deal) bool {
 	return longer || !pace.Leaving && waiting < min(few, float64(pace.Regions)*4/5)
 }
 
-// PerMinute is how many Regions a minute the store limits allow, by the size of these.
+// PerMinute returns the Regions per minute that the store limits allow, given the Regions' sizes.
 func (b *Bottleneck) PerMinute() float64 {
 	return float64(b.Regions) * b.Have / b.Need
 }
 
-// Rate is PerMinute in words: "45 Regions".
+// Rate formats PerMinute, for example as "45 Regions".
 func (b *Bottleneck) Rate() string {
 	if rate := b.PerMinute(); rate >= 1 {
 		return fmt.Sprintf("%.0f Regions", rate)
@@ -589,13 +589,13 @@ func (b *Bottleneck) Rate() string {
 	return "less than one Region"
 }
 
-// Estimate is the time that PD needs by the store limits to move all Regions off the stores.
+// Estimate is the time needed to drain the stores under the store limits, with an explanation.
 type Estimate struct {
 	TimeLeft time.Duration `json:"left_ns"`
 	Basis    string        `json:"basis"`
 }
 
-// EstimateOf words the time by the store limits; nil when they hold up nothing.
+// EstimateOf returns the estimate for duration d and its bottleneck, or nil if d rounds to zero seconds.
 func EstimateOf(d time.Duration, slowest Bottleneck) *Estimate {
 	d = d.Round(time.Second)
 	if d == 0 {

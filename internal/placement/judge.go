@@ -10,53 +10,52 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Reason says why a Region still has a peer on a leaving store.
+// Reason explains why a Region still has a peer on a leaving store.
 type Reason string
 
-// The reasons, those that hide all others first.
+// Values of Reason. Those that mask all others come first.
 const (
-	// MajorityUnknown: this PD leader has no heartbeat yet from so many of the voters'
-	// stores, or describes the Region so oddly, that the majority cannot be judged.
+	// MajorityUnknown means that quorum cannot be evaluated, because this PD leader has no heartbeat from
+	// too many voters' stores or the Region is malformed.
 	MajorityUnknown Reason = "majority-unknown"
-	// NotHere: the Region has no peer on the store.
+	// NotHere means that the Region has no peer on the store.
 	NotHere Reason = "not-here"
-	// NoMajority: too few voters are live for any change.
+	// NoMajority means that too few voters are live for a membership change.
 	NoMajority Reason = "no-majority"
-	// NoLeader: PD knows no leader, or the leader's store is silent. Then no store
-	// carries out what PD decides.
+	// NoLeader means that PD knows no leader or the leader's store is silent, so no store executes PD's
+	// operators.
 	NoLeader Reason = "no-leader"
-	// Moving: an operator of PD changes the Region's peers.
+	// Moving means that an operator is changing the Region's peers.
 	Moving Reason = "moving"
-	// Staying: the store is not leaving, and PD keeps the peer where it is.
+	// Staying means that the store is not leaving and PD keeps the peer there.
 	Staying Reason = "not-leaving"
-	// JointState: a change of peers is half done; PD finishes it first.
+	// JointState means that PD must first finish a membership change.
 	JointState Reason = "joint-state"
-	// Split: the Region crosses a rule boundary; PD has it split first.
+	// Split means that the Region crosses a rule boundary and PD must split it first.
 	Split Reason = "split"
-	// Unknown: PD did not show enough.
+	// Unknown means that PD's data is insufficient.
 	Unknown Reason = "unknown"
-	// Undecided: it depends on which stores PD takes first for other peers.
+	// Undecided means that the outcome depends on the stores PD selects for other peers first.
 	Undecided Reason = "undecided"
-	// LeaderUndecided: no peer that stays may lead, and of the stores to which this one can go
-	// only some may. PD does not choose by that.
+	// LeaderUndecided means that no remaining peer may lead, and only some target stores may. PD ignores
+	// this when it selects a store.
 	LeaderUndecided Reason = "leader-undecided"
-	// UnknownStore: placement rules are off, and a peer is on a store that PD has no
-	// record of. The replica checker gives up on such a Region (4.0 to master).
+	// UnknownStore means that placement rules are off and a peer is on a store unknown to PD. The replica
+	// checker skips such a Region (4.0 to master).
 	UnknownStore Reason = "orphan"
-	// NoTarget: no store passes PD's permanent filters.
+	// NoTarget means that no store passes PD's permanent filters.
 	NoTarget Reason = "no-target"
-	// TargetBusy: the best stores fail a temporary filter.
+	// TargetBusy means that all the best stores fail a temporary filter.
 	TargetBusy Reason = "target-busy"
-	// NoNewLeader: the peer leads, and no other may take over.
+	// NoNewLeader means that the peer is the leader and no other peer may take over.
 	NoNewLeader Reason = "no-new-leader"
-	// OtherPeer: PD first waits for another peer of the Region, which is down, pending
-	// or a learner.
+	// OtherPeer means that PD is waiting for another peer, which is down, pending or a learner.
 	OtherPeer Reason = "other-peer"
-	// Waiting: nothing is in the way; its turn will come.
+	// Waiting means that nothing blocks the Region, but PD has not scheduled it yet.
 	Waiting Reason = "waiting"
 )
 
-// Lasts reports whether the Region stays until something is changed.
+// Lasts reports whether the Region stays blocked until someone intervenes.
 func (r Reason) Lasts() cluster.Answer {
 	switch r {
 	case Unknown, Undecided, LeaderUndecided, MajorityUnknown:
@@ -68,18 +67,19 @@ func (r Reason) Lasts() cluster.Answer {
 	return cluster.No
 }
 
-// Fate is what becomes of the peer of one Region on a leaving store.
+// Fate is the predicted scheduling decision for one peer on a leaving store.
 type Fate struct {
 	Reason Reason
-	// Rule is the placement rule that asks for the peer, or that keeps an extra peer here since
-	// it lacks another. It is nil where there is none, or the judgement ended before.
+	// Rule is the placement rule that requires the peer, or that keeps an extra peer because it lacks
+	// another. It is nil if there is none or the evaluation ended earlier.
 	Rule *cluster.Rule
-	// Place is where its successor can go; nil if it needs none, or the judgement ended before.
+	// Place holds the target stores of the replacement peer. It is nil if no replacement is needed or the
+	// evaluation ended earlier.
 	Place *Place
-	// Needs is the number of new peers that the Region needs at once. They go to
-	// different stores. Missing is how many stores too few there are.
+	// Needs is the number of new peers that the Region needs, each on a different store. Missing is the
+	// number of those that have no store.
 	Needs, Missing int
-	// rivals is how many of the new peers can go to the same stores as this one, with itself.
+	// rivals is the number of new peers, including this one, that compete for the same stores.
 	rivals int
 }
 
@@ -87,7 +87,8 @@ type Fate struct {
 type layout struct {
 	*Model
 	peers []*placedPeer
-	// applying are its placement rules; nil if they are not known, or it crosses a rule boundary.
+	// applying are the Region's placement rules. It is nil if they are unknown or the Region crosses a
+	// rule boundary.
 	applying []cluster.Rule
 }
 
@@ -97,17 +98,18 @@ type placedPeer struct {
 	leads bool
 	// lag is 0 for a healthy peer, 1 for a pending one, and 2 for one that is down.
 	lag int
-	// expired: the leader calls it down, and its store has been silent for max-store-down-time.
+	// expired is set if the leader reports the peer as down and its store has been silent for
+	// max-store-down-time.
 	expired bool
-	// goes: PD wants it elsewhere.
+	// mustMove is set if PD wants to replace the peer.
 	goes bool
 }
 
-// absent stands for a peer that a rule asks for and the Region does not have.
+// missingPeer is the sentinel for a peer that a rule requires and the Region lacks.
 var absent = &placedPeer{on: unrecorded, goes: true}
 
-// maxPeers bounds the search for a fit, which is exponential in the number of peers. No
-// Region that works has more than a handful.
+// maxPeers bounds the search for a fit, which is exponential in the number of peers. Healthy Regions have
+// far fewer.
 const maxPeers = 16
 
 func (m *Model) layoutOf(r *cluster.Region) *layout {
@@ -135,7 +137,7 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 	return l
 }
 
-// Judge says what becomes of the Region's peer on the store.
+// Judge predicts PD's decision for the Region's peer on store id.
 func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 	l := m.layoutOf(r)
 
@@ -149,7 +151,8 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 	return l.judge(r, l.peers[at])
 }
 
-// judge says what becomes of a peer. For absent, that is the first one that the Region lacks.
+// decide predicts PD's decision for p. If p is missingPeer, it does so for the first peer the Region
+// lacks.
 func (l *layout) judge(r *cluster.Region, p *placedPeer) Fate {
 	switch quorum := cluster.JudgeLoss(r, l.records, nil, l.snap.ReadAt); {
 	case quorum.Reason == cluster.LossMalformed:
@@ -180,8 +183,8 @@ func (l *layout) judge(r *cluster.Region, p *placedPeer) Fate {
 	return f
 }
 
-// helps reports whether an operator takes away a peer that finds no store, or frees a store for it.
-// Any other operator must not hide why the Region cannot leave.
+// isUnblockedBy reports whether op removes p, which has no target store, or frees a store for it. Other
+// operators must not mask why the Region is blocked. It deletes the peers that op removes from l.peers.
 func (l *layout) helps(op *cluster.Operator, p *placedPeer) bool {
 	l.peers = lists.Without(l.peers, func(other *placedPeer) bool {
 		return op.TakesOff(other.StoreID)
@@ -190,19 +193,19 @@ func (l *layout) helps(op *cluster.Operator, p *placedPeer) bool {
 	return op.TakesOff(p.StoreID) || l.successor(p).Reason != NoTarget
 }
 
-// ruleFit is what one rule got of the peers of a Region.
+// ruleFit holds the peers assigned to one rule.
 type ruleFit struct {
 	rule *cluster.Rule
-	// lacks is how many peers it did not get.
+	// lacks is the number of peers that the rule still needs.
 	lacks      int
 	peers      []*placedPeer
 	wrongRoles int
 	isolation  float64 // more is better
 }
 
-// bestFit assigns peers to rules as PD does (placement.fitWorker, 4.0 to master). It tries every
-// choice for the first rule, and gives the rest to the later rules. The earlier rule decides, and
-// among equals what was found first. A peer that no rule gets is an extra one.
+// bestFit assigns peers to rules as PD does (placement.fitWorker, 4.0 to master). It tries every selection
+// for the first rule and assigns the rest recursively. Earlier rules take priority, and the first fit wins
+// a tie. A peer assigned to no rule is an extra peer.
 func (l *layout) bestFit(rules []cluster.Rule, free []*placedPeer) (best []ruleFit) {
 	if len(rules) == 0 {
 		return nil
@@ -266,7 +269,7 @@ func compareFits(a, b ruleFit) int {
 	)
 }
 
-// successor looks for the store that takes the place of a peer.
+// findReplacement determines the target stores for the peer that replaces p.
 func (l *layout) successor(p *placedPeer) Fate {
 	switch {
 	case l.rules == nil || len(l.peers) > maxPeers:
@@ -291,7 +294,7 @@ func (l *layout) successor(p *placedPeer) Fate {
 	needs := l.needsOf(fits, fitted)
 	f := l.outcome(p, needs)
 
-	// PD drops extra peers only once each rule has its peers, and all of them are well.
+	// PD removes extra peers only when every rule is satisfied by healthy peers.
 	extras := len(l.peers) - len(fitted)
 	unwell := slices.ContainsFunc(fitted, func(p *placedPeer) bool {
 		return p.lag > 0 || p.on.fails&Disconnected != 0
@@ -304,7 +307,7 @@ func (l *layout) successor(p *placedPeer) Fate {
 		return f
 	}
 
-	// Until then, their stores are taken.
+	// Until then, the stores of the extra peers are not available as targets.
 	extra := !slices.Contains(fitted, p)
 	freed := f.Reason != NoTarget
 	f = l.outcome(p, l.needsOf(fits, l.peers))
@@ -313,9 +316,9 @@ func (l *layout) successor(p *placedPeer) Fate {
 	case f.Reason == Waiting && extra && unwell:
 		f.Reason = OtherPeer
 	case f.Reason != NoTarget:
-	case extras > 1 && (extra || freed): // PD may drop one of several sooner
+	case extras > 1 && (extra || freed): // PD may remove one of several extra peers earlier
 		f.Reason = Undecided
-	case extra && f.Needs < len(needs): // a rule that loses a peer may ask for this one
+	case extra && f.Needs < len(needs): // a rule that loses a peer may adopt this one
 		f.Reason = Undecided
 	case unwell && freed:
 		f.Reason = OtherPeer
@@ -324,8 +327,8 @@ func (l *layout) successor(p *placedPeer) Fate {
 	return f
 }
 
-// successorWithoutRules is successor for clusters with placement rules off. The replica checker
-// replaces peers before it adds missing ones.
+// findReplacementWithoutRules is findReplacement for clusters with placement rules off. The replica
+// checker replaces peers before it adds missing ones.
 func (l *layout) successorWithoutRules(p *placedPeer) Fate {
 	// PD looks at expired peers first.
 	order := lists.Where(l.peers, func(p *placedPeer) bool { return p.expired })
@@ -352,18 +355,18 @@ func (l *layout) successorWithoutRules(p *placedPeer) Fate {
 	return l.outcome(p, l.needsOf([]ruleFit{fit}, fit.peers))
 }
 
-// need is one new peer of a Region.
+// newPeer is a peer that PD has to add to a Region.
 type need struct {
 	rule *cluster.Rule
-	// old is the peer that it replaces, or absent.
+	// old is the peer being replaced, or missingPeer.
 	old   *placedPeer
 	place *Place
-	// met is set if it gets a store, beside those of the needs before it. short is set if there is
-	// no store, even if PD got that far.
+	// met is set if the peer gets a store after the preceding new peers got theirs. short is set if no
+	// store would be available even if PD reached this peer.
 	met, short bool
 }
 
-// storesOf returns the stores of some peers, as far as PD has a record of them.
+// storesOf returns the stores of the peers, omitting those unknown to PD.
 func storesOf(peers []*placedPeer) storeSet {
 	positions := make([]rune, 0, maxPeers)
 
@@ -378,11 +381,11 @@ func storesOf(peers []*placedPeer) storeSet {
 	return storeSet(positions)
 }
 
-// needsOf finds a store for one new peer of a Region after the other, in PD's order. kept are the
-// peers that stay until they are replaced.
+// planNewPeers finds a store for each new peer of a Region, in PD's order. kept are the peers that stay
+// until they are replaced.
 func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 	now := search{taken: storesOf(kept)}
-	then := now // once PD has met the needs before
+	then := now // the state after PD has added the preceding peers
 
 	for _, fit := range fits {
 		var stuck *need
@@ -402,7 +405,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 
 			switch {
 			case stuck != nil && (!l.rulesOff || stuck.old.expired == old.expired):
-				// PD goes on with the next rule; without rules, with the next kind of peer.
+				// PD skips to the next rule or, without rules, to the next kind of peer.
 				n.place = stuck.place
 
 			case n.short:
@@ -412,7 +415,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 				n.met = true
 				to := l.leastWanted(later.passing)
 
-				// PD can also begin with this one, and then has more stores to choose from.
+				// PD may also start with this peer, which gives it more stores to choose from.
 				if first := l.placeAfter(now, old); to.within(first.passing) {
 					n.place = first
 				}
@@ -426,7 +429,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 	return needs
 }
 
-// placeAfter returns the place for the successor of a peer.
+// placeReplacement returns the target stores for the peer that replaces old.
 func (l *layout) placeAfter(w search, old *placedPeer) *Place {
 	if others := w.apart.without(storeSet(old.on.at)); others != "" || !l.singleApart {
 		w.apart = others
@@ -435,7 +438,7 @@ func (l *layout) placeAfter(w search, old *placedPeer) *Place {
 	return l.place(w)
 }
 
-// leastWanted returns one store of a set. If it can, it leaves those that later rules accept.
+// leastWanted returns one store of the set, preferring one that later rules do not accept.
 func (l *layout) leastWanted(set storeSet) storeSet {
 	for i := len(l.applying) - 1; i > 0; i-- {
 		set = cmp.Or(set.without(l.scopeOf(&l.applying[i]).accepted), set)
@@ -446,8 +449,8 @@ func (l *layout) leastWanted(set storeSet) storeSet {
 	return storeSet(first)
 }
 
-// outcome tells the fate of a peer from the needs of its Region. An extra peer has no successor: it
-// goes when no peer is missing.
+// decisionFor derives the decision for p from the Region's new peers. An extra peer is not replaced; PD
+// removes it once no peer is missing.
 func (l *layout) outcome(p *placedPeer, needs []*need) Fate {
 	f := Fate{Reason: l.handover(p, needs)}
 
@@ -504,8 +507,8 @@ func (l *layout) outcome(p *placedPeer, needs []*need) Fate {
 	return f
 }
 
-// withoutStore returns NoTarget, unless the isolation level can let a store pass after other peers
-// of the Region have moved.
+// noTargetReason returns Undecided if a store may pass the isolation filter after other peers of the
+// Region have moved, and NoTarget otherwise.
 func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
 	companyComes := len(needs) > 1 || l.rulesOff && l.applying[0].Count > 1
 	othersMove := slices.ContainsFunc(needs, func(n *need) bool {
@@ -519,8 +522,8 @@ func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
 	return NoTarget
 }
 
-// handover says whether another peer can lead once this one has gone: Waiting if it can, or
-// need not.
+// checkLeaderTransfer returns Waiting if p is not the leader or another peer can take over. Otherwise it
+// returns the reason that blocks the transfer.
 func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 	if !p.leads {
 		return Waiting
@@ -532,7 +535,7 @@ func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 		switch connected := heir.on.fails&Disconnected == 0; {
 		case heir == p || heir.IsWitness || heir.goes || !l.mayLead(heir.on):
 		case heir.Role == cluster.Learner:
-			doubt = doubt || connected // a rule for voters may ask for it
+			doubt = doubt || connected // a voter rule may promote it
 		case connected:
 			return Waiting
 		default:
@@ -540,7 +543,7 @@ func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 		}
 	}
 
-	// A peer that is added before p goes can lead too. PD does not choose its store by that.
+	// A peer added before p is removed can also lead, but PD ignores this when it selects the store.
 	own := slices.IndexFunc(needs, func(n *need) bool { return n.old == p })
 	for i, n := range needs {
 		later := i > own && (l.rulesOff || own >= 0 && n.rule == needs[own].rule)
@@ -566,8 +569,8 @@ func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 	return NoNewLeader
 }
 
-// mayLead goes by what lasts: whether PD lets the store lead at all, and a rule for
-// leaders or voters accepts it (RuleChecker.allowLeader, PD 5.0 to master).
+// canLead reports whether PD allows leaders on the store and a leader or voter rule accepts it. It ignores
+// temporary states (RuleChecker.allowLeader, PD 5.0 to master).
 func (l *layout) mayLead(s *filteredStore) bool {
 	if s.fails&gone != 0 || l.snap.Has(s.Store, cluster.Evicted) {
 		return false

@@ -90,7 +90,7 @@ func single(s *scene)   { s.Rules[0].Count, s.region.Peers = 1, s.region.Peers[:
 func pending(s *scene)  { s.region.Pending = s.region.Peers[1:2] }
 func rulesOff(s *scene) { s.Replication.EnablePlacementRules, s.Rules = false, nil }
 
-// leaderInA asks for the leader in zone a, and for two followers elsewhere.
+// leaderInA requires the leader in zone a and two followers elsewhere.
 func leaderInA(s *scene) {
 	in, others := s.Rules[0], s.Rules[0]
 	in.ID, in.Role, in.Count = "in", cluster.RoleLeader, 1
@@ -112,8 +112,8 @@ func tiflash(s *scene) {
 	label(1, "engine", "tiflash")(s)
 }
 
-// Store 1 leaves three zones with two stores each. Many more cases are held against PD's own
-// checker in playground/e2e/model_test.go.
+// Store 1 leaves a cluster of three zones with two stores each. playground/e2e/model_test.go compares many
+// more cases with PD's own checker.
 func TestJudge(t *testing.T) {
 	given := func(name string, want Reason, best ids, edits ...edit) {
 		s := newScene("abcabc", edits...)
@@ -161,7 +161,7 @@ func TestJudge(t *testing.T) {
 	given("rules off, a learner", OtherPeer, nil, rulesOff, learner(4))
 	given("rules off, an unknown store", UnknownStore, nil, rulesOff, on(2, 9, 1, 3))
 
-	// An operator hides why the Region cannot leave only while it can change that.
+	// An operator masks the blocking reason only if it can resolve it.
 	noZoneA := func(s *scene) { s.Store(4).State = cluster.Offline }
 
 	given("an operator", Moving, nil, operator(""))
@@ -172,7 +172,7 @@ func TestJudge(t *testing.T) {
 	given("one off another store", NoTarget, nil, isolated, noZoneA, operator("mv peer: store [2] to [5]", "region"))
 }
 
-// The new peers of a Region go to different stores. Where there are too few, the fate says how many.
+// The new peers of a Region need distinct stores. The decision reports how many stores are missing.
 func TestSeveralLeave(t *testing.T) {
 	given := func(zones string, first, second Reason, missing int, edits ...edit) {
 		s := newScene(zones, edits...)

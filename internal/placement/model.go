@@ -1,17 +1,13 @@
-// Package placement answers one question: some stores are leaving; for each Region on
-// them, which stores would PD move it to, and what is in the way?
+// Package placement predicts where PD will move the Regions of leaving stores, and what blocks them.
 //
-// Read it in this order:
+// A [Model] holds the input of PD's checkers and finds the [Place] for a new peer (model.go, place.go).
+// [Model.Judge] predicts the decision for one peer (decision.go). A [Survey] aggregates the decisions for
+// many Regions into an [Outlook] (survey.go). To do so, it allocates the Regions to their target stores
+// (allocation.go) and forecasts disk usage (space.go) and duration (duration.go).
 //
-//   - model.go: a [Model] is what PD's checkers go by. It finds the [Place] for one new peer.
-//   - judge.go: [Model.Judge] tells the [Fate] of one peer of a Region.
-//   - survey.go: a [Survey] counts the fates of many Regions, and sums them up as an [Outlook].
-//   - forecast.go deals the Regions out to the stores that can take them. That tells whether
-//     there is room, how long it takes, and how full the zones are afterwards.
-//
-// The filters, their order and their arithmetic are those of PD's rule checker and replica
-// checker (pkg/schedule/checker and pkg/schedule/filter, PD 5.0 to master). PD's order of work
-// is left out: a Region in transition counts as if its running change was done.
+// The filters, their order and their arithmetic are those of PD's rule checker and replica checker
+// (pkg/schedule/checker and pkg/schedule/filter, PD 5.0 to master). PD's scheduling order is not modeled:
+// a Region in transition is treated as if its running change had finished.
 package placement
 
 import (
@@ -27,13 +23,13 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Filter is one of the tests by which PD keeps a store from getting a peer. Each is one bit, so
-// that a Filter also serves as a set of them.
+// Filter is a PD filter that can reject a target store. Each filter is one bit, so a Filter can also be a
+// set.
 type Filter uint
 
-// The filters in the order in which PD applies them (ReplicaStrategy.SelectStoreToAdd). Those from
-// Disconnected on are temporary: PD looks at them last, among the best locations only, and waits
-// for such a store instead of taking one at a worse location.
+// The filters in the order PD applies them (ReplicaStrategy.SelectStoreToAdd). Disconnected and later
+// filters are temporary. PD applies them last, only to the best locations, and waits for such a store
+// rather than select a worse location.
 const (
 	HasPeer Filter = 1 << iota
 	LowSpace
@@ -51,7 +47,7 @@ const (
 	PendingPeers
 
 	permanent = Disconnected - 1
-	// gone are the filters of a store that keeps none of its peers.
+	// gone is the set of filters that indicate a store will lose all its peers.
 	gone = Removed | Removing | Down
 )
 
@@ -66,12 +62,12 @@ func (f Filter) String() string {
 	return filterNames[bits.TrailingZeros(uint(f))]
 }
 
-// MarshalText writes the filter by name.
+// MarshalText encodes the filter as its name.
 func (f Filter) MarshalText() ([]byte, error) {
 	return []byte(f.String()), nil
 }
 
-// when returns the filter if it rejects a store, and else the empty set.
+// when returns f if rejects is true, and the empty set otherwise.
 func (f Filter) when(rejects bool) Filter {
 	if rejects {
 		return f
@@ -89,7 +85,7 @@ func (f Filter) list() (list []Filter) {
 	return list
 }
 
-// Model is one reading of PD, prepared for questions. It is for one goroutine at a time.
+// Model predicts PD's scheduling decisions from one snapshot. It is not safe for concurrent use.
 type Model struct {
 	snap    *cluster.Snapshot
 	records cluster.Stores
@@ -97,41 +93,42 @@ type Model struct {
 
 	stores []*filteredStore // sorted by id
 	byID   map[cluster.StoreID]*filteredStore
-	// all are their positions. barred ones fail a permanent filter, and waiting ones any. Of unsure
-	// ones PD does not show whether they are low on space. Dead ones neither vote nor receive Regions,
-	// even if PD waits for them.
+	// all contains every store. barred stores fail a permanent filter, and waiting stores fail any filter.
+	// For unsure stores, PD's data does not show whether they are low on space. dead stores neither vote
+	// nor receive Regions, even if PD still waits for them.
 	all, barred, waiting, unsure, dead storeSet
 
-	// rules is nil where they could not be read.
+	// rules is nil if the rules could not be read.
 	rules *cluster.RuleIndex
-	// rulesOff is set where PD's replica checker works in place of its rule checker. The
-	// settings that it goes by are then the only rule.
+	// rulesOff is set if PD runs the replica checker instead of the rule checker. The replication settings
+	// then form the only rule.
 	rulesOff bool
-	// singleApart is set if PD keeps the successor of a rule's only peer apart from the
-	// store that it leaves. Before tikv/pd#7996 it had nothing to keep it apart from.
+	// singleApart is set if PD isolates the replacement of a rule's only peer from the source store.
+	// Before tikv/pd#7996, there was no store to compare it with.
 	singleApart bool
 
-	// What was worked out once: scopes by rule, and locations by its labels.
+	// Caches. locations is keyed by a rule's location labels and isolation level.
 	scopes    map[*cluster.Rule]ruleScope
 	locations map[string]*locations
 	places    map[search]*Place
 }
 
-// filteredStore is a store with what PD's filters say of it, whatever the Region.
+// filteredStore is a store and the Region-independent filters that it fails.
 type filteredStore struct {
 	*cluster.Store
 	at    rune // position in the model
 	fails Filter
 }
 
-// stays reports whether the store is Up, and not judged as leaving.
+// stays reports whether the store is Up and not simulated as leaving.
 func (s *filteredStore) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
-// unrecorded stands for a store that PD has no record of.
+// unknownStore is the sentinel for a store that PD has no record of.
 var unrecorded = &filteredStore{Store: &cluster.Store{}, at: -1, fails: Removed}
 
-// storeSet has the position of each of its stores as one rune. As a string it is small, and can be
-// a map key. Sets that are compared are in ascending order.
+// storeSet is a set of stores, encoded with one rune per position in Model.stores. It is a string because
+// sets of any size must be comparable: they are part of the map keys search and flowKey, which are looked
+// up for every Region. + adds a disjoint set. Sets compared with == must be in ascending order.
 type storeSet string
 
 func (set storeSet) has(s *filteredStore) bool {
@@ -142,7 +139,7 @@ func (set storeSet) meets(other storeSet) bool {
 	return strings.ContainsAny(string(set), string(other))
 }
 
-// within reports whether the other set has all stores of this one.
+// isSubsetOf reports whether other contains every store of set.
 func (set storeSet) within(other storeSet) bool {
 	return strings.Trim(string(set), string(other)) == ""
 }
@@ -156,8 +153,8 @@ func (set storeSet) without(other storeSet) storeSet {
 	return set
 }
 
-// New prepares the answers of one reading of PD. The stores of leaving are judged as if they
-// were Offline. running are the operators that PD runs now; nil where that does not matter.
+// New returns a model of snap in which the stores in leaving are treated as Offline. running are PD's
+// current operators and may be nil.
 func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Operator) *Model {
 	release := cluster.ParseRelease(snap.PDVersion)
 
@@ -213,8 +210,8 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 	return m
 }
 
-// newStore applies the filters that are about the store alone, all but the add-peer limit:
-// nothing shows how much of it is used up, and it lets more pass every second.
+// newStore applies the Region-independent filters. It omits the add-peer limit, because PD does not expose
+// the remaining tokens and refills them every second.
 func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredStore {
 	fails := Removed.when(s.Gone()) |
 		Removing.when(leaving || s.Leaving()) |
@@ -226,7 +223,7 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredS
 		Snapshots.when(snap.Schedule.TooManySnapshots(s)) |
 		PendingPeers.when(snap.Schedule.TooManyPendingPeers(s))
 
-	// PD's word Down is only for stores that are Up.
+	// PD reports the state Down only for stores that are Up.
 	if age, _ := s.HeartbeatAge(snap.ReadAt); s.State != cluster.Up && snap.Schedule != nil {
 		fails |= Down.when(age > snap.Schedule.MaxStoreDownTime)
 	}
@@ -234,12 +231,12 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredS
 	return &filteredStore{Store: s, fails: fails}
 }
 
-// store returns the store with an id, or unrecorded.
+// store returns the store with the given ID, or unknownStore.
 func (m *Model) store(id cluster.StoreID) *filteredStore {
 	return cmp.Or(m.byID[id], unrecorded)
 }
 
-// those returns the stores of a set for which keep is true.
+// filter returns the stores of set for which keep returns true.
 func (m *Model) those(set storeSet, keep func(*filteredStore) bool) storeSet {
 	kept := make([]byte, 0, 128)
 	for _, at := range set {
@@ -251,7 +248,7 @@ func (m *Model) those(set storeSet, keep func(*filteredStore) bool) storeSet {
 	return storeSet(kept)
 }
 
-// ids returns the stores of a set in ascending order, each once.
+// ids returns the sorted, distinct IDs of the stores in set.
 func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
 	for _, at := range m.those(m.all, set.has) {
 		ids = append(ids, m.stores[at].ID)
@@ -260,19 +257,18 @@ func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
 	return ids
 }
 
-// ruleScope is what a placement rule says of the stores, whatever the Region. Rules that say the same
-// have equal scopes.
+// ruleScope is the Region-independent effect of a placement rule on the stores. Equivalent rules have
+// equal scopes.
 type ruleScope struct {
-	// accepted have the labels that the rule asks for.
+	// accepted are the stores that match the rule's label constraints.
 	accepted storeSet
 	*locations
 }
 
-// locations tell how far apart stores are, by their positions.
+// locations holds the distances between stores, indexed by position.
 type locations struct {
 	distance [][]float64
-	// cell is the location of each store as far as the isolation level keeps peers apart. It is
-	// nil without an isolation level.
+	// cell is each store's location down to the isolation level. It is nil without an isolation level.
 	cell []string
 }
 
@@ -286,7 +282,7 @@ func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
 		m.locations[labels] = m.locate(r)
 	}
 
-	// The replica checker knows no label constraints.
+	// The replica checker ignores label constraints.
 	accepted := m.those(m.all, func(s *filteredStore) bool {
 		return m.rulesOff || r.Accepts(s.Store)
 	})
@@ -307,8 +303,8 @@ func (m *Model) locate(r *cluster.Rule) *locations {
 			return distance(a, b)
 		}))
 
-		// An isolation level that is no location label isolates at the first one. Unlike the
-		// distance, it compares exactly (filter.NewIsolationFilter).
+		// An isolation level that is not a location label isolates at the first label. Unlike distance,
+		// the comparison is exact (filter.NewIsolationFilter).
 		if r.IsolationLevel != "" && a != nil {
 			depth := max(slices.Index(r.LocationLabels, r.IsolationLevel), 0) + 1
 			l.cell = append(l.cell, strings.Join(a[:depth], "\n"))
@@ -332,35 +328,35 @@ func distance(a, b []string) (score float64) {
 	return score
 }
 
-// search is what PD knows when it looks for the store of a new peer.
+// search is the input of PD's selection of a store for a new peer.
 type search struct {
 	ruleScope
-	// apart are the stores of the rule's other peers, and taken those of all peers that stay.
+	// apart are the stores of the rule's other peers. taken are the stores of all remaining peers.
 	apart, taken storeSet
 }
 
-// Place is where PD can put one new peer of a Region.
+// Place holds the possible target stores for one new peer of a Region.
 type Place struct {
 	m *Model
 	search
 
-	// passing are the stores that fail no permanent filter. PD chooses from the best of them,
-	// and turns to the others when these are low on space.
+	// passing are the stores that pass all permanent filters. best are the best isolated of them. PD
+	// selects from best, and uses the others when those are low on space.
 	passing, best storeSet
-	// busy: each of the best stores fails a temporary filter.
+	// busy is set if every best store fails a temporary filter.
 	busy bool
-	// unsure: PD did not show enough to tell whether any of the best stores takes the peer now.
+	// unsure is set if PD's data does not show whether a best store can take the peer now.
 	unsure bool
-	// twice: see movesTwice.
+	// twice caches the result of movesTwice.
 	twice bool
 
-	// obstacle and cure are the results of findObstacle, where the peer finds no store now.
+	// obstacle and rejected cache the results of findObstacle if the peer has no target store now.
 	obstacle Filter
 	cure     storeSet
 }
 
-// place looks for the stores as PD does, once for all Regions that lie alike. Where it is not
-// known whether a store passes, the next best ones count too.
+// place selects target stores as PD does, and caches the result. If it is unknown whether a store passes,
+// the next best stores are included too.
 func (m *Model) place(wanted search) *Place {
 	if p := m.places[wanted]; p != nil {
 		return p
@@ -377,7 +373,7 @@ func (m *Model) place(wanted search) *Place {
 	}
 
 	scores := p.scores()
-	top := -1.0 // the highest score of a store that surely passes
+	top := -1.0 // the highest score of a store that is known to pass
 
 	for _, at := range p.passing.without(m.unsure) {
 		top = max(top, scores[at])
@@ -398,7 +394,7 @@ func (m *Model) place(wanted search) *Place {
 	return p
 }
 
-// scores returns how far each store is from the rule's other peers, by position.
+// scores returns each store's total distance from the rule's other peers, indexed by position.
 func (p *Place) scores() []float64 {
 	scores := make([]float64, len(p.distance))
 
@@ -411,8 +407,8 @@ func (p *Place) scores() []float64 {
 	return scores
 }
 
-// isolatesOut reports whether the isolation level forbids a store. It forbids all if there is no
-// peer to be apart from (filter.isolationFilter).
+// violatesIsolation reports whether the isolation level rejects a store. It rejects every store if there
+// is no other peer to compare with (filter.isolationFilter).
 func (w *search) isolatesOut(s *filteredStore) bool {
 	sameCell := func(other rune) bool {
 		return w.cell[other] == w.cell[s.at]
@@ -421,7 +417,7 @@ func (w *search) isolatesOut(s *filteredStore) bool {
 	return w.cell != nil && (w.apart == "" || strings.ContainsFunc(string(w.apart), sameCell))
 }
 
-// verdict returns all filters that reject a store.
+// failedFilters returns all filters that reject a store.
 func (p *Place) verdict(s *filteredStore) Filter {
 	return s.fails |
 		HasPeer.when(p.taken.has(s)) |
@@ -430,21 +426,20 @@ func (p *Place) verdict(s *filteredStore) Filter {
 		BestLocation.when(p.passing.has(s) && !p.best.has(s))
 }
 
-// Stores are the stores that PD chooses from, by id.
+// Stores returns the sorted IDs of the stores that PD selects from.
 func (p *Place) Stores() []cluster.StoreID { return p.m.ids(p.best) }
 
-// Candidate is one store as a place for the peer.
+// Candidate is the evaluation of one store as a target.
 type Candidate struct {
 	Store    cluster.StoreID `json:"store_id"`
 	Address  string          `json:"address"`
 	Eligible cluster.Answer  `json:"eligible"`
-	// Fails are the filters of PD that reject the store, and Unknown those that go by
-	// something that PD does not show.
+	// Fails lists the filters that reject the store. Unknown lists those that PD's data cannot decide.
 	Fails   []Filter `json:"fails,omitempty"`
 	Unknown []Filter `json:"unknown,omitempty"`
 }
 
-// Candidates judges every store but the Tombstone ones, by id.
+// Candidates evaluates every store that is not Tombstone, sorted by ID.
 func (p *Place) Candidates() []Candidate {
 	list, scores := []Candidate{}, p.scores()
 
@@ -471,9 +466,8 @@ func (p *Place) Candidates() []Candidate {
 	return list
 }
 
-// findObstacle returns the filter that stands between the peer and a store, with the stores that
-// would do without it. There are none where more stores are needed, or where other peers of the
-// Region take the best ones.
+// findObstacle returns the filter that blocks the peer, and the stores that only this filter rejects. The
+// set is empty if more stores are needed or other peers of the Region occupy the best ones.
 func (p *Place) findObstacle() (Filter, storeSet) {
 	m := p.m
 	if p.busy {
@@ -484,8 +478,8 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 		})
 	}
 
-	// First comes what a person can change most readily. No change of labels makes a TiKV store of
-	// a TiFlash store, and a dead store cannot stay.
+	// Try the filters that are easiest to fix first. Skip impossible fixes: labels cannot turn a TiFlash
+	// store into a TiKV store, and a dead store cannot be kept.
 	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
 		curable := m.those(m.all, func(s *filteredStore) bool {
 			alike := func(other *filteredStore) bool {
@@ -503,8 +497,8 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 	return HasPeer, ""
 }
 
-// movesTwice reports whether PD can move the new peer once more: it keeps apart the peers of
-// each rule first, and then finds a better place with a view to those of all rules.
+// movesTwice reports whether PD may move the new peer again. PD first isolates the peers within each rule,
+// then looks for a better location considering the peers of all rules.
 func (p *Place) movesTwice() bool {
 	others := p.m.those(p.taken.without(p.apart), func(s *filteredStore) bool {
 		return s.fails&gone == 0 && p.accepted.has(s)

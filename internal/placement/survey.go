@@ -9,99 +9,99 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// Survey counts the Regions of the leaving stores by their fate. Its size grows with the ways in
-// which Regions lie, not with their number. It is for one goroutine at a time.
+// Survey aggregates the decisions for the Regions of leaving stores. Its memory grows with the number of
+// distinct peer layouts, not of Regions. It is not safe for concurrent use.
 type Survey struct {
 	m       *Model
 	batch   []arrival
 	holds   []Hold
 	exposed []Exposure
 
-	// best has the Regions by the live stores that PD chooses from. anywhere has them by those to
-	// which it turns when these are full, too.
+	// best groups the Regions by their live best target stores. anywhere also includes the stores that PD
+	// uses when those are full.
 	best, anywhere flows
 
-	// asked are the Regions of the stores that are asked about, and total also those of other
-	// stores that PD empties anyway.
+	// asked measures the Regions of the subject stores. total also includes other stores that PD is
+	// draining.
 	asked, total amount
-	// These count the Regions that make the time uncertain.
+	// These count the Regions that make the duration uncertain.
 	unsized, twice, moving, stranded int
-	// awaited are the dead stores that the stranded Regions wait for.
+	// awaited are the dead stores that the stranded Regions are waiting for.
 	awaited storeSet
 }
 
-// Outlook is what a survey says about the leaving stores as a whole.
+// Outlook is the forecast for draining the stores of a [Survey].
 type Outlook struct {
 	Regions int   `json:"regions"`
 	MiB     int64 `json:"size_mib"`
-	// Stopped is why PD moves no Region at all.
+	// Stopped is the reason PD moves no Regions at all, or "" if scheduling is running.
 	Stopped string `json:"-"`
-	// Holds say what the Regions wait for, those that hold most Regions first.
+	// Holds groups the Regions by what they are waiting for, largest group first.
 	Holds []Hold `json:"holds"`
 
-	// Room says whether the data fits on the stores that can take it. Full are the stores
-	// that limit it: bytes that can go only there, and bytes that they take until PD calls
-	// them low on space.
+	// Room reports whether the data fits on the target stores. Full describes the limiting stores: the
+	// bytes only they can take, and the bytes available until they are low on space.
 	Room cluster.Answer `json:"room"`
 	Full Bottleneck     `json:"full"`
-	// Misplaced are the bytes that fit only next to another peer of their Region, since
-	// the stores at the best location fill up first. Crowded are these stores.
+	// Misplaced is the number of bytes that will share a location with another peer of their Region
+	// because the best stores fill up first. Crowded lists those stores.
 	Misplaced int64             `json:"misplaced_bytes,omitempty"`
 	Crowded   []cluster.StoreID `json:"crowded,omitempty"`
 
-	// Zones say how full the stores are, now and afterwards.
+	// Zones holds the load of each zone, now and after the scale-in.
 	Zones []Zone `json:"zones,omitempty"`
 	// Exposed counts the Regions that depend on one host or one zone.
 	Exposed []Exposure `json:"exposed"`
 
-	// AtLeast is the time that the store limits need, and Slowest are the stores that set it.
+	// AtLeast is the minimum duration under the store limits. Slowest describes the limiting stores.
 	AtLeast time.Duration `json:"at_least_ns"`
 	Slowest Bottleneck    `json:"slowest"`
-	// AtBest is the time with limits as high as TiKV can use.
+	// AtBest is the duration under the highest limits that TiKV can use.
 	AtBest time.Duration `json:"at_best_ns"`
-	// Receivers are the stores that the Regions can go to. Fastest is the highest add-peer limit that
-	// a TiKV can use, and Cost how much a Region counts against a limit, in the mean.
+	// Receivers are the target stores. Fastest is the highest add-peer limit that a TiKV can use. Cost is
+	// the mean cost of a Region against a limit.
 	Receivers []cluster.StoreID `json:"-"`
 	Fastest   float64           `json:"-"`
 	Cost      float64           `json:"-"`
-	// Untimed is why the time is not known; AtLeast is 0 then.
+	// Untimed, if not empty, explains why the duration is unknown. AtLeast is then 0.
 	Untimed string `json:"time_unknown,omitempty"`
 }
 
-// Hold is Regions that wait for the same thing.
+// Hold is a group of Regions on one store that are waiting for the same reason.
 type Hold struct {
-	Store  cluster.StoreID `json:"store_id"` // the leaving one; 0 for replicas that are missing
+	Store  cluster.StoreID `json:"store_id"` // the source store; 0 for missing replicas
 	Reason Reason          `json:"reason"`
-	// Rule is the placement rule whose peer needs a store; "" where none does.
+	// Rule is the name of the placement rule whose peer has no target store, or "".
 	Rule string `json:"rule,omitempty"`
-	// Filter is what stands between the peer and a store, and Targets the stores that
-	// would do without it. Where Targets is empty, stores are missing.
+	// Filter is the filter that blocks the peer, and Targets are the stores that only this filter rejects.
+	// If Targets is empty, more stores are needed.
 	Filter  string            `json:"filter,omitempty"`
 	Targets []cluster.StoreID `json:"targets,omitempty"`
-	// Others is set where stores at a worse location do, once PD gives up on the Targets.
+	// Others is set if stores in a worse location become eligible once PD stops waiting for Targets.
 	Others bool `json:"others,omitempty"`
-	// Missing is how many stores too few there are.
+	// Missing is the number of additional stores needed.
 	Missing int                 `json:"missing,omitempty"`
 	Regions cluster.RegionCount `json:"regions"`
 	MiB     int64               `json:"size_mib"`
 }
 
-// Exposure counts the Regions of the leaving stores that one failure takes the majority
-// from, as they lie today and once PD has moved them.
+// Exposure counts the Regions of the leaving stores that lose quorum if one failure domain fails, now and
+// after the scale-in.
 type Exposure struct {
-	// Of is what fails: "host", or a location label, such as "zone".
+	// Of is the kind of failure domain: "host" or a location label such as "zone".
 	Of string `json:"of"`
-	// Places are the hosts or zones of the TiKV stores that stay.
+	// Places is the number of such domains among the remaining TiKV stores.
 	Places int                 `json:"places"`
 	Today  cluster.RegionCount `json:"today"`
-	// After also counts the Regions for which it depends on the store that PD chooses.
+	// After includes Regions for which the outcome depends on the store PD selects.
 	After cluster.RegionCount `json:"afterwards"`
 
-	// failures has the sets of stores that each store can fail with.
+	// failures maps each store to the failure domains it belongs to.
 	failures map[cluster.StoreID][]storeSet
 }
 
-// NewSurvey returns an empty survey. It looks at the levels that tell at least two places apart.
+// NewSurvey returns an empty survey. It computes exposure for each level that has at least two failure
+// domains.
 func (m *Model) NewSurvey() *Survey {
 	s := &Survey{m: m}
 
@@ -141,16 +141,17 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 	return Exposure{Of: level.Of, Places: len(staying), failures: failures}
 }
 
-// arrival is a Region with a peer on a store.
+// queuedRegion is a Region awaiting evaluation of its peer on store.
 type arrival struct {
 	cluster.Region
 	store cluster.StoreID
 }
 
-// Add has a Region judged and counted. It keeps the Region's lists of peers for a while.
+// Add counts the Region's peer on store id. It retains the Region's slices until the next flush, so the
+// caller must not modify them.
 //
-// Regions are judged in batches: one reading of PD can feed a hundred surveys in turn, and to
-// change between their models for each Region takes twice the time.
+// Regions are evaluated in batches. One scan can feed a hundred surveys, and switching models for every
+// Region doubles the run time.
 func (s *Survey) Add(r *cluster.Region, id cluster.StoreID) {
 	const batch = 256
 
@@ -191,7 +192,7 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		}
 	}
 
-	// A voter on a receiver is an extra one. PD can drop it, and then choose another store.
+	// A voter on a target store is an extra peer. PD may remove it and then select another store.
 	after = slices.DeleteFunc(after, receivers.has)
 
 	for i := range s.exposed {
@@ -206,8 +207,8 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 	}
 }
 
-// stops reports whether one failure takes the majority from the voters. If there are receivers,
-// one more voter is on the worst of them.
+// losesQuorum reports whether the failure of one domain costs the voters their quorum. If targets is not
+// empty, one more voter is assumed on the worst of those stores.
 func (m *Model) stops(e *Exposure, voters []*filteredStore, receivers storeSet) bool {
 	comes := min(len(receivers), 1)
 	need := cluster.Majority(len(voters) + comes)
@@ -230,10 +231,10 @@ func (m *Model) stops(e *Exposure, voters []*filteredStore, receivers storeSet) 
 		}
 	}
 
-	return comes > 0 && survivors("") < need // the receiver fails
+	return comes > 0 && survivors("") < need // the target store fails
 }
 
-// AddLacking counts a Region that has fewer peers than its rules ask for, on no store.
+// AddLacking counts an under-replicated Region under store ID 0. It ignores Regions with enough peers.
 func (s *Survey) AddLacking(r *cluster.Region) {
 	l, wanted := s.m.layoutOf(r), 0
 	for _, rule := range l.applying {
@@ -256,9 +257,9 @@ func (s *Survey) AddLacking(r *cluster.Region) {
 	s.count(r, 0, f, true)
 }
 
-// AddOther is Add for a store that PD empties anyway. Its Regions need the same room and the
-// same limits. What holds them up counts only if it is new, and the store is Offline: today is
-// the model in which the stores of the survey stay.
+// AddOther is like Add for a store that PD is draining regardless of this scale-in, whose Regions compete
+// for space and store limits. A blocked Region is reported only if the store is Offline and the reason
+// differs in today, the model without this scale-in.
 func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
 	f := s.m.Judge(r, id)
 
@@ -276,7 +277,7 @@ func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
 	s.count(r, id, f, false)
 }
 
-// count adds a Region to the sums, and returns the live stores that PD chooses from for it.
+// count adds a Region to the totals and returns its live best target stores.
 func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool) storeSet {
 	s.hold(r, id, f)
 
@@ -288,7 +289,7 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 	}
 
 	if size.mib <= 0 {
-		s.unsized++ // it has had no heartbeat since PD started
+		s.unsized++ // no Region heartbeat since PD started
 	}
 
 	if f.Reason == Moving {
@@ -318,7 +319,7 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 	return way.to
 }
 
-// hold counts a Region with those that wait for the same thing.
+// addToGroup adds a Region to the group that is waiting for the same reason.
 func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 	h := Hold{Store: id, Reason: f.Reason}
 
@@ -347,7 +348,7 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 	slices.Sort(same.Targets)
 }
 
-// Outlook sums up the survey.
+// Outlook returns the forecast for the Regions added so far.
 func (s *Survey) Outlook() Outlook {
 	s.flush()
 
@@ -369,7 +370,8 @@ func (s *Survey) Outlook() Outlook {
 	return o
 }
 
-// Stay is how many Regions stay until something is changed, on one store or, with 0, on all.
+// Stay returns the number of Regions that are blocked until someone intervenes, on store id or, if id is
+// 0, on all stores.
 func (o *Outlook) Stay(id cluster.StoreID) (n int) {
 	for _, h := range o.Holds {
 		if (id == 0 || h.Store == id) && (o.Stopped != "" || h.Reason.Lasts() == cluster.Yes) {

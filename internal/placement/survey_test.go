@@ -8,7 +8,7 @@ import (
 	"ebb/pdclient/cluster"
 )
 
-// outlook is that of the leaving stores, with n Regions like that of the scene.
+// forecast returns the forecast for the leaving stores with n copies of the scene's Region.
 func (s *scene) outlook(n int, leaving ...cluster.StoreID) Outlook {
 	survey := New(s.Snapshot, leaving, nil).NewSurvey()
 	for _, id := range leaving {
@@ -111,7 +111,7 @@ func TestTime(t *testing.T) {
 	given("abca", "60 Regions wait for store 4, which cannot receive Regions now", silent(4, cluster.StateDisconnected))
 }
 
-// The time is not known where it depends on what else PD does.
+// The duration is unknown if it depends on PD's other work.
 func TestTimeBesideOtherWork(t *testing.T) {
 	given := func(asked, others int, want string, edits ...edit) {
 		s := newScene("abcaa", edits...)
@@ -139,7 +139,7 @@ func TestTimeBesideOtherWork(t *testing.T) {
 	given(40, 0, "PD moves replicas back and forth, because a placement rule lacks a store", swaps)
 }
 
-// The obstacle is the filter without which a store would take the Regions.
+// The reported filter is the only one that rejects a target store.
 func TestHolds(t *testing.T) {
 	given := func(want string, edits ...edit) {
 		h := newScene("abca", edits...).outlook(1, 1).Holds[0]
@@ -168,7 +168,7 @@ func TestLackingReplicas(t *testing.T) {
 	}
 }
 
-// From how many of 10 Regions one zone takes the majority, today and afterwards.
+// The cases count how many of 10 Regions lose quorum if a zone fails, before and after the scale-in.
 func TestExposure(t *testing.T) {
 	given := func(name string, s *scene, today, after int) {
 		if e := s.outlook(10, 1).Exposed[0]; e.Today.Count != today || e.After.Count != after {
@@ -185,7 +185,7 @@ func TestExposure(t *testing.T) {
 	given("PD drops it, and then takes either store", newScene("abcdb", on(1, 2, 3, 4), unlabelled), 0, 10)
 }
 
-// The receivers of a Region are those of today, also while PD moves another of its peers.
+// A Region's target stores are based on its current peers, even while PD moves another of them.
 func TestExposureOfMovingRegion(t *testing.T) {
 	s := newScene("abcabc", operator("mv peer: store [2] to [5]", "region"))
 
@@ -208,7 +208,7 @@ func TestZones(t *testing.T) {
 	}
 }
 
-// BenchmarkSurvey judges 30,000 Regions of one store among 90 in three zones.
+// BenchmarkSurvey evaluates 30,000 Regions of one store among 90 in three zones.
 func BenchmarkSurvey(b *testing.B) {
 	s := newScene(strings.Repeat("abc", 30))
 
