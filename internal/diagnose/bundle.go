@@ -61,21 +61,21 @@ func Export(w io.Writer, ev *Evidence) error {
 
 	a := aliases{}
 	for i := range ev.Stores {
-		a.address(ev.Stores[i].Address) // host-1 is the first store
+		a.redactAddress(ev.Stores[i].Address) // host-1 is the first store
 	}
 
-	return json.NewEncoder(w).Encode(a.hide(all, ""))
+	return json.NewEncoder(w).Encode(a.redact(all, ""))
 }
 
 // publicFields are the JSON fields whose values reveal nothing about the cluster's owner.
-var openFields = strings.Fields(`
+var publicFields = strings.Fields(`
 	tool pd_version version binary_version store_limit_version absent
 	state state_name engine result paused_checkers
 	id group_id rule role key op location_labels isolation_level
 	reason filter room of time_unknown desc kinds status`)
 
 // publicLabels are the label keys whose values PD itself interprets.
-var openLabels = []string{"engine", "engine_role", "specialuse"}
+var publicLabels = []string{"engine", "engine_role", "specialuse"}
 
 // splitKeys matches the tail of an operator description, which can contain Region keys.
 var splitKeys = regexp.MustCompile(`( and keys |^split ).*`)
@@ -84,37 +84,37 @@ var splitKeys = regexp.MustCompile(`( and keys |^split ).*`)
 type aliases map[string][]string
 
 // redact replaces the sensitive strings in v, the decoded JSON value of field.
-func (a aliases) hide(v any, field string) any {
+func (a aliases) redact(v any, field string) any {
 	switch v := v.(type) {
 	case map[string]any:
-		if key, _ := v["key"].(string); slices.Contains(openLabels, strings.ToLower(key)) {
+		if key, _ := v["key"].(string); slices.Contains(publicLabels, strings.ToLower(key)) {
 			return v
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(v)) {
 			if field == "unread" || field == "absent" { // keyed by cluster.Field
-				v[name] = a.hide(v[name], field)
+				v[name] = a.redact(v[name], field)
 			} else {
-				v[name] = a.hide(v[name], name)
+				v[name] = a.redact(v[name], name)
 			}
 		}
 
 	case []any:
 		for i := range v {
-			v[i] = a.hide(v[i], field)
+			v[i] = a.redact(v[i], field)
 		}
 
 	case string:
-		return a.text(field, v)
+		return a.redactString(field, v)
 	}
 
 	return v
 }
 
 // redactString returns the replacement for a string value of field.
-func (a aliases) text(field, text string) string {
+func (a aliases) redactString(field, text string) string {
 	if _, err := time.Parse(time.RFC3339, text); err == nil || text == "" ||
-		slices.Contains(openFields, field) {
+		slices.Contains(publicFields, field) {
 		return text
 	}
 
@@ -122,34 +122,34 @@ func (a aliases) text(field, text string) string {
 	case "start_key", "end_key", "text": // no cause depends on the full text of an operator
 		return ""
 	case "address", "peer_address", "status_address", "client_urls", "hosts", "host":
-		return a.address(text)
+		return a.redactAddress(text)
 	case "value", "values", "zone":
-		return a.of("label", text)
+		return a.aliasFor("label", text)
 	case "brief", "steps", "step":
 		return splitKeys.ReplaceAllString(text, "$1...")
 	case "last_error":
-		if words := regexp.MustCompile(findError(text).pattern).FindString(text); words != "" {
+		if words := regexp.MustCompile(classifyStartError(text).pattern).FindString(text); words != "" {
 			return words
 		}
 	}
 
-	return a.of(field, text)
+	return a.aliasFor(field, text)
 }
 
 // redactAddress replaces the host in "host:port" or in a URL.
-func (a aliases) address(address string) string {
+func (a aliases) redactAddress(address string) string {
 	if u, err := url.Parse(address); err == nil && u.Host != "" {
-		return u.Scheme + "://" + a.address(u.Host)
+		return u.Scheme + "://" + a.redactAddress(u.Host)
 	}
 
 	if host, port, err := net.SplitHostPort(address); err == nil {
-		return a.of("host", host) + ":" + port
+		return a.aliasFor("host", host) + ":" + port
 	}
 
-	return a.of("host", address)
+	return a.aliasFor("host", address)
 }
 
-func (a aliases) of(kind, secret string) string {
+func (a aliases) aliasFor(kind, secret string) string {
 	if !slices.Contains(a[kind], secret) {
 		a[kind] = append(a[kind], secret)
 	}

@@ -45,16 +45,16 @@ var examples = []example{
 		region(8, 1, 2)),
 	given("D22 empty", `ok`, tombstone),
 	given("D23 it runs", `problem 0: store 2 runs on h2, but PD`, silent(hour, 2),
-		told(2, Process{State: "active", Running: true})),
-	given("D23 it leaves", `note 0: .* need not be started => $`, silent(hour, 5), told(5, Process{State: "inactive"})),
+		inspected(2, Process{State: "active", Running: true})),
+	given("D23 it leaves", `note 0: .* need not be started => $`, silent(hour, 5), inspected(5, Process{State: "inactive"})),
 	given("D23 the soonest cure first", `problem 0: store 3 is down`, silent(hour, 2, 3),
-		told(2, Process{State: "not-found"}), told(3, Process{State: "inactive"})),
+		inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
 	given("D23 two on one machine", `problem .* => on h2: systemctl start tikv.service$`, silent(hour, 2, 3),
-		told(2, Process{State: "inactive"}), told(3, Process{State: "inactive", Name: "h2", Unit: "other.service"})),
+		inspected(2, Process{State: "inactive"}), inspected(3, Process{State: "inactive", Name: "h2", Unit: "other.service"})),
 	given("D23 damaged, and not needed", `problem .* damaged => ebb scale-in CLUSTER -N 2 --prune$`,
-		only(5, 1, 2), silent(hour, 2), told(2, Process{State: "activating", LastError: "Corruption"})),
+		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),
 	given("D23 damaged, and PD lacks Regions", `problem .* damaged => keep its disk`, gap,
-		only(5, 1, 2), silent(hour, 2), told(2, Process{State: "activating", LastError: "Corruption"})),
+		only(5, 1, 2), silent(hour, 2), inspected(2, Process{State: "activating", LastError: "Corruption"})),
 	given("D24 silent", `problem 0: store 2 .* removed without PD`, silent(hour, 2), unlisted),
 	given("D24 alive", `note 0: .* -N 2; or to keep it, add .* meta.yaml`, unlisted),
 	given("D35 a line break", `problem 0: .* of store 2 `,
@@ -119,7 +119,7 @@ var examples = []example{
 	given("D02 an election in between", `ok`, func(f *fakePD) { f.reread[1039] = f.regions[39] }, leaderless),
 	given("D02 the soonest cure first",
 		`problem .* => on h3: systemctl start .*; or ebb force-remove CLUSTER -N 2`,
-		silent(hour, 2, 3), told(2, Process{State: "not-found"}), told(3, Process{State: "inactive"})),
+		silent(hour, 2, 3), inspected(2, Process{State: "not-found"}), inspected(3, Process{State: "inactive"})),
 	given("D07 elsewhere", `problem 0: 3 peers on 2 stores`, region(1, 2, 99), region(1, 99, 98)),
 	given("D07 without rules", `problem 1`, noRules, region(99, 1, 5)),
 	given("D16 timed out", `note 0: the last move of 1 Region`, ended(minute, toStore4, "TIMEOUT")),
@@ -211,7 +211,7 @@ var examples = []example{
 		silent(minute, 2, 3)),
 	given("D20 the leaving one", `note 0: store 5 .* need not be started`, silent(hour, 5)),
 	given("D20 not heard yet", `warning 0: .* no heartbeat yet from store 4 `, only(5, 1, 2), unheard(4)),
-	given("D20 its host knows more", `ok`, silent(hour, 2), told(2, Process{State: "inactive"})),
+	given("D20 its host knows more", `ok`, silent(hour, 2), inspected(2, Process{State: "inactive"})),
 	given("D20 removed without PD", `ok`, silent(hour, 2), unlisted),
 	given("D25 TiFlash counts", `problem 0: .* 1 store would be Up.* => add 2 TiKV stores$`, planned(9),
 		absent(2, 3, 4, 5), labelled("engine", "tiflash", 9)),
@@ -290,7 +290,7 @@ func unreadLimits(f *fakePD) {
 }
 
 // formatFinding formats the first finding of a cause, or its result if it has no finding.
-func said(r *Report, cause string) string {
+func formatFinding(r *Report, cause string) string {
 	for _, f := range r.Causes {
 		if f.ID == cause {
 			return fmt.Sprintf("%s %d: %s => %s", f.Result, f.Blocked, f.Summary, f.Hint())
@@ -304,13 +304,13 @@ func TestCauses(t *testing.T) {
 	for _, e := range examples {
 		t.Run(e.name, func(t *testing.T) {
 			r := Run(healthy(5, 40).collect(t, e.edits...))
-			if got := said(r, e.name[:3]); !regexp.MustCompile("^" + e.want).MatchString(got) {
+			if got := formatFinding(r, e.name[:3]); !regexp.MustCompile("^" + e.want).MatchString(got) {
 				t.Errorf("says\n%s\nwant\n%s", got, e.want)
 			}
 
 			for _, f := range r.Causes {
 				if len(f.Evidence) == 0 || f.Result == finding.Problem && f.Next.IsZero() ||
-					strings.Contains(fmt.Sprint(f), "%!") || twoForms.MatchString(f.Summary) {
+					strings.Contains(fmt.Sprint(f), "%!") || inflectionPattern.MatchString(f.Summary) {
 					t.Errorf("it lacks evidence, a cure or a word: %+v", f)
 				}
 			}
@@ -319,7 +319,7 @@ func TestCauses(t *testing.T) {
 }
 
 // ebb diagnose and ebb explain share their advice, so it must not recommend either command.
-func TestAdviceHasNoCircles(t *testing.T) {
+func TestAdviceIsNotCircular(t *testing.T) {
 	for _, e := range examples {
 		for _, f := range Run(healthy(5, 40).collect(t, e.edits...)).Causes {
 			if f.Next.Recommends(advice.Explain) || f.Next.Recommends(advice.Diagnose) {
@@ -353,7 +353,7 @@ func TestDeadStoreIsNamedWhileAnotherRestarts(t *testing.T) {
 }
 
 // A failed request may hide a cause but must not produce one.
-func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
+func TestFailedRequestYieldsNoFinding(t *testing.T) {
 	t.Parallel()
 
 	for field, drop := range map[cluster.Field]func(*cluster.Snapshot){
@@ -373,7 +373,7 @@ func TestNothingIsFoundInWhatWasNotRead(t *testing.T) {
 			whole := Run(healthy(5, 40).collect(t, e.edits...))
 
 			for _, f := range Run(healthy(5, 40).collect(t, append(slices.Clone(e.edits), fail)...)).Causes {
-				if f.Result != finding.Note && said(whole, f.ID) == "ok" {
+				if f.Result != finding.Note && formatFinding(whole, f.ID) == "ok" {
 					t.Errorf("%s, without %s: %s %s", e.name, field, f.ID, f.Summary)
 				}
 			}
@@ -393,7 +393,7 @@ func TestEveryCauseHasAnExample(t *testing.T) {
 	}
 }
 
-func TestWhatWasNotReadIsNotRuledOut(t *testing.T) {
+func TestFailedRequestIsInconclusive(t *testing.T) {
 	for _, field := range strings.Fields(`pd_version limits schedule replication rules rule_groups
 		evict_leader paused_checkers unsafe_recovery operators operator_records region_labels
 		region_stats region_gaps pd_status regions lacking_peers`) {

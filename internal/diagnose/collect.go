@@ -55,14 +55,14 @@ type Evidence struct {
 	// Lost counts the Regions that have no live majority and have a peer on a store that cannot vote. Dead
 	// groups the replicas on silent stores by what blocks their replacement.
 	Lost cluster.RegionCount `json:"lost"`
-	Dead holdList            `json:"dead,omitempty"`
+	Dead blockedList         `json:"dead,omitempty"`
 
 	// Down lists the stores with peers reported as down in unavailable Regions. Before PD 8.5.5, this is
 	// the only sign of a network partition.
 	Down []cluster.StoreID `json:"down,omitempty"`
 
 	// Lacking groups under-replicated Regions by the reason PD has not added a replica.
-	Lacking holdList `json:"lacking,omitempty"`
+	Lacking blockedList `json:"lacking,omitempty"`
 
 	// Bound counts, for each store with a hung disk, the Regions that are not known to have a majority
 	// without that store.
@@ -201,26 +201,26 @@ func (ev *Evidence) stores(ids ...cluster.StoreID) (list storeList) {
 }
 
 // filterByCondition returns the stores that have condition c.
-func (ev *Evidence) having(c cluster.Condition, stores storeList) storeList {
+func (ev *Evidence) filterByCondition(c cluster.Condition, stores storeList) storeList {
 	return lists.Where(stores, func(s *cluster.Store) bool {
 		return ev.Has(s, c)
 	})
 }
 
 // filterByAbility returns the stores that have the given ability.
-func (ev *Evidence) able(a cluster.Ability, stores storeList) storeList {
+func (ev *Evidence) filterByAbility(a cluster.Ability, stores storeList) storeList {
 	return lists.Where(stores, func(s *cluster.Store) bool {
 		return ev.Can(s, a)
 	})
 }
 
 // isSilent reports whether a store has stopped sending heartbeats or has not sent one yet.
-func (ev *Evidence) silent(s *cluster.Store) bool {
+func (ev *Evidence) isSilent(s *cluster.Store) bool {
 	return ev.Has(s, cluster.Silent) || ev.Has(s, cluster.Unheard)
 }
 
 // nonVotingStores returns the stores that are silent, hung or partitioned.
-func (ev *Evidence) voteless() storeList {
+func (ev *Evidence) nonVotingStores() storeList {
 	return slices.Concat(ev.With(cluster.Silent), ev.With(cluster.Hanging), ev.With(cluster.CutOff))
 }
 
@@ -308,8 +308,8 @@ func Collect(
 	ctx context.Context, pd Reader, snap *cluster.Snapshot, opts CollectOptions,
 ) (*Evidence, error) {
 	c := newCollector(pd, snap, opts)
-	c.readSmall(ctx)
-	c.survey(&c.Subjects, opts.Stores)
+	c.readClusterState(ctx)
+	c.prepareSurvey(&c.Subjects, opts.Stores)
 
 	if r := opts.Region; r != nil {
 		c.Region = r.ID
@@ -321,21 +321,21 @@ func Collect(
 		c.readLacking(one)
 	} else {
 		c.wg.Go(func() { c.readLacking(pd.LackingPeers(ctx)) })
-		c.readRegions(ctx, nil, fewReplicas)
+		c.readRegions(ctx, nil, sharedMachineReplicaLimit)
 		c.wg.Wait()
 	}
 
-	c.conclude(ctx, &c.Subjects)
-	c.readFree(ctx)
+	c.finishSurvey(ctx, &c.Subjects)
+	c.findFreeMoves(ctx)
 	c.readWaits(ctx)
-	c.readLater(ctx)
+	c.readSecondSample(ctx)
 
 	return c.Evidence, ctx.Err()
 }
 
 // sharedMachineReplicaLimit is the number of replicas above which the Regions of stores that share a
 // machine are not read. Reading more would dominate the run time.
-const fewReplicas = 10_000
+const sharedMachineReplicaLimit = 10_000
 
 // CollectEach returns, for each set of stores, the evidence for scaling in that set. The Regions are read
 // once for all sets: from all, which must yield every Region of the cluster, or from the per-store lists
@@ -345,24 +345,24 @@ func CollectEach(
 	sets [][]cluster.StoreID,
 ) (each []*Evidence, _ error) {
 	c := newCollector(pd, snap, CollectOptions{Stores: slices.Concat(sets...), Before: true})
-	c.readSmall(ctx)
+	c.readClusterState(ctx)
 
-	questions := make([]Subjects, len(sets))
-	for i := range questions {
-		c.survey(&questions[i], sets[i])
+	subjects := make([]Subjects, len(sets))
+	for i := range subjects {
+		c.prepareSurvey(&subjects[i], sets[i])
 	}
 
 	if all != nil { // every Region is read anyway
 		c.readRegions(ctx, all, math.MaxInt)
 	} else {
-		c.readRegions(ctx, nil, fewReplicas)
+		c.readRegions(ctx, nil, sharedMachineReplicaLimit)
 	}
 
-	for i := range questions {
-		c.conclude(ctx, &questions[i])
+	for i := range subjects {
+		c.finishSurvey(ctx, &subjects[i])
 
 		ev := *c.Evidence
-		ev.Subjects = questions[i]
+		ev.Subjects = subjects[i]
 		each = append(each, &ev)
 	}
 
@@ -394,7 +394,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 	}
 
 	c.Past = opts.Past
-	c.byID = cluster.IndexStores(c.supposing(nil).Stores)
+	c.byID = cluster.IndexStores(c.simulateScaleIn(nil).Stores)
 
 	if opts.Before {
 		const later = "it matters only while stores leave"
@@ -407,7 +407,7 @@ func newCollector(pd Reader, snap *cluster.Snapshot, opts CollectOptions) *colle
 // simulateScaleIn returns a copy of the snapshot in which the given stores are Offline. A force-deleted
 // store that is still running is treated as an ordinary Offline store, because it still votes and PD
 // drains it.
-func (c *collector) supposing(leaving []cluster.StoreID) *cluster.Snapshot {
+func (c *collector) simulateScaleIn(leaving []cluster.StoreID) *cluster.Snapshot {
 	snap := *c.Snapshot
 	snap.Stores = slices.Clone(snap.Stores)
 
@@ -416,19 +416,19 @@ func (c *collector) supposing(leaving []cluster.StoreID) *cluster.Snapshot {
 			s.State = cluster.Offline
 		}
 
-		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.silent(s)
+		s.PhysicallyDestroyed = s.PhysicallyDestroyed && c.isSilent(s)
 	}
 
 	return &snap
 }
 
 // newModel returns the placement model for scaling in the given stores now.
-func (c *collector) model(leaving ...cluster.StoreID) *placement.Model {
-	return placement.New(c.supposing(leaving), leaving, c.Running)
+func (c *collector) newModel(leaving ...cluster.StoreID) *placement.Model {
+	return placement.New(c.simulateScaleIn(leaving), leaving, c.Running)
 }
 
 // recordError stores a non-nil err in Unread and reports whether it did.
-func (c *collector) failed(f cluster.Field, err error) bool {
+func (c *collector) recordError(f cluster.Field, err error) bool {
 	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -440,27 +440,27 @@ func (c *collector) failed(f cluster.Field, err error) bool {
 }
 
 // readClusterState concurrently reads the data whose size does not grow with the number of Regions.
-func (c *collector) readSmall(ctx context.Context) {
+func (c *collector) readClusterState(ctx context.Context) {
 	since := c.ReadAt.Add(-10 * time.Minute) // PD's retention of finished operators
 
-	c.begin(fieldOperators, func() (err error) {
+	c.startRead(fieldOperators, func() (err error) {
 		c.Running, err = c.pd.Operators(ctx)
 		return err
 	})
 
-	c.begin(fieldRecords, func() (err error) {
+	c.startRead(fieldRecords, func() (err error) {
 		c.Records, err = c.pd.OperatorRecords(ctx, since)
 		return err
 	})
 
-	c.begin(fieldStatus, func() error {
+	c.startRead(fieldStatus, func() error {
 		status, err := c.pd.Status(ctx)
 		c.PDStarted = status.StartTime
 
 		return err
 	})
 
-	c.begin(fieldLabels, func() error {
+	c.startRead(fieldLabels, func() error {
 		rules, err := c.pd.RegionLabelRules(ctx)
 		for _, rule := range rules {
 			if rule.DeniesScheduling() {
@@ -472,21 +472,21 @@ func (c *collector) readSmall(ctx context.Context) {
 		return err
 	})
 
-	c.begin(FieldRegionGaps, func() error {
+	c.startRead(FieldRegionGaps, func() error {
 		return c.pd.RegionGap(ctx)
 	})
 
 	c.readStats(ctx)
 	c.wg.Wait()
 
-	c.today = c.model()
+	c.today = c.newModel()
 	c.overdue = c.overdueOperators()
 }
 
 // startRead runs read in a goroutine unless the field is skipped.
-func (c *collector) begin(field cluster.Field, read func() error) {
+func (c *collector) startRead(field cluster.Field, read func() error) {
 	if c.Absent[field] == "" {
-		c.wg.Go(func() { c.failed(field, read()) })
+		c.wg.Go(func() { c.recordError(field, read()) })
 	}
 }
 
@@ -508,7 +508,7 @@ func EarlyTombstones(
 
 // readStats reads the peer counts of all stores and evaluates the peers left on Tombstone stores.
 func (c *collector) readStats(ctx context.Context) {
-	if stats, err := c.pd.RegionStats(ctx); !c.failed(fieldStats, err) {
+	if stats, err := c.pd.RegionStats(ctx); !c.recordError(fieldStats, err) {
 		c.Stats = *stats
 	}
 
@@ -541,14 +541,14 @@ func (c *collector) regionsOn(ctx context.Context, id cluster.StoreID) iter.Seq2
 }
 
 // addVisitor registers a function to call for each Region of a store. Calls do not overlap.
-func (c *collector) on(store cluster.StoreID, visit func(*cluster.Region)) {
+func (c *collector) addVisitor(store cluster.StoreID, visit func(*cluster.Region)) {
 	c.visits[store] = append(c.visits[store], visit)
 }
 
 // prepareSurvey registers the visitors that fill q for a scale-in of the given stores.
-func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
+func (c *collector) prepareSurvey(q *Subjects, asked []cluster.StoreID) {
 	q.Asked = c.stores(asked...).ids()
-	q.survey = c.model(q.Asked...).NewSurvey()
+	q.survey = c.newModel(q.Asked...).NewSurvey()
 	q.Summaries = make([]StoreSummary, len(q.Asked))
 
 	for i, s := range c.stores(asked...) {
@@ -559,8 +559,8 @@ func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
 			sum.Silent, _ = s.HeartbeatAge(c.ReadAt)
 		}
 
-		c.on(s.ID, func(r *cluster.Region) {
-			c.tally(q, sum, r)
+		c.addVisitor(s.ID, func(r *cluster.Region) {
+			c.countRegion(q, sum, r)
 		})
 	}
 
@@ -568,7 +568,7 @@ func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
 	for id, s := range c.byID {
 		emptied := s.Leaving() || s.StateName == cluster.StateDown
 		if emptied && c.opts.Region == nil && !slices.Contains(q.Asked, id) {
-			c.on(id, func(r *cluster.Region) {
+			c.addVisitor(id, func(r *cluster.Region) {
 				q.survey.AddOther(r, id, c.today)
 			})
 		}
@@ -579,7 +579,7 @@ func (c *collector) survey(q *Subjects, asked []cluster.StoreID) {
 const bigRegionMiB = 1024
 
 // countRegion adds a Region of a subject store to the statistics.
-func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region) {
+func (c *collector) countRegion(q *Subjects, sum *StoreSummary, r *cluster.Region) {
 	id := sum.ID
 	q.survey.Add(r, id)
 
@@ -626,14 +626,14 @@ func (c *collector) tally(q *Subjects, sum *StoreSummary, r *cluster.Region) {
 // countUnavailable registers visitors that count the Regions that become unavailable if all the stores
 // fail now. Each Region is counted once. If unsure is set, Regions led by these stores also count when the
 // result is inconclusive. The count is valid after the Regions have been read.
-func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCount {
+func (c *collector) countUnavailable(stores storeList, unsure bool) *cluster.RegionCount {
 	stops := new(cluster.RegionCount)
 	failed := map[cluster.StoreID]bool{}
 
 	for i, s := range stores {
-		failed[s.ID] = !c.silent(s) // a silent store is evaluated by its recorded state
+		failed[s.ID] = !c.isSilent(s) // a silent store is evaluated by its recorded state
 
-		c.on(s.ID, func(r *cluster.Region) {
+		c.addVisitor(s.ID, func(r *cluster.Region) {
 			if slices.ContainsFunc(stores[:i], func(s *cluster.Store) bool {
 				return r.PeerOn(s.ID) != nil
 			}) {
@@ -660,7 +660,7 @@ func (c *collector) countStops(stores storeList, unsure bool) *cluster.RegionCou
 // from all, or from the per-store lists if all is nil.
 func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Region, error], replicas int) {
 	for _, s := range c.With(cluster.Hanging) {
-		c.Bound[s.ID] = c.countStops(storeList{s}, true)
+		c.Bound[s.ID] = c.countUnavailable(storeList{s}, true)
 	}
 
 	machines := c.Misplaced()
@@ -672,25 +672,25 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 
 	for _, m := range machines {
 		if replicas > 0 {
-			c.OneMachine[m.Stores[0].ID] = c.countStops(m.Stores, false)
+			c.OneMachine[m.Stores[0].ID] = c.countUnavailable(m.Stores, false)
 		}
 	}
 
 	dead := storeList(c.With(cluster.Silent))
-	lost := c.countStops(c.voteless(), false)
-	survey := c.model(slices.Concat(c.Asked, dead.ids())...).NewSurvey()
+	lost := c.countUnavailable(c.nonVotingStores(), false)
+	survey := c.newModel(slices.Concat(c.Asked, dead.ids())...).NewSurvey()
 
 	for _, s := range dead {
-		c.on(s.ID, func(r *cluster.Region) {
+		c.addVisitor(s.ID, func(r *cluster.Region) {
 			survey.Add(r, s.ID)
 		})
 	}
 
 	if ids := slices.Sorted(maps.Keys(c.visits)); all != nil {
-		c.read(all, ids...)
+		c.visitRegions(all, ids...)
 	} else {
 		parallel.ForEach(maxStreams, ids, func(_ int, id cluster.StoreID) {
-			c.read(c.regionsOn(ctx, id), id)
+			c.visitRegions(c.regionsOn(ctx, id), id)
 		})
 	}
 
@@ -699,10 +699,10 @@ func (c *collector) readRegions(ctx context.Context, all iter.Seq2[cluster.Regio
 }
 
 // visitRegions passes each Region in list to the visitors of the given stores.
-func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.StoreID) {
+func (c *collector) visitRegions(list iter.Seq2[cluster.Region, error], ids ...cluster.StoreID) {
 	for r, err := range list {
 		if err != nil {
-			c.brokenOff(ids, err)
+			c.discardPartialCounts(ids, err)
 			return
 		}
 
@@ -722,14 +722,14 @@ func (c *collector) read(list iter.Seq2[cluster.Region, error], ids ...cluster.S
 
 // discardPartialCounts drops the counts that a failed Region list left incomplete. It marks the Regions as
 // unread only if PD has to move or replace the peers of one of the stores.
-func (c *collector) brokenOff(ids []cluster.StoreID, err error) {
+func (c *collector) discardPartialCounts(ids []cluster.StoreID, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	for _, s := range c.stores(ids...) {
 		delete(c.Bound, s.ID)
 
-		if slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.silent(s) {
+		if slices.Contains(c.opts.Stores, s.ID) || s.Leaving() || c.isSilent(s) {
 			c.Unread[FieldRegions] = err.Error()
 		}
 	}
@@ -739,14 +739,14 @@ func (c *collector) brokenOff(ids []cluster.StoreID, err error) {
 
 // transientReasons are states that a Region can pass through during a normal move. Regions are read after
 // operators, so a Region's operator may have been created in between.
-var transient = []placement.Reason{
+var transientReasons = []placement.Reason{
 	placement.NoLeader, placement.NoMajority, placement.UnknownStore,
 	placement.JointState, placement.OtherPeer, placement.NoTarget,
 }
 
 // finishSurvey computes the forecast and refreshes the example Regions of each group in a transient state.
 // If all examples have left that state, the whole group is assumed to be moving.
-func (c *collector) conclude(ctx context.Context, q *Subjects) {
+func (c *collector) finishSurvey(ctx context.Context, q *Subjects) {
 	q.Outlook = new(q.survey.Outlook())
 
 	for i, s := range c.stores(q.Asked...) {
@@ -757,7 +757,7 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 		}
 	}
 
-	if holdList(q.Outlook.Holds).because(transient...) == nil {
+	if blockedList(q.Outlook.Holds).withReason(transientReasons...) == nil {
 		return
 	}
 
@@ -767,11 +767,11 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 	}
 
 	c.Running = running
-	model := c.model(q.Asked...)
+	model := c.newModel(q.Asked...)
 
 	for i := range q.Outlook.Holds {
 		h := &q.Outlook.Holds[i]
-		if !slices.Contains(transient, h.Reason) {
+		if !slices.Contains(transientReasons, h.Reason) {
 			continue
 		}
 
@@ -791,17 +791,17 @@ func (c *collector) conclude(ctx context.Context, q *Subjects) {
 
 const (
 	// smallClusterRegions is the number of Regions that PD can always list safely.
-	anyList = 50_000
+	smallClusterRegions = 50_000
 
 	// maxLackingReplicas is the number of missing replicas above which a larger cluster is not queried for
 	// its under-replicated Regions.
-	shortList = 10_000
+	maxLackingReplicas = 10_000
 )
 
 // readLacking evaluates the under-replicated Regions. It skips the request if the list could be long, such
 // as after max-replicas was raised in a large cluster, because PD builds the whole response in memory.
 func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
-	if c.Region == 0 && c.Replication != nil && c.Stats.Regions > anyList {
+	if c.Region == 0 && c.Replication != nil && c.Stats.Regions > smallClusterRegions {
 		missing := c.Stats.Regions * c.Replication.MaxReplicas
 
 		for id, peers := range c.Stats.PeerCount {
@@ -810,7 +810,7 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 			}
 		}
 
-		if missing <= 0 || missing > shortList { // TiFlash may lack any number of replicas
+		if missing <= 0 || missing > maxLackingReplicas { // TiFlash may lack any number of replicas
 			c.Absent[fieldLacking] = "PD would have to list too many Regions"
 		}
 	}
@@ -819,9 +819,9 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 		return
 	}
 
-	survey := c.model().NewSurvey()
+	survey := c.newModel().NewSurvey()
 	for r, err := range list {
-		if c.failed(fieldLacking, err) {
+		if c.recordError(fieldLacking, err) {
 			return
 		}
 
@@ -833,26 +833,26 @@ func (c *collector) readLacking(list iter.Seq2[cluster.Region, error]) {
 
 // findFreeMoves looks for moves that PD could start now, at most one per target store. It does nothing if
 // PD is already moving a peer off a subject store.
-func (c *collector) readFree(ctx context.Context) {
-	if slices.ContainsFunc(c.Running, c.movesOff) {
+func (c *collector) findFreeMoves(ctx context.Context) {
+	if slices.ContainsFunc(c.Running, c.drainsSubject) {
 		return
 	}
 
 	taken := map[cluster.StoreID]bool{}
 
-	for _, h := range holdList(c.Outlook.Holds).because(placement.Waiting).on(Leaving(c.Snapshot)...) {
+	for _, h := range blockedList(c.Outlook.Holds).withReason(placement.Waiting).onStores(Leaving(c.Snapshot)...) {
 		for _, id := range h.Regions.Examples {
 			r, _, err := c.pd.Region(ctx, id)
 			if err != nil {
 				return
 			}
 
-			fate := c.today.Judge(&r, h.Store)
-			if fate.Reason != placement.Waiting || fate.Place == nil {
+			decision := c.today.Judge(&r, h.Store)
+			if decision.Reason != placement.Waiting || decision.Place == nil {
 				continue
 			}
 
-			if to := lists.Where(fate.Place.Stores(), func(id cluster.StoreID) bool {
+			if to := lists.Where(decision.Place.Stores(), func(id cluster.StoreID) bool {
 				return !taken[id]
 			}); to != nil {
 				c.Free = append(c.Free, Transfer{id, h.Store, to[0]})
@@ -868,7 +868,7 @@ func (c *collector) readWaits(ctx context.Context) {
 	const most = 200 // more than PD normally runs concurrently
 
 	old := lists.Where(c.Running, func(op cluster.Operator) bool {
-		return len(op.Steps) > 0 && c.age(op) >= longStep
+		return len(op.Steps) > 0 && c.operatorAge(op) >= longStep
 	})
 
 	slices.SortFunc(old, func(a, b cluster.Operator) int {
@@ -887,15 +887,15 @@ func (c *collector) readWaits(ctx context.Context) {
 
 // readSecondSample reads the Region counts again after a delay. If that fails, the diagnosis uses only the
 // first sample.
-func (c *collector) readLater(ctx context.Context) {
+func (c *collector) readSecondSample(ctx context.Context) {
 	after := c.opts.For
 
 	if after <= 0 && !c.opts.Before && c.Region == 0 && c.opts.Sleep != nil {
-		tracks, _ := c.follow()
+		tracks, _ := c.buildTracks()
 
 		for id, t := range tracks {
-			if !t.tells() && c.byID[id].RegionCount > 0 {
-				after = secondReading
+			if !t.isConclusive() && c.byID[id].RegionCount > 0 {
+				after = sampleInterval
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func TestPeersAreCountedOnce(t *testing.T) {
 
 // After max-replicas is raised in a large cluster, nearly every Region is under-replicated for hours. PD
 // would build that whole list in memory.
-func TestLongListIsNotAskedFor(t *testing.T) {
+func TestLongRegionListIsSkipped(t *testing.T) {
 	const million = 1_000_000
 	for _, tt := range []struct {
 		name     string

@@ -18,68 +18,68 @@ import (
 
 // storeConditions holds the faults of a store that matter even if they block no Region. Silent, full and
 // busy stores, which PD does not select as targets, are checked in targetStage.
-var conditions = gate{causes: []Cause{
+var storeConditions = stage{causes: []Cause{
 	{
 		"D36", "removed-store-back",
 		"A store that was removed is back with its old data",
-		returnedStores,
+		checkReturnedStores,
 	},
 	{
 		"D22", "early-tombstone",
 		"A store is Tombstone while Regions still have peers on it",
-		earlyTombstones,
+		checkEarlyTombstones,
 	},
 	{
 		"D06", "forced-too-early",
 		"A store was removed by force while Regions still needed it",
-		forcedStores,
+		checkForcedStores,
 	},
 	{
 		"D38", "hanging-disk",
 		"The disk of a store hangs",
-		hangingStores,
+		checkHungDisks,
 	},
 	{
 		"D23", "process-state",
 		"A store does not start, or hangs",
-		ailingStores,
+		checkProcesses,
 	},
 	{
 		"D24", "not-in-topology",
 		"PD has a store that the topology does not have",
-		notInTopology,
+		checkMissingFromTopology,
 	},
 	{
 		"D35", "invalid-address",
 		"A store has an address that is not host:port",
-		invalidAddresses,
+		checkInvalidAddresses,
 	},
 	{
 		"D37", "cut-off-store",
 		"The other stores do not reach a store",
-		cutOffStores,
+		checkPartitionedStores,
 	},
 	{
 		"D40", "one-machine",
 		"PD takes one machine for several",
-		oneMachine,
+		checkSharedMachines,
 	},
 	{
 		"D08", "not-pruned",
 		"A Tombstone store is not pruned yet",
-		notPruned,
+		checkPruneState,
 	},
 	{
 		"D15", "leaders-on-leaving",
 		"A store being scaled in still has many leaders",
-		leadersOnLeaving,
+		checkLeadersOnLeaving,
 	},
 }}
 
 // describeHeartbeat describes a store's state, its last heartbeat, and any error from inspecting its host.
-func (d *inquiry) heartbeat(s *cluster.Store) string {
+func (a *analyzer) describeHeartbeat(s *cluster.Store) string {
 	text := "is " + s.StateName + ", and PD knows of no heartbeat"
-	if age, ok := s.HeartbeatAge(d.ReadAt); ok {
+	if age, ok := s.HeartbeatAge(a.ReadAt); ok {
 		text = "is " + s.StateName + ", last heartbeat " + age.Round(time.Second).String() + " ago"
 	}
 
@@ -87,11 +87,11 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 		text += "; it was deleted by force, which cannot be undone"
 	}
 
-	if slices.Contains(d.Down, s.ID) && !d.silent(s) {
+	if slices.Contains(a.Down, s.ID) && !a.isSilent(s) {
 		text += ", but the leaders report its replicas as down"
 	}
 
-	if err := d.Hosts[s.ID].Err; err != "" {
+	if err := a.Hosts[s.ID].Err; err != "" {
 		text += "; ssh: " + err
 	}
 
@@ -99,41 +99,41 @@ func (d *inquiry) heartbeat(s *cluster.Store) string {
 }
 
 // describeLoad describes the metrics that PD reports for a slow or busy store.
-func (d *inquiry) load(s *cluster.Store) string {
-	return "reports " + cmp.Or(strings.Join(d.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
+func (a *analyzer) describeLoad(s *cluster.Store) string {
+	return "reports " + cmp.Or(strings.Join(a.Load(s), ", "), fmt.Sprint("slow_score ", s.SlowScore))
 }
 
-func space(s *cluster.Store) string {
+func describeSpace(s *cluster.Store) string {
 	return "has " + humanize.FormatBytes(s.Available.Bytes) +
 		" available of " + humanize.FormatBytes(s.Capacity.Bytes)
 }
 
 // checkInvalidAddresses reports malformed store addresses. PD accepts any string from a registering store,
 // so such an address may be an injection attack on the programs that read it.
-func invalidAddresses(d *inquiry) {
+func checkInvalidAddresses(a *analyzer) {
 	address := func(s *cluster.Store) string {
 		return s.InvalidAddress
 	}
 
-	invalid := d.all.that(func(s *cluster.Store) bool {
+	invalid := a.all.filter(func(s *cluster.Store) bool {
 		return address(s) != ""
 	})
 
-	d.ofStores(problem, invalid, address,
+	a.reportStores(problem, invalid, address,
 		"PD has an address of %s that is not host:port; ebb does not use it").
-		advise(advice.New("find out which process registered the store, and who can reach PD: %v",
-			d.command(advice.Display)))
+		withAdvice(advice.New("find out which process registered the store, and who can reach PD: %v",
+			a.command(advice.Display)))
 }
 
 // checkReturnedStores reports removed TiKV stores that rejoined after PD deleted their Tombstone record.
 // If a majority of a Region's old replicas returns, they elect a second leader.
-func returnedStores(d *inquiry) {
-	for _, s := range d.all {
-		if leaders, back := d.Returned[s.ID]; back {
-			d.say(problem, "%s", Returned(s, leaders)).
-				on(storeList{s}, d.heartbeat).
-				why("status port: it leads %s", regions(leaders)).
-				advise(TakeOut(s, leaders, d.flags()).Advice())
+func checkReturnedStores(a *analyzer) {
+	for _, s := range a.all {
+		if leaders, back := a.Returned[s.ID]; back {
+			a.report(problem, "%s", Returned(s, leaders)).
+				withStores(storeList{s}, a.describeHeartbeat).
+				withEvidence("status port: it leads %s", regions(leaders)).
+				withAdvice(TakeOut(s, leaders, a.flags()).Advice())
 		}
 	}
 }
@@ -162,13 +162,13 @@ func TakeOut(s *cluster.Store, leaders int, flags string) advice.Command {
 
 // checkEarlyTombstones reports Tombstone stores that still have peers. PD 9.0 and later set Tombstone
 // based on Region size, which is 0 after a restart.
-func earlyTombstones(d *inquiry) {
-	d.need(fieldStats)
+func checkEarlyTombstones(a *analyzer) {
+	a.require(fieldStats)
 
-	for _, s := range d.all.that((*cluster.Store).Gone) {
-		early, read := d.EarlyTombstones[s.ID]
-		early.Recovered = slices.Contains(d.Recovered, s.ID)
-		early.Regions = max(early.Regions, d.Stats.PeerCount[s.ID])
+	for _, s := range a.all.filter((*cluster.Store).Gone) {
+		early, read := a.EarlyTombstones[s.ID]
+		early.Recovered = slices.Contains(a.Recovered, s.ID)
+		early.Regions = max(early.Regions, a.Stats.PeerCount[s.ID])
 
 		if early.Regions == 0 {
 			continue
@@ -179,15 +179,15 @@ func earlyTombstones(d *inquiry) {
 			next = cluster.KeepProcess
 		}
 
-		f := d.say(problem, "%s", early.Sentence(s)).
-			why("stats/region: store_peer_count of store %d is %d", s.ID, early.Regions).
-			do(next).
-			risk("PD refuses a Tombstone store that starts again; its data can be the last copy")
+		f := a.report(problem, "%s", early.Sentence(s)).
+			withEvidence("stats/region: store_peer_count of store %d is %d", s.ID, early.Regions).
+			withAdviceText(next).
+			withDanger("PD refuses a Tombstone store that starts again; its data can be the last copy")
 
 		f.Stores = []cluster.StoreID{s.ID}
 		f.Regions = early.Needed.Examples
 
-		if slices.Contains(d.subjects, s) {
+		if slices.Contains(a.subjects, s) {
 			f.Blocked = early.Regions
 		}
 	}
@@ -195,91 +195,91 @@ func earlyTombstones(d *inquiry) {
 
 // checkForcedStores reports running stores that were force-deleted, which bypasses PD's checks. If such a
 // store is dead, checkUnavailableRegions reports the Regions that needed it.
-func forcedStores(d *inquiry) {
-	forced := d.subjects.that(func(s *cluster.Store) bool {
-		return s.PhysicallyDestroyed && !s.Gone() && !d.silent(s)
+func checkForcedStores(a *analyzer) {
+	forced := a.subjects.filter(func(s *cluster.Store) bool {
+		return s.PhysicallyDestroyed && !s.Gone() && !a.isSilent(s)
 	})
 
-	d.ofStores(problem, forced, d.heartbeat, "%s {was|were} deleted by force but still {sends|send} heartbeats").
-		advise(advice.New("%s: %v",
-			forced.in("keep %s running until {its|their} Regions have left"), d.command(advice.Watch, forced...))).
-		risk("stopping it now turns its Regions into lost copies")
+	a.reportStores(problem, forced, a.describeHeartbeat, "%s {was|were} deleted by force but still {sends|send} heartbeats").
+		withAdvice(advice.New("%s: %v",
+			forced.format("keep %s running until {its|their} Regions have left"), a.command(advice.Watch, forced...))).
+		withDanger("stopping it now turns its Regions into lost copies")
 }
 
 // checkHungDisks reports stores whose disk hangs. Such a store serves no requests but keeps its leaders,
 // because a leader transfer also writes to disk. The other replicas elect new leaders once the process
 // exits.
-func hangingStores(d *inquiry) {
-	for _, s := range d.having(cluster.Hanging, d.all) {
-		f := d.ofStores(problem, storeList{s}, d.load, "%s does not write: its disk hangs").
-			blocks(len(lists.Where(d.Waits, func(w Wait) bool {
-				return w.Store == s.ID && w.keeps(d.Asked)
+func checkHungDisks(a *analyzer) {
+	for _, s := range a.filterByCondition(cluster.Hanging, a.all) {
+		f := a.reportStores(problem, storeList{s}, a.describeLoad, "%s does not write: its disk hangs").
+			withBlocked(len(lists.Where(a.Waits, func(w Wait) bool {
+				return w.Store == s.ID && w.blocksAny(a.Asked)
 			})))
 
 		if s.LeaderCount > 0 {
 			f.Summary += ", and clients wait for " + regions(s.LeaderCount)
 		}
 
-		bound := d.Bound[s.ID]
+		bound := a.Bound[s.ID]
 		if bound != nil && bound.Count > 0 {
-			f.why("no majority was seen without this store for Region %s", *bound)
+			f.withEvidence("no majority was seen without this store for Region %s", *bound)
 			f.Regions = bound.Examples
 		}
 
 		if s.LeaderCount == 0 || bound == nil || bound.Count > 0 {
-			f.do("check the disk of " + s.String())
+			f.withAdviceText("check the disk of " + s.String())
 			continue
 		}
 
-		f.why("all of its Regions have a majority without this store, and elect leaders once it has ended")
+		f.withEvidence("all of its Regions have a majority without this store, and elect leaders once it has ended")
 
-		if d.listed(s) != nil {
-			f.advise(d.command(advice.Fence, s).Advice())
+		if a.topologyNode(s) != nil {
+			f.withAdvice(a.command(advice.Fence, s).Advice())
 		} else { // ebb cannot log in
-			f.do("on " + cluster.HostOf(s.Address) + ": end the process of the store with kill -9")
+			f.withAdviceText("on " + cluster.HostOf(s.Address) + ": end the process of the store with kill -9")
 		}
 	}
 }
 
 // checkProcesses reports the silent stores for which host inspection found a reason.
-func ailingStores(d *inquiry) {
-	if len(d.Hosts) == 0 {
-		d.skip("PD receives heartbeats from every store")
+func checkProcesses(a *analyzer) {
+	if len(a.Hosts) == 0 {
+		a.skip("PD receives heartbeats from every store")
 	}
 
 	// If some Regions could not be evaluated, a dead store may hold their last copy.
-	unclear := d.Dead.because(
+	unclear := a.Dead.withReason(
 		placement.NoLeader, placement.NoMajority, placement.MajorityUnknown, placement.Unknown,
 	)
 
 	allSurvive := unclear == nil &&
-		d.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
+		a.wasRead(FieldRegions, FieldRegionGaps, fieldStatus)
 
-	for _, told := range Silent(d.Hosts, d.flags()) {
-		stores := d.stores(told.Stores...)
-		first := told.Stores[0]
+	for _, explained := range Silent(a.Hosts, a.flags()) {
+		stores := a.stores(explained.Stores...)
+		first := explained.Stores[0]
 
-		f := d.say(problem, "%s", told.Summary)
+		f := a.report(problem, "%s", explained.Summary)
 
-		f.Evidence, f.Next = told.Evidence, told.Next
-		f.on(stores, d.heartbeat)
+		f.Evidence, f.Next = explained.Evidence, explained.Next
+		f.withStores(stores, a.describeHeartbeat)
 
-		switch up := stores.that(isUp); {
-		case d.UnsafeRecovery != "" &&
-			(len(d.Recovered) == 0 || slices.Contains(d.Recovered, first)):
+		switch up := stores.filter(isUp); {
+		case a.UnsafeRecovery != "" &&
+			(len(a.Recovered) == 0 || slices.Contains(a.Recovered, first)):
 			f.Next = advice.Text("keep it off: an unsafe recovery is removing dead stores")
-		case d.UnsafeRecovery != "" || d.outage():
+		case a.UnsafeRecovery != "" || a.hasOutage():
 		case up == nil:
 			f.Result = note
-			f.Summary += agree(len(stores), needNotStart)
+			f.Summary += inflect(len(stores), needNotStart)
 			f.Next = advice.Advice{}
 
-		case allSurvive && findError(d.Hosts[first].LastError).cause == damaged:
-			f.why("every Region has a live majority without it, so its data is not needed").
-				advise(d.takeOut(stores, advice.ThenPrune))
+		case allSurvive && classifyStartError(a.Hosts[first].LastError).cause == damaged:
+			f.withEvidence("every Region has a live majority without it, so its data is not needed").
+				withAdvice(a.scaleInAdvice(stores, advice.ThenPrune))
 
 		default:
-			f.why("%s", agree(len(up), d.replacing(up)))
+			f.withEvidence("%s", inflect(len(up), a.describeReplacement(up)))
 		}
 	}
 }
@@ -287,51 +287,51 @@ func ailingStores(d *inquiry) {
 const needNotStart = "; PD copies {its|their} Regions from their other replicas, so {it|they} need not be started"
 
 // hasOutage reports whether any Region is unavailable.
-func (d *inquiry) outage() bool {
-	return d.Lost.Count > 0 ||
-		d.holds.because(placement.NoLeader, placement.NoMajority) != nil
+func (a *analyzer) hasOutage() bool {
+	return a.Lost.Count > 0 ||
+		a.blocked.withReason(placement.NoLeader, placement.NoMajority) != nil
 }
 
 // checkSilentStores reports the Regions blocked by a silent store, then the silent stores that no other
 // finding covers.
-func silentStores(d *inquiry) {
-	placeless(d)
+func checkSilentStores(a *analyzer) {
+	checkNoTarget(a)
 
-	if d.UnsafeRecovery != "" {
+	if a.UnsafeRecovery != "" {
 		return // starting a store could be harmful during the recovery
 	}
 
-	untold := d.unnamed(d.all).that(func(s *cluster.Store) bool {
-		return d.silent(s) && d.Hosts[s.ID].State == ""
+	unexplained := a.unreported(a.all).filter(func(s *cluster.Store) bool {
+		return a.isSilent(s) && a.Hosts[s.ID].State == ""
 	})
 
-	staying := untold.that(isUp).without(d.subjects)
+	staying := unexplained.filter(isUp).without(a.subjects)
 
-	if dead := d.having(cluster.Silent, staying); dead != nil {
-		d.ofStores(warning, dead, d.heartbeat,
-			"%s {sends|send} no heartbeats; "+d.replacing(dead)).
-			variant("silent").
-			do("start " + dead.String()).
-			advise(advice.New("if the host is permanently lost: %v", d.takeOut(dead[:1])))
+	if dead := a.filterByCondition(cluster.Silent, staying); dead != nil {
+		a.reportStores(warning, dead, a.describeHeartbeat,
+			"%s {sends|send} no heartbeats; "+a.describeReplacement(dead)).
+			withVariant("silent").
+			withAdviceText("start " + dead.String()).
+			withAdvice(advice.New("if the host is permanently lost: %v", a.scaleInAdvice(dead[:1])))
 	}
 
-	d.ofStores(warning, d.having(cluster.Unheard, staying), d.heartbeat,
+	a.reportStores(warning, a.filterByCondition(cluster.Unheard, staying), a.describeHeartbeat,
 		"this PD leader has received no heartbeat yet from %s").
-		variant("no-heartbeat-yet").
-		do("look again in half a minute; if that lasts, look at the log of the store")
+		withVariant("no-heartbeat-yet").
+		withAdviceText("look again in half a minute; if that lasts, look at the log of the store")
 
-	leaving := untold.that(func(s *cluster.Store) bool {
-		return s.Leaving() && !s.PhysicallyDestroyed && d.holds.on(s.ID) != nil
+	leaving := unexplained.filter(func(s *cluster.Store) bool {
+		return s.Leaving() && !s.PhysicallyDestroyed && a.blocked.onStores(s.ID) != nil
 	})
 
-	d.ofStores(note, leaving, d.heartbeat, "%s {sends|send} no heartbeats"+needNotStart)
+	a.reportStores(note, leaving, a.describeHeartbeat, "%s {sends|send} no heartbeats"+needNotStart)
 }
 
 // timeUntilDown returns the time until all the stores have exceeded max-store-down-time.
-func (d *inquiry) untilDown(dead storeList) (wait time.Duration) {
+func (a *analyzer) timeUntilDown(dead storeList) (wait time.Duration) {
 	for _, s := range dead {
-		age, _ := s.HeartbeatAge(d.ReadAt)
-		wait = max(wait, d.schedule.MaxStoreDownTime-age)
+		age, _ := s.HeartbeatAge(a.ReadAt)
+		wait = max(wait, a.schedule.MaxStoreDownTime-age)
 	}
 
 	return wait
@@ -339,21 +339,21 @@ func (d *inquiry) untilDown(dead storeList) (wait time.Duration) {
 
 // describeReplacement describes whether and when PD can replace the replicas of dead stores. The caller
 // must pass the result through inflect.
-func (d *inquiry) replacing(dead storeList) string {
-	holds := d.Dead.on(dead.ids()...)
-	all := holds.regions().Count
-	stuck := holds.because(placement.NoTarget)
+func (a *analyzer) describeReplacement(dead storeList) string {
+	groups := a.Dead.onStores(dead.ids()...)
+	all := groups.countRegions().Count
+	stuck := groups.withReason(placement.NoTarget)
 	replicas := humanize.Plural(all, "replica")
 
-	wait := d.untilDown(dead)
+	wait := a.timeUntilDown(dead)
 
 	// Regions are not read for a store that has never sent a heartbeat to this PD leader.
 	uncounted := slices.ContainsFunc(dead, func(s *cluster.Store) bool {
 		return s.Unheard() || all == 0 && s.RegionCount > 0
 	})
 
-	switch stopped := d.Stopped(); {
-	case uncounted || !d.wasRead(targetNeeds...) || d.Region != 0:
+	switch stopped := a.Stopped(); {
+	case uncounted || !a.wasRead(targetNeeds...) || a.Region != 0:
 		return "{its|their} replicas are down"
 	case all == 0:
 		return "no Region has a replica there"
@@ -361,7 +361,7 @@ func (d *inquiry) replacing(dead storeList) string {
 		return "PD does not replace {its|their} " + replicas + ": " + stopped
 	case stuck != nil:
 		return fmt.Sprintf("PD cannot replace %d of {its|their} %s: %s",
-			stuck.regions().Count, replicas, d.missing(stuck))
+			stuck.countRegions().Count, replicas, a.describeMissing(stuck))
 	case wait <= 0:
 		return "PD is replacing {its|their} " + replicas
 	}
@@ -371,34 +371,34 @@ func (d *inquiry) replacing(dead storeList) string {
 
 // recoveryAdvice returns remediations that let the stores vote again, fastest first. It reuses the advice
 // of earlier findings that explain why a store cannot vote.
-func (d *inquiry) revive(stores storeList) (ways []advice.Advice) {
-	for _, f := range d.found {
-		rest := stores.without(d.stores(f.Stores...))
+func (a *analyzer) recoveryAdvice(stores storeList) (ways []advice.Advice) {
+	for _, f := range a.found {
+		rest := stores.without(a.stores(f.Stores...))
 
-		if slices.Contains(silencing, f.Name) && len(rest) < len(stores) && !f.Next.IsZero() {
+		if slices.Contains(nonVotingCauses, f.Name) && len(rest) < len(stores) && !f.Next.IsZero() {
 			ways = append(ways, f.Next.Inline())
 			stores = rest
 		}
 	}
 
 	ways = append(ways,
-		advice.Text(d.having(cluster.Silent, stores).in("start %s")),
-		advice.Text(d.having(cluster.Unheard, stores).in("wait for the first heartbeat of %s")),
-		advice.Text(d.able(cluster.Vote, stores).in("check the network between %s and the other TiKV stores")))
+		advice.Text(a.filterByCondition(cluster.Silent, stores).format("start %s")),
+		advice.Text(a.filterByCondition(cluster.Unheard, stores).format("wait for the first heartbeat of %s")),
+		advice.Text(a.filterByAbility(cluster.Vote, stores).format("check the network between %s and the other TiKV stores")))
 
-	slices.SortStableFunc(ways, sooner)
+	slices.SortStableFunc(ways, compareAdvice)
 
 	return ways
 }
 
 // nonVotingCauses are the names of the causes that prevent a store from voting.
-var silencing = []string{"hanging-disk", "process-state", "cut-off-store"}
+var nonVotingCauses = []string{"hanging-disk", "process-state", "cut-off-store"}
 
 // scaleInAdvice recommends scaling in the stores, after adding one if necessary. PD refuses a scale-in
 // that leaves fewer Up stores, dead ones included, than replicas (ErrStoresNotEnough, 4.0 to master).
-func (d *inquiry) takeOut(stores storeList, options ...advice.Option) advice.Advice {
-	command := d.command(advice.ScaleIn, stores...).With(options...)
-	if len(d.staying.of(cluster.TiKV).without(stores)) < d.replication.MaxReplicas {
+func (a *analyzer) scaleInAdvice(stores storeList, options ...advice.Option) advice.Advice {
+	command := a.command(advice.ScaleIn, stores...).With(options...)
+	if len(a.staying.withEngine(cluster.TiKV).without(stores)) < a.replication.MaxReplicas {
 		return advice.New("add a TiKV store, then: %v", command)
 	}
 
@@ -407,11 +407,11 @@ func (d *inquiry) takeOut(stores storeList, options ...advice.Option) advice.Adv
 
 // checkFullStores reports Regions blocked by a full store, data that does not fit, and stores that are low
 // on space.
-func fullStores(d *inquiry) {
-	placeless(d)
-	d.room()
+func checkFullStores(a *analyzer) {
+	checkNoTarget(a)
+	a.checkCapacity()
 
-	full := d.unnamed(d.having(cluster.Full, d.staying))
+	full := a.unreported(a.filterByCondition(cluster.Full, a.staying))
 	if full == nil {
 		return
 	}
@@ -421,61 +421,61 @@ func fullStores(d *inquiry) {
 		used = max(used, 100*s.DiskUsed(0))
 	}
 
-	d.ofStores(warning, full, space,
+	a.reportStores(warning, full, describeSpace,
 		"the {disk|disks} of %s {is|are up to} %.0f %% full: PD sends no Regions there, and %s stops when its disk is full",
 		used, engine.Name()).
-		variant("disk-full").
-		do("free space on "+full.String(), addStores(1, engine)+": PD then moves Regions there")
+		withVariant("disk-full").
+		withAdviceText("free space on "+full.String(), addStoresAdvice(1, engine)+": PD then moves Regions there")
 }
 
 // checkBusyStores reports Regions blocked by a busy store, and stores that PD avoids. PD evicts all
 // leaders from a slow store until its score returns to 1 (evict-slow-store-scheduler, 5.2 and later).
-func busyStores(d *inquiry) {
-	placeless(d)
+func checkBusyStores(a *analyzer) {
+	checkNoTarget(a)
 
-	idle := d.staying.that(func(s *cluster.Store) bool {
+	idle := a.staying.filter(func(s *cluster.Store) bool {
 		return s.LeaderCount == 0
 	})
 
-	spared := d.able(cluster.Lead, idle.of(cluster.TiKV)).that(func(s *cluster.Store) bool {
-		return s.SlowScore > 1 && len(idle) < len(d.staying)
+	spared := a.filterByAbility(cluster.Lead, idle.withEngine(cluster.TiKV)).filter(func(s *cluster.Store) bool {
+		return s.SlowScore > 1 && len(idle) < len(a.staying)
 	})
 
-	slow := spared.that((*cluster.Store).Slow)
+	slow := spared.filter((*cluster.Store).Slow)
 
-	d.ofStores(warning, slow, d.load, "PD gives %s no leaders because {it is|they are} slow").
-		variant("slow").
-		do(slow.in("check disk and CPU of %s"))
+	a.reportStores(warning, slow, a.describeLoad, "PD gives %s no leaders because {it is|they are} slow").
+		withVariant("slow").
+		withAdviceText(slow.format("check disk and CPU of %s"))
 
-	d.ofStores(note, spared.without(slow), d.load, "PD gives %s no leaders because {it was|they were} slow").
-		do("wait until slow_score is 1, about 5 minutes after the last slow write")
+	a.reportStores(note, spared.without(slow), a.describeLoad, "PD gives %s no leaders because {it was|they were} slow").
+		withAdviceText("wait until slow_score is 1, about 5 minutes after the last slow write")
 
-	if d.subjects != nil {
-		d.ofStores(note, d.unnamed(d.having(cluster.Busy, d.staying)), d.load,
+	if a.subjects != nil {
+		a.reportStores(note, a.unreported(a.filterByCondition(cluster.Busy, a.staying)), a.describeLoad,
 			"%s {is|are} busy, so PD sends no Regions there")
 	}
 }
 
 // checkPartitionedStores reports stores that send heartbeats to PD but that other stores cannot reach.
-func cutOffStores(d *inquiry) {
-	if d.need(cluster.FieldPDVersion) && !d.release.ReportsNetwork() {
-		d.skip("PD " + d.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
+func checkPartitionedStores(a *analyzer) {
+	if a.require(cluster.FieldPDVersion) && !a.release.ReportsNetwork() {
+		a.skip("PD " + a.PDVersion + " does not report which stores reach each other: 8.5.5 and later")
 	}
 
-	cut := d.having(cluster.CutOff, d.all)
+	cut := a.filterByCondition(cluster.CutOff, a.all)
 
-	d.ofStores(problem, cut, d.heartbeat,
+	a.reportStores(problem, cut, a.describeHeartbeat,
 		"%s {sends|send} heartbeats to PD, but the other stores do not reach {it: its|them: their} replicas do not count").
-		why("network_slow_score between it and most other stores is 100").
-		do(cut.in("check the network between %s and the other TiKV stores")).
-		risk("until then, another store that stops can take the majority from its Regions")
+		withEvidence("network_slow_score between it and most other stores is 100").
+		withAdviceText(cut.format("check the network between %s and the other TiKV stores")).
+		withDanger("until then, another store that stops can take the majority from its Regions")
 }
 
 // topologyNode returns the topology entry of a store, or nil.
-func (d *inquiry) listed(s *cluster.Store) *Listed {
-	for i := range d.Nodes {
-		if d.Nodes[i].StoreID == s.ID {
-			return &d.Nodes[i]
+func (a *analyzer) topologyNode(s *cluster.Store) *Listed {
+	for i := range a.Nodes {
+		if a.Nodes[i].StoreID == s.ID {
+			return &a.Nodes[i]
 		}
 	}
 
@@ -485,96 +485,96 @@ func (d *inquiry) listed(s *cluster.Store) *Listed {
 const noTopology = "no topology was given"
 
 // checkMissingFromTopology reports stores unknown to tiup, such as after PD refused a deletion.
-func notInTopology(d *inquiry) {
-	if d.Nodes == nil {
-		d.skip(noTopology)
+func checkMissingFromTopology(a *analyzer) {
+	if a.Nodes == nil {
+		a.skip(noTopology)
 		return
 	}
 
-	extra := d.all.that(func(s *cluster.Store) bool {
-		return !s.Gone() && d.listed(s) == nil
+	extra := a.all.filter(func(s *cluster.Store) bool {
+		return !s.Gone() && a.topologyNode(s) == nil
 	})
 
-	removed := d.having(cluster.Silent, extra.that(isUp).without(d.subjects))
+	removed := a.filterByCondition(cluster.Silent, extra.filter(isUp).without(a.subjects))
 
-	d.ofStores(problem, removed, d.heartbeat,
+	a.reportStores(problem, removed, a.describeHeartbeat,
 		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
-		advise(d.takeOut(removed))
+		withAdvice(a.scaleInAdvice(removed))
 
 	extra = extra.without(removed)
 	if extra == nil {
 		return
 	}
 
-	way := d.command(advice.ScaleIn, extra...).Advice()
+	way := a.command(advice.ScaleIn, extra...).Advice()
 
 	// A node without a store suggests an outdated topology or a changed address, so the store may be in
 	// use.
-	if n := d.listed(new(cluster.Store)); n != nil {
+	if n := a.topologyNode(new(cluster.Store)); n != nil {
 		way = advice.New(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
 			n.Address, cluster.HostOf(extra[0].Address))
 	}
 
-	d.ofStores(note, extra, d.heartbeat, "%s {is|are} not in the topology").
-		advise(way).
-		do("to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
+	a.reportStores(note, extra, a.describeHeartbeat, "%s {is|are} not in the topology").
+		withAdvice(way).
+		withAdviceText("to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
 }
 
 // checkPruneState compares PD's store states with tiup's offline flags. tiup prunes only the instances
 // that it has flagged.
-func notPruned(d *inquiry) {
-	if d.Nodes == nil {
-		d.skip(noTopology)
+func checkPruneState(a *analyzer) {
+	if a.Nodes == nil {
+		a.skip(noTopology)
 		return
 	}
 
 	var tombstones, back, unmarked storeList
 
-	for _, s := range d.unnamed(d.all) {
-		switch n := d.listed(s); {
+	for _, s := range a.unreported(a.all) {
+		switch n := a.topologyNode(s); {
 		case n == nil:
 		case s.Gone():
 			tombstones = append(tombstones, s)
-		case n.Offline && slices.Contains(d.staying, s):
+		case n.Offline && slices.Contains(a.staying, s):
 			back = append(back, s)
 		case !n.Offline && s.Leaving():
 			unmarked = append(unmarked, s)
 		}
 	}
 
-	d.ofStores(note, tombstones, d.heartbeat, "%s {is|are} Tombstone and can be pruned").
-		advise(d.command(advice.Prune, tombstones...).Advice())
+	a.reportStores(note, tombstones, a.describeHeartbeat, "%s {is|are} Tombstone and can be pruned").
+		withAdvice(a.command(advice.Prune, tombstones...).Advice())
 
-	d.ofStores(warning, back, d.heartbeat,
+	a.reportStores(warning, back, a.describeHeartbeat,
 		"%s {is|are} Up again, though the topology says that a scale-in has begun").
-		variant("up-again").
-		advise(advice.New("take it out again: %v", d.command(advice.ScaleIn, back...)),
-			advice.New("keep it: %v", d.command(advice.CancelOffline, back...)))
+		withVariant("up-again").
+		withAdvice(advice.New("take it out again: %v", a.command(advice.ScaleIn, back...)),
+			advice.New("keep it: %v", a.command(advice.CancelOffline, back...)))
 
-	d.ofStores(note, unmarked, d.heartbeat,
+	a.reportStores(note, unmarked, a.describeHeartbeat,
 		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
-		advise(advice.New("when Tombstone: %v",
-			d.command(advice.Prune, unmarked...)))
+		withAdvice(advice.New("when Tombstone: %v",
+			a.command(advice.Prune, unmarked...)))
 }
 
 // checkLeadersOnLeaving reports subject stores with many leaders. The leader generates and sends the
 // snapshots, which adds load to its store.
-func leadersOnLeaving(d *inquiry) {
+func checkLeadersOnLeaving(a *analyzer) {
 	const many = 20
 
-	d.need(cluster.FieldEvictLeader)
+	a.require(cluster.FieldEvictLeader)
 
-	for _, sum := range d.Summaries {
-		stores := d.able(cluster.Lead, d.stores(sum.ID))
+	for _, sum := range a.Summaries {
+		stores := a.filterByAbility(cluster.Lead, a.stores(sum.ID))
 
-		if busy := d.having(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
-			d.ofStores(warning, busy, d.load,
+		if busy := a.filterByCondition(cluster.Busy, stores); busy != nil && sum.Leaders > 0 {
+			a.reportStores(warning, busy, a.describeLoad,
 				"%s is overloaded, and moving its Regions adds to that").
-				advise(advice.New("move its leaders away at once: %v",
-					d.command(advice.ScaleIn, busy...).With(advice.EvictLeader))).
-				risk("its leaders move to the other stores at once")
+				withAdvice(advice.New("move its leaders away at once: %v",
+					a.command(advice.ScaleIn, busy...).With(advice.EvictLeader))).
+				withDanger("its leaders move to the other stores at once")
 		} else if sum.Leaders >= many {
-			d.ofStores(note, stores.without(d.planned), d.heartbeat,
+			a.reportStores(note, stores.without(a.planned), a.describeHeartbeat,
 				"%s still leads %d of its %s and has to send their data itself",
 				sum.Leaders, regions(sum.Regions))
 		}
@@ -583,8 +583,8 @@ func leadersOnLeaving(d *inquiry) {
 
 // checkSharedMachines reports machines on which PD may place the majority of a Region, because PD isolates
 // replicas only by labels. One finding covers all such machines and names the worst.
-func oneMachine(d *inquiry) {
-	if !d.need(cluster.FieldReplication, cluster.FieldRules) {
+func checkSharedMachines(a *analyzer) {
+	if !a.require(cluster.FieldReplication, cluster.FieldRules) {
 		return
 	}
 
@@ -595,18 +595,18 @@ func oneMachine(d *inquiry) {
 		affected []cluster.StoreID
 	)
 
-	for _, m := range d.Misplaced() {
-		count := d.OneMachine[m.Stores[0].ID]
+	for _, m := range a.Misplaced() {
+		count := a.OneMachine[m.Stores[0].ID]
 		counted := count != nil
 
 		// PD takes a missing label as equal to every value.
 		labelled := lists.Where(m.Stores, func(s *cluster.Store) bool {
-			return s.Location(d.LocationLabels()) != ""
+			return s.Location(a.LocationLabels()) != ""
 		})
 
 		harmless := counted && count.Count == 0 && len(labelled) < 2
 
-		if harmless || len(storeList(m.Stores).without(d.subjects)) < 2 {
+		if harmless || len(storeList(m.Stores).without(a.subjects)) < 2 {
 			continue
 		}
 
@@ -618,7 +618,7 @@ func oneMachine(d *inquiry) {
 			worst, stops = m, *count
 		}
 
-		commands = append(commands, d.relabel(m.Stores, labelled))
+		commands = append(commands, a.relabelCommands(m.Stores, labelled))
 		affected = append(affected, cluster.StoreIDs(m.Stores)...)
 	}
 
@@ -628,14 +628,14 @@ func oneMachine(d *inquiry) {
 	}
 
 	labels := func(s *cluster.Store) string {
-		return "has " + cmp.Or(d.labelsOf(s), "no location labels")
+		return "has " + cmp.Or(a.formatLabels(s), "no location labels")
 	}
 
-	f := d.ofStores(warning, worst.Stores, labels,
+	f := a.reportStores(warning, worst.Stores, labels,
 		"%[2]s: %[1]s run there, but their labels do not say so",
 		harm).
-		do(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
-		risk("PD then moves replicas; a TiKV sets its own labels again when it starts, " +
+		withAdviceText(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
+		withDanger("PD then moves replicas; a TiKV sets its own labels again when it starts, " +
 			"so change server.labels in the topology too")
 
 	f.Regions, f.Concerns = stops.Examples, affected
@@ -647,14 +647,14 @@ func oneMachine(d *inquiry) {
 
 // formatLabels formats a store's location labels as pd-ctl arguments. Before 6.3, key and value are
 // separate arguments.
-func (d *inquiry) labelsOf(s *cluster.Store) string {
+func (a *analyzer) formatLabels(s *cluster.Store) string {
 	equals := "="
-	if !d.release.AtLeast(6, 3) {
+	if !a.release.AtLeast(6, 3) {
 		equals = " "
 	}
 
 	var pairs []string
-	for _, key := range d.LocationLabels() {
+	for _, key := range a.LocationLabels() {
 		pairs = append(pairs, shellword.Quote(key)+equals+shellword.Quote(s.Label(key)))
 	}
 
@@ -663,32 +663,32 @@ func (d *inquiry) labelsOf(s *cluster.Store) string {
 
 // relabelCommands returns the commands that give all stores of a machine the same location. It chooses
 // their location in the smallest zone, so that PD keeps its choice of zones.
-func (d *inquiry) relabel(stores, labelled storeList) string {
-	keys := d.LocationLabels()
+func (a *analyzer) relabelCommands(stores, labelled storeList) string {
+	keys := a.LocationLabels()
 
 	switch {
 	case len(keys) == 0:
 		return "give each TiKV a label host with the name of its machine, then: " +
-			d.pdctl("config set location-labels host")
+			a.pdctl("config set location-labels host")
 	case labelled == nil:
 		return "give each TiKV all location labels, and those of one machine the same: " +
-			d.pdctl("store label ID KEY=VALUE")
+			a.pdctl("store label ID KEY=VALUE")
 	}
 
 	size := map[string]int{}
-	for _, s := range d.staying.without(stores) {
+	for _, s := range a.staying.without(stores) {
 		size[s.Label(keys[0])]++
 	}
 
-	place := d.labelsOf(slices.MinFunc(labelled, func(a, b *cluster.Store) int {
+	place := a.formatLabels(slices.MinFunc(labelled, func(a, b *cluster.Store) int {
 		return size[a.Label(keys[0])] - size[b.Label(keys[0])]
 	}))
 
 	var commands []string
 
 	for _, s := range stores {
-		if d.labelsOf(s) != place {
-			commands = append(commands, d.pdctl("store label %d %s", s.ID, place))
+		if a.formatLabels(s) != place {
+			commands = append(commands, a.pdctl("store label %d %s", s.ID, place))
 		}
 	}
 

@@ -47,7 +47,7 @@ type Cause struct {
 	Name  string `json:"name"`
 	Title string `json:"title"`
 
-	find func(*inquiry)
+	check func(*analyzer)
 }
 
 // Doc returns the path of the cause's documentation, relative to the repository root.
@@ -56,9 +56,9 @@ func (c *Cause) Doc() string {
 }
 
 // stage is a scheduling stage: a requirement for PD to move a Region, and the causes that violate it.
-type gate struct {
+type stage struct {
 	// requirement completes the sentence "could not check that ...". It is empty for storeConditions.
-	open string
+	requirement string
 
 	// refuses is set if a failure of this stage refuses a scale-in, and slows if it only delays one. If
 	// neither is set, a failure is only a warning in the preflight checks.
@@ -70,10 +70,10 @@ type gate struct {
 }
 
 // stages lists the store conditions, then the stages in the order a Region passes them.
-var gates = []*gate{&conditions, &schedulingGate, &regionGate, &targetGate, &speedGate, &operatorGate}
+var stages = []*stage{&storeConditions, &schedulingStage, &regionStage, &targetStage, &speedStage, &operatorStage}
 
 // harmfulCauses endanger data or availability and outrank other causes. The worst is last.
-var harmful = []string{
+var harmfulCauses = []string{
 	"no-leader-or-majority",
 	"forced-too-early",
 	"hanging-disk",
@@ -84,8 +84,8 @@ var harmful = []string{
 
 // Catalog returns all causes sorted by ID.
 func Catalog() (all []Cause) {
-	for _, g := range gates {
-		all = append(all, g.causes...)
+	for _, st := range stages {
+		all = append(all, st.causes...)
 	}
 
 	slices.SortFunc(all, func(a, b Cause) int {
@@ -132,7 +132,7 @@ type Report struct {
 
 	// preflightFindings are the findings converted to preflight checks. inconclusive has a finding for
 	// each distinct reason that a stage could not be checked.
-	objections, doubts []finding.Finding
+	preflightFindings, inconclusive []finding.Finding
 }
 
 // Judged is the result of checking one cause.
@@ -143,98 +143,98 @@ type Judged struct {
 	// Reason explains why the check was inconclusive or not applicable.
 	Reason string `json:"reason,omitempty"`
 
-	gate *gate
+	stage *stage
 }
 
 // Run analyzes the evidence.
 func Run(ev *Evidence) *Report {
-	d := newInquiry(ev)
+	a := newAnalyzer(ev)
 	r := &Report{
-		ReadAt:    d.ReadAt,
-		ClusterID: d.ClusterID(),
-		PDVersion: d.PDVersion,
-		Stores:    d.Summaries,
+		ReadAt:    a.ReadAt,
+		ClusterID: a.ClusterID(),
+		PDVersion: a.PDVersion,
+		Stores:    a.Summaries,
 		Causes:    []finding.Finding{},
-		Futile:    d.futile(),
-		Tracks:    d.tracks,
+		Futile:    a.futileOperators(),
+		Tracks:    a.tracks,
 	}
 
-	if d.wasRead(FieldRegions) {
-		r.Outlook = d.Outlook
+	if a.wasRead(FieldRegions) {
+		r.Outlook = a.Outlook
 	}
 
-	if d.begun {
-		r.Movement = &d.movement
+	if a.started {
+		r.Movement = &a.movement
 	}
 
-	judged := map[string]*Judged{}
+	results := map[string]*Judged{}
 
-	for _, g := range gates {
-		for _, c := range g.causes {
-			judged[c.ID] = d.judge(g, c)
+	for _, st := range stages {
+		for _, c := range st.causes {
+			results[c.ID] = a.evaluate(st, c)
 		}
 	}
 
-	d.rank()
+	a.rankFindings()
 
-	for _, f := range d.found {
+	for _, f := range a.found {
 		r.Causes = append(r.Causes, f.Finding)
 
-		if heavier(f.Result, f.rule.Result) >= 0 {
-			f.rule.Result, f.rule.Reason = f.Result, ""
+		if compareSeverity(f.Result, f.cause.Result) >= 0 {
+			f.cause.Result, f.cause.Reason = f.Result, ""
 		}
 
 		if f.Result != note {
-			r.objections = append(r.objections, f.objection())
+			r.preflightFindings = append(r.preflightFindings, f.asPreflight())
 		}
 	}
 
 	for _, c := range Catalog() {
-		r.Rules = append(r.Rules, *judged[c.ID])
+		r.Rules = append(r.Rules, *results[c.ID])
 	}
 
 	if len(r.Causes) > 0 && r.Causes[0].ID == standstillID {
-		r.Stuck = d.stuck()
+		r.Stuck = a.unblockingMoves()
 	}
 
-	r.doubts = d.doubts
-	r.Result, r.Headline = d.answer(r)
+	r.inconclusive = a.inconclusive
+	r.Result, r.Headline = a.summarize(r)
 
 	return r
 }
 
 // severityOrder lists the results from least to most severe.
-var results = []finding.Result{finding.NotApplicable, finding.OK, note, warning, undecided, problem}
+var severityOrder = []finding.Result{finding.NotApplicable, finding.OK, note, warning, undecided, problem}
 
-func heavier(a, b finding.Result) int {
-	return slices.Index(results, a) - slices.Index(results, b)
+func compareSeverity(a, b finding.Result) int {
+	return slices.Index(severityOrder, a) - slices.Index(severityOrder, b)
 }
 
 // evaluate checks one cause and appends its findings to a.found. Findings are valid even if data is
 // missing, but the cause is ruled out only if all required data was read.
-func (d *inquiry) judge(g *gate, c Cause) *Judged {
-	d.rule = &Judged{c, finding.OK, "", g}
+func (a *analyzer) evaluate(st *stage, c Cause) *Judged {
+	a.current = &Judged{c, finding.OK, "", st}
 
-	if g.open != "" && !g.refuses && len(d.subjects) == 0 {
-		d.skip("no store is leaving")
+	if st.requirement != "" && !st.refuses && len(a.subjects) == 0 {
+		a.skip("no store is leaving")
 	} else {
-		d.need(g.needs...)
-		c.find(d)
+		a.require(st.needs...)
+		c.check(a)
 	}
 
-	return d.rule
+	return a.current
 }
 
 // require reports whether the given data is available. If not, it marks the current cause as inconclusive
 // (the request failed) or not applicable (the request was skipped).
-func (d *inquiry) need(fields ...cluster.Field) bool {
+func (a *analyzer) require(fields ...cluster.Field) bool {
 	for _, f := range fields {
 		switch {
-		case d.Unread[f] != "":
-			d.doubt(string(f) + ": " + d.Unread[f])
+		case a.Unread[f] != "":
+			a.markInconclusive(string(f) + ": " + a.Unread[f])
 			return false
-		case d.Absent[f] != "":
-			d.skip(d.Absent[f])
+		case a.Absent[f] != "":
+			a.skip(a.Absent[f])
 			return false
 		}
 	}
@@ -243,43 +243,43 @@ func (d *inquiry) need(fields ...cluster.Field) bool {
 }
 
 // skip marks the current cause as not applicable.
-func (d *inquiry) skip(reason string) {
-	d.rule.Result = finding.NotApplicable
-	d.rule.Reason = reason
+func (a *analyzer) skip(reason string) {
+	a.current.Result = finding.NotApplicable
+	a.current.Reason = reason
 }
 
 // markInconclusive records that the current cause cannot be ruled out. The preflight checks report each
 // reason once, at the first stage where it occurs.
-func (d *inquiry) doubt(reason string) {
-	d.rule.Result = undecided
-	d.rule.Reason = reason
+func (a *analyzer) markInconclusive(reason string) {
+	a.current.Result = undecided
+	a.current.Reason = reason
 
 	f := finding.Finding{
-		ID:       d.rule.ID,
-		Name:     d.rule.Name,
-		Summary:  "could not check that " + d.rule.gate.open,
+		ID:       a.current.ID,
+		Name:     a.current.Name,
+		Summary:  "could not check that " + a.current.stage.requirement,
 		Evidence: []string{reason},
 		Variant:  finding.Inconclusive,
 	}
 
 	switch {
-	case slices.ContainsFunc(d.doubts, func(said finding.Finding) bool {
-		return said.Evidence[0] == reason
+	case slices.ContainsFunc(a.inconclusive, func(earlier finding.Finding) bool {
+		return earlier.Evidence[0] == reason
 	}):
 		return
 
-	case d.rule.gate.refuses:
-		f.Next, f.Risk = askAgain, RiskStuckRegions
-	case d.rule.gate.slows:
+	case a.current.stage.refuses:
+		f.Next, f.Risk = retryAdvice, RiskStuckRegions
+	case a.current.stage.slows:
 		f.Result, f.SpeedOnly = warning, true
 	default:
 		return
 	}
 
-	d.doubts = append(d.doubts, f)
+	a.inconclusive = append(a.inconclusive, f)
 }
 
-var askAgain = advice.Text("run the command again when PD answers")
+var retryAdvice = advice.Text("run the command again when PD answers")
 
 // rankFindings adjusts severities and sorts the findings by severity, harm, number of blocked Regions and
 // stage.
@@ -287,79 +287,79 @@ var askAgain = advice.Text("run the command again when PD answers")
 // A warning that blocks most Regions of a running scale-in becomes a problem; in the speed stage, only
 // once the scale-in has stalled. Speed warnings become notes if a problem already blocks most Regions, or
 // if the scale-in has not started and they affect few Regions.
-func (d *inquiry) rank() {
-	closed := false
+func (a *analyzer) rankFindings() {
+	blocked := false
 
-	for _, f := range d.found {
-		felt := d.stands || d.begun && !f.rule.gate.slows
+	for _, f := range a.found {
+		hasEffect := a.stalled || a.started && !f.cause.stage.slows
 
 		switch {
-		case closed && f.ID == standstillID:
+		case blocked && f.ID == standstillID:
 			f.Result = note
-		case felt && f.Result == warning && d.most(f.Blocked):
+		case hasEffect && f.Result == warning && a.isMostRegions(f.Blocked):
 			f.Result = problem
 		}
 
-		closed = closed || f.Result == problem && d.most(f.Blocked)
+		blocked = blocked || f.Result == problem && a.isMostRegions(f.Blocked)
 	}
 
-	for _, f := range d.found {
-		unfelt := closed || !d.begun && !d.most(f.Blocked)
-		if f.Result == warning && f.rule.gate.slows && unfelt {
+	for _, f := range a.found {
+		irrelevant := blocked || !a.started && !a.isMostRegions(f.Blocked)
+		if f.Result == warning && f.cause.stage.slows && irrelevant {
 			f.Result = note
 		}
 	}
 
-	slices.SortStableFunc(d.found, func(a, b *draft) int {
+	slices.SortStableFunc(a.found, func(a, b *findingBuilder) int {
 		return cmp.Or(
-			heavier(b.Result, a.Result),
-			slices.Index(harmful, b.Name)-slices.Index(harmful, a.Name),
+			compareSeverity(b.Result, a.Result),
+			slices.Index(harmfulCauses, b.Name)-slices.Index(harmfulCauses, a.Name),
 			b.Blocked-a.Blocked,
 		)
 	})
 }
 
 // summarize returns the overall result and the headline. It also sets r.TopInHeadline.
-func (d *inquiry) answer(r *Report) (finding.Result, string) {
+func (a *analyzer) summarize(r *Report) (finding.Result, string) {
 	top := finding.Finding{Result: finding.OK}
 	if len(r.Causes) > 0 {
 		top = r.Causes[0]
 	}
 
-	blind := len(lists.Where(r.Rules, func(j Judged) bool {
+	unchecked := len(lists.Where(r.Rules, func(j Judged) bool {
 		return j.Result == undecided
 	}))
 
-	couldNot := humanize.Plural(blind, "check") + " could not run"
+	couldNot := humanize.Plural(unchecked, "check") + " could not run"
 
 	atRest := "no scale-in is running"
-	if len(d.planned) > 0 {
-		atRest = cluster.StoresText(d.planned.ids()) + " can be scaled in"
-	} else if len(d.subjects) > 0 {
-		atRest = cluster.StoresText(d.Asked) +
-			agree(len(d.Asked), " {is|are} Tombstone, and no Region has a peer on {it|them}")
+	if len(a.planned) > 0 {
+		atRest = cluster.StoresText(a.planned.ids()) + " can be scaled in"
+	} else if len(a.subjects) > 0 {
+		atRest = cluster.StoresText(a.Asked) +
+			inflect(len(a.Asked), " {is|are} Tombstone, and no Region has a peer on {it|them}")
 	}
 
 	r.TopInHeadline = top.Result == problem
 
 	switch {
-	case d.stands, d.begun && top.Result == problem:
-		return problem, Headline(d.movement, r.Causes)
+	case a.stalled, a.started && top.Result == problem:
+		return problem, Headline(a.movement, r.Causes)
 	case top.Result == problem:
 		return problem, top.Summary
 	case top.Result == undecided:
 		r.TopInHeadline = true
 		return undecided, "cannot tell: " + top.Summary
-	case blind > 0 && d.begun:
-		return undecided, d.movement.String() + "; " + couldNot
-	case blind > 0:
+	case unchecked > 0 && a.started:
+		return undecided, a.movement.String() + "; " + couldNot
+	case unchecked > 0:
 		return undecided, "cannot tell: " + couldNot
-	case d.begun:
-		return finding.OK, Headline(d.movement, r.Causes)
+	case a.started:
+		return finding.OK, Headline(a.movement, r.Causes)
 	case top.Result == warning:
 		r.TopInHeadline = true
 		return finding.OK, atRest + ", but " + top.Summary
-	case len(d.subjects)+len(r.Causes) == 0:
+	case len(a.subjects)+len(r.Causes) == 0:
 		return finding.OK, "no problem found"
 	}
 
@@ -375,10 +375,10 @@ func Holds(c *finding.Finding) bool {
 // asPreflight converts the finding to a preflight check. A scale-in can be canceled until the store is
 // Tombstone, so the check fails only if Regions would be blocked, or if store limits already stall another
 // scale-in. Everything else is a warning.
-func (f draft) objection() finding.Finding {
-	closed := f.rule.gate.refuses || f.rule.gate.slows && f.Result == problem
+func (f findingBuilder) asPreflight() finding.Finding {
+	blocked := f.cause.stage.refuses || f.cause.stage.slows && f.Result == problem
 
-	if f.Result != warning && closed && (f.Blocked > 0 || f.Risk != "") {
+	if f.Result != warning && blocked && (f.Blocked > 0 || f.Risk != "") {
 		f.Risk = cmp.Or(f.Risk, RiskStuckRegions)
 	} else {
 		f.Result = warning
@@ -390,25 +390,25 @@ func (f draft) objection() finding.Finding {
 // Before returns the report as preflight checks for a scale-in: the findings, the causes that were ruled
 // out, and the stages that could not be checked.
 func (r *Report) Before() []finding.Finding {
-	list := slices.Clone(r.objections)
+	list := slices.Clone(r.preflightFindings)
 
 	for _, j := range r.Rules {
 		if j.Result == finding.OK || j.Result == note {
-			list = append(list, j.alone())
+			list = append(list, j.asFinding())
 		}
 	}
 
-	return append(list, r.doubts...)
+	return append(list, r.inconclusive...)
 }
 
 // asFinding returns the finding for a cause that was ruled out or was inconclusive.
-func (j *Judged) alone() finding.Finding {
+func (j *Judged) asFinding() finding.Finding {
 	f := finding.Finding{ID: j.ID, Name: j.Name, Result: finding.OK, Summary: "ruled out: " + j.Title}
 	if j.Result == undecided {
 		f.Result, f.Variant = undecided, finding.Inconclusive
 		f.Summary = "could not check " + j.Name
 		f.Evidence = []string{j.Reason}
-		f.Next = askAgain
+		f.Next = retryAdvice
 	}
 
 	return f
@@ -417,19 +417,19 @@ func (j *Judged) alone() finding.Finding {
 // Check evaluates the named causes using only a snapshot. Causes in stages that do not refuse a scale-in,
 // such as store conditions, yield at most a warning. flags selects the cluster in advice.
 func Check(snap *cluster.Snapshot, flags string, names ...string) (list []finding.Finding) {
-	for _, g := range gates {
-		for _, c := range lists.Where(g.causes, func(c Cause) bool {
+	for _, st := range stages {
+		for _, c := range lists.Where(st.causes, func(c Cause) bool {
 			return slices.Contains(names, c.Name)
 		}) {
-			d := newInquiry(newEvidence(snap))
-			d.Cluster = flags
+			a := newAnalyzer(newEvidence(snap))
+			a.Cluster = flags
 
-			if j := d.judge(g, c); len(d.found) == 0 {
-				list = append(list, j.alone())
+			if j := a.evaluate(st, c); len(a.found) == 0 {
+				list = append(list, j.asFinding())
 			}
 
-			for _, f := range d.found {
-				if !g.refuses {
+			for _, f := range a.found {
+				if !st.refuses {
 					f.Result = min(f.Result, warning)
 				}
 
@@ -442,14 +442,14 @@ func Check(snap *cluster.Snapshot, flags string, names ...string) (list []findin
 }
 
 // analyzer holds the state of one analysis of the evidence.
-type inquiry struct {
+type analyzer struct {
 	*Evidence
 	release cluster.Release
 
 	// If these could not be read, they hold defaults or are empty, so they trigger no finding.
 	schedule    *cluster.ScheduleConfig
 	replication *cluster.ReplicationConfig
-	holds       holdList
+	blocked     blockedList
 
 	// all lists every store by ID. subjects are the stores under diagnosis, planned are the subjects that
 	// are still Up, and staying are the other Up stores that can hold replicas.
@@ -463,16 +463,16 @@ type inquiry struct {
 
 	// started is set if a scale-in is running; otherwise the analysis is a forecast. stalled is set if the
 	// scale-in has stopped making progress.
-	begun, stands bool
+	started, stalled bool
 
 	// current is the cause being checked.
-	rule *Judged
+	current *Judged
 
-	found  []*draft
-	doubts []finding.Finding
+	found        []*findingBuilder
+	inconclusive []finding.Finding
 
 	// stopped is the first finding that stops all scheduling, and stopReason its short description.
-	stopped    *draft
+	stopped    *findingBuilder
 	stopReason string
 }
 
@@ -482,45 +482,45 @@ var defaultSchedule = cluster.ScheduleConfig{
 	LowSpaceRatio:         0.8,
 }
 
-func newInquiry(ev *Evidence) *inquiry {
-	d := &inquiry{
+func newAnalyzer(ev *Evidence) *analyzer {
+	a := &analyzer{
 		Evidence:    ev,
 		release:     cluster.ParseRelease(ev.PDVersion),
 		schedule:    cmp.Or(ev.Schedule, &defaultSchedule),
 		replication: cmp.Or(ev.Replication, &cluster.ReplicationConfig{EnablePlacementRules: true}),
-		holds:       ev.Outlook.Holds,
+		blocked:     ev.Outlook.Holds,
 		all:         ev.stores(slices.Sorted(maps.Keys(cluster.IndexStores(ev.Stores)))...),
 		subjects:    ev.stores(ev.Asked...),
 	}
 
-	d.planned = d.subjects.that(isUp)
+	a.planned = a.subjects.filter(isUp)
 
-	d.staying = d.all.without(d.subjects).that(func(s *cluster.Store) bool {
+	a.staying = a.all.without(a.subjects).filter(func(s *cluster.Store) bool {
 		return isUp(s) && s.Engine() != cluster.TiFlashCompute
 	})
 
 	for _, s := range ev.Summaries {
-		d.remaining += s.Regions
+		a.remaining += s.Regions
 	}
 
-	d.tracks, d.movement = ev.follow()
-	d.begun = d.movement.State != ""
-	d.stands = d.movement.State == Standing
+	a.tracks, a.movement = ev.buildTracks()
+	a.started = a.movement.State != ""
+	a.stalled = a.movement.State == Standing
 
-	return d
+	return a
 }
 
 // isMostRegions reports whether the count is at least half of the remaining Regions.
-func (d *inquiry) most(regions int) bool {
-	return regions > 0 && 2*regions >= d.remaining
+func (a *analyzer) isMostRegions(regions int) bool {
+	return regions > 0 && 2*regions >= a.remaining
 }
 
 // unreported returns the stores not yet named by a problem or by the current cause, so that only the worst
 // fault of a store is reported.
-func (d *inquiry) unnamed(stores storeList) storeList {
-	for _, f := range d.found {
-		if f.Result == problem || f.ID == d.rule.ID {
-			stores = stores.without(d.stores(f.Stores...))
+func (a *analyzer) unreported(stores storeList) storeList {
+	for _, f := range a.found {
+		if f.Result == problem || f.ID == a.current.ID {
+			stores = stores.without(a.stores(f.Stores...))
 		}
 	}
 
@@ -528,25 +528,25 @@ func (d *inquiry) unnamed(stores storeList) storeList {
 }
 
 // findingBuilder builds a finding through chained calls.
-type draft struct {
+type findingBuilder struct {
 	finding.Finding
-	rule *Judged
+	cause *Judged
 
 	// alternatives are the remediations, of which the user must apply as many as needed specifies.
-	ways   []advice.Advice
-	needed int
+	alternatives []advice.Advice
+	needed       int
 }
 
 // report adds a finding for the current cause.
-func (d *inquiry) say(result finding.Result, format string, args ...any) *draft {
-	f := &draft{rule: d.rule}
-	f.ID = d.rule.ID
-	f.Name = d.rule.Name
-	f.Doc = d.rule.Doc()
+func (a *analyzer) report(result finding.Result, format string, args ...any) *findingBuilder {
+	f := &findingBuilder{cause: a.current}
+	f.ID = a.current.ID
+	f.Name = a.current.Name
+	f.Doc = a.current.Doc()
 	f.Result = result
 	f.Summary = fmt.Sprintf(format, args...)
 
-	d.found = append(d.found, f)
+	a.found = append(a.found, f)
 
 	return f
 }
@@ -554,98 +554,98 @@ func (d *inquiry) say(result finding.Result, format string, args ...any) *draft 
 // reportStores adds a finding about stores. The format is inflected for their number and receives the
 // stores as its first argument. fact supplies a line of evidence per store. If stores is empty, nothing is
 // added and the returned builder is a throwaway.
-func (d *inquiry) ofStores(
+func (a *analyzer) reportStores(
 	result finding.Result, stores storeList, fact func(*cluster.Store) string, format string, args ...any,
-) *draft {
+) *findingBuilder {
 	if len(stores) == 0 {
-		return new(draft)
+		return new(findingBuilder)
 	}
 
-	f := d.say(result, agree(len(stores), format), append([]any{stores}, args...)...)
+	f := a.report(result, inflect(len(stores), format), append([]any{stores}, args...)...)
 
-	return f.on(stores, fact)
+	return f.withStores(stores, fact)
 }
 
 // reportRegions is like reportStores, for Regions that the cause blocks.
-func (d *inquiry) ofRegions(
+func (a *analyzer) reportRegions(
 	result finding.Result, some cluster.RegionCount, format string, args ...any,
-) *draft {
+) *findingBuilder {
 	if some.Count == 0 {
-		return new(draft)
+		return new(findingBuilder)
 	}
 
-	f := d.say(result, agree(some.Count, format), append([]any{regions(some.Count)}, args...)...)
+	f := a.report(result, inflect(some.Count, format), append([]any{regions(some.Count)}, args...)...)
 	f.Blocked, f.Regions = some.Count, some.Examples
 
-	return f.why("Region %s", some)
+	return f.withEvidence("Region %s", some)
 }
 
 // withStores sets the affected stores and adds a line of evidence for the first maxListed.
-func (f *draft) on(stores storeList, fact func(*cluster.Store) string) *draft {
+func (f *findingBuilder) withStores(stores storeList, fact func(*cluster.Store) string) *findingBuilder {
 	f.Stores = stores.ids()
 
 	for i, s := range stores {
-		if i == few {
-			return f.why("%d more stores like them", len(stores)-few)
+		if i == maxListed {
+			return f.withEvidence("%d more stores like them", len(stores)-maxListed)
 		}
 
-		f.why("%s %s", s, fact(s))
+		f.withEvidence("%s %s", s, fact(s))
 	}
 
 	return f
 }
 
 // maxListed is the number of stores or remediations that are listed individually.
-const few = 3
+const maxListed = 3
 
 // withBlocked sets the number of Regions that the finding keeps on the stores.
-func (f *draft) blocks(regions int) *draft {
+func (f *findingBuilder) withBlocked(regions int) *findingBuilder {
 	f.Blocked = regions
 	return f
 }
 
 // withEvidence adds a line of evidence. Unless it describes a store or Region, it starts with its source.
-func (f *draft) why(format string, args ...any) *draft {
+func (f *findingBuilder) withEvidence(format string, args ...any) *findingBuilder {
 	f.Evidence = append(f.Evidence, fmt.Sprintf(format, args...))
 	return f
 }
 
 // withAdvice adds alternative remediations, fastest first. It skips zero values.
-func (f *draft) advise(ways ...advice.Advice) *draft {
-	f.ways = append(f.ways, ways...)
-	f.Next = advice.Choose(f.needed, f.ways...)
+func (f *findingBuilder) withAdvice(ways ...advice.Advice) *findingBuilder {
+	f.alternatives = append(f.alternatives, ways...)
+	f.Next = advice.Choose(f.needed, f.alternatives...)
 
 	return f
 }
 
 // withAdviceText is withAdvice for remediations that contain no ebb command.
-func (f *draft) do(ways ...string) *draft {
-	return f.advise(lists.Map(ways, advice.Text)...)
+func (f *findingBuilder) withAdviceText(ways ...string) *findingBuilder {
+	return f.withAdvice(lists.Map(ways, advice.Text)...)
 }
 
 // withVariant identifies the danger, for a cause that can report several.
-func (f *draft) variant(name string) *draft {
+func (f *findingBuilder) withVariant(name string) *findingBuilder {
 	f.Variant = name
 	return f
 }
 
 // speedOnly marks a finding that affects only speed, not safety.
-func (f *draft) speedOnly() *draft {
+func (f *findingBuilder) speedOnly() *findingBuilder {
 	f.SpeedOnly = true
 	return f
 }
 
 // withDanger describes the side effects of the remediations.
-func (f *draft) risk(danger string) *draft {
+func (f *findingBuilder) withDanger(danger string) *findingBuilder {
 	f.Danger = danger
 	return f
 }
 
-var twoForms = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
+var inflectionPattern = regexp.MustCompile(`\{([^{|]*)\|([^}]*)\}`)
 
 // inflect replaces each "{singular|plural}" in text with the form for n.
-func agree(n int, text string) string {
-	return twoForms.ReplaceAllString(text, humanize.Word(n, "$1", "$2"))
+func inflect(n int, text string) string {
+	return inflectionPattern.ReplaceAllString(text, humanize.Word(n, "$1", "$2"))
 }
 
 // regions returns "1 Region" or "2 Regions".
@@ -654,46 +654,46 @@ func regions(n int) string {
 }
 
 // command returns an ebb command for this cluster and the given stores.
-func (d *inquiry) command(action advice.Action, stores ...*cluster.Store) advice.Command {
-	return action.On(d.flags(), cluster.StoreIDs(stores)...)
+func (a *analyzer) command(action advice.Action, stores ...*cluster.Store) advice.Command {
+	return action.On(a.flags(), cluster.StoreIDs(stores)...)
 }
 
 // flags returns the arguments that select the cluster, or a placeholder.
-func (d *inquiry) flags() string {
-	return cmp.Or(d.Cluster, "CLUSTER")
+func (a *analyzer) flags() string {
+	return cmp.Or(a.Cluster, "CLUSTER")
 }
 
 // pdctl returns a pd-ctl command line.
-func (d *inquiry) pdctl(format string, args ...any) string {
-	return shellword.Join("pd-ctl", "-u", cmp.Or(d.LeaderURL(), "PD")) + d.Certificates + " " +
+func (a *analyzer) pdctl(format string, args ...any) string {
+	return shellword.Join("pd-ctl", "-u", cmp.Or(a.LeaderURL(), "PD")) + a.Certificates + " " +
 		fmt.Sprintf(format, args...)
 }
 
 // curl returns a curl command line for a PD API that pd-ctl does not cover.
-func (d *inquiry) curl(method, path string) string {
-	return "curl" + d.Certificates + " -X " + method + " " +
-		shellword.Quote(cmp.Or(d.LeaderURL(), "PD")+"/pd/api/v1/"+path)
+func (a *analyzer) curl(method, path string) string {
+	return "curl" + a.Certificates + " -X " + method + " " +
+		shellword.Quote(cmp.Or(a.LeaderURL(), "PD")+"/pd/api/v1/"+path)
 }
 
 // blockedList lists groups of blocked Regions, largest first.
-type holdList []placement.Hold
+type blockedList []placement.Hold
 
 // withReason returns the groups blocked for any of the reasons.
-func (l holdList) because(reasons ...placement.Reason) holdList {
+func (l blockedList) withReason(reasons ...placement.Reason) blockedList {
 	return lists.Where(l, func(h placement.Hold) bool {
 		return slices.Contains(reasons, h.Reason)
 	})
 }
 
 // onStores returns the groups on any of the stores.
-func (l holdList) on(stores ...cluster.StoreID) holdList {
+func (l blockedList) onStores(stores ...cluster.StoreID) blockedList {
 	return lists.Where(l, func(h placement.Hold) bool {
 		return slices.Contains(stores, h.Store)
 	})
 }
 
 // countRegions sums the groups blocked for any of the reasons, or all groups if no reason is given.
-func (l holdList) regions(reasons ...placement.Reason) (sum cluster.RegionCount) {
+func (l blockedList) countRegions(reasons ...placement.Reason) (sum cluster.RegionCount) {
 	for _, h := range l {
 		if reasons == nil || slices.Contains(reasons, h.Reason) {
 			sum = sum.Plus(h.Regions)
@@ -706,7 +706,7 @@ func (l holdList) regions(reasons ...placement.Reason) (sum cluster.RegionCount)
 // storeList is a list of stores that can be filtered and formatted for a message.
 type storeList []*cluster.Store
 
-func (l storeList) that(keep func(*cluster.Store) bool) storeList {
+func (l storeList) filter(keep func(*cluster.Store) bool) storeList {
 	return lists.Where(l, keep)
 }
 
@@ -716,7 +716,7 @@ func (l storeList) without(others storeList) storeList {
 	})
 }
 
-func (l storeList) of(engine cluster.Engine) storeList {
+func (l storeList) withEngine(engine cluster.Engine) storeList {
 	return lists.Where(l, func(s *cluster.Store) bool {
 		return s.Engine() == engine
 	})
@@ -727,15 +727,15 @@ func (l storeList) ids() []cluster.StoreID {
 }
 
 // format inflects format and formats the stores with it. It returns "" for a nil list.
-func (l storeList) in(format string) string {
+func (l storeList) format(format string) string {
 	if l == nil {
 		return ""
 	}
 
-	return fmt.Sprintf(agree(len(l), format), l)
+	return fmt.Sprintf(inflect(len(l), format), l)
 }
 
-// String names one store with its address, and several by their ids.
+// String formats a single store with its address, and several stores by ID.
 func (l storeList) String() string {
 	const most = 6
 

@@ -239,7 +239,7 @@ func standing(f *fakePD) { counted(10*time.Minute, len(f.regions))(f) }
 func beside(add func(*Evidence)) edit { return func(f *fakePD) { f.beside = append(f.beside, add) } }
 
 // inspected sets the result of inspecting a store's host.
-func told(store id, h Process) edit {
+func inspected(store id, h Process) edit {
 	h.Name, h.Unit = cmp.Or(h.Name, "h"+store.String()), cmp.Or(h.Unit, "tikv.service")
 	return beside(func(ev *Evidence) { ev.Hosts[store] = h })
 }

@@ -21,68 +21,68 @@ import (
 )
 
 // schedulingStage checks the PD settings that stop scheduling.
-var schedulingGate = gate{
-	open:    "PD moves Regions",
-	refuses: true,
+var schedulingStage = stage{
+	requirement: "PD moves Regions",
+	refuses:     true,
 	causes: []Cause{
 		{
 			"D21", "unsafe-recovery",
 			"An unsafe recovery is running",
-			unsafeRecovery,
+			checkUnsafeRecovery,
 		},
 		{
 			"D13", "scheduling-halted",
 			"PD's scheduling is halted",
-			schedulingHalted,
+			checkSchedulingHalted,
 		},
 		{
 			"P16", "checker-paused",
 			"A checker of PD is paused",
-			pausedCheckers,
+			checkPausedCheckers,
 		},
 		{
 			"P07", "replica-schedule-limit",
 			"PD runs too few operators at once",
-			replicaLimit,
+			checkReplicaLimit,
 		},
 		{
 			"D31", "replacing-off",
 			"PD does not replace replicas on offline stores",
-			replacingOff,
+			checkReplaceOffline,
 		},
 		{
 			"D32", "schedule-denied",
 			"Scheduling is denied for some key ranges",
-			scheduleDenied,
+			checkScheduleDenied,
 		},
 	},
 }
 
 // regionStage checks that Regions can change their membership, which requires a leader and a quorum.
-var regionGate = gate{
-	open:    "every Region has a leader and a live majority",
-	refuses: true,
-	needs:   []cluster.Field{FieldRegions, FieldRegionGaps},
+var regionStage = stage{
+	requirement: "every Region has a leader and a live majority",
+	refuses:     true,
+	needs:       []cluster.Field{FieldRegions, FieldRegionGaps},
 	causes: []Cause{
 		{
 			"D02", "no-leader-or-majority",
 			"Regions without a leader or a live majority",
-			deadRegions,
+			checkUnavailableRegions,
 		},
 		{
 			"D07", "orphan-peers",
 			"Regions have peers on a store that PD has no record of",
-			orphanPeers,
+			checkOrphanPeers,
 		},
 		{
 			"D16", "stuck-change",
 			"A change of replicas does not finish",
-			stuckChanges,
+			checkStuckChanges,
 		},
 		{
 			"D39", "too-few-replicas",
 			"Regions have fewer replicas than a placement rule asks for",
-			tooFewReplicas,
+			checkUnderReplicated,
 		},
 	},
 }
@@ -97,112 +97,112 @@ var targetNeeds = []cluster.Field{
 }
 
 // targetStage checks that each Region has a target store.
-var targetGate = gate{
-	open:    "other stores can take the Regions",
-	refuses: true,
-	needs:   targetNeeds,
+var targetStage = stage{
+	requirement: "other stores can take the Regions",
+	refuses:     true,
+	needs:       targetNeeds,
 	causes: []Cause{
 		{
 			"D01", "not-enough-stores",
 			"Too few stores remain for a placement rule",
-			tooFewStores,
+			checkTooFewStores,
 		},
 		{
 			"D11", "several-leaving",
 			"Too many stores are scaled in at once",
-			placeless,
+			checkNoTarget,
 		},
 		{
 			"D04", "tiflash-replicas",
 			"A table needs more TiFlash replicas than stores remain",
-			placeless,
+			checkNoTarget,
 		},
 		{
 			"D14", "labels-or-isolation",
 			"No store has the labels or the location that a rule asks for",
-			placeless,
+			checkNoTarget,
 		},
 		{
 			"D20", "dead-store",
 			"A store is dead",
-			silentStores,
+			checkSilentStores,
 		},
 		{
 			"D10", "low-space",
 			"Stores are low on space",
-			fullStores,
+			checkFullStores,
 		},
 		{
 			"D18", "busy-targets",
 			"Regions wait for busy stores",
-			busyStores,
+			checkBusyStores,
 		},
 		{
 			"D12", "evict-leader",
 			"Remaining stores accept no leaders",
-			evictedTargets,
+			checkEvictLeader,
 		},
 		{
 			"D25", "refused-by-pd",
 			"PD refuses to take the stores offline",
-			refusedByPD,
+			checkRefusedByPD,
 		},
 	},
 }
 
 // speedStage checks for causes that delay Regions without blocking them.
-var speedGate = gate{
-	open:  "PD moves the Regions at its usual speed",
-	slows: true,
-	needs: []cluster.Field{FieldRegions, cluster.FieldSchedule},
+var speedStage = stage{
+	requirement: "PD moves the Regions at its usual speed",
+	slows:       true,
+	needs:       []cluster.Field{FieldRegions, cluster.FieldSchedule},
 	causes: []Cause{
 		{
 			"D03", "add-peer-limit",
 			"Store limits set the speed",
-			addPeerLimit,
+			checkAddPeerLimit,
 		},
 		{
 			"P06", "remove-peer-limit",
 			"The remove-peer limit of a store being scaled in was lowered",
-			removePeerLimit,
+			checkRemovePeerLimit,
 		},
 		{
 			"P08", "old-limits",
 			"Settings from before PD 5.3 slow down the scale-in",
-			oldLimits,
+			checkOldDefaults,
 		},
 		{
 			"D17", "big-regions",
 			"Large Regions take long to move",
-			bigRegions,
+			checkBigRegions,
 		},
 		{
 			"P12", "down-peers",
 			"Regions have peers that are down",
-			downPeers,
+			checkDownPeers,
 		},
 		{
 			"P23", "pd-restarted",
 			"PD has just started",
-			pdRestarted,
+			checkPDRestarted,
 		},
 	},
 }
 
 // operatorStage checks that PD creates operators and that they finish.
-var operatorGate = gate{
-	open:  "operators make progress",
-	needs: []cluster.Field{fieldOperators},
+var operatorStage = stage{
+	requirement: "operators make progress",
+	needs:       []cluster.Field{fieldOperators},
 	causes: []Cause{
 		{
 			"D19", "dead-target",
 			"Operators wait for a store that cannot do its part",
-			futileOperators,
+			checkFutileOperators,
 		},
 		{
 			standstillID, "slow-operators",
 			"Operators do not finish",
-			standstill,
+			checkStall,
 		},
 	},
 }
@@ -213,125 +213,125 @@ const standstillID = "P20"
 
 // reportStopped adds a problem that prevents PD from moving or adding any replica. effect, if not empty,
 // follows reason in the summary.
-func (d *inquiry) stop(reason, effect string) *draft {
-	f := d.say(problem, "%s", reason).
-		blocks(d.remaining)
+func (a *analyzer) reportStopped(reason, effect string) *findingBuilder {
+	f := a.report(problem, "%s", reason).
+		withBlocked(a.remaining)
 
 	if effect != "" {
 		f.Summary += ": " + effect
 	}
 
-	if d.stopped == nil {
-		d.stopped, d.stopReason = f, reason
+	if a.stopped == nil {
+		a.stopped, a.stopReason = f, reason
 	}
 
 	return f
 }
 
 // adviseSetting adds the current value of a PD setting and the command that changes it to better.
-func (d *inquiry) setting(f *draft, name string, value, better any) *draft {
-	return f.why("config/schedule: %s is %v", name, value).
-		do(d.pdctl("config set %s %v", name, better))
+func (a *analyzer) adviseSetting(f *findingBuilder, name string, value, better any) *findingBuilder {
+	return f.withEvidence("config/schedule: %s is %v", name, value).
+		withAdviceText(a.pdctl("config set %s %v", name, better))
 }
 
 // checkUnsafeRecovery reports a running unsafe recovery, which stops all schedulers and checkers (6.1 and
 // later).
-func unsafeRecovery(d *inquiry) {
-	d.need(cluster.FieldUnsafeRecovery)
-	if d.UnsafeRecovery == "" {
+func checkUnsafeRecovery(a *analyzer) {
+	a.require(cluster.FieldUnsafeRecovery)
+	if a.UnsafeRecovery == "" {
 		return
 	}
 
-	next := "wait for its end: " + d.pdctl("unsafe remove-failed-stores show")
+	next := "wait for its end: " + a.pdctl("unsafe remove-failed-stores show")
 
-	if len(d.Recovered) > 0 {
-		next = "keep the hosts of " + cluster.StoresText(d.Recovered) + " off, and " + next
+	if len(a.Recovered) > 0 {
+		next = "keep the hosts of " + cluster.StoresText(a.Recovered) + " off, and " + next
 
-		if awaited := d.all.that(d.silent).without(d.stores(d.Recovered...)); awaited != nil {
+		if awaited := a.all.filter(a.isSilent).without(a.stores(a.Recovered...)); awaited != nil {
 			next = "start " + awaited.String() + ", for which the recovery waits; " + next
 		}
 	}
 
-	f := d.stop("an unsafe recovery is running: "+d.UnsafeRecovery, "").
-		why("admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
-		do(next).
-		risk("a removed store that starts again can lead its Regions a second time")
+	f := a.reportStopped("an unsafe recovery is running: "+a.UnsafeRecovery, "").
+		withEvidence("admin/unsafe/remove-failed-stores/show; PD moves no Region until it has ended").
+		withAdviceText(next).
+		withDanger("a removed store that starts again can lead its Regions a second time")
 
-	f.Stores = d.Recovered
+	f.Stores = a.Recovered
 }
 
-func schedulingHalted(d *inquiry) {
-	switch halted := d.schedule.HaltScheduling; {
-	case !d.need(cluster.FieldSchedule, cluster.FieldUnsafeRecovery) ||
-		d.stopped != nil:
+func checkSchedulingHalted(a *analyzer) {
+	switch halted := a.schedule.HaltScheduling; {
+	case !a.require(cluster.FieldSchedule, cluster.FieldUnsafeRecovery) ||
+		a.stopped != nil:
 		// An unsafe recovery also halts scheduling, and resumes it when done (7.2 and later).
-	case d.Restored && (halted || d.schedule.ReplicaScheduleLimit == 0):
+	case a.Restored && (halted || a.schedule.ReplicaScheduleLimit == 0):
 		// Reverting the setting manually would let PD replace replicas based on incomplete information.
-		d.stop("PD was restored, and moves no Region until ebb pd resume", "").
-			variant("restored").
-			why("config/schedule: ebb pd restore has stopped scheduling").
-			advise(d.command(advice.PDResume).Advice())
+		a.reportStopped("PD was restored, and moves no Region until ebb pd resume", "").
+			withVariant("restored").
+			withEvidence("config/schedule: ebb pd restore has stopped scheduling").
+			withAdvice(a.command(advice.PDResume).Advice())
 
 	case halted:
-		f := d.stop("scheduling is halted", "PD moves no Region")
+		f := a.reportStopped("scheduling is halted", "PD moves no Region")
 
-		d.setting(f, "halt-scheduling", true, false).
-			risk("all of PD's scheduling starts again, balancing included; ask who stopped it first")
+		a.adviseSetting(f, "halt-scheduling", true, false).
+			withDanger("all of PD's scheduling starts again, balancing included; ask who stopped it first")
 	}
 }
 
 // checkPausedCheckers reports paused checkers that drain stores or finish joint-state changes.
-func pausedCheckers(d *inquiry) {
-	if !d.need(cluster.FieldPausedCheckers, cluster.FieldReplication) {
+func checkPausedCheckers(a *analyzer) {
+	if !a.require(cluster.FieldPausedCheckers, cluster.FieldReplication) {
 		return
 	}
 
-	for _, name := range d.PausedCheckers {
-		var f *draft
+	for _, name := range a.PausedCheckers {
+		var f *findingBuilder
 
-		switch rules := d.replication.EnablePlacementRules; {
+		switch rules := a.replication.EnablePlacementRules; {
 		case name == "rule" && rules, name == "replica" && !rules:
-			f = d.stop("the "+name+" checker is paused", "PD moves no Region off an offline store")
+			f = a.reportStopped("the "+name+" checker is paused", "PD moves no Region off an offline store")
 		case name == "joint-state":
-			f = d.say(problem,
+			f = a.report(problem,
 				"the joint-state checker is paused: PD does not finish changes of replicas").
-				blocks(d.holds.regions(placement.JointState).Count)
+				withBlocked(a.blocked.countRegions(placement.JointState).Count)
 
 		default:
 			continue
 		}
 
-		f.variant(name).
-			why("checker/%s: paused is true", name).
-			do(d.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
-			risk("PD starts to repair Regions again; ask who paused it first")
+		f.withVariant(name).
+			withEvidence("checker/%s: paused is true", name).
+			withAdviceText(a.curl("POST", "checker/"+name) + ` -d '{"delay":0}'`).
+			withDanger("PD starts to repair Regions again; ask who paused it first")
 	}
 }
 
 // checkReplicaLimit checks replica-schedule-limit, which limits the operators that drain a store.
 // region-schedule-limit does not apply to them.
-func replicaLimit(d *inquiry) {
-	switch limit := d.schedule.ReplicaScheduleLimit; {
-	case !d.need(cluster.FieldSchedule) || d.Restored:
+func checkReplicaLimit(a *analyzer) {
+	switch limit := a.schedule.ReplicaScheduleLimit; {
+	case !a.require(cluster.FieldSchedule) || a.Restored:
 	case limit == 0:
-		f := d.stop("replica-schedule-limit is 0", "PD moves no Region off an offline store")
+		f := a.reportStopped("replica-schedule-limit is 0", "PD moves no Region off an offline store")
 
-		d.setting(f, "replica-schedule-limit", 0, 64).
-			risk("Regions start to move; BR or an unsafe recovery can have set it: ask first")
+		a.adviseSetting(f, "replica-schedule-limit", 0, 64).
+			withDanger("Regions start to move; BR or an unsafe recovery can have set it: ask first")
 
-		if d.subjects == nil {
+		if a.subjects == nil {
 			f.Result = note
 		}
 
 	// A higher limit helps only if the running operators are making progress.
-	case d.movement.State == Moving && d.saturated() && d.futile() == nil:
-		f := d.say(warning, "replica-schedule-limit allows %s at a time, and all are running",
+	case a.movement.State == Moving && a.isReplicaLimitReached() && a.futileOperators() == nil:
+		f := a.report(warning, "replica-schedule-limit allows %s at a time, and all are running",
 			humanize.Plural(limit, "operator")).
-			variant("saturated").
+			withVariant("saturated").
 			speedOnly()
 
-		d.setting(f, "replica-schedule-limit", limit, 2*limit).
-			risk(moreLoad + "; PD keeps the limit until you set it back")
+		a.adviseSetting(f, "replica-schedule-limit", limit, 2*limit).
+			withDanger(moreLoad + "; PD keeps the limit until you set it back")
 	}
 }
 
@@ -339,246 +339,246 @@ const moreLoad = "more load on stores that answer queries"
 
 // checkReplaceOffline checks enable-replace-offline-replica, which only the replica checker uses (4.0 to
 // master).
-func replacingOff(d *inquiry) {
+func checkReplaceOffline(a *analyzer) {
 	switch {
-	case !d.need(cluster.FieldSchedule, cluster.FieldReplication):
-	case d.replication.EnablePlacementRules:
-		d.skip("placement rules are on")
-	case !d.schedule.ReplaceOfflineReplica:
-		f := d.say(problem,
+	case !a.require(cluster.FieldSchedule, cluster.FieldReplication):
+	case a.replication.EnablePlacementRules:
+		a.skip("placement rules are on")
+	case !a.schedule.ReplaceOfflineReplica:
+		f := a.report(problem,
 			"enable-replace-offline-replica is false: PD moves no Region off an offline store")
 
-		d.setting(f, "enable-replace-offline-replica", false, true).
-			blocks(d.remaining).
-			risk("Regions of every offline store start to move")
+		a.adviseSetting(f, "enable-replace-offline-replica", false, true).
+			withBlocked(a.remaining).
+			withDanger("Regions of every offline store start to move")
 	}
 }
 
 // checkScheduleDenied reports key ranges labeled schedule=deny. In PD 6.0 to 6.5.2 and 7.0, the label also
 // disables the rule checker (pd#6426).
-func scheduleDenied(d *inquiry) {
-	r := d.release
+func checkScheduleDenied(a *analyzer) {
+	r := a.release
 	blocks := r.AtLeast(6, 0) && !r.Since("6.5.3") ||
 		r.Major == 7 && r.Minor == 0
 
-	var f *draft
+	var f *findingBuilder
 
 	switch {
-	case !d.need(cluster.FieldPDVersion) || blocks && !d.need(fieldLabels):
+	case !a.require(cluster.FieldPDVersion) || blocks && !a.require(fieldLabels):
 		return
-	case !blocks && d.planned != nil:
-		d.skip("it does not keep this PD from emptying a store")
+	case !blocks && a.planned != nil:
+		a.skip("it does not keep this PD from emptying a store")
 		return
-	case len(d.DenyRules) == 0:
+	case len(a.DenyRules) == 0:
 		return
-	case blocks && d.Denied.Count > 0:
-		f = d.ofRegions(problem, d.Denied,
+	case blocks && a.Denied.Count > 0:
+		f = a.reportRegions(problem, a.Denied,
 			"%s {lies|lie} in key ranges with schedule=deny, which keeps PD %s from moving them at all",
-			d.PDVersion)
+			a.PDVersion)
 
 	default:
-		f = d.say(note,
+		f = a.report(note,
 			"%s with schedule=deny: no merging or balancing there; backups and imports set it for a while",
-			humanize.Plural(len(d.DenyRules), "key range rule"))
+			humanize.Plural(len(a.DenyRules), "key range rule"))
 	}
 
-	remove := d.curl("DELETE", "config/region-label/rule/"+url.PathEscape(d.DenyRules[0]))
+	remove := a.curl("DELETE", "config/region-label/rule/"+url.PathEscape(a.DenyRules[0]))
 
-	f.why("config/region-label/rules: %s", d.DenyRules[0]).
-		do("wait until the backup or import has ended",
+	f.withEvidence("config/region-label/rules: %s", a.DenyRules[0]).
+		withAdviceText("wait until the backup or import has ended",
 			"left behind by a tool that died: "+remove).
-		risk("an import that still runs slows down or fails")
+		withDanger("an import that still runs slows down or fails")
 }
 
 // markInconclusiveIfBlocked marks the current cause as inconclusive if any Region has the given reason,
 // which indicates incomplete data from PD.
-func (d *inquiry) doubtHeld(reason placement.Reason) {
-	if some := d.holds.regions(reason); some.Count > 0 &&
-		d.rule.Result == finding.OK {
-		d.doubt(fmt.Sprintf("PD does not show enough of %s, such as Region %s",
+func (a *analyzer) markInconclusiveIfBlocked(reason placement.Reason) {
+	if some := a.blocked.countRegions(reason); some.Count > 0 &&
+		a.current.Result == finding.OK {
+		a.markInconclusive(fmt.Sprintf("PD does not show enough of %s, such as Region %s",
 			regions(some.Count), some))
 	}
 }
 
-func deadRegions(d *inquiry) {
-	d.doubtHeld(placement.MajorityUnknown)
+func checkUnavailableRegions(a *analyzer) {
+	a.markInconclusiveIfBlocked(placement.MajorityUnknown)
 
-	leaderless := d.holds.regions(placement.NoLeader)
-	minority := d.holds.regions(placement.NoMajority)
+	leaderless := a.blocked.countRegions(placement.NoLeader)
+	minority := a.blocked.countRegions(placement.NoMajority)
 
-	unreported := d.begun && d.starting() && 5*leaderless.Count > d.remaining
+	unreported := a.started && a.isPDStarting() && 5*leaderless.Count > a.remaining
 	if unreported ||
-		d.having(cluster.Hanging, d.all) != nil { // a PD restart or a hung disk is the real cause
+		a.filterByCondition(cluster.Hanging, a.all) != nil { // a PD restart or a hung disk is the real cause
 		leaderless = cluster.RegionCount{}
 	}
 
-	blocked := minority.Count + leaderless.Count + d.holds.regions(placement.MajorityUnknown).Count
+	blocked := minority.Count + leaderless.Count + a.blocked.countRegions(placement.MajorityUnknown).Count
 
 	// Lost counts each Region once and includes Regions outside the subject stores.
-	if d.Lost.Count*len(d.subjects) >= minority.Count {
-		minority = d.Lost
+	if a.Lost.Count*len(a.subjects) >= minority.Count {
+		minority = a.Lost
 	}
 
-	var f *draft
+	var f *findingBuilder
 
 	switch {
 	case minority.Count == 0:
-		f = d.ofRegions(problem, leaderless,
+		f = a.reportRegions(problem, leaderless,
 			"%s {has|have} no leader, and PD cannot move a Region without one").
-			variant("no-leader")
+			withVariant("no-leader")
 	case leaderless.Count == 0:
-		f = d.ofRegions(problem, minority,
+		f = a.reportRegions(problem, minority,
 			"%s {has|have} lost the majority of replicas and cannot be read or written").
-			variant("no-majority")
+			withVariant("no-majority")
 	default:
-		f = d.ofRegions(problem, minority,
+		f = a.reportRegions(problem, minority,
 			"%s {has|have} lost the majority of replicas, and %d more have no leader",
 			leaderless.Count).
-			variant("no-majority")
+			withVariant("no-majority")
 	}
 
 	both := minority.Plus(leaderless)
 	f.Regions, f.Blocked = both.Examples, blocked
 
-	voteless := d.voteless()
-	failed := d.all.of(cluster.TiKV).that(func(s *cluster.Store) bool {
-		return slices.Contains(voteless, s) || slices.Contains(d.Down, s.ID) && !s.Gone()
+	voteless := a.nonVotingStores()
+	failed := a.all.withEngine(cluster.TiKV).filter(func(s *cluster.Store) bool {
+		return slices.Contains(voteless, s) || slices.Contains(a.Down, s.ID) && !s.Gone()
 	})
 
-	f.on(failed, d.heartbeat).
-		advise(d.revive(failed)...)
+	f.withStores(failed, a.describeHeartbeat).
+		withAdvice(a.recoveryAdvice(failed)...)
 
 	switch {
 	case failed == nil:
-		f.do(searchLogs(both))
-	case len(d.having(cluster.Silent, failed)) == len(failed): // a running store still has its data
-		f.advise(advice.New("if the data is lost for good: %v",
-			d.command(advice.ForceRemove, failed...).With(advice.DryRun)))
+		f.withAdviceText(searchLogsAdvice(both))
+	case len(a.filterByCondition(cluster.Silent, failed)) == len(failed): // a running store still has its data
+		f.withAdvice(advice.New("if the data is lost for good: %v",
+			a.command(advice.ForceRemove, failed...).With(advice.DryRun)))
 	}
 
 	if leaderless.Count > 0 {
-		f.risk(cluster.KeepPDLeader(d.PDVersion))
+		f.withDanger(cluster.KeepPDLeader(a.PDVersion))
 	}
 }
 
 // searchLogsAdvice refers the user to the TiKV logs, for faults that PD cannot see.
-func searchLogs(some cluster.RegionCount) string {
-	return "look for Region " + some.String() + agree(some.Count, " in the logs of {its|their} stores")
+func searchLogsAdvice(some cluster.RegionCount) string {
+	return "look for Region " + some.String() + inflect(some.Count, " in the logs of {its|their} stores")
 }
 
 // checkOrphanPeers reports peers on stores unknown to PD. With placement rules, PD repairs such Regions.
 // Without them, it skips the Regions forever (replica_checker.go, 4.0 to master).
-func orphanPeers(d *inquiry) {
-	if d.planned == nil { // preflight checks need only the Regions of the subject stores
-		d.need(fieldStats)
+func checkOrphanPeers(a *analyzer) {
+	if a.planned == nil { // preflight checks need only the Regions of the subject stores
+		a.require(fieldStats)
 	}
 
-	var strangers []cluster.StoreID
+	var unknownIDs []cluster.StoreID
 	peers := 0
 
-	for _, id := range slices.Sorted(maps.Keys(d.Stats.PeerCount)) {
-		if n := d.Stats.PeerCount[id]; n > 0 && d.Store(id) == nil {
-			strangers = append(strangers, id)
+	for _, id := range slices.Sorted(maps.Keys(a.Stats.PeerCount)) {
+		if n := a.Stats.PeerCount[id]; n > 0 && a.Store(id) == nil {
+			unknownIDs = append(unknownIDs, id)
 			peers = peers + n
 		}
 	}
 
-	var f *draft
+	var f *findingBuilder
 
 	if peers > 0 {
-		f = d.say(problem, "%s on %s that PD has no record of",
-			humanize.Plural(peers, "peer"), humanize.Plural(len(strangers), "store")).
-			why("stats/region: peers on store %s", cluster.IDList(strangers))
+		f = a.report(problem, "%s on %s that PD has no record of",
+			humanize.Plural(peers, "peer"), humanize.Plural(len(unknownIDs), "store")).
+			withEvidence("stats/region: peers on store %s", cluster.IDList(unknownIDs))
 	} else {
-		f = d.ofRegions(problem, d.Orphaned,
+		f = a.reportRegions(problem, a.Orphaned,
 			"%s {has|have} a peer on a store that PD has no record of")
 	}
 
-	f.Stores = strangers
-	f.Regions = d.Orphaned.Examples
-	f.Blocked = d.holds.regions(placement.UnknownStore).Count
-	f.Next = d.command(advice.Orphans).Advice()
+	f.Stores = unknownIDs
+	f.Regions = a.Orphaned.Examples
+	f.Blocked = a.blocked.countRegions(placement.UnknownStore).Count
+	f.Next = a.command(advice.Orphans).Advice()
 
 	// This happens after PD is restored from a backup that predates the store.
-	if forgotten := lists.Where(d.Nodes, func(n Listed) bool {
+	if forgotten := lists.Where(a.Nodes, func(n Listed) bool {
 		return n.StoreID == 0 && !n.Offline
 	}); forgotten != nil {
 		n := forgotten[0]
 		f.Summary = "PD has no record of " + n.Address +
 			", and Regions have peers on a store that PD does not know"
 
-		f.why("queries on the Regions that it leads wait until it has registered again").
-			do("restart " + n.Address + ", which then registers with PD again: " + n.Restart).
-			risk("do not remove these peers: the store can hold the newest data")
+		f.withEvidence("queries on the Regions that it leads wait until it has registered again").
+			withAdviceText("restart " + n.Address + ", which then registers with PD again: " + n.Restart).
+			withDanger("do not remove these peers: the store can hold the newest data")
 	}
 }
 
 // checkStuckChanges reports operators that timed out, which takes minutes. Canceled operators are ignored
 // because PD cancels one whenever its Region changes.
-func stuckChanges(d *inquiry) {
-	d.need(fieldOperators, fieldRecords)
+func checkStuckChanges(a *analyzer) {
+	a.require(fieldOperators, fieldRecords)
 
 	const timedOut = "the last move of %s timed out; PD tries again"
 
-	var f *draft
+	var f *findingBuilder
 
 	switch {
-	case d.HalfDone.Count > 0:
-		f = d.ofRegions(problem, d.HalfDone,
+	case a.HalfDone.Count > 0:
+		f = a.reportRegions(problem, a.HalfDone,
 			"%s {is|are} stuck in the middle of a change of replicas").
-			variant("half-done").
-			do(searchLogs(d.HalfDone))
+			withVariant("half-done").
+			withAdviceText(searchLogsAdvice(a.HalfDone))
 
-	case d.TimedOut.Count > 1:
-		f = d.ofRegions(warning, d.TimedOut, timedOut).
-			variant("timed-out").
-			do("check disk and network of the stores that take the Regions")
+	case a.TimedOut.Count > 1:
+		f = a.reportRegions(warning, a.TimedOut, timedOut).
+			withVariant("timed-out").
+			withAdviceText("check disk and network of the stores that take the Regions")
 	default: // a single timeout is normal
-		f = d.ofRegions(note, d.TimedOut, timedOut).
-			blocks(0)
+		f = a.reportRegions(note, a.TimedOut, timedOut).
+			withBlocked(0)
 	}
 
 	if len(f.Regions) > 0 {
-		op := d.overdueOperators()[f.Regions[0]]
-		f.why("operators: Region %d: %s {%s} does not get past: %s",
-			op.RegionID, op.Desc, op.Brief, stepOf(op))
+		op := a.overdueOperators()[f.Regions[0]]
+		f.withEvidence("operators: Region %d: %s {%s} does not get past: %s",
+			op.RegionID, op.Desc, op.Brief, currentStep(op))
 	}
 }
 
 // checkUnderReplicated reports Regions with too few replicas, which tolerate fewer failures. A new replica
 // passes the same stages as a migrating one.
-func tooFewReplicas(d *inquiry) {
-	if !d.need(fieldLacking) || !d.need(targetNeeds...) || len(d.Lacking) == 0 {
+func checkUnderReplicated(a *analyzer) {
+	if !a.require(fieldLacking) || !a.require(targetNeeds...) || len(a.Lacking) == 0 {
 		return
 	}
 
-	f := d.ofRegions(problem, d.Lacking.regions(),
+	f := a.reportRegions(problem, a.Lacking.countRegions(),
 		"%s {has|have} fewer replicas than a placement rule asks for").
-		blocks(0)
+		withBlocked(0)
 
-	adds := slices.ContainsFunc(d.Running, addsReplica) ||
-		slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
-			return addsReplica(op) && d.ReadAt.Sub(op.FinishedAt) < Standstill
+	adds := slices.ContainsFunc(a.Running, addsReplica) ||
+		slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
+			return addsReplica(op) && a.ReadAt.Sub(op.FinishedAt) < Standstill
 		})
 
-	switch h := append(d.Lacking.because(placement.NoTarget), d.Lacking...)[0]; { // prefer a permanent reason
-	case d.stopped != nil:
-		f.Summary += ", and PD adds none: " + d.stopReason
-		f.Next = d.stopped.Next
-		f.Danger = d.stopped.Danger
+	switch h := append(a.Lacking.withReason(placement.NoTarget), a.Lacking...)[0]; { // prefer a permanent reason
+	case a.stopped != nil:
+		f.Summary += ", and PD adds none: " + a.stopReason
+		f.Next = a.stopped.Next
+		f.Danger = a.stopped.Danger
 
 	case h.Reason == placement.NoTarget, h.Reason == placement.TargetBusy:
 		f.Summary += ", and new ones"
-		d.obstacle(f, holdList{h}, f.Summary+" find no store: ")
+		a.explainNoTarget(f, blockedList{h}, f.Summary+" find no store: ")
 	case h.Reason == placement.NoLeader, h.Reason == placement.NoMajority:
 		f.Summary += ", and no leader that could add them"
-		f.do(searchLogs(h.Regions))
+		f.withAdviceText(searchLogsAdvice(h.Regions))
 	case adds:
 		f.Result = note
 		f.Summary += "; PD is adding them"
 	default:
 		f.Result = warning
-		d.lastResort(f, d.Lacking)
+		a.adviseLastResort(f, a.Lacking)
 		f.Next = advice.New("look again in a minute. If PD has not begun to add them, %v", f.Next)
 	}
 }
@@ -594,21 +594,21 @@ var causeByFilter = map[string]string{
 }
 
 // causeOf returns the name of the single cause to which a group without a target store is attributed.
-func (d *inquiry) blame(h placement.Hold) string {
+func (a *analyzer) causeOf(h placement.Hold) string {
 	switch {
 	case causeByFilter[h.Filter] != "":
 		return causeByFilter[h.Filter]
 	case h.Reason == placement.TargetBusy:
 		return "busy-targets"
 	case h.Filter == placement.Removing.String() &&
-		d.able(cluster.Vote, d.stores(h.Targets...)) != nil:
+		a.filterByAbility(cluster.Vote, a.stores(h.Targets...)) != nil:
 		return "several-leaving"
-	case d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
+	case a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup:
 		return "tiflash-replicas"
-	case len(d.staysInstead(h, h.Missing)) >= max(1, h.Missing):
+	case len(a.keepStoreAdvice(h, h.Missing)) >= max(1, h.Missing):
 		return "several-leaving"
-	case slices.ContainsFunc(d.staying.of(d.engineFor(h)), func(s *cluster.Store) bool {
-		return !d.ruleFor(h).Accepts(s)
+	case slices.ContainsFunc(a.staying.withEngine(a.engineFor(h)), func(s *cluster.Store) bool {
+		return !a.ruleFor(h).Accepts(s)
 	}):
 		// PD's filters hide this case if the rejected store holds a replica that the rule does not
 		// require.
@@ -620,175 +620,175 @@ func (d *inquiry) blame(h placement.Hold) string {
 
 // checkNoTarget reports the Regions that have no target store because of the current cause. Regions of
 // dropped tables need no target and get a separate finding.
-func placeless(d *inquiry) {
-	own := lists.Where(d.holds.because(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
-		return d.blame(h) == d.rule.Name
+func checkNoTarget(a *analyzer) {
+	own := lists.Where(a.blocked.withReason(placement.NoTarget, placement.TargetBusy), func(h placement.Hold) bool {
+		return a.causeOf(h) == a.current.Name
 	})
 
-	for _, holds := range lists.Groups(own, func(h placement.Hold) string {
-		return fmt.Sprint(d.Tables[tableOf(h)].Gone)
+	for _, groups := range lists.Groups(own, func(h placement.Hold) string {
+		return fmt.Sprint(a.Tables[tableOf(h)].Gone)
 	}) {
-		some := holdList(holds).regions()
+		some := blockedList(groups).countRegions()
 
-		f := d.say(problem, "%s", d.share(holds)).
-			blocks(some.Count)
+		f := a.report(problem, "%s", a.describeShare(groups)).
+			withBlocked(some.Count)
 
 		cannot := f.Summary + " cannot leave: "
-		if some.Count > 1 && d.isEveryRegion(holds) {
+		if some.Count > 1 && a.isEveryRegion(groups) {
 			cannot = "none of the " + regions(some.Count) + " can leave: "
 		}
 
 		f.Regions = some.Examples
-		for _, h := range holds {
+		for _, h := range groups {
 			f.Concerns = append(f.Concerns, h.Store)
 		}
 
-		d.obstacle(f, holds, cannot)
+		a.explainNoTarget(f, groups, cannot)
 
 		// Canceling the only scale-in makes up for one missing store.
-		if h := holds[0]; h.Reason == placement.NoTarget && mostMissing(holds) == 1 && !d.Tables[tableOf(h)].Gone {
-			f.advise(d.keepSubject())
+		if h := groups[0]; h.Reason == placement.NoTarget && mostMissing(groups) == 1 && !a.Tables[tableOf(h)].Gone {
+			f.withAdvice(a.cancelScaleInAdvice())
 		}
 	}
 }
 
 // cancelScaleInAdvice recommends canceling the scale-in if it has exactly one store and that store is
 // live. Otherwise it returns the zero value.
-func (d *inquiry) keepSubject() advice.Advice {
-	able := d.able(cluster.Vote, d.subjects.without(d.planned))
-	if len(d.subjects) != 1 || able == nil {
+func (a *analyzer) cancelScaleInAdvice() advice.Advice {
+	able := a.filterByAbility(cluster.Vote, a.subjects.without(a.planned))
+	if len(a.subjects) != 1 || able == nil {
 		return advice.Advice{}
 	}
 
-	return advice.New("keep store %d: %s", able[0].ID, d.command(advice.CancelOffline, able...))
+	return advice.New("keep store %d: %s", able[0].ID, a.command(advice.CancelOffline, able...))
 }
 
 // describeShare returns a phrase such as "all 77 Regions" or "12 of 77 Regions".
-func (d *inquiry) share(holds holdList) string {
-	switch n := holds.regions().Count; {
-	case d.isEveryRegion(holds):
+func (a *analyzer) describeShare(groups blockedList) string {
+	switch n := groups.countRegions().Count; {
+	case a.isEveryRegion(groups):
 		return humanize.Word(n, "the only Region", "all "+regions(n))
-	case len(holds.on(d.Asked...)) < len(holds): // includes other stores that are already being drained
+	case len(groups.onStores(a.Asked...)) < len(groups): // includes other stores that are already being drained
 		return regions(n)
 	default:
-		return fmt.Sprintf("%d of %s", n, regions(d.remaining))
+		return fmt.Sprintf("%d of %s", n, regions(a.remaining))
 	}
 }
 
 // isEveryRegion reports whether the groups consist of exactly the Regions of the subject stores.
-func (d *inquiry) isEveryRegion(holds holdList) bool {
-	return len(holds.on(d.Asked...)) == len(holds) && holds.regions().Count >= d.remaining
+func (a *analyzer) isEveryRegion(groups blockedList) bool {
+	return len(groups.onStores(a.Asked...)) == len(groups) && groups.countRegions().Count >= a.remaining
 }
 
 // explainNoTarget completes a finding about replicas without a target store by adding the reason and the
 // remediations. The summary is replaced by cannot plus the reason, unless target stores exist but are
 // dead, full or busy.
-func (d *inquiry) obstacle(f *draft, holds holdList, cannot string) {
+func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot string) {
 	var targets []cluster.StoreID
-	for _, h := range holds {
+	for _, h := range groups {
 		targets = append(targets, h.Targets...)
 	}
 
 	slices.Sort(targets)
 
-	h := holds[0]
-	stores := d.stores(slices.Compact(targets)...)
-	rule := d.ruleFor(h)
+	h := groups[0]
+	stores := a.stores(slices.Compact(targets)...)
+	rule := a.ruleFor(h)
 
-	unwell := func(state string, fact func(*cluster.Store) string, cures ...advice.Advice) {
-		f.Summary += " could go only to " + stores.String() + ", which " + agree(len(stores), state)
+	explainUnhealthy := func(state string, fact func(*cluster.Store) string, remedies ...advice.Advice) {
+		f.Summary += " could go only to " + stores.String() + ", which " + inflect(len(stores), state)
 
-		f.on(stores, fact).
-			advise(cures...).
-			do(d.another(h, 1, h.Reason == placement.TargetBusy))
+		f.withStores(stores, fact).
+			withAdvice(remedies...).
+			withAdviceText(a.addTargetAdvice(h, 1, h.Reason == placement.TargetBusy))
 	}
 
-	switch cause := d.blame(h); {
-	case d.Tables[tableOf(h)].Gone:
-		f.Summary = cannot + "TiDB has dropped " + d.tableName(h) + ", and its rule is left"
+	switch cause := a.causeOf(h); {
+	case a.Tables[tableOf(h)].Gone:
+		f.Summary = cannot + "TiDB has dropped " + a.tableName(h) + ", and its rule is left"
 
-		f.do("wait for TiDB's GC", d.deleteRule(h)).
-			risk("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
+		f.withAdviceText("wait for TiDB's GC", a.deleteRuleCommand(h)).
+			withDanger("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
 	case cause == "dead-store":
-		unwell("{sends|send} no heartbeats", d.heartbeat, d.revive(stores)...)
-		f.do(d.waitForOthers(h))
+		explainUnhealthy("{sends|send} no heartbeats", a.describeHeartbeat, a.recoveryAdvice(stores)...)
+		f.withAdviceText(a.waitForDownAdvice(h))
 	case cause == "low-space":
-		unwell("{is|are} low on space", space, advice.Text("free space on "+stores.String()))
+		explainUnhealthy("{is|are} low on space", describeSpace, advice.Text("free space on "+stores.String()))
 		f.Risk = RiskLowSpace
 	case cause == "busy-targets":
-		unwell("{is|are} busy", d.load, advice.Text("check disk and CPU of "+stores.String()))
+		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check disk and CPU of "+stores.String()))
 	case cause == "labels-or-isolation":
-		f.Summary = cannot + d.wrongLabels(f, holds)
+		f.Summary = cannot + a.explainLabels(f, groups)
 	case cause == "tiflash-replicas":
-		f.Summary = cannot + d.alterTables(f, holds)
+		f.Summary = cannot + a.explainTiFlashReplicas(f, groups)
 	default:
-		f.Summary = cannot + d.shortage(f, holds)
+		f.Summary = cannot + a.explainShortage(f, groups)
 	}
 
 	f.Variant = "no-target"
-	if !slices.ContainsFunc(holds, d.lasts) {
+	if !slices.ContainsFunc(groups, a.isPersistent) {
 		f.Result, f.Variant = warning, "waits-for-target"
 	}
 
 	if h.Reason == placement.NoTarget {
 		asks := append([]string{humanize.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
-		f.why("config/rules: %s asks for %s", d.ruleName(h), strings.Join(asks, ", "))
+		f.withEvidence("config/rules: %s asks for %s", a.ruleName(h), strings.Join(asks, ", "))
 	}
 }
 
 // waitForDownAdvice recommends waiting for max-store-down-time if PD would then select other stores.
 // Otherwise it returns "".
-func (d *inquiry) waitForOthers(h placement.Hold) string {
-	dead := d.having(cluster.Silent, d.stores(h.Targets...))
+func (a *analyzer) waitForDownAdvice(h placement.Hold) string {
+	dead := a.filterByCondition(cluster.Silent, a.stores(h.Targets...))
 	if dead == nil || !h.Others {
 		return ""
 	}
 
-	return "wait " + humanize.FormatDuration(d.untilDown(dead)) +
+	return "wait " + humanize.FormatDuration(a.timeUntilDown(dead)) +
 		": PD then takes other stores (max-store-down-time)"
 }
 
 // isPersistent reports whether the Regions have no target store, or only stores that have been silent for
 // longer than a restart takes. PD waits for those until max-store-down-time, even if other stores are
 // eligible.
-func (d *inquiry) lasts(h placement.Hold) bool {
+func (a *analyzer) isPersistent(h placement.Hold) bool {
 	return h.Reason == placement.NoTarget ||
-		!slices.ContainsFunc(d.stores(h.Targets...), func(s *cluster.Store) bool {
-			age, _ := s.HeartbeatAge(d.ReadAt)
+		!slices.ContainsFunc(a.stores(h.Targets...), func(s *cluster.Store) bool {
+			age, _ := s.HeartbeatAge(a.ReadAt)
 			return age < time.Minute
 		})
 }
 
 // explainShortage adds remediations for a shortage of stores to f and returns the reason.
-func (d *inquiry) shortage(f *draft, holds holdList) string {
-	h := holds[0]
-	engine, n := d.engineFor(h), mostMissing(holds)
+func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string {
+	h := groups[0]
+	engine, n := a.engineFor(h), mostMissing(groups)
 
 	f.needed = n
-	f.advise(d.revive(d.staying.of(engine).that(d.silent))...).
-		advise(d.staysInstead(h, n)...)
+	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.isSilent))...).
+		withAdvice(a.keepStoreAdvice(h, n)...)
 
-	f.do(d.another(h, 1, false) + humanize.Word(n, "", " (each one counts)"))
+	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.Word(n, "", " (each one counts)"))
 
-	if d.blame(h) == "several-leaving" {
-		leaving := len(d.all.of(engine).without(d.staying).without(d.all.that((*cluster.Store).Gone)))
+	if a.causeOf(h) == "several-leaving" {
+		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
 
 		return fmt.Sprint(leaving, " ", engine.Name(),
-			agree(leaving,
+			inflect(leaving,
 				" {store that leaves is|stores at once are} too many for the stores that remain"))
 	}
 
-	if d.ruleFor(h).Name() == defaultRule { // other rules have their own replica count
-		f.do(d.fewerReplicas(n))
+	if a.ruleFor(h).Name() == defaultRule { // other rules have their own replica count
+		f.withAdviceText(a.fewerReplicasAdvice(n))
 	}
 
-	return d.missing(holds)
+	return a.describeMissing(groups)
 }
 
 // mostMissing returns the number of additional stores needed, at least 1.
-func mostMissing(holds holdList) int {
+func mostMissing(groups blockedList) int {
 	n := 1
-	for _, h := range holds {
+	for _, h := range groups {
 		n = max(n, h.Missing)
 	}
 
@@ -796,54 +796,54 @@ func mostMissing(holds holdList) int {
 }
 
 // describeMissing returns a phrase such as "2 TiKV stores are missing".
-func (d *inquiry) missing(holds holdList) string {
-	return humanize.Agree(mostMissing(holds),
-		d.engineFor(holds[0]).Name()+" store", "is", "are") + " missing"
+func (a *analyzer) describeMissing(groups blockedList) string {
+	return humanize.Agree(mostMissing(groups),
+		a.engineFor(groups[0]).Name()+" store", "is", "are") + " missing"
 }
 
 // explainLabels adds remediations for a label or isolation mismatch to f and returns the reason.
-func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
-	h := holds[0]
-	rule := d.ruleFor(h)
-	stores := d.stores(h.Targets...)
-	add := d.another(h, mostMissing(holds), false)
+func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
+	h := groups[0]
+	rule := a.ruleFor(h)
+	stores := a.stores(h.Targets...)
+	add := a.addTargetAdvice(h, mostMissing(groups), false)
 	level := rule.IsolationLevel
 
 	switch {
 	case h.Filter == placement.SpecialUse.String() && stores != nil:
-		f.do(add, d.pdctl("store label %d specialUse none", stores[0].ID)).
-			risk("the label keeps the store free for something else")
+		f.withAdviceText(add, a.pdctl("store label %d specialUse none", stores[0].ID)).
+			withDanger("the label keeps the store free for something else")
 
-		return stores.String() + agree(len(stores),
+		return stores.String() + inflect(len(stores),
 			" {is|are} reserved by the label specialUse")
 
 	case h.Filter != placement.Isolation.String():
-		f.do(add, "change the placement policy or the rule").
-			risk("with another policy, data lies where it was not allowed before")
+		f.withAdviceText(add, "change the placement policy or the rule").
+			withDanger("with another policy, data lies where it was not allowed before")
 
-		if id := tableOf(h); id != 0 && d.Tables[id].Name == "" {
-			f.do(fmt.Sprintf("if no TiDB knows /db-table/%d on its status port, it was dropped: %s",
-				id, d.deleteRule(h)))
+		if id := tableOf(h); id != 0 && a.Tables[id].Name == "" {
+			f.withAdviceText(fmt.Sprintf("if no TiDB knows /db-table/%d on its status port, it was dropped: %s",
+				id, a.deleteRuleCommand(h)))
 		}
 
-		return "no other store has the labels that rule " + d.ruleName(h) + " asks for"
+		return "no other store has the labels that rule " + a.ruleName(h) + " asks for"
 
 	case rule.Count == 1:
-		f.do(d.clearIsolation(rule))
+		f.withAdviceText(a.clearIsolationAdvice(rule))
 
-		return "PD " + d.PDVersion +
+		return "PD " + a.PDVersion +
 			" does not move the only replica of a Region while isolation-level is set"
 	}
 
 	// Another replica shares the location of the leaving store.
 	if slices.ContainsFunc(stores, func(s *cluster.Store) bool {
-		return s.Label(level) == d.source(h).Label(level)
+		return s.Label(level) == a.sourceStore(h).Label(level)
 	}) {
-		add = addStores(1, d.engineFor(h)) + " in another " + level
+		add = addStoresAdvice(1, a.engineFor(h)) + " in another " + level
 	}
 
-	f.do(add, "clear isolation-level: "+d.clearIsolation(rule)).
-		risk("without isolation-level, PD can put two replicas of a Region into one " + level)
+	f.withAdviceText(add, "clear isolation-level: "+a.clearIsolationAdvice(rule)).
+		withDanger("without isolation-level, PD can put two replicas of a Region into one " + level)
 
 	return fmt.Sprintf("isolation-level %s keeps replicas apart, and no other %[1]s is free",
 		level)
@@ -851,15 +851,15 @@ func (d *inquiry) wrongLabels(f *draft, holds holdList) string {
 
 // clearIsolationAdvice returns how to clear a rule's isolation level. PD propagates the setting to its
 // default rule since 6.5.6, 7.1.2 and 7.4. Other rules must be edited individually.
-func (d *inquiry) clearIsolation(rule *cluster.Rule) string {
-	carries := d.release.Since("6.5.6", "7.1.2", "7.4")
+func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) string {
+	carries := a.release.Since("6.5.6", "7.1.2", "7.4")
 
-	if rule.Name() == defaultRule && (carries || !d.replication.EnablePlacementRules) {
-		return d.curl("POST", "config") + ` -d '{"isolation-level":""}'`
+	if rule.Name() == defaultRule && (carries || !a.replication.EnablePlacementRules) {
+		return a.curl("POST", "config") + ` -d '{"isolation-level":""}'`
 	}
 
 	return fmt.Sprintf("remove isolation_level of rule %s in rules.json, between: %s load; %[2]s save",
-		rule.Name(), d.pdctl("config placement-rules"))
+		rule.Name(), a.pdctl("config placement-rules"))
 }
 
 // tableRule matches the names of the rules that TiDB creates for the TiFlash replicas or placement policy
@@ -888,116 +888,116 @@ func NamedTables(ev *Evidence) (ids []int64) {
 }
 
 // ruleName returns the name of the blocking rule, followed by its table if it has one.
-func (d *inquiry) ruleName(h placement.Hold) string {
+func (a *analyzer) ruleName(h placement.Hold) string {
 	if tableOf(h) != 0 {
-		return h.Rule + " (" + d.tableName(h) + ")"
+		return h.Rule + " (" + a.tableName(h) + ")"
 	}
 
-	return d.ruleFor(h).Name()
+	return a.ruleFor(h).Name()
 }
 
 // tableName returns a phrase such as "table shop.orders", using the ID if the name is unknown.
-func (d *inquiry) tableName(h placement.Hold) string {
+func (a *analyzer) tableName(h placement.Hold) string {
 	id := tableOf(h)
-	return "table " + cmp.Or(d.Tables[id].Name, fmt.Sprint("or partition ", id))
+	return "table " + cmp.Or(a.Tables[id].Name, fmt.Sprint("or partition ", id))
 }
 
 // deleteRuleCommand returns the command that deletes the rule of a dropped table or partition.
-func (d *inquiry) deleteRule(h placement.Hold) string {
-	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); d.ruleFor(h).GroupID == group { // the group belongs to this table alone
-		return d.curl("DELETE", "config/placement-rule/"+group)
+func (a *analyzer) deleteRuleCommand(h placement.Hold) string {
+	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
+		return a.curl("DELETE", "config/placement-rule/"+group)
 	}
 
-	return d.curl("DELETE", "config/rule/"+h.Rule)
+	return a.curl("DELETE", "config/rule/"+h.Rule)
 }
 
 // explainTiFlashReplicas adds to f the SQL that reduces TiFlash replicas to the number of remaining
 // stores, and returns the reason.
-func (d *inquiry) alterTables(f *draft, holds holdList) string {
-	h := holds[0]
-	replicas := d.ruleFor(h).Count
+func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList) string {
+	h := groups[0]
+	replicas := a.ruleFor(h).Count
 	places := replicas - max(1, h.Missing)
 
 	var statements, rules []string
 
 	hasUnnamed := false
 
-	for _, h := range holds {
-		hasUnnamed = hasUnnamed || d.Tables[tableOf(h)].Name == ""
+	for _, h := range groups {
+		hasUnnamed = hasUnnamed || a.Tables[tableOf(h)].Name == ""
 		rules = lists.AppendNew(rules, h.Rule)
 		statements = lists.AppendNew(statements, fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
-			cmp.Or(d.Tables[tableOf(h)].Name, "..."), d.ruleFor(h).Count-max(1, h.Missing)))
+			cmp.Or(a.Tables[tableOf(h)].Name, "..."), a.ruleFor(h).Count-max(1, h.Missing)))
 	}
 
-	sql := strings.Join(statements[:min(len(statements), few)], "; ")
-	if len(statements) > few || hasUnnamed {
+	sql := strings.Join(statements[:min(len(statements), maxListed)], "; ")
+	if len(statements) > maxListed || hasUnnamed {
 		sql += fmt.Sprint(". Their names: SELECT table_schema, table_name ",
 			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
 	}
 
-	f.do(sql, d.another(h, 1, false)).
-		risk("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
+	f.withAdviceText(sql, a.addTargetAdvice(h, 1, false)).
+		withDanger("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
 
 	if len(rules) > 1 {
 		return "several tables have more TiFlash replicas than stores would be left"
 	}
 
 	return fmt.Sprintf("%s has %s, and %s would be left",
-		d.tableName(h), humanize.Plural(replicas, "TiFlash replica"), humanize.Plural(places, "TiFlash store"))
+		a.tableName(h), humanize.Plural(replicas, "TiFlash replica"), humanize.Plural(places, "TiFlash store"))
 }
 
 // defaultRule is the name of the rule whose count is max-replicas.
 const defaultRule = "pd/default"
 
 // ruleFor returns the blocking rule, or else the rule implied by PD's replication settings.
-func (d *inquiry) ruleFor(h placement.Hold) *cluster.Rule {
-	for i := range d.Rules {
-		if d.Rules[i].Name() == h.Rule {
-			return &d.Rules[i]
+func (a *analyzer) ruleFor(h placement.Hold) *cluster.Rule {
+	for i := range a.Rules {
+		if a.Rules[i].Name() == h.Rule {
+			return &a.Rules[i]
 		}
 	}
 
-	return new(d.replication.DefaultRule())
+	return new(a.replication.DefaultRule())
 }
 
 // sourceStore returns the store that the replicas leave, or a zero store for missing replicas.
-func (d *inquiry) source(h placement.Hold) *cluster.Store {
-	return cmp.Or(d.Store(h.Store), new(cluster.Store))
+func (a *analyzer) sourceStore(h placement.Hold) *cluster.Store {
+	return cmp.Or(a.Store(h.Store), new(cluster.Store))
 }
 
 // engineFor returns the engine of the target store that the replicas need.
-func (d *inquiry) engineFor(h placement.Hold) cluster.Engine {
-	if d.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
+func (a *analyzer) engineFor(h placement.Hold) cluster.Engine {
+	if a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
 		return cluster.TiFlash
 	}
 
-	return d.source(h).Engine()
+	return a.sourceStore(h).Engine()
 }
 
-func addStores(n int, engine cluster.Engine) string {
-	return agree(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
+func addStoresAdvice(n int, engine cluster.Engine) string {
+	return inflect(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
 }
 
 // addTargetAdvice recommends adding n stores with those labels of the source store that matter to the
 // rule. If near is set, it includes the zone even without an isolation level, because PD prefers a store
 // there.
-func (d *inquiry) another(h placement.Hold, n int, near bool) string {
-	rule := d.ruleFor(h)
+func (a *analyzer) addTargetAdvice(h placement.Hold, n int, near bool) string {
+	rule := a.ruleFor(h)
 	depth := slices.Index(rule.LocationLabels, rule.IsolationLevel) + 1
 
 	if near {
 		depth = max(depth, 1)
 	}
 
-	text := addStores(n, d.engineFor(h))
+	text := addStoresAdvice(n, a.engineFor(h))
 	joint := " with "
 
 	// If the rule rejects the source store, or there is none, use the rule's constraints.
-	if !rule.Accepts(d.source(h)) && d.engineFor(h) != cluster.TiFlash && rule.Conditions() != nil {
+	if !rule.Accepts(a.sourceStore(h)) && a.engineFor(h) != cluster.TiFlash && rule.Conditions() != nil {
 		return text + joint + strings.Join(rule.Conditions(), ", ")
 	}
 
-	for _, l := range d.source(h).Labels {
+	for _, l := range a.sourceStore(h).Labels {
 		at := slices.Index(rule.LocationLabels, l.Key)
 		asked := slices.ContainsFunc(rule.LabelConstraints, func(c cluster.LabelConstraint) bool {
 			return c.Key == l.Key
@@ -1015,9 +1015,9 @@ func (d *inquiry) another(h placement.Hold, n int, near bool) string {
 
 // fewerReplicasAdvice recommends lowering max-replicas by missing. It returns "" unless the result is at
 // least 3 and odd, since an even count adds no fault tolerance.
-func (d *inquiry) fewerReplicas(missing int) string {
-	if n := d.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
-		return "keep fewer replicas of all data: " + d.pdctl("config set max-replicas %d", n)
+func (a *analyzer) fewerReplicasAdvice(missing int) string {
+	if n := a.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
+		return "keep fewer replicas of all data: " + a.pdctl("config set max-replicas %d", n)
 	}
 
 	return ""
@@ -1025,74 +1025,74 @@ func (d *inquiry) fewerReplicas(missing int) string {
 
 // keepStoreAdvice recommends keeping a leaving store as a target for the others. The candidates are the
 // last subjects, as many as are missing, and any other store being drained.
-func (d *inquiry) staysInstead(h placement.Hold, missing int) (ways []advice.Advice) {
-	asked := d.subjects.of(d.engineFor(h))
+func (a *analyzer) keepStoreAdvice(h placement.Hold, missing int) (ways []advice.Advice) {
+	asked := a.subjects.withEngine(a.engineFor(h))
 	spare := asked[min(len(asked), max(1, len(asked)-max(1, missing))):]
-	others := d.all.of(d.engineFor(h)).that((*cluster.Store).Leaving).without(asked)
+	others := a.all.withEngine(a.engineFor(h)).filter((*cluster.Store).Leaving).without(asked)
 
-	for _, s := range d.able(cluster.Vote, slices.Concat(spare, others)) {
+	for _, s := range a.filterByAbility(cluster.Vote, slices.Concat(spare, others)) {
 		if s.Leaving() {
-			ways = append(ways, d.command(advice.CancelOffline, s).Advice())
+			ways = append(ways, a.command(advice.CancelOffline, s).Advice())
 		} else {
 			ways = append(ways, advice.New("take out store %d later", s.ID))
 		}
 	}
 
-	return ways[:min(len(ways), few)]
+	return ways[:min(len(ways), maxListed)]
 }
 
-func tooFewStores(d *inquiry) {
-	d.doubtHeld(placement.Unknown)
-	placeless(d)
+func checkTooFewStores(a *analyzer) {
+	a.markInconclusiveIfBlocked(placement.Unknown)
+	checkNoTarget(a)
 
 	// PD does not plan ahead, so the order of its moves can matter. This is reported only before the
 	// scale-in; afterwards, the actual state shows the outcome.
-	if some := d.holds.because(placement.Undecided); some != nil && d.planned != nil {
-		d.ofRegions(undecided, some.regions(),
+	if some := a.blocked.withReason(placement.Undecided); some != nil && a.planned != nil {
+		a.reportRegions(undecided, some.countRegions(),
 			"%s could get stuck, depending on which replicas PD moves first").
-			variant("may-get-stuck").
-			do(d.another(some[0], 1, true))
+			withVariant("may-get-stuck").
+			withAdviceText(a.addTargetAdvice(some[0], 1, true))
 	}
 }
 
 // checkCapacity reports data that does not fit on the target stores, or fits only in the same location as
 // another replica.
-func (d *inquiry) room() {
-	o := d.Outlook
+func (a *analyzer) checkCapacity() {
+	o := a.Outlook
 	if o.MiB == 0 || len(o.Holds) == 0 {
 		return
 	}
 
-	stores := d.stores(o.Full.Stores...)
+	stores := a.stores(o.Full.Stores...)
 	excess := o.Full.Need - o.Full.Have
 	need := humanize.FormatBytes(uint64(o.Full.Need))
 
-	var f *draft
+	var f *findingBuilder
 
 	switch {
 	case o.Room == cluster.No && stores != nil:
-		f = d.ofStores(problem, stores, space,
+		f = a.reportStores(problem, stores, describeSpace,
 			"not enough space: %[2]s can go only to %[1]s, where %[3]s fit",
 			need, humanize.FormatBytes(uint64(max(0, o.Full.Have)))).
-			variant("does-not-fit")
+			withVariant("does-not-fit")
 
 	case o.Room == cluster.CannotTell && stores != nil:
-		f = d.ofStores(warning, stores, space,
+		f = a.reportStores(warning, stores, describeSpace,
 			"space is tight: %[2]s only just fit on %[1]s, if at all",
 			need).
-			variant("tight")
-		if d.planned != nil {
+			withVariant("tight")
+		if a.planned != nil {
 			f.Result = undecided
 		}
 
 	case o.Misplaced > 0:
-		stores = d.stores(o.Crowded...)
+		stores = a.stores(o.Crowded...)
 		excess = float64(o.Misplaced)
-		f = d.ofStores(warning, stores, space,
+		f = a.reportStores(warning, stores, describeSpace,
 			"%s {fills|fill} up: PD will put two replicas of %s of data into one location, "+
 				"and its loss can then lose data",
 			humanize.FormatBytes(uint64(o.Misplaced))).
-			variant("replicas-share-location")
+			withVariant("replicas-share-location")
 
 	default:
 		return
@@ -1103,94 +1103,94 @@ func (d *inquiry) room() {
 		largest = max(largest, float64(s.Capacity.Bytes))
 	}
 
-	more := max(1, int(math.Ceil(excess/largest/d.schedule.LowSpaceRatio)))
+	more := max(1, int(math.Ceil(excess/largest/a.schedule.LowSpaceRatio)))
 
 	f.Risk = RiskLowSpace
-	f.do(d.another(o.Holds[0], more, true), "free space on "+stores.String()).
-		advise(d.keepSubject())
+	f.withAdviceText(a.addTargetAdvice(o.Holds[0], more, true), "free space on "+stores.String()).
+		withAdvice(a.cancelScaleInAdvice())
 }
 
 // checkEvictLeader reports Regions whose leader is on a leaving store and cannot be transferred.
-func evictedTargets(d *inquiry) {
+func checkEvictLeader(a *analyzer) {
 	const list = "scheduler-config/evict-leader-scheduler/list: %s"
 
-	d.need(cluster.FieldEvictLeader)
+	a.require(cluster.FieldEvictLeader)
 
-	if gone := lists.Where(d.EvictLeader, func(id cluster.StoreID) bool {
-		return d.Store(id).Gone()
+	if gone := lists.Where(a.EvictLeader, func(id cluster.StoreID) bool {
+		return a.Store(id).Gone()
 	}); gone != nil {
-		d.say(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
-			why(list, cluster.IDList(gone)).
-			do(d.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
+		a.report(note, "evict-leader is still set for removed stores: %s", cluster.IDList(gone)).
+			withEvidence(list, cluster.IDList(gone)).
+			withAdviceText(a.pdctl("scheduler remove evict-leader-scheduler-%d", gone[0]))
 	}
 
-	evicted := d.having(cluster.Evicted, d.able(cluster.Vote, d.staying.of(cluster.TiKV))).ids()
-	stuck := d.holds.regions(placement.NoNewLeader)
-	some := d.holds.regions(placement.LeaderUndecided)
+	evicted := a.filterByCondition(cluster.Evicted, a.filterByAbility(cluster.Vote, a.staying.withEngine(cluster.TiKV))).ids()
+	stuck := a.blocked.countRegions(placement.NoNewLeader)
+	some := a.blocked.countRegions(placement.LeaderUndecided)
 
 	with := "with evict-leader on " + cluster.StoresText(evicted)
-	cure := d.pdctl("scheduler remove evict-leader-scheduler")
+	remedy := a.pdctl("scheduler remove evict-leader-scheduler")
 	danger := "the stores get leaders again; first check whether one is being restarted"
 
 	switch len(evicted) {
 	case 0:
 		with, danger = "by the placement rules", ""
-		cure = "add a TiKV store with the labels that the rules ask of leaders, or change the policy"
+		remedy = "add a TiKV store with the labels that the rules ask of leaders, or change the policy"
 	case 1:
-		cure += "-" + evicted[0].String()
+		remedy += "-" + evicted[0].String()
 	}
 
 	const unsure = "%s could get stuck: PD can choose a store that may not lead {it|them}, %s"
 
-	var f *draft
+	var f *findingBuilder
 
 	switch {
 	case stuck.Count > 0:
-		f = d.ofRegions(problem, stuck,
+		f = a.reportRegions(problem, stuck,
 			"%s cannot leave: no other store may lead {it|them}, %s",
 			with).
-			variant("no-new-leader")
+			withVariant("no-new-leader")
 
-	case some.Count > 0 && d.planned != nil:
-		f = d.ofRegions(undecided, some, unsure, with).variant("may-get-stuck")
+	case some.Count > 0 && a.planned != nil:
+		f = a.reportRegions(undecided, some, unsure, with).withVariant("may-get-stuck")
 	case len(evicted) == 0:
 		return
-	case d.stands && d.most(some.Count):
-		f = d.ofRegions(problem, some, unsure, with).variant("may-get-stuck")
+	case a.stalled && a.isMostRegions(some.Count):
+		f = a.reportRegions(problem, some, unsure, with).withVariant("may-get-stuck")
 	default:
-		f = d.say(note, "evict-leader keeps leaders off %s", cluster.StoresText(evicted))
-		cure = "if no store is being restarted: " + cure
+		f = a.report(note, "evict-leader keeps leaders off %s", cluster.StoresText(evicted))
+		remedy = "if no store is being restarted: " + remedy
 	}
 
 	f.Stores = evicted
-	f.why(list, cmp.Or(cluster.IDList(evicted), "none")).
-		do(cure).
-		risk(danger)
+	f.withEvidence(list, cmp.Or(cluster.IDList(evicted), "none")).
+		withAdviceText(remedy).
+		withDanger(danger)
 }
 
 // checkRefusedByPD predicts whether PD will reject the store deletions. At least max-replicas stores, dead
 // ones included, must remain Up (checkReplicaBeforeOfflineStore, 6.1 and later). Up to 26.2, TiFlash
 // stores count toward that number and are subject to the same check.
-func refusedByPD(d *inquiry) {
-	if d.planned == nil {
-		d.skip("no store that is Up was asked about")
+func checkRefusedByPD(a *analyzer) {
+	if a.planned == nil {
+		a.skip("no store that is Up was asked about")
 		return
 	}
 
-	saidAlready := slices.ContainsFunc(d.found, func(f *draft) bool {
+	reported := slices.ContainsFunc(a.found, func(f *findingBuilder) bool {
 		return f.Result == problem &&
 			(f.Name == "not-enough-stores" || f.Name == "several-leaving")
 	})
 
-	replicas := d.replication.MaxReplicas
-	byAll := replicas - len(d.staying)
-	byTiKV := replicas - len(d.staying.of(cluster.TiKV))
+	replicas := a.replication.MaxReplicas
+	byAll := replicas - len(a.staying)
+	byTiKV := replicas - len(a.staying.withEngine(cluster.TiKV))
 
-	if d.planned.of(cluster.TiKV) == nil {
+	if a.planned.withEngine(cluster.TiKV) == nil {
 		byTiKV = 0
 	}
 
-	switch d.release.Reached(26, 3) {
+	switch a.release.Reached(26, 3) {
 	case cluster.Yes:
 		byAll = byTiKV
 	case cluster.No:
@@ -1198,14 +1198,14 @@ func refusedByPD(d *inquiry) {
 	}
 
 	missing := max(byAll, byTiKV)
-	if missing <= 0 || saidAlready || !d.need(cluster.FieldPDVersion) {
+	if missing <= 0 || reported || !a.require(cluster.FieldPDVersion) {
 		return
 	}
 
-	f := d.say(problem, "PD %s refuses: %s would be Up, and max-replicas is %d",
-		d.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
-		why("config/replicate: max-replicas is %d", replicas).
-		do(addStores(missing, cluster.TiKV), d.fewerReplicas(missing))
+	f := a.report(problem, "PD %s refuses: %s would be Up, and max-replicas is %d",
+		a.PDVersion, humanize.Plural(replicas-missing, "store"), replicas).
+		withEvidence("config/replicate: max-replicas is %d", replicas).
+		withAdviceText(addStoresAdvice(missing, cluster.TiKV), a.fewerReplicasAdvice(missing))
 
 	f.Risk = RiskStuckRegions
 
@@ -1215,97 +1215,97 @@ func refusedByPD(d *inquiry) {
 }
 
 // hasStoreLimits reports whether store limits apply to the remaining Regions and could be read.
-func (d *inquiry) limited() bool {
-	if d.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
-		d.skip("store-limit-version is v2: PD has no limits per minute")
+func (a *analyzer) hasStoreLimits() bool {
+	if a.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
+		a.skip("store-limit-version is v2: PD has no limits per minute")
 		return false
 	}
 
-	return d.remaining > 0 && d.need(cluster.FieldSchedule, cluster.FieldLimits)
+	return a.remaining > 0 && a.require(cluster.FieldSchedule, cluster.FieldLimits)
 }
 
 // checkAddPeerLimit reports when the add-peer limits of the target stores determine the speed. If Regions
 // move far more slowly than the limits allow, or not at all, the limits are not the cause.
-func addPeerLimit(d *inquiry) {
-	least := d.Outlook.AtLeast
-	slowest := d.Outlook.Slowest
-	stores := d.stores(slowest.Stores...)
+func checkAddPeerLimit(a *analyzer) {
+	least := a.Outlook.AtLeast
+	slowest := a.Outlook.Slowest
+	stores := a.stores(slowest.Stores...)
 
-	crawls := least >= Standstill*time.Duration(d.remaining) // less than a Region a minute
-	if !d.limited() || least < time.Second || slowest.Leaving || stores == nil ||
-		d.stands && !crawls {
+	crawls := least >= Standstill*time.Duration(a.remaining) // less than a Region a minute
+	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || stores == nil ||
+		a.stalled && !crawls {
 		return
 	}
 
 	first := stores[0]
-	limit := d.Limits[first.ID].AddPeer
+	limit := a.Limits[first.ID].AddPeer
 	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
 
-	f := d.say(warning, agree(len(stores),
+	f := a.report(warning, inflect(len(stores),
 		"store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
-		why("stores/limit: add-peer of store %d is %g", first.ID, limit)
+		withEvidence("stores/limit: add-peer of store %d is %g", first.ID, limit)
 
 	f.Stores, f.SpeedOnly = slowest.Stores, true
 
-	if crawls && d.begun {
-		f.Result, f.Blocked = problem, d.remaining
+	if crawls && a.started {
+		f.Result, f.Blocked = problem, a.remaining
 		f.Variant, f.SpeedOnly = "near-zero", false
 	}
 
 	raise := func(stores storeList, rate float64) string {
-		return d.setLimit(stores.that(func(s *cluster.Store) bool {
-			return d.Limits[s.ID].AddPeer > 0 && d.Limits[s.ID].AddPeer < rate
+		return a.setLimitCommand(stores.filter(func(s *cluster.Store) bool {
+			return a.Limits[s.ID].AddPeer > 0 && a.Limits[s.ID].AddPeer < rate
 		}), rate, cluster.AddPeer)
 	}
 
 	switch {
 	case crawls && limit < usual:
-		f.do(raise(d.staying.of(first.Engine()), usual))
-	case d.movement.State == Moving && d.movement.TimeLeft > 2*least:
+		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
+	case a.movement.State == Moving && a.movement.TimeLeft > 2*least:
 		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
-		f.do("look at disk, CPU and network of " + stores.String())
-	case d.Tuned:
-	case d.release.Reached(26, 3) != cluster.No ||
-		!d.TellsLatency(): // ebb tune does not change the limits in these cases
-		f.do(raise(stores, 2*limit)).
-			risk(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
+		f.withAdviceText("look at disk, CPU and network of " + stores.String())
+	case a.Tuned:
+	case a.release.Reached(26, 3) != cluster.No ||
+		!a.TellsLatency(): // ebb tune does not change the limits in these cases
+		f.withAdviceText(raise(stores, 2*limit)).
+			withDanger(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
 				moreLoad, limit))
 
 	default:
-		f.advise(d.command(advice.TuneApply).Advice()).
-			risk(moreLoad + "; it slows down when they answer slower")
+		f.withAdvice(a.command(advice.TuneApply).Advice()).
+			withDanger(moreLoad + "; it slows down when they answer slower")
 	}
 }
 
 // setLimitCommand returns a single shell command that sets the limit of all the stores.
-func (d *inquiry) setLimit(stores storeList, rate float64, kind cluster.LimitType) string {
+func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.LimitType) string {
 	if len(stores) == 1 {
-		return d.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
+		return a.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
 	}
 
 	return "for id in " + humanize.Join(stores.ids(), " ") + "; do " +
-		d.pdctl("store limit $id %.0f %s; done", rate, kind)
+		a.pdctl("store limit $id %.0f %s; done", rate, kind)
 }
 
 // checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
-func removePeerLimit(d *inquiry) {
-	slowest := d.Outlook.Slowest
-	if !d.limited() || !slowest.Leaving {
+func checkRemovePeerLimit(a *analyzer) {
+	slowest := a.Outlook.Slowest
+	if !a.hasStoreLimits() || !slowest.Leaving {
 		return
 	}
 
-	low := d.stores(slowest.Stores...)
+	low := a.stores(slowest.Stores...)
 
-	d.ofStores(warning, low, d.heartbeat,
+	a.reportStores(warning, low, a.describeHeartbeat,
 		"the remove-peer limit of %s is %.0f; PD had removed this limit",
-		d.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
+		a.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
 		speedOnly().
-		why("stores/limit; setting the limit of all stores at once does that (pd#7091)").
-		do(d.setLimit(low, cluster.LimitUnlimited, cluster.RemovePeer))
+		withEvidence("stores/limit; setting the limit of all stores at once does that (pd#7091)").
+		withAdviceText(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
 }
 
 // checkOldDefaults reports old default settings retained by a cluster upgraded from before 5.3.
-func oldLimits(d *inquiry) {
+func checkOldDefaults(a *analyzer) {
 	var commands, facts []string
 
 	old := func(is bool, setting string, value any, usual string) {
@@ -1313,23 +1313,23 @@ func oldLimits(d *inquiry) {
 			facts = append(facts, fmt.Sprintf("config/schedule: %s is %v, the default is %s",
 				setting, value, usual))
 
-			commands = append(commands, d.pdctl("config set %s %s", setting, usual))
+			commands = append(commands, a.pdctl("config set %s %s", setting, usual))
 		}
 	}
 
-	snapshots := d.schedule.MaxSnapshotCount
-	pending := d.schedule.MaxPendingPeerCount
-	patrol := d.schedule.PatrolRegionInterval
+	snapshots := a.schedule.MaxSnapshotCount
+	pending := a.schedule.MaxPendingPeerCount
+	patrol := a.schedule.PatrolRegionInterval
 
 	old(snapshots > 0 && snapshots <= 3, "max-snapshot-count", snapshots, "64")
 	old(pending > 0 && pending <= 16, "max-pending-peer-count", pending, "64")
 	old(patrol >= 100*time.Millisecond, "patrol-region-interval", patrol, "10ms")
 
-	if facts != nil && d.remaining > 0 {
-		f := d.say(warning, "settings from before PD 5.3 slow down the scale-in").
+	if facts != nil && a.remaining > 0 {
+		f := a.report(warning, "settings from before PD 5.3 slow down the scale-in").
 			speedOnly().
-			do(strings.Join(commands, "; ")).
-			risk(moreLoad)
+			withAdviceText(strings.Join(commands, "; ")).
+			withDanger(moreLoad)
 
 		f.Evidence = facts
 	}
@@ -1337,75 +1337,75 @@ func oldLimits(d *inquiry) {
 
 // checkBigRegions reports Regions whose move can take hours and restarts after a failure. PD's step
 // timeout is six seconds per MiB (6.1.4 and later).
-func bigRegions(d *inquiry) {
-	d.ofRegions(warning, d.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
+func checkBigRegions(a *analyzer) {
+	a.reportRegions(warning, a.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
 		speedOnly().
-		do("split it first: " + d.pdctl("operator add split-region %d --policy=scan",
-			cmp.Or(d.Big.Examples...))).
-		risk("reads the whole Region once to find the middle")
+		withAdviceText("split it first: " + a.pdctl("operator add split-region %d --policy=scan",
+			cmp.Or(a.Big.Examples...))).
+		withDanger("reads the whole Region once to find the middle")
 }
 
 // checkDownPeers reports Regions that are blocked by another of their peers, or are one failure away from
 // losing quorum.
-func downPeers(d *inquiry) {
-	if waiting := d.holds.regions(placement.OtherPeer); waiting.Count > 0 {
-		d.ofRegions(warning, waiting,
+func checkDownPeers(a *analyzer) {
+	if waiting := a.blocked.countRegions(placement.OtherPeer); waiting.Count > 0 {
+		a.reportRegions(warning, waiting,
 			"%s {waits|wait} for another replica of the same Region, which is down or not up to date").
-			do("if the same Regions still wait in five minutes, " + searchLogs(waiting))
+			withAdviceText("if the same Regions still wait in five minutes, " + searchLogsAdvice(waiting))
 
 		return
 	}
 
-	d.ofRegions(note, d.Fragile,
+	a.reportRegions(note, a.Fragile,
 		"%s {has|have} another replica that is down; start its store before another store stops").
-		why("PD never replaces a down peer on a store that is Up (pd#10778)").
-		blocks(0)
+		withEvidence("PD never replaces a down peer on a store that is Up (pd#10778)").
+		withBlocked(0)
 }
 
 // isPDStarting reports whether the PD leader may still be collecting heartbeats before it schedules. A
 // move since its start proves otherwise.
-func (d *inquiry) starting() bool {
-	for _, t := range d.tracks {
-		if t.moved && !t.since.Before(d.PDStarted) {
+func (a *analyzer) isPDStarting() bool {
+	for _, t := range a.tracks {
+		if t.moved && !t.since.Before(a.PDStarted) {
 			return false
 		}
 	}
 
-	return d.ReadAt.Sub(d.PDStarted) < cluster.CollectTimeout
+	return a.ReadAt.Sub(a.PDStarted) < cluster.CollectTimeout
 }
 
-func pdRestarted(d *inquiry) {
-	if !d.need(fieldStatus) || !d.starting() || d.remaining == 0 ||
-		slices.ContainsFunc(d.Running, d.movesOff) {
+func checkPDRestarted(a *analyzer) {
+	if !a.require(fieldStatus) || !a.isPDStarting() || a.remaining == 0 ||
+		slices.ContainsFunc(a.Running, a.drainsSubject) {
 		return
 	}
 
-	f := d.say(warning,
+	f := a.report(warning,
 		"the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
-		humanize.FormatDuration(max(d.ReadAt.Sub(d.PDStarted), 0))).
+		humanize.FormatDuration(max(a.ReadAt.Sub(a.PDStarted), 0))).
 		speedOnly().
-		why("status: start_timestamp %s", d.PDStarted.UTC().Format("15:04:05Z")).
-		do("wait, and look again")
+		withEvidence("status: start_timestamp %s", a.PDStarted.UTC().Format("15:04:05Z")).
+		withAdviceText("wait, and look again")
 
-	if d.stands {
-		f.Blocked = d.remaining
+	if a.stalled {
+		f.Blocked = a.remaining
 	}
 }
 
 // checkFutileOperators reports operators waiting for an unresponsive store. They block their Regions until
 // they time out after 10 to 30 minutes (pd#11143).
-func futileOperators(d *inquiry) {
+func checkFutileOperators(a *analyzer) {
 	alike := func(f Futile) string {
 		return fmt.Sprint(f.Dead)
 	}
 
-	for _, group := range lists.Groups(d.futile(), alike) {
-		d.waitInVain(group)
+	for _, group := range lists.Groups(a.futileOperators(), alike) {
+		a.reportFutile(group)
 	}
 }
 
 // reportFutile adds one finding for a group of operators whose stores are either all dead or all live.
-func (d *inquiry) waitInVain(group []Futile) {
+func (a *analyzer) reportFutile(group []Futile) {
 	var (
 		awaited storeList
 		all     cluster.RegionCount
@@ -1413,12 +1413,12 @@ func (d *inquiry) waitInVain(group []Futile) {
 	)
 
 	for _, futile := range group {
-		awaited = append(awaited, d.stores(futile.Store)...)
+		awaited = append(awaited, a.stores(futile.Store)...)
 
 		for _, id := range futile.Regions {
 			all.Add(id)
 
-			if d.keeps(id, futile.Store) {
+			if a.blocksSubjectRegion(id, futile.Store) {
 				blocked++
 			}
 		}
@@ -1430,54 +1430,54 @@ func (d *inquiry) waitInVain(group []Futile) {
 	switch {
 	case !group[0].Dead:
 		state = "{gets|get} no data from the other stores"
-		next = d.withoutIgnored(awaited)
-	case d.begun:
-		next = advice.New("cancel them: %v", d.command(advice.ScaleIn, d.subjects.without(d.planned)...))
+		next = a.ignoredStoreAdvice(awaited)
+	case a.started:
+		next = advice.New("cancel them: %v", a.command(advice.ScaleIn, a.subjects.without(a.planned)...))
 	}
 
-	if d.saturated() && 2*all.Count >= d.schedule.ReplicaScheduleLimit {
+	if a.isReplicaLimitReached() && 2*all.Count >= a.schedule.ReplicaScheduleLimit {
 		state = state + "; PD starts no others meanwhile"
-		blocked = d.remaining
+		blocked = a.remaining
 	}
 
 	if blocked > 0 {
-		d.ofRegions(warning, all,
+		a.reportRegions(warning, all,
 			"%[2]d {operator waits|operators wait} for %[3]s",
-			all.Count, awaited.in("%s, which "+state)).
-			on(awaited, d.heartbeat).
-			blocks(blocked).
-			advise(next)
+			all.Count, awaited.format("%s, which "+state)).
+			withStores(awaited, a.describeHeartbeat).
+			withBlocked(blocked).
+			withAdvice(next)
 	}
 }
 
 // blocksSubjectRegion reports whether the operator of Region id, which waits for the given store, blocks a
 // Region under diagnosis.
-func (d *inquiry) keeps(id cluster.RegionID, awaited cluster.StoreID) bool {
-	if d.Region != 0 {
-		return id == d.Region
+func (a *analyzer) blocksSubjectRegion(id cluster.RegionID, awaited cluster.StoreID) bool {
+	if a.Region != 0 {
+		return id == a.Region
 	}
 
-	return slices.Contains(d.Asked, awaited) ||
-		slices.ContainsFunc(d.Running, func(op cluster.Operator) bool {
-			return op.RegionID == id && d.movesOff(op)
+	return slices.Contains(a.Asked, awaited) ||
+		slices.ContainsFunc(a.Running, func(op cluster.Operator) bool {
+			return op.RegionID == id && a.drainsSubject(op)
 		}) ||
-		slices.ContainsFunc(d.Waits, func(w Wait) bool {
-			return w.Region == id && w.keeps(d.Asked)
+		slices.ContainsFunc(a.Waits, func(w Wait) bool {
+			return w.Region == id && w.blocksAny(a.Asked)
 		})
 }
 
 // ignoredStoreAdvice returns the remediation for target stores that receive no data. PD keeps selecting
 // such a store, so it must be scaled in or the other stores restarted.
-func (d *inquiry) withoutIgnored(ignored storeList) advice.Advice {
-	if d.able(cluster.Vote, ignored) == nil { // the store is hung or partitioned, so the others are not at fault
-		return advice.OneOf(d.revive(ignored)...)
+func (a *analyzer) ignoredStoreAdvice(ignored storeList) advice.Advice {
+	if a.filterByAbility(cluster.Vote, ignored) == nil { // the store is hung or partitioned, so the others are not at fault
+		return advice.OneOf(a.recoveryAdvice(ignored)...)
 	}
 
-	others := d.able(cluster.Vote, d.staying.of(cluster.TiKV)).without(ignored)
+	others := a.filterByAbility(cluster.Vote, a.staying.withEngine(cluster.TiKV)).without(ignored)
 
-	if ignored.without(d.subjects) == nil || len(others) >= d.replication.MaxReplicas {
+	if ignored.without(a.subjects) == nil || len(others) >= a.replication.MaxReplicas {
 		return advice.New("cancel them, and take %s out as well: %s",
-			ignored, d.command(advice.ScaleIn, ignored...))
+			ignored, a.command(advice.ScaleIn, ignored...))
 	}
 
 	return advice.New("restart the other TiKV stores, one after the other; they ignore %s until then",
@@ -1486,26 +1486,26 @@ func (d *inquiry) withoutIgnored(ignored storeList) advice.Advice {
 
 // blockingWaits returns the slow operators on Regions of the stalled stores, or all slow operators if
 // replica-schedule-limit is exhausted.
-func (d *inquiry) standing() []Wait {
-	return lists.Where(d.Waits, func(w Wait) bool {
-		return w.keeps(d.movement.Stores) || d.saturated()
+func (a *analyzer) blockingWaits() []Wait {
+	return lists.Where(a.Waits, func(w Wait) bool {
+		return w.blocksAny(a.movement.Stores) || a.isReplicaLimitReached()
 	})
 }
 
 // checkStall explains a stalled scale-in by its oldest operators, or by the absence of operators.
-func standstill(d *inquiry) {
-	switch waits := d.standing(); {
-	case !d.stands || !d.wasRead(fieldOperators):
+func checkStall(a *analyzer) {
+	switch waits := a.blockingWaits(); {
+	case !a.stalled || !a.wasRead(fieldOperators):
 	case waits != nil:
-		d.slowOperators(waits)
-	case d.starting(), !d.wasRead(FieldRegions):
-	case d.remaining == 0:
-		d.say(problem, "no Region is left, and PD does not set Tombstone").
-			why("PD shows Offline, and region_count 0").
-			do(searchPDLog)
+		a.reportSlowOperators(waits)
+	case a.isPDStarting(), !a.wasRead(FieldRegions):
+	case a.remaining == 0:
+		a.report(problem, "no Region is left, and PD does not set Tombstone").
+			withEvidence("PD shows Offline, and region_count 0").
+			withAdviceText(searchPDLog)
 
 	default:
-		d.noOperator()
+		a.reportNoOperator()
 	}
 }
 
@@ -1513,7 +1513,7 @@ const searchPDLog = "look for errors in the log of PD's leader"
 
 // reportSlowOperators reports the largest group of operators that wait for the same action of the same
 // store.
-func (d *inquiry) slowOperators(all []Wait) {
+func (a *analyzer) reportSlowOperators(all []Wait) {
 	groups := lists.Groups(all, func(w Wait) string {
 		return fmt.Sprint(w.Store, w.Data)
 	})
@@ -1528,106 +1528,106 @@ func (d *inquiry) slowOperators(all []Wait) {
 	}
 
 	first := waits[0]
-	store := d.stores(first.Store)
+	store := a.stores(first.Store)
 
-	say := func(text string) *draft {
-		f := d.ofRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
+	report := func(text string) *findingBuilder {
+		f := a.reportRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
 			humanize.Agree(len(all), "operator", "does", "do"))
 
-		f.Stores, f.Blocked = store.ids(), d.remaining
+		f.Stores, f.Blocked = store.ids(), a.remaining
 
-		return f.why("operators: Region %d has been waiting for %s: %s",
+		return f.withEvidence("operators: Region %d has been waiting for %s: %s",
 			first.Region, humanize.FormatDuration(first.For), first.Step)
 	}
 
 	switch {
 	case first.Data &&
 		strings.HasPrefix(first.Step, transferLeader): // PD keeps selecting the same store (pd#1649)
-		say("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
-			advise(advice.New("let PD choose other stores: %v",
-				d.command(advice.ScaleIn, d.subjects.without(d.planned)...).With(advice.EvictLeader)))
+		report("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
+			withAdvice(advice.New("let PD choose other stores: %v",
+				a.command(advice.ScaleIn, a.subjects.without(a.planned)...).With(advice.EvictLeader)))
 
 	case first.Data:
-		say("{waits|wait} for data on %[2]s").
-			do("check disk and network of " + store.String())
-	case len(all) <= few: // a few slow operators point to the Regions, many to the store
-		say("{is|are} led by %[2]s").
-			do(searchLogs(some) + ": a Region can have lost its majority")
+		report("{waits|wait} for data on %[2]s").
+			withAdviceText("check disk and network of " + store.String())
+	case len(all) <= maxListed: // a few slow operators point to the Regions, many to the store
+		report("{is|are} led by %[2]s").
+			withAdviceText(searchLogsAdvice(some) + ": a Region can have lost its majority")
 	case 2*len(waits) < len(all):
-		say("{is|are} led by %[2]s, and others by other stores").
-			do("check the network between PD and the TiKV stores, then restart these one after the other")
+		report("{is|are} led by %[2]s, and others by other stores").
+			withAdviceText("check the network between PD and the TiKV stores, then restart these one after the other")
 	default:
-		say("{is|are} led by %[2]s").
-			do("restart the TiKV of " + store.String()).
-			risk("clients wait for some seconds until other stores lead its Regions")
+		report("{is|are} led by %[2]s").
+			withAdviceText("restart the TiKV of " + store.String()).
+			withDanger("clients wait for some seconds until other stores lead its Regions")
 	}
 }
 
 // reportNoOperator reports that PD is not scheduling the remaining Regions.
-func (d *inquiry) noOperator() {
-	f := d.say(problem, "PD runs no operator for %s", d.share(d.holds)).
-		why("operators: %d run, none of them on these stores for long", len(d.Running)).
-		blocks(d.remaining)
+func (a *analyzer) reportNoOperator() {
+	f := a.report(problem, "PD runs no operator for %s", a.describeShare(a.blocked)).
+		withEvidence("operators: %d run, none of them on these stores for long", len(a.Running)).
+		withBlocked(a.remaining)
 
-	f.Regions = d.holds.regions().Examples
+	f.Regions = a.blocked.countRegions().Examples
 
-	justMoved := slices.ContainsFunc(slices.Concat(d.Running, d.Records), func(op cluster.Operator) bool {
-		return d.movedByHand(op) && d.ReadAt.Sub(op.CreatedAt) < Standstill
+	justMoved := slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
+		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < Standstill
 	})
 
 	switch {
 	case justMoved:
-		f.do("wait a minute: a Region was moved by hand, after which PD goes on")
-	case len(d.stuck()) > 0:
-		free := d.holds.because(placement.Waiting)
-		f.Blocked = free.regions().Count
-		f.Summary = "PD runs no operator for " + d.share(free) + agree(f.Blocked,
+		f.withAdviceText("wait a minute: a Region was moved by hand, after which PD goes on")
+	case len(a.unblockingMoves()) > 0:
+		free := a.blocked.withReason(placement.Waiting)
+		f.Blocked = free.countRegions().Count
+		f.Summary = "PD runs no operator for " + a.describeShare(free) + inflect(f.Blocked,
 			", though other stores can take {it|them}")
 
-		f.why("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
-			advise(advice.New("move one by hand, after which PD goes on: %v",
-				d.command(advice.ScaleIn, d.stores(d.movement.Stores...)...)))
+		f.withEvidence("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
+			withAdvice(advice.New("move one by hand, after which PD goes on: %v",
+				a.command(advice.ScaleIn, a.stores(a.movement.Stores...)...)))
 
 	default:
-		d.lastResort(f, d.holds)
+		a.adviseLastResort(f, a.blocked)
 	}
 }
 
 // adviseLastResort adds the remediation for Regions that PD ignores for no visible reason. Changing the PD
 // leader helps only unblocked Regions, and can set a store to Tombstone too early while a Region has no
 // leader; see [cluster.KeepPDLeader].
-func (d *inquiry) lastResort(f *draft, holds holdList) {
-	leaderless := d.outage() ||
-		d.Lacking.because(placement.NoLeader, placement.NoMajority) != nil
+func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
+	leaderless := a.hasOutage() ||
+		a.Lacking.withReason(placement.NoLeader, placement.NoMajority) != nil
 
 	switch {
-	case len(holds) == 0:
-		f.do(searchPDLog)
-	case leaderless || holds.because(placement.Waiting) == nil ||
-		!d.wasRead(FieldRegions, fieldOperators):
-		f.do(searchLogs(holds.regions()))
+	case len(groups) == 0:
+		f.withAdviceText(searchPDLog)
+	case leaderless || groups.withReason(placement.Waiting) == nil ||
+		!a.wasRead(FieldRegions, fieldOperators):
+		f.withAdviceText(searchLogsAdvice(groups.countRegions()))
 	default:
-		f.do("let another PD lead: " + d.pdctl("member leader resign")).
-			risk("PD moves no Region for up to 5 minutes after a change of its leader")
+		f.withAdviceText("let another PD lead: " + a.pdctl("member leader resign")).
+			withDanger("PD moves no Region for up to 5 minutes after a change of its leader")
 	}
 }
 
 // isManualMove reports whether op is a move off a subject store requested by a user or by ebb.
-func (d *inquiry) movedByHand(op cluster.Operator) bool {
-	return op.Desc == "admin-move-peer" && d.movesOff(op)
+func (a *analyzer) isManualMove(op cluster.Operator) bool {
+	return op.Desc == "admin-move-peer" && a.drainsSubject(op)
 }
 
 // unblockingMoves returns manual moves that make PD resume scheduling. Before 8.5.6, PD keeps applying an
 // old store limit until an operator for that store finishes (pd#10108). It returns nil for 6.4 to 7.0,
 // where this does not help, and if a manual move has already been tried.
-func (d *inquiry) stuck() []Transfer {
-	tried := slices.ContainsFunc(d.Records, func(op cluster.Operator) bool {
-		return d.movedByHand(op) && op.Status == "SUCCESS"
+func (a *analyzer) unblockingMoves() []Transfer {
+	tried := slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
+		return a.isManualMove(op) && op.Status == "SUCCESS"
 	})
-	if tried || d.standing() != nil ||
-		d.release.AtLeast(6, 4) && !d.release.AtLeast(7, 1) {
+	if tried || a.blockingWaits() != nil ||
+		a.release.AtLeast(6, 4) && !a.release.AtLeast(7, 1) {
 		return nil
 	}
 
-	return d.Free
+	return a.Free
 }

@@ -67,9 +67,9 @@ type Process struct {
 
 // processFault is a reason why a process sends no heartbeats. Its texts may contain the placeholders HOST,
 // SYSTEMCTL, UNIT, UNITS, SINCE and TRIES; see placeholderReplacer.
-type ailment struct {
-	says string   // follows the name of the store
-	next []remedy // alternatives
+type processFault struct {
+	summary string   // follows the name of the store
+	next    []remedy // alternatives
 }
 
 // remedy is an advice template: text, optionally followed by a command and more text.
@@ -83,7 +83,7 @@ type remedy struct {
 func manual(text string) []remedy { return []remedy{{text: text}} }
 
 // expand fills in the template for the given stores.
-func (r remedy) complete(filled *strings.Replacer, flags string, ids []cluster.StoreID) advice.Advice {
+func (r remedy) expand(filled *strings.Replacer, flags string, ids []cluster.StoreID) advice.Advice {
 	if r.command.Action == "" {
 		return advice.Text(filled.Replace(r.text))
 	}
@@ -102,11 +102,11 @@ type startError struct {
 	pattern string
 
 	// cause appears in the summary, and detail in the evidence.
-	cause, means string
-	next         []remedy
+	cause, detail string
+	next          []remedy
 
 	// transient is set if the next start may succeed without intervention.
-	passes bool
+	transient bool
 }
 
 const (
@@ -119,9 +119,9 @@ const (
 var (
 	forceRemove = advice.Command{Action: advice.ForceRemove}
 
-	writeOff  = []remedy{{command: forceRemove}}
-	checkDisk = manual("check the disk, on HOST: dmesg | tail")
-	keepDisk  = []remedy{{
+	forceRemoveRemedy = []remedy{{command: forceRemove}}
+	checkDisk         = manual("check the disk, on HOST: dmesg | tail")
+	keepDisk          = []remedy{{
 		text:    "keep its disk: it can have the last copy of some data. What would be lost with it: ",
 		command: forceRemove.With(advice.DryRun),
 	}}
@@ -135,12 +135,12 @@ var startErrors = []startError{
 	{
 		"duplicated store address", "duplicated store address",
 		"PD knows the store, but its data is gone: the disk was replaced, or the host reinstalled",
-		writeOff, false,
+		forceRemoveRemedy, false,
 	},
 	{
 		"store is tombstone", "store is tombstone",
 		"its data is that of a store that was removed from the cluster",
-		writeOff, false,
+		forceRemoveRemedy, false,
 	},
 	{
 		"file descriptors is too small", "too few open files",
@@ -213,7 +213,7 @@ var startErrors = []startError{
 
 // classifyStartError returns the startError for a FATAL log line. Unknown errors are assumed to be
 // transient.
-func findError(line string) startError {
+func classifyStartError(line string) startError {
 	for _, e := range startErrors {
 		if regexp.MustCompile(e.pattern).MatchString(line) {
 			return e
@@ -221,18 +221,18 @@ func findError(line string) startError {
 	}
 
 	return startError{
-		"", strconv.Quote(plain(line)), "",
+		"", strconv.Quote(unwrapLogLine(line)), "",
 		manual("look at the end of log/tikv.log in its deploy directory on HOST"), true,
 	}
 }
 
 // errorWrapping matches the quotes, source locations and type names that TiKV adds each time it wraps an
 // error.
-var wrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(|\)+$`)
+var errorWrapping = regexp.MustCompile(`\\*"|\[[^][ ]+\.rs:\d+\]: ?|\b[A-Z]\w*\(|\)+$`)
 
 // unwrapLogLine removes errorWrapping from a log line and truncates it for display.
-func plain(line string) string {
-	return fmt.Sprintf("%.160s", strings.TrimRight(wrapping.ReplaceAllString(line, ""), ") "))
+func unwrapLogLine(line string) string {
+	return fmt.Sprintf("%.160s", strings.TrimRight(errorWrapping.ReplaceAllString(line, ""), ") "))
 }
 
 // Outdated reports whether LastError no longer describes the process: the unit has since been stopped, or
@@ -242,7 +242,7 @@ func (h *Process) Outdated(now time.Time) bool {
 	again := h.Running && h.Since.After(h.LastTry) &&
 		(h.Tries <= 1 || now.Sub(h.Since) > time.Minute)
 
-	return h.LastError != "" && findError(h.LastError).passes && (h.Down() || again)
+	return h.LastError != "" && classifyStartError(h.LastError).transient && (h.Down() || again)
 }
 
 // Down reports whether systemd will not restart the process. tiup's units always restart unless they were
@@ -268,14 +268,14 @@ func (h *Process) Replaced(id cluster.StoreID) bool {
 }
 
 // fault classifies the state of the process.
-func (h *Process) ailment() ailment {
+func (h *Process) fault() processFault {
 	by := strings.TrimSuffix(" by "+h.StoppedBy, " by ")
 
-	switch e := findError(h.LastError); {
+	switch e := classifyStartError(h.LastError); {
 	case h.State == "not-found": // the host was reinstalled, or the store was deleted there
-		return ailment{"cannot start: HOST has no UNIT", writeOff}
+		return processFault{"cannot start: HOST has no UNIT", forceRemoveRemedy}
 	case h.State == "masked" && h.Running:
-		return ailment{
+		return processFault{
 			"{is|are} not fenced: UNIT is masked on HOST, but a process still runs there",
 			[]remedy{{
 				text:    "end the process on HOST; this command shows it: ",
@@ -284,27 +284,27 @@ func (h *Process) ailment() ailment {
 		}
 
 	case h.State == "masked":
-		return ailment{
+		return processFault{
 			"cannot start: it was fenced" + by + ", and UNIT is masked on HOST",
 			[]remedy{{text: unfence}, {text: "if its data is of no use: ", command: forceRemove}},
 		}
 
 	case h.Stopped:
-		return ailment{
+		return processFault{
 			"{is|are} frozen: {its process on HOST was|their processes on HOST were} stopped with SIGSTOP",
 			manual("on HOST: kill -CONT " + strconv.Itoa(h.PID)),
 		}
 
 	case h.DiskHangs:
-		return ailment{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not answer", checkDisk}
+		return processFault{"{hangs|hang}: {its disk on HOST does|their disks on HOST do} not answer", checkDisk}
 	case h.Unmounted != "" && !h.Serves():
-		return ailment{
+		return processFault{
 			"{does|do} not start: " + h.Unmounted + " is not mounted on HOST",
 			manual("on HOST: mount " + shellword.Quote(h.Unmounted) + " && SYSTEMCTL restart UNIT"),
 		}
 
-	case h.Full != "" && e.passes:
-		return ailment{
+	case h.Full != "" && e.transient:
+		return processFault{
 			fmt.Sprintf("{does|do} not start: %s on HOST is full, %s of %s free",
 				h.Full, humanize.FormatBytes(h.FullFree), humanize.FormatBytes(h.FullSize)),
 			manual(fmt.Sprintf(
@@ -314,28 +314,28 @@ func (h *Process) ailment() ailment {
 		}
 
 	case h.LastError != "":
-		return ailment{"{does|do} not start: HOST tried TRIES: " + e.cause, e.next}
+		return processFault{"{does|do} not start: HOST tried TRIES: " + e.cause, e.next}
 	case h.Running && h.Ready.Before(h.Since):
-		return ailment{
+		return processFault{
 			"{is|are} starting since SINCE on HOST",
 			manual("wait, and look at log/tikv.log in its deploy directory on HOST"),
 		}
 
 	case h.Running:
-		return ailment{"{runs|run} on HOST, but PD receives no heartbeats",
+		return processFault{"{runs|run} on HOST, but PD receives no heartbeats",
 			manual("check the network between HOST and PD")}
 	case h.Result == "oom-kill":
-		return ailment{
+		return processFault{
 			"{does|do} not stay up: HOST is out of memory",
 			manual("free memory on HOST, or lower storage.block-cache.capacity"),
 		}
 
 	case h.Down():
-		return ailment{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
+		return processFault{"{is|are} down: UNIT on HOST was stopped at SINCE" + by,
 			manual("on HOST: SYSTEMCTL start UNIT")}
 	}
 
-	return ailment{
+	return processFault{
 		"{does|do} not start: {its process on HOST exits, and its log names|their processes on HOST exit, and their logs name} no reason",
 		manual("on HOST: journalctl -u UNIT -n 50"),
 	}
@@ -350,42 +350,42 @@ func Silent(hosts map[cluster.StoreID]Process, flags string) (list []finding.Fin
 			return ""
 		}
 
-		return fmt.Sprint(h.ailment(), h.Unit) // two stores on one machine have different units
+		return fmt.Sprint(h.fault(), h.Unit) // two stores on one machine have different units
 	}
 
 	for _, ids := range lists.Groups(slices.Sorted(maps.Keys(hosts)), alike) {
 		first := hosts[ids[0]]
-		a := first.ailment()
-		filled := fill(ids, hosts)
-		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.complete(filled, flags, ids) })
+		a := first.fault()
+		filled := placeholderReplacer(ids, hosts)
+		ways := lists.Map(a.next, func(r remedy) advice.Advice { return r.expand(filled, flags, ids) })
 
 		f := finding.Finding{
 			Result:  problem,
 			Stores:  ids,
-			Summary: cluster.StoresText(ids) + " " + filled.Replace(agree(len(ids), a.says)),
+			Summary: cluster.StoresText(ids) + " " + filled.Replace(inflect(len(ids), a.summary)),
 			Next:    advice.OneOf(ways...),
 		}
 
-		if means := findError(first.LastError).means; means != "" {
+		if means := classifyStartError(first.LastError).detail; means != "" {
 			f.Evidence = []string{means}
 		}
 
 		if first.LastError != "" {
-			f.Evidence = append(f.Evidence, "log: "+plain(first.LastError))
+			f.Evidence = append(f.Evidence, "log: "+unwrapLogLine(first.LastError))
 		}
 
 		list = append(list, f)
 	}
 
 	slices.SortStableFunc(list, func(a, b finding.Finding) int {
-		return sooner(a.Next, b.Next)
+		return compareAdvice(a.Next, b.Next)
 	})
 
 	return list
 }
 
 // compareAdvice sorts force-remove last, because it takes longest and can lose data.
-func sooner(a, b advice.Advice) int {
+func compareAdvice(a, b advice.Advice) int {
 	switch slowA, slowB := a.Recommends(advice.ForceRemove), b.Recommends(advice.ForceRemove); {
 	case slowA == slowB:
 		return 0
@@ -398,15 +398,15 @@ func sooner(a, b advice.Advice) int {
 
 // placeholderReplacer returns the replacer for the placeholders of a processFault that affects the given
 // stores.
-func fill(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
+func placeholderReplacer(ids []cluster.StoreID, hosts map[cluster.StoreID]Process) *strings.Replacer {
 	var names []string
 	for _, id := range ids {
 		names = append(names, hosts[id].Name)
 	}
 
 	names = slices.Compact(names)
-	if len(names) > few+1 {
-		names = append(names[:few], fmt.Sprint("and ", len(names)-few, " more"))
+	if len(names) > maxListed+1 {
+		names = append(names[:maxListed], fmt.Sprint("and ", len(names)-maxListed, " more"))
 	}
 
 	first := hosts[ids[0]]

@@ -44,10 +44,10 @@ const (
 
 	// rateWarmup is how long the rate must be measured before it is trusted, because PD starts with a
 	// burst or a pause.
-	settledAfter = 30 * time.Second
+	rateWarmup = 30 * time.Second
 
 	// sampleInterval is the default delay before a second sample of the Region counts.
-	secondReading = 3 * time.Second
+	sampleInterval = 3 * time.Second
 
 	// longStep is the time within which healthy stores finish an operator step.
 	longStep = 30 * time.Second
@@ -109,7 +109,7 @@ func (t Track) With(at time.Time, regions int) Track {
 
 // withSparseSample is like With for a sample that has no matching operator record. If the count dropped
 // during a long gap, the time of the drop is unknown, so the track restarts.
-func (t Track) read(at time.Time, regions int) Track {
+func (t Track) withSparseSample(at time.Time, regions int) Track {
 	if n := len(t.counts); n > 0 && regions < t.counts[n-1].Regions &&
 		at.Sub(t.counts[n-1].At) > Standstill {
 		t = Track{late: true}
@@ -125,8 +125,8 @@ func (t Track) Shift(by time.Duration) Track {
 }
 
 // isConclusive reports whether the track is long enough to show whether Regions are leaving.
-func (t *Track) tells() bool {
-	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= secondReading
+func (t *Track) isConclusive() bool {
+	return t.moved || !t.late || t.counts[len(t.counts)-1].At.Sub(t.since) >= sampleInterval
 }
 
 // Movement returns the progress of store id. limits is the minimum remaining time under the store limits.
@@ -143,12 +143,12 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	m.For = max(last.At.Sub(t.since), 0) // the first samples may come from another clock
 
 	// A store with few Regions loses one only occasionally while other stores lose many.
-	patience := min(max(Standstill, 5*limits/time.Duration(max(last.Regions, 1))), 5*Standstill)
+	threshold := min(max(Standstill, 5*limits/time.Duration(max(last.Regions, 1))), 5*Standstill)
 
 	switch {
 	case last.Regions == 0 && m.For < Standstill:
 		m.State = Emptied
-	case m.For >= patience:
+	case m.For >= threshold:
 		m.State = Standing
 	case t.moved:
 		m.State = Moving
@@ -161,10 +161,10 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 	}
 
 	span := last.At.Sub(first.At)
-	if gone := first.Regions - last.Regions; gone > 0 && span >= secondReading { // a shorter span gives no meaningful rate
+	if gone := first.Regions - last.Regions; gone > 0 && span >= sampleInterval { // a shorter span gives no meaningful rate
 		m.PerSecond = float64(gone) / span.Seconds()
 
-		if limits == 0 || span >= settledAfter {
+		if limits == 0 || span >= rateWarmup {
 			m.TimeLeft = span / time.Duration(gone) * time.Duration(last.Regions)
 		}
 	}
@@ -177,13 +177,13 @@ func (t *Track) Movement(id cluster.StoreID, limits time.Duration) Movement {
 // Together combines the progress of several stores. It includes only the stores in the most significant
 // state; a stalled store takes precedence.
 func Together(moves []Movement) (all Movement) {
-	for _, pace := range []MovementState{Standing, Moving, Unmoved, Begun, Emptied} {
+	for _, state := range []MovementState{Standing, Moving, Unmoved, Begun, Emptied} {
 		for _, m := range moves {
 			switch {
-			case m.State != pace:
+			case m.State != state:
 			case all.State == "":
 				all = m
-			case all.State == pace:
+			case all.State == state:
 				all.Stores = slices.Concat(all.Stores, m.Stores)
 				all.PerSecond += m.PerSecond
 				all.For = min(all.For, m.For)
@@ -211,7 +211,7 @@ func (m Movement) String() string {
 			span = fmt.Sprint(int(m.For.Minutes()), " min")
 		}
 
-		return stores + agree(len(m.Stores), " {has|have} been standing still for ") + span
+		return stores + inflect(len(m.Stores), " {has|have} been standing still for ") + span
 
 	case m.State == Moving && m.PerSecond > 0:
 		text = PerMinute(m.PerSecond) + " Regions a minute leave " + stores
@@ -240,7 +240,7 @@ func Headline(m Movement, causes []finding.Finding) string {
 	m.TimeLeft = 0 // some Regions may never leave
 
 	switch top := causes[0]; {
-	case !Holds(&top) || slices.Contains(harmful, top.Name):
+	case !Holds(&top) || slices.Contains(harmfulCauses, top.Name):
 		return top.Summary + "; " + m.String()
 	case m.State == Standing || m.State == Unmoved:
 		return m.String() + ": " + top.Summary
@@ -259,7 +259,7 @@ func PerMinute(perSecond float64) string {
 }
 
 // buildTracks returns the track of each subject store being scaled in, and their combined progress.
-func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
+func (ev *Evidence) buildTracks() (map[cluster.StoreID]Track, Movement) {
 	var limits time.Duration
 	if ev.Limits != nil {
 		limits = ev.Outlook.AtLeast
@@ -278,7 +278,7 @@ func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
 			sum.Regions = s.RegionCount
 		}
 
-		t := ev.track(s.ID, sum.Regions)
+		t := ev.buildTrack(s.ID, sum.Regions)
 		if later, ok := ev.Later[s.ID]; ok {
 			t = t.With(later.At, max(sum.Regions+later.Regions-s.RegionCount, 0))
 		}
@@ -292,7 +292,7 @@ func (ev *Evidence) follow() (map[cluster.StoreID]Track, Movement) {
 
 // buildTrack reconstructs the track of a store from its current Region count. PD's operator records cover
 // the last ten minutes, and ebb's own samples the time before.
-func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
+func (ev *Evidence) buildTrack(id cluster.StoreID, regions int) Track {
 	past, first := ev.Past[id], ev.ReadAt
 
 	var moves []time.Time
@@ -323,19 +323,19 @@ func (ev *Evidence) track(id cluster.StoreID, regions int) Track {
 
 	for _, c := range past.Counts {
 		if c.At.Before(first) {
-			t = t.read(c.At, c.Regions)
+			t = t.withSparseSample(c.At, c.Regions)
 		}
 	}
 
 	if seen {
-		t = t.read(first, regions+len(moves))
+		t = t.withSparseSample(first, regions+len(moves))
 	}
 
 	for i, at := range moves {
 		t = t.With(at, regions+len(moves)-1-i)
 	}
 
-	return t.read(ev.ReadAt, regions)
+	return t.withSparseSample(ev.ReadAt, regions)
 }
 
 // Transfer is a move of a Region's peer between two stores.
@@ -365,7 +365,7 @@ type Wait struct {
 }
 
 // blocksAny reports whether the operator's Region has a peer on any of the stores.
-func (w *Wait) keeps(stores []cluster.StoreID) bool {
+func (w *Wait) blocksAny(stores []cluster.StoreID) bool {
 	return slices.ContainsFunc(w.Peers, func(id cluster.StoreID) bool {
 		return slices.Contains(stores, id)
 	})
@@ -374,27 +374,27 @@ func (w *Wait) keeps(stores []cluster.StoreID) bool {
 // waitOf determines which store an operator is waiting for: the target store if its new peer has no data
 // yet, and otherwise the Region's leader.
 func (ev *Evidence) waitOf(op cluster.Operator, r *cluster.Region) Wait {
-	w := Wait{Region: r.ID, Store: r.Leader.StoreID, Step: stepOf(op), For: ev.age(op)}
+	w := Wait{Region: r.ID, Store: r.Leader.StoreID, Step: currentStep(op), For: ev.operatorAge(op)}
 
 	for _, p := range r.Peers {
 		w.Peers = append(w.Peers, p.StoreID)
 
 		empty := r.IsPending(p.ID) || strings.HasPrefix(w.Step, "add ")
-		if empty && slices.Contains(storesIn(onto, w.Step), p.StoreID) {
+		if empty && slices.Contains(matchStoreIDs(stepTargets, w.Step), p.StoreID) {
 			w.Store, w.Data = p.StoreID, true
 		}
 	}
 
 	received := slices.ContainsFunc(ev.Records, func(op cluster.Operator) bool {
 		return op.Status == "SUCCESS" && ev.ReadAt.Sub(op.FinishedAt) < Standstill &&
-			slices.Contains(storesIn(onto, op.Steps...), w.Store)
+			slices.Contains(matchStoreIDs(stepTargets, op.Steps...), w.Store)
 	})
 
 	// The leader generates the whole snapshot before sending it, at 20 MiB/s on a slow disk.
-	patience := Standstill + time.Duration(r.ApproximateSizeMiB/20)*time.Second
+	threshold := Standstill + time.Duration(r.ApproximateSizeMiB/20)*time.Second
 	s := ev.Store(w.Store)
 
-	w.Ignored = w.Data && w.For >= patience &&
+	w.Ignored = w.Data && w.For >= threshold &&
 		!strings.HasPrefix(w.Step, transferLeader) &&
 		s.Live(ev.ReadAt) && s.ReceivingSnapCount == 0 && !received &&
 		ev.wasRead(fieldRecords)
@@ -413,7 +413,7 @@ type Futile struct {
 }
 
 // groupFutileByStore converts waiting to a list sorted by store ID.
-func byStore(waiting map[cluster.StoreID][]cluster.RegionID, dead bool) []Futile {
+func groupFutileByStore(waiting map[cluster.StoreID][]cluster.RegionID, dead bool) []Futile {
 	return lists.Map(slices.Sorted(maps.Keys(waiting)), func(id cluster.StoreID) Futile {
 		return Futile{id, dead, waiting[id]}
 	})
@@ -425,9 +425,9 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 
 	for _, op := range running {
 		// If PD reports no steps, fall back to the brief, which omits intermediate leaders.
-		awaited := storesIn(onto, op.StepsAhead()...)
-		if storesIn(onto, op.Steps...) == nil {
-			awaited = storesIn(toward, op.Brief)
+		awaited := matchStoreIDs(stepTargets, op.StepsAhead()...)
+		if matchStoreIDs(stepTargets, op.Steps...) == nil {
+			awaited = matchStoreIDs(briefTargets, op.Brief)
 		}
 
 		dead := lists.Where(awaited, func(id cluster.StoreID) bool {
@@ -441,11 +441,11 @@ func WaitForDead(running []cluster.Operator, stores cluster.Stores, now time.Tim
 		}
 	}
 
-	return byStore(waiting, true)
+	return groupFutileByStore(waiting, true)
 }
 
-// futileOperators returns the operators waiting for a dead or ignored store, grouped by store.
-func (ev *Evidence) futile() []Futile {
+// checkFutileOperators returns the operators waiting for a dead or ignored store, grouped by store.
+func (ev *Evidence) futileOperators() []Futile {
 	ignored := map[cluster.StoreID][]cluster.RegionID{}
 
 	for _, w := range ev.Waits {
@@ -454,7 +454,7 @@ func (ev *Evidence) futile() []Futile {
 		}
 	}
 
-	return append(WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt), byStore(ignored, false)...)
+	return append(WaitForDead(ev.Running, cluster.IndexStores(ev.Stores), ev.ReadAt), groupFutileByStore(ignored, false)...)
 }
 
 // Strings in PD's operator descriptions (5.0 to master).
@@ -477,7 +477,7 @@ func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 
 	for _, op := range ev.Running {
 		forDead := WaitForDead([]cluster.Operator{op}, stores, ev.ReadAt) != nil // reported as a futile operator instead
-		if op.Desc == leaveJointState && ev.age(op) >= time.Minute && !forDead {
+		if op.Desc == leaveJointState && ev.operatorAge(op) >= time.Minute && !forDead {
 			last[op.RegionID] = op
 		}
 	}
@@ -486,12 +486,12 @@ func (ev *Evidence) overdueOperators() map[cluster.RegionID]cluster.Operator {
 }
 
 // operatorAge returns how long an operator has been running, or 0 if it has not started.
-func (ev *Evidence) age(op cluster.Operator) time.Duration {
+func (ev *Evidence) operatorAge(op cluster.Operator) time.Duration {
 	return ev.ReadAt.Sub(cmp.Or(op.StartedAt, ev.ReadAt))
 }
 
 // drainsSubject reports whether an operator removes a peer from a subject store.
-func (ev *Evidence) movesOff(op cluster.Operator) bool {
+func (ev *Evidence) drainsSubject(op cluster.Operator) bool {
 	return slices.ContainsFunc(ev.Asked, op.TakesOff)
 }
 
@@ -502,25 +502,25 @@ func addsReplica(op cluster.Operator) bool {
 }
 
 // isReplicaLimitReached reports whether the running operators exhaust replica-schedule-limit.
-func (ev *Evidence) saturated() bool {
+func (ev *Evidence) isReplicaLimitReached() bool {
 	return ev.Schedule != nil &&
 		len(lists.Where(ev.Running, addsReplica)) >= ev.Schedule.ReplicaScheduleLimit
 }
 
 // currentStep returns the operator's next unfinished step, or its brief if there is none.
-func stepOf(op cluster.Operator) string {
+func currentStep(op cluster.Operator) string {
 	return cmp.Or(cmp.Or(op.StepsAhead()...), op.Brief)
 }
 
 // These patterns capture the stores that receive a peer or the leadership, in a step (operator.OpStep, 4.0
 // to master) and in an operator's brief.
 var (
-	onto   = regexp.MustCompile(`(?:(?:add|promote) .*?\bon|transfer leader from store \d+ to) store (\d+)`)
-	toward = regexp.MustCompile(`(?:store.* to |^add peer: store )\[?([\d, ]+)`)
+	stepTargets  = regexp.MustCompile(`(?:(?:add|promote) .*?\bon|transfer leader from store \d+ to) store (\d+)`)
+	briefTargets = regexp.MustCompile(`(?:store.* to |^add peer: store )\[?([\d, ]+)`)
 )
 
 // matchStoreIDs returns the store IDs captured by the first group of pattern.
-func storesIn(pattern *regexp.Regexp, lines ...string) (ids []cluster.StoreID) {
+func matchStoreIDs(pattern *regexp.Regexp, lines ...string) (ids []cluster.StoreID) {
 	for _, m := range pattern.FindAllStringSubmatch(strings.Join(lines, "\n"), -1) {
 		for digits := range strings.FieldsSeq(strings.ReplaceAll(m[1], ",", " ")) {
 			id, _ := strconv.ParseUint(digits, 10, 64) // an overflowing ID matches no store

@@ -33,7 +33,7 @@ func obstacles(rnd *rand.Rand, last id) []edit {
 }
 
 // Permanently blocked Regions always produce a problem with a remediation.
-func TestNeverWellWhileRegionsStay(t *testing.T) {
+func TestBlockedRegionsAlwaysYieldProblem(t *testing.T) {
 	t.Parallel()
 
 	seen := make(map[string]int)
@@ -62,7 +62,7 @@ func TestNeverWellWhileRegionsStay(t *testing.T) {
 }
 
 // Regions in transition, a restarting store and a newly applied policy are normal in every version.
-func TestUntidyIsNoProblem(t *testing.T) {
+func TestTransientStatesAreNotProblems(t *testing.T) {
 	t.Parallel()
 
 	versions := []string{"v4.0.16", "v5.4.3", "v6.1.7", "v6.5.2", "v7.1.5", "v8.5.3", "v9.0.0-beta.2", "None"}

@@ -52,7 +52,7 @@ func TestHeadline(t *testing.T) {
 }
 
 // Preflight checks fail only for causes that would keep Regions on the store.
-func TestBefore(t *testing.T) {
+func TestPreflightChecks(t *testing.T) {
 	const stuck = ` problem stuck-regions`
 	for _, e := range []example{
 		given("healthy", `ok`),
@@ -121,7 +121,7 @@ func TestLimitsThatStopOneStoreRefuseTheNext(t *testing.T) {
 
 // The stall threshold depends on the store limits. An empty store that stays Offline also counts as
 // stalled.
-func TestStandstillByTheLimits(t *testing.T) {
+func TestStallThresholdFollowsStoreLimits(t *testing.T) {
 	for name, c := range map[string]struct {
 		regions int
 		limits  time.Duration

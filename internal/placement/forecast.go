@@ -53,7 +53,7 @@ type flow struct {
 }
 
 // dependsOn reports whether the flow has too few target stores without the given ones.
-func (f *flow) needs(some storeSet) bool {
+func (f *flow) dependsOn(some storeSet) bool {
 	return len([]rune(f.to.without(some))) < max(f.rivals, 1)
 }
 
@@ -92,7 +92,7 @@ type Bottleneck struct {
 
 // allocation is the load that each store receives if PD always selects the emptiest eligible store. The
 // slices are indexed by store position.
-type deal struct {
+type allocation struct {
 	capacity, load, regions []float64
 	// piece is the maximum load assigned in one step.
 	piece float64
@@ -112,8 +112,8 @@ const (
 
 // allocate distributes the flows over their target stores. capacity returns the capacity of a store and
 // weigh the load of a flow, in the same unit.
-func (m *Model) deal(list []*flow, capacity func(*filteredStore) float64, weigh func(*flow) float64) *deal {
-	d := &deal{
+func (m *Model) allocate(list []*flow, capacity func(*filteredStore) float64, weigh func(*flow) float64) *allocation {
+	alloc := &allocation{
 		capacity: lists.Map(m.stores, capacity),
 		load:     make([]float64, len(m.stores)),
 		regions:  make([]float64, len(m.stores)),
@@ -127,34 +127,34 @@ func (m *Model) deal(list []*flow, capacity func(*filteredStore) float64, weigh 
 	weights := lists.Map(list, weigh)
 
 	for _, weight := range weights {
-		d.piece += weight / pieces
+		alloc.piece += weight / pieces
 	}
 
 	for round := 1.0; round <= rounds; round++ {
 		for i, f := range list {
-			for all := weights[i]; given[i] < all*(round/rounds); given[i] += d.piece {
-				to := d.emptiest(f)
-				part := min(d.piece, all-given[i]) / float64(len(to))
+			for all := weights[i]; given[i] < all*(round/rounds); given[i] += alloc.piece {
+				to := alloc.emptiest(f)
+				part := min(alloc.piece, all-given[i]) / float64(len(to))
 
 				for _, at := range to {
-					d.load[at] += part
-					d.regions[at] += part / all * f.regions
+					alloc.load[at] += part
+					alloc.regions[at] += part / all * f.regions
 				}
 			}
 		}
 	}
 
-	d.findBottleneck(m, list)
+	alloc.findBottleneck(m, list)
 
-	return d
+	return alloc
 }
 
 // emptiest returns the target stores for the next piece of a flow, one per new peer of a Region.
-func (d *deal) emptiest(f *flow) (to []rune) {
+func (alloc *allocation) emptiest(f *flow) (to []rune) {
 	for range max(f.rivals, 1) {
 		best, least := rune(-1), 0.0
 		for _, at := range f.to {
-			if fill := d.next(at); (best < 0 || fill < least) && !slices.Contains(to, at) {
+			if fill := alloc.nextFill(at); (best < 0 || fill < least) && !slices.Contains(to, at) {
 				best, least = at, fill
 			}
 		}
@@ -168,22 +168,22 @@ func (d *deal) emptiest(f *flow) (to []rune) {
 }
 
 // fill returns a store's ratio of load to capacity. It is 0 without load, even if the capacity is 0.
-func (d *deal) fill(at rune) float64 {
-	if d.load[at] == 0 {
+func (alloc *allocation) fill(at rune) float64 {
+	if alloc.load[at] == 0 {
 		return 0
 	}
 
-	return d.load[at] / d.capacity[at]
+	return alloc.load[at] / alloc.capacity[at]
 }
 
 // nextFill returns a store's fill after one more piece.
-func (d *deal) next(at rune) float64 {
-	return (d.load[at] + d.piece) / d.capacity[at]
+func (alloc *allocation) nextFill(at rune) float64 {
+	return (alloc.load[at] + alloc.piece) / alloc.capacity[at]
 }
 
 // findBottleneck finds the highest level to which a subject flow has filled all its target stores, and
 // records the stores at that level. Fuller stores affect only other flows.
-func (d *deal) findBottleneck(m *Model, list []*flow) {
+func (alloc *allocation) findBottleneck(m *Model, list []*flow) {
 	const near = 1.04
 
 	level, regions := 0.0, 0.0
@@ -193,33 +193,33 @@ func (d *deal) findBottleneck(m *Model, list []*flow) {
 		// store, even though its actual load fits.
 		reached := 0.0
 		for _, at := range f.to {
-			reached = max(reached, d.fill(at))
+			reached = max(reached, alloc.fill(at))
 		}
 
-		if to := d.emptiest(f); f.asked {
-			level = max(level, min(reached, d.next(to[len(to)-1])))
+		if to := alloc.emptiest(f); f.asked {
+			level = max(level, min(reached, alloc.nextFill(to[len(to)-1])))
 		}
 	}
 
 	for _, s := range m.stores {
-		if d.load[s.at] == 0 {
+		if alloc.load[s.at] == 0 {
 			continue
 		}
 
-		fill := d.fill(s.at)
-		d.fullest = max(d.fullest, fill)
+		fill := alloc.fill(s.at)
+		alloc.fullest = max(alloc.fullest, fill)
 
-		if fill <= level*near && level <= d.next(s.at)*near {
-			d.full += storeSet(s.at)
-			d.Need += d.load[s.at]
-			d.Have += d.capacity[s.at]
-			regions += d.regions[s.at]
+		if fill <= level*near && level <= alloc.nextFill(s.at)*near {
+			alloc.full += storeSet(s.at)
+			alloc.Need += alloc.load[s.at]
+			alloc.Have += alloc.capacity[s.at]
+			regions += alloc.regions[s.at]
 		}
 	}
 
-	d.Stores = m.ids(d.full)
-	d.Need = math.Round(d.Need*1000) / 1000
-	d.Regions = int(math.Round(regions))
+	alloc.Stores = m.ids(alloc.full)
+	alloc.Need = math.Round(alloc.Need*1000) / 1000
+	alloc.Regions = int(math.Round(regions))
 }
 
 // nearlyFull is the share of the available space above which a fit is uncertain, because PD does not
@@ -228,17 +228,17 @@ const nearlyFull = 0.85
 
 // forecastSpace determines whether the data fits. PD fills the best-isolated stores until they are low on
 // space, then uses stores in the same location as another peer.
-func (s *Survey) judgeRoom(o *Outlook) {
-	best, crowded := s.fits(s.best)
+func (s *Survey) forecastSpace(o *Outlook) {
+	best, crowded := s.allocateSpace(s.best)
 	o.Room, o.Full = best, crowded.Bottleneck
 	o.Zones = s.m.zones(crowded)
 
-	needsOthers := func(f *flow) bool { return f.needs("") }
+	needsOthers := func(f *flow) bool { return f.dependsOn("") }
 	if crowded.fullest <= nearlyFull && !slices.ContainsFunc(s.best.list, needsOthers) {
 		return
 	}
 
-	room, full := s.fits(s.anywhere)
+	room, full := s.allocateSpace(s.anywhere)
 	o.Room, o.Full = room, full.Bottleneck
 
 	if room != cluster.Yes || best == cluster.Yes {
@@ -247,7 +247,7 @@ func (s *Survey) judgeRoom(o *Outlook) {
 
 	// Other Regions may fill the only target stores of this flow.
 	for _, f := range s.anywhere.list {
-		if f.to != "" && f.to.within(crowded.full) {
+		if f.to != "" && f.to.isSubsetOf(crowded.full) {
 			o.Room, o.Full = cluster.CannotTell, crowded.Bottleneck
 		}
 	}
@@ -269,10 +269,10 @@ func (s *Survey) judgeRoom(o *Outlook) {
 
 // allocateSpace allocates the bytes of the flows and reports whether they fit before the stores are low on
 // space. It returns CannotTell if the margin is small.
-func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
+func (s *Survey) allocateSpace(all flows) (cluster.Answer, *allocation) {
 	tikv, tiflash := s.m.density(cluster.TiKV), s.m.density(cluster.TiFlash)
 
-	d := s.m.deal(all.list, s.room, func(f *flow) float64 {
+	alloc := s.m.allocate(all.list, s.usableSpace, func(f *flow) float64 {
 		bytes := max(f.mib*cluster.MiB, 1)
 		if f.from.Engine() == cluster.TiKV {
 			return bytes * tikv
@@ -286,18 +286,18 @@ func (s *Survey) fits(all flows) (cluster.Answer, *deal) {
 	last := 2 * s.total.mib / s.total.regions * cluster.MiB
 
 	switch {
-	case d.Need <= d.Have*nearlyFull:
-		return cluster.Yes, d
-	case d.Need/max(1, tikv, tiflash) > d.Have+last*float64(len(d.Stores)):
-		return cluster.No, d
+	case alloc.Need <= alloc.Have*nearlyFull:
+		return cluster.Yes, alloc
+	case alloc.Need/max(1, tikv, tiflash) > alloc.Have+last*float64(len(alloc.Stores)):
+		return cluster.No, alloc
 	}
 
-	return cluster.CannotTell, d
+	return cluster.CannotTell, alloc
 }
 
 // usableSpace returns a lower bound on the bytes a store can receive, since PD rounds its figures. PD's
 // filter accepts a store that reports no capacity, and one with few Regions while it has some free space.
-func (s *Survey) room(one *filteredStore) float64 {
+func (s *Survey) usableSpace(one *filteredStore) float64 {
 	conf := s.m.snap.Schedule
 	if one.DiskUsed(0) == 0 || conf == nil {
 		return math.MaxInt64
@@ -384,7 +384,7 @@ func Zones(snap *cluster.Snapshot) []Zone {
 	return New(snap, nil, nil).NewSurvey().Outlook().Zones
 }
 
-func (m *Model) zones(d *deal) (zones []Zone) {
+func (m *Model) zones(alloc *allocation) (zones []Zone) {
 	for _, s := range lists.Where(m.stores, func(s *filteredStore) bool { return !s.Gone() }) {
 		name, _, _ := strings.Cut(m.snap.Zone(s.Store), "/")
 
@@ -395,7 +395,7 @@ func (m *Model) zones(d *deal) (zones []Zone) {
 			i, zones = len(zones), append(zones, Zone{Name: name, Engine: s.Engine()})
 		}
 
-		if m.dead.has(s) {
+		if m.dead.contains(s) {
 			continue // its statistics are stale
 		}
 
@@ -403,8 +403,8 @@ func (m *Model) zones(d *deal) (zones []Zone) {
 		z.Now.add(s, 0, 0)
 
 		if s.stays() {
-			z.After.add(s, d.regions[s.at], d.load[s.at])
-			z.Receives = z.Receives || d.regions[s.at] > 0
+			z.After.add(s, alloc.regions[s.at], alloc.load[s.at])
+			z.Receives = z.Receives || alloc.regions[s.at] > 0
 		}
 	}
 
@@ -428,7 +428,7 @@ func (o *Outlook) TiFlash() (now, after int) {
 }
 
 // forecastTime estimates the duration under the current store limits and under the highest useful ones.
-func (s *Survey) judgeTime(o *Outlook) {
+func (s *Survey) forecastTime(o *Outlook) {
 	// snapshotMiB is the Region size that a TiKV can receive per minute. server.snap-io-max-bytes-per-sec
 	// is 100 MiB/s, and a snapshot is half the Region size that PD reports.
 	const snapshotMiB = 2 * 100 * 60
@@ -441,20 +441,20 @@ func (s *Survey) judgeTime(o *Outlook) {
 		return !f.moving && f.to != ""
 	})
 
-	receivers := s.m.those(s.m.all, func(one *filteredStore) bool {
+	targets := s.m.filter(s.m.all, func(one *filteredStore) bool {
 		return slices.ContainsFunc(s.best.list, func(f *flow) bool {
-			return f.to.has(one) && (!f.moving || queue == nil)
+			return f.to.contains(one) && (!f.moving || queue == nil)
 		})
 	})
 
-	own := s.m.pace(queue, 0)
+	own := s.m.allocateTime(queue, 0)
 
-	o.Receivers = s.m.ids(receivers)
-	o.AtLeast = own.time()
+	o.Receivers = s.m.ids(targets)
+	o.AtLeast = own.duration()
 	o.Slowest = own.Bottleneck
-	o.AtBest = s.m.pace(queue, o.Fastest).time()
+	o.AtBest = s.m.allocateTime(queue, o.Fastest).duration()
 
-	o.Untimed = s.untimed(o, own)
+	o.Untimed = s.unknownTimeReason(o, own)
 	if o.Untimed != "" {
 		o.AtLeast = 0
 	}
@@ -462,9 +462,9 @@ func (s *Survey) judgeTime(o *Outlook) {
 
 // allocateTime allocates the queue under the store limits, so that a store's fill is in minutes. Add-peer
 // limits below least are raised to least.
-func (m *Model) pace(queue []*flow, least float64) *deal {
+func (m *Model) allocateTime(queue []*flow, least float64) *allocation {
 	if conf := m.snap.Schedule; conf != nil && conf.StoreLimitVersion == "v2" {
-		return new(deal) // v2 limits snapshots by store load instead
+		return new(allocation) // v2 limits snapshots by store load instead
 	}
 
 	rate := func(s *filteredStore) float64 {
@@ -473,7 +473,7 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 		return max(least, cmp.Or(limit, cluster.LimitUnlimited)) // PD treats 0 as unlimited
 	}
 
-	d := m.deal(queue, rate, func(f *flow) float64 { return f.cost })
+	alloc := m.allocate(queue, rate, func(f *flow) float64 { return f.cost })
 
 	// PD lifts the remove-peer limit when a store goes Offline, but setting the limits of all
 	// stores brings it back (tikv/pd#7091).
@@ -487,8 +487,8 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 		limit := m.snap.Limits[f.from.ID].RemovePeer
 		limited := f.asked && f.from.StateName == cluster.StateOffline && limit > 0
 
-		if limited && sum.cost*d.Have > d.Need*limit {
-			d.Bottleneck = Bottleneck{
+		if limited && sum.cost*alloc.Have > alloc.Need*limit {
+			alloc.Bottleneck = Bottleneck{
 				Stores:  []cluster.StoreID{f.from.ID},
 				Need:    sum.cost,
 				Have:    limit,
@@ -498,16 +498,16 @@ func (m *Model) pace(queue []*flow, least float64) *deal {
 		}
 	}
 
-	return d
+	return alloc
 }
 
 // duration returns the time that the bottleneck needs, or 0 if no limit applies.
-func (d *deal) time() time.Duration {
-	return time.Duration(d.Need / cmp.Or(d.Have, 1) * float64(time.Minute)).Round(time.Millisecond)
+func (alloc *allocation) duration() time.Duration {
+	return time.Duration(alloc.Need / cmp.Or(alloc.Have, 1) * float64(time.Minute)).Round(time.Millisecond)
 }
 
 // unknownTimeReason explains why the store limits do not predict the duration, or returns "" if they do.
-func (s *Survey) untimed(o *Outlook, pace *deal) string {
+func (s *Survey) unknownTimeReason(o *Outlook, schedule *allocation) string {
 	const maxElsewhere = 8 // unrelated operators that have no noticeable effect
 
 	many := int(s.total.regions) / 5
@@ -550,7 +550,7 @@ func (s *Survey) untimed(o *Outlook, pace *deal) string {
 		return "PD moves " + humanize.Plural(elsewhere, "other Region") + " elsewhere at the same time"
 	case slices.ContainsFunc(slices.Collect(maps.Values(s.m.running)), swaps):
 		return "PD moves replicas back and forth, because a placement rule lacks a store"
-	case s.total != s.asked && s.dependsOnOrder(pace):
+	case s.total != s.asked && s.dependsOnOrder(schedule):
 		return "stores that are leaving already need the same limits"
 	}
 
@@ -559,20 +559,20 @@ func (s *Survey) untimed(o *Outlook, pace *deal) string {
 
 // dependsOnOrder reports whether the duration depends on when PD schedules the Regions of other stores. It
 // does if those take longer, or if only a few subject Regions are queued among them.
-func (s *Survey) dependsOnOrder(pace *deal) bool {
+func (s *Survey) dependsOnOrder(schedule *allocation) bool {
 	const few = 10
 
 	waiting := 0.0
 
 	for _, f := range s.best.list {
-		if f.asked && f.to != "" && f.needs(pace.full) {
+		if f.asked && f.to != "" && f.dependsOn(schedule.full) {
 			waiting += f.regions
 		}
 	}
 
-	longer := pace.fullest > max(pace.time()*5/4, pace.time()+10*time.Second).Minutes()
+	longer := schedule.fullest > max(schedule.duration()*5/4, schedule.duration()+10*time.Second).Minutes()
 
-	return longer || !pace.Leaving && waiting < min(few, float64(pace.Regions)*4/5)
+	return longer || !schedule.Leaving && waiting < min(few, float64(schedule.Regions)*4/5)
 }
 
 // PerMinute returns the Regions per minute that the store limits allow, given the Regions' sizes.

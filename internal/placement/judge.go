@@ -102,11 +102,11 @@ type placedPeer struct {
 	// max-store-down-time.
 	expired bool
 	// mustMove is set if PD wants to replace the peer.
-	goes bool
+	mustMove bool
 }
 
 // missingPeer is the sentinel for a peer that a rule requires and the Region lacks.
-var absent = &placedPeer{on: unrecorded, goes: true}
+var missingPeer = &placedPeer{on: unknownStore, mustMove: true}
 
 // maxPeers bounds the search for a fit, which is exponential in the number of peers. Healthy Regions have
 // far fewer.
@@ -130,7 +130,7 @@ func (m *Model) layoutOf(r *cluster.Region) *layout {
 			p.lag = 1
 		}
 
-		p.goes = p.expired || !p.on.stays()
+		p.mustMove = p.expired || !p.on.stays()
 		l.peers = append(l.peers, p)
 	}
 
@@ -148,12 +148,12 @@ func (m *Model) Judge(r *cluster.Region, id cluster.StoreID) Fate {
 		return Fate{Reason: NotHere}
 	}
 
-	return l.judge(r, l.peers[at])
+	return l.decide(r, l.peers[at])
 }
 
 // decide predicts PD's decision for p. If p is missingPeer, it does so for the first peer the Region
 // lacks.
-func (l *layout) judge(r *cluster.Region, p *placedPeer) Fate {
+func (l *layout) decide(r *cluster.Region, p *placedPeer) Fate {
 	switch quorum := cluster.JudgeLoss(r, l.records, nil, l.snap.ReadAt); {
 	case quorum.Reason == cluster.LossMalformed:
 		return Fate{Reason: MajorityUnknown}
@@ -165,12 +165,12 @@ func (l *layout) judge(r *cluster.Region, p *placedPeer) Fate {
 		return Fate{Reason: MajorityUnknown}
 	}
 
-	f := l.successor(p)
+	f := l.findReplacement(p)
 
 	switch op := l.running[r.ID]; {
-	case op != nil && (f.Reason != NoTarget || p == absent || l.helps(op, p)):
+	case op != nil && (f.Reason != NoTarget || p == missingPeer || l.isUnblockedBy(op, p)):
 		f.Reason = Moving
-	case !p.goes:
+	case !p.mustMove:
 		f.Reason = Staying
 	case r.InJointState():
 		f.Reason = JointState
@@ -185,12 +185,12 @@ func (l *layout) judge(r *cluster.Region, p *placedPeer) Fate {
 
 // isUnblockedBy reports whether op removes p, which has no target store, or frees a store for it. Other
 // operators must not mask why the Region is blocked. It deletes the peers that op removes from l.peers.
-func (l *layout) helps(op *cluster.Operator, p *placedPeer) bool {
+func (l *layout) isUnblockedBy(op *cluster.Operator, p *placedPeer) bool {
 	l.peers = lists.Without(l.peers, func(other *placedPeer) bool {
 		return op.TakesOff(other.StoreID)
 	})
 
-	return op.TakesOff(p.StoreID) || l.successor(p).Reason != NoTarget
+	return op.TakesOff(p.StoreID) || l.findReplacement(p).Reason != NoTarget
 }
 
 // ruleFit holds the peers assigned to one rule.
@@ -215,7 +215,7 @@ func (l *layout) bestFit(rules []cluster.Rule, free []*placedPeer) (best []ruleF
 	sc := l.scopeOf(rule)
 
 	accepted := lists.Where(free, func(p *placedPeer) bool {
-		return sc.accepted.has(p.on)
+		return sc.accepted.contains(p.on)
 	})
 	lacks := max(rule.Count-len(accepted), 0)
 
@@ -270,14 +270,14 @@ func compareFits(a, b ruleFit) int {
 }
 
 // findReplacement determines the target stores for the peer that replaces p.
-func (l *layout) successor(p *placedPeer) Fate {
+func (l *layout) findReplacement(p *placedPeer) Fate {
 	switch {
 	case l.rules == nil || len(l.peers) > maxPeers:
 		return Fate{Reason: Unknown}
 	case len(l.applying) == 0:
 		return Fate{Reason: Split}
-	case l.rulesOff && p != absent:
-		return l.successorWithoutRules(p)
+	case l.rulesOff && p != missingPeer:
+		return l.findReplacementWithoutRules(p)
 	}
 
 	slices.SortFunc(l.peers, func(a, b *placedPeer) int {
@@ -291,16 +291,16 @@ func (l *layout) successor(p *placedPeer) Fate {
 		fitted = append(fitted, fit.peers...)
 	}
 
-	needs := l.needsOf(fits, fitted)
-	f := l.outcome(p, needs)
+	needs := l.planNewPeers(fits, fitted)
+	f := l.decisionFor(p, needs)
 
 	// PD removes extra peers only when every rule is satisfied by healthy peers.
 	extras := len(l.peers) - len(fitted)
 	unwell := slices.ContainsFunc(fitted, func(p *placedPeer) bool {
 		return p.lag > 0 || p.on.fails&Disconnected != 0
 	})
-	incomplete := slices.ContainsFunc(needs, func(n *need) bool {
-		return n.old == absent && (!n.met || n.place.unsure)
+	incomplete := slices.ContainsFunc(needs, func(n *newPeer) bool {
+		return n.old == missingPeer && (!n.met || n.place.unsure)
 	})
 
 	if extras == 0 || !unwell && !incomplete {
@@ -310,7 +310,7 @@ func (l *layout) successor(p *placedPeer) Fate {
 	// Until then, the stores of the extra peers are not available as targets.
 	extra := !slices.Contains(fitted, p)
 	freed := f.Reason != NoTarget
-	f = l.outcome(p, l.needsOf(fits, l.peers))
+	f = l.decisionFor(p, l.planNewPeers(fits, l.peers))
 
 	switch {
 	case f.Reason == Waiting && extra && unwell:
@@ -329,7 +329,7 @@ func (l *layout) successor(p *placedPeer) Fate {
 
 // findReplacementWithoutRules is findReplacement for clusters with placement rules off. The replica
 // checker replaces peers before it adds missing ones.
-func (l *layout) successorWithoutRules(p *placedPeer) Fate {
+func (l *layout) findReplacementWithoutRules(p *placedPeer) Fate {
 	// PD looks at expired peers first.
 	order := lists.Where(l.peers, func(p *placedPeer) bool { return p.expired })
 	slices.Reverse(order)
@@ -340,23 +340,23 @@ func (l *layout) successorWithoutRules(p *placedPeer) Fate {
 
 	for i, other := range order {
 		switch {
-		case other.on == unrecorded && i <= slices.Index(order, p):
+		case other.on == unknownStore && i <= slices.Index(order, p):
 			return Fate{Reason: UnknownStore}
 		case other.Role == cluster.Learner && !p.expired:
 			return Fate{Reason: OtherPeer}
-		case other.on == unrecorded:
-		case other.goes && extra > 0:
+		case other.on == unknownStore:
+		case other.mustMove && extra > 0:
 			extra-- // PD drops it
 		default:
 			fit.peers = append(fit.peers, other)
 		}
 	}
 
-	return l.outcome(p, l.needsOf([]ruleFit{fit}, fit.peers))
+	return l.decisionFor(p, l.planNewPeers([]ruleFit{fit}, fit.peers))
 }
 
 // newPeer is a peer that PD has to add to a Region.
-type need struct {
+type newPeer struct {
 	rule *cluster.Rule
 	// old is the peer being replaced, or missingPeer.
 	old   *placedPeer
@@ -371,7 +371,7 @@ func storesOf(peers []*placedPeer) storeSet {
 	positions := make([]rune, 0, maxPeers)
 
 	for _, p := range peers {
-		if p.on != unrecorded {
+		if p.on != unknownStore {
 			positions = append(positions, p.on.at)
 		}
 	}
@@ -383,24 +383,24 @@ func storesOf(peers []*placedPeer) storeSet {
 
 // planNewPeers finds a store for each new peer of a Region, in PD's order. kept are the peers that stay
 // until they are replaced.
-func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
+func (l *layout) planNewPeers(fits []ruleFit, kept []*placedPeer) (needs []*newPeer) {
 	now := search{taken: storesOf(kept)}
 	then := now // the state after PD has added the preceding peers
 
 	for _, fit := range fits {
-		var stuck *need
+		var stuck *newPeer
 
 		now.ruleScope, now.apart = l.scopeOf(fit.rule), storesOf(fit.peers)
 		then.ruleScope, then.apart = now.ruleScope, now.apart
 
 		going := lists.Where(fit.peers, func(p *placedPeer) bool {
-			return p.goes
+			return p.mustMove
 		})
 
-		for _, old := range append(slices.Repeat([]*placedPeer{absent}, fit.lacks), going...) {
-			later := l.placeAfter(then, old)
+		for _, old := range append(slices.Repeat([]*placedPeer{missingPeer}, fit.lacks), going...) {
+			later := l.placeReplacement(then, old)
 
-			n := &need{rule: fit.rule, old: old, place: later, short: later.passing == ""}
+			n := &newPeer{rule: fit.rule, old: old, place: later, short: later.passing == ""}
 			needs = append(needs, n)
 
 			switch {
@@ -416,7 +416,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 				to := l.leastWanted(later.passing)
 
 				// PD may also start with this peer, which gives it more stores to choose from.
-				if first := l.placeAfter(now, old); to.within(first.passing) {
+				if first := l.placeReplacement(now, old); to.isSubsetOf(first.passing) {
 					n.place = first
 				}
 
@@ -430,7 +430,7 @@ func (l *layout) needsOf(fits []ruleFit, kept []*placedPeer) (needs []*need) {
 }
 
 // placeReplacement returns the target stores for the peer that replaces old.
-func (l *layout) placeAfter(w search, old *placedPeer) *Place {
+func (l *layout) placeReplacement(w search, old *placedPeer) *Place {
 	if others := w.apart.without(storeSet(old.on.at)); others != "" || !l.singleApart {
 		w.apart = others
 	}
@@ -451,22 +451,22 @@ func (l *layout) leastWanted(set storeSet) storeSet {
 
 // decisionFor derives the decision for p from the Region's new peers. An extra peer is not replaced; PD
 // removes it once no peer is missing.
-func (l *layout) outcome(p *placedPeer, needs []*need) Fate {
-	f := Fate{Reason: l.handover(p, needs)}
+func (l *layout) decisionFor(p *placedPeer, needs []*newPeer) Fate {
+	f := Fate{Reason: l.checkLeaderTransfer(p, needs)}
 
-	awaited := lists.Where(needs, func(n *need) bool {
-		return n.old == absent
+	awaited := lists.Where(needs, func(n *newPeer) bool {
+		return n.old == missingPeer
 	})
 
-	at := max(0, slices.IndexFunc(awaited, func(n *need) bool {
+	at := max(0, slices.IndexFunc(awaited, func(n *newPeer) bool {
 		return !n.met
 	}))
 
 	for _, own := range needs {
-		if own.old == p && p != absent {
+		if own.old == p && p != missingPeer {
 			f.Rule = own.rule
 
-			awaited = lists.Where(needs, func(n *need) bool {
+			awaited = lists.Where(needs, func(n *newPeer) bool {
 				return n.rule == own.rule
 			})
 
@@ -482,25 +482,25 @@ func (l *layout) outcome(p *placedPeer, needs []*need) Fate {
 
 	f.Place, f.Needs = own.place, len(awaited)
 
-	f.Missing = len(lists.Where(awaited, func(n *need) bool {
+	f.Missing = len(lists.Where(awaited, func(n *newPeer) bool {
 		return n.short
 	}))
 
-	f.rivals = len(lists.Where(needs, func(n *need) bool {
+	f.rivals = len(lists.Where(needs, func(n *newPeer) bool {
 		best := own.place.best
 
-		return n.place.best == best || n.rule == own.rule && n.place.best.meets(best)
+		return n.place.best == best || n.rule == own.rule && n.place.best.intersects(best)
 	}))
 
 	switch {
 	case !own.met:
-		f.Rule, f.Reason = own.rule, l.withoutStore(own, needs, awaited)
+		f.Rule, f.Reason = own.rule, l.noTargetReason(own, needs, awaited)
 	case f.Reason == NoNewLeader || f.Reason == LeaderUndecided:
 	case own.place.busy:
 		f.Rule, f.Reason = own.rule, TargetBusy
 	case own.place.unsure:
 		f.Reason = Unknown
-	case slices.ContainsFunc(awaited[:at], func(n *need) bool { return n.place.busy }):
+	case slices.ContainsFunc(awaited[:at], func(n *newPeer) bool { return n.place.busy }):
 		f.Reason = OtherPeer
 	}
 
@@ -509,9 +509,9 @@ func (l *layout) outcome(p *placedPeer, needs []*need) Fate {
 
 // noTargetReason returns Undecided if a store may pass the isolation filter after other peers of the
 // Region have moved, and NoTarget otherwise.
-func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
+func (l *layout) noTargetReason(own *newPeer, needs, awaited []*newPeer) Reason {
 	companyComes := len(needs) > 1 || l.rulesOff && l.applying[0].Count > 1
-	othersMove := slices.ContainsFunc(needs, func(n *need) bool {
+	othersMove := slices.ContainsFunc(needs, func(n *newPeer) bool {
 		return n.met && !slices.Contains(awaited, n)
 	})
 
@@ -524,7 +524,7 @@ func (l *layout) withoutStore(own *need, needs, awaited []*need) Reason {
 
 // checkLeaderTransfer returns Waiting if p is not the leader or another peer can take over. Otherwise it
 // returns the reason that blocks the transfer.
-func (l *layout) handover(p *placedPeer, needs []*need) Reason {
+func (l *layout) checkLeaderTransfer(p *placedPeer, needs []*newPeer) Reason {
 	if !p.leads {
 		return Waiting
 	}
@@ -533,7 +533,7 @@ func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 
 	for _, heir := range l.peers {
 		switch connected := heir.on.fails&Disconnected == 0; {
-		case heir == p || heir.IsWitness || heir.goes || !l.mayLead(heir.on):
+		case heir == p || heir.IsWitness || heir.mustMove || !l.canLead(heir.on):
 		case heir.Role == cluster.Learner:
 			doubt = doubt || connected // a voter rule may promote it
 		case connected:
@@ -544,14 +544,14 @@ func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 	}
 
 	// A peer added before p is removed can also lead, but PD ignores this when it selects the store.
-	own := slices.IndexFunc(needs, func(n *need) bool { return n.old == p })
+	own := slices.IndexFunc(needs, func(n *newPeer) bool { return n.old == p })
 	for i, n := range needs {
 		later := i > own && (l.rulesOff || own >= 0 && n.rule == needs[own].rule)
 		if later || !n.met || n.rule.Role == cluster.RoleLearner || n.rule.IsWitness {
 			continue
 		}
 
-		leaders := l.those(n.place.passing, l.mayLead)
+		leaders := l.filter(n.place.passing, l.canLead)
 		if leaders == n.place.passing {
 			return Waiting
 		}
@@ -571,7 +571,7 @@ func (l *layout) handover(p *placedPeer, needs []*need) Reason {
 
 // canLead reports whether PD allows leaders on the store and a leader or voter rule accepts it. It ignores
 // temporary states (RuleChecker.allowLeader, PD 5.0 to master).
-func (l *layout) mayLead(s *filteredStore) bool {
+func (l *layout) canLead(s *filteredStore) bool {
 	if s.fails&gone != 0 || l.snap.Has(s.Store, cluster.Evicted) {
 		return false
 	}
@@ -579,7 +579,7 @@ func (l *layout) mayLead(s *filteredStore) bool {
 	for i := range l.applying {
 		r := &l.applying[i]
 		leads := r.Role == cluster.RoleLeader || r.Role == cluster.RoleVoter
-		if leads && l.scopeOf(r).accepted.has(s) {
+		if leads && l.scopeOf(r).accepted.contains(s) {
 			return true
 		}
 	}

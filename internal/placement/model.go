@@ -124,23 +124,23 @@ type filteredStore struct {
 func (s *filteredStore) stays() bool { return s.fails&(Removing|Removed) == 0 }
 
 // unknownStore is the sentinel for a store that PD has no record of.
-var unrecorded = &filteredStore{Store: &cluster.Store{}, at: -1, fails: Removed}
+var unknownStore = &filteredStore{Store: &cluster.Store{}, at: -1, fails: Removed}
 
 // storeSet is a set of stores, encoded with one rune per position in Model.stores. It is a string because
 // sets of any size must be comparable: they are part of the map keys search and flowKey, which are looked
 // up for every Region. + adds a disjoint set. Sets compared with == must be in ascending order.
 type storeSet string
 
-func (set storeSet) has(s *filteredStore) bool {
+func (set storeSet) contains(s *filteredStore) bool {
 	return strings.ContainsRune(string(set), s.at)
 }
 
-func (set storeSet) meets(other storeSet) bool {
+func (set storeSet) intersects(other storeSet) bool {
 	return strings.ContainsAny(string(set), string(other))
 }
 
 // isSubsetOf reports whether other contains every store of set.
-func (set storeSet) within(other storeSet) bool {
+func (set storeSet) isSubsetOf(other storeSet) bool {
 	return strings.Trim(string(set), string(other)) == ""
 }
 
@@ -184,17 +184,17 @@ func New(snap *cluster.Snapshot, leaving []cluster.StoreID, running []cluster.Op
 		m.all += storeSet(s.at)
 	}
 
-	m.barred = m.those(m.all, func(s *filteredStore) bool {
+	m.barred = m.filter(m.all, func(s *filteredStore) bool {
 		return s.fails&permanent != 0
 	})
 
-	m.waiting = m.those(m.all, func(s *filteredStore) bool { return s.fails != 0 })
+	m.waiting = m.filter(m.all, func(s *filteredStore) bool { return s.fails != 0 })
 
-	m.dead = m.those(m.all, func(s *filteredStore) bool {
+	m.dead = m.filter(m.all, func(s *filteredStore) bool {
 		return !snap.Can(s.Store, cluster.Vote)
 	})
 
-	m.unsure = m.those(m.all, func(s *filteredStore) bool {
+	m.unsure = m.filter(m.all, func(s *filteredStore) bool {
 		return s.LowSpace(snap.Schedule) == cluster.CannotTell
 	})
 
@@ -233,11 +233,11 @@ func newStore(snap *cluster.Snapshot, s *cluster.Store, leaving bool) *filteredS
 
 // store returns the store with the given ID, or unknownStore.
 func (m *Model) store(id cluster.StoreID) *filteredStore {
-	return cmp.Or(m.byID[id], unrecorded)
+	return cmp.Or(m.byID[id], unknownStore)
 }
 
 // filter returns the stores of set for which keep returns true.
-func (m *Model) those(set storeSet, keep func(*filteredStore) bool) storeSet {
+func (m *Model) filter(set storeSet, keep func(*filteredStore) bool) storeSet {
 	kept := make([]byte, 0, 128)
 	for _, at := range set {
 		if keep(m.stores[at]) {
@@ -250,7 +250,7 @@ func (m *Model) those(set storeSet, keep func(*filteredStore) bool) storeSet {
 
 // ids returns the sorted, distinct IDs of the stores in set.
 func (m *Model) ids(set storeSet) (ids []cluster.StoreID) {
-	for _, at := range m.those(m.all, set.has) {
+	for _, at := range m.filter(m.all, set.contains) {
 		ids = append(ids, m.stores[at].ID)
 	}
 
@@ -283,7 +283,7 @@ func (m *Model) scopeOf(r *cluster.Rule) ruleScope {
 	}
 
 	// The replica checker ignores label constraints.
-	accepted := m.those(m.all, func(s *filteredStore) bool {
+	accepted := m.filter(m.all, func(s *filteredStore) bool {
 		return m.rulesOff || r.Accepts(s.Store)
 	})
 	m.scopes[r] = ruleScope{accepted, m.locations[labels]}
@@ -352,7 +352,7 @@ type Place struct {
 
 	// obstacle and rejected cache the results of findObstacle if the peer has no target store now.
 	obstacle Filter
-	cure     storeSet
+	rejected storeSet
 }
 
 // place selects target stores as PD does, and caches the result. If it is unknown whether a store passes,
@@ -367,8 +367,8 @@ func (m *Model) place(wanted search) *Place {
 
 	p.passing = p.accepted.without(m.barred + p.taken)
 	if p.cell != nil {
-		p.passing = m.those(p.passing, func(s *filteredStore) bool {
-			return !p.isolatesOut(s)
+		p.passing = m.filter(p.passing, func(s *filteredStore) bool {
+			return !p.violatesIsolation(s)
 		})
 	}
 
@@ -379,16 +379,16 @@ func (m *Model) place(wanted search) *Place {
 		top = max(top, scores[at])
 	}
 
-	p.best = m.those(p.passing, func(s *filteredStore) bool {
+	p.best = m.filter(p.passing, func(s *filteredStore) bool {
 		return scores[s.at] >= top
 	})
 
-	p.busy = top >= 0 && p.best.within(m.waiting)
-	p.unsure = top < 0 || p.best.meets(m.waiting) && p.best.meets(m.unsure)
+	p.busy = top >= 0 && p.best.isSubsetOf(m.waiting)
+	p.unsure = top < 0 || p.best.intersects(m.waiting) && p.best.intersects(m.unsure)
 	p.twice = p.movesTwice()
 
 	if p.busy || p.best == "" {
-		p.obstacle, p.cure = p.findObstacle()
+		p.obstacle, p.rejected = p.findObstacle()
 	}
 
 	return p
@@ -409,7 +409,7 @@ func (p *Place) scores() []float64 {
 
 // violatesIsolation reports whether the isolation level rejects a store. It rejects every store if there
 // is no other peer to compare with (filter.isolationFilter).
-func (w *search) isolatesOut(s *filteredStore) bool {
+func (w *search) violatesIsolation(s *filteredStore) bool {
 	sameCell := func(other rune) bool {
 		return w.cell[other] == w.cell[s.at]
 	}
@@ -418,12 +418,12 @@ func (w *search) isolatesOut(s *filteredStore) bool {
 }
 
 // failedFilters returns all filters that reject a store.
-func (p *Place) verdict(s *filteredStore) Filter {
+func (p *Place) failedFilters(s *filteredStore) Filter {
 	return s.fails |
-		HasPeer.when(p.taken.has(s)) |
-		Isolation.when(p.isolatesOut(s)) |
-		LabelConstraint.when(!p.accepted.has(s)) |
-		BestLocation.when(p.passing.has(s) && !p.best.has(s))
+		HasPeer.when(p.taken.contains(s)) |
+		Isolation.when(p.violatesIsolation(s)) |
+		LabelConstraint.when(!p.accepted.contains(s)) |
+		BestLocation.when(p.passing.contains(s) && !p.best.contains(s))
 }
 
 // Stores returns the sorted IDs of the stores that PD selects from.
@@ -444,12 +444,12 @@ func (p *Place) Candidates() []Candidate {
 	list, scores := []Candidate{}, p.scores()
 
 	for _, s := range p.m.stores {
-		better := p.m.those(p.best, func(other *filteredStore) bool {
+		better := p.m.filter(p.best, func(other *filteredStore) bool {
 			return scores[other.at] > scores[s.at]
 		})
 
-		fails := p.verdict(s)
-		unknown := LowSpace.when(p.m.unsure.has(s)) | BestLocation.when(p.best.has(s) && better != "")
+		fails := p.failedFilters(s)
+		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && better != "")
 
 		c := Candidate{s.ID, s.Address, cluster.Yes, fails.list(), unknown.list()}
 		if fails != 0 {
@@ -473,7 +473,7 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 	if p.busy {
 		first := m.stores[[]rune(p.best)[0]].fails.list()[0]
 
-		return first, m.those(p.best, func(s *filteredStore) bool {
+		return first, m.filter(p.best, func(s *filteredStore) bool {
 			return s.fails&first != 0
 		})
 	}
@@ -481,13 +481,13 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 	// Try the filters that are easiest to fix first. Skip impossible fixes: labels cannot turn a TiFlash
 	// store into a TiKV store, and a dead store cannot be kept.
 	for _, f := range []Filter{LowSpace, Down, Removing, SpecialUse, Isolation, LabelConstraint} {
-		curable := m.those(m.all, func(s *filteredStore) bool {
+		curable := m.filter(m.all, func(s *filteredStore) bool {
 			alike := func(other *filteredStore) bool {
 				return other.Engine() == s.Engine()
 			}
 
-			return p.verdict(s)&permanent == f && (f != Removing || !m.dead.has(s)) &&
-				m.those(p.accepted, alike) != ""
+			return p.failedFilters(s)&permanent == f && (f != Removing || !m.dead.contains(s)) &&
+				m.filter(p.accepted, alike) != ""
 		})
 		if curable != "" {
 			return f, curable
@@ -500,8 +500,8 @@ func (p *Place) findObstacle() (Filter, storeSet) {
 // movesTwice reports whether PD may move the new peer again. PD first isolates the peers within each rule,
 // then looks for a better location considering the peers of all rules.
 func (p *Place) movesTwice() bool {
-	others := p.m.those(p.taken.without(p.apart), func(s *filteredStore) bool {
-		return s.fails&gone == 0 && p.accepted.has(s)
+	others := p.m.filter(p.taken.without(p.apart), func(s *filteredStore) bool {
+		return s.fails&gone == 0 && p.accepted.contains(s)
 	})
 	if others == "" {
 		return false
@@ -509,5 +509,5 @@ func (p *Place) movesTwice() bool {
 
 	better := p.m.place(search{p.ruleScope, p.apart + others, p.taken}).best
 
-	return better != "" && !p.best.within(better)
+	return better != "" && !p.best.isSubsetOf(better)
 }

@@ -13,8 +13,8 @@ import (
 // distinct peer layouts, not of Regions. It is not safe for concurrent use.
 type Survey struct {
 	m       *Model
-	batch   []arrival
-	holds   []Hold
+	batch   []queuedRegion
+	groups  []Hold
 	exposed []Exposure
 
 	// best groups the Regions by their live best target stores. anywhere also includes the stores that PD
@@ -142,7 +142,7 @@ func (m *Model) exposure(level cluster.Level) Exposure {
 }
 
 // queuedRegion is a Region awaiting evaluation of its peer on store.
-type arrival struct {
+type queuedRegion struct {
 	cluster.Region
 	store cluster.StoreID
 }
@@ -155,7 +155,7 @@ type arrival struct {
 func (s *Survey) Add(r *cluster.Region, id cluster.StoreID) {
 	const batch = 256
 
-	s.batch = append(s.batch, arrival{*r, id})
+	s.batch = append(s.batch, queuedRegion{*r, id})
 	if len(s.batch) == batch {
 		s.flush()
 	}
@@ -170,7 +170,7 @@ func (s *Survey) flush() {
 }
 
 func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
-	var receivers storeSet
+	var targets storeSet
 
 	to := s.count(r, id, s.m.Judge(r, id), true)
 
@@ -186,22 +186,22 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 		today = append(today, voter)
 
 		if p.StoreID == id && to != "" {
-			receivers = to
+			targets = to
 		} else {
 			after = append(after, voter)
 		}
 	}
 
 	// A voter on a target store is an extra peer. PD may remove it and then select another store.
-	after = slices.DeleteFunc(after, receivers.has)
+	after = slices.DeleteFunc(after, targets.contains)
 
 	for i := range s.exposed {
 		e := &s.exposed[i]
-		if s.m.stops(e, today, "") {
+		if s.m.losesQuorum(e, today, "") {
 			e.Today.Add(r.ID)
 		}
 
-		if s.m.stops(e, after, receivers) {
+		if s.m.losesQuorum(e, after, targets) {
 			e.After.Add(r.ID)
 		}
 	}
@@ -209,13 +209,13 @@ func (s *Survey) add(r *cluster.Region, id cluster.StoreID) {
 
 // losesQuorum reports whether the failure of one domain costs the voters their quorum. If targets is not
 // empty, one more voter is assumed on the worst of those stores.
-func (m *Model) stops(e *Exposure, voters []*filteredStore, receivers storeSet) bool {
-	comes := min(len(receivers), 1)
+func (m *Model) losesQuorum(e *Exposure, voters []*filteredStore, targets storeSet) bool {
+	comes := min(len(targets), 1)
 	need := cluster.Majority(len(voters) + comes)
 
 	survivors := func(failed storeSet) (n int) {
 		for _, s := range voters {
-			if s != unrecorded && !m.dead.has(s) && !failed.has(s) {
+			if s != unknownStore && !m.dead.contains(s) && !failed.contains(s) {
 				n++
 			}
 		}
@@ -225,7 +225,7 @@ func (m *Model) stops(e *Exposure, voters []*filteredStore, receivers storeSet) 
 
 	for _, s := range voters {
 		for _, failed := range e.failures[s.ID] {
-			if n := survivors(failed); n+comes < need || n < need && receivers.meets(failed) {
+			if n := survivors(failed); n+comes < need || n < need && targets.intersects(failed) {
 				return true
 			}
 		}
@@ -245,7 +245,7 @@ func (s *Survey) AddLacking(r *cluster.Region) {
 		return // PD replaces a peer, if anything
 	}
 
-	f := l.judge(r, absent)
+	f := l.decide(r, missingPeer)
 
 	switch f.Reason {
 	case Undecided:
@@ -279,7 +279,7 @@ func (s *Survey) AddOther(r *cluster.Region, id cluster.StoreID, today *Model) {
 
 // count adds a Region to the totals and returns its live best target stores.
 func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool) storeSet {
-	s.hold(r, id, f)
+	s.addToGroup(r, id, f)
 
 	size := amountOf(r)
 	s.total.add(size)
@@ -320,11 +320,11 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 }
 
 // addToGroup adds a Region to the group that is waiting for the same reason.
-func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
+func (s *Survey) addToGroup(r *cluster.Region, id cluster.StoreID, f Fate) {
 	h := Hold{Store: id, Reason: f.Reason}
 
 	if f.Reason == NoTarget || f.Reason == TargetBusy {
-		h.Filter, h.Targets, h.Missing = f.Place.obstacle.String(), s.m.ids(f.Place.cure), f.Missing
+		h.Filter, h.Targets, h.Missing = f.Place.obstacle.String(), s.m.ids(f.Place.rejected), f.Missing
 		h.Others = f.Reason == TargetBusy && f.Place.best != f.Place.passing
 
 		if f.Rule != nil {
@@ -332,15 +332,15 @@ func (s *Survey) hold(r *cluster.Region, id cluster.StoreID, f Fate) {
 		}
 	}
 
-	at := slices.IndexFunc(s.holds, func(o Hold) bool {
+	at := slices.IndexFunc(s.groups, func(o Hold) bool {
 		return o.Store == h.Store && o.Reason == h.Reason && o.Rule == h.Rule &&
 			o.Filter == h.Filter && o.Missing == h.Missing && o.Others == h.Others
 	})
 	if at < 0 {
-		at, s.holds = len(s.holds), append(s.holds, h)
+		at, s.groups = len(s.groups), append(s.groups, h)
 	}
 
-	same := &s.holds[at]
+	same := &s.groups[at]
 	same.Regions.Add(r.ID)
 	same.MiB += r.ApproximateSizeMiB
 
@@ -356,7 +356,7 @@ func (s *Survey) Outlook() Outlook {
 		Regions: int(s.asked.regions),
 		MiB:     int64(s.asked.mib),
 		Stopped: s.m.snap.Stopped(),
-		Holds:   slices.Clone(s.holds),
+		Holds:   slices.Clone(s.groups),
 		Exposed: slices.Clone(s.exposed),
 	}
 
@@ -364,8 +364,8 @@ func (s *Survey) Outlook() Outlook {
 		return cmp.Or(b.Regions.Count-a.Regions.Count, cmp.Compare(a.Store, b.Store))
 	})
 
-	s.judgeRoom(&o)
-	s.judgeTime(&o)
+	s.forecastSpace(&o)
+	s.forecastTime(&o)
 
 	return o
 }

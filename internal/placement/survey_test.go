@@ -9,7 +9,7 @@ import (
 )
 
 // forecast returns the forecast for the leaving stores with n copies of the scene's Region.
-func (s *scene) outlook(n int, leaving ...cluster.StoreID) Outlook {
+func (s *scene) forecast(n int, leaving ...cluster.StoreID) Outlook {
 	survey := New(s.Snapshot, leaving, nil).NewSurvey()
 	for _, id := range leaving {
 		for range n {
@@ -40,18 +40,18 @@ func TestRoom(t *testing.T) {
 
 	large := func(s *scene) { s.Store(5).Available.Bytes, s.Store(6).Available.Bytes = 900*gib, 900*gib }
 
-	given("too much", newScene("abca").outlook(500, 1), cluster.No, 0)
-	given("close", newScene("abca").outlook(400, 1), cluster.CannotTell, 0)
-	given("compressed", newScene("abca", compressed).outlook(500, 1), cluster.Yes, 0)
-	given("not compressed, as only the store that leaves shows", newScene("abca", bloated).outlook(330, 1), cluster.CannotTell, 0)
-	given("the rest goes to another zone", newScene("abcab").outlook(500, 1), cluster.Yes, 6)
+	given("too much", newScene("abca").forecast(500, 1), cluster.No, 0)
+	given("close", newScene("abca").forecast(400, 1), cluster.CannotTell, 0)
+	given("compressed", newScene("abca", compressed).forecast(500, 1), cluster.Yes, 0)
+	given("not compressed, as only the store that leaves shows", newScene("abca", bloated).forecast(330, 1), cluster.CannotTell, 0)
+	given("the rest goes to another zone", newScene("abcab").forecast(500, 1), cluster.Yes, 6)
 
 	// Each of three new stores gets a replica of everything.
-	given("three leave", newScene("aaaaaa", large).outlook(300, 1, 2, 3), cluster.Yes, 0)
-	given("one new store is too small", newScene("aaaaaa", large).outlook(500, 1, 2, 3), cluster.No, 0)
-	given("also without rules", newScene("aaaaaa", large, rulesOff).outlook(500, 1, 2, 3), cluster.No, 0)
-	given("two in each zone", newScene("abcaabbcc", isolated).outlook(700, 1, 2, 3), cluster.Yes, 0)
-	given("these are too few", newScene("abcaabbcc", isolated).outlook(1000, 1, 2, 3), cluster.No, 0)
+	given("three leave", newScene("aaaaaa", large).forecast(300, 1, 2, 3), cluster.Yes, 0)
+	given("one new store is too small", newScene("aaaaaa", large).forecast(500, 1, 2, 3), cluster.No, 0)
+	given("also without rules", newScene("aaaaaa", large, rulesOff).forecast(500, 1, 2, 3), cluster.No, 0)
+	given("two in each zone", newScene("abcaabbcc", isolated).forecast(700, 1, 2, 3), cluster.Yes, 0)
+	given("these are too few", newScene("abcaabbcc", isolated).forecast(1000, 1, 2, 3), cluster.No, 0)
 }
 
 // A store with little room, which takes one small Region, must not hide one that overflows.
@@ -78,7 +78,7 @@ func TestRoomBesideNearlyFullStore(t *testing.T) {
 // 60 Regions leave store 1.
 func TestTime(t *testing.T) {
 	given := func(zones, want string, edits ...edit) {
-		o := newScene(zones, edits...).outlook(60, 1)
+		o := newScene(zones, edits...).forecast(60, 1)
 
 		got := o.Untimed
 		if e := EstimateOf(o.AtLeast, o.Slowest); e != nil {
@@ -140,9 +140,9 @@ func TestTimeBesideOtherWork(t *testing.T) {
 }
 
 // The reported filter is the only one that rejects a target store.
-func TestHolds(t *testing.T) {
+func TestBlockedRegions(t *testing.T) {
 	given := func(want string, edits ...edit) {
-		h := newScene("abca", edits...).outlook(1, 1).Holds[0]
+		h := newScene("abca", edits...).forecast(1, 1).Holds[0]
 		if got := fmt.Sprint(h.Reason, " ", h.Filter, " ", h.Targets, h.Missing); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
@@ -171,7 +171,7 @@ func TestLackingReplicas(t *testing.T) {
 // The cases count how many of 10 Regions lose quorum if a zone fails, before and after the scale-in.
 func TestExposure(t *testing.T) {
 	given := func(name string, s *scene, today, after int) {
-		if e := s.outlook(10, 1).Exposed[0]; e.Today.Count != today || e.After.Count != after {
+		if e := s.forecast(10, 1).Exposed[0]; e.Today.Count != today || e.After.Count != after {
 			t.Errorf("%s: %+v, want %d and %d", name, e, today, after)
 		}
 	}
@@ -199,7 +199,7 @@ func TestExposureOfMovingRegion(t *testing.T) {
 
 // 30 GiB go to the two other disks of the zone. A dead store does not count.
 func TestZones(t *testing.T) {
-	zones := newScene("abcaad", silent(6, cluster.StateDown)).outlook(320, 1).Zones
+	zones := newScene("abcaad", silent(6, cluster.StateDown)).forecast(320, 1).Zones
 	a, b, d := zones[0], zones[1], zones[3]
 
 	if !a.Receives || a.Now.Stores != 3 || a.After.Stores != 2 || a.After.Disk != 0.55 || a.After.Regions != 1160 ||
