@@ -213,7 +213,7 @@ func compareSeverity(a, b finding.Result) int {
 // evaluate checks one cause and appends its findings to a.found. Findings are valid even if data is
 // missing, but the cause is ruled out only if all required data was read.
 func (a *analyzer) evaluate(st *stage, c Cause) *Judged {
-	a.current = &Judged{c, finding.OK, "", st}
+	a.current = &Judged{Cause: c, Result: finding.OK, stage: st}
 
 	if st.requirement != "" && !st.refuses && len(a.subjects) == 0 {
 		a.skip("no store is leaving")

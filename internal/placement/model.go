@@ -451,7 +451,13 @@ func (p *Place) Candidates() []Candidate {
 		fails := p.failedFilters(s)
 		unknown := LowSpace.when(p.m.unsure.contains(s)) | BestLocation.when(p.best.contains(s) && better != "")
 
-		c := Candidate{s.ID, s.Address, cluster.Yes, fails.list(), unknown.list()}
+		c := Candidate{
+			Store:    s.ID,
+			Address:  s.Address,
+			Eligible: cluster.Yes,
+			Fails:    fails.list(),
+			Unknown:  unknown.list(),
+		}
 		if fails != 0 {
 			c.Eligible = cluster.No
 		} else if unknown != 0 {

@@ -305,7 +305,13 @@ func (s *Survey) count(r *cluster.Region, id cluster.StoreID, f Fate, asked bool
 		s.twice++
 	}
 
-	way := flowKey{s.m.store(id), p.passing.without(s.m.dead), f.rivals, asked, f.Reason == Moving}
+	way := flowKey{
+		from:   s.m.store(id),
+		to:     p.passing.without(s.m.dead),
+		rivals: f.rivals,
+		asked:  asked,
+		moving: f.Reason == Moving,
+	}
 	s.anywhere.add(way, size)
 
 	way.to = p.best.without(s.m.dead)
