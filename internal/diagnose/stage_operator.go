@@ -1,0 +1,277 @@
+package diagnose
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
+)
+
+// operatorStage checks that PD creates operators and that they finish.
+var operatorStage = stage{
+	requirement: "operators make progress",
+	needs:       []cluster.Field{fieldOperators},
+	causes: []Cause{
+		{
+			ID:    "D19",
+			Name:  "dead-target",
+			Title: "Operators wait for a store that cannot do its part",
+			check: checkFutileOperators,
+		},
+		{
+			ID:    standstillID,
+			Name:  "slow-operators",
+			Title: "Operators do not finish",
+			check: checkStall,
+		},
+	},
+}
+
+// standstillID identifies the last cause, which is the fallback when a scale-in has stalled and no earlier
+// stage explains why.
+const standstillID = "P20"
+
+// checkFutileOperators reports operators waiting for an unresponsive store. They block their Regions until
+// they time out after 10 to 30 minutes (pd#11143).
+func checkFutileOperators(a *analyzer) {
+	alike := func(f Futile) string {
+		return fmt.Sprint(f.Dead)
+	}
+
+	for _, group := range lists.Groups(a.futileOperators(), alike) {
+		a.reportFutile(group)
+	}
+}
+
+// reportFutile adds one finding for a group of operators whose stores are either all dead or all live.
+func (a *analyzer) reportFutile(group []Futile) {
+	var (
+		awaited storeList
+		all     cluster.RegionCount
+		blocked int
+	)
+
+	for _, futile := range group {
+		awaited = append(awaited, a.stores(futile.Store)...)
+
+		for _, id := range futile.Regions {
+			all.Add(id)
+
+			if a.blocksSubjectRegion(id, futile.Store) {
+				blocked++
+			}
+		}
+	}
+
+	state := "{sends|send} no heartbeats"
+	next := advice.Text("nothing: a scale-in cancels them")
+
+	switch {
+	case !group[0].Dead:
+		state = "{gets|get} no data from the other stores"
+		next = a.ignoredStoreAdvice(awaited)
+	case a.started:
+		next = advice.New("cancel them: %v", a.command(advice.ScaleIn, a.subjects.without(a.planned)...))
+	}
+
+	if a.isReplicaLimitReached() && 2*all.Count >= a.schedule.ReplicaScheduleLimit {
+		state = state + "; PD starts no others meanwhile"
+		blocked = a.remaining
+	}
+
+	if blocked > 0 {
+		a.reportRegions(warning, all,
+			"%[2]d {operator waits|operators wait} for %[3]s",
+			all.Count, awaited.format("%s, which "+state)).
+			withStores(awaited, a.describeHeartbeat).
+			withBlocked(blocked).
+			withAdvice(next)
+	}
+}
+
+// blocksSubjectRegion reports whether the operator of Region id, which waits for the given store, blocks a
+// Region under diagnosis.
+func (a *analyzer) blocksSubjectRegion(id cluster.RegionID, awaited cluster.StoreID) bool {
+	if a.Region != 0 {
+		return id == a.Region
+	}
+
+	return slices.Contains(a.Asked, awaited) ||
+		slices.ContainsFunc(a.Running, func(op cluster.Operator) bool {
+			return op.RegionID == id && a.drainsSubject(op)
+		}) ||
+		slices.ContainsFunc(a.Waits, func(w Wait) bool {
+			return w.Region == id && w.blocksAny(a.Asked)
+		})
+}
+
+// ignoredStoreAdvice returns the remediation for target stores that receive no data. PD keeps selecting
+// such a store, so it must be scaled in or the other stores restarted.
+func (a *analyzer) ignoredStoreAdvice(ignored storeList) advice.Advice {
+	if a.filterByAbility(cluster.Vote, ignored) == nil { // the store is hung or partitioned, so the others are not at fault
+		return advice.OneOf(a.recoveryAdvice(ignored)...)
+	}
+
+	others := a.filterByAbility(cluster.Vote, a.staying.withEngine(cluster.TiKV)).without(ignored)
+
+	if ignored.without(a.subjects) == nil || len(others) >= a.replication.MaxReplicas {
+		return advice.New("cancel them, and take %s out as well: %s",
+			ignored, a.command(advice.ScaleIn, ignored...))
+	}
+
+	return advice.New("restart the other TiKV stores, one after the other; they ignore %s until then",
+		ignored)
+}
+
+// blockingWaits returns the slow operators on Regions of the stalled stores, or all slow operators if
+// replica-schedule-limit is exhausted.
+func (a *analyzer) blockingWaits() []Wait {
+	return lists.Where(a.Waits, func(w Wait) bool {
+		return w.blocksAny(a.movement.Stores) || a.isReplicaLimitReached()
+	})
+}
+
+// checkStall explains a stalled scale-in by its oldest operators, or by the absence of operators.
+func checkStall(a *analyzer) {
+	switch waits := a.blockingWaits(); {
+	case !a.stalled || !a.wasRead(fieldOperators):
+	case waits != nil:
+		a.reportSlowOperators(waits)
+	case a.isPDStarting(), !a.wasRead(FieldRegions):
+	case a.remaining == 0:
+		a.report(problem, "no Region is left, and PD does not set Tombstone").
+			withEvidence("PD shows Offline, and region_count 0").
+			withAdviceText(searchPDLog)
+
+	default:
+		a.reportNoOperator()
+	}
+}
+
+const searchPDLog = "look for errors in the log of PD's leader"
+
+// reportSlowOperators reports the largest group of operators that wait for the same action of the same
+// store.
+func (a *analyzer) reportSlowOperators(all []Wait) {
+	groups := lists.Groups(all, func(w Wait) string {
+		return fmt.Sprint(w.Store, w.Data)
+	})
+
+	waits := slices.MaxFunc(groups, func(a, b []Wait) int {
+		return len(a) - len(b)
+	})
+
+	var some cluster.RegionCount
+	for _, w := range waits {
+		some.Add(w.Region)
+	}
+
+	first := waits[0]
+	store := a.stores(first.Store)
+
+	report := func(text string) *findingBuilder {
+		f := a.reportRegions(problem, some, "%[3]s not end; %[1]s "+text, store,
+			humanize.Agree(len(all), "operator", "does", "do"))
+
+		f.Stores, f.Blocked = store.ids(), a.remaining
+
+		return f.withEvidence("operators: Region %d has been waiting for %s: %s",
+			first.Region, humanize.FormatDuration(first.For), first.Step)
+	}
+
+	switch {
+	case first.Data &&
+		strings.HasPrefix(first.Step, transferLeader): // PD keeps selecting the same store (pd#1649)
+		report("{waits|wait} for a new leader: PD has chosen %[2]s, which has no data yet").
+			withAdvice(advice.New("let PD choose other stores: %v",
+				a.command(advice.ScaleIn, a.subjects.without(a.planned)...).With(advice.EvictLeader)))
+
+	case first.Data:
+		report("{waits|wait} for data on %[2]s").
+			withAdviceText("check disk and network of " + store.String())
+	case len(all) <= maxListed: // a few slow operators point to the Regions, many to the store
+		report("{is|are} led by %[2]s").
+			withAdviceText(searchLogsAdvice(some) + ": a Region can have lost its majority")
+	case 2*len(waits) < len(all):
+		report("{is|are} led by %[2]s, and others by other stores").
+			withAdviceText("check the network between PD and the TiKV stores, then restart these one after the other")
+	default:
+		report("{is|are} led by %[2]s").
+			withAdviceText("restart the TiKV of " + store.String()).
+			withDanger("clients wait for some seconds until other stores lead its Regions")
+	}
+}
+
+// reportNoOperator reports that PD is not scheduling the remaining Regions.
+func (a *analyzer) reportNoOperator() {
+	f := a.report(problem, "PD runs no operator for %s", a.describeShare(a.blocked)).
+		withEvidence("operators: %d run, none of them on these stores for long", len(a.Running)).
+		withBlocked(a.remaining)
+
+	f.Regions = a.blocked.countRegions().Examples
+
+	justMoved := slices.ContainsFunc(slices.Concat(a.Running, a.Records), func(op cluster.Operator) bool {
+		return a.isManualMove(op) && a.ReadAt.Sub(op.CreatedAt) < Standstill
+	})
+
+	switch {
+	case justMoved:
+		f.withAdviceText("wait a minute: a Region was moved by hand, after which PD goes on")
+	case len(a.unblockingMoves()) > 0:
+		free := a.blocked.withReason(placement.Waiting)
+		f.Blocked = free.countRegions().Count
+		f.Summary = "PD runs no operator for " + a.describeShare(free) + inflect(f.Blocked,
+			", though other stores can take {it|them}")
+
+		f.withEvidence("before 8.5.6, PD does that after a store limit near 0 was raised (pd#10108)").
+			withAdvice(advice.New("move one by hand, after which PD goes on: %v",
+				a.command(advice.ScaleIn, a.stores(a.movement.Stores...)...)))
+
+	default:
+		a.adviseLastResort(f, a.blocked)
+	}
+}
+
+// adviseLastResort adds the remediation for Regions that PD ignores for no visible reason. Changing the PD
+// leader helps only unblocked Regions, and can set a store to Tombstone too early while a Region has no
+// leader; see [cluster.KeepPDLeader].
+func (a *analyzer) adviseLastResort(f *findingBuilder, groups blockedList) {
+	leaderless := a.hasOutage() ||
+		a.Lacking.withReason(placement.NoLeader, placement.NoMajority) != nil
+
+	switch {
+	case len(groups) == 0:
+		f.withAdviceText(searchPDLog)
+	case leaderless || groups.withReason(placement.Waiting) == nil ||
+		!a.wasRead(FieldRegions, fieldOperators):
+		f.withAdviceText(searchLogsAdvice(groups.countRegions()))
+	default:
+		f.withAdviceText("let another PD lead: " + a.pdctl("member leader resign")).
+			withDanger("PD moves no Region for up to 5 minutes after a change of its leader")
+	}
+}
+
+// isManualMove reports whether op is a move off a subject store requested by a user or by ebb.
+func (a *analyzer) isManualMove(op cluster.Operator) bool {
+	return op.Desc == "admin-move-peer" && a.drainsSubject(op)
+}
+
+// unblockingMoves returns manual moves that make PD resume scheduling. Before 8.5.6, PD keeps applying an
+// old store limit until an operator for that store finishes (pd#10108). It returns nil for 6.4 to 7.0,
+// where this does not help, and if a manual move has already been tried.
+func (a *analyzer) unblockingMoves() []Transfer {
+	tried := slices.ContainsFunc(a.Records, func(op cluster.Operator) bool {
+		return a.isManualMove(op) && op.Status == "SUCCESS"
+	})
+	if tried || a.blockingWaits() != nil ||
+		a.release.AtLeast(6, 4) && !a.release.AtLeast(7, 1) {
+		return nil
+	}
+
+	return a.Free
+}

@@ -1,0 +1,237 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/humanize"
+	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
+)
+
+// speedStage checks for causes that delay Regions without blocking them.
+var speedStage = stage{
+	requirement: "PD moves the Regions at its usual speed",
+	slows:       true,
+	needs:       []cluster.Field{FieldRegions, cluster.FieldSchedule},
+	causes: []Cause{
+		{
+			ID:    "D03",
+			Name:  "add-peer-limit",
+			Title: "Store limits set the speed",
+			check: checkAddPeerLimit,
+		},
+		{
+			ID:    "P06",
+			Name:  "remove-peer-limit",
+			Title: "The remove-peer limit of a store being scaled in was lowered",
+			check: checkRemovePeerLimit,
+		},
+		{
+			ID:    "P08",
+			Name:  "old-limits",
+			Title: "Settings from before PD 5.3 slow down the scale-in",
+			check: checkOldDefaults,
+		},
+		{
+			ID:    "D17",
+			Name:  "big-regions",
+			Title: "Large Regions take long to move",
+			check: checkBigRegions,
+		},
+		{
+			ID:    "P12",
+			Name:  "down-peers",
+			Title: "Regions have peers that are down",
+			check: checkDownPeers,
+		},
+		{
+			ID:    "P23",
+			Name:  "pd-restarted",
+			Title: "PD has just started",
+			check: checkPDRestarted,
+		},
+	},
+}
+
+// hasStoreLimits reports whether store limits apply to the remaining Regions and could be read.
+func (a *analyzer) hasStoreLimits() bool {
+	if a.schedule.StoreLimitVersion == "v2" { // v2 adapts to store load (7.1 and later)
+		a.skip("store-limit-version is v2: PD has no limits per minute")
+		return false
+	}
+
+	return a.remaining > 0 && a.require(cluster.FieldSchedule, cluster.FieldLimits)
+}
+
+// checkAddPeerLimit reports when the add-peer limits of the target stores determine the speed. If Regions
+// move far more slowly than the limits allow, or not at all, the limits are not the cause.
+func checkAddPeerLimit(a *analyzer) {
+	least := a.Outlook.AtLeast
+	slowest := a.Outlook.Slowest
+	stores := a.stores(slowest.Stores...)
+
+	crawls := least >= Standstill*time.Duration(a.remaining) // less than a Region a minute
+	if !a.hasStoreLimits() || least < time.Second || slowest.Leaving || stores == nil ||
+		a.stalled && !crawls {
+		return
+	}
+
+	first := stores[0]
+	limit := a.Limits[first.ID].AddPeer
+	usual := cluster.DefaultStoreLimit(first.Engine()).AddPeer
+
+	f := a.report(warning, inflect(len(stores),
+		"store limit: %s {takes|together take} %s a minute"), stores, slowest.Rate()).
+		withEvidence("stores/limit: add-peer of store %d is %g", first.ID, limit)
+
+	f.Stores, f.SpeedOnly = slowest.Stores, true
+
+	if crawls && a.started {
+		f.Result, f.Blocked = problem, a.remaining
+		f.Variant, f.SpeedOnly = "near-zero", false
+	}
+
+	raise := func(stores storeList, rate float64) string {
+		return a.setLimitCommand(stores.filter(func(s *cluster.Store) bool {
+			return a.Limits[s.ID].AddPeer > 0 && a.Limits[s.ID].AddPeer < rate
+		}), rate, cluster.AddPeer)
+	}
+
+	switch {
+	case crawls && limit < usual:
+		f.withAdviceText(raise(a.staying.withEngine(first.Engine()), usual))
+	case a.movement.State == Moving && a.movement.TimeLeft > 2*least:
+		f.Summary += " at most; fewer move, so the stores that receive them set the speed"
+		f.withAdviceText("look at disk, CPU and network of " + stores.String())
+	case a.Tuned:
+	case a.release.Reached(26, 3) != cluster.No ||
+		!a.TellsLatency(): // ebb tune does not change the limits in these cases
+		f.withAdviceText(raise(stores, 2*limit)).
+			withDanger(fmt.Sprintf("%s; PD keeps the limit until you set it back to %.0f",
+				moreLoad, limit))
+
+	default:
+		f.withAdvice(a.command(advice.TuneApply).Advice()).
+			withDanger(moreLoad + "; it slows down when they answer slower")
+	}
+}
+
+// setLimitCommand returns a single shell command that sets the limit of all the stores.
+func (a *analyzer) setLimitCommand(stores storeList, rate float64, kind cluster.LimitType) string {
+	if len(stores) == 1 {
+		return a.pdctl("store limit %d %.0f %s", stores[0].ID, rate, kind)
+	}
+
+	return "for id in " + humanize.Join(stores.ids(), " ") + "; do " +
+		a.pdctl("store limit $id %.0f %s; done", rate, kind)
+}
+
+// checkRemovePeerLimit reports leaving stores whose remove-peer limit is the bottleneck.
+func checkRemovePeerLimit(a *analyzer) {
+	slowest := a.Outlook.Slowest
+	if !a.hasStoreLimits() || !slowest.Leaving {
+		return
+	}
+
+	low := a.stores(slowest.Stores...)
+
+	a.reportStores(warning, low, a.describeHeartbeat,
+		"the remove-peer limit of %s is %.0f; PD had removed this limit",
+		a.Limits[cmp.Or(slowest.Stores...)].RemovePeer).
+		speedOnly().
+		withEvidence("stores/limit; setting the limit of all stores at once does that (pd#7091)").
+		withAdviceText(a.setLimitCommand(low, cluster.LimitUnlimited, cluster.RemovePeer))
+}
+
+// checkOldDefaults reports old default settings retained by a cluster upgraded from before 5.3.
+func checkOldDefaults(a *analyzer) {
+	var commands, facts []string
+
+	old := func(is bool, setting string, value any, usual string) {
+		if is {
+			facts = append(facts, fmt.Sprintf("config/schedule: %s is %v, the default is %s",
+				setting, value, usual))
+
+			commands = append(commands, a.pdctl("config set %s %s", setting, usual))
+		}
+	}
+
+	snapshots := a.schedule.MaxSnapshotCount
+	pending := a.schedule.MaxPendingPeerCount
+	patrol := a.schedule.PatrolRegionInterval
+
+	old(snapshots > 0 && snapshots <= 3, "max-snapshot-count", snapshots, "64")
+	old(pending > 0 && pending <= 16, "max-pending-peer-count", pending, "64")
+	old(patrol >= 100*time.Millisecond, "patrol-region-interval", patrol, "10ms")
+
+	if facts != nil && a.remaining > 0 {
+		f := a.report(warning, "settings from before PD 5.3 slow down the scale-in").
+			speedOnly().
+			withAdviceText(strings.Join(commands, "; ")).
+			withDanger(moreLoad)
+
+		f.Evidence = facts
+	}
+}
+
+// checkBigRegions reports Regions whose move can take hours and restarts after a failure. PD's step
+// timeout is six seconds per MiB (6.1.4 and later).
+func checkBigRegions(a *analyzer) {
+	a.reportRegions(warning, a.Big, "%s {is|are} far bigger than usual: 1 GiB or more").
+		speedOnly().
+		withAdviceText("split it first: " + a.pdctl("operator add split-region %d --policy=scan",
+			cmp.Or(a.Big.Examples...))).
+		withDanger("reads the whole Region once to find the middle")
+}
+
+// checkDownPeers reports Regions that are blocked by another of their peers, or are one failure away from
+// losing quorum.
+func checkDownPeers(a *analyzer) {
+	if waiting := a.blocked.countRegions(placement.OtherPeer); waiting.Count > 0 {
+		a.reportRegions(warning, waiting,
+			"%s {waits|wait} for another replica of the same Region, which is down or not up to date").
+			withAdviceText("if the same Regions still wait in five minutes, " + searchLogsAdvice(waiting))
+
+		return
+	}
+
+	a.reportRegions(note, a.Fragile,
+		"%s {has|have} another replica that is down; start its store before another store stops").
+		withEvidence("PD never replaces a down peer on a store that is Up (pd#10778)").
+		withBlocked(0)
+}
+
+// isPDStarting reports whether the PD leader may still be collecting heartbeats before it schedules. A
+// move since its start proves otherwise.
+func (a *analyzer) isPDStarting() bool {
+	for _, t := range a.tracks {
+		if t.moved && !t.since.Before(a.PDStarted) {
+			return false
+		}
+	}
+
+	return a.ReadAt.Sub(a.PDStarted) < cluster.CollectTimeout
+}
+
+func checkPDRestarted(a *analyzer) {
+	if !a.require(fieldStatus) || !a.isPDStarting() || a.remaining == 0 ||
+		slices.ContainsFunc(a.Running, a.drainsSubject) {
+		return
+	}
+
+	f := a.report(warning,
+		"the PD leader started %s ago: it moves no Region until most have reported to it, 5 minutes at most",
+		humanize.FormatDuration(max(a.ReadAt.Sub(a.PDStarted), 0))).
+		speedOnly().
+		withEvidence("status: start_timestamp %s", a.PDStarted.UTC().Format("15:04:05Z")).
+		withAdviceText("wait, and look again")
+
+	if a.stalled {
+		f.Blocked = a.remaining
+	}
+}

@@ -1,0 +1,378 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"ebb/internal/advice"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/internal/placement"
+	"ebb/pdclient/cluster"
+)
+
+// explainNoTarget completes a finding about replicas without a target store by adding the reason and the
+// remediations. The summary is replaced by cannot plus the reason, unless target stores exist but are
+// dead, full or busy.
+func (a *analyzer) explainNoTarget(f *findingBuilder, groups blockedList, cannot string) {
+	var targets []cluster.StoreID
+	for _, h := range groups {
+		targets = append(targets, h.Targets...)
+	}
+
+	slices.Sort(targets)
+
+	h := groups[0]
+	stores := a.stores(slices.Compact(targets)...)
+	rule := a.ruleFor(h)
+
+	explainUnhealthy := func(state string, fact func(*cluster.Store) string, remedies ...advice.Advice) {
+		f.Summary += " could go only to " + stores.String() + ", which " + inflect(len(stores), state)
+
+		f.withStores(stores, fact).
+			withAdvice(remedies...).
+			withAdviceText(a.addTargetAdvice(h, 1, h.Reason == placement.TargetBusy))
+	}
+
+	switch cause := a.causeOf(h); {
+	case a.Tables[tableOf(h)].Gone:
+		f.Summary = cannot + "TiDB has dropped " + a.tableName(h) + ", and its rule is left"
+
+		f.withAdviceText("wait for TiDB's GC", a.deleteRuleCommand(h)).
+			withDanger("after deleting the rule, RECOVER TABLE or FLASHBACK brings the table back without it")
+	case cause == "dead-store":
+		explainUnhealthy("{sends|send} no heartbeats", a.describeHeartbeat, a.recoveryAdvice(stores)...)
+		f.withAdviceText(a.waitForDownAdvice(h))
+	case cause == "low-space":
+		explainUnhealthy("{is|are} low on space", describeSpace, advice.Text("free space on "+stores.String()))
+		f.Risk = RiskLowSpace
+	case cause == "busy-targets":
+		explainUnhealthy("{is|are} busy", a.describeLoad, advice.Text("check disk and CPU of "+stores.String()))
+	case cause == "labels-or-isolation":
+		f.Summary = cannot + a.explainLabels(f, groups)
+	case cause == "tiflash-replicas":
+		f.Summary = cannot + a.explainTiFlashReplicas(f, groups)
+	default:
+		f.Summary = cannot + a.explainShortage(f, groups)
+	}
+
+	f.Variant = "no-target"
+	if !slices.ContainsFunc(groups, a.isPersistent) {
+		f.Result, f.Variant = warning, "waits-for-target"
+	}
+
+	if h.Reason == placement.NoTarget {
+		asks := append([]string{humanize.Plural(rule.Count, string(rule.Role))}, rule.Conditions()...)
+		f.withEvidence("config/rules: %s asks for %s", a.ruleName(h), strings.Join(asks, ", "))
+	}
+}
+
+// waitForDownAdvice recommends waiting for max-store-down-time if PD would then select other stores.
+// Otherwise it returns "".
+func (a *analyzer) waitForDownAdvice(h placement.Hold) string {
+	dead := a.filterByCondition(cluster.Silent, a.stores(h.Targets...))
+	if dead == nil || !h.Others {
+		return ""
+	}
+
+	return "wait " + humanize.FormatDuration(a.timeUntilDown(dead)) +
+		": PD then takes other stores (max-store-down-time)"
+}
+
+// isPersistent reports whether the Regions have no target store, or only stores that have been silent for
+// longer than a restart takes. PD waits for those until max-store-down-time, even if other stores are
+// eligible.
+func (a *analyzer) isPersistent(h placement.Hold) bool {
+	return h.Reason == placement.NoTarget ||
+		!slices.ContainsFunc(a.stores(h.Targets...), func(s *cluster.Store) bool {
+			age, _ := s.HeartbeatAge(a.ReadAt)
+			return age < time.Minute
+		})
+}
+
+// explainShortage adds remediations for a shortage of stores to f and returns the reason.
+func (a *analyzer) explainShortage(f *findingBuilder, groups blockedList) string {
+	h := groups[0]
+	engine, n := a.engineFor(h), mostMissing(groups)
+
+	f.needed = n
+	f.withAdvice(a.recoveryAdvice(a.staying.withEngine(engine).filter(a.isSilent))...).
+		withAdvice(a.keepStoreAdvice(h, n)...)
+
+	f.withAdviceText(a.addTargetAdvice(h, 1, false) + humanize.Word(n, "", " (each one counts)"))
+
+	if a.causeOf(h) == "several-leaving" {
+		leaving := len(a.all.withEngine(engine).without(a.staying).without(a.all.filter((*cluster.Store).Gone)))
+
+		return fmt.Sprint(leaving, " ", engine.Name(),
+			inflect(leaving,
+				" {store that leaves is|stores at once are} too many for the stores that remain"))
+	}
+
+	if a.ruleFor(h).Name() == defaultRule { // other rules have their own replica count
+		f.withAdviceText(a.fewerReplicasAdvice(n))
+	}
+
+	return a.describeMissing(groups)
+}
+
+// mostMissing returns the number of additional stores needed, at least 1.
+func mostMissing(groups blockedList) int {
+	n := 1
+	for _, h := range groups {
+		n = max(n, h.Missing)
+	}
+
+	return n
+}
+
+// describeMissing returns a phrase such as "2 TiKV stores are missing".
+func (a *analyzer) describeMissing(groups blockedList) string {
+	return humanize.Agree(mostMissing(groups),
+		a.engineFor(groups[0]).Name()+" store", "is", "are") + " missing"
+}
+
+// explainLabels adds remediations for a label or isolation mismatch to f and returns the reason.
+func (a *analyzer) explainLabels(f *findingBuilder, groups blockedList) string {
+	h := groups[0]
+	rule := a.ruleFor(h)
+	stores := a.stores(h.Targets...)
+	add := a.addTargetAdvice(h, mostMissing(groups), false)
+	level := rule.IsolationLevel
+
+	switch {
+	case h.Filter == placement.SpecialUse.String() && stores != nil:
+		f.withAdviceText(add, a.pdctl("store label %d specialUse none", stores[0].ID)).
+			withDanger("the label keeps the store free for something else")
+
+		return stores.String() + inflect(len(stores),
+			" {is|are} reserved by the label specialUse")
+
+	case h.Filter != placement.Isolation.String():
+		f.withAdviceText(add, "change the placement policy or the rule").
+			withDanger("with another policy, data lies where it was not allowed before")
+
+		if id := tableOf(h); id != 0 && a.Tables[id].Name == "" {
+			f.withAdviceText(fmt.Sprintf("if no TiDB knows /db-table/%d on its status port, it was dropped: %s",
+				id, a.deleteRuleCommand(h)))
+		}
+
+		return "no other store has the labels that rule " + a.ruleName(h) + " asks for"
+
+	case rule.Count == 1:
+		f.withAdviceText(a.clearIsolationAdvice(rule))
+
+		return "PD " + a.PDVersion +
+			" does not move the only replica of a Region while isolation-level is set"
+	}
+
+	// Another replica shares the location of the leaving store.
+	if slices.ContainsFunc(stores, func(s *cluster.Store) bool {
+		return s.Label(level) == a.sourceStore(h).Label(level)
+	}) {
+		add = addStoresAdvice(1, a.engineFor(h)) + " in another " + level
+	}
+
+	f.withAdviceText(add, "clear isolation-level: "+a.clearIsolationAdvice(rule)).
+		withDanger("without isolation-level, PD can put two replicas of a Region into one " + level)
+
+	return fmt.Sprintf("isolation-level %s keeps replicas apart, and no other %[1]s is free",
+		level)
+}
+
+// clearIsolationAdvice returns how to clear a rule's isolation level. PD propagates the setting to its
+// default rule since 6.5.6, 7.1.2 and 7.4. Other rules must be edited individually.
+func (a *analyzer) clearIsolationAdvice(rule *cluster.Rule) string {
+	carries := a.release.Since("6.5.6", "7.1.2", "7.4")
+
+	if rule.Name() == defaultRule && (carries || !a.replication.EnablePlacementRules) {
+		return a.curl("POST", "config") + ` -d '{"isolation-level":""}'`
+	}
+
+	return fmt.Sprintf("remove isolation_level of rule %s in rules.json, between: %s load; %[2]s save",
+		rule.Name(), a.pdctl("config placement-rules"))
+}
+
+// tableRule matches the names of the rules that TiDB creates for the TiFlash replicas or placement policy
+// of a table or partition.
+var tableRule = regexp.MustCompile(`^(?:tiflash/table-|TiDB_DDL_\d+/(?:table|partition)_rule_)(\d+)[-_]`)
+
+// tableOf returns the ID of the table or partition whose rule blocks the Regions, or 0 for other rules.
+func tableOf(h placement.Hold) (id int64) {
+	if m := tableRule.FindStringSubmatch(h.Rule); m != nil {
+		id, _ = strconv.ParseInt(m[1], 10, 64) // the pattern matches only digits
+	}
+
+	return id
+}
+
+// NamedTables returns the IDs of the tables that a report may mention. The caller looks them up in TiDB to
+// fill Evidence.Tables.
+func NamedTables(ev *Evidence) (ids []int64) {
+	for _, h := range slices.Concat(ev.Outlook.Holds, ev.Lacking) {
+		if id := tableOf(h); id != 0 {
+			ids = lists.AppendNew(ids, id)
+		}
+	}
+
+	return ids
+}
+
+// ruleName returns the name of the blocking rule, followed by its table if it has one.
+func (a *analyzer) ruleName(h placement.Hold) string {
+	if tableOf(h) != 0 {
+		return h.Rule + " (" + a.tableName(h) + ")"
+	}
+
+	return a.ruleFor(h).Name()
+}
+
+// tableName returns a phrase such as "table shop.orders", using the ID if the name is unknown.
+func (a *analyzer) tableName(h placement.Hold) string {
+	id := tableOf(h)
+	return "table " + cmp.Or(a.Tables[id].Name, fmt.Sprint("or partition ", id))
+}
+
+// deleteRuleCommand returns the command that deletes the rule of a dropped table or partition.
+func (a *analyzer) deleteRuleCommand(h placement.Hold) string {
+	if group := fmt.Sprint("TiDB_DDL_", tableOf(h)); a.ruleFor(h).GroupID == group { // the group belongs to this table alone
+		return a.curl("DELETE", "config/placement-rule/"+group)
+	}
+
+	return a.curl("DELETE", "config/rule/"+h.Rule)
+}
+
+// explainTiFlashReplicas adds to f the SQL that reduces TiFlash replicas to the number of remaining
+// stores, and returns the reason.
+func (a *analyzer) explainTiFlashReplicas(f *findingBuilder, groups blockedList) string {
+	h := groups[0]
+	replicas := a.ruleFor(h).Count
+	places := replicas - max(1, h.Missing)
+
+	var statements, rules []string
+
+	hasUnnamed := false
+
+	for _, h := range groups {
+		hasUnnamed = hasUnnamed || a.Tables[tableOf(h)].Name == ""
+		rules = lists.AppendNew(rules, h.Rule)
+		statements = lists.AppendNew(statements, fmt.Sprintf("ALTER TABLE %s SET TIFLASH REPLICA %d",
+			cmp.Or(a.Tables[tableOf(h)].Name, "..."), a.ruleFor(h).Count-max(1, h.Missing)))
+	}
+
+	sql := strings.Join(statements[:min(len(statements), maxListed)], "; ")
+	if len(statements) > maxListed || hasUnnamed {
+		sql += fmt.Sprint(". Their names: SELECT table_schema, table_name ",
+			"FROM information_schema.tiflash_replica WHERE replica_count > ", places)
+	}
+
+	f.withAdviceText(sql, a.addTargetAdvice(h, 1, false)).
+		withDanger("queries on the table lose TiFlash replicas; with 0 they all go to TiKV")
+
+	if len(rules) > 1 {
+		return "several tables have more TiFlash replicas than stores would be left"
+	}
+
+	return fmt.Sprintf("%s has %s, and %s would be left",
+		a.tableName(h), humanize.Plural(replicas, "TiFlash replica"), humanize.Plural(places, "TiFlash store"))
+}
+
+// defaultRule is the name of the rule whose count is max-replicas.
+const defaultRule = "pd/default"
+
+// ruleFor returns the blocking rule, or else the rule implied by PD's replication settings.
+func (a *analyzer) ruleFor(h placement.Hold) *cluster.Rule {
+	for i := range a.Rules {
+		if a.Rules[i].Name() == h.Rule {
+			return &a.Rules[i]
+		}
+	}
+
+	return new(a.replication.DefaultRule())
+}
+
+// sourceStore returns the store that the replicas leave, or a zero store for missing replicas.
+func (a *analyzer) sourceStore(h placement.Hold) *cluster.Store {
+	return cmp.Or(a.Store(h.Store), new(cluster.Store))
+}
+
+// engineFor returns the engine of the target store that the replicas need.
+func (a *analyzer) engineFor(h placement.Hold) cluster.Engine {
+	if a.ruleFor(h).GroupID == cluster.TiFlashRuleGroup {
+		return cluster.TiFlash
+	}
+
+	return a.sourceStore(h).Engine()
+}
+
+func addStoresAdvice(n int, engine cluster.Engine) string {
+	return inflect(n, fmt.Sprintf("add {a|%d} %s {store|stores}", n, engine.Name()))
+}
+
+// addTargetAdvice recommends adding n stores with those labels of the source store that matter to the
+// rule. If near is set, it includes the zone even without an isolation level, because PD prefers a store
+// there.
+func (a *analyzer) addTargetAdvice(h placement.Hold, n int, near bool) string {
+	rule := a.ruleFor(h)
+	depth := slices.Index(rule.LocationLabels, rule.IsolationLevel) + 1
+
+	if near {
+		depth = max(depth, 1)
+	}
+
+	text := addStoresAdvice(n, a.engineFor(h))
+	joint := " with "
+
+	// If the rule rejects the source store, or there is none, use the rule's constraints.
+	if !rule.Accepts(a.sourceStore(h)) && a.engineFor(h) != cluster.TiFlash && rule.Conditions() != nil {
+		return text + joint + strings.Join(rule.Conditions(), ", ")
+	}
+
+	for _, l := range a.sourceStore(h).Labels {
+		at := slices.Index(rule.LocationLabels, l.Key)
+		asked := slices.ContainsFunc(rule.LabelConstraints, func(c cluster.LabelConstraint) bool {
+			return c.Key == l.Key
+		})
+
+		// The host label is omitted because the new store will be on another host.
+		if asked && l.Key != cluster.EngineLabel ||
+			at >= 0 && at < depth && l.Key != "host" {
+			text, joint = text+joint+l.Key+"="+l.Value, ", "
+		}
+	}
+
+	return text
+}
+
+// fewerReplicasAdvice recommends lowering max-replicas by missing. It returns "" unless the result is at
+// least 3 and odd, since an even count adds no fault tolerance.
+func (a *analyzer) fewerReplicasAdvice(missing int) string {
+	if n := a.replication.MaxReplicas - missing; n >= 3 && n%2 == 1 {
+		return "keep fewer replicas of all data: " + a.pdctl("config set max-replicas %d", n)
+	}
+
+	return ""
+}
+
+// keepStoreAdvice recommends keeping a leaving store as a target for the others. The candidates are the
+// last subjects, as many as are missing, and any other store being drained.
+func (a *analyzer) keepStoreAdvice(h placement.Hold, missing int) (ways []advice.Advice) {
+	asked := a.subjects.withEngine(a.engineFor(h))
+	spare := asked[min(len(asked), max(1, len(asked)-max(1, missing))):]
+	others := a.all.withEngine(a.engineFor(h)).filter((*cluster.Store).Leaving).without(asked)
+
+	for _, s := range a.filterByAbility(cluster.Vote, slices.Concat(spare, others)) {
+		if s.Leaving() {
+			ways = append(ways, a.command(advice.CancelOffline, s).Advice())
+		} else {
+			ways = append(ways, advice.New("take out store %d later", s.ID))
+		}
+	}
+
+	return ways[:min(len(ways), maxListed)]
+}

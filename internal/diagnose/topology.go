@@ -1,0 +1,213 @@
+package diagnose
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"ebb/internal/advice"
+	"ebb/internal/humanize"
+	"ebb/internal/lists"
+	"ebb/internal/shellword"
+	"ebb/pdclient/cluster"
+)
+
+// topologyNode returns the topology entry of a store, or nil.
+func (a *analyzer) topologyNode(s *cluster.Store) *Listed {
+	for i := range a.Nodes {
+		if a.Nodes[i].StoreID == s.ID {
+			return &a.Nodes[i]
+		}
+	}
+
+	return nil
+}
+
+const noTopology = "no topology was given"
+
+// checkMissingFromTopology reports stores unknown to tiup, such as after PD refused a deletion.
+func checkMissingFromTopology(a *analyzer) {
+	if a.Nodes == nil {
+		a.skip(noTopology)
+		return
+	}
+
+	extra := a.all.filter(func(s *cluster.Store) bool {
+		return !s.Gone() && a.topologyNode(s) == nil
+	})
+
+	removed := a.filterByCondition(cluster.Silent, extra.filter(isUp).without(a.subjects))
+
+	a.reportStores(problem, removed, a.describeHeartbeat,
+		"%s {was|were} removed without PD: not in the topology, and PD still waits for heartbeats").
+		withAdvice(a.scaleInAdvice(removed))
+
+	extra = extra.without(removed)
+	if extra == nil {
+		return
+	}
+
+	way := a.command(advice.ScaleIn, extra...).Advice()
+
+	// A node without a store suggests an outdated topology or a changed address, so the store may be in
+	// use.
+	if n := a.topologyNode(new(cluster.Store)); n != nil {
+		way = advice.New(`if it is %s of the topology, which PD does not know, write "host: %s" there`,
+			n.Address, cluster.HostOf(extra[0].Address))
+	}
+
+	a.reportStores(note, extra, a.describeHeartbeat, "%s {is|are} not in the topology").
+		withAdvice(way).
+		withAdviceText("to keep it, add its host, ports and directories to tiup's meta.yaml; no tiup command does that")
+}
+
+// checkPruneState compares PD's store states with tiup's offline flags. tiup prunes only the instances
+// that it has flagged.
+func checkPruneState(a *analyzer) {
+	if a.Nodes == nil {
+		a.skip(noTopology)
+		return
+	}
+
+	var tombstones, back, unmarked storeList
+
+	for _, s := range a.unreported(a.all) {
+		switch n := a.topologyNode(s); {
+		case n == nil:
+		case s.Gone():
+			tombstones = append(tombstones, s)
+		case n.Offline && slices.Contains(a.staying, s):
+			back = append(back, s)
+		case !n.Offline && s.Leaving():
+			unmarked = append(unmarked, s)
+		}
+	}
+
+	a.reportStores(note, tombstones, a.describeHeartbeat, "%s {is|are} Tombstone and can be pruned").
+		withAdvice(a.command(advice.Prune, tombstones...).Advice())
+
+	a.reportStores(warning, back, a.describeHeartbeat,
+		"%s {is|are} Up again, though the topology says that a scale-in has begun").
+		withVariant("up-again").
+		withAdvice(advice.New("take it out again: %v", a.command(advice.ScaleIn, back...)),
+			advice.New("keep it: %v", a.command(advice.CancelOffline, back...)))
+
+	a.reportStores(note, unmarked, a.describeHeartbeat,
+		"the topology does not mark %s as offline, so tiup cluster prune will skip them").
+		withAdvice(advice.New("when Tombstone: %v",
+			a.command(advice.Prune, unmarked...)))
+}
+
+// checkSharedMachines reports machines on which PD may place the majority of a Region, because PD isolates
+// replicas only by labels. One finding covers all such machines and names the worst.
+func checkSharedMachines(a *analyzer) {
+	if !a.require(cluster.FieldReplication, cluster.FieldRules) {
+		return
+	}
+
+	var (
+		worst    cluster.Machine
+		stops    cluster.RegionCount
+		commands []string
+		affected []cluster.StoreID
+	)
+
+	for _, m := range a.Misplaced() {
+		count := a.OneMachine[m.Stores[0].ID]
+		counted := count != nil
+
+		// PD takes a missing label as equal to every value.
+		labelled := lists.Where(m.Stores, func(s *cluster.Store) bool {
+			return s.Location(a.LocationLabels()) != ""
+		})
+
+		harmless := counted && count.Count == 0 && len(labelled) < 2
+
+		if harmless || len(storeList(m.Stores).without(a.subjects)) < 2 {
+			continue
+		}
+
+		if commands == nil {
+			worst = m
+		}
+
+		if counted && count.Count > stops.Count {
+			worst, stops = m, *count
+		}
+
+		commands = append(commands, a.relabelCommands(m.Stores, labelled))
+		affected = append(affected, cluster.StoreIDs(m.Stores)...)
+	}
+
+	harm := "PD can put two replicas of a Region on " + worst.Host
+	if stops.Count > 0 {
+		harm = "if " + worst.Host + " fails, " + humanize.Agree(stops.Count, "Region", "stops", "stop")
+	}
+
+	labels := func(s *cluster.Store) string {
+		return "has " + cmp.Or(a.formatLabels(s), "no location labels")
+	}
+
+	f := a.reportStores(warning, worst.Stores, labels,
+		"%[2]s: %[1]s run there, but their labels do not say so",
+		harm).
+		withAdviceText(strings.Join(slices.Compact(commands[:min(len(commands), cluster.MaxExamples)]), "\n")).
+		withDanger("PD then moves replicas; a TiKV sets its own labels again when it starts, " +
+			"so change server.labels in the topology too")
+
+	f.Regions, f.Concerns = stops.Examples, affected
+
+	if more := len(commands) - 1; more > 0 {
+		f.Summary += "; " + humanize.Agree(more, "more machine", "is", "are") + " like it"
+	}
+}
+
+// formatLabels formats a store's location labels as pd-ctl arguments. Before 6.3, key and value are
+// separate arguments.
+func (a *analyzer) formatLabels(s *cluster.Store) string {
+	equals := "="
+	if !a.release.AtLeast(6, 3) {
+		equals = " "
+	}
+
+	var pairs []string
+	for _, key := range a.LocationLabels() {
+		pairs = append(pairs, shellword.Quote(key)+equals+shellword.Quote(s.Label(key)))
+	}
+
+	return strings.Join(pairs, " ")
+}
+
+// relabelCommands returns the commands that give all stores of a machine the same location. It chooses
+// their location in the smallest zone, so that PD keeps its choice of zones.
+func (a *analyzer) relabelCommands(stores, labelled storeList) string {
+	keys := a.LocationLabels()
+
+	switch {
+	case len(keys) == 0:
+		return "give each TiKV a label host with the name of its machine, then: " +
+			a.pdctl("config set location-labels host")
+	case labelled == nil:
+		return "give each TiKV all location labels, and those of one machine the same: " +
+			a.pdctl("store label ID KEY=VALUE")
+	}
+
+	size := map[string]int{}
+	for _, s := range a.staying.without(stores) {
+		size[s.Label(keys[0])]++
+	}
+
+	place := a.formatLabels(slices.MinFunc(labelled, func(a, b *cluster.Store) int {
+		return size[a.Label(keys[0])] - size[b.Label(keys[0])]
+	}))
+
+	var commands []string
+
+	for _, s := range stores {
+		if a.formatLabels(s) != place {
+			commands = append(commands, a.pdctl("store label %d %s", s.ID, place))
+		}
+	}
+
+	return strings.Join(commands, " && ")
+}
