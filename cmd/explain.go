@@ -14,6 +14,7 @@ import (
 	"ebb/internal/diagnose"
 	"ebb/internal/failure"
 	"ebb/internal/session"
+	"ebb/internal/ui"
 	"ebb/pdclient"
 	"ebb/pdclient/cluster"
 )
@@ -26,7 +27,7 @@ type explainOptions struct {
 // explainDocument is printed by ebb explain.
 type explainDocument struct {
 	envelope
-	*render.Explanation
+	*diagnose.Explanation
 }
 
 func newExplainCommand(env *Env) *cobra.Command {
@@ -81,8 +82,10 @@ func (o *explainOptions) run(ctx context.Context, env *Env, args []string) error
 		return err
 	}
 
-	e := render.Explain(ev, r)
-	err = o.show(ctx, env, explainDocument{newEnvelope("explain"), e}, e.Write)
+	e := diagnose.Explain(ev, r)
+	err = o.show(ctx, env, explainDocument{newEnvelope("explain"), e}, func(out *ui.Output) {
+		render.WriteExplanation(out, e)
+	})
 
 	return errors.Join(err, o.diagnosisError(e.Result, "explain: "+e.Headline, e.Causes))
 }
